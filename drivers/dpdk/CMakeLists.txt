@@ -23,6 +23,7 @@ set_target_properties(PkgConfig::DPDK PROPERTIES INTERFACE_COMPILE_OPTIONS "${op
 add_library(weft_dpdk MODULE apart.c configure.c control.c device.c door.c eal.c interface.c line.c memif.c memif_part.c net.c rights.c route.c rx.c tx.c vlan.c ../ip/address.c ${WEFT_DPDK_PURE})
 target_include_directories(weft_dpdk PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 target_link_libraries(weft_dpdk PRIVATE weft PkgConfig::DPDK Threads::Threads)
+weft_link_time_optimise(weft_dpdk)
 if(NOT WEFT_SANITIZE)
   target_link_options(weft_dpdk PRIVATE "LINKER:--no-undefined")
 endif()

@@ -15,6 +15,7 @@ add_library(weft_ud MODULE desk.c device.c net.c port.c route.c rx.c tx.c wire.c
                            ../verbs/mail.c ../verbs/wanted.c)
 target_include_directories(weft_ud PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 target_link_libraries(weft_ud PRIVATE weft PkgConfig::IBVERBS Threads::Threads)
+weft_link_time_optimise(weft_ud)
 if(NOT WEFT_SANITIZE)
   target_link_options(weft_ud PRIVATE "LINKER:--no-undefined")
 endif()

@@ -6,6 +6,7 @@
 #include "channel/channel_private.h"
 
 #include <string.h>
+#include <weft/assert.h>
 
 #define QUANTUM_BYTES 16384u
 
@@ -18,6 +19,7 @@ static int keep_more(struct weft_op *op, const struct iovec *iov, unsigned int i
 		unsigned int count = iov_count < WEFT__MORE_IOVECS ? iov_count : WEFT__MORE_IOVECS;
 		struct weft_op *more = weft__op_get(op->station, WEFT__OP_IOVECS);
 
+		WEFT_ASSERT(more);
 		memcpy(more->as.iovecs.iov, iov, count * sizeof *iov);
 		more->as.iovecs.count = count;
 		weft_list_push_back(&op->as.staged.more, &more->link);

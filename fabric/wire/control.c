@@ -107,9 +107,11 @@ static unsigned char *put_name(unsigned char *at, const char *name)
 bool weft__name_valid(const char *text)
 {
 	static const char allowed[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-";
-	size_t len_bytes = strnlen(text, WEFT_NAME_MAX + 1);
+	size_t len_bytes = 0;
 
-	return len_bytes >= 1 && len_bytes <= WEFT_NAME_MAX && text[0] != '.' && strspn(text, allowed) == len_bytes;
+	while (len_bytes < WEFT_NAME_MAX && text[len_bytes] && strchr(allowed, text[len_bytes]))
+		len_bytes++;
+	return len_bytes >= 1 && !text[len_bytes] && text[0] != '.';
 }
 
 _Static_assert(20 + 3 * (WEFT_NAME_MAX + 1) <= WEFT_HELLO_MAX, "a hello fits");

@@ -12,6 +12,10 @@ foreach(rule ${rules})
 endforeach()
 weft_once(lint_tidy lint tests/lint/tidy ${PROJECT_BINARY_DIR})
 weft_once(lint_exported_symbols lint tests/lint/symbols $<TARGET_FILE:weft>)
+if(WEFT_LTO_ACTIVE AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
+  # gcc says nothing where it leaves that out, and all works, more slowly. Then the library names each of its sources.
+  weft_once(lint_link_time_optimised lint bash -c "readelf -sW \"$0\" | awk '/ FILE .* worker.c$/ { exit 1 }'" $<TARGET_FILE:weft>)
+endif()
 # Seconds, about: the longest begin first, so that no core waits for them at the end.
 set_tests_properties(lint_scripts PROPERTIES COST 60)
 set_tests_properties(lint_tidy lint_manuals PROPERTIES COST 25)
