@@ -30,7 +30,7 @@ static uint32_t write_again(uint8_t *bytes, const struct frame_end *own, const v
 	return weft__frame_write_question(bytes, own, &host, weft__neighbour_mac(him, mac) ? mac : NULL);
 }
 
-static void say(struct dpdk_port *port, write_fn *write, const void *about)
+static __attribute__((noinline, cold)) void say(struct dpdk_port *port, write_fn *write, const void *about)
 {
 	struct rte_mbuf *mbuf = rte_pktmbuf_alloc(port->net->device.pool);
 	uint8_t *bytes = mbuf ? (uint8_t *)rte_pktmbuf_append(mbuf, FRAME_NEIGHBOUR_MAX) : NULL;

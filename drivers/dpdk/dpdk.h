@@ -100,9 +100,10 @@ struct dpdk_route {
 	struct neighbour *neighbour;
 	bool own;    /* to this net itself */
 	bool direct; /* the neighbour is the host itself, no gateway */
-	/* For its worker of this number, packets come from this port: see steer.h. */
-	unsigned int steered;
-	uint16_t steered_port;
+	struct frame_template template;
+	uint64_t template_place; /* it was made when this was known of the neighbour, */
+	unsigned int
+		template_worker; /* and leads to that worker of the host's: see steer.h. 0: to none in particular */
 	struct weft_list in_waiting;
 	unsigned int waiting_count;
 	uint64_t waiting_ns;       /* since when */

@@ -72,7 +72,7 @@ static void part(void *value)
 
 _Thread_local bool weft__dpdk_joined;
 
-void weft__dpdk_join_now(void)
+__attribute__((noinline, cold)) void weft__dpdk_join_now(void)
 {
 	/* Once: without it all works, and buffers come and go more slowly. */
 	weft__dpdk_joined = true;

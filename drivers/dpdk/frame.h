@@ -6,9 +6,11 @@
 #ifndef FRAME_H
 #define FRAME_H
 
+#include <endian.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 #define FRAME_MAC_BYTES 6u
 #define FRAME_ETHER_BYTES 14u
@@ -67,13 +69,22 @@ void weft__frame_read(const uint8_t *bytes, uint32_t len_bytes, const struct fra
 
 /* ---- frame_write.c ---- */
 
+/* What all frames from one end to another have in common: made once, so that each of them only adds what is its own (RFC 1624). */
+struct frame_template {
+	uint8_t bytes[FRAME_HEAD_MAX];
+	uint16_t head_bytes;
+	uint16_t ip_sum, pseudo_sum, udp_sum; /* without lengths and marks; that of UDP with the pseudo header */
+};
+
+void weft__frame_template(struct frame_template *out, const struct frame_end *from, const struct frame_end *to);
 /* The headers in front of a payload of so many bytes, without the check sum of UDP. Returns their length. */
-uint32_t weft__frame_write_head(uint8_t *bytes, const struct frame_end *from, const struct frame_end *to, uint8_t ecn,
+uint32_t weft__frame_write_head(uint8_t *bytes, const struct frame_template *template, uint8_t ecn,
 				uint32_t payload_bytes);
-/* Puts the check sum of UDP into a whole frame that weft__frame_write_head began. */
-void weft__frame_seal(uint8_t *frame, uint8_t version, uint32_t payload_bytes);
+/* Puts the check sum of UDP into a frame that weft__frame_write_head began; payload_sum is by weft__frame_sum. */
+void weft__frame_seal(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes,
+		      uint64_t payload_sum);
 /* The same for a device that sums the rest: the sum of what is not in UDP itself. */
-void weft__frame_seal_by_device(uint8_t *frame, uint8_t version, uint32_t payload_bytes);
+void weft__frame_seal_by_device(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes);
 /* Who has this host? Asks all; or, if to_mac is given, him only whether he still has it. Both return the length of the
  * frame, at most FRAME_NEIGHBOUR_MAX. */
 uint32_t weft__frame_write_question(uint8_t *bytes, const struct frame_end *own, const struct frame_host *who,
@@ -165,13 +176,17 @@ enum {
 
 static inline uint16_t weft__get16(const uint8_t *at)
 {
-	return (uint16_t)(at[0] << 8 | at[1]);
+	uint16_t word;
+
+	memcpy(&word, at, sizeof word);
+	return be16toh(word);
 }
 
 static inline void weft__put16(uint8_t *at, uint32_t value)
 {
-	at[0] = (uint8_t)(value >> 8);
-	at[1] = (uint8_t)value;
+	uint16_t word = htobe16((uint16_t)value);
+
+	memcpy(at, &word, sizeof word);
 }
 
 #endif

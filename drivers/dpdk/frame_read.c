@@ -155,6 +155,13 @@ static void read_udp(const struct reader *reader, const uint8_t *ip, uint8_t ver
 
 /* ---- IP ---- */
 
+/* Hardly a header has options, and one whose length is known needs no loop. */
+static uint64_t sum_v4(const uint8_t *ip, uint32_t head_bytes)
+{
+	return __builtin_expect(head_bytes == V4_BYTES, 1) ? weft__frame_sum(ip, V4_BYTES, 0)
+							   : weft__frame_sum(ip, head_bytes, 0);
+}
+
 static void read_v4(const struct reader *reader, const uint8_t *ip, uint32_t len_bytes)
 {
 	struct frame *out = reader->out;
@@ -168,7 +175,7 @@ static void read_v4(const struct reader *reader, const uint8_t *ip, uint32_t len
 	if (ip[0] >> 4 != 4 || head_bytes < V4_BYTES || ip_bytes < head_bytes || ip_bytes > len_bytes ||
 	    !is_one_host(4, ip + V4_FROM))
 		return;
-	if (!(reader->checked & FRAME_CHECKED_IP) && weft__frame_sum_end(weft__frame_sum(ip, head_bytes, 0)) != 0)
+	if (!(reader->checked & FRAME_CHECKED_IP) && weft__frame_sum_end(sum_v4(ip, head_bytes)) != 0)
 		return;
 	/* Fragments are not put together: nobody here sends any. */
 	if (weft__get16(ip + V4_FRAGMENT) & 0x3fff)

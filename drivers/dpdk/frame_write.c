@@ -24,28 +24,22 @@ static void store_sum(uint8_t *at, uint16_t sum)
 
 /* ---- UDP ---- */
 
-static uint8_t *put_v4(uint8_t *ip, const struct frame_host *from, const struct frame_host *to, uint8_t ecn,
-		       uint32_t payload_bytes)
+static uint8_t *put_v4(uint8_t *ip, const struct frame_host *from, const struct frame_host *to)
 {
 	memset(ip, 0, V4_BYTES);
 	ip[0] = 0x45;
-	ip[V4_TOS] = ecn;
-	weft__put16(ip + V4_LENGTH, V4_BYTES + payload_bytes);
 	weft__put16(ip + V4_FRAGMENT, DO_NOT_FRAGMENT);
 	ip[V4_TTL] = TTL;
 	ip[V4_PROTOCOL] = PROTOCOL_UDP;
 	memcpy(ip + V4_FROM, from->bytes, 4);
 	memcpy(ip + V4_TO, to->bytes, 4);
-	store_sum(ip + V4_SUM, weft__frame_sum_end(weft__frame_sum(ip, V4_BYTES, 0)));
 	return ip + V4_BYTES;
 }
 
-static uint8_t *put_v6(uint8_t *ip, const uint8_t *from, const uint8_t *to, uint8_t ecn, uint8_t next,
-		       uint32_t payload_bytes)
+static uint8_t *put_v6(uint8_t *ip, const uint8_t *from, const uint8_t *to, uint8_t next, uint32_t payload_bytes)
 {
 	memset(ip, 0, V6_BYTES);
 	ip[0] = 0x60;
-	ip[1] = (uint8_t)(ecn << 4);
 	weft__put16(ip + V6_LENGTH, payload_bytes);
 	ip[V6_NEXT] = next;
 	ip[V6_HOPS] = next == PROTOCOL_ICMP6 ? ND_HOPS : TTL;
@@ -54,41 +48,72 @@ static uint8_t *put_v6(uint8_t *ip, const uint8_t *from, const uint8_t *to, uint
 	return ip + V6_BYTES;
 }
 
-uint32_t weft__frame_write_head(uint8_t *bytes, const struct frame_end *from, const struct frame_end *to, uint8_t ecn,
-				uint32_t payload_bytes)
+static uint16_t folded(uint64_t sum)
+{
+	return (uint16_t)~weft__frame_sum_end(sum);
+}
+
+void weft__frame_template(struct frame_template *out, const struct frame_end *from, const struct frame_end *to)
 {
 	bool v4 = from->host.version == 4;
-	uint8_t *ip = put_ether(bytes, to->mac, from->mac, v4 ? TYPE_V4 : TYPE_V6);
-	uint32_t udp_bytes = UDP_BYTES + payload_bytes;
-	uint8_t *udp = v4 ? put_v4(ip, &from->host, &to->host, ecn, udp_bytes)
-			  : put_v6(ip, from->host.bytes, to->host.bytes, ecn, PROTOCOL_UDP, udp_bytes);
+	uint8_t *ip = put_ether(out->bytes, to->mac, from->mac, v4 ? TYPE_V4 : TYPE_V6);
+	uint8_t *udp = v4 ? put_v4(ip, &from->host, &to->host)
+			  : put_v6(ip, from->host.bytes, to->host.bytes, PROTOCOL_UDP, 0);
 
+	memset(udp, 0, UDP_BYTES);
 	weft__put16(udp + UDP_FROM, from->port);
 	weft__put16(udp + UDP_TO, to->port);
-	weft__put16(udp + UDP_LENGTH, udp_bytes);
-	weft__put16(udp + UDP_SUM, 0);
-	return (uint32_t)(udp - bytes) + UDP_BYTES;
+	out->head_bytes = v4 ? FRAME_V4_HEAD_BYTES : FRAME_V6_HEAD_BYTES;
+	out->ip_sum = v4 ? folded(weft__frame_sum(ip, V4_BYTES, 0)) : 0;
+	out->pseudo_sum = folded(weft__frame_sum_pseudo(ip, from->host.version, PROTOCOL_UDP, 0));
+	out->udp_sum = folded(weft__frame_sum(udp, UDP_BYTES, out->pseudo_sum));
 }
 
-void weft__frame_seal(uint8_t *frame, uint8_t version, uint32_t payload_bytes)
+/* What a field of 16 bits adds to a sum. */
+static uint64_t field(uint32_t value)
 {
-	uint8_t *ip = frame + FRAME_ETHER_BYTES, *udp = ip + (version == 4 ? V4_BYTES : V6_BYTES);
-	uint32_t udp_bytes = UDP_BYTES + payload_bytes;
-	uint16_t sum = weft__frame_sum_end(
-		weft__frame_sum(udp, udp_bytes, weft__frame_sum_pseudo(ip, version, PROTOCOL_UDP, udp_bytes)));
-
-	/* 0 says that there is none; the other zero says the same as a sum. */
-	store_sum(udp + UDP_SUM, sum ? sum : 0xffff);
+	return htobe16((uint16_t)value);
 }
 
-void weft__frame_seal_by_device(uint8_t *frame, uint8_t version, uint32_t payload_bytes)
+uint32_t weft__frame_write_head(uint8_t *bytes, const struct frame_template *template, uint8_t ecn,
+				uint32_t payload_bytes)
 {
-	uint8_t *ip = frame + FRAME_ETHER_BYTES, *udp = ip + (version == 4 ? V4_BYTES : V6_BYTES);
-	uint64_t sum = weft__frame_sum_pseudo(ip, version, PROTOCOL_UDP, UDP_BYTES + payload_bytes);
+	uint32_t head_bytes = template->head_bytes, udp_bytes = UDP_BYTES + payload_bytes;
+	uint8_t *ip = bytes + FRAME_ETHER_BYTES;
 
-	uint16_t half = (uint16_t)~weft__frame_sum_end(sum);
+	if (head_bytes == FRAME_V4_HEAD_BYTES) {
+		memcpy(bytes, template->bytes, FRAME_V4_HEAD_BYTES);
+		ip[V4_TOS] = ecn;
+		weft__put16(ip + V4_LENGTH, V4_BYTES + udp_bytes);
+		store_sum(ip + V4_SUM,
+			  weft__frame_sum_end(template->ip_sum + field(ecn) + field(V4_BYTES + udp_bytes)));
+	} else {
+		memcpy(bytes, template->bytes, FRAME_V6_HEAD_BYTES);
+		ip[1] = (uint8_t)(ecn << 4);
+		weft__put16(ip + V6_LENGTH, udp_bytes);
+	}
+	weft__put16(bytes + head_bytes - UDP_BYTES + UDP_LENGTH, udp_bytes);
+	return head_bytes;
+}
 
-	store_sum(udp + UDP_SUM, half ? half : 0xffff); /* as above, should nobody sum the rest */
+/* 0 says that there is none; the other zero says the same as a sum. */
+static void store_udp_sum(uint8_t *frame, const struct frame_template *template, uint16_t sum)
+{
+	store_sum(frame + template->head_bytes - UDP_BYTES + UDP_SUM, sum ? sum : 0xffff);
+}
+
+void weft__frame_seal(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes,
+		      uint64_t payload_sum)
+{
+	/* The length stands in the pseudo header, too. */
+	uint64_t heads_sum = template->udp_sum + 2 * field(UDP_BYTES + payload_bytes);
+
+	store_udp_sum(frame, template, weft__frame_sum_end(heads_sum + payload_sum));
+}
+
+void weft__frame_seal_by_device(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes)
+{
+	store_udp_sum(frame, template, folded(template->pseudo_sum + field(UDP_BYTES + payload_bytes)));
 }
 
 /* ---- questions and answers ---- */
@@ -128,7 +153,7 @@ static uint32_t put_nd(uint8_t *bytes, uint8_t type, uint8_t flags, const struct
 {
 	uint8_t *ip = put_ether(bytes, ether_to, own->mac, TYPE_V6);
 	uint32_t len = ND_BYTES + put_mark(ip + V6_BYTES + ND_BYTES, own);
-	uint8_t *icmp = put_v6(ip, own->host.bytes, to, 0, PROTOCOL_ICMP6, len);
+	uint8_t *icmp = put_v6(ip, own->host.bytes, to, PROTOCOL_ICMP6, len);
 
 	memset(icmp, 0, ND_BYTES);
 	icmp[ND_TYPE] = type;

@@ -38,10 +38,15 @@ void weft__neighbour_host(const struct neighbour *neighbour, struct frame_host *
 bool weft__neighbours_hear(struct neighbours *all, const struct frame_end *him, bool asked, uint64_t now_ns);
 /* Where he is; false: not known. Thread: any. */
 bool weft__neighbour_mac(struct neighbour *neighbour, uint8_t *mac);
+/* Where he is and what he says of himself, in one word that changes with either; 0: not known. Thread: any. */
+static inline uint64_t weft__neighbour_place(const struct neighbour *neighbour)
+{
+	return atomic_load_explicit(&neighbour->mac, memory_order_relaxed);
+}
 /* What he says of himself: enum frame_mark. Thread: any. */
 static inline unsigned int weft__neighbour_mark(const struct neighbour *neighbour)
 {
-	return (unsigned int)(atomic_load_explicit(&neighbour->mac, memory_order_relaxed) >> NEIGHBOUR_MARK);
+	return (unsigned int)(weft__neighbour_place(neighbour) >> NEIGHBOUR_MARK);
 }
 /* Whether he, or all, must be asked now; tells only one caller so. Thread: any. */
 enum neighbour_ask weft__neighbour_ask(struct neighbour *neighbour, uint64_t now_ns);

@@ -76,6 +76,7 @@ int weft__dpdk_route_open(struct weft_net_port *base, const struct weft_net_addr
 		return rc;
 	}
 	route->base.payload_max = payload_of(net);
+	weft__frame_template(&route->template, &net->own, &route->to);
 	*out = &route->base;
 	return 0;
 }

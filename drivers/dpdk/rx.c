@@ -12,29 +12,21 @@
 #define OTHERS_NS UINT64_C(1000000)
 
 /* Bytes that follow headers of another length than the buffers were laid out for. */
-static void align(struct dpdk_port *port, struct rte_mbuf *mbuf)
+static __attribute__((noinline, cold)) void align(struct dpdk_port *port, struct weft_net_rx *packet)
 {
-	char *bytes = rte_pktmbuf_mtod(mbuf, char *);
-	uint16_t odd = (uint16_t)((uintptr_t)bytes % WORD);
-
-	if (!odd)
-		return;
 	/* In front of them are headers, which have been read. */
-	memmove(bytes - odd, bytes, mbuf->data_len);
-	mbuf->data_off = (uint16_t)(mbuf->data_off - odd);
+	void *to = (void *)((uintptr_t)packet->data / WORD * WORD);
+
+	packet->data = memmove(to, packet->data, packet->len_bytes);
 	port->stats.copies++;
-	port->stats.copied_bytes += mbuf->data_len;
+	port->stats.copied_bytes += packet->len_bytes;
 }
 
 static void hand_up(struct dpdk_port *port, struct rte_mbuf *mbuf, struct weft_net_rx *packet)
 {
-	const struct dpdk_meta *meta = weft__dpdk_meta_of(mbuf);
 	unsigned int copies = port->net->device.copies;
 
-	*packet = (struct weft_net_rx){.data = rte_pktmbuf_mtod(mbuf, const void *),
-				       .len_bytes = mbuf->data_len,
-				       .ecn = meta->ecn,
-				       .from = meta->from};
+	packet->to = (struct weft_net_address){0};
 	port->held[port->held_count++] = mbuf;
 	port->stats.rx_packets++;
 	port->stats.rx_bytes += packet->len_bytes;
@@ -42,18 +34,25 @@ static void hand_up(struct dpdk_port *port, struct rte_mbuf *mbuf, struct weft_n
 	port->stats.copied_bytes += (uint64_t)copies * packet->len_bytes;
 }
 
-static void drop(struct dpdk_port *port, struct rte_mbuf *mbuf)
+static __attribute__((noinline, cold)) void drop(struct dpdk_port *port, struct rte_mbuf *mbuf)
 {
 	port->stats.rx_dropped++;
 	rte_pktmbuf_free(mbuf);
 }
 
-/* Gives it to the port that it names. */
-static void hand_over(struct dpdk_port *port, struct rte_mbuf *mbuf, unsigned int index)
+/* Gives it to the port that it names: the buffer has what the frame carried, and who sent it beside that. */
+static __attribute__((noinline)) void hand_over(struct dpdk_port *port, struct rte_mbuf *mbuf,
+						const struct weft_net_rx *packet)
 {
+	unsigned int index = weft__get16(packet->data);
 	struct dpdk_net *net = port->net;
 	struct rte_ring *ring = NULL;
 
+	mbuf->data_off = (uint16_t)RTE_PTR_DIFF(packet->data, mbuf->buf_addr);
+	mbuf->data_len = (uint16_t)packet->len_bytes;
+	mbuf->pkt_len = packet->len_bytes;
+	weft__dpdk_meta_of(mbuf)->from = packet->from;
+	weft__dpdk_meta_of(mbuf)->ecn = packet->ecn;
 	/* acquire: pairs with the release of port_open, after which there is a ring. */
 	if (index < WEFT_NET_PORTS_MAX && atomic_load_explicit(&net->open[index], memory_order_acquire))
 		ring = atomic_load_explicit(&net->rings[index], memory_order_relaxed);
@@ -61,21 +60,6 @@ static void hand_over(struct dpdk_port *port, struct rte_mbuf *mbuf, unsigned in
 		drop(port, mbuf);
 	else if (!index)
 		weft__dpdk_door_knock(net);
-}
-
-/* Leaves what it carries, and who sent it beside that. False: nothing that comes up. */
-static bool unwrap(struct dpdk_port *port, struct rte_mbuf *mbuf, const struct frame *frame)
-{
-	struct dpdk_meta *meta = weft__dpdk_meta_of(mbuf);
-
-	if (frame->payload_bytes < WEFT_NET_STEER_BYTES)
-		return false;
-	rte_pktmbuf_trim(mbuf, (uint16_t)(mbuf->data_len - frame->payload_at - frame->payload_bytes));
-	rte_pktmbuf_adj(mbuf, (uint16_t)frame->payload_at);
-	weft__dpdk_address_of(&frame->from, &meta->from);
-	meta->ecn = frame->ecn;
-	align(port, mbuf);
-	return true;
 }
 
 /* NONE says of UDP that nobody has summed it yet, since it has not left the machine: vhost and virtio have it so. */
@@ -91,51 +75,58 @@ static unsigned int checked(const struct rte_mbuf *mbuf)
 	return flags;
 }
 
-/* What came; true if it is in *packet. */
-static bool take_frame(struct dpdk_port *port, struct rte_mbuf *mbuf, struct weft_net_rx *packet)
+/* A frame that carries no packet. */
+static __attribute__((noinline, cold)) void take_other(struct dpdk_port *port, struct rte_mbuf *mbuf,
+						       const struct frame *frame)
 {
-	const uint8_t *head;
-	struct frame frame;
-	unsigned int index;
+	switch (frame->kind) {
+	case FRAME_QUESTION:
+	case FRAME_ANSWER:
+		weft__dpdk_heard(port, frame);
+		break;
+	case FRAME_FAREWELL:
+		if (port->net->device.apart)
+			atomic_store_explicit(&port->net->device.parted, true, memory_order_relaxed);
+		break;
+	case FRAME_UDP:
+	case FRAME_BAD:
+		port->stats.rx_dropped++;
+		break;
+	case FRAME_FOREIGN:
+		break;
+	}
+	rte_pktmbuf_free(mbuf);
+}
 
-	if (mbuf->nb_segs > 1 && rte_pktmbuf_linearize(mbuf) < 0) {
+/* What came; true if it is in *packet. */
+static __attribute__((flatten, noinline)) bool take_frame(struct dpdk_port *port, struct rte_mbuf *mbuf,
+							  struct weft_net_rx *packet)
+{
+	const uint8_t *bytes;
+	struct frame frame;
+
+	if (rte_pktmbuf_linearize(mbuf) < 0) {
 		drop(port, mbuf);
 		return false;
 	}
 	if (!weft__dpdk_untag(&port->net->device, mbuf)) {
-		rte_pktmbuf_free(mbuf);
+		take_other(port, mbuf, &(struct frame){.kind = FRAME_FOREIGN});
 		return false;
 	}
-	weft__frame_read(rte_pktmbuf_mtod(mbuf, const uint8_t *), mbuf->data_len, &port->net->own, checked(mbuf),
-			 &frame);
-	switch (frame.kind) {
-	case FRAME_UDP:
-		break;
-	case FRAME_QUESTION:
-	case FRAME_ANSWER:
-		weft__dpdk_heard(port, &frame);
-		rte_pktmbuf_free(mbuf);
-		return false;
-	case FRAME_FAREWELL:
-		if (port->net->device.apart)
-			atomic_store_explicit(&port->net->device.parted, true, memory_order_relaxed);
-		rte_pktmbuf_free(mbuf);
-		return false;
-	case FRAME_FOREIGN:
-		rte_pktmbuf_free(mbuf);
-		return false;
-	case FRAME_BAD:
-		drop(port, mbuf);
+	bytes = rte_pktmbuf_mtod(mbuf, const uint8_t *);
+	weft__frame_read(bytes, mbuf->data_len, &port->net->own, checked(mbuf), &frame);
+	if (frame.kind != FRAME_UDP || frame.payload_bytes < WEFT_NET_STEER_BYTES) {
+		take_other(port, mbuf, &frame);
 		return false;
 	}
-	if (!unwrap(port, mbuf, &frame)) {
-		drop(port, mbuf);
-		return false;
-	}
-	head = rte_pktmbuf_mtod(mbuf, const uint8_t *);
-	index = weft__get16(head);
-	if (index != port->base.index && !port->net->takes_all) {
-		hand_over(port, mbuf, index);
+	packet->data = bytes + frame.payload_at;
+	packet->len_bytes = frame.payload_bytes;
+	packet->ecn = frame.ecn;
+	weft__dpdk_address_of(&frame.from, &packet->from);
+	if ((uintptr_t)packet->data % WORD)
+		align(port, packet);
+	if (weft__get16(packet->data) != port->base.index && !port->net->takes_all) {
+		hand_over(port, mbuf, packet);
 		return false;
 	}
 	hand_up(port, mbuf, packet);
@@ -195,17 +186,24 @@ static void release(struct dpdk_port *port)
 	port->held_count = 0;
 }
 
-static unsigned int take_handed_over(struct dpdk_port *port, struct weft_net_rx *packets, unsigned int max)
+static __attribute__((noinline)) unsigned int take_handed_over(struct dpdk_port *port, struct weft_net_rx *packets,
+							       unsigned int max)
 {
 	struct rte_mbuf *mbufs[DPDK_BURST];
 	unsigned int count = rte_ring_dequeue_burst(port->ring, (void **)mbufs, max, NULL);
 
-	for (unsigned int i = 0; i < count; i++)
+	for (unsigned int i = 0; i < count; i++) {
+		packets[i].data = rte_pktmbuf_mtod(mbufs[i], const void *);
+		packets[i].len_bytes = mbufs[i]->data_len;
+		packets[i].ecn = weft__dpdk_meta_of(mbufs[i])->ecn;
+		packets[i].from = weft__dpdk_meta_of(mbufs[i])->from;
 		hand_up(port, mbufs[i], &packets[i]);
+	}
 	return count;
 }
 
-unsigned int weft__dpdk_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max)
+__attribute__((flatten)) unsigned int weft__dpdk_rx(struct weft_net_port *base, struct weft_net_rx *packets,
+						    unsigned int max)
 {
 	struct dpdk_port *port = weft__dpdk_port_of(base);
 	unsigned int count = 0;

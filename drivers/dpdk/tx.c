@@ -38,40 +38,52 @@ static void count_sent(struct dpdk_port *port, uint32_t len)
 
 /* ---- frames ---- */
 
-static void seal(const struct dpdk_net *net, struct rte_mbuf *mbuf, uint8_t *frame, uint32_t len)
+static void seal(const struct dpdk_net *net, const struct frame_template *template, struct rte_mbuf *mbuf,
+		 uint8_t *frame, uint32_t len)
 {
 	bool v4 = net->own.host.version == 4;
 
 	if (!net->device.sums_tx) {
-		weft__frame_seal(frame, net->own.host.version, len);
+		weft__frame_seal(frame, template, len, weft__frame_sum(frame + template->head_bytes, len, 0));
 		return;
 	}
-	weft__frame_seal_by_device(frame, net->own.host.version, len);
+	weft__frame_seal_by_device(frame, template, len);
 	mbuf->l2_len = FRAME_ETHER_BYTES;
 	mbuf->l3_len = v4 ? V4_BYTES : V6_BYTES;
 	mbuf->ol_flags |= RTE_MBUF_F_TX_UDP_CKSUM | (v4 ? RTE_MBUF_F_TX_IPV4 : RTE_MBUF_F_TX_IPV6);
 }
 
-/* Has a frame come from the port that leads it to the worker that it is for, if its host wants that. */
-static void steer(const struct dpdk_net *net, struct dpdk_route *route, const struct weft_net_tx *packet, uint8_t *udp)
+/* Frames come from the port that leads them to the worker. The runner's come from our own, which is how hosts get to know it. */
+static __attribute__((noinline, cold)) void make_template(const struct dpdk_net *net, struct dpdk_route *route,
+							  uint64_t place, unsigned int worker)
 {
-	unsigned int worker = weft__get16(packet->pieces[0].data);
+	struct frame_end from = net->own;
 
-	/* The runner's comes from our own port, which is how hosts get to know it. */
-	if (!worker || !route->direct || !(weft__neighbour_mark(route->neighbour) & FRAME_STEERS))
-		return;
-	if (route->steered != worker) {
-		route->steered = worker;
-		route->steered_port = weft__steer_port(&net->own, &route->to, (worker - 1) % STEER_BUCKETS);
-	}
-	weft__put16(udp + UDP_FROM, route->steered_port);
+	(void)weft__neighbour_mac(route->neighbour, route->to.mac);
+	if (worker)
+		from.port = weft__steer_port(&net->own, &route->to, (worker - 1) % STEER_BUCKETS);
+	weft__frame_template(&route->template, &from, &route->to);
+	route->template_place = place;
+	route->template_worker = worker;
+}
+
+static const struct frame_template *template_for(const struct dpdk_net *net, const struct weft_net_tx *packet)
+{
+	struct dpdk_route *route = weft__dpdk_route_of(packet->route);
+	uint64_t place = weft__neighbour_place(route->neighbour);
+	bool steers = place >> NEIGHBOUR_MARK & FRAME_STEERS && route->direct;
+	unsigned int worker = steers ? weft__get16(packet->pieces[0].data) : 0;
+
+	if (place != route->template_place || worker != route->template_worker)
+		make_template(net, route, place, worker);
+	return &route->template;
 }
 
 /* NULL: there is no buffer now. */
 static struct rte_mbuf *make_frame(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len)
 {
-	struct dpdk_route *route = weft__dpdk_route_of(packet->route);
 	struct dpdk_net *net = port->net;
+	const struct frame_template *template = template_for(net, packet);
 	struct rte_mbuf *mbuf = rte_pktmbuf_alloc(net->device.pool);
 	uint32_t head_bytes;
 	uint8_t *frame;
@@ -80,12 +92,11 @@ static struct rte_mbuf *make_frame(struct dpdk_port *port, const struct weft_net
 		return NULL;
 	/* There is room: a packet is no longer than the MTU. */
 	frame = rte_pktmbuf_mtod(mbuf, uint8_t *);
-	head_bytes = weft__frame_write_head(frame, &net->own, &route->to, packet->ecn, len);
-	steer(net, route, packet, frame + head_bytes - UDP_BYTES);
+	head_bytes = weft__frame_write_head(frame, template, packet->ecn, len);
 	gather(port, frame + head_bytes, packet, len);
 	mbuf->data_len = (uint16_t)(head_bytes + len);
 	mbuf->pkt_len = mbuf->data_len;
-	seal(net, mbuf, frame, len);
+	seal(net, template, mbuf, frame, len);
 	weft__dpdk_tag(&net->device, mbuf);
 	return mbuf;
 }
@@ -285,7 +296,8 @@ void weft__dpdk_reap(struct weft_net_port *base)
 /* ---- bursts ---- */
 
 /* Puts one where it belongs; false: not now. What is before it has been sent. */
-static bool send_elsewhere(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len)
+static __attribute__((noinline)) bool send_elsewhere(struct dpdk_port *port, const struct weft_net_tx *packet,
+						     uint32_t len)
 {
 	if (len > packet->route->payload_max) {
 		port->stats.tx_dropped++;
@@ -298,7 +310,7 @@ static bool send_elsewhere(struct dpdk_port *port, const struct weft_net_tx *pac
 /* Whether it can go to the device as it is; nothing may overtake what waits. */
 static bool is_ready(struct dpdk_port *port, struct dpdk_route *route)
 {
-	if (route->own || route->waiting_count || !weft__neighbour_mac(route->neighbour, route->to.mac))
+	if (route->own || route->waiting_count || !weft__neighbour_place(route->neighbour))
 		return false;
 	weft__dpdk_ask(port, route, weft_worker_now(port->worker));
 	return true;
@@ -313,7 +325,8 @@ static bool add_to_batch(struct dpdk_port *port, const struct weft_net_tx *packe
 	return mbuf != NULL;
 }
 
-unsigned int weft__dpdk_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
+__attribute__((flatten)) unsigned int weft__dpdk_tx(struct weft_net_port *base, const struct weft_net_tx *packets,
+						    unsigned int count)
 {
 	struct dpdk_port *port = weft__dpdk_port_of(base);
 	unsigned int done = 0, left = 0;

@@ -55,6 +55,18 @@ static void make(struct weft_net_address *out, enum kind kind, uint8_t len_bytes
 	memcpy(out->bytes + HOST_AT, host, host_bytes);
 }
 
+/* In one word: whoever compares it next would wait for single bytes to have been written. */
+static void make_v4(struct weft_net_address *out, const void *host, uint16_t port)
+{
+	uint32_t number;
+	uint64_t word;
+
+	memcpy(&number, host, sizeof number);
+	word = htobe64((uint64_t)LEN_V4 << 56 | (uint64_t)KIND_V4 << 48 | (uint64_t)port << 32 | ntohl(number));
+	memset(out, 0, sizeof *out);
+	memcpy(out, &word, sizeof word);
+}
+
 uint16_t weft__ip_address_port(const struct weft_net_address *address)
 {
 	return (uint16_t)(address->bytes[PORT_AT] << 8 | address->bytes[PORT_AT + 1]);
@@ -71,7 +83,7 @@ void weft__ip_address_set_port(struct weft_net_address *address, uint16_t port)
 static void from_v6(const struct in6_addr *host, uint32_t scope, struct weft_net_address *out)
 {
 	if (IN6_IS_ADDR_V4MAPPED(host)) {
-		make(out, KIND_V4, LEN_V4, host->s6_addr + 12, 4);
+		make_v4(out, host->s6_addr + 12, 0);
 		return;
 	}
 	make(out, KIND_V6, LEN_V6, host, sizeof *host);
@@ -82,8 +94,7 @@ static void from_v6(const struct in6_addr *host, uint32_t scope, struct weft_net
 bool weft__ip_address_from(const union ip_sockaddr *from, struct weft_net_address *out)
 {
 	if (from->any.sa_family == AF_INET) {
-		make(out, KIND_V4, LEN_V4, &from->v4.sin_addr, 4);
-		weft__ip_address_set_port(out, ntohs(from->v4.sin_port));
+		make_v4(out, &from->v4.sin_addr, ntohs(from->v4.sin_port));
 		return true;
 	}
 	if (from->any.sa_family == AF_INET6) {
@@ -125,10 +136,11 @@ uint8_t weft__ip_address_split(const struct weft_net_address *address, uint8_t h
 
 void weft__ip_address_join(uint8_t version, const uint8_t *host, uint16_t port, struct weft_net_address *out)
 {
-	if (version == 4)
-		make(out, KIND_V4, LEN_V4, host, 4);
-	else
-		make(out, KIND_V6, LEN_V6, host, 16);
+	if (version == 4) {
+		make_v4(out, host, port);
+		return;
+	}
+	make(out, KIND_V6, LEN_V6, host, 16);
 	weft__ip_address_set_port(out, port);
 }
 

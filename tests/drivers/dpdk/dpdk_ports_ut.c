@@ -6,6 +6,7 @@
 #include "dpdk/steer.h"
 #include "node.h"
 #include "suite.h"
+#include "whole_frame.h"
 
 #include <CUnit/Basic.h>
 #include <rte_eal.h>
@@ -106,13 +107,11 @@ static bool may_choose(const struct weft_net_route *route, const struct frame_en
 	uint8_t bytes[FRAME_HEAD_MAX + PAYLOAD];
 	struct frame_end from = *him;
 	uint64_t before = near.ports[0].got;
-	uint32_t head;
+	uint8_t payload[PAYLOAD];
 
 	from.port = 50000;
-	head = weft__frame_write_head(bytes, &from, own, 0, PAYLOAD);
-	node_packet(bytes + head, PAYLOAD, 1, 7);
-	weft__frame_seal(bytes, 4, PAYLOAD);
-	give(bytes, head + PAYLOAD);
+	node_packet(payload, PAYLOAD, 1, 7);
+	give(bytes, whole_frame(bytes, &from, own, 0, payload, PAYLOAD));
 	CU_ASSERT_TRUE_FATAL(NODES_UNTIL(near.ports[0].got == before + 1));
 	return weft_net_is_from(route, &near.ports[0].last_from);
 }

@@ -5,6 +5,7 @@
  */
 #include "golden.h"
 #include "suite.h"
+#include "whole_frame.h"
 
 #include <CUnit/Basic.h>
 #include <stdlib.h>
@@ -237,8 +238,7 @@ static void nobody_speaks_from_a_group(void)
 	uint32_t len;
 
 	group.host.bytes[0] = 224;
-	len = weft__frame_write_head(bytes, &group, &golden_him4, 0, 0);
-	weft__frame_seal(bytes, 4, 0);
+	len = whole_frame(bytes, &group, &golden_him4, 0, "", 0);
 	CU_ASSERT_EQUAL(read_by(&golden_him4, bytes, len).kind, FRAME_BAD);
 	group = golden_own4;
 	group.mac[0] |= 1;

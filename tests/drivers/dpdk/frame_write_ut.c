@@ -4,6 +4,7 @@
  */
 #include "golden.h"
 #include "suite.h"
+#include "whole_frame.h"
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
@@ -29,10 +30,7 @@ static bool is_golden(const char *name, const uint8_t *bytes, uint32_t len)
 
 static uint32_t write_udp(uint8_t *bytes, const struct frame_end *from, const struct frame_end *to, uint8_t ecn)
 {
-	uint32_t head = weft__frame_write_head(bytes, from, to, ecn, GOLDEN_PAYLOAD_BYTES);
-
-	memcpy(bytes + head, golden_payload, GOLDEN_PAYLOAD_BYTES);
-	return head + GOLDEN_PAYLOAD_BYTES;
+	return whole_frame(bytes, from, to, ecn, golden_payload, GOLDEN_PAYLOAD_BYTES);
 }
 
 static void packets_are_as_they_always_were(void)
@@ -41,11 +39,9 @@ static void packets_are_as_they_always_were(void)
 	uint32_t len = write_udp(bytes, &golden_own4, &golden_him4, 2);
 
 	CU_ASSERT_EQUAL(len, FRAME_V4_HEAD_BYTES + GOLDEN_PAYLOAD_BYTES);
-	weft__frame_seal(bytes, 4, GOLDEN_PAYLOAD_BYTES);
 	CU_ASSERT_TRUE(is_golden("udp4", bytes, len));
 	len = write_udp(bytes, &golden_own6, &golden_him6, 3);
 	CU_ASSERT_EQUAL(len, FRAME_V6_HEAD_BYTES + GOLDEN_PAYLOAD_BYTES);
-	weft__frame_seal(bytes, 6, GOLDEN_PAYLOAD_BYTES);
 	CU_ASSERT_TRUE(is_golden("udp6", bytes, len));
 }
 
@@ -62,9 +58,11 @@ static void what_a_device_sums_comes_out_the_same(void)
 		uint8_t version = cases[i].from->host.version, bytes[GOLDEN_MAX];
 		uint32_t len = write_udp(bytes, cases[i].from, cases[i].to, cases[i].ecn);
 		uint8_t *udp = bytes + FRAME_ETHER_BYTES + (version == 4 ? V4_BYTES : V6_BYTES);
+		struct frame_template template;
 		uint16_t sum;
 
-		weft__frame_seal_by_device(bytes, version, GOLDEN_PAYLOAD_BYTES);
+		weft__frame_template(&template, cases[i].from, cases[i].to);
+		weft__frame_seal_by_device(bytes, &template, GOLDEN_PAYLOAD_BYTES);
 		sum = weft__frame_sum_end(weft__frame_sum(udp, UDP_BYTES + GOLDEN_PAYLOAD_BYTES, 0));
 		memcpy(udp + UDP_SUM, &sum, sizeof sum);
 		CU_ASSERT_TRUE(is_golden(cases[i].name, bytes, len));
@@ -119,6 +117,22 @@ static void what_a_host_says_of_itself_is_read_again(void)
 	}
 }
 
+/* As RFC 1071 says it, of bytes that are mostly ones, so that much is carried. */
+static void sums_are_right_at_any_length(void)
+{
+	static uint8_t bytes[9001];
+	uint32_t plain = 0;
+
+	for (size_t i = 0; i < sizeof bytes; i++)
+		bytes[i] = i % 7 ? 0xff : (uint8_t)(i * 31);
+	for (size_t len = 1; len < sizeof bytes; len++) {
+		plain += len % 2 ? bytes[len] << 8 : bytes[len];
+		plain = (plain & 0xffff) + (plain >> 16);
+		if (be16toh(weft__frame_sum_end(weft__frame_sum(bytes + 1, len, 0))) != (uint16_t)~plain)
+			CU_FAIL_FATAL("another sum");
+	}
+}
+
 /* Of all payloads of two bytes, one sums up to what would say that there is no sum. */
 static void a_sum_of_nothing_is_never_written(void)
 {
@@ -126,11 +140,9 @@ static void a_sum_of_nothing_is_never_written(void)
 
 	for (uint32_t i = 0; i <= UINT16_MAX; i++) {
 		uint8_t bytes[GOLDEN_MAX];
-		uint32_t head = weft__frame_write_head(bytes, &golden_own4, &golden_him4, 0, 2);
+		uint32_t head = whole_frame(bytes, &golden_own4, &golden_him4, 0, &(uint16_t){(uint16_t)i}, 2) - 2;
 		struct frame frame;
 
-		weft__put16(bytes + head, i);
-		weft__frame_seal(bytes, 4, 2);
 		all_ones += weft__get16(bytes + head - UDP_BYTES + UDP_SUM) == 0xffff;
 		if (weft__get16(bytes + head - UDP_BYTES + UDP_SUM) == 0)
 			CU_FAIL_FATAL("a sum of 0");
@@ -148,6 +160,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(what_a_device_sums_comes_out_the_same),
 		SUITE_CASE(questions_and_answers_are_as_they_always_were),
 		SUITE_CASE(what_a_host_says_of_itself_is_read_again),
+		SUITE_CASE(sums_are_right_at_any_length),
 		SUITE_CASE(a_sum_of_nothing_is_never_written),
 	};
 
