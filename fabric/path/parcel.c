@@ -11,6 +11,7 @@
 #define LARGE_BUFFER_BYTES 16384u
 /* What was lost so often is refused by a receiver that has no place for it: the others may go before. */
 #define REFUSED_LOSSES 4u
+#define NAME_PLACE_BITS 16u
 
 uint32_t weft__parcel_room(const struct weft__parcel *parcel)
 {
@@ -26,14 +27,14 @@ void *weft__parcel_name(const struct weft__parcel *parcel)
 {
 	size_t index = (size_t)(parcel - weft__path_port(parcel->path)->parcels);
 
-	return (void *)(uintptr_t)((index + 1) << 16 | parcel->generation);
+	return (void *)(uintptr_t)(parcel->generation << NAME_PLACE_BITS | (index + 1));
 }
 
 struct weft__parcel *weft__parcel_of(struct weft__path_port *port, void *name)
 {
-	struct weft__parcel *parcel = &port->parcels[((uintptr_t)name >> 16) - 1];
+	struct weft__parcel *parcel = &port->parcels[(uintptr_t)name % (1u << NAME_PLACE_BITS) - 1];
 
-	return parcel->generation == ((uintptr_t)name & 0xffff) && parcel->path ? parcel : NULL;
+	return parcel->path && weft__parcel_name(parcel) == name ? parcel : NULL;
 }
 
 /*
@@ -74,7 +75,7 @@ static struct weft__parcel *parcel_new(struct weft__path *path, unsigned int que
 					.queue = (uint8_t)queue,
 					.state = WEFT__PARCEL_OPEN,
 					.extra = extra,
-					.generation = (uint16_t)(parcel->generation + 1)};
+					.generation = parcel->generation + 1};
 	weft_list_init(&parcel->link);
 	weft_list_init(&parcel->in_order);
 	weft_list_init(&parcel->in_sent);

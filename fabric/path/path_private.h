@@ -46,11 +46,11 @@ struct weft__parcel {
 	struct weft_buf *buf;
 	struct weft__path *path;
 	struct weft__outgoing *outgoing; /* whose bytes come last; NULL: none */
+	uint64_t generation;             /* how often its place was used */
 	uint64_t chunk_offset;
 	uint32_t chunk_len_bytes;
 	uint32_t len_bytes; /* of frames in buf */
 	uint16_t packets;   /* under way with it */
-	uint16_t generation;
 	uint8_t state, queue;
 	uint16_t messages; /* small ones in it */
 	uint8_t losses;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Free entries of a table, by the link in each: first those that were never used, in turn, then those given back, the longest
- * ago first. So memory is touched only as it is used, and opening a port costs nothing that grows with its tables.
+ * Free entries of a table, by the link in each: first the one that was given back last, which is still in the cache, then those
+ * that were never used. So memory is touched only as it is needed, and opening a port costs nothing that grows with its tables.
  */
 #ifndef WEFT_PATH_PLACES_H
 #define WEFT_PATH_PLACES_H
@@ -30,7 +30,7 @@ static inline struct weft_list *weft__places_take(struct weft__places *places)
 {
 	struct weft_list *link = (struct weft_list *)(void *)places->unused;
 
-	if (!places->unused_count)
+	if (!weft_list_empty(&places->free) || !places->unused_count)
 		return weft_list_pop_front(&places->free);
 	places->unused += places->size_bytes;
 	places->unused_count--;
@@ -40,7 +40,7 @@ static inline struct weft_list *weft__places_take(struct weft__places *places)
 
 static inline void weft__places_give(struct weft__places *places, struct weft_list *link)
 {
-	weft_list_push_back(&places->free, link);
+	weft_list_push_front(&places->free, link);
 }
 
 #endif
