@@ -88,7 +88,7 @@ static void begin_round(struct weft__path_port *port)
 }
 
 /* About once in a round trip, when the budget is what limits us. */
-static void adapt(struct weft__path_port *port)
+static __attribute__((noinline)) void adapt(struct weft__path_port *port)
 {
 	double share = port->round_packets ? (double)port->round_marked / port->round_packets : 0;
 

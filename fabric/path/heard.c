@@ -6,7 +6,7 @@
 #include "path/path_private.h"
 
 /* False: the path has ended over it, or parted. */
-static bool see_to(struct weft__path *path, const struct weft__ack *ack)
+static __attribute__((noinline)) bool see_to(struct weft__path *path, const struct weft__ack *ack)
 {
 	struct weft__path_port *port = weft__path_port(path);
 
@@ -32,25 +32,30 @@ void weft__heard_see_to(struct weft__path_port *port)
 {
 	struct weft__path *path = port->heard_path;
 
+	if (!path)
+		return;
 	port->heard_path = NULL;
-	if (path)
-		(void)see_to(path, &port->heard);
+	(void)see_to(path, &port->heard);
 }
 
 bool weft__heard_take(struct weft__path *path, const struct weft__ack *ack)
 {
 	struct weft__path_port *port = weft__path_port(path);
 
+	/* The one that came before goes first; but over it a path that parts might be freed. */
+	if (path->state == WEFT__PATH_UP)
+		weft__heard_see_to(port);
+	return see_to(path, ack);
+}
+
+uint32_t weft__heard_take_usual(struct weft__path *path, const unsigned char *frame, uint32_t left_bytes)
+{
+	struct weft__path_port *port = weft__path_port(path);
+
 	/* One of many ranges tells of losses; and what was not sent yet may be when this one is looked at. */
-	if (path->state != WEFT__PATH_UP || ack->range_count != 1 || ack->ranges[0].last >= path->recovery.next_number)
-		return see_to(path, ack);
-	weft__heard_see_to(port);
+	if (port->heard_path || !weft__plain_ack_read(frame, left_bytes, &port->heard) ||
+	    port->heard.ranges[0].last >= path->recovery.next_number)
+		return 0;
 	port->heard_path = path;
-	port->heard.delay_ns = ack->delay_ns;
-	port->heard.range_count = 1;
-	port->heard.ranges[0].first = ack->ranges[0].first;
-	port->heard.ranges[0].last = ack->ranges[0].last;
-	port->heard.ce_count = ack->ce_count;
-	port->heard.has_ecn = ack->has_ecn;
-	return true;
+	return WEFT__ACK_MIN;
 }

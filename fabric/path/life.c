@@ -235,7 +235,7 @@ static uint64_t keep_deadline(const struct weft__path *path)
 	return later_of(path->heard_ns, path->said_ns) + IDLE_PING_NS;
 }
 
-void weft__path_wake_by(struct weft__path *path, uint64_t deadline_ns)
+__attribute__((noinline)) void weft__path_wake_by(struct weft__path *path, uint64_t deadline_ns)
 {
 	/* One that is due sooner finds out what is left to wait for. */
 	if (!weft_timer_is_set(&path->timer) || path->timer.deadline_ns > deadline_ns)

@@ -17,12 +17,6 @@
 #define HURRY_BIT 0x8u
 #define MICROSECOND_NS UINT64_C(1000)
 
-static void put16(unsigned char *to, uint16_t value)
-{
-	value = htole16(value);
-	memcpy(to, &value, sizeof value);
-}
-
 static void put32(unsigned char *to, uint32_t value)
 {
 	value = htole32(value);
@@ -63,11 +57,9 @@ static uint64_t get64(const unsigned char *from)
 
 void weft__packet_head_write(const struct weft__packet_head *head, unsigned char *to)
 {
-	to[0] = (unsigned char)(head->steer >> 8);
-	to[1] = (unsigned char)head->steer;
-	to[2] = (unsigned char)(WEFT__WIRE_VERSION << 4 | head->form);
-	to[3] = head->epoch;
-	put32(to + TAG_AT, 0);
+	/* In whole words, as the check sum reads them next: it would wait for single bytes to have been written. */
+	put64(to, __builtin_bswap16(head->steer) | (WEFT__WIRE_VERSION << 4 | head->form) << 16 |
+			  (uint32_t)head->epoch << 24);
 	put64(to + PATH_AT, head->path);
 	put64(to + NUMBER_AT, head->number);
 }
@@ -106,10 +98,10 @@ void weft__packet_seal(unsigned char *head, const struct weft_net_piece *pieces,
 
 bool weft__packet_intact(const unsigned char *packet, size_t len_bytes)
 {
-	unsigned char begin[TAG_AT + TAG_BYTES] = {0}; /* with no tag */
+	unsigned char begin[TAG_AT + TAG_BYTES];
 	uint32_t crc;
 
-	memcpy(begin, packet, TAG_AT);
+	put64(begin, get32(packet)); /* with no tag */
 	crc = weft_crc32c(0, begin, sizeof begin);
 	crc = weft_crc32c(crc, packet + sizeof begin, len_bytes - sizeof begin);
 	return get32(packet + TAG_AT) == crc;
@@ -123,10 +115,7 @@ bool weft__packet_intact(const unsigned char *packet, size_t len_bytes)
 static void head_write(unsigned char *to, enum weft__frame_kind kind, unsigned int class_, unsigned int stream,
 		       uint32_t len_bytes, uint32_t sequence)
 {
-	to[0] = (unsigned char)(class_ << KIND_BITS | kind);
-	to[1] = (unsigned char)stream;
-	put16(to + 2, (uint16_t)len_bytes);
-	put32(to + 4, sequence);
+	put64(to, class_ << KIND_BITS | kind | (stream & 0xff) << 8 | len_bytes << 16 | (uint64_t)sequence << 32);
 }
 
 void weft__message_write(unsigned char *to, unsigned int class_, unsigned int stream, uint32_t sequence, uint64_t meta,
@@ -229,6 +218,12 @@ static int ack_read(const unsigned char *from, uint32_t room_bytes, uint32_t cou
 			return -WEFT_EPROTO;
 		last = ack->ranges[i].first - gap;
 	}
+}
+
+bool weft__plain_ack_read(const unsigned char *frame, uint32_t left_bytes, struct weft__ack *ack)
+{
+	return left_bytes >= WEFT__ACK_MIN && (frame[0] & ((1u << KIND_BITS) - 1)) == WEFT__FRAME_ACK && !frame[1] &&
+	       get16(frame + 2) == 1 && ack_read(frame, left_bytes, 1, ack) == 0;
 }
 
 /* How long the frame is, data included; 0: no such frame. */

@@ -115,6 +115,8 @@ void weft__padded_ping_write(unsigned char *to, uint32_t padding_bytes);
 /* Writes as many ranges as fit into room_bytes (at least WEFT__ACK_MIN), newest first; returns its length. */
 uint32_t weft__ack_write(unsigned char *to, uint32_t room_bytes, const struct weft__ack *ack);
 
+/* Reads a frame if it is an acknowledgement of one range, which has WEFT__ACK_MIN bytes; false: it is something else, or nothing. */
+bool weft__plain_ack_read(const unsigned char *frame, uint32_t left_bytes, struct weft__ack *ack);
 /* Reads the frame at `at` if it is a small message, and whole; false: it is something else, or nothing. */
 bool weft__message_read(const unsigned char *packet, uint32_t len_bytes, uint32_t at, struct weft__message *message);
 /*

@@ -13,7 +13,7 @@
 #define REFUSED_LOSSES 4u
 #define NAME_PLACE_BITS 16u
 
-uint32_t weft__parcel_room(const struct weft__parcel *parcel)
+static uint32_t room_of(const struct weft__parcel *parcel)
 {
 	uint32_t room = weft__path_payload(parcel->path) - WEFT__PACKET_HEAD - WEFT__ACK_MIN;
 
@@ -56,20 +56,12 @@ static bool has_place(const struct weft__path *path, enum rank rank, bool *extra
 			   weft__path_port(path)->used[WEFT__TABLE_PARCELS] < WEFT__PORT_PARCELS);
 }
 
-static struct weft__parcel *parcel_new(struct weft__path *path, unsigned int queue, enum rank rank, uint32_t room_bytes)
+static struct weft__parcel *parcel_in(struct weft__path *path, unsigned int queue, struct weft_buf *buf, bool extra)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	struct weft__parcel *parcel;
-	struct weft_buf *buf;
-	bool extra;
+	struct weft__parcel *parcel = WEFT_CONTAINER_OF(weft__places_take(&port->free_parcels), struct weft__parcel,
+							link);
 
-	if (!has_place(path, rank, &extra))
-		return NULL;
-	if (weft_pool_get(port->pool, room_bytes, &buf) < 0) {
-		weft__path_wants_memory(port, room_bytes);
-		return NULL;
-	}
-	parcel = WEFT_CONTAINER_OF(weft__places_take(&port->free_parcels), struct weft__parcel, link);
 	*parcel = (struct weft__parcel){.buf = buf,
 					.path = path,
 					.queue = (uint8_t)queue,
@@ -82,6 +74,51 @@ static struct weft__parcel *parcel_new(struct weft__path *path, unsigned int que
 	path->parcel_count++;
 	path->source->extra_parcels += extra;
 	weft__share_count(port, path->source, WEFT__TABLE_PARCELS, 1);
+	return parcel;
+}
+
+static struct weft__parcel *parcel_new(struct weft__path *path, unsigned int queue, enum rank rank, uint32_t room_bytes)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	struct weft_buf *buf;
+	bool extra;
+
+	if (!has_place(path, rank, &extra))
+		return NULL;
+	if (weft_pool_get(port->pool, room_bytes, &buf) < 0) {
+		weft__path_wants_memory(port, room_bytes);
+		return NULL;
+	}
+	return parcel_in(path, queue, buf, extra);
+}
+
+/* It is for small messages, which come after all that there are. */
+static void line_up(struct weft__parcel *parcel)
+{
+	parcel->large_before = parcel->path->large_number;
+	parcel->small_before = parcel->path->small_number;
+	weft_list_push_back(&parcel->path->small, &parcel->in_order);
+}
+
+struct weft_buf *weft__parcel_buffer(struct weft__path *path)
+{
+	struct weft_buf *buf;
+	bool extra;
+
+	if (!has_place(path, MESSAGES, &extra) ||
+	    weft_pool_get(weft__path_port(path)->pool, SMALL_BUFFER_BYTES, &buf) < 0)
+		return NULL;
+	return buf;
+}
+
+struct weft__parcel *weft__parcel_around(struct weft__path *path, enum weft_class class_, struct weft_buf *buf,
+					 uint32_t at, uint32_t len_bytes)
+{
+	struct weft__parcel *parcel = parcel_in(path, class_, buf, false);
+
+	parcel->at = (uint16_t)at;
+	parcel->len_bytes = len_bytes;
+	line_up(parcel);
 	return parcel;
 }
 
@@ -98,11 +135,11 @@ struct weft__parcel *weft__parcel_open(struct weft__path *path, unsigned int que
 
 	path->roomy[queue] = false;
 	path->open[queue] = parcel;
-	if (parcel && queue != WEFT__QUEUE_OWN) {
-		parcel->large_before = path->large_number;
-		parcel->small_before = path->small_number;
-		weft_list_push_back(&path->small, &parcel->in_order);
-	}
+	if (!parcel)
+		return NULL;
+	parcel->room_bytes = (uint16_t)room_of(parcel);
+	if (queue != WEFT__QUEUE_OWN)
+		line_up(parcel);
 	return parcel;
 }
 

@@ -11,8 +11,11 @@
 
 /* An empty one, open in its queue; NULL: full. */
 struct weft__parcel *weft__parcel_open(struct weft__path *path, unsigned int queue);
-/* Bytes of frames that it can hold. */
-uint32_t weft__parcel_room(const struct weft__parcel *parcel);
+/* The same in two steps, with no other parcel made between them: a buffer for any packet of one small message (NULL: full), and
+ * then the parcel, on no list, of the frames that lie at `at` in it. */
+struct weft_buf *weft__parcel_buffer(struct weft__path *path);
+struct weft__parcel *weft__parcel_around(struct weft__path *path, enum weft_class class_, struct weft_buf *buf,
+					 uint32_t at, uint32_t len_bytes);
 /* Whatever is open in that queue waits to be sent. */
 void weft__parcel_shut(struct weft__path *path, unsigned int queue);
 /* Takes it off the list on which it waits. */
@@ -39,6 +42,29 @@ static inline uint32_t weft__parcel_packet_bytes(const struct weft__parcel *parc
 /* Frees all of a path that ends. */
 void weft__parcels_drop(struct weft__path *path);
 extern const struct weft__recovery_events weft__parcel_events;
+
+/* ---- next.c: which one goes out next ---- */
+
+bool weft__next_is_there(const struct weft__path *path);
+/* Whether there is something small that is urgent, or may be: it waits neither for its pace nor for bulk to arrive. */
+bool weft__next_is_urgent(const struct weft__path *path);
+/* Whether a small message would have nothing to wait for. */
+bool weft__next_is_free(const struct weft__path *path);
+/* NULL: none that may go. */
+struct weft__parcel *weft__next_take(struct weft__path *path);
+/* It has not gone after all, and is the next of its queue. */
+void weft__next_put_back(struct weft__parcel *parcel);
+/* One with small messages goes out for the first time. */
+void weft__next_goes_first(struct weft__parcel *parcel);
+
+/* ---- transmit.c: one that goes out alone, before it is in anybody's books ---- */
+
+/* Begins a packet for a frame of a small message, which belongs at *at of the buffer. NULL: it has to wait for its turn. */
+struct weft_buf *weft__alone_begin(struct weft__path *path, uint32_t frame_bytes, uint32_t *at);
+/* False: the network is full, and the buffer is gone. */
+bool weft__alone_send(struct weft__path *path, struct weft_buf *buf, uint32_t len_bytes);
+/* And this is its parcel. */
+void weft__alone_sent(struct weft__parcel *parcel);
 
 /* ---- cut.c: parcels that were made for longer packets ---- */
 

@@ -49,8 +49,9 @@ struct weft__parcel {
 	uint64_t generation;             /* how often its place was used */
 	uint64_t chunk_offset;
 	uint32_t chunk_len_bytes;
-	uint32_t len_bytes; /* of frames in buf */
-	uint16_t packets;   /* under way with it */
+	uint32_t len_bytes;  /* of frames in buf */
+	uint16_t packets;    /* under way with it */
+	uint16_t room_bytes; /* for frames, while it is open */
 	uint8_t state, queue;
 	uint16_t messages; /* small ones in it */
 	uint8_t losses;
@@ -421,8 +422,10 @@ void weft__path_see_to_control(struct weft__path_port *port);
 
 /* ---- heard.c: acknowledgements come in ---- */
 
-/* Takes one of a path that has not ended, to see to it now or soon; false: the path has ended over it, or parted. */
+/* Takes one of a path that has not ended, and sees to it; false: the path has ended over it, or parted. */
 bool weft__heard_take(struct weft__path *path, const struct weft__ack *ack);
+/* Takes the frame of a path that is up if it is the usual acknowledgement, to see to it soon. Returns its length, or 0. */
+uint32_t weft__heard_take_usual(struct weft__path *path, const unsigned char *frame, uint32_t left_bytes);
 /* Sees to what was put off, if anything was. May end that path. */
 void weft__heard_see_to(struct weft__path_port *port);
 

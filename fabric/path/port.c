@@ -59,9 +59,8 @@ static int take_index(struct weft__path_device *device, struct weft__path_port *
 	return weft_set_error(WEFT_ENOSPC, "all %u ports of a network are in use", WEFT_NET_PORTS_MAX - 1);
 }
 
-void weft__path_flush(struct weft_port *base)
+static __attribute__((noinline)) void flush_dirty(struct weft__path_port *port)
 {
-	struct weft__path_port *port = weft__port_of(base);
 	struct weft_list due;
 	struct weft_list *first;
 
@@ -77,6 +76,14 @@ void weft__path_flush(struct weft_port *base)
 		if (!sent)
 			weft__path_dirty(path); /* if it has not become so meanwhile */
 	}
+}
+
+void weft__path_flush(struct weft_port *base)
+{
+	struct weft__path_port *port = weft__port_of(base);
+
+	if (!weft_list_empty(&port->dirty))
+		flush_dirty(port);
 	base->flush_due = !weft_list_empty(&port->dirty);
 	port->clock_is_new = false; /* what is sent from now on answers nothing of this turn */
 }

@@ -42,9 +42,15 @@ static bool is_new_at(const struct weft__ranges *ranges, unsigned int i, uint64_
 	return ranges->count < WEFT__RANGES_MAX || joins_newer(ranges, i, number);
 }
 
+/* As nearly all are. */
+static bool is_next(const struct weft__ranges *ranges, uint64_t number)
+{
+	return __builtin_expect(ranges->count && number == ranges->at[0].last + 1 && number != UINT64_MAX, 1);
+}
+
 bool weft__ranges_is_new(const struct weft__ranges *ranges, uint64_t number)
 {
-	return is_new_at(ranges, find(ranges, number), number);
+	return is_next(ranges, number) || is_new_at(ranges, find(ranges, number), number);
 }
 
 static void move(struct weft__ranges *ranges, unsigned int from, unsigned int to)
@@ -61,7 +67,7 @@ static void insert(struct weft__ranges *ranges, unsigned int i, uint64_t number)
 	ranges->at[i].first = ranges->at[i].last = number;
 }
 
-bool weft__ranges_add(struct weft__ranges *ranges, uint64_t number)
+static __attribute__((noinline)) bool add_anywhere(struct weft__ranges *ranges, uint64_t number)
 {
 	unsigned int i = find(ranges, number);
 
@@ -78,5 +84,13 @@ bool weft__ranges_add(struct weft__ranges *ranges, uint64_t number)
 	} else {
 		insert(ranges, i, number);
 	}
+	return true;
+}
+
+bool weft__ranges_add(struct weft__ranges *ranges, uint64_t number)
+{
+	if (!is_next(ranges, number))
+		return add_anywhere(ranges, number);
+	ranges->at[0].last = number;
 	return true;
 }

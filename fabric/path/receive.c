@@ -229,8 +229,18 @@ static void packet_end(struct weft__path_port *port, struct weft__path *path, co
 			     path->ack_count >= ACK_PACKETS;
 	if (path->ack_at_once)
 		weft__path_dirty(path);
-	else
+	else if (port->heard_path !=
+		 path) /* whose timer is set when that was seen to, if no answer has acknowledged it by then */
 		weft__path_wake_by(path, path->ack_since_ns + path->recovery.timing.ack_delay_ns);
+}
+
+static void packet_leave(struct weft__path_port *port)
+{
+	if (port->packet_copy)
+		weft_buf_put(port->packet_copy);
+	port->packet_copy = NULL;
+	port->packet_path = NULL;
+	port->packet_at++;
 }
 
 /* Reads on in the packet at hand: 1 with a frame for the layer above, 0 at its end. */
@@ -266,7 +276,7 @@ static int read_on(struct weft__path_port *port, struct weft__path *path, struct
 
 /* The next frame for the layer above out of the burst at hand; false: it has been read. With up NULL what comes before
  * that frame is seen to, and the frame stays. */
-static bool next_frame(struct weft__path_port *port, struct weft_rx_frame *up)
+static __attribute__((noinline)) bool next_frame(struct weft__path_port *port, struct weft_rx_frame *up)
 {
 	for (;;) {
 		struct weft__path *path = port->packet_path;
@@ -285,42 +295,85 @@ static bool next_frame(struct weft__path_port *port, struct weft_rx_frame *up)
 		rc = read_on(port, path, up);
 		if (rc == 1)
 			return true;
-		if (rc == 0) {
-			if (port->packet_copy)
-				weft_buf_put(port->packet_copy);
-			port->packet_copy = NULL;
-			port->packet_path = NULL;
-			port->packet_at++;
-		}
+		if (rc == 0)
+			packet_leave(port);
 	}
 }
 
-/*
- * The straight way of small messages, which nearly all take: those whose turn it is and that lie one behind the other in the packet
- * at hand. What is different in any way is left to next_frame.
- */
-static unsigned int take_run(struct weft__path_port *port, struct weft_rx_frame *frames, unsigned int max)
+/* ---- the straight way, which nearly all small messages take. What is different in any way is left to next_frame ---- */
+
+/* Those whose turn it is and that lie one behind the other in the packet at hand. */
+static unsigned int take_run(struct weft__path *path, const struct weft_net_rx *packet, struct weft_rx_frame *frames,
+			     unsigned int max)
 {
-	const struct weft_net_rx *packet = &port->packets[port->packet_at];
-	struct weft__path *path = port->packet_path;
+	struct weft__path_port *port = weft__path_port(path);
+	uint32_t at = port->frame_at, len_bytes = packet->len_bytes, taken_bytes = 0;
+	const unsigned char *bytes = packet->data;
 	struct weft__message message;
 	unsigned int count = 0;
 
-	if (!path || port->ready_path || path->state != WEFT__PATH_UP)
-		return 0;
-	while (count < max && weft__message_read(packet->data, packet->len_bytes, port->frame_at, &message) &&
-	       message.stream < WEFT__STREAMS && message.sequence == path->rx_next[message.stream] &&
-	       message.len_bytes <= WEFT__INLINE_MAX &&
+	while (count < max && weft__message_read(bytes, len_bytes, at, &message) && message.stream < WEFT__STREAMS &&
+	       message.sequence == path->rx_next[message.stream] && message.len_bytes <= WEFT__INLINE_MAX &&
 	       !(path->held_streams[message.stream / 64] >> message.stream % 64 & 1)) {
-		hand_up(path, message.meta, message.data, message.len_bytes, &frames[count++]);
-		path->rx_next[message.stream]++;
-		port->frame_at = message.end;
+		frames[count++] = (struct weft_rx_frame){.path = &path->base,
+							 .meta = message.meta,
+							 .data = message.data,
+							 .len_bytes = message.len_bytes};
+		path->rx_next[message.stream] = message.sequence + 1;
+		taken_bytes += message.len_bytes;
+		at = message.end;
 	}
+	port->frame_at = at;
 	port->packet_eliciting |= count > 0;
+	port->stats.rx_frames += count;
+	port->stats.rx_inline_bytes += taken_bytes;
 	return count;
 }
 
-static void look(struct weft__path_port *port)
+/* Packets of nothing else, but for the usual acknowledgement before them. */
+static unsigned int take_usual(struct weft__path_port *port, struct weft_rx_frame *frames, unsigned int max)
+{
+	unsigned int count = 0;
+
+	while (count < max && port->packet_at < port->packet_count && !port->ready_path) {
+		const struct weft_net_rx *packet = &port->packets[port->packet_at];
+		struct weft__path *path = port->packet_path;
+
+		if (!path && !(path = port->packet_path = packet_begin(port, packet))) {
+			port->packet_at++;
+			continue;
+		}
+		if (path->state != WEFT__PATH_UP)
+			break;
+		port->frame_at += weft__heard_take_usual(path, (const unsigned char *)packet->data + port->frame_at,
+							 packet->len_bytes - port->frame_at);
+		count += take_run(path, packet, frames + count, max - count);
+		if (port->frame_at < packet->len_bytes)
+			break;
+		packet_end(port, path, packet);
+		packet_leave(port);
+	}
+	return count;
+}
+
+/* ---- bursts ---- */
+
+static bool is_read(const struct weft__path_port *port)
+{
+	return port->packet_at >= port->packet_count && !port->ready_path;
+}
+
+static __attribute__((flatten, noinline)) unsigned int take_burst(struct weft__path_port *port,
+								  struct weft_rx_frame *frames, unsigned int max)
+{
+	for (unsigned int count = 0;; count++) {
+		count += take_usual(port, frames + count, max - count);
+		if (count == max || is_read(port) || !next_frame(port, &frames[count]))
+			return count;
+	}
+}
+
+static inline __attribute__((always_inline)) void look(struct weft__path_port *port)
 {
 	uint64_t before_ns = port->looked_ns, now_ns = weft_worker_now(port->worker);
 
@@ -340,7 +393,7 @@ static void look(struct weft__path_port *port)
 
 void weft__path_see_to_control(struct weft__path_port *port)
 {
-	if (port->packet_at >= port->packet_count && !port->ready_path)
+	if (is_read(port))
 		look(port);
 	(void)next_frame(port, NULL);
 	weft__heard_see_to(port);
@@ -357,12 +410,10 @@ unsigned int weft__path_rx(struct weft_port *base, struct weft_rx_frame *frames,
 		weft__held_free(port, WEFT_CONTAINER_OF(port->spent.next, struct weft__held, link));
 	if (port->net->reap_due)
 		port->net->reap(port->net);
-	if (port->packet_at >= port->packet_count && !port->ready_path)
+	if (is_read(port))
 		look(port);
-	while (count < max && next_frame(port, &frames[count])) {
-		count++;
-		count += take_run(port, frames + count, max - count);
-	}
+	if (!is_read(port))
+		count = take_burst(port, frames, max);
 	if (!count) /* nothing came with it, and the worker may go to sleep */
 		weft__heard_see_to(port);
 	if (port->grants_due)

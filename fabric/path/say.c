@@ -13,7 +13,7 @@ bool weft__path_ping(struct weft__path *path)
 	return to;
 }
 
-void weft__path_ask(struct weft__path *path)
+__attribute__((noinline)) void weft__path_ask(struct weft__path *path)
 {
 	if (weft__path_ping(path))
 		path->asks = true;

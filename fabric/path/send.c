@@ -7,24 +7,32 @@
 #include <string.h>
 #include <weft/errors.h>
 
+/* NULL: full. */
+static __attribute__((noinline)) struct weft__parcel *open_another(struct weft__path *path, unsigned int queue)
+{
+	if (path->open[queue]) {
+		path->roomy[queue] = true;
+		weft__parcel_shut(path, queue);
+	}
+	return weft__parcel_open(path, queue);
+}
+
+static unsigned char *padded_at(const struct weft_buf *buf, uint32_t at, uint32_t padded_bytes)
+{
+	memset(buf->data + at + padded_bytes - WEFT__FRAME_ALIGN, 0, WEFT__FRAME_ALIGN);
+	return (unsigned char *)buf->data + at;
+}
+
 /* Room for a frame in the open parcel of its queue, padded; NULL: full. */
 static unsigned char *frame_room(struct weft__path *path, unsigned int queue, uint32_t len_bytes)
 {
 	struct weft__parcel *parcel = path->open[queue];
 	uint32_t padded = weft__frame_padded(len_bytes);
-	unsigned char *to;
 
-	if (parcel && parcel->len_bytes + padded > weft__parcel_room(parcel)) {
-		path->roomy[queue] = true;
-		weft__parcel_shut(path, queue);
-		parcel = NULL;
-	}
-	if (!parcel && !(parcel = weft__parcel_open(path, queue)))
+	if ((!parcel || parcel->len_bytes + padded > parcel->room_bytes) && !(parcel = open_another(path, queue)))
 		return NULL;
-	to = (unsigned char *)parcel->buf->data + parcel->len_bytes;
-	memset(to + padded - WEFT__FRAME_ALIGN, 0, WEFT__FRAME_ALIGN);
 	parcel->len_bytes += padded;
-	return to;
+	return padded_at(parcel->buf, parcel->len_bytes - padded, padded);
 }
 
 unsigned char *weft__path_say(struct weft__path *path, uint32_t len_bytes)
@@ -36,12 +44,22 @@ unsigned char *weft__path_say(struct weft__path *path, uint32_t len_bytes)
 	return to;
 }
 
+static __attribute__((noinline)) void send_now(struct weft__path *path)
+{
+	if (!weft__path_transmit(path))
+		weft__path_dirty(path);
+}
+
 /* What others follow waits for them, or for the end of the turn, and shares packets with them. */
 static void send_soon(struct weft__path *path, unsigned int flags)
 {
-	if (flags & WEFT_TX_MORE || !weft__path_transmit(path))
+	if (flags & WEFT_TX_MORE)
 		weft__path_dirty(path);
+	else
+		send_now(path);
 }
+
+/* ---- small ones ---- */
 
 /* Out of line, where no compiler knows how little it is: for that it would take an instruction that begins slowly. */
 static __attribute__((noinline)) void copy(unsigned char *to, const void *from, size_t len_bytes)
@@ -49,73 +67,127 @@ static __attribute__((noinline)) void copy(unsigned char *to, const void *from, 
 	memcpy(to, from, len_bytes);
 }
 
-/* Puts a small frame in two pieces into a parcel: 0, -WEFT_EAGAIN. */
-static int put_message(struct weft__path *path, enum weft_class class_, uint64_t meta, const void *head,
-		       uint32_t head_len, const void *data, uint32_t data_len)
+static uint32_t length_of(const struct weft_tx_frame *frame)
+{
+	return frame->head_len_bytes + frame->data_len_bytes;
+}
+
+static void write_message(const struct weft__path *path, enum weft_class class_, uint8_t stream,
+			  const struct weft_tx_frame *frame, unsigned char *to)
+{
+	weft__message_write(to, class_, stream, path->tx_next[stream], frame->meta, length_of(frame));
+	if (frame->head_len_bytes)
+		copy(to + WEFT__MESSAGE_HEAD, frame->head, frame->head_len_bytes);
+	if (frame->data_len_bytes)
+		copy(to + WEFT__MESSAGE_HEAD + frame->head_len_bytes, frame->data, frame->data_len_bytes);
+}
+
+static void count_message(struct weft__parcel *parcel, uint8_t stream, uint32_t len_bytes)
+{
+	struct weft__path *path = parcel->path;
+	struct weft__path_port *port = weft__path_port(path);
+
+	if (!parcel->messages++)
+		weft__parcel_owes(parcel);
+	path->small_number++;
+	path->tx_next[stream]++;
+	port->stats.tx_frames++;
+	port->stats.tx_inline_bytes += len_bytes;
+	port->stats.copies++;
+	port->stats.copied_bytes += len_bytes;
+}
+
+/* Into a parcel: 0, -WEFT_EAGAIN. */
+static int put_message(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	uint8_t stream = port->stream_of(meta, class_);
+	uint8_t stream = port->stream_of(frame->meta, class_);
 	unsigned char *to;
 
 	if (path->state != WEFT__PATH_UP ||
 	    (stream >= WEFT__STREAM_ALONE && (path->parcel_count || path->outgoing_count)))
 		return -WEFT_EAGAIN;
-	to = frame_room(path, class_, WEFT__MESSAGE_HEAD + head_len + data_len);
+	to = frame_room(path, class_, WEFT__MESSAGE_HEAD + length_of(frame));
 	if (!to) {
 		port->stats.full++;
 		return -WEFT_EAGAIN;
 	}
-	weft__parcel_owes(path->open[class_]);
-	path->open[class_]->messages++;
-	path->small_number++;
-	weft__message_write(to, class_, stream, path->tx_next[stream]++, meta, head_len + data_len);
-	if (head_len)
-		copy(to + WEFT__MESSAGE_HEAD, head, head_len);
-	if (data_len)
-		copy(to + WEFT__MESSAGE_HEAD + head_len, data, data_len);
-	port->stats.tx_frames++;
-	port->stats.tx_inline_bytes += head_len + data_len;
-	port->stats.copies++;
-	port->stats.copied_bytes += head_len + data_len;
+	write_message(path, class_, stream, frame, to);
+	count_message(path->open[class_], stream, length_of(frame));
 	return 0;
 }
 
-int weft__path_send(struct weft_path *base, enum weft_class class_, uint64_t meta, const void *data, uint32_t len_bytes,
-		    unsigned int flags)
+/* One that has nothing to wait for goes out first, and into the books while it is on its way. False: it has not. */
+static __attribute__((flatten, noinline)) bool send_alone(struct weft__path *path, enum weft_class class_,
+							  const struct weft_tx_frame *frame)
+{
+	uint32_t padded = weft__frame_padded(WEFT__MESSAGE_HEAD + length_of(frame)), at;
+	uint8_t stream = weft__path_port(path)->stream_of(frame->meta, class_);
+	struct weft__parcel *parcel;
+	struct weft_buf *buf;
+
+	if (path->state != WEFT__PATH_UP || stream >= WEFT__STREAM_ALONE ||
+	    !(buf = weft__alone_begin(path, padded, &at)))
+		return false;
+	write_message(path, class_, stream, frame, padded_at(buf, at, padded));
+	if (!weft__alone_send(path, buf, at + padded))
+		return false;
+	parcel = weft__parcel_around(path, class_, buf, at, padded);
+	count_message(parcel, stream, length_of(frame));
+	weft__alone_sent(parcel);
+	return true;
+}
+
+__attribute__((flatten)) int weft__path_send(struct weft_path *base, enum weft_class class_, uint64_t meta,
+					     const void *data, uint32_t len_bytes, unsigned int flags)
 {
 	struct weft__path *path = weft__path_of(base);
+	struct weft_tx_frame frame; /* the fields of loans are not looked at */
 	int rc;
 
 	if (len_bytes > base->port->inline_max)
 		return -WEFT_EMSGSIZE;
-	rc = put_message(path, class_, meta, NULL, 0, data, len_bytes);
+	frame.meta = meta;
+	frame.head = NULL;
+	frame.head_len_bytes = 0;
+	frame.data = data;
+	frame.data_len_bytes = len_bytes;
+	if (!(flags & WEFT_TX_MORE) && send_alone(path, class_, &frame))
+		return 0;
+	rc = put_message(path, class_, &frame);
 	if (rc == 0)
 		send_soon(path, flags);
 	return rc;
+}
+
+/* ---- any ---- */
+
+static bool is_small(const struct weft__path *path, const struct weft_tx_frame *frame)
+{
+	return !frame->loan && (uint64_t)frame->head_len_bytes + frame->data_len_bytes <= path->base.port->inline_max;
 }
 
 static int put_frame(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame)
 {
 	if (frame->loan)
 		return weft__outgoing_start(path, class_, frame);
-	if ((uint64_t)frame->head_len_bytes + frame->data_len_bytes > path->base.port->inline_max)
-		return -WEFT_EMSGSIZE;
-	return put_message(path, class_, frame->meta, frame->head, frame->head_len_bytes, frame->data,
-			   frame->data_len_bytes);
+	return is_small(path, frame) ? put_message(path, class_, frame) : -WEFT_EMSGSIZE;
 }
 
 unsigned int weft__path_tx(struct weft_path *base, enum weft_class class_, const struct weft_tx_frame *frames,
 			   unsigned int count, unsigned int flags, int *why)
 {
 	struct weft__path *path = weft__path_of(base);
-	unsigned int taken = 0;
+	bool alone = count == 1 && !(flags & WEFT_TX_MORE) && is_small(path, frames) &&
+		     send_alone(path, class_, frames);
+	unsigned int taken = alone;
 	int rc = 0;
 
 	while (taken < count && (rc = put_frame(path, class_, &frames[taken])) == 0)
 		taken++;
 	if (why)
 		*why = rc;
-	if (taken)
+	if (taken && !alone)
 		send_soon(path, flags);
 	return taken;
 }

@@ -16,130 +16,9 @@ void weft__path_dirty(struct weft__path *path)
 	port->base.flush_due = true;
 }
 
-/* ---- what next ---- */
-
-/* Whether its receiver might have to hold more small messages than it can, for some that were sent before and have not arrived. */
-static bool is_far_ahead(const struct weft__parcel *parcel)
-{
-	const struct weft__path *path = parcel->path;
-	const struct weft__parcel *oldest;
-
-	if (weft_list_empty(&path->small_sent))
-		return false;
-	oldest = WEFT_CONTAINER_OF(path->small_sent.next, struct weft__parcel, in_sent);
-	return path->small_sent_count + parcel->messages - oldest->sent_before > WEFT__PATH_HELD;
-}
-
-static bool is_held_back(const struct weft__parcel *parcel)
-{
-	return parcel->messages && weft_list_empty(&parcel->in_sent) &&
-	       (is_far_ahead(parcel) || weft__outgoing_holds_up(parcel));
-}
-
-/* What was lost so often that it waits behind those that may wait for it: the oldest small ones, or a chunk of a large one. */
-static struct weft__parcel *left_behind(const struct weft__path *path, unsigned int queue)
-{
-	const struct weft_list *waiting = &path->waiting[queue];
-	struct weft__parcel *parcel;
-
-	if (!weft_list_empty(&path->small_sent)) {
-		parcel = WEFT_CONTAINER_OF(path->small_sent.next, struct weft__parcel, in_sent);
-		if (!weft_list_empty(&parcel->link))
-			return parcel;
-	}
-	for (struct weft_list *at = waiting->next; path->chunks_behind && at != waiting; at = at->next) {
-		parcel = WEFT_CONTAINER_OF(at, struct weft__parcel, link);
-		if (parcel->is_chunk_behind)
-			return parcel;
-	}
-	return NULL;
-}
-
-/* None while its receiver might have to hold more than it can, unless that waits for what is left behind. */
-static struct weft__parcel *take_waiting(struct weft__path *path, unsigned int queue)
-{
-	struct weft__parcel *parcel;
-
-	if (weft_list_empty(&path->waiting[queue]) && path->open[queue])
-		weft__parcel_shut(path, queue);
-	if (weft_list_empty(&path->waiting[queue]))
-		return NULL;
-	parcel = WEFT_CONTAINER_OF(path->waiting[queue].next, struct weft__parcel, link);
-	if (is_held_back(parcel))
-		parcel = left_behind(path, queue);
-	if (!parcel)
-		return NULL;
-	weft__parcel_take(parcel);
-	if (parcel->messages && weft_list_empty(&parcel->in_sent)) {
-		parcel->sent_before = path->small_sent_count;
-		path->small_sent_count += parcel->messages;
-		weft_list_push_back(&path->small_sent, &parcel->in_sent);
-	}
-	return parcel;
-}
-
-static struct weft__parcel *take_lost(struct weft__path *path, unsigned int queue)
-{
-	struct weft_list *first = weft_list_pop_front(&path->again[queue]);
-
-	return first ? WEFT_CONTAINER_OF(first, struct weft__parcel, link) : NULL;
-}
-
-/* Small ones and chunks of large ones take turns, so that neither waits for all of the other. */
-static struct weft__parcel *take_of_class(struct weft__path *path, enum weft_class class_)
-{
-	struct weft__parcel *parcel = take_lost(path, class_);
-
-	if (parcel)
-		return parcel;
-	if (path->large_next && weft__outgoing_ready(path, class_) && (parcel = weft__outgoing_next(path, class_))) {
-		path->large_next = false;
-		return parcel;
-	}
-	path->large_next = true;
-	parcel = take_waiting(path, class_);
-	if (!parcel && weft__outgoing_ready(path, class_))
-		parcel = weft__outgoing_next(path, class_);
-	return parcel;
-}
-
-static struct weft__parcel *take_next(struct weft__path *path)
-{
-	struct weft__parcel *parcel = take_lost(path, WEFT__QUEUE_OWN);
-
-	if (!parcel)
-		parcel = take_waiting(path, WEFT__QUEUE_OWN);
-	if (!parcel)
-		parcel = take_of_class(path, WEFT_CLASS_EXPRESS);
-	return parcel ? parcel : take_of_class(path, WEFT_CLASS_NORMAL);
-}
-
-static void put_back(struct weft__parcel *parcel)
-{
-	parcel->state = WEFT__PARCEL_WAITING;
-	weft_list_push_front(&parcel->path->again[parcel->queue], &parcel->link);
-}
-
-static bool has_parcel(const struct weft__path *path, unsigned int queue)
-{
-	return !weft_list_empty(&path->again[queue]) || !weft_list_empty(&path->waiting[queue]) || path->open[queue];
-}
-
-/* Whether there is something small that is urgent, or may be: it waits neither for its pace nor for bulk to arrive. */
-static bool has_urgent(const struct weft__path *path)
-{
-	return has_parcel(path, WEFT__QUEUE_OWN) || has_parcel(path, WEFT_CLASS_EXPRESS);
-}
-
 static bool is_urgent(const struct weft__parcel *parcel)
 {
 	return parcel->queue != WEFT_CLASS_NORMAL && !parcel->chunk_len_bytes;
-}
-
-static bool has_next(const struct weft__path *path)
-{
-	return has_urgent(path) || has_parcel(path, WEFT_CLASS_NORMAL) ||
-	       weft__outgoing_ready(path, WEFT_CLASS_EXPRESS) || weft__outgoing_ready(path, WEFT_CLASS_NORMAL);
 }
 
 /* Packets of that many bytes pass everywhere, and are not worth asking how long they may be. */
@@ -154,6 +33,16 @@ static bool is_too_long(const struct weft__parcel *parcel)
 }
 
 /* ---- one packet ---- */
+
+static void write_head(const struct weft__path *path, uint64_t number, unsigned char *to)
+{
+	struct weft__packet_head head = {.steer = path->peer_steer,
+					 .form = WEFT__FORM_PATH,
+					 .path = path->peer_id,
+					 .number = number};
+
+	weft__packet_head_write(&head, to);
+}
 
 /* The acknowledgement of what has come; returns its length. */
 static uint32_t write_ack(struct weft__path *path, unsigned char *to, uint32_t room_bytes)
@@ -172,19 +61,24 @@ static uint32_t write_ack(struct weft__path *path, unsigned char *to, uint32_t r
 	return weft__ack_write(to, room_bytes, &ack);
 }
 
+static void begin_tx(const struct weft__path *path, const unsigned char *head, uint32_t len_bytes,
+		     struct weft_net_tx *tx)
+{
+	tx->route = path->route;
+	tx->piece_count = 1; /* the others are nobody's */
+	tx->ecn = WEFT_ECN_ECT0;
+	tx->pieces[0] = (struct weft_net_piece){.data = head, .len_bytes = len_bytes};
+}
+
 /* The i-th packet of a burst, for a parcel, or for nothing but an acknowledgement; returns its length. To be sealed. */
 static uint32_t build(struct weft__path *path, unsigned int i, const struct weft__parcel *parcel, bool ack,
 		      struct weft_net_tx *tx)
 {
 	struct weft__path_port *port = weft__path_port(path);
 	unsigned char *to = port->heads[i];
-	struct weft__packet_head head = {.steer = path->peer_steer,
-					 .form = WEFT__FORM_PATH,
-					 .path = path->peer_id,
-					 .number = path->recovery.next_number + i};
 	uint32_t len_bytes = WEFT__PACKET_HEAD;
 
-	weft__packet_head_write(&head, to);
+	write_head(path, path->recovery.next_number + i, to);
 	if (ack) {
 		uint32_t used = parcel ? weft__parcel_packet_bytes(parcel) - WEFT__ACK_MIN : len_bytes;
 
@@ -194,10 +88,7 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 		memcpy(to + len_bytes, weft__parcel_frames(parcel), parcel->len_bytes);
 		len_bytes += parcel->len_bytes;
 	}
-	tx->route = path->route;
-	tx->piece_count = 1; /* the others are nobody's */
-	tx->ecn = WEFT_ECN_ECT0;
-	tx->pieces[0] = (struct weft_net_piece){.data = to, .len_bytes = len_bytes};
+	begin_tx(path, to, len_bytes, tx);
 	if (parcel && parcel->len_bytes > WEFT__LITTLE_BYTES) {
 		tx->pieces[tx->piece_count++] = (struct weft_net_piece){.data = weft__parcel_frames(parcel),
 									.len_bytes = parcel->len_bytes,
@@ -319,21 +210,21 @@ static unsigned int fill(struct weft__path *path, struct weft_net_tx *burst, str
 	uint32_t room, burst_bytes = 0;
 	uint64_t now_ns;
 
-	if (!has_next(path))
+	if (!weft__next_is_there(path))
 		return 0;
 	renew_clock(port); /* before the pace is looked at, so that its timer goes by the same time */
 	now_ns = weft_worker_now(port->worker);
 	room = flight_room(path, weft__recovery_room(&path->recovery), 0);
-	while (*may_bytes > 0 && count < WEFT__NET_BURST && has_next(path) &&
-	       (!is_paced(path, now_ns) || has_urgent(path))) {
-		struct weft__parcel *parcel = take_next(path);
+	while (*may_bytes > 0 && count < WEFT__NET_BURST && weft__next_is_there(path) &&
+	       (!is_paced(path, now_ns) || weft__next_is_urgent(path))) {
+		struct weft__parcel *parcel = weft__next_take(path);
 
 		if (!parcel)
 			break;
 		if (is_too_long(parcel))
 			weft__parcel_cut(parcel);
 		if (!fits(path, parcel, room, burst_bytes) || (is_paced(path, now_ns) && !is_urgent(parcel))) {
-			put_back(parcel);
+			weft__next_put_back(parcel);
 			break;
 		}
 		parcels[count] = parcel;
@@ -371,13 +262,61 @@ bool weft__path_transmit(struct weft__path *path)
 		if (taken)
 			ack_said(path);
 		for (unsigned int i = count; i > taken; i--)
-			put_back(parcels[i - 1]);
+			weft__next_put_back(parcels[i - 1]);
 		lacks_bytes = taken < count ? weft_pool_wants(port->pool) : 0;
 		if (lacks_bytes) /* some nets copy packets into buffers of ours */
 			weft__path_wants_memory(port, lacks_bytes);
 	} while (taken == WEFT__NET_BURST);
 	weft__path_schedule(path);
 	return taken == count && may_bytes > 0; /* what waits for room or for its time is told when that is there */
+}
+
+/* ---- one alone ---- */
+
+struct weft_buf *weft__alone_begin(struct weft__path *path, uint32_t frame_bytes, uint32_t *at)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	/* With a packet to spare, as one that fills the window has to say so. */
+	uint32_t most_bytes = WEFT__PACKET_HEAD + WEFT__ACK_MAX + frame_bytes + path->route->payload_max;
+	struct weft_buf *buf;
+
+	if (!weft__next_is_free(path) || path->asks || !weft__recovery_has_room(&path->recovery, most_bytes) ||
+	    path->recovery.flying_bytes + most_bytes > WEFT__FLIGHT_BYTES)
+		return NULL;
+	renew_clock(port);
+	if (is_paced(path, weft_worker_now(port->worker)) || !(buf = weft__parcel_buffer(path)))
+		return NULL;
+	write_head(path, path->recovery.next_number, (unsigned char *)buf->data);
+	*at = WEFT__PACKET_HEAD;
+	if (path->ack_count)
+		*at += write_ack(path, (unsigned char *)buf->data + *at, weft__path_payload(path) - *at - frame_bytes);
+	return buf;
+}
+
+bool weft__alone_send(struct weft__path *path, struct weft_buf *buf, uint32_t len_bytes)
+{
+	struct weft_net_port *net = weft__path_port(path)->net;
+	struct weft_net_tx tx;
+
+	begin_tx(path, (unsigned char *)buf->data, len_bytes, &tx);
+	seal(&tx);
+	if (net->tx(net, &tx, 1) == 1)
+		return true;
+	weft_buf_put(buf);
+	return false;
+}
+
+__attribute__((noinline)) void weft__alone_sent(struct weft__parcel *parcel)
+{
+	struct weft__path *path = parcel->path;
+	uint32_t len_bytes = parcel->at + parcel->len_bytes;
+
+	weft__next_goes_first(parcel);
+	path->unhurried_bytes += len_bytes;
+	pace(path, weft_worker_now(weft__path_port(path)->worker), len_bytes);
+	sent(path, parcel, len_bytes);
+	ack_said(path);
+	weft__path_schedule(path);
 }
 
 void weft__path_acknowledge(struct weft__path *path)
@@ -410,9 +349,9 @@ static struct weft__parcel *take_for_probe(struct weft__path *path)
 	if (oldest && path->recovery.probes % 2)
 		return oldest;
 	if (!oldest)
-		next = take_next(path);
+		next = weft__next_take(path);
 	if (!next && weft__path_ping(path))
-		next = take_next(path);
+		next = weft__next_take(path);
 	return next ? next : oldest;
 }
 
@@ -435,6 +374,6 @@ void weft__path_probe(struct weft__path *path)
 		ack_said(path);
 		port->path_stats.probes++;
 	} else if (parcel->state != WEFT__PARCEL_FLYING) {
-		put_back(parcel);
+		weft__next_put_back(parcel);
 	}
 }

@@ -135,7 +135,7 @@ static double measure(const struct sample *now)
 	return rate;
 }
 
-static void renew(const struct piece *piece)
+static __attribute__((noinline, cold)) void renew(const struct piece *piece)
 {
 	struct sample now = sample_both();
 	double rate = measure(&now);
