@@ -59,23 +59,42 @@ WITH_INSTRUCTIONS static uint64_t three_lanes(uint64_t state, const unsigned cha
 	return third ^ _mm_crc32_u64(0, times(state, of->far) ^ times(second, of->near));
 }
 
-WITH_INSTRUCTIONS uint32_t weft__crc32c_hardware(uint32_t state, const void *data, size_t len_bytes)
+WITH_INSTRUCTIONS static inline uint64_t words(uint64_t state, const unsigned char *bytes, unsigned int len_bytes)
 {
-	const unsigned char *bytes = data;
-	uint64_t wide = state;
+#pragma GCC unroll 8
+	for (unsigned int at = 0; at < len_bytes; at += 8)
+		state = _mm_crc32_u64(state, word_at(bytes + at));
+	return state;
+}
 
+/* Most packets are short, and a loop over their words would be mostly counting. */
+WITH_INSTRUCTIONS static inline uint32_t one_lane(uint64_t state, const unsigned char *bytes, size_t len_bytes)
+{
+	for (; len_bytes >= 64; bytes += 64, len_bytes -= 64)
+		state = words(state, bytes, 64);
+	for (; len_bytes >= 8; bytes += 8, len_bytes -= 8)
+		state = words(state, bytes, 8);
+	for (; len_bytes; bytes++, len_bytes--)
+		state = _mm_crc32_u8((uint32_t)state, *bytes);
+	return (uint32_t)state;
+}
+
+WITH_INSTRUCTIONS static __attribute__((noinline)) uint32_t in_lanes(uint64_t state, const unsigned char *bytes,
+								     size_t len_bytes)
+{
 	for (unsigned int i = 0; i < sizeof lanes / sizeof *lanes; i++) {
 		size_t step_bytes = 3 * lanes[i].lane_bytes;
 
 		for (; len_bytes >= step_bytes; bytes += step_bytes, len_bytes -= step_bytes)
-			wide = three_lanes(wide, bytes, &lanes[i]);
+			state = three_lanes(state, bytes, &lanes[i]);
 	}
-	for (; len_bytes >= 8; bytes += 8, len_bytes -= 8)
-		wide = _mm_crc32_u64(wide, word_at(bytes));
-	state = (uint32_t)wide;
-	for (; len_bytes; bytes++, len_bytes--)
-		state = _mm_crc32_u8(state, *bytes);
-	return state;
+	return one_lane(state, bytes, len_bytes);
+}
+
+WITH_INSTRUCTIONS uint32_t weft__crc32c_hardware(uint32_t state, const void *data, size_t len_bytes)
+{
+	return len_bytes < 3 * lanes[1].lane_bytes ? one_lane(state, data, len_bytes)
+						   : in_lanes(state, data, len_bytes);
 }
 
 #elif defined(__aarch64__) && defined(__linux__)
