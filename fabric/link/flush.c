@@ -23,7 +23,7 @@ bool weft__link_control(struct weft__link *link, enum weft_class class_, uint64_
 {
 	struct weft_tx_frame frame = {.meta = meta, .data = data, .data_len_bytes = (uint32_t)len_bytes};
 
-	return link->path->port->tx(link->path, class_, &frame, 1, 0, NULL) == 1;
+	return link->path->port->tx(link->path, class_, &frame, 1, WEFT_TX_CONTROL, NULL) == 1;
 }
 
 static bool send_open(struct weft__link *link, struct weft__tx_lane *lane)

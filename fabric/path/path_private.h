@@ -20,6 +20,7 @@
 #include "path/places.h"
 #include "path/ranges.h"
 #include "path/shares.h"
+#include "path/yield.h"
 
 #include <weft/driver.h>
 #include <weft/log.h>
@@ -155,6 +156,7 @@ struct weft__path {
 	uint64_t ce_count;
 	struct weft__ranges came;
 	struct weft__recovery recovery;
+	struct weft__yield yield;
 	uint64_t pace_at_ns;
 	uint32_t unhurried_bytes; /* sent since a packet said that we wait */
 	bool asks;                /* the next one says so in any case */

@@ -59,6 +59,13 @@ static void send_soon(struct weft__path *path, unsigned int flags)
 		send_now(path);
 }
 
+/* Bulk yields to what an application has called urgent. */
+static void note_urgent(struct weft__path *path, enum weft_class class_, unsigned int flags)
+{
+	if (class_ == WEFT_CLASS_EXPRESS && !(flags & WEFT_TX_CONTROL))
+		weft__path_port(path)->urgent_ns = weft_worker_now(weft__path_port(path)->worker);
+}
+
 /* ---- small ones ---- */
 
 /* Out of line, where no compiler knows how little it is: for that it would take an instruction that begins slowly. */
@@ -147,6 +154,7 @@ __attribute__((flatten)) int weft__path_send(struct weft_path *base, enum weft_c
 
 	if (len_bytes > base->port->inline_max)
 		return -WEFT_EMSGSIZE;
+	note_urgent(path, class_, flags);
 	frame.meta = meta;
 	frame.head = NULL;
 	frame.head_len_bytes = 0;
@@ -187,6 +195,8 @@ unsigned int weft__path_tx(struct weft_path *base, enum weft_class class_, const
 		taken++;
 	if (why)
 		*why = rc;
+	if (taken && !frames->loan)
+		note_urgent(path, class_, flags);
 	if (taken && !alone)
 		send_soon(path, flags);
 	return taken;

@@ -108,6 +108,13 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 	return len_bytes;
 }
 
+/* Of what is not urgent: what the receiver is ready to keep should something before it be lost, or less for what is. */
+static uint32_t flight_max(const struct weft__path *path)
+{
+	return weft__port_is_lively(weft__path_port(path)) ? weft__yield_window(&path->yield, &path->recovery)
+							   : WEFT__FLIGHT_BYTES;
+}
+
 /*
  * When the window is full, so that we would wait for a receiver that waits for more to acknowledge, the packet says so; a
  * few times a window, since where acknowledgements come all the time each finds it full.
@@ -115,7 +122,9 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 static bool hurries(struct weft__path *path, uint32_t room, uint32_t len_bytes)
 {
 	path->unhurried_bytes += len_bytes;
-	if (room >= path->route->payload_max || path->unhurried_bytes < path->recovery.congestion.at.window_bytes / 4)
+	if (room >= path->route->payload_max ||
+	    (path->unhurried_bytes < path->recovery.congestion.at.window_bytes / 4 &&
+	     path->unhurried_bytes < flight_max(path) / 4))
 		return false;
 	path->unhurried_bytes = 0;
 	return true;
@@ -143,8 +152,6 @@ static void sent(struct weft__path *path, struct weft__parcel *parcel, uint32_t 
 		parcel->packets++;
 		parcel->state = WEFT__PARCEL_FLYING;
 		path->said_ns = now_ns;
-		if (parcel->messages && parcel->queue == WEFT_CLASS_EXPRESS)
-			port->urgent_ns = now_ns;
 		if (!path->recovery.flying_count)
 			path->asked_ns = now_ns;
 	}
@@ -171,10 +178,10 @@ static void pace(struct weft__path *path, uint64_t now_ns, uint32_t len_bytes)
 	path->pace_at_ns += (uint64_t)len_bytes * 1000000000u / rate;
 }
 
-/* Of what the network may take, what the receiver is ready to keep should something before it be lost. */
-static uint32_t flight_room(const struct weft__path *path, uint32_t room, uint32_t more_bytes)
+/* Of the room that the network has, what leaves no more than `most` under way. */
+static uint32_t flight_room(const struct weft__path *path, uint32_t room, uint32_t most)
 {
-	uint32_t most = WEFT__FLIGHT_BYTES + more_bytes, flying = path->recovery.flying_bytes;
+	uint32_t flying = path->recovery.flying_bytes;
 
 	if (flying >= most)
 		return 0;
@@ -197,8 +204,8 @@ static bool fits(struct weft__path *path, const struct weft__parcel *parcel, uin
 	if (len_bytes <= room)
 		return true;
 	return is_urgent(parcel) &&
-	       burst_bytes + len_bytes <=
-		       flight_room(path, weft__recovery_urgent_room(&path->recovery), WEFT__URGENT_BYTES);
+	       burst_bytes + len_bytes <= flight_room(path, weft__recovery_urgent_room(&path->recovery),
+						      WEFT__FLIGHT_BYTES + WEFT__URGENT_BYTES);
 }
 
 /* Fills a burst as far as there is room, and may_bytes, which it lowers, are left; returns how many packets. */
@@ -214,7 +221,7 @@ static unsigned int fill(struct weft__path *path, struct weft_net_tx *burst, str
 		return 0;
 	renew_clock(port); /* before the pace is looked at, so that its timer goes by the same time */
 	now_ns = weft_worker_now(port->worker);
-	room = flight_room(path, weft__recovery_room(&path->recovery), 0);
+	room = flight_room(path, weft__recovery_room(&path->recovery), flight_max(path));
 	while (*may_bytes > 0 && count < WEFT__NET_BURST && weft__next_is_there(path) &&
 	       (!is_paced(path, now_ns) || weft__next_is_urgent(path))) {
 		struct weft__parcel *parcel = weft__next_take(path);
@@ -281,7 +288,7 @@ struct weft_buf *weft__alone_begin(struct weft__path *path, uint32_t frame_bytes
 	struct weft_buf *buf;
 
 	if (!weft__next_is_free(path) || path->asks || !weft__recovery_has_room(&path->recovery, most_bytes) ||
-	    path->recovery.flying_bytes + most_bytes > WEFT__FLIGHT_BYTES)
+	    path->recovery.flying_bytes + most_bytes > flight_max(path))
 		return NULL;
 	renew_clock(port);
 	if (is_paced(path, weft_worker_now(port->worker)) || !(buf = weft__parcel_buffer(path)))

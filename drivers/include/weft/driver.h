@@ -100,6 +100,8 @@ struct weft_rx_frame {
 
 enum weft_tx_flags {
 	WEFT_TX_MORE = 1 << 0, /* may hold frames back until a later tx without it, or flush */
+	WEFT_TX_CONTROL =
+		1 << 1, /* no message of an application's: in whichever class, bulk is not slowed for more of them */
 };
 
 struct weft_port {

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * How much a path has under way while urgent messages share its worker: so little that round trips take at most half as long
+ * again as the shortest. A window by delay, after Swift (Kumar and others, SIGCOMM 2020), within that of congestion control.
+ */
+#ifndef YIELD_H
+#define YIELD_H
+
+#include "path/recovery.h"
+
+struct weft__yield {
+	uint64_t next_ns;      /* a round trip after the last change, when that shows */
+	uint32_t window_bytes; /* 0: nothing has waited yet */
+};
+
+/* An acknowledgement was seen to, before which so much was under way. */
+void weft__yield_heard(struct weft__yield *yield, const struct weft__recovery *recovery, uint32_t flying_bytes);
+/* Bytes that may be under way. */
+uint32_t weft__yield_window(const struct weft__yield *yield, const struct weft__recovery *recovery);
+
+#endif
