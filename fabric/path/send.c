@@ -17,31 +17,36 @@ static __attribute__((noinline)) struct weft__parcel *open_another(struct weft__
 	return weft__parcel_open(path, queue);
 }
 
-static unsigned char *padded_at(const struct weft_buf *buf, uint32_t at, uint32_t padded_bytes)
-{
-	memset(buf->data + at + padded_bytes - WEFT__FRAME_ALIGN, 0, WEFT__FRAME_ALIGN);
-	return (unsigned char *)buf->data + at;
-}
-
-/* Room for a frame in the open parcel of its queue, padded; NULL: full. */
-static unsigned char *frame_room(struct weft__path *path, unsigned int queue, uint32_t len_bytes)
+/* The open parcel of a queue, with room for so many bytes; NULL: full. */
+static struct weft__parcel *open_for(struct weft__path *path, unsigned int queue, uint32_t padded_bytes)
 {
 	struct weft__parcel *parcel = path->open[queue];
-	uint32_t padded = weft__frame_padded(len_bytes);
 
-	if ((!parcel || parcel->len_bytes + padded > parcel->room_bytes) && !(parcel = open_another(path, queue)))
-		return NULL;
-	parcel->len_bytes += padded;
-	return padded_at(parcel->buf, parcel->len_bytes - padded, padded);
+	return parcel && parcel->len_bytes + padded_bytes <= parcel->room_bytes ? parcel : open_another(path, queue);
+}
+
+static unsigned char *padded_at(const struct weft_buf *buf, uint32_t at, uint32_t padded_bytes)
+{
+	unsigned char *to = (unsigned char *)buf->data + at;
+
+	memset(to + padded_bytes - WEFT__FRAME_ALIGN, 0, WEFT__FRAME_ALIGN);
+	return to;
+}
+
+static unsigned char *append(struct weft__parcel *parcel, uint32_t padded_bytes)
+{
+	parcel->len_bytes += padded_bytes;
+	return padded_at(parcel->buf, parcel->len_bytes - padded_bytes, padded_bytes);
 }
 
 unsigned char *weft__path_say(struct weft__path *path, uint32_t len_bytes)
 {
-	unsigned char *to = frame_room(path, WEFT__QUEUE_OWN, len_bytes);
+	struct weft__parcel *parcel = open_for(path, WEFT__QUEUE_OWN, weft__frame_padded(len_bytes));
 
-	if (to)
-		weft__path_dirty(path);
-	return to;
+	if (!parcel)
+		return NULL;
+	weft__path_dirty(path);
+	return append(parcel, weft__frame_padded(len_bytes));
 }
 
 static __attribute__((noinline)) void send_now(struct weft__path *path)
@@ -79,29 +84,29 @@ static uint32_t length_of(const struct weft_tx_frame *frame)
 	return frame->head_len_bytes + frame->data_len_bytes;
 }
 
-static void write_message(const struct weft__path *path, enum weft_class class_, uint8_t stream,
-			  const struct weft_tx_frame *frame, unsigned char *to)
+static void write_message(unsigned char *to, enum weft_class class_, uint8_t stream, uint32_t sequence,
+			  const struct weft_tx_frame *frame)
 {
-	weft__message_write(to, class_, stream, path->tx_next[stream], frame->meta, length_of(frame));
+	weft__message_write(to, class_, stream, sequence, frame->meta, length_of(frame));
 	if (frame->head_len_bytes)
 		copy(to + WEFT__MESSAGE_HEAD, frame->head, frame->head_len_bytes);
 	if (frame->data_len_bytes)
 		copy(to + WEFT__MESSAGE_HEAD + frame->head_len_bytes, frame->data, frame->data_len_bytes);
 }
 
-static void count_message(struct weft__parcel *parcel, uint8_t stream, uint32_t len_bytes)
+/* Returns its number in the stream. */
+static uint32_t count_message(struct weft__path *path, struct weft__parcel *parcel, uint8_t stream, uint32_t len_bytes)
 {
-	struct weft__path *path = parcel->path;
 	struct weft__path_port *port = weft__path_port(path);
 
 	if (!parcel->messages++)
 		weft__parcel_owes(parcel);
 	path->small_number++;
-	path->tx_next[stream]++;
 	port->stats.tx_frames++;
 	port->stats.tx_inline_bytes += len_bytes;
 	port->stats.copies++;
 	port->stats.copied_bytes += len_bytes;
+	return path->tx_next[stream]++;
 }
 
 /* Into a parcel: 0, -WEFT_EAGAIN. */
@@ -109,24 +114,24 @@ static int put_message(struct weft__path *path, enum weft_class class_, const st
 {
 	struct weft__path_port *port = weft__path_port(path);
 	uint8_t stream = port->stream_of(frame->meta, class_);
-	unsigned char *to;
+	uint32_t padded = weft__frame_padded(WEFT__MESSAGE_HEAD + length_of(frame)), sequence;
+	struct weft__parcel *parcel;
 
 	if (path->state != WEFT__PATH_UP ||
 	    (stream >= WEFT__STREAM_ALONE && (path->parcel_count || path->outgoing_count)))
 		return -WEFT_EAGAIN;
-	to = frame_room(path, class_, WEFT__MESSAGE_HEAD + length_of(frame));
-	if (!to) {
+	parcel = open_for(path, class_, padded);
+	if (!parcel) {
 		port->stats.full++;
 		return -WEFT_EAGAIN;
 	}
-	write_message(path, class_, stream, frame, to);
-	count_message(path->open[class_], stream, length_of(frame));
+	sequence = count_message(path, parcel, stream, length_of(frame));
+	write_message(append(parcel, padded), class_, stream, sequence, frame);
 	return 0;
 }
 
 /* One that has nothing to wait for goes out first, and into the books while it is on its way. False: it has not. */
-static __attribute__((flatten, noinline)) bool send_alone(struct weft__path *path, enum weft_class class_,
-							  const struct weft_tx_frame *frame)
+static bool send_alone(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame)
 {
 	uint32_t padded = weft__frame_padded(WEFT__MESSAGE_HEAD + length_of(frame)), at;
 	uint8_t stream = weft__path_port(path)->stream_of(frame->meta, class_);
@@ -136,31 +141,34 @@ static __attribute__((flatten, noinline)) bool send_alone(struct weft__path *pat
 	if (path->state != WEFT__PATH_UP || stream >= WEFT__STREAM_ALONE ||
 	    !(buf = weft__alone_begin(path, padded, &at)))
 		return false;
-	write_message(path, class_, stream, frame, padded_at(buf, at, padded));
+	write_message(padded_at(buf, at, padded), class_, stream, path->tx_next[stream], frame);
 	if (!weft__alone_send(path, buf, at + padded))
 		return false;
 	parcel = weft__parcel_around(path, class_, buf, at, padded);
-	count_message(parcel, stream, length_of(frame));
+	(void)count_message(path, parcel, stream, length_of(frame));
 	weft__alone_sent(parcel);
 	return true;
+}
+
+/* Apart, so that the many that others follow carry none of its weight. */
+static __attribute__((flatten, noinline)) bool send_data_alone(struct weft__path *path, enum weft_class class_,
+							       uint64_t meta, const void *data, uint32_t len_bytes)
+{
+	return send_alone(path, class_,
+			  &(struct weft_tx_frame){.meta = meta, .data = data, .data_len_bytes = len_bytes});
 }
 
 __attribute__((flatten)) int weft__path_send(struct weft_path *base, enum weft_class class_, uint64_t meta,
 					     const void *data, uint32_t len_bytes, unsigned int flags)
 {
 	struct weft__path *path = weft__path_of(base);
-	struct weft_tx_frame frame; /* the fields of loans are not looked at */
+	struct weft_tx_frame frame = {.meta = meta, .data = data, .data_len_bytes = len_bytes};
 	int rc;
 
 	if (len_bytes > base->port->inline_max)
 		return -WEFT_EMSGSIZE;
 	note_urgent(path, class_, flags);
-	frame.meta = meta;
-	frame.head = NULL;
-	frame.head_len_bytes = 0;
-	frame.data = data;
-	frame.data_len_bytes = len_bytes;
-	if (!(flags & WEFT_TX_MORE) && send_alone(path, class_, &frame))
+	if (!(flags & WEFT_TX_MORE) && send_data_alone(path, class_, meta, data, len_bytes))
 		return 0;
 	rc = put_message(path, class_, &frame);
 	if (rc == 0)
