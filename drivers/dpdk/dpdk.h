@@ -78,6 +78,7 @@ struct dpdk_net {
 	struct weft_net_address address;
 	bool takes_all;            /* port 0, which is not the runner's then */
 	unsigned int worker_count; /* 0: not known */
+	unsigned int checked;      /* enum frame_checked: by whoever receives */
 	struct frame_end own;
 	struct dpdk_spec spec;
 	struct dpdk_device device;

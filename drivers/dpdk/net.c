@@ -128,6 +128,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a net");
 	memset(net, 0, sizeof *net);
 	net->takes_all = opts->takes_all;
+	net->checked = opts->checks_itself ? FRAME_CHECKED_UDP : 0;
 	net->worker_count = opts->worker_count;
 	net->runner = opts->runner;
 	net->cut = opts->cut;

@@ -114,7 +114,7 @@ static __attribute__((flatten, noinline)) bool take_frame(struct dpdk_port *port
 		return false;
 	}
 	bytes = rte_pktmbuf_mtod(mbuf, const uint8_t *);
-	weft__frame_read(bytes, mbuf->data_len, &port->net->own, checked(mbuf), &frame);
+	weft__frame_read(bytes, mbuf->data_len, &port->net->own, port->net->checked | checked(mbuf), &frame);
 	if (frame.kind != FRAME_UDP || frame.payload_bytes < WEFT_NET_STEER_BYTES) {
 		take_other(port, mbuf, &frame);
 		return false;

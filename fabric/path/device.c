@@ -234,6 +234,7 @@ static int open_net(struct weft__path_device *device)
 	net_opts.faults = device->opts.faults;
 	net_opts.incarnation = device->opts.incarnation;
 	net_opts.worker_count = device->opts.worker_count;
+	net_opts.checks_itself = true;
 	net_opts.cut = cut;
 	net_opts.user = device;
 	net_opts.name = device->opts.name;

@@ -131,6 +131,7 @@ struct weft_net_opts {
 	 * runner. */
 	void (*cut)(void *user);
 	void *user;
+	bool checks_itself; /* whoever receives has a better check sum in each packet: the driver need not work out its own */
 };
 
 struct weft_net_port_opts {
