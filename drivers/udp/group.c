@@ -45,11 +45,13 @@ static bool set_needed(const struct udp_net *net, int fd)
 		return false;
 	if (net->family == AF_INET6 &&
 	    (!set(fd, IPPROTO_IPV6, IPV6_V6ONLY, !net->dual) || !set(fd, IPPROTO_IPV6, IPV6_RECVTCLASS, 1) ||
+	     !set(fd, IPPROTO_IPV6, IPV6_TCLASS, UDP_ECN) ||
 	     !set(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, IPV6_PMTUDISC_DO)))
 		return false;
 	if (net->family == AF_INET6 && !net->dual)
 		return true;
-	return set(fd, IPPROTO_IP, IP_RECVTOS, 1) && set(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_DO);
+	return set(fd, IPPROTO_IP, IP_RECVTOS, 1) && set(fd, IPPROTO_IP, IP_TOS, UDP_ECN) &&
+	       set(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_DO);
 }
 
 /* As large as the system allows; how large that is. */

@@ -217,6 +217,15 @@ static unsigned int ask_next(const struct udp_port *port)
 	return rx->headers[rx->message_count - 1].msg_len > LONG_BYTES ? UDP_RX_LONG : UDP_RX_MESSAGES;
 }
 
+/* As recvmmsg for one, which this call brings sooner. */
+static int receive_one(int fd, struct mmsghdr *header)
+{
+	ssize_t len = recvmsg(fd, &header->msg_hdr, MSG_DONTWAIT);
+
+	header->msg_len = (unsigned int)len;
+	return len < 0 ? -1 : 1;
+}
+
 static bool receive(struct udp_port *port)
 {
 	struct udp_rx *rx = &port->rx;
@@ -226,7 +235,8 @@ static bool receive(struct udp_port *port)
 		rx->headers[i].msg_hdr.msg_namelen = sizeof rx->from[i];
 		rx->headers[i].msg_hdr.msg_controllen = sizeof rx->controls[i];
 	}
-	got = recvmmsg(port->fd, rx->headers, rx->asked, MSG_DONTWAIT, NULL);
+	got = rx->asked == 1 ? receive_one(port->fd, rx->headers)
+			     : recvmmsg(port->fd, rx->headers, rx->asked, MSG_DONTWAIT, NULL);
 	port->stats.syscalls++;
 	rx->message = 0;
 	rx->message_count = got > 0 ? (unsigned int)got : 0;

@@ -86,7 +86,7 @@ static void describe_message(struct msghdr *message, const struct weft_net_tx *p
 	message->msg_name = &route->to;
 	message->msg_namelen = route->to_len;
 	message->msg_controllen = 0;
-	if (ecn)
+	if (ecn != UDP_ECN)
 		add_control(message, route->v6 ? IPPROTO_IPV6 : IPPROTO_IP, route->v6 ? IPV6_TCLASS : IP_TOS, &ecn,
 			    sizeof ecn);
 	if (route->from_len == sizeof route->from.v6)
@@ -215,9 +215,9 @@ static unsigned int send_some(struct udp_port *port, const struct weft_net_tx *p
 	return tx->packet_counts[0];
 }
 
-unsigned int weft__udp_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
+static __attribute__((noinline)) unsigned int send_all(struct udp_port *port, const struct weft_net_tx *packets,
+						       unsigned int count)
 {
-	struct udp_port *port = weft__udp_port_of(base);
 	unsigned int done = 0;
 	bool full = false;
 
@@ -231,4 +231,27 @@ unsigned int weft__udp_tx(struct weft_net_port *base, const struct weft_net_tx *
 	}
 	port->stats.tx_full += full;
 	return done;
+}
+
+/* One that needs nothing said about it, by the call for which the kernel has least to fetch. False: it has not gone. */
+static bool send_plain(struct udp_port *port, const struct weft_net_tx *packet)
+{
+	const struct udp_route *route = weft__udp_route_of(packet->route);
+
+	if (packet->piece_count != 1 || packet->ecn != UDP_ECN || route->from_len || too_long(packet) ||
+	    !steering_of(packet))
+		return false;
+	port->stats.syscalls++;
+	if (sendto(port->fd, packet->pieces[0].data, packet->pieces[0].len_bytes, MSG_DONTWAIT | MSG_NOSIGNAL,
+		   &route->to.any, route->to_len) < 0)
+		return false;
+	count_packets(port, packet, 1);
+	return true;
+}
+
+unsigned int weft__udp_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
+{
+	struct udp_port *port = weft__udp_port_of(base);
+
+	return count == 1 && send_plain(port, packets) ? 1 : send_all(port, packets, count);
 }

@@ -26,7 +26,8 @@
 #define UDP_BUFFER_BYTES (4 << 20)                          /* of a socket, each way, if the system lets us */
 #define UDP_BUFFER_LEAST_BYTES (1 << 20)                    /* less than that is degraded */
 #define UDP_BUSY_POLL_US 50
-#define UDP_AWAKE 64u /* calls that brought something: from then on nobody needs to be woken */
+#define UDP_AWAKE 64u         /* calls that brought something: from then on nobody needs to be woken */
+#define UDP_ECN WEFT_ECN_ECT0 /* how sockets mark what says nothing else */
 #define UDP_DEGRADED_MAX 3u
 
 struct udp_port;

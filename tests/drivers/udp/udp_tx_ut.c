@@ -41,7 +41,7 @@ int __wrap_sendmmsg(int fd, struct mmsghdr *messages, unsigned int count, int fl
 	}
 	kernel.after -= kernel.after > 0;
 	errno = EIO;
-	if (kernel.cuts_nothing && messages[0].msg_hdr.msg_controllen)
+	if (kernel.cuts_nothing && messages[0].msg_hdr.msg_iovlen > 1)
 		return -1;
 	count = kernel.most && kernel.most < count ? kernel.most : count;
 	sent = __real_sendmmsg(fd, messages, count, flags);
