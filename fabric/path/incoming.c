@@ -86,28 +86,51 @@ static void settle(struct weft__incoming *incoming)
 	weft__room_is_whole(incoming);
 }
 
+/* So many bits of a word, 1 to 64, from that of a grain on. */
+static uint64_t bits_from(uint64_t grain, uint64_t count)
+{
+	return UINT64_MAX >> (64 - count) << grain % 64;
+}
+
+/* Returns how many of them had not come before. */
+static uint64_t set_grains(uint64_t *bits, uint64_t at, uint64_t end)
+{
+	uint64_t new_grains = 0;
+
+	while (at < end) {
+		uint64_t count = end - at < 64 - at % 64 ? end - at : 64 - at % 64;
+		uint64_t *word = &bits[at % WINDOW_BITS / 64], had = *word & bits_from(at, count);
+
+		new_grains += had ? count - (uint64_t)__builtin_popcountll(had) : count;
+		*word |= bits_from(at, count);
+		at += count;
+	}
+	return new_grains;
+}
+
+/* Clears those that have come without a gap; returns the first that is missing. */
+static uint64_t pass_grains(uint64_t *bits, uint64_t at)
+{
+	for (;;) {
+		uint64_t *word = &bits[at % WINDOW_BITS / 64], missing = ~(*word >> at % 64);
+		uint64_t count = missing ? (uint64_t)__builtin_ctzll(missing) : 64;
+
+		if (!count)
+			return at;
+		*word &= ~bits_from(at, count);
+		at += count;
+	}
+}
+
 /* Marks the grains of a chunk, and moves the base over what is there without a gap. */
 static void mark(struct weft__incoming *incoming, uint64_t offset_bytes, uint32_t len_bytes)
 {
-	uint64_t *bits = incoming->window->bits;
+	uint64_t first = offset_bytes / WEFT__GRAIN_BYTES, base = incoming->base_bytes / WEFT__GRAIN_BYTES;
 	uint64_t end = (offset_bytes + len_bytes + WEFT__GRAIN_BYTES - 1) / WEFT__GRAIN_BYTES;
-	uint64_t last = (incoming->total_bytes + WEFT__GRAIN_BYTES - 1) / WEFT__GRAIN_BYTES;
-	uint64_t base = incoming->base_bytes / WEFT__GRAIN_BYTES, new_grains = 0;
+	uint64_t *bits = incoming->window->bits;
 
-	for (uint64_t at = offset_bytes / WEFT__GRAIN_BYTES; at < end; at++) {
-		uint64_t bit = UINT64_C(1) << at % 64;
-
-		if (at < base || bits[at % WINDOW_BITS / 64] & bit)
-			continue;
-		bits[at % WINDOW_BITS / 64] |= bit;
-		new_grains++;
-	}
-	weft__budget_come(incoming, new_grains * WEFT__GRAIN_BYTES);
-	while (base < last && bits[base % WINDOW_BITS / 64] >> base % 64 & 1) {
-		bits[base % WINDOW_BITS / 64] &= ~(UINT64_C(1) << base % 64);
-		base++;
-	}
-	incoming->base_bytes = base * WEFT__GRAIN_BYTES;
+	weft__budget_come(incoming, set_grains(bits, first > base ? first : base, end) * WEFT__GRAIN_BYTES);
+	incoming->base_bytes = pass_grains(bits, base) * WEFT__GRAIN_BYTES;
 }
 
 static int take_chunk(struct weft__incoming *incoming, const struct weft__frame *frame)
