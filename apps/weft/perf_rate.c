@@ -89,10 +89,10 @@ static int send_loan(struct perf_side *side, uint64_t *sent)
 	if (rc < 0)
 		return rc;
 	perf_write(side, weft_loan_data(loan), 1);
-	rc = weft_send_loan(side->peer, loan, NULL);
+	/* It is written once, however long it waits for its credit. */
+	while ((rc = weft_send_loan(side->peer, loan, NULL)) == -WEFT_EAGAIN)
+		weft_worker_turn(side->worker, WEFT_NEVER);
 	*sent += rc == 0;
-	if (rc == -WEFT_EAGAIN)
-		weft_loan_release(loan);
 	return rc;
 }
 
