@@ -37,6 +37,7 @@ static const struct lanes {
 	int far, near;
 } lanes[] = {
 	{1024, (int)0xa51b6135, 0x170076fa},
+	{448, 0x68bce87a, 0x1b03397f}, /* nearly all of a packet of Ethernet */
 	{128, (int)0xb9e02b86, 0x0d3b6092},
 };
 
@@ -51,6 +52,7 @@ WITH_INSTRUCTIONS static uint64_t three_lanes(uint64_t state, const unsigned cha
 {
 	uint64_t second = 0, third = 0;
 
+#pragma GCC unroll 8
 	for (const unsigned char *end = bytes + of->lane_bytes; bytes < end; bytes += 8) {
 		state = _mm_crc32_u64(state, word_at(bytes));
 		second = _mm_crc32_u64(second, word_at(bytes + of->lane_bytes));
@@ -93,7 +95,7 @@ WITH_INSTRUCTIONS static __attribute__((noinline)) uint32_t in_lanes(uint64_t st
 
 WITH_INSTRUCTIONS uint32_t weft__crc32c_hardware(uint32_t state, const void *data, size_t len_bytes)
 {
-	return len_bytes < 3 * lanes[1].lane_bytes ? one_lane(state, data, len_bytes)
+	return len_bytes < 3 * lanes[2].lane_bytes ? one_lane(state, data, len_bytes)
 						   : in_lanes(state, data, len_bytes);
 }
 
