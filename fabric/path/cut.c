@@ -25,7 +25,7 @@ static void rename(struct weft__parcel *parcel)
 	parcel->losses = 0;
 }
 
-void weft__parcel_cut(struct weft__parcel *parcel)
+__attribute__((noinline, cold)) void weft__parcel_cut(struct weft__parcel *parcel)
 {
 	uint32_t room = weft__path_payload(parcel->path) - WEFT__PACKET_HEAD - WEFT__ACK_MIN, len;
 

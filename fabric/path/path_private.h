@@ -268,7 +268,7 @@ struct weft__path_port {
 	struct weft__ack heard;
 	struct weft__path *ready_path; /* has messages whose turn has come, on the stream below */
 	uint8_t ready_stream;
-	unsigned char heads[WEFT__NET_BURST][WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__LITTLE_BYTES];
+	unsigned char heads[WEFT__TX_BURST][WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__LITTLE_BYTES];
 	uint64_t urgent_ns; /* when something urgent was sent last */
 	bool clock_is_new;  /* it was read for what has just come */
 	struct weft_driver_stats stats;

@@ -97,12 +97,16 @@ void weft__recovery_rest(struct weft__recovery *recovery);
  * packets can be remembered.
  */
 uint32_t weft__recovery_room(struct weft__recovery *recovery);
+/* So many more packets can be remembered in the memory that there is. */
+static inline uint32_t weft__recovery_places(const struct weft__recovery *recovery)
+{
+	return recovery->sent.size - (recovery->sent.tail - recovery->sent.flying);
+}
 /* Whether the window has so many bytes for one packet, as far as a glance tells: false may be wrong. */
 static inline bool weft__recovery_has_room(const struct weft__recovery *recovery, uint32_t len_bytes)
 {
 	return (uint64_t)recovery->flying_bytes + len_bytes <= recovery->congestion.at.window_bytes &&
-	       !recovery->anew.left &&
-	       recovery->sent.tail - recovery->sent.flying + WEFT__RECOVERY_BURST <= recovery->sent.size;
+	       !recovery->anew.left && weft__recovery_places(recovery) >= WEFT__RECOVERY_BURST;
 }
 /* As weft__recovery_room, for what is urgent and small, which need not wait for others to arrive: WEFT__URGENT_BYTES beyond the window. */
 uint32_t weft__recovery_urgent_room(struct weft__recovery *recovery);

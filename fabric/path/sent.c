@@ -10,7 +10,7 @@
 _Static_assert(sizeof(struct weft__sent) == 32, "two share a cache line");
 _Static_assert(WEFT__SENT_MAX <= UINT16_MAX, "a run fits into its field");
 
-static bool grow(struct weft__sent_queue *queue)
+static __attribute__((noinline, cold)) bool grow(struct weft__sent_queue *queue)
 {
 	uint32_t size = queue->size ? 2 * queue->size : WEFT__SENT_FIRST;
 	struct weft__sent *slots;

@@ -209,11 +209,12 @@ static bool fits(struct weft__path *path, const struct weft__parcel *parcel, uin
 }
 
 /* Fills a burst as far as there is room, and may_bytes, which it lowers, are left; returns how many packets. */
-static unsigned int fill(struct weft__path *path, struct weft_net_tx *burst, struct weft__parcel **parcels,
-			 uint32_t *lens, int32_t *may_bytes)
+static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struct weft_net_tx *burst,
+						  struct weft__parcel **parcels, uint32_t *lens, int32_t *may_bytes)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	unsigned int count = 0;
+	unsigned int count = 0, most = weft__recovery_places(&path->recovery) >= WEFT__TX_BURST ? WEFT__TX_BURST
+												: WEFT__RECOVERY_BURST;
 	uint32_t room, burst_bytes = 0;
 	uint64_t now_ns;
 
@@ -222,7 +223,7 @@ static unsigned int fill(struct weft__path *path, struct weft_net_tx *burst, str
 	renew_clock(port); /* before the pace is looked at, so that its timer goes by the same time */
 	now_ns = weft_worker_now(port->worker);
 	room = flight_room(path, weft__recovery_room(&path->recovery), flight_max(path));
-	while (*may_bytes > 0 && count < WEFT__NET_BURST && weft__next_is_there(path) &&
+	while (*may_bytes > 0 && count < most && weft__next_is_there(path) &&
 	       (!is_paced(path, now_ns) || weft__next_is_urgent(path))) {
 		struct weft__parcel *parcel = weft__next_take(path);
 
@@ -253,9 +254,9 @@ static unsigned int fill(struct weft__path *path, struct weft_net_tx *burst, str
 bool weft__path_transmit(struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	struct weft__parcel *parcels[WEFT__NET_BURST];
-	struct weft_net_tx burst[WEFT__NET_BURST];
-	uint32_t lens[WEFT__NET_BURST];
+	struct weft__parcel *parcels[WEFT__TX_BURST];
+	struct weft_net_tx burst[WEFT__TX_BURST];
+	uint32_t lens[WEFT__TX_BURST];
 	/* What is urgent waits for the turns of bulk, here and where both arrive. */
 	int32_t may_bytes = weft__port_is_lively(port) ? WEFT__TURN_LIVELY_BYTES : WEFT__TURN_BYTES;
 	unsigned int count, taken;
@@ -273,7 +274,7 @@ bool weft__path_transmit(struct weft__path *path)
 		lacks_bytes = taken < count ? weft_pool_wants(port->pool) : 0;
 		if (lacks_bytes) /* some nets copy packets into buffers of ours */
 			weft__path_wants_memory(port, lacks_bytes);
-	} while (taken == WEFT__NET_BURST);
+	} while (taken == count && count >= WEFT__RECOVERY_BURST);
 	weft__path_schedule(path);
 	return taken == count && may_bytes > 0; /* what waits for room or for its time is told when that is there */
 }
