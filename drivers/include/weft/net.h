@@ -76,7 +76,7 @@ struct weft_net_rx {
 	uint32_t len_bytes;
 	uint8_t ecn;
 	struct weft_net_address from;
-	struct weft_net_address to; /* which of our addresses, without its socket; empty: the net has one */
+	struct weft_net_address to; /* at port 0: which of our addresses, without its socket; empty: the net has one */
 };
 
 struct weft_net_port {

@@ -260,10 +260,10 @@ static void the_address_that_was_asked_is_the_one_that_answers(void)
 		node_use(rows[i].near);
 		node_open(&near, 1, (unsigned int[]){3});
 		to = route_to(&near.ports[0], rows[i].asked, &far);
-		CU_ASSERT_TRUE(node_send(to, 1, 9, 64));
-		CU_ASSERT_TRUE(NODES_UNTIL(far.ports[1].got == 1));
-		CU_ASSERT_EQUAL_FATAL(node_driver->route_open(far.ports[1].port, &far.ports[1].last_from, &back), 0);
-		weft_net_route_from(back, &far.ports[1].last_to);
+		CU_ASSERT_TRUE(node_send(to, 0, 9, 64));
+		CU_ASSERT_TRUE(NODES_UNTIL(far.ports[0].got == 1));
+		CU_ASSERT_EQUAL_FATAL(node_driver->route_open(far.ports[1].port, &far.ports[0].last_from, &back), 0);
+		weft_net_route_from(back, &far.ports[0].last_to);
 		/* Also those that cross the kernel together. */
 		for (uint32_t number = 1; number <= 3; number++)
 			CU_ASSERT_TRUE(node_send(back, 3, number, 64));
