@@ -59,10 +59,15 @@ static void move(struct weft__ranges *ranges, unsigned int from, unsigned int to
 	ranges->count += to - from;
 }
 
+static void forget_oldest(struct weft__ranges *ranges)
+{
+	ranges->below = ranges->at[--ranges->count].last + 1;
+}
+
 static void insert(struct weft__ranges *ranges, unsigned int i, uint64_t number)
 {
 	if (ranges->count == WEFT__RANGES_MAX)
-		ranges->below = ranges->at[--ranges->count].last + 1;
+		forget_oldest(ranges);
 	move(ranges, i, i + 1);
 	ranges->at[i].first = ranges->at[i].last = number;
 }
@@ -92,5 +97,7 @@ bool weft__ranges_add(struct weft__ranges *ranges, uint64_t number)
 	if (!is_next(ranges, number))
 		return add_anywhere(ranges, number);
 	ranges->at[0].last = number;
+	if (ranges->count > 1 && number - ranges->at[0].first >= WEFT__RANGES_CALM)
+		forget_oldest(ranges);
 	return true;
 }

@@ -9,6 +9,8 @@
 #include <stdint.h>
 
 #define WEFT__RANGES_MAX 32u
+/* After so many without a gap their sender has long heard of the older ones: no acknowledgement need be longer for them. */
+#define WEFT__RANGES_CALM 8192u
 
 struct weft__ranges {
 	unsigned int count;

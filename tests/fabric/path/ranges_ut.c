@@ -54,6 +54,21 @@ static void a_gap_is_closed_by_what_was_missing(void)
 	CU_ASSERT_TRUE(is(0, 4, 9));
 }
 
+static void losses_of_long_ago_are_forgotten(void)
+{
+	begin();
+	weft__ranges_add(&ranges, 0);
+	weft__ranges_add(&ranges, 2);
+	for (uint64_t i = 0; i < WEFT__RANGES_CALM; i++)
+		weft__ranges_add(&ranges, 4 + i);
+	CU_ASSERT_EQUAL(ranges.count, 3);
+	weft__ranges_add(&ranges, 4 + WEFT__RANGES_CALM);
+	weft__ranges_add(&ranges, 5 + WEFT__RANGES_CALM);
+	CU_ASSERT_EQUAL(ranges.count, 1);
+	CU_ASSERT_TRUE(is(0, 4, 5 + WEFT__RANGES_CALM));
+	CU_ASSERT_FALSE(weft__ranges_is_new(&ranges, 2));
+}
+
 static void too_many_ranges_forget_the_oldest(void)
 {
 	begin();
@@ -158,6 +173,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_number_is_new_once),
 		SUITE_CASE(a_gap_is_closed_by_what_was_missing),
+		SUITE_CASE(losses_of_long_ago_are_forgotten),
 		SUITE_CASE(too_many_ranges_forget_the_oldest),
 		SUITE_CASE(the_largest_numbers_do_no_harm),
 		SUITE_CASE(it_agrees_with_a_set_of_bits),
