@@ -303,6 +303,21 @@ static void all_of_it_at_once_and_with_delays_that_vary(void)
 		CU_ASSERT_TRUE(goodput(&link, seed) > 0);
 }
 
+static void disorder_of_all_kinds_at_each_rate_of_loss(void)
+{
+	static const double losses[] = {0, 0.001, 0.01, 0.05};
+	struct weft_sim_link link = good_link();
+
+	link.duplicate = link.reorder = link.corrupt = 0.01;
+	link.reorder_ns = 50000;
+	for (unsigned int i = 0; i < sizeof losses / sizeof *losses; i++) {
+		link.loss = losses[i];
+		open_world(30 + i, &link);
+		CU_ASSERT_TRUE(run(messages(), 500) > 0);
+		close_world();
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -313,6 +328,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(doubles_and_strays_are_sorted_out),
 		SUITE_CASE(what_was_altered_is_not_taken_for_what_was_sent),
 		SUITE_CASE(all_of_it_at_once_and_with_delays_that_vary),
+		SUITE_CASE(disorder_of_all_kinds_at_each_rate_of_loss),
 	};
 
 	return suite_main("path lossy", cases, SUITE_COUNT(cases), argc, argv);

@@ -152,6 +152,21 @@ static void they_wait_for_little_on_a_line_that_bulk_fills(void)
 	CU_ASSERT_TRUE(measure(&opts.link, true) + alone_ns <= 6 * alone_ns);
 }
 
+/* There what congestion control leaves in the queue is many round trips long. */
+static void they_wait_for_little_where_round_trips_are_short(void)
+{
+	struct weft_sim_opts opts;
+	uint64_t alone_ns;
+
+	weft_sim_opts_init(&opts, sizeof opts);
+	opts.link.delay_ns = 1000;
+	opts.link.bits_per_second = UINT64_C(10000000000);
+	opts.link.queue_bytes = 1 << 20;
+	alone_ns = measure(&opts.link, false);
+	CU_ASSERT_TRUE(measure(&opts.link, true) + alone_ns <= 6 * alone_ns);
+	CU_ASSERT_TRUE(world.bulk_bytes > SPAN_NS / 4);
+}
+
 /* On a way so long that no window fills it, all are taken that there is room for. */
 static void they_go_little_beyond_what_the_receiver_may_have_to_keep(void)
 {
@@ -180,6 +195,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(they_do_not_wait_for_bulk_to_arrive),
 		SUITE_CASE(they_wait_for_little_on_a_line_that_bulk_fills),
+		SUITE_CASE(they_wait_for_little_where_round_trips_are_short),
 		SUITE_CASE(they_go_little_beyond_what_the_receiver_may_have_to_keep),
 	};
 
