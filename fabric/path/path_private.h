@@ -263,6 +263,7 @@ struct weft__path_port {
 	struct weft_buf *packet_copy;   /* of it, for messages that came before their turn; NULL: none yet */
 	uint64_t packet_number;
 	bool packet_refused; /* some of it could not be taken: it must come again */
+	bool handed_up;      /* the layer above may look at the burst until the next rx */
 	bool packet_eliciting, packet_hurries;
 	struct weft__path *heard_path; /* whose acknowledgement is to be seen to; NULL: nobody's */
 	struct weft__ack heard;

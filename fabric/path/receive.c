@@ -393,7 +393,7 @@ static inline __attribute__((always_inline)) void look(struct weft__path_port *p
 
 void weft__path_see_to_control(struct weft__path_port *port)
 {
-	if (is_read(port))
+	if (is_read(port) && !port->handed_up)
 		look(port);
 	(void)next_frame(port, NULL);
 	weft__heard_see_to(port);
@@ -414,6 +414,7 @@ unsigned int weft__path_rx(struct weft_port *base, struct weft_rx_frame *frames,
 		look(port);
 	if (!is_read(port))
 		count = take_burst(port, frames, max);
+	port->handed_up = count;
 	if (!count) /* nothing came with it, and the worker may go to sleep */
 		weft__heard_see_to(port);
 	if (port->grants_due)
