@@ -117,14 +117,20 @@ static uint32_t flight_max(const struct weft__path *path)
 
 /*
  * When the window is full, so that we would wait for a receiver that waits for more to acknowledge, the packet says so; a
- * few times a window, since where acknowledgements come all the time each finds it full.
+ * few times a window, since where acknowledgements come all the time each finds it full. The little that is under way beside urgent messages
+ * must not wait until all of it has arrived: it would go out together again, and stand in its own way.
  */
 static bool hurries(struct weft__path *path, uint32_t room, uint32_t len_bytes)
 {
+	uint32_t most_bytes = flight_max(path);
+	bool is_full, is_little;
+
 	path->unhurried_bytes += len_bytes;
-	if (room >= path->route->payload_max ||
-	    (path->unhurried_bytes < path->recovery.congestion.at.window_bytes / 4 &&
-	     path->unhurried_bytes < flight_max(path) / 4))
+	is_full = room < path->route->payload_max &&
+		  path->unhurried_bytes >= path->recovery.congestion.at.window_bytes / 4;
+	is_little = (len_bytes > SHORT_BYTES || room < path->route->payload_max) &&
+		    path->unhurried_bytes >= most_bytes / 4;
+	if (!is_full && !is_little)
 		return false;
 	path->unhurried_bytes = 0;
 	return true;

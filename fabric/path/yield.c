@@ -9,11 +9,15 @@
 #define LITTLE_BYTES 512u /* beside the least of bulk: the urgent messages themselves */
 /* Round trips may be long for what no sender can help, such as slow handlers: bulk keeps half a gigabit a second. */
 #define LEAST_NS_A_BYTE 16u
-#define JITTER_PARTS 64u /* of the driver's granularity: round trips differ by so much anyhow */
+/* Drivers of coarse times are those that want many packets in a call: 31 kB over udp, one packet over dpdk. */
+#define GRANULARITY_NS_A_BYTE 32u
 
 static uint32_t least_bytes(const struct weft__recovery *recovery)
 {
-	return recovery->congestion.packet_bytes + LITTLE_BYTES;
+	uint32_t batch_bytes = (uint32_t)(recovery->timing.granularity_ns / GRANULARITY_NS_A_BYTE);
+	uint32_t packet_bytes = recovery->congestion.packet_bytes;
+
+	return (batch_bytes > packet_bytes ? batch_bytes : packet_bytes) + LITTLE_BYTES;
 }
 
 void weft__yield_heard(struct weft__yield *yield, const struct weft__recovery *recovery, uint32_t flying_bytes)
@@ -23,8 +27,7 @@ void weft__yield_heard(struct weft__yield *yield, const struct weft__recovery *r
 	/* Only a window that was used says something. */
 	if (recovery->waited_at_ns <= yield->next_ns || flying_bytes <= LITTLE_BYTES)
 		return;
-	if (recovery->waited_ns > recovery->min_rtt_ns / 2 &&
-	    recovery->waited_ns > recovery->timing.granularity_ns / JITTER_PARTS)
+	if (recovery->waited_ns > recovery->min_rtt_ns / 2)
 		window -= window / 4;
 	else if (yield->window_bytes && flying_bytes >= window / 2)
 		window += window / 8;
