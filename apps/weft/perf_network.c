@@ -50,6 +50,14 @@ void perf_network_to(struct perf_opts *opts, const char *address)
 	opts->network = true;
 }
 
+/* Also that of one side, by its address. */
+static bool takes_faults(const struct perf_opts *opts)
+{
+	const char *address = opts->networks.listen ? opts->networks.listen : opts->networks.peers;
+
+	return perf_network_is_faulty(opts) || (!opts->faults && strstr(address, "fault+"));
+}
+
 void perf_network_node(const struct perf_opts *opts, struct weft_node_opts *node_opts)
 {
 	if (!opts->network) {
@@ -64,8 +72,8 @@ void perf_network_node(const struct perf_opts *opts, struct weft_node_opts *node
 	/* Who is looked for on this machine is not found. Where faults are wanted, as WEFT_FAULT says, it is because the server
 	 * has a directory of its own. */
 	node_opts->runtime_dir = opts->runtime_dir;
-	node_opts->driver = perf_network_is_faulty(opts) ? "shm" : "fault+shm";
-	node_opts->faults = perf_network_is_faulty(opts) ? NULL : "fail=connect";
+	node_opts->driver = takes_faults(opts) ? "shm" : "fault+shm";
+	node_opts->faults = takes_faults(opts) ? NULL : "fail=connect";
 	if (opts->faults)
 		node_opts->faults = opts->faults;
 	node_opts->peers = *opts->networks.peers ? opts->networks.peers : "none";
