@@ -2,6 +2,8 @@
 # Fuzzers of everything that reads what others wrote. Each keeps the inputs that once mattered in corpus/NAME/, which
 # every build runs through again; the fuzz preset goes on from there with libFuzzer.
 set(WEFT_FUZZ_SECONDS 10 CACHE STRING "How long each fuzzer runs as a test of the fuzz preset")
+# What anybody on a network can reach runs three times as long.
+set(exposed path path_packet ip_address dpdk_frame)
 add_custom_target(fuzzers)
 
 # weft_fuzzer(NAME LAYER [SOURCES file...]): a fuzzer from NAME_fuzz.c, which defines LLVMFuzzerTestOneInput.
@@ -11,17 +13,22 @@ function(weft_fuzzer name layer)
   add_executable(${name}_fuzz ${name}_fuzz.c ${arg_SOURCES})
   target_link_libraries(${name}_fuzz PRIVATE ${WEFT_TEST_LAYERS_${layer}} Threads::Threads)
   add_dependencies(fuzzers ${name}_fuzz)
+  set(seconds ${WEFT_FUZZ_SECONDS})
+  if(name IN_LIST exposed)
+    math(EXPR seconds "3 * ${seconds}")
+  endif()
   if(WEFT_FUZZ)
     target_link_options(${name}_fuzz PRIVATE -fsanitize=fuzzer)
     set(grown "${CMAKE_CURRENT_BINARY_DIR}/corpus/${name}")
     file(MAKE_DIRECTORY "${grown}")
-    add_test(NAME ${name}_fuzz COMMAND ${name}_fuzz -max_total_time=${WEFT_FUZZ_SECONDS} -timeout=5 -rss_limit_mb=1024
+    add_test(NAME ${name}_fuzz COMMAND ${name}_fuzz -max_total_time=${seconds} -timeout=5 -rss_limit_mb=1024
              -print_final_stats=1 "${grown}" "${corpus}")
   else()
     target_sources(${name}_fuzz PRIVATE replay.c)
     add_test(NAME ${name}_fuzz COMMAND ${name}_fuzz "${corpus}")
   endif()
-  set_tests_properties(${name}_fuzz PROPERTIES TIMEOUT 300 LABELS fuzz)
+  math(EXPR timeout "${seconds} + 300")
+  set_tests_properties(${name}_fuzz PROPERTIES TIMEOUT ${timeout} COST ${seconds} LABELS fuzz)
 endfunction()
 
 weft_fuzzer(log_level base SOURCES text.c)
