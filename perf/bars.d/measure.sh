@@ -23,7 +23,7 @@ run_peer()
 }
 
 # rounds_of FUNCTION ARGUMENT...: FUNCTION prints one number a round, and "STATE-BEFORE STATE-AFTER" comes from the
-# probe around it. Prints "median low high count state".
+# probe around it. Prints "median low high count state failed": a round without a number has failed.
 rounds_of()
 {
 	local round before after figure
@@ -31,15 +31,20 @@ rounds_of()
 		before=$(state)
 		figure=$("$@") || figure=
 		after=$(state)
-		[ -n "$figure" ] && [ "$before" = "$after" ] && echo "$before $figure"
+		if [ -z "$figure" ]; then
+			echo failed
+		elif [ "$before" = "$after" ]; then
+			echo "$before $figure"
+		fi
 	done | sort -k1,1 -k2,2g | awk '
+		$1 == "failed" { failed++; next }
 		{ count[$1]++; figures[$1, count[$1]] = $2 }
 		END {
 			for (s in count) if (count[s] > count[best]) best = s
 			n = count[best]
-			if (!n) { print "- - - 0 none"; exit }
+			if (!n) { print "- - - 0 none", failed + 0; exit }
 			m = n % 2 ? figures[best, (n + 1) / 2] : (figures[best, n / 2] + figures[best, n / 2 + 1]) / 2
-			print m, figures[best, 1], figures[best, n], n, best
+			print m, figures[best, 1], figures[best, n], n, best, failed + 0
 		}'
 }
 
@@ -57,12 +62,14 @@ state()
 # bar NUMBER NAME at-most|at-least BOUND FUNCTION ARGUMENT...
 bar()
 {
-	local number=$1 name=$2 sense=$3 bound=$4 median low high count where verdict
+	local number=$1 name=$2 sense=$3 bound=$4 median low high count where failed verdict
 	wanted "$number" || return 0
 	shift 4
-	read -r median low high count where < <(rounds_of "$@")
+	read -r median low high count where failed < <(rounds_of "$@")
 	if [ "$count" = 0 ]; then
 		verdict='not measured'
+	elif ((failed)); then
+		verdict="falls short: $failed rounds failed"
 	elif awk "BEGIN { exit !($([ "$sense" = at-most ] && echo "$median <= $bound" || echo "$median >= $bound")) }"; then
 		verdict=holds
 	else
@@ -94,4 +101,10 @@ quotient()
 	shift 2
 	json=$(run_weft "$@")
 	ratio "$(jq "$over" <<<"$json")" "$(jq "$under" <<<"$json")"
+}
+
+# small_beside_bulk COMMAND...: of `weft perf mix`, p99 of small messages beside the worse of both bulk streams, times alone.
+small_beside_bulk()
+{
+	"$@" | jq '([.beside_loans_ns.p99, .beside_copies_ns.p99] | max) / .alone_ns.p99 * 1000 | round / 1000'
 }

@@ -12,7 +12,9 @@ over_devices()
 	devices=("$1" "$2")
 	shift 2
 	export WEFT_SECURITY=none
-	(WEFT_DPDK_DEVICE=${devices[0]} exec nsenter --net="/run/netns/$near" timeout 120 "$weft" perf --listen "${dpdk_at[0]}" \
+	: >"$dpdk_scratch/server"
+	(WEFT_RUNTIME_DIR=$dpdk_scratch WEFT_DPDK_DEVICE=${devices[0]} \
+		exec nsenter --net="/run/netns/$near" timeout 120 "$weft" perf --listen "${dpdk_at[0]}" \
 		--cores 0,1 --spin "$@" 2>"$dpdk_scratch/server") &
 	until grep -q 'listens on' "$dpdk_scratch/server"; do
 		kill -0 $! 2>/dev/null || exit 1
@@ -53,9 +55,16 @@ testpmd_rate()
 	awk '/Rx-pps:/ && $2 > most { most = $2 } END { print most }' "$dpdk_scratch/received"
 )
 
+# testpmd hands 32 packets to its device at a time; 256 messages are 16.
 dpdk_rate_to_testpmd()
 {
-	ratio "$(over_devices "$1" "$2" rate --size 64 --window 32 | jq .per_second)" "$(testpmd_rate "$1" "$2")"
+	ratio "$(over_devices "$1" "$2" rate --size 64 --window 256 | jq .per_second)" "$(testpmd_rate "$1" "$2")"
+}
+
+lossy_over_devices()
+{
+	local dpdk_at=("${dpdk_at[@]/#/fault+}")
+	WEFT_FAULT=seed=1,drop=0.001 over_devices "$@"
 }
 
 ip -n "$near" link add dpdk0 type veth peer name dpdk1 2>/dev/null && for each in dpdk0 dpdk1; do
@@ -70,4 +79,11 @@ bar n3 '64 B round trip over dpdk/af_packet, times bare' at-most 1.2 \
 	dpdk_lat_to_bare net_af_packet0,iface=dpdk0 net_af_packet0,iface=dpdk1
 bar n3 '64 B round trip over dpdk/af_xdp, times bare' at-most 1.2 \
 	dpdk_lat_to_bare net_af_xdp0,iface=dpdk0 net_af_xdp0,iface=dpdk1
+for pair in "memif net_memif0,role=server,$memif net_memif0,role=client,$memif" \
+	'af_packet net_af_packet0,iface=dpdk0 net_af_packet0,iface=dpdk1'; do
+	read -r kind server client <<<"$pair"
+	bar n7 "64 B beside 1 MiB over dpdk/$kind, p99, times alone" at-most 3 \
+		small_beside_bulk over_devices "$server" "$client" mix
+	bar n7 'the same with 0.1 % loss' at-most 3 small_beside_bulk lossy_over_devices "$server" "$client" mix
+done
 rm -rf "$dpdk_scratch"

@@ -37,5 +37,19 @@ udp_bw_to_iperf3()
 	ratio "$(between "udp:$far_ip:7000" bw --size 1048576 | jq .bytes_per_second)" "$(iperf3_throughput)"
 }
 
+lossy_udp_mix()
+{
+	WEFT_FAULT=seed=1,drop=0.001 between "fault+udp:$far_ip:7000" mix
+}
+
+# What losses add for the small ones beside bulk.
+lossy_to_lossless()
+{
+	ratio "$(lossy_udp_mix | jq .beside_copies_ns.p99)" "$(between "udp:$far_ip:7000" mix | jq .beside_copies_ns.p99)"
+}
+
 bar n4 '64 B round trip over udp, p50, times sockperf' at-most 1.15 udp_lat_to_sockperf 64
 bar n4 '1 MiB over udp, bytes a second, times iperf3 TCP' at-least 0.8 udp_bw_to_iperf3
+bar n7 '64 B beside 1 MiB over udp, p99, times alone' at-most 3 small_beside_bulk between "udp:$far_ip:7000" mix
+bar n7 'the same with 0.1 % loss' at-most 3 small_beside_bulk lossy_udp_mix
+bar n7 'beside bulk with that loss, times without' at-most 1.25 lossy_to_lossless
