@@ -320,7 +320,7 @@ bool weft__idle_say_close(struct weft_path *path, uint32_t round)
 {
 	struct weft_tx_frame frame = {.meta = weft__meta(WEFT__IDLE_CLOSE, 0, WEFT_CLASS_EXPRESS, round)};
 
-	return path->port->tx(path, WEFT_CLASS_EXPRESS, &frame, 1, 0, NULL) == 1;
+	return path->port->tx(path, WEFT_CLASS_EXPRESS, &frame, 1, WEFT_TX_CONTROL, NULL) == 1;
 }
 
 void weft__idle_overdue(struct weft_timer *timer, void *user)

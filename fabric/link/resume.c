@@ -29,7 +29,7 @@ static bool say_list(struct weft_path *path, const struct weft__resume *resume)
 				      .data = bytes,
 				      .data_len_bytes = (uint32_t)weft__resume_encode(resume, bytes)};
 
-	return path->port->tx(path, WEFT_CLASS_EXPRESS, &frame, 1, 0, NULL) == 1;
+	return path->port->tx(path, WEFT_CLASS_EXPRESS, &frame, 1, WEFT_TX_CONTROL, NULL) == 1;
 }
 
 void weft__resume_refuse(struct weft_path *path)

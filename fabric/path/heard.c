@@ -9,7 +9,7 @@
 static __attribute__((noinline)) bool see_to(struct weft__path *path, const struct weft__ack *ack)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	uint32_t flying_bytes = path->recovery.flying_bytes;
+	uint32_t flying_bytes = path->yield.flying_bytes;
 
 	path->recovery.unseen_ns = port->unseen_ns;
 	path->recovery.is_lively = weft__port_is_lively(port);
@@ -17,8 +17,7 @@ static __attribute__((noinline)) bool see_to(struct weft__path *path, const stru
 		weft__path_violation(path, "an acknowledgement of what was never sent");
 		return false;
 	}
-	if (path->recovery.is_lively)
-		weft__yield_heard(&path->yield, &path->recovery, flying_bytes);
+	weft__yield_heard(&path->yield, &path->recovery, flying_bytes);
 	if (path->state == WEFT__PATH_PARTING) {
 		if (!path->owing_count && !path->outgoing_count && !path->farewells) {
 			weft__path_part(path);

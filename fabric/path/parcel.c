@@ -192,6 +192,18 @@ void weft__parcels_drop(struct weft__path *path)
 
 /* ---- what recovery says ---- */
 
+/* Something is known of one of its packets. NULL: it is another one's by now. */
+static struct weft__parcel *landed(struct weft__path *path, void *name)
+{
+	struct weft__parcel *parcel = weft__parcel_of(weft__path_port(path), name);
+
+	if (parcel) {
+		path->yield.flying_bytes -= parcel->yield_bytes;
+		parcel->yield_bytes = 0;
+	}
+	return parcel;
+}
+
 static void arrived(struct weft__parcel *parcel)
 {
 	struct weft__outgoing *outgoing = parcel->outgoing;
@@ -219,7 +231,7 @@ static void arrived(struct weft__parcel *parcel)
 static void on_acked(void *user, void *name)
 {
 	struct weft__path *path = user;
-	struct weft__parcel *parcel = weft__parcel_of(weft__path_port(path), name);
+	struct weft__parcel *parcel = landed(path, name);
 
 	if (!parcel)
 		return;
@@ -237,7 +249,7 @@ static void on_lost(void *user, void *name)
 {
 	struct weft__path *path = user;
 	struct weft__path_port *port = weft__path_port(path);
-	struct weft__parcel *parcel = weft__parcel_of(port, name);
+	struct weft__parcel *parcel = landed(path, name);
 
 	if (!parcel)
 		return;
@@ -265,7 +277,7 @@ static void on_lost(void *user, void *name)
 static void on_undone(void *user, void *name)
 {
 	struct weft__path *path = user;
-	struct weft__parcel *parcel = weft__parcel_of(weft__path_port(path), name);
+	struct weft__parcel *parcel = landed(path, name);
 
 	if (!parcel)
 		return;

@@ -60,7 +60,7 @@ void weft__next_goes_first(struct weft__parcel *parcel);
 /* ---- transmit.c: one that goes out alone, before it is in anybody's books ---- */
 
 /* Begins a packet for a frame of a small message, which belongs at *at of the buffer. NULL: it has to wait for its turn. */
-struct weft_buf *weft__alone_begin(struct weft__path *path, uint32_t frame_bytes, uint32_t *at);
+struct weft_buf *weft__alone_begin(struct weft__path *path, enum weft_class class_, uint32_t frame_bytes, uint32_t *at);
 /* False: the network is full, and the buffer is gone. */
 bool weft__alone_send(struct weft__path *path, struct weft_buf *buf, uint32_t len_bytes);
 /* And this is its parcel. */

@@ -50,9 +50,10 @@ struct weft__parcel {
 	uint64_t generation;             /* how often its place was used */
 	uint64_t chunk_offset;
 	uint32_t chunk_len_bytes;
-	uint32_t len_bytes;  /* of frames in buf */
-	uint16_t packets;    /* under way with it */
-	uint16_t room_bytes; /* for frames, while it is open */
+	uint32_t len_bytes;   /* of frames in buf */
+	uint16_t packets;     /* under way with it */
+	uint16_t room_bytes;  /* for frames, while it is open */
+	uint16_t yield_bytes; /* that it counts for in the window of yield.h */
 	uint8_t state, queue;
 	uint16_t messages; /* small ones in it */
 	uint8_t losses;

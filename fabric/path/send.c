@@ -67,8 +67,12 @@ static void send_soon(struct weft__path *path, unsigned int flags)
 /* Bulk yields to what an application has called urgent. */
 static void note_urgent(struct weft__path *path, enum weft_class class_, unsigned int flags)
 {
-	if (class_ == WEFT_CLASS_EXPRESS && !(flags & WEFT_TX_CONTROL))
-		weft__path_port(path)->urgent_ns = weft_worker_now(weft__path_port(path)->worker);
+	struct weft__path_port *port = weft__path_port(path);
+
+	if (class_ != WEFT_CLASS_EXPRESS || flags & WEFT_TX_CONTROL)
+		return;
+	port->urgent_ns = weft_worker_now(port->worker);
+	weft__yield_to(&path->yield, port->urgent_ns);
 }
 
 /* ---- small ones ---- */
@@ -139,7 +143,7 @@ static bool send_alone(struct weft__path *path, enum weft_class class_, const st
 	struct weft_buf *buf;
 
 	if (path->state != WEFT__PATH_UP || stream >= WEFT__STREAM_ALONE ||
-	    !(buf = weft__alone_begin(path, padded, &at)))
+	    !(buf = weft__alone_begin(path, class_, padded, &at)))
 		return false;
 	write_message(padded_at(buf, at, padded), class_, stream, path->tx_next[stream], frame);
 	if (!weft__alone_send(path, buf, at + padded))
@@ -163,17 +167,17 @@ __attribute__((flatten)) int weft__path_send(struct weft_path *base, enum weft_c
 {
 	struct weft__path *path = weft__path_of(base);
 	struct weft_tx_frame frame = {.meta = meta, .data = data, .data_len_bytes = len_bytes};
-	int rc;
+	bool alone;
 
 	if (len_bytes > base->port->inline_max)
 		return -WEFT_EMSGSIZE;
+	alone = !(flags & WEFT_TX_MORE) && send_data_alone(path, class_, meta, data, len_bytes);
+	if (!alone && put_message(path, class_, &frame) < 0)
+		return -WEFT_EAGAIN;
 	note_urgent(path, class_, flags);
-	if (!(flags & WEFT_TX_MORE) && send_data_alone(path, class_, meta, data, len_bytes))
-		return 0;
-	rc = put_message(path, class_, &frame);
-	if (rc == 0)
+	if (!alone)
 		send_soon(path, flags);
-	return rc;
+	return 0;
 }
 
 /* ---- any ---- */

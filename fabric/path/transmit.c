@@ -108,28 +108,37 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 	return len_bytes;
 }
 
-/* Of what is not urgent: what the receiver is ready to keep should something before it be lost, or less for what is. */
-static uint32_t flight_max(const struct weft__path *path)
+static uint32_t yield_window(const struct weft__path *path)
 {
-	return weft__port_is_lively(weft__path_port(path)) ? weft__yield_window(&path->yield, &path->recovery)
-							   : WEFT__FLIGHT_BYTES;
+	return weft__yield_window(&path->yield, &path->recovery, weft_worker_now(weft__path_port(path)->worker));
+}
+
+static uint32_t yield_bytes_of(const struct weft__parcel *parcel)
+{
+	return parcel->queue == WEFT_CLASS_NORMAL ? weft__parcel_packet_bytes(parcel) : 0;
+}
+
+/* Whether it has to wait, for the sake of urgent messages, while so much of its class is under way. */
+static bool yields(const struct weft__parcel *parcel, uint32_t flying_bytes)
+{
+	return flying_bytes && yield_bytes_of(parcel) &&
+	       flying_bytes + yield_bytes_of(parcel) > yield_window(parcel->path);
 }
 
 /*
  * When the window is full, so that we would wait for a receiver that waits for more to acknowledge, the packet says so; a
- * few times a window, since where acknowledgements come all the time each finds it full. The little that is under way beside urgent messages
- * must not wait until all of it has arrived: it would go out together again, and stand in its own way.
+ * few times a window, since where acknowledgements come all the time each finds it full. The little that is under way beside urgent
+ * messages must not wait until all of it has arrived: it would go out together again, and stand in its own way.
  */
-static bool hurries(struct weft__path *path, uint32_t room, uint32_t len_bytes)
+static bool hurries(const struct weft__parcel *parcel, uint32_t room, uint32_t len_bytes)
 {
-	uint32_t most_bytes = flight_max(path);
+	struct weft__path *path = parcel->path;
 	bool is_full, is_little;
 
 	path->unhurried_bytes += len_bytes;
 	is_full = room < path->route->payload_max &&
 		  path->unhurried_bytes >= path->recovery.congestion.at.window_bytes / 4;
-	is_little = (len_bytes > SHORT_BYTES || room < path->route->payload_max) &&
-		    path->unhurried_bytes >= most_bytes / 4;
+	is_little = parcel->queue == WEFT_CLASS_NORMAL && path->unhurried_bytes >= yield_window(path) / 4;
 	if (!is_full && !is_little)
 		return false;
 	path->unhurried_bytes = 0;
@@ -158,6 +167,8 @@ static void sent(struct weft__path *path, struct weft__parcel *parcel, uint32_t 
 		parcel->packets++;
 		parcel->state = WEFT__PARCEL_FLYING;
 		path->said_ns = now_ns;
+		path->yield.flying_bytes += yield_bytes_of(parcel) - parcel->yield_bytes;
+		parcel->yield_bytes = (uint16_t)yield_bytes_of(parcel);
 		if (!path->recovery.flying_count)
 			path->asked_ns = now_ns;
 	}
@@ -184,10 +195,10 @@ static void pace(struct weft__path *path, uint64_t now_ns, uint32_t len_bytes)
 	path->pace_at_ns += (uint64_t)len_bytes * 1000000000u / rate;
 }
 
-/* Of the room that the network has, what leaves no more than `most` under way. */
-static uint32_t flight_room(const struct weft__path *path, uint32_t room, uint32_t most)
+/* Of what the network may take, what the receiver is ready to keep should something before it be lost. */
+static uint32_t flight_room(const struct weft__path *path, uint32_t room, uint32_t more_bytes)
 {
-	uint32_t flying = path->recovery.flying_bytes;
+	uint32_t most = WEFT__FLIGHT_BYTES + more_bytes, flying = path->recovery.flying_bytes;
 
 	if (flying >= most)
 		return 0;
@@ -210,8 +221,8 @@ static bool fits(struct weft__path *path, const struct weft__parcel *parcel, uin
 	if (len_bytes <= room)
 		return true;
 	return is_urgent(parcel) &&
-	       burst_bytes + len_bytes <= flight_room(path, weft__recovery_urgent_room(&path->recovery),
-						      WEFT__FLIGHT_BYTES + WEFT__URGENT_BYTES);
+	       burst_bytes + len_bytes <=
+		       flight_room(path, weft__recovery_urgent_room(&path->recovery), WEFT__URGENT_BYTES);
 }
 
 /* Fills a burst as far as there is room, and may_bytes, which it lowers, are left; returns how many packets. */
@@ -221,14 +232,14 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 	struct weft__path_port *port = weft__path_port(path);
 	unsigned int count = 0, most = weft__recovery_places(&path->recovery) >= WEFT__TX_BURST ? WEFT__TX_BURST
 												: WEFT__RECOVERY_BURST;
-	uint32_t room, burst_bytes = 0;
+	uint32_t room, burst_bytes = 0, normal_bytes = path->yield.flying_bytes;
 	uint64_t now_ns;
 
 	if (!weft__next_is_there(path))
 		return 0;
 	renew_clock(port); /* before the pace is looked at, so that its timer goes by the same time */
 	now_ns = weft_worker_now(port->worker);
-	room = flight_room(path, weft__recovery_room(&path->recovery), flight_max(path));
+	room = flight_room(path, weft__recovery_room(&path->recovery), 0);
 	while (*may_bytes > 0 && count < most && weft__next_is_there(path) &&
 	       (!is_paced(path, now_ns) || weft__next_is_urgent(path))) {
 		struct weft__parcel *parcel = weft__next_take(path);
@@ -237,15 +248,17 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 			break;
 		if (is_too_long(parcel))
 			weft__parcel_cut(parcel);
-		if (!fits(path, parcel, room, burst_bytes) || (is_paced(path, now_ns) && !is_urgent(parcel))) {
+		if (!fits(path, parcel, room, burst_bytes) || yields(parcel, normal_bytes) ||
+		    (is_paced(path, now_ns) && !is_urgent(parcel))) {
 			weft__next_put_back(parcel);
 			break;
 		}
 		parcels[count] = parcel;
 		lens[count] = build(path, count, parcel, !count && path->ack_count, &burst[count]);
 		burst_bytes += lens[count];
+		normal_bytes += yield_bytes_of(parcel);
 		room -= room < lens[count] ? room : lens[count];
-		if (hurries(path, room, lens[count]) || path->asks)
+		if (hurries(parcel, room, lens[count]) || path->asks)
 			weft__packet_hurry(port->heads[count]);
 		path->asks = false;
 		seal(&burst[count]);
@@ -287,7 +300,7 @@ bool weft__path_transmit(struct weft__path *path)
 
 /* ---- one alone ---- */
 
-struct weft_buf *weft__alone_begin(struct weft__path *path, uint32_t frame_bytes, uint32_t *at)
+struct weft_buf *weft__alone_begin(struct weft__path *path, enum weft_class class_, uint32_t frame_bytes, uint32_t *at)
 {
 	struct weft__path_port *port = weft__path_port(path);
 	/* With a packet to spare, as one that fills the window has to say so. */
@@ -295,7 +308,8 @@ struct weft_buf *weft__alone_begin(struct weft__path *path, uint32_t frame_bytes
 	struct weft_buf *buf;
 
 	if (!weft__next_is_free(path) || path->asks || !weft__recovery_has_room(&path->recovery, most_bytes) ||
-	    path->recovery.flying_bytes + most_bytes > flight_max(path))
+	    path->recovery.flying_bytes + most_bytes > WEFT__FLIGHT_BYTES ||
+	    (class_ == WEFT_CLASS_NORMAL && yield_window(path) != UINT32_MAX))
 		return NULL;
 	renew_clock(port);
 	if (is_paced(path, weft_worker_now(port->worker)) || !(buf = weft__parcel_buffer(path)))

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * How much a path has under way while urgent messages share its worker: so little that round trips take at most half as long
- * again as the shortest. A window by delay, after Swift (Kumar and others, SIGCOMM 2020), within that of congestion control.
+ * How much of the normal class a path has under way while it carries urgent messages: so little that round trips take at most half as
+ * long again as the shortest. A window by delay, after Swift (Kumar and others, SIGCOMM 2020), within that of congestion control.
  */
 #ifndef YIELD_H
 #define YIELD_H
@@ -9,13 +9,17 @@
 #include "path/recovery.h"
 
 struct weft__yield {
+	uint64_t until_ns;     /* urgent messages are expected */
 	uint64_t next_ns;      /* a round trip after the last change, when that shows */
-	uint32_t window_bytes; /* 0: nothing has waited yet */
+	uint32_t window_bytes; /* 0: nothing has waited since they began */
+	uint32_t flying_bytes; /* of the normal class; the caller's */
 };
 
-/* An acknowledgement was seen to, before which so much was under way. */
+/* An urgent message was sent. */
+void weft__yield_to(struct weft__yield *yield, uint64_t now_ns);
+/* An acknowledgement was seen to, before which so much of the normal class was under way. */
 void weft__yield_heard(struct weft__yield *yield, const struct weft__recovery *recovery, uint32_t flying_bytes);
-/* Bytes that may be under way. */
-uint32_t weft__yield_window(const struct weft__yield *yield, const struct weft__recovery *recovery);
+/* Bytes that may be under way, but for a single packet; UINT32_MAX: any. */
+uint32_t weft__yield_window(const struct weft__yield *yield, const struct weft__recovery *recovery, uint64_t now_ns);
 
 #endif

@@ -167,6 +167,34 @@ static void they_wait_for_little_where_round_trips_are_short(void)
 	CU_ASSERT_TRUE(world.bulk_bytes > SPAN_NS / 4);
 }
 
+/* Four of them are always under way, which alone make round trips long. */
+static void however_many_there_are_bulk_goes_on(void)
+{
+	struct side_end *near = &world.near.ends[0];
+	unsigned char bytes[1024] = {0};
+	struct weft_sim_opts opts;
+	struct weft_buf *buf;
+	uint64_t end_ns, sent = 0;
+
+	weft_sim_opts_init(&opts, sizeof opts);
+	opts.link.delay_ns = 1000;
+	opts.link.bits_per_second = UINT64_C(10000000000);
+	opts.link.loss = 0.001;
+	open_world(&opts.link);
+	CU_ASSERT_EQUAL_FATAL(weft_pool_get(near->pool, BULK_BYTES, &buf), 0);
+	for (end_ns = simulated_now_ns(&world.net) + SPAN_NS; simulated_now_ns(&world.net) < end_ns; step()) {
+		send_bulk(buf);
+		if (sent < world.far.ends[0].got + 4)
+			sent += near->port->send(near->path, WEFT_CLASS_EXPRESS, 0, bytes, sizeof bytes, 0) == 0;
+	}
+	CU_ASSERT_TRUE(world.bulk_bytes > SPAN_NS / 16);
+	while (near->homes < world.bulk_sent)
+		step();
+	CU_ASSERT_EQUAL(weft__path_of(near->path)->yield.flying_bytes, 0);
+	weft_buf_put(buf);
+	close_world();
+}
+
 /* On a way so long that no window fills it, all are taken that there is room for. */
 static void they_go_little_beyond_what_the_receiver_may_have_to_keep(void)
 {
@@ -196,6 +224,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(they_do_not_wait_for_bulk_to_arrive),
 		SUITE_CASE(they_wait_for_little_on_a_line_that_bulk_fills),
 		SUITE_CASE(they_wait_for_little_where_round_trips_are_short),
+		SUITE_CASE(however_many_there_are_bulk_goes_on),
 		SUITE_CASE(they_go_little_beyond_what_the_receiver_may_have_to_keep),
 	};
 
