@@ -15,4 +15,4 @@ fuzzed()
 }
 
 rounds=1 states=any bar n13 'packets and their frames fuzzed, seconds' at-least 600 fuzzed path path_packet
-rounds=1 states=any bar n13 'addresses; Ethernet, ARP and ND fuzzed, seconds' at-least 600 fuzzed ip_address dpdk_frame
+rounds=1 states=any bar n13 'addresses; frames, ARP, neighbours fuzzed, seconds' at-least 600 fuzzed ip_address dpdk_frame
