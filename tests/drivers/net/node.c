@@ -14,6 +14,8 @@
 
 const struct weft_net_driver *node_driver;
 const char *node_faults;
+struct weft_arena *node_arena;
+struct weft_pool *node_pool;
 struct weft_sim *node_sim;
 struct weft_clock *node_clock;
 
@@ -118,6 +120,7 @@ struct node_port *node_port(struct node *node, unsigned int index)
 	port->index = index;
 	weft_net_port_opts_init(&opts, sizeof opts);
 	opts.worker = node->worker;
+	opts.pool = node_pool;
 	opts.index = index;
 	opts.user = port;
 	CU_ASSERT_EQUAL_FATAL(weft_net_port_open(node_driver, node->net, &opts, &port->port), 0);
@@ -141,7 +144,7 @@ void node_open(struct node *node, unsigned int port_count, const unsigned int in
 	open_count++;
 	memset(node, 0, sizeof *node);
 	weft_worker_opts_init(&worker_opts, sizeof worker_opts);
-	if (node_sim)
+	if (node_clock)
 		worker_opts.clock = node_clock;
 	CU_ASSERT_EQUAL_FATAL(weft_worker_open(&worker_opts, &node->worker), 0);
 	CU_ASSERT_EQUAL_FATAL(weft_worker_open(&worker_opts, &node->runner), 0);
@@ -150,6 +153,7 @@ void node_open(struct node *node, unsigned int port_count, const unsigned int in
 	weft_net_opts_init(&opts, sizeof opts);
 	opts.address = node_address(at);
 	opts.runner = node->runner;
+	opts.arena = node_arena;
 	opts.faults = node_faults;
 	CU_ASSERT_EQUAL_FATAL(weft_net_open(node_driver, &opts, &node->net), 0);
 	node_driver->address(node->net, &node->address);

@@ -48,6 +48,9 @@ struct node {
 bool node_use(const char *kind);
 extern const struct weft_net_driver *node_driver;
 extern const char *node_faults;
+/* What nets and ports are given; NULL unless a test sets them. */
+extern struct weft_arena *node_arena;
+extern struct weft_pool *node_pool;
 
 /* The network of the kind "sim", which node_use has opened anew; and what ends it. */
 extern struct weft_sim *node_sim;
