@@ -167,6 +167,8 @@ int weft__dpdk_configure(struct dpdk_net *net, const struct rte_eth_dev_info *in
 	int rc;
 
 	device->sums_tx = conf.txmode.offloads != 0;
+	if (device->memory.store->pieces)
+		conf.txmode.offloads |= RTE_ETH_TX_OFFLOAD_MULTI_SEGS;
 	if (device->queue_count > 1 && hashes_of(net, info)) {
 		conf.rxmode.mq_mode = RTE_ETH_MQ_RX_RSS;
 		conf.rx_adv_conf.rss_conf.rss_hf = hashes_of(net, info);

@@ -8,17 +8,15 @@
 #include <rte_errno.h>
 #include <rte_malloc.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
 #include <weft/log.h>
 
-#define POOL_CACHE 256u
-#define SHIFT_MAX 8u
-#define JUMBO_BYTES 10240u
-
 /* What is known of drivers that DPDK does not tell. */
 static const struct driver {
 	const char *name;
+	enum dpdk_reach reach;
 	unsigned int copies;   /* of each packet */
 	const char *gives_up;  /* who has this in its words does, when it has lost the other end */
 	bool apart;            /* is half done in another thread: see apart.c */
@@ -26,16 +24,17 @@ static const struct driver {
 	const char *why;
 	const char *jumbo; /* words that make room for packets beyond 1500 bytes, which DPDK says that it has not */
 } drivers[] = {
-	{"net_memif", 1, "role=client", true, false, "memif copies each packet into shared memory and out of it",
-	 ",bsize=10240"},
-	{"net_af_packet", 1, NULL, false, false, "af_packet copies each packet into the kernel and out of it",
-	 ",framesz=10240,blocksz=40960,framecnt=256"},
-	{"net_af_xdp", 1, NULL, false, true, "af_xdp copies each packet, unless the network card's driver knows better",
+	{"net_memif", REACH_ANY, 1, "role=client", true, false,
+	 "memif copies each packet into shared memory and out of it", ",bsize=10240"},
+	{"net_af_packet", REACH_ANY, 1, NULL, false, false,
+	 "af_packet copies each packet into the kernel and out of it", ",framesz=10240,blocksz=40960,framecnt=256"},
+	{"net_af_xdp", REACH_POOL, 1, NULL, false, true,
+	 "af_xdp copies each packet, unless the network card's driver knows better", NULL},
+	{"net_pcap", REACH_POOL, 1, NULL, false, false, "pcap copies each packet into the kernel and out of it", NULL},
+	{"net_tap", REACH_POOL, 1, NULL, false, false, "tap copies each packet into the kernel and out of it", NULL},
+	{"net_virtio_user", REACH_EAL, 0, NULL, false, false, NULL, NULL},
+	{"net_vhost", REACH_ANY, 1, NULL, false, false, "vhost copies each packet into shared memory and out of it",
 	 NULL},
-	{"net_pcap", 1, NULL, false, false, "pcap copies each packet into the kernel and out of it", NULL},
-	{"net_tap", 1, NULL, false, false, "tap copies each packet into the kernel and out of it", NULL},
-	{"net_virtio_user", 0, NULL, false, false, NULL, NULL},
-	{"net_vhost", 1, NULL, false, false, "vhost copies each packet into shared memory and out of it", NULL},
 };
 
 /* By the driver's name, or a device's, which begins with it. */
@@ -101,55 +100,29 @@ static int find(struct dpdk_net *net)
 	return 0;
 }
 
-/* ---- its buffers ---- */
+/* ---- which memory ---- */
 
-static void shift(struct rte_mempool *pool, void *shift_bytes, void *object, unsigned int index)
+/* Such devices show all of DPDK's memory to their other end, and fail if it knows of any that is not its own. */
+static bool shares_memory(const char *words)
 {
-	uint16_t bytes = (uint16_t)(uintptr_t)shift_bytes;
-	struct rte_mbuf *mbuf = object;
-
-	(void)pool;
-	(void)index;
-	mbuf->buf_addr = (char *)mbuf->buf_addr + bytes;
-	mbuf->buf_iova += bytes;
-	mbuf->buf_len = (uint16_t)(mbuf->buf_len - bytes);
+	return words && (strstr(words, "virtio_user") || strstr(words, "zero-copy=yes"));
 }
 
-/* So that what follows the headers of a received packet lies on whole words. */
-static uintptr_t shift_of(const struct dpdk_net *net)
+static void find_reach(struct dpdk_net *net, const struct rte_eth_dev_info *info)
 {
-	uintptr_t head_bytes = net->own.host.version == 4 ? FRAME_V4_HEAD_BYTES : FRAME_V6_HEAD_BYTES;
+	struct dpdk_memory *memory = &net->device.memory;
 
-	if (net->device.vlan)
-		head_bytes += sizeof(struct rte_vlan_hdr);
-	return (SHIFT_MAX - head_bytes % SHIFT_MAX) % SHIFT_MAX;
-}
-
-static int make_pool(struct dpdk_net *net, bool shifts)
-{
-	struct dpdk_device *device = &net->device;
-	/* Each packet that waits may be the only one of its route, which has a keeper then. */
-	unsigned int count = device->queue_count * (2 * DPDK_DESCRIPTORS) + 2 * DPDK_RING_PACKETS +
-			     2 * DPDK_ALL_WAITING_MAX;
-	uint32_t room = RTE_PKTMBUF_HEADROOM + device->mtu + FRAME_ETHER_BYTES + 4 + SHIFT_MAX;
-	char name[RTE_MEMPOOL_NAMESIZE];
-
-	if (room < RTE_MBUF_DEFAULT_BUF_SIZE + SHIFT_MAX)
-		room = RTE_MBUF_DEFAULT_BUF_SIZE + SHIFT_MAX;
-	/* af_packet wants room for as much as it could receive. */
-	else if (room < RTE_PKTMBUF_HEADROOM + JUMBO_BYTES + SHIFT_MAX)
-		room = RTE_PKTMBUF_HEADROOM + JUMBO_BYTES + SHIFT_MAX;
-	snprintf(name, sizeof name, "weft_%u", device->id);
-	device->pool = rte_pktmbuf_pool_create(name, count, POOL_CACHE, RTE_ALIGN(sizeof(struct dpdk_meta), 8),
-					       (uint16_t)RTE_ALIGN(room, WEFT_CACHE_LINE),
-					       rte_eth_dev_socket_id(device->id));
-	if (!device->pool)
-		return weft_set_error(WEFT_ENOMEM,
-				      "dpdk: no memory for %u buffers of %u bytes: %s; free huge pages help", count,
-				      room, rte_strerror(rte_errno));
-	if (shifts)
-		rte_mempool_obj_iter(device->pool, shift, (void *)shift_of(net));
-	return 0;
+	memory->card = weft__dpdk_is_pci(net->spec.device) ? info->device : NULL;
+	memory->maps_alone = strstr(info->driver_name, "mlx"); /* which are not of vfio */
+	memory->reach = memory->card ? REACH_MAPPED : known(info->driver_name)->reach;
+	if (shares_memory(net->spec.device))
+		memory->why = "the device shares no other with its other end";
+	else if (memory->card && shares_memory(secure_getenv("WEFT_DPDK_DEVICE")))
+		memory->why = "virtio-user, or memif without copies, does not work beside a card that reaches other";
+	else if (memory->reach == REACH_EAL || strstr(info->driver_name, "nfp")) /* whose addresses have 40 bits */
+		memory->why = "the device is not known to reach any other";
+	if (memory->why)
+		memory->reach = REACH_EAL;
 }
 
 /* ---- all of it ---- */
@@ -196,9 +169,10 @@ static int open_found(struct dpdk_net *net)
 	device->copies_why = driver->why;
 	device->jumbo = driver->jumbo;
 	device->interface = info.if_index;
+	find_reach(net, &info);
 	rc = weft__dpdk_choose(net, &info);
 	if (rc == 0)
-		rc = make_pool(net, !driver->counts_from_pool);
+		rc = weft__dpdk_pool_open(net, &info, !driver->counts_from_pool);
 	if (rc == 0)
 		rc = weft__dpdk_configure(net, &info);
 	if (rc < 0)
@@ -235,6 +209,6 @@ void weft__dpdk_device_close(struct dpdk_net *net)
 	struct dpdk_device *device = &net->device;
 
 	weft__dpdk_line_end(net);
-	rte_mempool_free(device->pool);
+	weft__dpdk_pool_close(device);
 	atomic_store_explicit(&used[device->id], false, memory_order_relaxed);
 }

@@ -12,6 +12,7 @@
 #ifndef DPDK_H
 #define DPDK_H
 
+#include "dpdk/memory.h"
 #include "dpdk/neighbours.h"
 #include "dpdk/spec.h"
 #include "dpdk/steer.h"
@@ -61,9 +62,11 @@ struct dpdk_device {
 	const char *copies_why;
 	_Atomic bool started;
 	_Atomic bool parted;       /* the other end goes: nobody looks into its memory until the line is down */
+	bool emptied;              /* by being started again, since it was last up */
 	unsigned int down_looks;   /* how often it was down when the runner looked */
 	unsigned int parted_looks; /* and how often the other end was about to go */
 	struct dpdk_turn rx[DPDK_QUEUES_MAX], tx[DPDK_QUEUES_MAX];
+	struct dpdk_memory memory;
 };
 
 struct dpdk_port;
@@ -127,6 +130,9 @@ struct dpdk_port {
 	unsigned int batch_count;
 	struct rte_mbuf *batch[DPDK_BURST]; /* under construction for one call of the device */
 	struct weft_net_stats stats;
+	uint32_t attach_bytes;    /* pieces of so many are worth attaching; UINT32_MAX: none is */
+	struct weft_pool *pool;   /* its worker's */
+	struct dpdk_holds *holds; /* NULL: it copies all */
 };
 
 /* ---- eal.c ---- */
@@ -226,8 +232,10 @@ void weft__dpdk_door_knock(struct dpdk_net *net);
 
 /* ---- tx.c ---- */
 unsigned int weft__dpdk_tx(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
-/* Sends what waits for hardware addresses that have come, and asks for others. */
+/* Sends what waits for hardware addresses that have come, and asks for others; puts buffers that have been sent. */
 void weft__dpdk_reap(struct weft_net_port *port);
+/* Sends frames, and loses those that the device does not take; how many it took. Takes. */
+unsigned int weft__dpdk_send_some(struct dpdk_port *port, struct rte_mbuf **frames, unsigned int count);
 /* Sends one frame, or loses it; takes. */
 bool weft__dpdk_send_one(struct dpdk_port *port, struct rte_mbuf *frame);
 

@@ -10,8 +10,9 @@
 #include <weft/log.h>
 
 #define LOOK_NS UINT64_C(100000000)
-#define CUT_LOOKS 3u  /* until it is no flicker: paths are told then */
-#define DOWN_LOOKS 5u /* before it is started again */
+#define CUT_LOOKS 3u    /* until it is no flicker: paths are told then */
+#define DOWN_LOOKS 5u   /* before it is started again */
+#define EMPTY_LOOKS 10u /* before the node's buffers are taken from it */
 
 static int start(struct dpdk_device *device)
 {
@@ -40,6 +41,7 @@ static int end(struct dpdk_device *device)
 	struct rte_eth_dev_info info;
 
 	stop(device);
+	weft__dpdk_pool_unmap(device);
 	/* Its queues hold buffers, so it goes before them. */
 	if (device->probed && rte_eth_dev_info_get(device->id, &info) == 0 && rte_eth_dev_close(device->id) == 0)
 		rte_dev_remove(info.device);
@@ -74,6 +76,9 @@ bool weft__dpdk_line_is_up(const struct dpdk_device *device)
 
 	if (device->interface && !weft__interface_is_up(device->interface))
 		return false;
+	/* One that did not start again may have a link all the same. */
+	if (device->emptied && !atomic_load_explicit(&device->started, memory_order_relaxed))
+		return false;
 	return rte_eth_link_get_nowait(device->id, &link) == 0 && link.link_status == RTE_ETH_LINK_UP;
 }
 
@@ -102,6 +107,34 @@ static void start_again(void *user)
 	leave_all(device);
 }
 
+/* A card without a link may neither send what it has nor let go of it, until it is stopped. */
+static void empty(struct dpdk_net *net)
+{
+	struct dpdk_device *device = &net->device;
+	struct rte_eth_dev_info info;
+	bool started = atomic_load_explicit(&device->started, memory_order_relaxed);
+
+	if ((started && (device->emptied || !weft__dpdk_has_pieces(device))) || !take_all(device))
+		return;
+	device->emptied = true;
+	stop(device);
+	if (start(device) == 0 && (net->own.mark & FRAME_STEERS) && rte_eth_dev_info_get(device->id, &info) == 0)
+		(void)weft__dpdk_steer(net, &info);
+	leave_all(device);
+}
+
+static void look_at_card(struct dpdk_net *net, bool up)
+{
+	struct dpdk_device *device = &net->device;
+
+	atomic_store_explicit(&device->memory.paused, !up, memory_order_relaxed);
+	weft__dpdk_map_wanted(net);
+	if (up)
+		device->emptied = false;
+	else if (device->down_looks % EMPTY_LOOKS == 0)
+		empty(net);
+}
+
 static void look(struct weft_timer *timer, void *user)
 {
 	struct dpdk_net *net = user;
@@ -114,6 +147,8 @@ static void look(struct weft_timer *timer, void *user)
 	device->down_looks = up ? 0 : device->down_looks + 1;
 	if (device->down_looks == CUT_LOOKS && net->cut)
 		net->cut(net->user);
+	if (device->memory.reach == REACH_MAPPED)
+		look_at_card(net, up);
 	/* One that has just been started is given time for the other end to answer. */
 	if (!device->restarts || device->down_looks <= DOWN_LOOKS || !take_all(device))
 		return;

@@ -46,6 +46,9 @@ static void find_degraded(struct dpdk_net *net)
 						    : "there is one queue");
 	if (net->device.copies_why)
 		degrade(net, "dpdk: %s, which a network card of DPDK's own does not", net->device.copies_why);
+	if (net->device.memory.why)
+		degrade(net, "dpdk: long packets, too, are copied into buffers%s before they are sent: %s",
+			net->device.memory.reach == REACH_EAL ? " in DPDK's own memory" : "", net->device.memory.why);
 }
 
 static const char *net_degraded(const struct weft_net *base, unsigned int i)
@@ -131,6 +134,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	net->checked = opts->checks_itself ? FRAME_CHECKED_UDP : 0;
 	net->worker_count = opts->worker_count;
 	net->runner = opts->runner;
+	net->device.memory.arena = opts->arena;
 	net->cut = opts->cut;
 	net->user = opts->user;
 	weft__dpdk_door_open(net);
@@ -211,12 +215,14 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 
 	if (!port)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
+	port->net = net;
 	rc = take_ring(net, opts->index, &port->ring);
+	if (rc == 0)
+		rc = weft__dpdk_attach_open(port, opts);
 	if (rc < 0) {
 		free(port);
 		return rc;
 	}
-	port->net = net;
 	port->worker = opts->worker;
 	/* The runner, and workers for whom there is none, look after those of others. */
 	port->queue = (uint16_t)((opts->index ? opts->index - 1 : 0) % net->device.queue_count);
@@ -243,6 +249,7 @@ static void port_close(struct weft_net_port **out)
 	/* Who looked before may still put something into the ring, which the next port, or the net, lets go of. */
 	atomic_store_explicit(&port->net->open[port->base.index], false, memory_order_relaxed);
 	weft__dpdk_rx_forget(port);
+	weft__dpdk_attach_close(port);
 	port->net->ports[port->base.index] = NULL;
 	free(port);
 	*out = NULL;
@@ -270,7 +277,8 @@ static bool is_loopback(const struct weft_net_address *address)
 static const struct weft_net_driver driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "dpdk",
-	.caps = WEFT_NET_ECN | WEFT_NET_CHECKSUM | WEFT_NET_KNOCKS | WEFT_NET_TAKES_ALL | WEFT_NET_OWNS,
+	.caps = WEFT_NET_ECN | WEFT_NET_CHECKSUM | WEFT_NET_REFERS | WEFT_NET_KNOCKS | WEFT_NET_TAKES_ALL |
+		WEFT_NET_OWNS,
 	.timing = {.granularity_ns = 50000, .ack_delay_ns = 25000, .probe_floor_ns = 500000, .first_rtt_ns = 200000},
 	.open = net_open,
 	.close = net_close,
@@ -288,8 +296,8 @@ static const struct weft_net_driver driver = {
 	.degraded = net_degraded,
 	.is_also_from = weft__dpdk_is_also_from,
 	.copies =
-		"each packet into a buffer of DPDK's, none on its way in; what the device's own driver copies besides is in "
-		"the degraded list",
+		"short packets into a buffer of the device's, none of long ones, none on the way in; where a device needs "
+		"or makes more copies, that is in the degraded list",
 };
 
 WEFT_NET_DRIVER_MODULE(driver);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Sending: each packet is copied behind its headers into one buffer, and a burst of them goes to the device in one call.
+ * Sending: each packet is copied behind its headers into one buffer, but for a long last piece, which is attached to that; a burst
+ * of them goes to the device in one call.
  * What is for a host whose hardware address is not known waits in its route; what is for this net itself goes into the
  * rings.
  */
@@ -101,6 +102,27 @@ static struct rte_mbuf *make_frame(struct dpdk_port *port, const struct weft_net
 	return mbuf;
 }
 
+/* The same with its last piece where it lies. NULL: it has to be copied. */
+static __attribute__((noinline, flatten)) struct rte_mbuf *make_chain(struct dpdk_port *port,
+								      const struct weft_net_tx *packet, uint32_t len)
+{
+	struct dpdk_net *net = port->net;
+	const struct frame_template *template = template_for(net, packet);
+	struct rte_mbuf *mbuf = weft__dpdk_attach(port, packet, len, template->head_bytes);
+	uint8_t *frame;
+
+	if (!mbuf)
+		return NULL;
+	frame = rte_pktmbuf_mtod(mbuf, uint8_t *);
+	weft__frame_write_head(frame, template, packet->ecn, len);
+	if (net->device.sums_tx)
+		seal(net, template, mbuf, frame, len);
+	else
+		weft__frame_seal(frame, template, len, weft__dpdk_attached_sum(mbuf, template->head_bytes));
+	weft__dpdk_tag(&net->device, mbuf);
+	return mbuf;
+}
+
 /* How many of them the device has taken. */
 static unsigned int give_to_device(struct dpdk_port *port, struct rte_mbuf **mbufs, unsigned int count)
 {
@@ -114,12 +136,17 @@ static unsigned int give_to_device(struct dpdk_port *port, struct rte_mbuf **mbu
 	return sent;
 }
 
+unsigned int weft__dpdk_send_some(struct dpdk_port *port, struct rte_mbuf **frames, unsigned int count)
+{
+	unsigned int sent = give_to_device(port, frames, count);
+
+	rte_pktmbuf_free_bulk(frames + sent, count - sent);
+	return sent;
+}
+
 bool weft__dpdk_send_one(struct dpdk_port *port, struct rte_mbuf *frame)
 {
-	if (give_to_device(port, &frame, 1) == 1)
-		return true;
-	rte_pktmbuf_free(frame);
-	return false;
+	return weft__dpdk_send_some(port, &frame, 1) == 1;
 }
 
 static uint32_t payload_of(const struct rte_mbuf *mbuf, const struct dpdk_net *net)
@@ -273,7 +300,7 @@ static void give_up(struct dpdk_port *port, struct dpdk_route *route)
 void weft__dpdk_reap(struct weft_net_port *base)
 {
 	struct dpdk_port *port = weft__dpdk_port_of(base);
-	uint64_t now_ns = weft_clock_now(weft_worker_clock(port->worker));
+	uint64_t now_ns = weft_list_empty(&port->waiting) ? 0 : weft_clock_now(weft_worker_clock(port->worker));
 
 	WEFT_LIST_FOR_EACH(at, &port->waiting) {
 		struct dpdk_route *route = WEFT_CONTAINER_OF(at, struct dpdk_route, in_waiting);
@@ -290,7 +317,7 @@ void weft__dpdk_reap(struct weft_net_port *base)
 			route->keeper = NULL;
 		}
 	}
-	base->reap_due = !weft_list_empty(&port->waiting);
+	base->reap_due = weft__dpdk_attach_reap(port) || !weft_list_empty(&port->waiting);
 }
 
 /* ---- bursts ---- */
@@ -318,8 +345,10 @@ static bool is_ready(struct dpdk_port *port, struct dpdk_route *route)
 
 static bool add_to_batch(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len)
 {
-	struct rte_mbuf *mbuf = make_frame(port, packet, len);
+	struct rte_mbuf *mbuf = len >= port->attach_bytes ? make_chain(port, packet, len) : NULL;
 
+	if (!mbuf)
+		mbuf = make_frame(port, packet, len);
 	if (mbuf)
 		port->batch[port->batch_count++] = mbuf;
 	return mbuf != NULL;

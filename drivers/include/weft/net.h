@@ -58,6 +58,11 @@ struct weft_net_route {
 	uint32_t payload_max; /* bytes of a packet that pass unfragmented as far as is known here; may shrink */
 };
 
+/*
+ * A driver with WEFT_NET_REFERS may read the last piece of a packet after tx has returned, if it has a buffer: of the port's pool,
+ * in the net's arena. It holds a reference for so long, at most until the port is closed. Nobody writes these bytes again before
+ * the buffer has come home.
+ */
 struct weft_net_piece {
 	const void *data;
 	uint32_t len_bytes;

@@ -12,6 +12,7 @@
 #include <rte_ethdev.h>
 #include <rte_ring.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define PACKETS 500u
 #define TURNS 100u
@@ -46,7 +47,9 @@ static void nets_use_the_devices_of_the_application(void)
 	CU_ASSERT_EQUAL(near.ports[0].wrong + far.ports[0].wrong, 0);
 	/* Rings copy nothing: there is one copy of each packet, on its way out. */
 	CU_ASSERT_EQUAL(node_stats(&near.ports[0]).copies, PACKETS);
-	CU_ASSERT_PTR_NULL(node_driver->degraded(near.net, 1));
+	CU_ASSERT_PTR_NOT_NULL_FATAL(node_driver->degraded(near.net, 1));
+	CU_ASSERT_PTR_NOT_NULL(strstr(node_driver->degraded(near.net, 1), "copied into buffers in DPDK's own memory"));
+	CU_ASSERT_PTR_NULL(node_driver->degraded(near.net, 2));
 	node_driver->route_close(&there);
 	node_driver->route_close(&back);
 	node_close(&near);

@@ -1,0 +1,234 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Pieces that a device reads where they lie. Each holds its buffer until the device has let go of it. That happens in the thread
+ * of whoever has the queue then, who only makes a mark: the buffer is put by its owner.
+ *
+ * Cards let go of what they have sent when they need its place in the queue. So where nothing follows, fillers do: short frames to
+ * the card's own hardware address, which no switch passes on.
+ */
+#include "dpdk/dpdk.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <weft/errors.h>
+
+#define ATTACH_BYTES 1280u           /* shorter pieces are copied sooner than attached */
+#define KEEP_NS UINT64_C(100000000)  /* a device may keep a piece so long, */
+#define WANTED_NS UINT64_C(1000000)  /* or so long after the last one, when memory is short */
+#define FILL_NS 50000                /* between bursts of fillers, so that no packet waits behind many */
+#define FILLERS_MAX (4 * DPDK_HOLDS) /* where so many did not help, more do not */
+#define FILLER_BYTES 60u
+#define CLOSE_BURSTS 200u
+
+static struct dpdk_hold *hold_at(struct dpdk_holds *holds, unsigned int i)
+{
+	return &holds->at[(holds->first + i) % DPDK_HOLDS];
+}
+
+/* ---- coming home ---- */
+
+/* Thread: any. */
+static void let_go(void *bytes, void *user)
+{
+	struct dpdk_hold *hold = user;
+
+	(void)bytes;
+	/* release: pairs with the acquire of put_if_gone, after which the bytes may be written. */
+	atomic_store_explicit(&hold->gone, true, memory_order_release);
+}
+
+static void put(struct dpdk_hold *hold)
+{
+	if (hold->buf)
+		weft_buf_put(hold->buf);
+	hold->buf = NULL;
+}
+
+static bool put_if_gone(struct dpdk_hold *hold)
+{
+	/* acquire: pairs with the release of let_go. */
+	if (!atomic_load_explicit(&hold->gone, memory_order_acquire))
+		return false;
+	put(hold);
+	return true;
+}
+
+/* The oldest go as they were sent, the newest when a full device has not taken them. Whether any are left. */
+static bool collect(struct dpdk_holds *holds)
+{
+	while (holds->count && put_if_gone(hold_at(holds, holds->count - 1)))
+		holds->count--;
+	while (holds->count && put_if_gone(hold_at(holds, 0))) {
+		holds->first++;
+		holds->count--;
+		holds->fillers = 0;
+	}
+	if (!holds->count) {
+		holds->fillers = 0;
+		holds->wanted = false;
+	}
+	return holds->count;
+}
+
+static void write_filler(const struct dpdk_net *net, struct rte_mbuf *mbuf)
+{
+	uint8_t *bytes = rte_pktmbuf_mtod(mbuf, uint8_t *);
+
+	memset(bytes, 0, FILLER_BYTES);
+	memcpy(bytes + ETHER_TO, net->own.mac, FRAME_MAC_BYTES);
+	memcpy(bytes + ETHER_FROM, net->own.mac, FRAME_MAC_BYTES);
+	weft__put16(bytes + ETHER_TYPE, TYPE_FAREWELL); /* which says nothing without its text */
+	mbuf->pkt_len = mbuf->data_len = FILLER_BYTES;
+	weft__dpdk_tag(&net->device, mbuf);
+}
+
+static void fill(struct dpdk_port *port)
+{
+	struct rte_mbuf *mbufs[DPDK_BURST];
+
+	if (port->holds->fillers >= FILLERS_MAX ||
+	    rte_pktmbuf_alloc_bulk(port->net->device.pool, mbufs, DPDK_BURST) != 0)
+		return;
+	for (unsigned int i = 0; i < DPDK_BURST; i++)
+		write_filler(port->net, mbufs[i]);
+	port->holds->fillers += weft__dpdk_send_some(port, mbufs, DPDK_BURST);
+}
+
+static bool is_overdue(struct dpdk_port *port, uint64_t now_ns)
+{
+	struct dpdk_holds *holds = port->holds;
+	struct weft_pool_stats stats;
+
+	weft_pool_describe(port->pool, &stats);
+	holds->wanted |= stats.misses != holds->misses;
+	holds->misses = stats.misses;
+	return now_ns >= hold_at(holds, 0)->since_ns + KEEP_NS ||
+	       (holds->wanted && now_ns >= hold_at(holds, holds->count - 1)->since_ns + WANTED_NS);
+}
+
+bool weft__dpdk_attach_reap(struct dpdk_port *port)
+{
+	struct dpdk_holds *holds = port->holds;
+	uint64_t now_ns;
+
+	if (!holds || !collect(holds))
+		return false;
+	now_ns = weft_worker_now(port->worker);
+	if (now_ns >= holds->look_ns) {
+		holds->look_ns = now_ns + FILL_NS;
+		if (is_overdue(port, now_ns))
+			fill(port);
+	}
+	return true;
+}
+
+bool weft__dpdk_has_pieces(const struct dpdk_device *device)
+{
+	return device->memory.store->pieces && !rte_mempool_full(device->memory.store->pieces);
+}
+
+/* ---- going out ---- */
+
+static bool is_reached(struct dpdk_memory *memory, const struct weft_buf *buf)
+{
+	return memory->reach == REACH_ANY || (weft__dpdk_is_mapped(memory, buf->segment_id) &&
+					      !atomic_load_explicit(&memory->paused, memory_order_relaxed));
+}
+
+static struct rte_mbuf *refer(struct dpdk_port *port, const struct weft_net_piece *piece)
+{
+	struct dpdk_memory *memory = &port->net->device.memory;
+	struct dpdk_holds *holds = port->holds;
+	struct dpdk_hold *hold;
+	struct rte_mbuf *mbuf;
+
+	if (!port->batch_count)
+		collect(holds);
+	mbuf = holds->count < DPDK_HOLDS ? rte_pktmbuf_alloc(memory->store->pieces) : NULL;
+	if (!mbuf)
+		return NULL;
+	hold = hold_at(holds, holds->count++);
+	hold->shared = (struct rte_mbuf_ext_shared_info){.free_cb = let_go, .fcb_opaque = hold, .refcnt = 1};
+	hold->buf = piece->buf;
+	hold->since_ns = weft_worker_now(port->worker);
+	atomic_store_explicit(&hold->gone, false, memory_order_relaxed);
+	weft_buf_ref(piece->buf);
+	port->base.reap_due = true;
+	rte_pktmbuf_attach_extbuf(mbuf, (void *)(uintptr_t)piece->data, (uintptr_t)piece->data,
+				  (uint16_t)piece->len_bytes, &hold->shared);
+	mbuf->pkt_len = mbuf->data_len = (uint16_t)piece->len_bytes;
+	return mbuf;
+}
+
+/* Only the last piece: those before it are heads, which their sender may write anew while a card has the packet. */
+struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len_bytes,
+				   uint32_t head_bytes)
+{
+	const struct weft_net_piece *last = &packet->pieces[packet->piece_count - 1];
+	struct dpdk_device *device = &port->net->device;
+	uint32_t before_bytes = len_bytes - last->len_bytes;
+	struct rte_mbuf *frame;
+	uint8_t *to;
+
+	/* Check sums go by pairs of bytes. */
+	if (last->len_bytes < port->attach_bytes || !last->buf || before_bytes % 2 ||
+	    !is_reached(&device->memory, last->buf))
+		return NULL;
+	frame = rte_pktmbuf_alloc(device->pool);
+	if (!frame || !(frame->next = refer(port, last))) {
+		rte_pktmbuf_free(frame);
+		return NULL;
+	}
+	frame->nb_segs = 2;
+	frame->data_len = (uint16_t)(head_bytes + before_bytes);
+	frame->pkt_len = head_bytes + len_bytes;
+	to = rte_pktmbuf_mtod_offset(frame, uint8_t *, head_bytes);
+	for (const struct weft_net_piece *piece = packet->pieces; piece < last; piece++)
+		to = mempcpy(to, piece->data, piece->len_bytes);
+	port->stats.copied_bytes += before_bytes;
+	return frame;
+}
+
+uint64_t weft__dpdk_attached_sum(const struct rte_mbuf *frame, uint32_t head_bytes)
+{
+	uint64_t sum = weft__frame_sum(rte_pktmbuf_mtod_offset(frame, const void *, head_bytes),
+				       frame->data_len - head_bytes, 0);
+
+	return weft__frame_sum(rte_pktmbuf_mtod(frame->next, const void *), frame->next->data_len, sum);
+}
+
+/* ---- ports ---- */
+
+int weft__dpdk_attach_open(struct dpdk_port *port, const struct weft_net_port_opts *opts)
+{
+	struct dpdk_memory *memory = &port->net->device.memory;
+	struct dpdk_holds **holds = &memory->store->holds[opts->index];
+
+	port->attach_bytes = UINT32_MAX;
+	if (!memory->store->pieces || !memory->arena || !opts->pool)
+		return 0;
+	if (!*holds)
+		*holds = calloc(1, sizeof **holds);
+	if (!*holds)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
+	port->holds = *holds;
+	port->pool = opts->pool;
+	port->attach_bytes = ATTACH_BYTES;
+	return 0;
+}
+
+/* What a device that hangs still has afterwards lies in a pool that ends with the port, and in segments that outlive the net. */
+void weft__dpdk_attach_close(struct dpdk_port *port)
+{
+	struct timespec pause = {.tv_nsec = FILL_NS};
+
+	if (!port->holds)
+		return;
+	for (unsigned int i = 0; i < CLOSE_BURSTS && collect(port->holds); i++) {
+		fill(port);
+		nanosleep(&pause, NULL);
+	}
+	for (unsigned int i = 0; i < port->holds->count; i++)
+		put(hold_at(port->holds, i));
+}

@@ -1,0 +1,101 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The memory that a device reads and writes: its own buffers, and those of the node that it sends from (decision 0030).
+ */
+#ifndef DPDK_MEMORY_H
+#define DPDK_MEMORY_H
+
+#include <rte_ethdev.h>
+#include <rte_mbuf.h>
+#include <stdatomic.h>
+#include <weft/net.h>
+
+#define DPDK_SEGMENTS 1024u /* of an arena, by their ids; what lies in later ones is copied */
+#define DPDK_HOLDS 2048u    /* pieces of one port that a device may have: more than its queue takes */
+
+struct dpdk_device;
+struct dpdk_net;
+struct dpdk_port;
+
+/* Which memory a device can use. */
+enum dpdk_reach {
+	REACH_EAL,    /* DPDK's own, and no other */
+	REACH_POOL,   /* its buffers, wherever they lie */
+	REACH_ANY,    /* all of the process: it is a program */
+	REACH_MAPPED, /* what was mapped for it: it is a card */
+};
+
+/* A reference to a buffer of the node's, for as long as the device has a piece of it. */
+struct dpdk_hold {
+	struct rte_mbuf_ext_shared_info shared;
+	struct weft_buf *buf; /* NULL: its port was closed */
+	uint64_t since_ns;
+	_Atomic bool gone; /* said by whoever has the queue when the device lets go */
+};
+
+/* Those of one port, oldest first. Its worker's. */
+struct dpdk_holds {
+	unsigned int first, count;
+	unsigned int fillers; /* sent since one has gone */
+	uint64_t look_ns;     /* when it is next asked whether some are needed */
+	uint64_t misses;      /* of the worker's pool, as last seen */
+	bool wanted;          /* it has lacked memory while they were held */
+	struct dpdk_hold at[DPDK_HOLDS];
+};
+
+/* All that a device's queues may point to, and that therefore outlives ports, and at times the net. */
+struct dpdk_store {
+	struct rte_mempool *pool;
+	struct weft_segment segment; /* under the pool; no base: that is in DPDK's memory */
+	bool mapped;
+	struct rte_mempool *pieces; /* buffers without bytes of their own; NULL: nothing is attached */
+	struct dpdk_holds *holds[WEFT_NET_PORTS_MAX];
+	struct dpdk_store *next; /* of earlier nets of this device */
+};
+
+struct dpdk_memory {
+	enum dpdk_reach reach;
+	const char *why;         /* all packets are copied; NULL: they are not */
+	struct rte_device *card; /* NULL: it is none */
+	bool maps_alone;         /* what is mapped for other cards is not for this one */
+	_Atomic bool paused;     /* the line is down: what the device got now, it might keep */
+	struct weft_arena *arena;
+	struct dpdk_store *store;
+	_Atomic bool asked;                      /* for one of these: */
+	_Atomic uint8_t segments[DPDK_SEGMENTS]; /* enum mapping of dma.c */
+};
+
+/* ---- pool.c ---- */
+/* Makes the device's buffers, as near to memory.reach as can be had, and lowers that if need be. -WEFT_ENOMEM. */
+int weft__dpdk_pool_open(struct dpdk_net *net, const struct rte_eth_dev_info *info, bool shifts);
+/* With a device that is stopped, and not yet closed. */
+void weft__dpdk_pool_unmap(struct dpdk_device *device);
+/* After that. What a device that lives on still has is left to it. */
+void weft__dpdk_pool_close(struct dpdk_device *device);
+
+/* ---- dma.c ---- */
+/* Lets a card reach a segment; false: it is refused. Slow. */
+bool weft__dpdk_map(const struct dpdk_memory *memory, const struct weft_segment *segment);
+void weft__dpdk_unmap(const struct dpdk_memory *memory, const struct weft_segment *segment);
+/* Whether the card reaches this segment of the arena; if not, the runner is asked. Thread: any port's worker. */
+bool weft__dpdk_is_mapped(struct dpdk_memory *memory, uint32_t segment_id);
+/* Thread: runner. */
+void weft__dpdk_map_wanted(struct dpdk_net *net);
+void weft__dpdk_unmap_arena(struct dpdk_memory *memory);
+
+/* ---- attach.c ---- */
+/* Lets a port attach buffers of this pool, if its device can. -WEFT_ENOMEM. */
+int weft__dpdk_attach_open(struct dpdk_port *port, const struct weft_net_port_opts *opts);
+/* Puts all buffers. */
+void weft__dpdk_attach_close(struct dpdk_port *port);
+/* A packet of len_bytes behind room for its headers, its last piece where it lies; NULL: it has to be copied. Gives. */
+struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len_bytes,
+				   uint32_t head_bytes);
+/* The sum of what follows the headers of such a one. */
+uint64_t weft__dpdk_attached_sum(const struct rte_mbuf *frame, uint32_t head_bytes);
+/* Puts the buffers that the device has let go of, and urges it where it is slow to; whether it has any left. */
+bool weft__dpdk_attach_reap(struct dpdk_port *port);
+/* Whether a device has pieces of any port. Slow. Thread: runner. */
+bool weft__dpdk_has_pieces(const struct dpdk_device *device);
+
+#endif
