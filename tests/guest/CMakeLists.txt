@@ -56,9 +56,9 @@ if(TARGET weft_ud AND TARGET weft_verbs)
 endif()
 
 # The driver dpdk, over network cards that the kernel has left to it.
-if(TARGET weft_dpdk)
+if(TARGET dpdk_attach_ut)
   weft_guest_test(cards -n 1 -m 768 -p 96 -t 240 -e virtio-net-pci -e e1000e -f $<TARGET_FILE:weft_dpdk> -w $<TARGET_FILE:weft_cli>
-                  -w "${CMAKE_CURRENT_SOURCE_DIR}/cards_check"
+                  -w "${CMAKE_CURRENT_SOURCE_DIR}/cards_check" -w $<TARGET_FILE:dpdk_attach_ut>
                   env "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}" cards_check)
 endif()
 
@@ -68,6 +68,6 @@ set_tests_properties(guest_runner PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETUR
 # These keep one core busy, for the most part with booting: another test can have the other. COST: seconds, about.
 set_tests_properties(guest_runner PROPERTIES PROCESSORS 1 COST 23)
 set_tests_properties(two_numa_nodes unit_tests_on_two_nodes PROPERTIES PROCESSORS 1 COST 13)
-if(TARGET weft_dpdk)
-  set_tests_properties(cards PROPERTIES PROCESSORS 1 COST 9)
+if(TARGET dpdk_attach_ut)
+  set_tests_properties(cards PROPERTIES PROCESSORS 1 COST 14)
 endif()
