@@ -101,7 +101,11 @@ int weft_rx_defer(struct weft_rx *rx, struct weft_call **out)
 	asker = to.link->asker;
 	if (!asker || !weft__may_have_more(asker->call_count, station->free_call_count, station->deferring))
 		return weft__answered(rx, -WEFT_EAGAIN);
-	call = WEFT_CONTAINER_OF(weft_list_pop_front(&station->free_calls), struct weft_call, link);
+	if (weft_list_empty(&station->free_calls))
+		call = &station->calls[WEFT__CALLS - station->free_call_count];
+	else
+		call = WEFT_CONTAINER_OF(weft_list_pop_front(&station->free_calls), struct weft_call, link);
+	call->station = station;
 	station->free_call_count--;
 	station->deferring += !asker->call_count++;
 	to.link->calls++;

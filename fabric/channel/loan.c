@@ -17,8 +17,15 @@ struct weft_loan *weft__loan_alloc(struct weft__station *station)
 	struct weft_list *link = weft_list_pop_front(&station->free_loans);
 	struct weft_loan *loan;
 
-	if (!link)
-		return NULL;
+	if (!link) {
+		if (!station->free_loan_count)
+			return NULL;
+		loan = &station->loans[WEFT__LOANS - station->free_loan_count];
+		loan->station = station;
+		weft_list_init(&loan->in_lane);
+		link = &loan->link;
+		weft_list_init(link);
+	}
 	station->free_loan_count--;
 	loan = WEFT_CONTAINER_OF(link, struct weft_loan, link);
 	loan->holds = 1;

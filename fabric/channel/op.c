@@ -17,8 +17,12 @@ struct weft_op *weft__op_get(struct weft__station *station, enum weft__op_kind k
 	struct weft_list *link = weft_list_pop_front(&station->free_ops);
 	struct weft_op *op;
 
-	if (!link)
-		return NULL;
+	if (!link) {
+		if (!station->free_op_count)
+			return NULL;
+		link = &station->ops[WEFT__OPS - station->free_op_count].link;
+		weft_list_init(link);
+	}
 	station->free_op_count--;
 	op = WEFT_CONTAINER_OF(link, struct weft_op, link);
 	op->kind = kind;

@@ -65,6 +65,7 @@ struct weft__station {
 	struct weft_timer sweep;     /* deadlines of requests */
 	struct weft_timer idle_look; /* links without traffic */
 
+	/* The lists have what was given back. The counts also have what was never used, which is the end of each table. */
 	struct weft_list free_ops, free_loans, free_calls;
 	unsigned int free_op_count, free_loan_count, free_call_count;
 	unsigned int holding, deferring; /* links with answers that wait for room, and askers with calls */

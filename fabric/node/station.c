@@ -7,6 +7,7 @@
 
 #include "channel/channel_private.h"
 #include "link/promise.h"
+#include "path/table.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -331,27 +332,14 @@ bool weft__station_is_short(const struct weft__station *station)
 
 static int make_tables(struct weft__station *station)
 {
-	station->ops = calloc(WEFT__OPS, sizeof *station->ops);
-	station->loans = calloc(WEFT__LOANS, sizeof *station->loans);
-	station->calls = calloc(WEFT__CALLS, sizeof *station->calls);
+	station->ops = weft__table_new(WEFT__OPS, sizeof *station->ops);
+	station->loans = weft__table_new(WEFT__LOANS, sizeof *station->loans);
+	station->calls = weft__table_new(WEFT__CALLS, sizeof *station->calls);
 	if (!station->ops || !station->loans || !station->calls)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a worker");
-	for (unsigned int i = 0; i < WEFT__OPS; i++) {
-		station->ops[i].station = station;
-		weft_list_push_back(&station->free_ops, &station->ops[i].link);
-	}
 	station->free_op_count = WEFT__OPS;
 	station->free_loan_count = WEFT__LOANS;
 	station->free_call_count = WEFT__CALLS;
-	for (unsigned int i = 0; i < WEFT__LOANS; i++) {
-		station->loans[i].station = station;
-		weft_list_init(&station->loans[i].in_lane);
-		weft_list_push_back(&station->free_loans, &station->loans[i].link);
-	}
-	for (unsigned int i = 0; i < WEFT__CALLS; i++) {
-		station->calls[i].station = station;
-		weft_list_push_back(&station->free_calls, &station->calls[i].link);
-	}
 	return 0;
 }
 
@@ -479,10 +467,10 @@ void weft__station_close(struct weft__station **station_ptr)
 		weft_pool_close(&station->pool);
 	if (station->worker)
 		weft_worker_close(&station->worker);
-	free(station->ops);
-	free(station->loans);
+	weft__table_free(station->ops, WEFT__OPS, sizeof *station->ops);
+	weft__table_free(station->loans, WEFT__LOANS, sizeof *station->loans);
 	free(station->places);
-	free(station->calls);
+	weft__table_free(station->calls, WEFT__CALLS, sizeof *station->calls);
 	weft__errands_fini(&station->errands);
 	free(station);
 	*station_ptr = NULL;

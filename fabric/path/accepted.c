@@ -5,6 +5,7 @@
  */
 #include "path/device.h"
 #include "path/places.h"
+#include "path/table.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -24,15 +25,18 @@ struct weft__accepted_table {
 
 struct weft__accepted_table *weft__accepted_new(void)
 {
-	struct weft__accepted_table *table = calloc(1, sizeof *table);
+	struct weft__accepted_table *table = weft__table_new(1, sizeof *table);
 
 	if (!table)
 		return NULL;
 	weft_list_init(&table->by_age);
-	for (unsigned int i = 0; i < BUCKETS; i++)
-		weft_list_init(&table->buckets[i]);
 	weft__places_init(&table->free, &table->places[0].by_age, sizeof table->places[0], PLACES);
 	return table;
+}
+
+void weft__accepted_free(struct weft__accepted_table *table)
+{
+	weft__table_free(table, 1, sizeof *table);
 }
 
 static uint64_t now_of(const struct weft__path_device *device)
@@ -48,7 +52,8 @@ static struct weft_list *bucket_of(const struct weft__path_device *device, const
 	memcpy(bytes, from, sizeof *from);
 	memcpy(bytes + sizeof *from, &knock->incarnation, 8);
 	memcpy(bytes + sizeof *from + 8, &knock->from_path, 8);
-	return &device->accepted->buckets[weft_siphash(device->cookie_key, bytes, sizeof bytes) % BUCKETS];
+	return weft__table_list(
+		&device->accepted->buckets[weft_siphash(device->cookie_key, bytes, sizeof bytes) % BUCKETS]);
 }
 
 const struct weft__accepted *weft__accepted_find(const struct weft__path_device *device,

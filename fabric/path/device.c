@@ -263,7 +263,7 @@ void weft__path_device_close(struct weft_device **out)
 		device->driver->close(&device->net);
 	pthread_mutex_destroy(&device->lock);
 	free((char *)(uintptr_t)device->opts.name);
-	free(device->accepted);
+	weft__accepted_free(device->accepted);
 	free(device);
 }
 

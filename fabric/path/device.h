@@ -129,6 +129,7 @@ unsigned int weft__source_index(const struct weft__path_device *device, const st
 
 /* NULL: no memory. Gives; free it. */
 struct weft__accepted_table *weft__accepted_new(void);
+void weft__accepted_free(struct weft__accepted_table *table);
 /* Who knocked so before; NULL: nobody, or his cookie is good no more. */
 const struct weft__accepted *weft__accepted_find(const struct weft__path_device *device,
 						 const struct weft__greeting *knock,

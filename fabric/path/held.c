@@ -5,6 +5,7 @@
  */
 #include "path/held.h"
 #include "path/device.h"
+#include "path/table.h"
 
 #include <string.h>
 #include <weft/hash.h>
@@ -14,7 +15,8 @@ struct weft_list *weft__bucket_of(const struct weft__path *path, struct weft_lis
 {
 	uint64_t number = (path->id << 8 | stream) << 24 ^ sequence;
 
-	return &buckets[weft_hash_u64(number ^ weft__path_port(path)->device->id_key[0]) % WEFT__BUCKETS];
+	return weft__table_list(
+		&buckets[weft_hash_u64(number ^ weft__path_port(path)->device->id_key[0]) % WEFT__BUCKETS]);
 }
 
 static struct weft_list *bucket_of(const struct weft__path *path, uint8_t stream, uint32_t sequence)

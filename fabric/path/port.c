@@ -5,6 +5,7 @@
 #include "path/device.h"
 #include "path/held.h"
 #include "path/path_private.h"
+#include "path/table.h"
 
 #include <stdlib.h>
 #include <weft/errors.h>
@@ -21,17 +22,17 @@ static void init_lists(struct weft__path_port *port)
 /* Tables are made once and touched when they are used: what is never used costs no memory. */
 static int make_tables(struct weft__path_port *port)
 {
-	port->slots = calloc(WEFT__PORT_SLOTS, sizeof(struct weft__path *));
-	port->slots_taken = calloc(WEFT__SLOT_WORDS, sizeof(_Atomic uint64_t));
-	port->homes = calloc((size_t)2 * WEFT__PORT_OUTGOING, sizeof *port->homes);
-	port->parcels = calloc(WEFT__PORT_PARCELS, sizeof *port->parcels);
-	port->outgoing = calloc(WEFT__PORT_OUTGOING, sizeof *port->outgoing);
-	port->incoming = calloc(WEFT__PORT_INCOMING, sizeof *port->incoming);
-	port->windows = calloc(WEFT__PORT_WINDOWS, sizeof *port->windows);
-	port->sources = calloc(WEFT__SOURCES, sizeof *port->sources);
-	port->held = calloc(WEFT__PORT_HELD, sizeof *port->held);
-	port->held_buckets = calloc(WEFT__BUCKETS, sizeof *port->held_buckets);
-	port->incoming_buckets = calloc(WEFT__BUCKETS, sizeof *port->incoming_buckets);
+	port->slots = weft__table_new(WEFT__PORT_SLOTS, sizeof(struct weft__path *));
+	port->slots_taken = weft__table_new(WEFT__SLOT_WORDS, sizeof(_Atomic uint64_t));
+	port->homes = weft__table_new((size_t)2 * WEFT__PORT_OUTGOING, sizeof *port->homes);
+	port->parcels = weft__table_new(WEFT__PORT_PARCELS, sizeof *port->parcels);
+	port->outgoing = weft__table_new(WEFT__PORT_OUTGOING, sizeof *port->outgoing);
+	port->incoming = weft__table_new(WEFT__PORT_INCOMING, sizeof *port->incoming);
+	port->windows = weft__table_new(WEFT__PORT_WINDOWS, sizeof *port->windows);
+	port->sources = weft__table_new(WEFT__SOURCES, sizeof *port->sources);
+	port->held = weft__table_new(WEFT__PORT_HELD, sizeof *port->held);
+	port->held_buckets = weft__table_new(WEFT__BUCKETS, sizeof *port->held_buckets);
+	port->incoming_buckets = weft__table_new(WEFT__BUCKETS, sizeof *port->incoming_buckets);
 	if (!port->slots || !port->slots_taken || !port->homes || !port->parcels || !port->outgoing ||
 	    !port->incoming || !port->windows || !port->sources || !port->held || !port->held_buckets ||
 	    !port->incoming_buckets)
@@ -40,10 +41,6 @@ static int make_tables(struct weft__path_port *port)
 	weft__places_init(&port->free_outgoing, &port->outgoing->link, sizeof *port->outgoing, WEFT__PORT_OUTGOING);
 	weft__places_init(&port->free_incoming, &port->incoming->link, sizeof *port->incoming, WEFT__PORT_INCOMING);
 	weft__places_init(&port->free_windows, &port->windows->link, sizeof *port->windows, WEFT__PORT_WINDOWS);
-	for (unsigned int i = 0; i < WEFT__BUCKETS; i++) {
-		weft_list_init(&port->held_buckets[i]);
-		weft_list_init(&port->incoming_buckets[i]);
-	}
 	return 0;
 }
 
@@ -97,17 +94,17 @@ static unsigned int reap(struct weft_port *base, uint64_t *cookies, unsigned int
 
 static void tables_free(struct weft__path_port *port)
 {
-	free(port->slots);
-	free(port->slots_taken);
-	free(port->homes);
-	free(port->parcels);
-	free(port->outgoing);
-	free(port->incoming);
-	free(port->windows);
-	free(port->sources);
-	free(port->held);
-	free(port->held_buckets);
-	free(port->incoming_buckets);
+	weft__table_free(port->slots, WEFT__PORT_SLOTS, sizeof(struct weft__path *));
+	weft__table_free(port->slots_taken, WEFT__SLOT_WORDS, sizeof(_Atomic uint64_t));
+	weft__table_free(port->homes, (size_t)2 * WEFT__PORT_OUTGOING, sizeof *port->homes);
+	weft__table_free(port->parcels, WEFT__PORT_PARCELS, sizeof *port->parcels);
+	weft__table_free(port->outgoing, WEFT__PORT_OUTGOING, sizeof *port->outgoing);
+	weft__table_free(port->incoming, WEFT__PORT_INCOMING, sizeof *port->incoming);
+	weft__table_free(port->windows, WEFT__PORT_WINDOWS, sizeof *port->windows);
+	weft__table_free(port->sources, WEFT__SOURCES, sizeof *port->sources);
+	weft__table_free(port->held, WEFT__PORT_HELD, sizeof *port->held);
+	weft__table_free(port->held_buckets, WEFT__BUCKETS, sizeof *port->held_buckets);
+	weft__table_free(port->incoming_buckets, WEFT__BUCKETS, sizeof *port->incoming_buckets);
 	free(port);
 }
 

@@ -31,8 +31,15 @@ static uint64_t find_set(const uint64_t *bits, unsigned int slots, uint64_t from
 	return count;
 }
 
+static bool is_set(const uint64_t *bits, uint64_t slot)
+{
+	return bits[slot / 64] >> (slot % 64) & 1;
+}
+
 static void put(struct weft_list *slots, uint64_t *bits, uint64_t slot, struct weft_timer *timer)
 {
+	if (!is_set(bits, slot))
+		weft_list_init(&slots[slot]);
 	weft_list_push_back(&slots[slot], &timer->link);
 	bits[slot / 64] |= UINT64_C(1) << (slot % 64);
 }
@@ -43,13 +50,9 @@ void weft__wheel_init(struct weft__wheel *wheel, uint64_t now_ns)
 	weft_list_init(&wheel->due);
 	weft_list_init(&wheel->late);
 	weft_list_init(&wheel->far);
-	for (unsigned int i = 0; i < WEFT__WHEEL_FINE_SLOTS; i++)
-		weft_list_init(&wheel->fine[i]);
 	for (unsigned int i = 0; i < WEFT__WHEEL_FINE_SLOTS / 64; i++)
 		wheel->fine_bits[i] = 0;
 	for (unsigned int level = 0; level < 2; level++) {
-		for (unsigned int i = 0; i < WEFT__WHEEL_COARSE_SLOTS; i++)
-			weft_list_init(&wheel->coarse[level][i]);
 		for (unsigned int i = 0; i < WEFT__WHEEL_COARSE_SLOTS / 64; i++)
 			wheel->coarse_bits[level][i] = 0;
 	}
@@ -60,9 +63,10 @@ bool weft__wheel_empty(const struct weft__wheel *wheel)
 	bool empty = weft_list_empty(&wheel->due) && weft_list_empty(&wheel->late) && weft_list_empty(&wheel->far);
 
 	for (unsigned int i = 0; empty && i < WEFT__WHEEL_FINE_SLOTS; i++)
-		empty = weft_list_empty(&wheel->fine[i]);
-	for (unsigned int i = 0; empty && i < 2 * WEFT__WHEEL_COARSE_SLOTS; i++)
-		empty = weft_list_empty(&wheel->coarse[i / WEFT__WHEEL_COARSE_SLOTS][i % WEFT__WHEEL_COARSE_SLOTS]);
+		empty = !is_set(wheel->fine_bits, i) || weft_list_empty(&wheel->fine[i]);
+	for (unsigned int level = 0; level < 2; level++)
+		for (unsigned int i = 0; empty && i < WEFT__WHEEL_COARSE_SLOTS; i++)
+			empty = !is_set(wheel->coarse_bits[level], i) || weft_list_empty(&wheel->coarse[level][i]);
 	return empty;
 }
 
@@ -131,7 +135,7 @@ static void cascade(struct weft__wheel *wheel)
 		unsigned int shift = FINE_SHIFT + level * LEVEL_SHIFT;
 		uint64_t slot = (tick >> shift) & (WEFT__WHEEL_COARSE_SLOTS - 1);
 
-		if ((tick & ((UINT64_C(1) << shift) - 1)) != 0)
+		if ((tick & ((UINT64_C(1) << shift) - 1)) != 0 || !is_set(wheel->coarse_bits[level], slot))
 			continue;
 		wheel->coarse_bits[level][slot / 64] &= ~(UINT64_C(1) << (slot % 64));
 		replace_all(wheel, &wheel->coarse[level][slot]);

@@ -15,7 +15,8 @@ struct weft__wheel {
 	struct weft_list due;  /* to be fired, in order */
 	struct weft_list late; /* set into the past: due from the next turn on */
 	struct weft_list far;  /* beyond the last level */
-	/* A bit is set when a timer was put into the slot, and cleared when the slot is looked at. */
+	/* A bit is set when a timer was put into the slot, and cleared when the slot is looked at. A slot without
+	 * its bit is not read: it may never have been written. */
 	uint64_t fine_bits[WEFT__WHEEL_FINE_SLOTS / 64];
 	uint64_t coarse_bits[2][WEFT__WHEEL_COARSE_SLOTS / 64];
 	struct weft_list fine[WEFT__WHEEL_FINE_SLOTS];

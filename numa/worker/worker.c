@@ -49,7 +49,7 @@ static int check_opts(const struct weft_worker_opts *given, struct weft_worker_o
 
 static void init(struct weft_worker *worker, const struct weft_worker_opts *opts)
 {
-	memset(worker, 0, sizeof *worker);
+	memset(worker, 0, offsetof(struct weft_worker, wheel));
 	strncpy(worker->name, opts->name, sizeof worker->name - 1);
 	worker->user = opts->user;
 	worker->clock = opts->clock;

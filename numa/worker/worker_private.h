@@ -98,7 +98,7 @@ struct weft_worker {
 	_Atomic bool stop;
 	_Alignas(WEFT_CACHE_LINE) _Atomic uint32_t sleeping; /* see WEFT__AWAKE */
 
-	_Alignas(WEFT_CACHE_LINE) struct weft__wheel wheel;
+	_Alignas(WEFT_CACHE_LINE) struct weft__wheel wheel; /* last: it is not cleared */
 };
 
 static inline void weft__count(_Atomic uint64_t *counter, uint64_t more)

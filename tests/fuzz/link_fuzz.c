@@ -91,8 +91,8 @@ static void check_home(void)
 
 	WEFT_ASSERT(is_quiet());
 	fuzz_application_check();
-	WEFT_ASSERT(length_of(&station->free_ops) == WEFT__OPS && length_of(&station->free_loans) == WEFT__LOANS &&
-		    length_of(&station->free_calls) == WEFT__CALLS);
+	WEFT_ASSERT(station->free_op_count == WEFT__OPS && station->free_loan_count == WEFT__LOANS &&
+		    station->free_call_count == WEFT__CALLS);
 	WEFT_ASSERT(weft_list_empty(&station->views) && weft_list_empty(&station->events) &&
 		    weft_list_empty(&station->placing) && weft_list_empty(&station->busy_links) &&
 		    weft_list_empty(&station->requesters) && weft_list_empty(&station->kept));

@@ -313,6 +313,8 @@ static unsigned int longest(struct weft_list *buckets)
 	for (unsigned int i = 0; i < WEFT__BUCKETS; i++) {
 		unsigned int count = 0;
 
+		if (!buckets[i].next)
+			continue; /* never used */
 		WEFT_LIST_FOR_EACH(at, &buckets[i])
 			count++;
 		most = count > most ? count : most;
