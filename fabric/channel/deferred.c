@@ -20,7 +20,9 @@ struct weft__asker {
 
 static struct weft__asker *find(const struct weft__link *to)
 {
-	WEFT_LIST_FOR_EACH(at, &to->station->askers) {
+	struct weft_list *named = weft__names_list(&to->station->askers, to->peer);
+
+	WEFT_LIST_FOR_EACH(at, named) {
 		struct weft__asker *asker = WEFT_CONTAINER_OF(at, struct weft__asker, link);
 
 		if (asker->uid == to->peer_uid && strcmp(asker->peer, to->peer) == 0)
@@ -39,7 +41,7 @@ static struct weft__asker *make(const struct weft__link *to)
 	asker->uid = to->peer_uid;
 	weft_list_init(&asker->calls);
 	memcpy(asker->peer, to->peer, name_bytes);
-	weft_list_push_back(&to->station->askers, &asker->link);
+	weft_list_push_back(weft__names_list(&to->station->askers, to->peer), &asker->link);
 	return asker;
 }
 
@@ -78,8 +80,9 @@ void weft__asker_leave(struct weft__link *link)
 
 void weft__askers_drop(struct weft__station *station)
 {
-	WEFT_LIST_FOR_EACH(at, &station->askers)
-		forget(WEFT_CONTAINER_OF(at, struct weft__asker, link));
+	for (unsigned int i = 0; i < station->askers.count; i++)
+		WEFT_LIST_FOR_EACH(at, &station->askers.lists[i])
+			forget(WEFT_CONTAINER_OF(at, struct weft__asker, link));
 }
 
 /* ---- the application's side ---- */

@@ -16,6 +16,7 @@ struct weft__link *weft__link_hold(struct weft__link *link, struct weft_path *pa
 		return NULL;
 	strcpy(holder->peer, link->peer);
 	holder->state = WEFT__LINK_DOWN;
+	weft_list_push_back(&link->station->ended_links, &holder->in_names);
 	holder->closing = true;
 	holder->holder = true;
 	holder->held_for = link;

@@ -25,6 +25,7 @@ struct weft__link *weft__link_new(struct weft__station *station)
 	weft__link_connect_init(link);
 	weft_timer_init(&link->patience, weft__idle_overdue, link);
 	weft_list_init(&link->in_busy);
+	weft_list_init(&link->in_names);
 	weft_list_init(&link->senders);
 	weft_list_init(&link->tx_dirty);
 	weft_list_init(&link->rx_dirty);
@@ -32,6 +33,7 @@ struct weft__link *weft__link_new(struct weft__station *station)
 	for (unsigned int i = 0; i < WEFT_PRIORITY_COUNT; i++)
 		weft_list_init(&link->staged[i]);
 	weft_list_push_back(&station->links, &link->in_station);
+	station->link_count++;
 	return link;
 }
 
@@ -42,6 +44,8 @@ static void link_free(struct weft__link *link)
 	weft_timer_cancel(link->station->worker, &link->patience);
 	weft_list_remove(&link->in_station);
 	weft_list_remove(&link->in_busy);
+	weft_list_remove(&link->in_names);
+	link->station->link_count--;
 	free(link);
 }
 
@@ -90,10 +94,9 @@ void weft__link_room(struct weft__station *station)
 		atomic_store_explicit(&station->full_told, false, memory_order_relaxed);
 }
 
-/* Whether one more link is allowed. */
-static int check_count(struct weft__station *station, const char *peer)
+static unsigned int count_open(struct weft__station *station)
 {
-	unsigned int max = station->node->opts.links_max, count = 0;
+	unsigned int count = 0;
 
 	WEFT_LIST_FOR_EACH(at, &station->links) {
 		const struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_station);
@@ -101,7 +104,15 @@ static int check_count(struct weft__station *station, const char *peer)
 		count += link->state == WEFT__LINK_UP || link->state == WEFT__LINK_CONNECTING ||
 			 link->state == WEFT__LINK_MOVING;
 	}
-	if (count < max) {
+	return count;
+}
+
+/* Whether one more link is allowed. */
+static int check_count(struct weft__station *station, const char *peer)
+{
+	unsigned int max = station->node->opts.links_max;
+
+	if (station->link_count < max || count_open(station) < max) {
 		weft__link_room(station);
 		return 0;
 	}
@@ -119,11 +130,12 @@ static int check_count(struct weft__station *station, const char *peer)
 
 int weft__link_to(struct weft__station *station, const char *peer, struct weft__link **out)
 {
+	struct weft_list *named = weft__names_list(&station->named_links, peer);
 	struct weft__link *link, *moving = NULL;
 	int rc;
 
-	WEFT_LIST_FOR_EACH(at, &station->links) {
-		link = WEFT_CONTAINER_OF(at, struct weft__link, in_station);
+	WEFT_LIST_FOR_EACH(at, named) {
+		link = WEFT_CONTAINER_OF(at, struct weft__link, in_names);
 		if (!link_serves(link, peer))
 			continue;
 		if (link->state == WEFT__LINK_MOVING) { /* its peer may be one that is gone, and has come again */
@@ -144,6 +156,7 @@ int weft__link_to(struct weft__station *station, const char *peer, struct weft__
 	link = weft__link_new(station);
 	if (!link)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a link to \"%s\"", peer);
+	weft_list_push_back(named, &link->in_names);
 	rc = link_name(link, peer);
 	if (rc == 0 && (rc = weft__link_connect(link)) < 0)
 		weft_set_error(-rc, "the runner has too much to do to connect to \"%s\"; try again", peer);
@@ -167,8 +180,10 @@ bool weft__link_same_user(const struct weft__link *link, const struct weft_peer_
 
 struct weft__link *weft__link_up_like(const struct weft__link *like)
 {
-	WEFT_LIST_FOR_EACH(at, &like->station->links) {
-		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_station);
+	struct weft_list *named = weft__names_list(&like->station->named_links, like->peer);
+
+	WEFT_LIST_FOR_EACH(at, named) {
+		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_names);
 
 		if (link->state == WEFT__LINK_UP && link_serves(link, like->peer) &&
 		    weft__link_same_user(like, &link->path->peer))
@@ -181,12 +196,13 @@ struct weft__link *weft__link_up_like(const struct weft__link *like)
 static struct weft__link *link_for_incoming(struct weft__station *station, const struct weft_path *path,
 					    const struct weft__hello *hello)
 {
+	struct weft_list *named = weft__names_list(&station->named_links, hello->node);
 	char peer[sizeof((struct weft__link *)0)->peer];
 	struct weft__link *link;
 
 	snprintf(peer, sizeof peer, hello->worker[0] ? "%s/%s" : "%s", hello->node, hello->worker);
-	WEFT_LIST_FOR_EACH(at, &station->links) {
-		link = WEFT_CONTAINER_OF(at, struct weft__link, in_station);
+	WEFT_LIST_FOR_EACH(at, named) {
+		link = WEFT_CONTAINER_OF(at, struct weft__link, in_names);
 		if ((link->state == WEFT__LINK_RETRYING || link->state == WEFT__LINK_DORMANT) && !link->connect_out &&
 		    link_serves(link, peer) && weft__link_same_user(link, &path->peer)) {
 			weft_timer_cancel(station->worker, &link->retry);
@@ -196,6 +212,7 @@ static struct weft__link *link_for_incoming(struct weft__station *station, const
 	link = weft__link_new(station);
 	if (!link)
 		return NULL;
+	weft_list_push_back(named, &link->in_names);
 	strcpy(link->peer_node, hello->node);
 	strcpy(link->peer_worker, hello->worker);
 	strcpy(link->peer, peer);
@@ -382,6 +399,8 @@ void weft__link_end(struct weft__link *link, int cause)
 	if (link->state == WEFT__LINK_UP || link->state == WEFT__LINK_MOVING)
 		weft__link_count(station, -1);
 	link->state = WEFT__LINK_DOWN;
+	weft_list_remove(&link->in_names);
+	weft_list_push_back(&station->ended_links, &link->in_names);
 	weft__move_end(link);
 	link->closing = true;
 	if (!link->connect_out)

@@ -163,6 +163,7 @@ struct weft__link {
 	struct weft_timer patience;          /* while the other side has a word to say */
 	uint64_t activity, active_ns;        /* a sum that traffic changes; and when it last had */
 	struct weft_list in_station, in_busy;
+	struct weft_list in_names; /* the station's named_links, or its ended_links */
 	unsigned int latest_count; /* lanes with such a message */
 	struct weft_list senders;
 	struct weft_list tx_dirty, rx_dirty;          /* lanes with something to tell */

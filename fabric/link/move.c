@@ -369,8 +369,10 @@ static bool names_peer_of(const struct weft__hello *hello, const struct weft__li
 static struct weft__link *link_of(struct weft__station *station, const struct weft_path *path,
 				  const struct weft__hello *hello)
 {
-	WEFT_LIST_FOR_EACH(at, &station->links) {
-		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_station);
+	struct weft_list *named = weft__names_list(&station->named_links, hello->node);
+
+	WEFT_LIST_FOR_EACH(at, named) {
+		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_names);
 
 		if ((link->state == WEFT__LINK_MOVING || link->state == WEFT__LINK_UP) && names_peer_of(hello, link) &&
 		    !link->mover->connects && link->peer_incarnation == path->peer.incarnation &&
@@ -412,8 +414,10 @@ bool weft__move_accepted(struct weft__station *station, struct weft_path *path, 
  */
 void weft__move_outdated(struct weft__station *station, const struct weft_path *path, const struct weft__hello *hello)
 {
-	WEFT_LIST_FOR_EACH(at, &station->links) {
-		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_station);
+	struct weft_list *named = weft__names_list(&station->named_links, hello->node);
+
+	WEFT_LIST_FOR_EACH(at, named) {
+		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_names);
 		bool same = link->peer_incarnation == path->peer.incarnation;
 
 		if (link->state != WEFT__LINK_MOVING || !names_peer_of(hello, link))

@@ -7,6 +7,7 @@
 
 #include "channel/op.h"
 #include "link/link.h"
+#include "link/names.h"
 #include "node/book.h"
 #include "node/errand.h"
 #include "node/mail.h"
@@ -46,6 +47,9 @@ struct weft__station {
 	_Atomic bool full_told; /* that links_max is reached, since there was room */
 	uint64_t room_asked_ns; /* the runner's: when it last asked the worker to make room */
 	struct weft_list links;
+	unsigned int link_count;                       /* of those, in whatever state */
+	struct weft__names named_links;                /* those that have not ended */
+	struct weft_list ended_links;                  /* and the others */
 	struct weft_list views;                        /* the node's channels as this worker sees them */
 	struct weft_list events;                       /* senders with events to deliver */
 	struct weft_list blocked[WEFT_PRIORITY_COUNT]; /* senders that the driver refused: tried again by timer */
@@ -54,7 +58,7 @@ struct weft__station {
 	struct weft_list busy_links;                   /* links with something to send at the end of the turn */
 	struct weft_list requesters;                   /* senders with requests in flight */
 	struct weft_list kept;                         /* received loans that the application keeps */
-	struct weft_list askers;                       /* peers, and what they have of the calls */
+	struct weft__names askers;                     /* peers, and what they have of the calls */
 	uint32_t request_generation;                   /* of the last request: no two in a station's life are alike */
 	unsigned int calm_turns;                       /* since something came in, up to a limit */
 	bool reap_due;                                 /* of some dead link nothing may be in use any more */
@@ -113,8 +117,9 @@ struct weft_node {
 	int member_cpu;             /* where that one's worker runs; -1: anywhere */
 	struct weft__book_entry *book;
 	unsigned int book_count;
-	struct weft_list connecting; /* the runner's: see link/connecting.h */
-	struct weft_list mail;       /* and what it could not tell yet, see node/mail.h */
+	struct weft_list connecting;         /* the runner's: see link/connecting.h */
+	struct weft__names named_connecting; /* the same by peer, from the first on */
+	struct weft_list mail;               /* and what it could not tell yet, see node/mail.h */
 	struct weft_timer mail_timer;
 
 	pthread_mutex_t lock; /* stations and channels: cold calls from any thread */

@@ -51,8 +51,8 @@ static void reap_lent(struct weft__station *station)
 static void reap_links(struct weft__station *station)
 {
 	station->reap_due = false;
-	WEFT_LIST_FOR_EACH(at, &station->links)
-		weft__link_reap(WEFT_CONTAINER_OF(at, struct weft__link, in_station));
+	WEFT_LIST_FOR_EACH(at, &station->ended_links)
+		weft__link_reap(WEFT_CONTAINER_OF(at, struct weft__link, in_names));
 }
 
 static unsigned int run_view(struct weft__station *station, struct weft__view *view)
@@ -335,7 +335,9 @@ static int make_tables(struct weft__station *station)
 	station->ops = weft__table_new(WEFT__OPS, sizeof *station->ops);
 	station->loans = weft__table_new(WEFT__LOANS, sizeof *station->loans);
 	station->calls = weft__table_new(WEFT__CALLS, sizeof *station->calls);
-	if (!station->ops || !station->loans || !station->calls)
+	if (!station->ops || !station->loans || !station->calls ||
+	    !weft__names_init(&station->named_links, station->node->opts.links_max) ||
+	    !weft__names_init(&station->askers, station->node->opts.links_max))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a worker");
 	station->free_op_count = WEFT__OPS;
 	station->free_loan_count = WEFT__LOANS;
@@ -345,10 +347,11 @@ static int make_tables(struct weft__station *station)
 
 static void init_lists(struct weft__station *station)
 {
-	struct weft_list *lists[] = {&station->links,    &station->views,    &station->events,     &station->orphans,
-				     &station->finished, &station->placing,  &station->busy_links, &station->requesters,
-				     &station->kept,     &station->free_ops, &station->free_loans, &station->free_calls,
-				     &station->starved,  &station->askers};
+	struct weft_list *lists[] = {&station->links,      &station->views,      &station->events,
+				     &station->orphans,    &station->finished,   &station->placing,
+				     &station->busy_links, &station->requesters, &station->kept,
+				     &station->free_ops,   &station->free_loans, &station->free_calls,
+				     &station->starved,    &station->ended_links};
 
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
 		weft_list_init(lists[i]);
@@ -463,6 +466,8 @@ void weft__station_close(struct weft__station **station_ptr)
 	WEFT_LIST_FOR_EACH(at, &station->links)
 		weft__link_forget(WEFT_CONTAINER_OF(at, struct weft__link, in_station));
 	weft__askers_drop(station);
+	weft__names_fini(&station->askers);
+	weft__names_fini(&station->named_links);
 	if (station->pool)
 		weft_pool_close(&station->pool);
 	if (station->worker)
