@@ -51,6 +51,8 @@ const char *weft_pages_name(enum weft_pages pages)
 		return "collapsed";
 	case WEFT_PAGES_HUGETLB:
 		return "hugetlb";
+	case WEFT_PAGES_PRIVATE:
+		return "private";
 	case WEFT_PAGES_AUTO:
 		break;
 	}
@@ -67,7 +69,7 @@ static int check_opts(const struct weft_segment_opts *opts)
 				      opts->len_bytes);
 	if (opts->numa_node < -1 || opts->numa_node >= NODES_MAX)
 		return weft_set_error(WEFT_EINVAL, "there is no NUMA node %d: give -1 for any", opts->numa_node);
-	if ((unsigned int)opts->pages > WEFT_PAGES_HUGETLB)
+	if ((unsigned int)opts->pages > WEFT_PAGES_PRIVATE)
 		return weft_set_error(WEFT_EINVAL, "kind of pages %d is not known", (int)opts->pages);
 	return 0;
 }
@@ -227,6 +229,22 @@ close_fd:
 	return rc;
 }
 
+static int make_private(const struct weft_segment_opts *opts, struct weft_segment *out)
+{
+	size_t len_bytes = mem_round_up(opts->len_bytes, weft__mem_page_bytes());
+	void *base = mmap(NULL, len_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+
+	if (base == MAP_FAILED)
+		return weft_set_error(WEFT_ENOMEM, "cannot map a private segment of %zu bytes: %m", len_bytes);
+	*out = (struct weft_segment){.base = base,
+				     .len_bytes = len_bytes,
+				     .fd = -1,
+				     .numa_node = -1,
+				     .segment_id = opts->segment_id,
+				     .pages = WEFT_PAGES_PRIVATE};
+	return 0;
+}
+
 int weft_segment_open(const struct weft_segment_opts *opts, struct weft_segment *out)
 {
 	enum weft_pages pages = opts->pages;
@@ -234,6 +252,8 @@ int weft_segment_open(const struct weft_segment_opts *opts, struct weft_segment 
 
 	if (rc)
 		return rc;
+	if (pages == WEFT_PAGES_PRIVATE)
+		return make_private(opts, out);
 	if (pages == WEFT_PAGES_AUTO) {
 		/* Reserved pages are few: none is wasted on what would not fill them. */
 		if (opts->len_bytes % MEM_HUGE_BYTES == 0 && !make(opts, WEFT_PAGES_HUGETLB, out))
@@ -248,6 +268,7 @@ void weft_segment_close(struct weft_segment *segment)
 	if (!segment->base)
 		return;
 	munmap(segment->base, segment->len_bytes);
-	close(segment->fd);
+	if (segment->fd >= 0)
+		close(segment->fd);
 	*segment = (struct weft_segment){.fd = -1};
 }

@@ -40,6 +40,8 @@ close_epoll:
 
 void weft__fds_close(struct weft_worker *worker)
 {
+	if (worker->epoll_fd < 0)
+		return;
 	close(worker->event_fd);
 	close(worker->epoll_fd);
 }

@@ -44,6 +44,9 @@ static int check_opts(const struct weft_worker_opts *given, struct weft_worker_o
 		opts->name = "weft";
 	if (opts->clock == NULL)
 		opts->clock = weft_clock_real();
+	if (opts->without_fds && !weft_clock_is_virtual(opts->clock))
+		return weft_set_error(WEFT_EINVAL,
+				      "worker option without_fds needs a virtual clock: it could not sleep");
 	return 0;
 }
 
@@ -79,7 +82,8 @@ int weft_worker_open(const struct weft_worker_opts *opts, struct weft_worker **o
 	rc = weft_mpsc_open(full.mailbox_slots, sizeof(struct weft_message), &worker->mailbox);
 	if (rc < 0)
 		goto free_worker;
-	rc = weft__fds_open(worker);
+	worker->epoll_fd = worker->event_fd = -1;
+	rc = full.without_fds ? 0 : weft__fds_open(worker);
 	if (rc < 0)
 		goto close_mailbox;
 	*out = worker;

@@ -25,6 +25,7 @@ enum weft_pages {
 	WEFT_PAGES_SMALL,    /* 4 KiB */
 	WEFT_PAGES_COLLAPSE, /* 2 MiB by MADV_COLLAPSE (Linux 6.1), else 4 KiB */
 	WEFT_PAGES_HUGETLB,  /* 2 MiB from the reserved pool, else an error */
+	WEFT_PAGES_PRIVATE, /* for simulations: there when touched, and not to be shared: no descriptor, header or binding */
 };
 
 /* The first line of every segment, written before sealing. Readers copy it out once and check the copy. */

@@ -39,6 +39,9 @@ struct weft_worker_opts {
 				    * doubles each time that it ends a sleep for nothing, up to a second */
 	unsigned int mailbox_slots; /* power of two; default 1024 */
 	void *user;
+	/* On a virtual clock only: it takes no descriptor, so that a process may have any number of workers. It can watch
+	 * none (-WEFT_EBADF), and weft_worker_fd is -1 */
+	bool without_fds;
 };
 
 /* Fills in the defaults. Thread: any. */
