@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 weft_layer(weft_fabric USES weft_drivers weft_numa weft_base
-           HEADERS channel.h node.h receive.h request.h send.h version.h weft.h)
+           HEADERS channel.h node.h receive.h request.h send.h simulation.h version.h weft.h)
 target_sources(weft_fabric PRIVATE
                wire/control.c
                node/attach.c node/book.c node/describe.c node/errand.c node/fork.c node/leaves.c node/mail.c
                node/networks.c node/node.c
                node/opts.c node/place.c node/rails.c node/run.c node/runner.c node/share.c
-               node/station.c
+               node/simulation.c node/station.c
                link/back.c link/change.c link/connect.c link/connecting.c link/flush.c link/idle.c link/keep.c
                link/link.c link/move.c link/promise.c link/resume.c link/retain.c link/rx.c link/staged.c link/tx.c
                path/accepted.c path/budget.c path/congestion.c path/cubic.c path/cut.c path/device.c path/driver.c

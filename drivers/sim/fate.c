@@ -142,6 +142,7 @@ static void arrive(struct weft_sim *sim, struct sim_event *event)
 	} else {
 		weft__sim_queue_push(&port->inbox, event);
 		sim->waiting++;
+		weft__sim_wake(port->net);
 	}
 }
 

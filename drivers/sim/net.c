@@ -66,6 +66,8 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 		return rc;
 	}
 	net->sim = sim;
+	net->runner = opts->runner;
+	weft_list_init(&net->in_woken);
 	net->host->net = net;
 	sim->net_count++;
 	*out = (struct weft_net *)(void *)net;
@@ -76,6 +78,7 @@ static void net_close(struct weft_net **out)
 {
 	struct sim_net *net = net_of(*out);
 
+	weft_list_remove(&net->in_woken);
 	net->host->net = NULL;
 	net->sim->net_count--;
 	free(net);
@@ -205,6 +208,8 @@ static unsigned int port_rx(struct weft_net_port *base, struct weft_net_rx *pack
 		note(port->net->sim, port, event);
 		weft__sim_queue_push(&port->spent, event);
 	}
+	if (port->inbox.first)
+		weft__sim_wake(port->net);
 	return count;
 }
 

@@ -38,6 +38,7 @@ int weft_sim_open(const struct weft_sim_opts *opts, struct weft_sim **out)
 	if (!sim)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a simulated network");
 	sim->opts = *opts;
+	weft_list_init(&sim->woken);
 	sim->driver = weft__sim_driver;
 	/* Else it is as anywhere. */
 	sim->driver.payload_least = opts->link.payload_max < SIM_LEAST_ANYWHERE ? opts->link.payload_max : 0;
@@ -81,6 +82,15 @@ uint64_t weft_sim_next_ns(const struct weft_sim *sim)
 	if (sim->waiting)
 		return 0;
 	return sim->heap.count ? sim->heap.events[0]->due_ns : WEFT_NEVER;
+}
+
+struct weft_worker *weft_sim_next_woken(struct weft_sim *sim)
+{
+	struct weft_list *first;
+
+	weft__sim_arrive(sim);
+	first = weft_list_pop_front(&sim->woken);
+	return first ? WEFT_CONTAINER_OF(first, struct sim_net, in_woken)->runner : NULL;
 }
 
 void weft_sim_describe(const struct weft_sim *sim, struct weft_sim_stats *out)

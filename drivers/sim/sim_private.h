@@ -88,7 +88,8 @@ struct weft_sim {
 	struct sim_table hosts, links;
 	struct sim_heap heap;
 	uint64_t next_number, net_count, unnamed_count;
-	uint64_t waiting; /* in inboxes */
+	uint64_t waiting;       /* in inboxes */
+	struct weft_list woken; /* nets, see weft_sim_next_woken */
 	struct weft_sim_stats stats;
 };
 
@@ -104,6 +105,8 @@ struct sim_port {
 struct sim_net {
 	struct weft_sim *sim;
 	struct sim_host *host;
+	struct weft_worker *runner; /* may be NULL */
+	struct weft_list in_woken;
 	struct sim_port *ports[WEFT_NET_PORTS_MAX];
 };
 
@@ -156,6 +159,12 @@ void weft__sim_arrive(struct weft_sim *sim);
 bool weft__sim_heap_push(struct sim_heap *heap, struct sim_event *event);
 /* The first that is due by then, taken out; NULL if there is none. */
 struct sim_event *weft__sim_heap_pop(struct sim_heap *heap, uint64_t now_ns);
+
+static inline void weft__sim_wake(struct sim_net *net)
+{
+	if (net->runner && weft_list_empty(&net->in_woken))
+		weft_list_push_back(&net->sim->woken, &net->in_woken);
+}
 
 static inline void weft__sim_queue_push(struct sim_queue *queue, struct sim_event *event)
 {

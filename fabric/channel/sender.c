@@ -118,6 +118,14 @@ void weft_sender_close(struct weft_sender **sender_ptr)
 	free(sender);
 }
 
+/* For who waits: there is an outcome, or the link has to be woken. */
+static bool has_news(void *user)
+{
+	const struct weft_sender *sender = user;
+
+	return sender->status != -WEFT_EAGAIN || (sender->parked && sender->link->state == WEFT__LINK_DORMANT);
+}
+
 int weft_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 {
 	struct weft_worker *worker = sender->station->worker;
@@ -131,7 +139,10 @@ int weft_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 		if (weft_clock_now(weft_worker_clock(worker)) >= deadline_ns)
 			return weft_set_error(WEFT_ETIMEDOUT, "\"%s\" has not opened channel \"%s\" in time",
 					      sender->peer, sender->view->channel->name);
-		weft_worker_turn(worker, deadline_ns);
+		if (sender->station->node->simulation)
+			weft_simulation_run(sender->station->node->simulation, deadline_ns, has_news, sender);
+		else
+			weft_worker_turn(worker, deadline_ns);
 	}
 	if (sender->status < 0 && *sender->stranger)
 		weft_set_error(sender->status, "no sender to \"%s\": \"%s\" answers at its address", sender->peer,

@@ -13,7 +13,6 @@
 #include <string.h>
 #include <weft/hash.h>
 #include <weft/log.h>
-#include <weft/random.h>
 
 #define RETRY_FIRST_NS UINT64_C(1000000)
 #define RETRY_MAX_NS UINT64_C(100000000)
@@ -79,11 +78,11 @@ int weft__link_connect(struct weft__link *link)
 	int rc;
 
 	message.with.pointers[0] = link;
-	message.with.numbers[1] = weft_hash_u64(station->node->incarnation + (uintptr_t)station);
+	message.with.numbers[1] = weft_hash_u64(station->node->incarnation + station->index);
 	if (!link->mover) {
 		link->token = 0;
 		if (weft__move_knows_ways(station->node, link->peer_node, link->way))
-			(void)weft_random_system(&link->token);
+			(void)weft__node_draw(station->node, &link->token);
 	}
 	message.with.numbers[2] = link->way | (uint64_t)hello_flags(link) << 8 |
 				  (uint64_t)(link->mover ? link->peer_index : WEFT__ANY_INDEX) << 16;

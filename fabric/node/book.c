@@ -77,7 +77,7 @@ static int address_part(void *user, const char *part)
 	if (entry->count == WEFT__ADDRESSES_MAX)
 		return weft_set_error(WEFT_EINVAL, "peers: \"%s\" has more than %u addresses", entry->peer,
 				      WEFT__ADDRESSES_MAX);
-	rc = weft__network_find(name, &network);
+	rc = weft__network_find(reading->opening->node, name, &network);
 	if (rc == -WEFT_ENODEV)
 		return leave_out(reading, rc);
 	if (rc == 0)

@@ -6,6 +6,7 @@
 
 #include "link/link.h"
 #include "node/book.h"
+#include "node/node_private.h"
 #include "path/path.h"
 #include "wire/meta.h"
 
@@ -47,10 +48,13 @@ uint8_t weft__network_stream_of(uint64_t meta, enum weft_class class_)
 	}
 }
 
-int weft__network_find(const char *name, struct weft__network *out)
+int weft__network_find(const struct weft_node *node, const char *name, struct weft__network *out)
 {
-	const struct weft_net_driver *net = weft_net_addresses(name);
+	const struct weft_net_driver *net;
 
+	if (node->simulation)
+		return weft__simulated_network(node->simulation, name, out);
+	net = weft_net_addresses(name);
 	if (!net)
 		return -WEFT_ENODEV;
 	/* A driver that reaches machines by itself, or one of datagrams. */

@@ -25,8 +25,8 @@ const char *weft__network_addresses(const char *option, const char *variable);
 int weft__network_each(const char *text, char separator, int (*each)(void *user, const char *part), void *user);
 /* Splits "NET:ADDRESS", of the option `what`; net has WEFT_NAME_MAX + 1 bytes. */
 int weft__network_split(const char *what, const char *text, char *net, const char **address);
-/* -WEFT_ENODEV, -WEFT_ENOSPC. */
-int weft__network_find(const char *name, struct weft__network *out);
+/* -WEFT_ENODEV, -WEFT_ENOSPC; in a simulation -WEFT_EINVAL. */
+int weft__network_find(const struct weft_node *node, const char *name, struct weft__network *out);
 /* Beyond this machine nothing is encrypted yet: that must be wanted. -WEFT_EACCES unless security, which is "none", was named. */
 int weft__network_check(const struct weft__network *network, const char *address, const char *security);
 /* What keeps its order on a path that loses packets: see weft__stream_fn. */

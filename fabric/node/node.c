@@ -161,6 +161,9 @@ static int open_runner(struct weft_node *node)
 	weft_worker_opts_init(&opts, sizeof opts);
 	opts.name = "weft-runner";
 	opts.idle = WEFT_IDLE_BLOCK;
+	opts.user = node;
+	if (node->simulation)
+		weft__simulated_worker_opts(node->simulation, &opts);
 	return weft_worker_open(&opts, &node->runner);
 }
 
@@ -216,7 +219,31 @@ static int start_workers(struct weft_node *node)
 	return rc;
 }
 
-int weft_node_open(const struct weft_node_opts *opts, struct weft_node **out)
+/* On a machine: its threads, and the way to stop them. */
+static int start(struct weft_node *node)
+{
+	int rc = weft__node_check_required(node);
+
+	if (rc == 0 && (node->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) < 0)
+		rc = weft_set_error(weft_error_from_errno(errno), "no descriptor for the node: %s", strerror(errno));
+	if (rc == 0)
+		rc = weft__runner_start(node);
+	if (rc == 0)
+		rc = start_workers(node);
+	if (rc == 0 && node->shared)
+		rc = weft__share_tell(node);
+	return rc;
+}
+
+int weft__node_draw(struct weft_node *node, uint64_t *out)
+{
+	if (!node->simulation)
+		return weft_random_system(out);
+	*out = weft_random_next(&node->simulated.random);
+	return 0;
+}
+
+int weft__node_open(struct weft_simulation *simulation, const struct weft_node_opts *opts, struct weft_node **out)
 {
 	struct weft_node *node = calloc(1, sizeof *node);
 	int rc;
@@ -229,11 +256,12 @@ int weft_node_open(const struct weft_node_opts *opts, struct weft_node **out)
 	weft_list_init(&node->channels);
 	weft_list_init(&node->connecting);
 	weft__mails_init(node);
+	node->simulation = simulation;
+	if (simulation)
+		weft__simulated_join(node);
 	rc = weft__node_opts_take(node, opts);
 	if (rc == 0)
-		rc = weft_random_system(&node->incarnation);
-	if (rc == 0 && (node->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) < 0)
-		rc = weft_set_error(weft_error_from_errno(errno), "no descriptor for the node: %s", strerror(errno));
+		rc = weft__node_draw(node, &node->incarnation);
 	if (rc == 0)
 		rc = weft__node_plan(node, weft__share_wants_worker(node, opts));
 	if (rc == 0)
@@ -248,20 +276,19 @@ int weft_node_open(const struct weft_node_opts *opts, struct weft_node **out)
 		rc = open_stations(node);
 	if (rc == 0)
 		rc = weft__share_open(node, opts);
-	if (rc == 0)
-		rc = weft__node_check_required(node);
-	if (rc == 0)
-		rc = weft__runner_start(node);
-	if (rc == 0)
-		rc = start_workers(node);
-	if (rc == 0 && node->shared)
-		rc = weft__share_tell(node);
+	if (rc == 0 && !simulation)
+		rc = start(node);
 	if (rc < 0) {
 		weft_node_close(&node);
 		return rc;
 	}
 	*out = node;
 	return 0;
+}
+
+int weft_node_open(const struct weft_node_opts *opts, struct weft_node **out)
+{
+	return weft__node_open(NULL, opts, out);
 }
 
 /* ---- closing ---- */
@@ -304,6 +331,8 @@ void weft_node_close(struct weft_node **node_ptr)
 	*node_ptr = NULL;
 	if (node->runner && weft__node_forked(node))
 		return;
+	if (node->simulation)
+		weft__simulated_leave(node);
 	stop_workers(node);
 	for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++)
 		if (node->stations[i]) {

@@ -12,6 +12,7 @@
 #include "node/errand.h"
 #include "node/mail.h"
 #include "node/rails.h"
+#include "node/simulated.h"
 
 #include <pthread.h>
 #include <weft/driver.h>
@@ -138,6 +139,9 @@ struct weft_node {
 	unsigned int degraded_count;
 	int stop_fd; /* eventfd: weft_node_stop */
 	_Atomic bool stopped;
+
+	struct weft_simulation *simulation; /* NULL: it is on a machine */
+	struct weft__simulated simulated;
 };
 
 /* ---- station.c ---- */
@@ -174,6 +178,10 @@ void weft__thread_join(struct weft__thread *thread);
 
 /* ---- node.c ---- */
 
+/* weft_node_open, in a simulation unless that is NULL. */
+int weft__node_open(struct weft_simulation *simulation, const struct weft_node_opts *opts, struct weft_node **out);
+/* 64 bits that nobody can guess; in a simulation, by its seed. */
+int weft__node_draw(struct weft_node *node, uint64_t *out);
 /* What rails tell: user is the rail. */
 extern const struct weft_device_events weft__rail_events;
 

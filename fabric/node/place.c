@@ -51,6 +51,8 @@ int weft__node_plan(struct weft_node *node, bool with_member)
 	node->runner_thread.cpu = node->member_cpu = -1;
 	for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++)
 		node->threads[i].cpu = node->threads[i].numa = -1;
+	if (node->simulation)
+		return 0;
 	if (!node->opts.worker_count) {
 		/* The application's threads stand where it put them. */
 		node->threads[0].numa = weft_topology_numa_here();
@@ -120,7 +122,7 @@ int weft__node_open_memory(struct weft_node *node)
 	opts.max_bytes = node->opts.memory_max_bytes;
 	if (opts.data_segment_bytes > opts.max_bytes) /* the fabric says how much it wants each time */
 		opts.data_segment_bytes = opts.max_bytes & ~(((size_t)2 << 20) - 1);
-	opts.pages = node->opts.pages;
+	opts.pages = node->simulation ? WEFT_PAGES_PRIVATE : node->opts.pages;
 	opts.numa_node = node->threads[0].numa;
 	return weft_arena_open(&opts, &node->arena);
 }

@@ -68,9 +68,10 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 	if (rail->driver->caps & WEFT_DRIVER_FAULTS || (!rail->net && !has_faulty_network(node_opts)))
 		opts.faults = weft__option_or_environment(node_opts ? node_opts->faults : NULL, "WEFT_FAULT");
 	opts.congestion = weft__option_or_environment(node_opts ? node_opts->congestion : NULL, "WEFT_CONGESTION");
+	opts.random = node->simulation ? &node->simulated.random : NULL;
 	rail->node = node;
 	rc = weft_device_open(rail->driver, &opts, &rail->device);
-	if (rc == 0 && rail->net)
+	if (rc == 0 && rail->net && !node->simulation)
 		tell_degraded(rail);
 	return rc;
 }
@@ -114,6 +115,15 @@ static int open_network(struct weft_node *node, const struct weft_node_opts *opt
 	return rc;
 }
 
+/* In place of the machine's own rail: there too peers are reached by name, as each is the host of its own. */
+static int open_simulated(struct weft_node *node, const struct weft_node_opts *opts)
+{
+	struct weft__network network = {0};
+	int rc = weft__network_find(node, "sim", &network);
+
+	return rc < 0 ? rc : open_network(node, opts, &network, node->name);
+}
+
 /* ---- what to listen on ---- */
 
 static int listen_on(const struct weft__opening *opening, const char *text)
@@ -124,7 +134,7 @@ static int listen_on(const struct weft__opening *opening, const char *text)
 	int rc = weft__network_split("listen", text, name, &address);
 
 	if (rc == 0)
-		rc = weft__network_find(name, &network);
+		rc = weft__network_find(opening->node, name, &network);
 	if (rc < 0)
 		return rc;
 	/* Where each address has a card of its own a node may have several. */
@@ -207,6 +217,8 @@ int weft__rail_to(const struct weft__opening *opening, const struct weft__networ
 	unsigned int rail;
 	int rc;
 
+	if (node->simulation)
+		return 0; /* which reaches all hosts */
 	find_near(network->driver, address, near);
 	rail = find_rail(node, network, address, near);
 	/* This machine has more cards than a node has rails: the network may get there from another one. */
@@ -235,7 +247,7 @@ int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
 	if (opening.security && strcmp(opening.security, "none") != 0)
 		return weft_set_error(WEFT_EINVAL, "security \"%.20s\" is not known: there is \"none\"",
 				      opening.security);
-	rc = open_own(node, opts);
+	rc = node->simulation ? open_simulated(node, opts) : open_own(node, opts);
 	if (rc == 0)
 		rc = weft__network_each(weft__network_addresses(opts ? opts->listen : NULL, "WEFT_LISTEN"), ',',
 					listen_part, &opening);

@@ -101,6 +101,9 @@ int weft_node_run(struct weft_node *node)
 
 	if (rc < 0)
 		return rc;
+	if (node->simulation)
+		return weft_set_error(WEFT_EINVAL, "node \"%s\" is simulated: weft_simulation_run turns it",
+				      node->name);
 	slot = enter(node);
 	if (slot < 0)
 		return slot;

@@ -132,7 +132,7 @@ int weft__share_open(struct weft_node *node, const struct weft_node_opts *opts)
 	rc = weft__network_split("share", text, name, &address);
 	if (rc < 0)
 		return rc;
-	rc = weft__network_find(name, &network);
+	rc = weft__network_find(node, name, &network);
 	if (rc == 0 && !network.datagrams)
 		rc = weft_set_error(WEFT_ENOTSUP, "share: the network of %s cannot be shared: udp's and dpdk's can",
 				    name);

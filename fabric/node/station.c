@@ -362,7 +362,8 @@ static void init_lists(struct weft__station *station)
 static int open_pool(struct weft__station *station)
 {
 	/* What comes over a network is put together in our own memory. */
-	size_t first_bytes = station->node->rail_count > 1 ? FIRST_NETWORK_MEMORY_BYTES : FIRST_MEMORY_BYTES;
+	bool networked = station->node->rail_count > 1 || station->node->simulation;
+	size_t first_bytes = networked ? FIRST_NETWORK_MEMORY_BYTES : FIRST_MEMORY_BYTES;
 	const struct weft_segment *segment;
 	struct weft_pool_opts opts;
 	int rc;
@@ -415,6 +416,8 @@ int weft__station_open(struct weft_node *node, const char *name, int numa, const
 	weft_timer_init(&station->idle_look, weft__idle_look, station);
 	weft__mail_init(&station->grown);
 	opts.user = station;
+	if (node->simulation)
+		weft__simulated_worker_opts(node->simulation, &opts);
 	rc = make_tables(station);
 	if (rc == 0)
 		rc = weft_worker_open(&opts, &station->worker);

@@ -267,6 +267,14 @@ void weft__path_device_close(struct weft_device **out)
 	free(device);
 }
 
+static int draw_key(const struct weft_device_opts *opts, uint64_t *out)
+{
+	if (!opts->random)
+		return weft_random_system(out);
+	*out = weft_random_next(opts->random);
+	return 0;
+}
+
 int weft__path_device_open(const struct weft_device_opts *opts, struct weft_device **out)
 {
 	struct weft__path_device *device = calloc(1, sizeof *device);
@@ -290,9 +298,9 @@ int weft__path_device_open(const struct weft_device_opts *opts, struct weft_devi
 	if (rc == 0)
 		rc = weft__congestion_find(opts->congestion, &device->congestion);
 	for (unsigned int i = 0; rc == 0 && i < 2; i++) {
-		rc = weft_random_system(&device->cookie_key[i]);
+		rc = draw_key(opts, &device->cookie_key[i]);
 		if (rc == 0)
-			rc = weft_random_system(&device->id_key[i]);
+			rc = draw_key(opts, &device->id_key[i]);
 	}
 	if (rc == 0)
 		rc = open_net(device);

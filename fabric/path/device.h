@@ -127,7 +127,7 @@ unsigned int weft__source_index(const struct weft__path_device *device, const st
 
 #define WEFT__COOKIE_LIFE_NS UINT64_C(4000000000) /* whoever knocks gives up after half of it */
 
-/* NULL: no memory. Gives; free it. */
+/* NULL: no memory. Gives. */
 struct weft__accepted_table *weft__accepted_new(void);
 void weft__accepted_free(struct weft__accepted_table *table);
 /* Who knocked so before; NULL: nobody, or his cookie is good no more. */

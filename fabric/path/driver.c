@@ -7,20 +7,14 @@
 
 #include <weft/errors.h>
 
-struct over {
-	struct weft_driver driver;
-	const struct weft_net_driver *net;
-	weft__stream_fn *stream_of;
-};
-
 const struct weft_net_driver *weft__path_net_of(const struct weft_driver *driver)
 {
-	return WEFT_CONTAINER_OF(driver, struct over, driver)->net;
+	return WEFT_CONTAINER_OF(driver, struct weft__path_over, driver)->net;
 }
 
 weft__stream_fn *weft__path_streams_of(const struct weft_driver *driver)
 {
-	return WEFT_CONTAINER_OF(driver, struct over, driver)->stream_of;
+	return WEFT_CONTAINER_OF(driver, struct weft__path_over, driver)->stream_of;
 }
 
 static uint8_t by_class(uint64_t meta, enum weft_class class_)
@@ -70,11 +64,11 @@ const char *weft__path_degraded(const struct weft_device *base, unsigned int i)
 }
 
 #define OVERS_MAX 64
-static struct over overs[OVERS_MAX];
+static struct weft__path_over overs[OVERS_MAX];
 static unsigned int over_count;
 static pthread_mutex_t overs_lock = PTHREAD_MUTEX_INITIALIZER;
 
-static void over_fill(struct over *over, const struct weft_net_driver *net, weft__stream_fn *stream_of)
+void weft__path_over_init(struct weft__path_over *over, const struct weft_net_driver *net, weft__stream_fn *stream_of)
 {
 	over->net = net;
 	over->stream_of = stream_of;
@@ -100,7 +94,7 @@ static void over_fill(struct over *over, const struct weft_net_driver *net, weft
 
 const struct weft_driver *weft__path_driver_over(const struct weft_net_driver *net, weft__stream_fn *stream_of)
 {
-	struct over *over = NULL;
+	struct weft__path_over *over = NULL;
 
 	if (!stream_of)
 		stream_of = by_class;
@@ -111,7 +105,7 @@ const struct weft_driver *weft__path_driver_over(const struct weft_net_driver *n
 			over = &overs[i];
 	if (!over && over_count < OVERS_MAX) {
 		over = &overs[over_count++];
-		over_fill(over, net, stream_of);
+		weft__path_over_init(over, net, stream_of);
 	}
 	pthread_mutex_unlock(&overs_lock);
 	if (!over) {

@@ -29,6 +29,14 @@ typedef uint8_t weft__stream_fn(uint64_t meta, enum weft_class class_);
  */
 const struct weft_driver *weft__path_driver_over(const struct weft_net_driver *net, weft__stream_fn *stream_of);
 
+/* The same in the caller's memory, for a net driver that does not live for ever. stream_of is needed. */
+struct weft__path_over {
+	struct weft_driver driver;
+	const struct weft_net_driver *net;
+	weft__stream_fn *stream_of;
+};
+void weft__path_over_init(struct weft__path_over *over, const struct weft_net_driver *net, weft__stream_fn *stream_of);
+
 /* For which node a packet knocks, if it does and says so: writes WEFT_NAME_MAX + 1 bytes. Thread: any. */
 bool weft__greeting_wanted(const void *packet, uint32_t len_bytes, char *name);
 

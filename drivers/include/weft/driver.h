@@ -25,6 +25,7 @@
 
 WEFT_BEGIN_DECLS
 
+struct weft_random;
 struct weft_device;
 struct weft_port;
 struct weft_path;
@@ -211,6 +212,8 @@ struct weft_device_opts {
 	 * port's worker.
 	 */
 	bool (*has_other_way)(const struct weft_path *path);
+	/* In a simulation: what its keys are drawn from. Borrowed until it is open. NULL: from the system. */
+	struct weft_random *random;
 };
 
 /* So much memory of one node a peer maps over a path, and no more: whoever lends from more is ended. */

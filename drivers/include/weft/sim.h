@@ -11,6 +11,8 @@
  *		weft_clock_virtual_set(clock, the sooner of weft_sim_next_ns(sim) and everybody's timers);
  *	}
  *
+ * weft/simulation.h does that for whole nodes.
+ *
  * Each link draws from a stream of its own, made from the seed and the names of its hosts: what happens on one does not
  * depend on what others carry, nor on the order in which they came to be.
  */
@@ -105,6 +107,9 @@ WEFT_API uint64_t weft_sim_downlink_waiting(struct weft_sim *sim, const char *ho
 /* When the next packet arrives: in the past if one waits to be received, WEFT_NEVER if none is under way (what is held does
  * not count). Thread: owner. */
 WEFT_API uint64_t weft_sim_next_ns(const struct weft_sim *sim);
+/* The runner (weft_net_opts) of a net at which packets have come by now, so that nobody else need be turned; NULL: there is no
+ * other. It is named again when more come, or when a port has received only some. Borrowed. Thread: owner. */
+WEFT_API struct weft_worker *weft_sim_next_woken(struct weft_sim *sim);
 /* Thread: owner. */
 WEFT_API void weft_sim_describe(const struct weft_sim *sim, struct weft_sim_stats *out);
 

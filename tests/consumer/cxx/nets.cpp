@@ -7,6 +7,7 @@
 #include <cstring>
 #include <weft/net.h>
 #include <weft/sim.h>
+#include <weft/simulation.h>
 #include <weft/switch.h>
 
 static void call_udp()
@@ -73,6 +74,21 @@ static void call_switch()
 	weft_arena_close(&arena);
 }
 
+static void call_simulation(const struct weft_sim_opts *sim_opts)
+{
+	struct weft_simulation *simulation = nullptr;
+	struct weft_node *node = nullptr;
+	struct weft_node_opts opts;
+
+	REQUIRE(weft_simulation_open(sim_opts, &simulation) == 0 && weft_simulation_network(simulation));
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.name = "a";
+	REQUIRE(weft_simulation_node_open(simulation, &opts, &node) == 0);
+	REQUIRE(!weft_simulation_run(simulation, 1000, nullptr, nullptr) && weft_clock_now(sim_opts->clock) == 1000);
+	weft_node_close(&node);
+	weft_simulation_close(&simulation);
+}
+
 static void call_sim()
 {
 	struct weft_clock *clock = nullptr;
@@ -89,10 +105,11 @@ static void call_sim()
 	line.bits_per_second = 1000000000;
 	REQUIRE(weft_sim_set_downlink(sim, "b", &line) == 0 && weft_sim_downlink_waiting(sim, "b", 99) == 0);
 	REQUIRE(weft_sim_cut(sim, "a", "b", true) == 0 && weft_sim_clog(sim, "b", "a", true) == 0);
-	REQUIRE(weft_sim_next_ns(sim) == WEFT_NEVER);
+	REQUIRE(weft_sim_next_ns(sim) == WEFT_NEVER && !weft_sim_next_woken(sim));
 	weft_sim_describe(sim, &stats);
 	REQUIRE(stats.sent == 0);
 	weft_sim_close(&sim);
+	call_simulation(&opts);
 	weft_clock_virtual_close(&clock);
 }
 

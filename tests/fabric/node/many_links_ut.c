@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * One simulated node with a link to each of many others, half of them made by either side, and what that costs. With
+ * WEFT_TEST_LINKS there are so many (300): perf/bars does so, and reads the figures.
+ */
+#include "suite.h"
+
+#include <CUnit/Basic.h>
+#include <malloc.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+#include <weft/simulation.h>
+#include <weft/weft.h>
+
+#define MS UINT64_C(1000000)
+#define SECOND (1000 * MS)
+#define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
+
+struct party {
+	struct weft_node *node;
+	struct weft_channel *channel;
+};
+
+static struct {
+	struct weft_simulation *simulation;
+	struct party hub, *peers;
+	unsigned int count, called, answered, lost;
+} world;
+
+static size_t heap_bytes(void)
+{
+	struct mallinfo2 info = mallinfo2();
+
+	return info.uordblks + info.hblkhd;
+}
+
+static size_t resident_bytes(void)
+{
+	FILE *file = fopen("/proc/self/statm", "re");
+	char line[128], *second;
+
+	if (!file || !fgets(line, sizeof line, file))
+		abort();
+	fclose(file);
+	(void)strtoul(line, &second, 10);
+	return strtoul(second, NULL, 10) * (size_t)sysconf(_SC_PAGESIZE);
+}
+
+static void on_request(struct weft_rx *rx, void *user)
+{
+	(void)user;
+	CU_ASSERT_EQUAL(weft_reply(rx, NULL, 0), 0);
+}
+
+static void on_reply(struct weft_rx *reply, int status, void *user)
+{
+	(void)reply;
+	(void)user;
+	world.answered += status == 0;
+}
+
+static void on_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	(void)cause;
+	(void)user;
+	world.lost += event == WEFT_SENDER_LOST;
+	if (event == WEFT_SENDER_READY)
+		CU_ASSERT_EQUAL(weft_request(sender, "?", 1, WEFT_NEVER, on_reply, NULL, NULL), 0);
+}
+
+static void party_open(struct party *party, const char *name, unsigned int links_max)
+{
+	struct weft_channel_opts channel_opts;
+	struct weft_node_opts opts;
+
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.name = name;
+	opts.links_max = links_max;
+	OK(weft_simulation_node_open(world.simulation, &opts, &party->node));
+	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
+	channel_opts.request_window = 1;
+	OK(weft_channel_open(party->node, "ask", &channel_opts, &party->channel));
+	weft_channel_handle(party->channel, on_request, NULL);
+}
+
+static void call(const struct party *from, const struct party *to)
+{
+	struct weft_sender_opts opts;
+	struct weft_sender *sender;
+
+	weft_sender_opts_init(&opts, sizeof opts);
+	opts.on_event = on_event;
+	opts.wait_for_peer = true;
+	OK(weft_sender_open(weft_node_worker(from->node, 0), from->channel, weft_node_name(to->node), &opts, &sender));
+}
+
+static void call_next(struct weft_timer *timer, void *user)
+{
+	call(&world.hub, &world.peers[world.called++]);
+	if (world.called < world.count / 2)
+		weft_timer_set(user, timer, weft_worker_now(user) + MS / 10);
+}
+
+static bool all_are_answered(void *user)
+{
+	(void)user;
+	return world.answered == world.count;
+}
+
+static void link_all(const struct weft_clock *clock)
+{
+	struct weft_worker *worker = weft_node_worker(world.hub.node, 0);
+	struct weft_timer timer;
+
+	weft_timer_init(&timer, call_next, worker);
+	weft_timer_set(worker, &timer, 0);
+	for (unsigned int i = world.count / 2; i < world.count; i++)
+		call(&world.peers[i], &world.hub);
+	CU_ASSERT_TRUE(weft_simulation_run(world.simulation, 60 * SECOND, all_are_answered, NULL));
+	weft_timer_cancel(worker, &timer);
+	/* Long enough for a peer that is not heard to be given up. */
+	weft_simulation_run(world.simulation, weft_clock_now(clock) + 5 * SECOND, NULL, NULL);
+}
+
+static void one_node_has_a_link_to_each_of_many(void)
+{
+	const char *asked = getenv("WEFT_TEST_LINKS");
+	unsigned int count = asked ? (unsigned int)strtoul(asked, NULL, 10) : 300;
+	size_t before_bytes, node_bytes;
+	struct weft_node_stats stats;
+	struct weft_sim_opts opts;
+	char name[16];
+
+	world.count = count;
+	if (count < 2 || !(world.peers = calloc(count, sizeof *world.peers)))
+		abort();
+	weft_sim_opts_init(&opts, sizeof opts);
+	OK(weft_clock_virtual_open(0, &opts.clock));
+	OK(weft_simulation_open(&opts, &world.simulation));
+	party_open(&world.hub, "hub", 2 * count);
+	before_bytes = resident_bytes();
+	for (unsigned int i = 0; i < count; i++) {
+		snprintf(name, sizeof name, "n%u", i);
+		party_open(&world.peers[i], name, 256);
+	}
+	CU_ASSERT_FALSE(weft_simulation_run(world.simulation, WEFT_NEVER, NULL, NULL)); /* idle nodes have no timer */
+	node_bytes = (resident_bytes() - before_bytes) / count;
+	before_bytes = heap_bytes();
+	link_all(opts.clock);
+	weft_node_describe(world.hub.node, &stats);
+	CU_ASSERT_EQUAL(stats.links, count);
+	CU_ASSERT_EQUAL(world.lost + stats.peers_lost, 0);
+	printf("%u links, each end of %zu bytes, an idle node of %zu bytes\n", stats.links,
+	       (heap_bytes() - before_bytes) / 2 / count, node_bytes);
+	for (unsigned int i = 0; i < count; i++)
+		weft_node_close(&world.peers[i].node);
+	weft_simulation_run(world.simulation, weft_clock_now(opts.clock) + SECOND, NULL, NULL);
+	weft_node_describe(world.hub.node, &stats);
+	CU_ASSERT_EQUAL(stats.links, 0);
+	weft_node_close(&world.hub.node);
+	weft_simulation_close(&world.simulation);
+	weft_clock_virtual_close(&opts.clock);
+	free(world.peers);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {SUITE_CASE(one_node_has_a_link_to_each_of_many)};
+
+	return suite_main("many links", cases, SUITE_COUNT(cases), argc, argv);
+}
