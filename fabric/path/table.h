@@ -10,10 +10,19 @@
 #include <sys/mman.h>
 #include <weft/list.h>
 
+/* AddressSanitizer guards the heap only. */
+#if defined(__SANITIZE_ADDRESS__)
+#define WEFT__TABLES_ON_HEAP
+#elif defined(__has_feature)
+#if __has_feature(address_sanitizer)
+#define WEFT__TABLES_ON_HEAP
+#endif
+#endif
+
 /* All zero; NULL without memory. */
 static inline void *weft__table_new(size_t count, size_t size_bytes)
 {
-#ifdef __SANITIZE_ADDRESS__ /* which guards the heap only */
+#ifdef WEFT__TABLES_ON_HEAP
 	return calloc(count, size_bytes);
 #else
 	void *table = mmap(NULL, count * size_bytes, PROT_READ | PROT_WRITE,
@@ -26,7 +35,7 @@ static inline void *weft__table_new(size_t count, size_t size_bytes)
 /* With the numbers that it was made with. NULL is as good. */
 static inline void weft__table_free(void *table, size_t count, size_t size_bytes)
 {
-#ifdef __SANITIZE_ADDRESS__
+#ifdef WEFT__TABLES_ON_HEAP
 	(void)count;
 	(void)size_bytes;
 	free(table);
