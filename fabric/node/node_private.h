@@ -7,10 +7,12 @@
 
 #include "channel/op.h"
 #include "link/link.h"
+#include "link/names.h"
 #include "node/book.h"
 #include "node/errand.h"
 #include "node/mail.h"
 #include "node/rails.h"
+#include "node/simulated.h"
 
 #include <pthread.h>
 #include <weft/driver.h>
@@ -46,6 +48,9 @@ struct weft__station {
 	_Atomic bool full_told; /* that links_max is reached, since there was room */
 	uint64_t room_asked_ns; /* the runner's: when it last asked the worker to make room */
 	struct weft_list links;
+	unsigned int link_count;                       /* of those, in whatever state */
+	struct weft__names named_links;                /* those that have not ended */
+	struct weft_list ended_links;                  /* and the others */
 	struct weft_list views;                        /* the node's channels as this worker sees them */
 	struct weft_list events;                       /* senders with events to deliver */
 	struct weft_list blocked[WEFT_PRIORITY_COUNT]; /* senders that the driver refused: tried again by timer */
@@ -54,7 +59,7 @@ struct weft__station {
 	struct weft_list busy_links;                   /* links with something to send at the end of the turn */
 	struct weft_list requesters;                   /* senders with requests in flight */
 	struct weft_list kept;                         /* received loans that the application keeps */
-	struct weft_list askers;                       /* peers, and what they have of the calls */
+	struct weft__names askers;                     /* peers, and what they have of the calls */
 	uint32_t request_generation;                   /* of the last request: no two in a station's life are alike */
 	unsigned int calm_turns;                       /* since something came in, up to a limit */
 	bool reap_due;                                 /* of some dead link nothing may be in use any more */
@@ -65,6 +70,7 @@ struct weft__station {
 	struct weft_timer sweep;     /* deadlines of requests */
 	struct weft_timer idle_look; /* links without traffic */
 
+	/* The lists have what was given back. The counts also have what was never used, which is the end of each table. */
 	struct weft_list free_ops, free_loans, free_calls;
 	unsigned int free_op_count, free_loan_count, free_call_count;
 	unsigned int holding, deferring; /* links with answers that wait for room, and askers with calls */
@@ -112,8 +118,9 @@ struct weft_node {
 	int member_cpu;             /* where that one's worker runs; -1: anywhere */
 	struct weft__book_entry *book;
 	unsigned int book_count;
-	struct weft_list connecting; /* the runner's: see link/connecting.h */
-	struct weft_list mail;       /* and what it could not tell yet, see node/mail.h */
+	struct weft_list connecting;         /* the runner's: see link/connecting.h */
+	struct weft__names named_connecting; /* the same by peer, from the first on */
+	struct weft_list mail;               /* and what it could not tell yet, see node/mail.h */
 	struct weft_timer mail_timer;
 
 	pthread_mutex_t lock; /* stations and channels: cold calls from any thread */
@@ -132,6 +139,9 @@ struct weft_node {
 	unsigned int degraded_count;
 	int stop_fd; /* eventfd: weft_node_stop */
 	_Atomic bool stopped;
+
+	struct weft_simulation *simulation; /* NULL: it is on a machine */
+	struct weft__simulated simulated;
 };
 
 /* ---- station.c ---- */
@@ -168,6 +178,10 @@ void weft__thread_join(struct weft__thread *thread);
 
 /* ---- node.c ---- */
 
+/* weft_node_open, in a simulation unless that is NULL. */
+int weft__node_open(struct weft_simulation *simulation, const struct weft_node_opts *opts, struct weft_node **out);
+/* 64 bits that nobody can guess; in a simulation, by its seed. */
+int weft__node_draw(struct weft_node *node, uint64_t *out);
 /* What rails tell: user is the rail. */
 extern const struct weft_device_events weft__rail_events;
 

@@ -7,6 +7,7 @@
 
 #include "channel/channel_private.h"
 #include "link/promise.h"
+#include "path/table.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -50,8 +51,8 @@ static void reap_lent(struct weft__station *station)
 static void reap_links(struct weft__station *station)
 {
 	station->reap_due = false;
-	WEFT_LIST_FOR_EACH(at, &station->links)
-		weft__link_reap(WEFT_CONTAINER_OF(at, struct weft__link, in_station));
+	WEFT_LIST_FOR_EACH(at, &station->ended_links)
+		weft__link_reap(WEFT_CONTAINER_OF(at, struct weft__link, in_names));
 }
 
 static unsigned int run_view(struct weft__station *station, struct weft__view *view)
@@ -331,36 +332,26 @@ bool weft__station_is_short(const struct weft__station *station)
 
 static int make_tables(struct weft__station *station)
 {
-	station->ops = calloc(WEFT__OPS, sizeof *station->ops);
-	station->loans = calloc(WEFT__LOANS, sizeof *station->loans);
-	station->calls = calloc(WEFT__CALLS, sizeof *station->calls);
-	if (!station->ops || !station->loans || !station->calls)
+	station->ops = weft__table_new(WEFT__OPS, sizeof *station->ops);
+	station->loans = weft__table_new(WEFT__LOANS, sizeof *station->loans);
+	station->calls = weft__table_new(WEFT__CALLS, sizeof *station->calls);
+	if (!station->ops || !station->loans || !station->calls ||
+	    !weft__names_init(&station->named_links, station->node->opts.links_max) ||
+	    !weft__names_init(&station->askers, station->node->opts.links_max))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a worker");
-	for (unsigned int i = 0; i < WEFT__OPS; i++) {
-		station->ops[i].station = station;
-		weft_list_push_back(&station->free_ops, &station->ops[i].link);
-	}
 	station->free_op_count = WEFT__OPS;
 	station->free_loan_count = WEFT__LOANS;
 	station->free_call_count = WEFT__CALLS;
-	for (unsigned int i = 0; i < WEFT__LOANS; i++) {
-		station->loans[i].station = station;
-		weft_list_init(&station->loans[i].in_lane);
-		weft_list_push_back(&station->free_loans, &station->loans[i].link);
-	}
-	for (unsigned int i = 0; i < WEFT__CALLS; i++) {
-		station->calls[i].station = station;
-		weft_list_push_back(&station->free_calls, &station->calls[i].link);
-	}
 	return 0;
 }
 
 static void init_lists(struct weft__station *station)
 {
-	struct weft_list *lists[] = {&station->links,    &station->views,    &station->events,     &station->orphans,
-				     &station->finished, &station->placing,  &station->busy_links, &station->requesters,
-				     &station->kept,     &station->free_ops, &station->free_loans, &station->free_calls,
-				     &station->starved,  &station->askers};
+	struct weft_list *lists[] = {&station->links,      &station->views,      &station->events,
+				     &station->orphans,    &station->finished,   &station->placing,
+				     &station->busy_links, &station->requesters, &station->kept,
+				     &station->free_ops,   &station->free_loans, &station->free_calls,
+				     &station->starved,    &station->ended_links};
 
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
 		weft_list_init(lists[i]);
@@ -371,7 +362,8 @@ static void init_lists(struct weft__station *station)
 static int open_pool(struct weft__station *station)
 {
 	/* What comes over a network is put together in our own memory. */
-	size_t first_bytes = station->node->rail_count > 1 ? FIRST_NETWORK_MEMORY_BYTES : FIRST_MEMORY_BYTES;
+	bool networked = station->node->rail_count > 1 || station->node->simulation;
+	size_t first_bytes = networked ? FIRST_NETWORK_MEMORY_BYTES : FIRST_MEMORY_BYTES;
 	const struct weft_segment *segment;
 	struct weft_pool_opts opts;
 	int rc;
@@ -424,6 +416,8 @@ int weft__station_open(struct weft_node *node, const char *name, int numa, const
 	weft_timer_init(&station->idle_look, weft__idle_look, station);
 	weft__mail_init(&station->grown);
 	opts.user = station;
+	if (node->simulation)
+		weft__simulated_worker_opts(node->simulation, &opts);
 	rc = make_tables(station);
 	if (rc == 0)
 		rc = weft_worker_open(&opts, &station->worker);
@@ -475,14 +469,16 @@ void weft__station_close(struct weft__station **station_ptr)
 	WEFT_LIST_FOR_EACH(at, &station->links)
 		weft__link_forget(WEFT_CONTAINER_OF(at, struct weft__link, in_station));
 	weft__askers_drop(station);
+	weft__names_fini(&station->askers);
+	weft__names_fini(&station->named_links);
 	if (station->pool)
 		weft_pool_close(&station->pool);
 	if (station->worker)
 		weft_worker_close(&station->worker);
-	free(station->ops);
-	free(station->loans);
+	weft__table_free(station->ops, WEFT__OPS, sizeof *station->ops);
+	weft__table_free(station->loans, WEFT__LOANS, sizeof *station->loans);
 	free(station->places);
-	free(station->calls);
+	weft__table_free(station->calls, WEFT__CALLS, sizeof *station->calls);
 	weft__errands_fini(&station->errands);
 	free(station);
 	*station_ptr = NULL;
