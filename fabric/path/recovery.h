@@ -20,8 +20,8 @@
 #include <weft/net.h>
 
 #define WEFT__ACK_RANGES_MAX 32u
-/* So many packets may follow one look at the room. */
-#define WEFT__RECOVERY_BURST 32u
+/* So many packets may follow one look at the room, or as many as there are places. */
+#define WEFT__RECOVERY_BURST 16u
 #define WEFT__URGENT_BYTES 16384u
 
 /* What an acknowledgement says, newest range first, as it came out of a packet and was checked for its form only. */

@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define WEFT__SENT_FIRST 32u
+#define WEFT__SENT_FIRST 16u
 #define WEFT__SENT_MAX 8192u
 /* The ring grows to that before lost packets are forgotten. */
 #define WEFT__SENT_REMEMBERED 512u

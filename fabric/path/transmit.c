@@ -230,8 +230,7 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 						  struct weft__parcel **parcels, uint32_t *lens, int32_t *may_bytes)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	unsigned int count = 0, most = weft__recovery_places(&path->recovery) >= WEFT__TX_BURST ? WEFT__TX_BURST
-												: WEFT__RECOVERY_BURST;
+	unsigned int count = 0;
 	uint32_t room, burst_bytes = 0, normal_bytes = path->yield.flying_bytes;
 	uint64_t now_ns;
 
@@ -240,8 +239,8 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 	renew_clock(port); /* before the pace is looked at, so that its timer goes by the same time */
 	now_ns = weft_worker_now(port->worker);
 	room = flight_room(path, weft__recovery_room(&path->recovery), 0);
-	while (*may_bytes > 0 && count < most && weft__next_is_there(path) &&
-	       (!is_paced(path, now_ns) || weft__next_is_urgent(path))) {
+	while (*may_bytes > 0 && count < WEFT__TX_BURST && count < weft__recovery_places(&path->recovery) &&
+	       weft__next_is_there(path) && (!is_paced(path, now_ns) || weft__next_is_urgent(path))) {
 		struct weft__parcel *parcel = weft__next_take(path);
 
 		if (!parcel)
