@@ -130,7 +130,7 @@ void weft__link_connect_done(struct weft__link *link)
 {
 	/* The first way is by the machine's own driver, the second by the first address. */
 	if (link->way > 1)
-		weft_log(WEFT_LOG_INFO, "link",
+		weft_log(WEFT_LOG_WARN, "fallback",
 			 "peer %s uses driver %s, address %u of those given: those before it failed", link->peer,
 			 link->path->port->driver->name, link->way);
 	link->retry_ns = RETRY_FIRST_NS;

@@ -432,6 +432,10 @@ void weft__move_arrived(struct weft__link *link)
 	mover->arrived_ns = weft_worker_now(link->station->worker);
 	mover->rested = false;
 	weft_log(WEFT_LOG_INFO, "link", "peer %s goes on driver %s", link->peer, link->path->port->driver->name);
+	if (mover->connects && mover->at_way > mover->best_way)
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "peer %s uses driver %s, address %u of those given: a better way is broken", link->peer,
+			 link->path->port->driver->name, mover->at_way);
 	weft__keep_ask(link);
 	WEFT_LIST_FOR_EACH(at, &link->senders)
 		weft__sender_ready(WEFT_CONTAINER_OF(at, struct weft_sender, in_link));

@@ -58,6 +58,16 @@ static int tell_left_out(struct reading *reading)
 	return 0;
 }
 
+/* What is not in the book is not fallen back to: neither when a link is made, nor when its path breaks. */
+static bool is_forbidden(const struct reading *reading, const struct weft__network *network)
+{
+	const struct weft_node *node = reading->opening->node;
+	const struct weft__book_entry *entry = reading->entry;
+
+	return node->opts.require & WEFT_REQUIRE_NETWORKS && entry->count &&
+	       strcmp(node->rails[entry->addresses[0].rail].driver->name, network->name) != 0;
+}
+
 static int address_part(void *user, const char *part)
 {
 	struct reading *reading = user;
@@ -86,6 +96,8 @@ static int address_part(void *user, const char *part)
 		rc = weft__network_check(&network, address, reading->opening->security);
 	if (rc < 0)
 		return rc;
+	if (is_forbidden(reading, &network))
+		return 0;
 	rc = weft__rail_to(reading->opening, &network, address);
 	if (rc < 0)
 		return leave_out(reading, rc);

@@ -2,6 +2,7 @@
 /*
  * A node's options: defaults, checks that name the field, and copies of what the caller may free.
  */
+#include "node/networks.h"
 #include "node/node_private.h"
 
 #include <errno.h>
@@ -79,6 +80,25 @@ static bool copy_string(const char *from, char **to)
 	return !from || *to;
 }
 
+/* One word of WEFT_REQUIRE. */
+static int require_part(void *user, const char *word)
+{
+	unsigned int *require = user;
+	char known[128] = "";
+
+	for (unsigned int bit = 1; bit <= WEFT_REQUIRE_NETWORKS; bit <<= 1) {
+		const char *name = weft_require_name((enum weft_require)bit);
+		size_t len = strlen(known);
+
+		if (strcmp(word, name) == 0) {
+			*require |= bit;
+			return 0;
+		}
+		snprintf(known + len, sizeof known - len, "%s%s", len ? ", " : "", name);
+	}
+	return weft_set_error(WEFT_EINVAL, "WEFT_REQUIRE: \"%.40s\" is none of %s", word, known);
+}
+
 int weft__node_opts_take(struct weft_node *node, const struct weft_node_opts *opts)
 {
 	struct weft_node_opts defaults;
@@ -96,6 +116,9 @@ int weft__node_opts_take(struct weft_node *node, const struct weft_node_opts *op
 		default_name(node->name);
 	node->opts = *opts;
 	node->opts.allowed_uids = NULL;
+	rc = weft__network_each(secure_getenv("WEFT_REQUIRE"), ',', require_part, &node->opts.require);
+	if (rc < 0)
+		return rc;
 	if (!copy_string(opts->cores, &node->cores) || !copy_string(opts->runtime_dir, &node->runtime_dir))
 		goto no_memory;
 	if (opts->allowed_uid_count) {

@@ -48,9 +48,9 @@ enum weft_require {
 	WEFT_REQUIRE_SLEEP = 1 << 2,   /* membarrier and wake-ups by all drivers */
 	WEFT_REQUIRE_INVARIANT_CLOCK = 1 << 3,
 	WEFT_REQUIRE_ZERO_COPY = 1 << 4, /* the driver can lend; WEFT_ZERO_COPY refuses copies for each message */
-	WEFT_REQUIRE_NETWORKS =
-		1 << 5, /* each network that "peers" names: else an address whose network is not here (no
-					  * module, no device, no right) is left out where the peer has another */
+	/* No falling back to another network: of a peer's addresses only those are used whose driver is that of the first,
+	 * and none is left out because its network is not here (no module, no device, no right). */
+	WEFT_REQUIRE_NETWORKS = 1 << 5,
 };
 
 struct weft_node_opts {
@@ -76,7 +76,7 @@ struct weft_node_opts {
 	unsigned int channels_max;    /* open channels of the node; default 1024 */
 	const uint32_t *allowed_uids; /* users, besides our own, whose nodes may connect and be connected to. Copied */
 	unsigned int allowed_uid_count;
-	unsigned int require; /* weft_require bits: -WEFT_EDEGRADED instead of degrading */
+	unsigned int require; /* weft_require bits: -WEFT_EDEGRADED instead of degrading; $WEFT_REQUIRE adds to them */
 	bool hardening;       /* PR_SET_DUMPABLE 0: same-uid processes cannot reach in by ptrace or /proc */
 	void *user;
 	const char *driver; /* "shm", one in a module (weft/driver.h), or "fault+NAME", which is driver NAME on a bad
