@@ -7,6 +7,7 @@
 
 #include <argp.h>
 #include <stdbool.h>
+#include <weft/node.h>
 
 /* Bad usage: one line on standard error, and this status. */
 #define STATUS_USAGE 2
@@ -31,5 +32,10 @@ void usage_error(const char *format, ...) __attribute__((noreturn, format(printf
 int command_fail(void);
 /* What was printed may still be on its way to a full disk: a command's exit status, or 1, having said why. */
 int flush_output(int status);
+
+/* From now on the log goes to standard error: as much as WEFT_LOG says, else errors and fall-backs. Keeps speaker. */
+void say_log(const char *speaker);
+/* The addresses of peers that a node which has just opened does without. */
+void say_left_out(const struct weft_node *node);
 
 #endif

@@ -60,6 +60,7 @@ static int print_help(void)
 	for (size_t i = 0; i < COMMAND_COUNT; i++)
 		printf("  %-10s %s\n", commands[i].name, commands[i].help);
 	puts("\n`weft COMMAND --help` tells the options of a command; `weft --version` the version.\n"
+	     "WEFT_LOG=warn (or info, debug) in the environment shows what is degraded, and what happens to links.\n"
 	     "WEFT_DRIVER=fault+shm and WEFT_FAULT=\"again=0.05,delay=0.01\" in the environment show how it behaves on a bad day.");
 	return 0;
 }
@@ -72,6 +73,7 @@ static int run(int argc, char **argv)
 		if (strcmp(argv[1], commands[i].name) == 0) {
 			snprintf(speaker, sizeof speaker, "weft %s", commands[i].name);
 			argv[1] = speaker;
+			say_log(speaker);
 			return commands[i].run(argc - 1, argv + 1);
 		}
 	near = nearest(argv[1]);

@@ -50,6 +50,8 @@ int perf_side_open(struct perf_side *side, const struct perf_opts *opts, const c
 	if (opts->network && (rc == -WEFT_EINVAL || rc == -WEFT_ENODEV || rc == -WEFT_EACCES))
 		usage_error("%s", weft_last_error());
 	if (rc == 0)
+		say_left_out(side->node);
+	if (rc == 0)
 		rc = weft_channel_open(side->node, PERF_CHANNEL, &channel_opts, &side->channel);
 	if (rc == 0)
 		side->worker = weft_node_worker(side->node, 0);

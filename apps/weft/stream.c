@@ -64,7 +64,10 @@ int stream_open(const char *name, const struct stream_networks *networks, struct
 	if ((rc == -WEFT_EINVAL || rc == -WEFT_ENODEV || rc == -WEFT_EACCES) &&
 	    (opts.listen || opts.peers || opts.security))
 		usage_error("%s", weft_last_error());
-	return rc < 0 ? rc : weft_channel_open(*node, STREAM_CHANNEL, &channel_opts, channel);
+	if (rc < 0)
+		return rc;
+	say_left_out(*node);
+	return weft_channel_open(*node, STREAM_CHANNEL, &channel_opts, channel);
 }
 
 /* Of the name that text begins with; 0 when there is none. */

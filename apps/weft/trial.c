@@ -103,6 +103,7 @@ int trial_reach(const struct machine *machine, char name[WEFT_NAME_MAX + 1])
 		usage_error("--to: %s", weft_last_error());
 	if (rc < 0)
 		return rc;
+	say_left_out(node);
 	rc = ask(node, name);
 	weft_node_close(&node);
 	return rc;

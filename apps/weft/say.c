@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What commands show of the library's log, on standard error (docs/decisions/0035).
+ */
+#include "command.h"
+#include "progress.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <weft/errors.h>
+#include <weft/log.h>
+
+/* What lines begin with; NULL: WEFT_LOG has asked for the log as it is. */
+static const char *prefix;
+
+static void say(const char *line)
+{
+	progress_clear();
+	fprintf(stderr, "%s: %s\n", prefix, line);
+}
+
+static void on_line(enum weft_log_level level, const char *component, const char *line, void *user)
+{
+	if (!prefix) {
+		progress_clear();
+		weft_log_to_stderr(level, component, line, user);
+	} else if (level == WEFT_LOG_ERROR || strcmp(component, "fallback") == 0) {
+		say(line);
+	}
+}
+
+void say_log(const char *speaker)
+{
+	const char *wanted = secure_getenv("WEFT_LOG");
+	enum weft_log_level level = WEFT_LOG_WARN;
+
+	if (!wanted || !*wanted)
+		prefix = speaker;
+	else if (weft_log_level_parse(wanted, &level) < 0)
+		usage_error("WEFT_LOG: %s", weft_last_error());
+	weft_log_set_sink(on_line, level, NULL);
+}
+
+void say_left_out(const struct weft_node *node)
+{
+	const char *text;
+
+	for (unsigned int i = 0; prefix && (text = weft_node_degraded(node, i)); i++)
+		if (weft_node_degraded_require(node, i) == WEFT_REQUIRE_NETWORKS)
+			say(text);
+}
