@@ -11,12 +11,15 @@
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 /* A receiver that is starting has a name a little before it receives. */
 #define STARTING_NS UINT64_C(2000000000)
+/* Each address that is silent takes its time before the next one is tried. */
+#define ALL_ADDRESSES_NS UINT64_C(20000000000)
 
 struct sending {
 	const char *name, *to;
@@ -289,6 +292,13 @@ static int refused(const struct sending *sending, int rc)
 	return weft_set_error(rc, "\"%s\" cannot be reached: %s", name, weft_error_text(rc));
 }
 
+static uint64_t patience_ns(const struct sending *sending)
+{
+	const char *addresses = sending->to ? sending->to : secure_getenv("WEFT_PEERS");
+
+	return addresses && strchr(addresses, '+') ? ALL_ADDRESSES_NS : STARTING_NS;
+}
+
 /* Until the receiver is there. */
 static int connect_to_receiver(struct sending *sending, struct weft_channel *channel)
 {
@@ -297,7 +307,7 @@ static int connect_to_receiver(struct sending *sending, struct weft_channel *cha
 					.on_event = on_event,
 					.user = sending};
 	const struct weft_clock *clock = weft_worker_clock(sending->worker);
-	uint64_t deadline_ns = sending->wait ? WEFT_NEVER : weft_clock_now(clock) + STARTING_NS;
+	uint64_t deadline_ns = sending->wait ? WEFT_NEVER : weft_clock_now(clock) + patience_ns(sending);
 	int rc = weft_sender_open(sending->worker, channel, sending->name, &opts, &sending->sender);
 
 	if (rc < 0)
