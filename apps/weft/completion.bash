@@ -37,9 +37,9 @@ _weft_options()
 	case $1 in
 	info) echo "--json --live --workers= --cores= --synthetic= --xml= --driver= --to= --security= --root= --help" ;;
 	doctor) echo "--json --workers= --cores= --synthetic= --xml= --driver= --to= --security= --root= --help" ;;
-	send) echo "--wait --to= --security= --help" ;;
+	send) echo "--wait --driver= --to= --security= --help" ;;
 	share) echo "--name= --security= --cores= --spin --help" ;;
-	recv) echo "--listen= --security= --help" ;;
+	recv) echo "--driver= --listen= --security= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --json --help" ;;
 	*) echo "--help --version" ;;
 	esac
@@ -65,7 +65,7 @@ _weft_value()
 	info--cores | info-c | doctor--cores | doctor-c | share--cores | share-c) words="0 0-1 package:0 core:0 numa:0" ;;
 	info--xml | info-x | doctor--xml | doctor-x) _weft_files -f "$word" ;;
 	info--root | info-r | doctor--root | doctor-r) _weft_files -d "$word" ;;
-	*--driver | info-D | doctor-D | perf-D) words="shm udp dpdk verbs ud" ;;
+	*--driver | info-D | doctor-D | perf-D | send-D | recv-D) words="shm udp dpdk verbs ud" ;;
 	*--to | send-t | info-t | doctor-t | perf-t | *--listen | recv-l | perf-l) words="udp: dpdk: verbs: ud: member:" ;;
 	*--security | send-s | recv-s | share-s) words="none" ;;
 	info--synthetic | info-s | doctor--synthetic | doctor-s) ;; # text

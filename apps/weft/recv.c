@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 static const struct argp_option options[] = {
+	{"driver", 'D', "NAME", 0, "listen on this network and no other, by default at a free port; shm: on none", 0},
 	{"listen", 'l', "ADDRESS,...", 0, "where else than on this machine senders find it: udp:10.0.0.2:7000", 0},
 	{"security", 's', "none", 0, "needed beyond this machine: the network is trusted, as nothing is encrypted yet",
 	 0},
@@ -23,7 +24,8 @@ static const struct argp_option options[] = {
 #define FAREWELL_NS UINT64_C(12000000000)
 
 struct receiving {
-	const char *name;
+	const char *name, *driver;
+	char here[96]; /* where it listens by --driver alone */
 	struct stream_networks networks;
 	struct weft_node *node;
 	struct weft_worker *worker;
@@ -35,11 +37,24 @@ struct receiving {
 	int status;
 };
 
+static void take_driver(struct receiving *receiving)
+{
+	struct stream_networks *networks = &receiving->networks;
+
+	if (!stream_set_driver(networks, receiving->driver, "--listen", networks->listen) || networks->listen)
+		return;
+	stream_listen_here(receiving->driver, receiving->here);
+	networks->listen = receiving->here;
+}
+
 static error_t parse(int key, char *arg, struct argp_state *state)
 {
 	struct receiving *receiving = state->input;
 
 	switch (key) {
+	case 'D':
+		receiving->driver = arg;
+		return 0;
 	case 'l':
 		stream_set_listen(&receiving->networks, arg);
 		return 0;
@@ -55,6 +70,8 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	case ARGP_KEY_END:
 		if (!receiving->name)
 			usage_error("which NAME? `weft send NAME` finds this process by it");
+		if (receiving->driver)
+			take_driver(receiving);
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;

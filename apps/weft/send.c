@@ -22,7 +22,7 @@
 #define ALL_ADDRESSES_NS UINT64_C(20000000000)
 
 struct sending {
-	const char *name, *to;
+	const char *name, *to, *driver;
 	struct stream_networks networks;
 	bool wait;
 	struct weft_node *node;
@@ -37,6 +37,8 @@ struct sending {
 
 static const struct argp_option options[] = {
 	{"wait", 'w', NULL, 0, "wait until the receiver is there", 0},
+	{"driver", 'D', "NAME", 0, "over this driver and no other, also on one machine: shm, or that of the address",
+	 0},
 	{"to", 't', "ADDRESS", 0, "where it is, if not on this machine: udp:10.0.0.2:7000", 0},
 	{"security", 's', "none", 0, "needed beyond this machine: the network is trusted, as nothing is encrypted yet",
 	 0},
@@ -50,6 +52,9 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	switch (key) {
 	case 'w':
 		sending->wait = true;
+		return 0;
+	case 'D':
+		sending->driver = arg;
 		return 0;
 	case 't':
 		sending->to = arg;
@@ -66,6 +71,10 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	case ARGP_KEY_END:
 		if (!sending->name)
 			usage_error("which NAME? It is what `weft recv NAME` was given");
+		if (sending->driver && stream_set_driver(&sending->networks, sending->driver, "--to", sending->to) &&
+		    !sending->to)
+			usage_error("--driver %s needs --to %s:HOST:PORT, as `weft recv` says it", sending->driver,
+				    sending->driver);
 		if (sending->to)
 			stream_set_peer(&sending->networks, sending->name, sending->to);
 		return 0;

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/driver.h>
 #include <weft/net.h>
 
 #define LOOK_NS UINT64_C(100000000) /* between two looks at whether a signal has come */
@@ -44,6 +45,17 @@ int stream_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 	return stream_interrupted ? -WEFT_EINTR : rc;
 }
 
+static void keep_to_driver(const char *driver, struct weft_node_opts *opts)
+{
+	if (!weft_net_addresses(driver)) {
+		opts->driver = driver;
+		opts->listen = opts->peers = "none";
+	} else if (opts->peers) { /* as `weft perf` does: who is looked for on this machine is not found */
+		opts->driver = "fault+shm";
+		opts->faults = "fail=connect";
+	}
+}
+
 int stream_open(const char *name, const struct stream_networks *networks, struct weft_node **node,
 		struct weft_channel **channel)
 {
@@ -57,6 +69,8 @@ int stream_open(const char *name, const struct stream_networks *networks, struct
 	opts.listen = networks->listen;
 	opts.peers = *networks->peers ? networks->peers : NULL;
 	opts.security = networks->security;
+	if (networks->driver)
+		keep_to_driver(networks->driver, &opts);
 	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
 	channel_opts.max_message_bytes = STREAM_PIECE_BYTES;
 	channel_opts.window_bytes = STREAM_WINDOW_BYTES;
@@ -105,6 +119,27 @@ void stream_set_security(struct stream_networks *networks, const char *security)
 	if (strcmp(security, "none") != 0)
 		usage_error("--security '%.40s' is not known: only 'none' is", security);
 	networks->security = security;
+}
+
+bool stream_set_driver(struct stream_networks *networks, const char *driver, const char *option, const char *addresses)
+{
+	bool network = weft_net_addresses(driver) != NULL;
+	size_t len = strlen(driver);
+
+	if (!network && !weft_driver_find(driver))
+		usage_error("--driver: %s", weft_last_error());
+	if (!network && addresses)
+		usage_error("--driver %s reaches this machine only: leave out %s", driver, option);
+	if (network && strchr(driver, '+'))
+		usage_error("--driver %s: a network that makes faults is named by %s alone", driver, option);
+	for (const char *part = addresses, *end; part; part = *end ? end + 1 : NULL) {
+		end = part + strcspn(part, "+,");
+		if (strncmp(part, driver, len) != 0 || part[len] != ':')
+			usage_error("%s '%.80s': with --driver %s each address is %s:HOST:PORT", option, addresses,
+				    driver, driver);
+	}
+	networks->driver = driver;
+	return network;
 }
 
 /* One "NET:HOST:PORT" of what --to was given; a network's driver says what else is wrong with it. */

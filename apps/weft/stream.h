@@ -32,6 +32,7 @@ int stream_sender_wait(struct weft_sender *sender, uint64_t deadline_ns);
 /* Beside this machine; NULL: as the environment says. */
 struct stream_networks {
 	const char *listen, *security;
+	const char *driver; /* of send and recv */
 	char peers[STREAM_PEERS_MAX];
 };
 
@@ -42,6 +43,9 @@ int stream_open(const char *name, const struct stream_networks *networks, struct
 /* Set what --listen and --security say. Bad usage ends the process. */
 void stream_set_listen(struct stream_networks *networks, const char *address);
 void stream_set_security(struct stream_networks *networks, const char *security);
+/* Sets what --driver says, when all options are read: addresses are what `option` was given, or NULL, and must be this driver's.
+ * Gives whether it is one of a network. Bad usage ends the process. */
+bool stream_set_driver(struct stream_networks *networks, const char *driver, const char *option, const char *addresses);
 /* Puts "NODE=ADDRESS" into networks, for a receiver "NODE" or "NODE/WORKER". Bad usage ends the process. */
 void stream_set_peer(struct stream_networks *networks, const char *receiver, const char *address);
 /* Where a node listens that only others on this machine look for: text has 96 bytes. Where a device has addresses of its own,
