@@ -25,18 +25,37 @@ static void put_driver(json_t *list, const char *name, uint32_t caps, bool wakes
 					copies ? copies : "not known"));
 }
 
+/* A module is loaded to be asked, which opens no device. */
+static void put_module(json_t *list, json_t *missing, const char *name)
+{
+	const struct weft_net_driver *net = weft_net_driver_find(name);
+	const struct weft_driver *driver = net ? NULL : weft_driver_find(name);
+
+	if (net)
+		put_driver(list, name, 0, (net->caps & WEFT_NET_WAKES) != 0, net->copies);
+	else if (driver)
+		put_driver(list, name, driver->caps, (driver->caps & WEFT_DRIVER_WAKES) != 0, driver->copies);
+	else
+		json_array_append_new(missing, json_pack("{s:s,s:s}", "name", name, "why", weft_last_error()));
+}
+
 static void find_drivers(const struct machine *machine, json_t *all)
 {
+	static const char *const modules[] = {"dpdk", "verbs", "ud"};
 	const struct weft_driver *driver;
 	const struct weft_net_driver *net;
-	json_t *list = json_array();
+	json_t *list = json_array(), *missing = json_array();
 
-	(void)machine;
 	for (unsigned int i = 0; (driver = weft_driver_at(i)); i++)
 		put_driver(list, driver->name, driver->caps, (driver->caps & WEFT_DRIVER_WAKES) != 0, driver->copies);
 	for (unsigned int i = 0; (net = weft_net_driver_at(i)); i++)
 		put_driver(list, net->name, 0, (net->caps & WEFT_NET_WAKES) != 0, net->copies);
+	for (size_t i = 0; machine->live && i < sizeof modules / sizeof *modules; i++)
+		put_module(list, missing, modules[i]);
 	json_object_set_new(all, "drivers", list);
+	if (machine->live)
+		json_object_set(all, "missing_drivers", missing);
+	json_decref(missing);
 }
 
 static void print_drivers(const json_t *all)
@@ -50,6 +69,8 @@ static void print_drivers(const json_t *all)
 		       info_flag(driver, "lends") ? "lends" : "copies",
 		       info_flag(driver, "wakes") ? "wakes sleepers" : "is polled by timer",
 		       info_flag(driver, "local") ? ", this machine only" : "", info_text(driver, "copies"));
+	json_array_foreach(json_object_get(all, "missing_drivers"), i, driver)
+		printf("driver    %s  cannot be had: %s\n", info_text(driver, "name"), info_text(driver, "why"));
 }
 
 /* ---- settings ---- */
