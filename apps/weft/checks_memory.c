@@ -6,6 +6,9 @@
 #include "system.h"
 #include "trial.h"
 
+#include <glob.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
 #include <weft/errors.h>
 
@@ -89,20 +92,32 @@ static void segment_pages(const struct machine *machine, struct finding *out)
 	}
 }
 
-/* Only drivers that register memory with a device lock it. */
+static bool has_vfio_device(const char *root)
+{
+	char pattern[PATH_MAX];
+	glob_t found;
+
+	snprintf(pattern, sizeof pattern, "%s/sys/bus/pci/drivers/vfio-pci/*:*", root);
+	if (glob(pattern, GLOB_NOSORT, NULL, &found) != 0)
+		return false;
+	globfree(&found);
+	return true;
+}
+
+/* What devices reach by themselves is locked, and so are the rings that DPDK shares with the kernel. */
 static void memlock(const struct machine *machine, struct finding *out)
 {
 	struct weft_topology_device device;
 	struct process_limit limit;
-	bool registers = false;
+	bool registers = has_vfio_device(machine->root);
 	char text[32];
 
 	system_limit(machine->root, "Max locked memory", &limit);
 	for (unsigned int i = 0; weft_topology_device_at(machine->topology, i, &device); i++)
 		registers = registers || device.kind == WEFT_DEVICE_RDMA;
 	measured(out, "%s%s", system_mebibytes(limit.soft, text, sizeof text),
-		 registers ? "" : "; no RDMA device is here, so nothing is locked");
-	needed(out, "as much as nodes may share (1 GiB each), where an RDMA device is");
+		 registers ? "" : "; no device of RDMA or vfio-pci is here: only af_packet and af_xdp lock memory");
+	needed(out, "as much as nodes may share (1 GiB each), with RDMA or vfio-pci; up to 6 MiB for af_packet");
 	fix(out, "ulimit -l unlimited, or LimitMEMLOCK=infinity in the unit file");
 	if (registers && limit.soft < NODE_MOST_BYTES)
 		worsen(out, SEVERITY_WARN);
