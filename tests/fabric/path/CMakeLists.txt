@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-foreach(name congestion_ut packet_ut parting_ut ranges_ut sent_ut timed_ut)
+foreach(name congestion_ut golden_ut packet_ut parting_ut ranges_ut sent_ut timed_ut)
   weft_unit_test(${name} fabric)
   target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 endforeach()
+target_compile_definitions(golden_ut PRIVATE WEFT_TEST_GOLDEN="${CMAKE_CURRENT_SOURCE_DIR}/golden")
 foreach(name recovery_ut recovery_time_ut)
   weft_unit_test(${name} fabric SOURCES sender.c)
   target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
