@@ -262,6 +262,16 @@ static bool is_dead(const struct weft__path *path, uint64_t now_ns)
 	return path->recovery.probes >= DEAD_PROBES && now_ns - since_ns > DEAD_NS;
 }
 
+/* When a ping is due. A net whose line is down may take no packet: then nothing flies, and no probe finds the peer gone. */
+static bool stays_stuck(struct weft__path *path)
+{
+	if (path->recovery.flying_count || path->heard_ns >= path->said_ns)
+		path->pings_stuck = 0;
+	else
+		path->pings_stuck++;
+	return path->pings_stuck * IDLE_PING_NS >= DEAD_NS;
+}
+
 static void give_up(struct weft__path *path)
 {
 	char text[WEFT_NET_TEXT_MAX];
@@ -305,6 +315,10 @@ static void on_timer(struct weft_timer *timer, void *user)
 	if (now_ns >= keep_deadline(path)) {
 		if (path->state == WEFT__PATH_PARTING) {
 			weft__path_part(path);
+			return;
+		}
+		if (stays_stuck(path)) {
+			give_up(path);
 			return;
 		}
 		keep(path);

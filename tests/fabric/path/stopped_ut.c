@@ -3,6 +3,7 @@
  * A process that is stopped while large messages are on their way to it, and goes on: before its peer has given it up it gets all
  * of them; later both know that the path has ended.
  */
+#include "path/path_private.h"
 #include "stranger.h"
 #include "suite.h"
 
@@ -95,9 +96,35 @@ static void who_stood_still_while_he_knocked_is_let_in(void)
 	world_close();
 }
 
+static unsigned int take_nothing(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count)
+{
+	(void)port;
+	(void)packets;
+	(void)count;
+	return 0;
+}
+
+/* As memif whose other end was killed. */
+static void a_silent_peer_is_given_up_though_the_net_takes_no_packet(void)
+{
+	struct weft__path_port *port;
+	struct stranger *stranger;
+
+	world_open(9, 0);
+	stranger = stranger_open("killed");
+	CU_ASSERT_PTR_NOT_NULL_FATAL(stranger_join(stranger));
+	world_pass(UINT64_C(500000000));
+	port = weft__port_of(world.far.ends[0].port);
+	port->net->tx = take_nothing;
+	CU_ASSERT_FALSE(WORLD_WITHIN(UINT64_C(3000000000), !port->stats.paths));
+	CU_ASSERT_TRUE(WORLD_WITHIN(UINT64_C(2000000000), !port->stats.paths));
+	world_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
+		SUITE_CASE(a_silent_peer_is_given_up_though_the_net_takes_no_packet),
 		SUITE_CASE(all_comes_when_it_goes_on_in_time),
 		SUITE_CASE(who_was_given_up_finds_out),
 		SUITE_CASE(who_stood_still_while_he_knocked_is_let_in),
