@@ -149,6 +149,9 @@ static void check_to(const char *address, size_t len)
 	const char *port = memrchr(address, ':', len);
 	size_t host_len;
 
+	if (*address == '[' || (colon && memchr(address, '.', (size_t)(colon - address))))
+		usage_error("--to '%.80s' names no network: write it before the host, such as udp:%.80s", address,
+			    address);
 	if (!host || port < host)
 		return;
 	host_len = (size_t)(port - host);
