@@ -3,7 +3,7 @@
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 add_executable(weft_cli main.c arguments.c say.c info.c info_hardware.c info_system.c info_weft.c
                machine.c system.c trial.c doctor.c checks_cpu.c checks_noise.c checks_memory.c
-               checks_network.c checks_system.c progress.c stream.c elsewhere.c send.c recv.c share.c leaves.c
+               checks_network.c checks_system.c progress.c stream.c elsewhere.c send.c recv.c output.c share.c leaves.c
                perf.c perf_floor.c perf_process.c perf_side.c perf_result.c perf_print.c perf_lat.c perf_rate.c perf_loan.c perf_rpc.c
                perf_fanout.c perf_wake.c perf_idle.c perf_open.c perf_mix.c perf_network.c perf_pairs.c perf_death.c
                perf_soak.c perf_move.c)

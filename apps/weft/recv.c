@@ -4,10 +4,10 @@
  * all of the stream has come and was written.
  */
 #include "command.h"
+#include "output.h"
 #include "progress.h"
 #include "stream.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -32,6 +32,8 @@ struct receiving {
 	uint64_t from; /* its incarnation; 0: nobody yet */
 	uint64_t received_bytes;
 	struct progress progress;
+	struct output output;
+	struct weft_call *ending; /* the last request, while not all is written */
 	bool done;
 	bool left; /* the sender */
 	int status;
@@ -97,7 +99,7 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 	if (event == WEFT_PEER_CAME || peer->incarnation != receiving->from)
 		return;
 	receiving->left = true;
-	if (!receiving->done)
+	if (!receiving->done && !receiving->ending)
 		finish(receiving, weft_set_error(event == WEFT_PEER_LOST ? peer->cause : -WEFT_ECLOSED,
 						 "the sender %s before its stream ended, after %llu bytes",
 						 event == WEFT_PEER_LOST ? "died" : "left",
@@ -117,35 +119,21 @@ static void begin(struct receiving *receiving, struct weft_rx *rx)
 
 static void end(struct receiving *receiving, struct weft_rx *rx, uint64_t total_bytes)
 {
-	if (rx->peer_incarnation != receiving->from || receiving->done) {
+	if (rx->peer_incarnation != receiving->from || receiving->done || receiving->ending) {
 		weft_reply_error(rx, receiving->status < 0 ? receiving->status : -WEFT_EINVAL);
 		return;
 	}
 	if (total_bytes == receiving->received_bytes) {
-		weft_reply(rx, NULL, 0);
-		finish(receiving, 0);
+		int rc = weft_rx_defer(rx, &receiving->ending);
+
+		if (rc < 0)
+			finish(receiving, weft_set_error(rc, "the sender cannot be answered: %s", weft_error_text(rc)));
 	} else {
 		weft_reply_error(rx, -WEFT_EPROTO);
 		finish(receiving,
 		       weft_set_error(WEFT_EPROTO, "%llu bytes were sent, %llu have come",
 				      (unsigned long long)total_bytes, (unsigned long long)receiving->received_bytes));
 	}
-}
-
-static int write_all(const char *data, size_t len_bytes)
-{
-	while (len_bytes && !stream_interrupted) {
-		ssize_t wrote = write(STDOUT_FILENO, data, len_bytes);
-
-		if (wrote < 0 && errno == EINTR)
-			continue;
-		if (wrote < 0)
-			return weft_set_error(weft_error_from_errno(errno), "standard output cannot be written: %s",
-					      strerror(errno));
-		data += wrote;
-		len_bytes -= (size_t)wrote;
-	}
-	return stream_interrupted ? -WEFT_EINTR : 0;
 }
 
 static void on_message(struct weft_rx *rx, void *user)
@@ -168,7 +156,7 @@ static void on_message(struct weft_rx *rx, void *user)
 	}
 	if (rx->peer_incarnation != receiving->from || receiving->done)
 		return;
-	rc = write_all(rx->data, rx->len_bytes);
+	rc = output_put(&receiving->output, rx);
 	if (rc < 0) {
 		finish(receiving, rc);
 		return;
@@ -195,6 +183,29 @@ static void await_farewell(struct receiving *receiving)
 		weft_worker_turn(receiving->worker, end_ns);
 }
 
+/* What has come is written, also if its sender is gone. */
+static void receive_all(struct receiving *receiving)
+{
+	struct output *output = &receiving->output;
+
+	output_init(output);
+	while (!stream_interrupted && (output->count || (!receiving->done && !receiving->ending))) {
+		int rc = output->count ? output_go_on(output) : 0;
+
+		if (rc < 0)
+			finish(receiving, rc);
+		else if (output->count || receiving->done || receiving->ending)
+			weft_worker_poll(receiving->worker);
+		else
+			weft_worker_turn(receiving->worker, WEFT_NEVER);
+	}
+	if (receiving->ending) {
+		finish(receiving, output->count ? -WEFT_EINTR : 0);
+		(void)weft_call_reply(receiving->ending, receiving->status, NULL, 0);
+	}
+	output_drop(output);
+}
+
 static int run(struct receiving *receiving)
 {
 	struct weft_channel *channel;
@@ -207,8 +218,7 @@ static int run(struct receiving *receiving)
 	weft_channel_handle(channel, on_message, receiving);
 	say_addresses(receiving);
 	progress_say("waiting for `weft send %s`", receiving->name);
-	while (!receiving->done && !stream_interrupted)
-		weft_worker_turn(receiving->worker, WEFT_NEVER);
+	receive_all(receiving);
 	if (!receiving->from)
 		progress_clear();
 	else

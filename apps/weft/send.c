@@ -197,6 +197,7 @@ static int await_input(struct sending *sending)
 /* Fills a piece as far as the input goes; 0 at its end. */
 static ssize_t fill(struct weft_loan *loan)
 {
+	struct pollfd input = {.fd = STDIN_FILENO, .events = POLLIN};
 	char *data = weft_loan_data(loan);
 	size_t filled = 0;
 
@@ -211,8 +212,8 @@ static ssize_t fill(struct weft_loan *loan)
 		if (got == 0)
 			break;
 		filled += (size_t)got;
-		if ((size_t)got < 65536)
-			break; /* a pipe or terminal: what is there goes now */
+		if ((size_t)got < 65536 || poll(&input, 1, 1) <= 0)
+			break; /* a pipe or terminal: what is there goes now, and nobody answers packets while a read waits */
 	}
 	return (ssize_t)filled;
 }

@@ -16,7 +16,7 @@ set_tests_properties(stream_test PROPERTIES COST 30)
 # hwloc's plugins, where they are installed, keep memory of their own after they are unloaded.
 set_property(TEST doctor_test info_test usage_test APPEND PROPERTY ENVIRONMENT "ASAN_OPTIONS=detect_leaks=0")
 
-foreach(name fallback_test packages_test quickstart_test scripts_test)
+foreach(name fallback_test packages_test pauses_test quickstart_test scripts_test)
   add_test(NAME ${name} COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/${name}")
   set_tests_properties(${name} PROPERTIES TIMEOUT 60 LABELS "apps;once" ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 endforeach()
