@@ -11,15 +11,18 @@
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 /* A receiver that is starting has a name a little before it receives. */
 #define STARTING_NS UINT64_C(2000000000)
+/* Each address that is silent takes its time before the next one is tried. */
+#define ALL_ADDRESSES_NS UINT64_C(20000000000)
 
 struct sending {
-	const char *name, *to;
+	const char *name, *to, *driver;
 	struct stream_networks networks;
 	bool wait;
 	struct weft_node *node;
@@ -34,6 +37,8 @@ struct sending {
 
 static const struct argp_option options[] = {
 	{"wait", 'w', NULL, 0, "wait until the receiver is there", 0},
+	{"driver", 'D', "NAME", 0, "over this driver and no other, also on one machine: shm, or that of the address",
+	 0},
 	{"to", 't', "ADDRESS", 0, "where it is, if not on this machine: udp:10.0.0.2:7000", 0},
 	{"security", 's', "none", 0, "needed beyond this machine: the network is trusted, as nothing is encrypted yet",
 	 0},
@@ -47,6 +52,9 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	switch (key) {
 	case 'w':
 		sending->wait = true;
+		return 0;
+	case 'D':
+		sending->driver = arg;
 		return 0;
 	case 't':
 		sending->to = arg;
@@ -63,6 +71,10 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	case ARGP_KEY_END:
 		if (!sending->name)
 			usage_error("which NAME? It is what `weft recv NAME` was given");
+		if (sending->driver && stream_set_driver(&sending->networks, sending->driver, "--to", sending->to) &&
+		    !sending->to)
+			usage_error("--driver %s needs --to %s:HOST:PORT, as `weft recv` says it", sending->driver,
+				    sending->driver);
 		if (sending->to)
 			stream_set_peer(&sending->networks, sending->name, sending->to);
 		return 0;
@@ -185,6 +197,7 @@ static int await_input(struct sending *sending)
 /* Fills a piece as far as the input goes; 0 at its end. */
 static ssize_t fill(struct weft_loan *loan)
 {
+	struct pollfd input = {.fd = STDIN_FILENO, .events = POLLIN};
 	char *data = weft_loan_data(loan);
 	size_t filled = 0;
 
@@ -199,8 +212,8 @@ static ssize_t fill(struct weft_loan *loan)
 		if (got == 0)
 			break;
 		filled += (size_t)got;
-		if ((size_t)got < 65536)
-			break; /* a pipe or terminal: what is there goes now */
+		if ((size_t)got < 65536 || poll(&input, 1, 1) <= 0)
+			break; /* a pipe or terminal: what is there goes now, and nobody answers packets while a read waits */
 	}
 	return (ssize_t)filled;
 }
@@ -289,6 +302,13 @@ static int refused(const struct sending *sending, int rc)
 	return weft_set_error(rc, "\"%s\" cannot be reached: %s", name, weft_error_text(rc));
 }
 
+static uint64_t patience_ns(const struct sending *sending)
+{
+	const char *addresses = sending->to ? sending->to : secure_getenv("WEFT_PEERS");
+
+	return addresses && strchr(addresses, '+') ? ALL_ADDRESSES_NS : STARTING_NS;
+}
+
 /* Until the receiver is there. */
 static int connect_to_receiver(struct sending *sending, struct weft_channel *channel)
 {
@@ -297,7 +317,7 @@ static int connect_to_receiver(struct sending *sending, struct weft_channel *cha
 					.on_event = on_event,
 					.user = sending};
 	const struct weft_clock *clock = weft_worker_clock(sending->worker);
-	uint64_t deadline_ns = sending->wait ? WEFT_NEVER : weft_clock_now(clock) + STARTING_NS;
+	uint64_t deadline_ns = sending->wait ? WEFT_NEVER : weft_clock_now(clock) + patience_ns(sending);
 	int rc = weft_sender_open(sending->worker, channel, sending->name, &opts, &sending->sender);
 
 	if (rc < 0)
