@@ -285,15 +285,15 @@ static void without_memory_there_is_no_room(void)
 	failed = fault_disarm();
 	CU_ASSERT_TRUE(failed);
 	CU_ASSERT_EQUAL(weft__recovery_room(&sender.recovery), 65536);
-	sender_send(32);
+	sender_send(WEFT__SENT_FIRST);
 	fault_arm(0);
-	CU_ASSERT_EQUAL(weft__recovery_room(&sender.recovery), 65536 - 32 * PACKET);
+	CU_ASSERT_EQUAL(weft__recovery_room(&sender.recovery), 65536 - WEFT__SENT_FIRST * PACKET);
 	weft__recovery_sent(&sender.recovery, sender.now_ns, 1, (void *)(uintptr_t)(sender.recovery.next_number + 1));
 	CU_ASSERT_EQUAL(weft__recovery_room(&sender.recovery), 0);
 	fault_disarm();
 	CU_ASSERT_TRUE(weft__recovery_room(&sender.recovery) > 0);
-	sender_ack_range(0, 32);
-	CU_ASSERT_EQUAL(sender.acked_count, 33);
+	sender_ack_range(0, WEFT__SENT_FIRST);
+	CU_ASSERT_EQUAL(sender.acked_count, WEFT__SENT_FIRST + 1);
 }
 
 static void where_no_more_can_be_remembered_a_probe_gives_up_the_oldest(void)

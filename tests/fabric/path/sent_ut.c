@@ -73,11 +73,11 @@ static void what_has_arrived_makes_place_before_it_grows(void)
 {
 	for (uint64_t number = 0; number < 10000; number++) {
 		push(number);
-		if (number >= 20)
+		if (number >= 10)
 			land(WEFT__SENT_ACKED);
 	}
 	CU_ASSERT_EQUAL(queue.size, WEFT__SENT_FIRST);
-	CU_ASSERT_EQUAL(weft__sent_oldest(&queue)->number, 10000 - 20);
+	CU_ASSERT_EQUAL(weft__sent_oldest(&queue)->number, 10000 - 10);
 	weft__sent_drop(&queue);
 }
 
