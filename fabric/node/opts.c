@@ -116,7 +116,8 @@ int weft__node_opts_take(struct weft_node *node, const struct weft_node_opts *op
 		default_name(node->name);
 	node->opts = *opts;
 	node->opts.allowed_uids = NULL;
-	rc = weft__network_each(secure_getenv("WEFT_REQUIRE"), ',', require_part, &node->opts.require);
+	if (!node->simulation)
+		rc = weft__network_each(secure_getenv("WEFT_REQUIRE"), ',', require_part, &node->opts.require);
 	if (rc < 0)
 		return rc;
 	if (!copy_string(opts->cores, &node->cores) || !copy_string(opts->runtime_dir, &node->runtime_dir))
