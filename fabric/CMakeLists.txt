@@ -13,8 +13,8 @@ target_sources(weft_fabric PRIVATE
                path/grants.c path/greeting.c path/handshake.c path/heard.c path/held.c path/incoming.c path/knock.c
                path/life.c path/mtu.c path/outgoing.c path/packet.c path/parcel.c path/port.c path/ranges.c
                path/receive.c path/recovery.c path/room.c path/say.c path/send.c path/sent.c path/shares.c
-               path/transmit.c
-               channel/channel.c channel/deferred.c channel/deliver.c channel/latest.c channel/loan.c
+               path/direct.c path/transmit.c
+               channel/arriving.c channel/channel.c channel/deferred.c channel/deliver.c channel/latest.c channel/loan.c
                channel/op.c channel/peers.c channel/placing.c channel/reply.c channel/request.c
                channel/send.c channel/send_loan.c channel/sender.c channel/view.c channel/waiting.c)
 target_link_libraries(weft_fabric PRIVATE m)

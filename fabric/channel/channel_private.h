@@ -193,8 +193,26 @@ void weft__waiting_left(struct weft__link *link);
 /* ---- deliver.c again ---- */
 /* A held message as the rx that it would have been. Its lane is NULL when the sender has gone since. */
 void weft__rx_of_loan(struct weft__view *view, struct weft_loan *loan, struct weft_rx *out);
+/* The oldest posted receive for this tag; NULL: none. */
+struct weft_op *weft__posted_find(struct weft__view *view, uint64_t tag);
+/* Fills in op->as.posted with what a hook said of a message of len_bytes. */
+void weft__op_of_placement(struct weft_op *op, struct weft__view *view, const struct weft_placement *placement,
+			   size_t len_bytes);
+
+/* ---- arriving.c: large messages go from packets straight into place ---- */
+/* The lane's next message has begun, and first_bytes of rx can be read. True: it shall go to the lane's target. */
+bool weft__arriving_begin(struct weft__rx_lane *lane, const struct weft_rx *rx, size_t first_bytes);
+/* The next message is whole. Gives the operation in whose buffer it lies; NULL: it lies where the frame says. */
+struct weft_op *weft__arriving_finish(struct weft__rx_lane *lane, const struct weft_rx_frame *frame);
+/* Takes what the hook said when this message began; false: it was not asked. */
+bool weft__arriving_recall(struct weft__rx_lane *lane, const struct weft_rx *rx, struct weft_placement *out, int *rc);
+/* The lane, which may be NULL, fills no buffer any more; nothing of its message is lost. */
+void weft__arriving_withdraw(struct weft__rx_lane *lane);
+/* And what the hook has placed ends with status. */
+void weft__arriving_drop(struct weft__rx_lane *lane, int status);
 
 /* ---- placing.c: large messages are copied in pieces ---- */
+#define WEFT__LARGE_BYTES ((size_t)64 * 1024)
 /* Whether a message is large enough. */
 bool weft__is_large(size_t len_bytes);
 /* Begins to copy loan to op's buffer; op->as.posted is filled in. Takes the loan and op. */

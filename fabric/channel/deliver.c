@@ -13,12 +13,12 @@ static bool tag_fits(const struct weft_op *op, uint64_t tag)
 	return (tag & op->as.posted.mask) == (op->as.posted.tag & op->as.posted.mask);
 }
 
-static struct weft_op *find_posted(struct weft__view *view, uint64_t tag)
+struct weft_op *weft__posted_find(struct weft__view *view, uint64_t tag)
 {
 	WEFT_LIST_FOR_EACH(at, &view->posted) {
 		struct weft_op *op = WEFT_CONTAINER_OF(at, struct weft_op, link);
 
-		if (tag_fits(op, tag))
+		if (op->kind == WEFT__OP_POSTED && tag_fits(op, tag))
 			return op;
 	}
 	return NULL;
@@ -67,11 +67,37 @@ static bool place_later(struct weft_op *op, struct weft__rx_lane *lane, struct w
 static void complete_posted(struct weft_op *op, struct weft__rx_lane *lane, struct weft_rx *rx,
 			    const struct weft_rx_frame *frame)
 {
+	if (op->as.posted.filler) /* this one is whole first */
+		weft__arriving_withdraw(op->as.posted.filler);
 	weft_list_remove(&op->link);
 	if (place_later(op, lane, rx, frame))
 		return;
 	copy_to(op->station, rx, op->as.posted.buffer, op->as.posted.len_bytes, op, op->as.posted.done, op->user);
 	weft__op_put(op);
+}
+
+/* The message has arrived in op's buffer. */
+static void complete_filled(struct weft_op *op, const struct weft_rx *rx)
+{
+	struct weft_received received = received_of(rx, op->as.posted.buffer);
+
+	weft_list_remove(&op->link);
+	if (op->as.posted.done)
+		op->as.posted.done(op->as.posted.by_hook ? NULL : op, 0, &received, op->user);
+	weft__op_put(op);
+}
+
+void weft__op_of_placement(struct weft_op *op, struct weft__view *view, const struct weft_placement *placement,
+			   size_t len_bytes)
+{
+	op->user = placement->user;
+	op->as.posted.view = view;
+	op->as.posted.buffer = placement->buffer;
+	op->as.posted.len_bytes = len_bytes;
+	op->as.posted.done = placement->done;
+	op->as.posted.stream = placement->stream;
+	op->as.posted.by_hook = true;
+	op->as.posted.filler = NULL;
 }
 
 /* As place_later, for where the hook said. */
@@ -83,13 +109,7 @@ static bool place_hooked_later(struct weft__rx_lane *lane, struct weft_rx *rx, c
 	if (!frame->loan_data || !weft__is_large(rx->len_bytes) ||
 	    !(op = weft__op_get(lane->link->station, WEFT__OP_PLACING)))
 		return false;
-	op->user = placement->user;
-	op->as.posted.view = lane->view;
-	op->as.posted.buffer = placement->buffer;
-	op->as.posted.len_bytes = rx->len_bytes;
-	op->as.posted.done = placement->done;
-	op->as.posted.stream = placement->stream;
-	op->as.posted.by_hook = true;
+	weft__op_of_placement(op, lane->view, placement, rx->len_bytes);
 	if (place_later(op, lane, rx, frame))
 		return true;
 	weft__op_put(op);
@@ -116,8 +136,11 @@ static bool place(struct weft__rx_lane *lane, struct weft_rx *rx, const struct w
 {
 	struct weft__view *view = lane->view;
 	struct weft_placement placement = {0};
-	int rc = view->calls.place(rx, rx->len_bytes, &placement, view->calls.place_user);
+	int rc = -WEFT_EAGAIN;
+	bool asked = lane->answer && weft__arriving_recall(lane, rx, &placement, &rc);
 
+	if (!asked && view->calls.place)
+		rc = view->calls.place(rx, rx->len_bytes, &placement, view->calls.place_user);
 	if (rc == -WEFT_EAGAIN)
 		return false;
 	if (rc == 0 && !place_hooked_later(lane, rx, frame, &placement))
@@ -154,12 +177,18 @@ void weft__deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const struct 
 
 	if (promised)
 		weft__promise_used(lane);
-	if (view->calls.place && place(lane, rx, frame)) {
+	if (lane->filled && (op = weft__arriving_finish(lane, frame))) {
+		if (promised)
+			weft__promises_may_feed(view->station);
+		complete_filled(op, rx);
+		return;
+	}
+	if ((view->calls.place || lane->answer) && place(lane, rx, frame)) {
 		if (promised && !(rx->reserved[WEFT__RX_STATE] & WEFT__RX_KEPT)) /* a loan, which it did not take */
 			weft__promises_may_feed(view->station);
 		return;
 	}
-	if (!weft_list_empty(&view->posted) && (op = find_posted(view, rx->tag))) {
+	if (!weft_list_empty(&view->posted) && (op = weft__posted_find(view, rx->tag))) {
 		if (promised)
 			weft__promises_may_feed(view->station);
 		complete_posted(op, lane, rx, frame);
@@ -271,6 +300,7 @@ int weft_recv_post(struct weft_worker *worker, struct weft_channel *channel, voi
 	op->as.posted.done = done;
 	op->as.posted.stream = NULL;
 	op->as.posted.by_hook = false;
+	op->as.posted.filler = NULL;
 	op->as.posted.loan = find_unexpected(view, op);
 	if (!op->as.posted.loan)
 		weft_list_push_back(&view->posted, &op->link);

@@ -90,8 +90,11 @@ void weft_op_cancel(struct weft_op *op)
 	if (weft__node_forked(op->station->node))
 		return;
 	switch (op->kind) {
-	case WEFT__OP_STAGED:
 	case WEFT__OP_POSTED:
+		weft__arriving_withdraw(op->as.posted.filler);
+		weft__op_finish(op, -WEFT_ECANCELED);
+		break;
+	case WEFT__OP_STAGED:
 	case WEFT__OP_PLACING:
 		weft__op_finish(op, -WEFT_ECANCELED);
 		break;

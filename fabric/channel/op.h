@@ -10,6 +10,7 @@
 #include <weft/request.h>
 
 struct weft__station;
+struct weft__rx_lane;
 struct weft__tx_lane;
 
 #define WEFT__STAGED_IOVECS 4
@@ -24,6 +25,7 @@ enum weft__op_kind {
 	WEFT__OP_IOVECS,   /* no operation: room for more iovecs of such a one, in its list */
 	WEFT__OP_FINISHED, /* waits for its callback in the next turn */
 	WEFT__OP_POSTED,   /* a posted receive, in its view's list */
+	WEFT__OP_ANSWER,   /* of a place hook, for a message that is not whole yet; in that list too */
 	WEFT__OP_PLACING,  /* a large message on its way to where it belongs, in the station's list */
 	WEFT__OP_REQUEST,  /* in its sender's table */
 	WEFT__OP_REPLY,    /* found the ring full, in its link's list */
@@ -68,6 +70,8 @@ struct weft_op {
 			void *buffer; /* NULL with stream */
 			size_t len_bytes;
 			uint64_t tag, mask;
+			uint64_t immediate;           /* of an answer's message */
+			struct weft__rx_lane *filler; /* whose next message arrives in buffer; or NULL */
 			weft_recv_fn *done;
 			weft_stream_fn *stream; /* takes the pieces instead of buffer; or NULL */
 			struct weft_loan *loan; /* the message that was there already, or is being copied or streamed */

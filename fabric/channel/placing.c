@@ -7,12 +7,11 @@
 
 #include <string.h>
 
-#define LARGE_BYTES ((size_t)64 * 1024)
 #define PIECE_BYTES ((size_t)16 * 1024)
 
 bool weft__is_large(size_t len_bytes)
 {
-	return len_bytes > LARGE_BYTES;
+	return len_bytes > WEFT__LARGE_BYTES;
 }
 
 static size_t wanted(const struct weft_op *op)
@@ -74,7 +73,7 @@ void weft__stream_now(const struct weft_rx *rx, weft_stream_fn *stream, void *us
 	size_t len_bytes;
 
 	for (size_t at = 0; at < rx->len_bytes; at += len_bytes) {
-		len_bytes = rx->len_bytes - at < LARGE_BYTES ? rx->len_bytes - at : LARGE_BYTES;
+		len_bytes = rx->len_bytes - at < WEFT__LARGE_BYTES ? rx->len_bytes - at : WEFT__LARGE_BYTES;
 		stream((const char *)rx->data + at, len_bytes, at, user);
 	}
 }

@@ -38,6 +38,8 @@ bool weft__link_leave_path(struct weft__link *link)
 	if (!left)
 		return false;
 	weft__link_let_go(left);
+	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) /* chunks may still come by it */
+		weft__arriving_withdraw(link->rx_lanes[i]);
 	left->kept = link->kept;
 	left->kept_bytes = link->kept_bytes;
 	for (unsigned int i = 0; left->kept && i < WEFT__LOANS; i++)

@@ -7,6 +7,7 @@
 #define LINK_H
 
 #include "node/mail.h"
+#include "path/direct.h"
 #include "wire/control.h"
 
 #include <weft/send.h>
@@ -102,6 +103,9 @@ struct weft__rx_lane {
 	 * list of those that could be told of nothing. */
 	uint32_t promised, step;
 	struct weft_list starved;
+	/* Of the next message, see channel/arriving.c: what the hook has said, and whose buffer it fills. NULL: none. */
+	struct weft_op *answer, *filled;
+	struct weft__target target;
 	struct weft__lane_terms terms;
 	struct weft__note *last_note; /* made beforehand: the peer's end must not go untold */
 };
@@ -288,6 +292,8 @@ bool weft__staged_flush(struct weft__link *link, size_t *budget_bytes);
 /* ---- rx.c: frames that came in ---- */
 
 void weft__link_receive(struct weft__link *link, const struct weft_rx_frame *frame);
+/* Answers the offer of a port over datagrams (path/direct.h); false: it has none. */
+bool weft__link_take_offer(struct weft__station *station, struct weft_port *port);
 /* The channel has somewhere to deliver to now: credit for a lane that waited for it. */
 void weft__rx_lane_attach(struct weft__rx_lane *lane, struct weft__view *view);
 /* The channel was closed: the sender is told, what still comes is dropped. */

@@ -70,6 +70,7 @@ void weft__rx_lane_attach(struct weft__rx_lane *lane, struct weft__view *view)
 
 void weft__rx_lane_detach(struct weft__rx_lane *lane)
 {
+	weft__arriving_drop(lane, -WEFT_ECLOSED);
 	while (!weft_list_empty(&lane->unexpected))
 		weft__loan_free(WEFT_CONTAINER_OF(lane->unexpected.next, struct weft_loan, in_lane));
 	weft_list_remove(&lane->in_view);
@@ -89,6 +90,7 @@ void weft__rx_lane_free(struct weft__rx_lane *lane, int cause)
 {
 	struct weft__link *link = lane->link;
 
+	weft__arriving_drop(lane, cause ? cause : -WEFT_ECLOSED);
 	/* What has come stays for whoever will take it, though its sender is gone. */
 	while (!weft_list_empty(&lane->unexpected)) {
 		struct weft_loan *loan = WEFT_CONTAINER_OF(weft_list_pop_front(&lane->unexpected), struct weft_loan,
@@ -231,6 +233,17 @@ static inline bool bytes_allowed(const struct weft__rx_lane *lane, size_t len_by
 	       (lane->any_size && lane->any_sequence == lane->next_sequence);
 }
 
+/* Whether this may be the lane's next message; then rx has its head and payload. */
+static inline __attribute__((always_inline)) bool admit(const struct weft__rx_lane *lane,
+							const struct weft_rx_frame *frame, bool is_request,
+							struct weft_rx *rx)
+{
+	return weft__meta_sequence(frame->meta) == lane->next_sequence &&
+	       (int32_t)(lane->limit_sequence - lane->next_sequence) > 0 &&
+	       parse_head(rx, frame, weft__meta_flags(frame->meta), is_request) &&
+	       rx->len_bytes <= lane->max_message_bytes && bytes_allowed(lane, rx->len_bytes);
+}
+
 static inline __attribute__((always_inline)) void receive_message(struct weft__link *link,
 								  const struct weft_rx_frame *frame, bool is_request)
 {
@@ -239,11 +252,7 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 	unsigned int flags = weft__meta_flags(frame->meta);
 	struct weft_rx rx;
 
-	if (__builtin_expect(!lane || weft__meta_sequence(frame->meta) != lane->next_sequence ||
-				     (int32_t)(lane->limit_sequence - lane->next_sequence) <= 0 ||
-				     !parse_head(&rx, frame, flags, is_request) ||
-				     rx.len_bytes > lane->max_message_bytes || !bytes_allowed(lane, rx.len_bytes),
-			     0)) {
+	if (__builtin_expect(!lane || !admit(lane, frame, is_request, &rx), 0)) {
 		drop(frame);
 		weft__link_violation(link, "a message out of sequence, beyond its credit, too long or malformed");
 		return;
@@ -264,6 +273,37 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 static __attribute__((noinline)) void receive_request(struct weft__link *link, const struct weft_rx_frame *frame)
 {
 	receive_message(link, frame, true);
+}
+
+/* NULL: none. What is wrong with a message is said when it is whole. */
+static struct weft__target *target_for(const struct weft__offer *offer)
+{
+	const struct weft_rx_frame *frame = &offer->frame;
+	const struct weft__link *link = frame->path->user;
+	struct weft_rx rx = {.reserved[WEFT__RX_STATE] = WEFT__RX_KEPT}; /* there is nothing to keep yet */
+	uint16_t id = weft__meta_lane(frame->meta);
+	struct weft__rx_lane *lane;
+
+	if (!link || link->state != WEFT__LINK_UP || weft__meta_kind(frame->meta) != WEFT__DATA ||
+	    id >= WEFT__LINK_LANES)
+		return NULL;
+	lane = link->rx_lanes[id];
+	if (!lane || !lane->view || !admit(lane, frame, false, &rx))
+		return NULL;
+	memcpy((void *)&rx.peer, &lane->origin, sizeof lane->origin);
+	return weft__arriving_begin(lane, &rx, offer->first_bytes) ? &lane->target : NULL;
+}
+
+bool weft__link_take_offer(struct weft__station *station, struct weft_port *port)
+{
+	struct weft__offer offer;
+	uint64_t moved_bytes;
+
+	if (!weft__direct_offer(port, &offer))
+		return false;
+	moved_bytes = weft__direct_answer(port, &offer, target_for(&offer));
+	station->stats.copied_bytes += moved_bytes;
+	return true;
 }
 
 /* Whatever is no message. */

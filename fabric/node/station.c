@@ -157,8 +157,10 @@ static __attribute__((noinline)) unsigned int receive_from_networks(struct weft_
 {
 	unsigned int count = 0;
 
-	for (unsigned int i = 1; i < station->node->rail_count; i++)
+	for (unsigned int i = 1; i < station->node->rail_count; i++) {
 		count += receive_from(station, station->ports[i]);
+		count += station->node->rails[i].datagrams && weft__link_take_offer(station, station->ports[i]);
+	}
 	return count;
 }
 
@@ -397,8 +399,11 @@ static int open_ports(struct weft__station *station)
 	opts.pool = station->pool;
 	opts.loan_quota_bytes = station->node->opts.memory_max_bytes / 4;
 	opts.user = station;
-	for (unsigned int i = 0; rc == 0 && i < node->rail_count; i++)
+	for (unsigned int i = 0; rc == 0 && i < node->rail_count; i++) {
 		rc = weft_port_open(node->rails[i].driver, node->rails[i].device, &opts, &station->ports[i]);
+		if (rc == 0 && node->rails[i].datagrams)
+			weft__direct_enable(station->ports[i], WEFT__LARGE_BYTES);
+	}
 	station->has_networks = node->rail_count > 1;
 	return rc;
 }

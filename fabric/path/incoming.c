@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Large messages on their way in: chunks are copied to wherever they belong in a buffer (room.c).
+ * Large messages on their way in: chunks are copied to wherever they belong in a buffer (room.c), or at a target
+ * of the layer above (direct.h).
  */
 #include "path/held.h"
 
@@ -76,6 +77,14 @@ static bool is_whole(const struct weft__incoming *incoming)
 	return incoming->has_head && incoming->base_bytes >= incoming->total_bytes;
 }
 
+static bool is_ripe(const struct weft__incoming *incoming)
+{
+	size_t above_bytes = weft__path_port(incoming->path)->offers_above_bytes;
+
+	return !incoming->offered && above_bytes && incoming->total_bytes > above_bytes && incoming->has_head &&
+	       incoming->base_bytes >= WEFT__OFFER_LEAST_BYTES && incoming->come_bytes <= WEFT__OFFER_MOST_BYTES;
+}
+
 /* It is all there, or nobody wants it any more. */
 static void settle(struct weft__incoming *incoming)
 {
@@ -114,6 +123,9 @@ static int take_chunk(struct weft__incoming *incoming, const struct weft__frame 
 {
 	struct weft__path_port *port = weft__path_port(incoming->path);
 	uint64_t end = frame->offset_bytes + frame->len_bytes;
+	/* What an offer has shown stays as it is. */
+	uint64_t at = frame->offset_bytes > incoming->base_bytes ? frame->offset_bytes : incoming->base_bytes;
+	char *to;
 
 	if (frame->total_bytes != incoming->total_bytes || frame->offset_bytes % WEFT__GRAIN_BYTES ||
 	    end < frame->offset_bytes || end > incoming->granted_bytes || !frame->len_bytes ||
@@ -125,9 +137,12 @@ static int take_chunk(struct weft__incoming *incoming, const struct weft__frame 
 		return 1; /* it came before */
 	if (!weft__room_for_first(incoming))
 		return 0;
-	memcpy(incoming->buf->data + frame->offset_bytes, frame->data, frame->len_bytes);
+	to = incoming->target ? incoming->target->buffer : incoming->buf->data;
+	memcpy(to + at, frame->data + (at - frame->offset_bytes), end - at);
+	if (incoming->reached_bytes < end)
+		incoming->reached_bytes = end;
 	port->stats.copies++;
-	port->stats.copied_bytes += frame->len_bytes;
+	port->stats.copied_bytes += end - at;
 	mark(incoming, frame->offset_bytes, frame->len_bytes);
 	port->grants_due = true;
 	return 1;
@@ -139,6 +154,8 @@ static int take_head(struct weft__incoming *incoming, const struct weft__frame *
 		weft__path_violation(incoming->path, "a large message that contradicts itself");
 		return -WEFT_EPROTO;
 	}
+	if (incoming->has_head)
+		return 1; /* the first one counts: it may have been offered */
 	/* An empty one is whole with its head: no chunk comes that would ask for room. */
 	if (!incoming->total_bytes && !weft__room_for_first(incoming))
 		return 0;
@@ -185,8 +202,9 @@ int weft__incoming_take(struct weft__path *path, const struct weft__frame *frame
 	if (rc == 1 && is_whole(incoming)) {
 		settle(incoming);
 		weft__path_port(path)->grants_due = true;
-		path->held_streams[frame->stream / 64] |= UINT64_C(1) << frame->stream % 64;
 	}
+	if (rc == 1 && (is_whole(incoming) || is_ripe(incoming)))
+		path->held_streams[frame->stream / 64] |= UINT64_C(1) << frame->stream % 64;
 	return rc;
 }
 
@@ -199,13 +217,21 @@ struct weft__incoming *weft__incoming_whole(struct weft__path *path, uint8_t str
 
 /* ---- to the layer above, and back ---- */
 
-void weft__incoming_lend(struct weft__incoming *incoming, struct weft_rx_frame *frame)
+void weft__incoming_offer(struct weft__path *path, uint8_t stream)
+{
+	struct weft__incoming *incoming = find(path, stream, path->rx_next[stream]);
+
+	if (!incoming || !is_ripe(incoming))
+		return;
+	incoming->offered = true;
+	weft__path_port(path)->offered = incoming;
+}
+
+struct weft_rx_frame weft__incoming_frame(const struct weft__incoming *incoming)
 {
 	struct weft__path_port *port = weft__path_port(incoming->path);
 
-	incoming->lent = true;
-	weft_list_remove(&incoming->in_bucket);
-	*frame = (struct weft_rx_frame){
+	return (struct weft_rx_frame){
 		.path = &incoming->path->base,
 		.meta = incoming->meta,
 		.data = incoming->head,
@@ -214,6 +240,15 @@ void weft__incoming_lend(struct weft__incoming *incoming, struct weft_rx_frame *
 		.loan_data = incoming->buf->data,
 		.loan_len_bytes = incoming->total_bytes,
 	};
+}
+
+void weft__incoming_lend(struct weft__incoming *incoming, struct weft_rx_frame *frame)
+{
+	struct weft__path_port *port = weft__path_port(incoming->path);
+
+	incoming->lent = true;
+	weft_list_remove(&incoming->in_bucket);
+	*frame = weft__incoming_frame(incoming);
 	port->stats.rx_frames++;
 	port->stats.rx_loans++;
 }
@@ -223,6 +258,10 @@ static void incoming_free(struct weft__incoming *incoming)
 	struct weft__path *path = incoming->path;
 	struct weft__path_port *port = weft__path_port(path);
 
+	if (incoming->target)
+		incoming->target->incoming = NULL;
+	if (port->offered == incoming)
+		port->offered = NULL;
 	settle(incoming);
 	weft__room_give_back(incoming);
 	path->incoming_count--;

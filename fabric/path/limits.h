@@ -38,5 +38,8 @@
 #define WEFT__LARGE_MAX_BYTES (UINT64_C(1) << 30)
 #define WEFT__GRAIN_BYTES 64u /* chunks begin at multiples of it */
 #define WEFT__GRANTED_AT_ONCE 6u
+/* A message is offered with so much of its beginning; not if more has come than is good to move in one go. */
+#define WEFT__OFFER_LEAST_BYTES 1024u
+#define WEFT__OFFER_MOST_BYTES WEFT__WINDOW_BYTES
 
 #endif

@@ -14,6 +14,7 @@
 #ifndef PATH_PRIVATE_H
 #define PATH_PRIVATE_H
 
+#include "path/direct.h"
 #include "path/limits.h"
 #include "path/packet.h"
 #include "path/path.h"
@@ -102,7 +103,9 @@ struct weft__incoming {
 	struct weft__path *path;       /* NULL: the path has gone, its loan has not */
 	struct weft_buf *buf;          /* NULL: no memory yet */
 	struct weft__window *window;   /* NULL: all has come, or nothing can */
+	struct weft__target *target;   /* where its bytes are; NULL: in buf */
 	uint64_t total_bytes, base_bytes;
+	uint64_t reached_bytes; /* nothing beyond has come */
 	uint64_t granted_bytes; /* so far it may come */
 	uint64_t told_bytes;    /* so far the sender knows of it */
 	uint64_t meta;
@@ -115,7 +118,7 @@ struct weft__incoming {
 	uint32_t pass;                                 /* in which it was last looked at for a grant */
 	bool slow;                                     /* it does not use its grants */
 	bool granted;
-	bool has_head, lent;
+	bool has_head, offered, lent;
 	bool wanted;         /* the sender has said that it waits */
 	bool over;           /* it is the one of its source that may be beyond the quota */
 	bool extra;          /* and this one beyond its places */
@@ -265,6 +268,8 @@ struct weft__path_port {
 	struct weft__ack heard;
 	struct weft__path *ready_path; /* has messages whose turn has come, on the stream below */
 	uint8_t ready_stream;
+	struct weft__incoming *offered; /* nothing is read until the answer (direct.h); NULL: none */
+	size_t offers_above_bytes;      /* 0: it makes none */
 	unsigned char heads[WEFT__NET_BURST][WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__LITTLE_BYTES];
 	uint64_t urgent_ns; /* when something urgent was sent last */
 	bool clock_is_new;  /* it was read for what has just come */
@@ -432,6 +437,9 @@ void weft__heard_see_to(struct weft__path_port *port);
 int weft__incoming_take(struct weft__path *path, const struct weft__frame *frame);
 /* The one with that number, if all of it has come. */
 struct weft__incoming *weft__incoming_whole(struct weft__path *path, uint8_t stream, uint32_t sequence);
+/* Offers the one whose turn it is, which is not whole, if it is ripe for that. */
+void weft__incoming_offer(struct weft__path *path, uint8_t stream);
+struct weft_rx_frame weft__incoming_frame(const struct weft__incoming *incoming);
 /* Hands it up. */
 void weft__incoming_lend(struct weft__incoming *incoming, struct weft_rx_frame *frame);
 void weft__incoming_release(struct weft_path *path, uint32_t loan_id);

@@ -57,6 +57,7 @@ static bool take_ready(struct weft__path_port *port, struct weft_rx_frame *frame
 		return true;
 	}
 	port->ready_path = NULL;
+	weft__incoming_offer(path, stream);
 	if (!path->held_count && !path->incoming_count)
 		path->held_streams[stream / 64] &= ~(UINT64_C(1) << stream % 64);
 	return false;
@@ -274,6 +275,8 @@ static bool next_frame(struct weft__path_port *port, struct weft_rx_frame *up)
 
 		if (port->ready_path && take_ready(port, up))
 			return true;
+		if (port->offered)
+			return false;
 		if (!path && port->packet_at < port->packet_count)
 			path = port->packet_path = packet_begin(port, &port->packets[port->packet_at]);
 		if (!path) {

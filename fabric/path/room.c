@@ -131,10 +131,10 @@ bool weft__room_for_all(struct weft__incoming *incoming)
 	if (incoming->room_bytes < incoming->total_bytes || !buf) {
 		if (!take_buffer(incoming, incoming->total_bytes, &buf))
 			return false;
-		if (incoming->buf) {
+		if (incoming->buf && !incoming->target)
 			memcpy(buf->data, incoming->buf->data, first_bytes(incoming));
+		if (incoming->buf)
 			weft_buf_put(incoming->buf);
-		}
 		incoming->buf = buf;
 	}
 	is_early_no_more(incoming);

@@ -46,13 +46,17 @@ struct weft_received {
 	const char *peer; /* borrowed for the callback */
 	uint64_t peer_incarnation;
 };
-/* status: 0, -WEFT_ETRUNCATED (the buffer holds the beginning), -WEFT_ECANCELED, -WEFT_ECLOSED. */
+/* status: 0, -WEFT_ETRUNCATED (the buffer holds the beginning), -WEFT_ECANCELED, -WEFT_ECLOSED; for what a place
+ * hook has taken also why its sender was lost before all had come: -WEFT_EPEERRESET, -WEFT_EPROTO. */
 typedef void weft_recv_fn(struct weft_op *op, int status, const struct weft_received *received, void *user);
 
 /*
  * Posts a buffer for the first message of the channel, arriving at this worker, with (tag & mask) equal to
  * (wanted_tag & mask); oldest first on both sides, and messages that came before it count. Keeps buffer until done: a
- * large message is copied in pieces between other work. Gives op if not NULL. -WEFT_ENOMEM, -WEFT_EINVAL.
+ * large message is copied in pieces between other work. Over a network of datagrams one of more than 64 KiB is written
+ * there as it comes, but has arrived only when it is whole: if another is whole first, or the receive is cancelled, it goes
+ * to the next taker. So any byte of buffer may have changed, whatever done says. Gives op if not NULL. -WEFT_ENOMEM,
+ * -WEFT_EINVAL.
  * Thread: owner of worker.
  */
 WEFT_API int weft_recv_post(struct weft_worker *worker, struct weft_channel *channel, void *buffer, size_t len_bytes,
@@ -74,9 +78,12 @@ struct weft_placement {
 	weft_stream_fn *stream; /* not NULL: takes each piece where it lies, and buffer is not used */
 };
 /*
- * Sees size, tag and immediate (rx->data is the first piece). 0: use *out; -WEFT_EAGAIN: deliver as usual; other codes
+ * Sees size, tag and immediate (rx->data is the first piece, of rx->len_bytes: all of a message of up to 64 KiB, else at
+ * least 1 KiB). 0: use *out; -WEFT_EAGAIN: deliver as usual; other codes
  * refuse the message, which is dropped and counted. Hooks are asked in the order of the messages; a large message is
  * copied or streamed in pieces of at most 64 KiB between other work, so its done may come after later messages.
+ * Over a network of datagrams it is asked, once, when such a message begins, which then goes from its packets to the
+ * buffer: that is kept for as long as the sender takes, until it is lost, or until the channel is closed.
  * Thread: owner.
  */
 typedef int weft_place_fn(const struct weft_rx *rx, size_t total_len_bytes, struct weft_placement *out, void *user);

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-foreach(name large_ut latest_ut model_ut peers_ut placing_ut receive_ut reply_loan_ut request_ut scarce_ut
+foreach(name arriving_ut large_ut latest_ut model_ut peers_ut placing_ut receive_ut reply_loan_ut request_ut scarce_ut
         send_ut sender_ut slow_ut view_ut)
   weft_unit_test(${name} fabric)
   target_link_libraries(${name} PRIVATE weft_test_pair)
 endforeach()
+target_include_directories(arriving_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 target_include_directories(view_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 
 # Sends that are refused and frames that come late must change nothing for those that take no for an answer.

@@ -153,7 +153,8 @@ static void other_messages_arrive_while_a_large_one_is_copied(void)
 		weft_send(small, "x", 1);
 		pair_turn(&pair);
 	}
-	CU_ASSERT_TRUE(got >= LARGE / 65536 - 2); /* one in each turn, and no turn copies more */
+	/* One in each turn, and no turn copies more; over a network, no more than was granted. */
+	CU_ASSERT_TRUE(got >= LARGE / (pair_is_apart() ? 1 << 20 : 65536) - 2);
 	CU_ASSERT_TRUE(is_whole(place.buffer, LARGE));
 	pair_close(&pair);
 	free(place.buffer);
@@ -231,6 +232,8 @@ static void what_a_sender_that_is_gone_had_sent_is_still_placed(void)
 	pair_connect(&pair);
 	send_large(&pair, LARGE, NULL);
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, place.buffer[1] != 0));
+	if (pair_is_apart()) /* there it is placed while it is being sent */
+		CU_ASSERT_TRUE(all_home(&pair));
 	weft_node_close(&pair.near);
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, place.got.calls == 1));
 	CU_ASSERT_EQUAL(place.got.status, 0);
