@@ -43,7 +43,7 @@ weft_fuzzer(link fabric SOURCES link_fuzz_peer.c link_fuzz_application.c mock_dr
 target_include_directories(link_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_fuzzer(path_packet fabric)
 target_include_directories(path_packet_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
-weft_fuzzer(path fabric SOURCES path_fuzz_net.c path_fuzz_peer.c path_fuzz_application.c)
+weft_fuzzer(path fabric SOURCES path_fuzz_net.c path_fuzz_peer.c path_fuzz_application.c path_fuzz_targets.c)
 target_include_directories(path_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_fuzzer(ip_address drivers SOURCES text.c)
 target_include_directories(ip_address_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/drivers")

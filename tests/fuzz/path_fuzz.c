@@ -59,6 +59,7 @@ static void open_device(struct weft_arena *arena)
 	WEFT_ASSERT(weft_port_open(driver, device, &port_opts, &port) == 0);
 	fuzz.device = (struct weft__path_device *)(void *)device;
 	fuzz.port = weft__port_of(port);
+	weft__direct_enable(port, 4096);
 }
 
 static void make_world(void)
@@ -121,7 +122,7 @@ static FUZZ_UNSEEN void check_home(void)
 	WEFT_ASSERT(weft_list_empty(&port->dirty) && weft_list_empty(&port->ended) &&
 		    weft_list_empty(&port->receiving) && !port->expected_bytes && !port->senders.receiving &&
 		    !port->waiting_count);
-	WEFT_ASSERT(!port->packet_path && !port->packet_copy && !port->ready_path);
+	WEFT_ASSERT(!port->packet_path && !port->packet_copy && !port->ready_path && !port->offered);
 	WEFT_ASSERT(!port->stats.paths && !port->stats.loans_out && !weft_pool_out_count(pool));
 	for (unsigned int i = 0; i < WEFT__SLOT_WORDS; i++)
 		WEFT_ASSERT(atomic_load_explicit(&port->slots_taken[i], memory_order_relaxed) == 0);

@@ -65,4 +65,11 @@ void fuzz_application_end(void);
 /* All that was lent has come home. */
 void fuzz_application_check(void);
 
+/* ---- path_fuzz_targets.c: large messages go straight into place ---- */
+/* False: there was no offer. */
+bool fuzz_targets_answer(void);
+/* A frame with a loan has come up. */
+void fuzz_targets_see(const struct weft_rx_frame *frame);
+void fuzz_targets_withdraw(void);
+
 #endif

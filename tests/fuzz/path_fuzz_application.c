@@ -91,7 +91,7 @@ static void release(unsigned int i)
 	frame.path->port->release(frame.path, frame.loan_id);
 }
 
-void fuzz_receive(void)
+static void receive_burst(void)
 {
 	struct weft_port *port = &fuzz.port->base;
 	struct weft_rx_frame frames[FRAMES];
@@ -102,6 +102,7 @@ void fuzz_receive(void)
 		look_at(frames[i].data, frames[i].len_bytes, 1);
 		if (!frames[i].loan_data)
 			continue;
+		fuzz_targets_see(&frames[i]);
 		if (kept_count == KEPT_MAX)
 			release(0);
 		kept[kept_count++] = frames[i];
@@ -109,6 +110,13 @@ void fuzz_receive(void)
 	home_count += port->reap(port, cookies, FRAMES);
 	if (port->flush_due)
 		port->flush(port);
+}
+
+void fuzz_receive(void)
+{
+	do
+		receive_burst();
+	while (fuzz_targets_answer());
 }
 
 /* ---- what goes ---- */
@@ -179,6 +187,8 @@ void fuzz_let_go(struct fuzz_input *in)
 		release(what / 2);
 	else if (!(what & 1) && what / 2 % 16 < path_count)
 		disconnect(what / 2 % 16);
+	else
+		fuzz_targets_withdraw();
 }
 
 void fuzz_application_end(void)
@@ -187,6 +197,7 @@ void fuzz_application_end(void)
 		release(kept_count - 1);
 	while (path_count)
 		disconnect(path_count - 1);
+	fuzz_targets_withdraw();
 }
 
 void fuzz_application_check(void)
