@@ -179,6 +179,7 @@ void weft__budget_come(struct weft__incoming *incoming, uint64_t bytes)
 
 	count(incoming, false);
 	incoming->come_bytes += bytes < left_bytes ? bytes : left_bytes; /* the last grain is not whole */
+	incoming->path->come_bytes += bytes;
 	/* Its sender said that it waits while a grant was on its way to him: he knows of that by now. */
 	if (incoming->told_bytes < incoming->come_bytes)
 		incoming->told_bytes = incoming->come_bytes;

@@ -115,13 +115,18 @@ void weft__grants_look_for_slow(struct weft_timer *timer, void *user)
 	WEFT_LIST_FOR_EACH(at, &port->receiving) {
 		struct weft__incoming *incoming = WEFT_CONTAINER_OF(at, struct weft__incoming, in_receiving);
 		uint64_t open_bytes = incoming->told_bytes - incoming->come_bytes;
+		/* One that stands behind others leaves its turns to them. */
+		uint64_t used_bytes = incoming->looked_behind ? incoming->path->come_bytes - incoming->looked_path_bytes
+							      : incoming->come_bytes - incoming->looked_come_bytes;
 
 		/* What was granted since the last look had no time to come. */
 		if (open_bytes && incoming->looked_told_bytes == incoming->told_bytes &&
-		    incoming->come_bytes - incoming->looked_come_bytes < open_bytes / USED_IN_TIME + 1)
+		    used_bytes < open_bytes / USED_IN_TIME + 1)
 			weft__budget_is_slow(incoming);
 		incoming->looked_told_bytes = incoming->told_bytes;
 		incoming->looked_come_bytes = incoming->come_bytes;
+		incoming->looked_path_bytes = incoming->path->come_bytes;
+		incoming->looked_behind = !is_next(incoming);
 	}
 	weft__grants_give(port);
 }

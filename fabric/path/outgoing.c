@@ -258,9 +258,27 @@ static void take_turns(struct weft__outgoing *outgoing, uint32_t len_bytes)
 	join_turns(outgoing);
 }
 
+/*
+ * Who sends in this one's turn: once its head has gone, the oldest of its stream that can. The receiver hands that one up
+ * first, and only of that one does it know the place (direct.h).
+ */
+static struct weft__outgoing *sender_in(struct weft__outgoing *turn)
+{
+	if (!turn->told || turn->total_bytes <= WEFT__UNSCHEDULED_BYTES)
+		return turn;
+	WEFT_LIST_FOR_EACH(at, &turn->path->outgoing) {
+		struct weft__outgoing *older = WEFT_CONTAINER_OF(at, struct weft__outgoing, in_path);
+
+		if (older->stream == turn->stream && older->class_ == turn->class_ && older->told && has_work(older))
+			return older;
+	}
+	return turn;
+}
+
 struct weft__parcel *weft__outgoing_next(struct weft__path *path, enum weft_class class_)
 {
-	struct weft__outgoing *outgoing = WEFT_CONTAINER_OF(path->large[class_].next, struct weft__outgoing, link);
+	struct weft__outgoing *turn = WEFT_CONTAINER_OF(path->large[class_].next, struct weft__outgoing, link);
+	struct weft__outgoing *outgoing = sender_in(turn);
 	uint32_t told_bytes = WEFT__LARGE_HEAD + WEFT__HEAD_BESIDE_MAX;
 	struct weft__parcel *parcel = weft__parcel_for_chunk(path, class_, told_bytes + WEFT__CHUNK_HEAD);
 	uint32_t heads_bytes = outgoing->told ? 0 : weft__frame_padded(WEFT__LARGE_HEAD + outgoing->head_len_bytes);
@@ -288,7 +306,9 @@ struct weft__parcel *weft__outgoing_next(struct weft__path *path, enum weft_clas
 		parcel->len_bytes += WEFT__CHUNK_HEAD;
 		outgoing->sent_bytes += parcel->chunk_len_bytes;
 	}
-	take_turns(outgoing, parcel->chunk_len_bytes);
+	if (!has_work(outgoing))
+		weft_list_remove(&outgoing->link);
+	take_turns(turn, parcel->chunk_len_bytes);
 	return parcel;
 }
 

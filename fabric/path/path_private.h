@@ -114,6 +114,8 @@ struct weft__incoming {
 	uint8_t stream;
 	uint64_t come_bytes;                           /* that are there, wherever */
 	uint64_t looked_told_bytes, looked_come_bytes; /* as they were when it was last looked for slow ones */
+	uint64_t looked_path_bytes;                    /* and come_bytes of its path */
+	bool looked_behind;                            /* it was not next in its stream then */
 	uint32_t number;                               /* of all that were begun */
 	uint32_t pass;                                 /* in which it was last looked at for a grant */
 	bool slow;                                     /* it does not use its grants */
@@ -177,6 +179,7 @@ struct weft__path {
 	unsigned int chunks_behind;          /* parcels of which that is so */
 	unsigned int told_count;             /* outgoing that the receiver knows of, or is about to */
 	unsigned int slow_count;             /* incoming that do not use their grants */
+	uint64_t come_bytes;                 /* of all incoming so far */
 	uint32_t proven_bytes;               /* so much at a time it has shown to use */
 	uint32_t ungranted_bytes;            /* told of and not come, of incoming that nobody granted */
 	uint32_t begun_round;                /* in which something was begun last, and one more */

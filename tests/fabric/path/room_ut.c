@@ -177,6 +177,28 @@ static void who_sends_more_first_bytes_than_he_may_is_not_heard(void)
 	world_close();
 }
 
+/* Together they take longer than a grant may lie unused. */
+static void messages_of_one_stream_come_one_after_the_other(void)
+{
+	const uint64_t len_bytes = 1 << 20, count = 24;
+	struct weft__path_port *port;
+	unsigned int slow = 0;
+
+	meet(9);
+	port = weft__path_port(far_path());
+	port->loan_quota_bytes = 0;
+	reader.reads = true;
+	for (uint64_t i = 0; i < count; i++)
+		send(i * STREAMS, len_bytes);
+	for (uint64_t i = 1; i <= count; i++) {
+		CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(100 * MS, (slow += far_path()->slow_count, reader.count >= i)));
+		CU_ASSERT_TRUE(port->stats.copied_bytes < i * len_bytes + len_bytes / 2);
+	}
+	CU_ASSERT_EQUAL(slow, 0);
+	CU_ASSERT_EQUAL(reader.wrong, 0);
+	world_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -184,6 +206,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(short_ones_are_announced_first_when_there_is_little_room),
 		SUITE_CASE(one_beyond_the_quota_waits_for_those_before_it),
 		SUITE_CASE(who_sends_more_first_bytes_than_he_may_is_not_heard),
+		SUITE_CASE(messages_of_one_stream_come_one_after_the_other),
 	};
 
 	return suite_main("path room", cases, SUITE_COUNT(cases), argc, argv);
