@@ -369,8 +369,10 @@ static bool names_peer_of(const struct weft__hello *hello, const struct weft__li
 static struct weft__link *link_of(struct weft__station *station, const struct weft_path *path,
 				  const struct weft__hello *hello)
 {
-	WEFT_LIST_FOR_EACH(at, &station->links) {
-		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_station);
+	struct weft_list *named = weft__names_list(&station->named_links, hello->node);
+
+	WEFT_LIST_FOR_EACH(at, named) {
+		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_names);
 
 		if ((link->state == WEFT__LINK_MOVING || link->state == WEFT__LINK_UP) && names_peer_of(hello, link) &&
 		    !link->mover->connects && link->peer_incarnation == path->peer.incarnation &&
@@ -412,8 +414,10 @@ bool weft__move_accepted(struct weft__station *station, struct weft_path *path, 
  */
 void weft__move_outdated(struct weft__station *station, const struct weft_path *path, const struct weft__hello *hello)
 {
-	WEFT_LIST_FOR_EACH(at, &station->links) {
-		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_station);
+	struct weft_list *named = weft__names_list(&station->named_links, hello->node);
+
+	WEFT_LIST_FOR_EACH(at, named) {
+		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_names);
 		bool same = link->peer_incarnation == path->peer.incarnation;
 
 		if (link->state != WEFT__LINK_MOVING || !names_peer_of(hello, link))
@@ -432,6 +436,10 @@ void weft__move_arrived(struct weft__link *link)
 	mover->arrived_ns = weft_worker_now(link->station->worker);
 	mover->rested = false;
 	weft_log(WEFT_LOG_INFO, "link", "peer %s goes on driver %s", link->peer, link->path->port->driver->name);
+	if (mover->connects && mover->at_way > mover->best_way)
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "peer %s uses driver %s, address %u of those given: a better way is broken", link->peer,
+			 link->path->port->driver->name, mover->at_way);
 	weft__keep_ask(link);
 	WEFT_LIST_FOR_EACH(at, &link->senders)
 		weft__sender_ready(WEFT_CONTAINER_OF(at, struct weft_sender, in_link));

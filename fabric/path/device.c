@@ -234,6 +234,7 @@ static int open_net(struct weft__path_device *device)
 	net_opts.faults = device->opts.faults;
 	net_opts.incarnation = device->opts.incarnation;
 	net_opts.worker_count = device->opts.worker_count;
+	net_opts.checks_itself = true;
 	net_opts.cut = cut;
 	net_opts.user = device;
 	net_opts.name = device->opts.name;
@@ -263,8 +264,16 @@ void weft__path_device_close(struct weft_device **out)
 		device->driver->close(&device->net);
 	pthread_mutex_destroy(&device->lock);
 	free((char *)(uintptr_t)device->opts.name);
-	free(device->accepted);
+	weft__accepted_free(device->accepted);
 	free(device);
+}
+
+static int draw_key(const struct weft_device_opts *opts, uint64_t *out)
+{
+	if (!opts->random)
+		return weft_random_system(out);
+	*out = weft_random_next(opts->random);
+	return 0;
 }
 
 int weft__path_device_open(const struct weft_device_opts *opts, struct weft_device **out)
@@ -290,9 +299,9 @@ int weft__path_device_open(const struct weft_device_opts *opts, struct weft_devi
 	if (rc == 0)
 		rc = weft__congestion_find(opts->congestion, &device->congestion);
 	for (unsigned int i = 0; rc == 0 && i < 2; i++) {
-		rc = weft_random_system(&device->cookie_key[i]);
+		rc = draw_key(opts, &device->cookie_key[i]);
 		if (rc == 0)
-			rc = weft_random_system(&device->id_key[i]);
+			rc = draw_key(opts, &device->id_key[i]);
 	}
 	if (rc == 0)
 		rc = open_net(device);

@@ -25,7 +25,7 @@ struct weft__offer {
 	struct weft_buf *buf;
 };
 
-/* Messages of more than so many bytes are offered from now on. The port reads no further until an offer is answered. */
+/* Messages of more than so many bytes are offered from now on. The port reads no chunk until an offer is answered. */
 void weft__direct_enable(struct weft_port *port, size_t above_bytes);
 /* After each rx, once its frames have been dealt with: whether there is an offer. */
 bool weft__direct_offer(struct weft_port *port, struct weft__offer *out);

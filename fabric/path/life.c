@@ -235,7 +235,7 @@ static uint64_t keep_deadline(const struct weft__path *path)
 	return later_of(path->heard_ns, path->said_ns) + IDLE_PING_NS;
 }
 
-void weft__path_wake_by(struct weft__path *path, uint64_t deadline_ns)
+__attribute__((noinline)) void weft__path_wake_by(struct weft__path *path, uint64_t deadline_ns)
 {
 	/* One that is due sooner finds out what is left to wait for. */
 	if (!weft_timer_is_set(&path->timer) || path->timer.deadline_ns > deadline_ns)
@@ -260,6 +260,16 @@ static bool is_dead(const struct weft__path *path, uint64_t now_ns)
 	uint64_t since_ns = later_of(later_of(path->heard_ns, path->asked_ns), weft__path_port(path)->awake_ns);
 
 	return path->recovery.probes >= DEAD_PROBES && now_ns - since_ns > DEAD_NS;
+}
+
+/* When a ping is due. A net whose line is down may take no packet: then nothing flies, and no probe finds the peer gone. */
+static bool stays_stuck(struct weft__path *path)
+{
+	if (path->recovery.flying_count || path->heard_ns >= path->said_ns)
+		path->pings_stuck = 0;
+	else
+		path->pings_stuck++;
+	return path->pings_stuck * IDLE_PING_NS >= DEAD_NS;
 }
 
 static void give_up(struct weft__path *path)
@@ -305,6 +315,10 @@ static void on_timer(struct weft_timer *timer, void *user)
 	if (now_ns >= keep_deadline(path)) {
 		if (path->state == WEFT__PATH_PARTING) {
 			weft__path_part(path);
+			return;
+		}
+		if (stays_stuck(path)) {
+			give_up(path);
 			return;
 		}
 		keep(path);

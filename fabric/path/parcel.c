@@ -11,8 +11,9 @@
 #define LARGE_BUFFER_BYTES 16384u
 /* What was lost so often is refused by a receiver that has no place for it: the others may go before. */
 #define REFUSED_LOSSES 4u
+#define NAME_PLACE_BITS 16u
 
-uint32_t weft__parcel_room(const struct weft__parcel *parcel)
+static uint32_t room_of(const struct weft__parcel *parcel)
 {
 	uint32_t room = weft__path_payload(parcel->path) - WEFT__PACKET_HEAD - WEFT__ACK_MIN;
 
@@ -26,14 +27,14 @@ void *weft__parcel_name(const struct weft__parcel *parcel)
 {
 	size_t index = (size_t)(parcel - weft__path_port(parcel->path)->parcels);
 
-	return (void *)(uintptr_t)((index + 1) << 16 | parcel->generation);
+	return (void *)(uintptr_t)(parcel->generation << NAME_PLACE_BITS | (index + 1));
 }
 
 struct weft__parcel *weft__parcel_of(struct weft__path_port *port, void *name)
 {
-	struct weft__parcel *parcel = &port->parcels[((uintptr_t)name >> 16) - 1];
+	struct weft__parcel *parcel = &port->parcels[(uintptr_t)name % (1u << NAME_PLACE_BITS) - 1];
 
-	return parcel->generation == ((uintptr_t)name & 0xffff) && parcel->path ? parcel : NULL;
+	return parcel->path && weft__parcel_name(parcel) == name ? parcel : NULL;
 }
 
 /*
@@ -55,10 +56,30 @@ static bool has_place(const struct weft__path *path, enum rank rank, bool *extra
 			   weft__path_port(path)->used[WEFT__TABLE_PARCELS] < WEFT__PORT_PARCELS);
 }
 
+static struct weft__parcel *parcel_in(struct weft__path *path, unsigned int queue, struct weft_buf *buf, bool extra)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	struct weft__parcel *parcel = WEFT_CONTAINER_OF(weft__places_take(&port->free_parcels), struct weft__parcel,
+							link);
+
+	*parcel = (struct weft__parcel){.buf = buf,
+					.path = path,
+					.queue = (uint8_t)queue,
+					.state = WEFT__PARCEL_OPEN,
+					.extra = extra,
+					.generation = parcel->generation + 1};
+	weft_list_init(&parcel->link);
+	weft_list_init(&parcel->in_order);
+	weft_list_init(&parcel->in_sent);
+	path->parcel_count++;
+	path->source->extra_parcels += extra;
+	weft__share_count(port, path->source, WEFT__TABLE_PARCELS, 1);
+	return parcel;
+}
+
 static struct weft__parcel *parcel_new(struct weft__path *path, unsigned int queue, enum rank rank, uint32_t room_bytes)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	struct weft__parcel *parcel;
 	struct weft_buf *buf;
 	bool extra;
 
@@ -68,19 +89,36 @@ static struct weft__parcel *parcel_new(struct weft__path *path, unsigned int que
 		weft__path_wants_memory(port, room_bytes);
 		return NULL;
 	}
-	parcel = WEFT_CONTAINER_OF(weft__places_take(&port->free_parcels), struct weft__parcel, link);
-	*parcel = (struct weft__parcel){.buf = buf,
-					.path = path,
-					.queue = (uint8_t)queue,
-					.state = WEFT__PARCEL_OPEN,
-					.extra = extra,
-					.generation = (uint16_t)(parcel->generation + 1)};
-	weft_list_init(&parcel->link);
-	weft_list_init(&parcel->in_order);
-	weft_list_init(&parcel->in_sent);
-	path->parcel_count++;
-	path->source->extra_parcels += extra;
-	weft__share_count(port, path->source, WEFT__TABLE_PARCELS, 1);
+	return parcel_in(path, queue, buf, extra);
+}
+
+/* It is for small messages, which come after all that there are. */
+static void line_up(struct weft__parcel *parcel)
+{
+	parcel->large_before = parcel->path->large_number;
+	parcel->small_before = parcel->path->small_number;
+	weft_list_push_back(&parcel->path->small, &parcel->in_order);
+}
+
+struct weft_buf *weft__parcel_buffer(struct weft__path *path)
+{
+	struct weft_buf *buf;
+	bool extra;
+
+	if (!has_place(path, MESSAGES, &extra) ||
+	    weft_pool_get(weft__path_port(path)->pool, SMALL_BUFFER_BYTES, &buf) < 0)
+		return NULL;
+	return buf;
+}
+
+struct weft__parcel *weft__parcel_around(struct weft__path *path, enum weft_class class_, struct weft_buf *buf,
+					 uint32_t at, uint32_t len_bytes)
+{
+	struct weft__parcel *parcel = parcel_in(path, class_, buf, false);
+
+	parcel->at = (uint16_t)at;
+	parcel->len_bytes = len_bytes;
+	line_up(parcel);
 	return parcel;
 }
 
@@ -97,11 +135,11 @@ struct weft__parcel *weft__parcel_open(struct weft__path *path, unsigned int que
 
 	path->roomy[queue] = false;
 	path->open[queue] = parcel;
-	if (parcel && queue != WEFT__QUEUE_OWN) {
-		parcel->large_before = path->large_number;
-		parcel->small_before = path->small_number;
-		weft_list_push_back(&path->small, &parcel->in_order);
-	}
+	if (!parcel)
+		return NULL;
+	parcel->room_bytes = (uint16_t)room_of(parcel);
+	if (queue != WEFT__QUEUE_OWN)
+		line_up(parcel);
 	return parcel;
 }
 
@@ -154,6 +192,18 @@ void weft__parcels_drop(struct weft__path *path)
 
 /* ---- what recovery says ---- */
 
+/* Something is known of one of its packets. NULL: it is another one's by now. */
+static struct weft__parcel *landed(struct weft__path *path, void *name)
+{
+	struct weft__parcel *parcel = weft__parcel_of(weft__path_port(path), name);
+
+	if (parcel) {
+		path->yield.flying_bytes -= parcel->yield_bytes;
+		parcel->yield_bytes = 0;
+	}
+	return parcel;
+}
+
 static void arrived(struct weft__parcel *parcel)
 {
 	struct weft__outgoing *outgoing = parcel->outgoing;
@@ -181,7 +231,7 @@ static void arrived(struct weft__parcel *parcel)
 static void on_acked(void *user, void *name)
 {
 	struct weft__path *path = user;
-	struct weft__parcel *parcel = weft__parcel_of(weft__path_port(path), name);
+	struct weft__parcel *parcel = landed(path, name);
 
 	if (!parcel)
 		return;
@@ -199,7 +249,7 @@ static void on_lost(void *user, void *name)
 {
 	struct weft__path *path = user;
 	struct weft__path_port *port = weft__path_port(path);
-	struct weft__parcel *parcel = weft__parcel_of(port, name);
+	struct weft__parcel *parcel = landed(path, name);
 
 	if (!parcel)
 		return;
@@ -227,7 +277,7 @@ static void on_lost(void *user, void *name)
 static void on_undone(void *user, void *name)
 {
 	struct weft__path *path = user;
-	struct weft__parcel *parcel = weft__parcel_of(weft__path_port(path), name);
+	struct weft__parcel *parcel = landed(path, name);
 
 	if (!parcel)
 		return;

@@ -21,6 +21,7 @@
 #include "path/places.h"
 #include "path/ranges.h"
 #include "path/shares.h"
+#include "path/yield.h"
 
 #include <weft/driver.h>
 #include <weft/log.h>
@@ -47,11 +48,13 @@ struct weft__parcel {
 	struct weft_buf *buf;
 	struct weft__path *path;
 	struct weft__outgoing *outgoing; /* whose bytes come last; NULL: none */
+	uint64_t generation;             /* how often its place was used */
 	uint64_t chunk_offset;
 	uint32_t chunk_len_bytes;
-	uint32_t len_bytes; /* of frames in buf */
-	uint16_t packets;   /* under way with it */
-	uint16_t generation;
+	uint32_t len_bytes;   /* of frames in buf */
+	uint16_t packets;     /* under way with it */
+	uint16_t room_bytes;  /* for frames, while it is open */
+	uint16_t yield_bytes; /* that it counts for in the window of yield.h */
 	uint8_t state, queue;
 	uint16_t messages; /* small ones in it */
 	uint8_t losses;
@@ -153,12 +156,14 @@ struct weft__path {
 	unsigned int ack_count;   /* packets that want an acknowledgement and have none yet */
 	uint64_t ack_since_ns;
 	uint64_t heard_ns, said_ns;
-	uint64_t asked_ns; /* since when the peer owes an acknowledgement; or since when it parts */
-	uint64_t part_ns;  /* when the next farewell is due */
+	uint8_t pings_stuck; /* in a row, that the net did not take while nothing was heard */
+	uint64_t asked_ns;   /* since when the peer owes an acknowledgement; or since when it parts */
+	uint64_t part_ns;    /* when the next farewell is due */
 	uint64_t largest_seen_ns;
 	uint64_t ce_count;
 	struct weft__ranges came;
 	struct weft__recovery recovery;
+	struct weft__yield yield;
 	uint64_t pace_at_ns;
 	uint32_t unhurried_bytes; /* sent since a packet said that we wait */
 	bool asks;                /* the next one says so in any case */
@@ -266,14 +271,15 @@ struct weft__path_port {
 	struct weft_buf *packet_copy;   /* of it, for messages that came before their turn; NULL: none yet */
 	uint64_t packet_number;
 	bool packet_refused; /* some of it could not be taken: it must come again */
+	bool handed_up;      /* the layer above may look at the burst until the next rx */
 	bool packet_eliciting, packet_hurries;
 	struct weft__path *heard_path; /* whose acknowledgement is to be seen to; NULL: nobody's */
 	struct weft__ack heard;
 	struct weft__path *ready_path; /* has messages whose turn has come, on the stream below */
 	uint8_t ready_stream;
-	struct weft__incoming *offered; /* nothing is read until the answer (direct.h); NULL: none */
+	struct weft__incoming *offered; /* no chunk is read until the answer (direct.h); NULL: none */
 	size_t offers_above_bytes;      /* 0: it makes none */
-	unsigned char heads[WEFT__NET_BURST][WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__LITTLE_BYTES];
+	unsigned char heads[WEFT__TX_BURST][WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__LITTLE_BYTES];
 	uint64_t urgent_ns; /* when something urgent was sent last */
 	bool clock_is_new;  /* it was read for what has just come */
 	struct weft_driver_stats stats;
@@ -429,8 +435,10 @@ void weft__path_see_to_control(struct weft__path_port *port);
 
 /* ---- heard.c: acknowledgements come in ---- */
 
-/* Takes one of a path that has not ended, to see to it now or soon; false: the path has ended over it, or parted. */
+/* Takes one of a path that has not ended, and sees to it; false: the path has ended over it, or parted. */
 bool weft__heard_take(struct weft__path *path, const struct weft__ack *ack);
+/* Takes the frame of a path that is up if it is the usual acknowledgement, to see to it soon. Returns its length, or 0. */
+uint32_t weft__heard_take_usual(struct weft__path *path, const unsigned char *frame, uint32_t left_bytes);
 /* Sees to what was put off, if anything was. May end that path. */
 void weft__heard_see_to(struct weft__path_port *port);
 

@@ -20,8 +20,8 @@
 #include <weft/net.h>
 
 #define WEFT__ACK_RANGES_MAX 32u
-/* So many packets may follow one look at the room. */
-#define WEFT__RECOVERY_BURST 32u
+/* So many packets may follow one look at the room, or as many as there are places. */
+#define WEFT__RECOVERY_BURST 16u
 #define WEFT__URGENT_BYTES 16384u
 
 /* What an acknowledgement says, newest range first, as it came out of a packet and was checked for its form only. */
@@ -97,7 +97,18 @@ void weft__recovery_rest(struct weft__recovery *recovery);
  * packets can be remembered.
  */
 uint32_t weft__recovery_room(struct weft__recovery *recovery);
-/* The same for what is urgent and small, which need not wait for others to arrive: WEFT__URGENT_BYTES beyond the window. */
+/* So many more packets can be remembered in the memory that there is. */
+static inline uint32_t weft__recovery_places(const struct weft__recovery *recovery)
+{
+	return recovery->sent.size - (recovery->sent.tail - recovery->sent.flying);
+}
+/* Whether the window has so many bytes for one packet, as far as a glance tells: false may be wrong. */
+static inline bool weft__recovery_has_room(const struct weft__recovery *recovery, uint32_t len_bytes)
+{
+	return (uint64_t)recovery->flying_bytes + len_bytes <= recovery->congestion.at.window_bytes &&
+	       !recovery->anew.left && weft__recovery_places(recovery) >= WEFT__RECOVERY_BURST;
+}
+/* As weft__recovery_room, for what is urgent and small, which need not wait for others to arrive: WEFT__URGENT_BYTES beyond the window. */
 uint32_t weft__recovery_urgent_room(struct weft__recovery *recovery);
 /*
  * A packet of len_bytes goes out with a parcel (NULL: only acknowledgements, which wait for none). Returns its number.

@@ -16,130 +16,9 @@ void weft__path_dirty(struct weft__path *path)
 	port->base.flush_due = true;
 }
 
-/* ---- what next ---- */
-
-/* Whether its receiver might have to hold more small messages than it can, for some that were sent before and have not arrived. */
-static bool is_far_ahead(const struct weft__parcel *parcel)
-{
-	const struct weft__path *path = parcel->path;
-	const struct weft__parcel *oldest;
-
-	if (weft_list_empty(&path->small_sent))
-		return false;
-	oldest = WEFT_CONTAINER_OF(path->small_sent.next, struct weft__parcel, in_sent);
-	return path->small_sent_count + parcel->messages - oldest->sent_before > WEFT__PATH_HELD;
-}
-
-static bool is_held_back(const struct weft__parcel *parcel)
-{
-	return parcel->messages && weft_list_empty(&parcel->in_sent) &&
-	       (is_far_ahead(parcel) || weft__outgoing_holds_up(parcel));
-}
-
-/* What was lost so often that it waits behind those that may wait for it: the oldest small ones, or a chunk of a large one. */
-static struct weft__parcel *left_behind(const struct weft__path *path, unsigned int queue)
-{
-	const struct weft_list *waiting = &path->waiting[queue];
-	struct weft__parcel *parcel;
-
-	if (!weft_list_empty(&path->small_sent)) {
-		parcel = WEFT_CONTAINER_OF(path->small_sent.next, struct weft__parcel, in_sent);
-		if (!weft_list_empty(&parcel->link))
-			return parcel;
-	}
-	for (struct weft_list *at = waiting->next; path->chunks_behind && at != waiting; at = at->next) {
-		parcel = WEFT_CONTAINER_OF(at, struct weft__parcel, link);
-		if (parcel->is_chunk_behind)
-			return parcel;
-	}
-	return NULL;
-}
-
-/* None while its receiver might have to hold more than it can, unless that waits for what is left behind. */
-static struct weft__parcel *take_waiting(struct weft__path *path, unsigned int queue)
-{
-	struct weft__parcel *parcel;
-
-	if (weft_list_empty(&path->waiting[queue]) && path->open[queue])
-		weft__parcel_shut(path, queue);
-	if (weft_list_empty(&path->waiting[queue]))
-		return NULL;
-	parcel = WEFT_CONTAINER_OF(path->waiting[queue].next, struct weft__parcel, link);
-	if (is_held_back(parcel))
-		parcel = left_behind(path, queue);
-	if (!parcel)
-		return NULL;
-	weft__parcel_take(parcel);
-	if (parcel->messages && weft_list_empty(&parcel->in_sent)) {
-		parcel->sent_before = path->small_sent_count;
-		path->small_sent_count += parcel->messages;
-		weft_list_push_back(&path->small_sent, &parcel->in_sent);
-	}
-	return parcel;
-}
-
-static struct weft__parcel *take_lost(struct weft__path *path, unsigned int queue)
-{
-	struct weft_list *first = weft_list_pop_front(&path->again[queue]);
-
-	return first ? WEFT_CONTAINER_OF(first, struct weft__parcel, link) : NULL;
-}
-
-/* Small ones and chunks of large ones take turns, so that neither waits for all of the other. */
-static struct weft__parcel *take_of_class(struct weft__path *path, enum weft_class class_)
-{
-	struct weft__parcel *parcel = take_lost(path, class_);
-
-	if (parcel)
-		return parcel;
-	if (path->large_next && weft__outgoing_ready(path, class_) && (parcel = weft__outgoing_next(path, class_))) {
-		path->large_next = false;
-		return parcel;
-	}
-	path->large_next = true;
-	parcel = take_waiting(path, class_);
-	if (!parcel && weft__outgoing_ready(path, class_))
-		parcel = weft__outgoing_next(path, class_);
-	return parcel;
-}
-
-static struct weft__parcel *take_next(struct weft__path *path)
-{
-	struct weft__parcel *parcel = take_lost(path, WEFT__QUEUE_OWN);
-
-	if (!parcel)
-		parcel = take_waiting(path, WEFT__QUEUE_OWN);
-	if (!parcel)
-		parcel = take_of_class(path, WEFT_CLASS_EXPRESS);
-	return parcel ? parcel : take_of_class(path, WEFT_CLASS_NORMAL);
-}
-
-static void put_back(struct weft__parcel *parcel)
-{
-	parcel->state = WEFT__PARCEL_WAITING;
-	weft_list_push_front(&parcel->path->again[parcel->queue], &parcel->link);
-}
-
-static bool has_parcel(const struct weft__path *path, unsigned int queue)
-{
-	return !weft_list_empty(&path->again[queue]) || !weft_list_empty(&path->waiting[queue]) || path->open[queue];
-}
-
-/* Whether there is something small that is urgent, or may be: it waits neither for its pace nor for bulk to arrive. */
-static bool has_urgent(const struct weft__path *path)
-{
-	return has_parcel(path, WEFT__QUEUE_OWN) || has_parcel(path, WEFT_CLASS_EXPRESS);
-}
-
 static bool is_urgent(const struct weft__parcel *parcel)
 {
 	return parcel->queue != WEFT_CLASS_NORMAL && !parcel->chunk_len_bytes;
-}
-
-static bool has_next(const struct weft__path *path)
-{
-	return has_urgent(path) || has_parcel(path, WEFT_CLASS_NORMAL) ||
-	       weft__outgoing_ready(path, WEFT_CLASS_EXPRESS) || weft__outgoing_ready(path, WEFT_CLASS_NORMAL);
 }
 
 /* Packets of that many bytes pass everywhere, and are not worth asking how long they may be. */
@@ -154,6 +33,16 @@ static bool is_too_long(const struct weft__parcel *parcel)
 }
 
 /* ---- one packet ---- */
+
+static void write_head(const struct weft__path *path, uint64_t number, unsigned char *to)
+{
+	struct weft__packet_head head = {.steer = path->peer_steer,
+					 .form = WEFT__FORM_PATH,
+					 .path = path->peer_id,
+					 .number = number};
+
+	weft__packet_head_write(&head, to);
+}
 
 /* The acknowledgement of what has come; returns its length. */
 static uint32_t write_ack(struct weft__path *path, unsigned char *to, uint32_t room_bytes)
@@ -172,19 +61,24 @@ static uint32_t write_ack(struct weft__path *path, unsigned char *to, uint32_t r
 	return weft__ack_write(to, room_bytes, &ack);
 }
 
+static void begin_tx(const struct weft__path *path, const unsigned char *head, uint32_t len_bytes,
+		     struct weft_net_tx *tx)
+{
+	tx->route = path->route;
+	tx->piece_count = 1; /* the others are nobody's */
+	tx->ecn = WEFT_ECN_ECT0;
+	tx->pieces[0] = (struct weft_net_piece){.data = head, .len_bytes = len_bytes};
+}
+
 /* The i-th packet of a burst, for a parcel, or for nothing but an acknowledgement; returns its length. To be sealed. */
 static uint32_t build(struct weft__path *path, unsigned int i, const struct weft__parcel *parcel, bool ack,
 		      struct weft_net_tx *tx)
 {
 	struct weft__path_port *port = weft__path_port(path);
 	unsigned char *to = port->heads[i];
-	struct weft__packet_head head = {.steer = path->peer_steer,
-					 .form = WEFT__FORM_PATH,
-					 .path = path->peer_id,
-					 .number = path->recovery.next_number + i};
 	uint32_t len_bytes = WEFT__PACKET_HEAD;
 
-	weft__packet_head_write(&head, to);
+	write_head(path, path->recovery.next_number + i, to);
 	if (ack) {
 		uint32_t used = parcel ? weft__parcel_packet_bytes(parcel) - WEFT__ACK_MIN : len_bytes;
 
@@ -194,10 +88,7 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 		memcpy(to + len_bytes, weft__parcel_frames(parcel), parcel->len_bytes);
 		len_bytes += parcel->len_bytes;
 	}
-	tx->route = path->route;
-	tx->piece_count = 1; /* the others are nobody's */
-	tx->ecn = WEFT_ECN_ECT0;
-	tx->pieces[0] = (struct weft_net_piece){.data = to, .len_bytes = len_bytes};
+	begin_tx(path, to, len_bytes, tx);
 	if (parcel && parcel->len_bytes > WEFT__LITTLE_BYTES) {
 		tx->pieces[tx->piece_count++] = (struct weft_net_piece){.data = weft__parcel_frames(parcel),
 									.len_bytes = parcel->len_bytes,
@@ -217,14 +108,38 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 	return len_bytes;
 }
 
+static uint32_t yield_window(const struct weft__path *path)
+{
+	return weft__yield_window(&path->yield, &path->recovery, weft_worker_now(weft__path_port(path)->worker));
+}
+
+static uint32_t yield_bytes_of(const struct weft__parcel *parcel)
+{
+	return parcel->queue == WEFT_CLASS_NORMAL ? weft__parcel_packet_bytes(parcel) : 0;
+}
+
+/* Whether it has to wait, for the sake of urgent messages, while so much of its class is under way. */
+static bool yields(const struct weft__parcel *parcel, uint32_t flying_bytes)
+{
+	return flying_bytes && yield_bytes_of(parcel) &&
+	       flying_bytes + yield_bytes_of(parcel) > yield_window(parcel->path);
+}
+
 /*
  * When the window is full, so that we would wait for a receiver that waits for more to acknowledge, the packet says so; a
- * few times a window, since where acknowledgements come all the time each finds it full.
+ * few times a window, since where acknowledgements come all the time each finds it full. The little that is under way beside urgent
+ * messages must not wait until all of it has arrived: it would go out together again, and stand in its own way.
  */
-static bool hurries(struct weft__path *path, uint32_t room, uint32_t len_bytes)
+static bool hurries(const struct weft__parcel *parcel, uint32_t room, uint32_t len_bytes)
 {
+	struct weft__path *path = parcel->path;
+	bool is_full, is_little;
+
 	path->unhurried_bytes += len_bytes;
-	if (room >= path->route->payload_max || path->unhurried_bytes < path->recovery.congestion.at.window_bytes / 4)
+	is_full = room < path->route->payload_max &&
+		  path->unhurried_bytes >= path->recovery.congestion.at.window_bytes / 4;
+	is_little = parcel->queue == WEFT_CLASS_NORMAL && path->unhurried_bytes >= yield_window(path) / 4;
+	if (!is_full && !is_little)
 		return false;
 	path->unhurried_bytes = 0;
 	return true;
@@ -252,8 +167,8 @@ static void sent(struct weft__path *path, struct weft__parcel *parcel, uint32_t 
 		parcel->packets++;
 		parcel->state = WEFT__PARCEL_FLYING;
 		path->said_ns = now_ns;
-		if (parcel->messages && parcel->queue == WEFT_CLASS_EXPRESS)
-			port->urgent_ns = now_ns;
+		path->yield.flying_bytes += yield_bytes_of(parcel) - parcel->yield_bytes;
+		parcel->yield_bytes = (uint16_t)yield_bytes_of(parcel);
 		if (!path->recovery.flying_count)
 			path->asked_ns = now_ns;
 	}
@@ -311,36 +226,38 @@ static bool fits(struct weft__path *path, const struct weft__parcel *parcel, uin
 }
 
 /* Fills a burst as far as there is room, and may_bytes, which it lowers, are left; returns how many packets. */
-static unsigned int fill(struct weft__path *path, struct weft_net_tx *burst, struct weft__parcel **parcels,
-			 uint32_t *lens, int32_t *may_bytes)
+static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struct weft_net_tx *burst,
+						  struct weft__parcel **parcels, uint32_t *lens, int32_t *may_bytes)
 {
 	struct weft__path_port *port = weft__path_port(path);
 	unsigned int count = 0;
-	uint32_t room, burst_bytes = 0;
+	uint32_t room, burst_bytes = 0, normal_bytes = path->yield.flying_bytes;
 	uint64_t now_ns;
 
-	if (!has_next(path))
+	if (!weft__next_is_there(path))
 		return 0;
 	renew_clock(port); /* before the pace is looked at, so that its timer goes by the same time */
 	now_ns = weft_worker_now(port->worker);
 	room = flight_room(path, weft__recovery_room(&path->recovery), 0);
-	while (*may_bytes > 0 && count < WEFT__NET_BURST && has_next(path) &&
-	       (!is_paced(path, now_ns) || has_urgent(path))) {
-		struct weft__parcel *parcel = take_next(path);
+	while (*may_bytes > 0 && count < WEFT__TX_BURST && count < weft__recovery_places(&path->recovery) &&
+	       weft__next_is_there(path) && (!is_paced(path, now_ns) || weft__next_is_urgent(path))) {
+		struct weft__parcel *parcel = weft__next_take(path);
 
 		if (!parcel)
 			break;
 		if (is_too_long(parcel))
 			weft__parcel_cut(parcel);
-		if (!fits(path, parcel, room, burst_bytes) || (is_paced(path, now_ns) && !is_urgent(parcel))) {
-			put_back(parcel);
+		if (!fits(path, parcel, room, burst_bytes) || yields(parcel, normal_bytes) ||
+		    (is_paced(path, now_ns) && !is_urgent(parcel))) {
+			weft__next_put_back(parcel);
 			break;
 		}
 		parcels[count] = parcel;
 		lens[count] = build(path, count, parcel, !count && path->ack_count, &burst[count]);
 		burst_bytes += lens[count];
+		normal_bytes += yield_bytes_of(parcel);
 		room -= room < lens[count] ? room : lens[count];
-		if (hurries(path, room, lens[count]) || path->asks)
+		if (hurries(parcel, room, lens[count]) || path->asks)
 			weft__packet_hurry(port->heads[count]);
 		path->asks = false;
 		seal(&burst[count]);
@@ -355,9 +272,9 @@ static unsigned int fill(struct weft__path *path, struct weft_net_tx *burst, str
 bool weft__path_transmit(struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	struct weft__parcel *parcels[WEFT__NET_BURST];
-	struct weft_net_tx burst[WEFT__NET_BURST];
-	uint32_t lens[WEFT__NET_BURST];
+	struct weft__parcel *parcels[WEFT__TX_BURST];
+	struct weft_net_tx burst[WEFT__TX_BURST];
+	uint32_t lens[WEFT__TX_BURST];
 	/* What is urgent waits for the turns of bulk, here and where both arrive. */
 	int32_t may_bytes = weft__port_is_lively(port) ? WEFT__TURN_LIVELY_BYTES : WEFT__TURN_BYTES;
 	unsigned int count, taken;
@@ -371,13 +288,62 @@ bool weft__path_transmit(struct weft__path *path)
 		if (taken)
 			ack_said(path);
 		for (unsigned int i = count; i > taken; i--)
-			put_back(parcels[i - 1]);
+			weft__next_put_back(parcels[i - 1]);
 		lacks_bytes = taken < count ? weft_pool_wants(port->pool) : 0;
 		if (lacks_bytes) /* some nets copy packets into buffers of ours */
 			weft__path_wants_memory(port, lacks_bytes);
-	} while (taken == WEFT__NET_BURST);
+	} while (taken == count && count >= WEFT__RECOVERY_BURST);
 	weft__path_schedule(path);
 	return taken == count && may_bytes > 0; /* what waits for room or for its time is told when that is there */
+}
+
+/* ---- one alone ---- */
+
+struct weft_buf *weft__alone_begin(struct weft__path *path, enum weft_class class_, uint32_t frame_bytes, uint32_t *at)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	/* With a packet to spare, as one that fills the window has to say so. */
+	uint32_t most_bytes = WEFT__PACKET_HEAD + WEFT__ACK_MAX + frame_bytes + path->route->payload_max;
+	struct weft_buf *buf;
+
+	if (!weft__next_is_free(path) || path->asks || !weft__recovery_has_room(&path->recovery, most_bytes) ||
+	    path->recovery.flying_bytes + most_bytes > WEFT__FLIGHT_BYTES ||
+	    (class_ == WEFT_CLASS_NORMAL && yield_window(path) != UINT32_MAX))
+		return NULL;
+	renew_clock(port);
+	if (is_paced(path, weft_worker_now(port->worker)) || !(buf = weft__parcel_buffer(path)))
+		return NULL;
+	write_head(path, path->recovery.next_number, (unsigned char *)buf->data);
+	*at = WEFT__PACKET_HEAD;
+	if (path->ack_count)
+		*at += write_ack(path, (unsigned char *)buf->data + *at, weft__path_payload(path) - *at - frame_bytes);
+	return buf;
+}
+
+bool weft__alone_send(struct weft__path *path, struct weft_buf *buf, uint32_t len_bytes)
+{
+	struct weft_net_port *net = weft__path_port(path)->net;
+	struct weft_net_tx tx;
+
+	begin_tx(path, (unsigned char *)buf->data, len_bytes, &tx);
+	seal(&tx);
+	if (net->tx(net, &tx, 1) == 1)
+		return true;
+	weft_buf_put(buf);
+	return false;
+}
+
+__attribute__((noinline)) void weft__alone_sent(struct weft__parcel *parcel)
+{
+	struct weft__path *path = parcel->path;
+	uint32_t len_bytes = parcel->at + parcel->len_bytes;
+
+	weft__next_goes_first(parcel);
+	path->unhurried_bytes += len_bytes;
+	pace(path, weft_worker_now(weft__path_port(path)->worker), len_bytes);
+	sent(path, parcel, len_bytes);
+	ack_said(path);
+	weft__path_schedule(path);
 }
 
 void weft__path_acknowledge(struct weft__path *path)
@@ -410,9 +376,9 @@ static struct weft__parcel *take_for_probe(struct weft__path *path)
 	if (oldest && path->recovery.probes % 2)
 		return oldest;
 	if (!oldest)
-		next = take_next(path);
+		next = weft__next_take(path);
 	if (!next && weft__path_ping(path))
-		next = take_next(path);
+		next = weft__next_take(path);
 	return next ? next : oldest;
 }
 
@@ -435,6 +401,6 @@ void weft__path_probe(struct weft__path *path)
 		ack_said(path);
 		port->path_stats.probes++;
 	} else if (parcel->state != WEFT__PARCEL_FLYING) {
-		put_back(parcel);
+		weft__next_put_back(parcel);
 	}
 }

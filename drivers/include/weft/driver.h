@@ -25,6 +25,7 @@
 
 WEFT_BEGIN_DECLS
 
+struct weft_random;
 struct weft_device;
 struct weft_port;
 struct weft_path;
@@ -100,6 +101,8 @@ struct weft_rx_frame {
 
 enum weft_tx_flags {
 	WEFT_TX_MORE = 1 << 0, /* may hold frames back until a later tx without it, or flush */
+	WEFT_TX_CONTROL =
+		1 << 1, /* no message of an application's: in whichever class, bulk is not slowed for more of them */
 };
 
 struct weft_port {
@@ -211,6 +214,8 @@ struct weft_device_opts {
 	 * port's worker.
 	 */
 	bool (*has_other_way)(const struct weft_path *path);
+	/* In a simulation: what its keys are drawn from. Borrowed until it is open. NULL: from the system. */
+	struct weft_random *random;
 };
 
 /* So much memory of one node a peer maps over a path, and no more: whoever lends from more is ended. */
