@@ -9,12 +9,15 @@
 #include <rte_malloc.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 #include <weft/errors.h>
 #include <weft/log.h>
 
 #define POOL_CACHE 256u
 #define SHIFT_MAX 8u
 #define JUMBO_BYTES 10240u
+#define LINGER_FIRST_US 25000u
+#define LINGER_LAST_US 1600000u
 
 /* What is known of drivers that DPDK does not tell. */
 static const struct driver {
@@ -215,7 +218,23 @@ static int open_found(struct dpdk_net *net)
 	return 0;
 }
 
-int weft__dpdk_device_open(struct dpdk_net *net)
+static bool is_own_xdp(const struct dpdk_net *net)
+{
+	return net->device.probed && known(net->spec.device) == known("net_af_xdp");
+}
+
+static int open_xdp(struct dpdk_net *net)
+{
+	struct xdp_sockets before;
+	int rc;
+
+	weft__xdp_list(NULL, &before);
+	rc = open_found(net);
+	weft__xdp_list(&before, &net->sockets);
+	return rc;
+}
+
+static int try_open(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
 	int rc = find(net);
@@ -224,9 +243,25 @@ int weft__dpdk_device_open(struct dpdk_net *net)
 		return rc;
 	if (atomic_exchange_explicit(&used[device->id], true, memory_order_relaxed))
 		return refuse_used(net);
-	rc = open_found(net);
+	rc = is_own_xdp(net) ? open_xdp(net) : open_found(net);
 	if (rc < 0)
 		weft__dpdk_device_close(net);
+	return rc;
+}
+
+/* The kernel frees the queue of an interface some time after a socket of af_xdp has left it, and DPDK does not say that this is why
+ * a device that it has just made is of no use. */
+int weft__dpdk_device_open(struct dpdk_net *net)
+{
+	int rc = try_open(net);
+
+	for (unsigned int us = LINGER_FIRST_US; rc == -WEFT_ENODEV && is_own_xdp(net) && us <= LINGER_LAST_US;
+	     us *= 2) {
+		usleep(us);
+		net->device.pool = NULL;
+		net->device.probed = false;
+		rc = try_open(net);
+	}
 	return rc;
 }
 
@@ -235,6 +270,7 @@ void weft__dpdk_device_close(struct dpdk_net *net)
 	struct dpdk_device *device = &net->device;
 
 	weft__dpdk_line_end(net);
+	weft__xdp_close(&net->sockets);
 	rte_mempool_free(device->pool);
 	atomic_store_explicit(&used[device->id], false, memory_order_relaxed);
 }

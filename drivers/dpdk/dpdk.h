@@ -15,6 +15,7 @@
 #include "dpdk/neighbours.h"
 #include "dpdk/spec.h"
 #include "dpdk/steer.h"
+#include "dpdk/xdp.h"
 #include "ip/address.h"
 
 #include <rte_ethdev.h>
@@ -92,6 +93,7 @@ struct dpdk_net {
 	struct dpdk_port *ports[WEFT_NET_PORTS_MAX];
 	unsigned int degraded_count;
 	char degraded[DPDK_DEGRADED_MAX][224];
+	struct xdp_sockets sockets; /* of its device, if that is af_xdp and ours */
 };
 
 struct dpdk_route {
