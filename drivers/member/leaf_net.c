@@ -123,14 +123,27 @@ static void net_address(const struct weft_net *base, struct weft_net_address *ou
 
 /* ---- ports: the first was made with the net ---- */
 
+static bool is_open(struct leaf_net *net, unsigned int index)
+{
+	bool found = false;
+
+	if (index == 0)
+		return net->door_taken;
+	pthread_mutex_lock(&net->lock);
+	WEFT_LIST_FOR_EACH(at, &net->ports)
+		found |= WEFT_CONTAINER_OF(at, struct leaf_port, in_net)->base.index == index;
+	pthread_mutex_unlock(&net->lock);
+	return found;
+}
+
 static int port_open(struct weft_net *base, const struct weft_net_port_opts *opts, struct weft_net_port **out)
 {
 	struct leaf_net *net = net_of(base);
 	struct leaf_port *port = net->door;
 	int rc = 0;
 
-	if (opts->index == 0 && net->door_taken)
-		return weft_set_error(WEFT_EEXIST, "member: port 0 of this net is open already");
+	if (is_open(net, opts->index))
+		return weft_set_error(WEFT_EEXIST, "member: port %u of this net is open already", opts->index);
 	if (opts->index == 0)
 		net->door_taken = true;
 	else
@@ -160,7 +173,12 @@ static void port_arm(struct weft_net_port *base, bool on)
 
 static void port_describe(struct weft_net_port *base, struct weft_net_stats *out)
 {
-	weft__counters_read(&leaf_port_of(base)->stats, out, sizeof *out);
+	struct leaf_port *port = leaf_port_of(base);
+	struct weft_driver_stats line;
+
+	weft__counters_read(&port->stats, out, sizeof *out);
+	port->shm->driver->describe(port->shm, &line);
+	out->wakes = line.wakes;
 }
 
 /* "" is what the member has. */

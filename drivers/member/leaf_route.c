@@ -2,6 +2,7 @@
 /*
  * Routes of a leaf: numbers by which the member knows them, and how long packets on them may be.
  */
+#include "ip/address.h"
 #include "member/leaf.h"
 
 #include <stdlib.h>
@@ -68,9 +69,12 @@ static int grow(struct leaf_port *port)
 int weft__leaf_route_open(struct weft_net_port *base, const struct weft_net_address *to, struct weft_net_route **out)
 {
 	struct leaf_port *port = leaf_port_of(base);
-	struct leaf_route *route = calloc(1, sizeof *route);
+	struct leaf_route *route;
 	int rc = 0;
 
+	if (!weft__ip_address_is_host(to))
+		return weft_set_error(WEFT_EINVAL, "member: that is no address to send to");
+	route = calloc(1, sizeof *route);
 	if (!route)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
 	if (!port->free_count && port->route_count == port->route_room)

@@ -8,6 +8,7 @@
 #include <weft/errors.h>
 
 #define LEAF_QUOTA_BYTES (UINT64_C(4) << 20)
+#define LINE_SLOTS 512u /* to a leaf, from the first packet on: what finds none cannot wait for the ring to grow */
 
 void weft_switch_opts_init(struct weft_switch_opts *opts, size_t size)
 {
@@ -96,6 +97,7 @@ static int listen_for_leaves(struct weft_switch *sw)
 	port_opts.worker = from->worker;
 	port_opts.pool = from->pool;
 	port_opts.loan_quota_bytes = from->leaf_quota_bytes / 2; /* a process may have twice that, by all its paths */
+	port_opts.cold_slots = LINE_SLOTS;
 	port_opts.user = sw;
 	port_opts.fair = true;
 	return weft_port_open(sw->shm, sw->device, &port_opts, &sw->port);
