@@ -12,6 +12,7 @@
 #define WEFT__PORT_PARCELS 8192u
 #define WEFT__PORT_OUTGOING 1024u
 #define WEFT__PATH_OUTGOING 128u
+#define WEFT__PATH_OUTGOING_EXPRESS 8u /* more of them, which bulk cannot take */
 #define WEFT__PORT_INCOMING 2048u
 #define WEFT__PATH_INCOMING 512u /* of one path: being put together, or lent to the layer above */
 #define WEFT__AHEAD_LARGE 256u   /* large messages that may overtake one that has not arrived */

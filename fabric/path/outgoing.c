@@ -120,6 +120,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 {
 	struct weft__path_port *port = weft__path_port(path);
 	uint8_t stream = port->stream_of(frame->meta, class_);
+	unsigned int most = WEFT__PATH_OUTGOING + (class_ == WEFT_CLASS_EXPRESS ? WEFT__PATH_OUTGOING_EXPRESS : 0);
 	uint64_t total_bytes = frame->loan_len_bytes;
 	struct weft__outgoing *outgoing;
 
@@ -127,7 +128,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 		return -WEFT_EMSGSIZE;
 	if (path->state != WEFT__PATH_UP)
 		return -WEFT_EAGAIN;
-	if (path->outgoing_count >= WEFT__PATH_OUTGOING || !weft__share_left(path, WEFT__TABLE_OUTGOING) ||
+	if (path->outgoing_count >= most || !weft__share_left(path, WEFT__TABLE_OUTGOING) ||
 	    port->home_count >= WEFT__PORT_OUTGOING) {
 		port->stats.full++;
 		return -WEFT_EAGAIN;
