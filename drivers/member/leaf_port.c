@@ -7,6 +7,12 @@
 #include <stdlib.h>
 #include <weft/errors.h>
 
+/* The member gives a packet back when its network has taken it. */
+static void count_waiting(struct leaf_port *port)
+{
+	port->base.waiting_bytes = port->line ? (uint32_t)port->shm->driver->lent_bytes(port->line) : 0;
+}
+
 /* ---- sending ---- */
 
 /* The member learns of a way with the first packet on it, and again when it has come again. */
@@ -68,6 +74,7 @@ static unsigned int port_tx(struct weft_net_port *base, const struct weft_net_tx
 		taken++;
 	port->stats.tx_full += taken < count;
 	weft__member_turn(port->shm);
+	count_waiting(port);
 	return taken;
 }
 
@@ -135,6 +142,8 @@ static unsigned int port_rx(struct weft_net_port *base, struct weft_net_rx *pack
 		taken += take_frame(port, &frames[i], port->bytes[taken], &packets[taken]);
 	if (count || port->shm->flush_due)
 		weft__member_turn(port->shm);
+	if (base->waiting_bytes)
+		count_waiting(port);
 	return taken;
 }
 

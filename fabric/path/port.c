@@ -62,21 +62,30 @@ static int take_index(struct weft__path_device *device, struct weft__path_port *
 void weft__path_flush(struct weft_port *base)
 {
 	struct weft__path_port *port = weft__port_of(base);
-	struct weft_list due;
+	struct weft_list due, served;
 	struct weft_list *first;
 
 	weft_list_init(&due);
+	weft_list_init(&served);
 	while ((first = weft_list_pop_front(&port->dirty)))
 		weft_list_push_back(&due, first);
 	while ((first = weft_list_pop_front(&due))) {
 		struct weft__path *path = WEFT_CONTAINER_OF(first, struct weft__path, in_dirty);
+		uint32_t waiting_bytes = port->net->waiting_bytes;
 		bool sent = weft__path_transmit(path);
 
 		if (path->ack_at_once)
 			weft__path_acknowledge(path);
-		if (!sent)
-			weft__path_dirty(path); /* if it has not become so meanwhile */
+		if (sent)
+			continue;
+		weft__path_dirty(path);                         /* if it has not become so meanwhile */
+		if (port->net->waiting_bytes > waiting_bytes) { /* it has had the net's room: the others have it next */
+			weft_list_remove(&path->in_dirty);
+			weft_list_push_back(&served, &path->in_dirty);
+		}
 	}
+	while ((first = weft_list_pop_front(&served)))
+		weft_list_push_back(&port->dirty, first);
 	base->flush_due = !weft_list_empty(&port->dirty);
 	port->clock_is_new = false; /* what is sent from now on answers nothing of this turn */
 }

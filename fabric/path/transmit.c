@@ -363,6 +363,11 @@ bool weft__path_transmit(struct weft__path *path)
 	unsigned int count, taken;
 	size_t lacks_bytes;
 
+	if (port->net->waiting_bytes) { /* what is left of earlier turns is part of this one */
+		may_bytes -= (int32_t)port->net->waiting_bytes;
+		if (may_bytes <= 0 && (has_urgent(path) || !has_next(path)))
+			may_bytes = 1; /* one packet, or nothing to come back for */
+	}
 	do {
 		count = fill(path, burst, parcels, lens, &may_bytes);
 		taken = count ? port->net->tx(port->net, burst, count) : 0;

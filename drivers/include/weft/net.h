@@ -102,6 +102,9 @@ struct weft_net_port {
 	uint16_t steer;
 	/* The owner's: the route that it opens now is for one answer to a stranger, who may be refused when many knock. */
 	bool answers;
+	/* The driver's: how much of what tx has taken still waits on this machine, where nothing can overtake it. It falls in rx.
+	 * 0 where that is not known. */
+	uint32_t waiting_bytes;
 };
 
 /* What loss detection starts from (RFC 9002, section 6). */
