@@ -50,13 +50,22 @@ members_to_yields()
 	ratio "$through - $direct" "$yields"
 }
 
-# Sixteen leaves of one member: what one that floods and one that stands still leave to the others.
+mix_through_members()
+{
+	rm -f "$dpdk_scratch/memif"
+	near_device="net_memif0,role=server,$memif" far_device="net_memif0,role=client,$memif"
+	through_members "${dpdk_at[@]}" mix
+}
+
+# Sixteen leaves of one member: what one that floods and one that stands still leave to the others. All take turns in one thread,
+# as if each had a core.
 crowd()
 {
 	"$build/perf/crowd" "$seconds" | jq "$1"
 }
 
+bar n7 '64 B beside 1 MiB loans through two members, p99' at-most 3 small_beside_bulk beside_loans_ns mix_through_members
 bar n11 '64 B through two members more than direct, in sched_yields' at-most 8 members_to_yields
-bar n12 'one leaf floods, one stands still: least share of the 14' at-least 0.8 crowd .least_share
-bar n12 'their p99 beside what it was' at-most 2 crowd .p99_times
+bar n12 'a core each (modelled): 1 floods, 1 stands; least of 14' at-least 0.8 crowd .least_share
+bar n12 'a core each (modelled): their p99 beside what it was' at-most 2 crowd .p99_times
 rm -rf "$members_scratch" "$dpdk_scratch"
