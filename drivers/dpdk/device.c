@@ -128,11 +128,34 @@ static uintptr_t shift_of(const struct dpdk_net *net)
 	return (SHIFT_MAX - head_bytes % SHIFT_MAX) % SHIFT_MAX;
 }
 
+/*
+ * af_xdp shows the kernel as much memory as all buffers would take without the gaps at the ends of pages. What is sent from
+ * those beyond is lost without a word: they are taken out for good.
+ */
+static void keep_within_reach(struct rte_mempool *pool)
+{
+	uintptr_t first = (uintptr_t)STAILQ_FIRST(&pool->mem_list)->addr;
+	size_t reach_bytes = (size_t)pool->populated_size * (pool->header_size + pool->elt_size + pool->trailer_size);
+	struct rte_mbuf *kept = NULL, *mbuf;
+
+	while ((mbuf = rte_mbuf_raw_alloc(pool)))
+		if ((uintptr_t)mbuf - first <= reach_bytes - pool->elt_size) {
+			mbuf->next = kept;
+			kept = mbuf;
+		}
+	while ((mbuf = kept)) {
+		kept = mbuf->next;
+		mbuf->next = NULL;
+		rte_mbuf_raw_free(mbuf);
+	}
+}
+
 static int make_pool(struct dpdk_net *net, bool shifts)
 {
 	struct dpdk_device *device = &net->device;
-	/* Each packet that waits may be the only one of its route, which has a keeper then. */
-	unsigned int count = device->queue_count * (2 * DPDK_DESCRIPTORS) + 2 * DPDK_RING_PACKETS +
+	/* Each packet that waits may be the only one of its route, which has a keeper then. Of those of af_xdp two in
+	 * five may be out of reach. */
+	unsigned int count = device->queue_count * ((shifts ? 2 : 4) * DPDK_DESCRIPTORS) + 2 * DPDK_RING_PACKETS +
 			     2 * DPDK_ALL_WAITING_MAX;
 	uint32_t room = RTE_PKTMBUF_HEADROOM + device->mtu + FRAME_ETHER_BYTES + 4 + SHIFT_MAX;
 	char name[RTE_MEMPOOL_NAMESIZE];
@@ -152,6 +175,8 @@ static int make_pool(struct dpdk_net *net, bool shifts)
 				      room, rte_strerror(rte_errno));
 	if (shifts)
 		rte_mempool_obj_iter(device->pool, shift, (void *)shift_of(net));
+	else
+		keep_within_reach(device->pool);
 	return 0;
 }
 
