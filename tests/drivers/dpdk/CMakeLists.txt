@@ -19,4 +19,12 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     add_dependencies(${name} weft_dpdk)
     set_tests_properties(${name} PROPERTIES ENVIRONMENT "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}")
   endforeach()
+  target_sources(dpdk_adopt_ut PRIVATE rings.c)
+
+  add_executable(rings_conformance_ut over_rings.c rings.c)
+  target_link_libraries(rings_conformance_ut PRIVATE ${WEFT_TEST_LAYERS_drivers} weft_net_conformance PkgConfig::DPDK rte_net_ring)
+  set_target_properties(rings_conformance_ut PROPERTIES ENABLE_EXPORTS ON)
+  add_test(NAME net_conformance_ring COMMAND rings_conformance_ut dpdk4)
+  set_tests_properties(net_conformance_ring PROPERTIES TIMEOUT 120 LABELS "unit;dpdk;once"
+                       ENVIRONMENT "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}")
 endif()

@@ -4,29 +4,17 @@
  * it behind.
  */
 #include "node.h"
+#include "rings.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
-#include <rte_eal.h>
-#include <rte_eth_ring.h>
 #include <rte_ethdev.h>
-#include <rte_ring.h>
 #include <stdlib.h>
 
 #define PACKETS 500u
 #define TURNS 100u
 
 static struct node near, far;
-
-/* What one sends, the other receives. */
-static bool make_devices(void)
-{
-	struct rte_ring *there = rte_ring_create("there", 1024, SOCKET_ID_ANY, RING_F_SP_ENQ | RING_F_SC_DEQ);
-	struct rte_ring *back = rte_ring_create("back", 1024, SOCKET_ID_ANY, RING_F_SP_ENQ | RING_F_SC_DEQ);
-
-	return there && back && rte_eth_from_rings("near", &back, 1, &there, 1, 0) >= 0 &&
-	       rte_eth_from_rings("far", &there, 1, &back, 1, 0) >= 0;
-}
 
 static void nets_use_the_devices_of_the_application(void)
 {
@@ -100,13 +88,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(only_nets_of_one_vlan_hear_each_other),
 		SUITE_CASE(what_is_the_applications_stays),
 	};
-	char *arguments[] = {"application",    "--no-huge",      "-m",       "128", "--no-shconf", "--no-pci",
-			     "--no-telemetry", "--iova-mode=va", "--lcores", "0@0"};
 
-	if (rte_eal_init(sizeof arguments / sizeof *arguments, arguments) < 0 || !make_devices())
-		return 2;
-	setenv("WEFT_DPDK_DEVICE", "10.9.0.1=net_ring_near;10.9.0.2=net_ring_far", 1);
-	if (!node_use("dpdk4"))
+	if (!rings_start() || !node_use("dpdk4"))
 		return 2;
 	return suite_main("an application's own DPDK", cases, SUITE_COUNT(cases), argc, argv);
 }

@@ -4,6 +4,7 @@
  */
 #include "hub.h"
 
+#include "member/switch_private.h"
 #include "patience.h"
 
 #include <CUnit/Basic.h>
@@ -62,6 +63,14 @@ static bool wanted(const void *packet, uint32_t len_bytes, char *name)
 	return *name;
 }
 
+static bool one_wanted(const void *packet, uint32_t len_bytes, char *name)
+{
+	(void)packet;
+	(void)len_bytes;
+	strcpy(name, HUB_ONE);
+	return true;
+}
+
 static void *run(void *argument)
 {
 	struct inside *inside = argument;
@@ -70,7 +79,8 @@ static void *run(void *argument)
 	weft_worker_take(inside->own.worker);
 	while (!atomic_load_explicit(&inside->stop, memory_order_relaxed)) {
 		weft_worker_poll(inside->runner);
-		weft_worker_poll(inside->own.worker);
+		if (!weft_worker_poll(inside->own.worker))
+			usleep(1);
 	}
 	return NULL;
 }
@@ -101,8 +111,10 @@ void hub_open(struct hub *hub)
 	opts.arena = inside->own.arena;
 	opts.incarnation = inside->own.incarnation;
 	opts.pool = inside->own.pool;
-	opts.wanted = wanted;
+	opts.wanted = hub->for_one ? one_wanted : wanted;
 	CU_ASSERT_EQUAL_FATAL(weft_switch_open(&opts, &hub->sw), 0);
+	if (hub->for_one)
+		hub->sw->opened_ns = 0;
 	weft_switch_address(hub->sw, &address);
 	udp->address_write(&address, hub->address);
 	hub->inside = inside;
@@ -123,6 +135,16 @@ void hub_rest(struct hub *hub)
 
 	atomic_store_explicit(&inside->stop, true, memory_order_relaxed);
 	pthread_join(inside->thread, NULL);
+}
+
+void hub_turn(struct hub *hub)
+{
+	struct inside *inside = hub->inside;
+
+	weft_worker_take(inside->runner);
+	weft_worker_take(inside->own.worker);
+	weft_worker_poll(inside->runner);
+	weft_worker_poll(inside->own.worker);
 }
 
 bool hub_leaf(struct hub *hub, const char *name, struct weft_switch_leaf *out)

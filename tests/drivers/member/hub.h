@@ -9,10 +9,13 @@
 #include <weft/net.h>
 #include <weft/switch.h>
 
+#define HUB_ONE "one"
+
 struct hub {
 	const char *directory; /* where leaves find it */
 	char address[WEFT_NET_TEXT_MAX];
 	struct weft_switch *sw;
+	bool for_one; /* its only leaf is HUB_ONE: all knocks are for that, and it waits for none of before */
 	void *inside;
 };
 
@@ -21,6 +24,8 @@ void hub_open(struct hub *hub);
 /* What it tells of the leaf of that name; false: there is none. It rests meanwhile, since a counter belongs to who writes it. */
 bool hub_leaf(struct hub *hub, const char *name, struct weft_switch_leaf *out);
 void hub_rest(struct hub *hub);
+/* One turn on the calling thread, while it rests. */
+void hub_turn(struct hub *hub);
 void hub_go_on(struct hub *hub);
 /* The directory stays, for one that comes again. */
 void hub_close(struct hub *hub);

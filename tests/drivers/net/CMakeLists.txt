@@ -9,7 +9,9 @@ target_link_libraries(weft_test_node PUBLIC weft_base weft_test_support PkgConfi
 target_include_directories(weft_test_node PUBLIC $<TARGET_PROPERTY:weft_drivers,INTERFACE_INCLUDE_DIRECTORIES>
                            "${CMAKE_CURRENT_SOURCE_DIR}")
 
-add_executable(net_conformance_ut net_conformance_ut.c sending.c steering.c addresses.c life.c waking.c threads.c)
+add_library(weft_net_conformance OBJECT net_conformance_ut.c sending.c steering.c addresses.c life.c waking.c threads.c)
+target_link_libraries(weft_net_conformance PUBLIC weft_test_node Threads::Threads)
+add_executable(net_conformance_ut by_kind.c $<TARGET_OBJECTS:weft_net_conformance>)
 add_executable(net_faults_ut net_faults_ut.c)
 foreach(program conformance faults)
   target_link_libraries(net_${program}_ut PRIVATE ${WEFT_TEST_LAYERS_drivers} weft_test_node weft_test_support
@@ -43,5 +45,11 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     add_test(NAME net_conformance_${kind} COMMAND net_conformance_ut ${kind})
     set_tests_properties(net_conformance_${kind} PROPERTIES TIMEOUT 120 LABELS "unit;dpdk" ENVIRONMENT
       "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_DPDK_QUEUES=${queues};WEFT_DPDK_DEVICE=${devices}")
+  endforeach()
+  foreach(device af_packet af_xdp)
+    add_test(NAME net_conformance_${device}
+             COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/over_veth" ${device} $<TARGET_FILE:net_conformance_ut> dpdk4)
+    set_tests_properties(net_conformance_${device} PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "unit;dpdk;once"
+                         ENVIRONMENT "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}")
   endforeach()
 endif()

@@ -118,8 +118,9 @@ static void what_is_sent_to_nobody_is_lost(void)
 
 const struct net_case net_addresses[] = {
 	NET_CASE(an_address_is_the_same_after_it_was_a_text, 0),
-	NET_CASE(what_is_no_address_is_refused_with_a_sentence, 0),
-	NET_CASE(an_address_has_one_net_at_a_time, 0),
+	/* A leaf binds none: it has its member's. */
+	NET_CASE_UNLESS(what_is_no_address_is_refused_with_a_sentence, WEFT_NET_SINGLE),
+	NET_CASE_UNLESS(an_address_has_one_net_at_a_time, WEFT_NET_SINGLE),
 	NET_CASE(bytes_that_are_no_address_get_no_route, 0),
 	NET_CASE(what_is_sent_to_nobody_is_lost, 0),
 	NET_CASES_END,

@@ -5,17 +5,22 @@
 #ifndef NET_CONFORMANCE_H
 #define NET_CONFORMANCE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct net_case {
 	const char *sentence;
 	void (*run)(void);
-	uint32_t needs; /* enum weft_net_caps */
+	uint32_t needs, unless; /* enum weft_net_caps */
 };
 
-#define NET_CASE(function, needs)          \
-	{                                  \
-#function, function, needs \
+#define NET_CASE(function, needs)             \
+	{                                     \
+#function, function, needs, 0 \
+	}
+#define NET_CASE_UNLESS(function, unless)      \
+	{                                      \
+#function, function, 0, unless \
 	}
 #define NET_CASES_END \
 	{             \
@@ -23,5 +28,8 @@ struct net_case {
 	}
 
 extern const struct net_case net_sending[], net_steering[], net_addresses[], net_life[], net_waking[], net_threads[];
+
+/* Makes what nets of the kind need, then does as node_use. Each program of the suite has its own. */
+bool net_conformance_use(const char *kind);
 
 #endif

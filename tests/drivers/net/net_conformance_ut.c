@@ -20,13 +20,13 @@ int main(int argc, char **argv)
 	unsigned int count = 0;
 	int status;
 
-	if (argc < 2 || !node_use(argv[1])) {
+	if (argc < 2 || !net_conformance_use(argv[1])) {
 		fprintf(stderr, "usage: net_conformance_ut KIND [WORDS...]: %s\n", weft_last_error());
 		return 2;
 	}
 	for (size_t i = 0; i < sizeof tables / sizeof *tables; i++)
 		for (const struct net_case *at = tables[i]; at->sentence && count < CASES_MAX; at++)
-			if ((node_driver->caps & at->needs) == at->needs)
+			if ((node_driver->caps & at->needs) == at->needs && !(node_driver->caps & at->unless))
 				cases[count++] = (struct suite_case){at->sentence, at->run};
 	status = suite_main(argv[1], cases, count, argc - 1, argv + 1);
 	node_sim_close();

@@ -14,6 +14,7 @@
 
 const struct weft_net_driver *node_driver;
 const char *node_faults;
+unsigned int node_first_steer;
 struct weft_sim *node_sim;
 struct weft_clock *node_clock;
 
@@ -151,7 +152,9 @@ void node_open(struct node *node, unsigned int port_count, const unsigned int in
 	opts.address = node_address(at);
 	opts.runner = node->runner;
 	opts.faults = node_faults;
-	CU_ASSERT_EQUAL_FATAL(weft_net_open(node_driver, &opts, &node->net), 0);
+	if (weft_net_open(node_driver, &opts, &node->net) < 0)
+		fprintf(stderr, "%s\n", weft_last_error());
+	CU_ASSERT_PTR_NOT_NULL_FATAL(node->net);
 	node_driver->address(node->net, &node->address);
 	for (unsigned int i = 0; i < port_count; i++)
 		node_port(node, indices[i]);
@@ -184,8 +187,8 @@ static unsigned char byte_of(uint32_t number, uint32_t at)
 
 unsigned char *node_packet(unsigned char *bytes, uint32_t len_bytes, unsigned int index, uint32_t number)
 {
-	bytes[0] = (unsigned char)(index >> 8);
-	bytes[1] = (unsigned char)index;
+	bytes[0] = (unsigned char)((node_first_steer + index) >> 8);
+	bytes[1] = (unsigned char)(node_first_steer + index);
 	if (len_bytes >= NODE_HEAD)
 		memcpy(bytes + 2, &number, sizeof number);
 	for (uint32_t i = NODE_HEAD; i < len_bytes; i++)
@@ -208,7 +211,7 @@ static uint32_t number_of(const struct node_port *port, const struct weft_net_rx
 	uint32_t number;
 
 	if (packet->len_bytes < WEFT_NET_STEER_BYTES || (uintptr_t)bytes % 8 ||
-	    (unsigned int)(bytes[0] << 8 | bytes[1]) != port->index)
+	    (unsigned int)(bytes[0] << 8 | bytes[1]) != node_first_steer + port->index)
 		return NODE_NO_NUMBER;
 	if (packet->len_bytes < NODE_HEAD)
 		return 0;

@@ -48,6 +48,8 @@ struct node {
 bool node_use(const char *kind);
 extern const struct weft_net_driver *node_driver;
 extern const char *node_faults;
+/* What steers to port 0, and with its index added to any other: 0, unless nets share their address. */
+extern unsigned int node_first_steer;
 
 /* The network of the kind "sim", which node_use has opened anew; and what ends it. */
 extern struct weft_sim *node_sim;

@@ -75,7 +75,7 @@ static void every_length_passes_up_to_payload_max(void)
 
 	open_both();
 	CU_ASSERT_TRUE(way->payload_max >= 1200 && way->payload_max <= WEFT_NET_PAYLOAD_MAX);
-	for (unsigned int i = 0; i < sizeof lens / sizeof *lens; i++) {
+	for (unsigned int i = 0; i < sizeof lens / sizeof *lens && lens[i] <= way->payload_max; i++) {
 		CU_ASSERT_TRUE(node_send(way, 2, i, lens[i]));
 		sent++;
 		CU_ASSERT_TRUE(NODES_UNTIL(there->got == sent));

@@ -8,9 +8,9 @@
 
 #include <CUnit/Basic.h>
 #include <pthread.h>
-#include <sched.h>
 #include <stdatomic.h>
 #include <string.h>
+#include <unistd.h>
 
 #define PORTS 3u
 #define TALKERS (2 * PORTS)
@@ -37,7 +37,8 @@ static void receive(struct talker *talker)
 	for (unsigned int i = 0; i < count; i++) {
 		const unsigned char *bytes = packets[i].data;
 
-		talker->wrong |= packets[i].len_bytes != 100 + talker->port->index || bytes[1] != talker->port->index;
+		talker->wrong |= packets[i].len_bytes != 100 + talker->port->index ||
+				 bytes[1] != (uint8_t)talker->port->port->steer;
 		talker->got++;
 	}
 	if (talker->port->port->reap_due)
@@ -54,13 +55,15 @@ static void *talk(void *user)
 	while (atomic_load_explicit(&finished, memory_order_relaxed) < TALKERS &&
 	       weft_clock_now(weft_clock_real()) < end_ns) {
 		bool done = talker->sent == PACKETS && talker->got == PACKETS;
+		uint32_t before = talker->sent + talker->got;
 
 		if (talker->sent < PACKETS && talker->sent < talker->got + WINDOW)
 			talker->sent += node_send(talker->to, index, talker->sent, 100 + index);
 		receive(talker);
 		if (!done && talker->sent == PACKETS && talker->got == PACKETS)
 			atomic_fetch_add_explicit(&finished, 1, memory_order_relaxed);
-		sched_yield();
+		if (talker->sent + talker->got == before)
+			usleep(20); /* who yields on a busy machine is away for a whole slice */
 	}
 	return NULL;
 }
