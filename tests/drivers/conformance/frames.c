@@ -193,16 +193,17 @@ static void a_full_path_takes_fewer_and_goes_on_when_there_is_room(void)
 	}
 }
 
+/* So few that no network has to say that it is full: that of a leaf does until its member has mapped what longer packets lie in. */
 static void what_is_held_back_goes_out_with_flush(void)
 {
 	join();
-	for (uint32_t i = 0; i < 10; i++)
+	for (uint32_t i = 0; i < 3; i++)
 		CU_ASSERT_EQUAL(send_number(here, WEFT_CLASS_NORMAL, i, 8, WEFT_TX_MORE), 0);
 	CU_ASSERT_TRUE(here->port->flush_due);
 	here->port->flush(here->port);
 	CU_ASSERT_FALSE(here->port->flush_due);
 	there->on_frame = check_frame;
-	CU_ASSERT_TRUE(SIDES_UNTIL(there->got == 10));
+	CU_ASSERT_TRUE(SIDES_UNTIL(there->got == 3));
 	CU_ASSERT_EQUAL(there->wrong, 0);
 	part();
 }

@@ -6,6 +6,7 @@
 #include "side.h"
 
 #include <CUnit/Basic.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -68,6 +69,7 @@ static void a_name_that_is_in_use_is_refused(void)
 
 static void a_device_without_a_name_opens(void)
 {
+	char address[WEFT_DEVICE_ADDRESS_MAX];
 	struct weft_worker *runner = NULL;
 	struct weft_arena *arena = NULL;
 	struct weft_device *device = NULL;
@@ -80,6 +82,7 @@ static void a_device_without_a_name_opens(void)
 	CU_ASSERT_EQUAL_FATAL(weft_worker_open(&worker_opts, &runner), 0);
 	CU_ASSERT_EQUAL_FATAL(weft_arena_open(&arena_opts, &arena), 0);
 	weft_device_opts_init(&opts, sizeof opts);
+	opts.address = side_own_address(0, address);
 	opts.runner = runner;
 	opts.arena = arena;
 	CU_ASSERT_EQUAL_FATAL(weft_device_open(side_driver, &opts, &device), 0);
@@ -91,11 +94,12 @@ static void a_device_without_a_name_opens(void)
 
 static void nobody_there_is_said_by_return_or_by_event(void)
 {
+	const char *named = getenv("WEFT_TEST_NOBODY"), *nobody = named ? named : "127.0.0.1:1";
 	struct side_end *end = &near.ends[0];
 	int rc;
 
 	side_open(&near, "near", 1, 0);
-	rc = side_connect(end, side_driver->caps & WEFT_DRIVER_LOCAL ? "conformance-nobody" : "127.0.0.1:1", 0, &near);
+	rc = side_connect(end, side_driver->caps & WEFT_DRIVER_LOCAL ? "conformance-nobody" : nobody, 0, &near);
 	if (rc == 0) {
 		CU_ASSERT_TRUE(SIDES_UNTIL(end->failures == 1));
 		CU_ASSERT_PTR_EQUAL(end->request, &near);

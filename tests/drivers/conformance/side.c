@@ -179,16 +179,18 @@ static void end_open(struct side *side, struct side_end *end, uint64_t loan_quot
 	weft_worker_add_poller(end->worker, &end->poller);
 }
 
-/* Sides take turns with the addresses that the environment names, separated by commas. */
-static const char *own_address(unsigned int place, char text[WEFT_DEVICE_ADDRESS_MAX])
+const char *side_own_address(unsigned int place, char text[WEFT_DEVICE_ADDRESS_MAX])
 {
-	const char *list = getenv("WEFT_TEST_ADDRESSES"), *comma = list ? strchr(list, ',') : NULL;
+	const char *list = getenv("WEFT_TEST_ADDRESSES"), *at = list;
 
 	if (!list)
 		return NULL;
-	if (comma && place % 2)
-		return comma + 1;
-	snprintf(text, WEFT_DEVICE_ADDRESS_MAX, "%.*s", comma ? (int)(comma - list) : (int)strlen(list), list);
+	while (place--) {
+		const char *comma = strchr(at, ',');
+
+		at = comma ? comma + 1 : list;
+	}
+	snprintf(text, WEFT_DEVICE_ADDRESS_MAX, "%.*s", (int)strcspn(at, ","), at);
 	return text;
 }
 
@@ -223,7 +225,7 @@ void side_open(struct side *side, const char *which, unsigned int end_count, uin
 	while (open_sides[place])
 		place++;
 	opts.name = side->name;
-	opts.address = own_address(place, address);
+	opts.address = side_own_address(place, address);
 	opts.runner = side->runner;
 	opts.arena = side->arena;
 	opts.incarnation = side->incarnation;

@@ -113,4 +113,7 @@ static inline bool side_holds(const void *bytes, size_t len_bytes, uint64_t numb
 /* Turns all sides until the condition holds. */
 #define SIDES_UNTIL(condition) PATIENCE_UNTIL(sides_turn(), condition)
 
+/* Sides take turns with the addresses that the environment names, separated by commas. NULL: it names none. */
+const char *side_own_address(unsigned int place, char text[WEFT_DEVICE_ADDRESS_MAX]);
+
 #endif

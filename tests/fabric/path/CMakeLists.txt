@@ -10,15 +10,28 @@ endforeach()
 weft_unit_test(recovery_model_ut fabric SOURCES channel.c)
 target_include_directories(recovery_model_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 
+add_library(weft_test_members STATIC with_members.c ../../drivers/member/hub.c)
+target_link_libraries(weft_test_members PUBLIC weft_test_side)
+target_include_directories(weft_test_members PUBLIC ../../drivers/member PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
+
 # The conformance suite of drivers, over networks.
 add_executable(path_conformance_ut by_net.c ${WEFT_CONFORMANCE_SOURCES})
-target_link_libraries(path_conformance_ut PRIVATE ${WEFT_TEST_LAYERS_fabric} weft_test_side weft_test_support PkgConfig::CUNIT
+target_link_libraries(path_conformance_ut PRIVATE ${WEFT_TEST_LAYERS_fabric} weft_test_members weft_test_support PkgConfig::CUNIT
                       Threads::Threads)
 target_include_directories(path_conformance_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
-foreach(net udp)
+foreach(net udp member)
   add_test(NAME path_conformance_${net} COMMAND path_conformance_ut ${net})
   set_tests_properties(path_conformance_${net} PROPERTIES TIMEOUT 300 LABELS unit)
 endforeach()
+set_tests_properties(path_conformance_member PROPERTIES LABELS "unit;once")
+# The program is the library, for modules that it loads.
+set_target_properties(path_conformance_ut PROPERTIES ENABLE_EXPORTS ON)
+if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
+  add_test(NAME path_conformance_dpdk
+           COMMAND "${PROJECT_SOURCE_DIR}/tests/drivers/net/over_veth" af_packet $<TARGET_FILE:path_conformance_ut> dpdk)
+  set_tests_properties(path_conformance_dpdk PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "unit;dpdk;once" ENVIRONMENT
+    "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_TEST_ADDRESSES=10.9.0.1:0,10.9.0.2:0,10.9.0.3:0;WEFT_TEST_NOBODY=10.9.0.4:1")
+endif()
 
 weft_unit_test(lossy_ut fabric SOURCES simulated.c LABELS sequential)
 target_link_libraries(lossy_ut PRIVATE weft_test_side)
@@ -37,6 +50,10 @@ target_include_directories(round_trip_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" 
 weft_unit_test(urgent_ut fabric SOURCES simulated.c LABELS once)
 target_link_libraries(urgent_ut PRIVATE weft_test_side)
 target_include_directories(urgent_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
+
+weft_unit_test(leaf_urgent_ut fabric LABELS once)
+target_link_libraries(leaf_urgent_ut PRIVATE weft_test_members)
+target_include_directories(leaf_urgent_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
 
 # Figures in virtual time, which are the same however it was compiled.
 weft_unit_test(idle_paths_ut fabric SOURCES simulated.c LABELS once)
