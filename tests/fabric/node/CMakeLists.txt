@@ -5,3 +5,4 @@ foreach(name attach_ut degraded_ut describe_ut descriptors_ut errand_ut foreign_
   target_link_libraries(${name} PRIVATE weft_test_pair)
 endforeach()
 target_link_options(degraded_ut PRIVATE -Wl,--wrap=setsockopt)
+weft_unit_test(own_workers_ut fabric LABELS once)
