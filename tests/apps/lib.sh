@@ -45,6 +45,16 @@ await_node()
 	fail "node $1 did not open"
 }
 
+# await_line FILE WORDS: until they stand in it.
+await_line()
+{
+	for _ in $(seq 400); do
+		grep -qs -- "$2" "$1" && return 0
+		sleep 0.05
+	done
+	fail "nobody says \"$2\""
+}
+
 # pour FILE: into the pipe $scratch/pipe, which does not end before `exec 9>&-`.
 pour()
 {
