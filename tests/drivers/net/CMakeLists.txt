@@ -52,4 +52,6 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     set_tests_properties(net_conformance_${device} PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "unit;dpdk;once"
                          ENVIRONMENT "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}")
   endforeach()
+  # DPDK does not free what libxdp has for the sockets that it leaves open: drivers/dpdk/xdp.c.
+  set_property(TEST net_conformance_af_xdp APPEND PROPERTY ENVIRONMENT "ASAN_OPTIONS=detect_leaks=0")
 endif()
