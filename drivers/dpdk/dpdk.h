@@ -16,6 +16,7 @@
 #include "dpdk/neighbours.h"
 #include "dpdk/spec.h"
 #include "dpdk/steer.h"
+#include "dpdk/xdp.h"
 #include "ip/address.h"
 
 #include <rte_ethdev.h>
@@ -51,8 +52,9 @@ struct dpdk_device {
 	bool restarts; /* it is started again when the other end is lost: what DPDK's driver does not do by itself */
 	bool apart;    /* it is started and ended in DPDK's thread of interrupts */
 	bool jumbo;    /* how long packets are is not DPDK's business, which takes all for short */
-	bool sums_tx;  /* it puts check sums into what it sends */
-	bool is_down;  /* what was told of its link; the runner's */
+	bool counts_from_pool; /* it finds bytes by arithmetic on the pool, so that they stay where it put them */
+	bool sums_tx;          /* it puts check sums into what it sends */
+	bool is_down;          /* what was told of its link; the runner's */
 	uint16_t queue_count;
 	uint16_t mtu;
 	uint16_t vlan;          /* 0: none */
@@ -96,6 +98,7 @@ struct dpdk_net {
 	struct dpdk_port *ports[WEFT_NET_PORTS_MAX];
 	unsigned int degraded_count;
 	char degraded[DPDK_DEGRADED_MAX][224];
+	struct xdp_sockets sockets; /* of its device, if that is af_xdp and ours */
 };
 
 struct dpdk_route {

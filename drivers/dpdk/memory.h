@@ -67,7 +67,7 @@ struct dpdk_memory {
 
 /* ---- pool.c ---- */
 /* Makes the device's buffers, as near to memory.reach as can be had, and lowers that if need be. -WEFT_ENOMEM. */
-int weft__dpdk_pool_open(struct dpdk_net *net, const struct rte_eth_dev_info *info, bool shifts);
+int weft__dpdk_pool_open(struct dpdk_net *net, const struct rte_eth_dev_info *info);
 /* With a device that is stopped, and not yet closed. */
 void weft__dpdk_pool_unmap(struct dpdk_device *device);
 /* After that. What a device that lives on still has is left to it. */

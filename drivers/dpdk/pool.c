@@ -59,10 +59,34 @@ static uint16_t room_of(const struct dpdk_device *device)
 	return (uint16_t)RTE_ALIGN(room, WEFT_CACHE_LINE);
 }
 
-/* Each packet that waits may be the only one of its route, which has a keeper then. */
+/* Each packet that waits may be the only one of its route, which has a keeper then. Of those of af_xdp two in five may be out
+ * of reach. */
 static unsigned int count_of(const struct dpdk_device *device)
 {
-	return device->queue_count * (2 * DPDK_DESCRIPTORS) + 2 * DPDK_RING_PACKETS + 2 * DPDK_ALL_WAITING_MAX;
+	return device->queue_count * ((device->counts_from_pool ? 4 : 2) * DPDK_DESCRIPTORS) + 2 * DPDK_RING_PACKETS +
+	       2 * DPDK_ALL_WAITING_MAX;
+}
+
+/*
+ * af_xdp shows the kernel as much memory as all buffers would take without the gaps at the ends of pages. What is sent from
+ * those beyond is lost without a word: they are taken out for good.
+ */
+static void keep_within_reach(struct rte_mempool *pool)
+{
+	uintptr_t first = (uintptr_t)STAILQ_FIRST(&pool->mem_list)->addr;
+	size_t reach_bytes = (size_t)pool->populated_size * (pool->header_size + pool->elt_size + pool->trailer_size);
+	struct rte_mbuf *kept = NULL, *mbuf;
+
+	while ((mbuf = rte_mbuf_raw_alloc(pool)))
+		if ((uintptr_t)mbuf - first <= reach_bytes - pool->elt_size) {
+			mbuf->next = kept;
+			kept = mbuf;
+		}
+	while ((mbuf = kept)) {
+		kept = mbuf->next;
+		mbuf->next = NULL;
+		rte_mbuf_raw_free(mbuf);
+	}
 }
 
 static const char *new_name(char name[RTE_MEMPOOL_NAMESIZE])
@@ -175,7 +199,7 @@ static void try_pieces(struct dpdk_device *device, const struct rte_eth_dev_info
 		memory->why = "DPDK is short of memory; free huge pages help";
 }
 
-int weft__dpdk_pool_open(struct dpdk_net *net, const struct rte_eth_dev_info *info, bool shifts)
+int weft__dpdk_pool_open(struct dpdk_net *net, const struct rte_eth_dev_info *info)
 {
 	struct dpdk_device *device = &net->device;
 	struct dpdk_store *store = calloc(1, sizeof *store);
@@ -195,7 +219,9 @@ int weft__dpdk_pool_open(struct dpdk_net *net, const struct rte_eth_dev_info *in
 				      "dpdk: no memory for %u buffers of %u bytes: %s; free huge pages help",
 				      count_of(device), room_of(device), rte_strerror(rte_errno));
 	device->pool = store->pool;
-	if (shifts)
+	if (device->counts_from_pool)
+		keep_within_reach(device->pool);
+	else
 		rte_mempool_obj_iter(device->pool, shift, (void *)shift_of(net));
 	if (device->memory.reach != REACH_EAL)
 		try_pieces(device, info);

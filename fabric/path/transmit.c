@@ -280,6 +280,11 @@ bool weft__path_transmit(struct weft__path *path)
 	unsigned int count, taken;
 	size_t lacks_bytes;
 
+	if (port->net->waiting_bytes) { /* what is left of earlier turns is part of this one */
+		may_bytes -= (int32_t)port->net->waiting_bytes;
+		if (may_bytes <= 0 && (weft__next_is_urgent(path) || !weft__next_is_there(path)))
+			may_bytes = 1; /* one packet, or nothing to come back for */
+	}
 	do {
 		count = fill(path, burst, parcels, lens, &may_bytes);
 		taken = count ? port->net->tx(port->net, burst, count) : 0;
@@ -308,7 +313,8 @@ struct weft_buf *weft__alone_begin(struct weft__path *path, enum weft_class clas
 
 	if (!weft__next_is_free(path) || path->asks || !weft__recovery_has_room(&path->recovery, most_bytes) ||
 	    path->recovery.flying_bytes + most_bytes > WEFT__FLIGHT_BYTES ||
-	    (class_ == WEFT_CLASS_NORMAL && yield_window(path) != UINT32_MAX))
+	    (class_ == WEFT_CLASS_NORMAL &&
+	     (yield_window(path) != UINT32_MAX || port->net->waiting_bytes >= WEFT__TURN_LIVELY_BYTES)))
 		return NULL;
 	renew_clock(port);
 	if (is_paced(path, weft_worker_now(port->worker)) || !(buf = weft__parcel_buffer(path)))

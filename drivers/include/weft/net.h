@@ -107,6 +107,9 @@ struct weft_net_port {
 	uint16_t steer;
 	/* The owner's: the route that it opens now is for one answer to a stranger, who may be refused when many knock. */
 	bool answers;
+	/* The driver's: how much of what tx has taken still waits on this machine, where nothing can overtake it. It falls in rx.
+	 * 0 where that is not known. */
+	uint32_t waiting_bytes;
 };
 
 /* What loss detection starts from (RFC 9002, section 6). */
@@ -236,7 +239,7 @@ WEFT_API void weft_net_route_from(struct weft_net_route *route, const struct wef
 /* ---- modules ---- */
 
 /* Changes with any structure of this file but weft_net_driver, which has its size, and options, which have theirs. */
-#define WEFT_NET_DRIVER_ABI 2
+#define WEFT_NET_DRIVER_ABI 3
 
 /* What libweft-NAME.so exports under the name weft_net_driver_module, as a constant. */
 struct weft_net_driver_module {

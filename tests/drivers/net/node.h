@@ -51,6 +51,8 @@ extern const char *node_faults;
 /* What nets and ports are given; NULL unless a test sets them. */
 extern struct weft_arena *node_arena;
 extern struct weft_pool *node_pool;
+/* What steers to port 0, and with its index added to any other: 0, unless nets share their address. */
+extern unsigned int node_first_steer;
 
 /* The network of the kind "sim", which node_use has opened anew; and what ends it. */
 extern struct weft_sim *node_sim;
