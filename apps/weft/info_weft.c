@@ -78,6 +78,7 @@ static void find_settings(const struct machine *machine, json_t *all)
 	put_setting(list, "memory_max_bytes", json_integer((json_int_t)opts.memory_max_bytes), "default");
 	put_setting(list, "link_idle_ns", json_integer((json_int_t)opts.link_idle_ns), "default");
 	put_setting(list, "links_max", json_integer(opts.links_max), "default");
+	put_setting(list, "connections_max", json_integer(opts.connections_max), "default");
 	put_setting(list, "channels_max", json_integer(opts.channels_max), "default");
 	put_setting(list, "hardening", json_boolean(opts.hardening), "default");
 	put_setting(list, "congestion", json_string(congestion && *congestion ? congestion : "cubic"),

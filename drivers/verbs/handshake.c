@@ -74,6 +74,8 @@ int weft__verbs_connect(struct weft_port *base, const char *to, const struct wef
 	struct verbs_path *path;
 	int rc = weft__ip_address_read(to, &address);
 
+	if (rc == 0)
+		rc = weft__verbs_check_room(port);
 	if (rc < 0)
 		return rc;
 	if (!weft__ip_address_is_host(&address))

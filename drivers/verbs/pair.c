@@ -18,6 +18,19 @@
 #define STOP_NS UINT64_C(100000000)
 #define STOP_SOFT_NS UINT64_C(10000000) /* of software: it says nothing, and is done at once */
 
+int weft__verbs_check_room(const struct verbs_port *port)
+{
+	unsigned int max = port->device->opts.connections_max;
+
+	if (max && port->promises >= max)
+		return weft_set_error(
+			WEFT_ENOSPC,
+			"verbs: all connections_max %u of the worker are in use: raise it, or give peers an "
+			"address of ud, too",
+			max);
+	return 0;
+}
+
 int weft__verbs_path_make(struct verbs_path *path)
 {
 	static const uint32_t copied_bytes[] = {220, 128, 64, 32, 16};
@@ -30,10 +43,9 @@ int weft__verbs_path_make(struct verbs_path *path)
 	uint64_t drawn;
 	int mask, rc;
 
-	if (path->device->pair_count == VERBS_PAIRS_MAX)
-		return weft_set_error(WEFT_ENOSPC, "verbs: %u queue pairs are open, which is the most",
-				      VERBS_PAIRS_MAX);
-	rc = weft__verbs_receives_promise(path->port);
+	rc = weft__verbs_check_room(path->port);
+	if (rc == 0)
+		rc = weft__verbs_receives_promise(path->port);
 	if (rc < 0)
 		return rc;
 	for (unsigned int i = 0; !path->qp && i < sizeof copied_bytes / sizeof *copied_bytes; i++) {
@@ -45,7 +57,6 @@ int weft__verbs_path_make(struct verbs_path *path)
 		return weft__verbs_error("no queue pair");
 	}
 	rc = weft_random_system(&drawn);
-	path->device->pair_count++;
 	path->qp_number = path->qp->qp_num;
 	path->copied_max_bytes = opts.cap.max_inline_data;
 	path->mine.queue_pair = path->qp_number;
@@ -136,7 +147,6 @@ void weft__verbs_bury(struct verbs_path *path)
 		rdma_disconnect(path->id);
 	if (path->qp) {
 		ibv_destroy_qp(path->qp);
-		device->pair_count--;
 		path->port->promises--;
 	}
 	if (path->id && path->id->qp)

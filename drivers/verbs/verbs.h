@@ -32,8 +32,7 @@
 #define VERBS_LOANS 64u      /* what one peer reads of ours at a time */
 #define VERBS_INCOMING 2048u /* of a port: loans that are read or held, and small data behind them */
 #define VERBS_READ_BYTES (256u << 10)
-#define VERBS_READS 4u        /* of a path under way */
-#define VERBS_PAIRS_MAX 1024u /* queue pairs of a device */
+#define VERBS_READS 4u /* of a path under way */
 #define VERBS_BURST 32u
 #define VERBS_BATCH 32u /* work requests that go out with one ring of the doorbell */
 #define VERBS_STREAMS 130u
@@ -97,7 +96,6 @@ struct verbs_device {
 	struct verbs_slots greetings;
 	struct verbs_path *greeters[VERBS_GREETERS];
 	struct weft_list paths; /* the runner's: not buried */
-	unsigned int pair_count;
 	struct weft__put_offs put_offs;
 };
 
@@ -331,6 +329,8 @@ void weft__verbs_fail(struct verbs_path *path, int error, const char *why);
 
 /* ---- pair.c: queue pairs of paths. Thread: runner ---- */
 
+/* Whether the port may have one more. -WEFT_ENOSPC. */
+int weft__verbs_check_room(const struct verbs_port *port);
 /* Makes it, not yet connected. */
 int weft__verbs_path_make(struct verbs_path *path);
 /* Connects it with the peer's. */

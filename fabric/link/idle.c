@@ -26,7 +26,7 @@
 
 /* ---- is it idle? ---- */
 
-static uint64_t activity_of(const struct weft__link *link)
+uint64_t weft__idle_activity(const struct weft__link *link)
 {
 	uint64_t sum = link->next_generation;
 
@@ -107,7 +107,7 @@ static void ask(struct weft__link *link)
 {
 	stop_sending(link, WEFT__IDLE_ASKED);
 	link->idle_heard = 0;
-	link->activity = activity_of(link);
+	link->activity = weft__idle_activity(link);
 	tell(link, WEFT__IDLE_ASK, BOTH_CLASSES, ++link->idle_round);
 }
 
@@ -133,14 +133,14 @@ static void look_later(struct weft__station *station)
 void weft__idle_watch(struct weft__link *link)
 {
 	link->active_ns = weft_worker_now(link->station->worker);
-	link->activity = activity_of(link);
+	link->activity = weft__idle_activity(link);
 	look_later(link->station);
 }
 
 /* Notes whether there was traffic since the last look. */
 static void look_at(struct weft__link *link, uint64_t now_ns)
 {
-	uint64_t activity = activity_of(link);
+	uint64_t activity = weft__idle_activity(link);
 
 	if (link->idle != WEFT__AWAKE || activity == link->activity)
 		return;
@@ -352,7 +352,7 @@ static bool tell_in(struct weft__link *link, enum weft__kind what, unsigned int 
 bool weft__idle_flush(struct weft__link *link)
 {
 	if (link->idle == WEFT__IDLE_DUE) {
-		if (!link->wake_wanted && is_quiet(link) && activity_of(link) == link->activity) {
+		if (!link->wake_wanted && is_quiet(link) && weft__idle_activity(link) == link->activity) {
 			if (!weft__idle_say_close(link->path, link->idle_round))
 				return false;
 			weft__link_rest(link);

@@ -265,6 +265,8 @@ void weft__idle_watch(struct weft__link *link);
 /* Asks the peer of the link that has been idle for longest to close it, unless one is being closed; false when all are in
  * use. */
 bool weft__idle_close_one(struct weft__station *station);
+/* A sum that traffic changes, in either direction. */
+uint64_t weft__idle_activity(const struct weft__link *link);
 /* What the peer says about it. */
 void weft__idle_receive(struct weft__link *link, const struct weft_rx_frame *frame);
 /* Tells that the path goes now, and that this is no farewell; false when there was no room. */

@@ -79,6 +79,7 @@ void weft__move_look_later(struct weft__link *link)
 	struct weft__mover *mover = link->mover;
 
 	mover->probed = mover->best_way;
+	mover->activity = weft__idle_activity(link);
 	weft__move_set_timer(link, &mover->again, mover->back_ns);
 	mover->back_ns = mover->back_ns * 2 < BACK_MAX_NS ? mover->back_ns * 2 : BACK_MAX_NS;
 }
@@ -89,11 +90,27 @@ static void look_for_better(struct weft__link *link)
 		weft__move_look_later(link);
 }
 
+/* Connections are few: they are left to links that are in use. */
+static bool is_worth_a_try(const struct weft__link *link, unsigned int way)
+{
+	const struct weft_node *node = link->station->node;
+	unsigned int rail;
+	const char *to;
+
+	if (!way || !weft__way_to(node, link->peer_node, way, &rail, &to) || node->rails[rail].datagrams ||
+	    weft__idle_activity(link) != link->mover->activity)
+		return true;
+	weft_log(WEFT_LOG_DEBUG, "link", "peer %s not in use action no connection is asked for", link->peer);
+	return false;
+}
+
 /* The better ones, best first. */
 static void try_better(struct weft__link *link)
 {
 	struct weft__mover *mover = link->mover;
 
+	while (mover->probed < mover->at_way && !is_worth_a_try(link, mover->probed))
+		mover->probed++;
 	if (mover->probed < mover->at_way)
 		connect_by(link, mover->probed++);
 	else

@@ -28,6 +28,7 @@ struct weft__mover {
 	uint8_t at_way, best_way; /* that the link is on, and the first that may lead to its peer */
 	uint8_t tried, probed;    /* ways: since it broke; and of the better ones */
 	uint64_t again_ns, back_ns;
+	uint64_t activity;       /* of the link, when it began to wait for the next look at better ways */
 	uint64_t arrived_ns;     /* when it last was on a path again */
 	struct weft_timer over;  /* the peer cannot be reached */
 	struct weft_timer again; /* the next try: of any way, or of a better one */

@@ -26,6 +26,7 @@ void weft_node_opts_init(struct weft_node_opts *opts, size_t size)
 		.link_idle_ns = UINT64_C(300000000000),
 		.links_max = 256,
 		.channels_max = 1024,
+		.connections_max = 256,
 	};
 }
 
@@ -57,6 +58,8 @@ static int check(const struct weft_node_opts *opts)
 	if (!opts->links_max || !opts->channels_max)
 		return weft_set_error(WEFT_EINVAL, "links_max %u, channels_max %u: a node needs at least one of each",
 				      opts->links_max, opts->channels_max);
+	if (!opts->connections_max)
+		return weft_set_error(WEFT_EINVAL, "connections_max 0: to have none, name no address of verbs");
 	return 0;
 }
 

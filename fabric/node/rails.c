@@ -60,6 +60,7 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 	opts.worker_count = node->opts.worker_count;
 	opts.allowed_uids = node->opts.allowed_uids;
 	opts.allowed_uid_count = node->opts.allowed_uid_count;
+	opts.connections_max = node->opts.connections_max;
 	opts.events = &weft__rail_events;
 	opts.user = rail;
 	opts.stream_of = weft__network_stream_of;
@@ -223,6 +224,21 @@ int weft__rail_to(const struct weft__opening *opening, const struct weft__networ
 
 /* ---- all of it ---- */
 
+/* Else a worker would refuse peers just when its connections are used up, and datagrams are to take over. */
+static void allow_links_beyond_connections(struct weft_node *node)
+{
+	uint64_t links = node->opts.links_max;
+	bool has_datagrams = false;
+
+	for (unsigned int i = 1; i < node->rail_count; i++)
+		if (node->rails[i].datagrams)
+			has_datagrams = true;
+		else
+			links += node->opts.connections_max;
+	if (has_datagrams)
+		node->opts.links_max = links < UINT32_MAX ? (unsigned int)links : UINT32_MAX;
+}
+
 int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
 {
 	struct weft__opening opening = {
@@ -241,6 +257,8 @@ int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
 					listen_part, &opening);
 	if (rc == 0)
 		rc = weft__book_read(&opening);
+	if (rc == 0)
+		allow_links_beyond_connections(node);
 	return rc;
 }
 

@@ -211,6 +211,7 @@ struct weft_device_opts {
 	 * port's worker.
 	 */
 	bool (*has_other_way)(const struct weft_path *path);
+	unsigned int connections_max; /* verbs: paths of a port, beyond which -WEFT_ENOSPC; 0: what the device can */
 };
 
 /* So much memory of one node a peer maps over a path, and no more: whoever lends from more is ended. */

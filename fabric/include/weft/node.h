@@ -101,6 +101,9 @@ struct weft_node_opts {
 	/* How senders share networks of datagrams: "cubic" (RFC 9438), or "none" where nobody else is on a network that loses
 	 * nothing. Default $WEFT_CONGESTION, else "cubic". Borrowed until weft_node_open returns */
 	const char *congestion;
+	/* Connections (verbs) of one worker on one device, default 256. Further peers are reached by their next address, and move up
+	 * when they are in use and there is room. Where the node also has a network of datagrams, so many are added to links_max */
+	unsigned int connections_max;
 };
 
 /* Fills in the defaults. Thread: any. */
