@@ -64,6 +64,7 @@ static void find_settings(const struct machine *machine, json_t *all)
 {
 	static const char *const idles[] = {"adaptive", "spin", "yield", "block"};
 	const char *directory = machine_runtime_dir(), *congestion = secure_getenv("WEFT_CONGESTION");
+	const char *trust = secure_getenv("WEFT_TRUST");
 	struct weft_node_opts opts;
 	json_t *list = json_array();
 	char meeting[256];
@@ -83,6 +84,8 @@ static void find_settings(const struct machine *machine, json_t *all)
 	put_setting(list, "hardening", json_boolean(opts.hardening), "default");
 	put_setting(list, "congestion", json_string(congestion && *congestion ? congestion : "cubic"),
 		    congestion && *congestion ? "WEFT_CONGESTION" : "default");
+	put_setting(list, "trust", json_string(trust && *trust ? trust : "none"),
+		    trust && *trust ? "WEFT_TRUST" : "default");
 	put_setting(list, "runtime_dir", directory ? json_string(directory) : json_null(),
 		    directory ? "WEFT_RUNTIME_DIR" : "default");
 	json_object_set_new(all, "settings", list);

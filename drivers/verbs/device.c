@@ -20,13 +20,17 @@ static int check_device(struct verbs_device *device)
 
 	if (ibv_query_device(device->context, &device->attr))
 		return weft__verbs_error("the device does not say what it can do");
+	device->windows_alone = device->attr.vendor_id == SOFTWARE_VENDOR;
+	if (device->opts.trusts_peers) {
+		weft_log(WEFT_LOG_INFO, "verbs", "device %s trust job action peers may read whole segments", name);
+		return 0;
+	}
 	if (!(device->attr.device_cap_flags & (IBV_DEVICE_MEM_WINDOW_TYPE_2A | IBV_DEVICE_MEM_WINDOW_TYPE_2B)) ||
 	    !(device->attr.device_cap_flags & IBV_DEVICE_MEM_MGT_EXTENSIONS))
 		return weft_set_error(WEFT_ENOTSUP,
 				      "verbs: %s has no memory windows of type 2, through which alone peers may read: "
-				      "take udp or dpdk",
+				      "take ud, udp or dpdk, or let peers read all messages by WEFT_TRUST=job",
 				      name);
-	device->windows_alone = device->attr.vendor_id == SOFTWARE_VENDOR;
 	return 0;
 }
 

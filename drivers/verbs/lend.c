@@ -3,6 +3,8 @@
  * Buffers that a peer reads. Each has a window of its own, which is opened with the frame that tells of it, lets nobody but
  * this peer read and nobody write, and is closed by the peer's device with the word that it is done. From then on the buffer
  * is ours again: nothing that the peer does can reach it.
+ *
+ * A peer that is trusted is told the key of the whole segment instead, and its word is taken that it is done.
  */
 #include "verbs/verbs.h"
 
@@ -22,8 +24,10 @@ void weft__verbs_windows_make(struct verbs_path *path)
 		return;
 	lent = calloc(VERBS_LOANS, sizeof *lent);
 	for (unsigned int i = 0; lent && i < VERBS_LOANS; i++) {
-		lent[i].window = ibv_alloc_mw(path->device->domain, IBV_MW_TYPE_2);
 		lent[i].next_free = i + 1 < VERBS_LOANS ? (uint16_t)(i + 1) : NONE;
+		if (path->mine.no_windows)
+			continue;
+		lent[i].window = ibv_alloc_mw(path->device->domain, IBV_MW_TYPE_2);
 		if (lent[i].window)
 			continue;
 		weft__verbs_error("no memory window");
@@ -106,7 +110,7 @@ int weft__verbs_lend(struct verbs_path *path, const struct weft_tx_frame *frame,
 		port->stats.full++;
 		return -WEFT_EAGAIN;
 	}
-	if (path->device->windows_alone && path->posted != path->retired) {
+	if (!path->mine.no_windows && path->device->windows_alone && path->posted != path->retired) {
 		if (path->unsignalled) /* whose end would never be told */
 			weft__verbs_say(path, VERBS_NOTHING, 0, 0);
 		return -WEFT_EAGAIN;
@@ -115,7 +119,10 @@ int weft__verbs_lend(struct verbs_path *path, const struct weft_tx_frame *frame,
 	*out = (struct verbs_lend){.loan = (uint32_t)lent->generation << 16 | path->lent_free,
 				   .len_bytes = frame->loan_len_bytes};
 	path->lent_free = lent->next_free;
-	open_window(path, lent, region, frame);
+	if (path->mine.no_windows)
+		lent->key = region->rkey;
+	else
+		open_window(path, lent, region, frame);
 	out->key = lent->key;
 	out->address = (uintptr_t)frame->loan->data + frame->loan_offset_bytes;
 	lent->buf = frame->loan;
@@ -151,7 +158,8 @@ bool weft__verbs_lent_done(struct verbs_path *path, uint64_t loan, uint32_t key)
 	uint16_t index = (uint16_t)loan;
 
 	if (!all || index >= VERBS_LOANS || !all[index].buf ||
-	    loan != ((uint32_t)all[index].generation << 16 | index) || key != all[index].key) {
+	    loan != ((uint32_t)all[index].generation << 16 | index) ||
+	    (!path->mine.no_windows && key != all[index].key)) {
 		path->port->stats.bad_releases++;
 		return false;
 	}

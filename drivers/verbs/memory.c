@@ -2,7 +2,8 @@
 /*
  * Registered memory: slots for packets, and segments of the node's arena, each registered when it is first needed.
  *
- * Nothing that is registered can be reached by peers; windows (lend.c) open parts of it for reading.
+ * Nothing that is registered can be reached by peers; windows (lend.c) open parts of it for reading. Only where peers
+ * are trusted, segments can be read by their own keys.
  */
 #include "verbs/verbs.h"
 
@@ -87,13 +88,13 @@ struct ibv_mr *weft__verbs_region(struct verbs_path *path, uint32_t segment_id)
 static void register_one(struct verbs_device *device, uint32_t segment_id)
 {
 	const struct weft_segment *segment = weft_arena_segment(device->opts.arena, segment_id);
+	unsigned int access = device->opts.trusts_peers ? IBV_ACCESS_REMOTE_READ : IBV_ACCESS_MW_BIND;
 	struct ibv_mr *region = NULL;
 
 	if (atomic_load_explicit(&device->regions[segment_id], memory_order_relaxed))
 		return;
 	if (segment)
-		region = ibv_reg_mr(device->domain, segment->base, segment->len_bytes,
-				    IBV_ACCESS_LOCAL_WRITE | IBV_ACCESS_MW_BIND);
+		region = ibv_reg_mr(device->domain, segment->base, segment->len_bytes, IBV_ACCESS_LOCAL_WRITE | access);
 	if (!region) {
 		weft__verbs_error("a segment cannot be registered");
 		weft_log(WEFT_LOG_ERROR, "verbs", "segment %u refused why %s", segment_id, weft_last_error());

@@ -59,11 +59,12 @@ int weft__verbs_path_make(struct verbs_path *path)
 	rc = weft_random_system(&drawn);
 	path->qp_number = path->qp->qp_num;
 	path->copied_max_bytes = opts.cap.max_inline_data;
+	path->mine.no_windows = path->device->opts.trusts_peers;
 	path->mine.queue_pair = path->qp_number;
 	path->mine.packet_number = (uint32_t)drawn & 0xffffff;
 	if (rc == 0 && rdma_init_qp_attr(path->id, &attr, &mask))
 		rc = weft__verbs_error("no way for a queue pair");
-	/* Through windows, and nothing else. */
+	/* What it has a key for, and nothing else. */
 	attr.qp_access_flags = IBV_ACCESS_REMOTE_READ;
 	if (rc == 0 && ibv_modify_qp(path->qp, &attr, mask))
 		rc = weft__verbs_error("a queue pair cannot begin");
@@ -75,6 +76,10 @@ int weft__verbs_path_join(struct verbs_path *path)
 	struct ibv_qp_attr attr = {.qp_state = IBV_QPS_RTR};
 	int mask;
 
+	if (!path->theirs.no_windows && !(path->device->attr.device_cap_flags & IBV_DEVICE_MEM_MGT_EXTENSIONS))
+		return weft_set_error(
+			WEFT_ENOTSUP,
+			"verbs: this device cannot close the peer's memory windows: it needs trust job, too");
 	if (rdma_init_qp_attr(path->id, &attr, &mask))
 		return weft__verbs_error("no way to the peer's queue pair");
 	attr.dest_qp_num = path->theirs.queue_pair;

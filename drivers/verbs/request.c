@@ -123,9 +123,11 @@ void weft__verbs_say(struct verbs_path *path, enum verbs_kind kind, uint64_t met
 
 	*frame = (struct verbs_frame){.kind = (uint8_t)kind, .credits = (uint16_t)path->owed, .meta = meta};
 	path->owed = 0;
-	request->opcode = kind == VERBS_DONE ? IBV_WR_SEND_WITH_INV : IBV_WR_SEND;
-	if (kind == VERBS_DONE)
+	request->opcode = IBV_WR_SEND;
+	if (kind == VERBS_DONE && !path->theirs.no_windows) {
+		request->opcode = IBV_WR_SEND_WITH_INV;
 		request->invalidate_rkey = key;
+	}
 	request->num_sge = 1;
 	*request->sg_list = (struct ibv_sge){(uintptr_t)frame, sizeof *frame, 0};
 	request->send_flags |= IBV_SEND_INLINE;

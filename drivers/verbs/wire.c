@@ -8,6 +8,7 @@
 #include <weft/errors.h>
 
 #define MAGIC 0x31425657u /* "WVB1" */
+#define NO_WINDOWS 1u     /* among the flags of a greeting */
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are written as they lie in memory");
 _Static_assert(sizeof(struct verbs_frame) == VERBS_FRAME_BYTES && sizeof(struct verbs_lend) == VERBS_LEND_BYTES,
@@ -57,7 +58,7 @@ struct greeting {
 	int32_t error;
 	uint32_t queue_pair;
 	uint32_t packet_number;
-	uint32_t reserved;
+	uint32_t flags;
 	uint64_t incarnation;
 	unsigned char hello[WEFT_HELLO_MAX];
 };
@@ -71,6 +72,7 @@ void weft__verbs_greeting_write(const struct verbs_greeting *greeting, unsigned 
 			       .error = greeting->error,
 			       .queue_pair = greeting->queue_pair,
 			       .packet_number = greeting->packet_number,
+			       .flags = greeting->no_windows ? NO_WINDOWS : 0,
 			       .incarnation = greeting->incarnation};
 
 	memcpy(out.hello, greeting->hello.bytes, greeting->hello.len_bytes);
@@ -94,6 +96,7 @@ int weft__verbs_greeting_read(const unsigned char *from, uint32_t len_bytes, str
 	*out = (struct verbs_greeting){.error = in.error,
 				       .queue_pair = in.queue_pair,
 				       .packet_number = in.packet_number,
+				       .no_windows = in.flags & NO_WINDOWS,
 				       .incarnation = in.incarnation,
 				       .hello.len_bytes = in.hello_bytes};
 	memcpy(out->hello.bytes, in.hello, in.hello_bytes);

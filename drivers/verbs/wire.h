@@ -70,6 +70,7 @@ struct verbs_greeting {
 	int32_t error; /* of an answer: why not; 0 or negative */
 	uint32_t queue_pair;
 	uint32_t packet_number; /* with which its sender begins */
+	bool no_windows;        /* its loans have the keys of segments, which are not to be closed */
 	uint64_t incarnation;
 	struct weft_hello hello;
 };

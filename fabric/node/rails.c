@@ -47,9 +47,13 @@ static bool has_faulty_network(const struct weft_node_opts *opts)
 static int rail_open(struct weft__rail *rail, struct weft_node *node, const struct weft_node_opts *node_opts,
 		     const char *address)
 {
+	const char *trust = weft__option_or_environment(node_opts ? node_opts->trust : NULL, "WEFT_TRUST");
 	struct weft_device_opts opts;
 	int rc;
 
+	if (trust && strcmp(trust, "job") != 0 && strcmp(trust, "none") != 0)
+		return weft_set_error(WEFT_EINVAL, "trust \"%.20s\" is not known: there are \"none\" and \"job\"",
+				      trust);
 	weft_device_opts_init(&opts, sizeof opts);
 	opts.name = node->name;
 	opts.address = address;
@@ -61,6 +65,7 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 	opts.allowed_uids = node->opts.allowed_uids;
 	opts.allowed_uid_count = node->opts.allowed_uid_count;
 	opts.connections_max = node->opts.connections_max;
+	opts.trusts_peers = trust && strcmp(trust, "job") == 0;
 	opts.events = &weft__rail_events;
 	opts.user = rail;
 	opts.stream_of = weft__network_stream_of;

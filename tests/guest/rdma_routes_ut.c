@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Proves, on a machine with an RDMA device in each of two networks, that a node reaches each peer from the device that is in the
- * peer's network. Nobody needs to be there.
+ * peer's network. Nobody needs to be there. And that its devices trust peers only if it is told to.
  */
 #include "suite.h"
 
@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/log.h>
 #include <weft/weft.h>
 
 #define NETWORKS 20
@@ -73,12 +74,49 @@ static void a_node_opens_with_peers_in_more_networks_than_it_can_have_rails(void
 	weft_node_close(&node);
 }
 
+static void note_trust(enum weft_log_level level, const char *component, const char *line, void *user)
+{
+	(void)level;
+	(void)component;
+	if (strstr(line, "may read whole segments"))
+		*(int *)user = 1;
+}
+
+/* 1 or 0, or why the node does not open. */
+static int trusts(const char *trust)
+{
+	struct weft_node_opts opts;
+	struct weft_node *node = NULL;
+	int rc, said = 0;
+
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.listen = "verbs:10.78.0.1:0";
+	opts.security = "none";
+	opts.trust = trust;
+	weft_log_set_sink(note_trust, WEFT_LOG_INFO, &said);
+	rc = weft_node_open(&opts, &node);
+	weft_node_close(&node);
+	weft_log_set_sink(NULL, WEFT_LOG_WARN, NULL);
+	return rc < 0 ? rc : said;
+}
+
+static void trust_is_what_the_option_says_or_else_the_environment(void)
+{
+	CU_ASSERT_EQUAL(trusts(NULL), 0);
+	CU_ASSERT_EQUAL(trusts("all"), -WEFT_EINVAL);
+	setenv("WEFT_TRUST", "job", 1);
+	CU_ASSERT_EQUAL(trusts(NULL), 1);
+	CU_ASSERT_EQUAL(trusts("none"), 0);
+	unsetenv("WEFT_TRUST");
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(each_peer_is_reached_from_the_device_in_its_network),
 		SUITE_CASE(a_node_listens_on_several_devices),
 		SUITE_CASE(a_node_opens_with_peers_in_more_networks_than_it_can_have_rails),
+		SUITE_CASE(trust_is_what_the_option_says_or_else_the_environment),
 	};
 
 	if (system("ip addr add 10.78.0.1/24 dev v0 && ip addr add 10.79.0.1/24 dev v1"))

@@ -212,6 +212,7 @@ struct weft_device_opts {
 	 */
 	bool (*has_other_way)(const struct weft_path *path);
 	unsigned int connections_max; /* verbs: paths of a port, beyond which -WEFT_ENOSPC; 0: what the device can */
+	bool trusts_peers;            /* verbs: they may read whole segments, not only what they are lent */
 };
 
 /* So much memory of one node a peer maps over a path, and no more: whoever lends from more is ended. */

@@ -104,6 +104,10 @@ struct weft_node_opts {
 	/* Connections (verbs) of one worker on one device, default 256. Further peers are reached by their next address, and move up
 	 * when they are in use and there is room. Where the node also has a network of datagrams, so many are added to links_max */
 	unsigned int connections_max;
+	/* "job": whoever can connect over verbs may read all the node's shareable memory, which saves a memory window for each loan
+	 * and allows devices without. "none": only what it is lent. Default $WEFT_TRUST, else "none". Borrowed until weft_node_open
+	 * returns */
+	const char *trust;
 };
 
 /* Fills in the defaults. Thread: any. */

@@ -15,6 +15,7 @@
 const struct weft_driver *side_driver;
 const char *side_faults;
 const char *side_congestion;
+bool side_trusts_peers;
 uint32_t side_allowed_uid = UINT32_MAX;
 struct weft_clock *side_clock;
 
@@ -230,6 +231,7 @@ void side_open(struct side *side, const char *which, unsigned int end_count, uin
 	opts.events = &events;
 	opts.user = side;
 	opts.faults = side_faults;
+	opts.trusts_peers = side_trusts_peers;
 	opts.congestion = side_congestion;
 	opts.allowed_uids = &side_allowed_uid;
 	opts.allowed_uid_count = side_allowed_uid != UINT32_MAX;

@@ -62,6 +62,7 @@ extern const struct weft_driver *side_driver;
 /* What goes wrong in devices that are opened from now on; NULL: nothing. */
 extern const char *side_faults;
 extern const char *side_congestion; /* see weft_node_opts */
+extern bool side_trusts_peers;
 
 /* A user besides our own who is allowed in devices that are opened from now on; UINT32_MAX: none. */
 extern uint32_t side_allowed_uid;

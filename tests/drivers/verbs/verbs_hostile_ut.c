@@ -26,6 +26,7 @@ static void count_frame(struct side_end *end, const struct weft_rx_frame *frame)
 static struct verbs_path *join(void)
 {
 	side_open(&victim, "victim", 1, 0);
+	side_trusts_peers = false; /* each decides for its own memory */
 	side_open(&attacker, "attacker", 1, 0);
 	side_join(there, here);
 	honest = there->path;
@@ -110,11 +111,12 @@ static void note_loan(struct side_end *end, const struct weft_rx_frame *frame)
 	count_frame(end, frame);
 }
 
-/* Has the attacker's device do something to memory that it was lent; the device of the victim refuses. */
-static void reach_for(enum ibv_wr_opcode what)
+/* Has the attacker's device do something to memory that it was lent. */
+static void reach_for(enum ibv_wr_opcode what, bool is_refused)
 {
 	struct verbs_path *path = join();
 	struct weft_tx_frame frame = {.loan_len_bytes = 5000, .cookie = 1};
+	const unsigned char *own = path->port->tx.slots[0].data;
 	struct ibv_send_wr *request;
 
 	there->on_frame = note_loan;
@@ -125,12 +127,17 @@ static void reach_for(enum ibv_wr_opcode what)
 	request = weft__verbs_request(path, VERBS_REQUEST_SEND, VERBS_NO_SLOT, true);
 	request->opcode = what;
 	request->num_sge = 1;
-	*request->sg_list = (struct ibv_sge){(uintptr_t)path->port->tx.slots[0].data, 64, path->port->tx.region->lkey};
+	*request->sg_list = (struct ibv_sge){(uintptr_t)own, 64, path->port->tx.region->lkey};
 	request->wr.rdma.remote_addr = seen.address;
 	request->wr.rdma.rkey = seen.key;
 	weft__verbs_ring(path->port);
-	CU_ASSERT_TRUE(SIDES_UNTIL(there->downs == 1));
-	CU_ASSERT_EQUAL(there->reason, WEFT_DOWN_BROKEN);
+	if (is_refused) {
+		CU_ASSERT_TRUE(SIDES_UNTIL(there->downs == 1));
+		CU_ASSERT_EQUAL(there->reason, WEFT_DOWN_BROKEN);
+	} else {
+		CU_ASSERT_TRUE(SIDES_UNTIL(side_holds(own, 64, 3)));
+		CU_ASSERT_EQUAL(here->downs + there->downs, 0);
+	}
 	CU_ASSERT_TRUE(side_holds(frame.loan->data, 5000, 3));
 	weft_buf_put(frame.loan);
 	side_close(&attacker);
@@ -139,12 +146,20 @@ static void reach_for(enum ibv_wr_opcode what)
 
 static void what_was_given_back_cannot_be_read_again(void)
 {
-	reach_for(IBV_WR_RDMA_READ);
+	reach_for(IBV_WR_RDMA_READ, true);
 }
 
 static void nothing_can_be_written(void)
 {
-	reach_for(IBV_WR_RDMA_WRITE);
+	reach_for(IBV_WR_RDMA_WRITE, true);
+}
+
+static void who_is_trusted_keeps_its_key_and_still_cannot_write(void)
+{
+	side_trusts_peers = true;
+	reach_for(IBV_WR_RDMA_READ, false);
+	side_trusts_peers = true;
+	reach_for(IBV_WR_RDMA_WRITE, true);
 }
 
 static void pass_and_turn(void)
@@ -186,6 +201,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(more_than_its_window_ends_a_path),
 		SUITE_CASE(what_was_given_back_cannot_be_read_again),
 		SUITE_CASE(nothing_can_be_written),
+		SUITE_CASE(who_is_trusted_keeps_its_key_and_still_cannot_write),
 		SUITE_CASE(a_path_that_its_peer_does_not_begin_is_given_up),
 	};
 
