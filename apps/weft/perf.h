@@ -157,6 +157,8 @@ bool perf_network_is_faulty(const struct perf_opts *opts);
 /* This process as the client of a server elsewhere; and as that server, for one client. */
 int perf_network_far(const struct perf_opts *opts, int (*measure)(struct perf_side *side, struct perf_result *result),
 		     struct perf_result *result);
+/* Closes the node of that side, and opens another. */
+int perf_network_anew(struct perf_side *side);
 int perf_network_serve(const struct perf *perf);
 
 /* ---- perf_side.c ---- */

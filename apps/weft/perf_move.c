@@ -4,6 +4,9 @@
  * the break was noticed until the next message arrives. Each message has its number, so that one which is lost, comes
  * twice or out of order ends the test. Two processes: shared memory is cut by the fault driver, and udp goes on; or, with
  * --to, the first of two addresses, which is one of the fault driver.
+ *
+ * Two hosts have two clocks. So the client takes the time from the break until its last question is answered, less what the
+ * server says has passed since that message: too long by the way of one answer, and never too short.
  */
 #include "perf.h"
 
@@ -18,11 +21,12 @@
 /* The server's, which the client asks for. */
 struct arrivals {
 	uint64_t next, wrong;
-	uint64_t moved_ns; /* when the first message came by the other way; 0: none has */
+	uint64_t since_ns; /* the first message came by the other way; 0: none has */
 };
 
 static struct arrivals arrivals;
 static bool has_moved;
+static uint64_t moved_ns;
 
 /* The worker's own lines; those of the runner say other things. */
 static void on_server_line(enum weft_log_level level, const char *component, const char *line, void *user)
@@ -48,15 +52,21 @@ static void on_message(struct weft_rx *rx, void *user)
 	struct perf_side *side = user;
 
 	if (rx->is_request) {
+		arrivals.since_ns = moved_ns ? perf_now() - moved_ns : 0;
 		weft_reply(rx, &arrivals, sizeof arrivals);
+		arrivals = (struct arrivals){0}; /* for the next client */
 		return;
+	}
+	if (!arrivals.next) {
+		has_moved = false;
+		moved_ns = 0;
 	}
 	perf_sink += perf_read(side, rx->data, rx->len_bytes);
 	arrivals.wrong += memcmp(rx->data, &arrivals.next,
 				 rx->len_bytes < sizeof arrivals.next ? rx->len_bytes : sizeof arrivals.next) != 0;
 	arrivals.next++;
-	if (has_moved && !arrivals.moved_ns)
-		arrivals.moved_ns = perf_now();
+	if (has_moved && !moved_ns)
+		moved_ns = perf_now();
 }
 
 static int serve(struct perf_side *side)
@@ -125,7 +135,7 @@ static int ask(struct perf_side *side, struct arrivals *out)
 
 static int move_once(struct perf_side *side, struct weft_histogram *gap_ns)
 {
-	uint64_t broken_ns = 0, sent = 0;
+	uint64_t broken_ns = 0, sent = 0, passed_ns;
 	struct arrivals seen = {0};
 	int rc = perf_side_connect(side);
 
@@ -134,14 +144,18 @@ static int move_once(struct perf_side *side, struct weft_histogram *gap_ns)
 		rc = stream(side, &broken_ns, &sent);
 	if (rc == 0)
 		rc = ask(side, &seen);
+	passed_ns = perf_now() - broken_ns;
 	weft_log_set_sink(NULL, WEFT_LOG_WARN, NULL);
 	if (rc < 0)
 		return rc;
-	if (seen.wrong || seen.next != sent || !seen.moved_ns)
+	if (seen.wrong || seen.next != sent || !seen.since_ns)
 		return weft_set_error(WEFT_EIO, "%llu messages were sent, %llu came, %llu of them out of turn",
 				      (unsigned long long)sent, (unsigned long long)seen.next,
 				      (unsigned long long)seen.wrong);
-	weft_histogram_record(gap_ns, seen.moved_ns > broken_ns ? seen.moved_ns - broken_ns : 0);
+	if (seen.since_ns > passed_ns)
+		return weft_set_error(WEFT_EIO,
+				      "the link had moved before the break: it did not begin on its best way");
+	weft_histogram_record(gap_ns, passed_ns - seen.since_ns);
 	return 0;
 }
 
@@ -175,12 +189,19 @@ static int live_and_move(const struct perf_opts *opts, struct weft_histogram *ga
 	return rc;
 }
 
+/* A new node for each break: a link that has broken often waits long before it goes back. */
 static int measure(struct perf_side *side, struct perf_result *result)
 {
 	struct weft_histogram *gap_ns;
 	int rc = perf_distribution(result, "gap_ns", &gap_ns);
 
-	return rc < 0 ? rc : move_once(side, gap_ns);
+	for (unsigned int i = 0; rc == 0 && i < side->opts->count; i++) {
+		if (i)
+			rc = perf_network_anew(side);
+		if (rc == 0)
+			rc = move_once(side, gap_ns);
+	}
+	return rc;
 }
 
 static int run(const struct perf_opts *opts, struct perf_result *result)

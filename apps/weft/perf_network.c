@@ -150,13 +150,22 @@ int perf_network_far(const struct perf_opts *opts, int (*measure)(struct perf_si
 	return rc;
 }
 
-static int gone; /* 0: it is there, or has not come; 1: it has left; negative: it died */
+int perf_network_anew(struct perf_side *side)
+{
+	const struct perf_opts *opts = side->opts;
+
+	perf_side_close(side);
+	return perf_side_open(side, opts, CLIENT, SERVER, opts->core_client);
+}
+
+static unsigned int nodes_left; /* that the other side opens, one after the other */
+static int gone;                /* 0: it is there, or has not come; 1: it has left; negative: it died */
 
 static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
 {
 	(void)user;
 	if (event == WEFT_PEER_LEFT)
-		gone = 1;
+		gone = --nodes_left == 0;
 	else if (event == WEFT_PEER_LOST)
 		gone = peer->cause ? peer->cause : -WEFT_EPEERRESET;
 }
@@ -175,6 +184,7 @@ int perf_network_serve(const struct perf *perf)
 	struct perf_side side;
 	int rc;
 
+	nodes_left = perf->test == &perf_move ? perf->opts.count : 1;
 	stream_catch_signals();
 	rc = perf_side_open(&side, &perf->opts, SERVER, CLIENT, perf->opts.core_server);
 	if (rc == 0) {
