@@ -17,7 +17,8 @@
 #define PERF_CHANNEL "perf"
 #define PERF_FIGURES 12
 #define PERF_DISTRIBUTIONS 6
-#define PERF_CUT "cut=3000" /* when the best way breaks, for move: frames or packets of the client's */
+/* When the best way breaks, for move: frames or packets of the client's. */
+#define PERF_CUT "cut=3000,notice_us=10000"
 
 struct perf_opts {
 	size_t len_bytes;

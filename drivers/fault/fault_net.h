@@ -15,6 +15,12 @@ struct fault_net {
 	struct weft_net *below;
 	struct fault_spec spec;
 	_Atomic uint64_t calls[FAULT_OP_COUNT];
+	/* For notice_us. */
+	_Atomic bool is_cut;        /* one of its ports; says nothing else, so no order is needed */
+	struct weft_worker *runner; /* NULL: it does not look */
+	struct weft_timer look;
+	void (*cut)(void *user);
+	void *user;
 };
 
 struct fault_net_route {

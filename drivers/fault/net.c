@@ -5,6 +5,7 @@
 #include "fault/fault_net.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <weft/errors.h>
@@ -53,6 +54,17 @@ static void tell(const struct fault_net *net, const char *faults)
 		 (unsigned long long)net->spec.seed);
 }
 
+/* As the driver of a card looks at its line. */
+static void look(struct weft_timer *timer, void *user)
+{
+	struct fault_net *net = user;
+
+	if (atomic_load_explicit(&net->is_cut, memory_order_relaxed))
+		net->cut(net->user);
+	else
+		weft_timer_set(net->runner, timer, weft_worker_now(net->runner) + net->spec.notice_us * 1000);
+}
+
 static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 {
 	struct fault_net *net = calloc(1, sizeof *net);
@@ -73,6 +85,13 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 		return rc;
 	}
 	tell(net, opts->faults);
+	if (net->spec.notice_us && opts->cut) {
+		net->runner = opts->runner;
+		net->cut = opts->cut;
+		net->user = opts->user;
+		weft_timer_init(&net->look, look, net);
+		look(&net->look, net);
+	}
 	*out = (struct weft_net *)(void *)net;
 	return 0;
 }
@@ -81,6 +100,8 @@ static void net_close(struct weft_net **out)
 {
 	struct fault_net *net = net_of(*out);
 
+	if (net->runner)
+		weft_timer_cancel(net->runner, &net->look);
 	net->below_driver->close(&net->below);
 	free(net);
 	*out = NULL;

@@ -4,6 +4,7 @@
  */
 #include "fault/fault_net.h"
 
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -116,6 +117,8 @@ static bool sort(struct fault_net_port *port, struct weft_net_rx *packet)
 	const struct fault_spec *spec = &port->net->spec;
 	uint64_t until_ns = weft_worker_now(port->worker) + spec->delay_us * 1000;
 
+	if (spec->cut && port->came == spec->cut)
+		atomic_store_explicit(&port->net->is_cut, true, memory_order_relaxed);
 	if ((spec->cut && ++port->came > spec->cut) || weft__fault_net_draw(port, spec->drop)) {
 		port->lost++;
 		return false;

@@ -33,6 +33,7 @@ static const struct key {
 	{"delay", PROBABILITY, offsetof(struct fault_spec, delay), 0, 0},
 	{"delay_us", NUMBER, offsetof(struct fault_spec, delay_us), 1, DELAY_US_MAX},
 	{"cut", NUMBER, offsetof(struct fault_spec, cut), 1, UINT64_MAX},
+	{"notice_us", NUMBER, offsetof(struct fault_spec, notice_us), 1, DELAY_US_MAX},
 	{"fail", OPERATION, 0, 0, 0},
 	{"drop", PROBABILITY, offsetof(struct fault_spec, drop), 0, 0},
 	{"duplicate", PROBABILITY, offsetof(struct fault_spec, duplicate), 0, 0},

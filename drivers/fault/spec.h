@@ -22,6 +22,7 @@ struct fault_spec {
 	uint64_t delay_us;
 	uint64_t reorder_by; /* so many others overtake */
 	uint64_t cut;        /* each path, or port of a network, breaks after so many frames or packets; 0: never */
+	uint64_t notice_us;  /* a network looks so often whether it is cut, and then says so; 0: never */
 	uint64_t fail_at[FAULT_OP_COUNT]; /* this call fails; 0: none */
 };
 

@@ -298,11 +298,12 @@ static void ends_close_while_packets_wait(void)
 
 static void a_card_dies_after_so_many(void)
 {
-	open_both(NULL, "cut=5");
+	open_both(NULL, "cut=5,notice_us=100");
 	for (uint32_t i = 0; i < 20; i++)
 		CU_ASSERT_TRUE(send_number(i));
 	CU_ASSERT_TRUE(NODES_UNTIL(node_stats(there).rx_dropped == 15));
 	CU_ASSERT_EQUAL(there->got, 5);
+	CU_ASSERT_TRUE(NODES_UNTIL(there->node->cuts == 1));
 	close_both();
 }
 

@@ -130,6 +130,11 @@ void node_port_close(struct node_port *port)
 		node_driver->port_close(&port->port);
 }
 
+static void count_cut(void *user)
+{
+	((struct node *)user)->cuts++;
+}
+
 void node_open(struct node *node, unsigned int port_count, const unsigned int indices[])
 {
 	struct weft_worker_opts worker_opts;
@@ -151,6 +156,8 @@ void node_open(struct node *node, unsigned int port_count, const unsigned int in
 	opts.address = node_address(at);
 	opts.runner = node->runner;
 	opts.faults = node_faults;
+	opts.cut = count_cut;
+	opts.user = node;
 	CU_ASSERT_EQUAL_FATAL(weft_net_open(node_driver, &opts, &node->net), 0);
 	node_driver->address(node->net, &node->address);
 	for (unsigned int i = 0; i < port_count; i++)

@@ -41,6 +41,7 @@ struct node {
 	struct weft_net_address address;
 	struct node_port ports[NODE_PORTS_MAX];
 	unsigned int port_count;
+	unsigned int cuts; /* how often its net has said that it is cut off */
 };
 
 /* The kind of nets that are opened from now on: "udp4", "udp6", "udpany", "udpany4", "fault+udp", "sim", "dpdk4", "dpdk6", "ud".
