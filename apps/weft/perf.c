@@ -210,7 +210,7 @@ static void settle_network(struct perf *perf)
 		usage_error("--driver '%.40s' makes faults, and is for mix and soak: measure the driver itself",
 			    opts->driver);
 	if (perf->test == &perf_move)
-		opts->faults = PERF_CUT;
+		opts->faults = perf_network_cut(opts);
 	if (opts->networks.security && !opts->network)
 		usage_error("--security is for networks: give --driver, --to or --listen too");
 }

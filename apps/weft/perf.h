@@ -17,8 +17,6 @@
 #define PERF_CHANNEL "perf"
 #define PERF_FIGURES 12
 #define PERF_DISTRIBUTIONS 6
-/* When the best way breaks, for move: frames or packets of the client's. */
-#define PERF_CUT "cut=3000,notice_us=10000"
 
 struct perf_opts {
 	size_t len_bytes;
@@ -158,6 +156,8 @@ bool perf_network_is_faulty(const struct perf_opts *opts);
 /* This process as the client of a server elsewhere; and as that server, for one client. */
 int perf_network_far(const struct perf_opts *opts, int (*measure)(struct perf_side *side, struct perf_result *result),
 		     struct perf_result *result);
+/* The faults by which the best way breaks, for move. */
+const char *perf_network_cut(const struct perf_opts *opts);
 /* Closes the node of that side, and opens another. */
 int perf_network_anew(struct perf_side *side);
 int perf_network_serve(const struct perf *perf);

@@ -50,6 +50,17 @@ void perf_network_to(struct perf_opts *opts, const char *address)
 	opts->network = true;
 }
 
+/* A path counts frames. A card counts the packets that come to the client, each of which acknowledges many. */
+const char *perf_network_cut(const struct perf_opts *opts)
+{
+	const struct weft_net_driver *net = NULL;
+	char name[WEFT_NAME_MAX + 1];
+
+	if (sscanf(opts->networks.peers, SERVER "=%64[^:]", name) == 1)
+		net = weft_net_addresses(name);
+	return net && strcmp(net->name, name) == 0 ? "cut=100,notice_us=10000" : "cut=3000";
+}
+
 void perf_network_node(const struct perf_opts *opts, struct weft_node_opts *node_opts)
 {
 	if (!opts->network) {
