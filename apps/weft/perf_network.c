@@ -58,6 +58,17 @@ static bool takes_faults(const struct perf_opts *opts)
 	return perf_network_is_faulty(opts) || (!opts->faults && strstr(address, "fault+"));
 }
 
+/* A path counts frames. A card counts the packets that come to the client, each of which acknowledges many. */
+const char *perf_network_cut(const struct perf_opts *opts)
+{
+	const struct weft_net_driver *net = NULL;
+	char name[WEFT_NAME_MAX + 1];
+
+	if (sscanf(opts->networks.peers, SERVER "=%64[^:]", name) == 1)
+		net = weft_net_addresses(name);
+	return net && strcmp(net->name, name) == 0 ? "cut=100,notice_us=10000" : "cut=3000";
+}
+
 void perf_network_node(const struct perf_opts *opts, struct weft_node_opts *node_opts)
 {
 	if (!opts->network) {
@@ -158,13 +169,22 @@ int perf_network_far(const struct perf_opts *opts, int (*measure)(struct perf_si
 	return rc;
 }
 
-static int gone; /* 0: it is there, or has not come; 1: it has left; negative: it died */
+int perf_network_anew(struct perf_side *side)
+{
+	const struct perf_opts *opts = side->opts;
+
+	perf_side_close(side);
+	return perf_side_open(side, opts, CLIENT, SERVER, opts->core_client);
+}
+
+static unsigned int nodes_left; /* that the other side opens, one after the other */
+static int gone;                /* 0: it is there, or has not come; 1: it has left; negative: it died */
 
 static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
 {
 	(void)user;
 	if (event == WEFT_PEER_LEFT)
-		gone = 1;
+		gone = --nodes_left == 0;
 	else if (event == WEFT_PEER_LOST)
 		gone = peer->cause ? peer->cause : -WEFT_EPEERRESET;
 }
@@ -183,6 +203,7 @@ int perf_network_serve(const struct perf *perf)
 	struct perf_side side;
 	int rc;
 
+	nodes_left = perf->test == &perf_move ? perf->opts.count : 1;
 	stream_catch_signals();
 	rc = perf_side_open(&side, &perf->opts, SERVER, CLIENT, perf->opts.core_server);
 	if (rc == 0) {

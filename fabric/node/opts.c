@@ -27,6 +27,7 @@ void weft_node_opts_init(struct weft_node_opts *opts, size_t size)
 		.link_idle_ns = UINT64_C(300000000000),
 		.links_max = 256,
 		.channels_max = 1024,
+		.connections_max = 256,
 	};
 }
 
@@ -58,6 +59,8 @@ static int check(const struct weft_node_opts *opts)
 	if (!opts->links_max || !opts->channels_max)
 		return weft_set_error(WEFT_EINVAL, "links_max %u, channels_max %u: a node needs at least one of each",
 				      opts->links_max, opts->channels_max);
+	if (!opts->connections_max)
+		return weft_set_error(WEFT_EINVAL, "connections_max 0: to have none, name no address of verbs");
 	return 0;
 }
 
@@ -134,7 +137,7 @@ int weft__node_opts_take(struct weft_node *node, const struct weft_node_opts *op
 	node->opts.cores = node->cores;
 	node->opts.runtime_dir = node->runtime_dir;
 	node->opts.allowed_uids = node->allowed_uids;
-	node->opts.driver = node->opts.faults = NULL;
+	node->opts.driver = node->opts.faults = node->opts.trust = NULL;
 	node->opts.listen = node->opts.peers = node->opts.security = node->opts.share = NULL;
 	if (opts->hardening && prctl(PR_SET_DUMPABLE, 0) < 0)
 		return weft_set_error(weft_error_from_errno(errno), "hardening: PR_SET_DUMPABLE: %s", strerror(errno));

@@ -47,9 +47,13 @@ static bool has_faulty_network(const struct weft_node_opts *opts)
 static int rail_open(struct weft__rail *rail, struct weft_node *node, const struct weft_node_opts *node_opts,
 		     const char *address)
 {
+	const char *trust = weft__option_or_environment(node_opts ? node_opts->trust : NULL, "WEFT_TRUST");
 	struct weft_device_opts opts;
 	int rc;
 
+	if (trust && strcmp(trust, "job") != 0 && strcmp(trust, "none") != 0)
+		return weft_set_error(WEFT_EINVAL, "trust \"%.20s\" is not known: there are \"none\" and \"job\"",
+				      trust);
 	weft_device_opts_init(&opts, sizeof opts);
 	opts.name = node->name;
 	opts.address = address;
@@ -60,6 +64,8 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 	opts.worker_count = node->opts.worker_count;
 	opts.allowed_uids = node->opts.allowed_uids;
 	opts.allowed_uid_count = node->opts.allowed_uid_count;
+	opts.connections_max = node->opts.connections_max;
+	opts.trusts_peers = trust && strcmp(trust, "job") == 0;
 	opts.events = &weft__rail_events;
 	opts.user = rail;
 	opts.stream_of = weft__network_stream_of;
@@ -235,6 +241,21 @@ int weft__rail_to(const struct weft__opening *opening, const struct weft__networ
 
 /* ---- all of it ---- */
 
+/* Else a worker would refuse peers just when its connections are used up, and datagrams are to take over. */
+static void allow_links_beyond_connections(struct weft_node *node)
+{
+	uint64_t links = node->opts.links_max;
+	bool has_datagrams = false;
+
+	for (unsigned int i = 1; i < node->rail_count; i++)
+		if (node->rails[i].datagrams)
+			has_datagrams = true;
+		else
+			links += node->opts.connections_max;
+	if (has_datagrams)
+		node->opts.links_max = links < UINT32_MAX ? (unsigned int)links : UINT32_MAX;
+}
+
 int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
 {
 	struct weft__opening opening = {
@@ -253,6 +274,8 @@ int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
 					listen_part, &opening);
 	if (rc == 0)
 		rc = weft__book_read(&opening);
+	if (rc == 0)
+		allow_links_beyond_connections(node);
 	return rc;
 }
 

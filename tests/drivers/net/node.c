@@ -134,6 +134,11 @@ void node_port_close(struct node_port *port)
 		node_driver->port_close(&port->port);
 }
 
+static void count_cut(void *user)
+{
+	((struct node *)user)->cuts++;
+}
+
 void node_open(struct node *node, unsigned int port_count, const unsigned int indices[])
 {
 	struct weft_worker_opts worker_opts;
@@ -156,6 +161,8 @@ void node_open(struct node *node, unsigned int port_count, const unsigned int in
 	opts.runner = node->runner;
 	opts.arena = node_arena;
 	opts.faults = node_faults;
+	opts.cut = count_cut;
+	opts.user = node;
 	if (weft_net_open(node_driver, &opts, &node->net) < 0)
 		fprintf(stderr, "%s\n", weft_last_error());
 	CU_ASSERT_PTR_NOT_NULL_FATAL(node->net);
