@@ -7,6 +7,7 @@
 
 #include "channel/channel_private.h"
 #include "link/promise.h"
+#include "path/path.h"
 #include "path/table.h"
 
 #include <stdlib.h>
@@ -42,10 +43,16 @@ static void reap_port(struct weft__station *station, struct weft_port *port)
 		}
 }
 
-static void reap_lent(struct weft__station *station)
+/* Whoever looks for acknowledgements may find more: returns at how many ports. */
+static unsigned int reap_lent(struct weft__station *station)
 {
-	for (unsigned int i = 0; i < station->node->rail_count; i++)
+	unsigned int count = 0;
+
+	for (unsigned int i = 0; i < station->node->rail_count; i++) {
 		reap_port(station, station->ports[i]);
+		count += station->node->rails[i].datagrams && weft__path_has_unread(station->ports[i]);
+	}
+	return count;
 }
 
 static void reap_links(struct weft__station *station)
@@ -93,7 +100,7 @@ static __attribute__((noinline)) unsigned int poll_seldom(struct weft__station *
 	if (weft__errands_wait(&station->errands)) /* the mailbox was full */
 		count += weft__errands_run(station);
 	if (station->cookies_out)
-		reap_lent(station);
+		count += reap_lent(station);
 	if (!weft_list_empty(&station->finished))
 		count += weft__ops_run_finished(station, CALLBACKS_A_TURN);
 	if (!weft_list_empty(&station->events))

@@ -40,6 +40,9 @@ void weft__path_over_init(struct weft__path_over *over, const struct weft_net_dr
 /* For which node a packet knocks, if it does and says so: writes WEFT_NAME_MAX + 1 bytes. Thread: any. */
 bool weft__greeting_wanted(const void *packet, uint32_t len_bytes, char *name);
 
+/* Whether something has come that the next rx goes on with: nothing would wake a worker for it. */
+bool weft__path_has_unread(struct weft_port *port);
+
 /* What a port's engine has counted. */
 void weft__path_describe(struct weft_port *port, struct weft__path_stats *out);
 

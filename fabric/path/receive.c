@@ -394,6 +394,11 @@ static inline __attribute__((always_inline)) void look(struct weft__path_port *p
 		port->awake_ns = now_ns;
 }
 
+bool weft__path_has_unread(struct weft_port *port)
+{
+	return !is_read(weft__port_of(port));
+}
+
 void weft__path_see_to_control(struct weft__path_port *port)
 {
 	if (is_read(port) && !port->handed_up)
