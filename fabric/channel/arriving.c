@@ -8,7 +8,7 @@
  */
 #include "channel/channel_private.h"
 
-#define OPS_LEFT (WEFT__OPS / 4) /* by answers, which wait for as long as peers like */
+#define OPS_LEFT (WEFT__OPS / 4 * 3) /* by answers, which wait for as long as peers like */
 
 /* ---- what the hook said ---- */
 

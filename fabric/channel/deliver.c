@@ -177,6 +177,8 @@ void weft__deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const struct 
 
 	if (promised)
 		weft__promise_used(lane);
+	if (view->calls.place && !lane->answer) /* the hook has come since the message began */
+		weft__arriving_withdraw(lane);
 	if (lane->filled && (op = weft__arriving_finish(lane, frame))) {
 		if (promised)
 			weft__promises_may_feed(view->station);

@@ -84,6 +84,7 @@ struct weft_placement {
  * copied or streamed in pieces of at most 64 KiB between other work, so its done may come after later messages.
  * Over a network of datagrams it is asked, once, when such a message begins, which then goes from its packets to the
  * buffer: that is kept for as long as the sender takes, until it is lost, or until the channel is closed.
+ * A hostile sender can change bytes after the hook has seen them, over any driver: check in done what must be so.
  * Thread: owner.
  */
 typedef int weft_place_fn(const struct weft_rx *rx, size_t total_len_bytes, struct weft_placement *out, void *user);

@@ -336,6 +336,18 @@ static void what_a_hook_has_said_holds_though_it_is_removed(void)
 	}
 }
 
+static void a_hook_that_comes_in_mid_message_is_asked(void)
+{
+	begin(NULL, false);
+	verdict = -WEFT_EAGAIN;
+	connect_to(false);
+	send_a_part();
+	weft_channel_place(pair.far_channel, hook, NULL);
+	expect(0, 0, LARGE);
+	CU_ASSERT_EQUAL(asked, 1);
+	end();
+}
+
 /* ---- peers without manners ---- */
 
 static void nothing_is_written_of_a_message_that_may_not_come(void)
@@ -412,6 +424,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_lost_peer_ends_what_was_placed_and_leaves_what_was_posted),
 		SUITE_CASE(a_message_whose_path_breaks_comes_once_to_the_same_place),
 		SUITE_CASE(what_a_hook_has_said_holds_though_it_is_removed),
+		SUITE_CASE(a_hook_that_comes_in_mid_message_is_asked),
 		SUITE_CASE(nothing_is_written_of_a_message_that_may_not_come),
 		SUITE_CASE(a_message_that_grows_ends_its_link),
 		SUITE_CASE(another_message_under_the_same_number_does_not_get_the_place),
