@@ -53,7 +53,7 @@ static void turn(void)
 	}
 }
 
-/* Two paths, so many of them with bulk. */
+/* Three paths, so many of them with bulk. */
 static void open_all(unsigned int with_bulk)
 {
 	CU_ASSERT_EQUAL_FATAL(weft_clock_virtual_open(1000000000, &side_clock), 0);
@@ -67,7 +67,7 @@ static void open_all(unsigned int with_bulk)
 	CU_ASSERT_EQUAL_FATAL(weft_pool_get(here->pool, PIECE_BYTES, &piece), 0);
 	hub_rest(hub);
 	came_bytes[0] = came_bytes[1] = bulk_paths = 0;
-	for (unsigned int i = 0; i < 2; i++) {
+	for (unsigned int i = 0; i < 3; i++) {
 		CU_ASSERT_EQUAL_FATAL(side_connect(here, far.name, 0, here), 0);
 		CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(turn(), here->ups > i && there->ups > i));
 	}
@@ -128,12 +128,13 @@ static void they_wait_for_one_turn_of_bulk(void)
 	close_all();
 }
 
+/* Urgent messages go by a third one: bulk of their own path would yield to them. */
 static void paths_take_turns_at_the_line(void)
 {
 	open_all(2);
-	(void)ahead_of(1, 0, false);
+	(void)ahead_of(1, 2, false);
 	came_bytes[0] = came_bytes[1] = 0;
-	CU_ASSERT_TRUE(ahead_of(5 * ROUNDS, 0, false) <= 2 * LINE_BYTES);
+	CU_ASSERT_TRUE(ahead_of(5 * ROUNDS, 2, false) <= 2 * LINE_BYTES);
 	CU_ASSERT_TRUE(came_bytes[0] > came_bytes[1] / 2 && came_bytes[1] > came_bytes[0] / 2);
 	close_all();
 }
