@@ -77,11 +77,11 @@ static void *run(void *argument)
 
 	weft_worker_take(inside->runner);
 	weft_worker_take(inside->own.worker);
-	while (!atomic_load_explicit(&inside->stop, memory_order_relaxed)) {
+	do { /* once at least: whoever asks it again and again would keep it from ever having a turn */
 		weft_worker_poll(inside->runner);
 		if (!weft_worker_poll(inside->own.worker))
 			usleep(1);
-	}
+	} while (!atomic_load_explicit(&inside->stop, memory_order_relaxed));
 	return NULL;
 }
 
