@@ -48,6 +48,7 @@ struct dpdk_store {
 	struct rte_mempool *pool;
 	struct weft_segment segment; /* under the pool; no base: that is in DPDK's memory */
 	bool mapped;
+	unsigned int withheld;      /* buffers that are never used, as the device does not reach them */
 	struct rte_mempool *pieces; /* buffers without bytes of their own; NULL: nothing is attached */
 	struct dpdk_holds *holds[WEFT_NET_PORTS_MAX];
 	struct dpdk_store *next; /* of earlier nets of this device */

@@ -223,6 +223,7 @@ int weft__dpdk_pool_open(struct dpdk_net *net, const struct rte_eth_dev_info *in
 		keep_within_reach(device->pool);
 	else
 		rte_mempool_obj_iter(device->pool, shift, (void *)shift_of(net));
+	store->withheld = rte_mempool_in_use_count(store->pool);
 	if (device->memory.reach != REACH_EAL)
 		try_pieces(device, info);
 	return 0;
@@ -231,8 +232,8 @@ int weft__dpdk_pool_open(struct dpdk_net *net, const struct rte_eth_dev_info *in
 /* A device that is stopped and not closed may keep buffers, and even receive into them, as virtio does. */
 static bool is_needed(const struct dpdk_device *device, const struct dpdk_store *store)
 {
-	return !device->probed &&
-	       ((store->pool && !rte_mempool_full(store->pool)) || (store->pieces && !rte_mempool_full(store->pieces)));
+	return !device->probed && ((store->pool && rte_mempool_in_use_count(store->pool) > store->withheld) ||
+				   (store->pieces && !rte_mempool_full(store->pieces)));
 }
 
 void weft__dpdk_pool_unmap(struct dpdk_device *device)
