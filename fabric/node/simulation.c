@@ -209,8 +209,8 @@ int weft_simulation_node_open(struct weft_simulation *simulation, const struct w
 			      struct weft_node **out)
 {
 	struct weft_node_opts own;
-	const char **from_environment[] = {&own.runtime_dir, &own.faults, &own.listen,    &own.peers,
-					   &own.security,    &own.share,  &own.congestion};
+	const char **from_environment[] = {&own.runtime_dir, &own.faults, &own.listen,     &own.peers,
+					   &own.security,    &own.share,  &own.congestion, &own.trust};
 
 	if (!opts || opts->size != sizeof *opts || !opts->name)
 		return weft_set_error(WEFT_EINVAL,
