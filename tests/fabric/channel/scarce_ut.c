@@ -218,7 +218,7 @@ static void what_cannot_be_had_keeps_nobody_from_what_can(void)
 	open_scarce(&pair, &keeper);
 	CU_ASSERT_TRUE_FATAL(
 		PAIR_UNTIL(&pair, weft_loan_get(pair.near_worker, 2 * LIMIT_BYTES, &large) == -WEFT_ENOMEM));
-	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_loan_get(pair.near_worker, 2 * LIMIT_BYTES, &large) == -WEFT_ENOMEM) &
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_loan_get(pair.near_worker, 2 * LIMIT_BYTES, &large) == -WEFT_ENOMEM) &&
 						 (weft_loan_get(pair.near_worker, 4 * MIB, &loan) == 0)));
 	if (loan)
 		weft_loan_release(loan);

@@ -105,7 +105,9 @@ static void count_line(enum weft_log_level level, const char *component, const c
 {
 	(void)level;
 	(void)user;
-	lines += strcmp(component, "node") == 0 && strstr(line, "degraded udp: receive buffers have 100000");
+	if (strcmp(component, "node") == 0 &&
+	    strstr(line, "degraded udp: receive buffers have 100000")) /* other threads log, too */
+		lines++;
 }
 
 /* Two of them, as one is for the loopback of each family. */

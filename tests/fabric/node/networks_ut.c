@@ -230,7 +230,9 @@ static unsigned int looked_here;
 static void count_looks(enum weft_log_level level, const char *component, const char *line, void *user)
 {
 	(void)level, (void)user;
-	looked_here += strcmp(component, "link") == 0 && strstr(line, "peer far error WEFT_ECONNREFUSED") != NULL;
+	if (strcmp(component, "link") == 0 &&
+	    strstr(line, "peer far error WEFT_ECONNREFUSED") != NULL) /* other threads log, too */
+		looked_here++;
 }
 
 /* It is elsewhere both times, and looked for here each time. */
