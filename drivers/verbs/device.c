@@ -20,7 +20,7 @@ static int check_device(struct verbs_device *device)
 
 	if (ibv_query_device(device->context, &device->attr))
 		return weft__verbs_error("the device does not say what it can do");
-	device->windows_alone = device->attr.vendor_id == SOFTWARE_VENDOR;
+	device->is_software = device->attr.vendor_id == SOFTWARE_VENDOR;
 	if (device->opts.trusts_peers) {
 		weft_log(WEFT_LOG_INFO, "verbs", "device %s trust job action peers may read whole segments", name);
 		return 0;

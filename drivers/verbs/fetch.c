@@ -1,14 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Loans of peers: our device reads them into buffers of our own, in pieces, those of several in turns.
+ * Loans of peers: our device reads them into buffers of our own, in pieces, those of several in turns. A queue pair keeps
+ * its order, so urgent messages of both ends wait for all pieces that were asked for: while there are such, that is one short one.
  */
 #include "verbs/verbs.h"
+
+static uint32_t piece_bytes(const struct verbs_incoming *incoming)
+{
+	if (!incoming->path->short_reads || incoming->read.frame.class_ == WEFT_CLASS_EXPRESS)
+		return VERBS_READ_BYTES;
+	/* To a device of software each packet is as much work as a message. */
+	return incoming->path->device->is_software ? VERBS_PACKET_BYTES : VERBS_SHORT_READ_BYTES;
+}
 
 static void ask(struct verbs_incoming *incoming)
 {
 	struct verbs_path *path = incoming->path;
 	uint64_t left = incoming->read.lend.len_bytes - incoming->asked_bytes;
-	uint32_t len = left < VERBS_READ_BYTES ? (uint32_t)left : VERBS_READ_BYTES;
+	uint32_t len = left < piece_bytes(incoming) ? (uint32_t)left : piece_bytes(incoming);
 	struct ibv_send_wr *request = weft__verbs_request(path, VERBS_REQUEST_READ,
 							  (unsigned int)(incoming - path->port->incoming), true);
 
@@ -23,14 +32,15 @@ static void ask(struct verbs_incoming *incoming)
 	incoming->asked_bytes += len;
 	incoming->reads++;
 	path->reads++;
+	path->short_reads -= path->short_reads > 0;
 }
 
 static void ask_more(struct verbs_path *path)
 {
 	struct weft_list *first;
 
-	while (path->reads < VERBS_READS && !path->broken && weft__verbs_has_room(path, VERBS_READS) &&
-	       (first = weft_list_pop_front(&path->fetching))) {
+	while (path->reads < (path->short_reads ? 1 : VERBS_READS) && !path->broken &&
+	       weft__verbs_has_room(path, VERBS_READS) && (first = weft_list_pop_front(&path->fetching))) {
 		struct verbs_incoming *incoming = WEFT_CONTAINER_OF(first, struct verbs_incoming, in_fetching);
 
 		ask(incoming);

@@ -75,7 +75,7 @@ static void open_window(struct verbs_path *path, struct verbs_lent *lent, struct
 			const struct weft_tx_frame *frame)
 {
 	struct ibv_send_wr *request = weft__verbs_request(path, VERBS_REQUEST_SEND, VERBS_NO_SLOT,
-							  path->device->windows_alone);
+							  path->device->is_software);
 
 	lent->key = ibv_inc_rkey(lent->window->rkey);
 	request->opcode = IBV_WR_BIND_MW;
@@ -110,7 +110,7 @@ int weft__verbs_lend(struct verbs_path *path, const struct weft_tx_frame *frame,
 		port->stats.full++;
 		return -WEFT_EAGAIN;
 	}
-	if (!path->mine.no_windows && path->device->windows_alone && path->posted != path->retired) {
+	if (!path->mine.no_windows && path->device->is_software && path->posted != path->retired) {
 		if (path->unsignalled) /* whose end would never be told */
 			weft__verbs_say(path, VERBS_NOTHING, 0, 0);
 		return -WEFT_EAGAIN;

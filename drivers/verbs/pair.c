@@ -94,7 +94,7 @@ int weft__verbs_path_join(struct verbs_path *path)
 		return weft__verbs_error("no way to the peer's queue pair");
 	attr.sq_psn = path->mine.packet_number;
 	attr.max_rd_atomic = READS_AT_ONCE;
-	attr.timeout = path->device->windows_alone ? ACK_TIMEOUT_SOFT : ACK_TIMEOUT;
+	attr.timeout = path->device->is_software ? ACK_TIMEOUT_SOFT : ACK_TIMEOUT;
 	attr.retry_cnt = RETRIES;
 	attr.rnr_retry = READER_LATE_FOREVER;
 	return ibv_modify_qp(path->qp, &attr, mask) ? weft__verbs_error("a queue pair cannot send") : 0;
@@ -133,7 +133,7 @@ void weft__verbs_stop(struct verbs_path *path)
 	weft_timer_init(&path->timer, waited, path);
 	weft_timer_set(runner, &path->timer,
 		       weft_clock_now(weft_worker_clock(runner)) +
-			       (path->device->windows_alone ? STOP_SOFT_NS : STOP_NS));
+			       (path->device->is_software ? STOP_SOFT_NS : STOP_NS));
 }
 
 void weft__verbs_bury(struct verbs_path *path)

@@ -165,6 +165,8 @@ static bool take_frame(struct verbs_path *path, struct weft_rx_frame *frame, boo
 		return false;
 	}
 	stream = port->device->opts.stream_of(read.frame.meta, read.frame.class_);
+	if (read.frame.kind == VERBS_DATA && read.frame.class_ == WEFT_CLASS_EXPRESS && stream < VERBS_STREAM_ANSWERS)
+		path->short_reads = VERBS_SHORT_READS;
 	if (read.frame.kind == VERBS_LEND || must_wait(path, stream)) {
 		incoming = incoming_new(path, &read, stream);
 		if (!incoming)

@@ -120,6 +120,12 @@ static int put_loan(struct verbs_path *path, enum weft_class class_, const struc
 	return 0;
 }
 
+static void note_urgent(struct verbs_path *path, enum weft_class class_, unsigned int flags)
+{
+	if (class_ == WEFT_CLASS_EXPRESS && !(flags & WEFT_TX_CONTROL))
+		path->short_reads = VERBS_SHORT_READS;
+}
+
 /* Sends what is in packets, or holds it back. */
 static void settle(struct verbs_path *path, unsigned int flags)
 {
@@ -143,6 +149,8 @@ int weft__verbs_send(struct weft_path *base, enum weft_class class_, uint64_t me
 	if (len_bytes > VERBS_INLINE_MAX)
 		return -WEFT_EMSGSIZE;
 	rc = put_data(path, class_, meta, NULL, 0, data, len_bytes);
+	if (rc == 0)
+		note_urgent(path, class_, flags);
 	settle(path, flags);
 	return rc;
 }
@@ -173,6 +181,8 @@ unsigned int weft__verbs_tx(struct weft_path *base, enum weft_class class_, cons
 		taken++;
 	if (rc < 0 && why)
 		*why = rc;
+	if (taken && !frames->loan)
+		note_urgent(path, class_, flags);
 	settle(path, flags);
 	return taken;
 }

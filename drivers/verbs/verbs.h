@@ -33,9 +33,12 @@
 #define VERBS_INCOMING 2048u /* of a port: loans that are read or held, and small data behind them */
 #define VERBS_READ_BYTES (256u << 10)
 #define VERBS_READS 4u /* of a path under way */
+#define VERBS_SHORT_READ_BYTES (16u << 10)
+#define VERBS_SHORT_READS 32u /* after each urgent message */
 #define VERBS_BURST 32u
 #define VERBS_BATCH 32u /* work requests that go out with one ring of the doorbell */
 #define VERBS_STREAMS 130u
+#define VERBS_STREAM_ANSWERS 64u /* from here on: what is said of the peer's lanes, credits above all */
 #define VERBS_STREAM_ALONE 128u
 #define VERBS_BUCKETS 64u
 #define VERBS_HOME_MAX 16384u /* loans of a port that are out, or home and not reaped */
@@ -82,7 +85,7 @@ struct verbs_device {
 	struct ibv_device_attr attr;
 	/* Linux's software device: when it sends something again after a loss, it opens windows behind it once more and fails.
 	 * So they are opened when nothing is under way. */
-	bool windows_alone;
+	bool is_software;
 	/* By the ids of segments. The runner registers, workers look up; see memory.c. */
 	_Atomic(struct ibv_mr *) regions[VERBS_SEGMENTS];
 	_Atomic uint64_t wanted[VERBS_SEGMENTS / 64];
@@ -178,6 +181,7 @@ struct verbs_path {
 	unsigned int places; /* of the port's incoming */
 	uint16_t held_of[VERBS_STREAMS];
 	unsigned int reads;
+	unsigned int short_reads; /* so many more are short and one at a time, for the sake of urgent messages */
 	uint64_t incoming_bytes;
 	struct verbs_slot *open;  /* a packet that is being filled */
 	unsigned int packets;     /* slots that it has, to send from */
