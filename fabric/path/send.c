@@ -72,7 +72,7 @@ static void note_urgent(struct weft__path *path, enum weft_class class_, unsigne
 	if (class_ != WEFT_CLASS_EXPRESS || flags & WEFT_TX_CONTROL)
 		return;
 	port->urgent_ns = weft_worker_now(port->worker);
-	weft__yield_to(&path->yield, port->urgent_ns);
+	weft__yield_to(&path->yield, &path->recovery, port->urgent_ns);
 }
 
 /* ---- small ones ---- */

@@ -7,7 +7,9 @@
 #include "path/limits.h"
 
 #define REMEMBERED_NS UINT64_C(100000000) /* a pause of urgent messages after which the window is found anew */
-/* Round trips may be long for what no sender can help, such as slow handlers: bulk keeps half a gigabit a second. */
+/* Round trips may be long for what no sender can help, such as slow handlers: bulk keeps half a gigabit a second, or on
+ * slower ways a part of what they carry. */
+#define LEAST_PART 16u
 #define LEAST_NS_A_BYTE 16u
 /* Drivers of coarse times are those that want many packets in a call: 31 kB over udp, one packet over dpdk. */
 #define GRANULARITY_NS_A_BYTE 32u
@@ -20,11 +22,12 @@ static uint32_t least_bytes(const struct weft__recovery *recovery)
 	return batch_bytes > packet_bytes ? batch_bytes : packet_bytes;
 }
 
-void weft__yield_to(struct weft__yield *yield, uint64_t now_ns)
+void weft__yield_to(struct weft__yield *yield, const struct weft__recovery *recovery, uint64_t now_ns)
 {
 	if (now_ns > yield->until_ns + REMEMBERED_NS)
 		yield->window_bytes = 0;
-	yield->until_ns = now_ns + WEFT__LIVELY_NS;
+	yield->until_ns = now_ns + WEFT__LIVELY_NS +
+			  2 * recovery->smoothed_rtt_ns; /* the next may wait for an answer */
 }
 
 void weft__yield_heard(struct weft__yield *yield, const struct weft__recovery *recovery, uint32_t flying_bytes)
@@ -50,7 +53,9 @@ uint32_t weft__yield_window(const struct weft__yield *yield, const struct weft__
 {
 	uint64_t kept_bytes = recovery->smoothed_rtt_ns / LEAST_NS_A_BYTE;
 
-	if (!yield->window_bytes || now_ns >= yield->until_ns || kept_bytes > WEFT__FLIGHT_BYTES)
+	if (!yield->window_bytes || now_ns >= yield->until_ns)
 		return UINT32_MAX;
+	if (kept_bytes > recovery->congestion.at.window_bytes / LEAST_PART)
+		kept_bytes = recovery->congestion.at.window_bytes / LEAST_PART;
 	return yield->window_bytes > kept_bytes ? yield->window_bytes : (uint32_t)kept_bytes;
 }

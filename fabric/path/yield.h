@@ -16,7 +16,7 @@ struct weft__yield {
 };
 
 /* An urgent message was sent. */
-void weft__yield_to(struct weft__yield *yield, uint64_t now_ns);
+void weft__yield_to(struct weft__yield *yield, const struct weft__recovery *recovery, uint64_t now_ns);
 /* An acknowledgement was seen to, before which so much of the normal class was under way. */
 void weft__yield_heard(struct weft__yield *yield, const struct weft__recovery *recovery, uint32_t flying_bytes);
 /* Bytes that may be under way, but for a single packet; UINT32_MAX: any. */
