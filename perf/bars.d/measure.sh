@@ -83,7 +83,7 @@ bar()
 # ratio OVER UNDER: nothing where one of them is missing.
 ratio()
 {
-	awk "BEGIN { if ($2 > 0) printf \"%.3f\", ($1) / ($2) }"
+	[ -z "$1" ] || [ -z "$2" ] || awk "BEGIN { if ($2 > 0) printf \"%.3f\", ($1) / ($2) }"
 }
 
 # figure FIELD TEST ARGUMENT...: one field of one test's JSON.

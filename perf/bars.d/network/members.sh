@@ -8,6 +8,7 @@ memif="socket=$dpdk_scratch/memif,socket-abstract=no"
 # member HOST CORE ADDRESS: in the background of this subshell.
 member()
 {
+	: >"$members_scratch/$1.said"
 	WEFT_RUNTIME_DIR=$members_scratch/$1 WEFT_SECURITY=none timeout 120 taskset -c "$2" "$weft" share "$3" \
 		2>"$members_scratch/$1.said" &
 	until grep -q 'is shared' "$members_scratch/$1.said"; do
@@ -32,6 +33,7 @@ through_members()
 	WEFT_DPDK_DEVICE=$near_device member near 0 "$1" && WEFT_DPDK_DEVICE=$far_device member far 1 "$2" || exit 1
 	to=member:${2#*:}
 	shift 2
+	: >"$members_scratch/server"
 	leaf far "$weft" perf --listen member: --cores 0,1 "$@" 2>"$members_scratch/server" &
 	until grep -q 'listens on' "$members_scratch/server"; do sleep 0.05; done
 	leaf near "$weft" perf --json --duration "$seconds" --to "$to" --cores 0,1 "$@"
