@@ -113,7 +113,7 @@ static void talk(const char *listen, const char *share)
 	/* Which worker answers is drawn for each that asks. */
 	CU_ASSERT_TRUE(PATIENCE_UNTIL(visit(&opts),
 				      atomic_load_explicit(&served, memory_order_relaxed) == (1u << WORKERS) - 1));
-	weft_node_close(&far);
+	weft_node_close(&(struct weft_node *){far}); /* its workers read far until they have ended */
 	CU_ASSERT_EQUAL(atomic_load_explicit(&wrong, memory_order_relaxed), 0);
 	CU_ASSERT_EQUAL(rmdir(near_dir) | rmdir(far_dir), 0);
 }
