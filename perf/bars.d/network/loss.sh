@@ -32,7 +32,7 @@ simulated_with_all_faults()
 incast()
 {
 	"$build/tests/fabric/path/incast_ut" messages_share_the_line | awk -v field="$1" '
-		match($0, /[0-9.]+ of the line/) { share = substr($0, RSTART) + 0; if (!least || share < least) least = share }
+		match($0, /[0-9][0-9.]* of the line/) { share = substr($0, RSTART) + 0; if (!least || share < least) least = share }
 		match($0, /p99 [0-9]+/) { waits = substr($0, RSTART + 4) / 25000; if (waits > most) most = waits }
 		END { if (least) print field == "line" ? least : most }'
 }
