@@ -348,6 +348,11 @@ static int make_tables(struct weft__station *station)
 	    !weft__names_init(&station->named_links, station->node->opts.links_max) ||
 	    !weft__names_init(&station->askers, station->node->opts.links_max))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a worker");
+	if (!station->node->simulation) { /* so that no message waits for a page */
+		memset(station->ops, 0, WEFT__OPS * sizeof *station->ops);
+		memset(station->loans, 0, WEFT__LOANS * sizeof *station->loans);
+		memset(station->calls, 0, WEFT__CALLS * sizeof *station->calls);
+	}
 	station->free_op_count = WEFT__OPS;
 	station->free_loan_count = WEFT__LOANS;
 	station->free_call_count = WEFT__CALLS;

@@ -52,7 +52,8 @@ static int check_opts(const struct weft_worker_opts *given, struct weft_worker_o
 
 static void init(struct weft_worker *worker, const struct weft_worker_opts *opts)
 {
-	memset(worker, 0, offsetof(struct weft_worker, wheel));
+	/* No turn waits for a page of its wheel; simulated workers are many, and have time. */
+	memset(worker, 0, opts->without_fds ? offsetof(struct weft_worker, wheel) : sizeof *worker);
 	strncpy(worker->name, opts->name, sizeof worker->name - 1);
 	worker->user = opts->user;
 	worker->clock = opts->clock;
