@@ -89,7 +89,7 @@ struct weft_sender {
 	struct weft__request_slot *requests; /* made at the first request */
 	uint32_t request_free, requests_out;
 	unsigned int lane_count;
-	struct weft__tx_lane lanes[WEFT_CHANNEL_LANES_MAX];
+	struct weft__tx_lane lanes[]; /* lane_count */
 };
 
 /* A buffer being filled or sent, or a received message that is kept or waits for a taker. */

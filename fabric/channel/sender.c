@@ -21,7 +21,7 @@ static void init_lists(struct weft_sender *sender)
 	weft_list_init(&sender->in_events);
 	weft_list_init(&sender->in_blocked);
 	weft_list_init(&sender->in_requesters);
-	for (unsigned int i = 0; i < WEFT_CHANNEL_LANES_MAX; i++) {
+	for (unsigned int i = 0; i < sender->lane_count; i++) {
 		weft_list_init(&sender->lanes[i].unacked);
 		weft_list_init(&sender->lanes[i].dirty);
 		weft_list_init(&sender->lanes[i].staged);
@@ -70,7 +70,7 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 	if (!view)
 		return weft_set_error(WEFT_EINVAL, "channel \"%s\" has not reached this worker: give it a turn first",
 				      channel->name);
-	sender = calloc(1, sizeof *sender);
+	sender = calloc(1, sizeof *sender + channel->opts.lanes * sizeof *sender->lanes);
 	if (!sender)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a sender to \"%s\"", peer);
 	sender->station = station;
