@@ -20,6 +20,7 @@
 
 #define WEFT__RX_BURST 32
 #define WEFT__STATIONS_MAX 64
+#define WEFT__UNBLOCK_FIRST_NS UINT64_C(20000) /* until what a driver refused is tried again */
 #define WEFT__OPS 4096
 #define WEFT__LOANS 2048
 #define WEFT__LINK_LOANS 256 /* of the loans: for peers that have none */
@@ -160,6 +161,8 @@ struct weft__station *weft__station_of(struct weft_worker *worker);
 int weft__station_grow(struct weft__station *station, size_t len_bytes);
 /* Whether its memory runs out and no more is to be had: what it lends should come home soon. */
 bool weft__station_is_short(const struct weft__station *station);
+/* With its first memory. Thread: init. */
+int weft__station_open_pool(struct weft__station *station);
 /* A driver had no buffer. */
 void weft__station_more_memory(void *port_user, size_t len_bytes);
 /* Senders that the driver refused are tried again soon. */
