@@ -1,12 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # libweft.so from the object files of the layers, and what `cmake --install` puts where.
 
-set(WEFT_LAYERS weft_base weft_numa weft_drivers)
-foreach(layer weft_fabric weft_core_services)
-  if(TARGET ${layer})
-    list(APPEND WEFT_LAYERS ${layer})
-  endif()
-endforeach()
+set(WEFT_LAYERS weft_base weft_numa weft_drivers weft_fabric)
 
 set(WEFT_SYMBOL_MAP "${PROJECT_SOURCE_DIR}/fabric/libweft.map")
 add_library(weft SHARED)
@@ -26,6 +21,21 @@ if(NOT WEFT_SANITIZE)
 endif()
 weft_link_time_optimise(weft)
 
+# weft_library_above(NAME OBJECTS): libweft-NAME.so, or weft::NAME, which uses libweft.so as any program does.
+function(weft_library_above name objects)
+  add_library(weft_${name} SHARED)
+  add_library(weft::${name} ALIAS weft_${name})
+  target_link_libraries(weft_${name} PUBLIC weft PRIVATE ${objects})
+  target_include_directories(weft_${name} INTERFACE "$<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/core_services/include>")
+  target_link_options(weft_${name} PRIVATE "LINKER:--version-script=${WEFT_SYMBOL_MAP}" "LINKER:--as-needed"
+                      "LINKER:-Bsymbolic-functions")
+  set_target_properties(weft_${name} PROPERTIES OUTPUT_NAME weft-${name} EXPORT_NAME ${name} VERSION ${PROJECT_VERSION}
+                        SOVERSION 0 LINKER_LANGUAGE C INSTALL_RPATH "\$ORIGIN")
+  weft_link_time_optimise(weft_${name})
+  install(TARGETS weft_${name} EXPORT weft-targets LIBRARY DESTINATION "${CMAKE_INSTALL_LIBDIR}")
+endfunction()
+weft_library_above(control weft_core_services)
+
 include(CMakePackageConfigHelpers)
 set(WEFT_CMAKE_DIR "${CMAKE_INSTALL_LIBDIR}/cmake/weft")
 configure_package_config_file("${PROJECT_SOURCE_DIR}/.cmake/weft-config.cmake.in" weft-config.cmake
@@ -37,7 +47,7 @@ string(REGEX REPLACE "/$" "" WEFT_PC_TO_PREFIX "${WEFT_PC_TO_PREFIX}")
 configure_file("${PROJECT_SOURCE_DIR}/.cmake/weft.pc.in" weft.pc @ONLY)
 
 install(TARGETS weft EXPORT weft-targets LIBRARY DESTINATION "${CMAKE_INSTALL_LIBDIR}")
-foreach(layer ${WEFT_LAYERS})
+foreach(layer ${WEFT_LAYERS} weft_core_services)
   install(TARGETS ${layer} FILE_SET public_headers DESTINATION "${CMAKE_INSTALL_INCLUDEDIR}")
 endforeach()
 install(EXPORT weft-targets NAMESPACE weft:: DESTINATION "${WEFT_CMAKE_DIR}")

@@ -6,11 +6,17 @@ pkg_check_modules(CUNIT REQUIRED IMPORTED_TARGET cunit)
 add_subdirectory(support)
 
 # weft_unit_test(NAME_ut LAYER [SOURCES file...] [LABELS label...]): one program from NAME_ut.c; LAYER is the highest
-# layer it tests (base, numa, drivers or fabric).
+# layer it tests (base, numa, drivers, fabric or core_services).
 set(WEFT_TEST_LAYERS_base weft_base)
 set(WEFT_TEST_LAYERS_numa weft_base weft_numa)
 set(WEFT_TEST_LAYERS_drivers weft_base weft_numa weft_drivers)
 set(WEFT_TEST_LAYERS_fabric weft_base weft_numa weft_drivers weft_fabric)
+# An archive, so that a test links only the parts that it uses.
+add_library(weft_test_services STATIC $<TARGET_OBJECTS:weft_core_services>)
+target_include_directories(weft_test_services INTERFACE "${PROJECT_SOURCE_DIR}/core_services"
+                           "${PROJECT_SOURCE_DIR}/core_services/include")
+target_link_libraries(weft_test_services INTERFACE weft_messages m)
+set(WEFT_TEST_LAYERS_core_services ${WEFT_TEST_LAYERS_fabric} weft_test_services)
 function(weft_unit_test name layer)
   cmake_parse_arguments(arg "" "" "SOURCES;LABELS" ${ARGN})
   add_executable(${name} ${name}.c ${arg_SOURCES})
@@ -23,6 +29,8 @@ endfunction()
 add_subdirectory(numa)
 add_subdirectory(drivers)
 add_subdirectory(fabric)
+add_subdirectory(core_services)
+add_subdirectory(sim)
 add_subdirectory(fuzz)
 add_subdirectory(lint)
 add_subdirectory(apps)

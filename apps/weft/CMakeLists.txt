@@ -11,6 +11,6 @@ add_executable(weft_cli main.c arguments.c say.c info.c info_hardware.c info_sys
 file(RELATIVE_PATH weft_bin_to_lib "/${CMAKE_INSTALL_BINDIR}" "/${CMAKE_INSTALL_LIBDIR}")
 set_target_properties(weft_cli PROPERTIES OUTPUT_NAME weft INSTALL_RPATH "\$ORIGIN/${weft_bin_to_lib}")
 target_compile_definitions(weft_cli PRIVATE WEFT_VERSION_TEXT="${PROJECT_VERSION}")
-target_link_libraries(weft_cli PRIVATE weft::weft weft_floor PkgConfig::JANSSON)
+target_link_libraries(weft_cli PRIVATE weft::weft weft::control weft_floor PkgConfig::JANSSON)
 install(TARGETS weft_cli RUNTIME DESTINATION "${CMAKE_INSTALL_BINDIR}")
 install(FILES completion.bash DESTINATION "${CMAKE_INSTALL_DATADIR}/bash-completion/completions" RENAME weft)

@@ -49,7 +49,11 @@ WEFT_BEGIN_DECLS
 	X(ETRUNCATED, 2005, "the message was longer than the buffer")                   \
 	X(EUNREACHABLE, 2006, "no path to the peer")                                    \
 	X(ECLOSED, 2007, "closed")                                                      \
-	X(ENOCHANNEL, 2008, "the peer has no such channel")
+	X(ENOCHANNEL, 2008, "the peer has no such channel")                             \
+	X(ECONFLICT, 2009, "it is not as the change expected it")                       \
+	X(ECOMPACTED, 2010, "that revision is no longer kept")                          \
+	X(ESTALE, 2011, "the member hears no leader; what it has may be old")           \
+	X(EEXPIRED, 2012, "the session or lease has ended")
 
 enum weft_error {
 #define WEFT_ERROR_ENUM(name, number, text) WEFT_##name = (number),

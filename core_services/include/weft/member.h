@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A member of a cluster: it agrees with the others by Raft, remembers on its disk, and serves configuration and registry to
+ * the processes of its machine. weftd is this and little more. In libweft-control.so.
+ *
+ * A member has a node of its own, with one worker: the runner, which the thread that opens it turns. Bind that thread to the
+ * control core first; the threads that do its slow work inherit the binding. No other worker ever waits for any of them.
+ */
+#ifndef WEFT_MEMBER_H
+#define WEFT_MEMBER_H
+
+#include <weft/node.h>
+
+WEFT_BEGIN_DECLS
+
+struct weft_member;
+
+enum weft_member_role {
+	WEFT_MEMBER_AUTO,    /* a voter when one is wanted, else a learner */
+	WEFT_MEMBER_VOTER,   /* counts for majorities, and may lead */
+	WEFT_MEMBER_LEARNER, /* has all that voters have, and no say */
+	WEFT_MEMBER_CLIENT,  /* only serves its machine: needs no disk, and is never made a voter */
+};
+
+enum weft_member_profile {
+	WEFT_PROFILE_DEFAULT, /* heartbeat 50 ms, election after 300 to 600 ms */
+	WEFT_PROFILE_METAL,   /* 10 ms, 50 to 100 ms: for control cores that nothing else runs on */
+};
+
+/* What can be changed while a member runs. The first two count while it leads: give all members the same. */
+struct weft_member_policy {
+	unsigned int voters;   /* wanted: 1, 3, 5 or 7; default 3 */
+	uint64_t replace_ns;   /* a voter that is silent for so long gives its place to a learner; default 60 s */
+	unsigned int priority; /* 0 to 255: of the voters that are well, one with the highest leads; default 0 */
+	uint64_t
+		snapshot_bytes; /* of log after which a snapshot is taken, if the last one is no longer; default 64 MiB */
+};
+
+struct weft_member_opts {
+	size_t size;
+	const char *cluster; /* [A-Za-z0-9._-], at most 32; default $WEFT_CLUSTER, else "weft" */
+	/* Its node: name (required, the only one in the cluster), listen, security, idle, allowed_uids and so on. worker_count
+	 * is ignored */
+	const struct weft_node_opts *node;
+	const char *advertise; /* "NET:ADDRESS+...": where others reach it; default: where it listens */
+	const char *zone;      /* rack or room, for picks by locality; at most 32 bytes; default none */
+	const char *data_dir;  /* NULL: it remembers nothing, and is a new member at each start */
+	enum weft_member_role role;
+	enum weft_member_profile profile;
+	/* So many new members that find each other, and no cluster, begin one. More than half of all that have this set, or
+	 * there may be two. Default 0: it only joins */
+	unsigned int founders;
+	uint64_t grace_ns; /* for which the sessions of a member's processes outlive it; default 5 s */
+	struct weft_member_policy policy;
+};
+
+/* Fills in the defaults. Thread: any. */
+WEFT_API void weft_member_opts_init(struct weft_member_opts *opts, size_t size);
+/* Whether they could be opened with, as far as that is known without trying. Borrows. -WEFT_EINVAL. Thread: any. */
+WEFT_API int weft_member_opts_check(const struct weft_member_opts *opts);
+
+/*
+ * Reads what it remembers, which may take seconds, and opens its node. Keeps what opts points to until close. Gives.
+ * Errors of weft_node_open; -WEFT_EBUSY (another has the directory), -WEFT_EIO (it is damaged), -WEFT_EVERSION, -WEFT_EINVAL (it
+ * is another member's). Thread: the caller becomes owner.
+ */
+WEFT_API int weft_member_open(const struct weft_member_opts *opts, struct weft_member **out);
+/* Ends it at once; it stays in the cluster's list. Sets *member to NULL. Not inside a callback. Thread: owner. */
+WEFT_API void weft_member_close(struct weft_member **member);
+
+/* The runner: turn it (weft_worker_turn), and add timers and descriptors at will. Borrowed until close. Thread: any. */
+WEFT_API struct weft_worker *weft_member_worker(struct weft_member *member);
+/* Where others reach it; "" if only on this machine. Borrowed until close. Thread: any. */
+WEFT_API const char *weft_member_address(const struct weft_member *member);
+
+/*
+ * Where another member may be: "NET:ADDRESS", "NAME=NET:ADDRESS+...", or the NAME of one on this machine. It is greeted for as
+ * long as this one has no leader; its own address and repeated ones do no harm. Copies. -WEFT_EINVAL, -WEFT_EACCES, -WEFT_ENODEV,
+ * -WEFT_ENOMEM. Thread: owner.
+ */
+WEFT_API int weft_member_seed(struct weft_member *member, const char *seed);
+/* Copies. -WEFT_EINVAL. Thread: owner. */
+WEFT_API int weft_member_set_policy(struct weft_member *member, const struct weft_member_policy *policy);
+/* Hands leadership over, finishes what it has taken, and is WEFT_MEMBER_DRAINED, within 3 s. Thread: owner. */
+WEFT_API void weft_member_drain(struct weft_member *member);
+
+enum weft_member_phase {
+	WEFT_MEMBER_JOINING, /* it belongs to no cluster yet, and wants seeds */
+	WEFT_MEMBER_SEEKING, /* it hears no leader (seeds may help), or is catching up */
+	WEFT_MEMBER_SERVING, /* it hears a leader and keeps up */
+	WEFT_MEMBER_DRAINING,
+	WEFT_MEMBER_DRAINED, /* close it */
+	WEFT_MEMBER_FAILED,  /* it cannot go on, and the log says why: close it */
+};
+/* Cheap. Thread: owner. */
+WEFT_API enum weft_member_phase weft_member_phase(const struct weft_member *member);
+
+WEFT_END_DECLS
+
+#endif

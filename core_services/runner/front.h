@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The side of a member that serves the processes of its machine: lets them in, answers them, feeds their watches, and ends the
+ * sessions and leases whose time has come. All on the runner's thread.
+ */
+#ifndef WEFT_RUNNER_FRONT_H
+#define WEFT_RUNNER_FRONT_H
+
+#include "runner/replica.h"
+
+#include <weft/member.h>
+
+struct front;
+
+/* Keeps all three. Works on the node's worker 0. Gives. */
+int weft__front_open(struct replica *replica, struct weft_node *node, const struct weft_member_opts *opts,
+		     struct front **out);
+/* Takes nothing new, and sends its clients elsewhere; their sessions live on. */
+void weft__front_drain(struct front *front);
+/* After the last replica_done_fn, and before the node is closed. */
+void weft__front_close(struct front **front);
+
+/* Some commands have been applied. */
+void weft__front_applied(struct front *front);
+/* A snapshot has become the state; the old one is closed after this. */
+void weft__front_replaced(struct front *front);
+/* weft__replica_leads or weft__replica_is_current may say something else now. */
+void weft__front_changed(struct front *front);
+
+#endif

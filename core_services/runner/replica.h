@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the side of a member that serves processes (runner/front.h) can ask of the side that agrees with other members.
+ * All on the runner's thread. Callbacks never come from inside these calls.
+ */
+#ifndef WEFT_RUNNER_REPLICA_H
+#define WEFT_RUNNER_REPLICA_H
+
+#include "state/state.h"
+
+struct replica;
+
+/* Once. status 0, -WEFT_ETIMEDOUT or -WEFT_ECLOSED (both: outcome unknown). data is borrowed. */
+typedef void replica_done_fn(int status, const void *data, size_t len_bytes, void *user);
+
+/*
+ * Proposes a packed Command, again and again until it has been applied here or some seconds have passed: so it may be applied
+ * more than once. Copies. done, which may be NULL, gets the packed Result. -WEFT_EBUSY (overloaded), -WEFT_EUNREACHABLE (no
+ * leader is known), -WEFT_EMSGSIZE, -WEFT_ENOMEM, -WEFT_ECLOSED: then it was not proposed.
+ */
+int weft__replica_propose(struct replica *replica, const void *command, size_t len_bytes, replica_done_fn *done,
+			  void *user);
+/* done comes when the state has all that was committed anywhere before this call. Errors as above. */
+int weft__replica_barrier(struct replica *replica, replica_done_fn *done, void *user);
+/* Carries out a packed Admin of wire/admin.proto, which nobody has checked; done gets its packed answer. Errors as above. */
+int weft__replica_admin(struct replica *replica, const void *admin, size_t len_bytes, replica_done_fn *done,
+			void *user);
+
+/* Another one after weft__front_replaced. */
+struct state *weft__replica_state(const struct replica *replica);
+uint64_t weft__replica_id(const struct replica *replica);
+/* What tells this cluster from another of its name; 0 until the member has joined. */
+uint64_t weft__replica_group(const struct replica *replica);
+bool weft__replica_leads(const struct replica *replica);
+/* Whether it hears a leader and keeps up with it. If not, its state may be stale. */
+bool weft__replica_is_current(const struct replica *replica);
+/* Of a leader: for how long a member has not answered; 0 if it does, UINT64_MAX if it is no member. */
+uint64_t weft__replica_silence_ns(const struct replica *replica, uint64_t id);
+
+#endif

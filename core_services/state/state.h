@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The replicated state: what the log's commands are applied to. The same commands make the same state and the same results
+ * on each member, whatever bytes they are.
+ */
+#ifndef WEFT_STATE_STATE_H
+#define WEFT_STATE_STATE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+struct state;
+
+/* What the member that proposes a command puts before it (little-endian). A Command of wire/command.proto follows. */
+struct command_head {
+	uint64_t member;  /* its id */
+	uint64_t ticket;  /* by which it knows the command again */
+	uint64_t wall_ns; /* for the audit trail; nothing is decided by it */
+};
+
+struct state_opts {
+	bool shared;          /* with a view that other processes can map */
+	uint64_t hash_key[2]; /* of its tables; no result depends on it */
+};
+
+/* An empty one. Gives. -WEFT_ENOMEM, -WEFT_EMFILE. */
+int weft__state_open(const struct state_opts *opts, struct state **out);
+/* Marks its view as retired. */
+void weft__state_close(struct state **state);
+
+/* A packed Result, borrowed until the next command. */
+struct state_result {
+	const void *data;
+	size_t len_bytes;
+};
+
+/*
+ * Applies the payload of the log's entry `index`; result may be NULL. A command that is refused is applied too: its result
+ * says why. now_ns only starts this member's count of a lease's time. -WEFT_ENOMEM, -WEFT_EVERSION: the member cannot go on.
+ */
+int weft__state_apply(struct state *state, uint64_t index, const void *data, size_t len_bytes, uint64_t now_ns,
+		      struct state_result *result);
+uint64_t weft__state_revision(const struct state *state);
+
+/* A snapshot is of the state as it is at its beginning, and is taken in pieces between further commands. -WEFT_ENOMEM. */
+int weft__state_save_begin(struct state *state);
+/* Fills at most size_bytes and returns how many; 0: that was all. */
+size_t weft__state_save_next(struct state *state, void *out, size_t size_bytes);
+/* Also early. */
+void weft__state_save_end(struct state *state);
+
+/* Into an empty state, in pieces of any size. -WEFT_EPROTO, -WEFT_EVERSION, -WEFT_ENOMEM. */
+int weft__state_load(struct state *state, const void *data, size_t len_bytes);
+int weft__state_load_end(struct state *state, uint64_t now_ns);
+
+#endif
