@@ -63,8 +63,10 @@ struct raft_membership {
 
 /* The payload of RAFT_ENTRY_MEMBERSHIP; out has RAFT_MEMBERSHIP_MAX_BYTES. Returns its length. */
 size_t weft__raft_membership_encode(const struct raft_membership *membership, void *out);
-/* -WEFT_EPROTO. */
+/* out may be NULL. -WEFT_EPROTO. */
 int weft__raft_membership_decode(const void *data, size_t len_bytes, struct raft_membership *out);
+/* Only the members that there are. */
+void weft__raft_membership_copy(struct raft_membership *to, const struct raft_membership *from);
 /* NULL: it is not there. */
 const struct raft_member *weft__raft_membership_find(const struct raft_membership *membership, uint64_t id);
 
