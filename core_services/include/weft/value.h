@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Typed values: what the configuration holds. In libweft-control.so.
+ *
+ * A struct weft_value is small, may be copied, and owns nothing: a string, bytes, a list or a map points at memory elsewhere.
+ * Scalars are made without allocation, and everything is read where it lies:
+ *
+ *   struct weft_field fields[] = {{"host", weft_value_string("db1")}, {"port", weft_value_integer(5432)}};
+ *   struct weft_value *db;
+ *
+ *   if (weft_value_map(fields, 2, &db) == 0) {
+ *           puts(weft_value_find(db, "host").string);
+ *           weft_value_free(&db);
+ *   }
+ *
+ * A value that a function gives through a struct weft_value ** is one allocation with all that it points at.
+ */
+#ifndef WEFT_VALUE_H
+#define WEFT_VALUE_H
+
+#include <weft/api.h>
+
+WEFT_BEGIN_DECLS
+
+/* Lists and maps inside each other. */
+#define WEFT_VALUE_DEPTH_MAX 32
+/* Of an encoded value, and of a YAML document. The configuration takes less: see weft_config(3). */
+#define WEFT_VALUE_BYTES_MAX (1u << 30)
+
+enum weft_value_type {
+	WEFT_VALUE_NONE, /* no value, with all fields zero: what is found where nothing is. It cannot be stored */
+	WEFT_VALUE_INTEGER,
+	WEFT_VALUE_FLOAT, /* IEEE 754 binary64; all NaNs are the same value */
+	WEFT_VALUE_BOOLEAN,
+	WEFT_VALUE_STRING, /* UTF-8, with a NUL at its end and none inside */
+	WEFT_VALUE_BYTES,
+	WEFT_VALUE_LIST,
+	WEFT_VALUE_MAP, /* from strings to values, in the order of strcmp */
+};
+
+struct weft_value {
+	enum weft_value_type type;
+	size_t len_bytes; /* of string, without its NUL, or of bytes */
+	union {
+		int64_t integer;
+		double real;
+		bool boolean;
+		const char *string;
+		const void *bytes; /* of a list or a map too: its items, encoded */
+	};
+};
+
+struct weft_field {
+	const char *key;
+	struct weft_value value;
+};
+
+/* Scalars. The last two keep their argument. Thread: any. */
+WEFT_API struct weft_value weft_value_integer(int64_t integer);
+WEFT_API struct weft_value weft_value_float(double real);
+WEFT_API struct weft_value weft_value_boolean(bool boolean);
+WEFT_API struct weft_value weft_value_string(const char *string);
+WEFT_API struct weft_value weft_value_bytes(const void *bytes, size_t len_bytes);
+
+/*
+ * A list; a map, of fields in any order; and a value's like. Each copies, and gives. -WEFT_EINVAL (a key twice, text that is
+ * not UTF-8, WEFT_VALUE_NONE, too deep), -WEFT_EMSGSIZE, -WEFT_ENOMEM. Thread: any.
+ */
+WEFT_API int weft_value_list(const struct weft_value *items, size_t count, struct weft_value **out);
+WEFT_API int weft_value_map(const struct weft_field *fields, size_t count, struct weft_value **out);
+WEFT_API int weft_value_copy(const struct weft_value *value, struct weft_value **out);
+/* Takes a value that was given, or NULL. Sets *value to NULL. Thread: any. */
+WEFT_API void weft_value_free(struct weft_value **value);
+
+/*
+ * The items of a list or a map; other values have none. By index in constant time, by key in logarithmic time; where there
+ * is nothing, WEFT_VALUE_NONE or NULL. What they return is borrowed from the memory that the argument points at. Thread: any.
+ */
+WEFT_API size_t weft_value_count(const struct weft_value *value);
+WEFT_API struct weft_value weft_value_at(const struct weft_value *value, size_t index);
+WEFT_API const char *weft_value_key(const struct weft_value *map, size_t index);
+WEFT_API struct weft_value weft_value_find(const struct weft_value *map, const char *key);
+
+/* Whether they have the same encoding: 1 is not 1.0, nor is 0.0 -0.0. Borrows. Thread: any. */
+WEFT_API bool weft_value_equal(const struct weft_value *a, const struct weft_value *b);
+/* "integer", "float" and so on, as a schema has them. Gives a static string. Thread: any. */
+WEFT_API const char *weft_value_type_name(enum weft_value_type type);
+
+/*
+ * Returns the length of a value's encoding, and writes it if size_bytes is enough. Each value has exactly one, the same on all
+ * machines. Checks nothing. Borrows. Thread: any.
+ */
+WEFT_API size_t weft_value_encode(const struct weft_value *value, void *out, size_t size_bytes);
+/* Checks any bytes, at any alignment, in one pass. *out keeps data, which must not change. -WEFT_EINVAL. Thread: any. */
+WEFT_API int weft_value_decode(const void *data, size_t len_bytes, struct weft_value *out);
+
+/*
+ * Reads one YAML document, or JSON: from a text, which errors call `name` (NULL: they tell no place), or from a file. With a
+ * schema (docs/schema.md), which may be NULL, the value must fit it. An error tells file, line and key, and for an unknown key
+ * the nearest known one.
+ *
+ * Scalars are typed by the core schema of YAML 1.2, so `no` and `on` are strings; bytes are `!!binary`. An empty document is an
+ * empty map. Null, aliases and a key that comes twice are errors. Borrows; gives. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_ENOMEM,
+ * and what reading a file fails with. Thread: any.
+ */
+WEFT_API int weft_value_from_yaml(const char *text, size_t len_bytes, const char *name, const struct weft_value *schema,
+				  struct weft_value **out);
+WEFT_API int weft_value_from_file(const char *file, const struct weft_value *schema, struct weft_value **out);
+/*
+ * On which line of a YAML text the item is that keys and indices lead to ("discovery/0/dns"), counted from 1; 0 if on none.
+ * For errors that only the application can find. Borrows. Thread: any.
+ */
+WEFT_API unsigned int weft_value_yaml_line(const char *text, size_t len_bytes, const char *path);
+
+enum weft_yaml_style {
+	WEFT_YAML_LINE,  /* {ports: [1, 2]}: one line */
+	WEFT_YAML_BLOCK, /* a line for each item */
+};
+/*
+ * A text, without a newline at its end, that weft_value_from_yaml reads as an equal value. Borrows; gives, for free(3).
+ * -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_ENOMEM. Thread: any.
+ */
+WEFT_API int weft_value_to_yaml(const struct weft_value *value, enum weft_yaml_style style, char **out);
+
+/* Whether schema is one, and value, unless it is NULL, fits it. Borrows. -WEFT_EINVAL says where not. Thread: any. */
+WEFT_API int weft_value_validate(const struct weft_value *value, const struct weft_value *schema);
+
+WEFT_END_DECLS
+
+#endif
