@@ -24,6 +24,8 @@ int command_recv(int argc, char **argv);
 int command_share(int argc, char **argv);
 int command_perf(int argc, char **argv);
 
+/* For a command that has commands of its own: runs the one that argv[1] names, as "weft NAME VERB", or lists them. */
+int run_subcommand(const struct command *table, size_t count, int argc, char **argv);
 /* argp_parse, but what is wrong is one line (and STATUS_USAGE). */
 void parse_arguments(const struct argp *argp, int argc, char **argv, void *input);
 /* Prints one line "weft COMMAND: ..." ("weft: ..." before there is a command) and exits with STATUS_USAGE. */

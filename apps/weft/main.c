@@ -23,6 +23,7 @@ static const struct command commands[] = {
 	{"perf", "measure latency, rate, bandwidth and requests beside the machine's limit", command_perf},
 };
 #define COMMAND_COUNT (sizeof commands / sizeof *commands)
+#define COMMANDS_MAX 32
 
 /* What each error begins with. */
 static char speaker[64] = "weft";
@@ -45,41 +46,62 @@ int command_fail(void)
 }
 
 /* NULL: none is near. */
-static const char *nearest(const char *word)
+static const char *nearest(const struct command *table, size_t count, const char *word)
 {
-	const char *names[COMMAND_COUNT];
+	const char *names[COMMANDS_MAX] = {0};
+	unsigned int i;
 
-	for (size_t i = 0; i < COMMAND_COUNT; i++)
-		names[i] = commands[i].name;
-	return weft_nearest(word, names, COMMAND_COUNT);
+	for (i = 0; i < count && i < COMMANDS_MAX; i++)
+		names[i] = table[i].name;
+	return weft_nearest(word, names, i);
+}
+
+static void list(const struct command *table, size_t count)
+{
+	printf("Usage: %s COMMAND [OPTION...]\n\nCommands:\n", speaker);
+	for (size_t i = 0; i < count; i++)
+		printf("  %-10s %s\n", table[i].name, table[i].help);
 }
 
 static int print_help(void)
 {
-	puts("Usage: weft COMMAND [OPTION...]\n\nCommands:");
-	for (size_t i = 0; i < COMMAND_COUNT; i++)
-		printf("  %-10s %s\n", commands[i].name, commands[i].help);
+	list(commands, COMMAND_COUNT);
 	puts("\n`weft COMMAND --help` tells the options of a command; `weft --version` the version.\n"
 	     "WEFT_LOG=warn (or info, debug) in the environment shows what is degraded, and what happens to links.\n"
 	     "WEFT_DRIVER=fault+shm and WEFT_FAULT=\"again=0.05,delay=0.01\" in the environment show how it behaves on a bad day.");
 	return 0;
 }
 
-static int run(int argc, char **argv)
+static int run(const struct command *table, size_t count, int argc, char **argv)
 {
+	size_t len = strlen(speaker);
 	const char *near;
 
-	for (size_t i = 0; i < COMMAND_COUNT; i++)
-		if (strcmp(argv[1], commands[i].name) == 0) {
-			snprintf(speaker, sizeof speaker, "weft %s", commands[i].name);
+	for (size_t i = 0; i < count; i++)
+		if (strcmp(argv[1], table[i].name) == 0) {
+			snprintf(speaker + len, sizeof speaker - len, " %s", table[i].name);
 			argv[1] = speaker;
 			say_log(speaker);
-			return commands[i].run(argc - 1, argv + 1);
+			return table[i].run(argc - 1, argv + 1);
 		}
-	near = nearest(argv[1]);
+	near = nearest(table, count, argv[1]);
 	if (near)
 		usage_error("unknown command '%.40s'; the nearest known one is '%s'", argv[1], near);
-	usage_error("unknown command '%.40s'; `weft --help` lists them", argv[1]);
+	usage_error("unknown command '%.40s'; `%s --help` lists them", argv[1], speaker);
+}
+
+int run_subcommand(const struct command *table, size_t count, int argc, char **argv)
+{
+	if (argc < 2)
+		usage_error("which command? `%s --help` lists them", speaker);
+	if (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0) {
+		list(table, count);
+		printf("\n`%s COMMAND --help` tells the options of a command.\n", speaker);
+		return 0;
+	}
+	if (argv[1][0] == '-')
+		usage_error("unknown option '%.40s'; options come after the command", argv[1]);
+	return run(table, count, argc, argv);
 }
 
 /* `weft help` and `weft help NAME`. */
@@ -91,7 +113,7 @@ static int help(int argc, char **argv)
 		return print_help();
 	argv[1] = argv[2];
 	argv[2] = option;
-	return run(3, argv);
+	return run(commands, COMMAND_COUNT, 3, argv);
 }
 
 /* A standard descriptor that is closed would become one of weft's own. Taken the wrong way round, so that using it fails
@@ -128,7 +150,7 @@ static int dispatch(int argc, char **argv)
 	}
 	if (argv[1][0] == '-')
 		usage_error("unknown option '%.40s'; before a command there are --help and --version", argv[1]);
-	return run(argc, argv);
+	return run(commands, COMMAND_COUNT, argc, argv);
 }
 
 int main(int argc, char **argv)
