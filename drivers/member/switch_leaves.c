@@ -6,6 +6,7 @@
 #include "member/switch_private.h"
 
 #include <stdlib.h>
+#include <unistd.h>
 #include <weft/errors.h>
 #include <weft/hash.h>
 #include <weft/log.h>
@@ -19,10 +20,20 @@ static uint32_t hash_of(const char *name)
 	return (uint32_t)weft_hash_string(name) | 1; /* 0 is nobody's */
 }
 
+static struct switch_line *own_door(struct weft_switch *sw)
+{
+	for (unsigned int i = 1; i < MEMBER_SLOTS; i++)
+		if (sw->leaves[i].lines[0] && sw->leaves[i].is_own)
+			return sw->leaves[i].lines[0];
+	return NULL;
+}
+
 struct switch_line *weft__switch_door(struct weft_switch *sw, const char *name)
 {
 	uint32_t hash = hash_of(name);
 
+	if (strncmp(name, WEFT_SWITCH_ANYONE, strlen(WEFT_SWITCH_ANYONE)) == 0)
+		return own_door(sw);
 	for (unsigned int i = 1; i < MEMBER_SLOTS; i++) {
 		/* acquire: pairs with the release of take_slot, which has written the name */
 		if (atomic_load_explicit(&sw->name_hashes[i], memory_order_acquire) == hash && sw->leaves[i].lines[0] &&
@@ -97,6 +108,7 @@ static void take_slot(struct weft_switch *sw, unsigned int slot, const struct we
 	leaf->incarnation = peer->incarnation;
 	leaf->pid = peer->pid;
 	leaf->uid = peer->uid;
+	leaf->is_own = peer->pid == getpid();
 	memset(&leaf->counts, 0, sizeof leaf->counts);
 	memcpy(leaf->name, ask->name, sizeof leaf->name);
 	/* release: pairs with the acquire of weft__switch_door */

@@ -30,6 +30,7 @@ struct switch_leaf {
 	uint64_t asked_ns;
 	int64_t pid;
 	uint32_t uid;
+	bool is_own; /* in the member's process */
 	char name[WEFT_SWITCH_NAME_MAX + 1];
 	/* the worker's */
 	struct switch_line *lines[WEFT_NET_PORTS_MAX];
