@@ -3,7 +3,7 @@ weft_layer(weft_fabric USES weft_drivers weft_numa weft_base
            HEADERS channel.h node.h receive.h request.h send.h simulation.h version.h weft.h)
 target_sources(weft_fabric PRIVATE
                wire/control.c
-               node/attach.c node/book.c node/describe.c node/errand.c node/fork.c node/grow.c node/leaves.c node/mail.c
+               node/attach.c node/addresses.c node/book.c node/describe.c node/errand.c node/fork.c node/grow.c node/leaves.c node/mail.c
                node/networks.c node/node.c
                node/opts.c node/place.c node/rails.c node/run.c node/runner.c node/share.c
                node/simulation.c node/station.c

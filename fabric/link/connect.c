@@ -24,6 +24,22 @@ static void connect_refused(struct weft_worker *worker, const struct weft_messag
 				  weft_error_text((int)(int64_t)message->with.numbers[1]));
 }
 
+static int connect_by(struct weft__link *link, unsigned int way, const struct weft_hello *hello)
+{
+	struct weft_node *node = link->station->node;
+	char named[WEFT_NET_TEXT_MAX + WEFT_NAME_MAX + 2];
+	struct weft__address address = {0};
+	const char *to = way ? address.text : link->peer_node;
+
+	if (way && !weft__book_address(&node->book, link->peer_node, way - 1, &address))
+		return -WEFT_EUNREACHABLE;         /* forgotten since the worker looked */
+	if (node->rails[address.rail].datagrams) { /* several nodes may be at an address */
+		snprintf(named, sizeof named, "%s/%s", to, link->peer_node);
+		to = named;
+	}
+	return node->rails[address.rail].driver->connect(link->station->ports[address.rail], to, hello, link);
+}
+
 static void runner_connect(struct weft_worker *runner, const struct weft_message *message)
 {
 	struct weft__link *link = message->with.pointers[0];
@@ -36,10 +52,7 @@ static void runner_connect(struct weft_worker *runner, const struct weft_message
 				    .from_index = (uint8_t)station->index,
 				    .to_index = (uint8_t)(message->with.numbers[2] >> 16),
 				    .token = message->with.numbers[3]};
-	char named[WEFT_NET_TEXT_MAX + WEFT_NAME_MAX + 1];
 	struct weft_hello bytes;
-	const char *to;
-	unsigned int rail;
 	int rc;
 
 	(void)runner;
@@ -49,13 +62,7 @@ static void runner_connect(struct weft_worker *runner, const struct weft_message
 	weft__hello_encode(&hello, &bytes);
 	if (!(hello.flags & WEFT__RESUMES)) /* else the peer has the link, and makes none */
 		link->connecting = weft__connecting_begin(station, link->peer);
-	rc = weft__way_to(node, link->peer_node, way, &rail, &to) ? 0 : -WEFT_ENOENT;
-	if (rc == 0 && node->rails[rail].datagrams) { /* several nodes may be at an address */
-		snprintf(named, sizeof named, "%s/%s", to, link->peer_node);
-		to = named;
-	}
-	if (rc == 0)
-		rc = node->rails[rail].driver->connect(station->ports[rail], to, &bytes, link);
+	rc = connect_by(link, way, &bytes);
 	if (rc < 0) {
 		link->refused.message = (struct weft_message){.run = connect_refused,
 							      .with.numbers = {(uint64_t)(uintptr_t)link,
@@ -163,13 +170,11 @@ static bool somebody_waits(const struct weft__link *link)
 /* Whether the peer may be reached another way: then that is tried at once. */
 static bool try_next_way(struct weft__link *link, int error)
 {
-	const char *to;
-	unsigned int rail;
-
 	if (error == -WEFT_EBUSY || error == -WEFT_EAGAIN || link->closing)
 		return false;
 	link->way++;
-	if (weft__way_to(link->station->node, link->peer_node, link->way, &rail, &to) && weft__link_connect(link) == 0)
+	if (link->way < weft__book_ways(&link->station->node->book, link->peer_node).count &&
+	    weft__link_connect(link) == 0)
 		return true;
 	link->way = 0;
 	return false;

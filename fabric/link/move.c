@@ -21,21 +21,10 @@
 #define BACK_MAX_NS UINT64_C(16000000000)
 #define CALM_NS UINT64_C(60000000000) /* a path that stood for so long is trusted again */
 
-/* How many ways there are to a peer; the first is by its name on this machine. */
-static unsigned int way_count(const struct weft_node *node, const char *peer_node)
-{
-	unsigned int rail, count = 1;
-	const char *to;
-
-	while (weft__way_to(node, peer_node, count, &rail, &to))
-		count++;
-	return count;
-}
-
 bool weft__move_knows_ways(const struct weft_node *node, const char *peer_node, unsigned int way)
 {
 	/* Who is reached over a network was not found on this machine. */
-	return way_count(node, peer_node) > (way ? 2 : 1);
+	return weft__book_ways(&node->book, peer_node).count > (way ? 2 : 1);
 }
 
 void weft__move_set_timer(struct weft__link *link, struct weft_timer *timer, uint64_t wait_ns)
@@ -59,7 +48,7 @@ static void connect_by(struct weft__link *link, unsigned int way)
 static void try_next(struct weft__link *link)
 {
 	struct weft__mover *mover = link->mover;
-	unsigned int count = way_count(link->station->node, link->peer_node);
+	unsigned int count = weft__book_ways(&link->station->node->book, link->peer_node).count;
 
 	while (mover->tried < count) {
 		unsigned int way = (mover->at_way + ++mover->tried) % count;
@@ -93,12 +82,9 @@ static void look_for_better(struct weft__link *link)
 /* Connections are few: they are left to links that are in use. */
 static bool is_worth_a_try(const struct weft__link *link, unsigned int way)
 {
-	const struct weft_node *node = link->station->node;
-	unsigned int rail;
-	const char *to;
+	struct weft__ways ways = weft__book_ways(&link->station->node->book, link->peer_node);
 
-	if (!way || !weft__way_to(node, link->peer_node, way, &rail, &to) || node->rails[rail].datagrams ||
-	    weft__idle_activity(link) != link->mover->activity)
+	if (!(ways.connections & 1u << way) || weft__idle_activity(link) != link->mover->activity)
 		return true;
 	weft_log(WEFT_LOG_DEBUG, "link", "peer %s not in use action no connection is asked for", link->peer);
 	return false;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The book: at which addresses a peer is reached that is not on this machine.
+ * The addresses of peers, from text into the book: when a node opens, and while it runs.
  */
 #include "node/book.h"
 
@@ -8,7 +8,6 @@
 #include "node/node_private.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 static int check_host(const struct weft__network *network, const char *peer, const char *address)
@@ -51,7 +50,7 @@ static int tell_left_out(struct reading *reading)
 {
 	if (!reading->entry->count && reading->error)
 		return weft_set_error(reading->error, "%s", reading->lacking[reading->lacking_count - 1]);
-	for (unsigned int i = 0; i < reading->lacking_count; i++)
+	for (unsigned int i = 0; !reading->opening->is_over && i < reading->lacking_count; i++)
 		weft__node_degrade(reading->opening->node, WEFT_REQUIRE_NETWORKS,
 				   "an address of %s is left out, and another one used: %s", reading->entry->peer,
 				   reading->lacking[i]);
@@ -87,7 +86,7 @@ static int address_part(void *user, const char *part)
 	if (entry->count == WEFT__ADDRESSES_MAX)
 		return weft_set_error(WEFT_EINVAL, "peers: \"%s\" has more than %u addresses", entry->peer,
 				      WEFT__ADDRESSES_MAX);
-	rc = weft__network_find(reading->opening->node, name, &network);
+	rc = weft__rail_network(reading->opening, name, &network);
 	if (rc == -WEFT_ENODEV)
 		return leave_out(reading, rc);
 	if (rc == 0)
@@ -102,36 +101,37 @@ static int address_part(void *user, const char *part)
 	if (rc < 0)
 		return leave_out(reading, rc);
 	entry->addresses[entry->count].rail = (unsigned int)rc;
+	entry->addresses[entry->count].is_connection = !network.datagrams;
 	strcpy(entry->addresses[entry->count++].text, address);
 	return 0;
 }
 
-/* "NAME=NET:ADDRESS+NET:ADDRESS", in the order of preference. */
+/* "NET:ADDRESS+NET:ADDRESS", in the order of preference. */
+static int read_addresses(const struct weft__opening *opening, const char *text, struct weft__book_entry *entry)
+{
+	struct reading reading = {.opening = opening, .entry = entry};
+	int rc = weft__network_each(text, '+', address_part, &reading);
+
+	return rc < 0 ? rc : tell_left_out(&reading);
+}
+
+/* "NAME=ADDRESSES"; of a name that is there twice the first counts. */
 static int peer_part(void *user, const char *part)
 {
 	const struct weft__opening *opening = user;
-	struct weft_node *node = opening->node;
+	struct weft__book *book = &opening->node->book;
 	const char *equals = strchr(part, '=');
 	size_t len = equals ? (size_t)(equals - part) : 0;
-	struct weft__book_entry *book, *entry;
-	struct reading reading = {.opening = opening};
+	struct weft__book_entry entry = {0};
 	int rc;
 
-	book = reallocarray(node->book, node->book_count + 1, sizeof *book);
-	if (!book)
-		return weft_set_error(WEFT_ENOMEM, "no memory for the addresses of peers");
-	node->book = book;
-	entry = &book[node->book_count];
-	memset(entry, 0, sizeof *entry);
 	if (len && len <= WEFT_NAME_MAX)
-		memcpy(entry->peer, part, len);
-	if (!weft__name_valid(entry->peer))
+		memcpy(entry.peer, part, len);
+	if (!weft__name_valid(entry.peer))
 		return weft_set_error(WEFT_EINVAL,
 				      "peers: \"%.100s\" is no NAME=NET:ADDRESS, such as book=udp:10.0.0.1:7000", part);
-	node->book_count++;
-	reading.entry = entry;
-	rc = weft__network_each(equals + 1, '+', address_part, &reading);
-	return rc < 0 ? rc : tell_left_out(&reading);
+	rc = read_addresses(opening, equals + 1, &entry);
+	return rc < 0 || weft__book_ways(book, entry.peer).count > 1 ? rc : weft__book_write(book, &entry);
 }
 
 int weft__book_read(const struct weft__opening *opening)
@@ -142,23 +142,18 @@ int weft__book_read(const struct weft__opening *opening)
 				  (void *)opening);
 }
 
-bool weft__way_to(const struct weft_node *node, const char *peer, unsigned int n, unsigned int *rail, const char **to)
+int weft_node_set_peer(struct weft_node *node, const char *name, const char *addresses)
 {
-	if (!n) {
-		*rail = 0;
-		*to = peer;
-		return true;
-	}
-	for (unsigned int i = 0; i < node->book_count; i++) {
-		const struct weft__book_entry *entry = &node->book[i];
+	struct weft__opening opening = {.node = node, .security = node->unprotected ? "none" : NULL, .is_over = true};
+	struct weft__book_entry entry = {0};
+	int rc = weft__node_fork_check(node);
 
-		if (strcmp(entry->peer, peer) != 0)
-			continue;
-		if (n > entry->count)
-			return false;
-		*rail = entry->addresses[n - 1].rail;
-		*to = entry->addresses[n - 1].text;
-		return true;
-	}
-	return false;
+	if (rc < 0)
+		return rc;
+	if (!weft__name_valid(name))
+		return weft_set_error(WEFT_EINVAL, "\"%.100s\" is no name of a node: 1 to %d of [A-Za-z0-9._-]", name,
+				      WEFT_NAME_MAX);
+	strcpy(entry.peer, name);
+	rc = read_addresses(&opening, addresses, &entry);
+	return rc < 0 ? rc : weft__book_write(&node->book, &entry);
 }

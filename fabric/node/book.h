@@ -7,11 +7,15 @@
 
 #include "node/rails.h"
 
+#include <pthread.h>
+
 #define WEFT__ADDRESSES_MAX 4u /* of a peer */
+#define WEFT__BOOK_CHAINS 32u
 
 /* One address of a peer: "udp:10.0.0.1:7000". */
 struct weft__address {
 	unsigned int rail;
+	bool is_connection; /* of which a device has few */
 	char text[WEFT_NET_TEXT_MAX];
 };
 
@@ -21,12 +25,29 @@ struct weft__book_entry {
 	unsigned int count;
 };
 
+struct weft__book {
+	pthread_mutex_t lock;
+	struct weft__book_page *_Atomic chains[WEFT__BOOK_CHAINS];
+};
+
+/* The ways to a peer. The first is by its name on this machine, the others are its addresses. */
+struct weft__ways {
+	unsigned int count;
+	unsigned int connections; /* a bit for each way that is one */
+};
+
+void weft__book_init(struct weft__book *book);
+void weft__book_fini(struct weft__book *book);
+/* Adds, replaces or, without addresses, forgets. -WEFT_ENOMEM. Thread: any; locks. */
+int weft__book_write(struct weft__book *book, const struct weft__book_entry *entry);
+/* They may be others by the time that one is tried. Thread: any; does not lock. */
+struct weft__ways weft__book_ways(const struct weft__book *book, const char *peer);
+/* False: it has not so many. Thread: any; locks. */
+bool weft__book_address(struct weft__book *book, const char *peer, unsigned int index, struct weft__address *out);
+
+/* ---- addresses.c ---- */
+
 /* Reads "peers", and opens the rails that lead to them. Thread: init. */
 int weft__book_read(const struct weft__opening *opening);
-/*
- * The n-th way to a peer: over which rail, and by what name or address; false: there are no more. The first is by its
- * name on this machine. Borrowed until close. Thread: any.
- */
-bool weft__way_to(const struct weft_node *node, const char *peer, unsigned int n, unsigned int *rail, const char **to);
 
 #endif

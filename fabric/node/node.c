@@ -255,6 +255,7 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 	pthread_mutex_init(&node->degraded_lock, NULL);
 	weft_list_init(&node->channels);
 	weft_list_init(&node->connecting);
+	weft__book_init(&node->book);
 	weft__mails_init(node);
 	node->simulation = simulation;
 	if (simulation)
@@ -371,6 +372,7 @@ void weft_node_close(struct weft_node **node_ptr)
 		close(node->stop_fd);
 	for (unsigned int i = 0; i < node->degraded_count; i++)
 		free(node->degraded[i]);
+	weft__book_fini(&node->book);
 	weft__node_opts_drop(node);
 	pthread_mutex_destroy(&node->lock);
 	pthread_mutex_destroy(&node->degraded_lock);

@@ -117,8 +117,8 @@ struct weft_node {
 	struct weft_switch *shared; /* NULL: it moves no packets of others */
 	struct weft_node *within;   /* which does that for it, see node/share.h; NULL: none */
 	int member_cpu;             /* where that one's worker runs; -1: anywhere */
-	struct weft__book_entry *book;
-	unsigned int book_count;
+	struct weft__book book;
+	bool unprotected;                    /* security is "none" */
 	struct weft_list connecting;         /* the runner's: see link/connecting.h */
 	struct weft__names named_connecting; /* the same by peer, from the first on */
 	struct weft_list mail;               /* and what it could not tell yet, see node/mail.h */

@@ -216,6 +216,32 @@ static unsigned int find_rail(const struct weft_node *node, const struct weft__n
 	return 0;
 }
 
+/* Their packets are the same on the wire. */
+static bool speaks_udp(const char *name)
+{
+	return strcmp(name, "udp") == 0 || strcmp(name, "dpdk") == 0 || strcmp(name, "member") == 0;
+}
+
+int weft__rail_network(const struct weft__opening *opening, const char *name, struct weft__network *out)
+{
+	const struct weft_node *node = opening->node;
+	const struct weft__rail *found = NULL;
+
+	if (!opening->is_over || node->simulation)
+		return weft__network_find(node, name, out);
+	for (unsigned int i = 1; i < node->rail_count; i++) {
+		const char *own = node->rails[i].driver->name;
+
+		if (strcmp(own, name) == 0 || (!found && speaks_udp(own) && speaks_udp(name)))
+			found = &node->rails[i];
+	}
+	if (!found)
+		return weft_set_error(WEFT_ENODEV, "node \"%s\" is not on the network %s: let it listen there",
+				      node->name, name);
+	*out = (struct weft__network){found->driver, found->net, found->driver->name, found->datagrams};
+	return 0;
+}
+
 int weft__rail_to(const struct weft__opening *opening, const struct weft__network *network, const char *address)
 {
 	struct weft_node *node = opening->node;
@@ -228,10 +254,13 @@ int weft__rail_to(const struct weft__opening *opening, const struct weft__networ
 	find_near(network->driver, address, near);
 	rail = find_rail(node, network, address, near);
 	/* This machine has more cards than a node has rails: the network may get there from another one. */
-	if (!rail && node->rail_count == WEFT__RAILS_MAX)
+	if (!rail && (node->rail_count == WEFT__RAILS_MAX || opening->is_over))
 		rail = find_rail(node, network, address, "");
 	if (rail)
 		return (int)rail;
+	if (opening->is_over)
+		return weft_set_error(WEFT_ENODEV, "node \"%s\" listens at no address from which %s:%s is reached",
+				      node->name, network->name, address);
 	rc = open_network(node, opening->opts, network,
 			  is_loopback(network->net, address) ? beside(address, own)
 			  : *near                            ? near
@@ -268,6 +297,7 @@ int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
 	if (opening.security && strcmp(opening.security, "none") != 0)
 		return weft_set_error(WEFT_EINVAL, "security \"%.20s\" is not known: there is \"none\"",
 				      opening.security);
+	node->unprotected = opening.security;
 	rc = node->simulation ? open_simulated(node, opts) : open_own(node, opts);
 	if (rc == 0)
 		rc = weft__network_each(weft__network_addresses(opts ? opts->listen : NULL, "WEFT_LISTEN"), ',',
@@ -284,7 +314,6 @@ void weft__rails_close(struct weft_node *node)
 	for (unsigned int i = node->rail_count; i-- > 0;)
 		if (node->rails[i].device)
 			node->rails[i].driver->device_close(&node->rails[i].device);
-	free(node->book);
 }
 
 int weft_node_address(const struct weft_node *node, unsigned int index, char *text, size_t size_bytes)

@@ -29,13 +29,16 @@ struct weft__opening {
 	struct weft_node *node;
 	const struct weft_node_opts *opts; /* may be NULL */
 	const char *security;              /* NULL: none was named */
+	bool is_over;                      /* the node runs: the rails that it has must do */
 };
 
 /* Opens the machine's own rail, and those that listen, peers and security name. What is open on an error is closed by
  * weft__rails_close. Thread: init. */
 int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts);
 void weft__rails_close(struct weft_node *node);
-/* On which rail an address of a peer is: one that is open, or else one that only connects is opened. Thread: init. */
+/* The network that an address of a peer names. Once the opening is over no module is loaded for it. Thread: init; then any. */
+int weft__rail_network(const struct weft__opening *opening, const char *name, struct weft__network *out);
+/* On which rail such an address is: one that is open, or else one that only connects is opened. Thread: as above. */
 int weft__rail_to(const struct weft__opening *opening, const struct weft__network *network, const char *address);
 
 #endif

@@ -18,7 +18,7 @@
 #define STEPS_MAX 400u
 
 static struct weft_node node;
-static struct weft__book_entry book = {.peer = "peer", .addresses = {{0, "elsewhere"}}, .count = 1};
+static struct weft__book_entry book = {.peer = "peer", .addresses = {{0, true, "elsewhere"}}};
 static struct weft_clock *fuzz_clock;
 struct fuzz_station fuzz;
 
@@ -61,7 +61,7 @@ static void make_node(void)
 	node.rails[0].device = mock_device;
 	mock_events = &events;
 	mock_on_sent = fuzz_on_sent;
-	node.book = &book;
+	weft__book_init(&node.book);
 	node.base_count = 1;
 	WEFT_ASSERT(weft__station_open(&node, "", -1, &opts, &node.stations[0]) == 0);
 	fuzz.node = &node;
@@ -203,7 +203,8 @@ static void begin(struct fuzz_input *in)
 	uint8_t what = fuzz_byte(in);
 
 	fuzz_application_begin(in);
-	node.book_count = what & 16 ? 1 : 0; /* then the node knows another way to the peer */
+	book.count = what & 16 ? 1 : 0; /* then the node knows another way to the peer */
+	WEFT_ASSERT(weft__book_write(&node.book, &book) == 0);
 	fuzz_turn(0);
 	if (what & 1)
 		change_paths(&(struct fuzz_input){peer_up, peer_up + sizeof peer_up});

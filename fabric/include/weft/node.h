@@ -162,6 +162,15 @@ WEFT_API uint64_t weft_node_incarnation(const struct weft_node *node);
  */
 WEFT_API int weft_node_address(const struct weft_node *node, unsigned int index, char *text, size_t size_bytes);
 
+/*
+ * Says where the node `name` is, in place of what was known: "NET:ADDRESS+NET:ADDRESS" as in "peers"; NULL or "" forgets it.
+ * Links that stand go on as they are; a sender that waits for the peer takes it at its next try, within 100 ms of the last.
+ * No network is opened for it: addresses that the node cannot get to are left out. But udp, dpdk and member send the same
+ * packets, so that the one which the node has stands in for the others. Copies. After an error all is as before:
+ * -WEFT_ENODEV (no address is left), -WEFT_EACCES (see "security"), -WEFT_EINVAL, -WEFT_ENOMEM. Thread: any.
+ */
+WEFT_API int weft_node_set_peer(struct weft_node *node, const char *name, const char *addresses);
+
 /* The switch of the network that the node shares, for its figures (weft/switch.h); NULL: it shares none. Borrowed until close.
  * Thread: any. */
 WEFT_API struct weft_switch *weft_node_switch(struct weft_node *node);

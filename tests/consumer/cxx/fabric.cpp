@@ -223,6 +223,7 @@ void look_at_the_node()
 	weft_node_describe(near.node, &stats);
 	REQUIRE(stats.sent_messages > 0 && stats.links == 1);
 	REQUIRE(!weft_node_degraded(near.node, 1000) && !weft_node_degraded_require(near.node, 1000));
+	REQUIRE(weft_node_set_peer(near.node, "nobody", nullptr) == 0);
 	REQUIRE(weft_node_address(near.node, 1000, text, sizeof text) == -WEFT_ENOENT);
 	REQUIRE(!weft_node_switch(near.node));
 	REQUIRE(weft_require_name(WEFT_REQUIRE_SLEEP) == std::string("sleep") && weft_version()[0]);
