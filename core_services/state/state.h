@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 struct state;
+struct store;
 
 /* What the member that proposes a command puts before it (little-endian). A Command of wire/command.proto follows. */
 struct command_head {
@@ -29,6 +30,13 @@ int weft__state_open(const struct state_opts *opts, struct state **out);
 /* Marks its view as retired. */
 void weft__state_close(struct state **state);
 
+/* For state/store.h. Borrowed until close. */
+const struct store *weft__state_store(const struct state *state);
+/* Of a shared one: for weft__view_open. Borrowed until close. */
+int weft__state_view_fd(const struct state *state);
+/* Tells the view's readers until when, on CLOCK_MONOTONIC, they may take it for current; 0: it is stale. */
+void weft__state_vouch(struct state *state, uint64_t valid_until_ns);
+
 /* A packed Result, borrowed until the next command. */
 struct state_result {
 	const void *data;
@@ -45,7 +53,7 @@ uint64_t weft__state_revision(const struct state *state);
 
 /* A snapshot is of the state as it is at its beginning, and is taken in pieces between further commands. -WEFT_ENOMEM. */
 int weft__state_save_begin(struct state *state);
-/* Fills at most size_bytes and returns how many; 0: that was all. */
+/* Fills at most size_bytes, maybe far fewer, and returns how many; 0: that was all. */
 size_t weft__state_save_next(struct state *state, void *out, size_t size_bytes);
 /* Also early. */
 void weft__state_save_end(struct state *state);
