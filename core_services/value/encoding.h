@@ -28,6 +28,11 @@ struct weft_value weft__value_find(const struct weft_value *map, const char *key
 /* UTF-8 without a NUL. */
 bool weft__value_is_text(const void *text, size_t len_bytes);
 
+/* A list, of fields without keys, or a map, of fields whose keys ascend. As weft_value_list. */
+typedef struct weft_field value_field_fn(const void *source, size_t index);
+int weft__value_build(enum weft_value_type type, value_field_fn *field_at, const void *source, size_t count,
+		      struct weft_value **out);
+
 static inline bool value_has_items(const struct weft_value *value)
 {
 	return value->type == WEFT_VALUE_LIST || value->type == WEFT_VALUE_MAP;
