@@ -8,6 +8,7 @@
 #include "command.h"
 
 #include <jansson.h>
+#include <weft/control.h>
 
 /* Beside 0, 1 (it failed, or was refused) and STATUS_USAGE. */
 #define STATUS_NOT_FOUND 3
@@ -30,6 +31,7 @@ struct cluster {
 	const char *name, *member;
 	uint64_t timeout_ns;
 	bool json;
+	weft_control_event_fn *on_event; /* may be set before connecting; its user is this */
 	struct weft_node *node;
 	struct weft_control *control;
 };
