@@ -1,0 +1,196 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Who is a member and who votes.
+ */
+#include "cluster/roles.h"
+
+#include <string.h>
+
+#define FOR_EACH_MEMBER(member, of) \
+	for (const struct raft_member *member = (of)->members; member < (of)->members + (of)->count; member++)
+
+enum role weft__role_of(const struct raft_member *member)
+{
+	unsigned int given = (member->flags & ROLE_GIVEN_MASK) >> ROLE_GIVEN_SHIFT;
+
+	return (enum role)(given ? given : member->flags & ROLE_ASKED_MASK);
+}
+
+const struct raft_member *weft__roles_named(const struct raft_membership *membership, const char *name)
+{
+	FOR_EACH_MEMBER(member, membership)
+	if (strcmp(member->name, name) == 0)
+		return member;
+	return NULL;
+}
+
+bool weft__roles_match(const struct raft_member *record, const struct raft_member *said)
+{
+	return record->priority == said->priority && !((record->flags ^ said->flags) & ~ROLE_GIVEN_MASK) &&
+	       strcmp(record->address, said->address) == 0;
+}
+
+static const struct raft_progress *progress_of(const struct roster *roster, const struct raft_member *member)
+{
+	return &roster->progress[member - roster->membership->members];
+}
+
+static bool is_long_dead(const struct roster *roster, const struct raft_member *member)
+{
+	const struct raft_progress *progress = progress_of(roster, member);
+
+	return !progress->answers && roster->now_ns - progress->heard_ns >= roster->replace_ns;
+}
+
+/* One that answers and does not keep up, as with a full disk, commits nothing. */
+static bool is_working(const struct roster *roster, const struct raft_member *member)
+{
+	return progress_of(roster, member)->answers && progress_of(roster, member)->caught_up;
+}
+
+bool weft__roles_can_spare(const struct roster *roster, const struct raft_member *member)
+{
+	unsigned int voters = 0, working = 0;
+
+	FOR_EACH_MEMBER(other, roster->membership)
+	{
+		if (!other->voter || other == member)
+			continue;
+		voters++;
+		working += is_working(roster, other);
+	}
+	return 2 * working > voters;
+}
+
+static bool set(const struct raft_member *member, bool voter, const char *why, struct roles_change *out)
+{
+	*out = (struct roles_change){.member = *member, .why = why};
+	out->member.voter = voter;
+	return true;
+}
+
+static bool drop(const struct raft_member *member, const char *why, struct roles_change *out)
+{
+	*out = (struct roles_change){.member = *member, .removes = true, .why = why};
+	return true;
+}
+
+static bool refuse(const char *why, struct roles_change *out)
+{
+	out->why = why;
+	return false;
+}
+
+bool weft__roles_admit(const struct roster *roster, const struct raft_member *said, struct roles_change *out)
+{
+	const struct raft_member *record = weft__raft_membership_find(roster->membership, said->id);
+	const struct raft_member *namesake = weft__roles_named(roster->membership, said->name);
+
+	if (record && record != namesake)
+		return refuse("has the identity of another member: its directory is a copy, and must be emptied", out);
+	if (record && weft__roles_match(record, said))
+		return refuse(NULL, out);
+	if (record) {
+		set(said, record->voter, "has another address, priority or role", out);
+		out->member.flags |= record->flags & ROLE_GIVEN_MASK;
+		return true;
+	}
+	if (namesake && progress_of(roster, namesake)->answers)
+		return refuse("has the name of a member that still answers: give it another", out);
+	if (namesake && !weft__roles_can_spare(roster, namesake))
+		return refuse(NULL, out);
+	if (namesake)
+		return drop(namesake, "has come back without its memory: its old identity is removed", out);
+	if (roster->membership->count < RAFT_MEMBERS_MAX)
+		return set(said, false, "joins", out);
+	FOR_EACH_MEMBER(member, roster->membership)
+	if (!member->voter && is_long_dead(roster, member))
+		return drop(member, "is long dead, and removed to make room", out);
+	return refuse("finds the cluster full: remove a member", out);
+}
+
+struct census {
+	unsigned int voters, dead, eligible;
+	const struct raft_member *best;  /* of those who could vote */
+	const struct raft_member *worst; /* of those who vote and need not */
+};
+
+static bool is_eligible(const struct roster *roster, const struct raft_member *member)
+{
+	const struct raft_member *leader = weft__raft_membership_find(roster->membership, roster->leader);
+
+	if (!is_working(roster, member) || progress_of(roster, member)->trouble)
+		return false;
+	/* A vote without a disk would take durability from a cluster that has it. */
+	if (member->flags & ROLE_DISKLESS && !(leader && leader->flags & ROLE_DISKLESS))
+		return false;
+	return weft__role_of(member) <= ROLE_VOTER;
+}
+
+/* The higher, the better its claim to a vote. */
+static unsigned int rank(const struct roster *roster, const struct raft_member *member)
+{
+	if (weft__role_of(member) > ROLE_VOTER)
+		return 0;
+	if (is_long_dead(roster, member))
+		return 1;
+	return 2 + ((weft__role_of(member) == ROLE_VOTER) << 10 | is_working(roster, member) << 9 |
+		    member->priority << 1 | (member->id == roster->leader));
+}
+
+static struct census take_census(const struct roster *roster)
+{
+	struct census census = {0};
+
+	FOR_EACH_MEMBER(member, roster->membership)
+	{
+		if (member->voter) {
+			census.voters++;
+			census.dead += is_long_dead(roster, member);
+			if (!census.worst || rank(roster, member) < rank(roster, census.worst))
+				census.worst = member;
+		} else if (is_eligible(roster, member)) {
+			census.eligible++;
+			if (!census.best || rank(roster, member) > rank(roster, census.best))
+				census.best = member;
+		}
+	}
+	return census;
+}
+
+/* An even number of voters bears no more failures than one less, so it is only passed through. */
+static bool wants_promotion(const struct roster *roster, const struct census *census)
+{
+	unsigned int living = census->voters - census->dead;
+
+	if (weft__role_of(census->worst) > ROLE_VOTER)
+		return census->voters <= roster->voters_wanted;
+	if (weft__role_of(census->best) == ROLE_VOTER)
+		return living < ROLES_VOTERS_MAX + (weft__role_of(census->worst) == ROLE_AUTO ? 1u : 0u);
+	return living < roster->voters_wanted && (census->dead || census->voters % 2 == 0 || census->eligible >= 2);
+}
+
+static const char *why_demote(const struct roster *roster, const struct census *census)
+{
+	bool too_many = census->voters > roster->voters_wanted;
+
+	if (weft__role_of(census->worst) > ROLE_VOTER)
+		return "gives up its vote, as its role says";
+	if (census->dead && (too_many || census->voters % 2 == 0))
+		return "is long dead, and loses its vote";
+	return too_many && weft__role_of(census->worst) == ROLE_AUTO ? "becomes a learner: there are voters enough"
+								     : NULL;
+}
+
+bool weft__roles_balance(const struct roster *roster, struct roles_change *out)
+{
+	struct census census = take_census(roster);
+	const char *why;
+
+	if (!census.worst)
+		return false;
+	if (census.best && wants_promotion(roster, &census))
+		return set(census.best, true, "has caught up, and becomes a voter", out);
+	why = why_demote(roster, &census);
+	return why && weft__roles_can_spare(roster, census.worst) && set(census.worst, false, why, out);
+}

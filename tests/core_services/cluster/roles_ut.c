@@ -1,0 +1,160 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Clusters are written as a letter for each member, a capital for a voter; the first leads. a: well; s: silent; d: long dead;
+ * b: behind; t: in trouble; m: without a disk; v, l: asks to be a voter, a learner.
+ */
+#include "cluster/roles.h"
+#include "suite.h"
+
+#include <CUnit/Basic.h>
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+#include <weft/random.h>
+
+static struct raft_membership membership;
+static struct roster roster;
+
+static void make(const char *cluster, unsigned int voters)
+{
+	roster = (struct roster){&membership, .leader = 1, .now_ns = 100, .voters_wanted = voters, .replace_ns = 50};
+	membership.count = (unsigned int)strlen(cluster);
+	for (unsigned int i = 0; i < membership.count; i++) {
+		struct raft_member *member = &membership.members[i];
+		int kind = tolower(cluster[i]);
+
+		*member = (struct raft_member){.id = i + 1, .voter = isupper(cluster[i])};
+		member->flags = kind == 'm' ? ROLE_DISKLESS : kind == 'v' ? ROLE_VOTER : kind == 'l' ? ROLE_LEARNER : 0;
+		snprintf(member->name, sizeof member->name, "m%u", i + 1);
+		roster.progress[i] = (struct raft_progress){.heard_ns = kind == 'd' ? 0 : 90,
+							    .answers = !strchr("sd", kind),
+							    .caught_up = !strchr("sdb", kind),
+							    .trouble = kind == 't'};
+	}
+}
+
+static const char *settle(const char *cluster, unsigned int voters)
+{
+	static char now[RAFT_MEMBERS_MAX + 1];
+	struct roles_change change;
+
+	snprintf(now, sizeof now, "%s", cluster);
+	make(now, voters);
+	for (unsigned int steps = 0; weft__roles_balance(&roster, &change); steps++) {
+		char *letter = &now[change.member.id - 1];
+
+		*letter = (char)(change.member.voter ? toupper(*letter) : tolower(*letter));
+		make(now, voters);
+		if (steps > 2 * membership.count || !weft__roles_can_spare(&roster, NULL))
+			return "wrong";
+	}
+	return now;
+}
+
+static void voters_grow_by_two_up_to_the_wanted_number(void)
+{
+	CU_ASSERT_STRING_EQUAL(settle("Aa", 3), "Aa");
+	CU_ASSERT_STRING_EQUAL(settle("Aaaaa", 3), "AAAaa");
+	CU_ASSERT_STRING_EQUAL(settle("AAAaaa", 7), "AAAAAa");
+	CU_ASSERT_STRING_EQUAL(settle("AAAAS", 3), "AaAAs");
+}
+
+static void who_is_not_fit_gets_no_vote(void)
+{
+	CU_ASSERT_STRING_EQUAL(settle("AAsdbtml", 3), "AAsdbtml");
+	CU_ASSERT_STRING_EQUAL(settle("MMm", 3), "MMM");
+}
+
+static void a_voter_is_replaced_only_when_it_is_long_dead_and_another_is_there(void)
+{
+	CU_ASSERT_STRING_EQUAL(settle("AASa", 3), "AASa");
+	CU_ASSERT_STRING_EQUAL(settle("AAD", 3), "AAD");
+	CU_ASSERT_STRING_EQUAL(settle("AADa", 3), "AAdA");
+	CU_ASSERT_STRING_EQUAL(settle("AAADDa", 5), "AAAdDA");
+}
+
+static void roles_that_are_asked_for_come_first(void)
+{
+	CU_ASSERT_STRING_EQUAL(settle("AAAv", 3), "AaAV");
+	CU_ASSERT_STRING_EQUAL(settle("AALa", 3), "AAlA");
+	CU_ASSERT_STRING_EQUAL(settle("ASL", 3), "ASL");
+	CU_ASSERT_STRING_EQUAL(settle("Vvvvvvvv", 3), "VVVVVVVv");
+}
+
+static void any_cluster_settles_and_keeps_its_majority(void)
+{
+	static const char letters[] = "aaasdbtmvlAAASDBTVL";
+	struct weft_random random;
+
+	weft_random_seed(&random, 1);
+	for (unsigned int round = 0; round < 20000; round++) {
+		unsigned int voters = 1 + 2 * (round % 4);
+		char cluster[12] = "A";
+
+		for (uint64_t i = weft_random_below(&random, sizeof cluster - 1); i; i--)
+			cluster[i] = letters[weft_random_below(&random, sizeof letters - 1)];
+		make(cluster, voters);
+		if (weft__roles_can_spare(&roster, NULL) && strcmp(settle(cluster, voters), "wrong") == 0) {
+			printf("%s with %u voters\n", cluster, voters);
+			CU_FAIL_FATAL("it does not");
+		}
+	}
+}
+
+static void a_newcomer_takes_a_name_only_from_one_that_is_silent(void)
+{
+	struct raft_member said = {.id = 99, .voter = true, .name = "m3"};
+	struct roles_change change;
+
+	make("AAA", 3);
+	CU_ASSERT(!weft__roles_admit(&roster, &said, &change) && change.why);
+	make("AAS", 3);
+	CU_ASSERT(weft__roles_admit(&roster, &said, &change) && change.removes && change.member.id == 3);
+	make("AA", 3);
+	CU_ASSERT(weft__roles_admit(&roster, &said, &change) && !change.removes && !change.member.voter);
+	said.id = 2; /* a copy of that one's directory */
+	CU_ASSERT(!weft__roles_admit(&roster, &said, &change) && change.why);
+}
+
+static void a_member_that_moves_keeps_its_vote_and_the_role_that_it_was_given(void)
+{
+	struct raft_member said = {.id = 2, .name = "m2"};
+	struct roles_change change;
+
+	make("AAA", 3);
+	membership.members[1].flags = ROLE_VOTER << ROLE_GIVEN_SHIFT;
+	CU_ASSERT(!weft__roles_admit(&roster, &said, &change) && !change.why);
+	strcpy(said.address, "udp:10.0.0.2:7000");
+	CU_ASSERT(weft__roles_admit(&roster, &said, &change) && change.member.voter);
+	CU_ASSERT(weft__role_of(&change.member) == ROLE_VOTER && change.member.address[0]);
+}
+
+static void a_full_cluster_makes_room_only_among_the_long_dead(void)
+{
+	struct raft_member said = {.id = 999, .name = "new"};
+	char cluster[RAFT_MEMBERS_MAX + 1] = "A";
+	struct roles_change change;
+
+	memset(cluster + 1, 's', RAFT_MEMBERS_MAX - 1);
+	make(cluster, 1);
+	CU_ASSERT(!weft__roles_admit(&roster, &said, &change) && change.why);
+	cluster[40] = 'd';
+	make(cluster, 1);
+	CU_ASSERT(weft__roles_admit(&roster, &said, &change) && change.removes && change.member.id == 41);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(voters_grow_by_two_up_to_the_wanted_number),
+		SUITE_CASE(who_is_not_fit_gets_no_vote),
+		SUITE_CASE(a_voter_is_replaced_only_when_it_is_long_dead_and_another_is_there),
+		SUITE_CASE(roles_that_are_asked_for_come_first),
+		SUITE_CASE(any_cluster_settles_and_keeps_its_majority),
+		SUITE_CASE(a_newcomer_takes_a_name_only_from_one_that_is_silent),
+		SUITE_CASE(a_member_that_moves_keeps_its_vote_and_the_role_that_it_was_given),
+		SUITE_CASE(a_full_cluster_makes_room_only_among_the_long_dead),
+	};
+
+	return suite_main("roles", cases, SUITE_COUNT(cases), argc, argv);
+}
