@@ -39,6 +39,8 @@ void cluster_await(struct cluster *cluster, unsigned int index);
 void cluster_signal(struct cluster *cluster, unsigned int index, int number);
 /* Removes the directory of one that does not run. */
 void cluster_wipe(struct cluster *cluster, unsigned int index);
+/* A connection to that member, or with -1 to any, as soon as there can be one. Gives. */
+struct weft_control *cluster_connect(const struct cluster *cluster, int index);
 /* Waits until the member `asked` names a leader that has not been killed, and returns that one's index. */
 unsigned int cluster_leader(struct cluster *cluster, unsigned int asked);
 

@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What operators ask (wire/admin.proto): each call takes a step towards a goal, and says whether that is reached.
+ */
+#include "runner/runner.h"
+
+static int wait_for(const char *what)
+{
+	return weft_set_error(WEFT_EAGAIN, "%s", what);
+}
+
+static int transfer(struct replica *replica, const struct roster *roster, const Pb__Admin *admin)
+{
+	const struct raft_member *to = weft__roles_named(roster->membership, admin->name);
+	struct raft_event event = {RAFT_TRANSFER, .peer = to ? to->id : 0};
+
+	if (admin->name[0] && !to)
+		return weft_set_error(WEFT_ENOENT, "no member is named %s: `weft raft status` lists them", admin->name);
+	if (to && !to->voter)
+		return weft_set_error(WEFT_EINVAL, "%s has no vote: `weft raft add --role voter` gives it one",
+				      to->name);
+	if (to ? to->id == replica->self.id : admin->id != replica->self.id)
+		return 0;
+	if (!replica->status.transferring && weft__replica_step(replica, &event) == -WEFT_ENOENT)
+		return wait_for(to ? "that voter does not answer" : "no other voter answers");
+	return wait_for("leadership is being handed over");
+}
+
+static int add(struct replica *replica, const struct roster *roster, const Pb__Admin *admin)
+{
+	const struct raft_member *record = weft__roles_named(roster->membership, admin->name);
+	const struct peer *peer = weft__peers_named(&replica->peers, admin->name);
+	struct roles_change change = {.why = "is given a role by an operator"};
+
+	if (admin->role > ROLE_CLIENT)
+		return weft_set_error(WEFT_EINVAL, "there is no role %u", admin->role);
+	if (record)
+		change.member = *record;
+	else if (!peer || !peer->applies)
+		return wait_for(
+			"nobody of that name asks to join: start weftd there, with a member of this cluster as its seed");
+	else if (!weft__roles_admit(roster, &peer->said, &change))
+		return weft_set_error(WEFT_EINVAL, "%s %s", admin->name, change.why ? change.why : "cannot be added");
+	if (admin->role == ROLE_VOTER && change.member.flags & ~replica->self.flags & ROLE_DISKLESS)
+		return weft_set_error(WEFT_EINVAL,
+				      "%s has no data directory: its vote would take the cluster's durability",
+				      admin->name);
+	change.member.flags = (uint16_t)((change.member.flags & ~ROLE_GIVEN_MASK) | admin->role << ROLE_GIVEN_SHIFT);
+	if (!record || record->flags != change.member.flags) {
+		weft__leading_change(replica, &change);
+		return wait_for("the change is not committed yet");
+	}
+	if (admin->role == ROLE_AUTO || record->voter == (admin->role == ROLE_VOTER))
+		return 0;
+	return wait_for(record->voter
+				? "it keeps its vote until the others are a majority without it"
+				: "it gets its vote when it has caught up and is well, and fewer than 7 have one");
+}
+
+static int remove_member(struct replica *replica, const struct roster *roster, const Pb__Admin *admin)
+{
+	const struct raft_member *record = weft__raft_membership_find(roster->membership, admin->id);
+
+	if (!record)
+		return 0;
+	if (record->voter && !weft__roles_can_spare(roster, record))
+		return weft_set_error(
+			WEFT_EAGAIN,
+			"without %s the voters that work would be no majority: first remove those that are dead, or add others",
+			record->name);
+	if (record->id == replica->self.id) /* so that there is no time without a leader */
+		weft__replica_step(replica, &(struct raft_event){.type = RAFT_TRANSFER});
+	else
+		weft__leading_change(replica, &(struct roles_change){*record, true, "is removed by an operator"});
+	return wait_for("the change is not committed yet");
+}
+
+static int snapshot(struct replica *replica, const Pb__Admin *admin)
+{
+	struct snapshots *snapshots = &replica->snapshots;
+
+	if (replica->status.snapshot_index >= admin->index)
+		return 0;
+	if (snapshots->error && weft_worker_now(replica->worker) < snapshots->retry_ns)
+		return weft_set_error(snapshots->error, "%s cannot store a snapshot: %s", replica->self.name,
+				      weft_error_text(snapshots->error));
+	snapshots->wanted = true;
+	weft__review_soon(replica);
+	return wait_for("the snapshot is being written");
+}
+
+static int decide(struct replica *replica, const Pb__Admin *admin)
+{
+	struct roster roster;
+
+	if (!admin || (unsigned int)admin->what > PB__ADMIN__WHAT__SNAPSHOT)
+		return weft_set_error(WEFT_EPROTO, "%s does not understand the request", replica->self.name);
+	if (admin->what == PB__ADMIN__WHAT__STATUS)
+		return 0;
+	if (admin->what == PB__ADMIN__WHAT__SNAPSHOT)
+		return snapshot(replica, admin);
+	if (!weft__replica_leads(replica))
+		return wait_for("no leader answers: see `weft raft status`");
+	if (!replica->status.may_change)
+		return wait_for("a change of leader or of members is under way");
+	weft__leading_roster(replica, &roster);
+	if (admin->what == PB__ADMIN__WHAT__TRANSFER)
+		return transfer(replica, &roster, admin);
+	return admin->what == PB__ADMIN__WHAT__ADD ? add(replica, &roster, admin)
+						   : remove_member(replica, &roster, admin);
+}
+
+static void carry_out(struct replica *replica, const Pb__Admin *admin, Pb__AdminAnswer *answer)
+{
+	if (replica->raft) /* this turn's messages may have deposed us */
+		weft__review_status(replica, weft_worker_now(replica->worker));
+	pb__admin_answer__init(answer);
+	answer->error = (uint32_t)-decide(replica, admin);
+	if (answer->error)
+		answer->sentence = (char *)weft_last_error();
+	else if (admin && admin->what == PB__ADMIN__WHAT__STATUS)
+		weft__status_of_members(replica, answer);
+}
+
+static void end(struct replica *replica, struct errand *errand, Pb__AdminAnswer *answer)
+{
+	uint8_t *packed = (uint8_t *)replica->peers.out;
+
+	weft__status_own(replica, answer);
+	weft__pending_end(&replica->pending, errand, 0, packed, pb__admin_answer__pack(answer, packed));
+}
+
+void weft__admin_run(struct replica *replica, struct errand *errand, bool may_pass_on)
+{
+	Pb__Admin *admin = pb__admin__unpack(weft__scratch_reset(&replica->scratch), errand->len_bytes,
+					     (uint8_t *)errand->data);
+	struct peer *leader = weft__peers_by_id(&replica->peers, replica->status.leader);
+	Pb__PeerMessage message = PB__PEER_MESSAGE__INIT;
+	Pb__AdminAnswer answer;
+
+	if (may_pass_on && leader && admin && admin->what != PB__ADMIN__WHAT__SNAPSHOT) {
+		message.ticket = errand->ticket;
+		message.admin = admin;
+		weft__post_talk(replica, leader, &message);
+		weft__pending_move(&replica->pending, errand, PENDING_PASSED_ON);
+		return;
+	}
+	carry_out(replica, admin, &answer);
+	end(replica, errand, &answer);
+}
+
+void weft__admin_receive(struct replica *replica, struct peer *peer, Pb__PeerMessage *message)
+{
+	struct errand *errand = weft__pending_find(&replica->pending, message->ticket);
+	Pb__PeerMessage reply = PB__PEER_MESSAGE__INIT;
+	Pb__AdminAnswer answer;
+
+	if (message->admin) {
+		carry_out(replica, message->admin, &answer);
+		reply.ticket = message->ticket;
+		reply.answer = &answer;
+		weft__post_talk(replica, peer, &reply);
+	} else if (message->answer && errand && errand->queue == PENDING_PASSED_ON) {
+		end(replica, errand, message->answer);
+	}
+}

@@ -1,0 +1,204 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Greetings (wire/peer.proto): how members learn of each other, of a cluster and of its leader, and how those that do not
+ * belong together find that out.
+ */
+#include "runner/runner.h"
+
+#include <string.h>
+
+#define CONTACTS_MAX 16
+#define HOLD_NS (3000 * RUNNER_MS)
+
+struct contacts {
+	Pb__Contact all[CONTACTS_MAX], *each[CONTACTS_MAX];
+	size_t count;
+};
+
+const char *weft__greeting_misfit(const struct replica *replica, const Pb__PeerMessage *message)
+{
+	if (message->version < RUNNER_VERSION_LEAST || message->version_least > RUNNER_VERSION)
+		return "runs a version of weft that does not fit this one: upgrade the older";
+	if (strcmp(message->cluster, replica->opts.cluster) != 0)
+		return "is of a cluster with another name: check the cluster's name and the seeds";
+	if (message->group && replica->raft_opts.group && message->group != replica->raft_opts.group)
+		return "is of another cluster with the same name, and clusters never merge: check the seeds, or empty the directory of who is to move";
+	return NULL;
+}
+
+static void add_contact(struct contacts *contacts, struct peer *peer)
+{
+	Pb__Contact *contact = &contacts->all[contacts->count];
+
+	if (contacts->count == CONTACTS_MAX || !peer->outlets[PEER_TALK].ready)
+		return;
+	pb__contact__init(contact);
+	contact->name = peer->name;
+	contact->address = peer->address;
+	contacts->each[contacts->count++] = contact;
+}
+
+/* The leader is all that anybody needs. Without one: whom we back, and whoever else we hear. */
+static void list_contacts(const struct replica *replica, struct contacts *contacts)
+{
+	uint64_t first = replica->raft ? replica->status.leader : replica->joining.founding.backs;
+
+	contacts->count = 0;
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
+		if (first && (PEER_OF(at)->id == first || PEER_OF(at)->said.id == first))
+			add_contact(contacts, PEER_OF(at));
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
+		if (!replica->status.leader && (PEER_OF(at)->id || PEER_OF(at)->said.id))
+			add_contact(contacts, PEER_OF(at));
+}
+
+static void greet(struct replica *replica, struct peer *peer, const Pb__Greeting *asked)
+{
+	Pb__PeerMessage message = PB__PEER_MESSAGE__INIT;
+	Pb__Greeting greeting = PB__GREETING__INIT;
+	struct contacts contacts;
+
+	list_contacts(replica, &contacts);
+	greeting.id = replica->self.id;
+	greeting.address = replica->self.address;
+	greeting.flags = replica->self.flags;
+	greeting.priority = replica->self.priority;
+	greeting.was_admitted = replica->joining.was_admitted;
+	greeting.backs = replica->opts.founders ? replica->joining.founding.backs : 0;
+	greeting.sent_ns = asked ? asked->sent_ns : weft_worker_renew_now(replica->worker);
+	greeting.is_answer = asked != NULL;
+	/* Nobody is drawn into a group that has lost its majority, and could never admit it. */
+	greeting.welcome = replica->status.leader ||
+			   (replica->raft &&
+			    weft__raft_membership_find(weft__raft_membership(replica->raft), peer->said.id));
+	if (peer->hindrance && weft__replica_leads(replica))
+		greeting.hindrance = (char *)peer->hindrance;
+	greeting.contacts = contacts.each;
+	greeting.n_contacts = contacts.count;
+	message.greeting = &greeting;
+	weft__post_talk(replica, peer, &message);
+}
+
+void weft__greeting_send(struct replica *replica, struct peer *peer)
+{
+	greet(replica, peer, NULL);
+}
+
+static bool is_printable(const char *text, size_t max_bytes)
+{
+	size_t len = 0;
+
+	while (text[len] >= ' ' && text[len] <= '~')
+		len++;
+	return !text[len] && len <= max_bytes;
+}
+
+static bool is_sound(const Pb__Greeting *greeting)
+{
+	for (size_t i = 0; i < greeting->n_contacts; i++)
+		if (!is_printable(greeting->contacts[i]->address, RAFT_ADDRESS_MAX))
+			return false;
+	return greeting->id && greeting->priority <= UINT8_MAX && greeting->n_contacts <= CONTACTS_MAX &&
+	       is_printable(greeting->address, RAFT_ADDRESS_MAX) && is_printable(greeting->hindrance, 200);
+}
+
+/* It is told who we are, and no more, so that its log can say the same. */
+static void turn_away(struct replica *replica, struct peer *peer, const Pb__Greeting *asked, const char *misfit)
+{
+	Pb__PeerMessage message = PB__PEER_MESSAGE__INIT;
+	Pb__Greeting greeting = PB__GREETING__INIT;
+
+	replica->refused++;
+	if (asked->is_answer && !replica->current)
+		weft__joining_hindered(replica, "%s %s", peer->name, misfit);
+	else if (peer->misfit != misfit)
+		weft_log(WEFT_LOG_WARN, "member", "%s refuses %s, which %s", replica->self.name, peer->name, misfit);
+	peer->misfit = misfit;
+	greeting.is_answer = true;
+	message.greeting = &greeting;
+	if (!asked->is_answer)
+		weft__post_talk(replica, peer, &message);
+}
+
+static void note(struct replica *replica, struct peer *peer, const Pb__Greeting *greeting)
+{
+	peer->said = (struct raft_member){.id = greeting->id,
+					  .priority = (uint8_t)greeting->priority,
+					  .flags = (uint16_t)(greeting->flags & (ROLE_ASKED_MASK | ROLE_DISKLESS))};
+	strcpy(peer->said.name, peer->name);
+	strcpy(peer->said.address, greeting->address);
+	peer->was_admitted = greeting->was_admitted;
+	weft__peer_locate(peer, greeting->address);
+	for (size_t i = 0; !replica->current && i < greeting->n_contacts; i++) {
+		struct peer *contact = weft__peers_want(&replica->peers, greeting->contacts[i]->name, false);
+
+		if (contact)
+			weft__peer_hearsay(contact, greeting->contacts[i]->address);
+	}
+}
+
+/* Of a member that belongs to no group yet. */
+static void hear_as_new(struct replica *replica, struct peer *peer, const Pb__PeerMessage *message, uint64_t now_ns)
+{
+	const Pb__Greeting *greeting = message->greeting;
+	struct founding *founding = &replica->joining.founding;
+	uint64_t backed = founding->backs;
+	unsigned int backers = founding->backer_count;
+
+	if (message->group) {
+		replica->joining.hold_ns = now_ns + HOLD_NS;
+		if (greeting->welcome)
+			weft__replica_enter(replica, message->group, NULL);
+		else if (greeting->was_admitted)
+			weft__joining_hindered(
+				replica,
+				"the cluster of %s has no leader: bring back a majority of its voters, or see `weft raft recover --help`",
+				peer->name);
+		return;
+	}
+	if (!replica->opts.founders || !greeting->backs)
+		return;
+	if ((greeting->flags ^ replica->self.flags) & ROLE_DISKLESS) {
+		weft__joining_hindered(replica,
+				       "only one of it and %s has a data directory: give all founders one, or none",
+				       peer->name);
+		return;
+	}
+	weft__founding_hear(founding, greeting->id, greeting->backs, greeting->is_answer ? greeting->sent_ns : 0,
+			    now_ns);
+	if (founding->backs != backed || founding->backer_count != backers)
+		weft__joining_hurry(replica);
+	else if (!greeting->is_answer && greeting->backs == founding->id && backed == founding->id)
+		weft__greeting_send(replica, peer); /* only an answer counts */
+}
+
+void weft__greeting_receive(struct replica *replica, const char *name, const Pb__PeerMessage *message)
+{
+	const char *misfit = weft__greeting_misfit(replica, message);
+	const Pb__Greeting *greeting = message->greeting;
+	struct peer *peer = misfit || is_sound(greeting) ? weft__peers_want(&replica->peers, name, false) : NULL;
+
+	if (!peer) {
+		replica->refused++;
+		return;
+	}
+	peer->greeted_ns = weft_worker_renew_now(replica->worker);
+	if (misfit) {
+		turn_away(replica, peer, greeting, misfit);
+		return;
+	}
+	note(replica, peer, greeting);
+	if (!replica->raft) {
+		hear_as_new(replica, peer, message, peer->greeted_ns);
+	} else if (message->group && !greeting->is_answer) {
+		if (!peer->applies)
+			weft__review_soon(replica);
+		peer->applies = true;
+	}
+	if (!message->group)
+		peer->applies = false;
+	if (greeting->hindrance[0] && !replica->current)
+		weft__joining_hindered(replica, "it %s", greeting->hindrance);
+	if (!greeting->is_answer)
+		greet(replica, peer, greeting);
+}

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A member that is not where it wants to be greets all that it knows, ever less often; a new one may begin the cluster.
+ */
+#include "runner/runner.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <weft/hash.h>
+
+#define PAUSE_MIN_NS (5 * RUNNER_MS)
+#define PAUSE_MAX_NS (500 * RUNNER_MS)
+#define SEEDS_NS (2000 * RUNNER_MS) /* that founders wait for silent seeds, which may know of a cluster */
+#define HINDERED_NS (3000 * RUNNER_MS)
+
+bool weft__joining_is_over(const struct replica *replica)
+{
+	const struct raft_member *record;
+
+	if (!replica->current)
+		return false;
+	record = weft__raft_membership_find(weft__raft_membership(replica->raft), replica->self.id);
+	return record && weft__roles_match(record, &replica->self);
+}
+
+void weft__joining_hurry(struct replica *replica)
+{
+	replica->joining.greet_ns = 0;
+	replica->joining.pause_ns = PAUSE_MIN_NS;
+	weft__review_soon(replica);
+}
+
+/* One reason stands for as long as it is given again: so several do not take turns in the log. */
+void weft__joining_hindered(struct replica *replica, const char *format, ...)
+{
+	struct joining *joining = &replica->joining;
+	char text[sizeof joining->hindrance];
+	va_list arguments;
+
+	va_start(arguments, format);
+	vsnprintf(text, sizeof text, format, arguments);
+	va_end(arguments);
+	if (!joining->hindrance[0]) {
+		strcpy(joining->hindrance, text);
+		weft_log(WEFT_LOG_WARN, "member", "%s waits: %s", replica->self.name, text);
+	}
+	if (strcmp(joining->hindrance, text) == 0)
+		joining->hindered_ns = weft_worker_now(replica->worker);
+}
+
+static bool is_backer(const struct founding *founding, uint64_t id)
+{
+	for (unsigned int i = 0; i < founding->backer_count; i++)
+		if (founding->backers[i].id == id)
+			return true;
+	return false;
+}
+
+static void begin_cluster(struct replica *replica)
+{
+	struct raft_membership founders = {1, {replica->self}};
+
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all) {
+		const struct raft_member *said = &PEER_OF(at)->said;
+
+		if (is_backer(&replica->joining.founding, said->id) && !weft__raft_membership_find(&founders, said->id))
+			founders.members[founders.count++] = *said;
+	}
+	if (founders.count < replica->opts.founders) /* one has started again since, as another */
+		return;
+	for (unsigned int i = 0; i < founders.count; i++)
+		founders.members[i].voter = i < replica->opts.policy.voters;
+	weft__replica_enter(replica, weft_hash_u64(replica->self.id), &founders);
+}
+
+void weft__joining_review(struct replica *replica, uint64_t now_ns)
+{
+	struct joining *joining = &replica->joining;
+	bool heard_all, is_over = weft__joining_is_over(replica);
+
+	if (is_over || now_ns > joining->hindered_ns + HINDERED_NS)
+		joining->hindrance[0] = 0;
+	if (is_over) {
+		weft__seeds_rest(&joining->seeds);
+		return;
+	}
+	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers);
+	if (!replica->raft && weft__founding_tick(&joining->founding, now_ns) && now_ns >= joining->hold_ns &&
+	    (heard_all || now_ns > joining->began_ns + SEEDS_NS))
+		begin_cluster(replica);
+	if (now_ns < joining->greet_ns)
+		return;
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
+		weft__greeting_send(replica, PEER_OF(at));
+	joining->greet_ns = now_ns + joining->pause_ns;
+	if (joining->pause_ns < PAUSE_MAX_NS)
+		joining->pause_ns += joining->pause_ns / 4;
+}

@@ -1,0 +1,76 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What a leader does by itself: lets in who asks, and keeps the wanted number of voters (cluster/roles.h).
+ */
+#include "runner/runner.h"
+
+#include <inttypes.h>
+
+#define APPLIES_NS (2000 * RUNNER_MS) /* for so long after its last greeting */
+
+void weft__leading_roster(const struct replica *replica, struct roster *out)
+{
+	out->membership = weft__raft_membership(replica->raft);
+	out->leader = replica->self.id;
+	out->now_ns = weft_worker_now(replica->worker);
+	out->voters_wanted = replica->opts.policy.voters;
+	out->replace_ns = replica->opts.policy.replace_ns;
+	for (unsigned int i = 0; i < out->membership->count; i++)
+		if (!weft__raft_progress(replica->raft, out->membership->members[i].id, &out->progress[i]))
+			out->progress[i] = (struct raft_progress){.heard_ns = out->now_ns};
+}
+
+void weft__leading_change(struct replica *replica, const struct roles_change *change)
+{
+	const struct raft_member *member = &change->member;
+	struct raft_event event = {change->removes ? RAFT_REMOVE_MEMBER : RAFT_SET_MEMBER, member->id,
+				   .member = member};
+
+	if (weft__replica_step(replica, &event) < 0)
+		return; /* it is asked for again */
+	replica->status.may_change = false;
+	weft_log(WEFT_LOG_INFO, "member", "%s (%016" PRIx64 ") %s", member->name, member->id, change->why);
+}
+
+static bool consider(struct peer *peer, const struct roster *roster, struct roles_change *change)
+{
+	if (peer->was_admitted && !weft__raft_membership_find(roster->membership, peer->said.id)) {
+		change->why = "was removed from the cluster: `weft raft add` lets it in again";
+	} else if (weft__roles_admit(roster, &peer->said, change)) {
+		peer->hindrance = NULL;
+		return true;
+	}
+	if (change->why && change->why != peer->hindrance)
+		weft_log(WEFT_LOG_WARN, "member", "%s %s", peer->name, change->why);
+	peer->hindrance = change->why;
+	/* Or else its last greeting would let it in again when it is removed. */
+	if (!change->why && weft__raft_membership_find(roster->membership, peer->said.id))
+		peer->applies = false;
+	return false;
+}
+
+static bool next_change(struct replica *replica, const struct roster *roster, struct roles_change *change)
+{
+	if (weft__raft_membership_find(roster->membership, replica->self.id) &&
+	    weft__roles_admit(roster, &replica->self, change))
+		return true;
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
+		if (PEER_OF(at)->applies && consider(PEER_OF(at), roster, change))
+			return true;
+	return weft__roles_balance(roster, change);
+}
+
+void weft__leading_review(struct replica *replica, uint64_t now_ns)
+{
+	struct roles_change change;
+	struct roster roster;
+
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
+		if (!weft__replica_leads(replica) || now_ns > PEER_OF(at)->greeted_ns + APPLIES_NS)
+			PEER_OF(at)->applies = false;
+	if (!replica->status.may_change)
+		return;
+	weft__leading_roster(replica, &roster);
+	if (next_change(replica, &roster, &change))
+		weft__leading_change(replica, &change);
+}

@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A member's options: defaults, checks that name the field, and what follows from them.
+ */
+#include "runner/runner.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define CLUSTER_MAX_BYTES 32
+#define ZONE_MAX_BYTES 32
+
+void weft_member_opts_init(struct weft_member_opts *opts, size_t size)
+{
+	struct weft_member_opts defaults = {
+		.size = size,
+		.grace_ns = 5000 * RUNNER_MS,
+		.policy = {.voters = 3, .replace_ns = 60000 * RUNNER_MS, .snapshot_bytes = 64u << 20},
+	};
+
+	memset(opts, 0, size);
+	memcpy(opts, &defaults, size < sizeof defaults ? size : sizeof defaults);
+}
+
+static const char *cluster_of(const struct weft_member_opts *opts)
+{
+	const char *cluster = opts->cluster ? opts->cluster : secure_getenv("WEFT_CLUSTER");
+
+	return cluster && *cluster ? cluster : "weft";
+}
+
+int weft__policy_check(const struct weft_member_policy *policy)
+{
+	if (policy->voters % 2 == 0 || policy->voters > ROLES_VOTERS_MAX)
+		return weft_set_error(WEFT_EINVAL, "voters %u: allowed are 1, 3, 5 and 7", policy->voters);
+	if (policy->priority > UINT8_MAX)
+		return weft_set_error(WEFT_EINVAL, "priority %u: allowed are 0 to 255", policy->priority);
+	if (!policy->replace_ns || !policy->snapshot_bytes)
+		return weft_set_error(
+			WEFT_EINVAL,
+			"neither the time before a voter is replaced nor the log before a snapshot can be 0");
+	return 0;
+}
+
+int weft_member_opts_check(const struct weft_member_opts *opts)
+{
+	if (!opts || opts->size != sizeof *opts || (opts->node && opts->node->size != sizeof *opts->node))
+		return weft_set_error(WEFT_EINVAL,
+				      "member options: call weft_member_opts_init and weft_node_opts_init");
+	if (!opts->node || !opts->node->name || !weft__runner_name_valid(opts->node->name, WEFT_NAME_MAX))
+		return weft_set_error(WEFT_EINVAL,
+				      "name: a member needs one, of 1 to %d of [A-Za-z0-9._-], the first no dot",
+				      WEFT_NAME_MAX);
+	if (!weft__runner_name_valid(cluster_of(opts), CLUSTER_MAX_BYTES))
+		return weft_set_error(WEFT_EINVAL,
+				      "cluster \"%.64s\": its name is 1 to %d of [A-Za-z0-9._-], the first no dot",
+				      cluster_of(opts), CLUSTER_MAX_BYTES);
+	if (opts->zone && *opts->zone && !weft__runner_name_valid(opts->zone, ZONE_MAX_BYTES))
+		return weft_set_error(WEFT_EINVAL, "zone \"%.64s\": its name is 1 to %d of [A-Za-z0-9._-]", opts->zone,
+				      ZONE_MAX_BYTES);
+	if (opts->advertise && strlen(opts->advertise) > RAFT_ADDRESS_MAX)
+		return weft_set_error(WEFT_EINVAL, "advertise: the limit is %d bytes", RAFT_ADDRESS_MAX);
+	if ((unsigned int)opts->role > WEFT_MEMBER_CLIENT || (unsigned int)opts->profile > WEFT_PROFILE_METAL)
+		return weft_set_error(WEFT_EINVAL, "role %d, profile %d: there is no such one", (int)opts->role,
+				      (int)opts->profile);
+	if (opts->founders > RAFT_MEMBERS_MAX)
+		return weft_set_error(WEFT_EINVAL, "founders %u: a cluster has at most %d members", opts->founders,
+				      RAFT_MEMBERS_MAX);
+	if (opts->founders && opts->role > WEFT_MEMBER_VOTER)
+		return weft_set_error(WEFT_EINVAL, "founders: a learner or client begins no cluster; leave it out");
+	return weft__policy_check(&opts->policy);
+}
+
+int weft__replica_take_opts(struct replica *replica, const struct weft_member_opts *opts)
+{
+	int rc = weft_member_opts_check(opts);
+
+	if (rc < 0)
+		return rc;
+	replica->opts = *opts;
+	replica->opts.cluster = cluster_of(opts);
+	replica->opts.node = &replica->node_opts;
+	replica->node_opts = *opts->node;
+	replica->node_opts.worker_count = 0;
+	replica->node_opts.link_idle_ns = 0; /* a link to a voter is wanted most after its longest silence */
+	replica->node_opts.links_max += PEERS_STRANGERS_MAX + RAFT_MEMBERS_MAX + SEEDS_MAX;
+
+	strcpy(replica->self.name, opts->node->name);
+	replica->self.priority = (uint8_t)opts->policy.priority;
+	replica->self.flags = (uint16_t)(opts->role | (opts->data_dir ? 0 : ROLE_DISKLESS));
+
+	weft__raft_opts_init(&replica->raft_opts);
+	if (opts->profile == WEFT_PROFILE_METAL) {
+		replica->raft_opts.heartbeat_ns = 10 * RUNNER_MS;
+		replica->raft_opts.election_ns = 50 * RUNNER_MS;
+	}
+	return 0;
+}

@@ -1,0 +1,234 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The other members as the runner reaches them.
+ */
+#include "runner/peers.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <weft/hash.h>
+#include <weft/log.h>
+
+#define UNWANTED_NS UINT64_C(15000000000)
+#define WAITING_MAX_BYTES (8u << 20)
+#define PARCEL_COST_BYTES 4096 /* so that one who stands still is not kept hours of heartbeats */
+#define TALK_MAX_BYTES (128u << 10)
+
+struct parcel {
+	struct weft_list link;
+	size_t len_bytes;
+	char data[];
+};
+
+bool weft__runner_name_valid(const char *name, size_t max_bytes)
+{
+	size_t len = strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-");
+
+	return len && len <= max_bytes && !name[len] && name[0] != '.';
+}
+
+/* Sends what waits as far as there is room; drops it if the outlet is not ready. */
+static void flush(struct outlet *outlet)
+{
+	WEFT_LIST_FOR_EACH(at, &outlet->waiting) {
+		struct parcel *parcel = WEFT_CONTAINER_OF(at, struct parcel, link);
+
+		if (outlet->ready && weft_send(outlet->sender, parcel->data, parcel->len_bytes) == -WEFT_EAGAIN)
+			return;
+		outlet->waiting_bytes -= parcel->len_bytes + PARCEL_COST_BYTES;
+		weft_list_remove(at);
+		free(parcel);
+	}
+}
+
+void weft__peer_send(struct peer *peer, enum peer_lane lane, const void *data, size_t len_bytes)
+{
+	struct outlet *outlet = &peer->outlets[lane];
+	struct parcel *parcel;
+
+	if (!outlet->ready || (!outlet->waiting_bytes && weft_send(outlet->sender, data, len_bytes) != -WEFT_EAGAIN))
+		return;
+	parcel = outlet->waiting_bytes < WAITING_MAX_BYTES ? malloc(sizeof *parcel + len_bytes) : NULL;
+	if (!parcel) {
+		outlet->dropped = true;
+		return;
+	}
+	parcel->len_bytes = len_bytes;
+	memcpy(parcel->data, data, len_bytes);
+	weft_list_push_back(&outlet->waiting, &parcel->link);
+	outlet->waiting_bytes += len_bytes + PARCEL_COST_BYTES;
+}
+
+static void on_sender(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	struct outlet *outlet = user;
+	struct peer *peer = outlet->peer;
+	const struct peers_calls *calls = &peer->peers->calls;
+	bool was_ready = outlet->ready;
+
+	(void)sender;
+	(void)cause;
+	outlet->ready = event == WEFT_SENDER_READY || event == WEFT_SENDER_WRITABLE;
+	flush(outlet);
+	if (outlet->ready == was_ready && !(outlet->dropped && !outlet->waiting_bytes))
+		return;
+	outlet->dropped = false;
+	calls->change(calls->user, peer, (enum peer_lane)(outlet - peer->outlets), outlet->ready);
+}
+
+static void drop(struct peer *peer)
+{
+	for (struct outlet *outlet = peer->outlets; outlet < peer->outlets + PEER_LANES; outlet++) {
+		outlet->ready = false;
+		flush(outlet);
+		weft_sender_close(&outlet->sender);
+	}
+	if (peer->address[0])
+		(void)weft_node_set_peer(peer->peers->node, peer->name, NULL);
+	weft_list_remove(&peer->link);
+	peer->peers->count--;
+	free(peer);
+}
+
+static struct peer *add(struct peers *peers, const char *name)
+{
+	struct peer *peer = calloc(1, sizeof *peer);
+	struct weft_sender_opts opts;
+	int rc = 0;
+
+	if (!peer)
+		return NULL;
+	peer->peers = peers;
+	strcpy(peer->name, name);
+	weft_list_push_back(&peers->all, &peer->link);
+	peers->count++;
+	weft_sender_opts_init(&opts, sizeof opts);
+	opts.on_event = on_sender;
+	opts.wait_for_peer = true;
+	for (unsigned int lane = 0; lane < PEER_LANES; lane++) {
+		struct outlet *outlet = opts.user = &peer->outlets[lane];
+
+		outlet->peer = peer;
+		weft_list_init(&outlet->waiting);
+		if (rc == 0)
+			rc = weft_sender_open(peers->worker, peers->channels[lane], name, &opts, &outlet->sender);
+	}
+	if (rc == 0)
+		return peer;
+	drop(peer);
+	return NULL;
+}
+
+struct peer *weft__peers_named(const struct peers *peers, const char *name)
+{
+	WEFT_LIST_FOR_EACH(at, &peers->all)
+		if (strcmp(PEER_OF(at)->name, name) == 0)
+			return PEER_OF(at);
+	return NULL;
+}
+
+struct peer *weft__peers_by_id(const struct peers *peers, uint64_t id)
+{
+	WEFT_LIST_FOR_EACH(at, &peers->all)
+		if (id && PEER_OF(at)->id == id)
+			return PEER_OF(at);
+	return NULL;
+}
+
+struct peer *weft__peers_want(struct peers *peers, const char *name, bool is_member)
+{
+	struct peer *peer = weft__peers_named(peers, name);
+
+	if (!peer && weft__runner_name_valid(name, WEFT_NAME_MAX) && strcmp(name, weft_node_name(peers->node)) != 0 &&
+	    (is_member || peers->count < PEERS_STRANGERS_MAX))
+		peer = add(peers, name);
+	if (peer)
+		peer->wanted_ns = weft_worker_now(peers->worker);
+	return peer;
+}
+
+void weft__peers_prune(struct peers *peers)
+{
+	WEFT_LIST_FOR_EACH(at, &peers->all)
+		if (weft_worker_now(peers->worker) - PEER_OF(at)->wanted_ns > UNWANTED_NS)
+			drop(PEER_OF(at));
+}
+
+void weft__peer_locate(struct peer *peer, const char *address)
+{
+	if (!address[0] || strcmp(peer->address, address) == 0)
+		return;
+	snprintf(peer->address, sizeof peer->address, "%s", address);
+	if (weft_node_set_peer(peer->peers->node, peer->name, peer->address) < 0)
+		weft_log(WEFT_LOG_WARN, "member", "%s cannot be reached at its address: %s", peer->name,
+			 weft_last_error());
+}
+
+void weft__peer_hearsay(struct peer *peer, const char *address)
+{
+	uint64_t hash = weft_hash_string(address);
+
+	if (peer->hearsay != hash && !(peer->address[0] && peer->outlets[PEER_TALK].ready))
+		weft__peer_locate(peer, address);
+	peer->hearsay = hash;
+}
+
+static void on_message(struct weft_rx *rx, void *user)
+{
+	struct peers *peers = user;
+	enum peer_lane lane = PEER_RAFT;
+
+	while (lane < PEER_TALK && peers->channels[lane] != rx->channel)
+		lane++;
+	if (!rx->len_bytes || rx->len_bytes > RAFT_MESSAGE_MAX_BYTES)
+		return;
+	memcpy(peers->in, rx->data, rx->len_bytes); /* what is lent may change while it is read */
+	peers->calls.receive(peers->calls.user, lane, rx->peer, peers->in, rx->len_bytes);
+}
+
+int weft__peers_open(struct peers *peers, struct weft_node *node, const struct peers_calls *calls)
+{
+	static const struct {
+		const char *name;
+		enum weft_priority priority;
+		size_t max_bytes;
+	} lanes[PEER_LANES] = {
+		[PEER_RAFT] = {"weft.raft", WEFT_PRIORITY_URGENT, RAFT_MESSAGE_MAX_BYTES},
+		[PEER_SNAPSHOT] = {"weft.raft.snapshot", WEFT_PRIORITY_BULK, RAFT_MESSAGE_MAX_BYTES},
+		[PEER_TALK] = {"weft.members", WEFT_PRIORITY_HIGH, TALK_MAX_BYTES},
+	};
+
+	*peers = (struct peers){.node = node, .worker = weft_node_worker(node, 0), .calls = *calls};
+	weft_list_init(&peers->all);
+	peers->in = malloc(RAFT_MESSAGE_MAX_BYTES);
+	peers->out = malloc(RAFT_MESSAGE_MAX_BYTES);
+	if (!peers->in || !peers->out)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the messages of members");
+	for (unsigned int lane = 0; lane < PEER_LANES; lane++) {
+		struct weft_channel_opts opts;
+		int rc;
+
+		weft_channel_opts_init(&opts, sizeof opts);
+		opts.priority = lanes[lane].priority;
+		opts.max_message_bytes = lanes[lane].max_bytes;
+		opts.request_window = 1;
+		rc = weft_channel_open(node, lanes[lane].name, &opts, &peers->channels[lane]);
+		if (rc < 0)
+			return rc;
+		weft_channel_handle(peers->channels[lane], on_message, peers);
+	}
+	return 0;
+}
+
+void weft__peers_close(struct peers *peers)
+{
+	if (!peers->node)
+		return;
+	WEFT_LIST_FOR_EACH(at, &peers->all)
+		drop(PEER_OF(at));
+	for (unsigned int lane = 0; lane < PEER_LANES; lane++)
+		weft_channel_close(&peers->channels[lane]);
+	free(peers->in);
+	free(peers->out);
+}

@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The other members as the runner reaches them: by name, over three lanes each. A peer is kept while it is heard or wanted.
+ */
+#ifndef WEFT_RUNNER_PEERS_H
+#define WEFT_RUNNER_PEERS_H
+
+#include "raft/raft.h"
+
+#include <weft/receive.h>
+
+#define PEERS_STRANGERS_MAX 192 /* beyond so many peers only members are added */
+
+enum peer_lane { PEER_RAFT, PEER_SNAPSHOT, PEER_TALK, PEER_LANES };
+
+struct peer {
+	struct weft_list link;
+	uint64_t id; /* of the member that has this name; 0: not known */
+	uint64_t wanted_ns;
+	struct peers *peers;
+	struct outlet {
+		struct peer *peer;
+		struct weft_sender *sender;
+		struct weft_list waiting; /* for room */
+		size_t waiting_bytes;
+		bool ready, dropped;
+	} outlets[PEER_LANES];
+	uint64_t hearsay; /* a hash of the address that others last gave for it */
+	char name[WEFT_NAME_MAX + 1];
+	char address[RAFT_ADDRESS_MAX + 1];
+
+	/* What its last greeting said. */
+	uint64_t greeted_ns;
+	struct raft_member said;
+	bool applies, was_admitted;
+	const char *hindrance, *misfit; /* what has been logged against it */
+};
+
+struct peers_calls {
+	/* data is a private copy, aligned to 8. */
+	void (*receive)(void *user, enum peer_lane lane, const char *name, const void *data, size_t len_bytes);
+	/* up: it can be sent to, and what was sent before may be lost. Else its link has broken. */
+	void (*change)(void *user, struct peer *peer, enum peer_lane lane, bool up);
+	void *user;
+};
+
+struct peers {
+	struct weft_node *node;
+	struct weft_worker *worker;
+	struct weft_channel *channels[PEER_LANES];
+	struct peers_calls calls;
+	struct weft_list all;
+	unsigned int count;
+	char *in, *out; /* of RAFT_MESSAGE_MAX_BYTES; `out` is for who makes a message */
+};
+
+#define PEER_OF(at) WEFT_CONTAINER_OF(at, struct peer, link)
+
+/* It is to be closed whatever this returns. */
+int weft__peers_open(struct peers *peers, struct weft_node *node, const struct peers_calls *calls);
+void weft__peers_close(struct peers *peers);
+
+struct peer *weft__peers_named(const struct peers *peers, const char *name);
+struct peer *weft__peers_by_id(const struct peers *peers, uint64_t id);
+/* Finds or adds one, and keeps it for a while. NULL: it is our own name or none, or there is no room. */
+struct peer *weft__peers_want(struct peers *peers, const char *name, bool is_member);
+/* Drops those that nobody has wanted for long. */
+void weft__peers_prune(struct peers *peers);
+
+/* Where it says that it is. */
+void weft__peer_locate(struct peer *peer, const char *address);
+/* Where others say that it is: counts if they have not said so before. */
+void weft__peer_hearsay(struct peer *peer, const char *address);
+/* Copies. Dropped while there is no link, or too much waits: then `change` says when to try again. */
+void weft__peer_send(struct peer *peer, enum peer_lane lane, const void *data, size_t len_bytes);
+
+/* Whether that could be the name of a node, and has at most so many bytes. */
+bool weft__runner_name_valid(const char *name, size_t max_bytes);
+
+#endif

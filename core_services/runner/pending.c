@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What is not answered yet: a table in which the low bits of a ticket are its place.
+ */
+#include "runner/pending.h"
+
+#include <stdlib.h>
+#include <weft/errors.h>
+
+int weft__pending_open(struct pending *pending, uint64_t seed)
+{
+	*pending = (struct pending){.errands = calloc(PENDING_MAX, sizeof *pending->errands),
+				    .serial = seed / PENDING_MAX / 2};
+	weft_list_init(&pending->free);
+	for (unsigned int i = 0; i < PENDING_QUEUES; i++)
+		weft_list_init(&pending->queues[i]);
+	return pending->errands ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for a member's requests");
+}
+
+void weft__pending_close(struct pending *pending)
+{
+	for (unsigned int i = 0; i < pending->touched; i++)
+		if (pending->errands[i].ticket)
+			weft__pending_end(pending, &pending->errands[i], -WEFT_ECLOSED, NULL, 0);
+	free(pending->errands);
+	pending->touched = 0;
+}
+
+int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t len_bytes, struct errand **out)
+{
+	struct weft_list *used_before;
+	struct errand *errand;
+	char *large = NULL;
+
+	if (pending->count >= PENDING_MAX - (queue == PENDING_ADMIN ? 0 : PENDING_RESERVE) ||
+	    (len_bytes > sizeof errand->small && pending->bytes + len_bytes > PENDING_MAX_BYTES)) {
+		pending->shed++;
+		return -WEFT_EBUSY;
+	}
+	if (len_bytes > sizeof errand->small && !(large = malloc(len_bytes)))
+		return -WEFT_ENOMEM;
+	used_before = weft_list_pop_front(&pending->free);
+	errand = used_before ? WEFT_CONTAINER_OF(used_before, struct errand, link)
+			     : &pending->errands[pending->touched++];
+	errand->ticket = ++pending->serial * PENDING_MAX + (uint64_t)(errand - pending->errands);
+	errand->data = large ? large : errand->small;
+	errand->len_bytes = (uint32_t)len_bytes;
+	errand->queue = queue;
+	weft_list_push_back(&pending->queues[queue], &errand->link);
+	pending->count++;
+	pending->bytes += len_bytes;
+	*out = errand;
+	return 0;
+}
+
+struct errand *weft__pending_find(const struct pending *pending, uint64_t ticket)
+{
+	struct errand *errand = &pending->errands[ticket % PENDING_MAX];
+
+	return ticket && errand->ticket == ticket ? errand : NULL;
+}
+
+void weft__pending_end(struct pending *pending, struct errand *errand, int status, const void *data, size_t len_bytes)
+{
+	if (errand->data != errand->small)
+		free(errand->data);
+	errand->ticket = 0;
+	pending->count--;
+	pending->bytes -= errand->len_bytes;
+	weft_list_remove(&errand->link);
+	weft_list_push_front(&pending->free, &errand->link);
+	if (errand->done)
+		errand->done(status, data, len_bytes, errand->user);
+}

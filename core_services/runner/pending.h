@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the front has asked of the group and is not answered yet. There is a limit to it, which is where load is shed.
+ */
+#ifndef WEFT_RUNNER_PENDING_H
+#define WEFT_RUNNER_PENDING_H
+
+#include "runner/replica.h"
+
+#include <weft/list.h>
+
+#define PENDING_MAX 16384u
+#define PENDING_RESERVE 256u /* of them, for operators: an overloaded member can still say that it is */
+#define PENDING_MAX_BYTES (64u << 20)
+
+/* Each in the order of age. */
+enum pending_queue {
+	PENDING_UNSENT,
+	PENDING_PROPOSED,
+	PENDING_READS,
+	PENDING_ADMIN,
+	PENDING_PASSED_ON,
+	PENDING_QUEUES
+};
+
+struct errand {
+	struct weft_list link;
+	uint64_t ticket; /* 0: free. They grow, and none of an earlier life of the process is likely to come again */
+	uint64_t since_ns;
+	replica_done_fn *done;
+	void *user;
+	char *data;
+	uint32_t len_bytes;
+	enum pending_queue queue;
+	_Alignas(8) char small[192];
+};
+
+struct pending {
+	struct weft_list queues[PENDING_QUEUES], free;
+	struct errand *errands;
+	unsigned int count, touched;
+	size_t bytes;
+	uint64_t serial, shed;
+};
+
+int weft__pending_open(struct pending *pending, uint64_t seed);
+/* Ends each with -WEFT_ECLOSED. */
+void weft__pending_close(struct pending *pending);
+
+/* One more, with room for len_bytes. -WEFT_EBUSY, -WEFT_ENOMEM. */
+int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t len_bytes, struct errand **out);
+struct errand *weft__pending_find(const struct pending *pending, uint64_t ticket);
+/* Frees it, then calls back. */
+void weft__pending_end(struct pending *pending, struct errand *errand, int status, const void *data, size_t len_bytes);
+
+static inline struct errand *weft__pending_first(const struct pending *pending, enum pending_queue queue)
+{
+	const struct weft_list *head = &pending->queues[queue];
+
+	return weft_list_empty(head) ? NULL : WEFT_CONTAINER_OF(head->next, struct errand, link);
+}
+
+static inline void weft__pending_move(struct pending *pending, struct errand *errand, enum pending_queue queue)
+{
+	errand->queue = queue;
+	weft_list_remove(&errand->link);
+	weft_list_push_back(&pending->queues[queue], &errand->link);
+}
+
+#endif

@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Between raft, which knows members by their ids, and the fabric, which knows them by their names.
+ */
+#include "runner/runner.h"
+
+#include <string.h>
+#include <weft/hash.h>
+
+static const struct raft_member *member_by_id(const struct replica *replica, uint64_t id)
+{
+	return replica->raft ? weft__raft_membership_find(weft__raft_membership(replica->raft), id) : NULL;
+}
+
+struct peer *weft__post_member(struct replica *replica, const struct raft_member *member)
+{
+	struct peer *peer = weft__peers_want(&replica->peers, member->name, true);
+
+	if (!peer)
+		return NULL;
+	if (!peer->id)
+		peer->id = member->id;
+	weft__peer_hearsay(peer, member->address);
+	return peer;
+}
+
+const char *weft__post_name(const struct replica *replica, uint64_t id)
+{
+	const struct raft_member *member = member_by_id(replica, id);
+	const struct peer *peer = weft__peers_by_id(&replica->peers, id);
+
+	return member ? member->name : peer ? peer->name : id == replica->self.id ? replica->self.name : "";
+}
+
+/* A leader need not be in the membership that we have: then it is known by what it has sent. */
+static struct peer *peer_by_id(struct replica *replica, uint64_t id)
+{
+	struct peer *peer = weft__peers_by_id(&replica->peers, id);
+	const struct raft_member *member = peer ? NULL : member_by_id(replica, id);
+
+	return member ? weft__post_member(replica, member) : peer;
+}
+
+void weft__post_send(struct replica *replica, const struct raft_action *action)
+{
+	enum peer_lane lane = action->type == RAFT_SEND_CHUNK ? PEER_SNAPSHOT : PEER_RAFT;
+	struct peer *peer = peer_by_id(replica, action->peer);
+	char *message = replica->peers.out;
+
+	if (!peer || !peer->outlets[lane].ready)
+		return;
+	memcpy(message, action->head, action->head_bytes);
+	if (lane == PEER_RAFT && action->len_bytes) {
+		memcpy(message + action->head_bytes, action->data, action->len_bytes);
+	} else if (action->len_bytes &&
+		   weft__storage_snapshot_read(replica->storage, action->offset_bytes, message + action->head_bytes,
+					       action->len_bytes) < 0) {
+		if (!replica->snapshots.wanted)
+			weft_log(WEFT_LOG_ERROR, "member", "a new snapshot is taken: %s", weft_last_error());
+		replica->snapshots.wanted = true;
+		return;
+	}
+	weft__peer_send(peer, lane, message, action->head_bytes + action->len_bytes);
+}
+
+void weft__post_talk(struct replica *replica, struct peer *peer, Pb__PeerMessage *message)
+{
+	/* A group is nobody's business until its first entry is durable: till then its founder may forget it. */
+	bool is_secret = !replica->status.durable_index && replica->raft_opts.group == weft_hash_u64(replica->self.id);
+
+	message->version = RUNNER_VERSION;
+	message->version_least = RUNNER_VERSION_LEAST;
+	message->cluster = (char *)replica->opts.cluster;
+	message->group = is_secret ? 0 : replica->raft_opts.group;
+	weft__peer_send(peer, PEER_TALK, replica->peers.out,
+			pb__peer_message__pack(message, (uint8_t *)replica->peers.out));
+}
+
+static bool receive_raft(struct replica *replica, const char *name, const void *data, size_t len_bytes)
+{
+	uint64_t id = weft__raft_message_sender(data, len_bytes);
+	const struct raft_member *member = member_by_id(replica, id);
+	struct peer *peer = weft__peers_by_id(&replica->peers, id);
+	bool is_member = member != NULL;
+	int rc;
+
+	if ((member && strcmp(member->name, name) != 0) || (!member && peer && strcmp(peer->name, name) != 0))
+		return false;
+	rc = weft__replica_step(replica, &(struct raft_event){RAFT_RECEIVE, id, .data = data, .len_bytes = len_bytes});
+	if (rc < 0)
+		return rc != -WEFT_EPROTO && rc != -WEFT_EVERSION;
+	if (peer)
+		peer->id = 0;
+	peer = weft__peers_want(&replica->peers, name, is_member);
+	if (peer)
+		peer->id = id;
+	return true;
+}
+
+static bool receive_talk(struct replica *replica, const char *name, const void *data, size_t len_bytes)
+{
+	Pb__PeerMessage *message = pb__peer_message__unpack(weft__scratch_reset(&replica->scratch), len_bytes, data);
+	struct peer *peer = weft__peers_named(&replica->peers, name);
+
+	if (!message)
+		return false;
+	if (message->greeting) {
+		weft__greeting_receive(replica, name, message);
+		return true;
+	}
+	if (weft__greeting_misfit(replica, message) || !message->group || !replica->raft || !peer || !peer->id)
+		return false;
+	weft__admin_receive(replica, peer, message);
+	return true;
+}
+
+void weft__post_receive(void *user, enum peer_lane lane, const char *name, const void *data, size_t len_bytes)
+{
+	struct replica *replica = user;
+
+	if (!replica->failed && !(lane == PEER_TALK ? receive_talk : receive_raft)(replica, name, data, len_bytes))
+		replica->refused++;
+}
+
+void weft__post_change(void *user, struct peer *peer, enum peer_lane lane, bool up)
+{
+	struct replica *replica = user;
+
+	if (replica->failed)
+		return;
+	if (lane == PEER_TALK) {
+		if (!up)
+			peer->applies = false;
+		else if (!weft__joining_is_over(replica))
+			weft__greeting_send(replica, peer);
+		return;
+	}
+	if (!peer->id || (lane == PEER_SNAPSHOT && !up))
+		return;
+	weft__replica_step(replica, &(struct raft_event){up ? RAFT_PEER_UP : RAFT_PEER_DOWN, .peer = peer->id});
+	if (lane == PEER_RAFT && up && peer->id == replica->status.leader)
+		weft__requests_repeat(replica);
+	if (!up && member_by_id(replica, peer->id))
+		weft_log(WEFT_LOG_INFO, "member", "%s has lost its link to %s", replica->self.name, peer->name);
+}

@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the front asks of the group (replica.h). It is queued, and stepped in the next turn: the front asks from inside callbacks.
+ */
+#include "runner/runner.h"
+
+#include <string.h>
+
+#define GIVE_UP_NS (5000 * RUNNER_MS)
+#define REPEAT_NS (700 * RUNNER_MS)
+#define PASSED_ON_NS (500 * RUNNER_MS)
+#define ADMIN_MAX_BYTES 192
+
+static int ask(struct replica *replica, enum pending_queue queue, size_t len_bytes, replica_done_fn *done, void *user,
+	       char **data)
+{
+	struct errand *errand;
+	int rc;
+
+	if (replica->failed)
+		return -WEFT_ECLOSED;
+	if (queue != PENDING_ADMIN && !replica->current && !replica->status.leader)
+		return -WEFT_EUNREACHABLE;
+	rc = weft__pending_add(&replica->pending, queue, len_bytes, &errand);
+	if (rc < 0)
+		return rc;
+	errand->since_ns = weft_worker_now(replica->worker);
+	errand->done = done;
+	errand->user = user;
+	*data = errand->data;
+	replica->stirred = true;
+	return 0;
+}
+
+int weft__replica_propose(struct replica *replica, const void *command, size_t len_bytes, replica_done_fn *done,
+			  void *user)
+{
+	char *data;
+	int rc;
+
+	if (len_bytes > RAFT_ENTRY_MAX_BYTES - sizeof(struct command_head))
+		return -WEFT_EMSGSIZE;
+	rc = ask(replica, PENDING_UNSENT, sizeof(struct command_head) + len_bytes, done, user, &data);
+	if (rc == 0 && len_bytes)
+		memcpy(data + sizeof(struct command_head), command, len_bytes);
+	return rc;
+}
+
+int weft__replica_barrier(struct replica *replica, replica_done_fn *done, void *user)
+{
+	char *data;
+
+	return ask(replica, PENDING_READS, 0, done, user, &data);
+}
+
+int weft__replica_admin(struct replica *replica, const void *admin, size_t len_bytes, replica_done_fn *done, void *user)
+{
+	char *data;
+	int rc = len_bytes > ADMIN_MAX_BYTES ? -WEFT_EMSGSIZE
+					     : ask(replica, PENDING_ADMIN, len_bytes, done, user, &data);
+
+	if (rc == 0 && len_bytes)
+		memcpy(data, admin, len_bytes);
+	return rc;
+}
+
+static void feed_proposals(struct replica *replica, uint64_t now_ns)
+{
+	struct pending *pending = &replica->pending;
+	struct errand *errand;
+
+	if (!weft__pending_first(pending, PENDING_PROPOSED))
+		replica->proposed_ns = now_ns;
+	while ((errand = weft__pending_first(pending, PENDING_UNSENT))) {
+		struct command_head head = {replica->self.id, errand->ticket,
+					    errand->since_ns + replica->wall_offset_ns};
+		struct raft_event event = {RAFT_PROPOSE, .data = errand->data, .len_bytes = errand->len_bytes};
+
+		memcpy(errand->data, &head, sizeof head);
+		if (weft__raft_step(replica->raft, &event, now_ns) < 0)
+			return; /* what makes room, or a leader, stirs us */
+		weft__pending_move(pending, errand, PENDING_PROPOSED);
+	}
+}
+
+/* One for the newest stands for all. */
+static void feed_reads(struct replica *replica, uint64_t now_ns)
+{
+	const struct weft_list *reads = &replica->pending.queues[PENDING_READS];
+	uint64_t ticket = weft_list_empty(reads) ? 0 : WEFT_CONTAINER_OF(reads->prev, struct errand, link)->ticket;
+
+	if (ticket > replica->read_asked &&
+	    weft__raft_step(replica->raft, &(struct raft_event){RAFT_READ, .number = ticket}, now_ns) == 0)
+		replica->read_asked = ticket;
+}
+
+void weft__requests_feed(struct replica *replica)
+{
+	struct errand *admin = weft__pending_first(&replica->pending, PENDING_ADMIN);
+
+	if (admin) {
+		weft__admin_run(replica, admin, true);
+		replica->stirred = true;
+	}
+	if (!replica->raft)
+		return;
+	feed_proposals(replica, weft_worker_now(replica->worker));
+	feed_reads(replica, weft_worker_now(replica->worker));
+}
+
+void weft__requests_readable(struct replica *replica, uint64_t ticket)
+{
+	struct errand *errand;
+
+	while ((errand = weft__pending_first(&replica->pending, PENDING_READS)) && errand->ticket <= ticket)
+		weft__pending_end(&replica->pending, errand, 0, NULL, 0);
+}
+
+void weft__requests_repeat(struct replica *replica)
+{
+	struct weft_list *proposed = &replica->pending.queues[PENDING_PROPOSED];
+
+	while (!weft_list_empty(proposed)) {
+		struct errand *errand = WEFT_CONTAINER_OF(proposed->prev, struct errand, link);
+
+		weft_list_remove(&errand->link);
+		weft_list_push_front(&replica->pending.queues[PENDING_UNSENT], &errand->link);
+		errand->queue = PENDING_UNSENT;
+	}
+	replica->stirred = true;
+}
+
+void weft__requests_review(struct replica *replica, uint64_t now_ns)
+{
+	struct pending *pending = &replica->pending;
+	struct errand *errand;
+
+	for (enum pending_queue queue = PENDING_UNSENT; queue <= PENDING_READS; queue++)
+		while ((errand = weft__pending_first(pending, queue)) && now_ns > errand->since_ns + GIVE_UP_NS)
+			weft__pending_end(pending, errand, -WEFT_ETIMEDOUT, NULL, 0);
+	while ((errand = weft__pending_first(pending, PENDING_PASSED_ON)) && now_ns > errand->since_ns + PASSED_ON_NS)
+		weft__admin_run(replica, errand, false);
+	/* A leader without room drops what is forwarded to it. Its own log loses nothing. */
+	if (!weft__replica_leads(replica) && now_ns > replica->proposed_ns + REPEAT_NS)
+		weft__requests_repeat(replica);
+}
+
+struct state *weft__replica_state(const struct replica *replica)
+{
+	return replica->state;
+}
+
+uint64_t weft__replica_id(const struct replica *replica)
+{
+	return replica->self.id;
+}
+
+uint64_t weft__replica_group(const struct replica *replica)
+{
+	return replica->raft_opts.group;
+}
+
+bool weft__replica_leads(const struct replica *replica)
+{
+	return replica->status.state == RAFT_LEADER;
+}
+
+bool weft__replica_is_current(const struct replica *replica)
+{
+	return replica->current && !replica->failed;
+}
+
+uint64_t weft__replica_silence_ns(const struct replica *replica, uint64_t id)
+{
+	struct raft_progress progress;
+
+	if (replica->raft && !weft__raft_membership_find(weft__raft_membership(replica->raft), id))
+		return UINT64_MAX;
+	if (!replica->raft || !weft__raft_progress(replica->raft, id, &progress) || progress.answers)
+		return 0;
+	return weft_worker_now(replica->worker) - progress.heard_ns;
+}

@@ -1,0 +1,163 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The runner: the one thread that feeds a member's state machines and carries out what they say. Messages, requests and the
+ * disk only step them; their actions are taken once a turn (pump.c), so all that came in that turn shares messages and a write.
+ * What can wait some milliseconds is looked at by a timer (review.c).
+ */
+#ifndef WEFT_RUNNER_RUNNER_H
+#define WEFT_RUNNER_RUNNER_H
+
+#include "cluster/founding.h"
+#include "cluster/roles.h"
+#include "runner/front.h"
+#include "runner/pending.h"
+#include "runner/seeds.h"
+#include "storage/storage.h"
+#include "wire/peer.pb-c.h"
+#include "wire/scratch.h"
+
+#include <weft/log.h>
+
+#define RUNNER_VERSION 1
+#define RUNNER_VERSION_LEAST 1
+#define RUNNER_MS UINT64_C(1000000)
+
+struct joining {
+	struct seeds seeds;
+	struct founding founding;
+	uint64_t began_ns;
+	uint64_t hold_ns;  /* no cluster is begun before: one has been heard of */
+	uint64_t greet_ns; /* when all are greeted next */
+	uint64_t pause_ns;
+	bool was_admitted;
+	char hindrance[256];
+	uint64_t hindered_ns;
+};
+
+struct snapshots {
+	enum { SNAPSHOT_NONE, SNAPSHOT_SAVING, SNAPSHOT_SAVED, SNAPSHOT_RECEIVING } stage;
+	struct raft_snapshot about;
+	struct state *incoming;
+	uint64_t done_bytes, told_bytes;
+	bool wanted;
+	int error; /* of the last one */
+	uint64_t retry_ns;
+};
+
+struct replica {
+	struct weft_member_opts opts;
+	struct weft_node_opts node_opts;
+	struct raft_opts raft_opts; /* group 0, and no raft: it has not joined */
+	struct raft_member self;    /* as it wants to stand in the membership */
+
+	struct weft_node *node;
+	struct weft_worker *worker;
+	struct storage *storage;
+	struct raft *raft;
+	struct state *state;
+	struct front *front;
+	struct peers peers;
+	struct pending pending;
+	struct joining joining;
+	struct snapshots snapshots;
+	struct scratch scratch;
+
+	struct weft_poller poller;
+	struct weft_fd_watch disk;
+	struct weft_timer alarm, review;
+	bool stirred; /* there may be actions */
+
+	struct raft_status status; /* as of the last actions */
+	uint64_t applied_term, written, read_asked;
+	uint64_t wall_offset_ns, proposed_ns;
+	uint64_t goal_index, behind_ns; /* what it is to catch up with, and since when it has not; 0: it has */
+	uint64_t drain_end_ns;
+	uint64_t refused;
+	uint8_t trouble; /* weft_raft_health */
+	bool current, drained, failed;
+};
+
+struct weft_member {
+	struct replica replica;
+};
+
+/* opts.c */
+int weft__policy_check(const struct weft_member_policy *policy);
+/* Fills in opts, node_opts, raft_opts and, but for id and address, self. */
+int weft__replica_take_opts(struct replica *replica, const struct weft_member_opts *opts);
+
+/* restore.c */
+/* Opens storage, state and, if the member belongs to a group, raft, which is yet to be started. */
+int weft__replica_restore(struct replica *replica);
+/* Belongs to that group from now on. founders: as weft__raft_start. */
+void weft__replica_enter(struct replica *replica, uint64_t group, const struct raft_membership *founders);
+
+/* pump.c */
+int weft__pump_start(struct replica *replica);
+void weft__pump_stop(struct replica *replica);
+int weft__replica_step(struct replica *replica, const struct raft_event *event);
+int weft__replica_apply(struct replica *replica, const struct raft_entries *entries, uint64_t now_ns);
+/* It cannot go on: says why, and does nothing more. */
+void weft__replica_fail(struct replica *replica, const char *doing, int error);
+
+/* post.c: between raft and peers */
+void weft__post_receive(void *user, enum peer_lane lane, const char *name, const void *data, size_t len_bytes);
+void weft__post_change(void *user, struct peer *peer, enum peer_lane lane, bool up);
+void weft__post_send(struct replica *replica, const struct raft_action *action);
+/* Fills in who speaks. */
+void weft__post_talk(struct replica *replica, struct peer *peer, Pb__PeerMessage *message);
+struct peer *weft__post_member(struct replica *replica, const struct raft_member *member);
+/* Of a member or peer, or "". */
+const char *weft__post_name(const struct replica *replica, uint64_t id);
+
+/* requests.c */
+/* Steps raft with what has been asked. */
+void weft__requests_feed(struct replica *replica);
+void weft__requests_readable(struct replica *replica, uint64_t ticket);
+/* What has been proposed may be lost. */
+void weft__requests_repeat(struct replica *replica);
+void weft__requests_review(struct replica *replica, uint64_t now_ns);
+
+/* snapshots.c */
+void weft__snapshots_act(struct replica *replica, const struct raft_action *action);
+/* Goes on with the one under way; returns whether it did anything. */
+bool weft__snapshots_poll(struct replica *replica);
+void weft__snapshots_review(struct replica *replica, uint64_t now_ns);
+void weft__snapshots_abandon(struct replica *replica);
+
+/* review.c */
+void weft__review(struct weft_timer *timer, void *user);
+void weft__review_soon(struct replica *replica);
+/* After actions: takes the status, and tells who must know. */
+void weft__review_status(struct replica *replica, uint64_t now_ns);
+enum weft_member_phase weft__replica_phase(const struct replica *replica);
+
+/* greeting.c */
+void weft__greeting_send(struct replica *replica, struct peer *peer);
+void weft__greeting_receive(struct replica *replica, const char *name, const Pb__PeerMessage *message);
+/* NULL if the message is of our cluster and version; else what is wrong with its sender. */
+const char *weft__greeting_misfit(const struct replica *replica, const Pb__PeerMessage *message);
+
+/* joining.c */
+/* Whether it serves, and its record is as it should be: then it greets nobody. */
+bool weft__joining_is_over(const struct replica *replica);
+/* Something has happened: greets again at once. */
+void weft__joining_hurry(struct replica *replica);
+void weft__joining_hindered(struct replica *replica, const char *format, ...) WEFT_PRINTF(2, 3);
+void weft__joining_review(struct replica *replica, uint64_t now_ns);
+
+/* leading.c */
+void weft__leading_roster(const struct replica *replica, struct roster *out);
+void weft__leading_change(struct replica *replica, const struct roles_change *change);
+void weft__leading_review(struct replica *replica, uint64_t now_ns);
+
+/* admin.c */
+/* Answers it, or, if it may, passes it on to the leader. */
+void weft__admin_run(struct replica *replica, struct errand *errand, bool may_pass_on);
+void weft__admin_receive(struct replica *replica, struct peer *peer, Pb__PeerMessage *message);
+
+/* status.c: both in scratch memory */
+void weft__status_of_members(struct replica *replica, Pb__AdminAnswer *answer);
+void weft__status_own(struct replica *replica, Pb__AdminAnswer *answer);
+
+#endif

@@ -1,0 +1,101 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Where other members may be.
+ */
+#include "runner/seeds.h"
+
+#include <stdio.h>
+#include <string.h>
+
+static void name_probe(unsigned int index, char name[WEFT_NAME_MAX + 1])
+{
+	snprintf(name, WEFT_NAME_MAX + 1, WEFT_SWITCH_ANYONE ".%u", index);
+}
+
+static int parse(const char *text, struct seed *seed)
+{
+	size_t len = strcspn(text, "=:");
+	const char *address = text[len] == ':' ? text : text + len + (text[len] == '=');
+
+	*seed = (struct seed){.nameless = text[len] == ':'};
+	if (!seed->nameless && len <= WEFT_NAME_MAX)
+		memcpy(seed->name, text, len);
+	if (strlen(address) > RAFT_ADDRESS_MAX ||
+	    !(seed->nameless || weft__runner_name_valid(seed->name, WEFT_NAME_MAX)))
+		return weft_set_error(WEFT_EINVAL,
+				      "seed \"%.100s\" is none of udp:10.0.0.1:7000, NAME=udp:10.0.0.1:7000 and NAME",
+				      text);
+	strcpy(seed->address, address);
+	return 0;
+}
+
+int weft__seeds_add(struct seeds *seeds, struct peers *peers, const char *text)
+{
+	char probe[WEFT_NAME_MAX + 1];
+	struct seed seed;
+	int rc = parse(text, &seed);
+
+	if (rc < 0)
+		return rc;
+	for (const struct seed *old = seeds->all; old < seeds->all + seeds->count; old++)
+		if (old->nameless == seed.nameless && strcmp(old->address, seed.address) == 0 &&
+		    (seed.nameless || strcmp(old->name, seed.name) == 0))
+			return 0;
+	name_probe(seeds->next, probe);
+	rc = seed.address[0] ? weft_node_set_peer(peers->node, probe, seed.address) : 0; /* which checks it */
+	if (rc < 0)
+		return rc;
+	weft_sender_close(&seeds->all[seeds->next].probe);
+	seeds->all[seeds->next] = seed;
+	seeds->next = (seeds->next + 1) % SEEDS_MAX;
+	seeds->count += seeds->count < SEEDS_MAX;
+	return 1;
+}
+
+static void ask_name(struct seed *seed, struct peers *peers, unsigned int index)
+{
+	char probe[WEFT_NAME_MAX + 1];
+	struct weft_sender_opts opts;
+
+	name_probe(index, probe);
+	weft_sender_opts_init(&opts, sizeof opts);
+	opts.wait_for_peer = true;
+	(void)weft_sender_open(peers->worker, peers->channels[PEER_TALK], probe, &opts,
+			       &seed->probe); /* or the next time */
+}
+
+static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
+{
+	const char *answered = seed->probe ? weft_sender_stranger(seed->probe) : NULL;
+	struct peer *peer;
+
+	if (answered) {
+		snprintf(seed->name, sizeof seed->name, "%s", answered);
+		weft_sender_close(&seed->probe);
+	}
+	if (strcmp(seed->name, weft_node_name(peers->node)) == 0)
+		return true;
+	peer = weft__peers_want(peers, seed->name, false);
+	if (peer && peer->outlets[PEER_TALK].ready)
+		return peer->greeted_ns != 0;
+	if (peer && (answered || !seed->nameless))
+		weft__peer_locate(peer, seed->address);
+	else if (seed->nameless && !seed->probe)
+		ask_name(seed, peers, index);
+	return false;
+}
+
+bool weft__seeds_sow(struct seeds *seeds, struct peers *peers)
+{
+	unsigned int heard = 0;
+
+	for (unsigned int i = 0; i < seeds->count; i++)
+		heard += sow(&seeds->all[i], peers, i);
+	return heard == seeds->count;
+}
+
+void weft__seeds_rest(struct seeds *seeds)
+{
+	for (unsigned int i = 0; i < seeds->count; i++)
+		weft_sender_close(&seeds->all[i].probe);
+}

@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Where other members may be. Peers are reached by name, and most seeds have none: it is learnt by calling a name that nobody has
+ * at that address, and hearing who answers.
+ */
+#ifndef WEFT_RUNNER_SEEDS_H
+#define WEFT_RUNNER_SEEDS_H
+
+#include "runner/peers.h"
+
+#define SEEDS_MAX 64 /* one more takes the place of the oldest */
+
+struct seeds {
+	struct seed {
+		char name[WEFT_NAME_MAX + 1], address[RAFT_ADDRESS_MAX + 1];
+		bool nameless; /* then `name` is who answered last */
+		struct weft_sender *probe;
+	} all[SEEDS_MAX];
+	unsigned int count, next;
+};
+
+/* As weft_member_seed; 1: it is new. */
+int weft__seeds_add(struct seeds *seeds, struct peers *peers, const char *text);
+/* Makes peers of them, as far as their names are known by now. Returns whether each has greeted us, or is this member. */
+bool weft__seeds_sow(struct seeds *seeds, struct peers *peers);
+/* Stops asking for names. */
+void weft__seeds_rest(struct seeds *seeds);
+
+#endif

@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * How a member and its group are, for `weft status`.
+ */
+#include "runner/runner.h"
+
+#include <stdio.h>
+#include <weft/raft.h>
+
+#define WHY_BYTES 256
+
+static enum weft_raft_health health_of(const struct raft_progress *progress)
+{
+	if (!progress->answers)
+		return WEFT_RAFT_SILENT;
+	if (progress->trouble)
+		return progress->trouble <= WEFT_RAFT_DRAINING ? progress->trouble : WEFT_RAFT_UNKNOWN;
+	return progress->in_snapshot ? WEFT_RAFT_RESTORING : progress->caught_up ? WEFT_RAFT_WELL : WEFT_RAFT_LAGGING;
+}
+
+static void describe(const struct replica *replica, const struct raft_member *member, Pb__MemberStatus *out)
+{
+	const struct peer *peer = weft__peers_named(&replica->peers, member->name);
+	struct raft_progress progress;
+
+	pb__member_status__init(out);
+	out->id = member->id;
+	out->name = (char *)member->name;
+	out->address = (char *)member->address;
+	out->durable = !(member->flags & ROLE_DISKLESS);
+	out->priority = member->priority;
+	if (member->voter)
+		out->role = ROLE_VOTER;
+	else if (weft__role_of(member) == ROLE_CLIENT || member->flags & ~replica->self.flags & ROLE_DISKLESS)
+		out->role = ROLE_CLIENT;
+	else
+		out->role = ROLE_LEARNER;
+	if (weft__raft_progress(replica->raft, member->id, &progress)) {
+		out->health = health_of(&progress);
+		out->match_index = progress.match_index;
+		out->silent_ns = weft__replica_silence_ns(replica, member->id);
+		out->snapshot_sent_bytes = progress.in_snapshot ? progress.snapshot_sent_bytes : 0;
+	} else if (member->id == replica->self.id) {
+		out->health = replica->trouble;
+		out->match_index = replica->status.durable_index;
+	} else {
+		out->health = peer && !peer->outlets[PEER_RAFT].ready ? WEFT_RAFT_SILENT : WEFT_RAFT_UNKNOWN;
+	}
+}
+
+void weft__status_of_members(struct replica *replica, Pb__AdminAnswer *answer)
+{
+	const struct raft_membership *membership = replica->raft ? weft__raft_membership(replica->raft) : NULL;
+	Pb__MemberStatus *all = weft__scratch_take(&replica->scratch, RAFT_MEMBERS_MAX * sizeof *all);
+
+	answer->members = weft__scratch_take(&replica->scratch, RAFT_MEMBERS_MAX * sizeof(Pb__MemberStatus *));
+	answer->n_members = membership && all && answer->members ? membership->count : 0;
+	for (size_t i = 0; i < answer->n_members; i++) {
+		answer->members[i] = &all[i];
+		describe(replica, &membership->members[i], &all[i]);
+	}
+}
+
+static const char *why_not_serving(const struct replica *replica, char text[WHY_BYTES])
+{
+	unsigned int heard = 0;
+
+	if (replica->current || replica->joining.hindrance[0])
+		return replica->joining.hindrance;
+	if (replica->raft)
+		return replica->status.leader
+			       ? "it is catching up with the leader"
+			       : "it hears no leader: a majority of the voters must run and reach each other";
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
+		heard += PEER_OF(at)->said.id && PEER_OF(at)->outlets[PEER_TALK].ready;
+	if (replica->opts.founders)
+		snprintf(text, WHY_BYTES, "%u founders are needed, and by %u seeds it has found %u besides itself",
+			 replica->opts.founders, replica->joining.seeds.count, heard);
+	else
+		snprintf(text, WHY_BYTES, "none of its %u seeds leads to a cluster; to begin one, set founders",
+			 replica->joining.seeds.count);
+	return text;
+}
+
+void weft__status_own(struct replica *replica, Pb__AdminAnswer *answer)
+{
+	Pb__OwnStatus *own = answer->own = weft__scratch_take(&replica->scratch, sizeof *own + WHY_BYTES);
+	const struct storage_status *disk = weft__storage_status(replica->storage);
+	const struct raft_status *status = &replica->status;
+
+	if (!own)
+		return;
+	pb__own_status__init(own);
+	own->cluster = (char *)replica->opts.cluster;
+	own->group = replica->raft_opts.group;
+	own->name = replica->self.name;
+	own->phase = weft__replica_phase(replica);
+	own->hindrance = (char *)why_not_serving(replica, (char *)(own + 1));
+	own->leader = (char *)weft__post_name(replica, status->leader);
+	own->term = status->term;
+	own->last_index = status->last_index;
+	own->durable_index = status->durable_index;
+	own->commit_index = status->commit_index;
+	own->applied_index = status->applied_index;
+	own->snapshot_index = status->snapshot_index;
+	own->quiet = status->quiet;
+	own->revision = weft__state_revision(replica->state);
+	own->log_bytes = disk->log_bytes;
+	own->sync_ns = disk->sync_ns;
+	own->pending = replica->pending.count - 1; /* without this request */
+	own->shed = replica->pending.shed;
+	own->refused = replica->refused;
+}
