@@ -32,6 +32,14 @@ _weft_core_pairs()
 	done
 }
 
+# The commands of a command that has some. Elsewhere such a one is called COMMAND-VERB.
+_weft_verbs()
+{
+	case $1 in
+	*) return 1 ;;
+	esac
+}
+
 _weft_options()
 {
 	case $1 in
@@ -68,6 +76,9 @@ _weft_value()
 	*--driver | info-D | doctor-D | perf-D | send-D | recv-D) words="shm udp dpdk verbs ud" ;;
 	*--to | send-t | info-t | doctor-t | perf-t | *--listen | recv-l | perf-l) words="udp: dpdk: verbs: ud: member:" ;;
 	*--security | send-s | recv-s | share-s) words="none" ;;
+	*--member) words=$(_weft_nodes) ;;
+	*--timeout) words="500ms 5s 1m" ;;
+	*--cluster) words=${WEFT_CLUSTER:-weft} ;;
 	info--synthetic | info-s | doctor--synthetic | doctor-s) ;; # text
 	*) return 1 ;;
 	esac
@@ -80,6 +91,13 @@ _weft()
 	if ((COMP_CWORD == 1)); then
 		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf help --help --version" -- "$word")
 		return
+	fi
+	if words=$(_weft_verbs "$command"); then
+		if ((COMP_CWORD == 2)); then
+			mapfile -t COMPREPLY < <(compgen -W "$words --help" -- "$word")
+			return
+		fi
+		command+=-${COMP_WORDS[2]} words=
 	fi
 	# Bash breaks words at "=": --size=64 comes as three.
 	if [ "$word" = = ]; then
