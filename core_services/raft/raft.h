@@ -21,13 +21,14 @@ struct raft_opts {
 	uint64_t group; /* in each message; those of other groups are refused */
 	uint64_t seed;  /* another one at each start */
 	uint64_t heartbeat_ns;
-	uint64_t election_ns; /* timeouts are drawn from one to two of these */
-	uint64_t quiet_ns;    /* between heartbeats of a group that has nothing to do; 0: it is never quiet */
-	size_t batch_bytes;   /* of entries in a message, unless it has only one */
-	size_t flight_bytes;  /* of entries, or of a snapshot, sent to one member and not acknowledged */
-	size_t chunk_bytes;   /* of a snapshot in a message */
-	size_t backlog_bytes; /* of entries not committed, or not durable here, beyond which no more are taken */
-	size_t retain_bytes;  /* of applied entries kept in memory for those that lag; who lags more gets a snapshot */
+	uint64_t election_ns;  /* timeouts are drawn from one to two of these */
+	uint64_t quiet_ns;     /* between heartbeats of a group that has nothing to do; 0: it is never quiet */
+	size_t batch_bytes;    /* of entries in a message, unless it has only one */
+	size_t flight_bytes;   /* of entries, or of a snapshot, sent to one member and not acknowledged */
+	size_t chunk_bytes;    /* of a snapshot in a message */
+	size_t backlog_bytes;  /* of entries not committed, or not durable here, beyond which no more are taken */
+	size_t retain_bytes;   /* of applied entries kept in memory for those that lag; who lags more gets a snapshot */
+	size_t recovery_bytes; /* the same, while somebody gets a snapshot or catches up from one */
 };
 
 enum raft_event_type {
@@ -39,14 +40,14 @@ enum raft_event_type {
 	RAFT_READ,    /* number: higher than the last. RAFT_READABLE follows, however many leaders it takes */
 	RAFT_WRITTEN, /* number: the writes up to it are durable */
 	/* Of the leader (else -WEFT_EPERM); -WEFT_EBUSY while another change or none of its own entries is committed. */
-	RAFT_SET_MEMBER,    /* member: added, or changed */
+	RAFT_SET_MEMBER,    /* member: added, or changed. -WEFT_ENOSPC */
 	RAFT_REMOVE_MEMBER, /* peer. -WEFT_ENOENT; both: -WEFT_EINVAL if no voter would be left */
 	RAFT_TRANSFER,      /* of the leader. peer, or 0 for the best. -WEFT_ENOENT: no such voter answers */
 	RAFT_PEER_DOWN,     /* peer: its link broke. If it leads, nobody waits for a timeout */
 	RAFT_PEER_UP,       /* peer: it can be sent to again; what was sent before may be lost */
 	/* number: 0, or a byte that says why this member should not lead. The leader hears it, or hands over. */
 	RAFT_TROUBLE,
-	RAFT_SNAPSHOT_TAKEN,  /* snapshot: one of our own state is durable */
+	RAFT_SNAPSHOT_TAKEN, /* snapshot: one of our own state is durable. -WEFT_EEXIST: it is no newer than the last */
 	RAFT_SNAPSHOT_STORED, /* number: so many bytes of the one that comes are stored; all: it is durable and sound */
 	RAFT_SNAPSHOT_FAILED, /* the one that comes cannot be stored, and is gone */
 };
@@ -62,10 +63,10 @@ struct raft_event {
 };
 
 enum raft_action_type {
-	RAFT_SEND,          /* to peer: head and data, as one message */
-	RAFT_SEND_CHUNK,    /* to peer, as bulk: head and len_bytes of the member's snapshot from offset_bytes on */
-	RAFT_WRITE,         /* write; RAFT_WRITTEN is to follow */
-	RAFT_APPLY,         /* entries, of all types and of batch_bytes at most: they are committed */
+	RAFT_SEND,       /* to peer: head and data, as one message */
+	RAFT_SEND_CHUNK, /* to peer, as bulk: head and len_bytes (maybe 0) of the member's snapshot from offset_bytes on */
+	RAFT_WRITE,      /* write; RAFT_WRITTEN is to follow */
+	RAFT_APPLY,      /* entries, of all types and of batch_bytes at most: they are committed */
 	RAFT_READABLE,      /* reads up to number may be answered from what has been applied */
 	RAFT_TAKE_SNAPSHOT, /* somebody needs a newer one than there is; said again now and then */
 	RAFT_STORE_CHUNK, /* data of snapshot, in order; offset_bytes 0 begins anew, and ends one that is being taken */
@@ -106,7 +107,7 @@ int weft__raft_start(struct raft *raft, const struct raft_membership *founders, 
 int weft__raft_step(struct raft *raft, const struct raft_event *event, uint64_t now_ns);
 /* false: nothing more is to be done. Messages and writes come before RAFT_APPLY, so one may stop early and go on later. */
 bool weft__raft_next(struct raft *raft, struct raft_action *action);
-/* When it wants RAFT_TICK; cheap. */
+/* When it wants RAFT_TICK; cheap. Taking actions can change it too. */
 uint64_t weft__raft_deadline(const struct raft *raft);
 /* Who a message says it is from; 0: it is too short. */
 uint64_t weft__raft_message_sender(const void *data, size_t len_bytes);

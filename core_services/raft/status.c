@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What can be asked of a member without changing it. */
+#include "raft/core.h"
+
+static bool sends_snapshot(const struct raft *raft)
+{
+	for (const struct raft_peer *peer = raft->peers; peer < raft->peers + raft->peer_count; peer++)
+		if (peer->mode == RAFT_MODE_SNAPSHOT && weft__raft_is_recovering(raft, peer))
+			return weft__raft_snapshot_reaches_log(raft);
+	return false;
+}
+
+void weft__raft_status(const struct raft *raft, struct raft_status *out)
+{
+	bool leads = raft->state == RAFT_LEADER;
+
+	*out = (struct raft_status){
+		.state = raft->state,
+		.term = raft->term,
+		.leader = raft->leader,
+		.leader_commit_index = MAX(raft->leader_commit_index, raft->commit_index),
+		.last_index = raft->log.last_index,
+		.durable_index = raft->disk.durable_index,
+		.commit_index = raft->commit_index,
+		.applied_index = raft->applied_index,
+		.snapshot_index = raft->snapshot.index,
+		.quiet = raft->quiet,
+		.transferring = leads && raft->leading.transferee,
+		.sending_snapshot = leads && sends_snapshot(raft),
+		.may_change = weft__raft_may_change(raft),
+	};
+}
+
+bool weft__raft_progress(const struct raft *raft, uint64_t id, struct raft_progress *out)
+{
+	const struct raft_peer *peer = weft__raft_peer(raft, id);
+
+	if (raft->state != RAFT_LEADER || !peer)
+		return false;
+	*out = (struct raft_progress){
+		.match_index = peer->match_index,
+		.heard_ns = peer->heard_ns,
+		.snapshot_sent_bytes = peer->mode == RAFT_MODE_SNAPSHOT ? peer->sending.sent_bytes : 0,
+		.answers = weft__raft_answers(raft, peer),
+		.caught_up = peer->match_index >= raft->leading.goal_index && peer->mode != RAFT_MODE_SNAPSHOT,
+		.in_snapshot = peer->mode == RAFT_MODE_SNAPSHOT,
+		.trouble = peer->trouble,
+	};
+	if (peer == raft->self) {
+		out->match_index = raft->disk.durable_index;
+		out->heard_ns = raft->now_ns;
+		out->trouble = raft->trouble;
+	}
+	return true;
+}
+
+const struct raft_membership *weft__raft_membership(const struct raft *raft)
+{
+	return &raft->membership;
+}
+
+void weft__raft_applied(const struct raft *raft, struct raft_snapshot *out)
+{
+	out->index = raft->applied_index;
+	out->term = raft->applied_term;
+	out->len_bytes = 0;
+	weft__raft_membership_copy(&out->membership, &raft->applied_membership);
+}
