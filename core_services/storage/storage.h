@@ -31,7 +31,7 @@ int weft__storage_open(const struct storage_opts *opts, struct storage **out);
 void weft__storage_close(struct storage **storage);
 
 const struct storage_identity *weft__storage_identity(const struct storage *storage);
-/* Once, before the first write. Waits until it is durable. */
+/* Before the first write, as often as need be. Waits until it is durable. */
 int weft__storage_set_identity(struct storage *storage, const struct storage_identity *identity);
 
 /* The member's snapshot: the one last named by a write, durable or not. NULL: there is none. */
@@ -62,15 +62,19 @@ struct storage_status {
 	uint64_t written;     /* the number of the last write that is durable */
 	uint64_t deadline_ns; /* when it wants a poll whatever its descriptor says; UINT64_MAX: never */
 	enum storage_health health;
-	uint64_t sync_ns;   /* smoothed */
-	uint64_t log_bytes; /* written since the member's snapshot */
+	uint64_t sync_ns;    /* smoothed */
+	uint64_t log_bytes;  /* written since the member's snapshot */
+	bool wants_snapshot; /* now, however short the log is: soon the disk would have no room for one */
 	/* Of the snapshot that is being written. Less than 1 MiB of what was appended waits for more. */
 	uint64_t snapshot_stored_bytes;
 	bool snapshot_durable;
 	int snapshot_error;
 };
 
-/* Starts what waits and takes in what is done; no system call when there is neither. Returns whether the status has changed. */
+/*
+ * Starts what waits and takes in what is done; no system call when there is neither. now_ns is of the real clock. Returns
+ * whether the status has changed since the last poll, in more than deadline_ns, sync_ns and log_bytes.
+ */
 bool weft__storage_poll(struct storage *storage, uint64_t now_ns);
 /* Borrowed until close. */
 const struct storage_status *weft__storage_status(const struct storage *storage);

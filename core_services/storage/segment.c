@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Making and closing the files of the log.
+ */
+#include "storage/segment.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/param.h>
+
+#define ZEROS_BYTES ((size_t)512 << 10) /* at a time: a commit may have to queue behind them */
+
+static int write_zeros(const struct segment *segment)
+{
+	void *zeros = mmap(NULL, ZEROS_BYTES, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	int rc = 0;
+
+	if (zeros == MAP_FAILED)
+		return weft__storage_no_memory();
+	for (uint64_t at = 0; at < segment->size_bytes && rc == 0; at += ZEROS_BYTES)
+		rc = weft__file_write(&segment->file, zeros, MIN(ZEROS_BYTES, segment->size_bytes - at), at);
+	munmap(zeros, ZEROS_BYTES);
+	return rc;
+}
+
+static int make(struct job *job)
+{
+	struct segment *segment = WEFT_CONTAINER_OF(job, struct segment, job);
+	struct file *file = &segment->file;
+	int rc = weft__file_open(file, O_WRONLY | O_CREAT | O_EXCL);
+
+	if (rc < 0)
+		return rc;
+	fcntl(file->fd, F_SETFL, O_DIRECT); /* quicker where it can be had; nothing rests on it */
+	if (fallocate(file->fd, 0, 0, (off_t)segment->size_bytes) < 0 && errno != EOPNOTSUPP)
+		rc = weft__file_failed(file, "allocated", errno);
+	if (rc == 0 && segment->zeroed)
+		rc = write_zeros(segment);
+	if (rc == 0)
+		rc = weft__file_sync(file);
+	if (rc == 0)
+		rc = weft__directory_sync(file->dir);
+	if (rc < 0)
+		weft__file_remove(file);
+	segment->free_bytes = weft__directory_free_bytes(file->dir);
+	return rc;
+}
+
+static void made(struct job *job, int rc)
+{
+	struct segment *segment = WEFT_CONTAINER_OF(job, struct segment, job);
+
+	segment->rc = rc;
+	segment->settled = true;
+}
+
+struct segment *weft__segment_make(struct directory *dir, struct jobs *jobs, uint64_t size_bytes, bool zeroed)
+{
+	struct segment *segment = calloc(1, sizeof *segment);
+
+	if (!segment)
+		return NULL;
+	segment->number = dir->next_number++;
+	segment->file = weft__file(dir, FILE_SEGMENT, segment->number);
+	segment->size_bytes = size_bytes;
+	segment->free_bytes = UINT64_MAX;
+	segment->zeroed = zeroed;
+	weft__jobs_add(jobs, &segment->job, make, made);
+	return segment;
+}
+
+static int retire(struct job *job)
+{
+	struct segment *segment = WEFT_CONTAINER_OF(job, struct segment, job);
+
+	if (segment->used_bytes)
+		weft__file_close(&segment->file);
+	else if (segment->file.fd >= 0)
+		weft__file_remove(&segment->file);
+	return 0;
+}
+
+static void retired(struct job *job, int rc)
+{
+	(void)rc;
+	free(WEFT_CONTAINER_OF(job, struct segment, job));
+}
+
+void weft__segment_retire(struct segment **segment, struct jobs *jobs)
+{
+	if (*segment)
+		weft__jobs_add(jobs, &(*segment)->job, retire, retired);
+	*segment = NULL;
+}

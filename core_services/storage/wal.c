@@ -1,0 +1,222 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The write-ahead log as it is written. After a failed sync Linux calls the pages clean, and the next sync succeeds without
+ * them (Rebello et al., "Can Applications Recover from fsync Failures?", 2020). So a segment is given up at its first error.
+ */
+#include "storage/wal.h"
+
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/eventfd.h>
+#include <sys/param.h>
+#include <weft/clock.h>
+#include <weft/errors.h>
+
+#define SEGMENT_BYTES ((size_t)4 << 20)
+#define URGENT_SEGMENT_BYTES ((size_t)256 << 10) /* one that a record waits for */
+#define BACKOFF_MIN_NS UINT64_C(10000000)
+#define BACKOFF_MAX_NS UINT64_C(1000000000)
+#define SEAL_NS UINT64_C(1000000000)
+
+int weft__wal_open(struct wal *wal, struct directory *dir, size_t segment_bytes, int event_fd)
+{
+	int rc = weft__jobs_start(&wal->jobs, "weft-wal", event_fd);
+
+	if (rc < 0)
+		return rc;
+	wal->compaction.dir = wal->dir = dir;
+	wal->compaction.free_bytes = UINT64_MAX;
+	wal->segment_bytes = segment_bytes ? roundup(segment_bytes, WAL_BLOCK_BYTES) : SEGMENT_BYTES;
+	weft__batches_init(&wal->batches);
+	weft__writer_open(&wal->writer, &wal->jobs);
+	return 0;
+}
+
+static void back_off(struct wal *wal, const char *why, uint64_t now_ns)
+{
+	snprintf(wal->why, sizeof wal->why, "%.*s", (int)sizeof wal->why - 1, why);
+	wal->backoff_ns = MIN(2 * wal->backoff_ns + BACKOFF_MIN_NS, BACKOFF_MAX_NS);
+	wal->retry_ns = now_ns + wal->backoff_ns;
+}
+
+static void take_segment(struct wal *wal, uint64_t now_ns)
+{
+	if (!wal->coming || !wal->coming->settled)
+		return;
+	wal->compaction.free_bytes = wal->coming->free_bytes;
+	wal->segment_error = wal->coming->rc;
+	if (wal->segment_error) {
+		back_off(wal, wal->coming->job.why, now_ns);
+		weft__segment_retire(&wal->coming, &wal->jobs);
+	}
+	wal->spare = wal->coming;
+	wal->coming = NULL;
+}
+
+static bool wants_segment(const struct wal *wal)
+{
+	if (wal->spare || wal->coming)
+		return false;
+	if (!wal->current)
+		return weft__batches_first(&wal->batches);
+	return wal->current->used_bytes >= wal->current->size_bytes / 2;
+}
+
+static void order_segment(struct wal *wal, uint64_t now_ns)
+{
+	uint64_t size_bytes = wal->current ? wal->segment_bytes : MIN(wal->segment_bytes, URGENT_SEGMENT_BYTES);
+
+	if (weft__compaction_reserve(&wal->compaction) == 0)
+		wal->coming = weft__segment_make(wal->dir, &wal->jobs, size_bytes, wal->current);
+	if (!wal->coming) {
+		wal->segment_error = weft__storage_no_memory();
+		back_off(wal, weft_last_error(), now_ns);
+	}
+}
+
+static void take_record(struct wal *wal, uint64_t now_ns)
+{
+	const struct batch *batch = weft__batches_first(&wal->batches);
+	size_t size_bytes;
+
+	if (!weft__writer_reap(&wal->writer, &wal->write_error))
+		return;
+	if (wal->write_error) {
+		back_off(wal, weft_last_error(), now_ns);
+		weft__segment_retire(&wal->current, &wal->jobs);
+		return;
+	}
+	if (!wal->segment_error)
+		wal->backoff_ns = wal->retry_ns = 0;
+	size_bytes = weft__record_size(batch->record->len_bytes);
+	wal->current->used_bytes += size_bytes;
+	wal->written = batch->number ?: wal->written;
+	wal->unsealed = !(batch->record->flags & RECORD_SEAL);
+	wal->ended_ns = MAX(now_ns, wal->started_ns);
+	if (wal->unsealed || !wal->used_ns)
+		wal->used_ns = wal->ended_ns;
+	weft__pace_note(&wal->pace, wal->ended_ns - wal->started_ns, size_bytes);
+	weft__compaction_note(&wal->compaction, batch->record, wal->current->number);
+	weft__compaction_release(&wal->compaction, batch->record);
+	weft__batches_drop_first(&wal->batches);
+}
+
+static uint64_t oldest_needed(const struct wal *wal, const struct batch *batch)
+{
+	uint64_t so_far = wal->batches.state.oldest_sequence, uncovered;
+
+	if (!batch->snapshot_index)
+		return so_far;
+	uncovered = batch->drops_log ? UINT64_MAX : weft__compaction_oldest(&wal->compaction, batch->snapshot_index);
+	return MAX(so_far, MIN(uncovered, batch->record->sequence));
+}
+
+static bool can_write(const struct wal *wal)
+{
+	return !wal->writer.busy && weft__batches_first(&wal->batches) && (wal->current || wal->spare);
+}
+
+static void write_record(struct wal *wal, uint64_t now_ns)
+{
+	struct batch *batch = weft__batches_first(&wal->batches);
+	size_t size_bytes = weft__record_size(batch->record->len_bytes);
+
+	/* Without a spare the segment grows: that is slower, but nothing waits. */
+	if (!wal->current || (wal->spare && wal->current->used_bytes + size_bytes > wal->current->size_bytes)) {
+		weft__segment_retire(&wal->current, &wal->jobs);
+		wal->current = wal->spare;
+		wal->spare = NULL;
+	}
+	if (!batch->closed)
+		weft__batches_close_first(&wal->batches, oldest_needed(wal, batch));
+	wal->started_ns = now_ns;
+	weft__writer_start(&wal->writer, &wal->current->file, batch->record, size_bytes, wal->current->used_bytes);
+}
+
+/* A log at rest is sealed; and seals are what a slow disk is probed with. */
+static uint64_t seal_due_ns(const struct wal *wal)
+{
+	if (weft__batches_first(&wal->batches))
+		return UINT64_MAX;
+	if (wal->pace.slow)
+		return wal->ended_ns + weft__pace_probe_ns(&wal->pace, wal->ended_ns - wal->used_ns);
+	return wal->unsealed ? wal->ended_ns + SEAL_NS : UINT64_MAX;
+}
+
+static uint64_t hang_due_ns(const struct wal *wal)
+{
+	return wal->writer.busy && !wal->pace.slow ? wal->started_ns + PACE_HANG_NS : UINT64_MAX;
+}
+
+void weft__wal_poll(struct wal *wal, uint64_t now_ns)
+{
+	weft__jobs_reap(&wal->jobs);
+	take_segment(wal, now_ns);
+	if (now_ns >= seal_due_ns(wal) && weft__batches_add_seal(&wal->batches) < 0)
+		wal->ended_ns = now_ns;
+	take_record(wal, now_ns);
+	if (now_ns >= hang_due_ns(wal))
+		wal->pace = (struct pace){.slow = true, .smoothed_ns = now_ns - wal->started_ns};
+	if (can_write(wal))
+		write_record(wal, now_ns);
+	if (wants_segment(wal) && now_ns >= wal->retry_ns)
+		order_segment(wal, now_ns);
+}
+
+uint64_t weft__wal_deadline(const struct wal *wal)
+{
+	uint64_t due_ns = MIN(seal_due_ns(wal), hang_due_ns(wal));
+
+	if (can_write(wal))
+		return 0;
+	return wants_segment(wal) ? MIN(due_ns, wal->retry_ns) : due_ns;
+}
+
+enum storage_health weft__wal_health(const struct wal *wal)
+{
+	int error = wal->segment_error ?: wal->write_error;
+
+	if (error)
+		return error == -WEFT_ENOSPC ? STORAGE_FULL : STORAGE_FAILING;
+	return wal->pace.slow ? STORAGE_SLOW : STORAGE_WELL;
+}
+
+static void wait_for_event(const struct wal *wal)
+{
+	eventfd_t count;
+
+	poll(&(struct pollfd){.fd = wal->jobs.event_fd, .events = POLLIN}, 1, -1);
+	eventfd_read(wal->jobs.event_fd, &count);
+}
+
+int weft__wal_flush(struct wal *wal)
+{
+	wal->retry_ns = 0;
+	while (weft__batches_first(&wal->batches)) {
+		weft__wal_poll(wal, weft_clock_now(weft_clock_real()));
+		if (!weft__batches_first(&wal->batches))
+			break;
+		if (!wal->writer.busy && !wal->coming)
+			return weft_set_error(-(wal->segment_error ?: wal->write_error), "%s", wal->why);
+		wait_for_event(wal);
+	}
+	return 0;
+}
+
+void weft__wal_close(struct wal *wal)
+{
+	if (!wal->dir)
+		return;
+	if (weft__wal_flush(wal) == 0 && wal->unsealed && weft__batches_add_seal(&wal->batches) == 0)
+		weft__wal_flush(wal);
+	for (weft__jobs_reap(&wal->jobs); wal->coming && !wal->coming->settled; weft__jobs_reap(&wal->jobs))
+		wait_for_event(wal);
+	weft__segment_retire(&wal->coming, &wal->jobs);
+	weft__segment_retire(&wal->spare, &wal->jobs);
+	weft__segment_retire(&wal->current, &wal->jobs);
+	weft__jobs_stop(&wal->jobs);
+	weft__writer_close(&wal->writer);
+	weft__batches_free(&wal->batches);
+	free(wal->compaction.spans);
+}

@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * One durable write at a time. RWF_DSYNC makes write and sync one request, and on a device with FUA one command.
+ */
+#include "storage/writer.h"
+
+#include <string.h>
+#include <weft/log.h>
+
+static void do_without_ring(struct writer *writer, int error)
+{
+	weft__writer_close(writer);
+	weft_log(WEFT_LOG_WARN, "storage", "no io_uring, a thread writes the log: %s", strerror(error));
+}
+
+void weft__writer_open(struct writer *writer, struct jobs *jobs)
+{
+	int rc = io_uring_queue_init(2, &writer->ring, 0);
+	cpu_set_t cpus;
+
+	writer->jobs = jobs;
+	writer->has_ring = rc == 0;
+	if (rc == 0)
+		rc = io_uring_register_eventfd(&writer->ring, jobs->event_fd);
+	if (rc < 0)
+		do_without_ring(writer, -rc);
+	else if (sched_getaffinity(0, sizeof cpus, &cpus) == 0) /* or the ring's threads run on the workers' cores */
+		io_uring_register_iowq_aff(&writer->ring, sizeof cpus, &cpus);
+}
+
+void weft__writer_close(struct writer *writer)
+{
+	if (writer->has_ring)
+		io_uring_queue_exit(&writer->ring);
+	writer->has_ring = false;
+}
+
+static int write_waiting(struct job *job)
+{
+	struct writer *writer = WEFT_CONTAINER_OF(job, struct writer, job);
+	ssize_t put = pwritev2(writer->file->fd, &writer->bytes, 1, (off_t)writer->offset_bytes, RWF_DSYNC);
+
+	writer->result = put < 0 ? -errno : put;
+	return 0;
+}
+
+static void written(struct job *job, int rc)
+{
+	(void)rc;
+	WEFT_CONTAINER_OF(job, struct writer, job)->finished = true;
+}
+
+static void submit(struct writer *writer)
+{
+	if (writer->has_ring) {
+		struct io_uring_sqe *request = io_uring_get_sqe(&writer->ring);
+		int rc;
+
+		io_uring_prep_writev2(request, writer->file->fd, &writer->bytes, 1, writer->offset_bytes, RWF_DSYNC);
+		rc = io_uring_submit(&writer->ring);
+		if (rc == 1)
+			return;
+		do_without_ring(writer, rc < 0 ? -rc : EAGAIN);
+	}
+	weft__jobs_add(writer->jobs, &writer->job, write_waiting, written);
+}
+
+void weft__writer_start(struct writer *writer, const struct file *file, void *data, size_t len_bytes,
+			uint64_t offset_bytes)
+{
+	writer->file = file;
+	writer->bytes = (struct iovec){data, len_bytes};
+	writer->offset_bytes = offset_bytes;
+	writer->busy = true;
+	submit(writer);
+}
+
+bool weft__writer_reap(struct writer *writer, int *rc)
+{
+	struct io_uring_cqe *completion;
+
+	if (!writer->busy)
+		return false;
+	if (writer->has_ring && io_uring_peek_cqe(&writer->ring, &completion) == 0) {
+		writer->result = completion->res;
+		io_uring_cqe_seen(&writer->ring, completion);
+	} else if (!writer->finished) {
+		return false;
+	}
+	writer->busy = writer->finished = false;
+	/* A short write keeps its reason to itself, and that may be a failed sync: so it is not continued. */
+	if (writer->result == (ssize_t)writer->bytes.iov_len)
+		*rc = 0;
+	else
+		*rc = weft__file_failed(writer->file, "written", writer->result < 0 ? (int)-writer->result : EIO);
+	return true;
+}
