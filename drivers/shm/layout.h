@@ -61,6 +61,8 @@ struct shm_head {
 	unsigned char pad[60];
 };
 
+#define SHM_ARMED_FENCED 0x80000000u /* in each epoch of a worker that runs no membarrier */
+
 /* One for each port: odd while its worker sleeps. */
 struct shm_armed {
 	_Atomic uint32_t epoch;

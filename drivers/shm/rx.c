@@ -274,6 +274,8 @@ void shm_port_arm(struct weft_port *base, bool on)
 
 	port->look_at_all = true;
 	if ((epoch & 1) != on)
-		atomic_store_explicit(&port->armed->epoch, epoch + 1, memory_order_relaxed);
+		atomic_store_explicit(&port->armed->epoch,
+				      (epoch & SHM_ARMED_FENCED) | ((epoch + 1) & ~SHM_ARMED_FENCED),
+				      memory_order_relaxed);
 	/* The worker runs membarrier between this and its last look: pairs with wake_peer() of each peer. */
 }

@@ -8,7 +8,11 @@
 
 static __attribute__((noinline)) int wake_sleeper(struct shm_path *path, uint32_t epoch)
 {
-	if (epoch != path->rung_epoch) {
+	if (epoch & SHM_ARMED_FENCED) {
+		atomic_thread_fence(memory_order_seq_cst); /* pairs with the fence in the peer's weft_worker_arm */
+		epoch = atomic_load_explicit(&path->peer_armed->epoch, memory_order_relaxed);
+	}
+	if (epoch & 1 && epoch != path->rung_epoch) {
 		path->rung_epoch = epoch;
 		shm_ring_bell(path);
 	}
@@ -24,7 +28,7 @@ static inline __attribute__((always_inline)) int wake_peer(struct shm_path *path
 	 * then runs membarrier before it looks at the rings for the last time: pairs with shm_port_arm(). */
 	atomic_signal_fence(memory_order_seq_cst); /* pairs with the membarrier of the peer's worker */
 	epoch = atomic_load_explicit(&path->peer_armed->epoch, memory_order_relaxed);
-	return __builtin_expect(epoch & 1, 0) ? wake_sleeper(path, epoch) : 0;
+	return __builtin_expect(epoch & (SHM_ARMED_FENCED | 1), 0) ? wake_sleeper(path, epoch) : 0;
 }
 
 /* One message of small data; both counters in one store, for what the store buffer holds bounds a stream. */

@@ -42,13 +42,15 @@ bool weft_worker_arm(struct weft_worker *worker)
 			poller->arm(poller->user);
 	}
 	worker->sleep_number += 2;
-	/* pairs with the fetch_or in look_at_sleeper, for systems without membarrier */
+	/* pairs with the fetch_or in look_at_sleeper, where there is no membarrier */
 	atomic_exchange_explicit(&worker->sleeping, worker->sleep_number | WEFT__ASLEEP, memory_order_seq_cst);
 	/*
 	 * Either a producer's look at a flag comes after this and sees it raised, or what it published before is seen
 	 * by the turn below. Pairs with the compiler fences of producers, here and in other processes.
 	 */
-	if (worker->membarrier)
+	if (worker->fenced)
+		atomic_thread_fence(memory_order_seq_cst); /* pairs with their full fences */
+	else if (worker->membarrier)
 		syscall(SYS_membarrier, MEMBARRIER_CMD_GLOBAL_EXPEDITED, 0, 0);
 	worker->countdown = 0;
 	done = weft_worker_poll(worker);

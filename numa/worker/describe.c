@@ -62,5 +62,6 @@ void weft_worker_describe(const struct weft_worker *worker, struct weft_worker_s
 		.spin_ns = atomic_load_explicit(&counters->spin_ns, memory_order_relaxed),
 		.oversubscribed = atomic_load_explicit(&counters->oversubscribed, memory_order_relaxed),
 		.membarrier = worker->membarrier,
+		.fenced = worker->fenced,
 	};
 }

@@ -34,7 +34,7 @@ void weft__worker_kick(struct weft_worker *worker)
 
 static uint32_t look_at_sleeper(struct weft_worker *worker)
 {
-	if (worker->membarrier) {
+	if (worker->membarrier && !worker->fenced) {
 		/* pairs with the membarrier in weft_worker_arm; the processor's half of the fence is there */
 		atomic_signal_fence(memory_order_seq_cst);
 		return atomic_load_explicit(&worker->sleeping, memory_order_relaxed);

@@ -66,6 +66,7 @@ static void init(struct weft_worker *worker, const struct weft_worker_opts *opts
 	weft__idle_init(worker, opts);
 	weft__owner_init(worker);
 	worker->membarrier = weft__membarrier_register();
+	worker->fenced = opts->idle == WEFT_IDLE_BLOCK;
 }
 
 int weft_worker_open(const struct weft_worker_opts *opts, struct weft_worker **out)

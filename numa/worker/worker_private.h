@@ -89,7 +89,7 @@ struct weft_worker {
 	/* Cold. */
 	char name[WEFT__NAME_BYTES];
 	void *user;
-	bool membarrier;
+	bool membarrier, fenced;
 	struct weft__counters counters;
 	/* Thread: any. */
 	_Atomic uint64_t owner; /* 0: nobody yet; see owner.c */

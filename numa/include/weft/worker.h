@@ -9,7 +9,7 @@
  * When a turn finds nothing, the idle strategy decides: spin; spin for a while that adapts to the gaps seen, then
  * sleep; yield the core; or sleep at once. A sleeper arms its pollers (they raise a flag that producers look at
  * after publishing), runs membarrier so that producers need no fence, looks once more, and blocks in epoll with a
- * back-stop.
+ * back-stop. One that sleeps at once would so interrupt all other workers after each message: its producers fence instead.
  */
 #ifndef WEFT_WORKER_H
 #define WEFT_WORKER_H
@@ -185,6 +185,8 @@ struct weft_worker_stats {
 	bool oversubscribed; /* more spinners than cores: yields instead of spinning */
 	/* false: producers that find us armed may be missed until the back-stop (degraded) */
 	bool membarrier;
+	/* it runs no membarrier (WEFT_IDLE_BLOCK): producers need a full fence between publishing and looking at a flag */
+	bool fenced;
 };
 /* Thread: any; counters may be some turns old. */
 WEFT_API void weft_worker_describe(const struct weft_worker *worker, struct weft_worker_stats *out);
