@@ -38,6 +38,10 @@ void weft__client_forget(struct weft_control *control, const void *user);
 int weft__client_admin(struct weft_control *control, const void *admin, size_t len_bytes, uint64_t deadline_ns,
 		       void **answer, size_t *answer_bytes);
 
+struct weft_raft_status;
+/* What such an answer says: its error, or 0 and, if out is not NULL, a status, which it gives. */
+int weft__client_admin_answer(const void *data, size_t len_bytes, struct weft_raft_status **out);
+
 /* ---- blocking forms: begin, start the call, wait ---- */
 
 struct client_wait {

@@ -10,6 +10,8 @@
 
 #include <weft/member.h>
 
+#define FRONT_CLIENTS_MAX 512
+
 struct front;
 
 /* Keeps all three. Works on the node's worker 0. Gives. */

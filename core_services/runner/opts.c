@@ -83,7 +83,8 @@ int weft__replica_take_opts(struct replica *replica, const struct weft_member_op
 	replica->node_opts = *opts->node;
 	replica->node_opts.worker_count = 0;
 	replica->node_opts.link_idle_ns = 0; /* a link to a voter is wanted most after its longest silence */
-	replica->node_opts.links_max += PEERS_STRANGERS_MAX + RAFT_MEMBERS_MAX + SEEDS_MAX;
+	replica->node_opts.links_max += PEERS_STRANGERS_MAX + RAFT_MEMBERS_MAX + SEEDS_MAX + FRONT_CLIENTS_MAX;
+	replica->node_opts.channels_max += FRONT_CLIENTS_MAX;
 
 	strcpy(replica->self.name, opts->node->name);
 	replica->self.priority = (uint8_t)opts->policy.priority;

@@ -18,12 +18,14 @@ static int ask(struct replica *replica, enum pending_queue queue, size_t len_byt
 	int rc;
 
 	if (replica->failed)
-		return -WEFT_ECLOSED;
+		return weft_set_error(WEFT_ECLOSED, "member %s is ending", replica->self.name);
 	if (queue != PENDING_ADMIN && !replica->current && !replica->status.leader)
-		return -WEFT_EUNREACHABLE;
+		return weft_set_error(WEFT_EUNREACHABLE, "member %s hears no leader: see `weft raft status`",
+				      replica->self.name);
 	rc = weft__pending_add(&replica->pending, queue, len_bytes, &errand);
 	if (rc < 0)
-		return rc;
+		return weft_set_error(rc, "member %s is overloaded, with %u requests of %zu bytes waiting: try later",
+				      replica->self.name, replica->pending.count, replica->pending.bytes);
 	errand->since_ns = weft_worker_now(replica->worker);
 	errand->done = done;
 	errand->user = user;
@@ -39,7 +41,8 @@ int weft__replica_propose(struct replica *replica, const void *command, size_t l
 	int rc;
 
 	if (len_bytes > RAFT_ENTRY_MAX_BYTES - sizeof(struct command_head))
-		return -WEFT_EMSGSIZE;
+		return weft_set_error(WEFT_EMSGSIZE, "a change of %zu bytes is too long for the log: split it",
+				      len_bytes);
 	rc = ask(replica, PENDING_UNSENT, sizeof(struct command_head) + len_bytes, done, user, &data);
 	if (rc == 0 && len_bytes)
 		memcpy(data + sizeof(struct command_head), command, len_bytes);
@@ -137,7 +140,10 @@ void weft__requests_review(struct replica *replica, uint64_t now_ns)
 
 	for (enum pending_queue queue = PENDING_UNSENT; queue <= PENDING_READS; queue++)
 		while ((errand = weft__pending_first(pending, queue)) && now_ns > errand->since_ns + GIVE_UP_NS)
-			weft__pending_end(pending, errand, -WEFT_ETIMEDOUT, NULL, 0);
+			weft__pending_end(pending, errand,
+					  weft_set_error(WEFT_ETIMEDOUT, "no majority has answered member %s",
+							 replica->self.name),
+					  NULL, 0);
 	while ((errand = weft__pending_first(pending, PENDING_PASSED_ON)) && now_ns > errand->since_ns + PASSED_ON_NS)
 		weft__admin_run(replica, errand, false);
 	/* A leader without room drops what is forwarded to it. Its own log loses nothing. */

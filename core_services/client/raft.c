@@ -1,0 +1,226 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What operators ask of the group (weft/raft.h): each names a goal, and is repeated until the member says that it is reached.
+ */
+#include "client/client.h"
+#include "wire/admin.pb-c.h"
+#include "wire/scratch.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <weft/raft.h>
+
+#define PAUSE_NS UINT64_C(5000000)
+#define ANSWER_MAX_BYTES (256u << 10)
+
+const char *weft_raft_health_name(enum weft_raft_health health)
+{
+	static const char *const names[] = {
+		[WEFT_RAFT_WELL] = "well",           [WEFT_RAFT_DISK_SLOW] = "disk slow",
+		[WEFT_RAFT_DISK_FULL] = "disk full", [WEFT_RAFT_DISK_FAILING] = "disk failing",
+		[WEFT_RAFT_DRAINING] = "draining",   [WEFT_RAFT_LAGGING] = "lagging",
+		[WEFT_RAFT_RESTORING] = "restoring", [WEFT_RAFT_SILENT] = "silent",
+	};
+
+	return (unsigned int)health < WEFT_RAFT_UNKNOWN ? names[health] : "unknown";
+}
+
+/* These texts end on terminals. */
+static void copy_text(char *to, size_t size_bytes, const char *from)
+{
+	for (; *from && --size_bytes; from++)
+		*to++ = (char)(*from >= ' ' && *from <= '~' ? *from : '?');
+	*to = 0;
+}
+
+static void take_member(const Pb__MemberStatus *member, struct weft_raft_member *out)
+{
+	*out = (struct weft_raft_member){
+		.id = member->id,
+		.role = member->role && member->role < WEFT_MEMBER_CLIENT ? member->role : WEFT_MEMBER_CLIENT,
+		.priority = member->priority,
+		.durable = member->durable,
+		.health = member->health < WEFT_RAFT_UNKNOWN ? member->health : WEFT_RAFT_UNKNOWN,
+		.match_index = member->match_index,
+		.silent_ns = member->silent_ns,
+		.snapshot_sent_bytes = member->snapshot_sent_bytes,
+	};
+	copy_text(out->name, sizeof out->name, member->name);
+	copy_text(out->address, sizeof out->address, member->address);
+}
+
+static int by_name(const void *a, const void *b)
+{
+	return strverscmp(((const struct weft_raft_member *)a)->name, ((const struct weft_raft_member *)b)->name);
+}
+
+static int take_status(const Pb__AdminAnswer *answer, struct weft_raft_status **out)
+{
+	struct weft_raft_status *status = malloc(sizeof *status + answer->n_members * sizeof *status->members);
+	const Pb__OwnStatus *own = answer->own;
+
+	if (!status)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the status of a cluster");
+	*status = (struct weft_raft_status){
+		.group = own->group,
+		.phase = own->phase < WEFT_MEMBER_FAILED ? own->phase : WEFT_MEMBER_FAILED,
+		.term = own->term,
+		.last_index = own->last_index,
+		.durable_index = own->durable_index,
+		.commit_index = own->commit_index,
+		.applied_index = own->applied_index,
+		.snapshot_index = own->snapshot_index,
+		.revision = own->revision,
+		.log_bytes = own->log_bytes,
+		.sync_ns = own->sync_ns,
+		.pending = own->pending,
+		.shed = own->shed,
+		.refused = own->refused,
+		.quiet = own->quiet,
+		.member_count = (unsigned int)answer->n_members,
+		.members = (struct weft_raft_member *)(status + 1),
+	};
+	copy_text(status->cluster, sizeof status->cluster, own->cluster);
+	copy_text(status->name, sizeof status->name, own->name);
+	copy_text(status->leader, sizeof status->leader, own->leader);
+	copy_text(status->hindrance, sizeof status->hindrance, own->hindrance);
+	for (size_t i = 0; i < answer->n_members; i++)
+		take_member(answer->members[i], &status->members[i]);
+	qsort(status->members, status->member_count, sizeof *status->members, by_name);
+	*out = status;
+	return 0;
+}
+
+int weft__client_admin_answer(const void *data, size_t len_bytes, struct weft_raft_status **out)
+{
+	const Pb__AdminAnswer *answer;
+	struct scratch scratch;
+	char sentence[512];
+	int rc = weft__scratch_open(&scratch, ANSWER_MAX_BYTES);
+
+	if (rc < 0)
+		return rc;
+	answer = pb__admin_answer__unpack(&scratch.allocator, len_bytes, data);
+	if (!answer || !answer->own || answer->error > INT16_MAX) {
+		rc = weft_set_error(WEFT_EPROTO, "the member's answer makes no sense");
+	} else if (answer->error) {
+		copy_text(sentence, sizeof sentence, answer->sentence);
+		rc = weft_set_error((int)answer->error, "%s", sentence);
+	} else if (out) {
+		rc = take_status(answer, out);
+	}
+	weft__scratch_close(&scratch);
+	return rc;
+}
+
+/* false: the deadline would pass. */
+static bool pause_before(struct weft_control *control, uint64_t deadline_ns)
+{
+	uint64_t until_ns = weft_clock_now(weft_clock_real()) + PAUSE_NS;
+
+	while (until_ns < deadline_ns && weft_clock_now(weft_clock_real()) < until_ns)
+		weft_worker_turn(weft_control_worker(control), until_ns);
+	return until_ns < deadline_ns;
+}
+
+static int reach(struct weft_control *control, const Pb__Admin *admin, uint64_t deadline_ns,
+		 struct weft_raft_status **out)
+{
+	uint8_t packed[WEFT_NAME_MAX + 64];
+	char awaited[400] = "";
+	size_t answer_bytes;
+	void *answer;
+	int rc;
+
+	if (strlen(admin->name) > WEFT_NAME_MAX)
+		return weft_set_error(WEFT_EINVAL, "\"%.70s\" is too long for the name of a member", admin->name);
+	do {
+		rc = weft__client_admin(control, packed, pb__admin__pack(admin, packed), deadline_ns, &answer,
+					&answer_bytes);
+		if (rc == -WEFT_ETIMEDOUT && awaited[0])
+			break;
+		if (rc == 0) {
+			rc = weft__client_admin_answer(answer, answer_bytes, out);
+			free(answer);
+		}
+		if (rc != -WEFT_EAGAIN)
+			return rc;
+		snprintf(awaited, sizeof awaited, "%s", weft_last_error());
+	} while (pause_before(control, deadline_ns));
+	return weft_set_error(WEFT_ETIMEDOUT, "not done in time: %s", awaited);
+}
+
+int weft_raft_status(struct weft_control *control, uint64_t deadline_ns, struct weft_raft_status **out)
+{
+	return reach(control, &(Pb__Admin)PB__ADMIN__INIT, deadline_ns, out);
+}
+
+void weft_raft_status_free(struct weft_raft_status **status)
+{
+	free(*status);
+	*status = NULL;
+}
+
+/* Of that member or, for NULL, of the leader, as they are now: a goal must not move while it is asked for again. */
+static int find_id(struct weft_control *control, const char *name, uint64_t deadline_ns, uint64_t *id)
+{
+	struct weft_raft_status *status = NULL;
+	int rc = weft_control_sync(control, deadline_ns);
+
+	if (rc == 0)
+		rc = weft_raft_status(control, deadline_ns, &status);
+	for (unsigned int i = 0; status && i < status->member_count; i++)
+		if (strcmp(status->members[i].name, name ? name : status->leader) == 0)
+			*id = status->members[i].id;
+	weft_raft_status_free(&status);
+	if (rc == 0 && name && !*id)
+		return weft_set_error(WEFT_ENOENT, "no member is named %.70s: `weft raft status` lists them", name);
+	return rc;
+}
+
+int weft_raft_transfer(struct weft_control *control, const char *name, uint64_t deadline_ns)
+{
+	Pb__Admin admin = PB__ADMIN__INIT;
+	int rc = find_id(control, name, deadline_ns, &admin.id);
+
+	admin.what = PB__ADMIN__WHAT__TRANSFER;
+	if (name)
+		admin.name = (char *)name;
+	return rc < 0 ? rc : reach(control, &admin, deadline_ns, NULL);
+}
+
+int weft_raft_add(struct weft_control *control, const char *name, enum weft_member_role role, uint64_t deadline_ns)
+{
+	Pb__Admin admin = PB__ADMIN__INIT;
+
+	if (!name)
+		return weft_set_error(WEFT_EINVAL, "which member is to be added?");
+	admin.what = PB__ADMIN__WHAT__ADD;
+	admin.name = (char *)name;
+	admin.role = role;
+	return reach(control, &admin, deadline_ns, NULL);
+}
+
+int weft_raft_remove(struct weft_control *control, const char *name, uint64_t deadline_ns)
+{
+	Pb__Admin admin = PB__ADMIN__INIT;
+	int rc = find_id(control, name ? name : "", deadline_ns, &admin.id);
+
+	admin.what = PB__ADMIN__WHAT__REMOVE;
+	return rc < 0 ? rc : reach(control, &admin, deadline_ns, NULL);
+}
+
+int weft_raft_snapshot(struct weft_control *control, uint64_t deadline_ns)
+{
+	struct weft_raft_status *status = NULL;
+	Pb__Admin admin = PB__ADMIN__INIT;
+	int rc = weft_raft_status(control, deadline_ns, &status);
+
+	if (!status)
+		return rc;
+	admin.what = PB__ADMIN__WHAT__SNAPSHOT;
+	admin.index = status->applied_index;
+	weft_raft_status_free(&status);
+	return reach(control, &admin, deadline_ns, NULL);
+}
