@@ -22,6 +22,11 @@ struct key {
 
 #define KEY_EMPTY ((struct key){"", 0})
 
+static inline bool key_is_valid(struct key key)
+{
+	return key.len_bytes && key.len_bytes <= KEY_MAX_BYTES && !memchr(key.data, '\0', key.len_bytes);
+}
+
 static inline bool key_has_prefix(struct key key, struct key prefix)
 {
 	return key.len_bytes >= prefix.len_bytes && !memcmp(key.data, prefix.data, prefix.len_bytes);

@@ -33,6 +33,11 @@ static inline const void *version_value(const struct version *version)
 	return (const char *)version + version_value_offset(version->key_bytes);
 }
 
+static inline bool version_has_value(const struct version *version, const void *value, size_t len_bytes)
+{
+	return version->value_bytes == len_bytes && (!len_bytes || !memcmp(version_value(version), value, len_bytes));
+}
+
 /* version may be NULL. */
 static inline bool version_is_live(const struct version *version)
 {

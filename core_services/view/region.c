@@ -1,0 +1,167 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A memfd that only its maker can write and nobody can shrink. It is not as long as its mapping from the start, because a reader
+ * that calls mlockall would then fill all of it.
+ */
+#include "view/region.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
+#include <weft/errors.h>
+
+/* Newer than the oldest C library that is supported. */
+#ifndef MFD_NOEXEC_SEAL
+#define MFD_NOEXEC_SEAL 0x0008U
+#endif
+#ifndef MADV_POPULATE_WRITE
+#define MADV_POPULATE_WRITE 23
+#endif
+
+#define STEP_BYTES ((size_t)256 << 10)
+#define FIRST_FILE_BYTES ((size_t)16 << 20)
+#define QUICK_BYTES ((size_t)8 << 20) /* are given back in about a millisecond */
+
+static int allocate(int fd, size_t offset_bytes, size_t len_bytes)
+{
+	int rc;
+
+	do
+		rc = fallocate(fd, 0, (off_t)offset_bytes, (off_t)len_bytes);
+	while (rc && errno == EINTR);
+	return rc;
+}
+
+/* Pages are allocated before they are touched, so that a lack of them is an error and no SIGBUS. */
+static int grow_file(struct region *region, size_t len_bytes)
+{
+	size_t more_bytes = len_bytes - region->usable_bytes;
+
+	/* It doubles, since a reader must ask the kernel for each new length. ftruncate would fail had another lengthened it. */
+	while (region->file_bytes < len_bytes) {
+		size_t file_bytes = region->file_bytes ? 2 * region->file_bytes : FIRST_FILE_BYTES;
+
+		if (allocate(region->fd, file_bytes - 1, 1))
+			return -1;
+		region->file_bytes = file_bytes;
+	}
+	if (allocate(region->fd, region->usable_bytes, more_bytes))
+		return -1;
+	(void)madvise(region->base + region->usable_bytes, more_bytes, MADV_POPULATE_WRITE);
+	return 0;
+}
+
+int weft__region_grow(struct region *region, size_t len_bytes)
+{
+	len_bytes = (len_bytes + STEP_BYTES - 1) & ~(STEP_BYTES - 1);
+	if (len_bytes > VIEW_SPAN_BYTES)
+		return weft_set_error(WEFT_ENOMEM, "the store has used up its %u GiB of addresses: restart the member",
+				      (unsigned int)(VIEW_SPAN_BYTES >> 30));
+	if (region->fd >= 0 && grow_file(region, len_bytes))
+		return weft_set_error(WEFT_ENOMEM,
+				      "the store cannot grow to %zu bytes: %m; give the member more memory", len_bytes);
+	region->usable_bytes = len_bytes;
+	return 0;
+}
+
+static int open_file(void)
+{
+	int fd = memfd_create("weft-view", MFD_CLOEXEC | MFD_ALLOW_SEALING | MFD_NOEXEC_SEAL);
+
+	if (fd < 0 && errno == EINVAL) /* before Linux 6.3 */
+		fd = memfd_create("weft-view", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+	return fd;
+}
+
+static int share(const struct region *region)
+{
+	/* A core dump would fill its holes, and a child could write it. */
+	(void)madvise(region->base, VIEW_SPAN_BYTES, MADV_DONTDUMP);
+	(void)madvise(region->base, VIEW_SPAN_BYTES, MADV_DONTFORK);
+	if (fcntl(region->fd, F_ADD_SEALS, F_SEAL_FUTURE_WRITE | F_SEAL_SHRINK | F_SEAL_SEAL))
+		return weft_set_error(weft_error_from_errno(errno), "cannot seal the store: %m; Linux 5.1 is needed");
+	return 0;
+}
+
+int weft__region_open(struct region *region, bool shared)
+{
+	int flags = shared ? MAP_SHARED : MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
+	int rc;
+
+	*region = (struct region){.fd = shared ? open_file() : -1};
+	if (shared && region->fd < 0)
+		return weft_set_error(weft_error_from_errno(errno), "cannot make a memfd for the store: %m");
+	region->base = mmap(NULL, VIEW_SPAN_BYTES, PROT_READ | PROT_WRITE, flags, region->fd, 0);
+	if (region->base == MAP_FAILED) {
+		rc = weft_set_error(WEFT_ENOMEM, "cannot reserve %u GiB of addresses for the store: %m; see ulimit -v",
+				    (unsigned int)(VIEW_SPAN_BYTES >> 30));
+		goto close_file;
+	}
+	rc = weft__region_grow(region, sizeof *region->head);
+	if (!rc && shared)
+		rc = share(region);
+	if (rc)
+		goto unmap;
+	region->head->magic = VIEW_MAGIC;
+	region->head->layout = VIEW_LAYOUT;
+	return 0;
+
+unmap:
+	munmap(region->base, VIEW_SPAN_BYTES);
+close_file:
+	if (shared)
+		close(region->fd);
+	return rc;
+}
+
+static void release(const struct region *region)
+{
+	munmap(region->base, VIEW_SPAN_BYTES);
+	if (region->fd >= 0)
+		close(region->fd);
+}
+
+static void *release_slowly(void *argument)
+{
+	struct region *region = argument;
+
+	/* In pieces: while pages are unmapped, no other thread can map any. */
+	for (size_t at = 0; at < region->usable_bytes; at += QUICK_BYTES)
+		(void)madvise(region->base + at, QUICK_BYTES, MADV_DONTNEED);
+	release(region);
+	free(region);
+	return NULL;
+}
+
+static bool release_in_background(const struct region *region)
+{
+	struct region *copy = malloc(sizeof *copy);
+	sigset_t all, before;
+	pthread_t thread;
+	int rc;
+
+	if (!copy)
+		return false;
+	*copy = *region;
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &before);
+	rc = pthread_create(&thread, NULL, release_slowly, copy);
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	if (rc)
+		free(copy);
+	else
+		pthread_detach(thread);
+	return !rc;
+}
+
+void weft__region_close(struct region *region)
+{
+	atomic_store_explicit(&region->head->valid_until_ns, 0, memory_order_relaxed);
+	atomic_store_explicit(&region->head->retired, 1, memory_order_relaxed);
+	if (region->usable_bytes <= QUICK_BYTES || !release_in_background(region))
+		release(region);
+}

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The memory of a view, as its writer has it: it grows, and never moves.
+ */
+#ifndef WEFT_VIEW_REGION_H
+#define WEFT_VIEW_REGION_H
+
+#include "view/layout.h"
+
+struct region {
+	union {
+		char *base;
+		struct view_head *head;
+	};
+	size_t usable_bytes, file_bytes;
+	int fd; /* -1: it is not shared */
+};
+
+/* With a head. -WEFT_ENOMEM, -WEFT_EMFILE. */
+int weft__region_open(struct region *region, bool shared);
+/* Tells the readers that it is retired. Quick at any size. */
+void weft__region_close(struct region *region);
+/* Makes at least so many bytes usable. -WEFT_ENOMEM. */
+int weft__region_grow(struct region *region, size_t len_bytes);
+
+#endif
