@@ -1,1 +1,2 @@
 # SPDX-License-Identifier: Apache-2.0
+target_sources(weft_core_services PRIVATE key.c rules.c transaction.c)

@@ -23,6 +23,8 @@ struct lease {
 
 /* NULL: there is none. */
 const struct lease *weft__lease_find(const struct state *state, uint64_t id);
+/* The error for an id that has none. */
+int weft__lease_missing(uint64_t id);
 /* The one with the earliest deadline. */
 const struct lease *weft__lease_first(const struct state *state);
 /* For one whose expiry has been proposed: when to look at it again. */

@@ -26,7 +26,7 @@ const struct version *weft__store_next(const struct store *store, struct key pre
 
 /*
  * Within a command, which is one transaction: when it fails, all is undone. A key that is written twice makes one change. Copies.
- * -WEFT_EMSGSIZE, -WEFT_EEXPIRED (no such owner), -WEFT_ENOMEM.
+ * -WEFT_EMSGSIZE, -WEFT_EEXPIRED (no such owner), -WEFT_EQUOTA (it has too many), -WEFT_EINVAL, -WEFT_ENOMEM.
  */
 int weft__store_put(struct store *store, struct key key, const void *value, size_t len_bytes, uint64_t owner);
 /* No error if there is none. */
@@ -61,6 +61,14 @@ struct change {
 uint64_t weft__history_seek(const struct store *store, uint64_t revision);
 /* -WEFT_ENOENT: not yet; -WEFT_ECOMPACTED: no more. Sets no sentence. */
 int weft__history_at(const struct store *store, uint64_t number, struct change *out);
+
+/* The keys that the open transaction has written, without who and when. false: that one came and went, and is no change. */
+size_t weft__store_written(const struct store *store);
+bool weft__store_pending(const struct store *store, size_t index, struct change *out);
+/* -WEFT_EQUOTA if it has made the store grow beyond its quota. */
+int weft__store_check_quota(const struct store *store);
+/* Undoes it. */
+void weft__store_abort(struct store *store);
 
 struct store_usage {
 	uint64_t keys;

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A namespace that was valid is valid again if each change passes the checks of value/schema.h. Only a new schema has all keys
+ * looked at.
+ */
+#include "config/rules.h"
+
+#include "config/key.h"
+#include "value/encoding.h"
+#include "value/schema.h"
+
+#include <weft/errors.h>
+
+_Static_assert(CONFIG_PATH_MAX <= SCHEMA_PATH_MAX, "the schema takes any path");
+
+struct rules {
+	const struct store *store;
+	const char *ns;
+	struct weft_value schema;
+	bool only_leased; /* the last thing that was missed is there, but may go */
+};
+
+int weft__config_check_value(struct key key, const void *data, size_t len_bytes)
+{
+	struct weft_value value;
+	int rc = weft_value_decode(data, len_bytes, &value);
+
+	return rc || key.data[0] != KEY_SCHEMA ? rc : weft__schema_check(&value);
+}
+
+bool weft__config_is_sound(struct key key, const void *data, size_t len_bytes)
+{
+	char text[KEY_MAX_BYTES], room[KEY_MAX_BYTES], *path;
+	struct key made;
+	int rc;
+
+	memcpy(text, key.data + 1, key.len_bytes - 1);
+	text[key.len_bytes - 1] = '\0';
+	path = strchr(text, '/');
+	if (!path)
+		return false;
+	*path++ = '\0';
+	rc = key.data[0] == KEY_SCHEMA ? weft__config_schema_key(text, room, &made)
+				       : weft__config_key(text, path, room, &made);
+	return !rc && !key_compare(made, key) && !weft__config_check_value(key, data, len_bytes);
+}
+
+static struct weft_value value_of(const struct version *version)
+{
+	return weft__value_read(version_value(version), version->value_bytes);
+}
+
+/* A key with a lease cannot be one that is required: its end asks no schema. */
+static bool exists(const char *path, size_t len, void *user)
+{
+	struct rules *rules = user;
+	const struct version *version;
+	char room[KEY_MAX_BYTES];
+	struct key key;
+
+	if (len > CONFIG_PATH_MAX || weft__config_prefix(rules->ns, "", room, &key))
+		return false;
+	memcpy(room + key.len_bytes, path, len);
+	key.len_bytes += len;
+	if (room[key.len_bytes - 1] == '/')
+		return weft__store_next(rules->store, key, KEY_EMPTY, STORE_NOW);
+	version = weft__store_get(rules->store, key, STORE_NOW);
+	rules->only_leased = version && version->owner;
+	return version && !version->owner;
+}
+
+static int check_required(struct rules *rules, struct key path)
+{
+	int rc = weft__schema_check_required(&rules->schema, path.data, path.len_bytes, exists, rules);
+	char sentence[400] = "";
+
+	if (!rc || !rules->only_leased)
+		return rc;
+	memccpy(sentence, weft_last_error(), '\0', sizeof sentence - 1);
+	return weft_set_error(WEFT_EINVAL, "%s; what is required cannot have a lease", sentence);
+}
+
+static int check_valid(struct rules *rules, const struct version *version, const struct version *before)
+{
+	struct key path = weft__config_path(version_key(version));
+
+	if (version_is_live(version)) {
+		struct weft_value value = value_of(version);
+		int rc = weft__schema_check_put(&rules->schema, path.data, path.len_bytes, &value);
+
+		if (rc || (before && before->owner == version->owner))
+			return rc;
+	}
+	return check_required(rules, path);
+}
+
+static int check_allowed(const struct rules *rules, const struct version *version, const struct version *before)
+{
+	struct key path = weft__config_path(version_key(version));
+
+	if (before && before->owner == version->owner &&
+	    version_has_value(before, version_value(version), version->value_bytes))
+		return 0;
+	return weft__schema_check_mutable(&rules->schema, path.data, path.len_bytes);
+}
+
+static int check_changes(struct rules *rules, bool forced)
+{
+	struct change change;
+	int rc = 0;
+
+	for (size_t i = 0; !rc && i < weft__store_written(rules->store); i++) {
+		if (!weft__store_pending(rules->store, i, &change))
+			continue;
+		rc = check_valid(rules, change.version, change.before);
+		if (!rc && !forced)
+			rc = check_allowed(rules, change.version, change.before);
+	}
+	return rc;
+}
+
+static int check_all(struct rules *rules)
+{
+	struct key prefix, after = KEY_EMPTY;
+	const struct version *version;
+	char room[KEY_MAX_BYTES];
+	int rc = weft__config_prefix(rules->ns, "", room, &prefix);
+
+	for (; !rc && (version = weft__store_next(rules->store, prefix, after, STORE_NOW));
+	     after = version_key(version))
+		rc = check_valid(rules, version, NULL);
+	return rc ? rc : check_required(rules, KEY_EMPTY);
+}
+
+int weft__config_check_rules(const struct store *store, const char *ns, bool forced)
+{
+	const struct version *schema;
+	char room[KEY_MAX_BYTES];
+	struct rules rules;
+	struct key key;
+
+	if (weft__config_schema_key(ns, room, &key))
+		return -WEFT_EINVAL;
+	schema = weft__store_get(store, key, STORE_NOW);
+	if (!schema)
+		return 0;
+	rules = (struct rules){.store = store, .ns = ns, .schema = value_of(schema)};
+	return schema->revision > weft__store_revision(store) ? check_all(&rules) : check_changes(&rules, forced);
+}

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The results that a session keeps for commands that may come again. All zeros is an empty one.
+ */
+#ifndef WEFT_STATE_ANSWERS_H
+#define WEFT_STATE_ANSWERS_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+struct answer {
+	uint64_t sequence; /* 0: none */
+	/* Most results say no more than this, and are only packed where somebody waits for them. */
+	uint64_t revision;
+	uint32_t changes;
+	/* The others. */
+	uint32_t len_bytes;
+	const void *packed;
+};
+
+struct answers {
+	uint64_t unanswered;
+	struct answer *ring; /* by sequence; it grows to the width that its process uses */
+	size_t capacity;
+	size_t packed_bytes;
+};
+
+/* NULL: there is none. */
+const struct answer *weft__answers_find(const struct answers *answers, uint64_t sequence);
+/* Of a sequence in the window that has none. Copies. -WEFT_ENOMEM. */
+int weft__answers_keep(struct answers *answers, const struct answer *answer);
+/* Forgets those below. */
+void weft__answers_advance(struct answers *answers, uint64_t unanswered);
+void weft__answers_close(struct answers *answers);
+
+#endif

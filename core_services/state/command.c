@@ -1,0 +1,241 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * From an entry's bytes to its result: unpack, see whether the session has had it, carry it out as one transaction, keep the answer.
+ */
+#include "config/transaction.h"
+#include "registry/registry.h"
+#include "state/state_private.h"
+
+#include <inttypes.h>
+#include <weft/assert.h>
+#include <weft/errors.h>
+#include <weft/list.h>
+
+/* Memory for unpacking. It depends on nothing but the command, so that all members refuse the same ones. */
+#define UNPACK_FACTOR 128u
+#define UNPACK_MAX_BYTES ((size_t)48 << 20)
+#define RESULT_ROOM_BYTES ((size_t)2 * COMMAND_RESULT_MAX_BYTES) /* to make it, and to pack it */
+
+static bool is_for_members(const Pb__Command *message)
+{
+	return message->what_case == PB__COMMAND__WHAT_OPEN || message->what_case == PB__COMMAND__WHAT_ATTACH ||
+	       message->what_case == PB__COMMAND__WHAT_CLOSE || message->what_case == PB__COMMAND__WHAT_EXPIRE;
+}
+
+static bool needs_session(const Pb__Command *message)
+{
+	return message->what_case == PB__COMMAND__WHAT_TRANSACTION || message->what_case == PB__COMMAND__WHAT_GRANT ||
+	       message->what_case == PB__COMMAND__WHAT_LIMITS;
+}
+
+int weft__command_check(const Pb__Command *command)
+{
+	if (command->version > COMMAND_VERSION || command->base.n_unknown_fields)
+		return weft_set_error(WEFT_EVERSION,
+				      "the member does not know this command: upgrade the members first");
+	if (is_for_members(command))
+		return weft_set_error(WEFT_EPERM, "only a member may give this command");
+	return 0;
+}
+
+static int compact(struct store *store, uint64_t revision)
+{
+	if (revision > store->revision)
+		return weft_set_error(WEFT_ERANGE, "cannot compact up to revision %" PRIu64 ": the latest is %" PRIu64,
+				      revision, store->revision);
+	weft__history_compact(store, revision);
+	return 0;
+}
+
+static int set_limits(struct store *store, const Pb__Limits *limits)
+{
+	if (limits->quota_bytes > STORE_QUOTA_MAX_BYTES || limits->history_bytes > STORE_HISTORY_MAX_BYTES)
+		return weft_set_error(WEFT_ERANGE,
+				      "the quota is at most %" PRIu64 " GiB, and the history %" PRIu64 " MiB",
+				      STORE_QUOTA_MAX_BYTES >> 30, STORE_HISTORY_MAX_BYTES >> 20);
+	if (limits->quota_bytes)
+		store->usage.quota_bytes = limits->quota_bytes;
+	if (limits->history_bytes)
+		store->usage.history_bytes = limits->history_bytes;
+	return 0;
+}
+
+static int dispatch(struct command *command, const Pb__Command *message)
+{
+	if (command->session ? is_for_members(message) : needs_session(message))
+		return weft_set_error(WEFT_EINVAL, "this command takes %s session", command->session ? "no" : "a");
+	switch (message->what_case) {
+	case PB__COMMAND__WHAT_TRANSACTION:
+		return weft__config_transact(command, message->transaction);
+	case PB__COMMAND__WHAT_GRANT:
+		return weft__lease_grant(command, message->grant);
+	case PB__COMMAND__WHAT_LIMITS:
+		return set_limits(command->store, message->limits);
+	case PB__COMMAND__WHAT_REGISTRY:
+		return weft__registry_apply(command, message->registry);
+	case PB__COMMAND__WHAT_RENEW:
+		return weft__lease_renew(command, message->renew);
+	case PB__COMMAND__WHAT_REVOKE:
+		return weft__lease_revoke(command, message->revoke);
+	case PB__COMMAND__WHAT_COMPACT:
+		return compact(command->store, message->compact);
+	case PB__COMMAND__WHAT_OPEN:
+		return weft__session_open(command, message->open);
+	case PB__COMMAND__WHAT_ATTACH:
+		return weft__session_attach(command, message->attach);
+	case PB__COMMAND__WHAT_CLOSE:
+		return weft__session_close(command, message->close);
+	case PB__COMMAND__WHAT_EXPIRE:
+		return weft__lease_expire(command, message->expire);
+	default:
+		return weft_set_error(WEFT_EINVAL, "the command asks for nothing that is known");
+	}
+}
+
+int weft__command_commit(struct command *command)
+{
+	struct stamp stamp = {.wall_ns = command->wall_ns, .cause = command->cause};
+
+	if (command->session)
+		stamp.signature = WEFT_CONTAINER_OF(command->session, struct kept_session, session)->signature;
+	return weft__store_commit(command->store, &stamp);
+}
+
+static void pack(struct scratch *scratch, const Pb__Result *result, struct answer *answer)
+{
+	uint8_t *packed = weft__scratch_take(scratch, COMMAND_RESULT_MAX_BYTES);
+
+	WEFT_ASSERT(packed && (!result->registry || pb__result__get_packed_size(result) <= COMMAND_RESULT_MAX_BYTES));
+	answer->len_bytes = (uint32_t)pb__result__pack(result, packed);
+	answer->packed = packed;
+}
+
+/* Ends a command that has come to rc. -WEFT_ENOMEM. */
+static int conclude(struct command *command, int rc, struct answer *answer)
+{
+	Pb__Result *result = command->result;
+
+	if (!rc)
+		rc = weft__store_check_quota(command->store);
+	if (!rc)
+		rc = weft__command_commit(command);
+	if (rc == -WEFT_ENOMEM)
+		return rc;
+	if (rc) {
+		result->code = (uint32_t)-rc;
+		result->sentence = (char *)weft_last_error();
+	}
+	answer->revision = result->revision = command->store->revision;
+	answer->changes = result->changes;
+	if (rc || result->id || result->registry)
+		pack(command->scratch, result, answer);
+	if (rc)
+		weft__store_abort(command->store);
+	return 0;
+}
+
+static int check_sequence(const struct answers *answers, uint64_t sequence)
+{
+	if (sequence < answers->unanswered)
+		return weft_set_error(WEFT_ERANGE, "command %" PRIu64 " of the session is not waited for any more",
+				      sequence);
+	if (sequence - answers->unanswered >= SESSION_WINDOW)
+		return weft_set_error(WEFT_ERANGE, "a session has at most %u commands under way: wait for the oldest",
+				      SESSION_WINDOW);
+	return 0;
+}
+
+static int apply_once(struct command *command, const Pb__Command *message, struct answer *answer)
+{
+	struct kept_session *kept = weft__table_find(&command->state->sessions, message->session);
+	const struct answer *earlier;
+	int rc;
+
+	if (!kept)
+		return conclude(command, weft__session_missing(command, message->session), answer);
+	if (weft__save_session(command->state, kept))
+		return -WEFT_ENOMEM;
+	weft__answers_advance(&kept->answers, message->unanswered);
+	rc = check_sequence(&kept->answers, message->sequence);
+	if (rc)
+		return conclude(command, rc, answer);
+	earlier = weft__answers_find(&kept->answers, message->sequence);
+	if (earlier) {
+		*answer = *earlier;
+		return 0;
+	}
+	command->session = &kept->session;
+	answer->sequence = message->sequence;
+	rc = conclude(command, dispatch(command, message), answer);
+	return rc ? rc : weft__answers_keep(&kept->answers, answer);
+}
+
+/* *out stays NULL if the bytes are no command. -WEFT_ENOMEM. */
+static int unpack(struct command *command, const uint8_t *data, size_t len_bytes, const Pb__Command **out)
+{
+	size_t room_bytes = len_bytes < UNPACK_MAX_BYTES / UNPACK_FACTOR ? len_bytes * UNPACK_FACTOR : UNPACK_MAX_BYTES;
+	struct scratch *scratch = command->scratch;
+	struct command_head head;
+
+	if (room_bytes + RESULT_ROOM_BYTES > command->state->scratch_bytes) {
+		weft__scratch_close(scratch);
+		if (weft__scratch_open(scratch, 2 * room_bytes + RESULT_ROOM_BYTES))
+			return -WEFT_ENOMEM;
+		command->state->scratch_bytes = scratch->size_bytes;
+	}
+	weft__scratch_reset(scratch);
+	scratch->size_bytes = room_bytes;
+	if (len_bytes >= sizeof head) {
+		memcpy(&head, data, sizeof head);
+		command->member = head.member;
+		command->wall_ns = head.wall_ns;
+		*out = pb__command__unpack(&scratch->allocator, len_bytes - sizeof head, data + sizeof head);
+	}
+	scratch->size_bytes += RESULT_ROOM_BYTES;
+	return 0;
+}
+
+static struct state_result tell(struct scratch *scratch, struct answer *answer)
+{
+	Pb__Result plain = PB__RESULT__INIT;
+
+	if (!answer->packed) {
+		plain.revision = answer->revision;
+		plain.changes = answer->changes;
+		pack(scratch, &plain, answer);
+	}
+	return (struct state_result){answer->packed, answer->len_bytes};
+}
+
+int weft__state_apply(struct state *state, uint64_t index, const void *data, size_t len_bytes, uint64_t now_ns,
+		      struct state_result *result)
+{
+	Pb__Result outcome = PB__RESULT__INIT;
+	struct command command = {.state = state,
+				  .store = &state->store,
+				  .now_ns = now_ns,
+				  .result = &outcome,
+				  .scratch = &state->scratch};
+	const Pb__Command *message = NULL;
+	struct answer answer = {0};
+	int rc = unpack(&command, data, len_bytes, &message);
+
+	if (rc)
+		return rc;
+	if (!message)
+		rc = conclude(&command, weft_set_error(WEFT_EPROTO, "the bytes are no command"), &answer);
+	else if (message->version > COMMAND_VERSION)
+		rc = weft_set_error(WEFT_EVERSION,
+				    "entry %" PRIu64 " is a command of version %u, not %u: upgrade this member", index,
+				    message->version, COMMAND_VERSION);
+	else if (message->session)
+		rc = apply_once(&command, message, &answer);
+	else
+		rc = conclude(&command, dispatch(&command, message), &answer);
+	if (rc)
+		return rc;
+	if (result)
+		*result = tell(&state->scratch, &answer);
+	weft__history_sweep(&state->store);
+	return 0;
+}
