@@ -6,6 +6,7 @@
 #include <weft/log.h>
 
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -15,13 +16,16 @@ static const char *const level_names[] = {"error", "warn", "info", "debug"};
 
 /* Set before the first node opens, only read after: not atomic. */
 static weft_log_sink_fn *current_sink;
-static enum weft_log_level current_level;
 static void *current_user;
+
+static _Atomic enum weft_log_level current_level;
 
 void weft_log_set_sink(weft_log_sink_fn *sink, enum weft_log_level max_level, void *user)
 {
+	atomic_store_explicit(&current_level, max_level, memory_order_relaxed);
+	if (sink == current_sink && user == current_user)
+		return;
 	current_sink = sink;
-	current_level = max_level;
 	current_user = user;
 }
 
@@ -37,7 +41,7 @@ int weft_log_level_parse(const char *text, enum weft_log_level *out)
 
 bool weft_log_enabled(enum weft_log_level level)
 {
-	return current_sink && level <= current_level;
+	return current_sink && level <= atomic_load_explicit(&current_level, memory_order_relaxed);
 }
 
 void weft_log(enum weft_log_level level, const char *component, const char *format, ...)

@@ -20,7 +20,7 @@ typedef void weft_log_sink_fn(enum weft_log_level level, const char *component, 
 
 /*
  * Sets the process's sink (NULL: silence) and the most verbose level that reaches it. Keeps user. Thread: init,
- * before the first node is opened.
+ * before the first node is opened; any, if only the level is another.
  */
 WEFT_API void weft_log_set_sink(weft_log_sink_fn *sink, enum weft_log_level max_level, void *user);
 
