@@ -35,6 +35,7 @@ function(weft_library_above name objects)
   install(TARGETS weft_${name} EXPORT weft-targets LIBRARY DESTINATION "${CMAKE_INSTALL_LIBDIR}")
 endfunction()
 weft_library_above(control weft_core_services)
+weft_library_above(discovery weft_discovery_objects)
 
 include(CMakePackageConfigHelpers)
 set(WEFT_CMAKE_DIR "${CMAKE_INSTALL_LIBDIR}/cmake/weft")

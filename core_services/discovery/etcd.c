@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The source "etcd": each member keeps its address at PREFIX/CLUSTER/NAME, under a lease, and reads those of the others.
+ */
+#include "discovery/etcd_json.h"
+#include "discovery/http.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define TTL_DEFAULT_S 30u
+#define TTL_MAX_S 3600u
+
+enum { PREFIX, TTL, CA, CERT, KEY };
+
+struct etcd {
+	struct weft__http *http;
+	unsigned int endpoint; /* the one that answered last */
+	json_int_t lease;      /* that our key is under; 0: none */
+};
+
+static struct etcd *state_of(struct weft__source *source)
+{
+	struct etcd *etcd;
+
+	if (source->state)
+		return source->state;
+	etcd = calloc(1, sizeof *etcd);
+	if (!etcd)
+		weft_set_error(WEFT_ENOMEM, "no memory for a connection");
+	else if (weft__http_open(source->options[CA], source->options[CERT], source->options[KEY], &etcd->http) < 0)
+		free(etcd);
+	else
+		source->state = etcd;
+	return source->state;
+}
+
+/* Takes the request; gives the answer unless out is NULL. After a failure the next call goes to the next endpoint. */
+static int call(struct weft__source *source, const struct weft__inquirer *who, const char *method, json_t *request,
+		json_t **out)
+{
+	struct etcd *etcd = source->state;
+	const char *endpoint = source->targets[etcd->endpoint];
+	char url[WEFT__SEED_MAX + 32];
+	json_t *unwanted = NULL;
+	int rc;
+
+	snprintf(url, sizeof url, "%s%sv3/%s", endpoint, endpoint[strlen(endpoint) - 1] == '/' ? "" : "/", method);
+	rc = weft__http_post(etcd->http, who, url, request, out ? out : &unwanted);
+	if (rc < 0 && rc != -WEFT_ECANCELED)
+		etcd->endpoint = (etcd->endpoint + 1) % source->target_count;
+	json_decref(request);
+	json_decref(unwanted);
+	return rc;
+}
+
+static char *key_of(const struct weft__source *source, const struct weft__inquirer *who, const char *name,
+		    char key[WEFT__ETCD_KEY_BYTES])
+{
+	snprintf(key, WEFT__ETCD_KEY_BYTES, "%s/%s/%s", source->options[PREFIX] ? source->options[PREFIX] : "/weft",
+		 who->cluster, name);
+	return key;
+}
+
+static unsigned int ttl_of(const struct weft__source *source)
+{
+	return source->options[TTL] ? weft__source_number(source->options[TTL], TTL_MAX_S) : TTL_DEFAULT_S;
+}
+
+/* Serializable: an etcd that has lost its own majority still knows where to look. */
+static int ask(struct weft__source *source, const struct weft__inquirer *who, struct weft__seeds *seeds)
+{
+	char folder[WEFT__ETCD_KEY_BYTES], end[WEFT__ETCD_KEY_BYTES];
+	json_t *request, *answer = NULL;
+	int rc;
+
+	if (!state_of(source))
+		return -WEFT_ENOMEM;
+	strcpy(end, key_of(source, who, "", folder));
+	end[strlen(end) - 1]++;
+	request = json_pack("{so so si sb}", "key", weft__etcd_bytes(folder), "range_end", weft__etcd_bytes(end),
+			    "limit", WEFT_DISCOVERY_SEEDS_MAX + 1, "serializable", true);
+	rc = call(source, who, "kv/range", request, &answer);
+	weft__etcd_seeds(answer, folder, who->name, seeds);
+	json_decref(answer);
+	return rc;
+}
+
+static int keep_alive(struct weft__source *source, const struct weft__inquirer *who)
+{
+	struct etcd *etcd = source->state;
+	json_t *answer = NULL;
+	int rc = call(source, who, "lease/keepalive", json_pack("{sI}", "ID", etcd->lease), &answer);
+
+	if (rc == 0 && weft__etcd_number(json_object_get(answer, "result"), "TTL") <= 0)
+		etcd->lease = 0; /* it has expired, and the key is gone with it */
+	json_decref(answer);
+	return rc;
+}
+
+static int put_under_new_lease(struct weft__source *source, const struct weft__inquirer *who)
+{
+	struct etcd *etcd = source->state;
+	char key[WEFT__ETCD_KEY_BYTES];
+	json_t *request, *answer = NULL;
+	int rc = call(source, who, "lease/grant", json_pack("{si}", "TTL", (int)ttl_of(source)), &answer);
+	json_int_t lease = weft__etcd_number(answer, "ID");
+
+	json_decref(answer);
+	if (!lease)
+		return rc < 0 ? rc : weft_set_error(WEFT_EPROTO, "the answer has no lease: is that etcd 3.4 or later?");
+	request = json_pack("{so so sI}", "key", weft__etcd_bytes(key_of(source, who, who->name, key)), "value",
+			    weft__etcd_bytes(who->address), "lease", lease);
+	rc = call(source, who, "kv/put", request, NULL);
+	if (rc == 0 || rc == -WEFT_ECANCELED) /* then it may be there, and is about to be withdrawn */
+		etcd->lease = lease;
+	return rc;
+}
+
+static int announce(struct weft__source *source, const struct weft__inquirer *who, uint64_t *again_ns)
+{
+	const struct etcd *etcd = state_of(source);
+	int rc = 0;
+
+	if (!etcd)
+		return -WEFT_ENOMEM;
+	if (etcd->lease)
+		rc = keep_alive(source, who);
+	if (!etcd->lease)
+		rc = put_under_new_lease(source, who);
+	if (rc == 0)
+		*again_ns = ttl_of(source) * WEFT__SECOND_NS / 3;
+	return rc;
+}
+
+static void leave(struct weft__source *source, const struct weft__inquirer *who)
+{
+	struct etcd *etcd = source->state;
+
+	if (etcd->lease) /* if that fails, it expires */
+		(void)call(source, who, "lease/revoke", json_pack("{sI}", "ID", etcd->lease), NULL);
+	weft__http_close(etcd->http);
+	free(etcd);
+}
+
+static int check(const struct weft__source *source)
+{
+	bool wants_tls = source->options[CA] || source->options[CERT] || source->options[KEY];
+
+	for (unsigned int i = 0; i < source->target_count; i++) {
+		const char *url = source->targets[i];
+
+		if (strchr(url, '@'))
+			return weft_set_error(WEFT_EINVAL, "etcd: no user or password is sent: use cert= and key=");
+		if (strncmp(url, "https://", 8) != 0 && (wants_tls || strncmp(url, "http://", 7) != 0))
+			return weft_set_error(WEFT_EINVAL, "etcd: \"%.100s\" is no URL such as http%s://10.0.0.1:2379",
+					      url, wants_tls ? "s" : "");
+	}
+	return ttl_of(source) ? 0 : weft_set_error(WEFT_EINVAL, "etcd: ttl is 1 to %u, in seconds", TTL_MAX_S);
+}
+
+const struct weft__source_kind weft__etcd_source = {
+	.name = "etcd",
+	.usage = "etcd URL... [prefix=KEY] [ttl=SECONDS] [ca=FILE] [cert=FILE] [key=FILE]",
+	.options = {[PREFIX] = "prefix", [TTL] = "ttl", [CA] = "ca", [CERT] = "cert", [KEY] = "key"},
+	.check = check,
+	.ask = ask,
+	.announce = announce,
+	.leave = leave,
+};

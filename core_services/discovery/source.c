@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reads the text that names sources: "KIND TARGET... OPTION=VALUE..., KIND ...".
+ */
+#include "discovery/source.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define BLANKS " \t\n"
+
+static const struct weft__source_kind *const kinds[] = {&weft__static_source, &weft__dns_source, &weft__etcd_source};
+
+bool weft__seed_is_plain(const char *seed)
+{
+	size_t len = 0;
+
+	while (seed[len] > ' ' && seed[len] <= '~')
+		len++;
+	return len && len <= WEFT__SEED_MAX && !seed[len];
+}
+
+void weft__seeds_add(struct weft__seeds *seeds, const char *seed)
+{
+	for (unsigned int i = 0; i < seeds->count; i++)
+		if (strcmp(seeds->texts[i], seed) == 0)
+			return;
+	if (seeds->count < WEFT_DISCOVERY_SEEDS_MAX && weft__seed_is_plain(seed))
+		strcpy(seeds->texts[seeds->count++], seed);
+}
+
+unsigned int weft__source_number(const char *text, unsigned int max)
+{
+	unsigned long number = text[strspn(text, "0123456789")] ? 0 : strtoul(text, NULL, 10);
+
+	return number <= max ? (unsigned int)number : 0;
+}
+
+static int take_option(struct weft__source *source, char *value)
+{
+	const struct weft__source_kind *kind = source->kind;
+	const char *name = strsep(&value, "=");
+
+	for (unsigned int i = 0; i < WEFT__SOURCE_OPTIONS_MAX && kind->options[i]; i++)
+		if (strcmp(name, kind->options[i]) == 0) {
+			source->options[i] = value;
+			return *value ? 0 : weft_set_error(WEFT_EINVAL, "%s: %s= has no value", kind->name, name);
+		}
+	return weft_set_error(WEFT_EINVAL, "%s has no option \"%.40s\": write %s", kind->name, name, kind->usage);
+}
+
+static int take_word(struct weft__source *source, char *word)
+{
+	if (!weft__seed_is_plain(word))
+		return weft_set_error(WEFT_EINVAL, "\"%.40s\" is not ASCII, or longer than %d", word, WEFT__SEED_MAX);
+	if (source->kind->options[0] && strchr(word, '='))
+		return take_option(source, word);
+	if (source->target_count == WEFT_DISCOVERY_SEEDS_MAX)
+		return weft_set_error(WEFT_EINVAL, "%s takes at most %d addresses", source->kind->name,
+				      WEFT_DISCOVERY_SEEDS_MAX);
+	source->targets[source->target_count++] = word;
+	return 0;
+}
+
+static int take_source(struct weft__sources *sources, char *text)
+{
+	struct weft__source *source = &sources->list[sources->count];
+	char *rest, *word = strtok_r(text, BLANKS, &rest);
+
+	if (!word)
+		return 0;
+	if (sources->count++ == WEFT_DISCOVERY_SOURCES_MAX)
+		return weft_set_error(WEFT_EINVAL, "there are at most %d sources", WEFT_DISCOVERY_SOURCES_MAX);
+	for (size_t i = 0; i < sizeof kinds / sizeof(void *); i++)
+		if (strcmp(word, kinds[i]->name) == 0)
+			source->kind = kinds[i];
+	if (!source->kind)
+		return weft_set_error(WEFT_EINVAL, "a source begins with static, dns or etcd, not with \"%.40s\"",
+				      word);
+	while ((word = strtok_r(NULL, BLANKS, &rest)))
+		if (take_word(source, word) < 0)
+			return -WEFT_EINVAL;
+	if (!source->target_count)
+		return weft_set_error(WEFT_EINVAL, "%s names nothing: write %s", source->kind->name,
+				      source->kind->usage);
+	return source->kind->check(source);
+}
+
+int weft__sources_parse(const char *text, struct weft__sources **out)
+{
+	struct weft__sources *sources = calloc(1, sizeof *sources + (text ? strlen(text) : 0) + 1);
+
+	if (!sources)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the sources of discovery");
+	for (char *rest = text ? strcpy(sources->words, text) : NULL; rest;)
+		if (take_source(sources, strsep(&rest, ",")) < 0) {
+			free(sources);
+			return -WEFT_EINVAL;
+		}
+	*out = sources;
+	return 0;
+}
+
+int weft_discovery_check(const char *sources)
+{
+	struct weft__sources *parsed = NULL;
+	int rc = weft__sources_parse(sources, &parsed);
+
+	free(parsed);
+	return rc;
+}
