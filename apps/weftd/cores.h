@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Which thread runs where: a worker for each shared network on a CPU of its own, and all others on the control cores.
+ */
+#ifndef WEFTD_CORES_H
+#define WEFTD_CORES_H
+
+#include "setup.h"
+
+#include <weft/plan.h>
+
+struct cores {
+	struct weft_topology *topology;
+	struct weft_plan *plan;
+	struct weft_cpuset control;
+	struct weft_node *workers[WORKERS_MAX];
+};
+
+/* Only plans. cores_fini is due after an error too. */
+int cores_init(struct cores *cores, const struct setup *setup);
+/* Starts the workers, and binds the caller, and so all threads to come, to the control cores. */
+int cores_occupy(struct cores *cores, const struct setup *setup);
+void cores_fini(struct cores *cores);
+
+/* What would be done, to standard output. */
+int dry_run(const struct setup *setup, const struct cores *cores, bool as_json);
+
+#endif

@@ -1,0 +1,198 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Turns the member, and stands between it and the system: signals, the service manager, discovery.
+ */
+#include "daemon.h"
+
+#include <inttypes.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <sys/resource.h>
+#include <time.h>
+#include <unistd.h>
+#include <weft/log.h>
+
+#define REPORT_AGAIN_NS UINT64_C(50000000)
+#define QUIET_NS UINT64_C(60000000000)
+
+static const char *const phase_texts[] = {
+	[WEFT_MEMBER_JOINING] = "looking for its cluster",
+	[WEFT_MEMBER_SEEKING] = "without a leader, or catching up",
+	[WEFT_MEMBER_SERVING] = "serving",
+	[WEFT_MEMBER_DRAINING] = "draining",
+	[WEFT_MEMBER_DRAINED] = "drained",
+	[WEFT_MEMBER_FAILED] = "failed",
+};
+
+/* ---- signals: by a handler, so that the second one ends even a runner that is stuck ---- */
+
+static volatile sig_atomic_t stop_wanted, reload_wanted;
+static struct weft_worker *_Atomic to_wake;
+
+static void on_signal(int number)
+{
+	struct weft_worker *worker = atomic_load_explicit(&to_wake, memory_order_relaxed);
+
+	if (number == SIGHUP)
+		reload_wanted = 1;
+	else if (stop_wanted++)
+		_exit(128 + number);
+	if (worker)
+		weft_worker_stop(worker);
+}
+
+static void prepare_process(void)
+{
+	struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
+	struct rlimit files;
+
+	sigfillset(&action.sa_mask);
+	sigaction(SIGHUP, &action, NULL);
+	sigaction(SIGINT, &action, NULL);
+	sigaction(SIGTERM, &action, NULL);
+	signal(SIGPIPE, SIG_IGN); /* whoever read the log may go */
+	signal(SIGXFSZ, SIG_IGN); /* it is a full disk like any other */
+	/* Each process that is served takes some descriptors. */
+	if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
+		files.rlim_cur = files.rlim_max;
+		setrlimit(RLIMIT_NOFILE, &files);
+	}
+}
+
+/* ---- what it does between turns ---- */
+
+/* All that there is to say, each time: so it does not matter which one was lost. */
+static void report(struct weft_timer *timer, void *user)
+{
+	const struct daemon *daemon = user;
+	struct weft_worker *worker = weft_member_worker(daemon->member);
+	uint64_t again_ns = daemon->notifier.watchdog_ns / 3;
+	const char *state = daemon->is_ready ? "READY=1\n" : "";
+
+	if (daemon->phase >= WEFT_MEMBER_DRAINING)
+		state = "STOPPING=1\n";
+	if (!notify(&daemon->notifier, "%s%sSTATUS=%s%s\n", state, again_ns ? "WATCHDOG=1\n" : "",
+		    phase_texts[daemon->phase], daemon->remark))
+		again_ns = REPORT_AGAIN_NS;
+	if (again_ns)
+		weft_timer_set(worker, timer, weft_worker_renew_now(worker) + again_ns);
+}
+
+static void enter_phase(struct daemon *daemon)
+{
+	daemon->phase = weft_member_phase(daemon->member);
+	daemon->is_ready |= daemon->phase == WEFT_MEMBER_SERVING;
+	weft_log(WEFT_LOG_INFO, "weftd", "is %s", phase_texts[daemon->phase]);
+	weft_discovery_want(daemon->discovery, daemon->phase < WEFT_MEMBER_SERVING);
+	report(&daemon->report, daemon);
+}
+
+static void reload(struct daemon *daemon)
+{
+	struct timespec now;
+
+	reload_wanted = 0;
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	if (daemon->is_ready)
+		notify(&daemon->notifier, "RELOADING=1\nMONOTONIC_USEC=%" PRId64 "\n",
+		       (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000);
+	daemon->remark = daemon_reload(daemon);
+	report(&daemon->report, daemon);
+}
+
+static int serve(struct daemon *daemon)
+{
+	struct weft_worker *worker = weft_member_worker(daemon->member);
+	bool drains = false;
+
+	atomic_store_explicit(&to_wake, worker, memory_order_relaxed);
+	weft_timer_init(&daemon->report, report, daemon);
+	enter_phase(daemon);
+	while (daemon->phase < WEFT_MEMBER_DRAINED) {
+		if (stop_wanted && !drains) {
+			drains = true;
+			weft_member_drain(daemon->member);
+		} else if (reload_wanted && !drains) {
+			reload(daemon);
+		} else {
+			weft_worker_turn(worker, UINT64_MAX);
+		}
+		if (weft_member_phase(daemon->member) != daemon->phase)
+			enter_phase(daemon);
+	}
+	weft_timer_cancel(worker, &daemon->report);
+	atomic_store_explicit(&to_wake, NULL, memory_order_relaxed);
+	if (daemon->phase == WEFT_MEMBER_FAILED)
+		return weft_set_error(WEFT_EIO, "the member cannot go on: the log says why");
+	return 0;
+}
+
+/* ---- starting ---- */
+
+static void on_seed(const char *seed, void *user)
+{
+	struct daemon *daemon = user;
+	uint64_t now_ns = weft_worker_now(weft_member_worker(daemon->member));
+
+	if (weft_member_seed(daemon->member, seed) == 0 || now_ns < daemon->quiet_until_ns)
+		return;
+	weft_log(WEFT_LOG_WARN, "weftd", "useless seed %s why %s", seed, weft_last_error());
+	daemon->quiet_until_ns = now_ns + QUIET_NS;
+}
+
+static int open_discovery(struct daemon *daemon)
+{
+	struct weft_discovery_opts opts;
+
+	weft_discovery_opts_init(&opts, sizeof opts);
+	opts.sources = daemon->setup->settings->of[SETTING_DISCOVERY].text;
+	opts.cluster = daemon->setup->member.cluster;
+	opts.name = daemon->setup->node.name;
+	opts.address = weft_member_address(daemon->member);
+	opts.on_seed = on_seed;
+	opts.user = daemon;
+	return weft_discovery_open(weft_member_worker(daemon->member), &opts, &daemon->discovery);
+}
+
+static void introduce(const struct daemon *daemon, const struct cores *cores)
+{
+	const struct weft_member_opts *opts = &daemon->setup->member;
+	const char *address = weft_member_address(daemon->member);
+	char cpus[64];
+
+	weft_log(WEFT_LOG_INFO, "weftd", "member %s cluster %s address %s control_cpus %s", opts->node->name,
+		 opts->cluster, *address ? address : "none", weft_cpuset_format(&cores->control, cpus, sizeof cpus));
+	if (!opts->data_dir && opts->role != WEFT_MEMBER_CLIENT)
+		weft_log(WEFT_LOG_WARN, "weftd", "no data_dir: this member forgets everything when it ends");
+	if (weft_member_phase(daemon->member) == WEFT_MEMBER_JOINING && opts->founders != 1 &&
+	    !daemon->setup->settings->of[SETTING_DISCOVERY].text)
+		weft_log(WEFT_LOG_WARN, "weftd",
+			 "no discovery: it waits to be found; founders 1 would begin a cluster");
+}
+
+int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores)
+{
+	struct daemon daemon = {.origins = origins, .setup = setup, .remark = ""};
+	int rc = notifier_init(&daemon.notifier);
+
+	prepare_process();
+	weft_log_set_sink(weft_log_to_stderr, (enum weft_log_level)setup->settings->of[SETTING_LOG].number, NULL);
+	notify(&daemon.notifier, "STATUS=reading what it remembers\n");
+	if (rc == 0)
+		rc = cores_occupy(cores, setup);
+	if (rc == 0)
+		rc = weft_member_open(&setup->member, &daemon.member);
+	if (rc == 0)
+		rc = open_discovery(&daemon);
+	if (rc == 0) {
+		introduce(&daemon, cores);
+		rc = serve(&daemon);
+	}
+	if (rc < 0)
+		weft_fail("weftd");
+	weft_discovery_close(&daemon.discovery);
+	if (daemon.member)
+		weft_member_close(&daemon.member);
+	notifier_fini(&daemon.notifier);
+	return rc;
+}

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The daemon while it runs. All of it belongs to the main thread, which is the member's runner.
+ */
+#ifndef WEFTD_DAEMON_H
+#define WEFTD_DAEMON_H
+
+#include "cores.h"
+#include "notify.h"
+
+#include <weft/discovery.h>
+
+struct daemon {
+	const struct origins *origins;
+	struct setup *setup; /* its settings are those in force */
+	struct weft_member *member;
+	struct weft_discovery *discovery;
+	struct notifier notifier;
+	struct weft_timer report; /* to the service manager */
+	enum weft_member_phase phase;
+	bool is_ready;           /* it has served */
+	const char *remark;      /* on the last reload, for the status */
+	uint64_t quiet_until_ns; /* about seeds that are refused */
+};
+
+/* Until it has drained (0), or fails and has said why. */
+int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores);
+/* Reads the settings again, and follows them as far as it can. Gives a remark for the status, "" if all is well. */
+const char *daemon_reload(struct daemon *daemon);
+
+#endif

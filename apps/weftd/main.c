@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `weftd`: the member of a machine. Reads the command line, and checks, plans or runs.
+ */
+#include "daemon.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <getopt.h>
+#include <stdio.h>
+#include <string.h>
+#include <weft/nearest.h>
+#include <weft/version.h>
+
+#define STATUS_USAGE 2 /* also for settings that are wrong: starting again will not help */
+#define FIRST_SETTING 256
+
+static const struct option own_options[] = {
+	{"config", required_argument, NULL, 'c'}, {"check-config", no_argument, NULL, 't'},
+	{"dry-run", no_argument, NULL, 'n'},      {"json", no_argument, NULL, 'j'},
+	{"help", no_argument, NULL, 'h'},         {"version", no_argument, NULL, 'V'},
+};
+#define OPTION_COUNT (SETTING_COUNT + sizeof own_options / sizeof *own_options)
+
+struct arguments {
+	struct origins origins;
+	int action; /* the letter of its option; 0: run */
+	bool as_json;
+};
+
+static void print_help(void)
+{
+	puts("Usage: weftd [--config FILE] [OPTION...]\n"
+	     "The member of a machine: consensus, configuration and registry on control cores,\n"
+	     "and workers for the machine's traffic on others.\n\n"
+	     "  -c, --config=FILE    read settings from this YAML file\n"
+	     "  -t, --check-config   only check the settings\n"
+	     "  -n, --dry-run        only print the settings and the core plan\n"
+	     "      --json           and that as JSON\n"
+	     "  -h, --help\n"
+	     "  -V, --version\n\n"
+	     "Settings: --data-dir wins over $WEFT_DATA_DIR, and that over data_dir in the file.\n"
+	     "SIGHUP reloads those with a *. SIGTERM drains; a second one ends it at once.\n");
+	for (enum setting_id id = 0; id < SETTING_COUNT; id++) {
+		const struct setting_info *info = &setting_table[id];
+		char name[SETTING_NAME_BYTES];
+
+		printf("  %s=%s%s\n        %s", setting_option(id, name), info->form, info->reloads ? " *" : "",
+		       info->help);
+		if (info->initial)
+			printf(" (default: %s)", info->initial);
+		putchar('\n');
+	}
+}
+
+static int refuse_option(const struct option *options, char *word)
+{
+	const char *names[OPTION_COUNT], *near;
+
+	if (strncmp(word, "--", 2) != 0)
+		return weft_set_error(WEFT_EINVAL, "unknown option '-%c'; `weftd --help` lists them", optopt);
+	word[strcspn(word, "=")] = 0;
+	if (optopt)
+		return weft_set_error(WEFT_EINVAL, "option '%.40s' takes no value", word);
+	for (size_t i = 0; i < OPTION_COUNT; i++)
+		names[i] = options[i].name;
+	near = weft_nearest(word + 2, names, OPTION_COUNT);
+	if (near)
+		return weft_set_error(WEFT_EINVAL, "unknown option '%.40s'; the nearest known one is '--%s'", word,
+				      near);
+	return weft_set_error(WEFT_EINVAL, "unknown option '%.40s'; `weftd --help` lists them", word);
+}
+
+static int read_arguments(int argc, char **argv, struct arguments *arguments)
+{
+	char names[SETTING_COUNT][SETTING_NAME_BYTES];
+	struct option options[OPTION_COUNT + 1] = {0};
+
+	for (int id = 0; id < SETTING_COUNT; id++)
+		options[id] = (struct option){setting_option(id, names[id]) + 2, required_argument, NULL,
+					      FIRST_SETTING + id};
+	memcpy(options + SETTING_COUNT, own_options, sizeof own_options);
+	for (int key, at = 1; (key = getopt_long(argc, argv, "+:c:tnhV", options, NULL)) >= 0; at = optind) {
+		if (key == '?')
+			return refuse_option(options, argv[at]);
+		if (key == ':')
+			return weft_set_error(WEFT_EINVAL, "option '%.40s' needs a value", argv[at]);
+		if (key >= FIRST_SETTING)
+			arguments->origins.options[key - FIRST_SETTING] = optarg;
+		else if (key == 'c')
+			arguments->origins.file = optarg;
+		else if (key == 'j')
+			arguments->as_json = true;
+		else
+			arguments->action = key;
+	}
+	if (optind < argc)
+		return weft_set_error(WEFT_EINVAL, "'%.40s' is no option; a file is named by --config", argv[optind]);
+	if (arguments->as_json && arguments->action != 'n')
+		return weft_set_error(WEFT_EINVAL, "--json goes with --dry-run");
+	return 0;
+}
+
+static int refuse(void)
+{
+	weft_fail("weftd");
+	return STATUS_USAGE;
+}
+
+static int act(const struct arguments *arguments)
+{
+	const struct origins *origins = &arguments->origins;
+	struct cores cores = {0};
+	struct setup setup;
+	int status = 0;
+
+	if (setup_init(&setup, origins) < 0)
+		return refuse();
+	if (arguments->action == 't') /* without cores: the file may be for another machine */
+		printf("%s: ok\n", origins->file ? origins->file : "settings");
+	else if (cores_init(&cores, &setup) < 0)
+		status = refuse();
+	else if (arguments->action == 'n')
+		status = dry_run(&setup, &cores, arguments->as_json) < 0 ? weft_fail("weftd") : 0;
+	else
+		status = daemon_run(origins, &setup, &cores) < 0;
+	cores_fini(&cores);
+	setup_fini(&setup);
+	return status;
+}
+
+int main(int argc, char **argv)
+{
+	struct arguments arguments = {0};
+	int status = 0;
+
+	/* Else a file of the member might become standard error, and have log lines written into it. */
+	for (int fd = 0; fd < 3; fd++)
+		if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDWR) < 0)
+			return 1;
+	if (read_arguments(argc, argv, &arguments) < 0)
+		return refuse();
+	if (arguments.action == 'h')
+		print_help();
+	else if (arguments.action == 'V')
+		printf("weftd %s\n", weft_version());
+	else
+		status = act(&arguments);
+	if (fflush(stdout) == 0 && !ferror(stdout))
+		return status;
+	fprintf(stderr, "weftd: standard output cannot be written: %s\n", strerror(errno));
+	return 1;
+}

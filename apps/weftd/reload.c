@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * SIGHUP. Settings that a start would refuse change nothing, not even their good parts.
+ */
+#include "daemon.h"
+
+#include <string.h>
+#include <weft/log.h>
+
+static const char *shown(const struct setting *setting)
+{
+	return setting->text ? setting->text : "unset";
+}
+
+static bool differs(const struct settings *old, const struct settings *new, enum setting_id id)
+{
+	return strcmp(shown(&old->of[id]), shown(&new->of[id])) != 0;
+}
+
+static int apply(struct daemon *daemon, const struct setup *new)
+{
+	const struct setting *of = new->settings->of;
+	int rc = 0;
+
+	/* First what may lack memory; the rest has been checked. */
+	if (differs(daemon->setup->settings, new->settings, SETTING_DISCOVERY))
+		rc = weft_discovery_set_sources(daemon->discovery, of[SETTING_DISCOVERY].text);
+	if (rc == 0)
+		rc = weft_member_set_policy(daemon->member, &new->member.policy);
+	if (rc == 0)
+		weft_log_set_sink(weft_log_to_stderr, (enum weft_log_level)of[SETTING_LOG].number, NULL);
+	return rc;
+}
+
+/* Tells each difference, and takes over those that are in force now. Returns how many are not. */
+static unsigned int take_over(struct settings *in_force, struct settings *new)
+{
+	unsigned int waiting = 0;
+
+	for (enum setting_id id = 0; id < SETTING_COUNT; id++) {
+		const char *key = setting_table[id].key;
+		struct setting old = in_force->of[id];
+
+		if (!differs(in_force, new, id))
+			continue;
+		if (!setting_table[id].reloads) {
+			weft_log(WEFT_LOG_WARN, "weftd", "needs a restart: %s from %s to %s", key, shown(&old),
+				 shown(&new->of[id]));
+			waiting++;
+			continue;
+		}
+		weft_log(WEFT_LOG_INFO, "weftd", "changed %s from %s to %s", key, shown(&old), shown(&new->of[id]));
+		in_force->of[id] = new->of[id];
+		new->of[id] = old;
+	}
+	return waiting;
+}
+
+const char *daemon_reload(struct daemon *daemon)
+{
+	const char *remark = "; the last reload was refused";
+	struct setup new;
+
+	if (setup_init(&new, daemon->origins) < 0 || apply(daemon, &new) < 0) {
+		weft_log(WEFT_LOG_ERROR, "weftd", "not reloaded, all stays as it is: %s", weft_last_error());
+	} else {
+		remark = take_over(daemon->setup->settings, new.settings) ? "; settings wait for a restart" : "";
+		weft_log(WEFT_LOG_INFO, "weftd", "reloaded");
+	}
+	setup_fini(&new);
+	return remark;
+}

@@ -1,0 +1,139 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Settings from their origins. Each arrives as text, so that it is read in one way wherever it comes from.
+ */
+#include "settings.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/utsname.h>
+
+static const struct unit {
+	enum setting_kind kind;
+	const char *name;
+	uint64_t factor;
+} units[] = {
+	{KIND_NUMBER, "", 1},          {KIND_TIME, "ms", 1000000},      {KIND_TIME, "s", 1000000000},
+	{KIND_TIME, "m", 60000000000}, {KIND_TIME, "h", 3600000000000}, {KIND_SIZE, "", 1},
+	{KIND_SIZE, "KiB", 1 << 10},   {KIND_SIZE, "MiB", 1 << 20},     {KIND_SIZE, "GiB", 1 << 30},
+};
+
+static int read_quantity(const struct setting_info *info, const char *text, uint64_t *out)
+{
+	static const char *const examples[] = {
+		[KIND_NUMBER] = "whole number",
+		[KIND_TIME] = "time such as 500ms, 30s, 5m or 1h",
+		[KIND_SIZE] = "size such as 512KiB, 64MiB or 2GiB",
+	};
+	uint64_t max = info->max ? info->max : INT64_MAX;
+	char *unit;
+	uint64_t count = strtoull(text, &unit, 10);
+
+	for (size_t i = 0; isdigit((unsigned char)*text) && i < sizeof units / sizeof *units; i++) {
+		if (units[i].kind != info->kind || strcmp(unit, units[i].name) != 0)
+			continue;
+		if (count > max / units[i].factor || count * units[i].factor < info->min)
+			return weft_set_error(WEFT_EINVAL, "%.40s is not within %" PRIu64 " to %" PRIu64, text,
+					      info->min, max);
+		*out = count * units[i].factor;
+		return 0;
+	}
+	return weft_set_error(WEFT_EINVAL, "\"%.40s\" is no %s", text, examples[info->kind]);
+}
+
+static int read_choice(const struct setting_info *info, const char *text, uint64_t *out)
+{
+	char words[64], *rest = strcpy(words, info->form);
+
+	for (uint64_t place = 0; rest; place++)
+		if (strcmp(strsep(&rest, "|"), text) == 0) {
+			*out = place;
+			return 0;
+		}
+	return weft_set_error(WEFT_EINVAL, "\"%.40s\" is not one of %s", text, info->form);
+}
+
+int settings_blame(const struct settings *settings, enum setting_id id, int error)
+{
+	char why[512];
+
+	snprintf(why, sizeof why, "%s", weft_last_error());
+	return weft_set_error(error, "%s: %s: %s", settings->of[id].origin, setting_table[id].key, why);
+}
+
+int settings_set(struct settings *settings, enum setting_id id, const char *text, const char *origin)
+{
+	const struct setting_info *info = &setting_table[id];
+	struct setting *setting = &settings->of[id];
+	int rc;
+
+	if (!text || !*text)
+		text = info->initial;
+	free(setting->text);
+	free(setting->origin);
+	*setting = (struct setting){.text = text ? strdup(text) : NULL, .origin = strdup(origin)};
+	if (!setting->origin || (text && !setting->text))
+		return weft_set_error(WEFT_ENOMEM, "no memory for the settings");
+	if (!text || info->kind == KIND_TEXT || info->kind == KIND_LIST)
+		return 0;
+	rc = (info->kind == KIND_CHOICE ? read_choice : read_quantity)(info, text, &setting->number);
+	return rc < 0 ? settings_blame(settings, id, rc) : 0;
+}
+
+char *setting_option(enum setting_id id, char name[SETTING_NAME_BYTES])
+{
+	snprintf(name, SETTING_NAME_BYTES, "--%s", setting_table[id].key);
+	for (char *at = name; (at = strchr(at, '_'));)
+		*at = '-';
+	return name;
+}
+
+static int override(struct settings *settings, enum setting_id id, const char *option)
+{
+	char name[SETTING_NAME_BYTES];
+	const char *text;
+
+	if (option)
+		return settings_set(settings, id, option, setting_option(id, name));
+	snprintf(name, sizeof name, "$WEFT_%s", setting_table[id].key);
+	for (char *at = name; *at; at++)
+		*at = (char)toupper(*at);
+	text = secure_getenv(name + 1);
+	return text && *text ? settings_set(settings, id, text, name) : 0;
+}
+
+int settings_read(const char *file, const char *const *options, struct settings **out)
+{
+	struct settings *settings = calloc(1, sizeof *settings);
+	struct utsname host;
+	int rc = 0;
+
+	if (!settings)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the settings");
+	for (enum setting_id id = 0; rc == 0 && id < SETTING_COUNT; id++)
+		rc = settings_set(settings, id, NULL, "default");
+	if (rc == 0 && file)
+		rc = settings_take_file(settings, file);
+	for (enum setting_id id = 0; rc == 0 && id < SETTING_COUNT; id++)
+		rc = override(settings, id, options ? options[id] : NULL);
+	if (rc == 0 && !settings->of[SETTING_NAME].text && uname(&host) == 0)
+		rc = settings_set(settings, SETTING_NAME, host.nodename, "default");
+	if (rc < 0)
+		settings_free(&settings);
+	else
+		*out = settings;
+	return rc;
+}
+
+void settings_free(struct settings **settings)
+{
+	for (enum setting_id id = 0; *settings && id < SETTING_COUNT; id++) {
+		free((*settings)->of[id].text);
+		free((*settings)->of[id].origin);
+	}
+	free(*settings);
+	*settings = NULL;
+}

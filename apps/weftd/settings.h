@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The settings of weftd: defaults < file < environment < options. One table makes all four: the key data_dir of the file is
+ * $WEFT_DATA_DIR and --data-dir.
+ */
+#ifndef WEFTD_SETTINGS_H
+#define WEFTD_SETTINGS_H
+
+#include <weft/errors.h>
+
+enum setting_id {
+	SETTING_CLUSTER,
+	SETTING_NAME,
+	SETTING_DATA_DIR,
+	SETTING_ROLE,
+	SETTING_ZONE,
+	SETTING_FOUNDERS,
+	SETTING_DISCOVERY,
+	SETTING_SHARE,
+	SETTING_LISTEN,
+	SETTING_ADVERTISE,
+	SETTING_SECURITY,
+	SETTING_PROFILE,
+	SETTING_VOTERS,
+	SETTING_PRIORITY,
+	SETTING_REPLACE_AFTER,
+	SETTING_SNAPSHOT_AFTER,
+	SETTING_GRACE,
+	SETTING_CONTROL_CORES,
+	SETTING_CONTROL_IDLE,
+	SETTING_WORKER_CORES,
+	SETTING_WORKER_IDLE,
+	SETTING_DEVICES,
+	SETTING_MEMORY,
+	SETTING_LINKS,
+	SETTING_REQUIRE,
+	SETTING_RUNTIME_DIR,
+	SETTING_ALLOWED_UIDS,
+	SETTING_LOG,
+	SETTING_COUNT
+};
+
+enum setting_kind { KIND_TEXT, KIND_LIST, KIND_CHOICE, KIND_NUMBER, KIND_TIME, KIND_SIZE };
+
+struct setting_info {
+	const char *key;
+	enum setting_kind kind;
+	const char *form;    /* for --help; of a choice its words, "a|b", in the order of their enum */
+	const char *initial; /* NULL: unset */
+	const char *help;
+	uint64_t min, max; /* of a number, a time or a size; max 0: what fits an int64_t */
+	bool reloads;
+};
+extern const struct setting_info setting_table[SETTING_COUNT];
+
+struct setting {
+	char *text;      /* NULL: unset. A list has commas between its items */
+	uint64_t number; /* in nanoseconds or bytes; of a choice its place */
+	char *origin;    /* "default", "FILE:LINE", "$WEFT_KEY" or "--key" */
+};
+
+struct settings {
+	struct setting of[SETTING_COUNT];
+};
+
+/* options has a text or NULL for each setting; it and file may be NULL. Gives. An error names origin and key. */
+int settings_read(const char *file, const char *const *options, struct settings **out);
+void settings_free(struct settings **settings);
+/* Puts a setting's origin and key before the last error. Returns error. */
+int settings_blame(const struct settings *settings, enum setting_id id, int error);
+
+#define SETTING_NAME_BYTES 32
+/* "--data-dir". Gives name back. */
+char *setting_option(enum setting_id id, char name[SETTING_NAME_BYTES]);
+
+/* The steps of settings_read: one setting, and those of a YAML document. Both copy. */
+int settings_set(struct settings *settings, enum setting_id id, const char *text, const char *origin);
+int settings_take_yaml(struct settings *settings, const char *file, const char *text, size_t len_bytes);
+int settings_take_file(struct settings *settings, const char *file);
+
+#endif

@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Settings from YAML. A schema that is made of the table refuses keys and shapes which are not known.
+ */
+#include "settings.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <weft/value.h>
+
+#define FILE_MAX_BYTES 65536
+#define TEXT_BYTES 8192
+
+static const char *shape_of(enum setting_kind kind)
+{
+	if (kind == KIND_LIST)
+		return "type: [list, string, integer], items: {type: [string, integer]}";
+	return kind == KIND_TEXT || kind == KIND_CHOICE ? "type: string" : "type: [integer, string]";
+}
+
+static int make_schema(struct weft_value **out)
+{
+	char text[SETTING_COUNT * 128], *end = stpcpy(text, "type: map\nproperties:\n");
+
+	for (enum setting_id id = 0; id < SETTING_COUNT; id++)
+		end += sprintf(end, "  %s: {%s}\n", setting_table[id].key, shape_of(setting_table[id].kind));
+	return weft_value_from_yaml(text, (size_t)(end - text), NULL, NULL, out);
+}
+
+/* As an option would have it. False: it is too long. */
+static bool write_as_text(const struct weft_value *value, char text[TEXT_BYTES])
+{
+	bool is_list = value->type == WEFT_VALUE_LIST;
+	size_t count = is_list ? weft_value_count(value) : 1, len = 0;
+
+	*text = 0;
+	for (size_t i = 0; i < count && len < TEXT_BYTES; i++) {
+		struct weft_value item = is_list ? weft_value_at(value, i) : *value;
+
+		if (item.type == WEFT_VALUE_INTEGER)
+			len += (size_t)snprintf(text + len, TEXT_BYTES - len, "%s%" PRId64, i ? "," : "", item.integer);
+		else
+			len += (size_t)snprintf(text + len, TEXT_BYTES - len, "%s%s", i ? "," : "", item.string);
+	}
+	return len < TEXT_BYTES;
+}
+
+int settings_take_yaml(struct settings *settings, const char *file, const char *text, size_t len_bytes)
+{
+	struct weft_value *schema = NULL, *document = NULL;
+	int rc = make_schema(&schema);
+
+	if (rc == 0)
+		rc = weft_value_from_yaml(text, len_bytes, file, schema, &document);
+	for (enum setting_id id = 0; rc == 0 && id < SETTING_COUNT; id++) {
+		const char *key = setting_table[id].key;
+		struct weft_value value = weft_value_find(document, key);
+		char origin[320], written[TEXT_BYTES];
+
+		if (value.type == WEFT_VALUE_NONE)
+			continue;
+		snprintf(origin, sizeof origin, "%.300s:%u", file, weft_value_yaml_line(text, len_bytes, key));
+		if (write_as_text(&value, written))
+			rc = settings_set(settings, id, written, origin);
+		else
+			rc = weft_set_error(WEFT_EINVAL, "%s: %s: longer than %d bytes", origin, key, TEXT_BYTES - 1);
+	}
+	weft_value_free(&document);
+	weft_value_free(&schema);
+	return rc;
+}
+
+int settings_take_file(struct settings *settings, const char *file)
+{
+	char text[FILE_MAX_BYTES + 1];
+	FILE *stream = fopen(file, "re");
+	size_t len_bytes;
+	int rc;
+
+	if (!stream)
+		return weft_set_error(weft_error_from_errno(errno), "%s cannot be read: %s", file, strerror(errno));
+	len_bytes = fread(text, 1, sizeof text, stream);
+	if (ferror(stream))
+		rc = weft_set_error(WEFT_EIO, "%s cannot be read: %s", file, strerror(errno));
+	else if (len_bytes > FILE_MAX_BYTES)
+		rc = weft_set_error(WEFT_EMSGSIZE, "%s is longer than %d bytes", file, FILE_MAX_BYTES);
+	else
+		rc = settings_take_yaml(settings, file, text, len_bytes);
+	fclose(stream);
+	return rc;
+}

@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Every setting of weftd. Each stands in weftd(1) too.
+ */
+#include "settings.h"
+
+#define IDLE "adaptive|spin|yield|block"
+
+/* clang-format off */
+const struct setting_info setting_table[SETTING_COUNT] = {
+	[SETTING_CLUSTER] = {"cluster", KIND_TEXT, "NAME", "weft",
+		.help = "the cluster"},
+	[SETTING_NAME] = {"name", KIND_TEXT, "NAME", NULL,
+		.help = "this member, and no other of the cluster (default: the host's name)"},
+	[SETTING_DATA_DIR] = {"data_dir", KIND_TEXT, "DIR", NULL,
+		.help = "for log and snapshots; without one, nothing is remembered"},
+	[SETTING_ROLE] = {"role", KIND_CHOICE, "auto|voter|learner|client", "auto",
+		.help = "what it may be made"},
+	[SETTING_ZONE] = {"zone", KIND_TEXT, "NAME", NULL,
+		.help = "rack or room, for picks by locality"},
+	[SETTING_FOUNDERS] = {"founders", KIND_NUMBER, "N", "0",
+		.help = "so many new members begin a cluster where they find none; 0: it only joins", .max = 7},
+	[SETTING_DISCOVERY] = {"discovery", KIND_LIST, "SOURCE,...", NULL,
+		.help = "where others are: 'static SEED...', 'dns NAME[:PORT]', 'etcd URL...'", .reloads = true},
+	[SETTING_SHARE] = {"share", KIND_LIST, "[NAME=]NET:ADDRESS,...", NULL,
+		.help = "networks for the machine's processes, with a worker each"},
+	[SETTING_LISTEN] = {"listen", KIND_LIST, "NET:ADDRESS,...", NULL,
+		.help = "for other members (default: on the first shared network)"},
+	[SETTING_ADVERTISE] = {"advertise", KIND_TEXT, "NET:ADDRESS+...", NULL,
+		.help = "where they reach it (default: where it listens)"},
+	[SETTING_SECURITY] = {"security", KIND_CHOICE, "none", NULL,
+		.help = "needed beyond this machine: the network is trusted, as nothing is encrypted yet"},
+	[SETTING_PROFILE] = {"profile", KIND_CHOICE, "default|metal", "default",
+		.help = "how soon a silent leader is replaced"},
+	[SETTING_VOTERS] = {"voters", KIND_NUMBER, "N", "3",
+		.help = "how many are wanted: 1, 3, 5 or 7", .min = 1, .max = 7, .reloads = true},
+	[SETTING_PRIORITY] = {"priority", KIND_NUMBER, "N", "0",
+		.help = "a voter with the highest leads", .max = 255, .reloads = true},
+	[SETTING_REPLACE_AFTER] = {"replace_after", KIND_TIME, "TIME", "60s",
+		.help = "a voter that is silent for so long gives its place to a learner", .reloads = true},
+	[SETTING_SNAPSHOT_AFTER] = {"snapshot_after", KIND_SIZE, "SIZE", "64MiB",
+		.help = "so much log makes a snapshot", .reloads = true},
+	[SETTING_GRACE] = {"grace", KIND_TIME, "TIME", "5s",
+		.help = "for which the sessions of a member's processes outlive it"},
+	[SETTING_CONTROL_CORES] = {"control_cores", KIND_LIST, "LIST", NULL,
+		.help = "for all threads but the workers: CPUs as in 0-1, or places of hwloc"},
+	[SETTING_CONTROL_IDLE] = {"control_idle", KIND_CHOICE, IDLE, "block",
+		.help = "what the runner does without work"},
+	[SETTING_WORKER_CORES] = {"worker_cores", KIND_LIST, "LIST", NULL,
+		.help = "of which each worker gets one"},
+	[SETTING_WORKER_IDLE] = {"worker_idle", KIND_CHOICE, IDLE, "adaptive",
+		.help = "what workers do without traffic"},
+	[SETTING_DEVICES] = {"devices", KIND_LIST, "DEVICE,...", NULL,
+		.help = "the card of each shared network, on whose NUMA node its worker is put"},
+	[SETTING_MEMORY] = {"memory", KIND_SIZE, "SIZE", "1GiB",
+		.help = "for messages, of the runner and of each worker", .min = 8 << 20, .max = UINT64_C(64) << 30},
+	[SETTING_LINKS] = {"links", KIND_NUMBER, "N", "4096",
+		.help = "processes and members that may be connected", .min = 16, .max = 1 << 20},
+	[SETTING_REQUIRE] = {"require", KIND_LIST, "WHAT,...", NULL,
+		.help = "do not start without: huge-pages, pinning, sleep, invariant-clock, zero-copy, networks"},
+	[SETTING_RUNTIME_DIR] = {"runtime_dir", KIND_TEXT, "DIR", NULL,
+		.help = "for the sockets by which processes find it (default: abstract ones)"},
+	[SETTING_ALLOWED_UIDS] = {"allowed_uids", KIND_LIST, "UID,...", NULL,
+		.help = "other users whose processes may connect"},
+	[SETTING_LOG] = {"log", KIND_CHOICE, "error|warn|info|debug", "info",
+		.help = "how much goes to standard error", .reloads = true},
+};
+/* clang-format on */

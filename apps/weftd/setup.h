@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the settings come to, in the library's terms; checked as far as that can be done without opening anything.
+ */
+#ifndef WEFTD_SETUP_H
+#define WEFTD_SETUP_H
+
+#include "settings.h"
+
+#include <weft/member.h>
+
+#define WORKERS_MAX 16
+#define UIDS_MAX 64
+#define ITEM_BYTES 160
+
+/* Where settings come from, at the start and at each reload. */
+struct origins {
+	const char *file;
+	const char *options[SETTING_COUNT];
+};
+
+/* A network, and the name by which the machine's processes find it. */
+struct share {
+	char name[WEFT_NAME_MAX + 1], address[ITEM_BYTES];
+};
+
+/* It points into itself. */
+struct setup {
+	struct settings *settings;
+	struct weft_member_opts member;
+	struct weft_node_opts node;
+	struct share shares[WORKERS_MAX];
+	char devices[WORKERS_MAX][ITEM_BYTES];
+	unsigned int share_count, device_count;
+	uint32_t uids[UIDS_MAX];
+};
+
+int setup_init(struct setup *setup, const struct origins *origins);
+void setup_fini(struct setup *setup);
+
+#endif

@@ -1,0 +1,25 @@
+# SPDX-License-Identifier: Apache-2.0
+# /etc/weft/weftd.yaml of the first of three machines; the others differ in `share` only. weftd(1) has every setting.
+cluster: weft
+data_dir: /var/lib/weft
+
+# A worker moves the packets of this network, for the machine's processes and for the member itself.
+share: udp:10.0.0.1:7000
+# Nothing is encrypted or authenticated yet: this says that all who are on the network are trusted.
+security: none
+
+# The first three begin the cluster when all of them have met. Leave it out on machines that come later.
+founders: 3
+# Asked in this order.
+discovery:
+  # - dns _weft._udp.example.org
+  # - etcd http://10.0.0.9:2379
+  - static udp:10.0.0.1:7000 udp:10.0.0.2:7000 udp:10.0.0.3:7000
+
+# With cores set aside; `weftd --dry-run` shows what is chosen otherwise.
+# control_cores: 1
+# worker_cores: 2-7
+# worker_idle: spin
+# devices: eth0
+# profile: metal
+# require: [pinning, huge-pages]
