@@ -7,10 +7,11 @@
 
 #include <fcntl.h>
 #include <string.h>
+#include <weft/errors.h>
 
 int weft__identity_read(struct directory *dir, struct storage_identity *out)
 {
-	struct file file = {dir, -1, "identity"};
+	struct file file = {dir, -1, IDENTITY_NAME};
 	union {
 		struct identity_head head;
 		char of_any_version[WAL_BLOCK_BYTES];
@@ -36,7 +37,7 @@ int weft__identity_read(struct directory *dir, struct storage_identity *out)
 int weft__identity_write(const struct directory *dir, const struct storage_identity *identity)
 {
 	struct identity_head head = {.salt = dir->salt, .id = identity->id, .group = identity->group};
-	struct file file = {dir, -1, "identity.draft"};
+	struct file file = {dir, -1, IDENTITY_NAME ".draft"};
 	int rc;
 
 	memcpy(head.name, identity->name, strnlen(identity->name, RAFT_NAME_MAX));
@@ -47,7 +48,14 @@ int weft__identity_write(const struct directory *dir, const struct storage_ident
 	if (rc == 0)
 		rc = weft__file_write(&file, &head, sizeof head, 0);
 	if (rc == 0)
-		rc = weft__file_publish(&file, "identity");
+		rc = weft__file_publish(&file, IDENTITY_NAME);
 	weft__file_close(&file);
 	return rc;
+}
+
+int weft__identity_missing(const struct directory *dir)
+{
+	return weft_set_error(WEFT_ENOENT,
+			      "%s has no identity: name the data directory of a member that has joined a cluster",
+			      dir->path);
 }

@@ -8,9 +8,13 @@
 #include "storage/directory.h"
 #include "storage/storage.h"
 
+#define IDENTITY_NAME "identity"
+
 /* Sets the directory's salt too. -WEFT_ENOENT, -WEFT_EIO, -WEFT_EVERSION. */
 int weft__identity_read(struct directory *dir, struct storage_identity *out);
 /* Aside, and renamed. */
 int weft__identity_write(const struct directory *dir, const struct storage_identity *identity);
+/* -WEFT_ENOENT, for who needs one. */
+int weft__identity_missing(const struct directory *dir);
 
 #endif
