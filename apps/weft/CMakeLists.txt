@@ -7,6 +7,7 @@ add_executable(weft_cli main.c arguments.c say.c info.c info_hardware.c info_sys
                perf.c perf_floor.c perf_process.c perf_side.c perf_result.c perf_print.c perf_lat.c perf_rate.c perf_loan.c perf_rpc.c
                perf_fanout.c perf_wake.c perf_idle.c perf_open.c perf_mix.c perf_network.c perf_pairs.c perf_death.c
                perf_soak.c perf_move.c)
+target_sources(weft_cli PRIVATE cluster.c raft.c raft_inspect.c raft_recover.c)
 # Installed, it finds the library beside it, wherever the prefix is.
 file(RELATIVE_PATH weft_bin_to_lib "/${CMAKE_INSTALL_BINDIR}" "/${CMAKE_INSTALL_LIBDIR}")
 set_target_properties(weft_cli PROPERTIES OUTPUT_NAME weft INSTALL_RPATH "\$ORIGIN/${weft_bin_to_lib}")

@@ -36,6 +36,7 @@ _weft_core_pairs()
 _weft_verbs()
 {
 	case $1 in
+	raft) echo "inspect recover" ;;
 	*) return 1 ;;
 	esac
 }
@@ -49,6 +50,8 @@ _weft_options()
 	share) echo "--name= --security= --cores= --spin --help" ;;
 	recv) echo "--driver= --listen= --security= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --json --help" ;;
+	raft-inspect) echo "--json --help" ;;
+	raft-recover) echo "--yes --json --help" ;;
 	*) echo "--help --version" ;;
 	esac
 }
@@ -89,7 +92,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf raft help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -111,6 +114,7 @@ _weft()
 		perf,*) words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move" ;;
 		send,*) words=$(_weft_nodes) ;;
 		share,*) words="udp: dpdk:" ;;
+		raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;
 		esac
 	fi
 	[ -z "$words" ] || mapfile -t COMPREPLY < <(compgen -W "$words" -- "$word")
