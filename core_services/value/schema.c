@@ -61,9 +61,7 @@ int weft__schema_check_mutable(const struct weft_value *schema, const char *path
 	}
 	if (may_change)
 		return 0;
-	return weft_set_error(WEFT_EPERM,
-			      "%.*s: may not change at run time; it changes only together with the schema, as by "
-			      "`weft config import --schema`",
+	return weft_set_error(WEFT_EPERM, "%.*s: may not change at run time, by the schema; force it if that is meant",
 			      (int)(len < 160 ? len : 160), path);
 }
 
