@@ -28,6 +28,7 @@ endfunction()
 weft_wrong_include(weft_base weft/errors.h weft/arena.h)
 weft_wrong_include(weft_numa weft/arena.h weft/driver.h)
 weft_wrong_include(weft_drivers weft/arena.h weft/node.h)
+weft_wrong_include(weft_fabric weft/node.h weft/value.h)
 
 # weft_private_include(TARGET RIGHT WRONG): what is private to a layer below is out of reach too.
 function(weft_private_include target right wrong)
@@ -37,6 +38,8 @@ endfunction()
 weft_private_include(weft_numa weft/clock.h clock_private.h)
 weft_private_include(weft_drivers weft/pool.h mem/pool_private.h)
 weft_private_include(weft_fabric weft/driver.h shm/shm.h)
+weft_private_include(weft_core_services weft/node.h node/node_private.h)
+weft_private_include(weftd weft/value.h value/encoding.h)
 weft_private_include(weft_cli weft/weft.h node/node_private.h)
 
 weft_once(consumer consumer tests/consumer/run ${PROJECT_BINARY_DIR})
