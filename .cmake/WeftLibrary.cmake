@@ -21,8 +21,12 @@ if(NOT WEFT_SANITIZE)
 endif()
 weft_link_time_optimise(weft)
 
-# weft_library_above(NAME OBJECTS): libweft-NAME.so, or weft::NAME, which uses libweft.so as any program does.
-function(weft_library_above name objects)
+# Relative, so that an installed tree can be moved.
+file(RELATIVE_PATH WEFT_PC_TO_PREFIX "/${CMAKE_INSTALL_LIBDIR}/pkgconfig" "/")
+string(REGEX REPLACE "/$" "" WEFT_PC_TO_PREFIX "${WEFT_PC_TO_PREFIX}")
+
+# weft_library_above(NAME OBJECTS DESCRIPTION): libweft-NAME.so, or weft::NAME, which uses libweft.so as any program does.
+function(weft_library_above name objects description)
   add_library(weft_${name} SHARED)
   add_library(weft::${name} ALIAS weft_${name})
   target_link_libraries(weft_${name} PUBLIC weft PRIVATE ${objects})
@@ -33,18 +37,17 @@ function(weft_library_above name objects)
                         SOVERSION 0 LINKER_LANGUAGE C INSTALL_RPATH "\$ORIGIN")
   weft_link_time_optimise(weft_${name})
   install(TARGETS weft_${name} EXPORT weft-targets LIBRARY DESTINATION "${CMAKE_INSTALL_LIBDIR}")
+  configure_file("${PROJECT_SOURCE_DIR}/.cmake/weft-above.pc.in" weft-${name}.pc @ONLY)
+  install(FILES "${PROJECT_BINARY_DIR}/weft-${name}.pc" DESTINATION "${CMAKE_INSTALL_LIBDIR}/pkgconfig")
 endfunction()
-weft_library_above(control weft_core_services)
-weft_library_above(discovery weft_discovery_objects)
+weft_library_above(control weft_core_services "Consensus, configuration and registry of weft")
+weft_library_above(discovery weft_discovery_objects "Finds the members of a weft cluster by DNS and etcd")
 
 include(CMakePackageConfigHelpers)
 set(WEFT_CMAKE_DIR "${CMAKE_INSTALL_LIBDIR}/cmake/weft")
 configure_package_config_file("${PROJECT_SOURCE_DIR}/.cmake/weft-config.cmake.in" weft-config.cmake
                               INSTALL_DESTINATION "${WEFT_CMAKE_DIR}")
 write_basic_package_version_file(weft-config-version.cmake COMPATIBILITY SameMinorVersion)
-# Relative, so that an installed tree can be moved.
-file(RELATIVE_PATH WEFT_PC_TO_PREFIX "/${CMAKE_INSTALL_LIBDIR}/pkgconfig" "/")
-string(REGEX REPLACE "/$" "" WEFT_PC_TO_PREFIX "${WEFT_PC_TO_PREFIX}")
 configure_file("${PROJECT_SOURCE_DIR}/.cmake/weft.pc.in" weft.pc @ONLY)
 
 install(TARGETS weft EXPORT weft-targets LIBRARY DESTINATION "${CMAKE_INSTALL_LIBDIR}")
