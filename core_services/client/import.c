@@ -1,0 +1,240 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Import: lists a folder, and commits the difference to a document on condition that what was listed still holds. The cluster
+ * checks the schema in any case; it is checked here as well because only here is known on which line a value stood.
+ */
+#include "client/folder.h"
+#include "value/document.h"
+#include "value/rule.h"
+
+#define ATTEMPTS_MAX 8
+/* A document of up to so many paths is guarded path by path, so that busy neighbours cannot keep it out. */
+#define GUARDS_MAX 1024
+
+struct import {
+	struct weft_config_import_opts opts;
+	char prefix[FOLDER_PREFIX_BYTES];
+	struct items wanted;
+	struct weft_value *schema;
+};
+
+struct attempt {
+	const struct import *import;
+	struct weft_config_entry *schema; /* the cluster's, or NULL */
+	struct items found;               /* of what is wanted or to be pruned */
+	uint64_t *right_since;            /* for each wanted path that need not be set, its revision */
+	uint64_t as_of;
+	struct weft_config_compare *compares;
+	struct weft_config_op *ops;
+	size_t compare_count, op_count;
+};
+
+static int blame(const struct weft_yaml *yaml, struct flaw *flaw)
+{
+	return weft__document_blame(yaml->text, yaml->len_bytes, yaml->name, flaw);
+}
+
+static int read_documents(struct import *import)
+{
+	const struct weft_yaml *schema = &import->opts.schema, *document = &import->opts.document;
+	struct flaw flaw;
+
+	if (schema->text &&
+	    !(weft__document_read(schema->text, schema->len_bytes, weft__reader_value, &import->schema, &flaw) &&
+	      weft__rule_check(import->schema, true, &flaw)))
+		return blame(schema, &flaw);
+	if (document->text &&
+	    !weft__tree_read(document->text, document->len_bytes, import->prefix, &import->wanted, &flaw))
+		return blame(document, &flaw);
+	return 0;
+}
+
+static void free_documents(struct import *import)
+{
+	weft__items_free(&import->wanted);
+	weft_value_free(&import->schema);
+}
+
+int weft_config_validate(const struct weft_yaml *document, const struct weft_yaml *schema)
+{
+	struct import import = {.opts = {.document = *document, .schema = *schema}};
+	int rc = read_documents(&import);
+	struct flaw flaw;
+
+	if (rc == 0 && document->text && schema->text &&
+	    !(weft__tree_fits(&import.wanted, import.schema, &flaw) &&
+	      weft__tree_has_required(&import.wanted, import.schema, &flaw)))
+		rc = blame(document, &flaw);
+	free_documents(&import);
+	return rc;
+}
+
+static int check_schema(struct attempt *attempt, struct weft_control *control, uint64_t deadline_ns)
+{
+	const struct import *import = attempt->import;
+	const struct weft_value *schema = import->schema;
+	int rc = weft_config_schema(control, import->opts.ns, WEFT_CONFIG_LINEARIZABLE, deadline_ns, &attempt->schema);
+	struct flaw flaw;
+
+	if (rc < 0 && rc != -WEFT_ENOENT)
+		return rc;
+	/* One with keywords of a later version is left to the cluster. */
+	if (!schema && attempt->schema && weft__rule_check(&attempt->schema->value, true, &flaw))
+		schema = &attempt->schema->value;
+	return !schema || weft__tree_fits(&import->wanted, schema, &flaw) ? 0 : blame(&import->opts.document, &flaw);
+}
+
+static const struct item *find(const struct items *tree, const char *path)
+{
+	return weft__tree_find(tree, path, strlen(path));
+}
+
+static int on_entry(const struct weft_config_entry *entry, void *user)
+{
+	struct attempt *attempt = user;
+	const struct import *import = attempt->import;
+	const struct item *wanted = find(&import->wanted, entry->path);
+
+	if (wanted && !entry->lease && weft_value_equal(wanted->value, &entry->value)) {
+		attempt->right_since[wanted - import->wanted.at] = entry->revision;
+		return 0;
+	}
+	return wanted || (import->opts.prune && !entry->lease) ? weft__folder_add(&attempt->found, entry) : 0;
+}
+
+static int no_memory(const struct import *import)
+{
+	return weft_set_error(WEFT_ENOMEM, "no memory to import %zu paths", import->wanted.count);
+}
+
+static int list(struct attempt *attempt, struct weft_control *control, uint64_t deadline_ns)
+{
+	const struct import *import = attempt->import;
+	struct weft_config_range range = {.ns = import->opts.ns,
+					  .prefix = import->prefix,
+					  .how = WEFT_CONFIG_LINEARIZABLE};
+
+	attempt->right_since = calloc(import->wanted.count + 1, sizeof *attempt->right_since);
+	if (!attempt->right_since)
+		return no_memory(import);
+	return weft_config_list(control, &range, deadline_ns, on_entry, attempt, &attempt->as_of);
+}
+
+static void add_op(struct attempt *attempt, enum weft_config_action action, const char *path, struct weft_value value)
+{
+	attempt->ops[attempt->op_count++] = (struct weft_config_op){.action = action, .path = path, .value = value};
+}
+
+static void add_compare(struct attempt *attempt, enum weft_config_test test, const char *path, uint64_t revision)
+{
+	attempt->compares[attempt->compare_count++] = (struct weft_config_compare){.test = test,
+										   .path = path,
+										   .revision = revision};
+}
+
+static int plan(struct attempt *attempt)
+{
+	const struct import *import = attempt->import;
+	const struct items *wanted = &import->wanted, *found = &attempt->found;
+	bool by_path = !import->opts.prune && wanted->count <= GUARDS_MAX;
+
+	attempt->ops = calloc(wanted->count + found->count + 1, sizeof *attempt->ops);
+	attempt->compares = calloc(GUARDS_MAX, sizeof *attempt->compares);
+	if (!attempt->ops || !attempt->compares)
+		return no_memory(import);
+	if (!by_path)
+		add_compare(attempt, WEFT_CONFIG_IF_UNCHANGED, import->prefix, attempt->as_of);
+	if (import->schema && !(attempt->schema && weft_value_equal(import->schema, &attempt->schema->value)))
+		add_op(attempt, WEFT_CONFIG_SET_SCHEMA, NULL, *import->schema);
+	for (size_t i = 0; i < found->count; i++)
+		if (!find(wanted, found->at[i].key))
+			add_op(attempt, WEFT_CONFIG_DELETE, found->at[i].key, (struct weft_value){0});
+	for (size_t i = 0; i < wanted->count; i++) {
+		if (!attempt->right_since[i])
+			add_op(attempt, WEFT_CONFIG_SET, wanted->at[i].key, *wanted->at[i].value);
+		else if (by_path)
+			add_compare(attempt, WEFT_CONFIG_IF_REVISION, wanted->at[i].key, attempt->right_since[i]);
+	}
+	return 0;
+}
+
+static void tell(const struct attempt *attempt, const struct weft_config_op *op)
+{
+	const struct weft_config_import_opts *opts = &attempt->import->opts;
+	const struct item *found = op->path ? find(&attempt->found, op->path) : NULL;
+	struct weft_value before = {0};
+
+	if (found)
+		before = *found->value;
+	else if (!op->path && attempt->schema)
+		before = attempt->schema->value;
+	opts->on_diff(op->path, &before, &op->value, opts->user);
+}
+
+static int commit(const struct attempt *attempt, struct weft_control *control, uint64_t deadline_ns,
+		  struct weft_config_result *out)
+{
+	const struct weft_config_import_opts *opts = &attempt->import->opts;
+	struct weft_config_txn txn = {
+		.ns = opts->ns,
+		.compares = attempt->compares,
+		.compare_count = attempt->compare_count,
+		.ops = attempt->ops,
+		.op_count = attempt->op_count,
+		.flags = opts->flags,
+	};
+	int rc = weft_config_commit(control, &txn, deadline_ns, out);
+
+	for (size_t i = 0; rc == 0 && opts->on_diff && i < txn.op_count; i++)
+		tell(attempt, &txn.ops[i]);
+	return rc;
+}
+
+static int try_import(const struct import *import, struct weft_control *control, uint64_t deadline_ns,
+		      struct weft_config_result *out)
+{
+	struct attempt attempt = {.import = import};
+	int rc = check_schema(&attempt, control, deadline_ns);
+
+	if (rc == 0 && import->opts.document.text)
+		rc = list(&attempt, control, deadline_ns);
+	if (rc == 0)
+		rc = plan(&attempt);
+	if (rc == 0)
+		rc = commit(&attempt, control, deadline_ns, out);
+	free(attempt.compares);
+	free(attempt.ops);
+	free(attempt.right_since);
+	weft__items_free(&attempt.found);
+	free(attempt.schema);
+	return rc;
+}
+
+void weft_config_import_opts_init(struct weft_config_import_opts *opts, size_t size)
+{
+	memset(opts, 0, size);
+	opts->size = size;
+}
+
+int weft_config_import(struct weft_control *control, const struct weft_config_import_opts *opts, uint64_t deadline_ns,
+		       struct weft_config_result *out)
+{
+	struct import import = {0};
+	int rc;
+
+	if (opts->size < sizeof *opts)
+		return weft_set_error(WEFT_EINVAL,
+				      "the options of an import have no size: call weft_config_import_opts_init");
+	if (!opts->document.text && (opts->prune || !opts->schema.text))
+		return weft_set_error(WEFT_EINVAL, "an import needs a document, unless it only sets a schema");
+	import.opts = *opts;
+	rc = weft__folder_prefix(opts->folder, import.prefix);
+	if (rc == 0)
+		rc = read_documents(&import);
+	if (rc == 0)
+		rc = try_import(&import, control, deadline_ns, out);
+	for (unsigned int i = 1; i < ATTEMPTS_MAX && (rc == -WEFT_ECONFLICT || rc == -WEFT_ECOMPACTED); i++)
+		rc = try_import(&import, control, deadline_ns, out);
+	free_documents(&import);
+	return rc;
+}

@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A namespace of the configuration, or a folder of it, as a YAML document. In libweft-control.so.
+ *
+ *   db:                           # a mapping is a folder
+ *     port: 5432                  # the path db/port
+ *     labels: !map {tier: gold}   # one value, a map, at db/labels
+ *   db/pool/size: 8               # a key may be several names
+ *
+ * Values are as weft_value_from_yaml reads them. A folder is a path, with or without '/' at its end; NULL or "" is the whole
+ * namespace. Paths with a lease belong to whoever renews it: they are neither exported nor pruned. Calls wait, and may fail, as
+ * weft_control(3) says.
+ */
+#ifndef WEFT_CONFIG_YAML_H
+#define WEFT_CONFIG_YAML_H
+
+#include <weft/config.h>
+
+WEFT_BEGIN_DECLS
+
+struct weft_yaml {
+	const char *text; /* NULL: there is no such document */
+	size_t len_bytes;
+	const char *name; /* of its file, for errors; may be NULL */
+};
+
+/* Of before and after, one may be WEFT_VALUE_NONE. path is NULL for the schema. All are borrowed. */
+typedef void weft_config_diff_fn(const char *path, const struct weft_value *before, const struct weft_value *after,
+				 void *user);
+
+struct weft_config_import_opts {
+	size_t size;
+	const char *ns;
+	const char *folder; /* into which the document goes */
+	struct weft_yaml document;
+	struct weft_yaml schema;      /* becomes the namespace's in the same transaction */
+	bool prune;                   /* deletes what the folder has and the document has not */
+	unsigned int flags;           /* of enum weft_config_flags */
+	weft_config_diff_fn *on_diff; /* after success, for each thing that was changed; may be NULL */
+	void *user;
+};
+
+/* Fills in the defaults. Thread: any. */
+WEFT_API void weft_config_import_opts_init(struct weft_config_import_opts *opts, size_t size);
+
+/*
+ * Makes the folder say what the document says, by one transaction of only what differs: a second import changes nothing and
+ * wakes no watcher. out may be NULL. Borrows. Errors of weft_config_commit, whose limits hold for the difference; -WEFT_EINVAL
+ * tells file, line and path; -WEFT_ECONFLICT: others came in between, eight times in a row. Thread: owner.
+ */
+WEFT_API int weft_config_import(struct weft_control *control, const struct weft_config_import_opts *opts,
+				uint64_t deadline_ns, struct weft_config_result *out);
+
+/*
+ * The folder range->prefix at one revision, as a text without a newline at its end. Imported, it gives the same paths, types and
+ * values. as_of may be NULL. Gives, for free(3). Errors of weft_config_list. Thread: owner.
+ */
+WEFT_API int weft_config_export(struct weft_control *control, const struct weft_config_range *range,
+				uint64_t deadline_ns, char **out, uint64_t *as_of);
+
+/*
+ * Whether schema is that of a namespace, and document a whole namespace that fits it; either may be without a text. Needs no
+ * cluster. Borrows. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_ENOMEM. Thread: any.
+ */
+WEFT_API int weft_config_validate(const struct weft_yaml *document, const struct weft_yaml *schema);
+
+WEFT_END_DECLS
+
+#endif
