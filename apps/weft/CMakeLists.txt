@@ -8,10 +8,12 @@ add_executable(weft_cli main.c arguments.c say.c info.c info_hardware.c info_sys
                perf_fanout.c perf_wake.c perf_idle.c perf_open.c perf_mix.c perf_network.c perf_pairs.c perf_death.c
                perf_soak.c perf_move.c)
 target_sources(weft_cli PRIVATE cluster.c raft.c raft_inspect.c raft_recover.c)
+target_sources(weft_cli PRIVATE config.c config_files.c config_history.c config_input.c config_print.c config_read.c
+               config_show.c config_txn.c config_write.c)
 # Installed, it finds the library beside it, wherever the prefix is.
 file(RELATIVE_PATH weft_bin_to_lib "/${CMAKE_INSTALL_BINDIR}" "/${CMAKE_INSTALL_LIBDIR}")
 set_target_properties(weft_cli PROPERTIES OUTPUT_NAME weft INSTALL_RPATH "\$ORIGIN/${weft_bin_to_lib}")
 target_compile_definitions(weft_cli PRIVATE WEFT_VERSION_TEXT="${PROJECT_VERSION}")
-target_link_libraries(weft_cli PRIVATE weft::weft weft::control weft_floor PkgConfig::JANSSON)
+target_link_libraries(weft_cli PRIVATE weft::weft weft::control weft_floor weftd_settings PkgConfig::JANSSON)
 install(TARGETS weft_cli RUNTIME DESTINATION "${CMAKE_INSTALL_BINDIR}")
 install(FILES completion.bash DESTINATION "${CMAKE_INSTALL_DATADIR}/bash-completion/completions" RENAME weft)

@@ -36,9 +36,30 @@ _weft_core_pairs()
 _weft_verbs()
 {
 	case $1 in
+	config) echo "get ls set cas delete txn watch history import export validate schema compact limits show" ;;
 	raft) echo "inspect recover" ;;
 	*) return 1 ;;
 	esac
+}
+
+_weft_config_options()
+{
+	case $1 in
+	get) echo "--read= --at= --raw" ;;
+	ls | export) echo "--read= --at=" ;;
+	set) echo "--string --bytes --file= --ttl= --dry-run --force" ;;
+	cas) echo "--revision= --string --bytes --file= --ttl= --dry-run --force" ;;
+	delete) echo "--revision= --recursive --dry-run --force" ;;
+	txn) echo "--dry-run --force" ;;
+	watch) echo "--from= --count=" ;;
+	history) echo "--read= --from=" ;;
+	import) echo "--under= --prune --schema= --dry-run --force" ;;
+	validate) echo "--schema=" ;;
+	schema) echo "--read= --remove --history --dry-run" ;;
+	limits) echo "--quota= --keep=" ;;
+	esac
+	[[ $1 == compact || $1 == limits ]] || echo "--namespace="
+	echo "--cluster= --member= --timeout= --json --help"
 }
 
 _weft_options()
@@ -47,6 +68,8 @@ _weft_options()
 	info) echo "--json --live --workers= --cores= --synthetic= --xml= --driver= --to= --security= --root= --help" ;;
 	doctor) echo "--json --workers= --cores= --synthetic= --xml= --driver= --to= --security= --root= --help" ;;
 	send) echo "--wait --driver= --to= --security= --help" ;;
+	config-show) echo "--config= --origin --json --help" ;;
+	config-*) _weft_config_options "${1#config-}" ;;
 	share) echo "--name= --security= --cores= --spin --help" ;;
 	recv) echo "--driver= --listen= --security= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --json --help" ;;
@@ -75,6 +98,8 @@ _weft_value()
 	info--workers | info-w | doctor--workers | doctor-w) words="1 2 4 8" ;;
 	info--cores | info-c | doctor--cores | doctor-c | share--cores | share-c) words="0 0-1 package:0 core:0 numa:0" ;;
 	info--xml | info-x | doctor--xml | doctor-x) _weft_files -f "$word" ;;
+	config-*--file | config-*-f | config-*--schema | config-*-S | config-show--config | config-show-c) _weft_files -f "$word" ;;
+	config-*--read | config-*-R) words="linearizable local stale" ;;
 	info--root | info-r | doctor--root | doctor-r) _weft_files -d "$word" ;;
 	*--driver | info-D | doctor-D | perf-D | send-D | recv-D) words="shm udp dpdk verbs ud" ;;
 	*--to | send-t | info-t | doctor-t | perf-t | *--listen | recv-l | perf-l) words="udp: dpdk: verbs: ud: member:" ;;
@@ -92,7 +117,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf raft help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf config raft help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -112,6 +137,7 @@ _weft()
 		case $command,$word in
 		*,-*) words=$(_weft_options "$command") ;;
 		perf,*) words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move" ;;
+		config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
 		send,*) words=$(_weft_nodes) ;;
 		share,*) words="udp: dpdk:" ;;
 		raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;

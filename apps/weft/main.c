@@ -21,6 +21,7 @@ static const struct command commands[] = {
 	{"recv", "receive a stream by name, to standard output", command_recv},
 	{"share", "let the other processes of this machine use one network", command_share},
 	{"perf", "measure latency, rate, bandwidth and requests beside the machine's limit", command_perf},
+	{"config", "read, change and watch the cluster's configuration", command_config},
 	{"raft", "look after the members of a cluster, and their data directories", command_raft},
 };
 #define COMMAND_COUNT (sizeof commands / sizeof *commands)
