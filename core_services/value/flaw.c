@@ -51,7 +51,7 @@ bool weft__flaw_at_path(struct flaw *flaw, const char *path, size_t len)
 
 bool weft__flaw_at_key(struct flaw *flaw, const char *key)
 {
-	return weft__flaw_at_path(flaw, key, strnlen(key, SCHEMA_PATH_MAX));
+	return weft__flaw_at_path(flaw, key, strlen(key));
 }
 
 bool weft__flaw_at_index(struct flaw *flaw, size_t index)
