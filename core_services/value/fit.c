@@ -6,6 +6,11 @@
 #include "value/rule.h"
 #include "value/scalar.h"
 
+#include <limits.h>
+
+/* A value is one step, and so is a choice of an enum. For a key a rule must be found and read. */
+#define KEY_STEPS 8
+
 bool weft__rule_fits_types(unsigned int types, const struct weft_value *value, struct flaw *flaw)
 {
 	static const char *const nouns[] = {"",         "an integer", "a float", "true or false",
@@ -29,13 +34,13 @@ bool weft__rule_fits_types(unsigned int types, const struct weft_value *value, s
 	return false;
 }
 
-static bool fits_enum(const struct weft_value *choices, const struct weft_value *value, struct flaw *flaw)
+static bool fits_enum(const struct weft_value *choices, const struct weft_value *value, long *steps, struct flaw *flaw)
 {
 	size_t count = weft_value_count(choices);
 	char text[SCALAR_TEXT_BYTES];
 	struct weft_value choice;
 
-	for (size_t i = 0; i < count; i++) {
+	for (size_t i = 0; i < count; i++, --*steps) {
 		choice = weft_value_at(choices, i);
 		if (weft_value_equal(&choice, value))
 			return true;
@@ -62,7 +67,7 @@ static bool fits_bounds(const struct weft_value *least, const struct weft_value 
 			  weft__scalar_format(low ? least : most, bound), unit, weft__scalar_format(&number, text));
 }
 
-static bool fits_list(const struct rule *rule, const struct weft_value *list, struct flaw *flaw)
+static bool fits_list(const struct rule *rule, const struct weft_value *list, long *steps, struct flaw *flaw)
 {
 	struct rule each;
 
@@ -70,21 +75,25 @@ static bool fits_list(const struct rule *rule, const struct weft_value *list, st
 	for (size_t i = 0; each.kind != RULE_ANYTHING && i < weft_value_count(list); i++) {
 		struct weft_value item = weft_value_at(list, i);
 
-		if (!weft__rule_fits(&each, &item, flaw))
+		if (!weft__rule_fits(&each, &item, steps, flaw))
 			return weft__flaw_at_index(flaw, i);
 	}
 	return true;
 }
 
 /* Unknown keys first: one that is misspelled is also missing, and this way the error says where it stands. */
-static bool fits_map(const struct rule *rule, const struct weft_value *map, struct flaw *flaw)
+static bool fits_map(const struct rule *rule, const struct weft_value *map, long *steps, struct flaw *flaw)
 {
-	for (size_t i = 0; i < weft_value_count(map); i++) {
+	bool any_key = !rule->says[KEYWORD_PROPERTIES].type && !rule->says[KEYWORD_ADDITIONAL].type;
+
+	for (size_t i = 0; !any_key && i < weft_value_count(map); i++) {
 		struct weft_value item = weft_value_at(map, i);
 		const char *key = weft_value_key(map, i);
 		struct rule its;
 
-		if (!weft__rule_of_key(rule, key, strlen(key), &its, flaw) || !weft__rule_fits(&its, &item, flaw))
+		*steps -= KEY_STEPS;
+		if (!weft__rule_of_key(rule, key, strlen(key), &its, flaw) ||
+		    !weft__rule_fits(&its, &item, steps, flaw))
 			return weft__flaw_at_key(flaw, key);
 	}
 	for (size_t i = 0; i < weft_value_count(&rule->says[KEYWORD_REQUIRED]); i++) {
@@ -96,15 +105,18 @@ static bool fits_map(const struct rule *rule, const struct weft_value *map, stru
 	return true;
 }
 
-bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, struct flaw *flaw)
+bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, long *steps, struct flaw *flaw)
 {
 	const struct weft_value *says = rule->says;
 
+	if (--*steps < 0)
+		return weft__flaw(flaw, "the value takes more than %d steps to check; divide it among paths",
+				  RULE_STEPS_MAX);
 	if (rule->kind == RULE_ANYTHING)
 		return true;
 	if (!weft__rule_fits_types(rule->types, value, flaw))
 		return false;
-	if (says[KEYWORD_ENUM].type && !fits_enum(&says[KEYWORD_ENUM], value, flaw))
+	if (says[KEYWORD_ENUM].type && !fits_enum(&says[KEYWORD_ENUM], value, steps, flaw))
 		return false;
 	switch (value->type) {
 	case WEFT_VALUE_INTEGER:
@@ -119,7 +131,8 @@ bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, st
 		if (!fits_bounds(&says[KEYWORD_MIN_ITEMS], &says[KEYWORD_MAX_ITEMS],
 				 weft_value_integer((int64_t)weft_value_count(value)), " items", flaw))
 			return false;
-		return value->type == WEFT_VALUE_LIST ? fits_list(rule, value, flaw) : fits_map(rule, value, flaw);
+		return value->type == WEFT_VALUE_LIST ? fits_list(rule, value, steps, flaw)
+						      : fits_map(rule, value, steps, flaw);
 	default:
 		return true;
 	}
@@ -127,10 +140,11 @@ bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, st
 
 bool weft__schema_fits(const struct weft_value *schema, const struct weft_value *value, struct flaw *flaw)
 {
+	long steps = LONG_MAX;
 	struct rule rule;
 
 	weft__rule_read(schema, &rule);
-	return weft__rule_fits(&rule, value, flaw);
+	return weft__rule_fits(&rule, value, &steps, flaw);
 }
 
 int weft_value_validate(const struct weft_value *value, const struct weft_value *schema)

@@ -145,7 +145,7 @@ static bool check_form(const char *name, struct weft_value value, struct flaw *f
 		return weft__flaw(flaw, "must be a number");
 	if (keywords[keyword].takes == TYPE_BIT(INTEGER) && value.integer < 0)
 		return weft__flaw(flaw, "must not be negative");
-	if (keyword == KEYWORD_TYPE && !types_of(&value))
+	if (keyword == KEYWORD_TYPE && (!types_of(&value) || weft_value_count(&value) > RULE_TYPES_MAX))
 		return weft__flaw(flaw,
 				  "must be integer, float, number, boolean, string, bytes, list or map, or a list of "
 				  "these; a folder of paths has no type");

@@ -11,6 +11,8 @@
 /* They bound what one value or path can cost. */
 #define RULE_LIST_MAX 256 /* of enum and required */
 #define RULE_PROPERTIES_MAX 1024
+#define RULE_TYPES_MAX 8
+#define RULE_STEPS_MAX 262144 /* for the value at a path: a few milliseconds, counted so that all members agree */
 
 #define TYPE_BIT(name) (1u << WEFT_VALUE_##name)
 
@@ -52,7 +54,8 @@ bool weft__rule_check(const struct weft_value *source, bool of_namespace, struct
 void weft__rule_read(const struct weft_value *source, struct rule *out);
 /* The rule for a key of a map or a folder, if it may have that key. out may be rule. */
 bool weft__rule_of_key(const struct rule *rule, const char *key, size_t len, struct rule *out, struct flaw *flaw);
-bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, struct flaw *flaw);
+/* Counts *steps down; to need more is a flaw. */
+bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, long *steps, struct flaw *flaw);
 bool weft__rule_fits_types(unsigned int types, const struct weft_value *value, struct flaw *flaw);
 
 /* As weft_value_validate, weft__schema_check_put and weft__schema_check_required, for callers who know a file to blame. */

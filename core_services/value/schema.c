@@ -67,6 +67,8 @@ int weft__schema_check_mutable(const struct weft_value *schema, const char *path
 
 static bool fits_at_end(struct walk *walk, const struct weft_value *value, struct flaw *flaw)
 {
+	long steps = RULE_STEPS_MAX;
+
 	while (goes_on(walk))
 		if (!step(walk, flaw))
 			return false;
@@ -75,7 +77,7 @@ static bool fits_at_end(struct walk *walk, const struct weft_value *value, struc
 	if (walk->rule.kind == RULE_VALUE && walk->at < walk->len)
 		return weft__flaw(flaw, "is one value, with no paths below it%s",
 				  walk->rule.types & TYPE_BIT(MAP) ? "; in a file, write !map before it" : "");
-	return weft__rule_fits(&walk->rule, value, flaw);
+	return weft__rule_fits(&walk->rule, value, &steps, flaw);
 }
 
 bool weft__schema_fits_path(const struct weft_value *schema, const char *path, size_t len,

@@ -38,7 +38,7 @@ static void values_fit_or_are_told_why_not(void)
 		{"additionalProperties: false", "b: 1", "unknown key"},
 		{"{properties: {a: {}}, additionalProperties: {type: list}}", "a: 1\nb: 1", "f:2: b: must be a list"},
 		{"properties: {}", "1", "must be a map"},
-		{"tpye: map", "1", "schema: tpye: unknown keyword"},
+		{"tyqe: map", "1", "schema: tyqe: unknown keyword"},
 	};
 
 	for (size_t i = 0; i < SUITE_COUNT(rows); i++) {
@@ -64,7 +64,7 @@ static void a_slip_in_a_schema_is_an_error(void)
 {
 	static const char *const rows[][2] = {
 		{"integer", "properties/a: must be a rule"},
-		{"{type: integer, maximun: 1}", "the nearest known one is 'maximum'"},
+		{"{type: integer, maxinum: 1}", "the nearest known one is 'maximum'"},
 		{"{type: int}", "a/type: must be integer, float"},
 		{"{type: [integer, 1]}", "a/type: must be"},
 		{"{minimum: 1}", "needs a type"},
@@ -105,6 +105,24 @@ static void a_schema_has_limits(void)
 	check_schema(text, "more than 256 items");
 	sprintf(text, "description: '%*s'", (int)SCHEMA_BYTES_MAX, "");
 	check_schema(text, "longer than");
+}
+
+static void one_value_cannot_keep_a_member_busy(void)
+{
+	static struct weft_value items[1100];
+	char text[2000], *end = stpcpy(text, "additionalProperties: {type: list, items: {enum: [");
+	struct weft_value *schema, *list;
+
+	for (int i = 0; i < 256; i++)
+		end += sprintf(end, "%d,", i);
+	strcpy(end, "]}}");
+	schema = parsed(text);
+	for (size_t i = 0; i < SUITE_COUNT(items); i++)
+		items[i] = weft_value_integer(255);
+	CU_ASSERT_FATAL(said(weft_value_list(items, SUITE_COUNT(items), &list), NULL));
+	CU_ASSERT(said(weft__schema_check_put(schema, "a", 1, list), "a/1024: the value takes more than"));
+	weft_value_free(&list);
+	weft_value_free(&schema);
 }
 
 static const char shop[] = "mutable: false\n"
@@ -245,6 +263,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(values_fit_or_are_told_why_not),
 		SUITE_CASE(a_slip_in_a_schema_is_an_error),
 		SUITE_CASE(a_schema_has_limits),
+		SUITE_CASE(one_value_cannot_keep_a_member_busy),
 		SUITE_CASE(a_path_has_the_rule_that_its_names_lead_to),
 		SUITE_CASE(the_changed_paths_tell_whether_the_whole_is_still_valid),
 		SUITE_CASE(a_tree_is_written_so_that_it_comes_back),

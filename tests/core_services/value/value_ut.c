@@ -217,7 +217,7 @@ static void wrong_yaml_is_told_with_file_line_and_key(void)
 {
 	static const char *const rows[][2] = {
 		{"a:\n  b:\n\nc: 1\n", "f:2: a/b: has no value"},
-		{"a:\n  b: 1\n  c: 1\n  b: 2\nd: 1", "f:4: a/b: comes twice; the first is on line 2"},
+		{"a:\n  b: 1\n  c: 1\n  b: 2\nz: 1", "f:4: a/b: comes twice; the first is on line 2"},
 		{"a: &x [1, 1]\nb: [*x, *x]\n", "f:2: b: aliases are not supported"},
 		{"a:\n- 1\n- 9223372036854775808\n", "f:3: a/1: 9223372036854775808 does not fit"},
 		{"a: 1e999", "f:1: a: 1e999 does not fit"},
