@@ -239,6 +239,15 @@ void shm_foreign_hang_up(int fd, int64_t who)
 		close_aside(fd, who, false);
 }
 
+void weft_socket_hang_up(int fd)
+{
+	struct ucred cred = {0};
+	socklen_t len = sizeof cred;
+
+	(void)getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &cred, &len);
+	shm_foreign_hang_up(fd, shm_who_is(fd, &(struct weft_peer_identity){.pid = cred.pid, .uid = cred.uid}));
+}
+
 void shm_foreign_drop_bell(int fd, int64_t who)
 {
 	shutdown(fd, SHUT_RDWR);

@@ -316,6 +316,12 @@ WEFT_API int weft_port_open(const struct weft_driver *driver, struct weft_device
  * most. Thread: any. */
 WEFT_API void weft_device_address(const struct weft_driver *driver, const struct weft_device *device, char *text);
 
+/*
+ * Closes a connected Unix socket for packets whose other end is not trusted. close(2) could wait for descriptors that were sent
+ * into it; this leaves those to a thread. Takes fd. Thread: any.
+ */
+WEFT_API void weft_socket_hang_up(int fd);
+
 /* ---- modules ---- */
 
 /* Changes with any structure of this file but weft_driver, which has its size, and options, which have theirs. */

@@ -10,6 +10,7 @@
 #include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <weft/arena.h>
@@ -408,6 +409,7 @@ void call_drivers()
 	char address[WEFT_DEVICE_ADDRESS_MAX];
 
 	REQUIRE(shm && weft_driver_at(0) && weft_driver_module.driver == &nothing);
+	weft_socket_hang_up(socket(AF_UNIX, SOCK_SEQPACKET, 0));
 	weft_worker_opts_init(&worker_opts, sizeof worker_opts);
 	weft_pool_opts_init(&pool_opts, sizeof pool_opts);
 	REQUIRE(weft_worker_open(&worker_opts, &worker) == 0 && weft_pool_open(&pool_opts, &pool) == 0);
