@@ -16,3 +16,4 @@ target_include_directories(weft_messages SYSTEM PUBLIC "${generated}")
 target_link_libraries(weft_messages PUBLIC PkgConfig::CONTROL)
 
 target_sources(weft_core_services PRIVATE scratch.c)
+target_sources(weft_core_services PRIVATE door.c frame.c)

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Who is interested in a key: a hash table of prefixes, each with a list of entries. Matching a key takes one look-up for each
+ * length that some prefix has, however many there are.
+ */
+#ifndef WEFT_CONFIG_PREFIXES_H
+#define WEFT_CONFIG_PREFIXES_H
+
+#include "view/key.h"
+
+#include <weft/list.h>
+
+struct prefix;
+
+/* The caller's storage. */
+struct prefix_entry {
+	struct weft_list link;
+	struct prefix *prefix; /* NULL: it is in no table */
+};
+
+/* Begins as zeros, and holds no memory while it is empty. */
+struct prefixes {
+	struct prefix **buckets;
+	size_t bucket_count, count;
+	uint64_t hash_key[2];
+	uint32_t of_length[KEY_MAX_BYTES + 1];
+};
+
+/* Copies the prefix, of at most KEY_MAX_BYTES. -WEFT_ENOMEM, with no sentence. */
+int weft__prefixes_add(struct prefixes *table, struct key prefix, struct prefix_entry *entry);
+/* Harmless if it is in none. */
+void weft__prefixes_remove(struct prefixes *table, struct prefix_entry *entry);
+
+/* The entries of exactly this prefix, or NULL. */
+struct weft_list *weft__prefixes_find(const struct prefixes *table, struct key prefix);
+/* Those of the next prefix that key has, or NULL. *cursor begins as 0. */
+struct weft_list *weft__prefixes_match(const struct prefixes *table, struct key key, size_t *cursor);
+
+#endif

@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The member's door (wire/door.h): who is let in, and what they are told.
+ */
+#include "runner/front/front_private.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/epoll.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <weft/driver.h>
+
+#define GUESTS_OF_A_PROCESS_MAX 128u
+#define ACCEPTS_A_TURN 8
+#define LOCK_TRIES 3000 /* a millisecond apart */
+
+/* view_fd may be -1. */
+static bool say(struct front *front, int fd, Pb__Welcome *welcome, int view_fd)
+{
+	uint8_t packed[DOOR_WELCOME_MAX_BYTES];
+	union {
+		char bytes[CMSG_SPACE(sizeof view_fd)];
+		struct cmsghdr head;
+	} rights = {{0}};
+	struct iovec piece = {.iov_base = packed};
+	struct msghdr message = {.msg_iov = &piece, .msg_iovlen = 1};
+
+	welcome->version = DOOR_VERSION;
+	welcome->member = (char *)weft_node_name(front->node);
+	piece.iov_len = pb__welcome__pack(welcome, packed);
+	if (view_fd >= 0) {
+		rights.head.cmsg_len = CMSG_LEN(sizeof view_fd);
+		rights.head.cmsg_level = SOL_SOCKET;
+		rights.head.cmsg_type = SCM_RIGHTS;
+		memcpy(CMSG_DATA(&rights.head), &view_fd, sizeof view_fd);
+		message.msg_control = rights.bytes;
+		message.msg_controllen = sizeof rights.bytes;
+	}
+	return sendmsg(fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL) > 0;
+}
+
+static int check(const struct front *front, int fd, struct ucred *who)
+{
+	unsigned int count = 0;
+
+	if (!weft__door_trusts(&front->doors, fd, who))
+		return weft_set_error(WEFT_EACCES, "to let that user in, add it to allowed_uids");
+	if (front->guest_count == FRONT_CLIENTS_MAX)
+		return weft_set_error(WEFT_EBUSY, "a member serves %d connections; start one more, as a client",
+				      FRONT_CLIENTS_MAX);
+	WEFT_LIST_FOR_EACH(at, &front->guests)
+		count += who->pid && WEFT_CONTAINER_OF(at, struct guest, link)->who.pid == who->pid;
+	if (count == GUESTS_OF_A_PROCESS_MAX)
+		return weft_set_error(WEFT_EBUSY, "it has %u connections already", count);
+	return 0;
+}
+
+static void let_in(struct front *front, int fd)
+{
+	Pb__Welcome welcome = PB__WELCOME__INIT;
+	struct guest *guest;
+	struct ucred who;
+	int rc = check(front, fd, &who);
+
+	if (rc == 0)
+		rc = weft__guest_open(front, fd, &who, &guest);
+	if (rc != 0) {
+		weft__front_complain(front, &who, weft_last_error());
+		welcome.code = (uint32_t)-rc;
+		say(front, fd, &welcome, -1);
+		weft_socket_hang_up(fd);
+		return;
+	}
+	welcome.channel = (char *)weft_channel_name(guest->channel);
+	welcome.group = front->group;
+	welcome.zone = (char *)front->opts->zone;
+	welcome.leads = weft__replica_leads(front->replica);
+	welcome.current = weft__replica_is_current(front->replica);
+	if (!say(front, fd, &welcome, weft__state_view_fd(front_state(front))))
+		weft__guest_dismiss(guest);
+}
+
+static void on_knock(struct weft_fd_watch *watch, uint32_t events, void *user)
+{
+	struct front *front = user;
+
+	(void)events;
+	for (unsigned int i = 0; i < ACCEPTS_A_TURN; i++) {
+		int fd = accept4(watch->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
+
+		if (fd < 0 && errno != EAGAIN) { /* it stays readable, and would keep the runner awake */
+			weft_set_error(weft_error_from_errno(errno), "accept: %s", strerror(errno));
+			weft__front_complain(front, &(struct ucred){0}, weft_last_error());
+			(void)weft_worker_change_fd(front->worker, watch, 0);
+		}
+		if (fd < 0)
+			return;
+		let_in(front, fd);
+	}
+}
+
+void weft__front_door_resume(struct front *front)
+{
+	if (front->door.fd >= 0 && !front->door.events)
+		(void)weft_worker_change_fd(front->worker, &front->door, EPOLLIN);
+}
+
+/* The file of a member that was killed. */
+static void remove_stale(const struct sockaddr_un *address, socklen_t len)
+{
+	struct stat info;
+	int fd;
+
+	if (lstat(address->sun_path, &info) < 0 || !S_ISSOCK(info.st_mode) || weft__door_socket(&fd) < 0)
+		return;
+	if (connect(fd, (const struct sockaddr *)address, len) < 0 && errno == ECONNREFUSED)
+		unlink(address->sun_path);
+	close(fd);
+}
+
+static int take_slot(struct front *front, int fd)
+{
+	for (unsigned int slot = 0; slot < DOOR_SLOTS; slot++) {
+		socklen_t len = weft__door_address(&front->doors, slot, &front->address);
+
+		if (*front->doors.dir)
+			remove_stale(&front->address, len);
+		if (bind(fd, (struct sockaddr *)&front->address, len) == 0 && listen(fd, FRONT_CLIENTS_MAX) == 0)
+			return 0;
+		if (errno != EADDRINUSE)
+			return weft_set_error(weft_error_from_errno(errno), "no socket for processes to come to: %s",
+					      strerror(errno));
+	}
+	return weft_set_error(
+		WEFT_EADDRINUSE,
+		"all %u sockets for members of cluster \"%s\" on this machine are taken: end one, or use a runtime_dir",
+		DOOR_SLOTS, front->doors.cluster);
+}
+
+/* Under the directory's lock, as nodes do it: between bind and listen a socket looks stale. The node has checked the directory. */
+static int take_slot_in_dir(struct front *front, int fd)
+{
+	const char *dir = front->doors.dir;
+	int lock_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), tries = 0, rc;
+
+	if (lock_fd < 0)
+		return weft_set_error(weft_error_from_errno(errno), "directory %s: %s", dir, strerror(errno));
+	while (flock(lock_fd, LOCK_EX | LOCK_NB) < 0 && ++tries < LOCK_TRIES)
+		usleep(1000);
+	if (tries < LOCK_TRIES)
+		rc = take_slot(front, fd);
+	else
+		rc = weft_set_error(WEFT_EBUSY, "directory %s is locked by a process that does not get on", dir);
+	close(lock_fd);
+	return rc;
+}
+
+int weft__front_door_open(struct front *front)
+{
+	int fd, rc = weft__door_socket(&fd);
+
+	if (rc < 0)
+		return rc;
+	front->door = (struct weft_fd_watch){fd, EPOLLIN, on_knock, front, .lazy = true};
+	rc = *front->doors.dir ? take_slot_in_dir(front, fd) : take_slot(front, fd);
+	if (rc == 0)
+		rc = weft_worker_add_fd(front->worker, &front->door);
+	if (rc < 0)
+		close(fd);
+	return rc;
+}
+
+void weft__front_door_shut(struct front *front)
+{
+	int fd;
+
+	if (front->door.fd < 0)
+		return;
+	if (*front->doors.dir)
+		unlink(front->address.sun_path);
+	weft_worker_remove_fd(front->worker, &front->door);
+	shutdown(front->door.fd, SHUT_RD);
+	while ((fd = accept4(front->door.fd, NULL, NULL, SOCK_CLOEXEC)) >= 0)
+		weft_socket_hang_up(fd);
+	close(front->door.fd);
+	front->door.fd = -1;
+}

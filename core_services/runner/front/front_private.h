@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The parts of the front. A guest is a connection of a process. Callbacks only take note and stir it; it is served, and
+ * dismissed, in the front's turn.
+ */
+#ifndef WEFT_RUNNER_FRONT_PRIVATE_H
+#define WEFT_RUNNER_FRONT_PRIVATE_H
+
+#include "config/prefixes.h"
+#include "runner/front.h"
+#include "state/command.h"
+#include "wire/client.pb-c.h"
+#include "wire/door.h"
+#include "wire/frame.h"
+
+#include <weft/request.h>
+
+#define FRONT_MS UINT64_C(1000000)
+
+/* Where a guest's stream of changes stands. It is a place in the history, so one who lags costs no memory. */
+struct feed {
+	struct prefixes prefixes;
+	struct weft_list interests;
+	bool behind;     /* else nothing between its cursor and the front's is for it */
+	uint64_t cursor; /* the number of the next change to look at */
+	uint64_t open;   /* the revision of which changes were sent and no FRAME_PROGRESS yet, or 0 */
+	uint64_t told;   /* by the last FRAME_PROGRESS */
+};
+
+enum guest_phase {
+	GUEST_WELCOMED,
+	GUEST_SERVED,  /* its sender has come, from the user that was at the door */
+	GUEST_LEAVING, /* is dismissed in the next turn */
+	GUEST_GONE,    /* is freed with its last ticket */
+};
+
+struct guest {
+	struct front *front;
+	struct weft_list link, in_stirred;
+	enum guest_phase phase;
+	bool ended; /* for good: its session ends with it */
+	struct ucred who;
+	struct weft_fd_watch door;
+	struct weft_channel *channel;
+	struct weft_call *kept[CHUNKS_OUT_MAX]; /* requests, for the replies that they allow */
+	unsigned int kept_count;
+	struct frames inbox, outbox;
+
+	unsigned int ticket_count;
+	size_t ticket_bytes;
+
+	bool claiming;
+	uint64_t session, attachment;
+	struct prefix_entry by_nonce;
+	struct feed feed;
+};
+
+/* Something that the replica does for a guest. */
+struct ticket {
+	struct ticket *next_free;
+	struct guest *guest;
+	uint64_t number;
+	size_t len_bytes;
+};
+
+/* A round through all sessions, a few at a time. */
+struct sweep {
+	uint64_t after;
+	struct weft_list orphans; /* in the order in which the round will meet them */
+};
+
+struct front {
+	struct replica *replica;
+	struct weft_node *node;
+	struct weft_worker *worker;
+	const struct weft_member_opts *opts;
+	struct weft_poller poller;
+	struct weft_timer tick, memory_wait, lease_alarm;
+	struct scratch scratch;
+
+	struct doors doors;
+	struct weft_fd_watch door; /* fd is -1 while it is shut */
+	struct sockaddr_un address;
+	uint64_t complained_ns;
+
+	struct weft_list guests, stirred;
+	unsigned int guest_count;
+	struct ticket *free_tickets;
+	uint64_t group; /* as the guests were told */
+
+	struct prefixes interests; /* of all guests */
+	size_t interest_count;
+	uint64_t cursor; /* the number of the first change that has not been matched against them */
+	bool unmatched;  /* there may be one */
+
+	struct prefixes nonces; /* that guests have claimed */
+	uint64_t sessions_generation;
+	struct sweep sweep;
+	uint64_t leads_since_ns; /* 0: it does not */
+};
+
+static inline struct state *front_state(const struct front *front)
+{
+	return weft__replica_state(front->replica);
+}
+
+static inline const struct store *front_store(const struct front *front)
+{
+	return weft__state_store(front_state(front));
+}
+
+static inline void guest_stir(struct guest *guest)
+{
+	if (weft_list_empty(&guest->in_stirred) && guest->phase != GUEST_GONE)
+		weft_list_push_back(&guest->front->stirred, &guest->in_stirred);
+}
+
+/* A frame without a body. status is 0 or negative. */
+static inline void guest_say(struct guest *guest, enum frame_kind kind, int status, uint64_t number)
+{
+	weft__frames_put(&guest->outbox, (struct frame){(uint16_t)kind, (uint16_t)-status, 0, number}, "");
+	guest_stir(guest);
+}
+
+/* front.c */
+/* A command of the member's own. As weft__replica_propose. */
+int weft__front_propose(struct front *front, const Pb__Command *command, replica_done_fn *done, void *user);
+/* Logs why a process is not served; at most once a second, since processes try again. */
+void weft__front_complain(struct front *front, const struct ucred *who, const char *why);
+
+/* door.c */
+int weft__front_door_open(struct front *front);
+/* Listens again, if it had to pause. */
+void weft__front_door_resume(struct front *front);
+void weft__front_door_shut(struct front *front);
+
+/* guest.c */
+/* Takes fd if it succeeds. */
+int weft__guest_open(struct front *front, int fd, const struct ucred *who, struct guest **out);
+/* A bounded piece of what there is to do for it; stirs it if there is more. May dismiss it. */
+void weft__guest_serve(struct guest *guest);
+/* Not inside a callback of its channel. */
+void weft__guest_dismiss(struct guest *guest);
+/* NULL: it has its share of them, or there is no memory. */
+struct ticket *weft__ticket_take(struct guest *guest, const struct frame *frame);
+/* May free a guest that is gone. */
+void weft__ticket_end(struct ticket *ticket);
+
+/* requests.c. This, and all that handle a frame, return 0, or -WEFT_EPROTO for one that no client sends. */
+int weft__guest_handle(struct guest *guest, const struct frame *frame, const uint8_t *body);
+
+/* pages.c */
+int weft__guest_scan(struct guest *guest, const struct frame *frame, const uint8_t *body);
+/* Points into the store. */
+Pb__Change weft__front_describe(const struct change *change);
+
+/* feed.c */
+int weft__feed_watch(struct guest *guest, struct key prefix, uint64_t from_revision);
+int weft__feed_unwatch(struct guest *guest, struct key prefix);
+/* Sends some changes to one that is behind. */
+void weft__feed_run(struct guest *guest);
+void weft__feed_end(struct guest *guest);
+/* Finds out whom some of the new changes put behind. */
+void weft__feeds_match(struct front *front);
+/* Tells the others how far they have missed nothing, so that they need no older history from their next member. */
+void weft__feeds_reassure(struct front *front);
+
+/* sessions.c */
+int weft__guest_claim(struct guest *guest, const struct frame *frame, const uint8_t *body);
+/* Of one that is dismissed. */
+void weft__guest_unclaim(struct guest *guest);
+/* Tells guests whose sessions have ended. */
+void weft__front_check_sessions(struct front *front);
+void weft__front_close_session(struct front *front, uint64_t session, uint64_t attachment);
+
+/* expiry.c */
+void weft__front_sweep(struct front *front, uint64_t now_ns);
+void weft__front_sweep_reset(struct front *front);
+void weft__front_set_lease_alarm(struct front *front);
+weft_timer_fn weft__front_expire_leases;
+
+#endif

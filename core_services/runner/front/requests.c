@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What a guest asks for, checked and handed to whom it concerns.
+ */
+#include "runner/front/front_private.h"
+
+static void answer_with(struct guest *guest, uint64_t number, const ProtobufCMessage *message)
+{
+	weft__frames_put_message(&guest->outbox, (struct frame){.kind = FRAME_ANSWER, .number = number}, message);
+	guest_stir(guest);
+}
+
+static void pass_on(int status, const void *data, size_t len_bytes, void *user)
+{
+	struct ticket *ticket = user;
+
+	weft__frames_put(&ticket->guest->outbox,
+			 (struct frame){FRAME_ANSWER, (uint16_t)-status, (uint32_t)len_bytes, ticket->number}, data);
+	guest_stir(ticket->guest);
+	weft__ticket_end(ticket);
+}
+
+static void on_barrier(int status, const void *data, size_t len_bytes, void *user)
+{
+	struct ticket *ticket = user;
+	Pb__Result result = PB__RESULT__INIT;
+
+	if (status < 0) {
+		pass_on(status, data, len_bytes, ticket);
+		return;
+	}
+	result.revision = weft__store_revision(front_store(ticket->guest->front));
+	answer_with(ticket->guest, ticket->number, &result.base);
+	weft__ticket_end(ticket);
+}
+
+/* The very bytes that pass go into the log. */
+static int check_command(struct guest *guest, const uint8_t *body, size_t len_bytes)
+{
+	Pb__Command *command = pb__command__unpack(weft__scratch_reset(&guest->front->scratch), len_bytes, body);
+
+	if (!command)
+		return -WEFT_EINVAL;
+	if (!guest->session || command->session != guest->session)
+		return -WEFT_EEXPIRED;
+	return weft__command_check(command);
+}
+
+static int ask_replica(struct ticket *ticket, const struct frame *frame, const uint8_t *body)
+{
+	struct replica *replica = ticket->guest->front->replica;
+	int rc;
+
+	if (frame->kind == FRAME_BARRIER)
+		return weft__replica_barrier(replica, on_barrier, ticket);
+	if (frame->kind == FRAME_ADMIN)
+		return weft__replica_admin(replica, body, frame->len_bytes, pass_on, ticket);
+	rc = check_command(ticket->guest, body, frame->len_bytes);
+	return rc < 0 ? rc : weft__replica_propose(replica, body, frame->len_bytes, pass_on, ticket);
+}
+
+static void call(struct guest *guest, const struct frame *frame, const uint8_t *body)
+{
+	struct ticket *ticket = weft__ticket_take(guest, frame);
+	int rc;
+
+	if (!ticket)
+		guest_say(guest, FRAME_ANSWER, -WEFT_EBUSY, frame->number);
+	else if ((rc = ask_replica(ticket, frame, body)) < 0)
+		pass_on(rc, NULL, 0, ticket);
+}
+
+static void tell_usage(struct guest *guest, uint64_t number)
+{
+	const struct store *store = front_store(guest->front);
+	struct store_usage usage = weft__store_usage(store);
+	Pb__Usage message = PB__USAGE__INIT;
+
+	message.revision = weft__store_revision(store);
+	message.compacted = weft__store_compacted(store);
+	message.keys = usage.keys;
+	message.used_bytes = usage.used_bytes;
+	message.quota_bytes = usage.quota_bytes;
+	message.history_used_bytes = usage.history_used_bytes;
+	message.history_bytes = usage.history_bytes;
+	answer_with(guest, number, &message.base);
+}
+
+int weft__guest_handle(struct guest *guest, const struct frame *frame, const uint8_t *body)
+{
+	struct key prefix = {(const char *)body, frame->len_bytes};
+
+	switch (frame->kind) {
+	case FRAME_COMMAND:
+	case FRAME_BARRIER:
+	case FRAME_ADMIN:
+		call(guest, frame, body);
+		return 0;
+	case FRAME_USAGE:
+		tell_usage(guest, frame->number);
+		return 0;
+	case FRAME_SCAN:
+		return weft__guest_scan(guest, frame, body);
+	case FRAME_CLAIM:
+		return weft__guest_claim(guest, frame, body);
+	case FRAME_WATCH:
+		return weft__feed_watch(guest, prefix, frame->number);
+	case FRAME_UNWATCH:
+		return weft__feed_unwatch(guest, prefix);
+	default: /* a call of a later version */
+		guest_say(guest, FRAME_ANSWER, -WEFT_EVERSION, frame->number);
+		return 0;
+	}
+}

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The names of doors, and who is trusted at them.
+ */
+#include "wire/door.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include <weft/errors.h>
+
+#define NAME_LETTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
+
+static const char *setting(const char *given, const char *variable, const char *otherwise)
+{
+	const char *text = given ? given : secure_getenv(variable);
+
+	return text && *text ? text : otherwise;
+}
+
+int weft__doors_init(struct doors *doors, const char *cluster, const char *dir, const uint32_t *allowed_uids,
+		     unsigned int allowed_uid_count)
+{
+	struct sockaddr_un address;
+
+	cluster = setting(cluster, "WEFT_CLUSTER", "weft");
+	dir = setting(dir, "WEFT_RUNTIME_DIR", "");
+	if (strlen(cluster) >= sizeof doors->cluster || cluster[strspn(cluster, NAME_LETTERS)])
+		return weft_set_error(WEFT_EINVAL, "cluster \"%.64s\": its name is 1 to %zu of [A-Za-z0-9._-]", cluster,
+				      sizeof doors->cluster - 1);
+	if (strlen(dir) + strlen(cluster) + sizeof "/@00" > sizeof address.sun_path)
+		return weft_set_error(WEFT_EINVAL, "directory %s is too long for a socket's path", dir);
+	doors->uids = calloc((size_t)allowed_uid_count + 1, sizeof *doors->uids);
+	if (!doors->uids)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a list of users");
+	strcpy(doors->cluster, cluster);
+	strcpy(doors->dir, dir);
+	doors->uids[0] = geteuid();
+	doors->uid_count = 1;
+	for (unsigned int i = 0; i < allowed_uid_count; i++)
+		if (allowed_uids[i] != doors->uids[0])
+			doors->uids[doors->uid_count++] = allowed_uids[i];
+	return 0;
+}
+
+void weft__doors_fini(struct doors *doors)
+{
+	free(doors->uids);
+	doors->uids = NULL;
+}
+
+unsigned int weft__doors_count(const struct doors *doors)
+{
+	return DOOR_SLOTS * (*doors->dir ? 1 : doors->uid_count);
+}
+
+/* Beside the sockets of nodes, whose names have no '@'. */
+socklen_t weft__door_address(const struct doors *doors, unsigned int index, struct sockaddr_un *out)
+{
+	int len;
+
+	*out = (struct sockaddr_un){.sun_family = AF_UNIX};
+	if (*doors->dir)
+		len = snprintf(out->sun_path, sizeof out->sun_path, "%s/%s@%u", doors->dir, doors->cluster, index);
+	else
+		len = snprintf(out->sun_path + 1, sizeof out->sun_path - 1, "weft/%u/%s@%u",
+			       doors->uids[index / DOOR_SLOTS], doors->cluster, index % DOOR_SLOTS);
+	return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)len);
+}
+
+int weft__door_socket(int *out)
+{
+	int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+
+	if (fd < 0)
+		return weft_set_error(weft_error_from_errno(errno), "no Unix socket: %s", strerror(errno));
+	*out = fd;
+	return 0;
+}
+
+bool weft__door_trusts(const struct doors *doors, int fd, struct ucred *who)
+{
+	socklen_t len = sizeof *who;
+
+	*who = (struct ucred){.uid = UINT32_MAX};
+	if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, who, &len) < 0)
+		return false;
+	for (unsigned int i = 0; i < doors->uid_count; i++)
+		if (who->uid == doors->uids[i])
+			return true;
+	return false;
+}

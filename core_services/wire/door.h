@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Where processes find the members of their machine: each member listens at the first free of some Unix sockets that are named
+ * after the cluster. It says a Welcome there. From then on the connection's end tells either side that the other has ended; a process
+ * that only goes to another member sends one byte first.
+ */
+#ifndef WEFT_WIRE_DOOR_H
+#define WEFT_WIRE_DOOR_H
+
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <weft/api.h>
+
+#define DOOR_VERSION 1u /* of all that a process and a member say to each other */
+#define DOOR_SLOTS 32u
+#define DOOR_WELCOME_MAX_BYTES 512u
+
+struct doors {
+	char cluster[33];
+	char dir[sizeof(struct sockaddr_un)]; /* "": the sockets are abstract, and named after their user too */
+	uint32_t *uids;                       /* who is trusted, beginning with our own */
+	unsigned int uid_count;
+};
+
+/* NULL stands for the environment's cluster and directory. Copies. -WEFT_EINVAL, -WEFT_ENOMEM. */
+int weft__doors_init(struct doors *doors, const char *cluster, const char *dir, const uint32_t *allowed_uids,
+		     unsigned int allowed_uid_count);
+void weft__doors_fini(struct doors *doors);
+
+/* How many there are to knock at. The first DOOR_SLOTS are those that a member of our own user may take. */
+unsigned int weft__doors_count(const struct doors *doors);
+socklen_t weft__door_address(const struct doors *doors, unsigned int index, struct sockaddr_un *out);
+/* A socket for either side, which never waits. -WEFT_EMFILE, -WEFT_ENOMEM. */
+int weft__door_socket(int *out);
+/* Who is at the other end, and whether that user is trusted. */
+bool weft__door_trusts(const struct doors *doors, int fd, struct ucred *who);
+
+#endif
