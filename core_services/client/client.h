@@ -96,6 +96,8 @@ struct client_watcher {
 int weft__client_watch(struct weft_control *control, struct key prefix, uint64_t from_revision,
 		       struct client_watcher watcher, struct client_watch **out);
 void weft__client_watch_close(struct client_watch **watch);
+/* For a `tell` that cannot use a change: ends its watch, and calls it once more, with status. */
+void weft__client_watch_fail(const struct client_watcher *watcher, int status);
 
 /* ---- the connection ---- */
 

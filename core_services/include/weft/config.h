@@ -183,6 +183,17 @@ WEFT_API int weft_config_compact(struct weft_control *control, uint64_t revision
 WEFT_API int weft_config_set_limits(struct weft_control *control, uint64_t quota_bytes, uint64_t history_bytes,
 				    uint64_t deadline_ns);
 
+/* Of the store, which holds the registry too. */
+struct weft_config_usage {
+	uint64_t revision;
+	uint64_t compacted; /* the earliest revision that can be listed; the history has all changes after it */
+	uint64_t keys;
+	uint64_t used_bytes, quota_bytes;
+	uint64_t history_used_bytes, history_bytes;
+};
+/* As the member has it, current or not. Thread: owner. */
+WEFT_API int weft_config_describe(struct weft_control *control, uint64_t deadline_ns, struct weft_config_usage *out);
+
 struct weft_config_watch;
 
 /*
@@ -206,7 +217,8 @@ WEFT_API void weft_config_watch_close(struct weft_config_watch **watch);
  * A lease ends, and its paths are deleted, when it has not been renewed for ttl_ns (1 ms to a year): never sooner, and later
  * after an election. It is a number that any process may use, and outlives the one that got it. Thread: owner.
  */
-WEFT_API int weft_config_lease_grant(struct weft_control *control, uint64_t ttl_ns, uint64_t deadline_ns, uint64_t *out);
+WEFT_API int weft_config_lease_grant(struct weft_control *control, uint64_t ttl_ns, uint64_t deadline_ns,
+				     uint64_t *out);
 WEFT_API int weft_config_lease_grant_async(struct weft_control *control, uint64_t ttl_ns, uint64_t deadline_ns,
 					   weft_config_done_fn *done, void *user);
 /* Gives it its whole time anew; ends it now. -WEFT_EEXPIRED. Thread: owner. */

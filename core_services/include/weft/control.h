@@ -50,7 +50,8 @@ typedef void weft_control_event_fn(struct weft_control *control, enum weft_contr
 struct weft_control_opts {
 	size_t size;
 	const char *cluster; /* default $WEFT_CLUSTER, else "weft" */
-	const char *member;  /* only the member of this name; default: the leader if it is here, else one that hears it */
+	const char
+		*member; /* only the member of this name; default: the leader if it is here, else one that hears it */
 	struct weft_node *node;     /* kept until close; default: one of its own */
 	struct weft_worker *worker; /* of that node; default its first */
 	/* As in weft_node_opts, and the same as the node's: where the member is found, and which other users may run it */

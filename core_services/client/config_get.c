@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * One value of the configuration, from the member's memory. It is copied first and checked then.
+ */
+#include "client/client.h"
+#include "config/key.h"
+
+#include <stdlib.h>
+
+#define NUMBER_MAX_BYTES 9 /* encoded */
+#define FETCH_FIRST_BYTES 256
+
+struct lookup {
+	struct key key;
+	void *buffer;
+	size_t size_bytes;
+	struct view_item item;
+	uint64_t as_of;
+};
+
+static int look(struct view_read *read, void *user)
+{
+	struct lookup *lookup = user;
+
+	lookup->as_of = read->revision;
+	if (!weft__view_find(read, lookup->key, &lookup->item))
+		return -WEFT_ENOENT;
+	if (lookup->item.len_bytes > lookup->size_bytes)
+		return -WEFT_ETRUNCATED;
+	memcpy(lookup->buffer, lookup->item.value, lookup->item.len_bytes);
+	return 0;
+}
+
+static int get(struct weft_control *control, struct lookup *lookup, enum weft_config_read how, const char *path,
+	       struct weft_config_entry *out)
+{
+	const struct view_item *item = &lookup->item;
+	struct weft_value value;
+	int rc = weft__client_read(control, how != WEFT_CONFIG_LOCAL, look, lookup);
+
+	if (rc < 0)
+		return rc;
+	if (weft_value_decode(lookup->buffer, item->len_bytes, &value) < 0)
+		return weft_set_error(WEFT_EPROTO, "what the member has under \"%s\" is no value", path);
+	*out = (struct weft_config_entry){path, value, item->revision, item->created, item->owner, lookup->as_of};
+	return 0;
+}
+
+static int check_local(enum weft_config_read how)
+{
+	if (how == WEFT_CONFIG_LOCAL || how == WEFT_CONFIG_STALE)
+		return 0;
+	return weft_set_error(WEFT_EINVAL,
+			      "a linearizable read has to wait: use weft_config_fetch, or weft_control_sync first");
+}
+
+static int no_such_path(const char *ns, const char *path)
+{
+	return weft_set_error(WEFT_ENOENT, "namespace \"%s\" has no \"%s\"", ns, path);
+}
+
+static bool needs_buffer(const struct weft_value *value)
+{
+	return value->type != WEFT_VALUE_INTEGER && value->type != WEFT_VALUE_FLOAT &&
+	       value->type != WEFT_VALUE_BOOLEAN;
+}
+
+int weft_config_get(struct weft_control *control, const char *ns, const char *path, enum weft_config_read how,
+		    void *buffer, size_t size_bytes, struct weft_config_entry *out)
+{
+	char room[KEY_MAX_BYTES], number[NUMBER_MAX_BYTES];
+	struct lookup lookup = {.buffer = buffer ? buffer : number, .size_bytes = buffer ? size_bytes : sizeof number};
+	struct weft_config_entry entry = {0};
+	int rc = check_local(how);
+
+	if (rc == 0)
+		rc = weft__config_key(ns, path, room, &lookup.key);
+	if (rc == 0)
+		rc = get(control, &lookup, how, path, &entry);
+	if (rc == -WEFT_ETRUNCATED || (rc == 0 && !buffer && needs_buffer(&entry.value)))
+		return weft_set_error(WEFT_ETRUNCATED,
+				      "\"%s\" needs a buffer of %zu bytes: give one, or use weft_config_fetch", path,
+				      lookup.item.len_bytes);
+	if (rc == 0)
+		*out = entry;
+	return rc == -WEFT_ENOENT ? no_such_path(ns, path) : rc;
+}
+
+static int fetch(struct weft_control *control, struct key key, const char *path, enum weft_config_read how,
+		 uint64_t deadline_ns, struct weft_config_entry **out)
+{
+	struct lookup lookup = {.key = key, .item.len_bytes = FETCH_FIRST_BYTES};
+	size_t path_bytes = strlen(path) + 1;
+	int rc = how == WEFT_CONFIG_LINEARIZABLE ? weft_control_sync(control, deadline_ns) : 0;
+
+	while (rc == 0 || rc == -WEFT_ETRUNCATED) {
+		struct weft_config_entry *entry = malloc(sizeof *entry + path_bytes + lookup.item.len_bytes);
+
+		if (!entry)
+			return weft_set_error(WEFT_ENOMEM, "no memory for a value of %zu bytes", lookup.item.len_bytes);
+		lookup.buffer = mempcpy(entry + 1, path, path_bytes);
+		lookup.size_bytes = lookup.item.len_bytes;
+		rc = get(control, &lookup, how, (const char *)(entry + 1), entry);
+		if (rc == 0) {
+			*out = entry;
+			break;
+		}
+		free(entry);
+	}
+	return rc;
+}
+
+int weft_config_fetch(struct weft_control *control, const char *ns, const char *path, enum weft_config_read how,
+		      uint64_t deadline_ns, struct weft_config_entry **out)
+{
+	char room[KEY_MAX_BYTES];
+	struct key key;
+	int rc = weft__config_key(ns, path, room, &key);
+
+	if (rc == 0)
+		rc = fetch(control, key, path, how, deadline_ns, out);
+	return rc == -WEFT_ENOENT ? no_such_path(ns, path) : rc;
+}
+
+int weft_config_schema(struct weft_control *control, const char *ns, enum weft_config_read how, uint64_t deadline_ns,
+		       struct weft_config_entry **out)
+{
+	char room[KEY_MAX_BYTES];
+	struct key key;
+	int rc = weft__config_schema_key(ns, room, &key);
+
+	if (rc == 0)
+		rc = fetch(control, key, "", how, deadline_ns, out);
+	return rc == -WEFT_ENOENT ? weft_set_error(rc, "namespace \"%s\" has no schema", ns) : rc;
+}
+
+static int look_at_revision(struct view_read *read, void *revision)
+{
+	*(uint64_t *)revision = read->revision;
+	return 0;
+}
+
+int weft_config_revision(struct weft_control *control, enum weft_config_read how, uint64_t *out)
+{
+	uint64_t revision;
+	int rc = check_local(how);
+
+	if (rc == 0)
+		rc = weft__client_read(control, how == WEFT_CONFIG_STALE, look_at_revision, &revision);
+	if (rc == 0)
+		*out = revision;
+	return rc;
+}

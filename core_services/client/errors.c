@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The sentences for what a member says by a code alone.
+ */
+#include "client/control_private.h"
+
+int weft__control_check(const struct weft_control *control)
+{
+	if (weft_worker_forked(control->worker))
+		return weft_set_error(WEFT_EFORK, "the connection to the control plane is the parent's: open another");
+	return control->closing ? weft__control_explain(control, -WEFT_ECLOSED) : 0;
+}
+
+static int explain_timeout(const struct weft_control *control)
+{
+	if (!control->connected)
+		return weft_set_error(WEFT_ETIMEDOUT, "the deadline has passed: %s", control->trouble);
+	return weft_set_error(WEFT_ETIMEDOUT, "the deadline has passed: member \"%s\" %s; see weft status",
+			      control->line->member,
+			      weft__views_are_fresh(&control->views) ? "has not answered yet"
+								     : "hears no leader, or stands still");
+}
+
+int weft__control_explain(const struct weft_control *control, int status)
+{
+	const char *member = control->line ? control->line->member : "";
+
+	switch (-status) {
+	case 0:
+		return 0;
+	case WEFT_ETIMEDOUT:
+		return explain_timeout(control);
+	case WEFT_ECLOSED:
+		return weft_set_error(status, "the connection to the control plane is closed");
+	case WEFT_EEXPIRED:
+		return weft_set_error(status,
+				      "the session has ended for want of a member: read whether the change was made");
+	case WEFT_EBUSY:
+		return weft_set_error(status, "member \"%s\" is overloaded and has not done it: try again later",
+				      member);
+	case WEFT_ESTALE:
+		return weft_set_error(
+			status, "member \"%s\" hears no leader, so what it has may be old: wait, or allow stale reads",
+			member);
+	case WEFT_ECOMPACTED:
+		return weft_set_error(status,
+				      "that revision has been compacted: read the latest, and go on from there");
+	case WEFT_ERANGE:
+		return weft_set_error(status, "member \"%s\" has not reached that revision", member);
+	case WEFT_EQUOTA:
+		return weft_set_error(status, "member \"%s\" takes no more watched prefixes, or sessions: close some",
+				      member);
+	default:
+		return weft_set_error(status, "member \"%s\": %s", member, weft_error_text(status));
+	}
+}

@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The calls that have one answer, and how any call is waited for.
+ */
+#include "client/control_private.h"
+#include "raft/entry.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+/* With room for what the session and the member put in front. */
+#define COMMAND_MAX_BYTES (RAFT_ENTRY_MAX_BYTES - 128)
+
+int weft__client_wait_begin(struct weft_control *control, struct client_wait *wait)
+{
+	wait->over = false;
+	if (control->in_turn || !weft_worker_is_owner(control->worker))
+		return weft_worker_forked(control->worker)
+			       ? weft__control_check(control)
+			       : weft_set_error(
+					 WEFT_EINVAL,
+					 "only the thread that turns a connection's worker can wait for a call, and not inside a callback");
+	return weft__control_check(control);
+}
+
+void weft__client_wait_end(int status, void *user)
+{
+	struct client_wait *wait = user;
+
+	wait->over = true;
+	wait->status = status;
+	if (status < 0) /* the rest of the turn may set another */
+		snprintf(wait->sentence, sizeof wait->sentence, "%s", weft_last_error());
+}
+
+int weft__client_wait(struct weft_control *control, struct client_wait *wait)
+{
+	while (!wait->over)
+		weft_worker_turn(control->worker, WEFT_NEVER);
+	return wait->status < 0 ? weft_set_error(wait->status, "%s", wait->sentence) : wait->status;
+}
+
+static int read_result(const struct answer *answer, const Pb__Result **out)
+{
+	struct weft_control *control = answer->control;
+	Pb__Result *result = pb__result__unpack(weft__scratch_reset(&control->unpacked), answer->len_bytes,
+						answer->data);
+
+	if (!result || result->code > UINT16_MAX)
+		return weft__control_explain(control, -WEFT_EPROTO);
+	weft__views_advance(&control->views, result->revision);
+	*out = result;
+	return result->code ? weft_set_error((int)result->code, "%s", result->sentence) : 0;
+}
+
+static void on_result(const struct answer *answer, const struct client_then *then)
+{
+	const Pb__Result *result = NULL;
+	int status = answer->status < 0 ? answer->status : read_result(answer, &result);
+
+	if (then->done)
+		then->done(status, result, then);
+}
+
+int weft__client_command(struct weft_control *control, const Pb__Command *command, uint64_t deadline_ns,
+			 struct client_then then)
+{
+	size_t len_bytes = pb__command__get_packed_size(command);
+	uint8_t *body;
+	int rc;
+
+	if (len_bytes > COMMAND_MAX_BYTES)
+		return weft_set_error(WEFT_EMSGSIZE, "a change of %zu bytes: the limit is %u; make several", len_bytes,
+				      COMMAND_MAX_BYTES);
+	rc = weft__call_start(control, FRAME_COMMAND, len_bytes, deadline_ns, on_result, then, &body);
+	if (rc == 0)
+		pb__command__pack(command, body);
+	return rc;
+}
+
+static void on_synced(int status, const Pb__Result *result, const struct client_then *then)
+{
+	(void)result;
+	((weft_control_done_fn *)then->callback)(status, then->user);
+}
+
+int weft_control_sync_async(struct weft_control *control, uint64_t deadline_ns, weft_control_done_fn *done, void *user)
+{
+	uint8_t *body;
+
+	return weft__call_start(control, FRAME_BARRIER, 0, deadline_ns, on_result,
+				(struct client_then){on_synced, (void (*)(void))done, user}, &body);
+}
+
+int weft_control_sync(struct weft_control *control, uint64_t deadline_ns)
+{
+	struct client_wait wait;
+	int rc = weft__client_wait_begin(control, &wait);
+
+	if (rc == 0)
+		rc = weft_control_sync_async(control, deadline_ns, weft__client_wait_end, &wait);
+	return rc < 0 ? rc : weft__client_wait(control, &wait);
+}
+
+struct question {
+	struct client_wait wait;
+	void **answer;
+	size_t *answer_bytes;
+};
+
+static void copy_answer(const struct answer *answer, const struct client_then *then)
+{
+	struct question *question = then->user;
+	int status = answer->status;
+	void *copy = status == 0 ? malloc(answer->len_bytes + 1) : NULL;
+
+	if (copy) {
+		*question->answer = memcpy(copy, answer->data, answer->len_bytes);
+		*question->answer_bytes = answer->len_bytes;
+	} else if (status == 0) {
+		status = weft_set_error(WEFT_ENOMEM, "no memory for the member's answer");
+	}
+	weft__client_wait_end(status, &question->wait);
+}
+
+static int ask(struct weft_control *control, enum frame_kind kind, const void *data, size_t len_bytes,
+	       uint64_t deadline_ns, struct question *question)
+{
+	uint8_t *body;
+	int rc = weft__client_wait_begin(control, &question->wait);
+
+	if (rc == 0)
+		rc = weft__call_start(control, kind, len_bytes, deadline_ns, copy_answer,
+				      (struct client_then){.user = question}, &body);
+	if (rc == 0 && len_bytes)
+		memcpy(body, data, len_bytes);
+	return rc < 0 ? rc : weft__client_wait(control, &question->wait);
+}
+
+int weft__client_admin(struct weft_control *control, const void *admin, size_t len_bytes, uint64_t deadline_ns,
+		       void **answer, size_t *answer_bytes)
+{
+	return ask(control, FRAME_ADMIN, admin, len_bytes, deadline_ns,
+		   &(struct question){.answer = answer, .answer_bytes = answer_bytes});
+}
+
+int weft_config_describe(struct weft_control *control, uint64_t deadline_ns, struct weft_config_usage *out)
+{
+	size_t len_bytes = 0;
+	void *packed = NULL;
+	Pb__Usage *usage;
+	int rc = ask(control, FRAME_USAGE, NULL, 0, deadline_ns,
+		     &(struct question){.answer = &packed, .answer_bytes = &len_bytes});
+
+	if (rc < 0)
+		return rc;
+	usage = pb__usage__unpack(weft__scratch_reset(&control->unpacked), len_bytes, packed);
+	free(packed);
+	if (!usage)
+		return weft__control_explain(control, -WEFT_EPROTO);
+	*out = (struct weft_config_usage){
+		.revision = usage->revision,
+		.compacted = usage->compacted,
+		.keys = usage->keys,
+		.used_bytes = usage->used_bytes,
+		.quota_bytes = usage->quota_bytes,
+		.history_used_bytes = usage->history_used_bytes,
+		.history_bytes = usage->history_bytes,
+	};
+	return 0;
+}
