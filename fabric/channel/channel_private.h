@@ -141,7 +141,7 @@ struct weft_call {
 };
 
 /* ---- view.c ---- */
-struct weft__view *weft__view_find(struct weft__station *station, const char *name);
+struct weft__view *weft__view_named(struct weft__station *station, const char *name);
 /* The same for a channel of ours, however many there are; NULL: it has not come to this worker yet. */
 static inline struct weft__view *weft__view_of(const struct weft__station *station, const struct weft_channel *channel)
 {

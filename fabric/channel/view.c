@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct weft__view *weft__view_find(struct weft__station *station, const char *name)
+struct weft__view *weft__view_named(struct weft__station *station, const char *name)
 {
 	WEFT_LIST_FOR_EACH(at, &station->views) {
 		struct weft__view *view = WEFT_CONTAINER_OF(at, struct weft__view, in_station);
@@ -102,7 +102,7 @@ static void empty(struct weft__view *view)
 	weft__ops_run_finished(view->station, WEFT__OPS);
 	weft_list_remove(&view->in_station);
 	/* Opened again here, while another thread's close was on its way. */
-	next = weft__view_find(view->station, view->channel->name);
+	next = weft__view_named(view->station, view->channel->name);
 	if (next)
 		attach_waiting(next);
 }

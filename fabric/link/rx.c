@@ -140,7 +140,7 @@ static void lane_open(struct weft__link *link, const struct weft_rx_frame *frame
 	weft_list_init(&lane->in_view);
 	weft_list_init(&lane->dirty);
 	link->rx_lanes[id] = lane;
-	view = weft__view_find(link->station, lane->terms.channel);
+	view = weft__view_named(link->station, lane->terms.channel);
 	if (view)
 		weft__rx_lane_attach(lane, view);
 	else

@@ -30,7 +30,7 @@ static void look_for_all(enum weft_peer_event event, const struct weft_peer *pee
 	world.calls++;
 	for (unsigned int i = 0; i < CHANNELS; i++) {
 		name_of(i, name);
-		world.missed += !weft__view_find(world.station, name);
+		world.missed += !weft__view_named(world.station, name);
 	}
 }
 
