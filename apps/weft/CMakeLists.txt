@@ -7,7 +7,7 @@ add_executable(weft_cli main.c arguments.c say.c info.c info_hardware.c info_sys
                perf.c perf_floor.c perf_process.c perf_side.c perf_result.c perf_print.c perf_lat.c perf_rate.c perf_loan.c perf_rpc.c
                perf_fanout.c perf_wake.c perf_idle.c perf_open.c perf_mix.c perf_network.c perf_pairs.c perf_death.c
                perf_soak.c perf_move.c)
-target_sources(weft_cli PRIVATE cluster.c raft.c raft_inspect.c raft_recover.c)
+target_sources(weft_cli PRIVATE cluster.c raft.c raft_inspect.c raft_recover.c raft_change.c status.c)
 target_sources(weft_cli PRIVATE config.c config_files.c config_history.c config_input.c config_print.c config_read.c
                config_show.c config_txn.c config_write.c)
 # Installed, it finds the library beside it, wherever the prefix is.

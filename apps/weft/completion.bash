@@ -37,7 +37,7 @@ _weft_verbs()
 {
 	case $1 in
 	config) echo "get ls set cas delete txn watch history import export validate schema compact limits show" ;;
-	raft) echo "inspect recover" ;;
+	raft) echo "status transfer add remove snapshot inspect recover" ;;
 	*) return 1 ;;
 	esac
 }
@@ -73,6 +73,8 @@ _weft_options()
 	share) echo "--name= --security= --cores= --spin --help" ;;
 	recv) echo "--driver= --listen= --security= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --json --help" ;;
+	status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
+	raft-add) echo "--role= --cluster= --member= --timeout= --json --help" ;;
 	raft-inspect) echo "--json --help" ;;
 	raft-recover) echo "--yes --json --help" ;;
 	*) echo "--help --version" ;;
@@ -104,6 +106,7 @@ _weft_value()
 	*--driver | info-D | doctor-D | perf-D | send-D | recv-D) words="shm udp dpdk verbs ud" ;;
 	*--to | send-t | info-t | doctor-t | perf-t | *--listen | recv-l | perf-l) words="udp: dpdk: verbs: ud: member:" ;;
 	*--security | send-s | recv-s | share-s) words="none" ;;
+	raft-add--role | raft-add-r) words="auto voter learner client" ;;
 	*--member) words=$(_weft_nodes) ;;
 	*--timeout) words="500ms 5s 1m" ;;
 	*--cluster) words=${WEFT_CLUSTER:-weft} ;;
@@ -117,7 +120,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf config raft help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf status config raft help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

@@ -7,6 +7,11 @@
 
 #include "command.h"
 
+int command_raft_status(int argc, char **argv);
+int command_raft_transfer(int argc, char **argv);
+int command_raft_add(int argc, char **argv);
+int command_raft_remove(int argc, char **argv);
+int command_raft_snapshot(int argc, char **argv);
 int command_raft_inspect(int argc, char **argv);
 int command_raft_recover(int argc, char **argv);
 

@@ -10,6 +10,13 @@
 #define CLUSTER_MAX_BYTES 32
 #define ZONE_MAX_BYTES 32
 
+const char *weft_member_role_name(enum weft_member_role role)
+{
+	static const char *const names[] = {"auto", "voter", "learner", "client"};
+
+	return (unsigned int)role <= WEFT_MEMBER_CLIENT ? names[role] : "?";
+}
+
 void weft_member_opts_init(struct weft_member_opts *opts, size_t size)
 {
 	struct weft_member_opts defaults = {

@@ -37,32 +37,32 @@ static int ask(struct replica *replica, enum pending_queue queue, size_t len_byt
 int weft__replica_propose(struct replica *replica, const void *command, size_t len_bytes, replica_done_fn *done,
 			  void *user)
 {
-	char *data;
+	char *data = NULL;
 	int rc;
 
 	if (len_bytes > RAFT_ENTRY_MAX_BYTES - sizeof(struct command_head))
 		return weft_set_error(WEFT_EMSGSIZE, "a change of %zu bytes is too long for the log: split it",
 				      len_bytes);
 	rc = ask(replica, PENDING_UNSENT, sizeof(struct command_head) + len_bytes, done, user, &data);
-	if (rc == 0 && len_bytes)
+	if (data && len_bytes)
 		memcpy(data + sizeof(struct command_head), command, len_bytes);
 	return rc;
 }
 
 int weft__replica_barrier(struct replica *replica, replica_done_fn *done, void *user)
 {
-	char *data;
+	char *data = NULL;
 
 	return ask(replica, PENDING_READS, 0, done, user, &data);
 }
 
 int weft__replica_admin(struct replica *replica, const void *admin, size_t len_bytes, replica_done_fn *done, void *user)
 {
-	char *data;
+	char *data = NULL;
 	int rc = len_bytes > ADMIN_MAX_BYTES ? -WEFT_EMSGSIZE
 					     : ask(replica, PENDING_ADMIN, len_bytes, done, user, &data);
 
-	if (rc == 0 && len_bytes)
+	if (data && len_bytes)
 		memcpy(data, admin, len_bytes);
 	return rc;
 }

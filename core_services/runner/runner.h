@@ -41,7 +41,7 @@ struct snapshots {
 	uint64_t done_bytes, told_bytes;
 	bool wanted;
 	int error; /* of the last one */
-	uint64_t retry_ns;
+	uint64_t saved_ns, retry_ns;
 };
 
 struct replica {

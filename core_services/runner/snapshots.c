@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #define PIECE_BYTES (128u << 10)
+#define STALLED_NS (30000 * RUNNER_MS)
 #define RETRY_NS (5000 * RUNNER_MS)
 
 void weft__snapshots_abandon(struct replica *replica)
@@ -55,6 +56,8 @@ static bool is_due(const struct replica *replica)
 	const struct raft_snapshot *last = weft__storage_snapshot(replica->storage);
 	uint64_t due_bytes = replica->opts.policy.snapshot_bytes;
 
+	if (weft__storage_status(replica->storage)->wants_snapshot)
+		return true;
 	if (last && last->len_bytes > due_bytes)
 		due_bytes = last->len_bytes;
 	return replica->opts.data_dir &&
@@ -67,11 +70,14 @@ void weft__snapshots_review(struct replica *replica, uint64_t now_ns)
 	struct snapshots *snapshots = &replica->snapshots;
 	int rc;
 
+	if (snapshots->stage == SNAPSHOT_SAVING && now_ns - snapshots->saved_ns > STALLED_NS)
+		give_up(replica, -WEFT_ETIMEDOUT); /* while it lasts, the state can forget nothing */
 	if (snapshots->stage != SNAPSHOT_NONE || now_ns < snapshots->retry_ns ||
 	    !(snapshots->wanted || is_due(replica)) || replica->status.applied_index <= replica->status.snapshot_index)
 		return;
 	weft__raft_applied(replica->raft, &snapshots->about);
 	snapshots->done_bytes = 0;
+	snapshots->saved_ns = now_ns;
 	rc = weft__state_save_begin(replica->state);
 	if (rc == 0) {
 		snapshots->stage = SNAPSHOT_SAVING;
@@ -88,6 +94,7 @@ static void save_piece(struct replica *replica)
 	int rc = len_bytes ? weft__storage_snapshot_append(replica->storage, replica->peers.out, len_bytes) : 0;
 
 	snapshots->done_bytes += len_bytes;
+	snapshots->saved_ns = weft_worker_now(replica->worker);
 	if (rc < 0) {
 		give_up(replica, rc);
 	} else if (!len_bytes) {

@@ -22,6 +22,9 @@ enum weft_member_role {
 	WEFT_MEMBER_CLIENT,  /* only serves its machine: needs no disk, and is never made a voter */
 };
 
+/* "auto", "voter", "learner", "client", or "?". Gives a static string. Thread: any. */
+WEFT_API const char *weft_member_role_name(enum weft_member_role role);
+
 enum weft_member_profile {
 	WEFT_PROFILE_DEFAULT, /* heartbeat 50 ms, election after 300 to 600 ms */
 	WEFT_PROFILE_METAL,   /* 10 ms, 50 to 100 ms: for control cores that nothing else runs on */
