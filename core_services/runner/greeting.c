@@ -79,7 +79,7 @@ static void greet(struct replica *replica, struct peer *peer, const Pb__Greeting
 	weft__post_talk(replica, peer, &message);
 }
 
-void weft__greeting_send(struct replica *replica, struct peer *peer)
+void weft__greet(struct replica *replica, struct peer *peer)
 {
 	greet(replica, peer, NULL);
 }
@@ -169,7 +169,7 @@ static void hear_as_new(struct replica *replica, struct peer *peer, const Pb__Pe
 	if (founding->backs != backed || founding->backer_count != backers)
 		weft__joining_hurry(replica);
 	else if (!greeting->is_answer && greeting->backs == founding->id && backed == founding->id)
-		weft__greeting_send(replica, peer); /* only an answer counts */
+		weft__greet(replica, peer); /* only an answer counts */
 }
 
 void weft__greeting_receive(struct replica *replica, const char *name, const Pb__PeerMessage *message)

@@ -92,7 +92,7 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	if (now_ns < joining->greet_ns)
 		return;
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
-		weft__greeting_send(replica, PEER_OF(at));
+		weft__greet(replica, PEER_OF(at));
 	joining->greet_ns = now_ns + joining->pause_ns;
 	if (joining->pause_ns < PAUSE_MAX_NS)
 		joining->pause_ns += joining->pause_ns / 4;

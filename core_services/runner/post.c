@@ -132,7 +132,7 @@ void weft__post_change(void *user, struct peer *peer, enum peer_lane lane, bool 
 		if (!up)
 			peer->applies = false;
 		else if (!weft__joining_is_over(replica))
-			weft__greeting_send(replica, peer);
+			weft__greet(replica, peer);
 		return;
 	}
 	if (!peer->id || (lane == PEER_SNAPSHOT && !up))

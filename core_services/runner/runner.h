@@ -133,7 +133,7 @@ void weft__review_status(struct replica *replica, uint64_t now_ns);
 enum weft_member_phase weft__replica_phase(const struct replica *replica);
 
 /* greeting.c */
-void weft__greeting_send(struct replica *replica, struct peer *peer);
+void weft__greet(struct replica *replica, struct peer *peer);
 void weft__greeting_receive(struct replica *replica, const char *name, const Pb__PeerMessage *message);
 /* NULL if the message is of our cluster and version; else what is wrong with its sender. */
 const char *weft__greeting_misfit(const struct replica *replica, const Pb__PeerMessage *message);
