@@ -40,14 +40,13 @@ static int no_instance(const struct service *service, uint64_t token)
 	return weft_set_error(WEFT_ENOENT, "%s has no instance with token %" PRIu64, name_text(&service->name), token);
 }
 
-/* Who it is, and since when, is not the process's to say. */
+/* What is not the process's to say. Its pid is: the member may know it by another. */
 static void stamp(const struct command *command, const struct service *service, struct weft_instance *instance)
 {
 	const struct author *author = command->session->author;
 
 	instance->token = weft__store_revision(command->store) + 1;
 	instance->since_ns = command->wall_ns;
-	instance->pid = author->pid;
 	snprintf(instance->name, sizeof instance->name, "%s", name_text(&service->name));
 	snprintf(instance->program, sizeof instance->program, "%s", author->program);
 	snprintf(instance->member, sizeof instance->member, "%s", author->member);

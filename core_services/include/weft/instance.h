@@ -24,7 +24,7 @@ struct weft_instance {
 	/* The revision at which it was registered: no other instance has it, and each later one has a higher one */
 	uint64_t token;
 	uint64_t since_ns;  /* when that was, since 1970, by its member's clock */
-	uint64_t machine;   /* equal where processes can share memory */
+	uint64_t machine;   /* equal for processes on one kernel */
 	uint64_t pid_space; /* equal where pid means the same process; 0: not known */
 	uint32_t pid;
 	uint32_t conditions; /* weft_condition bits */

@@ -1,0 +1,226 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The calls of weft/route.h.
+ */
+#include "client/route.h"
+
+#include "client/client.h"
+#include "client/registry_wait.h"
+
+#include <stdlib.h>
+
+#define REQUESTS_MAX (1u << 20)
+
+void weft_route_opts_init(struct weft_route_opts *opts, size_t size)
+{
+	struct weft_route_opts defaults = {.size = size, .policy = WEFT_PICK_LEAST_OUTSTANDING, .requests_max = 1024};
+
+	memset(opts, 0, size);
+	memcpy(opts, &defaults, size < sizeof defaults ? size : sizeof defaults);
+}
+
+static bool is_ready(unsigned int index, void *user)
+{
+	const struct weft_route *route = user;
+
+	return target_is_ready(route->chosen[index]);
+}
+
+static uint32_t cost(unsigned int index, void *user)
+{
+	const struct weft_route *route = user;
+
+	return route->opts.policy == WEFT_PICK_LEAST_LOADED ? route->chosen[index]->load
+							    : route->chosen[index]->outstanding;
+}
+
+static int check_opts(const struct weft_route_opts *opts)
+{
+	if (opts->size != sizeof *opts)
+		return weft_set_error(WEFT_EINVAL, "route options of %zu bytes: call weft_route_opts_init", opts->size);
+	if (opts->policy > WEFT_PICK_NEAREST)
+		return weft_set_error(WEFT_EINVAL, "a route has no policy %d", (int)opts->policy);
+	if (!opts->requests_max || opts->requests_max > REQUESTS_MAX)
+		return weft_set_error(WEFT_EINVAL, "requests_max %u: it is 1 to %u", opts->requests_max, REQUESTS_MAX);
+	return 0;
+}
+
+static int keep_opts(struct weft_route *route, const struct weft_route_opts *opts)
+{
+	const struct weft_filter *filter = &opts->filter;
+
+	if ((filter->capabilities &&
+	     !memccpy(route->capabilities, filter->capabilities, 0, sizeof route->capabilities)) ||
+	    (filter->tags && !memccpy(route->tags, filter->tags, 0, sizeof route->tags)))
+		return weft_set_error(WEFT_EINVAL, "capabilities and tags have at most %zu bytes each",
+				      sizeof route->tags - 1);
+	route->opts = *opts;
+	route->seed = weft_node_incarnation(weft_control_node(route->control)) + (uintptr_t)route;
+	weft_picker_init(&route->picker, opts->policy, route->seed);
+	route->candidates = (struct candidates){
+		.roster.seats = route->seats, .tolerated = ~0u, .accepts = is_ready, .cost = cost, .user = route};
+	for (unsigned int i = 0; i < opts->requests_max; i++) {
+		route->requests[i].next_free = route->free_requests;
+		route->free_requests = &route->requests[i];
+	}
+	return 0;
+}
+
+int weft_route_open(struct weft_control *control, struct weft_channel *channel, const char *name,
+		    const struct weft_route_opts *opts, struct weft_route **out)
+{
+	struct weft_route_opts defaults;
+	struct weft_route *route;
+	int rc;
+
+	weft_route_opts_init(&defaults, sizeof defaults);
+	if (!opts)
+		opts = &defaults;
+	rc = check_opts(opts);
+	if (rc < 0)
+		return rc;
+	route = calloc(1, sizeof *route + opts->requests_max * sizeof *route->requests);
+	if (!route)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a route to %s", name);
+	route->control = control;
+	route->worker = weft_control_worker(control);
+	route->channel = channel;
+	rc = weft__name_parse(&route->name, name);
+	if (rc == 0)
+		rc = keep_opts(route, opts);
+	if (rc == 0)
+		rc = weft__route_follow(route);
+	if (rc < 0) {
+		free(route);
+		return rc;
+	}
+	*out = route;
+	return 0;
+}
+
+static void free_when_idle(struct weft_route *route)
+{
+	if (route->outstanding)
+		return;
+	WEFT_LIST_FOR_EACH(at, &route->targets)
+		free(WEFT_CONTAINER_OF(at, struct target, link));
+	free(route);
+}
+
+void weft_route_close(struct weft_route **route_ptr)
+{
+	struct weft_route *route = *route_ptr;
+
+	*route_ptr = NULL;
+	if (!route || weft_worker_forked(route->worker))
+		return;
+	weft_registry_watch_close(&route->watch);
+	weft_timer_cancel(route->worker, &route->review);
+	WEFT_LIST_FOR_EACH(at, &route->targets)
+		weft_sender_close(&WEFT_CONTAINER_OF(at, struct target, link)->sender);
+	route->closed = true;
+	free_when_idle(route);
+}
+
+/* The index of a chosen target, or an error. */
+static int pick(struct weft_route *route, struct weft_picker *picker)
+{
+	uint64_t revision;
+	unsigned int index;
+	int rc = route->opts.filter.allow_stale ? 0
+						: weft_config_revision(route->control, WEFT_CONFIG_LOCAL, &revision);
+
+	if (rc < 0)
+		return rc;
+	index = weft__pick(picker, &route->candidates);
+	if (index != PICK_NONE)
+		return (int)index;
+	return route->candidates.roster.count || !route->synced || weft_timer_is_set(&route->review) ? -WEFT_EAGAIN
+												     : -WEFT_ENOENT;
+}
+
+static int check_ready(struct weft_route *route)
+{
+	struct weft_picker any = {.policy = WEFT_PICK_OLDEST};
+	int rc = pick(route, &any);
+
+	if (rc == -WEFT_ENOENT)
+		return weft_set_error(WEFT_ENOENT, "%s has no instance that is available and fits",
+				      name_text(&route->name));
+	if (rc == -WEFT_EAGAIN)
+		return weft_set_error(WEFT_EAGAIN, "no instance of %s answers on channel \"%s\"%s%s",
+				      name_text(&route->name), weft_channel_name(route->channel),
+				      *route->trouble ? ": " : "", route->trouble);
+	return rc < 0 ? rc : 0;
+}
+
+int weft_route_wait(struct weft_route *route, uint64_t deadline_ns)
+{
+	struct client_wait wait;
+	int rc = weft__client_wait_begin(route->control, &wait);
+
+	if (rc < 0)
+		return rc;
+	do
+		rc = check_ready(route);
+	while (registry_waits_on(route->control, deadline_ns, &rc));
+	return rc;
+}
+
+int weft_route_pick(struct weft_route *route, struct weft_sender **out, uint64_t *token)
+{
+	int index = pick(route, &route->picker);
+
+	if (index < 0)
+		return index;
+	*out = route->chosen[index]->sender;
+	if (token)
+		*token = route->seats[index].token;
+	return 0;
+}
+
+static void on_request_end(struct weft_rx *reply, int status, void *user)
+{
+	struct route_request *request = user, ended = *request;
+	struct weft_route *route = ended.target->route;
+
+	request->next_free = route->free_requests;
+	route->free_requests = request;
+	ended.target->outstanding--;
+	if (!route->closed && !ended.target->chosen && !ended.target->outstanding)
+		route_review_soon(route);
+	/* Either callback may close the route, which this request keeps in memory until they have returned. */
+	ended.on_reply(reply, status, ended.user);
+	if (!route->closed && route->starved && route->free_requests) {
+		route->starved = false;
+		route->opts.on_ready(route, route->opts.user);
+	}
+	route->outstanding--;
+	if (route->closed)
+		free_when_idle(route);
+}
+
+int weft_route_request(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
+		       weft_reply_fn *on_reply, void *user, struct weft_op **op)
+{
+	struct route_request *request = route->free_requests;
+	struct target *target;
+	int rc;
+
+	if (!request) {
+		route->starved = route->opts.on_ready;
+		return -WEFT_EAGAIN;
+	}
+	rc = pick(route, &route->picker);
+	if (rc < 0)
+		return rc;
+	target = route->chosen[rc];
+	rc = weft_request(target->sender, data, len_bytes, deadline_ns, on_request_end, request, op);
+	if (rc < 0)
+		return rc;
+	route->free_requests = request->next_free;
+	*request = (struct route_request){.target = target, .on_reply = on_reply, .user = user};
+	route->outstanding++;
+	target->outstanding++;
+	return 0;
+}

@@ -1,0 +1,246 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Which instances a route has senders to.
+ */
+#include "client/client.h"
+#include "client/host.h"
+#include "client/route.h"
+#include "registry/record.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <weft/log.h>
+
+#define RETRY_NS UINT64_C(100000000)
+
+static struct target *target_at(struct weft_list *link)
+{
+	return WEFT_CONTAINER_OF(link, struct target, link);
+}
+
+/* ---- what the watch tells ---- */
+
+static struct target *find(struct weft_route *route, uint64_t token)
+{
+	WEFT_LIST_FOR_EACH(at, &route->targets)
+		if (target_at(at)->seat.token == token && !target_at(at)->retired)
+			return target_at(at);
+	return NULL;
+}
+
+static bool fits(const struct weft_route *route, const struct weft_instance *instance)
+{
+	return *instance->peer && !(instance->conditions & ~route->opts.filter.tolerated) &&
+	       weft__labels_include(instance->capabilities, route->capabilities) &&
+	       weft__labels_include(instance->tags, route->tags);
+}
+
+static void add(struct weft_route *route, const struct weft_instance *instance)
+{
+	size_t peer_bytes = strlen(instance->peer) + 1, addresses_bytes = strlen(instance->addresses) + 1;
+	struct target *target = calloc(1, sizeof *target + peer_bytes + addresses_bytes);
+
+	if (!target) { /* the review opens another watch, which tells of it again */
+		weft_registry_watch_close(&route->watch);
+		weft_timer_set(route->worker, &route->review, weft_worker_now(route->worker) + RETRY_NS);
+		return;
+	}
+	target->route = route;
+	target->seat = seat_of(instance);
+	target->load = instance->load;
+	memcpy(target->peer, instance->peer, peer_bytes);
+	target->addresses = memcpy(target->peer + peer_bytes, instance->addresses, addresses_bytes);
+	weft_list_push_back(&route->targets, &target->link);
+	route_review_soon(route);
+}
+
+static void update(struct weft_route *route, const struct weft_instance *instance, bool is_wanted)
+{
+	struct target *target = find(route, instance->token);
+
+	if (target && is_wanted && strcmp(target->peer, instance->peer) == 0 &&
+	    strcmp(target->addresses, instance->addresses) == 0) {
+		if (target->seat.weight != instance->weight)
+			route_review_soon(route);
+		target->seat = seat_of(instance);
+		target->load = instance->load;
+		target->unconfirmed = false;
+		return;
+	}
+	if (target) {
+		target->retired = true;
+		route_review_soon(route);
+	}
+	if (is_wanted)
+		add(route, instance);
+}
+
+static void doubt_all(struct weft_route *route)
+{
+	WEFT_LIST_FOR_EACH(at, &route->targets)
+		target_at(at)->unconfirmed = true;
+}
+
+static void on_registry(enum weft_registry_event event, const struct weft_instance *instance, uint64_t revision,
+			void *user)
+{
+	struct weft_route *route = user;
+
+	(void)revision;
+	switch (event) {
+	case WEFT_REGISTRY_ADDED:
+	case WEFT_REGISTRY_CHANGED:
+		update(route, instance, fits(route, instance));
+		break;
+	case WEFT_REGISTRY_REMOVED:
+	case WEFT_REGISTRY_EXPIRED:
+		update(route, instance, false);
+		break;
+	case WEFT_REGISTRY_RESET:
+		doubt_all(route);
+		break;
+	case WEFT_REGISTRY_SYNCED:
+		WEFT_LIST_FOR_EACH(at, &route->targets)
+			target_at(at)->retired |= target_at(at)->unconfirmed;
+		route->synced = true;
+		route_review_soon(route);
+		break;
+	}
+}
+
+static int watch(struct weft_route *route)
+{
+	doubt_all(route);
+	return weft_registry_watch(route->control, name_text(&route->name), on_registry, route, &route->watch);
+}
+
+/* ---- the review ---- */
+
+/* Rendezvous hashing: routes spread evenly over the instances, and one that comes or goes changes one sender at most. */
+static uint64_t rank_of(const struct weft_route *route, const struct seat *seat)
+{
+	uint64_t distance = route->opts.policy == WEFT_PICK_NEAREST ? distance_to(seat, route->candidates.here) : 0;
+
+	if (route->opts.policy == WEFT_PICK_OLDEST)
+		return seat->token;
+	return distance << 62 | weft_hash_u64(seat->token ^ route->seed) >> 2;
+}
+
+static void nominate(struct weft_route *route, struct target *target)
+{
+	unsigned int places = route->opts.policy == WEFT_PICK_OLDEST ? 1 : WEFT_ROUTE_SENDERS_MAX;
+	unsigned int *count = &route->candidates.roster.count, at;
+
+	target->rank = rank_of(route, &target->seat);
+	if (*count == places) {
+		if (route->chosen[places - 1]->rank < target->rank)
+			return;
+		route->chosen[--*count]->chosen = false;
+	}
+	for (at = (*count)++; at && route->chosen[at - 1]->rank > target->rank; at--)
+		route->chosen[at] = route->chosen[at - 1];
+	route->chosen[at] = target;
+	target->chosen = true;
+}
+
+static void choose(struct weft_route *route)
+{
+	route->candidates.here = (struct locality){weft__host_machine(),
+						   zone_number(weft__client_zone(route->control))};
+	route->candidates.roster.count = 0;
+	WEFT_LIST_FOR_EACH(at, &route->targets) {
+		target_at(at)->chosen = false;
+		if (!target_at(at)->retired)
+			nominate(route, target_at(at));
+	}
+}
+
+static void dismiss_others(struct weft_route *route)
+{
+	WEFT_LIST_FOR_EACH(at, &route->targets) {
+		struct target *target = target_at(at);
+
+		if (target->chosen || target->outstanding)
+			continue;
+		weft_sender_close(&target->sender);
+		if (target->retired) {
+			weft_list_remove(at);
+			free(target);
+		}
+	}
+}
+
+/* Also a loss is news to one who waits for room at that sender: there may be others. */
+static void on_sender(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	struct target *target = user;
+	struct weft_route *route = target->route;
+
+	(void)sender, (void)cause;
+	if (event == WEFT_SENDER_FAILED) {
+		weft_sender_close(&target->sender);
+		if (!weft_timer_is_set(&route->review))
+			weft_timer_set(route->worker, &route->review, weft_worker_now(route->worker) + RETRY_NS);
+	} else if (event != WEFT_SENDER_WAITING && route->opts.on_ready) {
+		route->opts.on_ready(route, route->opts.user);
+	}
+}
+
+static void note_trouble(struct weft_route *route, const struct target *target)
+{
+	if (strncmp(route->trouble, weft_last_error(), sizeof route->trouble - 1) == 0)
+		return;
+	snprintf(route->trouble, sizeof route->trouble, "%s", weft_last_error());
+	weft_log(WEFT_LOG_WARN, "registry", "name %s peer %s cause %s action the route does without it meanwhile",
+		 name_text(&route->name), target->peer, route->trouble);
+}
+
+/* False: it is to be tried again. */
+static bool connect_to(struct weft_route *route, struct target *target)
+{
+	struct weft_sender_opts opts = {.size = sizeof opts,
+					.on_event = on_sender,
+					.wait_for_peer = true,
+					.user = target};
+	char node[WEFT_NAME_MAX + 1];
+	int rc;
+
+	snprintf(node, sizeof node, "%.*s", (int)strcspn(target->peer, "/"), target->peer);
+	rc = *target->addresses
+		     ? weft_node_set_peer(weft_control_node(route->control), node, target->addresses)
+		     : weft_set_error(WEFT_EUNREACHABLE, "it is on another machine, and listens on no network");
+	if (rc < 0 && target->seat.machine != route->candidates.here.machine)
+		note_trouble(route, target);
+	if (rc != -WEFT_ENOMEM)
+		rc = weft_sender_open(route->worker, route->channel, target->peer, &opts, &target->sender);
+	if (rc < 0 && rc != -WEFT_EAGAIN)
+		note_trouble(route, target);
+	return rc == 0;
+}
+
+static void review(struct weft_timer *timer, void *user)
+{
+	struct weft_route *route = user;
+	bool is_settled = route->watch || watch(route) == 0, is_ready = false;
+
+	choose(route);
+	dismiss_others(route);
+	for (unsigned int index = 0; index < route->candidates.roster.count; index++) {
+		struct target *target = route->chosen[index];
+
+		route->seats[index] = target->seat;
+		is_settled &= target->sender || connect_to(route, target);
+		is_ready |= target_is_ready(target);
+	}
+	if (!is_settled)
+		weft_timer_set(route->worker, timer, weft_worker_now(route->worker) + RETRY_NS);
+	if (is_ready && route->opts.on_ready)
+		route->opts.on_ready(route, route->opts.user);
+}
+
+int weft__route_follow(struct weft_route *route)
+{
+	weft_list_init(&route->targets);
+	weft_timer_init(&route->review, review, route);
+	return watch(route);
+}

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A route: a channel opened to a registered name (weft/registry.h). It keeps senders to the name's instances as these come and go,
+ * on this machine and on others, and picks one for each message. In libweft-control.so.
+ *
+ * Messages go straight to the instance; picking takes no lock, allocation or system call. Nothing is sent again: a request
+ * whose instance dies ends as weft/request.h says, and only the caller knows whether it may be repeated. To an instance that
+ * drains or unregisters nothing new is sent, and requests under way there are waited for.
+ *
+ * For instances on other machines the node must listen on a network; their addresses are given to weft_node_set_peer.
+ */
+#ifndef WEFT_ROUTE_H
+#define WEFT_ROUTE_H
+
+#include <weft/registry.h>
+#include <weft/request.h>
+
+WEFT_BEGIN_DECLS
+
+struct weft_route;
+
+/* Of a name with more instances each route uses so many, and each route others; with WEFT_PICK_NEAREST the nearest. */
+#define WEFT_ROUTE_SENDERS_MAX 64
+
+struct weft_route_opts {
+	size_t size;
+	enum weft_pick policy; /* default WEFT_PICK_LEAST_OUTSTANDING */
+	struct weft_filter filter;
+	unsigned int requests_max; /* under way; default 1024, up to 2^20 */
+	/* What said -WEFT_EAGAIN or -WEFT_ENOENT may go now. May be NULL */
+	void (*on_ready)(struct weft_route *route, void *user);
+	void *user;
+};
+
+/* Fills in the defaults. Thread: any. */
+WEFT_API void weft_route_opts_init(struct weft_route_opts *opts, size_t size);
+
+/*
+ * Opens a route on the connection's worker; the name need not be registered yet, and opts may be NULL. Copies name and opts. Keeps
+ * control, and channel, which is of its node: close the route before them. Gives. -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner.
+ */
+WEFT_API int weft_route_open(struct weft_control *control, struct weft_channel *channel, const char *name,
+			     const struct weft_route_opts *opts, struct weft_route **out);
+/* As weft_sender_close, also inside a callback. Sets *route to NULL. Thread: owner. */
+WEFT_API void weft_route_close(struct weft_route **route);
+/* Turns the worker until there is an instance to send to. -WEFT_ETIMEDOUT, and the last error says what is missing. Not inside a
+ * callback. Thread: owner. */
+WEFT_API int weft_route_wait(struct weft_route *route, uint64_t deadline_ns);
+
+/*
+ * Picks an instance, for any call of weft/send.h. The sender is borrowed until the caller returns to the worker or turns it; token
+ * may be NULL. -WEFT_ENOENT (no instance fits), -WEFT_EAGAIN (none is connected yet), both without a sentence; -WEFT_ESTALE unless
+ * the filter allows it. Thread: owner.
+ */
+WEFT_API int weft_route_pick(struct weft_route *route, struct weft_sender **out, uint64_t *token);
+/* Picks, and does weft_request, with the errors of both. Only these count as outstanding. Borrows data, keeps user. Thread: owner. */
+WEFT_API int weft_route_request(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
+				weft_reply_fn *on_reply, void *user, struct weft_op **op);
+
+WEFT_END_DECLS
+
+#endif
