@@ -107,6 +107,7 @@ static void start(struct front *front)
 	weft_timer_set(front->worker, &front->tick, 0);
 	front->poller = (struct weft_poller){.poll = turn, .arm = arm, .user = front};
 	weft_worker_add_poller(front->worker, &front->poller);
+	weft__probes_open(&front->probes, front->replica, front->node);
 	weft__front_changed(front);
 }
 
@@ -158,6 +159,7 @@ void weft__front_close(struct front **front_ptr)
 		return;
 	*front_ptr = NULL;
 	weft__front_drain(front);
+	weft__probes_close(&front->probes);
 	weft__front_sweep_reset(front);
 	weft_timer_cancel(front->worker, &front->tick);
 	weft_timer_cancel(front->worker, &front->memory_wait);
@@ -176,6 +178,7 @@ void weft__front_applied(struct front *front)
 {
 	front->unmatched = front->interest_count > 0;
 	weft__front_check_sessions(front);
+	weft__probes_applied(&front->probes);
 	weft__front_set_lease_alarm(front);
 }
 
@@ -183,6 +186,7 @@ void weft__front_replaced(struct front *front)
 {
 	dismiss_all(front);
 	weft__front_sweep_reset(front);
+	weft__probes_replaced(&front->probes);
 	front->sessions_generation = weft__sessions_generation(front_state(front));
 	vouch(front);
 }

@@ -8,6 +8,7 @@
 
 #include "config/prefixes.h"
 #include "runner/front.h"
+#include "runner/front/probes.h"
 #include "state/command.h"
 #include "wire/client.pb-c.h"
 #include "wire/door.h"
@@ -96,6 +97,7 @@ struct front {
 	struct prefixes nonces; /* that guests have claimed */
 	uint64_t sessions_generation;
 	struct sweep sweep;
+	struct probes probes;
 	uint64_t leads_since_ns; /* 0: it does not */
 };
 

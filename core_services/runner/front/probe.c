@@ -1,0 +1,270 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The probe of one instance: rest, connect if need be, ask, judge. It reads its record anew for each round.
+ */
+#include "registry/record.h"
+#include "runner/front/probes.h"
+#include "state/store.h"
+#include "wire/command.pb-c.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <weft/log.h>
+#include <weft/request.h>
+
+#define MILLISECOND_NS UINT64_C(1000000)
+
+/* A node opens a channel once, however many probe over it. */
+struct probe_channel {
+	struct weft_list link;
+	struct weft_channel *channel;
+	unsigned int users;
+};
+
+struct probe {
+	struct weft_list link;
+	struct probes *probes; /* NULL: it has ended, and the end of its request frees it */
+	struct name name;
+	uint64_t token;
+	enum { RESTING, CONNECTING, ASKING } phase;
+	struct weft_timer timer;
+	uint64_t deadline_ns;
+	uint32_t failures; /* in a row */
+	struct probe_channel *over;
+	struct weft_sender *sender;
+};
+
+static int take_channel(struct probe *probe, const char *name)
+{
+	struct probes *probes = probe->probes;
+	struct probe_channel *over;
+	struct weft_channel_opts opts;
+	int rc;
+
+	WEFT_LIST_FOR_EACH(at, &probes->channels) {
+		over = WEFT_CONTAINER_OF(at, struct probe_channel, link);
+		if (strcmp(weft_channel_name(over->channel), name) == 0)
+			goto found;
+	}
+	if (probes->channel_count == PROBE_CHANNELS_MAX)
+		return -WEFT_ENOSPC;
+	over = calloc(1, sizeof *over);
+	if (!over)
+		return -WEFT_ENOMEM;
+	weft_channel_opts_init(&opts, sizeof opts);
+	opts.request_window = 2;
+	rc = weft_channel_open(probes->node, name, &opts, &over->channel);
+	if (rc < 0) {
+		free(over);
+		return rc;
+	}
+	weft_list_push_back(&probes->channels, &over->link);
+	probes->channel_count++;
+found:
+	over->users++;
+	probe->over = over;
+	return 0;
+}
+
+static void leave_channel(struct probes *probes, struct probe_channel *over)
+{
+	if (!over || --over->users)
+		return;
+	weft_list_remove(&over->link);
+	probes->channel_count--;
+	weft_channel_close(&over->channel);
+	free(over);
+}
+
+static void disconnect(struct probe *probe)
+{
+	weft_sender_close(&probe->sender);
+	leave_channel(probe->probes, probe->over);
+	probe->over = NULL;
+}
+
+static void end(struct probe *probe)
+{
+	struct probes *probes = probe->probes;
+	struct probe_channel *over = probe->over;
+
+	weft_list_remove(&probe->link);
+	probes->count--;
+	weft_timer_cancel(probes->worker, &probe->timer);
+	weft_sender_close(&probe->sender);
+	probe->probes = NULL;
+	if (probe->phase != ASKING)
+		free(probe);
+	leave_channel(probes, over);
+}
+
+/* Returns the session that owns it; 0: there is nothing to probe any more. */
+static uint64_t read_record(struct probe *probe, struct weft_instance *out)
+{
+	const struct store *store = weft__state_store(weft__replica_state(probe->probes->replica));
+	const struct version *record = weft__store_get(store, weft__name_record_key(&probe->name, probe->token),
+						       STORE_NOW);
+
+	if (!record || !weft__record_decode(version_value(record), record->value_bytes, out) || !*out->probe)
+		return 0;
+	return record->owner;
+}
+
+static void rest(struct probe *probe, uint32_t span_ms)
+{
+	struct weft_worker *worker = probe->probes->worker;
+
+	probe->phase = RESTING;
+	weft_timer_set(worker, &probe->timer, weft_worker_now(worker) + span_ms * MILLISECOND_NS);
+}
+
+/* If it is refused or lost, the next round finds the same difference. */
+static void propose(struct probe *probe, bool passes)
+{
+	Pb__RegistryCommand message = PB__REGISTRY_COMMAND__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	uint8_t packed[sizeof probe->name.roster + 64];
+
+	message.what = PB__REGISTRY_COMMAND__WHAT__PROBED;
+	message.name = (char *)name_text(&probe->name);
+	message.token = probe->token;
+	message.value = passes;
+	command.what_case = PB__COMMAND__WHAT_REGISTRY;
+	command.registry = &message;
+	weft__replica_propose(probe->probes->replica, packed, pb__command__pack(&command, packed), NULL, NULL);
+}
+
+static void judge(struct probe *probe, int status)
+{
+	struct weft_instance instance;
+
+	if (!read_record(probe, &instance)) {
+		rest(probe, 0);
+		return;
+	}
+	if (status == 0 && probe->failures >= instance.probe_failures)
+		weft_log(WEFT_LOG_INFO, "registry",
+			 "name %s token %" PRIu64 " passes its probe again action it is made healthy", instance.name,
+			 probe->token);
+	probe->failures = status == 0 ? 0 : probe->failures + 1;
+	if (probe->failures == instance.probe_failures)
+		weft_log(WEFT_LOG_WARN, "registry",
+			 "name %s token %" PRIu64
+			 " peer %s fails its probe on channel %s cause %s action it is not picked until one passes",
+			 instance.name, probe->token, instance.peer, instance.probe, weft_error_text(status));
+	if (instance.conditions & WEFT_UNHEALTHY ? status == 0 : probe->failures >= instance.probe_failures)
+		propose(probe, status == 0);
+	rest(probe, instance.probe_interval_ms);
+}
+
+static void on_reply(struct weft_rx *reply, int status, void *user)
+{
+	struct probe *probe = user;
+
+	(void)reply;
+	if (probe->probes)
+		judge(probe, status);
+	else
+		free(probe);
+}
+
+static void ask(struct probe *probe)
+{
+	int rc = weft_request(probe->sender, "", 0, probe->deadline_ns, on_reply, probe, NULL);
+
+	if (rc == 0) {
+		probe->phase = ASKING;
+		weft_timer_cancel(probe->probes->worker, &probe->timer);
+	} else if (rc != -WEFT_EAGAIN) {
+		judge(probe, rc);
+	}
+}
+
+static void on_sender(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	struct probe *probe = user;
+
+	(void)sender, (void)event, (void)cause;
+	if (probe->phase == CONNECTING)
+		ask(probe);
+}
+
+static int connect_to(struct probe *probe, const struct weft_instance *instance)
+{
+	struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_sender, .user = probe};
+	int rc = probe->sender ? weft_sender_status(probe->sender) : -WEFT_ECLOSED;
+
+	if (probe->over && strcmp(weft_channel_name(probe->over->channel), instance->probe) != 0)
+		disconnect(probe);
+	else if ((rc == 0 || rc == -WEFT_EAGAIN) && strcmp(weft_sender_peer(probe->sender), instance->peer) == 0)
+		return 0;
+	weft_sender_close(&probe->sender);
+	rc = probe->over ? 0 : take_channel(probe, instance->probe);
+	if (rc < 0)
+		return rc;
+	return weft_sender_open(probe->probes->worker, probe->over->channel, instance->peer, &opts, &probe->sender);
+}
+
+static void begin_round(struct probe *probe, const struct weft_instance *instance)
+{
+	struct weft_worker *worker = probe->probes->worker;
+	int rc = connect_to(probe, instance);
+
+	if (rc < 0) {
+		judge(probe, rc);
+		return;
+	}
+	probe->phase = CONNECTING;
+	probe->deadline_ns = weft_worker_renew_now(worker) + instance->probe_timeout_ms * MILLISECOND_NS;
+	weft_timer_set(worker, &probe->timer, probe->deadline_ns);
+	ask(probe);
+}
+
+static void on_timer(struct weft_timer *timer, void *user)
+{
+	struct probe *probe = user;
+	struct weft_instance instance;
+	uint64_t session = read_record(probe, &instance);
+
+	(void)timer;
+	if (!session) {
+		end(probe);
+	} else if (probe->phase == CONNECTING) {
+		judge(probe, -WEFT_ETIMEDOUT);
+	} else if (weft__probes_serve(probe->probes, session)) {
+		begin_round(probe, &instance);
+	} else {
+		disconnect(probe);
+		rest(probe, instance.probe_interval_ms);
+	}
+}
+
+void weft__probe_ensure(struct probes *probes, const struct weft_instance *instance)
+{
+	struct probe *probe;
+
+	WEFT_LIST_FOR_EACH(at, &probes->all)
+		if (WEFT_CONTAINER_OF(at, struct probe, link)->token == instance->token)
+			return;
+	probe = probes->count < PROBES_MAX ? calloc(1, sizeof *probe) : NULL;
+	if (!probe || weft__name_parse(&probe->name, instance->name) < 0) {
+		weft_log(WEFT_LOG_ERROR, "registry",
+			 "name %s token %" PRIu64
+			 " is not probed cause no room beside %u others action probe fewer on this machine",
+			 instance->name, instance->token, probes->count);
+		free(probe);
+		return;
+	}
+	probe->probes = probes;
+	probe->token = instance->token;
+	weft_timer_init(&probe->timer, on_timer, probe);
+	weft_list_push_back(&probes->all, &probe->link);
+	probes->count++;
+	rest(probe, 0);
+}
+
+void weft__probe_end_all(struct probes *probes)
+{
+	WEFT_LIST_FOR_EACH(at, &probes->all)
+		end(WEFT_CONTAINER_OF(at, struct probe, link));
+}

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A member probes the instances of its own processes, and proposes a verdict only where the registry says otherwise.
+ */
+#ifndef WEFT_RUNNER_FRONT_PROBES_H
+#define WEFT_RUNNER_FRONT_PROBES_H
+
+#include "registry/name.h"
+#include "runner/replica.h"
+
+#include <weft/instance.h>
+#include <weft/node.h>
+
+#define PROBES_MAX 1024u
+#define PROBE_CHANNELS_MAX 256u /* with different names */
+
+struct probes {
+	struct replica *replica;
+	struct weft_node *node;
+	struct weft_worker *worker;
+	struct weft_list all, channels;
+	unsigned int count, channel_count;
+
+	uint64_t next_change; /* of the history */
+	bool sweeping;        /* through all records, where the history does not tell of them */
+	char swept[KEY_MAX_BYTES];
+	size_t swept_bytes;
+	struct weft_timer go_on;
+};
+
+/* Keeps both. It must not move afterwards. */
+void weft__probes_open(struct probes *probes, struct replica *replica, struct weft_node *node);
+void weft__probes_close(struct probes *probes);
+/* As those of runner/front.h. */
+void weft__probes_applied(struct probes *probes);
+void weft__probes_replaced(struct probes *probes);
+
+/* probe.c: makes one unless the instance has one. It ends by itself when the registry no longer asks for it. */
+void weft__probe_ensure(struct probes *probes, const struct weft_instance *instance);
+void weft__probe_end_all(struct probes *probes);
+/* Whether the session that owns a record is attached to this member. */
+bool weft__probes_serve(const struct probes *probes, uint64_t session);
+
+#endif
