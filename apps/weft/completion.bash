@@ -37,6 +37,7 @@ _weft_verbs()
 {
 	case $1 in
 	config) echo "get ls set cas delete txn watch history import export validate schema compact limits show" ;;
+	registry) echo "ls lookup wait watch register drain" ;;
 	raft) echo "status transfer add remove snapshot inspect recover" ;;
 	*) return 1 ;;
 	esac
@@ -62,9 +63,22 @@ _weft_config_options()
 	echo "--cluster= --member= --timeout= --json --help"
 }
 
+_weft_registry_options()
+{
+	case $1 in
+	ls) echo "--capabilities= --tags= --available --stale --count" ;;
+	lookup) echo "--capabilities= --tags= --all --stale --pick=" ;;
+	wait) echo "--capabilities= --tags= --all --stale" ;;
+	watch) echo "--events=" ;;
+	register) echo "--capabilities= --tags= --unique --standby --doubt= --endpoint= --peer= --addresses= --weight= --probe= --probe-interval=" ;;
+	drain) echo "--token= --undo" ;;
+	esac
+}
+
 _weft_options()
 {
 	case $1 in
+	registry-*) echo "$(_weft_registry_options "${1#*-}") --cluster= --member= --timeout= --json --help" ;;
 	info) echo "--json --live --workers= --cores= --synthetic= --xml= --driver= --to= --security= --root= --help" ;;
 	doctor) echo "--json --workers= --cores= --synthetic= --xml= --driver= --to= --security= --root= --help" ;;
 	send) echo "--wait --driver= --to= --security= --help" ;;
@@ -107,6 +121,8 @@ _weft_value()
 	*--to | send-t | info-t | doctor-t | perf-t | *--listen | recv-l | perf-l) words="udp: dpdk: verbs: ud: member:" ;;
 	*--security | send-s | recv-s | share-s) words="none" ;;
 	raft-add--role | raft-add-r) words="auto voter learner client" ;;
+	registry-*--pick | registry-lookup-p) words="oldest weighted least-loaded nearest" ;;
+	registry-*--doubt | registry-*--probe-interval) words="500ms 1s 2s" ;;
 	*--member) words=$(_weft_nodes) ;;
 	*--timeout) words="500ms 5s 1m" ;;
 	*--cluster) words=${WEFT_CLUSTER:-weft} ;;
@@ -120,7 +136,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf status config raft help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf status config registry raft help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

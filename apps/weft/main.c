@@ -22,6 +22,7 @@ static const struct command commands[] = {
 	{"share", "let the other processes of this machine use one network", command_share},
 	{"perf", "measure latency, rate, bandwidth and requests beside the machine's limit", command_perf},
 	{"config", "read, change and watch the cluster's configuration", command_config},
+	{"registry", "find services by name, or run a command under one", command_registry},
 	{"status", "show whether the cluster serves, who leads, and how each member is", command_status},
 	{"raft", "look after the members of a cluster, and their data directories", command_raft},
 };
