@@ -24,6 +24,9 @@ endforeach()
 add_test(NAME config_command_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/config_command_test")
 set_tests_properties(config_command_test PROPERTIES TIMEOUT 300 LABELS "apps;once" ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 
+add_test(NAME registry_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/registry_test")
+set_tests_properties(registry_test PROPERTIES TIMEOUT 300 LABELS "apps;once" ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
+
 # The dissector, over packets that a program writes and, where namespaces can be had, over those of two nodes.
 add_executable(wireshark_packets wireshark_packets.c)
 target_link_libraries(wireshark_packets PRIVATE ${WEFT_TEST_LAYERS_fabric} Threads::Threads)
