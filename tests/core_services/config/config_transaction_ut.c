@@ -1,0 +1,155 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Paths, compares, and the rules of a namespace.
+ */
+#include "commands.h"
+#include "config/key.h"
+#include "suite.h"
+
+#include <CUnit/CUnit.h>
+#include <weft/errors.h>
+#include <weft/value.h>
+
+#define DATABASE                                                            \
+	"{required: [db], properties: {db: {required: [host], properties: " \
+	"{host: {type: bytes, maxLength: 3}, note: {type: bytes}, id: {type: bytes, mutable: false}}}}}"
+#define SCHEMA(text) OPERATION(SCHEMA, .value = encoded(text))
+
+static ProtobufCBinaryData encoded(const char *yaml)
+{
+	static uint8_t data[1024];
+	struct weft_value *value;
+	size_t len_bytes;
+
+	CU_ASSERT_FATAL(!weft_value_from_yaml(yaml, strlen(yaml), NULL, NULL, &value));
+	len_bytes = weft_value_encode(value, data, sizeof data);
+	weft_value_free(&value);
+	return (ProtobufCBinaryData){len_bytes, data};
+}
+
+static struct subject with_database(void)
+{
+	struct subject s = subject_open(false);
+
+	CU_ASSERT_FATAL(!submit(&s, CHANGE(SCHEMA(DATABASE), PUT("db/host", "h"), PUT("db/id", "1"))));
+	return s;
+}
+
+static void only_paths_and_namespaces_make_keys(void)
+{
+	static const char *const wrong[] = {"", "/", "//a", "a/", "a//b", "a\nb", "a\xff"};
+	char room[KEY_MAX_BYTES], name[CONFIG_PATH_MAX + 2] = "";
+	const char *end = name + CONFIG_PATH_MAX + 1;
+	struct key key;
+
+	for (size_t i = 0; i < SUITE_COUNT(wrong); i++) {
+		CU_ASSERT(weft__config_key("n", wrong[i], room, &key) == -WEFT_EINVAL);
+		CU_ASSERT(weft__config_key(wrong[i], "a", room, &key) == -WEFT_EINVAL);
+	}
+	CU_ASSERT(!weft__config_key("n", "/a/\xc3\xa4", room, &key) && !key_compare(key, key_of("a/\xc3\xa4")));
+	memset(name, 'a', CONFIG_PATH_MAX + 1);
+	CU_ASSERT(!weft__config_key(end - CONFIG_NAMESPACE_MAX, name + 1, room, &key));
+	CU_ASSERT(weft__config_key(end - CONFIG_NAMESPACE_MAX - 1, "a", room, &key) == -WEFT_EINVAL);
+	CU_ASSERT(weft__config_key("n", name, room, &key) == -WEFT_EINVAL);
+}
+
+static void the_compare_that_does_not_hold_is_named(void)
+{
+	Pb__Compare *right[] = {COMPARE(REVISION, .path = "a/x", .revision = 2), COMPARE(REVISION, .path = "b"),
+				COMPARE(VALUE, .path = "a/x", .value = TEXT("1")),
+				COMPARE(UNCHANGED, .path = "a/", .revision = 2)};
+	Pb__Compare *wrong[] = {COMPARE(REVISION, .path = "a/x", .revision = 1), COMPARE(REVISION, .path = "a/x"),
+				COMPARE(REVISION, .path = "b", .revision = 3),
+				COMPARE(VALUE, .path = "a/x", .value = TEXT("2")),
+				COMPARE(UNCHANGED, .path = "b", .revision = 2)};
+	struct subject s = subject_open(false);
+
+	CU_ASSERT(!submit(&s, CHANGE(PUT("b", "1"))) && !submit(&s, CHANGE(PUT("a/x", "1"))) &&
+		  !submit(&s, CHANGE(DELETE("b"))));
+	for (size_t i = 0; i < SUITE_COUNT(wrong); i++) {
+		CU_ASSERT(submit(&s, TRANSACTION(WHEN(right[0], wrong[i]), THEN(PUT("c", "1")))) == WEFT_ECONFLICT);
+		CU_ASSERT(s.result->compare == 2 && !get(&s, "c"));
+	}
+	CU_ASSERT(!submit(&s, TRANSACTION(.n_compares = SUITE_COUNT(right), .compares = right, THEN(PUT("c", "1")))));
+	CU_ASSERT(!apply(&s, COMMAND(COMPACT, .compact = 3)));
+	CU_ASSERT(submit(&s, TRANSACTION(WHEN(right[3]))) == WEFT_ECOMPACTED);
+	subject_close(&s);
+}
+
+static void only_what_a_transaction_leaves_must_fit_the_schema(void)
+{
+	struct subject s = with_database();
+
+	CU_ASSERT(submit(&s, CHANGE(PUT("db/note", "n"), PUT("db/host", "long"))) == WEFT_EINVAL &&
+		  !get(&s, "db/note"));
+	CU_ASSERT(submit(&s, CHANGE(PUT("db/ghost", "h"))) == WEFT_EINVAL);
+	CU_ASSERT(submit(&s, CHANGE(DELETE("db/host"))) == WEFT_EINVAL);
+	CU_ASSERT(submit(&s, TRANSACTION(THEN(DELETE_PREFIX("")), .force = true)) == WEFT_EINVAL);
+	CU_ASSERT(!submit(&s, CHANGE(PUT("x", "1"), DELETE_PREFIX(""), PUT("db/host", "i"), PUT("db/id", "1"))));
+	subject_close(&s);
+}
+
+static void what_may_not_change_at_run_time_takes_force(void)
+{
+	struct subject s = with_database();
+	uint64_t lease = grant(&s, SECOND_NS);
+
+	CU_ASSERT(submit(&s, CHANGE(PUT("db/id", "2"))) == WEFT_EPERM);
+	CU_ASSERT(submit(&s, CHANGE(DELETE_PREFIX("db/i"))) == WEFT_EPERM);
+	CU_ASSERT(submit(&s, CHANGE(PUT("db/id", "1", .lease = lease))) == WEFT_EPERM);
+	CU_ASSERT(!submit(&s, TRANSACTION(THEN(PUT("db/id", "2")), .force = true)) && holds(&s, "db/id", "2"));
+	subject_close(&s);
+}
+
+static void what_is_required_has_no_lease(void)
+{
+	struct subject s = with_database();
+	uint64_t lease = grant(&s, SECOND_NS);
+
+	CU_ASSERT(submit(&s, CHANGE(PUT("db/host", "h", .lease = lease))) == WEFT_EINVAL &&
+		  strstr(s.result->sentence, "lease"));
+	CU_ASSERT(!submit(&s, CHANGE(PUT("db/note", "n", .lease = lease))));
+	subject_close(&s);
+}
+
+static void a_new_schema_must_fit_all_that_is_there(void)
+{
+	struct subject s = subject_open(false);
+
+	CU_ASSERT(submit(&s, CHANGE(SCHEMA("{type: nonsense}"))) == WEFT_EINVAL);
+	CU_ASSERT(submit(&s, CHANGE(SCHEMA(DATABASE))) == WEFT_EINVAL);
+	CU_ASSERT(!submit(&s, CHANGE(PUT("db/host", "h"), PUT("x", "1"))));
+	CU_ASSERT(submit(&s, CHANGE(SCHEMA(DATABASE))) == WEFT_EINVAL);
+	CU_ASSERT(!submit(&s, CHANGE(SCHEMA(DATABASE), DELETE("x"))));
+	CU_ASSERT(!submit(&s, CHANGE(OPERATION(SCHEMA, .path = ""), PUT("x", "1"))));
+	CU_ASSERT(submit(&s, CHANGE(OPERATION(PUT, .path = "x"))) == WEFT_EINVAL);
+	subject_close(&s);
+}
+
+static void a_namespace_has_nothing_to_do_with_one_that_begins_alike(void)
+{
+	Pb__Command *put = CHANGE(PUT("x", "1")),
+		    *is_there = TRANSACTION(WHEN(COMPARE(REVISION, .path = "x", .revision = 2)));
+	struct subject s = with_database();
+
+	put->transaction->ns = is_there->transaction->ns = "nn";
+	CU_ASSERT(!submit(&s, put));
+	CU_ASSERT(!submit(&s, CHANGE(DELETE_PREFIX(""), SCHEMA(DATABASE), PUT("db/host", "h"))));
+	CU_ASSERT(!submit(&s, is_there));
+	subject_close(&s);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(only_paths_and_namespaces_make_keys),
+		SUITE_CASE(the_compare_that_does_not_hold_is_named),
+		SUITE_CASE(only_what_a_transaction_leaves_must_fit_the_schema),
+		SUITE_CASE(what_may_not_change_at_run_time_takes_force),
+		SUITE_CASE(what_is_required_has_no_lease),
+		SUITE_CASE(a_new_schema_must_fit_all_that_is_there),
+		SUITE_CASE(a_namespace_has_nothing_to_do_with_one_that_begins_alike),
+	};
+
+	return suite_main("config_transaction", cases, SUITE_COUNT(cases), argc, argv);
+}
