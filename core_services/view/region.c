@@ -21,8 +21,13 @@
 #ifndef MADV_POPULATE_WRITE
 #define MADV_POPULATE_WRITE 23
 #endif
+#ifndef MADV_COLLAPSE
+#define MADV_COLLAPSE 25
+#endif
 
-#define STEP_BYTES ((size_t)256 << 10)
+#define ANONYMOUS (MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE)
+#define HUGE_BYTES ((size_t)2 << 20)
+#define STEP_BYTES ((size_t)256 << 10) /* by which it grows up to the size of a huge page */
 #define FIRST_FILE_BYTES ((size_t)16 << 20)
 #define QUICK_BYTES ((size_t)8 << 20) /* are given back in about a millisecond */
 
@@ -34,6 +39,16 @@ static int allocate(int fd, size_t offset_bytes, size_t len_bytes)
 		rc = fallocate(fd, 0, (off_t)offset_bytes, (off_t)len_bytes);
 	while (rc && errno == EINTR);
 	return rc;
+}
+
+/*
+ * A key that is not in the cache costs a walk of the page tables too, unless pages are huge. The kernel makes one where it finds a small
+ * one mapped. It may search long before it fails, so that it is not asked again then.
+ */
+static void make_huge(struct region *region, size_t at)
+{
+	region->lacks_huge = region->lacks_huge || madvise(region->base + at, 1, MADV_POPULATE_WRITE) ||
+			     (madvise(region->base + at, HUGE_BYTES, MADV_COLLAPSE) && errno != EAGAIN);
 }
 
 /* Pages are allocated before they are touched, so that a lack of them is an error and no SIGBUS. */
@@ -49,6 +64,8 @@ static int grow_file(struct region *region, size_t len_bytes)
 			return -1;
 		region->file_bytes = file_bytes;
 	}
+	for (size_t at = region->usable_bytes & ~(HUGE_BYTES - 1); at + HUGE_BYTES <= len_bytes; at += HUGE_BYTES)
+		make_huge(region, at);
 	if (allocate(region->fd, region->usable_bytes, more_bytes))
 		return -1;
 	(void)madvise(region->base + region->usable_bytes, more_bytes, MADV_POPULATE_WRITE);
@@ -57,7 +74,9 @@ static int grow_file(struct region *region, size_t len_bytes)
 
 int weft__region_grow(struct region *region, size_t len_bytes)
 {
-	len_bytes = (len_bytes + STEP_BYTES - 1) & ~(STEP_BYTES - 1);
+	size_t step_bytes = len_bytes > HUGE_BYTES ? HUGE_BYTES : STEP_BYTES;
+
+	len_bytes = (len_bytes + step_bytes - 1) & ~(step_bytes - 1);
 	if (len_bytes > VIEW_SPAN_BYTES)
 		return weft_set_error(WEFT_ENOMEM, "the store has used up its %u GiB of addresses: restart the member",
 				      (unsigned int)(VIEW_SPAN_BYTES >> 30));
@@ -66,6 +85,37 @@ int weft__region_grow(struct region *region, size_t len_bytes)
 				      "the store cannot grow to %zu bytes: %m; give the member more memory", len_bytes);
 	region->usable_bytes = len_bytes;
 	return 0;
+}
+
+/* Aligned, as huge pages need it. */
+static void *map_file(int fd, int protection)
+{
+	char *room = mmap(NULL, VIEW_SPAN_BYTES + HUGE_BYTES, PROT_NONE, ANONYMOUS, -1, 0), *base;
+	size_t skip_bytes = -(uintptr_t)room & (HUGE_BYTES - 1);
+
+	if (room == MAP_FAILED)
+		return MAP_FAILED;
+	base = mmap(room + skip_bytes, VIEW_SPAN_BYTES, protection, MAP_SHARED | MAP_FIXED, fd, 0);
+	if (base == MAP_FAILED) {
+		munmap(room, VIEW_SPAN_BYTES + HUGE_BYTES);
+		return MAP_FAILED;
+	}
+	if (skip_bytes)
+		munmap(room, skip_bytes);
+	munmap(base + VIEW_SPAN_BYTES, HUGE_BYTES - skip_bytes);
+	(void)madvise(base, VIEW_SPAN_BYTES, MADV_DONTDUMP);
+	return base;
+}
+
+void *weft__region_map(int fd, int protection)
+{
+	void *base = fd < 0 ? mmap(NULL, VIEW_SPAN_BYTES, protection, ANONYMOUS, -1, 0) : map_file(fd, protection);
+
+	if (base != MAP_FAILED)
+		return base;
+	weft_set_error(WEFT_ENOMEM, "cannot reserve %u GiB of addresses for the store: %m; see ulimit -v and -l",
+		       (unsigned int)(VIEW_SPAN_BYTES >> 30));
+	return NULL;
 }
 
 static int open_file(void)
@@ -79,8 +129,7 @@ static int open_file(void)
 
 static int share(const struct region *region)
 {
-	/* A core dump would fill its holes, and a child could write it. */
-	(void)madvise(region->base, VIEW_SPAN_BYTES, MADV_DONTDUMP);
+	/* A child could write it. */
 	(void)madvise(region->base, VIEW_SPAN_BYTES, MADV_DONTFORK);
 	if (fcntl(region->fd, F_ADD_SEALS, F_SEAL_FUTURE_WRITE | F_SEAL_SHRINK | F_SEAL_SEAL))
 		return weft_set_error(weft_error_from_errno(errno), "cannot seal the store: %m; Linux 5.1 is needed");
@@ -89,16 +138,14 @@ static int share(const struct region *region)
 
 int weft__region_open(struct region *region, bool shared)
 {
-	int flags = shared ? MAP_SHARED : MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
 	int rc;
 
 	*region = (struct region){.fd = shared ? open_file() : -1};
 	if (shared && region->fd < 0)
 		return weft_set_error(weft_error_from_errno(errno), "cannot make a memfd for the store: %m");
-	region->base = mmap(NULL, VIEW_SPAN_BYTES, PROT_READ | PROT_WRITE, flags, region->fd, 0);
-	if (region->base == MAP_FAILED) {
-		rc = weft_set_error(WEFT_ENOMEM, "cannot reserve %u GiB of addresses for the store: %m; see ulimit -v",
-				    (unsigned int)(VIEW_SPAN_BYTES >> 30));
+	region->base = weft__region_map(region->fd, PROT_READ | PROT_WRITE);
+	if (!region->base) {
+		rc = -WEFT_ENOMEM;
 		goto close_file;
 	}
 	rc = weft__region_grow(region, sizeof *region->head);

@@ -14,7 +14,11 @@ struct region {
 	};
 	size_t usable_bytes, file_bytes;
 	int fd; /* -1: it is not shared */
+	bool lacks_huge;
 };
+
+/* VIEW_SPAN_BYTES of a file, or with -1 of none; for readers too. NULL, with a sentence: -WEFT_ENOMEM. */
+void *weft__region_map(int fd, int protection);
 
 /* With a head. -WEFT_ENOMEM, -WEFT_EMFILE. */
 int weft__region_open(struct region *region, bool shared);

@@ -5,7 +5,7 @@
  */
 #include "view/view.h"
 
-#include "view/layout.h"
+#include "view/region.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -75,14 +75,11 @@ int weft__view_open(int fd, struct view **out)
 		rc = weft_set_error(weft_error_from_errno(errno), "cannot keep the member's view: %m");
 		goto free_view;
 	}
-	base = mmap(NULL, VIEW_SPAN_BYTES, PROT_READ, MAP_SHARED, fd, 0);
-	if (base == MAP_FAILED) {
-		rc = weft_set_error(WEFT_ENOMEM,
-				    "cannot reserve %u GiB of addresses for the member's view: %m; see ulimit -v",
-				    (unsigned int)(VIEW_SPAN_BYTES >> 30));
+	base = weft__region_map(fd, PROT_READ);
+	if (!base) {
+		rc = -WEFT_ENOMEM;
 		goto close_file;
 	}
-	(void)madvise(base, VIEW_SPAN_BYTES, MADV_DONTDUMP);
 	view->head = base;
 	rc = check_head(view);
 	if (rc)
