@@ -189,7 +189,9 @@ static int unpack(struct command *command, const uint8_t *data, size_t len_bytes
 		memcpy(&head, data, sizeof head);
 		command->member = head.member;
 		command->wall_ns = head.wall_ns;
-		*out = pb__command__unpack(&scratch->allocator, len_bytes - sizeof head, data + sizeof head);
+		*out = weft__plain_put_unpack(data + sizeof head, len_bytes - sizeof head, &command->state->plain_put);
+		if (!*out)
+			*out = pb__command__unpack(&scratch->allocator, len_bytes - sizeof head, data + sizeof head);
 	}
 	scratch->size_bytes += RESULT_ROOM_BYTES;
 	return 0;

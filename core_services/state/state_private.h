@@ -8,6 +8,7 @@
 #include "state/answers.h"
 #include "state/command.h"
 #include "state/lease.h"
+#include "state/plain_put.h"
 #include "state/state.h"
 #include "state/store_private.h"
 
@@ -37,6 +38,7 @@ struct state {
 	uint64_t snapshots; /* that have been begun */
 	struct saver *saver;
 	struct loader *loader;
+	struct plain_put plain_put;
 	struct store store;
 };
 

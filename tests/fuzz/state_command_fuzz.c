@@ -4,6 +4,7 @@
  */
 #include "commands.h"
 #include "fuzz.h"
+#include "state/plain_put.h"
 
 #include <stdlib.h>
 #include <weft/assert.h>
@@ -19,6 +20,21 @@ static void renew_twin(struct subject *s)
 	free(image.data);
 }
 
+static void compare_decoders(const uint8_t *data, size_t len_bytes)
+{
+	struct plain_put room;
+	const Pb__Command *ours = weft__plain_put_unpack(data, len_bytes, &room);
+	uint8_t packed[2][UINT8_MAX] = {{0}};
+	Pb__Command *theirs;
+
+	if (!ours)
+		return;
+	theirs = pb__command__unpack(NULL, len_bytes, data);
+	WEFT_ASSERT(theirs && pb__command__pack(ours, packed[0]) == pb__command__pack(theirs, packed[1]));
+	WEFT_ASSERT(!memcmp(packed[0], packed[1], sizeof *packed));
+	pb__command__free_unpacked(theirs, NULL);
+}
+
 static void apply_bytes(struct subject *s, const uint8_t *data, size_t len_bytes)
 {
 	size_t entry_bytes = sizeof(struct command_head) + len_bytes;
@@ -27,6 +43,7 @@ static void apply_bytes(struct subject *s, const uint8_t *data, size_t len_bytes
 	int rc;
 
 	memcpy(entry + sizeof(struct command_head), data, len_bytes);
+	compare_decoders(data, len_bytes);
 	rc = weft__state_apply(s->state, 1, entry, entry_bytes, 0, &result);
 	WEFT_ASSERT(!rc || rc == -WEFT_EVERSION);
 	if (!rc && s->twin) {
