@@ -63,6 +63,8 @@ int weft__replica_apply(struct replica *replica, const struct raft_entries *entr
 	int rc = 0;
 
 	for (uint32_t i = 0; rc == 0 && i < entries->count; i++, entry = weft__raft_entry_next(entry)) {
+		if (i % STATE_FORESEE_MAX == 0)
+			weft__state_foresee(replica->state, entry, entries->count - i);
 		replica->applied_term = entry->term;
 		if (entry->type == RAFT_ENTRY_COMMAND)
 			rc = apply_command(replica, entries->first_index + i, entry, now_ns);

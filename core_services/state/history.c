@@ -134,11 +134,13 @@ static inline __attribute__((always_inline)) void prefetch(const struct store *s
 	const struct history *history = &store->history;
 	const struct version *older;
 
-	if (history->swept + 2 * SWEEP_AHEAD >= history->committed)
+	if (history->swept + 3 * SWEEP_AHEAD >= history->committed)
 		return;
+	__builtin_prefetch(history_event(history, history->swept + 3 * SWEEP_AHEAD));
 	__builtin_prefetch(history_event(history, history->swept + 2 * SWEEP_AHEAD)->version);
 	older = store_older(store, history_event(history, history->swept + SWEEP_AHEAD)->version);
-	__builtin_prefetch(older);
+	if (older)
+		__builtin_prefetch((const uint64_t *)older - 1); /* the head of its block */
 }
 
 void weft__history_sweep(struct store *store)

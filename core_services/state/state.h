@@ -10,6 +10,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#define STATE_FORESEE_MAX 16u
+
+struct raft_entry;
 struct state;
 struct store;
 
@@ -21,8 +24,7 @@ struct command_head {
 };
 
 struct state_opts {
-	bool shared;          /* with a view that other processes can map */
-	uint64_t hash_key[2]; /* of its tables; no result depends on it */
+	bool shared; /* with a view that other processes can map */
 };
 
 /* An empty one. Gives. -WEFT_ENOMEM, -WEFT_EMFILE. */
@@ -49,6 +51,8 @@ struct state_result {
  */
 int weft__state_apply(struct state *state, uint64_t index, const void *data, size_t len_bytes, uint64_t now_ns,
 		      struct state_result *result);
+/* A hint, which changes nothing: so many entries are applied next. It looks at the first STATE_FORESEE_MAX. */
+void weft__state_foresee(const struct state *state, const struct raft_entry *entry, size_t count);
 uint64_t weft__state_revision(const struct state *state);
 
 /* A snapshot is of the state as it is at its beginning, and is taken in pieces between further commands. -WEFT_ENOMEM. */

@@ -58,6 +58,29 @@ struct version *weft__trie_find(struct trie trie, struct key key)
 	return edge && !key_compare(version_key(target(trie, edge)), key) ? target(trie, edge) : NULL;
 }
 
+void weft__trie_prefetch(struct trie trie, const struct key *keys, size_t count)
+{
+	const _Atomic uint64_t *slots[TRIE_PREFETCH_MAX];
+
+	for (size_t i = 0; i < count; i++)
+		slots[i] = trie.root;
+	for (size_t left = count; left;) {
+		for (size_t i = 0; i < count; i++) {
+			uint64_t edge = slots[i] ? get(slots[i]) : 0;
+
+			if (is_branch(edge)) {
+				slots[i] = slot_toward(trie, edge, keys[i]);
+				__builtin_prefetch((const void *)slots[i]);
+			} else if (slots[i]) {
+				__builtin_prefetch(target(trie, edge));
+				__builtin_prefetch(target(trie, edge + 64));
+				slots[i] = NULL;
+				left--;
+			}
+		}
+	}
+}
+
 /* Of a trie that is not empty: a key that shares as long a beginning with this one as any. */
 static struct key nearest(struct trie trie, struct key key)
 {

@@ -8,6 +8,8 @@
 
 #include "view/heap.h"
 
+#define TRIE_PREFETCH_MAX 16u
+
 struct trie {
 	struct heap *heap;
 	_Atomic uint64_t *root;
@@ -17,6 +19,8 @@ struct trie {
 struct version *weft__trie_find(struct trie trie, struct key key);
 /* The first whose key begins with prefix and is greater than `after`. Tombstones that are not wanted cost nothing. */
 struct version *weft__trie_next(struct trie trie, struct key prefix, struct key after, bool tombstones);
+/* Brings the ways to these keys into the cache, a level of all at a time. */
+void weft__trie_prefetch(struct trie trie, const struct key *keys, size_t count);
 
 /* A live one, whose key is not there. Keeps. -WEFT_ENOMEM. */
 int weft__trie_insert(struct trie trie, const struct version *version);

@@ -176,6 +176,9 @@ static const struct version *go_back(struct view_read *read, uint64_t *edge, uin
 
 		if (!version)
 			break;
+		/* Key and value, so that memory is waited for once. */
+		__builtin_prefetch((const char *)version + 64);
+		__builtin_prefetch((const char *)version + 128);
 		*revision = LOAD_ONCE(version->revision);
 		if (*revision <= read->revision)
 			return version;

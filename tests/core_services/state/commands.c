@@ -5,6 +5,7 @@
 #include "commands.h"
 
 #include "config/key.h"
+#include "raft/entry.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -33,15 +34,18 @@ void subject_close(struct subject *subject)
 
 int apply(struct subject *subject, const Pb__Command *command)
 {
-	static uint8_t entry[2 << 20];
+	static struct raft_entry log[3 + RAFT_ENTRY_MAX_BYTES / sizeof(struct raft_entry)]; /* an empty one, and this */
+	uint8_t *entry = (uint8_t *)&log[2];
 	struct command_head head = {.member = subject->member, .wall_ns = subject->now_ns + 1000};
 	size_t len_bytes = sizeof head + pb__command__get_packed_size(command);
 	struct state_result result, echo;
 	int rc;
 
-	WEFT_ASSERT(len_bytes <= sizeof entry);
+	WEFT_ASSERT(len_bytes <= RAFT_ENTRY_MAX_BYTES);
 	memcpy(entry, &head, sizeof head);
 	pb__command__pack(command, entry + sizeof head);
+	log[1].len_bytes = (uint32_t)len_bytes;
+	weft__state_foresee(subject->state, log, 2);
 	rc = weft__state_apply(subject->state, 1, entry, len_bytes, subject->now_ns, &result);
 	if (rc)
 		return rc;

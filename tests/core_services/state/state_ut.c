@@ -183,6 +183,7 @@ static void values_transactions_and_leases_are_as_big_as_their_limits(void)
 	CU_ASSERT(!put_many(&s, "k", STORE_CHANGES_MAX, 0) && s.result->changes == STORE_CHANGES_MAX);
 	CU_ASSERT(submit(&s, CHANGE(DELETE_PREFIX(""))) == WEFT_EMSGSIZE);
 	CU_ASSERT(weft__store_usage(weft__state_store(s.state)).keys == STORE_CHANGES_MAX + 1);
+	CU_ASSERT(!submit(&s, CHANGE(PUT("k77", "1"))) && !submit(&s, CHANGE(PUT("z", "1"))));
 	CU_ASSERT(!put_many(&s, "k", STORE_OWNED_MAX, lease));
 	CU_ASSERT(submit(&s, CHANGE(PUT("b", "1", .lease = lease))) == WEFT_EQUOTA);
 	CU_ASSERT(!submit(&s, CHANGE(PUT("k1", "1", .lease = lease), DELETE("k0"), PUT("b", "1", .lease = lease))));
