@@ -5,6 +5,12 @@ add_executable(weft_floor_probe floor_probe.c)
 set_target_properties(weft_floor_probe PROPERTIES OUTPUT_NAME floor-probe)
 target_link_libraries(weft_floor_probe PRIVATE weft_floor PkgConfig::JANSSON)
 
+# It measures what is not exported, so it links as the tests do.
+if(BUILD_TESTING)
+  add_executable(state-cost state_cost.c)
+  target_link_libraries(state-cost PRIVATE weft_test_services weft_base Threads::Threads)
+endif()
+
 add_executable(crowd crowd.c)
 target_link_libraries(crowd PRIVATE weft::weft)
 
