@@ -24,6 +24,7 @@
 
 struct offer {
 	int door_fd, view_fd;
+	unsigned int door_index;
 	unsigned int rank; /* 0: there is no offer; then one that is not current, one that is, the leader */
 	uint64_t group;
 	char member[WEFT_NAME_MAX + 1], channel[WEFT_NAME_MAX + 1], zone[CLIENT_ZONE_MAX + 1];
@@ -52,7 +53,7 @@ struct line {
 	struct weft_fd_watch door;
 	struct weft_channel *channel;
 	struct weft_sender *sender;
-	unsigned int chunks_out;
+	unsigned int door_index, chunks_out;
 	int broken; /* why, or 0 */
 	char member[WEFT_NAME_MAX + 1];
 };

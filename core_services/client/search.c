@@ -58,7 +58,7 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 		return note(control, -WEFT_ECONNREFUSED, "member \"%s\" %s", out->member,
 			    welcome->group ? "is of another cluster with the same name" : "has not joined yet");
 	}
-	if (control->line && (!welcome->current || strcmp(control->line->member, out->member) == 0))
+	if (control->line && !welcome->current)
 		return false;
 	out->group = welcome->group;
 	out->rank = welcome->current ? RANK_CURRENT : RANK_STALE;
@@ -115,7 +115,9 @@ static void on_welcome(struct weft_fd_watch *knock, uint32_t events, void *user)
 {
 	struct weft_control *control = user;
 	struct search *search = &control->search;
-	struct offer offer = {.door_fd = knock->fd, .view_fd = -1};
+	struct offer offer = {.door_fd = knock->fd,
+			      .view_fd = -1,
+			      .door_index = (unsigned int)(knock - search->knocks)};
 
 	(void)events;
 	stop_waiting(control, knock);
@@ -140,6 +142,8 @@ static bool knock_at(struct weft_control *control, unsigned int index, int fd)
 	socklen_t len = weft__door_address(&control->doors, index, &address);
 	struct ucred who;
 
+	if (knock->ready || (control->line && control->line->door_index == index))
+		return false;
 	if (connect(fd, (struct sockaddr *)&address, len) < 0) {
 		if (errno != ENOENT && errno != ECONNREFUSED)
 			note(control, errno == EAGAIN ? -WEFT_EBUSY : -weft_error_from_errno(errno),
@@ -174,7 +178,7 @@ static void knock_everywhere(struct weft_control *control)
 	for (unsigned int i = 0; rc == 0 && i < weft__doors_count(&control->doors); i++) {
 		if (fd < 0 && (rc = weft__door_socket(&fd)) < 0)
 			note(control, rc, "%s", weft_last_error());
-		else if (!search->knocks[i].ready && knock_at(control, i, fd))
+		else if (knock_at(control, i, fd))
 			fd = -1;
 	}
 	if (fd >= 0)

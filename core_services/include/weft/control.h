@@ -10,7 +10,7 @@
  * A call named ..._async returns at once and never waits. If it returns 0, its callback comes exactly once, from a later turn of
  * the worker, with weft_last_error set if the status is an error. The other calls that have a deadline turn the worker until
  * they are done, and must not be made inside a callback. Deadlines are on weft_clock_real, or WEFT_NEVER, and are noticed
- * within 10 ms. Each call may end with
+ * within some 10 ms. Each call may end with
  *
  *   -WEFT_ETIMEDOUT   the deadline has passed; the last error says what was waited for. A change may still be made
  *   -WEFT_EEXPIRED    the session has ended. A change may have been made before that
