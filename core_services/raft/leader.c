@@ -134,6 +134,8 @@ static void beat(struct raft *raft)
 
 	if (!has_quorum(raft)) {
 		weft__raft_become_follower(raft, raft->term);
+		/* They may still hear us, and have been told to be quiet. */
+		weft__raft_ask_voters(raft);
 		return;
 	}
 	if (++leading->beats % (raft->timeout_beats / 2) == 0) {
