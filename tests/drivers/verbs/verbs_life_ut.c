@@ -64,8 +64,11 @@ static void send_half(struct weft_path *base)
 {
 	struct verbs_path *path = weft__verbs_path_of(base);
 	const struct ibv_mr *region = path->port->tx.region;
-	struct ibv_send_wr *request = weft__verbs_request(path, VERBS_REQUEST_SEND, VERBS_NO_SLOT, true);
+	struct ibv_send_wr *request;
 
+	/* Linux's software device takes no acknowledgement once it has failed, and tells nothing while it waits for one. */
+	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(path->posted == path->retired));
+	request = weft__verbs_request(path, VERBS_REQUEST_SEND, VERBS_NO_SLOT, true);
 	request->opcode = IBV_WR_SEND;
 	request->num_sge = 1;
 	*request->sg_list = (struct ibv_sge){(uintptr_t)region->addr + region->length - VERBS_PACKET_BYTES,
