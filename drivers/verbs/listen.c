@@ -14,15 +14,19 @@
 
 #define BACKLOG 64
 
-/* Binds the listener to a host; false: no RDMA device has that address. */
+/* Binds the listener to a host; false: see errno. */
 static bool bind_to(struct verbs_device *device, const union ip_sockaddr *at)
 {
+	int error;
+
 	if (rdma_create_id(device->channel, &device->listener, NULL, RDMA_PS_TCP))
 		return false;
-	if (rdma_bind_addr(device->listener, (struct sockaddr *)(uintptr_t)&at->any) == 0 && device->listener->verbs)
+	error = rdma_bind_addr(device->listener, (struct sockaddr *)(uintptr_t)&at->any) ? errno : 0;
+	if (!error && device->listener->verbs)
 		return true;
 	rdma_destroy_id(device->listener);
 	device->listener = NULL;
+	errno = error ? error : ENODEV;
 	return false;
 }
 
@@ -81,6 +85,9 @@ int weft__verbs_listen(struct verbs_device *device, const char *text)
 	if (any ? !bind_to_any(device, weft__ip_address_port(&wanted)) : !bind_to(device, &at)) {
 		if (errno == EADDRINUSE)
 			return weft_set_error(WEFT_EADDRINUSE, "verbs: %s is in use", text);
+		if (!any && errno != ENODEV && errno != EADDRNOTAVAIL)
+			return weft_set_error(WEFT_ENODEV, "verbs: the RDMA device at %s cannot be used: %s", text,
+					      strerror(errno));
 		return weft_set_error(WEFT_ENODEV,
 				      "verbs: no RDMA device has the address %s: `rdma link` lists devices with their "
 				      "network interfaces; a device of software is made by `rdma link add`",
