@@ -69,6 +69,8 @@ static void a_node_opens_with_peers_in_more_networks_than_it_can_have_rails(void
 		len += snprintf(peers + len, sizeof peers - (size_t)len, "%sp%d=verbs:10.80.%d.9:7000", i ? "," : "", i,
 				i);
 	}
+	snprintf(command, sizeof command, "rdma_await rxe0 10.80.%d.1", NETWORKS - 1);
+	CU_ASSERT_EQUAL_FATAL(system(command), 0);
 	node = open_node(NULL, peers);
 	CU_ASSERT_TRUE(is_at(node, 7, "verbs:10.80.7.1:"));
 	weft_node_close(&node);
@@ -119,7 +121,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(trust_is_what_the_option_says_or_else_the_environment),
 	};
 
-	if (system("ip addr add 10.78.0.1/24 dev v0 && ip addr add 10.79.0.1/24 dev v1"))
+	if (system("ip addr add 10.78.0.1/24 dev v0 && ip addr add 10.79.0.1/24 dev v1 && rdma_await rxe1 10.79.0.1"))
 		return 2;
 	return suite_main("routes over RDMA", cases, SUITE_COUNT(cases), argc, argv);
 }
