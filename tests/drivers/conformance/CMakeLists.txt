@@ -8,12 +8,11 @@ add_library(weft_test_side STATIC side.c)
 target_link_libraries(weft_test_side PUBLIC weft_base weft_test_support PkgConfig::CUNIT)
 target_include_directories(weft_test_side PUBLIC $<TARGET_PROPERTY:weft_drivers,INTERFACE_INCLUDE_DIRECTORIES>)
 
-set(WEFT_CONFORMANCE_SOURCES conformance_ut.c life.c frames.c loans.c limits.c processes.c threads.c)
-list(TRANSFORM WEFT_CONFORMANCE_SOURCES PREPEND "${CMAKE_CURRENT_SOURCE_DIR}/" OUTPUT_VARIABLE sources)
-set(WEFT_CONFORMANCE_SOURCES ${sources} CACHE INTERNAL "for the drivers of the fabric, too")
-add_executable(conformance_ut by_name.c ${sources})
-target_link_libraries(conformance_ut PRIVATE ${WEFT_TEST_LAYERS_drivers} weft_test_side weft_test_support PkgConfig::CUNIT
-                      Threads::Threads)
+# For the drivers of the fabric, too.
+add_library(weft_conformance OBJECT conformance_ut.c life.c frames.c loans.c limits.c processes.c threads.c)
+target_link_libraries(weft_conformance PUBLIC weft_test_side Threads::Threads)
+add_executable(conformance_ut by_name.c)
+target_link_libraries(conformance_ut PRIVATE ${WEFT_TEST_LAYERS_drivers} weft_conformance)
 # The program is the library, for modules that it loads.
 set_target_properties(conformance_ut PROPERTIES ENABLE_EXPORTS ON)
 foreach(driver ${WEFT_CONFORMING_DRIVERS})

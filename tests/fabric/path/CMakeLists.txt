@@ -8,7 +8,7 @@ foreach(name recovery_ut recovery_time_ut)
   weft_unit_test(${name} fabric SOURCES sender.c)
   target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 endforeach()
-weft_unit_test(recovery_model_ut fabric SOURCES channel.c)
+weft_unit_test(recovery_model_ut fabric SOURCES channel.c LABELS sequential)
 target_include_directories(recovery_model_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 
 add_library(weft_test_members STATIC with_members.c ../../drivers/member/hub.c)
@@ -16,9 +16,8 @@ target_link_libraries(weft_test_members PUBLIC weft_test_side)
 target_include_directories(weft_test_members PUBLIC ../../drivers/member PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 
 # The conformance suite of drivers, over networks.
-add_executable(path_conformance_ut by_net.c ${WEFT_CONFORMANCE_SOURCES})
-target_link_libraries(path_conformance_ut PRIVATE ${WEFT_TEST_LAYERS_fabric} weft_test_members weft_test_support PkgConfig::CUNIT
-                      Threads::Threads)
+add_executable(path_conformance_ut by_net.c)
+target_link_libraries(path_conformance_ut PRIVATE ${WEFT_TEST_LAYERS_fabric} weft_conformance weft_test_members)
 target_include_directories(path_conformance_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
 foreach(net udp member)
   add_test(NAME path_conformance_${net} COMMAND path_conformance_ut ${net})
@@ -34,40 +33,30 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_TEST_ADDRESSES=10.9.0.1:0,10.9.0.2:0,10.9.0.3:0;WEFT_TEST_NOBODY=10.9.0.4:1")
 endif()
 
-weft_unit_test(lossy_ut fabric SOURCES simulated.c LABELS sequential)
-target_link_libraries(lossy_ut PRIVATE weft_test_side)
-target_include_directories(lossy_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
-
-foreach(name mtu_ut short_packets_ut)
-  weft_unit_test(${name} fabric SOURCES simulated.c)
-  target_link_libraries(${name} PRIVATE weft_test_side)
-  target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
-endforeach()
-
 weft_unit_test(round_trip_ut fabric)
 target_link_libraries(round_trip_ut PRIVATE weft_test_side)
-target_include_directories(round_trip_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
-
-weft_unit_test(urgent_ut fabric SOURCES simulated.c LABELS once)
-target_link_libraries(urgent_ut PRIVATE weft_test_side)
-target_include_directories(urgent_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
-
 weft_unit_test(leaf_urgent_ut fabric LABELS once)
 target_link_libraries(leaf_urgent_ut PRIVATE weft_test_members)
-target_include_directories(leaf_urgent_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
-
-# Figures in virtual time, which are the same however it was compiled.
-weft_unit_test(idle_paths_ut fabric SOURCES simulated.c LABELS once)
-target_link_libraries(idle_paths_ut PRIVATE weft_test_side)
-target_include_directories(idle_paths_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
-weft_unit_test(incast_ut fabric SOURCES simulated.c LABELS once)
-set_tests_properties(incast_ut PROPERTIES COST 25)
-target_link_libraries(incast_ut PRIVATE weft_test_side)
-target_include_directories(incast_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
-
-# What strangers may do who keep to no rule.
-foreach(name accepted_ut budget_ut grants_ut hostile_peer_ut path_names_ut path_shares_ut room_ut stalls_ut stopped_ut versions_ut)
-  weft_unit_test(${name} fabric SOURCES stranger.c simulated.c)
-  target_link_libraries(${name} PRIVATE weft_test_side)
+foreach(name round_trip_ut leaf_urgent_ut)
   target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
 endforeach()
+
+# On a simulated network, which has one thread.
+add_library(weft_test_simulated STATIC simulated.c stranger.c)
+target_link_libraries(weft_test_simulated PUBLIC weft_fabric weft_test_side)
+target_include_directories(weft_test_simulated PUBLIC "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
+function(weft_simulated_tests label)
+  foreach(name ${ARGN})
+    weft_unit_test(${name} fabric LABELS ${label})
+    target_link_libraries(${name} PRIVATE weft_test_simulated)
+  endforeach()
+endfunction()
+weft_simulated_tests(sequential lossy_ut mtu_ut short_packets_ut)
+
+# Figures in virtual time, which are the same however it was compiled.
+weft_simulated_tests(once idle_paths_ut incast_ut urgent_ut)
+set_tests_properties(incast_ut PROPERTIES COST 25)
+
+# What strangers may do who keep to no rule.
+weft_simulated_tests(sequential accepted_ut budget_ut grants_ut hostile_peer_ut path_names_ut path_shares_ut room_ut stalls_ut
+                     stopped_ut versions_ut)
