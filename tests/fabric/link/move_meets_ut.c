@@ -140,7 +140,7 @@ static void a_channel_is_closed_while_the_path_breaks(void)
 		CU_ASSERT_TRUE(MOVING_UNTIL(&both, ended == sent));
 		CU_ASSERT_TRUE(delivered <= others);
 		CU_ASSERT_EQUAL(both.lost, 0);
-		moving_close(&both);
+		moving_close_quickly(&both);
 	}
 }
 

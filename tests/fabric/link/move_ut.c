@@ -46,7 +46,7 @@ static void a_link_breaks_wherever_it_may(void)
 		snprintf(faults, sizeof faults, "cut=%u", cut * 3);
 		open_both(faults);
 		moving_send_all(&both, 120);
-		moving_close(&both);
+		moving_close_quickly(&both);
 	}
 }
 

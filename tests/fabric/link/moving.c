@@ -148,6 +148,13 @@ void moving_close_near(struct moving *moving)
 	weft_worker_take(moving->far_worker);
 }
 
+void moving_close_quickly(struct moving *moving)
+{
+	weft_sender_close(&moving->sender);
+	moving_close_near(moving);
+	moving_close(moving);
+}
+
 /* ---- messages ---- */
 
 size_t moving_length_of(uint32_t number)

@@ -39,6 +39,8 @@ void moving_connect(struct moving *moving);
 void moving_close(struct moving *moving);
 /* Closes near while far goes on, in a thread. */
 void moving_close_near(struct moving *moving);
+/* As moving_close, where near waits in vain for an answer to its farewell; here it gets one. */
+void moving_close_quickly(struct moving *moving);
 void moving_turn(struct moving *moving);
 
 size_t moving_length_of(uint32_t number);
