@@ -1,9 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 # Fuzzers of everything that reads what others wrote. Each keeps the inputs that once mattered in corpus/NAME/, which
 # every build runs through again; the fuzz preset goes on from there with libFuzzer.
-set(WEFT_FUZZ_SECONDS 10 CACHE STRING "How long each fuzzer runs as a test of the fuzz preset")
-# What anybody on a network can reach runs three times as long.
+set(WEFT_FUZZ_SECONDS 10 CACHE STRING "In the fuzz preset each exposed fuzzer runs three times as long; the others share six times as much")
+# What anybody on a network can reach.
 set(exposed path path_packet ip_address dpdk_frame)
+file(GLOB sources *_fuzz.c)
+list(LENGTH sources count)
+list(LENGTH exposed exposed_count)
+math(EXPR share "6 * ${WEFT_FUZZ_SECONDS} / (${count} - ${exposed_count})")
+if(share EQUAL 0) # which libFuzzer takes for no limit
+  set(share 1)
+endif()
 add_custom_target(fuzzers)
 
 # weft_fuzzer(NAME LAYER [SOURCES file...]): a fuzzer from NAME_fuzz.c, which defines LLVMFuzzerTestOneInput.
@@ -13,9 +20,9 @@ function(weft_fuzzer name layer)
   add_executable(${name}_fuzz ${name}_fuzz.c ${arg_SOURCES})
   target_link_libraries(${name}_fuzz PRIVATE ${WEFT_TEST_LAYERS_${layer}} Threads::Threads)
   add_dependencies(fuzzers ${name}_fuzz)
-  set(seconds ${WEFT_FUZZ_SECONDS})
+  set(seconds ${share})
   if(name IN_LIST exposed)
-    math(EXPR seconds "3 * ${seconds}")
+    math(EXPR seconds "3 * ${WEFT_FUZZ_SECONDS}")
   endif()
   if(WEFT_FUZZ)
     target_link_options(${name}_fuzz PRIVATE -fsanitize=fuzzer)
