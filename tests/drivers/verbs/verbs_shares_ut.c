@@ -104,7 +104,8 @@ static void packets_that_wait_leave_receives_for_others(void)
 static void send_in_vain(void)
 {
 	static const char bytes[1000];
-	struct ibv_qp_attr attr = {.qp_state = IBV_QPS_RESET};
+	/* Not RESET: while a packet comes in, that ruins the software device of Linux 6.1 until the next boot. */
+	struct ibv_qp_attr attr = {.qp_state = IBV_QPS_ERR};
 
 	side_join(there, here);
 	CU_ASSERT_EQUAL_FATAL(ibv_modify_qp(weft__verbs_path_of(here->path)->qp, &attr, IBV_QP_STATE), 0);
