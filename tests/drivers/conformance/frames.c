@@ -231,7 +231,12 @@ static void held_back_frames_of_a_full_path_do_not_block_it(void)
 		number++;
 	there->on_frame = check_frame;
 	CU_ASSERT_TRUE(SIDES_UNTIL(there->got == number));
-	CU_ASSERT_EQUAL(send_number(here, WEFT_CLASS_NORMAL, number, 40, 0), 0);
+	/* Over a network, the word that there is room again may still be under way. */
+	if (side_driver->caps & WEFT_DRIVER_LOCAL) {
+		CU_ASSERT_EQUAL(send_number(here, WEFT_CLASS_NORMAL, number, 40, 0), 0);
+	} else {
+		CU_ASSERT_TRUE(SIDES_UNTIL(send_number(here, WEFT_CLASS_NORMAL, number, 40, 0) == 0));
+	}
 	CU_ASSERT_TRUE(SIDES_UNTIL(there->got == number + 1));
 	CU_ASSERT_EQUAL(there->wrong, 0);
 	part();
