@@ -19,9 +19,9 @@ static void drain(struct ibv_cq *queue)
 		;
 }
 
-static int stop(struct ud_port *port)
+static int stop(struct ud_port *port, enum ibv_qp_state state)
 {
-	struct ibv_qp_attr attr = {.qp_state = IBV_QPS_RESET};
+	struct ibv_qp_attr attr = {.qp_state = state};
 
 	if (ibv_modify_qp(port->qp, &attr, IBV_QP_STATE))
 		return weft__verbs_error("a queue pair cannot be stopped");
@@ -38,7 +38,7 @@ int weft__ud_port_start(struct ud_port *port)
 			   receive = {.qp_state = IBV_QPS_RTR}, send = {.qp_state = IBV_QPS_RTS};
 	uint16_t slots[UD_BURST];
 
-	if (stop(port) < 0)
+	if (stop(port, IBV_QPS_RESET) < 0)
 		return -WEFT_EIO;
 	if (ibv_modify_qp(port->qp, &init, IBV_QP_STATE | IBV_QP_PKEY_INDEX | IBV_QP_PORT | IBV_QP_QKEY))
 		return weft__verbs_error("a queue pair does not start");
@@ -186,7 +186,9 @@ void weft__ud_port_close(struct weft_net_port **out)
 		weft_worker_remove_fd(port->worker, &port->watch);
 	port->watched = false;
 	weft__ud_finish(port);
-	(void)stop(port); /* else it goes on to take packets that nobody looks at */
+	/* Else it goes on to take packets that nobody looks at. Not by a reset: while one comes in, that ruins the software
+	 * device of Linux 6.1 until the next boot. */
+	(void)stop(port, IBV_QPS_ERR);
 	weft__ud_routes_end(port);
 	*out = NULL;
 }
