@@ -57,6 +57,8 @@ static void submit(struct writer *writer)
 		int rc;
 
 		io_uring_prep_writev2(request, writer->file->fd, &writer->bytes, 1, writer->offset_bytes, RWF_DSYNC);
+		/* Tried at once, it would hold up the caller on a file system that ignores IOCB_NOWAIT. */
+		io_uring_sqe_set_flags(request, IOSQE_ASYNC);
 		rc = io_uring_submit(&writer->ring);
 		if (rc == 1)
 			return;
