@@ -21,6 +21,11 @@ struct search {
 	struct weft_instance *instance; /* the last that was looked at */
 	struct weft_picker *picker;
 	unsigned int count;
+	unsigned int finds;
+	struct {
+		unsigned int index;
+		struct view_item record;
+	} found[2];
 };
 
 static bool has_labels(const struct weft_instance *instance, const struct weft_filter *filter)
@@ -29,17 +34,27 @@ static bool has_labels(const struct weft_instance *instance, const struct weft_f
 	       weft__labels_include(instance->tags, filter->tags);
 }
 
-static bool find_record(struct search *search, unsigned int index, struct view_item *out)
+/* Of length 0 if there is none. A pick mostly ends with one of the last two that it has considered. */
+static const struct view_item *find_record(struct search *search, unsigned int index)
 {
-	return weft__view_find(search->read,
-			       weft__name_record_key(&search->name, search->candidates.roster.seats[index].token), out);
+	uint64_t token = search->candidates.roster.seats[index].token;
+	unsigned int slot = search->finds % 2;
+
+	for (unsigned int i = 0; i < 2 && i < search->finds; i++)
+		if (search->found[i].index == index)
+			return &search->found[i].record;
+	search->finds++;
+	search->found[slot].index = index;
+	if (!weft__view_find(search->read, weft__name_record_key(&search->name, token), &search->found[slot].record))
+		search->found[slot].record = (struct view_item){0};
+	return &search->found[slot].record;
 }
 
 static bool read_instance(struct search *search, unsigned int index)
 {
-	struct view_item item;
+	const struct view_item *record = find_record(search, index);
 
-	return find_record(search, index, &item) && weft__record_decode(item.value, item.len_bytes, search->instance);
+	return weft__record_decode(record->value, record->len_bytes, search->instance);
 }
 
 static bool seat_has_labels(unsigned int index, void *user)
@@ -51,11 +66,10 @@ static bool seat_has_labels(unsigned int index, void *user)
 
 static uint32_t seat_load(unsigned int index, void *user)
 {
-	struct view_item item;
+	const struct view_item *record = find_record(user, index);
+	const struct record_head *head = record->value;
 
-	if (!find_record(user, index, &item) || item.len_bytes < sizeof(struct record_head))
-		return UINT32_MAX;
-	return ((const struct record_head *)item.value)->load;
+	return record->len_bytes < sizeof *head ? UINT32_MAX : head->load;
 }
 
 static int search_begin(struct search *search, const char *name, const struct weft_filter *filter,
@@ -78,6 +92,7 @@ static void read_roster(struct search *search, struct view_read *read)
 	bool found = weft__view_find(read, name_roster_key(&search->name), &item);
 
 	search->read = read;
+	search->finds = 0;
 	search->candidates.roster = found ? roster_of(item.value, item.len_bytes) : (struct roster){0};
 }
 
