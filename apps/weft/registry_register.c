@@ -59,6 +59,25 @@ static void confirm(struct weft_timer *timer, void *user)
 	weft_timer_set(worker, timer, weft_worker_now(worker) + wrapper->args->doubt_ns / CONFIRMATIONS);
 }
 
+/* The answer to the registration may have been under way for long. */
+static int confirm_first(struct wrapper *wrapper)
+{
+	struct cluster *cluster = &wrapper->args->cluster;
+	uint64_t deadline_ns = cluster_deadline(cluster);
+
+	while (!is_confirmed(wrapper)) {
+		int rc = weft_control_sync(cluster->control, deadline_ns);
+
+		if (rc < 0)
+			return rc;
+		if (wrapper->lost || weft_clock_now(weft_clock_real()) > deadline_ns)
+			return weft_set_error(WEFT_ECONFLICT, "%s is lost before the command has started",
+					      wrapper->instance.name);
+	}
+	job_reassure(&wrapper->job);
+	return 0;
+}
+
 static int supervise(struct wrapper *wrapper)
 {
 	struct weft_worker *worker = weft_control_worker(wrapper->args->cluster.control);
@@ -100,10 +119,10 @@ static int register_and_run(struct wrapper *wrapper)
 	args->registration.user = wrapper;
 	rc = weft_registry_register(args->cluster.control, args->name, &args->registration,
 				    is_patient ? WEFT_NEVER : cluster_deadline(&args->cluster), &wrapper->instance);
+	if (rc == 0 && wrapper->instance.unique)
+		rc = confirm_first(wrapper);
 	if (rc < 0)
 		return rc;
-	if (wrapper->instance.unique)
-		job_reassure(&wrapper->job);
 	if (args->cluster.json)
 		print_instance(&wrapper->instance, true);
 	fflush(stdout);
