@@ -7,6 +7,8 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
@@ -26,26 +28,26 @@ static const char *const phase_texts[] = {
 
 /* ---- signals: by a handler, so that the second one ends even a runner that is stuck ---- */
 
-static volatile sig_atomic_t stop_wanted, reload_wanted;
-static struct weft_worker *_Atomic to_wake;
+static _Atomic bool stop_wanted, reload_wanted;
+static struct weft_fd_watch signals; /* an eventfd, which wakes the runner; open until the process ends */
 
 static void on_signal(int number)
 {
-	struct weft_worker *worker = atomic_load_explicit(&to_wake, memory_order_relaxed);
-
 	if (number == SIGHUP)
-		reload_wanted = 1;
-	else if (stop_wanted++)
+		atomic_store_explicit(&reload_wanted, true, memory_order_relaxed);
+	else if (atomic_exchange_explicit(&stop_wanted, true, memory_order_relaxed))
 		_exit(128 + number);
-	if (worker)
-		weft_worker_stop(worker);
+	eventfd_write(signals.fd, 1);
 }
 
-static void prepare_process(void)
+static int prepare_process(void)
 {
 	struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
 	struct rlimit files;
 
+	signals.fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	if (signals.fd < 0)
+		return weft_set_error(WEFT_EMFILE, "no descriptor for signals");
 	sigfillset(&action.sa_mask);
 	sigaction(SIGHUP, &action, NULL);
 	sigaction(SIGINT, &action, NULL);
@@ -57,9 +59,10 @@ static void prepare_process(void)
 		files.rlim_cur = files.rlim_max;
 		setrlimit(RLIMIT_NOFILE, &files);
 	}
+	return 0;
 }
 
-/* ---- what it does between turns ---- */
+/* ---- what it does beside the member ---- */
 
 /* All that there is to say, each time: so it does not matter which one was lost. */
 static void report(struct weft_timer *timer, void *user)
@@ -91,7 +94,6 @@ static void reload(struct daemon *daemon)
 {
 	struct timespec now;
 
-	reload_wanted = 0;
 	clock_gettime(CLOCK_MONOTONIC, &now);
 	if (daemon->is_ready)
 		notify(&daemon->notifier, "RELOADING=1\nMONOTONIC_USEC=%" PRId64 "\n",
@@ -100,28 +102,40 @@ static void reload(struct daemon *daemon)
 	report(&daemon->report, daemon);
 }
 
+static void follow_signals(struct weft_fd_watch *watch, uint32_t events, void *user)
+{
+	struct daemon *daemon = user;
+	eventfd_t count;
+
+	(void)events;
+	eventfd_read(watch->fd, &count);
+	if (atomic_load_explicit(&stop_wanted, memory_order_relaxed))
+		weft_member_drain(daemon->member);
+	else if (atomic_exchange_explicit(&reload_wanted, false, memory_order_relaxed))
+		reload(daemon);
+}
+
 static int serve(struct daemon *daemon)
 {
 	struct weft_worker *worker = weft_member_worker(daemon->member);
-	bool drains = false;
+	int rc;
 
-	atomic_store_explicit(&to_wake, worker, memory_order_relaxed);
+	signals.events = EPOLLIN;
+	signals.ready = follow_signals;
+	signals.user = daemon;
+	signals.lazy = true;
+	rc = weft_worker_add_fd(worker, &signals);
+	if (rc < 0)
+		return rc;
 	weft_timer_init(&daemon->report, report, daemon);
 	enter_phase(daemon);
 	while (daemon->phase < WEFT_MEMBER_DRAINED) {
-		if (stop_wanted && !drains) {
-			drains = true;
-			weft_member_drain(daemon->member);
-		} else if (reload_wanted && !drains) {
-			reload(daemon);
-		} else {
-			weft_worker_turn(worker, UINT64_MAX);
-		}
+		weft_worker_turn(worker, WEFT_NEVER);
 		if (weft_member_phase(daemon->member) != daemon->phase)
 			enter_phase(daemon);
 	}
 	weft_timer_cancel(worker, &daemon->report);
-	atomic_store_explicit(&to_wake, NULL, memory_order_relaxed);
+	weft_worker_remove_fd(worker, &signals);
 	if (daemon->phase == WEFT_MEMBER_FAILED)
 		return weft_set_error(WEFT_EIO, "the member cannot go on: the log says why");
 	return 0;
@@ -175,7 +189,8 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	struct daemon daemon = {.origins = origins, .setup = setup, .remark = ""};
 	int rc = notifier_init(&daemon.notifier);
 
-	prepare_process();
+	if (rc == 0)
+		rc = prepare_process();
 	weft_log_set_sink(weft_log_to_stderr, (enum weft_log_level)setup->settings->of[SETTING_LOG].number, NULL);
 	notify(&daemon.notifier, "STATUS=reading what it remembers\n");
 	if (rc == 0)

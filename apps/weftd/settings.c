@@ -58,10 +58,13 @@ static int read_choice(const struct setting_info *info, const char *text, uint64
 
 int settings_blame(const struct settings *settings, enum setting_id id, int error)
 {
+	const char *key = setting_table[id].key;
 	char why[512];
 
 	snprintf(why, sizeof why, "%s", weft_last_error());
-	return weft_set_error(error, "%s: %s: %s", settings->of[id].origin, setting_table[id].key, why);
+	if (strncmp(why, key, strlen(key)) == 0)
+		return weft_set_error(error, "%s: %s", settings->of[id].origin, why);
+	return weft_set_error(error, "%s: %s: %s", settings->of[id].origin, key, why);
 }
 
 int settings_set(struct settings *settings, enum setting_id id, const char *text, const char *origin)

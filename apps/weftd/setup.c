@@ -118,7 +118,6 @@ static int fill_node(struct setup *setup)
 	node->name = of[SETTING_NAME].text;
 	node->idle = (enum weft_idle)of[SETTING_CONTROL_IDLE].number;
 	node->memory_max_bytes = of[SETTING_MEMORY].number;
-	node->links_max = (unsigned int)of[SETTING_LINKS].number;
 	node->runtime_dir = or_empty(of[SETTING_RUNTIME_DIR].text);
 	node->listen = or_empty(of[SETTING_LISTEN].text);
 	node->security = or_empty(of[SETTING_SECURITY].text);
