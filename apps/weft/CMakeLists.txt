@@ -11,6 +11,7 @@ target_sources(weft_cli PRIVATE cluster.c raft.c raft_inspect.c raft_recover.c r
 target_sources(weft_cli PRIVATE config.c config_files.c config_history.c config_input.c config_print.c config_read.c
                config_show.c config_txn.c config_write.c)
 target_sources(weft_cli PRIVATE job.c registry.c registry_ask.c registry_print.c registry_register.c)
+target_sources(weft_cli PRIVATE up.c up_members.c)
 # Installed, it finds the library beside it, wherever the prefix is.
 file(RELATIVE_PATH weft_bin_to_lib "/${CMAKE_INSTALL_BINDIR}" "/${CMAKE_INSTALL_LIBDIR}")
 set_target_properties(weft_cli PROPERTIES OUTPUT_NAME weft INSTALL_RPATH "\$ORIGIN/${weft_bin_to_lib}")

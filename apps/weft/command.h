@@ -25,6 +25,7 @@ int command_recv(int argc, char **argv);
 int command_registry(int argc, char **argv);
 int command_config(int argc, char **argv);
 int command_share(int argc, char **argv);
+int command_up(int argc, char **argv);
 int command_perf(int argc, char **argv);
 int command_raft(int argc, char **argv);
 

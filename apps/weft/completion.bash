@@ -85,6 +85,7 @@ _weft_options()
 	config-show) echo "--config= --origin --json --help" ;;
 	config-*) _weft_config_options "${1#config-}" ;;
 	share) echo "--name= --security= --cores= --spin --help" ;;
+	up) echo "--members= --data-dir= --cluster= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --json --help" ;;
 	status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
@@ -113,6 +114,8 @@ _weft_value()
 	perf--cores | perf-c) words=$(_weft_core_pairs) ;;
 	info--workers | info-w | doctor--workers | doctor-w) words="1 2 4 8" ;;
 	info--cores | info-c | doctor--cores | doctor-c | share--cores | share-c) words="0 0-1 package:0 core:0 numa:0" ;;
+	up--members | up-m) words="1 3 5 7" ;;
+	up--data-dir | up-d) _weft_files -d "$word" ;;
 	info--xml | info-x | doctor--xml | doctor-x) _weft_files -f "$word" ;;
 	config-*--file | config-*-f | config-*--schema | config-*-S | config-show--config | config-show-c) _weft_files -f "$word" ;;
 	config-*--read | config-*-R) words="linearizable local stale" ;;
@@ -136,7 +139,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf status config registry raft help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf up status config registry raft help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

@@ -20,6 +20,7 @@ static const struct command commands[] = {
 	{"send", "stream standard input to a process that receives by name", command_send},
 	{"recv", "receive a stream by name, to standard output", command_recv},
 	{"share", "let the other processes of this machine use one network", command_share},
+	{"up", "run a cluster on this machine, for trying things out", command_up},
 	{"perf", "measure latency, rate, bandwidth and requests beside the machine's limit", command_perf},
 	{"config", "read, change and watch the cluster's configuration", command_config},
 	{"registry", "find services by name, or run a command under one", command_registry},

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The members of `weft up`: child processes, to which the command is what systemd would be.
+ */
+#ifndef UP_H
+#define UP_H
+
+#include <sys/types.h>
+#include <weft/node.h>
+
+#define UP_MEMBERS_MAX 16u
+#define UP_OPTIONS_MAX 64
+
+struct up_member {
+	char name[WEFT_NAME_MAX + 1];
+	pid_t pid; /* 0: it does not run */
+	bool is_ready;
+};
+
+struct up {
+	const char *cluster, *data_dir;
+	const char *options[UP_OPTIONS_MAX]; /* for weftd */
+	unsigned int count, option_count;
+	bool json;
+	int notify_fd;
+	struct up_member members[UP_MEMBERS_MAX];
+};
+
+/* After an error some may run. */
+int up_start(struct up *up);
+/* Reads notify_fd, and notes who is ready. */
+void up_listen(struct up *up);
+/* NULL: it is none. */
+struct up_member *up_member_of(struct up *up, pid_t pid);
+
+#endif
