@@ -87,3 +87,16 @@ kill_member()
 	{ kill -KILL "${member_pid[$1]}" && wait "${member_pid[$1]}"; } 2>/dev/null
 	return 0
 }
+
+# elsewhere MACHINE COMMAND...: where others are met over a network only.
+elsewhere()
+{
+	[ -d "$scratch/run-$1" ] || mkdir -m 700 "$scratch/run-$1"
+	WEFT_RUNTIME_DIR=$scratch/run-$1 "${@:2}"
+}
+
+# An address on which this test has all ports to itself.
+own_loopback()
+{
+	echo "127.$(($$ / 65536 + 1)).$(($$ / 256 % 256)).$(($$ % 256))"
+}

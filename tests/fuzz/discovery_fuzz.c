@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Any bytes as sources, as a message of the DNS, and as an answer of etcd; and any name comes back from etcd as it was sent.
+ */
+#include "discovery/dns_answer.h"
+#include "discovery/etcd_json.h"
+#include "fuzz.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <weft/assert.h>
+
+static struct weft__seeds seeds;
+
+static void read_answer(json_t *answer, const char *folder)
+{
+	seeds.count = 0;
+	(void)weft__etcd_number(json_object_get(answer, "result"), "TTL");
+	weft__etcd_seeds(answer, folder, "", &seeds);
+	json_decref(answer);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
+{
+	char *text = strndup(len_bytes ? (const char *)data : "", len_bytes);
+
+	WEFT_ASSERT(weft__dns_answer_ttl(data, len_bytes) <= INT32_MAX);
+	(void)weft_discovery_check(text);
+	read_answer(json_loads(text, 0, NULL), "/weft/weft/");
+	if (strlen(text) < WEFT__ETCD_KEY_BYTES) {
+		read_answer(json_pack("{s[{so}]}", "kvs", "key", weft__etcd_bytes(text)), "");
+		WEFT_ASSERT(seeds.count == weft__seed_is_plain(text));
+		WEFT_ASSERT(!seeds.count || strcmp(seeds.texts[0], text) == 0);
+	}
+	free(text);
+	return 0;
+}

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Any text as the file of weftd, and what it sets as its options: they are refused with a sentence that begins with the file,
+ * or are within their limits.
+ */
+#include "fuzz.h"
+#include "setup.h"
+
+#include <string.h>
+#include <weft/assert.h>
+
+static void set_up(const struct settings *settings)
+{
+	struct origins origins = {0};
+	struct setup setup;
+
+	for (enum setting_id id = 0; id < SETTING_COUNT; id++) {
+		const struct setting_info *info = &setting_table[id];
+
+		WEFT_ASSERT(settings->of[id].number >= info->min &&
+			    (!info->max || settings->of[id].number <= info->max));
+		origins.options[id] = settings->of[id].text;
+	}
+	if (setup_init(&setup, &origins) == 0)
+		setup_fini(&setup);
+}
+
+void fuzz_text(const char *text, size_t len_bytes)
+{
+	struct settings *settings = NULL;
+
+	WEFT_ASSERT(settings_read(NULL, NULL, &settings) == 0);
+	if (settings_take_yaml(settings, "file", text, len_bytes) == 0)
+		set_up(settings);
+	else
+		WEFT_ASSERT(strncmp(weft_last_error(), "file", 4) == 0);
+	settings_free(&settings);
+}
