@@ -178,8 +178,7 @@ static void introduce(const struct daemon *daemon, const struct cores *cores)
 		 opts->cluster, *address ? address : "none", weft_cpuset_format(&cores->control, cpus, sizeof cpus));
 	if (!opts->data_dir && opts->role != WEFT_MEMBER_CLIENT)
 		weft_log(WEFT_LOG_WARN, "weftd", "no data_dir: this member forgets everything when it ends");
-	if (weft_member_phase(daemon->member) == WEFT_MEMBER_JOINING && opts->founders != 1 &&
-	    !daemon->setup->settings->of[SETTING_DISCOVERY].text)
+	if (weft_member_phase(daemon->member) == WEFT_MEMBER_JOINING && opts->founders != 1 && !opts->expects_seeds)
 		weft_log(WEFT_LOG_WARN, "weftd",
 			 "no discovery: it waits to be found; founders 1 would begin a cluster");
 }

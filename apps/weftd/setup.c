@@ -144,6 +144,7 @@ static void fill_member(struct weft_member_opts *member, enum setting_id id, con
 	case SETTING_ROLE:           member->role = (enum weft_member_role)setting->number; break;
 	case SETTING_ZONE:           member->zone = setting->text; break;
 	case SETTING_FOUNDERS:       member->founders = (unsigned int)setting->number; break;
+	case SETTING_DISCOVERY:      member->expects_seeds = setting->text; break;
 	case SETTING_ADVERTISE:      member->advertise = setting->text; break;
 	case SETTING_PROFILE:        member->profile = (enum weft_member_profile)setting->number; break;
 	case SETTING_VOTERS:         member->policy.voters = (unsigned int)setting->number; break;

@@ -85,7 +85,8 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 		weft__seeds_rest(&joining->seeds);
 		return;
 	}
-	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers);
+	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers) &&
+		    (joining->seeds.count || !replica->opts.expects_seeds);
 	if (!replica->raft && weft__founding_tick(&joining->founding, now_ns) && now_ns >= joining->hold_ns &&
 	    (heard_all || now_ns > joining->began_ns + SEEDS_NS))
 		begin_cluster(replica);

@@ -53,6 +53,7 @@ struct weft_member_opts {
 	/* So many new members that find each other, and no cluster, begin one. More than half of all that have this set, or
 	 * there may be two. Default 0: it only joins */
 	unsigned int founders;
+	bool expects_seeds; /* they are being looked up, and may know of a cluster: a founder waits up to 2 s for the first */
 	uint64_t grace_ns; /* for which the sessions of a member's processes outlive it; default 5 s */
 	struct weft_member_policy policy;
 };
