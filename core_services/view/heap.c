@@ -132,7 +132,8 @@ static void count(_Atomic uint64_t *counter)
 	atomic_store_explicit(counter, atomic_load_explicit(counter, memory_order_relaxed) + 1, memory_order_release);
 }
 
-static void reclaim_first(struct heap *heap)
+/* With ThreadSanitizer, gcc refuses a fence that it has inlined. */
+static __attribute__((noinline)) void reclaim_first(struct heap *heap)
 {
 	uint32_t place = heap->quarantine.first;
 	const struct block *block = block_at(heap, place);

@@ -50,7 +50,8 @@ static uint64_t roll(uint64_t bound)
 static size_t make_paths(size_t count, const char *stem)
 {
 	for (const char *letter = "0abq"; *letter && strlen(stem) < 3; letter++) {
-		*stpcpy(paths[count], stem) = *letter;
+		memmove(paths[count], stem, strlen(stem));
+		paths[count][strlen(stem)] = *letter;
 		count = make_paths(count + 1, paths[count]);
 	}
 	return count;
