@@ -9,7 +9,7 @@ add_executable(weft_cli main.c arguments.c say.c info.c info_hardware.c info_sys
                perf_soak.c perf_move.c)
 target_sources(weft_cli PRIVATE cluster.c raft.c raft_inspect.c raft_recover.c raft_change.c status.c)
 target_sources(weft_cli PRIVATE config.c config_files.c config_history.c config_input.c config_print.c config_read.c
-               config_show.c config_txn.c config_write.c)
+               config_limits.c config_show.c config_txn.c config_write.c)
 target_sources(weft_cli PRIVATE job.c registry.c registry_ask.c registry_print.c registry_register.c)
 target_sources(weft_cli PRIVATE up.c up_members.c)
 # Installed, it finds the library beside it, wherever the prefix is.

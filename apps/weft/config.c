@@ -190,7 +190,7 @@ int command_config(int argc, char **argv)
 		{"validate", "check a YAML file against a schema", config_validate},
 		{"schema", "print or set what a namespace must be like", config_schema},
 		{"compact", "forget old history", config_compact},
-		{"limits", "set how much the cluster stores", config_limits},
+		{"limits", "show or set how much the cluster stores", config_limits},
 		{"show", "show the settings of weftd, and where each comes from", config_show},
 	};
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `weft config watch` and `history`; `compact` and `limits`, which say how much history there is.
+ * `weft config watch` and `history`.
  */
 #include "config.h"
 #include "stream.h"
@@ -165,74 +165,6 @@ int config_watch(int argc, char **argv)
 		.words_max = 1,
 		.run = watch,
 		.on_event = on_event,
-	};
-
-	return config_run(&verb, argc, argv);
-}
-
-static bool check_compact(const struct config *config)
-{
-	parse_unsigned("REVISION", config->words[0]);
-	return true;
-}
-
-static int compact(struct config *config)
-{
-	uint64_t revision = parse_unsigned("REVISION", config->words[0]);
-	int rc = weft_config_compact(config->cluster.control, revision, cluster_deadline(&config->cluster));
-
-	if (rc == 0 && config->cluster.json)
-		print_json_line(json_pack("{sI}", "compacted", (json_int_t)revision));
-	else if (rc == 0)
-		printf("the changes up to revision %" PRIu64 " are forgotten\n", revision);
-	return rc;
-}
-
-int config_compact(int argc, char **argv)
-{
-	static const struct config_verb verb = {
-		.usage = "REVISION",
-		.doc = "Forgets the changes of all namespaces up to and with REVISION. The values stay.",
-		.options = "",
-		.words_min = 1,
-		.words_max = 1,
-		.check = check_compact,
-		.run = compact,
-	};
-
-	return config_run(&verb, argc, argv);
-}
-
-static bool check_limits(const struct config *config)
-{
-	if (!config->quota_bytes && !config->history_bytes)
-		usage_error("it takes --quota, --keep, or both");
-	return true;
-}
-
-static json_t *limit_json(uint64_t bytes)
-{
-	return bytes ? json_integer((json_int_t)bytes) : NULL;
-}
-
-static int limits(struct config *config)
-{
-	int rc = weft_config_set_limits(config->cluster.control, config->quota_bytes, config->history_bytes,
-					cluster_deadline(&config->cluster));
-
-	if (rc == 0 && config->cluster.json)
-		print_json_line(json_pack("{so* so*}", "quota_bytes", limit_json(config->quota_bytes), "history_bytes",
-					  limit_json(config->history_bytes)));
-	return rc;
-}
-
-int config_limits(int argc, char **argv)
-{
-	static const struct config_verb verb = {
-		.doc = "Sets how much the cluster stores before it refuses more, and how much history it keeps.",
-		.options = "qk",
-		.check = check_limits,
-		.run = limits,
 	};
 
 	return config_run(&verb, argc, argv);
