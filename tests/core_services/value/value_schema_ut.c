@@ -64,7 +64,7 @@ static void a_slip_in_a_schema_is_an_error(void)
 {
 	static const char *const rows[][2] = {
 		{"integer", "properties/a: must be a rule"},
-		{"{type: integer, maxinum: 1}", "the nearest known one is 'maximum'"},
+		{"{type: integer, maxixum: 1}", "the nearest known one is 'maximum'"},
 		{"{type: int}", "a/type: must be integer, float"},
 		{"{type: [integer, 1]}", "a/type: must be"},
 		{"{minimum: 1}", "needs a type"},
