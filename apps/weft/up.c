@@ -80,7 +80,7 @@ static void print_up(const struct up *up, unsigned int took_ms)
 	printf("Cluster %s is up after %u ms, in %s:\n", up->cluster, took_ms, up->data_dir ? up->data_dir : "memory");
 	for (unsigned int i = 0; i < up->count; i++)
 		printf("  %s  pid %d\n", up->members[i].name, up->members[i].pid);
-	puts("\nIn another terminal:");
+	puts("\nTry, in another terminal:");
 	if (strcmp(up->cluster, "weft") != 0)
 		printf("  export WEFT_CLUSTER=%s\n", up->cluster);
 	if (getenv("WEFT_RUNTIME_DIR"))

@@ -26,6 +26,7 @@ set_tests_properties(config_command_test PROPERTIES TIMEOUT 300 LABELS "apps;onc
 
 add_test(NAME registry_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/registry_test")
 set_tests_properties(registry_test PROPERTIES TIMEOUT 300 LABELS "apps;once" ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
+
 # The daemon.
 add_executable(notified notified.c)
 foreach(name discovery_test up_test weftd_settings_test weftd_test)
