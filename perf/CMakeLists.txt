@@ -15,3 +15,4 @@ add_executable(crowd crowd.c)
 target_link_libraries(crowd PRIVATE weft::weft)
 
 add_subdirectory(peers)
+add_subdirectory(control)
