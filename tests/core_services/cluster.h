@@ -15,6 +15,7 @@ struct cluster {
 	/* Set before cluster_open, or before a cluster_start; 0 is the default of each. */
 	unsigned int count; /* founders */
 	bool durable;       /* else a member that starts again is a new one */
+	bool metal;
 	unsigned int voters, grace_ms, replace_ms, snapshot_bytes, role, priority;
 
 	char name[32];

@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A member in this process: what it refuses, and that it leaves nothing behind.
+ */
+#include "fault.h"
+#include "patience.h"
+#include "runner/runner.h"
+#include "suite.h"
+
+#include <CUnit/Basic.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+static struct weft_member_opts opts;
+static struct weft_node_opts node;
+static struct weft_member *member;
+
+#define TURN_UNTIL(condition) CU_ASSERT_FATAL(PATIENCE_UNTIL(weft_worker_poll(weft_member_worker(member)), condition))
+
+static void prepare(unsigned int founders)
+{
+	static char name[32];
+
+	snprintf(name, sizeof name, "alone-%d", (int)getpid());
+	weft_node_opts_init(&node, sizeof node);
+	weft_member_opts_init(&opts, sizeof opts);
+	opts.cluster = node.name = name;
+	node.pages = WEFT_PAGES_SMALL;
+	opts.node = &node;
+	opts.founders = founders;
+}
+
+static void wrong_options_and_seeds_are_named(void)
+{
+	prepare(1);
+	opts.policy.voters = 4;
+	CU_ASSERT(weft_member_open(&opts, &member) == -WEFT_EINVAL && strstr(weft_last_error(), "voters 4"));
+	prepare(1);
+	node.listen = "udp:127.0.0.1:0";
+	opts.advertise = "udp:127.0.0.1:0";
+	CU_ASSERT(weft_member_open(&opts, &member) == -WEFT_EINVAL && strstr(weft_last_error(), "advertise"));
+	opts.advertise = NULL;
+	CU_ASSERT_EQUAL_FATAL(weft_member_open(&opts, &member), 0);
+	CU_ASSERT_EQUAL(weft_member_seed(member, "no name"), -WEFT_EINVAL);
+	CU_ASSERT_EQUAL(weft_member_seed(member, "udp:10.0.0.1:7000"), -WEFT_EACCES);
+	weft_member_close(&member);
+}
+
+static void nothing_is_left_wherever_opening_fails(void)
+{
+	unsigned long kept = fault_count_kept();
+
+	prepare(1);
+	for (unsigned int skip = 0;; skip++) {
+		bool failed;
+		int rc;
+
+		fault_arm(skip);
+		rc = weft_member_open(&opts, &member);
+		failed = fault_disarm();
+		CU_ASSERT((rc == 0) == (member != NULL) && (failed || rc == 0));
+		weft_member_close(&member);
+		if (!failed)
+			break;
+	}
+	CU_ASSERT(fault_keeps_only(kept));
+}
+
+static void welcome_as(unsigned int version, unsigned int least)
+{
+	Pb__PeerMessage message = PB__PEER_MESSAGE__INIT;
+	Pb__Greeting greeting = PB__GREETING__INIT;
+	uint8_t packed[256];
+
+	greeting.id = message.group = 7;
+	greeting.welcome = greeting.is_answer = true;
+	message.version = version;
+	message.version_least = least;
+	message.cluster = (char *)opts.cluster;
+	message.greeting = &greeting;
+	weft__post_receive(&member->replica, PEER_TALK, "alone-other", packed,
+			   pb__peer_message__pack(&message, packed));
+}
+
+static void a_cluster_is_joined_only_if_its_version_fits(void)
+{
+	prepare(0);
+	CU_ASSERT_EQUAL_FATAL(weft_member_open(&opts, &member), 0);
+	welcome_as(RUNNER_VERSION + 1, RUNNER_VERSION + 1);
+	welcome_as(RUNNER_VERSION_LEAST - 1, 0);
+	CU_ASSERT_EQUAL(weft_member_phase(member), WEFT_MEMBER_JOINING);
+	CU_ASSERT_PTR_NOT_NULL(strstr(member->replica.joining.hindrance, "version"));
+	welcome_as(RUNNER_VERSION + 1, RUNNER_VERSION);
+	CU_ASSERT_EQUAL(weft_member_phase(member), WEFT_MEMBER_SEEKING);
+	weft_member_close(&member);
+}
+
+static void count_down(int status, const void *data, size_t len_bytes, void *waiting)
+{
+	(void)status;
+	(void)data;
+	(void)len_bytes;
+	--*(unsigned int *)waiting;
+}
+
+static void an_overloaded_member_refuses_more_and_still_answers_its_operator(void)
+{
+	unsigned int waiting = 1;
+	int rc;
+
+	prepare(1);
+	CU_ASSERT_EQUAL_FATAL(weft_member_open(&opts, &member), 0);
+	CU_ASSERT_EQUAL(weft__replica_barrier(&member->replica, NULL, NULL), -WEFT_EUNREACHABLE);
+	TURN_UNTIL(weft_member_phase(member) == WEFT_MEMBER_SERVING);
+	while ((rc = weft__replica_barrier(&member->replica, count_down, &waiting)) == 0)
+		waiting++;
+	CU_ASSERT(rc == -WEFT_EBUSY && strstr(weft_last_error(), "overloaded"));
+	CU_ASSERT_EQUAL(weft__replica_propose(&member->replica, "", 0, NULL, NULL), -WEFT_EBUSY);
+	CU_ASSERT_EQUAL(weft__replica_admin(&member->replica, "", 0, count_down, &waiting), 0);
+	TURN_UNTIL(!waiting);
+	waiting = 1;
+	CU_ASSERT_EQUAL(weft__replica_propose(&member->replica, "", 0, count_down, &waiting), 0);
+	weft_member_close(&member);
+	CU_ASSERT_EQUAL(waiting, 0);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(wrong_options_and_seeds_are_named),
+		SUITE_CASE(nothing_is_left_wherever_opening_fails),
+		SUITE_CASE(a_cluster_is_joined_only_if_its_version_fits),
+		SUITE_CASE(an_overloaded_member_refuses_more_and_still_answers_its_operator),
+	};
+
+	return suite_main("a member alone", cases, SUITE_COUNT(cases), argc, argv);
+}
