@@ -255,11 +255,14 @@ void weft__path_schedule(struct weft__path *path)
 }
 
 /* Whether the peer has been silent for so long, with us listening, that it is gone. */
-static bool is_dead(const struct weft__path *path, uint64_t now_ns)
+static bool is_dead(const struct weft__path *path, uint64_t now_ns, bool probe_is_due)
 {
 	uint64_t since_ns = later_of(later_of(path->heard_ns, path->asked_ns), weft__path_port(path)->awake_ns);
 
-	return path->recovery.probes >= DEAD_PROBES && now_ns - since_ns > DEAD_NS;
+	/* Each packet puts the next probe off: who keeps sending makes few, and its packets ask as well. */
+	if (path->recovery.flying_count > DEAD_PROBES && weft__path_port(path)->looked_ns > since_ns + DEAD_NS)
+		return true;
+	return probe_is_due && path->recovery.probes >= DEAD_PROBES && now_ns - since_ns > DEAD_NS;
 }
 
 /* When a ping is due. A net whose line is down may take no packet: then nothing flies, and no probe finds the peer gone. */
@@ -297,16 +300,16 @@ static void on_timer(struct weft_timer *timer, void *user)
 {
 	struct weft__path *path = user;
 	uint64_t now_ns = now_of(path), looked_ns = weft__path_port(path)->looked_ns;
+	bool is_due;
 
 	(void)timer;
 	weft__heard_see_to(weft__path_port(path));
-	if (now_ns >= weft__recovery_deadline(&path->recovery)) {
-		if (weft__recovery_due(&path->recovery, now_ns, looked_ns) == WEFT__DUE_PROBE)
-			weft__path_probe(path);
-		if (is_dead(path, now_ns)) {
-			give_up(path);
-			return;
-		}
+	is_due = now_ns >= weft__recovery_deadline(&path->recovery);
+	if (is_due && weft__recovery_due(&path->recovery, now_ns, looked_ns) == WEFT__DUE_PROBE)
+		weft__path_probe(path);
+	if (is_dead(path, now_ns, is_due)) {
+		give_up(path);
+		return;
 	}
 	if (now_ns >= path->recovery.mtu.due_ns)
 		weft__path_look_at_mtu(path);

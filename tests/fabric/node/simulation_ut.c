@@ -338,11 +338,27 @@ static void nodes_take_nothing_of_the_machine(void)
 	world_close();
 }
 
+static void steady_silence(void)
+{
+	cut("b", true);
+	for (unsigned int beat = 0; beat < 12; beat++) {
+		(void)weft_send(world.sender, "", 0);
+		run(350 * MS, NULL);
+	}
+	CU_ASSERT_EQUAL(world.lost, 1);
+}
+
+static void a_silent_peer_is_given_up_in_time_though_it_is_sent_heartbeats(void)
+{
+	with_seeds(steady_silence, NULL);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(messages_and_requests_outlive_loss_and_a_short_partition),
 		SUITE_CASE(a_long_partition_ends_requests_and_the_peer_is_found_when_it_heals),
+		SUITE_CASE(a_silent_peer_is_given_up_in_time_though_it_is_sent_heartbeats),
 		SUITE_CASE(a_link_resumes_by_another_host_and_comes_back),
 		SUITE_CASE(a_node_that_crashes_comes_again_as_another),
 		SUITE_CASE(a_deadline_is_on_the_virtual_clock),
