@@ -9,11 +9,13 @@
 #include <string.h>
 
 #define PASSED_A_LOOK 8u
+#define INSISTS_NS UINT64_C(500000000)
 
 struct weft__connecting {
 	struct weft_list link, in_names;
 	const struct weft__station *station; /* to compare with */
 	_Atomic bool ended;
+	uint64_t insists_ns; /* until then; 0: nobody has been refused for it */
 	char peer[2 * WEFT_NAME_MAX + 2];
 };
 
@@ -66,7 +68,16 @@ void weft__connecting_end(struct weft__connecting *connecting)
 		atomic_store_explicit(&connecting->ended, true, memory_order_release);
 }
 
-bool weft__connecting_to(struct weft__station *station, const char *peer)
+static bool insists(struct weft__connecting *connecting)
+{
+	uint64_t now_ns = weft_worker_renew_now(connecting->station->node->runner);
+
+	if (!connecting->insists_ns)
+		connecting->insists_ns = now_ns + INSISTS_NS;
+	return now_ns < connecting->insists_ns;
+}
+
+bool weft__connecting_to(struct weft__station *station, const char *peer, bool is_remote)
 {
 	struct weft_list *named;
 
@@ -75,10 +86,10 @@ bool weft__connecting_to(struct weft__station *station, const char *peer)
 		return false;
 	named = weft__names_list(&station->node->named_connecting, peer);
 	WEFT_LIST_FOR_EACH(at, named) {
-		const struct weft__connecting *connecting = WEFT_CONTAINER_OF(at, struct weft__connecting, in_names);
+		struct weft__connecting *connecting = WEFT_CONTAINER_OF(at, struct weft__connecting, in_names);
 
 		if (!has_ended(connecting) && connecting->station == station && strcmp(connecting->peer, peer) == 0)
-			return true;
+			return !is_remote || insists(connecting);
 	}
 	return false;
 }

@@ -17,8 +17,9 @@ struct weft__connecting;
 struct weft__connecting *weft__connecting_begin(struct weft__station *station, const char *peer);
 /* It has failed or ended; harmless with NULL. Thread: any, once. */
 void weft__connecting_end(struct weft__connecting *connecting);
-/* Whether the station has such a connection to that peer. */
-bool weft__connecting_to(struct weft__station *station, const char *peer);
+/* Whether the station has such a connection to that peer. One on another machine that still asks after half a second is not
+ * where that leads: it has moved, or started again. Then it counts no more. */
+bool weft__connecting_to(struct weft__station *station, const char *peer, bool is_remote);
 /* Frees what is left; the runner does not run any more. */
 void weft__connecting_drop(struct weft_node *node);
 

@@ -124,7 +124,8 @@ static int accept_path(void *device_user, const struct weft_peer_identity *peer,
 		rc = -WEFT_ENOENT;
 	} else if (hello.flags & WEFT__RESUMES) {
 		rc = 0; /* of a link that is counted already */
-	} else if (node->incarnation > peer->incarnation && weft__connecting_to(station, name)) {
+	} else if (node->incarnation > peer->incarnation &&
+		   weft__connecting_to(station, name, peer->uid == UINT32_MAX)) {
 		rc = -WEFT_EBUSY; /* ours will do for both */
 	} else if (!has_room(node, station, peer)) {
 		rc = -WEFT_ENOSPC;

@@ -99,7 +99,7 @@ static void check_home(void)
 	WEFT_ASSERT(!station->cookies_out && !station->stats.links);
 	weft_pool_describe(station->pool, &pool);
 	WEFT_ASSERT(!pool.out_count);
-	weft__connecting_to(fuzz.station, "nobody"); /* frees what has ended */
+	weft__connecting_to(fuzz.station, "nobody", false); /* frees what has ended */
 	WEFT_ASSERT(weft_list_empty(&node.connecting));
 }
 

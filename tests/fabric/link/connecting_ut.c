@@ -25,16 +25,16 @@ static void a_connection_is_known_from_its_beginning_to_its_end(void)
 	struct weft__connecting *first, *second;
 
 	weft_list_init(&node.connecting);
-	CU_ASSERT_FALSE(weft__connecting_to(&station, "peer"));
+	CU_ASSERT_FALSE(weft__connecting_to(&station, "peer", false));
 	first = weft__connecting_begin(&station, "peer");
 	second = weft__connecting_begin(&station, "peer/worker");
-	CU_ASSERT_TRUE(weft__connecting_to(&station, "peer"));
-	CU_ASSERT_FALSE(weft__connecting_to(&another, "peer"));
+	CU_ASSERT_TRUE(weft__connecting_to(&station, "peer", false));
+	CU_ASSERT_FALSE(weft__connecting_to(&another, "peer", false));
 	weft__connecting_end(first);
-	CU_ASSERT_FALSE(weft__connecting_to(&station, "peer"));
-	CU_ASSERT_TRUE(weft__connecting_to(&station, "peer/worker"));
+	CU_ASSERT_FALSE(weft__connecting_to(&station, "peer", false));
+	CU_ASSERT_TRUE(weft__connecting_to(&station, "peer/worker", false));
 	weft__connecting_end(second);
-	CU_ASSERT_FALSE(weft__connecting_to(&station, "peer/worker"));
+	CU_ASSERT_FALSE(weft__connecting_to(&station, "peer/worker", false));
 	CU_ASSERT_EQUAL(count_all(), 0);
 	weft__connecting_end(NULL);
 	weft__connecting_drop(&node);
@@ -51,15 +51,34 @@ static void those_that_have_ended_are_not_gathered(void)
 		weft__connecting_end(weft__connecting_begin(&station, "peer"));
 		CU_ASSERT_TRUE(count_all() <= 2);
 	}
-	CU_ASSERT_TRUE(weft__connecting_to(&station, "stays"));
+	CU_ASSERT_TRUE(weft__connecting_to(&station, "stays", false));
 	weft__connecting_end(stays);
 	weft__connecting_drop(&node);
 	CU_ASSERT_EQUAL(count_all(), 0);
 }
 
+static void a_peer_elsewhere_that_keeps_asking_is_let_in(void)
+{
+	struct weft_worker_opts opts;
+
+	weft_worker_opts_init(&opts, sizeof opts);
+	CU_ASSERT_FATAL(weft_clock_virtual_open(0, &opts.clock) == 0 && weft_worker_open(&opts, &node.runner) == 0);
+	weft_list_init(&node.connecting);
+	weft__connecting_begin(&station, "peer");
+	weft_clock_virtual_set(opts.clock, 1000000000);
+	CU_ASSERT_TRUE(weft__connecting_to(&station, "peer", true));
+	weft_clock_virtual_set(opts.clock, 2000000000);
+	CU_ASSERT_FALSE(weft__connecting_to(&station, "peer", true));
+	CU_ASSERT_TRUE(weft__connecting_to(&station, "peer", false));
+	weft__connecting_drop(&node);
+	weft_worker_close(&node.runner);
+	weft_clock_virtual_close(&opts.clock);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
+		SUITE_CASE(a_peer_elsewhere_that_keeps_asking_is_let_in),
 		SUITE_CASE(a_connection_is_known_from_its_beginning_to_its_end),
 		SUITE_CASE(those_that_have_ended_are_not_gathered),
 	};
