@@ -7,9 +7,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#define ASK_AGAIN_NS UINT64_C(3000000000)
+
 static void name_probe(unsigned int index, char name[WEFT_NAME_MAX + 1])
 {
-	snprintf(name, WEFT_NAME_MAX + 1, WEFT_SWITCH_ANYONE ".%u", index);
+	snprintf(name, WEFT_NAME_MAX + 1, WEFT_SWITCH_ANYONE "%u", index);
 }
 
 static int parse(const char *text, struct seed *seed)
@@ -72,6 +74,7 @@ static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
 	if (answered) {
 		snprintf(seed->name, sizeof seed->name, "%s", answered);
 		weft_sender_close(&seed->probe);
+		seed->again_ns = weft_worker_now(peers->worker) + ASK_AGAIN_NS;
 	}
 	if (strcmp(seed->name, weft_node_name(peers->node)) == 0)
 		return true;
@@ -80,7 +83,7 @@ static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
 		return peer->greeted_ns != 0;
 	if (peer && (answered || !seed->nameless))
 		weft__peer_locate(peer, seed->address);
-	else if (seed->nameless && !seed->probe)
+	else if (seed->nameless && !seed->probe && weft_worker_now(peers->worker) >= seed->again_ns)
 		ask_name(seed, peers, index);
 	return false;
 }

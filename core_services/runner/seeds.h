@@ -15,6 +15,7 @@ struct seeds {
 		char name[WEFT_NAME_MAX + 1], address[RAFT_ADDRESS_MAX + 1];
 		bool nameless; /* then `name` is who answered last */
 		struct weft_sender *probe;
+		uint64_t again_ns; /* when it is asked again, if that one is not reached */
 	} all[SEEDS_MAX];
 	unsigned int count, next;
 };
