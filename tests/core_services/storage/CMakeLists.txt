@@ -10,6 +10,8 @@ target_compile_definitions(storage_ut PRIVATE GOLDEN="${CMAKE_CURRENT_SOURCE_DIR
 weft_unit_test(storage_faults_ut core_services SOURCES story.c power_loss.c LABELS once)
 target_compile_definitions(storage_faults_ut PRIVATE FAULTY_DISK="$<TARGET_FILE:faulty_disk>")
 add_dependencies(storage_faults_ut faulty_disk)
+weft_unit_test(storage_recover_ut core_services SOURCES story.c LABELS once)
+target_link_libraries(storage_recover_ut PRIVATE weft_test_cluster)
 
 add_test(NAME storage_commands_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/commands_test")
 set_tests_properties(storage_commands_test PROPERTIES TIMEOUT 120 LABELS "apps;once"
