@@ -60,6 +60,8 @@ static void black_out(struct machine *machine)
 
 static void stop(struct machine *machine)
 {
+	if (machine->stopped_until_ns > world.now_ns)
+		return;
 	machine->stopped_until_ns = world.now_ns + a_while();
 	TRACE(machine, "is STOPPED until %lu", machine->stopped_until_ns / MS);
 }
@@ -132,8 +134,10 @@ static void change_members(struct machine *machine)
 	membership = weft__raft_membership(machine->raft);
 	ghost = ghost_in(membership);
 	voters = voters_of(membership);
-	/* Mostly there are many voters, whose majorities can differ. */
-	member.voter = chance(!(voters >> member.id & 1) ? 900 : __builtin_popcountll(voters) > 3 ? 150 : 750);
+	if (__builtin_popcountll(voters) > world.weather.voters)
+		member.voter = chance(voters >> member.id & 1 ? 150 : 500);
+	else
+		member.voter = chance(800);
 	member.priority = chance(200) ? below(3) : 0;
 	if (ghost || (!member.voter && chance(500)))
 		event = (struct raft_event){.type = RAFT_REMOVE_MEMBER, .peer = ghost ?: member.id};

@@ -35,6 +35,14 @@ static uint64_t delay_on(uint64_t *arrival_ns)
 	return *arrival_ns - world.now_ns;
 }
 
+/* A repetition does most harm just when another message of its type is expected. */
+static void repeat_last(struct event *last, struct event next)
+{
+	if (last->happen && chance(world.weather.repeats))
+		after(0, *last);
+	*last = next;
+}
+
 void network_send(struct machine *from, const struct raft_action *action)
 {
 	const struct raft_head *head = action->head;
@@ -52,6 +60,7 @@ void network_send(struct machine *from, const struct raft_action *action)
 		return;
 	event.data = allocate(event.number);
 	memcpy(mempcpy(event.data, head, action->head_bytes), body_of(from, action), action->len_bytes);
+	repeat_last(&world.last_sent[target][head->type], event);
 	do
 		after(delay_on(&world.arrival_ns[source][target][action->type == RAFT_SEND_CHUNK]), event);
 	while (chance(world.weather.repeats));

@@ -21,6 +21,7 @@ static void draw_weather(struct weather *weather)
 	weather->fault_ns = ONE_OF(30 * MS, 80 * MS, 200 * MS);
 	weather->think_ns = ONE_OF(10 * MS, 30 * MS, 100 * MS);
 	weather->downtime_ns = ONE_OF(2 * MS, 50 * MS, 300 * MS);
+	weather->voters = ONE_OF(1, 3, 4);
 	weather->faults = weft_random_next(&world.random);
 	weather->faults |= weft_random_next(&world.random);
 }

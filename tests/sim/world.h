@@ -63,6 +63,7 @@ enum tally {
 struct weather {
 	unsigned int loss, repeats, stragglers, crashes, ambushes, haste, laziness, snapshot_failures;
 	uint64_t latency_ns, sync_ns, fault_ns, think_ns, downtime_ns;
+	int voters;      /* below which the operator seldom goes */
 	uint64_t faults; /* a bit for each kind */
 };
 
@@ -145,6 +146,7 @@ struct world {
 	uint64_t last_id, lives;
 	bool cut[MACHINES_MAX][MACHINES_MAX];
 	uint64_t arrival_ns[MACHINES_MAX][MACHINES_MAX][2];
+	struct event last_sent[MACHINES_MAX][RAFT_MSG_WAKE + 1]; /* to each machine, of each type */
 	struct client clients[CLIENTS];
 	uint64_t lull_until_ns;
 	uint64_t tallies[TALLY_COUNT];
