@@ -68,6 +68,8 @@ void config_free_file(struct weft_yaml *file);
 /* What a word of the command line stands for; for NULL, the content of --file. Gives. */
 int config_read_value(const struct config *config, const char *word, struct weft_value **out);
 
+/* Before anything is printed: keeps it until the end, so that a pager that waits does not use up the deadline of a listing. */
+void hold_output(void);
 /* These end the process if there is no memory. */
 void print_value(const struct weft_value *value, enum weft_yaml_style style);
 /* "+ PATH = NEW", "~ PATH = NEW (was OLD)" or "- PATH (was OLD)". Without a path it is about the schema. No newline. */

@@ -75,6 +75,7 @@ int config_print_history(struct config *config, const char *prefix)
 	struct weft_config_range range = config_range(config);
 
 	range.prefix = prefix;
+	hold_output();
 	return weft_config_history(config->cluster.control, &range, cluster_deadline(&config->cluster), on_past, config,
 				   NULL);
 }

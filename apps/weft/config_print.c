@@ -9,6 +9,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define HELD_BYTES ((size_t)256 << 20) /* of which only what is used becomes memory */
+
+void hold_output(void)
+{
+	setvbuf(stdout, malloc(HELD_BYTES), _IOFBF, HELD_BYTES);
+}
+
 static char *yaml_of(const struct weft_value *value, enum weft_yaml_style style)
 {
 	char *text;

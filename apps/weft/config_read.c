@@ -107,6 +107,7 @@ static int ls(struct config *config)
 {
 	struct weft_config_range range = config_range(config);
 
+	hold_output();
 	return weft_config_list(config->cluster.control, &range, cluster_deadline(&config->cluster), on_listed, config,
 				NULL);
 }
