@@ -13,6 +13,7 @@ set_tests_properties(partition_as_nobody_test PROPERTIES TIMEOUT 300 SKIP_RETURN
 # Hundreds of commands. COST: seconds, about: the longest begin first.
 set_tests_properties(usage_test PROPERTIES TIMEOUT 600 COST 50 LABELS "apps;once")
 set_tests_properties(stream_test PROPERTIES COST 30)
+set_tests_properties(completion_test PROPERTIES LABELS "apps;once")
 # hwloc's plugins, where they are installed, keep memory of their own after they are unloaded.
 set_property(TEST doctor_test info_test usage_test APPEND PROPERTY ENVIRONMENT "ASAN_OPTIONS=detect_leaks=0")
 
