@@ -109,6 +109,8 @@ static void turn_away(struct replica *replica, struct peer *peer, const Pb__Gree
 	Pb__Greeting greeting = PB__GREETING__INIT;
 
 	replica->refused++;
+	if (asked->is_answer) /* a seed is wrong, or we are: a second cluster would mend neither */
+		replica->joining.hold_ns = peer->greeted_ns + HOLD_NS;
 	if (asked->is_answer && !replica->current)
 		weft__joining_hindered(replica, "%s %s", peer->name, misfit);
 	else if (peer->misfit != misfit)
@@ -188,6 +190,7 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 		return;
 	}
 	note(replica, peer, greeting);
+	peer->has_group = message->group != 0;
 	if (!replica->raft) {
 		hear_as_new(replica, peer, message, peer->greeted_ns);
 	} else if (message->group && !greeting->is_answer) {

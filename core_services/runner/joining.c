@@ -64,14 +64,36 @@ static void begin_cluster(struct replica *replica)
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all) {
 		const struct raft_member *said = &PEER_OF(at)->said;
 
-		if (is_backer(&replica->joining.founding, said->id) && !weft__raft_membership_find(&founders, said->id))
+		if (founders.count < replica->opts.founders && is_backer(&replica->joining.founding, said->id) &&
+		    !weft__raft_membership_find(&founders, said->id))
 			founders.members[founders.count++] = *said;
 	}
 	if (founders.count < replica->opts.founders) /* one has started again since, as another */
 		return;
 	for (unsigned int i = 0; i < founders.count; i++)
-		founders.members[i].voter = i < replica->opts.policy.voters;
+		founders.members[i].voter = true;
 	weft__replica_enter(replica, weft_hash_u64(replica->self.id), &founders);
+}
+
+const char *weft__joining_missing_founder(const struct replica *replica)
+{
+	const struct raft_membership *founders;
+
+	if (replica->status.term > 1 || !weft__joining_is_founder(replica))
+		return NULL;
+	founders = weft__raft_membership(replica->raft);
+	for (const struct raft_member *each = founders->members; each < founders->members + founders->count; each++) {
+		const struct peer *peer = weft__peers_named(&replica->peers, each->name);
+
+		if (each->id != replica->self.id && !(peer && peer->has_group && peer->said.id == each->id))
+			return each->name;
+	}
+	return NULL;
+}
+
+bool weft__joining_is_founder(const struct replica *replica)
+{
+	return replica->raft && replica->raft_opts.group == weft_hash_u64(replica->self.id);
 }
 
 void weft__joining_review(struct replica *replica, uint64_t now_ns)

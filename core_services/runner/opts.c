@@ -70,9 +70,8 @@ int weft_member_opts_check(const struct weft_member_opts *opts)
 	if ((unsigned int)opts->role > WEFT_MEMBER_CLIENT || (unsigned int)opts->profile > WEFT_PROFILE_METAL)
 		return weft_set_error(WEFT_EINVAL, "role %d, profile %d: there is no such one", (int)opts->role,
 				      (int)opts->profile);
-	if (opts->founders > RAFT_MEMBERS_MAX)
-		return weft_set_error(WEFT_EINVAL, "founders %u: a cluster has at most %d members", opts->founders,
-				      RAFT_MEMBERS_MAX);
+	if (opts->founders > ROLES_VOTERS_MAX)
+		return weft_set_error(WEFT_EINVAL, "founders %u: the limit is %d", opts->founders, ROLES_VOTERS_MAX);
 	if (opts->founders && opts->role > WEFT_MEMBER_VOTER)
 		return weft_set_error(WEFT_EINVAL, "founders: a learner or client begins no cluster; leave it out");
 	return weft__policy_check(&opts->policy);

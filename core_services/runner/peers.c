@@ -7,10 +7,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <weft/hash.h>
 #include <weft/log.h>
 
 #define UNWANTED_NS UINT64_C(15000000000)
+#define TRIED_NS UINT64_C(3000000000)
 #define WAITING_MAX_BYTES (8u << 20)
 #define PARCEL_COST_BYTES 4096 /* so that one who stands still is not kept hours of heartbeats */
 #define TALK_MAX_BYTES (128u << 10)
@@ -159,6 +159,7 @@ void weft__peer_locate(struct peer *peer, const char *address)
 {
 	if (!address[0] || strcmp(peer->address, address) == 0)
 		return;
+	peer->located_ns = weft_worker_now(peer->peers->worker);
 	snprintf(peer->address, sizeof peer->address, "%s", address);
 	if (weft_node_set_peer(peer->peers->node, peer->name, peer->address) < 0)
 		weft_log(WEFT_LOG_WARN, "member", "%s cannot be reached at its address: %s", peer->name,
@@ -167,11 +168,9 @@ void weft__peer_locate(struct peer *peer, const char *address)
 
 void weft__peer_hearsay(struct peer *peer, const char *address)
 {
-	uint64_t hash = weft_hash_string(address);
-
-	if (peer->hearsay != hash && !(peer->address[0] && peer->outlets[PEER_TALK].ready))
+	if (!peer->address[0] ||
+	    (!peer->outlets[PEER_TALK].ready && weft_worker_now(peer->peers->worker) > peer->located_ns + TRIED_NS))
 		weft__peer_locate(peer, address);
-	peer->hearsay = hash;
 }
 
 static void on_message(struct weft_rx *rx, void *user)

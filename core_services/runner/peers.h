@@ -25,14 +25,14 @@ struct peer {
 		size_t waiting_bytes;
 		bool ready, dropped;
 	} outlets[PEER_LANES];
-	uint64_t hearsay; /* a hash of the address that others last gave for it */
+	uint64_t located_ns; /* since when it has its address */
 	char name[WEFT_NAME_MAX + 1];
 	char address[RAFT_ADDRESS_MAX + 1];
 
 	/* What its last greeting said. */
 	uint64_t greeted_ns;
 	struct raft_member said;
-	bool applies, was_admitted;
+	bool has_group, applies, was_admitted;
 	const char *hindrance, *misfit; /* what has been logged against it */
 };
 
@@ -69,7 +69,7 @@ void weft__peers_prune(struct peers *peers);
 
 /* Where it says that it is. */
 void weft__peer_locate(struct peer *peer, const char *address);
-/* Where others say that it is: counts if they have not said so before. */
+/* Where others say that it is: counts when the address that it has was tried in vain. */
 void weft__peer_hearsay(struct peer *peer, const char *address);
 /* Copies. Dropped while there is no link, or too much waits: then `change` says when to try again. */
 void weft__peer_send(struct peer *peer, enum peer_lane lane, const void *data, size_t len_bytes);

@@ -5,7 +5,6 @@
 #include "runner/runner.h"
 
 #include <string.h>
-#include <weft/hash.h>
 
 static const struct raft_member *member_by_id(const struct replica *replica, uint64_t id)
 {
@@ -47,7 +46,7 @@ void weft__post_send(struct replica *replica, const struct raft_action *action)
 	struct peer *peer = peer_by_id(replica, action->peer);
 	char *message = replica->peers.out;
 
-	if (!peer || !peer->outlets[lane].ready)
+	if (!peer || !peer->outlets[lane].ready || weft__joining_missing_founder(replica))
 		return;
 	memcpy(message, action->head, action->head_bytes);
 	if (lane == PEER_RAFT && action->len_bytes) {
@@ -55,9 +54,7 @@ void weft__post_send(struct replica *replica, const struct raft_action *action)
 	} else if (action->len_bytes &&
 		   weft__storage_snapshot_read(replica->storage, action->offset_bytes, message + action->head_bytes,
 					       action->len_bytes) < 0) {
-		if (!replica->snapshots.wanted)
-			weft_log(WEFT_LOG_ERROR, "member", "a new snapshot is taken: %s", weft_last_error());
-		replica->snapshots.wanted = true;
+		weft__snapshots_unreadable(replica);
 		return;
 	}
 	weft__peer_send(peer, lane, message, action->head_bytes + action->len_bytes);
@@ -66,7 +63,7 @@ void weft__post_send(struct replica *replica, const struct raft_action *action)
 void weft__post_talk(struct replica *replica, struct peer *peer, Pb__PeerMessage *message)
 {
 	/* A group is nobody's business until its first entry is durable: till then its founder may forget it. */
-	bool is_secret = !replica->status.durable_index && replica->raft_opts.group == weft_hash_u64(replica->self.id);
+	bool is_secret = !replica->status.durable_index && weft__joining_is_founder(replica);
 
 	message->version = RUNNER_VERSION;
 	message->version_least = RUNNER_VERSION_LEAST;
@@ -89,6 +86,7 @@ static bool receive_raft(struct replica *replica, const char *name, const void *
 	rc = weft__replica_step(replica, &(struct raft_event){RAFT_RECEIVE, id, .data = data, .len_bytes = len_bytes});
 	if (rc < 0)
 		return rc != -WEFT_EPROTO && rc != -WEFT_EVERSION;
+	replica->received_bytes += len_bytes;
 	if (peer)
 		peer->id = 0;
 	peer = weft__peers_want(&replica->peers, name, is_member);

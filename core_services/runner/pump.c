@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 
-/* Of entries in a turn: a member that catches up still answers heartbeats. */
+/* Of entries in a turn, so that who catches up still answers heartbeats; and as much as has come, so that no backlog grows. */
 #define APPLY_MAX_BYTES (128u << 10)
 
 void weft__replica_fail(struct replica *replica, const char *doing, int error)
@@ -127,9 +127,9 @@ static void act(struct replica *replica, const struct raft_action *action)
 static void take_actions(struct replica *replica)
 {
 	struct raft_action action;
-	size_t applied_bytes = 0;
+	size_t applied_bytes = 0, max_bytes = APPLY_MAX_BYTES + replica->received_bytes;
 
-	while (!replica->failed && applied_bytes < APPLY_MAX_BYTES) {
+	while (!replica->failed && applied_bytes < max_bytes) {
 		if (weft__raft_next(replica->raft, &action)) {
 			applied_bytes += action.type == RAFT_APPLY ? action.entries.len_bytes : 0;
 			act(replica, &action);
@@ -137,7 +137,8 @@ static void take_actions(struct replica *replica)
 			break;
 		}
 	}
-	replica->stirred |= applied_bytes >= APPLY_MAX_BYTES;
+	replica->stirred |= applied_bytes >= max_bytes;
+	replica->received_bytes = 0;
 	weft__review_status(replica, weft_worker_now(replica->worker));
 	if (applied_bytes)
 		weft__front_applied(replica->front);

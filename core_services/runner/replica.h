@@ -16,7 +16,7 @@ typedef void replica_done_fn(int status, const void *data, size_t len_bytes, voi
 /*
  * Proposes a packed Command, again and again until it has been applied here or some seconds have passed: so it may be applied
  * more than once. Copies. done, which may be NULL, gets the packed Result. -WEFT_EBUSY (overloaded), -WEFT_EUNREACHABLE (no
- * leader is known), -WEFT_EMSGSIZE, -WEFT_ENOMEM, -WEFT_ECLOSED: then it was not proposed.
+ * leader is followed), -WEFT_EMSGSIZE, -WEFT_ENOMEM, -WEFT_ECLOSED: then it was not proposed.
  */
 int weft__replica_propose(struct replica *replica, const void *command, size_t len_bytes, replica_done_fn *done,
 			  void *user);

@@ -19,8 +19,9 @@ static int ask(struct replica *replica, enum pending_queue queue, size_t len_byt
 
 	if (replica->failed)
 		return weft_set_error(WEFT_ECLOSED, "member %s is ending", replica->self.name);
-	if (queue != PENDING_ADMIN && !replica->current && !replica->status.leader)
-		return weft_set_error(WEFT_EUNREACHABLE, "member %s hears no leader: see `weft raft status`",
+	if (queue != PENDING_ADMIN && !replica->current && !weft__replica_leads(replica))
+		return weft_set_error(WEFT_EUNREACHABLE,
+				      "member %s hears no leader, or is behind it: see `weft raft status`",
 				      replica->self.name);
 	rc = weft__pending_add(&replica->pending, queue, len_bytes, &errand);
 	if (rc < 0)
@@ -147,7 +148,7 @@ void weft__requests_review(struct replica *replica, uint64_t now_ns)
 	while ((errand = weft__pending_first(pending, PENDING_PASSED_ON)) && now_ns > errand->since_ns + PASSED_ON_NS)
 		weft__admin_run(replica, errand, false);
 	/* A leader without room drops what is forwarded to it. Its own log loses nothing. */
-	if (!weft__replica_leads(replica) && now_ns > replica->proposed_ns + REPEAT_NS)
+	if (!weft__replica_leads(replica) && replica->current && now_ns > replica->proposed_ns + REPEAT_NS)
 		weft__requests_repeat(replica);
 }
 

@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <weft/hash.h>
 #include <weft/random.h>
 
 #define PIECE_BYTES (1u << 20)
@@ -64,12 +63,21 @@ static int replay(const struct raft_write *write, void *user)
 	return rc < 0 ? unusable(replica, "log", rc) : 0;
 }
 
+static int store_identity(struct replica *replica, uint64_t group)
+{
+	struct storage_identity identity = {.id = replica->self.id, .group = group};
+
+	strcpy(identity.name, replica->self.name);
+	snprintf(identity.cluster, sizeof identity.cluster, "%s", replica->opts.cluster);
+	return weft__storage_set_identity(replica->storage, &identity);
+}
+
 static int take_identity(struct replica *replica)
 {
 	const struct storage_identity *identity = weft__storage_identity(replica->storage);
 	int rc = weft_random_system(&replica->raft_opts.seed);
 
-	if (identity->id &&
+	if (identity->group &&
 	    (strcmp(identity->name, replica->self.name) != 0 || strcmp(identity->cluster, replica->opts.cluster) != 0))
 		return weft_set_error(
 			WEFT_EINVAL,
@@ -102,10 +110,12 @@ int weft__replica_restore(struct replica *replica)
 		rc = weft__raft_open(&replica->raft_opts, snapshot, &replica->raft);
 	if (rc == 0)
 		rc = weft__storage_replay(replica->storage, replay, replica);
+	if (rc == 0 && !replica->raft && replica->opts.founders) /* another may write this id into the first entry */
+		rc = store_identity(replica, 0);
 	if (rc < 0 || !replica->raft)
 		return rc;
 	weft__raft_status(replica->raft, &replica->status);
-	if (!replica->status.last_index && replica->raft_opts.group == weft_hash_u64(replica->self.id)) {
+	if (!replica->status.last_index && weft__joining_is_founder(replica)) {
 		/* It died while it began a group, of which it has told nobody. */
 		weft__raft_close(&replica->raft);
 		replica->raft_opts.group = 0;
@@ -120,12 +130,9 @@ int weft__replica_restore(struct replica *replica)
 
 void weft__replica_enter(struct replica *replica, uint64_t group, const struct raft_membership *founders)
 {
-	struct storage_identity identity = {.id = replica->self.id, .group = group};
 	int rc;
 
-	strcpy(identity.name, replica->self.name);
-	snprintf(identity.cluster, sizeof identity.cluster, "%s", replica->opts.cluster);
-	if (weft__storage_set_identity(replica->storage, &identity) < 0) {
+	if (store_identity(replica, group) < 0) {
 		weft__joining_hindered(replica, "%s", weft_last_error());
 		return;
 	}
@@ -137,8 +144,8 @@ void weft__replica_enter(struct replica *replica, uint64_t group, const struct r
 		weft__replica_fail(replica, "joining", rc);
 		return;
 	}
-	weft_log(WEFT_LOG_INFO, "member", "%s %s cluster %s group %016" PRIx64 " as %016" PRIx64, identity.name,
-		 founders ? "begins" : "joins", identity.cluster, group, identity.id);
+	weft_log(WEFT_LOG_INFO, "member", "%s %s cluster %s group %016" PRIx64 " as %016" PRIx64, replica->self.name,
+		 founders ? "begins" : "joins", replica->opts.cluster, group, replica->self.id);
 	replica->stirred = true;
 	weft__joining_hurry(replica);
 	weft__front_changed(replica->front);

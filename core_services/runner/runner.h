@@ -65,7 +65,8 @@ struct replica {
 	struct weft_poller poller;
 	struct weft_fd_watch disk;
 	struct weft_timer alarm, review;
-	bool stirred; /* there may be actions */
+	size_t received_bytes; /* since the last actions */
+	bool stirred;          /* there may be actions */
 
 	struct raft_status status; /* as of the last actions */
 	uint64_t applied_term, written, read_asked;
@@ -123,6 +124,7 @@ void weft__snapshots_act(struct replica *replica, const struct raft_action *acti
 /* Goes on with the one under way; returns whether it did anything. */
 bool weft__snapshots_poll(struct replica *replica);
 void weft__snapshots_review(struct replica *replica, uint64_t now_ns);
+void weft__snapshots_unreadable(struct replica *replica);
 void weft__snapshots_abandon(struct replica *replica);
 
 /* review.c */
@@ -144,6 +146,11 @@ bool weft__joining_is_over(const struct replica *replica);
 /* Something has happened: greets again at once. */
 void weft__joining_hurry(struct replica *replica);
 void weft__joining_hindered(struct replica *replica, const char *format, ...) WEFT_PRINTF(2, 3);
+/* Whether it has begun its group. */
+bool weft__joining_is_founder(const struct replica *replica);
+/* One that has backed this member and is not in its group yet, or NULL. Backing ends, and a group does not: until all are bound to
+ * it for good there must be no election, or one of them could help to begin a second cluster. */
+const char *weft__joining_missing_founder(const struct replica *replica);
 void weft__joining_review(struct replica *replica, uint64_t now_ns);
 
 /* leading.c */

@@ -81,8 +81,10 @@ static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
 	peer = weft__peers_want(peers, seed->name, false);
 	if (peer && peer->outlets[PEER_TALK].ready)
 		return peer->greeted_ns != 0;
-	if (peer && (answered || !seed->nameless))
+	if (peer && answered)
 		weft__peer_locate(peer, seed->address);
+	else if (peer && !seed->nameless)
+		weft__peer_hearsay(peer, seed->address);
 	else if (seed->nameless && !seed->probe && weft_worker_now(peers->worker) >= seed->again_ns)
 		ask_name(seed, peers, index);
 	return false;

@@ -50,6 +50,15 @@ static void succeed(struct replica *replica, const char *how)
 		 replica->self.name, how, snapshots->about.index, snapshots->about.len_bytes);
 }
 
+void weft__snapshots_unreadable(struct replica *replica)
+{
+	if (replica->snapshots.wanted)
+		return;
+	weft_log(WEFT_LOG_ERROR, "member", "a new snapshot is taken: %s", weft_last_error());
+	/* It must be of a later entry, and an idle group makes none. */
+	replica->snapshots.wanted = weft__replica_propose(replica, NULL, 0, NULL, NULL) == 0;
+}
+
 /* Each byte of log pays for one of snapshot at most. A new one would make a transfer begin again, so it waits, but not for ever. */
 static bool is_due(const struct replica *replica)
 {

@@ -63,10 +63,20 @@ void weft__status_of_members(struct replica *replica, Pb__AdminAnswer *answer)
 
 static const char *why_not_serving(const struct replica *replica, char text[WHY_BYTES])
 {
+	const char *missing = weft__joining_missing_founder(replica);
 	unsigned int heard = 0;
 
 	if (replica->current || replica->joining.hindrance[0])
 		return replica->joining.hindrance;
+	if (missing) {
+		snprintf(
+			text, WHY_BYTES,
+			"it has begun a cluster with %s, which has not entered it: if that is gone for good, start all founders with empty directories",
+			missing);
+		return text;
+	}
+	if (!replica->raft && weft_worker_now(replica->worker) < replica->joining.hold_ns)
+		return "others are beginning a cluster: see `weft status` there";
 	if (replica->raft)
 		return replica->status.leader
 			       ? "it is catching up with the leader"

@@ -109,6 +109,26 @@ static void all_is_there_after_all_were_killed_and_for_one_that_has_lost_its_dis
 	end();
 }
 
+static void a_snapshot_that_has_rotted_is_taken_anew_for_a_newcomer(void)
+{
+	char command[256];
+
+	begin((struct cluster){.count = 1, .durable = true});
+	put("x", 1);
+	CU_ASSERT_EQUAL(weft_raft_snapshot(control, patience_end_ns()), 0);
+	put("x", 2);
+	cluster_signal(&cluster, 0, SIGKILL); /* and with it the log in its memory */
+	cluster_start(&cluster, 0);
+	put("x", 3);
+	CU_ASSERT_EQUAL(weft_raft_snapshot(control, patience_end_ns()), 0);
+	snprintf(command, sizeof command, "truncate -c -s 8 %s/*/*snap*", cluster.dir);
+	CU_ASSERT_EQUAL(system(command), 0);
+	cluster_start(&cluster, 1);
+	cluster_await(&cluster, 1);
+	CU_ASSERT(has(1, "x", 3));
+	end();
+}
+
 static void a_voter_that_is_long_dead_gives_its_vote_to_a_learner_and_never_to_a_client(void)
 {
 	begin((struct cluster){.replace_ms = 1});
@@ -175,6 +195,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(all_is_there_after_all_were_killed_and_for_one_that_has_lost_its_disk),
+		SUITE_CASE(a_snapshot_that_has_rotted_is_taken_anew_for_a_newcomer),
 		SUITE_CASE(a_voter_that_is_long_dead_gives_its_vote_to_a_learner_and_never_to_a_client),
 		SUITE_CASE(a_leader_that_stands_still_or_is_told_to_end_is_followed_by_another),
 		SUITE_CASE(who_was_removed_stays_out_until_it_is_added),
