@@ -50,6 +50,7 @@ static int open_own_node(const struct weft_control_opts *opts, struct weft_node 
 	node.name = name;
 	node.role = WEFT_NODE_LEAF;
 	node.worker_count = 0;
+	node.idle = WEFT_IDLE_YIELD; /* its thread has no core of its own, and may share one with the member */
 	node.memory_max_bytes = OWN_NODE_BYTES;
 	node.runtime_dir = opts->runtime_dir;
 	node.allowed_uids = opts->allowed_uids;
