@@ -6,10 +6,11 @@
 
 #include <argp.h>
 #include <inttypes.h>
-#include <sched.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 static volatile sig_atomic_t stopped;
@@ -44,18 +45,33 @@ void *bench_take(size_t count, size_t size_bytes)
 	return taken;
 }
 
+/* Until one of the nodes has work: spinning would take a core from the members. */
+static void sleep_on_all(struct bench *bench, unsigned int count, uint64_t deadline_ns)
+{
+	struct pollfd fds[BENCH_CLIENTS_MAX / BENCH_NODE_CLIENTS];
+	uint64_t now_ns = bench_now(), span_ns = deadline_ns - MIN(deadline_ns, now_ns);
+	unsigned int armed;
+
+	for (armed = 0; armed < count && weft_worker_arm(weft_node_worker(bench->nodes[armed], 0)); armed++)
+		fds[armed] = (struct pollfd){weft_worker_fd(weft_node_worker(bench->nodes[armed], 0)), POLLIN, 0};
+	if (armed == count)
+		ppoll(fds, count, &(struct timespec){.tv_nsec = (long)MIN(span_ns, BENCH_SECOND_NS / 100)}, NULL);
+	while (armed--)
+		weft_worker_disarm(weft_node_worker(bench->nodes[armed], 0));
+}
+
 void bench_turn(struct bench *bench, uint64_t deadline_ns)
 {
-	unsigned int done = 0;
+	unsigned int count = howmany(bench->connections, BENCH_NODE_CLIENTS), done = 0;
 
-	if (!bench->nodes[1]) {
+	if (count == 1) {
 		weft_worker_turn(weft_node_worker(bench->nodes[0], 0), deadline_ns);
 		return;
 	}
-	for (unsigned int i = 0; i * BENCH_NODE_CLIENTS < bench->connections; i++)
+	for (unsigned int i = 0; i < count; i++)
 		done += weft_worker_poll(weft_node_worker(bench->nodes[i], 0));
 	if (!done)
-		sched_yield();
+		sleep_on_all(bench, count, deadline_ns);
 }
 
 struct weft_control *bench_connect(struct bench *bench, const char *member)
