@@ -8,6 +8,7 @@
 
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 #include <weft/config.h>
 #include <weft/raft.h>
@@ -27,11 +28,11 @@ static void set(int member, const char *path)
 static void has(int member, const char *path)
 {
 	struct weft_control *control = cluster_connect(&cluster, member);
-	struct weft_config_entry entry;
-	char buffer[256];
+	struct weft_config_entry *entry = NULL;
 
-	MUST(PATIENCE_UNTIL(usleep(5000), weft_config_get(control, "test", path, WEFT_CONFIG_LOCAL, buffer,
-							  sizeof buffer, &entry) == 0));
+	MUST(PATIENCE_UNTIL(usleep(5000), weft_config_fetch(control, "test", path, WEFT_CONFIG_LINEARIZABLE,
+							    patience_end_ns(), &entry) == 0));
+	free(entry);
 	weft_control_close(&control);
 }
 
@@ -72,6 +73,7 @@ static void one_member_goes_on_and_the_others_come_back_only_empty(void)
 	cluster_signal(&cluster, 1, SIGKILL);
 	cluster_wipe(&cluster, 1);
 	cluster_start(&cluster, 1);
+	cluster_await(&cluster, 1);
 	has(1, "before");
 	has(1, "after");
 	MUST(status_of(1).group == group);
