@@ -39,7 +39,6 @@ struct registration {
 	bool outdated;             /* the wish is yet to be sent */
 	bool busy;                 /* a command is under way */
 	bool doubted;              /* a rival has had its moment to be found dead */
-	uint64_t dead_token;       /* of a rival that was */
 	char refusal[400];         /* why it is not registered yet */
 	uint32_t reported;         /* the load that was sent last */
 	uint64_t next_command_ns, next_report_ns;

@@ -2,7 +2,6 @@
 /*
  * The next command that a registration needs, and what it makes of the answer.
  */
-#include "client/host.h"
 #include "client/registration.h"
 #include "registry/record.h"
 
@@ -110,10 +109,7 @@ static void accepted(struct registration *registration, const struct weft_instan
 
 static void contested(struct registration *registration, const struct weft_instance *rival, uint64_t revision)
 {
-	if (rival->token != registration->dead_token && weft__host_knows_dead(rival)) {
-		registration->dead_token = rival->token;
-		register_in(registration, 0);
-	} else if (registration->standby || registration->established) {
+	if (registration->standby || registration->established) {
 		follow(registration, rival->token, revision);
 	} else if (!registration->doubted) {
 		registration->doubted = true;
@@ -202,7 +198,6 @@ static void send_register(struct registration *registration)
 
 	weft__record_encode(&registration->wish, &record);
 	message.what = PB__REGISTRY_COMMAND__WHAT__REGISTER;
-	message.token = registration->dead_token;
 	message.record = (ProtobufCBinaryData){record.len_bytes, record.data};
 	registration->outdated = false;
 	send_command(registration, &message, on_registered);

@@ -66,9 +66,8 @@ static void inherit(struct weft_instance *instance, const struct weft_instance *
 		set_condition(instance, WEFT_UNHEALTHY, old->conditions & WEFT_UNHEALTHY);
 }
 
-/* A unique instance is alone under its name, so the oldest tells for all. Only a neighbour can know that it is dead. */
-static int make_way(struct command *command, struct service *service, const struct weft_instance *instance,
-		    uint64_t dead_token)
+/* A unique instance is alone under its name, so the oldest tells for all. */
+static int check_free(struct command *command, struct service *service, const struct weft_instance *instance)
 {
 	struct weft_instance oldest;
 
@@ -76,9 +75,6 @@ static int make_way(struct command *command, struct service *service, const stru
 		return 0;
 	if (!oldest.unique && !instance->unique)
 		return 0;
-	if (service->count == 1 && oldest.token == dead_token && oldest.pid_space &&
-	    oldest.pid_space == instance->pid_space)
-		return weft__service_remove(service, dead_token);
 	answer_with(command, &oldest);
 	return weft_set_error(WEFT_EEXIST, "%s is already registered%s by %s (pid %u at member %s, token %" PRIu64 ")",
 			      instance->name, oldest.unique ? "" : ", as a shared name,", oldest.program, oldest.pid,
@@ -97,7 +93,7 @@ static int apply_register(struct command *command, struct service *service, cons
 	if (rc < 0)
 		return rc;
 	if (!weft__service_get(service, weft__service_token_of(service, command->session->id), &old))
-		rc = make_way(command, service, &instance, message->token);
+		rc = check_free(command, service, &instance);
 	else if (old.unique == instance.unique)
 		inherit(&instance, &old);
 	else

@@ -60,7 +60,7 @@ static void visit(struct front *front, const struct session *session, uint64_t n
 	}
 	weft_list_push_back(&front->sweep.orphans, &orphan->link);
 	if (now_ns >= orphan->due_ns) {
-		weft__front_close_session(front, session->id, session->attachment);
+		weft__front_close_session(front, session->id, session->attachment, NULL, NULL);
 		orphan->due_ns = now_ns + REPEAT_NS;
 	}
 }

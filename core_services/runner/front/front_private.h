@@ -173,7 +173,12 @@ int weft__guest_claim(struct guest *guest, const struct frame *frame, const uint
 void weft__guest_unclaim(struct guest *guest);
 /* Tells guests whose sessions have ended. */
 void weft__front_check_sessions(struct front *front);
-void weft__front_close_session(struct front *front, uint64_t session, uint64_t attachment);
+/* As weft__front_propose. If nothing comes of it, the sweep finds the session. */
+int weft__front_close_session(struct front *front, uint64_t session, uint64_t attachment, replica_done_fn *done,
+			      void *user);
+
+/* rival.c: before a guest's registration is proposed. Nobody has checked the name. */
+void weft__guest_close_dead_rival(struct guest *guest, const char *name);
 
 /* expiry.c */
 void weft__front_sweep(struct front *front, uint64_t now_ns);

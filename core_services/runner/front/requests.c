@@ -35,15 +35,20 @@ static void on_barrier(int status, const void *data, size_t len_bytes, void *use
 }
 
 /* The very bytes that pass go into the log. */
-static int check_command(struct guest *guest, const uint8_t *body, size_t len_bytes)
+static int admit_command(struct guest *guest, const uint8_t *body, size_t len_bytes)
 {
 	Pb__Command *command = pb__command__unpack(weft__scratch_reset(&guest->front->scratch), len_bytes, body);
+	int rc;
 
 	if (!command)
 		return -WEFT_EINVAL;
 	if (!guest->session || command->session != guest->session)
 		return -WEFT_EEXPIRED;
-	return weft__command_check(command);
+	rc = weft__command_check(command);
+	if (rc == 0 && command->what_case == PB__COMMAND__WHAT_REGISTRY &&
+	    command->registry->what == PB__REGISTRY_COMMAND__WHAT__REGISTER)
+		weft__guest_close_dead_rival(guest, command->registry->name);
+	return rc;
 }
 
 static int ask_replica(struct ticket *ticket, const struct frame *frame, const uint8_t *body)
@@ -55,7 +60,7 @@ static int ask_replica(struct ticket *ticket, const struct frame *frame, const u
 		return weft__replica_barrier(replica, on_barrier, ticket);
 	if (frame->kind == FRAME_ADMIN)
 		return weft__replica_admin(replica, body, frame->len_bytes, pass_on, ticket);
-	rc = check_command(ticket->guest, body, frame->len_bytes);
+	rc = admit_command(ticket->guest, body, frame->len_bytes);
 	return rc < 0 ? rc : weft__replica_propose(replica, body, frame->len_bytes, pass_on, ticket);
 }
 

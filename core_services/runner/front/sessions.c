@@ -4,7 +4,8 @@
  */
 #include "runner/front/front_private.h"
 
-void weft__front_close_session(struct front *front, uint64_t session, uint64_t attachment)
+int weft__front_close_session(struct front *front, uint64_t session, uint64_t attachment, replica_done_fn *done,
+			      void *user)
 {
 	Pb__SessionClose closing = PB__SESSION_CLOSE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
@@ -13,14 +14,14 @@ void weft__front_close_session(struct front *front, uint64_t session, uint64_t a
 	closing.attachment = attachment;
 	command.what_case = PB__COMMAND__WHAT_CLOSE;
 	command.close = &closing;
-	(void)weft__front_propose(front, &command, NULL, NULL); /* if nothing comes of it, the sweep finds it */
+	return weft__front_propose(front, &command, done, user);
 }
 
 void weft__guest_unclaim(struct guest *guest)
 {
 	weft__prefixes_remove(&guest->front->nonces, &guest->by_nonce);
 	if (guest->ended && guest->session)
-		weft__front_close_session(guest->front, guest->session, guest->attachment);
+		weft__front_close_session(guest->front, guest->session, guest->attachment, NULL, NULL);
 }
 
 static void on_claimed(int status, const void *data, size_t len_bytes, void *user)

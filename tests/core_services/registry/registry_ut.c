@@ -22,7 +22,7 @@ static void begin(void)
 	bob = ledger_begin_session(&ledger, "bob");
 }
 
-static int enter(uint64_t session, const char *name, const struct weft_instance *instance, uint64_t dead_token)
+static int enter(uint64_t session, const char *name, const struct weft_instance *instance, uint64_t token)
 {
 	Pb__RegistryCommand message = PB__REGISTRY_COMMAND__INIT;
 	struct record record;
@@ -30,7 +30,7 @@ static int enter(uint64_t session, const char *name, const struct weft_instance 
 	weft__record_encode(instance, &record);
 	message.what = ASK(REGISTER);
 	message.name = (char *)name;
-	message.token = dead_token;
+	message.token = token;
 	message.record = (ProtobufCBinaryData){record.len_bytes, record.data};
 	return ledger_apply(&ledger, session, &message);
 }
@@ -99,19 +99,10 @@ static void a_name_that_is_taken_is_refused_with_who_has_it(void)
 	ledger_close(&ledger);
 }
 
-static void only_a_neighbour_replaces_a_dead_owner_and_only_that_one(void)
+static void nobody_takes_a_name_by_knowing_all_about_its_owner(void)
 {
-	struct weft_instance far = unique;
-	uint64_t token;
-
 	begin();
-	token = token_for(ann, &unique);
-	far.pid_space++;
-	CU_ASSERT_EQUAL(enter(bob, "it", &far, token), -WEFT_EEXIST);
-	CU_ASSERT_EQUAL(enter(bob, "it", &unique, token), 0);
-	CU_ASSERT(ledger.answer.token > token);
-	CU_ASSERT_EQUAL(enter(ledger_begin_session(&ledger, "late"), "it", &unique, token), -WEFT_EEXIST);
-	ledger_end_session(&ledger, ann);
+	CU_ASSERT_EQUAL(enter(bob, "it", &unique, token_for(ann, &unique)), -WEFT_EEXIST);
 	CU_ASSERT_EQUAL(ledger_audit(&ledger), 1);
 	ledger_close(&ledger);
 }
@@ -272,7 +263,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(registering_again_keeps_the_token_and_changes_only_what_differs),
 		SUITE_CASE(a_name_that_is_taken_is_refused_with_who_has_it),
-		SUITE_CASE(only_a_neighbour_replaces_a_dead_owner_and_only_that_one),
+		SUITE_CASE(nobody_takes_a_name_by_knowing_all_about_its_owner),
 		SUITE_CASE(instances_go_with_their_session_and_tokens_grow_across_snapshots),
 		SUITE_CASE(each_condition_is_set_by_the_one_who_may),
 		SUITE_CASE(what_is_malformed_is_refused),
