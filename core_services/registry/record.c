@@ -86,10 +86,11 @@ static int check_probe(const struct weft_instance *instance)
 	if (!*instance->peer)
 		return weft_set_error(WEFT_EINVAL, "a probe needs a peer to ask");
 	if (instance->probe_interval_ms < PROBE_MIN_MS || instance->probe_timeout_ms < PROBE_MIN_MS ||
+	    instance->probe_interval_ms > PROBE_MAX_MS || instance->probe_timeout_ms > PROBE_MAX_MS ||
 	    !instance->probe_failures)
 		return weft_set_error(WEFT_EINVAL,
-				      "a probe's interval and timeout are at least %u ms, its failures at least 1",
-				      PROBE_MIN_MS);
+				      "a probe's interval and timeout are %u ms to %u s, its failures at least 1",
+				      PROBE_MIN_MS, PROBE_MAX_MS / 1000);
 	return 0;
 }
 

@@ -11,6 +11,7 @@
 #define RECORD_TEXTS 10
 #define WEIGHT_MAX 65535u
 #define PROBE_MIN_MS 10u
+#define PROBE_MAX_MS 600000u
 
 struct record_head {
 	uint64_t token, since_ns, machine, pid_space;

@@ -46,7 +46,7 @@ struct weft_register_opts {
 	/* A channel of the peer, to which its member sends an empty request again and again: a reply passes; an error, or none in
 	 * time, fails. Default: no probe */
 	const char *probe;
-	uint64_t probe_interval_ns, probe_timeout_ns; /* at least 10 ms; default 1 s each */
+	uint64_t probe_interval_ns, probe_timeout_ns; /* 10 ms to 10 minutes; default 1 s each */
 	uint32_t probe_failures;                      /* in a row make it WEFT_UNHEALTHY, until one passes; default 3 */
 	weft_registration_fn *on_event;               /* may be NULL */
 	void *user;

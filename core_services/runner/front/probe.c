@@ -23,6 +23,7 @@ struct probe_channel {
 
 struct probe {
 	struct weft_list link;
+	struct prefix_entry by_key;
 	struct probes *probes; /* NULL: it has ended, and the end of its request frees it */
 	struct name name;
 	uint64_t token;
@@ -89,13 +90,15 @@ static void end(struct probe *probe)
 	struct probe_channel *over = probe->over;
 
 	weft_list_remove(&probe->link);
-	probes->count--;
+	weft__prefixes_remove(&probes->by_key, &probe->by_key);
 	weft_timer_cancel(probes->worker, &probe->timer);
 	weft_sender_close(&probe->sender);
 	probe->probes = NULL;
 	if (probe->phase != ASKING)
 		free(probe);
 	leave_channel(probes, over);
+	if (probes->crowded)
+		weft__probes_sweep(probes);
 }
 
 /* Returns the session that owns it; 0: there is nothing to probe any more. */
@@ -227,31 +230,29 @@ static void on_timer(struct weft_timer *timer, void *user)
 	uint64_t session = read_record(probe, &instance);
 
 	(void)timer;
-	if (!session) {
+	if (!session || !weft__probes_serve(probe->probes, session))
 		end(probe);
-	} else if (probe->phase == CONNECTING) {
+	else if (probe->phase == CONNECTING)
 		judge(probe, -WEFT_ETIMEDOUT);
-	} else if (weft__probes_serve(probe->probes, session)) {
+	else
 		begin_round(probe, &instance);
-	} else {
-		disconnect(probe);
-		rest(probe, instance.probe_interval_ms);
-	}
 }
 
-void weft__probe_ensure(struct probes *probes, const struct weft_instance *instance)
+void weft__probe_ensure(struct probes *probes, struct key key, const struct weft_instance *instance)
 {
 	struct probe *probe;
 
-	WEFT_LIST_FOR_EACH(at, &probes->all)
-		if (WEFT_CONTAINER_OF(at, struct probe, link)->token == instance->token)
-			return;
-	probe = probes->count < PROBES_MAX ? calloc(1, sizeof *probe) : NULL;
-	if (!probe || weft__name_parse(&probe->name, instance->name) < 0) {
-		weft_log(WEFT_LOG_ERROR, "registry",
-			 "name %s token %" PRIu64
-			 " is not probed cause no room beside %u others action probe fewer on this machine",
-			 instance->name, instance->token, probes->count);
+	if (weft__prefixes_find(&probes->by_key, key))
+		return;
+	probe = probes->by_key.count < PROBES_MAX ? calloc(1, sizeof *probe) : NULL;
+	if (!probe || weft__name_parse(&probe->name, instance->name) < 0 ||
+	    weft__prefixes_add(&probes->by_key, key, &probe->by_key) < 0) {
+		if (!probes->crowded)
+			weft_log(WEFT_LOG_ERROR, "registry",
+				 "name %s token %" PRIu64
+				 " is not probed cause no room beside %zu others action probe fewer on this machine",
+				 instance->name, instance->token, probes->by_key.count);
+		probes->crowded = true;
 		free(probe);
 		return;
 	}
@@ -259,8 +260,15 @@ void weft__probe_ensure(struct probes *probes, const struct weft_instance *insta
 	probe->token = instance->token;
 	weft_timer_init(&probe->timer, on_timer, probe);
 	weft_list_push_back(&probes->all, &probe->link);
-	probes->count++;
 	rest(probe, 0);
+}
+
+void weft__probe_end(struct probes *probes, struct key key)
+{
+	struct weft_list *entries = weft__prefixes_find(&probes->by_key, key);
+
+	if (entries)
+		end(WEFT_CONTAINER_OF(entries->next, struct probe, by_key.link));
 }
 
 void weft__probe_end_all(struct probes *probes)

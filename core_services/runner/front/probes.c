@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finding the instances that a member may have to probe.
+ * Finding the instances that a member has to probe.
  */
 #include "runner/front/probes.h"
 
-#include "client/host.h"
 #include "registry/record.h"
 #include "state/session.h"
 
@@ -23,14 +22,15 @@ bool weft__probes_serve(const struct probes *probes, uint64_t session)
 	return found && found->member == weft__replica_id(probes->replica);
 }
 
-/* Also those of the machine's other members, whose sessions come here when these end. */
 static void consider(struct probes *probes, const struct version *record)
 {
 	struct weft_instance instance;
 
-	if (weft__record_decode(version_value(record), record->value_bytes, &instance) && *instance.probe &&
-	    (instance.machine == weft__host_machine() || weft__probes_serve(probes, record->owner)))
-		weft__probe_ensure(probes, &instance);
+	if (version_is_live(record) && weft__probes_serve(probes, record->owner) &&
+	    weft__record_decode(version_value(record), record->value_bytes, &instance) && *instance.probe)
+		weft__probe_ensure(probes, version_key(record), &instance);
+	else
+		weft__probe_end(probes, version_key(record));
 }
 
 static void go_on_soon(struct probes *probes)
@@ -47,7 +47,7 @@ static void sweep(struct probes *probes)
 
 		if (!record) {
 			probes->sweeping = false;
-			return;
+			break;
 		}
 		consider(probes, record);
 		probes->swept_bytes = record->key_bytes;
@@ -56,14 +56,18 @@ static void sweep(struct probes *probes)
 	go_on_soon(probes);
 }
 
+void weft__probes_sweep(struct probes *probes)
+{
+	probes->sweep_due = true;
+	go_on_soon(probes);
+}
+
 void weft__probes_replaced(struct probes *probes)
 {
 	const struct store *store = store_of(probes);
 
 	probes->next_change = weft__history_seek(store, weft__store_revision(store) + 1);
-	probes->sweeping = true;
-	probes->swept_bytes = 0;
-	go_on_soon(probes);
+	weft__probes_sweep(probes);
 }
 
 void weft__probes_applied(struct probes *probes)
@@ -78,7 +82,7 @@ void weft__probes_applied(struct probes *probes)
 			weft__probes_replaced(probes);
 		if (rc < 0)
 			return;
-		if (version_is_live(change.version) && key_has_prefix(version_key(change.version), RECORDS_PREFIX)) {
+		if (key_has_prefix(version_key(change.version), RECORDS_PREFIX)) {
 			consider(probes, change.version);
 			count++;
 		}
@@ -92,6 +96,11 @@ static void go_on(struct weft_timer *timer, void *user)
 
 	(void)timer;
 	weft__probes_applied(probes);
+	if (probes->sweep_due && !probes->sweeping) {
+		probes->sweep_due = probes->crowded = false;
+		probes->sweeping = true;
+		probes->swept_bytes = 0;
+	}
 	if (probes->sweeping)
 		sweep(probes);
 }
@@ -107,6 +116,6 @@ void weft__probes_open(struct probes *probes, struct replica *replica, struct we
 
 void weft__probes_close(struct probes *probes)
 {
-	weft_timer_cancel(probes->worker, &probes->go_on);
 	weft__probe_end_all(probes);
+	weft_timer_cancel(probes->worker, &probes->go_on);
 }

@@ -5,6 +5,7 @@
 #ifndef WEFT_RUNNER_FRONT_PROBES_H
 #define WEFT_RUNNER_FRONT_PROBES_H
 
+#include "config/prefixes.h"
 #include "registry/name.h"
 #include "runner/replica.h"
 
@@ -19,10 +20,13 @@ struct probes {
 	struct weft_node *node;
 	struct weft_worker *worker;
 	struct weft_list all, channels;
-	unsigned int count, channel_count;
+	struct prefixes by_key; /* of their records */
+	unsigned int channel_count;
+	bool crowded; /* an instance has found no room since the last sweep began */
 
 	uint64_t next_change; /* of the history */
 	bool sweeping;        /* through all records, where the history does not tell of them */
+	bool sweep_due;       /* after the one that is under way */
 	char swept[KEY_MAX_BYTES];
 	size_t swept_bytes;
 	struct weft_timer go_on;
@@ -34,9 +38,13 @@ void weft__probes_close(struct probes *probes);
 /* As those of runner/front.h. */
 void weft__probes_applied(struct probes *probes);
 void weft__probes_replaced(struct probes *probes);
+/* Goes through all records soon: a session has come to this member, or there is room again. */
+void weft__probes_sweep(struct probes *probes);
 
-/* probe.c: makes one unless the instance has one. It ends by itself when the registry no longer asks for it. */
-void weft__probe_ensure(struct probes *probes, const struct weft_instance *instance);
+/* probe.c: makes one unless the record with that key has one. It ends by itself when its session has gone to another member. */
+void weft__probe_ensure(struct probes *probes, struct key key, const struct weft_instance *instance);
+/* If it has one. */
+void weft__probe_end(struct probes *probes, struct key key);
 void weft__probe_end_all(struct probes *probes);
 /* Whether the session that owns a record is attached to this member. */
 bool weft__probes_serve(const struct probes *probes, uint64_t session);

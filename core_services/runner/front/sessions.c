@@ -36,6 +36,8 @@ static void on_claimed(int status, const void *data, size_t len_bytes, void *use
 		if (status == 0)
 			guest->session = ticket->number ? ticket->number : result->id;
 	}
+	if (status == 0 && ticket->number) /* it may bring instances along */
+		weft__probes_sweep(&guest->front->probes);
 	guest->claiming = false;
 	guest_say(guest, FRAME_CLAIMED, status, guest->session);
 	if (guest->phase == GUEST_GONE)

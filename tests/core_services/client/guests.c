@@ -4,7 +4,10 @@
  */
 #include "rig.h"
 
+#include "registry/record.h"
+
 #include <unistd.h>
+#include <weft/registry.h>
 
 static bool lives(uint64_t session)
 {
@@ -221,5 +224,42 @@ void a_door_that_is_silent_or_a_strangers_holds_up_nobody(void)
 	SAYS("allowed_uids");
 	weft_control_close(&other);
 	close(fd);
+	rig_end();
+}
+
+static void register_probed(struct weft_control *control, unsigned int number)
+{
+	struct weft_register_opts opts;
+	char name[16];
+
+	weft_register_opts_init(&opts, sizeof opts);
+	opts.probe = "nobody-answers";
+	opts.probe_interval_ns = opts.probe_timeout_ns = PROBE_MAX_MS * MS;
+	snprintf(name, sizeof name, "n%u", number);
+	OK(weft_registry_register(control, name, &opts, SOON, NULL));
+}
+
+void probes_end_with_their_records_and_make_room_for_those_that_wait(void)
+{
+	struct weft_control *hog;
+	struct probes *probes;
+
+	rig_begin();
+	probes = &rig.member.front->probes;
+	hog = rig_connect();
+	for (unsigned int i = 0; i < PROBES_MAX; i++)
+		register_probed(hog, i);
+	register_probed(rig.control, PROBES_MAX);
+	UNTIL(probes->crowded && !weft_timer_is_set(&probes->go_on));
+	weft_control_close(&hog);
+	UNTIL(probes->by_key.count == 1 && !probes->crowded);
+
+	/* The processes of another member take no room, whichever machine they name, until they come here. */
+	rig.member.id++;
+	rig.member.holds = true;
+	rig_restart();
+	UNTIL(probes->by_key.count == 0 && !weft_timer_is_set(&probes->go_on));
+	rig.member.holds = false;
+	UNTIL(probes->by_key.count == 1);
 	rig_end();
 }

@@ -189,6 +189,8 @@ static void what_is_malformed_is_refused(void)
 		{.weight = 1, .tags = "a, b"},
 		{.weight = 1, .capabilities = "a,"},
 		{.weight = 1, .peer = "node", .probe = "without-a-pause"},
+		{.weight = 1, .probe_interval_ms = PROBE_MAX_MS + 1, 10, 1, .peer = "node", .probe = "seldom"},
+		{.weight = 1, .probe_interval_ms = 10, PROBE_MAX_MS + 1, 1, .peer = "node", .probe = "patient"},
 	};
 
 	begin();
