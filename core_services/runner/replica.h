@@ -25,6 +25,8 @@ int weft__replica_barrier(struct replica *replica, replica_done_fn *done, void *
 /* Carries out a packed Admin of wire/admin.proto, which nobody has checked; done gets its packed answer. Errors as above. */
 int weft__replica_admin(struct replica *replica, const void *admin, size_t len_bytes, replica_done_fn *done,
 			void *user);
+/* For its status: the front has refused a request for want of room. */
+void weft__replica_count_shed(struct replica *replica);
 
 /* Another one after weft__front_replaced. */
 struct state *weft__replica_state(const struct replica *replica);

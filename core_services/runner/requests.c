@@ -152,6 +152,11 @@ void weft__requests_review(struct replica *replica, uint64_t now_ns)
 		weft__requests_repeat(replica);
 }
 
+void weft__replica_count_shed(struct replica *replica)
+{
+	replica->pending.shed++;
+}
+
 struct state *weft__replica_state(const struct replica *replica)
 {
 	return replica->state;

@@ -35,6 +35,11 @@ enum guest_phase {
 	GUEST_GONE,    /* is freed with its last ticket */
 };
 
+struct tickets {
+	unsigned int count;
+	size_t len_bytes;
+};
+
 struct guest {
 	struct front *front;
 	struct weft_list link, in_stirred;
@@ -47,8 +52,8 @@ struct guest {
 	unsigned int kept_count;
 	struct frames inbox, outbox;
 
-	unsigned int ticket_count;
-	size_t ticket_bytes;
+	struct tickets tickets;
+	unsigned int admin_calls; /* among them */
 
 	bool claiming;
 	uint64_t session, attachment;
@@ -61,7 +66,8 @@ struct ticket {
 	struct ticket *next_free;
 	struct guest *guest;
 	uint64_t number;
-	size_t len_bytes;
+	uint32_t len_bytes;
+	bool is_admin;
 };
 
 /* A round through all sessions, a few at a time. */
@@ -86,6 +92,7 @@ struct front {
 
 	struct weft_list guests, stirred;
 	unsigned int guest_count;
+	struct tickets tickets; /* of all guests */
 	struct ticket *free_tickets;
 	uint64_t group; /* as the guests were told */
 
@@ -143,6 +150,10 @@ int weft__guest_open(struct front *front, int fd, const struct ucred *who, struc
 void weft__guest_serve(struct guest *guest);
 /* Not inside a callback of its channel. */
 void weft__guest_dismiss(struct guest *guest);
+/* If it is gone, and has no ticket. */
+void weft__guest_free_if_done(struct guest *guest);
+
+/* tickets.c */
 /* NULL: it has its share of them, or there is no memory. */
 struct ticket *weft__ticket_take(struct guest *guest, const struct frame *frame);
 /* May free a guest that is gone. */

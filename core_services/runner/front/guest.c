@@ -13,7 +13,6 @@
 #include <weft/random.h>
 
 #define BOX_MAX_BYTES (UNANSWERED_MAX_BYTES + 2 * FRAME_MAX_BYTES)
-#define TICKETS_MAX 4100u /* as many calls as a client makes, and its claim */
 #define FRAMES_A_TURN 128
 
 static void leave(struct guest *guest, const char *complaint)
@@ -194,9 +193,9 @@ void weft__guest_serve(struct guest *guest)
 		weft__guest_dismiss(guest);
 }
 
-static void free_if_done(struct guest *guest)
+void weft__guest_free_if_done(struct guest *guest)
 {
-	if (guest->phase != GUEST_GONE || guest->ticket_count)
+	if (guest->phase != GUEST_GONE || guest->tickets.count)
 		return;
 	weft__frames_clear(&guest->outbox);
 	free(guest);
@@ -221,32 +220,5 @@ void weft__guest_dismiss(struct guest *guest)
 	weft_list_remove(&guest->in_stirred);
 	weft_list_remove(&guest->link);
 	front->guest_count--;
-	free_if_done(guest);
-}
-
-struct ticket *weft__ticket_take(struct guest *guest, const struct frame *frame)
-{
-	struct ticket *ticket = guest->front->free_tickets;
-
-	if (guest->ticket_count == TICKETS_MAX || guest->ticket_bytes > UNANSWERED_MAX_BYTES + FRAME_MAX_BYTES)
-		return NULL;
-	if (ticket)
-		guest->front->free_tickets = ticket->next_free;
-	else if (!(ticket = malloc(sizeof *ticket)))
-		return NULL;
-	*ticket = (struct ticket){NULL, guest, frame->number, frame->len_bytes};
-	guest->ticket_count++;
-	guest->ticket_bytes += frame->len_bytes;
-	return ticket;
-}
-
-void weft__ticket_end(struct ticket *ticket)
-{
-	struct guest *guest = ticket->guest;
-
-	ticket->next_free = guest->front->free_tickets;
-	guest->front->free_tickets = ticket;
-	guest->ticket_count--;
-	guest->ticket_bytes -= ticket->len_bytes;
-	free_if_done(guest);
+	weft__guest_free_if_done(guest);
 }

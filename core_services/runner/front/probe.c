@@ -121,11 +121,20 @@ static void rest(struct probe *probe, uint32_t span_ms)
 	weft_timer_set(worker, &probe->timer, weft_worker_now(worker) + span_ms * MILLISECOND_NS);
 }
 
+static void on_proposed(int status, const void *data, size_t len_bytes, void *user)
+{
+	struct probes *probes = user;
+
+	(void)status, (void)data, (void)len_bytes;
+	probes->verdict_count--;
+}
+
 /* If it is refused or lost, the next round finds the same difference. */
 static void propose(struct probe *probe, bool passes)
 {
 	Pb__RegistryCommand message = PB__REGISTRY_COMMAND__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
+	struct probes *probes = probe->probes;
 	uint8_t packed[sizeof probe->name.roster + 64];
 
 	message.what = PB__REGISTRY_COMMAND__WHAT__PROBED;
@@ -134,7 +143,10 @@ static void propose(struct probe *probe, bool passes)
 	message.value = passes;
 	command.what_case = PB__COMMAND__WHAT_REGISTRY;
 	command.registry = &message;
-	weft__replica_propose(probe->probes->replica, packed, pb__command__pack(&command, packed), NULL, NULL);
+	if (probes->verdict_count < PROBE_VERDICTS_MAX &&
+	    weft__replica_propose(probes->replica, packed, pb__command__pack(&command, packed), on_proposed, probes) ==
+		    0)
+		probes->verdict_count++;
 }
 
 static void judge(struct probe *probe, int status)

@@ -13,7 +13,8 @@
 #include <weft/node.h>
 
 #define PROBES_MAX 1024u
-#define PROBE_CHANNELS_MAX 256u /* with different names */
+#define PROBE_CHANNELS_MAX 256u  /* with different names */
+#define PROBE_VERDICTS_MAX 1024u /* that wait at the replica */
 
 struct probes {
 	struct replica *replica;
@@ -21,7 +22,7 @@ struct probes {
 	struct weft_worker *worker;
 	struct weft_list all, channels;
 	struct prefixes by_key; /* of their records */
-	unsigned int channel_count;
+	unsigned int channel_count, verdict_count;
 	bool crowded; /* an instance has found no room since the last sweep began */
 
 	uint64_t next_change; /* of the history */

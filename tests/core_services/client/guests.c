@@ -5,6 +5,7 @@
 #include "rig.h"
 
 #include "registry/record.h"
+#include "runner/pending.h"
 
 #include <unistd.h>
 #include <weft/registry.h>
@@ -261,5 +262,43 @@ void probes_end_with_their_records_and_make_room_for_those_that_wait(void)
 	UNTIL(probes->by_key.count == 0 && !weft_timer_is_set(&probes->go_on));
 	rig.member.holds = false;
 	UNTIL(probes->by_key.count == 1);
+	rig_end();
+}
+
+static void flood(struct weft_control *rogue, enum frame_kind kind, unsigned int count)
+{
+	unsigned int before = rig.member.waiting + rig.member.shed;
+
+	for (unsigned int i = 0; i < count; i++)
+		weft__frames_put(&rogue->outbox, (struct frame){(uint16_t)kind, .number = 99}, "");
+	rogue->stirred = true;
+	UNTIL(rig.member.waiting + rig.member.shed == before + count);
+}
+
+void floods_on_many_connections_leave_room_for_the_modest_and_the_member(void)
+{
+	struct weft_control *rogues[4];
+	struct tally tally = {0};
+	unsigned int waiting;
+
+	rig_begin();
+	session_of(rig.control);
+	for (unsigned int i = 0; i < 4; i++)
+		rogues[i] = rig_connect();
+	rig.member.holds = true;
+	flood(rogues[0], FRAME_ADMIN, 100);
+	IS(rig.member.waiting, 4);
+	for (unsigned int i = 0; i < 4; i++)
+		flood(rogues[i], FRAME_BARRIER, PENDING_MAX / 4);
+	waiting = rig.member.waiting;
+	HOLDS(waiting < PENDING_MAX / 2 + 100);
+	flood(rig.control, FRAME_ADMIN, 1);
+	OK(create_async(rig.control, 1, &tally));
+	UNTIL(rig.member.waiting == waiting + 2);
+	for (unsigned int i = 0; i < 4; i++)
+		weft_control_close(&rogues[i]);
+	rig.member.holds = false;
+	UNTIL(tally.done);
+	HOLDS(!rig.member.front->tickets.count && !rig.member.front->tickets.len_bytes);
 	rig_end();
 }

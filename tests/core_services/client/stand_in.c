@@ -54,6 +54,11 @@ int weft__replica_admin(struct replica *replica, const void *admin, size_t len_b
 	return ask(replica, false, admin, len_bytes, done, user);
 }
 
+void weft__replica_count_shed(struct replica *replica)
+{
+	replica->shed++;
+}
+
 struct state *weft__replica_state(const struct replica *replica)
 {
 	return replica->state;

@@ -19,7 +19,7 @@ struct replica {
 	bool holds;          /* nothing that is asked is done */
 	bool fumbles; /* commands are reordered, applied twice, and given up on before or after they are applied */
 
-	unsigned int refused, waiting;
+	unsigned int refused, shed, waiting;
 	struct state *state;
 	struct front *front;
 	struct weft_node *node;
