@@ -184,7 +184,7 @@ static void fan_out(struct watches *watches, const Pb__Change *change, uint64_t 
 	struct key key = {change->key, strlen(change->key)};
 	struct weft_list *entries;
 
-	for (size_t cursor = 0; (entries = weft__prefixes_match(&watches->prefixes, key, &cursor));)
+	for (struct prefix_cursor cursor = {0}; (entries = weft__prefixes_match(&watches->prefixes, key, &cursor));)
 		WEFT_LIST_FOR_EACH(at, entries) {
 			struct client_watch *watch = WEFT_CONTAINER_OF(at, struct client_watch, entry.link);
 

@@ -123,11 +123,16 @@ struct weft_list *weft__prefixes_find(const struct prefixes *table, struct key p
 	return found ? &found->entries : NULL;
 }
 
-struct weft_list *weft__prefixes_match(const struct prefixes *table, struct key key, size_t *cursor)
+struct weft_list *weft__prefixes_match(const struct prefixes *table, struct key key, struct prefix_cursor *cursor)
 {
 	struct weft_list *entries = NULL;
 
-	while (!entries && *cursor <= key.len_bytes)
-		entries = weft__prefixes_find(table, (struct key){key.data, (*cursor)++});
+	for (; !entries && cursor->len_bytes <= key.len_bytes && cursor->len_bytes <= KEY_MAX_BYTES;
+	     cursor->len_bytes++) {
+		if (!table->of_length[cursor->len_bytes])
+			continue;
+		entries = weft__prefixes_find(table, (struct key){key.data, cursor->len_bytes});
+		cursor->hashed_bytes += cursor->len_bytes;
+	}
 	return entries;
 }

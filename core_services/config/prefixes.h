@@ -26,6 +26,12 @@ struct prefixes {
 	uint32_t of_length[KEY_MAX_BYTES + 1];
 };
 
+/* How far a key has been matched. Begins as zeros. */
+struct prefix_cursor {
+	size_t len_bytes;
+	size_t hashed_bytes; /* what that has cost: at worst half the square of its length */
+};
+
 /* Copies the prefix, of at most KEY_MAX_BYTES. -WEFT_ENOMEM, with no sentence. */
 int weft__prefixes_add(struct prefixes *table, struct key prefix, struct prefix_entry *entry);
 /* Harmless if it is in none. */
@@ -33,7 +39,7 @@ void weft__prefixes_remove(struct prefixes *table, struct prefix_entry *entry);
 
 /* The entries of exactly this prefix, or NULL. */
 struct weft_list *weft__prefixes_find(const struct prefixes *table, struct key prefix);
-/* Those of the next prefix that key has, or NULL. *cursor begins as 0. */
-struct weft_list *weft__prefixes_match(const struct prefixes *table, struct key key, size_t *cursor);
+/* Those of the next prefix that key has, or NULL. */
+struct weft_list *weft__prefixes_match(const struct prefixes *table, struct key key, struct prefix_cursor *cursor);
 
 #endif

@@ -12,6 +12,7 @@
 #define INTERESTS_MAX 131072u
 #define MATCHES_A_TURN 2048u /* no fewer than small commands are applied in one */
 #define LOOKS_A_TURN 512u
+#define STEP_BYTES 128u /* of keys, gone through or hashed, count as one more of either */
 
 /* Of one guest in one prefix. */
 struct interest {
@@ -123,19 +124,27 @@ void weft__feed_end(struct guest *guest)
 		forget(WEFT_CONTAINER_OF(at, struct interest, link));
 }
 
-static void offer(struct guest *guest, const struct change *change)
+static unsigned int work_of(const struct prefix_cursor *cursor)
+{
+	return 1 + (unsigned int)((cursor->len_bytes + cursor->hashed_bytes) / STEP_BYTES);
+}
+
+/* Returns how much work that was. */
+static unsigned int offer(struct guest *guest, const struct change *change)
 {
 	uint64_t revision = change->version->revision;
+	struct prefix_cursor cursor = {0};
 	Pb__Change message;
 
 	if (guest->feed.open && guest->feed.open != revision)
 		tell_progress(guest, revision - 1);
-	if (!weft__prefixes_match(&guest->feed.prefixes, version_key(change->version), &(size_t){0}))
-		return;
+	if (!weft__prefixes_match(&guest->feed.prefixes, version_key(change->version), &cursor))
+		return work_of(&cursor);
 	message = weft__front_describe(change);
 	weft__frames_put_message(&guest->outbox, (struct frame){.kind = FRAME_CHANGE, .number = revision},
 				 &message.base);
 	guest->feed.open = revision;
+	return work_of(&cursor);
 }
 
 void weft__feed_run(struct guest *guest)
@@ -145,11 +154,11 @@ void weft__feed_run(struct guest *guest)
 	struct feed *feed = &guest->feed;
 	struct change change;
 
-	for (unsigned int i = 0; feed->behind && i < LOOKS_A_TURN && frames_len(&guest->outbox) < full_bytes; i++) {
+	for (unsigned int work = 0; feed->behind && work < LOOKS_A_TURN && frames_len(&guest->outbox) < full_bytes;) {
 		int rc = weft__history_at(store, feed->cursor, &change);
 
 		if (rc == 0) {
-			offer(guest, &change);
+			work += offer(guest, &change);
 			feed->cursor++;
 		} else if (rc == -WEFT_ECOMPACTED) {
 			guest_say(guest, FRAME_COMPACTED, 0, weft__store_compacted(store));
@@ -165,15 +174,16 @@ void weft__feed_run(struct guest *guest)
 /* Returns how much work that was. */
 static unsigned int match(struct front *front, struct key key)
 {
+	struct prefix_cursor cursor = {0};
 	struct weft_list *entries;
 	unsigned int count = 0;
 
-	for (size_t cursor = 0; (entries = weft__prefixes_match(&front->interests, key, &cursor));)
+	while ((entries = weft__prefixes_match(&front->interests, key, &cursor)))
 		WEFT_LIST_FOR_EACH(at, entries) {
 			put_behind(WEFT_CONTAINER_OF(at, struct interest, in_front.link)->guest);
 			count++;
 		}
-	return 1 + count / 16;
+	return work_of(&cursor) + count / 16;
 }
 
 /* Changes have gone before they were matched, and may have been anybody's. */

@@ -30,6 +30,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_list_stays_at_its_revision_from_member_to_member),
 		SUITE_CASE(probes_end_with_their_records_and_make_room_for_those_that_wait),
 		SUITE_CASE(floods_on_many_connections_leave_room_for_the_modest_and_the_member),
+		SUITE_CASE(keys_that_are_dear_to_match_are_matched_few_a_turn),
 	};
 	int status;
 

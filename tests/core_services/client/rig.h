@@ -51,6 +51,7 @@ void a_process_can_use_no_session_but_its_own(void);
 void who_floods_or_breaks_the_protocol_hurts_only_itself(void);
 void a_door_that_is_silent_or_a_strangers_holds_up_nobody(void);
 /* watches.c */
+void keys_that_are_dear_to_match_are_matched_few_a_turn(void);
 void watches_that_come_and_go_see_each_change_once(void);
 void a_stuck_watcher_costs_no_memory_and_hears_of_compaction(void);
 void an_idle_watch_outlives_compaction_and_its_member(void);

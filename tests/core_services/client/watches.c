@@ -240,3 +240,31 @@ void a_list_stays_at_its_revision_from_member_to_member(void)
 	HOLDS(changes == 2000 && as_of == 1001);
 	rig_end();
 }
+
+void keys_that_are_dear_to_match_are_matched_few_a_turn(void)
+{
+	struct weft_config_watch *watch;
+	char path[1001] = "";
+	struct guest *guest;
+	uint64_t first, seen = 0;
+
+	rig_begin();
+	for (unsigned int i = 0; i < sizeof path - 1; i++) {
+		path[i] = 'a';
+		OK(weft_config_watch(rig.control, "n", path, 0, follow, &seen, &watch));
+	}
+	UNTIL(rig.member.front->interest_count == sizeof path - 1);
+	path[0] = 'b';
+	for (int i = 0; i < 4; i++)
+		set_number(rig.control, path, i);
+
+	guest = WEFT_CONTAINER_OF(rig.member.front->guests.next, struct guest, link);
+	first = weft__history_seek(front_store(guest->front), 1);
+	guest->front->cursor = guest->feed.cursor = first;
+	guest->feed.behind = true;
+	weft__feeds_match(guest->front);
+	IS(guest->front->cursor, first + 1);
+	weft__feed_run(guest);
+	IS(guest->feed.cursor, first + 1);
+	rig_end();
+}
