@@ -120,7 +120,7 @@ void print_json_line(json_t *json)
 		weft_set_error(WEFT_ENOMEM, "the answer cannot be made JSON: no memory, or a text in it is not UTF-8");
 		exit(flush_output(command_fail()));
 	}
-	json_dumpf(json, stdout, JSON_COMPACT | JSON_ENCODE_ANY);
+	json_dumpf(json, stdout, JSON_COMPACT | JSON_ENCODE_ANY | JSON_ENSURE_ASCII);
 	putchar('\n');
 	json_decref(json);
 }

@@ -42,7 +42,7 @@ static int append(const char *path, char *room, struct key *key)
 	for (uint8_t c; (c = (uint8_t)path[len]); last = c) {
 		if (len == CONFIG_PATH_MAX)
 			return weft_set_error(WEFT_EINVAL, "a path has at most %u bytes", CONFIG_PATH_MAX);
-		if (c < ' ' || c == 0x7f)
+		if (c < ' ' || c == 0x7f || (last == 0xc2 && c >= 0x80 && c <= 0x9f))
 			return weft_set_error(WEFT_EINVAL, "a path has a control character at byte %zu", len);
 		if (c == '/' && last == '/')
 			return weft_set_error(WEFT_EINVAL, "a path has an empty name at byte %zu: write a/b/c", len);

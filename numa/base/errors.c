@@ -71,6 +71,16 @@ static void add_limit(void)
 			 (unsigned long long)limit.rlim_cur);
 }
 
+/* Sentences quote what others have said, and end on terminals. These obey U+0080 to U+009F too. */
+static void mask_controls(void)
+{
+	for (unsigned char *at = (unsigned char *)last_error; *at; at++)
+		if (*at < ' ' || *at == 0x7f)
+			*at = '?';
+		else if (at[0] == 0xc2 && at[1] >= 0x80 && at[1] <= 0x9f)
+			at[0] = at[1] = '?';
+}
+
 int weft_set_error(int code, const char *format, ...)
 {
 	va_list args;
@@ -78,6 +88,7 @@ int weft_set_error(int code, const char *format, ...)
 	va_start(args, format);
 	vsnprintf(last_error, sizeof last_error, format, args);
 	va_end(args);
+	mask_controls();
 	if (code == WEFT_EMFILE || code == -WEFT_EMFILE)
 		add_limit();
 	return code < 0 ? code : -code;

@@ -171,6 +171,25 @@ static void changes_and_a_watch_go_on_when_their_member_is_killed(void)
 	weft_config_watch_close(&watch);
 }
 
+static void what_others_wrote_cannot_steer_a_terminal(void)
+{
+	const char *text = "properties: {mode: {enum: [\"x\\e[2J\\x9b\"]}}";
+	struct weft_config_op op = {.action = WEFT_CONFIG_SET_SCHEMA};
+	struct weft_value *schema;
+	char *yaml;
+
+	OK(weft_value_from_yaml(text, strlen(text), NULL, NULL, &schema));
+	op.value = *schema;
+	OK(weft_config_commit(control, &(struct weft_config_txn){"t", .ops = &op, .op_count = 1}, SOON, NULL));
+	IS(weft_config_set(control, "t", "mode", weft_value_string("y"), SOON, NULL), -WEFT_EINVAL);
+	SAYS("x?[2J");
+	OK(weft_value_to_yaml(schema, 0, &yaml));
+	HOLDS(!strpbrk(yaml, "\033\233"));
+	IS(weft_config_set(control, "n", "\302\233J", weft_value_integer(1), SOON, NULL), -WEFT_EINVAL);
+	free(yaml);
+	weft_value_free(&schema);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -180,6 +199,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_schema_refuses_and_the_history_says_who_forced),
 		SUITE_CASE(a_path_goes_with_its_lease),
 		SUITE_CASE(changes_and_a_watch_go_on_when_their_member_is_killed),
+		SUITE_CASE(what_others_wrote_cannot_steer_a_terminal),
 	};
 	int status;
 

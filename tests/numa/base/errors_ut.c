@@ -93,12 +93,22 @@ static void a_lack_of_descriptors_names_the_limit_once(void)
 	CU_ASSERT_STRING_EQUAL(weft_last_error(), "raise ulimit -n");
 }
 
+static void a_sentence_has_no_control_characters(void)
+{
+	weft_set_error(WEFT_EINVAL, "no key '%s'", "\033[2J\n\177x\302\233y\302\265s\302");
+	CU_ASSERT_STRING_EQUAL(weft_last_error(), "no key '?[2J??x??y\302\265s\302'");
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
-		SUITE_CASE(every_code_has_one_name_and_a_text),  SUITE_CASE(codes_below_2000_equal_errno),
-		SUITE_CASE(an_errno_without_a_code_becomes_EIO), SUITE_CASE(the_last_sentence_is_kept_per_thread),
-		SUITE_CASE(a_sentence_that_is_too_long_is_cut),  SUITE_CASE(a_lack_of_descriptors_names_the_limit_once),
+		SUITE_CASE(every_code_has_one_name_and_a_text),
+		SUITE_CASE(codes_below_2000_equal_errno),
+		SUITE_CASE(an_errno_without_a_code_becomes_EIO),
+		SUITE_CASE(the_last_sentence_is_kept_per_thread),
+		SUITE_CASE(a_sentence_that_is_too_long_is_cut),
+		SUITE_CASE(a_lack_of_descriptors_names_the_limit_once),
+		SUITE_CASE(a_sentence_has_no_control_characters),
 	};
 
 	return suite_main("errors", cases, SUITE_COUNT(cases), argc, argv);
