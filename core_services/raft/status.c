@@ -43,6 +43,7 @@ bool weft__raft_progress(const struct raft *raft, uint64_t id, struct raft_progr
 		.snapshot_sent_bytes = peer->mode == RAFT_MODE_SNAPSHOT ? peer->sending.sent_bytes : 0,
 		.answers = weft__raft_answers(raft, peer),
 		.caught_up = peer->match_index >= raft->leading.goal_index && peer->mode != RAFT_MODE_SNAPSHOT,
+		.full = peer->full,
 		.in_snapshot = peer->mode == RAFT_MODE_SNAPSHOT,
 		.trouble = peer->trouble,
 	};

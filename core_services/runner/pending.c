@@ -42,7 +42,7 @@ int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t 
 	used_before = weft_list_pop_front(&pending->free);
 	errand = used_before ? WEFT_CONTAINER_OF(used_before, struct errand, link)
 			     : &pending->errands[pending->touched++];
-	errand->ticket = ++pending->serial * PENDING_MAX + (uint64_t)(errand - pending->errands);
+	errand->ticket = weft__pending_ticket(pending) + (uint64_t)(errand - pending->errands);
 	errand->data = large ? large : errand->small;
 	errand->len_bytes = (uint32_t)len_bytes;
 	errand->queue = queue;

@@ -53,6 +53,12 @@ struct errand *weft__pending_find(const struct pending *pending, uint64_t ticket
 /* Frees it, then calls back. */
 void weft__pending_end(struct pending *pending, struct errand *errand, int status, const void *data, size_t len_bytes);
 
+/* Higher than all so far, and that of no errand. */
+static inline uint64_t weft__pending_ticket(struct pending *pending)
+{
+	return ++pending->serial * PENDING_MAX;
+}
+
 static inline struct errand *weft__pending_first(const struct pending *pending, enum pending_queue queue)
 {
 	const struct weft_list *head = &pending->queues[queue];

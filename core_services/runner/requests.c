@@ -93,6 +93,8 @@ static void feed_reads(struct replica *replica, uint64_t now_ns)
 	const struct weft_list *reads = &replica->pending.queues[PENDING_READS];
 	uint64_t ticket = weft_list_empty(reads) ? 0 : WEFT_CONTAINER_OF(reads->prev, struct errand, link)->ticket;
 
+	if (ticket < replica->doubt_ticket)
+		ticket = replica->doubt_ticket;
 	if (ticket > replica->read_asked &&
 	    weft__raft_step(replica->raft, &(struct raft_event){RAFT_READ, .number = ticket}, now_ns) == 0)
 		replica->read_asked = ticket;
@@ -116,6 +118,8 @@ void weft__requests_readable(struct replica *replica, uint64_t ticket)
 {
 	struct errand *errand;
 
+	if (ticket >= replica->doubt_ticket)
+		replica->doubt_ticket = 0;
 	while ((errand = weft__pending_first(&replica->pending, PENDING_READS)) && errand->ticket <= ticket)
 		weft__pending_end(&replica->pending, errand, 0, NULL, 0);
 }
@@ -177,18 +181,15 @@ bool weft__replica_leads(const struct replica *replica)
 	return replica->status.state == RAFT_LEADER;
 }
 
-bool weft__replica_is_current(const struct replica *replica)
-{
-	return replica->current && !replica->failed;
-}
-
 uint64_t weft__replica_silence_ns(const struct replica *replica, uint64_t id)
 {
 	struct raft_progress progress;
 
 	if (replica->raft && !weft__raft_membership_find(weft__raft_membership(replica->raft), id))
 		return UINT64_MAX;
-	if (!replica->raft || !weft__raft_progress(replica->raft, id, &progress) || progress.answers)
+	if (!replica->raft || !weft__raft_progress(replica->raft, id, &progress))
 		return 0;
+	if (progress.answers)
+		return progress.full || progress.in_snapshot;
 	return weft_worker_now(replica->worker) - progress.heard_ns;
 }

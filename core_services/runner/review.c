@@ -13,6 +13,16 @@
 /* Without a leader, or behind it, for so long it is still current: an election does not make each read fail. */
 #define CURRENT_NS (1000 * RUNNER_MS)
 
+static bool has_stood_still(const struct replica *replica)
+{
+	return replica->status_ns && weft_worker_renew_now(replica->worker) > replica->status_ns + CURRENT_NS;
+}
+
+bool weft__replica_is_current(const struct replica *replica)
+{
+	return replica->current && !replica->failed && !has_stood_still(replica);
+}
+
 enum weft_member_phase weft__replica_phase(const struct replica *replica)
 {
 	if (replica->failed)
@@ -55,14 +65,22 @@ void weft__review_status(struct replica *replica, uint64_t now_ns)
 	bool was_current = replica->current, has_new_leader;
 
 	weft__raft_status(replica->raft, &replica->status);
-	replica->current = keeps_up(replica, now_ns);
+	/* Heartbeats that have waited for us prove nothing: only a read that begins now does. */
+	if (has_stood_still(replica)) {
+		weft_log(WEFT_LOG_WARN, "member", "%s has stood still for %" PRIu64 " ms: give it a core of its own",
+			 replica->self.name, (weft_worker_now(replica->worker) - replica->status_ns) / RUNNER_MS);
+		replica->doubt_ticket = weft__pending_ticket(&replica->pending);
+		replica->stirred = true;
+	}
+	replica->status_ns = weft_worker_now(replica->worker);
+	replica->current = keeps_up(replica, now_ns) && !replica->doubt_ticket;
 	has_new_leader = status->leader && (status->leader != before.leader || status->term != before.term);
 	if (has_new_leader) {
 		weft_log(WEFT_LOG_INFO, "member", "%s: the leader of term %" PRIu64 " is %s", replica->self.name,
 			 status->term, weft__post_name(replica, status->leader));
 		weft__requests_repeat(replica);
 	}
-	if (was_current && !replica->current)
+	if (was_current && !replica->current && !replica->doubt_ticket)
 		weft_log(WEFT_LOG_WARN, "member", "%s %s: it refuses all but stale reads; see `weft raft status`",
 			 replica->self.name, status->leader ? "is behind its leader" : "hears no leader");
 	else if (!was_current && replica->current)
@@ -147,6 +165,7 @@ void weft__review(struct weft_timer *timer, void *user)
 	weft__requests_review(replica, now_ns);
 	if (replica->raft) {
 		weft__review_status(replica, now_ns);
+		now_ns = weft_worker_now(replica->worker);
 		tell_trouble(replica);
 		keep_links(replica);
 		weft__snapshots_review(replica, now_ns);

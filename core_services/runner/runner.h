@@ -72,6 +72,8 @@ struct replica {
 	uint64_t applied_term, written, read_asked;
 	uint64_t wall_offset_ns, proposed_ns;
 	uint64_t goal_index, behind_ns; /* what it is to catch up with, and since when it has not; 0: it has */
+	uint64_t status_ns;
+	uint64_t doubt_ticket; /* of the read that it waits for, having stood still; or 0 */
 	uint64_t drain_end_ns;
 	uint64_t refused;
 	uint8_t trouble; /* weft_raft_health */

@@ -24,9 +24,10 @@ endforeach()
 
 add_test(NAME config_command_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/config_command_test")
 set_tests_properties(config_command_test PROPERTIES TIMEOUT 300 LABELS "apps;once" ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
-# Members on several hosts; for the most part they wait for timeouts.
+# Members on several hosts, and on a full disk; for the most part they wait for timeouts.
 add_test(NAME cluster_hosts_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/cluster_hosts_test")
-set_tests_properties(cluster_hosts_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 COST 15 LABELS "apps;once"
+add_test(NAME cluster_disk_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/cluster_disk_test")
+set_tests_properties(cluster_hosts_test cluster_disk_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 COST 15 LABELS "apps;once"
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 
 add_test(NAME registry_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/registry_test")

@@ -168,6 +168,23 @@ static void a_leader_that_stands_still_or_is_told_to_end_is_followed_by_another(
 	end();
 }
 
+static void a_member_that_has_stood_still_vouches_for_nothing_until_a_majority_answers(void)
+{
+	uint64_t revision;
+
+	begin((struct cluster){0});
+	put("x", 1);
+	for (unsigned int i = 0; i < 3; i++)
+		cluster_signal(&cluster, i, SIGSTOP);
+	usleep(1100000);
+	cluster_signal(&cluster, 0, SIGCONT);
+	CU_ASSERT_EQUAL(status_of(0).phase, WEFT_MEMBER_SEEKING);
+	CU_ASSERT_EQUAL(weft_config_revision(control, WEFT_CONFIG_LOCAL, &revision), -WEFT_ESTALE);
+	cluster_signal(&cluster, 1, SIGCONT);
+	SOON(weft_config_revision(control, WEFT_CONFIG_LOCAL, &revision) == 0);
+	end();
+}
+
 static void who_was_removed_stays_out_until_it_is_added(void)
 {
 	const char *name = cluster.members[2].name;
@@ -198,6 +215,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_snapshot_that_has_rotted_is_taken_anew_for_a_newcomer),
 		SUITE_CASE(a_voter_that_is_long_dead_gives_its_vote_to_a_learner_and_never_to_a_client),
 		SUITE_CASE(a_leader_that_stands_still_or_is_told_to_end_is_followed_by_another),
+		SUITE_CASE(a_member_that_has_stood_still_vouches_for_nothing_until_a_majority_answers),
 		SUITE_CASE(who_was_removed_stays_out_until_it_is_added),
 	};
 
