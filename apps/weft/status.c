@@ -30,7 +30,7 @@ static struct verdict judge(const struct weft_raft_status *status)
 		verdict.unwell += member->health != WEFT_RAFT_WELL;
 	}
 	if (status->phase == WEFT_MEMBER_SERVING && status->leader[0] && 2 * verdict.working > verdict.voters) {
-		verdict.word = verdict.unwell ? "degraded" : "healthy";
+		verdict.word = verdict.unwell || verdict.voters % 2 == 0 ? "degraded" : "healthy";
 		verdict.exit_status = 0;
 	}
 	return verdict;

@@ -21,6 +21,8 @@ static int transfer(struct replica *replica, const struct roster *roster, const 
 				      to->name);
 	if (to ? to->id == replica->self.id : admin->id != replica->self.id)
 		return 0;
+	if (to && roster->progress[to - roster->membership->members].trouble)
+		return wait_for("that voter is not well: see `weft raft status`");
 	if (!replica->status.transferring && weft__replica_step(replica, &event) == -WEFT_ENOENT)
 		return wait_for(to ? "that voter does not answer" : "no other voter answers");
 	return wait_for("leadership is being handed over");
