@@ -238,6 +238,8 @@ void weft__raft_election_tick(struct raft *raft);
 /* follower.c */
 bool weft__raft_agree(struct raft *raft, uint64_t index, uint64_t term);
 void weft__raft_learn_commit(struct raft *raft, uint64_t commit_index);
+/* Whether a leader has another entry where one is committed here: only if a disk has lost what it had promised. */
+bool weft__raft_contradicts(const struct raft *raft, const struct raft_message *message);
 int weft__raft_on_append(struct raft *raft, const struct raft_message *message);
 bool weft__raft_next_reply(struct raft *raft, struct raft_action *action);
 

@@ -16,6 +16,27 @@ bool weft__raft_agree(struct raft *raft, uint64_t index, uint64_t term)
 	return true;
 }
 
+static bool is_at_odds(const struct raft *raft, uint64_t index, uint64_t term)
+{
+	if (index < raft->log.base_index)
+		return term > raft->log.base_term;
+	return index <= raft->commit_index && term != weft__raft_log_term(&raft->log, index);
+}
+
+bool weft__raft_contradicts(const struct raft *raft, const struct raft_message *message)
+{
+	const struct raft_entry *entry = message->entries.data;
+	uint64_t index = message->head.index;
+
+	if (is_at_odds(raft, index, message->head.log_term))
+		return true;
+	for (uint32_t i = 0; i < message->entries.count && index < raft->commit_index;
+	     i++, entry = weft__raft_entry_next(entry))
+		if (is_at_odds(raft, ++index, entry->term))
+			return true;
+	return false;
+}
+
 void weft__raft_learn_commit(struct raft *raft, uint64_t commit_index)
 {
 	raft->leader_commit_index = MAX(raft->leader_commit_index, commit_index);

@@ -32,8 +32,10 @@ struct raft_opts {
 };
 
 enum raft_event_type {
-	RAFT_TICK,    /* weft__raft_deadline has passed */
-	RAFT_RECEIVE, /* data: private memory, aligned to 8. peer: who sent it, or 0. -WEFT_EPROTO, -WEFT_EVERSION */
+	RAFT_TICK, /* weft__raft_deadline has passed */
+	/* data: private memory, aligned to 8. peer: who sent it, or 0. -WEFT_EPROTO, -WEFT_EVERSION; -WEFT_ECONFLICT: the leader
+	 * lacks what is committed here, and this member must not go on */
+	RAFT_RECEIVE,
 	/* data: a command. Appended, or forwarded to the leader; may be lost. -WEFT_EAGAIN (backlog, handing over),
 	 * -WEFT_EUNREACHABLE (no leader is known), -WEFT_EMSGSIZE */
 	RAFT_PROPOSE,

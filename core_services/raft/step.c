@@ -8,6 +8,8 @@ static int from_leader(struct raft *raft, const struct raft_message *message)
 
 	if (raft->state == RAFT_LEADER || (raft->leader && raft->leader != head->from))
 		return -WEFT_EPROTO;
+	if (head->type == RAFT_MSG_APPEND && weft__raft_contradicts(raft, message))
+		return -WEFT_ECONFLICT;
 	weft__raft_hear_leader(raft, head);
 	switch (head->type) {
 	case RAFT_MSG_APPEND:

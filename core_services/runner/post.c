@@ -84,6 +84,13 @@ static bool receive_raft(struct replica *replica, const char *name, const void *
 	if ((member && strcmp(member->name, name) != 0) || (!member && peer && strcmp(peer->name, name) != 0))
 		return false;
 	rc = weft__replica_step(replica, &(struct raft_event){RAFT_RECEIVE, id, .data = data, .len_bytes = len_bytes});
+	if (rc == -WEFT_ECONFLICT) {
+		weft_log(
+			WEFT_LOG_ERROR, "member",
+			"%s has committed changes that its leader %s lacks, and stops: some member's directory was cut short, or is an old copy. To keep them, `weft raft recover` from this one; to drop them, start it with an empty directory",
+			replica->self.name, name);
+		replica->failed = true;
+	}
 	if (rc < 0)
 		return rc != -WEFT_EPROTO && rc != -WEFT_EVERSION;
 	replica->received_bytes += len_bytes;

@@ -171,7 +171,7 @@ int machine_step(struct machine *machine, struct raft_event event)
 	COUNT(STEPS);
 	rc = weft__raft_step(machine->raft, &event, clock_of(machine));
 	check_step(machine);
-	REQUIRE(rc != -WEFT_EPROTO, "interface: m%lu refuses an honest message", machine->id);
+	REQUIRE(rc != -WEFT_EPROTO && rc != -WEFT_ECONFLICT, "interface: m%lu refuses an honest message", machine->id);
 	status = machine_status(machine);
 	if (status.state == RAFT_LEADER && status.quiet && !machine->was_quiet && !world.healed)
 		COUNT(QUIET);
