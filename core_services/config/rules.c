@@ -17,8 +17,19 @@ struct rules {
 	const struct store *store;
 	const char *ns;
 	struct weft_value schema;
+	struct schema_keys keys;
+	struct work *work;
 	bool only_leased; /* the last thing that was missed is there, but may go */
 };
+
+int weft__config_spend(struct work *work, uint64_t more)
+{
+	work->done += more;
+	if (!work_is_spent(work))
+		return 0;
+	return weft_set_error(WEFT_EMSGSIZE, "the transaction is too much work for the members to do at once: "
+					     "make several of it, with fewer keys or smaller values");
+}
 
 int weft__config_check_value(struct key key, const void *data, size_t len_bytes)
 {
@@ -50,6 +61,14 @@ static struct weft_value value_of(const struct version *version)
 	return weft__value_read(version_value(version), version->value_bytes);
 }
 
+static const struct version *next_key(struct rules *rules, struct key prefix, struct key after)
+{
+	const struct version *version = weft__store_next(rules->store, prefix, after, STORE_NOW);
+
+	rules->work->done += work_of_key(version ? version->key_bytes : prefix.len_bytes);
+	return version;
+}
+
 /* A key with a lease cannot be one that is required: its end asks no schema. */
 static bool exists(const char *path, size_t len, void *user)
 {
@@ -63,7 +82,8 @@ static bool exists(const char *path, size_t len, void *user)
 	memcpy(room + key.len_bytes, path, len);
 	key.len_bytes += len;
 	if (room[key.len_bytes - 1] == '/')
-		return weft__store_next(rules->store, key, KEY_EMPTY, STORE_NOW);
+		return next_key(rules, key, KEY_EMPTY);
+	rules->work->done += work_of_key(key.len_bytes);
 	version = weft__store_get(rules->store, key, STORE_NOW);
 	rules->only_leased = version && version->owner;
 	return version && !version->owner;
@@ -71,7 +91,7 @@ static bool exists(const char *path, size_t len, void *user)
 
 static int check_required(struct rules *rules, struct key path)
 {
-	int rc = weft__schema_check_required(&rules->schema, path.data, path.len_bytes, exists, rules);
+	int rc = weft__schema_check_required(&rules->schema, path.data, path.len_bytes, &rules->keys, rules->work);
 	char sentence[400] = "";
 
 	if (!rc || !rules->only_leased)
@@ -86,7 +106,7 @@ static int check_valid(struct rules *rules, const struct version *version, const
 
 	if (version_is_live(version)) {
 		struct weft_value value = value_of(version);
-		int rc = weft__schema_check_put(&rules->schema, path.data, path.len_bytes, &value);
+		int rc = weft__schema_check_put(&rules->schema, path.data, path.len_bytes, &value, rules->work);
 
 		if (rc || (before && before->owner == version->owner))
 			return rc;
@@ -101,7 +121,7 @@ static int check_allowed(const struct rules *rules, const struct version *versio
 	if (before && before->owner == version->owner &&
 	    version_has_value(before, version_value(version), version->value_bytes))
 		return 0;
-	return weft__schema_check_mutable(&rules->schema, path.data, path.len_bytes);
+	return weft__schema_check_mutable(&rules->schema, path.data, path.len_bytes, rules->work);
 }
 
 static int check_changes(struct rules *rules, bool forced)
@@ -109,14 +129,14 @@ static int check_changes(struct rules *rules, bool forced)
 	struct change change;
 	int rc = 0;
 
-	for (size_t i = 0; !rc && i < weft__store_written(rules->store); i++) {
+	for (size_t i = 0; !rc && !work_is_spent(rules->work) && i < weft__store_written(rules->store); i++) {
 		if (!weft__store_pending(rules->store, i, &change))
 			continue;
 		rc = check_valid(rules, change.version, change.before);
 		if (!rc && !forced)
 			rc = check_allowed(rules, change.version, change.before);
 	}
-	return rc;
+	return weft__config_spend(rules->work, 0) ? -WEFT_EMSGSIZE : rc;
 }
 
 static int check_all(struct rules *rules)
@@ -126,13 +146,19 @@ static int check_all(struct rules *rules)
 	char room[KEY_MAX_BYTES];
 	int rc = weft__config_prefix(rules->ns, "", room, &prefix);
 
-	for (; !rc && (version = weft__store_next(rules->store, prefix, after, STORE_NOW));
-	     after = version_key(version))
+	for (; !rc && (version = next_key(rules, prefix, after)); after = version_key(version))
 		rc = check_valid(rules, version, NULL);
-	return rc ? rc : check_required(rules, KEY_EMPTY);
+	if (!rc)
+		rc = check_required(rules, KEY_EMPTY);
+	if (!work_is_spent(rules->work))
+		return rc;
+	return weft_set_error(WEFT_EMSGSIZE,
+			      "checking all of namespace %s is too much work for the members to do at once: "
+			      "set the schema first and import in parts, or divide the namespace",
+			      rules->ns);
 }
 
-int weft__config_check_rules(const struct store *store, const char *ns, bool forced)
+int weft__config_check_rules(const struct store *store, const char *ns, bool forced, struct work *work)
 {
 	const struct version *schema;
 	char room[KEY_MAX_BYTES];
@@ -144,6 +170,7 @@ int weft__config_check_rules(const struct store *store, const char *ns, bool for
 	schema = weft__store_get(store, key, STORE_NOW);
 	if (!schema)
 		return 0;
-	rules = (struct rules){.store = store, .ns = ns, .schema = value_of(schema)};
+	rules = (struct rules){.store = store, .ns = ns, .schema = value_of(schema), .work = work};
+	rules.keys = (struct schema_keys){.exists = exists, .user = &rules};
 	return schema->revision > weft__store_revision(store) ? check_all(&rules) : check_changes(&rules, forced);
 }

@@ -11,7 +11,7 @@
 #include <inttypes.h>
 #include <weft/errors.h>
 
-static int compare_prefix(const struct store *store, const char *ns, const Pb__Compare *compare)
+static int compare_prefix(const struct store *store, const char *ns, const Pb__Compare *compare, struct work *work)
 {
 	char room[KEY_MAX_BYTES];
 	struct change change;
@@ -26,16 +26,19 @@ static int compare_prefix(const struct store *store, const char *ns, const Pb__C
 				      "the changes after revision %" PRIu64 " are no longer kept: read anew",
 				      compare->revision);
 	for (uint64_t at = weft__history_seek(store, compare->revision + 1); !weft__history_at(store, at, &change);
-	     at++)
+	     at++) {
+		if (weft__config_spend(work, WORK_CHANGE + prefix.len_bytes / 16))
+			return -WEFT_EMSGSIZE;
 		if (key_has_prefix(version_key(change.version), prefix))
 			return weft_set_error(WEFT_ECONFLICT,
 					      "%.300s has changed at revision %" PRIu64 ", after %" PRIu64,
 					      weft__config_path(version_key(change.version)).data,
 					      change.version->revision, compare->revision);
+	}
 	return 0;
 }
 
-static int compare_key(const struct store *store, const char *ns, const Pb__Compare *compare)
+static int compare_key(const struct store *store, const char *ns, const Pb__Compare *compare, struct work *work)
 {
 	bool by_value = compare->what == PB__COMPARE__WHAT__VALUE;
 	const struct version *version;
@@ -44,6 +47,8 @@ static int compare_key(const struct store *store, const char *ns, const Pb__Comp
 
 	if (weft__config_key(ns, compare->path, room, &key))
 		return -WEFT_EINVAL;
+	if (weft__config_spend(work, work_of_key(key.len_bytes)))
+		return -WEFT_EMSGSIZE;
 	version = weft__store_get(store, key, STORE_NOW);
 	if (!version)
 		return by_value || compare->revision
@@ -68,14 +73,14 @@ static int compare_all(struct command *command, const Pb__Transaction *transacti
 		int rc;
 
 		if (compare->what == PB__COMPARE__WHAT__REVISION || compare->what == PB__COMPARE__WHAT__VALUE)
-			rc = compare_key(command->store, transaction->ns, compare);
+			rc = compare_key(command->store, transaction->ns, compare, &command->work);
 		else if (compare->what != PB__COMPARE__WHAT__UNCHANGED)
 			rc = weft_set_error(WEFT_EINVAL, "compare %zu is of no known kind", i + 1);
 		else if (prefixes++) /* each may read the whole history */
 			rc = weft_set_error(WEFT_EINVAL,
 					    "a transaction compares one prefix at most: give a shorter one");
 		else
-			rc = compare_prefix(command->store, transaction->ns, compare);
+			rc = compare_prefix(command->store, transaction->ns, compare, &command->work);
 		if (rc) {
 			command->result->compare = (uint32_t)i + 1;
 			return rc;
@@ -84,8 +89,16 @@ static int compare_all(struct command *command, const Pb__Transaction *transacti
 	return 0;
 }
 
+/* The key is found, linked in, and committed or undone. */
+static int spend_on_write(struct command *command, struct key key)
+{
+	return weft__config_spend(&command->work, 3 * work_of_key(key.len_bytes));
+}
+
 static int put(struct command *command, struct key key, ProtobufCBinaryData value, uint64_t lease)
 {
+	if (spend_on_write(command, key))
+		return -WEFT_EMSGSIZE;
 	if (weft__config_check_value(key, value.data, value.len))
 		return -WEFT_EINVAL;
 	if (lease && !weft__lease_find(command->state, lease))
@@ -93,13 +106,19 @@ static int put(struct command *command, struct key key, ProtobufCBinaryData valu
 	return weft__store_put(command->store, key, value.data, value.len, lease);
 }
 
-static int delete_prefix(struct store *store, struct key prefix)
+static int delete_key(struct command *command, struct key key)
 {
-	const struct version *version;
-	int rc = 0;
+	return spend_on_write(command, key) ? -WEFT_EMSGSIZE : weft__store_delete(command->store, key);
+}
 
-	while (!rc && (version = weft__store_next(store, prefix, KEY_EMPTY, STORE_NOW)))
-		rc = weft__store_delete(store, version_key(version));
+static int delete_prefix(struct command *command, struct key prefix)
+{
+	/* To learn that no key is left may take the way to any other. */
+	int rc = weft__config_spend(&command->work, work_of_key(KEY_MAX_BYTES));
+	const struct version *version;
+
+	while (!rc && (version = weft__store_next(command->store, prefix, KEY_EMPTY, STORE_NOW)))
+		rc = delete_key(command, version_key(version));
 	return rc;
 }
 
@@ -115,15 +134,15 @@ static int operate(struct command *command, const char *ns, const Pb__Operation 
 		return rc ? rc : put(command, key, operation->value, operation->lease);
 	case PB__OPERATION__WHAT__DELETE:
 		rc = weft__config_key(ns, operation->path, room, &key);
-		return rc ? rc : weft__store_delete(command->store, key);
+		return rc ? rc : delete_key(command, key);
 	case PB__OPERATION__WHAT__DELETE_PREFIX:
 		rc = weft__config_prefix(ns, operation->path, room, &key);
-		return rc ? rc : delete_prefix(command->store, key);
+		return rc ? rc : delete_prefix(command, key);
 	case PB__OPERATION__WHAT__SCHEMA:
 		if (weft__config_schema_key(ns, room, &key))
 			return -WEFT_EINVAL;
-		return operation->value.len ? put(command, key, operation->value, 0)
-					    : weft__store_delete(command->store, key);
+		command->work.done += WORK_SCHEMA_BYTE * operation->value.len;
+		return operation->value.len ? put(command, key, operation->value, 0) : delete_key(command, key);
 	default:
 		return weft_set_error(WEFT_EINVAL, "an operation is of no known kind");
 	}
@@ -138,7 +157,7 @@ int weft__config_transact(struct command *command, const Pb__Transaction *transa
 	for (size_t i = 0; !rc && i < transaction->n_operations; i++)
 		rc = operate(command, transaction->ns, transaction->operations[i]);
 	if (!rc)
-		rc = weft__config_check_rules(store, transaction->ns, transaction->force);
+		rc = weft__config_check_rules(store, transaction->ns, transaction->force, &command->work);
 	if (!rc)
 		rc = weft__store_check_quota(store);
 	if (rc)

@@ -6,6 +6,7 @@
 #define WEFT_STATE_COMMAND_H
 
 #include "state/session.h"
+#include "value/work.h"
 #include "wire/command.pb-c.h"
 #include "wire/scratch.h"
 
@@ -23,6 +24,7 @@ struct command {
 	uint64_t member, wall_ns;      /* of struct command_head */
 	uint64_t now_ns;
 	enum change_cause cause;
+	struct work work;
 	Pb__Result *result;      /* what it points to must last until the command's end, */
 	struct scratch *scratch; /* as what is taken from here does: COMMAND_RESULT_MAX_BYTES are left at least */
 };

@@ -6,11 +6,6 @@
 #include "value/rule.h"
 #include "value/scalar.h"
 
-#include <limits.h>
-
-/* A value is one step, and so is a choice of an enum. For a key a rule must be found and read. */
-#define KEY_STEPS 8
-
 bool weft__rule_fits_types(unsigned int types, const struct weft_value *value, struct flaw *flaw)
 {
 	static const char *const nouns[] = {"",         "an integer", "a float", "true or false",
@@ -34,14 +29,16 @@ bool weft__rule_fits_types(unsigned int types, const struct weft_value *value, s
 	return false;
 }
 
-static bool fits_enum(const struct weft_value *choices, const struct weft_value *value, long *steps, struct flaw *flaw)
+static bool fits_enum(const struct weft_value *choices, const struct weft_value *value, struct work *work,
+		      struct flaw *flaw)
 {
 	size_t count = weft_value_count(choices);
 	char text[SCALAR_TEXT_BYTES];
 	struct weft_value choice;
 
-	for (size_t i = 0; i < count; i++, --*steps) {
+	for (size_t i = 0; i < count; i++) {
 		choice = weft_value_at(choices, i);
+		work->done += WORK_ITEM + choice.len_bytes / 16;
 		if (weft_value_equal(&choice, value))
 			return true;
 	}
@@ -67,22 +64,23 @@ static bool fits_bounds(const struct weft_value *least, const struct weft_value 
 			  weft__scalar_format(low ? least : most, bound), unit, weft__scalar_format(&number, text));
 }
 
-static bool fits_list(const struct rule *rule, const struct weft_value *list, long *steps, struct flaw *flaw)
+static bool fits_list(const struct rule *rule, const struct weft_value *list, struct work *work, struct flaw *flaw)
 {
 	struct rule each;
 
 	weft__rule_read(&rule->says[KEYWORD_ITEMS], &each);
+	work->done += each.work;
 	for (size_t i = 0; each.kind != RULE_ANYTHING && i < weft_value_count(list); i++) {
 		struct weft_value item = weft_value_at(list, i);
 
-		if (!weft__rule_fits(&each, &item, steps, flaw))
+		if (!weft__rule_fits(&each, &item, work, flaw))
 			return weft__flaw_at_index(flaw, i);
 	}
 	return true;
 }
 
 /* Unknown keys first: one that is misspelled is also missing, and this way the error says where it stands. */
-static bool fits_map(const struct rule *rule, const struct weft_value *map, long *steps, struct flaw *flaw)
+static bool fits_map(const struct rule *rule, const struct weft_value *map, struct work *work, struct flaw *flaw)
 {
 	bool any_key = !rule->says[KEYWORD_PROPERTIES].type && !rule->says[KEYWORD_ADDITIONAL].type;
 
@@ -91,32 +89,34 @@ static bool fits_map(const struct rule *rule, const struct weft_value *map, long
 		const char *key = weft_value_key(map, i);
 		struct rule its;
 
-		*steps -= KEY_STEPS;
-		if (!weft__rule_of_key(rule, key, strlen(key), &its, flaw) ||
-		    !weft__rule_fits(&its, &item, steps, flaw))
+		if (!weft__rule_of_key(rule, key, strlen(key), &its, flaw))
+			return weft__flaw_at_key(flaw, key);
+		work->done += work_of_name(strlen(key)) + its.work;
+		if (!weft__rule_fits(&its, &item, work, flaw))
 			return weft__flaw_at_key(flaw, key);
 	}
 	for (size_t i = 0; i < weft_value_count(&rule->says[KEYWORD_REQUIRED]); i++) {
 		const char *key = weft_value_at(&rule->says[KEYWORD_REQUIRED], i).string;
 
+		work->done += 2 * work_of_name(strlen(key));
 		if (!weft_value_find(map, key).type)
 			return weft__flaw(flaw, "the key '%.100s' is required", key);
 	}
 	return true;
 }
 
-bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, long *steps, struct flaw *flaw)
+bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, struct work *work, struct flaw *flaw)
 {
 	const struct weft_value *says = rule->says;
 
-	if (--*steps < 0)
-		return weft__flaw(flaw, "the value takes more than %d steps to check; divide it among paths",
-				  RULE_STEPS_MAX);
+	work->done += WORK_ITEM;
+	if (work_is_spent(work))
+		return weft__flaw(flaw, "is too much work to check");
 	if (rule->kind == RULE_ANYTHING)
 		return true;
 	if (!weft__rule_fits_types(rule->types, value, flaw))
 		return false;
-	if (says[KEYWORD_ENUM].type && !fits_enum(&says[KEYWORD_ENUM], value, steps, flaw))
+	if (says[KEYWORD_ENUM].type && !fits_enum(&says[KEYWORD_ENUM], value, work, flaw))
 		return false;
 	switch (value->type) {
 	case WEFT_VALUE_INTEGER:
@@ -131,8 +131,8 @@ bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, lo
 		if (!fits_bounds(&says[KEYWORD_MIN_ITEMS], &says[KEYWORD_MAX_ITEMS],
 				 weft_value_integer((int64_t)weft_value_count(value)), " items", flaw))
 			return false;
-		return value->type == WEFT_VALUE_LIST ? fits_list(rule, value, steps, flaw)
-						      : fits_map(rule, value, steps, flaw);
+		return value->type == WEFT_VALUE_LIST ? fits_list(rule, value, work, flaw)
+						      : fits_map(rule, value, work, flaw);
 	default:
 		return true;
 	}
@@ -140,11 +140,10 @@ bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, lo
 
 bool weft__schema_fits(const struct weft_value *schema, const struct weft_value *value, struct flaw *flaw)
 {
-	long steps = LONG_MAX;
 	struct rule rule;
 
 	weft__rule_read(schema, &rule);
-	return weft__rule_fits(&rule, value, &steps, flaw);
+	return weft__rule_fits(&rule, value, WORK_UNLIMITED, flaw);
 }
 
 int weft_value_validate(const struct weft_value *value, const struct weft_value *schema)

@@ -80,6 +80,7 @@ void weft__rule_read(const struct weft_value *source, struct rule *out)
 		if (keyword < KEYWORD_COUNT)
 			out->says[keyword] = weft_value_at(source, i);
 	}
+	out->work = WORK_ITEM * (1 + weft_value_count(source) + 2 * weft_value_count(&says[KEYWORD_TYPE]));
 	if (says[KEYWORD_TYPE].type || says[KEYWORD_ENUM].type) {
 		out->kind = RULE_VALUE;
 		out->types = types_of(&says[KEYWORD_TYPE]);
@@ -171,6 +172,16 @@ static bool check_properties(const struct weft_value *properties, enum subject s
 	return true;
 }
 
+static bool check_once(const struct weft_value *names, size_t index, struct flaw *flaw)
+{
+	const char *name = weft_value_at(names, index).string;
+
+	while (index--)
+		if (strcmp(name, weft_value_at(names, index).string) == 0)
+			return weft__flaw(flaw, "'%.100s' comes twice", name);
+	return true;
+}
+
 static bool check_required(const struct rule *rule, enum subject subject, struct flaw *flaw)
 {
 	for (size_t i = 0; i < weft_value_count(&rule->says[KEYWORD_REQUIRED]); i++) {
@@ -178,6 +189,7 @@ static bool check_required(const struct rule *rule, enum subject subject, struct
 		struct rule its;
 
 		if (!weft__rule_fits_types(TYPE_BIT(STRING), &key, flaw) || !check_name(key.string, subject, flaw) ||
+		    !check_once(&rule->says[KEYWORD_REQUIRED], i, flaw) ||
 		    !weft__rule_of_key(rule, key.string, key.len_bytes, &its, flaw))
 			return weft__flaw_at_index(flaw, i);
 	}

@@ -12,7 +12,6 @@
 #define RULE_LIST_MAX 256 /* of enum and required */
 #define RULE_PROPERTIES_MAX 1024
 #define RULE_TYPES_MAX 8
-#define RULE_STEPS_MAX 262144 /* for the value at a path: a few milliseconds, counted so that all members agree */
 
 #define TYPE_BIT(name) (1u << WEFT_VALUE_##name)
 
@@ -44,6 +43,7 @@ enum rule_kind {
 struct rule {
 	enum rule_kind kind;
 	unsigned int types;                    /* of TYPE_BIT; 0: any */
+	uint64_t work;                         /* of reading it */
 	struct weft_value says[KEYWORD_COUNT]; /* WEFT_VALUE_NONE where it is silent */
 };
 
@@ -54,16 +54,16 @@ bool weft__rule_check(const struct weft_value *source, bool of_namespace, struct
 void weft__rule_read(const struct weft_value *source, struct rule *out);
 /* The rule for a key of a map or a folder, if it may have that key. out may be rule. */
 bool weft__rule_of_key(const struct rule *rule, const char *key, size_t len, struct rule *out, struct flaw *flaw);
-/* Counts *steps down; to need more is a flaw. */
-bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, long *steps, struct flaw *flaw);
+/* That the work is spent is a flaw too. */
+bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, struct work *work, struct flaw *flaw);
 bool weft__rule_fits_types(unsigned int types, const struct weft_value *value, struct flaw *flaw);
 
 /* As weft_value_validate, weft__schema_check_put and weft__schema_check_required, for callers who know a file to blame. */
 bool weft__schema_fits(const struct weft_value *schema, const struct weft_value *value, struct flaw *flaw);
 bool weft__schema_fits_path(const struct weft_value *schema, const char *path, size_t len,
 			    const struct weft_value *value, struct flaw *flaw);
-bool weft__schema_has_required(const struct weft_value *schema, const char *path, size_t len, schema_exists_fn *exists,
-			       void *user, struct flaw *flaw);
+bool weft__schema_has_required(const struct weft_value *schema, const char *path, size_t len, struct schema_keys *keys,
+			       struct flaw *flaw);
 
 /* Exact for integers and floats alike, where long double has 64 bits of mantissa or more. */
 static inline long double rule_number(const struct weft_value *number)

@@ -12,14 +12,17 @@ struct walk {
 	size_t len;
 	size_t at;        /* how much of the path is behind */
 	struct rule rule; /* of that much */
+	struct work *work;
 };
 
-static void begin(struct walk *walk, const struct weft_value *schema, const char *path, size_t len)
+static void begin(struct walk *walk, const struct weft_value *schema, const char *path, size_t len, struct work *work)
 {
 	walk->path = path;
 	walk->len = len;
 	walk->at = 0;
+	walk->work = work;
 	weft__rule_read(schema, &walk->rule);
+	work->done += walk->rule.work;
 }
 
 static bool goes_on(const struct walk *walk)
@@ -35,7 +38,10 @@ static bool step(struct walk *walk, struct flaw *flaw)
 	if (slash)
 		end = slash;
 	walk->at = (size_t)(end - walk->path);
-	return weft__rule_of_key(&walk->rule, name, (size_t)(end - name), &walk->rule, flaw);
+	if (!weft__rule_of_key(&walk->rule, name, (size_t)(end - name), &walk->rule, flaw))
+		return false;
+	walk->work->done += work_of_name((size_t)(end - name)) + walk->rule.work;
+	return true;
 }
 
 int weft__schema_check(const struct weft_value *schema)
@@ -45,13 +51,13 @@ int weft__schema_check(const struct weft_value *schema)
 	return weft__rule_check(schema, true, &flaw) ? 0 : weft__flaw_report(&flaw, "schema");
 }
 
-int weft__schema_check_mutable(const struct weft_value *schema, const char *path, size_t len)
+int weft__schema_check_mutable(const struct weft_value *schema, const char *path, size_t len, struct work *work)
 {
 	bool may_change = true;
 	struct flaw flaw;
 	struct walk walk;
 
-	for (begin(&walk, schema, path, len);;) {
+	for (begin(&walk, schema, path, len, work);;) {
 		if (walk.rule.says[KEYWORD_MUTABLE].type)
 			may_change = walk.rule.says[KEYWORD_MUTABLE].boolean;
 		if (!goes_on(&walk))
@@ -67,8 +73,6 @@ int weft__schema_check_mutable(const struct weft_value *schema, const char *path
 
 static bool fits_at_end(struct walk *walk, const struct weft_value *value, struct flaw *flaw)
 {
-	long steps = RULE_STEPS_MAX;
-
 	while (goes_on(walk))
 		if (!step(walk, flaw))
 			return false;
@@ -77,39 +81,55 @@ static bool fits_at_end(struct walk *walk, const struct weft_value *value, struc
 	if (walk->rule.kind == RULE_VALUE && walk->at < walk->len)
 		return weft__flaw(flaw, "is one value, with no paths below it%s",
 				  walk->rule.types & TYPE_BIT(MAP) ? "; in a file, write !map before it" : "");
-	return weft__rule_fits(&walk->rule, value, &steps, flaw);
+	return weft__rule_fits(&walk->rule, value, walk->work, flaw);
+}
+
+static bool fits(struct walk *walk, const struct weft_value *value, struct flaw *flaw)
+{
+	return fits_at_end(walk, value, flaw) || weft__flaw_at_path(flaw, walk->path, walk->at);
 }
 
 bool weft__schema_fits_path(const struct weft_value *schema, const char *path, size_t len,
 			    const struct weft_value *value, struct flaw *flaw)
 {
+	struct work work = {.most = WORK_MAX};
 	struct walk walk;
 
-	begin(&walk, schema, path, len);
-	return fits_at_end(&walk, value, flaw) || weft__flaw_at_path(flaw, path, walk.at);
+	begin(&walk, schema, path, len, &work);
+	return fits(&walk, value, flaw);
 }
 
 int weft__schema_check_put(const struct weft_value *schema, const char *path, size_t len,
-			   const struct weft_value *value)
+			   const struct weft_value *value, struct work *work)
 {
 	struct flaw flaw;
+	struct walk walk;
 
-	return weft__schema_fits_path(schema, path, len, value, &flaw) ? 0 : weft__flaw_report(&flaw, NULL);
+	begin(&walk, schema, path, len, work);
+	return fits(&walk, value, &flaw) ? 0 : weft__flaw_report(&flaw, NULL);
+}
+
+static bool has_passed(const struct walk *walk, const struct schema_keys *keys)
+{
+	size_t at = walk->at;
+
+	return keys->passed &&
+	       (!at || (at < keys->passed_len && keys->passed[at] == '/' && !memcmp(keys->passed, walk->path, at)));
 }
 
 /* The first key that the folder at which the walk stands requires and lacks; NULL if none, or if there is no such folder. */
-static const char *missing_key(const struct walk *walk, schema_exists_fn *exists, void *user)
+static const char *missing_key(const struct walk *walk, const struct schema_keys *keys)
 {
 	const struct weft_value *required = &walk->rule.says[KEYWORD_REQUIRED];
 	char path[SCHEMA_PATH_MAX + 1];
 	size_t at = walk->at;
 
-	if (!required->type || at > SCHEMA_PATH_MAX)
+	if (!required->type || at > SCHEMA_PATH_MAX || has_passed(walk, keys))
 		return NULL;
 	if (at) {
 		memcpy(path, walk->path, at);
 		path[at++] = '/';
-		if (!exists(path, at, user))
+		if (!keys->exists(path, at, keys->user))
 			return NULL;
 	}
 	for (size_t i = 0; i < weft_value_count(required); i++) {
@@ -120,19 +140,19 @@ static const char *missing_key(const struct walk *walk, schema_exists_fn *exists
 			return key.string;
 		memcpy(path + at, key.string, key.len_bytes);
 		path[len] = '/';
-		if (!exists(path, len, user) && !exists(path, len + 1, user))
+		if (!keys->exists(path, len, keys->user) && !keys->exists(path, len + 1, keys->user))
 			return key.string;
 	}
 	return NULL;
 }
 
-bool weft__schema_has_required(const struct weft_value *schema, const char *path, size_t len, schema_exists_fn *exists,
-			       void *user, struct flaw *flaw)
+static bool has_required(const struct weft_value *schema, const char *path, size_t len, struct schema_keys *keys,
+			 struct work *work, struct flaw *flaw)
 {
 	struct walk walk;
 
-	for (begin(&walk, schema, path, len); walk.rule.kind == RULE_FOLDER;) {
-		const char *key = missing_key(&walk, exists, user);
+	for (begin(&walk, schema, path, len, work); walk.rule.kind == RULE_FOLDER;) {
+		const char *key = missing_key(&walk, keys);
 
 		if (key) {
 			weft__flaw(flaw, "the key '%.100s' is required", key);
@@ -141,13 +161,21 @@ bool weft__schema_has_required(const struct weft_value *schema, const char *path
 		if (!goes_on(&walk) || !step(&walk, flaw))
 			break;
 	}
+	keys->passed = path;
+	keys->passed_len = len;
 	return true;
 }
 
-int weft__schema_check_required(const struct weft_value *schema, const char *path, size_t len, schema_exists_fn *exists,
-				void *user)
+bool weft__schema_has_required(const struct weft_value *schema, const char *path, size_t len, struct schema_keys *keys,
+			       struct flaw *flaw)
+{
+	return has_required(schema, path, len, keys, WORK_UNLIMITED, flaw);
+}
+
+int weft__schema_check_required(const struct weft_value *schema, const char *path, size_t len, struct schema_keys *keys,
+				struct work *work)
 {
 	struct flaw flaw;
 
-	return weft__schema_has_required(schema, path, len, exists, user, &flaw) ? 0 : weft__flaw_report(&flaw, NULL);
+	return has_required(schema, path, len, keys, work, &flaw) ? 0 : weft__flaw_report(&flaw, NULL);
 }

@@ -146,8 +146,10 @@ static bool exists(const char *path, size_t len, void *tree)
 
 bool weft__tree_has_required(struct items *tree, const struct weft_value *schema, struct flaw *flaw)
 {
+	struct schema_keys keys = {.exists = exists, .user = tree};
+
 	for (size_t i = 0; i < tree->count; i++)
-		if (!weft__schema_has_required(schema, tree->at[i].key, strlen(tree->at[i].key), exists, tree, flaw))
+		if (!weft__schema_has_required(schema, tree->at[i].key, strlen(tree->at[i].key), &keys, flaw))
 			return false;
-	return weft__schema_has_required(schema, "", 0, exists, tree, flaw);
+	return weft__schema_has_required(schema, "", 0, &keys, flaw);
 }

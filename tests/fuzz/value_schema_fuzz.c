@@ -21,7 +21,7 @@ static void check(const struct weft_value *schema, const char *text)
 	weft_value_free(&value);
 	fits = weft__schema_check(schema) == 0 && weft__tree_read(text, strlen(text), "", &tree, &flaw);
 	for (size_t i = 0; fits && i < tree.count; i++)
-		weft__schema_check_mutable(schema, tree.at[i].key, strlen(tree.at[i].key));
+		weft__schema_check_mutable(schema, tree.at[i].key, strlen(tree.at[i].key), WORK_UNLIMITED);
 	fits = fits && weft__tree_has_required(&tree, schema, &flaw) && weft__tree_fits(&tree, schema, &flaw);
 	if (fits && weft__tree_write(&tree, 0, &written) == 0 && !strchr(written, '/') &&
 	    weft_value_from_yaml(written, strlen(written), "f", NULL, &value) == 0 &&

@@ -7,6 +7,8 @@
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <weft/errors.h>
 #include <weft/value.h>
 
@@ -17,7 +19,7 @@
 
 static ProtobufCBinaryData encoded(const char *yaml)
 {
-	static uint8_t data[1024];
+	static uint8_t data[64 << 10];
 	struct weft_value *value;
 	size_t len_bytes;
 
@@ -117,6 +119,7 @@ static void a_new_schema_must_fit_all_that_is_there(void)
 	struct subject s = subject_open(false);
 
 	CU_ASSERT(submit(&s, CHANGE(SCHEMA("{type: nonsense}"))) == WEFT_EINVAL);
+	CU_ASSERT(submit(&s, CHANGE(SCHEMA("required: [a, b, a]"))) && strstr(s.result->sentence, "twice"));
 	CU_ASSERT(submit(&s, CHANGE(SCHEMA(DATABASE))) == WEFT_EINVAL);
 	CU_ASSERT(!submit(&s, CHANGE(PUT("db/host", "h"), PUT("x", "1"))));
 	CU_ASSERT(submit(&s, CHANGE(SCHEMA(DATABASE))) == WEFT_EINVAL);
@@ -139,6 +142,60 @@ static void a_namespace_has_nothing_to_do_with_one_that_begins_alike(void)
 	subject_close(&s);
 }
 
+static bool is_too_much(const struct subject *s, int code)
+{
+	return code == WEFT_EMSGSIZE && strstr(s->result->sentence, "too much work");
+}
+
+static void all_values_of_a_transaction_share_one_budget_on_every_member(void)
+{
+	struct subject s = subject_open(false);
+	struct image image;
+	static char text[65000];
+
+	/* To pass over a long choice is dear by the count, and quick for a test. */
+	snprintf(text, sizeof text, "additionalProperties: {enum: [x%064000d, !!binary dg==]}", 0);
+	CU_ASSERT(!put_many(&s, "a", 2000, 0));
+	image = image_of(s.state);
+	CU_ASSERT_FATAL(!image_load(image, 4096, &s.twin));
+	free(image.data);
+	CU_ASSERT(!submit(&s, CHANGE(SCHEMA(text))));
+	CU_ASSERT(is_too_much(&s, put_many(&s, "b", 25000, 0)) && !get(&s, "b0"));
+	CU_ASSERT(!put_many(&s, "b", 12500, 0) && !put_many(&s, "c", 12500, 0));
+	CU_ASSERT(is_too_much(&s, submit(&s, CHANGE(SCHEMA(text)))) && strstr(s.result->sentence, "schema first"));
+	subject_close(&s);
+}
+
+static void operations_that_change_nothing_are_work_too(void)
+{
+	static Pb__Operation *operations[20000];
+	Pb__Operation *nothing = DELETE_PREFIX("x");
+	struct subject s = subject_open(false);
+
+	for (size_t i = 0; i < SUITE_COUNT(operations); i++)
+		operations[i] = nothing;
+	CU_ASSERT(is_too_much(&s, submit(&s, TRANSACTION(.n_operations = SUITE_COUNT(operations),
+							 .operations = operations))));
+	subject_close(&s);
+}
+
+static void a_hundred_thousand_ordinary_keys_can_be_given_a_schema(void)
+{
+	struct subject s = subject_open(false);
+	char folder[32];
+
+	for (int i = 0; i < 20000; i++) {
+		snprintf(folder, sizeof folder, "pools/number-%d/k", i);
+		CU_ASSERT(!put_many(&s, folder, 5, 0));
+	}
+	CU_ASSERT(!submit(
+		&s,
+		CHANGE(SCHEMA(
+			"{required: [pools], properties: {pools: {additionalProperties: "
+			"{required: [k0, k1, k2, k3, k4], additionalProperties: {type: bytes, maxLength: 9}}}}}"))));
+	subject_close(&s);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -149,6 +206,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(what_is_required_has_no_lease),
 		SUITE_CASE(a_new_schema_must_fit_all_that_is_there),
 		SUITE_CASE(a_namespace_has_nothing_to_do_with_one_that_begins_alike),
+		SUITE_CASE(all_values_of_a_transaction_share_one_budget_on_every_member),
+		SUITE_CASE(operations_that_change_nothing_are_work_too),
+		SUITE_CASE(a_hundred_thousand_ordinary_keys_can_be_given_a_schema),
 	};
 
 	return suite_main("config_transaction", cases, SUITE_COUNT(cases), argc, argv);

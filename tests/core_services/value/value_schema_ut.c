@@ -120,7 +120,8 @@ static void one_value_cannot_keep_a_member_busy(void)
 	for (size_t i = 0; i < SUITE_COUNT(items); i++)
 		items[i] = weft_value_integer(255);
 	CU_ASSERT_FATAL(said(weft_value_list(items, SUITE_COUNT(items), &list), NULL));
-	CU_ASSERT(said(weft__schema_check_put(schema, "a", 1, list), "a/1024: the value takes more than"));
+	CU_ASSERT(said(weft__schema_check_put(schema, "a", 1, list, &(struct work){.most = 100000}),
+		       "a/39: is too much work"));
 	weft_value_free(&list);
 	weft_value_free(&schema);
 }
@@ -158,8 +159,9 @@ static void a_path_has_the_rule_that_its_names_lead_to(void)
 		size_t len = strlen(rows[i].path);
 		char *path = memcpy(malloc(len), rows[i].path, len); /* with no NUL */
 
-		CU_ASSERT(said(weft__schema_check_put(schema, path, len, &seven), rows[i].of_seven));
-		CU_ASSERT_EQUAL(weft__schema_check_mutable(schema, path, len), rows[i].fixed ? -WEFT_EPERM : 0);
+		CU_ASSERT(said(weft__schema_check_put(schema, path, len, &seven, WORK_UNLIMITED), rows[i].of_seven));
+		CU_ASSERT_EQUAL(weft__schema_check_mutable(schema, path, len, WORK_UNLIMITED),
+				rows[i].fixed ? -WEFT_EPERM : 0);
 		free(path);
 	}
 	weft_value_free(&schema);
@@ -189,12 +191,13 @@ static void the_changed_paths_tell_whether_the_whole_is_still_valid(void)
 
 	for (unsigned int before = 0; before < 64; before++)
 		for (unsigned int after = 0; is_valid(before) && after < 64; after++) {
+			struct schema_keys keys = {.exists = exists, .user = &after};
 			int rc = 0;
 
 			for (size_t i = 0; i < SUITE_COUNT(paths) && rc == 0; i++)
 				if ((before ^ after) >> i & 1)
-					rc = weft__schema_check_required(schema, paths[i], strlen(paths[i]), exists,
-									 &after);
+					rc = weft__schema_check_required(schema, paths[i], strlen(paths[i]), &keys,
+									 WORK_UNLIMITED);
 			CU_ASSERT_EQUAL(rc == 0, is_valid(after));
 		}
 	weft_value_free(&schema);
