@@ -40,13 +40,25 @@ static bool may_drop_oldest(const struct raft *raft)
 	return left_bytes >= raft->opts.recovery_bytes || !is_needed_for_recovery(raft, index);
 }
 
-static void note_memberships(struct raft *raft, const struct raft_entries *run)
+/* A membership is only ever the first of a run, which is never put back. */
+static void note_membership(struct raft *raft, struct raft_entries *run)
 {
 	const struct raft_entry *entry = run->data;
+	uint32_t count = 0;
 
-	for (uint32_t i = 0; i < run->count; i++, entry = weft__raft_entry_next(entry))
-		if (entry->type == RAFT_ENTRY_MEMBERSHIP)
-			weft__raft_membership_decode(entry + 1, entry->len_bytes, &raft->applied_membership);
+	if (entry->type == RAFT_ENTRY_MEMBERSHIP)
+		weft__raft_membership_decode(entry + 1, entry->len_bytes, &raft->applied_membership);
+	do
+		entry = weft__raft_entry_next(entry);
+	while (++count < run->count && entry->type != RAFT_ENTRY_MEMBERSHIP);
+	run->count = count;
+	run->len_bytes = (size_t)((const char *)entry - (const char *)run->data);
+}
+
+void weft__raft_put_back(struct raft *raft, uint32_t count)
+{
+	raft->applied_index -= count;
+	raft->applied_term = weft__raft_log_term(&raft->log, raft->applied_index);
 }
 
 bool weft__raft_next_apply(struct raft *raft, struct raft_action *action)
@@ -59,7 +71,7 @@ bool weft__raft_next_apply(struct raft *raft, struct raft_action *action)
 		return false;
 	run = weft__raft_log_run(&raft->log, raft->applied_index + 1, raft->commit_index, raft->opts.batch_bytes);
 	if (raft->membership_index > raft->applied_index)
-		note_memberships(raft, &run);
+		note_membership(raft, &run);
 	raft->applied_index += run.count;
 	raft->applied_term = weft__raft_log_term(&raft->log, raft->applied_index);
 	*action = (struct raft_action){.type = RAFT_APPLY, .entries = run};

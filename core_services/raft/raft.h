@@ -109,6 +109,8 @@ int weft__raft_start(struct raft *raft, const struct raft_membership *founders, 
 int weft__raft_step(struct raft *raft, const struct raft_event *event, uint64_t now_ns);
 /* false: nothing more is to be done. Messages and writes come before RAFT_APPLY, so one may stop early and go on later. */
 bool weft__raft_next(struct raft *raft, struct raft_action *action);
+/* Straight after RAFT_APPLY: its last entries, but not all, have not been applied. They come again. */
+void weft__raft_put_back(struct raft *raft, uint32_t count);
 /* When it wants RAFT_TICK; cheap. Taking actions can change it too. */
 uint64_t weft__raft_deadline(const struct raft *raft);
 /* Who a message says it is from; 0: it is too short. */

@@ -9,6 +9,9 @@
 
 /* Of entries in a turn, so that who catches up still answers heartbeats; and as much as has come, so that no backlog grows. */
 #define APPLY_MAX_BYTES (128u << 10)
+/* The same in time, since a short command can be much work. */
+#define APPLY_MAX_NS (2 * RUNNER_MS)
+#define APPLY_NS_PER_BYTE 8u
 
 void weft__replica_fail(struct replica *replica, const char *doing, int error)
 {
@@ -57,12 +60,21 @@ static __attribute__((noinline)) void apply_membership(struct replica *replica, 
 		replica->joining.was_admitted = true;
 }
 
+static bool turn_is_over(struct replica *replica)
+{
+	return replica->turn_end_ns && weft_worker_renew_now(replica->worker) >= replica->turn_end_ns;
+}
+
 int weft__replica_apply(struct replica *replica, const struct raft_entries *entries, uint64_t now_ns)
 {
 	const struct raft_entry *entry = entries->data;
 	int rc = 0;
 
 	for (uint32_t i = 0; rc == 0 && i < entries->count; i++, entry = weft__raft_entry_next(entry)) {
+		if (i && turn_is_over(replica)) {
+			weft__raft_put_back(replica->raft, entries->count - i);
+			break;
+		}
 		if (i % STATE_FORESEE_MAX == 0)
 			weft__state_foresee(replica->state, entry, entries->count - i);
 		replica->applied_term = entry->term;
@@ -88,6 +100,20 @@ static bool poll_disk(struct replica *replica)
 	return true;
 }
 
+static void apply(struct replica *replica, const struct raft_entries *entries)
+{
+	uint64_t now_ns;
+	int rc;
+
+	/* The disk works meanwhile. */
+	replica->stirred |= weft__storage_poll(replica->storage, weft_worker_now(replica->worker));
+	now_ns = weft_worker_renew_now(replica->worker);
+	rc = weft__replica_apply(replica, entries, now_ns);
+	if (rc < 0)
+		weft__replica_fail(replica, "applying its log", rc);
+	replica->snapshots.replay_ns += weft_worker_renew_now(replica->worker) - now_ns;
+}
+
 static void act(struct replica *replica, const struct raft_action *action)
 {
 	int rc;
@@ -103,11 +129,7 @@ static void act(struct replica *replica, const struct raft_action *action)
 			weft__replica_fail(replica, "writing its log", rc);
 		break;
 	case RAFT_APPLY:
-		/* The disk works meanwhile. */
-		replica->stirred |= weft__storage_poll(replica->storage, weft_worker_now(replica->worker));
-		rc = weft__replica_apply(replica, &action->entries, weft_worker_now(replica->worker));
-		if (rc < 0)
-			weft__replica_fail(replica, "applying its log", rc);
+		apply(replica, &action->entries);
 		break;
 	case RAFT_READABLE:
 		weft__requests_readable(replica, action->number);
@@ -128,16 +150,22 @@ static void take_actions(struct replica *replica)
 {
 	struct raft_action action;
 	size_t applied_bytes = 0, max_bytes = APPLY_MAX_BYTES + replica->received_bytes;
+	bool enough = false;
 
-	while (!replica->failed && applied_bytes < max_bytes) {
+	replica->turn_end_ns = weft_worker_now(replica->worker) + APPLY_MAX_NS +
+			       APPLY_NS_PER_BYTE * replica->received_bytes;
+	while (!replica->failed && !enough) {
 		if (weft__raft_next(replica->raft, &action)) {
 			applied_bytes += action.type == RAFT_APPLY ? action.entries.len_bytes : 0;
 			act(replica, &action);
+			enough = action.type == RAFT_APPLY &&
+				 (applied_bytes >= max_bytes ||
+				  weft_worker_now(replica->worker) >= replica->turn_end_ns);
 		} else if (!poll_disk(replica)) {
 			break;
 		}
 	}
-	replica->stirred |= applied_bytes >= max_bytes;
+	replica->stirred |= enough;
 	replica->received_bytes = 0;
 	weft__review_status(replica, weft_worker_now(replica->worker));
 	if (applied_bytes)

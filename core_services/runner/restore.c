@@ -54,12 +54,14 @@ static int load_snapshot(struct replica *replica, const struct raft_snapshot *sn
 static int replay(const struct raft_write *write, void *user)
 {
 	struct replica *replica = user;
+	uint64_t began_ns = now_ns();
 	struct raft_action action;
 	int rc = replica->raft ? weft__raft_restore(replica->raft, write) : 0;
 
 	while (rc == 0 && replica->raft && weft__raft_next(replica->raft, &action))
 		if (action.type == RAFT_APPLY)
 			rc = weft__replica_apply(replica, &action.entries, now_ns());
+	replica->snapshots.replay_ns += now_ns() - began_ns;
 	return rc < 0 ? unusable(replica, "log", rc) : 0;
 }
 

@@ -40,7 +40,9 @@ struct snapshots {
 	struct state *incoming;
 	uint64_t done_bytes, told_bytes;
 	bool wanted;
-	int error; /* of the last one */
+	int error;          /* of the last one */
+	uint64_t replay_ns; /* that the entries after the last one have taken to apply */
+	uint64_t spared_ns; /* of that, by the one under way */
 	uint64_t saved_ns, retry_ns;
 };
 
@@ -66,6 +68,7 @@ struct replica {
 	struct weft_fd_watch disk;
 	struct weft_timer alarm, review;
 	size_t received_bytes; /* since the last actions */
+	uint64_t turn_end_ns;  /* 0: there are no turns yet */
 	bool stirred;          /* there may be actions */
 
 	struct raft_status status; /* as of the last actions */
@@ -99,6 +102,7 @@ void weft__replica_enter(struct replica *replica, uint64_t group, const struct r
 int weft__pump_start(struct replica *replica);
 void weft__pump_stop(struct replica *replica);
 int weft__replica_step(struct replica *replica, const struct raft_event *event);
+/* Of RAFT_APPLY: one at least, and puts back what is left at the end of the turn. Errors of weft__state_apply. */
 int weft__replica_apply(struct replica *replica, const struct raft_entries *entries, uint64_t now_ns);
 /* It cannot go on: says why, and does nothing more. */
 void weft__replica_fail(struct replica *replica, const char *doing, int error);

@@ -9,6 +9,7 @@
 
 #define PIECE_BYTES (128u << 10)
 #define STALLED_NS (30000 * RUNNER_MS)
+#define REPLAY_NS_PER_BYTE 32u /* ten times what puts take: a log that is slower counts by its time */
 #define RETRY_NS (5000 * RUNNER_MS)
 
 void weft__snapshots_abandon(struct replica *replica)
@@ -45,6 +46,7 @@ static void succeed(struct replica *replica, const char *how)
 
 	snapshots->stage = SNAPSHOT_NONE;
 	snapshots->error = 0;
+	snapshots->replay_ns -= snapshots->spared_ns;
 	snapshots->wanted = false;
 	weft_log(WEFT_LOG_INFO, "member", "%s has %s a snapshot of entry %" PRIu64 ", %" PRIu64 " bytes",
 		 replica->self.name, how, snapshots->about.index, snapshots->about.len_bytes);
@@ -64,14 +66,15 @@ static bool is_due(const struct replica *replica)
 {
 	const struct raft_snapshot *last = weft__storage_snapshot(replica->storage);
 	uint64_t due_bytes = replica->opts.policy.snapshot_bytes;
+	uint64_t log_bytes = weft__storage_status(replica->storage)->log_bytes;
 
 	if (weft__storage_status(replica->storage)->wants_snapshot)
 		return true;
+	if (log_bytes < replica->snapshots.replay_ns / REPLAY_NS_PER_BYTE)
+		log_bytes = replica->snapshots.replay_ns / REPLAY_NS_PER_BYTE;
 	if (last && last->len_bytes > due_bytes)
 		due_bytes = last->len_bytes;
-	return replica->opts.data_dir &&
-	       weft__storage_status(replica->storage)->log_bytes / (replica->status.sending_snapshot ? 8 : 1) >=
-		       due_bytes;
+	return replica->opts.data_dir && log_bytes / (replica->status.sending_snapshot ? 8 : 1) >= due_bytes;
 }
 
 void weft__snapshots_review(struct replica *replica, uint64_t now_ns)
@@ -86,6 +89,7 @@ void weft__snapshots_review(struct replica *replica, uint64_t now_ns)
 		return;
 	weft__raft_applied(replica->raft, &snapshots->about);
 	snapshots->done_bytes = 0;
+	snapshots->spared_ns = snapshots->replay_ns;
 	snapshots->saved_ns = now_ns;
 	rc = weft__state_save_begin(replica->state);
 	if (rc == 0) {
@@ -189,6 +193,7 @@ static void install(struct replica *replica)
 	replica->applied_term = snapshots->about.term;
 	if (weft__raft_membership_find(&snapshots->about.membership, replica->self.id))
 		replica->joining.was_admitted = true;
+	snapshots->spared_ns = snapshots->replay_ns;
 	succeed(replica, "been sent");
 	weft__front_replaced(replica->front);
 	weft__state_close(&old);

@@ -46,11 +46,12 @@ void machine_after(struct machine *machine, uint64_t delay_ns, event_fn *happen,
 static void apply(struct machine *machine, const struct raft_entries *entries)
 {
 	const struct raft_entry *entry = entries->data;
+	uint32_t left = entries->count > 1 && chance(300) ? (uint32_t)below(entries->count) : 0;
 
-	TRACE(machine, "applies %u from %lu", entries->count, entries->first_index);
+	TRACE(machine, "applies %u from %lu", entries->count - left, entries->first_index);
 	REQUIRE(entries->first_index == machine->applied_index + 1, "state machine safety: m%lu applies %lu after %lu",
 		machine->id, entries->first_index, machine->applied_index);
-	for (uint32_t i = 0; i < entries->count; i++, entry = weft__raft_entry_next(entry)) {
+	for (uint32_t i = 0; i < entries->count - left; i++, entry = weft__raft_entry_next(entry)) {
 		struct state_result result = {"", 0};
 
 		machine->applied_index++;
@@ -62,6 +63,8 @@ static void apply(struct machine *machine, const struct raft_entries *entries)
 		}
 		check_applied(machine, entry, &result);
 	}
+	if (left)
+		weft__raft_put_back(machine->raft, left);
 }
 
 static void carry_out(struct machine *machine, const struct raft_action *action)

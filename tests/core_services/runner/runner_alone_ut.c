@@ -2,6 +2,7 @@
 /*
  * A member in this process: what it refuses, and that it leaves nothing behind.
  */
+#include "commands.h"
 #include "fault.h"
 #include "patience.h"
 #include "runner/runner.h"
@@ -9,6 +10,7 @@
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -125,6 +127,36 @@ static void an_overloaded_member_refuses_more_and_still_answers_its_operator(voi
 	CU_ASSERT_EQUAL(waiting, 0);
 }
 
+static void short_commands_that_are_much_work_end_a_turn_and_bring_a_snapshot(void)
+{
+	Pb__Command *heavy = TRANSACTION(THEN(DELETE_PREFIX("")), .dry_run = true);
+	char removal[] = "rm -r alone-XXXXXX";
+	struct subject s = {0};
+	unsigned int waiting;
+	uint8_t packed[64];
+
+	prepare(1);
+	opts.data_dir = mkdtemp(strrchr(removal, ' ') + 1);
+	opts.policy.snapshot_bytes = 128 << 10;
+	CU_ASSERT_EQUAL_FATAL(weft_member_open(&opts, &member), 0);
+	TURN_UNTIL(weft_member_phase(member) == WEFT_MEMBER_SERVING);
+	s.state = member->replica.state; /* past the log, which stays short */
+	CU_ASSERT(!apply(&s, OPEN(.nonce = 1)));
+	heavy->session = s.session = s.result->id;
+	CU_ASSERT(!put_many(&s, "k", 10000, 0));
+	for (waiting = 0; waiting < 16; waiting++) {
+		heavy->sequence = ++s.sequence;
+		CU_ASSERT(!weft__replica_propose(&member->replica, packed, pb__command__pack(heavy, packed), count_down,
+						 &waiting));
+	}
+	TURN_UNTIL(waiting < 16);
+	CU_ASSERT(waiting > 0);
+	TURN_UNTIL(!waiting && member->replica.status.snapshot_index);
+	pb__result__free_unpacked(s.result, NULL);
+	weft_member_close(&member);
+	CU_ASSERT(!system(removal));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -132,6 +164,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(nothing_is_left_wherever_opening_fails),
 		SUITE_CASE(a_cluster_is_joined_only_if_its_version_fits),
 		SUITE_CASE(an_overloaded_member_refuses_more_and_still_answers_its_operator),
+		SUITE_CASE(short_commands_that_are_much_work_end_a_turn_and_bring_a_snapshot),
 	};
 
 	return suite_main("a member alone", cases, SUITE_COUNT(cases), argc, argv);
