@@ -53,6 +53,7 @@ int weft__answers_keep(struct answers *answers, const struct answer *answer)
 	*slot_of(answers, answer->sequence) = (struct answer){answer->sequence, answer->revision, answer->changes,
 							      answer->len_bytes, packed};
 	answers->packed_bytes += answer->len_bytes;
+	*answers->all_packed_bytes += answer->len_bytes;
 	return 0;
 }
 
@@ -63,8 +64,11 @@ void weft__answers_advance(struct answers *answers, uint64_t unanswered)
 	for (size_t i = 0; i < answers->capacity && i < unanswered - answers->unanswered; i++) {
 		struct answer *answer = slot_of(answers, answers->unanswered + i);
 
-		answers->packed_bytes -= answer->len_bytes;
-		free((void *)answer->packed);
+		if (answer->packed) {
+			answers->packed_bytes -= answer->len_bytes;
+			*answers->all_packed_bytes -= answer->len_bytes;
+			free((void *)answer->packed);
+		}
 		*answer = (struct answer){0};
 	}
 	answers->unanswered = unanswered;
@@ -74,5 +78,6 @@ void weft__answers_close(struct answers *answers)
 {
 	for (size_t i = 0; answers->packed_bytes && i < answers->capacity; i++)
 		free((void *)answers->ring[i].packed);
+	*answers->all_packed_bytes -= answers->packed_bytes;
 	free(answers->ring);
 }

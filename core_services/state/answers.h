@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The results that a session keeps for commands that may come again. All zeros is an empty one.
+ * The results that a session keeps for commands that may come again.
  */
 #ifndef WEFT_STATE_ANSWERS_H
 #define WEFT_STATE_ANSWERS_H
 
 #include <stddef.h>
 #include <stdint.h>
+
+#define ANSWER_NO_ROOM UINT32_MAX /* as its changes: the command was refused, since its result could not be kept */
 
 struct answer {
 	uint64_t sequence; /* 0: none */
@@ -23,6 +25,7 @@ struct answers {
 	struct answer *ring; /* by sequence; it grows to the width that its process uses */
 	size_t capacity;
 	size_t packed_bytes;
+	size_t *all_packed_bytes; /* of all sessions */
 };
 
 /* NULL: there is none. */

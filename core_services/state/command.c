@@ -166,7 +166,12 @@ static int apply_once(struct command *command, const Pb__Command *message, struc
 	}
 	command->session = &kept->session;
 	answer->sequence = message->sequence;
-	rc = conclude(command, dispatch(command, message), answer);
+	/* A refusal must be kept too, or a repetition might be carried out. This one takes no room. */
+	if (kept->answers.packed_bytes > SESSION_RESULTS_BYTES &&
+	    command->state->results_bytes > SESSIONS_RESULTS_BYTES)
+		*answer = (struct answer){message->sequence, command->store->revision, .changes = ANSWER_NO_ROOM};
+	else
+		rc = conclude(command, dispatch(command, message), answer);
 	return rc ? rc : weft__answers_keep(&kept->answers, answer);
 }
 
@@ -203,7 +208,12 @@ static struct state_result tell(struct scratch *scratch, struct answer *answer)
 
 	if (!answer->packed) {
 		plain.revision = answer->revision;
-		plain.changes = answer->changes;
+		if (answer->changes == ANSWER_NO_ROOM) {
+			plain.code = WEFT_EBUSY;
+			plain.sentence = "the cluster keeps too many results: try again with fewer commands under way";
+		} else {
+			plain.changes = answer->changes;
+		}
 		pack(scratch, &plain, answer);
 	}
 	return (struct state_result){answer->packed, answer->len_bytes};

@@ -34,6 +34,7 @@ struct kept_session *weft__session_add(struct state *state, const struct session
 	kept->session = *session;
 	kept->session.author = &signature->author;
 	kept->answers.unanswered = 1;
+	kept->answers.all_packed_bytes = &state->results_bytes;
 	kept->signature = signature;
 	kept->saved = state->snapshots;
 	signature->references++;

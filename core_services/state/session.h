@@ -9,6 +9,9 @@
 
 #define SESSIONS_MAX 65536u
 #define SESSION_WINDOW 1024u /* of sequences, from the lowest that is unanswered */
+/* Of results that are kept packed: while all sessions together have more than the first, each may have only the second. */
+#define SESSIONS_RESULTS_BYTES (16u << 20)
+#define SESSION_RESULTS_BYTES 2048u
 
 struct state;
 

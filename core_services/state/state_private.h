@@ -31,6 +31,7 @@ struct state {
 	uint64_t last_id; /* of a session or lease */
 	struct table sessions, nonces, leases;
 	uint64_t sessions_generation;
+	size_t results_bytes;          /* that the sessions keep packed */
 	struct kept_lease **deadlines; /* a binary heap of all leases */
 	size_t deadline_capacity;
 	struct scratch scratch;

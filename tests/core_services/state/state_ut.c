@@ -6,6 +6,7 @@
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
+#include <stdlib.h>
 #include <weft/errors.h>
 #include <weft/random.h>
 
@@ -190,6 +191,33 @@ static void values_transactions_and_leases_are_as_big_as_their_limits(void)
 	subject_close(&s);
 }
 
+static void who_hoards_results_is_refused_and_others_are_not(void)
+{
+	char path[301] = "";
+	Pb__Command *wordy = TRANSACTION(WHEN(COMPARE(VALUE, .path = memset(path, 'a', 300)))),
+		    *put = CHANGE(PUT("a", "1"));
+	struct subject s = subject_open(false);
+	struct image image;
+
+	s.keeps_answers = true;
+	for (size_t kept_bytes = 0; submit(&s, wordy) == WEFT_ECONFLICT; kept_bytes += sizeof path) {
+		CU_ASSERT_FATAL(kept_bytes < SESSIONS_RESULTS_BYTES);
+		if (s.sequence == 1000 && !apply(&s, OPEN(.nonce = kept_bytes))) {
+			s.session = s.result->id;
+			s.sequence = 0;
+		}
+	}
+	image = image_of(s.state);
+	CU_ASSERT_FATAL(!image_load(image, 1 << 20, &s.twin));
+	free(image.data);
+	CU_ASSERT(apply(&s, wordy) == WEFT_EBUSY && submit(&s, put) == WEFT_EBUSY);
+	CU_ASSERT(!apply(&s, OPEN(.nonce = 1)));
+	CU_ASSERT(!apply(&s, COMMAND(GRANT, .grant = SECOND_NS, .session = s.result->id, .sequence = 1)));
+	CU_ASSERT(!apply(&s, CLOSE(.session = 1, .attachment = 1)));
+	CU_ASSERT(apply(&s, put) == WEFT_EBUSY && !get(&s, "a") && !submit(&s, put));
+	subject_close(&s);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -203,6 +231,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_history_tells_who_when_and_why_after_the_session_has_gone),
 		SUITE_CASE(a_store_over_its_quota_takes_all_that_does_not_make_it_grow),
 		SUITE_CASE(values_transactions_and_leases_are_as_big_as_their_limits),
+		SUITE_CASE(who_hoards_results_is_refused_and_others_are_not),
 	};
 
 	return suite_main("state", cases, SUITE_COUNT(cases), argc, argv);
