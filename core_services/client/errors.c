@@ -50,6 +50,8 @@ int weft__control_explain(const struct weft_control *control, int status)
 	case WEFT_EQUOTA:
 		return weft_set_error(status, "member \"%s\" takes no more watched prefixes, or sessions: close some",
 				      member);
+	case WEFT_EACCES:
+		return weft_set_error(status, "only root and the user of member \"%s\" may do that", member);
 	default:
 		return weft_set_error(status, "member \"%s\": %s", member, weft_error_text(status));
 	}

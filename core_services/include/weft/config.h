@@ -179,7 +179,10 @@ WEFT_API int weft_config_history_async(struct weft_control *control, const struc
 				       void *user);
 /* Forgets the changes of all namespaces up to and with a revision. -WEFT_ERANGE. Thread: owner. */
 WEFT_API int weft_config_compact(struct weft_control *control, uint64_t revision, uint64_t deadline_ns);
-/* How much the cluster stores, and how much history it keeps before it compacts by itself; 0 leaves one as it is. Thread: owner. */
+/*
+ * How much the cluster stores, and how much history it keeps before it compacts by itself; 0 leaves one as it is. -WEFT_EACCES unless
+ * the caller is root or the member's user. Thread: owner.
+ */
 WEFT_API int weft_config_set_limits(struct weft_control *control, uint64_t quota_bytes, uint64_t history_bytes,
 				    uint64_t deadline_ns);
 

@@ -4,6 +4,8 @@
  */
 #include "runner/front/front_private.h"
 
+#include <unistd.h>
+
 static void answer_with(struct guest *guest, uint64_t number, const ProtobufCMessage *message)
 {
 	weft__frames_put_message(&guest->outbox, (struct frame){.kind = FRAME_ANSWER, .number = number}, message);
@@ -44,6 +46,9 @@ static int admit_command(struct guest *guest, const uint8_t *body, size_t len_by
 		return -WEFT_EINVAL;
 	if (!guest->session || command->session != guest->session)
 		return -WEFT_EEXPIRED;
+	/* The limits guard the members' memory against their guests. */
+	if (command->what_case == PB__COMMAND__WHAT_LIMITS && guest->who.uid && guest->who.uid != geteuid())
+		return -WEFT_EACCES;
 	rc = weft__command_check(command);
 	if (rc == 0 && command->what_case == PB__COMMAND__WHAT_REGISTRY &&
 	    command->registry->what == PB__REGISTRY_COMMAND__WHAT__REGISTER)

@@ -21,6 +21,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_leader_ends_the_sessions_of_a_silent_member),
 		SUITE_CASE(a_new_leader_gives_leases_their_whole_time),
 		SUITE_CASE(a_process_can_use_no_session_but_its_own),
+		SUITE_CASE(another_user_may_write_but_not_set_the_limits),
 		SUITE_CASE(who_floods_or_breaks_the_protocol_hurts_only_itself),
 		SUITE_CASE(a_door_that_is_silent_or_a_strangers_holds_up_nobody),
 		SUITE_CASE(watches_that_come_and_go_see_each_change_once),

@@ -302,3 +302,14 @@ void floods_on_many_connections_leave_room_for_the_modest_and_the_member(void)
 	HOLDS(!rig.member.front->tickets.count && !rig.member.front->tickets.len_bytes);
 	rig_end();
 }
+
+void another_user_may_write_but_not_set_the_limits(void)
+{
+	rig_begin();
+	OK(weft_config_set_limits(rig.control, 1 << 20, 0, SOON));
+	WEFT_CONTAINER_OF(rig.member.front->guests.next, struct guest, link)->who.uid++;
+	IS(weft_config_set_limits(rig.control, 1, 0, SOON), -WEFT_EACCES);
+	SAYS("root");
+	set_number(rig.control, "a", 1);
+	rig_end();
+}

@@ -48,6 +48,7 @@ void a_session_ends_with_its_connection_or_after_grace(void);
 void a_leader_ends_the_sessions_of_a_silent_member(void);
 void a_new_leader_gives_leases_their_whole_time(void);
 void a_process_can_use_no_session_but_its_own(void);
+void another_user_may_write_but_not_set_the_limits(void);
 void who_floods_or_breaks_the_protocol_hurts_only_itself(void);
 void a_door_that_is_silent_or_a_strangers_holds_up_nobody(void);
 /* watches.c */
