@@ -53,12 +53,16 @@ static int take_page(struct scan *scan, const Pb__Page *page)
 	scan->next.stale = true; /* a revision does not age */
 	scan->next.from = page->from;
 	scan->next.skip = page->skip;
+	if (page->after.len > KEY_MAX_BYTES)
+		return weft__control_explain(scan->control, -WEFT_EPROTO);
+	if (page->after.len)
+		scan->next.after = (ProtobufCBinaryData){page->after.len,
+							 memcpy(scan->after, page->after.data, page->after.len)};
 	for (size_t i = 0; rc == 0 && i < page->n_changes; i++) {
 		struct key key = {page->changes[i]->key, strlen(page->changes[i]->key)};
 
 		if (key.len_bytes > KEY_MAX_BYTES || !key_has_prefix(key, scan->wanted.prefix))
 			return weft__control_explain(scan->control, -WEFT_EPROTO);
-		scan->next.after = (ProtobufCBinaryData){key.len_bytes, memcpy(scan->after, key.data, key.len_bytes)};
 		rc = scan->wanted.each(page->changes[i], page->as_of, scan->wanted.user);
 	}
 	return rc;

@@ -63,7 +63,7 @@ static struct weft_value value_of(const struct version *version)
 
 static const struct version *next_key(struct rules *rules, struct key prefix, struct key after)
 {
-	const struct version *version = weft__store_next(rules->store, prefix, after, STORE_NOW);
+	const struct version *version = weft__store_next(rules->store, prefix, after);
 
 	rules->work->done += work_of_key(version ? version->key_bytes : prefix.len_bytes);
 	return version;

@@ -117,7 +117,7 @@ static int delete_prefix(struct command *command, struct key prefix)
 	int rc = weft__config_spend(&command->work, work_of_key(KEY_MAX_BYTES));
 	const struct version *version;
 
-	while (!rc && (version = weft__store_next(command->store, prefix, KEY_EMPTY, STORE_NOW)))
+	while (!rc && (version = weft__store_next(command->store, prefix, KEY_EMPTY)))
 		rc = delete_key(command, version_key(version));
 	return rc;
 }

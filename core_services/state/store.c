@@ -46,31 +46,35 @@ struct store_usage weft__store_usage(const struct store *store)
 	return store->usage;
 }
 
-static const struct version *as_of(const struct store *store, const struct version *version, uint64_t revision)
+static const struct version *as_of(const struct store *store, const struct version *version, uint64_t revision,
+				   long *looks)
 {
-	while (version && version->revision > revision)
+	for (--*looks; version && version->revision > revision; --*looks)
 		version = store_older(store, version);
 	return version_is_live(version) ? version : NULL;
 }
 
 const struct version *weft__store_get(const struct store *store, struct key key, uint64_t revision)
 {
-	return as_of(store, weft__trie_find(store->trie, key), revision);
+	return as_of(store, weft__trie_find(store->trie, key), revision, &(long){0});
 }
 
-const struct version *weft__store_next(const struct store *store, struct key prefix, struct key after,
-				       uint64_t revision)
+const struct version *weft__store_next(const struct store *store, struct key prefix, struct key after)
 {
-	bool past = revision < store->revision + (weft__store_written(store) != 0);
-	const struct version *latest;
+	return weft__trie_next(store->trie, prefix, after, false);
+}
 
-	for (; (latest = weft__trie_next(store->trie, prefix, after, past)); after = version_key(latest)) {
-		const struct version *version = as_of(store, latest, revision);
+const struct version *weft__store_scan(const struct store *store, struct store_cursor *cursor)
+{
+	bool past = cursor->revision < store->revision + (weft__store_written(store) != 0);
+	const struct version *latest, *version = NULL;
 
-		if (version)
-			return version;
+	while (!version && cursor->looks > 0 &&
+	       (latest = weft__trie_next(store->trie, cursor->prefix, cursor->after, past))) {
+		cursor->after = version_key(latest);
+		version = as_of(store, latest, cursor->revision, &cursor->looks);
 	}
-	return NULL;
+	return version;
 }
 
 /* A key's latest version has become another. Either may be NULL. */

@@ -20,9 +20,17 @@ uint64_t weft__store_compacted(const struct store *store);
 
 /* revision is no earlier than that. NULL: there is none. */
 const struct version *weft__store_get(const struct store *store, struct key key, uint64_t revision);
-/* The first key that begins with prefix and is greater than `after`, which may be KEY_EMPTY. */
-const struct version *weft__store_next(const struct store *store, struct key prefix, struct key after,
-				       uint64_t revision);
+/* The first key that there is now which begins with prefix and is greater than `after`, which may be KEY_EMPTY. */
+const struct version *weft__store_next(const struct store *store, struct key prefix, struct key after);
+
+struct store_cursor {
+	struct key prefix, after;
+	uint64_t revision;
+	long looks; /* at versions, that it may still take */
+};
+
+/* The same at a revision, where any number of other keys can lie between. Moves on. NULL: the end, unless no looks are left. */
+const struct version *weft__store_scan(const struct store *store, struct store_cursor *cursor);
 
 /*
  * Within a command, which is one transaction: when it fails, all is undone. A key that is written twice makes one change. Copies.

@@ -6,7 +6,7 @@
 
 #define PAGE_CHANGES_MAX 256u
 #define PAGE_BYTES (48u << 10) /* of keys and values, after which no further one is begun */
-#define PAGE_LOOKS_MAX 4096u   /* at changes, whether they have the prefix or not */
+#define PAGE_LOOKS_MAX 4096u   /* at changes or versions, whether they are wanted or not */
 
 struct page {
 	Pb__Page message;
@@ -69,17 +69,15 @@ static void add(struct page *page, const struct change *change)
 
 static int list_keys(const struct store *store, const Pb__Scan *scan, struct page *page)
 {
-	struct key after = key_of(scan->after);
+	struct store_cursor cursor = {key_of(scan->prefix), key_of(scan->after), page->message.as_of, PAGE_LOOKS_MAX};
 	const struct version *version;
 
 	if (page->message.as_of < weft__store_compacted(store))
 		return -WEFT_ECOMPACTED;
-	while ((version = weft__store_next(store, key_of(scan->prefix), after, page->message.as_of)) &&
-	       !is_full(page)) {
+	while (!is_full(page) && (version = weft__store_scan(store, &cursor)))
 		add(page, &(struct change){.version = version});
-		after = version_key(version);
-	}
-	page->message.more = version != NULL;
+	page->message.after = (ProtobufCBinaryData){cursor.after.len_bytes, (uint8_t *)cursor.after.data};
+	page->message.more = weft__store_scan(store, &cursor) || cursor.looks <= 0;
 	return 0;
 }
 

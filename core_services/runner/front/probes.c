@@ -43,7 +43,7 @@ static void sweep(struct probes *probes)
 {
 	for (unsigned int count = 0; count < RECORDS_A_TURN; count++) {
 		struct key after = {probes->swept, probes->swept_bytes};
-		const struct version *record = weft__store_next(store_of(probes), RECORDS_PREFIX, after, STORE_NOW);
+		const struct version *record = weft__store_next(store_of(probes), RECORDS_PREFIX, after);
 
 		if (!record) {
 			probes->sweeping = false;

@@ -29,6 +29,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(an_idle_watch_outlives_compaction_and_its_member),
 		SUITE_CASE(a_change_is_sent_once_for_all_watches_of_a_process),
 		SUITE_CASE(a_list_stays_at_its_revision_from_member_to_member),
+		SUITE_CASE(a_list_of_the_past_goes_on_through_pages_of_newer_keys),
 		SUITE_CASE(probes_end_with_their_records_and_make_room_for_those_that_wait),
 		SUITE_CASE(floods_on_many_connections_leave_room_for_the_modest_and_the_member),
 		SUITE_CASE(keys_that_are_dear_to_match_are_matched_few_a_turn),

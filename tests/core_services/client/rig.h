@@ -58,5 +58,6 @@ void a_stuck_watcher_costs_no_memory_and_hears_of_compaction(void);
 void an_idle_watch_outlives_compaction_and_its_member(void);
 void a_change_is_sent_once_for_all_watches_of_a_process(void);
 void a_list_stays_at_its_revision_from_member_to_member(void);
+void a_list_of_the_past_goes_on_through_pages_of_newer_keys(void);
 
 #endif

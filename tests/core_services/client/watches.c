@@ -268,3 +268,27 @@ void keys_that_are_dear_to_match_are_matched_few_a_turn(void)
 	IS(guest->feed.cursor, first + 1);
 	rig_end();
 }
+
+static int add_up(const struct weft_config_entry *entry, void *sum)
+{
+	*(int64_t *)sum += entry->value.integer;
+	return 0;
+}
+
+void a_list_of_the_past_goes_on_through_pages_of_newer_keys(void)
+{
+	struct weft_config_range range = {"n", "", 0, WEFT_CONFIG_LINEARIZABLE};
+	struct tally tally = {0};
+	int64_t sum = 0;
+
+	rig_begin();
+	set_number(rig.control, "a", 1);
+	range.revision = set_number(rig.control, "z", 10);
+	for (unsigned int i = 1; i <= 5000; i++) {
+		OK(create_async(rig.control, i, &tally));
+		UNTIL(i % 1000 || tally.done == i);
+	}
+	OK(weft_config_list(rig.control, &range, SOON, add_up, &sum, NULL));
+	IS(sum, 11);
+	rig_end();
+}

@@ -44,7 +44,7 @@ unsigned int ledger_audit(const struct ledger *ledger)
 	unsigned int seats = 0, records = 0;
 	const struct version *at = NULL;
 
-	while ((at = weft__store_next(store, KEY_EMPTY, at ? version_key(at) : KEY_EMPTY, STORE_NOW))) {
+	while ((at = weft__store_next(store, KEY_EMPTY, at ? version_key(at) : KEY_EMPTY))) {
 		if (key_has_prefix(version_key(at), RECORDS_PREFIX))
 			records++;
 		else

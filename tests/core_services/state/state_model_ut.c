@@ -170,6 +170,22 @@ static bool agrees(const struct version *version, size_t key, uint64_t at)
 	       version_has_value(version, filled(cell->len_bytes, cell->fill).data, cell->len_bytes);
 }
 
+/* A look at a time, each of which passes one key at most. */
+static const struct version *next_at(const struct store *store, struct key prefix, struct key after, uint64_t at)
+{
+	struct store_cursor cursor = {prefix, after, at, 0};
+	const struct version *version = NULL;
+
+	while (!version && cursor.looks <= 0) {
+		const struct version *live = weft__store_next(store, prefix, cursor.after);
+
+		cursor.looks = 1;
+		version = weft__store_scan(store, &cursor);
+		EXPECT(!live || key_compare(cursor.after, version_key(live)) <= 0);
+	}
+	return version;
+}
+
 static void check_range(const struct store *store, uint64_t at)
 {
 	const char *prefix = roll(2) ? paths[roll(KEYS)] : "";
@@ -182,11 +198,11 @@ static void check_range(const struct store *store, uint64_t at)
 
 		if (!model[at][key].created || !is_under(key, prefix))
 			continue;
-		version = weft__store_next(store, key_of(prefix), after, at);
+		version = next_at(store, key_of(prefix), after, at);
 		EXPECT(agrees(version, key, at));
 		after = version_key(version);
 	}
-	EXPECT(!weft__store_next(store, key_of(prefix), after, at));
+	EXPECT(!next_at(store, key_of(prefix), after, at));
 }
 
 static void check_changes(const struct store *store, uint64_t at)
