@@ -45,7 +45,7 @@ uint64_t weft__state_revision(const struct state *state)
 
 int weft__state_view_fd(const struct state *state)
 {
-	return state->store.heap.region.fd;
+	return state->store.heap.region.reader_fd;
 }
 
 void weft__state_vouch(struct state *state, uint64_t valid_until_ns)

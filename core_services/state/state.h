@@ -34,7 +34,7 @@ void weft__state_close(struct state **state);
 
 /* For state/store.h. Borrowed until close. */
 const struct store *weft__state_store(const struct state *state);
-/* Of a shared one: for weft__view_open. Borrowed until close. */
+/* Of a shared one: for weft__view_open, and read-only. Borrowed until close. */
 int weft__state_view_fd(const struct state *state);
 /* Tells the view's readers until when, on CLOCK_MONOTONIC, they may take it for current; 0: it is stale. */
 void weft__state_vouch(struct state *state, uint64_t valid_until_ns);

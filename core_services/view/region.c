@@ -9,8 +9,10 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <weft/errors.h>
 
@@ -127,20 +129,34 @@ static int open_file(void)
 	return fd;
 }
 
-static int share(const struct region *region)
+/* No seal forbids others to allocate pages of a file that must grow. The mode keeps other users from opening it anew for that. */
+static int open_for_readers(struct region *region)
+{
+	char path[48];
+
+	snprintf(path, sizeof path, "/proc/thread-self/fd/%d", region->fd);
+	if (!fchmod(region->fd, S_IRUSR))
+		region->reader_fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (region->reader_fd < 0)
+		return weft_set_error(weft_error_from_errno(errno), "cannot open the store for its readers, as %s: %m",
+				      path);
+	return 0;
+}
+
+static int share(struct region *region)
 {
 	/* A child could write it. */
 	(void)madvise(region->base, VIEW_SPAN_BYTES, MADV_DONTFORK);
 	if (fcntl(region->fd, F_ADD_SEALS, F_SEAL_FUTURE_WRITE | F_SEAL_SHRINK | F_SEAL_SEAL))
 		return weft_set_error(weft_error_from_errno(errno), "cannot seal the store: %m; Linux 5.1 is needed");
-	return 0;
+	return open_for_readers(region);
 }
 
 int weft__region_open(struct region *region, bool shared)
 {
 	int rc;
 
-	*region = (struct region){.fd = shared ? open_file() : -1};
+	*region = (struct region){.fd = shared ? open_file() : -1, .reader_fd = -1};
 	if (shared && region->fd < 0)
 		return weft_set_error(weft_error_from_errno(errno), "cannot make a memfd for the store: %m");
 	region->base = weft__region_map(region->fd, PROT_READ | PROT_WRITE);
@@ -168,8 +184,10 @@ close_file:
 static void release(const struct region *region)
 {
 	munmap(region->base, VIEW_SPAN_BYTES);
-	if (region->fd >= 0)
+	if (region->fd >= 0) {
+		close(region->reader_fd);
 		close(region->fd);
+	}
 }
 
 static void *release_slowly(void *argument)

@@ -13,7 +13,8 @@ struct region {
 		struct view_head *head;
 	};
 	size_t usable_bytes, file_bytes;
-	int fd; /* -1: it is not shared */
+	int fd;        /* -1: it is not shared */
+	int reader_fd; /* the same file, read-only */
 	bool lacks_huge;
 };
 

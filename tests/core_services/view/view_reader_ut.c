@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <sys/mman.h>
 #include <sys/ptrace.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 #include <weft/assert.h>
@@ -198,10 +199,19 @@ static void who_has_its_descriptor_cannot_harm_it(void)
 {
 	struct subject s = subject_open(true);
 	int fd = weft__state_view_fd(s.state);
+	struct stat file;
+	char path[32];
 
+	CU_ASSERT(fallocate(fd, 0, 1 << 30, 1) < 0 && ftruncate(fd, 1 << 30) < 0);
+	CU_ASSERT(!fstat(fd, &file) && !(file.st_mode & 0222));
+	/* The member's own user gets further, up to the seals. */
+	snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+	CU_ASSERT(!fchmod(fd, 0600));
+	fd = open(path, O_RDWR);
 	CU_ASSERT(mmap(NULL, 4096, PROT_WRITE, MAP_SHARED, fd, 0) == MAP_FAILED);
 	CU_ASSERT(pwrite(fd, "x", 1, 0) < 0 && ftruncate(fd, 0) < 0 && fcntl(fd, F_ADD_SEALS, F_SEAL_GROW) < 0);
 	CU_ASSERT(fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 0, 4096) < 0);
+	CU_ASSERT(!close(fd));
 	subject_close(&s);
 }
 
