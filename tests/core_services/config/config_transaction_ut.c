@@ -196,6 +196,18 @@ static void a_hundred_thousand_ordinary_keys_can_be_given_a_schema(void)
 	subject_close(&s);
 }
 
+static void a_required_folder_that_went_with_its_lease_must_be_filled_first(void)
+{
+	struct subject s = subject_open(false);
+	uint64_t lease = grant(&s, SECOND_NS);
+
+	CU_ASSERT(!submit(&s, CHANGE(SCHEMA("required: [up]"), PUT("up/a", "1", .lease = lease), PUT("x", "1"))));
+	CU_ASSERT(!apply(&s, EXPIRE(.lease = lease)) && !submit(&s, CHANGE(PUT("x", "2"))));
+	CU_ASSERT(submit(&s, CHANGE(PUT("y", "1"))) == WEFT_EINVAL && strstr(s.result->sentence, "'up' is required"));
+	CU_ASSERT(!submit(&s, CHANGE(PUT("up/b", "1"))) && !submit(&s, CHANGE(PUT("y", "1"))));
+	subject_close(&s);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -209,6 +221,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(all_values_of_a_transaction_share_one_budget_on_every_member),
 		SUITE_CASE(operations_that_change_nothing_are_work_too),
 		SUITE_CASE(a_hundred_thousand_ordinary_keys_can_be_given_a_schema),
+		SUITE_CASE(a_required_folder_that_went_with_its_lease_must_be_filled_first),
 	};
 
 	return suite_main("config_transaction", cases, SUITE_COUNT(cases), argc, argv);
