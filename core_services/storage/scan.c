@@ -5,17 +5,18 @@
  */
 #include "storage/scan.h"
 
+#include "storage/read_ahead.h"
+
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
 
-#define READ_AHEAD_SEGMENTS 4
-
 struct cursor {
 	struct file file;
 	uint64_t offset_bytes, size_bytes;
+	const struct read_slot *ahead; /* or NULL */
 };
 
 static int cursor_open(struct cursor *at, const struct scan *scan, const struct scan_segment *segment)
@@ -25,6 +26,14 @@ static int cursor_open(struct cursor *at, const struct scan *scan, const struct 
 	*at = (struct cursor){.file = weft__file(scan->dir, FILE_SEGMENT, segment->number)};
 	rc = weft__file_open(&at->file, O_RDONLY);
 	return rc < 0 ? rc : weft__file_size(&at->file, &at->size_bytes);
+}
+
+static int cursor_read(const struct cursor *at, void *out, size_t len_bytes, uint64_t offset_bytes)
+{
+	if (!at->ahead || offset_bytes + len_bytes > at->ahead->len_bytes)
+		return weft__file_read(&at->file, out, len_bytes, offset_bytes);
+	memcpy(out, at->ahead->data + offset_bytes, len_bytes);
+	return 0;
 }
 
 static int make_room(struct scan *scan, size_t size_bytes)
@@ -50,7 +59,7 @@ static int check_head(const struct record_head *head)
 static int read_record(struct scan *scan, struct cursor *at)
 {
 	const struct record_head *head = scan->record;
-	int rc = weft__file_read(&at->file, scan->record, WAL_BLOCK_BYTES, at->offset_bytes);
+	int rc = cursor_read(at, scan->record, WAL_BLOCK_BYTES, at->offset_bytes);
 	size_t size_bytes;
 
 	if (rc == 0)
@@ -67,8 +76,8 @@ static int read_record(struct scan *scan, struct cursor *at)
 		return -WEFT_EPROTO;
 	rc = make_room(scan, size_bytes);
 	if (rc == 0)
-		rc = weft__file_read(&at->file, (char *)scan->record + WAL_BLOCK_BYTES, size_bytes - WAL_BLOCK_BYTES,
-				     at->offset_bytes + WAL_BLOCK_BYTES);
+		rc = cursor_read(at, (char *)scan->record + WAL_BLOCK_BYTES, size_bytes - WAL_BLOCK_BYTES,
+				 at->offset_bytes + WAL_BLOCK_BYTES);
 	if (rc < 0)
 		return rc;
 	head = scan->record;
@@ -222,23 +231,13 @@ void weft__scan_close(struct scan *scan)
 	*scan = (struct scan){0};
 }
 
-/* The log was written past the page cache: the disk reads on while the caller applies. */
-static void read_ahead(const struct scan *scan, const struct scan_segment *segment)
-{
-	const off_t step = 128 << 10; /* the kernel heeds only so much of one advice */
-	struct cursor at;
-
-	if (cursor_open(&at, scan, segment) == 0)
-		for (off_t offset = 0; offset < (off_t)at.size_bytes; offset += step)
-			posix_fadvise(at.file.fd, offset, step, POSIX_FADV_WILLNEED);
-	weft__file_close(&at.file);
-}
-
-static int walk(struct scan *scan, const struct scan_segment *segment, scan_record_fn *each, void *user)
+static int walk(struct scan *scan, const struct scan_segment *segment, const struct read_slot *ahead,
+		scan_record_fn *each, void *user)
 {
 	struct cursor at;
 	int rc = cursor_open(&at, scan, segment);
 
+	at.ahead = ahead;
 	for (uint64_t sequence = segment->first_sequence; sequence < segment->end_sequence && rc == 0; sequence++) {
 		struct raft_entries entries;
 
@@ -260,9 +259,10 @@ static int walk(struct scan *scan, const struct scan_segment *segment, scan_reco
 	return rc;
 }
 
-int weft__scan_records(struct scan *scan, scan_record_fn *each, void *user)
+static int walk_all(struct scan *scan, struct read_ahead *ahead, scan_record_fn *each, void *user)
 {
 	uint64_t next = scan->last.oldest_sequence;
+	size_t asked = 0;
 	int rc = 0;
 
 	for (size_t i = 0; i < scan->count && rc == 0; i++) {
@@ -274,10 +274,23 @@ int weft__scan_records(struct scan *scan, scan_record_fn *each, void *user)
 			return weft__file_damaged(&(struct file){.dir = scan->dir},
 						  "the records before %s are lost or altered",
 						  weft__file(scan->dir, FILE_SEGMENT, segment->number).name);
-		if (i + READ_AHEAD_SEGMENTS < scan->count)
-			read_ahead(scan, segment + READ_AHEAD_SEGMENTS);
-		rc = walk(scan, segment, each, user);
+		for (asked = asked > i ? asked : i; asked < scan->count && asked < i + READ_AHEAD_SLOTS; asked++)
+			weft__read_ahead_ask(ahead, asked,
+					     weft__file(scan->dir, FILE_SEGMENT, scan->segments[asked].number));
+		rc = walk(scan, segment, weft__read_ahead_wait(ahead, i), each, user);
 		next = segment->end_sequence;
 	}
+	return rc;
+}
+
+int weft__scan_records(struct scan *scan, scan_record_fn *each, void *user)
+{
+	struct read_ahead ahead = {0};
+	int rc;
+
+	if (scan->count > READ_AHEAD_SLOTS)
+		weft__read_ahead_start(&ahead);
+	rc = walk_all(scan, &ahead, each, user);
+	weft__read_ahead_stop(&ahead);
 	return rc;
 }
