@@ -2,7 +2,6 @@
 /*
  * In a big store a put mostly waits for memory, once for each of the trie's last levels. Many puts can wait at the same time.
  */
-#include "config/key.h"
 #include "raft/entry.h"
 #include "state/state_private.h"
 
@@ -13,11 +12,9 @@ _Static_assert(STATE_FORESEE_MAX <= TRIE_PREFETCH_MAX, "in one go");
 static bool key_of_put(const struct raft_entry *entry, char *room, struct key *out)
 {
 	size_t head_bytes = sizeof(struct command_head);
-	struct plain_put put;
 
 	return entry->len_bytes > head_bytes &&
-	       weft__plain_put_unpack((const uint8_t *)(entry + 1) + head_bytes, entry->len_bytes - head_bytes, &put) &&
-	       !weft__config_key(put.transaction.ns, put.operation.path, room, out);
+	       weft__plain_put_key((const uint8_t *)(entry + 1) + head_bytes, entry->len_bytes - head_bytes, room, out);
 }
 
 void weft__state_foresee(const struct state *state, const struct raft_entry *entry, size_t count)

@@ -41,18 +41,53 @@ static inline bool enter_last(struct input *input, uint8_t field)
 	return take_varint(input, BYTES(field), 28, &len_bytes) && len_bytes == (size_t)(input->end - input->at);
 }
 
-/* Copies it to *room, which moves on. */
-static inline bool take_string(struct input *input, uint8_t field, char **room, char **out)
+static inline bool take_string(struct input *input, uint8_t field, struct key *out)
 {
 	uint64_t len_bytes;
 
 	if (!take_varint(input, BYTES(field), 28, &len_bytes) || len_bytes >= KEY_MAX_BYTES / 2 ||
 	    len_bytes > (size_t)(input->end - input->at))
 		return false;
-	*out = *room;
-	while (len_bytes--)
-		*(*room)++ = (char)*input->at++;
-	*(*room)++ = '\0';
+	*out = (struct key){(const char *)input->at, len_bytes};
+	input->at += len_bytes;
+	return true;
+}
+
+struct fields {
+	uint64_t session, sequence, unanswered;
+	struct key ns, path;
+};
+
+/* What is left is the value. */
+static inline __attribute__((always_inline)) bool take_fields(struct input *input, struct fields *out)
+{
+	if (!take_number(input, 1, &out->session) || !take_number(input, 2, &out->sequence) ||
+	    !take_number(input, 3, &out->unanswered) || !enter_last(input, 5))
+		return false;
+	return take_string(input, 1, &out->ns) && enter_last(input, 3) && take_string(input, 2, &out->path) &&
+	       enter_last(input, 3);
+}
+
+/* Returns the end. Not memcpy: for a length that it knows to be bounded, gcc makes a string instruction of it, slow to start. */
+static char *append(char *to, struct key name)
+{
+	return (char *)memmove(to, name.data, name.len_bytes) + name.len_bytes;
+}
+
+bool weft__plain_put_key(const uint8_t *data, size_t len_bytes, char *room, struct key *out)
+{
+	struct input input = {data, data + len_bytes};
+	struct fields fields;
+	char *slash;
+
+	if (!take_fields(&input, &fields))
+		return false;
+	if (fields.path.len_bytes && fields.path.data[0] == '/')
+		fields.path = (struct key){fields.path.data + 1, fields.path.len_bytes - 1};
+	room[0] = KEY_CONFIG;
+	slash = append(room + 1, fields.ns);
+	*slash = '/';
+	*out = (struct key){room, (size_t)(append(slash + 1, fields.path) - room)};
 	return true;
 }
 
@@ -62,18 +97,20 @@ const Pb__Command *weft__plain_put_unpack(const uint8_t *data, size_t len_bytes,
 	Pb__Transaction *transaction = &room->transaction;
 	Pb__Operation *operation = &room->operation;
 	Pb__Command *command = &room->command;
-	char *names = room->names;
+	struct fields fields;
 
+	if (!take_fields(&input, &fields))
+		return NULL;
 	*command = (Pb__Command)PB__COMMAND__INIT;
 	*transaction = (Pb__Transaction)PB__TRANSACTION__INIT;
 	*operation = (Pb__Operation)PB__OPERATION__INIT;
-	if (!take_number(&input, 1, &command->session) || !take_number(&input, 2, &command->sequence) ||
-	    !take_number(&input, 3, &command->unanswered) || !enter_last(&input, 5))
-		return NULL;
-	if (!take_string(&input, 1, &names, &transaction->ns) || !enter_last(&input, 3))
-		return NULL;
-	if (!take_string(&input, 2, &names, &operation->path) || !enter_last(&input, 3))
-		return NULL;
+	command->session = fields.session;
+	command->sequence = fields.sequence;
+	command->unanswered = fields.unanswered;
+	transaction->ns = room->names;
+	operation->path = room->names + fields.ns.len_bytes + 1;
+	*append(transaction->ns, fields.ns) = '\0';
+	*append(operation->path, fields.path) = '\0';
 	operation->value = (ProtobufCBinaryData){(size_t)(input.end - input.at), (uint8_t *)input.at};
 	room->operations[0] = operation;
 	transaction->operations = room->operations;

@@ -16,6 +16,8 @@ struct plain_put {
 	char names[KEY_MAX_BYTES];
 };
 
+/* Only the key that it would write if its names are valid, in room of KEY_MAX_BYTES. false: it is something else. */
+bool weft__plain_put_key(const uint8_t *data, size_t len_bytes, char *room, struct key *out);
 /* Keeps data and room. NULL: it is something else. */
 const Pb__Command *weft__plain_put_unpack(const uint8_t *data, size_t len_bytes, struct plain_put *room);
 

@@ -109,23 +109,23 @@ static struct version *make(struct store *store, const struct version *head, con
 }
 
 /* In the place of latest, and in front of older. */
-static int link_in(struct store *store, struct version *version, const struct version *latest,
-		   const struct version *older)
+static int link_in(struct store *store, struct version *version, struct trie_leaf latest, const struct version *older)
 {
 	atomic_store_explicit(&version->older, older ? heap_offset(&store->heap, older) : 0, memory_order_relaxed);
-	if (latest)
-		weft__trie_replace(store->trie, version);
+	if (latest.version)
+		weft__trie_replace_at(store->trie, latest.slot, version);
 	else if (weft__trie_insert(store->trie, version))
 		return -WEFT_ENOMEM;
-	account(store, latest, version);
+	account(store, latest.version, version);
 	return 0;
 }
 
 /* head has lengths and owner, and `created` as if the key were new. */
-static int write_key(struct store *store, struct version *latest, struct version *head, const char *key,
+static int write_key(struct store *store, struct trie_leaf leaf, struct version *head, const char *key,
 		     const void *value)
 {
 	struct history *history = &store->history;
+	struct version *latest = leaf.version;
 	bool again = latest && latest->revision > store->revision;
 	const struct version *older = again ? store_older(store, latest) : latest;
 	size_t slot = again ? latest->slot : weft__store_written(store);
@@ -139,7 +139,7 @@ static int write_key(struct store *store, struct version *latest, struct version
 	if (head->created && version_is_live(older))
 		head->created = older->created;
 	version = make(store, head, key, value);
-	if (!version || weft__history_reserve(history) || link_in(store, version, latest, older))
+	if (!version || weft__history_reserve(history) || link_in(store, version, leaf, older))
 		return -WEFT_ENOMEM;
 	history_event(history, history->committed + slot)->version = version;
 	if (again)
@@ -163,7 +163,7 @@ static int check_owner(const struct store *store, uint64_t id, const struct vers
 
 int weft__store_put(struct store *store, struct key key, const void *value, size_t len_bytes, uint64_t owner)
 {
-	struct version *latest = weft__trie_find(store->trie, key);
+	struct trie_leaf latest = weft__trie_locate(store->trie, key);
 	struct version head = {
 		.created = store->revision + 1,
 		.owner = owner,
@@ -172,22 +172,22 @@ int weft__store_put(struct store *store, struct key key, const void *value, size
 	};
 	int rc;
 
-	if (!latest && !key_is_valid(key))
+	if (!latest.version && !key_is_valid(key))
 		return weft_set_error(WEFT_EINVAL, "a key has 1 to %u bytes, and no NUL", KEY_MAX_BYTES);
 	if (len_bytes > STORE_VALUE_MAX_BYTES)
 		return weft_set_error(WEFT_EMSGSIZE,
 				      "a value has at most %u bytes, not %zu: spread it over several keys",
 				      STORE_VALUE_MAX_BYTES, len_bytes);
-	rc = owner ? check_owner(store, owner, latest) : 0;
+	rc = owner ? check_owner(store, owner, latest.version) : 0;
 	return rc ? rc : write_key(store, latest, &head, key.data, value);
 }
 
 int weft__store_delete(struct store *store, struct key key)
 {
-	struct version *latest = weft__trie_find(store->trie, key);
+	struct trie_leaf latest = weft__trie_locate(store->trie, key);
 	struct version head = {.key_bytes = (uint16_t)key.len_bytes};
 
-	return version_is_live(latest) ? write_key(store, latest, &head, key.data, "") : 0;
+	return version_is_live(latest.version) ? write_key(store, latest, &head, key.data, "") : 0;
 }
 
 size_t weft__store_written(const struct store *store)
@@ -266,10 +266,10 @@ int weft__store_commit(struct store *store, const struct stamp *stamp)
 int weft__store_restore(struct store *store, const struct version *head, const char *key, const void *value,
 			const struct stamp *stamp)
 {
-	const struct version *latest = weft__trie_find(store->trie, (struct key){key, head->key_bytes});
+	struct trie_leaf latest = weft__trie_locate(store->trie, (struct key){key, head->key_bytes});
 	struct version *version = make(store, head, key, value);
 
-	if (!version || weft__history_reserve(&store->history) || link_in(store, version, latest, latest))
+	if (!version || weft__history_reserve(&store->history) || link_in(store, version, latest, latest.version))
 		return -WEFT_ENOMEM;
 	if (stamp) {
 		weft__history_commit(store, version, stamp);

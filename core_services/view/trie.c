@@ -49,13 +49,29 @@ static uint64_t first_edge(struct trie trie, uint64_t edge, unsigned int nibble,
 	return 0;
 }
 
+/* The edge to the only leaf that may have the key. */
+static _Atomic uint64_t *descend(struct trie trie, struct key key)
+{
+	_Atomic uint64_t *slot = trie.root;
+
+	for (uint64_t edge; is_branch(edge = get(slot));)
+		slot = slot_toward(trie, edge, key);
+	return slot;
+}
+
+struct trie_leaf weft__trie_locate(struct trie trie, struct key key)
+{
+	_Atomic uint64_t *slot = descend(trie, key);
+	uint64_t edge = get(slot);
+	struct version *version = target(trie, edge);
+	bool found = edge && version->key_bytes == key.len_bytes && key_has_prefix(version_key(version), key);
+
+	return (struct trie_leaf){found ? version : NULL, slot};
+}
+
 struct version *weft__trie_find(struct trie trie, struct key key)
 {
-	uint64_t edge = get(trie.root);
-
-	while (is_branch(edge))
-		edge = get(slot_toward(trie, edge, key));
-	return edge && !key_compare(version_key(target(trie, edge)), key) ? target(trie, edge) : NULL;
+	return weft__trie_locate(trie, key).version;
 }
 
 void weft__trie_prefetch(struct trie trie, const struct key *keys, size_t count)
@@ -171,17 +187,18 @@ int weft__trie_insert(struct trie trie, const struct version *version)
 	return 0;
 }
 
-void weft__trie_replace(struct trie trie, const struct version *version)
+void weft__trie_replace_at(struct trie trie, _Atomic uint64_t *slot, const struct version *version)
 {
-	uint64_t leaf = heap_offset(trie.heap, version) | (version->created ? 0 : EDGE_DEAD), edge;
-	struct key key = version_key(version);
-	_Atomic uint64_t *slot = trie.root;
+	uint64_t leaf = heap_offset(trie.heap, version) | (version->created ? 0 : EDGE_DEAD), edge = get(slot);
 
-	while (is_branch(edge = get(slot)))
-		slot = slot_toward(trie, edge, key);
 	set(slot, leaf);
 	if ((edge ^ leaf) & EDGE_DEAD)
-		mark(trie, trie.root, key);
+		mark(trie, trie.root, version_key(version));
+}
+
+void weft__trie_replace(struct trie trie, const struct version *version)
+{
+	weft__trie_replace_at(trie, descend(trie, version_key(version)), version);
 }
 
 /* A branch with one edge left gives way to that edge. */
