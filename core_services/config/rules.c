@@ -34,9 +34,12 @@ int weft__config_spend(struct work *work, uint64_t more)
 int weft__config_check_value(struct key key, const void *data, size_t len_bytes)
 {
 	struct weft_value value;
-	int rc = weft_value_decode(data, len_bytes, &value);
+	int rc = weft__value_check(data, len_bytes);
 
-	return rc || key.data[0] != KEY_SCHEMA ? rc : weft__schema_check(&value);
+	if (rc || key.data[0] != KEY_SCHEMA)
+		return rc;
+	value = weft__value_read(data, len_bytes);
+	return weft__schema_check(&value);
 }
 
 bool weft__config_is_sound(struct key key, const void *data, size_t len_bytes)

@@ -222,7 +222,7 @@ static struct state_result tell(struct scratch *scratch, struct answer *answer)
 int weft__state_apply(struct state *state, uint64_t index, const void *data, size_t len_bytes, uint64_t now_ns,
 		      struct state_result *result)
 {
-	Pb__Result outcome = PB__RESULT__INIT;
+	Pb__Result outcome;
 	struct command command = {.state = state,
 				  .store = &state->store,
 				  .now_ns = now_ns,
@@ -235,6 +235,7 @@ int weft__state_apply(struct state *state, uint64_t index, const void *data, siz
 
 	if (rc)
 		return rc;
+	outcome = state->no_result;
 	if (!message)
 		rc = conclude(&command, weft_set_error(WEFT_EPROTO, "the bytes are no command"), &answer);
 	else if (message->version > COMMAND_VERSION)

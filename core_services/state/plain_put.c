@@ -68,10 +68,11 @@ static inline __attribute__((always_inline)) bool take_fields(struct input *inpu
 	       enter_last(input, 3);
 }
 
-/* Returns the end. Not memcpy: for a length that it knows to be bounded, gcc makes a string instruction of it, slow to start. */
+/* Returns the end. */
 static char *append(char *to, struct key name)
 {
-	return (char *)memmove(to, name.data, name.len_bytes) + name.len_bytes;
+	key_copy(to, name);
+	return to + name.len_bytes;
 }
 
 bool weft__plain_put_key(const uint8_t *data, size_t len_bytes, char *room, struct key *out)

@@ -12,11 +12,13 @@ int weft__state_open(const struct state_opts *opts, struct state **out)
 	struct state *state = weft__state_allocate(sizeof *state);
 	int rc = state ? weft__store_open(&state->store, opts->shared) : -WEFT_ENOMEM;
 
-	if (rc)
+	if (rc) {
 		free(state);
-	else
-		*out = state;
-	return rc;
+		return rc;
+	}
+	pb__result__init(&state->no_result);
+	*out = state;
+	return 0;
 }
 
 void weft__state_close(struct state **state)

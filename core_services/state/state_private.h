@@ -40,6 +40,7 @@ struct state {
 	struct saver *saver;
 	struct loader *loader;
 	struct plain_put plain_put;
+	Pb__Result no_result; /* copied faster than gcc makes one, with `rep stos` */
 	struct store store;
 };
 

@@ -163,12 +163,17 @@ static const char *check(const uint8_t *data, size_t len, unsigned int depth)
 	}
 }
 
-int weft_value_decode(const void *data, size_t len_bytes, struct weft_value *out)
+int weft__value_check(const void *data, size_t len_bytes)
 {
 	const char *wrong = len_bytes > WEFT_VALUE_BYTES_MAX ? "it is longer than 1 GiB" : check(data, len_bytes, 0);
 
-	if (wrong)
-		return weft_set_error(WEFT_EINVAL, "not a value: %s", wrong);
+	return wrong ? weft_set_error(WEFT_EINVAL, "not a value: %s", wrong) : 0;
+}
+
+int weft_value_decode(const void *data, size_t len_bytes, struct weft_value *out)
+{
+	if (weft__value_check(data, len_bytes))
+		return -WEFT_EINVAL;
 	*out = weft__value_read(data, len_bytes);
 	return 0;
 }

@@ -23,6 +23,8 @@
 
 /* Reads, in constant time, what weft_value_decode has accepted before. */
 struct weft_value weft__value_read(const void *data, size_t len_bytes);
+/* The other half of weft_value_decode. -WEFT_EINVAL. */
+int weft__value_check(const void *data, size_t len_bytes);
 /* weft_value_find for a key with no NUL behind it. */
 struct weft_value weft__value_find(const struct weft_value *map, const char *key, size_t len);
 /* UTF-8 without a NUL. */

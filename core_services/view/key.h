@@ -27,6 +27,13 @@ static inline bool key_is_valid(struct key key)
 	return key.len_bytes && key.len_bytes <= KEY_MAX_BYTES && !memchr(key.data, '\0', key.len_bytes);
 }
 
+/* The length is hidden from gcc. If it knows a bound it takes `rep movs`, which needs longer to start than memcpy to finish. */
+static inline void key_copy(char *to, struct key key)
+{
+	__asm__("" : "+r"(key.len_bytes));
+	memcpy(to, key.data, key.len_bytes);
+}
+
 static inline bool key_has_prefix(struct key key, struct key prefix)
 {
 	return key.len_bytes >= prefix.len_bytes && !memcmp(key.data, prefix.data, prefix.len_bytes);

@@ -208,6 +208,22 @@ static void a_required_folder_that_went_with_its_lease_must_be_filled_first(void
 	subject_close(&s);
 }
 
+static void each_byte_is_judged_at_each_place_of_a_long_path(void)
+{
+	char room[KEY_MAX_BYTES];
+	struct key key;
+
+	for (int at = 1; at < 19; at++)
+		for (int byte = 1; byte < 256; byte++) {
+			char path[] = "abcdefghijklmnopqrs";
+
+			path[at - 1] = '/';
+			path[at] = (char)byte;
+			CU_ASSERT(!weft__config_key("n", path, room, &key) ==
+				  (byte >= ' ' && byte <= '~' && byte != '/'));
+		}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -222,6 +238,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(operations_that_change_nothing_are_work_too),
 		SUITE_CASE(a_hundred_thousand_ordinary_keys_can_be_given_a_schema),
 		SUITE_CASE(a_required_folder_that_went_with_its_lease_must_be_filled_first),
+		SUITE_CASE(each_byte_is_judged_at_each_place_of_a_long_path),
 	};
 
 	return suite_main("config_transaction", cases, SUITE_COUNT(cases), argc, argv);
