@@ -49,12 +49,12 @@ static uint64_t first_edge(struct trie trie, uint64_t edge, unsigned int nibble,
 	return 0;
 }
 
-/* The edge to the only leaf that may have the key. */
+/* The edge to the only leaf that may have the key, or to a branch of longer ones: a short key never has a long way. */
 static _Atomic uint64_t *descend(struct trie trie, struct key key)
 {
 	_Atomic uint64_t *slot = trie.root;
 
-	for (uint64_t edge; is_branch(edge = get(slot));)
+	for (uint64_t edge; edge_position(edge = get(slot)) / 2 <= key.len_bytes;)
 		slot = slot_toward(trie, edge, key);
 	return slot;
 }
@@ -64,7 +64,8 @@ struct trie_leaf weft__trie_locate(struct trie trie, struct key key)
 	_Atomic uint64_t *slot = descend(trie, key);
 	uint64_t edge = get(slot);
 	struct version *version = target(trie, edge);
-	bool found = edge && version->key_bytes == key.len_bytes && key_has_prefix(version_key(version), key);
+	bool found = edge && !is_branch(edge) && version->key_bytes == key.len_bytes &&
+		     key_has_prefix(version_key(version), key);
 
 	return (struct trie_leaf){found ? version : NULL, slot};
 }
