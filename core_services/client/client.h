@@ -103,7 +103,6 @@ void weft__client_watch_fail(const struct client_watcher *watcher, int status);
 
 /* The caller's storage. It leaves by weft_list_remove, at any time. */
 struct client_observer {
-	void (*on_event)(struct client_observer *observer, enum weft_control_event event); /* may be NULL */
 	void (*on_close)(struct client_observer *observer); /* after all calls have ended; it has left already */
 	struct weft_list link;
 };

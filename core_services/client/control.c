@@ -112,6 +112,7 @@ int weft_control_open_async(const struct weft_control_opts *opts, struct weft_co
 	strcpy(control->wanted, opts->member ? opts->member : "");
 	control->inbox.max_bytes = control->outbox.max_bytes = BOX_MAX_BYTES;
 	weft_list_init(&control->observers);
+	weft_list_init(&control->registrations);
 	weft__calls_init(&control->calls);
 	weft__watches_init(&control->watches);
 	weft__control_start(control);
@@ -163,6 +164,7 @@ void weft_control_close(struct weft_control **control_ptr)
 	}
 	control->closing = true;
 	weft__calls_close(control);
+	weft__registrations_close(control);
 	while ((link = weft_list_pop_front(&control->observers))) {
 		struct client_observer *observer = WEFT_CONTAINER_OF(link, struct client_observer, link);
 

@@ -176,6 +176,12 @@ int weft__watches_handle(struct weft_control *control, const struct frame *frame
 void weft__watches_recall(struct weft_control *control);
 void weft__watches_close(struct weft_control *control);
 
+/* ---- registration.c ---- */
+
+/* The session has ended. */
+void weft__registrations_lose(struct weft_control *control);
+void weft__registrations_close(struct weft_control *control);
+
 /* ---- the whole ---- */
 
 struct weft_control {
@@ -195,7 +201,8 @@ struct weft_control {
 	bool stirred, tick_due, ticks_fast, in_turn, closing;
 	bool connected, told_other_cluster;
 	uint64_t group;
-	struct weft_list observers;
+	struct weft_list observers, registrations;
+	unsigned int registration_count;
 	struct search search;
 	struct line *line;
 	struct frames inbox, outbox;

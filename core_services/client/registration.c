@@ -52,49 +52,41 @@ static void on_deadline(struct weft_timer *timer, void *user)
 
 void weft__registration_free(struct registration *registration)
 {
-	weft_list_remove(&registration->observer.link);
+	weft_list_remove(&registration->link);
+	registration->control->registration_count--;
 	weft_timer_cancel(registration->worker, &registration->step);
 	weft__client_watch_close(&registration->watch);
 	free(registration);
 }
 
-static void on_event(struct client_observer *observer, enum weft_control_event event)
+/* Callbacks may add to them, but none is freed before its next step. */
+void weft__registrations_lose(struct weft_control *control)
 {
-	if (event == WEFT_CONTROL_SESSION_ENDED)
-		weft__registration_lose(WEFT_CONTAINER_OF(observer, struct registration, observer));
+	WEFT_LIST_FOR_EACH(at, &control->registrations)
+		weft__registration_lose(WEFT_CONTAINER_OF(at, struct registration, link));
 }
 
-static void on_close(struct client_observer *observer)
+void weft__registrations_close(struct weft_control *control)
 {
-	struct registration *registration = WEFT_CONTAINER_OF(observer, struct registration, observer);
+	WEFT_LIST_FOR_EACH(each, &control->registrations) {
+		struct registration *registration = WEFT_CONTAINER_OF(each, struct registration, link);
 
-	WEFT_LIST_FOR_EACH(at, &registration->calls)
-		end_call(WEFT_CONTAINER_OF(at, struct registration_call, link),
-			 weft_set_error(WEFT_ECLOSED, "the connection to the control plane was closed"), NULL);
-	weft__registration_free(registration);
-}
-
-/* They are the observers of their kind. Counts those before it. */
-static struct registration *search(struct weft_control *control, const struct name *name, unsigned int *count)
-{
-	WEFT_LIST_FOR_EACH(at, &control->observers) {
-		struct registration *registration;
-
-		if (WEFT_CONTAINER_OF(at, struct client_observer, link)->on_close != on_close)
-			continue;
-		registration = WEFT_CONTAINER_OF(at, struct registration, observer.link);
-		if (strcmp(name_text(&registration->name), name_text(name)) == 0)
-			return registration;
-		++*count;
+		WEFT_LIST_FOR_EACH(at, &registration->calls)
+			end_call(WEFT_CONTAINER_OF(at, struct registration_call, link),
+				 weft__control_explain(control, -WEFT_ECLOSED), NULL);
+		weft__registration_free(registration);
 	}
-	return NULL;
 }
 
 struct registration *weft__registration_find(struct weft_control *control, const struct name *name)
 {
-	unsigned int count = 0;
+	WEFT_LIST_FOR_EACH(at, &control->registrations) {
+		struct registration *registration = WEFT_CONTAINER_OF(at, struct registration, link);
 
-	return search(control, name, &count);
+		if (strcmp(name_text(&registration->name), name_text(name)) == 0)
+			return registration;
+	}
+	return NULL;
 }
 
 static struct registration *make(struct weft_control *control, const struct name *name)
@@ -106,10 +98,10 @@ static struct registration *make(struct weft_control *control, const struct name
 	registration->control = control;
 	registration->worker = weft_control_worker(control);
 	registration->name = *name;
-	registration->observer = (struct client_observer){.on_event = on_event, .on_close = on_close};
 	weft_list_init(&registration->calls);
 	weft_timer_init(&registration->step, weft__registration_step, registration);
-	weft__client_observe(control, &registration->observer);
+	weft_list_push_back(&control->registrations, &registration->link);
+	control->registration_count++;
 	return registration;
 }
 
@@ -131,14 +123,13 @@ static void begin_call(struct registration *registration, struct registration_ca
 int weft__registration_call(struct weft_control *control, const struct name *name, uint64_t deadline_ns,
 			    weft_registry_done_fn *done, void *user, struct registration **out)
 {
-	unsigned int count = 0;
-	struct registration *registration = search(control, name, &count);
+	struct registration *registration = weft__registration_find(control, name);
 	struct registration_call *call;
 	int rc = weft__control_check(control);
 
 	if (rc < 0)
 		return rc;
-	if (!registration && count >= WEFT_REGISTRATIONS_MAX)
+	if (!registration && control->registration_count >= WEFT_REGISTRATIONS_MAX)
 		return weft_set_error(WEFT_ENOSPC, "a connection has at most %u names: open another for %s",
 				      WEFT_REGISTRATIONS_MAX, name_text(name));
 	call = malloc(sizeof *call);

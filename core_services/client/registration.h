@@ -22,7 +22,7 @@ struct registration_call {
 struct registration {
 	struct weft_control *control;
 	struct weft_worker *worker;
-	struct client_observer observer;
+	struct weft_list link;
 	struct name name;
 
 	bool wanted;

@@ -61,6 +61,7 @@ void weft__client_session_ended(struct weft_control *control)
 	control->session.id = 0;
 	weft__calls_fail_commands(control, true, -WEFT_EEXPIRED);
 	control->session = (struct client_session){0};
+	weft__registrations_lose(control);
 	weft__control_tell(control, WEFT_CONTROL_SESSION_ENDED);
 }
 

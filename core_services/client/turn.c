@@ -11,20 +11,8 @@
 #define FAST_TICK_NS (8 * CLIENT_MS)
 #define SLOW_TICK_NS (250 * CLIENT_MS)
 
-/* Any observer may leave in the callback of any other. */
 void weft__control_tell(struct weft_control *control, enum weft_control_event event)
 {
-	struct weft_list untold, *link;
-
-	weft_list_init(&untold);
-	list_prepend_all(&untold, &control->observers);
-	while ((link = weft_list_pop_front(&untold))) {
-		struct client_observer *observer = WEFT_CONTAINER_OF(link, struct client_observer, link);
-
-		weft_list_push_back(&control->observers, link);
-		if (observer->on_event)
-			observer->on_event(observer, event);
-	}
 	if (event == WEFT_CONTROL_LOST)
 		weft_set_error(WEFT_EPIPE, "%s", control->trouble);
 	if (control->on_event)

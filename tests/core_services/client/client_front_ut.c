@@ -33,6 +33,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(probes_end_with_their_records_and_make_room_for_those_that_wait),
 		SUITE_CASE(floods_on_many_connections_leave_room_for_the_modest_and_the_member),
 		SUITE_CASE(keys_that_are_dear_to_match_are_matched_few_a_turn),
+		SUITE_CASE(a_name_that_is_given_up_when_another_is_lost_hears_no_more),
+		SUITE_CASE(the_last_callbacks_of_a_connection_may_close_what_it_has),
 	};
 	int status;
 

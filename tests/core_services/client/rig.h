@@ -51,6 +51,9 @@ void a_process_can_use_no_session_but_its_own(void);
 void another_user_may_write_but_not_set_the_limits(void);
 void who_floods_or_breaks_the_protocol_hurts_only_itself(void);
 void a_door_that_is_silent_or_a_strangers_holds_up_nobody(void);
+/* registrations.c */
+void the_last_callbacks_of_a_connection_may_close_what_it_has(void);
+void a_name_that_is_given_up_when_another_is_lost_hears_no_more(void);
 /* watches.c */
 void keys_that_are_dear_to_match_are_matched_few_a_turn(void);
 void watches_that_come_and_go_see_each_change_once(void);
