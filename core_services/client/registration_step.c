@@ -125,7 +125,13 @@ static void failed(struct registration *registration, int status)
 {
 	bool will_pass = status == -WEFT_EEXPIRED || status == -WEFT_EBUSY || status == -WEFT_EAGAIN;
 
-	register_in(registration, will_pass ? RETRY_NS : REFUSED_RETRY_NS);
+	if (!will_pass && registration->held.token) { /* what was refused must not come true later */
+		uint32_t load = registration->wish.load;
+
+		registration->wish = registration->held;
+		registration->wish.load = load;
+	}
+	register_in(registration, will_pass || registration->call ? RETRY_NS : REFUSED_RETRY_NS);
 	if (!will_pass)
 		weft__registration_answer(registration, status, NULL);
 }

@@ -233,6 +233,22 @@ static void constructors_fail_cleanly_without_memory(void)
 	parties_end();
 }
 
+static void a_change_that_is_refused_is_given_up_and_load_is_still_reported(void)
+{
+	struct weft_instance now;
+	struct party *a;
+
+	parties_begin();
+	a = party_open(0);
+	party_register(a, "it");
+	CU_ASSERT_EQUAL(weft_config_set_limits(a->control, 1, 0, patience_end_ns()), 0);
+	a->opts.tags = "more-than-there-is-room-for-in-a-store-whose-quota-is-a-single-byte";
+	CU_ASSERT_EQUAL(weft_registry_register(a->control, "it", &a->opts, patience_end_ns(), NULL), -WEFT_EQUOTA);
+	CU_ASSERT_EQUAL(weft_registry_report_load(a->control, "it", 7), 0);
+	EVENTUALLY(weft_registry_lookup(a->control, "it", &available, &now) == 0 && now.load == 7 && !*now.tags);
+	parties_end();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -243,6 +259,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(load_is_reported_seldom_and_the_latest_counts),
 		SUITE_CASE(each_call_ends_once_and_one_that_fails_leaves_nothing),
 		SUITE_CASE(constructors_fail_cleanly_without_memory),
+		SUITE_CASE(a_change_that_is_refused_is_given_up_and_load_is_still_reported),
 	};
 
 	return parties_main("registry_calls", cases, SUITE_COUNT(cases), argc, argv);
