@@ -39,6 +39,9 @@ int weft__control_explain(const struct weft_control *control, int status)
 		return weft_set_error(status, "member \"%s\" is overloaded and has not done it: try again later",
 				      member);
 	case WEFT_ESTALE:
+		if (!control->group)
+			return weft_set_error(status, "member \"%s\" has not joined a cluster yet: see weft status",
+					      member);
 		return weft_set_error(
 			status, "member \"%s\" hears no leader, so what it has may be old: wait, or allow stale reads",
 			member);

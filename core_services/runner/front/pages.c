@@ -108,7 +108,7 @@ static int fill(struct front *front, const Pb__Scan *scan, struct page *page)
 	const struct store *store = front_store(front);
 	uint64_t revision = weft__store_revision(store);
 
-	if (!scan->stale && !weft__replica_is_current(front->replica))
+	if (!front->group || (!scan->stale && !weft__replica_is_current(front->replica)))
 		return -WEFT_ESTALE;
 	if (revision < scan->floor)
 		return -WEFT_EAGAIN;

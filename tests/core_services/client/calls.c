@@ -186,6 +186,8 @@ void another_cluster_of_the_same_name_is_not_used(void)
 	set_current(false);
 	later = rig_connect();
 	IS(number_at(later, "a", WEFT_CONFIG_STALE), -WEFT_ESTALE);
+	IS(weft_config_list(later, &(struct weft_config_range){"n", "", 0, WEFT_CONFIG_STALE}, SOON, NULL, NULL, NULL),
+	   -WEFT_ESTALE);
 	rig.member.group = 8;
 	set_current(true);
 	set_number(later, "a", 1);
