@@ -104,7 +104,8 @@ static int supervise(struct wrapper *wrapper)
 	if (wrapper->job.command)
 		return weft_set_error(WEFT_ECONFLICT, "%s is lost, since %s, so the command was killed",
 				      wrapper->instance.name,
-				      wrapper->lost ? "its session has ended" : "the cluster was founded anew");
+				      wrapper->args->other_cluster ? "the cluster was founded anew"
+								   : "its session has ended");
 	return 0;
 }
 

@@ -214,13 +214,20 @@ void weft__client_forget(struct weft_control *control, const void *user)
 	}
 }
 
-void weft__calls_close(struct weft_control *control)
+void weft__calls_fail_all(struct weft_control *control, int status)
 {
 	struct calls *calls = &control->calls;
 
 	for (unsigned int i = 0; i < calls->made; i++)
 		if (calls->table[i]->on_answer)
-			end(control, calls->table[i], -WEFT_ECLOSED, NULL, 0);
+			end(control, calls->table[i], status, NULL, 0);
+}
+
+void weft__calls_close(struct weft_control *control)
+{
+	struct calls *calls = &control->calls;
+
+	weft__calls_fail_all(control, -WEFT_ECLOSED);
 	for (; calls->made; calls->made--) {
 		free(calls->table[calls->made - 1]->body);
 		free(calls->table[calls->made - 1]);

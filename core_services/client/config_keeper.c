@@ -63,12 +63,14 @@ static void renew(struct weft_timer *timer, void *user)
 {
 	struct weft_config_keeper *keeper = user;
 	Pb__Command command = PB__COMMAND__INIT;
+	int rc;
 
 	command.what_case = PB__COMMAND__WHAT_RENEW;
 	command.renew = keeper->lease;
 	keeper->asked_ns = weft_worker_renew_now(keeper->worker);
-	if (weft__client_command(keeper->control, &command, WEFT_NEVER,
-				 (struct client_then){on_renewed, NULL, keeper}) < 0)
+	rc = weft__client_command(keeper->control, &command, WEFT_NEVER,
+				  (struct client_then){on_renewed, NULL, keeper});
+	if (rc < 0 && rc != -WEFT_EUNREACHABLE)
 		weft_timer_set(keeper->worker, timer, keeper->asked_ns + RETRY_NS);
 }
 

@@ -36,12 +36,14 @@ struct search {
 	struct offer best;
 	uint64_t decide_ns; /* when the best is good enough, though others have not answered */
 	uint64_t next_ns, pause_ns;
-	int refusal; /* why the last round has found none, or 0 */
-	bool met_other_cluster;
+	int refusal;   /* why the last round has found none, or 0 */
+	bool has_hope; /* in that round, not all that answered were of another cluster */
 };
 
 /* Knocks if it is time. True: *out, which it gives, is where to go; if there is a line, only what is better. */
 bool weft__search_run(struct weft_control *control, uint64_t now_ns, struct offer *out);
+/* Whether a whole round has found members of another cluster, and nothing else. */
+bool weft__search_is_hopeless(const struct search *search);
 void weft__search_stop(struct weft_control *control);
 /* Whether it is the Welcome of a member that is of use; else the connection knows why not. */
 bool weft__search_consider(struct weft_control *control, const uint8_t *data, size_t len_bytes, struct offer *out);
@@ -133,6 +135,8 @@ void weft__calls_tick(struct weft_control *control, uint64_t now_ns);
 void weft__calls_recall(struct calls *calls);
 /* Ends the commands that have been sent in the session, or those that have not. */
 void weft__calls_fail_commands(struct weft_control *control, bool sent, int status);
+/* Only when no more can be begun. */
+void weft__calls_fail_all(struct weft_control *control, int status);
 void weft__calls_close(struct weft_control *control);
 
 /* ---- session.c ---- */
@@ -174,6 +178,8 @@ void weft__watches_send(struct weft_control *control);
 int weft__watches_handle(struct weft_control *control, const struct frame *frame, const uint8_t *body);
 /* The member is lost. */
 void weft__watches_recall(struct weft_control *control);
+/* Only without a member, and when no more can be begun. */
+void weft__watches_fail_all(struct weft_control *control, int status);
 void weft__watches_close(struct weft_control *control);
 
 /* ---- registration.c ---- */
@@ -199,7 +205,8 @@ struct weft_control {
 	struct weft_poller poller;
 	struct weft_timer tick;
 	bool stirred, tick_due, ticks_fast, in_turn, closing;
-	bool connected, told_other_cluster;
+	bool connected;
+	bool stranded; /* for good: another cluster has taken the place of its own */
 	uint64_t group;
 	struct weft_list observers, registrations;
 	unsigned int registration_count;
@@ -220,8 +227,6 @@ int weft__control_take_frames(struct weft_control *control);
 void weft__control_tell(struct weft_control *control, enum weft_control_event event);
 
 /* errors.c */
-/* Whether something may be begun. -WEFT_ECLOSED, -WEFT_EFORK. */
-int weft__control_check(const struct weft_control *control);
 /* Sets the sentence for a status that has come without one, and returns the status. */
 int weft__control_explain(const struct weft_control *control, int status);
 

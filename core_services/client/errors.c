@@ -8,7 +8,9 @@ int weft__control_check(const struct weft_control *control)
 {
 	if (weft_worker_forked(control->worker))
 		return weft_set_error(WEFT_EFORK, "the connection to the control plane is the parent's: open another");
-	return control->closing ? weft__control_explain(control, -WEFT_ECLOSED) : 0;
+	if (control->closing)
+		return weft__control_explain(control, -WEFT_ECLOSED);
+	return control->stranded ? weft__control_explain(control, -WEFT_EUNREACHABLE) : 0;
 }
 
 static int explain_timeout(const struct weft_control *control)
@@ -25,6 +27,8 @@ int weft__control_explain(const struct weft_control *control, int status)
 {
 	const char *member = control->line ? control->line->member : "";
 
+	if (status == -WEFT_EUNREACHABLE && control->stranded)
+		return weft_set_error(status, "%s, founded anew or recovered: connect again", control->trouble);
 	switch (-status) {
 	case 0:
 		return 0;

@@ -5,8 +5,9 @@
 #ifndef WEFT_CLIENT_REGISTRY_WAIT_H
 #define WEFT_CLIENT_REGISTRY_WAIT_H
 
+#include "client/client.h"
+
 #include <stdio.h>
-#include <weft/control.h>
 
 /* Nothing wakes the worker when its member hears a leader again. */
 #define REGISTRY_LOOK_AGAIN_NS UINT64_C(50000000)
@@ -21,7 +22,8 @@ static inline bool registry_waits_on(struct weft_control *control, uint64_t dead
 		return false;
 	if (now_ns < deadline_ns) {
 		weft_worker_turn(weft_control_worker(control), again_ns < deadline_ns ? again_ns : deadline_ns);
-		return true;
+		*rc = weft__control_check(control);
+		return *rc == 0;
 	}
 	snprintf(why, sizeof why, "%s", weft_last_error());
 	*rc = weft_set_error(WEFT_ETIMEDOUT, "the time is up, and %s", why);

@@ -65,7 +65,7 @@ static void on_change(int status, const Pb__Change *change, bool more, const str
 	(void)more;
 	if (status == 0 && read_instance(change, &instance))
 		tell(watcher->user, event_of(change), &instance, change->revision);
-	else
+	else if (status != -WEFT_EUNREACHABLE) /* nothing newer will come, and a route may go on with the old */
 		start_over(watcher->user);
 }
 
@@ -92,7 +92,7 @@ static void on_list_end(int status, uint64_t as_of, void *user)
 	else if (status == 0 &&
 		 weft__client_watch(watch->control, watch->prefix, as_of + 1, watcher, &watch->changes) == 0)
 		tell(watch, WEFT_REGISTRY_SYNCED, NULL, as_of);
-	else if (status != -WEFT_ECLOSED)
+	else if (status != -WEFT_ECLOSED && status != -WEFT_EUNREACHABLE)
 		start_over(watch);
 }
 

@@ -23,6 +23,7 @@ static WEFT_PRINTF(3, 4) bool note(struct weft_control *control, int refusal, co
 	va_list args;
 
 	control->search.refusal = refusal;
+	control->search.has_hope |= refusal != -WEFT_EUNREACHABLE;
 	va_start(args, format);
 	vsnprintf(control->trouble, sizeof control->trouble, format, args);
 	va_end(args);
@@ -53,11 +54,12 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 		return note(control, -(int)welcome->code,
 			    "member \"%s\" does not let this process in (%s): its log says why", out->member,
 			    weft_error_text((int)welcome->code));
-	if (control->group && welcome->group != control->group) {
-		control->search.met_other_cluster |= welcome->group != 0;
-		return note(control, -WEFT_ECONNREFUSED, "member \"%s\" %s", out->member,
-			    welcome->group ? "is of another cluster with the same name" : "has not joined yet");
-	}
+	if (control->group && !welcome->group)
+		return note(control, -WEFT_ECONNREFUSED, "member \"%s\" has not joined yet", out->member);
+	if (control->group && welcome->group != control->group)
+		return note(control, -WEFT_EUNREACHABLE, "member \"%s\" is of another cluster with the same name",
+			    out->member);
+	control->search.has_hope = true;
 	if (control->line && !welcome->current)
 		return false;
 	out->group = welcome->group;
@@ -175,6 +177,7 @@ static void knock_everywhere(struct weft_control *control)
 	int fd = -1, rc = 0;
 
 	note(control, 0, "a member of cluster \"%s\" is there but does not answer", control->doors.cluster);
+	search->has_hope = control->line != NULL;
 	for (unsigned int i = 0; rc == 0 && i < weft__doors_count(&control->doors); i++) {
 		if (fd < 0 && (rc = weft__door_socket(&fd)) < 0)
 			note(control, rc, "%s", weft_last_error());
@@ -203,6 +206,11 @@ bool weft__search_run(struct weft_control *control, uint64_t now_ns, struct offe
 	search->best.rank = 0;
 	weft__search_stop(control);
 	return true;
+}
+
+bool weft__search_is_hopeless(const struct search *search)
+{
+	return search->refusal && !search->has_hope && !search->unanswered;
 }
 
 void weft__search_stop(struct weft_control *control)

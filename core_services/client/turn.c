@@ -113,25 +113,36 @@ static void listen_to_member(struct weft_control *control)
 	}
 }
 
+/* The session first: who hears of a lost name can still give up others. */
+static void strand(struct weft_control *control)
+{
+	if (control->session.id)
+		weft__client_session_ended(control);
+	control->stranded = true;
+	weft__calls_fail_all(control, -WEFT_EUNREACHABLE);
+	weft__watches_fail_all(control, -WEFT_EUNREACHABLE);
+	weft__control_tell(control, WEFT_CONTROL_OTHER_CLUSTER);
+}
+
 /* A member that is not current is kept until there is one that is. */
 static void look_around(struct weft_control *control)
 {
 	struct offer offer;
 
+	if (control->stranded)
+		return;
 	if (control->line && (*control->wanted || weft__views_are_fresh(&control->views)))
 		weft__search_stop(control);
+	else if (weft__search_is_hopeless(&control->search))
+		strand(control);
 	else if (weft__search_run(control, weft_worker_now(control->worker), &offer))
 		go_to(control, &offer);
-	if (control->search.met_other_cluster && !control->told_other_cluster) {
-		control->told_other_cluster = true;
-		weft__control_tell(control, WEFT_CONTROL_OTHER_CLUSTER);
-	}
 }
 
 static void set_tick(struct weft_control *control)
 {
-	bool fast = control->calls.count || !control->connected || control->views.next || control->search.best.rank ||
-		    control->session.phase == SESSION_PUT_OFF;
+	bool fast = control->calls.count || (!control->connected && !control->stranded) || control->views.next ||
+		    control->search.best.rank || control->session.phase == SESSION_PUT_OFF;
 
 	if (weft_timer_is_set(&control->tick) && (control->ticks_fast || !fast))
 		return;

@@ -286,6 +286,14 @@ void weft__watches_recall(struct weft_control *control)
 	let_go(control);
 }
 
+void weft__watches_fail_all(struct weft_control *control, int status)
+{
+	struct client_watch *watch;
+
+	while ((watch = first_of(&control->watches.unsent)))
+		fail(watch, status);
+}
+
 void weft__watches_close(struct weft_control *control)
 {
 	weft__watches_recall(control);

@@ -16,7 +16,7 @@
  *   -WEFT_EEXPIRED    the session has ended. A change may have been made before that
  *   -WEFT_ECLOSED     the connection was closed. A change may still be made
  *   -WEFT_EAGAIN      WEFT_CONTROL_CALLS_MAX calls, or 16 MiB of them, are under way; nothing was done
- *   -WEFT_ENOMEM, -WEFT_EFORK
+ *   -WEFT_EUNREACHABLE (see WEFT_CONTROL_OTHER_CLUSTER), -WEFT_ENOMEM, -WEFT_EFORK
  *
  * When its member ends or stands still, it goes to another of the same cluster on the machine, or waits for one, and repeats
  * what is unanswered. A change is made once all the same, for the connection has a session, which its first change opens. The
@@ -40,8 +40,8 @@ enum weft_control_event {
 	WEFT_CONTROL_CONNECTED,     /* it has a member: for the first time, or again */
 	WEFT_CONTROL_LOST,          /* it has none now, and looks for one; the last error says why */
 	WEFT_CONTROL_SESSION_ENDED, /* what the session owned is gone; the next change opens another */
-	/* There is a member, but of a cluster that was founded anew under the same name: its revisions mean something else. It is
-	 * not used. To use it, open another connection */
+	/* All members here are of a cluster that was founded anew, or recovered, under the same name: its revisions mean something
+	 * else. Session, calls and watches have ended for good, and only stale local reads go on. Open another connection */
 	WEFT_CONTROL_OTHER_CLUSTER,
 };
 

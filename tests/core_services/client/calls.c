@@ -193,7 +193,7 @@ void another_cluster_of_the_same_name_is_not_used(void)
 	set_number(later, "a", 1);
 	UNTIL(rig.events[WEFT_CONTROL_OTHER_CLUSTER] == 1);
 	HOLDS(!weft_control_member(rig.control));
-	IS(weft_config_delete(rig.control, "n", "a", in_ms(20), NULL), -WEFT_ETIMEDOUT);
+	IS(weft_config_delete(rig.control, "n", "a", SOON, NULL), -WEFT_EUNREACHABLE);
 	IS(number_at(later, "a", WEFT_CONFIG_STALE), 1);
 	weft_control_close(&later);
 	rig_end();

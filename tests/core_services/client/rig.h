@@ -52,6 +52,7 @@ void another_user_may_write_but_not_set_the_limits(void);
 void who_floods_or_breaks_the_protocol_hurts_only_itself(void);
 void a_door_that_is_silent_or_a_strangers_holds_up_nobody(void);
 /* registrations.c */
+void names_and_waits_end_when_only_another_cluster_is_left(void);
 void the_last_callbacks_of_a_connection_may_close_what_it_has(void);
 void a_name_that_is_given_up_when_another_is_lost_hears_no_more(void);
 /* watches.c */
