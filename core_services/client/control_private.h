@@ -25,7 +25,7 @@
 struct offer {
 	int door_fd, view_fd;
 	unsigned int door_index;
-	unsigned int rank; /* 0: there is no offer; then one that is not current, one that is, the leader */
+	unsigned int rank; /* 0: there is no offer; then one that is shunned, is not current, one that is, the leader */
 	uint64_t group;
 	char member[WEFT_NAME_MAX + 1], channel[WEFT_NAME_MAX + 1], zone[CLIENT_ZONE_MAX + 1];
 };
@@ -36,12 +36,17 @@ struct search {
 	struct offer best;
 	uint64_t decide_ns; /* when the best is good enough, though others have not answered */
 	uint64_t next_ns, pause_ns;
-	int refusal;   /* why the last round has found none, or 0 */
+	int refusal;           /* why the last round has found none, or 0 */
+	unsigned int failures; /* in a row, to reach a member that has made an offer */
+	uint32_t shunned;      /* a bit for the slot of each such door */
+	uint64_t shunned_until_ns;
 	bool has_hope; /* in that round, not all that answered were of another cluster */
 };
 
 /* Knocks if it is time. True: *out, which it gives, is where to go; if there is a line, only what is better. */
 bool weft__search_run(struct weft_control *control, uint64_t now_ns, struct offer *out);
+/* The member behind that door could not be reached: for a while any other is better. */
+void weft__search_shun(struct weft_control *control, unsigned int door_index, int why);
 /* Whether a whole round has found members of another cluster, and nothing else. */
 bool weft__search_is_hopeless(const struct search *search);
 void weft__search_stop(struct weft_control *control);
@@ -56,6 +61,7 @@ struct line {
 	struct weft_channel *channel;
 	struct weft_sender *sender;
 	unsigned int door_index, chunks_out;
+	uint64_t opened_ns;
 	int broken; /* why, or 0 */
 	char member[WEFT_NAME_MAX + 1];
 };

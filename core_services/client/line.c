@@ -55,6 +55,7 @@ int weft__line_open(struct weft_control *control, const struct offer *offer)
 	if (!line)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a connection");
 	line->control = control;
+	line->opened_ns = weft_worker_now(control->worker);
 	line->door_index = offer->door_index;
 	line->door = (struct weft_fd_watch){offer->door_fd, EPOLLIN, on_door, line, .lazy = true};
 	strcpy(line->member, offer->member);

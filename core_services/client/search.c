@@ -14,8 +14,12 @@
 #define DECIDE_NS (30 * CLIENT_MS)
 #define PAUSE_STEP_NS (5 * CLIENT_MS)
 #define PAUSE_MAX_NS (100 * CLIENT_MS)
+#define SHUN_NS (1000 * CLIENT_MS)
+#define FAILURES_MAX 5u /* one may be chance: a member that joins sends its guests away */
 
-enum { RANK_STALE = 1, RANK_CURRENT, RANK_BEST };
+_Static_assert(DOOR_SLOTS <= 32, "each has a bit in search.shunned");
+
+enum { RANK_SHUNNED = 1, RANK_STALE, RANK_CURRENT, RANK_BEST };
 
 /* Returns false. */
 static WEFT_PRINTF(3, 4) bool note(struct weft_control *control, int refusal, const char *format, ...)
@@ -33,6 +37,26 @@ static WEFT_PRINTF(3, 4) bool note(struct weft_control *control, int refusal, co
 static bool copy(char *to, size_t size_bytes, const char *from)
 {
 	return memccpy(to, from, 0, size_bytes) != NULL;
+}
+
+void weft__search_shun(struct weft_control *control, unsigned int door_index, int why)
+{
+	struct search *search = &control->search;
+	uint64_t now_ns = weft_worker_now(control->worker);
+
+	weft__search_stop(control);
+	search->shunned = (search->failures ? search->shunned : 0) | 1u << door_index % DOOR_SLOTS;
+	search->shunned_until_ns = now_ns + SHUN_NS;
+	if (++search->failures < FAILURES_MAX)
+		return;
+	search->refusal = why;
+	search->next_ns = now_ns + PAUSE_MAX_NS;
+}
+
+static bool is_shunned(const struct weft_control *control, unsigned int door_index)
+{
+	return weft_worker_now(control->worker) < control->search.shunned_until_ns &&
+	       control->search.shunned & 1u << door_index % DOOR_SLOTS;
 }
 
 bool weft__search_consider(struct weft_control *control, const uint8_t *data, size_t len_bytes, struct offer *out)
@@ -60,12 +84,14 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 		return note(control, -WEFT_EUNREACHABLE, "member \"%s\" is of another cluster with the same name",
 			    out->member);
 	control->search.has_hope = true;
-	if (control->line && !welcome->current)
+	if (control->line && (!welcome->current || is_shunned(control, out->door_index)))
 		return false;
 	out->group = welcome->group;
 	out->rank = welcome->current ? RANK_CURRENT : RANK_STALE;
 	if (*control->wanted || (welcome->current && welcome->leads))
 		out->rank = RANK_BEST;
+	if (is_shunned(control, out->door_index))
+		out->rank = RANK_SHUNNED;
 	return true;
 }
 

@@ -10,6 +10,7 @@
 
 #define FAST_TICK_NS (8 * CLIENT_MS)
 #define SLOW_TICK_NS (250 * CLIENT_MS)
+#define CONNECT_NS (2000 * CLIENT_MS)
 
 void weft__control_tell(struct weft_control *control, enum weft_control_event event)
 {
@@ -57,6 +58,8 @@ static void leave(struct weft_control *control, int why)
 
 	snprintf(control->trouble, sizeof control->trouble, "member \"%s\" %s: %s", control->line->member,
 		 was_connected ? "is lost" : "cannot be reached", weft_error_text(why));
+	if (!was_connected)
+		weft__search_shun(control, control->line->door_index, why);
 	control->connected = false;
 	control->session.phase = SESSION_DETACHED;
 	weft__calls_recall(&control->calls);
@@ -80,6 +83,7 @@ static void go_to(struct weft_control *control, const struct offer *offer)
 	if (rc < 0) {
 		snprintf(control->trouble, sizeof control->trouble, "member \"%s\": %s", offer->member,
 			 weft_last_error());
+		weft__search_shun(control, offer->door_index, rc);
 		control->search.refusal = rc;
 		weft__view_close(&view);
 		close(offer->door_fd);
@@ -108,8 +112,10 @@ static void listen_to_member(struct weft_control *control)
 		leave(control, rc < 0 ? rc : line->broken);
 	} else if (!control->connected && weft_sender_status(line->sender) == 0) {
 		control->connected = true;
-		control->search.pause_ns = 0;
+		control->search.pause_ns = control->search.failures = 0;
 		weft__control_tell(control, WEFT_CONTROL_CONNECTED);
+	} else if (!control->connected && weft_worker_now(control->worker) > line->opened_ns + CONNECT_NS) {
+		leave(control, -WEFT_ETIMEDOUT);
 	}
 }
 

@@ -69,7 +69,7 @@ WEFT_API void weft_control_opts_init(struct weft_control_opts *opts, size_t size
 /*
  * Opens a connection and waits until it has a member; opts may be NULL. Copies. Gives. -WEFT_ECONNREFUSED (none runs here),
  * -WEFT_EACCES, -WEFT_EVERSION, -WEFT_EBUSY (it serves as many as it can), -WEFT_ETIMEDOUT, -WEFT_EINVAL, and errors of
- * weft_node_open. Thread: the worker's owner.
+ * weft_node_open and of a sender to the member. Thread: the worker's owner.
  */
 WEFT_API int weft_control_open(const struct weft_control_opts *opts, uint64_t deadline_ns, struct weft_control **out);
 /* The same without waiting: it looks for a member for as long as it takes, and calls may be made at once. Gives. Thread: the

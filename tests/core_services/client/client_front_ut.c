@@ -36,6 +36,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_name_that_is_given_up_when_another_is_lost_hears_no_more),
 		SUITE_CASE(the_last_callbacks_of_a_connection_may_close_what_it_has),
 		SUITE_CASE(names_and_waits_end_when_only_another_cluster_is_left),
+		SUITE_CASE(a_member_that_welcomes_but_cannot_be_reached_is_passed_over),
 	};
 	int status;
 

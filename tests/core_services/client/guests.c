@@ -313,3 +313,34 @@ void another_user_may_write_but_not_set_the_limits(void)
 	set_number(rig.control, "a", 1);
 	rig_end();
 }
+
+static unsigned int hang_up_on_all(void *user)
+{
+	struct front *front = user;
+
+	WEFT_LIST_FOR_EACH(at, &front->guests)
+		weft__guest_dismiss(WEFT_CONTAINER_OF(at, struct guest, link));
+	return 0;
+}
+
+void a_member_that_welcomes_but_cannot_be_reached_is_passed_over(void)
+{
+	struct weft_poller poller = {.poll = hang_up_on_all};
+	struct weft_control_opts opts;
+	struct replica follower;
+
+	rig_begin();
+	weft_control_close(&rig.control);
+	opts = rig_opts();
+	poller.user = rig.member.front;
+	weft_worker_add_poller(rig.worker, &poller);
+	HOLDS(weft_control_open(&opts, SOON, &rig.control) < 0 && !strstr(weft_last_error(), "deadline has"));
+	SAYS("cannot be reached");
+	stand_in_open(&follower, rig.member.node);
+	follower.leads = false;
+	rig.control = rig_connect();
+	IS(rig.control->line->door_index, 1);
+	weft_worker_remove_poller(rig.worker, &poller);
+	stand_in_close(&follower);
+	rig_end();
+}
