@@ -21,20 +21,43 @@ static int system_error(const char *what)
 	return weft_set_error(weft_error_from_errno(errno), "%s: %s", what, strerror(errno));
 }
 
+/* The command may have made a group of its own, as timeout(1) does. */
+static void kill_all(pid_t guard, pid_t command)
+{
+	if (command) {
+		kill(command, SIGKILL);
+		kill(-command, SIGKILL);
+	}
+	kill(-guard, SIGKILL);
+}
+
+/* The command's pid, or 0 to reassure it. False: it has struck, or is about to. */
+static bool tell_guard(const struct job *job, pid_t word)
+{
+	return send(job->guard_fd, &word, sizeof word, MSG_DONTWAIT | MSG_NOSIGNAL) == sizeof word;
+}
+
 static __attribute__((noreturn)) void guard(int fd, uint64_t patience_ns)
 {
 	struct timespec patience = {(time_t)(patience_ns / 1000000000), (long)(patience_ns % 1000000000)};
 	struct pollfd parent = {.fd = fd, .events = POLLIN};
-	char words[256];
+	const struct timespec *limit = NULL;
+	pid_t word, command = 0;
 	sigset_t all;
 
 	sigfillset(&all);
 	sigprocmask(SIG_SETMASK, &all, NULL);
 	prctl(PR_SET_NAME, "guard");
-	while (read(fd, words, sizeof words) > 0 && ppoll(&parent, 1, &patience, NULL) > 0)
-		continue;
+	while (ppoll(&parent, 1, limit, NULL) > 0 && read(fd, &word, sizeof word) == sizeof word)
+		if (word)
+			command = word;
+		else
+			limit = &patience;
 	send(fd, "", 1, MSG_NOSIGNAL);
-	kill(-getpid(), SIGKILL);
+	shutdown(fd, SHUT_RD); /* a command has told of itself by now, or does not start */
+	while (!command && read(fd, &command, sizeof command) > 0)
+		continue;
+	kill_all(getpid(), command);
 	_exit(1);
 }
 
@@ -62,7 +85,8 @@ static __attribute__((noreturn)) void become(const struct job *job, char **argv,
 {
 	int status;
 
-	if (setpgid(0, job->guard) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != parent)
+	if (setpgid(0, job->guard) < 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != parent ||
+	    !tell_guard(job, getpid()))
 		_exit(STATUS_CANNOT_RUN);
 	if (job->has_terminal) /* the shell, which knows only us, would not take the terminal back */
 		signal(SIGTSTP, SIG_IGN);
@@ -102,25 +126,26 @@ int job_start(struct job *job, char **argv)
 
 void job_reassure(struct job *job)
 {
-	send(job->guard_fd, "", 1, MSG_DONTWAIT | MSG_NOSIGNAL);
+	tell_guard(job, 0);
 }
 
-static void reap(struct job *job, int how)
+/* Each is waited for only after its group is killed, so that its number is nobody else's meanwhile. */
+static void end(struct job *job)
 {
 	int status;
 
-	if (!job->command || waitpid(job->command, &status, how) != job->command)
+	kill_all(job->guard, job->command);
+	if (!job->command || waitpid(job->command, &status, 0) != job->command)
 		return;
 	job->command = 0;
 	job->status = WIFEXITED(status) ? WEXITSTATUS(status) : STATUS_SIGNALLED + WTERMSIG(status);
 }
 
-/* The guard is waited for last, so that its number is nobody else's meanwhile. The command may have left its group. */
-static void kill_all(const struct job *job)
+static bool has_ended(pid_t child)
 {
-	kill(-job->guard, SIGKILL);
-	if (job->command)
-		kill(job->command, SIGKILL);
+	siginfo_t info = {0};
+
+	return waitid(P_PID, (id_t)child, &info, WEXITED | WNOHANG | WNOWAIT) == 0 && info.si_pid;
 }
 
 void job_attend(struct job *job)
@@ -132,17 +157,17 @@ void job_attend(struct job *job)
 	while (read(job->signal_fd, &info, sizeof info) == sizeof info)
 		if (info.ssi_signo != SIGCHLD && job->command)
 			kill(job->command, (int)info.ssi_signo);
-	reap(job, WNOHANG);
+	if (job->command && has_ended(job->command))
+		end(job);
 	said = recv(job->guard_fd, &word, 1, MSG_DONTWAIT);
 	job->timed_out |= said > 0;
 	if (said >= 0 || errno != EAGAIN)
-		kill_all(job);
+		kill_all(job->guard, job->command);
 }
 
 void job_close(struct job *job)
 {
-	kill_all(job);
-	reap(job, 0);
+	end(job);
 	if (job->has_terminal)
 		tcsetpgrp(STDIN_FILENO, getpgrp());
 	waitpid(job->guard, NULL, 0);

@@ -2,6 +2,7 @@
 /*
  * A command that does not outlive us, nor do its children. They are in the process group of a guard, which kills the group when
  * this process ends, or when it has been reassured once and then no more: so that also works while this process is stopped.
+ * A group that the command makes for itself is killed too; one that a child of it makes is not.
  */
 #ifndef JOB_H
 #define JOB_H
