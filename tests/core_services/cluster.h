@@ -16,7 +16,7 @@ struct cluster {
 	unsigned int count; /* founders */
 	bool durable;       /* else a member that starts again is a new one */
 	bool metal;
-	unsigned int voters, grace_ms, replace_ms, snapshot_bytes, role, priority;
+	unsigned int voters, grace_ms, replace_ms, snapshot_bytes, role, priority, allowed_uid;
 
 	char name[32];
 	char dir[64]; /* holds a directory for each member, by its name */

@@ -62,6 +62,8 @@ int main(int argc, char **argv)
 	node.name = cluster.members[index].name;
 	node.idle = WEFT_IDLE_BLOCK;
 	node.pages = WEFT_PAGES_SMALL;
+	node.allowed_uids = &cluster.allowed_uid;
+	node.allowed_uid_count = cluster.allowed_uid != 0;
 	weft_member_opts_init(&opts, sizeof opts);
 	opts.node = &node;
 	opts.cluster = cluster.name;

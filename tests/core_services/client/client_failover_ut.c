@@ -9,6 +9,7 @@
 #include <signal.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include <weft/raft.h>
 
 #define BATCH 3000
 
@@ -123,12 +124,48 @@ static void a_forked_child_is_refused_and_harms_nothing(void)
 	end();
 }
 
+static void a_watch_misses_nothing_when_its_member_installs_a_snapshot(void)
+{
+	struct weft_config_watch *watch;
+	struct weft_raft_status *status;
+	struct weft_control *writer;
+
+	cluster = (struct cluster){.count = 1, .voters = 1, .durable = true, .grace_ms = 600000, .replace_ms = 600000};
+	cluster_open(&cluster);
+	cluster_start(&cluster, 1);
+	cluster_await(&cluster, 1);
+	writer = cluster_connect(&cluster, 0);
+	control = cluster_connect(&cluster, 1);
+	seen = 0;
+	OK(weft_config_watch(control, "n", "", 1, follow, &seen, &watch));
+	set_number(writer, "a", 1);
+	UNTIL(seen == 1);
+	cluster_signal(&cluster, 1, SIGSTOP);
+	/* The first restart ends the link that would bring the changes, the second the log in memory that has them. */
+	for (int i = 2; i <= 25; i++) {
+		if (i % 10 == 0) {
+			OK(weft_raft_snapshot(writer, SOON));
+			cluster_signal(&cluster, 0, SIGKILL);
+			cluster_start(&cluster, 0);
+		}
+		set_number(writer, "a", i);
+	}
+	cluster_signal(&cluster, 1, SIGCONT);
+	UNTIL(seen == 25);
+	OK(weft_raft_status(control, SOON, &status));
+	HOLDS(status->snapshot_index >= 20);
+	weft_raft_status_free(&status);
+	weft_control_close(&writer);
+	end();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_member_that_stands_still_or_drains_is_left),
 		SUITE_CASE(the_only_member_is_waited_for_in_a_directory),
 		SUITE_CASE(a_forked_child_is_refused_and_harms_nothing),
+		SUITE_CASE(a_watch_misses_nothing_when_its_member_installs_a_snapshot),
 	};
 
 	return suite_main("client_failover", cases, SUITE_COUNT(cases), argc, argv);

@@ -37,6 +37,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_last_callbacks_of_a_connection_may_close_what_it_has),
 		SUITE_CASE(names_and_waits_end_when_only_another_cluster_is_left),
 		SUITE_CASE(a_member_that_welcomes_but_cannot_be_reached_is_passed_over),
+		SUITE_CASE(a_member_of_another_version_is_refused),
 	};
 	int status;
 

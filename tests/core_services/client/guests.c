@@ -344,3 +344,18 @@ void a_member_that_welcomes_but_cannot_be_reached_is_passed_over(void)
 	stand_in_close(&follower);
 	rig_end();
 }
+
+void a_member_of_another_version_is_refused(void)
+{
+	Pb__Welcome welcome = PB__WELCOME__INIT;
+	uint8_t packed[DOOR_WELCOME_MAX_BYTES];
+
+	rig_begin();
+	welcome.group = rig.member.group;
+	welcome.current = true;
+	for (welcome.version = DOOR_VERSION - 1; welcome.version <= DOOR_VERSION + 1; welcome.version++)
+		IS(weft__search_consider(rig.control, packed, pb__welcome__pack(&welcome, packed), &(struct offer){0}),
+		   welcome.version == DOOR_VERSION);
+	HOLDS(rig.control->search.refusal == -WEFT_EVERSION && strstr(rig.control->trouble, "use the same weft"));
+	rig_end();
+}

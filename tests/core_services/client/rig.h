@@ -42,6 +42,7 @@ void another_cluster_of_the_same_name_is_not_used(void);
 void a_keeper_says_when_its_lease_is_in_doubt(void);
 void what_finds_no_memory_leaves_nothing(void);
 /* guests.c */
+void a_member_of_another_version_is_refused(void);
 void a_member_that_welcomes_but_cannot_be_reached_is_passed_over(void);
 void floods_on_many_connections_leave_room_for_the_modest_and_the_member(void);
 void probes_end_with_their_records_and_make_room_for_those_that_wait(void);
