@@ -16,6 +16,10 @@ discovery:
   # - etcd http://10.0.0.9:2379
   - static udp:10.0.0.1:7000 udp:10.0.0.2:7000 udp:10.0.0.3:7000
 
+# It serves its own user: `sudo -u weft weft status`. Others, root too, must stand here, and set
+# WEFT_ALLOWED_UIDS=$(id -u weft) themselves. That does not go with runtime_dir.
+# allowed_uids: [0, 1000]
+
 # With cores set aside; `weftd --dry-run` shows what is chosen otherwise.
 # control_cores: 1
 # worker_cores: 2-7

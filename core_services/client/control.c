@@ -36,7 +36,7 @@ static int check(const struct weft_control_opts *opts)
 }
 
 /* The networks that the environment names are for the application's node. */
-static int open_own_node(const struct weft_control_opts *opts, struct weft_node **out)
+static int open_own_node(const struct weft_control_opts *opts, const struct doors *doors, struct weft_node **out)
 {
 	struct weft_node_opts node;
 	char name[WEFT_NAME_MAX + 1];
@@ -53,8 +53,8 @@ static int open_own_node(const struct weft_control_opts *opts, struct weft_node 
 	node.idle = WEFT_IDLE_YIELD; /* its thread has no core of its own, and may share one with the member */
 	node.memory_max_bytes = OWN_NODE_BYTES;
 	node.runtime_dir = opts->runtime_dir;
-	node.allowed_uids = opts->allowed_uids;
-	node.allowed_uid_count = opts->allowed_uid_count;
+	node.allowed_uids = doors->uids + 1;
+	node.allowed_uid_count = doors->uid_count - 1;
 	node.listen = node.peers = node.share = "";
 	return weft_node_open(&node, out);
 }
@@ -64,6 +64,8 @@ static int acquire(struct weft_control *control, const struct weft_control_opts 
 	int rc = weft__doors_init(&control->doors, opts->cluster, opts->runtime_dir, opts->allowed_uids,
 				  opts->allowed_uid_count);
 
+	if (rc == 0 && !opts->allowed_uids && !opts->node)
+		rc = weft__doors_trust_environment(&control->doors);
 	if (rc == 0)
 		rc = weft__scratch_open(&control->unpacked, SCRATCH_BYTES);
 	if (rc == 0)
@@ -73,7 +75,7 @@ static int acquire(struct weft_control *control, const struct weft_control_opts 
 	control->search.knocks = calloc(weft__doors_count(&control->doors), sizeof *control->search.knocks);
 	if (!control->search.knocks)
 		return weft_set_error(WEFT_ENOMEM, "no memory to look for members");
-	return opts->node ? 0 : open_own_node(opts, &control->own_node);
+	return opts->node ? 0 : open_own_node(opts, &control->doors, &control->own_node);
 }
 
 static void release(struct weft_control *control)

@@ -135,7 +135,8 @@ static void stop_waiting(struct weft_control *control, struct weft_fd_watch *kno
 static void note_nobody(struct weft_control *control)
 {
 	note(control, -WEFT_ECONNREFUSED,
-	     "no member %s%sof cluster \"%s\" runs on this machine for this user: start one with weftd or weft up",
+	     "no member %s%sof cluster \"%s\" runs on this machine for this user: start one with weftd or weft up; "
+	     "for another user's, use sudo -u weft or WEFT_ALLOWED_UIDS",
 	     control->wanted, *control->wanted ? " " : "", control->doors.cluster);
 }
 

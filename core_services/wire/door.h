@@ -25,6 +25,8 @@ struct doors {
 /* NULL stands for the environment's cluster and directory. Copies. -WEFT_EINVAL, -WEFT_ENOMEM. */
 int weft__doors_init(struct doors *doors, const char *cluster, const char *dir, const uint32_t *allowed_uids,
 		     unsigned int allowed_uid_count);
+/* Trusts the users in $WEFT_ALLOWED_UIDS too. -WEFT_EINVAL, -WEFT_ENOMEM. */
+int weft__doors_trust_environment(struct doors *doors);
 void weft__doors_fini(struct doors *doors);
 
 /* How many there are to knock at. The first DOOR_SLOTS are those that a member of our own user may take. */

@@ -35,11 +35,12 @@ set_tests_properties(registry_test PROPERTIES TIMEOUT 300 LABELS "apps;once" ENV
 
 # The daemon.
 add_executable(notified notified.c)
-foreach(name discovery_test up_test weftd_settings_test weftd_test)
+foreach(name discovery_test up_test weftd_settings_test weftd_test weftd_users_test)
   add_test(NAME ${name} COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/${name}" "$<TARGET_FILE:notified>")
   set_tests_properties(${name} PROPERTIES TIMEOUT 300 LABELS "apps;once"
                        ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;SANITIZE=${WEFT_SANITIZE}")
 endforeach()
+set_tests_properties(weftd_users_test PROPERTIES SKIP_RETURN_CODE 77)
 set_tests_properties(weftd_test PROPERTIES LABELS apps)
 
 # The dissector, over packets that a program writes and, where namespaces can be had, over those of two nodes.

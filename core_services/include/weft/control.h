@@ -56,7 +56,7 @@ struct weft_control_opts {
 	struct weft_worker *worker; /* of that node; default its first */
 	/* As in weft_node_opts, and the same as the node's: where the member is found, and which other users may run it */
 	const char *runtime_dir;
-	const uint32_t *allowed_uids;
+	const uint32_t *allowed_uids; /* default, with a node of its own: $WEFT_ALLOWED_UIDS, as "998,1000" */
 	unsigned int allowed_uid_count;
 	bool wait_for_member;            /* weft_control_open does not fail because no member runs yet */
 	weft_control_event_fn *on_event; /* may be NULL */
