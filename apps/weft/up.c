@@ -6,6 +6,7 @@
 
 #include "cluster.h"
 
+#include <limits.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -227,6 +228,19 @@ static int check_name_is_free(const char *cluster)
 	return rc == -WEFT_ECONNREFUSED ? 0 : rc;
 }
 
+/* Fewer than there were might wait for a majority for ever. */
+static void check_none_is_left_out(const struct up *up)
+{
+	char path[PATH_MAX];
+
+	for (unsigned int count = UP_MEMBERS_MAX; up->data_dir && count > up->count; count--) {
+		snprintf(path, sizeof path, "%s/" UP_NAME_FORMAT, up->data_dir, up->cluster, count);
+		if (access(path, F_OK) == 0)
+			usage_error("%s holds a cluster of %u members: say --members %u, or name another directory",
+				    up->data_dir, count, count);
+	}
+}
+
 int command_up(int argc, char **argv)
 {
 	static const struct argp argp = {
@@ -240,6 +254,7 @@ int command_up(int argc, char **argv)
 	int rc;
 
 	parse_arguments(&argp, argc, argv, &run.up);
+	check_none_is_left_out(&run.up);
 	rc = check_name_is_free(run.up.cluster);
 	return rc < 0 ? cluster_status(rc) : supervise(&run);
 }

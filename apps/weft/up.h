@@ -10,6 +10,7 @@
 
 #define UP_MEMBERS_MAX 16u
 #define UP_OPTIONS_MAX 64
+#define UP_NAME_FORMAT "%.32s-%u" /* of a member and its directory: the cluster, and a number from 1 */
 
 struct up_member {
 	char name[WEFT_NAME_MAX + 1];

@@ -141,7 +141,7 @@ int up_start(struct up *up)
 	if (rc == 0 && up->data_dir && mkdir(up->data_dir, 0700) < 0 && errno != EEXIST)
 		return refused(up->data_dir);
 	for (unsigned int i = 0; i < up->count; i++)
-		snprintf(up->members[i].name, sizeof up->members[i].name, "%.32s-%u", up->cluster, i + 1);
+		snprintf(up->members[i].name, sizeof up->members[i].name, UP_NAME_FORMAT, up->cluster, i + 1);
 	for (unsigned int i = 0; rc == 0 && i < up->count; i++)
 		rc = start_member(up, &up->members[i]);
 	return rc;
