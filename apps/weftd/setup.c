@@ -7,27 +7,69 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/cpuset.h>
 #include <weft/discovery.h>
 
 /* ---- the items of lists ---- */
 
-static int check_address(struct setup *setup, const char *text)
+/* Returns its network, or NULL with the last error. */
+static const struct weft_net_driver *read_address(const char *text, struct weft_net_address *out)
 {
 	char name[ITEM_BYTES], *address = strcpy(name, text);
 	const struct weft_net_driver *net;
-	struct weft_net_address parsed;
 
 	strsep(&address, ":");
-	if (!address || *name < 'a')
-		return weft_set_error(WEFT_EINVAL, "\"%s\" is no NET:ADDRESS, such as udp:10.0.0.1:7000", text);
+	if (!address || *name < 'a') {
+		weft_set_error(WEFT_EINVAL, "\"%s\" is no NET:ADDRESS, such as udp:10.0.0.1:7000", text);
+		return NULL;
+	}
 	net = weft_net_addresses(name);
-	if (!net || net->address_read(address, &parsed) < 0)
+	return net && net->address_read(address, out) == 0 ? net : NULL;
+}
+
+static int check_address(struct setup *setup, const char *text)
+{
+	struct weft_net_address parsed;
+	const struct weft_net_driver *net = read_address(text, &parsed);
+
+	if (!net)
 		return -WEFT_EINVAL;
-	if (setup->settings->of[SETTING_SECURITY].text || (*address && net->is_loopback(&parsed)))
+	if (setup->settings->of[SETTING_SECURITY].text || (strchr(text, ':')[1] && net->is_loopback(&parsed)))
 		return 0;
 	return weft_set_error(WEFT_EACCES,
 			      "%s reaches beyond this machine, where nothing is encrypted or authenticated yet: if all "
 			      "who are on the network are trusted, set security to none",
+			      text);
+}
+
+/* All networks write the addresses of peers as udp does. */
+static int check_advertised(struct setup *setup, const char *text)
+{
+	const struct weft_net_driver *udp = weft_net_addresses("udp");
+	struct weft_net_address parsed;
+
+	(void)setup;
+	if (!read_address(text, &parsed) || udp->address_read(strchr(text, ':') + 1, &parsed) < 0)
+		return -WEFT_EINVAL;
+	if (weft_net_is_host(udp, &parsed))
+		return 0;
+	return weft_set_error(WEFT_EINVAL, "other members could not send to %s: name a host and a port", text);
+}
+
+/* Of a valid address that is advertised for want of another. The system fills in a port, but no host. */
+static int check_names_host(struct setup *setup, const char *text)
+{
+	const struct weft_net_driver *udp = weft_net_addresses("udp");
+	const char *host = strchr(text, ':') + 1, *port = strrchr(host, ':');
+	struct weft_net_address parsed;
+	char with_port[ITEM_BYTES + 2];
+
+	if (!port || setup->settings->of[SETTING_ADVERTISE].text)
+		return 0;
+	snprintf(with_port, sizeof with_port, "%.*s:1", (int)(port - host), host);
+	if (udp->address_read(with_port, &parsed) < 0 || weft_net_is_host(udp, &parsed))
+		return 0;
+	return weft_set_error(WEFT_EINVAL, "other members could not send to %s: name a host in it, or set advertise",
 			      text);
 }
 
@@ -86,15 +128,15 @@ static int take_requirement(struct setup *setup, const char *text)
 
 static int take_list(struct setup *setup, enum setting_id id, int (*take)(struct setup *setup, const char *item))
 {
-	const char *text = setup->settings->of[id].text;
+	const char *text = setup->settings->of[id].text, *separator = id == SETTING_ADVERTISE ? "+" : ",";
 	int rc = 0;
 
-	if (!text || strcmp(text, "none") == 0)
+	if (!text || (id != SETTING_ADVERTISE && strcmp(text, "none") == 0))
 		return 0;
-	for (size_t len; rc == 0 && *(text += strspn(text, ",")); text += len) {
+	for (size_t len; rc == 0 && *(text += strspn(text, separator)); text += len) {
 		char item[ITEM_BYTES] = "";
 
-		len = strcspn(text, ",");
+		len = strcspn(text, separator);
 		rc = len < sizeof item ? take(setup, memcpy(item, text, len))
 				       : weft_set_error(WEFT_EINVAL, "\"%.40s...\" is too long", text);
 	}
@@ -107,6 +149,17 @@ static int take_list(struct setup *setup, enum setting_id id, int (*take)(struct
 static const char *or_empty(const char *text)
 {
 	return text ? text : "";
+}
+
+/* What places such as "core:2" mean, and which CPUs there are, only the machine that runs it can say. */
+static int check_cores(const struct settings *settings, enum setting_id id)
+{
+	const char *text = settings->of[id].text;
+	struct weft_cpuset cpus;
+
+	if (!text || strchr(text, ':') || weft_cpuset_parse(text, &cpus) == 0)
+		return 0;
+	return settings_blame(settings, id, -WEFT_EINVAL);
 }
 
 static int fill_node(struct setup *setup)
@@ -125,10 +178,16 @@ static int fill_node(struct setup *setup)
 	node->allowed_uids = setup->uids;
 	if (take_list(setup, SETTING_SHARE, take_share) < 0 || take_list(setup, SETTING_DEVICES, take_device) < 0 ||
 	    take_list(setup, SETTING_LISTEN, check_address) < 0 ||
+	    take_list(setup, SETTING_LISTEN, check_names_host) < 0 ||
+	    take_list(setup, SETTING_ADVERTISE, check_advertised) < 0 ||
+	    check_cores(setup->settings, SETTING_CONTROL_CORES) < 0 ||
+	    check_cores(setup->settings, SETTING_WORKER_CORES) < 0 ||
 	    take_list(setup, SETTING_ALLOWED_UIDS, take_uid) < 0 ||
 	    take_list(setup, SETTING_REQUIRE, take_requirement) < 0)
 		return -WEFT_EINVAL;
 	if (setup->share_count && !*node->listen) {
+		if (check_names_host(setup, setup->shares[0].address) < 0)
+			return settings_blame(setup->settings, SETTING_SHARE, -WEFT_EINVAL);
 		node->listen = "member:";
 		node->security = "none"; /* it gets no farther than the shared network, which has been checked */
 	}

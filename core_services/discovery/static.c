@@ -4,6 +4,7 @@
  */
 #include "discovery/source.h"
 
+#include <arpa/inet.h>
 #include <string.h>
 #include <weft/net.h>
 
@@ -21,10 +22,18 @@ static bool are_addresses(const char *text)
 	return true;
 }
 
+/* 10.0.0.1 would do as a name, but is not meant as one. */
+static bool is_name(const char *text)
+{
+	struct in_addr host;
+
+	return !strpbrk(text, ":=") && inet_pton(AF_INET, text, &host) != 1;
+}
+
 static int check(const struct weft__source *source)
 {
 	for (unsigned int i = 0; i < source->target_count; i++)
-		if (strpbrk(source->targets[i], ":=") && !are_addresses(source->targets[i]))
+		if (!is_name(source->targets[i]) && !are_addresses(source->targets[i]))
 			return weft_set_error(
 				WEFT_EINVAL,
 				"static: \"%.100s\" is no address such as udp:10.0.0.1:7000; for the name "
