@@ -72,6 +72,17 @@ int cores_init(struct cores *cores, const struct setup *setup)
 	return setup->node.require & WEFT_REQUIRE_PINNING ? check_pinning(cores->plan) : 0;
 }
 
+/* Of the node's name, which would be taken for the setting `name`, or of its port. */
+static void explain_taken(const struct share *share)
+{
+	char why[256];
+
+	snprintf(why, sizeof why, "%s", weft_last_error());
+	weft_set_error(WEFT_EADDRINUSE,
+		       "each shared network of a machine needs a port and a name of its own, as in share: NAME=%s (%s)",
+		       share->address, why);
+}
+
 static int start_worker(struct cores *cores, const struct setup *setup, unsigned int index)
 {
 	const struct weft_plan_entry *place = weft_plan_find(cores->plan, WEFT_ROLE_WORKER, index);
@@ -95,6 +106,8 @@ static int start_worker(struct cores *cores, const struct setup *setup, unsigned
 	rc = weft_topology_bind(cores->topology, &allowed);
 	if (rc == 0)
 		rc = weft_node_open(&opts, &cores->workers[index]);
+	if (rc == -WEFT_EADDRINUSE)
+		explain_taken(share);
 	if (rc < 0)
 		return settings_blame(setup->settings, SETTING_SHARE, rc);
 	weft_log(WEFT_LOG_INFO, "weftd", "worker %u cpu %s shares %s as %s", index, cpu, share->address, share->name);

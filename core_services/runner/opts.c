@@ -88,6 +88,7 @@ int weft__replica_take_opts(struct replica *replica, const struct weft_member_op
 	replica->opts.node = &replica->node_opts;
 	replica->node_opts = *opts->node;
 	replica->node_opts.worker_count = 0;
+	replica->node_opts.waive |= WEFT_REQUIRE_ZERO_COPY; /* it copies all that it receives anyway */
 	replica->node_opts.link_idle_ns = 0; /* a link to a voter is wanted most after its longest silence */
 	replica->node_opts.links_max += PEERS_STRANGERS_MAX + RAFT_MEMBERS_MAX + SEEDS_MAX + FRONT_CLIENTS_MAX;
 	replica->node_opts.channels_max += FRONT_CLIENTS_MAX;

@@ -32,7 +32,7 @@ void weft__node_degrade(struct weft_node *node, unsigned int require, const char
 	va_start(args, format);
 	vsnprintf(text, sizeof text, format, args);
 	va_end(args);
-	weft_log(WEFT_LOG_WARN, "node", "degraded %s", text);
+	weft_log(require & node->opts.waive ? WEFT_LOG_DEBUG : WEFT_LOG_WARN, "node", "degraded %s", text);
 	pthread_mutex_lock(&node->degraded_lock);
 	node->lacking |= require;
 	if (node->degraded_count < sizeof node->degraded / sizeof *node->degraded) {
