@@ -52,7 +52,8 @@ static void list_contacts(const struct replica *replica, struct contacts *contac
 			add_contact(contacts, PEER_OF(at));
 }
 
-static void greet(struct replica *replica, struct peer *peer, const Pb__Greeting *asked)
+static void greet(struct replica *replica, struct peer *peer, const Pb__Greeting *asked,
+		  const struct namesake *namesake)
 {
 	Pb__PeerMessage message = PB__PEER_MESSAGE__INIT;
 	Pb__Greeting greeting = PB__GREETING__INIT;
@@ -69,19 +70,23 @@ static void greet(struct replica *replica, struct peer *peer, const Pb__Greeting
 	greeting.is_answer = asked != NULL;
 	/* Nobody is drawn into a group that has lost its majority, and could never admit it. */
 	greeting.welcome = replica->status.leader ||
-			   (replica->raft &&
-			    weft__raft_membership_find(weft__raft_membership(replica->raft), peer->said.id));
-	if (peer->hindrance && weft__replica_leads(replica))
+			   (replica->raft && weft__raft_membership_find(weft__raft_membership(replica->raft),
+									asked ? asked->id : peer->said.id));
+	if (asked)
+		greeting.is_duplicate = namesake && namesake->is_duplicate;
+	else
+		greeting.is_duplicate = replica->joining.is_duplicate && !replica->joining.was_admitted;
+	if (!namesake && peer->hindrance && weft__replica_leads(replica))
 		greeting.hindrance = (char *)peer->hindrance;
 	greeting.contacts = contacts.each;
 	greeting.n_contacts = contacts.count;
 	message.greeting = &greeting;
-	weft__post_talk(replica, peer, &message);
+	weft__post_talk(replica, namesake ? NULL : peer, &message);
 }
 
 void weft__greet(struct replica *replica, struct peer *peer)
 {
-	greet(replica, peer, NULL);
+	greet(replica, peer, NULL, NULL);
 }
 
 static bool is_printable(const char *text, size_t max_bytes)
@@ -179,12 +184,20 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 	const char *misfit = weft__greeting_misfit(replica, message);
 	const Pb__Greeting *greeting = message->greeting;
 	struct peer *peer = misfit || is_sound(greeting) ? weft__peers_want(&replica->peers, name, false) : NULL;
+	uint64_t now_ns = weft_worker_renew_now(replica->worker);
+	const struct namesake *namesake;
 
 	if (!peer) {
 		replica->refused++;
 		return;
 	}
-	peer->greeted_ns = weft_worker_renew_now(replica->worker);
+	namesake = misfit ? NULL : weft__namesakes_hear(replica, peer, message);
+	if (namesake) {
+		if (!greeting->is_answer)
+			greet(replica, peer, greeting, namesake);
+		return;
+	}
+	peer->greeted_ns = now_ns;
 	if (misfit) {
 		turn_away(replica, peer, greeting, misfit);
 		return;
@@ -200,8 +213,15 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 	}
 	if (!message->group)
 		peer->applies = false;
+	if (greeting->is_answer && greeting->is_duplicate && !replica->current) {
+		replica->joining.is_duplicate = true;
+		weft__joining_hindered(
+			replica,
+			"another member is named %s: give this one another name, or end the other and `weft raft remove` it",
+			replica->self.name);
+	}
 	if (greeting->hindrance[0] && !replica->current)
 		weft__joining_hindered(replica, "it %s", greeting->hindrance);
 	if (!greeting->is_answer)
-		greet(replica, peer, greeting);
+		greet(replica, peer, greeting, NULL);
 }

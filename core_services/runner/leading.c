@@ -5,8 +5,7 @@
 #include "runner/runner.h"
 
 #include <inttypes.h>
-
-#define APPLIES_NS (2000 * RUNNER_MS) /* for so long after its last greeting */
+#include <string.h>
 
 void weft__leading_roster(const struct replica *replica, struct roster *out)
 {
@@ -49,13 +48,27 @@ static bool consider(struct peer *peer, const struct roster *roster, struct role
 	return false;
 }
 
+/* Once the name is free, the heir's next greeting is like anybody's. */
+static bool make_way(const struct peer *peer, const struct roster *roster, struct roles_change *change)
+{
+	const struct namesake *heir = weft__namesakes_heir(peer, roster->now_ns);
+	struct raft_member said = {0};
+
+	if (!heir || !weft__roles_named(roster->membership, peer->name))
+		return false;
+	said.id = heir->id;
+	strcpy(said.name, peer->name);
+	return weft__roles_admit(roster, &said, change) && change->removes;
+}
+
 static bool next_change(struct replica *replica, const struct roster *roster, struct roles_change *change)
 {
 	if (weft__raft_membership_find(roster->membership, replica->self.id) &&
 	    weft__roles_admit(roster, &replica->self, change))
 		return true;
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
-		if (PEER_OF(at)->applies && consider(PEER_OF(at), roster, change))
+		if (make_way(PEER_OF(at), roster, change) ||
+		    (PEER_OF(at)->applies && consider(PEER_OF(at), roster, change)))
 			return true;
 	return weft__roles_balance(roster, change);
 }
@@ -66,7 +79,7 @@ void weft__leading_review(struct replica *replica, uint64_t now_ns)
 	struct roster roster;
 
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
-		if (!weft__replica_leads(replica) || now_ns > PEER_OF(at)->greeted_ns + APPLIES_NS)
+		if (!weft__replica_leads(replica) || now_ns > PEER_OF(at)->greeted_ns + RUNNER_APPLIES_NS)
 			PEER_OF(at)->applies = false;
 	if (!replica->status.may_change)
 		return;

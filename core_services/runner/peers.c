@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/log.h>
+#include <weft/request.h>
 
 #define UNWANTED_NS UINT64_C(15000000000)
 #define TRIED_NS UINT64_C(3000000000)
@@ -77,13 +78,45 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 	calls->change(calls->user, peer, (enum peer_lane)(outlet - peer->outlets), outlet->ready);
 }
 
-static void drop(struct peer *peer)
+/* Those that are closed. */
+static int open_outlets(struct peer *peer)
+{
+	struct weft_sender_opts opts;
+	int rc = 0;
+
+	for (unsigned int lane = 0; rc == 0 && lane < PEER_LANES; lane++) {
+		if (peer->outlets[lane].sender)
+			continue;
+		weft_sender_opts_init(&opts, sizeof opts);
+		opts.on_event = on_sender;
+		opts.wait_for_peer = true;
+		opts.user = &peer->outlets[lane];
+		rc = weft_sender_open(peer->peers->worker, peer->peers->channels[lane], peer->name, &opts,
+				      &peer->outlets[lane].sender);
+	}
+	return rc;
+}
+
+static void close_outlets(struct peer *peer)
 {
 	for (struct outlet *outlet = peer->outlets; outlet < peer->outlets + PEER_LANES; outlet++) {
 		outlet->ready = false;
 		flush(outlet);
 		weft_sender_close(&outlet->sender);
 	}
+}
+
+void weft__peer_shun(struct peer *peer, bool shunned)
+{
+	if (!peer->peers->rx || !weft_rx_shun(peer->peers->rx, shunned) || !shunned)
+		return;
+	close_outlets(peer);
+	(void)open_outlets(peer); /* or when it is wanted next */
+}
+
+static void drop(struct peer *peer)
+{
+	close_outlets(peer);
 	if (peer->address[0])
 		(void)weft_node_set_peer(peer->peers->node, peer->name, NULL);
 	weft_list_remove(&peer->link);
@@ -94,8 +127,6 @@ static void drop(struct peer *peer)
 static struct peer *add(struct peers *peers, const char *name)
 {
 	struct peer *peer = calloc(1, sizeof *peer);
-	struct weft_sender_opts opts;
-	int rc = 0;
 
 	if (!peer)
 		return NULL;
@@ -103,18 +134,11 @@ static struct peer *add(struct peers *peers, const char *name)
 	strcpy(peer->name, name);
 	weft_list_push_back(&peers->all, &peer->link);
 	peers->count++;
-	weft_sender_opts_init(&opts, sizeof opts);
-	opts.on_event = on_sender;
-	opts.wait_for_peer = true;
 	for (unsigned int lane = 0; lane < PEER_LANES; lane++) {
-		struct outlet *outlet = opts.user = &peer->outlets[lane];
-
-		outlet->peer = peer;
-		weft_list_init(&outlet->waiting);
-		if (rc == 0)
-			rc = weft_sender_open(peers->worker, peers->channels[lane], name, &opts, &outlet->sender);
+		peer->outlets[lane].peer = peer;
+		weft_list_init(&peer->outlets[lane].waiting);
 	}
-	if (rc == 0)
+	if (open_outlets(peer) == 0)
 		return peer;
 	drop(peer);
 	return NULL;
@@ -143,6 +167,8 @@ struct peer *weft__peers_want(struct peers *peers, const char *name, bool is_mem
 	if (!peer && weft__runner_name_valid(name, WEFT_NAME_MAX) && strcmp(name, weft_node_name(peers->node)) != 0 &&
 	    (is_member || peers->count < PEERS_STRANGERS_MAX))
 		peer = add(peers, name);
+	else if (peer)
+		(void)open_outlets(peer);
 	if (peer)
 		peer->wanted_ns = weft_worker_now(peers->worker);
 	return peer;
@@ -173,9 +199,8 @@ void weft__peer_hearsay(struct peer *peer, const char *address)
 		weft__peer_locate(peer, address);
 }
 
-static void on_message(struct weft_rx *rx, void *user)
+static void deliver(struct peers *peers, const struct weft_rx *rx)
 {
-	struct peers *peers = user;
 	enum peer_lane lane = PEER_RAFT;
 
 	while (lane < PEER_TALK && peers->channels[lane] != rx->channel)
@@ -184,6 +209,38 @@ static void on_message(struct weft_rx *rx, void *user)
 		return;
 	memcpy(peers->in, rx->data, rx->len_bytes); /* what is lent may change while it is read */
 	peers->calls.receive(peers->calls.user, lane, rx->peer, peers->in, rx->len_bytes);
+}
+
+void weft__peers_reply(struct peers *peers, const void *data, size_t len_bytes)
+{
+	if (peers->rx && peers->rx->is_request)
+		(void)weft_reply(peers->rx, data, len_bytes); /* it asks again */
+	peers->rx = NULL;
+}
+
+static void on_message(struct weft_rx *rx, void *user)
+{
+	struct peers *peers = user;
+
+	peers->rx = rx;
+	deliver(peers, rx);
+	weft__peers_reply(peers, "", 0);
+}
+
+static void on_reply(struct weft_rx *reply, int status, void *user)
+{
+	if (status == 0)
+		deliver(user, reply);
+}
+
+void weft__peer_ask(struct peer *peer, const void *data, size_t len_bytes)
+{
+	struct outlet *outlet = &peer->outlets[PEER_TALK];
+	uint64_t deadline_ns = weft_worker_now(peer->peers->worker) + TRIED_NS;
+
+	if (!outlet->ready || outlet->waiting_bytes ||
+	    weft_request(outlet->sender, data, len_bytes, deadline_ns, on_reply, peer->peers, NULL) < 0)
+		weft__peer_send(peer, PEER_TALK, data, len_bytes);
 }
 
 int weft__peers_open(struct peers *peers, struct weft_node *node, const struct peers_calls *calls)

@@ -10,8 +10,15 @@
 #include <weft/receive.h>
 
 #define PEERS_STRANGERS_MAX 192 /* beyond so many peers only members are added */
+#define PEER_NAMESAKES_MAX 4
 
 enum peer_lane { PEER_RAFT, PEER_SNAPSHOT, PEER_TALK, PEER_LANES };
+
+/* One who greets under a member's name with another id. */
+struct namesake {
+	uint64_t id, first_ns, greeted_ns;
+	bool applies, is_duplicate;
+};
 
 struct peer {
 	struct weft_list link;
@@ -34,6 +41,9 @@ struct peer {
 	struct raft_member said;
 	bool has_group, applies, was_admitted;
 	const char *hindrance, *misfit; /* what has been logged against it */
+
+	uint64_t heard_ns; /* by raft, as a member */
+	struct namesake namesakes[PEER_NAMESAKES_MAX];
 };
 
 struct peers_calls {
@@ -51,7 +61,8 @@ struct peers {
 	struct peers_calls calls;
 	struct weft_list all;
 	unsigned int count;
-	char *in, *out; /* of RAFT_MESSAGE_MAX_BYTES; `out` is for who makes a message */
+	struct weft_rx *rx; /* the message that is being received, unless it is a reply */
+	char *in, *out;     /* of RAFT_MESSAGE_MAX_BYTES; `out` is for who makes a message */
 };
 
 #define PEER_OF(at) WEFT_CONTAINER_OF(at, struct peer, link)
@@ -73,6 +84,13 @@ void weft__peer_locate(struct peer *peer, const char *address);
 void weft__peer_hearsay(struct peer *peer, const char *address);
 /* Copies. Dropped while there is no link, or too much waits: then `change` says when to try again. */
 void weft__peer_send(struct peer *peer, enum peer_lane lane, const void *data, size_t len_bytes);
+/* The same on PEER_TALK, so that it can be replied to, unless the last one is still under way. */
+void weft__peer_ask(struct peer *peer, const void *data, size_t len_bytes);
+
+/* While a message is received: these mean the very node that has sent it, whoever else has its name. */
+void weft__peers_reply(struct peers *peers, const void *data, size_t len_bytes);
+/* Whether what is sent to the peer must keep away from that node. */
+void weft__peer_shun(struct peer *peer, bool shunned);
 
 /* Whether that could be the name of a node, and has at most so many bytes. */
 bool weft__runner_name_valid(const char *name, size_t max_bytes);

@@ -64,13 +64,19 @@ void weft__post_talk(struct replica *replica, struct peer *peer, Pb__PeerMessage
 {
 	/* A group is nobody's business until its first entry is durable: till then its founder may forget it. */
 	bool is_secret = !replica->status.durable_index && weft__joining_is_founder(replica);
+	size_t len_bytes;
 
 	message->version = RUNNER_VERSION;
 	message->version_least = RUNNER_VERSION_LEAST;
 	message->cluster = (char *)replica->opts.cluster;
 	message->group = is_secret ? 0 : replica->raft_opts.group;
-	weft__peer_send(peer, PEER_TALK, replica->peers.out,
-			pb__peer_message__pack(message, (uint8_t *)replica->peers.out));
+	len_bytes = pb__peer_message__pack(message, (uint8_t *)replica->peers.out);
+	if (!peer)
+		weft__peers_reply(&replica->peers, replica->peers.out, len_bytes);
+	else if (message->greeting && !message->greeting->is_answer)
+		weft__peer_ask(peer, replica->peers.out, len_bytes);
+	else
+		weft__peer_send(peer, PEER_TALK, replica->peers.out, len_bytes);
 }
 
 static bool receive_raft(struct replica *replica, const char *name, const void *data, size_t len_bytes)
@@ -99,6 +105,10 @@ static bool receive_raft(struct replica *replica, const char *name, const void *
 	peer = weft__peers_want(&replica->peers, name, is_member);
 	if (peer)
 		peer->id = id;
+	if (peer && is_member) {
+		peer->heard_ns = weft_worker_now(replica->worker);
+		weft__peer_shun(peer, false);
+	}
 	return true;
 }
 

@@ -21,6 +21,7 @@
 #define RUNNER_VERSION 1
 #define RUNNER_VERSION_LEAST 1
 #define RUNNER_MS UINT64_C(1000000)
+#define RUNNER_APPLIES_NS (2000 * RUNNER_MS) /* one wants to be let in for so long after its last greeting */
 
 struct joining {
 	struct seeds seeds;
@@ -30,6 +31,7 @@ struct joining {
 	uint64_t greet_ns; /* when all are greeted next */
 	uint64_t pause_ns;
 	bool was_admitted;
+	bool is_duplicate; /* it has been told so, and tells each later leader */
 	char hindrance[256];
 	uint64_t hindered_ns;
 };
@@ -111,7 +113,7 @@ void weft__replica_fail(struct replica *replica, const char *doing, int error);
 void weft__post_receive(void *user, enum peer_lane lane, const char *name, const void *data, size_t len_bytes);
 void weft__post_change(void *user, struct peer *peer, enum peer_lane lane, bool up);
 void weft__post_send(struct replica *replica, const struct raft_action *action);
-/* Fills in who speaks. */
+/* Fills in who speaks. Without a peer it is the reply to what is being received. */
 void weft__post_talk(struct replica *replica, struct peer *peer, Pb__PeerMessage *message);
 struct peer *weft__post_member(struct replica *replica, const struct raft_member *member);
 /* Of a member or peer, or "". */
@@ -145,6 +147,12 @@ void weft__greet(struct replica *replica, struct peer *peer);
 void weft__greeting_receive(struct replica *replica, const char *name, const Pb__PeerMessage *message);
 /* NULL if the message is of our cluster and version; else what is wrong with its sender. */
 const char *weft__greeting_misfit(const struct replica *replica, const Pb__PeerMessage *message);
+
+/* namesakes.c */
+/* NULL if who greets has a right to the peer's name; else what is now known of it. */
+const struct namesake *weft__namesakes_hear(struct replica *replica, struct peer *peer, const Pb__PeerMessage *message);
+/* One that may be the member itself, back without its memory, and wants its place; or NULL. */
+const struct namesake *weft__namesakes_heir(const struct peer *peer, uint64_t now_ns);
 
 /* joining.c */
 /* Whether it serves, and its record is as it should be: then it greets nobody. */

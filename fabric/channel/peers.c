@@ -115,3 +115,13 @@ void weft__notes_drop(struct weft__view *view)
 	while (!weft_list_empty(&view->notes))
 		free(WEFT_CONTAINER_OF(weft_list_pop_front(&view->notes), struct weft__note, link));
 }
+
+bool weft_rx_shun(struct weft_rx *rx, bool shunned)
+{
+	struct weft__link *link = (struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK];
+
+	if (!link)
+		return false;
+	link->shunned = shunned;
+	return !weft_list_empty(&link->senders);
+}

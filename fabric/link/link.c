@@ -73,7 +73,7 @@ bad:
 
 static bool link_serves(const struct weft__link *link, const char *peer)
 {
-	return !link->closing && link->state != WEFT__LINK_DOWN && strcmp(link->peer, peer) == 0;
+	return !link->closing && !link->shunned && link->state != WEFT__LINK_DOWN && strcmp(link->peer, peer) == 0;
 }
 
 /* It only says whether there is news: no order is needed. */

@@ -133,6 +133,7 @@ struct weft__link {
 	struct weft_path *path; /* NULL unless UP or DOWN */
 	enum weft__link_state state;
 	bool closing;              /* leaves as soon as nothing is pending */
+	bool shunned;              /* no sender is put on it */
 	bool connect_out;          /* the outcome of a connect has yet to come */
 	bool connect_void;         /* and will be of no use, as the link has come to rest since */
 	struct weft__mail refused; /* if it is that the runner could not even try */

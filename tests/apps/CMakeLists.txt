@@ -35,7 +35,7 @@ set_tests_properties(registry_test PROPERTIES TIMEOUT 300 LABELS "apps;once" ENV
 
 # The daemon.
 add_executable(notified notified.c)
-foreach(name discovery_test up_test weftd_settings_test weftd_test weftd_users_test)
+foreach(name discovery_test namesakes_test up_test weftd_settings_test weftd_test weftd_users_test)
   add_test(NAME ${name} COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/${name}" "$<TARGET_FILE:notified>")
   set_tests_properties(${name} PROPERTIES TIMEOUT 300 LABELS "apps;once"
                        ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;SANITIZE=${WEFT_SANITIZE}")
