@@ -47,6 +47,7 @@ void on_message(struct weft_rx *rx, void *user)
 
 	REQUIRE(user == &far && rx->channel == far.channel && rx->peer == std::string(weft_node_name(near.node)));
 	messages++;
+	(void)weft_rx_shun(rx, false);
 	if (!rx->is_request) {
 		if (how_to_receive == KEEP)
 			REQUIRE(weft_rx_keep(rx, &kept) == 0);
