@@ -53,7 +53,10 @@ static void follow_wishes(struct weft_discovery *discovery)
 	if (sources)
 		weft__finder_use(finder, sources);
 	wanted = atomic_load_explicit(&discovery->wanted, memory_order_relaxed);
-	weft__chain_start(&finder->chain, wanted ? finder->sources->count : 0, weft_clock_now(weft_clock_real()));
+	/* A wish may be seen before its byte comes, which must not send the chain back to its first source. */
+	if (sources || wanted != (finder->chain.count > 0))
+		weft__chain_start(&finder->chain, wanted ? finder->sources->count : 0,
+				  weft_clock_now(weft_clock_real()));
 }
 
 /* False: it is to stop. */
