@@ -21,7 +21,7 @@ seeds_that_hold()
 
 mistakes_caught()
 {
-	"$build/tests/sim/raft_sim_mistaken" --mistakes | grep -c caught
+	"$build/tests/sim/raft_sim_mistaken" --mistakes | awk '/mistakes caught$/ && $1 == $3 { print $1 }'
 }
 
 # with_fault FAULT HEALTH: the rate while m3's disk is so, times that before. The status must say it, and then that all is well.

@@ -8,6 +8,12 @@ in_memory()
 	members 3 --control-idle yield && "$bench" put --keys "$1" --count "$1" --window 256 >/dev/null && of "${@:2}" --keys "$1" --yield
 }
 
+# The same with members that sleep at once, as they do by default.
+sleeping()
+{
+	members 3 && "$bench" put --count 1000 --window 256 >/dev/null && of '.latency_ns.p50 / 1000' "$1" --yield
+}
+
 # on_disk MEMBERS KEYS FIELD TEST ARGUMENT...: with all defaults.
 on_disk()
 {
@@ -15,9 +21,12 @@ on_disk()
 }
 
 control_bar c2 'put in memory p50, us' at-most 40 in_memory 1000 '.latency_ns.p50 / 1000' put
+control_bar c2 'the same, members sleeping' at-most 40 sleeping put
 control_bar c2 'puts/s in memory, 512 under way' at-least 300000 in_memory 1000 .per_second put --window 512
 control_bar c3 'linearizable read p50, us' at-most 40 in_memory 1000 '.latency_ns.p50 / 1000' read
+control_bar c3 'the same, members sleeping' at-most 40 sleeping read
 control_bar c3 'local read of 1000 keys p50, ns' at-most 200 in_memory 1000 .latency_ns.p50 get
+control_bar c3 'local read of 100,000 keys p50, ns' at-most 200 in_memory 100000 .latency_ns.p50 get
 control_bar c6 '10,000 watchers see each change, durable: p99, ms' at-most 10 \
 	on_disk 3 100000 '.latency_ns.p99 / 1e6' watch --clients 100 --window 100 --duration 5 m1 m2 m3
 control_bar c9 'lookup of 1000 names p50, ns' at-most 200 in_memory 1000 .latency_ns.p50 lookup
