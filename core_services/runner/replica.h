@@ -36,8 +36,7 @@ uint64_t weft__replica_group(const struct replica *replica);
 bool weft__replica_leads(const struct replica *replica);
 /* Whether it hears a leader and keeps up with it. If not, its state may be stale. */
 bool weft__replica_is_current(const struct replica *replica);
-/* Of a leader: for how long a member has not answered; 0 if it does, UINT64_MAX if it is no member. 1 if it
- * answers and takes no entries: it can do as little for its processes. */
-uint64_t weft__replica_silence_ns(const struct replica *replica, uint64_t id);
+/* Of a leader: whether a member can do nothing for its processes, since it is silent, takes no entries, or is none. */
+bool weft__replica_misses(const struct replica *replica, uint64_t id);
 
 #endif

@@ -181,15 +181,14 @@ bool weft__replica_leads(const struct replica *replica)
 	return replica->status.state == RAFT_LEADER;
 }
 
-uint64_t weft__replica_silence_ns(const struct replica *replica, uint64_t id)
+bool weft__replica_misses(const struct replica *replica, uint64_t id)
 {
 	struct raft_progress progress;
 
-	if (replica->raft && !weft__raft_membership_find(weft__raft_membership(replica->raft), id))
-		return UINT64_MAX;
-	if (!replica->raft || !weft__raft_progress(replica->raft, id, &progress))
-		return 0;
-	if (progress.answers)
-		return progress.full || progress.in_snapshot;
-	return weft_worker_now(replica->worker) - progress.heard_ns;
+	if (!replica->raft)
+		return false;
+	if (!weft__raft_membership_find(weft__raft_membership(replica->raft), id))
+		return true;
+	return weft__raft_progress(replica->raft, id, &progress) &&
+	       (!progress.answers || progress.full || progress.in_snapshot);
 }

@@ -38,7 +38,7 @@ static void describe(const struct replica *replica, const struct raft_member *me
 	if (weft__raft_progress(replica->raft, member->id, &progress)) {
 		out->health = health_of(&progress);
 		out->match_index = progress.match_index;
-		out->silent_ns = progress.answers ? 0 : weft__replica_silence_ns(replica, member->id);
+		out->silent_ns = progress.answers ? 0 : weft_worker_now(replica->worker) - progress.heard_ns;
 		out->snapshot_sent_bytes = progress.in_snapshot ? progress.snapshot_sent_bytes : 0;
 	} else if (member->id == replica->self.id) {
 		out->health = replica->trouble;

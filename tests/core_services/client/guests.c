@@ -74,7 +74,7 @@ void a_leader_ends_the_sessions_of_a_silent_member(void)
 	rig.member.opts.grace_ns = 0;
 	rig.member.id++;
 	sweep_after(0);
-	rig.member.silence_ns = 1;
+	rig.member.misses_others = true;
 	rig.member.leads = false;
 	weft__front_changed(rig.member.front);
 	sweep_after(0);

@@ -84,9 +84,9 @@ bool weft__replica_is_current(const struct replica *replica)
 	return replica->current;
 }
 
-uint64_t weft__replica_silence_ns(const struct replica *replica, uint64_t id)
+bool weft__replica_misses(const struct replica *replica, uint64_t id)
 {
-	return id == replica->id ? 0 : replica->silence_ns;
+	return id != replica->id && replica->misses_others;
 }
 
 static void carry_out(struct replica *replica, struct asked *asked)

@@ -14,9 +14,9 @@ struct replica {
 	/* To be set at will; weft__front_changed tells the front. */
 	uint64_t id, group;
 	bool leads, current;
-	uint64_t silence_ns; /* of all other members */
-	int refusal;         /* of proposals and barriers */
-	bool holds;          /* nothing that is asked is done */
+	bool misses_others;
+	int refusal;  /* of proposals and barriers */
+	bool holds;   /* nothing that is asked is done */
 	bool fumbles; /* commands are reordered, applied twice, and given up on before or after they are applied */
 
 	unsigned int refused, shed, waiting;
