@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/random.h>
 
 #define OPEN_MAX 260
 
@@ -201,6 +202,7 @@ void side_open(struct side *side, const char *which, unsigned int end_count, uin
 	struct weft_worker_opts runner_opts;
 	struct weft_arena_opts arena_opts;
 	struct weft_device_opts opts;
+	struct weft_random random;
 	char name[48], address[WEFT_DEVICE_ADDRESS_MAX];
 	unsigned int place = 0;
 
@@ -230,6 +232,9 @@ void side_open(struct side *side, const char *which, unsigned int end_count, uin
 	opts.runner = side->runner;
 	opts.arena = side->arena;
 	opts.incarnation = side->incarnation;
+	/* Keys decide which machines share a place in tables: a simulation must have the same ones each time. */
+	weft_random_seed(&random, side->incarnation);
+	opts.random = side_clock ? &random : NULL;
 	opts.events = &events;
 	opts.user = side;
 	opts.faults = side_faults;
