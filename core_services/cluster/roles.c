@@ -6,6 +6,10 @@
 
 #include <string.h>
 
+/* For so long a member is silent before a namesake gets its place. One without a disk is its own namesake at each start. */
+#define VACANT_NS UINT64_C(2000000000)
+#define VACANT_DISKLESS_NS UINT64_C(300000000)
+
 #define FOR_EACH_MEMBER(member, of) \
 	for (const struct raft_member *member = (of)->members; member < (of)->members + (of)->count; member++)
 
@@ -40,6 +44,14 @@ static bool is_long_dead(const struct roster *roster, const struct raft_member *
 	const struct raft_progress *progress = progress_of(roster, member);
 
 	return !progress->answers && roster->now_ns - progress->heard_ns >= roster->replace_ns;
+}
+
+/* That it does not answer says too little: at first nobody has answered a new leader. */
+static bool has_vacated(const struct roster *roster, const struct raft_member *member)
+{
+	uint64_t silence_ns = member->flags & ROLE_DISKLESS ? VACANT_DISKLESS_NS : VACANT_NS;
+
+	return roster->now_ns >= progress_of(roster, member)->heard_ns + silence_ns;
 }
 
 /* One that answers and does not keep up, as with a full disk, commits nothing. */
@@ -97,7 +109,7 @@ bool weft__roles_admit(const struct roster *roster, const struct raft_member *sa
 	}
 	if (namesake && progress_of(roster, namesake)->answers)
 		return refuse("has the name of a member that still answers: give it another", out);
-	if (namesake && !weft__roles_can_spare(roster, namesake))
+	if (namesake && (!has_vacated(roster, namesake) || !weft__roles_can_spare(roster, namesake)))
 		return refuse(NULL, out);
 	if (namesake)
 		return drop(namesake, "has come back without its memory: its old identity is removed", out);

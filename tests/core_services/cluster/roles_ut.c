@@ -108,7 +108,15 @@ static void a_newcomer_takes_a_name_only_from_one_that_is_silent(void)
 
 	make("AAA", 3);
 	CU_ASSERT(!weft__roles_admit(&roster, &said, &change) && change.why);
-	make("AAS", 3);
+	make("AAS", 3); /* as a leader sees it that has just been elected */
+	CU_ASSERT(!weft__roles_admit(&roster, &said, &change) && !change.why);
+	membership.members[2].flags = ROLE_DISKLESS;
+	CU_ASSERT(!weft__roles_admit(&roster, &said, &change));
+	roster.now_ns += 1000000000;
+	CU_ASSERT(weft__roles_admit(&roster, &said, &change));
+	membership.members[2].flags = 0;
+	CU_ASSERT(!weft__roles_admit(&roster, &said, &change));
+	roster.now_ns += 1000000000;
 	CU_ASSERT(weft__roles_admit(&roster, &said, &change) && change.removes && change.member.id == 3);
 	make("AA", 3);
 	CU_ASSERT(weft__roles_admit(&roster, &said, &change) && !change.removes && !change.member.voter);
