@@ -12,7 +12,6 @@
 #include <signal.h>
 #include <stdbool.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -146,10 +145,9 @@ int floor_datagram_pingpong(size_t len_bytes, unsigned int iterations, int core_
 	sched_getaffinity(0, sizeof before, &before);
 	end = (struct end){.len_bytes = len_bytes > LEN_MIN ? len_bytes : LEN_MIN,
 			   .yields = core_a >= 0 ? core_a == core_b : CPU_COUNT(&before) == 1};
-	child = fork();
+	child = floor_fork();
 	end.fd = fds[child == 0];
 	if (child == 0) {
-		prctl(PR_SET_PDEATHSIG, SIGKILL);
 		floor_pin(core_b);
 		answer(&end);
 		_exit(0);

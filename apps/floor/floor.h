@@ -8,6 +8,7 @@
 
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 #include <weft/histogram.h>
 
 /*
@@ -35,5 +36,8 @@ int floor_datagram_pingpong(size_t len_bytes, unsigned int iterations, int core_
 
 /* Pins the calling thread; negative: does nothing. 0 or -1 (errno). */
 int floor_pin(int core);
+
+/* As fork(2), but the child ends when the calling thread does. */
+pid_t floor_fork(void);
 
 #endif

@@ -5,6 +5,8 @@
  */
 #include "pair_private.h"
 
+#include "floor.h"
+
 #include <weft/clock.h>
 #include <weft/errors.h>
 
@@ -14,7 +16,6 @@
 #include <signal.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -84,13 +85,10 @@ int floor__opts_check(const struct floor_opts *opts, bool same, uint64_t iterati
 	return 0;
 }
 
-static _Noreturn void member_main(pid_t parent, int core, floor__body_fn *body, void *shared)
+static _Noreturn void member_main(int core, floor__body_fn *body, void *shared)
 {
 	cpu_set_t set;
 
-	prctl(PR_SET_PDEATHSIG, SIGKILL);
-	if (getppid() != parent)
-		_exit(1);
 	CPU_ZERO(&set);
 	CPU_SET(core, &set);
 	if (sched_setaffinity(0, sizeof set, &set) < 0)
@@ -101,12 +99,11 @@ static _Noreturn void member_main(pid_t parent, int core, floor__body_fn *body, 
 
 static int member_start(struct member *member, int core, floor__body_fn *body, void *shared)
 {
-	pid_t parent = getpid();
 	int saved;
 
-	member->pid = fork();
+	member->pid = floor_fork();
 	if (member->pid == 0)
-		member_main(parent, core, body, shared);
+		member_main(core, body, shared);
 	if (member->pid < 0)
 		return weft_set_error(weft_error_from_errno(errno), "cannot fork: %s", strerror(errno));
 	member->fd = (int)syscall(SYS_pidfd_open, member->pid, 0);

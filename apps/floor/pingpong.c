@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 #include <weft/clock.h>
@@ -193,11 +192,10 @@ int floor_pingpong(size_t len_bytes, unsigned int iterations, int core_a, int co
 	CPU_ZERO(&before);
 	sched_getaffinity(0, sizeof before, &before);
 	looks_max = looks_between(core_a, core_b, &before);
-	child = fork();
+	child = floor_fork();
 	if (child < 0)
 		goto no_child;
 	if (child == 0) {
-		prctl(PR_SET_PDEATHSIG, SIGKILL);
 		floor_pin(core_b);
 		answer(shared, len_bytes, looks_max);
 		_exit(0);

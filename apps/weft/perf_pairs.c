@@ -6,6 +6,8 @@
 #include "command.h"
 #include "perf.h"
 
+#include "floor.h"
+
 #include <errno.h>
 #include <sched.h>
 #include <signal.h>
@@ -13,7 +15,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -50,7 +51,6 @@ static _Noreturn void run_client(const struct perf_opts *opts, const struct pair
 	struct perf_side side;
 	int rc;
 
-	prctl(PR_SET_PDEATHSIG, SIGKILL);
 	rc = weft_histogram_open(&latency_ns);
 	if (rc == 0)
 		rc = perf_side_open(&side, opts, pair->client_name, pair->server_name, opts->core_client);
@@ -80,7 +80,7 @@ static int start(const struct perf_opts *opts, struct pair *pair, struct shared 
 			      &pair->server);
 	if (rc < 0)
 		return rc;
-	pair->client = fork();
+	pair->client = floor_fork();
 	if (pair->client < 0)
 		return weft_set_error(weft_error_from_errno(errno), "no further process: %s", strerror(errno));
 	if (pair->client == 0)

@@ -5,12 +5,13 @@
 #include "command.h"
 #include "perf.h"
 
+#include "floor.h"
+
 #include <errno.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -26,7 +27,6 @@ static _Noreturn void run_child(const struct perf_opts *opts, const char *name, 
 	struct perf_side side;
 	int rc;
 
-	prctl(PR_SET_PDEATHSIG, SIGKILL);
 	rc = perf_side_open(&side, opts, name, peer, core);
 	if (rc == 0)
 		rc = perf_network_tell(&side);
@@ -42,7 +42,7 @@ static _Noreturn void run_child(const struct perf_opts *opts, const char *name, 
 int perf_child_start(const struct perf_opts *opts, const char *name, const char *peer, int core,
 		     int (*serve)(struct perf_side *side), pid_t *out)
 {
-	pid_t child = fork();
+	pid_t child = floor_fork();
 
 	if (child < 0)
 		return weft_set_error(weft_error_from_errno(errno), "no further process: %s", strerror(errno));

@@ -16,7 +16,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -314,11 +313,10 @@ int peer_main(int argc, char **argv, const struct peer_ops *ops)
 	}
 	if (ops->prepare)
 		ops->prepare(&d.run);
-	child = fork();
+	child = floor_fork();
 	if (child < 0)
 		peer_die("%s: cannot fork: %s", ops->name, strerror(errno));
 	if (child == 0) {
-		prctl(PR_SET_PDEATHSIG, SIGKILL);
 		side(&d, false);
 		_exit(0);
 	}

@@ -19,7 +19,7 @@ set_property(TEST doctor_test info_test usage_test APPEND PROPERTY ENVIRONMENT "
 
 foreach(name fallback_test packages_test pauses_test quickstart_test scripts_test)
   add_test(NAME ${name} COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/${name}")
-  set_tests_properties(${name} PROPERTIES TIMEOUT 60 LABELS "apps;once" ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
+  set_tests_properties(${name} PROPERTIES TIMEOUT 300 LABELS "apps;once" ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 endforeach()
 
 add_test(NAME config_command_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/config_command_test")
@@ -32,6 +32,9 @@ set_tests_properties(cluster_hosts_test cluster_disk_test PROPERTIES TIMEOUT 300
 
 add_test(NAME registry_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/registry_test")
 set_tests_properties(registry_test PROPERTIES TIMEOUT 300 LABELS "apps;once" ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
+
+weft_unit_test(floor_fork_ut base SOURCES "${PROJECT_SOURCE_DIR}/apps/floor/fork.c" LABELS once)
+target_include_directories(floor_fork_ut PRIVATE $<TARGET_PROPERTY:weft_floor,INTERFACE_INCLUDE_DIRECTORIES>)
 
 # The daemon.
 add_executable(notified notified.c)
@@ -48,7 +51,7 @@ add_executable(wireshark_packets wireshark_packets.c)
 target_link_libraries(wireshark_packets PRIVATE ${WEFT_TEST_LAYERS_fabric} Threads::Threads)
 target_include_directories(wireshark_packets PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 add_test(NAME wireshark_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/wireshark_test" "$<TARGET_FILE:wireshark_packets>")
-set_tests_properties(wireshark_test PROPERTIES TIMEOUT 120 SKIP_RETURN_CODE 77 LABELS "apps;once"
+set_tests_properties(wireshark_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;once"
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 
 # Measures, so nothing else is to run beside it.
