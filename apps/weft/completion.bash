@@ -12,9 +12,10 @@ _weft_nodes()
 			[ ! -S "$line" ] || echo "${line##*/}"
 		done
 	elif [ -r /proc/net/unix ]; then
+		# From a copy: read seeks back after each line, and lands elsewhere if a socket has come or gone meanwhile.
 		while read -r line; do
 			case $line in *" @weft/$UID/"*) echo "${line##*/}" ;; esac
-		done </proc/net/unix
+		done <<<"$(</proc/net/unix)"
 	fi
 }
 
