@@ -32,27 +32,46 @@ one_line()
 	echo "ok: ${lines[0]}"
 }
 
+# eventually COMMAND...: until it succeeds, for a minute or $patience seconds.
+eventually()
+{
+	local end=$((SECONDS + ${patience:-60}))
+	until "$@"; do
+		((SECONDS < end)) || fail "this never came true: $*"
+		sleep 0.02
+	done
+}
+
+# An address on which this test has all ports to itself, below those that the kernel gives out.
+own_loopback()
+{
+	echo "127.$(($$ / 65536 + 1)).$(($$ / 256 % 256)).$(($$ % 256))"
+}
+
+# catches PID: whether it is weft by now, and has a handler for SIGTERM (bit 14), which it sets after that for SIGINT.
+catches()
+{
+	local mask
+	[ "/proc/$1/exe" -ef "$weft" ] || return
+	mask=$(sed -n 's/^SigCgt:\s*//p' "/proc/$1/status") && ((0x$mask >> 14 & 1))
+}
+
+# listens SOCKET
+listens()
+{
+	awk -v socket="$1" '$4 == "00010000" && $8 == socket { found = 1 } END { exit !found }' /proc/net/unix
+}
+
 # await_node NAME: until the node listens.
 await_node()
 {
-	local socket
-	socket=@weft/$(id -u)/$1
-	[ -z "${WEFT_RUNTIME_DIR:-}" ] || socket=$WEFT_RUNTIME_DIR/$1
-	for _ in $(seq 200); do
-		awk -v socket="$socket" '$4 == "00010000" && $8 == socket { found = 1 } END { exit !found }' /proc/net/unix && return 0
-		sleep 0.05
-	done
-	fail "node $1 did not open"
+	eventually listens "${WEFT_RUNTIME_DIR:-@weft/$UID}/$1"
 }
 
 # await_line FILE WORDS: until they stand in it.
 await_line()
 {
-	for _ in $(seq 400); do
-		grep -qs -- "$2" "$1" && return 0
-		sleep 0.05
-	done
-	fail "nobody says \"$2\""
+	eventually grep -qs -- "$2" "$1"
 }
 
 # pour FILE: into the pipe $scratch/pipe, which does not end before `exec 9>&-`.
@@ -67,9 +86,5 @@ pour()
 # await_bytes FILE: until something has come in.
 await_bytes()
 {
-	for _ in $(seq 400); do
-		[ -s "$1" ] && return 0
-		sleep 0.05
-	done
-	fail "nothing has come to $1"
+	eventually test -s "$1"
 }

@@ -21,16 +21,6 @@ end_members()
 }
 trap end_members EXIT
 
-# eventually COMMAND...: until it succeeds.
-eventually()
-{
-	local end=$((SECONDS + 60))
-	until "$@"; do
-		((SECONDS < end)) || fail "this never came true: $*"
-		sleep 0.02
-	done
-}
-
 # start_member NAME [OPTION...]: without a disk, unless --data-dir is among them.
 start_member()
 {
@@ -93,10 +83,4 @@ elsewhere()
 {
 	[ -d "$scratch/run-$1" ] || mkdir -m 700 "$scratch/run-$1"
 	WEFT_RUNTIME_DIR=$scratch/run-$1 "${@:2}"
-}
-
-# An address on which this test has all ports to itself.
-own_loopback()
-{
-	echo "127.$(($$ / 65536 + 1)).$(($$ / 256 % 256)).$(($$ % 256))"
 }
