@@ -27,5 +27,7 @@ void weft__state_foresee(const struct state *state, const struct raft_entry *ent
 		return;
 	for (size_t i = 0; i < count && i < STATE_FORESEE_MAX; i++, entry = weft__raft_entry_next(entry))
 		key_count += key_of_put(entry, rooms[key_count], &keys[key_count]);
+	for (size_t i = 0; i < key_count; i++)
+		weft__index_prefetch(&state->store.index, keys[i]);
 	weft__trie_prefetch(state->store.trie, keys, key_count);
 }

@@ -29,7 +29,7 @@ struct state_opts {
 
 /* An empty one. Gives. -WEFT_ENOMEM, -WEFT_EMFILE. */
 int weft__state_open(const struct state_opts *opts, struct state **out);
-/* Marks its view as retired. */
+/* Its view can still be read, and is stale. */
 void weft__state_close(struct state **state);
 
 /* For state/store.h. Borrowed until close. */

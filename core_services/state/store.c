@@ -88,6 +88,8 @@ static void account(struct store *store, const struct version *from, const struc
 		loser->count--;
 	if (winner)
 		winner->count++;
+	weft__index_fit(&store->index, &store->heap, store->usage.keys);
+	weft__index_follow(&store->index, &store->heap, from, to);
 }
 
 /* NULL: -WEFT_ENOMEM. */

@@ -7,6 +7,7 @@
 
 #include "state/store.h"
 #include "state/table.h"
+#include "view/index.h"
 #include "view/trie.h"
 
 /* All members must count alike: other numbers here need another COMMAND_VERSION. */
@@ -56,6 +57,7 @@ struct owner {
 struct store {
 	uint64_t revision, compacted;
 	struct trie trie;
+	struct index index;
 	struct history history;
 	struct store_usage usage;
 	uint64_t committed_bytes; /* used before the open transaction */

@@ -226,7 +226,6 @@ static bool release_in_background(const struct region *region)
 void weft__region_close(struct region *region)
 {
 	atomic_store_explicit(&region->head->valid_until_ns, 0, memory_order_relaxed);
-	atomic_store_explicit(&region->head->retired, 1, memory_order_relaxed);
 	if (region->usable_bytes <= QUICK_BYTES || !release_in_background(region))
 		release(region);
 }

@@ -23,7 +23,7 @@ void *weft__region_map(int fd, int protection);
 
 /* With a head. -WEFT_ENOMEM, -WEFT_EMFILE. */
 int weft__region_open(struct region *region, bool shared);
-/* Tells the readers that it is retired. Quick at any size. */
+/* Readers can go on, but nobody vouches for it any more. Quick at any size. */
 void weft__region_close(struct region *region);
 /* Makes at least so many bytes usable. -WEFT_ENOMEM. */
 int weft__region_grow(struct region *region, size_t len_bytes);

@@ -118,11 +118,6 @@ uint64_t weft__view_valid_until_ns(const struct view *view)
 	return atomic_load_explicit(&view->head->valid_until_ns, memory_order_acquire);
 }
 
-bool weft__view_is_retired(const struct view *view)
-{
-	return atomic_load_explicit(&view->head->retired, memory_order_relaxed);
-}
-
 void weft__view_begin(struct view *view, struct view_read *read)
 {
 	/* Pairs with count() in heap.c. */
@@ -133,7 +128,7 @@ void weft__view_begin(struct view *view, struct view_read *read)
 
 static uint64_t follow(const _Atomic uint64_t *slot)
 {
-	/* Pairs with set() in trie.c, and with the sweep in history.c. */
+	/* Pairs with set() in trie.c, replace() in index.c, and the sweep in history.c. */
 	return atomic_load_explicit(slot, memory_order_acquire);
 }
 
@@ -151,6 +146,26 @@ static inline const void *reach(struct view_read *read, uint64_t edge, size_t le
 	if (end > atomic_load_explicit(&view->file_bytes, memory_order_relaxed) && !has_grown_to(view, end))
 		return damaged(read);
 	return (const char *)view->head + edge_offset(edge);
+}
+
+/* A leaf that is likely to have the key, or 0. */
+static uint64_t consult_index(struct view_read *read, struct key key)
+{
+	/* Pairs with change_to() in index.c. */
+	uint32_t index = atomic_load_explicit(&read->view->head->index, memory_order_acquire), hash = key_hash(key);
+	uint64_t line = index / INDEX_ORDERS + bucket_of(hash, index % INDEX_ORDERS), found = 0;
+	const struct bucket *bucket = index ? reach(read, line * sizeof *bucket, sizeof *bucket) : NULL;
+
+	if (!bucket)
+		return 0;
+#pragma GCC unroll 8
+	for (unsigned int i = 0; i < BUCKET_ENTRIES; i++) {
+		uint64_t entry = follow(&bucket->entries[i]);
+
+		/* All of them, since nobody could predict where the loop ends. */
+		found = __builtin_expect_with_probability(entry_hash(entry) == hash, 1, 0.5) ? entry : found;
+	}
+	return entry_offset(found);
 }
 
 /* The only leaf that may have the key, or 0. */
@@ -189,10 +204,9 @@ static const struct version *go_back(struct view_read *read, uint64_t *edge, uin
 	return NULL;
 }
 
-bool weft__view_find(struct view_read *read, struct key key, struct view_item *out)
+static inline bool find_at(struct view_read *read, uint64_t edge, struct key key, struct view_item *out)
 {
 	size_t value_offset = version_value_offset(key.len_bytes);
-	uint64_t edge = descend(read, key);
 	struct view_item item;
 	const struct version *version = go_back(read, &edge, &item.revision);
 
@@ -208,6 +222,11 @@ bool weft__view_find(struct view_read *read, struct key key, struct view_item *o
 	item.value = (const char *)version + value_offset;
 	*out = item;
 	return true;
+}
+
+bool weft__view_find(struct view_read *read, struct key key, struct view_item *out)
+{
+	return find_at(read, consult_index(read, key), key, out) || find_at(read, descend(read, key), key, out);
 }
 
 int weft__view_end(const struct view_read *read)

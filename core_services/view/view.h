@@ -25,10 +25,8 @@ int weft__view_open(int fd, struct view **out);
 void weft__view_close(struct view **view);
 
 uint64_t weft__view_revision(const struct view *view);
-/* What the member has last said by weft__state_vouch; 0 before that, and once it is retired. */
+/* What the member has last said by weft__state_vouch; 0 before that, and once it has closed the store. */
 uint64_t weft__view_valid_until_ns(const struct view *view);
-/* It will never change again, and can still be read. The member may have another. */
-bool weft__view_is_retired(const struct view *view);
 
 struct view_read {
 	uint64_t revision;

@@ -5,6 +5,7 @@
 #include "commands.h"
 #include "fault.h"
 #include "fork.h"
+#include "state/state_private.h"
 #include "suite.h"
 #include "view/heap.h"
 #include "view/view.h"
@@ -124,14 +125,14 @@ static void a_writer_may_stop_at_any_instruction_of_a_transaction(void)
 	weft__view_close(&view);
 }
 
-static void *read_until_retired(void *view)
+static void *read_until_closed(void *view)
 {
 	uint64_t revision = 0;
 	int rc;
 
 	do
 		rc = read_next(view, &revision);
-	while (rc == -WEFT_EAGAIN || (!rc && !weft__view_is_retired(view)));
+	while (rc == -WEFT_EAGAIN || (!rc && weft__view_valid_until_ns(view)));
 	return rc ? NULL : view;
 }
 
@@ -142,7 +143,8 @@ static void a_reader_sees_whole_revisions_while_memory_is_reused(void)
 	pthread_t reader;
 	void *pleased;
 
-	CU_ASSERT_FATAL(!pthread_create(&reader, NULL, read_until_retired, view));
+	weft__state_vouch(s.state, 1);
+	CU_ASSERT_FATAL(!pthread_create(&reader, NULL, read_until_closed, view));
 	for (size_t i = 0; i < 8000; i++)
 		write_next(&s, 2 + i * 997 % 4000, i % 5 == 0);
 	subject_close(&s);
@@ -185,14 +187,74 @@ static void it_grows_under_its_readers_and_outlives_its_writer(void)
 		put(&s, "big", STORE_VALUE_MAX_BYTES);
 	put(&s, "small", sizeof value);
 	weft__state_vouch(s.state, 99);
-	CU_ASSERT(weft__view_valid_until_ns(view) == 99 && !weft__view_is_retired(view));
+	CU_ASSERT(weft__view_valid_until_ns(view) == 99);
 	subject_close(&s);
-	CU_ASSERT(!weft__view_valid_until_ns(view) && weft__view_is_retired(view));
+	CU_ASSERT(!weft__view_valid_until_ns(view));
 	CU_ASSERT(!weft__view_get(view, key_of("small"), value, sizeof value, &item, &revision) && value[1] == 7);
 	CU_ASSERT(weft__view_get(view, key_of("big"), value, sizeof value, &item, &revision) == -WEFT_ETRUNCATED);
 	CU_ASSERT(item.len_bytes == STORE_VALUE_MAX_BYTES && item.revision == 17 && revision == 18);
 	weft__view_close(&view);
 	CU_ASSERT(fault_keeps_only(kept));
+}
+
+static char *path_of(unsigned int number)
+{
+	static char path[16];
+
+	snprintf(path, sizeof path, "k%u", number);
+	return path;
+}
+
+/* 0: it is not found. */
+static size_t length_of(struct view *view, unsigned int number)
+{
+	struct view_item item = {0};
+	struct view_read read;
+
+	weft__view_begin(view, &read);
+	weft__view_find(&read, key_of(path_of(number)), &item);
+	CU_ASSERT(!weft__view_end(&read));
+	return item.len_bytes;
+}
+
+static void nine_keys_in_ten_are_found_without_the_trie(void)
+{
+	struct subject s = subject_open(true);
+	struct view *view = view_of(&s);
+	unsigned int keys = 3000, found = 0;
+	uint64_t root;
+
+	for (unsigned int i = 0; i < keys; i++)
+		put(&s, path_of(i), 2 + i % 50);
+	root = atomic_exchange_explicit(s.state->store.trie.root, 0, memory_order_relaxed);
+	for (unsigned int i = 0; i < keys; i++)
+		found += length_of(view, i) == 2 + i % 50;
+	CU_ASSERT(found >= keys / 10 * 9);
+	atomic_store_explicit(s.state->store.trie.root, root, memory_order_relaxed);
+	weft__view_close(&view);
+	subject_close(&s);
+}
+
+static void keys_that_crowd_one_bucket_are_found_as_they_change_and_go(void)
+{
+	unsigned int numbers[3 * BUCKET_ENTRIES], count = 0;
+	struct subject s = forgetful();
+	struct view *view = view_of(&s);
+
+	for (unsigned int i = 0; count < SUITE_COUNT(numbers); i++)
+		if (!bucket_of(key_hash(key_of(path_of(i))), 4))
+			numbers[count++] = i;
+	for (unsigned int round = 0; round < 6; round++) {
+		for (unsigned int i = 0; i < count; i++)
+			if ((i + round) % 3)
+				put(&s, path_of(numbers[i]), 2 + i + round);
+			else
+				WEFT_ASSERT(!submit(&s, CHANGE(DELETE(path_of(numbers[i])))));
+		for (unsigned int i = 0; i < count; i++)
+			CU_ASSERT(length_of(view, numbers[i]) == ((i + round) % 3 ? 2 + i + round : 0));
+	}
+	weft__view_close(&view);
+	subject_close(&s);
 }
 
 static void who_has_its_descriptor_cannot_harm_it(void)
@@ -235,6 +297,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_reader_sees_whole_revisions_while_memory_is_reused),
 		SUITE_CASE(a_read_keeps_its_revision_until_that_is_compacted_or_memory_is_reused),
 		SUITE_CASE(it_grows_under_its_readers_and_outlives_its_writer),
+		SUITE_CASE(nine_keys_in_ten_are_found_without_the_trie),
+		SUITE_CASE(keys_that_crowd_one_bucket_are_found_as_they_change_and_go),
 		SUITE_CASE(who_has_its_descriptor_cannot_harm_it),
 		SUITE_CASE(a_file_that_can_shrink_or_has_another_layout_is_refused),
 	};
