@@ -14,6 +14,7 @@ struct lookup {
 	struct key key;
 	void *buffer;
 	size_t size_bytes;
+	bool numbers_only; /* the buffer does not outlive the call */
 	struct view_item item;
 	uint64_t as_of;
 };
@@ -31,18 +32,29 @@ static int look(struct view_read *read, void *user)
 	return 0;
 }
 
-static int get(struct weft_control *control, struct lookup *lookup, enum weft_config_read how, const char *path,
-	       struct weft_config_entry *out)
+static bool needs_buffer(const uint8_t *encoded, size_t len_bytes)
+{
+	return len_bytes && *encoded != WEFT_VALUE_INTEGER && *encoded != WEFT_VALUE_FLOAT &&
+	       *encoded != WEFT_VALUE_BOOLEAN;
+}
+
+static inline int get(struct weft_control *control, struct lookup *lookup, enum weft_config_read how, const char *path,
+		      struct weft_config_entry *out)
 {
 	const struct view_item *item = &lookup->item;
-	struct weft_value value;
 	int rc = weft__client_read(control, how != WEFT_CONFIG_LOCAL, look, lookup);
 
 	if (rc < 0)
 		return rc;
-	if (weft_value_decode(lookup->buffer, item->len_bytes, &value) < 0)
+	if (lookup->numbers_only && needs_buffer(lookup->buffer, item->len_bytes))
+		return -WEFT_ETRUNCATED;
+	if (weft_value_decode(lookup->buffer, item->len_bytes, &out->value) < 0)
 		return weft_set_error(WEFT_EPROTO, "what the member has under \"%s\" is no value", path);
-	*out = (struct weft_config_entry){path, value, item->revision, item->created, item->owner, lookup->as_of};
+	out->path = path;
+	out->revision = item->revision;
+	out->created = item->created;
+	out->lease = item->owner;
+	out->as_of = lookup->as_of;
 	return 0;
 }
 
@@ -59,30 +71,25 @@ static int no_such_path(const char *ns, const char *path)
 	return weft_set_error(WEFT_ENOENT, "namespace \"%s\" has no \"%s\"", ns, path);
 }
 
-static bool needs_buffer(const struct weft_value *value)
-{
-	return value->type != WEFT_VALUE_INTEGER && value->type != WEFT_VALUE_FLOAT &&
-	       value->type != WEFT_VALUE_BOOLEAN;
-}
-
 int weft_config_get(struct weft_control *control, const char *ns, const char *path, enum weft_config_read how,
 		    void *buffer, size_t size_bytes, struct weft_config_entry *out)
 {
 	char room[KEY_MAX_BYTES], number[NUMBER_MAX_BYTES];
-	struct lookup lookup = {.buffer = buffer ? buffer : number, .size_bytes = buffer ? size_bytes : sizeof number};
-	struct weft_config_entry entry = {0};
+	struct lookup lookup; /* to clear it would take a tenth of the read */
 	int rc = check_local(how);
 
+	lookup.buffer = buffer ? buffer : number;
+	lookup.size_bytes = buffer ? size_bytes : sizeof number;
+	lookup.numbers_only = !buffer;
+	lookup.item.len_bytes = 0;
 	if (rc == 0)
 		rc = weft__config_key(ns, path, room, &lookup.key);
 	if (rc == 0)
-		rc = get(control, &lookup, how, path, &entry);
-	if (rc == -WEFT_ETRUNCATED || (rc == 0 && !buffer && needs_buffer(&entry.value)))
+		rc = get(control, &lookup, how, path, out);
+	if (rc == -WEFT_ETRUNCATED)
 		return weft_set_error(WEFT_ETRUNCATED,
 				      "\"%s\" needs a buffer of %zu bytes: give one, or use weft_config_fetch", path,
 				      lookup.item.len_bytes);
-	if (rc == 0)
-		*out = entry;
 	return rc == -WEFT_ENOENT ? no_such_path(ns, path) : rc;
 }
 

@@ -33,21 +33,29 @@ size_t weft_value_encode(const struct weft_value *value, void *out, size_t size_
 	return 1 + len + nul;
 }
 
-struct weft_value weft__value_read(const void *data, size_t len_bytes)
+/* In place: a copy of what was just written field by field has to wait until that is in the cache. */
+static void read_into(const uint8_t *from, size_t len_bytes, struct weft_value *out)
 {
-	const uint8_t *from = data;
-	struct weft_value value = {.type = from[0]};
+	enum weft_value_type type = from[0];
 	uint64_t word;
 
-	if (value.type == WEFT_VALUE_INTEGER || value.type == WEFT_VALUE_FLOAT) {
+	*out = (struct weft_value){.type = type};
+	if (type == WEFT_VALUE_INTEGER || type == WEFT_VALUE_FLOAT) {
 		memcpy(&word, from + 1, sizeof word);
-		value.integer = (int64_t)le64toh(word);
-	} else if (value.type == WEFT_VALUE_BOOLEAN) {
-		value.boolean = from[1];
+		out->integer = (int64_t)le64toh(word);
+	} else if (type == WEFT_VALUE_BOOLEAN) {
+		out->boolean = from[1];
 	} else {
-		value.bytes = from + 1;
-		value.len_bytes = len_bytes - 1 - (value.type == WEFT_VALUE_STRING);
+		out->bytes = from + 1;
+		out->len_bytes = len_bytes - 1 - (type == WEFT_VALUE_STRING);
 	}
+}
+
+struct weft_value weft__value_read(const void *data, size_t len_bytes)
+{
+	struct weft_value value;
+
+	read_into(data, len_bytes, &value);
 	return value;
 }
 
@@ -174,6 +182,6 @@ int weft_value_decode(const void *data, size_t len_bytes, struct weft_value *out
 {
 	if (weft__value_check(data, len_bytes))
 		return -WEFT_EINVAL;
-	*out = weft__value_read(data, len_bytes);
+	read_into(data, len_bytes, out);
 	return 0;
 }
