@@ -22,14 +22,18 @@ static bool part_fits(size_t len_bytes)
 	return len_bytes && len_bytes <= NAME_PART_MAX;
 }
 
-static void fill(struct name *name, bool has_namespace, const char *text)
+static void fill(struct name *name, bool has_namespace, struct key text)
 {
 	size_t at = has_namespace ? 2 : 2 + strlen(DEFAULT_NAMESPACE);
 
 	memcpy(name->roster, "rn" DEFAULT_NAMESPACE, sizeof "rn" DEFAULT_NAMESPACE);
 	memcpy(name->record, "ri" DEFAULT_NAMESPACE, sizeof "ri" DEFAULT_NAMESPACE);
-	name->len_bytes = (size_t)(stpcpy(name->roster + at, text) - name_text(name));
-	*stpcpy(name->record + at, text) = ' ';
+	key_copy(name->roster + at, text);
+	key_copy(name->record + at, text);
+	at += text.len_bytes;
+	name->roster[at] = '\0';
+	name->record[at] = ' ';
+	name->len_bytes = at - 2;
 }
 
 int weft__name_parse(struct name *name, const char *text)
@@ -45,7 +49,7 @@ int weft__name_parse(struct name *name, const char *text)
 			       text, NAME_PART_MAX);
 		return -WEFT_EINVAL;
 	}
-	fill(name, has_namespace, text);
+	fill(name, has_namespace, (struct key){text, (size_t)(last - text) + second});
 	return 0;
 }
 
@@ -60,7 +64,7 @@ int weft__name_parse_scope(struct name *name, const char *text, struct key *pref
 	}
 	first = span(text);
 	if (part_fits(first) && strcmp(text + first, "/") == 0) {
-		fill(name, true, text);
+		fill(name, true, (struct key){text, first + 1});
 		*prefix = (struct key){name->record, 2 + name->len_bytes};
 		return 0;
 	}

@@ -50,6 +50,7 @@ bool weft__record_decode(const void *data, size_t len_bytes, struct weft_instanc
 		return false;
 	memcpy(out, data, NUMBERS_BYTES);
 	out->unique = bytes[offsetof(struct record_head, unique)];
+#pragma GCC unroll 16
 	for (unsigned int i = 0; i < RECORD_TEXTS; i++) {
 		size_t text_bytes = bytes[offsetof(struct record_head, text_bytes) + i];
 		char *text = (char *)out + texts[i].offset;
