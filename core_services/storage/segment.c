@@ -6,9 +6,11 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/param.h>
+#include <sys/vfs.h>
 
 #define ZEROS_BYTES ((size_t)512 << 10) /* at a time: a commit may have to queue behind them */
 
@@ -25,6 +27,14 @@ static int write_zeros(const struct segment *segment)
 	return rc;
 }
 
+/* Others, such as FUSE, may take a write that must not wait, and wait all the same. */
+static bool honours_nowait(int fd)
+{
+	struct statfs system;
+
+	return fstatfs(fd, &system) == 0 && (system.f_type == EXT4_SUPER_MAGIC || system.f_type == XFS_SUPER_MAGIC);
+}
+
 static int make(struct job *job)
 {
 	struct segment *segment = WEFT_CONTAINER_OF(job, struct segment, job);
@@ -33,7 +43,8 @@ static int make(struct job *job)
 
 	if (rc < 0)
 		return rc;
-	fcntl(file->fd, F_SETFL, O_DIRECT); /* quicker where it can be had; nothing rests on it */
+	/* Quicker where it can be had; nothing rests on it. */
+	segment->asynchronous = fcntl(file->fd, F_SETFL, O_DIRECT) == 0 && segment->zeroed && honours_nowait(file->fd);
 	if (fallocate(file->fd, 0, 0, (off_t)segment->size_bytes) < 0 && errno != EOPNOTSUPP)
 		rc = weft__file_failed(file, "allocated", errno);
 	if (rc == 0 && segment->zeroed)

@@ -16,7 +16,8 @@ struct segment {
 	uint64_t used_bytes; /* by durable records */
 	uint64_t free_bytes; /* of the file system, when it had been made */
 	bool zeroed;
-	bool settled; /* it is there, durably, or rc and the job say why not */
+	bool asynchronous; /* a write over its zeros can be begun without waiting for the disk */
+	bool settled;      /* it is there, durably, or rc and the job say why not */
 	int rc;
 };
 

@@ -117,6 +117,14 @@ static bool can_write(const struct wal *wal)
 	return !wal->writer.busy && weft__batches_first(&wal->batches) && (wal->current || wal->spare);
 }
 
+/* See decision 0055. */
+static bool begins_without_waiting(const struct wal *wal, size_t size_bytes)
+{
+	const struct segment *segment = wal->current;
+
+	return segment->asynchronous && segment->used_bytes + size_bytes <= segment->size_bytes && !wal->pace.slow;
+}
+
 static void write_record(struct wal *wal, uint64_t now_ns)
 {
 	struct batch *batch = weft__batches_first(&wal->batches);
@@ -131,7 +139,8 @@ static void write_record(struct wal *wal, uint64_t now_ns)
 	if (!batch->closed)
 		weft__batches_close_first(&wal->batches, oldest_needed(wal, batch));
 	wal->started_ns = now_ns;
-	weft__writer_start(&wal->writer, &wal->current->file, batch->record, size_bytes, wal->current->used_bytes);
+	weft__writer_start(&wal->writer, &wal->current->file, batch->record, size_bytes, wal->current->used_bytes,
+			   begins_without_waiting(wal, size_bytes));
 }
 
 /* A log at rest is sealed; and seals are what a slow disk is probed with. */

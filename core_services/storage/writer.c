@@ -50,15 +50,14 @@ static void written(struct job *job, int rc)
 	WEFT_CONTAINER_OF(job, struct writer, job)->finished = true;
 }
 
-static void submit(struct writer *writer)
+static void submit(struct writer *writer, bool at_once)
 {
 	if (writer->has_ring) {
 		struct io_uring_sqe *request = io_uring_get_sqe(&writer->ring);
 		int rc;
 
 		io_uring_prep_writev2(request, writer->file->fd, &writer->bytes, 1, writer->offset_bytes, RWF_DSYNC);
-		/* Tried at once, it would hold up the caller on a file system that ignores IOCB_NOWAIT. */
-		io_uring_sqe_set_flags(request, IOSQE_ASYNC);
+		io_uring_sqe_set_flags(request, at_once ? 0 : IOSQE_ASYNC);
 		rc = io_uring_submit(&writer->ring);
 		if (rc == 1)
 			return;
@@ -68,13 +67,13 @@ static void submit(struct writer *writer)
 }
 
 void weft__writer_start(struct writer *writer, const struct file *file, void *data, size_t len_bytes,
-			uint64_t offset_bytes)
+			uint64_t offset_bytes, bool at_once)
 {
 	writer->file = file;
 	writer->bytes = (struct iovec){data, len_bytes};
 	writer->offset_bytes = offset_bytes;
 	writer->busy = true;
-	submit(writer);
+	submit(writer, at_once);
 }
 
 bool weft__writer_reap(struct writer *writer, int *rc)

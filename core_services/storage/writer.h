@@ -25,9 +25,9 @@ struct writer {
 void weft__writer_open(struct writer *writer, struct jobs *jobs);
 /* When it is not busy. Harmless on zeros. */
 void weft__writer_close(struct writer *writer);
-/* Keeps file and data while it is busy. */
+/* Keeps file and data while it is busy. at_once: the caller's own thread begins it, which saves waking another. */
 void weft__writer_start(struct writer *writer, const struct file *file, void *data, size_t len_bytes,
-			uint64_t offset_bytes);
+			uint64_t offset_bytes, bool at_once);
 /* Whether the write has just ended: then *rc is 0 if all of it is durable. */
 bool weft__writer_reap(struct writer *writer, int *rc);
 
