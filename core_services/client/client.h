@@ -50,7 +50,7 @@ struct client_wait {
 	char sentence[512];
 };
 
-/* -WEFT_EINVAL inside one of the connection's callbacks, -WEFT_EFORK. */
+/* -WEFT_EINVAL inside a callback of the worker, and errors of weft__control_check. */
 int weft__client_wait_begin(struct weft_control *control, struct client_wait *wait);
 /* For the callback; `wait` is a struct client_wait. */
 void weft__client_wait_end(int status, void *wait);
@@ -108,7 +108,7 @@ struct client_observer {
 };
 
 void weft__client_observe(struct weft_control *control, struct client_observer *observer);
-/* Whether something may be begun. -WEFT_ECLOSED, -WEFT_EUNREACHABLE, -WEFT_EFORK. */
+/* Whether something may be begun. -WEFT_EINVAL (not by this thread), -WEFT_ECLOSED, -WEFT_EUNREACHABLE, -WEFT_EFORK. */
 int weft__control_check(const struct weft_control *control);
 /* 0: there is none now. */
 uint64_t weft__client_session(const struct weft_control *control);

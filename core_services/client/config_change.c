@@ -116,7 +116,10 @@ int weft_config_commit_async(struct weft_control *control, const struct weft_con
 			     weft_config_done_fn *done, void *user)
 {
 	Pb__Transaction message;
+	int rc = weft__control_check(control);
 
+	if (rc < 0)
+		return rc;
 	if (txn->compare_count > TXN_ITEMS_MAX || txn->op_count > TXN_ITEMS_MAX ||
 	    !build(&control->building, txn, &message))
 		return weft_set_error(

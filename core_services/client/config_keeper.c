@@ -84,8 +84,12 @@ static void on_close(struct client_observer *observer)
 int weft_config_lease_keep(struct weft_control *control, uint64_t lease, weft_control_done_fn *on_status, void *user,
 			   struct weft_config_keeper **out)
 {
-	struct weft_config_keeper *keeper = malloc(sizeof *keeper);
+	struct weft_config_keeper *keeper;
+	int rc = weft__control_check(control);
 
+	if (rc < 0)
+		return rc;
+	keeper = malloc(sizeof *keeper);
 	if (!keeper)
 		return weft_set_error(WEFT_ENOMEM, "no memory to keep a lease");
 	*keeper = (struct weft_config_keeper){

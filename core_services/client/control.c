@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
+#include <weft/assert.h>
 #include <weft/random.h>
 
 #define SCRATCH_BYTES (6u << 20)
@@ -126,6 +127,8 @@ static int await_member(struct weft_control *control, bool patient, uint64_t dea
 {
 	const struct search *search = &control->search;
 
+	if (weft_worker_in_callback(control->worker))
+		return weft_set_error(WEFT_EINVAL, "inside a callback of its worker, use weft_control_open_async");
 	while (!control->connected) {
 		if (search->refusal && !search->unanswered && !search->best.rank && !control->line &&
 		    !(patient && search->refusal == -WEFT_ECONNREFUSED))
@@ -160,10 +163,11 @@ void weft_control_close(struct weft_control **control_ptr)
 	struct weft_control *control = *control_ptr;
 	struct weft_list *link;
 
-	if (!control || weft_worker_forked(control->worker)) {
+	if (!control || weft_worker_forked(control->worker) || control->closing) {
 		*control_ptr = NULL;
 		return;
 	}
+	WEFT_ASSERT(!control->in_turn); /* which would go on in freed memory */
 	control->closing = true;
 	weft__calls_close(control);
 	weft__registrations_close(control);

@@ -8,6 +8,10 @@ int weft__control_check(const struct weft_control *control)
 {
 	if (weft_worker_forked(control->worker))
 		return weft_set_error(WEFT_EFORK, "the connection to the control plane is the parent's: open another");
+	if (!weft_worker_is_owner(control->worker))
+		return weft_set_error(WEFT_EINVAL,
+				      "another thread turns the connection's worker, and this one may only read: "
+				      "post to that worker, or open a connection here");
 	if (control->closing)
 		return weft__control_explain(control, -WEFT_ECLOSED);
 	return control->stranded ? weft__control_explain(control, -WEFT_EUNREACHABLE) : 0;

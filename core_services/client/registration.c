@@ -123,12 +123,13 @@ static void begin_call(struct registration *registration, struct registration_ca
 int weft__registration_call(struct weft_control *control, const struct name *name, uint64_t deadline_ns,
 			    weft_registry_done_fn *done, void *user, struct registration **out)
 {
-	struct registration *registration = weft__registration_find(control, name);
+	struct registration *registration;
 	struct registration_call *call;
 	int rc = weft__control_check(control);
 
 	if (rc < 0)
 		return rc;
+	registration = weft__registration_find(control, name);
 	if (!registration && control->registration_count >= WEFT_REGISTRATIONS_MAX)
 		return weft_set_error(WEFT_ENOSPC, "a connection has at most %u names: open another for %s",
 				      WEFT_REGISTRATIONS_MAX, name_text(name));

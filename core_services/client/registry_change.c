@@ -114,6 +114,8 @@ int weft_registry_register_async(struct weft_control *control, const char *name,
 	if (!opts)
 		opts = &defaults;
 	if (rc == 0)
+		rc = weft__control_check(control);
+	if (rc == 0)
 		rc = read_wish(weft_control_node(control), opts, &wish);
 	if (rc < 0)
 		return rc;

@@ -13,14 +13,14 @@
 
 int weft__client_wait_begin(struct weft_control *control, struct client_wait *wait)
 {
+	int rc = weft__control_check(control);
+
 	wait->over = false;
-	if (control->in_turn || !weft_worker_is_owner(control->worker))
-		return weft_worker_forked(control->worker)
-			       ? weft__control_check(control)
-			       : weft_set_error(
-					 WEFT_EINVAL,
-					 "only the thread that turns a connection's worker can wait for a call, and not inside a callback");
-	return weft__control_check(control);
+	/* A turn inside a handler would take the message away under it, and hand out later ones first. */
+	if (rc == 0 && weft_worker_in_callback(control->worker))
+		return weft_set_error(WEFT_EINVAL,
+				      "no call can wait inside a callback of its worker: use one named _async");
+	return rc;
 }
 
 void weft__client_wait_end(int status, void *user)

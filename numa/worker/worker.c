@@ -137,7 +137,9 @@ static __attribute__((noinline)) unsigned int tick(struct weft_worker *worker)
 		done = weft__fds_poll(worker);
 	}
 	weft__wheel_advance(&worker->wheel, worker->now_ns);
+	worker->bursts++;
 	fired = weft__wheel_fire(&worker->wheel, WEFT__TIMER_BURST);
+	worker->bursts--;
 	if (fired > 0) {
 		weft__count(&worker->counters.timers_fired, fired);
 		if (!weft_list_empty(&worker->wheel.due))
@@ -166,9 +168,19 @@ static unsigned int poll_all(struct weft_worker *worker)
  * after each burst, not after many. */
 static __attribute__((noinline)) unsigned int drain(struct weft_worker *worker)
 {
+	unsigned int done;
+
 	if (worker->idle.strategy == WEFT_IDLE_BLOCK)
 		worker->countdown = 0;
-	return weft__mailbox_drain(worker);
+	worker->bursts++;
+	done = weft__mailbox_drain(worker);
+	worker->bursts--;
+	return done;
+}
+
+bool weft_worker_in_callback(const struct weft_worker *worker)
+{
+	return worker->walks != NULL || worker->fetching || worker->bursts > 0;
 }
 
 unsigned int weft_worker_poll(struct weft_worker *worker)

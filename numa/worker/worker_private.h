@@ -62,6 +62,7 @@ struct weft_worker {
 	struct weft__walk *walks;
 	unsigned int countdown; /* turns until the next tick; 0: at the next turn */
 	bool claimed;
+	uint16_t bursts; /* of timers or of the mailbox, under way inside each other */
 	uint64_t now_ns;
 
 	/* Ticks. */

@@ -16,6 +16,7 @@
  *   -WEFT_EEXPIRED    the session has ended. A change may have been made before that
  *   -WEFT_ECLOSED     the connection was closed. A change may still be made
  *   -WEFT_EAGAIN      WEFT_CONTROL_CALLS_MAX calls, or 16 MiB of them, are under way; nothing was done
+ *   -WEFT_EINVAL      the thread is not the owner, or the call would wait inside a callback of the worker; nothing was done
  *   -WEFT_EUNREACHABLE (see WEFT_CONTROL_OTHER_CLUSTER), -WEFT_ENOMEM, -WEFT_EFORK
  *
  * When its member ends or stands still, it goes to another of the same cluster on the machine, or waits for one, and repeats
@@ -77,7 +78,8 @@ WEFT_API int weft_control_open(const struct weft_control_opts *opts, uint64_t de
 WEFT_API int weft_control_open_async(const struct weft_control_opts *opts, struct weft_control **out);
 /*
  * Ends it and its session. Callbacks of calls under way come before it returns; its watches and leases are gone. No thread may
- * read through it any more. Sets *control to NULL. Not inside a callback. Thread: owner.
+ * read through it any more. Sets *control to NULL. Not inside a callback, except for
+ * the application's own timers, descriptors and messages on a node that it has given. Thread: owner.
  */
 WEFT_API void weft_control_close(struct weft_control **control);
 

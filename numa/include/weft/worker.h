@@ -86,6 +86,8 @@ WEFT_API const char *weft_worker_name(const struct weft_worker *worker);
 WEFT_API void *weft_worker_user(const struct weft_worker *worker);
 /* Whether the caller is the owner (or nobody is yet). Thread: any. */
 WEFT_API bool weft_worker_is_owner(const struct weft_worker *worker);
+/* Whether the caller was called by the worker: from a poller, a timer, a descriptor or a message. Thread: owner. */
+WEFT_API bool weft_worker_in_callback(const struct weft_worker *worker);
 /* Whether the worker was opened before this process was forked: it is the parent's. Async-signal-safe. Thread: any. */
 WEFT_API bool weft_worker_forked(const struct weft_worker *worker);
 /*

@@ -371,7 +371,7 @@ void call_workers()
 	REQUIRE(weft_worker_open(&opts, &worker) == 0);
 	weft_worker_take(worker);
 	weft_worker_assert_owner(worker, "worker");
-	REQUIRE(weft_worker_is_owner(worker) && !weft_worker_forked(worker));
+	REQUIRE(weft_worker_is_owner(worker) && !weft_worker_forked(worker) && !weft_worker_in_callback(worker));
 	REQUIRE(std::strcmp(weft_worker_name(worker), "every") == 0 && weft_worker_user(worker) == &opts);
 	REQUIRE(weft_worker_clock(worker) == weft_clock_real() && weft_worker_fd(worker) >= 0);
 	call_registrations(worker);

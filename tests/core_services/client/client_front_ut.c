@@ -38,6 +38,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(names_and_waits_end_when_only_another_cluster_is_left),
 		SUITE_CASE(a_member_that_welcomes_but_cannot_be_reached_is_passed_over),
 		SUITE_CASE(a_member_of_another_version_is_refused),
+		SUITE_CASE(no_call_waits_inside_any_callback_of_its_worker),
+		SUITE_CASE(a_thread_that_is_not_the_owner_can_only_read),
+		SUITE_CASE(a_connection_that_is_closed_while_it_closes_is_freed_once),
 	};
 	int status;
 

@@ -53,6 +53,10 @@ void a_process_can_use_no_session_but_its_own(void);
 void another_user_may_write_but_not_set_the_limits(void);
 void who_floods_or_breaks_the_protocol_hurts_only_itself(void);
 void a_door_that_is_silent_or_a_strangers_holds_up_nobody(void);
+/* misuse.c */
+void no_call_waits_inside_any_callback_of_its_worker(void);
+void a_thread_that_is_not_the_owner_can_only_read(void);
+void a_connection_that_is_closed_while_it_closes_is_freed_once(void);
 /* registrations.c */
 void names_and_waits_end_when_only_another_cluster_is_left(void);
 void the_last_callbacks_of_a_connection_may_close_what_it_has(void);
