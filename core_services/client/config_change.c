@@ -112,6 +112,18 @@ static bool build(struct scratch *scratch, const struct weft_config_txn *txn, Pb
 	return true;
 }
 
+/* What the state cannot see: on the wire no path is the empty one, and there is no place for other flags. */
+static int check(const struct weft_config_txn *txn)
+{
+	if (txn->flags & ~(unsigned int)(WEFT_CONFIG_FORCE | WEFT_CONFIG_DRY_RUN))
+		return weft_set_error(WEFT_EINVAL, "flags %#x of a transaction: not all are known", txn->flags);
+	for (size_t i = 0; i < txn->op_count; i++)
+		if (txn->ops[i].action == WEFT_CONFIG_DELETE_PREFIX && !txn->ops[i].path)
+			return weft_set_error(WEFT_EINVAL, "operation %zu names no prefix; \"\" deletes all paths",
+					      i + 1);
+	return 0;
+}
+
 int weft_config_commit_async(struct weft_control *control, const struct weft_config_txn *txn, uint64_t deadline_ns,
 			     weft_config_done_fn *done, void *user)
 {
@@ -126,7 +138,8 @@ int weft_config_commit_async(struct weft_control *control, const struct weft_con
 			WEFT_EMSGSIZE,
 			"a transaction has less than 2 MiB, and at most %u compares and as many operations: make several",
 			TXN_ITEMS_MAX);
-	return start(control, COMMAND(TRANSACTION, transaction, &message), deadline_ns, done, user);
+	rc = check(txn);
+	return rc < 0 ? rc : start(control, COMMAND(TRANSACTION, transaction, &message), deadline_ns, done, user);
 }
 
 int weft_config_commit(struct weft_control *control, const struct weft_config_txn *txn, uint64_t deadline_ns,

@@ -41,6 +41,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(no_call_waits_inside_any_callback_of_its_worker),
 		SUITE_CASE(a_thread_that_is_not_the_owner_can_only_read),
 		SUITE_CASE(a_connection_that_is_closed_while_it_closes_is_freed_once),
+		SUITE_CASE(a_forgotten_prefix_or_an_unknown_flag_deletes_nothing),
 	};
 	int status;
 

@@ -105,3 +105,18 @@ void a_connection_that_is_closed_while_it_closes_is_freed_once(void)
 	OK(weft_control_sync_async(rig.control, WEFT_NEVER, close_again, &rig.control));
 	rig_end();
 }
+
+void a_forgotten_prefix_or_an_unknown_flag_deletes_nothing(void)
+{
+	struct weft_config_op op = {.action = WEFT_CONFIG_DELETE_PREFIX};
+	struct weft_config_txn txn = {"n", .ops = &op, .op_count = 1};
+
+	rig_begin();
+	set_number(rig.control, "a", 1);
+	IS(weft_config_commit(rig.control, &txn, SOON, NULL), -WEFT_EINVAL);
+	op.path = "";
+	txn.flags = 1u << 31;
+	IS(weft_config_commit(rig.control, &txn, SOON, NULL), -WEFT_EINVAL);
+	IS(number_at(rig.control, "a", WEFT_CONFIG_STALE), 1);
+	rig_end();
+}

@@ -54,6 +54,7 @@ void another_user_may_write_but_not_set_the_limits(void);
 void who_floods_or_breaks_the_protocol_hurts_only_itself(void);
 void a_door_that_is_silent_or_a_strangers_holds_up_nobody(void);
 /* misuse.c */
+void a_forgotten_prefix_or_an_unknown_flag_deletes_nothing(void);
 void no_call_waits_inside_any_callback_of_its_worker(void);
 void a_thread_that_is_not_the_owner_can_only_read(void);
 void a_connection_that_is_closed_while_it_closes_is_freed_once(void);
