@@ -103,7 +103,8 @@ void weft__client_watch_fail(const struct client_watcher *watcher, int status);
 
 /* The caller's storage. It leaves by weft_list_remove, at any time. */
 struct client_observer {
-	void (*on_close)(struct client_observer *observer); /* after all calls have ended; it has left already */
+	void (*on_close)(struct client_observer *observer);    /* after all calls have ended; it has left already */
+	void (*on_stranded)(struct client_observer *observer); /* may be NULL; must not call the application */
 	struct weft_list link;
 };
 

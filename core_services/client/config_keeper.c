@@ -26,6 +26,12 @@ static void tell(struct weft_config_keeper *keeper, int status)
 		keeper->on_status(status, keeper->user);
 }
 
+static void give_up(struct weft_config_keeper *keeper, int status)
+{
+	weft_timer_cancel(keeper->worker, &keeper->doubt);
+	tell(keeper, status);
+}
+
 static void on_doubt(struct weft_timer *timer, void *user)
 {
 	struct weft_config_keeper *keeper = user;
@@ -43,8 +49,7 @@ static void on_renewed(int status, const Pb__Result *result, const struct client
 	bool was_held = weft_timer_is_set(&keeper->doubt);
 
 	if (status == -WEFT_EEXPIRED && result && !result->no_session) {
-		weft_timer_cancel(keeper->worker, &keeper->doubt);
-		tell(keeper, status);
+		give_up(keeper, status);
 		return;
 	}
 	if (status < 0 || !result) {
@@ -70,8 +75,19 @@ static void renew(struct weft_timer *timer, void *user)
 	keeper->asked_ns = weft_worker_renew_now(keeper->worker);
 	rc = weft__client_command(keeper->control, &command, WEFT_NEVER,
 				  (struct client_then){on_renewed, NULL, keeper});
-	if (rc < 0 && rc != -WEFT_EUNREACHABLE)
+	if (rc == -WEFT_EUNREACHABLE)
+		give_up(keeper, rc);
+	else if (rc < 0)
 		weft_timer_set(keeper->worker, timer, keeper->asked_ns + RETRY_NS);
+}
+
+/* In the new cluster another may have at once what the lease has guarded. */
+static void on_stranded(struct client_observer *observer)
+{
+	struct weft_config_keeper *keeper = WEFT_CONTAINER_OF(observer, struct weft_config_keeper, observer);
+
+	if (weft_timer_is_set(&keeper->renewal))
+		weft_timer_set(keeper->worker, &keeper->renewal, 0);
 }
 
 static void on_close(struct client_observer *observer)
@@ -95,7 +111,7 @@ int weft_config_lease_keep(struct weft_control *control, uint64_t lease, weft_co
 	*keeper = (struct weft_config_keeper){
 		.control = control,
 		.worker = weft_control_worker(control),
-		.observer.on_close = on_close,
+		.observer = {.on_close = on_close, .on_stranded = on_stranded},
 		.lease = lease,
 		.on_status = on_status,
 		.user = user,

@@ -127,6 +127,12 @@ static void strand(struct weft_control *control)
 	control->stranded = true;
 	weft__calls_fail_all(control, -WEFT_EUNREACHABLE);
 	weft__watches_fail_all(control, -WEFT_EUNREACHABLE);
+	WEFT_LIST_FOR_EACH(at, &control->observers) {
+		struct client_observer *observer = WEFT_CONTAINER_OF(at, struct client_observer, link);
+
+		if (observer->on_stranded)
+			observer->on_stranded(observer);
+	}
 	weft__control_tell(control, WEFT_CONTROL_OTHER_CLUSTER);
 }
 

@@ -234,8 +234,9 @@ struct weft_config_keeper;
 
 /*
  * Renews a lease now, and after each third of its time. on_status, which may be NULL, hears when its standing changes: 0, it is
- * held; -WEFT_ETIMEDOUT, no renewal got through in time, so it may have ended; -WEFT_EEXPIRED, it has. Until the first 0 do not
- * take it for held: if no renewal ever gets through, nothing is said. Gives. Thread: owner.
+ * held; -WEFT_ETIMEDOUT, no renewal got through in time, so it may have ended; -WEFT_EEXPIRED, it has; -WEFT_EUNREACHABLE, its
+ * cluster has. Until the first 0 do not take it for held: if no renewal ever gets through, nothing is said.
+ * Gives. Thread: owner.
  */
 WEFT_API int weft_config_lease_keep(struct weft_control *control, uint64_t lease, weft_control_done_fn *on_status,
 				    void *user, struct weft_config_keeper **out);

@@ -279,3 +279,20 @@ void what_finds_no_memory_leaves_nothing(void)
 	set_number(rig.control, "a", 1);
 	rig_end();
 }
+
+void a_keeper_says_at_once_that_its_cluster_is_gone(void)
+{
+	struct weft_config_keeper *keeper;
+	uint64_t lease;
+	int status = 1;
+
+	rig_begin();
+	OK(weft_config_lease_grant(rig.control, 100 * PATIENCE_NS, SOON, &lease));
+	OK(weft_config_lease_keep(rig.control, lease, note_status, &status, &keeper));
+	UNTIL(status == 0);
+	rig.member.group++;
+	weft__front_changed(rig.member.front);
+	UNTIL(status == -WEFT_EUNREACHABLE);
+	IS(weft_config_lease_keep(rig.control, lease, note_status, &status, &keeper), -WEFT_EUNREACHABLE);
+	rig_end();
+}
