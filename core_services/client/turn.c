@@ -179,7 +179,7 @@ static unsigned int turn(void *user)
 		control->tick_due = false;
 		weft__views_advance(&control->views, 0);
 		weft__calls_tick(control, weft_worker_now(control->worker));
-		if (control->session.phase == SESSION_PUT_OFF)
+		if (control->session.phase == SESSION_PUT_OFF && weft__views_are_fresh(&control->views))
 			control->session.phase = SESSION_DETACHED;
 	}
 	weft__watches_send(control);

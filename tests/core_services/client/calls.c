@@ -296,3 +296,18 @@ void a_keeper_says_at_once_that_its_cluster_is_gone(void)
 	IS(weft_config_lease_keep(rig.control, lease, note_status, &status, &keeper), -WEFT_EUNREACHABLE);
 	rig_end();
 }
+
+void a_member_without_a_leader_is_asked_for_a_session_once(void)
+{
+	rig_begin();
+	set_number(rig.control, "a", 1);
+	set_current(false);
+	rig_restart();
+	UNTIL(rig.member.refused);
+	for (int ticks = 0; ticks < 3; ticks++)
+		IS(weft_control_sync(rig.control, 0), -WEFT_ETIMEDOUT);
+	IS(rig.member.refused, 1);
+	set_current(true);
+	UNTIL(rig.control->session.phase == SESSION_ATTACHED);
+	rig_end();
+}

@@ -43,6 +43,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_connection_that_is_closed_while_it_closes_is_freed_once),
 		SUITE_CASE(a_forgotten_prefix_or_an_unknown_flag_deletes_nothing),
 		SUITE_CASE(a_keeper_says_at_once_that_its_cluster_is_gone),
+		SUITE_CASE(a_member_without_a_leader_is_asked_for_a_session_once),
 	};
 	int status;
 

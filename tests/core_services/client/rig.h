@@ -32,6 +32,7 @@ struct weft_control *rig_connect(void);
 void rig_restart(void);
 
 /* calls.c */
+void a_member_without_a_leader_is_asked_for_a_session_once(void);
 void a_keeper_says_at_once_that_its_cluster_is_gone(void);
 void each_change_is_made_once_whatever_is_lost_or_repeated(void);
 void overload_is_an_error_only_where_nothing_was_done(void);
