@@ -17,6 +17,7 @@ struct reader {
 	yaml_parser_t parser;
 	yaml_event_t event; /* the current one */
 	const char *text;
+	size_t len_bytes, fed_bytes;
 	struct flaw *flaw;
 };
 

@@ -1,11 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Values from the events of libyaml's parser. Aliases are refused, so a value is never more than a few times its text.
+ * Values from the events of libyaml's parser. Aliases are refused, and so is %TAG: time and memory are in proportion to
+ * the text.
  */
 #include "value/document.h"
 #include "value/encoding.h"
 #include "value/items.h"
 #include "value/scalar.h"
+
+#define STANDARD_HANDLES 2 /* ! and !! */
+
+static bool has_tag_directives(const yaml_parser_t *parser)
+{
+	return parser->tag_directives.top - parser->tag_directives.start > STANDARD_HANDLES;
+}
+
+/* libyaml compares each %TAG with all before it, and gives no event until the last. Only here can it be stopped. */
+static int feed(void *user, unsigned char *buffer, size_t size_bytes, size_t *len_bytes)
+{
+	struct reader *reader = user;
+	size_t left_bytes = reader->len_bytes - reader->fed_bytes;
+
+	*len_bytes = left_bytes < size_bytes ? left_bytes : size_bytes;
+	memcpy(buffer, reader->text + reader->fed_bytes, *len_bytes);
+	reader->fed_bytes += *len_bytes;
+	return !has_tag_directives(&reader->parser);
+}
 
 static bool syntax_error(struct reader *reader)
 {
@@ -32,9 +52,13 @@ static char *scalar_text(const struct reader *reader)
 bool weft__reader_next(struct reader *reader)
 {
 	yaml_event_t *event = &reader->event;
+	bool parsed;
 
 	yaml_event_delete(event);
-	if (!yaml_parser_parse(&reader->parser, event))
+	parsed = yaml_parser_parse(&reader->parser, event);
+	if (has_tag_directives(&reader->parser))
+		return weft__flaw(reader->flaw, "%%TAG is not supported: leave it out");
+	if (!parsed)
 		return syntax_error(reader);
 	if (event->type == YAML_ALIAS_EVENT)
 		return weft__flaw(reader->flaw,
@@ -203,14 +227,14 @@ static bool read_stream(struct reader *reader, reader_fn *read_root, void *user)
 
 bool weft__document_read(const char *text, size_t len_bytes, reader_fn *read_root, void *user, struct flaw *flaw)
 {
-	struct reader reader = {.text = len_bytes ? text : "", .flaw = flaw};
+	struct reader reader = {.text = len_bytes ? text : "", .len_bytes = len_bytes, .flaw = flaw};
 	bool ok;
 
 	if (len_bytes > WEFT_VALUE_BYTES_MAX)
 		return weft__flaw_unless_ok(flaw, weft_set_error(WEFT_EMSGSIZE, "the document is longer than 1 GiB"));
 	if (!yaml_parser_initialize(&reader.parser))
 		return weft__flaw_no_memory(flaw);
-	yaml_parser_set_input_string(&reader.parser, (const unsigned char *)reader.text, len_bytes);
+	yaml_parser_set_input(&reader.parser, feed, &reader);
 	ok = read_stream(&reader, read_root, user);
 	if (!ok && !flaw->line)
 		flaw->line = reader_line(&reader);

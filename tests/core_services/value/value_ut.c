@@ -9,6 +9,7 @@
 
 #include <float.h>
 #include <math.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #define BYTES(literal) literal, sizeof(literal) - 1
@@ -228,6 +229,7 @@ static void wrong_yaml_is_told_with_file_line_and_key(void)
 		{"a: !!int x", "'x' is no integer"},
 		{"a: !!str [1]", "a list cannot have the tag"},
 		{"a: !secret x", "unknown tag '!secret'"},
+		{"%TAG !a! b\n---\na: 1", "f:1: %TAG is not supported"},
 		{"[a]: 1", "f:1: a key must be a text"},
 		{"a: 1\n---\nb: 2", "f:2: a second document"},
 		{"a:\n\tb: 1", "f:2: a: not YAML"},
@@ -272,6 +274,24 @@ static void without_memory_nothing_is_half_made(void)
 	fclose(stream);
 }
 
+/* Each would take libyaml time by the square of its length. The second half of the text cannot be read. */
+static void endless_directives_and_brackets_are_refused_at_their_beginning(void)
+{
+	const size_t half_bytes = 128 << 10;
+	char *text = mmap(NULL, 2 * half_bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	struct weft_value *value;
+
+	CU_ASSERT_FATAL(text != MAP_FAILED && mprotect(text, half_bytes, PROT_READ | PROT_WRITE) == 0);
+	for (size_t at = 0; at < half_bytes; at += 16) {
+		sprintf(text + at, "%%TAG !%06zu! b", at);
+		text[at + 15] = '\n';
+	}
+	CU_ASSERT(said(weft_value_from_yaml(text, 2 * half_bytes, "f", NULL, &value), "%TAG"));
+	memset(text, '[', half_bytes);
+	CU_ASSERT(said(weft_value_from_yaml(text, 2 * half_bytes, "f", NULL, &value), "nested"));
+	munmap(text, 2 * half_bytes);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -284,6 +304,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(any_float_comes_back_bit_for_bit),
 		SUITE_CASE(wrong_yaml_is_told_with_file_line_and_key),
 		SUITE_CASE(without_memory_nothing_is_half_made),
+		SUITE_CASE(endless_directives_and_brackets_are_refused_at_their_beginning),
 	};
 
 	return suite_main("values", cases, SUITE_COUNT(cases), argc, argv);
