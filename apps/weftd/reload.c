@@ -5,6 +5,7 @@
 #include "daemon.h"
 
 #include <string.h>
+#include <sys/stat.h>
 #include <weft/log.h>
 
 static const char *shown(const struct setting *setting)
@@ -56,12 +57,22 @@ static unsigned int take_over(struct settings *in_force, struct settings *new)
 	return waiting;
 }
 
+/* A pipe would now be empty, which means all defaults, or hold up the runner until somebody writes to it. */
+static int check_file(const char *file)
+{
+	struct stat info;
+
+	if (file && stat(file, &info) == 0 && !S_ISREG(info.st_mode))
+		return weft_set_error(WEFT_EINVAL, "%s is no regular file, and cannot be read again", file);
+	return 0;
+}
+
 const char *daemon_reload(struct daemon *daemon)
 {
 	const char *remark = "; the last reload was refused";
-	struct setup new;
+	struct setup new = {0};
 
-	if (setup_init(&new, daemon->origins) < 0 || apply(daemon, &new) < 0) {
+	if (check_file(daemon->origins->file) < 0 || setup_init(&new, daemon->origins) < 0 || apply(daemon, &new) < 0) {
 		weft_log(WEFT_LOG_ERROR, "weftd", "not reloaded, all stays as it is: %s", weft_last_error());
 	} else {
 		remark = take_over(daemon->setup->settings, new.settings) ? "; settings wait for a restart" : "";
