@@ -108,7 +108,7 @@ struct weft_node_opts {
 	 * and allows devices without. "none": only what it is lent. Default $WEFT_TRUST, else "none". Borrowed until weft_node_open
 	 * returns */
 	const char *trust;
-	unsigned int waive; /* weft_require bits whose lack is listed, but not warned of. Default none */
+	unsigned int waive; /* weft_require bits whose lack is listed, but not warned of; require wins. Default none */
 };
 
 /* Fills in the defaults. Thread: any. */

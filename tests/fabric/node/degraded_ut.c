@@ -143,6 +143,44 @@ static void each_requirement_has_a_name_and_nothing_else_has(void)
 	CU_ASSERT_STRING_EQUAL(weft_require_name((enum weft_require)(WEFT_REQUIRE_NETWORKS << 1)), "?");
 }
 
+static void count_copying(enum weft_log_level level, const char *component, const char *line, void *count)
+{
+	(void)level, (void)component;
+	if (strstr(line, "copies every message"))
+		++*(unsigned int *)count;
+}
+
+static unsigned int warnings_of_copies(const struct weft_node_opts *opts)
+{
+	unsigned int count = 0, listed = 0;
+	struct weft_node *node;
+
+	weft_log_set_sink(count_copying, WEFT_LOG_WARN, &count);
+	CU_ASSERT_EQUAL_FATAL(weft_node_open(opts, &node), 0);
+	for (unsigned int i = 0; weft_node_degraded(node, i); i++)
+		listed |= weft_node_degraded_require(node, i);
+	CU_ASSERT(listed & WEFT_REQUIRE_ZERO_COPY);
+	weft_node_close(&node);
+	weft_log_set_sink(NULL, WEFT_LOG_WARN, NULL);
+	return count;
+}
+
+static void what_is_waived_is_listed_without_a_warning_and_can_still_be_required(void)
+{
+	struct weft_node_opts opts;
+	struct weft_node *node;
+
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.worker_count = 0;
+	opts.listen = "udp:127.0.0.1:0";
+	opts.waive = WEFT_REQUIRE_PINNING;
+	CU_ASSERT_EQUAL(warnings_of_copies(&opts), 1);
+	opts.waive = WEFT_REQUIRE_ZERO_COPY;
+	CU_ASSERT_EQUAL(warnings_of_copies(&opts), 0);
+	opts.require = WEFT_REQUIRE_ZERO_COPY;
+	CU_ASSERT_EQUAL(weft_node_open(&opts, &node), -WEFT_EDEGRADED);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -151,6 +189,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(requiring_what_can_be_had_changes_nothing),
 		SUITE_CASE(what_networks_could_not_have_is_in_the_list_once),
 		SUITE_CASE(each_requirement_has_a_name_and_nothing_else_has),
+		SUITE_CASE(what_is_waived_is_listed_without_a_warning_and_can_still_be_required),
 	};
 
 	return suite_main("degraded", cases, SUITE_COUNT(cases), argc, argv);
