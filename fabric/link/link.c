@@ -311,8 +311,10 @@ void weft__link_path_up(void *port_user, struct weft_path *path, const struct we
 	weft__link_connect_done(link);
 	weft__link_count(station, 1);
 	weft__idle_watch(link);
-	if (link->peer_incarnation && link->peer_incarnation != path->peer.incarnation)
+	if (link->peer_incarnation && link->peer_incarnation != path->peer.incarnation) {
+		link->shunned = false; /* that was for the node before */
 		weft__idle_lose_parked(link);
+	}
 	link->peer_incarnation = path->peer.incarnation;
 	link->peer_uid = path->peer.uid;
 	link->peer_index = hello.from_index;

@@ -40,6 +40,7 @@ WEFT_API int weft_rx_keep(struct weft_rx *rx, struct weft_loan **out);
 /*
  * For two nodes that say one name: senders to that name no longer take the link over which rx came, or, with false, do again.
  * Its messages still arrive and can be answered. Returns whether senders are on it now; they stay until they are closed.
+ * It keeps nobody out: it holds for this worker while the link lasts, and a new link goes to whoever answers to the name.
  * Thread: owner, inside the callback.
  */
 WEFT_API bool weft_rx_shun(struct weft_rx *rx, bool shunned);

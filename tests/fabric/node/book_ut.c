@@ -39,8 +39,9 @@ static void count_complaint(enum weft_log_level level, const char *component, co
 
 static void count_message(struct weft_rx *rx, void *user)
 {
-	(void)rx;
 	((struct side *)user)->received++;
+	if (rx->is_request)
+		weft_reply(rx, "", 0);
 }
 
 /* The test turns the near one; others turn by themselves. */
@@ -199,6 +200,49 @@ static void so_it_is_where_either_is_on_a_shared_network(void)
 	ask_who_is_there(false, true);
 }
 
+struct shunning {
+	bool shunned, done;
+};
+
+static void shun_who_replies(struct weft_rx *reply, int status, void *user)
+{
+	struct shunning *shunning = user;
+
+	CU_ASSERT(status == 0 && weft_rx_shun(reply, shunning->shunned));
+	shunning->done = true;
+}
+
+static void ask_and_shun(struct weft_sender *sender, bool shunned)
+{
+	struct shunning shunning = {.shunned = shunned};
+
+	CU_ASSERT_FATAL(
+		PATIENCE_UNTIL(turn(), !weft_request(sender, "", 0, WEFT_NEVER, shun_who_replies, &shunning, NULL)));
+	CU_ASSERT_FATAL(PATIENCE_UNTIL(turn(), shunning.done));
+}
+
+static void of_two_with_one_name_new_senders_keep_off_the_one_that_is_shunned(void)
+{
+	struct weft_sender *first;
+	static struct side twin;
+
+	open_side(&near, "near", false);
+	open_side(&far, "far", false);
+	open_side(&twin, "far", false);
+	CU_ASSERT_EQUAL(weft_node_set_peer(near.node, "far", twin.address), 0);
+	first = sender_to("far", true);
+	ask_and_shun(first, true);
+	CU_ASSERT_EQUAL(weft_node_set_peer(near.node, "far", far.address), 0);
+	ask_and_shun(sender_to("far", true), true);
+	CU_ASSERT(twin.received == 1 && far.received == 1);
+	ask_and_shun(first, false);
+	ask_and_shun(sender_to("far", true), false);
+	CU_ASSERT(twin.received == 3 && far.received == 1);
+	close_side(&near);
+	close_side(&twin);
+	close_side(&far);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -206,6 +250,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(what_is_forgotten_is_not_tried_and_what_is_refused_changes_nothing),
 		SUITE_CASE(who_is_at_an_address_is_found_out_quietly_and_without_harm_to_a_link),
 		SUITE_CASE(so_it_is_where_either_is_on_a_shared_network),
+		SUITE_CASE(of_two_with_one_name_new_senders_keep_off_the_one_that_is_shunned),
 	};
 
 	weft_log_set_sink(count_complaint, WEFT_LOG_WARN, NULL);

@@ -353,6 +353,35 @@ static void a_silent_peer_is_given_up_in_time_though_it_is_sent_heartbeats(void)
 	with_seeds(steady_silence, NULL);
 }
 
+static void shun(struct weft_rx *reply, int status, void *user)
+{
+	(void)user;
+	world.answered += status == 0 && weft_rx_shun(reply, true);
+}
+
+static unsigned int links_after(uint64_t span_ns)
+{
+	struct weft_node_stats stats;
+
+	weft_simulation_run(world.simulation, after(span_ns), NULL, NULL);
+	weft_node_describe(world.a, &stats);
+	return stats.links;
+}
+
+static void a_shunned_link_that_wakes_to_another_node_is_used_again(void)
+{
+	unsigned int number = 0;
+
+	world_open(1, NULL);
+	OK(weft_request(world.sender, &number, sizeof number, WEFT_NEVER, shun, NULL, NULL));
+	CU_ASSERT(links_after(1000 * SECOND) == 0 && world.answered == 1 && !world.lost);
+	weft_node_close(&world.b);
+	node_open("b", NULL, NULL, &world.b);
+	OK(weft_sender_wait(world.sender, after(10 * SECOND)));
+	CU_ASSERT_EQUAL(links_after(10 * SECOND), 1);
+	world_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -363,6 +392,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_node_that_crashes_comes_again_as_another),
 		SUITE_CASE(a_deadline_is_on_the_virtual_clock),
 		SUITE_CASE(nodes_take_nothing_of_the_machine),
+		SUITE_CASE(a_shunned_link_that_wakes_to_another_node_is_used_again),
 	};
 
 	return suite_main("simulation", cases, SUITE_COUNT(cases), argc, argv);
