@@ -5,6 +5,7 @@ add_executable(faulty_disk faulty_disk.c)
 target_link_libraries(faulty_disk PRIVATE PkgConfig::FUSE)
 target_compile_options(faulty_disk PRIVATE -Wno-unused-parameter)
 
+weft_unit_test(read_ahead_ut core_services SOURCES story.c)
 weft_unit_test(storage_ut core_services SOURCES story.c)
 target_compile_definitions(storage_ut PRIVATE GOLDEN="${CMAKE_CURRENT_SOURCE_DIR}/golden")
 weft_unit_test(storage_faults_ut core_services SOURCES story.c power_loss.c LABELS once)
