@@ -103,10 +103,18 @@ static void go_on(struct weft__link *link)
 	weft__link_busy(link); /* what was held back */
 }
 
+/* When both ask at once. */
+static bool own_question_counts(const struct weft__link *link)
+{
+	return link->station->node->incarnation > link->peer_incarnation;
+}
+
 static void ask(struct weft__link *link)
 {
 	stop_sending(link, WEFT__IDLE_ASKED);
-	link->idle_heard = 0;
+	link->idle_agreed = 0;
+	if (own_question_counts(link)) /* else half of the peer's may have come, and is to be answered */
+		link->idle_heard = 0;
 	link->activity = weft__idle_activity(link);
 	tell(link, WEFT__IDLE_ASK, BOTH_CLASSES, ++link->idle_round);
 }
@@ -208,7 +216,7 @@ static void asked(struct weft__link *link, unsigned int class_, uint32_t round)
 	if (round == link->peer_off_round)
 		return; /* called off already: that came by the other class */
 	if (link->idle == WEFT__IDLE_ASKED || link->idle == WEFT__IDLE_DUE) {
-		if (link->station->node->incarnation > link->peer_incarnation)
+		if (own_question_counts(link))
 			return; /* it drops its own question when it gets ours */
 		go_on(link);
 	}
@@ -231,8 +239,8 @@ static void agreed(struct weft__link *link, unsigned int class_, uint32_t round)
 {
 	if (link->idle != WEFT__IDLE_ASKED || round != link->idle_round)
 		return;
-	link->idle_heard |= (uint8_t)(1u << class_);
-	if (link->idle_heard != BOTH_CLASSES)
+	link->idle_agreed |= (uint8_t)(1u << class_);
+	if (link->idle_agreed != BOTH_CLASSES)
 		return;
 	/* Not from inside the frames of this turn: the path would go under them. */
 	link->idle = WEFT__IDLE_DUE;

@@ -435,7 +435,7 @@ void weft__link_rest(struct weft__link *link)
 	link->idle = WEFT__AWAKE;
 	weft_timer_cancel(station->worker, &link->patience);
 	link->wake_wanted = false;
-	link->idle_classes = 0;
+	link->idle_classes = link->idle_heard = 0;
 	memset(link->close_lanes, 0, sizeof link->close_lanes);
 	link->state = WEFT__LINK_DORMANT;
 	weft_log(WEFT_LOG_DEBUG, "link", "peer %s idle action closed until the next send", link->peer);

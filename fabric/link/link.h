@@ -158,9 +158,10 @@ struct weft__link {
 	uint64_t close_lanes[WEFT_CLASS_COUNT]; /* bit per lane number: a close is to be sent, after its data */
 	uint32_t next_generation;
 	/* idle.c */
-	uint8_t idle;       /* enum weft__idle_state */
-	uint8_t idle_heard; /* classes in which the question or the answer has come */
-	uint8_t idle_tell;  /* what to say, in the classes whose bits are set */
+	uint8_t idle;        /* enum weft__idle_state */
+	uint8_t idle_heard;  /* classes by which the peer's question has come */
+	uint8_t idle_agreed; /* and its yes to ours */
+	uint8_t idle_tell;   /* what to say, in the classes whose bits are set */
 	uint8_t idle_classes;
 	bool wake_wanted; /* something wants to send */
 	uint32_t idle_round, idle_tell_round;

@@ -29,6 +29,7 @@ static struct {
 	unsigned int requests_each, wanted, sent, got, asked, answered, failed, wrong, lost;
 	int cause;
 } world;
+static uint64_t idle_ns; /* of the next world's links; 0: the default */
 
 static uint64_t after(uint64_t span_ns)
 {
@@ -106,6 +107,8 @@ static struct weft_channel *node_open(const char *name, const char *listen, cons
 	opts.worker_count = 2;
 	opts.listen = listen;
 	opts.peers = peers;
+	if (idle_ns)
+		opts.link_idle_ns = idle_ns;
 	OK(weft_simulation_node_open(world.simulation, &opts, node));
 	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
 	channel_opts.window_messages = 16;
@@ -146,6 +149,7 @@ static uint64_t world_close(void)
 {
 	struct weft_sim_stats stats;
 
+	idle_ns = 0;
 	CU_ASSERT_EQUAL(world.wrong, 0);
 	weft_sim_describe(world.network, &stats);
 	weft_node_close(&world.a);
@@ -372,14 +376,28 @@ static void a_shunned_link_that_wakes_to_another_node_is_used_again(void)
 {
 	unsigned int number = 0;
 
+	idle_ns = 8 * SECOND;
 	world_open(1, NULL);
 	OK(weft_request(world.sender, &number, sizeof number, WEFT_NEVER, shun, NULL, NULL));
-	CU_ASSERT(links_after(1000 * SECOND) == 0 && world.answered == 1 && !world.lost);
+	CU_ASSERT(links_after(30 * SECOND) == 0 && world.answered == 1 && !world.lost);
 	weft_node_close(&world.b);
 	node_open("b", NULL, NULL, &world.b);
 	OK(weft_sender_wait(world.sender, after(10 * SECOND)));
-	CU_ASSERT_EQUAL(links_after(10 * SECOND), 1);
+	CU_ASSERT_EQUAL(links_after(4 * SECOND), 1);
 	world_close();
+}
+
+/* Both ends find it idle within a round trip, so their questions cross in all ways. */
+static void an_idle_link_is_closed_at_the_first_try(void)
+{
+	for (uint64_t seed = 1; seed <= 12; seed++) {
+		idle_ns = 8 * SECOND;
+		world_open(seed, NULL);
+		world.wanted = 1;
+		send_more();
+		CU_ASSERT(links_after(15 * SECOND) == 0 && !world.lost);
+		world_close();
+	}
 }
 
 int main(int argc, char **argv)
@@ -393,6 +411,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_deadline_is_on_the_virtual_clock),
 		SUITE_CASE(nodes_take_nothing_of_the_machine),
 		SUITE_CASE(a_shunned_link_that_wakes_to_another_node_is_used_again),
+		SUITE_CASE(an_idle_link_is_closed_at_the_first_try),
 	};
 
 	return suite_main("simulation", cases, SUITE_COUNT(cases), argc, argv);
