@@ -71,6 +71,7 @@ struct raft_mark {
 struct raft_disk {
 	uint64_t issued, written; /* numbers of writes */
 	uint64_t vote_write;      /* the first with the term and vote as they are */
+	uint64_t snapshot_write;  /* the one that names the snapshot */
 	uint64_t issued_index, durable_index;
 	bool owes_snapshot, drops_log;
 	unsigned int first_mark, mark_count;

@@ -47,6 +47,7 @@ void weft__raft_set_snapshot(struct raft *raft, const struct raft_snapshot *snap
 	raft->snapshot.len_bytes = snapshot->len_bytes;
 	weft__raft_membership_copy(&raft->snapshot.membership, &snapshot->membership);
 	raft->disk.owes_snapshot = true;
+	raft->disk.snapshot_write = raft->disk.issued + 1;
 }
 
 /* The snapshot that was just set takes the place of the whole log. */

@@ -125,7 +125,8 @@ struct raft_status {
 	uint64_t leader_commit_index; /* as last heard; beyond commit_index in one that lags */
 	uint64_t last_index, durable_index, commit_index, applied_index, snapshot_index;
 	bool quiet, transferring, sending_snapshot;
-	bool may_change; /* it leads, and a change of membership would be taken */
+	bool snapshot_is_logged; /* before that, a restart goes back to the one before */
+	bool may_change;         /* it leads, and a change of membership would be taken */
 };
 
 /* What a leader knows of a member, itself included. */

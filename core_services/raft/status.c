@@ -27,6 +27,7 @@ void weft__raft_status(const struct raft *raft, struct raft_status *out)
 		.quiet = raft->quiet,
 		.transferring = leads && raft->leading.transferee,
 		.sending_snapshot = leads && sends_snapshot(raft),
+		.snapshot_is_logged = raft->disk.written >= raft->disk.snapshot_write,
 		.may_change = weft__raft_may_change(raft),
 	};
 }

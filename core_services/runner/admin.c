@@ -82,7 +82,7 @@ static int snapshot(struct replica *replica, const Pb__Admin *admin)
 	struct snapshots *snapshots = &replica->snapshots;
 
 	if (replica->status.snapshot_index >= admin->index)
-		return 0;
+		return replica->status.snapshot_is_logged ? 0 : wait_for("the log does not name the snapshot yet");
 	if (snapshots->error && weft_worker_now(replica->worker) < snapshots->retry_ns)
 		return weft_set_error(snapshots->error, "%s cannot store a snapshot: %s", replica->self.name,
 				      weft_error_text(snapshots->error));

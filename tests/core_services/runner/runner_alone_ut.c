@@ -2,6 +2,7 @@
 /*
  * A member in this process: what it refuses, and that it leaves nothing behind.
  */
+#include "client/client.h"
 #include "commands.h"
 #include "fault.h"
 #include "patience.h"
@@ -13,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/storage.h>
 
 static struct weft_member_opts opts;
 static struct weft_node_opts node;
@@ -31,6 +33,7 @@ static void prepare(unsigned int founders)
 	node.pages = WEFT_PAGES_SMALL;
 	opts.node = &node;
 	opts.founders = founders;
+	opts.grace_ns = WEFT_NEVER;
 }
 
 static void wrong_options_and_seeds_are_named(void)
@@ -130,7 +133,7 @@ static void an_overloaded_member_refuses_more_and_still_answers_its_operator(voi
 static void short_commands_that_are_much_work_end_a_turn_and_bring_a_snapshot(void)
 {
 	Pb__Command *heavy = TRANSACTION(THEN(DELETE_PREFIX("")), .dry_run = true);
-	char removal[] = "rm -r alone-XXXXXX";
+	char removal[] = "rm -r /dev/shm/weft-alone-XXXXXX";
 	struct subject s = {0};
 	unsigned int waiting;
 	uint8_t packed[64];
@@ -157,6 +160,49 @@ static void short_commands_that_are_much_work_end_a_turn_and_bring_a_snapshot(vo
 	CU_ASSERT(!system(removal));
 }
 
+static void ask_for_snapshot(bool *done);
+
+static void inspect_when_done(int status, const void *data, size_t len_bytes, void *done)
+{
+	struct weft_storage_report *report;
+
+	CU_ASSERT_EQUAL_FATAL(status, 0);
+	if (weft__client_admin_answer(data, len_bytes, NULL) == -WEFT_EAGAIN) {
+		ask_for_snapshot(done); /* in each turn, so as to hear of it at the first moment */
+		return;
+	}
+	CU_ASSERT_EQUAL_FATAL(weft_storage_inspect(opts.data_dir, &report), 0);
+	CU_ASSERT(report->snapshot_index > 0);
+	weft_storage_report_free(&report);
+	*(bool *)done = true;
+}
+
+static void ask_for_snapshot(bool *done)
+{
+	Pb__Admin admin = PB__ADMIN__INIT;
+	uint8_t packed[16];
+
+	admin.what = PB__ADMIN__WHAT__SNAPSHOT;
+	admin.index = 1;
+	CU_ASSERT(!weft__replica_admin(&member->replica, packed, pb__admin__pack(&admin, packed), inspect_when_done,
+				       done));
+}
+
+static void a_snapshot_is_said_to_be_taken_only_when_a_restart_would_find_it(void)
+{
+	char removal[] = "rm -r /dev/shm/weft-alone-XXXXXX";
+	bool done = false;
+
+	prepare(1);
+	opts.data_dir = mkdtemp(strrchr(removal, ' ') + 1);
+	CU_ASSERT_EQUAL_FATAL(weft_member_open(&opts, &member), 0);
+	TURN_UNTIL(weft_member_phase(member) == WEFT_MEMBER_SERVING);
+	ask_for_snapshot(&done);
+	TURN_UNTIL(done);
+	weft_member_close(&member);
+	CU_ASSERT(!system(removal));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -165,6 +211,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_cluster_is_joined_only_if_its_version_fits),
 		SUITE_CASE(an_overloaded_member_refuses_more_and_still_answers_its_operator),
 		SUITE_CASE(short_commands_that_are_much_work_end_a_turn_and_bring_a_snapshot),
+		SUITE_CASE(a_snapshot_is_said_to_be_taken_only_when_a_restart_would_find_it),
 	};
 
 	return suite_main("a member alone", cases, SUITE_COUNT(cases), argc, argv);
