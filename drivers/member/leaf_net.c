@@ -12,6 +12,7 @@
 #include <weft/random.h>
 
 #define PATIENCE_NS UINT64_C(2000000000)
+#define LAST_TURNS 64u
 
 static struct leaf_net *net_of(const struct weft_net *base)
 {
@@ -46,6 +47,9 @@ static int wait_for_member(struct leaf_net *net)
 		weft_worker_turn(net->runner, until_ns);
 		(void)net->door->base.rx(&net->door->base, packets, MEMBER_BURST);
 	}
+	/* The last turn may have posted the answer, which must not stay in the mailbox when the net is gone. */
+	for (unsigned int turns = 0; !net->door->line && turns < LAST_TURNS && weft_worker_poll(net->runner);)
+		turns++;
 	if (net->door->line)
 		return 0;
 	return weft_set_error(

@@ -147,6 +147,15 @@ void hub_turn(struct hub *hub)
 	weft_worker_poll(inside->own.worker);
 }
 
+void hub_look(struct hub *hub)
+{
+	struct inside *inside = hub->inside;
+
+	weft_worker_take(inside->runner);
+	weft_worker_disarm(inside->runner);
+	hub_turn(hub);
+}
+
 bool hub_leaf(struct hub *hub, const char *name, struct weft_switch_leaf *out)
 {
 	unsigned int at = 0;

@@ -26,6 +26,8 @@ bool hub_leaf(struct hub *hub, const char *name, struct weft_switch_leaf *out);
 void hub_rest(struct hub *hub);
 /* One turn on the calling thread, while it rests. */
 void hub_turn(struct hub *hub);
+/* The same as after a sleep: it looks at its descriptors, however little time has passed. */
+void hub_look(struct hub *hub);
 void hub_go_on(struct hub *hub);
 /* The directory stays, for one that comes again. */
 void hub_close(struct hub *hub);
