@@ -4,6 +4,7 @@
  */
 #include "disk_trace.h"
 #include "power_loss.h"
+#include "storage/storage_private.h"
 #include "story.h"
 #include "suite.h"
 
@@ -258,7 +259,8 @@ static void a_small_file_system_takes_a_long_log_and_outlives_being_filled(void)
 	story.status = weft__storage_status(story.storage);
 	while (story.last_index < 250) {
 		write_bulk(story.status->wants_snapshot ? story.last_index : 0);
-		AWAIT(story.status->written == story.told);
+		/* While the next segment is late this one grows, and no snapshot can free it. */
+		AWAIT(story.status->written == story.told && !story.storage->wal.coming);
 	}
 	shell("! cat /dev/zero >small/filler 2>/dev/null");
 	while (story.status->written == story.told) {
