@@ -2,6 +2,7 @@
 # Fuzzers of everything that reads what others wrote. Each keeps the inputs that once mattered in corpus/NAME/, which
 # every build runs through again; the fuzz preset goes on from there with libFuzzer.
 set(WEFT_FUZZ_SECONDS 10 CACHE STRING "In the fuzz preset each exposed fuzzer runs three times as long; the others share six times as much")
+set(WEFT_FUZZ_SEED 1 CACHE STRING "Of the mutations that fuzzers try; 0: another in each run")
 # What anybody on a network can reach.
 set(exposed path path_packet ip_address dpdk_frame)
 file(GLOB sources *_fuzz.c)
@@ -29,7 +30,7 @@ function(weft_fuzzer name layer)
     set(grown "${CMAKE_CURRENT_BINARY_DIR}/corpus/${name}")
     file(MAKE_DIRECTORY "${grown}")
     add_test(NAME ${name}_fuzz COMMAND ${name}_fuzz -max_total_time=${seconds} -timeout=5 -rss_limit_mb=1024
-             -print_final_stats=1 "${grown}" "${corpus}")
+             -seed=${WEFT_FUZZ_SEED} -print_final_stats=1 "${grown}" "${corpus}")
   else()
     target_sources(${name}_fuzz PRIVATE replay.c)
     add_test(NAME ${name}_fuzz COMMAND ${name}_fuzz "${corpus}")

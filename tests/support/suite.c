@@ -6,6 +6,7 @@
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 static int wanted(const char *sentence, int argc, char **argv)
@@ -16,6 +17,15 @@ static int wanted(const char *sentence, int argc, char **argv)
 		if (strstr(sentence, argv[i]))
 			return 1;
 	return 0;
+}
+
+uint64_t suite_seed(void)
+{
+	const char *given = getenv("WEFT_TEST_SEED");
+	unsigned long long seed = given ? strtoull(given, NULL, 0) : 1;
+
+	printf("seed %llu ", seed);
+	return seed;
 }
 
 int suite_main(const char *name, const struct suite_case *cases, unsigned int case_count, int argc, char **argv)

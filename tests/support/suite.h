@@ -6,6 +6,8 @@
 #ifndef SUITE_H
 #define SUITE_H
 
+#include <stdint.h>
+
 struct suite_case {
 	const char *sentence;
 	void (*run)(void);
@@ -20,5 +22,7 @@ struct suite_case {
 
 /* Runs the cases as one CUnit suite. Returns main's exit status: 0, 1 after a failure, 2 when nothing matched. */
 int suite_main(const char *name, const struct suite_case *cases, unsigned int case_count, int argc, char **argv);
+/* For what a case draws: $WEFT_TEST_SEED, or else always the same. Prints it. */
+uint64_t suite_seed(void);
 
 #endif

@@ -6,6 +6,7 @@
 #include "conformance.h"
 #include "fork.h"
 #include "side.h"
+#include "suite.h"
 
 #include <CUnit/Basic.h>
 #include <signal.h>
@@ -125,11 +126,9 @@ static void a_process_that_leaves_takes_leave(void)
 
 static void a_process_that_is_killed_in_mid_traffic_is_noticed(void)
 {
-	const char *seed_text = getenv("WEFT_TEST_SEED");
-	uint64_t seed = seed_text ? strtoull(seed_text, NULL, 0) : 1;
+	uint64_t seed = suite_seed();
 	struct weft_random random;
 
-	printf("seed %llu ", (unsigned long long)seed);
 	weft_random_seed(&random, seed);
 	for (unsigned int i = 0; i < 10; i++) {
 		int ready_fd, status = 0;

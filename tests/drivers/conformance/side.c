@@ -143,7 +143,8 @@ void sides_turn(void)
 
 void side_name(char out[48], const char *which, int pid)
 {
-	snprintf(out, 48, "conformance-%d-%s", pid, which);
+	/* Names travel in packets, and the times of a simulation depend on their length. */
+	snprintf(out, 48, "conformance-%07d-%s", pid, which);
 }
 
 uint32_t side_grow(struct side_end *end, size_t len_bytes)

@@ -289,7 +289,7 @@ static void all_at_once_is_the_same_with_the_same_seed(void)
 
 static void ends_close_while_packets_wait(void)
 {
-	open_both(NULL, "delay=0.5,delay_us=10000000,duplicate=0.5,corrupt=0.5");
+	open_both(NULL, "seed=1,delay=0.5,delay_us=10000000,duplicate=0.5,corrupt=0.5");
 	for (uint32_t i = 0; i < 100; i++)
 		CU_ASSERT_TRUE(send_number(i));
 	CU_ASSERT_TRUE(NODES_UNTIL(there->got > 10));

@@ -192,10 +192,8 @@ static void nonsense_on_a_line_harms_nobody(void)
 	struct weft_random random;
 	struct strange strange;
 	struct leaf leaf;
-	uint64_t seed;
+	uint64_t seed = suite_seed();
 
-	CU_ASSERT_EQUAL_FATAL(weft_random_system(&seed), 0);
-	printf("seed %llu ", (unsigned long long)seed);
 	weft_random_seed(&random, seed);
 	hub_open(&hub);
 	leaf_open(&leaf, &hub, "leaf");

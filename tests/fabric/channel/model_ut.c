@@ -3,7 +3,7 @@
  * Proves channels, credits and loans against a simple reference: random copies and loans on random lanes to a receiver
  * that keeps some messages for a while. Each arrives once, whole and in the order of its lane; no lane ever has more
  * unconsumed than its window; what was refused never arrives; what is said to be delivered or sent is so, once; and at
- * the end every buffer is home. Prints its seed; give one in WEFT_TEST_SEED to repeat it.
+ * the end every buffer is home. Prints its seed; WEFT_TEST_SEED gives another.
  */
 #include "fabric/pair.h"
 #include "suite.h"
@@ -277,14 +277,8 @@ static void run_round(uint64_t seed)
 
 static void channels_do_what_a_simple_reference_does(void)
 {
-	const char *given = getenv("WEFT_TEST_SEED");
-	uint64_t seed = 0;
+	uint64_t seed = suite_seed();
 
-	if (given)
-		seed = strtoull(given, NULL, 0);
-	else
-		CU_ASSERT_EQUAL(weft_random_system(&seed), 0);
-	printf("seed %#llx ", (unsigned long long)seed);
 	for (unsigned int i = 0; i < ROUNDS; i++)
 		run_round(seed + i);
 }

@@ -198,13 +198,6 @@ static void who_asks_and_takes_it_back_does_not_keep_other_links_open(void)
 
 /* ---- at random ---- */
 
-static uint64_t seed_of_run(void)
-{
-	const char *text = getenv("WEFT_TEST_SEED");
-
-	return text ? strtoull(text, NULL, 0) : weft_clock_now(weft_clock_real());
-}
-
 /* Mostly the kinds and rounds that mean something. */
 static void say_something(struct weft_random *random, uint32_t *sequence)
 {
@@ -225,7 +218,7 @@ static void say_something(struct weft_random *random, uint32_t *sequence)
 
 static void any_order_and_count_of_its_frames_is_survived(void)
 {
-	uint64_t seed = seed_of_run();
+	uint64_t seed = suite_seed();
 	struct weft_random random;
 
 	weft_random_seed(&random, seed);

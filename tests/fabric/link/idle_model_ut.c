@@ -3,7 +3,7 @@
  * Proves the closing of idle links against a simple reference: two nodes send, ask, answer late, keep what they got, pause
  * and turn at random, with links that are closed whenever both find nothing to do. Each message arrives once and in its
  * order, each request ends once with its own answer, nobody hears of a loss, and links are closed again and again.
- * Prints its seed; give one in WEFT_TEST_SEED to repeat it, as far as threads let it.
+ * Prints its seed; WEFT_TEST_SEED gives another.
  */
 #include "fabric/pair.h"
 #include "suite.h"
@@ -266,14 +266,8 @@ static bool has_seen_enough(void)
 
 static void links_close_and_open_as_if_they_had_always_been_there(void)
 {
-	const char *given = getenv("WEFT_TEST_SEED");
-	uint64_t seed = 0;
+	uint64_t seed = suite_seed();
 
-	if (given)
-		seed = strtoull(given, NULL, 0);
-	else
-		CU_ASSERT_EQUAL(weft_random_system(&seed), 0);
-	printf("seed %#llx ", (unsigned long long)seed);
 	model.closings = 0;
 	for (unsigned int i = 0; i < ROUNDS_MIN || (i < ROUNDS_MAX && !has_seen_enough()); i++)
 		run_round(seed + i);

@@ -160,12 +160,11 @@ static bool has_open(unsigned int count)
 
 static void a_killed_peer_leaves_nothing_and_loses_nothing_of_ours(void)
 {
-	const char *rounds = getenv("WEFT_TEST_KILLS"), *seed_text = getenv("WEFT_TEST_SEED");
-	uint64_t seed = seed_text ? strtoull(seed_text, NULL, 0) : 1;
+	const char *rounds = getenv("WEFT_TEST_KILLS");
+	uint64_t seed = suite_seed();
 	unsigned int before;
 	struct weft_random random;
 
-	printf("seed %llu ", (unsigned long long)seed);
 	weft_random_seed(&random, seed);
 	weft_clock_real();
 	before = count_entries("/proc/self/fd", NULL);

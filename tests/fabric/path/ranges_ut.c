@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Proves that doubles are told from news, that the list is what has come, newest first, and that it stays short; by cases
- * and against a set of bits. Prints its seed; give one in WEFT_TEST_SEED to repeat it.
+ * and against a set of bits. Prints its seed; WEFT_TEST_SEED gives another.
  */
 #include "path/ranges.h"
 #include "suite.h"
@@ -154,14 +154,10 @@ static unsigned int differ_in_a_round(struct weft_random *random)
 
 static void it_agrees_with_a_set_of_bits(void)
 {
-	const char *given = getenv("WEFT_TEST_SEED");
 	struct weft_random random;
-	uint64_t seed = given ? strtoull(given, NULL, 0) : 0;
+	uint64_t seed = suite_seed();
 	unsigned int wrong = 0;
 
-	if (!given)
-		weft_random_system(&seed);
-	printf("seed %#llx ", (unsigned long long)seed);
 	weft_random_seed(&random, seed);
 	for (unsigned int round = 0; round < 100; round++)
 		wrong += differ_in_a_round(&random);

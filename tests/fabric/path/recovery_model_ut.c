@@ -3,7 +3,7 @@
  * Proves, over a network that loses, doubles, reorders, marks and holds back packets and acknowledgements, that each
  * packet is told of once, that nothing is said to have arrived which did not, that every parcel gets there, and that the
  * counts of what flies are right at any time; and where only our own loop stands still, that nothing is taken for lost.
- * Prints its seed; give one in WEFT_TEST_SEED to repeat it.
+ * Prints its seed; WEFT_TEST_SEED gives another.
  */
 #include "channel.h"
 #include "path/ranges.h"
@@ -292,20 +292,9 @@ static void run(const struct channel_opts *opts, uint64_t seed)
 	weft__recovery_drop(&model.recovery);
 }
 
-static uint64_t first_seed(void)
-{
-	const char *given = getenv("WEFT_TEST_SEED");
-	uint64_t seed = given ? strtoull(given, NULL, 0) : 0;
-
-	if (!given)
-		weft_random_system(&seed);
-	printf("seed %#llx ", (unsigned long long)seed);
-	return seed;
-}
-
 static void every_packet_is_told_of_once_and_every_parcel_arrives(void)
 {
-	uint64_t seed = first_seed(), lost = 0, undone = 0, probes = 0;
+	uint64_t seed = suite_seed(), lost = 0, undone = 0, probes = 0;
 
 	for (unsigned int round = 0; round < 60; round++) {
 		struct channel_opts opts;
@@ -321,7 +310,7 @@ static void every_packet_is_told_of_once_and_every_parcel_arrives(void)
 
 static void where_only_we_stand_still_nothing_is_taken_for_lost(void)
 {
-	uint64_t seed = first_seed();
+	uint64_t seed = suite_seed();
 
 	for (unsigned int round = 0; round < 20; round++) {
 		struct channel_opts opts = {.delay_ns = 100 * US << round % 5, .doubles = 0.05, .stand_still = 0.05};

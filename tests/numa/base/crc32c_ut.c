@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Proves the checksum against the values of RFC 3720, and that each way to compute it gives what the definition gives,
- * for any length, alignment and division into pieces. Prints its seed; give one in WEFT_TEST_SEED to repeat it.
+ * for any length, alignment and division into pieces. Prints its seed; WEFT_TEST_SEED gives another.
  */
 #include "crc32c_private.h"
 #include "suite.h"
@@ -51,12 +51,8 @@ static void it_gives_the_values_of_rfc_3720(void)
 
 static void fill_bytes(struct weft_random *random)
 {
-	const char *given = getenv("WEFT_TEST_SEED");
-	uint64_t seed = given ? strtoull(given, NULL, 0) : 0;
+	uint64_t seed = suite_seed();
 
-	if (!given)
-		weft_random_system(&seed);
-	printf("seed %#llx ", (unsigned long long)seed);
 	weft_random_seed(random, seed);
 	for (size_t i = 0; i < sizeof bytes; i++)
 		bytes[i] = (unsigned char)weft_random_next(random);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Proves that in random use of all sizes no two buffers overlap, the count of free memory is right at every step, and
- * everything joins again at the end. Prints its seed; give one in WEFT_TEST_SEED to repeat it.
+ * everything joins again at the end. Prints its seed; WEFT_TEST_SEED gives another.
  */
 #include "pool_fixture.h"
 #include "suite.h"
@@ -65,17 +65,11 @@ static void random_use_never_overlaps_or_loses_memory(void)
 {
 	enum { SLOTS = 400, STEPS = 30000 };
 	static struct held slots[SLOTS];
-	const char *given = getenv("WEFT_TEST_SEED");
 	struct pool_fixture fixture = pool_fixture_set_up(15 * MIB);
 	size_t out_bytes = 0, all_bytes;
 	struct weft_random random;
-	uint64_t seed = 0;
+	uint64_t seed = suite_seed();
 
-	if (given)
-		seed = strtoull(given, NULL, 0);
-	else
-		CU_ASSERT_EQUAL(weft_random_system(&seed), 0);
-	printf("seed %#llx ", (unsigned long long)seed);
 	weft_random_seed(&random, seed);
 	memset(slots, 0, sizeof slots);
 	pool_fixture_grow(&fixture, 7 * MIB);

@@ -49,11 +49,9 @@ static void a_full_ring_takes_no_more_and_an_empty_one_gives_none(void)
 static void random_bursts_come_out_as_they_went_in(void)
 {
 	struct weft_random random;
-	uint64_t seed = 0, in = 0, out = 0, burst[20];
+	uint64_t seed = suite_seed(), in = 0, out = 0, burst[20];
 	struct weft_spsc *ring = NULL;
 
-	CU_ASSERT_EQUAL(weft_random_system(&seed), 0);
-	printf(" seed %llu ", (unsigned long long)seed);
 	weft_random_seed(&random, seed);
 	CU_ASSERT_EQUAL_FATAL(weft_spsc_open(16, sizeof *burst, &ring), 0);
 	for (unsigned int step = 0; step < 20000; step++) {

@@ -61,12 +61,10 @@ static void small_values_are_exact(void)
 static void percentiles_are_at_most_a_64th_too_high(void)
 {
 	struct weft_histogram *histogram = fresh();
-	uint64_t seed = 0, *values = calloc(VALUES, sizeof *values);
+	uint64_t seed = suite_seed(), *values = calloc(VALUES, sizeof *values);
 	struct weft_random random;
 
 	CU_ASSERT_PTR_NOT_NULL_FATAL(values);
-	CU_ASSERT_EQUAL(weft_random_system(&seed), 0);
-	printf(" seed %llu ", (unsigned long long)seed);
 	weft_random_seed(&random, seed);
 	for (unsigned int i = 0; i < VALUES; i++) {
 		values[i] = weft_random_next(&random) >> (1 + weft_random_below(&random, 62));

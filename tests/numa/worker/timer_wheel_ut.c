@@ -91,10 +91,8 @@ static void timers_fire_as_a_table_of_deadlines_says(void)
 {
 	static struct model models[TIMERS];
 	struct weft_random random;
-	uint64_t seed = 0, next_ns, now_ns;
+	uint64_t seed = suite_seed(), next_ns, now_ns;
 
-	CU_ASSERT_EQUAL(weft_random_system(&seed), 0);
-	printf(" seed %llu ", (unsigned long long)seed);
 	weft_random_seed(&random, seed);
 	set_up(weft_random_next(&random) >> 2);
 	for (unsigned int i = 0; i < TIMERS; i++) {
