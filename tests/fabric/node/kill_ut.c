@@ -97,6 +97,7 @@ static void run_victim(const char *name, const char *peer)
 		side_turn(&side);
 }
 
+/* But for directories, which shm_open does not make, and tests of storage beside this one do. */
 static unsigned int count_entries(const char *path, const char *with)
 {
 	DIR *directory = opendir(path);
@@ -105,7 +106,7 @@ static unsigned int count_entries(const char *path, const char *with)
 	if (!directory)
 		return 0;
 	for (struct dirent *entry; (entry = readdir(directory));)
-		count += !with || strstr(entry->d_name, with);
+		count += entry->d_type != DT_DIR && (!with || strstr(entry->d_name, with));
 	closedir(directory);
 	return count;
 }
