@@ -4,10 +4,15 @@
  */
 #include "ud/ud.h"
 #include "verbs/error.h"
+#include "verbs/software.h"
 
 #include <fcntl.h>
+#include <sched.h>
 #include <stdlib.h>
 #include <weft/errors.h>
+
+#define MARK UINT64_MAX /* the id of a receive that is only there to be flushed */
+#define FLUSH_NS UINT64_C(5000000000)
 
 /* ---- states of a queue pair ---- */
 
@@ -19,11 +24,42 @@ static void drain(struct ibv_cq *queue)
 		;
 }
 
-static int stop(struct ud_port *port, enum ibv_qp_state state)
+static int enter(struct ud_port *port, enum ibv_qp_state state)
 {
 	struct ibv_qp_attr attr = {.qp_state = state};
 
-	if (ibv_modify_qp(port->qp, &attr, IBV_QP_STATE))
+	return ibv_modify_qp(port->qp, &attr, IBV_QP_STATE);
+}
+
+/*
+ * A reset while another processor takes in a packet ruins the software device of Linux 6.1 until the next boot. The error state
+ * keeps new packets out, and the device is done with the others when it has flushed a receive that was posted after them.
+ */
+static int flush(struct ud_port *port)
+{
+	struct weft_clock *clock = weft_clock_real();
+	uint64_t end_ns = weft_clock_now(clock) + FLUSH_NS;
+	struct ibv_recv_wr mark = {.wr_id = MARK}, *bad;
+	struct ibv_wc done = {0};
+
+	/* It looks at receives only when it enters the state. */
+	if (enter(port, IBV_QPS_ERR) || ibv_post_recv(port->qp, &mark, &bad) || enter(port, IBV_QPS_ERR))
+		return weft__verbs_error("a queue pair cannot be flushed");
+	while (done.wr_id != MARK) {
+		if (ibv_poll_cq(port->rx_queue, 1, &done) > 0)
+			continue;
+		if (weft_clock_now(clock) > end_ns)
+			return weft_set_error(WEFT_EIO, "ud: the device does not flush a queue pair");
+		sched_yield(); /* it may need this core */
+	}
+	return 0;
+}
+
+static int stop(struct ud_port *port, enum ibv_qp_state state)
+{
+	if (weft__verbs_is_software(&port->net->attr) && port->qp->state != IBV_QPS_RESET && flush(port) < 0)
+		return -WEFT_EIO;
+	if (enter(port, state))
 		return weft__verbs_error("a queue pair cannot be stopped");
 	drain(port->tx_queue);
 	drain(port->rx_queue);
@@ -86,13 +122,13 @@ static int make_queues(struct ud_port *port)
 	struct ibv_context *context = port->net->context;
 	struct ibv_qp_init_attr opts = {.qp_type = IBV_QPT_UD,
 					.cap = {.max_send_wr = port->tx_count,
-						.max_recv_wr = port->rx_count,
+						.max_recv_wr = port->rx_count + 1, /* and the mark */
 						.max_send_sge = 1,
 						.max_recv_sge = 1}};
 
 	port->events = ibv_create_comp_channel(context);
 	if (port->events)
-		port->rx_queue = ibv_create_cq(context, (int)port->rx_count, NULL, port->events, 0);
+		port->rx_queue = ibv_create_cq(context, (int)opts.cap.max_recv_wr, NULL, port->events, 0);
 	if (port->rx_queue)
 		port->tx_queue = ibv_create_cq(context, (int)port->tx_count, NULL, NULL, 0);
 	opts.recv_cq = port->rx_queue;
@@ -186,8 +222,7 @@ void weft__ud_port_close(struct weft_net_port **out)
 		weft_worker_remove_fd(port->worker, &port->watch);
 	port->watched = false;
 	weft__ud_finish(port);
-	/* Else it goes on to take packets that nobody looks at. Not by a reset: while one comes in, that ruins the software
-	 * device of Linux 6.1 until the next boot. */
+	/* Else it goes on to take packets that nobody looks at. */
 	(void)stop(port, IBV_QPS_ERR);
 	weft__ud_routes_end(port);
 	*out = NULL;

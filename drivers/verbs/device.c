@@ -2,6 +2,7 @@
 /*
  * Devices over RDMA, and the module's table.
  */
+#include "verbs/software.h"
 #include "verbs/verbs.h"
 
 #include <fcntl.h>
@@ -11,8 +12,6 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 
-#define SOFTWARE_VENDOR 0xffffff
-
 /* What the driver is made of; a device without it is not worth to be used. */
 static int check_device(struct verbs_device *device)
 {
@@ -20,7 +19,7 @@ static int check_device(struct verbs_device *device)
 
 	if (ibv_query_device(device->context, &device->attr))
 		return weft__verbs_error("the device does not say what it can do");
-	device->is_software = device->attr.vendor_id == SOFTWARE_VENDOR;
+	device->is_software = weft__verbs_is_software(&device->attr);
 	if (device->opts.trusts_peers) {
 		weft_log(WEFT_LOG_INFO, "verbs", "device %s trust job action peers may read whole segments", name);
 		return 0;

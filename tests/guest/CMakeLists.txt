@@ -51,10 +51,11 @@ if(TARGET weft_ud AND TARGET weft_verbs)
   set(module "env WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}")
   weft_guest_test(rdma_datagrams -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs>
                   -w $<TARGET_FILE:net_conformance_ut> -w $<TARGET_FILE:path_conformance_ut> -w $<TARGET_FILE:weft_cli>
-                  -w "${CMAKE_CURRENT_SOURCE_DIR}/ud_check" -w $<TARGET_FILE:ud_door_ut>
+                  -w "${CMAKE_CURRENT_SOURCE_DIR}/ud_check" -w $<TARGET_FILE:ud_door_ut> -w $<TARGET_FILE:ud_restart_ut>
                   -w $<TARGET_FILE:rdma_cap_ut> -w "${CMAKE_CURRENT_SOURCE_DIR}/commands_check" --each
                   "${module} rdma_cap_ut" "${module} commands_check"
-                  "${module} ud_door_ut" "${module} ud_check" "${module} net_conformance_ut ud")
+                  "${module} ud_door_ut" "${module} ud_check" "${module} net_conformance_ut ud"
+                  "${module} ud_restart_ut")
   add_test(NAME two_guests COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/two_guests_test" $<TARGET_FILE:weft_cli>
            $<TARGET_FILE:weft_verbs> $<TARGET_FILE:weft_ud>)
   set_tests_properties(two_guests PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest")

@@ -4,7 +4,9 @@ target_link_libraries(ud_wire_ut PRIVATE weft_ud_pure)
 
 # Run in a guest that has RDMA devices, see tests/guest. The module finds in the program what it has of the library.
 if(TARGET weft_ud)
-  add_executable(ud_door_ut ud_door_ut.c)
-  target_link_libraries(ud_door_ut PRIVATE ${WEFT_TEST_LAYERS_drivers} weft_test_support PkgConfig::CUNIT Threads::Threads)
-  set_target_properties(ud_door_ut PROPERTIES ENABLE_EXPORTS ON)
+  foreach(name ud_door_ut ud_restart_ut)
+    add_executable(${name} ${name}.c)
+    target_link_libraries(${name} PRIVATE ${WEFT_TEST_LAYERS_drivers} weft_test_support PkgConfig::CUNIT Threads::Threads)
+    set_target_properties(${name} PROPERTIES ENABLE_EXPORTS ON)
+  endforeach()
 endif()

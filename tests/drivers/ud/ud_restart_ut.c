@@ -1,0 +1,107 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A queue pair starts anew while another processor takes in packets for it. Run in a guest with RDMA devices.
+ */
+#include "patience.h"
+#include "suite.h"
+
+#include <CUnit/Basic.h>
+#include <pthread.h>
+#include <sched.h>
+#include <stdatomic.h>
+#include <weft/assert.h>
+#include <weft/net.h>
+
+#define RESTARTS 100u
+#define CPU_OF_PACKETS 0 /* see tests/guest/rdma */
+#define OTHER_CPU 1
+
+struct end {
+	struct weft_worker *worker;
+	struct weft_net *net;
+	struct weft_net_port *port;
+};
+
+static const struct weft_net_driver *driver;
+static atomic_bool is_over;
+
+static int open_port(struct end *end)
+{
+	struct weft_net_port_opts opts;
+
+	weft_net_port_opts_init(&opts, sizeof opts);
+	opts.worker = end->worker;
+	return weft_net_port_open(driver, end->net, &opts, &end->port);
+}
+
+static bool open_end(struct end *end, const char *address, int cpu)
+{
+	struct weft_worker_opts worker_opts;
+	struct weft_net_opts opts;
+	cpu_set_t set;
+
+	CPU_ZERO(&set);
+	CPU_SET(cpu, &set);
+	weft_worker_opts_init(&worker_opts, sizeof worker_opts);
+	if (sched_setaffinity(0, sizeof set, &set) < 0 || weft_worker_open(&worker_opts, &end->worker) < 0)
+		return false;
+	weft_net_opts_init(&opts, sizeof opts);
+	opts.runner = end->worker;
+	opts.address = address;
+	return weft_net_open(driver, &opts, &end->net) == 0 && open_port(end) == 0;
+}
+
+static void close_end(struct end *end)
+{
+	driver->port_close(&end->port);
+	driver->close(&end->net);
+	weft_worker_close(&end->worker);
+}
+
+static void *flood(void *address)
+{
+	static const unsigned char bytes[4000];
+	struct weft_net_tx packet = {.piece_count = 1, .pieces = {{.data = bytes, .len_bytes = sizeof bytes}}};
+	struct end end = {0};
+	bool stands = open_end(&end, "10.77.0.2:0", CPU_OF_PACKETS) &&
+		      driver->route_open(end.port, address, &packet.route) == 0;
+
+	WEFT_ASSERT(stands); /* CUnit is for one thread */
+	while (!atomic_load_explicit(&is_over, memory_order_relaxed)) {
+		(void)end.port->tx(end.port, &packet, 1);
+		weft_worker_poll(end.worker);
+		end.port->reap(end.port);
+	}
+	driver->route_close(&packet.route);
+	close_end(&end);
+	return NULL;
+}
+
+static void a_port_is_opened_again_while_packets_come(void)
+{
+	static struct weft_net_address address;
+	struct weft_net_rx packet;
+	struct end end = {0};
+	pthread_t thread;
+
+	driver = weft_net_driver_find("ud");
+	CU_ASSERT_PTR_NOT_NULL_FATAL(driver);
+	CU_ASSERT_TRUE_FATAL(open_end(&end, "10.77.0.1:0", OTHER_CPU));
+	driver->address(end.net, &address);
+	CU_ASSERT_EQUAL_FATAL(pthread_create(&thread, NULL, flood, &address), 0);
+	for (unsigned int i = 0; i < RESTARTS; i++) {
+		CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(weft_worker_poll(end.worker), end.port->rx(end.port, &packet, 1)));
+		driver->port_close(&end.port);
+		CU_ASSERT_EQUAL_FATAL(open_port(&end), 0);
+	}
+	atomic_store_explicit(&is_over, true, memory_order_relaxed);
+	pthread_join(thread, NULL);
+	close_end(&end);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {SUITE_CASE(a_port_is_opened_again_while_packets_come)};
+
+	return suite_main("ud restart", cases, SUITE_COUNT(cases), argc, argv);
+}
