@@ -27,6 +27,7 @@ struct arrivals {
 static struct arrivals arrivals;
 static bool has_moved;
 static uint64_t moved_ns;
+static bool shm_broke; /* the client's */
 
 /* The worker's own lines; those of the runner say other things. */
 static void on_server_line(enum weft_log_level level, const char *component, const char *line, void *user)
@@ -45,6 +46,7 @@ static void on_client_line(enum weft_log_level level, const char *component, con
 	(void)component;
 	if (!*broken_ns && strstr(line, " path broken driver "))
 		*broken_ns = perf_now();
+	shm_broke |= strstr(line, " path broken driver fault+shm ") != NULL;
 }
 
 static void on_message(struct weft_rx *rx, void *user)
@@ -148,6 +150,10 @@ static int move_once(struct perf_side *side, struct weft_histogram *gap_ns)
 	weft_log_set_sink(NULL, WEFT_LOG_WARN, NULL);
 	if (rc < 0)
 		return rc;
+	if (shm_broke && side->opts->network)
+		return weft_set_error(WEFT_EINVAL,
+				      "both sides met in shared memory, which broke in place of the network: "
+				      "give one of them another WEFT_RUNTIME_DIR");
 	if (seen.wrong || seen.next != sent || !seen.since_ns)
 		return weft_set_error(WEFT_EIO, "%llu messages were sent, %llu came, %llu of them out of turn",
 				      (unsigned long long)sent, (unsigned long long)seen.next,
