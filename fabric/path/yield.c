@@ -7,6 +7,9 @@
 #include "path/limits.h"
 
 #define REMEMBERED_NS UINT64_C(100000000) /* a pause of urgent messages after which the window is found anew */
+/* Time also passes while a worker stands still, here or there. Were that the end, all the bulk that has waited would go out just
+ * before the next urgent message, and make it late enough for the same again. So the path has to work for a while without any. */
+#define LAST_ACKS 8u
 /* Round trips may be long for what no sender can help, such as slow handlers: bulk keeps half a gigabit a second, or on
  * slower ways a part of what they carry. */
 #define LEAST_PART 16u
@@ -28,12 +31,15 @@ void weft__yield_to(struct weft__yield *yield, const struct weft__recovery *reco
 		yield->window_bytes = 0;
 	yield->until_ns = now_ns + WEFT__LIVELY_NS +
 			  2 * recovery->smoothed_rtt_ns; /* the next may wait for an answer */
+	yield->acks_left = LAST_ACKS;
 }
 
 void weft__yield_heard(struct weft__yield *yield, const struct weft__recovery *recovery, uint32_t flying_bytes)
 {
 	uint32_t window = yield->window_bytes ? yield->window_bytes : flying_bytes;
 
+	if (recovery->waited_at_ns >= yield->until_ns && yield->acks_left)
+		yield->acks_left--;
 	if (recovery->waited_at_ns >= yield->until_ns || recovery->waited_at_ns <= yield->next_ns)
 		return;
 	/* So little is not what anything has waited for. */
@@ -53,7 +59,7 @@ uint32_t weft__yield_window(const struct weft__yield *yield, const struct weft__
 {
 	uint64_t kept_bytes = recovery->smoothed_rtt_ns / LEAST_NS_A_BYTE;
 
-	if (!yield->window_bytes || now_ns >= yield->until_ns)
+	if (!yield->window_bytes || now_ns >= yield->until_ns + (yield->acks_left ? REMEMBERED_NS : 0))
 		return UINT32_MAX;
 	if (kept_bytes > recovery->congestion.at.window_bytes / LEAST_PART)
 		kept_bytes = recovery->congestion.at.window_bytes / LEAST_PART;

@@ -13,6 +13,7 @@ struct weft__yield {
 	uint64_t next_ns;      /* a round trip after the last change, when that shows */
 	uint32_t window_bytes; /* 0: nothing has waited since they began */
 	uint32_t flying_bytes; /* of the normal class; the caller's */
+	uint8_t acks_left;     /* by which the window outlasts until_ns */
 };
 
 /* An urgent message was sent. */

@@ -167,6 +167,45 @@ static void they_wait_for_little_where_round_trips_are_short(void)
 	CU_ASSERT_TRUE(world.bulk_bytes > SPAN_NS / 4);
 }
 
+/* The most bulk that is under way in so long a time. */
+static uint32_t stream_for(struct weft_buf *buf, uint64_t span_ns)
+{
+	const struct weft__yield *yield = &weft__path_of(world.near.ends[0].path)->yield;
+	uint64_t end_ns = simulated_now_ns(&world.net) + span_ns;
+	uint32_t most_bytes = 0;
+
+	while (simulated_now_ns(&world.net) < end_ns) {
+		send_bulk(buf);
+		step();
+		most_bytes = yield->flying_bytes > most_bytes ? yield->flying_bytes : most_bytes;
+	}
+	return most_bytes;
+}
+
+static void bulk_does_not_take_a_standstill_for_their_end(void)
+{
+	struct side_end *near = &world.near.ends[0];
+	struct weft_sim_opts opts;
+	uint32_t beside_bytes = 0;
+	struct weft_buf *buf;
+
+	weft_sim_opts_init(&opts, sizeof opts);
+	opts.link.delay_ns = 1000;
+	opts.link.bits_per_second = UINT64_C(10000000000);
+	opts.link.queue_bytes = 1 << 20;
+	open_world(&opts.link);
+	CU_ASSERT_EQUAL_FATAL(weft_pool_get(near->pool, BULK_BYTES, &buf), 0);
+	for (unsigned int i = 0; i < 40; i++) {
+		CU_ASSERT_EQUAL(near->port->send(near->path, WEFT_CLASS_EXPRESS, 0, "?", 1, 0), 0);
+		beside_bytes = stream_for(buf, EACH_NS);
+	}
+	simulated_go_on(&world.net, 0, 5 * MS);
+	CU_ASSERT_TRUE(stream_for(buf, 4 * opts.link.delay_ns) <= 2 * beside_bytes);
+	CU_ASSERT_TRUE(stream_for(buf, MS) > 2 * beside_bytes);
+	weft_buf_put(buf);
+	close_world();
+}
+
 /* Four of them are always under way, which alone make round trips long. */
 static void however_many_there_are_bulk_goes_on(void)
 {
@@ -224,6 +263,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(they_do_not_wait_for_bulk_to_arrive),
 		SUITE_CASE(they_wait_for_little_on_a_line_that_bulk_fills),
 		SUITE_CASE(they_wait_for_little_where_round_trips_are_short),
+		SUITE_CASE(bulk_does_not_take_a_standstill_for_their_end),
 		SUITE_CASE(however_many_there_are_bulk_goes_on),
 		SUITE_CASE(they_go_little_beyond_what_the_receiver_may_have_to_keep),
 	};
