@@ -254,6 +254,25 @@ static void may_move(struct weft__link *link, const struct weft__hello *hello, b
 		weft__link_end(link, rc);
 }
 
+static void take_path(struct weft__link *link, struct weft_path *path, const struct weft__hello *hello)
+{
+	link->path = path;
+	link->peer_role = hello->role;
+	path->user = link;
+	link->state = WEFT__LINK_UP;
+	weft__link_connect_done(link);
+	weft__link_count(link->station, 1);
+	weft__idle_watch(link);
+	if (link->peer_incarnation && link->peer_incarnation != path->peer.incarnation) {
+		link->shunned = false; /* that was for the node before */
+		weft__idle_lose_parked(link);
+	}
+	link->peer_incarnation = path->peer.incarnation;
+	link->peer_uid = path->peer.uid;
+	link->peer_index = hello->from_index;
+	weft__asker_join(link);
+}
+
 void weft__link_path_up(void *port_user, struct weft_path *path, const struct weft_hello *theirs, void *request)
 {
 	struct weft__station *station = port_user;
@@ -304,21 +323,7 @@ void weft__link_path_up(void *port_user, struct weft_path *path, const struct we
 			return;
 		}
 	}
-	link->path = path;
-	link->peer_role = hello.role;
-	path->user = link;
-	link->state = WEFT__LINK_UP;
-	weft__link_connect_done(link);
-	weft__link_count(station, 1);
-	weft__idle_watch(link);
-	if (link->peer_incarnation && link->peer_incarnation != path->peer.incarnation) {
-		link->shunned = false; /* that was for the node before */
-		weft__idle_lose_parked(link);
-	}
-	link->peer_incarnation = path->peer.incarnation;
-	link->peer_uid = path->peer.uid;
-	link->peer_index = hello.from_index;
-	weft__asker_join(link);
+	take_path(link, path, &hello);
 	if (link->closing)
 		weft__link_end(link, -WEFT_ECLOSED);
 	else
