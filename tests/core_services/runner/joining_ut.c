@@ -2,7 +2,7 @@
 /*
  * What keeps founders from beginning a second cluster. The members are in this thread, so one can end between any two turns.
  */
-#include "../client/expect.h"
+#include "expect.h"
 #include "runner/runner.h"
 #include "suite.h"
 
