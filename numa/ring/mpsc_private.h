@@ -33,4 +33,10 @@ static inline bool weft__mpsc_has(const struct weft_mpsc *ring)
 	return atomic_load_explicit(&ring->next->sequence, memory_order_acquire) == ring->head + 1;
 }
 
+/* For the consumer: how many there are, with those that are still being written. */
+static inline size_t weft__mpsc_count(const struct weft_mpsc *ring)
+{
+	return atomic_load_explicit(&ring->tail, memory_order_relaxed) - ring->head;
+}
+
 #endif

@@ -11,6 +11,7 @@
  * so that, however late, it does not hide the next one. (Stopped inside its push, a poster does hold up those that
  * pushed after it: the ring is in order. It wakes for all of them when it goes on.)
  */
+#include "ring/mpsc_private.h"
 #include "worker/worker_private.h"
 
 #include <weft/errors.h>
@@ -59,12 +60,14 @@ int weft_worker_post(struct weft_worker *worker, const struct weft_message *mess
 	return 0;
 }
 
+/* Only what is there already: work that is cut into messages, each of which posts the next, lets the pollers in between. */
 unsigned int weft__mailbox_drain(struct weft_worker *worker)
 {
+	size_t there = weft__mpsc_count(worker->mailbox);
 	struct weft_message message;
 	unsigned int count = 0;
 
-	while (count < WEFT__MAILBOX_BURST && weft_mpsc_pop(worker->mailbox, &message)) {
+	while (count < there && count < WEFT__MAILBOX_BURST && weft_mpsc_pop(worker->mailbox, &message)) {
 		count++;
 		message.run(worker, &message);
 	}

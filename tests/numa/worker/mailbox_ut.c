@@ -69,6 +69,26 @@ static void messages_run_in_order_at_most_64_a_turn(void)
 	weft_worker_close(&worker);
 }
 
+static void count_down(struct weft_worker *worker, const struct weft_message *message)
+{
+	struct weft_message next = *message;
+
+	if (--next.with.numbers[0])
+		CU_ASSERT_EQUAL(weft_worker_post(worker, &next), 0);
+}
+
+static void what_a_message_posts_runs_in_the_next_turn(void)
+{
+	struct weft_worker *worker = open_worker(WEFT_IDLE_SPIN, 128);
+	struct weft_message message = {.run = count_down, .with.numbers = {3}};
+
+	CU_ASSERT_EQUAL(weft_worker_post(worker, &message), 0);
+	for (unsigned int i = 0; i < 3; i++)
+		CU_ASSERT_EQUAL(weft_worker_poll(worker), 1);
+	CU_ASSERT_EQUAL(weft_worker_poll(worker), 0);
+	weft_worker_close(&worker);
+}
+
 static _Atomic uint64_t echoed;
 
 static void echo(struct weft_worker *worker, const struct weft_message *message)
@@ -262,6 +282,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(messages_run_in_order_at_most_64_a_turn),
+		SUITE_CASE(what_a_message_posts_runs_in_the_next_turn),
 		SUITE_CASE(a_blocking_worker_misses_no_post),
 		SUITE_CASE(an_adaptive_worker_misses_no_post),
 		SUITE_CASE(a_yielding_worker_misses_no_post),
