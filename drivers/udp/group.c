@@ -34,6 +34,11 @@ static bool set(int fd, int level, int name, int value)
 	return setsockopt(fd, level, name, &value, sizeof value) == 0;
 }
 
+static bool set_sending_v4(int fd)
+{
+	return set(fd, IPPROTO_IP, IP_TOS, UDP_ECN) && set(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_DO);
+}
+
 /* What a socket cannot do without, or false with errno. */
 static bool set_needed(const struct udp_net *net, int fd)
 {
@@ -51,8 +56,7 @@ static bool set_needed(const struct udp_net *net, int fd)
 		return false;
 	if (net->family == AF_INET6 && !net->dual)
 		return true;
-	return set(fd, IPPROTO_IP, IP_RECVTOS, 1) && set(fd, IPPROTO_IP, IP_TOS, UDP_ECN) &&
-	       set(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_DO);
+	return set(fd, IPPROTO_IP, IP_RECVTOS, 1) && set_sending_v4(fd);
 }
 
 /* As large as the system allows; how large that is. */
@@ -93,6 +97,11 @@ static bool shut(int fd)
 	struct sock_fprog program = {1, nothing};
 
 	return setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program) == 0;
+}
+
+bool weft__udp_group_send_alike(int fd)
+{
+	return set(fd, SOL_SOCKET, SO_REUSEPORT, 1) && set_sending_v4(fd) && shut(fd);
 }
 
 /* The group's program: the number of the socket stands at the head of what the datagram carries; or it is always the first. */

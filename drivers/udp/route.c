@@ -69,6 +69,7 @@ void weft__udp_route_from(struct weft_net_route *base, const struct weft_net_add
 
 	if (!net->wildcard || !weft__ip_address_to(own, &from) || (from.any.sa_family == AF_INET6) != route->v6)
 		return;
+	weft__udp_shortcut_forget(weft__udp_port_of(base->port), route);
 	if (net->family == AF_INET) {
 		route->from.v4 = (struct in_pktinfo){.ipi_spec_dst = from.v4.sin_addr};
 		route->from_len = sizeof route->from.v4;
@@ -123,6 +124,7 @@ int weft__udp_route_open(struct weft_net_port *port, const struct weft_net_addre
 
 void weft__udp_route_close(struct weft_net_route **route)
 {
+	weft__udp_shortcut_forget(weft__udp_port_of((*route)->port), weft__udp_route_of(*route));
 	free(weft__udp_route_of(*route));
 	*route = NULL;
 }

@@ -233,25 +233,36 @@ static __attribute__((noinline)) unsigned int send_all(struct udp_port *port, co
 	return done;
 }
 
-/* One that needs nothing said about it, by the call for which the kernel has least to fetch. False: it has not gone. */
+/* Whether it needs nothing said about it. */
+static bool is_plain(const struct weft_net_tx *packet)
+{
+	return packet->piece_count == 1 && packet->ecn == UDP_ECN && !too_long(packet) && steering_of(packet);
+}
+
+/* By the call for which the kernel has least to do. False: it has not gone. */
 static bool send_plain(struct udp_port *port, const struct weft_net_tx *packet)
 {
 	const struct udp_route *route = weft__udp_route_of(packet->route);
 
-	if (packet->piece_count != 1 || packet->ecn != UDP_ECN || route->from_len || too_long(packet) ||
-	    !steering_of(packet))
+	if (weft__udp_shortcut_send(port, route, &packet->pieces[0]))
+		return true;
+	if (route->from_len)
 		return false;
 	port->stats.syscalls++;
-	if (sendto(port->fd, packet->pieces[0].data, packet->pieces[0].len_bytes, MSG_DONTWAIT | MSG_NOSIGNAL,
-		   &route->to.any, route->to_len) < 0)
-		return false;
-	count_packets(port, packet, 1);
-	return true;
+	return sendto(port->fd, packet->pieces[0].data, packet->pieces[0].len_bytes, MSG_DONTWAIT | MSG_NOSIGNAL,
+		      &route->to.any, route->to_len) >= 0;
 }
 
 unsigned int weft__udp_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
 {
 	struct udp_port *port = weft__udp_port_of(base);
 
-	return count == 1 && send_plain(port, packets) ? 1 : send_all(port, packets, count);
+	if (count != 1 || !is_plain(packets)) {
+		port->shortcut.last = NULL; /* what went by another socket might overtake these */
+		return send_all(port, packets, count);
+	}
+	if (!send_plain(port, packets))
+		return send_all(port, packets, 1);
+	count_packets(port, packets, 1);
+	return 1;
 }

@@ -28,6 +28,7 @@
 #define UDP_BUSY_POLL_US 50
 #define UDP_AWAKE 64u         /* calls that brought something: from then on nobody needs to be woken */
 #define UDP_ECN WEFT_ECN_ECT0 /* how sockets mark what says nothing else */
+#define UDP_SHORTCUT_RUN 256u /* single packets in a row to one peer, after which a socket for it pays */
 #define UDP_DEGRADED_MAX 3u
 
 struct udp_port;
@@ -85,6 +86,13 @@ struct udp_rx {
 	struct weft_net_rx packet;                       /* what they have in common */
 };
 
+struct udp_shortcut {
+	const struct udp_route *route; /* that fd is connected for; NULL: there is no socket */
+	int fd;
+	const struct udp_route *last; /* of the last packet, if that went singly, */
+	uint64_t run;                 /* and how many did so before it */
+};
+
 struct udp_port {
 	struct weft_net_port base;
 	struct udp_net *net;
@@ -101,6 +109,7 @@ struct udp_port {
 	bool armed;       /* slept, perhaps, since something came */
 	unsigned int got; /* calls that brought something since it last slept */
 	bool segments_rx; /* its socket takes packets that were put together */
+	struct udp_shortcut shortcut;
 	struct weft_net_stats stats;
 	struct udp_tx tx;
 	struct udp_rx rx;
@@ -114,6 +123,14 @@ void weft__udp_group_close(struct udp_net *net);
 int weft__udp_group_take(struct udp_net *net, unsigned int index);
 /* It takes none any more, and forgets those that it has. */
 void weft__udp_group_give_back(struct udp_net *net, unsigned int index);
+/* Has another socket of IPv4 send as these do, share their port number, and take nothing. */
+bool weft__udp_group_send_alike(int fd);
+
+/* ---- shortcut.c ---- */
+/* Told of each packet that goes singly. False: it has not gone, and is for the port's own socket. */
+bool weft__udp_shortcut_send(struct udp_port *port, const struct udp_route *route, const struct weft_net_piece *packet);
+/* The route changes or ends. */
+void weft__udp_shortcut_forget(struct udp_port *port, const struct udp_route *route);
 
 /* ---- route.c ---- */
 int weft__udp_route_open(struct weft_net_port *port, const struct weft_net_address *to, struct weft_net_route **out);
