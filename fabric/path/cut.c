@@ -34,7 +34,6 @@ __attribute__((noinline, cold)) void weft__parcel_cut(struct weft__parcel *parce
 		len = (room - parcel->len_bytes) & ~(WEFT__GRAIN_BYTES - 1);
 		parcel->rest_bytes += parcel->chunk_len_bytes - len;
 		parcel->chunk_len_bytes = len;
-		weft__outgoing_write_chunk(parcel, weft__parcel_frames(parcel) + parcel->len_bytes - WEFT__CHUNK_HEAD);
 	} else {
 		len = frames_within(parcel, room);
 		parcel->rest_bytes += parcel->len_bytes - len;
@@ -53,7 +52,6 @@ void weft__parcel_go_on(struct weft__parcel *parcel)
 		parcel->chunk_offset += parcel->chunk_len_bytes;
 		parcel->chunk_len_bytes = parcel->rest_bytes;
 		parcel->len_bytes = WEFT__CHUNK_HEAD;
-		weft__outgoing_write_chunk(parcel, weft__parcel_frames(parcel));
 	} else {
 		parcel->at += (uint16_t)parcel->len_bytes;
 		parcel->len_bytes = parcel->rest_bytes;

@@ -11,6 +11,9 @@
 
 #define QUANTUM_BYTES 16384u
 
+_Static_assert(WEFT__LARGE_HEAD + WEFT__HEAD_BESIDE_MAX + WEFT__CHUNK_HEAD <= WEFT__LITTLE_BYTES,
+	       "the frames of a large message go beside the head of their packet");
+
 static bool has_work(const struct weft__outgoing *outgoing)
 {
 	return !outgoing->told || outgoing->sent_bytes < outgoing->granted_bytes;
@@ -239,14 +242,21 @@ static uint32_t chunk_len(const struct weft__outgoing *outgoing, uint32_t heads_
 	return left <= room ? (uint32_t)left : room & ~(WEFT__GRAIN_BYTES - 1);
 }
 
-void weft__outgoing_write_chunk(const struct weft__parcel *parcel, unsigned char *to)
+void weft__outgoing_write(const struct weft__parcel *parcel, unsigned char *to)
 {
 	const struct weft__outgoing *outgoing = parcel->outgoing;
 	uint64_t end_bytes = parcel->chunk_offset + parcel->chunk_len_bytes;
 
-	weft__chunk_write(to, outgoing->stream, outgoing->sequence, outgoing->total_bytes, parcel->chunk_offset,
-			  parcel->chunk_len_bytes,
-			  end_bytes == outgoing->granted_bytes && end_bytes < outgoing->total_bytes);
+	if (parcel->tells) {
+		weft__large_write(to, outgoing->class_, outgoing->stream, outgoing->sequence, outgoing->meta,
+				  outgoing->total_bytes, outgoing->head_len_bytes,
+				  !outgoing->granted_bytes && outgoing->total_bytes);
+		memcpy(to + WEFT__LARGE_HEAD, outgoing->head, sizeof outgoing->head); /* with the zeros that pad it */
+	}
+	if (parcel->chunk_len_bytes)
+		weft__chunk_write(to + parcel->len_bytes - WEFT__CHUNK_HEAD, outgoing->stream, outgoing->sequence,
+				  outgoing->total_bytes, parcel->chunk_offset, parcel->chunk_len_bytes,
+				  end_bytes == outgoing->granted_bytes && end_bytes < outgoing->total_bytes);
 }
 
 static void take_turns(struct weft__outgoing *outgoing, uint32_t len_bytes)
@@ -276,34 +286,26 @@ static struct weft__outgoing *sender_in(struct weft__outgoing *turn)
 	return turn;
 }
 
-struct weft__parcel *weft__outgoing_next(struct weft__path *path, enum weft_class class_)
+/* Out of line: behind all that may go before it, compilers take it for rare and make it small instead of quick. */
+__attribute__((noinline, flatten)) struct weft__parcel *weft__outgoing_next(struct weft__path *path,
+									    enum weft_class class_)
 {
 	struct weft__outgoing *turn = WEFT_CONTAINER_OF(path->large[class_].next, struct weft__outgoing, link);
 	struct weft__outgoing *outgoing = sender_in(turn);
-	uint32_t told_bytes = WEFT__LARGE_HEAD + WEFT__HEAD_BESIDE_MAX;
-	struct weft__parcel *parcel = weft__parcel_for_chunk(path, class_, told_bytes + WEFT__CHUNK_HEAD);
-	uint32_t heads_bytes = outgoing->told ? 0 : weft__frame_padded(WEFT__LARGE_HEAD + outgoing->head_len_bytes);
-	unsigned char *to;
+	struct weft__parcel *parcel = weft__parcel_for_chunk(path, class_);
 
 	if (!parcel)
 		return NULL;
-	to = (unsigned char *)parcel->buf->data;
 	parcel->outgoing = outgoing;
 	weft__parcel_owes(parcel);
-	if (outgoing->sent_bytes < outgoing->granted_bytes)
-		parcel->chunk_len_bytes = chunk_len(outgoing, heads_bytes + WEFT__CHUNK_HEAD);
 	if (!outgoing->told) {
-		weft__large_write(to, class_, outgoing->stream, outgoing->sequence, outgoing->meta,
-				  outgoing->total_bytes, outgoing->head_len_bytes,
-				  !outgoing->granted_bytes && outgoing->total_bytes);
-		memset(to + WEFT__LARGE_HEAD, 0, WEFT__HEAD_BESIDE_MAX);
-		memcpy(to + WEFT__LARGE_HEAD, outgoing->head, outgoing->head_len_bytes);
-		parcel->len_bytes = heads_bytes;
+		parcel->len_bytes = weft__frame_padded(WEFT__LARGE_HEAD + outgoing->head_len_bytes);
 		parcel->tells = outgoing->told = true;
 	}
+	if (outgoing->sent_bytes < outgoing->granted_bytes)
+		parcel->chunk_len_bytes = chunk_len(outgoing, parcel->len_bytes + WEFT__CHUNK_HEAD);
 	if (parcel->chunk_len_bytes) {
 		parcel->chunk_offset = outgoing->sent_bytes;
-		weft__outgoing_write_chunk(parcel, to + parcel->len_bytes);
 		parcel->len_bytes += WEFT__CHUNK_HEAD;
 		outgoing->sent_bytes += parcel->chunk_len_bytes;
 	}

@@ -4,6 +4,8 @@
  */
 #include "path/parcel.h"
 
+#include <string.h>
+#include <weft/assert.h>
 #include <weft/errors.h>
 
 /* A parcel lies in one buffer of the pool, of 2 or 16 KiB. */
@@ -12,6 +14,7 @@
 /* What was lost so often is refused by a receiver that has no place for it: the others may go before. */
 #define REFUSED_LOSSES 4u
 #define NAME_PLACE_BITS 16u
+#define CLEARED_FROM offsetof(struct weft__parcel, outgoing)
 
 static uint32_t room_of(const struct weft__parcel *parcel)
 {
@@ -62,12 +65,15 @@ static struct weft__parcel *parcel_in(struct weft__path *path, unsigned int queu
 	struct weft__parcel *parcel = WEFT_CONTAINER_OF(weft__places_take(&port->free_parcels), struct weft__parcel,
 							link);
 
-	*parcel = (struct weft__parcel){.buf = buf,
-					.path = path,
-					.queue = (uint8_t)queue,
-					.state = WEFT__PARCEL_OPEN,
-					.extra = extra,
-					.generation = parcel->generation + 1};
+	WEFT_ASSERT(parcel);
+	/* Not all of it at once: for so much, compilers take an instruction that begins slowly. */
+	memset((char *)parcel + CLEARED_FROM, 0, sizeof *parcel - CLEARED_FROM);
+	parcel->buf = buf;
+	parcel->path = path;
+	parcel->generation++;
+	parcel->queue = (uint8_t)queue;
+	parcel->state = WEFT__PARCEL_OPEN;
+	parcel->extra = extra;
 	weft_list_init(&parcel->link);
 	weft_list_init(&parcel->in_order);
 	weft_list_init(&parcel->in_sent);
@@ -122,9 +128,11 @@ struct weft__parcel *weft__parcel_around(struct weft__path *path, enum weft_clas
 	return parcel;
 }
 
-struct weft__parcel *weft__parcel_for_chunk(struct weft__path *path, enum weft_class class_, uint32_t room_bytes)
+struct weft__parcel *weft__parcel_for_chunk(struct weft__path *path, enum weft_class class_)
 {
-	return parcel_new(path, class_, CHUNK, room_bytes);
+	bool extra;
+
+	return has_place(path, CHUNK, &extra) ? parcel_in(path, class_, NULL, extra) : NULL;
 }
 
 struct weft__parcel *weft__parcel_open(struct weft__path *path, unsigned int queue)
@@ -216,7 +224,8 @@ static void arrived(struct weft__parcel *parcel)
 		weft__parcel_take(parcel);
 		parcel->state = WEFT__PARCEL_FLYING;
 	}
-	weft_buf_put(parcel->buf);
+	if (parcel->buf)
+		weft_buf_put(parcel->buf);
 	parcel->buf = NULL;
 	parcel->outgoing = NULL;
 	if (outgoing)

@@ -21,7 +21,7 @@ void weft__parcel_shut(struct weft__path *path, unsigned int queue);
 /* Takes it off the list on which it waits. */
 void weft__parcel_take(struct weft__parcel *parcel);
 /* One for a chunk of a large message, on no list; NULL: full. */
-struct weft__parcel *weft__parcel_for_chunk(struct weft__path *path, enum weft_class class_, uint32_t room_bytes);
+struct weft__parcel *weft__parcel_for_chunk(struct weft__path *path, enum weft_class class_);
 /* Something of the layer above is in it: a farewell waits for that. */
 static inline void weft__parcel_owes(struct weft__parcel *parcel)
 {

@@ -45,13 +45,13 @@ struct weft__parcel {
 	struct weft_list link;
 	struct weft_list in_order; /* of its path, with small messages that have not arrived */
 	struct weft_list in_sent;  /* the same, in the order in which they were sent first */
-	struct weft_buf *buf;
+	struct weft_buf *buf; /* NULL: it has arrived, or is of outgoing, whose frames are written for each packet */
 	struct weft__path *path;
+	uint64_t generation;             /* how often its place was used; all below begins as 0 */
 	struct weft__outgoing *outgoing; /* whose bytes come last; NULL: none */
-	uint64_t generation;             /* how often its place was used */
 	uint64_t chunk_offset;
 	uint32_t chunk_len_bytes;
-	uint32_t len_bytes;   /* of frames in buf */
+	uint32_t len_bytes;   /* of frames */
 	uint16_t packets;     /* under way with it */
 	uint16_t room_bytes;  /* for frames, while it is open */
 	uint16_t yield_bytes; /* that it counts for in the window of yield.h */
@@ -362,8 +362,8 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 struct weft__parcel *weft__outgoing_next(struct weft__path *path, enum weft_class class_);
 /* Whether there is something that may be sent. */
 bool weft__outgoing_ready(const struct weft__path *path, enum weft_class class_);
-/* Writes the head of a parcel's chunk. */
-void weft__outgoing_write_chunk(const struct weft__parcel *parcel, unsigned char *to);
+/* Writes the frames of such a parcel, up to the bytes of its chunk. */
+void weft__outgoing_write(const struct weft__parcel *parcel, unsigned char *to);
 /* A chunk of so many bytes has arrived; head: and what is to be known of the message. Frees it when that was all. */
 void weft__outgoing_arrived(struct weft__outgoing *outgoing, uint32_t len_bytes, bool head);
 void weft__outgoing_granted(struct weft__path *path, const struct weft__frame *frame);

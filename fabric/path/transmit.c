@@ -7,6 +7,8 @@
 
 #include <string.h>
 
+#define FETCHED_BYTES 2048u /* of a payload, before it is read */
+
 void weft__path_dirty(struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
@@ -85,7 +87,10 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 		len_bytes += write_ack(path, to + len_bytes, weft__path_payload(path) - used);
 	}
 	if (parcel && parcel->len_bytes <= WEFT__LITTLE_BYTES) { /* a piece of its own would take longer */
-		memcpy(to + len_bytes, weft__parcel_frames(parcel), parcel->len_bytes);
+		if (parcel->outgoing)
+			weft__outgoing_write(parcel, to + len_bytes);
+		else
+			memcpy(to + len_bytes, weft__parcel_frames(parcel), parcel->len_bytes);
 		len_bytes += parcel->len_bytes;
 	}
 	begin_tx(path, to, len_bytes, tx);
@@ -148,6 +153,20 @@ static bool hurries(const struct weft__parcel *parcel, uint32_t room, uint32_t l
 static void seal(const struct weft_net_tx *tx)
 {
 	weft__packet_seal((unsigned char *)(uintptr_t)tx->pieces[0].data, tx->pieces, tx->piece_count);
+}
+
+/* The check sum is the first to read a payload, and in an order that no processor foresees: the next one is fetched meanwhile. */
+static void seal_all(const struct weft_net_tx *burst, unsigned int count)
+{
+	for (unsigned int i = 0; i < count; i++) {
+		if (i + 1 < count) {
+			const struct weft_net_piece *next = &burst[i + 1].pieces[burst[i + 1].piece_count - 1];
+
+			for (uint32_t at = 0; at < next->len_bytes && at < FETCHED_BYTES; at += WEFT_CACHE_LINE)
+				__builtin_prefetch((const char *)next->data + at);
+		}
+		seal(&burst[i]);
+	}
 }
 
 static void ack_said(struct weft__path *path)
@@ -260,12 +279,13 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 		if (hurries(parcel, room, lens[count]) || path->asks)
 			weft__packet_hurry(port->heads[count]);
 		path->asks = false;
-		seal(&burst[count]);
 		if (!is_paced(path, now_ns)) /* urgent ones go out between, and hold up nobody for it */
 			pace(path, now_ns, lens[count]);
 		*may_bytes -= (int32_t)lens[count];
 		count++;
 	}
+	if (count == WEFT__TX_BURST && *may_bytes < (int32_t)burst_bytes)
+		*may_bytes = 0; /* a part of a burst costs the kernel nearly as much as a whole one */
 	return count;
 }
 
@@ -287,6 +307,7 @@ bool weft__path_transmit(struct weft__path *path)
 	}
 	do {
 		count = fill(path, burst, parcels, lens, &may_bytes);
+		seal_all(burst, count);
 		taken = count ? port->net->tx(port->net, burst, count) : 0;
 		for (unsigned int i = 0; i < taken; i++)
 			sent(path, parcels[i], lens[i]);
@@ -377,7 +398,7 @@ static struct weft__parcel *take_for_probe(struct weft__path *path)
 	void *name = weft__recovery_oldest(&path->recovery);
 	struct weft__parcel *oldest = name ? weft__parcel_of(weft__path_port(path), name) : NULL, *next = NULL;
 
-	if (oldest && (!oldest->buf || is_too_long(oldest)))
+	if (oldest && (oldest->arrived || is_too_long(oldest)))
 		oldest = NULL;
 	if (oldest && path->recovery.probes % 2)
 		return oldest;
