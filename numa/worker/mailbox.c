@@ -60,14 +60,17 @@ int weft_worker_post(struct weft_worker *worker, const struct weft_message *mess
 	return 0;
 }
 
-/* Only what is there already: work that is cut into messages, each of which posts the next, lets the pollers in between. */
+/*
+ * Only what is there already: work that is cut into messages, each of which posts the next, lets the pollers in between. But not
+ * on a core that others wait for: they have it when the work is done, which each further turn puts off.
+ */
 unsigned int weft__mailbox_drain(struct weft_worker *worker)
 {
-	size_t there = weft__mpsc_count(worker->mailbox);
+	size_t most = worker->idle.oversubscribed ? SIZE_MAX : weft__mpsc_count(worker->mailbox);
 	struct weft_message message;
 	unsigned int count = 0;
 
-	while (count < there && count < WEFT__MAILBOX_BURST && weft_mpsc_pop(worker->mailbox, &message)) {
+	while (count < most && count < WEFT__MAILBOX_BURST && weft_mpsc_pop(worker->mailbox, &message)) {
 		count++;
 		message.run(worker, &message);
 	}

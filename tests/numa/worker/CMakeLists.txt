@@ -8,3 +8,4 @@ weft_unit_test(owner_ut numa SOURCES worker_fixture.c)
 # The linker replaces names, which it cannot do inside what was optimised at link time already.
 target_link_options(mailbox_ut PRIVATE LINKER:--wrap=write)
 set_source_files_properties(mailbox_ut.c PROPERTIES COMPILE_OPTIONS -fno-lto)
+target_include_directories(mailbox_ut PRIVATE "${PROJECT_SOURCE_DIR}/numa")

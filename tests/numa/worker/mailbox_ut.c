@@ -5,6 +5,7 @@
  * one when another poster is stopped at the worst moment, which a replaced write() shows.
  */
 #include "suite.h"
+#include "worker/worker_private.h"
 
 #include <CUnit/Basic.h>
 #include <poll.h>
@@ -77,7 +78,7 @@ static void count_down(struct weft_worker *worker, const struct weft_message *me
 		CU_ASSERT_EQUAL(weft_worker_post(worker, &next), 0);
 }
 
-static void what_a_message_posts_runs_in_the_next_turn(void)
+static void what_a_message_posts_waits_a_turn_unless_the_core_is_shared(void)
 {
 	struct weft_worker *worker = open_worker(WEFT_IDLE_SPIN, 128);
 	struct weft_message message = {.run = count_down, .with.numbers = {3}};
@@ -86,6 +87,9 @@ static void what_a_message_posts_runs_in_the_next_turn(void)
 	for (unsigned int i = 0; i < 3; i++)
 		CU_ASSERT_EQUAL(weft_worker_poll(worker), 1);
 	CU_ASSERT_EQUAL(weft_worker_poll(worker), 0);
+	worker->idle.oversubscribed = true;
+	CU_ASSERT_EQUAL(weft_worker_post(worker, &message), 0);
+	CU_ASSERT_EQUAL(weft_worker_poll(worker), 3);
 	weft_worker_close(&worker);
 }
 
@@ -282,7 +286,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(messages_run_in_order_at_most_64_a_turn),
-		SUITE_CASE(what_a_message_posts_runs_in_the_next_turn),
+		SUITE_CASE(what_a_message_posts_waits_a_turn_unless_the_core_is_shared),
 		SUITE_CASE(a_blocking_worker_misses_no_post),
 		SUITE_CASE(an_adaptive_worker_misses_no_post),
 		SUITE_CASE(a_yielding_worker_misses_no_post),
