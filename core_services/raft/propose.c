@@ -31,12 +31,18 @@ int weft__raft_propose(struct raft *raft, const void *data, size_t len_bytes)
 int weft__raft_on_propose(struct raft *raft, struct raft_peer *peer, const struct raft_entries *entries)
 {
 	const struct raft_entry *entry = entries->data;
-	int rc = 0;
+	int rc = 0, refusal = 0;
 
-	for (uint32_t i = 0; i < entries->count && !rc; i++, entry = weft__raft_entry_next(entry))
-		rc = weft__raft_propose(raft, entry + 1, entry->len_bytes);
+	for (uint32_t i = 0; i < entries->count && !rc; i++, entry = weft__raft_entry_next(entry)) {
+		int error = raft->opts.check ? raft->opts.check(entry + 1, entry->len_bytes, raft->opts.user) : 0;
+
+		if (error)
+			refusal = error;
+		else
+			rc = weft__raft_propose(raft, entry + 1, entry->len_bytes);
+	}
 	peer->awaited_index = raft->log.last_index;
-	return rc == -WEFT_EAGAIN ? 0 : rc;
+	return rc && rc != -WEFT_EAGAIN ? rc : refusal;
 }
 
 bool weft__raft_next_forward(struct raft *raft, struct raft_action *action)

@@ -29,12 +29,15 @@ struct raft_opts {
 	size_t backlog_bytes;  /* of entries not committed, or not durable here, beyond which no more are taken */
 	size_t retain_bytes;   /* of applied entries kept in memory for those that lag; who lags more gets a snapshot */
 	size_t recovery_bytes; /* the same, while somebody gets a snapshot or catches up from one */
+	/* Asked by a leader for each command that is forwarded to it: one with an error stays out of the log. May be NULL. */
+	int (*check)(const void *command, size_t len_bytes, void *user);
+	void *user;
 };
 
 enum raft_event_type {
 	RAFT_TICK, /* weft__raft_deadline has passed */
 	/* data: private memory, aligned to 8. peer: who sent it, or 0. -WEFT_EPROTO, -WEFT_EVERSION; -WEFT_ECONFLICT: the leader
-	 * lacks what is committed here, and this member must not go on */
+	 * lacks what is committed here, and this member must not go on; what opts.check says */
 	RAFT_RECEIVE,
 	/* data: a command. Appended, or forwarded to the leader; may be lost. -WEFT_EAGAIN (backlog, handing over),
 	 * -WEFT_EUNREACHABLE (no leader is known), -WEFT_EMSGSIZE */

@@ -98,6 +98,8 @@ int weft__replica_take_opts(struct replica *replica, const struct weft_member_op
 	replica->self.flags = (uint16_t)(opts->role | (opts->data_dir ? 0 : ROLE_DISKLESS));
 
 	weft__raft_opts_init(&replica->raft_opts);
+	replica->raft_opts.check = weft__requests_check;
+	replica->raft_opts.user = replica;
 	if (opts->profile == WEFT_PROFILE_METAL) {
 		replica->raft_opts.heartbeat_ns = 10 * RUNNER_MS;
 		replica->raft_opts.election_ns = 50 * RUNNER_MS;

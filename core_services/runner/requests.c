@@ -68,6 +68,20 @@ int weft__replica_admin(struct replica *replica, const void *admin, size_t len_b
 	return rc;
 }
 
+/* In the log it would stop each member, at each start anew. */
+int weft__requests_check(const void *command, size_t len_bytes, void *user)
+{
+	struct replica *replica = user;
+	int rc = weft__state_check(replica->state, command, len_bytes);
+
+	if (rc == -WEFT_EVERSION && !replica->has_refused_newer) {
+		weft_log(WEFT_LOG_WARN, "member", "%s refuses commands of a newer version of weft: upgrade all members",
+			 replica->self.name);
+		replica->has_refused_newer = true;
+	}
+	return rc;
+}
+
 static void feed_proposals(struct replica *replica, uint64_t now_ns)
 {
 	struct pending *pending = &replica->pending;

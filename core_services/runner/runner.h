@@ -83,6 +83,7 @@ struct replica {
 	uint64_t refused;
 	uint8_t trouble; /* weft_raft_health */
 	bool current, drained, failed;
+	bool has_refused_newer;
 };
 
 struct weft_member {
@@ -120,6 +121,8 @@ struct peer *weft__post_member(struct replica *replica, const struct raft_member
 const char *weft__post_name(const struct replica *replica, uint64_t id);
 
 /* requests.c */
+/* For raft_opts.check, with the replica. */
+int weft__requests_check(const void *command, size_t len_bytes, void *user);
 /* Steps raft with what has been asked. */
 void weft__requests_feed(struct replica *replica);
 void weft__requests_readable(struct replica *replica, uint64_t ticket);

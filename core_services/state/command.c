@@ -202,6 +202,15 @@ static int unpack(struct command *command, const uint8_t *data, size_t len_bytes
 	return 0;
 }
 
+int weft__state_check(struct state *state, const void *data, size_t len_bytes)
+{
+	struct command command = {.state = state, .scratch = &state->scratch};
+	const Pb__Command *message = NULL;
+	int rc = unpack(&command, data, len_bytes, &message);
+
+	return message && message->version > COMMAND_VERSION ? -WEFT_EVERSION : rc;
+}
+
 static struct state_result tell(struct scratch *scratch, struct answer *answer)
 {
 	Pb__Result plain = PB__RESULT__INIT;

@@ -51,6 +51,8 @@ struct state_result {
  */
 int weft__state_apply(struct state *state, uint64_t index, const void *data, size_t len_bytes, uint64_t now_ns,
 		      struct state_result *result);
+/* Whether a payload could be applied. Changes nothing, but ends the last result. -WEFT_ENOMEM, -WEFT_EVERSION. */
+int weft__state_check(struct state *state, const void *data, size_t len_bytes);
 /* A hint, which changes nothing: so many entries are applied next. It looks at the first STATE_FORESEE_MAX. */
 void weft__state_foresee(const struct state *state, const struct raft_entry *entry, size_t count);
 uint64_t weft__state_revision(const struct state *state);

@@ -6,6 +6,7 @@
 #include "commands.h"
 #include "fault.h"
 #include "patience.h"
+#include "raft/message.h"
 #include "runner/runner.h"
 #include "suite.h"
 
@@ -203,6 +204,49 @@ static void a_snapshot_is_said_to_be_taken_only_when_a_restart_would_find_it(voi
 	CU_ASSERT(!system(removal));
 }
 
+/* In one message from the member 2: a command of that version, and one of ours. */
+static void forward(struct replica *leader, uint32_t version)
+{
+	struct {
+		struct raft_head head;
+		struct {
+			struct raft_entry entry;
+			struct command_head head;
+			uint8_t packed[8];
+		} commands[2];
+	} message = {.head = {RAFT_MESSAGE_VERSION, RAFT_MSG_PROPOSE, .count = 2, .group = leader->raft_opts.group,
+			      .from = 2, .to = leader->self.id, .term = leader->status.term}};
+
+	for (unsigned int i = 0; i < 2; i++) {
+		size_t len_bytes = pb__command__pack(COMMAND(COMPACT, .version = i ? COMMAND_VERSION : version),
+						     message.commands[i].packed);
+
+		message.commands[i].entry = (struct raft_entry){message.head.term,
+								(uint32_t)(sizeof(struct command_head) + len_bytes),
+								RAFT_ENTRY_COMMAND};
+	}
+	weft__post_receive(leader, PEER_RAFT, "alone-other", &message, sizeof message);
+}
+
+static void a_forwarded_command_of_a_newer_version_stays_out_of_the_log(void)
+{
+	struct raft_member other = {.id = 2, .name = "alone-other"};
+	struct raft_status before, after;
+	struct replica *leader;
+
+	prepare(1);
+	CU_ASSERT_EQUAL_FATAL(weft_member_open(&opts, &member), 0);
+	leader = &member->replica;
+	TURN_UNTIL(weft__replica_step(leader, &(struct raft_event){RAFT_SET_MEMBER, .member = &other}) == 0);
+	weft__raft_status(leader->raft, &before);
+	forward(leader, COMMAND_VERSION + 1);
+	weft__raft_status(leader->raft, &after);
+	CU_ASSERT(after.last_index == before.last_index + 1 && leader->refused == 1);
+	TURN_UNTIL(leader->failed || leader->status.applied_index >= after.last_index);
+	CU_ASSERT(!leader->failed);
+	weft_member_close(&member);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -212,6 +256,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(an_overloaded_member_refuses_more_and_still_answers_its_operator),
 		SUITE_CASE(short_commands_that_are_much_work_end_a_turn_and_bring_a_snapshot),
 		SUITE_CASE(a_snapshot_is_said_to_be_taken_only_when_a_restart_would_find_it),
+		SUITE_CASE(a_forwarded_command_of_a_newer_version_stays_out_of_the_log),
 	};
 
 	return suite_main("a member alone", cases, SUITE_COUNT(cases), argc, argv);
