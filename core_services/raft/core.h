@@ -30,7 +30,8 @@ enum raft_mode {
 /* A snapshot on its way to a peer. */
 struct raft_sending {
 	uint64_t index, sent_bytes, stored_bytes;
-	uint64_t resume_ns; /* after a failure */
+	uint64_t resume_ns;    /* after a failure */
+	uint64_t waited_beats; /* since it last stored some of what it has been sent */
 	unsigned int failures;
 	bool ask, rewound; /* since the last heartbeat */
 };

@@ -121,6 +121,7 @@ static void send_heartbeats(struct raft *raft, bool to_all)
 		peer->missed_beats++;
 		peer->ask = peer->sending.ask = asked = true;
 		peer->sending.rewound = false;
+		peer->sending.waited_beats += peer->sending.sent_bytes > peer->sending.stored_bytes;
 	}
 	if (to_all)
 		leading->quiet_beat_ns = raft->now_ns + raft->opts.quiet_ns;

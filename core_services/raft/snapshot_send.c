@@ -49,6 +49,8 @@ int weft__raft_on_chunk_reply(struct raft *raft, struct raft_peer *peer, const s
 	if (head->flags & RAFT_FLAG_FAILED) {
 		back_off(raft, sending);
 	} else if (!(head->flags & RAFT_FLAG_REJECT)) {
+		if (head->stored_bytes > sending->stored_bytes)
+			sending->waited_beats = 0;
 		sending->sent_bytes = MAX(sending->sent_bytes, head->offset_bytes);
 		sending->stored_bytes = MAX(sending->stored_bytes, head->stored_bytes);
 	} else if (!sending->rewound) {

@@ -32,6 +32,14 @@ void weft__raft_status(const struct raft *raft, struct raft_status *out)
 	};
 }
 
+static bool is_stalled(const struct raft *raft, const struct raft_peer *peer)
+{
+	if (peer->full)
+		return true;
+	return peer->mode == RAFT_MODE_SNAPSHOT &&
+	       (peer->sending.failures || peer->sending.waited_beats > raft->timeout_beats);
+}
+
 bool weft__raft_progress(const struct raft *raft, uint64_t id, struct raft_progress *out)
 {
 	const struct raft_peer *peer = weft__raft_peer(raft, id);
@@ -44,7 +52,7 @@ bool weft__raft_progress(const struct raft *raft, uint64_t id, struct raft_progr
 		.snapshot_sent_bytes = peer->mode == RAFT_MODE_SNAPSHOT ? peer->sending.sent_bytes : 0,
 		.answers = weft__raft_answers(raft, peer),
 		.caught_up = peer->match_index >= raft->leading.goal_index && peer->mode != RAFT_MODE_SNAPSHOT,
-		.full = peer->full,
+		.stalled = is_stalled(raft, peer),
 		.in_snapshot = peer->mode == RAFT_MODE_SNAPSHOT,
 		.trouble = peer->trouble,
 	};

@@ -36,7 +36,10 @@ uint64_t weft__replica_group(const struct replica *replica);
 bool weft__replica_leads(const struct replica *replica);
 /* Whether it hears a leader and keeps up with it. If not, its state may be stale. */
 bool weft__replica_is_current(const struct replica *replica);
-/* Of a leader: whether a member can do nothing for its processes, since it is silent, takes no entries, or is none. */
-bool weft__replica_misses(const struct replica *replica, uint64_t id);
+/*
+ * Of a leader: whether the processes of a member wait for it in vain, since it is silent, takes nothing, or is none. Not while it
+ * gets on with a snapshot; nor while one of that name does, which has come back in its place without a disk.
+ */
+bool weft__replica_misses(const struct replica *replica, uint64_t id, const char *name);
 
 #endif

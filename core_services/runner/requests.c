@@ -195,14 +195,29 @@ bool weft__replica_leads(const struct replica *replica)
 	return replica->status.state == RAFT_LEADER;
 }
 
-bool weft__replica_misses(const struct replica *replica, uint64_t id)
+static uint64_t id_of(const struct raft_membership *membership, const char *name)
 {
+	for (unsigned int i = 0; i < membership->count; i++)
+		if (strcmp(membership->members[i].name, name) == 0)
+			return membership->members[i].id;
+	return 0;
+}
+
+bool weft__replica_misses(const struct replica *replica, uint64_t id, const char *name)
+{
+	const struct raft_membership *membership;
 	struct raft_progress progress;
+	bool is_gone;
 
 	if (!replica->raft)
 		return false;
-	if (!weft__raft_membership_find(weft__raft_membership(replica->raft), id))
+	membership = weft__raft_membership(replica->raft);
+	is_gone = !weft__raft_membership_find(membership, id);
+	if (!weft__raft_progress(replica->raft, is_gone ? id_of(membership, name) : id, &progress))
+		return is_gone;
+	if (!progress.answers || progress.stalled)
 		return true;
-	return weft__raft_progress(replica->raft, id, &progress) &&
-	       (!progress.answers || progress.full || progress.in_snapshot);
+	if (progress.in_snapshot) /* it waits in vain for one that we cannot take */
+		return replica->snapshots.error && !progress.snapshot_sent_bytes;
+	return is_gone;
 }

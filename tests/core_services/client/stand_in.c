@@ -84,8 +84,9 @@ bool weft__replica_is_current(const struct replica *replica)
 	return replica->current;
 }
 
-bool weft__replica_misses(const struct replica *replica, uint64_t id)
+bool weft__replica_misses(const struct replica *replica, uint64_t id, const char *name)
 {
+	(void)name;
 	return id != replica->id && replica->misses_others;
 }
 
