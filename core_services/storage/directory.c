@@ -129,7 +129,7 @@ struct file weft__file(const struct directory *dir, enum file_kind kind, uint64_
 	struct file file = {.dir = dir, .fd = -1};
 
 	snprintf(file.name, sizeof file.name, "%012" PRIu64 ".%s", number,
-		 (const char *[]){"wal", "snapshot", "draft"}[kind]);
+		 (const char *[]){"wal", "snapshot", "draft", "mark"}[kind]);
 	return file;
 }
 
@@ -144,7 +144,7 @@ int weft__directory_list(const struct directory *dir, int (*each)(enum file_kind
 	for (int i = 0; i < count; i++) {
 		uint64_t number = strtoull(names[i]->d_name, NULL, 10);
 
-		for (enum file_kind kind = FILE_SEGMENT; kind <= FILE_DRAFT && rc == 0; kind++)
+		for (enum file_kind kind = FILE_SEGMENT; kind <= FILE_MARK && rc == 0; kind++)
 			if (number < INT64_MAX && strcmp(names[i]->d_name, weft__file(dir, kind, number).name) == 0)
 				rc = each(kind, number, user);
 		free(names[i]);

@@ -7,7 +7,7 @@
 
 #include <weft/api.h>
 
-enum file_kind { FILE_SEGMENT, FILE_SNAPSHOT, FILE_DRAFT };
+enum file_kind { FILE_SEGMENT, FILE_SNAPSHOT, FILE_DRAFT, FILE_MARK };
 
 struct directory {
 	int fd, lock_fd;

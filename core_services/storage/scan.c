@@ -109,6 +109,11 @@ static int note_file(enum file_kind kind, uint64_t number, void *user)
 	struct scan *scan = user;
 	struct scan_segment *segments;
 
+	if (kind == FILE_MARK) {
+		if (number > scan->marked_sequence)
+			scan->marked_sequence = number;
+		return 0;
+	}
 	if (number >= scan->dir->next_number)
 		scan->dir->next_number = number + 1;
 	if (kind == FILE_SNAPSHOT && scan->is_new)
@@ -189,7 +194,7 @@ static int check_rest(struct scan *scan, const struct scan_segment *segment)
 }
 
 /* A directory gets a first seal, then its identity, and only then anything to remember. */
-static int check_complete(const struct scan *scan)
+static int check_complete(const struct scan *scan, bool live)
 {
 	const struct file whole = {.dir = scan->dir};
 
@@ -197,6 +202,10 @@ static int check_complete(const struct scan *scan)
 		return weft__file_damaged(&whole, "it has a log and no identity");
 	if (!scan->is_new && !scan->last.sequence)
 		return weft__file_damaged(&whole, "it has an identity and no log");
+	if (!scan->is_new && !live && scan->last.sequence < scan->marked_sequence)
+		return weft__file_damaged(&whole,
+					  "its log has lost its end, records %" PRIu64 " to %" PRIu64 " at least",
+					  scan->last.sequence + 1, scan->marked_sequence);
 	return 0;
 }
 
@@ -221,7 +230,7 @@ int weft__scan_open(struct scan *scan, struct directory *dir, bool live)
 			rc = check_rest(scan, &scan->segments[i]);
 	if (scan->last.recovered_group)
 		scan->identity.group = scan->last.recovered_group;
-	return rc < 0 ? rc : check_complete(scan);
+	return rc < 0 ? rc : check_complete(scan, live);
 }
 
 void weft__scan_close(struct scan *scan)

@@ -21,6 +21,7 @@ struct scan {
 	struct scan_segment *segments; /* by number */
 	size_t count;
 	struct record_head last;
+	uint64_t marked_sequence;         /* storage/mark.h; 0: there is none */
 	uint64_t tail_number, tail_bytes; /* the segment that has it, and where in that it ends */
 	bool torn;                        /* behind it lies a part of another */
 	struct record_head *record;       /* the one that was read last */

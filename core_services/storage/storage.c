@@ -264,6 +264,7 @@ bool weft__storage_poll(struct storage *storage, uint64_t now_ns)
 	if (storage->on_disk) {
 		weft__wal_poll(&storage->wal, now_ns);
 		weft__jobs_reap(&storage->bulk);
+		weft__mark_poll(&storage->wal.mark, &storage->bulk);
 		weft__compaction_sweep(&storage->wal.compaction, &storage->bulk);
 	} else if (storage->released) {
 		free_some(storage);

@@ -25,7 +25,7 @@ int weft__wal_open(struct wal *wal, struct directory *dir, size_t segment_bytes,
 
 	if (rc < 0)
 		return rc;
-	wal->compaction.dir = wal->dir = dir;
+	wal->mark.dir = wal->compaction.dir = wal->dir = dir;
 	wal->compaction.free_bytes = UINT64_MAX;
 	wal->segment_bytes = segment_bytes ? roundup(segment_bytes, WAL_BLOCK_BYTES) : SEGMENT_BYTES;
 	weft__batches_init(&wal->batches);
@@ -97,6 +97,7 @@ static void take_record(struct wal *wal, uint64_t now_ns)
 	if (wal->unsealed || !wal->used_ns)
 		wal->used_ns = wal->ended_ns;
 	weft__pace_note(&wal->pace, wal->ended_ns - wal->started_ns, size_bytes);
+	weft__mark_note(&wal->mark, batch->record, wal->current->number, now_ns);
 	weft__compaction_note(&wal->compaction, batch->record, wal->current->number);
 	weft__compaction_release(&wal->compaction, batch->record);
 	weft__batches_drop_first(&wal->batches);
@@ -225,6 +226,7 @@ void weft__wal_close(struct wal *wal)
 	weft__segment_retire(&wal->spare, &wal->jobs);
 	weft__segment_retire(&wal->current, &wal->jobs);
 	weft__jobs_stop(&wal->jobs);
+	weft__mark_close(&wal->mark);
 	weft__writer_close(&wal->writer);
 	weft__batches_free(&wal->batches);
 	free(wal->compaction.spans);

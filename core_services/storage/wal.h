@@ -7,6 +7,7 @@
 
 #include "storage/batch.h"
 #include "storage/compaction.h"
+#include "storage/mark.h"
 #include "storage/pace.h"
 #include "storage/scan.h"
 #include "storage/segment.h"
@@ -19,6 +20,7 @@ struct wal {
 	struct writer writer;
 	struct batches batches;
 	struct compaction compaction;
+	struct mark mark;
 	struct pace pace;
 	struct segment *current, *spare, *coming;
 	uint64_t written;

@@ -24,6 +24,7 @@ int weft__wal_create(struct wal *wal)
 	if (rc < 0)
 		return rc;
 	weft__directory_remove(wal->dir, FILE_SEGMENT, 0, UINT64_MAX);
+	weft__directory_remove(wal->dir, FILE_MARK, 0, UINT64_MAX);
 	wal->batches.state.salt = wal->dir->salt;
 	rc = weft__batches_add_seal(&wal->batches);
 	return rc < 0 ? rc : weft__wal_flush(wal);
@@ -76,6 +77,7 @@ int weft__wal_replay(struct wal *wal, struct scan *scan, int (*each)(const struc
 	if (rc < 0)
 		return rc;
 	cut_tail(scan);
+	wal->mark.named = scan->marked_sequence;
 	rc = weft__wal_flush(wal);
 	/* All before a seal is durable, so the member can start though its disk takes nothing now. */
 	return scan->last.flags & RECORD_SEAL ? 0 : rc;

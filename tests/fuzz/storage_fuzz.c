@@ -101,6 +101,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	weft_storage_report_free(&report);
 	weft__directory_remove(&dir, FILE_SEGMENT, 0, UINT64_MAX);
 	weft__directory_remove(&dir, FILE_SNAPSHOT, 0, UINT64_MAX);
+	weft__directory_remove(&dir, FILE_MARK, 0, UINT64_MAX);
 	unlinkat(dir.fd, "identity", 0);
 	unlinkat(dir.fd, "lock", 0);
 	weft__directory_close(&dir);

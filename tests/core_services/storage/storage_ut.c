@@ -4,7 +4,7 @@
  */
 #include "fault.h"
 #include "storage/format.h"
-#include "storage/pace.h"
+#include "storage/storage_private.h"
 #include "story.h"
 #include "suite.h"
 
@@ -112,7 +112,7 @@ static void a_log_at_rest_is_sealed_and_wants_nothing_more(void)
 	MUST(story.status->deadline_ns != UINT64_MAX);
 	weft__storage_poll(story.storage, story.status->deadline_ns);
 	AWAIT(story.status->deadline_ns == UINT64_MAX && story.status->health == STORAGE_WELL);
-	shell("rm -rf copy; cp -r dir copy");
+	shell("rm -rf copy; mkdir copy; cp dir/identity dir/*.wal copy");
 	story_close(&story);
 	flip("copy/000000000001.wal", WAL_BLOCK_BYTES + 200);
 	MUST(inspect("copy")->damage[0]);
@@ -230,6 +230,44 @@ static void files_that_are_missing_or_foreign_are_refused(void)
 		shell(harms[i][0]);
 		is_refused(harms[i][1]);
 	}
+}
+
+static void a_log_that_has_lost_its_end_is_refused(void)
+{
+	static const char *const harms[] = {
+		"rm $(ls dir/*.wal | sed 1d)",
+		"rm $(ls dir/*.wal | sed 1d); truncate -s 4096 " FIRST_SEGMENT,
+	};
+
+	for (unsigned int i = 0; i < 2; i++) {
+		begin(1);
+		story_close(&story);
+		MUST(story_open(&story, "dir") == 0); /* goes on in a new segment */
+		story_tell_singly(&story, i ? 0 : 3);
+		story_close(&story);
+		MUST(count_files("dir/*.mark") == 1);
+		shell(harms[i]);
+		is_refused("lost its end");
+		shell("rm dir/*.mark");
+		ends_at(i ? 0 : 1);
+	}
+}
+
+static void the_mark_follows_a_log_that_is_never_closed(void)
+{
+	const struct mark *mark;
+	char name[64];
+
+	begin(2);
+	mark = &story.storage->wal.mark;
+	snprintf(name, sizeof name, "dir/%012lu.mark", mark->sequence);
+	weft__storage_poll(story.storage, weft_clock_now(weft_clock_real()) + 1000 * MS); /* at rest */
+	AWAIT(count_files(name));
+	for (uint64_t segment = mark->segment_number; mark->segment_number == segment;)
+		story_tell_singly(&story, 1);
+	MUST(mark->wanted == mark->sequence);
+	AWAIT(!count_files(name));
+	story_close(&story);
 }
 
 static void a_payload_that_looks_like_a_record_does_not_make_a_torn_write_damage(void)
@@ -458,6 +496,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(each_allocation_of_a_start_may_fail),
 		SUITE_CASE(each_allocation_of_inspecting_and_recovering_may_fail),
 		SUITE_CASE(no_kill_takes_back_a_write),
+		SUITE_CASE(a_log_that_has_lost_its_end_is_refused),
+		SUITE_CASE(the_mark_follows_a_log_that_is_never_closed),
 	};
 
 	if (argc == 2 && strcmp(argv[1], "--aloud") == 0)
