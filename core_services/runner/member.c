@@ -58,6 +58,7 @@ int weft_member_open(const struct weft_member_opts *opts, struct weft_member **o
 	if (!member)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a member");
 	replica = &member->replica;
+	weft_list_init(&replica->chunks);
 	rc = weft__replica_take_opts(replica, opts);
 	if (rc == 0)
 		rc = weft__scratch_open(&replica->scratch, SCRATCH_BYTES);
@@ -99,6 +100,7 @@ void weft_member_close(struct weft_member **member)
 	weft__raft_close(&replica->raft);
 	weft__state_close(&replica->state);
 	weft__storage_close(&replica->storage);
+	weft__chunks_free(replica);
 	weft__scratch_close(&replica->scratch);
 	free(*member);
 	*member = NULL;

@@ -40,24 +40,24 @@ static struct peer *peer_by_id(struct replica *replica, uint64_t id)
 	return member ? weft__post_member(replica, member) : peer;
 }
 
+struct peer *weft__post_reach(struct replica *replica, uint64_t id, enum peer_lane lane)
+{
+	struct peer *peer = peer_by_id(replica, id);
+
+	return peer && peer->outlets[lane].ready && !weft__joining_missing_founder(replica) ? peer : NULL;
+}
+
 void weft__post_send(struct replica *replica, const struct raft_action *action)
 {
-	enum peer_lane lane = action->type == RAFT_SEND_CHUNK ? PEER_SNAPSHOT : PEER_RAFT;
-	struct peer *peer = peer_by_id(replica, action->peer);
+	struct peer *peer = weft__post_reach(replica, action->peer, PEER_RAFT);
 	char *message = replica->peers.out;
 
-	if (!peer || !peer->outlets[lane].ready || weft__joining_missing_founder(replica))
+	if (!peer)
 		return;
 	memcpy(message, action->head, action->head_bytes);
-	if (lane == PEER_RAFT && action->len_bytes) {
+	if (action->len_bytes)
 		memcpy(message + action->head_bytes, action->data, action->len_bytes);
-	} else if (action->len_bytes &&
-		   weft__storage_snapshot_read(replica->storage, action->offset_bytes, message + action->head_bytes,
-					       action->len_bytes) < 0) {
-		weft__snapshots_unreadable(replica);
-		return;
-	}
-	weft__peer_send(peer, lane, message, action->head_bytes + action->len_bytes);
+	weft__peer_send(peer, PEER_RAFT, message, action->head_bytes + action->len_bytes);
 }
 
 void weft__post_talk(struct replica *replica, struct peer *peer, Pb__PeerMessage *message)

@@ -91,6 +91,7 @@ static bool poll_disk(struct replica *replica)
 	uint64_t written;
 	bool changed = weft__storage_poll(replica->storage, weft_worker_now(replica->worker));
 
+	weft__chunks_send(replica);
 	replica->stirred |= changed && replica->snapshots.stage != SNAPSHOT_NONE;
 	written = weft__storage_status(replica->storage)->written;
 	if (written == replica->written)
@@ -120,8 +121,10 @@ static void act(struct replica *replica, const struct raft_action *action)
 
 	switch (action->type) {
 	case RAFT_SEND:
-	case RAFT_SEND_CHUNK:
 		weft__post_send(replica, action);
+		break;
+	case RAFT_SEND_CHUNK:
+		weft__chunks_fetch(replica, action);
 		break;
 	case RAFT_WRITE:
 		rc = weft__storage_write(replica->storage, &action->write);

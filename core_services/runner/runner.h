@@ -64,6 +64,8 @@ struct replica {
 	struct pending pending;
 	struct joining joining;
 	struct snapshots snapshots;
+	struct weft_list chunks; /* that are being read */
+	size_t chunks_bytes;
 	struct scratch scratch;
 
 	struct weft_poller poller;
@@ -113,6 +115,8 @@ void weft__replica_fail(struct replica *replica, const char *doing, int error);
 /* post.c: between raft and peers */
 void weft__post_receive(void *user, enum peer_lane lane, const char *name, const void *data, size_t len_bytes);
 void weft__post_change(void *user, struct peer *peer, enum peer_lane lane, bool up);
+/* NULL: raft's messages cannot go there now. */
+struct peer *weft__post_reach(struct replica *replica, uint64_t id, enum peer_lane lane);
 void weft__post_send(struct replica *replica, const struct raft_action *action);
 /* Fills in who speaks. Without a peer it is the reply to what is being received. */
 void weft__post_talk(struct replica *replica, struct peer *peer, Pb__PeerMessage *message);
@@ -135,8 +139,16 @@ void weft__snapshots_act(struct replica *replica, const struct raft_action *acti
 /* Goes on with the one under way; returns whether it did anything. */
 bool weft__snapshots_poll(struct replica *replica);
 void weft__snapshots_review(struct replica *replica, uint64_t now_ns);
-void weft__snapshots_unreadable(struct replica *replica);
+void weft__snapshots_unreadable(struct replica *replica, const char *why);
 void weft__snapshots_abandon(struct replica *replica);
+
+/* chunks.c */
+/* Of RAFT_SEND_CHUNK. */
+void weft__chunks_fetch(struct replica *replica, const struct raft_action *action);
+/* Those that have been read. */
+void weft__chunks_send(struct replica *replica);
+/* After the storage is closed. */
+void weft__chunks_free(struct replica *replica);
 
 /* review.c */
 void weft__review(struct weft_timer *timer, void *user);

@@ -52,11 +52,11 @@ static void succeed(struct replica *replica, const char *how)
 		 replica->self.name, how, snapshots->about.index, snapshots->about.len_bytes);
 }
 
-void weft__snapshots_unreadable(struct replica *replica)
+void weft__snapshots_unreadable(struct replica *replica, const char *why)
 {
 	if (replica->snapshots.wanted)
 		return;
-	weft_log(WEFT_LOG_ERROR, "member", "a new snapshot is taken: %s", weft_last_error());
+	weft_log(WEFT_LOG_ERROR, "member", "a new snapshot is taken: %s", why);
 	/* It must be of a later entry, and an idle group makes none. */
 	replica->snapshots.wanted = weft__replica_propose(replica, NULL, 0, NULL, NULL) == 0;
 }

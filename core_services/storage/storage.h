@@ -10,6 +10,7 @@
 #define WEFT_STORAGE_STORAGE_H
 
 #include "raft/entry.h"
+#include "storage/jobs.h"
 
 #define STORAGE_SNAPSHOT_BACKLOG_BYTES (8u << 20)
 
@@ -36,8 +37,20 @@ int weft__storage_set_identity(struct storage *storage, const struct storage_ide
 
 /* The member's snapshot: the one last named by a write, durable or not. NULL: there is none. */
 const struct raft_snapshot *weft__storage_snapshot(const struct storage *storage);
-/* Checked bytes of it. May wait, and reads ahead so that it seldom does. -WEFT_EIO. */
+/* Checked bytes of it. Waits; only before the first fetch. -WEFT_EIO. */
 int weft__storage_snapshot_read(struct storage *storage, uint64_t offset_bytes, void *out, size_t len_bytes);
+
+struct storage_fetch {
+	uint64_t offset_bytes;
+	void *out;
+	size_t len_bytes;
+	bool done; /* then job.rc and job.why say how it went */
+	struct job job;
+	struct snapshot *snapshot;
+};
+
+/* The same without waiting, of a snapshot that there is. Keeps fetch until it is done: at once, in a poll, or at close. */
+void weft__storage_snapshot_fetch(struct storage *storage, struct storage_fetch *fetch);
 
 /*
  * Once, before the first write: hands over the writes as weft__raft_restore wants them: the last term and vote in any case,

@@ -16,6 +16,7 @@ struct cluster {
 	unsigned int count; /* founders */
 	bool durable;       /* else a member that starts again is a new one */
 	bool metal;
+	bool runner_reads_nothing; /* or its process is killed */
 	unsigned int voters, grace_ms, replace_ms, snapshot_bytes, role, priority, allowed_uid;
 
 	char name[32];

@@ -5,10 +5,13 @@
  */
 #include "cluster.h"
 
+#include <linux/filter.h>
+#include <linux/seccomp.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 #include <weft/log.h>
 #include <weft/member.h>
@@ -20,6 +23,20 @@ static volatile sig_atomic_t terminated;
 static void on_signal(int number)
 {
 	terminated = number;
+}
+
+/* A runner that waits for a disk sends no heartbeats. The threads that are there already are not bound by this. */
+static bool forbid_reading_files(void)
+{
+	struct sock_filter filter[] = {
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_pread64, 0, 1),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+	};
+
+	return prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 &&
+	       prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &(struct sock_fprog){4, filter}) == 0;
 }
 
 static int serve(struct weft_member *member)
@@ -81,5 +98,7 @@ int main(int argc, char **argv)
 	for (unsigned int i = 0; i < cluster.count; i++)
 		if (weft_member_seed(member, cluster.members[i].name) < 0)
 			return weft_fail(NULL);
+	if (cluster.runner_reads_nothing && !forbid_reading_files())
+		return 2;
 	return serve(member);
 }

@@ -113,7 +113,7 @@ static void a_snapshot_that_has_rotted_is_taken_anew_for_a_newcomer(void)
 {
 	char command[256];
 
-	begin((struct cluster){.count = 1, .durable = true});
+	begin((struct cluster){.count = 1, .durable = true, .runner_reads_nothing = true});
 	put("x", 1);
 	CU_ASSERT_EQUAL(weft_raft_snapshot(control, patience_end_ns()), 0);
 	put("x", 2);
