@@ -24,6 +24,7 @@ struct rules {
 
 int weft__config_spend(struct work *work, uint64_t more)
 {
+	pulse_step(work->pulse);
 	work->done += more;
 	if (!work_is_spent(work))
 		return 0;
@@ -80,6 +81,7 @@ static bool exists(const char *path, size_t len, void *user)
 	char room[KEY_MAX_BYTES];
 	struct key key;
 
+	pulse_step(rules->work->pulse);
 	if (len > CONFIG_PATH_MAX || weft__config_prefix(rules->ns, "", room, &key))
 		return false;
 	memcpy(room + key.len_bytes, path, len);

@@ -70,6 +70,23 @@ static bool next_for_peers(struct raft *raft, struct raft_action *action)
 	return false;
 }
 
+/* The heartbeats or the reply that RAFT_PEER_UP would bring. They count as no beat, since no answer can be heard. */
+bool weft__raft_next_pulse(struct raft *raft, unsigned int *cursor, struct raft_action *action)
+{
+	while (raft->state == RAFT_LEADER && *cursor < raft->peer_count) {
+		struct raft_peer *peer = &raft->peers[(*cursor)++];
+
+		if (peer != raft->self) {
+			peer->ask = true;
+			return weft__raft_next_append(raft, peer, action);
+		}
+	}
+	if ((*cursor)++ || !raft->leader)
+		return false;
+	raft->following.owes_reply = true;
+	return weft__raft_next_reply(raft, action);
+}
+
 bool weft__raft_next(struct raft *raft, struct raft_action *action)
 {
 	if (!raft->started)

@@ -114,6 +114,11 @@ int weft__raft_step(struct raft *raft, const struct raft_event *event, uint64_t 
 bool weft__raft_next(struct raft *raft, struct raft_action *action);
 /* Straight after RAFT_APPLY: its last entries, but not all, have not been applied. They come again. */
 void weft__raft_put_back(struct raft *raft, uint32_t count);
+/*
+ * While a RAFT_APPLY takes long, whose entries stay borrowed: the next RAFT_SEND of a round that tells the others that this member
+ * lives. *cursor begins at 0; false: that was all.
+ */
+bool weft__raft_next_pulse(struct raft *raft, unsigned int *cursor, struct raft_action *action);
 /* When it wants RAFT_TICK; cheap. Taking actions can change it too. */
 uint64_t weft__raft_deadline(const struct raft *raft);
 /* Who a message says it is from; 0: it is too short. */

@@ -4,6 +4,7 @@
  */
 #include "runner/runner.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
 
@@ -101,6 +102,23 @@ static bool poll_disk(struct replica *replica)
 	return true;
 }
 
+/* A command is applied in one go, which may take longer than the others wait. */
+static void pulse(void *user)
+{
+	struct replica *replica = user;
+	uint64_t now_ns = weft_worker_renew_now(replica->worker);
+	struct raft_action action;
+	char sentence[512]; /* may become the command's result, which must be the same on all members */
+
+	if (now_ns < replica->pulse_ns)
+		return;
+	replica->pulse_ns = now_ns + replica->raft_opts.heartbeat_ns;
+	snprintf(sentence, sizeof sentence, "%s", weft_last_error());
+	for (unsigned int cursor = 0; weft__raft_next_pulse(replica->raft, &cursor, &action);)
+		weft__post_send(replica, &action);
+	weft_set_error(WEFT_EINVAL, "%s", sentence);
+}
+
 static void apply(struct replica *replica, const struct raft_entries *entries)
 {
 	uint64_t now_ns;
@@ -109,6 +127,8 @@ static void apply(struct replica *replica, const struct raft_entries *entries)
 	/* The disk works meanwhile. */
 	replica->stirred |= weft__storage_poll(replica->storage, weft_worker_now(replica->worker));
 	now_ns = weft_worker_renew_now(replica->worker);
+	replica->pulse_ns = now_ns + replica->raft_opts.heartbeat_ns;
+	weft__state_set_pulse(replica->state, pulse, replica);
 	rc = weft__replica_apply(replica, entries, now_ns);
 	if (rc < 0)
 		weft__replica_fail(replica, "applying its log", rc);

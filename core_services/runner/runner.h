@@ -73,6 +73,7 @@ struct replica {
 	struct weft_timer alarm, review;
 	size_t received_bytes; /* since the last actions */
 	uint64_t turn_end_ns;  /* 0: there are no turns yet */
+	uint64_t pulse_ns;     /* when the command that is being applied owes the others a sign of life */
 	bool stirred;          /* there may be actions */
 
 	struct raft_status status; /* as of the last actions */

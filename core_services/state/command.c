@@ -235,7 +235,7 @@ int weft__state_apply(struct state *state, uint64_t index, const void *data, siz
 	struct command command = {.state = state,
 				  .store = &state->store,
 				  .now_ns = now_ns,
-				  .work.most = WORK_MAX,
+				  .work = {.most = WORK_MAX, .pulse = &state->store.pulse},
 				  .result = &outcome,
 				  .scratch = &state->scratch};
 	const Pb__Command *message = NULL;

@@ -151,6 +151,7 @@ void weft__history_sweep(struct store *store)
 	budget = SWEEP_MIN + (budget < STORE_CHANGES_MAX ? budget : STORE_CHANGES_MAX);
 	history->added_bytes = 0;
 	for (; budget && history->swept < history->first && history->swept < history->pinned; budget--) {
+		pulse_step(&store->pulse);
 		prefetch(store);
 		sweep_event(store, history_event(history, history->swept));
 		if (++history->swept % HISTORY_PAGE_EVENTS)

@@ -25,6 +25,7 @@ int weft__owner_follow(struct store *store, const struct version *version)
 
 static int release(struct command *command, const struct version *owned)
 {
+	pulse_step(&command->store->pulse);
 	if (command->cause == CHANGE_SESSION_ENDED && version_key(owned).data[0] == KEY_REGISTRY)
 		return weft__registry_release(command, owned);
 	return weft__store_delete(command->store, version_key(owned));

@@ -40,6 +40,11 @@ const struct store *weft__state_store(const struct state *state)
 	return &state->store;
 }
 
+void weft__state_set_pulse(struct state *state, void (*beat)(void *user), void *user)
+{
+	state->store.pulse = (struct pulse){.beat = beat, .user = user};
+}
+
 uint64_t weft__state_revision(const struct state *state)
 {
 	return state->store.revision;

@@ -51,6 +51,8 @@ struct state_result {
  */
 int weft__state_apply(struct state *state, uint64_t index, const void *data, size_t len_bytes, uint64_t now_ns,
 		      struct state_result *result);
+/* From now on beat is called often while commands are applied. It must leave the state and the last error alone. */
+void weft__state_set_pulse(struct state *state, void (*beat)(void *user), void *user);
 /* Whether a payload could be applied. Changes nothing, but ends the last result. -WEFT_ENOMEM, -WEFT_EVERSION. */
 int weft__state_check(struct state *state, const void *data, size_t len_bytes);
 /* A hint, which changes nothing: so many entries are applied next. It looks at the first STATE_FORESEE_MAX. */

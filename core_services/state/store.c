@@ -219,6 +219,7 @@ static void undo(struct store *store, struct version *version)
 {
 	const struct version *older = store_older(store, version);
 
+	pulse_step(&store->pulse);
 	if (older)
 		weft__trie_replace(store->trie, older);
 	else
@@ -250,6 +251,7 @@ int weft__store_commit(struct store *store, const struct stamp *stamp)
 	for (uint64_t number = begin; number < history->end; number++) {
 		struct version *version = history_event(history, number)->version;
 
+		pulse_step(&store->pulse);
 		if (!version->created && !store_before(store, version))
 			undo(store, version); /* it came and went */
 		else if (weft__owner_follow(store, version))

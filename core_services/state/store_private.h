@@ -7,6 +7,7 @@
 
 #include "state/store.h"
 #include "state/table.h"
+#include "value/work.h"
 #include "view/index.h"
 #include "view/trie.h"
 
@@ -62,6 +63,7 @@ struct store {
 	struct store_usage usage;
 	uint64_t committed_bytes; /* used before the open transaction */
 	size_t longest_bytes;     /* of the values there have been */
+	struct pulse pulse;
 	struct table owners;
 	struct heap heap;
 };

@@ -38,6 +38,7 @@ static bool fits_enum(const struct weft_value *choices, const struct weft_value 
 
 	for (size_t i = 0; i < count; i++) {
 		choice = weft_value_at(choices, i);
+		pulse_step(work->pulse);
 		work->done += WORK_ITEM + choice.len_bytes / 16;
 		if (weft_value_equal(&choice, value))
 			return true;
@@ -109,6 +110,7 @@ bool weft__rule_fits(const struct rule *rule, const struct weft_value *value, st
 {
 	const struct weft_value *says = rule->says;
 
+	pulse_step(work->pulse);
 	work->done += WORK_ITEM;
 	if (work_is_spent(work))
 		return weft__flaw(flaw, "is too much work to check");

@@ -22,6 +22,7 @@ static void begin(struct walk *walk, const struct weft_value *schema, const char
 	walk->at = 0;
 	walk->work = work;
 	weft__rule_read(schema, &walk->rule);
+	pulse_step(work->pulse);
 	work->done += walk->rule.work;
 }
 

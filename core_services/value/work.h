@@ -15,8 +15,25 @@
 #define WORK_CHANGE UINT64_C(20)      /* of the history, looked at */
 #define WORK_SCHEMA_BYTE UINT64_C(64) /* of a new one, which is checked itself */
 
+#define PULSE_STEPS 64u
+
+/* Lets the thread give signs of life from within long work. What comes of that work does not depend on it. */
+struct pulse {
+	void (*beat)(void *user); /* or NULL */
+	void *user;
+	unsigned int steps;
+};
+
+/* For each key or value that a loop goes through. */
+static inline void pulse_step(struct pulse *pulse)
+{
+	if (pulse && ++pulse->steps % PULSE_STEPS == 0 && pulse->beat)
+		pulse->beat(pulse->user);
+}
+
 struct work {
 	uint64_t done, most;
+	struct pulse *pulse; /* or NULL */
 };
 
 #define WORK_UNLIMITED (&(struct work){.most = UINT64_MAX})

@@ -87,6 +87,14 @@ static void deliver(unsigned int from, const struct raft_action *action)
 	free(message);
 }
 
+void group_pulse(unsigned int id)
+{
+	struct raft_action action;
+
+	for (unsigned int cursor = 0; weft__raft_next_pulse(group.members[id].raft, &cursor, &action);)
+		deliver(id, &action);
+}
+
 static void take_snapshot(unsigned int id)
 {
 	static struct raft_snapshot snapshot;

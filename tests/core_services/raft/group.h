@@ -44,6 +44,8 @@ int group_step(unsigned int id, struct raft_event event);
 int group_propose(unsigned int id, size_t len_bytes);
 /* Does all that can be done in that time, which may be 0. Returns how many messages were sent. */
 unsigned int group_run(uint64_t span_ns);
+/* One round of the signs of life of a member that is busy. */
+void group_pulse(unsigned int id);
 void group_isolate(unsigned int id, bool isolated);
 struct raft_status group_status(unsigned int id);
 

@@ -282,6 +282,26 @@ static void writes_that_do_not_fit_together_are_not_restored(void)
 	CU_ASSERT_EQUAL(restore(2, 2, RAFT_ENTRY_MEMBERSHIP, 1), -WEFT_EPROTO);
 }
 
+static void be_busy(unsigned int first, unsigned int last)
+{
+	for (unsigned int beat = 0; beat < 60; beat++, group_run(HEARTBEAT))
+		for (unsigned int id = first; id <= last; id++) {
+			group.members[id].stopped = true;
+			group_pulse(id);
+		}
+	for (unsigned int id = first; id <= last; id++)
+		group.members[id].stopped = false;
+	group_run(TIMEOUT);
+}
+
+static void a_leader_or_a_majority_that_only_pulses_costs_no_election(void)
+{
+	start(3);
+	be_busy(1, 1);
+	be_busy(2, 3);
+	CU_ASSERT(group_status(1).state == RAFT_LEADER && !group.sent_of[RAFT_MSG_PRE_VOTE]);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -301,6 +321,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_lack_of_memory_is_as_a_lost_message),
 		SUITE_CASE(a_beginning_without_memory_fails_cleanly),
 		SUITE_CASE(writes_that_do_not_fit_together_are_not_restored),
+		SUITE_CASE(a_leader_or_a_majority_that_only_pulses_costs_no_election),
 	};
 
 	return suite_main("raft_replication", cases, SUITE_COUNT(cases), argc, argv);

@@ -218,6 +218,25 @@ static void who_hoards_results_is_refused_and_others_are_not(void)
 	subject_close(&s);
 }
 
+static void count_beat(void *beats)
+{
+	++*(unsigned int *)beats;
+}
+
+static void the_pulse_goes_on_while_keys_are_written_committed_undone_and_released(void)
+{
+	struct subject s = subject_open(false);
+	uint64_t lease = grant(&s, SECOND_NS);
+	unsigned int beats = 0;
+
+	/* Each of these goes through all keys twice. */
+	weft__state_set_pulse(s.state, count_beat, &beats);
+	CU_ASSERT(!put_many(&s, "k", (size_t)10 * PULSE_STEPS, lease) && beats >= 20);
+	CU_ASSERT(!submit(&s, TRANSACTION(THEN(DELETE_PREFIX("")), .dry_run = true)) && beats >= 40);
+	CU_ASSERT(!submit(&s, COMMAND(REVOKE, .revoke = lease)) && beats >= 60);
+	subject_close(&s);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -232,6 +251,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_store_over_its_quota_takes_all_that_does_not_make_it_grow),
 		SUITE_CASE(values_transactions_and_leases_are_as_big_as_their_limits),
 		SUITE_CASE(who_hoards_results_is_refused_and_others_are_not),
+		SUITE_CASE(the_pulse_goes_on_while_keys_are_written_committed_undone_and_released),
 	};
 
 	return suite_main("state", cases, SUITE_COUNT(cases), argc, argv);
