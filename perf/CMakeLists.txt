@@ -8,7 +8,7 @@ target_link_libraries(weft_floor_probe PRIVATE weft_floor PkgConfig::JANSSON)
 # It measures what is not exported, so it links as the tests do.
 if(BUILD_TESTING)
   add_executable(state-cost state_cost.c)
-  target_link_libraries(state-cost PRIVATE weft_test_services weft_base Threads::Threads)
+  target_link_libraries(state-cost PRIVATE weft_test_services weft_numa weft_base Threads::Threads)
 endif()
 
 add_executable(crowd crowd.c)

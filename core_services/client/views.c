@@ -5,11 +5,11 @@
  */
 #include "client/control_private.h"
 
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
+#include <weft/os.h>
 
 struct unmapping {
 	struct views *views;
@@ -42,16 +42,12 @@ static void *unmapper(void *argument)
 static void retire(struct views *views, struct view *view)
 {
 	struct unmapping *job = view ? malloc(sizeof *job) : NULL;
-	sigset_t all, before;
 	pthread_t thread;
 	bool started = false;
 
 	if (job) {
 		*job = (struct unmapping){views, view, views->has_unmapper, views->unmapper};
-		sigfillset(&all);
-		pthread_sigmask(SIG_SETMASK, &all, &before);
-		started = pthread_create(&thread, NULL, unmapper, job) == 0;
-		pthread_sigmask(SIG_SETMASK, &before, NULL);
+		started = weft_thread_start(unmapper, job, 0, &thread) == 0;
 	}
 	if (started) {
 		views->has_unmapper = true;

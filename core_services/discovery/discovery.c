@@ -8,7 +8,6 @@
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,6 +17,7 @@
 #include <sys/param.h>
 #include <sys/socket.h>
 #include <unistd.h>
+#include <weft/os.h>
 
 #define SEEDS_A_TURN 16
 #define TIME_MAX_NS (3600 * WEFT__SECOND_NS)
@@ -177,18 +177,6 @@ static int lacks(const char *what, int error)
 	return weft_set_error(weft_error_from_errno(error), "no %s for discovery: %s", what, strerror(error));
 }
 
-static int start_thread(struct weft_discovery *discovery)
-{
-	sigset_t all, before;
-	int error;
-
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	error = pthread_create(&discovery->thread, NULL, run, discovery);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	return error ? lacks("thread", error) : 0;
-}
-
 static void release(struct weft_discovery *discovery)
 {
 	int fds[] = {discovery->sockets[0], discovery->sockets[1], discovery->finder.who.stop_fd};
@@ -225,7 +213,7 @@ int weft_discovery_open(struct weft_worker *worker, const struct weft_discovery_
 		rc = weft_worker_add_fd(worker, &discovery->watch);
 	if (rc < 0)
 		goto free_it;
-	rc = start_thread(discovery);
+	rc = weft_thread_start(run, discovery, 0, &discovery->thread);
 	if (rc < 0)
 		goto remove_fd;
 	*out = discovery;

@@ -4,11 +4,10 @@
  */
 #include "storage/jobs.h"
 
-#include <signal.h>
 #include <stdio.h>
-#include <string.h>
 #include <sys/eventfd.h>
 #include <weft/errors.h>
+#include <weft/os.h>
 
 /* NULL: it is to stop. */
 static struct job *wait_for_job(struct jobs *jobs)
@@ -42,7 +41,6 @@ static void *work(void *argument)
 
 int weft__jobs_start(struct jobs *jobs, const char *name, int event_fd)
 {
-	sigset_t all, before;
 	int rc;
 
 	*jobs = (struct jobs){.lock = PTHREAD_MUTEX_INITIALIZER,
@@ -50,13 +48,9 @@ int weft__jobs_start(struct jobs *jobs, const char *name, int event_fd)
 			      .event_fd = event_fd};
 	weft_list_init(&jobs->waiting);
 	weft_list_init(&jobs->finished);
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	rc = pthread_create(&jobs->thread, NULL, work, jobs);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	if (rc)
-		return weft_set_error(weft_error_from_errno(rc), "no thread could be started for storage: %s",
-				      strerror(rc));
+	rc = weft_thread_start(work, jobs, 0, &jobs->thread);
+	if (rc < 0)
+		return rc;
 	pthread_setname_np(jobs->thread, name);
 	jobs->started = true;
 	return 0;

@@ -7,14 +7,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <weft/os.h>
 
 /* Newer than the oldest C library that is supported. */
 #ifndef MFD_NOEXEC_SEAL
@@ -205,21 +204,14 @@ static void *release_slowly(void *argument)
 static bool release_in_background(const struct region *region)
 {
 	struct region *copy = malloc(sizeof *copy);
-	sigset_t all, before;
-	pthread_t thread;
 	int rc;
 
 	if (!copy)
 		return false;
 	*copy = *region;
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	rc = pthread_create(&thread, NULL, release_slowly, copy);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	rc = weft_thread_start(release_slowly, copy, 0, NULL);
 	if (rc)
 		free(copy);
-	else
-		pthread_detach(thread);
 	return !rc;
 }
 

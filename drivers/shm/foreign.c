@@ -14,13 +14,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/log.h>
+#include <weft/os.h>
 
 #define CLOSERS_MAX 16u
 #define CLOSERS_OF_ONE_MAX 4u
@@ -130,20 +130,7 @@ static void *close_them(void *argument)
 
 static bool start(struct closer *closer)
 {
-	sigset_t all, before;
-	pthread_attr_t attributes;
-	pthread_t thread;
-	int rc;
-
-	pthread_attr_init(&attributes);
-	pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
-	pthread_attr_setstacksize(&attributes, STACK_BYTES);
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	rc = pthread_create(&thread, &attributes, close_them, closer);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	pthread_attr_destroy(&attributes);
-	return rc == 0;
+	return weft_thread_start(close_them, closer, STACK_BYTES, NULL) == 0;
 }
 
 /* One that does not run, and shall; NULL when all do. */

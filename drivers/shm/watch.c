@@ -14,7 +14,6 @@
 #include <errno.h>
 #include <linux/futex.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -24,6 +23,7 @@
 #include <unistd.h>
 #include <weft/errors.h>
 #include <weft/log.h>
+#include <weft/os.h>
 
 #define WATCH_PATHS (FUTEX_WAITV_MAX - 1u) /* and the word that wakes the thread for us */
 #define WATCH_STACK_BYTES ((size_t)256 << 10)
@@ -171,17 +171,8 @@ static void kick(struct shm_watch *watch)
 
 static int start_thread(struct shm_watch *watch)
 {
-	sigset_t all, before;
-	pthread_attr_t attributes;
-	int rc;
+	int rc = weft_thread_start(run, watch, WATCH_STACK_BYTES, &watch->thread);
 
-	pthread_attr_init(&attributes);
-	pthread_attr_setstacksize(&attributes, WATCH_STACK_BYTES);
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	rc = pthread_create(&watch->thread, &attributes, run, watch);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	pthread_attr_destroy(&attributes);
 	if (rc)
 		return rc;
 	pthread_setname_np(watch->thread, "weft-watch");

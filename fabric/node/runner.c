@@ -5,8 +5,8 @@
 #include "node/node_private.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <string.h>
+#include <weft/os.h>
 
 static void *run(void *argument)
 {
@@ -17,20 +17,12 @@ static void *run(void *argument)
 	return NULL;
 }
 
-/* Threads of the library take no signals: those are the application's. */
 int weft__thread_start(struct weft__thread *thread, void *(*start)(void *), void *argument)
 {
-	sigset_t all, before;
-	int rc;
+	int rc = weft_thread_start(start, argument, 0, &thread->id);
 
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	rc = pthread_create(&thread->id, NULL, start, argument);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	if (rc)
-		return weft_set_error(weft_error_from_errno(rc), "no thread could be started: %s", strerror(rc));
-	thread->started = true;
-	return 0;
+	thread->started = rc == 0;
+	return rc;
 }
 
 void weft__thread_join(struct weft__thread *thread)

@@ -23,6 +23,7 @@
 #include <weft/list.h>
 #include <weft/log.h>
 #include <weft/nearest.h>
+#include <weft/os.h>
 #include <weft/plan.h>
 #include <weft/pool.h>
 #include <weft/random.h>
@@ -37,6 +38,21 @@ static void on_line(enum weft_log_level level, const char *component, const char
 {
 	if (level == WEFT_LOG_WARN && std::strcmp(component, "test") == 0 && std::strcmp(line, "value 7") == 0)
 		++*static_cast<int *>(user);
+}
+
+static void *tell_mask(void *mask)
+{
+	pthread_sigmask(SIG_BLOCK, nullptr, static_cast<sigset_t *>(mask));
+	return nullptr;
+}
+
+static void call_os()
+{
+	pthread_t thread;
+	sigset_t mask;
+
+	REQUIRE(weft_thread_start(tell_mask, &mask, 0, &thread) == 0 && pthread_join(thread, nullptr) == 0);
+	REQUIRE(sigismember(&mask, SIGTERM));
 }
 
 static void call_log()
@@ -126,6 +142,7 @@ void call_base()
 	REQUIRE(weft_random_below(&random, 3) < 3 && weft_random_unit(&random) < 1);
 	REQUIRE(weft_random_system(&entropy) == 0);
 	call_log();
+	call_os();
 	call_list();
 	call_assertions();
 	call_clocks();
