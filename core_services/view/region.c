@@ -15,17 +15,6 @@
 #include <weft/errors.h>
 #include <weft/os.h>
 
-/* Newer than the oldest C library that is supported. */
-#ifndef MFD_NOEXEC_SEAL
-#define MFD_NOEXEC_SEAL 0x0008U
-#endif
-#ifndef MADV_POPULATE_WRITE
-#define MADV_POPULATE_WRITE 23
-#endif
-#ifndef MADV_COLLAPSE
-#define MADV_COLLAPSE 25
-#endif
-
 #define ANONYMOUS (MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE)
 #define HUGE_BYTES ((size_t)2 << 20)
 #define STEP_BYTES ((size_t)256 << 10) /* by which it grows up to the size of a huge page */
@@ -48,8 +37,8 @@ static int allocate(int fd, size_t offset_bytes, size_t len_bytes)
  */
 static void make_huge(struct region *region, size_t at)
 {
-	region->lacks_huge = region->lacks_huge || madvise(region->base + at, 1, MADV_POPULATE_WRITE) ||
-			     (madvise(region->base + at, HUGE_BYTES, MADV_COLLAPSE) && errno != EAGAIN);
+	region->lacks_huge = region->lacks_huge || madvise(region->base + at, 1, WEFT_MADV_POPULATE_WRITE) ||
+			     (madvise(region->base + at, HUGE_BYTES, WEFT_MADV_COLLAPSE) && errno != EAGAIN);
 }
 
 /* Pages are allocated before they are touched, so that a lack of them is an error and no SIGBUS. */
@@ -69,7 +58,7 @@ static int grow_file(struct region *region, size_t len_bytes)
 		make_huge(region, at);
 	if (allocate(region->fd, region->usable_bytes, more_bytes))
 		return -1;
-	(void)madvise(region->base + region->usable_bytes, more_bytes, MADV_POPULATE_WRITE);
+	(void)madvise(region->base + region->usable_bytes, more_bytes, WEFT_MADV_POPULATE_WRITE);
 	return 0;
 }
 
@@ -121,7 +110,7 @@ void *weft__region_map(int fd, int protection)
 
 static int open_file(void)
 {
-	int fd = memfd_create("weft-view", MFD_CLOEXEC | MFD_ALLOW_SEALING | MFD_NOEXEC_SEAL);
+	int fd = memfd_create("weft-view", MFD_CLOEXEC | MFD_ALLOW_SEALING | WEFT_MFD_NOEXEC_SEAL);
 
 	if (fd < 0 && errno == EINVAL) /* before Linux 6.3 */
 		fd = memfd_create("weft-view", MFD_CLOEXEC | MFD_ALLOW_SEALING);

@@ -3,6 +3,7 @@
  * Makes segments: memfd, huge pages if they can be had, binding, population, header, seals.
  */
 #include <weft/errors.h>
+#include <weft/os.h>
 #include <weft/segment.h>
 
 #include "mem/map_private.h"
@@ -13,20 +14,6 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
-
-/* Newer than the oldest C library that is supported. */
-#ifndef MFD_NOEXEC_SEAL
-#define MFD_NOEXEC_SEAL 0x0008U
-#endif
-#ifndef MFD_HUGE_2MB
-#define MFD_HUGE_2MB (21U << 26)
-#endif
-#ifndef MADV_POPULATE_WRITE
-#define MADV_POPULATE_WRITE 23
-#endif
-#ifndef MADV_COLLAPSE
-#define MADV_COLLAPSE 25
-#endif
 
 #define NODES_MAX 1024
 #define WORD_BITS (8 * sizeof(unsigned long))
@@ -80,7 +67,7 @@ static int open_memfd(unsigned int flags)
 	int fd;
 
 	flags |= MFD_CLOEXEC | MFD_ALLOW_SEALING;
-	fd = memfd_create("weft", flags | MFD_NOEXEC_SEAL);
+	fd = memfd_create("weft", flags | WEFT_MFD_NOEXEC_SEAL);
 	if (fd < 0 && errno == EINVAL)
 		fd = memfd_create("weft", flags);
 	return fd;
@@ -163,7 +150,7 @@ static void collapse(struct weft_segment *segment)
 	/* Linux 6.1 collapses only where there is a page table: one touch in each huge page makes it. */
 	for (size_t at = 0; at < whole_bytes; at += MEM_HUGE_BYTES)
 		(void)*(volatile const char *)(segment->base + at);
-	if (whole_bytes && !madvise(segment->base, whole_bytes, MADV_COLLAPSE))
+	if (whole_bytes && !madvise(segment->base, whole_bytes, WEFT_MADV_COLLAPSE))
 		segment->pages = WEFT_PAGES_COLLAPSE;
 }
 
@@ -196,7 +183,7 @@ static int make(const struct weft_segment_opts *opts, enum weft_pages pages, str
 	};
 	int rc;
 
-	segment.fd = open_memfd(hugetlb ? MFD_HUGETLB | MFD_HUGE_2MB : 0);
+	segment.fd = open_memfd(hugetlb ? MFD_HUGETLB | WEFT_MFD_HUGE_2MB : 0);
 	if (segment.fd < 0)
 		return weft_set_error(errno == ENFILE ? WEFT_EMFILE : weft_error_from_errno(errno),
 				      "cannot make a memfd with %s pages: %m", weft_pages_name(segment.pages));
@@ -215,7 +202,7 @@ static int make(const struct weft_segment_opts *opts, enum weft_pages pages, str
 	if (pages == WEFT_PAGES_COLLAPSE)
 		collapse(&segment);
 	/* Saves page faults later; kernels before 5.14 do not know it. */
-	(void)madvise(segment.base, segment.len_bytes, MADV_POPULATE_WRITE);
+	(void)madvise(segment.base, segment.len_bytes, WEFT_MADV_POPULATE_WRITE);
 	rc = seal(opts, &segment);
 	if (rc)
 		goto unmap;
