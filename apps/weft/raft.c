@@ -3,6 +3,7 @@
  * `weft raft`: the members of a cluster, and what they remember.
  */
 #include "raft.h"
+#include "cluster.h"
 
 static const struct command commands[] = {
 	{"status", "show the members, with term, log, disk and load", command_raft_status},
@@ -13,6 +14,23 @@ static const struct command commands[] = {
 	{"inspect", "show and check what is in a member's data directory", command_raft_inspect},
 	{"recover", "go on from one member's directory when the majority is lost for good", command_raft_recover},
 };
+
+error_t parse_directory_request(int key, char *arg, struct argp_state *state)
+{
+	struct directory_request *request = state->input;
+
+	if (key == OPTION_JSON)
+		request->json = true;
+	else if (key == 'y')
+		request->yes = true;
+	else if (key == ARGP_KEY_ARG && !request->dir)
+		request->dir = arg;
+	else if (key == ARGP_KEY_ARG || key == ARGP_KEY_NO_ARGS)
+		usage_error("name one data directory");
+	else
+		return ARGP_ERR_UNKNOWN;
+	return 0;
+}
 
 int command_raft(int argc, char **argv)
 {

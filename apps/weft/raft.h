@@ -7,6 +7,14 @@
 
 #include "command.h"
 
+/* Of the commands that work on a data directory. */
+struct directory_request {
+	const char *dir;
+	bool json, yes;
+};
+
+error_t parse_directory_request(int key, char *arg, struct argp_state *state);
+
 int command_raft_status(int argc, char **argv);
 int command_raft_transfer(int argc, char **argv);
 int command_raft_add(int argc, char **argv);

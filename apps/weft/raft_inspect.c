@@ -10,30 +10,10 @@
 #include <weft/errors.h>
 #include <weft/storage.h>
 
-struct request {
-	const char *dir;
-	bool json;
-};
-
 static const struct argp_option options[] = {
 	{"json", OPTION_JSON, NULL, 0, "print JSON", 0},
 	{0},
 };
-
-static error_t parse(int key, char *arg, struct argp_state *state)
-{
-	struct request *request = state->input;
-
-	if (key == OPTION_JSON)
-		request->json = true;
-	else if (key == ARGP_KEY_ARG && !request->dir)
-		request->dir = arg;
-	else if (key == ARGP_KEY_ARG || key == ARGP_KEY_NO_ARGS)
-		usage_error("name one data directory");
-	else
-		return ARGP_ERR_UNKNOWN;
-	return 0;
-}
 
 static const char *state_of(const struct weft_storage_report *report)
 {
@@ -151,13 +131,13 @@ int command_raft_inspect(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = options,
-		.parser = parse,
+		.parser = parse_directory_request,
 		.args_doc = "DIR",
 		.doc = "Shows what is in a member's data directory and checks all of it. Changes nothing; the member may run.\v"
 		       "Exit status: 0 a member can start with it, 1 damaged or unreadable, 2 bad usage, 3 no member's directory.",
 	};
 	struct weft_storage_report *report;
-	struct request request = {0};
+	struct directory_request request = {0};
 	int rc;
 
 	parse_arguments(&argp, argc, argv, &request);

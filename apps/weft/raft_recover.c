@@ -12,33 +12,11 @@
 #include <weft/errors.h>
 #include <weft/storage.h>
 
-struct request {
-	const char *dir;
-	bool json, yes;
-};
-
 static const struct argp_option options[] = {
 	{"yes", 'y', NULL, 0, "do not ask: acknowledged changes may be lost", 0},
 	{"json", OPTION_JSON, NULL, 0, "print JSON", 0},
 	{0},
 };
-
-static error_t parse(int key, char *arg, struct argp_state *state)
-{
-	struct request *request = state->input;
-
-	if (key == OPTION_JSON)
-		request->json = true;
-	else if (key == 'y')
-		request->yes = true;
-	else if (key == ARGP_KEY_ARG && !request->dir)
-		request->dir = arg;
-	else if (key == ARGP_KEY_ARG || key == ARGP_KEY_NO_ARGS)
-		usage_error("name one data directory");
-	else
-		return ARGP_ERR_UNKNOWN;
-	return 0;
-}
 
 static void warn(const struct weft_storage_report *report)
 {
@@ -75,7 +53,7 @@ static int confirm(const struct weft_storage_report *report)
 	return strcmp(line, report->name) == 0 ? 0 : weft_set_error(WEFT_ECANCELED, "nothing was changed");
 }
 
-static int recover(const struct request *request, const struct weft_storage_report *report)
+static int recover(const struct directory_request *request, const struct weft_storage_report *report)
 {
 	uint64_t group = 0;
 	int rc;
@@ -104,14 +82,14 @@ int command_raft_recover(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = options,
-		.parser = parse,
+		.parser = parse_directory_request,
 		.args_doc = "DIR",
 		.doc = "Makes the stopped member of DIR the only one of its cluster. Only for when a majority of the voters "
 		       "is lost for good: acknowledged changes may be lost.\v"
 		       "Exit status: 0 done, 1 refused or failed, 2 bad usage, 3 no member's directory.",
 	};
 	struct weft_storage_report *report = NULL;
-	struct request request = {0};
+	struct directory_request request = {0};
 	int rc;
 
 	parse_arguments(&argp, argc, argv, &request);
