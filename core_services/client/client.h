@@ -111,8 +111,6 @@ struct client_observer {
 void weft__client_observe(struct weft_control *control, struct client_observer *observer);
 /* Whether something may be begun. -WEFT_EINVAL (not by this thread), -WEFT_ECLOSED, -WEFT_EUNREACHABLE, -WEFT_EFORK. */
 int weft__control_check(const struct weft_control *control);
-/* 0: there is none now. */
-uint64_t weft__client_session(const struct weft_control *control);
 /* That of its first member, which stands for the machine's; "" before. Any thread. */
 const char *weft__client_zone(const struct weft_control *control);
 

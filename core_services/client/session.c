@@ -13,11 +13,6 @@
 /* Of Command. */
 enum { FIELD_SESSION = 1, FIELD_SEQUENCE, FIELD_UNANSWERED };
 
-uint64_t weft__client_session(const struct weft_control *control)
-{
-	return control->session.id;
-}
-
 void weft__client_session_claim(struct weft_control *control)
 {
 	struct client_session *session = &control->session;

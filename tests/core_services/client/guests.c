@@ -18,8 +18,8 @@ static bool lives(uint64_t session)
 static uint64_t session_of(struct weft_control *control)
 {
 	set_number(control, "a", 1);
-	HOLDS(lives(weft__client_session(control)));
-	return weft__client_session(control);
+	HOLDS(lives(control->session.id));
+	return control->session.id;
 }
 
 /* Goes through the sessions as if so much time had passed. */
@@ -82,7 +82,7 @@ void a_leader_ends_the_sessions_of_a_silent_member(void)
 	rig.member.leads = true;
 	weft__front_changed(rig.member.front);
 	UNTIL(rig.events[WEFT_CONTROL_SESSION_ENDED]);
-	HOLDS(!lives(session) && !weft__client_session(rig.control));
+	HOLDS(!lives(session) && !rig.control->session.id);
 	rig_end();
 }
 
