@@ -26,6 +26,9 @@ struct fuzz_station {
 };
 extern struct fuzz_station fuzz;
 
+/* ---- link_fuzz_node.c ---- */
+/* One input, from a node without links to one that has all back. Half of the steps are own_step, unless that is NULL. */
+void fuzz_run(struct fuzz_input in, void (*own_step)(struct fuzz_input *));
 uint8_t fuzz_byte(struct fuzz_input *in);
 /* One turn of runner and worker, so much later. */
 void fuzz_turn(uint64_t later_ns);

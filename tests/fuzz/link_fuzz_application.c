@@ -5,7 +5,9 @@
  */
 #include "channel/channel_private.h"
 #include "link_fuzz.h"
+#include "mock_driver.h"
 
+#include <stdlib.h>
 #include <weft/assert.h>
 
 #define MARKS 64u
@@ -21,7 +23,7 @@ struct mark {
 static struct mark marks[MARKS];
 static struct weft_loan *kept[KEPT];
 static struct weft_call *calls[CALLS];
-static unsigned int kept_count, call_count;
+static unsigned int kept_count, call_count, buffer_count;
 static struct weft_sender *senders[SENDERS];
 static uint8_t policy; /* what handlers do */
 static unsigned char memory[100000];
@@ -50,6 +52,22 @@ static void read_all(const void *data, size_t len_bytes)
 		sum = (unsigned char)(sum + ((const unsigned char *)data)[i]);
 	if (len_bytes)
 		sum = (unsigned char)(sum + ((const unsigned char *)data)[len_bytes - 1]);
+	if (len_bytes > MOCK_INLINE_MAX)
+		WEFT_ASSERT(((const uint8_t *)data)[0] == MOCK_LOAN_BYTE &&
+			    ((const uint8_t *)data)[len_bytes - 1] == MOCK_LOAN_BYTE);
+}
+
+/* A block of its own, so that AddressSanitizer sees who writes to it too late. */
+static void *make_buffer(size_t len_bytes)
+{
+	buffer_count++;
+	return calloc(1, len_bytes ? len_bytes : 1);
+}
+
+static void free_buffer(void *buffer)
+{
+	buffer_count--;
+	free(buffer);
 }
 
 /* ---- callbacks ---- */
@@ -82,8 +100,11 @@ static void on_received(struct weft_op *op, int status, const struct weft_receiv
 {
 	(void)op;
 	WEFT_ASSERT(status <= 0 && received->data);
-	if (status == 0)
+	if (status == 0) {
 		WEFT_ASSERT(received->peer[0] != 0);
+		read_all(received->data, received->len_bytes);
+	}
+	free_buffer(received->data);
 	if (user) /* else it was placed by the hook */
 		end_mark(user);
 }
@@ -130,13 +151,12 @@ static void on_message(struct weft_rx *rx, void *user)
 
 static int on_place(const struct weft_rx *rx, size_t total_len_bytes, struct weft_placement *out, void *user)
 {
-	static unsigned char room[300000];
-
 	(void)user;
-	WEFT_ASSERT(rx->len_bytes == total_len_bytes);
-	if (total_len_bytes > sizeof room || policy & 0x40)
+	WEFT_ASSERT(rx->len_bytes == total_len_bytes || weft__is_large(total_len_bytes));
+	read_all(rx->data, rx->len_bytes);
+	if (policy & 0x40)
 		return policy & 0x20 ? -WEFT_EACCES : -WEFT_EAGAIN;
-	*out = (struct weft_placement){.buffer = room, .done = on_received};
+	*out = (struct weft_placement){.buffer = make_buffer(total_len_bytes), .done = on_received};
 	return 0;
 }
 
@@ -197,6 +217,7 @@ void fuzz_application_check(void)
 {
 	for (unsigned int i = 0; i < MARKS; i++)
 		WEFT_ASSERT(!marks[i].pending);
+	WEFT_ASSERT(!buffer_count);
 }
 
 /* ---- sending ---- */
@@ -286,10 +307,14 @@ static void cancel_one(uint8_t from)
 static void post_one(struct weft_channel *channel, uint8_t what)
 {
 	struct mark *mark = free_mark();
+	size_t len_bytes = (size_t)what * 1000;
+	void *buffer = make_buffer(len_bytes);
 
-	if (mark)
-		mark->pending = weft_recv_post(fuzz.station->worker, channel, memory, what * 1000u, 0, 0, on_received,
-					       mark, &mark->op) == 0;
+	if (mark &&
+	    weft_recv_post(fuzz.station->worker, channel, buffer, len_bytes, 0, 0, on_received, mark, &mark->op) == 0)
+		mark->pending = true;
+	else
+		free_buffer(buffer);
 }
 
 void fuzz_receive(struct fuzz_input *in)

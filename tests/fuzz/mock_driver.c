@@ -3,6 +3,8 @@
  * The driver that checks who drives it.
  */
 #include "mock_driver.h"
+#include "path/direct.h"
+#include "path/path_private.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -11,11 +13,15 @@
 
 #define SEGMENTS_MAX 1024u
 #define QUEUE_MAX 64u
+#define FIRST_BYTES 1024u
 #define CONNECTS_MAX 64u
 #define COOKIES_MAX 8192u
 
 struct mock_path {
-	struct weft_path base;
+	union {
+		struct weft_path base;
+		struct weft__path for_offers;
+	};
 	struct weft_list in_port;
 	bool down, told;
 	enum weft_down_reason reason;
@@ -26,6 +32,7 @@ struct mock_path {
 struct mock_frame {
 	struct weft_list link;
 	struct weft_rx_frame frame;
+	struct weft__incoming *unfinished; /* then it stays in the queue */
 	unsigned char data[];
 };
 
@@ -34,7 +41,8 @@ struct mock_borrowed {
 	struct weft_list link;
 	struct mock_path *path;
 	uint32_t id;
-	void *memory;
+	struct weft_buf buf;
+	struct weft__incoming incoming;
 };
 
 /* A buffer of the node's that is out. */
@@ -45,7 +53,7 @@ struct mock_lent {
 	uint64_t cookie;
 };
 
-static struct weft_port port;
+static struct weft__path_port port; /* beyond its base only for path/direct.c */
 static struct weft_list paths = {&paths, &paths}, queue = {&queue, &queue}, handed = {&handed, &handed};
 static struct weft_list borrowed = {&borrowed, &borrowed}, lent = {&lent, &lent};
 static unsigned int queued, connect_count;
@@ -164,6 +172,15 @@ static unsigned int port_reap(struct weft_port *base, uint64_t *cookies, unsigne
 
 /* ---- what the node receives ---- */
 
+static void free_borrowed(struct mock_borrowed *loan)
+{
+	if (loan->incoming.target)
+		loan->incoming.target->incoming = NULL;
+	weft_list_remove(&loan->link);
+	free(loan->buf.data);
+	free(loan);
+}
+
 static void release(struct weft_path *base, uint32_t loan_id)
 {
 	WEFT_LIST_FOR_EACH(at, &borrowed) {
@@ -172,9 +189,7 @@ static void release(struct weft_path *base, uint32_t loan_id)
 		if (loan->id != loan_id)
 			continue;
 		WEFT_ASSERT(loan->path == path_of(base));
-		weft_list_remove(at);
-		free(loan->memory);
-		free(loan);
+		free_borrowed(loan);
 		return;
 	}
 	abort(); /* it was never lent, or comes back twice */
@@ -195,7 +210,7 @@ static void tell_ends(void)
 		if (!path->down || path->told)
 			continue;
 		path->told = true;
-		mock_events->path_down(port.user, &path->base, path->reason);
+		mock_events->path_down(port.base.user, &path->base, path->reason);
 	}
 }
 
@@ -205,9 +220,12 @@ static unsigned int port_rx(struct weft_port *base, struct weft_rx_frame *frames
 
 	(void)base;
 	free_handed();
-	while (count < max && !weft_list_empty(&queue)) {
-		struct mock_frame *frame = WEFT_CONTAINER_OF(weft_list_pop_front(&queue), struct mock_frame, link);
+	WEFT_LIST_FOR_EACH(at, &queue) {
+		struct mock_frame *frame = WEFT_CONTAINER_OF(at, struct mock_frame, link);
 
+		if (count == max || frame->unfinished)
+			continue;
+		weft_list_remove(at);
 		queued--;
 		frames[count++] = frame->frame;
 		weft_list_push_back(&handed, &frame->link);
@@ -222,16 +240,16 @@ static unsigned int port_rx(struct weft_port *base, struct weft_rx_frame *frames
 static int port_open(struct weft_device *device, const struct weft_port_opts *opts, struct weft_port **out)
 {
 	(void)device;
-	port = (struct weft_port){.send = port_send,
-				  .tx = port_tx,
-				  .rx = port_rx,
-				  .release = release,
-				  .reap = port_reap,
-				  .user = opts->user,
-				  .inline_max = MOCK_INLINE_MAX,
-				  .loan_head_max = MOCK_LOAN_HEAD_MAX,
-				  .max_burst = 32};
-	*out = &port;
+	port.base = (struct weft_port){.send = port_send,
+				       .tx = port_tx,
+				       .rx = port_rx,
+				       .release = release,
+				       .reap = port_reap,
+				       .user = opts->user,
+				       .inline_max = MOCK_INLINE_MAX,
+				       .loan_head_max = MOCK_LOAN_HEAD_MAX,
+				       .max_burst = 32};
+	*out = &port.base;
 	return 0;
 }
 
@@ -268,9 +286,7 @@ static void disconnect(struct weft_path *base)
 
 		if (loan->path != path)
 			continue;
-		weft_list_remove(at);
-		free(loan->memory);
-		free(loan);
+		free_borrowed(loan);
 	}
 	WEFT_LIST_FOR_EACH(at, &lent)
 		if (WEFT_CONTAINER_OF(at, struct mock_lent, link)->path == path)
@@ -338,15 +354,54 @@ bool mock_say(struct mock_path *path, uint64_t meta, const void *data, uint32_t 
 	if (loan_len_bytes) {
 		struct mock_borrowed *loan = allocate(sizeof *loan);
 
-		*loan = (struct mock_borrowed){.path = path, .id = ++next_loan_id, .memory = allocate(loan_len_bytes)};
+		*loan = (struct mock_borrowed){.path = path, .id = ++next_loan_id, .buf.refs = 1};
+		loan->buf.data = memset(allocate(loan_len_bytes), MOCK_LOAN_BYTE, loan_len_bytes);
 		frame->frame.loan_id = loan->id;
-		frame->frame.loan_data = loan->memory;
+		frame->frame.loan_data = loan->buf.data;
 		frame->frame.loan_len_bytes = loan_len_bytes;
 		weft_list_push_back(&borrowed, &loan->link);
 	}
 	weft_list_push_back(&queue, &frame->link);
 	queued++;
 	return true;
+}
+
+bool mock_begin(struct mock_path *path, uint64_t meta, const void *data, uint32_t len_bytes, uint64_t loan_len_bytes)
+{
+	struct mock_borrowed *loan;
+
+	if (!mock_say(path, meta, data, len_bytes, loan_len_bytes))
+		return false;
+	loan = WEFT_CONTAINER_OF(borrowed.prev, struct mock_borrowed, link);
+	memset(loan->buf.data + FIRST_BYTES, 0, loan_len_bytes - FIRST_BYTES);
+	loan->incoming = (struct weft__incoming){
+		.path = &path->for_offers,
+		.buf = &loan->buf,
+		.total_bytes = loan_len_bytes,
+		.base_bytes = FIRST_BYTES,
+		.meta = meta,
+		.head_len_bytes = len_bytes,
+	};
+	memcpy(loan->incoming.head, data, len_bytes);
+	WEFT_CONTAINER_OF(queue.prev, struct mock_frame, link)->unfinished = &loan->incoming;
+	port.offered = port.incoming = &loan->incoming;
+	return true;
+}
+
+void mock_finish(unsigned int index)
+{
+	WEFT_LIST_FOR_EACH(at, &queue) {
+		struct mock_frame *frame = WEFT_CONTAINER_OF(at, struct mock_frame, link);
+		struct weft__incoming *incoming = frame->unfinished;
+
+		if (!incoming || path_of(frame->frame.path)->down || index--)
+			continue;
+		memset((incoming->target ? incoming->target->buffer : incoming->buf->data) + FIRST_BYTES,
+		       MOCK_LOAN_BYTE, incoming->total_bytes - FIRST_BYTES);
+		incoming->base_bytes = incoming->total_bytes;
+		frame->unfinished = NULL;
+		return;
+	}
 }
 
 void mock_up(struct weft_port *base, uint64_t incarnation, const struct weft_hello *hello, void *request)

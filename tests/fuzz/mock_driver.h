@@ -11,6 +11,7 @@
 
 #define MOCK_INLINE_MAX 240
 #define MOCK_LOAN_HEAD_MAX 24
+#define MOCK_LOAN_BYTE 0xa5 /* each of a loan, once it has come */
 
 struct mock_path;
 
@@ -32,6 +33,10 @@ struct weft_path *mock_path_base(struct mock_path *path);
 /* A peer's frame, which comes out of the next receive. Copies data, and makes loan_len_bytes of memory to lend if that is not
  * 0. False: too many wait. */
 bool mock_say(struct mock_path *path, uint64_t meta, const void *data, uint32_t len_bytes, uint64_t loan_len_bytes);
+/* The same, but only the beginning of the loan has come, and is offered as in path/direct.h. */
+bool mock_begin(struct mock_path *path, uint64_t meta, const void *data, uint32_t len_bytes, uint64_t loan_len_bytes);
+/* The rest comes of one that has begun, counted from the oldest, if there are so many. */
+void mock_finish(unsigned int index);
 /* A path stands: request NULL is one that the peer made. */
 void mock_up(struct weft_port *port, uint64_t incarnation, const struct weft_hello *hello, void *request);
 /* The oldest connect that waits for its outcome; NULL: none. Takes it. */
