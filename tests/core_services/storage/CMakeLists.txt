@@ -17,3 +17,4 @@ target_link_libraries(storage_recover_ut PRIVATE weft_test_cluster)
 add_test(NAME storage_commands_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/commands_test")
 set_tests_properties(storage_commands_test PROPERTIES TIMEOUT 120 LABELS "apps;once"
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
+weft_unit_test(storage_pace_ut core_services LABELS sequential)

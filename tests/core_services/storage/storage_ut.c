@@ -328,23 +328,6 @@ static void a_membership_that_was_replaced_does_not_count(void)
 	MUST(inspect("dir")->member_count == 3);
 }
 
-static void one_hiccup_is_not_slow_and_one_quick_write_not_well(void)
-{
-	struct pace pace = {0};
-
-	for (unsigned int i = 1; i <= 40; i++) {
-		weft__pace_note(&pace, i % 4 ? 900 * MS : MS, 4096);
-		MUST(!pace.slow);
-	}
-	for (unsigned int i = 0; i < 4; i++)
-		weft__pace_note(&pace, 100 * MS, 4096);
-	for (unsigned int i = 1; i <= 48; i++) {
-		MUST(pace.slow);
-		weft__pace_note(&pace, i % 8 || i > 40 ? MS : 100 * MS, 4096);
-	}
-	MUST(!pace.slow);
-}
-
 static void count_fall_backs(enum weft_log_level level, const char *component, const char *line, void *user)
 {
 	*(int *)user += level == WEFT_LOG_WARN && strcmp(component, "storage") == 0 && strstr(line, "no io_uring");
@@ -491,7 +474,6 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_newer_format_is_refused_as_such),
 		SUITE_CASE(golden_files_of_this_version_and_the_one_before_are_read),
 		SUITE_CASE(a_membership_that_was_replaced_does_not_count),
-		SUITE_CASE(one_hiccup_is_not_slow_and_one_quick_write_not_well),
 		SUITE_CASE(where_io_uring_is_forbidden_a_thread_writes),
 		SUITE_CASE(each_allocation_of_a_start_may_fail),
 		SUITE_CASE(each_allocation_of_inspecting_and_recovering_may_fail),
