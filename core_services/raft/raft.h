@@ -144,7 +144,7 @@ struct raft_progress {
 	uint64_t snapshot_sent_bytes;
 	bool answers;   /* it has answered of late */
 	bool caught_up; /* it has all that there was an election timeout ago (section 4.2.1) */
-	bool stalled;   /* it takes no entries until its disk has, or its snapshot has failed or stands still */
+	bool stalled;   /* it takes no entries until its disk has, or its snapshot gets no further than it has been */
 	bool in_snapshot;
 	uint8_t trouble;
 };

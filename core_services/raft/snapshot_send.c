@@ -30,10 +30,16 @@ bool weft__raft_snapshot_reaches_log(const struct raft *raft)
 	return raft->snapshot.index && raft->snapshot.index >= raft->log.base_index;
 }
 
+static uint64_t next_goal(const struct raft_sending *sending)
+{
+	return MAX(sending->goal_bytes, sending->index ? sending->stored_bytes + 1 : 0);
+}
+
 static void back_off(struct raft *raft, struct raft_sending *sending)
 {
 	*sending = (struct raft_sending){
 		.resume_ns = raft->now_ns + (raft->opts.election_ns << sending->failures),
+		.goal_bytes = next_goal(sending),
 		.failures = MIN(sending->failures + 1, BACKOFF_DOUBLINGS),
 	};
 }
@@ -101,7 +107,11 @@ bool weft__raft_next_chunk(struct raft *raft, struct raft_peer *peer, struct raf
 	if (!weft__raft_snapshot_reaches_log(raft))
 		return ask_for_snapshot(raft, action);
 	if (sending->index != raft->snapshot.index)
-		*sending = (struct raft_sending){.index = raft->snapshot.index, .failures = sending->failures};
+		*sending = (struct raft_sending){
+			.index = raft->snapshot.index,
+			.goal_bytes = next_goal(sending),
+			.failures = sending->failures,
+		};
 	len_bytes = MIN(raft->opts.chunk_bytes, raft->snapshot.len_bytes - sending->sent_bytes);
 	if (sending->sent_bytes + len_bytes - sending->stored_bytes >
 	    MIN(raft->opts.flight_bytes, RAFT_SNAPSHOT_FLIGHT_BYTES))

@@ -36,8 +36,8 @@ static bool is_stalled(const struct raft *raft, const struct raft_peer *peer)
 {
 	if (peer->full)
 		return true;
-	return peer->mode == RAFT_MODE_SNAPSHOT &&
-	       (peer->sending.failures || peer->sending.waited_beats > raft->timeout_beats);
+	return peer->mode == RAFT_MODE_SNAPSHOT && (peer->sending.stored_bytes < peer->sending.goal_bytes ||
+						    peer->sending.waited_beats > raft->timeout_beats);
 }
 
 bool weft__raft_progress(const struct raft *raft, uint64_t id, struct raft_progress *out)

@@ -3,6 +3,7 @@
  * Whose sessions a leader lets run out while it sends a snapshot. Times are virtual.
  */
 #include "group.h"
+#include "raft/core.h"
 #include "runner/runner.h"
 #include "suite.h"
 
@@ -58,6 +59,40 @@ static void a_member_that_cannot_store_it_is_missed_through_all_tries(void)
 		CU_ASSERT(is_missed(3));
 }
 
+static void store_up_to(unsigned int kib)
+{
+	STEP(3, RAFT_SNAPSHOT_STORED, .number = kib * KIB);
+	group_run(100 * MS);
+}
+
+static void a_member_whose_snapshot_begins_anew_is_missed_until_it_gets_further(void)
+{
+	struct raft_snapshot newer;
+
+	send_snapshot(false);
+	store_up_to(10);
+	group_propose(1, KIB);
+	group_run(0);
+	newer = leader.raft->snapshot;
+	newer.index++;
+	CU_ASSERT(!STEP(1, RAFT_SNAPSHOT_TAKEN, .snapshot = &newer));
+	group_run(100 * MS);
+	store_up_to(10);
+	CU_ASSERT(receiver->snapshots_begun == 2 && is_missed(3));
+	store_up_to(11);
+	CU_ASSERT(!is_missed(3));
+}
+
+static void a_try_that_gets_further_makes_up_for_one_that_failed(void)
+{
+	send_snapshot(true);
+	receiver->store_fails = false;
+	while (receiver->snapshots_begun < 2)
+		group_run(50 * MS);
+	store_up_to(1);
+	CU_ASSERT(!is_missed(3));
+}
+
 static void a_former_id_is_missed_only_when_its_heir_can_take_the_sessions(void)
 {
 	send_snapshot(false);
@@ -72,6 +107,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_member_is_not_missed_for_as_long_as_its_snapshot_gets_on),
 		SUITE_CASE(a_member_that_cannot_store_it_is_missed_through_all_tries),
+		SUITE_CASE(a_member_whose_snapshot_begins_anew_is_missed_until_it_gets_further),
+		SUITE_CASE(a_try_that_gets_further_makes_up_for_one_that_failed),
 		SUITE_CASE(a_former_id_is_missed_only_when_its_heir_can_take_the_sessions),
 	};
 
