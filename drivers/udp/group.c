@@ -101,6 +101,7 @@ static bool shut(int fd)
 
 bool weft__udp_group_send_alike(int fd)
 {
+	(void)set_buffer(fd, SO_SNDBUFFORCE, SO_SNDBUF);
 	return set(fd, SOL_SOCKET, SO_REUSEPORT, 1) && set_sending_v4(fd) && shut(fd);
 }
 

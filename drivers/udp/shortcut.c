@@ -21,7 +21,8 @@ static struct in_addr source_of(const struct udp_net *net, const struct udp_rout
 		memcpy(&source, route->from.v6.ipi6_addr.s6_addr + 12, sizeof source);
 	if (!net->wildcard && weft__ip_address_to(&net->address, &own))
 		source = own.v4.sin_addr;
-	return source;
+	/* The one that the peer knows: a choice made during a detour would outlast it. */
+	return source.s_addr ? source : route->first_source;
 }
 
 /* A socket keeps the source of its first connection, and towards a multicast address that can be chosen. Nothing is sent. */

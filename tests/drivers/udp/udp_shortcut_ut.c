@@ -16,6 +16,7 @@
 
 static struct {
 	bool refuses; /* to send, and to connect */
+	bool detour;  /* the way to peers leads from another address */
 	unsigned int sends, sockets;
 	int fd; /* of the last send */
 } kernel;
@@ -36,6 +37,13 @@ int __wrap_connect(int fd, const struct sockaddr_in *to, socklen_t len)
 {
 	bool to_peer = !IN_MULTICAST(ntohl(to->sin_addr.s_addr));
 
+	if (kernel.detour && to_peer) {
+		struct sockaddr_in nowhere = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_UNSPEC_GROUP)}};
+		struct in_addr other = {htonl(INADDR_LOOPBACK + 8)};
+
+		CU_ASSERT(!setsockopt(fd, IPPROTO_IP, IP_MULTICAST_IF, &other, sizeof other));
+		CU_ASSERT(!__real_connect(fd, &nowhere, sizeof nowhere));
+	}
 	kernel.sockets += to_peer;
 	errno = ENETUNREACH;
 	return kernel.refuses && to_peer ? -1 : __real_connect(fd, to, len);
@@ -134,6 +142,15 @@ static void packets_come_from_the_address_that_was_chosen(void)
 	}
 }
 
+static void a_detour_while_the_socket_is_made_does_not_last(void)
+{
+	open_both("udpany4");
+	kernel.detour = true;
+	check_that_both_sockets_look_alike();
+	kernel.detour = false;
+	close_both();
+}
+
 static void a_burst_or_another_peer_ends_the_run(void)
 {
 	open_both("udp4");
@@ -163,6 +180,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(the_peer_sees_no_difference_and_reaches_all_ports),
 		SUITE_CASE(packets_come_from_the_address_that_was_chosen),
+		SUITE_CASE(a_detour_while_the_socket_is_made_does_not_last),
 		SUITE_CASE(a_burst_or_another_peer_ends_the_run),
 		SUITE_CASE(nothing_is_lost_where_the_system_refuses),
 	};
