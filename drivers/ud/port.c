@@ -46,9 +46,11 @@ static int flush(struct ud_port *port)
 	if (enter(port, IBV_QPS_ERR) || ibv_post_recv(port->qp, &mark, &bad) || enter(port, IBV_QPS_ERR))
 		return weft__verbs_error("a queue pair cannot be flushed");
 	while (done.wr_id != MARK) {
-		if (ibv_poll_cq(port->rx_queue, 1, &done) > 0)
+		int come = ibv_poll_cq(port->rx_queue, 1, &done);
+
+		if (come > 0)
 			continue;
-		if (weft_clock_now(clock) > end_ns)
+		if (come < 0 || weft_clock_now(clock) > end_ns)
 			return weft_set_error(WEFT_EIO, "ud: the device does not flush a queue pair");
 		sched_yield(); /* it may need this core */
 	}

@@ -69,6 +69,8 @@ static void mend(struct ud_port *port)
 		return;
 	port->mended_ns = now_ns;
 	port->broken = weft__ud_port_start(port) < 0;
+	if (port->broken) /* a device that hangs gets a tenth of the worker's time at most */
+		port->mended_ns += 10 * (weft_clock_now(weft_worker_clock(port->worker)) - now_ns);
 }
 
 unsigned int weft__ud_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max)
