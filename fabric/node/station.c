@@ -17,7 +17,8 @@
 #define UNBLOCK_MAX_NS UINT64_C(5000000)
 /* What one turn copies of staged sends, so that urgent messages wait for at most so much; less while messages come in. */
 #define CALM_BUDGET_BYTES ((size_t)64 * 1024)
-#define LIVELY_BUDGET_BYTES ((size_t)8 * 1024)
+#define LIVELY_BUDGET_BYTES ((size_t)2 * 1024)
+#define NETWORKED_BUDGET_BYTES ((size_t)8 * 1024) /* lively too, but each turn costs more */
 #define CALM_TURNS 256
 
 struct weft__station *weft__station_of(struct weft_worker *worker)
@@ -112,7 +113,9 @@ static __attribute__((noinline)) unsigned int poll_seldom(struct weft__station *
 
 static size_t copy_budget(const struct weft__station *station)
 {
-	return station->calm_turns < CALM_TURNS ? LIVELY_BUDGET_BYTES : CALM_BUDGET_BYTES;
+	if (station->calm_turns >= CALM_TURNS)
+		return CALM_BUDGET_BYTES;
+	return station->has_networks ? NETWORKED_BUDGET_BYTES : LIVELY_BUDGET_BYTES;
 }
 
 /* What is due on links. Returns whether copies went on, which may be more in the next turn. */
