@@ -47,6 +47,7 @@ int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t 
 	errand->len_bytes = (uint32_t)len_bytes;
 	errand->queue = queue;
 	weft_list_push_back(&pending->queues[queue], &errand->link);
+	pending->lengths[queue]++;
 	pending->count++;
 	pending->bytes += len_bytes;
 	*out = errand;
@@ -65,10 +66,26 @@ void weft__pending_end(struct pending *pending, struct errand *errand, int statu
 	if (errand->data != errand->small)
 		free(errand->data);
 	errand->ticket = 0;
+	pending->lengths[errand->queue]--;
 	pending->count--;
 	pending->bytes -= errand->len_bytes;
 	weft_list_remove(&errand->link);
 	weft_list_push_front(&pending->free, &errand->link);
 	if (errand->done)
 		errand->done(status, data, len_bytes, errand->user);
+}
+
+void weft__pending_recall(struct pending *pending)
+{
+	struct weft_list *proposed = &pending->queues[PENDING_PROPOSED];
+
+	while (!weft_list_empty(proposed)) {
+		struct errand *errand = WEFT_CONTAINER_OF(proposed->prev, struct errand, link);
+
+		weft_list_remove(&errand->link);
+		weft_list_push_front(&pending->queues[PENDING_UNSENT], &errand->link);
+		errand->queue = PENDING_UNSENT;
+	}
+	pending->lengths[PENDING_UNSENT] += pending->lengths[PENDING_PROPOSED];
+	pending->lengths[PENDING_PROPOSED] = 0;
 }

@@ -38,7 +38,7 @@ struct errand {
 struct pending {
 	struct weft_list queues[PENDING_QUEUES], free;
 	struct errand *errands;
-	unsigned int count, touched;
+	unsigned int lengths[PENDING_QUEUES], count, touched;
 	size_t bytes;
 	uint64_t serial, shed;
 };
@@ -52,6 +52,8 @@ int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t 
 struct errand *weft__pending_find(const struct pending *pending, uint64_t ticket);
 /* Frees it, then calls back. */
 void weft__pending_end(struct pending *pending, struct errand *errand, int status, const void *data, size_t len_bytes);
+/* Those that were proposed are unsent again, ahead of the others. */
+void weft__pending_recall(struct pending *pending);
 
 /* Higher than all so far, and that of no errand. */
 static inline uint64_t weft__pending_ticket(struct pending *pending)
@@ -68,6 +70,8 @@ static inline struct errand *weft__pending_first(const struct pending *pending, 
 
 static inline void weft__pending_move(struct pending *pending, struct errand *errand, enum pending_queue queue)
 {
+	pending->lengths[errand->queue]--;
+	pending->lengths[queue]++;
 	errand->queue = queue;
 	weft_list_remove(&errand->link);
 	weft_list_push_back(&pending->queues[queue], &errand->link);

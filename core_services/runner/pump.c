@@ -48,6 +48,7 @@ static int apply_command(struct replica *replica, uint64_t index, const struct r
 		return rc;
 	if (errand == weft__pending_first(&replica->pending, PENDING_PROPOSED))
 		replica->proposed_ns = now_ns; /* slow, perhaps, but nothing is lost */
+	weft__gather_note_answer(&replica->gather, now_ns);
 	weft__pending_end(&replica->pending, errand, 0, result.data, result.len_bytes);
 	return 0;
 }
@@ -202,6 +203,8 @@ static void set_alarm(struct replica *replica)
 
 	if (replica->raft && weft__raft_deadline(replica->raft) < deadline_ns)
 		deadline_ns = weft__raft_deadline(replica->raft);
+	if (replica->gather.deadline_ns && replica->gather.deadline_ns < deadline_ns)
+		deadline_ns = replica->gather.deadline_ns;
 	if (deadline_ns < (weft_timer_is_set(&replica->alarm) ? replica->alarm.deadline_ns : WEFT_NEVER))
 		weft_timer_set(replica->worker, &replica->alarm, deadline_ns);
 }

@@ -9,6 +9,7 @@
 #define GIVE_UP_NS (5000 * RUNNER_MS)
 #define REPEAT_NS (700 * RUNNER_MS)
 #define PASSED_ON_NS (500 * RUNNER_MS)
+#define GATHERED_MAX_BYTES (32u << 10)
 #define ADMIN_MAX_BYTES 192
 
 static int ask(struct replica *replica, enum pending_queue queue, size_t len_bytes, replica_done_fn *done, void *user,
@@ -82,6 +83,17 @@ int weft__requests_check(const void *command, size_t len_bytes, void *user)
 	return rc;
 }
 
+/* A disk that is not well says nothing of what a commit takes. Much at once fills writes without waiting. */
+static bool waits_for_more(struct replica *replica, uint64_t now_ns)
+{
+	const struct storage_status *disk = weft__storage_status(replica->storage);
+	const struct pending *pending = &replica->pending;
+	bool may_pay = disk->health == STORAGE_WELL && pending->bytes <= GATHERED_MAX_BYTES;
+
+	return weft__gather_holds(&replica->gather, pending->lengths[PENDING_UNSENT],
+				  pending->lengths[PENDING_PROPOSED], may_pay ? disk->sync_ns : 0, now_ns);
+}
+
 static void feed_proposals(struct replica *replica, uint64_t now_ns)
 {
 	struct pending *pending = &replica->pending;
@@ -89,6 +101,8 @@ static void feed_proposals(struct replica *replica, uint64_t now_ns)
 
 	if (!weft__pending_first(pending, PENDING_PROPOSED))
 		replica->proposed_ns = now_ns;
+	if (waits_for_more(replica, now_ns))
+		return;
 	while ((errand = weft__pending_first(pending, PENDING_UNSENT))) {
 		struct command_head head = {replica->self.id, errand->ticket,
 					    errand->since_ns + replica->wall_offset_ns};
@@ -140,15 +154,7 @@ void weft__requests_readable(struct replica *replica, uint64_t ticket)
 
 void weft__requests_repeat(struct replica *replica)
 {
-	struct weft_list *proposed = &replica->pending.queues[PENDING_PROPOSED];
-
-	while (!weft_list_empty(proposed)) {
-		struct errand *errand = WEFT_CONTAINER_OF(proposed->prev, struct errand, link);
-
-		weft_list_remove(&errand->link);
-		weft_list_push_front(&replica->pending.queues[PENDING_UNSENT], &errand->link);
-		errand->queue = PENDING_UNSENT;
-	}
+	weft__pending_recall(&replica->pending);
 	replica->stirred = true;
 }
 

@@ -10,6 +10,7 @@
 #include "cluster/founding.h"
 #include "cluster/roles.h"
 #include "runner/front.h"
+#include "runner/gather.h"
 #include "runner/pending.h"
 #include "runner/seeds.h"
 #include "storage/storage.h"
@@ -62,6 +63,7 @@ struct replica {
 	struct front *front;
 	struct peers peers;
 	struct pending pending;
+	struct gather gather;
 	struct joining joining;
 	struct snapshots snapshots;
 	struct weft_list chunks; /* that are being read */
