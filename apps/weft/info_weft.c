@@ -83,7 +83,7 @@ static void put_setting(json_t *list, const char *name, json_t *value, const cha
 /* What a node opened by default would have, and where each value comes from. */
 static void find_settings(const struct machine *machine, json_t *all)
 {
-	static const char *const idles[] = {"adaptive", "spin", "yield", "block"};
+	static const char *const idles[] = {"adaptive", "spin", "yield", "block", "linger"};
 	const char *directory = machine_runtime_dir(), *congestion = secure_getenv("WEFT_CONGESTION");
 	const char *trust = secure_getenv("WEFT_TRUST");
 	struct weft_node_opts opts;

@@ -7,7 +7,7 @@
 #include <jansson.h>
 #include <stdio.h>
 
-static const char *const idle_names[] = {"adaptive", "spin", "yield", "block"};
+static const char *const idle_names[] = {"adaptive", "spin", "yield", "block", "linger"};
 
 static unsigned int numa_of(const struct cores *cores, const struct weft_plan_entry *place)
 {

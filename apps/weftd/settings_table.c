@@ -4,7 +4,7 @@
  */
 #include "settings.h"
 
-#define IDLE "adaptive|spin|yield|block"
+#define IDLE "adaptive|spin|yield|block|linger"
 
 /* clang-format off */
 const struct setting_info setting_table[SETTING_COUNT] = {
@@ -44,7 +44,7 @@ const struct setting_info setting_table[SETTING_COUNT] = {
 		.help = "for which the sessions of a member's processes outlive it"},
 	[SETTING_CONTROL_CORES] = {"control_cores", KIND_LIST, "LIST", NULL,
 		.help = "for all threads but the workers: CPUs as in 0-1, or places of hwloc"},
-	[SETTING_CONTROL_IDLE] = {"control_idle", KIND_CHOICE, IDLE, "block",
+	[SETTING_CONTROL_IDLE] = {"control_idle", KIND_CHOICE, IDLE, "linger",
 		.help = "what the runner does without work"},
 	[SETTING_WORKER_CORES] = {"worker_cores", KIND_LIST, "LIST", NULL,
 		.help = "of which each worker gets one"},

@@ -44,7 +44,7 @@ static int check(const struct weft_node_opts *opts)
 	if (opts->worker_count > WEFT__STATIONS_MAX / 2)
 		return weft_set_error(WEFT_EINVAL, "worker_count %u: the limit is %d", opts->worker_count,
 				      WEFT__STATIONS_MAX / 2);
-	if ((unsigned int)opts->idle > WEFT_IDLE_BLOCK)
+	if ((unsigned int)opts->idle > WEFT_IDLE_LINGER)
 		return weft_set_error(WEFT_EINVAL, "idle %d is no idle strategy", (int)opts->idle);
 	if ((unsigned int)opts->pages > WEFT_PAGES_HUGETLB)
 		return weft_set_error(WEFT_EINVAL, "pages %d is no page kind", (int)opts->pages);

@@ -117,7 +117,8 @@ static void mark_sharing(const struct plan_input *in, struct weft_plan *plan)
 				here = in->cpu_loads[at];
 		entry->shares_cpu = here.workers + here.controls > 1;
 		entry->shares_core = core.workers + core.controls > here.workers + here.controls;
-		if (entry->role == WEFT_ROLE_WORKER && entry->shares_cpu && entry->idle != WEFT_IDLE_BLOCK)
+		if (entry->role == WEFT_ROLE_WORKER && entry->shares_cpu && entry->idle != WEFT_IDLE_BLOCK &&
+		    entry->idle != WEFT_IDLE_LINGER)
 			entry->idle = WEFT_IDLE_YIELD;
 	}
 }

@@ -103,7 +103,7 @@ static int check_opts(const struct weft_plan_opts *opts)
 		return weft_set_error(WEFT_EINVAL, "a plan needs a worker or a control thread");
 	if (opts->near_count > WEFT_CPU_MAX || (opts->near_count && !opts->near_devices))
 		return weft_set_error(WEFT_EINVAL, "the list of near devices is missing or too long");
-	if ((unsigned int)opts->idle > WEFT_IDLE_BLOCK)
+	if ((unsigned int)opts->idle > WEFT_IDLE_LINGER)
 		return weft_set_error(WEFT_EINVAL, "unknown idle strategy %u", (unsigned int)opts->idle);
 	return 0;
 }

@@ -68,6 +68,8 @@ void weft__idle_busy(struct weft_worker *worker)
 		set_spin(worker,
 			 idle->gap_ns < SPIN_MAX_NS ? clamp(2 * idle->gap_ns, SPIN_MIN_NS, SPIN_MAX_NS) : SPIN_MIN_NS);
 	}
+	if (idle->strategy == WEFT_IDLE_LINGER)
+		weft__linger_note_gap(&idle->linger, worker->now_ns - idle->since_ns);
 	idle->turns = 0;
 	idle->vain_sleeps = 0;
 }
@@ -199,6 +201,24 @@ static void spin_or_sleep(struct weft_worker *worker, uint64_t deadline_ns)
 	sleep_until(worker, deadline_ns);
 }
 
+static void linger_or_sleep(struct weft_worker *worker, uint64_t deadline_ns)
+{
+	struct weft__idle *idle = &worker->idle;
+	uint64_t began_ns;
+
+	refresh(worker);
+	began_ns = worker->now_ns;
+	if (idle->turns == 1)
+		idle->since_ns = began_ns;
+	if (!weft__linger_stays_awake(&idle->linger, idle->since_ns, began_ns)) {
+		sleep_until(worker, deadline_ns);
+		return;
+	}
+	yield(worker);
+	refresh(worker);
+	weft__linger_note_yield(&idle->linger, began_ns, worker->now_ns);
+}
+
 static void idle_turn(struct weft_worker *worker, uint64_t deadline_ns)
 {
 	struct weft__idle *idle = &worker->idle;
@@ -210,6 +230,9 @@ static void idle_turn(struct weft_worker *worker, uint64_t deadline_ns)
 		return;
 	case WEFT_IDLE_BLOCK:
 		sleep_until(worker, deadline_ns);
+		return;
+	case WEFT_IDLE_LINGER:
+		linger_or_sleep(worker, deadline_ns);
 		return;
 	case WEFT_IDLE_YIELD:
 		if (worker->now_ns - idle->since_ns < idle->spin_ns)
@@ -233,7 +256,7 @@ void weft__idle(struct weft_worker *worker, uint64_t deadline_ns)
 		return;
 	/* The clock is asked once in so many turns: what it said before the gap would make it longer, where a turn is a call of
 	 * the system by as much as there is to spin. */
-	if (idle->turns++ < WEFT__TURNS_PER_TICK)
+	if (idle->turns++ < WEFT__TURNS_PER_TICK && idle->strategy != WEFT_IDLE_LINGER)
 		idle->since_ns = worker->now_ns;
 	if (worker->now_ns < deadline_ns)
 		idle_turn(worker, deadline_ns);

@@ -36,7 +36,7 @@ static int check_opts(const struct weft_worker_opts *given, struct weft_worker_o
 	if (given->size < offsetof(struct weft_worker_opts, name) + sizeof given->name)
 		return weft_set_error(WEFT_EINVAL, "worker options were not initialised: size is %zu", given->size);
 	memcpy(opts, given, given->size < sizeof *opts ? given->size : sizeof *opts);
-	if ((unsigned int)opts->idle > WEFT_IDLE_BLOCK)
+	if ((unsigned int)opts->idle > WEFT_IDLE_LINGER)
 		return weft_set_error(WEFT_EINVAL, "worker option idle is %d, which is no strategy", (int)opts->idle);
 	if (opts->backstop_ns == 0)
 		return weft_set_error(WEFT_EINVAL, "worker option backstop_ns must not be 0");
@@ -66,7 +66,7 @@ static void init(struct weft_worker *worker, const struct weft_worker_opts *opts
 	weft__idle_init(worker, opts);
 	weft__owner_init(worker);
 	worker->membarrier = weft__membarrier_register();
-	worker->fenced = opts->idle == WEFT_IDLE_BLOCK;
+	worker->fenced = opts->idle == WEFT_IDLE_BLOCK || opts->idle == WEFT_IDLE_LINGER;
 }
 
 int weft_worker_open(const struct weft_worker_opts *opts, struct weft_worker **out)
@@ -170,7 +170,7 @@ static __attribute__((noinline)) unsigned int drain(struct weft_worker *worker)
 {
 	unsigned int done;
 
-	if (worker->idle.strategy == WEFT_IDLE_BLOCK)
+	if (worker->idle.strategy == WEFT_IDLE_BLOCK || worker->idle.strategy == WEFT_IDLE_LINGER)
 		worker->countdown = 0;
 	worker->bursts++;
 	done = weft__mailbox_drain(worker);

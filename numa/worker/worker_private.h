@@ -5,6 +5,7 @@
 #ifndef WORKER_PRIVATE_H
 #define WORKER_PRIVATE_H
 
+#include "worker/linger.h"
 #include "worker/timer_wheel.h"
 
 #include <weft/ring.h>
@@ -53,6 +54,7 @@ struct weft__idle {
 	unsigned int vain_sleeps; /* in a row that the back-stop ended, with nothing found */
 	unsigned int score;       /* how much speaks for oversubscription */
 	bool oversubscribed;
+	struct weft__linger linger;
 };
 
 struct weft_worker {

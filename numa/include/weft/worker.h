@@ -26,6 +26,7 @@ enum weft_idle {
 	WEFT_IDLE_SPIN,     /* never gives the core away: dedicated cores only */
 	WEFT_IDLE_YIELD,    /* sched_yield between empty turns; sleeps after spin_ns of them */
 	WEFT_IDLE_BLOCK,    /* sleeps at once: control work */
+	WEFT_IDLE_LINGER,   /* as BLOCK; but while work keeps coming within 0.5 ms, it yields for that long first */
 };
 
 struct weft_worker_opts {
@@ -187,7 +188,7 @@ struct weft_worker_stats {
 	bool oversubscribed; /* more spinners than cores: yields instead of spinning */
 	/* false: producers that find us armed may be missed until the back-stop (degraded) */
 	bool membarrier;
-	/* it runs no membarrier (WEFT_IDLE_BLOCK): producers need a full fence between publishing and looking at a flag */
+	/* it runs no membarrier (BLOCK, LINGER): producers need a full fence between publishing and looking at a flag */
 	bool fenced;
 };
 /* Thread: any; counters may be some turns old. */
