@@ -133,6 +133,9 @@ int weft_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 
 	if (rc < 0)
 		return rc;
+	/* A turn inside a handler would take the message away under it, and hand out later ones first. */
+	if (weft_worker_in_callback(worker))
+		return weft_set_error(WEFT_EINVAL, "no sender can be waited for inside a callback: use its on_event");
 	while (sender->status == -WEFT_EAGAIN) {
 		if (sender->parked)
 			weft__link_wake(sender->link);

@@ -63,7 +63,7 @@ WEFT_API int weft_sender_open(struct weft_worker *worker, struct weft_channel *c
 WEFT_API void weft_sender_close(struct weft_sender **sender);
 /*
  * Turns the worker until the sender is ready: for programs whose next line needs it. 0, -WEFT_ETIMEDOUT (with
- * deadline_ns on the worker's clock), or why it failed. Not inside a callback. Thread: owner.
+ * deadline_ns on the worker's clock), or why it failed. -WEFT_EINVAL inside a callback. Thread: owner.
  */
 WEFT_API int weft_sender_wait(struct weft_sender *sender, uint64_t deadline_ns);
 /* 0 when ready (or closed for being idle, or between two paths), -WEFT_EAGAIN while connecting or waiting, or why it is

@@ -145,6 +145,29 @@ static void a_channel_closed_and_opened_again_in_one_turn_ends_what_was_under_wa
 	}
 }
 
+static void wait_inside(struct weft_rx *rx, void *status)
+{
+	struct weft_sender *back;
+
+	CU_ASSERT_EQUAL_FATAL(weft_sender_open(rx->worker, rx->channel, rx->peer, NULL, &back), 0);
+	*(int *)status = weft_sender_wait(back, 0);
+	weft_sender_close(&back);
+}
+
+static void no_sender_is_waited_for_inside_a_callback(void)
+{
+	struct pair pair;
+	int status = 1;
+
+	pair_open(&pair, NULL);
+	weft_channel_handle(pair.far_channel, wait_inside, &status);
+	pair_connect(&pair);
+	CU_ASSERT_EQUAL(weft_send(pair.sender, "", 0), 0);
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, status != 1));
+	CU_ASSERT_EQUAL(status, -WEFT_EINVAL);
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -152,6 +175,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_peer_that_is_not_there_fails_the_sender),
 		SUITE_CASE(what_was_sent_before_leaving_still_arrives),
 		SUITE_CASE(a_channel_closed_and_opened_again_in_one_turn_ends_what_was_under_way),
+		SUITE_CASE(no_sender_is_waited_for_inside_a_callback),
 	};
 
 	return suite_main("sender", cases, SUITE_COUNT(cases), argc, argv);
