@@ -15,6 +15,7 @@ struct replay {
 	const struct scan *scan;
 	int (*each)(const struct raft_write *write, void *user);
 	void *user;
+	uint64_t sequence; /* of the last record that is no seal */
 };
 
 int weft__wal_create(struct wal *wal)
@@ -32,7 +33,7 @@ int weft__wal_create(struct wal *wal)
 
 static int hand_over(const struct record_head *record, const struct scan_segment *segment, void *user)
 {
-	const struct replay *replay = user;
+	struct replay *replay = user;
 	struct wal *wal = replay->wal;
 	const struct raft_write write = {
 		.term = record->term,
@@ -47,6 +48,7 @@ static int hand_over(const struct record_head *record, const struct scan_segment
 	weft__compaction_note(&wal->compaction, record, segment->number);
 	if (record->flags & RECORD_SEAL)
 		return 0;
+	replay->sequence = record->sequence;
 	if (record->snapshot_number == replay->scan->last.snapshot_number)
 		wal->batches.log_bytes += weft__record_size(record->len_bytes);
 	return replay->each(&write, replay->user);
@@ -70,7 +72,8 @@ static void cut_tail(const struct scan *scan)
 
 int weft__wal_replay(struct wal *wal, struct scan *scan, int (*each)(const struct raft_write *, void *), void *user)
 {
-	int rc = weft__scan_records(scan, hand_over, &(struct replay){wal, scan, each, user});
+	struct replay replay = {wal, scan, each, user, 0};
+	int rc = weft__scan_records(scan, hand_over, &replay);
 
 	if (rc == 0)
 		rc = weft__batches_add_again(&wal->batches, scan->record);
@@ -78,6 +81,8 @@ int weft__wal_replay(struct wal *wal, struct scan *scan, int (*each)(const struc
 		return rc;
 	cut_tail(scan);
 	wal->mark.named = scan->marked_sequence;
+	if (scan->last.flags & RECORD_SEAL) /* else the last record tells the mark, once it is written again */
+		wal->mark.sequence = replay.sequence;
 	rc = weft__wal_flush(wal);
 	/* All before a seal is durable, so the member can start though its disk takes nothing now. */
 	return scan->last.flags & RECORD_SEAL ? 0 : rc;

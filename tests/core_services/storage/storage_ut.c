@@ -253,7 +253,7 @@ static void a_log_that_has_lost_its_end_is_refused(void)
 	}
 }
 
-static void the_mark_follows_a_log_that_is_never_closed(void)
+static void the_mark_follows_a_log_that_is_never_closed_or_only_opened(void)
 {
 	const struct mark *mark;
 	char name[64];
@@ -267,7 +267,11 @@ static void the_mark_follows_a_log_that_is_never_closed(void)
 		story_tell_singly(&story, 1);
 	MUST(mark->wanted == mark->sequence);
 	AWAIT(!count_files(name));
+	snprintf(name, sizeof name, "dir/%012lu.mark", mark->sequence);
 	story_close(&story);
+	shell("mv dir/*.mark dir/000000000001.mark"); /* as a loss of power may leave it */
+	ends_at(story.told);
+	MUST(count_files(name) == 1 && count_files("dir/*.mark") == 1);
 }
 
 static void a_payload_that_looks_like_a_record_does_not_make_a_torn_write_damage(void)
@@ -479,7 +483,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(each_allocation_of_inspecting_and_recovering_may_fail),
 		SUITE_CASE(no_kill_takes_back_a_write),
 		SUITE_CASE(a_log_that_has_lost_its_end_is_refused),
-		SUITE_CASE(the_mark_follows_a_log_that_is_never_closed),
+		SUITE_CASE(the_mark_follows_a_log_that_is_never_closed_or_only_opened),
 	};
 
 	if (argc == 2 && strcmp(argv[1], "--aloud") == 0)
