@@ -151,10 +151,16 @@ static void look_around(struct weft_control *control)
 		go_to(control, &offer);
 }
 
+/* A member that says that it has no leader is not asked again and again. */
+static bool may_claim_again(struct weft_control *control)
+{
+	return control->session.phase == SESSION_PUT_OFF && weft__views_are_fresh(&control->views);
+}
+
 static void set_tick(struct weft_control *control)
 {
 	bool fast = control->calls.count || (!control->connected && !control->stranded) || control->views.next ||
-		    control->search.best.rank || control->session.phase == SESSION_PUT_OFF;
+		    control->search.best.rank || may_claim_again(control);
 
 	if (weft_timer_is_set(&control->tick) && (control->ticks_fast || !fast))
 		return;
@@ -179,7 +185,7 @@ static unsigned int turn(void *user)
 		control->tick_due = false;
 		weft__views_advance(&control->views, 0);
 		weft__calls_tick(control, weft_worker_now(control->worker));
-		if (control->session.phase == SESSION_PUT_OFF && weft__views_are_fresh(&control->views))
+		if (may_claim_again(control))
 			control->session.phase = SESSION_DETACHED;
 	}
 	weft__watches_send(control);

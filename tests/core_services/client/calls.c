@@ -307,6 +307,7 @@ void a_member_without_a_leader_is_asked_for_a_session_once(void)
 	for (int ticks = 0; ticks < 3; ticks++)
 		IS(weft_control_sync(rig.control, 0), -WEFT_ETIMEDOUT);
 	IS(rig.member.refused, 1);
+	UNTIL(!rig.control->ticks_fast);
 	set_current(true);
 	UNTIL(rig.control->session.phase == SESSION_ATTACHED);
 	rig_end();
