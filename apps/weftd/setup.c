@@ -185,6 +185,11 @@ static int fill_node(struct setup *setup)
 	    take_list(setup, SETTING_ALLOWED_UIDS, take_uid) < 0 ||
 	    take_list(setup, SETTING_REQUIRE, take_requirement) < 0)
 		return -WEFT_EINVAL;
+	if (setup->share_count && node->require & WEFT_REQUIRE_ZERO_COPY) {
+		weft_set_error(WEFT_EINVAL,
+			       "zero-copy cannot be had with share, which copies each packet: leave one out");
+		return settings_blame(setup->settings, SETTING_REQUIRE, -WEFT_EINVAL);
+	}
 	if (setup->share_count && !*node->listen) {
 		if (check_names_host(setup, setup->shares[0].address) < 0)
 			return settings_blame(setup->settings, SETTING_SHARE, -WEFT_EINVAL);
