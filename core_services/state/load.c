@@ -91,15 +91,17 @@ static int load_session(struct state *state, struct bytes body)
 	struct signature *signature;
 	struct saved_session saved;
 	struct kept_session *kept;
+	struct session session;
 
 	if (!take(&body, &saved, sizeof saved) || !is_new_owner(state, saved.id) ||
 	    weft__table_find(&state->nonces, saved.nonce) || state->sessions.count >= SESSIONS_MAX)
 		return damaged(state, "session");
 	signature = weft__table_find(&state->loader->signatures, saved.id);
-	if (!signature)
+	if (!signature || body.len_bytes > AUTHOR_NAME_MAX)
 		return damaged(state, "session");
-	kept = weft__session_add(state, &(struct session){saved.id, saved.nonce, saved.member, saved.attachment, NULL},
-				 signature);
+	session = (struct session){saved.id, saved.nonce, saved.member, saved.attachment, NULL, ""};
+	memcpy(session.member_name, body.data, body.len_bytes);
+	kept = weft__session_add(state, &session, signature);
 	if (!kept)
 		return -WEFT_ENOMEM;
 	weft__answers_advance(&kept->answers, saved.unanswered);

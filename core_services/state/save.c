@@ -63,7 +63,7 @@ static void save_author(struct state *state, struct signature *signature)
 
 static size_t session_bytes(const struct kept_session *kept)
 {
-	return RECORD_BYTES(SAVED_AUTHOR_BYTES) + RECORD_BYTES(sizeof(struct saved_session)) +
+	return RECORD_BYTES(SAVED_AUTHOR_BYTES) + RECORD_BYTES(sizeof(struct saved_session) + AUTHOR_NAME_MAX) +
 	       kept->answers.capacity * RECORD_BYTES(sizeof(struct saved_answer)) + kept->answers.packed_bytes;
 }
 
@@ -79,6 +79,7 @@ int weft__save_session(struct state *state, struct kept_session *kept)
 {
 	const struct session *session = &kept->session;
 	struct saved_session saved;
+	size_t name_bytes;
 
 	if (!state->saver || kept->saved == state->snapshots)
 		return 0;
@@ -88,7 +89,9 @@ int weft__save_session(struct state *state, struct kept_session *kept)
 	saved = (struct saved_session){session->id, session->nonce, session->member, session->attachment,
 				       kept->answers.unanswered};
 	save_author(state, kept->signature);
-	record(state->saver, SAVED_SESSION, &saved, sizeof saved, 0);
+	name_bytes = strcmp(session->member_name, session->author->member) != 0 ? strlen(session->member_name) : 0;
+	record(state->saver, SAVED_SESSION, &saved, sizeof saved, name_bytes);
+	append(state->saver, session->member_name, name_bytes);
 	for (uint64_t sequence = saved.unanswered; sequence && sequence - saved.unanswered < kept->answers.capacity;
 	     sequence++) {
 		const struct answer *answer = weft__answers_find(&kept->answers, sequence);

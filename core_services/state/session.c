@@ -33,6 +33,8 @@ struct kept_session *weft__session_add(struct state *state, const struct session
 	}
 	kept->session = *session;
 	kept->session.author = &signature->author;
+	if (!session->member_name[0])
+		strcpy(kept->session.member_name, signature->author.member);
 	kept->answers.unanswered = 1;
 	kept->answers.all_packed_bytes = &state->results_bytes;
 	kept->signature = signature;
@@ -57,7 +59,7 @@ static int overtaken(const struct session *session)
 	return weft_set_error(WEFT_ECONFLICT, "session %" PRIu64 " has been attached anew since", session->id);
 }
 
-static int attach(struct command *command, struct kept_session *kept, uint64_t attachment)
+static int attach(struct command *command, struct kept_session *kept, uint64_t attachment, const char *member_name)
 {
 	struct session *session = &kept->session;
 
@@ -69,6 +71,8 @@ static int attach(struct command *command, struct kept_session *kept, uint64_t a
 	if (weft__save_session(command->state, kept))
 		return -WEFT_ENOMEM;
 	session->member = command->member;
+	if (*member_name) /* old logs have none */
+		memccpy(session->member_name, member_name, '\0', AUTHOR_NAME_MAX);
 	session->attachment = attachment;
 	command->state->sessions_generation++;
 	return 0;
@@ -108,7 +112,7 @@ int weft__session_open(struct command *command, const Pb__SessionOpen *message)
 	struct signature *signature;
 
 	if (kept)
-		return attach(command, kept, message->attachment);
+		return attach(command, kept, message->attachment, message->member);
 	if (!message->nonce)
 		return weft_set_error(WEFT_EINVAL, "a session needs a nonce");
 	if (state->sessions.count >= SESSIONS_MAX)
@@ -129,7 +133,7 @@ int weft__session_attach(struct command *command, const Pb__SessionAttach *messa
 
 	if (!kept || kept->session.nonce != message->nonce)
 		return weft__session_missing(command, message->session);
-	return attach(command, kept, message->attachment);
+	return attach(command, kept, message->attachment, message->member);
 }
 
 static void free_session(struct kept_session *kept)

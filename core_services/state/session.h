@@ -21,6 +21,7 @@ struct session {
 	uint64_t member; /* to which it is attached */
 	uint64_t attachment;
 	const struct author *author;
+	char member_name[AUTHOR_NAME_MAX + 1]; /* of `member`; the author names the first */
 };
 
 /* NULL: there is none. */

@@ -36,6 +36,7 @@ struct saved_state {
 /* A struct author, without its padding. */
 #define SAVED_AUTHOR_BYTES (offsetof(struct author, zone) + AUTHOR_NAME_MAX + 1)
 
+/* The member's name follows, if it is not the author's. */
 struct saved_session {
 	uint64_t id, nonce, member, attachment, unanswered;
 };

@@ -23,7 +23,7 @@ static bool is_orphaned(const struct front *front, const struct session *session
 	if (session->member == weft__replica_id(front->replica))
 		return !weft__prefixes_find(&front->nonces,
 					    (struct key){(const char *)&session->nonce, sizeof session->nonce});
-	return front->leads_since_ns && weft__replica_misses(front->replica, session->member, session->author->member);
+	return front->leads_since_ns && weft__replica_misses(front->replica, session->member, session->member_name);
 }
 
 /* What the last round has noted of a session, or NULL. Notes of those between it and the one before, which have ended, go. */

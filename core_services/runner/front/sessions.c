@@ -72,6 +72,7 @@ static int propose_attach(struct ticket *ticket, const Pb__Claim *claim)
 	attach.session = claim->session;
 	attach.nonce = claim->nonce;
 	attach.attachment = claim->attachment;
+	attach.member = (char *)weft_node_name(ticket->guest->front->node);
 	command.what_case = PB__COMMAND__WHAT_ATTACH;
 	command.attach = &attach;
 	return weft__front_propose(ticket->guest->front, &command, on_claimed, ticket);

@@ -19,6 +19,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(what_finds_no_memory_leaves_nothing),
 		SUITE_CASE(a_session_ends_with_its_connection_or_after_grace),
 		SUITE_CASE(a_leader_ends_the_sessions_of_a_silent_member),
+		SUITE_CASE(a_session_that_has_moved_waits_for_the_heir_of_its_last_member),
 		SUITE_CASE(a_new_leader_gives_leases_their_whole_time),
 		SUITE_CASE(a_process_can_use_no_session_but_its_own),
 		SUITE_CASE(another_user_may_write_but_not_set_the_limits),

@@ -86,6 +86,35 @@ void a_leader_ends_the_sessions_of_a_silent_member(void)
 	rig_end();
 }
 
+void a_session_that_has_moved_waits_for_the_heir_of_its_last_member(void)
+{
+	Pb__SessionOpen opening = PB__SESSION_OPEN__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	uint64_t session;
+
+	rig_begin();
+	opening.nonce = rig.control->session.nonce = 7;
+	opening.member = "first";
+	command.what_case = PB__COMMAND__WHAT_OPEN;
+	command.open = &opening;
+	OK(weft__front_propose(rig.member.front, &command, NULL, NULL));
+	stand_in_run(&rig.member);
+	session = rig.control->session.id = weft__session_next(rig.member.state, 0)->id;
+	IS(session_of(rig.control), session);
+
+	rig_restart();
+	rig.member.id++;
+	rig.member.opts.grace_ns = 0;
+	rig.member.misses_others = true;
+	rig.member.restored = weft_node_name(rig.member.node);
+	sweep_after(0);
+	HOLDS(lives(session));
+	rig.member.restored = "first";
+	sweep_after(0);
+	HOLDS(!lives(session));
+	rig_end();
+}
+
 void a_new_leader_gives_leases_their_whole_time(void)
 {
 	struct weft_config_op op = {WEFT_CONFIG_SET, "a", weft_value_integer(1), 0};

@@ -50,6 +50,7 @@ void floods_on_many_connections_leave_room_for_the_modest_and_the_member(void);
 void probes_end_with_their_records_and_make_room_for_those_that_wait(void);
 void a_session_ends_with_its_connection_or_after_grace(void);
 void a_leader_ends_the_sessions_of_a_silent_member(void);
+void a_session_that_has_moved_waits_for_the_heir_of_its_last_member(void);
 void a_new_leader_gives_leases_their_whole_time(void);
 void a_process_can_use_no_session_but_its_own(void);
 void another_user_may_write_but_not_set_the_limits(void);

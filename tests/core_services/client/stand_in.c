@@ -86,7 +86,8 @@ bool weft__replica_is_current(const struct replica *replica)
 
 bool weft__replica_misses(const struct replica *replica, uint64_t id, const char *name)
 {
-	(void)name;
+	if (replica->restored && strcmp(name, replica->restored) == 0)
+		return false;
 	return id != replica->id && replica->misses_others;
 }
 

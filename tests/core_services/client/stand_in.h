@@ -15,8 +15,9 @@ struct replica {
 	uint64_t id, group;
 	bool leads, current;
 	bool misses_others;
-	int refusal;  /* of proposals and barriers */
-	bool holds;   /* nothing that is asked is done */
+	const char *restored; /* but not the member of this name, which is being sent a snapshot */
+	int refusal;          /* of proposals and barriers */
+	bool holds;           /* nothing that is asked is done */
 	bool fumbles; /* commands are reordered, applied twice, and given up on before or after they are applied */
 
 	unsigned int refused, shed, waiting;
