@@ -141,6 +141,7 @@ static int operate(struct command *command, const char *ns, const Pb__Operation 
 	case PB__OPERATION__WHAT__SCHEMA:
 		if (weft__config_schema_key(ns, room, &key))
 			return -WEFT_EINVAL;
+		pulse_beat(command->work.pulse);
 		command->work.done += WORK_SCHEMA_BYTE * operation->value.len;
 		return operation->value.len ? put(command, key, operation->value, 0) : delete_key(command, key);
 	default:

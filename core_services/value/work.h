@@ -24,11 +24,18 @@ struct pulse {
 	unsigned int steps;
 };
 
+/* Before what may take milliseconds in one piece. */
+static inline void pulse_beat(const struct pulse *pulse)
+{
+	if (pulse && pulse->beat)
+		pulse->beat(pulse->user);
+}
+
 /* For each key or value that a loop goes through. */
 static inline void pulse_step(struct pulse *pulse)
 {
-	if (pulse && ++pulse->steps % PULSE_STEPS == 0 && pulse->beat)
-		pulse->beat(pulse->user);
+	if (pulse && ++pulse->steps % PULSE_STEPS == 0)
+		pulse_beat(pulse);
 }
 
 struct work {

@@ -224,6 +224,22 @@ static void each_byte_is_judged_at_each_place_of_a_long_path(void)
 		}
 }
 
+static void count_beat(void *beats)
+{
+	++*(unsigned int *)beats;
+}
+
+static void the_pulse_goes_on_between_schemas(void)
+{
+	struct subject s = subject_open(false);
+	Pb__Operation *schema = SCHEMA("{description: any}");
+	unsigned int beats = 0;
+
+	weft__state_set_pulse(s.state, count_beat, &beats);
+	CU_ASSERT(!submit(&s, CHANGE(schema, schema, schema)) && beats >= 3);
+	subject_close(&s);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -239,6 +255,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_hundred_thousand_ordinary_keys_can_be_given_a_schema),
 		SUITE_CASE(a_required_folder_that_went_with_its_lease_must_be_filled_first),
 		SUITE_CASE(each_byte_is_judged_at_each_place_of_a_long_path),
+		SUITE_CASE(the_pulse_goes_on_between_schemas),
 	};
 
 	return suite_main("config_transaction", cases, SUITE_COUNT(cases), argc, argv);
