@@ -105,6 +105,17 @@ struct weft__parcel *weft__next_take(struct weft__path *path)
 	return parcel ? parcel : take_of_class(path, WEFT_CLASS_NORMAL);
 }
 
+/* Only where the path stands still: else small ones could keep the window full, and the chunk would never go. */
+struct weft__parcel *weft__next_take_past(const struct weft__parcel *stuck, uint64_t now_ns)
+{
+	struct weft__path *path = stuck->path;
+
+	if (stuck->queue != WEFT_CLASS_EXPRESS || !stuck->chunk_len_bytes ||
+	    now_ns <= path->said_ns + 2 * path->recovery.smoothed_rtt_ns)
+		return NULL;
+	return take_waiting(path, WEFT_CLASS_EXPRESS);
+}
+
 void weft__next_put_back(struct weft__parcel *parcel)
 {
 	parcel->state = WEFT__PARCEL_WAITING;

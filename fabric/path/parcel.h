@@ -52,6 +52,8 @@ bool weft__next_is_urgent(const struct weft__path *path);
 bool weft__next_is_free(const struct weft__path *path);
 /* NULL: none that may go. */
 struct weft__parcel *weft__next_take(struct weft__path *path);
+/* One that may pass the parcel that has just been put back for want of room, or NULL. */
+struct weft__parcel *weft__next_take_past(const struct weft__parcel *stuck, uint64_t now_ns);
 /* It has not gone after all, and is the next of its queue. */
 void weft__next_put_back(struct weft__parcel *parcel);
 /* One with small messages goes out for the first time. */

@@ -262,15 +262,16 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 	       weft__next_is_there(path) && (!is_paced(path, now_ns) || weft__next_is_urgent(path))) {
 		struct weft__parcel *parcel = weft__next_take(path);
 
+		for (; parcel; parcel = weft__next_take_past(parcel, now_ns)) {
+			if (is_too_long(parcel))
+				weft__parcel_cut(parcel);
+			if (fits(path, parcel, room, burst_bytes) && !yields(parcel, normal_bytes) &&
+			    (!is_paced(path, now_ns) || is_urgent(parcel)))
+				break;
+			weft__next_put_back(parcel);
+		}
 		if (!parcel)
 			break;
-		if (is_too_long(parcel))
-			weft__parcel_cut(parcel);
-		if (!fits(path, parcel, room, burst_bytes) || yields(parcel, normal_bytes) ||
-		    (is_paced(path, now_ns) && !is_urgent(parcel))) {
-			weft__next_put_back(parcel);
-			break;
-		}
 		parcels[count] = parcel;
 		lens[count] = build(path, count, parcel, !count && path->ack_count, &burst[count]);
 		burst_bytes += lens[count];

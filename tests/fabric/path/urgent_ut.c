@@ -257,6 +257,35 @@ static void they_go_little_beyond_what_the_receiver_may_have_to_keep(void)
 	close_world();
 }
 
+/* As heartbeats do whose sender is too busy to take acknowledgements. */
+static void they_pass_a_large_urgent_one_that_has_filled_the_window(void)
+{
+	struct weft_tx_frame frame = {.meta = BULK, .loan_len_bytes = BULK_BYTES, .cookie = 1};
+	struct side_end *near = &world.near.ends[0];
+	const struct weft__recovery *recovery;
+	struct weft_sim_opts opts;
+
+	weft_sim_opts_init(&opts, sizeof opts);
+	open_world(&opts.link);
+	recovery = &weft__path_of(near->path)->recovery;
+	CU_ASSERT_EQUAL_FATAL(weft_pool_get(near->pool, BULK_BYTES, &frame.loan), 0);
+	CU_ASSERT_EQUAL(near->port->tx(near->path, WEFT_CLASS_EXPRESS, &frame, 1, 0, NULL), 1);
+	while (weft_list_empty(&weft__path_of(near->path)->again[WEFT_CLASS_EXPRESS]) && !near->homes)
+		step();
+	CU_ASSERT_FALSE(near->homes);
+	for (unsigned int i = 0; i < 20; i++) {
+		uint64_t packets = recovery->next_number;
+
+		simulated_go_on(&world.net, 0, 10 * MS);
+		CU_ASSERT_EQUAL(near->port->send(near->path, WEFT_CLASS_EXPRESS, 0, "?", 1, 0), 0);
+		CU_ASSERT_TRUE(recovery->next_number > packets);
+	}
+	while (world.far.ends[0].got < 20 || !near->homes)
+		step();
+	weft_buf_put(frame.loan);
+	close_world();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -266,6 +295,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(bulk_does_not_take_a_standstill_for_their_end),
 		SUITE_CASE(however_many_there_are_bulk_goes_on),
 		SUITE_CASE(they_go_little_beyond_what_the_receiver_may_have_to_keep),
+		SUITE_CASE(they_pass_a_large_urgent_one_that_has_filled_the_window),
 	};
 
 	return suite_main("path urgent", cases, SUITE_COUNT(cases), argc, argv);
