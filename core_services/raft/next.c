@@ -70,15 +70,21 @@ static bool next_for_peers(struct raft *raft, struct raft_action *action)
 	return false;
 }
 
-/* The heartbeats or the reply that RAFT_PEER_UP would bring. They count as no beat, since no answer can be heard. */
+/*
+ * They count as no beat, since no answer can be heard. A leader's is an append of nothing at index 0, which fits every log: it is not
+ * rejected for having overtaken entries, and commits only those that the follower knows to be the leader's.
+ */
 bool weft__raft_next_pulse(struct raft *raft, unsigned int *cursor, struct raft_action *action)
 {
 	while (raft->state == RAFT_LEADER && *cursor < raft->peer_count) {
 		struct raft_peer *peer = &raft->peers[(*cursor)++];
 
 		if (peer != raft->self) {
-			peer->ask = true;
-			return weft__raft_next_append(raft, peer, action);
+			struct raft_head *head = weft__raft_send(raft, action, RAFT_MSG_APPEND, peer->id);
+
+			head->flags = RAFT_FLAG_ASK;
+			head->commit_index = raft->commit_index;
+			return true;
 		}
 	}
 	if ((*cursor)++ || !raft->leader)

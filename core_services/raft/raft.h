@@ -116,7 +116,7 @@ bool weft__raft_next(struct raft *raft, struct raft_action *action);
 void weft__raft_put_back(struct raft *raft, uint32_t count);
 /*
  * While a RAFT_APPLY takes long, whose entries stay borrowed: the next RAFT_SEND of a round that tells the others that this member
- * lives. *cursor begins at 0; false: that was all.
+ * lives. It is only a head, and may overtake other messages. *cursor begins at 0; false: that was all.
  */
 bool weft__raft_next_pulse(struct raft *raft, unsigned int *cursor, struct raft_action *action);
 /* When it wants RAFT_TICK; cheap. Taking actions can change it too. */

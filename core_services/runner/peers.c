@@ -14,6 +14,7 @@
 #define TRIED_NS UINT64_C(3000000000)
 #define WAITING_MAX_BYTES (8u << 20)
 #define PARCEL_COST_BYTES 4096 /* so that one who stands still is not kept hours of heartbeats */
+#define PULSE_MAX_BYTES 256
 #define TALK_MAX_BYTES (128u << 10)
 
 struct parcel {
@@ -251,6 +252,7 @@ int weft__peers_open(struct peers *peers, struct weft_node *node, const struct p
 		size_t max_bytes;
 	} lanes[PEER_LANES] = {
 		[PEER_RAFT] = {"weft.raft", WEFT_PRIORITY_URGENT, RAFT_MESSAGE_MAX_BYTES},
+		[PEER_PULSE] = {"weft.raft.pulse", WEFT_PRIORITY_URGENT, PULSE_MAX_BYTES},
 		[PEER_SNAPSHOT] = {"weft.raft.snapshot", WEFT_PRIORITY_BULK, RAFT_MESSAGE_MAX_BYTES},
 		[PEER_TALK] = {"weft.members", WEFT_PRIORITY_HIGH, TALK_MAX_BYTES},
 	};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The other members as the runner reaches them: by name, over three lanes each. A peer is kept while it is heard or wanted.
+ * The other members as the runner reaches them: by name, over four lanes each. A peer is kept while it is heard or wanted.
  */
 #ifndef WEFT_RUNNER_PEERS_H
 #define WEFT_RUNNER_PEERS_H
@@ -12,7 +12,7 @@
 #define PEERS_STRANGERS_MAX 192 /* beyond so many peers only members are added */
 #define PEER_NAMESAKES_MAX 4
 
-enum peer_lane { PEER_RAFT, PEER_SNAPSHOT, PEER_TALK, PEER_LANES };
+enum peer_lane { PEER_RAFT, PEER_PULSE, PEER_SNAPSHOT, PEER_TALK, PEER_LANES };
 
 /* One who greets under a member's name with another id. */
 struct namesake {

@@ -60,6 +60,15 @@ void weft__post_send(struct replica *replica, const struct raft_action *action)
 	weft__peer_send(peer, PEER_RAFT, message, action->head_bytes + action->len_bytes);
 }
 
+/* What waited for room would go only in the next turn, and hold up the pulses behind it until then. */
+void weft__post_pulse(struct replica *replica, const struct raft_action *action)
+{
+	struct peer *peer = weft__post_reach(replica, action->peer, PEER_PULSE);
+
+	if (peer)
+		(void)weft_send(peer->outlets[PEER_PULSE].sender, action->head, action->head_bytes);
+}
+
 void weft__post_talk(struct replica *replica, struct peer *peer, Pb__PeerMessage *message)
 {
 	/* A group is nobody's business until its first entry is durable: till then its founder may forget it. */
@@ -150,7 +159,7 @@ void weft__post_change(void *user, struct peer *peer, enum peer_lane lane, bool 
 			weft__greet(replica, peer);
 		return;
 	}
-	if (!peer->id || (lane == PEER_SNAPSHOT && !up))
+	if (!peer->id || lane == PEER_PULSE || (lane == PEER_SNAPSHOT && !up))
 		return;
 	weft__replica_step(replica, &(struct raft_event){up ? RAFT_PEER_UP : RAFT_PEER_DOWN, .peer = peer->id});
 	if (lane == PEER_RAFT && up && peer->id == replica->status.leader)

@@ -116,7 +116,7 @@ static void pulse(void *user)
 	replica->pulse_ns = now_ns + replica->raft_opts.heartbeat_ns;
 	snprintf(sentence, sizeof sentence, "%s", weft_last_error());
 	for (unsigned int cursor = 0; weft__raft_next_pulse(replica->raft, &cursor, &action);)
-		weft__post_send(replica, &action);
+		weft__post_pulse(replica, &action);
 	weft_set_error(WEFT_EINVAL, "%s", sentence);
 }
 

@@ -121,6 +121,8 @@ void weft__post_change(void *user, struct peer *peer, enum peer_lane lane, bool 
 /* NULL: raft's messages cannot go there now. */
 struct peer *weft__post_reach(struct replica *replica, uint64_t id, enum peer_lane lane);
 void weft__post_send(struct replica *replica, const struct raft_action *action);
+/* Of weft__raft_next_pulse: at once, or not at all. */
+void weft__post_pulse(struct replica *replica, const struct raft_action *action);
 /* Fills in who speaks. Without a peer it is the reply to what is being received. */
 void weft__post_talk(struct replica *replica, struct peer *peer, Pb__PeerMessage *message);
 struct peer *weft__post_member(struct replica *replica, const struct raft_member *member);

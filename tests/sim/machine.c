@@ -43,6 +43,14 @@ void machine_after(struct machine *machine, uint64_t delay_ns, event_fn *happen,
 	after(delay_ns, (struct event){happen, machine, machine->life, number, data});
 }
 
+static void pulse(struct machine *machine)
+{
+	struct raft_action action;
+
+	for (unsigned int cursor = 0; weft__raft_next_pulse(machine->raft, &cursor, &action);)
+		network_send(machine, &action);
+}
+
 static void apply(struct machine *machine, const struct raft_entries *entries)
 {
 	const struct raft_entry *entry = entries->data;
@@ -63,6 +71,8 @@ static void apply(struct machine *machine, const struct raft_entries *entries)
 		}
 		check_applied(machine, entry, &result);
 	}
+	if (world.pulses && chance(100))
+		pulse(machine);
 	if (left)
 		weft__raft_put_back(machine->raft, left);
 }

@@ -100,7 +100,7 @@ static void run(void)
 
 bool run_seed(uint64_t seed, unsigned int members, bool tracing)
 {
-	world = (struct world){.count = members, .tracing = tracing};
+	world = (struct world){.count = members, .tracing = tracing, .pulses = seed % 4 == 2};
 	weft_random_seed(&world.random, seed);
 	if (!setjmp(world.end))
 		run();

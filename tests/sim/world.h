@@ -137,6 +137,7 @@ struct event {
 
 struct world {
 	bool tracing, healed;
+	bool pulses; /* members send heartbeats from within commands */
 	struct weft_random random;
 	uint64_t now_ns;
 	struct weather weather;
