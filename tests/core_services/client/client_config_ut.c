@@ -153,6 +153,43 @@ static void a_path_goes_with_its_lease(void)
 	weft_config_watch_close(&watch);
 }
 
+static void note_result(int status, const struct weft_config_result *result, void *user)
+{
+	OK(status);
+	*(struct weft_config_result *)user = *result;
+}
+
+static int stop_at_end_of_lease(const struct weft_config_change *change, void *user)
+{
+	(void)user;
+	return change->cause == WEFT_CONFIG_LEASE_ENDED ? 77 : 0;
+}
+
+static void note_end(int status, uint64_t as_of, void *user)
+{
+	(void)as_of;
+	note_status(status, user);
+}
+
+static void leases_and_history_need_no_call_that_waits(void)
+{
+	struct weft_config_op op = {WEFT_CONFIG_SET, "revoked", weft_value_integer(1), 0};
+	struct weft_config_range range = {"n", "revoked", 0, WEFT_CONFIG_LINEARIZABLE};
+	struct weft_config_result granted = {0}, revoked = {0};
+	int status = 1;
+
+	OK(weft_config_lease_grant_async(control, 10 * PATIENCE_NS, SOON, note_result, &granted));
+	UNTIL(granted.lease);
+	op.lease = granted.lease;
+	OK(weft_config_commit(control, &(struct weft_config_txn){"n", .ops = &op, .op_count = 1}, SOON, NULL));
+	OK(weft_config_lease_revoke_async(control, op.lease, SOON, note_result, &revoked));
+	UNTIL(revoked.revision);
+	range.revision = revoked.revision;
+	OK(weft_config_history_async(control, &range, SOON, stop_at_end_of_lease, note_end, &status));
+	UNTIL(status != 1);
+	IS(status, 77);
+}
+
 static void changes_and_a_watch_go_on_when_their_member_is_killed(void)
 {
 	uint64_t first = set_number(control, "a", 1), seen = first;
@@ -198,6 +235,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_transaction_is_all_or_nothing),
 		SUITE_CASE(a_schema_refuses_and_the_history_says_who_forced),
 		SUITE_CASE(a_path_goes_with_its_lease),
+		SUITE_CASE(leases_and_history_need_no_call_that_waits),
 		SUITE_CASE(changes_and_a_watch_go_on_when_their_member_is_killed),
 		SUITE_CASE(what_others_wrote_cannot_steer_a_terminal),
 	};

@@ -56,6 +56,7 @@ static void voters_grow_by_two_up_to_the_wanted_number(void)
 	CU_ASSERT_STRING_EQUAL(settle("Aa", 3), "Aa");
 	CU_ASSERT_STRING_EQUAL(settle("Aaaaa", 3), "AAAaa");
 	CU_ASSERT_STRING_EQUAL(settle("AAAaaa", 7), "AAAAAa");
+	CU_ASSERT_STRING_EQUAL(settle("AAAaaaaaa", 7), "AAAAAAAaa");
 	CU_ASSERT_STRING_EQUAL(settle("AAAAS", 3), "AaAAs");
 }
 
