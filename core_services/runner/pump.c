@@ -197,16 +197,19 @@ static void take_actions(struct replica *replica)
 }
 
 /* Deadlines mostly move away: an alarm that comes too early costs less than moving it each time. */
-static void set_alarm(struct replica *replica)
+static void advance_alarm(struct replica *replica, uint64_t deadline_ns)
 {
-	uint64_t deadline_ns = weft__storage_status(replica->storage)->deadline_ns;
-
-	if (replica->raft && weft__raft_deadline(replica->raft) < deadline_ns)
-		deadline_ns = weft__raft_deadline(replica->raft);
-	if (replica->gather.deadline_ns && replica->gather.deadline_ns < deadline_ns)
-		deadline_ns = replica->gather.deadline_ns;
 	if (deadline_ns < (weft_timer_is_set(&replica->alarm) ? replica->alarm.deadline_ns : WEFT_NEVER))
 		weft_timer_set(replica->worker, &replica->alarm, deadline_ns);
+}
+
+static void set_alarm(struct replica *replica)
+{
+	advance_alarm(replica, weft__storage_status(replica->storage)->deadline_ns);
+	if (replica->raft)
+		advance_alarm(replica, weft__raft_deadline(replica->raft));
+	if (replica->gather.deadline_ns)
+		advance_alarm(replica, replica->gather.deadline_ns);
 }
 
 static unsigned int pump(void *user)
@@ -214,8 +217,12 @@ static unsigned int pump(void *user)
 	struct replica *replica = user;
 	uint64_t now_ns;
 
-	if (replica->failed || !(poll_disk(replica) || replica->stirred))
+	if (replica->failed)
 		return 0;
+	if (!poll_disk(replica) && !replica->stirred) {
+		advance_alarm(replica, weft__storage_status(replica->storage)->deadline_ns);
+		return 0;
+	}
 	now_ns = weft_worker_renew_now(replica->worker);
 	if (replica->raft && now_ns >= weft__raft_deadline(replica->raft))
 		weft__replica_step(replica, &(struct raft_event){.type = RAFT_TICK});

@@ -14,15 +14,19 @@
 
 #define ZEROS_BYTES ((size_t)512 << 10) /* at a time: a commit may have to queue behind them */
 
-static int write_zeros(const struct segment *segment)
+static int write_zeros(struct segment *segment)
 {
 	void *zeros = mmap(NULL, ZEROS_BYTES, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 	int rc = 0;
 
 	if (zeros == MAP_FAILED)
 		return weft__storage_no_memory();
-	for (uint64_t at = 0; at < segment->size_bytes && rc == 0; at += ZEROS_BYTES)
-		rc = weft__file_write(&segment->file, zeros, MIN(ZEROS_BYTES, segment->size_bytes - at), at);
+	while (rc == 0 && segment->zeros_bytes < segment->goal_bytes) {
+		size_t len_bytes = MIN(ZEROS_BYTES, segment->goal_bytes - segment->zeros_bytes);
+
+		rc = weft__file_write(&segment->file, zeros, len_bytes, segment->zeros_bytes);
+		segment->zeros_bytes += len_bytes;
+	}
 	munmap(zeros, ZEROS_BYTES);
 	return rc;
 }
@@ -35,24 +39,33 @@ static bool honours_nowait(int fd)
 	return fstatfs(fd, &system) == 0 && (system.f_type == EXT4_SUPER_MAGIC || system.f_type == XFS_SUPER_MAGIC);
 }
 
+static int allocate(struct segment *segment)
+{
+	struct file *file = &segment->file;
+
+	/* Quicker where it can be had; nothing rests on it. */
+	segment->asynchronous = fcntl(file->fd, F_SETFL, O_DIRECT) == 0 && segment->zeroed && honours_nowait(file->fd);
+	if (fallocate(file->fd, 0, 0, (off_t)segment->size_bytes) < 0 && errno != EOPNOTSUPP)
+		return weft__file_failed(file, "allocated", errno);
+	return 0;
+}
+
 static int make(struct job *job)
 {
 	struct segment *segment = WEFT_CONTAINER_OF(job, struct segment, job);
 	struct file *file = &segment->file;
-	int rc = weft__file_open(file, O_WRONLY | O_CREAT | O_EXCL);
+	int rc = 0;
 
-	if (rc < 0)
-		return rc;
-	/* Quicker where it can be had; nothing rests on it. */
-	segment->asynchronous = fcntl(file->fd, F_SETFL, O_DIRECT) == 0 && segment->zeroed && honours_nowait(file->fd);
-	if (fallocate(file->fd, 0, 0, (off_t)segment->size_bytes) < 0 && errno != EOPNOTSUPP)
-		rc = weft__file_failed(file, "allocated", errno);
+	if (file->fd < 0) {
+		rc = weft__file_open(file, O_WRONLY | O_CREAT | O_EXCL);
+		if (rc < 0)
+			return rc;
+		rc = allocate(segment);
+	}
 	if (rc == 0 && segment->zeroed)
 		rc = write_zeros(segment);
-	if (rc == 0)
-		rc = weft__file_sync(file);
-	if (rc == 0)
-		rc = weft__directory_sync(file->dir);
+	if (rc == 0 && segment->goal_bytes == segment->size_bytes)
+		rc = weft__file_sync(file) ?: weft__directory_sync(file->dir);
 	if (rc < 0)
 		weft__file_remove(file);
 	segment->free_bytes = weft__directory_free_bytes(file->dir);
@@ -64,7 +77,15 @@ static void made(struct job *job, int rc)
 	struct segment *segment = WEFT_CONTAINER_OF(job, struct segment, job);
 
 	segment->rc = rc;
-	segment->settled = true;
+	segment->busy = false;
+	segment->settled = rc < 0 || segment->goal_bytes == segment->size_bytes;
+}
+
+void weft__segment_fill(struct segment *segment, struct jobs *jobs, uint64_t len_bytes)
+{
+	segment->goal_bytes = MIN(segment->goal_bytes + len_bytes, segment->size_bytes);
+	segment->busy = true;
+	weft__jobs_add(jobs, &segment->job, make, made);
 }
 
 struct segment *weft__segment_make(struct directory *dir, struct jobs *jobs, uint64_t size_bytes, bool zeroed)
@@ -78,7 +99,7 @@ struct segment *weft__segment_make(struct directory *dir, struct jobs *jobs, uin
 	segment->size_bytes = size_bytes;
 	segment->free_bytes = UINT64_MAX;
 	segment->zeroed = zeroed;
-	weft__jobs_add(jobs, &segment->job, make, made);
+	weft__segment_fill(segment, jobs, zeroed ? SEGMENT_PIECE_BYTES : size_bytes);
 	return segment;
 }
 

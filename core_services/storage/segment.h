@@ -8,22 +8,31 @@
 #include "storage/directory.h"
 #include "storage/jobs.h"
 
+#define SEGMENT_PIECE_BYTES ((size_t)64 << 10) /* of zeros: a commit behind them hardly notices */
+
 struct segment {
 	struct job job;
 	struct file file;
 	uint64_t number;
-	uint64_t size_bytes; /* allocated beforehand; it grows when that does not do */
-	uint64_t used_bytes; /* by durable records */
-	uint64_t free_bytes; /* of the file system, when it had been made */
+	uint64_t size_bytes;              /* allocated beforehand; it grows when that does not do */
+	uint64_t used_bytes;              /* by durable records */
+	uint64_t free_bytes;              /* of the file system, after its last job */
+	uint64_t zeros_bytes, goal_bytes; /* that it has, and will have when its job has run */
 	bool zeroed;
+	bool busy;         /* its job has it */
 	bool asynchronous; /* a write over its zeros can be begun without waiting for the disk */
 	bool settled;      /* it is there, durably, or rc and the job say why not */
 	int rc;
 };
 
-/* Writing over zeros changes no metadata, so its sync waits for no journal. Gives; NULL: no memory. */
+/*
+ * Writing over zeros changes no metadata, so its sync waits for no journal. One that is zeroed gets a first piece of them, and settles
+ * when it has been filled. Gives; NULL: no memory.
+ */
 struct segment *weft__segment_make(struct directory *dir, struct jobs *jobs, uint64_t size_bytes, bool zeroed);
-/* Takes one that is settled, or NULL. Its file goes too unless a record in it is durable. */
+/* Up to so many more zeros, in whole blocks, for one that is neither busy nor settled. */
+void weft__segment_fill(struct segment *segment, struct jobs *jobs, uint64_t len_bytes);
+/* Takes one that is not busy, or NULL. Its file goes too unless a record in it is durable. */
 void weft__segment_retire(struct segment **segment, struct jobs *jobs);
 
 #endif

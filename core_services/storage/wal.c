@@ -15,6 +15,8 @@
 
 #define SEGMENT_BYTES ((size_t)4 << 20)
 #define URGENT_SEGMENT_BYTES ((size_t)256 << 10) /* one that a record waits for */
+#define ZEROS_PER_BYTE 3u /* of records: from the middle of a segment on, that fills the next in time */
+#define ZEROS_PAUSE_NS UINT64_C(10000000)
 #define BACKOFF_MIN_NS UINT64_C(10000000)
 #define BACKOFF_MAX_NS UINT64_C(1000000000)
 #define SEAL_NS UINT64_C(1000000000)
@@ -42,9 +44,11 @@ static void back_off(struct wal *wal, const char *why, uint64_t now_ns)
 
 static void take_segment(struct wal *wal, uint64_t now_ns)
 {
-	if (!wal->coming || !wal->coming->settled)
+	if (!wal->coming || wal->coming->busy)
 		return;
 	wal->compaction.free_bytes = wal->coming->free_bytes;
+	if (!wal->coming->settled)
+		return;
 	wal->segment_error = wal->coming->rc;
 	if (wal->segment_error) {
 		back_off(wal, wal->coming->job.why, now_ns);
@@ -67,12 +71,35 @@ static void order_segment(struct wal *wal, uint64_t now_ns)
 {
 	uint64_t size_bytes = wal->current ? wal->segment_bytes : MIN(wal->segment_bytes, URGENT_SEGMENT_BYTES);
 
+	wal->zeros_owed_bytes = 0;
+	wal->zeros_due_ns = now_ns + ZEROS_PAUSE_NS;
 	if (weft__compaction_reserve(&wal->compaction) == 0)
 		wal->coming = weft__segment_make(wal->dir, &wal->jobs, size_bytes, wal->current);
 	if (!wal->coming) {
 		wal->segment_error = weft__storage_no_memory();
 		back_off(wal, weft_last_error(), now_ns);
 	}
+}
+
+static bool is_in_trouble(const struct wal *wal)
+{
+	return !wal->current || wal->segment_error;
+}
+
+/* In step with the records, since a sync waits for all that the disk has been given. */
+static uint64_t zeros_due_ns(const struct wal *wal)
+{
+	if (!wal->coming || wal->coming->busy || wal->coming->settled)
+		return UINT64_MAX;
+	return is_in_trouble(wal) || wal->zeros_owed_bytes >= SEGMENT_PIECE_BYTES ? 0 : wal->zeros_due_ns;
+}
+
+static void add_zeros(struct wal *wal, uint64_t now_ns)
+{
+	weft__segment_fill(wal->coming, &wal->jobs,
+			   is_in_trouble(wal) ? wal->segment_bytes : MAX(wal->zeros_owed_bytes, SEGMENT_PIECE_BYTES));
+	wal->zeros_owed_bytes = 0;
+	wal->zeros_due_ns = now_ns + ZEROS_PAUSE_NS;
 }
 
 static void take_record(struct wal *wal, uint64_t now_ns)
@@ -91,6 +118,7 @@ static void take_record(struct wal *wal, uint64_t now_ns)
 		wal->backoff_ns = wal->retry_ns = 0;
 	size_bytes = weft__record_size(batch->record->len_bytes);
 	wal->current->used_bytes += size_bytes;
+	wal->zeros_owed_bytes += ZEROS_PER_BYTE * size_bytes;
 	wal->written = batch->number ?: wal->written;
 	wal->unsealed = !(batch->record->flags & RECORD_SEAL);
 	wal->ended_ns = MAX(now_ns, wal->started_ns);
@@ -172,11 +200,13 @@ void weft__wal_poll(struct wal *wal, uint64_t now_ns)
 		write_record(wal, now_ns);
 	if (wants_segment(wal) && now_ns >= wal->retry_ns)
 		order_segment(wal, now_ns);
+	if (now_ns >= zeros_due_ns(wal))
+		add_zeros(wal, now_ns);
 }
 
 uint64_t weft__wal_deadline(const struct wal *wal)
 {
-	uint64_t due_ns = MIN(seal_due_ns(wal), hang_due_ns(wal));
+	uint64_t due_ns = MIN(MIN(seal_due_ns(wal), hang_due_ns(wal)), zeros_due_ns(wal));
 
 	if (can_write(wal))
 		return 0;
@@ -220,7 +250,7 @@ void weft__wal_close(struct wal *wal)
 		return;
 	if (weft__wal_flush(wal) == 0 && wal->unsealed && weft__batches_add_seal(&wal->batches) == 0)
 		weft__wal_flush(wal);
-	for (weft__jobs_reap(&wal->jobs); wal->coming && !wal->coming->settled; weft__jobs_reap(&wal->jobs))
+	for (weft__jobs_reap(&wal->jobs); wal->coming && wal->coming->busy; weft__jobs_reap(&wal->jobs))
 		wait_for_event(wal);
 	weft__segment_retire(&wal->coming, &wal->jobs);
 	weft__segment_retire(&wal->spare, &wal->jobs);
