@@ -12,7 +12,7 @@ target_sources(weft_fabric PRIVATE
                path/accepted.c path/budget.c path/congestion.c path/cubic.c path/cut.c path/device.c path/driver.c
                path/grants.c path/greeting.c path/handshake.c path/heard.c path/held.c path/incoming.c path/knock.c
                path/life.c path/mtu.c path/next.c path/outgoing.c path/packet.c path/parcel.c path/port.c path/ranges.c
-               path/receive.c path/recovery.c path/room.c path/say.c path/send.c path/sent.c path/shares.c
+               path/receive.c path/recovery.c path/room.c path/run.c path/say.c path/send.c path/sent.c path/shares.c
                path/direct.c path/transmit.c path/yield.c
                channel/arriving.c channel/channel.c channel/deferred.c channel/deliver.c channel/latest.c channel/loan.c
                channel/op.c channel/peers.c channel/placing.c channel/reply.c channel/request.c

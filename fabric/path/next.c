@@ -138,6 +138,12 @@ bool weft__next_is_there(const struct weft__path *path)
 	       weft__outgoing_ready(path, WEFT_CLASS_EXPRESS) || weft__outgoing_ready(path, WEFT_CLASS_NORMAL);
 }
 
+bool weft__next_is_bulk(const struct weft__path *path)
+{
+	return weft__outgoing_ready(path, WEFT_CLASS_NORMAL) && !weft__outgoing_ready(path, WEFT_CLASS_EXPRESS) &&
+	       !weft__next_is_urgent(path) && !has_parcel(path, WEFT_CLASS_NORMAL);
+}
+
 bool weft__next_is_free(const struct weft__path *path)
 {
 	return !weft__next_is_there(path) && !path->outgoing_count && !is_far_ahead(path, 1);

@@ -315,6 +315,22 @@ __attribute__((noinline, flatten)) struct weft__parcel *weft__outgoing_next(stru
 	return parcel;
 }
 
+struct weft__outgoing *weft__outgoing_for_run(struct weft__path *path, unsigned int count, uint32_t *chunk_bytes)
+{
+	struct weft_list *turns = &path->large[WEFT_CLASS_NORMAL];
+	struct weft__outgoing *outgoing = sender_in(WEFT_CONTAINER_OF(turns->next, struct weft__outgoing, link));
+	uint32_t len_bytes = chunk_len(outgoing, WEFT__CHUNK_HEAD);
+
+	if (!outgoing->told || !len_bytes ||
+	    outgoing->granted_bytes - outgoing->sent_bytes <= (uint64_t)count * len_bytes)
+		return NULL;
+	WEFT_LIST_FOR_EACH(at, turns)
+		if (sender_in(WEFT_CONTAINER_OF(at, struct weft__outgoing, link)) != outgoing)
+			return NULL;
+	*chunk_bytes = len_bytes;
+	return outgoing;
+}
+
 void weft__outgoing_drop(struct weft__path *path)
 {
 	WEFT_LIST_FOR_EACH(at, &path->outgoing)

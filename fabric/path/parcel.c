@@ -135,6 +135,28 @@ struct weft__parcel *weft__parcel_for_chunk(struct weft__path *path, enum weft_c
 	return has_place(path, CHUNK, &extra) ? parcel_in(path, class_, NULL, extra) : NULL;
 }
 
+bool weft__parcels_fit(const struct weft__path *path, unsigned int count)
+{
+	unsigned int has = path->source->has[WEFT__TABLE_PARCELS] + count;
+	unsigned int used = weft__path_port(path)->used[WEFT__TABLE_PARCELS] + count;
+
+	return path->parcel_count + count + CHUNK * WEFT__PATH_PARCELS_LEFT < WEFT__PATH_PARCELS &&
+	       has + has * CHUNK / 8 + used < WEFT__PORT_PARCELS;
+}
+
+struct weft__parcel *weft__parcel_of_run(struct weft__outgoing *outgoing, uint32_t chunk_bytes)
+{
+	struct weft__parcel *parcel = parcel_in(outgoing->path, outgoing->class_, NULL, false);
+
+	parcel->outgoing = outgoing;
+	parcel->chunk_offset = outgoing->sent_bytes;
+	parcel->chunk_len_bytes = chunk_bytes;
+	parcel->len_bytes = WEFT__CHUNK_HEAD;
+	weft__parcel_owes(parcel);
+	outgoing->sent_bytes += chunk_bytes;
+	return parcel;
+}
+
 struct weft__parcel *weft__parcel_open(struct weft__path *path, unsigned int queue)
 {
 	bool roomy = path->roomy[queue] && weft__path_payload(path) > SMALL_BUFFER_BYTES;

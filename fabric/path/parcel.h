@@ -22,6 +22,9 @@ void weft__parcel_shut(struct weft__path *path, unsigned int queue);
 void weft__parcel_take(struct weft__parcel *parcel);
 /* One for a chunk of a large message, on no list; NULL: full. */
 struct weft__parcel *weft__parcel_for_chunk(struct weft__path *path, enum weft_class class_);
+/* Whether there are places for so many of them; and then one, with the next bytes of that message and no other frame. */
+bool weft__parcels_fit(const struct weft__path *path, unsigned int count);
+struct weft__parcel *weft__parcel_of_run(struct weft__outgoing *outgoing, uint32_t chunk_bytes);
 /* Something of the layer above is in it: a farewell waits for that. */
 static inline void weft__parcel_owes(struct weft__parcel *parcel)
 {
@@ -43,11 +46,26 @@ static inline uint32_t weft__parcel_packet_bytes(const struct weft__parcel *parc
 void weft__parcels_drop(struct weft__path *path);
 extern const struct weft__recovery_events weft__parcel_events;
 
+/* ---- outgoing.c: parcels of large messages ---- */
+
+/* Makes the next parcel of a class's large messages, deficit round robin; NULL: nothing that may be sent. */
+struct weft__parcel *weft__outgoing_next(struct weft__path *path, enum weft_class class_);
+/* Whether there is something that may be sent. */
+bool weft__outgoing_ready(const struct weft__path *path, enum weft_class class_);
+/* Writes the frames of such a parcel, up to the bytes of its chunk. */
+void weft__outgoing_write(const struct weft__parcel *parcel, unsigned char *to);
+/* Whether small messages of a parcel would wait at the receiver for large ones, which has no place for so many. */
+bool weft__outgoing_holds_up(const struct weft__parcel *parcel);
+/* The one of the normal class to which all turns go, if it may send more than `count` whole chunks of *chunk_bytes; or NULL. */
+struct weft__outgoing *weft__outgoing_for_run(struct weft__path *path, unsigned int count, uint32_t *chunk_bytes);
+
 /* ---- next.c: which one goes out next ---- */
 
 bool weft__next_is_there(const struct weft__path *path);
 /* Whether there is something small that is urgent, or may be: it waits neither for its pace nor for bulk to arrive. */
 bool weft__next_is_urgent(const struct weft__path *path);
+/* Whether there is nothing but new chunks of the normal class. */
+bool weft__next_is_bulk(const struct weft__path *path);
 /* Whether a small message would have nothing to wait for. */
 bool weft__next_is_free(const struct weft__path *path);
 /* NULL: none that may go. */
@@ -67,6 +85,11 @@ struct weft_buf *weft__alone_begin(struct weft__path *path, enum weft_class clas
 bool weft__alone_send(struct weft__path *path, struct weft_buf *buf, uint32_t len_bytes);
 /* And this is its parcel. */
 void weft__alone_sent(struct weft__parcel *parcel);
+
+/* ---- run.c: so does a whole burst of chunks ---- */
+
+/* Sends one if nothing stands in its way, and lowers may_bytes. Returns how many packets it had, or 0; the net has *taken. */
+unsigned int weft__run_send(struct weft__path *path, int32_t *may_bytes, unsigned int *taken);
 
 /* ---- cut.c: parcels that were made for longer packets ---- */
 

@@ -358,19 +358,11 @@ unsigned char *weft__path_say(struct weft__path *path, uint32_t len_bytes);
 
 /* 0, -WEFT_EAGAIN. Takes a reference to the buffer. */
 int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame);
-/* Makes the next parcel of a class's large messages, deficit round robin; NULL: nothing that may be sent. */
-struct weft__parcel *weft__outgoing_next(struct weft__path *path, enum weft_class class_);
-/* Whether there is something that may be sent. */
-bool weft__outgoing_ready(const struct weft__path *path, enum weft_class class_);
-/* Writes the frames of such a parcel, up to the bytes of its chunk. */
-void weft__outgoing_write(const struct weft__parcel *parcel, unsigned char *to);
 /* A chunk of so many bytes has arrived; head: and what is to be known of the message. Frees it when that was all. */
 void weft__outgoing_arrived(struct weft__outgoing *outgoing, uint32_t len_bytes, bool head);
 void weft__outgoing_granted(struct weft__path *path, const struct weft__frame *frame);
 /* Something has arrived that others may have waited for. */
 void weft__outgoing_begin(struct weft__path *path);
-/* Whether small messages of a parcel would wait at the receiver for large ones, which has no place for so many. */
-bool weft__outgoing_holds_up(const struct weft__parcel *parcel);
 void weft__outgoing_drop(struct weft__path *path);
 
 /* The receiver says how much may go without a grant. */

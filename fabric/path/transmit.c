@@ -3,11 +3,9 @@
  * Packets out: parcels that wait, as far as the congestion window and the pace allow, with what is to be acknowledged
  * riding along.
  */
-#include "path/parcel.h"
+#include "path/transmit.h"
 
 #include <string.h>
-
-#define FETCHED_BYTES 2048u /* of a payload, before it is read */
 
 void weft__path_dirty(struct weft__path *path)
 {
@@ -35,16 +33,6 @@ static bool is_too_long(const struct weft__parcel *parcel)
 }
 
 /* ---- one packet ---- */
-
-static void write_head(const struct weft__path *path, uint64_t number, unsigned char *to)
-{
-	struct weft__packet_head head = {.steer = path->peer_steer,
-					 .form = WEFT__FORM_PATH,
-					 .path = path->peer_id,
-					 .number = number};
-
-	weft__packet_head_write(&head, to);
-}
 
 /* The acknowledgement of what has come; returns its length. */
 static uint32_t write_ack(struct weft__path *path, unsigned char *to, uint32_t room_bytes)
@@ -80,7 +68,7 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 	unsigned char *to = port->heads[i];
 	uint32_t len_bytes = WEFT__PACKET_HEAD;
 
-	write_head(path, path->recovery.next_number + i, to);
+	weft__path_write_head(path, path->recovery.next_number + i, to);
 	if (ack) {
 		uint32_t used = parcel ? weft__parcel_packet_bytes(parcel) - WEFT__ACK_MIN : len_bytes;
 
@@ -155,16 +143,11 @@ static void seal(const struct weft_net_tx *tx)
 	weft__packet_seal((unsigned char *)(uintptr_t)tx->pieces[0].data, tx->pieces, tx->piece_count);
 }
 
-/* The check sum is the first to read a payload, and in an order that no processor foresees: the next one is fetched meanwhile. */
-static void seal_all(const struct weft_net_tx *burst, unsigned int count)
+static void seal_all(const struct weft_net_tx *burst, struct weft__parcel *const *parcels, unsigned int count)
 {
 	for (unsigned int i = 0; i < count; i++) {
-		if (i + 1 < count) {
-			const struct weft_net_piece *next = &burst[i + 1].pieces[burst[i + 1].piece_count - 1];
-
-			for (uint32_t at = 0; at < next->len_bytes && at < FETCHED_BYTES; at += WEFT_CACHE_LINE)
-				__builtin_prefetch((const char *)next->data + at);
-		}
+		if (i + 1 < count && parcels[i + 1]->chunk_len_bytes)
+			weft__chunk_fetch(burst[i + 1].pieces[1].data, parcels[i + 1]->chunk_len_bytes);
 		seal(&burst[i]);
 	}
 }
@@ -204,14 +187,7 @@ static bool is_paced(struct weft__path *path, uint64_t now_ns)
 
 static void pace(struct weft__path *path, uint64_t now_ns, uint32_t len_bytes)
 {
-	uint64_t rate = weft__congestion_pace(&path->recovery.congestion, path->recovery.smoothed_rtt_ns);
-	uint64_t slack_ns = path->recovery.timing.granularity_ns;
-
-	if (!rate)
-		return;
-	if (path->pace_at_ns + slack_ns < now_ns)
-		path->pace_at_ns = now_ns - slack_ns;
-	path->pace_at_ns += (uint64_t)len_bytes * 1000000000u / rate;
+	path->pace_at_ns = weft__pace_after(path, now_ns, len_bytes);
 }
 
 /* Of what the network may take, what the receiver is ready to keep should something before it be lost. */
@@ -222,14 +198,6 @@ static uint32_t flight_room(const struct weft__path *path, uint32_t room, uint32
 	if (flying >= most)
 		return 0;
 	return room < most - flying ? room : most - flying;
-}
-
-/* As for what comes in: round trips are short. What answers it goes out by the same time. */
-static void renew_clock(struct weft__path_port *port)
-{
-	if (!port->clock_is_new)
-		(void)weft_worker_renew_now(port->worker);
-	port->clock_is_new = false;
 }
 
 /* Whether it may go after burst_bytes, of which room has been taken. What is urgent and small goes a little beyond that. */
@@ -255,7 +223,7 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 
 	if (!weft__next_is_there(path))
 		return 0;
-	renew_clock(port); /* before the pace is looked at, so that its timer goes by the same time */
+	weft__port_renew_clock(port); /* before the pace is looked at, so that its timer goes by the same time */
 	now_ns = weft_worker_now(port->worker);
 	room = flight_room(path, weft__recovery_room(&path->recovery), 0);
 	while (*may_bytes > 0 && count < WEFT__TX_BURST && count < weft__recovery_places(&path->recovery) &&
@@ -285,17 +253,33 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 		*may_bytes -= (int32_t)lens[count];
 		count++;
 	}
-	if (count == WEFT__TX_BURST && *may_bytes < (int32_t)burst_bytes)
-		*may_bytes = 0; /* a part of a burst costs the kernel nearly as much as a whole one */
+	return count;
+}
+
+/* Returns how many packets it had; the net has *taken. */
+static unsigned int send_burst(struct weft__path *path, int32_t *may_bytes, unsigned int *taken)
+{
+	struct weft_net_port *net = weft__path_port(path)->net;
+	struct weft__parcel *parcels[WEFT__TX_BURST];
+	struct weft_net_tx burst[WEFT__TX_BURST];
+	uint32_t lens[WEFT__TX_BURST];
+	unsigned int count = fill(path, burst, parcels, lens, may_bytes), gone;
+
+	seal_all(burst, parcels, count);
+	gone = count ? net->tx(net, burst, count) : 0;
+	for (unsigned int i = 0; i < gone; i++)
+		sent(path, parcels[i], lens[i]);
+	if (gone)
+		ack_said(path);
+	for (unsigned int i = count; i > gone; i--)
+		weft__next_put_back(parcels[i - 1]);
+	*taken = gone;
 	return count;
 }
 
 bool weft__path_transmit(struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	struct weft__parcel *parcels[WEFT__TX_BURST];
-	struct weft_net_tx burst[WEFT__TX_BURST];
-	uint32_t lens[WEFT__TX_BURST];
 	/* What is urgent waits for the turns of bulk, here and where both arrive. */
 	int32_t may_bytes = weft__port_is_lively(port) ? WEFT__TURN_LIVELY_BYTES : WEFT__TURN_BYTES;
 	unsigned int count, taken;
@@ -307,15 +291,13 @@ bool weft__path_transmit(struct weft__path *path)
 			may_bytes = 1; /* one packet, or nothing to come back for */
 	}
 	do {
-		count = fill(path, burst, parcels, lens, &may_bytes);
-		seal_all(burst, count);
-		taken = count ? port->net->tx(port->net, burst, count) : 0;
-		for (unsigned int i = 0; i < taken; i++)
-			sent(path, parcels[i], lens[i]);
-		if (taken)
-			ack_said(path);
-		for (unsigned int i = count; i > taken; i--)
-			weft__next_put_back(parcels[i - 1]);
+		int32_t before_bytes = may_bytes;
+
+		count = weft__next_is_bulk(path) ? weft__run_send(path, &may_bytes, &taken) : 0;
+		if (!count)
+			count = send_burst(path, &may_bytes, &taken);
+		if (count == WEFT__TX_BURST && may_bytes < before_bytes - may_bytes)
+			may_bytes = 0; /* a part of a burst costs the kernel nearly as much as a whole one */
 		lacks_bytes = taken < count ? weft_pool_wants(port->pool) : 0;
 		if (lacks_bytes) /* some nets copy packets into buffers of ours */
 			weft__path_wants_memory(port, lacks_bytes);
@@ -338,10 +320,10 @@ struct weft_buf *weft__alone_begin(struct weft__path *path, enum weft_class clas
 	    (class_ == WEFT_CLASS_NORMAL &&
 	     (yield_window(path) != UINT32_MAX || port->net->waiting_bytes >= WEFT__TURN_LIVELY_BYTES)))
 		return NULL;
-	renew_clock(port);
+	weft__port_renew_clock(port);
 	if (is_paced(path, weft_worker_now(port->worker)) || !(buf = weft__parcel_buffer(path)))
 		return NULL;
-	write_head(path, path->recovery.next_number, (unsigned char *)buf->data);
+	weft__path_write_head(path, path->recovery.next_number, (unsigned char *)buf->data);
 	*at = WEFT__PACKET_HEAD;
 	if (path->ack_count)
 		*at += write_ack(path, (unsigned char *)buf->data + *at, weft__path_payload(path) - *at - frame_bytes);
