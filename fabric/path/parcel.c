@@ -35,9 +35,11 @@ void *weft__parcel_name(const struct weft__parcel *parcel)
 
 struct weft__parcel *weft__parcel_of(struct weft__path_port *port, void *name)
 {
-	struct weft__parcel *parcel = &port->parcels[(uintptr_t)name % (1u << NAME_PLACE_BITS) - 1];
+	size_t place = (uintptr_t)name % (1u << NAME_PLACE_BITS);
+	struct weft__parcel *parcel = &port->parcels[place - 1];
 
-	return parcel->path && weft__parcel_name(parcel) == name ? parcel : NULL;
+	return parcel->path && (uintptr_t)(parcel->generation << NAME_PLACE_BITS | place) == (uintptr_t)name ? parcel
+													     : NULL;
 }
 
 /*

@@ -33,33 +33,28 @@ static bool has_place(const struct weft__sent_queue *queue, uint32_t count)
 	return queue->size - (queue->tail - queue->head) >= count;
 }
 
-/* The one after it is the head, and of the run that began here. */
-static void drop_head(struct weft__sent_queue *queue)
-{
-	uint16_t run = weft__sent_at(queue, queue->head)->run;
-
-	queue->head++;
-	if (run > 1 && weft__sent_at(queue, queue->head)->run < run - 1)
-		weft__sent_at(queue, queue->head)->run = (uint16_t)(run - 1);
-}
-
 /* What is no longer under way, from the oldest on, until there is place. */
 static void forget(struct weft__sent_queue *queue, uint32_t count, bool lost_too)
 {
 	while (!has_place(queue, count) && queue->head != queue->flying) {
 		if (weft__sent_at(queue, queue->head)->state == WEFT__SENT_LOST && !lost_too)
 			break;
-		drop_head(queue);
+		queue->head += weft__sent_at(queue, queue->head)->run;
 	}
 }
 
-bool weft__sent_reserve(struct weft__sent_queue *queue, uint32_t count)
+static __attribute__((noinline)) bool make_place(struct weft__sent_queue *queue, uint32_t count)
 {
 	forget(queue, count, queue->size >= WEFT__SENT_REMEMBERED);
 	while (!has_place(queue, count) && grow(queue))
 		;
 	forget(queue, count, true);
 	return has_place(queue, count);
+}
+
+bool weft__sent_reserve(struct weft__sent_queue *queue, uint32_t count)
+{
+	return has_place(queue, count) || make_place(queue, count);
 }
 
 struct weft__sent *weft__sent_push(struct weft__sent_queue *queue)
