@@ -313,8 +313,10 @@ static void on_timer(struct weft_timer *timer, void *user)
 	}
 	if (now_ns >= path->recovery.mtu.due_ns)
 		weft__path_look_at_mtu(path);
-	if (now_ns >= ack_deadline(path))
+	if (now_ns >= ack_deadline(path)) {
+		path->ack_more /= 2; /* the sender may have waited for this, for want of places */
 		weft__path_acknowledge(path);
+	}
 	if (now_ns >= keep_deadline(path)) {
 		if (path->state == WEFT__PATH_PARTING) {
 			weft__path_part(path);

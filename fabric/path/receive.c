@@ -11,6 +11,8 @@
 /* Nobody who keeps to his window is further ahead than this. */
 #define AHEAD_MAX (UINT32_C(1) << 20)
 #define ACK_PACKETS 16u
+/* Drivers of coarse times are those where a packet by itself costs much: 250 at most are acknowledged together over udp. */
+#define ACK_DELAY_NS_A_PACKET 2000u
 #define GAP_PACKETS 3u /* RFC 9002, section 6.1.1 */
 /* A port that was not looked at for so long has not heard its peers, whoever was to blame. A worker that sleeps looks once
  * in a second at the least, for the timers of its paths. */
@@ -201,6 +203,15 @@ static bool follows_a_gap(const struct weft__path *path)
 	return path->came.count > 1 && path->came.at[0].last - path->came.at[0].first < GAP_PACKETS;
 }
 
+/* Its sender has got along without an acknowledgement for so many packets: an eighth more next time (decision 0057). */
+static void wait_for_more(struct weft__path *path)
+{
+	unsigned int count = (ACK_PACKETS + path->ack_more) * 9 / 8;
+
+	if (count <= path->recovery.timing.ack_delay_ns / ACK_DELAY_NS_A_PACKET)
+		path->ack_more = count - ACK_PACKETS;
+}
+
 /* All of a packet was read. */
 static void packet_end(struct weft__path_port *port, struct weft__path *path, const struct weft_net_rx *packet)
 {
@@ -226,8 +237,13 @@ static void packet_end(struct weft__path_port *port, struct weft__path *path, co
 	if (!path->ack_count++)
 		path->ack_since_ns = now_ns;
 	/* Whoever lost something wants to know, and so does he who learns that he was marked, or who waits. */
-	path->ack_at_once |= !in_order || follows_a_gap(path) || port->packet_hurries || packet->ecn == WEFT_ECN_CE ||
-			     path->ack_count >= ACK_PACKETS;
+	if (!in_order || follows_a_gap(path) || port->packet_hurries || packet->ecn == WEFT_ECN_CE) {
+		path->ack_at_once = true;
+		path->ack_more /= 2;
+	} else if (path->ack_count >= ACK_PACKETS + path->ack_more && !path->ack_at_once) {
+		path->ack_at_once = true;
+		wait_for_more(path);
+	}
 	if (path->ack_at_once)
 		weft__path_dirty(path);
 	else if (port->heard_path !=
