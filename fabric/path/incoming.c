@@ -77,12 +77,17 @@ static bool is_whole(const struct weft__incoming *incoming)
 	return incoming->has_head && incoming->base_bytes >= incoming->total_bytes;
 }
 
-static bool is_ripe(const struct weft__incoming *incoming)
+static bool is_to_offer(const struct weft__incoming *incoming)
 {
 	size_t above_bytes = weft__path_port(incoming->path)->offers_above_bytes;
 
-	return !incoming->offered && above_bytes && incoming->total_bytes > above_bytes && incoming->has_head &&
-	       incoming->base_bytes >= WEFT__OFFER_LEAST_BYTES && incoming->come_bytes <= WEFT__OFFER_MOST_BYTES;
+	return !incoming->offered && above_bytes && incoming->total_bytes > above_bytes;
+}
+
+static bool is_ripe(const struct weft__incoming *incoming)
+{
+	return is_to_offer(incoming) && incoming->has_head && incoming->base_bytes >= WEFT__OFFER_LEAST_BYTES &&
+	       incoming->come_bytes <= WEFT__OFFER_MOST_BYTES;
 }
 
 /* It is all there, or nobody wants it any more. */
@@ -90,6 +95,8 @@ static void settle(struct weft__incoming *incoming)
 {
 	if (weft_list_empty(&incoming->in_receiving))
 		return;
+	if (weft__path_port(incoming->path)->filling == incoming)
+		weft__path_port(incoming->path)->filling = NULL;
 	weft__budget_forget(incoming);
 	weft_list_remove(&incoming->in_receiving);
 	weft__room_is_whole(incoming);
@@ -142,13 +149,25 @@ static void mark(struct weft__incoming *incoming, uint64_t offset_bytes, uint32_
 	incoming->base_bytes = pass_grains(bits, base) * WEFT__GRAIN_BYTES;
 }
 
-static int take_chunk(struct weft__incoming *incoming, const struct weft__frame *frame)
+static void store(struct weft__incoming *incoming, uint64_t at, uint64_t end, const unsigned char *from)
 {
 	struct weft__path_port *port = weft__path_port(incoming->path);
+	char *to = incoming->target ? incoming->target->buffer : incoming->buf->data;
+
+	if (incoming->reached_bytes < end)
+		incoming->reached_bytes = end;
+	port->stats.copies++;
+	port->stats.copied_bytes += end - at;
+	port->grants_due = true;
+	port->filling = incoming;
+	memcpy(to + at, from, end - at);
+}
+
+static int take_chunk(struct weft__incoming *incoming, const struct weft__frame *frame)
+{
 	uint64_t end = frame->offset_bytes + frame->len_bytes;
 	/* What an offer has shown stays as it is. */
 	uint64_t at = frame->offset_bytes > incoming->base_bytes ? frame->offset_bytes : incoming->base_bytes;
-	char *to;
 
 	if (frame->total_bytes != incoming->total_bytes || frame->offset_bytes % WEFT__GRAIN_BYTES ||
 	    end < frame->offset_bytes || end > incoming->granted_bytes || !frame->len_bytes ||
@@ -160,14 +179,8 @@ static int take_chunk(struct weft__incoming *incoming, const struct weft__frame 
 		return 1; /* it came before */
 	if (!weft__room_for_first(incoming))
 		return 0;
-	to = incoming->target ? incoming->target->buffer : incoming->buf->data;
-	memcpy(to + at, frame->data + (at - frame->offset_bytes), end - at);
-	if (incoming->reached_bytes < end)
-		incoming->reached_bytes = end;
-	port->stats.copies++;
-	port->stats.copied_bytes += end - at;
+	store(incoming, at, end, frame->data + (at - frame->offset_bytes));
 	mark(incoming, frame->offset_bytes, frame->len_bytes);
-	port->grants_due = true;
 	return 1;
 }
 
@@ -229,6 +242,29 @@ int weft__incoming_take(struct weft__path *path, const struct weft__frame *frame
 	if (rc == 1 && (is_whole(incoming) || is_ripe(incoming)))
 		path->held_streams[frame->stream / 64] |= UINT64_C(1) << frame->stream % 64;
 	return rc;
+}
+
+/* Whether the chunk is of it, and begins where all that has come ends: then no grain is marked, and none has to be. */
+static bool follows(const struct weft__incoming *incoming, const struct weft__frame *chunk)
+{
+	return chunk->stream == incoming->stream && chunk->sequence == incoming->sequence &&
+	       chunk->total_bytes == incoming->total_bytes && chunk->offset_bytes == incoming->base_bytes &&
+	       chunk->offset_bytes == incoming->reached_bytes;
+}
+
+bool weft__incoming_go_on(struct weft__path *path, const struct weft__frame *chunk)
+{
+	struct weft__incoming *incoming = weft__path_port(path)->filling;
+	uint64_t end = chunk->offset_bytes + chunk->len_bytes;
+
+	/* No grant is beyond the message: so this is not its last. */
+	if (!incoming || incoming->path != path || !follows(incoming, chunk) || end >= incoming->granted_bytes ||
+	    !chunk->len_bytes || chunk->len_bytes % WEFT__GRAIN_BYTES || chunk->wants || is_to_offer(incoming))
+		return false;
+	incoming->base_bytes = end;
+	weft__budget_come(incoming, chunk->len_bytes);
+	store(incoming, chunk->offset_bytes, end, chunk->data);
+	return true;
 }
 
 struct weft__incoming *weft__incoming_whole(struct weft__path *path, uint8_t stream, uint32_t sequence)

@@ -269,6 +269,29 @@ bool weft__message_read(const unsigned char *packet, uint32_t len_bytes, uint32_
 	return whole <= left;
 }
 
+static void head_read(const unsigned char *from, struct weft__frame *frame)
+{
+	*frame = (struct weft__frame){
+		.kind = from[0] & ((1u << KIND_BITS) - 1),
+		.class_ = from[0] >> KIND_BITS & 1,
+		.wants = from[0] & WANTS_BIT,
+		.stream = from[1],
+		.len_bytes = get16(from + 2),
+		.sequence = get32(from + 4),
+	};
+}
+
+bool weft__last_chunk_read(const unsigned char *frame, uint32_t left_bytes, struct weft__frame *chunk)
+{
+	if (left_bytes < WEFT__CHUNK_HEAD)
+		return false;
+	head_read(frame, chunk);
+	chunk->total_bytes = get64(frame + 8);
+	chunk->offset_bytes = get64(frame + 16);
+	chunk->data = frame + WEFT__CHUNK_HEAD;
+	return chunk->kind == WEFT__FRAME_CHUNK && chunk->len_bytes == left_bytes - WEFT__CHUNK_HEAD;
+}
+
 int weft__frame_read(const unsigned char *packet, uint32_t len_bytes, uint32_t *at, struct weft__frame *frame,
 		     struct weft__ack *ack)
 {
@@ -279,14 +302,7 @@ int weft__frame_read(const unsigned char *packet, uint32_t len_bytes, uint32_t *
 		return 0;
 	if (left < WEFT__FRAME_HEAD)
 		return -WEFT_EPROTO;
-	*frame = (struct weft__frame){
-		.kind = from[0] & ((1u << KIND_BITS) - 1),
-		.class_ = from[0] >> KIND_BITS & 1,
-		.wants = from[0] & WANTS_BIT,
-		.stream = from[1],
-		.len_bytes = get16(from + 2),
-		.sequence = get32(from + 4),
-	};
+	head_read(from, frame);
 	if (frame->kind == WEFT__FRAME_ACK && ack_read(from, left, frame->len_bytes, ack) < 0)
 		return -WEFT_EPROTO;
 	whole = frame_len(frame->kind, frame->len_bytes);

@@ -119,6 +119,8 @@ uint32_t weft__ack_write(unsigned char *to, uint32_t room_bytes, const struct we
 bool weft__plain_ack_read(const unsigned char *frame, uint32_t left_bytes, struct weft__ack *ack);
 /* Reads the frame at `at` if it is a small message, and whole; false: it is something else, or nothing. */
 bool weft__message_read(const unsigned char *packet, uint32_t len_bytes, uint32_t at, struct weft__message *message);
+/* Reads a frame if it is a chunk that ends its packet; false: it is something else, or nothing. */
+bool weft__last_chunk_read(const unsigned char *frame, uint32_t left_bytes, struct weft__frame *chunk);
 /*
  * Reads the frame at *at of a packet and moves *at behind it: 1, 0 at the end of the packet, -WEFT_EPROTO for what is no
  * frame. ack is filled in for WEFT__FRAME_ACK.

@@ -279,6 +279,7 @@ struct weft__path_port {
 	struct weft__path *ready_path; /* has messages whose turn has come, on the stream below */
 	uint8_t ready_stream;
 	struct weft__incoming *offered; /* no chunk is read until the answer (direct.h); NULL: none */
+	struct weft__incoming *filling; /* of which the last chunk was, while more is missing; NULL: none */
 	size_t offers_above_bytes;      /* 0: it makes none */
 	unsigned char heads[WEFT__TX_BURST][WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__LITTLE_BYTES];
 	uint64_t urgent_ns; /* when something urgent was sent last */
@@ -439,6 +440,8 @@ void weft__heard_see_to(struct weft__path_port *port);
 
 /* 1: taken. 0: no room, it must come again. -WEFT_EPROTO. */
 int weft__incoming_take(struct weft__path *path, const struct weft__frame *frame);
+/* Takes a chunk if it follows the last one, and nothing else comes of it. False: it is for weft__incoming_take. */
+bool weft__incoming_go_on(struct weft__path *path, const struct weft__frame *chunk);
 /* The one with that number, if all of it has come. */
 struct weft__incoming *weft__incoming_whole(struct weft__path *path, uint8_t stream, uint32_t sequence);
 /* Offers the one whose turn it is, which is not whole, if it is ripe for that. */

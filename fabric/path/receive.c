@@ -319,7 +319,7 @@ static __attribute__((noinline)) bool next_frame(struct weft__path_port *port, s
 	}
 }
 
-/* ---- the straight way, which nearly all small messages take. What is different in any way is left to next_frame ---- */
+/* ---- the straight way, which nearly all small messages and chunks take. What is different in any way is left to next_frame ---- */
 
 /* Those whose turn it is and that lie one behind the other in the packet at hand. */
 static unsigned int take_run(struct weft__path *path, const struct weft_net_rx *packet, struct weft_rx_frame *frames,
@@ -349,6 +349,21 @@ static unsigned int take_run(struct weft__path *path, const struct weft_net_rx *
 	return count;
 }
 
+/* The rest of the packet, if that is the next chunk of the message at hand. */
+static bool take_next_chunk(struct weft__path *path, const struct weft_net_rx *packet)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	struct weft__frame chunk;
+
+	if (port->offered ||
+	    !weft__last_chunk_read((const unsigned char *)packet->data + port->frame_at,
+				   packet->len_bytes - port->frame_at, &chunk) ||
+	    !weft__incoming_go_on(path, &chunk))
+		return false;
+	port->packet_eliciting = true;
+	return true;
+}
+
 /* Packets of nothing else, but for the usual acknowledgement before them. */
 static unsigned int take_usual(struct weft__path_port *port, struct weft_rx_frame *frames, unsigned int max)
 {
@@ -367,7 +382,7 @@ static unsigned int take_usual(struct weft__path_port *port, struct weft_rx_fram
 		port->frame_at += weft__heard_take_usual(path, (const unsigned char *)packet->data + port->frame_at,
 							 packet->len_bytes - port->frame_at);
 		count += take_run(path, packet, frames + count, max - count);
-		if (port->frame_at < packet->len_bytes)
+		if (port->frame_at < packet->len_bytes && !take_next_chunk(path, packet))
 			break;
 		packet_end(port, path, packet);
 		packet_leave(port);
