@@ -186,12 +186,12 @@ int weft_send(struct weft_sender *sender, const void *data, size_t len_bytes)
 
 int weft_send_more(struct weft_sender *sender, const void *data, size_t len_bytes)
 {
+	static const struct weft_send_opts more = {.size = sizeof more, .flags = WEFT_MORE};
 	struct weft__tx_lane *lane = sender->lane0;
 
 	if (is_quick(sender, lane, len_bytes))
 		return send_quick(sender, lane, data, len_bytes, WEFT_TX_MORE);
-	return weft_send_with(sender, data, len_bytes,
-			      &(struct weft_send_opts){.size = sizeof(struct weft_send_opts), .flags = WEFT_MORE});
+	return weft_send_with(sender, data, len_bytes, &more);
 }
 
 void weft_sender_flush(struct weft_sender *sender)

@@ -19,7 +19,8 @@ struct weft__path_stats {
 
 /*
  * Given a frame's meta and class, in which order it belongs: frames of one stream (below 128) keep their order, different
- * ones do not wait for each other, and those of 128 go when all before them have arrived. Thread: the port's.
+ * ones do not wait for each other, and those of 128 go when all before them have arrived. It goes by the lower
+ * 32 bits of meta alone. Thread: the port's.
  */
 typedef uint8_t weft__stream_fn(uint64_t meta, enum weft_class class_);
 

@@ -176,6 +176,8 @@ struct weft__path {
 	struct weft_list large[WEFT_CLASS_COUNT];  /* outgoing with something to send, in turns */
 	struct weft_list untold[WEFT_CLASS_COUNT]; /* outgoing that the receiver has no place for yet */
 	struct weft__parcel *open[WEFT__QUEUES];   /* being filled; NULL: none */
+	uint32_t last_meta[WEFT_CLASS_COUNT];      /* of the last message in it, as far as it tells */
+	uint8_t last_stream[WEFT_CLASS_COUNT];     /* this */
 	struct weft_list outgoing, incoming, held; /* all of its; outgoing in the order in which they were sent */
 	struct weft_list small;              /* parcels with small messages that have not arrived, in that order */
 	struct weft_list small_sent;         /* those of them that were sent, in the order of that */

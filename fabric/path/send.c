@@ -129,6 +129,8 @@ static int put_message(struct weft__path *path, enum weft_class class_, const st
 		port->stats.full++;
 		return -WEFT_EAGAIN;
 	}
+	path->last_meta[class_] = (uint32_t)frame->meta;
+	path->last_stream[class_] = stream;
 	sequence = count_message(path, parcel, stream, length_of(frame));
 	write_message(append(parcel, padded), class_, stream, sequence, frame);
 	return 0;
@@ -162,14 +164,13 @@ static __attribute__((flatten, noinline)) bool send_data_alone(struct weft__path
 			  &(struct weft_tx_frame){.meta = meta, .data = data, .data_len_bytes = len_bytes});
 }
 
-__attribute__((flatten)) int weft__path_send(struct weft_path *base, enum weft_class class_, uint64_t meta,
-					     const void *data, uint32_t len_bytes, unsigned int flags)
+static __attribute__((flatten, noinline)) int send_data(struct weft__path *path, enum weft_class class_, uint64_t meta,
+							const void *data, uint32_t len_bytes, unsigned int flags)
 {
-	struct weft__path *path = weft__path_of(base);
 	struct weft_tx_frame frame = {.meta = meta, .data = data, .data_len_bytes = len_bytes};
 	bool alone;
 
-	if (len_bytes > base->port->inline_max)
+	if (len_bytes > path->base.port->inline_max)
 		return -WEFT_EMSGSIZE;
 	alone = !(flags & WEFT_TX_MORE) && send_data_alone(path, class_, meta, data, len_bytes);
 	if (!alone && put_message(path, class_, &frame) < 0)
@@ -177,6 +178,53 @@ __attribute__((flatten)) int weft__path_send(struct weft_path *base, enum weft_c
 	note_urgent(path, class_, flags);
 	if (!alone)
 		send_soon(path, flags);
+	return 0;
+}
+
+/* ---- short ones in a row, for which calls would take longer than all else ---- */
+
+#define PIECE_BYTES 16u
+#define SHORT_MAX_BYTES 256u
+
+/* Of a piece at least. */
+static void copy_short(unsigned char *to, const unsigned char *from, size_t len_bytes)
+{
+	size_t last = len_bytes - PIECE_BYTES;
+
+	for (size_t at = 0; at < last; at += PIECE_BYTES)
+		memcpy(to + at, from + at, PIECE_BYTES);
+	memcpy(to + last, from + last, PIECE_BYTES);
+}
+
+/* Whether it is of the same stream as the one before it, which waits for the end of the turn in a parcel with room for both. */
+static bool joins_last(const struct weft__path *path, uint64_t meta, uint32_t len_bytes)
+{
+	const struct weft__parcel *parcel = path->open[WEFT_CLASS_NORMAL];
+
+	return len_bytes >= PIECE_BYTES && len_bytes <= SHORT_MAX_BYTES && parcel &&
+	       parcel->len_bytes + WEFT__MESSAGE_HEAD + len_bytes <= parcel->room_bytes &&
+	       (uint32_t)meta == path->last_meta[WEFT_CLASS_NORMAL] &&
+	       path->last_stream[WEFT_CLASS_NORMAL] < WEFT__STREAM_ALONE && path->state == WEFT__PATH_UP &&
+	       !weft_list_empty(&path->in_dirty);
+}
+
+__attribute__((flatten)) int weft__path_send(struct weft_path *base, enum weft_class class_, uint64_t meta,
+					     const void *data, uint32_t len_bytes, unsigned int flags)
+{
+	struct weft__path *path = weft__path_of(base);
+	struct weft__parcel *parcel = path->open[WEFT_CLASS_NORMAL];
+	uint8_t stream = path->last_stream[WEFT_CLASS_NORMAL];
+	uint32_t sequence;
+	unsigned char *to;
+
+	if (__builtin_expect(!(flags & WEFT_TX_MORE) || class_ != WEFT_CLASS_NORMAL ||
+				     !joins_last(path, meta, len_bytes),
+			     0))
+		return send_data(path, class_, meta, data, len_bytes, flags);
+	sequence = count_message(path, parcel, stream, len_bytes);
+	to = append(parcel, weft__frame_padded(WEFT__MESSAGE_HEAD + len_bytes));
+	weft__message_write(to, class_, stream, sequence, meta, len_bytes);
+	copy_short(to + WEFT__MESSAGE_HEAD, data, len_bytes);
 	return 0;
 }
 
