@@ -26,6 +26,36 @@ static uint64_t sum_pairs(const uint8_t *at, size_t len_bytes)
 	return whole[0] + whole[1];
 }
 
+#if defined(__x86_64__)
+#define WIDE_FROM_BYTES 512u
+
+typedef uint64_t quad __attribute__((vector_size(2 * sizeof(pair))));
+
+/* The same in a third of the instructions. */
+static __attribute__((target("avx2"), noinline)) uint64_t sum_quads(const uint8_t *at, size_t len_bytes)
+{
+	quad whole = {0}, upper = {0}, next;
+
+#pragma GCC unroll 4
+	for (size_t i = 0; i < len_bytes / sizeof next; i++) {
+		memcpy(&next, at + i * sizeof next, sizeof next);
+		whole += next;
+		upper += next >> 32;
+	}
+	whole += upper - (upper << 32);
+	return whole[0] + whole[1] + whole[2] + whole[3];
+}
+#endif
+
+static uint64_t sum_many(const uint8_t *at, size_t len_bytes)
+{
+#if defined(__x86_64__)
+	if (len_bytes >= WIDE_FROM_BYTES && __builtin_cpu_supports("avx2"))
+		return sum_quads(at, len_bytes);
+#endif
+	return sum_pairs(at, len_bytes);
+}
+
 /* Of 1, 2, 4 or 8 bytes. */
 static uint64_t sum_word(const uint8_t *at, size_t len_bytes)
 {
@@ -40,7 +70,7 @@ uint64_t weft__frame_sum(const void *bytes, size_t len_bytes, uint64_t sum)
 	size_t in_pairs = len_bytes & ~(2 * sizeof(pair) - 1);
 	const uint8_t *at = (const uint8_t *)bytes + in_pairs;
 
-	sum += sum_pairs(bytes, in_pairs);
+	sum += sum_many(bytes, in_pairs);
 	for (len_bytes -= in_pairs; len_bytes >= 8; len_bytes -= 8, at += 8)
 		sum += sum_word(at, 8);
 	if (__builtin_expect(!len_bytes, 1))
