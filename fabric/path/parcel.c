@@ -13,8 +13,13 @@
 #define LARGE_BUFFER_BYTES 16384u
 /* What was lost so often is refused by a receiver that has no place for it: the others may go before. */
 #define REFUSED_LOSSES 4u
+/* A name, from its lowest bits on: place, which packet of a run, generation. */
 #define NAME_PLACE_BITS 16u
+#define NAME_RUN_BITS 6u
+#define NAME_GENERATION_AT (NAME_PLACE_BITS + NAME_RUN_BITS)
 #define CLEARED_FROM offsetof(struct weft__parcel, outgoing)
+
+_Static_assert(WEFT__TX_BURST <= 1u << NAME_RUN_BITS, "each packet of a run has a name");
 
 static uint32_t room_of(const struct weft__parcel *parcel)
 {
@@ -30,16 +35,20 @@ void *weft__parcel_name(const struct weft__parcel *parcel)
 {
 	size_t index = (size_t)(parcel - weft__path_port(parcel->path)->parcels);
 
-	return (void *)(uintptr_t)(parcel->generation << NAME_PLACE_BITS | (index + 1));
+	return (void *)(uintptr_t)(parcel->generation << NAME_GENERATION_AT | (index + 1));
+}
+
+void *weft__parcel_name_in_run(void *name, unsigned int i)
+{
+	return (void *)((uintptr_t)name | i << NAME_PLACE_BITS);
 }
 
 struct weft__parcel *weft__parcel_of(struct weft__path_port *port, void *name)
 {
-	size_t place = (uintptr_t)name % (1u << NAME_PLACE_BITS);
-	struct weft__parcel *parcel = &port->parcels[place - 1];
+	struct weft__parcel *parcel = &port->parcels[(uintptr_t)name % (1u << NAME_PLACE_BITS) - 1];
+	uintptr_t differs = (uintptr_t)name ^ (uintptr_t)parcel->generation << NAME_GENERATION_AT;
 
-	return parcel->path && (uintptr_t)(parcel->generation << NAME_PLACE_BITS | place) == (uintptr_t)name ? parcel
-													     : NULL;
+	return parcel->path && !(differs >> NAME_GENERATION_AT) ? parcel : NULL;
 }
 
 /*
@@ -61,6 +70,12 @@ static bool has_place(const struct weft__path *path, enum rank rank, bool *extra
 			   weft__path_port(path)->used[WEFT__TABLE_PARCELS] < WEFT__PORT_PARCELS);
 }
 
+static void count_places(struct weft__path *path, int change)
+{
+	path->parcel_count += (unsigned int)change;
+	weft__share_count(weft__path_port(path), path->source, WEFT__TABLE_PARCELS, change);
+}
+
 static struct weft__parcel *parcel_in(struct weft__path *path, unsigned int queue, struct weft_buf *buf, bool extra)
 {
 	struct weft__path_port *port = weft__path_port(path);
@@ -79,9 +94,8 @@ static struct weft__parcel *parcel_in(struct weft__path *path, unsigned int queu
 	weft_list_init(&parcel->link);
 	weft_list_init(&parcel->in_order);
 	weft_list_init(&parcel->in_sent);
-	path->parcel_count++;
 	path->source->extra_parcels += extra;
-	weft__share_count(port, path->source, WEFT__TABLE_PARCELS, 1);
+	count_places(path, 1);
 	return parcel;
 }
 
@@ -146,17 +160,30 @@ bool weft__parcels_fit(const struct weft__path *path, unsigned int count)
 	       has + has * CHUNK / 8 + used < WEFT__PORT_PARCELS;
 }
 
-struct weft__parcel *weft__parcel_of_run(struct weft__outgoing *outgoing, uint32_t chunk_bytes)
+static struct weft__parcel *flying_chunk(struct weft__outgoing *outgoing, uint64_t offset_bytes, uint32_t chunk_bytes)
 {
 	struct weft__parcel *parcel = parcel_in(outgoing->path, outgoing->class_, NULL, false);
 
 	parcel->outgoing = outgoing;
-	parcel->chunk_offset = outgoing->sent_bytes;
+	parcel->chunk_offset = offset_bytes;
 	parcel->chunk_len_bytes = chunk_bytes;
 	parcel->len_bytes = WEFT__CHUNK_HEAD;
+	parcel->state = WEFT__PARCEL_FLYING;
+	parcel->packets = 1;
 	weft__parcel_owes(parcel);
-	outgoing->sent_bytes += chunk_bytes;
 	return parcel;
+}
+
+struct weft__parcel *weft__parcel_of_run(struct weft__outgoing *outgoing, uint32_t chunk_bytes, unsigned int count)
+{
+	struct weft__parcel *run = flying_chunk(outgoing, outgoing->sent_bytes, chunk_bytes);
+
+	run->run_chunks = count;
+	run->packets = (uint16_t)count;
+	count_places(run->path, (int)count);
+	run->path->yield.flying_bytes += count * weft__parcel_packet_bytes(run);
+	outgoing->sent_bytes += (uint64_t)count * chunk_bytes;
+	return run;
 }
 
 struct weft__parcel *weft__parcel_open(struct weft__path *path, unsigned int queue)
@@ -204,9 +231,8 @@ static void parcel_free(struct weft__parcel *parcel)
 	weft_list_remove(&parcel->link);
 	weft_list_remove(&parcel->in_order);
 	weft_list_remove(&parcel->in_sent);
-	parcel->path->parcel_count--;
 	parcel->path->source->extra_parcels -= parcel->extra;
-	weft__share_count(port, parcel->path->source, WEFT__TABLE_PARCELS, -1);
+	count_places(parcel->path, -1 - (int)parcel->run_chunks);
 	parcel->path = NULL;
 	weft__places_give(&port->free_parcels, &parcel->link);
 }
@@ -261,6 +287,29 @@ static void arrived(struct weft__parcel *parcel)
 	}
 }
 
+/* When all its packets have, what was not taken out of it has arrived. */
+static void landed_in_run(struct weft__parcel *run)
+{
+	run->path->yield.flying_bytes -= weft__parcel_packet_bytes(run);
+	if (--run->packets)
+		return;
+	weft__outgoing_arrived(run->outgoing, run->run_chunks * run->chunk_len_bytes, false);
+	parcel_free(run);
+}
+
+/* A chunk that is lost gets a parcel of its own, in the place that was kept for it. */
+static struct weft__parcel *take_out_of_run(struct weft__parcel *run, void *name)
+{
+	uint64_t i = ((uintptr_t)name >> NAME_PLACE_BITS) % (1u << NAME_RUN_BITS);
+	struct weft__parcel *parcel;
+
+	run->run_chunks--;
+	count_places(run->path, -1);
+	parcel = flying_chunk(run->outgoing, run->chunk_offset + i * run->chunk_len_bytes, run->chunk_len_bytes);
+	landed_in_run(run);
+	return parcel;
+}
+
 static void on_acked(void *user, void *name)
 {
 	struct weft__path *path = user;
@@ -268,6 +317,10 @@ static void on_acked(void *user, void *name)
 
 	if (!parcel)
 		return;
+	if (parcel->run_chunks) {
+		landed_in_run(parcel);
+		return;
+	}
 	parcel->packets--;
 	if (parcel->rest_bytes) {
 		weft__parcel_go_on(parcel);
@@ -286,6 +339,8 @@ static void on_lost(void *user, void *name)
 
 	if (!parcel)
 		return;
+	if (parcel->run_chunks)
+		parcel = take_out_of_run(parcel, name);
 	parcel->packets--;
 	if (parcel->packets)
 		return; /* another packet with it is under way */
@@ -312,7 +367,7 @@ static void on_undone(void *user, void *name)
 	struct weft__path *path = user;
 	struct weft__parcel *parcel = landed(path, name);
 
-	if (!parcel)
+	if (!parcel || parcel->run_chunks) /* what was taken out of a run has another name, and goes again */
 		return;
 	if (parcel->rest_bytes) {
 		weft__parcel_go_on(parcel);

@@ -22,9 +22,9 @@ void weft__parcel_shut(struct weft__path *path, unsigned int queue);
 void weft__parcel_take(struct weft__parcel *parcel);
 /* One for a chunk of a large message, on no list; NULL: full. */
 struct weft__parcel *weft__parcel_for_chunk(struct weft__path *path, enum weft_class class_);
-/* Whether there are places for so many of them; and then one, with the next bytes of that message and no other frame. */
+/* Whether there are places for a run of so many chunks; and then its parcel, under way with the next bytes of that message. */
 bool weft__parcels_fit(const struct weft__path *path, unsigned int count);
-struct weft__parcel *weft__parcel_of_run(struct weft__outgoing *outgoing, uint32_t chunk_bytes);
+struct weft__parcel *weft__parcel_of_run(struct weft__outgoing *outgoing, uint32_t chunk_bytes, unsigned int count);
 /* Something of the layer above is in it: a farewell waits for that. */
 static inline void weft__parcel_owes(struct weft__parcel *parcel)
 {
@@ -34,6 +34,8 @@ static inline void weft__parcel_owes(struct weft__parcel *parcel)
 /* By what recovery knows it; and back, NULL: it is another one's by now. */
 void *weft__parcel_name(const struct weft__parcel *parcel);
 struct weft__parcel *weft__parcel_of(struct weft__path_port *port, void *name);
+/* By what it knows the i-th packet of the run of that name. */
+void *weft__parcel_name_in_run(void *name, unsigned int i);
 static inline unsigned char *weft__parcel_frames(const struct weft__parcel *parcel)
 {
 	return (unsigned char *)parcel->buf->data + parcel->at;

@@ -67,6 +67,8 @@ struct weft__parcel {
 	bool arrived;                        /* and other packets with it are still under way */
 	bool extra;                          /* it is beyond its machine's share */
 	uint32_t rest_bytes; /* of frames in buf, or of the chunk, that did not fit and come when these have arrived */
+	uint32_t
+		run_chunks; /* it stands for so many in a row, less the lost ones, and keeps a place for each (run.c) */
 };
 
 struct weft__outgoing {

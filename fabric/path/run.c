@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A run: a whole burst of chunks that follow each other in one large message. What transmit.c asks for each packet (whose turn,
- * window, pace, places) is asked once, and where any answer is not a plain yes the burst is left to it. Each chunk that has
- * gone gets a parcel like any other, so that recovery knows nothing of runs.
+ * window, pace, places) is asked once, and where any answer is not a plain yes the burst is left to it. All of its packets
+ * have one parcel, out of which those are taken that get lost (decision 0057).
  */
 #include "path/transmit.h"
 
@@ -54,6 +54,7 @@ static void sent(struct weft__outgoing *outgoing, uint32_t chunk_bytes, unsigned
 {
 	struct weft__path *path = outgoing->path;
 	uint32_t len_bytes = HEADS_BYTES + chunk_bytes;
+	void *name = weft__parcel_name(weft__parcel_of_run(outgoing, chunk_bytes, count));
 
 	if (!path->recovery.flying_count)
 		path->asked_ns = now_ns;
@@ -61,15 +62,8 @@ static void sent(struct weft__outgoing *outgoing, uint32_t chunk_bytes, unsigned
 	path->unhurried_bytes += count * len_bytes;
 	path->pace_at_ns = weft__pace_after(path, now_ns, count * len_bytes);
 	weft__path_port(path)->path_stats.tx_packets += count;
-	while (count--) {
-		struct weft__parcel *parcel = weft__parcel_of_run(outgoing, chunk_bytes);
-
-		parcel->packets = 1;
-		parcel->state = WEFT__PARCEL_FLYING;
-		parcel->yield_bytes = (uint16_t)weft__parcel_packet_bytes(parcel);
-		path->yield.flying_bytes += parcel->yield_bytes;
-		(void)weft__recovery_sent(&path->recovery, now_ns, len_bytes, weft__parcel_name(parcel));
-	}
+	for (unsigned int i = 0; i < count; i++)
+		(void)weft__recovery_sent(&path->recovery, now_ns, len_bytes, weft__parcel_name_in_run(name, i));
 }
 
 __attribute__((noinline, flatten)) unsigned int weft__run_send(struct weft__path *path, int32_t *may_bytes,

@@ -381,7 +381,7 @@ static struct weft__parcel *take_for_probe(struct weft__path *path)
 	void *name = weft__recovery_oldest(&path->recovery);
 	struct weft__parcel *oldest = name ? weft__parcel_of(weft__path_port(path), name) : NULL, *next = NULL;
 
-	if (oldest && (oldest->arrived || is_too_long(oldest)))
+	if (oldest && (oldest->arrived || oldest->run_chunks || is_too_long(oldest)))
 		oldest = NULL;
 	if (oldest && path->recovery.probes % 2)
 		return oldest;
