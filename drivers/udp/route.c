@@ -13,20 +13,11 @@
 #define HEADERS_V6 48u
 #define MTU_USUAL 1500u
 
-static void note_source(struct udp_route *route, int connected_fd)
-{
-	union ip_sockaddr own = {0};
-	socklen_t len = sizeof own;
-
-	if (!route->v6 && !route->first_source.s_addr && getsockname(connected_fd, &own.any, &len) == 0)
-		route->first_source = own.v4.sin_addr;
-}
-
 /*
  * What a connected socket says; what is usual where none can be had, or there is no way there now. An answer to a stranger fits
  * everywhere, and four calls of the system for each would let him keep us busy.
  */
-static uint32_t ask_mtu(struct udp_route *route)
+static uint32_t ask_mtu(const struct udp_route *route)
 {
 	union ip_sockaddr to;
 	socklen_t to_len = weft__ip_address_to(&route->base.to, &to), len = sizeof(int);
@@ -38,14 +29,12 @@ static uint32_t ask_mtu(struct udp_route *route)
 	if (connect(fd, &to.any, to_len) < 0 ||
 	    getsockopt(fd, route->v6 ? IPPROTO_IPV6 : IPPROTO_IP, route->v6 ? IPV6_MTU : IP_MTU, &mtu, &len) < 0)
 		mtu = 0;
-	else
-		note_source(route, fd);
 	close(fd);
 	return mtu > 0 ? (uint32_t)mtu : MTU_USUAL;
 }
 
 /* Whole words, so that packets that arrive together lie aligned. */
-static uint32_t payload_of(struct udp_route *route)
+static uint32_t payload_of(const struct udp_route *route)
 {
 	uint32_t headers = route->v6 ? HEADERS_V6 : HEADERS_V4, mtu = ask_mtu(route);
 	uint32_t payload = mtu > headers + UDP_ALIGN ? mtu - headers : UDP_ALIGN;

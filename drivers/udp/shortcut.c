@@ -21,15 +21,14 @@ static struct in_addr source_of(const struct udp_net *net, const struct udp_rout
 		memcpy(&source, route->from.v6.ipi6_addr.s6_addr + 12, sizeof source);
 	if (!net->wildcard && weft__ip_address_to(&net->address, &own))
 		source = own.v4.sin_addr;
-	/* The one that the peer knows: a choice made during a detour would outlast it. */
-	return source.s_addr ? source : route->first_source;
+	return source;
 }
 
 /* A socket keeps the source of its first connection, and towards a multicast address that can be chosen. Nothing is sent. */
 static bool set_source(int fd, const union ip_sockaddr *nowhere, struct in_addr source)
 {
 	if (source.s_addr == htonl(INADDR_ANY))
-		return true;
+		return false; /* a choice of the kernel that was made during a detour would outlast it */
 	return setsockopt(fd, IPPROTO_IP, IP_MULTICAST_IF, &source, sizeof source) == 0 &&
 	       connect(fd, &nowhere->any, sizeof nowhere->v4) == 0;
 }

@@ -60,7 +60,6 @@ struct udp_route {
 		struct in_pktinfo v4;
 		struct in6_pktinfo v6;
 	} from;
-	struct in_addr first_source; /* that the kernel chose when the route was opened; IPv4 only */
 };
 
 /* What is under construction for one call of the system. */

@@ -186,7 +186,7 @@ void weft__path_forget(struct weft__path *path);
 int weft__knock_connect(struct weft_port *port, const char *to, const struct weft_hello *mine, void *request);
 /* A cookie, an acceptance or a refusal, from there. */
 void weft__knock_answered(struct weft__path_device *device, const struct weft__greeting *greeting,
-			  const struct weft_net_address *from);
+			  const struct weft_net_rx *packet);
 /* Ends what is under way, for a port that goes, or for all (NULL). */
 void weft__knocks_drop(struct weft__path_device *device, struct weft__path_port *port);
 

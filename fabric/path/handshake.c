@@ -277,7 +277,7 @@ unsigned int weft__handshake_poll(void *user)
 		if (greeting.form == WEFT__FORM_KNOCK)
 			knocked(device, &greeting, &packets[i]);
 		else
-			weft__knock_answered(device, &greeting, &packets[i].from);
+			weft__knock_answered(device, &greeting, &packets[i]);
 	}
 	if (device->door->reap_due)
 		device->door->reap(device->door);

@@ -145,9 +145,9 @@ static struct weft__knock *knock_of(struct weft__path_device *device, const stru
 }
 
 void weft__knock_answered(struct weft__path_device *device, const struct weft__greeting *greeting,
-			  const struct weft_net_address *from)
+			  const struct weft_net_rx *packet)
 {
-	struct weft__knock *knock = knock_of(device, greeting, from);
+	struct weft__knock *knock = knock_of(device, greeting, &packet->from);
 
 	if (!knock)
 		return;
@@ -161,12 +161,13 @@ void weft__knock_answered(struct weft__path_device *device, const struct weft__g
 		weft__greeting_send(device, knock->route, 0, &knock->greeting);
 		break;
 	case WEFT__FORM_ACCEPT:
+		knock->path->own = packet->to;
 		weft__path_know_peer(knock->path, greeting);
 		knock_end(knock, 0, NULL);
 		break;
 	case WEFT__FORM_REFUSE:
 		if (greeting->version != WEFT__WIRE_VERSION) {
-			weft__version_differs(device, greeting, from);
+			weft__version_differs(device, greeting, &packet->from);
 			knock_end(knock, -WEFT_EVERSION, "refused by a peer of another version");
 			break;
 		}

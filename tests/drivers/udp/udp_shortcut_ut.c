@@ -16,7 +16,6 @@
 
 static struct {
 	bool refuses; /* to send, and to connect */
-	bool detour;  /* the way to peers leads from another address */
 	unsigned int sends, sockets;
 	int fd; /* of the last send */
 } kernel;
@@ -37,13 +36,6 @@ int __wrap_connect(int fd, const struct sockaddr_in *to, socklen_t len)
 {
 	bool to_peer = !IN_MULTICAST(ntohl(to->sin_addr.s_addr));
 
-	if (kernel.detour && to_peer) {
-		struct sockaddr_in nowhere = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_UNSPEC_GROUP)}};
-		struct in_addr other = {htonl(INADDR_LOOPBACK + 8)};
-
-		CU_ASSERT(!setsockopt(fd, IPPROTO_IP, IP_MULTICAST_IF, &other, sizeof other));
-		CU_ASSERT(!__real_connect(fd, &nowhere, sizeof nowhere));
-	}
 	kernel.sockets += to_peer;
 	errno = ENETUNREACH;
 	return kernel.refuses && to_peer ? -1 : __real_connect(fd, to, len);
@@ -63,6 +55,7 @@ static void open_both(const char *near_kind)
 	way = node_route(here, &far);
 	other_way = node_route(here, &far);
 	kernel.sends = kernel.sockets = 0;
+	kernel.fd = -1;
 }
 
 static void close_both(void)
@@ -97,10 +90,12 @@ static unsigned int send_singly(struct weft_net_route *route, unsigned int count
 	return kernel.sends - before;
 }
 
-static void check_that_both_sockets_look_alike(void)
+static void check_that_both_sockets_look_alike(const char *source)
 {
 	struct weft_net_address from;
 
+	CU_ASSERT_EQUAL_FATAL(weft__ip_address_read(source, &from), 0);
+	weft_net_route_from(way, &from);
 	CU_ASSERT_EQUAL(send_singly(way, UDP_SHORTCUT_RUN), 0);
 	from = there->last_from;
 	CU_ASSERT_EQUAL(send_singly(way, 2), 2);
@@ -117,7 +112,7 @@ static void the_peer_sees_no_difference_and_reaches_all_ports(void)
 		struct node_port *later;
 
 		open_both(kinds[i]);
-		check_that_both_sockets_look_alike();
+		check_that_both_sockets_look_alike("127.0.0.1:0");
 		later = node_port(&near, 2);
 		CU_ASSERT_EQUAL_FATAL(node_driver->route_open(there->port, &there->last_from, &back), 0);
 		CU_ASSERT_TRUE(node_send(back, 1, 1, LEN) && node_send(back, 2, 2, LEN));
@@ -130,24 +125,19 @@ static void the_peer_sees_no_difference_and_reaches_all_ports(void)
 static void packets_come_from_the_address_that_was_chosen(void)
 {
 	static const char *const kinds[] = {"udpany4", "udpany"};
-	struct weft_net_address own;
 
-	CU_ASSERT_EQUAL_FATAL(weft__ip_address_read("127.0.0.9:0", &own), 0);
 	for (unsigned int i = 0; i < SUITE_COUNT(kinds); i++) {
 		open_both(kinds[i]);
-		check_that_both_sockets_look_alike();
-		weft_net_route_from(way, &own);
-		check_that_both_sockets_look_alike();
+		check_that_both_sockets_look_alike("127.0.0.1:0");
+		check_that_both_sockets_look_alike("127.0.0.9:0");
 		close_both();
 	}
 }
 
-static void a_detour_while_the_socket_is_made_does_not_last(void)
+static void there_is_none_while_the_kernel_chooses_the_source(void)
 {
 	open_both("udpany4");
-	kernel.detour = true;
-	check_that_both_sockets_look_alike();
-	kernel.detour = false;
+	CU_ASSERT_EQUAL(send_singly(way, UDP_SHORTCUT_RUN + 1), 0);
 	close_both();
 }
 
@@ -180,7 +170,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(the_peer_sees_no_difference_and_reaches_all_ports),
 		SUITE_CASE(packets_come_from_the_address_that_was_chosen),
-		SUITE_CASE(a_detour_while_the_socket_is_made_does_not_last),
+		SUITE_CASE(there_is_none_while_the_kernel_chooses_the_source),
 		SUITE_CASE(a_burst_or_another_peer_ends_the_run),
 		SUITE_CASE(nothing_is_lost_where_the_system_refuses),
 	};
