@@ -15,7 +15,7 @@
 
 #define SEGMENT_BYTES ((size_t)4 << 20)
 #define URGENT_SEGMENT_BYTES ((size_t)256 << 10) /* one that a record waits for */
-#define ZEROS_PER_BYTE 3u /* of records: from the middle of a segment on, that fills the next in time */
+#define ZEROS_PER_BYTE 3u /* of records: from the middle of a segment on, that fills one as long in time */
 #define ZEROS_PAUSE_NS UINT64_C(10000000)
 #define BACKOFF_MIN_NS UINT64_C(10000000)
 #define BACKOFF_MAX_NS UINT64_C(1000000000)

@@ -18,3 +18,4 @@ add_test(NAME storage_commands_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/command
 set_tests_properties(storage_commands_test PROPERTIES TIMEOUT 120 LABELS "apps;once"
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 weft_unit_test(storage_pace_ut core_services LABELS sequential)
+weft_unit_test(storage_zeros_ut core_services SOURCES story.c)

@@ -260,8 +260,10 @@ static void a_small_file_system_takes_a_long_log_and_outlives_being_filled(void)
 	while (story.last_index < 250) {
 		write_bulk(story.status->wants_snapshot ? story.last_index : 0);
 		/* While the next segment is late this one grows, and no snapshot can free it. */
-		AWAIT(story.status->written == story.told && !story.storage->wal.coming);
+		AWAIT(story.status->written == story.told &&
+		      !(story.storage->wal.coming && story.storage->wal.coming->busy));
 	}
+	AWAIT(!story.storage->wal.coming);
 	shell("! cat /dev/zero >small/filler 2>/dev/null");
 	while (story.status->written == story.told) {
 		write_bulk(0);

@@ -463,53 +463,9 @@ static int write_golden(const char *dir)
 	return 0;
 }
 
-/* Until a long segment is being made, and has its first piece. */
-static struct wal *begin_long_segment(void)
-{
-	struct wal *wal;
-
-	begin(1);
-	wal = &story.storage->wal;
-	wal->segment_bytes = 16 * SEGMENT_PIECE_BYTES;
-	while (!wal->coming || wal->coming->size_bytes != wal->segment_bytes || wal->coming->busy) {
-		/* Its time stands still: only records bring zeros. */
-		if (!weft__batches_first(&wal->batches) && !wal->coming)
-			MUST(weft__batches_add_seal(&wal->batches) == 0);
-		weft__wal_poll(wal, 0);
-		sched_yield();
-	}
-	return wal;
-}
-
-static void zeros_go_in_step_with_the_records(void)
-{
-	struct wal *wal = begin_long_segment();
-
-	MUST(wal->coming->zeros_bytes == SEGMENT_PIECE_BYTES);
-	for (int i = 0; i < 16; i++) {
-		MUST(weft__batches_add_seal(&wal->batches) == 0);
-		MUST(PATIENCE_UNTIL(weft__wal_poll(wal, 0), !weft__batches_first(&wal->batches) && !wal->coming->busy));
-	}
-	MUST(wal->coming->zeros_bytes >= 3 * SEGMENT_PIECE_BYTES && wal->coming->zeros_bytes < 5 * SEGMENT_PIECE_BYTES);
-	ends_at(1);
-}
-
-static void a_log_at_rest_gets_its_next_segment_too(void)
-{
-	struct wal *wal = begin_long_segment();
-
-	MUST(weft__wal_deadline(wal) <= 10 * MS);
-	AWAIT(wal->spare);
-	MUST(wal->spare->zeros_bytes == wal->segment_bytes);
-	story_tell_singly(&story, 20);
-	ends_at(21);
-}
-
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
-		SUITE_CASE(zeros_go_in_step_with_the_records),
-		SUITE_CASE(a_log_at_rest_gets_its_next_segment_too),
 		SUITE_CASE(all_comes_back_after_each_restart),
 		SUITE_CASE(writes_that_wait_together_are_one_record),
 		SUITE_CASE(a_log_at_rest_is_sealed_and_wants_nothing_more),
