@@ -214,6 +214,8 @@ static void linger_or_sleep(struct weft_worker *worker, uint64_t deadline_ns)
 		sleep_until(worker, deadline_ns);
 		return;
 	}
+	/* Lazy descriptors count on the sleeps that this replaces. */
+	worker->fetch_ns = earlier(worker->fetch_ns, began_ns + WEFT__FETCH_NS);
 	yield(worker);
 	refresh(worker);
 	weft__linger_note_yield(&idle->linger, began_ns, worker->now_ns);

@@ -110,7 +110,7 @@ static void stop_here(struct weft_timer *timer, void *user)
 
 static void a_timer_ends_the_sleep_of_each_strategy(void)
 {
-	for (enum weft_idle idle = WEFT_IDLE_ADAPTIVE; idle <= WEFT_IDLE_BLOCK; idle++) {
+	for (enum weft_idle idle = WEFT_IDLE_ADAPTIVE; idle <= WEFT_IDLE_LINGER; idle++) {
 		uint64_t deadline_ns = weft_clock_now(weft_clock_real()) + 3000000;
 		struct weft_timer timer;
 
