@@ -29,10 +29,22 @@ static void learn(struct gather *gather, bool has_paid, uint64_t patience_ns, ui
 	}
 }
 
+void weft__gather_note_answer(struct gather *gather, uint64_t now_ns)
+{
+	uint64_t took_ns = now_ns - gather->timed_since_ns;
+
+	if (gather->timed_since_ns)
+		gather->commit_ns = gather->commit_ns ? (7 * gather->commit_ns + took_ns) / 8 : took_ns;
+	gather->timed_since_ns = 0;
+	gather->answered_ns = now_ns;
+}
+
 bool weft__gather_holds(struct gather *gather, unsigned int unsent, unsigned int in_flight, uint64_t sync_ns,
 			uint64_t now_ns)
 {
-	uint64_t patience_ns = MIN(PATIENCE_SYNCS * sync_ns, GATHER_MAX_NS);
+	/* A majority may have quicker disks than this member. */
+	uint64_t write_ns = MIN(sync_ns, gather->commit_ns);
+	uint64_t patience_ns = MIN(PATIENCE_SYNCS * write_ns, GATHER_MAX_NS);
 	bool have_come;
 
 	if (!gather->deadline_ns && now_ns - gather->answered_ns > patience_ns)
@@ -49,9 +61,11 @@ bool weft__gather_holds(struct gather *gather, unsigned int unsent, unsigned int
 		return true;
 	/* One write is saved, with its wake-ups: the disks must not have stood still for longer than that. */
 	if (gather->deadline_ns)
-		learn(gather, have_come && (in_flight || now_ns - gather->answered_ns <= sync_ns + sync_ns / 4),
+		learn(gather, have_come && (in_flight || now_ns - gather->answered_ns <= write_ns + write_ns / 4),
 		      patience_ns, now_ns);
 	gather->deadline_ns = 0;
 	gather->crowd = unsent + in_flight;
+	if (!in_flight)
+		gather->timed_since_ns = now_ns;
 	return false;
 }

@@ -16,13 +16,12 @@ struct gather {
 	unsigned int crowd;   /* the most that were unanswered at once, since the last went */
 	unsigned int doubt;   /* how much speaks against waiting */
 	uint64_t answered_ns;
+	uint64_t timed_since_ns; /* when some went with none ahead of them; 0 once one is answered */
+	uint64_t commit_ns;      /* what that has taken, smoothed */
 	uint64_t pause_ns, paused_until_ns;
 };
 
-static inline void weft__gather_note_answer(struct gather *gather, uint64_t now_ns)
-{
-	gather->answered_ns = now_ns;
-}
+void weft__gather_note_answer(struct gather *gather, uint64_t now_ns);
 
 /*
  * Whether those that are unsent shall wait. To be asked when one has come, and at deadline_ns.

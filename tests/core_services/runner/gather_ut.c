@@ -75,18 +75,18 @@ static void those_that_come_at_random_are_seldom_waited_for(void)
 		CU_ASSERT(slowdown((struct load){.stranger_steps = steps}) < 1.05);
 }
 
-static struct gather after_a_crowd(uint64_t now_ns)
+static struct gather after_a_crowd(uint64_t commit_ns)
 {
 	struct gather gather = {0};
 
-	CU_ASSERT_FALSE(weft__gather_holds(&gather, 10, 0, SYNC_NS, now_ns));
-	weft__gather_note_answer(&gather, now_ns);
+	CU_ASSERT_FALSE(weft__gather_holds(&gather, 10, 0, SYNC_NS, RUN_NS - commit_ns));
+	weft__gather_note_answer(&gather, RUN_NS);
 	return gather;
 }
 
 static void the_wait_has_an_end_whatever_the_disk(void)
 {
-	struct gather gather = after_a_crowd(RUN_NS);
+	struct gather gather = after_a_crowd(RUN_NS / 2);
 
 	CU_ASSERT_TRUE(weft__gather_holds(&gather, 1, 0, RUN_NS, RUN_NS));
 	CU_ASSERT_EQUAL(gather.deadline_ns, RUN_NS + GATHER_MAX_NS);
@@ -94,12 +94,20 @@ static void the_wait_has_an_end_whatever_the_disk(void)
 	CU_ASSERT_EQUAL(gather.deadline_ns, 0);
 }
 
+static void a_disk_that_no_commit_waits_for_makes_no_wait_longer(void)
+{
+	struct gather gather = after_a_crowd(SYNC_NS);
+
+	CU_ASSERT_TRUE(weft__gather_holds(&gather, 1, 0, 25 * SYNC_NS, RUN_NS));
+	CU_ASSERT_FALSE(weft__gather_holds(&gather, 1, 0, 25 * SYNC_NS, RUN_NS + 3 * SYNC_NS));
+}
+
 static void nobody_waits_for_a_crowd_of_long_ago_or_without_a_disk(void)
 {
-	struct gather gather = after_a_crowd(RUN_NS);
+	struct gather gather = after_a_crowd(SYNC_NS);
 
 	CU_ASSERT_FALSE(weft__gather_holds(&gather, 1, 0, SYNC_NS, 2 * RUN_NS));
-	gather = after_a_crowd(RUN_NS);
+	gather = after_a_crowd(SYNC_NS);
 	CU_ASSERT_TRUE(weft__gather_holds(&gather, 1, 0, SYNC_NS, RUN_NS));
 	CU_ASSERT_FALSE(weft__gather_holds(&gather, 1, 0, 0, RUN_NS));
 }
@@ -112,6 +120,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_client_alone_never_waits),
 		SUITE_CASE(those_that_come_at_random_are_seldom_waited_for),
 		SUITE_CASE(the_wait_has_an_end_whatever_the_disk),
+		SUITE_CASE(a_disk_that_no_commit_waits_for_makes_no_wait_longer),
 		SUITE_CASE(nobody_waits_for_a_crowd_of_long_ago_or_without_a_disk),
 	};
 
