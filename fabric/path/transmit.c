@@ -380,12 +380,14 @@ static struct weft__parcel *take_for_probe(struct weft__path *path)
 {
 	void *name = weft__recovery_oldest(&path->recovery);
 	struct weft__parcel *oldest = name ? weft__parcel_of(weft__path_port(path), name) : NULL, *next = NULL;
+	/* It cannot go again as it is, and the next chunk may be as much too long for the way. */
+	bool is_run = oldest && oldest->run_chunks;
 
-	if (oldest && (oldest->arrived || oldest->run_chunks || is_too_long(oldest)))
+	if (oldest && (oldest->arrived || is_run || is_too_long(oldest)))
 		oldest = NULL;
 	if (oldest && path->recovery.probes % 2)
 		return oldest;
-	if (!oldest)
+	if (!oldest && !is_run)
 		next = weft__next_take(path);
 	if (!next && weft__path_ping(path))
 		next = weft__next_take(path);

@@ -2,7 +2,7 @@
 /*
  * One stream at full speed, which takes the short ways: runs of chunks, few acknowledgements, and short messages in a row.
  */
-#include "path/path_private.h"
+#include "path/transmit.h"
 #include "stranger.h"
 #include "suite.h"
 
@@ -133,6 +133,35 @@ static void whole_runs_may_be_lost_or_too_long(void)
 	goes_on_after(narrow, narrow);
 }
 
+static bool a_run_is_oldest(void)
+{
+	void *name = weft__recovery_oldest(&path->recovery);
+	const struct weft__parcel *oldest = name ? weft__parcel_of(weft__path_port(path), name) : NULL;
+
+	return oldest && oldest->run_chunks;
+}
+
+/* Where the way has narrowed, the next chunk would be lost as well, and nothing would tell. */
+static void a_run_is_probed_with_something_short(void)
+{
+	struct weft_sim_link link = good_link();
+	uint64_t window_bytes, before_bytes;
+
+	meet("none");
+	link.bits_per_second /= 100;
+	set_link(link);
+	lend_until_a_run_flies();
+	window_bytes = path->recovery.congestion.at.window_bytes;
+	path->recovery.congestion.at.window_bytes = 0; /* so that chunks are left */
+	CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(SECOND_NS, a_run_is_oldest() && weft__next_is_there(path)));
+	before_bytes = path->recovery.flying_bytes;
+	weft__path_probe(path);
+	CU_ASSERT_TRUE(path->recovery.flying_bytes > before_bytes && path->recovery.flying_bytes < before_bytes + 200);
+	path->recovery.congestion.at.window_bytes = window_bytes;
+	all_arrives();
+	world_close();
+}
+
 static void a_path_that_ends_gives_the_places_of_its_runs_back(void)
 {
 	meet("none");
@@ -210,6 +239,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(what_is_lost_or_late_of_a_run_goes_again),
 		SUITE_CASE(whole_runs_may_be_lost_or_too_long),
+		SUITE_CASE(a_run_is_probed_with_something_short),
 		SUITE_CASE(a_path_that_ends_gives_the_places_of_its_runs_back),
 		SUITE_CASE(where_times_are_coarse_a_steady_stream_is_seldom_acknowledged),
 		SUITE_CASE(short_messages_in_a_row_keep_their_bytes_and_their_streams),
