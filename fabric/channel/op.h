@@ -45,6 +45,7 @@ struct weft_op {
 			/* the driver, for each time that it was sent, and the lane until it is confirmed where it may
 			 * have to be sent anew */
 			uint32_t holders;
+			uint64_t end_bytes; /* of a staged copy: what its lane had sent with it */
 		} lent;
 		struct {
 			uint32_t sequence; /* delivered when the lane's delivered sequence passes it */

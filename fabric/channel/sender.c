@@ -23,6 +23,7 @@ static void init_lists(struct weft_sender *sender)
 	weft_list_init(&sender->in_requesters);
 	for (unsigned int i = 0; i < sender->lane_count; i++) {
 		weft_list_init(&sender->lanes[i].unacked);
+		weft_list_init(&sender->lanes[i].copies);
 		weft_list_init(&sender->lanes[i].dirty);
 		weft_list_init(&sender->lanes[i].staged);
 		weft_list_init(&sender->lanes[i].in_staged);

@@ -61,6 +61,7 @@ struct weft__tx_lane {
 	struct weft_list unacked;   /* operations in order of their sequence */
 	struct weft_list staged;    /* the same that are not sent yet */
 	struct weft_list in_staged; /* the link's list of lanes with such */
+	struct weft_list copies;    /* operations of those that a network still carries, oldest first */
 	struct weft__latest latest;
 	struct weft_list dirty;  /* on the link's list of lanes with something to tell */
 	struct weft__kept *kept; /* what is not confirmed; NULL where the path does not change */
@@ -293,6 +294,8 @@ bool weft__idle_flush(struct weft__link *link);
 
 /* Copies and sends staged operations, at most *budget_bytes, which it lowers; true when none is left. */
 bool weft__staged_flush(struct weft__link *link, size_t *budget_bytes);
+/* Copies that are under way hold up no later ones any more. */
+void weft__staged_forget_copies(struct weft__tx_lane *lane);
 
 /* ---- rx.c: frames that came in ---- */
 

@@ -106,6 +106,7 @@ static bool resume_lane(struct weft__link *link, struct weft__tx_lane *lane)
 {
 	const struct weft__resume_lane *theirs = &link->mover->theirs[lane->id];
 
+	weft__staged_forget_copies(lane); /* the new path may be in shared memory */
 	if (!peer_has(link->mover, lane->id, lane->generation)) {
 		if (lane->opened || lane->next_sequence || link->mover->has & UINT64_C(1) << lane->id)
 			return false;

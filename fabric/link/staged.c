@@ -9,6 +9,9 @@
 #include <weft/assert.h>
 
 #define QUANTUM_BYTES 16384u
+/* What a lane has ready behind its oldest copy that a network still carries. No path has more under way, so further copies would
+ * only take memory, here and at the peer (decision 0059). */
+#define AHEAD_BYTES (UINT64_C(2) << 20)
 
 /* Keeps a copy of the iovecs beyond the first, 8 in an operation, so that nothing is allocated: 0, -WEFT_EAGAIN. */
 static int keep_more(struct weft_op *op, const struct iovec *iov, unsigned int iov_count)
@@ -141,6 +144,45 @@ static size_t copy_piece(struct weft_op *op, size_t max_bytes)
 	return len_bytes;
 }
 
+static bool is_far_ahead(const struct weft__tx_lane *lane)
+{
+	const struct weft_op *oldest;
+
+	if (weft_list_empty(&lane->copies))
+		return false;
+	oldest = WEFT_CONTAINER_OF(lane->copies.next, struct weft_op, link);
+	return lane->sent_bytes - oldest->as.lent.end_bytes >= AHEAD_BYTES;
+}
+
+/* A large one is among the lane's copies until it is home. Not in shared memory, where receivers keep it as long as they like. */
+static int lend_copy(struct weft_op *op, unsigned int flags, const unsigned char *head, uint32_t head_len_bytes)
+{
+	struct weft__tx_lane *lane = op->lane;
+	size_t len_bytes = op->as.staged.len_bytes;
+	struct weft_op *lent = NULL;
+	int rc;
+
+	if (weft__is_large(len_bytes) && !(lane->link->path->port->driver->caps & WEFT_DRIVER_SHARES))
+		lent = weft__op_get(op->station, WEFT__OP_LENT); /* if there is none, credit is the only limit */
+	rc = weft__send_buf(lane->sender, lane, WEFT__DATA, flags, head, head_len_bytes, op->as.staged.buf, 0, len_bytes, lent);
+	if (!lent)
+		return rc;
+	if (rc < 0) {
+		weft__op_put(lent);
+		return rc;
+	}
+	lent->as.lent.end_bytes = lane->sent_bytes;
+	weft_list_push_back(&lane->copies, &lent->link);
+	op->station->cookies_out++;
+	return 0;
+}
+
+void weft__staged_forget_copies(struct weft__tx_lane *lane)
+{
+	while (weft_list_pop_front(&lane->copies))
+		;
+}
+
 /* Lends the copy; what is small, or nothing at all, goes as it is. */
 static int send_copy(struct weft_op *op, unsigned int flags)
 {
@@ -152,8 +194,7 @@ static int send_copy(struct weft_op *op, unsigned int flags)
 	if (head_len + len_bytes <= lane->sender->inline_max)
 		return weft__send_inline(lane->sender, lane, flags, head, head_len, op->as.staged.buf->data, len_bytes,
 					 0);
-	return weft__send_buf(lane->sender, lane, WEFT__DATA, flags, head, head_len, op->as.staged.buf, 0, len_bytes,
-			      NULL);
+	return lend_copy(op, flags, head, head_len);
 }
 
 /* The copy is whole: sends it. False when it has to wait. */
@@ -189,6 +230,8 @@ static int get_buffer(struct weft_op *op)
 
 	if (op->as.staged.buf)
 		return 0;
+	if (is_far_ahead(op->lane))
+		return -WEFT_EAGAIN;
 	rc = weft_pool_get(op->station->pool, len_bytes, &op->as.staged.buf);
 	if (rc < 0)
 		op->as.staged.buf = NULL;

@@ -18,6 +18,7 @@ void weft__tx_lane_renew(struct weft__tx_lane *lane)
 	lane->resets = 0;
 	lane->next_sequence = lane->limit_sequence = lane->delivered_sequence = 0;
 	lane->sent_bytes = lane->limit_bytes = 0;
+	weft__staged_forget_copies(lane);
 	weft_list_remove(&lane->dirty);
 	weft_list_push_back(&link->tx_dirty, &lane->dirty);
 	weft__link_busy(link);
@@ -65,6 +66,7 @@ void weft__tx_lane_close(struct weft__tx_lane *lane, int status)
 		return;
 	if (lane->staged_count)
 		end_staged(lane, status);
+	weft__staged_forget_copies(lane);
 	while (!weft_list_empty(&lane->unacked))
 		weft__op_finish(WEFT_CONTAINER_OF(lane->unacked.next, struct weft_op, link), status);
 	weft__latest_drop(lane, status);

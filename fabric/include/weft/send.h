@@ -133,7 +133,8 @@ WEFT_API int weft_send_with(struct weft_sender *sender, const void *data, size_t
 /*
  * Sends foreign memory as one message, of at most WEFT_IOV_MAX pieces (else -WEFT_EINVAL): keeps the memory (not the iovec
  * array) until how->done says that it is free; done is required. Copied in pieces of at most 64 KiB between other work, into
- * one buffer; where there can be none of that size, done says -WEFT_ENOMEM. Errors as weft_send. Thread: owner.
+ * one buffer; where there can be none of that size, done says -WEFT_ENOMEM. Over a network, copies longer than 64 KiB
+ * run some 2 MiB, or one message, ahead of the oldest that has not arrived. Errors as weft_send. Thread: owner.
  */
 WEFT_API int weft_sendv(struct weft_sender *sender, const struct iovec *iov, unsigned int iov_count,
 			const struct weft_send_opts *how);

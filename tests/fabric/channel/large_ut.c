@@ -13,6 +13,7 @@
 #define MIB ((size_t)1 << 20)
 #define LIMIT_BYTES (24 * MIB)
 #define BEYOND_BYTES (40 * MIB)
+#define COPIES 4u
 
 static void check_message(struct weft_rx *rx, void *user)
 {
@@ -137,12 +138,56 @@ static void foreign_memory_beyond_the_limit_ends_once_with_why(void)
 	free(iov.iov_base);
 }
 
+static void count_copied(struct weft_op *op, int status, void *user)
+{
+	(void)op;
+	*(unsigned int *)user += status == 0;
+}
+
+static struct weft_loan *kept[COPIES];
+
+static void keep_message(struct weft_rx *rx, void *user)
+{
+	unsigned int *count = user;
+
+	CU_ASSERT_EQUAL(weft_rx_keep(rx, &kept[(*count)++]), 0);
+}
+
+/* All are within the window, and over a network within the memory that a worker begins with. */
+static void copies_run_little_ahead_of_a_network_whatever_the_receiver_keeps(void)
+{
+	static char bytes[MIB];
+	struct iovec iov = {bytes, sizeof bytes};
+	struct weft_send_opts how = WEFT_SEND_OPTS_INIT;
+	unsigned int copied = 0, got = 0;
+	struct pair pair;
+
+	pair_open(&pair, NULL);
+	weft_channel_handle(pair.far_channel, keep_message, &got);
+	pair_connect(&pair);
+	how.done = count_copied;
+	how.user = &copied;
+	for (unsigned int i = 0; i < COPIES; i++)
+		CU_ASSERT_EQUAL_FATAL(weft_sendv(pair.sender, &iov, 1, &how), 0);
+	if (pair_is_apart()) {
+		CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(weft_worker_poll(pair.near_worker), copied >= 3));
+		for (unsigned int i = 0; i < 300; i++) /* enough for two more */
+			weft_worker_poll(pair.near_worker);
+		CU_ASSERT_EQUAL(copied, 3);
+	}
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, got == COPIES && copied == COPIES));
+	while (got)
+		weft_loan_release(kept[--got]);
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_message_longer_than_a_segment_arrives),
 		SUITE_CASE(a_loan_beyond_the_limit_is_refused_for_good),
 		SUITE_CASE(a_copy_beyond_the_limit_is_refused_for_good),
+		SUITE_CASE(copies_run_little_ahead_of_a_network_whatever_the_receiver_keeps),
 		SUITE_CASE(foreign_memory_beyond_the_limit_ends_once_with_why),
 	};
 
