@@ -38,7 +38,8 @@ void weft__yield_heard(struct weft__yield *yield, const struct weft__recovery *r
 {
 	uint32_t window = yield->window_bytes ? yield->window_bytes : flying_bytes;
 
-	if (recovery->waited_at_ns >= yield->until_ns && yield->acks_left)
+	/* One that ends nothing of the class does not show that the path works. */
+	if (recovery->waited_at_ns >= yield->until_ns && yield->acks_left && yield->flying_bytes < flying_bytes)
 		yield->acks_left--;
 	if (recovery->waited_at_ns >= yield->until_ns || recovery->waited_at_ns <= yield->next_ns)
 		return;

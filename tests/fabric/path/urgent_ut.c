@@ -206,6 +206,21 @@ static void bulk_does_not_take_a_standstill_for_their_end(void)
 	close_world();
 }
 
+static void only_acknowledgements_of_bulk_count_towards_their_end(void)
+{
+	static struct weft__recovery recovery;
+	struct weft__yield yield = {.window_bytes = 2000, .flying_bytes = 1000};
+
+	weft__yield_to(&yield, &recovery, 0);
+	recovery.waited_at_ns = 5 * MS;
+	for (unsigned int i = 0; i < 20; i++)
+		weft__yield_heard(&yield, &recovery, yield.flying_bytes);
+	CU_ASSERT_EQUAL(weft__yield_window(&yield, &recovery, 5 * MS), 2000);
+	for (unsigned int i = 0; i < 20; i++)
+		weft__yield_heard(&yield, &recovery, yield.flying_bytes + 1000);
+	CU_ASSERT_EQUAL(weft__yield_window(&yield, &recovery, 5 * MS), UINT32_MAX);
+}
+
 /* Four of them are always under way, which alone make round trips long. */
 static void however_many_there_are_bulk_goes_on(void)
 {
@@ -293,6 +308,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(they_wait_for_little_on_a_line_that_bulk_fills),
 		SUITE_CASE(they_wait_for_little_where_round_trips_are_short),
 		SUITE_CASE(bulk_does_not_take_a_standstill_for_their_end),
+		SUITE_CASE(only_acknowledgements_of_bulk_count_towards_their_end),
 		SUITE_CASE(however_many_there_are_bulk_goes_on),
 		SUITE_CASE(they_go_little_beyond_what_the_receiver_may_have_to_keep),
 		SUITE_CASE(they_pass_a_large_urgent_one_that_has_filled_the_window),
