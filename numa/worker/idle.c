@@ -95,7 +95,18 @@ static bool look_at_switches(struct weft_worker *worker)
 	idle->looked_ns = worker->now_ns;
 	idle->oversubscribed = idle->oversubscribed ? idle->score > 0 : idle->score >= SCORE_ON;
 	atomic_store_explicit(&worker->counters.oversubscribed, idle->oversubscribed, memory_order_relaxed);
-	return more > 0;
+	idle->was_switched = more > 0;
+	return idle->was_switched;
+}
+
+/* The bucket alone does not tell: it empties slowly, and not at all while the worker is never idle for long. */
+bool weft__idle_shares_core(struct weft_worker *worker)
+{
+	struct weft__idle *idle = &worker->idle;
+
+	if (idle->oversubscribed && worker->now_ns - idle->looked_ns >= LOOK_NS)
+		look_at_switches(worker);
+	return idle->oversubscribed && idle->was_switched;
 }
 
 static void yield(struct weft_worker *worker)

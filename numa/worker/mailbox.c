@@ -66,7 +66,7 @@ int weft_worker_post(struct weft_worker *worker, const struct weft_message *mess
  */
 unsigned int weft__mailbox_drain(struct weft_worker *worker)
 {
-	size_t most = worker->idle.oversubscribed ? SIZE_MAX : weft__mpsc_count(worker->mailbox);
+	size_t most = weft__idle_shares_core(worker) ? SIZE_MAX : weft__mpsc_count(worker->mailbox);
 	struct weft_message message;
 	unsigned int count = 0;
 

@@ -53,6 +53,7 @@ struct weft__idle {
 	uint64_t switches;        /* involuntary ones at that look */
 	unsigned int vain_sleeps; /* in a row that the back-stop ended, with nothing found */
 	unsigned int score;       /* how much speaks for oversubscription */
+	bool was_switched;        /* between the last two looks */
 	bool oversubscribed;
 	struct weft__linger linger;
 };
@@ -139,6 +140,8 @@ bool weft__membarrier_register(void);
 /* idle.c */
 void weft__idle_init(struct weft_worker *worker, const struct weft_worker_opts *opts);
 void weft__idle_busy(struct weft_worker *worker);
+/* Whether others take turns with the worker on its core at present. */
+bool weft__idle_shares_core(struct weft_worker *worker);
 void weft__idle(struct weft_worker *worker, uint64_t deadline_ns);
 
 #endif

@@ -4,6 +4,7 @@
  * post is lost to a worker which is falling asleep: its back-stop is a minute, far beyond the test's time limit. Nor is
  * one when another poster is stopped at the worst moment, which a replaced write() shows.
  */
+#include "patience.h"
 #include "suite.h"
 #include "worker/worker_private.h"
 
@@ -78,6 +79,12 @@ static void count_down(struct weft_worker *worker, const struct weft_message *me
 		CU_ASSERT_EQUAL(weft_worker_post(worker, &next), 0);
 }
 
+static void share_core(struct weft_worker *worker)
+{
+	worker->idle.oversubscribed = worker->idle.was_switched = true;
+	worker->idle.looked_ns = worker->now_ns;
+}
+
 static void what_a_message_posts_waits_a_turn_unless_the_core_is_shared(void)
 {
 	struct weft_worker *worker = open_worker(WEFT_IDLE_SPIN, 128);
@@ -87,9 +94,21 @@ static void what_a_message_posts_waits_a_turn_unless_the_core_is_shared(void)
 	for (unsigned int i = 0; i < 3; i++)
 		CU_ASSERT_EQUAL(weft_worker_poll(worker), 1);
 	CU_ASSERT_EQUAL(weft_worker_poll(worker), 0);
-	worker->idle.oversubscribed = true;
+	share_core(worker);
 	CU_ASSERT_EQUAL(weft_worker_post(worker, &message), 0);
 	CU_ASSERT_EQUAL(weft_worker_poll(worker), 3);
+	weft_worker_close(&worker);
+}
+
+static void a_worker_that_is_never_idle_notices_that_the_core_is_its_own_again(void)
+{
+	struct weft_worker *worker = open_worker(WEFT_IDLE_ADAPTIVE, 128);
+	struct weft_message message = {.run = count_down, .with.numbers = {UINT64_MAX}};
+	unsigned int done = 0;
+
+	share_core(worker);
+	CU_ASSERT_EQUAL(weft_worker_post(worker, &message), 0);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(done = weft_worker_poll(worker), done == 1));
 	weft_worker_close(&worker);
 }
 
@@ -287,6 +306,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(messages_run_in_order_at_most_64_a_turn),
 		SUITE_CASE(what_a_message_posts_waits_a_turn_unless_the_core_is_shared),
+		SUITE_CASE(a_worker_that_is_never_idle_notices_that_the_core_is_its_own_again),
 		SUITE_CASE(a_blocking_worker_misses_no_post),
 		SUITE_CASE(an_adaptive_worker_misses_no_post),
 		SUITE_CASE(a_yielding_worker_misses_no_post),
