@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A queue pair starts anew while another processor takes in packets for it. Run in a guest with RDMA devices.
+ * A queue pair starts anew while another processor takes in packets for it, and after an error. Run in a guest with RDMA devices.
  */
 #include "patience.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <dlfcn.h>
+#include <errno.h>
+#include <infiniband/verbs.h>
 #include <pthread.h>
 #include <sched.h>
 #include <stdatomic.h>
@@ -15,8 +18,10 @@
 #define RESTARTS 100u
 #define CPU_OF_PACKETS 0 /* see tests/guest/rdma */
 #define OTHER_CPU 1
+#define HANG_NS UINT64_C(1000000000)
 
 struct end {
+	struct weft_clock *clock; /* NULL: the real one */
 	struct weft_worker *worker;
 	struct weft_net *net;
 	struct weft_net_port *port;
@@ -24,6 +29,32 @@ struct end {
 
 static const struct weft_net_driver *driver;
 static atomic_bool is_over;
+
+static _Thread_local struct {
+	struct ibv_qp *qp;        /* that was changed last */
+	struct weft_clock *hangs; /* if set, each change takes long by it, and fails */
+	unsigned int failures;
+} device;
+
+static void pass_time(struct weft_clock *clock, uint64_t span_ns)
+{
+	weft_clock_virtual_set(clock, weft_clock_now(clock) + span_ns);
+}
+
+/* The module finds this one before that of libibverbs. */
+__attribute__((visibility("default"))) int ibv_modify_qp(struct ibv_qp *qp, struct ibv_qp_attr *attr, int attr_mask)
+{
+	int (*real)(struct ibv_qp *, struct ibv_qp_attr *, int);
+
+	if (device.hangs) {
+		pass_time(device.hangs, HANG_NS);
+		device.failures++;
+		return errno = EIO;
+	}
+	device.qp = qp;
+	*(void **)&real = dlsym(dlopen("libibverbs.so.1", RTLD_NOW | RTLD_NOLOAD), "ibv_modify_qp");
+	return real(qp, attr, attr_mask);
+}
 
 static int open_port(struct end *end)
 {
@@ -43,6 +74,7 @@ static bool open_end(struct end *end, const char *address, int cpu)
 	CPU_ZERO(&set);
 	CPU_SET(cpu, &set);
 	weft_worker_opts_init(&worker_opts, sizeof worker_opts);
+	worker_opts.clock = end->clock;
 	if (sched_setaffinity(0, sizeof set, &set) < 0 || weft_worker_open(&worker_opts, &end->worker) < 0)
 		return false;
 	weft_net_opts_init(&opts, sizeof opts);
@@ -77,6 +109,13 @@ static void *flood(void *address)
 	return NULL;
 }
 
+static void end_flood(pthread_t thread)
+{
+	atomic_store_explicit(&is_over, true, memory_order_relaxed);
+	pthread_join(thread, NULL);
+	atomic_store_explicit(&is_over, false, memory_order_relaxed);
+}
+
 static void a_port_is_opened_again_while_packets_come(void)
 {
 	static struct weft_net_address address;
@@ -94,14 +133,45 @@ static void a_port_is_opened_again_while_packets_come(void)
 		driver->port_close(&end.port);
 		CU_ASSERT_EQUAL_FATAL(open_port(&end), 0);
 	}
-	atomic_store_explicit(&is_over, true, memory_order_relaxed);
-	pthread_join(thread, NULL);
+	end_flood(thread);
 	close_end(&end);
+}
+
+static void a_repair_that_fails_slowly_is_tried_again_much_later(void)
+{
+	static struct weft_net_address address;
+	struct ibv_qp_attr error = {.qp_state = IBV_QPS_ERR};
+	struct weft_net_rx packet;
+	struct end end = {0};
+	pthread_t thread;
+
+	driver = weft_net_driver_find("ud");
+	CU_ASSERT_PTR_NOT_NULL_FATAL(driver);
+	CU_ASSERT_EQUAL_FATAL(weft_clock_virtual_open(HANG_NS, &end.clock), 0);
+	CU_ASSERT_TRUE_FATAL(open_end(&end, "10.77.0.1:0", OTHER_CPU));
+	CU_ASSERT_EQUAL_FATAL(ibv_modify_qp(device.qp, &error, IBV_QP_STATE), 0);
+	device.hangs = end.clock;
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(end.port->rx(end.port, &packet, 1), device.failures));
+	pass_time(end.clock, 8 * HANG_NS);
+	(void)end.port->rx(end.port, &packet, 1);
+	CU_ASSERT_EQUAL(device.failures, 1);
+	device.hangs = NULL;
+	pass_time(end.clock, 2 * HANG_NS);
+	(void)end.port->rx(end.port, &packet, 1);
+	driver->address(end.net, &address);
+	CU_ASSERT_EQUAL_FATAL(pthread_create(&thread, NULL, flood, &address), 0);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(weft_worker_poll(end.worker), end.port->rx(end.port, &packet, 1)));
+	end_flood(thread);
+	close_end(&end);
+	weft_clock_virtual_close(&end.clock);
 }
 
 int main(int argc, char **argv)
 {
-	static const struct suite_case cases[] = {SUITE_CASE(a_port_is_opened_again_while_packets_come)};
+	static const struct suite_case cases[] = {
+		SUITE_CASE(a_port_is_opened_again_while_packets_come),
+		SUITE_CASE(a_repair_that_fails_slowly_is_tried_again_much_later),
+	};
 
 	return suite_main("ud restart", cases, SUITE_COUNT(cases), argc, argv);
 }
