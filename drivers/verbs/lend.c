@@ -106,7 +106,7 @@ int weft__verbs_lend(struct verbs_path *path, const struct weft_tx_frame *frame,
 		port->stats.quota++;
 		return -WEFT_EQUOTA;
 	}
-	if (path->lent_count == VERBS_LOANS || port->cookies_out == VERBS_HOME_MAX) {
+	if (path->lent_count == VERBS_LOANS || (frame->cookie && port->cookies_out == VERBS_HOME_MAX)) {
 		port->stats.full++;
 		return -WEFT_EAGAIN;
 	}
@@ -131,7 +131,7 @@ int weft__verbs_lend(struct verbs_path *path, const struct weft_tx_frame *frame,
 	weft_buf_ref(frame->loan);
 	path->lent_count++;
 	path->lent_bytes += frame->loan_len_bytes;
-	port->cookies_out++;
+	port->cookies_out += frame->cookie != 0;
 	port->stats.loans_out++;
 	return 0;
 }
@@ -149,7 +149,8 @@ static void come_home(struct verbs_path *path, struct verbs_lent *all, uint16_t 
 	path->lent_count--;
 	path->lent_bytes -= lent->len_bytes;
 	port->stats.loans_out--;
-	port->homes[(port->home_first + port->home_count++) % VERBS_HOME_MAX] = lent->cookie;
+	if (lent->cookie) /* else nobody would come for it */
+		port->homes[(port->home_first + port->home_count++) % VERBS_HOME_MAX] = lent->cookie;
 }
 
 bool weft__verbs_lent_done(struct verbs_path *path, uint64_t loan, uint32_t key)

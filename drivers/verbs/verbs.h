@@ -42,7 +42,7 @@
 #define VERBS_STREAM_ANSWERS 64u /* from here on: what is said of the peer's lanes, credits above all */
 #define VERBS_STREAM_ALONE 128u
 #define VERBS_BUCKETS 64u
-#define VERBS_HOME_MAX 16384u /* loans of a port that are out, or home and not reaped */
+#define VERBS_HOME_MAX 16384u /* cookies of a port that are out, or home and not reaped */
 #define VERBS_NO_SLOT 0xffffu
 #define VERBS_RECEIVED (UINT64_C(1) << 63) /* in the ids of receive requests */
 #define VERBS_GREETERS 64u                 /* handshakes at a time */

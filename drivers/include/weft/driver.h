@@ -84,7 +84,7 @@ struct weft_tx_frame {
 	struct weft_buf *loan; /* NULL: none. One reference is taken for the borrower if the frame is taken */
 	uint64_t loan_offset_bytes;
 	uint64_t loan_len_bytes;
-	uint64_t cookie; /* comes back from reap with the loan */
+	uint64_t cookie; /* comes back from reap with the loan, unless it is 0 */
 };
 
 struct weft_rx_frame {

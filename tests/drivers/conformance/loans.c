@@ -120,6 +120,23 @@ static void a_buffer_of_every_size_is_read_in_place_and_comes_home(void)
 	part(1);
 }
 
+/* Nobody reaps who waits for no cookie: what was kept for that would add up until nothing can be lent. */
+static void a_loan_without_a_cookie_leaves_nothing_to_reap(void)
+{
+	join(1, 0);
+	for (uint64_t cookie = 0; cookie < 2; cookie++) {
+		struct weft_tx_frame frame = lending(filled(100, 0), 100, cookie);
+
+		CU_ASSERT_TRUE_FATAL(side_lend(here->path, &frame));
+		weft_buf_put(frame.loan);
+		CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(held_count == 1));
+		give_back(0);
+		CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(side_stats(here).loans_out == 0 && here->home_sum == cookie));
+	}
+	CU_ASSERT_EQUAL(here->homes, 1);
+	part(1);
+}
+
 static void a_buffer_lent_to_many_is_stored_once_and_home_after_the_last(void)
 {
 	join(READERS, 0);
@@ -414,6 +431,7 @@ static void copies_are_as_declared(void)
 
 const struct conformance_case conformance_loans[] = {
 	CONFORMANCE_CASE(a_buffer_of_every_size_is_read_in_place_and_comes_home, WEFT_DRIVER_LOANS),
+	CONFORMANCE_CASE(a_loan_without_a_cookie_leaves_nothing_to_reap, WEFT_DRIVER_LOANS),
 	CONFORMANCE_CASE(a_buffer_lent_to_many_is_stored_once_and_home_after_the_last, WEFT_DRIVER_SHARES),
 	CONFORMANCE_CASE(a_part_of_a_buffer_is_lent_with_words_beside_it, WEFT_DRIVER_LOANS),
 	CONFORMANCE_CASE(loans_and_small_data_keep_their_order, WEFT_DRIVER_LOANS),
