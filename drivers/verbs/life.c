@@ -19,10 +19,12 @@
 
 static void ask_bury(struct verbs_path *path)
 {
+	bool peer_knows = path->bye_heard || (path->bye_said && !path->broken && path->posted == path->retired);
+
 	if (path->bury_asked)
 		return;
 	path->bury_asked = true;
-	weft__verbs_post(&path->device->box, &path->to_runner, VERBS_TELL_BURY);
+	weft__verbs_post(&path->device->box, &path->to_runner, VERBS_TELL_BURY | (peer_knows ? 0 : VERBS_TELL_HANG_UP));
 }
 
 static void read_on_runner(struct verbs_letter *letter, unsigned int what)
@@ -36,7 +38,7 @@ static void read_on_runner(struct verbs_letter *letter, unsigned int what)
 	if (what & VERBS_TELL_STARTED)
 		weft__verbs_answer(path);
 	if (what & VERBS_TELL_BURY)
-		weft__verbs_stop(path);
+		weft__verbs_stop(path, what & VERBS_TELL_HANG_UP);
 	if (what & VERBS_TELL_LAST)
 		weft__verbs_stopped(path);
 	if (what & VERBS_TELL_DRAINED)

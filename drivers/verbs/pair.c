@@ -14,9 +14,11 @@
 #define READER_LATE_FOREVER 7 /* a peer that is slow to post buffers is not gone */
 #define READER_LATE_WAIT 12   /* 0.64 ms */
 #define READS_AT_ONCE 16
-/* How long a queue pair that was stopped may take to say what it used last. Some say nothing. */
+/*
+ * How long a queue pair that was stopped may take to say what it used last. Those of software say nothing and are done at once, but
+ * destroying one takes the runner long, whom its link now needs for another path.
+ */
 #define STOP_NS UINT64_C(100000000)
-#define STOP_SOFT_NS UINT64_C(10000000) /* of software: it says nothing, and is done at once */
 
 int weft__verbs_check_room(const struct verbs_port *port)
 {
@@ -117,7 +119,7 @@ static void waited(struct weft_timer *timer, void *user)
 	weft__verbs_stopped(user);
 }
 
-void weft__verbs_stop(struct verbs_path *path)
+void weft__verbs_stop(struct verbs_path *path, bool hangs_up)
 {
 	struct weft_worker *runner = path->device->opts.runner;
 	struct ibv_qp_attr attr = {.qp_state = IBV_QPS_ERR};
@@ -129,11 +131,11 @@ void weft__verbs_stop(struct verbs_path *path)
 		weft__verbs_bury(path);
 		return;
 	}
+	if (hangs_up)
+		rdma_disconnect(path->id);
 	path->stopped = true;
 	weft_timer_init(&path->timer, waited, path);
-	weft_timer_set(runner, &path->timer,
-		       weft_clock_now(weft_worker_clock(runner)) +
-			       (path->device->is_software ? STOP_SOFT_NS : STOP_NS));
+	weft_timer_set(runner, &path->timer, weft_clock_now(weft_worker_clock(runner)) + STOP_NS);
 }
 
 void weft__verbs_bury(struct verbs_path *path)

@@ -150,6 +150,7 @@ enum verbs_to_runner {
 	VERBS_TELL_BURY = 1 << 3,
 	VERBS_TELL_LAST = 1 << 4, /* the device says that nothing more will complete */
 	VERBS_TELL_DRAINED = 1 << 5,
+	VERBS_TELL_HANG_UP = 1 << 6, /* with BURY: the peer may not know of the end */
 };
 /* What a device is told, and then its ports. */
 enum verbs_to_device { VERBS_TELL_LINK_UP = 1 << 0, VERBS_TELL_LINK_DOWN = 1 << 1 };
@@ -342,9 +343,9 @@ int weft__verbs_path_make(struct verbs_path *path);
 int weft__verbs_path_join(struct verbs_path *path);
 /*
  * The end of one that a worker has: the queue pair stops, the worker takes what is complete, and then it is buried. What the
- * device had taken of the receives that all paths share would else be lost with it.
+ * device had taken of the receives that all paths share would else be lost with it. hangs_up: the peer is told at once.
  */
-void weft__verbs_stop(struct verbs_path *path);
+void weft__verbs_stop(struct verbs_path *path, bool hangs_up);
 void weft__verbs_stopped(struct verbs_path *path);
 /* Ends everything that devices know of the path. */
 void weft__verbs_bury(struct verbs_path *path);

@@ -104,6 +104,18 @@ static void a_path_that_ends_in_mid_message_costs_no_receive(void)
 	close_both();
 }
 
+/* That waits for a timer, and the clock stands still. */
+static void a_peer_hears_of_a_break_before_the_queue_pair_is_destroyed(void)
+{
+	CU_ASSERT_EQUAL_FATAL(weft_clock_virtual_open(1, &side_clock), 0);
+	open_both();
+	side_join(there, here);
+	weft__verbs_path_end(weft__verbs_path_of(there->path), WEFT_DOWN_BROKEN, "the test breaks it");
+	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(here->downs == 1 && there->downs == 1));
+	close_both();
+	weft_clock_virtual_close(&side_clock);
+}
+
 /* ---- beginnings ---- */
 
 static void more_handshakes_than_there_is_room_for_are_put_off(void)
@@ -274,6 +286,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(all_that_a_peer_sent_before_it_left_arrives),
 		SUITE_CASE(a_path_that_ends_in_mid_message_costs_no_receive),
+		SUITE_CASE(a_peer_hears_of_a_break_before_the_queue_pair_is_destroyed),
 		SUITE_CASE(more_handshakes_than_there_is_room_for_are_put_off),
 		SUITE_CASE(a_peer_that_only_says_not_now_is_given_up),
 		SUITE_CASE(who_does_not_go_on_with_handshakes_leaves_places_for_others),
