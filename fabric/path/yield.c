@@ -12,7 +12,7 @@
 #define LAST_ACKS 8u
 /* Round trips may be long for what no sender can help, such as slow handlers: bulk keeps half a gigabit a second, or on
  * slower ways a part of what they carry. */
-#define LEAST_PART 16u
+#define LEAST_PART 32u
 #define LEAST_NS_A_BYTE 16u
 /* Drivers of coarse times are those that want many packets in a call: 31 kB over udp, one packet over dpdk. */
 #define GRANULARITY_NS_A_BYTE 32u
