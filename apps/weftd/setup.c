@@ -162,6 +162,14 @@ static int check_cores(const struct settings *settings, enum setting_id id)
 	return settings_blame(settings, id, -WEFT_EINVAL);
 }
 
+/* Taken as it is, it would be another directory for each place that weftd is started from. */
+static int check_directory(const struct settings *settings, enum setting_id id)
+{
+	if (*or_empty(settings->of[id].text) != '~')
+		return 0;
+	return settings_blame(settings, id, weft_set_error(WEFT_EINVAL, "only a shell knows ~: write the whole path"));
+}
+
 static int fill_node(struct setup *setup)
 {
 	const struct setting *of = setup->settings->of;
@@ -182,6 +190,8 @@ static int fill_node(struct setup *setup)
 	    take_list(setup, SETTING_ADVERTISE, check_advertised) < 0 ||
 	    check_cores(setup->settings, SETTING_CONTROL_CORES) < 0 ||
 	    check_cores(setup->settings, SETTING_WORKER_CORES) < 0 ||
+	    check_directory(setup->settings, SETTING_DATA_DIR) < 0 ||
+	    check_directory(setup->settings, SETTING_RUNTIME_DIR) < 0 ||
 	    take_list(setup, SETTING_ALLOWED_UIDS, take_uid) < 0 ||
 	    take_list(setup, SETTING_REQUIRE, take_requirement) < 0)
 		return -WEFT_EINVAL;
