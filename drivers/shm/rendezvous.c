@@ -79,7 +79,7 @@ static int lock_dir(const char *dir)
 		close(fd);
 		return weft_set_error(
 			WEFT_EACCES,
-			"directory %s must belong to user %u and be writable by nobody else: name one that is for this alone",
+			"directory %s must belong to user %u and be writable by nobody else: run as its owner, or name one that is for this alone",
 			dir, geteuid());
 	}
 	for (unsigned int tries = 0; flock(fd, LOCK_EX | LOCK_NB) < 0; tries++) {
