@@ -160,7 +160,8 @@ static void a_repair_that_fails_slowly_is_tried_again_much_later(void)
 	(void)end.port->rx(end.port, &packet, 1);
 	driver->address(end.net, &address);
 	CU_ASSERT_EQUAL_FATAL(pthread_create(&thread, NULL, flood, &address), 0);
-	CU_ASSERT_TRUE(PATIENCE_UNTIL(weft_worker_poll(end.worker), end.port->rx(end.port, &packet, 1)));
+	CU_ASSERT_TRUE(PATIENCE_UNTIL((pass_time(end.clock, HANG_NS / 100), weft_worker_poll(end.worker)),
+				      end.port->rx(end.port, &packet, 1)));
 	end_flood(thread);
 	close_end(&end);
 	weft_clock_virtual_close(&end.clock);

@@ -181,6 +181,24 @@ static void copies_run_little_ahead_of_a_network_whatever_the_receiver_keeps(voi
 	pair_close(&pair);
 }
 
+static void a_copy_under_way_outlives_its_sender(void)
+{
+	static char bytes[MIB];
+	unsigned int copied = 0, got = 0;
+	struct weft_send_opts how = {.size = sizeof how, .done = count_copied, .user = &copied};
+	struct pair pair;
+
+	pair_open(&pair, NULL);
+	weft_channel_handle(pair.far_channel, keep_message, &got);
+	pair_connect(&pair);
+	CU_ASSERT_EQUAL_FATAL(weft_sendv(pair.sender, &(struct iovec){bytes, sizeof bytes}, 1, &how), 0);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, copied));
+	weft_sender_close(&pair.sender);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, got));
+	weft_loan_release(kept[0]);
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -188,6 +206,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_loan_beyond_the_limit_is_refused_for_good),
 		SUITE_CASE(a_copy_beyond_the_limit_is_refused_for_good),
 		SUITE_CASE(copies_run_little_ahead_of_a_network_whatever_the_receiver_keeps),
+		SUITE_CASE(a_copy_under_way_outlives_its_sender),
 		SUITE_CASE(foreign_memory_beyond_the_limit_ends_once_with_why),
 	};
 
