@@ -58,7 +58,7 @@ WEFT_API void weft_sender_opts_init(struct weft_sender_opts *opts, size_t size);
 WEFT_API int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, const char *peer,
 			      const struct weft_sender_opts *opts, struct weft_sender **out);
 /* What was accepted is still sent, except messages of WEFT_LATEST that wait for room and those of weft_sendv that are
- * being copied; pending operations end with -WEFT_ECLOSED (see weft_done_fn), in the turns to come. Sets *sender to NULL.
+ * not copied yet; pending operations end with -WEFT_ECLOSED (see weft_done_fn), in the turns to come. Sets *sender to NULL.
  * Also inside its own callbacks. Thread: owner. */
 WEFT_API void weft_sender_close(struct weft_sender **sender);
 /*
@@ -90,7 +90,7 @@ enum weft_completion {
  * once it was there, takes only shorter ones).
  * Cut off: -WEFT_ECLOSED (the sender was closed, or the peer left), -WEFT_EPEERRESET (it died, or closed the channel),
  * -WEFT_EPROTO. Where WEFT_DELIVERED was asked for, the outcome is unknown: the message may have been consumed, and only
- * the word of it been lost. What weft_sendv was still copying, and what waited as the latest, was not sent.
+ * the word of it been lost. What weft_sendv had not copied yet, and what waited as the latest, was not sent.
  */
 typedef void weft_done_fn(struct weft_op *op, int status, void *user);
 
@@ -134,7 +134,8 @@ WEFT_API int weft_send_with(struct weft_sender *sender, const void *data, size_t
  * Sends foreign memory as one message, of at most WEFT_IOV_MAX pieces (else -WEFT_EINVAL): keeps the memory (not the iovec
  * array) until how->done says that it is free; done is required. Copied in pieces of at most 64 KiB between other work, into
  * one buffer; where there can be none of that size, done says -WEFT_ENOMEM. Over a network, copies longer than 64 KiB
- * run some 2 MiB, or one message, ahead of the oldest that has not arrived. Errors as weft_send. Thread: owner.
+ * run some 2 MiB, or one message, ahead of the oldest that has not arrived, and their lane waits with them.
+ * Errors as weft_send. Thread: owner.
  */
 WEFT_API int weft_sendv(struct weft_sender *sender, const struct iovec *iov, unsigned int iov_count,
 			const struct weft_send_opts *how);
