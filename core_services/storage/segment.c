@@ -77,14 +77,13 @@ static void made(struct job *job, int rc)
 	struct segment *segment = WEFT_CONTAINER_OF(job, struct segment, job);
 
 	segment->rc = rc;
-	segment->busy = false;
-	segment->settled = rc < 0 || segment->goal_bytes == segment->size_bytes;
+	segment->stage = rc < 0 || segment->goal_bytes == segment->size_bytes ? SEGMENT_SETTLED : SEGMENT_UNFILLED;
 }
 
 void weft__segment_fill(struct segment *segment, struct jobs *jobs, uint64_t len_bytes)
 {
 	segment->goal_bytes = MIN(segment->goal_bytes + len_bytes, segment->size_bytes);
-	segment->busy = true;
+	segment->stage = SEGMENT_BUSY;
 	weft__jobs_add(jobs, &segment->job, make, made);
 }
 

@@ -10,6 +10,12 @@
 
 #define SEGMENT_PIECE_BYTES ((size_t)64 << 10) /* of zeros: a commit behind them hardly notices */
 
+enum segment_stage {
+	SEGMENT_BUSY, /* its job has it */
+	SEGMENT_UNFILLED,
+	SEGMENT_SETTLED, /* it is there, durably, or rc and the job say why not */
+};
+
 struct segment {
 	struct job job;
 	struct file file;
@@ -19,9 +25,8 @@ struct segment {
 	uint64_t free_bytes;              /* of the file system, after its last job */
 	uint64_t zeros_bytes, goal_bytes; /* that it has, and will have when its job has run */
 	bool zeroed;
-	bool busy;         /* its job has it */
 	bool asynchronous; /* a write over its zeros can be begun without waiting for the disk */
-	bool settled;      /* it is there, durably, or rc and the job say why not */
+	enum segment_stage stage;
 	int rc;
 };
 
@@ -30,7 +35,7 @@ struct segment {
  * when it has been filled. Gives; NULL: no memory.
  */
 struct segment *weft__segment_make(struct directory *dir, struct jobs *jobs, uint64_t size_bytes, bool zeroed);
-/* Up to so many more zeros, in whole blocks, for one that is neither busy nor settled. */
+/* Up to so many more zeros, in whole blocks, for one that is unfilled. */
 void weft__segment_fill(struct segment *segment, struct jobs *jobs, uint64_t len_bytes);
 /* Takes one that is not busy, or NULL. Its file goes too unless a record in it is durable. */
 void weft__segment_retire(struct segment **segment, struct jobs *jobs);

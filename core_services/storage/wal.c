@@ -44,10 +44,10 @@ static void back_off(struct wal *wal, const char *why, uint64_t now_ns)
 
 static void take_segment(struct wal *wal, uint64_t now_ns)
 {
-	if (!wal->coming || wal->coming->busy)
+	if (!wal->coming || wal->coming->stage == SEGMENT_BUSY)
 		return;
 	wal->compaction.free_bytes = wal->coming->free_bytes;
-	if (!wal->coming->settled)
+	if (wal->coming->stage != SEGMENT_SETTLED)
 		return;
 	wal->segment_error = wal->coming->rc;
 	if (wal->segment_error) {
@@ -89,7 +89,7 @@ static bool is_in_trouble(const struct wal *wal)
 /* In step with the records, since a sync waits for all that the disk has been given. */
 static uint64_t zeros_due_ns(const struct wal *wal)
 {
-	if (!wal->coming || wal->coming->busy || wal->coming->settled)
+	if (!wal->coming || wal->coming->stage != SEGMENT_UNFILLED)
 		return UINT64_MAX;
 	return is_in_trouble(wal) || wal->zeros_owed_bytes >= SEGMENT_PIECE_BYTES ? 0 : wal->zeros_due_ns;
 }
@@ -250,7 +250,8 @@ void weft__wal_close(struct wal *wal)
 		return;
 	if (weft__wal_flush(wal) == 0 && wal->unsealed && weft__batches_add_seal(&wal->batches) == 0)
 		weft__wal_flush(wal);
-	for (weft__jobs_reap(&wal->jobs); wal->coming && wal->coming->busy; weft__jobs_reap(&wal->jobs))
+	for (weft__jobs_reap(&wal->jobs); wal->coming && wal->coming->stage == SEGMENT_BUSY;
+	     weft__jobs_reap(&wal->jobs))
 		wait_for_event(wal);
 	weft__segment_retire(&wal->coming, &wal->jobs);
 	weft__segment_retire(&wal->spare, &wal->jobs);

@@ -261,7 +261,7 @@ static void a_small_file_system_takes_a_long_log_and_outlives_being_filled(void)
 		write_bulk(story.status->wants_snapshot ? story.last_index : 0);
 		/* While the next segment is late this one grows, and no snapshot can free it. */
 		AWAIT(story.status->written == story.told &&
-		      !(story.storage->wal.coming && story.storage->wal.coming->busy));
+		      !(story.storage->wal.coming && story.storage->wal.coming->stage == SEGMENT_BUSY));
 	}
 	AWAIT(!story.storage->wal.coming);
 	shell("! cat /dev/zero >small/filler 2>/dev/null");

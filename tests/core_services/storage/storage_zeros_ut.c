@@ -26,8 +26,8 @@ static struct wal *begin_long_segment(void)
 	story_tell_singly(&story, 1);
 	wal = &story.storage->wal;
 	wal->segment_bytes = 16 * SEGMENT_PIECE_BYTES;
-	MUST(PATIENCE_UNTIL(seal_until_one_comes(wal),
-			    wal->coming && wal->coming->size_bytes == wal->segment_bytes && !wal->coming->busy));
+	MUST(PATIENCE_UNTIL(seal_until_one_comes(wal), wal->coming && wal->coming->size_bytes == wal->segment_bytes &&
+							       wal->coming->stage != SEGMENT_BUSY));
 	return wal;
 }
 
@@ -38,7 +38,8 @@ static void zeros_go_in_step_with_the_records(void)
 	MUST(wal->coming->zeros_bytes == SEGMENT_PIECE_BYTES);
 	for (int i = 0; i < 16; i++) {
 		MUST(weft__batches_add_seal(&wal->batches) == 0);
-		MUST(PATIENCE_UNTIL(weft__wal_poll(wal, 0), !weft__batches_first(&wal->batches) && !wal->coming->busy));
+		MUST(PATIENCE_UNTIL(weft__wal_poll(wal, 0),
+				    !weft__batches_first(&wal->batches) && wal->coming->stage != SEGMENT_BUSY));
 	}
 	MUST(wal->coming->zeros_bytes >= 3 * SEGMENT_PIECE_BYTES && wal->coming->zeros_bytes < 5 * SEGMENT_PIECE_BYTES);
 	story_close(&story);
