@@ -151,7 +151,7 @@ void weft__dpdk_join_now(void);
 extern _Thread_local __attribute__((tls_model("initial-exec"), visibility("hidden"))) bool weft__dpdk_joined;
 static inline void weft__dpdk_join(void)
 {
-	if (__builtin_expect(!weft__dpdk_joined, 0))
+	if (WEFT_UNLIKELY(!weft__dpdk_joined))
 		weft__dpdk_join_now();
 }
 /* The last complaint of DPDK's, for an error. Thread: init. */

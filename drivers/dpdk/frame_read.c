@@ -158,8 +158,8 @@ static void read_udp(const struct reader *reader, const uint8_t *ip, uint8_t ver
 /* Hardly a header has options, and one whose length is known needs no loop. */
 static uint64_t sum_v4(const uint8_t *ip, uint32_t head_bytes)
 {
-	return __builtin_expect(head_bytes == V4_BYTES, 1) ? weft__frame_sum(ip, V4_BYTES, 0)
-							   : weft__frame_sum(ip, head_bytes, 0);
+	return WEFT_LIKELY(head_bytes == V4_BYTES) ? weft__frame_sum(ip, V4_BYTES, 0)
+						   : weft__frame_sum(ip, head_bytes, 0);
 }
 
 static void read_v4(const struct reader *reader, const uint8_t *ip, uint32_t len_bytes)

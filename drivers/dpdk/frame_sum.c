@@ -73,7 +73,7 @@ uint64_t weft__frame_sum(const void *bytes, size_t len_bytes, uint64_t sum)
 	sum += sum_many(bytes, in_pairs);
 	for (len_bytes -= in_pairs; len_bytes >= 8; len_bytes -= 8, at += 8)
 		sum += sum_word(at, 8);
-	if (__builtin_expect(!len_bytes, 1))
+	if (WEFT_LIKELY(!len_bytes))
 		return sum;
 	if (len_bytes & 4)
 		sum += sum_word(at, 4);

@@ -63,15 +63,15 @@ unsigned int weft__fault_rx(struct weft_port *base, struct weft_rx_frame *frames
 	struct fault_port *port = weft__fault_port_of(base);
 	unsigned int count = 0;
 
-	if (__builtin_expect(!weft_list_empty(&port->spent), 0))
+	if (WEFT_UNLIKELY(!weft_list_empty(&port->spent)))
 		weft__fault_spent_free(port);
-	if (__builtin_expect(!weft_list_empty(&port->due), 0))
+	if (WEFT_UNLIKELY(!weft_list_empty(&port->due)))
 		weft__fault_tell(port);
-	if (__builtin_expect(port->held_count, 0))
+	if (WEFT_UNLIKELY(port->held_count))
 		count = weft__fault_held_take(port, frames, max);
 	if (count < max && port->held_count < FAULT_HELD_MAX)
 		count += sieve(frames + count, port->below->rx(port->below, frames + count, max - count));
-	if (__builtin_expect(port->held_count || weft_timer_is_set(&port->wake), 0))
+	if (WEFT_UNLIKELY(port->held_count || weft_timer_is_set(&port->wake)))
 		weft__fault_held_wake(port);
 	weft__fault_flush_due(port);
 	return count;

@@ -132,7 +132,7 @@ static unsigned int port_rx(struct weft_net_port *base, struct weft_net_rx *pack
 	struct weft_rx_frame frames[MEMBER_BURST];
 	unsigned int count, taken = 0;
 
-	if (__builtin_expect(!port->line, 0)) {
+	if (WEFT_UNLIKELY(!port->line)) {
 		weft__leaf_leave_ended(port);
 		if (!port->asked)
 			weft__leaf_ask(port);

@@ -165,7 +165,7 @@ static inline int shm_tx_room(struct shm_tx *tx, uint32_t count)
 {
 	uint32_t size = tx->mask + 1;
 
-	if (__builtin_expect(tx->tail + count - tx->head <= size, 1))
+	if (WEFT_LIKELY(tx->tail + count - tx->head <= size))
 		return 1;
 	/* acquire: pairs with the release in shm_rx_publish(); the units before it have been read. */
 	tx->head = atomic_load_explicit(&tx->peer_head->position, memory_order_acquire);
@@ -212,7 +212,7 @@ static inline void shm_tx_clear_end(struct shm_tx *tx, uint32_t end)
 	struct shm_unit *after = &tx->units[end & tx->mask];
 	uint64_t start = atomic_load_explicit(&after->start, memory_order_relaxed);
 
-	if (__builtin_expect((uint32_t)start == end + 1, 0))
+	if (WEFT_UNLIKELY((uint32_t)start == end + 1))
 		atomic_store_explicit(&after->start, start - 1, memory_order_relaxed);
 }
 
@@ -255,7 +255,7 @@ static inline void shm_tx_finish(struct shm_tx *tx, uint32_t end, enum shm_kind 
 	atomic_store_explicit(&unit->start, shm_start(tail, kind, end - tail, len_bytes), memory_order_release);
 	tx->tail = end;
 	shm_tx_prefetch(tx, tail, end);
-	if (__builtin_expect(end == limit, 0))
+	if (WEFT_UNLIKELY(end == limit))
 		shm_tx_relimit(tx, end + 1);
 }
 
@@ -367,7 +367,7 @@ static inline __attribute__((always_inline)) void shm_rx_read(const struct shm_r
 	const struct shm_unit *units = rx->units;
 	uint32_t mask = rx->mask;
 
-	if (__builtin_expect(index + count + SHM_LINE_UNITS <= mask, 1)) {
+	if (WEFT_LIKELY(index + count + SHM_LINE_UNITS <= mask)) {
 		const struct shm_unit *from = &units[index + 1];
 
 		memcpy(to, from, SHM_LINE_DATA);
@@ -385,7 +385,7 @@ static inline void shm_rx_together(struct shm_rx *rx, uint64_t start)
 {
 	uint32_t lines = shm_start_lines(start);
 
-	if (__builtin_expect(lines != 0, 0)) {
+	if (WEFT_UNLIKELY(lines != 0)) {
 		rx->fetched = (rx->head & ~(SHM_LINE_UNITS - 1)) + SHM_LINE_UNITS;
 		rx->fetch_end = rx->fetched + lines * SHM_LINE_UNITS;
 	}

@@ -46,11 +46,11 @@ static inline __attribute__((always_inline)) int take(struct shm_path *path, str
 	frame->len_bytes = len;
 	frame->data = scratch;
 	frame->loan_data = NULL;
-	if (__builtin_expect(len > SHM_INLINE_MAX || !shm_units_fit(units, data_units), 0))
+	if (WEFT_UNLIKELY(len > SHM_INLINE_MAX || !shm_units_fit(units, data_units)))
 		return -1;
 	shm_rx_read(rx, index, scratch, data_units);
 	rx->head += units;
-	if (__builtin_expect(shm_start_kind(start) != SHM_INLINE, 0))
+	if (WEFT_UNLIKELY(shm_start_kind(start) != SHM_INLINE))
 		return take_other(path, rx, shm_start_kind(start), len, scratch, frame);
 	path->port->stats.rx_inline_bytes += len;
 	return 1;
@@ -59,7 +59,7 @@ static inline __attribute__((always_inline)) int take(struct shm_path *path, str
 /* Seldom, for it takes the line from the producer, which never needs the last part of the ring to go on. */
 static inline void publish_head(struct shm_rx *rx, uint32_t after)
 {
-	if (__builtin_expect(rx->head - rx->published > after, 0))
+	if (WEFT_UNLIKELY(rx->head - rx->published > after))
 		shm_rx_publish(rx);
 }
 
@@ -77,7 +77,7 @@ static __attribute__((noinline)) unsigned int drain(struct shm_path *path, struc
 		shm_rx_together(rx, start);
 		shm_rx_fetch(rx);
 		taken = take(path, rx, start, *scratch, frame);
-		if (__builtin_expect(taken < 0, 0)) {
+		if (WEFT_UNLIKELY(taken < 0)) {
 			shm_path_down(path, WEFT_DOWN_VIOLATION);
 			break;
 		}
@@ -112,9 +112,9 @@ static inline __attribute__((always_inline)) unsigned int drain_normal(struct sh
 	struct shm_rx *rx = &path->rx[WEFT_CLASS_NORMAL];
 	struct shm_port *port = path->port;
 
-	if (__builtin_expect(shm_start_kind(start) != SHM_INLINE || shm_start_lines(start) || !max, 0))
+	if (WEFT_UNLIKELY(shm_start_kind(start) != SHM_INLINE || shm_start_lines(start) || !max))
 		return drain(path, rx, start, frames, max);
-	if (__builtin_expect(take(path, rx, start, port->scratch[port->burst], frames) < 0, 0)) {
+	if (WEFT_UNLIKELY(take(path, rx, start, port->scratch[port->burst], frames) < 0)) {
 		shm_path_down(path, WEFT_DOWN_VIOLATION);
 		return 0;
 	}
@@ -122,7 +122,7 @@ static inline __attribute__((always_inline)) unsigned int drain_normal(struct sh
 	/* Rather with the next empty look: an answer to this message would wait in the store buffer behind the line. */
 	publish_head(rx, rx->mask / 2);
 	start = shm_rx_start(rx);
-	return __builtin_expect(shm_rx_ready(rx, start), 0) ? 1 + drain(path, rx, start, frames + 1, max - 1) : 1;
+	return WEFT_UNLIKELY(shm_rx_ready(rx, start)) ? 1 + drain(path, rx, start, frames + 1, max - 1) : 1;
 }
 
 /* What a path has; appends to the burst of this turn. */
@@ -133,14 +133,14 @@ static inline __attribute__((always_inline)) unsigned int poll_path(struct shm_p
 	uint64_t express_start = shm_rx_start(express), normal_start = shm_rx_start(normal);
 	bool has_express = shm_rx_ready(express, express_start), has_normal = shm_rx_ready(normal, normal_start);
 
-	if (__builtin_expect(!(has_express | has_normal), 1)) {
+	if (WEFT_LIKELY(!(has_express | has_normal))) {
 		publish_head(normal, normal->mask / 4);
 		return 0;
 	}
 	path->empty_looks = 0;
-	if (__builtin_expect(path->port->is_fair, 0) && max > path->port->share)
+	if (WEFT_UNLIKELY(path->port->is_fair) && max > path->port->share)
 		max = path->port->share;
-	if (__builtin_expect(has_express, 0))
+	if (WEFT_UNLIKELY(has_express))
 		return drain_both(path, express_start, normal_start, frames, max);
 	return drain_normal(path, normal_start, frames, max);
 }
@@ -209,7 +209,7 @@ static inline unsigned int poll_busy(struct shm_port *port, struct weft_rx_frame
 		struct shm_path *path = WEFT_CONTAINER_OF(at, struct shm_path, in_polled);
 		unsigned int got = poll_path(path, frames + count, max - count);
 
-		if (!got && __builtin_expect(++path->empty_looks > path->empty_limit, 0))
+		if (!got && WEFT_UNLIKELY(++path->empty_looks > path->empty_limit))
 			path_idle(path);
 		count += got;
 		if (count < max)
@@ -246,9 +246,9 @@ unsigned int shm_port_rx(struct weft_port *base, struct weft_rx_frame *frames, u
 
 	max = max < SHM_BURST ? max : SHM_BURST;
 	port->burst = 0;
-	if (__builtin_expect(port->is_fair, 0))
+	if (WEFT_UNLIKELY(port->is_fair))
 		share_burst(port);
-	if (__builtin_expect(port->any_doomed, 0))
+	if (WEFT_UNLIKELY(port->any_doomed))
 		take_down_doomed(port);
 	/* What has come is not kept waiting for a look at those that are quiet, but for each eighth time; or each one may be
 	 * somebody who has waited for his turn. Then there is room for one of them, however much the others have. */

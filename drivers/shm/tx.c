@@ -28,7 +28,7 @@ static inline __attribute__((always_inline)) int wake_peer(struct shm_path *path
 	 * then runs membarrier before it looks at the rings for the last time: pairs with shm_port_arm(). */
 	atomic_signal_fence(memory_order_seq_cst); /* pairs with the membarrier of the peer's worker */
 	epoch = atomic_load_explicit(&path->peer_armed->epoch, memory_order_relaxed);
-	return __builtin_expect(epoch & (SHM_ARMED_FENCED | 1), 0) ? wake_sleeper(path, epoch) : 0;
+	return WEFT_UNLIKELY(epoch & (SHM_ARMED_FENCED | 1)) ? wake_sleeper(path, epoch) : 0;
 }
 
 /* One message of small data; both counters in one store, for what the store buffer holds bounds a stream. */
@@ -98,7 +98,7 @@ static inline int reserve(struct shm_path *path, struct shm_tx *tx, uint32_t len
 {
 	uint32_t count = shm_units_for(len_bytes);
 
-	return __builtin_expect(shm_stage_fits(&path->port->stage, tx, count), 1) ? 0 : reserve_slow(path, tx, count);
+	return WEFT_LIKELY(shm_stage_fits(&path->port->stage, tx, count)) ? 0 : reserve_slow(path, tx, count);
 }
 
 int shm_stage_reserve(struct shm_path *path, struct shm_tx *tx, uint32_t len_bytes)
@@ -114,10 +114,10 @@ static inline __attribute__((always_inline)) int stage_inline(struct shm_path *p
 	struct shm_stage *stage = &path->port->stage;
 	int rc;
 
-	if (__builtin_expect(head_len > SHM_INLINE_MAX || data_len > SHM_INLINE_MAX - head_len, 0))
+	if (WEFT_UNLIKELY(head_len > SHM_INLINE_MAX || data_len > SHM_INLINE_MAX - head_len))
 		return -WEFT_EMSGSIZE;
 	rc = reserve(path, tx, head_len + data_len);
-	if (__builtin_expect(rc < 0, 0))
+	if (WEFT_UNLIKELY(rc < 0))
 		return rc;
 	if (head_len)
 		shm_copy(shm_stage_data(stage), head, head_len);
@@ -166,7 +166,7 @@ static __attribute__((noinline)) int send_staged(struct shm_path *path, struct s
 	if (path->state != SHM_PATH_UP)
 		return -WEFT_EAGAIN;
 	rc = stage_inline(path, tx, meta, NULL, 0, data, len_bytes);
-	if (__builtin_expect(rc < 0, 0))
+	if (WEFT_UNLIKELY(rc < 0))
 		return tx_failed(path, rc);
 	count_inline(port, len_bytes);
 	if (flags & WEFT_TX_MORE)
@@ -189,7 +189,7 @@ static __attribute__((noinline)) bool may_go_further(struct shm_path *path, stru
 
 static inline bool may_go(struct shm_path *path, struct shm_tx *tx, uint32_t end)
 {
-	return __builtin_expect(shm_tx_within(tx, end), 1) || may_go_further(path, tx, end);
+	return WEFT_LIKELY(shm_tx_within(tx, end)) || may_go_further(path, tx, end);
 }
 
 /* Small data that ends before the limit, straight into the ring. */
@@ -209,7 +209,7 @@ static __attribute__((noinline)) int send_slow(struct shm_path *path, enum weft_
 	struct shm_tx *tx = &path->tx[class_];
 	uint32_t end;
 
-	if (__builtin_expect(path->hot.state == SHM_HOT_MADE, 0))
+	if (WEFT_UNLIKELY(path->hot.state == SHM_HOT_MADE))
 		shm_hot_move(path);
 	end = shm_tx_end(tx->tail, len_bytes);
 	if (flags & WEFT_TX_MORE || len_bytes > SHM_INLINE_MAX || !may_go_further(path, tx, end))
@@ -225,7 +225,7 @@ int shm_port_send(struct weft_path *base, enum weft_class class_, uint64_t meta,
 	struct shm_tx *tx = &path->tx[class_];
 	uint32_t end = shm_tx_end(tx->tail, len_bytes);
 
-	if (__builtin_expect(flags & WEFT_TX_MORE || len_bytes > SHM_INLINE_MAX || !shm_tx_within(tx, end), 0))
+	if (WEFT_UNLIKELY(flags & WEFT_TX_MORE || len_bytes > SHM_INLINE_MAX || !shm_tx_within(tx, end)))
 		return send_slow(path, class_, meta, data, len_bytes, flags);
 	return send_direct(path, tx, end, meta, data, len_bytes);
 }
@@ -298,10 +298,9 @@ static inline bool stage_one(struct shm_path *path, struct shm_tx *tx, const str
 	uint32_t data_len = frame->data_len_bytes, len = (uint32_t)sizeof(uint64_t) + data_len;
 	unsigned char *to = shm_stage_data(stage);
 
-	if (__builtin_expect(frame->loan || frame->head_len_bytes != sizeof(uint64_t) ||
-				     data_len > SHM_INLINE_MAX - sizeof(uint64_t) || path->state != SHM_PATH_UP ||
-				     path->hot.state == SHM_HOT_MADE || !shm_stage_fits(stage, tx, shm_units_for(len)),
-			     0))
+	if (WEFT_UNLIKELY(frame->loan || frame->head_len_bytes != sizeof(uint64_t) ||
+			  data_len > SHM_INLINE_MAX - sizeof(uint64_t) || path->state != SHM_PATH_UP ||
+			  path->hot.state == SHM_HOT_MADE || !shm_stage_fits(stage, tx, shm_units_for(len))))
 		return false;
 	shm_stage_add(stage, tx, SHM_INLINE, frame->meta, len);
 	memcpy(to, frame->head, sizeof(uint64_t));
@@ -319,11 +318,11 @@ static __attribute__((noinline)) unsigned int tx_any(struct shm_path *path, enum
 	unsigned int taken = 0;
 	int rc = path->state == SHM_PATH_UP ? 0 : -WEFT_EAGAIN;
 
-	if (__builtin_expect(path->hot.state == SHM_HOT_MADE, 0))
+	if (WEFT_UNLIKELY(path->hot.state == SHM_HOT_MADE))
 		shm_hot_move(path);
 	if (count == 1 && rc == 0 && !(flags & WEFT_TX_MORE)) {
 		rc = tx_direct(path, &path->tx[class_], frames);
-		if (__builtin_expect(rc > 0, 1))
+		if (WEFT_LIKELY(rc > 0))
 			return 1;
 	}
 	while (taken < count && rc == 0) {
@@ -335,7 +334,7 @@ static __attribute__((noinline)) unsigned int tx_any(struct shm_path *path, enum
 		port->base.flush_due = true;
 	else
 		shm_port_publish(port);
-	if (__builtin_expect(rc < 0, 0)) {
+	if (WEFT_UNLIKELY(rc < 0)) {
 		if (why)
 			*why = rc;
 		if (path->state == SHM_PATH_UP)
@@ -373,7 +372,7 @@ void shm_port_flush(struct weft_port *base)
 		path->dirty = false;
 		weft_list_remove(at);
 	}
-	if (__builtin_expect(!weft_list_empty(&port->outbox), 0))
+	if (WEFT_UNLIKELY(!weft_list_empty(&port->outbox)))
 		shm_mail_flush(port);
 	base->flush_due = !weft_list_empty(&port->dirty) || !weft_list_empty(&port->outbox);
 }

@@ -85,7 +85,7 @@ unsigned int weft__ud_rx(struct weft_net_port *base, struct weft_net_rx *packets
 	/* The device stops a queue pair that cannot send: who sends seldom would learn it only after many more packets. */
 	if (port->sent < port->posted)
 		weft__ud_harvest(port);
-	if (__builtin_expect(port->broken, 0))
+	if (WEFT_UNLIKELY(port->broken))
 		mend(port);
 	come = ibv_poll_cq(port->rx_queue, (int)(max < UD_BURST ? max : UD_BURST), done);
 	for (int i = 0; i < come; i++) {

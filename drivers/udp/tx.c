@@ -178,7 +178,7 @@ static unsigned int count_by_one(const struct udp_port *port, const struct weft_
 {
 	unsigned int same = 1;
 
-	if (__builtin_expect(port->knock_fd == port->fd, 1))
+	if (WEFT_LIKELY(port->knock_fd == port->fd))
 		return count;
 	while (same < count && !steering_of(&packets[same]) == !steering_of(&packets[0]))
 		same++;

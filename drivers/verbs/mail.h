@@ -38,7 +38,7 @@ void weft__verbs_box_read_all(struct verbs_box *box);
 static inline void weft__verbs_box_read(struct verbs_box *box)
 {
 	/* The lock orders what is in letters; a flag that is seen late is seen in the next turn. */
-	if (__builtin_expect(atomic_load_explicit(&box->any, memory_order_relaxed), 0))
+	if (WEFT_UNLIKELY(atomic_load_explicit(&box->any, memory_order_relaxed)))
 		weft__verbs_box_read_all(box);
 }
 

@@ -211,9 +211,9 @@ unsigned int weft__verbs_rx(struct weft_port *base, struct weft_rx_frame *frames
 	port->spent_count = 0;
 	weft__verbs_box_read(&port->box);
 	weft__verbs_harvest(port);
-	if (__builtin_expect(!weft_list_empty(&port->news), 0))
+	if (WEFT_UNLIKELY(!weft_list_empty(&port->news)))
 		weft__verbs_see_to_news(port);
-	if (__builtin_expect(!weft_list_empty(&port->starved), 0))
+	if (WEFT_UNLIKELY(!weft_list_empty(&port->starved)))
 		weft__verbs_feed(port);
 	max = max < VERBS_BURST ? max : VERBS_BURST;
 	weft_list_init(&lively);

@@ -308,9 +308,8 @@ static inline bool weft__lane_has_credit(const struct weft__tx_lane *lane, size_
 /* Whether the sender takes a message of this length on the lane now: 0, or why not. */
 static inline int weft__check_lane(struct weft_sender *sender, const struct weft__tx_lane *lane, size_t len_bytes)
 {
-	if (__builtin_expect(sender->status >= 0 && len_bytes <= sender->max_message_bytes && !lane->staged_count &&
-				     weft__lane_has_credit(lane, len_bytes),
-			     1))
+	if (WEFT_LIKELY(sender->status >= 0 && len_bytes <= sender->max_message_bytes && !lane->staged_count &&
+			weft__lane_has_credit(lane, len_bytes)))
 		return 0;
 	return weft__lane_refuses(sender, lane, len_bytes);
 }

@@ -94,9 +94,8 @@ int weft__send_inline(struct weft_sender *sender, struct weft__tx_lane *lane, un
 /* Whether nothing stands in the way of small data on the first lane. */
 static inline bool is_quick(const struct weft_sender *sender, const struct weft__tx_lane *lane, size_t len_bytes)
 {
-	return __builtin_expect(sender->quick && len_bytes <= sender->quick_max && !lane->staged_count &&
-					weft__lane_has_credit(lane, len_bytes),
-				1);
+	return WEFT_LIKELY(sender->quick && len_bytes <= sender->quick_max && !lane->staged_count &&
+			   weft__lane_has_credit(lane, len_bytes));
 }
 
 static inline int send_quick(struct weft_sender *sender, struct weft__tx_lane *lane, const void *data, size_t len_bytes,
@@ -104,10 +103,9 @@ static inline int send_quick(struct weft_sender *sender, struct weft__tx_lane *l
 {
 	struct weft_path *path = sender->path;
 
-	if (__builtin_expect(path->port->send(path, (enum weft_class)sender->class_,
-					      weft__meta(WEFT__DATA, 0, lane->id, lane->next_sequence), data,
-					      (uint32_t)len_bytes, tx_flags) < 0,
-			     0))
+	if (WEFT_UNLIKELY(path->port->send(path, (enum weft_class)sender->class_,
+					   weft__meta(WEFT__DATA, 0, lane->id, lane->next_sequence), data,
+					   (uint32_t)len_bytes, tx_flags) < 0))
 		return weft__sender_again(sender, true);
 	count_sent(lane, len_bytes);
 	return 0;
@@ -147,7 +145,7 @@ int weft__sender_refuse(struct weft_sender *sender)
 
 int weft__check_how(const struct weft_send_opts *how)
 {
-	if (__builtin_expect(how->size == sizeof *how, 1))
+	if (WEFT_LIKELY(how->size == sizeof *how))
 		return 0;
 	return weft_set_error(WEFT_EINVAL, "send options of %zu bytes: begin with WEFT_SEND_OPTS_INIT", how->size);
 }

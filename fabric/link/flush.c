@@ -170,20 +170,20 @@ bool weft__link_flush(struct weft__link *link, size_t *budget_bytes)
 
 	if (link->state != WEFT__LINK_UP)
 		return true;
-	if (__builtin_expect(link->mover != NULL, 0)) {
+	if (WEFT_UNLIKELY(link->mover != NULL)) {
 		enum weft__move_flush outcome = weft__move_flush(link);
 
 		if (outcome != WEFT__MOVE_GOES_ON)
 			return outcome == WEFT__MOVE_WAITS;
 	}
-	if (__builtin_expect(link->idle || link->idle_classes, 0)) {
+	if (WEFT_UNLIKELY(link->idle || link->idle_classes)) {
 		if (!weft__idle_flush(link))
 			return false;
 		/* What else there is to send waits until the link is awake, which is a matter of one answer. */
 		if (link->state != WEFT__LINK_UP || link->idle)
 			return true;
 	}
-	if (__builtin_expect(link->mover != NULL, 0) && !weft__keep_flush(link))
+	if (WEFT_UNLIKELY(link->mover != NULL) && !weft__keep_flush(link))
 		return false;
 	if (!flush_closes(link) || !flush_opens(link))
 		return false;
@@ -193,7 +193,7 @@ bool weft__link_flush(struct weft__link *link, size_t *budget_bytes)
 	staged = weft__staged_flush(link, budget_bytes);
 	latest = !link->latest_count || weft__latest_flush(link);
 	/* What has gone just now may be something to ask the peer about. */
-	if (__builtin_expect(link->mover != NULL, 0) && !weft__keep_flush(link))
+	if (WEFT_UNLIKELY(link->mover != NULL) && !weft__keep_flush(link))
 		return false;
 	return latest && staged && replied;
 }

@@ -42,9 +42,8 @@ void weft__rx_lane_credit(struct weft__rx_lane *lane, bool now)
 	uint32_t messages = lane->next_sequence - lane->held_messages;
 	uint64_t bytes = lane->received_bytes - lane->held_bytes;
 
-	if (__builtin_expect(now || (int32_t)(messages - lane->credit_sequence) >= 0 ||
-				     (int64_t)(bytes - lane->credit_bytes) >= 0,
-			     0) &&
+	if (WEFT_UNLIKELY(now || (int32_t)(messages - lane->credit_sequence) >= 0 ||
+			  (int64_t)(bytes - lane->credit_bytes) >= 0) &&
 	    lane->view)
 		credit_due(lane, now || (int64_t)(bytes - lane->credit_bytes) >= 0);
 }
@@ -177,7 +176,7 @@ static inline bool parse_head(struct weft_rx *rx, const struct weft_rx_frame *fr
 	rx->has_header = flags & WEFT__HAS_HEADER;
 	rx->is_request = has_request_id;
 	rx->tag = rx->immediate = 0;
-	if (__builtin_expect(rx->has_header, 0)) {
+	if (WEFT_UNLIKELY(rx->has_header)) {
 		if (left < WEFT__HEADER_BYTES)
 			return false;
 		memcpy(&rx->tag, at, 8);
@@ -218,7 +217,7 @@ static inline void deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const
 	rx->reserved[WEFT__RX_STATE] = 0;
 	rx->reserved[WEFT__RX_LINK] = (uintptr_t)link;
 	rx->reserved[WEFT__RX_LOAN] = 0;
-	if (__builtin_expect(view->calls.handler && !view->calls.place && weft_list_empty(&view->posted), 1))
+	if (WEFT_LIKELY(view->calls.handler && !view->calls.place && weft_list_empty(&view->posted)))
 		view->calls.handler(rx, view->calls.handler_user);
 	else
 		weft__deliver(lane, rx, frame);
@@ -229,7 +228,7 @@ static inline void deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const
 /* Whether the message is within the bytes of its credit, or the one that may exceed them. */
 static inline bool bytes_allowed(const struct weft__rx_lane *lane, size_t len_bytes)
 {
-	return __builtin_expect(lane->received_bytes + len_bytes <= lane->limit_bytes, 1) ||
+	return WEFT_LIKELY(lane->received_bytes + len_bytes <= lane->limit_bytes) ||
 	       (lane->any_size && lane->any_sequence == lane->next_sequence);
 }
 
@@ -252,7 +251,7 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 	unsigned int flags = weft__meta_flags(frame->meta);
 	struct weft_rx rx;
 
-	if (__builtin_expect(!lane || !admit(lane, frame, is_request, &rx), 0)) {
+	if (WEFT_UNLIKELY(!lane || !admit(lane, frame, is_request, &rx))) {
 		drop(frame);
 		weft__link_violation(link, "a message out of sequence, beyond its credit, too long or malformed");
 		return;
@@ -261,7 +260,7 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 	lane->received_bytes += rx.len_bytes;
 	link->station->stats.received_messages++;
 	link->station->stats.received_bytes += rx.len_bytes;
-	if (__builtin_expect(!lane->view, 0)) {
+	if (WEFT_UNLIKELY(!lane->view)) {
 		drop(frame); /* sent before the sender could know that the channel was closed */
 		return;
 	}
@@ -359,7 +358,7 @@ void weft__link_receive(struct weft__link *link, const struct weft_rx_frame *fra
 {
 	unsigned int kind = weft__meta_kind(frame->meta);
 
-	if (__builtin_expect(kind == WEFT__DATA, 1))
+	if (WEFT_LIKELY(kind == WEFT__DATA))
 		receive_message(link, frame, false);
 	else if (kind == WEFT__REQUEST)
 		receive_request(link, frame);

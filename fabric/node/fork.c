@@ -7,7 +7,7 @@
 
 bool weft__node_forked(const struct weft_node *node)
 {
-	return __builtin_expect(weft_worker_forked(node->runner), 0);
+	return WEFT_UNLIKELY(weft_worker_forked(node->runner));
 }
 
 int weft__node_fork_check(const struct weft_node *node)

@@ -152,7 +152,7 @@ static inline __attribute__((always_inline)) unsigned int receive_from(struct we
 			weft__link_receive(link, frame);
 	}
 	station->frame_count = 0;
-	if (__builtin_expect(station->replies_staged, 0)) {
+	if (WEFT_UNLIKELY(station->replies_staged)) {
 		station->replies_staged = false;
 		station->replies_held = 0;
 		port->flush(port);
@@ -184,14 +184,13 @@ static unsigned int station_poll(void *user)
 	struct weft_port *own = station->ports[0];
 	unsigned int count = receive_from(station, own);
 
-	if (__builtin_expect(station->has_networks, 0))
+	if (WEFT_UNLIKELY(station->has_networks))
 		count += receive_from_networks(station);
-	if (__builtin_expect(station->cookies_out | station->reap_due | station->views_due |
-				     weft__errands_wait(&station->errands) | !weft_list_empty(&station->finished) |
-				     !weft_list_empty(&station->events) | (station->feed_left > 0),
-			     0))
+	if (WEFT_UNLIKELY(station->cookies_out | station->reap_due | station->views_due |
+			  weft__errands_wait(&station->errands) | !weft_list_empty(&station->finished) |
+			  !weft_list_empty(&station->events) | (station->feed_left > 0)))
 		count += poll_seldom(station);
-	if (__builtin_expect(!weft_list_empty(&station->busy_links) || !weft_list_empty(&station->placing), 0)) {
+	if (WEFT_UNLIKELY(!weft_list_empty(&station->busy_links) || !weft_list_empty(&station->placing))) {
 		station->calm_turns = count ? 0 : station->calm_turns + (station->calm_turns < CALM_TURNS);
 		if (!weft_list_empty(&station->placing))
 			count += weft__placing_run(station, copy_budget(station));
@@ -199,7 +198,7 @@ static unsigned int station_poll(void *user)
 	}
 	if (own->flush_due)
 		own->flush(own);
-	if (__builtin_expect(station->has_networks, 0))
+	if (WEFT_UNLIKELY(station->has_networks))
 		flush_networks(station);
 	return count + (station->feed_left > 0); /* then there is work for the next turn */
 }

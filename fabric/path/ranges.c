@@ -45,7 +45,7 @@ static bool is_new_at(const struct weft__ranges *ranges, unsigned int i, uint64_
 /* As nearly all are. */
 static bool is_next(const struct weft__ranges *ranges, uint64_t number)
 {
-	return __builtin_expect(ranges->count && number == ranges->at[0].last + 1 && number != UINT64_MAX, 1);
+	return WEFT_LIKELY(ranges->count && number == ranges->at[0].last + 1 && number != UINT64_MAX);
 }
 
 bool weft__ranges_is_new(const struct weft__ranges *ranges, uint64_t number)

@@ -217,9 +217,7 @@ __attribute__((flatten)) int weft__path_send(struct weft_path *base, enum weft_c
 	uint32_t sequence;
 	unsigned char *to;
 
-	if (__builtin_expect(!(flags & WEFT_TX_MORE) || class_ != WEFT_CLASS_NORMAL ||
-				     !joins_last(path, meta, len_bytes),
-			     0))
+	if (WEFT_UNLIKELY(!(flags & WEFT_TX_MORE) || class_ != WEFT_CLASS_NORMAL || !joins_last(path, meta, len_bytes)))
 		return send_data(path, class_, meta, data, len_bytes, flags);
 	sequence = count_message(path, parcel, stream, len_bytes);
 	to = append(parcel, weft__frame_padded(WEFT__MESSAGE_HEAD + len_bytes));

@@ -27,7 +27,7 @@ static void start(void)
 static inline void ensure_started(void)
 {
 	/* pairs with the release in start */
-	if (__builtin_expect(!atomic_load_explicit(&ready, memory_order_acquire), 0))
+	if (WEFT_UNLIKELY(!atomic_load_explicit(&ready, memory_order_acquire)))
 		pthread_once(&started, start);
 }
 

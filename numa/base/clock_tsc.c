@@ -85,7 +85,7 @@ static uint64_t convert(const struct piece *piece, uint64_t ticks)
 	/* The slope corrects an error within the piece. Whoever reads seldom goes on at the plain rate from its end, or
 	 * the correction would become the next error, and a larger one each time. The acquire
 	 * pairs with a release in publish(). */
-	if (__builtin_expect(span > length, 0)) {
+	if (WEFT_UNLIKELY(span > length)) {
 		uint64_t plain = atomic_load_explicit(&piece->plain_ns_per_tick, memory_order_acquire);
 
 		beyond = (uint64_t)(((unsigned __int128)(span - length) * plain) >> 32);
@@ -166,13 +166,13 @@ uint64_t weft__clock_counter_now(void)
 		uint64_t renew_ticks = atomic_load_explicit(&piece->renew_ticks, memory_order_acquire);
 		uint64_t ns;
 
-		if (__builtin_expect(ticks < start_ticks, 0) && count > 1)
+		if (WEFT_UNLIKELY(ticks < start_ticks) && count > 1)
 			piece = &pieces[(count - 2) % SLOTS];
 		ns = convert(piece, ticks);
-		if (__builtin_expect(atomic_load_explicit(&piece_count, memory_order_relaxed) != count, 0))
+		if (WEFT_UNLIKELY(atomic_load_explicit(&piece_count, memory_order_relaxed) != count))
 			continue;
 		/* pairs with the release of the flag below: the anchor and the slots are this thread's */
-		if (__builtin_expect(ticks >= renew_ticks, 0) &&
+		if (WEFT_UNLIKELY(ticks >= renew_ticks) &&
 		    !atomic_flag_test_and_set_explicit(&renewing, memory_order_acquire)) {
 			if (atomic_load_explicit(&piece_count, memory_order_relaxed) == count)
 				renew(piece);

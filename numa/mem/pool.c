@@ -122,7 +122,7 @@ int weft_pool_get(struct weft_pool *pool, size_t len_bytes, struct weft_buf **ou
 		buf = get_run(pool, len_bytes);
 	else
 		return -WEFT_EMSGSIZE;
-	if (__builtin_expect(!buf, 0))
+	if (WEFT_UNLIKELY(!buf))
 		return miss(pool, len_bytes ? len_bytes : 1);
 	buf->refs = 1;
 	buf->next = NULL;

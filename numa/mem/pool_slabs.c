@@ -66,7 +66,7 @@ struct weft_buf *weft__mem_slab_get(struct weft_pool *pool, unsigned int size_cl
 	struct weft_list *link = pool->partial[size_class].next;
 	struct weft_pool_block *slab;
 
-	if (__builtin_expect(link != &pool->partial[size_class], 1))
+	if (WEFT_LIKELY(link != &pool->partial[size_class]))
 		return take(pool, WEFT_CONTAINER_OF(link, struct weft_pool_block, link));
 	slab = refill(pool, size_class);
 	return slab ? take(pool, slab) : NULL;

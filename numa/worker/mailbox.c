@@ -51,7 +51,7 @@ int weft_worker_post(struct weft_worker *worker, const struct weft_message *mess
 	if (!weft_mpsc_push(worker->mailbox, message))
 		return -WEFT_EAGAIN;
 	seen = look_at_sleeper(worker);
-	if (__builtin_expect((seen & WEFT__ASLEEP) != 0, 0)) {
+	if (WEFT_UNLIKELY((seen & WEFT__ASLEEP) != 0)) {
 		weft__worker_kick(worker);
 		/* Nothing depends on it: whoever sees it only spares himself a system call that has been made. */
 		atomic_compare_exchange_strong_explicit(&worker->sleeping, &seen, seen + 1, memory_order_relaxed,

@@ -66,7 +66,7 @@ void weft_worker_assert_owner(const struct weft_worker *worker, const char *what
 {
 	char name[WEFT__NAME_BYTES] = "?";
 
-	if (__builtin_expect(weft_worker_is_owner(worker), 1))
+	if (WEFT_LIKELY(weft_worker_is_owner(worker)))
 		return;
 	pthread_getname_np(pthread_self(), name, sizeof name);
 	fprintf(stderr, "%s: thread %d (%s) of process %d does not own worker %s, thread %d does\n", what, gettid(),

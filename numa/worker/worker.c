@@ -189,9 +189,9 @@ unsigned int weft_worker_poll(struct weft_worker *worker)
 
 	WEFT_DASSERT(weft_worker_is_owner(worker));
 	worker->turn_count++;
-	if (__builtin_expect(weft__mpsc_has(worker->mailbox), 0))
+	if (WEFT_UNLIKELY(weft__mpsc_has(worker->mailbox)))
 		done += drain(worker);
-	if (__builtin_expect(worker->countdown-- == 0, 0))
+	if (WEFT_UNLIKELY(worker->countdown-- == 0))
 		done += tick(worker);
 	done += poll_all(worker);
 	if (done > 0)

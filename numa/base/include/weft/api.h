@@ -22,6 +22,10 @@
 #define WEFT_MUST_CHECK __attribute__((warn_unused_result))
 #define WEFT_PRINTF(fmt, first) __attribute__((format(printf, fmt, first)))
 
+/* Which way a branch nearly always goes, so that the compiler lays that one out straight. */
+#define WEFT_LIKELY(condition) __builtin_expect(!!(condition), 1)
+#define WEFT_UNLIKELY(condition) __builtin_expect(!!(condition), 0)
+
 /* Bytes that move between cores as one. */
 #define WEFT_CACHE_LINE 64
 

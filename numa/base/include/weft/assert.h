@@ -15,7 +15,7 @@ WEFT_API void weft_assert_failed(const char *expression, const char *file, int l
 	__attribute__((noreturn, cold));
 
 #define WEFT_ASSERT(expression) \
-	(__builtin_expect(!!(expression), 1) ? (void)0 : weft_assert_failed(#expression, __FILE__, __LINE__, __func__))
+	(WEFT_LIKELY(expression) ? (void)0 : weft_assert_failed(#expression, __FILE__, __LINE__, __func__))
 
 #ifdef NDEBUG
 #define WEFT_DASSERT(expression) ((void)sizeof(!!(expression)))
