@@ -31,20 +31,35 @@ static void *run(void *arg)
 	return NULL;
 }
 
+static _Atomic bool handled;
+
 static void stop_on_signal(int number)
 {
-	(void)number;
+	if (number != SIGUSR1)
+		return;
+	atomic_store_explicit(&handled, true, memory_order_relaxed);
 	weft_worker_stop(worker);
+}
+
+/* ThreadSanitizer keeps a signal back until the next call that it knows, which epoll_pwait2 is not: one that comes just before
+ * that is handled when the sleep has ended. Another signal sees to that, and only until the handler has run. */
+static void signal_to_stop(pthread_t thread)
+{
+	atomic_store_explicit(&handled, false, memory_order_relaxed);
+	pthread_kill(thread, SIGUSR1);
+	for (usleep(1000); !atomic_load_explicit(&handled, memory_order_relaxed); usleep(1000))
+		pthread_kill(thread, SIGUSR2);
 }
 
 static void a_sleeping_worker_is_stopped_from_a_signal_handler(void)
 {
-	struct sigaction act = {.sa_handler = stop_on_signal, .sa_flags = SA_RESTART}, before;
+	struct sigaction act = {.sa_handler = stop_on_signal, .sa_flags = SA_RESTART}, before[2];
 	struct weft_worker_stats stats;
 	pthread_t thread;
 
 	worker_set_up(WEFT_IDLE_BLOCK);
-	sigaction(SIGUSR1, &act, &before);
+	sigaction(SIGUSR1, &act, &before[0]);
+	sigaction(SIGUSR2, &act, &before[1]);
 	for (unsigned int i = 0; i < 100; i++) {
 		atomic_store_explicit(&begun, false, memory_order_relaxed);
 		CU_ASSERT_EQUAL_FATAL(pthread_create(&thread, NULL, run, NULL), 0);
@@ -52,10 +67,11 @@ static void a_sleeping_worker_is_stopped_from_a_signal_handler(void)
 			sched_yield();
 		if (i % 2 == 0)
 			usleep(200);
-		pthread_kill(thread, SIGUSR1);
+		signal_to_stop(thread);
 		pthread_join(thread, NULL);
 	}
-	sigaction(SIGUSR1, &before, NULL);
+	sigaction(SIGUSR1, &before[0], NULL);
+	sigaction(SIGUSR2, &before[1], NULL);
 	weft_worker_describe(worker, &stats);
 	CU_ASSERT_EQUAL(stats.wakes_by_backstop, 0);
 	worker_tear_down();
