@@ -62,7 +62,7 @@ static way_fn *find_way(void)
 	return weft__crc32c_has_hardware() ? weft__crc32c_hardware : weft__crc32c_tables;
 }
 
-uint32_t weft_crc32c(uint32_t crc, const void *data, size_t len_bytes)
+static __attribute__((noinline)) uint32_t by_best_way(uint32_t state, const void *data, size_t len_bytes)
 {
 	static _Atomic(way_fn *) known;
 	way_fn *best = atomic_load_explicit(&known, memory_order_relaxed);
@@ -71,5 +71,43 @@ uint32_t weft_crc32c(uint32_t crc, const void *data, size_t len_bytes)
 		best = find_way();
 		atomic_store_explicit(&known, best, memory_order_relaxed);
 	}
-	return ~best(~crc, data, len_bytes);
+	return best(state, data, len_bytes);
 }
+
+#if defined(__x86_64__)
+#define SHORT_BYTES 256u
+
+/* Written out: with the intrinsic this could not become a part of its callers, which are compiled for any processor. */
+static inline uint64_t words(uint64_t state, const unsigned char *bytes, size_t len_bytes)
+{
+#pragma GCC unroll 8
+	for (size_t at = 0; at < len_bytes; at += sizeof state) {
+		uint64_t word;
+
+		memcpy(&word, bytes + at, sizeof word);
+		__asm__ __volatile__("crc32q %1, %0" : "+r"(state) : "rm"(word));
+	}
+	return state;
+}
+
+/* Short packets are whole words, and take less time than the calls that lead to the best way. */
+uint32_t weft_crc32c(uint32_t crc, const void *data, size_t len_bytes)
+{
+	const unsigned char *bytes = data;
+	uint64_t state = ~crc;
+
+	if ((len_bytes - sizeof state) & ~(size_t)(SHORT_BYTES - sizeof state) || !__builtin_cpu_supports("sse4.2"))
+		return ~by_best_way(~crc, data, len_bytes);
+	for (const unsigned char *end = bytes + (len_bytes & ~(size_t)63); bytes != end; bytes += 64)
+		state = words(state, bytes, 64);
+#pragma GCC unroll 1
+	for (const unsigned char *end = bytes + len_bytes % 64; bytes != end; bytes += sizeof state)
+		state = words(state, bytes, sizeof state);
+	return ~(uint32_t)state;
+}
+#else
+uint32_t weft_crc32c(uint32_t crc, const void *data, size_t len_bytes)
+{
+	return ~by_best_way(~crc, data, len_bytes);
+}
+#endif
