@@ -239,9 +239,9 @@ static __attribute__((noinline)) void share_burst(struct shm_port *port)
 	port->share = busy < SHM_BURST / 2 ? SHM_BURST / 2 / (busy + !busy) : 1;
 }
 
-unsigned int shm_port_rx(struct weft_port *base, struct weft_rx_frame *frames, unsigned int max)
+static __attribute__((noinline)) unsigned int poll_paths(struct shm_port *port, struct weft_rx_frame *frames,
+							 unsigned int max)
 {
-	struct shm_port *port = WEFT_CONTAINER_OF(base, struct shm_port, base);
 	unsigned int count = 0, room;
 
 	max = max < SHM_BURST ? max : SHM_BURST;
@@ -265,6 +265,15 @@ unsigned int shm_port_rx(struct weft_port *base, struct weft_rx_frame *frames, u
 	if (count)
 		port->stats.rx_frames += count;
 	return count;
+}
+
+/* A worker all of whose peers are on other machines comes by in each turn, too. */
+unsigned int shm_port_rx(struct weft_port *base, struct weft_rx_frame *frames, unsigned int max)
+{
+	struct shm_port *port = WEFT_CONTAINER_OF(base, struct shm_port, base);
+
+	return !weft_list_empty(&port->busy) || port->quiet_count || port->any_doomed ? poll_paths(port, frames, max)
+										      : 0;
 }
 
 void shm_port_arm(struct weft_port *base, bool on)
