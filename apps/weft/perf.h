@@ -7,6 +7,7 @@
 #define PERF_H
 
 #include "bare.h"
+#include "payload.h"
 #include "stream.h"
 
 #include <stdbool.h>
@@ -172,8 +173,17 @@ int perf_side_connect(struct perf_side *side);
 int perf_connect(struct perf_side *side, struct weft_channel *channel, const char *peer, struct weft_sender **out);
 void perf_side_close(struct perf_side *side);
 /* Writes the payload, and reads one: what --no-touch leaves out. */
-void perf_write(const struct perf_side *side, unsigned char *to, unsigned char value);
-uint64_t perf_read(const struct perf_side *side, const void *from, size_t len_bytes);
+static inline void perf_write(const struct perf_side *side, unsigned char *to, unsigned char value)
+{
+	if (side->opts->touch)
+		floor_payload_write(to, side->opts->len_bytes, value);
+}
+
+static inline uint64_t perf_read(const struct perf_side *side, const void *from, size_t len_bytes)
+{
+	return side->opts->touch ? floor_payload_read(from, len_bytes) : 0;
+}
+
 /* Where results of reads go, so that no compiler leaves them out. */
 extern uint64_t perf_sink;
 /* A server's answer, from its handler: the payload to the other side, now or when there is memory for it. */

@@ -12,7 +12,6 @@
 #include <string.h>
 
 #define CONNECT_NS UINT64_C(5000000000)
-#define PERF_WORDS_MAX 4096
 
 uint64_t perf_sink;
 
@@ -79,40 +78,6 @@ void perf_side_close(struct perf_side *side)
 	free(side->payload);
 }
 
-void perf_write(const struct perf_side *side, unsigned char *to, unsigned char value)
-{
-	uint64_t word = value * UINT64_C(0x0101010101010101);
-	size_t at = 0, len_bytes = side->opts->touch ? side->opts->len_bytes : 0;
-
-	if (len_bytes > PERF_WORDS_MAX) {
-		memset(to, value, len_bytes);
-		return;
-	}
-	/* By words, as a program fills in its fields, and as the floor and the peers do. The library's memset is one store of
-	 * 512 bits for 64 bytes, which some processors cannot forward to the loads that follow. */
-	for (; at + 8 <= len_bytes; at += 8)
-		memcpy(to + at, &word, 8);
-	for (; at < len_bytes; at++)
-		to[at] = value;
-}
-
-uint64_t perf_read(const struct perf_side *side, const void *from, size_t len_bytes)
-{
-	const unsigned char *bytes = from;
-	uint64_t sum = 0, word;
-	size_t at = 0;
-
-	if (!side->opts->touch)
-		return 0;
-	for (; at + 8 <= len_bytes; at += 8) {
-		memcpy(&word, bytes + at, 8);
-		sum += word;
-	}
-	for (; at < len_bytes; at++)
-		sum += bytes[at];
-	return sum;
-}
-
 static void answer_again(struct weft_worker *worker, const struct weft_message *message)
 {
 	(void)worker;
@@ -121,10 +86,11 @@ static void answer_again(struct weft_worker *worker, const struct weft_message *
 
 void perf_answer(struct perf_side *side, size_t len_bytes)
 {
-	struct weft_message again = {.run = answer_again};
+	struct weft_message again;
 
 	if (weft_send(side->peer, side->payload, len_bytes) != -WEFT_EAGAIN)
 		return;
+	again = (struct weft_message){.run = answer_again};
 	again.with.pointers[0] = side;
 	again.with.numbers[1] = len_bytes;
 	weft_worker_post(side->worker, &again);

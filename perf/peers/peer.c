@@ -7,6 +7,7 @@
 
 #include "bare.h"
 #include "floor.h"
+#include "payload.h"
 #include "timing.h"
 
 #include <errno.h>
@@ -50,40 +51,10 @@ void peer_path(struct peer_run *run, const char *name)
 		peer_die("%s: $TMPDIR is too long for a socket", name);
 }
 
-/* As `weft perf` does it. */
-static void payload_write(unsigned char *buffer, size_t len_bytes, uint64_t value)
-{
-	uint64_t word = (unsigned char)value * UINT64_C(0x0101010101010101);
-	size_t at = 0;
-
-	if (len_bytes > 4096) {
-		memset(buffer, (unsigned char)value, len_bytes);
-		return;
-	}
-	for (; at + 8 <= len_bytes; at += 8)
-		memcpy(buffer + at, &word, 8);
-	for (; at < len_bytes; at++)
-		buffer[at] = (unsigned char)value;
-}
-
-static uint64_t payload_read(const unsigned char *buffer, size_t len_bytes)
-{
-	uint64_t sum = 0, word;
-	size_t at;
-
-	for (at = 0; at + 8 <= len_bytes; at += 8) {
-		memcpy(&word, buffer + at, 8);
-		sum += word;
-	}
-	for (; at < len_bytes; at++)
-		sum += buffer[at];
-	return sum;
-}
-
 static void write_send(struct driver *d, unsigned int count, uint64_t value)
 {
 	for (unsigned int i = 0; i < count; i++)
-		payload_write(d->buffers[i], d->run.size_bytes, value + i);
+		floor_payload_write(d->buffers[i], d->run.size_bytes, (unsigned char)(value + i));
 	d->ops->send(d->buffers, count, d->run.size_bytes);
 }
 
@@ -91,7 +62,7 @@ static void receive_read(struct driver *d, unsigned int count)
 {
 	d->ops->receive(d->buffers, count, d->run.size_bytes);
 	for (unsigned int i = 0; i < count; i++)
-		d->sink += payload_read(d->buffers[i], d->run.size_bytes);
+		d->sink += floor_payload_read(d->buffers[i], d->run.size_bytes);
 }
 
 static bool answers(const struct driver *d)
