@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `weft perf lat`: one message there and one back, one at a time, through the public API.
+ * `weft perf lat`: one message there and one back, one at a time, through the public API. Up to 64 KiB both sides send from their handlers,
+ * as soon as they have read what came, as the floor and the peers do.
  */
 #include "perf.h"
 
@@ -12,6 +13,10 @@
 struct pong {
 	struct perf_side *side;
 	uint64_t received;
+	uint64_t *span,
+		*spans_end; /* for the round trip that is under way, and behind the last that the handler begins */
+	uint64_t began_ticks;
+	int status; /* of the last send */
 };
 
 /* The client's. Its handler stays set after a run. */
@@ -27,11 +32,29 @@ static void on_ping(struct weft_rx *rx, void *user)
 	perf_answer(side, rx->len_bytes);
 }
 
+static inline __attribute__((always_inline)) void ping(void)
+{
+	struct perf_side *side = pong.side;
+
+	perf_write(side, side->payload, (unsigned char)pong.received);
+	pong.status = weft_send(side->peer, side->payload, side->opts->len_bytes);
+}
+
+/* A round trip ends when its answer has been read, and the next begins then. */
 static void on_pong(struct weft_rx *rx, void *user)
 {
+	uint64_t now_ticks;
+
 	(void)user;
 	perf_sink += perf_read(pong.side, rx->data, rx->len_bytes);
 	pong.received++;
+	if (pong.span == pong.spans_end)
+		return;
+	now_ticks = weft_clock_ticks();
+	*pong.span++ = now_ticks - pong.began_ticks;
+	pong.began_ticks = now_ticks;
+	if (pong.span != pong.spans_end)
+		ping();
 }
 
 int perf_lat_serve(struct perf_side *side)
@@ -47,22 +70,6 @@ static unsigned int batch_of(const struct perf_side *side)
 	return side->opts->len_bytes > LONG_BYTES ? 1 : ROUND_TRIPS;
 }
 
-/* There and back once. */
-static inline int round_trip(struct perf_side *side)
-{
-	uint64_t wanted = pong.received + 1;
-	int rc;
-
-	perf_write(side, side->payload, (unsigned char)wanted);
-	while ((rc = weft_send(side->peer, side->payload, side->opts->len_bytes)) == -WEFT_EAGAIN)
-		weft_worker_turn(side->worker, WEFT_NEVER);
-	while (rc == 0 && pong.received < wanted) {
-		weft_worker_turn(side->worker, WEFT_NEVER);
-		rc = weft_sender_status(side->peer);
-	}
-	return rc;
-}
-
 int perf_lat_connect(struct perf_side *side)
 {
 	pong = (struct pong){.side = side};
@@ -70,45 +77,34 @@ int perf_lat_connect(struct perf_side *side)
 	return perf_side_connect(side);
 }
 
-/* A batch of round trips, each from the end of the one before. */
-static unsigned int run_batch(struct perf_side *side, uint64_t *spans, int *status)
+/* So many round trips, one after the other, with something else done after each turn. Returns how many were made. */
+static unsigned int run(struct perf_side *side, uint64_t *spans, unsigned int count, perf_beside_fn *beside, void *user,
+			int *status)
 {
-	uint64_t before = weft_clock_ticks(), now;
-	unsigned int count;
-
-	for (count = 0; count < batch_of(side) && *status == 0; count++) {
-		*status = round_trip(side);
-		now = weft_clock_ticks();
-		spans[count] = now - before;
-		before = now;
+	pong.span = spans;
+	pong.spans_end = spans + count;
+	pong.began_ticks = weft_clock_ticks();
+	ping();
+	while (pong.span != pong.spans_end && *status == 0) {
+		weft_worker_turn(side->worker, WEFT_NEVER);
+		if (pong.status == -WEFT_EAGAIN)
+			pong.status = weft_send(side->peer, side->payload, side->opts->len_bytes);
+		else
+			*status = pong.status ? pong.status : weft_sender_status(side->peer);
+		if (beside && *status == 0 && pong.span != pong.spans_end)
+			*status = beside(user);
 	}
-	return count;
+	pong.spans_end = pong.span;
+	return (unsigned int)(pong.span - spans);
 }
 
-/* The same with something else done between them, and after each turn. */
-static unsigned int run_batch_beside(struct perf_side *side, uint64_t *spans, perf_beside_fn *beside, void *user,
-				     int *status)
+/* That is also done between them, where it is not measured. */
+static unsigned int run_apart(struct perf_side *side, uint64_t *spans, perf_beside_fn *beside, void *user, int *status)
 {
-	unsigned int count;
+	unsigned int count = 0;
 
-	for (count = 0; count < batch_of(side) && *status == 0; count++) {
-		uint64_t wanted = pong.received + 1, before;
-
-		*status = beside(user);
-		if (*status < 0)
-			break;
-		before = weft_clock_ticks();
-		perf_write(side, side->payload, (unsigned char)wanted);
-		while ((*status = weft_send(side->peer, side->payload, side->opts->len_bytes)) == -WEFT_EAGAIN)
-			weft_worker_turn(side->worker, WEFT_NEVER);
-		while (*status == 0 && pong.received < wanted) {
-			weft_worker_turn(side->worker, WEFT_NEVER);
-			*status = weft_sender_status(side->peer);
-			if (*status == 0 && pong.received < wanted)
-				*status = beside(user);
-		}
-		spans[count] = weft_clock_ticks() - before;
-	}
+	while (count < batch_of(side) && *status == 0 && (*status = beside(user)) == 0)
+		count += run(side, spans + count, 1, beside, user, status);
 	return count;
 }
 
@@ -123,7 +119,8 @@ int perf_lat_run_beside(struct perf_side *side, double seconds, struct weft_hist
 	warm_ns = start_ns + (uint64_t)(seconds * 1e8);
 	end_ns = start_ns + (uint64_t)(seconds * 1e9);
 	do {
-		count = beside ? run_batch_beside(side, spans, beside, user, &rc) : run_batch(side, spans, &rc);
+		count = beside ? run_apart(side, spans, beside, user, &rc)
+			       : run(side, spans, batch_of(side), NULL, NULL, &rc);
 		/* Not in between, where it would be measured too; as the floor does it. */
 		for (unsigned int i = 0; i < count; i++)
 			perf_record_ticks(out, spans[i]);
