@@ -16,5 +16,5 @@ target_sources(weft_fabric PRIVATE
                path/direct.c path/transmit.c path/yield.c
                channel/arriving.c channel/channel.c channel/deferred.c channel/deliver.c channel/latest.c channel/loan.c
                channel/op.c channel/peers.c channel/placing.c channel/reply.c channel/request.c
-               channel/send.c channel/send_loan.c channel/sender.c channel/view.c channel/waiting.c)
+               channel/send.c channel/send_loan.c channel/send_many.c channel/sender.c channel/view.c channel/waiting.c)
 target_link_libraries(weft_fabric PRIVATE m)

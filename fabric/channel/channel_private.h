@@ -302,8 +302,18 @@ int weft__send_inline(struct weft_sender *sender, struct weft__tx_lane *lane, un
 static inline bool weft__lane_has_credit(const struct weft__tx_lane *lane, size_t len_bytes)
 {
 	return (int32_t)(lane->limit_sequence - lane->next_sequence) > 0 &&
-	       (lane->sent_bytes + len_bytes <= lane->limit_bytes ||
+	       (WEFT_LIKELY(lane->sent_bytes + len_bytes <= lane->limit_bytes) ||
 		(lane->next_sequence == lane->delivered_sequence && lane->any_size));
+}
+/* So many messages have gone, of so many bytes together. */
+static inline void weft__lane_count_sent(struct weft__tx_lane *lane, unsigned int count, size_t len_bytes)
+{
+	struct weft_node_stats *stats = &lane->link->station->stats;
+
+	lane->next_sequence += count;
+	lane->sent_bytes += len_bytes;
+	stats->sent_messages += count;
+	stats->sent_bytes += len_bytes;
 }
 /* Whether the sender takes a message of this length on the lane now: 0, or why not. */
 static inline int weft__check_lane(struct weft_sender *sender, const struct weft__tx_lane *lane, size_t len_bytes)

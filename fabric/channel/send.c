@@ -29,16 +29,6 @@ bool weft__lane_tx(struct weft__tx_lane *lane, const struct weft_tx_frame *frame
 	return true;
 }
 
-static inline void count_sent(struct weft__tx_lane *lane, size_t len_bytes)
-{
-	struct weft_node_stats *stats = &lane->link->station->stats;
-
-	lane->next_sequence++;
-	lane->sent_bytes += len_bytes;
-	stats->sent_messages++;
-	stats->sent_bytes += len_bytes;
-}
-
 /* Why the driver took nothing: a segment that is not shared yet is shared now; the rest passes by itself. */
 static int refused(struct weft_sender *sender, int why, uint32_t segment_id)
 {
@@ -66,7 +56,7 @@ int weft__send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum 
 		op->as.lent.holders = 1;
 	if (!weft__lane_tx(lane, &frame, 0, &why))
 		return refused(sender, why, buf->segment_id);
-	count_sent(lane, len_bytes);
+	weft__lane_count_sent(lane, 1, len_bytes);
 	sender->station->stats.lent_messages++;
 	sender->station->stats.lent_bytes += len_bytes;
 	return 0;
@@ -87,7 +77,7 @@ int weft__send_inline(struct weft_sender *sender, struct weft__tx_lane *lane, un
 
 	if (!weft__lane_tx(lane, &frame, tx_flags, NULL))
 		return weft__sender_again(sender, true);
-	count_sent(lane, len_bytes);
+	weft__lane_count_sent(lane, 1, len_bytes);
 	return 0;
 }
 
@@ -107,7 +97,7 @@ static inline int send_quick(struct weft_sender *sender, struct weft__tx_lane *l
 					   weft__meta(WEFT__DATA, 0, lane->id, lane->next_sequence), data,
 					   (uint32_t)len_bytes, tx_flags) < 0))
 		return weft__sender_again(sender, true);
-	count_sent(lane, len_bytes);
+	weft__lane_count_sent(lane, 1, len_bytes);
 	return 0;
 }
 

@@ -48,7 +48,7 @@ static void runner_connect(struct weft_worker *runner, const struct weft_message
 	unsigned int way = (uint8_t)message->with.numbers[2];
 	struct weft__hello hello = {.spread = (uint32_t)message->with.numbers[1],
 				    .role = (uint8_t)node->opts.role,
-				    .flags = (uint8_t)(message->with.numbers[2] >> 8),
+				    .flags = (uint8_t)(message->with.numbers[2] >> 8) | WEFT__READS_SERIES,
 				    .from_index = (uint8_t)station->index,
 				    .to_index = (uint8_t)(message->with.numbers[2] >> 16),
 				    .token = message->with.numbers[3]};

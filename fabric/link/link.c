@@ -258,6 +258,7 @@ static void take_path(struct weft__link *link, struct weft_path *path, const str
 {
 	link->path = path;
 	link->peer_role = hello->role;
+	link->peer_reads_series = hello->flags & WEFT__READS_SERIES;
 	path->user = link;
 	link->state = WEFT__LINK_UP;
 	weft__link_connect_done(link);

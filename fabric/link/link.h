@@ -146,6 +146,7 @@ struct weft__link {
 	uint64_t peer_incarnation; /* 0: it was never up */
 	uint32_t peer_uid;         /* as long as the link lives: whoever says the same name is not the same */
 	uint8_t peer_role;
+	bool peer_reads_series;
 	uint32_t kept; /* received loans of it that the application keeps */
 	uint64_t kept_bytes;
 	uint8_t way;               /* the one that is tried, see node/book.h */

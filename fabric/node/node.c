@@ -135,6 +135,7 @@ static int accept_path(void *device_user, const struct weft_peer_identity *peer,
 	}
 	if (rc == 0) {
 		answer.role = (uint8_t)node->opts.role;
+		answer.flags |= WEFT__READS_SERIES;
 		answer.from_index = (uint8_t)station->index;
 		strcpy(answer.node, node->name);
 		strcpy(answer.worker, station->name);

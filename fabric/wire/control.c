@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Hello, lane terms, credit and resume, to bytes and back.
+ * Hello, lane terms, credit, resume and the head of a series, to bytes and back.
  */
 #include "wire/control.h"
 
@@ -247,5 +247,24 @@ int weft__resume_decode(const void *bytes, size_t len_bytes, struct weft__resume
 	if (!reader.ok || reader.at != reader.end || (resume.unknown && (resume.count || resume.more)))
 		return -WEFT_EPROTO;
 	*out = resume;
+	return 0;
+}
+
+void weft__series_encode(const struct weft__series *series, unsigned char out[WEFT__SERIES_HEAD_BYTES])
+{
+	put_u32(put_u32(out, series->count), series->len_bytes);
+}
+
+int weft__series_decode(const void *bytes, size_t len_bytes, struct weft__series *out)
+{
+	struct reader reader = {bytes, (const unsigned char *)bytes + len_bytes, true};
+	struct weft__series series;
+
+	series.count = read_u32(&reader);
+	series.len_bytes = read_u32(&reader);
+	if (!reader.ok || !series.count || series.count > WEFT__SERIES_MAX || !series.len_bytes ||
+	    series.count * weft__series_stride(series.len_bytes) != len_bytes - WEFT__SERIES_HEAD_BYTES)
+		return -WEFT_EPROTO;
+	*out = series;
 	return 0;
 }

@@ -12,6 +12,8 @@
 #define WEFT__PROTOCOL_VERSION 3
 #define WEFT__LANE_OPEN_MAX (16 + WEFT_NAME_MAX)
 #define WEFT__CREDIT_BYTES 24
+#define WEFT__SERIES_HEAD_BYTES 8u
+#define WEFT__SERIES_MAX 10u  /* messages: turns are bounded by frames */
 #define WEFT__RESUME_LANES 16 /* told in one frame */
 #define WEFT__RESUME_MAX (4 + 12 * WEFT__RESUME_LANES)
 
@@ -33,7 +35,8 @@ struct weft__hello {
 enum weft__hello_flags {
 	WEFT__MAY_MOVE = 1 << 0, /* who connects knows another way, should this one break: keep what is not confirmed */
 	WEFT__RESUMES = 1 << 1,  /* this is another path for a link that there is; it goes on where it was */
-	WEFT__BY_CHOICE = 1 << 2, /* and the one that it has is as good: it will be asked there when to go on here */
+	WEFT__BY_CHOICE = 1 << 2,    /* and the one that it has is as good: it will be asked there when to go on here */
+	WEFT__READS_SERIES = 1 << 3, /* who says this knows WEFT__SERIES */
 };
 
 struct weft__lane_terms {
@@ -42,6 +45,17 @@ struct weft__lane_terms {
 	uint64_t max_message_bytes;
 	char channel[WEFT_NAME_MAX + 1];
 };
+
+/* The head of small messages of one lane and one length that share a frame, so that what is done for a frame is done once. */
+struct weft__series {
+	uint32_t count;
+	uint32_t len_bytes; /* of each; zeros follow it up to the stride */
+};
+
+static inline uint64_t weft__series_stride(uint64_t len_bytes)
+{
+	return (len_bytes + 7) & ~UINT64_C(7);
+}
 
 struct weft__credit {
 	uint32_t delivered_sequence; /* messages before this one have been delivered */
@@ -82,5 +96,9 @@ int weft__resume_decode(const void *bytes, size_t len_bytes, struct weft__resume
 
 /* Whether text is a name: 1 to 64 of [A-Za-z0-9._-], not beginning with a dot. */
 bool weft__name_valid(const char *text);
+
+void weft__series_encode(const struct weft__series *series, unsigned char out[WEFT__SERIES_HEAD_BYTES]);
+/* Of a whole frame. -WEFT_EPROTO: it has no messages, too many, empty ones, or not the bytes that it says. */
+int weft__series_decode(const void *bytes, size_t len_bytes, struct weft__series *out);
 
 #endif

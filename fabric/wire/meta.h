@@ -34,6 +34,7 @@ enum weft__kind {
 	WEFT__BACK_ASK,    /* shall we go on by the better path? I have no requests out, and make none */
 	WEFT__BACK_YES,    /* yes: I have left this one */
 	WEFT__BACK_NO,     /* not now: I wait for answers */
+	WEFT__SERIES,      /* messages without headers, numbered from this one's number on: struct weft__series */
 };
 
 enum weft__meta_flags {

@@ -47,6 +47,7 @@ static bool body_fits(const struct weft__frame *frame)
 {
 	struct weft__lane_terms terms;
 	struct weft__credit credit;
+	struct weft__series series;
 
 	if (frame->kind != WEFT__FRAME_MESSAGE)
 		return true;
@@ -54,6 +55,9 @@ static bool body_fits(const struct weft__frame *frame)
 		return weft__lane_terms_decode(frame->data, frame->len_bytes, &terms) == 0;
 	if (weft__meta_kind(frame->meta) == WEFT__CREDIT)
 		return weft__credit_decode(frame->data, frame->len_bytes, &credit) == 0;
+	if (weft__meta_kind(frame->meta) == WEFT__SERIES)
+		return !weft__meta_flags(frame->meta) &&
+		       weft__series_decode(frame->data, frame->len_bytes, &series) == 0;
 	return true;
 }
 
@@ -250,6 +254,8 @@ static void make_messages(struct packet *packet)
 	message(packet, LANE, 3, weft__meta(WEFT__LANE_CLOSE, 0, LANE, 0), body, 0);
 	for (unsigned int kind = WEFT__IDLE_ASK; kind <= WEFT__IDLE_CLOSE; kind++)
 		message(packet, ALONE, kind, weft__meta((enum weft__kind)kind, 0, WEFT_CLASS_EXPRESS, 1), body, 0);
+	weft__series_encode(&(struct weft__series){.count = 3, .len_bytes = 5}, body);
+	message(packet, LANE, 4, weft__meta(WEFT__SERIES, 0, LANE, 2), body, WEFT__SERIES_HEAD_BYTES + 3 * 8);
 	seal(packet);
 }
 

@@ -109,6 +109,18 @@ static void put_resume(struct saying *saying, struct fuzz_input *in)
 	put(saying, bytes, len_bytes);
 }
 
+/* Mostly of as many bytes as it says. */
+static void put_series(struct saying *saying, struct fuzz_input *in)
+{
+	struct weft__series series = {.count = fuzz_byte(in) % 12, .len_bytes = fuzz_byte(in) % 40};
+	unsigned char bytes[MOCK_INLINE_MAX] = {0};
+
+	weft__series_encode(&series, bytes);
+	if (fuzz_byte(in) & 1)
+		bytes[fuzz_byte(in) % WEFT__SERIES_HEAD_BYTES] = fuzz_byte(in);
+	put(saying, bytes, WEFT__SERIES_HEAD_BYTES + series.count * weft__series_stride(series.len_bytes));
+}
+
 static uint32_t sequence(const struct saying *saying, struct fuzz_input *in)
 {
 	const struct weft__rx_lane *rx = saying->link->rx_lanes[saying->lane % WEFT__LINK_LANES];
@@ -251,10 +263,13 @@ void fuzz_say(struct fuzz_input *in)
 
 	if (!begin(&saying, in, &path))
 		return;
-	kind = fuzz_byte(in) % (WEFT__BACK_NO + 1);
+	kind = fuzz_byte(in);
+	kind = kind >= 0xf0 ? WEFT__SERIES : kind % WEFT__SERIES; /* so that the corpus keeps its meaning */
 	meta = weft__meta((enum weft__kind)kind, how & 7, saying.lane, sequence(&saying, in));
 	if (kind == WEFT__RESUME)
 		put_resume(&saying, in);
+	else if (kind == WEFT__SERIES)
+		put_series(&saying, in);
 	else
 		parts[how >> 4 & 3](&saying, in);
 	if (how & 8 && saying.len_bytes > MOCK_LOAN_HEAD_MAX)

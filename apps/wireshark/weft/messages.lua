@@ -8,7 +8,7 @@ if not names then
 end
 local F, E, metas, malformed = names.fields, names.experts, names.metas, names.malformed
 local PROTOCOL, NAME_MAX, LANES = 3, 64, 64
-local REQUEST, REPLY, LANE_OPEN, CREDIT, IDLE_ASK, IDLE_CLOSE, RESUME = 2, 3, 4, 8, 9, 13, 14
+local REQUEST, REPLY, LANE_OPEN, CREDIT, IDLE_ASK, IDLE_CLOSE, RESUME, SERIES = 2, 3, 4, 8, 9, 13, 14, 23
 
 -- A name with its length before it, at an offset of range: where the next thing is, and the name; nil: it is none.
 local function read_name(tree, id, range, at, may_be_empty)
@@ -39,6 +39,7 @@ local function hello(tree, range)
 	item:add(F["hello.may_move"], range(9, 1))
 	item:add(F["hello.resumes"], range(9, 1))
 	item:add(F["hello.by_choice"], range(9, 1))
+	item:add(F["hello.reads_series"], range(9, 1))
 	item:add(F["hello.from"], range(10, 1))
 	item:add(F["hello.to"], range(11, 1))
 	item:add_le(F["hello.token"], range(12, 8))
@@ -106,6 +107,23 @@ local function resume(tree, range)
 	return string.format(" (%u lanes)", count)
 end
 
+local function series(tree, range)
+	local count, len = 0, 0
+	if range:len() >= 8 then
+		count, len = range(0, 4):le_uint(), range(4, 4):le_uint()
+	end
+	local stride = math.ceil(len / 8) * 8
+	if count == 0 or count > 32 or len == 0 or range:len() ~= 8 + count * stride then
+		return malformed(tree, "A series has 8 bytes, and whole words for each of up to 32 messages")
+	end
+	tree:add_le(F["series.count"], range(0, 4))
+	tree:add_le(F["series.length"], range(4, 4))
+	for at = 8, range:len() - stride, stride do
+		tree:add(F.data, range(at, len))
+	end
+	return string.format(" (%u of %u B)", count, len)
+end
+
 -- Header and request id, as flags and kind say. Where the data begins; nil: they are not all there.
 local function message_heads(tree, range, kind, flags)
 	local at = 0
@@ -135,6 +153,8 @@ local function message_body(tree, tvb, at, len, kind, flags, is_large)
 		return credit(tree, range)
 	elseif kind == RESUME then
 		return resume(tree, range)
+	elseif kind == SERIES then
+		return (is_large or flags ~= 0) and malformed(tree, "A series is small, and has no flags") or series(tree, range)
 	end
 	local begin = kind <= REPLY and message_heads(tree, range, kind, flags) or 0
 	local is_error = kind == REPLY and math.floor(flags / 4) % 2 == 1

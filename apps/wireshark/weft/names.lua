@@ -8,7 +8,7 @@ names.forms = {[0] = "Path", "Knock", "Cookie", "Accept", "Refuse"}
 names.kinds = {"Ping", "Message", "Large", "Chunk", "Grant", "Acknowledgement", "Close", "Allowance"}
 names.metas = {"data", "request", "reply", "lane open", "lane close", "lane waiting", "lane reset", "credit", "idle ask",
 	"idle yes", "idle no", "idle off", "idle close", "resume", "resume done", "leave", "lane closed", "lane ask", "lane has",
-	"back ask", "back yes", "back no"}
+	"back ask", "back yes", "back no", "series"}
 names.errors = {
 	[0] = "none",
 	[1] = "EPERM", [2] = "ENOENT", [4] = "EINTR", [5] = "EIO", [6] = "ENXIO", [9] = "EBADF", [11] = "EAGAIN",
@@ -52,6 +52,7 @@ field("hello.role", "uint8", "Role", base.DEC, {"leaf", "member", "leaf and memb
 field("hello.may_move", "bool", "The link may go on by another path", 8, nil, 0x01)
 field("hello.resumes", "bool", "A link goes on by this path", 8, nil, 0x02)
 field("hello.by_choice", "bool", "The path that it has stands", 8, nil, 0x04)
+field("hello.reads_series", "bool", "Knows series", 8, nil, 0x08)
 field("hello.from", "uint8", "Place of the worker that speaks")
 field("hello.to", "uint8", "Place of the worker that is wanted")
 field("hello.token", "uint64", "Token", base.HEX)
@@ -97,6 +98,8 @@ field("header.tag", "uint64", "Tag of the header", base.HEX)
 field("header.immediate", "uint64", "Immediate of the header", base.HEX)
 field("request.id", "uint64", "Request id", base.HEX)
 field("reply.status", "int32", "Status")
+field("series.count", "uint32", "Messages")
+field("series.length", "uint32", "Bytes of each")
 field("terms.delivery", "uint8", "Delivery", base.DEC, {[0] = "reliable", "best effort", "latest only"})
 field("terms.priority", "uint8", "Priority", base.DEC, {[0] = "urgent", "high", "normal", "bulk"})
 field("terms.max_message", "uint64", "Longest message")

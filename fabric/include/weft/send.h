@@ -124,6 +124,17 @@ struct weft_send_opts {
 WEFT_API int weft_send(struct weft_sender *sender, const void *data, size_t len_bytes);
 /* The same, with more to follow at once (WEFT_MORE): bursts are committed as one. Thread: owner. */
 WEFT_API int weft_send_more(struct weft_sender *sender, const void *data, size_t len_bytes);
+/*
+ * Sends a copy of each of count messages, in order, as weft_send does, and commits them as one. *sent says how many were taken: fewer
+ * if the next one would fail, and the call that begins with that one says why, with *sent 0. Borrows messages. Errors as weft_send.
+ * Thread: owner.
+ *
+ * The quickest way to send many over a network: those of one length, up to 336 bytes, share their heads, where the channel is
+ * reliable and the peer has one address. Each is received on its own, but up to 320 in a turn instead of 32: not for handlers that
+ * take milliseconds, since a worker whose turn lasts 3 s is taken for dead.
+ */
+WEFT_API int weft_send_many(struct weft_sender *sender, const struct iovec *messages, unsigned int count,
+			    unsigned int *sent);
 /* Commits what weft_send_more held back, without waiting for the end of the turn. Thread: owner. */
 WEFT_API void weft_sender_flush(struct weft_sender *sender);
 /* Sends a copy with everything that can be said. Borrows data and how. Errors as weft_send. Thread: owner. */

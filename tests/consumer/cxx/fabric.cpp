@@ -158,8 +158,10 @@ void send_in_each_way()
 	how.op = &op;
 	REQUIRE(weft_send(sender, text, 5) == 0 && weft_send_more(sender, text, 5) == 0);
 	weft_sender_flush(sender);
+	unsigned int taken = 0;
+	REQUIRE(weft_send_many(sender, &iov, 1, &taken) == 0 && taken == 1);
 	REQUIRE(weft_send_with(sender, text, 5, &how) == 0 && weft_sendv(sender, &iov, 1, &how) == 0);
-	REQUIRE(until([] { return messages == 4 && dones == 2; }));
+	REQUIRE(until([] { return messages == 5 && dones == 2; }));
 	REQUIRE(weft_sendv(sender, &iov, 1, &how) == 0);
 	weft_op_cancel(op);
 	REQUIRE(until([] { return dones == 3; }));

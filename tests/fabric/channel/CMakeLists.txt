@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 foreach(name arriving_ut large_ut latest_ut model_ut peers_ut placing_ut receive_ut reply_loan_ut request_ut scarce_ut
-        send_ut sender_ut slow_ut view_ut)
+        send_many_ut send_ut sender_ut slow_ut view_ut)
   weft_unit_test(${name} fabric)
   target_link_libraries(${name} PRIVATE weft_test_pair)
 endforeach()
-target_include_directories(arriving_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
-target_include_directories(view_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+foreach(name arriving_ut send_many_ut view_ut)
+  target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+endforeach()
 
 # Sends that are refused and frames that come late must change nothing for those that take no for an answer.
 foreach(name latest_ut model_ut placing_ut)
@@ -16,12 +17,12 @@ endforeach()
 
 # Two machines, as far as they know: the same promises over a network.
 set(latest_ut_words newest sent_before older cancelled loans best_effort) # the others are for two that find each other
-foreach(name large_ut latest_ut model_ut placing_ut receive_ut reply_loan_ut request_ut send_ut sender_ut)
+foreach(name large_ut latest_ut model_ut placing_ut receive_ut reply_loan_ut request_ut send_many_ut send_ut sender_ut)
   add_test(NAME ${name}_over_udp COMMAND ${name} ${${name}_words})
   set_tests_properties(${name}_over_udp PROPERTIES TIMEOUT 600 LABELS unit ENVIRONMENT "PAIR_NET=udp")
 endforeach()
 # And the same where neither has a network of its own.
-foreach(name placing_ut request_ut send_ut)
+foreach(name placing_ut request_ut send_many_ut send_ut)
   add_test(NAME ${name}_over_member COMMAND ${name})
   set_tests_properties(${name}_over_member PROPERTIES TIMEOUT 600 LABELS "unit;once" ENVIRONMENT "PAIR_NET=member")
 endforeach()

@@ -6,6 +6,7 @@
 #include "fabric/pair.h"
 #include "stranger.h"
 #include "suite.h"
+#include "wire/control.h"
 
 #include <CUnit/Basic.h>
 #include <stdlib.h>
@@ -241,6 +242,43 @@ static void a_window_beyond_its_limit_is_refused_with_the_limit(void)
 	pair_close(&pair);
 }
 
+/* Violations after a series that says so much of itself, and has data_bytes behind its head. */
+static uint64_t say_series(uint32_t sequence, uint32_t messages, uint32_t len_bytes, size_t data_bytes)
+{
+	unsigned char bytes[240] = {0};
+
+	weft__series_encode(&(struct weft__series){messages, len_bytes}, bytes);
+	CU_ASSERT_TRUE(STRANGER_UNTIL(&stranger, stranger_say(&stranger, WEFT_CLASS_NORMAL,
+							      weft__meta(WEFT__SERIES, 0, 0, sequence), bytes,
+							      WEFT__SERIES_HEAD_BYTES + data_bytes)));
+	for (unsigned int i = 0; i < 3; i++)
+		stranger_turn(&stranger);
+	return violations_of(stranger.node);
+}
+
+static void a_series_is_kept_to_the_same_limits_and_none_of_a_wrong_one_arrives(void)
+{
+	static const struct {
+		uint32_t sequence, count, len_bytes, data_bytes;
+		bool is_right;
+	} series[] = {
+		{0, 8, 12, 128, true}, {0, 5, 20, 120, true},  {1, 2, 8, 16, false},  /* out of sequence */
+		{0, 9, 8, 72, false},  {0, 6, 20, 144, false}, {0, 2, 21, 48, false}, /* beyond the limits */
+		{0, 0, 8, 0, false},   {0, 2, 0, 0, false},    {0, 2, 8, 8, false},   /* malformed */
+		{0, 2, 8, 24, false},  {0, 2, 7, 14, false},   {0, (1u << 29) + 1, 8, 8, false},
+	};
+
+	for (size_t i = 0; i < sizeof series / sizeof *series; i++) {
+		set_up(limits(8, 100, 20), count);
+		CU_ASSERT_TRUE(STRANGER_UNTIL(&stranger, stranger.heard[WEFT__CREDIT]));
+		CU_ASSERT_EQUAL(say_series(series[i].sequence, series[i].count, series[i].len_bytes,
+					   series[i].data_bytes),
+				!series[i].is_right);
+		CU_ASSERT_EQUAL(got, series[i].is_right ? series[i].count : 0);
+		stranger_close(&stranger);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -252,6 +290,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_message_that_only_the_peer_finds_too_long_is_refused),
 		SUITE_CASE(what_was_taken_before_the_limit_was_known_ends_too_long),
 		SUITE_CASE(a_window_beyond_its_limit_is_refused_with_the_limit),
+		SUITE_CASE(a_series_is_kept_to_the_same_limits_and_none_of_a_wrong_one_arrives),
 	};
 
 	return suite_main("credit", cases, SUITE_COUNT(cases), argc, argv);
