@@ -144,7 +144,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		perf->has_len = true;
 		return 0;
 	case 'w':
-		perf->opts.window = (unsigned int)whole("window", arg, 1, 1024);
+		perf->opts.window = (unsigned int)whole("window", arg, 1, PERF_WINDOW_MAX);
 		perf->has_window = true;
 		return 0;
 	case 'n':

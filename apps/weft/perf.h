@@ -16,6 +16,7 @@
 #include <weft/weft.h>
 
 #define PERF_CHANNEL "perf"
+#define PERF_WINDOW_MAX 1024
 #define PERF_FIGURES 12
 #define PERF_DISTRIBUTIONS 6
 

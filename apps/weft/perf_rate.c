@@ -7,6 +7,8 @@
 
 #include <string.h>
 
+#define BATCH_BYTES 32768u
+
 struct counted {
 	struct perf_side *side;
 	uint64_t messages, bytes;
@@ -81,6 +83,32 @@ static int send_burst(struct perf_side *side, uint64_t *sent)
 	return rc;
 }
 
+/* A burst that is short enough to be written before any of it is sent. */
+static struct {
+	_Alignas(WEFT_CACHE_LINE) unsigned char bytes[BATCH_BYTES];
+	struct iovec messages[PERF_WINDOW_MAX];
+} batch;
+
+/* As send_burst, in one call. */
+static int send_batch(struct perf_side *side, uint64_t *sent)
+{
+	unsigned int window = side->opts->window, taken = 0;
+	int rc = 0;
+
+	for (unsigned int i = 0; i < window; i++)
+		perf_write(side, batch.messages[i].iov_base, (unsigned char)i);
+	/* It is written once, however long it waits for its credit. */
+	for (unsigned int at = 0; at < window; at += taken) {
+		while ((rc = weft_send_many(side->peer, batch.messages + at, window - at, &taken)) == -WEFT_EAGAIN &&
+		       (rc = perf_wait(side)) == 0)
+			;
+		if (rc < 0)
+			break;
+		*sent += taken;
+	}
+	return rc;
+}
+
 static int send_loan(struct perf_side *side, uint64_t *sent)
 {
 	struct weft_loan *loan;
@@ -136,7 +164,13 @@ static int measure_with(struct perf_side *side, struct perf_result *result,
 
 static int measure_rate(struct perf_side *side, struct perf_result *result)
 {
-	return measure_with(side, result, send_burst);
+	const struct perf_opts *opts = side->opts;
+
+	if (!opts->network || opts->window == 1 || opts->window * opts->len_bytes > BATCH_BYTES)
+		return measure_with(side, result, send_burst);
+	for (unsigned int i = 0; i < opts->window; i++)
+		batch.messages[i] = (struct iovec){batch.bytes + i * opts->len_bytes, opts->len_bytes};
+	return measure_with(side, result, send_batch);
 }
 
 static int measure_bw(struct perf_side *side, struct perf_result *result)
