@@ -86,7 +86,7 @@ static bool grant(struct weft__incoming *incoming)
 	return true;
 }
 
-void weft__grants_give(struct weft__path_port *port)
+__attribute__((noinline)) void weft__grants_give(struct weft__path_port *port)
 {
 	struct weft__incoming *incoming;
 	bool said = true;

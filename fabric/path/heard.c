@@ -3,7 +3,9 @@
  * Acknowledgements that come in. What came with one in its packet goes up first, and whatever answers that goes out: who
  * waits for an answer does not wait for our books. The usual one is kept for so long; it counts as of when it came.
  */
-#include "path/path_private.h"
+#include "path/alone.h"
+#include "path/parcel.h"
+#include "path/receive.h"
 
 /* False: the path has ended over it, or parted. */
 static __attribute__((noinline)) bool see_to(struct weft__path *path, const struct weft__ack *ack)
@@ -26,18 +28,27 @@ static __attribute__((noinline)) bool see_to(struct weft__path *path, const stru
 	} else {
 		path->asked_ns = path->heard_ns;
 	}
-	weft__path_dirty(path); /* there is room for more */
+	if (!weft__alone_review(path) && weft__next_is_there(path))
+		weft__path_dirty(path); /* there is room for more */
+	else
+		weft__path_schedule(path);
 	return true;
+}
+
+static __attribute__((noinline)) void see_to_last(struct weft__path_port *port)
+{
+	struct weft__path *path = port->heard_path;
+
+	port->heard_path = NULL;
+	if (port->heard_alone_bytes)
+		weft__budget_heard(path, port->heard_alone_bytes, false);
+	(void)see_to(path, &port->heard);
 }
 
 void weft__heard_see_to(struct weft__path_port *port)
 {
-	struct weft__path *path = port->heard_path;
-
-	if (!path)
-		return;
-	port->heard_path = NULL;
-	(void)see_to(path, &port->heard);
+	if (port->heard_path)
+		see_to_last(port);
 }
 
 bool weft__heard_take(struct weft__path *path, const struct weft__ack *ack)
@@ -59,5 +70,6 @@ uint32_t weft__heard_take_usual(struct weft__path *path, const unsigned char *fr
 	    port->heard.ranges[0].last >= path->recovery.next_number)
 		return 0;
 	port->heard_path = path;
+	port->heard_alone_bytes = 0;
 	return WEFT__ACK_MIN;
 }

@@ -142,7 +142,7 @@ struct weft__held *weft__held_take(struct weft__path *path, uint8_t stream, uint
 	return held;
 }
 
-void weft__held_free(struct weft__path_port *port, struct weft__held *held)
+__attribute__((noinline)) void weft__held_free(struct weft__path_port *port, struct weft__held *held)
 {
 	let_go(held->buf, held->source);
 	weft__share_count(port, held->source, WEFT__TABLE_HELD, -1);

@@ -5,6 +5,7 @@
 #include "path/device.h"
 #include "path/held.h"
 #include "path/parcel.h"
+#include "path/receive.h"
 
 #include <stdlib.h>
 #include <weft/errors.h>
@@ -92,6 +93,8 @@ static void stop(struct weft__path *path)
 		port->packet_path = NULL;
 	if (port->heard_path == path)
 		port->heard_path = NULL;
+	if (port->untimed == path)
+		port->untimed = NULL;
 }
 
 void weft__path_end(struct weft__path *path, enum weft_down_reason reason)
@@ -132,7 +135,7 @@ void weft__path_closed_by_peer(struct weft__path *path)
 	weft__path_end(path, WEFT_DOWN_CLOSED);
 }
 
-void weft__paths_tell(struct weft__path_port *port)
+__attribute__((noinline)) void weft__paths_tell(struct weft__path_port *port)
 {
 	struct weft_list *first;
 
@@ -304,6 +307,7 @@ static void on_timer(struct weft_timer *timer, void *user)
 
 	(void)timer;
 	weft__heard_see_to(weft__path_port(path));
+	path->is_clear = false;
 	is_due = now_ns >= weft__recovery_deadline(&path->recovery);
 	if (is_due && weft__recovery_due(&path->recovery, now_ns, looked_ns) == WEFT__DUE_PROBE)
 		weft__path_probe(path);

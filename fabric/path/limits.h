@@ -27,6 +27,7 @@
 #define WEFT__PAYLOAD_LEAST 1200u     /* of a packet that passes everywhere (RFC 8899: BASE_PLPMTU) */
 #define WEFT__INLINE_MAX 1128u        /* fits into it with all heads */
 #define WEFT__HEAD_BESIDE_MAX 32u
+#define WEFT__ACK_PACKETS 16u /* are acknowledged together, as a rule */
 #define WEFT__NET_BURST 32u
 #define WEFT__TX_BURST 44u /* so many packets of Ethernet cross the kernel as one */
 /* A path sends so much before others have their turn, and before the port is looked at again; and where there is something

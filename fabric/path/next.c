@@ -146,5 +146,12 @@ bool weft__next_is_bulk(const struct weft__path *path)
 
 bool weft__next_is_free(const struct weft__path *path)
 {
-	return !weft__next_is_there(path) && !path->outgoing_count && !is_far_ahead(path, 1);
+	return !path->outgoing_count && !weft__next_is_urgent(path) && !has_parcel(path, WEFT_CLASS_NORMAL) &&
+	       !is_far_ahead(path, 1);
+}
+
+bool weft__next_lets_urgent_pass(const struct weft__path *path)
+{
+	return !weft__next_is_urgent(path) && !weft__outgoing_ready(path, WEFT_CLASS_EXPRESS) &&
+	       !is_far_ahead(path, 1) && !weft__outgoing_is_far_behind(path, path->small_number + 1);
 }

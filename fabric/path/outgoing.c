@@ -86,16 +86,20 @@ static bool waits_with_many(const struct weft__parcel *parcel)
 	return behind > WEFT__PATH_HELD && stands_behind(parcel, first);
 }
 
-bool weft__outgoing_holds_up(const struct weft__parcel *parcel)
+bool weft__outgoing_is_far_behind(const struct weft__path *path, uint32_t small_number)
 {
-	const struct weft_list *outgoing = &parcel->path->outgoing;
 	uint32_t sent;
 
-	if (weft_list_empty(outgoing))
+	if (weft_list_empty(&path->outgoing))
 		return false;
-	sent = parcel->small_before + parcel->messages -
-	       WEFT_CONTAINER_OF(outgoing->next, struct weft__outgoing, in_path)->small_before;
-	return (int32_t)sent > (int32_t)WEFT__PATH_HELD && waits_with_many(parcel);
+	sent = small_number - WEFT_CONTAINER_OF(path->outgoing.next, struct weft__outgoing, in_path)->small_before;
+	return (int32_t)sent > (int32_t)WEFT__PATH_HELD;
+}
+
+bool weft__outgoing_holds_up(const struct weft__parcel *parcel)
+{
+	return weft__outgoing_is_far_behind(parcel->path, parcel->small_before + parcel->messages) &&
+	       waits_with_many(parcel);
 }
 
 /*
@@ -157,6 +161,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 	weft_list_push_back(&path->untold[class_], &outgoing->link);
 	weft_list_push_back(&path->outgoing, &outgoing->in_path);
 	path->outgoing_count++;
+	path->is_clear = false;
 	weft__share_count(port, path->source, WEFT__TABLE_OUTGOING, 1);
 	port->stats.tx_frames++;
 	port->stats.tx_loans++;

@@ -9,6 +9,7 @@
 #include <weft/crc32c.h>
 #include <weft/errors.h>
 
+#define FORM_AT 2u /* and behind it the epoch */
 #define TAG_AT 4u
 #define TAG_BYTES 4u
 #define PATH_AT 8u
@@ -110,6 +111,7 @@ bool weft__packet_intact(const unsigned char *packet, size_t len_bytes)
 /* ---- frames: kind and class, stream, length, sequence; then what the kind has ---- */
 
 #define KIND_BITS 4u
+#define ECN_BIT 0x10u
 #define WANTS_BIT 0x20u
 
 static void head_write(unsigned char *to, enum weft__frame_kind kind, unsigned int class_, unsigned int stream,
@@ -165,12 +167,28 @@ void weft__padded_ping_write(unsigned char *to, uint32_t padding_bytes)
 	head_write(to, WEFT__FRAME_PING, 0, 0, padding_bytes, 0);
 }
 
+static void ack_head_write(unsigned char *to, uint32_t count, bool has_ecn, uint64_t delay_ns)
+{
+	uint64_t delay_us = 0;
+
+	if (WEFT_UNLIKELY(delay_ns >= MICROSECOND_NS)) /* not where an answer carries it */
+		delay_us = delay_ns / MICROSECOND_NS < UINT32_MAX ? delay_ns / MICROSECOND_NS : UINT32_MAX;
+	head_write(to, WEFT__FRAME_ACK, has_ecn, 0, count, (uint32_t)delay_us);
+}
+
+void weft__plain_ack_write(unsigned char *to, uint64_t first, uint64_t last, uint64_t delay_ns)
+{
+	ack_head_write(to, 1, false, delay_ns);
+	put64(to + 8, last);
+	put64(to + 16, last - first);
+	put64(to + 24, 0);
+}
+
 /* largest, packets of the first range before it; then for each further one the gap and the packets, so that ranges come
  * out in order whatever is read */
 uint32_t weft__ack_write(unsigned char *to, uint32_t room_bytes, const struct weft__ack *ack)
 {
 	uint32_t count = 1, len_bytes = WEFT__ACK_MIN;
-	uint64_t delay_us = ack->delay_ns / MICROSECOND_NS;
 
 	while (count < ack->range_count && len_bytes + 8 <= room_bytes) {
 		uint64_t gap = ack->ranges[count - 1].first - ack->ranges[count].last;
@@ -183,8 +201,7 @@ uint32_t weft__ack_write(unsigned char *to, uint32_t room_bytes, const struct we
 		len_bytes += 8;
 		count++;
 	}
-	head_write(to, WEFT__FRAME_ACK, ack->has_ecn, 0, count,
-		   (uint32_t)(delay_us < UINT32_MAX ? delay_us : UINT32_MAX));
+	ack_head_write(to, count, ack->has_ecn, ack->delay_ns);
 	put64(to + 8, ack->ranges[0].last);
 	put64(to + 16, ack->ranges[0].last - ack->ranges[0].first);
 	put64(to + 24, ack->ce_count);
@@ -222,8 +239,19 @@ static int ack_read(const unsigned char *from, uint32_t room_bytes, uint32_t cou
 
 bool weft__plain_ack_read(const unsigned char *frame, uint32_t left_bytes, struct weft__ack *ack)
 {
-	return left_bytes >= WEFT__ACK_MIN && (frame[0] & ((1u << KIND_BITS) - 1)) == WEFT__FRAME_ACK && !frame[1] &&
-	       get16(frame + 2) == 1 && ack_read(frame, left_bytes, 1, ack) == 0;
+	uint64_t last, length;
+
+	if (left_bytes < WEFT__ACK_MIN || (get32(frame) & ~ECN_BIT) != (WEFT__FRAME_ACK | 1u << 16))
+		return false;
+	last = get64(frame + 8);
+	length = get64(frame + 16);
+	ack->delay_ns = get32(frame + 4) * MICROSECOND_NS;
+	ack->has_ecn = frame[0] & ECN_BIT;
+	ack->ce_count = get64(frame + 24);
+	ack->range_count = 1;
+	ack->ranges[0].first = last - length;
+	ack->ranges[0].last = last;
+	return length <= last;
 }
 
 /* How long the frame is, data included; 0: no such frame. */
@@ -267,6 +295,18 @@ bool weft__message_read(const unsigned char *packet, uint32_t len_bytes, uint32_
 	whole = WEFT__MESSAGE_HEAD + message->len_bytes;
 	message->end = at + (weft__frame_padded(whole) < left ? weft__frame_padded(whole) : left);
 	return whole <= left;
+}
+
+bool weft__alone_packet_read(const unsigned char *packet, uint32_t len_bytes, struct weft__alone_packet *alone)
+{
+	uint32_t at = WEFT__PACKET_HEAD + WEFT__ACK_MIN;
+
+	if (len_bytes < at || get16(packet + FORM_AT) != (WEFT__WIRE_VERSION << 4 | WEFT__FORM_PATH))
+		return false;
+	alone->path = get64(packet + PATH_AT);
+	alone->number = get64(packet + NUMBER_AT);
+	alone->ack = packet + WEFT__PACKET_HEAD;
+	return weft__message_read(packet, len_bytes, at, &alone->message) && alone->message.end == len_bytes;
 }
 
 static void head_read(const unsigned char *from, struct weft__frame *frame)

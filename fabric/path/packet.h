@@ -99,6 +99,13 @@ struct weft__message {
 	uint8_t stream;
 };
 
+/* A packet of a path that says nothing but an acknowledgement, if that is one, and a small message. */
+struct weft__alone_packet {
+	uint64_t path, number;
+	const unsigned char *ack; /* WEFT__ACK_MIN bytes */
+	struct weft__message message;
+};
+
 /* Write a frame's head; what follows it is the caller's to copy, and to pad. */
 void weft__message_write(unsigned char *to, unsigned int class_, unsigned int stream, uint32_t sequence, uint64_t meta,
 			 uint32_t len_bytes);
@@ -112,6 +119,8 @@ void weft__allow_write(unsigned char *to, uint32_t number, uint64_t bytes);
 void weft__plain_write(unsigned char *to, enum weft__frame_kind kind, uint32_t reason);
 /* So many bytes follow. */
 void weft__padded_ping_write(unsigned char *to, uint32_t padding_bytes);
+/* An acknowledgement of one range and no marks, which has WEFT__ACK_MIN bytes. */
+void weft__plain_ack_write(unsigned char *to, uint64_t first, uint64_t last, uint64_t delay_ns);
 /* Writes as many ranges as fit into room_bytes (at least WEFT__ACK_MIN), newest first; returns its length. */
 uint32_t weft__ack_write(unsigned char *to, uint32_t room_bytes, const struct weft__ack *ack);
 
@@ -119,6 +128,8 @@ uint32_t weft__ack_write(unsigned char *to, uint32_t room_bytes, const struct we
 bool weft__plain_ack_read(const unsigned char *frame, uint32_t left_bytes, struct weft__ack *ack);
 /* Reads the frame at `at` if it is a small message, and whole; false: it is something else, or nothing. */
 bool weft__message_read(const unsigned char *packet, uint32_t len_bytes, uint32_t at, struct weft__message *message);
+/* False: it is another kind of packet, or none. Its tag is not looked at. */
+bool weft__alone_packet_read(const unsigned char *packet, uint32_t len_bytes, struct weft__alone_packet *alone);
 /* Reads a frame if it is a chunk that ends its packet; false: it is something else, or nothing. */
 bool weft__last_chunk_read(const unsigned char *frame, uint32_t left_bytes, struct weft__frame *chunk);
 /*

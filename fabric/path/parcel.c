@@ -17,6 +17,8 @@
 #define NAME_PLACE_BITS 16u
 #define NAME_RUN_BITS 6u
 #define NAME_GENERATION_AT (NAME_PLACE_BITS + NAME_RUN_BITS)
+/* While a port has fewer, none of its paths or machines is near its limit. */
+#define FEW_PARCELS (WEFT__PATH_PARCELS / 2)
 #define CLEARED_FROM offsetof(struct weft__parcel, outgoing)
 
 _Static_assert(WEFT__TX_BURST <= 1u << NAME_RUN_BITS, "each packet of a run has a name");
@@ -72,6 +74,7 @@ static bool has_place(const struct weft__path *path, enum rank rank, bool *extra
 
 static void count_places(struct weft__path *path, int change)
 {
+	path->is_clear = false;
 	path->parcel_count += (unsigned int)change;
 	weft__share_count(weft__path_port(path), path->source, WEFT__TABLE_PARCELS, change);
 }
@@ -99,6 +102,24 @@ static struct weft__parcel *parcel_in(struct weft__path *path, unsigned int queu
 	return parcel;
 }
 
+static __attribute__((noinline)) struct weft_buf *from_pool(struct weft__path_port *port, uint32_t room_bytes)
+{
+	struct weft_buf *buf;
+
+	return weft_pool_get(port->pool, room_bytes, &buf) < 0 ? NULL : buf;
+}
+
+/* NULL: there is none. */
+static struct weft_buf *buffer_of(struct weft__path_port *port, uint32_t room_bytes)
+{
+	struct weft_buf *buf = port->spare;
+
+	if (WEFT_UNLIKELY(!buf || room_bytes > SMALL_BUFFER_BYTES))
+		return from_pool(port, room_bytes);
+	port->spare = NULL;
+	return buf;
+}
+
 static struct weft__parcel *parcel_new(struct weft__path *path, unsigned int queue, enum rank rank, uint32_t room_bytes)
 {
 	struct weft__path_port *port = weft__path_port(path);
@@ -107,7 +128,8 @@ static struct weft__parcel *parcel_new(struct weft__path *path, unsigned int que
 
 	if (!has_place(path, rank, &extra))
 		return NULL;
-	if (weft_pool_get(port->pool, room_bytes, &buf) < 0) {
+	buf = buffer_of(port, room_bytes);
+	if (!buf) {
 		weft__path_wants_memory(port, room_bytes);
 		return NULL;
 	}
@@ -124,13 +146,12 @@ static void line_up(struct weft__parcel *parcel)
 
 struct weft_buf *weft__parcel_buffer(struct weft__path *path)
 {
-	struct weft_buf *buf;
+	struct weft__path_port *port = weft__path_port(path);
 	bool extra;
 
-	if (!has_place(path, MESSAGES, &extra) ||
-	    weft_pool_get(weft__path_port(path)->pool, SMALL_BUFFER_BYTES, &buf) < 0)
+	if (WEFT_UNLIKELY(port->used[WEFT__TABLE_PARCELS] >= FEW_PARCELS) && !has_place(path, MESSAGES, &extra))
 		return NULL;
-	return buf;
+	return buffer_of(port, SMALL_BUFFER_BYTES);
 }
 
 struct weft__parcel *weft__parcel_around(struct weft__path *path, enum weft_class class_, struct weft_buf *buf,
@@ -140,6 +161,7 @@ struct weft__parcel *weft__parcel_around(struct weft__path *path, enum weft_clas
 
 	parcel->at = (uint16_t)at;
 	parcel->len_bytes = len_bytes;
+	weft__path_port(path)->spare = from_pool(weft__path_port(path), SMALL_BUFFER_BYTES);
 	line_up(parcel);
 	return parcel;
 }
@@ -235,6 +257,10 @@ static void parcel_free(struct weft__parcel *parcel)
 	count_places(parcel->path, -1 - (int)parcel->run_chunks);
 	parcel->path = NULL;
 	weft__places_give(&port->free_parcels, &parcel->link);
+	if (!port->used[WEFT__TABLE_PARCELS] && port->spare) {
+		weft_buf_put(port->spare);
+		port->spare = NULL;
+	}
 }
 
 void weft__parcels_drop(struct weft__path *path)

@@ -56,6 +56,8 @@ struct weft__parcel *weft__outgoing_next(struct weft__path *path, enum weft_clas
 bool weft__outgoing_ready(const struct weft__path *path, enum weft_class class_);
 /* Writes the frames of such a parcel, up to the bytes of its chunk. */
 void weft__outgoing_write(const struct weft__parcel *parcel, unsigned char *to);
+/* Whether more small messages than a receiver can hold lie between the oldest large one and that number. */
+bool weft__outgoing_is_far_behind(const struct weft__path *path, uint32_t small_number);
 /* Whether small messages of a parcel would wait at the receiver for large ones, which has no place for so many. */
 bool weft__outgoing_holds_up(const struct weft__parcel *parcel);
 /* The one of the normal class to which all turns go, if it may send more than `count` whole chunks of *chunk_bytes; or NULL. */
@@ -70,6 +72,8 @@ bool weft__next_is_urgent(const struct weft__path *path);
 bool weft__next_is_bulk(const struct weft__path *path);
 /* Whether a small message would have nothing to wait for. */
 bool weft__next_is_free(const struct weft__path *path);
+/* The same of an urgent one. */
+bool weft__next_lets_urgent_pass(const struct weft__path *path);
 /* NULL: none that may go. */
 struct weft__parcel *weft__next_take(struct weft__path *path);
 /* One that may pass the parcel that has just been put back for want of room, or NULL. */
@@ -79,14 +83,22 @@ void weft__next_put_back(struct weft__parcel *parcel);
 /* One with small messages goes out for the first time. */
 void weft__next_goes_first(struct weft__parcel *parcel);
 
-/* ---- transmit.c: one that goes out alone, before it is in anybody's books ---- */
+/* ---- send.c: small messages in them ---- */
 
-/* Begins a packet for a frame of a small message, which belongs at *at of the buffer. NULL: it has to wait for its turn. */
-struct weft_buf *weft__alone_begin(struct weft__path *path, enum weft_class class_, uint32_t frame_bytes, uint32_t *at);
-/* False: the network is full, and the buffer is gone. */
-bool weft__alone_send(struct weft__path *path, struct weft_buf *buf, uint32_t len_bytes);
-/* And this is its parcel. */
-void weft__alone_sent(struct weft__parcel *parcel);
+/* The stream of a message, which is mostly that of the one before. */
+static inline uint8_t weft__path_stream_of(struct weft__path *path, enum weft_class class_, uint64_t meta)
+{
+	if (WEFT_UNLIKELY((uint32_t)meta != path->last_meta[class_] || !(uint32_t)meta)) {
+		path->last_stream[class_] = weft__path_port(path)->stream_of(meta, class_);
+		path->last_meta[class_] = (uint32_t)meta;
+	}
+	return path->last_stream[class_];
+}
+/* One more is in it. Returns its number in the stream. */
+uint32_t weft__parcel_count_message(struct weft__parcel *parcel, uint8_t stream, uint32_t len_bytes);
+/* Writes its frame, with the padding. */
+void weft__path_write_message(unsigned char *to, enum weft_class class_, uint8_t stream, uint32_t sequence,
+			      const struct weft_tx_frame *frame);
 
 /* ---- run.c: so does a whole burst of chunks ---- */
 

@@ -153,6 +153,8 @@ struct weft__path {
 	uint8_t state;
 	uint8_t down_reason;
 	bool ack_at_once;
+	bool is_clear;            /* a small message would have nothing to wait for; false: not known (alone.h) */
+	uint8_t alone_count;      /* small messages that came alone; wraps */
 	bool large_next;          /* small and large take turns */
 	bool roomy[WEFT__QUEUES]; /* the last parcel was filled: the next has a large buffer */
 	unsigned int ack_count;   /* packets that want an acknowledgement and have none yet */
@@ -178,7 +180,7 @@ struct weft__path {
 	struct weft_list large[WEFT_CLASS_COUNT];  /* outgoing with something to send, in turns */
 	struct weft_list untold[WEFT_CLASS_COUNT]; /* outgoing that the receiver has no place for yet */
 	struct weft__parcel *open[WEFT__QUEUES];   /* being filled; NULL: none */
-	uint32_t last_meta[WEFT_CLASS_COUNT];      /* of the last message in it, as far as it tells */
+	uint32_t last_meta[WEFT_CLASS_COUNT];      /* of the last small message, as far as it tells */
 	uint8_t last_stream[WEFT_CLASS_COUNT];     /* this */
 	struct weft_list outgoing, incoming, held; /* all of its; outgoing in the order in which they were sent */
 	struct weft_list small;              /* parcels with small messages that have not arrived, in that order */
@@ -277,17 +279,21 @@ struct weft__path_port {
 	uint64_t packet_number;
 	bool packet_refused; /* some of it could not be taken: it must come again */
 	bool handed_up;      /* the layer above may look at the burst until the next rx */
+	bool rx_since_reap;
 	bool packet_eliciting, packet_hurries;
 	struct weft__path *heard_path; /* whose acknowledgement is to be seen to; NULL: nobody's */
+	uint32_t heard_alone_bytes;    /* of its packet, if that came alone and the budget is yet to hear of it */
 	struct weft__ack heard;
+	struct weft_buf *spare;        /* for the next that goes alone, while the port has parcels; NULL: none */
 	struct weft__path *ready_path; /* has messages whose turn has come, on the stream below */
 	uint8_t ready_stream;
 	struct weft__incoming *offered; /* no chunk is read until the answer (direct.h); NULL: none */
 	struct weft__incoming *filling; /* of which the last chunk was, while more is missing; NULL: none */
 	size_t offers_above_bytes;      /* 0: it makes none */
 	unsigned char heads[WEFT__TX_BURST][WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__LITTLE_BYTES];
-	uint64_t urgent_ns; /* when something urgent was sent last */
-	bool clock_is_new;  /* it was read for what has just come */
+	uint64_t urgent_ns;         /* when something urgent was sent last */
+	struct weft__path *untimed; /* its message has just come, and the clock is yet to be read; NULL: none */
+	bool clock_is_new;          /* it was read for what has just come */
 	struct weft_driver_stats stats;
 	struct weft__path_stats path_stats;
 };
@@ -430,15 +436,6 @@ unsigned int weft__path_rx(struct weft_port *port, struct weft_rx_frame *frames,
 
 /* Acknowledgements and the like, as far as nothing is to be handed up before. */
 void weft__path_see_to_control(struct weft__path_port *port);
-
-/* ---- heard.c: acknowledgements come in ---- */
-
-/* Takes one of a path that has not ended, and sees to it; false: the path has ended over it, or parted. */
-bool weft__heard_take(struct weft__path *path, const struct weft__ack *ack);
-/* Takes the frame of a path that is up if it is the usual acknowledgement, to see to it soon. Returns its length, or 0. */
-uint32_t weft__heard_take_usual(struct weft__path *path, const unsigned char *frame, uint32_t left_bytes);
-/* Sees to what was put off, if anything was. May end that path. */
-void weft__heard_see_to(struct weft__path_port *port);
 
 /* ---- incoming.c ---- */
 

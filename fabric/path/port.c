@@ -2,6 +2,7 @@
 /*
  * Ports of paths over datagrams: their tables, and what they do each turn besides receiving.
  */
+#include "path/alone.h"
 #include "path/device.h"
 #include "path/held.h"
 #include "path/path_private.h"
@@ -88,6 +89,8 @@ void weft__path_flush(struct weft_port *base)
 {
 	struct weft__path_port *port = weft__port_of(base);
 
+	if (port->untimed)
+		weft__alone_time(port);
 	if (!weft_list_empty(&port->dirty))
 		flush_dirty(port);
 	base->flush_due = !weft_list_empty(&port->dirty);

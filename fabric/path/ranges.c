@@ -42,15 +42,9 @@ static bool is_new_at(const struct weft__ranges *ranges, unsigned int i, uint64_
 	return ranges->count < WEFT__RANGES_MAX || joins_newer(ranges, i, number);
 }
 
-/* As nearly all are. */
-static bool is_next(const struct weft__ranges *ranges, uint64_t number)
-{
-	return WEFT_LIKELY(ranges->count && number == ranges->at[0].last + 1 && number != UINT64_MAX);
-}
-
 bool weft__ranges_is_new(const struct weft__ranges *ranges, uint64_t number)
 {
-	return is_next(ranges, number) || is_new_at(ranges, find(ranges, number), number);
+	return weft__ranges_is_next(ranges, number) || is_new_at(ranges, find(ranges, number), number);
 }
 
 static void move(struct weft__ranges *ranges, unsigned int from, unsigned int to)
@@ -94,7 +88,7 @@ static __attribute__((noinline)) bool add_anywhere(struct weft__ranges *ranges, 
 
 bool weft__ranges_add(struct weft__ranges *ranges, uint64_t number)
 {
-	if (!is_next(ranges, number))
+	if (!weft__ranges_is_next(ranges, number))
 		return add_anywhere(ranges, number);
 	ranges->at[0].last = number;
 	if (ranges->count > 1 && number - ranges->at[0].first >= WEFT__RANGES_CALM)

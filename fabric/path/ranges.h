@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <weft/api.h>
 
 #define WEFT__RANGES_MAX 32u
 /* After so many without a gap their sender has long heard of the older ones: no acknowledgement need be longer for them. */
@@ -28,5 +29,10 @@ void weft__ranges_init(struct weft__ranges *ranges);
 bool weft__ranges_add(struct weft__ranges *ranges, uint64_t number);
 /* Whether add would say true. */
 bool weft__ranges_is_new(const struct weft__ranges *ranges, uint64_t number);
+/* Whether it follows the newest, as nearly all do. */
+static inline bool weft__ranges_is_next(const struct weft__ranges *ranges, uint64_t number)
+{
+	return WEFT_LIKELY(ranges->count && number == ranges->at[0].last + 1 && number != UINT64_MAX);
+}
 
 #endif

@@ -3,6 +3,9 @@
  * Packets in. Small messages whose turn it is go up from where they lie in the packet; what came too early is kept; and
  * a packet of which something found no room is not acknowledged, so that it comes again.
  */
+#include "path/receive.h"
+
+#include "path/alone.h"
 #include "path/held.h"
 
 #include <string.h>
@@ -10,23 +13,12 @@
 
 /* Nobody who keeps to his window is further ahead than this. */
 #define AHEAD_MAX (UINT32_C(1) << 20)
-#define ACK_PACKETS 16u
 /* Drivers of coarse times are those where a packet by itself costs much: 250 at most are acknowledged together over udp. */
 #define ACK_DELAY_NS_A_PACKET 2000u
 #define GAP_PACKETS 3u /* RFC 9002, section 6.1.1 */
 /* A port that was not looked at for so long has not heard its peers, whoever was to blame. A worker that sleeps looks once
  * in a second at the least, for the timers of its paths. */
 #define STOOD_STILL_NS UINT64_C(1500000000)
-
-static void hand_up(struct weft__path *path, uint64_t meta, const void *data, uint32_t len_bytes,
-		    struct weft_rx_frame *frame)
-{
-	struct weft__path_port *port = weft__path_port(path);
-
-	*frame = (struct weft_rx_frame){.path = &path->base, .meta = meta, .data = data, .len_bytes = len_bytes};
-	port->stats.rx_frames++;
-	port->stats.rx_inline_bytes += len_bytes;
-}
 
 static void look_for_more(struct weft__path *path, uint8_t stream)
 {
@@ -53,7 +45,7 @@ static bool take_ready(struct weft__path_port *port, struct weft_rx_frame *frame
 	if (incoming)
 		weft__incoming_lend(incoming, frame);
 	else if (held)
-		hand_up(path, held->meta, held->data, held->len_bytes, frame);
+		weft__path_hand_up(path, held->meta, held->data, held->len_bytes, frame);
 	if (incoming || held) {
 		path->rx_next[stream]++;
 		return true;
@@ -91,7 +83,7 @@ static enum outcome take_message(struct weft__path *path, const struct weft__fra
 		return weft__held_keep(path, frame) ? TAKEN : REFUSED;
 	if (!up)
 		return HANDED; /* not yet */
-	hand_up(path, frame->meta, frame->data, frame->len_bytes, up);
+	weft__path_hand_up(path, frame->meta, frame->data, frame->len_bytes, up);
 	path->rx_next[frame->stream]++;
 	look_for_more(path, frame->stream);
 	return HANDED;
@@ -155,20 +147,6 @@ static enum outcome take_frame(struct weft__path *path, const struct weft__frame
 
 /* ---- packets ---- */
 
-static struct weft__path *path_by_id(struct weft__path_port *port, uint64_t id)
-{
-	struct weft__path *path = port->slots[id % WEFT__PORT_SLOTS];
-
-	return path && path->id == id ? path : NULL;
-}
-
-/* Whoever is elsewhere can guess a path's name, but not speak on it. */
-static bool is_from_peer(const struct weft__path *path, const struct weft_net_rx *packet)
-{
-	return memcmp(&packet->from, &path->route->to, sizeof packet->from) == 0 ||
-	       weft_net_is_from(path->route, &packet->from);
-}
-
 /* The path of a packet that is in order and new; NULL: it is dropped. */
 static struct weft__path *packet_begin(struct weft__path_port *port, const struct weft_net_rx *packet)
 {
@@ -176,7 +154,7 @@ static struct weft__path *packet_begin(struct weft__path_port *port, const struc
 	struct weft__path *path;
 
 	if (weft__packet_head_read(packet->data, packet->len_bytes, &head) < 0 || head.form != WEFT__FORM_PATH ||
-	    !(path = path_by_id(port, head.path)) || !is_from_peer(path, packet) ||
+	    !(path = weft__path_by_id(port, head.path)) || !weft__path_is_from_peer(path, packet) ||
 	    !weft__packet_intact(packet->data, packet->len_bytes)) {
 		port->path_stats.bad_packets++;
 		return NULL;
@@ -206,10 +184,10 @@ static bool follows_a_gap(const struct weft__path *path)
 /* Its sender has got along without an acknowledgement for so many packets: an eighth more next time (decision 0057). */
 static void wait_for_more(struct weft__path *path)
 {
-	unsigned int count = (ACK_PACKETS + path->ack_more) * 9 / 8;
+	unsigned int count = (WEFT__ACK_PACKETS + path->ack_more) * 9 / 8;
 
 	if (count <= path->recovery.timing.ack_delay_ns / ACK_DELAY_NS_A_PACKET)
-		path->ack_more = count - ACK_PACKETS;
+		path->ack_more = count - WEFT__ACK_PACKETS;
 }
 
 /* All of a packet was read. */
@@ -240,7 +218,7 @@ static void packet_end(struct weft__path_port *port, struct weft__path *path, co
 	if (!in_order || follows_a_gap(path) || port->packet_hurries || packet->ecn == WEFT_ECN_CE) {
 		path->ack_at_once = true;
 		path->ack_more /= 2;
-	} else if (path->ack_count >= ACK_PACKETS + path->ack_more && !path->ack_at_once) {
+	} else if (path->ack_count >= WEFT__ACK_PACKETS + path->ack_more && !path->ack_at_once) {
 		path->ack_at_once = true;
 		wait_for_more(path);
 	}
@@ -331,9 +309,8 @@ static unsigned int take_run(struct weft__path *path, const struct weft_net_rx *
 	struct weft__message message;
 	unsigned int count = 0;
 
-	while (count < max && weft__message_read(bytes, len_bytes, at, &message) && message.stream < WEFT__STREAMS &&
-	       message.sequence == path->rx_next[message.stream] && message.len_bytes <= WEFT__INLINE_MAX &&
-	       !(path->held_streams[message.stream / 64] >> message.stream % 64 & 1)) {
+	while (count < max && weft__message_read(bytes, len_bytes, at, &message) &&
+	       weft__path_is_turn_of(path, &message)) {
 		frames[count++] = (struct weft_rx_frame){.path = &path->base,
 							 .meta = message.meta,
 							 .data = message.data,
@@ -407,22 +384,33 @@ static __attribute__((flatten, noinline)) unsigned int take_burst(struct weft__p
 	}
 }
 
+static void note_unseen(struct weft__path_port *port, uint64_t since_ns)
+{
+	uint64_t now_ns = weft_worker_now(port->worker);
+
+	port->unseen_ns = now_ns - since_ns;
+	if (WEFT_UNLIKELY(port->unseen_ns > STOOD_STILL_NS))
+		port->awake_ns = now_ns;
+}
+
 static inline __attribute__((always_inline)) void look(struct weft__path_port *port)
 {
-	uint64_t before_ns = port->looked_ns, now_ns = weft_worker_now(port->worker);
-
-	port->looked_ns = now_ns;
+	if (WEFT_UNLIKELY(port->untimed))
+		weft__alone_time(port);
+	weft__heard_see_to(port); /* which came before */
+	note_unseen(port, port->looked_ns);
+	port->looked_ns = weft_worker_now(port->worker);
+	port->clock_is_new = false;
 	port->packet_at = 0;
 	port->packet_count = port->net->rx(port->net, port->packets, WEFT__NET_BURST);
-	port->clock_is_new = port->packet_count;
-	if (port->packet_count) { /* round trips may be shorter than the turns between two looks at the clock */
-		now_ns = weft_worker_renew_now(port->worker);
-		port->base.flush_due = true; /* the end of the turn, after which the clock is no longer new */
-	}
-	weft__heard_see_to(port); /* which came before */
-	port->unseen_ns = now_ns - before_ns;
-	if (port->unseen_ns > STOOD_STILL_NS)
-		port->awake_ns = now_ns;
+}
+
+__attribute__((noinline)) void weft__port_time_arrival(struct weft__path_port *port)
+{
+	(void)weft_worker_renew_now(port->worker);
+	note_unseen(port, port->looked_ns - port->unseen_ns);
+	port->clock_is_new = true;
+	port->base.flush_due = true; /* the end of the turn, after which the clock is no longer new */
 }
 
 bool weft__path_has_unread(struct weft_port *port)
@@ -432,27 +420,24 @@ bool weft__path_has_unread(struct weft_port *port)
 
 void weft__path_see_to_control(struct weft__path_port *port)
 {
-	if (is_read(port) && !port->handed_up)
+	/* Who receives in each turn needs no second look, and a message that came by it would wait for all of that turn's sending. */
+	if (is_read(port) && !port->handed_up && !port->rx_since_reap) {
 		look(port);
+		if (port->packet_count)
+			weft__port_time_arrival(port);
+	}
+	port->rx_since_reap = false;
 	(void)next_frame(port, NULL);
 	weft__heard_see_to(port);
 	if (!weft_list_empty(&port->ended))
 		weft__paths_tell(port);
 }
 
-unsigned int weft__path_rx(struct weft_port *base, struct weft_rx_frame *frames, unsigned int max)
+static __attribute__((noinline)) unsigned int take_any(struct weft__path_port *port, struct weft_rx_frame *frames,
+						       unsigned int max)
 {
-	struct weft__path_port *port = weft__port_of(base);
-	unsigned int count = 0;
+	unsigned int count = is_read(port) ? 0 : take_burst(port, frames, max);
 
-	while (!weft_list_empty(&port->spent))
-		weft__held_free(port, WEFT_CONTAINER_OF(port->spent.next, struct weft__held, link));
-	if (port->net->reap_due)
-		port->net->reap(port->net);
-	if (is_read(port))
-		look(port);
-	if (!is_read(port))
-		count = take_burst(port, frames, max);
 	port->handed_up = count;
 	if (!count) /* nothing came with it, and the worker may go to sleep */
 		weft__heard_see_to(port);
@@ -461,4 +446,30 @@ unsigned int weft__path_rx(struct weft_port *base, struct weft_rx_frame *frames,
 	if (!weft_list_empty(&port->ended) && !count)
 		weft__paths_tell(port);
 	return count;
+}
+
+__attribute__((flatten)) unsigned int weft__path_rx(struct weft_port *base, struct weft_rx_frame *frames,
+						    unsigned int max)
+{
+	struct weft__path_port *port = weft__port_of(base);
+
+	port->rx_since_reap = true;
+	/* All that came before is done with. Not only when nothing comes: that may be never. */
+	if (WEFT_UNLIKELY(!weft_list_empty(&port->ended)))
+		weft__paths_tell(port);
+	while (!weft_list_empty(&port->spent))
+		weft__held_free(port, WEFT_CONTAINER_OF(port->spent.next, struct weft__held, link));
+	if (port->net->reap_due)
+		port->net->reap(port->net);
+	if (WEFT_LIKELY(is_read(port))) {
+		look(port);
+		if (WEFT_LIKELY(port->packet_count == 1 && max && !port->grants_due &&
+				weft__alone_take(port, frames))) {
+			port->handed_up = true;
+			return 1;
+		}
+		if (port->packet_count)
+			weft__port_time_arrival(port);
+	}
+	return take_any(port, frames, max);
 }

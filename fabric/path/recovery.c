@@ -435,7 +435,8 @@ int weft__recovery_acknowledged(struct weft__recovery *recovery, uint64_t now_ns
 				      ack->range_count);
 	if (recovery->mtu.probe_number != UINT64_MAX)
 		weft__mtu_acknowledged(&recovery->mtu, ack);
-	measure(recovery, now_ns, ack);
+	if (ack->ranges[0].last >= recovery->timed_from)
+		measure(recovery, now_ns, ack);
 	for (unsigned int i = ack->range_count; i--;)
 		range_arrived(recovery, &news, ack->ranges[i].first, ack->ranges[i].last);
 	if (recovery->largest_acked == UINT64_MAX || recovery->largest_acked < ack->ranges[0].last)

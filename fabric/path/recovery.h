@@ -64,9 +64,10 @@ struct weft__recovery {
 		unsigned int left;    /* so many more; 0: it is not */
 		uint64_t rtt_ns;      /* the shortest of them */
 	} anew;
-	uint64_t unseen_ns; /* the caller's: so long before it is told an acknowledgement may have lain here */
-	bool is_lively;     /* the caller's: somebody here sends what is urgent, and waits in queues */
-	uint64_t waited_ns; /* how much longer the latest took than the shortest, without what the receiver waited, */
+	uint64_t timed_from; /* packets before this one tell of no round trip */
+	uint64_t unseen_ns;  /* the caller's: so long before it is told an acknowledgement may have lain here */
+	bool is_lively;      /* the caller's: somebody here sends what is urgent, and waits in queues */
+	uint64_t waited_ns;  /* how much longer the latest took than the shortest, without what the receiver waited, */
 	uint64_t waited_at_ns;      /* and when that was measured */
 	uint64_t measured_ns;       /* when a round trip was measured first; UINT64_MAX: never */
 	uint64_t last_eliciting_ns; /* when the last packet that wants an acknowledgement went, or was asked for */
@@ -116,6 +117,11 @@ uint32_t weft__recovery_urgent_room(struct weft__recovery *recovery);
  * taken for lost instead.
  */
 uint64_t weft__recovery_sent(struct weft__recovery *recovery, uint64_t now_ns, uint32_t len_bytes, void *parcel);
+/* It is not known well enough when packets before that one went, or when their acknowledgement came. */
+static inline void weft__recovery_time_from(struct weft__recovery *recovery, uint64_t number)
+{
+	recovery->timed_from = number;
+}
 /* -WEFT_EPROTO, and nothing has changed: it acknowledges what was never sent, or is no list of ranges. */
 int weft__recovery_acknowledged(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__ack *ack);
 /* When weft__recovery_due wants to be called, which may have passed already; UINT64_MAX: never. */

@@ -42,6 +42,7 @@ static void build(const struct weft__outgoing *outgoing, uint32_t chunk_bytes, s
 		tx->route = path->route;
 		tx->ecn = WEFT_ECN_ECT0;
 		tx->piece_count = 2;
+		tx->is_awaited = false;
 		tx->pieces[0] = (struct weft_net_piece){.data = head, .len_bytes = HEADS_BYTES};
 		tx->pieces[1] = (struct weft_net_piece){.data = bytes + at,
 							.len_bytes = chunk_bytes,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the engine itself has to say: in parcels, as others do, or alone in a packet that nobody sends again.
+ * What the engine itself has to say: in parcels, as others do, or in a packet of its own that nobody sends again.
  */
 #include "path/path_private.h"
 
@@ -19,10 +19,10 @@ __attribute__((noinline)) void weft__path_ask(struct weft__path *path)
 		path->asks = true;
 }
 
-/* ---- alone ---- */
+/* ---- once ---- */
 
 /* Begins a packet; its frame's head comes at what it returns. */
-static unsigned char *begin_alone(struct weft__path *path, struct weft_net_tx *tx)
+static unsigned char *begin_once(struct weft__path *path, struct weft_net_tx *tx)
 {
 	unsigned char *to = weft__path_port(path)->heads[0];
 	struct weft__packet_head head = {.steer = path->peer_steer,
@@ -37,7 +37,7 @@ static unsigned char *begin_alone(struct weft__path *path, struct weft_net_tx *t
 }
 
 /* Returns whether it went out. */
-static bool send_alone(struct weft__path *path, const struct weft_net_tx *tx)
+static bool send_once(struct weft__path *path, const struct weft_net_tx *tx)
 {
 	struct weft__path_port *port = weft__path_port(path);
 
@@ -54,8 +54,8 @@ void weft__path_say_close(struct weft__path *path, uint32_t reason)
 {
 	struct weft_net_tx tx;
 
-	weft__plain_write(begin_alone(path, &tx), WEFT__FRAME_CLOSE, reason);
-	(void)send_alone(path, &tx);
+	weft__plain_write(begin_once(path, &tx), WEFT__FRAME_CLOSE, reason);
+	(void)send_once(path, &tx);
 }
 
 /* A ping so long. It is no loss if it does not arrive, neither for recovery nor for the window. */
@@ -64,13 +64,13 @@ static bool probe(struct weft__path *path, uint32_t len_bytes)
 	static unsigned char
 		padding[WEFT_NET_PAYLOAD_MAX]; /* never written: takes no memory, and no place in the file */
 	struct weft_net_tx tx;
-	unsigned char *to = begin_alone(path, &tx);
+	unsigned char *to = begin_once(path, &tx);
 	uint32_t padding_bytes = len_bytes - tx.pieces[0].len_bytes;
 
 	weft__padded_ping_write(to, padding_bytes);
 	weft__packet_hurry(weft__path_port(path)->heads[0]);
 	tx.pieces[tx.piece_count++] = (struct weft_net_piece){.data = padding, .len_bytes = padding_bytes};
-	return send_alone(path, &tx);
+	return send_once(path, &tx);
 }
 
 /* Once for a path, when it is known how narrow it is. */

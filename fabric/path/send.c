@@ -2,6 +2,7 @@
 /*
  * Frames of the layer above: small ones are copied into parcels, large ones begin to go out.
  */
+#include "path/alone.h"
 #include "path/parcel.h"
 
 #include <string.h>
@@ -25,28 +26,28 @@ static struct weft__parcel *open_for(struct weft__path *path, unsigned int queue
 	return parcel && parcel->len_bytes + padded_bytes <= parcel->room_bytes ? parcel : open_another(path, queue);
 }
 
-static unsigned char *padded_at(const struct weft_buf *buf, uint32_t at, uint32_t padded_bytes)
+static void pad(unsigned char *to, uint32_t padded_bytes)
 {
-	unsigned char *to = (unsigned char *)buf->data + at;
-
 	memset(to + padded_bytes - WEFT__FRAME_ALIGN, 0, WEFT__FRAME_ALIGN);
-	return to;
 }
 
 static unsigned char *append(struct weft__parcel *parcel, uint32_t padded_bytes)
 {
 	parcel->len_bytes += padded_bytes;
-	return padded_at(parcel->buf, parcel->len_bytes - padded_bytes, padded_bytes);
+	return (unsigned char *)parcel->buf->data + parcel->len_bytes - padded_bytes;
 }
 
 unsigned char *weft__path_say(struct weft__path *path, uint32_t len_bytes)
 {
 	struct weft__parcel *parcel = open_for(path, WEFT__QUEUE_OWN, weft__frame_padded(len_bytes));
+	unsigned char *to;
 
 	if (!parcel)
 		return NULL;
 	weft__path_dirty(path);
-	return append(parcel, weft__frame_padded(len_bytes));
+	to = append(parcel, weft__frame_padded(len_bytes));
+	pad(to, weft__frame_padded(len_bytes));
+	return to;
 }
 
 static __attribute__((noinline)) void send_now(struct weft__path *path)
@@ -77,10 +78,36 @@ static void note_urgent(struct weft__path *path, enum weft_class class_, unsigne
 
 /* ---- small ones ---- */
 
+#define PIECE_BYTES 16u
+#define SHORT_MAX_BYTES 256u
+
+/* Of a piece at least. */
+static void copy_short(unsigned char *to, const unsigned char *from, size_t len_bytes)
+{
+	size_t last = len_bytes - PIECE_BYTES;
+
+	for (size_t at = 0; at < last; at += PIECE_BYTES)
+		memcpy(to + at, from + at, PIECE_BYTES);
+	memcpy(to + last, from + last, PIECE_BYTES);
+}
+
+static bool is_short(size_t len_bytes)
+{
+	return len_bytes >= PIECE_BYTES && len_bytes <= SHORT_MAX_BYTES;
+}
+
 /* Out of line, where no compiler knows how little it is: for that it would take an instruction that begins slowly. */
-static __attribute__((noinline)) void copy(unsigned char *to, const void *from, size_t len_bytes)
+static __attribute__((noinline)) void copy_any(unsigned char *to, const void *from, size_t len_bytes)
 {
 	memcpy(to, from, len_bytes);
+}
+
+static void copy(unsigned char *to, const void *from, size_t len_bytes)
+{
+	if (WEFT_LIKELY(is_short(len_bytes)))
+		copy_short(to, from, len_bytes);
+	else if (len_bytes)
+		copy_any(to, from, len_bytes);
 }
 
 static uint32_t length_of(const struct weft_tx_frame *frame)
@@ -88,19 +115,19 @@ static uint32_t length_of(const struct weft_tx_frame *frame)
 	return frame->head_len_bytes + frame->data_len_bytes;
 }
 
-static void write_message(unsigned char *to, enum weft_class class_, uint8_t stream, uint32_t sequence,
-			  const struct weft_tx_frame *frame)
+void weft__path_write_message(unsigned char *to, enum weft_class class_, uint8_t stream, uint32_t sequence,
+			      const struct weft_tx_frame *frame)
 {
+	pad(to, weft__frame_padded(WEFT__MESSAGE_HEAD + length_of(frame)));
 	weft__message_write(to, class_, stream, sequence, frame->meta, length_of(frame));
 	if (frame->head_len_bytes)
 		copy(to + WEFT__MESSAGE_HEAD, frame->head, frame->head_len_bytes);
-	if (frame->data_len_bytes)
-		copy(to + WEFT__MESSAGE_HEAD + frame->head_len_bytes, frame->data, frame->data_len_bytes);
+	copy(to + WEFT__MESSAGE_HEAD + frame->head_len_bytes, frame->data, frame->data_len_bytes);
 }
 
-/* Returns its number in the stream. */
-static uint32_t count_message(struct weft__path *path, struct weft__parcel *parcel, uint8_t stream, uint32_t len_bytes)
+uint32_t weft__parcel_count_message(struct weft__parcel *parcel, uint8_t stream, uint32_t len_bytes)
 {
+	struct weft__path *path = parcel->path;
 	struct weft__path_port *port = weft__path_port(path);
 
 	if (!parcel->messages++)
@@ -117,7 +144,7 @@ static uint32_t count_message(struct weft__path *path, struct weft__parcel *parc
 static int put_message(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	uint8_t stream = port->stream_of(frame->meta, class_);
+	uint8_t stream = weft__path_stream_of(path, class_, frame->meta);
 	uint32_t padded = weft__frame_padded(WEFT__MESSAGE_HEAD + length_of(frame)), sequence;
 	struct weft__parcel *parcel;
 
@@ -129,101 +156,75 @@ static int put_message(struct weft__path *path, enum weft_class class_, const st
 		port->stats.full++;
 		return -WEFT_EAGAIN;
 	}
-	path->last_meta[class_] = (uint32_t)frame->meta;
-	path->last_stream[class_] = stream;
-	sequence = count_message(path, parcel, stream, length_of(frame));
-	write_message(append(parcel, padded), class_, stream, sequence, frame);
+	sequence = weft__parcel_count_message(parcel, stream, length_of(frame));
+	weft__path_write_message(append(parcel, padded), class_, stream, sequence, frame);
 	return 0;
-}
-
-/* One that has nothing to wait for goes out first, and into the books while it is on its way. False: it has not. */
-static bool send_alone(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame)
-{
-	uint32_t padded = weft__frame_padded(WEFT__MESSAGE_HEAD + length_of(frame)), at;
-	uint8_t stream = weft__path_port(path)->stream_of(frame->meta, class_);
-	struct weft__parcel *parcel;
-	struct weft_buf *buf;
-
-	if (path->state != WEFT__PATH_UP || stream >= WEFT__STREAM_ALONE ||
-	    !(buf = weft__alone_begin(path, class_, padded, &at)))
-		return false;
-	write_message(padded_at(buf, at, padded), class_, stream, path->tx_next[stream], frame);
-	if (!weft__alone_send(path, buf, at + padded))
-		return false;
-	parcel = weft__parcel_around(path, class_, buf, at, padded);
-	(void)count_message(path, parcel, stream, length_of(frame));
-	weft__alone_sent(parcel);
-	return true;
-}
-
-/* Apart, so that the many that others follow carry none of its weight. */
-static __attribute__((flatten, noinline)) bool send_data_alone(struct weft__path *path, enum weft_class class_,
-							       uint64_t meta, const void *data, uint32_t len_bytes)
-{
-	return send_alone(path, class_,
-			  &(struct weft_tx_frame){.meta = meta, .data = data, .data_len_bytes = len_bytes});
 }
 
 static __attribute__((flatten, noinline)) int send_data(struct weft__path *path, enum weft_class class_, uint64_t meta,
 							const void *data, uint32_t len_bytes, unsigned int flags)
 {
 	struct weft_tx_frame frame = {.meta = meta, .data = data, .data_len_bytes = len_bytes};
-	bool alone;
 
 	if (len_bytes > path->base.port->inline_max)
 		return -WEFT_EMSGSIZE;
-	alone = !(flags & WEFT_TX_MORE) && send_data_alone(path, class_, meta, data, len_bytes);
-	if (!alone && put_message(path, class_, &frame) < 0)
+	if (put_message(path, class_, &frame) < 0)
 		return -WEFT_EAGAIN;
 	note_urgent(path, class_, flags);
-	if (!alone)
-		send_soon(path, flags);
+	send_soon(path, flags);
+	return 0;
+}
+
+/* Apart, so that the many that others follow carry none of its weight. */
+static __attribute__((flatten, noinline)) int send_last(struct weft__path *path, enum weft_class class_, uint64_t meta,
+							const void *data, uint32_t len_bytes, unsigned int flags)
+{
+	struct weft_tx_frame frame = {.meta = meta, .data = data, .data_len_bytes = len_bytes};
+
+	if (WEFT_UNLIKELY(len_bytes > path->base.port->inline_max || !weft__alone_send(path, class_, &frame)))
+		return send_data(path, class_, meta, data, len_bytes, flags);
+	note_urgent(path, class_, flags);
 	return 0;
 }
 
 /* ---- short ones in a row, for which calls would take longer than all else ---- */
-
-#define PIECE_BYTES 16u
-#define SHORT_MAX_BYTES 256u
-
-/* Of a piece at least. */
-static void copy_short(unsigned char *to, const unsigned char *from, size_t len_bytes)
-{
-	size_t last = len_bytes - PIECE_BYTES;
-
-	for (size_t at = 0; at < last; at += PIECE_BYTES)
-		memcpy(to + at, from + at, PIECE_BYTES);
-	memcpy(to + last, from + last, PIECE_BYTES);
-}
 
 /* Whether it is of the same stream as the one before it, which waits for the end of the turn in a parcel with room for both. */
 static bool joins_last(const struct weft__path *path, uint64_t meta, uint32_t len_bytes)
 {
 	const struct weft__parcel *parcel = path->open[WEFT_CLASS_NORMAL];
 
-	return len_bytes >= PIECE_BYTES && len_bytes <= SHORT_MAX_BYTES && parcel &&
+	return is_short(len_bytes) && parcel &&
 	       parcel->len_bytes + WEFT__MESSAGE_HEAD + len_bytes <= parcel->room_bytes &&
 	       (uint32_t)meta == path->last_meta[WEFT_CLASS_NORMAL] &&
 	       path->last_stream[WEFT_CLASS_NORMAL] < WEFT__STREAM_ALONE && path->state == WEFT__PATH_UP &&
 	       !weft_list_empty(&path->in_dirty);
 }
 
-__attribute__((flatten)) int weft__path_send(struct weft_path *base, enum weft_class class_, uint64_t meta,
-					     const void *data, uint32_t len_bytes, unsigned int flags)
+static __attribute__((flatten, noinline)) int send_more(struct weft__path *path, enum weft_class class_, uint64_t meta,
+							const void *data, uint32_t len_bytes, unsigned int flags)
 {
-	struct weft__path *path = weft__path_of(base);
 	struct weft__parcel *parcel = path->open[WEFT_CLASS_NORMAL];
 	uint8_t stream = path->last_stream[WEFT_CLASS_NORMAL];
-	uint32_t sequence;
+	uint32_t sequence, padded = weft__frame_padded(WEFT__MESSAGE_HEAD + len_bytes);
 	unsigned char *to;
 
-	if (WEFT_UNLIKELY(!(flags & WEFT_TX_MORE) || class_ != WEFT_CLASS_NORMAL || !joins_last(path, meta, len_bytes)))
+	if (WEFT_UNLIKELY(class_ != WEFT_CLASS_NORMAL || !joins_last(path, meta, len_bytes)))
 		return send_data(path, class_, meta, data, len_bytes, flags);
-	sequence = count_message(path, parcel, stream, len_bytes);
-	to = append(parcel, weft__frame_padded(WEFT__MESSAGE_HEAD + len_bytes));
+	sequence = weft__parcel_count_message(parcel, stream, len_bytes);
+	to = append(parcel, padded);
+	pad(to, padded);
 	weft__message_write(to, class_, stream, sequence, meta, len_bytes);
 	copy_short(to + WEFT__MESSAGE_HEAD, data, len_bytes);
 	return 0;
+}
+
+int weft__path_send(struct weft_path *path, enum weft_class class_, uint64_t meta, const void *data, uint32_t len_bytes,
+		    unsigned int flags)
+{
+	if (WEFT_UNLIKELY(flags & WEFT_TX_MORE))
+		return send_more(weft__path_of(path), class_, meta, data, len_bytes, flags);
+	return send_last(weft__path_of(path), class_, meta, data, len_bytes, flags);
 }
 
 /* ---- any ---- */
@@ -245,7 +246,7 @@ unsigned int weft__path_tx(struct weft_path *base, enum weft_class class_, const
 {
 	struct weft__path *path = weft__path_of(base);
 	bool alone = count == 1 && !(flags & WEFT_TX_MORE) && is_small(path, frames) &&
-		     send_alone(path, class_, frames);
+		     weft__alone_send(path, class_, frames);
 	unsigned int taken = alone;
 	int rc = 0;
 

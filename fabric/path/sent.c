@@ -67,6 +67,11 @@ uint32_t weft__sent_find(const struct weft__sent_queue *queue, uint64_t number)
 {
 	uint32_t first = queue->head, count = queue->tail - queue->head;
 
+	/* Where few are under way it is mostly one of these two. */
+	if (!count || number <= weft__sent_at(queue, first)->number)
+		return first;
+	if (queue->flying != queue->tail && number == weft__sent_at(queue, queue->flying)->number)
+		return queue->flying;
 	while (count) {
 		uint32_t half = count / 2;
 

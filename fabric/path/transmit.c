@@ -14,6 +14,7 @@ void weft__path_dirty(struct weft__path *path)
 	if (weft_list_empty(&path->in_dirty))
 		weft_list_push_back(&port->dirty, &path->in_dirty);
 	port->base.flush_due = true;
+	path->is_clear = false;
 }
 
 static bool is_urgent(const struct weft__parcel *parcel)
@@ -34,13 +35,12 @@ static bool is_too_long(const struct weft__parcel *parcel)
 
 /* ---- one packet ---- */
 
-/* The acknowledgement of what has come; returns its length. */
-static uint32_t write_ack(struct weft__path *path, unsigned char *to, uint32_t room_bytes)
+static __attribute__((noinline)) uint32_t write_ranges(struct weft__path *path, unsigned char *to, uint32_t used_bytes,
+						       uint64_t delay_ns)
 {
-	struct weft__path_port *port = weft__path_port(path);
-	struct weft__ack ack; /* filled in by hand: mostly there is one range, and room for many */
+	struct weft__ack ack; /* filled in by hand: there is room for many more ranges than there are */
 
-	ack.delay_ns = weft_worker_now(port->worker) - path->largest_seen_ns;
+	ack.delay_ns = delay_ns;
 	ack.range_count = path->came.count;
 	ack.ce_count = path->ce_count;
 	ack.has_ecn = path->ce_count != 0;
@@ -48,16 +48,17 @@ static uint32_t write_ack(struct weft__path *path, unsigned char *to, uint32_t r
 		ack.ranges[i].first = path->came.at[i].first;
 		ack.ranges[i].last = path->came.at[i].last;
 	}
-	return weft__ack_write(to, room_bytes, &ack);
+	return weft__ack_write(to, weft__path_payload(path) - used_bytes, &ack);
 }
 
-static void begin_tx(const struct weft__path *path, const unsigned char *head, uint32_t len_bytes,
-		     struct weft_net_tx *tx)
+uint32_t weft__path_write_ack(struct weft__path *path, unsigned char *to, uint32_t used_bytes)
 {
-	tx->route = path->route;
-	tx->piece_count = 1; /* the others are nobody's */
-	tx->ecn = WEFT_ECN_ECT0;
-	tx->pieces[0] = (struct weft_net_piece){.data = head, .len_bytes = len_bytes};
+	uint64_t delay_ns = weft_worker_now(weft__path_port(path)->worker) - path->largest_seen_ns;
+
+	if (WEFT_UNLIKELY(path->came.count != 1 || path->ce_count))
+		return write_ranges(path, to, used_bytes, delay_ns);
+	weft__plain_ack_write(to, path->came.at[0].first, path->came.at[0].last, delay_ns);
+	return WEFT__ACK_MIN;
 }
 
 /* The i-th packet of a burst, for a parcel, or for nothing but an acknowledgement; returns its length. To be sealed. */
@@ -72,7 +73,7 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 	if (ack) {
 		uint32_t used = parcel ? weft__parcel_packet_bytes(parcel) - WEFT__ACK_MIN : len_bytes;
 
-		len_bytes += write_ack(path, to + len_bytes, weft__path_payload(path) - used);
+		len_bytes += weft__path_write_ack(path, to + len_bytes, used);
 	}
 	if (parcel && parcel->len_bytes <= WEFT__LITTLE_BYTES) { /* a piece of its own would take longer */
 		if (parcel->outgoing)
@@ -81,7 +82,7 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 			memcpy(to + len_bytes, weft__parcel_frames(parcel), parcel->len_bytes);
 		len_bytes += parcel->len_bytes;
 	}
-	begin_tx(path, to, len_bytes, tx);
+	weft__path_begin_tx(path, to, len_bytes, tx);
 	if (parcel && parcel->len_bytes > WEFT__LITTLE_BYTES) {
 		tx->pieces[tx->piece_count++] = (struct weft_net_piece){.data = weft__parcel_frames(parcel),
 									.len_bytes = parcel->len_bytes,
@@ -101,11 +102,6 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 	return len_bytes;
 }
 
-static uint32_t yield_window(const struct weft__path *path)
-{
-	return weft__yield_window(&path->yield, &path->recovery, weft_worker_now(weft__path_port(path)->worker));
-}
-
 static uint32_t yield_bytes_of(const struct weft__parcel *parcel)
 {
 	return parcel->queue == WEFT_CLASS_NORMAL ? weft__parcel_packet_bytes(parcel) : 0;
@@ -115,7 +111,7 @@ static uint32_t yield_bytes_of(const struct weft__parcel *parcel)
 static bool yields(const struct weft__parcel *parcel, uint32_t flying_bytes)
 {
 	return flying_bytes && yield_bytes_of(parcel) &&
-	       flying_bytes + yield_bytes_of(parcel) > yield_window(parcel->path);
+	       flying_bytes + yield_bytes_of(parcel) > weft__path_yield_window(parcel->path);
 }
 
 /*
@@ -131,7 +127,7 @@ static bool hurries(const struct weft__parcel *parcel, uint32_t room, uint32_t l
 	path->unhurried_bytes += len_bytes;
 	is_full = room < path->route->payload_max &&
 		  path->unhurried_bytes >= path->recovery.congestion.at.window_bytes / 4;
-	is_little = parcel->queue == WEFT_CLASS_NORMAL && path->unhurried_bytes >= yield_window(path) / 4;
+	is_little = parcel->queue == WEFT_CLASS_NORMAL && path->unhurried_bytes >= weft__path_yield_window(path) / 4;
 	if (!is_full && !is_little)
 		return false;
 	path->unhurried_bytes = 0;
@@ -152,14 +148,7 @@ static void seal_all(const struct weft_net_tx *burst, struct weft__parcel *const
 	}
 }
 
-static void ack_said(struct weft__path *path)
-{
-	path->ack_count = 0;
-	path->ack_at_once = false;
-}
-
-/* A packet has gone out. */
-static void sent(struct weft__path *path, struct weft__parcel *parcel, uint32_t len_bytes)
+void weft__path_sent(struct weft__path *path, struct weft__parcel *parcel, uint32_t len_bytes)
 {
 	struct weft__path_port *port = weft__path_port(path);
 	uint64_t now_ns = weft_worker_now(port->worker);
@@ -268,9 +257,9 @@ static unsigned int send_burst(struct weft__path *path, int32_t *may_bytes, unsi
 	seal_all(burst, parcels, count);
 	gone = count ? net->tx(net, burst, count) : 0;
 	for (unsigned int i = 0; i < gone; i++)
-		sent(path, parcels[i], lens[i]);
+		weft__path_sent(path, parcels[i], lens[i]);
 	if (gone)
-		ack_said(path);
+		weft__path_ack_said(path);
 	for (unsigned int i = count; i > gone; i--)
 		weft__next_put_back(parcels[i - 1]);
 	*taken = gone;
@@ -306,55 +295,7 @@ bool weft__path_transmit(struct weft__path *path)
 	return taken == count && may_bytes > 0; /* what waits for room or for its time is told when that is there */
 }
 
-/* ---- one alone ---- */
-
-struct weft_buf *weft__alone_begin(struct weft__path *path, enum weft_class class_, uint32_t frame_bytes, uint32_t *at)
-{
-	struct weft__path_port *port = weft__path_port(path);
-	/* With a packet to spare, as one that fills the window has to say so. */
-	uint32_t most_bytes = WEFT__PACKET_HEAD + WEFT__ACK_MAX + frame_bytes + path->route->payload_max;
-	struct weft_buf *buf;
-
-	if (!weft__next_is_free(path) || path->asks || !weft__recovery_has_room(&path->recovery, most_bytes) ||
-	    path->recovery.flying_bytes + most_bytes > WEFT__FLIGHT_BYTES ||
-	    (class_ == WEFT_CLASS_NORMAL &&
-	     (yield_window(path) != UINT32_MAX || port->net->waiting_bytes >= WEFT__TURN_LIVELY_BYTES)))
-		return NULL;
-	weft__port_renew_clock(port);
-	if (is_paced(path, weft_worker_now(port->worker)) || !(buf = weft__parcel_buffer(path)))
-		return NULL;
-	weft__path_write_head(path, path->recovery.next_number, (unsigned char *)buf->data);
-	*at = WEFT__PACKET_HEAD;
-	if (path->ack_count)
-		*at += write_ack(path, (unsigned char *)buf->data + *at, weft__path_payload(path) - *at - frame_bytes);
-	return buf;
-}
-
-bool weft__alone_send(struct weft__path *path, struct weft_buf *buf, uint32_t len_bytes)
-{
-	struct weft_net_port *net = weft__path_port(path)->net;
-	struct weft_net_tx tx;
-
-	begin_tx(path, (unsigned char *)buf->data, len_bytes, &tx);
-	seal(&tx);
-	if (net->tx(net, &tx, 1) == 1)
-		return true;
-	weft_buf_put(buf);
-	return false;
-}
-
-__attribute__((noinline)) void weft__alone_sent(struct weft__parcel *parcel)
-{
-	struct weft__path *path = parcel->path;
-	uint32_t len_bytes = parcel->at + parcel->len_bytes;
-
-	weft__next_goes_first(parcel);
-	path->unhurried_bytes += len_bytes;
-	pace(path, weft_worker_now(weft__path_port(path)->worker), len_bytes);
-	sent(path, parcel, len_bytes);
-	ack_said(path);
-	weft__path_schedule(path);
-}
+/* ---- outside of the window ---- */
 
 void weft__path_acknowledge(struct weft__path *path)
 {
@@ -367,8 +308,8 @@ void weft__path_acknowledge(struct weft__path *path)
 	len_bytes = build(path, 0, NULL, true, &tx);
 	seal(&tx);
 	if (port->net->tx(port->net, &tx, 1) == 1) {
-		sent(path, NULL, len_bytes);
-		ack_said(path);
+		weft__path_sent(path, NULL, len_bytes);
+		weft__path_ack_said(path);
 	}
 }
 
@@ -409,8 +350,8 @@ void weft__path_probe(struct weft__path *path)
 	weft__packet_hurry(port->heads[0]);
 	seal(&tx);
 	if (port->net->tx(port->net, &tx, 1) == 1) {
-		sent(path, parcel, len_bytes);
-		ack_said(path);
+		weft__path_sent(path, parcel, len_bytes);
+		weft__path_ack_said(path);
 		port->path_stats.probes++;
 	} else if (parcel->state != WEFT__PARCEL_FLYING) {
 		weft__next_put_back(parcel);

@@ -1,13 +1,41 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What those share who make packets of parcels: transmit.c and run.c.
+ * What those share who make packets of parcels: transmit.c, alone.c and run.c.
  */
 #ifndef PATH_TRANSMIT_H
 #define PATH_TRANSMIT_H
 
+#include "path/alone.h"
 #include "path/parcel.h"
 
 #define WEFT__FETCHED_BYTES 2048u
+
+/* The acknowledgement of what has come, into a packet that has used_bytes without it; returns its length. */
+uint32_t weft__path_write_ack(struct weft__path *path, unsigned char *to, uint32_t used_bytes);
+/* A packet has gone out, with a parcel or with none. */
+void weft__path_sent(struct weft__path *path, struct weft__parcel *parcel, uint32_t len_bytes);
+
+/* And with it an acknowledgement. */
+static inline void weft__path_ack_said(struct weft__path *path)
+{
+	path->ack_count = 0;
+	path->ack_at_once = false;
+}
+
+static inline void weft__path_begin_tx(const struct weft__path *path, const unsigned char *head, uint32_t len_bytes,
+				       struct weft_net_tx *tx)
+{
+	tx->route = path->route;
+	tx->piece_count = 1; /* the others are nobody's */
+	tx->ecn = WEFT_ECN_ECT0;
+	tx->is_awaited = false;
+	tx->pieces[0] = (struct weft_net_piece){.data = head, .len_bytes = len_bytes};
+}
+
+static inline uint32_t weft__path_yield_window(const struct weft__path *path)
+{
+	return weft__yield_window(&path->yield, &path->recovery, weft_worker_now(weft__path_port(path)->worker));
+}
 
 static inline void weft__path_write_head(const struct weft__path *path, uint64_t number, unsigned char *to)
 {
@@ -32,7 +60,9 @@ static inline void weft__chunk_fetch(const char *chunk, uint32_t len_bytes)
 /* As for what comes in: round trips are short. What answers it goes out by the same time. */
 static inline void weft__port_renew_clock(struct weft__path_port *port)
 {
-	if (!port->clock_is_new)
+	if (port->untimed)
+		weft__alone_time(port);
+	else if (!port->clock_is_new)
 		(void)weft_worker_renew_now(port->worker);
 	port->clock_is_new = false;
 }

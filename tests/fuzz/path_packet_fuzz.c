@@ -27,6 +27,31 @@ static void check_ack(const struct weft__ack *ack)
 	}
 }
 
+/* What is recognised at a glance is what is found frame by frame. */
+static void check_alone(const unsigned char *packet, uint32_t len_bytes)
+{
+	struct weft__alone_packet alone;
+	struct weft__packet_head head;
+	struct weft__ack plain, ack;
+	struct weft__frame frame;
+	uint32_t at = WEFT__PACKET_HEAD;
+
+	if (!weft__alone_packet_read(packet, len_bytes, &alone) ||
+	    !weft__plain_ack_read(alone.ack, WEFT__ACK_MIN, &plain))
+		return;
+	WEFT_ASSERT(weft__packet_head_read(packet, len_bytes, &head) == 0 && head.form == WEFT__FORM_PATH &&
+		    !head.hurry);
+	WEFT_ASSERT(head.path == alone.path && head.number == alone.number);
+	WEFT_ASSERT(weft__frame_read(packet, len_bytes, &at, &frame, &ack) == 1 && frame.kind == WEFT__FRAME_ACK);
+	WEFT_ASSERT(ack.range_count == 1 && ack.ranges[0].first == plain.ranges[0].first &&
+		    ack.ranges[0].last == plain.ranges[0].last);
+	WEFT_ASSERT(ack.delay_ns == plain.delay_ns && ack.has_ecn == plain.has_ecn && ack.ce_count == plain.ce_count);
+	WEFT_ASSERT(weft__frame_read(packet, len_bytes, &at, &frame, &ack) == 1 && frame.kind == WEFT__FRAME_MESSAGE);
+	WEFT_ASSERT(at == len_bytes && frame.data == alone.message.data && frame.len_bytes == alone.message.len_bytes);
+	WEFT_ASSERT(frame.stream == alone.message.stream && frame.sequence == alone.message.sequence &&
+		    frame.meta == alone.message.meta);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	unsigned char *packet = malloc(len_bytes ? len_bytes : 1); /* of its exact length: reading beyond is seen */
@@ -50,6 +75,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 		else
 			WEFT_ASSERT(frame.data >= packet && frame.data + frame.len_bytes <= packet + len_bytes);
 	}
+	if (len_bytes < UINT32_MAX)
+		check_alone(packet, (uint32_t)len_bytes);
 	free(packet);
 	return 0;
 }

@@ -74,6 +74,8 @@ struct weft_net_tx {
 	struct weft_net_piece pieces[WEFT_NET_PIECES_MAX]; /* the first one holds the steering bytes */
 	uint8_t piece_count;
 	uint8_t ecn; /* enum weft_ecn */
+	/* A hint: a small message by itself, as questions and answers are. The next may be like it, and an answer may come at any moment. */
+	bool is_awaited;
 };
 
 struct weft_net_rx {
@@ -239,7 +241,7 @@ WEFT_API void weft_net_route_from(struct weft_net_route *route, const struct wef
 /* ---- modules ---- */
 
 /* Changes with any structure of this file but weft_net_driver, which has its size, and options, which have theirs. */
-#define WEFT_NET_DRIVER_ABI 3
+#define WEFT_NET_DRIVER_ABI 4
 
 /* What libweft-NAME.so exports under the name weft_net_driver_module, as a constant. */
 struct weft_net_driver_module {
