@@ -27,18 +27,21 @@ static const struct driver {
 	bool counts_from_pool; /* finds bytes by arithmetic on the pool, so that they stay where it put them */
 	const char *why;
 	const char *jumbo; /* words that make room for packets beyond 1500 bytes, which DPDK says that it has not */
+	bool calls_system; /* may do so for each look */
+	bool reads_room;   /* from the other end's memory, for each burst that is sent, also for an empty one */
 } drivers[] = {
-	{"net_memif", REACH_ANY, 1, "role=client", true, false,
-	 "memif copies each packet into shared memory and out of it", ",bsize=10240"},
-	{"net_af_packet", REACH_ANY, 1, NULL, false, false,
-	 "af_packet copies each packet into the kernel and out of it", ",framesz=10240,blocksz=40960,framecnt=256"},
-	{"net_af_xdp", REACH_POOL, 1, NULL, false, true,
-	 "af_xdp copies each packet, unless the network card's driver knows better", NULL},
-	{"net_pcap", REACH_POOL, 1, NULL, false, false, "pcap copies each packet into the kernel and out of it", NULL},
-	{"net_tap", REACH_POOL, 1, NULL, false, false, "tap copies each packet into the kernel and out of it", NULL},
-	{"net_virtio_user", REACH_EAL, 0, NULL, false, false, NULL, NULL},
-	{"net_vhost", REACH_ANY, 1, NULL, false, false, "vhost copies each packet into shared memory and out of it",
-	 NULL},
+	{"net_memif", REACH_ANY, .copies = 1, .gives_up = "role=client", .apart = true, .reads_room = true,
+	 .why = "memif copies each packet into shared memory and out of it", .jumbo = ",bsize=10240"},
+	{"net_af_packet", REACH_ANY, .copies = 1, .why = "af_packet copies each packet into the kernel and out of it",
+	 .jumbo = ",framesz=10240,blocksz=40960,framecnt=256"},
+	{"net_af_xdp", REACH_POOL, .copies = 1, .counts_from_pool = true, .calls_system = true,
+	 .why = "af_xdp copies each packet, unless the network card's driver knows better"},
+	{"net_pcap", REACH_POOL, .copies = 1, .calls_system = true,
+	 .why = "pcap copies each packet into the kernel and out of it"},
+	{"net_tap", REACH_POOL, .copies = 1, .calls_system = true,
+	 .why = "tap copies each packet into the kernel and out of it"},
+	{"net_virtio_user", REACH_EAL, .copies = 0},
+	{"net_vhost", REACH_ANY, .copies = 1, .why = "vhost copies each packet into shared memory and out of it"},
 };
 
 /* By the driver's name, or a device's, which begins with it. */
@@ -172,6 +175,8 @@ static int open_found(struct dpdk_net *net)
 	device->copies = driver->copies;
 	device->copies_why = driver->why;
 	device->counts_from_pool = driver->counts_from_pool;
+	device->calls_system = driver->calls_system;
+	device->reads_room = driver->reads_room;
 	device->jumbo = driver->jumbo;
 	device->interface = info.if_index;
 	find_reach(net, &info);

@@ -31,6 +31,7 @@
 #define DPDK_RING_PACKETS 1024u                     /* that other ports have received for one */
 #define DPDK_WAITING_MAX 64u                        /* packets of a route whose hardware address is being asked for */
 #define DPDK_ALL_WAITING_MAX (8 * DPDK_WAITING_MAX) /* of all routes of a port */
+#define DPDK_ANSWER_TURNS 2u /* after an awaited packet, in which a port looks for its answer more than once */
 #define DPDK_DEGRADED_MAX 4u
 
 /* In front of the bytes of each buffer: who sent what is in it. */
@@ -53,8 +54,9 @@ struct dpdk_device {
 	bool apart;    /* it is started and ended in DPDK's thread of interrupts */
 	bool jumbo;    /* how long packets are is not DPDK's business, which takes all for short */
 	bool counts_from_pool; /* it finds bytes by arithmetic on the pool, so that they stay where it put them */
-	bool sums_tx;          /* it puts check sums into what it sends */
-	bool is_down;          /* what was told of its link; the runner's */
+	bool calls_system, reads_room; /* see the drivers in device.c */
+	bool sums_tx;                  /* it puts check sums into what it sends */
+	bool is_down;                  /* what was told of its link; the runner's */
 	uint16_t queue_count;
 	uint16_t mtu;
 	uint16_t vlan;          /* 0: none */
@@ -85,6 +87,8 @@ struct dpdk_net {
 	unsigned int worker_count; /* 0: not known */
 	unsigned int checked;      /* enum frame_checked: by whoever receives */
 	struct frame_end own;
+	bool reads_plain;         /* frame_plain.c is enough for most frames, */
+	struct frame_plain plain; /* and these are ours */
 	struct dpdk_spec spec;
 	struct dpdk_device device;
 	struct weft_worker *runner; /* NULL: it will have no ports */
@@ -118,6 +122,19 @@ struct dpdk_route {
 	struct rte_mbuf *keeper;   /* a buffer that is nobody's packet. An idle route has none */
 };
 
+/* A frame that lacks nothing but the bytes of a short packet, and their sum. All 0: none. */
+struct dpdk_prepared {
+	struct rte_mbuf *mbuf;
+	uint8_t *payload;
+	uint64_t heads_sum;
+	/* what the packet must be like */
+	const struct weft_net_route *route;
+	uint64_t place; /* of its neighbour */
+	uint32_t len_bytes;
+	uint16_t steer;
+	uint8_t ecn;
+};
+
 struct dpdk_port {
 	struct weft_net_port base;
 	struct dpdk_net *net;
@@ -130,6 +147,8 @@ struct dpdk_port {
 	unsigned int waiting_count; /* their packets */
 	unsigned int held_count;
 	struct rte_mbuf *held[DPDK_BURST]; /* handed up by the last rx */
+	struct dpdk_prepared prepared;
+	unsigned int answer_turns; /* of DPDK_ANSWER_TURNS, that are left */
 	unsigned int batch_count;
 	struct rte_mbuf *batch[DPDK_BURST]; /* under construction for one call of the device */
 	struct weft_net_stats stats;
@@ -233,8 +252,14 @@ void weft__dpdk_arm(struct weft_net_port *port, bool on);
 /* Something was put into the runner's ring. Thread: any port's worker. */
 void weft__dpdk_door_knock(struct dpdk_net *net);
 
-/* ---- tx.c ---- */
+/* ---- prepared.c ---- */
 unsigned int weft__dpdk_tx(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
+/* Has the device find out now how much room it has, which the prepared frame would wait for. */
+void weft__dpdk_warm_up(struct dpdk_port *port);
+/* Lets go of the prepared frame, if there is one. */
+void weft__dpdk_unprepare(struct dpdk_port *port);
+
+/* ---- tx.c ---- */
 /* Sends what waits for hardware addresses that have come, and asks for others; puts buffers that have been sent. */
 void weft__dpdk_reap(struct weft_net_port *port);
 /* Sends frames, and loses those that the device does not take; how many it took. Takes. */
@@ -256,8 +281,8 @@ static inline bool weft__dpdk_take(struct dpdk_turn *turn)
 {
 	/* The load spares others the cache line. acquire: pairs with the release below, after which the queue is as its last
 	 * user left it. */
-	return !atomic_load_explicit(&turn->taken, memory_order_relaxed) &&
-	       !atomic_exchange_explicit(&turn->taken, true, memory_order_acquire);
+	return WEFT_LIKELY(!atomic_load_explicit(&turn->taken, memory_order_relaxed)) &&
+	       WEFT_LIKELY(!atomic_exchange_explicit(&turn->taken, true, memory_order_acquire));
 }
 
 static inline void weft__dpdk_leave(struct dpdk_turn *turn)
@@ -269,8 +294,8 @@ static inline void weft__dpdk_leave(struct dpdk_turn *turn)
 /* Whether the queues may be used. With a turn. */
 static inline bool weft__dpdk_line_is_open(const struct dpdk_device *device)
 {
-	return atomic_load_explicit(&device->started, memory_order_relaxed) &&
-	       !atomic_load_explicit(&device->parted, memory_order_relaxed);
+	return WEFT_LIKELY(atomic_load_explicit(&device->started, memory_order_relaxed)) &&
+	       WEFT_LIKELY(!atomic_load_explicit(&device->parted, memory_order_relaxed));
 }
 
 static inline struct dpdk_port *weft__dpdk_port_of(struct weft_net_port *base)

@@ -67,6 +67,24 @@ enum frame_checked { FRAME_CHECKED_IP = 1 << 0, FRAME_CHECKED_UDP = 1 << 1 };
 void weft__frame_read(const uint8_t *bytes, uint32_t len_bytes, const struct frame_end *own, unsigned int checked,
 		      struct frame *out);
 
+/* Nobody is at no address, nor at that of a group: what says so is not to be answered. */
+static inline bool weft__frame_is_one_v4(const uint8_t *host)
+{
+	return host[0] != 0 && host[0] < 224;
+}
+
+/* ---- frame_plain.c ---- */
+
+/* What stands in the plain frames for a host of IPv4. */
+struct frame_plain {
+	uint64_t mac, to;
+};
+
+void weft__frame_plain_init(struct frame_plain *plain, const struct frame_end *own);
+/* How many bytes follow the FRAME_V4_HEAD_BYTES of a frame of which weft__frame_read says FRAME_UDP too, if UDP's sum was
+ * checked. 0: ask that. */
+uint32_t weft__frame_plain_read(const uint8_t *bytes, uint32_t len_bytes, const struct frame_plain *plain);
+
 /* ---- frame_write.c ---- */
 
 /* What all frames from one end to another have in common: made once, so that each of them only adds what is its own (RFC 1624). */
@@ -83,6 +101,9 @@ uint32_t weft__frame_write_head(uint8_t *bytes, const struct frame_template *tem
 /* Puts the check sum of UDP into a frame that weft__frame_write_head began; payload_sum is by weft__frame_sum. */
 void weft__frame_seal(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes,
 		      uint64_t payload_sum);
+/* The same in two steps: what the headers add to the sum; and that with the payload's, into the header before the payload. */
+uint64_t weft__frame_heads_sum(const struct frame_template *template, uint32_t payload_bytes);
+void weft__frame_put_udp_sum(uint8_t *payload, uint64_t sum);
 /* The same for a device that sums the rest: the sum of what is not in UDP itself. */
 void weft__frame_seal_by_device(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes);
 /* Who has this host? Asks all; or, if to_mac is given, him only whether he still has it. Both return the length of the
@@ -100,6 +121,8 @@ uint32_t weft__frame_write_farewell(uint8_t *bytes, const struct frame_end *own)
 /* The sum of 16-bit words in the order of bytes of this machine, to go on with; and folded, ready to be stored as it is. */
 uint64_t weft__frame_sum(const void *bytes, size_t len_bytes, uint64_t sum);
 uint16_t weft__frame_sum_end(uint64_t sum);
+/* Copies whole words of 64 bits, one at least, and returns their sum. For what is short and has just been written. */
+uint64_t weft__frame_copy_words(uint8_t *to, const uint8_t *from, size_t len_bytes);
 /* Of what stands in for the header of IP in sums of UDP and ICMPv6; head is that of IP. */
 uint64_t weft__frame_sum_pseudo(const uint8_t *head, uint8_t version, uint8_t protocol, uint32_t len_bytes);
 

@@ -6,6 +6,7 @@
 #include "dpdk/frame.h"
 
 #include <string.h>
+#include <weft/api.h>
 
 struct reader {
 	const uint8_t *bytes; /* of the frame */
@@ -27,13 +28,12 @@ static bool is_own(const struct reader *reader, uint8_t version, const uint8_t *
 	       memcmp(reader->own->host.bytes, host, version == 4 ? 4 : 16) == 0;
 }
 
-/* Nobody is at no address, nor at that of a group: what says so is not to be answered. */
 static bool is_one_host(uint8_t version, const uint8_t *host)
 {
 	static const uint8_t none[16];
 
 	if (version == 4)
-		return host[0] != 0 && host[0] < 224;
+		return weft__frame_is_one_v4(host);
 	return memcmp(host, none, sizeof none) != 0 && host[0] != 0xff;
 }
 

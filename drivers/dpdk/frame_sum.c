@@ -5,6 +5,7 @@
 #include "dpdk/frame.h"
 
 #include <string.h>
+#include <weft/api.h>
 
 /* Sums are those of words of 32 bits, of which no frame has so many that something would be carried out of 64. */
 
@@ -83,6 +84,58 @@ uint64_t weft__frame_sum(const void *bytes, size_t len_bytes, uint64_t sum)
 		sum += sum_word(at + (len_bytes & 6), 1);
 	return sum;
 }
+
+/* ---- while copying ---- */
+
+#define BLOCK_BYTES 64u
+
+static uint64_t copy_word(uint8_t *to, const uint8_t *from, size_t len_bytes)
+{
+	memcpy(to, from, len_bytes);
+	return sum_word(from, len_bytes);
+}
+
+static uint64_t copy_block(uint8_t *to, const uint8_t *from)
+{
+	uint64_t sum = 0;
+
+#if defined(__x86_64__) /* one chain of carries, which gcc does not find: three instructions a word instead of seven */
+	uint64_t word;
+
+	__asm__ __volatile__("clc\n\t"
+			     ".irp at, 0, 8, 16, 24, 32, 40, 48, 56\n\t"
+			     "movq \\at(%2), %1\n\t"
+			     "adcq %1, %0\n\t"
+			     "movq %1, \\at(%3)\n\t"
+			     ".endr\n\t"
+			     "adcq $0, %0"
+			     : "+&r"(sum), "=&r"(word)
+			     : "r"(from), "r"(to)
+			     : "cc", "memory");
+	sum = (sum & UINT32_MAX) + (sum >> 32);
+#else
+	for (size_t at = 0; at < BLOCK_BYTES; at += 8)
+		sum += copy_word(to + at, from + at, 8);
+#endif
+	return sum;
+}
+
+/* Word by word: a wider load would wait until the stores that it spans have reached the cache. For the same reason the first goes
+ * in halves; and its second half last, as that is the packet's own check sum, which may still be being worked out. */
+uint64_t weft__frame_copy_words(uint8_t *to, const uint8_t *from, size_t len_bytes)
+{
+	size_t at = 8, blocks_end = at + (len_bytes - at) / BLOCK_BYTES * BLOCK_BYTES;
+	uint64_t sum = copy_word(to, from, 4);
+
+	for (; at != blocks_end; at += BLOCK_BYTES)
+		sum += copy_block(to + at, from + at);
+#pragma GCC unroll 1
+	for (; at != len_bytes; at += 8)
+		sum += copy_word(to + at, from + at, 8);
+	return sum + copy_word(to + 4, from + 4, 4);
+}
+
+/* ---- the end ---- */
 
 /* A word and itself with its halves exchanged have the sum of both, with what was carried, in their upper half. */
 uint16_t weft__frame_sum_end(uint64_t sum)

@@ -97,23 +97,32 @@ uint32_t weft__frame_write_head(uint8_t *bytes, const struct frame_template *tem
 }
 
 /* 0 says that there is none; the other zero says the same as a sum. */
-static void store_udp_sum(uint8_t *frame, const struct frame_template *template, uint16_t sum)
+static void store_udp_sum(uint8_t *payload, uint16_t sum)
 {
-	store_sum(frame + template->head_bytes - UDP_BYTES + UDP_SUM, sum ? sum : 0xffff);
+	store_sum(payload - UDP_BYTES + UDP_SUM, sum ? sum : 0xffff);
+}
+
+uint64_t weft__frame_heads_sum(const struct frame_template *template, uint32_t payload_bytes)
+{
+	/* The length stands in the pseudo header, too. */
+	return template->udp_sum + 2 * field(UDP_BYTES + payload_bytes);
+}
+
+void weft__frame_put_udp_sum(uint8_t *payload, uint64_t sum)
+{
+	store_udp_sum(payload, weft__frame_sum_end(sum));
 }
 
 void weft__frame_seal(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes,
 		      uint64_t payload_sum)
 {
-	/* The length stands in the pseudo header, too. */
-	uint64_t heads_sum = template->udp_sum + 2 * field(UDP_BYTES + payload_bytes);
-
-	store_udp_sum(frame, template, weft__frame_sum_end(heads_sum + payload_sum));
+	weft__frame_put_udp_sum(frame + template->head_bytes,
+				weft__frame_heads_sum(template, payload_bytes) + payload_sum);
 }
 
 void weft__frame_seal_by_device(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes)
 {
-	store_udp_sum(frame, template, folded(template->pseudo_sum + field(UDP_BYTES + payload_bytes)));
+	store_udp_sum(frame + template->head_bytes, folded(template->pseudo_sum + field(UDP_BYTES + payload_bytes)));
 }
 
 /* ---- questions and answers ---- */

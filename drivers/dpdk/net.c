@@ -150,6 +150,8 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 		free(net);
 		return rc;
 	}
+	net->reads_plain = net->own.host.version == 4 && !net->device.vlan && net->checked & FRAME_CHECKED_UDP;
+	weft__frame_plain_init(&net->plain, &net->own);
 	find_degraded(net);
 	*out = (struct weft_net *)(void *)net;
 	return 0;
@@ -250,6 +252,7 @@ static void port_close(struct weft_net_port **out)
 	atomic_store_explicit(&port->net->open[port->base.index], false, memory_order_relaxed);
 	weft__dpdk_rx_forget(port);
 	weft__dpdk_attach_close(port);
+	weft__dpdk_unprepare(port);
 	port->net->ports[port->base.index] = NULL;
 	free(port);
 	*out = NULL;
@@ -265,6 +268,8 @@ static void port_describe(struct weft_net_port *base, struct weft_net_stats *out
 	_Static_assert(sizeof *out % sizeof *to == 0, "whole words");
 	for (size_t i = 0; i < sizeof *out / sizeof *to; i++)
 		to[i] = __atomic_load_n(&from[i], __ATOMIC_RELAXED);
+	out->copies += port->net->device.copies * out->rx_packets;
+	out->copied_bytes += port->net->device.copies * out->rx_bytes;
 }
 
 /* Whatever a device leads to, it may be another machine. */

@@ -98,6 +98,8 @@ void weft__dpdk_route_close(struct weft_net_route **out)
 	struct dpdk_route *route = weft__dpdk_route_of(*out);
 	struct dpdk_port *port = weft__dpdk_port_of(route->base.port);
 
+	if (port->prepared.route == &route->base)
+		weft__dpdk_unprepare(port);
 	port->stats.tx_dropped += route->waiting_count;
 	port->waiting_count -= route->waiting_count;
 	if (route->keeper)

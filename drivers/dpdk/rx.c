@@ -8,6 +8,7 @@
 #include <string.h>
 
 #define WORD 8u
+#define ANSWER_LOOKS 24u
 /* Since its own worker has looked into a queue: longer than the 32 busy turns after which he looks at the clock. */
 #define OTHERS_NS UINT64_C(1000000)
 
@@ -24,14 +25,10 @@ static __attribute__((noinline, cold)) void align(struct dpdk_port *port, struct
 
 static void hand_up(struct dpdk_port *port, struct rte_mbuf *mbuf, struct weft_net_rx *packet)
 {
-	unsigned int copies = port->net->device.copies;
-
 	packet->to = (struct weft_net_address){0};
 	port->held[port->held_count++] = mbuf;
 	port->stats.rx_packets++;
 	port->stats.rx_bytes += packet->len_bytes;
-	port->stats.copies += copies;
-	port->stats.copied_bytes += (uint64_t)copies * packet->len_bytes;
 }
 
 static __attribute__((noinline, cold)) void drop(struct dpdk_port *port, struct rte_mbuf *mbuf)
@@ -133,6 +130,36 @@ static __attribute__((flatten, noinline)) bool take_frame(struct dpdk_port *port
 	return true;
 }
 
+/* The same of a plain frame for this port. False: it is for take_frame. */
+static bool take_plain(struct dpdk_port *port, struct rte_mbuf *mbuf, struct weft_net_rx *packet)
+{
+	const uint8_t *bytes = rte_pktmbuf_mtod(mbuf, const uint8_t *), *payload = bytes + FRAME_V4_HEAD_BYTES;
+	const uint8_t *ip = bytes + FRAME_ETHER_BYTES;
+	const struct dpdk_net *net = port->net;
+	uint32_t len_bytes = WEFT_LIKELY(net->reads_plain) ? weft__frame_plain_read(bytes, mbuf->data_len, &net->plain)
+							   : 0;
+
+	if (WEFT_UNLIKELY(len_bytes < WEFT_NET_STEER_BYTES || (uintptr_t)payload % WORD) ||
+	    (WEFT_UNLIKELY(weft__get16(payload) != port->base.index) && !net->takes_all))
+		return false;
+	packet->data = payload;
+	packet->len_bytes = len_bytes;
+	packet->ecn = ip[V4_TOS] & WEFT_ECN_CE;
+	weft__ip_address_join(4, ip + V4_FROM, weft__get16(ip + V4_BYTES + UDP_FROM), &packet->from);
+	hand_up(port, mbuf, packet);
+	return true;
+}
+
+static __attribute__((noinline, flatten)) unsigned int take_frames(struct dpdk_port *port, struct rte_mbuf **mbufs,
+								   unsigned int count, struct weft_net_rx *packets)
+{
+	unsigned int up = 0;
+
+	for (unsigned int i = 0; i < count; i++)
+		up += take_plain(port, mbufs[i], &packets[up]) || take_frame(port, mbufs[i], &packets[up]);
+	return up;
+}
+
 /*
  * Whether somebody has to look into a queue. Another worker's is left to him while he looks himself: who is stopped by the
  * system in the middle of a look, as a runner is that shares a core with a worker, would keep him out for long.
@@ -150,38 +177,57 @@ static bool needs_look(struct dpdk_port *port, uint16_t queue)
 	return now_ns > atomic_load_explicit(&turn->looked_ns, memory_order_relaxed) + OTHERS_NS;
 }
 
-static unsigned int look_into(struct dpdk_port *port, uint16_t queue, struct weft_net_rx *packets, unsigned int max)
+static unsigned int look_into(struct dpdk_port *port, uint16_t queue, unsigned int looks, struct weft_net_rx *packets,
+			      unsigned int max)
 {
 	struct dpdk_device *device = &port->net->device;
 	struct rte_mbuf *mbufs[DPDK_BURST];
-	unsigned int count, up = 0;
+	unsigned int count = 0;
 
 	if (!needs_look(port, queue) || !weft__dpdk_take(&device->rx[queue]))
 		return 0;
 	/* Under the turn, since a device that is started again is nobody's. */
-	count = weft__dpdk_line_is_open(device) ? rte_eth_rx_burst(device->id, queue, mbufs, (uint16_t)max) : 0;
+	while (!count && looks-- && weft__dpdk_line_is_open(device))
+		count = rte_eth_rx_burst(device->id, queue, mbufs, (uint16_t)max);
 	weft__dpdk_leave(&device->rx[queue]);
-	for (unsigned int i = 0; i < count; i++)
-		up += take_frame(port, mbufs[i], &packets[up]);
-	return up;
+	if (count)
+		port->answer_turns = 0;
+	if (WEFT_LIKELY(count == 1 && take_plain(port, mbufs[0], packets)))
+		return 1;
+	return count ? take_frames(port, mbufs, count, packets) : 0;
+}
+
+static __attribute__((noinline, flatten)) unsigned int look_into_another(struct dpdk_port *port,
+									 struct weft_net_rx *packets, unsigned int max)
+{
+	port->other = (uint16_t)((port->other + 1) % port->net->device.queue_count);
+	return port->other != port->queue ? look_into(port, port->other, 1, packets, max) : 0;
+}
+
+/* An answer that is on its way is met sooner here than after another whole turn. */
+static unsigned int count_looks(struct dpdk_port *port)
+{
+	if (!port->answer_turns || port->net->device.calls_system)
+		return 1;
+	if (port->answer_turns-- == DPDK_ANSWER_TURNS)
+		weft__dpdk_warm_up(port);
+	return ANSWER_LOOKS;
 }
 
 static unsigned int look_into_queues(struct dpdk_port *port, struct weft_net_rx *packets, unsigned int max)
 {
-	uint16_t queue_count = port->net->device.queue_count;
-	unsigned int count = look_into(port, port->queue, packets, max);
+	unsigned int count = look_into(port, port->queue, count_looks(port), packets, max);
 
-	if (queue_count == 1 || count == max)
-		return count;
-	port->other = (uint16_t)((port->other + 1) % queue_count);
-	if (port->other != port->queue)
-		count += look_into(port, port->other, packets + count, max - count);
+	if (WEFT_UNLIKELY(port->net->device.queue_count > 1) && count < max)
+		count += look_into_another(port, packets + count, max - count);
 	return count;
 }
 
 static void release(struct dpdk_port *port)
 {
-	if (port->held_count)
+	if (port->held_count == 1)
+		rte_pktmbuf_free(port->held[0]);
+	else if (port->held_count)
 		rte_pktmbuf_free_bulk(port->held, port->held_count);
 	port->held_count = 0;
 }
@@ -211,8 +257,10 @@ __attribute__((flatten)) unsigned int weft__dpdk_rx(struct weft_net_port *base, 
 	weft__dpdk_join();
 	release(port);
 	max = RTE_MIN(max, DPDK_BURST);
-	if (!rte_ring_empty(port->ring))
+	if (!rte_ring_empty(port->ring)) {
 		count = take_handed_over(port, packets, max);
+		port->answer_turns = 0;
+	}
 	if (count < max)
 		count += look_into_queues(port, packets + count, max - count);
 	return count;

@@ -5,7 +5,7 @@
  * What is for a host whose hardware address is not known waits in its route; what is for this net itself goes into the
  * rings.
  */
-#include "dpdk/dpdk.h"
+#include "dpdk/tx.h"
 
 #include <string.h>
 
@@ -31,23 +31,13 @@ static void gather(struct dpdk_port *port, uint8_t *to, const struct weft_net_tx
 	port->stats.copied_bytes += len;
 }
 
-static void count_sent(struct dpdk_port *port, uint32_t len)
-{
-	port->stats.tx_packets++;
-	port->stats.tx_bytes += len;
-}
-
 /* ---- frames ---- */
 
-static void seal(const struct dpdk_net *net, const struct frame_template *template, struct rte_mbuf *mbuf,
-		 uint8_t *frame, uint32_t len)
+void weft__dpdk_seal_by_device(const struct dpdk_net *net, const struct frame_template *template, struct rte_mbuf *mbuf,
+			       uint8_t *frame, uint32_t len)
 {
 	bool v4 = net->own.host.version == 4;
 
-	if (!net->device.sums_tx) {
-		weft__frame_seal(frame, template, len, weft__frame_sum(frame + template->head_bytes, len, 0));
-		return;
-	}
 	weft__frame_seal_by_device(frame, template, len);
 	mbuf->l2_len = FRAME_ETHER_BYTES;
 	mbuf->l3_len = v4 ? V4_BYTES : V6_BYTES;
@@ -68,7 +58,7 @@ static __attribute__((noinline, cold)) void make_template(const struct dpdk_net 
 	route->template_worker = worker;
 }
 
-static const struct frame_template *template_for(const struct dpdk_net *net, const struct weft_net_tx *packet)
+const struct frame_template *weft__dpdk_template_for(const struct dpdk_net *net, const struct weft_net_tx *packet)
 {
 	struct dpdk_route *route = weft__dpdk_route_of(packet->route);
 	uint64_t place = weft__neighbour_place(route->neighbour);
@@ -84,7 +74,7 @@ static const struct frame_template *template_for(const struct dpdk_net *net, con
 static struct rte_mbuf *make_frame(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len)
 {
 	struct dpdk_net *net = port->net;
-	const struct frame_template *template = template_for(net, packet);
+	const struct frame_template *template = weft__dpdk_template_for(net, packet);
 	struct rte_mbuf *mbuf = rte_pktmbuf_alloc(net->device.pool);
 	uint32_t head_bytes;
 	uint8_t *frame;
@@ -97,7 +87,10 @@ static struct rte_mbuf *make_frame(struct dpdk_port *port, const struct weft_net
 	gather(port, frame + head_bytes, packet, len);
 	mbuf->data_len = (uint16_t)(head_bytes + len);
 	mbuf->pkt_len = mbuf->data_len;
-	seal(net, template, mbuf, frame, len);
+	if (net->device.sums_tx)
+		weft__dpdk_seal_by_device(net, template, mbuf, frame, len);
+	else
+		weft__frame_seal(frame, template, len, weft__frame_sum(frame + head_bytes, len, 0));
 	weft__dpdk_tag(&net->device, mbuf);
 	return mbuf;
 }
@@ -107,7 +100,7 @@ static __attribute__((noinline, flatten)) struct rte_mbuf *make_chain(struct dpd
 								      const struct weft_net_tx *packet, uint32_t len)
 {
 	struct dpdk_net *net = port->net;
-	const struct frame_template *template = template_for(net, packet);
+	const struct frame_template *template = weft__dpdk_template_for(net, packet);
 	struct rte_mbuf *mbuf = weft__dpdk_attach(port, packet, len, template->head_bytes);
 	uint8_t *frame;
 
@@ -116,20 +109,19 @@ static __attribute__((noinline, flatten)) struct rte_mbuf *make_chain(struct dpd
 	frame = rte_pktmbuf_mtod(mbuf, uint8_t *);
 	weft__frame_write_head(frame, template, packet->ecn, len);
 	if (net->device.sums_tx)
-		seal(net, template, mbuf, frame, len);
+		weft__dpdk_seal_by_device(net, template, mbuf, frame, len);
 	else
 		weft__frame_seal(frame, template, len, weft__dpdk_attached_sum(mbuf, template->head_bytes));
 	weft__dpdk_tag(&net->device, mbuf);
 	return mbuf;
 }
 
-/* How many of them the device has taken. */
-static unsigned int give_to_device(struct dpdk_port *port, struct rte_mbuf **mbufs, unsigned int count)
+unsigned int weft__dpdk_give_to_device(struct dpdk_port *port, struct rte_mbuf **mbufs, unsigned int count)
 {
 	struct dpdk_device *device = &port->net->device;
 	unsigned int sent;
 
-	if (!weft__dpdk_take(&device->tx[port->queue]))
+	if (WEFT_UNLIKELY(!weft__dpdk_take(&device->tx[port->queue])))
 		return 0;
 	sent = weft__dpdk_line_is_open(device) ? rte_eth_tx_burst(device->id, port->queue, mbufs, (uint16_t)count) : 0;
 	weft__dpdk_leave(&device->tx[port->queue]);
@@ -138,7 +130,7 @@ static unsigned int give_to_device(struct dpdk_port *port, struct rte_mbuf **mbu
 
 unsigned int weft__dpdk_send_some(struct dpdk_port *port, struct rte_mbuf **frames, unsigned int count)
 {
-	unsigned int sent = give_to_device(port, frames, count);
+	unsigned int sent = weft__dpdk_give_to_device(port, frames, count);
 
 	rte_pktmbuf_free_bulk(frames + sent, count - sent);
 	return sent;
@@ -156,14 +148,6 @@ static uint32_t payload_of(const struct rte_mbuf *mbuf, const struct dpdk_net *n
 	return mbuf->pkt_len - head_bytes - (net->device.vlan ? (uint32_t)sizeof(struct rte_vlan_hdr) : 0);
 }
 
-static void count_device(struct dpdk_port *port, uint32_t len)
-{
-	unsigned int copies = port->net->device.copies;
-
-	port->stats.copies += copies;
-	port->stats.copied_bytes += (uint64_t)copies * len;
-}
-
 /* Sends the batch; how many of it had to be left, which have then never been. */
 static unsigned int send_batch(struct dpdk_port *port)
 {
@@ -175,10 +159,10 @@ static unsigned int send_batch(struct dpdk_port *port)
 	/* The device frees what it has taken. */
 	for (unsigned int i = 0; i < count; i++)
 		lens[i] = payload_of(port->batch[i], port->net);
-	sent = give_to_device(port, port->batch, count);
+	sent = weft__dpdk_give_to_device(port, port->batch, count);
 	for (unsigned int i = 0; i < sent; i++) {
-		count_sent(port, lens[i]);
-		count_device(port, lens[i]);
+		weft__dpdk_count_sent(port, lens[i]);
+		weft__dpdk_count_device(port, lens[i]);
 	}
 	if (sent < count)
 		rte_pktmbuf_free_bulk(port->batch + sent, count - sent);
@@ -213,7 +197,7 @@ static bool send_home(struct dpdk_port *port, const struct weft_net_tx *packet, 
 	if (index < WEFT_NET_PORTS_MAX && atomic_load_explicit(&net->open[index], memory_order_acquire) &&
 	    weft__dpdk_route_of(packet->route)->to.port == net->own.port)
 		ring = atomic_load_explicit(&net->rings[index], memory_order_relaxed);
-	count_sent(port, len);
+	weft__dpdk_count_sent(port, len);
 	if (!ring || rte_ring_enqueue(ring, mbuf) != 0) {
 		port->stats.tx_dropped++;
 		rte_pktmbuf_free(mbuf);
@@ -264,7 +248,7 @@ static bool wait_for_address(struct dpdk_port *port, const struct weft_net_tx *p
 	if (weft_list_empty(&route->in_waiting))
 		weft_list_push_back(&port->waiting, &route->in_waiting);
 	port->base.reap_due = true;
-	count_sent(port, len);
+	weft__dpdk_count_sent(port, len);
 	return true;
 }
 
@@ -284,9 +268,9 @@ static void send_waiting(struct dpdk_port *port, struct dpdk_route *route)
 		memcpy(rte_pktmbuf_mtod(route->waiting[i], uint8_t *) + ETHER_TO, route->to.mac, FRAME_MAC_BYTES);
 		lens[i] = payload_of(route->waiting[i], port->net);
 	}
-	sent = give_to_device(port, route->waiting, route->waiting_count);
+	sent = weft__dpdk_give_to_device(port, route->waiting, route->waiting_count);
 	for (unsigned int i = 0; i < sent; i++)
-		count_device(port, lens[i]);
+		weft__dpdk_count_device(port, lens[i]);
 	remove_first(port, route, sent);
 }
 
@@ -354,13 +338,12 @@ static bool add_to_batch(struct dpdk_port *port, const struct weft_net_tx *packe
 	return mbuf != NULL;
 }
 
-__attribute__((flatten)) unsigned int weft__dpdk_tx(struct weft_net_port *base, const struct weft_net_tx *packets,
-						    unsigned int count)
+__attribute__((flatten, noinline)) unsigned int weft__dpdk_send_all(struct dpdk_port *port,
+								    const struct weft_net_tx *packets,
+								    unsigned int count)
 {
-	struct dpdk_port *port = weft__dpdk_port_of(base);
 	unsigned int done = 0, left = 0;
 
-	weft__dpdk_join();
 	for (; done < count && !left; done++) {
 		const struct weft_net_tx *packet = &packets[done];
 		uint32_t len = length_of(packet);

@@ -29,6 +29,22 @@ static void check_answer(const struct frame_end *own, const struct frame *questi
 		abort();
 }
 
+/* What is taken for plain is what is found field by field. */
+static void check_plain(const uint8_t *bytes, uint32_t len_bytes)
+{
+	struct frame_plain plain;
+	uint32_t payload_bytes;
+	struct frame frame;
+
+	weft__frame_plain_init(&plain, &owns[0]);
+	payload_bytes = weft__frame_plain_read(bytes, len_bytes, &plain);
+	if (!payload_bytes)
+		return;
+	weft__frame_read(bytes, len_bytes, &owns[0], FRAME_CHECKED_UDP, &frame);
+	if (frame.kind != FRAME_UDP || frame.payload_at != FRAME_V4_HEAD_BYTES || frame.payload_bytes != payload_bytes)
+		abort();
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	const struct frame_end *own;
@@ -43,6 +59,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 		return 0;
 	memcpy(bytes, data + 1, len_bytes - 1);
 	weft__frame_read(bytes, (uint32_t)len_bytes - 1, own, (data[0] >> 1) & 3u, &frame);
+	check_plain(bytes, (uint32_t)len_bytes - 1);
 	free(bytes);
 	if (frame.kind > FRAME_FAREWELL)
 		abort();

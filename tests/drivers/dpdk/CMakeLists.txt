@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 # What is pure of the driver is tested everywhere; the driver itself by the conformance suite of nets, where DPDK is.
-foreach(name frame_read_ut frame_write_ut neighbours_ut dpdk_spec_ut steer_ut)
+foreach(name frame_plain_ut frame_read_ut frame_write_ut neighbours_ut dpdk_spec_ut steer_ut)
   weft_unit_test(${name} base)
   target_link_libraries(${name} PRIVATE weft_dpdk_pure)
 endforeach()
-foreach(name frame_read_ut frame_write_ut)
+foreach(name frame_plain_ut frame_read_ut frame_write_ut)
   target_sources(${name} PRIVATE golden.c)
   target_compile_definitions(${name} PRIVATE WEFT_TEST_GOLDEN="${CMAKE_CURRENT_SOURCE_DIR}/golden")
 endforeach()
@@ -27,4 +27,8 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
   add_test(NAME net_conformance_ring COMMAND rings_conformance_ut dpdk4)
   set_tests_properties(net_conformance_ring PROPERTIES TIMEOUT 120 LABELS "unit;dpdk;once"
                        ENVIRONMENT "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}")
+  # As paths open it, which has most frames read as plain ones.
+  add_test(NAME net_conformance_ring_plain COMMAND rings_conformance_ut dpdk4)
+  set_tests_properties(net_conformance_ring_plain PROPERTIES TIMEOUT 120 LABELS "unit;dpdk;once"
+                       ENVIRONMENT "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_TEST_CHECKS_ITSELF=1")
 endif()

@@ -178,12 +178,50 @@ static void hosts_that_do_not_answer_keep_nobody_else_waiting(void)
 	node_close(&near);
 }
 
+/* Whether an awaited packet for that worker of his reaches him at his present hardware address, from the right port. */
+static bool reaches(struct weft_net_route *route, const struct frame_end *own, const struct frame_end *him,
+		    unsigned int worker)
+{
+	struct weft_net_tx packet = {.route = route, .piece_count = 1, .is_awaited = true};
+	uint8_t bytes[64];
+	struct frame frame;
+
+	packet.pieces[0] = (struct weft_net_piece){node_packet(bytes, sizeof bytes, worker, 0), sizeof bytes, NULL};
+	return route->port->tx(route->port, &packet, 1) == 1 && take(him, FRAME_UDP, &frame) &&
+	       frame.from.port == weft__steer_port(own, him, worker - 1);
+}
+
+static void a_prepared_frame_is_for_one_worker_of_one_host_where_he_was(void)
+{
+	struct frame_end him = {.host = {4, {10, 9, 0, 2}}, .mac = {2, 0, 0, 0, 0, 2}, .port = 7001}, other, own;
+	struct weft_net_route *route, *other_route;
+	uint8_t bytes[FRAME_NEIGHBOUR_MAX];
+
+	him.mark = FRAME_CHOOSES | FRAME_STEERS;
+	other = him;
+	other.host.bytes[3] = 3; /* behind the same hardware address */
+	node_open(&near, 1, (unsigned int[]){1});
+	route = get_to_know(&him, "10.9.0.2:7001", &own);
+	other_route = get_to_know(&other, "10.9.0.3:7001", &own);
+	CU_ASSERT_TRUE(reaches(route, &own, &him, WORKER) && reaches(route, &own, &him, WORKER));
+	CU_ASSERT_TRUE(reaches(route, &own, &him, 1));
+	CU_ASSERT_TRUE(reaches(other_route, &own, &other, 1) && reaches(route, &own, &him, 1));
+	him.mac[5] = 9;
+	give(bytes, weft__frame_write_answer(bytes, &him, &own));
+	CU_ASSERT_TRUE(NODES_UNTIL(rte_ring_empty(back)));
+	CU_ASSERT_TRUE(reaches(route, &own, &him, 1));
+	node_driver->route_close(&route);
+	node_driver->route_close(&other_route);
+	node_close(&near);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_host_that_asks_for_it_gets_packets_from_chosen_ports),
 		SUITE_CASE(all_others_get_them_from_our_own),
 		SUITE_CASE(hosts_that_do_not_answer_keep_nobody_else_waiting),
+		SUITE_CASE(a_prepared_frame_is_for_one_worker_of_one_host_where_he_was),
 	};
 	char *arguments[] = {"application",    "--no-huge",      "-m",       "128", "--no-shconf", "--no-pci",
 			     "--no-telemetry", "--iova-mode=va", "--lcores", "0@0"};

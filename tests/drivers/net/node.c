@@ -7,6 +7,7 @@
 #include <CUnit/Basic.h>
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -161,6 +162,7 @@ void node_open(struct node *node, unsigned int port_count, const unsigned int in
 	opts.runner = node->runner;
 	opts.arena = node_arena;
 	opts.faults = node_faults;
+	opts.checks_itself = getenv("WEFT_TEST_CHECKS_ITSELF") != NULL;
 	opts.cut = count_cut;
 	opts.user = node;
 	if (weft_net_open(node_driver, &opts, &node->net) < 0)

@@ -53,6 +53,29 @@ static void a_packet_arrives_as_it_was_gathered(void)
 	close_both();
 }
 
+/* Runs of alike ones, as drivers may prepare for, and each thing changes somewhere. */
+static void awaited_packets_arrive_like_any_others(void)
+{
+	static const uint32_t lens[] = {136, 136, 136, 8, 8, 135, 136, 384, 384, 392, 72, 72, 72, 72, 72, 72};
+	unsigned char bytes[400];
+
+	open_both();
+	for (uint32_t i = 0; i < sizeof lens / sizeof *lens; i++) {
+		struct weft_net_tx packet = {.route = way, .piece_count = 1, .is_awaited = i != 2};
+
+		packet.ecn = i == 12 && node_driver->caps & WEFT_NET_ECN ? WEFT_ECN_ECT0 : WEFT_ECN_NONE;
+		packet.pieces[0] = (struct weft_net_piece){node_packet(bytes, lens[i], 2, i), lens[i], NULL};
+		CU_ASSERT_EQUAL(here->port->tx(here->port, &packet, 1), 1);
+		CU_ASSERT_TRUE(NODES_UNTIL(there->got == i + 1));
+		CU_ASSERT_TRUE(there->last == i && there->last_len_bytes == lens[i] && there->last_ecn == packet.ecn);
+		if (i == 13) {
+			node_driver->route_close(&way);
+			way = node_route(here, &far);
+		}
+	}
+	close_both();
+}
+
 static void answers_go_to_where_a_packet_came_from(void)
 {
 	struct weft_net_route *back = NULL;
@@ -275,6 +298,7 @@ static void marks_stay_with_their_packets_in_a_burst(void)
 
 const struct net_case net_sending[] = {
 	NET_CASE(a_packet_arrives_as_it_was_gathered, 0),
+	NET_CASE(awaited_packets_arrive_like_any_others, 0),
 	NET_CASE(answers_go_to_where_a_packet_came_from, 0),
 	NET_CASE(every_length_passes_up_to_payload_max, 0),
 	NET_CASE(what_is_too_long_is_taken_and_lost_and_counted, 0),

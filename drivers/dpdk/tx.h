@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What those share who make frames of packets: tx.c and prepared.c.
+ */
+#ifndef DPDK_TX_H
+#define DPDK_TX_H
+
+#include "dpdk/dpdk.h"
+
+/* The headers for a packet whose neighbour is known. */
+const struct frame_template *weft__dpdk_template_for(const struct dpdk_net *net, const struct weft_net_tx *packet);
+/* Leaves UDP's check sum to a device that can do it. */
+void weft__dpdk_seal_by_device(const struct dpdk_net *net, const struct frame_template *template, struct rte_mbuf *mbuf,
+			       uint8_t *frame, uint32_t len);
+/* How many of them the device has taken. */
+unsigned int weft__dpdk_give_to_device(struct dpdk_port *port, struct rte_mbuf **mbufs, unsigned int count);
+/* As weft__dpdk_tx, of any packets. */
+unsigned int weft__dpdk_send_all(struct dpdk_port *port, const struct weft_net_tx *packets, unsigned int count);
+
+static inline void weft__dpdk_count_sent(struct dpdk_port *port, uint32_t len)
+{
+	port->stats.tx_packets++;
+	port->stats.tx_bytes += len;
+}
+
+static inline void weft__dpdk_count_device(struct dpdk_port *port, uint32_t len)
+{
+	unsigned int copies = port->net->device.copies;
+
+	port->stats.copies += copies;
+	port->stats.copied_bytes += (uint64_t)copies * len;
+}
+
+#endif
