@@ -14,6 +14,10 @@
  * slower ways a part of what they carry. */
 #define LEAST_PART 32u
 #define LEAST_NS_A_BYTE 16u
+/* A congestion window that never met congestion is far more than the way carries: a part of that alone would fill it. */
+#define LEAST_PART_OF_BEST 4u
+#define COUNTED_ROUND_TRIPS 4u /* so that acknowledgements which come together do not pass for a rate */
+#define MS UINT64_C(1000000)
 /* Drivers of coarse times are those that want many packets in a call: 31 kB over udp, one packet over dpdk. */
 #define GRANULARITY_NS_A_BYTE 32u
 
@@ -34,10 +38,26 @@ void weft__yield_to(struct weft__yield *yield, const struct weft__recovery *reco
 	yield->acks_left = LAST_ACKS;
 }
 
+static void count_arrived(struct weft__yield *yield, const struct weft__recovery *recovery, uint32_t len_bytes)
+{
+	uint64_t span_ns = recovery->waited_at_ns - yield->counted_from_ns, bytes_a_ms;
+
+	yield->counted_bytes += len_bytes;
+	if (span_ns <= COUNTED_ROUND_TRIPS * recovery->smoothed_rtt_ns)
+		return;
+	bytes_a_ms = yield->counted_bytes * MS / span_ns;
+	if (bytes_a_ms > yield->best_bytes_a_ms)
+		yield->best_bytes_a_ms = bytes_a_ms < UINT32_MAX ? (uint32_t)bytes_a_ms : UINT32_MAX;
+	yield->counted_from_ns = recovery->waited_at_ns;
+	yield->counted_bytes = 0;
+}
+
 void weft__yield_heard(struct weft__yield *yield, const struct weft__recovery *recovery, uint32_t flying_bytes)
 {
 	uint32_t window = yield->window_bytes ? yield->window_bytes : flying_bytes;
 
+	if (yield->flying_bytes < flying_bytes)
+		count_arrived(yield, recovery, flying_bytes - yield->flying_bytes);
 	/* One that ends nothing of the class does not show that the path works. */
 	if (recovery->waited_at_ns >= yield->until_ns && yield->acks_left && yield->flying_bytes < flying_bytes)
 		yield->acks_left--;
@@ -58,11 +78,15 @@ void weft__yield_heard(struct weft__yield *yield, const struct weft__recovery *r
 
 uint32_t weft__yield_window(const struct weft__yield *yield, const struct weft__recovery *recovery, uint64_t now_ns)
 {
-	uint64_t kept_bytes = recovery->smoothed_rtt_ns / LEAST_NS_A_BYTE;
+	uint64_t kept_bytes, best_bytes;
 
-	if (!yield->window_bytes || now_ns >= yield->until_ns + (yield->acks_left ? REMEMBERED_NS : 0))
+	if (WEFT_LIKELY(!yield->window_bytes) || now_ns >= yield->until_ns + (yield->acks_left ? REMEMBERED_NS : 0))
 		return UINT32_MAX;
+	kept_bytes = recovery->smoothed_rtt_ns / LEAST_NS_A_BYTE;
 	if (kept_bytes > recovery->congestion.at.window_bytes / LEAST_PART)
 		kept_bytes = recovery->congestion.at.window_bytes / LEAST_PART;
+	best_bytes = recovery->smoothed_rtt_ns * yield->best_bytes_a_ms / MS;
+	if (best_bytes && kept_bytes > best_bytes / LEAST_PART_OF_BEST)
+		kept_bytes = best_bytes / LEAST_PART_OF_BEST;
 	return yield->window_bytes > kept_bytes ? yield->window_bytes : (uint32_t)kept_bytes;
 }

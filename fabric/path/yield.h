@@ -9,11 +9,13 @@
 #include "path/recovery.h"
 
 struct weft__yield {
-	uint64_t until_ns;     /* urgent messages are expected */
-	uint64_t next_ns;      /* a round trip after the last change, when that shows */
-	uint32_t window_bytes; /* 0: nothing has waited since they began */
-	uint32_t flying_bytes; /* of the normal class; the caller's */
-	uint8_t acks_left;     /* by which the window outlasts until_ns */
+	uint64_t until_ns;                       /* urgent messages are expected */
+	uint64_t next_ns;                        /* a round trip after the last change, when that shows */
+	uint32_t window_bytes;                   /* 0: nothing has waited since they began */
+	uint32_t flying_bytes;                   /* of the normal class; the caller's */
+	uint64_t counted_from_ns, counted_bytes; /* of that class, which have arrived since */
+	uint32_t best_bytes_a_ms;                /* the most that the way has carried of it; 0: not known */
+	uint8_t acks_left;                       /* by which the window outlasts until_ns */
 };
 
 /* An urgent message was sent. */

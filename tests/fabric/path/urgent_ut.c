@@ -221,6 +221,30 @@ static void only_acknowledgements_of_bulk_count_towards_their_end(void)
 	CU_ASSERT_EQUAL(weft__yield_window(&yield, &recovery, 5 * MS), UINT32_MAX);
 }
 
+/* What bulk is left with after it has carried so much in each round trip, all of which seem long. */
+static uint32_t least_window_after(uint32_t carried_bytes)
+{
+	static struct weft__recovery recovery;
+	struct weft__yield yield = {0};
+
+	recovery.smoothed_rtt_ns = recovery.waited_ns = 400000;
+	recovery.min_rtt_ns = 100000;
+	recovery.congestion.packet_bytes = 1000;
+	recovery.congestion.at.window_bytes = 1 << 20;
+	for (unsigned int i = 1; i <= 100; i++) {
+		recovery.waited_at_ns = i * recovery.smoothed_rtt_ns;
+		weft__yield_to(&yield, &recovery, recovery.waited_at_ns);
+		weft__yield_heard(&yield, &recovery, carried_bytes);
+	}
+	return weft__yield_window(&yield, &recovery, recovery.waited_at_ns);
+}
+
+static void what_bulk_keeps_does_not_fill_a_slow_way(void)
+{
+	CU_ASSERT_EQUAL(least_window_after(16000), 4000);
+	CU_ASSERT_EQUAL(least_window_after(500000), 25000); /* half a gigabit a second */
+}
+
 /* Four of them are always under way, which alone make round trips long. */
 static void however_many_there_are_bulk_goes_on(void)
 {
@@ -309,6 +333,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(they_wait_for_little_where_round_trips_are_short),
 		SUITE_CASE(bulk_does_not_take_a_standstill_for_their_end),
 		SUITE_CASE(only_acknowledgements_of_bulk_count_towards_their_end),
+		SUITE_CASE(what_bulk_keeps_does_not_fill_a_slow_way),
 		SUITE_CASE(however_many_there_are_bulk_goes_on),
 		SUITE_CASE(they_go_little_beyond_what_the_receiver_may_have_to_keep),
 		SUITE_CASE(they_pass_a_large_urgent_one_that_has_filled_the_window),
