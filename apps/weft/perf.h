@@ -52,6 +52,7 @@ struct perf_side {
 	pid_t peer_pid;         /* the client's view of the server */
 	unsigned char *payload; /* opts->len_bytes of it */
 	uint64_t answered;      /* messages or requests that this side has answered */
+	int lost;               /* 0, or why a sender has lost the other side */
 };
 
 struct perf_result {
@@ -172,6 +173,8 @@ int perf_side_open(struct perf_side *side, const struct perf_opts *opts, const c
 int perf_side_connect(struct perf_side *side);
 /* The same for any channel and peer. */
 int perf_connect(struct perf_side *side, struct weft_channel *channel, const char *peer, struct weft_sender **out);
+/* A turn, which may sleep. Fails if the other side is gone: senders would wait for its return. */
+int perf_wait(struct perf_side *side);
 void perf_side_close(struct perf_side *side);
 /* Writes the payload, and reads one: what --no-touch leaves out. */
 static inline void perf_write(const struct perf_side *side, unsigned char *to, unsigned char value)

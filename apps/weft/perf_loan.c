@@ -62,8 +62,8 @@ static int hand_over(struct perf_side *side, struct handed *handed, uint64_t *ti
 	if (rc < 0)
 		return rc;
 	before = weft_clock_ticks();
-	while ((rc = weft_send_loan(side->peer, loan, NULL)) == -WEFT_EAGAIN)
-		weft_worker_turn(side->worker, WEFT_NEVER);
+	while ((rc = weft_send_loan(side->peer, loan, NULL)) == -WEFT_EAGAIN && (rc = perf_wait(side)) == 0)
+		;
 	while (rc == 0 && handed->answers < wanted) {
 		weft_worker_turn(side->worker, WEFT_NEVER);
 		rc = weft_sender_status(side->peer);

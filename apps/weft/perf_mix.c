@@ -179,7 +179,7 @@ static int measure_beside(struct bulk *bulk, struct perf_result *result, bool co
 	rc = perf_lat_run_beside(bulk->side, seconds, out, top_up, bulk);
 	perf_figure(result, rate_name, (double)bulk->sent * (double)BULK_BYTES * 1e9 / (double)(perf_now() - start_ns));
 	while (rc == 0 && bulk->out)
-		weft_worker_turn(bulk->side->worker, WEFT_NEVER);
+		rc = perf_wait(bulk->side);
 	return rc;
 }
 

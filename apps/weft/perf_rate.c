@@ -11,7 +11,7 @@
 
 struct counted {
 	struct perf_side *side;
-	uint64_t messages, bytes;
+	uint64_t messages;
 };
 
 /* The server's counters; a request asks for them. */
@@ -26,7 +26,6 @@ static void on_message(struct weft_rx *rx, void *user)
 	}
 	perf_sink += perf_read(counted.side, rx->data, rx->len_bytes);
 	counted.messages++;
-	counted.bytes += rx->len_bytes;
 }
 
 static int serve(struct perf_side *side)
@@ -58,8 +57,9 @@ static int ask_count(struct perf_side *side, uint64_t *out)
 	struct asked asked = {0};
 	int rc;
 
-	while ((rc = weft_request(side->peer, "", 1, WEFT_NEVER, on_count, &asked, NULL)) == -WEFT_EAGAIN)
-		weft_worker_turn(side->worker, WEFT_NEVER);
+	while ((rc = weft_request(side->peer, "", 1, WEFT_NEVER, on_count, &asked, NULL)) == -WEFT_EAGAIN &&
+	       (rc = perf_wait(side)) == 0)
+		;
 	while (rc == 0 && !asked.done)
 		weft_worker_turn(side->worker, WEFT_NEVER);
 	*out = asked.messages;
@@ -118,8 +118,8 @@ static int send_loan(struct perf_side *side, uint64_t *sent)
 		return rc;
 	perf_write(side, weft_loan_data(loan), 1);
 	/* It is written once, however long it waits for its credit. */
-	while ((rc = weft_send_loan(side->peer, loan, NULL)) == -WEFT_EAGAIN)
-		weft_worker_turn(side->worker, WEFT_NEVER);
+	while ((rc = weft_send_loan(side->peer, loan, NULL)) == -WEFT_EAGAIN && (rc = perf_wait(side)) == 0)
+		;
 	*sent += rc == 0;
 	return rc;
 }
@@ -145,6 +145,8 @@ static int measure_with(struct perf_side *side, struct perf_result *result,
 				weft_worker_turn(side->worker, end_ns);
 		}
 		weft_worker_poll(side->worker);
+		if (side->lost)
+			return side->lost;
 		now_ns = weft_clock_now(weft_clock_real());
 		if (!warm && now_ns > end_ns && sent) {
 			warm = true;

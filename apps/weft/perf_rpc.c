@@ -83,7 +83,7 @@ static int fill_window(struct perf_side *side, struct flight *flight)
 			flight->out++;
 		}
 	}
-	return rc == -WEFT_EAGAIN ? 0 : rc;
+	return rc == -WEFT_EAGAIN ? side->lost : rc;
 }
 
 static int measure(struct perf_side *side, struct perf_result *result)

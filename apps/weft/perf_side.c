@@ -57,9 +57,28 @@ int perf_side_open(struct perf_side *side, const struct perf_opts *opts, const c
 	return rc;
 }
 
+static void on_sender(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	struct perf_side *side = user;
+
+	if (event == WEFT_SENDER_LOST)
+		side->lost = weft_set_error(cause, "\"%s\" has left or died, or nothing gets through to it any more",
+					    weft_sender_peer(sender));
+}
+
+int perf_wait(struct perf_side *side)
+{
+	if (!side->lost)
+		weft_worker_turn(side->worker, WEFT_NEVER);
+	return side->lost;
+}
+
 int perf_connect(struct perf_side *side, struct weft_channel *channel, const char *peer, struct weft_sender **out)
 {
-	struct weft_sender_opts opts = {.size = sizeof opts, .wait_for_peer = true};
+	struct weft_sender_opts opts = {.size = sizeof opts,
+					.on_event = on_sender,
+					.wait_for_peer = true,
+					.user = side};
 	int rc = weft_sender_open(side->worker, channel, peer, &opts, out);
 
 	/* Who listens waits for whoever comes. */

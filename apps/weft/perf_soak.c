@@ -157,8 +157,9 @@ static int ask(struct perf_side *side, struct tally *out)
 	struct asked asked = {0};
 	int rc;
 
-	while ((rc = weft_request(side->peer, "", 1, WEFT_NEVER, on_tally, &asked, NULL)) == -WEFT_EAGAIN)
-		weft_worker_turn(side->worker, WEFT_NEVER);
+	while ((rc = weft_request(side->peer, "", 1, WEFT_NEVER, on_tally, &asked, NULL)) == -WEFT_EAGAIN &&
+	       (rc = perf_wait(side)) == 0)
+		;
 	while (rc == 0 && !asked.done)
 		weft_worker_turn(side->worker, WEFT_NEVER);
 	*out = asked.tally;
@@ -174,18 +175,17 @@ static int send_one(struct perf_side *side, struct weft_sender *sender, const st
 	how.partition_key = lane;
 	if (kind->len_bytes <= LOAN_BYTES) {
 		write_message(side, kind, side->payload);
-		while ((rc = weft_send_with(sender, side->payload, kind->len_bytes, &how)) == -WEFT_EAGAIN)
-			weft_worker_turn(side->worker, WEFT_NEVER);
+		while ((rc = weft_send_with(sender, side->payload, kind->len_bytes, &how)) == -WEFT_EAGAIN &&
+		       (rc = perf_wait(side)) == 0)
+			;
 		return rc;
 	}
 	rc = perf_loan_get(side, kind->len_bytes, &loan);
 	if (rc < 0)
 		return rc;
 	write_message(side, kind, weft_loan_data(loan));
-	while ((rc = weft_send_loan(sender, loan, &how)) == -WEFT_EAGAIN)
-		weft_worker_turn(side->worker, WEFT_NEVER);
-	if (rc < 0)
-		weft_loan_release(loan);
+	while ((rc = weft_send_loan(sender, loan, &how)) == -WEFT_EAGAIN && (rc = perf_wait(side)) == 0)
+		;
 	return rc;
 }
 
