@@ -67,7 +67,8 @@ lossy_over_devices()
 	WEFT_FAULT=seed=1,drop=0.001 over_devices "$@"
 }
 
-ip -n "$near" link add dpdk0 type veth peer name dpdk1 2>/dev/null && for each in dpdk0 dpdk1; do
+# af_packet names its socket's group by process number XOR interface index, and fails if that is taken: so indexes far apart.
+ip -n "$near" link add dpdk0 index 1000 type veth peer name dpdk1 index 21000 2>/dev/null && for each in dpdk0 dpdk1; do
 	ip -n "$near" link set "$each" up
 done
 
