@@ -64,10 +64,8 @@ static void join(unsigned int readers, uint64_t quota_bytes)
 
 static void part(unsigned int readers)
 {
-	struct weft_pool_stats stats;
-
-	weft_pool_describe(here->pool, &stats);
-	CU_ASSERT_EQUAL(stats.out_count, 0);
+	/* Not at once: a driver keeps its own packets in the same pool, until they are acknowledged or sent on. */
+	CU_ASSERT_TRUE(SIDES_UNTIL(weft_pool_out_count(here->pool) == 0));
 	CU_ASSERT_EQUAL(here->wrong, 0);
 	CU_ASSERT_EQUAL(side_stats(here).loans_out, 0);
 	CU_ASSERT_EQUAL(side_stats(here).bad_releases, 0);
