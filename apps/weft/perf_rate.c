@@ -138,7 +138,7 @@ static int measure_with(struct perf_side *side, struct perf_result *result,
 	end_ns = start_ns + (uint64_t)(side->opts->seconds * 1e8);
 	/* However short the time and busy the machine, something is measured. */
 	do {
-		for (unsigned int i = 0; i < sends && (rc == 0 || rc == -WEFT_EAGAIN); i++) {
+		for (unsigned int i = 0; i < sends && (rc == 0 || (rc == -WEFT_EAGAIN && !side->lost)); i++) {
 			rc = send_some(side, &sent);
 			/* As a program does that has nothing else to do: it may sleep until there is room again. */
 			if (rc == -WEFT_EAGAIN)
