@@ -329,6 +329,19 @@ static void put_foreign(const char *path)
 	put(packet.bytes, packet.len_bytes, packet.len_bytes);
 }
 
+/* Whole in all but its length. */
+static void put_long_series(void)
+{
+	unsigned char body[WEFT__SERIES_HEAD_BYTES + (WEFT__SERIES_MAX + 1) * 8] = {0};
+	struct packet packet;
+
+	begin(&packet, 1);
+	weft__series_encode(&(struct weft__series){.count = WEFT__SERIES_MAX + 1, .len_bytes = 8}, body);
+	message(&packet, LANE, 0, weft__meta(WEFT__SERIES, 0, LANE, 0), body, sizeof body);
+	seal(&packet);
+	put(packet.bytes, packet.len_bytes, packet.len_bytes);
+}
+
 int main(int argc, char **argv)
 {
 	struct packet golden[GOLDEN];
@@ -347,6 +360,8 @@ int main(int argc, char **argv)
 		else
 			shorten(golden[i], strcmp(argv[1], "cut") == 0);
 	}
+	if (strcmp(argv[1], "foreign") == 0)
+		put_long_series();
 	for (int i = 3; i < argc; i++)
 		put_foreign(argv[i]);
 	return fclose(capture) == 0 ? 0 : 1;

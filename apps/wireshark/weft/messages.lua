@@ -113,8 +113,8 @@ local function series(tree, range)
 		count, len = range(0, 4):le_uint(), range(4, 4):le_uint()
 	end
 	local stride = math.ceil(len / 8) * 8
-	if count == 0 or count > 32 or len == 0 or range:len() ~= 8 + count * stride then
-		return malformed(tree, "A series has 8 bytes, and whole words for each of up to 32 messages")
+	if count == 0 or count > 10 or len == 0 or range:len() ~= 8 + count * stride then
+		return malformed(tree, "A series has 8 bytes, and whole words for each of up to 10 messages")
 	end
 	tree:add_le(F["series.count"], range(0, 4))
 	tree:add_le(F["series.length"], range(4, 4))
