@@ -98,6 +98,7 @@ static int find(struct dpdk_net *net)
 		return rc;
 	weft__dpdk_memif_clear(net->spec.device);
 	write_words(net->spec.device, mtu > RTE_ETHER_MTU, words, sizeof words);
+	weft__dpdk_complaint_forget();
 	rc = rte_dev_probe(words);
 	if (rc < 0)
 		return weft__dpdk_no_device(net->spec.device, "is not to be had", rc);

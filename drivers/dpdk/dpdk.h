@@ -175,6 +175,8 @@ static inline void weft__dpdk_join(void)
 }
 /* The last complaint of DPDK's, for an error. Thread: init. */
 const char *weft__dpdk_complaint(void);
+/* What comes next has nothing to do with it. Thread: init. */
+void weft__dpdk_complaint_forget(void);
 
 /* ---- memif.c ---- */
 /* Removes what a server of memif that was killed has left, if this device is one. */

@@ -73,6 +73,11 @@ const char *weft__dpdk_complaint(void)
 	return complaint[0] ? complaint : "DPDK does not say why";
 }
 
+void weft__dpdk_complaint_forget(void)
+{
+	complaint[0] = 0;
+}
+
 /* ---- threads ---- */
 
 static void part(void *value)
