@@ -5,6 +5,8 @@
 
 #include <CUnit/Basic.h>
 
+#define LAST_TURNS 64u
+
 struct hub with_members_hubs[WITH_MEMBERS_MAX];
 static struct weft_net *nets[WITH_MEMBERS_MAX];
 static const struct weft_net_driver *member;
@@ -37,6 +39,11 @@ static void net_close(struct weft_net **net)
 {
 	unsigned int i = place_of(*net);
 
+	/* A member outlives its leaf and sends its farewells on, whenever it has a core. This one is about to end. */
+	hub_rest(&with_members_hubs[i]);
+	for (unsigned int turns = 0; turns < LAST_TURNS; turns++)
+		hub_turn(&with_members_hubs[i]);
+	hub_go_on(&with_members_hubs[i]);
 	member->close(net);
 	hub_remove(&with_members_hubs[i]);
 	nets[i] = NULL;
