@@ -16,6 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 #include <weft/histogram.h>
+#include <weft/switch.h>
 #include <weft/weft.h>
 
 #define LEAVES 16u
@@ -25,6 +26,8 @@
 #define MEMBER (LEAVES + 1)
 #define ALL (LEAVES + 2)
 #define PIECE_BYTES ((size_t)256 << 10)
+#define MOMENT_NS UINT64_C(1000000)
+#define STOPS_MAX 100u
 
 struct process {
 	struct weft_node *node;
@@ -200,24 +203,75 @@ static struct outcome measure(uint64_t each_ns)
 	return outcome;
 }
 
-static void compare(uint64_t each_ns)
+static void on_leaves(struct weft_rx *reply, int status, void *user)
+{
+	struct weft_switch_leaf leaf;
+	int64_t *held_bytes = user;
+
+	*held_bytes = 0;
+	for (size_t at = sizeof(struct weft_switch_answer); status == 0 && at + sizeof leaf <= reply->len_bytes;
+	     at += sizeof leaf) {
+		memcpy(&leaf, (const char *)reply->data + at, sizeof leaf);
+		if (strcmp(leaf.name, weft_node_name(processes[STOPS].node)) == 0)
+			*held_bytes = (int64_t)leaf.lent_bytes;
+	}
+}
+
+/* What the member says that it has lent to the one that stands still, or an error. */
+static int64_t held_by_stopped(struct weft_sender *to_member)
+{
+	int64_t held_bytes = -1;
+	int rc;
+
+	while ((rc = weft_request(to_member, "", 0, WEFT_NEVER, on_leaves, &held_bytes, NULL)) == -WEFT_EAGAIN)
+		run(MOMENT_NS);
+	while (rc == 0 && held_bytes < 0)
+		run(MOMENT_NS);
+	return rc < 0 ? rc : held_bytes;
+}
+
+/* It is stopped until that happens while a long answer is on its way to it. Returns what it holds then, or an error. */
+static int64_t stop_with_loans(uint64_t span_ns)
+{
+	struct process *asker = &processes[LEAVES - 1], *stops = &processes[STOPS];
+	struct weft_channel *channel;
+	struct weft_sender *to_member;
+	int64_t rc = weft_channel_open(asker->node, WEFT_SWITCH_CHANNEL, NULL, &channel);
+
+	if (rc == 0)
+		rc = weft_sender_open(asker->worker, channel, "member", NULL, &to_member);
+	stops->question_bytes = sizeof piece;
+	for (unsigned int tries = 0; rc == 0 && tries < STOPS_MAX; tries++) {
+		stops->used_ns = next()->used_ns;
+		stops->stopped = false;
+		run(span_ns);
+		stops->stopped = true;
+		run(span_ns);
+		rc = held_by_stopped(to_member);
+	}
+	return rc ? rc : weft_set_error(WEFT_EIO, "the leaf that stands still holds nothing");
+}
+
+static int compare(uint64_t each_ns)
 {
 	struct outcome alike, unlike;
+	int64_t held_bytes;
 	double fair;
 
 	while (!all_have_answers())
-		run(1000000);
+		run(MOMENT_NS);
 	alike = measure(each_ns);
 	processes[FLOODS].act = flood;
-	processes[STOPS].question_bytes = sizeof piece; /* its answers will be on their way */
-	run(each_ns / 10);
-	processes[STOPS].stopped = true;
-	run(each_ns / 10);
+	held_bytes = stop_with_loans(each_ns / 10);
+	if (held_bytes < 0)
+		return (int)held_bytes;
 	unlike = measure(each_ns);
 	fair = (double)alike.sum / (LEAVES - 2);
-	printf("{\"least_share\": %.3f, \"p99_times\": %.3f, \"fair_answers\": %.0f, \"fair_p99_ns\": %lu}\n",
+	printf("{\"least_share\": %.3f, \"p99_times\": %.3f, \"fair_answers\": %.0f, \"fair_p99_ns\": %lu, "
+	       "\"held_bytes\": %ld}\n",
 	       (double)unlike.least / fair, (double)unlike.worst_p99_ns / (double)alike.worst_p99_ns, fair,
-	       alike.worst_p99_ns);
+	       alike.worst_p99_ns, held_bytes);
+	return 0;
 }
 
 int main(int argc, char **argv)
@@ -234,8 +288,8 @@ int main(int argc, char **argv)
 		return 1;
 	rc = open_all(near_dir, far_dir);
 	if (rc == 0)
-		compare((uint64_t)(seconds * 1e9 / ALL));
-	else
+		rc = compare((uint64_t)(seconds * 1e9 / ALL));
+	if (rc < 0)
 		weft_fail("crowd");
 	for (unsigned int i = 0; i < ALL; i++)
 		if (processes[i].node)
