@@ -4,7 +4,7 @@
 set(WEFT_FUZZ_SECONDS 10 CACHE STRING "In the fuzz preset each exposed fuzzer runs three times as long; the others share six times as much")
 set(WEFT_FUZZ_SEED 1 CACHE STRING "Of the mutations that fuzzers try; 0: another in each run")
 # What anybody on a network can reach.
-set(exposed path path_packet ip_address dpdk_frame)
+set(exposed path path_packet link control ip_address dpdk_frame verbs_wire ud_wire)
 file(GLOB sources *_fuzz.c)
 list(LENGTH sources count)
 list(LENGTH exposed exposed_count)

@@ -16,3 +16,5 @@ fuzzed()
 
 rounds=1 states=any bar n13 'packets and their frames fuzzed, seconds' at-least 600 fuzzed path path_packet
 rounds=1 states=any bar n13 'addresses; frames, ARP, neighbours fuzzed, seconds' at-least 600 fuzzed ip_address dpdk_frame
+rounds=1 states=any bar n13 'frames of links and their control fuzzed, seconds' at-least 600 fuzzed link control
+rounds=1 states=any bar n13 'what verbs and ud say fuzzed, seconds' at-least 600 fuzzed verbs_wire ud_wire
