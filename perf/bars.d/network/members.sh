@@ -49,7 +49,7 @@ members_to_yields()
 	rm -f "$dpdk_scratch/memif"
 	direct=$(over_devices "$near_device" "$far_device" lat --size 64 | jq .round_trip_ns.p50)
 	yields=$("$build/perf/floor-probe" --json | jq '.rows[] | select(.test == "sched_yield, one core").ns.p50')
-	ratio "$through - $direct" "$yields"
+	[ -n "$through" ] && [ -n "$direct" ] && ratio "$through - $direct" "$yields"
 }
 
 mix_through_members()
