@@ -81,7 +81,9 @@ bar n3 '64 B round trip over dpdk/af_packet, times bare' at-most 1.2 \
 bar n3 '64 B round trip over dpdk/af_xdp, times bare' at-most 1.2 \
 	dpdk_lat_to_bare net_af_xdp0,iface=dpdk0 net_af_xdp0,iface=dpdk1
 for pair in "memif net_memif0,role=server,$memif net_memif0,role=client,$memif" \
-	'af_packet net_af_packet0,iface=dpdk0 net_af_packet0,iface=dpdk1'; do
+	'af_packet net_af_packet0,iface=dpdk0 net_af_packet0,iface=dpdk1' \
+	'af_xdp net_af_xdp0,iface=dpdk0 net_af_xdp0,iface=dpdk1' \
+	"vhost net_vhost0,iface=$dpdk_scratch/vhost net_virtio_user0,path=$dpdk_scratch/vhost,queue_size=1024"; do
 	read -r kind server client <<<"$pair"
 	bar n7 "64 B beside 1 MiB over dpdk/$kind, p99, times alone" at-most 3 \
 		small_beside_bulk over_devices "$server" "$client" mix

@@ -26,15 +26,16 @@ leaf()
 }
 
 # through_members ADDRESS-NEAR ADDRESS-FAR TEST ARGUMENT...: one test of weft as JSON, from leaf to leaf. WEFT_DPDK_DEVICE of
-# each member is in near_device and far_device, where they have one.
+# each member is in near_device and far_device, where they have one; faults is "fault+" for leaves that make some.
+faults=
 through_members()
 (
 	trap 'kill $(jobs -p) 2>/dev/null; wait' EXIT
 	WEFT_DPDK_DEVICE=$near_device member near 0 "$1" && WEFT_DPDK_DEVICE=$far_device member far 1 "$2" || exit 1
-	to=member:${2#*:}
+	to=${faults}member:${2#*:}
 	shift 2
 	: >"$members_scratch/server"
-	leaf far "$weft" perf --listen member: --cores 0,1 "$@" 2>"$members_scratch/server" &
+	leaf far "$weft" perf --listen "${faults}member:" --cores 0,1 "$@" 2>"$members_scratch/server" &
 	until grep -q 'listens on' "$members_scratch/server"; do sleep 0.05; done
 	leaf near "$weft" perf --json --duration "$seconds" --to "$to" --cores 0,1 "$@"
 )
@@ -59,6 +60,11 @@ mix_through_members()
 	through_members "${dpdk_at[@]}" mix
 }
 
+lossy_mix_through_members()
+{
+	faults=fault+ WEFT_FAULT=seed=1,drop=0.001 mix_through_members
+}
+
 # Sixteen leaves of one member: what one that floods and one that stands still leave to the others. All take turns in one thread,
 # as if each had a core.
 crowd()
@@ -67,6 +73,7 @@ crowd()
 }
 
 bar n7 '64 B beside 1 MiB through two members, p99' at-most 3 small_beside_bulk mix_through_members
+bar n7 'the same with 0.1 % loss' at-most 3 small_beside_bulk lossy_mix_through_members
 bar n11 '64 B through two members more than direct, in sched_yields' at-most 8 members_to_yields
 bar n12 'a core each (modelled): 1 floods, 1 stands; least of 14' at-least 0.8 crowd .least_share
 bar n12 'a core each (modelled): their p99 beside what it was' at-most 2 crowd .p99_times

@@ -150,6 +150,8 @@ static void they_wait_for_little_on_a_line_that_bulk_fills(void)
 	CU_ASSERT_TRUE(world.bulk_bytes > SPAN_NS); /* of 1.25 bytes a nanosecond */
 	opts.link.mark_bytes = 50000;
 	CU_ASSERT_TRUE(measure(&opts.link, true) + alone_ns <= 6 * alone_ns);
+	opts.link.loss = 0.001;
+	CU_ASSERT_TRUE(measure(&opts.link, true) + alone_ns <= 6 * alone_ns);
 }
 
 /* There what congestion control leaves in the queue is many round trips long. */
