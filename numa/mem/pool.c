@@ -49,7 +49,6 @@ int weft_pool_open(const struct weft_pool_opts *opts, struct weft_pool **out)
 	}
 	pool->low_water_bytes = opts->low_water_bytes;
 	atomic_init(&pool->wanted_bytes, 0);
-	weft__mem_runs_init(pool);
 	weft__mem_slabs_init(pool);
 	*out = pool;
 	return 0;
@@ -61,6 +60,7 @@ void weft_pool_close(struct weft_pool **pool)
 		return;
 	weft__mem_pool_forget(*pool);
 	weft_mpsc_close(&(*pool)->remote);
+	free((*pool)->buckets);
 	free(*pool);
 	*pool = NULL;
 }

@@ -65,7 +65,8 @@ struct pool_segment {
 struct weft_pool {
 	struct weft_list partial[POOL_SLAB_CLASSES]; /* slabs with a free buffer; the last one put to is first */
 	struct weft_list empty[POOL_SLAB_CLASSES];   /* slabs with nothing but free buffers */
-	struct weft_list buckets[POOL_RUN_MAX + 1];  /* by length; 0 is not used */
+	struct weft_list *buckets;                   /* by length, up to that of the longest segment; 0 is not used */
+	size_t bucket_count;
 	uint64_t bucket_map[POOL_BUCKET_WORDS];
 	struct weft_pool_stats stats;
 	size_t low_water_bytes; /* 0: an eighth */
@@ -75,7 +76,8 @@ struct weft_pool {
 };
 
 /* pool_runs.c: whole blocks */
-void weft__mem_runs_init(struct weft_pool *pool);
+/* There may be runs so long from now on. False without memory. */
+bool weft__mem_runs_allow(struct weft_pool *pool, uint32_t block_count);
 /* Makes blocks a free run, joined with its free neighbours. */
 void weft__mem_run_put(struct weft_pool *pool, struct weft_pool_block *first, uint32_t block_count);
 /* The first of block_count blocks, their state not FREE any more; NULL if there are not so many in a row. */

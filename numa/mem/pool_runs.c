@@ -6,15 +6,32 @@
 
 #include "mem/pool_private.h"
 
-void weft__mem_runs_init(struct weft_pool *pool)
-{
-	for (size_t i = 0; i <= POOL_RUN_MAX; i++)
-		weft_list_init(&pool->buckets[i]);
-}
+#include <stdlib.h>
 
 static size_t bucket_of(uint32_t block_count)
 {
 	return block_count < POOL_RUN_MAX ? block_count : POOL_RUN_MAX;
+}
+
+bool weft__mem_runs_allow(struct weft_pool *pool, uint32_t block_count)
+{
+	size_t count = bucket_of(block_count) + 1;
+	struct weft_list *buckets, *first;
+
+	if (count <= pool->bucket_count)
+		return true;
+	buckets = malloc(count * sizeof *buckets);
+	if (!buckets)
+		return false;
+	for (size_t i = 0; i < count; i++) {
+		weft_list_init(&buckets[i]);
+		while (i < pool->bucket_count && (first = weft_list_pop_front(&pool->buckets[i])))
+			weft_list_push_back(&buckets[i], first);
+	}
+	free(pool->buckets);
+	pool->buckets = buckets;
+	pool->bucket_count = count;
+	return true;
 }
 
 static void insert(struct weft_pool *pool, struct weft_pool_block *first, uint32_t block_count)

@@ -63,7 +63,8 @@ int weft_pool_adopt(struct weft_pool *pool, const struct weft_segment *segment)
 	for (owner = pool->segments; owner; owner = owner->next)
 		if (owner->segment_id == segment->segment_id)
 			return weft_set_error(WEFT_EEXIST, "segment %u is in the pool already", segment->segment_id);
-	owner = calloc(1, sizeof *owner + (block_count + 1) * sizeof *owner->blocks);
+	if (weft__mem_runs_allow(pool, (uint32_t)(block_count - 1)))
+		owner = calloc(1, sizeof *owner + (block_count + 1) * sizeof *owner->blocks);
 	if (!owner)
 		return weft_set_error(WEFT_ENOMEM, "no memory to keep account of %zu blocks", block_count);
 	owner->segment_id = segment->segment_id;
