@@ -105,6 +105,7 @@ int weft__station_open_pool(struct weft__station *station)
 	int rc;
 
 	weft_pool_opts_init(&opts, sizeof opts);
+	opts.remote_put_slots = 2; /* the least: its buffers are put by its own worker only */
 	rc = weft_pool_open(&opts, &station->pool);
 	if (rc == 0)
 		rc = weft__station_memory(station, first_bytes, &segment);
