@@ -5,6 +5,7 @@
 #include "channel/channel_private.h"
 #include "link/promise.h"
 #include "path/limits.h"
+#include "path/table.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -157,8 +158,7 @@ int weft__loan_places_make(struct weft__station *station)
 			inline_max = WEFT__INLINE_MAX;
 	}
 	station->place_bytes = (inline_max + WEFT_CACHE_LINE - 1) / WEFT_CACHE_LINE * WEFT_CACHE_LINE;
-	/* Not touched: what is never used takes no memory. */
-	station->places = aligned_alloc(WEFT_CACHE_LINE, WEFT__LOANS * station->place_bytes);
+	station->places = weft__table_new(WEFT__LOANS, station->place_bytes);
 	return station->places ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for messages that are kept");
 }
 

@@ -386,7 +386,7 @@ void weft__station_close(struct weft__station **station_ptr)
 		weft_worker_close(&station->worker);
 	weft__table_free(station->ops, WEFT__OPS, sizeof *station->ops);
 	weft__table_free(station->loans, WEFT__LOANS, sizeof *station->loans);
-	free(station->places);
+	weft__table_free(station->places, WEFT__LOANS, station->place_bytes);
 	weft__table_free(station->calls, WEFT__CALLS, sizeof *station->calls);
 	weft__errands_fini(&station->errands);
 	free(station);

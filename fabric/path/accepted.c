@@ -14,29 +14,38 @@
 #define PLACES 4096u
 #define BUCKETS 1024u
 
-struct weft__accepted_table {
+/* Not touched until somebody knocks. */
+struct entries {
 	struct weft_list buckets[BUCKETS];
-	struct weft_list by_age;
-	struct weft__places free;
-	unsigned int used;
 	uint16_t has[WEFT__SOURCES];
 	struct weft__accepted places[PLACES];
 };
 
+struct weft__accepted_table {
+	struct weft_list by_age;
+	struct weft__places free;
+	unsigned int used;
+	struct entries *entries;
+};
+
 struct weft__accepted_table *weft__accepted_new(void)
 {
-	struct weft__accepted_table *table = weft__table_new(1, sizeof *table);
+	struct weft__accepted_table *table = calloc(1, sizeof *table);
 
-	if (!table)
+	if (!table || !(table->entries = weft__table_new(1, sizeof *table->entries))) {
+		free(table);
 		return NULL;
+	}
 	weft_list_init(&table->by_age);
-	weft__places_init(&table->free, &table->places[0].by_age, sizeof table->places[0], PLACES);
+	weft__places_init(&table->free, &table->entries->places[0].by_age, sizeof(struct weft__accepted), PLACES);
 	return table;
 }
 
 void weft__accepted_free(struct weft__accepted_table *table)
 {
-	weft__table_free(table, 1, sizeof *table);
+	if (table)
+		weft__table_free(table->entries, 1, sizeof *table->entries);
+	free(table);
 }
 
 static uint64_t now_of(const struct weft__path_device *device)
@@ -53,7 +62,7 @@ static struct weft_list *bucket_of(const struct weft__path_device *device, const
 	memcpy(bytes + sizeof *from, &knock->incarnation, 8);
 	memcpy(bytes + sizeof *from + 8, &knock->from_path, 8);
 	return weft__table_list(
-		&device->accepted->buckets[weft_siphash(device->cookie_key, bytes, sizeof bytes) % BUCKETS]);
+		&device->accepted->entries->buckets[weft_siphash(device->cookie_key, bytes, sizeof bytes) % BUCKETS]);
 }
 
 const struct weft__accepted *weft__accepted_find(const struct weft__path_device *device,
@@ -83,7 +92,7 @@ static void forget_old(struct weft__accepted_table *table, uint64_t now_ns)
 		weft_list_remove(&accepted->in_bucket);
 		weft_list_remove(&accepted->by_age);
 		weft__places_give(&table->free, &accepted->by_age);
-		table->has[accepted->source]--;
+		table->entries->has[accepted->source]--;
 		table->used--;
 	}
 }
@@ -94,7 +103,7 @@ bool weft__accepted_room(struct weft__path_device *device, const struct weft_net
 	unsigned int has;
 
 	forget_old(table, now_of(device));
-	has = table->has[weft__source_index(device, from)];
+	has = table->entries->has[weft__source_index(device, from)];
 	return has ? has < PLACES - table->used : table->used < PLACES;
 }
 
@@ -113,6 +122,6 @@ void weft__accepted_add(struct weft__path_device *device, const struct weft__gre
 					    .until_ns = now_of(device) + WEFT__COOKIE_LIFE_NS};
 	weft_list_push_back(bucket_of(device, knock, from), &accepted->in_bucket);
 	weft_list_push_back(&table->by_age, &accepted->by_age);
-	table->has[accepted->source]++;
+	table->entries->has[accepted->source]++;
 	table->used++;
 }

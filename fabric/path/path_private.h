@@ -290,7 +290,7 @@ struct weft__path_port {
 	struct weft__incoming *offered; /* no chunk is read until the answer (direct.h); NULL: none */
 	struct weft__incoming *filling; /* of which the last chunk was, while more is missing; NULL: none */
 	size_t offers_above_bytes;      /* 0: it makes none */
-	unsigned char heads[WEFT__TX_BURST][WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__LITTLE_BYTES];
+	unsigned char (*heads)[WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__LITTLE_BYTES]; /* of a burst that is sent */
 	uint64_t urgent_ns;         /* when something urgent was sent last */
 	struct weft__path *untimed; /* its message has just come, and the clock is yet to be read; NULL: none */
 	bool clock_is_new;          /* it was read for what has just come */

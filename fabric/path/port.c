@@ -34,9 +34,10 @@ static int make_tables(struct weft__path_port *port)
 	port->held = weft__table_new(WEFT__PORT_HELD, sizeof *port->held);
 	port->held_buckets = weft__table_new(WEFT__BUCKETS, sizeof *port->held_buckets);
 	port->incoming_buckets = weft__table_new(WEFT__BUCKETS, sizeof *port->incoming_buckets);
+	port->heads = weft__table_new(WEFT__TX_BURST, sizeof *port->heads);
 	if (!port->slots || !port->slots_taken || !port->homes || !port->parcels || !port->outgoing ||
 	    !port->incoming || !port->windows || !port->sources || !port->held || !port->held_buckets ||
-	    !port->incoming_buckets)
+	    !port->incoming_buckets || !port->heads)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a network's port");
 	weft__places_init(&port->free_parcels, &port->parcels->link, sizeof *port->parcels, WEFT__PORT_PARCELS);
 	weft__places_init(&port->free_outgoing, &port->outgoing->link, sizeof *port->outgoing, WEFT__PORT_OUTGOING);
@@ -124,6 +125,7 @@ static void tables_free(struct weft__path_port *port)
 	weft__table_free(port->held, WEFT__PORT_HELD, sizeof *port->held);
 	weft__table_free(port->held_buckets, WEFT__BUCKETS, sizeof *port->held_buckets);
 	weft__table_free(port->incoming_buckets, WEFT__BUCKETS, sizeof *port->incoming_buckets);
+	weft__table_free(port->heads, WEFT__TX_BURST, sizeof *port->heads);
 	free(port);
 }
 
