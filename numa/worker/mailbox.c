@@ -44,11 +44,28 @@ static uint32_t look_at_sleeper(struct weft_worker *worker)
 	return atomic_fetch_or_explicit(&worker->sleeping, 0, memory_order_seq_cst);
 }
 
+/* The mailbox is full: that of a frugal worker, to which only its owner posts, may be exchanged for one of twice the size. */
+static __attribute__((noinline, cold)) bool push_into_larger(struct weft_worker *worker,
+							     const struct weft_message *message)
+{
+	size_t slot_count = worker->mailbox->mask + 1;
+	struct weft_message older;
+	struct weft_mpsc *larger;
+
+	if (slot_count >= worker->mailbox_slots || weft_mpsc_open(2 * slot_count, sizeof older, &larger) < 0)
+		return false;
+	while (weft_mpsc_pop(worker->mailbox, &older))
+		(void)weft_mpsc_push(larger, &older);
+	weft_mpsc_close(&worker->mailbox);
+	worker->mailbox = larger;
+	return weft_mpsc_push(larger, message);
+}
+
 int weft_worker_post(struct weft_worker *worker, const struct weft_message *message)
 {
 	uint32_t seen;
 
-	if (!weft_mpsc_push(worker->mailbox, message))
+	if (!weft_mpsc_push(worker->mailbox, message) && !push_into_larger(worker, message))
 		return -WEFT_EAGAIN;
 	seen = look_at_sleeper(worker);
 	if (WEFT_UNLIKELY((seen & WEFT__ASLEEP) != 0)) {

@@ -4,9 +4,15 @@
  * of 2^20 ticks, and a list for what lies beyond. A coarse slot is taken apart into finer ones as its time comes.
  *
  * A timer's tick is its deadline rounded up, and a slot is emptied once the clock has reached its tick: never early.
+ *
+ * The slots take 72 KiB. A wheel may begin without them, and keeps its timers in one sorted list for as long as that is quick.
  */
 #include "worker/timer_wheel.h"
 
+#include <stdlib.h>
+#include <string.h>
+
+#define FEW_TIMERS 32u /* so many a new one passes in the sorted list, at most */
 #define TICK_SHIFT 10u
 #define FINE_SHIFT 12u /* ticks of a slot of the first coarse level: all fine slots */
 #define LEVEL_SHIFT 8u
@@ -50,45 +56,54 @@ void weft__wheel_init(struct weft__wheel *wheel, uint64_t now_ns)
 	weft_list_init(&wheel->due);
 	weft_list_init(&wheel->late);
 	weft_list_init(&wheel->far);
-	for (unsigned int i = 0; i < WEFT__WHEEL_FINE_SLOTS / 64; i++)
-		wheel->fine_bits[i] = 0;
-	for (unsigned int level = 0; level < 2; level++) {
-		for (unsigned int i = 0; i < WEFT__WHEEL_COARSE_SLOTS / 64; i++)
-			wheel->coarse_bits[level][i] = 0;
-	}
+	wheel->slots = NULL;
+}
+
+void weft__wheel_fini(struct weft__wheel *wheel)
+{
+	free(wheel->slots);
 }
 
 bool weft__wheel_empty(const struct weft__wheel *wheel)
 {
 	bool empty = weft_list_empty(&wheel->due) && weft_list_empty(&wheel->late) && weft_list_empty(&wheel->far);
 
+	if (!wheel->slots)
+		return empty;
 	for (unsigned int i = 0; empty && i < WEFT__WHEEL_FINE_SLOTS; i++)
-		empty = !is_set(wheel->fine_bits, i) || weft_list_empty(&wheel->fine[i]);
+		empty = !is_set(wheel->slots->fine_bits, i) || weft_list_empty(&wheel->slots->fine[i]);
 	for (unsigned int level = 0; level < 2; level++)
 		for (unsigned int i = 0; empty && i < WEFT__WHEEL_COARSE_SLOTS; i++)
-			empty = !is_set(wheel->coarse_bits[level], i) || weft_list_empty(&wheel->coarse[level][i]);
+			empty = !is_set(wheel->slots->coarse_bits[level], i) ||
+				weft_list_empty(&wheel->slots->coarse[level][i]);
 	return empty;
+}
+
+static uint64_t tick_of(const struct weft_list *link)
+{
+	uint64_t deadline_ns = WEFT_CONTAINER_OF(link, struct weft_timer, link)->deadline_ns;
+
+	return (deadline_ns >> TICK_SHIFT) + ((deadline_ns & ((1u << TICK_SHIFT) - 1)) != 0);
 }
 
 /* Where a timer belongs; what is due goes to the end of `due_list`. Returns whether it is due. */
 static bool place(struct weft__wheel *wheel, struct weft_timer *timer, struct weft_list *due_list)
 {
-	uint64_t deadline_ns = timer->deadline_ns;
-	uint64_t tick = (deadline_ns >> TICK_SHIFT) + ((deadline_ns & ((1u << TICK_SHIFT) - 1)) != 0);
+	uint64_t tick = tick_of(&timer->link);
 
 	if (tick <= wheel->tick) {
 		weft_list_push_back(due_list, &timer->link);
 		return true;
 	}
 	if (tick - wheel->tick < WEFT__WHEEL_FINE_SLOTS) {
-		put(wheel->fine, wheel->fine_bits, tick & (WEFT__WHEEL_FINE_SLOTS - 1), timer);
+		put(wheel->slots->fine, wheel->slots->fine_bits, tick & (WEFT__WHEEL_FINE_SLOTS - 1), timer);
 		return false;
 	}
 	for (unsigned int level = 0; level < 2; level++) {
 		unsigned int shift = FINE_SHIFT + level * LEVEL_SHIFT;
 
 		if ((tick >> shift) - (wheel->tick >> shift) < WEFT__WHEEL_COARSE_SLOTS) {
-			put(wheel->coarse[level], wheel->coarse_bits[level],
+			put(wheel->slots->coarse[level], wheel->slots->coarse_bits[level],
 			    (tick >> shift) & (WEFT__WHEEL_COARSE_SLOTS - 1), timer);
 			return false;
 		}
@@ -97,8 +112,26 @@ static bool place(struct weft__wheel *wheel, struct weft_timer *timer, struct we
 	return false;
 }
 
+static __attribute__((noinline)) bool add_without_slots(struct weft__wheel *wheel, struct weft_timer *timer)
+{
+	uint64_t tick = tick_of(&timer->link);
+	struct weft_list *later = wheel->far.next;
+	unsigned int passed = 0;
+
+	if (tick <= wheel->tick)
+		return place(wheel, timer, &wheel->late);
+	for (; later != &wheel->far && tick_of(later) <= tick; later = later->next)
+		passed++;
+	weft_list_push_back(later, &timer->link); /* before it */
+	if (passed >= FEW_TIMERS)
+		(void)weft__wheel_make_slots(wheel); /* without memory the list goes on */
+	return false;
+}
+
 bool weft__wheel_add(struct weft__wheel *wheel, struct weft_timer *timer)
 {
+	if (WEFT_UNLIKELY(!wheel->slots))
+		return add_without_slots(wheel, timer);
 	return place(wheel, timer, &wheel->late);
 }
 
@@ -124,6 +157,16 @@ static void replace_all(struct weft__wheel *wheel, struct weft_list *from)
 		place(wheel, WEFT_CONTAINER_OF(link, struct weft_timer, link), &wheel->due);
 }
 
+bool weft__wheel_make_slots(struct weft__wheel *wheel)
+{
+	wheel->slots = aligned_alloc(WEFT_CACHE_LINE, sizeof *wheel->slots);
+	if (!wheel->slots)
+		return false;
+	memset(wheel->slots, 0, sizeof *wheel->slots);
+	replace_all(wheel, &wheel->far);
+	return true;
+}
+
 /* The wheel's tick has just reached the start of a fine round: takes apart the coarse slots that begin there. */
 static void cascade(struct weft__wheel *wheel)
 {
@@ -135,16 +178,17 @@ static void cascade(struct weft__wheel *wheel)
 		unsigned int shift = FINE_SHIFT + level * LEVEL_SHIFT;
 		uint64_t slot = (tick >> shift) & (WEFT__WHEEL_COARSE_SLOTS - 1);
 
-		if ((tick & ((UINT64_C(1) << shift) - 1)) != 0 || !is_set(wheel->coarse_bits[level], slot))
+		if ((tick & ((UINT64_C(1) << shift) - 1)) != 0 || !is_set(wheel->slots->coarse_bits[level], slot))
 			continue;
-		wheel->coarse_bits[level][slot / 64] &= ~(UINT64_C(1) << (slot % 64));
-		replace_all(wheel, &wheel->coarse[level][slot]);
+		wheel->slots->coarse_bits[level][slot / 64] &= ~(UINT64_C(1) << (slot % 64));
+		replace_all(wheel, &wheel->slots->coarse[level][slot]);
 	}
 }
 
 static bool fine_empty(const struct weft__wheel *wheel)
 {
-	return find_set(wheel->fine_bits, WEFT__WHEEL_FINE_SLOTS, 0, WEFT__WHEEL_FINE_SLOTS) == WEFT__WHEEL_FINE_SLOTS;
+	return find_set(wheel->slots->fine_bits, WEFT__WHEEL_FINE_SLOTS, 0, WEFT__WHEEL_FINE_SLOTS) ==
+	       WEFT__WHEEL_FINE_SLOTS;
 }
 
 /* Empties the fine slots after the wheel's tick up to and including `end`: less than a round unless all are empty. */
@@ -156,13 +200,13 @@ static void sweep(struct weft__wheel *wheel, uint64_t end)
 		wheel->tick = end;
 		return;
 	}
-	while ((at = find_set(wheel->fine_bits, WEFT__WHEEL_FINE_SLOTS, wheel->tick + 1, end - wheel->tick)) <
+	while ((at = find_set(wheel->slots->fine_bits, WEFT__WHEEL_FINE_SLOTS, wheel->tick + 1, end - wheel->tick)) <
 	       end - wheel->tick) {
 		uint64_t slot = (wheel->tick + 1 + at) & (WEFT__WHEEL_FINE_SLOTS - 1);
 
 		wheel->tick += 1 + at;
-		wheel->fine_bits[slot / 64] &= ~(UINT64_C(1) << (slot % 64));
-		splice(&wheel->due, &wheel->fine[slot]);
+		wheel->slots->fine_bits[slot / 64] &= ~(UINT64_C(1) << (slot % 64));
+		splice(&wheel->due, &wheel->slots->fine[slot]);
 	}
 	wheel->tick = end;
 }
@@ -175,7 +219,7 @@ static uint64_t next_coarse(const struct weft__wheel *wheel)
 	for (unsigned int level = 0; level < 2; level++) {
 		unsigned int shift = FINE_SHIFT + level * LEVEL_SHIFT;
 		uint64_t from = (wheel->tick >> shift) + 1;
-		uint64_t at = find_set(wheel->coarse_bits[level], WEFT__WHEEL_COARSE_SLOTS, from,
+		uint64_t at = find_set(wheel->slots->coarse_bits[level], WEFT__WHEEL_COARSE_SLOTS, from,
 				       WEFT__WHEEL_COARSE_SLOTS);
 
 		if (at < WEFT__WHEEL_COARSE_SLOTS && (from + at) << shift < next)
@@ -190,6 +234,13 @@ static uint64_t next_coarse(const struct weft__wheel *wheel)
 	return next;
 }
 
+static void advance_without_slots(struct weft__wheel *wheel, uint64_t end)
+{
+	while (!weft_list_empty(&wheel->far) && tick_of(wheel->far.next) <= end)
+		weft_list_push_back(&wheel->due, weft_list_pop_front(&wheel->far));
+	wheel->tick = end;
+}
+
 void weft__wheel_advance(struct weft__wheel *wheel, uint64_t now_ns)
 {
 	uint64_t end = now_ns >> TICK_SHIFT;
@@ -198,6 +249,10 @@ void weft__wheel_advance(struct weft__wheel *wheel, uint64_t now_ns)
 	while (wheel->tick < end) {
 		uint64_t stop = end, coarse;
 
+		if (WEFT_UNLIKELY(!wheel->slots)) {
+			advance_without_slots(wheel, end);
+			return;
+		}
 		if (wheel->tick >> FINE_SHIFT == end >> FINE_SHIFT) {
 			sweep(wheel, end);
 			return;
@@ -234,19 +289,24 @@ unsigned int weft__wheel_fire(struct weft__wheel *wheel, unsigned int limit)
 
 uint64_t weft__wheel_next_ns(const struct weft__wheel *wheel)
 {
-	uint64_t next = next_coarse(wheel), at = 0;
+	uint64_t next, at = 0;
 
 	if (!weft_list_empty(&wheel->due) || !weft_list_empty(&wheel->late))
 		return wheel->tick << TICK_SHIFT;
+	if (!wheel->slots) {
+		next = weft_list_empty(&wheel->far) ? UINT64_MAX : tick_of(wheel->far.next);
+		return next > WEFT_NEVER >> TICK_SHIFT ? WEFT_NEVER : next << TICK_SHIFT;
+	}
+	next = next_coarse(wheel);
 	while (at < WEFT__WHEEL_FINE_SLOTS) {
 		uint64_t tick;
 
-		at += find_set(wheel->fine_bits, WEFT__WHEEL_FINE_SLOTS, wheel->tick + 1 + at,
+		at += find_set(wheel->slots->fine_bits, WEFT__WHEEL_FINE_SLOTS, wheel->tick + 1 + at,
 			       WEFT__WHEEL_FINE_SLOTS - at);
 		tick = wheel->tick + 1 + at++;
 		/* Its timer may have been cancelled since. */
 		if (at <= WEFT__WHEEL_FINE_SLOTS &&
-		    !weft_list_empty(&wheel->fine[tick & (WEFT__WHEEL_FINE_SLOTS - 1)])) {
+		    !weft_list_empty(&wheel->slots->fine[tick & (WEFT__WHEEL_FINE_SLOTS - 1)])) {
 			next = tick < next ? tick : next;
 			break;
 		}

@@ -10,11 +10,7 @@
 #define WEFT__WHEEL_FINE_SLOTS 4096u
 #define WEFT__WHEEL_COARSE_SLOTS 256u
 
-struct weft__wheel {
-	uint64_t tick;         /* slots up to and including this one have been emptied */
-	struct weft_list due;  /* to be fired, in order */
-	struct weft_list late; /* set into the past: due from the next turn on */
-	struct weft_list far;  /* beyond the last level */
+struct weft__wheel_slots {
 	/* A bit is set when a timer was put into the slot, and cleared when the slot is looked at. A slot without
 	 * its bit is not read: it may never have been written. */
 	uint64_t fine_bits[WEFT__WHEEL_FINE_SLOTS / 64];
@@ -23,8 +19,19 @@ struct weft__wheel {
 	struct weft_list coarse[2][WEFT__WHEEL_COARSE_SLOTS];
 };
 
-/* An empty wheel at now_ns. */
+struct weft__wheel {
+	uint64_t tick;                   /* slots up to and including this one have been emptied */
+	struct weft_list due;            /* to be fired, in order */
+	struct weft_list late;           /* set into the past: due from the next turn on */
+	struct weft__wheel_slots *slots; /* NULL: it has few timers */
+	struct weft_list far;            /* beyond the last level; without slots all that are not due, in order */
+};
+
+/* An empty wheel at now_ns, without slots: it makes them itself when it has many timers. */
 void weft__wheel_init(struct weft__wheel *wheel, uint64_t now_ns);
+/* Makes them now, after which it neither allocates nor waits for a page. False without memory. */
+bool weft__wheel_make_slots(struct weft__wheel *wheel);
+void weft__wheel_fini(struct weft__wheel *wheel);
 /* Puts a timer that is on no list where its deadline says. Returns true when it is due already. */
 bool weft__wheel_add(struct weft__wheel *wheel, struct weft_timer *timer);
 /* Whether no timer is on it. Looks at every slot. */

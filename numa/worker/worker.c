@@ -13,6 +13,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#define FRUGAL_MAILBOX_SLOTS 4u /* at first */
+
 void weft_worker_opts_init(struct weft_worker_opts *opts, size_t size)
 {
 	struct weft_worker_opts defaults = {
@@ -47,18 +49,23 @@ static int check_opts(const struct weft_worker_opts *given, struct weft_worker_o
 	if (opts->without_fds && !weft_clock_is_virtual(opts->clock))
 		return weft_set_error(WEFT_EINVAL,
 				      "worker option without_fds needs a virtual clock: it could not sleep");
+	if (opts->frugal && !opts->without_fds)
+		return weft_set_error(WEFT_EINVAL, "worker option frugal needs without_fds");
+	if (opts->frugal && (opts->mailbox_slots & (opts->mailbox_slots - 1)) != 0)
+		return weft_set_error(WEFT_EINVAL, "worker option mailbox_slots is %u, which is no power of two",
+				      opts->mailbox_slots);
 	return 0;
 }
 
 static void init(struct weft_worker *worker, const struct weft_worker_opts *opts)
 {
-	/* No turn waits for a page of its wheel; simulated workers are many, and have time. */
-	memset(worker, 0, opts->without_fds ? offsetof(struct weft_worker, wheel) : sizeof *worker);
+	memset(worker, 0, sizeof *worker);
 	strncpy(worker->name, opts->name, sizeof worker->name - 1);
 	worker->user = opts->user;
 	worker->clock = opts->clock;
 	worker->is_virtual = weft_clock_is_virtual(opts->clock);
 	worker->backstop_ns = opts->backstop_ns;
+	worker->mailbox_slots = opts->mailbox_slots;
 	worker->now_ns = weft_clock_now(worker->clock);
 	weft_list_init(&worker->pollers);
 	weft_list_init(&worker->watches);
@@ -81,6 +88,12 @@ int weft_worker_open(const struct weft_worker_opts *opts, struct weft_worker **o
 	if (worker == NULL)
 		return weft_set_error(WEFT_ENOMEM, "no memory for worker %s", full.name);
 	init(worker, &full);
+	if (!full.frugal && !weft__wheel_make_slots(&worker->wheel)) {
+		rc = weft_set_error(WEFT_ENOMEM, "no memory for the timers of worker %s", full.name);
+		goto free_worker;
+	}
+	if (full.frugal && full.mailbox_slots > FRUGAL_MAILBOX_SLOTS)
+		full.mailbox_slots = FRUGAL_MAILBOX_SLOTS;
 	rc = weft_mpsc_open(full.mailbox_slots, sizeof(struct weft_message), &worker->mailbox);
 	if (rc < 0)
 		goto free_worker;
@@ -94,6 +107,7 @@ int weft_worker_open(const struct weft_worker_opts *opts, struct weft_worker **o
 close_mailbox:
 	weft_mpsc_close(&worker->mailbox);
 free_worker:
+	weft__wheel_fini(&worker->wheel);
 	free(worker);
 	return rc;
 }
@@ -107,6 +121,7 @@ void weft_worker_close(struct weft_worker **worker)
 	WEFT_ASSERT(weft__wheel_empty(&(*worker)->wheel));
 	weft__fds_close(*worker);
 	weft_mpsc_close(&(*worker)->mailbox);
+	weft__wheel_fini(&(*worker)->wheel);
 	free(*worker);
 	*worker = NULL;
 }

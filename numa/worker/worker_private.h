@@ -94,6 +94,7 @@ struct weft_worker {
 	char name[WEFT__NAME_BYTES];
 	void *user;
 	bool membarrier, fenced;
+	unsigned int mailbox_slots; /* that it may have; only a frugal one has fewer */
 	struct weft__counters counters;
 	/* Thread: any. */
 	_Atomic uint64_t owner; /* 0: nobody yet; see owner.c */
@@ -102,7 +103,7 @@ struct weft_worker {
 	_Atomic bool stop;
 	_Alignas(WEFT_CACHE_LINE) _Atomic uint32_t sleeping; /* see WEFT__AWAKE */
 
-	_Alignas(WEFT_CACHE_LINE) struct weft__wheel wheel; /* last: it is not cleared */
+	_Alignas(WEFT_CACHE_LINE) struct weft__wheel wheel;
 };
 
 static inline void weft__count(_Atomic uint64_t *counter, uint64_t more)

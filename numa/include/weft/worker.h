@@ -43,6 +43,9 @@ struct weft_worker_opts {
 	/* On a virtual clock only: it takes no descriptor, so that a process may have any number of workers. It can watch
 	 * none (-WEFT_EBADF), and weft_worker_fd is -1 */
 	bool without_fds;
+	/* With without_fds only, and no thread but its owner may post to it: its mailbox and its timers begin with next to no
+	 * memory, and allocate more as they need it. For simulations */
+	bool frugal;
 };
 
 /* Fills in the defaults. Thread: any. */

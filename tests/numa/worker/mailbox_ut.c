@@ -301,6 +301,45 @@ static void a_late_poster_does_not_hide_the_next_sleep(void)
 	weft_worker_close(&woken);
 }
 
+static uint64_t posted;
+
+static void post_two_more(struct weft_worker *worker, const struct weft_message *message)
+{
+	struct weft_message next = {.run = post_two_more};
+
+	CU_ASSERT_EQUAL(message->with.numbers[0], ran++);
+	for (unsigned int i = 0; i < 2 && posted < 100; i++) {
+		next.with.numbers[0] = posted++;
+		CU_ASSERT_EQUAL(weft_worker_post(worker, &next), 0);
+	}
+}
+
+static void that_of_a_frugal_worker_grows_to_its_size_also_while_it_is_read(void)
+{
+	struct weft_message message = {.run = post_two_more};
+	struct weft_worker_opts opts;
+	struct weft_worker *worker;
+
+	weft_worker_opts_init(&opts, sizeof opts);
+	opts.frugal = true;
+	opts.mailbox_slots = 128;
+	CU_ASSERT_EQUAL(weft_worker_open(&opts, &worker), -WEFT_EINVAL);
+	opts.without_fds = true;
+	CU_ASSERT_EQUAL_FATAL(weft_clock_virtual_open(0, &opts.clock), 0);
+	CU_ASSERT_EQUAL_FATAL(weft_worker_open(&opts, &worker), 0);
+	ran = 0;
+	posted = 1;
+	CU_ASSERT_EQUAL(weft_worker_post(worker, &message), 0);
+	while (weft_worker_poll(worker))
+		;
+	CU_ASSERT_EQUAL(ran, 100);
+	for (unsigned int i = 0; i < 128; i++)
+		CU_ASSERT_EQUAL(weft_worker_post(worker, &message), 0);
+	CU_ASSERT_EQUAL(weft_worker_post(worker, &message), -WEFT_EAGAIN);
+	weft_worker_close(&worker);
+	weft_clock_virtual_close(&opts.clock);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -313,6 +352,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_poster_stopped_before_it_wakes_holds_up_nobody),
 		SUITE_CASE(a_late_poster_does_not_hide_the_next_sleep),
 		SUITE_CASE(many_posters_are_all_heard_in_their_order),
+		SUITE_CASE(that_of_a_frugal_worker_grows_to_its_size_also_while_it_is_read),
 	};
 
 	return suite_main("mailbox", cases, SUITE_COUNT(cases), argc, argv);

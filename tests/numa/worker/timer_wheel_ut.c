@@ -15,6 +15,8 @@
 
 static struct weft_clock *clock_;
 static struct weft_worker *worker;
+static bool frugal;
+static unsigned int timer_count = TIMERS; /* of which the table sets any */
 
 static void set_up(uint64_t start_ns)
 {
@@ -23,6 +25,7 @@ static void set_up(uint64_t start_ns)
 	CU_ASSERT_EQUAL_FATAL(weft_clock_virtual_open(start_ns, &clock_), 0);
 	weft_worker_opts_init(&opts, sizeof opts);
 	opts.clock = clock_;
+	opts.without_fds = opts.frugal = frugal;
 	CU_ASSERT_EQUAL_FATAL(weft_worker_open(&opts, &worker), 0);
 }
 
@@ -60,7 +63,7 @@ static void change_some(struct weft_random *random, struct model *models)
 	uint64_t now_ns = weft_clock_now(clock_);
 
 	for (uint64_t i = weft_random_below(random, 20); i > 0; i--) {
-		struct model *model = &models[weft_random_below(random, TIMERS)];
+		struct model *model = &models[weft_random_below(random, timer_count)];
 
 		if (weft_random_below(random, 4) == 0) {
 			weft_timer_cancel(worker, &model->timer);
@@ -246,10 +249,25 @@ static void a_timer_for_never_waits_for_ever(void)
 		CU_ASSERT_EQUAL(weft_worker_poll(worker), 0);
 	}
 	CU_ASSERT_TRUE(weft_timer_is_set(&model.timer));
+	CU_ASSERT_TRUE(weft_worker_next_ns(worker) > weft_clock_now(clock_));
 	weft_timer_cancel(worker, &model.timer);
 	weft_timer_cancel(worker, &model.timer);
 	CU_ASSERT_FALSE(weft_timer_is_set(&model.timer));
 	tear_down();
+}
+
+/* With few timers it has no slots; with many it gets them, while some are set. */
+static void those_of_a_frugal_worker_do_the_same(void)
+{
+	frugal = true;
+	for (timer_count = 25; timer_count <= TIMERS; timer_count *= 2)
+		timers_fire_as_a_table_of_deadlines_says();
+	timer_count = TIMERS;
+	timers_that_become_due_together_fire_in_the_order_of_their_slots();
+	at_most_32_fire_in_a_turn_and_none_is_left_behind();
+	a_timer_that_sets_itself_into_the_past_fires_once_a_turn();
+	a_timer_for_never_waits_for_ever();
+	frugal = false;
 }
 
 int main(int argc, char **argv)
@@ -261,6 +279,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_timer_cancelled_by_one_of_the_same_slot_does_not_fire),
 		SUITE_CASE(a_timer_that_sets_itself_into_the_past_fires_once_a_turn),
 		SUITE_CASE(a_timer_for_never_waits_for_ever),
+		SUITE_CASE(those_of_a_frugal_worker_do_the_same),
 	};
 
 	return suite_main("timer_wheel", cases, SUITE_COUNT(cases), argc, argv);
