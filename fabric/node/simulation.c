@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define MAILBOX_SLOTS 128u
 /* A node that has work after so many rounds goes on a moment later: else one that polls for a time would stop the clock. */
 #define ROUNDS_MAX 64u
 #define MOMENT_NS UINT64_C(1000)
@@ -31,8 +30,8 @@ void weft__simulated_worker_opts(const struct weft_simulation *simulation, struc
 {
 	opts->clock = simulation->clock;
 	opts->without_fds = true;
+	opts->frugal = true;
 	opts->backstop_ns = WEFT_NEVER;
-	opts->mailbox_slots = MAILBOX_SLOTS;
 }
 
 int weft_simulation_open(const struct weft_sim_opts *opts, struct weft_simulation **out)
