@@ -164,7 +164,7 @@ bool weft__latest_flush(struct weft__link *link)
 	bool room = true;
 
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++)
-		if (link->tx_lanes[i] && link->tx_lanes[i]->latest.buf)
-			room = push(link->tx_lanes[i]) && room;
+		if (weft__tx_lane_at(link, i) && weft__tx_lane_at(link, i)->latest.buf)
+			room = push(weft__tx_lane_at(link, i)) && room;
 	return room;
 }

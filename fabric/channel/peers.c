@@ -24,7 +24,7 @@ struct weft__note *weft__note_new(void)
 static bool is_alone(const struct weft__rx_lane *lane)
 {
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) {
-		const struct weft__rx_lane *other = lane->link->rx_lanes[i];
+		const struct weft__rx_lane *other = weft__rx_lane_at(lane->link, i);
 
 		if (other && other != lane && other->view == lane->view)
 			return false;
@@ -89,9 +89,9 @@ void weft__peers_watch(struct weft__view *view)
 		struct weft__note *note;
 		unsigned int first = 0;
 
-		while (!lane->link->rx_lanes[first] || lane->link->rx_lanes[first]->view != view)
+		while (!weft__rx_lane_at(lane->link, first) || weft__rx_lane_at(lane->link, first)->view != view)
 			first++;
-		if (lane->link->rx_lanes[first] == lane && (note = weft__note_new()))
+		if (weft__rx_lane_at(lane->link, first) == lane && (note = weft__note_new()))
 			queue(note, lane, WEFT_PEER_CAME, 0);
 	}
 }

@@ -90,7 +90,7 @@ static struct weft_op *pop_held(struct weft__link *link, struct weft_op *op)
 {
 	weft_list_remove(&op->link);
 	link->station->holding -= !--link->replies_count;
-	link->lane_replies[op->as.reply.lane]--;
+	link->numbers[op->as.reply.lane].replies--;
 	return op;
 }
 
@@ -137,7 +137,7 @@ static int send_buf(const struct weft__reply_to *to, struct weft_buf *buf, size_
 	}
 	weft_list_push_back(&to->link->replies, &op->link);
 	to->link->station->holding += !to->link->replies_count++;
-	to->link->lane_replies[to->lane]++;
+	to->link->numbers[to->lane].replies++;
 	weft__link_busy(to->link);
 	return 0;
 }

@@ -184,7 +184,7 @@ int weft_request_more(struct weft_sender *sender, const void *data, size_t len_b
 static struct weft_op *waiting(struct weft__link *link, const struct weft_rx_frame *frame, uint64_t id)
 {
 	uint16_t lane_id = weft__meta_lane(frame->meta);
-	struct weft__tx_lane *lane = lane_id < WEFT__LINK_LANES ? link->tx_lanes[lane_id] : NULL;
+	struct weft__tx_lane *lane = weft__tx_lane_at(link, lane_id);
 	struct weft_sender *sender = lane ? lane->sender : NULL;
 	uint32_t slot = (uint32_t)id;
 

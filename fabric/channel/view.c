@@ -32,7 +32,7 @@ static void attach_waiting(struct weft__view *view)
 		bool stands = link->state == WEFT__LINK_UP || link->state == WEFT__LINK_MOVING;
 
 		for (unsigned int i = 0; i < WEFT__LINK_LANES && stands; i++) {
-			struct weft__rx_lane *lane = link->rx_lanes[i];
+			struct weft__rx_lane *lane = weft__rx_lane_at(link, i);
 
 			if (lane && !lane->view && strcmp(lane->terms.channel, view->channel->name) == 0)
 				weft__rx_lane_attach(lane, view);

@@ -40,7 +40,7 @@ bool weft__link_leave_path(struct weft__link *link)
 		return false;
 	weft__link_let_go(left);
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) /* chunks may still come by it */
-		weft__arriving_withdraw(link->rx_lanes[i]);
+		weft__arriving_withdraw(weft__rx_lane_at(link, i));
 	left->kept = link->kept;
 	left->kept_bytes = link->kept_bytes;
 	for (unsigned int i = 0; left->kept && i < WEFT__LOANS; i++)

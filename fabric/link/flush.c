@@ -146,7 +146,7 @@ static bool flush_lane(struct weft__rx_lane *lane)
 		lane->reset_due = false;
 	}
 	/* Who does not take its answers may not ask more: the link stays busy with them. */
-	if (lane->link->lane_replies[lane->id] && lane->to_tell == WEFT__CREDIT)
+	if (lane->link->numbers[lane->id].replies && lane->to_tell == WEFT__CREDIT)
 		return true;
 	if (lane->to_tell == WEFT__CREDIT ? !send_credit(lane)
 					  : lane->to_tell && !send_of_lane(lane, (enum weft__kind)lane->to_tell))

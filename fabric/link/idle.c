@@ -31,10 +31,10 @@ uint64_t weft__idle_activity(const struct weft__link *link)
 	uint64_t sum = link->next_generation;
 
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) {
-		if (link->tx_lanes[i])
-			sum += link->tx_lanes[i]->next_sequence;
-		if (link->rx_lanes[i])
-			sum += link->rx_lanes[i]->next_sequence + 1;
+		if (weft__tx_lane_at(link, i))
+			sum += weft__tx_lane_at(link, i)->next_sequence;
+		if (weft__rx_lane_at(link, i))
+			sum += weft__rx_lane_at(link, i)->next_sequence + 1;
 	}
 	return sum;
 }
@@ -42,8 +42,8 @@ uint64_t weft__idle_activity(const struct weft__link *link)
 static bool lanes_quiet(const struct weft__link *link)
 {
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) {
-		const struct weft__tx_lane *tx = link->tx_lanes[i];
-		const struct weft__rx_lane *rx = link->rx_lanes[i];
+		const struct weft__tx_lane *tx = weft__tx_lane_at(link, i);
+		const struct weft__rx_lane *rx = weft__rx_lane_at(link, i);
 
 		if (tx && (!tx->opened || tx->staged_count || tx->latest.buf || !weft_list_empty(&tx->unacked)))
 			return false;
@@ -300,7 +300,7 @@ void weft__idle_lose_parked(struct weft__link *link)
 static bool outcomes_due(const struct weft__link *link)
 {
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) {
-		const struct weft__tx_lane *lane = link->tx_lanes[i];
+		const struct weft__tx_lane *lane = weft__tx_lane_at(link, i);
 
 		if (lane && (lane->staged_count || !weft_list_empty(&lane->unacked) || lane->sender->requests_out))
 			return true;

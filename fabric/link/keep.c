@@ -81,7 +81,7 @@ void weft__keep_peer_closed(struct weft__link *link, uint16_t id)
 
 static void ask(struct weft__link *link, uint16_t id)
 {
-	struct weft__tx_lane *lane = link->tx_lanes[id];
+	struct weft__tx_lane *lane = weft__tx_lane_at(link, id);
 
 	if (!lane || !lane->kept || !lane->kept->unasked_bytes)
 		return;
@@ -138,7 +138,7 @@ void weft__keep_confirmed(struct weft__tx_lane *lane, uint32_t sequence)
 
 static void has(struct weft__link *link, uint16_t id, uint32_t next_sequence)
 {
-	struct weft__tx_lane *lane = link->tx_lanes[id];
+	struct weft__tx_lane *lane = weft__tx_lane_at(link, id);
 
 	if (!lane || !lane->kept) /* it was closed since */
 		return;
@@ -159,7 +159,7 @@ void weft__keep_receive(struct weft__link *link, const struct weft_rx_frame *fra
 	}
 	switch (weft__meta_kind(frame->meta)) {
 	case WEFT__LANE_ASK:
-		if (!link->rx_lanes[id])
+		if (!weft__rx_lane_at(link, id))
 			break;
 		mover->answers |= bit(id);
 		weft__link_busy(link);
@@ -189,13 +189,13 @@ bool weft__keep_flush(struct weft__link *link)
 	for (; mover->answers; mover->answers &= mover->answers - 1) {
 		uint16_t id = (uint16_t)__builtin_ctzll(mover->answers);
 
-		if (!tell(link, WEFT_CLASS_EXPRESS, WEFT__LANE_HAS, id, link->rx_lanes[id]->next_sequence))
+		if (!tell(link, WEFT_CLASS_EXPRESS, WEFT__LANE_HAS, id, weft__rx_lane_at(link, id)->next_sequence))
 			return false;
 	}
 	for (; mover->asks; mover->asks &= mover->asks - 1) { /* behind the lane's messages, in their class */
 		uint16_t id = (uint16_t)__builtin_ctzll(mover->asks);
 
-		if (!tell(link, (enum weft_class)link->tx_lanes[id]->class_, WEFT__LANE_ASK, id, 0))
+		if (!tell(link, (enum weft_class)weft__tx_lane_at(link, id)->class_, WEFT__LANE_ASK, id, 0))
 			return false;
 	}
 	return true;
@@ -204,8 +204,8 @@ bool weft__keep_flush(struct weft__link *link)
 bool weft__keep_owes(const struct weft__link *link)
 {
 	for (unsigned int id = 0; link->mover && id < WEFT__LINK_LANES; id++) {
-		const struct weft__kept *kept = link->tx_lanes[id] ? link->tx_lanes[id]->kept
-								   : link->mover->leaving[id];
+		const struct weft__kept *kept = weft__tx_lane_at(link, id) ? weft__tx_lane_at(link, id)->kept
+									   : link->mover->leaving[id];
 
 		if (kept && kept->retained.bytes)
 			return true;
@@ -231,8 +231,8 @@ void weft__keep_drop(struct weft__link *link)
 
 	weft_timer_cancel(link->station->worker, &mover->silence);
 	for (unsigned int id = 0; id < WEFT__LINK_LANES; id++) {
-		if (link->tx_lanes[id])
-			weft__kept_free(&link->tx_lanes[id]->kept);
+		if (weft__tx_lane_at(link, id))
+			weft__kept_free(&weft__tx_lane_at(link, id)->kept);
 		weft__kept_free(&mover->leaving[id]);
 	}
 }

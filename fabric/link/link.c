@@ -22,6 +22,7 @@ struct weft__link *weft__link_new(struct weft__station *station)
 	if (!link)
 		return NULL;
 	link->station = station;
+	weft__link_numbers_init(link);
 	weft__link_connect_init(link);
 	weft_timer_init(&link->patience, weft__idle_overdue, link);
 	weft_list_init(&link->in_busy);
@@ -46,6 +47,7 @@ static void link_free(struct weft__link *link)
 	weft_list_remove(&link->in_busy);
 	weft_list_remove(&link->in_names);
 	link->station->link_count--;
+	weft__link_numbers_fini(link);
 	free(link);
 }
 
@@ -389,7 +391,7 @@ void weft__link_violation(struct weft__link *link, const char *what)
 static void drop_rx_lanes(struct weft__link *link, int cause)
 {
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) {
-		struct weft__rx_lane *lane = link->rx_lanes[i];
+		struct weft__rx_lane *lane = weft__rx_lane_at(link, i);
 
 		if (lane)
 			weft__rx_lane_free(lane, cause);

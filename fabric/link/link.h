@@ -13,6 +13,7 @@
 #include <weft/send.h>
 
 #define WEFT__LINK_LANES 64
+#define WEFT__LINK_FIRST_LANES 4 /* most links have no more */
 
 struct weft__station;
 struct weft__view;
@@ -111,6 +112,13 @@ struct weft__rx_lane {
 	struct weft__note *last_note; /* made beforehand: the peer's end must not go untold */
 };
 
+/* What a link has under the number of a lane. */
+struct weft__lane_number {
+	struct weft__tx_lane *tx;
+	struct weft__rx_lane *rx;
+	uint16_t replies; /* that found the ring full, to requests of the peer's lane; they may outlast it */
+};
+
 enum weft__link_state {
 	WEFT__LINK_CONNECTING,
 	WEFT__LINK_UP,
@@ -184,11 +192,22 @@ struct weft__link {
 	unsigned int starved_count;  /* lanes of it in the list of those that could be told of nothing */
 	struct weft__asker *asker;   /* what counts its requests that will be answered later; NULL when it is not up */
 	uint16_t calls;              /* requests that came by it and will be answered later */
-	uint16_t replies_count;      /* of them, altogether and to requests of each lane */
-	uint16_t lane_replies[WEFT__LINK_LANES];
-	struct weft__tx_lane *tx_lanes[WEFT__LINK_LANES];
-	struct weft__rx_lane *rx_lanes[WEFT__LINK_LANES];
+	uint16_t replies_count;      /* of them */
+	uint16_t number_count;       /* lanes below so many have a place in numbers */
+	struct weft__lane_number *numbers; /* first_numbers, until a lane beyond those is opened */
+	struct weft__lane_number first_numbers[WEFT__LINK_FIRST_LANES];
 };
+
+/* The lane with any number; NULL: none is open. */
+static inline struct weft__tx_lane *weft__tx_lane_at(const struct weft__link *link, unsigned int id)
+{
+	return id < link->number_count ? link->numbers[id].tx : NULL;
+}
+
+static inline struct weft__rx_lane *weft__rx_lane_at(const struct weft__link *link, unsigned int id)
+{
+	return id < link->number_count ? link->numbers[id].rx : NULL;
+}
 
 /* ---- link.c: its life ---- */
 
@@ -225,6 +244,13 @@ void weft__link_end(struct weft__link *link, int cause);
 bool weft__link_reap(struct weft__link *link);
 /* The port has gone with its paths: only memory is left. */
 void weft__link_forget(struct weft__link *link);
+
+/* ---- numbers.c ---- */
+
+/* Before a lane is opened: makes a place for its number, which stays. False without memory. */
+bool weft__link_make_number(struct weft__link *link, unsigned int id);
+void weft__link_numbers_init(struct weft__link *link);
+void weft__link_numbers_fini(struct weft__link *link);
 
 /* ---- change.c: its path is exchanged ---- */
 

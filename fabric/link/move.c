@@ -159,7 +159,7 @@ int weft__move_begin(struct weft__link *link, bool connects)
 	weft__keep_init(link);
 	weft__back_init(link);
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++)
-		if (link->tx_lanes[i] && weft__keep_lane_open(link->tx_lanes[i]) < 0)
+		if (weft__tx_lane_at(link, i) && weft__keep_lane_open(weft__tx_lane_at(link, i)) < 0)
 			return -WEFT_ENOMEM;
 	look_for_better(link);
 	return 0;

@@ -45,7 +45,7 @@ static bool tell_list(struct weft__link *link)
 	unsigned int id = mover->told_count;
 
 	for (; id < WEFT__LINK_LANES && resume.count < WEFT__RESUME_LANES; id++) {
-		const struct weft__rx_lane *lane = link->rx_lanes[id];
+		const struct weft__rx_lane *lane = weft__rx_lane_at(link, id);
 
 		if (lane)
 			resume.lanes[resume.count++] = (struct weft__resume_lane){(uint16_t)id, lane->resets,
@@ -131,8 +131,8 @@ static bool resume_number(struct weft__link *link, uint16_t id)
 	struct weft__mover *mover = link->mover;
 	struct weft__kept **kept = &mover->leaving[id];
 
-	if (link->tx_lanes[id])
-		return resume_lane(link, link->tx_lanes[id]);
+	if (weft__tx_lane_at(link, id))
+		return resume_lane(link, weft__tx_lane_at(link, id));
 	if (!*kept)
 		return !(mover->has & UINT64_C(1) << id);
 	if (!peer_has(mover, id, (*kept)->generation)) {
@@ -157,8 +157,8 @@ static void resume(struct weft__link *link)
 			weft__link_violation(link, "it has what was never sent, or has not what it confirmed");
 			return;
 		}
-		if (link->rx_lanes[id])
-			weft__rx_lane_tell_again(link->rx_lanes[id]);
+		if (weft__rx_lane_at(link, id))
+			weft__rx_lane_tell_again(weft__rx_lane_at(link, id));
 	}
 }
 
@@ -229,7 +229,7 @@ static bool send_leaving_again(struct weft__link *link, uint16_t id, struct weft
 static bool send_all_again(struct weft__link *link)
 {
 	for (uint16_t id = 0; id < WEFT__LINK_LANES; id++) {
-		struct weft__tx_lane *lane = link->tx_lanes[id];
+		struct weft__tx_lane *lane = weft__tx_lane_at(link, id);
 		struct weft__kept *kept = link->mover->leaving[id];
 
 		if (lane ? !send_again(link, (enum weft_class)lane->class_, &lane->kept->retained)

@@ -105,7 +105,7 @@ void weft__rx_lane_free(struct weft__rx_lane *lane, int cause)
 	lane->view = NULL;
 	weft__promise_review(lane);
 	weft_list_remove(&lane->dirty);
-	link->rx_lanes[lane->id] = NULL;
+	link->numbers[lane->id].rx = NULL;
 	free(lane);
 }
 
@@ -115,12 +115,12 @@ static void lane_open(struct weft__link *link, const struct weft_rx_frame *frame
 	struct weft__rx_lane *lane;
 	struct weft__view *view;
 
-	if (id >= WEFT__LINK_LANES || link->rx_lanes[id]) {
+	if (id >= WEFT__LINK_LANES || weft__rx_lane_at(link, id)) {
 		weft__link_violation(link, "a lane opened twice or out of range");
 		return;
 	}
 	lane = calloc(1, sizeof *lane); /* once a lane, never for a message */
-	if (!lane || !(lane->last_note = weft__note_new())) {
+	if (!lane || !weft__link_make_number(link, id) || !(lane->last_note = weft__note_new())) {
 		free(lane);
 		weft__link_violation(link, "no memory for its lane");
 		return;
@@ -138,7 +138,7 @@ static void lane_open(struct weft__link *link, const struct weft_rx_frame *frame
 	weft_list_init(&lane->starved);
 	weft_list_init(&lane->in_view);
 	weft_list_init(&lane->dirty);
-	link->rx_lanes[id] = lane;
+	link->numbers[id].rx = lane;
 	view = weft__view_named(link->station, lane->terms.channel);
 	if (view)
 		weft__rx_lane_attach(lane, view);
@@ -150,12 +150,12 @@ static void lane_close(struct weft__link *link, const struct weft_rx_frame *fram
 {
 	uint16_t id = weft__meta_lane(frame->meta);
 
-	if (id >= WEFT__LINK_LANES || !link->rx_lanes[id]) {
+	if (id >= WEFT__LINK_LANES || !weft__rx_lane_at(link, id)) {
 		weft__link_violation(link, "a lane closed that was not open");
 		return;
 	}
 	weft__keep_peer_closed(link, id);
-	weft__rx_lane_free(link->rx_lanes[id], 0);
+	weft__rx_lane_free(weft__rx_lane_at(link, id), 0);
 }
 
 /* ---- messages ---- */
@@ -248,9 +248,7 @@ static inline __attribute__((always_inline)) bool admit(const struct weft__rx_la
 /* NULL: it is not open. */
 static inline struct weft__rx_lane *lane_of(const struct weft__link *link, const struct weft_rx_frame *frame)
 {
-	uint16_t id = weft__meta_lane(frame->meta);
-
-	return id < WEFT__LINK_LANES ? link->rx_lanes[id] : NULL;
+	return weft__rx_lane_at(link, weft__meta_lane(frame->meta));
 }
 
 static inline void count_received(struct weft__link *link, uint32_t count, size_t len_bytes)
@@ -350,10 +348,9 @@ static struct weft__target *target_for(const struct weft__offer *offer)
 	uint16_t id = weft__meta_lane(frame->meta);
 	struct weft__rx_lane *lane;
 
-	if (!link || link->state != WEFT__LINK_UP || weft__meta_kind(frame->meta) != WEFT__DATA ||
-	    id >= WEFT__LINK_LANES)
+	if (!link || link->state != WEFT__LINK_UP || weft__meta_kind(frame->meta) != WEFT__DATA)
 		return NULL;
-	lane = link->rx_lanes[id];
+	lane = weft__rx_lane_at(link, id);
 	if (!lane || !lane->view || !admit(lane, frame, weft__meta_flags(frame->meta), false, &rx))
 		return NULL;
 	memcpy((void *)&rx.peer, &lane->origin, sizeof lane->origin);

@@ -31,13 +31,15 @@ int weft__tx_lane_open(struct weft__link *link, struct weft__tx_lane *lane)
 	for (uint16_t id = 0; id < WEFT__LINK_LANES; id++) {
 		uint64_t bit = UINT64_C(1) << id;
 
-		if (link->tx_lanes[id] || (link->close_lanes[0] | link->close_lanes[1]) & bit)
+		if (weft__tx_lane_at(link, id) || (link->close_lanes[0] | link->close_lanes[1]) & bit)
 			continue;
 		if (weft__keep_uses_number(link, id)) {
 			leaving = true;
 			continue;
 		}
-		link->tx_lanes[id] = lane;
+		if (!weft__link_make_number(link, id))
+			return weft_set_error(WEFT_ENOMEM, "no memory for a lane to \"%s\"", link->peer);
+		link->numbers[id].tx = lane;
 		lane->id = id;
 		lane->link = link;
 		weft__tx_lane_renew(lane);
@@ -71,7 +73,7 @@ void weft__tx_lane_close(struct weft__tx_lane *lane, int status)
 		weft__op_finish(WEFT_CONTAINER_OF(lane->unacked.next, struct weft_op, link), status);
 	weft__latest_drop(lane, status);
 	weft_list_remove(&lane->dirty);
-	link->tx_lanes[lane->id] = NULL;
+	link->numbers[lane->id].tx = NULL;
 	if (lane->told && link->state == WEFT__LINK_UP) {
 		link->close_lanes[lane->class_] |= UINT64_C(1) << lane->id;
 		weft__link_busy(link);
@@ -108,7 +110,7 @@ static struct weft__tx_lane *lane_of(struct weft__link *link, const struct weft_
 		weft__link_violation(link, "control for a lane that cannot be");
 		return NULL;
 	}
-	lane = link->tx_lanes[id];
+	lane = weft__tx_lane_at(link, id);
 	return lane && lane->generation == weft__meta_sequence(frame->meta) ? lane : NULL;
 }
 

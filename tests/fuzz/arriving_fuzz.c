@@ -13,7 +13,7 @@ static void begin_message(struct mock_path *path, uint8_t what, uint8_t how)
 {
 	const struct weft__link *link = mock_path_base(path)->user;
 	uint16_t id = what & 1;
-	const struct weft__rx_lane *lane = link ? link->rx_lanes[id] : NULL;
+	const struct weft__rx_lane *lane = link ? weft__rx_lane_at(link, id) : NULL;
 	bool has_header = how & 1, is_request = how >= 0xe0;
 	const uint64_t head[3] = {how >> 1 & 1, how >> 2 & 1};
 	uint64_t meta = weft__meta(is_request ? WEFT__REQUEST : WEFT__DATA, has_header ? WEFT__HAS_HEADER : 0, id,

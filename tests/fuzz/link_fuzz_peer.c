@@ -68,7 +68,7 @@ static void put_terms(struct saying *saying, struct fuzz_input *in)
 
 static void put_credit(struct saying *saying, struct fuzz_input *in)
 {
-	const struct weft__tx_lane *lane = saying->link->tx_lanes[saying->lane % WEFT__LINK_LANES];
+	const struct weft__tx_lane *lane = weft__tx_lane_at(saying->link, saying->lane % WEFT__LINK_LANES);
 	uint32_t next = lane ? lane->next_sequence : 0, delivered = lane ? lane->delivered_sequence : 0;
 	struct weft__credit credit = {.delivered_sequence = fuzz_byte(in) & 1 ? next : delivered + fuzz_byte(in) % 3,
 				      .limit_sequence = next + fuzz_byte(in) - 4u,
@@ -85,7 +85,7 @@ static size_t resume_list(const struct weft__link *link, uint8_t what, unsigned 
 	struct weft__resume resume = {0};
 
 	for (uint16_t id = 0; id < WEFT__LINK_LANES && resume.count < WEFT__RESUME_LANES; id++) {
-		const struct weft__tx_lane *lane = link->tx_lanes[id];
+		const struct weft__tx_lane *lane = weft__tx_lane_at(link, id);
 
 		if (!lane || !lane->opened)
 			continue;
@@ -123,8 +123,8 @@ static void put_series(struct saying *saying, struct fuzz_input *in)
 
 static uint32_t sequence(const struct saying *saying, struct fuzz_input *in)
 {
-	const struct weft__rx_lane *rx = saying->link->rx_lanes[saying->lane % WEFT__LINK_LANES];
-	const struct weft__tx_lane *tx = saying->link->tx_lanes[saying->lane % WEFT__LINK_LANES];
+	const struct weft__rx_lane *rx = weft__rx_lane_at(saying->link, saying->lane % WEFT__LINK_LANES);
+	const struct weft__tx_lane *tx = weft__tx_lane_at(saying->link, saying->lane % WEFT__LINK_LANES);
 	uint8_t what = fuzz_byte(in);
 
 	switch (what % 8) {
@@ -171,7 +171,7 @@ static void open_lane(struct mock_path *path, uint16_t id, const char *channel)
 static void grant(struct mock_path *path, const struct weft__link *link)
 {
 	for (uint16_t i = 0; i < WEFT__LINK_LANES; i++) {
-		const struct weft__tx_lane *lane = link->tx_lanes[i];
+		const struct weft__tx_lane *lane = weft__tx_lane_at(link, i);
 		unsigned char bytes[WEFT__CREDIT_BYTES];
 		struct weft__credit credit;
 
@@ -202,7 +202,7 @@ static void say_resume(struct mock_path *path, const struct weft__link *link, ui
 static void say_of_paths(struct mock_path *path, const struct weft__link *link, uint8_t what)
 {
 	static const uint8_t kinds[] = {WEFT__BACK_ASK, WEFT__BACK_YES, WEFT__LEAVE, WEFT__LANE_HAS};
-	const struct weft__tx_lane *lane = link->tx_lanes[0];
+	const struct weft__tx_lane *lane = weft__tx_lane_at(link, 0);
 
 	if (what < 4) {
 		mock_say(path, weft__meta(WEFT__LANE_CLOSE, 0, what, 0), NULL, 0, 0);
