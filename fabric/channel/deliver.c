@@ -163,7 +163,7 @@ struct weft_loan *weft__message_hold(struct weft__rx_lane *lane, struct weft_rx 
 	loan->sequence = lane->next_sequence - 1;
 	loan->ack_now = weft__meta_flags(frame->meta) & WEFT__ACK_NOW;
 	loan->peer_incarnation = rx->peer_incarnation;
-	memcpy(loan->peer, lane->link->peer_node, sizeof loan->peer);
+	strcpy(loan->peer, lane->link->peer_node);
 	weft_list_remove(&loan->in_lane);
 	weft_list_push_back(&lane->unexpected, &loan->in_lane);
 	return loan;

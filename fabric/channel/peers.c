@@ -37,7 +37,7 @@ static void queue(struct weft__note *note, const struct weft__rx_lane *lane, enu
 	const struct weft__link *link = lane->link;
 
 	note->event = event;
-	memcpy(note->name, link->peer_node, sizeof note->name);
+	strcpy(note->name, link->peer_node);
 	note->peer = (struct weft_peer){
 		.name = note->name,
 		.incarnation = link->peer_incarnation,

@@ -65,20 +65,20 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 	if (opts && opts->size != sizeof *opts)
 		return weft_set_error(WEFT_EINVAL, "sender options of %zu bytes: call weft_sender_opts_init",
 				      opts->size);
-	if (!peer || strlen(peer) >= sizeof sender->peer)
+	if (!peer || strlen(peer) > 2 * WEFT_NAME_MAX + 1)
 		return weft_set_error(WEFT_EINVAL, "a peer's name is NODE or NODE/WORKER, each at most %d bytes",
 				      WEFT_NAME_MAX);
 	if (!view)
 		return weft_set_error(WEFT_EINVAL, "channel \"%s\" has not reached this worker: give it a turn first",
 				      channel->name);
-	sender = calloc(1, sizeof *sender + channel->opts.lanes * sizeof *sender->lanes);
+	sender = calloc(1, sizeof *sender + channel->opts.lanes * sizeof *sender->lanes + strlen(peer) + 1);
 	if (!sender)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a sender to \"%s\"", peer);
 	sender->station = station;
 	sender->view = view;
 	if (opts)
 		sender->opts = *opts;
-	strcpy(sender->peer, peer);
+	sender->peer = strcpy((char *)&sender->lanes[channel->opts.lanes], peer);
 	sender->lane_count = channel->opts.lanes;
 	sender->lane0 = &sender->lanes[0];
 	sender->class_ = weft__class_of(channel->opts.priority);

@@ -6,15 +6,12 @@
 #include "channel/channel_private.h"
 #include "link/link.h"
 
-#include <string.h>
-
 struct weft__link *weft__link_hold(struct weft__link *link, struct weft_path *path)
 {
-	struct weft__link *holder = weft__link_new(link->station);
+	struct weft__link *holder = weft__link_new(link->station, link->peer);
 
 	if (!holder)
 		return NULL;
-	strcpy(holder->peer, link->peer);
 	holder->state = WEFT__LINK_DOWN;
 	weft_list_push_back(&link->station->ended_links, &holder->in_names);
 	holder->closing = true;

@@ -16,7 +16,7 @@ struct weft__connecting {
 	const struct weft__station *station; /* to compare with */
 	_Atomic bool ended;
 	uint64_t insists_ns; /* until then; 0: nobody has been refused for it */
-	char peer[2 * WEFT_NAME_MAX + 2];
+	char peer[];
 };
 
 static bool has_ended(const struct weft__connecting *connecting)
@@ -51,11 +51,11 @@ struct weft__connecting *weft__connecting_begin(struct weft__station *station, c
 	free_ended(station->node); /* who only connects must not gather them */
 	if (!names->lists && !weft__names_init(names, station->node->opts.links_max))
 		return NULL;
-	connecting = calloc(1, sizeof *connecting);
+	connecting = calloc(1, sizeof *connecting + strlen(peer) + 1);
 	if (!connecting)
 		return NULL;
 	connecting->station = station;
-	strncpy(connecting->peer, peer, sizeof connecting->peer - 1);
+	strcpy(connecting->peer, peer);
 	weft_list_push_back(&station->node->connecting, &connecting->link);
 	weft_list_push_back(weft__names_list(names, peer), &connecting->in_names);
 	return connecting;

@@ -15,12 +15,16 @@
 #include <string.h>
 #include <weft/log.h>
 
-struct weft__link *weft__link_new(struct weft__station *station)
+struct weft__link *weft__link_new(struct weft__station *station, const char *peer)
 {
-	struct weft__link *link = calloc(1, sizeof *link);
+	size_t name_bytes = strlen(peer) + 1, node_len = strcspn(peer, "/");
+	struct weft__link *link = calloc(1, sizeof *link + name_bytes + node_len + 1);
 
 	if (!link)
 		return NULL;
+	memcpy(link->peer, peer, name_bytes);
+	link->peer_node = memcpy(link->peer + name_bytes, peer, node_len);
+	link->peer_worker = link->peer + node_len + (peer[node_len] == '/');
 	link->station = station;
 	weft__link_numbers_init(link);
 	weft__link_connect_init(link);
@@ -51,22 +55,15 @@ static void link_free(struct weft__link *link)
 	free(link);
 }
 
-/* Splits "NODE" or "NODE/WORKER" into a link's fields. */
-static int link_name(struct weft__link *link, const char *peer)
+static int check_name(const char *peer)
 {
-	const char *slash = strchr(peer, '/');
-	size_t node_len = slash ? (size_t)(slash - peer) : strlen(peer);
+	size_t node_len = strcspn(peer, "/");
+	char node[WEFT_NAME_MAX + 1] = "";
 
-	if (node_len > WEFT_NAME_MAX || strlen(peer) >= sizeof link->peer)
-		goto bad;
-	memcpy(link->peer_node, peer, node_len);
-	strcpy(link->peer, peer);
-	if (!weft__name_valid(link->peer_node) || (slash && !weft__name_valid(slash + 1)))
-		goto bad;
-	if (slash)
-		strcpy(link->peer_worker, slash + 1);
-	return 0;
-bad:
+	if (node_len <= WEFT_NAME_MAX)
+		memcpy(node, peer, node_len);
+	if (weft__name_valid(node) && (!peer[node_len] || weft__name_valid(peer + node_len + 1)))
+		return 0;
 	return weft_set_error(
 		WEFT_EINVAL,
 		"\"%s\" names no peer: it is NODE or NODE/WORKER, each 1 to %d of [A-Za-z0-9._-], the first no dot",
@@ -153,16 +150,17 @@ int weft__link_to(struct weft__station *station, const char *peer, struct weft__
 		return 0;
 	}
 	rc = check_count(station, peer);
+	if (rc == 0)
+		rc = check_name(peer);
 	if (rc < 0)
 		return rc;
-	link = weft__link_new(station);
+	link = weft__link_new(station, peer);
 	if (!link)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a link to \"%s\"", peer);
 	weft_list_push_back(named, &link->in_names);
-	rc = link_name(link, peer);
-	if (rc == 0 && (rc = weft__link_connect(link)) < 0)
-		weft_set_error(-rc, "the runner has too much to do to connect to \"%s\"; try again", peer);
+	rc = weft__link_connect(link);
 	if (rc < 0) {
+		weft_set_error(-rc, "the runner has too much to do to connect to \"%s\"; try again", peer);
 		link_free(link);
 		return rc;
 	}
@@ -199,7 +197,7 @@ static struct weft__link *link_for_incoming(struct weft__station *station, const
 					    const struct weft__hello *hello)
 {
 	struct weft_list *named = weft__names_list(&station->named_links, hello->node);
-	char peer[sizeof((struct weft__link *)0)->peer];
+	char peer[2 * WEFT_NAME_MAX + 2];
 	struct weft__link *link;
 
 	snprintf(peer, sizeof peer, hello->worker[0] ? "%s/%s" : "%s", hello->node, hello->worker);
@@ -211,13 +209,10 @@ static struct weft__link *link_for_incoming(struct weft__station *station, const
 			return link;
 		}
 	}
-	link = weft__link_new(station);
+	link = weft__link_new(station, peer);
 	if (!link)
 		return NULL;
 	weft_list_push_back(named, &link->in_names);
-	strcpy(link->peer_node, hello->node);
-	strcpy(link->peer_worker, hello->worker);
-	strcpy(link->peer, peer);
 	return link;
 }
 

@@ -148,11 +148,9 @@ struct weft__link {
 	struct weft__mail refused; /* if it is that the runner could not even try */
 	/* from the connect until the end; NULL: the peer connected, or no memory */
 	struct weft__connecting *connecting;
-	char peer[2 * WEFT_NAME_MAX + 2]; /* as senders name it: "NODE" or "NODE/WORKER" */
-	char peer_node[WEFT_NAME_MAX + 1];
-	char peer_worker[WEFT_NAME_MAX + 1];
-	uint64_t peer_incarnation; /* 0: it was never up */
-	uint32_t peer_uid;         /* as long as the link lives: whoever says the same name is not the same */
+	const char *peer_node, *peer_worker; /* the parts of peer, in its memory; the second may be "" */
+	uint64_t peer_incarnation;           /* 0: it was never up */
+	uint32_t peer_uid;                   /* as long as the link lives: whoever says the same name is not the same */
 	uint8_t peer_role;
 	bool peer_reads_series;
 	uint32_t kept; /* received loans of it that the application keeps */
@@ -196,6 +194,7 @@ struct weft__link {
 	uint16_t number_count;       /* lanes below so many have a place in numbers */
 	struct weft__lane_number *numbers; /* first_numbers, until a lane beyond those is opened */
 	struct weft__lane_number first_numbers[WEFT__LINK_FIRST_LANES];
+	char peer[]; /* as senders name it: "NODE" or "NODE/WORKER" */
 };
 
 /* The lane with any number; NULL: none is open. */
@@ -234,8 +233,8 @@ void weft__link_violation(struct weft__link *link, const char *what);
 void weft__link_rest(struct weft__link *link);
 /* Something wants to send on a link that is dormant, or about to be. */
 void weft__link_wake(struct weft__link *link);
-/* One that is not connected to anybody yet; NULL without memory. */
-struct weft__link *weft__link_new(struct weft__station *station);
+/* One that is not connected yet; NULL without memory. Copies peer, which is a valid name. */
+struct weft__link *weft__link_new(struct weft__station *station, const char *peer);
 /* So many more, or fewer, are up. */
 void weft__link_count(struct weft__station *station, int change);
 /* Ends a link at once: lanes are lost, nothing more is sent. Its memory goes with weft__link_reap. */
