@@ -39,7 +39,7 @@ idle_path_over_dpdk()
 	rm -rf "$at"
 }
 
-# Links that stand at once between one simulated node and as many others, each of which has carried a request. Takes 5 GiB.
+# Links that stand at once between one simulated node and as many others, each of which has carried a request. Takes 2 GiB.
 many_links()
 {
 	local said

@@ -9,12 +9,15 @@
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 #include <weft/simulation.h>
 #include <weft/weft.h>
 
 #define MS UINT64_C(1000000)
 #define SECOND (1000 * MS)
+#define NODE_MOST_BYTES (32u << 10) /* the aim */
+#define END_MOST_BYTES (6u << 10)   /* what is reached, and a little: see docs/simulation.md */
 #define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
 
 struct party {
@@ -45,6 +48,16 @@ static size_t resident_bytes(void)
 	fclose(file);
 	(void)strtoul(line, &second, 10);
 	return strtoul(second, NULL, 10) * (size_t)sysconf(_SC_PAGESIZE);
+}
+
+/* Sanitizers and valgrind bring a heap of their own, of which the C library knows nothing; larger pages make all larger. */
+static void check_costs(size_t node_bytes, size_t end_bytes)
+{
+	if (!end_bytes || world.count < 100)
+		return;
+	CU_ASSERT_TRUE(end_bytes <= END_MOST_BYTES);
+	if (sysconf(_SC_PAGESIZE) == 4096)
+		CU_ASSERT_TRUE(node_bytes <= NODE_MOST_BYTES);
 }
 
 static void on_request(struct weft_rx *rx, void *user)
@@ -127,32 +140,35 @@ static void one_node_has_a_link_to_each_of_many(void)
 {
 	const char *asked = getenv("WEFT_TEST_LINKS");
 	unsigned int count = asked ? (unsigned int)strtoul(asked, NULL, 10) : 300;
-	size_t before_bytes, node_bytes;
+	size_t first_bytes, before_bytes, node_bytes, end_bytes;
 	struct weft_node_stats stats;
 	struct weft_sim_opts opts;
 	char name[16];
 
 	world.count = count;
+	(void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0); /* or one touch of a table may take 2 MiB */
 	if (count < 2 || !(world.peers = calloc(count, sizeof *world.peers)))
 		abort();
 	weft_sim_opts_init(&opts, sizeof opts);
 	OK(weft_clock_virtual_open(0, &opts.clock));
 	OK(weft_simulation_open(&opts, &world.simulation));
 	party_open(&world.hub, "hub", 2 * count);
-	before_bytes = resident_bytes();
+	first_bytes = resident_bytes();
 	for (unsigned int i = 0; i < count; i++) {
 		snprintf(name, sizeof name, "n%u", i);
 		party_open(&world.peers[i], name, 256);
 	}
 	CU_ASSERT_FALSE(weft_simulation_run(world.simulation, WEFT_NEVER, NULL, NULL)); /* idle nodes have no timer */
-	node_bytes = (resident_bytes() - before_bytes) / count;
+	node_bytes = (resident_bytes() - first_bytes) / count;
 	before_bytes = heap_bytes();
 	link_all(opts.clock);
 	weft_node_describe(world.hub.node, &stats);
 	CU_ASSERT_EQUAL(stats.links, count);
 	CU_ASSERT_EQUAL(world.lost + stats.peers_lost, 0);
-	printf("%u links, each end of %zu bytes, an idle node of %zu bytes\n", stats.links,
-	       (heap_bytes() - before_bytes) / 2 / count, node_bytes);
+	end_bytes = (heap_bytes() - before_bytes) / 2 / count;
+	printf("%u links, each end of %zu bytes, an idle node of %zu bytes, with its link of %zu\n", stats.links,
+	       end_bytes, node_bytes, (resident_bytes() - first_bytes) / count);
+	check_costs(node_bytes, end_bytes);
 	for (unsigned int i = 0; i < count; i++)
 		weft_node_close(&world.peers[i].node);
 	weft_simulation_run(world.simulation, weft_clock_now(opts.clock) + SECOND, NULL, NULL);
