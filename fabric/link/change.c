@@ -6,15 +6,12 @@
 #include "channel/channel_private.h"
 #include "link/link.h"
 
-#include <string.h>
-
 struct weft__link *weft__link_hold(struct weft__link *link, struct weft_path *path)
 {
-	struct weft__link *holder = weft__link_new(link->station);
+	struct weft__link *holder = weft__link_new(link->station, link->peer);
 
 	if (!holder)
 		return NULL;
-	strcpy(holder->peer, link->peer);
 	holder->state = WEFT__LINK_DOWN;
 	weft_list_push_back(&link->station->ended_links, &holder->in_names);
 	holder->closing = true;
@@ -40,7 +37,7 @@ bool weft__link_leave_path(struct weft__link *link)
 		return false;
 	weft__link_let_go(left);
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) /* chunks may still come by it */
-		weft__arriving_withdraw(link->rx_lanes[i]);
+		weft__arriving_withdraw(weft__rx_lane_at(link, i));
 	left->kept = link->kept;
 	left->kept_bytes = link->kept_bytes;
 	for (unsigned int i = 0; left->kept && i < WEFT__LOANS; i++)
