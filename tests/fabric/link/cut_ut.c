@@ -14,24 +14,47 @@
 #include <weft/log.h>
 #include <weft/weft.h>
 
+#define NEAR_DEVICE "net_af_packet0,iface=lva"
+#define FAR_DEVICE "net_af_packet1,iface=lvb"
 #define DPDK_FAR "dpdk:10.9.0.2:7000"
+#define BURST 16u
 #define DOWN_NS UINT64_C(600000000)
 
 static struct weft_node *near_node, *far_node;
 static struct weft_channel *near_channel, *far_channel;
 static struct weft_sender *sender;
 static uint32_t arrived, wrong;
-static unsigned int left, on_dpdk, on_udp; /* lines of the log that say so */
+
+/* Lines of the log, as docs/operations.md has them. */
+enum line { NEAR_DOWN, FAR_DOWN, CUT_OFF, BROKEN, ON_UDP, FALLBACK, NEAR_UP, FAR_UP, ON_DPDK, LINES };
+static const struct {
+	enum weft_log_level level;
+	const char *component, *words;
+} lines[LINES] = {
+	[NEAR_DOWN] = {WEFT_LOG_WARN, "dpdk", "the link of " NEAR_DEVICE " is down: nothing comes or goes there"},
+	[FAR_DOWN] = {WEFT_LOG_WARN, "dpdk", "the link of " FAR_DEVICE " is down: nothing comes or goes there"},
+	[CUT_OFF] = {WEFT_LOG_WARN, "path", "the network dpdk is cut off paths 1 action they go on by other ways"},
+	[BROKEN] = {WEFT_LOG_WARN, "link", "path broken driver dpdk action the next way to it is tried"},
+	[ON_UDP] = {WEFT_LOG_INFO, "link", "goes on driver udp"},
+	[FALLBACK] = {WEFT_LOG_WARN, "fallback", "uses driver udp, address 2 of those given: a better way is broken"},
+	[NEAR_UP] = {WEFT_LOG_INFO, "dpdk", "the link of " NEAR_DEVICE " is up again"},
+	[FAR_UP] = {WEFT_LOG_INFO, "dpdk", "the link of " FAR_DEVICE " is up again"},
+	[ON_DPDK] = {WEFT_LOG_INFO, "link", "goes on driver dpdk"},
+};
+static unsigned int counts[LINES]; /* the runners speak, too */
 
 static void on_line(enum weft_log_level level, const char *component, const char *line, void *user)
 {
-	(void)level;
-	(void)component;
 	(void)user;
-	/* The runner speaks, too. */
-	__atomic_fetch_add(&left, strstr(line, "dpdk is cut off") != NULL, __ATOMIC_RELAXED);
-	__atomic_fetch_add(&on_udp, strstr(line, "goes on driver udp") != NULL, __ATOMIC_RELAXED);
-	__atomic_fetch_add(&on_dpdk, strstr(line, "goes on driver dpdk") != NULL, __ATOMIC_RELAXED);
+	for (unsigned int i = 0; i < LINES; i++)
+		if (level == lines[i].level && strcmp(component, lines[i].component) == 0 &&
+		    strstr(line, lines[i].words))
+			__atomic_fetch_add(&counts[i], 1, __ATOMIC_RELAXED);
+}
+
+static unsigned int said(enum line line)
+{
+	return __atomic_load_n(&counts[line], __ATOMIC_RELAXED);
 }
 
 static void on_message(struct weft_rx *rx, void *user)
@@ -104,22 +127,42 @@ static void send_until(uint32_t *number, uint32_t end)
 		arrived == end));
 }
 
-static void a_link_leaves_a_line_that_is_down_and_comes_back(void)
+/* One turn of a stream that has no pause. */
+static void stream(uint32_t *number)
 {
-	uint32_t number = 0;
+	for (unsigned int i = 0; i < BURST && weft_send(sender, number, sizeof *number) == 0; i++)
+		++*number;
+	turn();
+}
 
-	weft_log_set_sink(on_line, WEFT_LOG_INFO, NULL);
+/* Some messages have come, of which the sender does not know; others go into the dead line. */
+static void a_link_leaves_a_line_that_dies_in_mid_stream_and_comes_back(void)
+{
+	uint32_t number = 0, before;
+
 	open_both(true);
 	send_until(&number, 1000);
-	CU_ASSERT_EQUAL(on_udp, 0);
+	weft_log_set_sink(on_line, WEFT_LOG_INFO, NULL);
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(stream(&number), arrived > 2000));
 	CU_ASSERT_EQUAL(system("ip link set lva down"), 0);
-	CU_ASSERT_TRUE(PATIENCE_UNTIL(turn(), __atomic_load_n(&left, __ATOMIC_RELAXED) > 0));
-	send_until(&number, 2000);
-	CU_ASSERT_TRUE(on_udp > 0);
-	CU_ASSERT_EQUAL(on_dpdk, 0);
+	before = number;
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(stream(&number), said(BROKEN)));
+	CU_ASSERT_TRUE(number > before);
+	/* Both ends say so. */
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(stream(&number), said(ON_UDP) >= 2 && said(NEAR_DOWN) && said(FAR_DOWN)));
+	send_until(&number, number + 1000);
+	CU_ASSERT_TRUE(said(CUT_OFF) && said(FALLBACK));
+	CU_ASSERT_EQUAL(said(ON_DPDK), 0);
+	/* Interfaces that are new may have come up late. */
+	__atomic_store_n(&counts[NEAR_UP], 0, __ATOMIC_RELAXED);
+	__atomic_store_n(&counts[FAR_UP], 0, __ATOMIC_RELAXED);
 	CU_ASSERT_EQUAL(system("ip link set lva up"), 0);
-	CU_ASSERT_TRUE(PATIENCE_UNTIL(turn(), on_dpdk > 0));
-	send_until(&number, 3000);
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(stream(&number), said(ON_DPDK) >= 2 && said(NEAR_UP) && said(FAR_UP)));
+	/* Now udp is of no use. */
+	CU_ASSERT_EQUAL(system("ip link set lo down"), 0);
+	send_until(&number, number + 1000);
+	CU_ASSERT_EQUAL(system("ip link set lo up"), 0);
+	CU_ASSERT_TRUE(said(NEAR_DOWN) == 1 && said(NEAR_UP) == 1);
 	close_both();
 }
 
@@ -144,14 +187,14 @@ static void a_link_without_another_way_waits_for_its_line(void)
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
-		SUITE_CASE(a_link_leaves_a_line_that_is_down_and_comes_back),
+		SUITE_CASE(a_link_leaves_a_line_that_dies_in_mid_stream_and_comes_back),
 		SUITE_CASE(a_link_without_another_way_waits_for_its_line),
 	};
 	int status;
 
 	if (!mkdtemp(directories[0]) || !mkdtemp(directories[1]))
 		return 1;
-	setenv("WEFT_DPDK_DEVICE", "10.9.0.1=net_af_packet0,iface=lva;10.9.0.2=net_af_packet1,iface=lvb", 1);
+	setenv("WEFT_DPDK_DEVICE", "10.9.0.1=" NEAR_DEVICE ";10.9.0.2=" FAR_DEVICE, 1);
 	status = suite_main("a line that is cut", cases, SUITE_COUNT(cases), argc, argv);
 	rmdir(directories[0]);
 	rmdir(directories[1]);
