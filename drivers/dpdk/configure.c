@@ -163,7 +163,8 @@ int weft__dpdk_configure(struct dpdk_net *net, const struct rte_eth_dev_info *in
 			   .offloads = info->rx_offload_capa & rx_sums},
 		.txmode = {.offloads = info->tx_offload_capa & tx_sums},
 	};
-	uint8_t key[STEER_KEY_MAX];
+	/* DPDK keeps the pointer, and drivers of cards read the key each time that they are started. */
+	static uint8_t key[STEER_KEY_MAX];
 	int rc;
 
 	device->sums_tx = conf.txmode.offloads != 0;
