@@ -131,9 +131,9 @@ static uint64_t hashes_of(const struct dpdk_net *net, const struct rte_eth_dev_i
 /* Whether its queues can be chosen as steer.h says. */
 static bool can_steer(const struct dpdk_net *net, const struct rte_eth_dev_info *info)
 {
-	return net->device.queue_count > 1 && hashes_of(net, info) && info->hash_key_size <= STEER_KEY_MAX &&
-	       info->reta_size >= STEER_BUCKETS && info->reta_size <= RTE_ETH_RSS_RETA_SIZE_512 &&
-	       info->reta_size % STEER_BUCKETS == 0;
+	return net->device.queue_count > 1 && hashes_of(net, info) && info->hash_key_size >= STEER_KEY_MIN &&
+	       info->hash_key_size <= STEER_KEY_MAX && info->reta_size >= STEER_BUCKETS &&
+	       info->reta_size <= RTE_ETH_RSS_RETA_SIZE_512 && info->reta_size % STEER_BUCKETS == 0;
 }
 
 bool weft__dpdk_steer(const struct dpdk_net *net, const struct rte_eth_dev_info *info)

@@ -9,6 +9,7 @@
 
 #include "dpdk/frame.h"
 
+#define STEER_KEY_MIN 40u /* bytes that the hash of a packet of IPv6 needs */
 #define STEER_KEY_MAX 52u /* bytes; of shorter ones the first */
 #define STEER_BUCKETS 64u /* the last bits of the hash tell these apart: one for each worker */
 
