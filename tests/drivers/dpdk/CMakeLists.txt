@@ -12,7 +12,7 @@ endforeach()
 # The program is the library, for the module that it loads.
 # ThreadSanitizer sees nothing of the locks inside of DPDK.
 if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
-  foreach(name dpdk_adopt_ut dpdk_attach_ut dpdk_ports_ut)
+  foreach(name dpdk_adopt_ut dpdk_attach_ut dpdk_ports_ut dpdk_rss_ut)
     weft_unit_test(${name} drivers LABELS dpdk)
     target_link_libraries(${name} PRIVATE weft_test_node weft_dpdk_pure PkgConfig::DPDK rte_net_ring)
     set_target_properties(${name} PROPERTIES ENABLE_EXPORTS ON)
@@ -20,6 +20,7 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     set_tests_properties(${name} PROPERTIES ENVIRONMENT "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}")
   endforeach()
   target_sources(dpdk_adopt_ut PRIVATE rings.c)
+  set_property(TEST dpdk_rss_ut APPEND PROPERTY LABELS once)
 
   add_executable(rings_conformance_ut over_rings.c rings.c)
   target_link_libraries(rings_conformance_ut PRIVATE ${WEFT_TEST_LAYERS_drivers} weft_net_conformance PkgConfig::DPDK rte_net_ring)

@@ -17,6 +17,7 @@ const struct weft_net_driver *node_driver;
 const char *node_faults;
 struct weft_arena *node_arena;
 struct weft_pool *node_pool;
+unsigned int node_worker_count;
 unsigned int node_first_steer;
 struct weft_sim *node_sim;
 struct weft_clock *node_clock;
@@ -161,6 +162,7 @@ void node_open(struct node *node, unsigned int port_count, const unsigned int in
 	opts.address = node_address(at);
 	opts.runner = node->runner;
 	opts.arena = node_arena;
+	opts.worker_count = node_worker_count;
 	opts.faults = node_faults;
 	opts.checks_itself = getenv("WEFT_TEST_CHECKS_ITSELF") != NULL;
 	opts.cut = count_cut;

@@ -52,6 +52,8 @@ extern const char *node_faults;
 /* What nets and ports are given; NULL unless a test sets them. */
 extern struct weft_arena *node_arena;
 extern struct weft_pool *node_pool;
+/* How many workers nets are told of; 0 unless a test sets it. */
+extern unsigned int node_worker_count;
 /* What steers to port 0, and with its index added to any other: 0, unless nets share their address. */
 extern unsigned int node_first_steer;
 
