@@ -32,7 +32,10 @@ static char complaint[160];
 /* What follows the line that has said why a device is not to be had. */
 static bool is_afterword(const char *text, size_t len)
 {
-	static const char *const words[] = {"Driver cannot attach the device", "Failed to attach device on primary"};
+	static const char *const words[] = {
+		"Driver cannot attach the device",   "Failed to attach device on primary", "Invalid kvargs value",
+		"Failed to load custom XDP program", "Failed to configure xdp socket",
+	};
 
 	for (size_t i = 0; i < sizeof words / sizeof *words; i++)
 		if (memmem(text, len, words[i], strlen(words[i])))
@@ -48,7 +51,7 @@ static ssize_t hear(void *cookie, const char *text, size_t len)
 	(void)cookie;
 	while (line && text[line - 1] == '\n')
 		line--;
-	if (line && level > 0 && (unsigned int)level <= RTE_LOG_ERR && !is_afterword(text, line))
+	if (line && level > 0 && (unsigned int)level <= RTE_LOG_ERR && !(complaint[0] && is_afterword(text, line)))
 		snprintf(complaint, sizeof complaint, "%.*s", (int)line, text);
 	/* It ends the process where it panics, and says why only here. What else matters is in the error of whoever called. */
 	if (line && level > 0 && (unsigned int)level <= RTE_LOG_CRIT)
