@@ -72,7 +72,7 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;ASAN_OPTIONS=detect_leaks=0")
   set_tests_properties(dpdk_as_nobody_test three_hosts_dpdk_test PROPERTIES LABELS "apps;dpdk;once")
   set_tests_properties(three_hosts_dpdk_test PROPERTIES SKIP_RETURN_CODE 77 COST 5)
-  foreach(name dpdk_info_test dpdk_kernel_test)
+  foreach(name dpdk_info_test dpdk_kernel_test dpdk_xdp_prog_test)
     add_test(NAME ${name} COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/${name}")
     set_tests_properties(${name} PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;dpdk;once"
       ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;ASAN_OPTIONS=detect_leaks=0")

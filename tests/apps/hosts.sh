@@ -24,6 +24,16 @@ hosts()
 	done
 }
 
+# Skips the test for all but root of the whole machine.
+need_xdp()
+{
+	local outside count
+	read -r _ outside count </proc/self/uid_map
+	[ "$(id -u) $outside $count" != "0 0 4294967295" ] || return 0
+	echo "skipped: af_xdp needs root"
+	exit 77
+}
+
 # on HOST COMMAND...: there, with a runtime directory of its own.
 on()
 {
