@@ -67,11 +67,14 @@ set_tests_properties(compare_test PROPERTIES TIMEOUT 600 RUN_SERIAL ON LABELS "a
 if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
   add_test(NAME dpdk_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/dpdk_test")
   add_test(NAME dpdk_as_nobody_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/as_nobody" "${CMAKE_CURRENT_SOURCE_DIR}/dpdk_test")
-  add_test(NAME three_hosts_dpdk_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/three_hosts_test" dpdk)
+  add_test(NAME three_hosts_dpdk_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/three_hosts_test" af_packet)
   set_tests_properties(dpdk_test dpdk_as_nobody_test three_hosts_dpdk_test PROPERTIES TIMEOUT 300 COST 20 LABELS "apps;dpdk"
     ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;ASAN_OPTIONS=detect_leaks=0")
   set_tests_properties(dpdk_as_nobody_test three_hosts_dpdk_test PROPERTIES LABELS "apps;dpdk;once")
   set_tests_properties(three_hosts_dpdk_test PROPERTIES SKIP_RETURN_CODE 77 COST 5)
+  add_test(NAME three_hosts_xdp_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/three_hosts_test" af_xdp)
+  set_tests_properties(three_hosts_xdp_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;dpdk;once"
+    ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;ASAN_OPTIONS=detect_leaks=0")
   foreach(name dpdk_info_test dpdk_kernel_test dpdk_xdp_prog_test)
     add_test(NAME ${name} COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/${name}")
     set_tests_properties(${name} PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;dpdk;once"
