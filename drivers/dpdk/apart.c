@@ -7,6 +7,7 @@
 
 #include <rte_alarm.h>
 #include <semaphore.h>
+#include <signal.h>
 
 struct errand {
 	int (*run)(struct dpdk_device *device);
@@ -23,12 +24,28 @@ static void run(void *user)
 	sem_post(&errand->done);
 }
 
+/* virtio-user writes to a socket whose other end may have gone, without MSG_NOSIGNAL. That must not end the application. */
+static int run_here(struct dpdk_device *device, int (*work)(struct dpdk_device *device))
+{
+	sigset_t pipe_only, before;
+	int rc;
+
+	sigemptyset(&pipe_only);
+	sigaddset(&pipe_only, SIGPIPE);
+	pthread_sigmask(SIG_BLOCK, &pipe_only, &before);
+	rc = work(device);
+	if (!sigismember(&before, SIGPIPE))
+		(void)sigtimedwait(&pipe_only, NULL, &(struct timespec){0});
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	return rc;
+}
+
 int weft__dpdk_apart(struct dpdk_device *device, int (*work)(struct dpdk_device *device))
 {
 	struct errand errand = {.run = work, .device = device};
 
 	if (!device->apart)
-		return work(device);
+		return run_here(device, work);
 	sem_init(&errand.done, 0, 0);
 	/* Where there are no alarms, that thread does nothing either. */
 	if (rte_eal_alarm_set(1, run, &errand) < 0)
