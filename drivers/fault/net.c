@@ -114,7 +114,9 @@ static void net_address(const struct weft_net *base, struct weft_net_address *ou
 
 static const char *net_degraded(const struct weft_net *base, unsigned int i)
 {
-	return net_of(base)->below_driver->degraded(net_of(base)->below, i);
+	const struct fault_net *net = net_of(base);
+
+	return net->below_driver->degraded ? net->below_driver->degraded(net->below, i) : NULL;
 }
 
 /* ---- tables ---- */

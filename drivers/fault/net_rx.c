@@ -158,6 +158,7 @@ unsigned int weft__fault_net_rx(struct weft_net_port *base, struct weft_net_rx *
 	/* Those that come lie behind room for some that become due among them. */
 	at = count + (port->held_count < (max - count) / 2 ? port->held_count : (max - count) / 2);
 	came = at < max ? port->below->rx(port->below, packets + at, max - at) : 0;
+	base->waiting_bytes = port->below->waiting_bytes;
 	for (unsigned int i = 0; i < came; i++) {
 		if (sort(port, &packets[at + i]))
 			pass(port, &packets[count++], &packets[at + i]);

@@ -47,6 +47,7 @@ unsigned int weft__fault_net_tx(struct weft_net_port *base, const struct weft_ne
 	while (taken < count && !full)
 		taken += send_some(port, packets + taken, count - taken, &full);
 	base->reap_due = port->below->reap_due;
+	base->waiting_bytes = port->below->waiting_bytes;
 	return taken;
 }
 
