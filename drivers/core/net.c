@@ -130,6 +130,8 @@ int weft_net_port_open(const struct weft_net_driver *driver, struct weft_net *ne
 	port->index = opts->index;
 	if (!port->steer)
 		port->steer = (uint16_t)opts->index;
+	if (!port->payload_least)
+		port->payload_least = driver->payload_least;
 	port->user = opts->user;
 	weft__net_port_complete(port);
 	*out = port;

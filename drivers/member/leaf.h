@@ -52,6 +52,7 @@ struct leaf_net {
 	char name[WEFT_SWITCH_NAME_MAX + 1]; /* of our node */
 	_Atomic uint32_t slot;
 	struct weft_net_address address; /* set before the net is open */
+	uint32_t payload_least;          /* the same */
 	uint64_t key[2];
 	/* How long packets to an address may be: a hash of it, and the bytes in the lower 16 bits. Told at the door, where
 	 * handshakes go first, and wanted by workers. */

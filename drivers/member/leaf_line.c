@@ -9,6 +9,7 @@
 #include <weft/log.h>
 
 #define AGAIN_NS UINT64_C(50000000)
+#define LEAST_OF_ANY_BYTES 512u /* shorter packets have no room for a handshake */
 
 static uint64_t now_of(const struct leaf_net *net)
 {
@@ -95,6 +96,13 @@ static int refuse(void *user, const struct weft_peer_identity *peer, const struc
 	return -WEFT_ENOTSUP; /* a leaf has no leaves */
 }
 
+static bool are_sound(const struct member_terms *terms)
+{
+	return terms->slot && terms->slot < MEMBER_SLOTS &&
+	       (!terms->payload_least ||
+		(terms->payload_least >= LEAST_OF_ANY_BYTES && terms->payload_least <= MEMBER_ROOM_BYTES));
+}
+
 static void path_up(void *user, struct weft_path *path, const struct weft_hello *theirs, void *request)
 {
 	struct leaf_port *port = request;
@@ -102,7 +110,7 @@ static void path_up(void *user, struct weft_path *path, const struct weft_hello 
 	struct member_terms terms;
 
 	(void)user;
-	if (!weft__member_read(theirs, &terms, sizeof terms) || !terms.slot || terms.slot >= MEMBER_SLOTS) {
+	if (!weft__member_read(theirs, &terms, sizeof terms) || !are_sound(&terms)) {
 		weft_log(WEFT_LOG_ERROR, "member", "%s speaks another version: run the same on all of the machine",
 			 net->member + 1);
 		net->shm->disconnect(path);
@@ -115,8 +123,10 @@ static void path_up(void *user, struct weft_path *path, const struct weft_hello 
 	__atomic_store_n(&port->base.steer, (uint16_t)(terms.slot * MEMBER_STRIDE + port->base.index),
 			 __ATOMIC_RELAXED);
 	atomic_store_explicit(&net->slot, terms.slot, memory_order_relaxed);
-	if (!net->address.len_bytes) /* the door's, before anybody asks */
+	if (!net->address.len_bytes) { /* the door's, before anybody asks */
 		net->address = terms.address;
+		net->payload_least = terms.payload_least;
+	}
 	for (uint32_t i = 0; i < port->route_count; i++)
 		if (port->routes[i])
 			port->routes[i]->told = false;

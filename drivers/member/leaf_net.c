@@ -152,9 +152,11 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 		net->door_taken = true;
 	else
 		rc = weft__leaf_port_make(net, opts, &port);
-	if (rc == 0)
-		*out = &port->base;
-	return rc;
+	if (rc < 0)
+		return rc;
+	port->base.payload_least = net->payload_least;
+	*out = &port->base;
+	return 0;
 }
 
 static void port_close(struct weft_net_port **out)

@@ -43,7 +43,7 @@ struct member_ask {
 struct member_terms {
 	uint32_t version;
 	uint16_t slot;
-	uint16_t reserved;
+	uint16_t payload_least;          /* of the member's net, as weft/net.h says */
 	struct weft_net_address address; /* of the member's net */
 };
 

@@ -157,6 +157,7 @@ static int accept_line(void *user, const struct weft_peer_identity *peer, const 
 	if (slot < 0)
 		return slot;
 	terms.slot = (uint16_t)slot;
+	terms.payload_least = (uint16_t)sw->card->payload_least;
 	sw->opts.driver->address(sw->net, &terms.address);
 	mine->len_bytes = sizeof terms;
 	memcpy(mine->bytes, &terms, sizeof terms);

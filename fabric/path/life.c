@@ -52,7 +52,7 @@ static void up(struct weft__path *path)
 
 int weft__path_begin(struct weft__path_port *port, struct weft__path *path)
 {
-	uint32_t least = port->net->driver->payload_least;
+	uint32_t least = port->net->payload_least;
 	int rc = port->net->driver->route_open(port->net, &path->to, &path->route);
 
 	if (rc < 0)

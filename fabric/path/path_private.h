@@ -316,7 +316,7 @@ static inline struct weft__path_port *weft__path_port(const struct weft__path *p
 /* How long packets to the peer may be. Before it was heard, some networks know only what this end can send. */
 static inline uint32_t weft__path_payload(const struct weft__path *path)
 {
-	uint32_t most = path->route->payload_max, least = path->route->port->driver->payload_least;
+	uint32_t most = path->route->payload_max, least = path->route->port->payload_least;
 
 	most = most < path->recovery.mtu.most_bytes ? most : path->recovery.mtu.most_bytes;
 	return path->recovery.min_rtt_ns != UINT64_MAX || !least || most < least ? most : least;

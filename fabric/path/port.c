@@ -143,12 +143,12 @@ static void poll_by_timer(struct weft__path_port *port)
 }
 
 /* Small messages fit into any packet, with all heads. */
-static uint32_t inline_max(const struct weft_net_driver *driver)
+static uint32_t inline_max(const struct weft_net_port *net)
 {
-	uint32_t room = driver->payload_least - WEFT__PACKET_HEAD - WEFT__ACK_MIN;
+	uint32_t room = net->payload_least - WEFT__PACKET_HEAD - WEFT__ACK_MIN;
 
 	room = (room & ~(WEFT__FRAME_ALIGN - 1)) - WEFT__MESSAGE_HEAD;
-	return driver->payload_least && room < WEFT__INLINE_MAX ? room : WEFT__INLINE_MAX;
+	return net->payload_least && room < WEFT__INLINE_MAX ? room : WEFT__INLINE_MAX;
 }
 
 int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *opts, struct weft_port **out)
@@ -167,7 +167,6 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 					.reap = reap,
 					.flush = weft__path_flush,
 					.user = opts->user,
-					.inline_max = inline_max(device->driver),
 					.loan_head_max = WEFT__HEAD_BESIDE_MAX,
 					.max_burst = WEFT__NET_BURST};
 	port->device = device;
@@ -198,6 +197,7 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 		tables_free(port);
 		return rc;
 	}
+	port->base.inline_max = inline_max(port->net);
 	poll_by_timer(port);
 	weft__cut_listen(device, port);
 	*out = &port->base;

@@ -112,6 +112,8 @@ struct weft_net_port {
 	/* The driver's: how much of what tx has taken still waits on this machine, where nothing can overtake it. It falls in rx.
 	 * 0 where that is not known. */
 	uint32_t waiting_bytes;
+	/* That of the driver's table, unless the driver sets another when it opens the port. */
+	uint32_t payload_least;
 };
 
 /* What loss detection starts from (RFC 9002, section 6). */
@@ -241,7 +243,7 @@ WEFT_API void weft_net_route_from(struct weft_net_route *route, const struct wef
 /* ---- modules ---- */
 
 /* Changes with any structure of this file but weft_net_driver, which has its size, and options, which have theirs. */
-#define WEFT_NET_DRIVER_ABI 4
+#define WEFT_NET_DRIVER_ABI 5
 
 /* What libweft-NAME.so exports under the name weft_net_driver_module, as a constant. */
 struct weft_net_driver_module {
