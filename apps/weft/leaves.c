@@ -97,6 +97,8 @@ static void print_json(const struct view *now)
 		{"received_packets", net->rx_packets},
 		{"received_dropped", net->rx_dropped},
 		{"full", net->tx_full},
+		{"copies", net->copies},
+		{"copied_bytes", net->copied_bytes},
 	};
 	json_t *leaves = json_array(),
 	       *all = json_pack("{s:s,s:o}", "address", now->all.stats.address, "leaves", leaves);

@@ -87,7 +87,7 @@ int weft_net_open(const struct weft_net_driver *driver, const struct weft_net_op
 				      "faults \"%.200s\" for driver %s, which makes none: use driver fault+%s",
 				      opts->faults, driver->name, driver->name);
 	if (opts->takes_all && !(driver->caps & WEFT_NET_TAKES_ALL))
-		return weft_set_error(WEFT_ENOTSUP, "driver %s cannot share its network: udp and dpdk can",
+		return weft_set_error(WEFT_ENOTSUP, "driver %s cannot share its network: udp, dpdk and ud can",
 				      driver->name);
 	return driver->open(&full, out);
 }

@@ -38,7 +38,8 @@ static void answer(struct ud_net *net, const struct ud_message *question, const 
 	struct ud_message message = {.kind = UD_ANSWER,
 				     .payload_max = net->payload_max,
 				     .name = question->name,
-				     .key = net->key};
+				     .key = net->key,
+				     .flags = net->takes_all ? UD_TAKES_ALL : 0};
 
 	for (uint16_t i = 0; i < WEFT_NET_PORTS_MAX; i++)
 		if (net->ports[i] && net->ports[i]->open) {
@@ -57,6 +58,16 @@ static void answer(struct ud_net *net, const struct ud_message *question, const 
 static uint64_t name_of(const struct ud_net *net, const struct weft_net_address *to)
 {
 	return weft_siphash(net->secret, to, sizeof *to);
+}
+
+/* Notes the key of one that takes all; returns where. Nobody is believed for it: it only makes workers ask. */
+static _Atomic uint64_t *note_key(struct ud_net *net, const struct weft_net_address *at, uint32_t key)
+{
+	uint64_t name = name_of(net, at);
+	_Atomic uint64_t *place = &net->keys[name % UD_KEYS];
+
+	atomic_store_explicit(place, name >> 32 << 32 | key, memory_order_relaxed);
+	return place;
 }
 
 static void leave_place(struct ud_net *net, struct ud_ask *ask)
@@ -94,6 +105,10 @@ static void ask_now(struct ud_net *net, struct ud_ask *ask, uint64_t now_ns)
 {
 	struct ud_message question = {.kind = UD_QUESTION, .name = name_of(net, &ask->to)};
 
+	if (net->takes_all) {
+		question.key = net->key;
+		question.flags = UD_TAKES_ALL;
+	}
 	send_to(net, &ask->to, &question);
 	ask->next_ns = now_ns + ask->wait_ns;
 	ask->wait_ns *= 2;
@@ -189,6 +204,10 @@ static struct ud_peer *peer_new(struct ud_net *net, const struct ud_message *mes
 		free(peer);
 		return NULL;
 	}
+	if (message->flags & UD_TAKES_ALL) {
+		peer->said = note_key(net, at, message->key);
+		peer->known = atomic_load_explicit(peer->said, memory_order_relaxed);
+	}
 	peer->key = message->key;
 	peer->payload_max = message->payload_max < net->payload_max ? message->payload_max : net->payload_max;
 	peer->count = message->count;
@@ -228,6 +247,8 @@ static unsigned int poll_desk(void *user)
 	for (unsigned int i = 0; i < count; i++) {
 		if (!weft__ud_read(packets[i].data, packets[i].len_bytes, &message))
 			continue;
+		if (message.kind == UD_QUESTION && message.flags & UD_TAKES_ALL)
+			note_key(net, &packets[i].from, message.key);
 		if (message.kind == UD_QUESTION)
 			answer(net, &message, &packets[i].from);
 		else

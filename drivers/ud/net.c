@@ -52,6 +52,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	if (!net)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a net");
 	net->runner = opts->runner;
+	net->takes_all = opts->takes_all;
 	weft_list_init(&net->later);
 	rc = weft__ip_address_read(opts->address ? opts->address : ":0", &net->address);
 	if (rc == 0)
@@ -123,7 +124,7 @@ static bool is_loopback(const struct weft_net_address *address)
 static const struct weft_net_driver driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "ud",
-	.caps = WEFT_NET_WAKES | WEFT_NET_CHECKSUM,
+	.caps = WEFT_NET_WAKES | WEFT_NET_CHECKSUM | WEFT_NET_TAKES_ALL,
 	.timing = {.granularity_ns = 100000, .ack_delay_ns = 50000, .probe_floor_ns = 1000000, .first_rtt_ns = 1000000},
 	.open = net_open,
 	.close = net_close,
@@ -138,7 +139,7 @@ static const struct weft_net_driver driver = {
 	.route_close = weft__ud_route_close,
 	.arm = port_arm,
 	.describe = port_describe,
-	.copies = "each packet into memory of the device's, none on its way in",
+	.copies = "each packet into memory of the device's, also one that a leaf has lent; none on its way in",
 	.is_host = weft__ip_address_is_host,
 	.payload_least = UD_PAYLOAD_LEAST,
 };

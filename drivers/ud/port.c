@@ -165,13 +165,14 @@ void weft__ud_port_free(struct ud_port *port)
 static int make(struct ud_net *net, unsigned int index, struct ud_port **out)
 {
 	struct ud_port *port = calloc(1, sizeof *port);
+	bool is_door = index == 0 && !net->takes_all;
 	int rc;
 
 	if (!port)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
 	port->net = net;
-	port->rx_count = index ? UD_RX_SLOTS : UD_DOOR_SLOTS;
-	port->tx_count = index ? UD_TX_SLOTS : UD_DOOR_SLOTS;
+	port->rx_count = is_door ? UD_DOOR_SLOTS : UD_RX_SLOTS;
+	port->tx_count = is_door ? UD_DOOR_SLOTS : UD_TX_SLOTS;
 	weft_list_init(&port->asks);
 	weft_list_init(&port->parted);
 	weft_list_init(&port->free_held);

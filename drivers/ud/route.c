@@ -8,11 +8,6 @@
 #include <string.h>
 #include <weft/errors.h>
 
-static uint16_t steering_of(const unsigned char *packet)
-{
-	return (uint16_t)(packet[0] << 8 | packet[1]);
-}
-
 /* ---- asking ---- */
 
 static int ask(struct ud_port *port, struct ud_route *route)
@@ -63,6 +58,24 @@ static bool door_is_crowded(const struct ud_port *port, const uint8_t host[16])
 	return all + same >= UD_DOOR_ASKS;
 }
 
+/* A net that takes all does not know which routes are for strangers, and can refuse none: it asks when there is room again. */
+static bool asks_later(const struct ud_port *port, const struct weft_net_address *to)
+{
+	uint8_t host[16];
+
+	weft__ip_address_split(to, host);
+	return port->net->takes_all && door_is_crowded(port, host);
+}
+
+void weft__ud_follow(struct ud_port *port, struct ud_route *route)
+{
+	uint64_t said = atomic_load_explicit(route->peer->said, memory_order_relaxed), known = route->peer->known;
+
+	/* Its place may have gone to another address. Without memory it is asked with the next packet. */
+	if (said != known && said >> 32 == known >> 32 && !route->ask)
+		(void)ask(port, route);
+}
+
 int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_address *to, struct weft_net_route **out)
 {
 	struct ud_port *port = weft__ud_port_of(base);
@@ -84,7 +97,7 @@ int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_addres
 	if (!route)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
 	route->base = (struct weft_net_route){.port = base, .to = *to, .payload_max = port->net->payload_max};
-	rc = ask(port, route);
+	rc = asks_later(port, to) ? 0 : ask(port, route);
 	if (rc < 0) {
 		free(route);
 		return rc;
@@ -112,14 +125,16 @@ bool weft__ud_hold(struct ud_port *port, const struct weft_net_tx *packet, uint3
 	struct weft_list *free_one;
 	struct ud_held *held;
 	unsigned char *to;
+	bool has_room;
 
 	/* No answer yet, or the peer has opened a port since it answered. */
-	if (!route->ask && ask(port, route) < 0)
+	if (!route->ask && !asks_later(port, &route->base.to) && ask(port, route) < 0)
 		return false;
-	if (route->ask->held_count == UD_HELD_EACH && !route->silent)
+	has_room = route->ask && route->ask->held_count < UD_HELD_EACH;
+	/* Who did not answer before keeps nobody else waiting; nor does one leaf's peer the other leaves. */
+	if (!has_room && !route->silent && !port->net->takes_all)
 		return false;
-	/* Who did not answer before keeps nobody else waiting. */
-	free_one = route->ask->held_count < UD_HELD_EACH ? weft_list_pop_front(&port->free_held) : NULL;
+	free_one = has_room ? weft_list_pop_front(&port->free_held) : NULL;
 	if (!free_one) {
 		port->stats.tx_dropped++;
 		return true;
@@ -142,8 +157,7 @@ static bool send_held(struct ud_port *port, struct ud_ask *ask, const struct ud_
 	while (!weft_list_empty(&ask->held)) {
 		struct ud_held *held = WEFT_CONTAINER_OF(ask->held.next, struct ud_held, link);
 		struct weft_net_piece piece = {held->data, held->len_bytes, NULL};
-		uint16_t index = steering_of(held->data);
-		uint32_t number = peer && index < peer->count ? peer->numbers[index] : 0;
+		uint32_t number = peer ? weft__ud_number(peer, held->data) : 0;
 
 		if (!number || held->len_bytes > peer->payload_max)
 			port->stats.tx_dropped++;

@@ -46,7 +46,7 @@ static bool take(struct ud_port *port, const struct ibv_wc *done, struct weft_ne
 
 	if (done->byte_len < UD_HEAD + WEFT_NET_STEER_BYTES || !(done->wc_flags & IBV_WC_GRH) ||
 	    !(done->wc_flags & IBV_WC_WITH_IMM) || !is_of_version(slot, version) ||
-	    (data[0] << 8 | data[1]) != (int)port->base.index) {
+	    ((data[0] << 8 | data[1]) != (int)port->base.index && !port->net->takes_all)) {
 		port->stats.rx_dropped++;
 		return false;
 	}

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Sending: each packet is copied into a slot of the port's; those of a burst go to the device together, and it tells only of
- * the last one that it has gone.
+ * the last one that it has gone. So a member sends what its leaves have lent, too, whose memory no device may read.
  */
 #include "ud/ud.h"
 
@@ -103,30 +103,31 @@ static uint32_t length_of(const struct weft_net_tx *packet)
 /* The queue pair of the port that it names; 0: not known. */
 static uint32_t number_of(const struct ud_route *route, const struct weft_net_tx *packet)
 {
-	const unsigned char *head = packet->pieces[0].data;
-	uint16_t index = (uint16_t)(head[0] << 8 | head[1]);
-
 	/* Nothing overtakes what waits. */
-	return route->peer && !route->ask && index < route->peer->count ? route->peer->numbers[index] : 0;
+	return route->peer && !route->ask ? weft__ud_number(route->peer, packet->pieces[0].data) : 0;
 }
 
-static bool names_no_port(const struct weft_net_tx *packet)
+/* Who has not answered yet may be one that takes all. */
+static bool names_no_port(const struct ud_peer *peer, const struct weft_net_tx *packet)
 {
 	const unsigned char *head = packet->pieces[0].data;
 
-	return (head[0] << 8 | head[1]) >= (int)WEFT_NET_PORTS_MAX;
+	return peer && !peer->said && (head[0] << 8 | head[1]) >= (int)WEFT_NET_PORTS_MAX;
 }
 
 /* False: there is no room now. */
 static bool send_one(struct ud_port *port, const struct weft_net_tx *packet)
 {
 	struct ud_route *route = weft__ud_route_of(packet->route);
-	uint32_t len = length_of(packet), number = number_of(route, packet);
+	uint32_t len = length_of(packet), number;
 
-	if (len > route->base.payload_max || names_no_port(packet) || port->broken) {
+	if (len > route->base.payload_max || names_no_port(route->peer, packet) || port->broken) {
 		port->stats.tx_dropped++;
 		return true;
 	}
+	if (route->peer && route->peer->said)
+		weft__ud_follow(port, route);
+	number = number_of(route, packet);
 	if (number ? !weft__ud_lay_out(port, route->peer, number, packet->pieces, packet->piece_count)
 		   : !weft__ud_hold(port, packet, len))
 		return false;

@@ -10,6 +10,9 @@
  *
  * A port and its routes are its worker's, questions and answers the runner's. What a worker wants to know lies in an ask, which
  * the runner gives back with a peer in it.
+ *
+ * A net that takes all is a member's (weft/switch.h). Paths through it outlive it, and when it comes again it has another queue pair
+ * and another key. So its questions say its key, and whoever knows another one asks anew.
  */
 #ifndef UD_H
 #define UD_H
@@ -31,6 +34,7 @@
 #define UD_HELD_EACH 32u
 #define UD_ASKS 1024u     /* questions of a net under way */
 #define UD_DOOR_ASKS 128u /* of them for strangers, whom nobody here wanted to talk to */
+#define UD_KEYS 1024u     /* of nets that take all, as they said them last */
 
 struct ud_port;
 
@@ -40,6 +44,9 @@ struct ud_peer {
 		link;  /* of the port's, when it is no longer used, until the device has sent all that went there */
 	uint64_t last; /* it is done with when so many were sent */
 	struct ibv_ah *way;
+	/* Where it takes all, else NULL: its place among the net's keys, and what stood there when it had answered. */
+	const _Atomic uint64_t *said;
+	uint64_t known;
 	uint32_t key;
 	uint16_t payload_max;
 	uint16_t count;
@@ -91,6 +98,9 @@ struct ud_net {
 	uint8_t gid_index;
 	uint16_t payload_max;
 	uint32_t key;
+	bool takes_all;
+	/* Written by the runner, read by workers: half of the hash of an address, and below it the key. */
+	_Atomic uint64_t keys[UD_KEYS];
 
 	/* the runner's */
 	const struct weft_net_driver *udp;
@@ -153,6 +163,14 @@ static inline struct ud_route *weft__ud_route_of(struct weft_net_route *base)
 	return WEFT_CONTAINER_OF(base, struct ud_route, base);
 }
 
+/* The queue pair for a packet with these steering bytes; 0: the peer had none when it answered. */
+static inline uint32_t weft__ud_number(const struct ud_peer *peer, const unsigned char *packet)
+{
+	unsigned int index = peer->said ? 0 : (unsigned int)(packet[0] << 8 | packet[1]);
+
+	return index < peer->count ? peer->numbers[index] : 0;
+}
+
 /* ---- device.c ---- */
 
 /* Finds the device that has the net's address, or any, which then is the net's. -WEFT_ENODEV, -WEFT_ENOMEM. Thread: init. */
@@ -181,6 +199,8 @@ int weft__ud_route_open(struct weft_net_port *port, const struct weft_net_addres
 void weft__ud_route_close(struct weft_net_route **route);
 /* Keeps a packet until its route's peer has answered, or loses it. False: there is no room now. */
 bool weft__ud_hold(struct ud_port *port, const struct weft_net_tx *packet, uint32_t len_bytes);
+/* Asks anew if the route's peer, which takes all, has come again. */
+void weft__ud_follow(struct ud_port *port, struct ud_route *route);
 /* What was answered, and who is done with. */
 void weft__ud_reap(struct weft_net_port *port);
 /* Ends all that is kept for routes. Thread: any when neither worker nor runner run. */

@@ -14,7 +14,7 @@ struct bytes {
 	uint8_t kind, version;
 	uint16_t count, payload_max;
 	uint64_t name;
-	uint32_t key, reserved;
+	uint32_t key, flags;
 	uint32_t numbers[WEFT_NET_PORTS_MAX];
 };
 _Static_assert(sizeof(struct bytes) == ((UD_ASK_BYTES + 7) & ~7u), "as wire.h says, but for the padding at its end");
@@ -26,7 +26,8 @@ void weft__ud_write(const struct ud_message *message, unsigned char *to)
 			      .count = htobe16(message->count),
 			      .payload_max = htobe16(message->payload_max),
 			      .name = htobe64(message->name),
-			      .key = htobe32(message->key)};
+			      .key = htobe32(message->key),
+			      .flags = htobe32(message->flags)};
 
 	for (unsigned int i = 0; i < message->count; i++)
 		bytes.numbers[i] = htobe32(message->numbers[i]);
@@ -55,7 +56,8 @@ bool weft__ud_read(const unsigned char *from, uint32_t len_bytes, struct ud_mess
 				      .count = be16toh(bytes.count),
 				      .payload_max = be16toh(bytes.payload_max),
 				      .name = be64toh(bytes.name),
-				      .key = be32toh(bytes.key)};
+				      .key = be32toh(bytes.key),
+				      .flags = be32toh(bytes.flags)};
 	for (unsigned int i = 0; i < message.count; i++)
 		message.numbers[i] = be32toh(bytes.numbers[i]);
 	if (!is_sound(&message))

@@ -10,8 +10,8 @@
  *    4   2   answer: how many numbers there are; 0 in a question
  *    6   2   answer: the longest packet that its sender takes
  *    8   8   the question's name, which its answer repeats
- *   16   4   answer: the key that packets must have (Q_Key)
- *   20   4   0
+ *   16   4   the key that packets to its sender must have (Q_Key); 0 in a question without the flag
+ *   20   4   flags: 1 its sender takes all: whatever a packet's steering bytes say, it goes to the first queue pair
  *   24   260 answer: the queue pair of each port, by index; 0: there is none
  *
  * Everything is in network order.
@@ -25,6 +25,7 @@
 #define UD_PAYLOAD_LEAST 1024u /* as devices have it behind an MTU of 1500 */
 #define UD_PAYLOAD_MOST 4096u
 #define UD_NUMBER_MOST 0xffffffu
+#define UD_TAKES_ALL 1u
 
 enum ud_kind { UD_QUESTION = 1, UD_ANSWER = 2 };
 
@@ -34,6 +35,7 @@ struct ud_message {
 	uint16_t payload_max;
 	uint64_t name;
 	uint32_t key;
+	uint32_t flags; /* those that are not known mean nothing */
 	uint32_t numbers[WEFT_NET_PORTS_MAX];
 };
 

@@ -134,8 +134,8 @@ int weft__share_open(struct weft_node *node, const struct weft_node_opts *opts)
 		return rc;
 	rc = weft__network_find(node, name, &network);
 	if (rc == 0 && !network.datagrams)
-		rc = weft_set_error(WEFT_ENOTSUP, "share: the network of %s cannot be shared: udp's and dpdk's can",
-				    name);
+		rc = weft_set_error(WEFT_ENOTSUP,
+				    "share: the network of %s cannot be shared: those of udp, dpdk and ud can", name);
 	if (rc == 0)
 		rc = weft__network_check(&network, address, security);
 	if (rc == 0)

@@ -52,8 +52,9 @@ if(TARGET weft_ud AND TARGET weft_verbs)
   weft_guest_test(rdma_datagrams -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs>
                   -w $<TARGET_FILE:net_conformance_ut> -w $<TARGET_FILE:path_conformance_ut> -w $<TARGET_FILE:weft_cli>
                   -w "${CMAKE_CURRENT_SOURCE_DIR}/ud_check" -w $<TARGET_FILE:ud_door_ut> -w $<TARGET_FILE:ud_restart_ut>
-                  -w $<TARGET_FILE:rdma_cap_ut> -w "${CMAKE_CURRENT_SOURCE_DIR}/commands_check" --each
-                  "${module} rdma_cap_ut" "${module} commands_check"
+                  -w $<TARGET_FILE:rdma_cap_ut> -w "${CMAKE_CURRENT_SOURCE_DIR}/commands_check"
+                  -w "${CMAKE_CURRENT_SOURCE_DIR}/members_check" --each
+                  "${module} rdma_cap_ut" "${module} commands_check" "${module} members_check"
                   "${module} ud_door_ut" "${module} ud_check" "${module} net_conformance_ut ud"
                   "${module} ud_restart_ut")
   add_test(NAME two_guests COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/two_guests_test" $<TARGET_FILE:weft_cli>

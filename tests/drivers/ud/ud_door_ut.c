@@ -16,7 +16,7 @@ static struct weft_worker *worker;
 static struct weft_net *net;
 static struct weft_net_port *door;
 
-static void open_door(void)
+static void open_port(bool takes_all)
 {
 	struct weft_net_port_opts port_opts;
 	struct weft_worker_opts worker_opts;
@@ -29,10 +29,16 @@ static void open_door(void)
 	weft_net_opts_init(&opts, sizeof opts);
 	opts.runner = worker;
 	opts.address = "10.77.0.1:0";
+	opts.takes_all = takes_all;
 	CU_ASSERT_EQUAL_FATAL(weft_net_open(driver, &opts, &net), 0);
 	weft_net_port_opts_init(&port_opts, sizeof port_opts);
 	port_opts.worker = worker;
 	CU_ASSERT_EQUAL_FATAL(weft_net_port_open(driver, net, &port_opts, &door), 0);
+}
+
+static void open_door(void)
+{
+	open_port(false);
 }
 
 static void close_door(void)
@@ -103,12 +109,62 @@ static void who_has_the_other_ip_is_not_asked(void)
 	close_door();
 }
 
+/* ---- a member's port, which is the door of all its leaves ---- */
+
+static struct weft_net_route *route_to(const char *text)
+{
+	struct weft_net_address address;
+	struct weft_net_route *route = NULL;
+
+	CU_ASSERT_EQUAL_FATAL(driver->address_read(text, &address), 0);
+	CU_ASSERT_EQUAL_FATAL(driver->route_open(door, &address, &route), 0);
+	return route;
+}
+
+/* Offers packets for a leaf, which must all be taken; returns how many of them are lost at once. The runner has no turn. */
+static uint64_t lost_of(const char *to, unsigned int count)
+{
+	struct weft_net_tx packet = {.route = route_to(to), .pieces = {{"\x12\x01", 2, NULL}}, .piece_count = 1};
+	struct weft_net_stats before, after;
+	unsigned int taken = 0;
+
+	driver->describe(door, &before);
+	for (unsigned int i = 0; i < count; i++)
+		taken += door->tx(door, &packet, 1);
+	CU_ASSERT_EQUAL(taken, count);
+	driver->describe(door, &after);
+	driver->route_close(&packet.route);
+	return after.tx_dropped - before.tx_dropped;
+}
+
+static void a_member_waits_for_nobody_who_does_not_answer(void)
+{
+	uint64_t lost;
+
+	open_port(true);
+	lost = lost_of("10.77.0.20:7000", 100);
+	CU_ASSERT_TRUE(lost > 0 && lost < 100);
+	close_door();
+}
+
+static void a_member_does_not_ask_for_strangers_without_end(void)
+{
+	open_port(true);
+	for (unsigned int i = 0; i < STRANGERS_MAX; i++)
+		CU_ASSERT_EQUAL(try_route("10.77.0.20", 1000 + i), 0);
+	CU_ASSERT_EQUAL(lost_of("10.77.0.20:7000", 1), 1);
+	CU_ASSERT_EQUAL(lost_of("10.77.0.21:7000", 1), 0);
+	close_door();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(strangers_of_one_host_leave_answers_for_others),
 		SUITE_CASE(whoever_knocks_we_reach_whom_we_want),
 		SUITE_CASE(who_has_the_other_ip_is_not_asked),
+		SUITE_CASE(a_member_waits_for_nobody_who_does_not_answer),
+		SUITE_CASE(a_member_does_not_ask_for_strangers_without_end),
 	};
 
 	return suite_main("ud door", cases, SUITE_COUNT(cases), argc, argv);

@@ -17,7 +17,8 @@ static struct ud_message an_answer(void)
 				     .count = WEFT_NET_PORTS_MAX,
 				     .payload_max = 4096,
 				     .name = UINT64_C(0x0102030405060708),
-				     .key = 0x11223344};
+				     .key = 0x11223344,
+				     .flags = UD_TAKES_ALL};
 
 	for (uint32_t i = 0; i < WEFT_NET_PORTS_MAX; i++)
 		message.numbers[i] = UD_NUMBER_MOST - i;
@@ -45,8 +46,8 @@ static void an_answer_is_read_as_it_was_written(void)
 
 static void numbers_stand_where_the_format_says(void)
 {
-	static const unsigned char head[24] = {0, 0, 2, 1, 0, 65, 0x10, 0,    1,    2,
-					       3, 4, 5, 6, 7, 8,  0x11, 0x22, 0x33, 0x44};
+	static const unsigned char head[24] = {0, 0, 2, 1, 0,    65,   0x10, 0,    1, 2, 3, 4,
+					       5, 6, 7, 8, 0x11, 0x22, 0x33, 0x44, 0, 0, 0, 1};
 	struct ud_message message = an_answer();
 
 	weft__ud_write(&message, bytes);
