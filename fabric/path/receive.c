@@ -420,6 +420,9 @@ bool weft__path_has_unread(struct weft_port *port)
 
 void weft__path_see_to_control(struct weft__path_port *port)
 {
+	/* A net may send nothing until it is reaped, as one that has to ask for its ways. */
+	if (!port->rx_since_reap && port->net->reap_due)
+		port->net->reap(port->net);
 	/* Who receives in each turn needs no second look, and a message that came by it would wait for all of that turn's sending. */
 	if (is_read(port) && !port->handed_up && !port->rx_since_reap) {
 		look(port);

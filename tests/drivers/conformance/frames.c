@@ -62,7 +62,7 @@ static int send_number(struct side_end *end, enum weft_class class_, uint32_t nu
 static void every_size_arrives_as_sent_by_send(void)
 {
 	join();
-	here->on_frame = there->on_frame = check_frame; /* some drivers find their way only while they receive */
+	there->on_frame = check_frame;
 	for (uint32_t len = 0; len <= small_max(); len++) {
 		CU_ASSERT_EQUAL(send_number(here, len % WEFT_CLASS_COUNT, len, len, 0), 0);
 		CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(there->got == len + 1));
