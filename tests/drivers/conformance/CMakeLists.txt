@@ -4,7 +4,7 @@ set(WEFT_CONFORMING_DRIVERS shm fault+shm)
 set(WEFT_CONFORMING_DRIVERS ${WEFT_CONFORMING_DRIVERS} PARENT_SCOPE) # for faults_ut too
 
 # One side of a conversation over a driver, for other tests too.
-add_library(weft_test_side STATIC side.c)
+add_library(weft_test_side STATIC side.c peer.c)
 target_link_libraries(weft_test_side PUBLIC weft_base weft_test_support PkgConfig::CUNIT)
 target_include_directories(weft_test_side PUBLIC $<TARGET_PROPERTY:weft_drivers,INTERFACE_INCLUDE_DIRECTORIES>)
 

@@ -12,6 +12,14 @@
 
 #define CASES_MAX 128
 
+bool conformance_is_one_process;
+
+static bool applies(const struct conformance_case *table, const struct conformance_case *one)
+{
+	return (side_driver->caps & (one->needs | one->lacks)) == one->needs &&
+	       !(table == conformance_processes && conformance_is_one_process);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct conformance_case *const tables[] = {conformance_life,      conformance_frames,
@@ -28,7 +36,7 @@ int main(int argc, char **argv)
 	weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_WARN, NULL); /* why a path broke, if one does */
 	for (size_t i = 0; i < sizeof tables / sizeof *tables; i++)
 		for (const struct conformance_case *at = tables[i]; at->sentence && count < CASES_MAX; at++)
-			if ((side_driver->caps & at->needs) == at->needs)
+			if (applies(tables[i], at))
 				cases[count++] = (struct suite_case){at->sentence, at->run};
 	return suite_main(argv[1], cases, count, argc - 1, argv + 1);
 }

@@ -396,6 +396,8 @@ static void what_was_received_stays_readable_until_the_path_is_let_go(void)
 
 static void copies_are_as_declared(void)
 {
+	bool shares = side_driver->caps & WEFT_DRIVER_SHARES;
+	struct weft_driver_stats before;
 	struct weft_tx_frame frame;
 	struct weft_buf *buf;
 
@@ -410,18 +412,23 @@ static void copies_are_as_declared(void)
 	CU_ASSERT_EQUAL(side_stats(here).loan_bytes, 10 * MIB / 2);
 	CU_ASSERT_EQUAL(side_stats(here).copies, 0);
 	CU_ASSERT_EQUAL(side_stats(here).copied_bytes, 0);
-	CU_ASSERT_EQUAL(side_stats(there).copies, 0);
-	CU_ASSERT_EQUAL(side_stats(there).copied_bytes, 0);
+	before = side_stats(there);
+	if (shares || side_driver->caps & WEFT_DRIVER_PLACES) {
+		CU_ASSERT_EQUAL(before.copies, 0);
+		CU_ASSERT_EQUAL(before.copied_bytes, 0);
+	} else { /* once, out of packets, of which some may have come twice. Nets count their own copies */
+		CU_ASSERT_TRUE(before.copied_bytes >= 10 * MIB / 2 && before.copied_bytes < 10 * MIB);
+	}
 	for (unsigned int i = 0; i < 10; i++) {
 		give_back(0);
 		CU_ASSERT_EQUAL(here->port->send(here->path, WEFT_CLASS_NORMAL, 0, "0123456789", 10, 0), 0);
 	}
 	CU_ASSERT_TRUE(SIDES_UNTIL(there->got == 20 && here->homes == 10));
-	/* Small data: once into the path, and once out of memory that the other can still write. */
+	/* Small data: once into the path, and once more where it lies in memory that the other can still write. */
 	CU_ASSERT_EQUAL(side_stats(here).copies, 10);
 	CU_ASSERT_EQUAL(side_stats(here).copied_bytes, 100);
-	CU_ASSERT_EQUAL(side_stats(there).copies, 10);
-	CU_ASSERT_EQUAL(side_stats(there).copied_bytes, 100);
+	CU_ASSERT_EQUAL(side_stats(there).copies - before.copies, shares ? 10 : 0);
+	CU_ASSERT_EQUAL(side_stats(there).copied_bytes - before.copied_bytes, shares ? 100 : 0);
 	there->wrong = 0; /* keep does not know of small data */
 	weft_buf_put(buf);
 	part(1);
@@ -438,6 +445,6 @@ const struct conformance_case conformance_loans[] = {
 	CONFORMANCE_CASE(memory_that_was_not_shared_yet_is_said_and_lent_later, WEFT_DRIVER_SHARES),
 	CONFORMANCE_CASE(loans_of_a_reader_that_leaves_come_home, WEFT_DRIVER_SHARES),
 	CONFORMANCE_CASE(what_was_received_stays_readable_until_the_path_is_let_go, WEFT_DRIVER_LOANS),
-	CONFORMANCE_CASE(copies_are_as_declared, WEFT_DRIVER_SHARES),
+	CONFORMANCE_CASE(copies_are_as_declared, WEFT_DRIVER_LOANS),
 	CONFORMANCE_END,
 };

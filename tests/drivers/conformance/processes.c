@@ -1,32 +1,47 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Two processes: one leaves in good order or is killed in mid traffic with loans out; the other is told which of the
- * two, and everything that it lent is home.
+ * two, as far as a network can tell, and everything that it lent is home.
  */
 #include "conformance.h"
-#include "fork.h"
+#include "peer.h"
 #include "side.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
 #include <signal.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 #include <weft/random.h>
 
+#define SKIP_NS UINT64_C(1000000)
+
 static struct side side;
 static struct side_end *const end = &side.ends[0];
+
+/* Networks know of a death by a silence of seconds. So there the parent's clock is the real one, plus what it has skipped. */
+static struct weft_clock *own_clock;
+static uint64_t skipped_ns;
+
+static void turn(uint64_t skip_ns)
+{
+	skipped_ns += skip_ns;
+	if (own_clock)
+		weft_clock_virtual_set(own_clock, weft_clock_now(weft_clock_real()) + skipped_ns);
+	sides_turn();
+}
+
+/* For when the child says nothing any more. */
+#define IN_SILENCE_UNTIL(condition) PATIENCE_UNTIL(turn(SKIP_NS), condition)
 
 /* Keeps each eighth loan for ever and gives the others back. */
 static void on_frame(struct side_end *at, const struct weft_rx_frame *frame)
 {
+	static unsigned int loans;
+
 	if (frame->loan_data) {
 		at->wrong += !side_holds(frame->loan_data, 64, frame->meta);
-		if (frame->meta % 8)
+		if (loans++ % 8)
 			frame->path->port->release(frame->path, frame->loan_id);
 	}
 	at->got++;
@@ -38,7 +53,7 @@ static void traffic(struct weft_buf *buf)
 	struct weft_tx_frame frame = {.loan = buf, .loan_len_bytes = 5000, .cookie = 1};
 	int why = 0;
 
-	sides_turn();
+	turn(0);
 	if (!end->path)
 		return;
 	end->port->send(end->path, WEFT_CLASS_NORMAL, 0, buf->data, 40, 0);
@@ -58,66 +73,72 @@ static struct weft_buf *open_with_buffer(const char *which)
 	return buf;
 }
 
-/* A child that waits for its parent's connection and talks until it is killed, or for that many frames. */
-static pid_t start_child(uint64_t frames, int *ready_fd)
+/* In the child: waits for its parent's connection and talks until it is killed, or for that many frames. */
+static void be_child_if_so(uint64_t frames)
 {
-	int ready[2];
-	pid_t child;
+	struct weft_buf *buf;
 
-	CU_ASSERT_EQUAL_FATAL(pipe(ready), 0);
-	child = fork_alone();
-	CU_ASSERT_TRUE_FATAL(child >= 0);
-	if (child == 0) {
-		struct weft_buf *buf;
-
-		prctl(PR_SET_PDEATHSIG, SIGKILL);
-		buf = open_with_buffer("child");
-		if (write(ready[1], "x", 1) != 1)
-			_exit(1);
-		while (end->got < frames && !end->downs)
-			traffic(buf);
-		side_close(&side);
-		_exit(end->wrong != 0);
-	}
-	close(ready[1]);
-	*ready_fd = ready[0];
-	return child;
+	if (!peer_is_me())
+		return;
+	buf = open_with_buffer("child");
+	peer_ready(&side);
+	while (end->got < frames && !end->downs)
+		traffic(buf);
+	side_close(&side);
+	_exit(end->wrong != 0);
 }
 
-/* Opens our side and talks to the child until it has sent that many frames. */
-static struct weft_buf *talk(pid_t child, int ready_fd, uint64_t frames)
+/* Starts a child, opens our side and connects them. */
+static struct weft_buf *meet(pid_t *child)
 {
-	struct weft_buf *buf = open_with_buffer("parent");
-	char name[48], byte;
+	char to[WEFT_DEVICE_ADDRESS_MAX];
+	struct weft_buf *buf;
 
-	side_name(name, "child", (int)child);
-	CU_ASSERT_EQUAL_FATAL(read(ready_fd, &byte, 1), 1);
-	close(ready_fd);
-	CU_ASSERT_EQUAL_FATAL(side_connect(end, name, 0, NULL), 0);
+	*child = peer_start(to);
+	if (!(side_driver->caps & WEFT_DRIVER_LOCAL))
+		CU_ASSERT_EQUAL_FATAL(weft_clock_virtual_open(weft_clock_now(weft_clock_real()), &own_clock), 0);
+	skipped_ns = 0;
+	side_clock = own_clock;
+	buf = open_with_buffer("parent");
+	side_clock = NULL;
+	CU_ASSERT_EQUAL_FATAL(side_connect(end, to, 0, NULL), 0);
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(turn(0), end->ups || end->failures));
+	CU_ASSERT_EQUAL_FATAL(end->failures, 0);
+	return buf;
+}
+
+/* And talks to it until it has sent that many frames. */
+static struct weft_buf *talk(pid_t *child, uint64_t frames)
+{
+	struct weft_buf *buf = meet(child);
+
 	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(traffic(buf), end->got >= frames || end->downs));
 	return buf;
 }
 
 static void check_home(struct weft_buf *buf)
 {
-	struct weft_pool_stats stats;
-
-	CU_ASSERT_TRUE(SIDES_UNTIL(end->downs == 1 && side_stats(end).loans_out == 0 && side_stats(end).paths == 0));
+	CU_ASSERT_TRUE(IN_SILENCE_UNTIL(side_stats(end).loans_out == 0 && side_stats(end).paths == 0));
 	CU_ASSERT_EQUAL(buf->refs, 1);
 	CU_ASSERT_EQUAL(end->wrong, 0);
 	weft_buf_put(buf);
-	weft_pool_describe(end->pool, &stats);
-	CU_ASSERT_EQUAL(stats.out_count, 0);
+	/* Not at once: a driver keeps its own packets in the same pool. */
+	CU_ASSERT_TRUE(IN_SILENCE_UNTIL(weft_pool_out_count(end->pool) == 0));
 	CU_ASSERT_EQUAL(side_stats(end).violations, 0);
 	side_close(&side);
+	if (own_clock)
+		weft_clock_virtual_close(&own_clock);
 }
 
 static void a_process_that_leaves_takes_leave(void)
 {
-	int ready_fd, status = -1;
-	pid_t child = start_child(3000, &ready_fd);
-	struct weft_buf *buf = talk(child, ready_fd, UINT64_MAX);
+	struct weft_buf *buf;
+	int status = -1;
+	pid_t child;
 
+	be_child_if_so(3000);
+	buf = talk(&child, UINT64_MAX);
+	CU_ASSERT_EQUAL(end->downs, 1);
 	CU_ASSERT_EQUAL(end->reason, WEFT_DOWN_CLOSED);
 	check_home(buf);
 	CU_ASSERT_EQUAL(waitpid(child, &status, 0), child);
@@ -126,18 +147,21 @@ static void a_process_that_leaves_takes_leave(void)
 
 static void a_process_that_is_killed_in_mid_traffic_is_noticed(void)
 {
-	uint64_t seed = suite_seed();
+	bool is_local = side_driver->caps & WEFT_DRIVER_LOCAL;
 	struct weft_random random;
 
-	weft_random_seed(&random, seed);
-	for (unsigned int i = 0; i < 10; i++) {
-		int ready_fd, status = 0;
-		pid_t child = start_child(UINT64_MAX, &ready_fd);
-		struct weft_buf *buf = talk(child, ready_fd, 1 + weft_random_below(&random, 2000));
+	be_child_if_so(UINT64_MAX);
+	weft_random_seed(&random, suite_seed());
+	for (unsigned int i = 0; i < (is_local ? 10 : 2); i++) {
+		int status = 0;
+		pid_t child;
+		struct weft_buf *buf = talk(&child, 1 + weft_random_below(&random, 2000));
 
+		CU_ASSERT_EQUAL(end->downs, 0);
 		CU_ASSERT_EQUAL(kill(child, SIGKILL), 0);
-		CU_ASSERT_TRUE(SIDES_UNTIL(end->downs == 1));
-		CU_ASSERT_EQUAL(end->reason, WEFT_DOWN_DIED);
+		/* What is lent to the dead must come home, too. */
+		CU_ASSERT_TRUE(PATIENCE_UNTIL((traffic(buf), turn(SKIP_NS)), end->downs == 1));
+		CU_ASSERT_TRUE(end->reason == WEFT_DOWN_DIED || (end->reason == WEFT_DOWN_BROKEN && !is_local));
 		check_home(buf);
 		CU_ASSERT_EQUAL(waitpid(child, &status, 0), child);
 		CU_ASSERT_TRUE(WIFSIGNALED(status));
@@ -147,11 +171,12 @@ static void a_process_that_is_killed_in_mid_traffic_is_noticed(void)
 /* A process that is stopped still has our memory before its eyes: nothing comes home until it runs or has ended. */
 static void a_process_that_is_stopped_keeps_what_it_holds(void)
 {
-	int ready_fd;
-	pid_t child = start_child(UINT64_MAX, &ready_fd);
-	struct weft_buf *buf = talk(child, ready_fd, 500);
+	struct weft_buf *buf;
 	uint64_t out, before;
+	pid_t child;
 
+	be_child_if_so(UINT64_MAX);
+	buf = talk(&child, 500);
 	while (side_stats(end).loans_out == 0 && !end->downs)
 		traffic(buf);
 	CU_ASSERT_EQUAL(kill(child, SIGSTOP), 0);
@@ -179,11 +204,33 @@ static void a_process_that_is_stopped_keeps_what_it_holds(void)
 	side_close(&side);
 }
 
-#define NEEDED (WEFT_DRIVER_RELIABLE | WEFT_DRIVER_LOCAL | WEFT_DRIVER_LOANS)
+/* One that reads nothing where it lies cannot keep it: what waits for it comes home when we leave, while it still stands. */
+static void a_process_that_is_stopped_keeps_nothing_that_it_was_sent(void)
+{
+	struct weft_buf *buf;
+	pid_t child;
+
+	be_child_if_so(UINT64_MAX);
+	buf = meet(&child);
+	/* We send nothing meanwhile, so that there is room for a loan. */
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(turn(0), end->got >= 100));
+	CU_ASSERT_EQUAL(kill(child, SIGSTOP), 0);
+	CU_ASSERT_EQUAL(waitpid(child, NULL, WUNTRACED), child);
+	CU_ASSERT_TRUE_FATAL(side_lend(end->path, &(struct weft_tx_frame){.loan = buf, .loan_len_bytes = 5000}));
+	CU_ASSERT_EQUAL(side_stats(end).loans_out, 1);
+	side_driver->disconnect(end->path);
+	end->path = NULL;
+	check_home(buf);
+	CU_ASSERT_EQUAL(kill(child, SIGKILL), 0);
+	CU_ASSERT_EQUAL(waitpid(child, NULL, 0), child);
+}
+
+#define NEEDED (WEFT_DRIVER_RELIABLE | WEFT_DRIVER_LOANS)
 
 const struct conformance_case conformance_processes[] = {
 	CONFORMANCE_CASE(a_process_that_leaves_takes_leave, NEEDED),
 	CONFORMANCE_CASE(a_process_that_is_killed_in_mid_traffic_is_noticed, NEEDED),
-	CONFORMANCE_CASE(a_process_that_is_stopped_keeps_what_it_holds, NEEDED),
+	CONFORMANCE_CASE(a_process_that_is_stopped_keeps_what_it_holds, NEEDED | WEFT_DRIVER_SHARES),
+	CONFORMANCE_CASE_WITHOUT(a_process_that_is_stopped_keeps_nothing_that_it_was_sent, NEEDED, WEFT_DRIVER_SHARES),
 	CONFORMANCE_END,
 };

@@ -10,7 +10,9 @@
 
 const struct weft_driver *conformance_driver(const char *name)
 {
-	const struct weft_net_driver *net = strcmp(name, "member") == 0 ? with_members() : weft_net_driver_find(name);
+	bool is_member = strcmp(name, "member") == 0;
+	const struct weft_net_driver *net = is_member ? with_members() : weft_net_driver_find(name);
 
+	conformance_is_one_process = is_member; /* each side has its member in a thread, and a directory for it */
 	return net ? weft__path_driver_over(net, NULL) : NULL;
 }
