@@ -3,15 +3,20 @@
  * How paths over RDMA begin and end: many at once, and without a loss of messages, or of the device's own means. Run in a guest
  * with RDMA devices.
  */
+#include "conformance/peer.h"
 #include "conformance/side.h"
 #include "suite.h"
 #include "verbs/verbs.h"
 
 #include <CUnit/Basic.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #define ROUNDS 20u
+#define LOANS 8u
 
 extern const struct weft_driver_module weft_driver_module;
 
@@ -114,6 +119,87 @@ static void a_peer_hears_of_a_break_before_the_queue_pair_is_destroyed(void)
 	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(here->downs == 1 && there->downs == 1));
 	close_both();
 	weft_clock_virtual_close(&side_clock);
+}
+
+/* ---- a peer's death ---- */
+
+static struct {
+	struct ibv_qp *pair; /* NULL: it has been destroyed */
+	const struct weft_buf *buf;
+	unsigned int refs, homes; /* just before that */
+} doomed;
+
+int __real_ibv_destroy_qp(struct ibv_qp *pair);
+int __wrap_ibv_destroy_qp(struct ibv_qp *pair);
+
+int __wrap_ibv_destroy_qp(struct ibv_qp *pair)
+{
+	if (pair == doomed.pair) {
+		/* A worker with a thread of its own would act now on whatever the runner has told it. */
+		for (unsigned int i = 0; i < 10; i++)
+			weft_worker_poll(here->worker);
+		doomed.refs = doomed.buf->refs;
+		doomed.homes = here->homes;
+		doomed.pair = NULL;
+	}
+	return __real_ibv_destroy_qp(pair);
+}
+
+/* In the other process: takes a path, and nothing that comes by it. */
+static void stand_until_killed(void)
+{
+	side_open(&far, "far", 1, 0);
+	peer_ready(&far);
+	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(there->ups == 1));
+	for (;;)
+		raise(SIGSTOP);
+}
+
+static void kill_a_borrower(bool trusted)
+{
+	char to[WEFT_DEVICE_ADDRESS_MAX];
+	struct weft_buf *buf = NULL;
+	pid_t peer;
+
+	side_trusts_peers = trusted;
+	if (peer_is_me())
+		stand_until_killed();
+	peer = peer_start(to);
+	side_open(&near, "near", 1, 0);
+	side_trusts_peers = false;
+	here->on_frame = count_frame;
+	CU_ASSERT_EQUAL_FATAL(side_connect(here, to, 0, NULL), 0);
+	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(here->ups == 1));
+	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(waitpid(peer, NULL, WUNTRACED | WNOHANG) == peer));
+	CU_ASSERT_EQUAL_FATAL(weft_pool_get(here->pool, 65536, &buf), 0);
+	for (unsigned int i = 0; i < LOANS; i++) {
+		struct weft_tx_frame frame = {.loan = buf, .loan_len_bytes = 65536, .cookie = UINT64_C(1) << i};
+
+		CU_ASSERT_TRUE_FATAL(side_lend(here->path, &frame));
+	}
+	doomed.pair = weft__verbs_path_of(here->path)->qp;
+	doomed.buf = buf;
+	CU_ASSERT_EQUAL(kill(peer, SIGKILL), 0);
+	CU_ASSERT_EQUAL(waitpid(peer, NULL, 0), peer);
+	CU_ASSERT_TRUE(SIDES_UNTIL(here->downs == 1 && !doomed.pair && here->homes == LOANS));
+	CU_ASSERT_EQUAL(doomed.refs, 1 + LOANS);
+	CU_ASSERT_EQUAL(doomed.homes, 0);
+	CU_ASSERT_EQUAL(here->home_sum, (1u << LOANS) - 1);
+	CU_ASSERT_EQUAL(buf->refs, 1);
+	doomed.pair = NULL;
+	weft_buf_put(buf);
+	side_close(&near);
+}
+
+static void loans_to_a_peer_that_is_killed_come_home_after_the_queue_pair_is_destroyed(void)
+{
+	kill_a_borrower(false);
+}
+
+/* No window stands between it and our memory. */
+static void so_do_those_to_a_peer_that_is_trusted(void)
+{
+	kill_a_borrower(true);
 }
 
 /* ---- beginnings ---- */
@@ -287,6 +373,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(all_that_a_peer_sent_before_it_left_arrives),
 		SUITE_CASE(a_path_that_ends_in_mid_message_costs_no_receive),
 		SUITE_CASE(a_peer_hears_of_a_break_before_the_queue_pair_is_destroyed),
+		SUITE_CASE(loans_to_a_peer_that_is_killed_come_home_after_the_queue_pair_is_destroyed),
+		SUITE_CASE(so_do_those_to_a_peer_that_is_trusted),
 		SUITE_CASE(more_handshakes_than_there_is_room_for_are_put_off),
 		SUITE_CASE(a_peer_that_only_says_not_now_is_given_up),
 		SUITE_CASE(who_does_not_go_on_with_handshakes_leaves_places_for_others),
