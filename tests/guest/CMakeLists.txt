@@ -49,6 +49,10 @@ if(TARGET weft_ud AND TARGET weft_verbs)
   weft_guest_program(rdma_cap_ut fabric)
   target_include_directories(rdma_cap_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
   set(module "env WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}")
+  # The suite of paths but for its longest cases, which prove the same over udp, and take half a minute here.
+  set(paths "${module} WEFT_TEST_ADDRESSES=10.77.0.1:0,10.77.0.2:0 WEFT_TEST_NOBODY=10.77.0.2:1 path_conformance_ut ud")
+  string(APPEND paths " nobody_there who_ its_end takes_leave after_the_end at_once in_two_pieces nothing_at_all _order_and"
+                      " held_back a_sleeper a_loan words_beside is_lent their_order received_stays copies_are a_process")
   weft_guest_test(rdma_datagrams -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs>
                   -w $<TARGET_FILE:net_conformance_ut> -w $<TARGET_FILE:path_conformance_ut> -w $<TARGET_FILE:weft_cli>
                   -w "${CMAKE_CURRENT_SOURCE_DIR}/ud_check" -w $<TARGET_FILE:ud_door_ut> -w $<TARGET_FILE:ud_restart_ut>
@@ -56,7 +60,7 @@ if(TARGET weft_ud AND TARGET weft_verbs)
                   -w "${CMAKE_CURRENT_SOURCE_DIR}/members_check" --each
                   "${module} rdma_cap_ut" "${module} commands_check" "${module} members_check"
                   "${module} ud_door_ut" "${module} ud_check" "${module} net_conformance_ut ud"
-                  "${module} ud_restart_ut")
+                  "${module} ud_restart_ut" "${paths}")
   add_test(NAME two_guests COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/two_guests_test" $<TARGET_FILE:weft_cli>
            $<TARGET_FILE:weft_verbs> $<TARGET_FILE:weft_ud>)
   set_tests_properties(two_guests PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest")

@@ -287,7 +287,10 @@ static void a_sleeper_is_woken_by_what_comes(void)
 {
 	join();
 	there->on_frame = check_frame;
-	for (uint32_t i = 0; i < 20; i++) {
+	/* Some drivers have to ask the peer's runner for the way. */
+	CU_ASSERT_EQUAL(send_number(here, WEFT_CLASS_NORMAL, 0, 30, 0), 0);
+	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(there->got == 1));
+	for (uint32_t i = 1; i <= 20; i++) {
 		struct pollfd woken = {.fd = weft_worker_fd(there->worker), .events = POLLIN};
 
 		while (!weft_worker_arm(there->worker))

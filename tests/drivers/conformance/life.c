@@ -178,16 +178,20 @@ static void what_was_sent_before_a_disconnect_arrives_before_its_end(void)
 
 static void a_port_that_closes_takes_leave_on_all_its_paths(void)
 {
-	struct side_end *there = &far.ends[0];
+	struct side_end *here = &near.ends[0], *there = &far.ends[0];
 
 	open_both();
-	for (unsigned int i = 0; i < 3; i++)
-		side_join(&near.ends[0], there);
 	there->on_frame = count_frame;
+	for (unsigned int i = 0; i < 3; i++) {
+		side_join(here, there);
+		/* Some drivers have to ask the peer for the way, which has no turn while we close. */
+		CU_ASSERT_EQUAL(here->port->send(here->path, WEFT_CLASS_NORMAL, i, "last words", 10, 0), 0);
+		CU_ASSERT_TRUE(SIDES_UNTIL(there->got == i + 1));
+	}
 	side_close(&near);
 	CU_ASSERT_TRUE(SIDES_UNTIL(there->downs == 3));
 	CU_ASSERT_EQUAL(there->reason, WEFT_DOWN_CLOSED);
-	CU_ASSERT_EQUAL(there->got, 0);
+	CU_ASSERT_EQUAL(there->got, 3);
 	side_close(&far);
 }
 
