@@ -87,7 +87,7 @@ int weft_net_open(const struct weft_net_driver *driver, const struct weft_net_op
 				      "faults \"%.200s\" for driver %s, which makes none: use driver fault+%s",
 				      opts->faults, driver->name, driver->name);
 	if (opts->takes_all && !(driver->caps & WEFT_NET_TAKES_ALL))
-		return weft_set_error(WEFT_ENOTSUP, "driver %s cannot share its network: udp and dpdk can",
+		return weft_set_error(WEFT_ENOTSUP, "driver %s cannot share its network: udp, dpdk and ud can",
 				      driver->name);
 	return driver->open(&full, out);
 }
@@ -130,6 +130,8 @@ int weft_net_port_open(const struct weft_net_driver *driver, struct weft_net *ne
 	port->index = opts->index;
 	if (!port->steer)
 		port->steer = (uint16_t)opts->index;
+	if (!port->payload_least)
+		port->payload_least = driver->payload_least;
 	port->user = opts->user;
 	weft__net_port_complete(port);
 	*out = port;
