@@ -22,20 +22,20 @@ leaf()
 {
 	local host=$1
 	shift
-	WEFT_RUNTIME_DIR=$members_scratch/$host WEFT_SECURITY=none timeout 120 "$@"
+	WEFT_RUNTIME_DIR=$members_scratch/$host WEFT_SECURITY=none WEFT_FAULT=$faults timeout 120 "$@"
 }
 
 # through_members ADDRESS-NEAR ADDRESS-FAR TEST ARGUMENT...: one test of weft as JSON, from leaf to leaf. WEFT_DPDK_DEVICE of
-# each member is in near_device and far_device, where they have one; faults is "fault+" for leaves that make some.
+# each member is in near_device and far_device, where they have one; faults is what the leaves make, if any.
 faults=
 through_members()
 (
 	trap 'kill $(jobs -p) 2>/dev/null; wait' EXIT
 	WEFT_DPDK_DEVICE=$near_device member near 0 "$1" && WEFT_DPDK_DEVICE=$far_device member far 1 "$2" || exit 1
-	to=${faults}member:${2#*:}
+	to=${faults:+fault+}member:${2#*:}
 	shift 2
 	: >"$members_scratch/server"
-	leaf far "$weft" perf --listen "${faults}member:" --cores 0,1 "$@" 2>"$members_scratch/server" &
+	leaf far "$weft" perf --listen "${faults:+fault+}member:" --cores 0,1 "$@" 2>"$members_scratch/server" &
 	until grep -q 'listens on' "$members_scratch/server"; do sleep 0.05; done
 	leaf near "$weft" perf --json --duration "$seconds" --to "$to" --cores 0,1 "$@"
 )
@@ -62,7 +62,7 @@ mix_through_members()
 
 lossy_mix_through_members()
 {
-	faults=fault+ WEFT_FAULT=seed=1,drop=0.001 mix_through_members
+	faults=seed=1,drop=0.001 mix_through_members
 }
 
 # Sixteen leaves of one member: what one that floods and one that stands still leave to the others. All take turns in one thread,
