@@ -14,4 +14,4 @@ states=any bar n7 '64 B beside 1 MiB over verbs, p99, times alone' at-most 3 in_
 states=any bar n7 '64 B beside 1 MiB over ud, p99, times alone' at-most 3 in_guest mix_ud
 states=any bar n7 'the same with 0.1 % loss' at-most 3 in_guest mix_loss
 rounds=1 states=any bar n9 'verbs breaks, until udp goes on, longest of 100, ms' at-most 50 in_guest gap
-rounds=1 states=any bar n9 "verbs' link goes down, longest of 20, ms" at-most 50 in_guest unplugged
+rounds=1 states=any bar n9 "verbs' link goes down, longest of 100, ms" at-most 50 in_guest unplugged
