@@ -147,8 +147,8 @@ static inline __attribute__((always_inline)) int request(struct weft_sender *sen
 	if (rc < 0)
 		return rc;
 	op = take_slot(sender);
-	if (!op)
-		return weft__sender_again(sender, false);
+	if (!op) /* with room in its window, it waits for others, who will not tell it */
+		return weft__sender_again(sender, sender->request_free != NO_SLOT);
 	op->end = end_request;
 	op->user = user;
 	op->as.request.on_reply = on_reply;

@@ -103,6 +103,33 @@ static void more_than_the_window_is_back_pressure(void)
 	pair_close(&pair);
 }
 
+static void on_posted(struct weft_op *op, int status, const struct weft_received *received, void *user)
+{
+	(void)op;
+	(void)status;
+	(void)received;
+	(void)user;
+}
+
+static void a_sender_is_told_when_others_have_given_operations_back(void)
+{
+	struct weft_op *posted = NULL, *next;
+	struct pair pair;
+	struct end end;
+
+	pair_open(&pair, NULL);
+	weft_channel_handle(pair.far_channel, add_one, NULL);
+	pair_connect(&pair);
+	while (weft_recv_post(pair.near_worker, pair.near_channel, NULL, 0, 0, 0, on_posted, NULL, &next) == 0)
+		posted = next;
+	CU_ASSERT_EQUAL(ask(&pair, 1, WEFT_NEVER, &end, NULL), -WEFT_EAGAIN);
+	weft_op_cancel(posted);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, pair.events[WEFT_SENDER_WRITABLE] > 0));
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, ask(&pair, 1, WEFT_NEVER, &end, NULL) == 0));
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, end.calls == 1));
+	pair_close(&pair);
+}
+
 static struct weft_call *deferred;
 
 static void defer(struct weft_rx *rx, void *user)
@@ -315,6 +342,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(requests_that_go_together_are_answered_in_order),
 		SUITE_CASE(a_window_of_requests_is_answered_each_with_its_own),
 		SUITE_CASE(more_than_the_window_is_back_pressure),
+		SUITE_CASE(a_sender_is_told_when_others_have_given_operations_back),
 		SUITE_CASE(a_request_can_be_answered_later),
 		SUITE_CASE(a_deadline_ends_a_request_and_the_late_reply_answers_nobody),
 		SUITE_CASE(a_cancelled_request_ends_once),
