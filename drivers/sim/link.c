@@ -10,7 +10,7 @@
 
 #define HOUR_NS UINT64_C(3600000000000)
 
-_Static_assert(sizeof(struct sim_link) <= 512,
+_Static_assert(sizeof(struct sim_link) <= 128,
 	       "two ends of a link have 1 KiB each, and most of it is the layer above's");
 _Static_assert(offsetof(struct sim_event, bytes) + 2 * sizeof(void *) + sizeof(size_t) <= 64,
 	       "a packet under way costs 64 bytes and its own");
@@ -73,6 +73,7 @@ void weft__sim_link_free(struct sim_entry *entry)
 
 	while ((event = weft__sim_queue_pop(&link->held)))
 		free(event);
+	free(link->own);
 	free(link);
 }
 
@@ -101,8 +102,10 @@ int weft_sim_set_link(struct weft_sim *sim, const char *from, const char *to, co
 		rc = find(sim, from, to, &link);
 	if (rc < 0)
 		return rc;
-	link->own = *is;
-	link->is = &link->own;
+	if (!link->own && !(link->own = malloc(sizeof *link->own)))
+		return weft_set_error(WEFT_ENOMEM, "no memory for what a simulated link is like");
+	*link->own = *is;
+	link->is = link->own;
 	return 0;
 }
 

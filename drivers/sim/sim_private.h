@@ -74,7 +74,7 @@ struct sim_link {
 	struct sim_entry entry;
 	struct sim_host *from, *to;
 	const struct weft_sim_link *is; /* the network's, or its own */
-	struct weft_sim_link own;
+	struct weft_sim_link *own;      /* NULL: it is as all are */
 	struct weft_random random;
 	uint64_t free_ns;     /* when the line has sent what waits for it */
 	uint64_t last_due_ns; /* nothing arrives sooner, unless it overtakes */
