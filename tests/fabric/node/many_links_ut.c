@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * One simulated node with a link to each of many others, half of them made by either side, and what that costs. With
- * WEFT_TEST_LINKS there are so many (300): perf/bars does so, and reads the figures.
+ * WEFT_TEST_LINKS there are so many (4000; 300 where the heap cannot be measured): perf/bars does so, and reads the figures.
  */
 #include "suite.h"
 
@@ -18,11 +18,15 @@
 #define SECOND (1000 * MS)
 #define NODE_MOST_BYTES (32u << 10) /* the aim */
 #define END_MOST_BYTES (6u << 10)   /* what is reached, and a little: see docs/simulation.md */
+#define RESTING_MOST_BYTES 1024u    /* the aim */
+#define MEASURED_LINKS 4000u        /* with fewer, what the hub takes once counts for too much */
+#define IDLE_NS (12 * SECOND)
 #define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
 
 struct party {
 	struct weft_node *node;
 	struct weft_channel *channel;
+	struct weft_sender *sender; /* between it and the hub, at either */
 };
 
 static struct {
@@ -50,10 +54,16 @@ static size_t resident_bytes(void)
 	return strtoul(second, NULL, 10) * (size_t)sysconf(_SC_PAGESIZE);
 }
 
-/* Sanitizers and valgrind bring a heap of their own, of which the C library knows nothing; larger pages make all larger. */
+/* Sanitizers and valgrind bring a heap of their own, of which the C library knows nothing. */
+static bool costs_are_known(void)
+{
+	return heap_bytes() && world.count >= MEASURED_LINKS;
+}
+
+/* Larger pages make all larger. */
 static void check_costs(size_t node_bytes, size_t end_bytes)
 {
-	if (!end_bytes || world.count < 100)
+	if (!costs_are_known())
 		return;
 	CU_ASSERT_TRUE(end_bytes <= END_MOST_BYTES);
 	if (sysconf(_SC_PAGESIZE) == 4096)
@@ -78,8 +88,11 @@ static void on_event(struct weft_sender *sender, enum weft_sender_event event, i
 	(void)cause;
 	(void)user;
 	world.lost += event == WEFT_SENDER_LOST;
-	if (event == WEFT_SENDER_READY)
-		CU_ASSERT_EQUAL(weft_request(sender, "?", 1, WEFT_NEVER, on_reply, NULL, NULL), 0);
+	if (event == WEFT_SENDER_READY || event == WEFT_SENDER_WRITABLE) {
+		int rc = weft_request(sender, "?", 1, WEFT_NEVER, on_reply, NULL, NULL);
+
+		CU_ASSERT_TRUE(rc == 0 || rc == -WEFT_EAGAIN); /* the hub has fewer operations than links */
+	}
 }
 
 static void party_open(struct party *party, const char *name, unsigned int links_max)
@@ -90,6 +103,7 @@ static void party_open(struct party *party, const char *name, unsigned int links
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.name = name;
 	opts.links_max = links_max;
+	opts.link_idle_ns = IDLE_NS;
 	OK(weft_simulation_node_open(world.simulation, &opts, &party->node));
 	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
 	channel_opts.request_window = 1;
@@ -97,15 +111,15 @@ static void party_open(struct party *party, const char *name, unsigned int links
 	weft_channel_handle(party->channel, on_request, NULL);
 }
 
-static void call(const struct party *from, const struct party *to)
+static void call(struct party *from, struct party *to)
 {
+	struct weft_sender **sender = from == &world.hub ? &to->sender : &from->sender;
 	struct weft_sender_opts opts;
-	struct weft_sender *sender;
 
 	weft_sender_opts_init(&opts, sizeof opts);
 	opts.on_event = on_event;
 	opts.wait_for_peer = true;
-	OK(weft_sender_open(weft_node_worker(from->node, 0), from->channel, weft_node_name(to->node), &opts, &sender));
+	OK(weft_sender_open(weft_node_worker(from->node, 0), from->channel, weft_node_name(to->node), &opts, sender));
 }
 
 static void call_next(struct weft_timer *timer, void *user)
@@ -136,10 +150,31 @@ static void link_all(const struct weft_clock *clock)
 	weft_simulation_run(world.simulation, weft_clock_now(clock) + 5 * SECOND, NULL, NULL);
 }
 
+/* Links give their paths up, and the next request finds its way again. */
+static void rest_and_wake(const struct weft_clock *clock, size_t unlinked_bytes)
+{
+	struct weft_node_stats stats;
+	size_t end_bytes;
+
+	weft_simulation_run(world.simulation, weft_clock_now(clock) + 2 * IDLE_NS, NULL, NULL);
+	end_bytes = (heap_bytes() - unlinked_bytes) / 2 / world.count;
+	printf("at rest each end has %zu bytes\n", end_bytes);
+	if (costs_are_known())
+		CU_ASSERT_TRUE(end_bytes <= RESTING_MOST_BYTES);
+	world.answered = 0;
+	for (unsigned int i = 0; i < world.count; i++)
+		CU_ASSERT_EQUAL(weft_request(world.peers[i].sender, "?", 1, WEFT_NEVER, on_reply, NULL, NULL),
+				-WEFT_EAGAIN);
+	CU_ASSERT_TRUE(weft_simulation_run(world.simulation, weft_clock_now(clock) + IDLE_NS, all_are_answered, NULL));
+	weft_node_describe(world.hub.node, &stats);
+	CU_ASSERT_EQUAL(stats.links, world.count);
+	CU_ASSERT_EQUAL(world.lost + stats.peers_lost, 0);
+}
+
 static void one_node_has_a_link_to_each_of_many(void)
 {
 	const char *asked = getenv("WEFT_TEST_LINKS");
-	unsigned int count = asked ? (unsigned int)strtoul(asked, NULL, 10) : 300;
+	unsigned int count = asked ? (unsigned int)strtoul(asked, NULL, 10) : heap_bytes() ? MEASURED_LINKS : 300;
 	size_t first_bytes, before_bytes, node_bytes, end_bytes;
 	struct weft_node_stats stats;
 	struct weft_sim_opts opts;
@@ -169,6 +204,7 @@ static void one_node_has_a_link_to_each_of_many(void)
 	printf("%u links, each end of %zu bytes, an idle node of %zu bytes, with its link of %zu\n", stats.links,
 	       end_bytes, node_bytes, (resident_bytes() - first_bytes) / count);
 	check_costs(node_bytes, end_bytes);
+	rest_and_wake(opts.clock, before_bytes);
 	for (unsigned int i = 0; i < count; i++)
 		weft_node_close(&world.peers[i].node);
 	weft_simulation_run(world.simulation, weft_clock_now(opts.clock) + SECOND, NULL, NULL);
