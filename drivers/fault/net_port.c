@@ -77,6 +77,7 @@ int weft__fault_net_route_open(struct weft_net_port *base, const struct weft_net
 	if (!route)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
 	port->below->answers = base->answers;
+	port->below->leaf = base->leaf;
 	rc = port->net->below_driver->route_open(port->below, to, &route->below);
 	if (rc < 0) {
 		free(route);

@@ -30,6 +30,7 @@
 #define MEMBER_TAKES_BYTES WEFT_NET_PAYLOAD_MAX
 #define MEMBER_ROOM_LEAST 1200u /* passes everywhere, while nothing is known of a way (as in RFC 9000, section 14) */
 _Static_assert(WEFT_NET_PORTS_MAX <= MEMBER_STRIDE, "each port of a net has an index");
+_Static_assert(MEMBER_SLOTS <= WEFT_NET_LEAVES_MAX, "a net knows leaves by their slots");
 
 /* ---- hello: what the two ends of a line tell each other. Both are of one machine, and of its byte order ---- */
 

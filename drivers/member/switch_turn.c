@@ -149,6 +149,7 @@ static void begin_route(struct weft_switch *sw, struct switch_line *line, const 
 	    !room_for(line, id))
 		return;
 	memcpy(&ends, frame->data, sizeof ends);
+	sw->card->leaf = (uint16_t)(line->leaf - sw->leaves);
 	rc = sw->opts.driver->route_open(sw->card, &ends.to, &route);
 	if (rc < 0) {
 		tell_full(sw, line, rc);

@@ -18,14 +18,24 @@ static int ask(struct ud_port *port, struct ud_route *route)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
 	new->port = port;
 	new->route = route;
+	new->share = route->share;
 	new->to = route->base.to;
 	weft_list_init(&new->held);
 	weft_list_init(&new->later);
 	weft_list_push_back(&port->asks, &new->in_port);
 	route->ask = new;
+	route->share->ask_count++;
+	port->all.ask_count++;
 	port->base.reap_due = true;
 	weft__ud_desk_ask(port->net, new);
 	return 0;
+}
+
+static void ask_free(struct ud_port *port, struct ud_ask *ask)
+{
+	ask->share->ask_count--;
+	port->all.ask_count--;
+	free(ask);
 }
 
 static void let_go(struct ud_port *port, struct ud_peer *peer)
@@ -40,8 +50,9 @@ static void let_go(struct ud_port *port, struct ud_peer *peer)
 /*
  * Whether one more stranger may be answered, whose host has already as many of the door's asks as are left. Each is sent one thing,
  * and its route closed, before it is known who it is: whoever draws a new port for each knock would have us ask without end.
+ * Each leaf has a door of its own.
  */
-static bool door_is_crowded(const struct ud_port *port, const uint8_t host[16])
+static bool door_is_crowded(const struct ud_port *port, const struct ud_share *share, const uint8_t host[16])
 {
 	unsigned int all = 0, same = 0;
 
@@ -49,7 +60,7 @@ static bool door_is_crowded(const struct ud_port *port, const uint8_t host[16])
 		const struct ud_ask *other = WEFT_CONTAINER_OF(at, struct ud_ask, in_port);
 		uint8_t its_host[16];
 
-		if (other->route)
+		if (other->route || other->share != share)
 			continue;
 		weft__ip_address_split(&other->to, its_host);
 		all++;
@@ -58,21 +69,27 @@ static bool door_is_crowded(const struct ud_port *port, const uint8_t host[16])
 	return all + same >= UD_DOOR_ASKS;
 }
 
-/* A net that takes all does not know which routes are for strangers, and can refuse none: it asks when there is room again. */
-static bool asks_later(const struct ud_port *port, const struct weft_net_address *to)
+/*
+ * A net that takes all does not know which routes are for strangers, and can refuse none: it asks when there is room again. A leaf
+ * has one question in any case, and more only as long as more are left than it has.
+ */
+static bool asks_later(const struct ud_port *port, const struct ud_route *route)
 {
+	uint32_t has = route->share->ask_count;
 	uint8_t host[16];
 
-	weft__ip_address_split(to, host);
-	return port->net->takes_all && door_is_crowded(port, host);
+	if (!port->net->takes_all || !has)
+		return false;
+	weft__ip_address_split(&route->base.to, host);
+	return has + port->all.ask_count >= UD_ASKS || door_is_crowded(port, route->share, host);
 }
 
 void weft__ud_follow(struct ud_port *port, struct ud_route *route)
 {
 	uint64_t said = atomic_load_explicit(route->peer->said, memory_order_relaxed), known = route->peer->known;
 
-	/* Its place may have gone to another address. Without memory it is asked with the next packet. */
-	if (said != known && said >> 32 == known >> 32 && !route->ask)
+	/* Its place may have gone to another address. Without room or memory it is asked with the next packet. */
+	if (said != known && said >> 32 == known >> 32 && !route->ask && !asks_later(port, route))
 		(void)ask(port, route);
 }
 
@@ -81,10 +98,11 @@ int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_addres
 	struct ud_port *port = weft__ud_port_of(base);
 	char text[WEFT_NET_TEXT_MAX], own[WEFT_NET_TEXT_MAX];
 	uint8_t host[16], version = weft__ip_address_split(to, host);
+	struct ud_share *share = &port->shares[base->leaf % WEFT_NET_LEAVES_MAX];
 	struct ud_route *route;
 	int rc;
 
-	if (base->answers && door_is_crowded(port, host))
+	if (base->answers && door_is_crowded(port, share, host))
 		return weft_set_error(WEFT_EAGAIN, "ud: so many strangers knock that nobody else can be asked now");
 	weft__ip_address_write(to, text);
 	weft__ip_address_write(&port->net->address, own);
@@ -97,7 +115,8 @@ int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_addres
 	if (!route)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
 	route->base = (struct weft_net_route){.port = base, .to = *to, .payload_max = port->net->payload_max};
-	rc = asks_later(port, to) ? 0 : ask(port, route);
+	route->share = share;
+	rc = asks_later(port, route) ? 0 : ask(port, route);
 	if (rc < 0) {
 		free(route);
 		return rc;
@@ -128,7 +147,7 @@ bool weft__ud_hold(struct ud_port *port, const struct weft_net_tx *packet, uint3
 	bool has_room;
 
 	/* No answer yet, or the peer has opened a port since it answered. */
-	if (!route->ask && !asks_later(port, &route->base.to) && ask(port, route) < 0)
+	if (!route->ask && !asks_later(port, route) && ask(port, route) < 0)
 		return false;
 	has_room = route->ask && route->ask->held_count < UD_HELD_EACH;
 	/* Who did not answer before keeps nobody else waiting; nor does one leaf's peer the other leaves. */
@@ -189,7 +208,7 @@ static void adopt(struct ud_port *port, struct ud_ask *ask)
 		}
 	}
 	weft_list_remove(&ask->in_port);
-	free(ask);
+	ask_free(port, ask);
 }
 
 void weft__ud_reap(struct weft_net_port *base)
@@ -226,7 +245,7 @@ void weft__ud_routes_end(struct ud_port *port)
 		while ((first = weft_list_pop_front(&ask->held)))
 			weft_list_push_back(&port->free_held, first);
 		weft__ud_desk_forget(port->net, ask);
-		free(ask);
+		ask_free(port, ask);
 	}
 	while ((first = weft_list_pop_front(&port->parted)))
 		weft__ud_peer_free(WEFT_CONTAINER_OF(first, struct ud_peer, link));

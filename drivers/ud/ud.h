@@ -55,8 +55,14 @@ struct ud_peer {
 
 struct ud_ask;
 
+/* What a leaf has of what its member's port has little of. A port that is no member's has one for all. */
+struct ud_share {
+	uint32_t ask_count;
+};
+
 struct ud_route {
 	struct weft_net_route base;
+	struct ud_share *share;
 	struct ud_peer *peer; /* NULL: not known yet */
 	struct ud_ask *ask;   /* under way */
 	bool silent;          /* nobody answered the last time */
@@ -74,6 +80,7 @@ struct ud_ask {
 	struct weft_list in_port;
 	struct ud_port *port;
 	struct ud_route *route; /* NULL: it was closed, what it sent before goes nevertheless */
+	struct ud_share *share;
 	struct weft_list held;
 	unsigned int held_count;
 	/* the runner's, until it is over */
@@ -151,6 +158,7 @@ struct ud_port {
 	struct weft_list free_held;
 	struct ud_held *held;
 	struct weft_net_stats stats;
+	struct ud_share all, shares[WEFT_NET_LEAVES_MAX];
 };
 
 static inline struct ud_port *weft__ud_port_of(struct weft_net_port *base)

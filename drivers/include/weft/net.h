@@ -28,6 +28,7 @@ struct weft_net_driver;
 #define WEFT_NET_PIECES_MAX 3u /* a packet is gathered from so many */
 #define WEFT_NET_TEXT_MAX 80u  /* an address for people, with its end */
 #define WEFT_NET_PAYLOAD_MAX 65000u
+#define WEFT_NET_LEAVES_MAX 512u /* for whom a net that takes all may send */
 
 /* An address as its driver writes it. Unused bytes are 0, so that two are equal when all of their bytes are. */
 struct weft_net_address {
@@ -114,6 +115,9 @@ struct weft_net_port {
 	uint32_t waiting_bytes;
 	/* That of the driver's table, unless the driver sets another when it opens the port. */
 	uint32_t payload_least;
+	/* The owner's, where the net takes all: for which leaf the route is that it opens now, below WEFT_NET_LEAVES_MAX. By that a
+	 * driver shares out what it has little of. */
+	uint16_t leaf;
 };
 
 /* What loss detection starts from (RFC 9002, section 6). */
@@ -243,7 +247,7 @@ WEFT_API void weft_net_route_from(struct weft_net_route *route, const struct wef
 /* ---- modules ---- */
 
 /* Changes with any structure of this file but weft_net_driver, which has its size, and options, which have theirs. */
-#define WEFT_NET_DRIVER_ABI 5
+#define WEFT_NET_DRIVER_ABI 6
 
 /* What libweft-NAME.so exports under the name weft_net_driver_module, as a constant. */
 struct weft_net_driver_module {

@@ -140,9 +140,9 @@ static void a_module_beside_the_library_is_found_without_a_setting(void)
 
 static void another_abi_is_refused(void)
 {
-	CU_ASSERT_TRUE(refused("wrongabinet", "built for driver of datagrams ABI 6, and this library has 5",
+	CU_ASSERT_TRUE(refused("wrongabinet", "built for driver of datagrams ABI 7, and this library has 6",
 			       "libweft-wrongabinet.so"));
-	CU_ASSERT_TRUE(refused("wrongabinet", "built for driver of datagrams ABI 6, and this library has 5",
+	CU_ASSERT_TRUE(refused("wrongabinet", "built for driver of datagrams ABI 7, and this library has 6",
 			       "libweft-wrongabinet.so"));
 }
 

@@ -3,7 +3,7 @@
  * Proves that a leaf that breaks every rule of its line harms nobody: neither the member nor the other leaves.
  */
 #include "hub.h"
-#include "member/member.h"
+#include "member/switch_private.h"
 #include "patience.h"
 #include "suite.h"
 
@@ -214,11 +214,27 @@ static void nonsense_on_a_line_harms_nobody(void)
 	hub_remove(&hub);
 }
 
+/* So that it can keep one from taking what all need. */
+static void the_net_is_told_for_which_leaf_a_route_is(void)
+{
+	struct leaf leaf;
+
+	hub_open(&hub);
+	leaf_open(&leaf, &hub, "good");
+	check_leaf(&leaf);
+	hub_rest(&hub);
+	CU_ASSERT_EQUAL(hub.sw->card->leaf, leaf.port->steer / MEMBER_STRIDE);
+	hub_go_on(&hub);
+	leaf_close(&leaf);
+	hub_remove(&hub);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_hello_that_is_none_is_refused),
 		SUITE_CASE(nonsense_on_a_line_harms_nobody),
+		SUITE_CASE(the_net_is_told_for_which_leaf_a_route_is),
 	};
 
 	return suite_main("strange leaves", cases, SUITE_COUNT(cases), argc, argv);

@@ -157,6 +157,44 @@ static void a_member_does_not_ask_for_strangers_without_end(void)
 	close_door();
 }
 
+/* Each of these is another host, where nobody is. */
+static const char *nobody(unsigned int i)
+{
+	static char text[32];
+
+	snprintf(text, sizeof text, "10.78.%u.%u:7000", i / 200, 1 + i % 200);
+	return text;
+}
+
+static void a_leaf_that_sends_to_many_strangers_leaves_questions_for_others(void)
+{
+	open_port(true);
+	door->leaf = 1;
+	for (unsigned int i = 0; i < STRANGERS_MAX; i++)
+		(void)lost_of(nobody(i), 0);
+	CU_ASSERT_EQUAL(lost_of("10.77.0.2:7000", 1), 1);
+	door->leaf = 2;
+	CU_ASSERT_EQUAL(lost_of("10.77.0.2:7000", 1), 0);
+	close_door();
+}
+
+/* Else the others' questions would wait for seconds behind its own, and each turn of the member would go through them all. */
+static void a_leaf_with_many_routes_has_only_some_of_them_asked_for(void)
+{
+	static struct weft_net_route *routes[2 * STRANGERS_MAX];
+
+	open_port(true);
+	door->leaf = 1;
+	for (unsigned int i = 0; i < 2 * STRANGERS_MAX; i++)
+		routes[i] = route_to(nobody(i));
+	CU_ASSERT_EQUAL(lost_of("10.77.0.2:7000", 1), 1);
+	door->leaf = 2;
+	CU_ASSERT_EQUAL(lost_of("10.77.0.2:7000", 1), 0);
+	for (unsigned int i = 0; i < 2 * STRANGERS_MAX; i++)
+		driver->route_close(&routes[i]);
+	close_door();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -165,6 +203,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(who_has_the_other_ip_is_not_asked),
 		SUITE_CASE(a_member_waits_for_nobody_who_does_not_answer),
 		SUITE_CASE(a_member_does_not_ask_for_strangers_without_end),
+		SUITE_CASE(a_leaf_that_sends_to_many_strangers_leaves_questions_for_others),
+		SUITE_CASE(a_leaf_with_many_routes_has_only_some_of_them_asked_for),
 	};
 
 	return suite_main("ud door", cases, SUITE_COUNT(cases), argc, argv);
