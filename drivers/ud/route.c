@@ -138,10 +138,33 @@ void weft__ud_route_close(struct weft_net_route **out)
 
 /* ---- what waits ---- */
 
+/* A leaf has one more only as long as more are left than it has. NULL: none. */
+static struct ud_held *held_get(struct ud_port *port, struct ud_ask *ask)
+{
+	struct weft_list *free_one;
+
+	if (port->net->takes_all && ask->share->held_count + port->all.held_count >= UD_HELD)
+		return NULL;
+	free_one = weft_list_pop_front(&port->free_held);
+	if (!free_one)
+		return NULL;
+	weft_list_push_back(&ask->held, free_one);
+	ask->held_count++;
+	ask->share->held_count++;
+	port->all.held_count++;
+	return WEFT_CONTAINER_OF(free_one, struct ud_held, link);
+}
+
+static void put_first_held(struct ud_port *port, struct ud_ask *ask)
+{
+	weft_list_push_back(&port->free_held, weft_list_pop_front(&ask->held));
+	ask->share->held_count--;
+	port->all.held_count--;
+}
+
 bool weft__ud_hold(struct ud_port *port, const struct weft_net_tx *packet, uint32_t len_bytes)
 {
 	struct ud_route *route = weft__ud_route_of(packet->route);
-	struct weft_list *free_one;
 	struct ud_held *held;
 	unsigned char *to;
 	bool has_room;
@@ -153,20 +176,17 @@ bool weft__ud_hold(struct ud_port *port, const struct weft_net_tx *packet, uint3
 	/* Who did not answer before keeps nobody else waiting; nor does one leaf's peer the other leaves. */
 	if (!has_room && !route->silent && !port->net->takes_all)
 		return false;
-	free_one = has_room ? weft_list_pop_front(&port->free_held) : NULL;
-	if (!free_one) {
+	held = has_room ? held_get(port, route->ask) : NULL;
+	if (!held) {
 		port->stats.tx_dropped++;
 		return true;
 	}
-	held = WEFT_CONTAINER_OF(free_one, struct ud_held, link);
 	to = held->data;
 	for (unsigned int i = 0; i < packet->piece_count; i++) {
 		memcpy(to, packet->pieces[i].data, packet->pieces[i].len_bytes);
 		to += packet->pieces[i].len_bytes;
 	}
 	held->len_bytes = len_bytes;
-	weft_list_push_back(&route->ask->held, &held->link);
-	route->ask->held_count++;
 	return true;
 }
 
@@ -182,8 +202,7 @@ static bool send_held(struct ud_port *port, struct ud_ask *ask, const struct ud_
 			port->stats.tx_dropped++;
 		else if (!weft__ud_lay_out(port, peer, number, &piece, 1))
 			return false;
-		weft_list_remove(&held->link);
-		weft_list_push_back(&port->free_held, &held->link);
+		put_first_held(port, ask);
 	}
 	return true;
 }
@@ -242,8 +261,8 @@ void weft__ud_routes_end(struct ud_port *port)
 	while ((first = weft_list_pop_front(&port->asks))) {
 		struct ud_ask *ask = WEFT_CONTAINER_OF(first, struct ud_ask, in_port);
 
-		while ((first = weft_list_pop_front(&ask->held)))
-			weft_list_push_back(&port->free_held, first);
+		while (!weft_list_empty(&ask->held))
+			put_first_held(port, ask);
 		weft__ud_desk_forget(port->net, ask);
 		ask_free(port, ask);
 	}

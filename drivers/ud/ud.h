@@ -57,7 +57,7 @@ struct ud_ask;
 
 /* What a leaf has of what its member's port has little of. A port that is no member's has one for all. */
 struct ud_share {
-	uint32_t ask_count;
+	uint32_t ask_count, held_count;
 };
 
 struct ud_route {

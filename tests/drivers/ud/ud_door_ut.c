@@ -195,6 +195,18 @@ static void a_leaf_with_many_routes_has_only_some_of_them_asked_for(void)
 	close_door();
 }
 
+/* An answer to a knock is sent once, on a route of its own: if it cannot wait, nobody can connect. */
+static void a_leaf_whose_peers_are_silent_leaves_room_for_what_others_send(void)
+{
+	open_port(true);
+	door->leaf = 1;
+	for (unsigned int i = 0; i < 20; i++)
+		(void)lost_of(nobody(i), 100);
+	door->leaf = 2;
+	CU_ASSERT_EQUAL(lost_of("10.77.0.2:7000", 1), 0);
+	close_door();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -205,6 +217,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_member_does_not_ask_for_strangers_without_end),
 		SUITE_CASE(a_leaf_that_sends_to_many_strangers_leaves_questions_for_others),
 		SUITE_CASE(a_leaf_with_many_routes_has_only_some_of_them_asked_for),
+		SUITE_CASE(a_leaf_whose_peers_are_silent_leaves_room_for_what_others_send),
 	};
 
 	return suite_main("ud door", cases, SUITE_COUNT(cases), argc, argv);
