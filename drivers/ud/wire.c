@@ -8,6 +8,9 @@
 #include <string.h>
 
 #define VERSION 1
+/* Of the queue pair by which a kernel is managed and connections are made, and the keys that only the privileged may use. */
+#define MANAGEMENT_NUMBER 1u
+#define PRIVILEGED_KEYS 0x80000000u
 
 struct bytes {
 	uint16_t steer;
@@ -37,8 +40,10 @@ void weft__ud_write(const struct ud_message *message, unsigned char *to)
 static bool is_sound(const struct ud_message *message)
 {
 	for (unsigned int i = 0; i < message->count; i++)
-		if (message->numbers[i] > UD_NUMBER_MOST)
+		if (message->numbers[i] > UD_NUMBER_MOST || message->numbers[i] == MANAGEMENT_NUMBER)
 			return false;
+	if (message->key & PRIVILEGED_KEYS)
+		return false;
 	return message->kind == UD_QUESTION || (message->kind == UD_ANSWER && message->payload_max >= UD_PAYLOAD_LEAST);
 }
 

@@ -10,9 +10,9 @@
  *    4   2   answer: how many numbers there are; 0 in a question
  *    6   2   answer: the longest packet that its sender takes
  *    8   8   the question's name, which its answer repeats
- *   16   4   the key that packets to its sender must have (Q_Key); 0 in a question without the flag
+ *   16   4   the key that packets to its sender must have (Q_Key), below 2^31; 0 in a question without the flag
  *   20   4   flags: 1 its sender takes all: whatever a packet's steering bytes say, it goes to the first queue pair
- *   24   260 answer: the queue pair of each port, by index; 0: there is none
+ *   24   260 answer: the queue pair of each port, by index, never 1; 0: there is none
  *
  * Everything is in network order.
  */

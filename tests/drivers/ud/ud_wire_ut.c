@@ -72,12 +72,24 @@ static void what_cannot_be_is_refused(void)
 	CU_ASSERT_TRUE(reads_with(24 + 4 * 64, 0));
 }
 
+/* Whoever answers says where packets go; a leaf may answer its own member, and says what is in them too. */
+static void an_answer_does_not_lead_to_the_management_of_a_device(void)
+{
+	struct ud_message message = an_answer();
+
+	CU_ASSERT_FALSE(reads_with(16, 0x80)); /* a key of the privileged */
+	message.numbers[0] = 1;
+	weft__ud_write(&message, bytes);
+	CU_ASSERT_FALSE(weft__ud_read(bytes, UD_ASK_BYTES, &read_back));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(an_answer_is_read_as_it_was_written),
 		SUITE_CASE(numbers_stand_where_the_format_says),
 		SUITE_CASE(what_cannot_be_is_refused),
+		SUITE_CASE(an_answer_does_not_lead_to_the_management_of_a_device),
 	};
 
 	return suite_main("how queue pairs are found", cases, SUITE_COUNT(cases), argc, argv);
