@@ -17,6 +17,7 @@
 #define WAIT_NS UINT64_C(10000000)       /* before it is asked again; doubles each time */
 #define WAIT_MOST_NS UINT64_C(160000000) /* after that nobody is there */
 #define TICK_NS UINT64_C(5000000)
+#define WAYLESS_TIMES 30u /* as long as it took to find no way to a host, none is looked for */
 
 static void send_to(struct ud_net *net, const struct weft_net_address *to, const struct ud_message *message)
 {
@@ -221,6 +222,30 @@ void weft__ud_peer_free(struct ud_peer *peer)
 	free(peer);
 }
 
+/*
+ * The same, unless that has just failed. The kernel takes a second to find out that a host is not on the device's line, as one
+ * that has answered by another interface: such a host gets a small part of the runner's time, however often it is asked.
+ */
+static struct ud_peer *peer_try(struct ud_net *net, const struct ud_message *message, const struct weft_net_address *at)
+{
+	const struct weft_clock *clock = weft_worker_clock(net->runner);
+	uint64_t begin_ns = weft_clock_now(clock), until_ns, name;
+	struct weft_net_address host;
+	struct ud_wayless *wayless;
+	struct ud_peer *peer;
+
+	weft__ip_address_host(at, &host);
+	name = name_of(net, &host);
+	wayless = &net->wayless[name % UD_WAYLESS];
+	if (wayless->name == name && begin_ns < wayless->until_ns)
+		return NULL;
+	peer = peer_new(net, message, at);
+	until_ns = begin_ns + (weft_clock_now(clock) - begin_ns) * WAYLESS_TIMES;
+	if (!peer && until_ns > wayless->until_ns)
+		*wayless = (struct ud_wayless){name, until_ns};
+	return peer;
+}
+
 /* Who was not asked, or not so, has nothing to say. */
 static void answered(struct ud_net *net, const struct ud_message *message, const struct weft_net_address *from)
 {
@@ -230,7 +255,7 @@ static void answered(struct ud_net *net, const struct ud_message *message, const
 		struct ud_ask *ask = net->asks[i];
 
 		if (ask && memcmp(&ask->to, from, sizeof *from) == 0)
-			finish(net, ask, peer_new(net, message, from));
+			finish(net, ask, peer_try(net, message, from));
 	}
 }
 

@@ -35,6 +35,7 @@
 #define UD_ASKS 1024u     /* questions of a net under way */
 #define UD_DOOR_ASKS 128u /* of them for strangers, whom nobody here wanted to talk to */
 #define UD_KEYS 1024u     /* of nets that take all, as they said them last */
+#define UD_WAYLESS 256u   /* hosts that are remembered, to which the device has found no way */
 
 struct ud_port;
 
@@ -94,6 +95,12 @@ struct ud_ask {
 	_Atomic bool over;
 };
 
+/* A host that has answered, and to which the device has found no way. */
+struct ud_wayless {
+	uint64_t name; /* of its address without the port */
+	uint64_t until_ns;
+};
+
 struct ud_net {
 	struct weft_net_address address;
 	uint8_t version; /* of its IP */
@@ -118,6 +125,7 @@ struct ud_net {
 	struct weft_timer timer;
 	struct verbs_box box;
 	struct ud_ask *asks[UD_ASKS];
+	struct ud_wayless wayless[UD_WAYLESS];
 	struct weft_list later;
 	unsigned int ask_count;
 	unsigned int next_place;

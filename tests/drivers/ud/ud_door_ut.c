@@ -2,16 +2,21 @@
 /*
  * Whom a port asks where he is, when many strangers want an answer. Run in a guest with RDMA devices.
  */
+#include "patience.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <errno.h>
+#include <infiniband/verbs.h>
 #include <stdio.h>
 #include <weft/errors.h>
 #include <weft/net.h>
 
 #define STRANGERS_MAX 1000u
+#define SECOND_NS UINT64_C(1000000000)
 
 static const struct weft_net_driver *driver;
+static struct weft_clock *own_clock; /* NULL: the real one */
 static struct weft_worker *worker;
 static struct weft_net *net;
 static struct weft_net_port *door;
@@ -25,6 +30,7 @@ static void open_port(bool takes_all)
 	driver = weft_net_driver_find("ud");
 	CU_ASSERT_PTR_NOT_NULL_FATAL(driver);
 	weft_worker_opts_init(&worker_opts, sizeof worker_opts);
+	worker_opts.clock = own_clock;
 	CU_ASSERT_EQUAL_FATAL(weft_worker_open(&worker_opts, &worker), 0);
 	weft_net_opts_init(&opts, sizeof opts);
 	opts.runner = worker;
@@ -207,6 +213,55 @@ static void a_leaf_whose_peers_are_silent_leaves_room_for_what_others_send(void)
 	close_door();
 }
 
+/* ---- who answers, and is not reached by the device: at another interface, say ---- */
+
+static unsigned int ways_tried;
+
+static void pass_time(uint64_t span_ns)
+{
+	weft_clock_virtual_set(own_clock, weft_clock_now(own_clock) + span_ns);
+}
+
+/* The module finds this one before that of libibverbs. So long the kernel waits for a neighbour who is not there. */
+__attribute__((visibility("default"))) struct ibv_ah *ibv_create_ah(struct ibv_pd *pd, struct ibv_ah_attr *attr)
+{
+	(void)pd;
+	(void)attr;
+	pass_time(SECOND_NS);
+	ways_tried++;
+	errno = ETIMEDOUT;
+	return NULL;
+}
+
+static void send_and_turn(struct weft_net_route *route)
+{
+	struct weft_net_tx packet = {.route = route, .pieces = {{"\0\0", 2, NULL}}, .piece_count = 1};
+
+	(void)door->tx(door, &packet, 1);
+	weft_worker_poll(worker);
+	door->reap(door);
+}
+
+static void a_host_to_which_there_is_no_way_does_not_hold_up_the_runner_again_and_again(void)
+{
+	struct weft_net_route *routes[8];
+	struct weft_net_address own;
+
+	CU_ASSERT_EQUAL_FATAL(weft_clock_virtual_open(SECOND_NS, &own_clock), 0);
+	open_port(true);
+	driver->address(net, &own); /* which answers */
+	for (unsigned int i = 0; i < 8; i++)
+		CU_ASSERT_EQUAL_FATAL(driver->route_open(door, &own, &routes[i]), 0);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(send_and_turn(routes[0]), ways_tried));
+	CU_ASSERT_EQUAL(ways_tried, 1);
+	pass_time(60 * SECOND_NS);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(send_and_turn(routes[0]), ways_tried > 1));
+	for (unsigned int i = 0; i < 8; i++)
+		driver->route_close(&routes[i]);
+	close_door();
+	weft_clock_virtual_close(&own_clock);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -218,6 +273,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_leaf_that_sends_to_many_strangers_leaves_questions_for_others),
 		SUITE_CASE(a_leaf_with_many_routes_has_only_some_of_them_asked_for),
 		SUITE_CASE(a_leaf_whose_peers_are_silent_leaves_room_for_what_others_send),
+		SUITE_CASE(a_host_to_which_there_is_no_way_does_not_hold_up_the_runner_again_and_again),
 	};
 
 	return suite_main("ud door", cases, SUITE_COUNT(cases), argc, argv);
