@@ -48,7 +48,6 @@ int weft__fault_net_port_open(struct weft_net *base, const struct weft_net_port_
 	port->base.max_burst = port->below->max_burst;
 	port->base.steer = port->below->steer;
 	port->base.payload_least = port->below->payload_least;
-	port->base.payload_least = port->below->payload_least;
 	*out = &port->base;
 	return 0;
 }
