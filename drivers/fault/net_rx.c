@@ -147,6 +147,14 @@ static bool sort(struct fault_net_port *port, struct weft_net_rx *packet)
 	return true;
 }
 
+/* What the port below says of itself. A leaf is steered to by other bytes when its member comes again and its place is taken. */
+static void follow_below(struct fault_net_port *port)
+{
+	port->base.waiting_bytes = port->below->waiting_bytes;
+	if (port->base.steer != port->below->steer)
+		__atomic_store_n(&port->base.steer, port->below->steer, __ATOMIC_RELAXED);
+}
+
 unsigned int weft__fault_net_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max)
 {
 	struct fault_net_port *port = weft__fault_net_port_of(base);
@@ -158,7 +166,7 @@ unsigned int weft__fault_net_rx(struct weft_net_port *base, struct weft_net_rx *
 	/* Those that come lie behind room for some that become due among them. */
 	at = count + (port->held_count < (max - count) / 2 ? port->held_count : (max - count) / 2);
 	came = at < max ? port->below->rx(port->below, packets + at, max - at) : 0;
-	base->waiting_bytes = port->below->waiting_bytes;
+	follow_below(port);
 	for (unsigned int i = 0; i < came; i++) {
 		if (sort(port, &packets[at + i]))
 			pass(port, &packets[count++], &packets[at + i]);

@@ -193,7 +193,7 @@ void hub_remove(struct hub *hub)
 
 int leaf_try(struct leaf *leaf, const struct hub *hub, const char *name)
 {
-	const struct weft_net_driver *driver = weft_net_driver_find("member");
+	const struct weft_net_driver *driver = weft_net_driver_find(hub->leaf_driver ? hub->leaf_driver : "member");
 	struct weft_net_port_opts port_opts;
 	struct weft_net_opts opts;
 	int rc;

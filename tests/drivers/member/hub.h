@@ -15,6 +15,7 @@ struct hub {
 	const char *directory; /* where leaves find it */
 	char address[WEFT_NET_TEXT_MAX];
 	struct weft_switch *sw;
+	const char *leaf_driver; /* by which leaves are opened; NULL: "member" */
 	bool for_one; /* its only leaf is HUB_ONE: all knocks are for that, and it waits for none of before */
 	void *inside;
 };

@@ -4,6 +4,7 @@
  * they ask, whatever else comes and goes.
  */
 #include "hub.h"
+#include "member/leaf.h"
 #include "patience.h"
 #include "suite.h"
 
@@ -286,6 +287,35 @@ static void a_member_that_comes_again_is_the_same_to_its_leaves(void)
 	hub_remove(&hub);
 }
 
+static void a_leaf_with_faults_is_reached_at_another_place_if_its_own_was_taken(void)
+{
+	struct leaf quick, slow;
+	struct weft_net_address own;
+	struct other other;
+	uint16_t steer;
+
+	hub_open(&hub);
+	leaf_open(&quick, &hub, "quick");
+	hub.leaf_driver = "fault+member";
+	leaf_open(&slow, &hub, "slow");
+	other_open(&other);
+	exchange(slow.worker, slow.port, &other.address, other.worker, other.port, 500);
+	steer = slow.port->steer;
+	hub_close(&hub);
+	/* As if both had had it, each of another member before. */
+	atomic_store_explicit(&((struct leaf_net *)(void *)quick.net)->slot, steer / MEMBER_STRIDE,
+			      memory_order_relaxed);
+	hub_open(&hub);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(turn(quick.worker, quick.port), quick.port->steer == steer));
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(turn(slow.worker, slow.port), slow.port->steer != steer));
+	slow.port->driver->address(slow.net, &own);
+	exchange(other.worker, other.port, &own, slow.worker, slow.port, 500);
+	other_close(&other);
+	leaf_close(&slow);
+	leaf_close(&quick);
+	hub_remove(&hub);
+}
+
 static void a_leaf_that_takes_nothing_holds_up_no_other(void)
 {
 	struct weft_switch_leaf told = {.rx_dropped = 0};
@@ -457,6 +487,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_stranger_reaches_the_leaf_that_he_asks_for),
 		SUITE_CASE(what_asks_for_nobody_keeps_no_stranger_out),
 		SUITE_CASE(a_member_that_comes_again_is_the_same_to_its_leaves),
+		SUITE_CASE(a_leaf_with_faults_is_reached_at_another_place_if_its_own_was_taken),
 		SUITE_CASE(a_leaf_that_takes_nothing_holds_up_no_other),
 		SUITE_CASE(who_sends_much_does_not_keep_others_waiting),
 		SUITE_CASE(a_process_has_sixteen_places_and_a_name_is_one_s),
