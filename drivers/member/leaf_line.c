@@ -103,6 +103,22 @@ static bool are_sound(const struct member_terms *terms)
 		(terms->payload_least >= LEAST_OF_ANY_BYTES && terms->payload_least <= MEMBER_ROOM_BYTES));
 }
 
+static uint32_t least_of(uint32_t payload_least)
+{
+	return payload_least ? payload_least : MEMBER_ROOM_LEAST;
+}
+
+/* How long small messages may be was settled when the net was opened, and they are never cut. */
+static void tell_if_shorter(const struct leaf_net *net, const struct member_terms *terms)
+{
+	if (least_of(terms->payload_least) >= least_of(net->payload_least))
+		return;
+	weft_log(WEFT_LOG_WARN, "member",
+		 "%s has come again with a network of shorter packets bytes %u action a message that is a little "
+		 "longer may stop its link; start this process again",
+		 net->member + 1, least_of(terms->payload_least));
+}
+
 static void path_up(void *user, struct weft_path *path, const struct weft_hello *theirs, void *request)
 {
 	struct leaf_port *port = request;
@@ -126,6 +142,8 @@ static void path_up(void *user, struct weft_path *path, const struct weft_hello 
 	if (!net->address.len_bytes) { /* the door's, before anybody asks */
 		net->address = terms.address;
 		net->payload_least = terms.payload_least;
+	} else if (port == net->door) {
+		tell_if_shorter(net, &terms);
 	}
 	for (uint32_t i = 0; i < port->route_count; i++)
 		if (port->routes[i])

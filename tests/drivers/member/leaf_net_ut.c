@@ -1,13 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A leaf whose time to find its member runs out, in each turn of their handshake. One thread turns both.
+ * A leaf whose time to find its member runs out, in each turn of their handshake; one thread turns both. And what a leaf is told
+ * of its member's shortest packets.
  */
 #include "hub.h"
+#include "member/leaf.h"
+#include "member/switch_private.h"
 #include "patience.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <string.h>
 #include <weft/errors.h>
+#include <weft/log.h>
 
 static struct hub hub;
 static int turns_left;
@@ -70,9 +75,78 @@ static void a_leaf_that_gives_up_leaves_no_mail_for_its_runner(void)
 	CU_ASSERT_TRUE(opened);
 }
 
+/* ---- the shortest packets ---- */
+
+static _Atomic unsigned int warnings;
+
+static void count_warning(enum weft_log_level level, const char *component, const char *line, void *user)
+{
+	(void)level, (void)component, (void)user;
+	if (strstr(line, "shorter packets"))
+		atomic_fetch_add_explicit(&warnings, 1, memory_order_relaxed);
+}
+
+static void hub_open_with(uint32_t payload_least)
+{
+	hub_open(&hub);
+	hub_rest(&hub);
+	hub.sw->card->payload_least = payload_least;
+	hub_go_on(&hub);
+}
+
+static void turn(struct leaf *leaf)
+{
+	struct weft_net_rx packet;
+
+	weft_worker_poll(leaf->worker);
+	(void)leaf->door->rx(leaf->door, &packet, 1);
+	(void)leaf->port->rx(leaf->port, &packet, 1);
+}
+
+static bool has_lines(const struct leaf *leaf)
+{
+	return leaf_port_of(leaf->door)->line && leaf_port_of(leaf->port)->line;
+}
+
+static bool has_no_line(const struct leaf *leaf)
+{
+	return !leaf_port_of(leaf->door)->line && !leaf_port_of(leaf->port)->line;
+}
+
+/* Of a leaf whose member comes again with another network. */
+static unsigned int warnings_of(uint32_t first_least, uint32_t second_least)
+{
+	struct leaf leaf;
+
+	atomic_store_explicit(&warnings, 0, memory_order_relaxed);
+	hub_open_with(first_least);
+	leaf_open(&leaf, &hub, "leaf");
+	CU_ASSERT_TRUE(leaf.door->payload_least == first_least && leaf.port->payload_least == first_least);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(turn(&leaf), has_lines(&leaf)));
+	hub_close(&hub);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(turn(&leaf), has_no_line(&leaf)));
+	hub_open_with(second_least);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(turn(&leaf), has_lines(&leaf)));
+	leaf_close(&leaf);
+	hub_remove(&hub);
+	return atomic_load_explicit(&warnings, memory_order_relaxed);
+}
+
+static void a_leaf_says_so_if_its_member_comes_again_with_shorter_packets(void)
+{
+	weft_log_set_sink(count_warning, WEFT_LOG_WARN, NULL);
+	CU_ASSERT_EQUAL(warnings_of(0, 1024), 1);
+	CU_ASSERT_EQUAL(warnings_of(1024, 1024), 0);
+	CU_ASSERT_EQUAL(warnings_of(1024, 0), 0);
+	weft_log_set_sink(NULL, WEFT_LOG_WARN, NULL);
+}
+
 int main(int argc, char **argv)
 {
-	static const struct suite_case cases[] = {SUITE_CASE(a_leaf_that_gives_up_leaves_no_mail_for_its_runner)};
+	static const struct suite_case cases[] = {
+		SUITE_CASE(a_leaf_that_gives_up_leaves_no_mail_for_its_runner),
+		SUITE_CASE(a_leaf_says_so_if_its_member_comes_again_with_shorter_packets),
+	};
 
 	return suite_main("a leaf's net", cases, SUITE_COUNT(cases), argc, argv);
 }
