@@ -56,7 +56,7 @@ static void note_arrival(struct weft__path *path)
 	}
 	path->heard_ns = path->largest_seen_ns = weft_worker_now(port->worker);
 	if (WEFT_LIKELY(!path->ack_count++))
-		path->ack_since_ns = path->heard_ns;
+		path->ack_due_ns = path->heard_ns + path->recovery.timing.ack_delay_ns;
 }
 
 bool weft__alone_take(struct weft__path_port *port, struct weft_rx_frame *frame)

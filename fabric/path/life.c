@@ -228,7 +228,7 @@ void weft__path_part(struct weft__path *path)
 
 static uint64_t ack_deadline(const struct weft__path *path)
 {
-	return path->ack_count ? path->ack_since_ns + path->recovery.timing.ack_delay_ns : UINT64_MAX;
+	return path->ack_count ? path->ack_due_ns : UINT64_MAX;
 }
 
 static uint64_t keep_deadline(const struct weft__path *path)

@@ -159,7 +159,7 @@ struct weft__path {
 	bool roomy[WEFT__QUEUES]; /* the last parcel was filled: the next has a large buffer */
 	unsigned int ack_count;   /* packets that want an acknowledgement and have none yet */
 	unsigned int ack_more;    /* so many more than usual may, of a sender that has not had to wait */
-	uint64_t ack_since_ns;
+	uint64_t ack_due_ns;      /* when theirs goes by itself, if nothing has taken it along */
 	uint64_t heard_ns, said_ns;
 	uint8_t pings_stuck; /* in a row, that the net did not take while nothing was heard */
 	uint64_t asked_ns;   /* since when the peer owes an acknowledgement; or since when it parts */

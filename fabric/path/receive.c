@@ -213,7 +213,7 @@ static void packet_end(struct weft__path_port *port, struct weft__path *path, co
 	if (!port->packet_eliciting)
 		return;
 	if (!path->ack_count++)
-		path->ack_since_ns = now_ns;
+		path->ack_due_ns = now_ns + path->recovery.timing.ack_delay_ns;
 	/* Whoever lost something wants to know, and so does he who learns that he was marked, or who waits. */
 	if (!in_order || follows_a_gap(path) || port->packet_hurries || packet->ecn == WEFT_ECN_CE) {
 		path->ack_at_once = true;
@@ -226,7 +226,7 @@ static void packet_end(struct weft__path_port *port, struct weft__path *path, co
 		weft__path_dirty(path);
 	else if (port->heard_path !=
 		 path) /* whose timer is set when that was seen to, if no answer has acknowledged it by then */
-		weft__path_wake_by(path, path->ack_since_ns + path->recovery.timing.ack_delay_ns);
+		weft__path_wake_by(path, path->ack_due_ns);
 }
 
 static void packet_leave(struct weft__path_port *port)
