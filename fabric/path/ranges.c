@@ -8,7 +8,7 @@
 
 void weft__ranges_init(struct weft__ranges *ranges)
 {
-	ranges->count = 0;
+	ranges->count = ranges->told = 0;
 	ranges->below = 0;
 }
 
@@ -72,6 +72,7 @@ static __attribute__((noinline)) bool add_anywhere(struct weft__ranges *ranges, 
 
 	if (!is_new_at(ranges, i, number))
 		return false;
+	ranges->told = 0;
 	if (joins_newer(ranges, i, number)) {
 		ranges->at[i - 1].first = number;
 		if (joins_older(ranges, i, number)) {
@@ -91,7 +92,12 @@ bool weft__ranges_add(struct weft__ranges *ranges, uint64_t number)
 	if (!weft__ranges_is_next(ranges, number))
 		return add_anywhere(ranges, number);
 	ranges->at[0].last = number;
-	if (ranges->count > 1 && number - ranges->at[0].first >= WEFT__RANGES_CALM)
-		forget_oldest(ranges);
 	return true;
+}
+
+void weft__ranges_tidy(struct weft__ranges *ranges)
+{
+	while (ranges->count > 1 && ranges->told >= WEFT__RANGES_TOLD &&
+	       ranges->at[0].last - ranges->at[0].first >= WEFT__RANGES_CALM)
+		forget_oldest(ranges);
 }

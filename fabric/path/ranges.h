@@ -10,12 +10,17 @@
 #include <weft/api.h>
 
 #define WEFT__RANGES_MAX 32u
-/* After so many without a gap their sender has long heard of the older ones: no acknowledgement need be longer for them. */
-#define WEFT__RANGES_CALM 8192u
+/*
+ * After so many packets without a gap, twice as many as may overtake one, and so many acknowledgements, their sender has heard of
+ * the older ranges: no acknowledgement need be longer for them.
+ */
+#define WEFT__RANGES_CALM 128u
+#define WEFT__RANGES_TOLD 8u
 
 struct weft__ranges {
 	unsigned int count;
-	uint64_t below; /* all numbers below are forgotten: they count as known */
+	unsigned int told; /* the caller's: acknowledgements since the last gap was made or filled; may wrap */
+	uint64_t below;    /* all numbers below are forgotten: they count as known */
 	struct {
 		uint64_t first, last;
 	} at[WEFT__RANGES_MAX]; /* newest first; at least one number lies between two */
@@ -27,6 +32,8 @@ void weft__ranges_init(struct weft__ranges *ranges);
  * many ranges the oldest one is forgotten. UINT64_MAX is no number.
  */
 bool weft__ranges_add(struct weft__ranges *ranges, uint64_t number);
+/* Before they are told: forgets all but the newest, if it has been calm for long enough. */
+void weft__ranges_tidy(struct weft__ranges *ranges);
 /* Whether add would say true. */
 bool weft__ranges_is_new(const struct weft__ranges *ranges, uint64_t number);
 /* Whether it follows the newest, as nearly all do. */

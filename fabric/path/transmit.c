@@ -40,6 +40,7 @@ static __attribute__((noinline)) uint32_t write_ranges(struct weft__path *path, 
 {
 	struct weft__ack ack; /* filled in by hand: there is room for many more ranges than there are */
 
+	weft__ranges_tidy(&path->came);
 	ack.delay_ns = delay_ns;
 	ack.range_count = path->came.count;
 	ack.ce_count = path->ce_count;

@@ -18,6 +18,7 @@ void weft__path_sent(struct weft__path *path, struct weft__parcel *parcel, uint3
 /* And with it an acknowledgement. */
 static inline void weft__path_ack_said(struct weft__path *path)
 {
+	path->came.told += path->ack_count != 0;
 	path->ack_count = 0;
 	path->ack_at_once = false;
 }

@@ -117,6 +117,20 @@ static void most_are_answered_before_the_clock_is_read(void)
 	close_world();
 }
 
+static void they_do_so_again_soon_after_a_loss(void)
+{
+	open_world(0);
+	talk(10);
+	weft__path_of(near->path)->recovery.next_number++; /* as if a lone acknowledgement was lost */
+	talk(100);
+	CU_ASSERT_EQUAL(weft__path_of(far->path)->came.count, 2);
+	talk(2 * WEFT__RANGES_CALM);
+	world.untimed = 0;
+	talk(200);
+	CU_ASSERT_TRUE(world.untimed > 150);
+	close_world();
+}
+
 static void round_trips_are_measured_all_the_same(void)
 {
 	open_world(0);
@@ -285,6 +299,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(most_are_answered_before_the_clock_is_read),
+		SUITE_CASE(they_do_so_again_soon_after_a_loss),
 		SUITE_CASE(round_trips_are_measured_all_the_same),
 		SUITE_CASE(a_packet_that_is_timed_late_tells_of_no_round_trip),
 		SUITE_CASE(an_acknowledgement_that_is_timed_early_tells_of_no_round_trip),

@@ -54,19 +54,25 @@ static void a_gap_is_closed_by_what_was_missing(void)
 	CU_ASSERT_TRUE(is(0, 4, 9));
 }
 
-static void losses_of_long_ago_are_forgotten(void)
+static void losses_are_forgotten_when_it_is_calm_and_they_were_told(void)
 {
 	begin();
 	weft__ranges_add(&ranges, 0);
-	weft__ranges_add(&ranges, 2);
+	weft__ranges_add(&ranges, 3);
 	for (uint64_t i = 0; i < WEFT__RANGES_CALM; i++)
-		weft__ranges_add(&ranges, 4 + i);
+		weft__ranges_add(&ranges, 5 + i);
+	ranges.told = WEFT__RANGES_TOLD;
+	weft__ranges_tidy(&ranges);
 	CU_ASSERT_EQUAL(ranges.count, 3);
-	weft__ranges_add(&ranges, 4 + WEFT__RANGES_CALM);
 	weft__ranges_add(&ranges, 5 + WEFT__RANGES_CALM);
+	weft__ranges_add(&ranges, 1); /* which has not been told */
+	weft__ranges_tidy(&ranges);
+	CU_ASSERT_EQUAL(ranges.count, 3);
+	ranges.told = WEFT__RANGES_TOLD;
+	weft__ranges_tidy(&ranges);
 	CU_ASSERT_EQUAL(ranges.count, 1);
-	CU_ASSERT_TRUE(is(0, 4, 5 + WEFT__RANGES_CALM));
-	CU_ASSERT_FALSE(weft__ranges_is_new(&ranges, 2));
+	CU_ASSERT_TRUE(is(0, 5, 5 + WEFT__RANGES_CALM));
+	CU_ASSERT_FALSE(weft__ranges_is_new(&ranges, 3));
 }
 
 static void too_many_ranges_forget_the_oldest(void)
@@ -169,7 +175,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_number_is_new_once),
 		SUITE_CASE(a_gap_is_closed_by_what_was_missing),
-		SUITE_CASE(losses_of_long_ago_are_forgotten),
+		SUITE_CASE(losses_are_forgotten_when_it_is_calm_and_they_were_told),
 		SUITE_CASE(too_many_ranges_forget_the_oldest),
 		SUITE_CASE(the_largest_numbers_do_no_harm),
 		SUITE_CASE(it_agrees_with_a_set_of_bits),
