@@ -101,16 +101,6 @@ static unsigned int run(struct perf_side *side, uint64_t *spans, unsigned int co
 	return (unsigned int)(pong.span - spans);
 }
 
-/* That is also done between them, where it is not measured. */
-static unsigned int run_apart(struct perf_side *side, uint64_t *spans, perf_beside_fn *beside, void *user, int *status)
-{
-	unsigned int count = 0;
-
-	while (count < batch_of(side) && *status == 0 && (*status = beside(user)) == 0)
-		count += run(side, spans + count, 1, beside, user, status);
-	return count;
-}
-
 int perf_lat_run_beside(struct perf_side *side, double seconds, struct weft_histogram *out, perf_beside_fn *beside,
 			void *user)
 {
@@ -122,8 +112,7 @@ int perf_lat_run_beside(struct perf_side *side, double seconds, struct weft_hist
 	warm_ns = start_ns + (uint64_t)(seconds * 1e8);
 	end_ns = start_ns + (uint64_t)(seconds * 1e9);
 	do {
-		count = beside ? run_apart(side, spans, beside, user, &rc)
-			       : run(side, spans, batch_of(side), NULL, NULL, &rc);
+		count = run(side, spans, batch_of(side), beside, user, &rc);
 		/* Not in between, where it would be measured too; as the floor does it. */
 		for (unsigned int i = 0; i < count; i++)
 			perf_record_ticks(out, spans[i]);
