@@ -190,6 +190,21 @@ static void wait_for_more(struct weft__path *path)
 		path->ack_more = count - WEFT__ACK_PACKETS;
 }
 
+/*
+ * Whether an acknowledgement that its sender waits for goes with our next urgent message, which is about to. A packet of its own
+ * would stand in the way of that, at both ends. Only that of a single packet: those of more tell their sender what a burst costs.
+ */
+static bool finds_ride(struct weft__path *path, uint64_t now_ns)
+{
+	uint64_t by_ns = weft__yield_next_by(&path->yield, &path->recovery);
+
+	if (by_ns <= now_ns || path->ack_count > 1)
+		return false;
+	if (by_ns < path->ack_due_ns)
+		path->ack_due_ns = by_ns;
+	return true;
+}
+
 /* All of a packet was read. */
 static void packet_end(struct weft__path_port *port, struct weft__path *path, const struct weft_net_rx *packet)
 {
@@ -215,7 +230,8 @@ static void packet_end(struct weft__path_port *port, struct weft__path *path, co
 	if (!path->ack_count++)
 		path->ack_due_ns = now_ns + path->recovery.timing.ack_delay_ns;
 	/* Whoever lost something wants to know, and so does he who learns that he was marked, or who waits. */
-	if (!in_order || follows_a_gap(path) || port->packet_hurries || packet->ecn == WEFT_ECN_CE) {
+	if (!in_order || follows_a_gap(path) || packet->ecn == WEFT_ECN_CE ||
+	    (port->packet_hurries && !finds_ride(path, now_ns))) {
 		path->ack_at_once = true;
 		path->ack_more /= 2;
 	} else if (path->ack_count >= WEFT__ACK_PACKETS + path->ack_more && !path->ack_at_once) {

@@ -17,6 +17,8 @@
 /* A congestion window that never met congestion is far more than the way carries: a part of that alone would fill it. */
 #define LEAST_PART_OF_BEST 4u
 #define COUNTED_ROUND_TRIPS 4u /* so that acknowledgements which come together do not pass for a rate */
+/* Of the shortest: urgent messages that follow each other sooner are taken for questions and answers. */
+#define TALK_ROUND_TRIPS 8u
 #define MS UINT64_C(1000000)
 /* Drivers of coarse times are those that want many packets in a call: 31 kB over udp, one packet over dpdk. */
 #define GRANULARITY_NS_A_BYTE 32u
@@ -29,6 +31,16 @@ static uint32_t least_bytes(const struct weft__recovery *recovery)
 	return batch_bytes > packet_bytes ? batch_bytes : packet_bytes;
 }
 
+static uint64_t talk_ends_at(const struct weft__yield *yield, const struct weft__recovery *recovery)
+{
+	return recovery->min_rtt_ns == UINT64_MAX ? 0 : yield->sent_ns + TALK_ROUND_TRIPS * recovery->min_rtt_ns;
+}
+
+uint64_t weft__yield_next_by(const struct weft__yield *yield, const struct weft__recovery *recovery)
+{
+	return yield->is_talking ? talk_ends_at(yield, recovery) : 0;
+}
+
 void weft__yield_to(struct weft__yield *yield, const struct weft__recovery *recovery, uint64_t now_ns)
 {
 	if (now_ns > yield->until_ns + REMEMBERED_NS)
@@ -36,6 +48,8 @@ void weft__yield_to(struct weft__yield *yield, const struct weft__recovery *reco
 	yield->until_ns = now_ns + WEFT__LIVELY_NS +
 			  2 * recovery->smoothed_rtt_ns; /* the next may wait for an answer */
 	yield->acks_left = LAST_ACKS;
+	yield->is_talking = now_ns < talk_ends_at(yield, recovery);
+	yield->sent_ns = now_ns;
 }
 
 static void count_arrived(struct weft__yield *yield, const struct weft__recovery *recovery, uint32_t len_bytes)

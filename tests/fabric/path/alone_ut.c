@@ -21,6 +21,7 @@ static struct {
 	uint64_t last;        /* message that is sent: each side answers n by n + 1 */
 	uint64_t next;        /* that is to arrive */
 	unsigned int untimed; /* that were handed up before the clock was read */
+	bool are_urgent;
 } world;
 
 static struct side_end *const near = &world.near.ends[0], *const far = &world.far.ends[0];
@@ -49,7 +50,7 @@ static void on_frame(struct side_end *end, const struct weft_rx_frame *frame)
 		      !side_holds(frame->data, MESSAGE_BYTES, frame->meta);
 	world.untimed += weft__port_of(end->port)->untimed != NULL;
 	if (frame->meta < world.last)
-		say(frame->path, WEFT_CLASS_NORMAL, frame->meta + 1);
+		say(frame->path, world.are_urgent ? WEFT_CLASS_EXPRESS : WEFT_CLASS_NORMAL, frame->meta + 1);
 }
 
 static void step(void)
@@ -98,7 +99,7 @@ static void close_world(void)
 static void talk(unsigned int count)
 {
 	world.last = world.next + count - 1;
-	say(near->path, WEFT_CLASS_NORMAL, world.next);
+	say(near->path, world.are_urgent ? WEFT_CLASS_EXPRESS : WEFT_CLASS_NORMAL, world.next);
 	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(step(), world.next > world.last));
 }
 
@@ -129,6 +130,61 @@ static void they_do_so_again_soon_after_a_loss(void)
 	talk(200);
 	CU_ASSERT_TRUE(world.untimed > 150);
 	close_world();
+}
+
+/* How many packets far sends beyond its answers, when one that waits for its acknowledgement comes between two questions. */
+static uint64_t packets_beyond_answers(bool are_urgent)
+{
+	const uint64_t *packets;
+	uint64_t before;
+
+	open_world(0);
+	world.are_urgent = are_urgent;
+	packets = &weft__port_of(far->port)->path_stats.tx_packets;
+	before = *packets;
+	world.last = 19;
+	say(near->path, are_urgent ? WEFT_CLASS_EXPRESS : WEFT_CLASS_NORMAL, 0);
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(step(), world.next == 10));
+	weft__path_ask(weft__path_of(near->path));
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(step(), world.next > world.last));
+	before = *packets - before - 10;
+	close_world();
+	return before;
+}
+
+static void an_acknowledgement_that_is_waited_for_goes_with_the_next_urgent_answer(void)
+{
+	CU_ASSERT_EQUAL(packets_beyond_answers(false), 1);
+	CU_ASSERT_EQUAL(packets_beyond_answers(true), 0);
+}
+
+/* From when near asks, so long after urgent talk, until it has the acknowledgement; where those may wait for long. */
+static uint64_t acknowledged_within_ns(uint64_t pause_ns)
+{
+	uint64_t at_ns;
+
+	open_world(0);
+	weft__path_of(far->path)->recovery.timing.ack_delay_ns = 100 * WAY_NS;
+	world.are_urgent = true;
+	talk(20);
+	simulated_go_on(&world.net, 0, pause_ns);
+	at_ns = simulated_now_ns(&world.net);
+	weft__path_ask(weft__path_of(near->path));
+	while (weft__path_of(near->path)->parcel_count) {
+		simulated_go_on(&world.net, 0, STEP_NS);
+		sides_turn();
+	}
+	at_ns = simulated_now_ns(&world.net) - at_ns;
+	close_world();
+	return at_ns;
+}
+
+static void it_waits_little_for_an_answer_that_does_not_come(void)
+{
+	uint64_t waited_ns = acknowledged_within_ns(0);
+
+	CU_ASSERT_TRUE(waited_ns > 10 * WAY_NS && waited_ns < 20 * WAY_NS);
+	CU_ASSERT_TRUE(acknowledged_within_ns(20 * WAY_NS) < 3 * WAY_NS);
 }
 
 static void round_trips_are_measured_all_the_same(void)
@@ -300,6 +356,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(most_are_answered_before_the_clock_is_read),
 		SUITE_CASE(they_do_so_again_soon_after_a_loss),
+		SUITE_CASE(an_acknowledgement_that_is_waited_for_goes_with_the_next_urgent_answer),
+		SUITE_CASE(it_waits_little_for_an_answer_that_does_not_come),
 		SUITE_CASE(round_trips_are_measured_all_the_same),
 		SUITE_CASE(a_packet_that_is_timed_late_tells_of_no_round_trip),
 		SUITE_CASE(an_acknowledgement_that_is_timed_early_tells_of_no_round_trip),
