@@ -7,12 +7,10 @@
 
 static uint32_t piece_bytes(const struct verbs_incoming *incoming)
 {
-	bool is_software = incoming->path->device->is_software;
-
 	if (!incoming->path->short_reads || incoming->read.frame.class_ == WEFT_CLASS_EXPRESS)
-		return is_software ? VERBS_SOFT_READ_BYTES : VERBS_READ_BYTES;
+		return VERBS_READ_BYTES;
 	/* To a device of software each packet is as much work as a message. */
-	return is_software ? VERBS_PACKET_BYTES : VERBS_SHORT_READ_BYTES;
+	return incoming->path->device->is_software ? VERBS_PACKET_BYTES : VERBS_SHORT_READ_BYTES;
 }
 
 static void ask(struct verbs_incoming *incoming)

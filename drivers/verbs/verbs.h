@@ -32,8 +32,7 @@
 #define VERBS_LOANS 64u      /* what one peer reads of ours at a time */
 #define VERBS_INCOMING 2048u /* of a port: loans that are read or held, and small data behind them */
 #define VERBS_READ_BYTES (256u << 10)
-#define VERBS_SOFT_READ_BYTES (64u << 10) /* a device of software makes all packets of a read before it takes in one */
-#define VERBS_READS 4u                    /* of a path under way */
+#define VERBS_READS 4u /* of a path under way */
 #define VERBS_SHORT_READ_BYTES (16u << 10)
 #define VERBS_SHORT_READS 32u /* after each urgent message */
 #define VERBS_BURST 32u
