@@ -203,8 +203,8 @@ int perf_lat_serve(struct perf_side *side);
 int perf_lat_connect(struct perf_side *side);
 /* Round trips for so long, the first tenth not counted. */
 int perf_lat_run(struct perf_side *side, double seconds, struct weft_histogram *out);
-/* The same, with `beside` called before each message and after each turn that waits for its answer; 0 or a negative code,
- * which ends the run. Only the wait for the answer is timed. */
+/* The same, with `beside` called after each turn, within the time that is measured; 0 or a negative code, which ends the
+ * run. */
 typedef int perf_beside_fn(void *user);
 int perf_lat_run_beside(struct perf_side *side, double seconds, struct weft_histogram *out, perf_beside_fn *beside,
 			void *user);

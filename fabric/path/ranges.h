@@ -12,7 +12,7 @@
 #define WEFT__RANGES_MAX 32u
 /*
  * After so many packets without a gap, twice as many as may overtake one, and so many acknowledgements, their sender has heard of
- * the older ranges: no acknowledgement need be longer for them.
+ * the older ranges, or, where full packets had no room for those, has sent again what was in them.
  */
 #define WEFT__RANGES_CALM 128u
 #define WEFT__RANGES_TOLD 8u

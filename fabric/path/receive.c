@@ -192,7 +192,7 @@ static void wait_for_more(struct weft__path *path)
 
 /*
  * Whether an acknowledgement that its sender waits for goes with our next urgent message, which is about to. A packet of its own
- * would stand in the way of that, at both ends. Only that of a single packet: those of more tell their sender what a burst costs.
+ * would stand in the way of that, at both ends. Only if no other packet waits for one: who sends more has to learn what that costs.
  */
 static bool finds_ride(struct weft__path *path, uint64_t now_ns)
 {
