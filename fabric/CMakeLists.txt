@@ -8,8 +8,8 @@ target_sources(weft_fabric PRIVATE
                node/opts.c node/place.c node/rails.c node/run.c node/runner.c node/share.c
                node/simulation.c node/station.c
                link/back.c link/change.c link/connect.c link/connecting.c link/flush.c link/idle.c link/keep.c
-               link/link.c link/move.c link/numbers.c link/promise.c link/resume.c link/retain.c link/rx.c link/staged.c
-               link/tx.c
+               link/link.c link/move.c link/numbers.c link/promise.c link/resume.c link/retain.c link/rx.c
+               link/scout.c link/staged.c link/tx.c
                path/accepted.c path/alone.c path/budget.c path/congestion.c path/cubic.c path/cut.c path/device.c path/driver.c
                path/grants.c path/greeting.c path/handshake.c path/heard.c path/held.c path/incoming.c path/knock.c
                path/life.c path/mtu.c path/next.c path/outgoing.c path/packet.c path/parcel.c path/port.c path/ranges.c

@@ -6,15 +6,24 @@
 #include "channel/channel_private.h"
 #include "link/link.h"
 
+struct weft__link *weft__link_new_ended(const struct weft__link *like)
+{
+	struct weft__link *link = weft__link_new(like->station, like->peer);
+
+	if (!link)
+		return NULL;
+	link->state = WEFT__LINK_DOWN;
+	weft_list_push_back(&like->station->ended_links, &link->in_names);
+	link->closing = true;
+	return link;
+}
+
 struct weft__link *weft__link_hold(struct weft__link *link, struct weft_path *path)
 {
-	struct weft__link *holder = weft__link_new(link->station, link->peer);
+	struct weft__link *holder = weft__link_new_ended(link);
 
 	if (!holder)
 		return NULL;
-	holder->state = WEFT__LINK_DOWN;
-	weft_list_push_back(&link->station->ended_links, &holder->in_names);
-	holder->closing = true;
 	holder->holder = true;
 	holder->held_for = link;
 	holder->path = path;

@@ -8,6 +8,7 @@
 #include "link/connecting.h"
 #include "link/move.h"
 #include "link/mover.h"
+#include "link/scout.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -73,6 +74,8 @@ static void runner_connect(struct weft_worker *runner, const struct weft_message
 
 static unsigned int hello_flags(const struct weft__link *link)
 {
+	if (link->is_scout)
+		return WEFT__MAY_MOVE | WEFT__RESUMES; /* with the token 0, which no link has */
 	if (link->mover)
 		return WEFT__MAY_MOVE | WEFT__RESUMES | (link->mover->by_choice ? WEFT__BY_CHOICE : 0);
 	return link->token ? WEFT__MAY_MOVE : 0;
@@ -82,17 +85,18 @@ int weft__link_connect(struct weft__link *link)
 {
 	struct weft__station *station = link->station;
 	struct weft_message message = {.run = runner_connect};
+	bool is_new = !link->mover && !link->is_scout;
 	int rc;
 
 	message.with.pointers[0] = link;
 	message.with.numbers[1] = weft_hash_u64(station->node->incarnation + station->index);
-	if (!link->mover) {
+	if (is_new) {
 		link->token = 0;
 		if (weft__move_knows_ways(station->node, link->peer_node, link->way))
 			(void)weft__node_draw(station->node, &link->token);
 	}
 	message.with.numbers[2] = link->way | (uint64_t)hello_flags(link) << 8 |
-				  (uint64_t)(link->mover ? link->peer_index : WEFT__ANY_INDEX) << 16;
+				  (uint64_t)(is_new ? WEFT__ANY_INDEX : link->peer_index) << 16;
 	message.with.numbers[3] = link->token;
 	rc = weft_worker_post(station->node->runner, &message);
 	if (rc == 0)
@@ -200,6 +204,10 @@ void weft__link_connect_failed(void *port_user, void *request, int error, const 
 	(void)port_user;
 	weft__link_connect_came(link);
 	weft_log(WEFT_LOG_DEBUG, "link", "peer %s error %s why %s", link->peer, weft_error_name(error), why);
+	if (link->is_scout) {
+		weft__scout_failed(link, error, why);
+		return;
+	}
 	if (weft__link_connect_was_void(link) || weft__move_connect_failed(link))
 		return;
 	weft__link_connect_over(link);

@@ -8,6 +8,7 @@
 #include "channel/channel_private.h"
 #include "link/connect.h"
 #include "link/move.h"
+#include "link/scout.h"
 
 #include <stdatomic.h>
 #include <stdio.h>
@@ -243,6 +244,7 @@ static void may_move(struct weft__link *link, const struct weft__hello *hello, b
 
 	if (connected && link->token) {
 		rc = weft__move_begin(link, true);
+		weft__scout_send(link);
 	} else if (!connected && hello->flags & WEFT__MAY_MOVE) {
 		link->token = hello->token;
 		rc = weft__move_begin(link, false);
@@ -279,6 +281,10 @@ void weft__link_path_up(void *port_user, struct weft_path *path, const struct we
 
 	if (link)
 		weft__link_connect_came(link);
+	if (link && link->is_scout) {
+		weft__scout_arrived(link, path);
+		return;
+	}
 	if (link && (link->state == WEFT__LINK_DOWN || link->connect_void)) {
 		weft__link_connect_over(link);
 		(void)weft__link_connect_was_void(link);

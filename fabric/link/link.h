@@ -160,6 +160,7 @@ struct weft__link {
 	uint64_t token;            /* by which who connected proves on another path that it is the same; 0: none yet */
 	struct weft__mover *mover; /* NULL: it ends with its path */
 	bool holder;               /* all that it has is a path that another link has left, or will take */
+	bool is_scout;             /* all that it does is to try a way, see scout.h */
 	struct weft__link *held_for; /* that link, as long as the path is to stay open */
 	uint64_t retry_ns;
 	struct weft_timer retry;
@@ -257,6 +258,8 @@ void weft__link_numbers_fini(struct weft__link *link);
 struct weft__link *weft__link_hold(struct weft__link *link, struct weft_path *path);
 /* Its path, if it still has one, is closed at the end of the turn, or when nothing that came by it is kept any more. */
 void weft__link_let_go(struct weft__link *holder);
+/* One to the same peer that has ended before it began; NULL: no memory. */
+struct weft__link *weft__link_new_ended(const struct weft__link *like);
 /* The path is closed, as soon as nothing that came by it is kept any more. False without memory. */
 bool weft__link_leave_path(struct weft__link *link);
 /* Another path, in place of the one that it left. */

@@ -15,8 +15,9 @@
  * Nothing is sent before the peer is known to have heard the whole list, as frames of different lanes may overtake each
  * other. The end of a path is that of the link only if the peer has said so before (WEFT__LEAVE).
  *
- * Later the link goes back to the best way that it has had, see back.c. Only links whose maker knows more than one way do
- * all this; they keep what is not confirmed, see keep.c. The others have no mover, and nothing of it costs them anything.
+ * The next way is tried beforehand, see scout.h, and later the link goes back to the best that it has had, see back.c.
+ * Only links whose maker knows more than one way do all this; they keep what is not confirmed, see keep.c. The others have
+ * no mover, and nothing of it costs them anything.
  */
 #ifndef MOVE_H
 #define MOVE_H

@@ -18,6 +18,7 @@
 struct weft__book_page {
 	struct weft__book_page *next;
 	_Atomic uint64_t summary; /* 0: blank */
+	_Atomic bool is_scouted;  /* relaxed: at worst a way is tried once more, or once less */
 	struct weft__book_entry entry;
 };
 
@@ -66,6 +67,16 @@ static uint64_t summary_of(const struct weft__book_entry *entry)
 	return entry->count ? summary : 0;
 }
 
+static bool have_same_addresses(const struct weft__book_entry *a, const struct weft__book_entry *b)
+{
+	bool same = a->count == b->count;
+
+	for (unsigned int i = 0; same && i < a->count; i++)
+		same = a->addresses[i].rail == b->addresses[i].rail &&
+		       strcmp(a->addresses[i].text, b->addresses[i].text) == 0;
+	return same;
+}
+
 int weft__book_write(struct weft__book *book, const struct weft__book_entry *entry)
 {
 	struct weft__book_page *page;
@@ -75,6 +86,8 @@ int weft__book_write(struct weft__book *book, const struct weft__book_entry *ent
 	if (!page && entry->count)
 		page = blank_page(book, hash_of(entry->peer));
 	if (page) {
+		if (!have_same_addresses(&page->entry, entry))
+			atomic_store_explicit(&page->is_scouted, false, memory_order_relaxed);
 		page->entry = *entry;
 		atomic_store_explicit(&page->summary, summary_of(entry), memory_order_relaxed);
 	}
@@ -82,19 +95,33 @@ int weft__book_write(struct weft__book *book, const struct weft__book_entry *ent
 	return page || !entry->count ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for the addresses of peers");
 }
 
-struct weft__ways weft__book_ways(const struct weft__book *book, const char *peer)
+/* Without the lock: the page, and its summary as it was when it was found. */
+static struct weft__book_page *find_by_hash(const struct weft__book *book, const char *peer, uint64_t *summary)
 {
 	uint64_t hash = hash_of(peer);
 
-	for (const struct weft__book_page *page = first_page(book, hash); page; page = page->next) {
-		uint64_t summary = atomic_load_explicit(&page->summary, memory_order_relaxed);
-		unsigned int low = summary & ((1u << HASH_SHIFT) - 1);
-
-		if (summary >> HASH_SHIFT == hash >> HASH_SHIFT)
-			return (struct weft__ways){.count = 1 + (low & COUNT_MASK),
-						   .connections = low >> COUNT_BITS << 1};
+	for (struct weft__book_page *page = first_page(book, hash); page; page = page->next) {
+		*summary = atomic_load_explicit(&page->summary, memory_order_relaxed);
+		if (*summary >> HASH_SHIFT == hash >> HASH_SHIFT)
+			return page;
 	}
-	return (struct weft__ways){.count = 1};
+	return NULL;
+}
+
+struct weft__ways weft__book_ways(const struct weft__book *book, const char *peer)
+{
+	uint64_t summary;
+	unsigned int low = find_by_hash(book, peer, &summary) ? summary & ((1u << HASH_SHIFT) - 1) : 0;
+
+	return (struct weft__ways){.count = 1 + (low & COUNT_MASK), .connections = low >> COUNT_BITS << 1};
+}
+
+bool weft__book_set_scouted(struct weft__book *book, const char *peer, bool is_scouted)
+{
+	uint64_t summary;
+	struct weft__book_page *page = find_by_hash(book, peer, &summary);
+
+	return !page || atomic_exchange_explicit(&page->is_scouted, is_scouted, memory_order_relaxed);
 }
 
 bool weft__book_address(struct weft__book *book, const char *peer, unsigned int index, struct weft__address *out)

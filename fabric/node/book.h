@@ -42,6 +42,9 @@ void weft__book_fini(struct weft__book *book);
 int weft__book_write(struct weft__book *book, const struct weft__book_entry *entry);
 /* They may be others by the time that one is tried. Thread: any; does not lock. */
 struct weft__ways weft__book_ways(const struct weft__book *book, const char *peer);
+/* Whether a way after a break has been tried (link/scout.h); returns what it was. False again when the peer gets other
+ * addresses. Thread: any; does not lock. */
+bool weft__book_set_scouted(struct weft__book *book, const char *peer, bool is_scouted);
 /* False: it has not so many. Thread: any; locks. */
 bool weft__book_address(struct weft__book *book, const char *peer, unsigned int index, struct weft__address *out);
 

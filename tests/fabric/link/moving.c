@@ -18,12 +18,14 @@ static void on_line(enum weft_log_level level, const char *component, const char
 {
 	struct moving *moving = user;
 
-	(void)level;
 	(void)component;
 	/* Where a node is closed, the two have threads of their own. */
 	__atomic_fetch_add(&moving->on_udp, strstr(line, "goes on driver udp") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->on_first, strstr(line, "goes on driver fault+") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->broken, strstr(line, "path broken") != NULL, __ATOMIC_RELAXED);
+	__atomic_fetch_add(&moving->reached, strstr(line, "answers at address 1") != NULL, __ATOMIC_RELAXED);
+	__atomic_fetch_add(&moving->unreached, level == WEFT_LOG_WARN && strstr(line, "not reached at address 1"),
+			   __ATOMIC_RELAXED);
 }
 
 static void on_event(struct weft_sender *at, enum weft_sender_event event, int cause, void *user)
@@ -82,7 +84,8 @@ void moving_open(struct moving *moving)
 
 	open_far(moving, moving->far_faults, "udp:127.0.0.1:0");
 	CU_ASSERT_EQUAL_FATAL(weft_node_address(moving->far_node, 0, address, sizeof address), 0);
-	snprintf(peers, sizeof peers, "%s=%s", weft_node_name(moving->far_node), address);
+	snprintf(peers, sizeof peers, "%s=%s", weft_node_name(moving->far_node),
+		 moving->far_address ? moving->far_address : address);
 	moving->near_node = open_node(moving, "near", moving->near_faults, NULL, moving->no_other_way ? NULL : peers);
 	moving->near_worker = weft_node_worker(moving->near_node, 0);
 	CU_ASSERT_EQUAL_FATAL(weft_channel_open(moving->near_node, "test", &moving->channel_opts,
@@ -93,7 +96,7 @@ void moving_open(struct moving *moving)
 
 void moving_watch(struct moving *moving)
 {
-	weft_log_set_sink(on_line, WEFT_LOG_INFO, moving);
+	weft_log_set_sink(on_line, WEFT_LOG_DEBUG, moving);
 }
 
 void moving_open_far_again(struct moving *moving)

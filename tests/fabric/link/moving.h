@@ -15,16 +15,18 @@
 struct moving {
 	/* before moving_open: none of these has to be set */
 	const char *near_faults, *far_faults;
-	bool no_other_way; /* near does not know far's address */
+	bool no_other_way;       /* near does not know far's address */
+	const char *far_address; /* or takes this for it */
 	struct weft_node_opts opts;
 	struct weft_channel_opts channel_opts;
 
 	struct weft_node *near_node, *far_node;
 	struct weft_worker *near_worker, *far_worker;
 	struct weft_channel *near_channel, *far_channel;
-	struct weft_sender *sender;    /* near's, after moving_connect */
-	unsigned int on_udp, on_first; /* how often a link went on there; the first way is one with faults */
-	unsigned int broken;           /* and how often one of them noticed that its path had broken */
+	struct weft_sender *sender;      /* near's, after moving_connect */
+	unsigned int on_udp, on_first;   /* how often a link went on there; the first way is one with faults */
+	unsigned int broken;             /* and how often one of them noticed that its path had broken */
+	unsigned int reached, unreached; /* the way after a break, tried before there is one */
 	unsigned int lost, refused;
 	uint32_t arrived, wrong; /* by moving_on_message, whose user is this */
 };
