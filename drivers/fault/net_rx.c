@@ -151,6 +151,7 @@ static bool sort(struct fault_net_port *port, struct weft_net_rx *packet)
 static void follow_below(struct fault_net_port *port)
 {
 	port->base.waiting_bytes = port->below->waiting_bytes;
+	/* Relaxed, as is the runner's load for a handshake: the number stands alone, and nothing is published by it. */
 	if (port->base.steer != port->below->steer)
 		__atomic_store_n(&port->base.steer, port->below->steer, __ATOMIC_RELAXED);
 }
