@@ -94,9 +94,10 @@ static int find(struct dpdk_net *net)
 	if (rte_eth_dev_get_port_by_name(name, &device->id) == 0)
 		return 0;
 	rc = weft__interface_is_free(net->spec.device);
+	if (rc == 0)
+		rc = weft__dpdk_socket_clear(net->spec.device);
 	if (rc < 0)
 		return rc;
-	weft__dpdk_memif_clear(net->spec.device);
 	write_words(net->spec.device, mtu > RTE_ETHER_MTU, words, sizeof words);
 	weft__dpdk_complaint_forget();
 	rc = rte_dev_probe(words);

@@ -178,9 +178,9 @@ const char *weft__dpdk_complaint(void);
 /* What comes next has nothing to do with it. Thread: init. */
 void weft__dpdk_complaint_forget(void);
 
-/* ---- memif.c ---- */
-/* Removes what a server of memif that was killed has left, if this device is one. */
-void weft__dpdk_memif_clear(const char *device);
+/* ---- socket.c ---- */
+/* Removes what a server that was killed has left, if this device is one. -WEFT_EBUSY: it lives. */
+int weft__dpdk_socket_clear(const char *device);
 
 /* ---- rights.c ---- */
 /* Whether something that such a device needs is not there, and what: a phrase for an error. */
