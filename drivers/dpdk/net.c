@@ -110,16 +110,19 @@ static int read_address(struct dpdk_net *net, const char *text)
 	return choose_port(net);
 }
 
-static int read_spec(struct dpdk_net *net)
+/* A machine without a device needs no address either: that is said first, as other networks may do then. */
+static int read_address_and_device(struct dpdk_net *net, const char *address)
 {
 	/* Not for programs with more rights than their caller. */
 	const char *text = secure_getenv("WEFT_DPDK_DEVICE");
+	int rc;
 
 	if (!text || !*text)
 		return weft_set_error(WEFT_ENODEV,
 				      "dpdk: no device is named: set WEFT_DPDK_DEVICE to one in DPDK's words, such as "
 				      "0000:3b:00.0 or net_af_packet0,iface=eth1");
-	return weft__dpdk_spec_read(text, &net->own.host, &net->spec);
+	rc = read_address(net, address);
+	return rc < 0 ? rc : weft__dpdk_spec_read(text, &net->own.host, &net->spec);
 }
 
 static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
@@ -139,9 +142,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	net->user = opts->user;
 	weft__dpdk_door_open(net);
 	weft__dpdk_line_init(net);
-	rc = read_address(net, opts->address);
-	if (rc == 0)
-		rc = read_spec(net);
+	rc = read_address_and_device(net, opts->address);
 	if (rc == 0)
 		rc = weft__dpdk_start(net->spec.device);
 	if (rc == 0)
