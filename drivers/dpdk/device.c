@@ -4,6 +4,7 @@
  */
 #include "dpdk/dpdk.h"
 
+#include <net/if.h>
 #include <rte_dev.h>
 #include <rte_errno.h>
 #include <rte_malloc.h>
@@ -65,6 +66,14 @@ int weft__dpdk_no_device(const char *device, const char *what, int rc)
 	if (weft__dpdk_lacks(device, lacks, sizeof lacks))
 		return weft_set_error(weft__dpdk_is_pci(device) ? WEFT_ENODEV : WEFT_EACCES,
 				      "dpdk device \"%.120s\" %s: %s", device, what, lacks);
+	if (rc == -1) /* many of its drivers say so of anything: it is not EPERM */
+		return weft_set_error(WEFT_ENODEV, "dpdk device \"%.120s\" %s (%s)", device, what,
+				      weft__dpdk_complaint());
+	if (if_nametoindex(device))
+		return weft_set_error(WEFT_ENODEV,
+				      "dpdk device \"%s\" %s: it is an interface of the kernel's; write "
+				      "net_af_packet0,iface=%s",
+				      device, what, device);
 	return weft_set_error(code == WEFT_ENOMEM || code == WEFT_EACCES || code == WEFT_EBUSY ? code : WEFT_ENODEV,
 			      "dpdk device \"%.120s\" %s: %s (%s)", device, what, rte_strerror(rc < 0 ? -rc : rc),
 			      weft__dpdk_complaint());
