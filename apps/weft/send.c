@@ -39,7 +39,7 @@ static const struct argp_option options[] = {
 	{"wait", 'w', NULL, 0, "wait until the receiver is there", 0},
 	{"driver", 'D', "NAME", 0, "over this driver and no other, also on one machine: shm, or that of the address",
 	 0},
-	{"to", 't', "ADDRESS", 0, "where it is, if not on this machine: udp:10.0.0.2:7000", 0},
+	{"to", 't', "ADDRESS", 0, "where it is, whoever has its name on this machine: udp:10.0.0.2:7000", 0},
 	{"security", 's', "none", 0, "needed beyond this machine: the network is trusted, as nothing is encrypted yet",
 	 0},
 	{0},

@@ -45,17 +45,6 @@ int stream_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 	return stream_interrupted ? -WEFT_EINTR : rc;
 }
 
-static void keep_to_driver(const char *driver, struct weft_node_opts *opts)
-{
-	if (!weft_net_addresses(driver)) {
-		opts->driver = driver;
-		opts->listen = opts->peers = "none";
-	} else if (opts->peers) { /* as `weft perf` does: who is looked for on this machine is not found */
-		opts->driver = "fault+shm";
-		opts->faults = "fail=connect";
-	}
-}
-
 int stream_open(const char *name, const struct stream_networks *networks, struct weft_node **node,
 		struct weft_channel **channel)
 {
@@ -69,8 +58,11 @@ int stream_open(const char *name, const struct stream_networks *networks, struct
 	opts.listen = networks->listen;
 	opts.peers = *networks->peers ? networks->peers : NULL;
 	opts.security = networks->security;
-	if (networks->driver)
-		keep_to_driver(networks->driver, &opts);
+	opts.peers_elsewhere = opts.peers != NULL; /* who says where it is does not mean a namesake here */
+	if (networks->driver && !weft_net_addresses(networks->driver)) {
+		opts.driver = networks->driver;
+		opts.listen = opts.peers = "none";
+	}
 	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
 	channel_opts.max_message_bytes = STREAM_PIECE_BYTES;
 	channel_opts.window_bytes = STREAM_WINDOW_BYTES;

@@ -32,6 +32,8 @@ static int connect_by(struct weft__link *link, unsigned int way, const struct we
 	struct weft__address address = {0};
 	const char *to = way ? address.text : link->peer_node;
 
+	if (!way && node->opts.peers_elsewhere && weft__book_ways(&node->book, link->peer_node).count > 1)
+		return -WEFT_ECONNREFUSED;
 	if (way && !weft__book_address(&node->book, link->peer_node, way - 1, &address))
 		return -WEFT_EUNREACHABLE;         /* forgotten since the worker looked */
 	if (node->rails[address.rail].datagrams) { /* several nodes may be at an address */

@@ -109,6 +109,9 @@ struct weft_node_opts {
 	 * returns */
 	const char *trust;
 	unsigned int waive; /* weft_require bits whose lack is listed, but not warned of; require wins. Default none */
+	/* A peer that has addresses is looked for at those only, and not first by its name on this machine, where another node
+	 * may have that name. Default false */
+	bool peers_elsewhere;
 };
 
 /* Fills in the defaults. Thread: any. */
