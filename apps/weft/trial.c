@@ -17,10 +17,12 @@
 #include <unistd.h>
 #include <weft/errors.h>
 #include <weft/net.h>
+#include <weft/switch.h>
 #include <weft/weft.h>
 
 #define ROOM_BYTES ((uint64_t)512 << 20)
-#define ASKED "weft.who-is-there"
+#define ASKED WEFT_SWITCH_ANY_LEAF
+#define TO_MAX 480
 #define ASK_NS UINT64_C(4000000000)
 
 bool trial_has_room(const struct machine *machine)
@@ -82,31 +84,62 @@ static int ask(struct weft_node *node, char name[WEFT_NAME_MAX + 1])
 		snprintf(name, WEFT_NAME_MAX + 1, "%s", rc == 0 ? ASKED : weft_sender_stranger(sender));
 		return 0;
 	}
-	return weft_set_error(rc, "no node answers: nobody listens there, or a firewall is between");
+	return weft_set_error(
+		rc, "no node answers: nobody listens there, or behind the member there, or a firewall is between");
 }
 
-int trial_reach(const struct machine *machine, char name[WEFT_NAME_MAX + 1])
+static int reach_one(const struct machine *machine, const char *address, char name[WEFT_NAME_MAX + 1])
 {
 	struct weft_node_opts opts;
 	struct weft_node *node;
-	char peers[512];
+	char peers[sizeof ASKED + TO_MAX];
+	bool is_only = strcmp(address, machine->to) == 0;
 	int rc;
 
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.worker_count = 0;
 	opts.security = machine->security;
 	opts.peers = peers;
-	if (snprintf(peers, sizeof peers, ASKED "=%s", machine->to) >= (int)sizeof peers)
-		usage_error("--to '%.80s' is longer than any address", machine->to);
+	snprintf(peers, sizeof peers, ASKED "=%s", address);
 	rc = weft_node_open(&opts, &node);
-	if (rc == -WEFT_EINVAL || rc == -WEFT_ENODEV || rc == -WEFT_EACCES)
+	if (rc == -WEFT_EINVAL || (is_only && (rc == -WEFT_ENODEV || rc == -WEFT_EACCES)))
 		usage_error("--to: %s", weft_last_error());
 	if (rc < 0)
 		return rc;
-	say_left_out(node);
 	rc = ask(node, name);
 	weft_node_close(&node);
 	return rc;
+}
+
+/* The first of some with '+' between them, of which "fault+udp:HOST:PORT" is one; returns what follows it, or NULL. */
+static const char *take_address(const char *text, char address[TO_MAX])
+{
+	const char *end = strchrnul(strchrnul(text, ':'), '+');
+
+	snprintf(address, TO_MAX, "%.*s", (int)(end - text), text);
+	return *end ? end + 1 : NULL;
+}
+
+int trial_reach(const struct machine *machine, char name[WEFT_NAME_MAX + 1])
+{
+	char address[TO_MAX], there[WEFT_NAME_MAX + 1], why[256];
+	const char *rest = machine->to;
+
+	if (strlen(rest) >= TO_MAX)
+		usage_error("--to '%.80s' is longer than any address", rest);
+	for (unsigned int number = 1; rest; number++) {
+		int rc;
+
+		rest = take_address(rest, address);
+		rc = reach_one(machine, address, number == 1 ? name : there);
+		if (rc < 0 && (rest || number > 1)) {
+			snprintf(why, sizeof why, "%s", weft_last_error());
+			return weft_set_error(rc, "address %u: %s", number, why);
+		}
+		if (rc < 0)
+			return rc;
+	}
+	return 0;
 }
 
 static int close_or_errno(int fd)

@@ -28,10 +28,23 @@ static struct switch_line *own_door(struct weft_switch *sw)
 	return NULL;
 }
 
+static struct switch_line *any_door(struct weft_switch *sw)
+{
+	struct switch_line *door = own_door(sw);
+
+	/* acquire: pairs with the release of take_slot, which has written the name */
+	for (unsigned int i = 1; !door && i < MEMBER_SLOTS; i++)
+		if (atomic_load_explicit(&sw->name_hashes[i], memory_order_acquire) && *sw->leaves[i].name)
+			door = sw->leaves[i].lines[0];
+	return door;
+}
+
 struct switch_line *weft__switch_door(struct weft_switch *sw, const char *name)
 {
 	uint32_t hash = hash_of(name);
 
+	if (strcmp(name, WEFT_SWITCH_ANY_LEAF) == 0)
+		return any_door(sw);
 	if (strncmp(name, WEFT_SWITCH_ANYONE, strlen(WEFT_SWITCH_ANYONE)) == 0)
 		return own_door(sw);
 	for (unsigned int i = 1; i < MEMBER_SLOTS; i++) {
