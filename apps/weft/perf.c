@@ -291,6 +291,8 @@ int command_perf(int argc, char **argv)
 	parse_arguments(&argp, argc, argv, &perf);
 	settle(&perf);
 	settle_network(&perf);
+	if (perf.opts.networks.listen || *perf.opts.networks.peers)
+		perf.opts.test_apart = perf.test->name;
 	if (perf.opts.networks.listen)
 		return perf_network_serve(&perf);
 	rc = perf_result_open(&perf.result);

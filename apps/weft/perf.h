@@ -32,6 +32,7 @@ struct perf_opts {
 	bool urgent;             /* priority of the channel */
 	bool touch;              /* payload written by the sender and read by the receiver */
 	bool json;
+	const char *test_apart;          /* its name, where each side is started on its own; else NULL */
 	const char *driver;              /* NULL: this machine's own */
 	bool network;                    /* the sides meet over one, and not on this machine */
 	const char *beside;              /* a network by which they could meet, too; NULL: none */

@@ -8,6 +8,7 @@
 #include "floor.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -20,6 +21,7 @@ int perf_side_open(struct perf_side *side, const struct perf_opts *opts, const c
 {
 	struct weft_channel_opts channel_opts;
 	struct weft_node_opts node_opts;
+	char channel[WEFT_NAME_MAX + 1] = PERF_CHANNEL;
 	int rc;
 
 	memset(side, 0, sizeof *side);
@@ -45,13 +47,15 @@ int perf_side_open(struct perf_side *side, const struct perf_opts *opts, const c
 		channel_opts.priority = WEFT_PRIORITY_URGENT;
 	if (channel_opts.window_bytes < 4 * opts->len_bytes)
 		channel_opts.window_bytes = 4 * opts->len_bytes;
+	if (opts->test_apart) /* so that sides of different tests do not meet */
+		snprintf(channel, sizeof channel, PERF_CHANNEL ".%s", opts->test_apart);
 	rc = weft_node_open(&node_opts, &side->node);
 	if (opts->network && (rc == -WEFT_EINVAL || rc == -WEFT_ENODEV || rc == -WEFT_EACCES))
 		usage_error("%s", weft_last_error());
 	if (rc == 0)
 		say_left_out(side->node);
 	if (rc == 0)
-		rc = weft_channel_open(side->node, PERF_CHANNEL, &channel_opts, &side->channel);
+		rc = weft_channel_open(side->node, channel, &channel_opts, &side->channel);
 	if (rc == 0)
 		side->worker = weft_node_worker(side->node, 0);
 	return rc;
@@ -73,6 +77,24 @@ int perf_wait(struct perf_side *side)
 	return side->lost;
 }
 
+/* Why nobody has answered at --to. */
+static int say_unmet(const struct perf_side *side, const struct weft_sender *sender)
+{
+	const char *test = side->opts->test_apart, *stranger = weft_sender_stranger(sender);
+
+	if (stranger)
+		return weft_set_error(WEFT_ETIMEDOUT, "at that address there is \"%s\", not `weft perf %s --listen`",
+				      stranger, test);
+	if (weft_inject_max(sender))
+		return weft_set_error(WEFT_ETIMEDOUT, "the other side runs another test than %s: give both the same",
+				      test);
+	return weft_set_error(
+		WEFT_ETIMEDOUT,
+		"nobody answers at that address: is `weft perf %s --listen ADDRESS` running there, and do "
+		"packets get through?",
+		test);
+}
+
 int perf_connect(struct perf_side *side, struct weft_channel *channel, const char *peer, struct weft_sender **out)
 {
 	struct weft_sender_opts opts = {.size = sizeof opts,
@@ -81,9 +103,9 @@ int perf_connect(struct perf_side *side, struct weft_channel *channel, const cha
 					.user = side};
 	int rc = weft_sender_open(side->worker, channel, peer, &opts, out);
 
-	/* Who listens waits for whoever comes. */
-	return rc < 0 ? rc
-		      : stream_sender_wait(*out, side->opts->networks.listen ? WEFT_NEVER : perf_now() + CONNECT_NS);
+	if (rc == 0) /* who listens waits for whoever comes */
+		rc = stream_sender_wait(*out, side->opts->networks.listen ? WEFT_NEVER : perf_now() + CONNECT_NS);
+	return rc == -WEFT_ETIMEDOUT && side->opts->test_apart ? say_unmet(side, *out) : rc;
 }
 
 int perf_side_connect(struct perf_side *side)
