@@ -242,8 +242,9 @@ int leaves_watch(const char *member, bool json)
 	if (rc == 0)
 		rc = stream_sender_wait(watching.sender, weft_clock_now(weft_clock_real()) + PATIENCE_NS);
 	if (rc < 0 && !stream_interrupted)
-		weft_set_error(rc, "nobody shares a network as \"%s\" on this machine: %s; `weft share` does", member,
-			       weft_error_text(rc));
+		weft_set_error(
+			rc, "nobody shares a network as \"%s\" on this machine and as this user: %s; `weft share` does",
+			member, weft_error_text(rc));
 	else if (rc == 0)
 		rc = watch(&watching, worker);
 	rc = rc < 0 && !stream_interrupted ? command_fail() : 0;

@@ -78,7 +78,8 @@ static void choose(struct machine *machine)
 
 	machine->live = !other && !machine->root;
 	if (!machine->live && (machine->driver || machine->to))
-		usage_error("--driver and --to are tried on this machine, and of another one nothing is tried");
+		usage_error(
+			"--driver and --to are tried on this machine; of one by --synthetic (-s), --xml or --root nothing is tried");
 	if (machine->root && (stat(machine->root, &info) < 0 || !S_ISDIR(info.st_mode)))
 		usage_error("--root '%.200s' is not a folder with a copy of /proc and /sys", machine->root);
 	if (machine->root && !other)

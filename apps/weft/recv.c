@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/net.h>
 
 static const struct argp_option options[] = {
 	{"driver", 'D', "NAME", 0, "listen on this network and no other, by default at a free port; shm: on none", 0},
@@ -92,6 +93,17 @@ static void finish(struct receiving *receiving, int status)
 	receiving->done = true;
 }
 
+/* Over a network a death is a guess. */
+static const char *how_lost(const struct receiving *receiving)
+{
+	char address[WEFT_NET_TEXT_MAX + WEFT_NAME_MAX];
+
+	if (weft_node_address(receiving->node, 0, address, sizeof address) < 0)
+		return "died";
+	return strstr(address, "member:") ? "died, or was cut off by the network or the end of a member,"
+					  : "died, or was cut off by the network,";
+}
+
 static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
 {
 	struct receiving *receiving = user;
@@ -102,7 +114,7 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 	if (!receiving->done && !receiving->ending)
 		finish(receiving, weft_set_error(event == WEFT_PEER_LOST ? peer->cause : -WEFT_ECLOSED,
 						 "the sender %s before its stream ended, after %llu bytes",
-						 event == WEFT_PEER_LOST ? "died" : "left",
+						 event == WEFT_PEER_LOST ? how_lost(receiving) : "left",
 						 (unsigned long long)receiving->received_bytes));
 }
 

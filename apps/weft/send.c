@@ -93,21 +93,31 @@ static void on_event(struct weft_sender *sender, enum weft_sender_event event, i
 		sending->lost = cause;
 }
 
+/* NULL: it is looked for on this machine only. */
+static const char *addresses_of(const struct sending *sending)
+{
+	const char *addresses = sending->to ? sending->to : secure_getenv("WEFT_PEERS");
+
+	return addresses && strchr(addresses, ':') ? addresses : NULL;
+}
+
 /* It took part, and does no more. */
 static int say_gone(const struct sending *sending, int cause)
 {
-	const char *name = sending->name;
+	const char *name = sending->name, *addresses = addresses_of(sending);
 
 	if (cause == -WEFT_ECLOSED)
 		return weft_set_error(cause, "\"%s\" is gone: it ended before it had everything, and says there why",
 				      name);
 	if (cause != -WEFT_EPEERRESET)
 		return weft_set_error(cause, "\"%s\" is gone: %s", name, weft_error_text(cause));
-	if (sending->to)
+	if (addresses)
 		return weft_set_error(cause,
 				      "\"%s\" is gone: its process or machine died, or nothing gets through to %s any "
-				      "more; send everything again when it is back",
-				      name, sending->to);
+				      "more%s; send everything again when it is back",
+				      name, sending->to ? sending->to : "it",
+				      strstr(addresses, "member:") ? ", as when the member of either machine has ended"
+								   : "");
 	return weft_set_error(cause,
 			      "\"%s\" is gone: its process died before it had everything; start it and send "
 			      "everything again",
@@ -304,7 +314,7 @@ static int refused(const struct sending *sending, int rc)
 
 static uint64_t patience_ns(const struct sending *sending)
 {
-	const char *addresses = sending->to ? sending->to : secure_getenv("WEFT_PEERS");
+	const char *addresses = addresses_of(sending);
 
 	return addresses && strchr(addresses, '+') ? ALL_ADDRESSES_NS : STARTING_NS;
 }

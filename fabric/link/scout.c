@@ -69,6 +69,6 @@ void weft__scout_failed(struct weft__link *scout, int error, const char *why)
 		return;
 	}
 	weft_log(WEFT_LOG_WARN, "fallback",
-		 "peer %s not reached at address %u of those given: %s action mend it before a break", scout->peer,
+		 "peer %s not reached at address %u of those given, which a break would need: %s", scout->peer,
 		 scout->way, why);
 }

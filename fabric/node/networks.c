@@ -71,7 +71,7 @@ int weft__network_split(const char *what, const char *text, char *net, const cha
 	const char *colon = strchr(text, ':');
 	size_t len = colon ? (size_t)(colon - text) : 0;
 
-	if (!len || len > WEFT_NAME_MAX || strlen(colon + 1) >= WEFT_NET_TEXT_MAX)
+	if (!len || len > WEFT_NAME_MAX || strcspn(text, ".[") < len || strlen(colon + 1) >= WEFT_NET_TEXT_MAX)
 		return weft_set_error(WEFT_EINVAL, "%s \"%.100s\" is no NET:ADDRESS, such as udp:10.0.0.1:7000", what,
 				      text);
 	memcpy(net, text, len);
