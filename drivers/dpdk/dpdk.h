@@ -179,7 +179,7 @@ const char *weft__dpdk_complaint(void);
 void weft__dpdk_complaint_forget(void);
 
 /* ---- socket.c ---- */
-/* Removes what a server that was killed has left, if this device is one. -WEFT_EBUSY: it lives. */
+/* Removes what a server that was killed has left, if this device is one. -WEFT_EBUSY: one of vhost lives there. */
 int weft__dpdk_socket_clear(const char *device);
 
 /* ---- rights.c ---- */

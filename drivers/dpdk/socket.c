@@ -40,14 +40,18 @@ static bool find_path(const char *device, const char *key, struct sockaddr_un *a
 	return true;
 }
 
+static bool is_vhost(const char *device)
+{
+	return strncmp(device, "net_vhost", strlen("net_vhost")) == 0;
+}
+
 /* False: it makes no file to listen at. */
 static bool find_socket(const char *device, struct sockaddr_un *at)
 {
 	if (strncmp(device, "net_memif", strlen("net_memif")) == 0)
-		return has_word(device, "socket-abstract=no") && !has_word(device, "role=client") &&
+		return has_word(device, "socket-abstract=no") && has_word(device, "role=server") &&
 		       find_path(device, ",socket=", at);
-	return strncmp(device, "net_vhost", strlen("net_vhost")) == 0 && !has_word(device, "client=1") &&
-	       find_path(device, ",iface=", at);
+	return is_vhost(device) && !has_word(device, "client=1") && find_path(device, ",iface=", at);
 }
 
 /* With a socket of another type than theirs, of which who listens notices nothing. EPROTOTYPE: somebody does. */
@@ -71,7 +75,7 @@ int weft__dpdk_socket_clear(const char *device)
 	if (!find_socket(device, &at) || lstat(at.sun_path, &file) < 0 || !S_ISSOCK(file.st_mode))
 		return 0;
 	error = call(&at);
-	if (error == EPROTOTYPE) /* vhost would fail, and remove the other's file as it does */
+	if (error == EPROTOTYPE && is_vhost(device)) /* which would fail, and remove the other's file as it does */
 		return weft_set_error(WEFT_EBUSY, "dpdk device \"%.120s\": another server listens at its socket",
 				      device);
 	if (error == ECONNREFUSED && unlink(at.sun_path) == 0)
