@@ -120,26 +120,47 @@ static const char *take_address(const char *text, char address[TO_MAX])
 	return *end ? end + 1 : NULL;
 }
 
+/* One of several; name is who has answered at those before it, or empty. */
+static int reach_next(const struct machine *machine, const char *address, unsigned int number,
+		      char name[WEFT_NAME_MAX + 1])
+{
+	char there[WEFT_NAME_MAX + 1], why[256];
+	int rc;
+
+	if (!*address)
+		usage_error("--to '%.80s': an address between the + is missing", machine->to);
+	rc = reach_one(machine, address, there);
+	snprintf(why, sizeof why, "%s", weft_last_error());
+	if (rc == -WEFT_ENODEV || rc == -WEFT_EACCES) { /* as a node does */
+		fprintf(stderr, "weft: address %u of --to is left out: %s\n", number, why);
+		return 0;
+	}
+	if (rc < 0)
+		return weft_set_error(rc, "address %u: %s", number, why);
+	if (*name && strcmp(name, there) != 0)
+		return weft_set_error(WEFT_EUNREACHABLE, "address %u: \"%s\" answers, not \"%s\"", number, there, name);
+	strcpy(name, there);
+	return 0;
+}
+
 int trial_reach(const struct machine *machine, char name[WEFT_NAME_MAX + 1])
 {
-	char address[TO_MAX], there[WEFT_NAME_MAX + 1], why[256];
 	const char *rest = machine->to;
+	char address[TO_MAX];
+	int rc = 0;
 
 	if (strlen(rest) >= TO_MAX)
 		usage_error("--to '%.80s' is longer than any address", rest);
-	for (unsigned int number = 1; rest; number++) {
-		int rc;
-
+	if (!take_address(rest, address))
+		return reach_one(machine, address, name);
+	*name = 0;
+	for (unsigned int number = 1; rc == 0 && rest; number++) {
 		rest = take_address(rest, address);
-		rc = reach_one(machine, address, number == 1 ? name : there);
-		if (rc < 0 && (rest || number > 1)) {
-			snprintf(why, sizeof why, "%s", weft_last_error());
-			return weft_set_error(rc, "address %u: %s", number, why);
-		}
-		if (rc < 0)
-			return rc;
+		rc = reach_next(machine, address, number, name);
 	}
-	return 0;
+	if (rc == 0 && !*name)
+		usage_error("--to: none of its addresses can be used here");
+	return rc;
 }
 
 static int close_or_errno(int fd)

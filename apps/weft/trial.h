@@ -20,8 +20,8 @@ int trial_pages(int numa_node, size_t len_bytes, enum weft_pages *out);
 /* A node as the plan has it, open; the caller closes it. */
 int trial_node(const struct machine *machine, struct weft_node **out);
 
-/* Tries each address of machine->to: 0 and the name of who answers at the first, or an error with a sentence on the first at
- * which nobody does. Bad usage ends the process. */
+/* Tries each address of machine->to: 0 and the name of who answers at all that can be used here, or an error with a
+ * sentence on the first at which nobody does, or another. Bad usage ends the process. */
 int trial_reach(const struct machine *machine, char name[WEFT_NAME_MAX + 1]);
 
 /* 0, or what the kernel says about it (errno). */

@@ -32,10 +32,8 @@ static struct switch_line *any_door(struct weft_switch *sw)
 {
 	struct switch_line *door = own_door(sw);
 
-	/* acquire: pairs with the release of take_slot, which has written the name */
 	for (unsigned int i = 1; !door && i < MEMBER_SLOTS; i++)
-		if (atomic_load_explicit(&sw->name_hashes[i], memory_order_acquire) && *sw->leaves[i].name)
-			door = sw->leaves[i].lines[0];
+		door = sw->leaves[i].lines[0];
 	return door;
 }
 

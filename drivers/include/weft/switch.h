@@ -20,7 +20,7 @@ struct weft_switch;
 #define WEFT_SWITCH_LEAVES_MAX 511u
 /* A name that begins so asks who is at an address (weft_sender_stranger). A leaf in the member's own process answers. */
 #define WEFT_SWITCH_ANYONE "weft.anyone."
-/* The same, but where there is no such leaf, any that listens answers. */
+/* The same, but where there is no such leaf, the first of the others answers. */
 #define WEFT_SWITCH_ANY_LEAF WEFT_SWITCH_ANYONE "leaf"
 
 /* The name for which a packet asks that came to port 0: writes at most WEFT_SWITCH_NAME_MAX + 1 bytes. False: for none. */
