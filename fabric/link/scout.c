@@ -59,6 +59,17 @@ void weft__scout_arrived(struct weft__link *scout, struct weft_path *path)
 	path->port->driver->disconnect(path);
 }
 
+/* By its text, as addresses that are left out have no way. The book locks: this is once for a peer. */
+static void tell_unreached(const struct weft__link *scout, const char *why)
+{
+	struct weft_node *node = scout->station->node;
+	struct weft__address address;
+
+	if (weft__book_address(&node->book, scout->peer_node, scout->way - 1u, &address))
+		weft_log(WEFT_LOG_WARN, "fallback", "peer %s not reached at %s:%s, which a break would need: %s",
+			 scout->peer, node->rails[address.rail].driver->name, address.text, why);
+}
+
 void weft__scout_failed(struct weft__link *scout, int error, const char *why)
 {
 	const struct weft__link *link = weft__link_up_like(scout);
@@ -68,7 +79,5 @@ void weft__scout_failed(struct weft__link *scout, int error, const char *why)
 		leave_to_next_link(scout);
 		return;
 	}
-	weft_log(WEFT_LOG_WARN, "fallback",
-		 "peer %s not reached at address %u of those given, which a break would need: %s", scout->peer,
-		 scout->way, why);
+	tell_unreached(scout, why);
 }

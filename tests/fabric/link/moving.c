@@ -24,7 +24,7 @@ static void on_line(enum weft_log_level level, const char *component, const char
 	__atomic_fetch_add(&moving->on_first, strstr(line, "goes on driver fault+") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->broken, strstr(line, "path broken") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->reached, strstr(line, "answers at address 1") != NULL, __ATOMIC_RELAXED);
-	__atomic_fetch_add(&moving->unreached, level == WEFT_LOG_WARN && strstr(line, "not reached at address 1"),
+	__atomic_fetch_add(&moving->unreached, level == WEFT_LOG_WARN && strstr(line, "not reached at udp:127.0.0.1:"),
 			   __ATOMIC_RELAXED);
 }
 
