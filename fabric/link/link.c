@@ -451,6 +451,7 @@ void weft__link_rest(struct weft__link *link)
 	WEFT_LIST_FOR_EACH(at, &link->senders) {
 		struct weft_sender *sender = WEFT_CONTAINER_OF(at, struct weft_sender, in_link);
 
+		weft__sender_park(sender); /* a peer may have given it credit since the others were */
 		sender->path = NULL;
 		for (unsigned int i = 0; i < sender->lane_count; i++)
 			weft__tx_lane_renew(&sender->lanes[i]);
