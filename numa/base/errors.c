@@ -4,13 +4,15 @@
  */
 #include <weft/errors.h>
 
+#include "limits_private.h"
+
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/resource.h>
 
-static _Thread_local char last_error[512];
+static _Thread_local char formatted[WEFT_ERROR_BYTES];
+static _Thread_local const char *last_error = ""; /* `formatted`, or a static string */
 
 struct error_row {
 	int number;
@@ -59,39 +61,61 @@ const char *weft_last_error(void)
 	return last_error;
 }
 
-/* Whatever lacked a descriptor, the limit is what to raise. */
-static void add_limit(void)
-{
-	size_t len = strlen(last_error);
-	struct rlimit limit;
-
-	if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && !strstr(last_error, "ulimit -n"))
-		snprintf(last_error + len, sizeof last_error - len,
-			 "; this process may have %llu descriptors open: raise ulimit -n",
-			 (unsigned long long)limit.rlim_cur);
-}
-
 /* Sentences quote what others have said, and end on terminals. These obey U+0080 to U+009F too. */
-static void mask_controls(void)
+static void mask_controls(char *text)
 {
-	for (unsigned char *at = (unsigned char *)last_error; *at; at++)
+	for (unsigned char *at = (unsigned char *)text; *at; at++)
 		if (*at < ' ' || *at == 0x7f)
 			*at = '?';
 		else if (at[0] == 0xc2 && at[1] >= 0x80 && at[1] <= 0x9f)
 			at[0] = at[1] = '?';
 }
 
+static void store(const char *text)
+{
+	memcpy(formatted, text, strlen(text) + 1);
+	last_error = formatted;
+}
+
 int weft_set_error(int code, const char *format, ...)
 {
+	char text[WEFT_ERROR_BYTES]; /* an argument may be the previous sentence */
+	int saved = errno;
 	va_list args;
 
 	va_start(args, format);
-	vsnprintf(last_error, sizeof last_error, format, args);
+	vsnprintf(text, sizeof text, format, args);
 	va_end(args);
-	mask_controls();
-	if (code == WEFT_EMFILE || code == -WEFT_EMFILE)
-		add_limit();
+	mask_controls(text);
+	code = code < 0 ? code : -code;
+	weft__limits_explain(-code, text, sizeof text);
+	store(text);
+	errno = saved;
+	return code;
+}
+
+int weft_set_error_static(int code, const char *text)
+{
+	last_error = text ? text : weft_error_text(code);
 	return code < 0 ? code : -code;
+}
+
+void weft_error_scope_begin(struct weft_error_scope *scope)
+{
+	size_t len = strnlen(last_error, sizeof scope->previous - 1);
+
+	memcpy(scope->previous, last_error, len);
+	scope->previous[len] = '\0';
+	last_error = "";
+}
+
+int weft_error_scope_end(const struct weft_error_scope *scope, int result)
+{
+	if (result >= 0)
+		store(scope->previous);
+	else if (!*last_error)
+		weft_set_error(result, "%s", weft_error_text(result));
+	return result;
 }
 
 int weft_fail(const char *prefix)

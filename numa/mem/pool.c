@@ -103,7 +103,7 @@ static __attribute__((noinline, cold)) int miss(struct weft_pool *pool, size_t l
 						      memory_order_relaxed, memory_order_relaxed))
 		;
 	pool->stats.misses++;
-	return -WEFT_EAGAIN;
+	return weft_set_error_static(WEFT_EAGAIN, "the pool has no free buffer of this size: try again later");
 }
 
 /* One writer, the owner; others read it. */
@@ -121,7 +121,7 @@ int weft_pool_get(struct weft_pool *pool, size_t len_bytes, struct weft_buf **ou
 	else if (len_bytes <= POOL_LEN_MAX)
 		buf = get_run(pool, len_bytes);
 	else
-		return -WEFT_EMSGSIZE;
+		return weft_set_error_static(WEFT_EMSGSIZE, "the pool has no buffers of this size");
 	if (WEFT_UNLIKELY(!buf))
 		return miss(pool, len_bytes ? len_bytes : 1);
 	buf->refs = 1;

@@ -216,6 +216,17 @@ close_fd:
 	return rc;
 }
 
+static bool try_hugetlb(const struct weft_segment_opts *opts, struct weft_segment *out)
+{
+	struct weft_error_scope scope;
+	bool made;
+
+	weft_error_scope_begin(&scope);
+	made = make(opts, WEFT_PAGES_HUGETLB, out) == 0;
+	weft_error_scope_end(&scope, 0); /* the caller goes on with other pages */
+	return made;
+}
+
 static int make_private(const struct weft_segment_opts *opts, struct weft_segment *out)
 {
 	size_t len_bytes = mem_round_up(opts->len_bytes, weft__mem_page_bytes());
@@ -243,7 +254,7 @@ int weft_segment_open(const struct weft_segment_opts *opts, struct weft_segment 
 		return make_private(opts, out);
 	if (pages == WEFT_PAGES_AUTO) {
 		/* Reserved pages are few: none is wasted on what would not fill them. */
-		if (opts->len_bytes % MEM_HUGE_BYTES == 0 && !make(opts, WEFT_PAGES_HUGETLB, out))
+		if (opts->len_bytes % MEM_HUGE_BYTES == 0 && try_hugetlb(opts, out))
 			return 0;
 		pages = WEFT_PAGES_COLLAPSE;
 	}

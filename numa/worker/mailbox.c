@@ -66,7 +66,7 @@ int weft_worker_post(struct weft_worker *worker, const struct weft_message *mess
 	uint32_t seen;
 
 	if (!weft_mpsc_push(worker->mailbox, message) && !push_into_larger(worker, message))
-		return -WEFT_EAGAIN;
+		return weft_set_error_static(WEFT_EAGAIN, "the worker's mailbox is full: try again later");
 	seen = look_at_sleeper(worker);
 	if (WEFT_UNLIKELY((seen & WEFT__ASLEEP) != 0)) {
 		weft__worker_kick(worker);

@@ -99,6 +99,44 @@ static void a_sentence_has_no_control_characters(void)
 	CU_ASSERT_STRING_EQUAL(weft_last_error(), "no key '?[2J??x??y\302\265s\302'");
 }
 
+static void a_sentence_may_quote_the_previous_one(void)
+{
+	weft_set_error(WEFT_EIO, "inner");
+	weft_set_error(WEFT_EIO, "outer: %s", weft_last_error());
+	CU_ASSERT_STRING_EQUAL(weft_last_error(), "outer: inner");
+}
+
+static void a_static_sentence_replaces_an_older_one(void)
+{
+	weft_set_error(WEFT_EIO, "older");
+	CU_ASSERT_EQUAL(weft_set_error_static(WEFT_EAGAIN, "full"), -WEFT_EAGAIN);
+	CU_ASSERT_STRING_EQUAL(weft_last_error(), "full");
+	CU_ASSERT_EQUAL(weft_set_error_static(-WEFT_ECLOSED, NULL), -WEFT_ECLOSED);
+	CU_ASSERT_STRING_EQUAL(weft_last_error(), "closed");
+}
+
+static void a_scope_keeps_the_sentence_of_the_last_failed_call_only(void)
+{
+	struct weft_error_scope outer, inner;
+
+	weft_set_error(WEFT_EIO, "older");
+	weft_error_scope_begin(&outer);
+	weft_set_error(WEFT_ENOMEM, "recovered from");
+	CU_ASSERT_EQUAL(weft_error_scope_end(&outer, 3), 3);
+	CU_ASSERT_STRING_EQUAL(weft_last_error(), "older");
+
+	weft_error_scope_begin(&outer);
+	weft_error_scope_begin(&inner);
+	weft_set_error(WEFT_ENOMEM, "recovered from");
+	weft_error_scope_end(&inner, 0);
+	CU_ASSERT_EQUAL(weft_error_scope_end(&outer, -WEFT_ETIMEDOUT), -WEFT_ETIMEDOUT);
+	CU_ASSERT_STRING_EQUAL(weft_last_error(), "deadline passed");
+
+	weft_error_scope_begin(&outer);
+	weft_error_scope_end(&outer, weft_set_error(WEFT_EINVAL, "the cause"));
+	CU_ASSERT_STRING_EQUAL(weft_last_error(), "the cause");
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -109,6 +147,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_sentence_that_is_too_long_is_cut),
 		SUITE_CASE(a_lack_of_descriptors_names_the_limit_once),
 		SUITE_CASE(a_sentence_has_no_control_characters),
+		SUITE_CASE(a_sentence_may_quote_the_previous_one),
+		SUITE_CASE(a_static_sentence_replaces_an_older_one),
+		SUITE_CASE(a_scope_keeps_the_sentence_of_the_last_failed_call_only),
 	};
 
 	return suite_main("errors", cases, SUITE_COUNT(cases), argc, argv);

@@ -71,17 +71,40 @@ WEFT_API const char *weft_error_text(int code);
 /* The WEFT_E... code (positive) for an errno value; those without one become WEFT_EIO. Thread: any. */
 WEFT_API int weft_error_from_errno(int errno_value);
 
+/* The longest sentence, with its terminating zero. */
+#define WEFT_ERROR_BYTES 512
+
 /*
  * The sentence of this thread's last failed weft call: what failed, on what, and what to do about it. Empty if
- * none failed. Borrowed until the next weft call of this thread. Thread: any.
+ * none failed; a call that succeeds does not change it. Borrowed until the next weft call of this thread. Thread: any.
  */
 WEFT_API const char *weft_last_error(void);
 
 /*
  * Sets the sentence and returns -code, so that a detector writes: return weft_set_error(WEFT_EINVAL, "...", ...).
- * Copies the text (at most 511 bytes); to that of WEFT_EMFILE it adds the limit of descriptors, and to raise it. Cold paths only: it formats. Thread: any.
+ * Copies the text (at most 511 bytes), which may quote weft_last_error(). If descriptors, memory or file size ran out, it
+ * adds the resource limit that applies. Cold paths only: it formats. Thread: any.
  */
 WEFT_API int weft_set_error(int code, const char *format, ...) WEFT_PRINTF(2, 3);
+
+/*
+ * The same for the data path: neither formats nor copies. Keeps text, which must be a string literal; NULL stands for
+ * weft_error_text(code). Thread: any.
+ */
+WEFT_API int weft_set_error_static(int code, const char *text);
+
+/* Holds the previous sentence while a call is in progress. Lives on the stack; its field is private. */
+struct weft_error_scope {
+	char previous[WEFT_ERROR_BYTES];
+};
+
+/*
+ * Put these around a call whose steps may fail without a sentence, or fail and be recovered from. `begin` saves the
+ * sentence and clears it. `end` returns result. If that is 0 or more it restores the saved sentence; if it is an error and no
+ * sentence was set, it sets the text of the code. Scopes nest. Cold paths only. Thread: any, the same for both.
+ */
+WEFT_API void weft_error_scope_begin(struct weft_error_scope *scope);
+WEFT_API int weft_error_scope_end(const struct weft_error_scope *scope, int result);
 
 /*
  * Prints "PREFIX: sentence" of the last error to standard error; PREFIX is the program's name when NULL. Returns 1,
