@@ -1,18 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 # How every part of weft is compiled, and how a layer is declared.
 
-option(BUILD_TESTING "Build tests and benchmarks" ON)
-option(WEFT_WERROR "Treat warnings as errors" ON)
-option(WEFT_LTO "Optimise libweft.so and programs at link time, in Release builds" ON)
-option(WEFT_FUZZ "Build the fuzzers with libFuzzer (clang only)" OFF)
-set(WEFT_SANITIZE "" CACHE STRING "Sanitizers for the whole build: address,undefined or thread")
-
 set(CMAKE_C_STANDARD 17)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS ON)
 set(CMAKE_C_VISIBILITY_PRESET hidden)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
-set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
+set(CMAKE_UNITY_BUILD OFF) # whatever a parent project says: static names repeat between files
 
 add_compile_options(-Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wundef
                     -Wvla -Wimplicit-fallthrough -fno-strict-aliasing -fno-common -fno-semantic-interposition)
@@ -38,17 +32,20 @@ if(WEFT_LTO AND NOT WEFT_SANITIZE AND CMAKE_BUILD_TYPE STREQUAL "Release")
     # One or the other: a -flto=auto does not take back a -fno-lto before it.
     add_link_options("$<IF:$<BOOL:$<TARGET_PROPERTY:WEFT_LTO>>,-flto=auto,-fno-lto>")
   elseif(CMAKE_C_COMPILER_ID MATCHES "Clang")
-    set(WEFT_LTO_ACTIVE ON)
-    add_compile_options(-flto=thin)
-    add_link_options(-flto=thin -fuse-ld=lld "LINKER:--thinlto-cache-dir=${PROJECT_BINARY_DIR}/lto-cache")
+    include(CheckLinkerFlag)
+    check_linker_flag(C -fuse-ld=lld WEFT_HAVE_LLD)
+    if(WEFT_HAVE_LLD)
+      set(WEFT_LTO_ACTIVE ON)
+      add_compile_options(-flto=thin)
+      add_link_options(-flto=thin -fuse-ld=lld "LINKER:--thinlto-cache-dir=${PROJECT_BINARY_DIR}/lto-cache")
+    else()
+      message(STATUS "weft: no link-time optimisation, for which clang needs lld")
+    endif()
   endif()
 endif()
 function(weft_link_time_optimise target)
   set_target_properties(${target} PROPERTIES WEFT_LTO ON)
 endfunction()
-
-find_package(PkgConfig REQUIRED)
-find_package(Threads REQUIRED)
 
 # weft_layer(NAME USES LAYER... HEADERS FILE...): an object library that is one layer. Its public headers are the
 # FILE_SET in include/weft; it sees its own private headers (from its folder) and the public ones of the layers it uses.

@@ -21,9 +21,12 @@ if(NOT WEFT_SANITIZE)
 endif()
 weft_link_time_optimise(weft)
 
-# Relative, so that an installed tree can be moved.
-file(RELATIVE_PATH WEFT_PC_TO_PREFIX "/${CMAKE_INSTALL_LIBDIR}/pkgconfig" "/")
-string(REGEX REPLACE "/$" "" WEFT_PC_TO_PREFIX "${WEFT_PC_TO_PREFIX}")
+# libweft.so looks for driver modules beside itself, also where a parent project has chosen its directory.
+foreach(module weft_dpdk weft_ud weft_verbs)
+  if(TARGET ${module} AND CMAKE_LIBRARY_OUTPUT_DIRECTORY)
+    set_target_properties(${module} PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${CMAKE_LIBRARY_OUTPUT_DIRECTORY}")
+  endif()
+endforeach()
 
 # weft_library_above(NAME OBJECTS DESCRIPTION): libweft-NAME.so, or weft::NAME, which uses libweft.so as any program does.
 function(weft_library_above name objects description)
@@ -43,8 +46,15 @@ function(weft_library_above name objects description)
   configure_file("${PROJECT_SOURCE_DIR}/.cmake/weft-above.pc.in" weft-${name}.pc @ONLY)
   install(FILES "${PROJECT_BINARY_DIR}/weft-${name}.pc" DESTINATION "${CMAKE_INSTALL_LIBDIR}/pkgconfig")
 endfunction()
-weft_library_above(control weft_core_services "Consensus, configuration and registry of weft")
-weft_library_above(discovery weft_discovery_objects "Finds the members of a weft cluster by DNS and etcd")
+
+set(installed_layers ${WEFT_LAYERS})
+set(written_sections 7)
+if(WEFT_CONTROL_PLANE_ACTIVE)
+  weft_library_above(control weft_core_services "Consensus, configuration and registry of weft")
+  weft_library_above(discovery weft_discovery_objects "Finds the members of a weft cluster by DNS and etcd")
+  list(APPEND installed_layers weft_core_services)
+  list(APPEND written_sections 1)
+endif()
 
 include(CMakePackageConfigHelpers)
 set(WEFT_CMAKE_DIR "${CMAKE_INSTALL_LIBDIR}/cmake/weft")
@@ -54,7 +64,10 @@ write_basic_package_version_file(weft-config-version.cmake COMPATIBILITY SameMin
 configure_file("${PROJECT_SOURCE_DIR}/.cmake/weft.pc.in" weft.pc @ONLY)
 
 install(TARGETS weft EXPORT weft-targets LIBRARY DESTINATION "${CMAKE_INSTALL_LIBDIR}")
-foreach(layer ${WEFT_LAYERS} weft_core_services)
+set(WEFT_PUBLIC_HEADERS "")
+foreach(layer ${installed_layers})
+  get_target_property(headers ${layer} HEADER_SET_public_headers)
+  list(APPEND WEFT_PUBLIC_HEADERS ${headers})
   install(TARGETS ${layer} FILE_SET public_headers DESTINATION "${CMAKE_INSTALL_INCLUDEDIR}")
 endforeach()
 install(EXPORT weft-targets NAMESPACE weft:: DESTINATION "${WEFT_CMAKE_DIR}")
@@ -64,14 +77,14 @@ install(FILES "${PROJECT_BINARY_DIR}/weft.pc" DESTINATION "${CMAKE_INSTALL_LIBDI
 
 # Sections 1 and 7 of the manual are written by hand, section 3 is made from the comments of the public headers.
 set(WEFT_MANUAL "${PROJECT_BINARY_DIR}/man")
-file(GLOB WEFT_MANUAL_SOURCES CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/*/include/weft/*.h"
-     "${PROJECT_SOURCE_DIR}/numa/base/include/weft/*.h" "${PROJECT_SOURCE_DIR}/apps/examples/*.c")
+file(GLOB examples CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/apps/examples/*.c")
 add_custom_command(OUTPUT "${WEFT_MANUAL}/weft_node.3"
-                   COMMAND "${PROJECT_SOURCE_DIR}/docs/man/from-headers" "${WEFT_MANUAL}"
+                   COMMAND "${PROJECT_SOURCE_DIR}/docs/man/from-headers" "${WEFT_MANUAL}" ${WEFT_PUBLIC_HEADERS}
                    DEPENDS "${PROJECT_SOURCE_DIR}/docs/man/from-headers" "${PROJECT_SOURCE_DIR}/docs/man/from-headers.awk"
-                           ${WEFT_MANUAL_SOURCES})
+                           ${WEFT_PUBLIC_HEADERS} ${examples}
+                   VERBATIM)
 add_custom_target(weft_manual ALL DEPENDS "${WEFT_MANUAL}/weft_node.3")
-foreach(section 1 7)
+foreach(section ${written_sections})
   install(DIRECTORY "${PROJECT_SOURCE_DIR}/docs/man/" DESTINATION "${CMAKE_INSTALL_MANDIR}/man${section}"
           FILES_MATCHING PATTERN "*.${section}")
 endforeach()

@@ -2,5 +2,7 @@
 add_subdirectory(floor)
 add_subdirectory(weft)
 add_subdirectory(weftd)
-add_subdirectory(examples)
 add_subdirectory(wireshark)
+if(PROJECT_IS_TOP_LEVEL)
+  add_subdirectory(examples)
+endif()

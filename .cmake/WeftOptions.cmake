@@ -1,0 +1,66 @@
+# SPDX-License-Identifier: Apache-2.0
+# What is built. As a subproject weft builds its libraries and commands only, and BUILD_TESTING belongs to the parent.
+
+find_package(PkgConfig REQUIRED)
+find_package(Threads REQUIRED)
+
+# Warnings differ by compiler and optimisation level. They stop only the two build types that weft is developed in.
+set(werror_default OFF)
+set(control_plane_default AUTO)
+if(PROJECT_IS_TOP_LEVEL)
+  option(BUILD_TESTING "Build tests and benchmarks" ON)
+  set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
+  set(control_plane_default ON)
+  if(CMAKE_BUILD_TYPE MATCHES "^(Debug|Release)$")
+    set(werror_default ON)
+  endif()
+endif()
+
+option(WEFT_WERROR "Treat warnings as errors" ${werror_default})
+option(WEFT_LTO "Optimise libweft.so and programs at link time, in Release builds" ON)
+option(WEFT_FUZZ "Build the fuzzers with libFuzzer (clang only)" OFF)
+set(WEFT_SANITIZE "" CACHE STRING "Sanitizers for the whole build: address,undefined or thread")
+set(WEFT_CONTROL_PLANE ${control_plane_default} CACHE STRING
+    "Build libweft-control, libweft-discovery, weft and weftd: ON, OFF, or AUTO (if their packages are installed)")
+set_property(CACHE WEFT_CONTROL_PLANE PROPERTY STRINGS ON OFF AUTO)
+
+# Lists in OUT the Debian packages that the control plane needs and that are not installed.
+function(weft_missing_control_packages out)
+  set(modules libprotobuf-c liburing yaml-0.1 libcares libcurl>=7.87 jansson)
+  set(packages libprotobuf-c-dev liburing-dev libyaml-dev libc-ares-dev libcurl4-openssl-dev libjansson-dev)
+  set(missing "")
+  foreach(module package IN ZIP_LISTS modules packages)
+    pkg_check_modules(WEFT_${package} QUIET ${module})
+    if(NOT WEFT_${package}_FOUND)
+      list(APPEND missing ${package})
+    endif()
+  endforeach()
+  find_program(PROTOC_C protoc-c)
+  if(NOT PROTOC_C)
+    list(APPEND missing protobuf-c-compiler)
+  endif()
+  list(JOIN missing " " missing)
+  set(${out} "${missing}" PARENT_SCOPE)
+endfunction()
+
+set(WEFT_CONTROL_PLANE_ACTIVE OFF)
+if(WEFT_CONTROL_PLANE)
+  weft_missing_control_packages(missing)
+  if(NOT missing)
+    set(WEFT_CONTROL_PLANE_ACTIVE ON)
+  elseif(WEFT_CONTROL_PLANE STREQUAL "AUTO")
+    message(STATUS "weft: building the messaging library only. For the control plane and the commands, install: ${missing}")
+  else()
+    message(FATAL_ERROR "weft's control plane and commands need these packages (Debian's names): ${missing}\n"
+                        "Install them, or build the messaging library alone with -DWEFT_CONTROL_PLANE=OFF.")
+  endif()
+endif()
+
+set(WEFT_TESTS_ACTIVE OFF)
+if(PROJECT_IS_TOP_LEVEL AND BUILD_TESTING)
+  if(WEFT_CONTROL_PLANE_ACTIVE)
+    set(WEFT_TESTS_ACTIVE ON)
+  else()
+    message(STATUS "weft: the tests need the control plane, and are left out")
+  endif()
+endif()
