@@ -1,0 +1,52 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Fixtures for every pytest file; tests/pytest.ini loads them."""
+import functools
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from harness import SOURCE, Host, Network, compile_c
+
+
+@pytest.fixture
+def scratch():
+    """The working directory of all hosts. Unlike tmp_path it is short enough for sockets, and open to other users."""
+    with tempfile.TemporaryDirectory(prefix="weft-") as directory:
+        Path(directory).chmod(0o777)
+        yield Path(directory)
+
+
+@pytest.fixture
+def host(scratch):
+    """One host that has only a loopback interface."""
+    made = Host("h0", scratch)
+    yield made
+    made.close()
+
+
+@pytest.fixture
+def network(scratch):
+    """Each call of network.host() adds a host."""
+    made = Network(scratch)
+    yield made
+    made.close()
+
+
+@pytest.fixture(scope="session")
+def program():
+    """program("NAME", *flags) builds tests/system/programs/NAME.c once, and returns the path of the result."""
+    with tempfile.TemporaryDirectory(prefix="weft-programs-") as directory:
+        Path(directory).chmod(0o755)
+
+        @functools.cache
+        def build(name, *flags):
+            output = Path(directory, f"{name}{build.cache_info().currsize}")
+            return compile_c(SOURCE / f"tests/system/programs/{name}.c", output, *flags)
+        yield build
+
+
+def pytest_sessionfinish(session, exitstatus):
+    """Tells ctest of skipped tests, which count as failures in CI."""
+    if exitstatus == 0 and session.config.pluginmanager.get_plugin("terminalreporter").stats.get("skipped"):
+        session.exitstatus = 77
