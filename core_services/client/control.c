@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 #include <weft/assert.h>
+#include <weft/opts.h>
 #include <weft/random.h>
 
 #define SCRATCH_BYTES (6u << 20)
@@ -17,15 +18,13 @@
 
 void weft_control_opts_init(struct weft_control_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
+	const struct weft_control_opts defaults = {0};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static int check(const struct weft_control_opts *opts)
 {
-	if (opts->size != sizeof *opts)
-		return weft_set_error(WEFT_EINVAL, "control options of %zu bytes: call weft_control_opts_init",
-				      opts->size);
 	if (opts->member && strlen(opts->member) > WEFT_NAME_MAX)
 		return weft_set_error(WEFT_EINVAL, "member: a name has at most %d bytes", WEFT_NAME_MAX);
 	if (opts->worker && !opts->node)
@@ -89,14 +88,14 @@ static void release(struct weft_control *control)
 	free(control);
 }
 
-int weft_control_open_async(const struct weft_control_opts *opts, struct weft_control **out)
+int weft_control_open_async(const struct weft_control_opts *given, struct weft_control **out)
 {
-	const struct weft_control_opts defaults = {.size = sizeof defaults};
+	struct weft_control_opts full, *opts = &full;
 	struct weft_control *control;
-	int rc;
+	int rc = WEFT_OPTS_TAKE(weft_control_opts, &full, given);
 
-	opts = opts ? opts : &defaults;
-	rc = check(opts);
+	if (rc == 0)
+		rc = check(opts);
 	if (rc < 0)
 		return rc;
 	control = aligned_alloc(WEFT_CACHE_LINE, sizeof *control);
@@ -144,11 +143,14 @@ int weft_control_open(const struct weft_control_opts *opts, uint64_t deadline_ns
 {
 	struct weft_control *control = NULL;
 	char why[512];
-	int rc = weft_control_open_async(opts, &control);
+	struct weft_control_opts full;
+	int rc = WEFT_OPTS_TAKE(weft_control_opts, &full, opts);
 
+	if (rc == 0)
+		rc = weft_control_open_async(&full, &control);
 	if (!control)
 		return rc;
-	rc = await_member(control, opts && opts->wait_for_member, deadline_ns);
+	rc = await_member(control, full.wait_for_member, deadline_ns);
 	if (rc == 0) {
 		*out = control;
 		return 0;

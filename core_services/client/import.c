@@ -7,6 +7,8 @@
 #include "value/document.h"
 #include "value/rule.h"
 
+#include <weft/opts.h>
+
 #define ATTEMPTS_MAX 8
 /* A document of up to so many paths is guarded path by path, so that busy neighbours cannot keep it out. */
 #define GUARDS_MAX 1024
@@ -212,22 +214,22 @@ static int try_import(const struct import *import, struct weft_control *control,
 
 void weft_config_import_opts_init(struct weft_config_import_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
+	const struct weft_config_import_opts defaults = {0};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 int weft_config_import(struct weft_control *control, const struct weft_config_import_opts *opts, uint64_t deadline_ns,
 		       struct weft_config_result *out)
 {
 	struct import import = {0};
-	int rc;
+	int rc = WEFT_OPTS_TAKE(weft_config_import_opts, &import.opts, opts);
 
-	if (opts->size < sizeof *opts)
-		return weft_set_error(WEFT_EINVAL,
-				      "the options of an import have no size: call weft_config_import_opts_init");
+	if (rc < 0)
+		return rc;
+	opts = &import.opts;
 	if (!opts->document.text && (opts->prune || !opts->schema.text))
 		return weft_set_error(WEFT_EINVAL, "an import needs a document, unless it only sets a schema");
-	import.opts = *opts;
 	rc = weft__folder_prefix(opts->folder, import.prefix);
 	if (rc == 0)
 		rc = read_documents(&import);

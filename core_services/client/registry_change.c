@@ -8,6 +8,7 @@
 
 #include <stdio.h>
 #include <unistd.h>
+#include <weft/opts.h>
 
 #define MILLISECOND_NS UINT64_C(1000000)
 #define SECOND_NS UINT64_C(1000000000)
@@ -16,8 +17,7 @@
 
 void weft_register_opts_init(struct weft_register_opts *opts, size_t size)
 {
-	struct weft_register_opts defaults = {
-		.size = size,
+	const struct weft_register_opts defaults = {
 		.weight = 100,
 		.load_interval_ns = SECOND_NS,
 		.probe_interval_ns = SECOND_NS,
@@ -25,8 +25,7 @@ void weft_register_opts_init(struct weft_register_opts *opts, size_t size)
 		.probe_failures = 3,
 	};
 
-	memset(opts, 0, size);
-	memcpy(opts, &defaults, size < sizeof defaults ? size : sizeof defaults);
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static uint32_t milliseconds(uint64_t span_ns)
@@ -60,8 +59,6 @@ static void list_addresses(const struct weft_node *node, struct weft_instance *w
 
 static int read_wish(const struct weft_node *node, const struct weft_register_opts *opts, struct weft_instance *wish)
 {
-	if (opts->size != sizeof *opts)
-		return weft_set_error(WEFT_EINVAL, "options of %zu bytes: call weft_register_opts_init", opts->size);
 	if (opts->load_interval_ns < LOAD_INTERVAL_MIN_NS || opts->load_interval_ns > INT64_MAX)
 		return weft_set_error(WEFT_EINVAL, "load_interval_ns is a span of at least 10 ms");
 	*wish = (struct weft_instance){
@@ -101,18 +98,17 @@ static void want(struct registration *registration, const struct weft_register_o
 	registration->user = opts->user;
 }
 
-int weft_registry_register_async(struct weft_control *control, const char *name, const struct weft_register_opts *opts,
+int weft_registry_register_async(struct weft_control *control, const char *name, const struct weft_register_opts *given,
 				 uint64_t deadline_ns, weft_registry_done_fn *done, void *user)
 {
-	struct weft_register_opts defaults;
+	struct weft_register_opts full, *opts = &full;
 	struct registration *registration;
 	struct weft_instance wish = {0};
 	struct name parsed;
 	int rc = weft__name_parse(&parsed, name);
 
-	weft_register_opts_init(&defaults, sizeof defaults);
-	if (!opts)
-		opts = &defaults;
+	if (rc == 0)
+		rc = WEFT_OPTS_TAKE(weft_register_opts, &full, given);
 	if (rc == 0)
 		rc = weft__control_check(control);
 	if (rc == 0)

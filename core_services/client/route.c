@@ -8,15 +8,18 @@
 #include "client/registry_wait.h"
 
 #include <stdlib.h>
+#include <weft/opts.h>
 
 #define REQUESTS_MAX (1u << 20)
 
 void weft_route_opts_init(struct weft_route_opts *opts, size_t size)
 {
-	struct weft_route_opts defaults = {.size = size, .policy = WEFT_PICK_LEAST_OUTSTANDING, .requests_max = 1024};
+	const struct weft_route_opts defaults = {
+		.policy = WEFT_PICK_LEAST_OUTSTANDING,
+		.requests_max = 1024,
+	};
 
-	memset(opts, 0, size);
-	memcpy(opts, &defaults, size < sizeof defaults ? size : sizeof defaults);
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static bool is_ready(unsigned int index, void *user)
@@ -36,8 +39,6 @@ static uint32_t cost(unsigned int index, void *user)
 
 static int check_opts(const struct weft_route_opts *opts)
 {
-	if (opts->size != sizeof *opts)
-		return weft_set_error(WEFT_EINVAL, "route options of %zu bytes: call weft_route_opts_init", opts->size);
 	if (opts->policy > WEFT_PICK_NEAREST)
 		return weft_set_error(WEFT_EINVAL, "a route has no policy %d", (int)opts->policy);
 	if (!opts->requests_max || opts->requests_max > REQUESTS_MAX)
@@ -67,16 +68,14 @@ static int keep_opts(struct weft_route *route, const struct weft_route_opts *opt
 }
 
 int weft_route_open(struct weft_control *control, struct weft_channel *channel, const char *name,
-		    const struct weft_route_opts *opts, struct weft_route **out)
+		    const struct weft_route_opts *given, struct weft_route **out)
 {
-	struct weft_route_opts defaults;
+	struct weft_route_opts full, *opts = &full;
 	struct weft_route *route;
-	int rc;
+	int rc = WEFT_OPTS_TAKE(weft_route_opts, &full, given);
 
-	weft_route_opts_init(&defaults, sizeof defaults);
-	if (!opts)
-		opts = &defaults;
-	rc = check_opts(opts);
+	if (rc == 0)
+		rc = check_opts(opts);
 	if (rc < 0)
 		return rc;
 	route = calloc(1, sizeof *route + opts->requests_max * sizeof *route->requests);

@@ -17,6 +17,7 @@
 #include <sys/param.h>
 #include <sys/socket.h>
 #include <unistd.h>
+#include <weft/opts.h>
 #include <weft/os.h>
 
 #define SEEDS_A_TURN 16
@@ -129,14 +130,13 @@ int weft_discovery_set_sources(struct weft_discovery *discovery, const char *sou
 
 void weft_discovery_opts_init(struct weft_discovery_opts *opts, size_t size)
 {
-	struct weft_discovery_opts defaults = {
-		.size = size,
+	const struct weft_discovery_opts defaults = {
 		.timeout_ns = 2 * WEFT__SECOND_NS,
 		.patience_ns = WEFT__SECOND_NS,
 		.backoff_max_ns = 10 * WEFT__SECOND_NS,
 	};
 
-	memcpy(opts, &defaults, MIN(size, sizeof defaults));
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static int copy_text(char *to, size_t size_bytes, const char *text)
@@ -146,13 +146,17 @@ static int copy_text(char *to, size_t size_bytes, const char *text)
 	return 0;
 }
 
-static int take_opts(struct weft_discovery *discovery, const struct weft_discovery_opts *opts)
+static int take_opts(struct weft_discovery *discovery, const struct weft_discovery_opts *given)
 {
+	struct weft_discovery_opts full, *opts = &full;
 	struct weft__inquirer *who = &discovery->finder.who;
 	struct weft__chain *chain = &discovery->finder.chain;
 	uint64_t seed;
+	int rc = WEFT_OPTS_TAKE(weft_discovery_opts, &full, given);
 
-	if (opts->size != sizeof *opts || !opts->on_seed)
+	if (rc < 0)
+		return rc;
+	if (!opts->on_seed)
 		return weft_set_error(WEFT_EINVAL, "discovery: call weft_discovery_opts_init, and set on_seed");
 	if (opts->timeout_ns - 1 >= TIME_MAX_NS || opts->patience_ns - 1 >= TIME_MAX_NS ||
 	    opts->backoff_max_ns - 1 >= TIME_MAX_NS)

@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/opts.h>
 
 #define CLUSTER_MAX_BYTES 32
 #define ZONE_MAX_BYTES 32
@@ -19,14 +20,12 @@ const char *weft_member_role_name(enum weft_member_role role)
 
 void weft_member_opts_init(struct weft_member_opts *opts, size_t size)
 {
-	struct weft_member_opts defaults = {
-		.size = size,
+	const struct weft_member_opts defaults = {
 		.grace_ns = 5000 * RUNNER_MS,
 		.policy = {.voters = 3, .replace_ns = 60000 * RUNNER_MS, .snapshot_bytes = 64u << 20},
 	};
 
-	memset(opts, 0, size);
-	memcpy(opts, &defaults, size < sizeof defaults ? size : sizeof defaults);
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static const char *cluster_of(const struct weft_member_opts *opts)
@@ -49,12 +48,9 @@ int weft__policy_check(const struct weft_member_policy *policy)
 	return 0;
 }
 
-int weft_member_opts_check(const struct weft_member_opts *opts)
+static int check(const struct weft_member_opts *opts)
 {
-	if (!opts || opts->size != sizeof *opts || (opts->node && opts->node->size != sizeof *opts->node))
-		return weft_set_error(WEFT_EINVAL,
-				      "member options: call weft_member_opts_init and weft_node_opts_init");
-	if (!opts->node || !opts->node->name || !weft__runner_name_valid(opts->node->name, WEFT_NAME_MAX))
+	if (!opts->node->name || !weft__runner_name_valid(opts->node->name, WEFT_NAME_MAX))
 		return weft_set_error(WEFT_EINVAL,
 				      "name: a member needs one, of 1 to %d of [A-Za-z0-9._-], the first no dot",
 				      WEFT_NAME_MAX);
@@ -77,16 +73,33 @@ int weft_member_opts_check(const struct weft_member_opts *opts)
 	return weft__policy_check(&opts->policy);
 }
 
-int weft__replica_take_opts(struct replica *replica, const struct weft_member_opts *opts)
+/* Completes and checks both structs; opts->node then points to node. */
+static int take(const struct weft_member_opts *given, struct weft_member_opts *opts, struct weft_node_opts *node)
 {
-	int rc = weft_member_opts_check(opts);
+	int rc = WEFT_OPTS_TAKE(weft_member_opts, opts, given);
+
+	if (rc == 0)
+		rc = WEFT_OPTS_TAKE(weft_node_opts, node, opts->node);
+	opts->node = node;
+	return rc < 0 ? rc : check(opts);
+}
+
+int weft_member_opts_check(const struct weft_member_opts *opts)
+{
+	struct weft_member_opts full;
+	struct weft_node_opts node;
+
+	return take(opts, &full, &node);
+}
+
+int weft__replica_take_opts(struct replica *replica, const struct weft_member_opts *given)
+{
+	const struct weft_member_opts *opts = &replica->opts;
+	int rc = take(given, &replica->opts, &replica->node_opts);
 
 	if (rc < 0)
 		return rc;
-	replica->opts = *opts;
 	replica->opts.cluster = cluster_of(opts);
-	replica->opts.node = &replica->node_opts;
-	replica->node_opts = *opts->node;
 	replica->node_opts.worker_count = 0;
 	replica->node_opts.waive |= WEFT_REQUIRE_ZERO_COPY; /* it copies all that it receives anyway */
 	replica->node_opts.link_idle_ns = 0; /* a link to a voter is wanted most after its longest silence */

@@ -9,6 +9,7 @@
 
 #include <string.h>
 #include <weft/errors.h>
+#include <weft/opts.h>
 
 /* Tables of before it was added end sooner. */
 #define HAS(driver, function) ((driver)->size > offsetof(struct weft_net_driver, function) && (driver)->function)
@@ -67,26 +68,31 @@ const struct weft_net_driver *weft_net_addresses(const char *name)
 
 void weft_net_opts_init(struct weft_net_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
+	const struct weft_net_opts defaults = {0};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 void weft_net_port_opts_init(struct weft_net_port_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
+	const struct weft_net_port_opts defaults = {0};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 int weft_net_open(const struct weft_net_driver *driver, const struct weft_net_opts *opts, struct weft_net **out)
 {
-	struct weft_net_opts full = *opts;
+	struct weft_net_opts full;
+	int rc = WEFT_OPTS_TAKE_UNSIZED(weft_net_opts, &full, opts, checks_itself);
 
+	if (rc < 0)
+		return rc;
 	full.driver = driver;
-	if (opts->faults && !(driver->caps & WEFT_NET_FAULTS))
+	if (full.faults && !(driver->caps & WEFT_NET_FAULTS))
 		return weft_set_error(WEFT_EINVAL,
 				      "faults \"%.200s\" for driver %s, which makes none: use driver fault+%s",
-				      opts->faults, driver->name, driver->name);
-	if (opts->takes_all && !(driver->caps & WEFT_NET_TAKES_ALL))
+				      full.faults, driver->name, driver->name);
+	if (full.takes_all && !(driver->caps & WEFT_NET_TAKES_ALL))
 		return weft_set_error(WEFT_ENOTSUP, "driver %s cannot share its network: udp, dpdk and ud can",
 				      driver->name);
 	return driver->open(&full, out);
@@ -114,11 +120,14 @@ void weft_net_route_from(struct weft_net_route *route, const struct weft_net_add
 }
 
 int weft_net_port_open(const struct weft_net_driver *driver, struct weft_net *net,
-		       const struct weft_net_port_opts *opts, struct weft_net_port **out)
+		       const struct weft_net_port_opts *given, struct weft_net_port **out)
 {
+	struct weft_net_port_opts full, *opts = &full;
 	struct weft_net_port *port = NULL;
-	int rc;
+	int rc = WEFT_OPTS_TAKE_UNSIZED(weft_net_port_opts, &full, given, user);
 
+	if (rc < 0)
+		return rc;
 	if (opts->index >= WEFT_NET_PORTS_MAX)
 		return weft_set_error(WEFT_EINVAL, "a net has no port %u: they count from 0 to %u", opts->index,
 				      WEFT_NET_PORTS_MAX - 1);

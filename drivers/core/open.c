@@ -6,16 +6,20 @@
 
 #include <string.h>
 #include <weft/errors.h>
+#include <weft/opts.h>
 
 int weft_device_open(const struct weft_driver *driver, const struct weft_device_opts *opts, struct weft_device **out)
 {
-	struct weft_device_opts full = *opts;
+	struct weft_device_opts full;
+	int rc = WEFT_OPTS_TAKE_UNSIZED(weft_device_opts, &full, opts, trusts_peers);
 
+	if (rc < 0)
+		return rc;
 	full.driver = driver;
-	if (opts->faults && !(driver->caps & WEFT_DRIVER_FAULTS))
+	if (full.faults && !(driver->caps & WEFT_DRIVER_FAULTS))
 		return weft_set_error(WEFT_EINVAL,
 				      "faults \"%.200s\" for driver %s, which makes none: use driver fault+%s",
-				      opts->faults, driver->name, driver->name);
+				      full.faults, driver->name, driver->name);
 	return driver->device_open(&full, out);
 }
 
@@ -23,8 +27,11 @@ int weft_port_open(const struct weft_driver *driver, struct weft_device *device,
 		   struct weft_port **out)
 {
 	struct weft_port *port = NULL;
-	int rc = driver->port_open(device, opts, &port);
+	struct weft_port_opts full;
+	int rc = WEFT_OPTS_TAKE_UNSIZED(weft_port_opts, &full, opts, fair);
 
+	if (rc == 0)
+		rc = driver->port_open(device, &full, &port);
 	if (rc < 0)
 		return rc;
 	port->driver = driver;

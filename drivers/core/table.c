@@ -7,6 +7,7 @@
 #include "fault/fault.h"
 
 #include <string.h>
+#include <weft/opts.h>
 
 extern const struct weft_driver weft__shm_driver;
 
@@ -52,14 +53,17 @@ const struct weft_driver *weft_driver_find(const char *name)
 
 void weft_device_opts_init(struct weft_device_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
+	const struct weft_device_opts defaults = {0};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 void weft_port_opts_init(struct weft_port_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
-	opts->cold_slots = 64;
-	opts->hot_slots = 1024;
+	const struct weft_port_opts defaults = {
+		.cold_slots = 64,
+		.hot_slots = 1024,
+	};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }

@@ -6,16 +6,19 @@
 
 #include <stdlib.h>
 #include <weft/errors.h>
+#include <weft/opts.h>
 
 #define LEAF_QUOTA_BYTES (UINT64_C(4) << 20)
 #define LINE_SLOTS 512u /* to a leaf, from the first packet on: what finds none cannot wait for the ring to grow */
 
 void weft_switch_opts_init(struct weft_switch_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
-	opts->name = WEFT_SWITCH_NAME;
-	opts->leaf_quota_bytes = LEAF_QUOTA_BYTES;
+	const struct weft_switch_opts defaults = {
+		.name = WEFT_SWITCH_NAME,
+		.leaf_quota_bytes = LEAF_QUOTA_BYTES,
+	};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static void arm(void *user, bool on)
@@ -114,11 +117,15 @@ static void add_pollers(struct weft_switch *sw)
 	weft_worker_add_poller(sw->opts.worker, &sw->timed);
 }
 
-int weft_switch_open(const struct weft_switch_opts *opts, struct weft_switch **out)
+int weft_switch_open(const struct weft_switch_opts *given, struct weft_switch **out)
 {
-	struct weft_switch *sw = calloc(1, sizeof *sw);
-	int rc;
+	struct weft_switch_opts full, *opts = &full;
+	struct weft_switch *sw;
+	int rc = WEFT_OPTS_TAKE_UNSIZED(weft_switch_opts, &full, given, user);
 
+	if (rc < 0)
+		return rc;
+	sw = calloc(1, sizeof *sw);
 	if (!sw)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a switch");
 	sw->opts = *opts;

@@ -8,15 +8,18 @@
 #include <string.h>
 #include <weft/assert.h>
 #include <weft/errors.h>
+#include <weft/opts.h>
 
 #define SIM_LEAST_ANYWHERE 1200u
 
 void weft_sim_opts_init(struct weft_sim_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
-	opts->link.delay_ns = 10000;
-	opts->link.payload_max = 1472;
+	const struct weft_sim_opts defaults = {
+		.link.delay_ns = 10000,
+		.link.payload_max = 1472,
+	};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static int check(const struct weft_sim_opts *opts)
@@ -27,11 +30,14 @@ static int check(const struct weft_sim_opts *opts)
 	return weft__sim_link_check(&opts->link);
 }
 
-int weft_sim_open(const struct weft_sim_opts *opts, struct weft_sim **out)
+int weft_sim_open(const struct weft_sim_opts *given, struct weft_sim **out)
 {
+	struct weft_sim_opts full, *opts = &full;
 	struct weft_sim *sim;
-	int rc = check(opts);
+	int rc = WEFT_OPTS_TAKE_UNSIZED(weft_sim_opts, &full, given, link);
 
+	if (rc == 0)
+		rc = check(opts);
 	if (rc < 0)
 		return rc;
 	sim = calloc(1, sizeof *sim);

@@ -8,15 +8,14 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/opts.h>
 
 #define MAX_MESSAGE_LIMIT ((size_t)1 << 30)
 #define WINDOW_MESSAGES_LIMIT (1u << 20)
 
 void weft_channel_opts_init(struct weft_channel_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	*opts = (struct weft_channel_opts){
-		.size = size,
+	const struct weft_channel_opts defaults = {
 		.delivery = WEFT_RELIABLE,
 		.priority = WEFT_PRIORITY_NORMAL,
 		.lanes = 1,
@@ -25,6 +24,8 @@ void weft_channel_opts_init(struct weft_channel_opts *opts, size_t size)
 		.window_bytes = (size_t)4 << 20,
 		.request_window = 1024,
 	};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static int check_opts(const struct weft_channel_opts *opts, const char *name)
@@ -32,9 +33,6 @@ static int check_opts(const struct weft_channel_opts *opts, const char *name)
 	if (!name || !weft__name_valid(name))
 		return weft_set_error(WEFT_EINVAL, "\"%s\" is no channel name: 1 to %d of [A-Za-z0-9._-]",
 				      name ? name : "", WEFT_NAME_MAX);
-	if (opts->size != sizeof *opts)
-		return weft_set_error(WEFT_EINVAL, "channel options of %zu bytes: call weft_channel_opts_init",
-				      opts->size);
 	if ((unsigned int)opts->delivery > WEFT_LATEST || (unsigned int)opts->priority >= WEFT_PRIORITY_COUNT)
 		return weft_set_error(WEFT_EINVAL, "channel \"%s\": unknown delivery or priority", name);
 	if (opts->lanes < 1 || opts->lanes > WEFT_CHANNEL_LANES_MAX)
@@ -114,21 +112,21 @@ static int enrol(struct weft_node *node, struct weft_channel *channel)
 int weft_channel_open(struct weft_node *node, const char *name, const struct weft_channel_opts *opts,
 		      struct weft_channel **out)
 {
-	struct weft_channel_opts defaults;
+	struct weft_channel_opts full;
 	struct weft_channel *channel;
-	int rc;
+	int rc = weft__node_fork_check(node);
 
-	weft_channel_opts_init(&defaults, sizeof defaults);
-	rc = weft__node_fork_check(node);
 	if (rc == 0)
-		rc = check_opts(opts ? opts : &defaults, name);
+		rc = WEFT_OPTS_TAKE(weft_channel_opts, &full, opts);
+	if (rc == 0)
+		rc = check_opts(&full, name);
 	if (rc < 0)
 		return rc;
 	channel = calloc(1, sizeof *channel);
 	if (!channel)
 		return weft_set_error(WEFT_ENOMEM, "no memory for channel \"%s\"", name);
 	channel->node = node;
-	channel->opts = opts ? *opts : defaults;
+	channel->opts = full;
 	strcpy(channel->name, name);
 	atomic_init(&channel->refs, 1);
 	pthread_mutex_lock(&node->lock);

@@ -289,7 +289,8 @@ int weft__would_copy(const struct weft_sender *sender, size_t len_bytes);
 /* What a send says on a sender that is not ready. */
 int weft__sender_refuse(struct weft_sender *sender);
 /* Whether the options are those of this version: 0, -WEFT_EINVAL. */
-int weft__check_how(const struct weft_send_opts *how);
+/* Completes options of another size in *full, and returns that; NULL with the last error set. */
+const struct weft_send_opts *weft__send_opts_widen(const struct weft_send_opts *how, struct weft_send_opts *full);
 /* What a send says of a message that is too long. */
 int weft__too_long(const struct weft_sender *sender, size_t len_bytes);
 /* Why the sender does not take a message of this length on the lane now; 0: it does. */

@@ -6,6 +6,7 @@
 #include "link/move.h"
 
 #include <string.h>
+#include <weft/opts.h>
 
 uint32_t weft__head_make(unsigned char head[24], bool has_header, uint64_t tag, uint64_t immediate)
 {
@@ -133,11 +134,13 @@ int weft__sender_refuse(struct weft_sender *sender)
 			      weft_error_text(sender->status));
 }
 
-int weft__check_how(const struct weft_send_opts *how)
+const struct weft_send_opts *weft__send_opts_widen(const struct weft_send_opts *how, struct weft_send_opts *full)
 {
-	if (WEFT_LIKELY(how->size == sizeof *how))
-		return 0;
-	return weft_set_error(WEFT_EINVAL, "send options of %zu bytes: begin with WEFT_SEND_OPTS_INIT", how->size);
+	*full = (struct weft_send_opts)WEFT_SEND_OPTS_INIT;
+	if (how->size >= sizeof how->size)
+		return weft_opts_take(full, sizeof *full, how, "weft_send_opts") < 0 ? NULL : full;
+	weft_set_error(WEFT_EINVAL, "send options of %zu bytes: begin with WEFT_SEND_OPTS_INIT", how->size);
+	return NULL;
 }
 
 int weft__too_long(const struct weft_sender *sender, size_t len_bytes)
@@ -242,14 +245,14 @@ __attribute__((noinline)) int weft_send_with(struct weft_sender *sender, const v
 					     const struct weft_send_opts *how)
 {
 	static const struct weft_send_opts plain = WEFT_SEND_OPTS_INIT;
+	struct weft_send_opts full;
 	struct weft__tx_lane *lane;
 	int rc;
 
 	if (!how)
 		how = &plain;
-	rc = weft__check_how(how);
-	if (rc < 0)
-		return rc;
+	if (WEFT_UNLIKELY(how->size != sizeof *how) && !(how = weft__send_opts_widen(how, &full)))
+		return -WEFT_EINVAL;
 	lane = &sender->lanes[how->partition_key % sender->lane_count];
 	if (how->flags & WEFT_ZERO_COPY)
 		return weft__would_copy(sender, len_bytes);

@@ -64,15 +64,15 @@ static int lend(struct weft_sender *sender, struct weft__tx_lane *lane, struct w
 int weft_send_loan(struct weft_sender *sender, struct weft_loan *loan, const struct weft_send_opts *how)
 {
 	static const struct weft_send_opts plain = WEFT_SEND_OPTS_INIT;
+	struct weft_send_opts full;
 	struct weft__tx_lane *lane;
 	int rc;
 
 	if (!how)
 		how = &plain;
-	rc = weft__check_how(how);
-	if (rc < 0) {
+	if (WEFT_UNLIKELY(how->size != sizeof *how) && !(how = weft__send_opts_widen(how, &full))) {
 		weft_loan_release(loan);
-		return rc;
+		return -WEFT_EINVAL;
 	}
 	if (!loan->buf || !loan->len_bytes)
 		return send_as_copy(sender, loan, how);

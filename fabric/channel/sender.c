@@ -8,11 +8,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/opts.h>
 
 void weft_sender_opts_init(struct weft_sender_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
+	const struct weft_sender_opts defaults = {0};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static void init_lists(struct weft_sender *sender)
@@ -58,13 +60,13 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 	struct weft__station *station = weft__station_of(worker);
 	struct weft__view *view = weft__view_of(station, channel);
 	struct weft_sender *sender;
+	struct weft_sender_opts full;
 	int rc = weft__node_fork_check(station->node);
 
+	if (rc == 0)
+		rc = WEFT_OPTS_TAKE(weft_sender_opts, &full, opts);
 	if (rc < 0)
 		return rc;
-	if (opts && opts->size != sizeof *opts)
-		return weft_set_error(WEFT_EINVAL, "sender options of %zu bytes: call weft_sender_opts_init",
-				      opts->size);
 	if (!peer || strlen(peer) > 2 * WEFT_NAME_MAX + 1)
 		return weft_set_error(WEFT_EINVAL, "a peer's name is NODE or NODE/WORKER, each at most %d bytes",
 				      WEFT_NAME_MAX);
@@ -76,8 +78,7 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 		return weft_set_error(WEFT_ENOMEM, "no memory for a sender to \"%s\"", peer);
 	sender->station = station;
 	sender->view = view;
-	if (opts)
-		sender->opts = *opts;
+	sender->opts = full;
 	sender->peer = strcpy((char *)&sender->lanes[channel->opts.lanes], peer);
 	sender->lane_count = channel->opts.lanes;
 	sender->lane0 = &sender->lanes[0];

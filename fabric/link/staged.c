@@ -77,6 +77,7 @@ static int check_iovecs(const struct iovec *iov, unsigned int iov_count, size_t 
 int weft_sendv(struct weft_sender *sender, const struct iovec *iov, unsigned int iov_count,
 	       const struct weft_send_opts *how)
 {
+	struct weft_send_opts full;
 	struct weft__tx_lane *lane;
 	struct weft_op *op;
 	size_t len_bytes;
@@ -84,11 +85,10 @@ int weft_sendv(struct weft_sender *sender, const struct iovec *iov, unsigned int
 
 	if (rc < 0)
 		return rc;
+	if (how && how->size != sizeof *how && !(how = weft__send_opts_widen(how, &full)))
+		return -WEFT_EINVAL;
 	if (!how || !how->done || !iov_count)
 		return weft_set_error(WEFT_EINVAL, "weft_sendv needs iovecs, and how->done to say when they are free");
-	rc = weft__check_how(how);
-	if (rc < 0)
-		return rc;
 	rc = check_iovecs(iov, iov_count, &len_bytes);
 	if (rc < 0)
 		return rc;

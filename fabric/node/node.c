@@ -19,6 +19,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 #include <weft/log.h>
+#include <weft/opts.h>
 #include <weft/random.h>
 #include <weft/version.h>
 
@@ -291,7 +292,10 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 
 int weft_node_open(const struct weft_node_opts *opts, struct weft_node **out)
 {
-	return weft__node_open(NULL, opts, out);
+	struct weft_node_opts full;
+	int rc = WEFT_OPTS_TAKE(weft_node_opts, &full, opts);
+
+	return rc < 0 ? rc : weft__node_open(NULL, &full, out);
 }
 
 /* ---- closing ---- */

@@ -11,14 +11,13 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <unistd.h>
+#include <weft/opts.h>
 
 #define MEMORY_MIN_BYTES ((size_t)8 << 20)
 
 void weft_node_opts_init(struct weft_node_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	*opts = (struct weft_node_opts){
-		.size = size,
+	const struct weft_node_opts defaults = {
 		.role = WEFT_NODE_LEAF | WEFT_NODE_MEMBER,
 		.worker_count = 1,
 		.idle = WEFT_IDLE_ADAPTIVE,
@@ -29,12 +28,12 @@ void weft_node_opts_init(struct weft_node_opts *opts, size_t size)
 		.channels_max = 1024,
 		.connections_max = 256,
 	};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static int check(const struct weft_node_opts *opts)
 {
-	if (opts->size != sizeof *opts)
-		return weft_set_error(WEFT_EINVAL, "node options of %zu bytes: call weft_node_opts_init", opts->size);
 	if (opts->name && !weft__name_valid(opts->name))
 		return weft_set_error(WEFT_EINVAL,
 				      "name \"%s\": a node's name is 1 to %d of [A-Za-z0-9._-], the first no dot",
@@ -104,13 +103,8 @@ static int require_part(void *user, const char *word)
 
 int weft__node_opts_take(struct weft_node *node, const struct weft_node_opts *opts)
 {
-	struct weft_node_opts defaults;
-	int rc;
+	int rc = check(opts);
 
-	weft_node_opts_init(&defaults, sizeof defaults);
-	if (!opts)
-		opts = &defaults;
-	rc = check(opts);
 	if (rc < 0)
 		return rc;
 	if (opts->name)

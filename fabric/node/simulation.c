@@ -11,6 +11,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/opts.h>
 
 /* A node that has work after so many rounds goes on a moment later: else one that polls for a time would stop the clock. */
 #define ROUNDS_MAX 64u
@@ -34,15 +35,18 @@ void weft__simulated_worker_opts(const struct weft_simulation *simulation, struc
 	opts->backstop_ns = WEFT_NEVER;
 }
 
-int weft_simulation_open(const struct weft_sim_opts *opts, struct weft_simulation **out)
+int weft_simulation_open(const struct weft_sim_opts *given, struct weft_simulation **out)
 {
+	struct weft_sim_opts full, *opts = &full;
 	struct weft_simulation *simulation = calloc(1, sizeof *simulation);
 	struct weft_worker_opts worker_opts;
 	int rc;
 
 	if (!simulation)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a simulation");
-	rc = weft_sim_open(opts, &simulation->sim);
+	rc = WEFT_OPTS_TAKE_UNSIZED(weft_sim_opts, &full, given, link);
+	if (rc == 0)
+		rc = weft_sim_open(opts, &simulation->sim);
 	if (rc < 0)
 		goto free_simulation;
 	simulation->clock = opts->clock;
@@ -210,14 +214,16 @@ int weft_simulation_node_open(struct weft_simulation *simulation, const struct w
 	struct weft_node_opts own;
 	const char **from_environment[] = {&own.runtime_dir, &own.faults, &own.listen,     &own.peers,
 					   &own.security,    &own.share,  &own.congestion, &own.trust};
+	int rc = WEFT_OPTS_TAKE(weft_node_opts, &own, opts);
 
-	if (!opts || opts->size != sizeof *opts || !opts->name)
+	if (rc < 0)
+		return rc;
+	if (!own.name)
 		return weft_set_error(WEFT_EINVAL,
 				      "a simulated node needs options from weft_node_opts_init, with a name");
-	if (opts->driver || opts->faults || opts->share)
+	if (own.driver || own.faults || own.share)
 		return weft_set_error(WEFT_EINVAL,
 				      "a simulated node has no driver, faults or share: see weft_sim_set_link");
-	own = *opts;
 	for (size_t i = 0; i < sizeof from_environment / sizeof *from_environment; i++)
 		if (!*from_environment[i])
 			*from_environment[i] = "";

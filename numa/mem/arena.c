@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/opts.h>
 
 #define MIB ((size_t)1 << 20)
 #define ARENA_MAX_BYTES ((size_t)1 << 46)
@@ -18,20 +19,19 @@ _Static_assert(sizeof(struct weft_arena_opts) == 48, "new fields go to the end")
 
 void weft_arena_opts_init(struct weft_arena_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
-	opts->control_segment_bytes = 2 * MIB;
-	opts->data_segment_bytes = 64 * MIB;
-	opts->max_bytes = 1024 * MIB;
-	opts->pages = WEFT_PAGES_AUTO;
-	opts->numa_node = -1;
+	const struct weft_arena_opts defaults = {
+		.control_segment_bytes = 2 * MIB,
+		.data_segment_bytes = 64 * MIB,
+		.max_bytes = 1024 * MIB,
+		.pages = WEFT_PAGES_AUTO,
+		.numa_node = -1,
+	};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static int check_opts(const struct weft_arena_opts *opts)
 {
-	if (opts->size != sizeof *opts)
-		return weft_set_error(WEFT_EINVAL, "arena options of %zu bytes, not %zu: call weft_arena_opts_init",
-				      opts->size, sizeof *opts);
 	if (opts->max_bytes > ARENA_MAX_BYTES)
 		return weft_set_error(WEFT_EINVAL, "max_bytes %zu of an arena is more than 2^46", opts->max_bytes);
 	if (opts->control_segment_bytes < 4096 || opts->control_segment_bytes > opts->max_bytes)
@@ -45,11 +45,14 @@ static int check_opts(const struct weft_arena_opts *opts)
 	return 0;
 }
 
-int weft_arena_open(const struct weft_arena_opts *opts, struct weft_arena **out)
+int weft_arena_open(const struct weft_arena_opts *given, struct weft_arena **out)
 {
+	struct weft_arena_opts full, *opts = &full;
 	struct weft_arena *arena;
-	int rc = check_opts(opts);
+	int rc = WEFT_OPTS_TAKE(weft_arena_opts, &full, given);
 
+	if (rc == 0)
+		rc = check_opts(opts);
 	if (rc)
 		return rc;
 	arena = calloc(1, sizeof *arena);

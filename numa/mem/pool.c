@@ -10,32 +10,35 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/opts.h>
 
 _Static_assert(sizeof(struct weft_pool_opts) == 24, "new fields go to the end");
 
 void weft_pool_opts_init(struct weft_pool_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
-	opts->remote_put_slots = 1024;
+	const struct weft_pool_opts defaults = {
+		.remote_put_slots = 1024,
+	};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static int check_opts(const struct weft_pool_opts *opts)
 {
-	if (opts->size != sizeof *opts)
-		return weft_set_error(WEFT_EINVAL, "pool options of %zu bytes, not %zu: call weft_pool_opts_init",
-				      opts->size, sizeof *opts);
 	if (opts->remote_put_slots < 2 || opts->remote_put_slots & (opts->remote_put_slots - 1))
 		return weft_set_error(WEFT_EINVAL, "remote_put_slots %u of a pool is not a power of two from 2 on",
 				      opts->remote_put_slots);
 	return 0;
 }
 
-int weft_pool_open(const struct weft_pool_opts *opts, struct weft_pool **out)
+int weft_pool_open(const struct weft_pool_opts *given, struct weft_pool **out)
 {
+	struct weft_pool_opts full, *opts = &full;
 	struct weft_pool *pool;
-	int rc = check_opts(opts);
+	int rc = WEFT_OPTS_TAKE(weft_pool_opts, &full, given);
 
+	if (rc == 0)
+		rc = check_opts(opts);
 	if (rc)
 		return rc;
 	pool = aligned_alloc(WEFT_CACHE_LINE, sizeof *pool);

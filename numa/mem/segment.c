@@ -14,6 +14,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
+#include <weft/opts.h>
 
 #define NODES_MAX 1024
 #define WORD_BITS (8 * sizeof(unsigned long))
@@ -23,10 +24,12 @@ _Static_assert(sizeof(struct weft_segment_opts) == 40, "new fields go to the end
 
 void weft_segment_opts_init(struct weft_segment_opts *opts, size_t size)
 {
-	memset(opts, 0, size);
-	opts->size = size;
-	opts->pages = WEFT_PAGES_AUTO;
-	opts->numa_node = -1;
+	const struct weft_segment_opts defaults = {
+		.pages = WEFT_PAGES_AUTO,
+		.numa_node = -1,
+	};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 const char *weft_pages_name(enum weft_pages pages)
@@ -48,9 +51,6 @@ const char *weft_pages_name(enum weft_pages pages)
 
 static int check_opts(const struct weft_segment_opts *opts)
 {
-	if (opts->size != sizeof *opts)
-		return weft_set_error(WEFT_EINVAL, "segment options of %zu bytes, not %zu: call weft_segment_opts_init",
-				      opts->size, sizeof *opts);
 	if (!opts->len_bytes || opts->len_bytes > (size_t)1 << 46)
 		return weft_set_error(WEFT_EINVAL, "a segment cannot have %zu bytes: ask for 1 to 2^46",
 				      opts->len_bytes);
@@ -243,11 +243,14 @@ static int make_private(const struct weft_segment_opts *opts, struct weft_segmen
 	return 0;
 }
 
-int weft_segment_open(const struct weft_segment_opts *opts, struct weft_segment *out)
+int weft_segment_open(const struct weft_segment_opts *given, struct weft_segment *out)
 {
+	struct weft_segment_opts full, *opts = &full;
+	int rc = WEFT_OPTS_TAKE(weft_segment_opts, &full, given);
 	enum weft_pages pages = opts->pages;
-	int rc = check_opts(opts);
 
+	if (rc == 0)
+		rc = check_opts(opts);
 	if (rc)
 		return rc;
 	if (pages == WEFT_PAGES_PRIVATE)

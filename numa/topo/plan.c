@@ -8,14 +8,19 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/opts.h>
 
 _Static_assert(sizeof(struct weft_plan_opts) == 56, "a new field goes to the end, and changes this number");
 
 void weft_plan_opts_init(struct weft_plan_opts *opts, size_t size)
 {
-	struct weft_plan_opts defaults = {.size = size, .workers = 1, .controls = 1, .idle = WEFT_IDLE_ADAPTIVE};
+	const struct weft_plan_opts defaults = {
+		.workers = 1,
+		.controls = 1,
+		.idle = WEFT_IDLE_ADAPTIVE,
+	};
 
-	memcpy(opts, &defaults, size < sizeof defaults ? size : sizeof defaults);
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 /* A list must lie within what is allowed; says who forbids the first CPU that does not. */
@@ -122,9 +127,9 @@ static int input_init(struct plan_input *in, const struct weft_topology *topolog
 
 	memset(in, 0, sizeof *in);
 	in->topology = topology;
-	weft_plan_opts_init(&in->opts, sizeof in->opts);
-	if (opts)
-		memcpy(&in->opts, opts, opts->size < sizeof in->opts ? opts->size : sizeof in->opts);
+	err = WEFT_OPTS_TAKE_UNSIZED(weft_plan_opts, &in->opts, opts, size);
+	if (err)
+		return err;
 	weft_topology_describe(topology, &in->summary);
 	err = check_opts(&in->opts);
 	if (!err)

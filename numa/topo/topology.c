@@ -10,14 +10,15 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/opts.h>
 
 _Static_assert(sizeof(struct weft_topology_opts) == 32, "a new field goes to the end, and changes this number");
 
 void weft_topology_opts_init(struct weft_topology_opts *opts, size_t size)
 {
-	struct weft_topology_opts defaults = {.size = size};
+	const struct weft_topology_opts defaults = {0};
 
-	memcpy(opts, &defaults, size < sizeof defaults ? size : sizeof defaults);
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 /* Where the description comes from: synthetic, a file, or (nothing to set) this machine. */
@@ -77,11 +78,10 @@ int weft_topology_open(const struct weft_topology_opts *opts, struct weft_topolo
 {
 	struct weft_topology_opts settings;
 	struct weft_topology *topology;
-	int err;
+	int err = WEFT_OPTS_TAKE_UNSIZED(weft_topology_opts, &settings, opts, size);
 
-	weft_topology_opts_init(&settings, sizeof settings);
-	if (opts)
-		memcpy(&settings, opts, opts->size < sizeof settings ? opts->size : sizeof settings);
+	if (err)
+		return err;
 	topology = calloc(1, sizeof *topology);
 	if (!topology)
 		return weft_set_error(WEFT_ENOMEM, "out of memory for the topology");

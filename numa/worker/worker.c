@@ -12,13 +12,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/opts.h>
 
 #define FRUGAL_MAILBOX_SLOTS 4u /* at first */
 
 void weft_worker_opts_init(struct weft_worker_opts *opts, size_t size)
 {
-	struct weft_worker_opts defaults = {
-		.size = size,
+	const struct weft_worker_opts defaults = {
 		.name = "weft",
 		.idle = WEFT_IDLE_ADAPTIVE,
 		.spin_ns = 50000,
@@ -26,18 +26,15 @@ void weft_worker_opts_init(struct weft_worker_opts *opts, size_t size)
 		.mailbox_slots = 1024,
 	};
 
-	memset(opts, 0, size);
-	memcpy(opts, &defaults, size < sizeof defaults ? size : sizeof defaults);
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 static int check_opts(const struct weft_worker_opts *given, struct weft_worker_opts *opts)
 {
-	weft_worker_opts_init(opts, sizeof *opts);
-	if (given == NULL)
-		return 0;
-	if (given->size < offsetof(struct weft_worker_opts, name) + sizeof given->name)
-		return weft_set_error(WEFT_EINVAL, "worker options were not initialised: size is %zu", given->size);
-	memcpy(opts, given, given->size < sizeof *opts ? given->size : sizeof *opts);
+	int rc = WEFT_OPTS_TAKE(weft_worker_opts, opts, given);
+
+	if (rc < 0 || given == NULL)
+		return rc;
 	if ((unsigned int)opts->idle > WEFT_IDLE_LINGER)
 		return weft_set_error(WEFT_EINVAL, "worker option idle is %d, which is no strategy", (int)opts->idle);
 	if (opts->backstop_ns == 0)

@@ -11,3 +11,5 @@ add_dependencies(weft_test_cluster test_member)
 foreach(part raft storage value view state config registry cluster client runner discovery)
   add_subdirectory(${part})
 endforeach()
+
+weft_unit_test(opts_ut core_services)
