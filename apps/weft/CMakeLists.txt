@@ -12,9 +12,7 @@ target_sources(weft_cli PRIVATE config.c config_files.c config_history.c config_
                config_limits.c config_show.c config_txn.c config_write.c)
 target_sources(weft_cli PRIVATE job.c registry.c registry_ask.c registry_print.c registry_register.c)
 target_sources(weft_cli PRIVATE up.c up_members.c)
-# Installed, it finds the library beside it, wherever the prefix is.
-file(RELATIVE_PATH weft_bin_to_lib "/${CMAKE_INSTALL_BINDIR}" "/${CMAKE_INSTALL_LIBDIR}")
-set_target_properties(weft_cli PROPERTIES OUTPUT_NAME weft INSTALL_RPATH "\$ORIGIN/${weft_bin_to_lib}")
+set_target_properties(weft_cli PROPERTIES OUTPUT_NAME weft INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 target_compile_definitions(weft_cli PRIVATE WEFT_VERSION_TEXT="${PROJECT_VERSION}")
 target_link_libraries(weft_cli PRIVATE weft::weft weft::control weft_floor weftd_settings PkgConfig::JANSSON)
 install(TARGETS weft_cli RUNTIME DESTINATION "${CMAKE_INSTALL_BINDIR}")

@@ -5,11 +5,10 @@ target_include_directories(weftd_settings INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}
 target_link_libraries(weftd_settings PRIVATE weft::weft weft::control)
 
 add_executable(weftd main.c cores.c daemon.c dry_run.c notify.c reload.c setup.c)
-file(RELATIVE_PATH weft_bin_to_lib "/${CMAKE_INSTALL_BINDIR}" "/${CMAKE_INSTALL_LIBDIR}")
-set_target_properties(weftd PROPERTIES INSTALL_RPATH "\$ORIGIN/${weft_bin_to_lib}")
+set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 target_link_libraries(weftd PRIVATE weftd_settings weft::weft weft::control weft::discovery PkgConfig::JANSSON)
 install(TARGETS weftd RUNTIME DESTINATION "${CMAKE_INSTALL_BINDIR}")
-install(FILES weftd.service DESTINATION lib/systemd/system)
+weft_install_unit(weftd)
 install(FILES weftd.yaml DESTINATION "${CMAKE_INSTALL_DOCDIR}")
 install(FILES completion.bash DESTINATION "${CMAKE_INSTALL_DATADIR}/bash-completion/completions" RENAME weftd)
