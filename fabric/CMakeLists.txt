@@ -10,12 +10,8 @@ target_sources(weft_fabric PRIVATE
                link/back.c link/change.c link/connect.c link/connecting.c link/flush.c link/idle.c link/keep.c
                link/link.c link/move.c link/numbers.c link/promise.c link/resume.c link/retain.c link/rx.c
                link/scout.c link/staged.c link/tx.c
-               path/accepted.c path/alone.c path/budget.c path/congestion.c path/cubic.c path/cut.c path/device.c path/driver.c
-               path/grants.c path/greeting.c path/handshake.c path/heard.c path/held.c path/incoming.c path/knock.c
-               path/life.c path/mtu.c path/next.c path/outgoing.c path/packet.c path/parcel.c path/port.c path/ranges.c
-               path/receive.c path/recovery.c path/room.c path/run.c path/say.c path/send.c path/sent.c path/shares.c
-               path/direct.c path/transmit.c path/yield.c
                channel/arriving.c channel/channel.c channel/deferred.c channel/deliver.c channel/latest.c channel/loan.c
                channel/op.c channel/peers.c channel/placing.c channel/reply.c channel/request.c
                channel/send.c channel/send_loan.c channel/send_many.c channel/sender.c channel/view.c channel/waiting.c)
 target_link_libraries(weft_fabric PRIVATE m)
+add_subdirectory(path)
