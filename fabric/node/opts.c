@@ -12,6 +12,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 #include <weft/opts.h>
+#include <weft/parse.h>
 
 #define MEMORY_MIN_BYTES ((size_t)8 << 20)
 
@@ -101,6 +102,45 @@ static int require_part(void *user, const char *word)
 	return weft_set_error(WEFT_EINVAL, "WEFT_REQUIRE: \"%.40s\" is none of %s", word, known);
 }
 
+static int allow_uid(struct weft_node *node, uint32_t uid)
+{
+	uint32_t *uids = reallocarray(node->allowed_uids, node->opts.allowed_uid_count + 1, sizeof *uids);
+
+	if (!uids)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a list of users");
+	uids[node->opts.allowed_uid_count++] = uid;
+	node->opts.allowed_uids = node->allowed_uids = uids;
+	return 0;
+}
+
+static int allow_uid_text(void *node, char *text)
+{
+	uint64_t uid;
+
+	if (weft_parse_number(text, 0, UINT32_MAX - 1, &uid) < 0)
+		return weft_set_error(
+			WEFT_EINVAL, "WEFT_ALLOWED_UIDS: \"%.40s\" is not the number of a user: `id -u NAME` tells it",
+			text);
+	return allow_uid(node, (uint32_t)uid);
+}
+
+/* The caller's list, even an empty one, overrides the environment. */
+static int take_allowed_uids(struct weft_node *node, const uint32_t *uids, unsigned int count)
+{
+	static const uint32_t no_uids;
+	const char *text = uids || node->simulation ? NULL : secure_getenv("WEFT_ALLOWED_UIDS");
+	int rc = 0;
+
+	/* Never NULL: a node that is opened with these options must not fall back to the environment. */
+	node->opts.allowed_uids = &no_uids;
+	node->opts.allowed_uid_count = 0;
+	if (text && strcmp(text, "none") != 0)
+		return weft_parse_list(text, ',', allow_uid_text, node);
+	for (unsigned int i = 0; uids && rc == 0 && i < count; i++)
+		rc = allow_uid(node, uids[i]);
+	return rc;
+}
+
 int weft__node_opts_take(struct weft_node *node, const struct weft_node_opts *opts)
 {
 	int rc = check(opts);
@@ -112,32 +152,21 @@ int weft__node_opts_take(struct weft_node *node, const struct weft_node_opts *op
 	else
 		default_name(node->name);
 	node->opts = *opts;
-	node->opts.allowed_uids = NULL;
-	if (!node->simulation)
+	rc = take_allowed_uids(node, opts->allowed_uids, opts->allowed_uid_count);
+	if (rc == 0 && !node->simulation)
 		rc = weft__network_each(secure_getenv("WEFT_REQUIRE"), ',', require_part, &node->opts.require);
 	if (rc < 0)
 		return rc;
 	if (!copy_string(opts->cores, &node->cores) || !copy_string(opts->runtime_dir, &node->runtime_dir))
-		goto no_memory;
-	if (opts->allowed_uid_count) {
-		size_t len_bytes = opts->allowed_uid_count * sizeof *opts->allowed_uids;
-
-		node->allowed_uids = malloc(len_bytes);
-		if (!node->allowed_uids)
-			goto no_memory;
-		memcpy(node->allowed_uids, opts->allowed_uids, len_bytes);
-	}
+		return weft_set_error(WEFT_ENOMEM, "no memory for a node's options");
 	node->opts.name = node->name;
 	node->opts.cores = node->cores;
 	node->opts.runtime_dir = node->runtime_dir;
-	node->opts.allowed_uids = node->allowed_uids;
 	node->opts.driver = node->opts.faults = node->opts.trust = NULL;
 	node->opts.listen = node->opts.peers = node->opts.security = node->opts.share = NULL;
 	if (opts->hardening && prctl(PR_SET_DUMPABLE, 0) < 0)
 		return weft_set_error(weft_error_from_errno(errno), "hardening: PR_SET_DUMPABLE: %s", strerror(errno));
 	return 0;
-no_memory:
-	return weft_set_error(WEFT_ENOMEM, "no memory for a node's options");
 }
 
 void weft__node_opts_drop(struct weft_node *node)

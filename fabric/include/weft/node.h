@@ -74,7 +74,9 @@ struct weft_node_opts {
 	/* open links of one worker, default 256; beyond it the least used idle one is closed. Another machine has no more than are left to others */
 	unsigned int links_max;
 	unsigned int channels_max;    /* open channels of the node; default 1024 */
-	const uint32_t *allowed_uids; /* users, besides our own, whose nodes may connect and be connected to. Copied */
+	/* Users, besides our own, whose nodes may connect and be connected to. Default (NULL): $WEFT_ALLOWED_UIDS, such as
+	 * "998,1000", else none. Copied */
+	const uint32_t *allowed_uids;
 	unsigned int allowed_uid_count;
 	unsigned int require; /* weft_require bits: -WEFT_EDEGRADED instead of degrading; $WEFT_REQUIRE adds to them */
 	bool hardening;       /* PR_SET_DUMPABLE 0: same-uid processes cannot reach in by ptrace or /proc */

@@ -34,7 +34,9 @@ static void node_name(char out[48], const char *which, pid_t pid)
 	snprintf(out, 48, "test-%d-%s", (int)pid, which);
 }
 
-/* A node that lets one other user in, or none (UINT32_MAX). */
+#define BY_ENVIRONMENT (UINT32_MAX - 1)
+
+/* A node that lets one other user in, none (UINT32_MAX), or those of the environment. */
 static int end_open(struct end *end, const char *name, uint32_t allowed_uid)
 {
 	struct weft_node_opts opts;
@@ -43,8 +45,10 @@ static int end_open(struct end *end, const char *name, uint32_t allowed_uid)
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.name = name;
 	opts.worker_count = 0;
-	opts.allowed_uids = &allowed_uid;
-	opts.allowed_uid_count = allowed_uid != UINT32_MAX;
+	if (allowed_uid != BY_ENVIRONMENT) {
+		opts.allowed_uids = &allowed_uid;
+		opts.allowed_uid_count = allowed_uid != UINT32_MAX;
+	}
 	rc = weft_node_open(&opts, &end->node);
 	if (rc == 0)
 		rc = weft_channel_open(end->node, "test", NULL, &end->channel);
@@ -182,6 +186,21 @@ static void a_user_whom_both_sides_allow_is_let_in_and_named(void)
 	CU_ASSERT_EQUAL(seen.uid, STRANGER);
 }
 
+static void the_environment_names_the_users_unless_the_options_do(void)
+{
+	struct end end;
+
+	setenv("WEFT_ALLOWED_UIDS", "12345, 65534", 1);
+	CU_ASSERT_EQUAL(meet(BY_ENVIRONMENT), ARRIVED);
+	CU_ASSERT_EQUAL(meet(UINT32_MAX), REFUSED);
+	setenv("WEFT_ALLOWED_UIDS", "none", 1);
+	CU_ASSERT_EQUAL(meet(BY_ENVIRONMENT), REFUSED);
+	setenv("WEFT_ALLOWED_UIDS", "nobody", 1);
+	CU_ASSERT_EQUAL(end_open(&end, NULL, BY_ENVIRONMENT), -WEFT_EINVAL);
+	CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "WEFT_ALLOWED_UIDS: \"nobody\""));
+	unsetenv("WEFT_ALLOWED_UIDS");
+}
+
 /* ---- directories ---- */
 
 static int open_in(const char *directory)
@@ -261,6 +280,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_peer_of_another_user_is_refused_and_told_so),
 		SUITE_CASE(a_user_whom_both_sides_allow_is_let_in_and_named),
+		SUITE_CASE(the_environment_names_the_users_unless_the_options_do),
 		SUITE_CASE(a_directory_of_another_user_or_open_to_others_is_not_used),
 		SUITE_CASE(a_hardened_node_cannot_be_looked_into),
 	};
