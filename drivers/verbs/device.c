@@ -210,6 +210,7 @@ static const struct weft_driver driver = {
 	.address = address,
 	.addresses = "udp",
 	.near = weft__verbs_near,
+	.unacked_bytes = weft__verbs_unacked_bytes,
 };
 
 WEFT_DRIVER_MODULE(driver);

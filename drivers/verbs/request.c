@@ -148,6 +148,15 @@ struct verbs_path *weft__verbs_path_find(struct verbs_port *port, uint32_t queue
 	return NULL;
 }
 
+static void count_acked(struct verbs_path *path)
+{
+	int32_t packets = (int32_t)(path->unacked_until - path->retired);
+	uint64_t max_bytes = packets > 0 ? (uint64_t)packets * VERBS_PACKET_BYTES : 0;
+
+	if (path->unacked_bytes > max_bytes)
+		path->unacked_bytes = max_bytes;
+}
+
 static void on_requested(struct verbs_port *port, const struct ibv_wc *done)
 {
 	struct verbs_path *path = weft__verbs_path_find(port, done->qp_num);
@@ -157,6 +166,8 @@ static void on_requested(struct verbs_port *port, const struct ibv_wc *done)
 		return; /* it was buried */
 	port->completions += (int)((uint32_t)done->wr_id - path->retired);
 	path->retired = (uint32_t)done->wr_id;
+	if (done->status == IBV_WC_SUCCESS)
+		count_acked(path);
 	if (done->status != IBV_WC_SUCCESS) {
 		weft__verbs_path_end(path, WEFT_DOWN_BROKEN, ibv_wc_status_str(done->status));
 	} else if (done->wr_id >> 60 == VERBS_REQUEST_READ) {

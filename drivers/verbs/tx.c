@@ -15,6 +15,27 @@ void weft__verbs_close_packet(struct verbs_path *path)
 		return;
 	path->open = NULL;
 	weft__verbs_send_slot(path, slot);
+	if (path->open_bytes) {
+		path->unacked_bytes += path->open_bytes;
+		path->unacked_until = path->posted;
+		path->open_bytes = 0;
+	}
+}
+
+uint64_t weft__verbs_unacked_bytes(struct weft_path *base)
+{
+	struct verbs_path *path = weft__verbs_path_of(base);
+	uint64_t loan_bytes = path->lent_bytes + (uint64_t)path->lent_count * VERBS_LEND_BYTES;
+
+	/* Unsignalled sends get no completion any more, and a peer that said goodbye has read what had come. */
+	if (path->bye_heard)
+		return path->open_bytes + loan_bytes;
+	if (path->unacked_bytes && path->unsignalled && path->state == VERBS_UP && !path->ending &&
+	    weft__verbs_has_room(path, VERBS_REQUESTS / 4)) {
+		weft__verbs_say(path, VERBS_NOTHING, 0, 0); /* signalled: its completion covers those before it */
+		weft__verbs_ring(path->port);
+	}
+	return path->open_bytes + path->unacked_bytes + loan_bytes;
 }
 
 static struct verbs_slot *new_packet(struct verbs_path *path)
@@ -70,7 +91,7 @@ static void write_frame(unsigned char *to, uint8_t kind, enum weft_class class_,
 }
 
 static int put_data(struct verbs_path *path, enum weft_class class_, uint64_t meta, const void *head, uint32_t head_len,
-		    const void *data, uint32_t data_len)
+		    const void *data, uint32_t data_len, unsigned int flags)
 {
 	struct verbs_port *port = path->port;
 	unsigned char *to;
@@ -83,6 +104,8 @@ static int put_data(struct verbs_path *path, enum weft_class class_, uint64_t me
 		return -WEFT_EAGAIN;
 	}
 	write_frame(to, VERBS_DATA, class_, meta, head, head_len, data, data_len);
+	if (!(flags & WEFT_TX_CONTROL))
+		path->open_bytes += weft__verbs_frame_room(head_len + data_len);
 	port->stats.tx_frames++;
 	port->stats.tx_inline_bytes += head_len + data_len;
 	return 0;
@@ -148,14 +171,15 @@ int weft__verbs_send(struct weft_path *base, enum weft_class class_, uint64_t me
 
 	if (len_bytes > VERBS_INLINE_MAX)
 		return -WEFT_EMSGSIZE;
-	rc = put_data(path, class_, meta, NULL, 0, data, len_bytes);
+	rc = put_data(path, class_, meta, NULL, 0, data, len_bytes, flags);
 	if (rc == 0)
 		note_urgent(path, class_, flags);
 	settle(path, flags);
 	return rc;
 }
 
-static int put_frame(struct verbs_path *path, enum weft_class class_, const struct weft_tx_frame *frame)
+static int put_frame(struct verbs_path *path, enum weft_class class_, const struct weft_tx_frame *frame,
+		     unsigned int flags)
 {
 	if (frame->loan) {
 		if (frame->head_len_bytes > VERBS_BESIDE_MAX || frame->data_len_bytes ||
@@ -167,7 +191,7 @@ static int put_frame(struct verbs_path *path, enum weft_class class_, const stru
 	    frame->data_len_bytes > VERBS_INLINE_MAX - frame->head_len_bytes)
 		return -WEFT_EMSGSIZE;
 	return put_data(path, class_, frame->meta, frame->head, frame->head_len_bytes, frame->data,
-			frame->data_len_bytes);
+			frame->data_len_bytes, flags);
 }
 
 unsigned int weft__verbs_tx(struct weft_path *base, enum weft_class class_, const struct weft_tx_frame *frames,
@@ -177,7 +201,7 @@ unsigned int weft__verbs_tx(struct weft_path *base, enum weft_class class_, cons
 	unsigned int taken = 0;
 	int rc = 0;
 
-	while (taken < count && (rc = put_frame(path, class_, &frames[taken])) == 0)
+	while (taken < count && (rc = put_frame(path, class_, &frames[taken], flags)) == 0)
 		taken++;
 	if (rc < 0 && why)
 		*why = rc;

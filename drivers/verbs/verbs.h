@@ -195,6 +195,9 @@ struct verbs_path {
 	uint16_t lent_free;
 	unsigned int lent_count;
 	uint64_t lent_bytes;
+	/* Of small messages: those in the open packet, and those that have arrived once `retired` reaches unacked_until. */
+	uint64_t open_bytes, unacked_bytes;
+	uint32_t unacked_until;
 	uint64_t part_ns; /* when it no longer waits */
 
 	_Atomic(struct verbs_lent *) lent; /* the runner makes them, at the first loan */
@@ -422,6 +425,7 @@ unsigned int weft__verbs_tx(struct weft_path *path, enum weft_class class_, cons
 void weft__verbs_flush(struct weft_port *port);
 /* Sends the packet that is being filled, if there is one. */
 void weft__verbs_close_packet(struct verbs_path *path);
+uint64_t weft__verbs_unacked_bytes(struct weft_path *path);
 /* Tells peers what was read, where it is time to. */
 void weft__verbs_pay(struct verbs_port *port);
 

@@ -285,6 +285,12 @@ struct weft_driver {
 	void (*near)(const char *to, char *text);
 	/* What of ours the peer holds on this path, which stands. NULL: it cannot say. Thread: any; may be some turns old. */
 	uint64_t (*lent_bytes)(const struct weft_path *path);
+	/*
+	 * An upper bound on the bytes, headers included, of frames that were taken without WEFT_TX_CONTROL and that the peer has
+	 * not acknowledged; during path_down, of those that it never will. May ask the peer for an acknowledgement. NULL: a frame
+	 * that was taken and flushed reaches the peer whatever becomes of this end. Thread: the port's worker.
+	 */
+	uint64_t (*unacked_bytes)(struct weft_path *path);
 };
 
 /*
