@@ -4,7 +4,7 @@ weft_layer(weft_fabric USES weft_drivers weft_numa weft_base
 target_sources(weft_fabric PRIVATE
                wire/control.c
                node/attach.c node/addresses.c node/book.c node/describe.c node/errand.c node/fork.c node/grow.c node/leaves.c node/mail.c
-               node/networks.c node/node.c
+               node/hosts.c node/networks.c node/node.c
                node/opts.c node/place.c node/rails.c node/run.c node/runner.c node/share.c
                node/simulation.c node/station.c
                link/back.c link/change.c link/connect.c link/connecting.c link/flush.c link/idle.c link/keep.c

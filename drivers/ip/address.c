@@ -233,6 +233,24 @@ static const char *read_v6(char *host, struct weft_net_address *out)
 	return NULL;
 }
 
+bool weft__ip_is_host_name(const char *host)
+{
+	static const char allowed[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+	struct in_addr bytes;
+
+	if (inet_aton(host, &bytes))
+		return false;
+	for (const char *label = host;;) {
+		size_t len = strspn(label, allowed);
+
+		if (len == 0 || len > 63 || *label == '-' || (label[len] && label[len] != '.'))
+			return false;
+		if (!label[len] || !label[len + 1]) /* the last label is never a number (RFC 1123, section 2.1) */
+			return strspn(label, "0123456789") < len;
+		label += len + 1;
+	}
+}
+
 static const char *read_host(char *host, struct weft_net_address *out)
 {
 	size_t len = strlen(host);
@@ -248,8 +266,10 @@ static const char *read_host(char *host, struct weft_net_address *out)
 		host[len - 1] = '\0';
 		return read_v6(host + 1, out);
 	}
+	if (weft__ip_is_host_name(host))
+		return "names are not looked up by a driver, only by a node";
 	if (inet_pton(AF_INET, host, &bytes) != 1)
-		return "the host is neither an address of IPv4 nor one of IPv6 in brackets (names are not looked up)";
+		return "the host is neither an IPv4 address, an IPv6 address in brackets, nor a valid host name";
 	make(out, KIND_V4, LEN_V4, &bytes, sizeof bytes);
 	return NULL;
 }

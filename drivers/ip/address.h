@@ -16,6 +16,8 @@ union ip_sockaddr {
 	struct sockaddr_in6 v6;
 };
 
+/* Whether it is a host name, and no numeric address in any notation. */
+bool weft__ip_is_host_name(const char *host);
 int weft__ip_address_read(const char *text, struct weft_net_address *out);
 void weft__ip_address_write(const struct weft_net_address *address, char *text);
 /* An address of ours for the kernel; its length, or 0 if it is none. One of any host is that of IPv6. */

@@ -28,14 +28,18 @@ static void connect_refused(struct weft_worker *worker, const struct weft_messag
 static int connect_by(struct weft__link *link, unsigned int way, const struct weft_hello *hello)
 {
 	struct weft_node *node = link->station->node;
-	char named[WEFT_NET_TEXT_MAX + WEFT_NAME_MAX + 2];
+	char named[WEFT_HOST_PORT_MAX + WEFT_NAME_MAX + 2];
 	struct weft__address address = {0};
 	const char *to = way ? address.text : link->peer_node;
+	int rc;
 
 	if (!way && node->opts.peers_elsewhere && weft__book_ways(&node->book, link->peer_node).count > 1)
 		return -WEFT_ECONNREFUSED;
 	if (way && !weft__book_address(&node->book, link->peer_node, way - 1, &address))
-		return -WEFT_EUNREACHABLE;         /* forgotten since the worker looked */
+		return -WEFT_EUNREACHABLE; /* forgotten since the worker looked */
+	rc = weft__address_resolve(node, &link->ip, &address);
+	if (rc < 0)
+		return rc;
 	if (node->rails[address.rail].datagrams) { /* several nodes may be at an address */
 		snprintf(named, sizeof named, "%s/%s", to, link->peer_node);
 		to = named;
@@ -92,6 +96,8 @@ int weft__link_connect(struct weft__link *link)
 
 	message.with.pointers[0] = link;
 	message.with.numbers[1] = weft_hash_u64(station->node->incarnation + station->index);
+	link->ip.has_next = false;
+	link->ip.may_wait = is_new;
 	if (is_new) {
 		link->token = 0;
 		if (weft__move_knows_ways(station->node, link->peer_node, link->way))
@@ -178,7 +184,9 @@ static bool try_next_way(struct weft__link *link, int error)
 {
 	if (error == -WEFT_EBUSY || error == -WEFT_EAGAIN || link->closing)
 		return false;
-	link->way++;
+	link->ip.index = link->ip.has_next ? link->ip.index + 1 : 0;
+	if (!link->ip.has_next)
+		link->way++;
 	if (link->way < weft__book_ways(&link->station->node->book, link->peer_node).count &&
 	    weft__link_connect(link) == 0)
 		return true;

@@ -6,6 +6,7 @@
 #ifndef LINK_H
 #define LINK_H
 
+#include "node/hosts.h"
 #include "node/mail.h"
 #include "path/direct.h"
 #include "wire/control.h"
@@ -156,6 +157,7 @@ struct weft__link {
 	uint32_t kept; /* received loans of it that the application keeps */
 	uint64_t kept_bytes;
 	uint8_t way;               /* the one that is tried, see node/book.h */
+	struct weft__ip_choice ip; /* where that way has a host name */
 	uint8_t peer_index;        /* of the peer's worker */
 	uint64_t token;            /* by which who connected proves on another path that it is the same; 0: none yet */
 	struct weft__mover *mover; /* NULL: it ends with its path */

@@ -7,13 +7,15 @@
 #include "node/networks.h"
 #include "node/node_private.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
+/* Returns WEFT_ADDRESS_IS_NAME for a host name. */
 static int check_host(const struct weft__network *network, const char *peer, const char *address)
 {
 	struct weft_net_address parsed;
-	int rc = network->net->address_read(address, &parsed);
+	int rc = weft_address_read(network->net, address, &parsed);
 
 	if (rc < 0 || weft_net_is_host(network->net, &parsed))
 		return rc;
@@ -23,6 +25,105 @@ static int check_host(const struct weft__network *network, const char *peer, con
 		"such as udp:10.0.0.1:7000",
 		peer, network->name, address);
 }
+
+/* ---- host names ---- */
+
+/* The IP addresses of a host that the node may send to and has a rail for. Returns how many, or why there is none. */
+static int usable_addresses(const struct weft__opening *opening, const struct weft__network *network, const char *named,
+			    const struct weft__ips *ips, struct weft__address out[WEFT__HOST_IPS_MAX])
+{
+	int count = 0, rc = 0;
+
+	for (unsigned int i = 0; i < ips->count; i++) {
+		struct weft__address *address = &out[count];
+
+		snprintf(address->text, sizeof address->text, "%s%s", ips->texts[i], strchr(named, ':'));
+		rc = check_host(network, named, address->text);
+		if (rc == 0)
+			rc = weft__network_check(network, address->text, opening->security);
+		if (rc == 0)
+			rc = weft__rail_to(opening, network, address->text);
+		address->rail = (unsigned int)rc;
+		count += rc >= 0;
+	}
+	return count ? count : weft_set_error(-rc, "%s: %s", named, weft_last_error());
+}
+
+static struct weft__opening opening_of_running(struct weft_node *node)
+{
+	return (struct weft__opening){.node = node, .security = node->unprotected ? "none" : NULL, .is_over = true};
+}
+
+int weft__address_resolve(struct weft_node *node, struct weft__ip_choice *choice, struct weft__address *address)
+{
+	const struct weft__rail *rail = &node->rails[address->rail];
+	struct weft__network network = {rail->driver, rail->net, rail->driver->name, rail->datagrams};
+	struct weft__opening opening = opening_of_running(node);
+	struct weft__address usable[WEFT__HOST_IPS_MAX] = {0};
+	struct weft__ips ips;
+	int rc;
+
+	if (!address->is_name)
+		return 0;
+	rc = weft__hosts_get(&node->book.hosts, address->text, choice->may_wait ? WEFT__HOST_FRESH : WEFT__HOST_KNOWN,
+			     &ips);
+	if (rc < 0)
+		return rc;
+	rc = usable_addresses(&opening, &network, address->text, &ips, usable);
+	if (rc < 0) {
+		weft__hosts_warn(&node->book.hosts, address->text);
+		return rc == -WEFT_EINVAL ? -WEFT_EUNREACHABLE : rc;
+	}
+	choice->has_next = choice->index + 1 < rc;
+	*address = usable[choice->index % rc];
+	return 0;
+}
+
+/* 0: none is open. */
+static int any_rail(const struct weft_node *node, const struct weft__network *network)
+{
+	for (unsigned int i = 1; i < node->rail_count; i++)
+		if (node->rails[i].driver == network->driver)
+			return (int)i;
+	return 0;
+}
+
+/* A host may get its name later, as containers do. Its IP address may then be any, so security has to allow that. */
+static int rail_to_unresolved(const struct weft__opening *opening, const struct weft__network *network,
+			      const char *peer)
+{
+	int rail = any_rail(opening->node, network);
+
+	if (!opening->security && !rail)
+		return weft_set_error(WEFT_EACCES,
+				      "peers: %s; check the name, or allow any address for it by security none "
+				      "(--security none, or WEFT_SECURITY=none)",
+				      weft_last_error());
+	weft__node_degrade(opening->node, WEFT_REQUIRE_NETWORKS, "%s cannot be reached yet: %s", peer,
+			   weft_last_error());
+	return rail ? rail : weft__rail_to(opening, network, "0.0.0.0:1");
+}
+
+/* A name is looked up here only while the node opens, to learn which rails it needs. */
+static int rail_to_name(const struct weft__opening *opening, const struct weft__network *network, const char *peer,
+			const char *named)
+{
+	struct weft__opening running = opening_of_running(opening->node);
+	struct weft__address usable[WEFT__HOST_IPS_MAX] = {0};
+	struct weft__ips ips;
+	int rc;
+
+	if (opening->is_over)
+		return any_rail(opening->node, network);
+	if (weft__hosts_get(&opening->node->book.hosts, named, WEFT__HOST_BLOCK, &ips) < 0)
+		return rail_to_unresolved(opening, network, peer);
+	rc = usable_addresses(&running, network, named, &ips, usable);
+	if (rc < 0)
+		rc = usable_addresses(opening, network, named, &ips, usable);
+	return rc < 0 ? rc : (int)usable[0].rail;
+}
+
+/* ---- reading ---- */
 
 struct reading {
 	const struct weft__opening *opening;
@@ -71,9 +172,10 @@ static int address_part(void *user, const char *part)
 {
 	struct reading *reading = user;
 	struct weft__book_entry *entry = reading->entry;
-	char name[WEFT_NAME_MAX + 1], text[WEFT_NAME_MAX + WEFT_NET_TEXT_MAX + 8];
+	char name[WEFT_NAME_MAX + 1], text[WEFT_NAME_MAX + WEFT_HOST_PORT_MAX + 8];
 	struct weft__network network = {0};
 	const char *address = NULL;
+	bool is_name;
 	int rc;
 
 	snprintf(text, sizeof text, "%s%s", reading->faults ? "fault+" : "", part);
@@ -91,15 +193,18 @@ static int address_part(void *user, const char *part)
 		return leave_out(reading, rc);
 	if (rc == 0)
 		rc = check_host(&network, entry->peer, address);
+	is_name = rc == WEFT_ADDRESS_IS_NAME;
 	if (rc == 0)
 		rc = weft__network_check(&network, address, reading->opening->security);
 	if (rc < 0)
 		return rc;
 	if (is_forbidden(reading, &network))
 		return 0;
-	rc = weft__rail_to(reading->opening, &network, address);
+	rc = is_name ? rail_to_name(reading->opening, &network, entry->peer, address)
+		     : weft__rail_to(reading->opening, &network, address);
 	if (rc < 0)
 		return leave_out(reading, rc);
+	entry->addresses[entry->count].is_name = is_name;
 	entry->addresses[entry->count].rail = (unsigned int)rc;
 	entry->addresses[entry->count].is_connection = !network.datagrams;
 	strcpy(entry->addresses[entry->count++].text, address);
@@ -125,6 +230,8 @@ static int peer_part(void *user, const char *part)
 	struct weft__book_entry entry = {0};
 	int rc;
 
+	while (len && isspace((unsigned char)part[len - 1]))
+		len--;
 	if (len && len <= WEFT_NAME_MAX)
 		memcpy(entry.peer, part, len);
 	if (!weft__name_valid(entry.peer))
@@ -144,7 +251,7 @@ int weft__book_read(const struct weft__opening *opening)
 
 int weft_node_set_peer(struct weft_node *node, const char *name, const char *addresses)
 {
-	struct weft__opening opening = {.node = node, .security = node->unprotected ? "none" : NULL, .is_over = true};
+	struct weft__opening opening = opening_of_running(node);
 	struct weft__book_entry entry = {0};
 	int rc = weft__node_fork_check(node);
 

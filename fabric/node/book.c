@@ -150,5 +150,6 @@ void weft__book_fini(struct weft__book *book)
 			next = page->next;
 			free(page);
 		}
+	weft__hosts_fini(&book->hosts);
 	pthread_mutex_destroy(&book->lock);
 }

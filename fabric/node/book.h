@@ -5,18 +5,20 @@
 #ifndef BOOK_H
 #define BOOK_H
 
+#include "node/hosts.h"
 #include "node/rails.h"
 
 #include <pthread.h>
 
-#define WEFT__ADDRESSES_MAX 4u /* of a peer */
+#define WEFT__ADDRESSES_MAX WEFT_PEER_ADDRESSES_MAX
 #define WEFT__BOOK_CHAINS 32u
 
 /* One address of a peer: "udp:10.0.0.1:7000". */
 struct weft__address {
 	unsigned int rail;
 	bool is_connection; /* of which a device has few */
-	char text[WEFT_NET_TEXT_MAX];
+	bool is_name;       /* text has a host name, and rail only says on which network */
+	char text[WEFT_HOST_PORT_MAX];
 };
 
 struct weft__book_entry {
@@ -28,6 +30,7 @@ struct weft__book_entry {
 struct weft__book {
 	pthread_mutex_t lock;
 	struct weft__book_page *_Atomic chains[WEFT__BOOK_CHAINS];
+	struct weft__hosts hosts;
 };
 
 /* The ways to a peer. The first is by its name on this machine, the others are its addresses. */
@@ -52,5 +55,11 @@ bool weft__book_address(struct weft__book *book, const char *peer, unsigned int 
 
 /* Reads "peers", and opens the rails that lead to them. Thread: init. */
 int weft__book_read(const struct weft__opening *opening);
+
+/*
+ * Replaces a host name by one of its IP addresses, and sets the rail for that. -WEFT_EAGAIN (it is being looked up),
+ * -WEFT_EUNREACHABLE, -WEFT_EACCES, -WEFT_ENODEV. Never blocks. Thread: runner.
+ */
+int weft__address_resolve(struct weft_node *node, struct weft__ip_choice *choice, struct weft__address *address);
 
 #endif

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
+#include <weft/parse.h>
 
 const char *weft__option_or_environment(const char *option, const char *variable)
 {
@@ -69,9 +70,11 @@ int weft__network_find(const struct weft_node *node, const char *name, struct we
 int weft__network_split(const char *what, const char *text, char *net, const char **address)
 {
 	const char *colon = strchr(text, ':');
-	size_t len = colon ? (size_t)(colon - text) : 0;
+	size_t len;
 
-	if (!len || len > WEFT_NAME_MAX || strcspn(text, ".[") < len || strlen(colon + 1) >= WEFT_NET_TEXT_MAX)
+	text += strspn(text, " \t\r\n");
+	len = colon ? (size_t)(colon - text) : 0;
+	if (!len || len > WEFT_NAME_MAX || strcspn(text, ".[") < len || strlen(colon + 1) >= WEFT_HOST_PORT_MAX)
 		return weft_set_error(WEFT_EINVAL, "%s \"%.100s\" is no NET:ADDRESS, such as udp:10.0.0.1:7000", what,
 				      text);
 	memcpy(net, text, len);
@@ -87,24 +90,21 @@ const char *weft__network_addresses(const char *option, const char *variable)
 	return value && strcmp(value, "none") != 0 ? value : NULL;
 }
 
+struct visitor {
+	int (*each)(void *user, const char *part);
+	void *user;
+};
+
+static int visit(void *arg, char *item)
+{
+	const struct visitor *visitor = arg;
+
+	return visitor->each(visitor->user, item);
+}
+
 int weft__network_each(const char *text, char separator, int (*each)(void *user, const char *part), void *user)
 {
-	char part[WEFT_NAME_MAX + 2 + WEFT__ADDRESSES_MAX * (WEFT_NAME_MAX + WEFT_NET_TEXT_MAX)];
-	int rc = 0;
-
-	while (rc == 0 && text && *text) {
-		const char *end = strchrnul(separator == '+' ? text + strcspn(text, ":") : text, separator);
-		size_t len = (size_t)(end - text);
-
-		if (len >= sizeof part)
-			return weft_set_error(WEFT_EINVAL, "\"%.40s...\" is too long", text);
-		memcpy(part, text, len);
-		part[len] = 0;
-		if (len)
-			rc = each(user, part);
-		text = *end ? end + 1 : end;
-	}
-	return rc;
+	return text && *text ? weft_parse_list(text, separator, visit, &(struct visitor){each, user}) : 0;
 }
 
 /* Whoever knows a path's name can speak on it. */

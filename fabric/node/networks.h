@@ -20,8 +20,7 @@ struct weft__network {
 const char *weft__option_or_environment(const char *option, const char *variable);
 /* The same for addresses, of which "none" says that there are none, whatever the environment says. */
 const char *weft__network_addresses(const char *option, const char *variable);
-/* Runs each on the parts of text between separators; stops at the first error. A "+" in the name of a network, as in
- * fault+udp:ADDRESS, separates nothing. */
+/* As weft_parse_list; an empty list needs no memory. */
 int weft__network_each(const char *text, char separator, int (*each)(void *user, const char *part), void *user);
 /* Splits "NET:ADDRESS", of the option `what`; net has WEFT_NAME_MAX + 1 bytes. */
 int weft__network_split(const char *what, const char *text, char *net, const char **address);

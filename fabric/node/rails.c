@@ -134,7 +134,7 @@ static int open_simulated(struct weft_node *node, const struct weft_node_opts *o
 
 static int listen_on(const struct weft__opening *opening, const char *text)
 {
-	char name[WEFT_NAME_MAX + 1];
+	char name[WEFT_NAME_MAX + 1], numeric[WEFT_NET_TEXT_MAX];
 	struct weft__network network = {0};
 	const char *address = NULL;
 	int rc = weft__network_split("listen", text, name, &address);
@@ -147,8 +147,10 @@ static int listen_on(const struct weft__opening *opening, const char *text)
 	if (!network.driver->near && rail_of(opening->node, &network))
 		return weft_set_error(WEFT_EINVAL, "listen: %s is named twice, a node has one address on each network",
 				      name);
-	rc = weft__network_check(&network, address, opening->security);
-	return rc < 0 ? rc : open_network(opening->node, opening->opts, &network, address);
+	rc = weft__host_resolve_own(network.net, address, numeric);
+	if (rc == 0)
+		rc = weft__network_check(&network, numeric, opening->security);
+	return rc < 0 ? rc : open_network(opening->node, opening->opts, &network, numeric);
 }
 
 static int listen_part(void *user, const char *part)

@@ -124,7 +124,7 @@ int weft__share_open(struct weft_node *node, const struct weft_node_opts *opts)
 	const char *security = weft__option_or_environment(opts ? opts->security : NULL, "WEFT_SECURITY");
 	const char *text = shared_network(opts), *address;
 	struct weft__network network;
-	char name[WEFT_NAME_MAX + 1];
+	char name[WEFT_NAME_MAX + 1], numeric[WEFT_NET_TEXT_MAX];
 	int rc;
 
 	if (!text || is_leaf_too(node))
@@ -137,9 +137,11 @@ int weft__share_open(struct weft_node *node, const struct weft_node_opts *opts)
 		rc = weft_set_error(WEFT_ENOTSUP,
 				    "share: the network of %s cannot be shared: those of udp, dpdk and ud can", name);
 	if (rc == 0)
-		rc = weft__network_check(&network, address, security);
+		rc = weft__host_resolve_own(network.net, address, numeric);
 	if (rc == 0)
-		rc = open_switch(node, network.net, address);
+		rc = weft__network_check(&network, numeric, security);
+	if (rc == 0)
+		rc = open_switch(node, network.net, numeric);
 	if (rc == 0)
 		tell_degraded(node);
 	return rc;

@@ -86,8 +86,8 @@ struct weft_node_opts {
 	const char *faults; /* for "fault+NAME": what goes wrong, such as "seed=7,again=0.05,cut=1000" (docs/fault.md);
 				   * default $WEFT_FAULT, else nothing. Borrowed until weft_node_open returns */
 	const char *listen; /* networks besides this machine on which peers reach the node: "NET:ADDRESS,..." such as
-			     * "udp:10.0.0.1:7000"; default $WEFT_LISTEN, else none. "" or "none": none, whatever
-			     * that says. Borrowed until weft_node_open returns */
+			     * "udp:10.0.0.1:7000" or "udp:node1:7000"; default $WEFT_LISTEN, else none. "" or "none":
+			     * none, whatever that says. Borrowed until weft_node_open returns */
 	const char *peers;  /* where peers are that are not on this machine: "NAME=NET:ADDRESS+NET:ADDRESS,...", up to 4
 			     * addresses each, in the order in which they are tried; default $WEFT_PEERS, else none.
 			     * "" or "none": none, whatever that says. Borrowed until weft_node_open returns */
@@ -172,7 +172,8 @@ WEFT_API int weft_node_address(const struct weft_node *node, unsigned int index,
  * Says where the node `name` is, in place of what was known: "NET:ADDRESS+NET:ADDRESS" as in "peers"; NULL or "" forgets it.
  * Links that stand go on as they are; a sender that waits for the peer takes it at its next try, within 100 ms of the last.
  * No network is opened for it: addresses that the node cannot get to are left out. But udp, dpdk and member send the same
- * packets, so that the one which the node has stands in for the others. Copies. After an error all is as before:
+ * packets, so that the one which the node has stands in for the others. A host name is looked up later, when a link needs it,
+ * and a failure is logged. Copies. After an error all is as before:
  * -WEFT_ENODEV (no address is left), -WEFT_EACCES (see "security"), -WEFT_EINVAL, -WEFT_ENOMEM. Thread: any.
  */
 WEFT_API int weft_node_set_peer(struct weft_node *node, const char *name, const char *addresses);

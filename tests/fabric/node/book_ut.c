@@ -170,6 +170,24 @@ static void what_is_forgotten_is_not_tried_and_what_is_refused_changes_nothing(v
 	close_side(&far);
 }
 
+/* Names that need a name server are in tests/system/test_names.py. */
+static void a_host_name_and_white_space_are_taken(void)
+{
+	static const char *const wrong[] = {"udp:localhost:0",  "udp:localhost:65536", "udp:localhost",    "udp:a..b:9",
+					    "udp:10.0.0.256:9", "udp:10.1:9",          "udp:0x7f000001:9", "udp:a b:9"};
+	char addresses[200];
+
+	open_side(&near, "near", false);
+	open_side(&far, "far", false);
+	snprintf(addresses, sizeof addresses, " verbs:localhost:9 + udp:localhost%s\n", strrchr(far.address, ':'));
+	CU_ASSERT_EQUAL(weft_node_set_peer(near.node, "far", addresses), 0);
+	for (size_t i = 0; i < SUITE_COUNT(wrong); i++)
+		CU_ASSERT_EQUAL(weft_node_set_peer(near.node, "far", wrong[i]), -WEFT_EINVAL);
+	reaches_far(sender_to("far", false));
+	close_side(&near);
+	close_side(&far);
+}
+
 static void ask_who_is_there(bool near_shares, bool far_shares)
 {
 	struct weft_sender *sender;
@@ -248,6 +266,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_sender_that_waits_takes_the_address_that_another_thread_puts_right),
 		SUITE_CASE(what_is_forgotten_is_not_tried_and_what_is_refused_changes_nothing),
+		SUITE_CASE(a_host_name_and_white_space_are_taken),
 		SUITE_CASE(who_is_at_an_address_is_found_out_quietly_and_without_harm_to_a_link),
 		SUITE_CASE(so_it_is_where_either_is_on_a_shared_network),
 		SUITE_CASE(of_two_with_one_name_new_senders_keep_off_the_one_that_is_shunned),
