@@ -160,7 +160,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 
 static void empty(struct rte_ring *ring)
 {
-	void *mbuf;
+	void *mbuf = NULL;
 
 	while (rte_ring_dequeue(ring, &mbuf) == 0)
 		rte_pktmbuf_free(mbuf);

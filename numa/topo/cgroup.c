@@ -78,7 +78,7 @@ static bool split_mount(char *line, char **visible, char **mount, char **type, c
 
 static void find_hierarchy(const char *root, const char *mounts, const char *controller, struct hierarchy *out)
 {
-	char group[512], *copy, *rest, *line, *visible, *mount, *type, *options;
+	char group[512], *copy, *rest, *line, *visible = NULL, *mount = NULL, *type, *options;
 
 	out->found = false;
 	copy = strdup(mounts);
