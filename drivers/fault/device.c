@@ -133,6 +133,13 @@ static void address(const struct weft_device *base, char *text)
 	weft_device_address(device->driver_below, device->below, text);
 }
 
+static uint64_t unacked_bytes(struct weft_path *base)
+{
+	struct fault_path *path = weft__fault_path_of(base);
+
+	return path->port->device->driver_below->unacked_bytes(path->below);
+}
+
 /* ---- tables ---- */
 
 static struct composed *compose(const struct weft_driver *below)
@@ -160,6 +167,7 @@ static struct composed *compose(const struct weft_driver *below)
 		.address = below->address ? address : NULL,
 		.addresses = below->addresses,
 		.near = below->near,
+		.unacked_bytes = below->unacked_bytes ? unacked_bytes : NULL,
 	};
 	return made;
 }

@@ -3,7 +3,7 @@
  * The drivers that net drivers are made into.
  */
 #include "path/device.h"
-#include "path/path_private.h"
+#include "path/parcel.h"
 
 #include <weft/errors.h>
 
@@ -89,6 +89,7 @@ void weft__path_over_init(struct weft__path_over *over, const struct weft_net_dr
 		.describe = describe,
 		.address = address,
 		.copies = net->copies,
+		.unacked_bytes = weft__path_unacked_bytes,
 	};
 }
 

@@ -103,6 +103,7 @@ void weft__path_end(struct weft__path *path, enum weft_down_reason reason)
 
 	if (path->state != WEFT__PATH_UP)
 		return;
+	path->lost_bytes = weft__path_unacked_bytes(&path->base);
 	stop(path);
 	path->state = WEFT__PATH_ENDED;
 	path->down_reason = (uint8_t)reason;
@@ -129,6 +130,8 @@ void weft__path_closed_by_peer(struct weft__path *path)
 		weft__path_free(path);
 		return;
 	}
+	if (weft__path_port(path)->heard_path == path) /* its last acknowledgement says what was not lost */
+		weft__heard_see_to(weft__path_port(path));
 	if (path->state != WEFT__PATH_UP)
 		return;
 	weft__path_say_close(path, 0); /* so that it need not say it again */

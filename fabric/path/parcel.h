@@ -94,6 +94,8 @@ static inline uint8_t weft__path_stream_of(struct weft__path *path, enum weft_cl
 	}
 	return path->last_stream[class_];
 }
+/* See weft_driver. */
+uint64_t weft__path_unacked_bytes(struct weft_path *path);
 /* One more is in it. Returns its number in the stream. */
 uint32_t weft__parcel_count_message(struct weft__parcel *parcel, uint8_t stream, uint32_t len_bytes);
 /* Writes its frame, with the padding. */

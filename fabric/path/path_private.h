@@ -56,7 +56,7 @@ struct weft__parcel {
 	uint16_t room_bytes;  /* for frames, while it is open */
 	uint16_t yield_bytes; /* that it counts for in the window of yield.h */
 	uint8_t state, queue;
-	uint16_t messages; /* small ones in it */
+	uint16_t messages, controls; /* small ones in it, and how many of them are WEFT_TX_CONTROL */
 	uint8_t losses;
 	bool is_chunk_behind;                /* of a large message, and lost so often that it waits behind the others */
 	uint16_t at;                         /* in buf, where its frames begin */
@@ -204,6 +204,7 @@ struct weft__path {
 	uint32_t early_bytes;    /* of which belongs to messages that had to wait for room */
 	bool down_due;           /* path_down is to be told */
 	unsigned int farewells;
+	uint64_t lost_bytes;      /* unacknowledged when it ended */
 	struct weft_hello *hello; /* of the peer, until path_up */
 	void *request;
 	bool asked; /* we did; else the peer */

@@ -121,7 +121,7 @@ static enum outcome take_frame(struct weft__path *path, const struct weft__frame
 	}
 	/* Of one that we leave, or that has ended, only what ends the conversation. */
 	if (path->state != WEFT__PATH_UP && frame->kind != WEFT__FRAME_ACK && frame->kind != WEFT__FRAME_CLOSE)
-		return TAKEN;
+		return on_stream && path->farewells ? REFUSED : TAKEN; /* the sender must not think that it arrived */
 	switch (frame->kind) {
 	case WEFT__FRAME_MESSAGE:
 		return take_message(path, frame, up);

@@ -2,7 +2,7 @@
 /*
  * What the engine itself has to say: in parcels, as others do, or in a packet of its own that nobody sends again.
  */
-#include "path/path_private.h"
+#include "path/transmit.h"
 
 bool weft__path_ping(struct weft__path *path)
 {
@@ -53,8 +53,14 @@ static bool send_once(struct weft__path *path, const struct weft_net_tx *tx)
 void weft__path_say_close(struct weft__path *path, uint32_t reason)
 {
 	struct weft_net_tx tx;
+	unsigned char *to = begin_once(path, &tx);
+	uint32_t ack_bytes = 0;
 
-	weft__plain_write(begin_once(path, &tx), WEFT__FRAME_CLOSE, reason);
+	/* Without a last acknowledgement the peer would report messages as lost that have arrived. */
+	if (path->state == WEFT__PATH_PARTING && path->came.count)
+		ack_bytes = weft__path_write_ack(path, to, tx.pieces[0].len_bytes);
+	tx.pieces[0].len_bytes += ack_bytes;
+	weft__plain_write(to + ack_bytes, WEFT__FRAME_CLOSE, reason);
 	(void)send_once(path, &tx);
 }
 

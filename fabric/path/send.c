@@ -250,8 +250,11 @@ unsigned int weft__path_tx(struct weft_path *base, enum weft_class class_, const
 	unsigned int taken = alone;
 	int rc = 0;
 
-	while (taken < count && (rc = put_frame(path, class_, &frames[taken])) == 0)
-		taken++;
+	if (WEFT_UNLIKELY(flags & WEFT_TX_CONTROL) && alone)
+		WEFT_CONTAINER_OF(path->small.prev, struct weft__parcel, in_order)->controls++;
+	for (; taken < count && (rc = put_frame(path, class_, &frames[taken])) == 0; taken++)
+		if (WEFT_UNLIKELY(flags & WEFT_TX_CONTROL) && !frames[taken].loan)
+			path->open[class_]->controls++;
 	if (why)
 		*why = rc;
 	if (taken && !frames->loan)
@@ -259,4 +262,23 @@ unsigned int weft__path_tx(struct weft_path *base, enum weft_class class_, const
 	if (taken && !alone)
 		send_soon(path, flags);
 	return taken;
+}
+
+uint64_t weft__path_unacked_bytes(struct weft_path *base)
+{
+	struct weft__path *path = weft__path_of(base);
+	uint64_t bytes = path->lost_bytes;
+
+	WEFT_LIST_FOR_EACH(at, &path->small) {
+		const struct weft__parcel *parcel = WEFT_CONTAINER_OF(at, struct weft__parcel, in_order);
+
+		if (parcel->messages > parcel->controls)
+			bytes += parcel->len_bytes + parcel->rest_bytes;
+	}
+	WEFT_LIST_FOR_EACH(at, &path->outgoing) {
+		const struct weft__outgoing *outgoing = WEFT_CONTAINER_OF(at, struct weft__outgoing, in_path);
+
+		bytes += WEFT__CHUNK_HEAD + outgoing->total_bytes - outgoing->arrived_bytes;
+	}
+	return bytes;
 }
