@@ -6,7 +6,7 @@ target_sources(weft_fabric PRIVATE
                node/attach.c node/addresses.c node/book.c node/describe.c node/errand.c node/fork.c node/grow.c node/leaves.c node/mail.c
                node/hosts.c node/networks.c node/node.c
                node/opts.c node/place.c node/rails.c node/run.c node/runner.c node/share.c
-               node/simulation.c node/station.c
+               node/simulation.c node/station.c node/timeouts.c
                link/back.c link/change.c link/connect.c link/connecting.c link/flush.c link/idle.c link/keep.c
                link/link.c link/move.c link/numbers.c link/promise.c link/resume.c link/retain.c link/rx.c
                link/scout.c link/staged.c link/tx.c

@@ -113,7 +113,7 @@ static void span_over(struct weft_timer *timer, void *user)
 	uint64_t now_ns = weft_worker_now(runner);
 
 	attach->spans += now_ns - timer->deadline_ns < SPAN_NS;
-	if (attach->spans < SPANS)
+	if (attach->spans * SPAN_NS < (attach->device->opts.connect_timeout_ns ?: SHM_HANDSHAKE_NS))
 		weft_timer_set(runner, timer, now_ns + SPAN_NS);
 	else
 		attach->stalled(timer, attach);

@@ -56,7 +56,8 @@ static void late(struct weft_timer *timer, void *user)
 static void begin(struct verbs_path *path)
 {
 	struct weft_worker *runner = path->device->opts.runner;
-	uint64_t time_ns = path->device->is_software ? HANDSHAKE_SOFT_NS : HANDSHAKE_NS;
+	uint64_t time_ns = path->device->opts.connect_timeout_ns
+				   ?: (path->device->is_software ? HANDSHAKE_SOFT_NS : HANDSHAKE_NS);
 
 	path->id->context = path;
 	weft_timer_init(&path->timer, late, path);

@@ -4,6 +4,7 @@
  */
 #include "node/networks.h"
 #include "node/node_private.h"
+#include "node/timeouts.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -155,6 +156,8 @@ int weft__node_opts_take(struct weft_node *node, const struct weft_node_opts *op
 	rc = take_allowed_uids(node, opts->allowed_uids, opts->allowed_uid_count);
 	if (rc == 0 && !node->simulation)
 		rc = weft__network_each(secure_getenv("WEFT_REQUIRE"), ',', require_part, &node->opts.require);
+	if (rc == 0)
+		rc = weft__timeouts_resolve(&node->opts, !node->simulation);
 	if (rc < 0)
 		return rc;
 	if (!copy_string(opts->cores, &node->cores) || !copy_string(opts->runtime_dir, &node->runtime_dir))

@@ -65,6 +65,8 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 	opts.allowed_uids = node->opts.allowed_uids;
 	opts.allowed_uid_count = node->opts.allowed_uid_count;
 	opts.connections_max = node->opts.connections_max;
+	opts.peer_timeout_ns = node->opts.peer_timeout_ns;
+	opts.connect_timeout_ns = node->opts.connect_timeout_ns;
 	opts.trusts_peers = trust && strcmp(trust, "job") == 0;
 	opts.events = &weft__rail_events;
 	opts.user = rail;

@@ -123,7 +123,7 @@ int weft__knock_connect(struct weft_port *base, const char *to, const struct wef
 						  .hello = *mine};
 	strcpy(knock->greeting.wanted, wanted);
 	knock->wait_ns = device->driver->timing.probe_floor_ns * 4;
-	knock->give_up_ns = weft__device_now(device) + GIVE_UP_NS;
+	knock->give_up_ns = weft__device_now(device) + (device->opts.connect_timeout_ns ?: GIVE_UP_NS);
 	weft_timer_init(&knock->timer, knock_again, knock);
 	weft_list_push_back(&device->knocks, &knock->link);
 	knock_now(knock);

@@ -25,6 +25,17 @@ static uint64_t now_of(const struct weft__path *path)
 	return weft_worker_now(weft__path_port(path)->worker);
 }
 
+static uint64_t dead_ns(const struct weft__path *path)
+{
+	return weft__path_port(path)->device->opts.peer_timeout_ns ?: DEAD_NS;
+}
+
+/* Three pings fit into the timeout, so that a short one also holds for an idle path. */
+static uint64_t ping_ns(const struct weft__path *path)
+{
+	return dead_ns(path) < 3 * IDLE_PING_NS ? dead_ns(path) / 3 : IDLE_PING_NS;
+}
+
 static uint64_t later_of(uint64_t a, uint64_t b)
 {
 	return a > b ? a : b;
@@ -238,7 +249,7 @@ static uint64_t keep_deadline(const struct weft__path *path)
 {
 	if (path->state == WEFT__PATH_PARTING)
 		return path->farewells ? path->part_ns : path->asked_ns + LINGER_NS;
-	return later_of(path->heard_ns, path->said_ns) + IDLE_PING_NS;
+	return later_of(path->heard_ns, path->said_ns) + ping_ns(path);
 }
 
 __attribute__((noinline)) void weft__path_wake_by(struct weft__path *path, uint64_t deadline_ns)
@@ -266,9 +277,9 @@ static bool is_dead(const struct weft__path *path, uint64_t now_ns, bool probe_i
 	uint64_t since_ns = later_of(later_of(path->heard_ns, path->asked_ns), weft__path_port(path)->awake_ns);
 
 	/* Each packet puts the next probe off: who keeps sending makes few, and its packets ask as well. */
-	if (path->recovery.flying_count > DEAD_PROBES && weft__path_port(path)->looked_ns > since_ns + DEAD_NS)
+	if (path->recovery.flying_count > DEAD_PROBES && weft__path_port(path)->looked_ns > since_ns + dead_ns(path))
 		return true;
-	return probe_is_due && path->recovery.probes >= DEAD_PROBES && now_ns - since_ns > DEAD_NS;
+	return probe_is_due && path->recovery.probes >= DEAD_PROBES && now_ns - since_ns > dead_ns(path);
 }
 
 /* When a ping is due. A net whose line is down may take no packet: then nothing flies, and no probe finds the peer gone. */
@@ -278,7 +289,7 @@ static bool stays_stuck(struct weft__path *path)
 		path->pings_stuck = 0;
 	else
 		path->pings_stuck++;
-	return path->pings_stuck * IDLE_PING_NS >= DEAD_NS;
+	return path->pings_stuck * ping_ns(path) >= dead_ns(path);
 }
 
 static void give_up(struct weft__path *path)

@@ -161,9 +161,9 @@ struct weft__path {
 	unsigned int ack_more;    /* so many more than usual may, of a sender that has not had to wait */
 	uint64_t ack_due_ns;      /* when theirs goes by itself, if nothing has taken it along */
 	uint64_t heard_ns, said_ns;
-	uint8_t pings_stuck; /* in a row, that the net did not take while nothing was heard */
-	uint64_t asked_ns;   /* since when the peer owes an acknowledgement; or since when it parts */
-	uint64_t part_ns;    /* when the next farewell is due */
+	uint32_t pings_stuck; /* in a row, that the net did not take while nothing was heard */
+	uint64_t asked_ns;    /* since when the peer owes an acknowledgement; or since when it parts */
+	uint64_t part_ns;     /* when the next farewell is due */
 	uint64_t largest_seen_ns;
 	uint64_t ce_count;
 	struct weft__ranges came;

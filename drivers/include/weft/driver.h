@@ -218,6 +218,7 @@ struct weft_device_opts {
 	struct weft_random *random;
 	unsigned int connections_max; /* verbs: paths of a port, beyond which -WEFT_ENOSPC; 0: what the device can */
 	bool trusts_peers;            /* verbs: they may read whole segments, not only what they are lent */
+	uint64_t peer_timeout_ns, connect_timeout_ns; /* see weft_node_opts; 0: the driver's default */
 };
 
 /* So much memory of one node a peer maps over a path, and no more: whoever lends from more is ended. */

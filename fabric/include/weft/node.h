@@ -114,6 +114,13 @@ struct weft_node_opts {
 	/* A peer that has addresses is looked for at those only, and not first by its name on this machine, where another node
 	 * may have that name. Default false */
 	bool peers_elsewhere;
+	/* How long a peer over udp, dpdk, ud or member may stay silent before it counts as dead. Raise it on the nodes that talk
+	 * to a process that stops in a debugger or computes without turning its worker. At least 100 ms, or WEFT_NEVER.
+	 * Default (0): $WEFT_PEER_TIMEOUT, else 3 s */
+	uint64_t peer_timeout_ns;
+	/* How long a handshake waits for the peer, for each of its addresses. At least 100 ms, or WEFT_NEVER. Default (0):
+	 * $WEFT_CONNECT_TIMEOUT, else 2 s (verbs: 4 s, and 8 s on a software device) */
+	uint64_t connect_timeout_ns;
 };
 
 /* Fills in the defaults. Thread: any. */

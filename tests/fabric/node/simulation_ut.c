@@ -29,7 +29,8 @@ static struct {
 	unsigned int requests_each, wanted, sent, got, asked, answered, failed, wrong, lost;
 	int cause;
 } world;
-static uint64_t idle_ns; /* of the next world's links; 0: the default */
+static uint64_t idle_ns;    /* of the next world's links; 0: the default */
+static uint64_t timeout_ns; /* of the next world's peers and handshakes; 0: the default */
 
 static uint64_t after(uint64_t span_ns)
 {
@@ -107,6 +108,7 @@ static struct weft_channel *node_open(const char *name, const char *listen, cons
 	opts.worker_count = 2;
 	opts.listen = listen;
 	opts.peers = peers;
+	opts.peer_timeout_ns = opts.connect_timeout_ns = timeout_ns;
 	if (idle_ns)
 		opts.link_idle_ns = idle_ns;
 	OK(weft_simulation_node_open(world.simulation, &opts, node));
@@ -149,7 +151,7 @@ static uint64_t world_close(void)
 {
 	struct weft_sim_stats stats;
 
-	idle_ns = 0;
+	idle_ns = timeout_ns = 0;
 	CU_ASSERT_EQUAL(world.wrong, 0);
 	weft_sim_describe(world.network, &stats);
 	weft_node_close(&world.a);
@@ -400,12 +402,62 @@ static void an_idle_link_is_closed_at_the_first_try(void)
 	}
 }
 
+static void a_silent_peer_is_dead_after_the_peer_timeout_and_no_sooner(void)
+{
+	static const uint64_t timeouts_ns[] = {300 * MS, 60 * SECOND};
+
+	for (unsigned int i = 0; i < 2 * SUITE_COUNT(timeouts_ns); i++) {
+		timeout_ns = timeouts_ns[i / 2];
+		world_open(i + 1, NULL);
+		cut("b", true);
+		world.wanted = i % 2; /* with and without a message in flight */
+		send_more();
+		run(timeout_ns * 9 / 10, NULL);
+		CU_ASSERT_EQUAL(world.lost, 0);
+		run(timeout_ns, NULL);
+		CU_ASSERT_EQUAL(world.lost, 1);
+		world_close();
+	}
+}
+
+static void a_peer_that_returns_within_the_peer_timeout_gets_everything(void)
+{
+	timeout_ns = WEFT_NEVER;
+	world_open(1, NULL);
+	cut("b", true);
+	stream(NULL);
+	run(20 * SECOND, NULL);
+	cut("b", false);
+	CU_ASSERT(run(20 * SECOND, all_has_come) && !world.lost && !world.failed);
+	world_close();
+}
+
+static void a_handshake_fails_after_the_connect_timeout(void)
+{
+	struct weft_channel *channel;
+	struct weft_sender *sender;
+	struct weft_node *node;
+
+	timeout_ns = 20 * SECOND;
+	world_open(1, NULL);
+	channel = node_open("c", NULL, NULL, &node);
+	OK(weft_sim_cut(world.network, "c", "b", true));
+	OK(weft_sender_open(weft_node_worker(node, 0), channel, "b", NULL, &sender));
+	CU_ASSERT_EQUAL(weft_sender_wait(sender, after(19 * SECOND)), -WEFT_ETIMEDOUT);
+	CU_ASSERT_EQUAL(weft_sender_wait(sender, after(2 * SECOND)), -WEFT_EUNREACHABLE);
+	weft_node_close(&node);
+	world_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(messages_and_requests_outlive_loss_and_a_short_partition),
 		SUITE_CASE(a_long_partition_ends_requests_and_the_peer_is_found_when_it_heals),
 		SUITE_CASE(a_silent_peer_is_given_up_in_time_though_it_is_sent_heartbeats),
+		SUITE_CASE(a_silent_peer_is_dead_after_the_peer_timeout_and_no_sooner),
+		SUITE_CASE(a_peer_that_returns_within_the_peer_timeout_gets_everything),
+		SUITE_CASE(a_handshake_fails_after_the_connect_timeout),
 		SUITE_CASE(a_link_resumes_by_another_host_and_comes_back),
 		SUITE_CASE(a_node_that_crashes_comes_again_as_another),
 		SUITE_CASE(a_deadline_is_on_the_virtual_clock),
