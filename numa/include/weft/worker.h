@@ -99,6 +99,11 @@ WEFT_API bool weft_worker_forked(const struct weft_worker *worker);
  * ended or waits. Thread: any, while nobody else is in a call on the worker.
  */
 WEFT_API void weft_worker_take(struct weft_worker *worker);
+/*
+ * 0 if the caller is the owner; it becomes that if the owner's thread has exited. Else -WEFT_EINVAL, and the last error names
+ * what was called and both threads. Cold paths only. Thread: any.
+ */
+WEFT_API int weft_worker_check_owner(struct weft_worker *worker, const char *what);
 /* Names both threads on standard error and aborts unless the caller is the owner. Thread: any. */
 WEFT_API void weft_worker_assert_owner(const struct weft_worker *worker, const char *what);
 
