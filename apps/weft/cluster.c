@@ -4,42 +4,31 @@
  */
 #include "cluster.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/clock.h>
 #include <weft/errors.h>
+#include <weft/parse.h>
 
 #define TIMEOUT_DEFAULT_NS UINT64_C(5000000000)
-#define DURATION_MAX_NS 1e18 /* thirty years: a deadline cannot overflow */
+#define SECOND_NS UINT64_C(1000000000)
+#define DURATION_MAX_NS (1000000000 * SECOND_NS) /* thirty years: a deadline cannot overflow */
 
 uint64_t parse_duration(const char *what, const char *text)
 {
-	static const struct {
-		const char *name;
-		double ns;
-	} units[] = {{"", 1e9}, {"ms", 1e6}, {"s", 1e9}, {"m", 60e9}, {"h", 3600e9}};
-	char *unit;
-	double number = strtod(text, &unit);
+	uint64_t duration_ns;
 
-	for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
-		double ns = number * units[i].ns;
-
-		if (strcmp(unit, units[i].name) == 0 && ns >= 1 && ns <= DURATION_MAX_NS)
-			return (uint64_t)ns;
-	}
-	usage_error("%s: '%.40s' is not a time above 0, such as 500ms, 10s, 5m or 1h", what, text);
+	if (weft_parse_duration(text, SECOND_NS, 1, DURATION_MAX_NS, &duration_ns) < 0)
+		usage_error("%s: %s", what, weft_last_error());
+	return duration_ns;
 }
 
 uint64_t parse_unsigned(const char *what, const char *text)
 {
 	uint64_t number;
-	char *end;
 
-	errno = 0;
-	number = strtoull(text, &end, 10);
-	if (!isdigit((unsigned char)text[0]) || *end || errno)
-		usage_error("%s: '%.40s' is not a whole number", what, text);
+	if (weft_parse_number(text, 0, UINT64_MAX, &number) < 0)
+		usage_error("%s: %s", what, weft_last_error());
 	return number;
 }
 

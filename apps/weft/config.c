@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/parse.h>
 
 static const struct argp_option options[] = {
 	{"namespace", 'n', "NAME", 0, "the namespace (default: $WEFT_NAMESPACE, else default)", 0},
@@ -56,14 +57,11 @@ static uint64_t parse_positive(const char *what, const char *text)
 
 static uint64_t parse_size(const char *what, const char *text)
 {
-	static const char *const units[] = {"", "K", "M", "G"};
-	char *unit;
-	long long number = strtoll(text, &unit, 10);
+	uint64_t size_bytes;
 
-	for (unsigned int i = 0; i < sizeof units / sizeof *units; i++)
-		if (strcmp(unit, units[i]) == 0 && number > 0 && number < INT64_MAX >> 10 * i)
-			return (uint64_t)number << 10 * i;
-	usage_error("%s: '%.40s' is not a size, such as 64K, 512M or 2G", what, text);
+	if (weft_parse_size(text, 1, INT64_MAX, &size_bytes) < 0)
+		usage_error("%s: %s", what, weft_last_error());
+	return size_bytes;
 }
 
 static error_t on_switch(struct config *config, int key, const char *arg)

@@ -16,17 +16,19 @@
 #include <string.h>
 #include <time.h>
 #include <weft/net.h>
+#include <weft/parse.h>
 
 static const struct perf_test *const tests[] = {&perf_lat,    &perf_rate,  &perf_bw,   &perf_rpc,  &perf_loan,
 						&perf_fanout, &perf_wake,  &perf_idle, &perf_open, &perf_mix,
 						&perf_pairs,  &perf_death, &perf_soak, &perf_move};
 #define TEST_COUNT (sizeof tests / sizeof *tests)
 #define TEST_NAMES "lat, rate, bw, rpc, loan, fanout, wake, idle, open, mix, pairs, death, soak, move"
+#define SECOND_NS UINT64_C(1000000000)
 
 enum { KEY_NO_TOUCH = 256, KEY_SPIN, KEY_SECURITY };
 
 static const struct argp_option options[] = {
-	{"size", 's', "BYTES", 0,
+	{"size", 's', "SIZE", 0,
 	 "payload of a message (64; 32 for rpc, 64 KiB for fanout, 1 MiB for bw and loan); for death the memory that each "
 	 "side holds (256 MiB), for soak the longest message (256 KiB). At most 8 KiB for mix, 64 KiB for rpc, idle and pairs, "
 	 "64 MiB for lat, rate and soak, 256 MiB for bw, loan and fanout, 1 GiB for death",
@@ -37,7 +39,7 @@ static const struct argp_option options[] = {
 	 "readers of fanout (4, at most 32), links of idle (127, at most 200), pairs of pairs (4, at most 64), messages of "
 	 "soak (100000, at most 1000000000), breaks of move (20, at most 1000)",
 	 0},
-	{"duration", 'd', "SECONDS", 0, "how long to measure: 0.01 to 3600 (2)", 0},
+	{"duration", 'd', "TIME", 0, "how long to measure: 10ms to 1h (2s)", 0},
 	{"cores", 'c', "A,B", 0, "cores of client and server, or none (the first two that it may use)", 0},
 	{"no-touch", KEY_NO_TOUCH, NULL, 0, "neither write nor read the payload", 0},
 	{"spin", KEY_SPIN, NULL, 0, "never sleep", 0},
@@ -53,56 +55,64 @@ static const struct argp_option options[] = {
 
 static double seconds(const char *text)
 {
-	size_t len = strlen(text);
-	double value;
+	uint64_t duration_ns;
 
-	/* No signs, exponents, hexadecimal or names of numbers. */
-	value = len && len < 32 && strspn(text, "0123456789.") == len ? strtod(text, NULL) : 0;
-	if (!(value >= 0.01 && value <= 3600) || strchr(text, '.') != strrchr(text, '.'))
-		usage_error("--duration is '%.40s', it must be seconds from 0.01 to 3600", text);
-	return value;
+	if (weft_parse_duration(text, SECOND_NS, SECOND_NS / 100, 3600 * SECOND_NS, &duration_ns) < 0)
+		usage_error("--duration: %s", weft_last_error());
+	return (double)duration_ns / SECOND_NS;
 }
 
-static size_t whole(const char *option, const char *text, size_t low, size_t high)
+static size_t size(const char *text)
 {
-	size_t len = strlen(text);
-	bool digits = len && len < 16 && strspn(text, "0123456789") == len;
-	size_t value = digits ? (size_t)strtoull(text, NULL, 10) : 0;
+	uint64_t size_bytes;
 
-	if (!digits || value < low || value > high)
-		usage_error("--%s is '%.40s', it must be a whole number from %zu to %zu", option, text, low, high);
-	return value;
+	if (weft_parse_size(text, 0, 1 << 30, &size_bytes) < 0)
+		usage_error("--size: %s", weft_last_error());
+	return size_bytes;
 }
 
-/* A core that this process may use, at the start of text; what follows it. */
-static const char *parse_core(const char *all, const char *text, int *out)
+static unsigned int whole(const char *option, const char *text, unsigned int max)
 {
-	size_t len = strspn(text, "0123456789");
+	uint64_t number;
+
+	if (weft_parse_number(text, 1, max, &number) < 0)
+		usage_error("%s: %s", option, weft_last_error());
+	return (unsigned int)number;
+}
+
+struct cores {
+	unsigned int count;
+	uint64_t numbers[2];
+};
+
+static int add_core(void *arg, char *item)
+{
+	struct cores *cores = arg;
+
+	return cores->count < 2 ? weft_parse_number(item, 0, 99999, &cores->numbers[cores->count++]) : -WEFT_EINVAL;
+}
+
+static int allowed_core(const char *text, int core)
+{
 	cpu_set_t allowed;
 
-	if (!len || len > 5)
-		usage_error("--cores is '%.40s', it must be two core numbers like 0,1 or none", all);
-	*out = atoi(text);
-	if (sched_getaffinity(0, sizeof allowed, &allowed) == 0 && (*out >= CPU_SETSIZE || !CPU_ISSET(*out, &allowed)))
-		usage_error("--cores is '%.40s', but there is no core %d here that this process may use", all, *out);
-	return text + len;
+	if (sched_getaffinity(0, sizeof allowed, &allowed) == 0 && (core >= CPU_SETSIZE || !CPU_ISSET(core, &allowed)))
+		usage_error("--cores is '%.40s', but there is no core %d here that this process may use", text, core);
+	return core;
 }
 
 static void parse_cores(struct perf_opts *opts, const char *text)
 {
-	const char *rest;
+	struct cores cores = {0};
 
 	if (strcmp(text, "none") == 0) {
 		opts->core_client = opts->core_server = -1;
 		return;
 	}
-	rest = parse_core(text, text, &opts->core_client);
-	if (*rest == ',')
-		rest = parse_core(text, rest + 1, &opts->core_server);
-	else
-		rest = "?";
-	if (*rest)
+	if (weft_parse_list(text, ',', add_core, &cores) < 0 || cores.count != 2)
 		usage_error("--cores is '%.40s', it must be two core numbers like 0,1 or none", text);
+	opts->core_client = allowed_core(text, (int)cores.numbers[0]);
+	opts->core_server = allowed_core(text, (int)cores.numbers[1]);
 }
 
 /* The first two that this process may use; the same one twice where there is no second. */
@@ -140,15 +150,15 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 
 	switch (key) {
 	case 's':
-		perf->opts.len_bytes = whole("size", arg, 0, 1 << 30);
+		perf->opts.len_bytes = size(arg);
 		perf->has_len = true;
 		return 0;
 	case 'w':
-		perf->opts.window = (unsigned int)whole("window", arg, 1, PERF_WINDOW_MAX);
+		perf->opts.window = whole("--window", arg, PERF_WINDOW_MAX);
 		perf->has_window = true;
 		return 0;
 	case 'n':
-		perf->opts.count = (unsigned int)whole("count", arg, 1, 1000000000);
+		perf->opts.count = whole("--count", arg, 1000000000);
 		perf->has_count = true;
 		return 0;
 	case 'd':

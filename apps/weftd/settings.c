@@ -5,43 +5,21 @@
 #include "settings.h"
 
 #include <ctype.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/utsname.h>
+#include <weft/parse.h>
 
-static const struct unit {
-	enum setting_kind kind;
-	const char *name;
-	uint64_t factor;
-} units[] = {
-	{KIND_NUMBER, "", 1},          {KIND_TIME, "ms", 1000000},      {KIND_TIME, "s", 1000000000},
-	{KIND_TIME, "m", 60000000000}, {KIND_TIME, "h", 3600000000000}, {KIND_SIZE, "", 1},
-	{KIND_SIZE, "KiB", 1 << 10},   {KIND_SIZE, "MiB", 1 << 20},     {KIND_SIZE, "GiB", 1 << 30},
-};
+#define SECOND_NS UINT64_C(1000000000)
 
 static int read_quantity(const struct setting_info *info, const char *text, uint64_t *out)
 {
-	static const char *const examples[] = {
-		[KIND_NUMBER] = "whole number",
-		[KIND_TIME] = "time such as 500ms, 30s, 5m or 1h",
-		[KIND_SIZE] = "size such as 512KiB, 64MiB or 2GiB",
-	};
 	uint64_t max = info->max ? info->max : INT64_MAX;
-	char *unit;
-	uint64_t count = strtoull(text, &unit, 10);
 
-	for (size_t i = 0; isdigit((unsigned char)*text) && i < sizeof units / sizeof *units; i++) {
-		if (units[i].kind != info->kind || strcmp(unit, units[i].name) != 0)
-			continue;
-		if (count > max / units[i].factor || count * units[i].factor < info->min)
-			return weft_set_error(WEFT_EINVAL, "%.40s is not within %" PRIu64 " to %" PRIu64, text,
-					      info->min, max);
-		*out = count * units[i].factor;
-		return 0;
-	}
-	return weft_set_error(WEFT_EINVAL, "\"%.40s\" is no %s", text, examples[info->kind]);
+	if (info->kind == KIND_TIME)
+		return weft_parse_duration(text, SECOND_NS, info->min, max, out);
+	return (info->kind == KIND_SIZE ? weft_parse_size : weft_parse_number)(text, info->min, max, out);
 }
 
 static int read_choice(const struct setting_info *info, const char *text, uint64_t *out)

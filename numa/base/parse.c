@@ -147,9 +147,14 @@ int weft_parse_size(const char *text, uint64_t min_bytes, uint64_t max_bytes, ui
 
 	if (read_real(&at, &number))
 		factor = *at ? read_unit(&at, size_units, true) : 1;
-	/* A fraction of a byte is a forgotten unit, or a separator of thousands. */
-	if (!factor || *at || (factor == 1 && strchr(text, '.')))
+	/* In hexadecimal, the B of 0x1B would be a digit. */
+	if (!factor || *at || strpbrk(text, "xX"))
 		return weft_set_error(WEFT_EINVAL, "\"%.40s\" is not a size such as 4096, 64K, 512MiB, 1.5G or 1GB",
+				      text);
+	/* A forgotten unit, or a separator of thousands. */
+	if (factor == 1 && strchr(text, '.'))
+		return weft_set_error(WEFT_EINVAL,
+				      "\"%.40s\" is not a whole number of bytes; a fraction needs a unit, as in 1.5G",
 				      text);
 	return round_into_range(text, number * (long double)factor, size_units, min_bytes, max_bytes, out_bytes);
 }

@@ -40,6 +40,7 @@ function(weft_fuzzer name layer)
 endfunction()
 
 weft_fuzzer(log_level base SOURCES text.c)
+weft_fuzzer(parse base SOURCES text.c)
 weft_fuzzer(cpuset numa SOURCES text.c)
 weft_fuzzer(discovery drivers)
 target_link_libraries(discovery_fuzz PRIVATE weft_test_discovery)

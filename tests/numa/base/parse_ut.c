@@ -59,7 +59,7 @@ static void sizes_have_binary_and_decimal_units(void)
 		{"1GB", 1000000000}, {"1.5G", 3 << 29}, {"2T", UINT64_C(2) << 40}, {"18446744073709551615", UINT64_MAX},
 		{"18446744073709551616", REFUSED}, {"16777216T", REFUSED}, {"1e9999", REFUSED}, {"", REFUSED},
 		{"M", REFUSED}, {"-1", REFUSED}, {"1.5", REFUSED}, {"1.000", REFUSED}, {"1,5G", REFUSED},
-		{"1G1M", REFUSED}, {"1Mbit", REFUSED}, {"inf", REFUSED}, {"1 2", REFUSED},
+		{"1G1M", REFUSED}, {"1Mbit", REFUSED}, {"inf", REFUSED}, {"0x1B", REFUSED}, {"1 2", REFUSED},
 	};
 	/* clang-format on */
 
