@@ -168,6 +168,7 @@ int config_run(const struct config_verb *verb, int argc, char **argv)
 		status = cluster_connect(&config.cluster);
 	if (status == 0)
 		status = cluster_status(verb->run(&config));
+	config_end_notes(argv[0], status == 0);
 	cluster_disconnect(&config.cluster);
 	return status;
 }

@@ -65,6 +65,9 @@ int config_print_history(struct config *config, const char *prefix);
 /* "-" is standard input, and NULL leaves *out without a text. */
 int config_read_file(const char *file, struct weft_yaml *out);
 void config_free_file(struct weft_yaml *file);
+/* Notes are kept, and go to standard error at the end unless the command fails: an error stays one line. */
+weft_yaml_note_fn config_note;
+void config_end_notes(const char *speaker, bool print);
 /* What a word of the command line stands for; for NULL, the content of --file. Gives. */
 int config_read_value(const struct config *config, const char *word, struct weft_value **out);
 

@@ -32,6 +32,7 @@ static int import_files(struct config *config, const char *document, const char 
 	opts.prune = config->prune;
 	opts.flags = config->flags;
 	opts.on_diff = on_diff;
+	opts.on_note = config_note;
 	opts.user = diffs;
 	rc = config_read_file(document, &opts.document);
 	if (rc == 0)
@@ -136,7 +137,7 @@ static int validate(struct config *config)
 	if (rc == 0)
 		rc = config->schema ? config_read_file(config->schema, &schema) : fetch_schema_text(config, &schema);
 	if (rc == 0)
-		rc = weft_config_validate(&document, &schema);
+		rc = weft_config_validate_notes(&document, &schema, config_note, NULL);
 	if (rc == 0 && config->cluster.json)
 		print_json_line(json_pack("{sb}", "valid", true));
 	else if (rc == 0)

@@ -54,6 +54,30 @@ void config_free_file(struct weft_yaml *file)
 	file->text = NULL;
 }
 
+static struct {
+	FILE *stream;
+	char *text;
+	size_t len;
+} notes;
+
+void config_note(const char *path, const char *message, void *user)
+{
+	(void)path;
+	(void)user;
+	if (!notes.stream)
+		notes.stream = open_memstream(&notes.text, &notes.len);
+	fprintf(notes.stream ? notes.stream : stderr, "%s\n", message);
+}
+
+void config_end_notes(const char *speaker, bool print)
+{
+	if (notes.stream && fclose(notes.stream) == 0 && print)
+		for (char *rest = notes.text; rest && *rest;)
+			fprintf(stderr, "%s: %s\n", speaker, strsep(&rest, "\n"));
+	free(notes.text);
+	memset(&notes, 0, sizeof notes);
+}
+
 /* Only what is plainly meant so: as YAML, "room #4" would lose its end and "note: late" would be a map. */
 static bool is_yaml(const char *word)
 {
@@ -70,7 +94,7 @@ static int read_value(const struct weft_yaml *source, enum weft_value_type verba
 
 	if (verbatim)
 		return weft_value_copy(&value, out);
-	return weft_value_from_yaml(source->text, source->len_bytes, source->name, NULL, out);
+	return weft_value_from_yaml_notes(source->text, source->len_bytes, source->name, NULL, config_note, NULL, out);
 }
 
 static int read_word(const char *word, enum weft_value_type verbatim, struct weft_value **out)

@@ -77,6 +77,25 @@ static int commit(struct config *config, const struct weft_value *document)
 	return rc;
 }
 
+/* A transaction must not run without a condition that its author meant it to have. */
+static void on_note(const char *path, const char *message, void *in_condition)
+{
+	*(bool *)in_condition |= strcmp(path, "if") == 0 || strncmp(path, "if/", 3) == 0;
+	config_note(path, message, NULL);
+}
+
+static int read_transaction(const struct weft_yaml *file, const struct weft_value *schema, struct weft_value **out)
+{
+	bool in_condition = false;
+	int rc = weft_value_from_yaml_notes(file->text, file->len_bytes, file->name, schema, on_note, &in_condition,
+					    out);
+
+	if (rc < 0 || !in_condition)
+		return rc;
+	weft_value_free(out);
+	return weft_value_from_yaml(file->text, file->len_bytes, file->name, schema, out); /* which refuses null */
+}
+
 static int run(struct config *config)
 {
 	struct weft_value *schema = NULL, *document = NULL;
@@ -86,7 +105,7 @@ static int run(struct config *config)
 	if (rc == 0)
 		rc = weft_value_from_yaml(schema_text, strlen(schema_text), NULL, NULL, &schema);
 	if (rc == 0)
-		rc = weft_value_from_yaml(file.text, file.len_bytes, file.name, schema, &document);
+		rc = read_transaction(&file, schema, &document);
 	if (rc == 0)
 		rc = commit(config, document);
 	weft_value_free(&document);

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <weft/log.h>
 #include <weft/value.h>
 
 #define FILE_MAX_BYTES 65536
@@ -17,7 +18,7 @@ static const char *shape_of(enum setting_kind kind)
 {
 	if (kind == KIND_LIST)
 		return "type: [list, string, integer], items: {type: [string, integer]}";
-	return kind == KIND_TEXT || kind == KIND_CHOICE ? "type: string" : "type: [integer, string]";
+	return kind == KIND_TEXT || kind == KIND_CHOICE ? "type: string" : "type: [number, string]";
 }
 
 static int make_schema(struct weft_value **out)
@@ -41,10 +42,23 @@ static bool write_as_text(const struct weft_value *value, char text[TEXT_BYTES])
 
 		if (item.type == WEFT_VALUE_INTEGER)
 			len += (size_t)snprintf(text + len, TEXT_BYTES - len, "%s%" PRId64, i ? "," : "", item.integer);
+		else if (item.type == WEFT_VALUE_FLOAT)
+			len += (size_t)snprintf(text + len, TEXT_BYTES - len, "%.15g", item.real);
 		else
 			len += (size_t)snprintf(text + len, TEXT_BYTES - len, "%s%s", i ? "," : "", item.string);
 	}
 	return len < TEXT_BYTES;
+}
+
+static void on_note(const char *path, const char *message, void *user)
+{
+	(void)path;
+	(void)user;
+	/* At start-up there is no log yet. */
+	if (weft_log_enabled(WEFT_LOG_ERROR))
+		weft_log(WEFT_LOG_WARN, "fallback", "%s", message);
+	else
+		fprintf(stderr, "weftd: %s\n", message);
 }
 
 int settings_take_yaml(struct settings *settings, const char *file, const char *text, size_t len_bytes)
@@ -53,7 +67,7 @@ int settings_take_yaml(struct settings *settings, const char *file, const char *
 	int rc = make_schema(&schema);
 
 	if (rc == 0)
-		rc = weft_value_from_yaml(text, len_bytes, file, schema, &document);
+		rc = weft_value_from_yaml_notes(text, len_bytes, file, schema, on_note, NULL, &document);
 	for (enum setting_id id = 0; rc == 0 && id < SETTING_COUNT; id++) {
 		const char *key = setting_table[id].key;
 		struct weft_value value = weft_value_find(document, key);

@@ -7,6 +7,7 @@
 #include "value/document.h"
 #include "value/rule.h"
 
+#include <weft/log.h>
 #include <weft/opts.h>
 
 #define ATTEMPTS_MAX 8
@@ -36,17 +37,26 @@ static int blame(const struct weft_yaml *yaml, struct flaw *flaw)
 	return weft__document_blame(yaml->text, yaml->len_bytes, yaml->name, flaw);
 }
 
+static void log_note(const char *path, const char *message, void *user)
+{
+	(void)path;
+	(void)user;
+	weft_log(WEFT_LOG_WARN, "config", "%s", message);
+}
+
 static int read_documents(struct import *import)
 {
-	const struct weft_yaml *schema = &import->opts.schema, *document = &import->opts.document;
+	const struct weft_config_import_opts *opts = &import->opts;
+	const struct weft_yaml *schema = &opts->schema, *document = &opts->document;
 	struct flaw flaw;
+	struct reader reader = {&flaw, schema->name, opts->on_note ? opts->on_note : log_note, opts->user};
 
-	if (schema->text &&
-	    !(weft__document_read(schema->text, schema->len_bytes, weft__reader_value, &import->schema, &flaw) &&
-	      weft__rule_check(import->schema, true, &flaw)))
+	if (schema->text && !(weft__document_read(&reader, schema->text, schema->len_bytes, &import->schema) &&
+			      weft__rule_check(import->schema, true, &flaw)))
 		return blame(schema, &flaw);
+	reader.name = document->name;
 	if (document->text &&
-	    !weft__tree_read(document->text, document->len_bytes, import->prefix, &import->wanted, &flaw))
+	    !weft__tree_read(&reader, document->text, document->len_bytes, import->prefix, &import->wanted))
 		return blame(document, &flaw);
 	return 0;
 }
@@ -57,9 +67,10 @@ static void free_documents(struct import *import)
 	weft_value_free(&import->schema);
 }
 
-int weft_config_validate(const struct weft_yaml *document, const struct weft_yaml *schema)
+int weft_config_validate_notes(const struct weft_yaml *document, const struct weft_yaml *schema,
+			       weft_yaml_note_fn *on_note, void *user)
 {
-	struct import import = {.opts = {.document = *document, .schema = *schema}};
+	struct import import = {.opts = {.document = *document, .schema = *schema, .on_note = on_note, .user = user}};
 	int rc = read_documents(&import);
 	struct flaw flaw;
 
@@ -69,6 +80,11 @@ int weft_config_validate(const struct weft_yaml *document, const struct weft_yam
 		rc = blame(document, &flaw);
 	free_documents(&import);
 	return rc;
+}
+
+int weft_config_validate(const struct weft_yaml *document, const struct weft_yaml *schema)
+{
+	return weft_config_validate_notes(document, schema, NULL, NULL);
 }
 
 static int check_schema(struct attempt *attempt, struct weft_control *control, uint64_t deadline_ns)

@@ -1,42 +1,46 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * One YAML document as the events of libyaml, read or written. A function that returns false has filled in the flaw.
+ * One YAML document read or written. A function that returns false has filled in the flaw.
  */
 #ifndef WEFT_VALUE_DOCUMENT_H
 #define WEFT_VALUE_DOCUMENT_H
 
-#include "value/flaw.h"
+#include "value/node.h"
 
 #include <yaml.h>
 
 #define TAG_BINARY "tag:yaml.org,2002:binary"
+#define TAG_MERGE "tag:yaml.org,2002:merge"
 /* In a tree of paths: this mapping is one value, not a folder. */
 #define TAG_MAP "!map"
 
+#define NULL_NOTE "null is skipped"
+#define TOO_DEEP_CAUSE "lists and maps are nested more than %d deep"
+
 struct reader {
-	yaml_parser_t parser;
-	yaml_event_t event; /* the current one */
-	const char *text;
-	size_t len_bytes, fed_bytes;
 	struct flaw *flaw;
+	const char *name;           /* of the file, for notes; may be NULL */
+	weft_yaml_note_fn *on_note; /* NULL: a null in a value is a flaw */
+	void *user;
 };
 
-/* Reads a node: from its first event, which is current, to its last, which then is. */
-typedef bool reader_fn(struct reader *reader, void *user);
-/* An empty document reads as "{}". A flaw has its line. */
-bool weft__document_read(const char *text, size_t len_bytes, reader_fn *read_root, void *user, struct flaw *flaw);
-bool weft__reader_next(struct reader *reader);
-/* The current event as a key, borrowed until the next; NULL is a flaw. */
-const char *weft__reader_key(struct reader *reader);
-/* A reader_fn that gives a value through a struct weft_value **. */
-bool weft__reader_value(struct reader *reader, void *out);
+/* How a node was reached. Through aliases, one node can be in several places. */
+struct place {
+	const struct place *parent; /* NULL at the root */
+	const char *key;            /* NULL in a list */
+	size_t index;
+	unsigned int line;
+};
+
+/* These give a value. A flaw has its line and path. */
+bool weft__document_read(const struct reader *reader, const char *text, size_t len_bytes, struct weft_value **out);
+bool weft__reader_value(const struct reader *reader, const struct yaml_node *node, const struct place *place,
+			struct weft_value **out);
+void weft__reader_note(const struct reader *reader, const struct place *place, const char *what);
+/* Puts the path of place in front, and its line unless there is one. Returns false. */
+bool weft__flaw_at_place(struct flaw *flaw, const struct place *place);
 /* weft__flaw_report, with the line of text to which the flaw's path leads. */
 int weft__document_blame(const char *text, size_t len_bytes, const char *name, struct flaw *flaw);
-
-static inline unsigned int reader_line(const struct reader *reader)
-{
-	return (unsigned int)reader->event.start_mark.line + 1;
-}
 
 /* After its first failure a writer does nothing, so only the end needs looking at. */
 struct writer {

@@ -83,7 +83,7 @@ bool weft__flaw_unless_ok(struct flaw *flaw, int rc)
 	return false;
 }
 
-int weft__flaw_report(const struct flaw *flaw, const char *file)
+const char *weft__flaw_format(const struct flaw *flaw, const char *file, char message[FLAW_MESSAGE_BYTES])
 {
 	char place[200] = "";
 
@@ -91,5 +91,13 @@ int weft__flaw_report(const struct flaw *flaw, const char *file)
 		snprintf(place, sizeof place, "%.180s:%u: ", file, flaw->line);
 	else if (file)
 		snprintf(place, sizeof place, "%.180s: ", file);
-	return weft_set_error(flaw->code, "%s%.160s%s%s", place, flaw->path, flaw->path[0] ? ": " : "", flaw->what);
+	snprintf(message, FLAW_MESSAGE_BYTES, "%s%.160s%s%s", place, flaw->path, flaw->path[0] ? ": " : "", flaw->what);
+	return message;
+}
+
+int weft__flaw_report(const struct flaw *flaw, const char *file)
+{
+	char message[FLAW_MESSAGE_BYTES];
+
+	return weft_set_error(flaw->code, "%s", weft__flaw_format(flaw, file, message));
 }

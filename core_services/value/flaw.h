@@ -10,6 +10,8 @@
 
 #include <weft/errors.h>
 
+#define FLAW_MESSAGE_BYTES 640
+
 struct flaw {
 	int code;
 	unsigned int line; /* 0: not known */
@@ -29,7 +31,9 @@ bool weft__flaw_unknown(struct flaw *flaw, const char *kind, const char *word, c
 
 /* Whether a call has returned 0; if not, its error is the flaw. */
 bool weft__flaw_unless_ok(struct flaw *flaw, int rc);
-/* Makes "FILE:LINE: PATH: WHAT" the last error, and returns its code. file may be NULL. */
+/* "FILE:LINE: PATH: WHAT". file may be NULL. */
+const char *weft__flaw_format(const struct flaw *flaw, const char *file, char message[FLAW_MESSAGE_BYTES]);
+/* Makes that the last error, and returns its code. */
 int weft__flaw_report(const struct flaw *flaw, const char *file);
 
 #endif

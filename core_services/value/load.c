@@ -7,21 +7,28 @@
 
 #include <errno.h>
 
-int weft_value_from_yaml(const char *text, size_t len_bytes, const char *name, const struct weft_value *schema,
-			 struct weft_value **out)
+int weft_value_from_yaml_notes(const char *text, size_t len_bytes, const char *name, const struct weft_value *schema,
+			       weft_yaml_note_fn *on_note, void *user, struct weft_value **out)
 {
 	struct weft_value *value = NULL;
 	struct flaw flaw;
+	struct reader reader = {&flaw, name, on_note, user};
 
 	if (schema && !weft__rule_check(schema, false, &flaw))
 		return weft__flaw_report(&flaw, "schema");
-	if (!weft__document_read(text, len_bytes, weft__reader_value, &value, &flaw) ||
+	if (!weft__document_read(&reader, text, len_bytes, &value) ||
 	    (schema && !weft__schema_fits(schema, value, &flaw))) {
 		weft_value_free(&value);
 		return weft__document_blame(text, len_bytes, name, &flaw);
 	}
 	*out = value;
 	return 0;
+}
+
+int weft_value_from_yaml(const char *text, size_t len_bytes, const char *name, const struct weft_value *schema,
+			 struct weft_value **out)
+{
+	return weft_value_from_yaml_notes(text, len_bytes, name, schema, NULL, NULL, out);
 }
 
 /* It may be a pipe, whose length nobody knows. Returns an errno value; *text is to be freed either way. */

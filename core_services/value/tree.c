@@ -4,84 +4,121 @@
  */
 #include "value/tree.h"
 
-#include "value/document.h"
 #include "value/rule.h"
 
 struct reading {
+	const struct reader *reader;
 	struct items *tree;
 	char path[SCHEMA_PATH_MAX + 2]; /* of what is being read, with room for a '/' */
 };
 
-static bool is_folder(const struct reader *reader)
+/* Why a key cannot be part of a path, or NULL. */
+static const char *key_problem(const char *key)
 {
-	return reader->event.type == YAML_MAPPING_START_EVENT && !reader->event.data.mapping_start.tag;
+	if (!key[0] || key[0] == '/' || key[strlen(key) - 1] == '/' || strstr(key, "//"))
+		return "leaves a name of the path empty";
+	for (const uint8_t *at = (const uint8_t *)key; *at; at++)
+		if (*at < ' ' || *at == 0x7f || (*at == 0xc2 && at[1] <= 0x9f))
+			return "has control characters, which a path cannot have";
+	return NULL;
 }
 
-/* Puts the current key behind the first len bytes of path. */
-static bool read_names(struct reader *reader, char *path, size_t len)
+/* Whether each key of a mapping can be part of a path. If not, `why` says so and has the line. */
+static bool can_be_folder(const struct yaml_node *map, struct flaw *why)
 {
-	const char *key = weft__reader_key(reader);
+	for (size_t i = 0; i < map->count; i++) {
+		const char *key = map->entries[i].key, *problem = key_problem(key);
+		int shown = 0;
 
-	if (!key)
+		if (!problem)
+			continue;
+		while (shown < 60 && (uint8_t)key[shown] >= ' ')
+			shown++;
+		weft__flaw(why, "the key '%.*s' %s", shown, key, problem);
+		why->line = map->entries[i].line;
 		return false;
-	if (len + strlen(key) > SCHEMA_PATH_MAX)
-		return weft__flaw(reader->flaw, "the path is longer than %u bytes", SCHEMA_PATH_MAX);
-	if (!key[0] || key[0] == '/' || key[strlen(key) - 1] == '/' || strstr(key, "//"))
-		return weft__flaw(reader->flaw, "the key '%.60s' leaves a name of the path empty", key);
-	for (const char *at = key; *at; at++)
-		if ((unsigned char)*at < ' ' || *at == 0x7f)
-			return weft__flaw(reader->flaw, "a path cannot have control characters");
-	strcpy(path + len, key);
+	}
 	return true;
 }
 
-static bool read_leaf(struct reader *reader, struct reading *reading, unsigned int line)
+static bool read_folder(struct reading *reading, const struct yaml_node *map, const struct place *parent,
+			unsigned int depth);
+
+/* Reads what is at reading->path. */
+static bool read_entry(struct reading *reading, const struct yaml_node *node, const struct place *place,
+		       unsigned int depth)
 {
-	struct item *item = weft__items_add(reading->tree, reading->path, line, reader->flaw);
+	const struct reader *reader = reading->reader;
+	struct item *item;
+	struct flaw why;
 
-	return (item && weft__reader_value(reader, &item->value)) || weft__flaw_at_key(reader->flaw, reading->path);
-}
-
-static bool read_folder(struct reader *reader, struct reading *reading, unsigned int depth)
-{
-	size_t len = strlen(reading->path);
-
-	if (depth > TREE_DEPTH_MAX)
-		return weft__flaw(reader->flaw, "folders are nested more than %d deep; join names, as in a/b",
-				  TREE_DEPTH_MAX);
-	while (weft__reader_next(reader)) {
-		unsigned int line = reader_line(reader);
-
-		if (reader->event.type == YAML_MAPPING_END_EVENT)
-			return true;
-		if (!read_names(reader, reading->path, len))
-			return false;
-		if (!weft__reader_next(reader))
-			return weft__flaw_at_key(reader->flaw, reading->path);
-		if (is_folder(reader)) {
-			strcat(reading->path, "/");
-			if (!read_folder(reader, reading, depth + 1))
-				return false;
-		} else if (!read_leaf(reader, reading, line)) {
-			return false;
-		}
+	if (node->type == WEFT_VALUE_NONE) {
+		weft__reader_note(reader, place, NULL_NOTE);
+		return true;
 	}
-	return false;
+	if (node->type == WEFT_VALUE_MAP && !node->tagged) {
+		if (!node->count)
+			weft__reader_note(reader, place, "an empty map is not stored; write !map {} to store it");
+		if (can_be_folder(node, &why))
+			return read_folder(reading, node, place, depth + 1);
+		weft__flaw_add(&why, ", so this map is stored as one value");
+		weft__reader_note(reader, place, why.what);
+	}
+	item = weft__items_add(reading->tree, reading->path, place->line, reader->flaw);
+	return item && weft__reader_value(reader, node, place, &item->value);
 }
 
-static bool read_root(struct reader *reader, void *reading)
+static bool read_folder(struct reading *reading, const struct yaml_node *map, const struct place *parent,
+			unsigned int depth)
 {
-	if (!is_folder(reader))
-		return weft__flaw(reader->flaw, "the document must be names with their values, such as `port: 80`");
-	return read_folder(reader, reading, 0);
+	const struct reader *reader = reading->reader;
+	size_t len = strlen(depth ? strcat(reading->path, "/") : reading->path);
+
+	if (depth > TREE_DEPTH_MAX) {
+		weft__flaw(reader->flaw, "folders are nested more than %d deep; join names, as in a/b", TREE_DEPTH_MAX);
+		return weft__flaw_at_place(reader->flaw, parent);
+	}
+	for (size_t i = 0; i < map->count; i++) {
+		const struct yaml_entry *entry = &map->entries[i];
+		struct place place = {parent, entry->key, i, entry->line};
+
+		if (len + strlen(entry->key) > SCHEMA_PATH_MAX) {
+			weft__flaw(reader->flaw, "the path is longer than %u bytes", SCHEMA_PATH_MAX);
+			return weft__flaw_at_place(reader->flaw, &place);
+		}
+		if (strchr(entry->key, '/'))
+			weft__reader_note(reader, &place, "the key contains '/', so it is split into folders");
+		strcpy(reading->path + len, entry->key);
+		if (!read_entry(reading, entry->value, &place, depth))
+			return false;
+	}
+	return true;
 }
 
-bool weft__tree_read(const char *text, size_t len_bytes, const char *folder, struct items *tree, struct flaw *flaw)
+static bool read_root(struct reading *reading, const struct yaml_node *root)
 {
-	struct reading reading = {.tree = tree};
+	struct flaw *flaw = reading->reader->flaw;
+	struct place place = {.line = root->line};
+
+	if (root->type == WEFT_VALUE_MAP && !root->tagged)
+		return can_be_folder(root, flaw) && read_folder(reading, root, &place, 0);
+	weft__flaw(flaw, "the document must be names with their values, such as `port: 80`%s",
+		   root->type == WEFT_VALUE_LIST ? ", not a list; `weft config set --file` stores one at a path" : "");
+	return weft__flaw_at_place(flaw, &place);
+}
+
+bool weft__tree_read(const struct reader *reader, const char *text, size_t len_bytes, const char *folder,
+		     struct items *tree)
+{
+	struct reading reading = {.reader = reader, .tree = tree};
+	struct yaml_graph graph;
+	bool ok;
 
 	snprintf(reading.path, sizeof reading.path, "%s", folder);
-	return weft__document_read(text, len_bytes, read_root, &reading, flaw) && weft__items_sort(tree, flaw);
+	ok = weft__graph_read(text, len_bytes, &graph, reader->flaw) && read_root(&reading, graph.root) &&
+	     weft__items_sort(tree, reader->flaw);
+	weft__graph_free(&graph);
+	return ok;
 }
 
 const struct item *weft__tree_find(const struct items *tree, const char *path, size_t len)

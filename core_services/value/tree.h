@@ -6,13 +6,15 @@
 #ifndef WEFT_VALUE_TREE_H
 #define WEFT_VALUE_TREE_H
 
+#include "value/document.h"
 #include "value/items.h"
 
 /* Folders that are written as mappings inside each other; what is deeper has slashes in its key. */
 #define TREE_DEPTH_MAX WEFT_VALUE_DEPTH_MAX
 
 /* Into an empty tree, which is to be freed in any case. Each path gets `folder` in front, which is empty or ends in '/'. */
-bool weft__tree_read(const char *text, size_t len_bytes, const char *folder, struct items *tree, struct flaw *flaw);
+bool weft__tree_read(const struct reader *reader, const char *text, size_t len_bytes, const char *folder,
+		     struct items *tree);
 /* Without the first `skip` bytes, which all paths share. Gives. -WEFT_ENOMEM. */
 int weft__tree_write(const struct items *tree, size_t skip, char **out);
 

@@ -4,6 +4,7 @@
  */
 #include "value/document.h"
 #include "value/scalar.h"
+#include "value/source.h"
 
 static int append(void *user, unsigned char *bytes, size_t len)
 {
@@ -48,6 +49,11 @@ static bool needs_quotes(const char *string)
 	static const char *const breaks[] = {"\n", "\r", "\xc2\x85", "\xe2\x80\xa8", "\xe2\x80\xa9"};
 
 	if (weft__scalar_type(string) != WEFT_VALUE_STRING)
+		return true;
+	/* The reader would take these for mistakes. */
+	if (weft__source_false_space(string, strlen(string)))
+		return true;
+	if (weft__source_is_comment(string, strcspn(string, "/")))
 		return true;
 	if (strchr("0123456789+-.", string[0]) && !string[strspn(string, "0123456789+-.:_ abcdefxABCDEFtTZ")])
 		return true; /* YAML 1.1 has 1_000, 0b1, 1:30 and dates */

@@ -19,7 +19,8 @@ static void check(const struct weft_value *schema, const char *text)
 
 	weft_value_from_yaml(text, strlen(text), "f", schema, &value);
 	weft_value_free(&value);
-	fits = weft__schema_check(schema) == 0 && weft__tree_read(text, strlen(text), "", &tree, &flaw);
+	fits = weft__schema_check(schema) == 0 &&
+	       weft__tree_read(&(struct reader){.flaw = &flaw}, text, strlen(text), "", &tree);
 	for (size_t i = 0; fits && i < tree.count; i++)
 		weft__schema_check_mutable(schema, tree.at[i].key, strlen(tree.at[i].key), WORK_UNLIMITED);
 	fits = fits && weft__tree_has_required(&tree, schema, &flaw) && weft__tree_fits(&tree, schema, &flaw);

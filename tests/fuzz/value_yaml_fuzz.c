@@ -23,15 +23,24 @@ static void as_value(const char *text, size_t len_bytes)
 	free(written);
 }
 
+static void on_note(const char *path, const char *message, void *user)
+{
+	(void)path;
+	(void)user;
+	if (!*message)
+		abort();
+}
+
 static void as_tree(const char *text, size_t len_bytes)
 {
 	struct items tree = {0}, again = {0};
 	char *written = NULL;
 	struct flaw flaw;
+	struct reader reader = {&flaw, "f", on_note, NULL};
 
-	if (weft__tree_read(text, len_bytes, "", &tree, &flaw) &&
+	if (weft__tree_read(&reader, text, len_bytes, "", &tree) &&
 	    (weft__tree_write(&tree, 0, &written) < 0 ||
-	     !weft__tree_read(written, strlen(written), "", &again, &flaw) || again.count != tree.count))
+	     !weft__tree_read(&reader, written, strlen(written), "", &again) || again.count != tree.count))
 		abort();
 	for (size_t i = 0; i < again.count; i++)
 		if (strcmp(tree.at[i].key, again.at[i].key) != 0 ||

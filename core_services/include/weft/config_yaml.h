@@ -7,7 +7,10 @@
  *     labels: !map {tier: gold}   # one value, a map, at db/labels
  *   db/pool/size: 8               # a key may be several names
  *
- * Values are as weft_value_from_yaml reads them. A folder is a path, with or without '/' at its end; NULL or "" is the whole
+ * Values are as weft_value_from_yaml_notes reads them. Each null that is skipped, each empty mapping, each key with a '/', and
+ * each mapping that is stored as one value because its keys make no path, gets a note: to on_note, or else to the log.
+ *
+ * A folder is a path, with or without '/' at its end; NULL or "" is the whole
  * namespace. Paths with a lease belong to whoever renews it: they are neither exported nor pruned. Calls wait, and may fail, as
  * weft_control(3) says.
  */
@@ -38,6 +41,7 @@ struct weft_config_import_opts {
 	unsigned int flags;           /* of enum weft_config_flags */
 	weft_config_diff_fn *on_diff; /* after success, for each thing that was changed; may be NULL */
 	void *user;
+	weft_yaml_note_fn *on_note; /* while the documents are read; may be NULL */
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -63,6 +67,9 @@ WEFT_API int weft_config_export(struct weft_control *control, const struct weft_
  * cluster. Borrows. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_ENOMEM. Thread: any.
  */
 WEFT_API int weft_config_validate(const struct weft_yaml *document, const struct weft_yaml *schema);
+/* The same, with the notes that an import would give. on_note may be NULL. Thread: any. */
+WEFT_API int weft_config_validate_notes(const struct weft_yaml *document, const struct weft_yaml *schema,
+					weft_yaml_note_fn *on_note, void *user);
 
 WEFT_END_DECLS
 

@@ -100,12 +100,23 @@ WEFT_API int weft_value_decode(const void *data, size_t len_bytes, struct weft_v
  * the nearest known one.
  *
  * Scalars are typed by the core schema of YAML 1.2, so `no` and `on` are strings; bytes are `!!binary`. An empty document is an
- * empty map. Null, aliases and a key that comes twice are errors. Borrows; gives. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_ENOMEM,
- * and what reading a file fails with. Thread: any.
+ * empty map. Aliases and merge keys are expanded, up to 100,000 values and 8 MiB. Null and a key that comes twice are errors.
+ * Borrows; gives. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_ENOMEM, and what reading a file fails with. Thread: any.
  */
 WEFT_API int weft_value_from_yaml(const char *text, size_t len_bytes, const char *name, const struct weft_value *schema,
 				  struct weft_value **out);
 WEFT_API int weft_value_from_file(const char *file, const struct weft_value *schema, struct weft_value **out);
+
+/* Says that something in a document is not taken as written. message is "FILE:LINE: PATH: WHAT". Both are borrowed. */
+typedef void weft_yaml_note_fn(const char *path, const char *message, void *user);
+
+/*
+ * As weft_value_from_yaml, but a null in a map or a list is skipped and reported to on_note, unless that is NULL. Notes may
+ * come before a failure. Borrows; gives. Thread: any.
+ */
+WEFT_API int weft_value_from_yaml_notes(const char *text, size_t len_bytes, const char *name,
+					const struct weft_value *schema, weft_yaml_note_fn *on_note, void *user,
+					struct weft_value **out);
 /*
  * On which line of a YAML text the item is that keys and indices lead to ("discovery/0/dns"), counted from 1; 0 if on none.
  * For errors that only the application can find. Borrows. Thread: any.

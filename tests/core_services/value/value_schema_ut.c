@@ -207,7 +207,9 @@ static int read_tree(const char *text, struct items *tree)
 {
 	struct flaw flaw;
 
-	return weft__tree_read(text, strlen(text), "top/", tree, &flaw) ? 0 : weft__flaw_report(&flaw, "f");
+	return weft__tree_read(&(struct reader){.flaw = &flaw}, text, strlen(text), "top/", tree)
+		       ? 0
+		       : weft__flaw_report(&flaw, "f");
 }
 
 /* Gives. */
@@ -247,7 +249,7 @@ static void a_wrong_tree_is_told_with_line_and_path(void)
 	static const char *const rows[][2] = {
 		{"[1]", "f:1: the document must be names"},
 		{"a:\n  b: 1\na/b: 2", "f:3: top/a/b: comes twice; the first is on line 2"},
-		{"a:\n  b: [1, ~]", "f:2: top/a/b/1: has no value"},
+		{"a:\n  b: [1, ~]", "f:2: a/b/1: has no value"},
 		{"a: 1\nb//c: 1", "f:2: the key 'b//c' leaves a name of the path empty"},
 		{"\"a\\n\": 1", "control characters"},
 	};

@@ -9,7 +9,6 @@
 
 #include <float.h>
 #include <math.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 #define BYTES(literal) literal, sizeof(literal) - 1
@@ -183,6 +182,10 @@ static void any_text_comes_back_as_value_and_as_key(void)
 		"\xc2\x85",
 		"a\xe2\x80\xa8 b",
 		"\xef\xbb\xbf",
+		"\u00a0x",
+		"// a",
+		"<<",
+		"\\ud83d\\ude00",
 		"\xef\xbf\xbf",
 		"\xf0\x9f\x98\x80",
 	};
@@ -219,7 +222,6 @@ static void wrong_yaml_is_told_with_file_line_and_key(void)
 	static const char *const rows[][2] = {
 		{"a:\n  b:\n\nc: 1\n", "f:2: a/b: has no value"},
 		{"a:\n  b: 1\n  c: 1\n  b: 2\nz: 1", "f:4: a/b: comes twice; the first is on line 2"},
-		{"a: &x [1, 1]\nb: [*x, *x]\n", "f:2: b: aliases are not supported"},
 		{"a:\n- 1\n- 9223372036854775808\n", "f:3: a/1: 9223372036854775808 does not fit"},
 		{"a: 1e999", "f:1: a: 1e999 does not fit"},
 		{"mode: 0755", "f:1: mode: 0755 is octal"},
@@ -274,14 +276,14 @@ static void without_memory_nothing_is_half_made(void)
 	fclose(stream);
 }
 
-/* Each would take libyaml time by the square of its length. The second half of the text cannot be read. */
+/* Each would take libyaml time by the square of its length. Reading on would meet the invalid second half. */
 static void endless_directives_and_brackets_are_refused_at_their_beginning(void)
 {
-	const size_t half_bytes = 128 << 10;
-	char *text = mmap(NULL, 2 * half_bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	static char text[256 << 10];
+	const size_t half_bytes = sizeof text / 2;
 	struct weft_value *value;
 
-	CU_ASSERT_FATAL(text != MAP_FAILED && mprotect(text, half_bytes, PROT_READ | PROT_WRITE) == 0);
+	memset(text, 0xff, sizeof text);
 	for (size_t at = 0; at < half_bytes; at += 16) {
 		sprintf(text + at, "%%TAG !%06zu! b", at);
 		text[at + 15] = '\n';
@@ -289,7 +291,6 @@ static void endless_directives_and_brackets_are_refused_at_their_beginning(void)
 	CU_ASSERT(said(weft_value_from_yaml(text, 2 * half_bytes, "f", NULL, &value), "%TAG"));
 	memset(text, '[', half_bytes);
 	CU_ASSERT(said(weft_value_from_yaml(text, 2 * half_bytes, "f", NULL, &value), "nested"));
-	munmap(text, 2 * half_bytes);
 }
 
 int main(int argc, char **argv)
