@@ -103,7 +103,8 @@ int weft_rx_defer(struct weft_rx *rx, struct weft_call **out)
 		weft__asker_join(to.link);
 	asker = to.link->asker;
 	if (!asker || !weft__may_have_more(asker->call_count, station->free_call_count, station->deferring))
-		return weft__answered(rx, -WEFT_EAGAIN);
+		return weft__answered(rx, weft_set_error_static(WEFT_EAGAIN,
+								"too many deferred requests wait for a reply"));
 	if (weft_list_empty(&station->free_calls))
 		call = &station->calls[WEFT__CALLS - station->free_call_count];
 	else
@@ -144,9 +145,10 @@ int weft_call_reply(struct weft_call *call, int status, const void *data, size_t
 	struct weft__reply_to to = {call->to, call->request_id, call->lane, call->class_};
 	int32_t code = status;
 
+	WEFT__ASSERT_OWNER(call->station);
 	give_back(call);
 	if (!to.link)
-		return -WEFT_EPEERRESET;
+		return weft_set_error_static(WEFT_EPEERRESET, "the peer that asked is gone");
 	return status < 0 ? weft__reply_copy(&to, true, &code, sizeof code)
 			  : weft__reply_copy(&to, false, data, len_bytes);
 }

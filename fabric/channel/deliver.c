@@ -287,6 +287,7 @@ int weft_recv_post(struct weft_worker *worker, struct weft_channel *channel, voi
 
 	if (rc < 0)
 		return rc;
+	WEFT__ASSERT_OWNER(station);
 	if (!view || (!buffer && len_bytes))
 		return weft_set_error(WEFT_EINVAL, "no such channel on this worker, or no buffer");
 	op = weft__op_get(station, WEFT__OP_POSTED);

@@ -17,7 +17,7 @@ static int make_op(struct weft__tx_lane *lane, const struct weft_send_opts *how,
 		return 0;
 	op = weft__op_get(lane->sender->station, WEFT__OP_LATEST);
 	if (!op)
-		return -WEFT_EAGAIN;
+		return weft_set_error_static(WEFT_EAGAIN, "all operations of the worker are in use: try again later");
 	weft_list_init(&op->link);
 	op->done = how->done;
 	op->user = how->user;

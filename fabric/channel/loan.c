@@ -11,6 +11,7 @@
 #include <string.h>
 #include <weft/assert.h>
 
+#define NO_LOAN "all loans of the worker are in use: release some, or try again after a turn"
 #define SPARED_BYTES ((size_t)64 * 1024)
 
 struct weft_loan *weft__loan_alloc(struct weft__station *station)
@@ -92,15 +93,16 @@ int weft_loan_get(struct weft_worker *worker, size_t len_bytes, struct weft_loan
 	struct weft_buf *buf;
 	int rc;
 
+	WEFT__ASSERT_OWNER(station);
 	if (!weft__loans_spare(station))
-		return -WEFT_EAGAIN;
+		return weft_set_error_static(WEFT_EAGAIN, NO_LOAN);
 	rc = weft_pool_get(station->pool, len_bytes, &buf);
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? weft__station_grow(station, len_bytes) : rc;
 	loan = weft__loan_alloc(station);
 	if (!loan) {
 		weft_buf_put(buf);
-		return -WEFT_EAGAIN;
+		return weft_set_error_static(WEFT_EAGAIN, NO_LOAN);
 	}
 	loan->buf = buf;
 	loan->data = loan->buf->data;
@@ -127,11 +129,13 @@ void weft_loan_trim(struct weft_loan *loan, size_t len_bytes)
 
 void weft_loan_share(struct weft_loan *loan)
 {
+	WEFT__ASSERT_OWNER(loan->station);
 	loan->holds++;
 }
 
 void weft_loan_release(struct weft_loan *loan)
 {
+	WEFT__ASSERT_OWNER(loan->station);
 	if (--loan->holds == 0)
 		weft__loan_free(loan);
 }
@@ -203,7 +207,7 @@ int weft__loan_of_frame(struct weft__link *link, struct weft__rx_lane *lane, str
 	struct weft_loan *loan = weft__loan_alloc(link->station);
 
 	if (!loan)
-		return -WEFT_EAGAIN;
+		return weft_set_error_static(WEFT_EAGAIN, NO_LOAN);
 	if (!frame->loan_data)
 		copy_small(loan, rx);
 	else if (!copy_lent(loan, rx, frame))
@@ -227,13 +231,14 @@ int weft_rx_keep(struct weft_rx *rx, struct weft_loan **out)
 	struct weft_loan *held = (struct weft_loan *)(uintptr_t)rx->reserved[WEFT__RX_LOAN];
 	int rc;
 
+	WEFT__ASSERT_OWNER(weft__station_of(rx->worker));
 	if (rx->reserved[WEFT__RX_STATE] & WEFT__RX_KEPT)
 		return weft_set_error(WEFT_EINVAL, "the message was kept already");
 	if (held) {
 		weft_loan_share(held);
 		*out = held;
 	} else if (!weft__loans_spare(link->station)) {
-		return -WEFT_EAGAIN;
+		return weft_set_error_static(WEFT_EAGAIN, NO_LOAN);
 	} else {
 		rc = weft__loan_of_frame(link, lane, rx, frame, out);
 		if (rc < 0)

@@ -93,6 +93,7 @@ void weft_op_cancel(struct weft_op *op)
 {
 	if (weft__node_forked(op->station->node))
 		return;
+	WEFT__ASSERT_OWNER(op->station);
 	switch (op->kind) {
 	case WEFT__OP_POSTED:
 		weft__arriving_withdraw(op->as.posted.filler);

@@ -123,7 +123,7 @@ static int send_buf(const struct weft__reply_to *to, struct weft_buf *buf, size_
 
 	if (!op) {
 		weft_buf_put(buf);
-		return -WEFT_EAGAIN;
+		return weft_set_error_static(WEFT_EAGAIN, "too many replies wait for the requester to read them");
 	}
 	op->as.reply.buf = buf;
 	op->as.reply.len_bytes = len_bytes;
@@ -202,6 +202,7 @@ static inline int reply_to(struct weft_rx *rx, struct weft__reply_to *to)
 	struct weft__link *link = (struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK];
 	struct weft__rx_lane *lane = (struct weft__rx_lane *)(uintptr_t)rx->reserved[WEFT__RX_LANE];
 
+	WEFT__ASSERT_OWNER(weft__station_of(rx->worker));
 	if (!rx->is_request || rx->reserved[WEFT__RX_STATE] & WEFT__RX_ANSWERED)
 		return weft_set_error(WEFT_EINVAL, "this message is no request, or was answered already");
 	rx->reserved[WEFT__RX_STATE] |= WEFT__RX_ANSWERED;

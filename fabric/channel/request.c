@@ -169,12 +169,14 @@ static inline __attribute__((always_inline)) int request(struct weft_sender *sen
 int weft_request(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
 		 weft_reply_fn *on_reply, void *user, struct weft_op **out)
 {
+	WEFT__ASSERT_OWNER(sender->station);
 	return request(sender, data, len_bytes, deadline_ns, on_reply, user, out, 0);
 }
 
 int weft_request_more(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
 		      weft_reply_fn *on_reply, void *user, struct weft_op **out)
 {
+	WEFT__ASSERT_OWNER(sender->station);
 	return request(sender, data, len_bytes, deadline_ns, on_reply, user, out, WEFT_TX_MORE);
 }
 

@@ -170,6 +170,7 @@ int weft_send(struct weft_sender *sender, const void *data, size_t len_bytes)
 {
 	struct weft__tx_lane *lane = sender->lane0;
 
+	WEFT__ASSERT_OWNER(sender->station);
 	if (is_quick(sender, lane, len_bytes))
 		return send_quick(sender, lane, data, len_bytes, 0);
 	return weft_send_with(sender, data, len_bytes, NULL);
@@ -180,6 +181,7 @@ int weft_send_more(struct weft_sender *sender, const void *data, size_t len_byte
 	static const struct weft_send_opts more = {.size = sizeof more, .flags = WEFT_MORE};
 	struct weft__tx_lane *lane = sender->lane0;
 
+	WEFT__ASSERT_OWNER(sender->station);
 	if (is_quick(sender, lane, len_bytes))
 		return send_quick(sender, lane, data, len_bytes, WEFT_TX_MORE);
 	return weft_send_with(sender, data, len_bytes, &more);
@@ -187,6 +189,7 @@ int weft_send_more(struct weft_sender *sender, const void *data, size_t len_byte
 
 void weft_sender_flush(struct weft_sender *sender)
 {
+	WEFT__ASSERT_OWNER(sender->station);
 	if (sender->path)
 		sender->path->port->flush(sender->path->port);
 }
@@ -249,6 +252,7 @@ __attribute__((noinline)) int weft_send_with(struct weft_sender *sender, const v
 	struct weft__tx_lane *lane;
 	int rc;
 
+	WEFT__ASSERT_OWNER(sender->station);
 	if (!how)
 		how = &plain;
 	if (WEFT_UNLIKELY(how->size != sizeof *how) && !(how = weft__send_opts_widen(how, &full)))

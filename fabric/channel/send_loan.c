@@ -68,6 +68,7 @@ int weft_send_loan(struct weft_sender *sender, struct weft_loan *loan, const str
 	struct weft__tx_lane *lane;
 	int rc;
 
+	WEFT__ASSERT_OWNER(sender->station);
 	if (!how)
 		how = &plain;
 	if (WEFT_UNLIKELY(how->size != sizeof *how) && !(how = weft__send_opts_widen(how, &full))) {

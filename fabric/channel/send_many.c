@@ -101,6 +101,7 @@ int weft_send_many(struct weft_sender *sender, const struct iovec *messages, uns
 	unsigned int done = 0;
 	int rc = 0;
 
+	WEFT__ASSERT_OWNER(sender->station);
 	while (done < count && rc == 0) {
 		const struct iovec *next = &messages[done];
 		unsigned int gone = in_series ? send_series(sender, next, count - done) : 0;

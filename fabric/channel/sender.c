@@ -58,10 +58,10 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 		     const struct weft_sender_opts *opts, struct weft_sender **out)
 {
 	struct weft__station *station = weft__station_of(worker);
-	struct weft__view *view = weft__view_of(station, channel);
+	struct weft__view *view;
 	struct weft_sender *sender;
 	struct weft_sender_opts full;
-	int rc = weft__node_fork_check(station->node);
+	int rc = weft__station_check_thread(station, "weft_sender_open");
 
 	if (rc == 0)
 		rc = WEFT_OPTS_TAKE(weft_sender_opts, &full, opts);
@@ -70,6 +70,7 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 	if (!peer || strlen(peer) > 2 * WEFT_NAME_MAX + 1)
 		return weft_set_error(WEFT_EINVAL, "a peer's name is NODE or NODE/WORKER, each at most %d bytes",
 				      WEFT_NAME_MAX);
+	view = weft__view_of(station, channel);
 	if (!view)
 		return weft_set_error(WEFT_EINVAL, "channel \"%s\" has not reached this worker: give it a turn first",
 				      channel->name);
@@ -105,6 +106,7 @@ void weft_sender_close(struct weft_sender **sender_ptr)
 	*sender_ptr = NULL;
 	if (weft__node_forked(sender->station->node))
 		return;
+	WEFT__ASSERT_OWNER(sender->station);
 	weft__requests_end(sender, -WEFT_ECLOSED);
 	for (unsigned int i = 0; i < sender->lane_count; i++)
 		weft__tx_lane_close(&sender->lanes[i], -WEFT_ECLOSED);
@@ -131,7 +133,7 @@ static bool has_news(void *user)
 int weft_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 {
 	struct weft_worker *worker = sender->station->worker;
-	int rc = weft__node_fork_check(sender->station->node);
+	int rc = weft__station_check_thread(sender->station, "weft_sender_wait");
 
 	if (rc < 0)
 		return rc;
@@ -161,7 +163,7 @@ int weft_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 int weft_sender_status(const struct weft_sender *sender)
 {
 	if (weft__node_forked(sender->station->node))
-		return -WEFT_EFORK;
+		return weft__node_fork_check(sender->station->node);
 	/* Closed for being idle is as good as ready: a send opens it. So is one whose path is being exchanged. */
 	if (sender->parked && (sender->link->state == WEFT__LINK_DORMANT || sender->link->state == WEFT__LINK_MOVING ||
 			       sender->link->state == WEFT__LINK_UP))
@@ -324,6 +326,14 @@ static uint64_t sequence_of(const struct weft_sender *sender)
 	return sum;
 }
 
+static const char *why_again(const struct weft_sender *sender, bool by_driver)
+{
+	if (sender->status < 0)
+		return "the sender is not ready: try again at WEFT_SENDER_WRITABLE";
+	return by_driver ? "there is no room to queue the message: try again at WEFT_SENDER_WRITABLE"
+			 : "the window is full until the receiver catches up: try again at WEFT_SENDER_WRITABLE";
+}
+
 int weft__sender_again(struct weft_sender *sender, bool by_driver)
 {
 	struct weft__station *station = sender->station;
@@ -340,7 +350,7 @@ int weft__sender_again(struct weft_sender *sender, bool by_driver)
 			weft_list_push_back(blocked, &sender->in_blocked);
 		weft__station_retry_soon(station);
 	}
-	return -WEFT_EAGAIN;
+	return weft_set_error_static(WEFT_EAGAIN, why_again(sender, by_driver));
 }
 
 /* Waits for its peer again. What lacks for that may be there in a moment. */

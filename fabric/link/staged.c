@@ -87,6 +87,7 @@ int weft_sendv(struct weft_sender *sender, const struct iovec *iov, unsigned int
 		return rc;
 	if (how && how->size != sizeof *how && !(how = weft__send_opts_widen(how, &full)))
 		return -WEFT_EINVAL;
+	WEFT__ASSERT_OWNER(sender->station);
 	if (!how || !how->done || !iov_count)
 		return weft_set_error(WEFT_EINVAL, "weft_sendv needs iovecs, and how->done to say when they are free");
 	rc = check_iovecs(iov, iov_count, &len_bytes);

@@ -78,7 +78,7 @@ static int enlist(struct weft_node *node, struct weft__station *station)
 	return rc;
 }
 
-int weft_attach(struct weft_node *node, const char *name, struct weft_worker **out)
+static int attach_thread(struct weft_node *node, const char *name, struct weft_worker **out)
 {
 	struct attach attach = {.node = node, .name = name, .numa = node->binds ? weft_topology_numa_here() : -1};
 	int rc;
@@ -102,6 +102,14 @@ int weft_attach(struct weft_node *node, const char *name, struct weft_worker **o
 	return 0;
 }
 
+int weft_attach(struct weft_node *node, const char *name, struct weft_worker **out)
+{
+	struct weft_error_scope scope;
+
+	weft_error_scope_begin(&scope);
+	return weft_error_scope_end(&scope, attach_thread(node, name, out));
+}
+
 void weft_detach(struct weft_node *node, struct weft_worker **worker)
 {
 	struct attach attach = {.node = node};
@@ -113,6 +121,7 @@ void weft_detach(struct weft_node *node, struct weft_worker **worker)
 	*worker = NULL;
 	if (weft__node_forked(node))
 		return;
+	weft_worker_take(attach.station->worker);
 	pthread_mutex_lock(&node->lock);
 	for (unsigned int i = node->base_count; i < WEFT__STATIONS_MAX; i++)
 		if (node->stations[i] == attach.station) {

@@ -6,6 +6,7 @@
 
 #include <weft/errors.h>
 
+#define GROWING "more memory is being mapped: try again after a turn"
 #define FIRST_MEMORY_BYTES ((size_t)1 << 20)
 #define FIRST_NETWORK_MEMORY_BYTES ((size_t)6 << 20)
 #define SEGMENT_HEAD_BYTES ((size_t)1 << 20) /* before its payload */
@@ -65,13 +66,14 @@ int weft__station_grow(struct weft__station *station, size_t len_bytes)
 				      "does not allow for it beside what is there already",
 				      len_bytes, station->node->opts.memory_max_bytes, station->node->name);
 	if (station->grow_asked)
-		return -WEFT_EAGAIN;
+		return weft_set_error_static(WEFT_EAGAIN, GROWING);
 	wanted = weft_pool_wants(station->pool);
 	/* A driver has looked already, or somebody wants more than there can be. */
 	if (wanted < len_bytes || wanted >= station->refused_bytes)
 		wanted = len_bytes;
 	if (wanted >= station->refused_bytes)
-		return -WEFT_EAGAIN; /* it has to wait for what is out */
+		return weft_set_error_static(
+			WEFT_EAGAIN, "all of memory_max_bytes is in use: try again when buffers have come back");
 	message.with.pointers[0] = station;
 	message.with.numbers[2] = wanted;
 	/* Doubling: a small program stays small, a busy one soon has whole segments. */
@@ -82,7 +84,7 @@ int weft__station_grow(struct weft__station *station, size_t len_bytes)
 	message.with.numbers[1] = wanted;
 	if (weft_worker_post(station->node->runner, &message) == 0)
 		station->grow_asked = true;
-	return -WEFT_EAGAIN;
+	return weft_set_error_static(WEFT_EAGAIN, GROWING);
 }
 
 void weft__station_more_memory(void *port_user, size_t len_bytes)

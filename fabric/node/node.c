@@ -292,10 +292,14 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 
 int weft_node_open(const struct weft_node_opts *opts, struct weft_node **out)
 {
+	struct weft_error_scope scope;
 	struct weft_node_opts full;
 	int rc = WEFT_OPTS_TAKE(weft_node_opts, &full, opts);
 
-	return rc < 0 ? rc : weft__node_open(NULL, &full, out);
+	if (rc < 0)
+		return rc;
+	weft_error_scope_begin(&scope);
+	return weft_error_scope_end(&scope, weft__node_open(NULL, &full, out));
 }
 
 /* ---- closing ---- */
@@ -329,15 +333,8 @@ static void drain(struct weft__station *station)
 		weft_worker_poll(station->worker);
 }
 
-void weft_node_close(struct weft_node **node_ptr)
+static void close_node(struct weft_node *node)
 {
-	struct weft_node *node = *node_ptr;
-
-	if (!node)
-		return;
-	*node_ptr = NULL;
-	if (node->runner && weft__node_forked(node))
-		return;
 	if (node->simulation)
 		weft__simulated_leave(node);
 	stop_workers(node);
@@ -383,6 +380,19 @@ void weft_node_close(struct weft_node **node_ptr)
 	pthread_mutex_destroy(&node->lock);
 	pthread_mutex_destroy(&node->degraded_lock);
 	free(node);
+}
+
+void weft_node_close(struct weft_node **node_ptr)
+{
+	struct weft_node *node = *node_ptr;
+	struct weft_error_scope scope;
+
+	*node_ptr = NULL;
+	if (!node || (node->runner && weft__node_forked(node)))
+		return;
+	weft_error_scope_begin(&scope); /* callers close first and report their error then */
+	close_node(node);
+	weft_error_scope_end(&scope, 0);
 }
 
 /* ---- small answers ---- */

@@ -145,12 +145,21 @@ struct weft_node {
 	struct weft__simulated simulated;
 };
 
+/* For the data path, in debug builds: aborts unless the calling thread owns the station's worker. */
+#ifdef NDEBUG
+#define WEFT__ASSERT_OWNER(station) ((void)0)
+#else
+#define WEFT__ASSERT_OWNER(station) weft_worker_assert_owner((station)->worker, __func__)
+#endif
+
 /* ---- station.c ---- */
 
 int weft__station_open(struct weft_node *node, const char *name, int numa, const struct weft_worker_opts *worker_opts,
 		       struct weft__station **out);
 /* Ends all that is open on it, with the callbacks of that. Thread: owner. */
 void weft__station_end(struct weft__station *station);
+/* For cold calls: 0, -WEFT_EFORK, or -WEFT_EINVAL on a thread that does not own the worker. */
+int weft__station_check_thread(struct weft__station *station, const char *what);
 /* Both sides' threads must be quiet, or be the caller. Ends it first, if that has not been done. */
 void weft__station_close(struct weft__station **station);
 struct weft__station *weft__station_of(struct weft_worker *worker);

@@ -60,9 +60,12 @@ struct runner_call {
 static void run_call(struct weft_worker *runner, const struct weft_message *message)
 {
 	struct runner_call *call = message->with.pointers[0];
-	int rc = call->fn(call->argument);
+	struct weft_error_scope scope;
+	int rc;
 
 	(void)runner;
+	weft_error_scope_begin(&scope); /* the thread's last error may be about another call */
+	rc = weft_error_scope_end(&scope, call->fn(call->argument));
 	pthread_mutex_lock(&call->lock);
 	call->rc = rc;
 	call->done = true;

@@ -26,6 +26,14 @@ struct weft__station *weft__station_of(struct weft_worker *worker)
 	return weft_worker_user(worker);
 }
 
+int weft__station_check_thread(struct weft__station *station, const char *what)
+{
+	int rc = weft__node_fork_check(station->node);
+
+	/* The workers of a simulation belong to whichever thread runs it. */
+	return rc < 0 || station->node->simulation ? rc : weft_worker_check_owner(station->worker, what);
+}
+
 /* ---- one turn ---- */
 
 static void reap_port(struct weft__station *station, struct weft_port *port)

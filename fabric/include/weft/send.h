@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Sending. A sender is (this worker, this channel, that peer), with everything resolved, so that a send is one pointer
- * away from the ring. All calls belong to the worker's thread. Callbacks come only from the worker's turn, never from
- * inside a send.
+ * away from the ring. All calls belong to the worker's thread, which a debug build of the library asserts. Callbacks come
+ * only from the worker's turn, never from inside a send.
  *
  * Back-pressure is -WEFT_EAGAIN: nothing was taken, and a WEFT_SENDER_WRITABLE event says when to try again (after
  * WEFT_SENDER_READY, if the sender was not ready yet).
@@ -49,7 +49,7 @@ WEFT_API void weft_sender_opts_init(struct weft_sender_opts *opts, size_t size);
  * Opens a sender to peer ("NODE" or "NODE/WORKER"); the link is made in the background: sends say -WEFT_EAGAIN until
  * WEFT_SENDER_READY. opts may be NULL. Copies. Gives. -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOSPC (64 lanes a link, or
  * links_max of the node), -WEFT_EAGAIN (a link that is idle is being closed to make room, or the peer has yet to
- * hear that other lanes were closed). Thread: owner.
+ * hear that other lanes were closed). Thread: owner; on any other it fails with -WEFT_EINVAL.
  *
  * A link that nothing has used for the node's link_idle_ns is closed by both sides, and nothing is said about it: the
  * first send after that says -WEFT_EAGAIN, opens it, and WEFT_SENDER_WRITABLE follows. Whether the peer is still there

@@ -4,10 +4,16 @@
  * leaving loses nothing that was sent.
  */
 #include "fabric/pair.h"
+#include "fork.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <pthread.h>
+#include <signal.h>
 #include <string.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 /* Messages are numbers, from 0 on. */
 static void count(struct weft_rx *rx, void *user)
@@ -168,14 +174,115 @@ static void no_sender_is_waited_for_inside_a_callback(void)
 	pair_close(&pair);
 }
 
+static void in_another_thread(void *(*run)(void *), void *argument)
+{
+	pthread_t thread;
+
+	CU_ASSERT_EQUAL_FATAL(pthread_create(&thread, NULL, run, argument), 0);
+	pthread_join(thread, NULL);
+}
+
+static int open_near_sender(struct pair *pair)
+{
+	return weft_sender_open(pair->near_worker, pair->near_channel, "anybody", NULL, &pair->sender);
+}
+
+static void *open_before_and_after_taking(void *argument)
+{
+	struct pair *pair = argument;
+
+	CU_ASSERT_EQUAL(open_near_sender(pair), -WEFT_EINVAL);
+	CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "weft_sender_open from the wrong thread"));
+	weft_worker_take(pair->near_worker);
+	CU_ASSERT_EQUAL(open_near_sender(pair), 0);
+	return NULL;
+}
+
+static void only_the_owner_of_a_worker_opens_senders_until_it_exits(void)
+{
+	struct pair pair;
+
+	pair_open(&pair, NULL);
+	pair_turn(&pair);
+	in_another_thread(open_before_and_after_taking, &pair);
+	CU_ASSERT_EQUAL(open_near_sender(&pair), 0);
+	CU_ASSERT_TRUE(weft_worker_is_owner(pair.near_worker));
+	pair_close(&pair);
+}
+
+static void a_worker_that_the_node_runs_is_not_the_openers(void)
+{
+	struct weft_channel *channel;
+	struct weft_sender *sender;
+	struct weft_node *node;
+
+	CU_ASSERT_EQUAL_FATAL(weft_node_open(NULL, &node), 0);
+	CU_ASSERT_EQUAL_FATAL(weft_channel_open(node, "test", NULL, &channel), 0);
+	CU_ASSERT_EQUAL(weft_sender_open(weft_node_worker(node, 0), channel, "anybody", NULL, &sender), -WEFT_EINVAL);
+	CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "wrong thread"));
+	weft_node_close(&node);
+}
+
+#ifndef NDEBUG
+static void *send_empty(void *sender)
+{
+	weft_send(sender, "", 0);
+	return NULL;
+}
+
+static void a_send_from_the_wrong_thread_aborts_a_debug_build(void)
+{
+	pid_t child = fork_alone();
+	struct pair pair;
+	unsigned int got;
+	int status = 0;
+
+	if (child == 0) {
+		setrlimit(RLIMIT_CORE, &(struct rlimit){0});
+		open_counting(&pair, &got);
+		in_another_thread(send_empty, pair.sender);
+		_exit(0);
+	}
+	CU_ASSERT_EQUAL(waitpid(child, &status, 0), child);
+	CU_ASSERT_TRUE(WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT);
+}
+#endif
+
+static void the_last_error_is_about_the_last_failure(void)
+{
+	unsigned int got, number = 0;
+	struct pair pair;
+	int rc;
+
+	weft_set_error(WEFT_EIO, "an older failure");
+	pair_open(&pair, NULL);
+	CU_ASSERT_STRING_EQUAL(weft_last_error(), "an older failure");
+	pair_close(&pair);
+	CU_ASSERT_STRING_EQUAL(weft_last_error(), "an older failure");
+	open_counting(&pair, &got);
+	weft_set_error(WEFT_EIO, "an older failure");
+	while ((rc = weft_send(pair.sender, &number, sizeof number)) == 0)
+		number++;
+	CU_ASSERT_EQUAL(rc, -WEFT_EAGAIN);
+	CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "WEFT_SENDER_WRITABLE"));
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, got == number));
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
+#ifndef NDEBUG
+		SUITE_CASE(a_send_from_the_wrong_thread_aborts_a_debug_build), /* first: it forks */
+#endif
 		SUITE_CASE(a_peer_that_leaves_ends_the_sender),
 		SUITE_CASE(a_peer_that_is_not_there_fails_the_sender),
 		SUITE_CASE(what_was_sent_before_leaving_still_arrives),
 		SUITE_CASE(a_channel_closed_and_opened_again_in_one_turn_ends_what_was_under_way),
 		SUITE_CASE(no_sender_is_waited_for_inside_a_callback),
+		SUITE_CASE(only_the_owner_of_a_worker_opens_senders_until_it_exits),
+		SUITE_CASE(a_worker_that_the_node_runs_is_not_the_openers),
+		SUITE_CASE(the_last_error_is_about_the_last_failure),
 	};
 
 	return suite_main("sender", cases, SUITE_COUNT(cases), argc, argv);
