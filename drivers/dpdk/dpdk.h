@@ -83,6 +83,7 @@ struct dpdk_door {
 
 struct dpdk_net {
 	struct weft_net_address address;
+	bool any_index;            /* WEFT_NET_ANY_INDEX */
 	bool takes_all;            /* port 0, which is not the runner's then */
 	unsigned int worker_count; /* 0: not known */
 	unsigned int checked;      /* enum frame_checked: by whoever receives */
@@ -109,8 +110,9 @@ struct dpdk_route {
 	struct weft_net_route base;
 	struct frame_end to; /* its mac is known once it was */
 	struct neighbour *neighbour;
-	bool own;    /* to this net itself */
-	bool direct; /* the neighbour is the host itself, no gateway */
+	bool own;           /* to this net itself */
+	bool direct;        /* the neighbour is the host itself, no gateway */
+	bool from_own_port; /* the next frame comes from our own port, whichever worker it is for */
 	struct frame_template template;
 	uint64_t template_place; /* it was made when this was known of the neighbour, */
 	unsigned int
@@ -272,6 +274,7 @@ bool weft__dpdk_send_one(struct dpdk_port *port, struct rte_mbuf *frame);
 /* ---- route.c ---- */
 int weft__dpdk_route_open(struct weft_net_port *port, const struct weft_net_address *to, struct weft_net_route **out);
 void weft__dpdk_route_close(struct weft_net_route **route);
+void weft__dpdk_route_refresh(struct weft_net_route *route);
 bool weft__dpdk_is_also_from(const struct weft_net_route *route, const struct weft_net_address *from);
 /* Between addresses and ends. */
 void weft__dpdk_end_of(const struct weft_net_address *address, struct frame_end *out);

@@ -134,6 +134,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a net");
 	memset(net, 0, sizeof *net);
 	net->takes_all = opts->takes_all;
+	net->any_index = opts->flags & WEFT_NET_ANY_INDEX;
 	net->checked = opts->checks_itself ? FRAME_CHECKED_UDP : 0;
 	net->worker_count = opts->worker_count;
 	net->runner = opts->runner;
@@ -301,6 +302,7 @@ static const struct weft_net_driver driver = {
 	.describe = port_describe,
 	.degraded = net_degraded,
 	.is_also_from = weft__dpdk_is_also_from,
+	.route_refresh = weft__dpdk_route_refresh,
 	.copies =
 		"short packets into a buffer of the device's, none of long ones, none on the way in; where a device needs "
 		"or makes more copies, that is in the degraded list",

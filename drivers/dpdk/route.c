@@ -93,6 +93,16 @@ bool weft__dpdk_is_also_from(const struct weft_net_route *base, const struct wef
 	return memcmp(&end.host, &route->to.host, sizeof end.host) == 0;
 }
 
+/* A peer that has forgotten us answers to the port that a frame came from, and we receive nothing at those that we choose. */
+void weft__dpdk_route_refresh(struct weft_net_route *base)
+{
+	struct dpdk_port *port = weft__dpdk_port_of(base->port);
+
+	if (port->prepared.route == base)
+		weft__dpdk_unprepare(port);
+	weft__dpdk_route_of(base)->from_own_port = true;
+}
+
 void weft__dpdk_route_close(struct weft_net_route **out)
 {
 	struct dpdk_route *route = weft__dpdk_route_of(*out);

@@ -50,6 +50,9 @@ static __attribute__((noinline)) void hand_over(struct dpdk_port *port, struct r
 	mbuf->pkt_len = packet->len_bytes;
 	weft__dpdk_meta_of(mbuf)->from = packet->from;
 	weft__dpdk_meta_of(mbuf)->ecn = packet->ecn;
+	if (net->any_index &&
+	    (index >= WEFT_NET_PORTS_MAX || !atomic_load_explicit(&net->open[index], memory_order_relaxed)))
+		index = 0;
 	/* acquire: pairs with the release of port_open, after which there is a ring. */
 	if (index < WEFT_NET_PORTS_MAX && atomic_load_explicit(&net->open[index], memory_order_acquire))
 		ring = atomic_load_explicit(&net->rings[index], memory_order_relaxed);

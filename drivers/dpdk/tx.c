@@ -62,9 +62,10 @@ const struct frame_template *weft__dpdk_template_for(const struct dpdk_net *net,
 {
 	struct dpdk_route *route = weft__dpdk_route_of(packet->route);
 	uint64_t place = weft__neighbour_place(route->neighbour);
-	bool steers = place >> NEIGHBOUR_MARK & FRAME_STEERS && route->direct;
+	bool steers = place >> NEIGHBOUR_MARK & FRAME_STEERS && route->direct && !route->from_own_port;
 	unsigned int worker = steers ? weft__get16(packet->pieces[0].data) : 0;
 
+	route->from_own_port = false;
 	if (place != route->template_place || worker != route->template_worker)
 		make_template(net, route, place, worker);
 	return &route->template;

@@ -73,6 +73,7 @@ void weft__leaf_look(struct weft_timer *timer, void *net);
 /* ---- leaf_route.c ---- */
 int weft__leaf_route_open(struct weft_net_port *port, const struct weft_net_address *to, struct weft_net_route **out);
 void weft__leaf_route_close(struct weft_net_route **route);
+void weft__leaf_route_refresh(struct weft_net_route *route);
 void weft__leaf_route_from(struct weft_net_route *route, const struct weft_net_address *own);
 /* What the member says of a way. */
 void weft__leaf_room_learn(struct leaf_port *port, const struct weft_rx_frame *frame, uint16_t room_bytes);

@@ -221,4 +221,5 @@ const struct weft_net_driver weft__member_driver = {
 	.copies = "each packet into shared memory and out of it, besides what the member's network copies",
 	.route_from = weft__leaf_route_from,
 	.is_host = weft__ip_address_is_host,
+	.route_refresh = weft__leaf_route_refresh,
 };

@@ -113,6 +113,12 @@ void weft__leaf_route_from(struct weft_net_route *base, const struct weft_net_ad
 	route->told = false;
 }
 
+/* The member opens its route anew when it is told again. */
+void weft__leaf_route_refresh(struct weft_net_route *base)
+{
+	WEFT_CONTAINER_OF(base, struct leaf_route, base)->told = false;
+}
+
 void weft__leaf_routes_free(struct leaf_port *port)
 {
 	for (uint32_t i = 0; i < port->route_count; i++)

@@ -40,6 +40,12 @@ struct switch_leaf {
 	} counts;
 };
 
+/* How many there have been in the current span of time. */
+struct switch_rate {
+	uint64_t since_ns;
+	unsigned int count;
+};
+
 struct weft_switch {
 	struct weft_switch_opts opts; /* its pointers are good until it is open */
 	struct weft_net *net;
@@ -52,6 +58,7 @@ struct weft_switch {
 	uint64_t knocks_ns; /* when this span of time began, and which hosts have knocked in it */
 	unsigned int knock_count;
 	struct weft_net_address knocked[SWITCH_KNOCKS_MAX];
+	struct switch_rate resets_sent, resets_received;
 	bool full_told; /* that the network knows no more hosts */
 
 	pthread_mutex_t lock;
@@ -75,7 +82,14 @@ struct switch_line *weft__switch_door(struct weft_switch *sw, const char *name);
 void weft__switch_leave_ended(struct weft_switch *sw);
 void weft__switch_line_free(struct switch_line *line);
 
+/* ---- switch_reset.c ---- */
+/* Answers a packet for a port of this leaf that is not there, if the whole leaf has gone. */
+void weft__switch_reset_send(struct weft_switch *sw, const struct switch_leaf *leaf, const struct weft_net_rx *packet);
+/* Passes a reset on to the leaves; false: the packet is not one. */
+bool weft__switch_reset_received(struct weft_switch *sw, const struct weft_net_rx *packet);
+
 /* ---- switch_turn.c: packets ---- */
+void weft__switch_hand_over(struct weft_switch *sw, struct switch_line *line, const struct weft_net_rx *packet);
 unsigned int weft__switch_turn(void *sw);
 /* Nothing of a line that is down is sent any more. */
 void weft__switch_forget(struct weft_switch *sw, const struct switch_line *line);

@@ -34,31 +34,14 @@ static bool may_knock(struct weft_switch *sw, const struct weft_net_address *fro
 	return true;
 }
 
-static struct switch_line *line_for(struct weft_switch *sw, const struct weft_net_rx *packet)
-{
-	const unsigned char *bytes = packet->data;
-	unsigned int steer = (unsigned int)(bytes[0] << 8 | bytes[1]), port = steer % MEMBER_STRIDE;
-	char name[WEFT_SWITCH_NAME_MAX + 1];
-
-	if (steer)
-		return port < WEFT_NET_PORTS_MAX ? sw->leaves[steer / MEMBER_STRIDE].lines[port] : NULL;
-	/* A stranger knocks. */
-	if (!sw->opts.wanted(packet->data, packet->len_bytes, name) || !may_knock(sw, &packet->from))
-		return NULL;
-	return weft__switch_door(sw, name);
-}
-
-static void hand_over(struct weft_switch *sw, const struct weft_net_rx *packet)
+void weft__switch_hand_over(struct weft_switch *sw, struct switch_line *line, const struct weft_net_rx *packet)
 {
 	struct member_ends ends = {packet->from, packet->to};
 	struct weft_net_piece pieces[] = {{.data = &ends, .len_bytes = sizeof ends},
 					  {.data = packet->data, .len_bytes = packet->len_bytes}};
 	struct member_meta meta = {.kind = MEMBER_PACKET, .ecn = packet->ecn};
-	struct switch_line *line = line_for(sw, packet);
 	int rc;
 
-	if (!line)
-		return;
 	rc = packet->len_bytes <= MEMBER_TAKES_BYTES ? weft__member_put(line->path, sw->opts.pool, meta, pieces, 2)
 						     : -WEFT_EMSGSIZE;
 	if (rc == 0) {
@@ -69,6 +52,26 @@ static void hand_over(struct weft_switch *sw, const struct weft_net_rx *packet)
 	}
 }
 
+static void dispatch(struct weft_switch *sw, const struct weft_net_rx *packet)
+{
+	const unsigned char *bytes = packet->data;
+	unsigned int steer = (unsigned int)(bytes[0] << 8 | bytes[1]), port = steer % MEMBER_STRIDE;
+	const struct switch_leaf *leaf = &sw->leaves[steer / MEMBER_STRIDE];
+	char name[WEFT_SWITCH_NAME_MAX + 1];
+	struct switch_line *line = NULL;
+
+	if (steer) {
+		line = port < WEFT_NET_PORTS_MAX ? leaf->lines[port] : NULL;
+		if (!line)
+			weft__switch_reset_send(sw, leaf, packet);
+	} else if (!weft__switch_reset_received(sw, packet) && sw->opts.wanted(packet->data, packet->len_bytes, name) &&
+		   may_knock(sw, &packet->from)) {
+		line = weft__switch_door(sw, name);
+	}
+	if (line)
+		weft__switch_hand_over(sw, line, packet);
+}
+
 static unsigned int from_network(struct weft_switch *sw)
 {
 	struct weft_net_rx packets[MEMBER_BURST];
@@ -76,7 +79,7 @@ static unsigned int from_network(struct weft_switch *sw)
 	size_t wants_bytes;
 
 	for (unsigned int i = 0; i < count; i++)
-		hand_over(sw, &packets[i]);
+		dispatch(sw, &packets[i]);
 	wants_bytes = count ? weft_pool_wants(sw->opts.pool) : 0;
 	if (wants_bytes && sw->opts.more_memory)
 		sw->opts.more_memory(sw->opts.user, wants_bytes);

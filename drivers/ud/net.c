@@ -142,6 +142,7 @@ static const struct weft_net_driver driver = {
 	.copies = "each packet into memory of the device's, also one that a leaf has lent; none on its way in",
 	.is_host = weft__ip_address_is_host,
 	.payload_least = UD_PAYLOAD_LEAST,
+	.route_refresh = weft__ud_route_refresh,
 };
 
 WEFT_NET_DRIVER_MODULE(driver);

@@ -93,6 +93,16 @@ void weft__ud_follow(struct ud_port *port, struct ud_route *route)
 		(void)ask(port, route);
 }
 
+/* A peer that has restarted has other queue pairs and another key, so its device drops our packets. */
+void weft__ud_route_refresh(struct weft_net_route *base)
+{
+	struct ud_port *port = weft__ud_port_of(base->port);
+	struct ud_route *route = weft__ud_route_of(base);
+
+	if (!route->ask && !asks_later(port, route))
+		(void)ask(port, route);
+}
+
 int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_address *to, struct weft_net_route **out)
 {
 	struct ud_port *port = weft__ud_port_of(base);

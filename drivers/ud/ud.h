@@ -217,6 +217,7 @@ void weft__ud_route_close(struct weft_net_route **route);
 bool weft__ud_hold(struct ud_port *port, const struct weft_net_tx *packet, uint32_t len_bytes);
 /* Asks anew if the route's peer, which takes all, has come again. */
 void weft__ud_follow(struct ud_port *port, struct ud_route *route);
+void weft__ud_route_refresh(struct weft_net_route *route);
 /* What was answered, and who is done with. */
 void weft__ud_reap(struct weft_net_port *port);
 /* Ends all that is kept for routes. Thread: any when neither worker nor runner run. */

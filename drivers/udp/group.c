@@ -156,7 +156,8 @@ static int add_socket(struct udp_net *net)
 		close(fd);
 		return rc;
 	}
-	net->sockets[net->socket_count++] = fd;
+	net->sockets[net->socket_count] = fd;
+	__atomic_store_n(&net->socket_count, net->socket_count + 1, __ATOMIC_RELAXED);
 	return 0;
 }
 

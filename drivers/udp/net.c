@@ -57,6 +57,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	if (!net)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a net");
 	net->takes_all = opts->takes_all;
+	net->any_index = opts->flags & WEFT_NET_ANY_INDEX;
 	rc = read_address(net, opts->address ? opts->address : "127.0.0.1:0");
 	if (rc == 0)
 		rc = weft__udp_group_open(net);

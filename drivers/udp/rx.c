@@ -151,6 +151,15 @@ static void ask_for_single_ones(struct udp_port *port)
 		atomic_store_explicit(&port->net->segments_rx, false, memory_order_relaxed);
 }
 
+/* The kernel gives a packet whose index has no socket to any of the others. */
+static bool is_for(const struct udp_port *port, unsigned int index)
+{
+	const struct udp_net *net = port->net;
+
+	return index == port->base.index || net->takes_all ||
+	       (net->any_index && index >= __atomic_load_n(&net->socket_count, __ATOMIC_RELAXED));
+}
+
 /* Hands up the next packet of the message; false if it is not for us. */
 static bool next_packet(struct udp_port *port, struct weft_net_rx *packet)
 {
@@ -161,7 +170,7 @@ static bool next_packet(struct udp_port *port, struct weft_net_rx *packet)
 
 	rx->at += rx->stride_bytes;
 	rx->packets_left--;
-	if (len < WEFT_NET_STEER_BYTES || ((at[0] << 8 | at[1]) != (int)port->base.index && !port->net->takes_all)) {
+	if (len < WEFT_NET_STEER_BYTES || !is_for(port, (unsigned int)(at[0] << 8 | at[1]))) {
 		port->stats.rx_dropped++;
 		if (len >= WEFT_NET_STEER_BYTES && !first)
 			ask_for_single_ones(port);

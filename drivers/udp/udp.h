@@ -35,13 +35,14 @@ struct udp_port;
 
 struct udp_net {
 	struct weft_net_address address;
-	int family;               /* of the sockets */
-	bool dual;                /* they take IPv4 too */
-	bool wildcard;            /* they take what comes to any address of this machine */
-	bool takes_all;           /* there is one port, for whatever index a packet has, and a socket for its knocks */
-	bool segments_tx;         /* the kernel cuts packets out of one long one */
-	_Atomic bool segments_rx; /* it may put packets together: until it did so with those of different ports */
-	unsigned int socket_count;
+	int family;                /* of the sockets */
+	bool dual;                 /* they take IPv4 too */
+	bool wildcard;             /* they take what comes to any address of this machine */
+	bool takes_all;            /* there is one port, for whatever index a packet has, and a socket for its knocks */
+	bool any_index;            /* WEFT_NET_ANY_INDEX */
+	bool segments_tx;          /* the kernel cuts packets out of one long one */
+	_Atomic bool segments_rx;  /* it may put packets together: until it did so with those of different ports */
+	unsigned int socket_count; /* grows when a port is opened, while workers read it */
 	int sockets[WEFT_NET_PORTS_MAX];
 	struct udp_port *ports[WEFT_NET_PORTS_MAX];
 	unsigned int degraded_count;

@@ -155,39 +155,44 @@ void weft__errands_drop(struct weft__path_device *device, struct weft__path_port
 		weft_list_remove(at);
 		errand->drop(errand);
 	}
-	device->cuts[port->index].port = NULL;
+	device->cuts[port->index].port = device->reset_notices[port->index].port = NULL;
 	pthread_mutex_unlock(&device->lock);
 }
 
-/* ---- a device that is cut off ---- */
+/* ---- notices to all ports ---- */
 
 static void cut_run(struct weft__errand *errand)
 {
 	weft__paths_cut(errand->port);
 }
 
-static void cut_drop(struct weft__errand *errand)
+static void resets_run(struct weft__errand *errand)
+{
+	weft__resets_apply(errand->port);
+}
+
+static void notice_drop(struct weft__errand *errand)
 {
 	(void)errand; /* it is the device's */
 }
 
-void weft__cut_listen(struct weft__path_device *device, struct weft__path_port *port)
+void weft__port_listen(struct weft__path_device *device, struct weft__path_port *port)
 {
-	struct weft__errand *errand = &device->cuts[port->index];
+	struct weft__errand *cut = &device->cuts[port->index], *reset = &device->reset_notices[port->index];
 
 	pthread_mutex_lock(&device->lock);
-	*errand = (struct weft__errand){.port = port, .run = cut_run, .drop = cut_drop};
-	weft_list_init(&errand->link);
+	*cut = (struct weft__errand){.port = port, .run = cut_run, .drop = notice_drop};
+	*reset = (struct weft__errand){.port = port, .run = resets_run, .drop = notice_drop};
+	weft_list_init(&cut->link);
+	weft_list_init(&reset->link);
 	pthread_mutex_unlock(&device->lock);
 }
 
-static void cut(void *user)
+void weft__ports_notify(struct weft__path_device *device, struct weft__errand *notices)
 {
-	struct weft__path_device *device = user;
-
 	pthread_mutex_lock(&device->lock);
 	for (unsigned int i = 0; i < WEFT_NET_PORTS_MAX; i++) {
-		struct weft__errand *errand = &device->cuts[i];
+		struct weft__errand *errand = &notices[i];
 
 		if (!errand->port || !weft_list_empty(&errand->link))
 			continue;
@@ -196,6 +201,13 @@ static void cut(void *user)
 	}
 	pthread_mutex_unlock(&device->lock);
 	post_again(&device->errand_timer, device);
+}
+
+static void cut(void *user)
+{
+	struct weft__path_device *device = user;
+
+	weft__ports_notify(device, device->cuts);
 }
 
 /* ---- devices ---- */
@@ -235,6 +247,7 @@ static int open_net(struct weft__path_device *device)
 	net_opts.incarnation = device->opts.incarnation;
 	net_opts.worker_count = device->opts.worker_count;
 	net_opts.checks_itself = true;
+	net_opts.flags = WEFT_NET_ANY_INDEX;
 	net_opts.cut = cut;
 	net_opts.user = device;
 	net_opts.name = device->opts.name;

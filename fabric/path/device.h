@@ -101,6 +101,9 @@ struct weft__path_device {
 	uint64_t parting_ns;  /* when the first of the ports began to close that have one span for it together */
 	struct weft__path_port *ports[WEFT_NET_PORTS_MAX];
 	struct weft__errand cuts[WEFT_NET_PORTS_MAX]; /* to say that the device is cut off; port is NULL: not open */
+	struct weft__errand reset_notices[WEFT_NET_PORTS_MAX]; /* the same, to say that resets have arrived */
+	struct weft__resets resets;
+	struct weft__reset_limit reset_limit; /* the runner's */
 };
 
 /* The table's functions, see weft/driver.h. */
@@ -152,8 +155,10 @@ void weft__errand_run(struct weft__path_device *device, struct weft__errand *err
 /* Drops the errands to a port that closes. */
 void weft__errands_drop(struct weft__path_device *device, struct weft__path_port *port);
 
-/* From now on the port hears when the device is cut off, until its errands are dropped. */
-void weft__cut_listen(struct weft__path_device *device, struct weft__path_port *port);
+/* From now on the port hears of resets, and when the device is cut off, until its errands are dropped. */
+void weft__port_listen(struct weft__path_device *device, struct weft__path_port *port);
+/* Posts each open port its entry of cuts or reset_notices, unless that is still pending. Thread: runner. */
+void weft__ports_notify(struct weft__path_device *device, struct weft__errand *notices);
 
 static inline uint64_t weft__device_now(const struct weft__path_device *device)
 {

@@ -68,7 +68,8 @@ int weft__greeting_read(const unsigned char *packet, size_t len_bytes, struct we
 
 	if (rc < 0 && (rc != -WEFT_EVERSION || (head.form != WEFT__FORM_KNOCK && head.form != WEFT__FORM_REFUSE)))
 		return -WEFT_EPROTO;
-	if (head.form == WEFT__FORM_PATH || len_bytes < HELLO_AT || !weft__packet_intact(packet, len_bytes) ||
+	if (head.form == WEFT__FORM_PATH || head.form > WEFT__FORM_REFUSE || len_bytes < HELLO_AT ||
+	    !weft__packet_intact(packet, len_bytes) ||
 	    (head.form == WEFT__FORM_KNOCK && len_bytes != WEFT__KNOCK_BYTES))
 		return -WEFT_EPROTO;
 	memcpy(&bytes, packet + WEFT__PACKET_HEAD, sizeof bytes);

@@ -272,8 +272,13 @@ unsigned int weft__handshake_poll(void *user)
 		struct weft__greeting greeting;
 		int rc = weft__greeting_read(packets[i].data, packets[i].len_bytes, &greeting);
 
-		if (rc < 0 && rc != -WEFT_EVERSION)
+		if (rc < 0 && rc != -WEFT_EVERSION) {
+			/* A packet of a path comes here if it is for a port that we do not have. */
+			if (!weft__reset_received(device, &packets[i]))
+				weft__reset_send(device->door, &device->reset_limit, weft__device_now(device),
+						 &packets[i]);
 			continue;
+		}
 		if (greeting.form == WEFT__FORM_KNOCK)
 			knocked(device, &greeting, &packets[i]);
 		else

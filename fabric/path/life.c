@@ -17,6 +17,7 @@
 /* What was accepted before a farewell is seen to for so long; then the farewell is said so often. */
 #define LINGER_NS UINT64_C(1000000000)
 #define FAREWELLS 4u
+#define REFRESH_NS UINT64_C(100000000) /* of silence beyond two round trips, until the route is refreshed */
 
 static void on_timer(struct weft_timer *timer, void *user);
 
@@ -76,6 +77,7 @@ int weft__path_begin(struct weft__path_port *port, struct weft__path *path)
 	path->heard_ns = path->said_ns = path->asked_ns = weft_worker_now(port->worker);
 	port->slots[path->id % WEFT__PORT_SLOTS] = path;
 	weft_list_push_back(&port->paths, &path->in_port);
+	weft__reset_watch(path);
 	weft__path_schedule(path);
 	up(path);
 	/* So that the peer hears at once that its answer has come, and both know how long a round trip takes. */
@@ -189,6 +191,7 @@ void weft__path_free(struct weft__path *path)
 	port->slots[path->id % WEFT__PORT_SLOTS] = NULL;
 	weft__device_slot_free(path);
 	weft_list_remove(&path->in_port);
+	weft_list_remove(&path->in_peer_ids);
 	port->net->driver->route_close(&path->route);
 	free(path->hello);
 	free(path);
@@ -252,6 +255,12 @@ static uint64_t keep_deadline(const struct weft__path *path)
 	return later_of(path->heard_ns, path->said_ns) + ping_ns(path);
 }
 
+/* A reset comes through the runner, and may overtake the peer's last packets: the port reads those first. */
+static uint64_t reset_deadline(const struct weft__path *path)
+{
+	return later_of(path->reset_ns, path->heard_ns) + path->recovery.timing.granularity_ns;
+}
+
 __attribute__((noinline)) void weft__path_wake_by(struct weft__path *path, uint64_t deadline_ns)
 {
 	/* One that is due sooner finds out what is left to wait for. */
@@ -267,6 +276,8 @@ void weft__path_schedule(struct weft__path *path)
 		return;
 	if (path->pace_at_ns > now_of(path))
 		deadline_ns = sooner_of(deadline_ns, path->pace_at_ns);
+	if (WEFT_UNLIKELY(path->reset_ns))
+		deadline_ns = sooner_of(deadline_ns, reset_deadline(path));
 	deadline_ns = sooner_of(deadline_ns, path->recovery.mtu.due_ns);
 	weft__path_wake_by(path, sooner_of(deadline_ns, keep_deadline(path)));
 }
@@ -292,6 +303,39 @@ static bool stays_stuck(struct weft__path *path)
 	return path->pings_stuck * ping_ns(path) >= dead_ns(path);
 }
 
+static void break_off(struct weft__path *path, enum weft_down_reason reason)
+{
+	if (path->state == WEFT__PATH_PARTING)
+		weft__path_free(path);
+	else
+		weft__path_end(path, reason);
+}
+
+static void end_by_reset(struct weft__path *path)
+{
+	char text[WEFT_NET_TEXT_MAX];
+
+	weft__path_port(path)->net->driver->address_write(&path->route->to, text);
+	if (path->state == WEFT__PATH_UP)
+		weft_log(WEFT_LOG_INFO, "path",
+			 "peer at %s has reset the path: it restarted, or timed us out action the path is closed",
+			 text);
+	break_off(path, WEFT_DOWN_BROKEN);
+}
+
+/* A peer that has restarted can only send a reset if our packets still reach it. */
+static void refresh_route(struct weft__path *path, uint64_t now_ns)
+{
+	const struct weft_net_driver *driver = weft__path_port(path)->net->driver;
+	uint64_t since_ns = later_of(later_of(path->heard_ns, path->asked_ns), path->refresh_ns);
+
+	if (!path->recovery.flying_count || now_ns < since_ns + REFRESH_NS + 2 * path->recovery.smoothed_rtt_ns)
+		return;
+	path->refresh_ns = now_ns;
+	if (driver->size > offsetof(struct weft_net_driver, route_refresh) && driver->route_refresh)
+		driver->route_refresh(path->route);
+}
+
 static void give_up(struct weft__path *path)
 {
 	char text[WEFT_NET_TEXT_MAX];
@@ -300,10 +344,7 @@ static void give_up(struct weft__path *path)
 	weft_log(WEFT_LOG_INFO, "path",
 		 "peer at %s does not answer since_ms %llu probes %u action the path is given up", text,
 		 (unsigned long long)(now_of(path) - path->heard_ns) / 1000000, path->recovery.probes);
-	if (path->state == WEFT__PATH_PARTING)
-		weft__path_free(path);
-	else
-		weft__path_end(path, WEFT_DOWN_BROKEN);
+	break_off(path, WEFT_DOWN_BROKEN);
 }
 
 static void keep(struct weft__path *path)
@@ -322,6 +363,11 @@ static void on_timer(struct weft_timer *timer, void *user)
 	(void)timer;
 	weft__heard_see_to(weft__path_port(path));
 	path->is_clear = false;
+	if (path->reset_ns && looked_ns >= reset_deadline(path)) {
+		end_by_reset(path);
+		return;
+	}
+	refresh_route(path, now_ns);
 	is_due = now_ns >= weft__recovery_deadline(&path->recovery);
 	if (is_due && weft__recovery_due(&path->recovery, now_ns, looked_ns) == WEFT__DUE_PROBE)
 		weft__path_probe(path);

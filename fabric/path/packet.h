@@ -28,6 +28,7 @@ enum weft__form {
 	WEFT__FORM_COOKIE, /* come again with this, so that I know you are there */
 	WEFT__FORM_ACCEPT,
 	WEFT__FORM_REFUSE,
+	WEFT__FORM_RESET, /* the path of that packet is unknown here */
 	WEFT__FORM_COUNT,
 };
 

@@ -41,6 +41,11 @@ void weft__path_over_init(struct weft__path_over *over, const struct weft_net_dr
 /* For which node a packet knocks, if it does and says so: writes WEFT_NAME_MAX + 1 bytes. Thread: any. */
 bool weft__greeting_wanted(const void *packet, uint32_t len_bytes, char *name);
 
+/* Writes the reset that answers a packet for an unknown path, and returns its length; 0: it gets none. Thread: any. */
+uint32_t weft__reset_write(const void *packet, uint32_t len_bytes, void *reset);
+/* Whether a packet is a reset, and undamaged. Thread: any. */
+bool weft__is_reset(const void *packet, uint32_t len_bytes);
+
 /* Whether something has come that the next rx goes on with: nothing would wake a worker for it. */
 bool weft__path_has_unread(struct weft_port *port);
 

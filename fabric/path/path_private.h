@@ -15,11 +15,13 @@
 #define PATH_PRIVATE_H
 
 #include "path/direct.h"
+#include "path/grants.h"
 #include "path/limits.h"
 #include "path/packet.h"
 #include "path/path.h"
 #include "path/places.h"
 #include "path/ranges.h"
+#include "path/reset.h"
 #include "path/shares.h"
 #include "path/yield.h"
 
@@ -209,6 +211,9 @@ struct weft__path {
 	void *request;
 	bool asked; /* we did; else the peer */
 	uint32_t tx_next[WEFT__STREAMS], rx_next[WEFT__STREAMS];
+	struct weft_list in_peer_ids;
+	uint64_t reset_ns;                                /* when the peer's reset arrived; 0: none has */
+	uint64_t refresh_ns;                              /* when its route was last refreshed */
 	uint64_t held_streams[(WEFT__STREAMS + 63) / 64]; /* which ones may have something held or whole */
 };
 
@@ -297,6 +302,9 @@ struct weft__path_port {
 	bool clock_is_new;          /* it was read for what has just come */
 	struct weft_driver_stats stats;
 	struct weft__path_stats path_stats;
+	struct weft_list *peer_ids; /* buckets of paths, by peer_id */
+	uint64_t resets_read;       /* of the device's */
+	struct weft__reset_limit reset_limit;
 };
 
 static inline struct weft__path *weft__path_of(struct weft_path *path)
@@ -380,34 +388,6 @@ void weft__outgoing_drop(struct weft__path *path);
 
 /* The receiver says how much may go without a grant. */
 void weft__outgoing_allowed(struct weft__path *path, const struct weft__frame *frame);
-
-/* ---- grants.c: who may send large messages now ---- */
-
-void weft__grants_give(struct weft__path_port *port);
-/* The timer that finds those who do not use their grants. */
-void weft__grants_look_for_slow(struct weft_timer *timer, void *user);
-
-/* ---- budget.c: how much may be on its way to a port ---- */
-
-void weft__budget_init(struct weft__path_port *port);
-/* A packet has come, marked or not. */
-void weft__budget_heard(struct weft__path *path, uint32_t len_bytes, bool marked);
-/* The sender of a message knows from now on that so much of it may come. */
-void weft__budget_expect(struct weft__incoming *incoming, uint64_t told_bytes);
-/* And that by a grant. */
-void weft__budget_grant(struct weft__incoming *incoming, uint64_t told_bytes);
-/* So much of it has come for the first time. */
-void weft__budget_come(struct weft__incoming *incoming, uint64_t bytes);
-/* It does not use what it may: that is somebody else's. Until it has used it. */
-void weft__budget_is_slow(struct weft__incoming *incoming);
-/* Nothing more is expected of it. */
-void weft__budget_forget(struct weft__incoming *incoming);
-/* What it may have beyond what it has. */
-uint64_t weft__budget_left(const struct weft__incoming *incoming);
-/* A grant for less is not worth its packet. */
-uint64_t weft__budget_step(const struct weft__incoming *incoming);
-/* Tells the peer what it may send without a grant, if it should know. */
-void weft__budget_tell(struct weft__path *path);
 
 /* ---- transmit.c: packets go out ---- */
 

@@ -34,10 +34,11 @@ static int make_tables(struct weft__path_port *port)
 	port->held = weft__table_new(WEFT__PORT_HELD, sizeof *port->held);
 	port->held_buckets = weft__table_new(WEFT__BUCKETS, sizeof *port->held_buckets);
 	port->incoming_buckets = weft__table_new(WEFT__BUCKETS, sizeof *port->incoming_buckets);
+	port->peer_ids = weft__table_new(WEFT__BUCKETS, sizeof *port->peer_ids);
 	port->heads = weft__table_new(WEFT__TX_BURST, sizeof *port->heads);
 	if (!port->slots || !port->slots_taken || !port->homes || !port->parcels || !port->outgoing ||
 	    !port->incoming || !port->windows || !port->sources || !port->held || !port->held_buckets ||
-	    !port->incoming_buckets || !port->heads)
+	    !port->incoming_buckets || !port->peer_ids || !port->heads)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a network's port");
 	weft__places_init(&port->free_parcels, &port->parcels->link, sizeof *port->parcels, WEFT__PORT_PARCELS);
 	weft__places_init(&port->free_outgoing, &port->outgoing->link, sizeof *port->outgoing, WEFT__PORT_OUTGOING);
@@ -125,6 +126,7 @@ static void tables_free(struct weft__path_port *port)
 	weft__table_free(port->held, WEFT__PORT_HELD, sizeof *port->held);
 	weft__table_free(port->held_buckets, WEFT__BUCKETS, sizeof *port->held_buckets);
 	weft__table_free(port->incoming_buckets, WEFT__BUCKETS, sizeof *port->incoming_buckets);
+	weft__table_free(port->peer_ids, WEFT__BUCKETS, sizeof *port->peer_ids);
 	weft__table_free(port->heads, WEFT__TX_BURST, sizeof *port->heads);
 	free(port);
 }
@@ -201,7 +203,7 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 	}
 	port->base.inline_max = inline_max(port->net);
 	poll_by_timer(port);
-	weft__cut_listen(device, port);
+	weft__port_listen(device, port);
 	*out = &port->base;
 	return 0;
 }

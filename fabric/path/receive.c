@@ -154,9 +154,9 @@ static struct weft__path *packet_begin(struct weft__path_port *port, const struc
 	struct weft__path *path;
 
 	if (weft__packet_head_read(packet->data, packet->len_bytes, &head) < 0 || head.form != WEFT__FORM_PATH ||
-	    !(path = weft__path_by_id(port, head.path)) || !weft__path_is_from_peer(path, packet) ||
-	    !weft__packet_intact(packet->data, packet->len_bytes)) {
-		port->path_stats.bad_packets++;
+	    !(path = weft__path_by_id(port, head.path)) || path->state == WEFT__PATH_ENDED ||
+	    !weft__path_is_from_peer(path, packet) || !weft__packet_intact(packet->data, packet->len_bytes)) {
+		weft__packet_reject(port, packet);
 		return NULL;
 	}
 	port->path_stats.rx_packets++;

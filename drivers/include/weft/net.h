@@ -128,6 +128,11 @@ struct weft_net_timing {
 	uint64_t first_rtt_ns;   /* assumed until one was measured */
 };
 
+enum weft_net_flags {
+	/* A packet for a port that the net does not have may come up at any other port, instead of being dropped. */
+	WEFT_NET_ANY_INDEX = 1 << 0,
+};
+
 struct weft_net_opts {
 	size_t size;
 	const char *address; /* where it is reached, as the driver writes addresses; copied. NULL: any free one */
@@ -148,6 +153,7 @@ struct weft_net_opts {
 	void (*cut)(void *user);
 	void *user;
 	bool checks_itself; /* whoever receives has a better check sum in each packet: the driver need not work out its own */
+	uint64_t flags; /* enum weft_net_flags */
 };
 
 struct weft_net_port_opts {
@@ -216,6 +222,9 @@ struct weft_net_driver {
 	/* A packet of so many bytes passes on each of its ways, whatever payload_max of a route becomes. 0: 1200, which
 	 * IPv6 carries everywhere. */
 	uint32_t payload_least;
+	/* The peer does not answer, and may have restarted: what the driver knows of its queues is checked again. Never blocks.
+	 * NULL: it knows nothing of them. Thread: the port's owner. */
+	void (*route_refresh)(struct weft_net_route *route);
 };
 
 /* A net driver by name: a built-in one; "fault+NAME"; or the one in libweft-NAME.so, which is looked for as weft_driver_find

@@ -26,6 +26,12 @@ struct weft_switch;
 /* The name for which a packet asks that came to port 0: writes at most WEFT_SWITCH_NAME_MAX + 1 bytes. False: for none. */
 typedef bool weft_switch_wanted_fn(const void *packet, uint32_t len_bytes, char *name);
 
+#define WEFT_SWITCH_RESET_MAX 32u
+/* Writes the answer to a packet whose leaf has gone, at most WEFT_SWITCH_RESET_MAX bytes. Returns its length; 0: none. */
+typedef uint32_t weft_switch_reset_fn(const void *packet, uint32_t len_bytes, void *reset);
+/* Whether a packet that came to port 0 is such an answer. All leaves get it then. */
+typedef bool weft_switch_is_reset_fn(const void *packet, uint32_t len_bytes);
+
 struct weft_switch_opts {
 	size_t size;
 	const char *name;                     /* by which leaves find it on this machine; copied */
@@ -43,6 +49,8 @@ struct weft_switch_opts {
 	weft_switch_wanted_fn *wanted;
 	void (*more_memory)(void *user, size_t len_bytes); /* the pool lacked so much. May be NULL */
 	void *user;
+	weft_switch_reset_fn *reset;       /* NULL: none is sent */
+	weft_switch_is_reset_fn *is_reset; /* NULL: none is passed on */
 };
 
 /* What one leaf has done with the network, since it came. */

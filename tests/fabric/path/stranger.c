@@ -182,6 +182,10 @@ static void hear_greeting(struct stranger *stranger, const struct weft_net_rx *p
 	struct weft__greeting greeting;
 	struct stranger_path *path;
 
+	if (weft__is_reset(packet->data, packet->len_bytes)) {
+		stranger->resets++;
+		return;
+	}
 	CU_ASSERT_EQUAL(weft__greeting_read(packet->data, packet->len_bytes, &greeting), 0);
 	switch (greeting.form) {
 	case WEFT__FORM_COOKIE:

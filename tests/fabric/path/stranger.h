@@ -28,7 +28,7 @@ struct stranger {
 	struct weft_net_route *to_door, *to_port;
 	struct stranger_path paths[STRANGER_PATHS_MAX];
 	unsigned int path_count; /* asked for */
-	unsigned int accepts, refusals, cookies;
+	unsigned int accepts, refusals, cookies, resets;
 	uint32_t refused_with;                    /* the last refusal's code */
 	unsigned char cookie[WEFT__COOKIE_BYTES]; /* the last one */
 	bool silent;                              /* acknowledges nothing */

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Resets at a switch. It answers for leaves that have gone, and shows the resets that it receives to all leaves: only they
+ * know whose path one is for.
+ */
+#include "member/switch_private.h"
+
+#define RETURN_NS UINT64_C(500000000) /* for leaves to find a switch that has restarted: their paths outlive that */
+#define SPAN_NS UINT64_C(10000000)
+#define RESETS_A_SPAN 16u
+
+static bool is_within(struct switch_rate *rate, uint64_t now_ns)
+{
+	if (now_ns - rate->since_ns >= SPAN_NS)
+		*rate = (struct switch_rate){.since_ns = now_ns};
+	return rate->count++ < RESETS_A_SPAN;
+}
+
+void weft__switch_reset_send(struct weft_switch *sw, const struct switch_leaf *leaf, const struct weft_net_rx *packet)
+{
+	unsigned char reset[WEFT_SWITCH_RESET_MAX];
+	struct weft_net_tx tx = {.pieces = {{.data = reset}}, .piece_count = 1};
+	uint64_t now_ns = weft_worker_now(sw->opts.worker);
+	int rc;
+
+	if (!sw->opts.reset || atomic_load_explicit(&leaf->line_count, memory_order_relaxed) ||
+	    now_ns < sw->opened_ns + RETURN_NS)
+		return;
+	tx.pieces[0].len_bytes = sw->opts.reset(packet->data, packet->len_bytes, reset);
+	if (!tx.pieces[0].len_bytes || !is_within(&sw->resets_sent, now_ns))
+		return;
+	sw->card->leaf = 0;
+	sw->card->answers = true;
+	rc = sw->opts.driver->route_open(sw->card, &packet->from, &tx.route);
+	sw->card->answers = false;
+	if (rc < 0)
+		return;
+	weft_net_route_from(tx.route, &packet->to);
+	(void)sw->card->tx(sw->card, &tx, 1);
+	sw->opts.driver->route_close(&tx.route);
+}
+
+bool weft__switch_reset_received(struct weft_switch *sw, const struct weft_net_rx *packet)
+{
+	if (!sw->opts.is_reset || !sw->opts.is_reset(packet->data, packet->len_bytes))
+		return false;
+	if (!is_within(&sw->resets_received, weft_worker_now(sw->opts.worker)))
+		return true;
+	for (unsigned int i = 1; i < MEMBER_SLOTS; i++)
+		if (sw->leaves[i].lines[0])
+			weft__switch_hand_over(sw, sw->leaves[i].lines[0], packet);
+	return true;
+}
