@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What c-ares, before version 1.22, does not tell of SRV records.
+ * The records in a DNS response.
  */
 #ifndef DISCOVERY_DNS_ANSWER_H
 #define DISCOVERY_DNS_ANSWER_H
 
-#include <stddef.h>
 #include <stdint.h>
 
-/* The least time to live, in seconds, of the answers in a message of any bytes; 0 if it has none, or is malformed. */
-uint32_t weft__dns_answer_ttl(const unsigned char *message, size_t len_bytes);
+/* For SRV, host is the target; for A and AAAA it is the address, and port is 0. */
+typedef void weft__dns_record_fn(void *user, const char *host, unsigned int port);
+
+/* Reports the answers of one type in a message of any bytes. Returns the least time to live in seconds; 0 if malformed. */
+uint32_t weft__dns_answer_read(const unsigned char *message, int len_bytes, int type, weft__dns_record_fn *on_record,
+			       void *user);
 
 #endif

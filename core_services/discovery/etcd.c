@@ -8,46 +8,40 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
+#include <weft/log.h>
 
 #define TTL_DEFAULT_S 30u
 #define TTL_MAX_S 3600u
+#define RENEW_MAX_NS (10 * WEFT__SECOND_NS) /* so that a lost key is soon back, however long the lease */
 
 enum { PREFIX, TTL, CA, CERT, KEY };
 
 struct etcd {
-	struct weft__http *http;
-	unsigned int endpoint; /* the one that answered last */
-	json_int_t lease;      /* that our key is under; 0: none */
+	struct weft__http *clients[WEFT_DISCOVERY_SEEDS_MAX]; /* of each endpoint that has been used */
+	unsigned int endpoint;                                /* the one that answered last */
+	json_int_t lease;                                     /* that our key is under; 0: none */
 };
 
 static struct etcd *state_of(struct weft__source *source)
 {
-	struct etcd *etcd;
-
-	if (source->state)
-		return source->state;
-	etcd = calloc(1, sizeof *etcd);
-	if (!etcd)
+	if (!source->state && !(source->state = calloc(1, sizeof(struct etcd))))
 		weft_set_error(WEFT_ENOMEM, "no memory for a connection");
-	else if (weft__http_open(source->options[CA], source->options[CERT], source->options[KEY], &etcd->http) < 0)
-		free(etcd);
-	else
-		source->state = etcd;
 	return source->state;
 }
 
 /* Takes the request; gives the answer unless out is NULL. After a failure the next call goes to the next endpoint. */
-static int call(struct weft__source *source, const struct weft__inquirer *who, const char *method, json_t *request,
+static int call(struct weft__source *source, const struct weft__inquirer *who, const char *path, json_t *request,
 		json_t **out)
 {
 	struct etcd *etcd = source->state;
-	const char *endpoint = source->targets[etcd->endpoint];
-	char url[WEFT__SEED_MAX + 32];
+	struct weft__tls_files files = {source->options[CA], source->options[CERT], source->options[KEY]};
+	struct weft__http **client = &etcd->clients[etcd->endpoint];
 	json_t *unwanted = NULL;
-	int rc;
+	int rc = *client ? 0 : weft__http_open(source->targets[etcd->endpoint], &files, client);
 
-	snprintf(url, sizeof url, "%s%sv3/%s", endpoint, endpoint[strlen(endpoint) - 1] == '/' ? "" : "/", method);
-	rc = weft__http_post(etcd->http, who, url, request, out ? out : &unwanted);
+	if (rc == 0)
+		rc = weft__http_post(*client, who, path, request, out ? out : &unwanted);
 	if (rc < 0 && rc != -WEFT_ECANCELED)
 		etcd->endpoint = (etcd->endpoint + 1) % source->target_count;
 	json_decref(request);
@@ -81,7 +75,7 @@ static int ask(struct weft__source *source, const struct weft__inquirer *who, st
 	end[strlen(end) - 1]++;
 	request = json_pack("{so so si sb}", "key", weft__etcd_bytes(folder), "range_end", weft__etcd_bytes(end),
 			    "limit", WEFT_DISCOVERY_SEEDS_MAX + 1, "serializable", true);
-	rc = call(source, who, "kv/range", request, &answer);
+	rc = call(source, who, "v3/kv/range", request, &answer);
 	weft__etcd_seeds(answer, folder, who->name, seeds);
 	json_decref(answer);
 	return rc;
@@ -91,7 +85,7 @@ static int keep_alive(struct weft__source *source, const struct weft__inquirer *
 {
 	struct etcd *etcd = source->state;
 	json_t *answer = NULL;
-	int rc = call(source, who, "lease/keepalive", json_pack("{sI}", "ID", etcd->lease), &answer);
+	int rc = call(source, who, "v3/lease/keepalive", json_pack("{sI}", "ID", etcd->lease), &answer);
 
 	if (rc == 0 && weft__etcd_number(json_object_get(answer, "result"), "TTL") <= 0)
 		etcd->lease = 0; /* it has expired, and the key is gone with it */
@@ -99,23 +93,46 @@ static int keep_alive(struct weft__source *source, const struct weft__inquirer *
 	return rc;
 }
 
+static int put(struct weft__source *source, const struct weft__inquirer *who, json_int_t lease)
+{
+	char key[WEFT__ETCD_KEY_BYTES];
+	json_t *request = json_pack("{so so sI}", "key", weft__etcd_bytes(key_of(source, who, who->name, key)), "value",
+				    weft__etcd_bytes(who->address), "lease", lease);
+
+	return call(source, who, "v3/kv/put", request, NULL);
+}
+
 static int put_under_new_lease(struct weft__source *source, const struct weft__inquirer *who)
 {
 	struct etcd *etcd = source->state;
-	char key[WEFT__ETCD_KEY_BYTES];
-	json_t *request, *answer = NULL;
-	int rc = call(source, who, "lease/grant", json_pack("{si}", "TTL", (int)ttl_of(source)), &answer);
+	json_t *answer = NULL;
+	int rc = call(source, who, "v3/lease/grant", json_pack("{si}", "TTL", (int)ttl_of(source)), &answer);
 	json_int_t lease = weft__etcd_number(answer, "ID");
 
 	json_decref(answer);
 	if (!lease)
 		return rc < 0 ? rc : weft_set_error(WEFT_EPROTO, "the answer has no lease: is that etcd 3.4 or later?");
-	request = json_pack("{so so sI}", "key", weft__etcd_bytes(key_of(source, who, who->name, key)), "value",
-			    weft__etcd_bytes(who->address), "lease", lease);
-	rc = call(source, who, "kv/put", request, NULL);
+	rc = put(source, who, lease);
 	if (rc == 0 || rc == -WEFT_ECANCELED) /* then it may be there, and is about to be withdrawn */
 		etcd->lease = lease;
 	return rc;
+}
+
+/* A lease outlives a key that is deleted or overwritten. It is read first, since each put adds to etcd's history. */
+static int restore_key(struct weft__source *source, const struct weft__inquirer *who)
+{
+	const struct etcd *etcd = source->state;
+	char key[WEFT__ETCD_KEY_BYTES];
+	json_t *request = json_pack("{so}", "key", weft__etcd_bytes(key_of(source, who, who->name, key))),
+	       *answer = NULL;
+	int rc = call(source, who, "v3/kv/range", request, &answer);
+	bool is_intact = weft__etcd_holds(answer, who->address, etcd->lease);
+
+	json_decref(answer);
+	if (rc < 0 || is_intact)
+		return rc;
+	weft_log(WEFT_LOG_WARN, "discovery", "key %s was deleted or changed in etcd, and is written again", key);
+	return put(source, who, etcd->lease);
 }
 
 static int announce(struct weft__source *source, const struct weft__inquirer *who, uint64_t *again_ns)
@@ -129,8 +146,10 @@ static int announce(struct weft__source *source, const struct weft__inquirer *wh
 		rc = keep_alive(source, who);
 	if (!etcd->lease)
 		rc = put_under_new_lease(source, who);
+	else if (rc == 0)
+		rc = restore_key(source, who);
 	if (rc == 0)
-		*again_ns = ttl_of(source) * WEFT__SECOND_NS / 3;
+		*again_ns = MIN(ttl_of(source) * WEFT__SECOND_NS / 3, RENEW_MAX_NS);
 	return rc;
 }
 
@@ -139,8 +158,10 @@ static void leave(struct weft__source *source, const struct weft__inquirer *who)
 	struct etcd *etcd = source->state;
 
 	if (etcd->lease) /* if that fails, it expires */
-		(void)call(source, who, "lease/revoke", json_pack("{sI}", "ID", etcd->lease), NULL);
-	weft__http_close(etcd->http);
+		(void)call(source, who, "v3/lease/revoke", json_pack("{sI}", "ID", etcd->lease), NULL);
+	for (unsigned int i = 0; i < source->target_count; i++)
+		if (etcd->clients[i])
+			weft__http_close(etcd->clients[i]);
 	free(etcd);
 }
 
@@ -156,7 +177,11 @@ static int check(const struct weft__source *source)
 		if (strncmp(url, "https://", 8) != 0 && (wants_tls || strncmp(url, "http://", 7) != 0))
 			return weft_set_error(WEFT_EINVAL, "etcd: \"%.100s\" is no URL such as http%s://10.0.0.1:2379",
 					      url, wants_tls ? "s" : "");
+		if (weft__http_check(url) < 0)
+			return weft_set_error(WEFT_EINVAL, "etcd: %s", weft_last_error());
 	}
+	if (source->options[KEY] && !source->options[CERT])
+		return weft_set_error(WEFT_EINVAL, "etcd: key= needs cert=");
 	return ttl_of(source) ? 0 : weft_set_error(WEFT_EINVAL, "etcd: ttl is 1 to %u, in seconds", TTL_MAX_S);
 }
 

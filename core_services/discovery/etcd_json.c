@@ -57,6 +57,14 @@ int64_t weft__etcd_number(const json_t *object, const char *field)
 	return text ? strtoll(text, NULL, 10) : 0;
 }
 
+bool weft__etcd_holds(const json_t *answer, const char *value, int64_t lease)
+{
+	const json_t *pair = json_array_get(json_object_get(answer, "kvs"), 0);
+	char text[WEFT__ETCD_KEY_BYTES];
+
+	return weft__etcd_number(pair, "lease") == lease && read_text(pair, "value", text) && strcmp(text, value) == 0;
+}
+
 void weft__etcd_seeds(const json_t *answer, const char *folder, const char *own_name, struct weft__seeds *seeds)
 {
 	char key[WEFT__ETCD_KEY_BYTES], address[WEFT__ETCD_KEY_BYTES], seed[2 * WEFT__ETCD_KEY_BYTES];

@@ -4,14 +4,25 @@
  */
 #include "discovery/http.h"
 
+#include "discovery/lookup.h"
+
 #include <curl/curl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/address.h>
 
 #define ANSWER_MAX_BYTES (256u << 10)
 
 struct weft__http {
-	CURLM *multi;
+	const char *url;
+	struct weft__tls_files files;
+	uint64_t files_stamp;         /* when the client was made */
+	char host[WEFT_HOST_MAX + 1]; /* "": the URL has an IP address */
+	unsigned int port;
+	struct weft__lookup *lookup;
+	struct curl_slist *addresses; /* "HOST:PORT:IP,IP" for CURLOPT_RESOLVE; NULL: none are known yet */
+	CURLM *multi;                 /* NULL: there is no client */
 	CURL *easy;
 	char error[CURL_ERROR_SIZE];
 	size_t len_bytes;
@@ -30,12 +41,13 @@ static size_t on_data(char *data, size_t one, size_t len_bytes, void *user)
 	return len_bytes;
 }
 
-static bool configure(struct weft__http *http, const char *ca, const char *cert, const char *key)
+static bool configure(struct weft__http *http)
 {
+	const char *ca = http->files.ca;
 	CURL *easy = http->easy;
 
 	curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
-	curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L); /* a getaddrinfo that hangs is not waited for */
+	curl_easy_setopt(easy, CURLOPT_RESOLVE, http->addresses);
 	curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
 	curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, http->error);
 	curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_data);
@@ -44,32 +56,119 @@ static bool configure(struct weft__http *http, const char *ca, const char *cert,
 		curl_easy_setopt(easy, CURLOPT_CAPATH, NULL);
 	return curl_easy_setopt(easy, CURLOPT_PROXY, "") == CURLE_OK &&
 	       (!ca || curl_easy_setopt(easy, CURLOPT_CAINFO, ca) == CURLE_OK) &&
-	       curl_easy_setopt(easy, CURLOPT_SSLCERT, cert) == CURLE_OK &&
-	       curl_easy_setopt(easy, CURLOPT_SSLKEY, key) == CURLE_OK;
+	       curl_easy_setopt(easy, CURLOPT_SSLCERT, http->files.cert) == CURLE_OK &&
+	       curl_easy_setopt(easy, CURLOPT_SSLKEY, http->files.key) == CURLE_OK;
 }
 
-int weft__http_open(const char *ca, const char *cert, const char *key, struct weft__http **out)
+/* With the client go all of libcurl's caches: connections, TLS sessions, trusted authorities and addresses. */
+static void close_client(struct weft__http *http)
+{
+	curl_easy_cleanup(http->easy);
+	curl_multi_cleanup(http->multi);
+	http->easy = NULL;
+	http->multi = NULL;
+}
+
+static int open_client(struct weft__http *http)
+{
+	const struct weft__tls_files *files = &http->files;
+	uint64_t stamp = weft__file_stamp(files->ca) + weft__file_stamp(files->cert) + weft__file_stamp(files->key);
+
+	if (http->multi && stamp == http->files_stamp)
+		return 0;
+	close_client(http);
+	http->files_stamp = stamp;
+	http->multi = curl_multi_init();
+	http->easy = curl_easy_init();
+	return http->multi && http->easy && configure(http) ? 0
+							    : weft_set_error(WEFT_ENOMEM, "no memory for a connection");
+}
+
+/*
+ * libcurl would begin a lookup with each request and give it up at the time limit, which a dead name server exceeds. Here only
+ * the first answer is waited for; later ones are picked up by the next request.
+ */
+static int locate(struct weft__http *http, const struct weft__inquirer *who)
+{
+	struct weft__question question = {.name = http->host, .port = http->port};
+	char entry[WEFT_HOST_PORT_MAX + WEFT_DISCOVERY_SEEDS_MAX * WEFT_NET_TEXT_MAX];
+	struct weft__seeds found = {0};
+	int len, rc;
+
+	if (!*http->host)
+		return 0;
+	rc = weft__lookup(&http->lookup, &question, http->addresses ? 0 : who->timeout_ns, who->stop_fd, &found);
+	if (rc < 0)
+		return http->addresses ? 0 : rc;
+	len = snprintf(entry, sizeof entry, "%s:%u", http->host, http->port);
+	for (unsigned int i = 0; i < found.count; i++) {
+		*strrchr(found.texts[i], ':') = '\0';
+		len += snprintf(entry + len, sizeof entry - (size_t)len, "%c%.70s", i ? ',' : ':', found.texts[i]);
+	}
+	if (http->addresses && strcmp(http->addresses->data, entry) == 0)
+		return 0;
+	close_client(http);
+	curl_slist_free_all(http->addresses);
+	http->addresses = curl_slist_append(NULL, entry);
+	return http->addresses ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for a connection");
+}
+
+/* host is "" if it needs no lookup. */
+static int split_url(const char *url, char host[WEFT_HOST_MAX + 1], unsigned int *port)
+{
+	char *host_part = NULL, *port_part = NULL, text[WEFT__SEED_MAX + 8];
+	struct weft_net_address address;
+	CURLU *parsed = curl_url();
+	CURLUcode code = parsed ? curl_url_set(parsed, CURLUPART_URL, url, 0) : CURLUE_OUT_OF_MEMORY;
+	int rc = -WEFT_EINVAL;
+
+	if (code == CURLUE_OK)
+		code = curl_url_get(parsed, CURLUPART_HOST, &host_part, 0);
+	if (code == CURLUE_OK)
+		code = curl_url_get(parsed, CURLUPART_PORT, &port_part, CURLU_DEFAULT_PORT);
+	if (code == CURLUE_OK && !(*port = weft__source_number(port_part, UINT16_MAX)))
+		code = CURLUE_BAD_PORT_NUMBER;
+	if (code == CURLUE_OK) {
+		snprintf(text, sizeof text, "%s:1", host_part);
+		rc = *text == '[' ? 0 : weft_address_read(weft_net_addresses("udp"), text, &address);
+		snprintf(host, WEFT_HOST_MAX + 1, "%s", rc == WEFT_ADDRESS_IS_NAME ? host_part : "");
+	}
+	curl_free(host_part);
+	curl_free(port_part);
+	curl_url_cleanup(parsed);
+	if (rc >= 0)
+		return 0;
+	return weft_set_error(WEFT_EINVAL, "\"%.100s\" is no URL: %s", url,
+			      curl_url_strerror(code == CURLUE_OK ? CURLUE_BAD_HOSTNAME : code));
+}
+
+int weft__http_check(const char *url)
+{
+	char host[WEFT_HOST_MAX + 1];
+	unsigned int port;
+
+	return split_url(url, host, &port);
+}
+
+int weft__http_open(const char *url, const struct weft__tls_files *files, struct weft__http **out)
 {
 	struct weft__http *http = calloc(1, sizeof *http);
 
-	if (!http || curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
+	if (!http || split_url(url, http->host, &http->port) < 0 || curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
 		free(http);
 		return weft_set_error(WEFT_ENOMEM, "libcurl cannot be started");
 	}
-	http->multi = curl_multi_init();
-	http->easy = curl_easy_init();
-	if (!http->multi || !http->easy || !configure(http, ca, cert, key)) {
-		weft__http_close(http);
-		return weft_set_error(WEFT_ENOMEM, "no memory for a connection");
-	}
+	http->url = url;
+	http->files = *files;
 	*out = http;
 	return 0;
 }
 
 void weft__http_close(struct weft__http *http)
 {
-	curl_easy_cleanup(http->easy);
-	curl_multi_cleanup(http->multi);
+	close_client(http);
+	curl_slist_free_all(http->addresses);
+	weft__lookup_abandon(&http->lookup);
 	curl_global_cleanup();
 	free(http);
 }
@@ -115,12 +214,13 @@ static int read_answer(struct weft__http *http, json_t **out)
 			      begin);
 }
 
-int weft__http_post(struct weft__http *http, const struct weft__inquirer *who, const char *url, const json_t *request,
-		    json_t **out)
+static int post(struct weft__http *http, const struct weft__inquirer *who, const char *path, const json_t *request,
+		json_t **out)
 {
-	char *body = json_dumps(request, JSON_COMPACT);
+	char *body = json_dumps(request, JSON_COMPACT), url[WEFT__SEED_MAX + 32];
 	int rc;
 
+	snprintf(url, sizeof url, "%s%s%s", http->url, http->url[strlen(http->url) - 1] == '/' ? "" : "/", path);
 	if (!body || curl_easy_setopt(http->easy, CURLOPT_URL, url) != CURLE_OK) {
 		free(body);
 		return weft_set_error(WEFT_ENOMEM, "no memory for a request");
@@ -133,4 +233,18 @@ int weft__http_post(struct weft__http *http, const struct weft__inquirer *who, c
 	curl_multi_remove_handle(http->multi, http->easy);
 	free(body);
 	return rc < 0 ? rc : read_answer(http, out);
+}
+
+int weft__http_post(struct weft__http *http, const struct weft__inquirer *who, const char *path, const json_t *request,
+		    json_t **out)
+{
+	int rc = locate(http, who);
+
+	if (rc == 0)
+		rc = open_client(http);
+	if (rc == 0)
+		rc = post(http, who, path, request, out);
+	if (rc < 0)
+		close_client(http);
+	return rc;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * JSON over HTTP or HTTPS, one request at a time, on a connection that is kept. No proxy, no redirection.
+ * JSON over HTTP or HTTPS to one server, one request at a time. No proxy, no redirection. The connection is kept until a
+ * request fails, a TLS file changes, or the server's name gets other addresses.
  */
 #ifndef DISCOVERY_HTTP_H
 #define DISCOVERY_HTTP_H
@@ -11,11 +12,18 @@
 
 struct weft__http;
 
-/* Files for TLS, each of which may be NULL: whom to trust, and who we are. Copies. */
-int weft__http_open(const char *ca, const char *cert, const char *key, struct weft__http **out);
+/* Files for TLS, each of which may be NULL: whom to trust, and who we are. */
+struct weft__tls_files {
+	const char *ca, *cert, *key;
+};
+
+/* -WEFT_EINVAL unless it is a URL with a host and a usable port. */
+int weft__http_check(const char *url);
+/* Keeps url and the names of the files. */
+int weft__http_open(const char *url, const struct weft__tls_files *files, struct weft__http **out);
 void weft__http_close(struct weft__http *http);
-/* Gives the answer, if its status is 200. */
-int weft__http_post(struct weft__http *http, const struct weft__inquirer *who, const char *url, const json_t *request,
+/* path is appended to the URL. Gives the answer, if its status is 200. */
+int weft__http_post(struct weft__http *http, const struct weft__inquirer *who, const char *path, const json_t *request,
 		    json_t **out);
 
 #endif

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads the text that names sources: "KIND TARGET... OPTION=VALUE..., KIND ...".
+ * Reads the text that names sources: "KIND TARGET... OPTION=VALUE..., KIND ...". A line break may stand for the comma.
  */
 #include "discovery/source.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <weft/hash.h>
 
-#define BLANKS " \t\n"
+#define BLANKS " \t\r"
 
 static const struct weft__source_kind *const kinds[] = {&weft__static_source, &weft__dns_source, &weft__etcd_source};
 
@@ -36,6 +38,16 @@ unsigned int weft__source_number(const char *text, unsigned int max)
 	return number <= max ? (unsigned int)number : 0;
 }
 
+uint64_t weft__file_stamp(const char *path)
+{
+	struct stat info;
+
+	if (!path || stat(path, &info) < 0)
+		return 0;
+	return weft_hash_bytes(&info.st_ctim, sizeof info.st_ctim) + weft_hash_u64(info.st_ino) +
+	       (uint64_t)info.st_size;
+}
+
 static int take_option(struct weft__source *source, char *value)
 {
 	const struct weft__source_kind *kind = source->kind;
@@ -62,28 +74,56 @@ static int take_word(struct weft__source *source, char *word)
 	return 0;
 }
 
-static int take_source(struct weft__sources *sources, char *text)
+static const struct weft__source_kind *kind_named(const char *word)
 {
-	struct weft__source *source = &sources->list[sources->count];
+	for (size_t i = 0; i < sizeof kinds / sizeof(void *); i++)
+		if (strcmp(word, kinds[i]->name) == 0)
+			return kinds[i];
+	return NULL;
+}
+
+/* The words up to a comma or a line break. Unless they begin with a kind, they continue the source before. */
+static int take_part(struct weft__sources *sources, char *text, bool *is_after_comma)
+{
 	char *rest, *word = strtok_r(text, BLANKS, &rest);
+	const struct weft__source_kind *kind = word ? kind_named(word) : NULL;
 
 	if (!word)
 		return 0;
-	if (sources->count++ == WEFT_DISCOVERY_SOURCES_MAX)
+	if (kind && sources->count == WEFT_DISCOVERY_SOURCES_MAX)
 		return weft_set_error(WEFT_EINVAL, "there are at most %d sources", WEFT_DISCOVERY_SOURCES_MAX);
-	for (size_t i = 0; i < sizeof kinds / sizeof(void *); i++)
-		if (strcmp(word, kinds[i]->name) == 0)
-			source->kind = kinds[i];
-	if (!source->kind)
+	/* After a comma only an address does, so that a misspelt kind is not taken for the name of a member. */
+	if (!kind && (!sources->count || (*is_after_comma && !strchr(word, ':'))))
 		return weft_set_error(WEFT_EINVAL, "a source begins with static, dns or etcd, not with \"%.40s\"",
 				      word);
-	while ((word = strtok_r(NULL, BLANKS, &rest)))
-		if (take_word(source, word) < 0)
+	*is_after_comma = false;
+	if (kind) {
+		sources->list[sources->count++].kind = kind;
+		word = strtok_r(NULL, BLANKS, &rest);
+	}
+	for (; word; word = strtok_r(NULL, BLANKS, &rest))
+		if (take_word(&sources->list[sources->count - 1], word) < 0)
 			return -WEFT_EINVAL;
-	if (!source->target_count)
-		return weft_set_error(WEFT_EINVAL, "%s names nothing: write %s", source->kind->name,
-				      source->kind->usage);
-	return source->kind->check(source);
+	return 0;
+}
+
+static int take_sources(struct weft__sources *sources)
+{
+	for (char *items = sources->words; items;) {
+		bool is_after_comma = true;
+
+		for (char *lines = strsep(&items, ","); lines;)
+			if (take_part(sources, strsep(&lines, "\n"), &is_after_comma) < 0)
+				return -WEFT_EINVAL;
+	}
+	for (const struct weft__source *source = sources->list; source < sources->list + sources->count; source++) {
+		if (!source->target_count)
+			return weft_set_error(WEFT_EINVAL, "%s names nothing: write %s", source->kind->name,
+					      source->kind->usage);
+		if (source->kind->check(source) < 0)
+			return -WEFT_EINVAL;
+	}
+	return 0;
 }
 
 int weft__sources_parse(const char *text, struct weft__sources **out)
@@ -92,11 +132,12 @@ int weft__sources_parse(const char *text, struct weft__sources **out)
 
 	if (!sources)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the sources of discovery");
-	for (char *rest = text ? strcpy(sources->words, text) : NULL; rest;)
-		if (take_source(sources, strsep(&rest, ",")) < 0) {
-			free(sources);
-			return -WEFT_EINVAL;
-		}
+	if (text)
+		memcpy(sources->words, text, strlen(text) + 1);
+	if (take_sources(sources) < 0) {
+		free(sources);
+		return -WEFT_EINVAL;
+	}
 	*out = sources;
 	return 0;
 }

@@ -57,6 +57,8 @@ struct weft__sources {
 int weft__sources_parse(const char *text, struct weft__sources **out);
 /* A whole number from 1 to max; else 0. */
 unsigned int weft__source_number(const char *text, unsigned int max);
+/* A number that changes when the file is written, replaced or removed. path may be NULL. */
+uint64_t weft__file_stamp(const char *path);
 
 /* Whether it is one word of ASCII, and not too long. */
 bool weft__seed_is_plain(const char *seed);

@@ -6,39 +6,42 @@
 
 #include <arpa/inet.h>
 #include <string.h>
-#include <weft/net.h>
+#include <weft/address.h>
 
-/* The usual slips: no network, no port, the name of a host. All networks write the addresses of peers as udp does. */
-static bool are_addresses(const char *text)
-{
-	char copy[WEFT__SEED_MAX + 1], *rest = strcpy(copy, text);
-	struct weft_net_address address;
-
-	while (rest) {
-		strsep(&rest, ":");
-		if (!rest || weft_net_addresses("udp")->address_read(strsep(&rest, "+"), &address) < 0)
-			return false;
-	}
-	return true;
-}
+/* As the member has them. */
+#define NAME_MAX_BYTES 64
+#define ADDRESS_MAX_BYTES 255
 
 /* 10.0.0.1 would do as a name, but is not meant as one. */
-static bool is_name(const char *text)
+static bool is_name(const char *text, size_t len)
 {
 	struct in_addr host;
 
-	return !strpbrk(text, ":=") && inet_pton(AF_INET, text, &host) != 1;
+	return len && len <= NAME_MAX_BYTES && *text != '.' && inet_pton(AF_INET, text, &host) != 1 &&
+	       strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-") == len;
+}
+
+static int check_seed(const char *seed)
+{
+	size_t len = strcspn(seed, "=:");
+	const char *address = seed[len] == '=' ? seed + len + 1 : seed;
+
+	if (seed[len] != ':' && !is_name(seed, len))
+		return weft_set_error(WEFT_EINVAL,
+				      "a member's name has 1 to %d of [A-Za-z0-9._-], and is no IP address",
+				      NAME_MAX_BYTES);
+	if (strlen(address) > ADDRESS_MAX_BYTES)
+		return weft_set_error(WEFT_EINVAL, "the limit is %d bytes", ADDRESS_MAX_BYTES);
+	return seed[len] ? weft_address_check_peer(address) : 0;
 }
 
 static int check(const struct weft__source *source)
 {
 	for (unsigned int i = 0; i < source->target_count; i++)
-		if (!is_name(source->targets[i]) && !are_addresses(source->targets[i]))
-			return weft_set_error(
-				WEFT_EINVAL,
-				"static: \"%.100s\" is no address such as udp:10.0.0.1:7000; for the name "
-				"of a host write dns HOST:PORT",
-				source->targets[i]);
+		if (check_seed(source->targets[i]) < 0)
+			return weft_set_error(WEFT_EINVAL,
+					      "static: \"%.100s\" is no address such as udp:10.0.0.1:7000: %s",
+					      source->targets[i], weft_last_error());
 	return 0;
 }
 

@@ -6,6 +6,7 @@
 #include "discovery/etcd_json.h"
 #include "fuzz.h"
 
+#include <arpa/nameser.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/assert.h>
@@ -16,15 +17,23 @@ static void read_answer(json_t *answer, const char *folder)
 {
 	seeds.count = 0;
 	(void)weft__etcd_number(json_object_get(answer, "result"), "TTL");
+	(void)weft__etcd_holds(answer, "", 1);
 	weft__etcd_seeds(answer, folder, "", &seeds);
 	json_decref(answer);
+}
+
+static void on_record(void *user, const char *host, unsigned int port)
+{
+	WEFT_ASSERT(*host && strlen(host) < NS_MAXDNAME && (port != 0) == (*(const int *)user == ns_t_srv));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	char *text = strndup(len_bytes ? (const char *)data : "", len_bytes);
+	int types[] = {ns_t_a, ns_t_aaaa, ns_t_srv};
 
-	WEFT_ASSERT(weft__dns_answer_ttl(data, len_bytes) <= INT32_MAX);
+	for (int *type = types; type < types + 3; type++)
+		WEFT_ASSERT(weft__dns_answer_read(data, (int)len_bytes, *type, on_record, type) <= INT32_MAX);
 	(void)weft_discovery_check(text);
 	read_answer(json_loads(text, 0, NULL), "/weft/weft/");
 	if (strlen(text) < WEFT__ETCD_KEY_BYTES) {

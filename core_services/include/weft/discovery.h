@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Discovery: where the other members of a cluster may be. In libweft-discovery.so, so that only who uses it loads libcurl and
- * c-ares. Sources are written as words, with commas between them (docs/discovery.md):
+ * Discovery: where the other members of a cluster may be. In libweft-discovery.so, so that only who uses it loads libcurl.
+ * Sources are written as words, with commas or line breaks between them (docs/discovery.md):
  *
  *   static SEED...                                   as weft_member_seed takes them
  *   dns NAME [server=ADDRESS:PORT] [net=NET]         SRV records; for NAME:PORT, A and AAAA records
@@ -11,7 +11,8 @@
  * while when what it knew has not helped. After the last there is a pause, which doubles with each round. In etcd the member
  * announces itself, under a lease, whether seeds are wanted or not.
  *
- * One thread does all that may wait. It inherits the binding of the one that opens, and takes no signals.
+ * One thread does all that may wait. It inherits the binding of the one that opens, and takes no signals. Each name lookup
+ * has a short-lived thread too, which closing does not wait for.
  */
 #ifndef WEFT_DISCOVERY_H
 #define WEFT_DISCOVERY_H

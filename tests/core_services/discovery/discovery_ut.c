@@ -200,7 +200,19 @@ static void sources_are_replaced_unless_they_are_wrong(void)
 		{"consul x", "not with \"consul\""},
 		{"static a, dns", "dns names nothing"},
 		{"static 10.0.0.1:7000", "no address such as"},
-		{"static a=udp:host:7000", "write dns HOST:PORT"},
+		{"static host:7000", "udp:node1:7000"},
+		{"static upd:10.0.0.1:7000", "unknown network \"upd\""},
+		{"static udp:host:70000", "port from 0 to 65535"},
+		{"static udp:host:0", "name a host and a port"},
+		{"static udp:0.0.0.0:7000", "name a host and a port"},
+		{"static udp:10.0.0.256:7000", "nor a valid host name"},
+		{"static a/b", "a member's name"},
+		{"static a=", "address is missing"},
+		{"static a, dsn b", "not with \"dsn\""},
+		{"dns a net=upd", "unknown network \"upd\""},
+		{"dns a..b", "not a valid domain name"},
+		{"etcd http://a:70000", "no URL"},
+		{"etcd https://a key=b", "needs cert="},
 		{"dns a b", "one name"},
 		{"dns a:70000", "no NAME:PORT"},
 		{"dns a server=b", "no address such as"},
@@ -222,6 +234,22 @@ static void sources_are_replaced_unless_they_are_wrong(void)
 	CU_ASSERT_EQUAL(weft_discovery_set_sources(discovery, "static new=verbs:10.0.0.1:1+fault+udp:[::1]:1"), 0);
 	CU_ASSERT(comes("new=verbs:10.0.0.1:1+fault+udp:[::1]:1"));
 	weft_discovery_close(&discovery);
+}
+
+static void sources_may_stand_on_lines_and_addresses_between_commas(void)
+{
+	struct weft__sources *sources;
+
+	CU_ASSERT_EQUAL_FATAL(weft__sources_parse("static a\r\n  b, udp:node1:7000\ndns _a._udp.test\n"
+						  "etcd http://a:2379,http://b:2379\n ttl=5\n",
+						  &sources),
+			      0);
+	CU_ASSERT_EQUAL(sources->count, 3);
+	CU_ASSERT(sources->list[0].kind == &weft__static_source && sources->list[0].target_count == 3);
+	CU_ASSERT_STRING_EQUAL(sources->list[0].targets[2], "udp:node1:7000");
+	CU_ASSERT(sources->list[1].kind == &weft__dns_source && sources->list[1].target_count == 1);
+	CU_ASSERT(sources->list[2].kind == &weft__etcd_source && sources->list[2].target_count == 2);
+	free(sources);
 }
 
 static void opening_may_fail_at_each_step(void)
@@ -249,6 +277,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_server_that_hangs_is_passed_over_and_keeps_nobody_waiting),
 		SUITE_CASE(of_what_a_server_says_only_what_is_sound_is_taken),
 		SUITE_CASE(sources_are_replaced_unless_they_are_wrong),
+		SUITE_CASE(sources_may_stand_on_lines_and_addresses_between_commas),
 		SUITE_CASE(opening_may_fail_at_each_step),
 	};
 	struct weft_worker_opts opts;
