@@ -177,7 +177,7 @@ static bool fan_out(struct pair *pair, struct third *third, unsigned int *far_le
 
 static void a_reader_that_keeps_all_it_was_lent_leaves_the_others_theirs(void)
 {
-	unsigned int third_got = 0, far_lent = 0, third_lent = 0;
+	unsigned int third_got = 0, far_lent = 0, third_lent = 0, until;
 	struct weft_node_stats stats;
 	struct third third;
 	struct pair pair;
@@ -187,17 +187,23 @@ static void a_reader_that_keeps_all_it_was_lent_leaves_the_others_theirs(void)
 	weft_channel_handle(pair.far_channel, keep, NULL);
 	pair_connect(&pair);
 	third_open(&third, &pair, count, &third_got);
+	/* A peer's first loan from a segment is refused until the runner has shared that segment, however long that takes. */
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_worker_poll(third.worker),
-					  (third_lent += fan_out(&pair, &third, &far_lent)) == 300)));
-	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_worker_poll(third.worker), third_got == 300)));
+					  third_lent += fan_out(&pair, &third, &far_lent), far_lent > 0)));
+	until = third_lent + 300;
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_worker_poll(third.worker),
+					  (third_lent += fan_out(&pair, &third, &far_lent)) == until)));
+	CU_ASSERT_TRUE(
+		PAIR_UNTIL(&pair, (weft_worker_poll(third.worker), third_got == until && kept_count == far_lent)));
 	/* A quarter of the memory at the most, and all of it again at the end. */
 	CU_ASSERT_TRUE(far_lent > 0 && far_lent <= 16);
-	CU_ASSERT_EQUAL(kept_count, far_lent);
 	let_go();
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_worker_poll(third.worker), weft_node_describe(pair.near, &stats),
 					  stats.loans_out == 0)));
-	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_worker_poll(third.worker), fan_out(&pair, &third, &far_lent))));
-	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_worker_poll(third.worker), third_got == 301 && kept_count == 1)));
+	far_lent = 0;
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_worker_poll(third.worker),
+					  third_lent += fan_out(&pair, &third, &far_lent), far_lent == 1)));
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_worker_poll(third.worker), third_got == third_lent && kept_count == 1)));
 	let_go();
 	weft_node_close(&third.node);
 	pair_close(&pair);
