@@ -41,7 +41,10 @@ static void on_own_signal(int number)
 
 static void *stop_later(void *node)
 {
-	usleep(20000);
+	struct sigaction now;
+
+	/* weft_node_run handles the signal for as long as it runs. */
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(usleep(1000), (sigaction(SIGTERM, NULL, &now), now.sa_handler != SIG_DFL)));
 	weft_node_stop(node);
 	return NULL;
 }

@@ -21,13 +21,13 @@ static uint64_t monotonic_ns(void)
 }
 
 struct pair {
-	uint64_t ours_ns, theirs_ns;
+	uint64_t ours_ns, theirs_ns, width_ns;
 };
 
 /* Both clocks as near in time as can be: the tries that were interrupted lose. */
 static struct pair read_both(void)
 {
-	struct pair best = {0, 0};
+	struct pair best = {0};
 	uint64_t best_width = UINT64_MAX;
 
 	for (unsigned int i = 0; i < 100; i++) {
@@ -37,7 +37,7 @@ static struct pair read_both(void)
 
 		if (width < best_width) {
 			best_width = width;
-			best = (struct pair){ours, before + width / 2};
+			best = (struct pair){ours, before + width / 2, width};
 		}
 	}
 	return best;
@@ -52,7 +52,8 @@ static void the_real_clock_follows_clock_monotonic_within_200_ppm(void)
 		last = read_both();
 		CU_ASSERT_DOUBLE_EQUAL((double)(last.ours_ns - first.ours_ns),
 				       (double)(last.theirs_ns - first.theirs_ns),
-				       1000 + 200e-6 * (double)(last.theirs_ns - first.theirs_ns));
+				       1000 + (double)(first.width_ns + last.width_ns) +
+					       200e-6 * (double)(last.theirs_ns - first.theirs_ns));
 	}
 }
 
