@@ -3,6 +3,14 @@
 # so hidden symbols are visible to them, and never include a .c file.
 pkg_check_modules(CUNIT REQUIRED IMPORTED_TARGET cunit)
 
+# The labels that decide where a test runs are listed in CONTRIBUTING.md.
+add_custom_target(integration_tests) # what the release build needs in tests/run
+add_custom_target(threaded_tests)    # what the build with ThreadSanitizer needs
+# A test that starts threads is labelled threaded by itself. These test threads that the library starts.
+set(WEFT_THREADED_TESTS
+    accept_ut bell_ut client_config_ut discovery_ut hot_ut idle_ut kill_ut large_ut link_idle_ut link_ut log_ut member_ut
+    own_workers_ut read_ahead_ut request_ut ring_ut runner_ut send_ut sender_ut share_ut shares_ut worker_ut)
+
 add_subdirectory(support)
 
 # weft_unit_test(NAME_ut LAYER [SOURCES file...] [LABELS label...]): one program from NAME_ut.c; LAYER is the highest
@@ -23,7 +31,15 @@ function(weft_unit_test name layer)
   target_link_libraries(${name} PRIVATE ${WEFT_TEST_LAYERS_${layer}} weft_test_support PkgConfig::CUNIT
                         Threads::Threads)
   add_test(NAME ${name} COMMAND ${name})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77 LABELS "unit;${arg_LABELS}")
+  if(NOT "simulation" IN_LIST arg_LABELS)
+    list(APPEND arg_LABELS unit)
+  endif()
+  file(STRINGS ${name}.c starts_threads REGEX "pthread_create|weft_thread_start|weft_attach|worker_count = [1-9]")
+  if((starts_threads AND NOT arg_LABELS MATCHES "sequential|once") OR name IN_LIST WEFT_THREADED_TESTS)
+    list(APPEND arg_LABELS threaded)
+  endif()
+  set_tests_properties(${name} PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77 LABELS "${arg_LABELS}")
+  set_target_properties(${name} PROPERTIES WEFT_TEST_LABELS "${arg_LABELS}")
 endfunction()
 
 # weft_pytest(FILE): the tests of a pytest file, with the fixtures of tests/system. Those marked `full` become a second
@@ -53,7 +69,32 @@ add_subdirectory(fuzz)
 add_subdirectory(lint)
 add_subdirectory(apps)
 add_subdirectory(system)
-if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/compat")
+if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/compat/CMakeLists.txt")
   add_subdirectory(compat)
 endif()
 add_subdirectory(guest)
+
+# weft_sort_targets(DIRECTORY): makes what is built in and below it part of the targets that tests/run builds.
+function(weft_sort_targets directory)
+  get_directory_property(targets DIRECTORY "${directory}" BUILDSYSTEM_TARGETS)
+  cmake_path(IS_PREFIX CMAKE_CURRENT_SOURCE_DIR "${directory}" is_test)
+  foreach(target ${targets})
+    get_target_property(type ${target} TYPE)
+    get_target_property(labels ${target} WEFT_TEST_LABELS)
+    if(NOT is_test)
+      add_dependencies(product ${target})
+    elseif("threaded" IN_LIST labels)
+      add_dependencies(threaded_tests ${target})
+    endif()
+    if(is_test AND type STREQUAL "EXECUTABLE" AND NOT labels MATCHES "unit|fuzz")
+      add_dependencies(integration_tests ${target})
+    endif()
+  endforeach()
+  get_directory_property(children DIRECTORY "${directory}" SUBDIRECTORIES)
+  foreach(child ${children})
+    weft_sort_targets("${child}")
+  endforeach()
+endfunction()
+add_custom_target(product)
+add_dependencies(integration_tests product)
+weft_sort_targets("${PROJECT_SOURCE_DIR}")

@@ -59,7 +59,7 @@ set_tests_properties(quickstart_test PROPERTIES RUN_SERIAL ON)
 
 # Builds peers; measures, so nothing else is to run beside it.
 add_test(NAME compare_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/compare_test")
-set_tests_properties(compare_test PROPERTIES TIMEOUT 600 RUN_SERIAL ON LABELS "apps;once"
+set_tests_properties(compare_test PROPERTIES TIMEOUT 600 RUN_SERIAL ON LABELS "apps;once;full"
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 
 # DPDK's environment, and what it finds on the way, stays until the end.

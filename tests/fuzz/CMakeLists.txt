@@ -2,7 +2,7 @@
 # Fuzzers of everything that reads what others wrote. Each keeps the inputs that once mattered in corpus/NAME/, which
 # every build runs through again; the fuzz preset goes on from there with libFuzzer.
 set(WEFT_FUZZ_SECONDS 10 CACHE STRING "In the fuzz preset each exposed fuzzer runs three times as long; the others share six times as much")
-set(WEFT_FUZZ_SEED 1 CACHE STRING "Of the mutations that fuzzers try; 0: another in each run")
+set(WEFT_FUZZ_SEED 0 CACHE STRING "Of the mutations that fuzzers try; 0: another in each run")
 # What anybody on a network can reach.
 set(exposed path path_packet link control ip_address dpdk_frame verbs_wire ud_wire)
 file(GLOB sources *_fuzz.c)
@@ -21,6 +21,7 @@ function(weft_fuzzer name layer)
   add_executable(${name}_fuzz ${name}_fuzz.c ${arg_SOURCES})
   target_link_libraries(${name}_fuzz PRIVATE ${WEFT_TEST_LAYERS_${layer}} Threads::Threads)
   add_dependencies(fuzzers ${name}_fuzz)
+  set_target_properties(${name}_fuzz PROPERTIES WEFT_TEST_LABELS fuzz)
   set(seconds ${share})
   if(name IN_LIST exposed)
     math(EXPR seconds "3 * ${WEFT_FUZZ_SECONDS}")

@@ -12,7 +12,7 @@ weft_guest_program(place_ut fabric ${NUMA_LIBRARY})
 # weft_guest_test(NAME [OPTION...] -- COMMAND...)
 function(weft_guest_test name)
   add_test(NAME ${name} COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/run" ${ARGN})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest")
+  set_tests_properties(${name} PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest;full")
 endfunction()
 
 weft_guest_test(two_numa_nodes -n 2 -c 2 -p 16 -d -w $<TARGET_FILE:weft_cli>
@@ -42,6 +42,7 @@ if(TARGET weft_verbs)
                   "${module} WEFT_TEST_ADDRESSES=10.77.0.1:0,10.77.0.2:0 conformance_ut verbs"
                   "${module} rdma_routes_ut"
                   "${module} rdma_check")
+  set_tests_properties(rdma PROPERTIES LABELS "once;guest" COST 100) # the one guest of every run
 endif()
 
 # The driver ud, over the same; and both from one machine to another.
@@ -63,7 +64,7 @@ if(TARGET weft_ud AND TARGET weft_verbs)
                   "${module} ud_restart_ut" "${paths}")
   add_test(NAME two_guests COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/two_guests_test" $<TARGET_FILE:weft_cli>
            $<TARGET_FILE:weft_verbs> $<TARGET_FILE:weft_ud>)
-  set_tests_properties(two_guests PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest")
+  set_tests_properties(two_guests PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest;full")
 endif()
 
 # The driver dpdk, over network cards that the kernel has left to it.
@@ -74,7 +75,7 @@ if(TARGET dpdk_attach_ut)
 endif()
 
 add_test(NAME guest_runner COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/run_test")
-set_tests_properties(guest_runner PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest")
+set_tests_properties(guest_runner PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest;full")
 
 # These keep one core busy, for the most part with booting: another test can have the other. COST: seconds, about.
 set_tests_properties(guest_runner PROPERTIES PROCESSORS 1 COST 23)

@@ -21,6 +21,8 @@ foreach(program conformance faults)
     set_tests_properties(net_${program}_${kind} PROPERTIES TIMEOUT 120 LABELS unit)
   endforeach()
 endforeach()
+set_property(TEST net_conformance_udp4 APPEND PROPERTY LABELS threaded)
+add_dependencies(threaded_tests net_conformance_ut)
 
 # Modules find in the program what it has of the library.
 set_target_properties(net_conformance_ut net_faults_ut PROPERTIES ENABLE_EXPORTS ON)

@@ -23,6 +23,8 @@ foreach(net udp member)
   add_test(NAME path_conformance_${net} COMMAND path_conformance_ut ${net})
   set_tests_properties(path_conformance_${net} PROPERTIES TIMEOUT 300 LABELS unit)
 endforeach()
+set_property(TEST path_conformance_udp APPEND PROPERTY LABELS threaded)
+add_dependencies(threaded_tests path_conformance_ut)
 set_tests_properties(path_conformance_member PROPERTIES LABELS "unit;once")
 # The program is the library, for modules that it loads.
 set_target_properties(path_conformance_ut PROPERTIES ENABLE_EXPORTS ON)
@@ -57,7 +59,7 @@ endfunction()
 weft_simulated_tests(sequential alone_ut lossy_ut mtu_ut pace_ut path_run_ut reset_ut short_packets_ut)
 
 # Figures in virtual time, which are the same however it was compiled.
-weft_simulated_tests(once idle_paths_ut incast_ut urgent_ut)
+weft_simulated_tests("once;simulation" idle_paths_ut incast_ut urgent_ut)
 set_tests_properties(incast_ut PROPERTIES COST 25)
 
 # What strangers may do who keep to no rule.
