@@ -33,9 +33,9 @@ if(TARGET peer_ucx)
 endif()
 
 # What a device of DPDK's can do by itself.
-if(TARGET PkgConfig::DPDK)
+if(TARGET PkgConfig::WEFT_DPDK)
   peer(ethdev peer_ethdev.c)
-  target_link_libraries(peer_ethdev PRIVATE PkgConfig::DPDK)
+  target_link_libraries(peer_ethdev PRIVATE PkgConfig::WEFT_DPDK)
 endif()
 
 # An MPI program is built by the MPI's own compiler.
