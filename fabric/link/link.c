@@ -340,6 +340,7 @@ static int cause_of(enum weft_down_reason reason)
 {
 	return reason == WEFT_DOWN_CLOSED      ? -WEFT_ECLOSED
 	       : reason == WEFT_DOWN_VIOLATION ? -WEFT_EPROTO
+	       : reason == WEFT_DOWN_MTU       ? -WEFT_EMSGSIZE
 					       : -WEFT_EPEERRESET;
 }
 

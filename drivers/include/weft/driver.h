@@ -69,6 +69,7 @@ enum weft_down_reason {
 	WEFT_DOWN_DIED,      /* the peer's process ended */
 	WEFT_DOWN_VIOLATION, /* the peer broke the protocol; counted, and never reconnected by itself */
 	WEFT_DOWN_BROKEN,    /* the device or the network failed */
+	WEFT_DOWN_MTU,       /* the MTU of the route is too small */
 };
 
 /* ---- frames ---- */
