@@ -251,6 +251,7 @@ static int fill_and_check_member(struct setup *setup)
 		rc = weft_member_opts_check(&setup->member);
 	}
 	setup->member.node = &setup->node;
+	setup->member.shared_network = setup->share_count ? setup->shares[0].name : NULL;
 	return rc < 0 ? settings_blame(setup->settings, culprit, rc) : weft_member_opts_check(&setup->member);
 }
 

@@ -48,6 +48,7 @@ struct leaf_net {
 	struct weft_worker *runner;
 	struct leaf_port *door; /* made with the net */
 	bool door_taken;
+	int refusal; /* why the runner's port last failed to connect, or 0 */
 	char member[WEFT_SWITCH_NAME_MAX + 2];
 	char name[WEFT_SWITCH_NAME_MAX + 1]; /* of our node */
 	_Atomic uint32_t slot;

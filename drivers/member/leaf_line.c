@@ -152,9 +152,13 @@ static void path_up(void *user, struct weft_path *path, const struct weft_hello 
 
 static void connect_failed(void *user, void *request, int error, const char *why)
 {
+	struct leaf_port *port = request;
+
 	(void)user;
+	if (port->worker == port->net->runner)
+		port->net->refusal = error;
 	weft_log(WEFT_LOG_DEBUG, "member", "no way to the member: %s, %s", weft_error_name(error), why);
-	want(request, AGAIN_NS);
+	want(port, AGAIN_NS);
 }
 
 void weft__leaf_leave_ended(struct leaf_port *port)

@@ -52,6 +52,14 @@ static int wait_for_member(struct leaf_net *net)
 		turns++;
 	if (net->door->line)
 		return 0;
+	if (net->refusal == -WEFT_EADDRINUSE)
+		return weft_set_error(
+			WEFT_ENODEV,
+			"member: another node named \"%s\" uses the shared network \"%s\": choose another name",
+			net->name, net->member + 1);
+	if (net->refusal && net->refusal != -WEFT_ECONNREFUSED)
+		return weft_set_error(WEFT_ENODEV, "member: the shared network \"%s\" refuses this process: %s",
+				      net->member + 1, weft_error_text(net->refusal));
 	return weft_set_error(
 		WEFT_ENODEV,
 		"member: no process called \"%s\" shares a network on this machine: start one (weft share "
@@ -73,10 +81,10 @@ static void net_close(struct weft_net **out)
 	*out = NULL;
 }
 
-/* Which member, of those on this machine. Not for programs with more rights than their caller. */
-static int name_member(struct leaf_net *net)
+/* Which member, of those on this machine: the address "@NAME" says so, else the environment. */
+static int name_member(struct leaf_net *net, const char *address)
 {
-	const char *name = secure_getenv("WEFT_MEMBER");
+	const char *name = address && *address == '@' ? address + 1 : secure_getenv("WEFT_MEMBER");
 
 	if (!name || !*name)
 		name = WEFT_SWITCH_NAME;
@@ -101,7 +109,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	weft_timer_init(&net->again, weft__leaf_look, net);
 	snprintf(net->name, sizeof net->name, "%s", opts->name ? opts->name : "");
 	net->shm = weft_driver_find("shm");
-	rc = name_member(net);
+	rc = name_member(net, opts->address);
 	for (unsigned int i = 0; rc == 0 && i < 2; i++)
 		rc = weft_random_system(&net->key[i]);
 	if (rc == 0)

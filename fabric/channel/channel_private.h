@@ -75,7 +75,8 @@ struct weft_sender {
 	struct weft__view *view;
 	struct weft__link *link;
 	struct weft_sender_opts opts;
-	const char *peer;                    /* lies behind the lanes */
+	const char *peer; /* lies behind the lanes */
+	struct weft__selector selector;
 	char stranger[WEFT_NAME_MAX + 1];    /* who answers at the peer's address; "": nobody else */
 	int status;                          /* 0 ready, -WEFT_EAGAIN on the way, else why it is lost */
 	uint8_t events[WEFT__SENDER_EVENTS]; /* to be told, oldest first; each at most once */

@@ -152,9 +152,9 @@ static void copy_message(struct weft_loan *loan, const struct weft_rx *rx, void 
 
 int weft__loan_places_make(struct weft__station *station)
 {
-	size_t inline_max = 1;
+	size_t inline_max = station->node->join.is_allowed ? WEFT__INLINE_MAX : 1; /* a network may come later */
 
-	for (unsigned int i = 0; i < station->node->rail_count; i++) {
+	for (unsigned int i = 0; i < station->port_count; i++) {
 		if (station->ports[i]->inline_max > inline_max)
 			inline_max = station->ports[i]->inline_max;
 		/* The other end's network may let it send more in one piece. */

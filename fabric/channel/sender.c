@@ -36,7 +36,7 @@ static void init_lists(struct weft_sender *sender)
 static int join_link(struct weft_sender *sender)
 {
 	struct weft__link *link;
-	int rc = weft__link_to(sender->station, sender->peer, &link);
+	int rc = weft__link_to(sender->station, sender->peer, &sender->selector, &link);
 
 	for (unsigned int i = 0; rc == 0 && i < sender->lane_count; i++) {
 		sender->lanes[i].sender = sender;
@@ -87,7 +87,9 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 	sender->delivery = (uint8_t)channel->opts.delivery;
 	sender->max_message_bytes = channel->opts.max_message_bytes;
 	init_lists(sender);
-	rc = join_link(sender);
+	rc = weft__selector_init(&sender->selector, station->node, &full);
+	if (rc == 0)
+		rc = join_link(sender);
 	if (rc < 0) {
 		free(sender);
 		return rc;

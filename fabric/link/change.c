@@ -12,6 +12,7 @@ struct weft__link *weft__link_new_ended(const struct weft__link *like)
 
 	if (!link)
 		return NULL;
+	link->selector = like->selector;
 	link->state = WEFT__LINK_DOWN;
 	weft_list_push_back(&like->station->ended_links, &link->in_names);
 	link->closing = true;

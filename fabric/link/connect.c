@@ -25,6 +25,15 @@ static void connect_refused(struct weft_worker *worker, const struct weft_messag
 				  weft_error_text((int)(int64_t)message->with.numbers[1]));
 }
 
+static bool may_be_local(const struct weft__link *link)
+{
+	const struct weft_node *node = link->station->node;
+
+	if (!weft__selector_is_empty(&link->selector))
+		return link->selector.id; /* which tells it from a local node with its name */
+	return !node->opts.peers_elsewhere || weft__book_ways(&node->book, link->peer_node).count == 1;
+}
+
 static int connect_by(struct weft__link *link, unsigned int way, const struct weft_hello *hello)
 {
 	struct weft_node *node = link->station->node;
@@ -33,10 +42,12 @@ static int connect_by(struct weft__link *link, unsigned int way, const struct we
 	const char *to = way ? address.text : link->peer_node;
 	int rc;
 
-	if (!way && node->opts.peers_elsewhere && weft__book_ways(&node->book, link->peer_node).count > 1)
+	if (!way && !may_be_local(link))
 		return -WEFT_ECONNREFUSED;
-	if (way && !weft__book_address(&node->book, link->peer_node, way - 1, &address))
+	if (way && !weft__book_address(&node->book, weft__link_book_name(link), way - 1, &address))
 		return -WEFT_EUNREACHABLE; /* forgotten since the worker looked */
+	if (!link->station->ports[address.rail])
+		return -WEFT_EAGAIN; /* the rail is being added */
 	rc = weft__address_resolve(node, &link->ip, &address);
 	if (rc < 0)
 		return rc;
@@ -66,8 +77,10 @@ static void runner_connect(struct weft_worker *runner, const struct weft_message
 	strcpy(hello.node, node->name);
 	strcpy(hello.worker, station->name);
 	strcpy(hello.target, link->peer_worker);
+	if (!weft__selector_is_empty(&link->selector))
+		hello.flags |= WEFT__OWN_LINK;
 	weft__hello_encode(&hello, &bytes);
-	if (!(hello.flags & WEFT__RESUMES)) /* else the peer has the link, and makes none */
+	if (!(hello.flags & (WEFT__RESUMES | WEFT__OWN_LINK))) /* else it competes with no connection of the peer's */
 		link->connecting = weft__connecting_begin(station, link->peer);
 	rc = connect_by(link, way, &bytes);
 	if (rc < 0) {
@@ -100,7 +113,9 @@ int weft__link_connect(struct weft__link *link)
 	link->ip.may_wait = is_new;
 	if (is_new) {
 		link->token = 0;
-		if (weft__move_knows_ways(station->node, link->peer_node, link->way))
+		/* A peer that is known to be local needs no failover, which would cost a copy of each message. */
+		if ((link->way || !link->selector.id) &&
+		    weft__move_knows_ways(station->node, weft__link_book_name(link), link->way))
 			(void)weft__node_draw(station->node, &link->token);
 	}
 	message.with.numbers[2] = link->way | (uint64_t)hello_flags(link) << 8 |
@@ -187,7 +202,7 @@ static bool try_next_way(struct weft__link *link, int error)
 	link->ip.index = link->ip.has_next ? link->ip.index + 1 : 0;
 	if (!link->ip.has_next)
 		link->way++;
-	if (link->way < weft__book_ways(&link->station->node->book, link->peer_node).count &&
+	if (link->way < weft__book_ways(&link->station->node->book, weft__link_book_name(link)).count &&
 	    weft__link_connect(link) == 0)
 		return true;
 	link->way = 0;

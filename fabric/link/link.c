@@ -71,9 +71,10 @@ static int check_name(const char *peer)
 		peer, WEFT_NAME_MAX);
 }
 
-static bool link_serves(const struct weft__link *link, const char *peer)
+static bool link_serves(const struct weft__link *link, const char *peer, const struct weft__selector *selector)
 {
-	return !link->closing && !link->shunned && link->state != WEFT__LINK_DOWN && strcmp(link->peer, peer) == 0;
+	return !link->closing && !link->shunned && link->state != WEFT__LINK_DOWN && strcmp(link->peer, peer) == 0 &&
+	       weft__selector_equal(&link->selector, selector);
 }
 
 /* It only says whether there is news: no order is needed. */
@@ -128,7 +129,8 @@ static int check_count(struct weft__station *station, const char *peer)
 			      peer, max);
 }
 
-int weft__link_to(struct weft__station *station, const char *peer, struct weft__link **out)
+int weft__link_to(struct weft__station *station, const char *peer, const struct weft__selector *selector,
+		  struct weft__link **out)
 {
 	struct weft_list *named = weft__names_list(&station->named_links, peer);
 	struct weft__link *link, *moving = NULL;
@@ -136,7 +138,7 @@ int weft__link_to(struct weft__station *station, const char *peer, struct weft__
 
 	WEFT_LIST_FOR_EACH(at, named) {
 		link = WEFT_CONTAINER_OF(at, struct weft__link, in_names);
-		if (!link_serves(link, peer))
+		if (!link_serves(link, peer, selector))
 			continue;
 		if (link->state == WEFT__LINK_MOVING) { /* its peer may be one that is gone, and has come again */
 			moving = link;
@@ -158,6 +160,7 @@ int weft__link_to(struct weft__station *station, const char *peer, struct weft__
 	link = weft__link_new(station, peer);
 	if (!link)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a link to \"%s\"", peer);
+	link->selector = *selector;
 	weft_list_push_back(named, &link->in_names);
 	rc = weft__link_connect(link);
 	if (rc < 0) {
@@ -186,7 +189,7 @@ struct weft__link *weft__link_up_like(const struct weft__link *like)
 	WEFT_LIST_FOR_EACH(at, named) {
 		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_names);
 
-		if (link->state == WEFT__LINK_UP && link_serves(link, like->peer) &&
+		if (link->state == WEFT__LINK_UP && link_serves(link, like->peer, &like->selector) &&
 		    weft__link_same_user(like, &link->path->peer))
 			return link;
 	}
@@ -205,7 +208,7 @@ static struct weft__link *link_for_incoming(struct weft__station *station, const
 	WEFT_LIST_FOR_EACH(at, named) {
 		link = WEFT_CONTAINER_OF(at, struct weft__link, in_names);
 		if ((link->state == WEFT__LINK_RETRYING || link->state == WEFT__LINK_DORMANT) && !link->connect_out &&
-		    link_serves(link, peer) && weft__link_same_user(link, &path->peer)) {
+		    link_serves(link, peer, &(struct weft__selector){0}) && weft__link_same_user(link, &path->peer)) {
 			weft_timer_cancel(station->worker, &link->retry);
 			return link;
 		}
@@ -235,6 +238,12 @@ static void say_stranger(struct weft__link *link, const char *node)
 {
 	WEFT_LIST_FOR_EACH(at, &link->senders)
 		strcpy(WEFT_CONTAINER_OF(at, struct weft_sender, in_link)->stranger, node);
+}
+
+static bool is_peer_of(const struct weft__link *link, const struct weft_path *path, const struct weft__hello *hello)
+{
+	return strcmp(hello->node, link->peer_node) == 0 &&
+	       weft__selector_accepts(&link->selector, path->peer.incarnation, link->station->node->incarnation);
 }
 
 /* Whether the link shall outlive its path: who has connected says so. */
@@ -298,7 +307,7 @@ void weft__link_path_up(void *port_user, struct weft_path *path, const struct we
 		path->port->driver->disconnect(path);
 		return;
 	}
-	if (link && strcmp(hello.node, link->peer_node) != 0) {
+	if (link && !is_peer_of(link, path, &hello)) {
 		say_stranger(link, hello.node);
 		weft__link_connect_failed(port_user, link, -WEFT_EUNREACHABLE, "another node answers there");
 		path->port->driver->disconnect(path);

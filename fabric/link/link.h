@@ -6,6 +6,7 @@
 #ifndef LINK_H
 #define LINK_H
 
+#include "link/selector.h"
 #include "node/hosts.h"
 #include "node/mail.h"
 #include "path/direct.h"
@@ -150,8 +151,9 @@ struct weft__link {
 	/* from the connect until the end; NULL: the peer connected, or no memory */
 	struct weft__connecting *connecting;
 	const char *peer_node, *peer_worker; /* the parts of peer, in its memory; the second may be "" */
-	uint64_t peer_incarnation;           /* 0: it was never up */
-	uint32_t peer_uid;                   /* as long as the link lives: whoever says the same name is not the same */
+	struct weft__selector selector;
+	uint64_t peer_incarnation; /* 0: it was never up */
+	uint32_t peer_uid;         /* as long as the link lives: whoever says the same name is not the same */
 	uint8_t peer_role;
 	bool peer_reads_series;
 	uint32_t kept; /* received loans of it that the application keeps */
@@ -200,6 +202,12 @@ struct weft__link {
 	char peer[]; /* as senders name it: "NODE" or "NODE/WORKER" */
 };
 
+/* Under which name the book has the peer's addresses. */
+static inline const char *weft__link_book_name(const struct weft__link *link)
+{
+	return *link->selector.book_name ? link->selector.book_name : link->peer_node;
+}
+
 /* The lane with any number; NULL: none is open. */
 static inline struct weft__tx_lane *weft__tx_lane_at(const struct weft__link *link, unsigned int id)
 {
@@ -214,7 +222,8 @@ static inline struct weft__rx_lane *weft__rx_lane_at(const struct weft__link *li
 /* ---- link.c: its life ---- */
 
 /* The link to peer, made if there is none: -WEFT_ENOMEM, -WEFT_EAGAIN (the runner's mailbox is full). */
-int weft__link_to(struct weft__station *station, const char *peer, struct weft__link **out);
+int weft__link_to(struct weft__station *station, const char *peer, const struct weft__selector *selector,
+		  struct weft__link **out);
 /* Events of the driver. */
 void weft__link_path_up(void *port_user, struct weft_path *path, const struct weft_hello *theirs, void *request);
 void weft__link_connect_failed(void *port_user, void *request, int error, const char *why);

@@ -48,7 +48,7 @@ static void connect_by(struct weft__link *link, unsigned int way)
 static void try_next(struct weft__link *link)
 {
 	struct weft__mover *mover = link->mover;
-	unsigned int count = weft__book_ways(&link->station->node->book, link->peer_node).count;
+	unsigned int count = weft__book_ways(&link->station->node->book, weft__link_book_name(link)).count;
 
 	while (mover->tried < count) {
 		unsigned int way = (mover->at_way + ++mover->tried) % count;
@@ -82,7 +82,7 @@ static void look_for_better(struct weft__link *link)
 /* Connections are few: they are left to links that are in use. */
 static bool is_worth_a_try(const struct weft__link *link, unsigned int way)
 {
-	struct weft__ways ways = weft__book_ways(&link->station->node->book, link->peer_node);
+	struct weft__ways ways = weft__book_ways(&link->station->node->book, weft__link_book_name(link));
 
 	if (!(ways.connections & 1u << way) || weft__idle_activity(link) != link->mover->activity)
 		return true;

@@ -12,7 +12,7 @@
 /* The next after the link's own; 0: there is none. Connections are few, and are left to links that need them. */
 static unsigned int spare_way(const struct weft__link *link)
 {
-	struct weft__ways ways = weft__book_ways(&link->station->node->book, link->peer_node);
+	struct weft__ways ways = weft__book_ways(&link->station->node->book, weft__link_book_name(link));
 
 	for (unsigned int way = link->way + 1u; way < ways.count; way++)
 		if (!(ways.connections & 1u << way))
@@ -23,7 +23,7 @@ static unsigned int spare_way(const struct weft__link *link)
 /* Nothing has been learnt. */
 static void leave_to_next_link(const struct weft__link *link)
 {
-	(void)weft__book_set_scouted(&link->station->node->book, link->peer_node, false);
+	(void)weft__book_set_scouted(&link->station->node->book, weft__link_book_name(link), false);
 }
 
 void weft__scout_send(const struct weft__link *link)
@@ -31,7 +31,7 @@ void weft__scout_send(const struct weft__link *link)
 	unsigned int way = spare_way(link);
 	struct weft__link *scout;
 
-	if (!way || weft__book_set_scouted(&link->station->node->book, link->peer_node, true))
+	if (!way || weft__book_set_scouted(&link->station->node->book, weft__link_book_name(link), true))
 		return;
 	scout = weft__link_new_ended(link);
 	if (!scout) {
@@ -65,7 +65,7 @@ static void tell_unreached(const struct weft__link *scout, const char *why)
 	struct weft_node *node = scout->station->node;
 	struct weft__address address;
 
-	if (weft__book_address(&node->book, scout->peer_node, scout->way - 1u, &address))
+	if (weft__book_address(&node->book, weft__link_book_name(scout), scout->way - 1u, &address))
 		weft_log(WEFT_LOG_WARN, "fallback", "peer %s not reached at %s:%s, which a break would need: %s",
 			 scout->peer, node->rails[address.rail].driver->name, address.text, why);
 }

@@ -98,8 +98,14 @@ static int attach_thread(struct weft_node *node, const char *name, struct weft_w
 		weft__runner_call(node, close_station, &attach);
 		return rc;
 	}
-	*out = attach.station->worker;
-	return 0;
+	/* The node may have joined a network between the two steps. */
+	if (__atomic_load_n(&attach.station->port_count, __ATOMIC_RELAXED) < node->rail_count)
+		rc = weft__runner_call(node, weft__join_open_ports, node);
+	if (rc < 0)
+		weft_detach(node, &(struct weft_worker *){attach.station->worker});
+	else
+		*out = attach.station->worker;
+	return rc;
 }
 
 int weft_attach(struct weft_node *node, const char *name, struct weft_worker **out)

@@ -18,7 +18,7 @@ static void add_station(const struct weft__station *station, struct weft_node_st
 		to[i] += __atomic_load_n(&from[i], __ATOMIC_RELAXED);
 	sum->buffers_out += weft_pool_out_count(station->pool);
 	sum->links += __atomic_load_n(&station->stats.links, __ATOMIC_RELAXED);
-	for (unsigned int i = 0; i < station->node->rail_count; i++) {
+	for (unsigned int i = 0; i < __atomic_load_n(&station->port_count, __ATOMIC_RELAXED); i++) {
 		struct weft_driver_stats driver;
 
 		station->ports[i]->driver->describe(station->ports[i], &driver);

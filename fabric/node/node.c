@@ -123,9 +123,11 @@ static int accept_path(void *device_user, const struct weft_peer_identity *peer,
 	station = choose_station(node, &hello);
 	if (!station) {
 		rc = -WEFT_ENOENT;
+	} else if (!station->ports[rail - node->rails]) {
+		rc = -WEFT_EAGAIN; /* the rail is being added */
 	} else if (hello.flags & WEFT__RESUMES) {
 		rc = 0; /* of a link that is counted already */
-	} else if (node->incarnation > peer->incarnation &&
+	} else if (!(hello.flags & WEFT__OWN_LINK) && node->incarnation > peer->incarnation &&
 		   weft__connecting_to(station, name, peer->uid == UINT32_MAX)) {
 		rc = -WEFT_EBUSY; /* ours will do for both */
 	} else if (!has_room(node, station, peer)) {

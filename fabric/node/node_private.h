@@ -10,6 +10,7 @@
 #include "link/names.h"
 #include "node/book.h"
 #include "node/errand.h"
+#include "node/join.h"
 #include "node/mail.h"
 #include "node/rails.h"
 #include "node/simulated.h"
@@ -31,7 +32,8 @@ struct weft__station {
 	struct weft_node *node;
 	struct weft_worker *worker;
 	struct weft_pool *pool;
-	struct weft_port *ports[WEFT__RAILS_MAX]; /* as many as the node has rails */
+	struct weft_port *ports[WEFT__RAILS_MAX]; /* one for each rail; NULL for a moment after a rail was added */
+	unsigned int port_count;                  /* of those, what the worker polls */
 	bool has_networks;
 	struct weft_poller poller;
 	char name[WEFT_NAME_MAX + 1]; /* "" for the node's own workers */
@@ -66,6 +68,7 @@ struct weft__station {
 	bool reap_due;                                 /* of some dead link nothing may be in use any more */
 	unsigned int cookies_out;                      /* loans out that somebody waits for */
 	struct weft__errands errands;                  /* of other threads */
+	struct weft__errand adopt_port;
 	struct weft_timer unblock;
 	uint64_t unblock_ns;
 	struct weft_timer sweep;     /* deadlines of requests */
@@ -113,12 +116,13 @@ struct weft_node {
 	struct weft_worker *runner;
 	struct weft__thread runner_thread;
 	struct weft__rail rails[WEFT__RAILS_MAX];
-	unsigned int rail_count;
+	_Atomic unsigned int rail_count; /* the runner may add one, which is complete before it counts */
+	struct weft__join join;
 	struct weft_switch *shared; /* NULL: it moves no packets of others */
 	struct weft_node *within;   /* which does that for it, see node/share.h; NULL: none */
 	int member_cpu;             /* where that one's worker runs; -1: anywhere */
 	struct weft__book book;
-	bool unprotected;                    /* security is "none" */
+	_Atomic bool unprotected;            /* security is "none" */
 	struct weft_list connecting;         /* the runner's: see link/connecting.h */
 	struct weft__names named_connecting; /* the same by peer, from the first on */
 	struct weft_list mail;               /* and what it could not tell yet, see node/mail.h */
@@ -156,6 +160,8 @@ struct weft_node {
 
 int weft__station_open(struct weft_node *node, const char *name, int numa, const struct weft_worker_opts *worker_opts,
 		       struct weft__station **out);
+/* Thread: init, or runner. */
+int weft__station_open_port(struct weft__station *station, unsigned int rail);
 /* Ends all that is open on it, with the callbacks of that. Thread: owner. */
 void weft__station_end(struct weft__station *station);
 /* For cold calls: 0, -WEFT_EFORK, or -WEFT_EINVAL on a thread that does not own the worker. */

@@ -88,11 +88,18 @@ static int open_own(struct weft_node *node, const struct weft_node_opts *opts)
 {
 	const char *name = weft__option_or_environment(opts ? opts->driver : NULL, "WEFT_DRIVER");
 	struct weft__rail *rail = &node->rails[0];
+	size_t len = strlen(node->name);
+	int rc;
 
 	rail->driver = weft_driver_find(name ? name : "shm");
 	if (!rail->driver)
 		return -WEFT_ENODEV;
 	node->rail_count = 1;
+	rc = rail_open(rail, node, opts, NULL);
+	if (rc != -WEFT_EADDRINUSE || (opts && opts->name))
+		return rc;
+	/* Processes in different PID namespaces have the same default name. */
+	snprintf(node->name + len, sizeof node->name - len, "-%06x", (unsigned int)(node->incarnation & 0xffffff));
 	return rail_open(rail, node, opts, NULL);
 }
 
@@ -158,6 +165,35 @@ static int listen_on(const struct weft__opening *opening, const char *text)
 static int listen_part(void *user, const char *part)
 {
 	return listen_on(user, part);
+}
+
+static int open_listen(struct weft__opening *opening)
+{
+	const struct weft_node_opts *opts = opening->opts;
+	const char *given = opts ? opts->listen : NULL, *listen = weft__option_or_environment(given, "WEFT_LISTEN");
+	struct weft__join *join = &opening->node->join;
+
+	if (listen ? strcmp(listen, "auto") != 0 : given != NULL)
+		return weft__network_each(weft__network_addresses(given, "WEFT_LISTEN"), ',', listen_part, opening);
+	join->is_allowed = !opening->node->simulation;
+	if (opts && opts->congestion)
+		snprintf(join->congestion, sizeof join->congestion, "%s", opts->congestion);
+	return 0;
+}
+
+int weft__rail_open_shared(struct weft_node *node, const char *name, const char *congestion)
+{
+	const struct weft_node_opts opts = {.congestion = congestion};
+	char address[WEFT_SWITCH_NAME_MAX + 2];
+	struct weft__network network = {0};
+	int rc = weft__network_find(node, "member", &network);
+
+	if (rc < 0 || rail_of(node, &network))
+		return rc;
+	/* This opens nothing else: a rail that leads beyond the machine could not have been opened without it. */
+	node->unprotected = true;
+	snprintf(address, sizeof address, "@%s", name);
+	return open_network(node, &opts, &network, address);
 }
 
 /* ---- where a peer is ---- */
@@ -304,8 +340,7 @@ int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
 	node->unprotected = opening.security;
 	rc = node->simulation ? open_simulated(node, opts) : open_own(node, opts);
 	if (rc == 0)
-		rc = weft__network_each(weft__network_addresses(opts ? opts->listen : NULL, "WEFT_LISTEN"), ',',
-					listen_part, &opening);
+		rc = open_listen(&opening);
 	if (rc == 0)
 		rc = weft__book_read(&opening);
 	if (rc == 0)

@@ -35,6 +35,8 @@ struct weft__opening {
 /* Opens the machine's own rail, and those that listen, peers and security name. What is open on an error is closed by
  * weft__rails_close. Thread: init. */
 int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts);
+/* Adds a rail on the network that this machine shares under that name, unless the node has one. Thread: runner. */
+int weft__rail_open_shared(struct weft_node *node, const char *name, const char *congestion);
 void weft__rails_close(struct weft_node *node);
 /* The network that an address of a peer names. Once the opening is over no module is loaded for it. Thread: init; then any. */
 int weft__rail_network(const struct weft__opening *opening, const char *name, struct weft__network *out);

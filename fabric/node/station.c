@@ -53,7 +53,7 @@ static unsigned int reap_lent(struct weft__station *station)
 {
 	unsigned int count = 0;
 
-	for (unsigned int i = 0; i < station->node->rail_count; i++) {
+	for (unsigned int i = 0; i < station->port_count; i++) {
 		reap_port(station, station->ports[i]);
 		count += station->node->rails[i].datagrams && weft__path_has_unread(station->ports[i]);
 	}
@@ -172,16 +172,16 @@ static __attribute__((noinline)) unsigned int receive_from_networks(struct weft_
 {
 	unsigned int count = 0;
 
-	for (unsigned int i = 1; i < station->node->rail_count; i++)
+	for (unsigned int i = 1; i < station->port_count; i++)
 		count += receive_from(station, station->ports[i]);
-	for (unsigned int i = 0; i < station->node->rail_count; i++) /* in a simulation the first is a network */
+	for (unsigned int i = 0; i < station->port_count; i++) /* in a simulation the first is a network */
 		count += station->node->rails[i].datagrams && weft__link_take_offer(station, station->ports[i]);
 	return count;
 }
 
 static __attribute__((noinline)) void flush_networks(struct weft__station *station)
 {
-	for (unsigned int i = 1; i < station->node->rail_count; i++)
+	for (unsigned int i = 1; i < station->port_count; i++)
 		if (station->ports[i]->flush_due)
 			station->ports[i]->flush(station->ports[i]);
 }
@@ -215,7 +215,7 @@ static void station_arm(void *user)
 {
 	struct weft__station *station = user;
 
-	for (unsigned int i = 0; i < station->node->rail_count; i++)
+	for (unsigned int i = 0; i < station->port_count; i++)
 		station->ports[i]->driver->arm(station->ports[i], true);
 }
 
@@ -223,7 +223,7 @@ static void station_disarm(void *user)
 {
 	struct weft__station *station = user;
 
-	for (unsigned int i = 0; i < station->node->rail_count; i++)
+	for (unsigned int i = 0; i < station->port_count; i++)
 		station->ports[i]->driver->arm(station->ports[i], false);
 }
 
@@ -292,23 +292,31 @@ static void init_lists(struct weft__station *station)
 		weft_list_init(&station->blocked[i]);
 }
 
-static int open_ports(struct weft__station *station)
+int weft__station_open_port(struct weft__station *station, unsigned int rail)
 {
 	struct weft_node *node = station->node;
 	struct weft_port_opts opts;
-	int rc = 0;
+	int rc;
 
 	weft_port_opts_init(&opts, sizeof opts);
 	opts.worker = station->worker;
 	opts.pool = station->pool;
 	opts.loan_quota_bytes = station->node->opts.memory_max_bytes / 4;
 	opts.user = station;
-	for (unsigned int i = 0; rc == 0 && i < node->rail_count; i++) {
-		rc = weft_port_open(node->rails[i].driver, node->rails[i].device, &opts, &station->ports[i]);
-		if (rc == 0 && node->rails[i].datagrams)
-			weft__direct_enable(station->ports[i], WEFT__LARGE_BYTES);
-	}
-	station->has_networks = node->rail_count > 1 || node->rails[0].datagrams;
+	rc = weft_port_open(node->rails[rail].driver, node->rails[rail].device, &opts, &station->ports[rail]);
+	if (rc == 0 && node->rails[rail].datagrams)
+		weft__direct_enable(station->ports[rail], WEFT__LARGE_BYTES);
+	return rc;
+}
+
+static int open_ports(struct weft__station *station)
+{
+	int rc = 0;
+
+	station->port_count = station->node->rail_count;
+	for (unsigned int i = 0; rc == 0 && i < station->port_count; i++)
+		rc = weft__station_open_port(station, i);
+	station->has_networks = station->port_count > 1 || station->node->rails[0].datagrams;
 	return rc;
 }
 

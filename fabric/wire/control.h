@@ -37,6 +37,7 @@ enum weft__hello_flags {
 	WEFT__RESUMES = 1 << 1,  /* this is another path for a link that there is; it goes on where it was */
 	WEFT__BY_CHOICE = 1 << 2,    /* and the one that it has is as good: it will be asked there when to go on here */
 	WEFT__READS_SERIES = 1 << 3, /* who says this knows WEFT__SERIES */
+	WEFT__OWN_LINK = 1 << 4,     /* who connects cannot use a link that the other side has opened */
 };
 
 struct weft__lane_terms {

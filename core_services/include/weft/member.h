@@ -56,6 +56,9 @@ struct weft_member_opts {
 	bool expects_seeds; /* they are being looked up, and may know of a cluster: a founder waits up to 2 s for the first */
 	uint64_t grace_ns; /* for which the sessions of a member's processes outlive it; default 5 s */
 	struct weft_member_policy policy;
+	/* The name of a network that this machine shares. Processes that register or open a route through this member join it
+	 * (weft_node_join_network). Default none */
+	const char *shared_network;
 };
 
 /* Fills in the defaults. Thread: any. */

@@ -35,6 +35,7 @@ WEFT_BEGIN_DECLS
 struct weft_node;
 
 #define WEFT_NAME_MAX 64
+#define WEFT_NODE_ID_BITS 40
 
 enum weft_node_role {
 	WEFT_NODE_LEAF = 1,   /* an application */
@@ -55,7 +56,8 @@ enum weft_require {
 
 struct weft_node_opts {
 	size_t size;
-	const char *name;  /* [A-Za-z0-9._-], at most 64; default PROGRAM-PID. Copied */
+	/* [A-Za-z0-9._-], at most 64. Default PROGRAM-PID, with a random suffix if that is taken on this machine. Copied */
+	const char *name;
 	unsigned int role; /* weft_node_role bits; default both, a process on its own. Peers are told (weft_peer); on
 				   * one machine nodes reach each other whatever they are */
 	unsigned int worker_count; /* own workers; 0: the application polls weft_node_worker(node, 0). Default 1 */
@@ -86,8 +88,8 @@ struct weft_node_opts {
 	const char *faults; /* for "fault+NAME": what goes wrong, such as "seed=7,again=0.05,cut=1000" (docs/fault.md);
 				   * default $WEFT_FAULT, else nothing. Borrowed until weft_node_open returns */
 	const char *listen; /* networks besides this machine on which peers reach the node: "NET:ADDRESS,..." such as
-			     * "udp:10.0.0.1:7000" or "udp:node1:7000"; default $WEFT_LISTEN, else none. "" or "none":
-			     * none, whatever that says. Borrowed until weft_node_open returns */
+			     * "udp:10.0.0.1:7000" or "udp:node1:7000"; default $WEFT_LISTEN, else "auto": none until
+			     * weft_node_join_network. "" or "none": none, whatever that says. Borrowed until weft_node_open returns */
 	const char *peers;  /* where peers are that are not on this machine: "NAME=NET:ADDRESS+NET:ADDRESS,...", up to 4
 			     * addresses each, in the order in which they are tried; default $WEFT_PEERS, else none.
 			     * "" or "none": none, whatever that says. Borrowed until weft_node_open returns */
@@ -167,6 +169,9 @@ WEFT_API const char *weft_node_name(const struct weft_node *node);
 WEFT_API void *weft_node_user(const struct weft_node *node);
 /* 64 random bits drawn at open: a peer that comes back with others is a new peer. Thread: any. */
 WEFT_API uint64_t weft_node_incarnation(const struct weft_node *node);
+/* Tells the node from others with its name: WEFT_NODE_ID_BITS bits of the incarnation, never 0. See peer_id in weft/send.h.
+ * Thread: any. */
+WEFT_API uint64_t weft_node_id(const struct weft_node *node);
 
 /*
  * The index-th address on a network at which peers reach the node, as "NET:ADDRESS" with what the system chose where
@@ -184,6 +189,15 @@ WEFT_API int weft_node_address(const struct weft_node *node, unsigned int index,
  * -WEFT_ENODEV (no address is left), -WEFT_EACCES (see "security"), -WEFT_EINVAL, -WEFT_ENOMEM. Thread: any.
  */
 WEFT_API int weft_node_set_peer(struct weft_node *node, const char *name, const char *addresses);
+
+/*
+ * Makes a running node listen on the network that this machine shares as `name`, or as $WEFT_MEMBER if that is set; NULL says
+ * that none is shared. It needs no "security" option: the process that shares the network has made that choice. Registrations
+ * and routes (weft/registry.h) call this themselves. It never waits: call it again while it returns -WEFT_EAGAIN. After any
+ * other error the next call starts over. Copies. -WEFT_EPERM ("listen" is not "auto"), -WEFT_ENODEV, -WEFT_EDEGRADED (the node
+ * requires zero-copy), -WEFT_EINVAL, -WEFT_ENOMEM. Thread: any.
+ */
+WEFT_API int weft_node_join_network(struct weft_node *node, const char *name);
 
 /* The switch of the network that the node shares, for its figures (weft/switch.h); NULL: it shares none. Borrowed until close.
  * Thread: any. */

@@ -41,6 +41,13 @@ struct weft_sender_opts {
 	/* keep trying until the peer is there; and again after it was lost, as a new LOST/READY pair */
 	bool wait_for_peer;
 	void *user;
+	/* Names need not be unique across machines or restarts. If this is not 0, only the node with this weft_node_id is accepted.
+	 * The link is not shared with senders that give only the name */
+	uint64_t peer_id;
+	/* Where the peer is, for this sender only, in the form and with the errors of weft_node_set_peer. Without peer_id the peer
+	 * is then not looked for on this machine, and is never the sender's own node. Default: what the node knows for the
+	 * name. Borrowed until weft_sender_open returns */
+	const char *addresses;
 };
 /* Fills in the defaults. Thread: any. */
 WEFT_API void weft_sender_opts_init(struct weft_sender_opts *opts, size_t size);
