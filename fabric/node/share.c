@@ -114,6 +114,8 @@ static int open_switch(struct weft_node *node, const struct weft_net_driver *net
 	opts.incarnation = node->incarnation;
 	opts.pool = node->stations[0]->pool;
 	opts.wanted = weft__greeting_wanted;
+	opts.reset = weft__reset_write;
+	opts.is_reset = weft__is_reset;
 	opts.more_memory = weft__station_more_memory;
 	opts.user = node->stations[0];
 	return weft_switch_open(&opts, &node->shared);
