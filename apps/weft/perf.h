@@ -54,6 +54,7 @@ struct perf_side {
 	unsigned char *payload; /* opts->len_bytes of it */
 	uint64_t answered;      /* messages or requests that this side has answered */
 	int lost;               /* 0, or why a sender has lost the other side */
+	char lost_peer[64];
 };
 
 struct perf_result {
@@ -176,6 +177,8 @@ int perf_side_connect(struct perf_side *side);
 int perf_connect(struct perf_side *side, struct weft_channel *channel, const char *peer, struct weft_sender **out);
 /* A turn, which may sleep. Fails if the other side is gone: senders would wait for its return. */
 int perf_wait(struct perf_side *side);
+/* Returns rc, or, if that is a failure and the other side is lost, the error that says so. */
+int perf_explain(const struct perf_side *side, int rc);
 void perf_side_close(struct perf_side *side);
 /* Writes the payload, and reads one: what --no-touch leaves out. */
 static inline void perf_write(const struct perf_side *side, unsigned char *to, unsigned char value)

@@ -164,7 +164,7 @@ int perf_network_far(const struct perf_opts *opts, int (*measure)(struct perf_si
 	int rc = perf_side_open(&side, opts, CLIENT, SERVER, opts->core_client);
 
 	if (rc == 0)
-		rc = measure(&side, result);
+		rc = perf_explain(&side, measure(&side, result));
 	perf_side_close(&side);
 	return rc;
 }

@@ -84,7 +84,7 @@ int perf_pair(const struct perf_opts *opts, int (*serve)(struct perf_side *side)
 		rc = perf_side_open(&side, &client_opts, client, server, opts->core_client);
 	side.peer_pid = child;
 	if (rc == 0)
-		rc = measure(&side, result);
+		rc = perf_explain(&side, measure(&side, result));
 	perf_child_stop(child, SIGTERM);
 	perf_network_end(&offer);
 	perf_side_close(&side);

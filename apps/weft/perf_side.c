@@ -65,16 +65,25 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 {
 	struct perf_side *side = user;
 
-	if (event == WEFT_SENDER_LOST)
-		side->lost = weft_set_error(cause, "\"%s\" has left or died, or nothing gets through to it any more",
-					    weft_sender_peer(sender));
+	if (event != WEFT_SENDER_LOST)
+		return;
+	side->lost = cause < 0 ? cause : -cause;
+	snprintf(side->lost_peer, sizeof side->lost_peer, "%s", weft_sender_peer(sender));
+}
+
+int perf_explain(const struct perf_side *side, int rc)
+{
+	if (rc >= 0 || !side->lost)
+		return rc;
+	return weft_set_error(-side->lost, "\"%s\" has left or died, or nothing gets through to it any more",
+			      side->lost_peer);
 }
 
 int perf_wait(struct perf_side *side)
 {
 	if (!side->lost)
 		weft_worker_turn(side->worker, WEFT_NEVER);
-	return side->lost;
+	return perf_explain(side, side->lost);
 }
 
 /* Why nobody has answered at --to. */
