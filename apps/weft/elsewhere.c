@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/parse.h>
 
 #define LISTENS 0x10000u
 #define SEQPACKET 5u
@@ -50,15 +51,26 @@ static bool is_other_directory(const char *socket, const char *name, size_t *len
 	return *len && !(ours && strlen(ours) == *len && strncmp(ours, socket, *len) == 0);
 }
 
+static int is_uid(void *uid, char *text)
+{
+	return isdigit((unsigned char)*text) && strtoul(text, NULL, 10) == *(const unsigned long *)uid;
+}
+
 static bool describe(const char *socket, const char *name, char *text, size_t size_bytes)
 {
 	unsigned long uid;
 	size_t len;
+	bool is_of_other_user = is_other_user(socket, name, &uid);
 
-	if (is_other_user(socket, name, &uid))
+	if (is_of_other_user && weft_parse_list(getenv("WEFT_ALLOWED_UIDS"), ',', is_uid, &uid) == 1)
+		snprintf(text, size_bytes,
+			 "but user %lu has a node of that name: it must allow user %u too, and neither may have a "
+			 "runtime directory",
+			 uid, geteuid());
+	else if (is_of_other_user)
 		snprintf(text, size_bytes,
 			 "but user %lu has a node of that name, and this is user %u: run both as one user, or let each "
-			 "other in by allowed_uids in programs of your own",
+			 "other in by WEFT_ALLOWED_UIDS",
 			 uid, geteuid());
 	else if (is_other_directory(socket, name, &len))
 		snprintf(text, size_bytes, "but something of that name is in %.*s: is WEFT_RUNTIME_DIR to be that?",

@@ -10,6 +10,7 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/epoll.h>
 
 #define CONFIRMATIONS 8 /* within the time of doubt */
@@ -109,15 +110,37 @@ static int supervise(struct wrapper *wrapper)
 	return 0;
 }
 
+/* A command with a node and no networks of its own uses the shared one, as a program that registers itself does. */
+static bool uses_shared_network(const struct registry_args *args)
+{
+	const char *listen = getenv("WEFT_LISTEN");
+
+	return *args->registration.peer && !args->registration.addresses &&
+	       (!listen || !*listen || strcmp(listen, "member:") == 0);
+}
+
+static int export_network(const struct wrapper *wrapper)
+{
+	const char *name = weft_control_shared_network(wrapper->args->cluster.control);
+
+	if (!name || !*wrapper->instance.addresses)
+		return 0;
+	return setenv("WEFT_MEMBER", name, 1) || setenv("WEFT_LISTEN", "member:", 1) ||
+	       setenv("WEFT_SECURITY", "none", 0);
+}
+
 static int register_and_run(struct wrapper *wrapper)
 {
 	struct registry_args *args = wrapper->args;
 	bool is_patient = args->registration.standby && !args->cluster.timeout_ns;
+	bool is_shared = uses_shared_network(args);
 	char token[24];
 	int rc;
 
 	args->registration.on_event = on_registration;
 	args->registration.user = wrapper;
+	if (is_shared)
+		args->registration.addresses = "member:";
 	rc = weft_registry_register(args->cluster.control, args->name, &args->registration,
 				    is_patient ? WEFT_NEVER : cluster_deadline(&args->cluster), &wrapper->instance);
 	if (rc == 0 && wrapper->instance.unique)
@@ -128,7 +151,8 @@ static int register_and_run(struct wrapper *wrapper)
 		print_instance(&wrapper->instance, true);
 	fflush(stdout);
 	snprintf(token, sizeof token, "%" PRIu64, wrapper->instance.token);
-	if (setenv("WEFT_REGISTRY_NAME", wrapper->instance.name, 1) < 0 || setenv("WEFT_REGISTRY_TOKEN", token, 1) < 0)
+	if (setenv("WEFT_REGISTRY_NAME", wrapper->instance.name, 1) < 0 ||
+	    setenv("WEFT_REGISTRY_TOKEN", token, 1) < 0 || (is_shared && export_network(wrapper)))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the command's environment");
 	rc = job_start(&wrapper->job, args->command);
 	return rc < 0 ? rc : supervise(wrapper);

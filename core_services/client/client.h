@@ -99,6 +99,10 @@ void weft__client_watch_close(struct client_watch **watch);
 /* For a `tell` that cannot use a change: ends its watch, and calls it once more, with status. */
 void weft__client_watch_fail(const struct client_watcher *watcher, int status);
 
+struct weft_registry_watch;
+/* Inside its callback: the weft_node_id of the instance's peer, or 0 if that is not known. */
+uint64_t weft__registry_watch_node_id(const struct weft_registry_watch *watch);
+
 /* ---- the connection ---- */
 
 /* The caller's storage. It leaves by weft_list_remove, at any time. */

@@ -35,9 +35,10 @@ static int check(const struct weft_control_opts *opts)
 	return 0;
 }
 
-/* The networks that the environment names are for the application's node. */
+/* The networks that the environment names are for the application's node; only "none" is for this one too. */
 static int open_own_node(const struct weft_control_opts *opts, const struct doors *doors, struct weft_node **out)
 {
+	const char *listen = secure_getenv("WEFT_LISTEN");
 	struct weft_node_opts node;
 	char name[WEFT_NAME_MAX + 1];
 	uint64_t random;
@@ -55,7 +56,8 @@ static int open_own_node(const struct weft_control_opts *opts, const struct door
 	node.runtime_dir = opts->runtime_dir;
 	node.allowed_uids = doors->uids + 1;
 	node.allowed_uid_count = doors->uid_count - 1;
-	node.listen = node.peers = node.share = "";
+	node.listen = listen && strcmp(listen, "none") == 0 ? "none" : "auto";
+	node.peers = node.share = "";
 	return weft_node_open(&node, out);
 }
 
@@ -64,7 +66,7 @@ static int acquire(struct weft_control *control, const struct weft_control_opts 
 	int rc = weft__doors_init(&control->doors, opts->cluster, opts->runtime_dir, opts->allowed_uids,
 				  opts->allowed_uid_count);
 
-	if (rc == 0 && !opts->allowed_uids && !opts->node)
+	if (rc == 0 && !opts->allowed_uids)
 		rc = weft__doors_trust_environment(&control->doors);
 	if (rc == 0)
 		rc = weft__scratch_open(&control->unpacked, SCRATCH_BYTES);
@@ -117,6 +119,7 @@ int weft_control_open_async(const struct weft_control_opts *given, struct weft_c
 	weft_list_init(&control->registrations);
 	weft__calls_init(&control->calls);
 	weft__watches_init(&control->watches);
+	weft__network_init(control);
 	weft__control_start(control);
 	*out = control;
 	return 0;
@@ -180,6 +183,7 @@ void weft_control_close(struct weft_control **control_ptr)
 	}
 	weft__watches_close(control);
 	weft__search_stop(control);
+	weft__network_close(control);
 	weft__line_close(control, true);
 	weft__control_stop(control);
 	weft__views_close(&control->views);

@@ -7,6 +7,7 @@
 #define WEFT_CLIENT_CONTROL_PRIVATE_H
 
 #include "client/client.h"
+#include "client/network.h"
 #include "config/prefixes.h"
 #include "state/session.h"
 #include "wire/door.h"
@@ -28,6 +29,7 @@ struct offer {
 	unsigned int rank; /* 0: there is no offer; then one that is shunned, is not current, one that is, the leader */
 	uint64_t group;
 	char member[WEFT_NAME_MAX + 1], channel[WEFT_NAME_MAX + 1], zone[CLIENT_ZONE_MAX + 1];
+	struct network_offer network;
 };
 
 struct search {
@@ -192,6 +194,7 @@ void weft__watches_close(struct weft_control *control);
 
 /* The session has ended. */
 void weft__registrations_lose(struct weft_control *control);
+void weft__registrations_network_changed(struct weft_control *control);
 void weft__registrations_close(struct weft_control *control);
 
 /* ---- the whole ---- */
@@ -217,6 +220,7 @@ struct weft_control {
 	struct weft_list observers, registrations;
 	unsigned int registration_count;
 	struct search search;
+	struct network network;
 	struct line *line;
 	struct frames inbox, outbox;
 	struct scratch unpacked, building; /* two, since callbacks that are handed one message build others */

@@ -66,6 +66,16 @@ void weft__registrations_lose(struct weft_control *control)
 		weft__registration_lose(WEFT_CONTAINER_OF(at, struct registration, link));
 }
 
+void weft__registrations_network_changed(struct weft_control *control)
+{
+	WEFT_LIST_FOR_EACH(at, &control->registrations) {
+		struct registration *registration = WEFT_CONTAINER_OF(at, struct registration, link);
+
+		registration->outdated |= registration->has_shared_address && control->network.is_joined;
+		registration_kick(registration);
+	}
+}
+
 void weft__registrations_close(struct weft_control *control)
 {
 	WEFT_LIST_FOR_EACH(each, &control->registrations) {

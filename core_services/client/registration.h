@@ -28,6 +28,8 @@ struct registration {
 	bool wanted;
 	bool standby;
 	struct weft_instance wish;
+	uint64_t node_id;        /* of the wish's peer; 0: that is another node than the connection's */
+	bool has_shared_address; /* the wish gets the address of the shared network, once the node has joined it */
 	uint64_t load_interval_ns;
 	weft_registration_fn *on_event;
 	void *user;

@@ -128,6 +128,8 @@ static void failed(struct registration *registration, int status)
 	if (!will_pass && registration->held.token) { /* what was refused must not come true later */
 		uint32_t load = registration->wish.load;
 
+		if (strcmp(registration->wish.peer, registration->held.peer) != 0)
+			registration->node_id = 0;
 		registration->wish = registration->held;
 		registration->wish.load = load;
 	}
@@ -200,9 +202,15 @@ static void send_command(struct registration *registration, Pb__RegistryCommand 
 static void send_register(struct registration *registration)
 {
 	Pb__RegistryCommand message = PB__REGISTRY_COMMAND__INIT;
+	const struct network *network = &registration->control->network;
 	struct record record;
 
+	if (registration->has_shared_address && !network->is_settled)
+		return; /* until weft__registrations_network_changed */
+	if (registration->has_shared_address && network->is_joined)
+		memcpy(registration->wish.addresses, network->addresses, sizeof network->addresses);
 	weft__record_encode(&registration->wish, &record);
+	weft__record_set_node_id(&record, registration->node_id);
 	message.what = PB__REGISTRY_COMMAND__WHAT__REGISTER;
 	message.record = (ProtobufCBinaryData){record.len_bytes, record.data};
 	registration->outdated = false;

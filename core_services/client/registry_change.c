@@ -15,6 +15,8 @@
 #define LOAD_INTERVAL_MIN_NS (10 * MILLISECOND_NS)
 #define ADDRESSES_MAX 4 /* that a node keeps of a peer */
 
+_Static_assert(sizeof(((struct record_head *)0)->node_id) * 8 == WEFT_NODE_ID_BITS, "a record holds a node's id");
+
 void weft_register_opts_init(struct weft_register_opts *opts, size_t size)
 {
 	const struct weft_register_opts defaults = {
@@ -57,6 +59,11 @@ static void list_addresses(const struct weft_node *node, struct weft_instance *w
 			end = stpcpy(stpcpy(end, *wish->addresses ? "+" : ""), address);
 }
 
+static bool asks_for_shared(const struct weft_register_opts *opts)
+{
+	return opts->addresses && strcmp(opts->addresses, SHARED_ADDRESS) == 0;
+}
+
 static int read_wish(const struct weft_node *node, const struct weft_register_opts *opts, struct weft_instance *wish)
 {
 	if (opts->load_interval_ns < LOAD_INTERVAL_MIN_NS || opts->load_interval_ns > INT64_MAX)
@@ -79,13 +86,22 @@ static int read_wish(const struct weft_node *node, const struct weft_register_op
 	    !copy_text("tags", opts->tags, wish->tags, sizeof wish->tags) ||
 	    !copy_text("probe", opts->probe, wish->probe, WEFT_NAME_MAX + 1))
 		return -WEFT_EINVAL;
-	if (!opts->addresses && is_on_node(wish->peer, node))
+	if (asks_for_shared(opts))
+		*wish->addresses = 0;
+	if ((!opts->addresses || asks_for_shared(opts)) && is_on_node(wish->peer, node))
 		list_addresses(node, wish);
 	return weft__instance_check(wish);
 }
 
 static void want(struct registration *registration, const struct weft_register_opts *opts, struct weft_instance *wish)
 {
+	const struct weft_node *node = weft_control_node(registration->control);
+	bool is_own = is_on_node(wish->peer, node);
+
+	registration->node_id = is_own ? weft_node_id(node) : 0;
+	registration->has_shared_address = opts->addresses ? asks_for_shared(opts) : is_own;
+	if (is_own || registration->has_shared_address)
+		weft__network_want(registration->control);
 	if (registration->wanted) {
 		wish->load = registration->wish.load;
 		wish->conditions = registration->wish.conditions;

@@ -21,6 +21,7 @@ struct weft_registry_watch {
 	bool listing; /* a scan cannot be called off, so its end frees a watch that was closed meanwhile */
 	bool closed;
 	bool has_told;
+	uint64_t node_id; /* of the instance that was read last */
 	struct client_watch *changes;
 	weft_registry_watch_fn *on_event;
 	void *user;
@@ -51,11 +52,19 @@ static enum weft_registry_event event_of(const Pb__Change *change)
 	return change->cause == CHANGE_SESSION_ENDED ? WEFT_REGISTRY_EXPIRED : WEFT_REGISTRY_REMOVED;
 }
 
-static bool read_instance(const Pb__Change *change, struct weft_instance *out)
+static bool read_instance(struct weft_registry_watch *watch, const Pb__Change *change, struct weft_instance *out)
 {
 	const ProtobufCBinaryData *record = change->created ? &change->value : &change->before;
 
-	return weft__record_decode(record->data, record->len, out);
+	if (!weft__record_decode(record->data, record->len, out))
+		return false;
+	watch->node_id = weft__record_node_id(record->data);
+	return true;
+}
+
+uint64_t weft__registry_watch_node_id(const struct weft_registry_watch *watch)
+{
+	return watch->node_id;
 }
 
 static void on_change(int status, const Pb__Change *change, bool more, const struct client_watcher *watcher)
@@ -63,7 +72,7 @@ static void on_change(int status, const Pb__Change *change, bool more, const str
 	struct weft_instance instance;
 
 	(void)more;
-	if (status == 0 && read_instance(change, &instance))
+	if (status == 0 && read_instance(watcher->user, change, &instance))
 		tell(watcher->user, event_of(change), &instance, change->revision);
 	else if (status != -WEFT_EUNREACHABLE) /* nothing newer will come, and a route may go on with the old */
 		start_over(watcher->user);
@@ -76,7 +85,7 @@ static int on_listed(const Pb__Change *change, uint64_t as_of, void *user)
 
 	if (watch->closed)
 		return -WEFT_ECANCELED;
-	if (read_instance(change, &instance))
+	if (read_instance(watch, change, &instance))
 		tell(watch, WEFT_REGISTRY_ADDED, &instance, as_of);
 	return 0;
 }

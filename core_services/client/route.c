@@ -115,6 +115,7 @@ void weft_route_close(struct weft_route **route_ptr)
 		return;
 	weft_registry_watch_close(&route->watch);
 	weft_timer_cancel(route->worker, &route->review);
+	weft_timer_cancel(route->worker, &route->check);
 	WEFT_LIST_FOR_EACH(at, &route->targets)
 		weft_sender_close(&WEFT_CONTAINER_OF(at, struct target, link)->sender);
 	route->closed = true;
@@ -134,8 +135,9 @@ static int pick(struct weft_route *route, struct weft_picker *picker)
 	index = weft__pick(picker, &route->candidates);
 	if (index != PICK_NONE)
 		return (int)index;
-	return route->candidates.roster.count || !route->synced || weft_timer_is_set(&route->review) ? -WEFT_EAGAIN
-												     : -WEFT_ENOENT;
+	if (route->candidates.roster.count || !route->synced || weft_timer_is_set(&route->review))
+		return weft__route_explain(route);
+	return weft_set_error(WEFT_ENOENT, "%s has no instance that is available and fits", name_text(&route->name));
 }
 
 static int check_ready(struct weft_route *route)
@@ -143,13 +145,6 @@ static int check_ready(struct weft_route *route)
 	struct weft_picker any = {.policy = WEFT_PICK_OLDEST};
 	int rc = pick(route, &any);
 
-	if (rc == -WEFT_ENOENT)
-		return weft_set_error(WEFT_ENOENT, "%s has no instance that is available and fits",
-				      name_text(&route->name));
-	if (rc == -WEFT_EAGAIN)
-		return weft_set_error(WEFT_EAGAIN, "no instance of %s answers on channel \"%s\"%s%s",
-				      name_text(&route->name), weft_channel_name(route->channel),
-				      *route->trouble ? ": " : "", route->trouble);
 	return rc < 0 ? rc : 0;
 }
 

@@ -2,16 +2,12 @@
 /*
  * Which instances a route has senders to.
  */
-#include "client/client.h"
+#include "client/control_private.h"
 #include "client/host.h"
 #include "client/route.h"
 #include "registry/record.h"
 
-#include <stdio.h>
 #include <stdlib.h>
-#include <weft/log.h>
-
-#define RETRY_NS UINT64_C(100000000)
 
 static struct target *target_at(struct weft_list *link)
 {
@@ -42,12 +38,14 @@ static void add(struct weft_route *route, const struct weft_instance *instance)
 
 	if (!target) { /* the review opens another watch, which tells of it again */
 		weft_registry_watch_close(&route->watch);
-		weft_timer_set(route->worker, &route->review, weft_worker_now(route->worker) + RETRY_NS);
+		weft_timer_set(route->worker, &route->review, weft_worker_now(route->worker) + ROUTE_RETRY_NS);
 		return;
 	}
 	target->route = route;
 	target->seat = seat_of(instance);
 	target->load = instance->load;
+	target->node_id = weft__registry_watch_node_id(route->watch);
+	memcpy(target->member, instance->member, sizeof target->member);
 	memcpy(target->peer, instance->peer, peer_bytes);
 	target->addresses = memcpy(target->peer + peer_bytes, instance->addresses, addresses_bytes);
 	weft_list_push_back(&route->targets, &target->link);
@@ -170,70 +168,26 @@ static void dismiss_others(struct weft_route *route)
 	}
 }
 
-/* Also a loss is news to one who waits for room at that sender: there may be others. */
-static void on_sender(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
-{
-	struct target *target = user;
-	struct weft_route *route = target->route;
-
-	(void)sender, (void)cause;
-	if (event == WEFT_SENDER_FAILED) {
-		weft_sender_close(&target->sender);
-		if (!weft_timer_is_set(&route->review))
-			weft_timer_set(route->worker, &route->review, weft_worker_now(route->worker) + RETRY_NS);
-	} else if (event != WEFT_SENDER_WAITING && route->opts.on_ready) {
-		route->opts.on_ready(route, route->opts.user);
-	}
-}
-
-static void note_trouble(struct weft_route *route, const struct target *target)
-{
-	if (strncmp(route->trouble, weft_last_error(), sizeof route->trouble - 1) == 0)
-		return;
-	snprintf(route->trouble, sizeof route->trouble, "%s", weft_last_error());
-	weft_log(WEFT_LOG_WARN, "registry", "name %s peer %s cause %s action the route does without it meanwhile",
-		 name_text(&route->name), target->peer, route->trouble);
-}
-
-/* False: it is to be tried again. */
-static bool connect_to(struct weft_route *route, struct target *target)
-{
-	struct weft_sender_opts opts = {.size = sizeof opts,
-					.on_event = on_sender,
-					.wait_for_peer = true,
-					.user = target};
-	char node[WEFT_NAME_MAX + 1];
-	int rc;
-
-	snprintf(node, sizeof node, "%.*s", (int)strcspn(target->peer, "/"), target->peer);
-	rc = *target->addresses
-		     ? weft_node_set_peer(weft_control_node(route->control), node, target->addresses)
-		     : weft_set_error(WEFT_EUNREACHABLE, "it is on another machine, and listens on no network");
-	if (rc < 0 && target->seat.machine != route->candidates.here.machine)
-		note_trouble(route, target);
-	if (rc != -WEFT_ENOMEM)
-		rc = weft_sender_open(route->worker, route->channel, target->peer, &opts, &target->sender);
-	if (rc < 0 && rc != -WEFT_EAGAIN)
-		note_trouble(route, target);
-	return rc == 0;
-}
-
 static void review(struct weft_timer *timer, void *user)
 {
 	struct weft_route *route = user;
 	bool is_settled = route->watch || watch(route) == 0, is_ready = false;
 
+	if (!route->control->network.is_settled && !weft_list_empty(&route->targets)) {
+		weft_timer_set(route->worker, timer, weft_worker_now(route->worker) + CLIENT_MS);
+		return;
+	}
 	choose(route);
 	dismiss_others(route);
 	for (unsigned int index = 0; index < route->candidates.roster.count; index++) {
 		struct target *target = route->chosen[index];
 
 		route->seats[index] = target->seat;
-		is_settled &= target->sender || connect_to(route, target);
+		is_settled &= target->sender || weft__route_connect(target);
 		is_ready |= target_is_ready(target);
 	}
 	if (!is_settled)
-		weft_timer_set(route->worker, timer, weft_worker_now(route->worker) + RETRY_NS);
+		weft_timer_set(route->worker, timer, weft_worker_now(route->worker) + ROUTE_RETRY_NS);
 	if (is_ready && route->opts.on_ready)
 		route->opts.on_ready(route, route->opts.user);
 }
@@ -242,5 +196,7 @@ int weft__route_follow(struct weft_route *route)
 {
 	weft_list_init(&route->targets);
 	weft_timer_init(&route->review, review, route);
+	weft_timer_init(&route->check, weft__route_check, route);
+	weft__network_want(route->control);
 	return watch(route);
 }

@@ -65,7 +65,9 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 
 	if (!welcome || welcome->code > UINT16_MAX || !copy(out->member, sizeof out->member, welcome->member) ||
 	    !copy(out->channel, sizeof out->channel, welcome->channel) ||
-	    !copy(out->zone, sizeof out->zone, welcome->zone))
+	    !copy(out->zone, sizeof out->zone, welcome->zone) ||
+	    !copy(out->network.name, sizeof out->network.name, welcome->network) ||
+	    !copy(out->network.advertise, sizeof out->network.advertise, welcome->advertise))
 		return note(control, -WEFT_EPROTO, "what listens for cluster \"%s\" is no member",
 			    control->doors.cluster);
 	if (*control->wanted && strcmp(control->wanted, out->member) != 0)
@@ -74,6 +76,11 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 		return note(control, -WEFT_EVERSION,
 			    "member \"%s\" speaks version %u and this program %u: use the same weft", out->member,
 			    welcome->version, DOOR_VERSION);
+	if (welcome->code == WEFT_EACCES)
+		return note(
+			control, -WEFT_EACCES,
+			"member \"%s\" does not let this process in: add user %u to allowed_uids in the member's settings",
+			out->member, control->doors.uids[0]);
 	if (welcome->code)
 		return note(control, -(int)welcome->code,
 			    "member \"%s\" does not let this process in (%s): its log says why", out->member,
@@ -134,10 +141,17 @@ static void stop_waiting(struct weft_control *control, struct weft_fd_watch *kno
 
 static void note_nobody(struct weft_control *control)
 {
-	note(control, -WEFT_ECONNREFUSED,
-	     "no member %s%sof cluster \"%s\" runs on this machine for this user: start one with weftd or weft up; "
-	     "for another user's, use sudo -u weft or WEFT_ALLOWED_UIDS",
-	     control->wanted, *control->wanted ? " " : "", control->doors.cluster);
+	const struct doors *doors = &control->doors;
+	const char *users = "this user: start one with weftd or weft up; for another user's, use sudo -u weft or "
+			    "WEFT_ALLOWED_UIDS";
+
+	if (doors->uid_count > 1 && *doors->dir)
+		users = "this user: start one with weftd or weft up; another user's cannot be reached with a runtime "
+			"directory";
+	else if (doors->uid_count > 1)
+		users = "this user or the allowed ones: start one with weftd or weft up";
+	note(control, -WEFT_ECONNREFUSED, "no member %s%sof cluster \"%s\" runs on this machine for %s",
+	     control->wanted, *control->wanted ? " " : "", doors->cluster, users);
 }
 
 static void on_welcome(struct weft_fd_watch *knock, uint32_t events, void *user)

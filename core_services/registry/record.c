@@ -7,6 +7,7 @@
 
 #define NUMBERS_BYTES offsetof(struct record_head, unique)
 #define WORD_BYTES 8u
+#define NODE_ID_BYTES sizeof(((struct record_head *)0)->node_id)
 /* clang-format off */
 #define TEXT(field) {#field, offsetof(struct weft_instance, field), sizeof(((struct weft_instance *)0)->field)}
 /* clang-format on */
@@ -66,6 +67,19 @@ bool weft__record_decode(const void *data, size_t len_bytes, struct weft_instanc
 		text[text_bytes] = 0;
 	}
 	return true;
+}
+
+void weft__record_set_node_id(struct record *record, uint64_t id)
+{
+	memcpy(record->data + offsetof(struct record_head, node_id), &id, NODE_ID_BYTES);
+}
+
+uint64_t weft__record_node_id(const void *data)
+{
+	uint64_t id = 0;
+
+	memcpy(&id, (const char *)data + offsetof(struct record_head, node_id), NODE_ID_BYTES);
+	return id;
 }
 
 static bool is_printable(const char *text)

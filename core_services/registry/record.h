@@ -19,7 +19,8 @@ struct record_head {
 	uint32_t probe_interval_ms, probe_timeout_ms, probe_failures;
 	uint8_t unique;
 	uint8_t text_bytes[RECORD_TEXTS];
-	uint8_t reserved[5];
+	/* weft_node_id of the peer; 0: not known. Members of the first release store 0, so no command may depend on it. */
+	uint8_t node_id[5];
 };
 
 struct record {
@@ -30,6 +31,10 @@ struct record {
 void weft__record_encode(const struct weft_instance *instance, struct record *out);
 /* Reads each byte once, so that data may change meanwhile. False: it is none, and *out is garbage. */
 bool weft__record_decode(const void *data, size_t len_bytes, struct weft_instance *out);
+/* Encoding leaves it 0. */
+void weft__record_set_node_id(struct record *record, uint64_t id);
+/* Of a record that could be decoded. */
+uint64_t weft__record_node_id(const void *data);
 
 /* Whether what a process says of itself may be registered. -WEFT_EINVAL. */
 int weft__instance_check(const struct weft_instance *instance);

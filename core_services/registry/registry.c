@@ -100,7 +100,8 @@ static int apply_register(struct command *command, struct service *service, cons
 		rc = weft_set_error(WEFT_EINVAL, "%s cannot change between shared and unique: unregister it first",
 				    instance.name);
 	if (rc == 0)
-		rc = weft__service_put(service, &instance, command->session->id);
+		rc = weft__service_register(service, &instance, command->session->id,
+					    weft__record_node_id(message->record.data));
 	if (rc == 0)
 		answer_with(command, &instance);
 	return rc;

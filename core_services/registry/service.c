@@ -5,13 +5,11 @@
 
 #include <weft/errors.h>
 
-static int put_if_changed(struct store *store, struct key key, const void *value, size_t len_bytes, uint64_t owner)
+static bool is_stored(struct store *store, struct key key, const void *value, size_t len_bytes)
 {
 	const struct version *old = weft__store_get(store, key, STORE_NOW);
 
-	if (old && old->value_bytes == len_bytes && memcmp(version_value(old), value, len_bytes) == 0)
-		return 0;
-	return weft__store_put(store, key, value, len_bytes, owner);
+	return old && old->value_bytes == len_bytes && memcmp(version_value(old), value, len_bytes) == 0;
 }
 
 int weft__service_begin(struct service *service, struct store *store, const char *name)
@@ -36,10 +34,13 @@ int weft__service_begin(struct service *service, struct store *store, const char
 int weft__service_end(struct service *service)
 {
 	struct key key = name_roster_key(&service->name);
+	size_t len_bytes = service->count * sizeof *service->seats;
 
 	if (!service->count)
 		return weft__store_delete(service->store, key);
-	return put_if_changed(service->store, key, service->seats, service->count * sizeof *service->seats, 0);
+	if (is_stored(service->store, key, service->seats, len_bytes))
+		return 0;
+	return weft__store_put(service->store, key, service->seats, len_bytes, 0);
 }
 
 static const struct version *record_of(struct service *service, uint64_t token)
@@ -77,9 +78,23 @@ static unsigned int seat_index(const struct service *service, uint64_t token)
 	return index;
 }
 
+static uint64_t stored_node_id(struct service *service, uint64_t token)
+{
+	const struct version *old = record_of(service, token);
+
+	return old && old->value_bytes >= sizeof(struct record_head) ? weft__record_node_id(version_value(old)) : 0;
+}
+
 int weft__service_put(struct service *service, const struct weft_instance *instance, uint64_t session)
 {
+	return weft__service_register(service, instance, session, stored_node_id(service, instance->token));
+}
+
+int weft__service_register(struct service *service, const struct weft_instance *instance, uint64_t session,
+			   uint64_t node_id)
+{
 	unsigned int index = seat_index(service, instance->token);
+	struct key key;
 	struct record record;
 
 	if (index == WEFT_INSTANCES_MAX)
@@ -89,8 +104,13 @@ int weft__service_put(struct service *service, const struct weft_instance *insta
 	service->count += index == service->count;
 	service->seats[index] = seat_of(instance);
 	weft__record_encode(instance, &record);
-	return put_if_changed(service->store, weft__name_record_key(&service->name, instance->token), record.data,
-			      record.len_bytes, session);
+	/* The id alone makes no change, or revisions would differ from those of members that do not store it. */
+	weft__record_set_node_id(&record, stored_node_id(service, instance->token));
+	key = weft__name_record_key(&service->name, instance->token);
+	if (is_stored(service->store, key, record.data, record.len_bytes))
+		return 0;
+	weft__record_set_node_id(&record, node_id);
+	return weft__store_put(service->store, key, record.data, record.len_bytes, session);
 }
 
 int weft__service_remove(struct service *service, uint64_t token)

@@ -26,6 +26,9 @@ uint64_t weft__service_get(struct service *service, uint64_t token, struct weft_
 uint64_t weft__service_token_of(struct service *service, uint64_t session);
 /* What is as it was makes no change. -WEFT_ENOSPC, and errors of the store. */
 int weft__service_put(struct service *service, const struct weft_instance *instance, uint64_t session);
+/* The same, and a change also sets the id of the peer's node. */
+int weft__service_register(struct service *service, const struct weft_instance *instance, uint64_t session,
+			   uint64_t node_id);
 int weft__service_remove(struct service *service, uint64_t token);
 
 #endif

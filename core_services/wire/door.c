@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <weft/parse.h>
 
 #define NAME_LETTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
 
@@ -45,31 +46,31 @@ int weft__doors_init(struct doors *doors, const char *cluster, const char *dir, 
 	return 0;
 }
 
+static int trust(void *user, char *text)
+{
+	struct doors *doors = user;
+	uint32_t *uids;
+	uint64_t uid;
+
+	if (weft_parse_number(text, 0, UINT32_MAX - 1, &uid) < 0)
+		return weft_set_error(WEFT_EINVAL,
+				      "WEFT_ALLOWED_UIDS: \"%.40s\" is not the number of a user: `id -u NAME` tells it",
+				      text);
+	if (uid == doors->uids[0])
+		return 0;
+	uids = realloc(doors->uids, (doors->uid_count + 1) * sizeof *uids);
+	if (!uids)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a list of users");
+	uids[doors->uid_count++] = (uint32_t)uid;
+	doors->uids = uids;
+	return 0;
+}
+
 int weft__doors_trust_environment(struct doors *doors)
 {
 	const char *text = setting(NULL, "WEFT_ALLOWED_UIDS", "");
 
-	if (strcmp(text, "none") == 0)
-		return 0;
-	for (size_t len; *(text += strspn(text, ",")); text += len) {
-		unsigned long long uid = strtoull(text, NULL, 10);
-		uint32_t *uids;
-
-		len = strcspn(text, ",");
-		if (strspn(text, "0123456789") != len || uid >= UINT32_MAX)
-			return weft_set_error(
-				WEFT_EINVAL,
-				"WEFT_ALLOWED_UIDS: \"%.40s\" is not the number of a user: `id -u NAME` tells it",
-				text);
-		if (uid == doors->uids[0])
-			continue;
-		uids = realloc(doors->uids, (doors->uid_count + 1) * sizeof *uids);
-		if (!uids)
-			return weft_set_error(WEFT_ENOMEM, "no memory for a list of users");
-		uids[doors->uid_count++] = (uint32_t)uid;
-		doors->uids = uids;
-	}
-	return 0;
+	return strcmp(text, "none") == 0 ? 0 : weft_parse_list(text, ',', trust, doors);
 }
 
 void weft__doors_fini(struct doors *doors)

@@ -14,6 +14,8 @@
 #define DOOR_VERSION 1u /* of all that a process and a member say to each other */
 #define DOOR_SLOTS 32u
 #define DOOR_WELCOME_MAX_BYTES 512u
+#define DOOR_ADVERTISE_MAX 200u  /* so that a Welcome fits */
+#define SHARED_ADDRESS "member:" /* how an address on a shared network begins */
 
 struct doors {
 	char cluster[33];

@@ -16,6 +16,8 @@ static void adopt_port(struct weft__station *station, struct weft__errand *erran
 {
 	(void)errand;
 	station->has_networks = true;
+	/* Packets come out of the pool too, and a node without a network starts with one that a single message may fill. */
+	weft__station_more_memory(station, 1);
 	/* Relaxed: weft_node_describe reads it with the node's lock, under which the port was opened. */
 	__atomic_store_n(&station->port_count, station->port_count + 1, __ATOMIC_RELAXED);
 }

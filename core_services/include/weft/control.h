@@ -57,7 +57,7 @@ struct weft_control_opts {
 	struct weft_worker *worker; /* of that node; default its first */
 	/* As in weft_node_opts, and the same as the node's: where the member is found, and which other users may run it */
 	const char *runtime_dir;
-	const uint32_t *allowed_uids; /* default, with a node of its own: $WEFT_ALLOWED_UIDS, as "998,1000" */
+	const uint32_t *allowed_uids; /* default $WEFT_ALLOWED_UIDS, as "998,1000" */
 	unsigned int allowed_uid_count;
 	bool wait_for_member;            /* weft_control_open does not fail because no member runs yet */
 	weft_control_event_fn *on_event; /* may be NULL */
@@ -89,6 +89,9 @@ WEFT_API struct weft_worker *weft_control_worker(const struct weft_control *cont
 WEFT_API void *weft_control_user(const struct weft_control *control);
 /* The name of its member; NULL while it has none. Borrowed until the worker's next turn. Thread: owner. */
 WEFT_API const char *weft_control_member(const struct weft_control *control);
+/* The name of the network that registrations and routes use: $WEFT_MEMBER, else the first that its member shares. NULL if that
+ * shares none, or there has been no member yet. Borrowed until the worker's next turn. Thread: owner. */
+WEFT_API const char *weft_control_shared_network(const struct weft_control *control);
 
 typedef void weft_control_done_fn(int status, void *user);
 

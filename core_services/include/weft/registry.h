@@ -35,7 +35,8 @@ struct weft_register_opts {
 	bool unique;
 	bool standby;     /* while the name is taken the call waits, instead of -WEFT_EEXIST */
 	const char *peer; /* "NODE" or "NODE/WORKER" that routes send to; "": none. Default: the connection's node */
-	/* "NET:ADDRESS+..." of that node, for other machines. Default: where it listens, if it is the connection's */
+	/* "NET:ADDRESS+..." of that node, for other machines. Default: where it listens, if it is the connection's, which joins
+	 * the network that the member shares unless it has a listen option. "member:" stands for that network's address */
 	const char *addresses;
 	const char *endpoint;      /* for callers to read, such as a channel's name or a URL */
 	const char *capabilities;  /* "a,b": what it can do */

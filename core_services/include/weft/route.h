@@ -7,7 +7,8 @@
  * whose instance dies ends as weft/request.h says, and only the caller knows whether it may be repeated. To an instance that
  * drains or unregisters nothing new is sent, and requests under way there are waited for.
  *
- * For instances on other machines the node must listen on a network; their addresses are given to weft_node_set_peer.
+ * Instances on other machines are reached over the networks that the node listens on. A node without a listen option joins the
+ * network that its member shares (weft_node_join_network). Their addresses are also given to weft_node_set_peer.
  */
 #ifndef WEFT_ROUTE_H
 #define WEFT_ROUTE_H
@@ -49,7 +50,7 @@ WEFT_API int weft_route_wait(struct weft_route *route, uint64_t deadline_ns);
 
 /*
  * Picks an instance, for any call of weft/send.h. The sender is borrowed until the caller returns to the worker or turns it; token
- * may be NULL. -WEFT_ENOENT (no instance fits), -WEFT_EAGAIN (none is connected yet), both without a sentence; -WEFT_ESTALE unless
+ * may be NULL. -WEFT_ENOENT (no instance fits), -WEFT_EAGAIN (none is connected; the last error says why); -WEFT_ESTALE unless
  * the filter allows it. Thread: owner.
  */
 WEFT_API int weft_route_pick(struct weft_route *route, struct weft_sender **out, uint64_t *token);

@@ -57,6 +57,19 @@ static int check(const struct front *front, int fd, struct ucred *who)
 	return 0;
 }
 
+static void offer_network(const struct front *front, Pb__Welcome *welcome)
+{
+	const char *name = front->opts->shared_network, *advertise = front->opts->advertise;
+	const char *listen = front->opts->node->listen;
+
+	if (!name || strlen(name) > WEFT_NAME_MAX)
+		return;
+	welcome->network = (char *)name;
+	/* What the member advertises is the shared network's address only if it listens nowhere else. */
+	if (advertise && strlen(advertise) <= DOOR_ADVERTISE_MAX && listen && strcmp(listen, SHARED_ADDRESS) == 0)
+		welcome->advertise = (char *)advertise;
+}
+
 static void let_in(struct front *front, int fd)
 {
 	Pb__Welcome welcome = PB__WELCOME__INIT;
@@ -78,6 +91,7 @@ static void let_in(struct front *front, int fd)
 	welcome.zone = (char *)front->opts->zone;
 	welcome.leads = weft__replica_leads(front->replica);
 	welcome.current = weft__replica_is_current(front->replica);
+	offer_network(front, &welcome);
 	if (!say(front, fd, &welcome, weft__state_view_fd(front_state(front))))
 		weft__guest_dismiss(guest);
 }

@@ -64,6 +64,42 @@ static uint32_t conditions_of(uint64_t token)
 	return record ? ((const struct record_head *)version_value(record))->conditions : ~0u;
 }
 
+static uint64_t node_id_after_registering(uint64_t id, const struct weft_instance *instance)
+{
+	Pb__RegistryCommand message = PB__REGISTRY_COMMAND__INIT;
+	const struct version *stored;
+	struct record record;
+	struct name name;
+
+	weft__record_encode(instance, &record);
+	weft__record_set_node_id(&record, id);
+	message.what = ASK(REGISTER);
+	message.name = "default/it";
+	message.record = (ProtobufCBinaryData){record.len_bytes, record.data};
+	CU_ASSERT_EQUAL(ledger_apply(&ledger, ann, &message), 0);
+	weft__name_parse(&name, "it");
+	stored = weft__store_get(weft__state_store(ledger.state), weft__name_record_key(&name, ledger.answer.token),
+				 STORE_NOW);
+	return stored ? weft__record_node_id(version_value(stored)) : 0;
+}
+
+/* Members of the first release drop the id, and must arrive at the same revisions. */
+static void the_node_id_outlives_other_changes_and_makes_no_revision_by_itself(void)
+{
+	const uint64_t id = UINT64_C(0xfedcba9877);
+	const struct weft_instance moved = {.weight = 1, .peer = "other"};
+	uint64_t token;
+
+	begin();
+	CU_ASSERT_EQUAL(node_id_after_registering(id, &shared), id);
+	token = ledger.answer.token;
+	CU_ASSERT_EQUAL(ask(bob, ASK(DRAIN), token, 1), 0);
+	CU_ASSERT_EQUAL(node_id_after_registering(3, &shared), id);
+	CU_ASSERT_EQUAL(weft__state_revision(ledger.state), token + 1);
+	CU_ASSERT_EQUAL(node_id_after_registering(0, &moved), 0);
+	ledger_close(&ledger);
+}
+
 static void registering_again_keeps_the_token_and_changes_only_what_differs(void)
 {
 	struct weft_instance heavier = shared;
@@ -264,6 +300,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(registering_again_keeps_the_token_and_changes_only_what_differs),
+		SUITE_CASE(the_node_id_outlives_other_changes_and_makes_no_revision_by_itself),
 		SUITE_CASE(a_name_that_is_taken_is_refused_with_who_has_it),
 		SUITE_CASE(nobody_takes_a_name_by_knowing_all_about_its_owner),
 		SUITE_CASE(instances_go_with_their_session_and_tokens_grow_across_snapshots),

@@ -1,0 +1,107 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/network.h"
+
+#include "client/control_private.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <weft/log.h>
+
+#define POLL_NS CLIENT_MS
+#define RETRY_NS (2000 * CLIENT_MS)
+
+static void set_timer(struct weft_control *control, uint64_t wait_ns)
+{
+	struct network *network = &control->network;
+
+	if (network->is_wanted && *network->member && !network->is_joined)
+		weft_timer_set(control->worker, &network->timer,
+			       wait_ns ? weft_worker_now(control->worker) + wait_ns : 0);
+}
+
+static void find_addresses(struct weft_control *control)
+{
+	struct network *network = &control->network;
+	char *addresses = network->addresses;
+
+	if (*network->offer.advertise && strcmp(weft_control_shared_network(control), network->offer.name) == 0) {
+		snprintf(addresses, sizeof network->addresses, "%s", network->offer.advertise);
+		return;
+	}
+	for (unsigned int i = 0; weft_node_address(control->node, i, addresses, sizeof network->addresses) == 0; i++)
+		if (strncmp(addresses, SHARED_ADDRESS, strlen(SHARED_ADDRESS)) == 0)
+			return;
+	*addresses = 0;
+}
+
+static void note_failure(struct weft_control *control, int error)
+{
+	struct network *network = &control->network;
+	bool is_choice = error == -WEFT_EPERM || !*network->offer.name;
+
+	if (error != -WEFT_EPERM && !*network->offer.name)
+		weft_set_error(error, "member \"%s\" shares no network: start weftd with --share, or set WEFT_LISTEN",
+			       network->member);
+	if (!is_choice)
+		set_timer(control, RETRY_NS);
+	if (strncmp(network->why_not, weft_last_error(), sizeof network->why_not - 1) == 0)
+		return;
+	snprintf(network->why_not, sizeof network->why_not, "%s", weft_last_error());
+	weft_log(is_choice ? WEFT_LOG_DEBUG : WEFT_LOG_WARN, "registry",
+		 "node %s cannot use the shared network cause %s action its services and routes stay on this host",
+		 weft_node_name(control->node), network->why_not);
+}
+
+static void try_to_join(struct weft_timer *timer, void *user)
+{
+	struct weft_control *control = user;
+	struct network *network = &control->network;
+	int rc = weft_node_join_network(control->node, weft_control_shared_network(control));
+
+	(void)timer;
+	if (rc == -WEFT_EAGAIN) {
+		set_timer(control, POLL_NS);
+		return;
+	}
+	if (rc == 0)
+		find_addresses(control);
+	else
+		note_failure(control, rc);
+	network->is_joined = rc == 0;
+	network->is_settled = true;
+	weft__registrations_network_changed(control);
+}
+
+void weft__network_init(struct weft_control *control)
+{
+	weft_timer_init(&control->network.timer, try_to_join, control);
+}
+
+void weft__network_close(struct weft_control *control)
+{
+	weft_timer_cancel(control->worker, &control->network.timer);
+}
+
+void weft__network_offered(struct weft_control *control, const char *member, const struct network_offer *offer)
+{
+	snprintf(control->network.member, sizeof control->network.member, "%s", member);
+	control->network.offer = *offer;
+	set_timer(control, 0);
+}
+
+void weft__network_want(struct weft_control *control)
+{
+	if (control->network.is_wanted)
+		return;
+	control->network.is_wanted = true;
+	set_timer(control, 0);
+}
+
+const char *weft_control_shared_network(const struct weft_control *control)
+{
+	const char *chosen = secure_getenv("WEFT_MEMBER");
+
+	if (!*control->network.offer.name)
+		return NULL;
+	return chosen && *chosen ? chosen : control->network.offer.name;
+}

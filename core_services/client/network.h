@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The network that the connection's member shares. The node joins it when the first registration or route needs it.
+ */
+#ifndef WEFT_CLIENT_NETWORK_H
+#define WEFT_CLIENT_NETWORK_H
+
+#include "wire/door.h"
+
+#include <weft/control.h>
+
+/* What a member says of it. */
+struct network_offer {
+	char name[WEFT_NAME_MAX + 1];           /* "": it shares none */
+	char advertise[DOOR_ADVERTISE_MAX + 1]; /* "": other hosts use the network's own address */
+};
+
+struct network {
+	char member[WEFT_NAME_MAX + 1]; /* the latest; "": none yet */
+	struct network_offer offer;     /* of that member */
+	struct weft_timer timer;
+	bool is_wanted;
+	bool is_settled; /* the first attempt to join is over */
+	bool is_joined;
+	char addresses[256]; /* if joined: where other hosts reach the node */
+	char why_not[256];   /* else */
+};
+
+void weft__network_init(struct weft_control *control);
+void weft__network_close(struct weft_control *control);
+/* The connection has a new member. Copies. */
+void weft__network_offered(struct weft_control *control, const char *member, const struct network_offer *offer);
+void weft__network_want(struct weft_control *control);
+
+#endif

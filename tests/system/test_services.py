@@ -1,0 +1,119 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Services across hosts: the shared network, nodes with equal names, and other users."""
+import json
+import os
+import signal
+
+import pytest
+
+from harness import eventually
+
+CONTAINER = ("unshare", "--pid", "--fork", "--kill-child")  # the program is PID 1
+NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--inh-caps=+dac_override",
+          "--ambient-caps=+dac_override")
+
+
+def share(host):
+    return "--share", f"udp:{host.address}:7000"
+
+
+def start_cluster(network, *options_of_hosts):
+    """One host for each function, which gives that host's network options. The first is the only voter."""
+    hosts = [network.host() for _ in options_of_hosts]
+    seed = f"static udp:{hosts[0].address}:7000"
+    for host, options in zip(hosts, options_of_hosts):
+        role = ("--founders", 1, "--voters", 1) if host is hosts[0] else ("--role", "client", "--discovery", seed)
+        host.member = host.weftd("--security", "none", *role, *options(host))
+    for host in hosts:
+        host.await_cluster()
+    return hosts
+
+
+def instances(host):
+    return json.loads(host.run("weft", "registry", "ls", "--json").stdout)
+
+
+@pytest.fixture
+def service(program):
+    return program("service")
+
+
+def test_every_kind_of_node_uses_the_shared_network_without_settings(network, service):
+    def named_wildcard(host):
+        return "--share", "lan=udp:0.0.0.0:7000", "--advertise", f"udp:{host.address}:7000"
+
+    near, far = start_cluster(network, share, named_wildcard)
+    styles = "polled", "workers", "control"
+    for style in styles:
+        far.start(service, "serve", style, style)
+    for style in styles:
+        caller = near.start(service, "call", 1 << 20, style)
+        for answer in styles:
+            caller.expect(f"{answer} got {1 << 20}")
+        caller.kill()
+
+
+def test_a_caller_that_cannot_use_the_network_is_told_why(network, service):
+    def listen_only(host):
+        return "--listen", f"udp:{host.address}:7000"
+
+    first, second, unshared = start_cluster(network, share, share, listen_only)
+    first.start(service, "serve", "one", "polled")
+    callers = [
+        (second.start(service, "call", 1, "polled", "-", "none"), "WEFT_LISTEN) set, to none"),
+        (second.start(service, "call", 1, "control", env={"WEFT_LISTEN": "none"}), "WEFT_LISTEN) set, to none"),
+        (unshared.start(service, "call", 1, "polled"), 'member "h3" shares no network'),
+    ]
+    for caller, cause in callers:
+        eventually(lambda: cause in caller.stdout and cause in caller.stderr, f"the error and the log say {cause}")
+        assert "one got" not in caller.stdout
+
+    unshared.member.stop()
+    unshared.weftd("--security", "none", "--role", "client", "--discovery", f"static udp:{first.address}:7000",
+                   *share(unshared))
+    callers[2][0].expect("one got 1")
+
+
+def test_nodes_with_equal_names_are_told_apart(network, service):
+    near, far = start_cluster(network, share, share)
+    caller = near.start(*CONTAINER, service, "call", 1, "polled")
+    caller.expect("has no instance")  # it has the name PROGRAM-1 now
+    for host, answer in (near, "a"), (far, "b"), (far, "c"):
+        host.start(*CONTAINER, service, "serve", answer, "polled")
+    near.start(service, "serve", "d", "polled", "same")
+    restarted = far.start(service, "serve", "e", "polled", "same")
+    for answer in "abcde":
+        caller.expect(f"{answer} got 1")
+    assert sum(instance["peer"] == f"{service.name}-1" for instance in instances(near)) == 1
+
+    restarted.stop(signal.SIGKILL)
+    far.start(service, "serve", "f", "polled", "same")
+    caller.expect("f got 1")
+
+    far.start(service, "serve", "g", "polled", "lonely", "none")
+    near.start(service, "serve", "h", "polled", "lonely")
+    caller.expect("h got 1")
+    caller.expect('peer lonely cause it is not found on this host, and listens on no network: its member "h2"')
+
+
+def test_registered_commands_with_equal_names_use_the_shared_network(network, service):
+    hosts = start_cluster(network, share, share)
+    for host in hosts:
+        host.start("weft", "registry", "register", "who", "--peer", "same", "--", service, "answer", host.name,
+                   "polled", "same")
+    caller = hosts[0].start(service, "call", 1, "polled")
+    for host in hosts:
+        caller.expect(f"{host.name} got 1")
+
+
+def test_allowed_uids_applies_to_programs_and_commands(host, service):
+    if host.run(*NOBODY, "true", check=False).returncode:
+        pytest.skip("only root can be a second user")
+    allowed = {"WEFT_ALLOWED_UIDS": "7, 65534"}
+    assert "WEFT_ALLOWED_UIDS" not in host.run("weft", "status", env=allowed, check=False).stderr
+    host.start(*NOBODY, "weftd", "--founders", 1, "--allowed-uids", os.getuid(), "--share", "udp:127.0.0.1:7000")
+    host.env.update(allowed)
+    host.await_cluster()
+    host.start(service, "serve", "one", "polled", "mine")
+    host.start(service, "call", 1, "control").expect("one got 1")
+    host.start("weft", "info", "--live").expect("mine")
