@@ -9,6 +9,7 @@
 #include <string.h>
 #include <weft/cpuset.h>
 #include <weft/discovery.h>
+#include <weft/parse.h>
 
 /* ---- the items of lists ---- */
 
@@ -106,9 +107,9 @@ static int take_device(struct setup *setup, const char *text)
 
 static int take_uid(struct setup *setup, const char *text)
 {
-	unsigned long long uid = strtoull(text, NULL, 10);
+	uint64_t uid;
 
-	if (text[strspn(text, "0123456789")] || uid >= UINT32_MAX)
+	if (weft_parse_number(text, 0, UINT32_MAX - 1, &uid) < 0)
 		return weft_set_error(WEFT_EINVAL, "\"%s\" is not the number of a user: `id -u NAME` tells it", text);
 	if (setup->node.allowed_uid_count == UIDS_MAX)
 		return weft_set_error(WEFT_EINVAL, "there are at most %d", UIDS_MAX);
@@ -126,20 +127,28 @@ static int take_requirement(struct setup *setup, const char *text)
 	return weft_set_error(WEFT_EINVAL, "\"%s\" cannot be required: `weftd --help` tells what can", text);
 }
 
+struct list {
+	struct setup *setup;
+	int (*take)(struct setup *setup, const char *item);
+};
+
+static int take_item(void *arg, char *item)
+{
+	const struct list *list = arg;
+
+	if (strlen(item) >= ITEM_BYTES)
+		return weft_set_error(WEFT_EINVAL, "\"%.40s...\" is too long", item);
+	return list->take(list->setup, item);
+}
+
 static int take_list(struct setup *setup, enum setting_id id, int (*take)(struct setup *setup, const char *item))
 {
-	const char *text = setup->settings->of[id].text, *separator = id == SETTING_ADVERTISE ? "+" : ",";
-	int rc = 0;
+	const char *text = setup->settings->of[id].text;
+	int rc;
 
 	if (!text || (id != SETTING_ADVERTISE && strcmp(text, "none") == 0))
 		return 0;
-	for (size_t len; rc == 0 && *(text += strspn(text, separator)); text += len) {
-		char item[ITEM_BYTES] = "";
-
-		len = strcspn(text, separator);
-		rc = len < sizeof item ? take(setup, memcpy(item, text, len))
-				       : weft_set_error(WEFT_EINVAL, "\"%.40s...\" is too long", text);
-	}
+	rc = weft_parse_list(text, id == SETTING_ADVERTISE ? '+' : ',', take_item, &(struct list){setup, take});
 	return rc < 0 ? settings_blame(setup->settings, id, rc) : 0;
 }
 
