@@ -115,10 +115,13 @@ int weft_cpuset_parse(const char *text, struct weft_cpuset *out)
 
 	weft_cpuset_zero(&set);
 	for (;; token = at + 1) {
+		token += strspn(token, " \t");
 		at = read_number(token, &first);
 		last = first;
 		if (at && *at == '-')
 			at = read_number(at + 1, &last);
+		if (at)
+			at += strspn(at, " \t");
 		if (!at || (*at && *at != ','))
 			return weft_set_error(
 				WEFT_EINVAL,

@@ -143,19 +143,22 @@ static int parse_place(const struct weft_topology *topology, const char *token, 
 
 static int parse_places(const struct weft_topology *topology, const char *text, struct weft_cpuset *out)
 {
-	char *copy = strdup(text), *at = copy, *token;
+	char *copy = strdup(text), *at = copy;
 	int err = 0;
 
 	if (!copy)
 		return weft_set_error(WEFT_ENOMEM, "out of memory for a list of cores");
-	while (!err && (token = strsep(&at, ", "))) {
-		if (!*token)
+	while (!err && at) {
+		char *rest, *token = strtok_r(strsep(&at, ","), " \t", &rest);
+
+		if (!token)
 			err = bad_token(WEFT_EINVAL, text, "there is nothing between two separators");
-		else if (!strchr(token, ':') && isdigit((unsigned char)*token))
-			err = bad_token(WEFT_EINVAL, token,
-					"plain numbers do not mix with places; write pu:N or core:N");
-		else
-			err = parse_place(topology, token, out);
+		for (; !err && token; token = strtok_r(NULL, " \t", &rest))
+			if (!strchr(token, ':') && isdigit((unsigned char)*token))
+				err = bad_token(WEFT_EINVAL, token,
+						"plain numbers do not mix with places; write pu:N or core:N");
+			else
+				err = parse_place(topology, token, out);
 	}
 	free(copy);
 	return err;

@@ -41,7 +41,7 @@ WEFT_API void weft_cpuset_or(struct weft_cpuset *out, const struct weft_cpuset *
 WEFT_API void weft_cpuset_andnot(struct weft_cpuset *out, const struct weft_cpuset *a, const struct weft_cpuset *b);
 
 /*
- * Reads "0-3,8": numbers and ranges separated by commas, nothing else. Borrows text. -WEFT_EINVAL for what is
+ * Reads "0-3,8": numbers and ranges separated by commas and optional spaces. Borrows text. -WEFT_EINVAL for what is
  * malformed or empty and -WEFT_ERANGE for numbers from WEFT_CPU_MAX on; the last error quotes the bad token.
  * Thread: any.
  */

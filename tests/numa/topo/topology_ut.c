@@ -132,6 +132,8 @@ static void places_find_the_right_cpus(void)
 		{"core:14-", "28-31"},
 		{"package:0.pu:odd", "1,3,5,7,9,11,13,15"},
 		{"core:0,core:3", "0-1,6-7"},
+		{"core:0, core:3", "0-1,6-7"},
+		{"0-3 , 8", "0-3,8"},
 		{"core:0 pu:31", "0-1,31"},
 		{"socket:1", "16-31"},
 		{"cpu:3", "3"},
