@@ -14,6 +14,7 @@
 #include <weft/driver.h>
 #include <weft/errors.h>
 #include <weft/net.h>
+#include <weft/parse.h>
 
 void machine_init(struct machine *machine)
 {
@@ -25,11 +26,11 @@ void machine_init(struct machine *machine)
 
 static unsigned int parse_workers(const char *text)
 {
-	size_t len = strlen(text);
+	uint64_t workers;
 
-	if (!len || len > 6 || strspn(text, "0123456789") != len || atoi(text) > WEFT_CPU_MAX)
-		usage_error("--workers is '%.40s', it must be a number from 0 to %d", text, WEFT_CPU_MAX);
-	return (unsigned int)atoi(text);
+	if (weft_parse_number(text, 0, WEFT_CPU_MAX, &workers) < 0)
+		usage_error("--workers: %s", weft_last_error());
+	return (unsigned int)workers;
 }
 
 error_t machine_option(struct machine *machine, int key, char *arg)

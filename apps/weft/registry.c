@@ -4,7 +4,9 @@
  */
 #include "registry.h"
 
+#include <stdlib.h>
 #include <string.h>
+#include <weft/parse.h>
 
 #define DOUBT_DEFAULT_NS UINT64_C(2000000000)
 #define DOUBT_MIN_NS UINT64_C(200000000)
@@ -58,6 +60,26 @@ static uint64_t parse_up_to(const char *what, const char *text, uint64_t max)
 	return number;
 }
 
+static int append_label(void *arg, char *label)
+{
+	char *list = arg, *end = list + strlen(list);
+
+	if (end > list)
+		*end++ = ',';
+	memcpy(end, label, strlen(label) + 1);
+	return 0;
+}
+
+/* Makes "a, b" what the registry stores, "a,b", in *list. */
+static const char *parse_labels(const char *text, char **list)
+{
+	free(*list);
+	*list = calloc(1, strlen(text) + 1);
+	if (!*list || weft_parse_list(text, ',', append_label, *list) < 0)
+		usage_error("no memory for a list");
+	return *list;
+}
+
 static error_t parse_register_option(struct registry_args *args, int key, const char *arg)
 {
 	struct weft_register_opts *opts = &args->registration;
@@ -99,14 +121,15 @@ static error_t parse_register_option(struct registry_args *args, int key, const 
 
 static error_t parse_option(int key, char *arg, struct argp_state *state)
 {
+	static char *capabilities, *tags; /* kept, like the arguments, until the process ends */
 	struct registry_args *args = state->input;
 
 	switch (key) {
 	case 'c':
-		args->filter.capabilities = args->registration.capabilities = arg;
+		args->filter.capabilities = args->registration.capabilities = parse_labels(arg, &capabilities);
 		return 0;
 	case 't':
-		args->filter.tags = args->registration.tags = arg;
+		args->filter.tags = args->registration.tags = parse_labels(arg, &tags);
 		return 0;
 	case 'a':
 		args->available = true;
