@@ -11,6 +11,7 @@
 #include <string.h>
 #include <weft/driver.h>
 #include <weft/net.h>
+#include <weft/parse.h>
 
 #define LOOK_NS UINT64_C(100000000) /* between two looks at whether a signal has come */
 
@@ -156,22 +157,28 @@ static void check_to(const char *address, size_t len)
 		usage_error("--to '%.80s' names no port, 0 is none: write the one that it says over there", address);
 }
 
+struct listen_search {
+	const char *network;
+	char *found;
+};
+
+static int match_network(void *arg, char *address)
+{
+	const struct listen_search *search = arg;
+	size_t len = strlen(address), name_len = strlen(search->network);
+
+	if (len >= 96 || strncmp(address, search->network, name_len) != 0 || address[name_len] != ':')
+		return 0;
+	memcpy(search->found, address, len + 1);
+	return 1;
+}
+
 /* The address that WEFT_LISTEN has for a network. */
 static void take_listen(const char *network, char *text)
 {
-	const char *part = secure_getenv("WEFT_LISTEN");
-	size_t name_len = strlen(network);
-
-	while (part && *part) {
-		size_t len = strcspn(part, ",");
-
-		if (len < 96 && len > name_len && strncmp(part, network, name_len) == 0 && part[name_len] == ':') {
-			memcpy(text, part, len);
-			text[len] = 0;
-			return;
-		}
-		part += len + (part[len] == ',');
-	}
+	if (weft_parse_list(secure_getenv("WEFT_LISTEN"), ',', match_network, &(struct listen_search){network, text}) >
+	    0)
+		return;
 	usage_error("--driver %s: its device has addresses of its own: name one, such as WEFT_LISTEN=%s:10.0.0.1:7000",
 		    network, network);
 }
