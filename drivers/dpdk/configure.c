@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/sysinfo.h>
 #include <weft/errors.h>
+#include <weft/parse.h>
 
 #define VLAN_MOST 4094u
 #define MTU_LEAST 1280u
@@ -18,14 +19,12 @@
 static int read_number(const char *name, unsigned long least, unsigned long most, unsigned long *out)
 {
 	const char *text = secure_getenv(name);
+	uint64_t number = 0;
 
-	*out = 0;
-	if (!text || !*text)
-		return 0;
-	*out = strspn(text, "0123456789") == strlen(text) && strlen(text) < 9 ? strtoul(text, NULL, 10) : 0;
-	if (*out < least || *out > most)
+	if (text && *text && weft_parse_number(text, least, most, &number) < 0)
 		return weft_set_error(WEFT_EINVAL, "%s \"%.40s\" is no number from %lu to %lu", name, text, least,
 				      most);
+	*out = number;
 	return 0;
 }
 

@@ -191,6 +191,7 @@ int weft__fault_spec_parse(const char *text, struct fault_spec *out)
 		memcpy(word, text, len);
 		word[len] = '\0';
 		text += len + (text[len] == ',');
+		text += strspn(text, " ");
 		rc = read_word(word, &spec, &seen);
 	}
 	if (rc < 0)
