@@ -24,13 +24,16 @@ int weft__compaction_reserve(struct compaction *compaction)
 	return 0;
 }
 
-void weft__compaction_note(struct compaction *compaction, const struct record_head *record, uint64_t segment_number)
+void weft__compaction_note(struct compaction *compaction, const struct record_head *record, uint64_t segment_number,
+			   uint64_t offset_bytes)
 {
 	struct span *span;
 
 	if (!compaction->count || compaction->spans[compaction->count - 1].number != segment_number)
-		compaction->spans[compaction->count++] = (struct span){segment_number, record->sequence, 0};
+		compaction->spans[compaction->count++] = (struct span){.number = segment_number,
+								       .first_sequence = record->sequence};
 	span = &compaction->spans[compaction->count - 1];
+	span->last = (struct record_place){record->sequence, offset_bytes};
 	if (record->count)
 		span->highest_index = MAX(span->highest_index, record->first_index + record->count - 1);
 }

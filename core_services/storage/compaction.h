@@ -9,10 +9,17 @@
 #include "storage/format.h"
 #include "storage/jobs.h"
 
+struct record_place {
+	uint64_t sequence, offset_bytes;
+};
+
 /* The durable records of one segment. */
 struct span {
 	uint64_t number, first_sequence;
 	uint64_t highest_index;
+	struct record_place last;
+	struct record_place verified; /* storage/verify.h: the last one that has been read back, */
+	int64_t verified_ctime_ns;    /* and when the file had last changed then */
 };
 
 struct compaction {
@@ -30,7 +37,8 @@ struct compaction {
 
 /* Room for the spans of two more segments: the one that is written, and the next. -WEFT_ENOMEM. */
 int weft__compaction_reserve(struct compaction *compaction);
-void weft__compaction_note(struct compaction *compaction, const struct record_head *record, uint64_t segment_number);
+void weft__compaction_note(struct compaction *compaction, const struct record_head *record, uint64_t segment_number,
+			   uint64_t offset_bytes);
 /* No record before this one has an entry behind the snapshot; UINT64_MAX: none at all has. */
 uint64_t weft__compaction_oldest(const struct compaction *compaction, uint64_t snapshot_index);
 /* A record that has been noted is durable: what it does not need may go. */

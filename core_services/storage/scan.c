@@ -250,6 +250,7 @@ static int walk(struct scan *scan, const struct scan_segment *segment, const str
 	for (uint64_t sequence = segment->first_sequence; sequence < segment->end_sequence && rc == 0; sequence++) {
 		struct raft_entries entries;
 
+		scan->record_offset_bytes = at.offset_bytes;
 		rc = read_expected(scan, &at, sequence);
 		if (rc == -WEFT_EPROTO)
 			rc = weft__file_damaged(&at.file,

@@ -25,6 +25,7 @@ struct scan {
 	uint64_t tail_number, tail_bytes; /* the segment that has it, and where in that it ends */
 	bool torn;                        /* behind it lies a part of another */
 	struct record_head *record;       /* the one that was read last */
+	uint64_t record_offset_bytes;     /* for scan_record_fn: where that begins in its segment */
 	size_t room_bytes;
 };
 

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 
 #define ZEROS_BYTES ((size_t)512 << 10) /* at a time: a commit may have to queue behind them */
@@ -42,7 +43,9 @@ static bool honours_nowait(int fd)
 static int allocate(struct segment *segment)
 {
 	struct file *file = &segment->file;
+	struct stat status;
 
+	segment->inode = fstat(file->fd, &status) == 0 ? status.st_ino : 0;
 	/* Quicker where it can be had; nothing rests on it. */
 	segment->asynchronous = fcntl(file->fd, F_SETFL, O_DIRECT) == 0 && segment->zeroed && honours_nowait(file->fd);
 	if (fallocate(file->fd, 0, 0, (off_t)segment->size_bytes) < 0 && errno != EOPNOTSUPP)

@@ -19,7 +19,7 @@ enum segment_stage {
 struct segment {
 	struct job job;
 	struct file file;
-	uint64_t number;
+	uint64_t number, inode;
 	uint64_t size_bytes;              /* allocated beforehand; it grows when that does not do */
 	uint64_t used_bytes;              /* by durable records */
 	uint64_t free_bytes;              /* of the file system, after its last job */

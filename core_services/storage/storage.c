@@ -46,6 +46,7 @@ static void refresh(struct storage *storage)
 	status->written = wal->written;
 	status->deadline_ns = weft__wal_deadline(wal);
 	status->health = weft__wal_health(wal);
+	status->files_are_lost = wal->verify.error;
 	status->sync_ns = wal->pace.smoothed_ns;
 	status->log_bytes = wal->batches.log_bytes;
 	status->wants_snapshot = room_is_short(storage);
@@ -67,12 +68,13 @@ static int open_on_disk(struct storage *storage, const struct storage_opts *opts
 	if (rc < 0)
 		return rc;
 	storage->identity = scan->identity;
+	storage->wal.verify.has_identity = !scan->is_new;
 	storage->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	if (storage->event_fd < 0)
 		return weft_set_error(weft_error_from_errno(errno), "no eventfd for storage: %s", strerror(errno));
 	rc = weft__jobs_start(&storage->bulk, "weft-snapshot", storage->event_fd);
 	if (rc == 0)
-		rc = weft__wal_open(&storage->wal, &storage->dir, opts->segment_bytes, storage->event_fd);
+		rc = weft__wal_open(&storage->wal, &storage->dir, opts->dir, opts->segment_bytes, storage->event_fd);
 	if (rc < 0 || !scan->is_new)
 		return rc;
 	weft__scan_close(scan);
@@ -153,9 +155,11 @@ int weft__storage_set_identity(struct storage *storage, const struct storage_ide
 {
 	int rc = storage->on_disk ? weft__identity_write(&storage->dir, identity) : 0;
 
-	if (rc == 0)
-		storage->identity = *identity;
-	return rc;
+	if (rc < 0)
+		return rc;
+	storage->identity = *identity;
+	storage->wal.verify.has_identity = true;
+	return 0;
 }
 
 const struct raft_snapshot *weft__storage_snapshot(const struct storage *storage)
@@ -253,6 +257,8 @@ static void log_health(const struct storage *storage)
 		weft_log(WEFT_LOG_INFO, "storage", "the disk is well again: %s", storage->dir.path);
 	else if (storage->status.health == STORAGE_SLOW)
 		weft_log(WEFT_LOG_WARN, "storage", "the disk is slow: %s", storage->dir.path);
+	else if (storage->wal.verify.error)
+		weft_log(WEFT_LOG_ERROR, "storage", "files are lost: %s", storage->wal.verify.why);
 	else
 		weft_log(WEFT_LOG_ERROR, "storage", "the disk fails, and is tried again: %s", storage->wal.why);
 }
@@ -271,7 +277,7 @@ bool weft__storage_poll(struct storage *storage, uint64_t now_ns)
 	}
 	refresh(storage);
 	storage->reported = *now;
-	if (now->health != before.health)
+	if (now->health != before.health || now->files_are_lost > before.files_are_lost)
 		log_health(storage);
 	return now->written != before.written || now->health != before.health ||
 	       now->wants_snapshot != before.wants_snapshot ||
@@ -282,6 +288,11 @@ bool weft__storage_poll(struct storage *storage, uint64_t now_ns)
 const struct storage_status *weft__storage_status(const struct storage *storage)
 {
 	return &storage->status;
+}
+
+const char *weft__storage_error(const struct storage *storage)
+{
+	return weft__wal_error(&storage->wal);
 }
 
 int weft__storage_fd(const struct storage *storage)

@@ -75,6 +75,7 @@ struct storage_status {
 	uint64_t written;     /* the number of the last write that is durable */
 	uint64_t deadline_ns; /* when it wants a poll whatever its descriptor says; UINT64_MAX: never */
 	enum storage_health health;
+	bool files_are_lost; /* which is why it is STORAGE_FAILING: they, or the directory, were removed or replaced */
 	uint64_t sync_ns;    /* smoothed */
 	uint64_t log_bytes;  /* written since the member's snapshot */
 	bool wants_snapshot; /* now, however short the log is: soon the disk would have no room for one */
@@ -91,6 +92,8 @@ struct storage_status {
 bool weft__storage_poll(struct storage *storage, uint64_t now_ns);
 /* Borrowed until close. */
 const struct storage_status *weft__storage_status(const struct storage *storage);
+/* Why it is full or failing and what to do, or "". Borrowed until the next poll. */
+const char *weft__storage_error(const struct storage *storage);
 /* For EPOLLIN | EPOLLET: has an edge when something is done, and needs no reading. -1 without a directory. */
 int weft__storage_fd(const struct storage *storage);
 

@@ -21,7 +21,7 @@
 #define BACKOFF_MAX_NS UINT64_C(1000000000)
 #define SEAL_NS UINT64_C(1000000000)
 
-int weft__wal_open(struct wal *wal, struct directory *dir, size_t segment_bytes, int event_fd)
+int weft__wal_open(struct wal *wal, struct directory *dir, const char *path, size_t segment_bytes, int event_fd)
 {
 	int rc = weft__jobs_start(&wal->jobs, "weft-wal", event_fd);
 
@@ -32,7 +32,7 @@ int weft__wal_open(struct wal *wal, struct directory *dir, size_t segment_bytes,
 	wal->segment_bytes = segment_bytes ? roundup(segment_bytes, WAL_BLOCK_BYTES) : SEGMENT_BYTES;
 	weft__batches_init(&wal->batches);
 	weft__writer_open(&wal->writer, &wal->jobs);
-	return 0;
+	return weft__verify_open(&wal->verify, dir, path, &wal->compaction, event_fd);
 }
 
 static void back_off(struct wal *wal, const char *why, uint64_t now_ns)
@@ -60,7 +60,7 @@ static void take_segment(struct wal *wal, uint64_t now_ns)
 
 static bool wants_segment(const struct wal *wal)
 {
-	if (wal->spare || wal->coming)
+	if (wal->spare || wal->coming || wal->verify.busy || wal->verify.error)
 		return false;
 	if (!wal->current)
 		return weft__batches_first(&wal->batches);
@@ -107,7 +107,7 @@ static void take_record(struct wal *wal, uint64_t now_ns)
 	const struct batch *batch = weft__batches_first(&wal->batches);
 	size_t size_bytes;
 
-	if (!weft__writer_reap(&wal->writer, &wal->write_error))
+	if (wal->verify.busy || !weft__writer_reap(&wal->writer, &wal->write_error) || wal->verify.error)
 		return;
 	if (wal->write_error) {
 		back_off(wal, weft_last_error(), now_ns);
@@ -117,6 +117,7 @@ static void take_record(struct wal *wal, uint64_t now_ns)
 	if (!wal->segment_error)
 		wal->backoff_ns = wal->retry_ns = 0;
 	size_bytes = weft__record_size(batch->record->len_bytes);
+	weft__compaction_note(&wal->compaction, batch->record, wal->current->number, wal->current->used_bytes);
 	wal->current->used_bytes += size_bytes;
 	wal->zeros_owed_bytes += ZEROS_PER_BYTE * size_bytes;
 	wal->written = batch->number ?: wal->written;
@@ -126,7 +127,6 @@ static void take_record(struct wal *wal, uint64_t now_ns)
 		wal->used_ns = wal->ended_ns;
 	weft__pace_note(&wal->pace, wal->ended_ns - wal->started_ns, size_bytes);
 	weft__mark_note(&wal->mark, batch->record, wal->current->number, now_ns);
-	weft__compaction_note(&wal->compaction, batch->record, wal->current->number);
 	weft__compaction_release(&wal->compaction, batch->record);
 	weft__batches_drop_first(&wal->batches);
 }
@@ -143,7 +143,8 @@ static uint64_t oldest_needed(const struct wal *wal, const struct batch *batch)
 
 static bool can_write(const struct wal *wal)
 {
-	return !wal->writer.busy && weft__batches_first(&wal->batches) && (wal->current || wal->spare);
+	return !wal->writer.busy && !wal->verify.error && weft__batches_first(&wal->batches) &&
+	       (wal->current || wal->spare);
 }
 
 /* See decision 0055. */
@@ -170,6 +171,16 @@ static void write_record(struct wal *wal, uint64_t now_ns)
 	wal->started_ns = now_ns;
 	weft__writer_start(&wal->writer, &wal->current->file, batch->record, size_bytes, wal->current->used_bytes,
 			   begins_without_waiting(wal, size_bytes));
+	/* It runs beside the write, and the record counts only when both have succeeded. */
+	if (now_ns >= weft__verify_due_ns(&wal->verify, true))
+		weft__verify_start(&wal->verify, wal->current, wal->spare, now_ns);
+}
+
+/* The open files may be what was removed or replaced. If the directory is sound without them, the log goes on in a new one. */
+static void drop_segments(struct wal *wal)
+{
+	weft__segment_retire(&wal->current, &wal->jobs);
+	weft__segment_retire(&wal->spare, &wal->jobs);
 }
 
 /* A log at rest is sealed; and seals are what a slow disk is probed with. */
@@ -187,13 +198,21 @@ static uint64_t hang_due_ns(const struct wal *wal)
 	return wal->writer.busy && !wal->pace.slow ? wal->started_ns + PACE_HANG_NS : UINT64_MAX;
 }
 
+static uint64_t idle_check_due_ns(const struct wal *wal)
+{
+	return wal->writer.busy ? UINT64_MAX : weft__verify_due_ns(&wal->verify, false);
+}
+
 void weft__wal_poll(struct wal *wal, uint64_t now_ns)
 {
 	weft__jobs_reap(&wal->jobs);
+	weft__jobs_reap(&wal->verify.jobs);
 	take_segment(wal, now_ns);
 	if (now_ns >= seal_due_ns(wal) && weft__batches_add_seal(&wal->batches) < 0)
 		wal->ended_ns = now_ns;
 	take_record(wal, now_ns);
+	if (wal->verify.error && !wal->writer.busy)
+		drop_segments(wal);
 	if (now_ns >= hang_due_ns(wal))
 		wal->pace = (struct pace){.slow = true, .smoothed_ns = now_ns - wal->started_ns};
 	if (can_write(wal))
@@ -202,20 +221,32 @@ void weft__wal_poll(struct wal *wal, uint64_t now_ns)
 		order_segment(wal, now_ns);
 	if (now_ns >= zeros_due_ns(wal))
 		add_zeros(wal, now_ns);
+	if (now_ns >= idle_check_due_ns(wal))
+		weft__verify_start(&wal->verify, wal->current, wal->spare, now_ns);
 }
 
 uint64_t weft__wal_deadline(const struct wal *wal)
 {
-	uint64_t due_ns = MIN(MIN(seal_due_ns(wal), hang_due_ns(wal)), zeros_due_ns(wal));
+	uint64_t due_ns = MIN(MIN(seal_due_ns(wal), hang_due_ns(wal)), MIN(zeros_due_ns(wal), idle_check_due_ns(wal)));
 
 	if (can_write(wal))
 		return 0;
 	return wants_segment(wal) ? MIN(due_ns, wal->retry_ns) : due_ns;
 }
 
+static int error_of(const struct wal *wal)
+{
+	return wal->verify.error ?: wal->segment_error ?: wal->write_error;
+}
+
+const char *weft__wal_error(const struct wal *wal)
+{
+	return wal->verify.error ? wal->verify.why : error_of(wal) ? wal->why : "";
+}
+
 enum storage_health weft__wal_health(const struct wal *wal)
 {
-	int error = wal->segment_error ?: wal->write_error;
+	int error = error_of(wal);
 
 	if (error)
 		return error == -WEFT_ENOSPC ? STORAGE_FULL : STORAGE_FAILING;
@@ -237,8 +268,8 @@ int weft__wal_flush(struct wal *wal)
 		weft__wal_poll(wal, weft_clock_now(weft_clock_real()));
 		if (!weft__batches_first(&wal->batches))
 			break;
-		if (!wal->writer.busy && !wal->coming)
-			return weft_set_error(-(wal->segment_error ?: wal->write_error), "%s", wal->why);
+		if (!wal->writer.busy && !wal->coming && !wal->verify.busy)
+			return weft_set_error(-error_of(wal), "%s", weft__wal_error(wal));
 		wait_for_event(wal);
 	}
 	return 0;
@@ -250,6 +281,7 @@ void weft__wal_close(struct wal *wal)
 		return;
 	if (weft__wal_flush(wal) == 0 && wal->unsealed && weft__batches_add_seal(&wal->batches) == 0)
 		weft__wal_flush(wal);
+	weft__verify_close(&wal->verify);
 	for (weft__jobs_reap(&wal->jobs); wal->coming && wal->coming->stage == SEGMENT_BUSY;
 	     weft__jobs_reap(&wal->jobs))
 		wait_for_event(wal);

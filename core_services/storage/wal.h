@@ -11,6 +11,7 @@
 #include "storage/pace.h"
 #include "storage/scan.h"
 #include "storage/segment.h"
+#include "storage/verify.h"
 #include "storage/writer.h"
 
 struct wal {
@@ -23,6 +24,7 @@ struct wal {
 	struct compaction compaction;
 	struct mark mark;
 	struct pace pace;
+	struct verify verify;
 	struct segment *current, *spare, *coming;
 	uint64_t written;
 	bool unsealed;                  /* the last durable record is no seal */
@@ -33,8 +35,8 @@ struct wal {
 	uint64_t used_ns;              /* the last that was no seal */
 };
 
-/* Into zeros; keeps dir. It is to be closed after a failure too. */
-int weft__wal_open(struct wal *wal, struct directory *dir, size_t segment_bytes, int event_fd);
+/* Into zeros; keeps dir, which is at path. It is to be closed after a failure too. */
+int weft__wal_open(struct wal *wal, struct directory *dir, const char *path, size_t segment_bytes, int event_fd);
 /* Writes what waits and seals it, unless the disk fails. Harmless on zeros. */
 void weft__wal_close(struct wal *wal);
 
@@ -45,6 +47,8 @@ int weft__wal_replay(struct wal *wal, struct scan *scan, int (*each)(const struc
 void weft__wal_poll(struct wal *wal, uint64_t now_ns);
 uint64_t weft__wal_deadline(const struct wal *wal);
 enum storage_health weft__wal_health(const struct wal *wal);
+/* Why nothing becomes durable now, or "". */
+const char *weft__wal_error(const struct wal *wal);
 /* Waits until all is durable, or a try has failed. */
 int weft__wal_flush(struct wal *wal);
 

@@ -45,7 +45,7 @@ static int hand_over(const struct record_head *record, const struct scan_segment
 
 	if (rc < 0)
 		return rc;
-	weft__compaction_note(&wal->compaction, record, segment->number);
+	weft__compaction_note(&wal->compaction, record, segment->number, replay->scan->record_offset_bytes);
 	if (record->flags & RECORD_SEAL)
 		return 0;
 	replay->sequence = record->sequence;

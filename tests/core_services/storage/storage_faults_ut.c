@@ -201,7 +201,8 @@ static void a_write_that_hangs_makes_the_disk_slow_until_probes_are_quick(void)
 	MUST(story.status->written == 0);
 	fault("well");
 	MUST(PATIENCE_UNTIL(skip_ahead(&now_ns), story.status->health == STORAGE_WELL));
-	MUST(story.status->written == 1 && story.status->deadline_ns == UINT64_MAX);
+	MUST(story.status->written == 1 && !story.storage->wal.unsealed &&
+	     !weft__batches_first(&story.storage->wal.batches));
 	unmount_disk();
 }
 
