@@ -20,6 +20,10 @@ discovery:
 # WEFT_ALLOWED_UIDS=$(id -u weft) themselves. That does not go with runtime_dir.
 # allowed_uids: [0, 1000]
 
+# For links that are slow or long; the same on all members.
+# election_timeout: 1s
+# heartbeat: 100ms
+
 # With cores set aside; `weftd --dry-run` shows what is chosen otherwise.
 # control_cores: 1
 # worker_cores: 2-7

@@ -19,6 +19,7 @@
 #define RAFT_MS UINT64_C(1000000)
 #define RAFT_MARKS 256
 #define RAFT_OUTBOX 32
+#define RAFT_BULK_TIMEOUTS 4 /* that both sides wait longer for each other under RAFT_FLAG_BULK */
 #define RAFT_SNAPSHOT_FLIGHT_BYTES (4u << 20)
 
 enum raft_mode {
@@ -44,6 +45,7 @@ struct raft_peer {
 	uint8_t priority;
 	bool ask; /* it is owed a heartbeat by a leader, a request by a candidate, a wake-up by a follower */
 	bool granted;
+	bool owes_pulse; /* its heartbeat may be queued behind entries */
 
 	enum raft_mode mode;
 	uint64_t next_index;
@@ -95,6 +97,7 @@ struct raft_following {
 	uint64_t acked_index, round;
 	uint64_t rejected_index, rejected_term; /* index not 0: a rejection is owed */
 	bool owes_reply, owes_vote;
+	bool bulk; /* the last append had RAFT_FLAG_BULK */
 };
 
 /* Of one term. Its timeouts are counted in heartbeats, so that time in which the leader did not run does not count. */
@@ -108,6 +111,7 @@ struct raft_leading {
 	uint64_t goal_index, next_goal_index; /* who has the first has caught up */
 	uint64_t transferee, transfer_end_beat, next_handover_beat;
 	bool owes_timeout_now;
+	bool bulk; /* its appends have RAFT_FLAG_BULK */
 	uint64_t next_snapshot_beat;
 };
 
@@ -188,9 +192,15 @@ static inline bool weft__raft_is_established(const struct raft *raft)
 	return raft->commit_index >= raft->leading.first_index;
 }
 
+static inline uint64_t weft__raft_bulk_beats(const struct raft *raft)
+{
+	return raft->leading.bulk ? RAFT_BULK_TIMEOUTS * raft->timeout_beats : 0;
+}
+
 static inline bool weft__raft_answers(const struct raft *raft, const struct raft_peer *peer)
 {
-	return peer == raft->self || (peer->heard && peer->missed_beats <= raft->timeout_beats);
+	return peer == raft->self ||
+	       (peer->heard && peer->missed_beats <= raft->timeout_beats + weft__raft_bulk_beats(raft));
 }
 
 /* next.c. Both return a head to be filled in: of the action, and of a message that waits its turn and may be lost. */
@@ -249,6 +259,8 @@ bool weft__raft_next_reply(struct raft *raft, struct raft_action *action);
 /* leader.c */
 void weft__raft_become_leader(struct raft *raft);
 void weft__raft_advance_commit(struct raft *raft);
+/* Before entries are sent: if they are many, all are owed a pulse that says so. */
+void weft__raft_announce_bulk(struct raft *raft);
 void weft__raft_leader_tick(struct raft *raft);
 
 /* replicate.c */

@@ -83,7 +83,7 @@ static void give_notice(struct raft *raft)
 
 static bool is_given_up(const struct raft *raft, const struct raft_peer *peer)
 {
-	return peer->missed_beats >= PATIENCE_TIMEOUTS * raft->timeout_beats;
+	return peer->missed_beats >= PATIENCE_TIMEOUTS * raft->timeout_beats + weft__raft_bulk_beats(raft);
 }
 
 static bool has_quorum(const struct raft *raft)
@@ -108,6 +108,39 @@ static bool is_settled(const struct raft *raft)
 	return true;
 }
 
+/* All peers share the leader's NIC, so their bytes add up. */
+static bool has_bulk(const struct raft *raft)
+{
+	uint64_t bytes = 0;
+
+	for (const struct raft_peer *peer = raft->peers; peer < raft->peers + raft->peer_count; peer++) {
+		if (peer == raft->self || peer->full || !weft__raft_answers(raft, peer))
+			continue;
+		if (peer->mode == RAFT_MODE_PIPELINE)
+			bytes += weft__raft_log_bytes_after(&raft->log, peer->held_index);
+		else if (peer->mode == RAFT_MODE_SNAPSHOT && weft__raft_is_recovering(raft, peer))
+			bytes += raft->snapshot.len_bytes;
+	}
+	return bytes > raft->opts.bulk_bytes;
+}
+
+/* No pulse overtakes what a NIC or a switch has already queued, and the first burst goes out before the link's rate is known. */
+void weft__raft_announce_bulk(struct raft *raft)
+{
+	if (raft->leading.bulk || !has_bulk(raft))
+		return;
+	raft->leading.bulk = true;
+	weft__raft_wake(raft);
+	for (struct raft_peer *peer = raft->peers; peer < raft->peers + raft->peer_count; peer++)
+		peer->owes_pulse = peer != raft->self;
+}
+
+/* Heartbeats stay in order with the entries, to find lost ones. On a slow link they may wait there for many timeouts. */
+static bool may_be_queued(const struct raft_peer *peer)
+{
+	return peer->missed_beats || peer->held_index + 1 < peer->next_index;
+}
+
 /* Between the heartbeats of a quiet group only those are asked who have not answered the last. */
 static void send_heartbeats(struct raft *raft, bool to_all)
 {
@@ -118,6 +151,7 @@ static void send_heartbeats(struct raft *raft, bool to_all)
 		peer->fit_beats = weft__raft_is_fit(raft, peer) ? peer->fit_beats + 1 : 0;
 		if (peer == raft->self || (!to_all && (!peer->missed_beats || is_given_up(raft, peer))))
 			continue;
+		peer->owes_pulse = !raft->quiet && may_be_queued(peer);
 		peer->missed_beats++;
 		peer->ask = peer->sending.ask = asked = true;
 		peer->sending.rewound = false;
@@ -133,6 +167,7 @@ static void beat(struct raft *raft)
 	struct raft_leading *leading = &raft->leading;
 	bool was_quiet = raft->quiet;
 
+	leading->bulk = leading->bulk && has_bulk(raft);
 	if (!has_quorum(raft)) {
 		weft__raft_become_follower(raft, raft->term);
 		/* They may still hear us, and have been told to be quiet. */

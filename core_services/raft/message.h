@@ -35,6 +35,7 @@ enum raft_message_flag {
 	RAFT_FLAG_REJECT = 4,  /* it did not fit onto what is here */
 	RAFT_FLAG_FULL = 8,    /* too much waits for the disk: send no more */
 	RAFT_FLAG_FAILED = 16, /* the snapshot could not be stored */
+	RAFT_FLAG_BULK = 32,   /* the leader is sending so much that its heartbeats may wait in the network's queues */
 };
 
 struct raft_head {

@@ -14,6 +14,7 @@ void weft__raft_opts_init(struct raft_opts *opts)
 		.quiet_ns = 1000 * RAFT_MS,
 		.batch_bytes = 64u << 10,
 		.flight_bytes = 4u << 20,
+		.bulk_bytes = 64u << 10,
 		.chunk_bytes = 256u << 10,
 		.backlog_bytes = 64u << 20,
 		.retain_bytes = 32u << 20,

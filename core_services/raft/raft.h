@@ -25,6 +25,7 @@ struct raft_opts {
 	uint64_t quiet_ns;     /* between heartbeats of a group that has nothing to do; 0: it is never quiet */
 	size_t batch_bytes;    /* of entries in a message, unless it has only one */
 	size_t flight_bytes;   /* of entries, or of a snapshot, sent to one member and not acknowledged */
+	size_t bulk_bytes;     /* of both, for all members together, beyond which timeouts are longer */
 	size_t chunk_bytes;    /* of a snapshot in a message */
 	size_t backlog_bytes;  /* of entries not committed, or not durable here, beyond which no more are taken */
 	size_t retain_bytes;   /* of applied entries kept in memory for those that lag; who lags more gets a snapshot */
@@ -83,6 +84,7 @@ enum raft_action_type {
 /* What it points to is borrowed until the next call that is not const. */
 struct raft_action {
 	enum raft_action_type type;
+	bool overtakes; /* RAFT_SEND: it is only a header, and should not queue behind entries */
 	uint64_t peer, number, offset_bytes;
 	const void *head, *data;
 	size_t head_bytes, len_bytes;

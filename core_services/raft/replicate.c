@@ -131,6 +131,8 @@ bool weft__raft_next_append(struct raft *raft, struct raft_peer *peer, struct ra
 		head->flags = RAFT_FLAG_QUIET;
 		head->quiet_ms = howmany(raft->opts.quiet_ns, RAFT_MS);
 	}
+	if (raft->leading.bulk)
+		head->flags |= RAFT_FLAG_BULK;
 	if (peer->ask) {
 		head->flags |= RAFT_FLAG_ASK;
 		peer->ask = false;

@@ -39,6 +39,10 @@ void weft__raft_hear_leader(struct raft *raft, const struct raft_head *head)
 	raft->quiet = head->type == RAFT_MSG_APPEND && (head->flags & RAFT_FLAG_QUIET);
 	if (raft->quiet)
 		from_ns += head->quiet_ms * RAFT_MS;
+	if (head->type == RAFT_MSG_APPEND)
+		raft->following.bulk = head->flags & RAFT_FLAG_BULK;
+	if (raft->following.bulk)
+		from_ns += RAFT_BULK_TIMEOUTS * raft->opts.election_ns;
 	election->alarm_ns = from_ns + raft->opts.election_ns / 2;
 	election->forget_ns = from_ns + raft->opts.election_ns;
 	election->campaign_ns = from_ns + draw_timeout(raft);

@@ -10,7 +10,6 @@
 
 #define SCRATCH_BYTES (1u << 20)
 #define ADDRESSES_MAX 4
-#define DRAIN_NS (3000 * RUNNER_MS)
 
 /* Where the node listens, unless it was told what to say. */
 static int find_address(struct replica *replica)
@@ -143,7 +142,7 @@ void weft_member_drain(struct weft_member *member)
 
 	if (replica->drain_end_ns)
 		return;
-	replica->drain_end_ns = weft_worker_renew_now(replica->worker) + DRAIN_NS;
+	replica->drain_end_ns = weft_worker_renew_now(replica->worker) + replica->opts.drain_timeout_ns;
 	weft__front_drain(replica->front);
 	weft__review_soon(replica);
 }

@@ -6,10 +6,15 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/opts.h>
 
 #define CLUSTER_MAX_BYTES 32
 #define ZONE_MAX_BYTES 32
+#define HEARTBEAT_MAX_MS 1000u /* that of a quiet group, which all other time limits allow for */
+#define ELECTION_MAX_MS 60000u
+#define TIMEOUT_MAX_MS 3600000u
+#define HEARTBEATS_PER_TIMEOUT 6u
 
 const char *weft_member_role_name(enum weft_member_role role)
 {
@@ -23,6 +28,8 @@ void weft_member_opts_init(struct weft_member_opts *opts, size_t size)
 	const struct weft_member_opts defaults = {
 		.grace_ns = 5000 * RUNNER_MS,
 		.policy = {.voters = 3, .replace_ns = 60000 * RUNNER_MS, .snapshot_bytes = 64u << 20},
+		.request_timeout_ns = 5000 * RUNNER_MS,
+		.drain_timeout_ns = 3000 * RUNNER_MS,
 	};
 
 	weft_opts_fill(opts, size, &defaults, sizeof defaults);
@@ -48,6 +55,44 @@ int weft__policy_check(const struct weft_member_policy *policy)
 	return 0;
 }
 
+static int check_time(const char *name, uint64_t time_ns, unsigned int min_ms, unsigned int max_ms)
+{
+	if (time_ns >= min_ms * RUNNER_MS && time_ns <= max_ms * RUNNER_MS)
+		return 0;
+	return weft_set_error(WEFT_EINVAL, "%s %g ms: allowed are %u ms to %u s", name, (double)time_ns / RUNNER_MS,
+			      min_ms, max_ms / 1000);
+}
+
+static int check_times(const struct weft_member_opts *opts)
+{
+	uint64_t election_ns = opts->election_timeout_ns, heartbeat_ns = opts->heartbeat_ns;
+
+	if ((election_ns && check_time("election_timeout", election_ns, 3, ELECTION_MAX_MS) < 0) ||
+	    (heartbeat_ns && check_time("heartbeat", heartbeat_ns, 1, HEARTBEAT_MAX_MS) < 0) ||
+	    check_time("request_timeout", opts->request_timeout_ns, 1, TIMEOUT_MAX_MS) < 0 ||
+	    check_time("drain_timeout", opts->drain_timeout_ns, 1, TIMEOUT_MAX_MS) < 0)
+		return -WEFT_EINVAL;
+	if (election_ns && election_ns < 3 * heartbeat_ns)
+		return weft_set_error(WEFT_EINVAL,
+				      "heartbeat %g ms: it must be at most a third of election_timeout, %g ms",
+				      (double)heartbeat_ns / RUNNER_MS, (double)election_ns / RUNNER_MS);
+	return 0;
+}
+
+static void set_times(struct raft_opts *raft, const struct weft_member_opts *opts)
+{
+	uint64_t election_ns = opts->election_timeout_ns, heartbeat_ns = opts->heartbeat_ns;
+
+	if (election_ns || heartbeat_ns) {
+		raft->election_ns = election_ns ?: HEARTBEATS_PER_TIMEOUT * heartbeat_ns;
+		heartbeat_ns = heartbeat_ns ?: election_ns / HEARTBEATS_PER_TIMEOUT;
+		raft->heartbeat_ns = MIN(MAX(heartbeat_ns, RUNNER_MS), HEARTBEAT_MAX_MS * RUNNER_MS);
+	} else if (opts->profile == WEFT_PROFILE_METAL) {
+		raft->heartbeat_ns = 10 * RUNNER_MS;
+		raft->election_ns = 50 * RUNNER_MS;
+	}
+}
+
 static int check(const struct weft_member_opts *opts)
 {
 	if (!opts->node->name || !weft__runner_name_valid(opts->node->name, WEFT_NAME_MAX))
@@ -70,7 +115,7 @@ static int check(const struct weft_member_opts *opts)
 		return weft_set_error(WEFT_EINVAL, "founders %u: the limit is %d", opts->founders, ROLES_VOTERS_MAX);
 	if (opts->founders && opts->role > WEFT_MEMBER_VOTER)
 		return weft_set_error(WEFT_EINVAL, "founders: a learner or client begins no cluster; leave it out");
-	return weft__policy_check(&opts->policy);
+	return check_times(opts) ?: weft__policy_check(&opts->policy);
 }
 
 /* Completes and checks both structs; opts->node then points to node. */
@@ -113,9 +158,6 @@ int weft__replica_take_opts(struct replica *replica, const struct weft_member_op
 	weft__raft_opts_init(&replica->raft_opts);
 	replica->raft_opts.check = weft__requests_check;
 	replica->raft_opts.user = replica;
-	if (opts->profile == WEFT_PROFILE_METAL) {
-		replica->raft_opts.heartbeat_ns = 10 * RUNNER_MS;
-		replica->raft_opts.election_ns = 50 * RUNNER_MS;
-	}
+	set_times(&replica->raft_opts, &replica->opts);
 	return 0;
 }

@@ -69,6 +69,7 @@ void weft__pending_end(struct pending *pending, struct errand *errand, int statu
 	pending->lengths[errand->queue]--;
 	pending->count--;
 	pending->bytes -= errand->len_bytes;
+	pending->proposed_bytes -= errand->queue == PENDING_PROPOSED ? errand->len_bytes : 0;
 	weft_list_remove(&errand->link);
 	weft_list_push_front(&pending->free, &errand->link);
 	if (errand->done)
@@ -88,4 +89,5 @@ void weft__pending_recall(struct pending *pending)
 	}
 	pending->lengths[PENDING_UNSENT] += pending->lengths[PENDING_PROPOSED];
 	pending->lengths[PENDING_PROPOSED] = 0;
+	pending->proposed_bytes = 0;
 }

@@ -39,7 +39,7 @@ struct pending {
 	struct weft_list queues[PENDING_QUEUES], free;
 	struct errand *errands;
 	unsigned int lengths[PENDING_QUEUES], count, touched;
-	size_t bytes;
+	size_t bytes, proposed_bytes;
 	uint64_t serial, shed;
 };
 
@@ -72,6 +72,7 @@ static inline void weft__pending_move(struct pending *pending, struct errand *er
 {
 	pending->lengths[errand->queue]--;
 	pending->lengths[queue]++;
+	pending->proposed_bytes += queue == PENDING_PROPOSED ? errand->len_bytes : 0;
 	errand->queue = queue;
 	weft_list_remove(&errand->link);
 	weft_list_push_back(&pending->queues[queue], &errand->link);

@@ -54,6 +54,10 @@ void weft__post_send(struct replica *replica, const struct raft_action *action)
 
 	if (!peer)
 		return;
+	if (action->overtakes && peer->outlets[PEER_PULSE].ready) {
+		weft__peer_send(peer, PEER_PULSE, action->head, action->head_bytes);
+		return;
+	}
 	memcpy(message, action->head, action->head_bytes);
 	if (action->len_bytes)
 		memcpy(message + action->head_bytes, action->data, action->len_bytes);

@@ -46,8 +46,7 @@ static int apply_command(struct replica *replica, uint64_t index, const struct r
 	rc = weft__state_apply(replica->state, index, head, entry->len_bytes, now_ns, &result);
 	if (rc < 0)
 		return rc;
-	if (errand == weft__pending_first(&replica->pending, PENDING_PROPOSED))
-		replica->proposed_ns = now_ns; /* slow, perhaps, but nothing is lost */
+	weft__requests_applied(replica, errand, now_ns);
 	weft__gather_note_answer(&replica->gather, now_ns);
 	weft__pending_end(&replica->pending, errand, 0, result.data, result.len_bytes);
 	return 0;

@@ -5,9 +5,11 @@
 #include "runner/runner.h"
 
 #include <string.h>
+#include <sys/param.h>
 
-#define GIVE_UP_NS (5000 * RUNNER_MS)
 #define REPEAT_NS (700 * RUNNER_MS)
+#define REPEATED_MAX_BYTES 4096u   /* so little is sent again without knowing that it was lost */
+#define SLOWEST_NS_PER_BYTE 64000u /* 125 kbit/s to each member */
 #define PASSED_ON_NS (500 * RUNNER_MS)
 #define GATHERED_MAX_BYTES (32u << 10)
 #define ADMIN_MAX_BYTES 192
@@ -94,25 +96,39 @@ static bool waits_for_more(struct replica *replica, uint64_t now_ns)
 				  pending->lengths[PENDING_PROPOSED], may_pay ? disk->sync_ns : 0, now_ns);
 }
 
+static int propose(struct replica *replica, struct errand *errand, uint64_t now_ns)
+{
+	struct command_head head = {replica->self.id, errand->ticket, errand->since_ns + replica->wall_offset_ns};
+	struct raft_event event = {RAFT_PROPOSE, .data = errand->data, .len_bytes = errand->len_bytes};
+	int rc;
+
+	memcpy(errand->data, &head, sizeof head);
+	rc = weft__raft_step(replica->raft, &event, now_ns);
+	if (rc == 0)
+		weft__pending_move(&replica->pending, errand, PENDING_PROPOSED);
+	return rc;
+}
+
+/* More would overflow the queue to the leader, and all of it would be sent again. */
+static bool flight_is_full(const struct replica *replica)
+{
+	return !weft__replica_leads(replica) && replica->pending.proposed_bytes >= replica->raft_opts.flight_bytes;
+}
+
 static void feed_proposals(struct replica *replica, uint64_t now_ns)
 {
 	struct pending *pending = &replica->pending;
 	struct errand *errand;
 
-	if (!weft__pending_first(pending, PENDING_PROPOSED))
+	if (!weft__pending_first(pending, PENDING_PROPOSED)) {
 		replica->proposed_ns = now_ns;
+		replica->proposal_is_lost = false;
+	}
 	if (waits_for_more(replica, now_ns))
 		return;
-	while ((errand = weft__pending_first(pending, PENDING_UNSENT))) {
-		struct command_head head = {replica->self.id, errand->ticket,
-					    errand->since_ns + replica->wall_offset_ns};
-		struct raft_event event = {RAFT_PROPOSE, .data = errand->data, .len_bytes = errand->len_bytes};
-
-		memcpy(errand->data, &head, sizeof head);
-		if (weft__raft_step(replica->raft, &event, now_ns) < 0)
+	while ((errand = weft__pending_first(pending, PENDING_UNSENT)) && !flight_is_full(replica))
+		if (propose(replica, errand, now_ns) < 0)
 			return; /* what makes room, or a leader, stirs us */
-		weft__pending_move(pending, errand, PENDING_PROPOSED);
-	}
 }
 
 /* One for the newest stands for all. */
@@ -152,28 +168,69 @@ void weft__requests_readable(struct replica *replica, uint64_t ticket)
 		weft__pending_end(&replica->pending, errand, 0, NULL, 0);
 }
 
+void weft__requests_applied(struct replica *replica, const struct errand *errand, uint64_t now_ns)
+{
+	if (errand->queue != PENDING_PROPOSED)
+		return;
+	replica->proposal_is_lost = errand != weft__pending_first(&replica->pending, PENDING_PROPOSED);
+	if (!replica->proposal_is_lost)
+		replica->proposed_ns = replica->progress_ns = now_ns;
+	if (flight_is_full(replica))
+		replica->stirred = true; /* it may have room now */
+}
+
 void weft__requests_repeat(struct replica *replica)
 {
 	weft__pending_recall(&replica->pending);
 	replica->stirred = true;
 }
 
+/*
+ * A leader without room drops what is forwarded to it, and time alone cannot tell that from a slow link. So an empty command
+ * follows large proposals: if that is applied first, they were lost.
+ */
+static void repeat_or_probe(struct replica *replica, uint64_t now_ns)
+{
+	struct pending *pending = &replica->pending;
+	struct errand *probe;
+
+	if (replica->proposal_is_lost || pending->proposed_bytes <= REPEATED_MAX_BYTES ||
+	    weft__pending_add(pending, PENDING_UNSENT, sizeof(struct command_head), &probe) < 0) {
+		weft__requests_repeat(replica);
+		return;
+	}
+	probe->since_ns = replica->proposed_ns = now_ns;
+	probe->done = NULL;
+	(void)propose(replica, probe, now_ns); /* or it goes in its turn */
+}
+
+/* Its client would send it again, so with a leader it gets the time that a slow link takes. */
+static bool is_overdue(const struct replica *replica, const struct errand *errand, uint64_t now_ns)
+{
+	uint64_t from_ns = errand->since_ns;
+
+	if (replica->status.leader && errand->queue != PENDING_READS)
+		from_ns = MAX(from_ns, replica->progress_ns) + replica->pending.proposed_bytes * SLOWEST_NS_PER_BYTE;
+	return now_ns > from_ns + replica->opts.request_timeout_ns;
+}
+
 void weft__requests_review(struct replica *replica, uint64_t now_ns)
 {
+	uint64_t passed_on_ns = MAX(PASSED_ON_NS, replica->raft_opts.election_ns);
 	struct pending *pending = &replica->pending;
 	struct errand *errand;
 
 	for (enum pending_queue queue = PENDING_UNSENT; queue <= PENDING_READS; queue++)
-		while ((errand = weft__pending_first(pending, queue)) && now_ns > errand->since_ns + GIVE_UP_NS)
+		while ((errand = weft__pending_first(pending, queue)) && is_overdue(replica, errand, now_ns))
 			weft__pending_end(pending, errand,
 					  weft_set_error(WEFT_ETIMEDOUT, "no majority has answered member %s",
 							 replica->self.name),
 					  NULL, 0);
-	while ((errand = weft__pending_first(pending, PENDING_PASSED_ON)) && now_ns > errand->since_ns + PASSED_ON_NS)
+	while ((errand = weft__pending_first(pending, PENDING_PASSED_ON)) && now_ns > errand->since_ns + passed_on_ns)
 		weft__admin_run(replica, errand, false);
-	/* A leader without room drops what is forwarded to it. Its own log loses nothing. */
+	/* A leader's own log loses nothing. */
 	if (!weft__replica_leads(replica) && replica->current && now_ns > replica->proposed_ns + REPEAT_NS)
-		weft__requests_repeat(replica);
+		repeat_or_probe(replica, now_ns);
 }
 
 void weft__replica_count_shed(struct replica *replica)

@@ -81,6 +81,8 @@ struct replica {
 	struct raft_status status; /* as of the last actions */
 	uint64_t applied_term, written, read_asked;
 	uint64_t wall_offset_ns, proposed_ns;
+	uint64_t progress_ns;           /* when the oldest of its proposals was last applied */
+	bool proposal_is_lost;          /* a later one was applied before the oldest */
 	uint64_t goal_index, behind_ns; /* what it is to catch up with, and since when it has not; 0: it has */
 	uint64_t status_ns;
 	uint64_t doubt_ticket; /* of the read that it waits for, having stood still; or 0 */
@@ -89,6 +91,7 @@ struct replica {
 	uint8_t trouble; /* weft_raft_health */
 	bool current, drained, failed;
 	bool has_refused_newer;
+	bool quota_is_full; /* as last logged */
 };
 
 struct weft_member {
@@ -135,6 +138,8 @@ int weft__requests_check(const void *command, size_t len_bytes, void *user);
 /* Steps raft with what has been asked. */
 void weft__requests_feed(struct replica *replica);
 void weft__requests_readable(struct replica *replica, uint64_t ticket);
+/* That proposal of this member has been applied, and is about to end. */
+void weft__requests_applied(struct replica *replica, const struct errand *errand, uint64_t now_ns);
 /* What has been proposed may be lost. */
 void weft__requests_repeat(struct replica *replica);
 void weft__requests_review(struct replica *replica, uint64_t now_ns);

@@ -31,7 +31,7 @@ static void draw_opts(struct raft_opts *opts)
 {
 	*opts = (struct raft_opts){.group = 1, .heartbeat_ns = 10 * MS, .election_ns = 50 * MS};
 	opts->quiet_ns = ONE_OF(0, 100 * MS, 300 * MS);
-	opts->batch_bytes = ONE_OF(1, 200, 1000);
+	opts->batch_bytes = opts->bulk_bytes = ONE_OF(1, 200, 1000);
 	opts->chunk_bytes = ONE_OF(200, 1000);
 	opts->flight_bytes = opts->chunk_bytes * ONE_OF(1, 4, 32);
 	opts->backlog_bytes = ONE_OF(1000, 100000);

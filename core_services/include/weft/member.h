@@ -59,6 +59,14 @@ struct weft_member_opts {
 	/* The name of a network that this machine shares. Processes that register or open a route through this member join it
 	 * (weft_node_join_network). Default none */
 	const char *shared_network;
+	/* A follower that hears no leader for one to two election timeouts starts an election. The timeout is three heartbeats
+	 * or more, and at most 60 s; a heartbeat is 1 ms to 1 s. Give all members the same. Both 0 (default): as the profile says.
+	 * If only one is set, the timeout is six heartbeats */
+	uint64_t election_timeout_ns, heartbeat_ns;
+	/* After which a request that no majority has answered goes back to its client, which repeats it until its own deadline.
+	 * Large changes get more. 1 ms to 1 h; default 5 s */
+	uint64_t request_timeout_ns;
+	uint64_t drain_timeout_ns; /* the longest that weft_member_drain takes; 1 ms to 1 h; default 3 s */
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -88,7 +96,7 @@ WEFT_API const char *weft_member_address(const struct weft_member *member);
 WEFT_API int weft_member_seed(struct weft_member *member, const char *seed);
 /* Copies. -WEFT_EINVAL. Thread: owner. */
 WEFT_API int weft_member_set_policy(struct weft_member *member, const struct weft_member_policy *policy);
-/* Hands leadership over, finishes what it has taken, and is WEFT_MEMBER_DRAINED, within 3 s. Thread: owner. */
+/* Hands leadership over, finishes what it has taken, and is WEFT_MEMBER_DRAINED, within drain_timeout_ns. Thread: owner. */
 WEFT_API void weft_member_drain(struct weft_member *member);
 
 enum weft_member_phase {

@@ -11,6 +11,13 @@
 
 struct group group;
 
+struct queued {
+	struct weft_list link;
+	uint64_t to;
+	size_t len_bytes;
+	char *message;
+};
+
 void group_reset(void)
 {
 	for (unsigned int id = 1; id <= group.count; id++)
@@ -28,6 +35,7 @@ void group_start(unsigned int count, unsigned int voters)
 	for (unsigned int id = 1; id <= count; id++)
 		founders.members[id - 1] = (struct raft_member){.id = id, .voter = id <= voters};
 	for (unsigned int id = 1; id <= count; id++) {
+		weft_list_init(&group.members[id].queued);
 		group.opts.id = group.opts.seed = id;
 		WEFT_ASSERT(!weft__raft_open(&group.opts, NULL, &group.members[id].raft));
 		WEFT_ASSERT(!weft__raft_start(group.members[id].raft, id == 1 ? &founders : NULL, 0));
@@ -63,6 +71,13 @@ void group_isolate(unsigned int id, bool isolated)
 		group.cut[id][other] = group.cut[other][id] = isolated;
 }
 
+static void arrive(unsigned int from, uint64_t to, char *message, size_t len_bytes)
+{
+	if (to <= group.count && !group.cut[from][to] && !group.members[to].stopped)
+		STEP(to, RAFT_RECEIVE, .peer = from, .data = message, .len_bytes = len_bytes);
+	free(message);
+}
+
 static void deliver(unsigned int from, const struct raft_action *action)
 {
 	size_t len_bytes = action->head_bytes + action->len_bytes;
@@ -82,9 +97,15 @@ static void deliver(unsigned int from, const struct raft_action *action)
 	if (group.tap)
 		group.tap(message, len_bytes);
 	WEFT_ASSERT(action->peer && action->peer != from && len_bytes <= RAFT_MESSAGE_MAX_BYTES);
-	if (action->peer <= group.count && !group.cut[from][action->peer] && !group.members[action->peer].stopped)
-		STEP(action->peer, RAFT_RECEIVE, .peer = from, .data = message, .len_bytes = len_bytes);
-	free(message);
+	if (group.members[from].link_slow && !action->overtakes) {
+		struct queued *queued = malloc(sizeof *queued);
+
+		WEFT_ASSERT(queued);
+		*queued = (struct queued){.to = action->peer, .len_bytes = len_bytes, .message = message};
+		weft_list_push_back(&group.members[from].queued, &queued->link);
+	} else {
+		arrive(from, action->peer, message, len_bytes);
+	}
 }
 
 void group_pulse(unsigned int id)
@@ -145,7 +166,12 @@ static bool do_one_thing(unsigned int id)
 	struct group_member *member = &group.members[id];
 	struct raft_action action;
 
-	if (member->written < member->issued && !member->disk_stuck) {
+	if (!member->link_slow && !weft_list_empty(&member->queued)) {
+		struct queued *queued = WEFT_CONTAINER_OF(weft_list_pop_front(&member->queued), struct queued, link);
+
+		arrive(id, queued->to, queued->message, queued->len_bytes);
+		free(queued);
+	} else if (member->written < member->issued && !member->disk_stuck) {
 		member->written = member->issued;
 		STEP(id, RAFT_WRITTEN, .number = member->written);
 	} else if (member->stored_bytes < member->chunk_bytes && !member->store_stuck) {

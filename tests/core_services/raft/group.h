@@ -9,6 +9,8 @@
 #include "raft/message.h"
 #include "raft/raft.h"
 
+#include <weft/list.h>
+
 #define MS UINT64_C(1000000)
 #define GROUP_MAX 5
 
@@ -18,6 +20,8 @@ struct group_member {
 	bool disk_stuck;  /* no write is done */
 	bool store_stuck; /* no chunk is stored */
 	bool store_fails;
+	bool link_slow; /* what it sends waits until this is cleared, unless it may overtake */
+	struct weft_list queued;
 	uint64_t issued, written, chunk_bytes, stored_bytes;
 	uint64_t commands, readable;
 	unsigned int snapshots_begun, installs;

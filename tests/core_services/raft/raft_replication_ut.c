@@ -215,6 +215,7 @@ static void a_follower_whose_disk_has_lost_entries_gets_them_again(void)
 	put_kib(5);
 	weft__raft_close(&group.members[3].raft);
 	group.members[3] = (struct group_member){0};
+	weft_list_init(&group.members[3].queued);
 	CU_ASSERT_FATAL(!weft__raft_open(&group.opts, NULL, &group.members[3].raft));
 	weft__raft_start(group.members[3].raft, NULL, group.now_ns);
 	group_run(HEARTBEAT);
@@ -302,6 +303,88 @@ static void a_leader_or_a_majority_that_only_pulses_costs_no_election(void)
 	CU_ASSERT(group_status(1).state == RAFT_LEADER && !group.sent_of[RAFT_MSG_PRE_VOTE]);
 }
 
+static unsigned int large_messages;
+
+static void count_large(const void *message, size_t len_bytes)
+{
+	(void)message;
+	large_messages += len_bytes > 1000 * KIB;
+}
+
+static void expect_one_commit_and_no_election(unsigned int copies)
+{
+	group_run(TIMEOUT);
+	CU_ASSERT(group_status(1).state == RAFT_LEADER && !group.sent_of[RAFT_MSG_PRE_VOTE]);
+	for (unsigned int id = 1; id <= group.count; id++)
+		CU_ASSERT_EQUAL(group.members[id].commands, 1);
+	CU_ASSERT_EQUAL(large_messages, copies);
+}
+
+static void propose_large(unsigned int id)
+{
+	group.tap = count_large;
+	large_messages = 0;
+	CU_ASSERT(!group_propose(id, 1024 * KIB));
+}
+
+static void a_large_command_on_a_slow_link_costs_no_election(void)
+{
+	start(3);
+	group.members[1].link_slow = true;
+	propose_large(1);
+	group_run(20 * TIMEOUT);
+	CU_ASSERT(progress_of(2).answers && group_status(2).leader == 1 && !group.members[1].commands);
+	group.members[1].link_slow = false;
+	expect_one_commit_and_no_election(2);
+}
+
+static void replies_overtake_a_large_command_that_is_forwarded(void)
+{
+	start(2);
+	group_run(10 * TIMEOUT);
+	CU_ASSERT(group_status(2).quiet);
+	group.members[2].link_slow = true;
+	propose_large(2);
+	group_run(20 * TIMEOUT);
+	CU_ASSERT(progress_of(2).answers && group_status(2).leader == 1);
+	group.members[2].link_slow = false;
+	expect_one_commit_and_no_election(2);
+}
+
+/* The first burst of a large command fills the NIC's queue, and nothing overtakes there. */
+static void start_with_burst(void)
+{
+	start(3);
+	group.members[1].link_slow = true;
+	propose_large(1);
+	group_run(0);
+	group_isolate(1, true);
+	group_run(4 * TIMEOUT);
+}
+
+static void silence_after_a_burst_costs_no_election_and_timeouts_return_to_normal(void)
+{
+	start_with_burst();
+	group_isolate(1, false);
+	group.members[1].link_slow = false;
+	expect_one_commit_and_no_election(2);
+	CU_ASSERT(!group_propose(1, 1));
+	group_run(0);
+	group.members[1].stopped = true;
+	group_run(2 * TIMEOUT);
+	CU_ASSERT(group_status(2).state == RAFT_LEADER || group_status(3).state == RAFT_LEADER);
+}
+
+static void a_leader_that_fails_in_a_burst_is_replaced_within_six_timeouts(void)
+{
+	start_with_burst();
+	group_run(2 * TIMEOUT + 2 * HEARTBEAT);
+	CU_ASSERT(group_status(1).state != RAFT_LEADER);
+	CU_ASSERT(group_status(2).state == RAFT_LEADER || group_status(3).state == RAFT_LEADER);
+	group.members[1].link_slow = false;
+	group_run(0);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -322,6 +405,10 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_beginning_without_memory_fails_cleanly),
 		SUITE_CASE(writes_that_do_not_fit_together_are_not_restored),
 		SUITE_CASE(a_leader_or_a_majority_that_only_pulses_costs_no_election),
+		SUITE_CASE(a_large_command_on_a_slow_link_costs_no_election),
+		SUITE_CASE(replies_overtake_a_large_command_that_is_forwarded),
+		SUITE_CASE(silence_after_a_burst_costs_no_election_and_timeouts_return_to_normal),
+		SUITE_CASE(a_leader_that_fails_in_a_burst_is_replaced_within_six_timeouts),
 	};
 
 	return suite_main("raft_replication", cases, SUITE_COUNT(cases), argc, argv);
