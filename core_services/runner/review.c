@@ -3,6 +3,7 @@
  * What a member looks at now and then, and at once when something has changed: how it is, and what follows from that.
  */
 #include "runner/runner.h"
+#include "state/store.h"
 
 #include <inttypes.h>
 #include <time.h>
@@ -110,6 +111,24 @@ static void tell_trouble(struct replica *replica)
 	replica->trouble = trouble;
 }
 
+static void log_quota(struct replica *replica)
+{
+	const struct store *store = weft__state_store(replica->state);
+	struct store_usage usage = weft__store_usage(store);
+
+	if (weft__store_is_full(store) == replica->quota_is_full)
+		return;
+	replica->quota_is_full = !replica->quota_is_full;
+	if (replica->quota_is_full)
+		weft_log(WEFT_LOG_WARN, "member",
+			 "the quota is full: %" PRIu64 " of %" PRIu64
+			 " bytes are used; delete keys, or raise it with `weft config limits --quota`",
+			 usage.used_bytes, usage.quota_bytes);
+	else
+		weft_log(WEFT_LOG_INFO, "member", "the quota has room again: %" PRIu64 " of %" PRIu64 " bytes are used",
+			 usage.used_bytes, usage.quota_bytes);
+}
+
 /* Links that may be needed at any moment: a leader's to all, and those to voters, who may lead next. */
 static void keep_links(struct replica *replica)
 {
@@ -167,6 +186,7 @@ void weft__review(struct weft_timer *timer, void *user)
 		weft__review_status(replica, now_ns);
 		now_ns = weft_worker_now(replica->worker);
 		tell_trouble(replica);
+		log_quota(replica);
 		keep_links(replica);
 		weft__snapshots_review(replica, now_ns);
 		weft__leading_review(replica, now_ns);

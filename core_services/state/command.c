@@ -66,6 +66,7 @@ static int dispatch(struct command *command, const Pb__Command *message)
 		return weft_set_error(WEFT_EINVAL, "this command takes %s session", command->session ? "no" : "a");
 	switch (message->what_case) {
 	case PB__COMMAND__WHAT_TRANSACTION:
+		command->is_dry_run = message->transaction->dry_run;
 		return weft__config_transact(command, message->transaction);
 	case PB__COMMAND__WHAT_GRANT:
 		return weft__lease_grant(command, message->grant);
@@ -129,6 +130,8 @@ static int conclude(struct command *command, int rc, struct answer *answer)
 	answer->changes = result->changes;
 	if (rc || result->id || result->registry)
 		pack(command->scratch, result, answer);
+	if (rc == -WEFT_EQUOTA && !command->is_dry_run)
+		weft__store_note_refusal(command->store);
 	if (rc)
 		weft__store_abort(command->store);
 	return 0;

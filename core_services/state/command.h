@@ -24,6 +24,7 @@ struct command {
 	uint64_t member, wall_ns;      /* of struct command_head */
 	uint64_t now_ns;
 	enum change_cause cause;
+	bool is_dry_run;
 	struct work work;
 	Pb__Result *result;      /* what it points to must last until the command's end, */
 	struct scratch *scratch; /* as what is taken from here does: COMMAND_RESULT_MAX_BYTES are left at least */

@@ -215,6 +215,23 @@ int weft__store_check_quota(const struct store *store)
 			      store->usage.used_bytes, store->usage.quota_bytes);
 }
 
+void weft__store_note_refusal(struct store *store)
+{
+	uint64_t used_bytes = store->usage.used_bytes, half_bytes = store->usage.quota_bytes / 2;
+
+	if (used_bytes <= store->usage.quota_bytes || used_bytes <= store->committed_bytes)
+		return;
+	/* One that is too large for a half-empty store does not make it full. */
+	store->wanted_bytes = used_bytes - store->committed_bytes;
+	if (store->wanted_bytes > half_bytes)
+		store->wanted_bytes = half_bytes;
+}
+
+bool weft__store_is_full(const struct store *store)
+{
+	return store->committed_bytes + (store->wanted_bytes ?: 1) > store->usage.quota_bytes;
+}
+
 static void undo(struct store *store, struct version *version)
 {
 	const struct version *older = store_older(store, version);
@@ -261,6 +278,8 @@ int weft__store_commit(struct store *store, const struct stamp *stamp)
 	}
 	history->end = history->committed;
 	store->committed_bytes = store->usage.used_bytes;
+	if (!weft__store_is_full(store))
+		store->wanted_bytes = 0;
 	store->revision += history->end != begin;
 	weft__history_compact(store, 0);
 	weft__store_publish(store);

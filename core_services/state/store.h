@@ -75,6 +75,8 @@ size_t weft__store_written(const struct store *store);
 bool weft__store_pending(const struct store *store, size_t index, struct change *out);
 /* -WEFT_EQUOTA if it has made the store grow beyond its quota. */
 int weft__store_check_quota(const struct store *store);
+/* It is about to be undone, and was meant to be kept. */
+void weft__store_note_refusal(struct store *store);
 /* Undoes it. */
 void weft__store_abort(struct store *store);
 
@@ -85,5 +87,7 @@ struct store_usage {
 };
 
 struct store_usage weft__store_usage(const struct store *store);
+/* Whether the quota is used up, or has refused a change that would still not fit. For operators: it is in no snapshot. */
+bool weft__store_is_full(const struct store *store);
 
 #endif

@@ -62,6 +62,7 @@ struct store {
 	struct history history;
 	struct store_usage usage;
 	uint64_t committed_bytes; /* used before the open transaction */
+	uint64_t wanted_bytes;    /* of room, by the last change that the quota refused, until there is so much */
 	size_t longest_bytes;     /* of the values there have been */
 	struct pulse pulse;
 	struct table owners;
