@@ -230,6 +230,10 @@ static void fill_member(struct weft_member_opts *member, enum setting_id id, con
 	case SETTING_DISCOVERY:      member->expects_seeds = setting->text; break;
 	case SETTING_ADVERTISE:      member->advertise = setting->text; break;
 	case SETTING_PROFILE:        member->profile = (enum weft_member_profile)setting->number; break;
+	case SETTING_ELECTION_TIMEOUT: member->election_timeout_ns = setting->number; break;
+	case SETTING_HEARTBEAT:      member->heartbeat_ns = setting->number; break;
+	case SETTING_REQUEST_TIMEOUT: member->request_timeout_ns = setting->number; break;
+	case SETTING_DRAIN_TIMEOUT:  member->drain_timeout_ns = setting->number; break;
 	case SETTING_VOTERS:         member->policy.voters = (unsigned int)setting->number; break;
 	case SETTING_PRIORITY:       member->policy.priority = (unsigned int)setting->number; break;
 	case SETTING_REPLACE_AFTER:  member->policy.replace_ns = setting->number; break;
