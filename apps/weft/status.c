@@ -29,6 +29,7 @@ static struct verdict judge(const struct weft_raft_status *status)
 				   (member->health <= WEFT_RAFT_DISK_SLOW || member->health == WEFT_RAFT_LAGGING);
 		verdict.unwell += member->health != WEFT_RAFT_WELL;
 	}
+	verdict.unwell += weft_raft_status_storage(status)->quota_full;
 	if (status->phase == WEFT_MEMBER_SERVING && status->leader[0] && 2 * verdict.working > verdict.voters) {
 		verdict.word = verdict.unwell || verdict.voters % 2 == 0 ? "degraded" : "healthy";
 		verdict.exit_status = 0;
@@ -50,6 +51,14 @@ static json_t *member_json(const struct weft_raft_member *member)
 			 "health", weft_raft_health_name(member->health), "match_index",
 			 (json_int_t)member->match_index, "silent_ns", (json_int_t)member->silent_ns,
 			 "snapshot_sent_bytes", (json_int_t)member->snapshot_sent_bytes);
+}
+
+static void add_storage_json(json_t *json, const struct weft_raft_storage *storage)
+{
+	json_object_update_new(json,
+			       json_pack("{sI sI sb ss?}", "used_bytes", (json_int_t)storage->used_bytes, "quota_bytes",
+					 (json_int_t)storage->quota_bytes, "quota_full", storage->quota_full,
+					 "disk_error", storage->disk_error[0] ? storage->disk_error : NULL));
 }
 
 static void print_json(const struct weft_raft_status *status, const struct verdict *verdict)
@@ -83,6 +92,7 @@ static void print_json(const struct weft_raft_status *status, const struct verdi
 		json_object_set_new(json, figures[i].name, json_integer((json_int_t)figures[i].value));
 	for (unsigned int i = 0; i < status->member_count; i++)
 		json_array_append_new(members, member_json(&status->members[i]));
+	add_storage_json(json, weft_raft_status_storage(status));
 	json_object_set_new(json, "members", members);
 	print_json_line(json);
 }
@@ -117,6 +127,16 @@ static void print_members(const struct weft_raft_status *status, bool in_full)
 	}
 }
 
+static void print_storage(const struct weft_raft_storage *storage)
+{
+	if (storage->disk_error[0])
+		printf("error     %s\n", storage->disk_error);
+	if (storage->quota_full)
+		printf("quota     full: %" PRIu64 " of %" PRIu64
+		       " bytes are used; delete keys, or raise it with `weft config limits --quota`\n",
+		       storage->used_bytes, storage->quota_bytes);
+}
+
 static void print_text(const struct weft_raft_status *status, const struct verdict *verdict, bool in_full)
 {
 	printf("cluster   %s is %s", status->cluster, verdict->word);
@@ -125,6 +145,7 @@ static void print_text(const struct weft_raft_status *status, const struct verdi
 		       tolerance(verdict));
 	printf("\nmember    %s is %s, at revision %" PRIu64 "%s%s\n", status->name, phases[status->phase],
 	       status->revision, status->hindrance[0] ? ": " : "", status->hindrance);
+	print_storage(weft_raft_status_storage(status));
 	if (in_full) {
 		printf("group     %016" PRIx64 ", term %" PRIu64 "%s\n", status->group, status->term,
 		       status->quiet ? ", quiet" : "");

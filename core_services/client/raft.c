@@ -14,6 +14,13 @@
 #define PAUSE_NS UINT64_C(5000000)
 #define ANSWER_MAX_BYTES (256u << 10)
 
+/* What weft_raft_status gives, in one allocation. */
+struct full_status {
+	struct weft_raft_status status;
+	struct weft_raft_storage storage;
+	struct weft_raft_member members[];
+};
+
 const char *weft_raft_health_name(enum weft_raft_health health)
 {
 	static const char *const names[] = {
@@ -57,11 +64,20 @@ static int by_name(const void *a, const void *b)
 
 static int take_status(const Pb__AdminAnswer *answer, struct weft_raft_status **out)
 {
-	struct weft_raft_status *status = malloc(sizeof *status + answer->n_members * sizeof *status->members);
+	struct full_status *full = malloc(sizeof *full + answer->n_members * sizeof *full->members);
 	const Pb__OwnStatus *own = answer->own;
+	struct weft_raft_status *status;
 
-	if (!status)
+	if (!full)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the status of a cluster");
+	full->storage = (struct weft_raft_storage){
+		.size = sizeof full->storage,
+		.used_bytes = own->used_bytes,
+		.quota_bytes = own->quota_bytes,
+		.quota_full = own->quota_full,
+	};
+	copy_text(full->storage.disk_error, sizeof full->storage.disk_error, own->disk_error);
+	status = &full->status;
 	*status = (struct weft_raft_status){
 		.group = own->group,
 		.phase = own->phase < WEFT_MEMBER_FAILED ? own->phase : WEFT_MEMBER_FAILED,
@@ -79,7 +95,7 @@ static int take_status(const Pb__AdminAnswer *answer, struct weft_raft_status **
 		.refused = own->refused,
 		.quiet = own->quiet,
 		.member_count = (unsigned int)answer->n_members,
-		.members = (struct weft_raft_member *)(status + 1),
+		.members = full->members,
 	};
 	copy_text(status->cluster, sizeof status->cluster, own->cluster);
 	copy_text(status->name, sizeof status->name, own->name);
@@ -154,6 +170,11 @@ static int reach(struct weft_control *control, const Pb__Admin *admin, uint64_t 
 int weft_raft_status(struct weft_control *control, uint64_t deadline_ns, struct weft_raft_status **out)
 {
 	return reach(control, &(Pb__Admin)PB__ADMIN__INIT, deadline_ns, out);
+}
+
+const struct weft_raft_storage *weft_raft_status_storage(const struct weft_raft_status *status)
+{
+	return &((const struct full_status *)status)->storage;
 }
 
 void weft_raft_status_free(struct weft_raft_status **status)

@@ -3,6 +3,7 @@
  * How a member and its group are, for `weft status`.
  */
 #include "runner/runner.h"
+#include "state/store.h"
 
 #include <stdio.h>
 #include <weft/raft.h>
@@ -96,6 +97,7 @@ void weft__status_own(struct replica *replica, Pb__AdminAnswer *answer)
 {
 	Pb__OwnStatus *own = answer->own = weft__scratch_take(&replica->scratch, sizeof *own + WHY_BYTES);
 	const struct storage_status *disk = weft__storage_status(replica->storage);
+	const struct store *store = weft__state_store(replica->state);
 	const struct raft_status *status = &replica->status;
 
 	if (!own)
@@ -120,4 +122,8 @@ void weft__status_own(struct replica *replica, Pb__AdminAnswer *answer)
 	own->pending = replica->pending.count - 1; /* without this request */
 	own->shed = replica->pending.shed;
 	own->refused = replica->refused;
+	own->used_bytes = weft__store_usage(store).used_bytes;
+	own->quota_bytes = weft__store_usage(store).quota_bytes;
+	own->quota_full = weft__store_is_full(store);
+	own->disk_error = (char *)weft__storage_error(replica->storage);
 }

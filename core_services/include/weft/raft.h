@@ -63,6 +63,17 @@ struct weft_raft_status {
 WEFT_API int weft_raft_status(struct weft_control *control, uint64_t deadline_ns, struct weft_raft_status **out);
 /* Takes it, and sets *status to NULL. Thread: any. */
 WEFT_API void weft_raft_status_free(struct weft_raft_status **status);
+
+/* How the store and the disk of the connection's member are. Only the library makes one: fields may be added at its end. */
+struct weft_raft_storage {
+	size_t size;
+	uint64_t used_bytes, quota_bytes; /* both 0: the member is too old to tell */
+	bool quota_full;                  /* it is used up, or has refused a change that would still not fit */
+	char disk_error[384];             /* why the member acknowledges no writes and what to do, or "" */
+};
+
+/* Of a status that weft_raft_status gave. Borrowed until that is freed. Thread: any. */
+WEFT_API const struct weft_raft_storage *weft_raft_status_storage(const struct weft_raft_status *status);
 /* "well", "disk slow" and so on. Gives a static string. Thread: any. */
 WEFT_API const char *weft_raft_health_name(enum weft_raft_health health);
 

@@ -1,0 +1,76 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What a member does and says when its data directory is lost, or its quota is full."""
+import json
+
+import pytest
+
+from harness import eventually
+
+
+def status(host, *options):
+    return json.loads(host.run("weft", "status", "--json", *options, check=False).stdout or "{}")
+
+
+def takes(host, *arguments):
+    return host.run("weft", "config", "set", *arguments, check=False).returncode == 0
+
+
+def test_a_member_acknowledges_nothing_while_its_directory_is_mounted_over(host, scratch):
+    data = scratch / "data"
+    member = host.weftd("--founders", 1, "--data-dir", data)
+    host.await_cluster()
+    assert takes(host, "before", "1")
+    assert status(host)["disk_error"] is None
+
+    host.run("mount", "-t", "tmpfs", "none", data)
+    member.expect(f"error storage files are lost: the data directory {data} was replaced or mounted over")
+    assert not takes(host, "during", "1", "--timeout", "300ms")
+    eventually(lambda: status(host)["state"] == "unavailable")
+    assert "mounted over" in status(host)["disk_error"]
+    assert "mounted over" in host.run("weft", "status", check=False).stdout
+
+    host.run("umount", data)
+    assert takes(host, "after", "1", "--timeout", "30s")
+    eventually(lambda: status(host)["state"] == "healthy")
+
+
+def test_the_others_go_on_when_the_leader_loses_its_directory(host):
+    names = {"m1", "m2", "m3"}
+    members = {name: host.weftd("--name", name, "--founders", 3, "--data-dir", name, "--discovery", "static m1 m2 m3")
+               for name in names}
+    eventually(lambda: status(host).get("failure_tolerance") == 1)
+    lost = status(host)["leader"]
+    host.run("rm", "-rf", lost)
+    assert takes(host, "key", "1", "--timeout", "30s")
+
+    def handed_over():
+        now = status(host, "--member", lost)
+        health = {member["name"]: member["health"] for member in now["members"]}
+        return now["leader"] in names - {lost} and health[lost] == "disk failing" and now["state"] == "degraded"
+    eventually(handed_over)
+    assert "was removed" in status(host, "--member", lost)["disk_error"]
+    assert takes(host, "key", "2", "--timeout", "30s")
+    assert members[lost].stop() == 0
+
+
+@pytest.mark.parametrize("remedy", [["delete", "first"], ["limits", "--quota", "1M"]], ids=["delete", "raise"])
+def test_a_full_quota_shows_and_clears(host, remedy):
+    member = host.weftd("--founders", 1)
+    host.await_cluster()
+    host.run("weft", "config", "limits", "--quota", "10000")
+    assert not takes(host, "huge", "x" * 20000)
+    assert takes(host, "first", "x" * 7000)
+    assert not takes(host, "second", "x" * 4000, "--dry-run")
+    assert (status(host)["quota_full"], status(host)["state"]) == (False, "healthy")
+
+    assert not takes(host, "second", "x" * 4000)
+    assert takes(host, "small", "1")
+    full = status(host)
+    assert (full["quota_full"], full["quota_bytes"], full["state"]) == (True, 10000, "degraded")
+    assert 7000 < full["used_bytes"] < 8000
+    assert "quota     full" in host.run("weft", "status").stdout
+    member.expect("warn member the quota is full")
+
+    host.run("weft", "config", *remedy)
+    assert (status(host)["quota_full"], status(host)["state"]) == (False, "healthy")
+    member.expect("info member the quota has room again")
