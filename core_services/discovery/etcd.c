@@ -65,7 +65,7 @@ static unsigned int ttl_of(const struct weft__source *source)
 /* Serializable: an etcd that has lost its own majority still knows where to look. */
 static int ask(struct weft__source *source, const struct weft__inquirer *who, struct weft__seeds *seeds)
 {
-	char folder[WEFT__ETCD_KEY_BYTES], end[WEFT__ETCD_KEY_BYTES];
+	char folder[WEFT__ETCD_KEY_BYTES], end[WEFT__ETCD_KEY_BYTES], own[2 * WEFT__ETCD_KEY_BYTES];
 	json_t *request, *answer = NULL;
 	int rc;
 
@@ -76,7 +76,8 @@ static int ask(struct weft__source *source, const struct weft__inquirer *who, st
 	request = json_pack("{so so si sb}", "key", weft__etcd_bytes(folder), "range_end", weft__etcd_bytes(end),
 			    "limit", WEFT_DISCOVERY_SEEDS_MAX + 1, "serializable", true);
 	rc = call(source, who, "v3/kv/range", request, &answer);
-	weft__etcd_seeds(answer, folder, who->name, seeds);
+	snprintf(own, sizeof own, "%s%s%s", who->name, *who->address ? "=" : "", who->address);
+	weft__etcd_seeds(answer, folder, own, seeds);
 	json_decref(answer);
 	return rc;
 }

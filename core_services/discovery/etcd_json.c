@@ -65,7 +65,7 @@ bool weft__etcd_holds(const json_t *answer, const char *value, int64_t lease)
 	return weft__etcd_number(pair, "lease") == lease && read_text(pair, "value", text) && strcmp(text, value) == 0;
 }
 
-void weft__etcd_seeds(const json_t *answer, const char *folder, const char *own_name, struct weft__seeds *seeds)
+void weft__etcd_seeds(const json_t *answer, const char *folder, const char *own_seed, struct weft__seeds *seeds)
 {
 	char key[WEFT__ETCD_KEY_BYTES], address[WEFT__ETCD_KEY_BYTES], seed[2 * WEFT__ETCD_KEY_BYTES];
 	const json_t *pairs = json_object_get(answer, "kvs");
@@ -75,9 +75,10 @@ void weft__etcd_seeds(const json_t *answer, const char *folder, const char *own_
 		const json_t *pair = json_array_get(pairs, i);
 
 		if (!read_text(pair, "key", key) || !read_text(pair, "value", address) ||
-		    strncmp(key, folder, strlen(folder)) != 0 || !*name || strcmp(name, own_name) == 0)
+		    strncmp(key, folder, strlen(folder)) != 0 || !*name)
 			continue;
 		snprintf(seed, sizeof seed, "%s%s%s", name, *address ? "=" : "", address);
-		weft__seeds_add(seeds, seed);
+		if (strcmp(seed, own_seed) != 0)
+			weft__seeds_add(seeds, seed);
 	}
 }

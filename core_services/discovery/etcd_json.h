@@ -18,7 +18,8 @@ json_t *weft__etcd_bytes(const char *text);
 int64_t weft__etcd_number(const json_t *object, const char *field);
 /* Whether the answer to a range of one key has this value, under this lease. */
 bool weft__etcd_holds(const json_t *answer, const char *value, int64_t lease);
-/* The seeds in the answer to a range, whose keys are FOLDER + NAME and whose values are addresses; all but own_name's. */
-void weft__etcd_seeds(const json_t *answer, const char *folder, const char *own_name, struct weft__seeds *seeds);
+/* The seeds in the answer to a range, whose keys are FOLDER + NAME and whose values are addresses; all but own_seed. Another
+ * address under our own name is passed on, since it may be a second member with that name. */
+void weft__etcd_seeds(const json_t *answer, const char *folder, const char *own_seed, struct weft__seeds *seeds);
 
 #endif

@@ -188,6 +188,8 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 	const struct namesake *namesake;
 
 	if (!peer) {
+		if (!misfit && is_sound(greeting) && strcmp(name, replica->self.name) == 0)
+			weft__own_name_heard(replica, greeting);
 		replica->refused++;
 		return;
 	}

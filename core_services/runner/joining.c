@@ -116,6 +116,7 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 		return;
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
 		weft__greet(replica, PEER_OF(at));
+	weft__own_name_check(replica);
 	joining->greet_ns = now_ns + joining->pause_ns;
 	if (joining->pause_ns < PAUSE_MAX_NS)
 		joining->pause_ns += joining->pause_ns / 4;

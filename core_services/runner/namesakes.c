@@ -44,12 +44,34 @@ static struct namesake *find_or_add(struct peer *peer, uint64_t id, uint64_t now
 	return oldest;
 }
 
+/* Before there is a cluster no id has a right to a name. Of two that keep greeting, the one that came later is turned away. */
+static const struct namesake *hear_as_founder(struct replica *replica, struct peer *peer, const Pb__Greeting *greeting)
+{
+	uint64_t now_ns = weft_worker_renew_now(replica->worker);
+	struct namesake *heard = find_or_add(peer, greeting->id, now_ns);
+
+	heard->greeted_ns = now_ns;
+	heard->is_duplicate = false;
+	for (const struct namesake *each = peer->namesakes; each < peer->namesakes + PEER_NAMESAKES_MAX; each++)
+		heard->is_duplicate |= each->first_ns < heard->first_ns &&
+				       each->greeted_ns > heard->first_ns + LAST_WORDS_NS &&
+				       now_ns < each->greeted_ns + RUNNER_APPLIES_NS;
+	weft__peer_shun(peer, heard->is_duplicate);
+	if (!heard->is_duplicate)
+		return NULL;
+	weft__joining_hindered(replica, "two members are named %s: give the one at %s another name", peer->name,
+			       *greeting->address ? greeting->address : "an unknown address");
+	return heard;
+}
+
 const struct namesake *weft__namesakes_hear(struct replica *replica, struct peer *peer, const Pb__PeerMessage *message)
 {
 	const Pb__Greeting *greeting = message->greeting;
 	uint64_t now_ns = weft_worker_now(replica->worker);
 	struct namesake *namesake;
 
+	if (!replica->raft && !message->group)
+		return hear_as_founder(replica, peer, greeting);
 	if (!is_namesake(replica, peer, greeting)) {
 		weft__peer_shun(peer, false);
 		return NULL;

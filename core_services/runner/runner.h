@@ -32,7 +32,8 @@ struct joining {
 	uint64_t greet_ns; /* when all are greeted next */
 	uint64_t pause_ns;
 	bool was_admitted;
-	bool is_duplicate; /* it has been told so, and tells each later leader */
+	bool is_duplicate;     /* it has been told so, and tells each later leader */
+	uint64_t duplicate_id; /* of the last member that greeted under this one's name */
 	char hindrance[256];
 	uint64_t hindered_ns;
 };
@@ -178,6 +179,12 @@ const char *weft__greeting_misfit(const struct replica *replica, const Pb__PeerM
 const struct namesake *weft__namesakes_hear(struct replica *replica, struct peer *peer, const Pb__PeerMessage *message);
 /* One that may be the member itself, back without its memory, and wants its place; or NULL. */
 const struct namesake *weft__namesakes_heir(const struct peer *peer, uint64_t now_ns);
+
+/* own_name.c */
+/* Reports seeds that lead to another member with this one's name, here and to that member. With each round of greetings. */
+void weft__own_name_check(struct replica *replica);
+/* Such a member has greeted. */
+void weft__own_name_heard(struct replica *replica, const Pb__Greeting *greeting);
 
 /* joining.c */
 /* Whether it serves, and its record is as it should be: then it greets nobody. */

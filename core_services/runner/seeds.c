@@ -48,6 +48,7 @@ int weft__seeds_add(struct seeds *seeds, struct peers *peers, const char *text)
 	if (rc < 0)
 		return rc;
 	weft_sender_close(&seeds->all[seeds->next].probe);
+	weft_sender_close(&seeds->all[seeds->next].own_name);
 	seeds->all[seeds->next] = seed;
 	seeds->next = (seeds->next + 1) % SEEDS_MAX;
 	seeds->count += seeds->count < SEEDS_MAX;
@@ -101,6 +102,8 @@ bool weft__seeds_sow(struct seeds *seeds, struct peers *peers)
 
 void weft__seeds_rest(struct seeds *seeds)
 {
-	for (unsigned int i = 0; i < seeds->count; i++)
+	for (unsigned int i = 0; i < seeds->count; i++) {
 		weft_sender_close(&seeds->all[i].probe);
+		weft_sender_close(&seeds->all[i].own_name);
+	}
 }

@@ -15,6 +15,8 @@ struct seeds {
 		char name[WEFT_NAME_MAX + 1], address[RAFT_ADDRESS_MAX + 1];
 		bool nameless; /* then `name` is who answered last */
 		struct weft_sender *probe;
+		struct weft_sender *own_name; /* to whoever has this member's name there: see own_name.c */
+		bool is_self;
 		uint64_t again_ns; /* when it is asked again, if that one is not reached */
 	} all[SEEDS_MAX];
 	unsigned int count, next;
