@@ -12,6 +12,7 @@
 #include <weft/random.h>
 
 #define PATIENCE_NS UINT64_C(2000000000)
+#define PATIENCE_SLICES 8u
 #define LAST_TURNS 64u
 
 static struct leaf_net *net_of(const struct weft_net *base)
@@ -40,12 +41,16 @@ static int open_device(struct leaf_net *net, const struct weft_net_opts *opts)
 static int wait_for_member(struct leaf_net *net)
 {
 	struct weft_clock *clock = weft_worker_clock(net->runner);
-	uint64_t until_ns = weft_clock_now(clock) + PATIENCE_NS;
 	struct weft_net_rx packets[MEMBER_BURST];
 
-	while (!net->door->line && weft_clock_now(clock) < until_ns) {
-		weft_worker_turn(net->runner, until_ns);
-		(void)net->door->base.rx(&net->door->base, packets, MEMBER_BURST);
+	/* In slices, so that a stall of this process uses up one of them and not the whole time. */
+	for (unsigned int slice = 0; slice < PATIENCE_SLICES; slice++) {
+		uint64_t until_ns = weft_clock_now(clock) + PATIENCE_NS / PATIENCE_SLICES;
+
+		while (!net->door->line && weft_clock_now(clock) < until_ns) {
+			weft_worker_turn(net->runner, until_ns);
+			(void)net->door->base.rx(&net->door->base, packets, MEMBER_BURST);
+		}
 	}
 	/* The last turn may have posted the answer, which must not stay in the mailbox when the net is gone. */
 	for (unsigned int turns = 0; !net->door->line && turns < LAST_TURNS && weft_worker_poll(net->runner);)
