@@ -97,6 +97,7 @@ static int start_worker(struct cores *cores, const struct setup *setup, unsigned
 	opts.role = WEFT_NODE_MEMBER;
 	opts.share = share->address;
 	opts.listen = "none";
+	opts.security = setup->settings->of[SETTING_SECURITY].text ? "none" : "";
 	opts.cores = cpu;
 	opts.idle = place->idle;
 	if (setenv("WEFT_MEMBER", share->name, 1) < 0)

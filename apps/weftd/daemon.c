@@ -4,6 +4,8 @@
  */
 #include "daemon.h"
 
+#include "watch.h"
+
 #include <inttypes.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -198,6 +200,8 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 		rc = weft_member_open(&setup->member, &daemon.member);
 	if (rc == 0)
 		rc = open_discovery(&daemon);
+	if (rc == 0)
+		rc = watch_start(origins->file);
 	if (rc == 0) {
 		introduce(&daemon, cores);
 		rc = serve(&daemon);

@@ -3,6 +3,7 @@
  * `weftd`: the member of a machine. Reads the command line, and checks, plans or runs.
  */
 #include "daemon.h"
+#include "watch.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -114,6 +115,7 @@ static int act(const struct arguments *arguments)
 	struct setup setup;
 	int status = 0;
 
+	watch_note_read(origins->file);
 	if (setup_init(&setup, origins) < 0)
 		return refuse();
 	if (arguments->action == 't') /* without cores: the file may be for another machine */

@@ -3,6 +3,7 @@
  * SIGHUP. Settings that a start would refuse change nothing, not even their good parts.
  */
 #include "daemon.h"
+#include "watch.h"
 
 #include <string.h>
 #include <sys/stat.h>
@@ -57,13 +58,29 @@ static unsigned int take_over(struct settings *in_force, struct settings *new)
 	return waiting;
 }
 
-/* A pipe would now be empty, which means all defaults, or hold up the runner until somebody writes to it. */
-static int check_file(const char *file)
+static bool has_any_from(const struct settings *settings, const char *file)
+{
+	for (enum setting_id id = 0; id < SETTING_COUNT; id++)
+		if (strncmp(settings->of[id].origin, file, strlen(file)) == 0 &&
+		    settings->of[id].origin[strlen(file)] == ':')
+			return true;
+	return false;
+}
+
+/*
+ * A pipe would now be empty, which means all defaults, or hold up the runner until somebody writes to it. A file that has become
+ * empty is being rewritten, or its disk is full.
+ */
+static int check_file(const char *file, const struct settings *in_force)
 {
 	struct stat info;
 
-	if (file && stat(file, &info) == 0 && !S_ISREG(info.st_mode))
+	if (!file || stat(file, &info) < 0)
+		return 0;
+	if (!S_ISREG(info.st_mode))
 		return weft_set_error(WEFT_EINVAL, "%s is no regular file, and cannot be read again", file);
+	if (!info.st_size && has_any_from(in_force, file))
+		return weft_set_error(WEFT_EINVAL, "%s is empty: to go back to all defaults, write {} into it", file);
 	return 0;
 }
 
@@ -72,7 +89,9 @@ const char *daemon_reload(struct daemon *daemon)
 	const char *remark = "; the last reload was refused";
 	struct setup new = {0};
 
-	if (check_file(daemon->origins->file) < 0 || setup_init(&new, daemon->origins) < 0 || apply(daemon, &new) < 0) {
+	watch_note_read(daemon->origins->file);
+	if (check_file(daemon->origins->file, daemon->setup->settings) < 0 || setup_init(&new, daemon->origins) < 0 ||
+	    apply(daemon, &new) < 0) {
 		weft_log(WEFT_LOG_ERROR, "weftd", "not reloaded, all stays as it is: %s", weft_last_error());
 	} else {
 		remark = take_over(daemon->setup->settings, new.settings) ? "; settings wait for a restart" : "";

@@ -4,6 +4,7 @@
  */
 #include "setup.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,29 +14,51 @@
 
 /* ---- the items of lists ---- */
 
-/* Returns its network, or NULL with the last error. */
-static const struct weft_net_driver *read_address(const char *text, struct weft_net_address *out)
-{
-	char name[ITEM_BYTES], *address = strcpy(name, text);
+/* Host names are not looked up: the file may be for another machine, and a reload must not wait for a name server. */
+struct own_address {
+	char network[WEFT_NAME_MAX + 1];
 	const struct weft_net_driver *net;
+	struct weft_net_address parsed;
+	bool is_name, has_datagrams;
+};
 
-	strsep(&address, ":");
-	if (!address || *name < 'a') {
+static int read_address(const char *text, struct own_address *out)
+{
+	const char *colon = strchr(text, ':');
+	int rc;
+
+	if (!colon || *text < 'a' || text + strcspn(text, ".") < colon ||
+	    (colon[1] && !colon[1 + strspn(colon + 1, "0123456789")])) {
 		weft_set_error(WEFT_EINVAL, "\"%s\" is no NET:ADDRESS, such as udp:10.0.0.1:7000", text);
-		return NULL;
+		return -WEFT_EINVAL;
 	}
-	net = weft_net_addresses(name);
-	return net && net->address_read(address, out) == 0 ? net : NULL;
+	snprintf(out->network, sizeof out->network, "%.*s", (int)(colon - text), text);
+	out->net = weft_net_addresses(out->network);
+	if (!out->net)
+		return -WEFT_EINVAL;
+	rc = weft_address_read(out->net, colon + 1, &out->parsed);
+	out->is_name = rc == WEFT_ADDRESS_IS_NAME;
+	out->has_datagrams = strcmp(out->net->name, out->network) == 0;
+	return rc < 0 ? rc : 0;
 }
 
-static int check_address(struct setup *setup, const char *text)
+/* Of an address to listen on or to share. */
+static int check_address(struct setup *setup, const char *text, struct own_address *own)
 {
-	struct weft_net_address parsed;
-	const struct weft_net_driver *net = read_address(text, &parsed);
+	bool is_loopback;
 
-	if (!net)
+	if (read_address(text, own) < 0)
 		return -WEFT_EINVAL;
-	if (setup->settings->of[SETTING_SECURITY].text || (strchr(text, ':')[1] && net->is_loopback(&parsed)))
+	is_loopback = strchr(text, ':')[1] && own->net->is_loopback(&own->parsed);
+	if (own->net->caps & WEFT_NET_OWNS && !own->is_name && is_loopback)
+		return weft_set_error(WEFT_EINVAL, "%s: the NIC of %s needs an address of its own, not loopback", text,
+				      own->network);
+	for (unsigned int i = 0; i < setup->share_count; i++)
+		if (text != setup->shares[i].address && strcmp(text, setup->shares[i].address) == 0 &&
+		    strtoul(strrchr(text, ':') + 1, NULL, 10))
+			return weft_set_error(WEFT_EINVAL, "%s is shared already: choose another port, or leave it out",
+					      text);
+	if (setup->settings->of[SETTING_SECURITY].text || own->is_name || is_loopback)
 		return 0;
 	return weft_set_error(WEFT_EACCES,
 			      "%s reaches beyond this machine, where nothing is encrypted or authenticated yet: if all "
@@ -43,18 +66,39 @@ static int check_address(struct setup *setup, const char *text)
 			      text);
 }
 
-/* All networks write the addresses of peers as udp does. */
-static int check_advertised(struct setup *setup, const char *text)
+static int take_listen(struct setup *setup, const char *text)
 {
-	const struct weft_net_driver *udp = weft_net_addresses("udp");
-	struct weft_net_address parsed;
+	struct own_address own;
 
-	(void)setup;
-	if (!read_address(text, &parsed) || udp->address_read(strchr(text, ':') + 1, &parsed) < 0)
+	if (check_address(setup, text, &own) < 0)
 		return -WEFT_EINVAL;
-	if (weft_net_is_host(udp, &parsed))
+	if (!own.has_datagrams) /* verbs has an address for each NIC */
 		return 0;
-	return weft_set_error(WEFT_EINVAL, "other members could not send to %s: name a host and a port", text);
+	for (unsigned int i = 0; i < setup->listened_count; i++)
+		if (setup->listened[i] == own.net)
+			return weft_set_error(WEFT_EINVAL,
+					      "%s is named twice: a member has one address on each network",
+					      own.network);
+	if (setup->listened_count < LISTENED_MAX)
+		setup->listened[setup->listened_count++] = own.net;
+	return 0;
+}
+
+static int append_advertised(void *arg, char *text)
+{
+	struct setup *setup = arg;
+	size_t len = strlen(setup->advertise);
+
+	snprintf(setup->advertise + len, sizeof setup->advertise - len, "%s%s", len ? "+" : "", text);
+	return 0;
+}
+
+/* It goes to other members, and into the log, in the one spelling that every version reads. */
+static int take_advertised(struct setup *setup, const char *text)
+{
+	int rc = weft_parse_list(text, '+', append_advertised, setup);
+
+	return rc < 0 ? rc : weft_address_check_peer(setup->advertise);
 }
 
 /* Of a valid address that is advertised for want of another. The system fills in a port, but no host. */
@@ -78,23 +122,31 @@ static int take_share(struct setup *setup, const char *text)
 {
 	struct share *share = &setup->shares[setup->share_count];
 	const char *unnamed = secure_getenv("WEFT_MEMBER");
-	size_t len = strcspn(text, "=:");
+	size_t end = strcspn(text, "=:"), len = end;
+	const char *address = text[end] == '=' ? text + end + 1 : text;
+	struct own_address own;
 
 	if (setup->share_count++ == WORKERS_MAX)
 		return weft_set_error(WEFT_EINVAL, "at most %d networks are shared", WORKERS_MAX);
-	if (text[len] != '=')
+	while (len && isspace((unsigned char)text[len - 1]))
+		len--;
+	if (address == text)
 		snprintf(share->name, sizeof share->name, "%s", unnamed && *unnamed ? unnamed : WEFT_SWITCH_NAME);
 	else if (len && len <= WEFT_NAME_MAX)
 		memcpy(share->name, text, len);
 	else
 		return weft_set_error(WEFT_EINVAL, "the name of a network has 1 to %d letters", WEFT_NAME_MAX);
-	if (share != setup->shares && text[len] != '=')
+	if (share != setup->shares && address == text)
 		return weft_set_error(WEFT_EINVAL, "each network but the first needs a name: write NAME=%s", text);
-	strcpy(share->address, text[len] == '=' ? text + len + 1 : text);
+	snprintf(share->address, sizeof share->address, "%s", address + strspn(address, " \t"));
 	for (const struct share *other = setup->shares; other < share; other++)
 		if (strcmp(other->name, share->name) == 0)
 			return weft_set_error(WEFT_EINVAL, "two networks are called \"%s\"", share->name);
-	return check_address(setup, share->address);
+	if (check_address(setup, share->address, &own) < 0)
+		return -WEFT_EINVAL;
+	if (!own.has_datagrams || own.net->caps & WEFT_NET_SINGLE)
+		return weft_set_error(WEFT_EINVAL, "%s cannot be shared: udp, dpdk and ud can", own.network);
+	return 0;
 }
 
 static int take_device(struct setup *setup, const char *text)
@@ -127,18 +179,18 @@ static int take_requirement(struct setup *setup, const char *text)
 	return weft_set_error(WEFT_EINVAL, "\"%s\" cannot be required: `weftd --help` tells what can", text);
 }
 
-struct list {
+struct list_reader {
 	struct setup *setup;
 	int (*take)(struct setup *setup, const char *item);
 };
 
 static int take_item(void *arg, char *item)
 {
-	const struct list *list = arg;
+	const struct list_reader *reader = arg;
 
 	if (strlen(item) >= ITEM_BYTES)
 		return weft_set_error(WEFT_EINVAL, "\"%.40s...\" is too long", item);
-	return list->take(list->setup, item);
+	return reader->take(reader->setup, item);
 }
 
 static int take_list(struct setup *setup, enum setting_id id, int (*take)(struct setup *setup, const char *item))
@@ -148,7 +200,7 @@ static int take_list(struct setup *setup, enum setting_id id, int (*take)(struct
 
 	if (!text || (id != SETTING_ADVERTISE && strcmp(text, "none") == 0))
 		return 0;
-	rc = weft_parse_list(text, id == SETTING_ADVERTISE ? '+' : ',', take_item, &(struct list){setup, take});
+	rc = weft_parse_list(text, ',', take_item, &(struct list_reader){setup, take});
 	return rc < 0 ? settings_blame(setup->settings, id, rc) : 0;
 }
 
@@ -194,9 +246,9 @@ static int fill_node(struct setup *setup)
 	node->peers = node->share = "none";
 	node->allowed_uids = setup->uids;
 	if (take_list(setup, SETTING_SHARE, take_share) < 0 || take_list(setup, SETTING_DEVICES, take_device) < 0 ||
-	    take_list(setup, SETTING_LISTEN, check_address) < 0 ||
+	    take_list(setup, SETTING_LISTEN, take_listen) < 0 ||
 	    take_list(setup, SETTING_LISTEN, check_names_host) < 0 ||
-	    take_list(setup, SETTING_ADVERTISE, check_advertised) < 0 ||
+	    take_list(setup, SETTING_ADVERTISE, take_advertised) < 0 ||
 	    check_cores(setup->settings, SETTING_CONTROL_CORES) < 0 ||
 	    check_cores(setup->settings, SETTING_WORKER_CORES) < 0 ||
 	    check_directory(setup->settings, SETTING_DATA_DIR) < 0 ||
@@ -213,7 +265,7 @@ static int fill_node(struct setup *setup)
 		if (check_names_host(setup, setup->shares[0].address) < 0)
 			return settings_blame(setup->settings, SETTING_SHARE, -WEFT_EINVAL);
 		node->listen = "member:";
-		node->security = "none"; /* it gets no farther than the shared network, which has been checked */
+		node->security = "none"; /* it gets no farther than the shared network, which is checked */
 	}
 	return 0;
 }
@@ -228,7 +280,6 @@ static void fill_member(struct weft_member_opts *member, enum setting_id id, con
 	case SETTING_ZONE:           member->zone = setting->text; break;
 	case SETTING_FOUNDERS:       member->founders = (unsigned int)setting->number; break;
 	case SETTING_DISCOVERY:      member->expects_seeds = setting->text; break;
-	case SETTING_ADVERTISE:      member->advertise = setting->text; break;
 	case SETTING_PROFILE:        member->profile = (enum weft_member_profile)setting->number; break;
 	case SETTING_ELECTION_TIMEOUT: member->election_timeout_ns = setting->number; break;
 	case SETTING_HEARTBEAT:      member->heartbeat_ns = setting->number; break;
@@ -260,6 +311,8 @@ static int fill_and_check_member(struct setup *setup)
 			culprit = id;
 		if (id == SETTING_NAME)
 			plain.name = setup->node.name;
+		if (id == SETTING_ADVERTISE && *setup->advertise)
+			setup->member.advertise = setup->advertise;
 		fill_member(&setup->member, id, &setup->settings->of[id]);
 		rc = weft_member_opts_check(&setup->member);
 	}

@@ -7,11 +7,13 @@
 
 #include "settings.h"
 
+#include <weft/address.h>
 #include <weft/member.h>
 
 #define WORKERS_MAX 16
 #define UIDS_MAX 64
-#define ITEM_BYTES 160
+#define LISTENED_MAX 16
+#define ITEM_BYTES (2 * WEFT_NAME_MAX + 2 + WEFT_HOST_PORT_MAX) /* NAME=NET:HOST:PORT */
 
 /* Where settings come from, at the start and at each reload. */
 struct origins {
@@ -32,6 +34,9 @@ struct setup {
 	struct share shares[WORKERS_MAX];
 	char devices[WORKERS_MAX][ITEM_BYTES];
 	unsigned int share_count, device_count;
+	const struct weft_net_driver *listened[LISTENED_MAX];
+	unsigned int listened_count;
+	char advertise[2 * ITEM_BYTES];
 	uint32_t uids[UIDS_MAX];
 };
 
