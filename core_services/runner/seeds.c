@@ -6,8 +6,10 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <weft/log.h>
 
 #define ASK_AGAIN_NS UINT64_C(3000000000)
+#define WARN_NS UINT64_C(2000000000)
 
 static void name_probe(unsigned int index, char name[WEFT_NAME_MAX + 1])
 {
@@ -47,6 +49,8 @@ int weft__seeds_add(struct seeds *seeds, struct peers *peers, const char *text)
 	rc = seed.address[0] ? weft_node_set_peer(peers->node, probe, seed.address) : 0; /* which checks it */
 	if (rc < 0)
 		return rc;
+	if (!seed.address[0])
+		seed.warn_ns = weft_worker_now(peers->worker) + WARN_NS;
 	weft_sender_close(&seeds->all[seeds->next].probe);
 	weft_sender_close(&seeds->all[seeds->next].own_name);
 	seeds->all[seeds->next] = seed;
@@ -67,6 +71,21 @@ static void ask_name(struct seed *seed, struct peers *peers, unsigned int index)
 			       &seed->probe); /* or the next time */
 }
 
+/* On a member that has a network, a bare name is usually meant as a host. */
+static void warn_of_bare_name(struct seed *seed, struct peers *peers)
+{
+	char address[RAFT_ADDRESS_MAX + 1];
+
+	if (!seed->warn_ns || weft_worker_now(peers->worker) < seed->warn_ns)
+		return;
+	seed->warn_ns = 0;
+	if (weft_node_address(peers->node, 0, address, sizeof address) == 0)
+		weft_log(
+			WEFT_LOG_WARN, "member",
+			"seed %s is no member on this machine: for a host write udp:%s:PORT, or dns NAME for SRV records",
+			seed->name, seed->name);
+}
+
 static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
 {
 	const char *answered = seed->probe ? weft_sender_stranger(seed->probe) : NULL;
@@ -80,8 +99,11 @@ static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
 	if (strcmp(seed->name, weft_node_name(peers->node)) == 0)
 		return true;
 	peer = weft__peers_want(peers, seed->name, false);
-	if (peer && peer->outlets[PEER_TALK].ready)
+	if (peer && peer->outlets[PEER_TALK].ready) {
+		seed->warn_ns = 0;
 		return peer->greeted_ns != 0;
+	}
+	warn_of_bare_name(seed, peers);
 	if (peer && answered)
 		weft__peer_locate(peer, seed->address);
 	else if (peer && !seed->nameless)

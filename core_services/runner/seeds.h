@@ -18,6 +18,7 @@ struct seeds {
 		struct weft_sender *own_name; /* to whoever has this member's name there: see own_name.c */
 		bool is_self;
 		uint64_t again_ns; /* when it is asked again, if that one is not reached */
+		uint64_t warn_ns;  /* when a bare name that has not answered is reported; 0: never */
 	} all[SEEDS_MAX];
 	unsigned int count, next;
 };
