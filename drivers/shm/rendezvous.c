@@ -25,6 +25,7 @@
 
 #define LOCK_PAUSE_NS 1000000
 #define LOCK_TRIES 3000
+#define FILE_CHECK_NS UINT64_C(1000000000)
 
 #ifndef SO_PEERPIDFD
 #define SO_PEERPIDFD 77
@@ -113,13 +114,13 @@ static bool remove_stale(const struct sockaddr_un *address, socklen_t len)
 	return stale && unlink(address->sun_path) == 0;
 }
 
-static int bind_socket(struct shm_device *device, const struct sockaddr_un *address, socklen_t len)
+static int bind_socket(struct shm_device *device, int fd, const struct sockaddr_un *address, socklen_t len)
 {
-	int rc = bind(device->listen_fd, (const struct sockaddr *)address, len);
+	int rc = bind(fd, (const struct sockaddr *)address, len);
 	struct stat info;
 
 	if (rc < 0 && errno == EADDRINUSE && device->runtime_dir && remove_stale(address, len))
-		rc = bind(device->listen_fd, (const struct sockaddr *)address, len);
+		rc = bind(fd, (const struct sockaddr *)address, len);
 	if (rc == 0 && device->runtime_dir && stat(address->sun_path, &info) == 0)
 		device->socket_inode = info.st_ino;
 	if (rc == 0)
@@ -132,48 +133,33 @@ static int bind_socket(struct shm_device *device, const struct sockaddr_un *addr
 			      device->name, strerror(errno));
 }
 
-int shm_rendezvous_listen(struct shm_device *device)
+static int open_listener(struct shm_device *device, int *out)
 {
 	struct sockaddr_un address;
-	int lock_fd = -1, rc;
+	int fd, lock_fd = -1, rc;
 	socklen_t len;
 
 	if (!address_of(device, device->name, geteuid(), &address, &len))
 		return weft_set_error(WEFT_EINVAL, "directory %s is too long for a socket's path", device->runtime_dir);
-	rc = open_socket(&device->listen_fd);
+	if (device->runtime_dir && !device->socket_path && !(device->socket_path = strdup(address.sun_path)))
+		return weft_set_error(WEFT_ENOMEM, "no memory for a path");
+	rc = open_socket(&fd);
 	if (rc < 0)
 		return rc;
 	if (device->runtime_dir && (lock_fd = lock_dir(device->runtime_dir)) < 0)
-		return lock_fd;
-	rc = bind_socket(device, &address, len);
-	if (rc == 0 && device->runtime_dir && !(device->socket_path = strdup(address.sun_path)))
-		rc = weft_set_error(WEFT_ENOMEM, "no memory for a path");
-	if (rc == 0 && listen(device->listen_fd, 128) < 0)
+		rc = lock_fd;
+	if (rc == 0)
+		rc = bind_socket(device, fd, &address, len);
+	if (rc == 0 && listen(fd, 128) < 0)
 		rc = weft_set_error(weft_error_from_errno(errno), "the rendezvous socket cannot listen: %s",
 				    strerror(errno));
 	if (lock_fd >= 0)
 		close(lock_fd);
 	if (rc < 0)
-		return rc;
-	device->listen_watch = (struct weft_fd_watch){.fd = device->listen_fd,
-						      .events = EPOLLIN,
-						      .ready = shm_attach_accept,
-						      .user = device};
-	rc = weft_worker_add_fd(device->opts.runner, &device->listen_watch);
-	if (rc < 0)
-		device->listen_watch.ready = NULL;
+		close(fd);
+	else
+		*out = fd;
 	return rc;
-}
-
-void shm_rendezvous_pause(struct shm_device *device, int error)
-{
-	if (error && !device->listen_said)
-		weft_log(WEFT_LOG_WARN, "shm",
-			 "node %s error %s action peers wait and are accepted later: raise the limit of "
-			 "open descriptors (ulimit -n)",
-			 device->name, weft_error_name(-weft_error_from_errno(error)));
-	device->listen_said |= error != 0;
-	shm_pause_begin(&device->listen_pause, device->opts.runner, &device->listen_watch);
 }
 
 /* Those who wait to be accepted may have sent something already, which would be closed along with the socket: they are
@@ -193,14 +179,82 @@ static void stop_listening(struct shm_device *device)
 		close(device->listen_fd);
 }
 
-void shm_rendezvous_close(struct shm_device *device)
+static bool has_its_file(const struct shm_device *device)
 {
 	struct stat info;
 
-	if (device->listen_watch.ready)
+	return device->socket_path && stat(device->socket_path, &info) == 0 && info.st_ino == device->socket_inode;
+}
+
+static int replace_listener(struct shm_device *device)
+{
+	int fd = -1, rc = open_listener(device, &fd);
+
+	if (rc < 0)
+		return rc;
+	shm_pause_remove(&device->listen_pause, device->opts.runner, &device->listen_watch);
+	stop_listening(device);
+	device->listen_watch.fd = device->listen_fd = fd;
+	if (weft_worker_add_fd(device->opts.runner, &device->listen_watch) < 0)
+		shm_pause_begin(&device->listen_pause, device->opts.runner, &device->listen_watch);
+	weft_log(WEFT_LOG_WARN, "shm", "recreated the socket %s, which had been removed", device->socket_path);
+	return 0;
+}
+
+/* Cleaners of /tmp and /run remove sockets that are in use. This polls, since a user gets few inotify instances. */
+static void check_file(struct weft_timer *timer, void *user)
+{
+	struct shm_device *device = user;
+	bool is_lost = !has_its_file(device) && replace_listener(device) < 0;
+
+	if (is_lost && !device->is_file_lost)
+		weft_log(WEFT_LOG_WARN, "shm", "lost the socket %s, and keeps trying to recreate it: %s",
+			 device->socket_path, weft_last_error());
+	device->is_file_lost = is_lost;
+	weft_timer_set(device->opts.runner, timer, weft_worker_now(device->opts.runner) + FILE_CHECK_NS);
+}
+
+int shm_rendezvous_listen(struct shm_device *device)
+{
+	int rc = open_listener(device, &device->listen_fd);
+
+	if (rc < 0)
+		return rc;
+	device->listen_watch = (struct weft_fd_watch){.fd = device->listen_fd,
+						      .events = EPOLLIN,
+						      .ready = shm_attach_accept,
+						      .user = device};
+	rc = weft_worker_add_fd(device->opts.runner, &device->listen_watch);
+	if (rc < 0) {
+		device->listen_watch.ready = NULL;
+		return rc;
+	}
+	weft_timer_init(&device->file_check, check_file, device);
+	if (device->socket_path)
+		weft_timer_set(device->opts.runner, &device->file_check,
+			       weft_worker_now(device->opts.runner) + FILE_CHECK_NS);
+	return 0;
+}
+
+void shm_rendezvous_pause(struct shm_device *device, int error)
+{
+	if (error && !device->listen_said)
+		weft_log(WEFT_LOG_WARN, "shm",
+			 "node %s error %s action peers wait and are accepted later: raise the limit of "
+			 "open descriptors (ulimit -n)",
+			 device->name, weft_error_name(-weft_error_from_errno(error)));
+	device->listen_said |= error != 0;
+	shm_pause_begin(&device->listen_pause, device->opts.runner, &device->listen_watch);
+}
+
+void shm_rendezvous_close(struct shm_device *device)
+{
+	if (device->listen_watch.ready) {
+		weft_timer_cancel(device->opts.runner, &device->file_check);
 		shm_pause_remove(&device->listen_pause, device->opts.runner, &device->listen_watch);
+	}
 	/* Somebody may have removed it, and another node may have made one of its own. */
-	if (device->socket_path && stat(device->socket_path, &info) == 0 && info.st_ino == device->socket_inode)
+	if (has_its_file(device))
 		unlink(device->socket_path);
 	stop_listening(device);
 	free(device->socket_path);

@@ -222,6 +222,8 @@ struct shm_device {
 	int listen_fd;
 	char *socket_path; /* NULL: abstract */
 	uint64_t socket_inode;
+	struct weft_timer file_check;
+	bool is_file_lost;
 	struct weft_fd_watch listen_watch;
 	struct weft_list attaches;   /* handshakes under way */
 	unsigned int accepted_count; /* those that peers began */

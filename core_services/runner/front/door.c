@@ -11,9 +11,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/driver.h>
+#include <weft/log.h>
 
 #define GUESTS_OF_A_PROCESS_MAX 128u
 #define ACCEPTS_A_TURN 8
+#define FILE_CHECK_NS (1000 * FRONT_MS)
 #define LOCK_TRIES 3000 /* a millisecond apart */
 
 /* view_fd may be -1. */
@@ -158,6 +160,7 @@ static int take_slot_in_dir(struct front *front, int fd)
 {
 	const char *dir = front->doors.dir;
 	int lock_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), tries = 0, rc;
+	struct stat info;
 
 	if (lock_fd < 0)
 		return weft_set_error(weft_error_from_errno(errno), "directory %s: %s", dir, strerror(errno));
@@ -167,8 +170,15 @@ static int take_slot_in_dir(struct front *front, int fd)
 		rc = take_slot(front, fd);
 	else
 		rc = weft_set_error(WEFT_EBUSY, "directory %s is locked by a process that does not get on", dir);
+	front->socket_inode = rc == 0 && lstat(front->address.sun_path, &info) == 0 ? info.st_ino : 0;
 	close(lock_fd);
 	return rc;
+}
+
+static int watch_socket(struct front *front, int fd)
+{
+	front->door = (struct weft_fd_watch){fd, EPOLLIN, on_knock, front, .lazy = true};
+	return weft_worker_add_fd(front->worker, &front->door);
 }
 
 int weft__front_door_open(struct front *front)
@@ -177,27 +187,66 @@ int weft__front_door_open(struct front *front)
 
 	if (rc < 0)
 		return rc;
-	front->door = (struct weft_fd_watch){fd, EPOLLIN, on_knock, front, .lazy = true};
 	rc = *front->doors.dir ? take_slot_in_dir(front, fd) : take_slot(front, fd);
 	if (rc == 0)
-		rc = weft_worker_add_fd(front->worker, &front->door);
+		rc = watch_socket(front, fd);
 	if (rc < 0)
 		close(fd);
 	return rc;
 }
 
-void weft__front_door_shut(struct front *front)
+static bool has_its_file(const struct front *front)
+{
+	struct stat info;
+
+	return *front->doors.dir && lstat(front->address.sun_path, &info) == 0 && info.st_ino == front->socket_inode;
+}
+
+static void close_socket(struct front *front)
 {
 	int fd;
 
-	if (front->door.fd < 0)
-		return;
-	if (*front->doors.dir)
-		unlink(front->address.sun_path);
 	weft_worker_remove_fd(front->worker, &front->door);
 	shutdown(front->door.fd, SHUT_RD);
 	while ((fd = accept4(front->door.fd, NULL, NULL, SOCK_CLOEXEC)) >= 0)
 		weft_socket_hang_up(fd);
 	close(front->door.fd);
+	front->door.fd = -1;
+}
+
+void weft__front_door_shut(struct front *front)
+{
+	if (front->door.fd < 0)
+		return;
+	if (has_its_file(front))
+		unlink(front->address.sun_path);
+	close_socket(front);
+}
+
+/* The node recreates the directory, and says so if it cannot. */
+void weft__front_restore_socket(struct front *front, uint64_t now_ns)
+{
+	struct stat dir;
+	int fd;
+
+	if (!*front->doors.dir || front->door.fd < 0 || now_ns < front->file_check_ns)
+		return;
+	front->file_check_ns = now_ns + FILE_CHECK_NS;
+	if (has_its_file(front) || lstat(front->doors.dir, &dir) < 0 || dir.st_uid != geteuid() || dir.st_mode & 022 ||
+	    weft__door_socket(&fd) < 0)
+		return;
+	if (take_slot_in_dir(front, fd) < 0) {
+		weft__front_complain(front, &(struct ucred){0}, weft_last_error());
+		close(fd);
+		return;
+	}
+	close_socket(front);
+	if (watch_socket(front, fd) == 0) {
+		weft_log(WEFT_LOG_WARN, "member", "recreated the socket %s, which had been removed",
+			 front->address.sun_path);
+		return;
+	}
+	weft_log(WEFT_LOG_ERROR, "member", "no process can connect until a restart: %s", weft_last_error());
+	close(fd);
 	front->door.fd = -1;
 }

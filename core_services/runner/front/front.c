@@ -82,6 +82,7 @@ static void tick(struct weft_timer *timer, void *user)
 
 	vouch(front);
 	weft__front_door_resume(front);
+	weft__front_restore_socket(front, now_ns);
 	weft__feeds_reassure(front);
 	weft__front_sweep(front, now_ns);
 	weft_timer_set(front->worker, timer, now_ns + TICK_NS);

@@ -88,6 +88,7 @@ struct front {
 	struct doors doors;
 	struct weft_fd_watch door; /* fd is -1 while it is shut */
 	struct sockaddr_un address;
+	uint64_t socket_inode, file_check_ns; /* with a runtime directory */
 	uint64_t complained_ns;
 
 	struct weft_list guests, stirred;
@@ -142,6 +143,8 @@ int weft__front_door_open(struct front *front);
 /* Listens again, if it had to pause. */
 void weft__front_door_resume(struct front *front);
 void weft__front_door_shut(struct front *front);
+/* Listens anew if the socket file has been removed. */
+void weft__front_restore_socket(struct front *front, uint64_t now_ns);
 
 /* guest.c */
 /* Takes fd if it succeeds. */

@@ -104,11 +104,14 @@ static void a_file_that_is_no_socket_is_left_alone(void)
 static void a_node_removes_only_the_socket_that_it_made(void)
 {
 	struct weft_node *first, *second;
+	int rc;
 
 	set_up();
 	CU_ASSERT_EQUAL_FATAL(open_there(&first), 0);
-	unlink(path); /* somebody tidies up */
-	CU_ASSERT_EQUAL_FATAL(open_there(&second), 0);
+	do /* somebody tidies up, and the first may notice that before the second has begun */
+		unlink(path);
+	while ((rc = open_there(&second)) == -WEFT_EADDRINUSE);
+	CU_ASSERT_EQUAL_FATAL(rc, 0);
 	weft_node_close(&first);
 	CU_ASSERT_EQUAL(access(path, F_OK), 0);
 	weft_node_close(&second);
