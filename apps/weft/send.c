@@ -15,6 +15,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <weft/address.h>
 
 /* A receiver that is starting has a name a little before it receives. */
 #define STARTING_NS UINT64_C(2000000000)
@@ -315,8 +316,12 @@ static int refused(const struct sending *sending, int rc)
 static uint64_t patience_ns(const struct sending *sending)
 {
 	const char *addresses = addresses_of(sending);
+	struct weft_net_address one;
 
-	return addresses && strchr(addresses, '+') ? ALL_ADDRESSES_NS : STARTING_NS;
+	/* A host name may stand for several addresses. */
+	if (addresses && weft_address_read(weft_net_addresses("udp"), strchr(addresses, ':') + 1, &one) != 0)
+		return ALL_ADDRESSES_NS;
+	return STARTING_NS;
 }
 
 /* Until the receiver is there. */

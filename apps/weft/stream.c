@@ -126,6 +126,7 @@ bool stream_set_driver(struct stream_networks *networks, const char *driver, con
 	if (network && strchr(driver, '+'))
 		usage_error("--driver %s: a network that makes faults is named by %s alone", driver, option);
 	for (const char *part = addresses, *end; part; part = *end ? end + 1 : NULL) {
+		part += strspn(part, " \t\n");
 		end = part + strcspn(part, "+,");
 		if (strncmp(part, driver, len) != 0 || part[len] != ':')
 			usage_error("%s '%.80s': with --driver %s each address is %s:HOST:PORT", option, addresses,
@@ -204,12 +205,15 @@ void stream_set_peer(struct stream_networks *networks, const char *receiver, con
 	int len = snprintf(networks->peers, sizeof networks->peers, "%.*s=%s", (int)strcspn(receiver, "/"), receiver,
 			   address);
 
-	if (!*address || len < 0 || (size_t)len >= sizeof networks->peers || strpbrk(address, ",="))
+	if (!*address || len < 0 || (size_t)len >= sizeof networks->peers || strchr(address, '='))
 		usage_error(
 			"--to '%.80s' is no address, such as udp:10.0.0.2:7000, or two or more of them with + between",
 			address);
+	for (char *comma = networks->peers; (comma = strchr(comma, ','));)
+		*comma = '+';
 	for (const char *part = address, *end; part; part = *end ? end + 1 : NULL) {
-		end = strchrnul(part, '+');
+		part += strspn(part, " \t\n");
+		end = part + strcspn(part, "+,");
 		check_to(part, (size_t)(end - part));
 	}
 }

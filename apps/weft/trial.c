@@ -114,7 +114,7 @@ static int reach_one(const struct machine *machine, const char *address, char na
 /* The first of some with '+' between them, of which "fault+udp:HOST:PORT" is one; returns what follows it, or NULL. */
 static const char *take_address(const char *text, char address[TO_MAX])
 {
-	const char *end = strchrnul(strchrnul(text, ':'), '+');
+	const char *colon = strchrnul(text, ':'), *end = colon + strcspn(colon, "+,");
 
 	snprintf(address, TO_MAX, "%.*s", (int)(end - text), text);
 	return *end ? end + 1 : NULL;
