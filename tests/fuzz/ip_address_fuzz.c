@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/address.h>
 #include <weft/errors.h>
 
 static void check_text(const char *text)
@@ -24,6 +25,16 @@ static void check_text(const char *text)
 	}
 	weft__ip_address_write(&address, written);
 	if (weft__ip_address_read(written, &again) < 0 || memcmp(&address, &again, sizeof again) != 0)
+		abort();
+}
+
+/* A host name is never also a numeric address, and fits the buffers that are made for it. */
+static void check_name(const char *text)
+{
+	struct weft_net_address address;
+
+	if (weft_address_read(weft_net_addresses("udp"), text, &address) == WEFT_ADDRESS_IS_NAME &&
+	    (strlen(text) >= WEFT_HOST_PORT_MAX || weft__ip_address_read(text, &address) == 0))
 		abort();
 }
 
@@ -49,5 +60,6 @@ static void check_bytes(const char *data, size_t len_bytes)
 void fuzz_text(const char *text, size_t len_bytes)
 {
 	check_text(text);
+	check_name(text);
 	check_bytes(text, len_bytes);
 }

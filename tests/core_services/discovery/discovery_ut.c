@@ -273,12 +273,12 @@ static void opening_may_fail_at_each_step(void)
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
+		SUITE_CASE(opening_may_fail_at_each_step), /* first: later cases leave lookups that still allocate */
 		SUITE_CASE(dns_gives_services_and_addresses_with_the_least_time_to_live),
 		SUITE_CASE(a_server_that_hangs_is_passed_over_and_keeps_nobody_waiting),
 		SUITE_CASE(of_what_a_server_says_only_what_is_sound_is_taken),
 		SUITE_CASE(sources_are_replaced_unless_they_are_wrong),
 		SUITE_CASE(sources_may_stand_on_lines_and_addresses_between_commas),
-		SUITE_CASE(opening_may_fail_at_each_step),
 	};
 	struct weft_worker_opts opts;
 	int status;
