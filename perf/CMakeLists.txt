@@ -14,5 +14,8 @@ endif()
 add_executable(crowd crowd.c)
 target_link_libraries(crowd PRIVATE weft::weft)
 
+add_executable(round-trips round_trips.c)
+target_link_libraries(round-trips PRIVATE weft::weft)
+
 add_subdirectory(peers)
 add_subdirectory(control)
