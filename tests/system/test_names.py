@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from harness import SOURCE, eventually
+from harness import BUILD, SOURCE, eventually
 
 SECURE = ("--security", "none")
 
@@ -88,6 +88,17 @@ def test_names_work_in_listen_to_and_peers(network):
 
 
 @pytest.mark.full
+def test_names_work_over_dpdk(network):
+    if not (BUILD / "libweft-dpdk.so").exists():
+        pytest.skip("the dpdk module is not built")
+    one, two = network.host(), network.host()
+    for host in one, two:
+        Resolver(host, "10.9.0.1 one\n10.9.0.2 two\n")
+        host.env["WEFT_DPDK_DEVICE"] = "net_af_packet0,iface=eth0"
+    transfer(one, two, "dpdk:two:7000", "--to", "dpdk:two:7000", env={"WEFT_LISTEN": "dpdk:one:7000"})
+
+
+@pytest.mark.full
 def test_each_address_of_a_name_is_tried(network):
     one, two = network.host(), network.host()
     two.run("ip", "addr", "add", "fd00::2/64", "dev", "eth0", "nodad")
@@ -132,9 +143,11 @@ def start_member(host, discovery="static udp:h1:7000, udp:h2:7000"):
                       "--discovery", discovery, *SECURE)
 
 
-def test_members_share_advertise_and_seed_by_name(network):
+def test_members_and_their_services_are_reached_by_name(network, program):
     (one, two), _, _ = start_pair(network)
     assert "udp:h2:7000" in one.run("weft", "status", "--json").stdout
+    two.start(program("service"), "serve", "far", "polled")
+    one.start(program("service"), "call", 1, "polled").expect("far got 1")
 
 
 @pytest.mark.full
