@@ -61,11 +61,11 @@ end
 -- Whether a datagram is weft's beyond doubt. Of one of which the capture has only some, a handshake's head says it.
 local function recognise(tvb, pinfo, root)
 	local text = text_of(tvb)
-	if #text < PACKET_HEAD or not text:find("^..[\32-\36\40]\0") then
+	if #text < PACKET_HEAD or not text:find("^..[\32-\38\40]\0") then
 		return false
 	end
 	local len, whole = first_len(text), #text == tvb:reported_len()
-	if not len and (whole or not text:find("^\0\0[\33-\36]\0....\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0")) then
+	if not len and (whole or not text:find("^\0\0[\33-\36]\0....\0\0\0\0\0\0\0\0.\0\0\0\0\0\0\0")) then
 		return false
 	end
 	pinfo.conversation = weft

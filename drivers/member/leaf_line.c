@@ -108,14 +108,14 @@ static uint32_t least_of(uint32_t payload_least)
 	return payload_least ? payload_least : MEMBER_ROOM_LEAST;
 }
 
-/* How long small messages may be was settled when the net was opened, and they are never cut. */
+/* How long small messages may be was settled when the net was opened. */
 static void tell_if_shorter(const struct leaf_net *net, const struct member_terms *terms)
 {
 	if (least_of(terms->payload_least) >= least_of(net->payload_least))
 		return;
 	weft_log(WEFT_LOG_WARN, "member",
-		 "%s has come again with a network of shorter packets bytes %u action a message that is a little "
-		 "longer may stop its link; start this process again",
+		 "%s has come again with a network of shorter packets bytes %u action longer messages are sent in "
+		 "fragments; restart this process to avoid that",
 		 net->member + 1, least_of(terms->payload_least));
 }
 

@@ -133,6 +133,13 @@ static bool may_go(struct weft__path *path, enum weft_class class_)
 	       !yields(path, class_);
 }
 
+static bool needs_fragments(const struct weft__path *path, uint32_t frame_bytes)
+{
+	uint32_t len_bytes = WEFT__PACKET_HEAD + WEFT__ACK_MIN + frame_bytes;
+
+	return len_bytes > WEFT__PAYLOAD_MIN && len_bytes > weft__path_payload(path);
+}
+
 bool weft__alone_send(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame)
 {
 	struct weft__path_port *port = weft__path_port(path);
@@ -143,7 +150,8 @@ bool weft__alone_send(struct weft__path *path, enum weft_class class_, const str
 	struct weft_net_tx tx;
 	struct weft_buf *buf;
 
-	if (WEFT_UNLIKELY(stream >= WEFT__STREAM_ALONE || !may_go(path, class_) || !(buf = weft__parcel_buffer(path))))
+	if (WEFT_UNLIKELY(stream >= WEFT__STREAM_ALONE || needs_fragments(path, frame_bytes) || !may_go(path, class_) ||
+			  !(buf = weft__parcel_buffer(path))))
 		return false;
 	if (WEFT_UNLIKELY(port->untimed != path))
 		weft__port_renew_clock(port);

@@ -29,16 +29,18 @@ __attribute__((noinline, cold)) void weft__parcel_cut(struct weft__parcel *parce
 {
 	uint32_t room = weft__path_payload(parcel->path) - WEFT__PACKET_HEAD - WEFT__ACK_MIN, len;
 
-	rename(parcel);
 	if (parcel->chunk_len_bytes) {
 		len = (room - parcel->len_bytes) & ~(WEFT__GRAIN_BYTES - 1);
 		parcel->rest_bytes += parcel->chunk_len_bytes - len;
 		parcel->chunk_len_bytes = len;
 	} else {
 		len = frames_within(parcel, room);
+		if (len == parcel->len_bytes)
+			return; /* a single message, which is sent in fragments */
 		parcel->rest_bytes += parcel->len_bytes - len;
 		parcel->len_bytes = len;
 	}
+	rename(parcel);
 }
 
 void weft__parcel_go_on(struct weft__parcel *parcel)

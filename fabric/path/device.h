@@ -43,8 +43,9 @@ struct weft__greeting {
 	uint64_t to_path;   /* by whose name for it: the receiver's; 0 in a knock */
 	uint64_t from_path; /* the sender's name for it */
 	uint64_t incarnation;
-	uint16_t steer; /* the sender's port for it */
-	uint32_t code;  /* REFUSE: enum weft_error. KNOCK: the index of the port at which its sender is answered */
+	uint64_t features; /* KNOCK, ACCEPT: enum weft__feature */
+	uint16_t steer;    /* the sender's port for it */
+	uint32_t code;     /* REFUSE: enum weft_error. KNOCK: the index of the port at which its sender is answered */
 	bool has_cookie;
 	unsigned char cookie[WEFT__COOKIE_BYTES];
 	struct weft_hello hello;
@@ -96,6 +97,7 @@ struct weft__path_device {
 	struct weft_list errands;       /* with lock: not run yet */
 	struct weft_timer errand_timer; /* for those whose worker's mailbox was full */
 	struct weft__accepted_table *accepted;
+	bool mtu_said;        /* that a route is too narrow for the handshake */
 	bool version_said;    /* that somebody speaks another one */
 	pthread_mutex_t lock; /* of ports, which come and go on any thread, of errands, and of this: */
 	uint64_t parting_ns;  /* when the first of the ports began to close that have one span for it together */

@@ -2,6 +2,7 @@
 /*
  * The packets of the handshake to bytes and back:
  *
+ *  16  features 8, in place of the packet number
  *  24  to_path 8, from_path 8
  *  40  incarnation 8
  *  48  steer 2, hello_len 2, code 4
@@ -34,7 +35,7 @@ _Static_assert(WANTED_AT + WEFT_NAME_MAX == WEFT__KNOCK_BYTES, "and so does a na
 
 uint32_t weft__greeting_write(const struct weft__greeting *greeting, uint16_t steer, unsigned char *to)
 {
-	struct weft__packet_head head = {.steer = steer, .form = greeting->form};
+	struct weft__packet_head head = {.steer = steer, .form = greeting->form, .number = greeting->features};
 	uint32_t len_bytes = greeting->form == WEFT__FORM_KNOCK ? WEFT__KNOCK_BYTES
 								: HELLO_AT + greeting->hello.len_bytes;
 	struct bytes bytes = {
@@ -79,6 +80,7 @@ int weft__greeting_read(const unsigned char *packet, size_t len_bytes, struct we
 		.to_path = le64toh(bytes.to_path),
 		.from_path = le64toh(bytes.from_path),
 		.incarnation = le64toh(bytes.incarnation),
+		.features = head.number,
 		.steer = le16toh(bytes.steer),
 		.code = le32toh(bytes.code),
 	};

@@ -92,6 +92,7 @@ void weft__path_know_peer(struct weft__path *path, const struct weft__greeting *
 {
 	path->peer_id = greeting->from_path;
 	path->peer_steer = greeting->steer;
+	path->peer_features = greeting->features & WEFT__FEATURES;
 	path->base.peer.incarnation = greeting->incarnation;
 	*path->hello = greeting->hello;
 }
@@ -186,7 +187,8 @@ static void accept_knock(struct weft__path_device *device, const struct weft__gr
 					  .machine_paths = count_of_machine(device, packet)};
 	struct weft__greeting mine = {.form = WEFT__FORM_ACCEPT,
 				      .to_path = knock->from_path,
-				      .incarnation = device->opts.incarnation};
+				      .incarnation = device->opts.incarnation,
+				      .features = WEFT__FEATURES};
 	struct weft__path_port *port;
 	struct weft_port *base = NULL;
 	struct embryo *embryo;

@@ -61,13 +61,25 @@ static void knock_now(struct weft__knock *knock)
 	knock->wait_ns = knock->wait_ns * 2 < WAIT_MAX_NS ? knock->wait_ns * 2 : WAIT_MAX_NS;
 }
 
+static void fail_by_mtu(struct weft__knock *knock)
+{
+	struct weft__path_device *device = knock->device;
+
+	if (!device->mtu_said) /* a sender that waits for its peer tries again and again */
+		weft__mtu_too_small(device->driver, &knock->route->to, false);
+	device->mtu_said = true;
+	knock_end(knock, -WEFT_EMSGSIZE, "the MTU of the route is too small");
+}
+
 static void knock_again(struct weft_timer *timer, void *user)
 {
 	struct weft__knock *knock = user;
 	uint64_t now_ns = weft__device_now(knock->device);
 
 	knock->give_up_ns += now_ns - timer->deadline_ns; /* we stood still, and the answer may lie here */
-	if (now_ns < knock->give_up_ns)
+	if (knock->route->payload_max < WEFT__PAYLOAD_MIN)
+		fail_by_mtu(knock);
+	else if (now_ns < knock->give_up_ns)
 		knock_now(knock);
 	else
 		knock_end(knock, -WEFT_EUNREACHABLE, "nobody answers there");
@@ -118,6 +130,7 @@ int weft__knock_connect(struct weft_port *base, const char *to, const struct wef
 	knock->greeting = (struct weft__greeting){.form = WEFT__FORM_KNOCK,
 						  .from_path = knock->path->id,
 						  .incarnation = device->opts.incarnation,
+						  .features = WEFT__FEATURES,
 						  .steer = weft__net_port_steer(port->net),
 						  .code = weft__net_port_steer(device->door),
 						  .hello = *mine};

@@ -323,6 +323,20 @@ static void end_by_reset(struct weft__path *path)
 	break_off(path, WEFT_DOWN_BROKEN);
 }
 
+static bool is_too_narrow(const struct weft__path *path)
+{
+	const struct weft__mtu *mtu = &path->recovery.mtu;
+
+	return path->route->payload_max < WEFT__PAYLOAD_MIN || mtu->below_min || mtu->needs_fragments;
+}
+
+static void end_by_mtu(struct weft__path *path)
+{
+	weft__mtu_too_small(weft__path_port(path)->net->driver, &path->route->to, path->recovery.mtu.needs_fragments);
+	weft__path_say_close(path, WEFT_EMSGSIZE);
+	break_off(path, WEFT_DOWN_MTU);
+}
+
 /* A peer that has restarted can only send a reset if our packets still reach it. */
 static void refresh_route(struct weft__path *path, uint64_t now_ns)
 {
@@ -365,6 +379,10 @@ static void on_timer(struct weft_timer *timer, void *user)
 	path->is_clear = false;
 	if (path->reset_ns && looked_ns >= reset_deadline(path)) {
 		end_by_reset(path);
+		return;
+	}
+	if (is_too_narrow(path)) {
+		end_by_mtu(path);
 		return;
 	}
 	refresh_route(path, now_ns);

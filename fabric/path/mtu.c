@@ -4,10 +4,13 @@
  */
 #include "path/mtu.h"
 
+#include "path/limits.h"
 #include "path/recovery.h"
 
 #define ROUNDS 2u              /* of losses, for a doubt */
 #define TRIES 3u               /* MAX_PROBES */
+#define LAST_TRIES 16u         /* of the minimum length: random loss must not end a path */
+#define SHORT_BYTES 256u       /* the loss of such a packet says nothing of the MTU */
 #define STEP_BYTES 32u         /* nearer than that to the longest that passes it is not worth a search */
 #define WORD_BYTES 8u          /* packets that arrive together lie aligned */
 #define RAISE_NS 600000000000u /* PMTU_RAISE_TIMER */
@@ -23,7 +26,7 @@ void weft__mtu_init(struct weft__mtu *mtu, uint32_t least_bytes)
 
 void weft__mtu_lost(struct weft__mtu *mtu, uint64_t number, uint32_t len_bytes, uint64_t next_number)
 {
-	if (len_bytes <= mtu->least_bytes)
+	if (len_bytes <= SHORT_BYTES)
 		return;
 	if (!mtu->rounds || len_bytes < mtu->lost_bytes)
 		mtu->lost_bytes = (uint16_t)len_bytes;
@@ -64,6 +67,7 @@ static void settle(struct weft__mtu *mtu, uint64_t now_ns)
 static void passed(struct weft__mtu *mtu, uint32_t route_bytes)
 {
 	mtu->tries = 0;
+	mtu->unproven = false;
 	if (mtu->state == WEFT__MTU_SEARCHING)
 		mtu->most_bytes = mtu->probe_bytes < route_bytes ? mtu->probe_bytes : UINT16_MAX;
 	mtu->state = WEFT__MTU_SEARCHING; /* where nothing is left to be found if it was only doubted */
@@ -73,15 +77,18 @@ static void failed(struct weft__mtu *mtu)
 {
 	mtu->tries = 0;
 	mtu->hole_bytes = mtu->probe_bytes;
-	if (mtu->state == WEFT__MTU_DOUBTED)
-		mtu->most_bytes = mtu->least_bytes;
+	if (mtu->state == WEFT__MTU_DOUBTED || mtu->unproven) {
+		mtu->most_bytes = mtu->probe_bytes > mtu->least_bytes ? mtu->least_bytes : WEFT__PAYLOAD_MIN;
+		mtu->unproven = true;
+		mtu->below_min = mtu->probe_bytes <= WEFT__PAYLOAD_MIN;
+	}
 	mtu->state = WEFT__MTU_SEARCHING;
 }
 
 /* The full length first, and then half way between what passes and what does not; 0: there is nothing between. */
 static uint32_t next_length(const struct weft__mtu *mtu, uint32_t route_bytes)
 {
-	if (mtu->state == WEFT__MTU_DOUBTED)
+	if (mtu->state == WEFT__MTU_DOUBTED || mtu->unproven)
 		return mtu->most_bytes < route_bytes ? mtu->most_bytes : route_bytes;
 	if (mtu->most_bytes >= route_bytes)
 		return 0;
@@ -97,7 +104,7 @@ uint32_t weft__mtu_due(struct weft__mtu *mtu, uint64_t now_ns, uint64_t largest_
 	if (mtu->probe_bytes && mtu->probe_number == NONE)
 		passed(mtu, route_bytes);
 	else if (mtu->probe_bytes && largest_acked != NONE && largest_acked > mtu->probe_number &&
-		 ++mtu->tries == TRIES)
+		 ++mtu->tries == (mtu->probe_bytes > WEFT__PAYLOAD_MIN ? TRIES : LAST_TRIES))
 		failed(mtu);
 	if (mtu->state == WEFT__MTU_SETTLED) { /* ways are mended */
 		mtu->state = WEFT__MTU_SEARCHING;

@@ -6,7 +6,7 @@
  *
  *   OPEN       nothing is wrong. Costs nothing, and nothing is sent
  *   DOUBTED    some long ones were lost and none arrived: probes of the full length tell
- *   SEARCHING  they did not arrive. Packets are as short as pass everywhere, while probes look for more
+ *   SEARCHING  they did not arrive. Packets fall back to least_bytes, or else to the minimum, while probes look for more
  *   SETTLED    packets are as long as the longest probe that arrived. Searched anew after a while
  */
 #ifndef MTU_H
@@ -24,17 +24,20 @@ struct weft__mtu {
 	uint64_t probe_number; /* of the packet that is the last probe; UINT64_MAX: it has arrived, or there was none */
 	uint64_t round_number; /* packets from there on are of another round of losses */
 	uint16_t most_bytes;   /* packets may be so long, if their route has nothing against it */
-	uint16_t least_bytes;  /* and that passes everywhere */
+	uint16_t least_bytes;  /* and that passes nearly everywhere */
 	uint16_t hole_bytes;   /* SEARCHING, SETTLED: the shortest that did not pass */
 	uint16_t probe_bytes;  /* the length that is tried; 0: none */
 	uint16_t lost_bytes;   /* the shortest of the lost ones, with rounds */
 	uint8_t rounds;        /* in which long ones were lost, since one as long as the shortest of them arrived */
 	uint8_t tries;         /* of this length, that have failed */
 	uint8_t state;         /* enum weft__mtu_state */
+	bool unproven;         /* SEARCHING: no probe of most_bytes has arrived yet */
+	bool below_min;        /* not even packets of WEFT__PAYLOAD_MIN arrive */
+	bool needs_fragments;  /* the caller's: a message does not fit, and the peer cannot reassemble it */
 	bool told;             /* the caller's: somebody knows that this path is narrow */
 };
 
-/* Packets of least_bytes pass everywhere. */
+/* least_bytes is the first length that it falls back to. */
 void weft__mtu_init(struct weft__mtu *mtu, uint32_t least_bytes);
 
 /* A packet has arrived. */

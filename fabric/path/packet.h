@@ -28,9 +28,16 @@ enum weft__form {
 	WEFT__FORM_COOKIE, /* come again with this, so that I know you are there */
 	WEFT__FORM_ACCEPT,
 	WEFT__FORM_REFUSE,
-	WEFT__FORM_RESET, /* the path of that packet is unknown here */
+	WEFT__FORM_RESET,    /* the path of that packet is unknown here */
+	WEFT__FORM_FRAGMENT, /* part of a packet of a path */
 	WEFT__FORM_COUNT,
 };
+
+/* What a node can receive beyond the first release of this version; it says so in the handshake. */
+enum weft__feature {
+	WEFT__FEATURE_FRAGMENTS = 1 << 0,
+};
+#define WEFT__FEATURES WEFT__FEATURE_FRAGMENTS
 
 struct weft__packet_head {
 	uint16_t steer;

@@ -154,6 +154,7 @@ struct weft__path {
 	uint16_t peer_steer;
 	uint8_t state;
 	uint8_t down_reason;
+	uint8_t peer_features; /* enum weft__feature */
 	bool ack_at_once;
 	bool is_clear;            /* a small message would have nothing to wait for; false: not known (alone.h) */
 	uint8_t alone_count;      /* small messages that came alone; wraps */
@@ -305,6 +306,7 @@ struct weft__path_port {
 	struct weft_list *peer_ids; /* buckets of paths, by peer_id */
 	uint64_t resets_read;       /* of the device's */
 	struct weft__reset_limit reset_limit;
+	struct weft__reassembly *reassembly;
 };
 
 static inline struct weft__path *weft__path_of(struct weft_path *path)
@@ -328,7 +330,8 @@ static inline uint32_t weft__path_payload(const struct weft__path *path)
 	uint32_t most = path->route->payload_max, least = path->route->port->payload_least;
 
 	most = most < path->recovery.mtu.most_bytes ? most : path->recovery.mtu.most_bytes;
-	return path->recovery.min_rtt_ns != UINT64_MAX || !least || most < least ? most : least;
+	most = path->recovery.min_rtt_ns != UINT64_MAX || !least || most < least ? most : least;
+	return most > WEFT__PAYLOAD_MIN ? most : WEFT__PAYLOAD_MIN; /* a path below that is ended by its timer */
 }
 
 /* Whether somebody sends what is urgent, so that bulk leaves room for it everywhere. */
@@ -408,6 +411,8 @@ void weft__path_say_close(struct weft__path *path, uint32_t reason);
 bool weft__path_ping(struct weft__path *path);
 /* Has the peer acknowledge at once, so that a round trip is measured. */
 void weft__path_ask(struct weft__path *path);
+/* Logs why there can be no path to that address. */
+void weft__mtu_too_small(const struct weft_net_driver *driver, const struct weft_net_address *to, bool for_old_peer);
 /* It is time to look how long packets may be. */
 void weft__path_look_at_mtu(struct weft__path *path);
 

@@ -4,6 +4,7 @@
  */
 #include "path/alone.h"
 #include "path/device.h"
+#include "path/fragment.h"
 #include "path/held.h"
 #include "path/path_private.h"
 #include "path/table.h"
@@ -35,10 +36,11 @@ static int make_tables(struct weft__path_port *port)
 	port->held_buckets = weft__table_new(WEFT__BUCKETS, sizeof *port->held_buckets);
 	port->incoming_buckets = weft__table_new(WEFT__BUCKETS, sizeof *port->incoming_buckets);
 	port->peer_ids = weft__table_new(WEFT__BUCKETS, sizeof *port->peer_ids);
+	port->reassembly = weft__table_new(1, sizeof *port->reassembly);
 	port->heads = weft__table_new(WEFT__TX_BURST, sizeof *port->heads);
 	if (!port->slots || !port->slots_taken || !port->homes || !port->parcels || !port->outgoing ||
 	    !port->incoming || !port->windows || !port->sources || !port->held || !port->held_buckets ||
-	    !port->incoming_buckets || !port->peer_ids || !port->heads)
+	    !port->incoming_buckets || !port->peer_ids || !port->reassembly || !port->heads)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a network's port");
 	weft__places_init(&port->free_parcels, &port->parcels->link, sizeof *port->parcels, WEFT__PORT_PARCELS);
 	weft__places_init(&port->free_outgoing, &port->outgoing->link, sizeof *port->outgoing, WEFT__PORT_OUTGOING);
@@ -127,6 +129,7 @@ static void tables_free(struct weft__path_port *port)
 	weft__table_free(port->held_buckets, WEFT__BUCKETS, sizeof *port->held_buckets);
 	weft__table_free(port->incoming_buckets, WEFT__BUCKETS, sizeof *port->incoming_buckets);
 	weft__table_free(port->peer_ids, WEFT__BUCKETS, sizeof *port->peer_ids);
+	weft__table_free(port->reassembly, 1, sizeof *port->reassembly);
 	weft__table_free(port->heads, WEFT__TX_BURST, sizeof *port->heads);
 	free(port);
 }

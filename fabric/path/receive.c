@@ -6,6 +6,7 @@
 #include "path/receive.h"
 
 #include "path/alone.h"
+#include "path/fragment.h"
 #include "path/held.h"
 
 #include <string.h>
@@ -153,6 +154,8 @@ static struct weft__path *packet_begin(struct weft__path_port *port, const struc
 	struct weft__packet_head head;
 	struct weft__path *path;
 
+	if (WEFT_UNLIKELY(weft__is_fragment(packet)) && !weft__fragment_take(port))
+		return NULL;
 	if (weft__packet_head_read(packet->data, packet->len_bytes, &head) < 0 || head.form != WEFT__FORM_PATH ||
 	    !(path = weft__path_by_id(port, head.path)) || path->state == WEFT__PATH_ENDED ||
 	    !weft__path_is_from_peer(path, packet) || !weft__packet_intact(packet->data, packet->len_bytes)) {

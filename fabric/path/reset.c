@@ -25,7 +25,8 @@ uint32_t weft__reset_write(const void *packet, uint32_t len_bytes, void *reset)
 
 	/* Always shorter than what it answers, and never the answer to a reset. */
 	if (len_bytes <= WEFT__PACKET_HEAD || weft__packet_head_read(packet, len_bytes, &head) < 0 ||
-	    head.form != WEFT__FORM_PATH || !weft__packet_intact(packet, len_bytes))
+	    (head.form != WEFT__FORM_PATH && head.form != WEFT__FORM_FRAGMENT) ||
+	    !weft__packet_intact(packet, len_bytes))
 		return 0;
 	head = (struct weft__packet_head){.form = WEFT__FORM_RESET, .path = head.path, .number = head.number};
 	weft__packet_head_write(&head, reset);

@@ -94,6 +94,17 @@ static void tell(struct weft__path *path)
 		text, mtu->most_bytes, path->route->payload_max);
 }
 
+void weft__mtu_too_small(const struct weft_net_driver *driver, const struct weft_net_address *to, bool for_old_peer)
+{
+	char text[WEFT_NET_TEXT_MAX];
+
+	driver->address_write(to, text);
+	weft_log(WEFT_LOG_WARN, "path",
+		 "the MTU towards %s is below the minimum of %s action the path is closed; raise the MTU of "
+		 "every link on the route",
+		 text, for_old_peer ? "1228 bytes for its older version of weft" : "604 bytes");
+}
+
 void weft__path_look_at_mtu(struct weft__path *path)
 {
 	struct weft__mtu *mtu = &path->recovery.mtu;

@@ -5,6 +5,8 @@
  */
 #include "path/transmit.h"
 
+#include "path/fragment.h"
+
 #include <string.h>
 
 void weft__path_dirty(struct weft__path *path)
@@ -22,15 +24,11 @@ static bool is_urgent(const struct weft__parcel *parcel)
 	return parcel->queue != WEFT_CLASS_NORMAL && !parcel->chunk_len_bytes;
 }
 
-/* Packets of that many bytes pass everywhere, and are not worth asking how long they may be. */
-#define SHORT_BYTES 256u
-
 static bool is_too_long(const struct weft__parcel *parcel)
 {
 	uint32_t len_bytes = weft__parcel_packet_bytes(parcel);
 
-	return len_bytes > SHORT_BYTES && weft__path_payload(parcel->path) >= SHORT_BYTES &&
-	       len_bytes > weft__path_payload(parcel->path);
+	return len_bytes > WEFT__PAYLOAD_MIN && len_bytes > weft__path_payload(parcel->path);
 }
 
 /* ---- one packet ---- */
@@ -249,14 +247,13 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 /* Returns how many packets it had; the net has *taken. */
 static unsigned int send_burst(struct weft__path *path, int32_t *may_bytes, unsigned int *taken)
 {
-	struct weft_net_port *net = weft__path_port(path)->net;
 	struct weft__parcel *parcels[WEFT__TX_BURST];
 	struct weft_net_tx burst[WEFT__TX_BURST];
 	uint32_t lens[WEFT__TX_BURST];
 	unsigned int count = fill(path, burst, parcels, lens, may_bytes), gone;
 
 	seal_all(burst, parcels, count);
-	gone = count ? net->tx(net, burst, count) : 0;
+	gone = count ? weft__path_net_tx(path, burst, count) : 0;
 	for (unsigned int i = 0; i < gone; i++)
 		weft__path_sent(path, parcels[i], lens[i]);
 	if (gone)
@@ -350,7 +347,7 @@ void weft__path_probe(struct weft__path *path)
 	len_bytes = build(path, 0, parcel, path->ack_count, &tx);
 	weft__packet_hurry(port->heads[0]);
 	seal(&tx);
-	if (port->net->tx(port->net, &tx, 1) == 1) {
+	if (weft__path_net_tx(path, &tx, 1) == 1) {
 		weft__path_sent(path, parcel, len_bytes);
 		weft__path_ack_said(path);
 		port->path_stats.probes++;

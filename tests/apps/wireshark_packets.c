@@ -9,6 +9,7 @@
  *   wireshark_packets foreign FILE INPUT...   what is in files: as packets, hellos, terms of a lane and credit
  */
 #include "path/device.h"
+#include "path/fragment.h"
 #include "wire/control.h"
 #include "wire/meta.h"
 
@@ -77,6 +78,10 @@ static bool is_taken(const unsigned char *packet, uint32_t len_bytes)
 	if (head.form == WEFT__FORM_KNOCK || head.form == WEFT__FORM_ACCEPT)
 		return weft__greeting_read(packet, len_bytes, &greeting) == 0 &&
 		       weft__hello_decode(&greeting.hello, &hello) == 0;
+	if (head.form == WEFT__FORM_RESET)
+		return weft__is_reset(packet, len_bytes);
+	if (head.form == WEFT__FORM_FRAGMENT)
+		return weft__fragment_read(packet, len_bytes, &(struct weft__fragment){0});
 	if (head.form != WEFT__FORM_PATH)
 		return weft__greeting_read(packet, len_bytes, &greeting) == 0;
 	while ((rc = weft__frame_read(packet, len_bytes, &at, &frame, &ack)) > 0)
@@ -259,7 +264,19 @@ static void make_messages(struct packet *packet)
 	seal(packet);
 }
 
-#define GOLDEN 6u
+/* Bytes 544 to 551 of a packet of 1184, and the reset that answers them. */
+static void make_fragment_and_reset(struct packet packets[2])
+{
+	const struct weft__packet_head head = {.steer = 1, .form = WEFT__FORM_FRAGMENT, .path = 0x1234, .number = 11};
+
+	weft__packet_head_write(&head, packets[0].bytes);
+	memcpy(packets[0].bytes + WEFT__PACKET_HEAD, "\x20\x02\xa0\x04\0\0\0\0fragment", 16);
+	packets[0].len_bytes = WEFT__PACKET_HEAD + 16;
+	seal(&packets[0]);
+	packets[1].len_bytes = weft__reset_write(packets[0].bytes, packets[0].len_bytes, packets[1].bytes);
+}
+
+#define GOLDEN 8u
 
 /* ---- what is done to them ---- */
 
@@ -352,6 +369,7 @@ int main(int argc, char **argv)
 	make_greetings(golden);
 	make_frames(&golden[4]);
 	make_messages(&golden[5]);
+	make_fragment_and_reset(&golden[6]);
 	for (unsigned int i = 0; i < GOLDEN && strcmp(argv[1], "foreign") != 0; i++) {
 		if (strcmp(argv[1], "golden") == 0)
 			put(golden[i].bytes, golden[i].len_bytes, golden[i].len_bytes);

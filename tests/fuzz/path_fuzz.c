@@ -159,6 +159,15 @@ static void change_net(struct fuzz_input *in)
 	fuzz_net_room = what & 1 ? UINT32_MAX : what / 2u;
 }
 
+static void narrow_route(struct fuzz_input *in)
+{
+	struct weft__path *path = fuzz_path_at(fuzz_byte(in) % 4);
+	uint32_t payload = 40 + fuzz_byte(in) * 8u;
+
+	if (path && path->route && payload < path->route->payload_max)
+		path->route->payload_max = payload;
+}
+
 /* A path that the peer asked for, in two exchanges; or one that we did. */
 static void make_path(uint8_t peer, bool ours)
 {
@@ -191,13 +200,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 							     fuzz_say_ack,    fuzz_send,       let_time_pass,
 							     fuzz_let_go,     fuzz_greet,      fuzz_connect,
 							     change_net,      fuzz_say_raw,    fuzz_send};
+	static void (*const rare_steps[])(struct fuzz_input *) = {fuzz_say_reset, fuzz_say_fragments, narrow_route};
 	struct fuzz_input in = {data, data + len_bytes};
 
 	if (!fuzz.device)
 		make_world();
 	begin(&in);
-	for (unsigned int i = 0; i < STEPS_MAX && in.at < in.end; i++)
-		steps[fuzz_byte(&in) % 12](&in);
+	for (unsigned int i = 0; i < STEPS_MAX && in.at < in.end; i++) {
+		uint8_t step = fuzz_byte(&in);
+
+		(step < 240 ? steps[step % 12] : rare_steps[step % 3])(&in);
+	}
 	end_world();
 	return 0;
 }

@@ -48,6 +48,9 @@ void fuzz_say_raw(struct fuzz_input *in);
 void fuzz_greet(struct fuzz_input *in);
 /* One packet of a path that stands, with frames of any kind. */
 void fuzz_say_frames(struct fuzz_input *in);
+/* A reset for one of the last packets that the port has sent; a packet in fragments. */
+void fuzz_say_reset(struct fuzz_input *in);
+void fuzz_say_fragments(struct fuzz_input *in);
 /* A large message, chunk by chunk; and an acknowledgement of all. */
 void fuzz_say_large(struct fuzz_input *in);
 void fuzz_say_ack(struct fuzz_input *in);

@@ -54,7 +54,7 @@ static void check_packet(const unsigned char *packet, uint32_t len_bytes, unsign
 	int rc;
 
 	WEFT_ASSERT(weft__packet_head_read(packet, len_bytes, &head) == 0 && weft__packet_intact(packet, len_bytes));
-	if (weft__is_reset(packet, len_bytes))
+	if (weft__is_reset(packet, len_bytes) || head.form == WEFT__FORM_FRAGMENT)
 		return;
 	if (head.form != WEFT__FORM_PATH) {
 		hear_greeting(packet, len_bytes, peer);

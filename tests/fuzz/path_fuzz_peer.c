@@ -4,6 +4,9 @@
  */
 #include "path_fuzz.h"
 
+#include "path/fragment.h"
+
+#include <endian.h>
 #include <string.h>
 
 #define CHUNK_BYTES 1024u
@@ -52,6 +55,7 @@ void fuzz_greet(struct fuzz_input *in)
 					  .from_path = 1 + (what >> 4 & 3),
 					  .incarnation = 1 + (what >> 6),
 					  .steer = 1,
+					  .features = odd & 32 ? 0 : WEFT__FEATURES,
 					  .has_cookie = fuzz.has_cookie[peer],
 					  .hello = {.len_bytes = 3, .bytes = "hi"}};
 	unsigned char packet[WEFT__KNOCK_BYTES];
@@ -269,6 +273,57 @@ void fuzz_say_frames(struct fuzz_input *in)
 	finish(&saying, how & 0x3f, how >= 0xe0 ? (uint64_t)0 - skip : skip);
 	if (!(what & 0x80))
 		fuzz_turn(0);
+}
+
+static void say_sealed(struct saying *saying, unsigned int port, const struct weft__packet_head *head)
+{
+	struct weft_net_piece piece = {.data = saying->bytes, .len_bytes = saying->len_bytes};
+
+	weft__packet_head_write(head, saying->bytes);
+	weft__packet_seal(saying->bytes, &piece, 1);
+	fuzz_net_say(port, peer_of(saying->path), saying->bytes, saying->len_bytes, 0);
+}
+
+void fuzz_say_reset(struct fuzz_input *in)
+{
+	struct weft__packet_head head = {.form = WEFT__FORM_RESET};
+	struct saying saying;
+
+	if (!begin(&saying, fuzz_byte(in)))
+		return;
+	head.path = saying.path->peer_id;
+	head.number = saying.path->recovery.next_number - fuzz_byte(in) % 4;
+	say_sealed(&saying, 0, &head);
+}
+
+/* A packet with one message, in fragments whose offsets and total the input may falsify. */
+void fuzz_say_fragments(struct fuzz_input *in)
+{
+	struct weft__packet_head head = {.steer = 1};
+	struct saying whole, part;
+	uint32_t step_bytes;
+
+	if (!begin(&whole, fuzz_byte(in)))
+		return;
+	put_message(&whole, in);
+	head.path = whole.path->id;
+	head.number = numbers[head.path / WEFT__PORT_SLOTS % NAMES]++;
+	weft__packet_head_write(&head, whole.bytes);
+	weft__packet_seal(whole.bytes, &(struct weft_net_piece){.data = whole.bytes, .len_bytes = whole.len_bytes}, 1);
+	head.form = WEFT__FORM_FRAGMENT;
+	part.path = whole.path;
+	step_bytes = 64 + fuzz_byte(in) * 4u;
+	for (uint32_t at = 0; at < whole.len_bytes; at += step_bytes) {
+		uint32_t len_bytes = whole.len_bytes - at < step_bytes ? whole.len_bytes - at : step_bytes;
+		uint16_t fields[4] = {htole16((uint16_t)(at ^ fuzz_byte(in) * 8u))};
+
+		fields[1] = htole16((uint16_t)(whole.len_bytes ^ fuzz_byte(in) * 8u));
+		memcpy(part.bytes + WEFT__PACKET_HEAD, fields, sizeof fields);
+		memcpy(part.bytes + WEFT__FRAGMENT_HEAD, whole.bytes + at, len_bytes);
+		part.len_bytes = WEFT__FRAGMENT_HEAD + len_bytes;
+		say_sealed(&part, 1, &head);
+	}
+	fuzz_turn(0);
 }
 
 /* ---- as it should be ---- */

@@ -5,6 +5,7 @@
  */
 #include "fuzz.h"
 #include "path/device.h"
+#include "path/fragment.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -52,6 +53,28 @@ static void check_alone(const unsigned char *packet, uint32_t len_bytes)
 		    frame.meta == alone.message.meta);
 }
 
+/* A reset is shorter than what it answers, and is not answered itself. */
+static void check_reset(const unsigned char *packet, uint32_t len_bytes)
+{
+	unsigned char reset[WEFT__PACKET_HEAD], again[WEFT__PACKET_HEAD];
+	uint32_t reset_bytes = weft__reset_write(packet, len_bytes, reset);
+
+	if (weft__is_reset(packet, len_bytes))
+		WEFT_ASSERT(!reset_bytes);
+	if (reset_bytes)
+		WEFT_ASSERT(reset_bytes < len_bytes && weft__is_reset(reset, reset_bytes) &&
+			    !weft__reset_write(reset, reset_bytes, again));
+}
+
+static void check_fragment(const unsigned char *packet, uint32_t len_bytes)
+{
+	struct weft__fragment fragment;
+
+	if (weft__fragment_read(packet, len_bytes, &fragment))
+		WEFT_ASSERT(fragment.offset_bytes + fragment.len_bytes <= WEFT__FRAGMENTED_MAX &&
+			    WEFT__FRAGMENT_HEAD + fragment.len_bytes == len_bytes);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	unsigned char *packet = malloc(len_bytes ? len_bytes : 1); /* of its exact length: reading beyond is seen */
@@ -75,8 +98,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 		else
 			WEFT_ASSERT(frame.data >= packet && frame.data + frame.len_bytes <= packet + len_bytes);
 	}
-	if (len_bytes < UINT32_MAX)
+	if (len_bytes < UINT32_MAX) {
 		check_alone(packet, (uint32_t)len_bytes);
+		check_reset(packet, (uint32_t)len_bytes);
+		check_fragment(packet, (uint32_t)len_bytes);
+	}
 	free(packet);
 	return 0;
 }

@@ -4,7 +4,7 @@
 -- table of them.
 
 local names = {}
-names.forms = {[0] = "Path", "Knock", "Cookie", "Accept", "Refuse"}
+names.forms = {[0] = "Path", "Knock", "Cookie", "Accept", "Refuse", "Reset", "Fragment"}
 names.kinds = {"Ping", "Message", "Large", "Chunk", "Grant", "Acknowledgement", "Close", "Allowance"}
 names.metas = {"data", "request", "reply", "lane open", "lane close", "lane waiting", "lane reset", "credit", "idle ask",
 	"idle yes", "idle no", "idle off", "idle close", "resume", "resume done", "leave", "lane closed", "lane ask", "lane has",
@@ -36,6 +36,9 @@ field("tag", "uint32", "Tag (CRC-32C)", base.HEX)
 field("tag.status", "uint8", "Tag status", base.DEC, {[0] = "bad", "good", "unverified"})
 field("path", "uint64", "Path (the receiver's name for it)", base.HEX)
 field("number", "uint64", "Packet number")
+field("features", "uint64", "Features", base.HEX)
+field("fragment.offset", "uint16", "Offset in the packet")
+field("fragment.total", "uint16", "Length of the packet")
 field("to_path", "uint64", "The receiver's name for the path", base.HEX)
 field("from_path", "uint64", "The sender's name for the path", base.HEX)
 field("incarnation", "uint64", "The sender's incarnation", base.HEX)

@@ -8,6 +8,7 @@ if not names then
 end
 local F, E, forms, errors, malformed = names.fields, names.experts, names.forms, names.errors, names.malformed
 local VERSION, PACKET_HEAD, GREETING_HEAD, KNOCK_BYTES, HELLO_MAX, WANTED_AT = 2, 24, 72, 576, 256, 512
+local RESET, FRAGMENT, FRAGMENT_HEAD, FRAGMENTED_MAX = 5, 6, 32, 1536
 
 local function greeting(tree, tvb, form, reported)
 	if tvb:len() < GREETING_HEAD then
@@ -40,6 +41,21 @@ local function greeting(tree, tvb, form, reported)
 	return form == 4 and " " .. (errors[code] or tostring(code)) or ""
 end
 
+local function fragment(tree, tvb, reported)
+	if tvb:len() <= FRAGMENT_HEAD then
+		tree:add_proto_expert_info(tvb:len() < reported and E.cut or E.malformed, "A fragment has more than 32 bytes")
+		return ""
+	end
+	local offset, total, len = tvb(24, 2):le_uint(), tvb(26, 2):le_uint(), reported - FRAGMENT_HEAD
+	tree:add_le(F["fragment.offset"], tvb(24, 2))
+	local total_item = tree:add_le(F["fragment.total"], tvb(26, 2))
+	tree:add(F.data, tvb(FRAGMENT_HEAD))
+	if total > FRAGMENTED_MAX or offset + len > total then
+		malformed(total_item, "A fragment lies within a packet of at most 1536 bytes")
+	end
+	return string.format(" of #%s %u+%u of %u", tvb(16, 8):le_uint64(), offset, len, total)
+end
+
 -- The head of a packet, into the tree. Returns its form; nil: it cannot be read on.
 local function packet_head(tree, tvb, tag)
 	local second = tvb(2, 1):uint()
@@ -59,7 +75,7 @@ local function packet_head(tree, tvb, tag)
 		tag_item:add_proto_expert_info(E.tag)
 	end
 	tree:add_le(F.path, tvb(8, 8))
-	tree:add_le(F.number, tvb(16, 8))
+	tree:add_le(form >= 1 and form < RESET and F.features or F.number, tvb(16, 8))
 	if not forms[form] then
 		malformed(form_item, "No form of packets")
 		return nil
@@ -82,7 +98,14 @@ local function packet(weft, root, tvb, reported, tag)
 		return "Unknown packet"
 	end
 	local text = forms[form]
-	if form ~= 0 then
+	if form == RESET then
+		if reported ~= PACKET_HEAD then
+			malformed(tree, "A reset has 24 bytes")
+		end
+		text = string.format("%s for #%s", text, tvb(16, 8):le_uint64())
+	elseif form == FRAGMENT then
+		text = text .. fragment(tree, tvb, reported)
+	elseif form ~= 0 then
 		text = text .. greeting(tree, tvb, form, reported)
 	else
 		local texts, at, more = {}, PACKET_HEAD, nil

@@ -219,8 +219,8 @@ struct weft_net_driver {
 	/* Whether what comes from there, which is not where this way leads to, is from the same peer all the same: some send from
 	 * ports that they choose. NULL: never. Thread: the port's owner. */
 	bool (*is_also_from)(const struct weft_net_route *route, const struct weft_net_address *from);
-	/* A packet of so many bytes passes on each of its ways, whatever payload_max of a route becomes. 0: 1200, which
-	 * IPv6 carries everywhere. */
+	/* A packet of so many bytes passes on all ordinary routes, so small messages are kept within it. 0: 1200, which IPv6
+	 * carries everywhere. */
 	uint32_t payload_least;
 	/* The peer does not answer, and may have restarted: what the driver knows of its queues is checked again. Never blocks.
 	 * NULL: it knows nothing of them. Thread: the port's owner. */

@@ -3,6 +3,7 @@
  * Two ports over a simulated network that loses long packets on its way and tells nobody, as tunnels do behind a filter of ICMP:
  * whatever is sent arrives, in order and once, and packets are as long as the way carries.
  */
+#include "path/path_private.h"
 #include "simulated.h"
 #include "suite.h"
 
@@ -248,6 +249,87 @@ static void packets_stay_long_whatever_else_is_lost(void)
 	part();
 }
 
+/* The longest small messages, one at a time and then all at once. */
+static void send_longest_small_ones(void)
+{
+	while (sent < 60) {
+		send(1);
+		CU_ASSERT_TRUE_FATAL(all_come());
+	}
+	send(100);
+	CU_ASSERT_TRUE(all_come());
+}
+
+static void every_size_arrives_down_to_the_minimum_mtu(void)
+{
+	static const uint32_t payloads[] = {968, WEFT__PAYLOAD_MIN};
+
+	for (unsigned int i = 0; i < 2 * SUITE_COUNT(payloads); i++) {
+		uint32_t payload = payloads[i / 2];
+		bool is_silent = i % 2; /* as when only the receiver's interface is narrow */
+
+		meet();
+		set_way(is_silent ? FULL : payload, is_silent ? payload : 0, 0.01);
+		send_longest_small_ones();
+		part();
+	}
+}
+
+static void the_mtu_may_fall_to_the_minimum_while_much_is_under_way(void)
+{
+	meet();
+	send(200);
+	CU_ASSERT_TRUE(sent > got);
+	set_way(FULL, WEFT__PAYLOAD_MIN, 0);
+	send(50);
+	CU_ASSERT_TRUE(all_come());
+	part();
+}
+
+static void expect_end_by_mtu(void)
+{
+	for (unsigned int i = 0; i < 100000 && !near.ends[0].downs; i++) {
+		sent += sent < 40 && put(sent);
+		step();
+	}
+	CU_ASSERT_EQUAL(near.ends[0].downs, 1);
+	CU_ASSERT_EQUAL(near.ends[0].reason, WEFT_DOWN_MTU);
+	near.ends[0].downs = far.ends[0].downs = 0;
+	part();
+}
+
+static void a_path_below_the_minimum_ends_and_says_why(void)
+{
+	meet();
+	set_way(WEFT__PAYLOAD_MIN - 8, 0, 0);
+	expect_end_by_mtu();
+	meet();
+	set_way(FULL, WEFT__PAYLOAD_MIN - 8, 0);
+	expect_end_by_mtu();
+}
+
+static void so_does_one_to_an_older_peer_when_a_message_needs_fragments(void)
+{
+	for (unsigned int is_silent = 0; is_silent < 2; is_silent++) {
+		meet();
+		weft__path_of(near.ends[0].path)->peer_features = 0;
+		set_way(is_silent ? FULL : 800, is_silent ? 800 : 0, 0);
+		expect_end_by_mtu();
+	}
+}
+
+static void a_route_below_the_minimum_fails_the_handshake(void)
+{
+	meet();
+	set_way(WEFT__PAYLOAD_MIN - 8, 0, 0);
+	CU_ASSERT_EQUAL(side_connect(&near.ends[0], far.name, 0, &near), 0);
+	wait_ns(SECOND_NS / 100);
+	CU_ASSERT_EQUAL(near.ends[0].failures, 1);
+	CU_ASSERT_EQUAL(near.ends[0].error, -WEFT_EMSGSIZE);
+	near.ends[0].downs = far.ends[0].downs = 0;
+	part();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -256,6 +338,11 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_route_may_become_shorter_while_much_waits),
 		SUITE_CASE(a_way_that_was_mended_is_used_again),
 		SUITE_CASE(packets_stay_long_whatever_else_is_lost),
+		SUITE_CASE(every_size_arrives_down_to_the_minimum_mtu),
+		SUITE_CASE(the_mtu_may_fall_to_the_minimum_while_much_is_under_way),
+		SUITE_CASE(a_path_below_the_minimum_ends_and_says_why),
+		SUITE_CASE(so_does_one_to_an_older_peer_when_a_message_needs_fragments),
+		SUITE_CASE(a_route_below_the_minimum_fails_the_handshake),
 	};
 
 	return suite_main("path mtu", cases, SUITE_COUNT(cases), argc, argv);

@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Large messages and groups of small ones are cut to any MTU, but a small message is a single frame. If that does not fit, its
+ * packet is fragmented, as in IP: loss recovery sees one packet, which is lost if a fragment is lost or out of order.
+ */
+#include "path/fragment.h"
+
+#include "path/receive.h"
+
+#include <endian.h>
+#include <weft/assert.h>
+
+#define FRAGMENTS_MAX 3u
+
+struct fragment_head {
+	uint16_t offset_bytes, total_bytes;
+	uint32_t zero;
+};
+
+_Static_assert(WEFT__PACKET_HEAD + sizeof(struct fragment_head) == WEFT__FRAGMENT_HEAD, "as in docs/wire.md");
+_Static_assert(WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__MESSAGE_HEAD + WEFT__INLINE_MAX <= WEFT__FRAGMENTED_MAX,
+	       "any packet of one small message can be fragmented");
+_Static_assert((WEFT__PAYLOAD_MIN - WEFT__FRAGMENT_HEAD) * FRAGMENTS_MAX >= WEFT__FRAGMENTED_MAX, "on any path");
+
+/* ---- sending ---- */
+
+static uint32_t length_of(const struct weft_net_tx *packet)
+{
+	uint32_t len_bytes = 0;
+
+	for (unsigned int i = 0; i < packet->piece_count; i++)
+		len_bytes += packet->pieces[i].len_bytes;
+	return len_bytes;
+}
+
+/* Returns whether the net took them all. */
+static bool send_fragments(struct weft__path *path, const struct weft_net_tx *packet)
+{
+	struct weft_net_port *net = weft__path_port(path)->net;
+	uint32_t room = (weft__path_payload(path) - WEFT__FRAGMENT_HEAD) & ~(WEFT__FRAME_ALIGN - 1), total = 0;
+	unsigned char whole[WEFT__FRAGMENTED_MAX], heads[FRAGMENTS_MAX][WEFT__FRAGMENT_HEAD];
+	struct weft_net_tx fragments[FRAGMENTS_MAX];
+	struct weft__packet_head head;
+	unsigned int count = 0;
+
+	WEFT_ASSERT(length_of(packet) <= sizeof whole);
+	for (unsigned int i = 0; i < packet->piece_count; i++) {
+		memcpy(whole + total, packet->pieces[i].data, packet->pieces[i].len_bytes);
+		total += packet->pieces[i].len_bytes;
+	}
+	(void)weft__packet_head_read(whole, total, &head);
+	head.form = WEFT__FORM_FRAGMENT;
+	for (uint32_t at = 0; at < total; at += room, count++) {
+		struct fragment_head part = {htole16((uint16_t)at), htole16((uint16_t)total), 0};
+
+		weft__packet_head_write(&head, heads[count]);
+		memcpy(heads[count] + WEFT__PACKET_HEAD, &part, sizeof part);
+		fragments[count] = (struct weft_net_tx){
+			.route = packet->route,
+			.pieces = {{.data = heads[count], .len_bytes = WEFT__FRAGMENT_HEAD},
+				   {.data = whole + at, .len_bytes = total - at < room ? total - at : room}},
+			.piece_count = 2,
+			.ecn = packet->ecn,
+		};
+		weft__packet_seal(heads[count], fragments[count].pieces, 2);
+	}
+	return net->tx(net, fragments, count) == count;
+}
+
+static bool send_too_long(struct weft__path *path, const struct weft_net_tx *packet)
+{
+	struct weft_net_port *net = weft__path_port(path)->net;
+	struct weft__mtu *mtu = &path->recovery.mtu;
+
+	if (path->peer_features & WEFT__FEATURE_FRAGMENTS && length_of(packet) <= WEFT__FRAGMENTED_MAX)
+		return send_fragments(path, packet);
+	/* While the MTU is being searched for, it may yet turn out to be enough. */
+	if (length_of(packet) > path->route->payload_max || mtu->state == WEFT__MTU_SETTLED)
+		mtu->needs_fragments = !(path->peer_features & WEFT__FEATURE_FRAGMENTS);
+	return net->tx(net, packet, 1) == 1;
+}
+
+unsigned int weft__fragments_tx(struct weft__path *path, const struct weft_net_tx *packets, unsigned int count)
+{
+	struct weft_net_port *net = weft__path_port(path)->net;
+	uint32_t payload = weft__path_payload(path);
+	unsigned int done = 0;
+
+	while (done < count) {
+		unsigned int fit = 0, taken;
+
+		while (done + fit < count && length_of(&packets[done + fit]) <= payload)
+			fit++;
+		taken = fit ? net->tx(net, packets + done, fit) : send_too_long(path, &packets[done]);
+		done += taken;
+		if (!taken || taken < fit)
+			break;
+	}
+	return done;
+}
+
+/* ---- receiving ---- */
+
+bool weft__fragment_read(const unsigned char *bytes, uint32_t len_bytes, struct weft__fragment *out)
+{
+	struct fragment_head part;
+
+	if (len_bytes <= WEFT__FRAGMENT_HEAD || weft__packet_head_read(bytes, len_bytes, &out->head) < 0 ||
+	    out->head.form != WEFT__FORM_FRAGMENT)
+		return false;
+	memcpy(&part, bytes + WEFT__PACKET_HEAD, sizeof part);
+	out->offset_bytes = le16toh(part.offset_bytes);
+	out->total_bytes = le16toh(part.total_bytes);
+	out->len_bytes = len_bytes - WEFT__FRAGMENT_HEAD;
+	return out->total_bytes <= WEFT__FRAGMENTED_MAX && out->offset_bytes + out->len_bytes <= out->total_bytes;
+}
+
+__attribute__((noinline, cold)) bool weft__fragment_take(struct weft__path_port *port)
+{
+	struct weft_net_rx *packet = &port->packets[port->packet_at];
+	const unsigned char *bytes = packet->data;
+	struct weft__fragment fragment;
+	struct weft__partial *partial;
+	struct weft__path *path;
+
+	if (!weft__fragment_read(bytes, packet->len_bytes, &fragment) ||
+	    !(path = weft__path_by_id(port, fragment.head.path)) || !weft__path_is_from_peer(path, packet) ||
+	    !weft__packet_intact(bytes, packet->len_bytes)) {
+		weft__packet_reject(port, packet);
+		return false;
+	}
+	partial = &port->reassembly->partial[path->id / WEFT__PORT_SLOTS % WEFT__REASSEMBLIES];
+	if (!fragment.offset_bytes) {
+		partial->path = path->id;
+		partial->number = fragment.head.number;
+	} else if (partial->path != path->id || partial->number != fragment.head.number ||
+		   partial->len_bytes != fragment.offset_bytes) {
+		return false;
+	}
+	memcpy(partial->bytes + fragment.offset_bytes, bytes + WEFT__FRAGMENT_HEAD, fragment.len_bytes);
+	partial->len_bytes = fragment.offset_bytes + fragment.len_bytes;
+	if (partial->len_bytes < fragment.total_bytes)
+		return false;
+	packet->data = memcpy(port->reassembly->whole[port->packet_at], partial->bytes, partial->len_bytes);
+	packet->len_bytes = partial->len_bytes;
+	return true;
+}

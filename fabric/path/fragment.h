@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Packets in fragments, for paths whose MTU is too small for the longest small message.
+ */
+#ifndef PATH_FRAGMENT_H
+#define PATH_FRAGMENT_H
+
+#include "path/path_private.h"
+
+#define WEFT__FRAGMENT_HEAD (WEFT__PACKET_HEAD + 8u)
+#define WEFT__FRAGMENTED_MAX 1536u /* bytes of a packet that is sent in fragments */
+#define WEFT__REASSEMBLIES 64u
+
+/* A port's. Fragments are sent back to back, so paths can share a few buffers. */
+struct weft__reassembly {
+	struct weft__partial {
+		uint64_t path, number;
+		uint32_t len_bytes; /* received so far */
+		unsigned char bytes[WEFT__FRAGMENTED_MAX];
+	} partial[WEFT__REASSEMBLIES];
+	_Alignas(8) unsigned char whole[WEFT__NET_BURST][WEFT__FRAGMENTED_MAX]; /* by position in the burst */
+};
+
+struct weft__fragment {
+	struct weft__packet_head head;
+	uint32_t offset_bytes, len_bytes, total_bytes;
+};
+
+/* False: it is not a fragment, or lies outside its packet. The checksum is not verified. */
+bool weft__fragment_read(const unsigned char *bytes, uint32_t len_bytes, struct weft__fragment *out);
+/* As the net's tx, but a packet that is too long for the path is sent in fragments. */
+unsigned int weft__fragments_tx(struct weft__path *path, const struct weft_net_tx *packets, unsigned int count);
+/* Takes the fragment at packet_at. True: it was the last one, and the whole packet has taken its place in the burst. */
+bool weft__fragment_take(struct weft__path_port *port);
+
+static inline unsigned int weft__path_net_tx(struct weft__path *path, const struct weft_net_tx *packets,
+					     unsigned int count)
+{
+	struct weft_net_port *net = weft__path_port(path)->net;
+
+	if (WEFT_UNLIKELY(weft__path_payload(path) < WEFT__PAYLOAD_LEAST))
+		return weft__fragments_tx(path, packets, count);
+	return net->tx(net, packets, count);
+}
+
+static inline bool weft__is_fragment(const struct weft_net_rx *packet)
+{
+	return packet->len_bytes > WEFT__FRAGMENT_HEAD &&
+	       ((const unsigned char *)packet->data)[2] == (WEFT__WIRE_VERSION << 4 | WEFT__FORM_FRAGMENT);
+}
+
+#endif
