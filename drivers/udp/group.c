@@ -39,6 +39,12 @@ static bool set_sending_v4(int fd)
 	return set(fd, IPPROTO_IP, IP_TOS, UDP_ECN) && set(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_DO);
 }
 
+static bool set_sending_v6(int fd)
+{
+	return set(fd, IPPROTO_IPV6, IPV6_TCLASS, UDP_ECN) &&
+	       set(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, IPV6_PMTUDISC_DO);
+}
+
 /* What a socket cannot do without, or false with errno. */
 static bool set_needed(const struct udp_net *net, int fd)
 {
@@ -49,10 +55,8 @@ static bool set_needed(const struct udp_net *net, int fd)
 	    !(net->family == AF_INET6 ? set(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1)
 				      : set(fd, IPPROTO_IP, IP_PKTINFO, 1)))
 		return false;
-	if (net->family == AF_INET6 &&
-	    (!set(fd, IPPROTO_IPV6, IPV6_V6ONLY, !net->dual) || !set(fd, IPPROTO_IPV6, IPV6_RECVTCLASS, 1) ||
-	     !set(fd, IPPROTO_IPV6, IPV6_TCLASS, UDP_ECN) ||
-	     !set(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, IPV6_PMTUDISC_DO)))
+	if (net->family == AF_INET6 && (!set(fd, IPPROTO_IPV6, IPV6_V6ONLY, !net->dual) ||
+					!set(fd, IPPROTO_IPV6, IPV6_RECVTCLASS, 1) || !set_sending_v6(fd)))
 		return false;
 	if (net->family == AF_INET6 && !net->dual)
 		return true;
@@ -99,10 +103,29 @@ static bool shut(int fd)
 	return setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program) == 0;
 }
 
-bool weft__udp_group_send_alike(int fd)
+/*
+ * Bound to our address it would be handed what peers send to the group. So it is bound to our port number at a multicast address:
+ * nothing that is sent to us matches that, and it is never taken as a source.
+ */
+int weft__udp_send_only_socket(const struct udp_net *net, bool v6)
 {
+	uint16_t port = htons(weft__ip_address_port(&net->address));
+	union ip_sockaddr at = {
+		.v4 = {.sin_family = AF_INET, .sin_port = port, .sin_addr.s_addr = htonl(INADDR_UNSPEC_GROUP)}};
+	int fd = socket(v6 ? AF_INET6 : AF_INET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP);
+
+	if (fd < 0)
+		return -1;
+	if (v6)
+		at.v6 = (struct sockaddr_in6){.sin6_family = AF_INET6,
+					      .sin6_port = port,
+					      .sin6_addr.s6_addr = {0xff, 0x0e}};
 	(void)set_buffer(fd, SO_SNDBUFFORCE, SO_SNDBUF);
-	return set(fd, SOL_SOCKET, SO_REUSEPORT, 1) && set_sending_v4(fd) && shut(fd);
+	if (set(fd, SOL_SOCKET, SO_REUSEPORT, 1) && (v6 ? set_sending_v6(fd) : set_sending_v4(fd)) && shut(fd) &&
+	    bind(fd, &at.any, v6 ? sizeof at.v6 : sizeof at.v4) == 0)
+		return fd;
+	close(fd);
+	return -1;
 }
 
 /* The group's program: the number of the socket stands at the head of what the datagram carries; or it is always the first. */

@@ -129,7 +129,9 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 	port->net = net;
 	port->worker = opts->worker;
 	port->fd = net->sockets[opts->index];
-	port->knock_fd = net->takes_all ? net->sockets[1] : port->fd;
+	weft__udp_sender_init(&port->senders[0], port->fd);
+	weft__udp_sender_init(&port->senders[1], net->takes_all ? net->sockets[1] : -1);
+	port->knock_sender = &port->senders[net->takes_all];
 	port->segments_rx = atomic_load_explicit(&net->segments_rx, memory_order_relaxed);
 	port->watch =
 		(struct weft_fd_watch){.fd = port->fd, .events = EPOLLIN, .ready = woken, .user = port, .lazy = true};
@@ -146,6 +148,8 @@ static void port_close(struct weft_net_port **out)
 	struct udp_port *port = weft__udp_port_of(*out);
 
 	weft__udp_unwatch(port);
+	weft__udp_spares_close(&port->senders[0]);
+	weft__udp_spares_close(&port->senders[1]);
 	weft__udp_group_give_back(port->net, port->base.index);
 	port->net->ports[port->base.index] = NULL;
 	weft__udp_rx_fini(&port->rx);

@@ -81,6 +81,18 @@ void weft__udp_route_from(struct weft_net_route *base, const struct weft_net_add
 	route->from_len = sizeof route->from.v6;
 }
 
+struct in_addr weft__udp_source_v4(const struct udp_net *net, const struct udp_route *route)
+{
+	struct in_addr source = route->from.v4.ipi_spec_dst;
+	union ip_sockaddr own;
+
+	if (net->family == AF_INET6)
+		memcpy(&source, route->from.v6.ipi6_addr.s6_addr + 12, sizeof source);
+	if (!net->wildcard && weft__ip_address_to(&net->address, &own))
+		source = own.v4.sin_addr;
+	return source;
+}
+
 static int address_to(const struct udp_net *net, struct udp_route *route)
 {
 	char text[WEFT_NET_TEXT_MAX], own[WEFT_NET_TEXT_MAX];

@@ -2,27 +2,10 @@
 /*
  * A connected socket for the one peer that a port keeps sending single packets to: the kernel remembers the way for it, which
  * it looks up for each packet of any other socket (decision 0056).
- *
- * It only sends. Bound to our address it would be handed all that the peer sends, also what is for other ports. So it is bound
- * to our port number at a multicast address: nothing that is sent to us matches that, and it is never taken as a source.
  */
 #include "udp/udp.h"
 
-#include <string.h>
 #include <unistd.h>
-
-/* From which of our addresses the port's own socket sends that way; INADDR_ANY: the kernel chooses. */
-static struct in_addr source_of(const struct udp_net *net, const struct udp_route *route)
-{
-	struct in_addr source = route->from.v4.ipi_spec_dst;
-	union ip_sockaddr own;
-
-	if (net->family == AF_INET6)
-		memcpy(&source, route->from.v6.ipi6_addr.s6_addr + 12, sizeof source);
-	if (!net->wildcard && weft__ip_address_to(&net->address, &own))
-		source = own.v4.sin_addr;
-	return source;
-}
 
 /* A socket keeps the source of its first connection, and towards a multicast address that can be chosen. Nothing is sent. */
 static bool set_source(int fd, const union ip_sockaddr *nowhere, struct in_addr source)
@@ -38,14 +21,13 @@ static int connect_to(const struct udp_net *net, const struct udp_route *route)
 {
 	union ip_sockaddr to, nowhere = {.v4 = {.sin_family = AF_INET}};
 	socklen_t to_len = weft__ip_address_to(&route->base.to, &to);
-	int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP);
+	int fd = weft__udp_send_only_socket(net, false);
 
 	if (fd < 0)
 		return -1;
 	nowhere.v4.sin_addr.s_addr = htonl(INADDR_UNSPEC_GROUP);
 	nowhere.v4.sin_port = htons(weft__ip_address_port(&net->address));
-	if (weft__udp_group_send_alike(fd) && bind(fd, &nowhere.any, sizeof nowhere.v4) == 0 &&
-	    set_source(fd, &nowhere, source_of(net, route)) && connect(fd, &to.any, to_len) == 0)
+	if (set_source(fd, &nowhere, weft__udp_source_v4(net, route)) && connect(fd, &to.any, to_len) == 0)
 		return fd;
 	close(fd);
 	return -1;

@@ -77,9 +77,10 @@ static unsigned int count_alike(const struct weft_net_tx *packets, unsigned int 
 	return alike;
 }
 
-static void describe_message(struct msghdr *message, const struct weft_net_tx *packet, unsigned int alike, uint32_t len)
+static void describe_message(struct msghdr *message, const struct weft_net_tx *packet, struct udp_route *via,
+			     unsigned int alike, uint32_t len)
 {
-	struct udp_route *route = weft__udp_route_of(packet->route);
+	struct udp_route *route = via ? via : weft__udp_route_of(packet->route);
 	uint16_t segment = (uint16_t)len;
 	int ecn = packet->ecn;
 
@@ -104,8 +105,9 @@ static bool too_long(const struct weft_net_tx *packet)
 	return length_of(packet) > packet->route->payload_max;
 }
 
-/* Lays out messages of packets up to the first one that is too long; returns how many messages. */
-static unsigned int lay_out(struct udp_tx *tx, const struct weft_net_tx *packets, unsigned int count)
+/* Lays out messages of packets up to the first one that is too long; returns how many messages. via, unless NULL, replaces their route. */
+static unsigned int lay_out(struct udp_tx *tx, const struct weft_net_tx *packets, unsigned int count,
+			    struct udp_route *via)
 {
 	unsigned int messages = 0, at = 0, run = 0;
 	struct iovec *pieces = tx->pieces;
@@ -121,7 +123,7 @@ static unsigned int lay_out(struct udp_tx *tx, const struct weft_net_tx *packets
 		message->msg_control = tx->controls[messages];
 		message->msg_iov = pieces;
 		message->msg_iovlen = 0;
-		describe_message(message, &packets[at], alike, len);
+		describe_message(message, &packets[at], via, alike, len);
 		for (unsigned int i = 0; i < alike; i++)
 			add_pieces(message, &packets[at + i]);
 		pieces += message->msg_iovlen;
@@ -161,11 +163,13 @@ static enum verdict judge(int error, const struct weft_net_tx *packet, bool toge
 	return AGAIN;
 }
 
-static void count_packets(struct udp_port *port, const struct weft_net_tx *packets, unsigned int count)
+static void count_packets(struct udp_port *port, struct udp_sender *sender, const struct weft_net_tx *packets,
+			  unsigned int count)
 {
 	for (unsigned int i = 0; i < count; i++) {
 		uint32_t len = length_of(&packets[i]);
 
+		sender->taken_bytes += len;
 		port->stats.tx_bytes += len;
 		port->stats.copied_bytes += len;
 	}
@@ -174,13 +178,15 @@ static void count_packets(struct udp_port *port, const struct weft_net_tx *packe
 }
 
 /* How many packets from the first on go by the same socket. */
-static unsigned int count_by_one(const struct udp_port *port, const struct weft_net_tx *packets, unsigned int count)
+static unsigned int count_by_one(const struct udp_port *port, const struct weft_net_tx *packets, unsigned int count,
+				 bool by_spare)
 {
 	unsigned int same = 1;
 
-	if (WEFT_LIKELY(port->knock_fd == port->fd))
+	if (WEFT_LIKELY(port->knock_sender == port->senders && !by_spare))
 		return count;
-	while (same < count && !steering_of(&packets[same]) == !steering_of(&packets[0]))
+	while (same < count && !steering_of(&packets[same]) == !steering_of(&packets[0]) &&
+	       (!by_spare || packets[same].route == packets[0].route))
 		same++;
 	return same;
 }
@@ -190,19 +196,26 @@ static unsigned int count_by_one(const struct udp_port *port, const struct weft_
 static unsigned int send_some(struct udp_port *port, const struct weft_net_tx *packets, unsigned int count, bool *full)
 {
 	struct udp_tx *tx = &port->tx;
-	unsigned int messages = lay_out(tx, packets, count_by_one(port, packets, count)), taken = 0;
-	int fd = steering_of(&packets[0]) ? port->fd : port->knock_fd;
-	int sent = sendmmsg(fd, tx->headers, messages, MSG_DONTWAIT | MSG_NOSIGNAL);
+	struct udp_sender *sender = steering_of(&packets[0]) ? port->senders : port->knock_sender;
+	struct udp_route via;
+	int spare = sender->is_clogged ? weft__udp_spare_for(port, sender, weft__udp_route_of(packets[0].route), &via)
+				       : -1;
+	unsigned int messages = lay_out(tx, packets, count_by_one(port, packets, count, spare >= 0),
+					spare >= 0 ? &via : NULL);
+	unsigned int taken = 0;
+	int sent = sendmmsg(spare >= 0 ? spare : sender->fd, tx->headers, messages, MSG_DONTWAIT | MSG_NOSIGNAL);
 
 	port->stats.syscalls++;
 	for (int i = 0; i < sent; i++)
 		taken += tx->packet_counts[i];
-	count_packets(port, packets, taken);
+	count_packets(port, sender, packets, taken);
 	if (sent >= 0)
 		return taken;
 	switch (judge(errno, &packets[0], tx->packet_counts[0] > 1)) {
 	case FULL:
-		if (fd != port->fd)
+		if (weft__udp_sender_full(port, sender))
+			return 0;
+		if (sender != port->senders)
 			break; /* nobody waits for who does not answer: knocks are said again */
 		*full = true;
 		return 0;
@@ -257,12 +270,12 @@ unsigned int weft__udp_tx(struct weft_net_port *base, const struct weft_net_tx *
 {
 	struct udp_port *port = weft__udp_port_of(base);
 
-	if (count != 1 || !is_plain(packets)) {
+	if (count != 1 || !is_plain(packets) || port->senders[0].is_clogged) {
 		port->shortcut.last = NULL; /* what went by another socket might overtake these */
 		return send_all(port, packets, count);
 	}
 	if (!send_plain(port, packets))
 		return send_all(port, packets, 1);
-	count_packets(port, packets, 1);
+	count_packets(port, port->senders, packets, 1);
 	return 1;
 }

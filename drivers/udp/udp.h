@@ -94,6 +94,15 @@ struct udp_shortcut {
 	uint64_t run;                 /* and how many did so before it */
 };
 
+/* A socket of the group that sends, and its spares. */
+struct udp_sender {
+	int fd;
+	bool is_clogged;
+	int spare_fds[2];              /* for IPv4 and IPv6; -1: not open */
+	uint64_t full_ns, taken_bytes; /* when it was last found full, and what it has taken since */
+	uint64_t recheck_ns;
+};
+
 struct udp_port {
 	struct weft_net_port base;
 	struct udp_net *net;
@@ -105,7 +114,8 @@ struct udp_port {
 	 * does not answer for seconds, out of the socket's buffer. Other nets have a socket for each port, and strangers are at
 	 * port 0; one that takes all would have none left for those who answer.
 	 */
-	int knock_fd;
+	struct udp_sender *knock_sender;
+	struct udp_sender senders[2]; /* the first is that of fd */
 	bool watched, watch_failed;
 	bool armed;       /* slept, perhaps, since something came */
 	unsigned int got; /* calls that brought something since it last slept */
@@ -124,8 +134,17 @@ void weft__udp_group_close(struct udp_net *net);
 int weft__udp_group_take(struct udp_net *net, unsigned int index);
 /* It takes none any more, and forgets those that it has. */
 void weft__udp_group_give_back(struct udp_net *net, unsigned int index);
-/* Has another socket of IPv4 send as these do, share their port number, and take nothing. */
-bool weft__udp_group_send_alike(int fd);
+/* A socket outside the group that sends as they do, from their port number, and receives nothing; -1: there is none to be had. */
+int weft__udp_send_only_socket(const struct udp_net *net, bool v6);
+
+/* ---- spare.c ---- */
+void weft__udp_sender_init(struct udp_sender *sender, int fd);
+void weft__udp_spares_close(struct udp_sender *sender);
+/* The socket in use has refused a packet. True: it is clogged, and a fresh one takes over. */
+bool weft__udp_sender_full(struct udp_port *port, struct udp_sender *sender);
+/* The socket that replaces a clogged one, and in via the route as that socket needs it; -1: use the sender's own. */
+int weft__udp_spare_for(struct udp_port *port, struct udp_sender *sender, const struct udp_route *route,
+			struct udp_route *via);
 
 /* ---- shortcut.c ---- */
 /* Told of each packet that goes singly. False: it has not gone, and is for the port's own socket. */
@@ -137,6 +156,8 @@ void weft__udp_shortcut_forget(struct udp_port *port, const struct udp_route *ro
 int weft__udp_route_open(struct weft_net_port *port, const struct weft_net_address *to, struct weft_net_route **out);
 void weft__udp_route_close(struct weft_net_route **route);
 void weft__udp_route_from(struct weft_net_route *route, const struct weft_net_address *own);
+/* From which of our addresses the port's own socket sends on an IPv4 route; INADDR_ANY: the kernel chooses. */
+struct in_addr weft__udp_source_v4(const struct udp_net *net, const struct udp_route *route);
 /* Asks the kernel again how much passes; only ever lowers it. */
 void weft__udp_route_shrink(struct udp_route *route);
 

@@ -135,7 +135,9 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 		return -WEFT_EMSGSIZE;
 	if (path->state != WEFT__PATH_UP)
 		return -WEFT_EAGAIN;
-	if (path->outgoing_count >= most || !weft__share_left(path, WEFT__TABLE_OUTGOING) ||
+	if (path->outgoing_count >= most ||
+	    (!weft__share_left(path, WEFT__TABLE_OUTGOING) &&
+	     !weft__share_is_assured(path, WEFT__TABLE_OUTGOING, path->outgoing_count)) ||
 	    port->home_count >= WEFT__PORT_OUTGOING) {
 		port->stats.full++;
 		return -WEFT_EAGAIN;

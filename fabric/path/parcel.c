@@ -65,7 +65,8 @@ static bool has_place(const struct weft__path *path, enum rank rank, bool *extra
 {
 	const struct weft__source *source = path->source;
 
-	*extra = !weft__share_leaves(path, WEFT__TABLE_PARCELS, source->has[WEFT__TABLE_PARCELS] * rank / 8);
+	*extra = !weft__share_leaves(path, WEFT__TABLE_PARCELS, source->has[WEFT__TABLE_PARCELS] * rank / 8) &&
+		 !weft__share_is_assured(path, WEFT__TABLE_PARCELS, path->parcel_count);
 	if (path->parcel_count + rank * WEFT__PATH_PARCELS_LEFT >= WEFT__PATH_PARCELS)
 		return false;
 	return !*extra || (source->extra_parcels < extra_of[rank] &&

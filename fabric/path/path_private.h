@@ -361,6 +361,16 @@ static inline bool weft__share_left(const struct weft__path *path, enum weft__ta
 	return weft__share_leaves(path, table, 0);
 }
 
+/*
+ * Whether a path that has so many places may have one more beyond its machine's share: processes there that have stopped or died
+ * may hold all of that until they time out.
+ */
+static inline bool weft__share_is_assured(const struct weft__path *path, enum weft__table table, unsigned int has)
+{
+	return has < weft__table_size[table] / 256 &&
+	       weft__path_port(path)->used[table] < weft__table_size[table] / 4 * 3;
+}
+
 /* A place of a table is taken (1), or given back (-1). */
 static inline void weft__share_count(struct weft__path_port *port, struct weft__source *source, enum weft__table table,
 				     int change)

@@ -60,7 +60,9 @@ static bool take_window(struct weft__incoming *incoming)
 
 	if (incoming->window)
 		return true;
-	if (path->window_count >= WEFT__PATH_WINDOWS || !weft__share_left(path, WEFT__TABLE_WINDOWS))
+	if (path->window_count >= WEFT__PATH_WINDOWS ||
+	    (!weft__share_left(path, WEFT__TABLE_WINDOWS) &&
+	     !weft__share_is_assured(path, WEFT__TABLE_WINDOWS, path->window_count)))
 		return false;
 	incoming->window = WEFT_CONTAINER_OF(weft__places_take(&port->free_windows), struct weft__window, link);
 	memset(incoming->window->bits, 0, sizeof incoming->window->bits);

@@ -243,6 +243,42 @@ static void what_the_engine_says_finds_a_place_whatever_others_have(void)
 	world_close();
 }
 
+/* Sends small and large messages until the path takes no more. */
+static void fill(struct weft_path *path)
+{
+	static const unsigned char bytes[1000];
+	struct weft_tx_frame frame = {.meta = 1, .loan_len_bytes = 2000};
+
+	while (path->port->send(path, WEFT_CLASS_NORMAL, 0, bytes, sizeof bytes, WEFT_TX_MORE) == 0)
+		;
+	CU_ASSERT_EQUAL_FATAL(weft_pool_get(world.far.ends[0].pool, frame.loan_len_bytes, &frame.loan), 0);
+	while (path->port->tx(path, WEFT_CLASS_NORMAL, &frame, 1, WEFT_TX_MORE, NULL))
+		;
+	weft_buf_put(frame.loan);
+}
+
+static void stopped_processes_do_not_stall_another_one_on_their_machine(void)
+{
+	struct side_end *far = &world.far.ends[0];
+	struct weft_driver_stats before, after;
+	struct stranger *stranger;
+
+	meet(9, 0);
+	side_grow(far, 64 << 20);
+	stranger = stranger_open("stranger");
+	for (unsigned int i = 0; i <= HOG_PATHS; i++)
+		CU_ASSERT_PTR_NOT_NULL_FATAL(stranger_join(stranger));
+	stranger->silent = true;
+	for (unsigned int i = 1; i <= HOG_PATHS; i++)
+		fill(far->paths[i]);
+	before = side_stats(far);
+	fill(far->path);
+	after = side_stats(far);
+	CU_ASSERT_TRUE(after.tx_inline_bytes >= before.tx_inline_bytes + 16000);
+	CU_ASSERT_TRUE(after.tx_loans >= before.tx_loans + 4);
+	world_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -254,6 +290,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(one_machine_has_half_of_the_slots_and_the_others_are_let_in),
 		SUITE_CASE(who_asks_is_told_how_many_its_machine_has),
 		SUITE_CASE(what_the_engine_says_finds_a_place_whatever_others_have),
+		SUITE_CASE(stopped_processes_do_not_stall_another_one_on_their_machine),
 	};
 
 	return suite_main("path shares", cases, SUITE_COUNT(cases), argc, argv);
