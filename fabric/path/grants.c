@@ -107,9 +107,18 @@ __attribute__((noinline)) void weft__grants_give(struct weft__path_port *port)
 			       weft_worker_now(port->worker) + port->net->driver->timing.probe_floor_ns);
 }
 
+/* A grant takes a round trip to show any effect. */
+static bool is_too_soon(const struct weft__incoming *incoming, uint64_t now_ns)
+{
+	uint64_t rtt_ns = incoming->path->recovery.min_rtt_ns;
+
+	return rtt_ns != UINT64_MAX && now_ns - incoming->looked_ns < 2 * rtt_ns;
+}
+
 void weft__grants_look_for_slow(struct weft_timer *timer, void *user)
 {
 	struct weft__path_port *port = user;
+	uint64_t now_ns = weft_worker_now(port->worker);
 
 	(void)timer;
 	WEFT_LIST_FOR_EACH(at, &port->receiving) {
@@ -119,6 +128,9 @@ void weft__grants_look_for_slow(struct weft_timer *timer, void *user)
 		uint64_t used_bytes = incoming->looked_behind ? incoming->path->come_bytes - incoming->looked_path_bytes
 							      : incoming->come_bytes - incoming->looked_come_bytes;
 
+		if (is_too_soon(incoming, now_ns))
+			continue;
+		incoming->looked_ns = now_ns;
 		/* What was granted since the last look had no time to come. */
 		if (open_bytes && incoming->looked_told_bytes == incoming->told_bytes &&
 		    used_bytes < open_bytes / USED_IN_TIME + 1)

@@ -10,13 +10,15 @@
 #define WEFT__PATH_PARCELS 2048u    /* of one path: waiting or under way */
 #define WEFT__PATH_PARCELS_LEFT 32u /* of them by messages to chunks, and by those to what the engine has to say */
 #define WEFT__PORT_PARCELS 8192u
-#define WEFT__PORT_OUTGOING 1024u
+#define WEFT__PORT_OUTGOING 4096u
 #define WEFT__PATH_OUTGOING 128u
+#define WEFT__PATH_OUTGOING_FAR 1024u  /* it grows to this with the round trip */
 #define WEFT__PATH_OUTGOING_EXPRESS 8u /* more of them, which bulk cannot take */
 #define WEFT__PORT_INCOMING 2048u
-#define WEFT__PATH_INCOMING 512u /* of one path: being put together, or lent to the layer above */
-#define WEFT__AHEAD_LARGE 256u   /* large messages that may overtake one that has not arrived */
-#define WEFT__PORT_WINDOWS 256u  /* large messages of which some is missing */
+#define WEFT__PATH_INCOMING 1280u   /* of one path: being put together, or lent to the layer above */
+#define WEFT__AHEAD_LARGE 256u      /* large messages that may overtake one that has not arrived */
+#define WEFT__AHEAD_LARGE_FAR 1024u /* on a long path */
+#define WEFT__PORT_WINDOWS 256u     /* large messages of which some is missing */
 #define WEFT__PATH_WINDOWS 32u
 #define WEFT__PORT_SLOTS 65536u
 #define WEFT__SOURCE_PATHS (WEFT__PORT_SLOTS / 2) /* of one address */

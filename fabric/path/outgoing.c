@@ -10,9 +10,46 @@
 #include <weft/errors.h>
 
 #define QUANTUM_BYTES 16384u
+#define SCALE_RTT_NS 250000u /* the round trip for which the limits of a path are made */
+#define SCALE_MAX 64u
 
 _Static_assert(WEFT__LARGE_HEAD + WEFT__HEAD_BESIDE_MAX + WEFT__CHUNK_HEAD <= WEFT__LITTLE_BYTES,
 	       "the frames of a large message go beside the head of their packet");
+
+/* A limit per round trip caps throughput, so the limits on large messages are multiplied by this on long paths. */
+static unsigned int scale_of(const struct weft__path *path)
+{
+	uint64_t scale = path->recovery.min_rtt_ns / SCALE_RTT_NS;
+
+	if (!scale || path->recovery.min_rtt_ns == UINT64_MAX || !(path->peer_features & WEFT__FEATURE_LONG_PATHS))
+		return 1;
+	return scale < SCALE_MAX ? (unsigned int)scale : SCALE_MAX;
+}
+
+static unsigned int outgoing_max(const struct weft__path *path, enum weft_class class_)
+{
+	unsigned int most = WEFT__PATH_OUTGOING * scale_of(path);
+
+	most = most < WEFT__PATH_OUTGOING_FAR ? most : WEFT__PATH_OUTGOING_FAR;
+	return most + (class_ == WEFT_CLASS_EXPRESS ? WEFT__PATH_OUTGOING_EXPRESS : 0);
+}
+
+static uint32_t ahead_max(const struct weft__path *path)
+{
+	return scale_of(path) > 1 ? WEFT__AHEAD_LARGE_FAR : WEFT__AHEAD_LARGE;
+}
+
+/* A receiver that has lowered it is congested, or short of memory. */
+static uint32_t allowance_of(const struct weft__path *path)
+{
+	return path->allowance_bytes * (path->allowance_bytes == WEFT__UNSCHEDULED_BYTES ? scale_of(path) : 1);
+}
+
+/* On a long path, a message that needs no grant is sent in one turn, and the next begins without waiting for it to arrive. */
+static bool is_pipelined(const struct weft__outgoing *outgoing)
+{
+	return outgoing->unscheduled_bytes == outgoing->total_bytes && scale_of(outgoing->path) > 1;
+}
 
 static bool has_work(const struct weft__outgoing *outgoing)
 {
@@ -23,10 +60,12 @@ static bool has_work(const struct weft__outgoing *outgoing)
 static void take_allowance(struct weft__outgoing *outgoing)
 {
 	struct weft__path *path = outgoing->path;
-	uint32_t left_bytes = path->unscheduled_bytes < path->allowance_bytes
-				      ? (path->allowance_bytes - path->unscheduled_bytes) & ~(WEFT__GRAIN_BYTES - 1)
+	uint32_t all_bytes = allowance_of(path);
+	uint32_t left_bytes = path->unscheduled_bytes < all_bytes
+				      ? (all_bytes - path->unscheduled_bytes) & ~(WEFT__GRAIN_BYTES - 1)
 				      : 0;
 
+	left_bytes = left_bytes < WEFT__UNSCHEDULED_BYTES ? left_bytes : WEFT__UNSCHEDULED_BYTES;
 	outgoing->unscheduled_bytes = outgoing->total_bytes < left_bytes ? (uint32_t)outgoing->total_bytes : left_bytes;
 	outgoing->granted_bytes = outgoing->unscheduled_bytes;
 	path->unscheduled_bytes += outgoing->unscheduled_bytes;
@@ -113,7 +152,7 @@ void weft__outgoing_begin(struct weft__path *path)
 			struct weft__outgoing *outgoing = WEFT_CONTAINER_OF(path->untold[class_].next,
 									    struct weft__outgoing, link);
 
-			if (ahead(outgoing) >= WEFT__AHEAD_LARGE)
+			if (ahead(outgoing) >= ahead_max(path))
 				break;
 			weft_list_remove(&outgoing->link);
 			path->told_count++;
@@ -127,7 +166,6 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 {
 	struct weft__path_port *port = weft__path_port(path);
 	uint8_t stream = port->stream_of(frame->meta, class_);
-	unsigned int most = WEFT__PATH_OUTGOING + (class_ == WEFT_CLASS_EXPRESS ? WEFT__PATH_OUTGOING_EXPRESS : 0);
 	uint64_t total_bytes = frame->loan_len_bytes;
 	struct weft__outgoing *outgoing;
 
@@ -135,7 +173,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 		return -WEFT_EMSGSIZE;
 	if (path->state != WEFT__PATH_UP)
 		return -WEFT_EAGAIN;
-	if (path->outgoing_count >= most ||
+	if (path->outgoing_count >= outgoing_max(path, class_) ||
 	    (!weft__share_left(path, WEFT__TABLE_OUTGOING) &&
 	     !weft__share_is_assured(path, WEFT__TABLE_OUTGOING, path->outgoing_count)) ||
 	    port->home_count >= WEFT__PORT_OUTGOING) {
@@ -268,7 +306,8 @@ void weft__outgoing_write(const struct weft__parcel *parcel, unsigned char *to)
 
 static void take_turns(struct weft__outgoing *outgoing, uint32_t len_bytes)
 {
-	outgoing->deficit_bytes = outgoing->deficit_bytes ? outgoing->deficit_bytes : QUANTUM_BYTES;
+	if (!outgoing->deficit_bytes)
+		outgoing->deficit_bytes = is_pipelined(outgoing) ? WEFT__UNSCHEDULED_BYTES : QUANTUM_BYTES;
 	outgoing->deficit_bytes = outgoing->deficit_bytes > len_bytes ? outgoing->deficit_bytes - len_bytes : 0;
 	if (has_work(outgoing) && outgoing->deficit_bytes)
 		return;
@@ -319,6 +358,11 @@ __attribute__((noinline, flatten)) struct weft__parcel *weft__outgoing_next(stru
 	if (!has_work(outgoing))
 		weft_list_remove(&outgoing->link);
 	take_turns(turn, parcel->chunk_len_bytes);
+	if (!has_work(outgoing) && is_pipelined(outgoing)) {
+		outgoing->begun = false;
+		path->told_count--;
+		weft__outgoing_begin(path);
+	}
 	return parcel;
 }
 

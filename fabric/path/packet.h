@@ -36,8 +36,9 @@ enum weft__form {
 /* What a node can receive beyond the first release of this version; it says so in the handshake. */
 enum weft__feature {
 	WEFT__FEATURE_FRAGMENTS = 1 << 0,
+	WEFT__FEATURE_LONG_PATHS = 1 << 1, /* as many large messages as a long path has in flight (outgoing.c) */
 };
-#define WEFT__FEATURES WEFT__FEATURE_FRAGMENTS
+#define WEFT__FEATURES (WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS)
 
 struct weft__packet_head {
 	uint16_t steer;

@@ -87,7 +87,7 @@ struct weft__outgoing {
 	uint32_t deficit_bytes;
 	uint32_t unscheduled_bytes; /* of the path's allowance, until it has arrived */
 	uint8_t stream, class_;
-	bool begun; /* the receiver has a place for it */
+	bool begun; /* it counts among those that the receiver is putting together */
 	bool told;  /* WEFT__FRAME_LARGE is in a parcel */
 	bool head_arrived;
 	uint64_t meta;
@@ -122,10 +122,11 @@ struct weft__incoming {
 	uint64_t come_bytes;                           /* that are there, wherever */
 	uint64_t looked_told_bytes, looked_come_bytes; /* as they were when it was last looked for slow ones */
 	uint64_t looked_path_bytes;                    /* and come_bytes of its path */
-	bool looked_behind;                            /* it was not next in its stream then */
-	uint32_t number;                               /* of all that were begun */
-	uint32_t pass;                                 /* in which it was last looked at for a grant */
-	bool slow;                                     /* it does not use its grants */
+	uint64_t looked_ns;
+	bool looked_behind; /* it was not next in its stream then */
+	uint32_t number;    /* of all that were begun */
+	uint32_t pass;      /* in which it was last looked at for a grant */
+	bool slow;          /* it does not use its grants */
 	bool granted;
 	bool has_head, offered, lent;
 	bool wanted;         /* the sender has said that it waits */

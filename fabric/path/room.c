@@ -145,6 +145,26 @@ bool weft__room_for_all(struct weft__incoming *incoming)
 	return true;
 }
 
+/*
+ * On a long path more comes without a grant than may wait here. What has overtaken this message may then hold all the room,
+ * and frees it only when this one is whole.
+ */
+static bool is_awaited(const struct weft__incoming *incoming)
+{
+	struct weft__path *path = incoming->path;
+
+	if (incoming->sequence != path->rx_next[incoming->stream] || incoming->total_bytes > WEFT__UNSCHEDULED_BYTES ||
+	    path->early_bytes > WEFT__UNSCHEDULED_BYTES)
+		return false;
+	WEFT_LIST_FOR_EACH(at, &path->incoming) {
+		const struct weft__incoming *other = WEFT_CONTAINER_OF(at, struct weft__incoming, link);
+
+		if (other->over && !other->lent && other->sequence != path->rx_next[other->stream])
+			return true;
+	}
+	return false;
+}
+
 bool weft__room_for_first(struct weft__incoming *incoming)
 {
 	struct weft__path *path = incoming->path;
@@ -152,8 +172,9 @@ bool weft__room_for_first(struct weft__incoming *incoming)
 
 	if (incoming->buf)
 		return true;
-	if (!incoming->over && (path->early_bytes + bytes > WEFT__UNSCHEDULED_BYTES ||
-				(quota_bytes && path->source->bytes + bytes > 2 * quota_bytes)))
+	if (!incoming->over && !is_awaited(incoming) &&
+	    (path->early_bytes + bytes > WEFT__UNSCHEDULED_BYTES ||
+	     (quota_bytes && path->source->bytes + bytes > 2 * quota_bytes)))
 		return false;
 	if (!take_buffer(incoming, bytes, &incoming->buf))
 		return false;

@@ -34,7 +34,7 @@ def test_a_restarted_receiver_resets_the_path(network, publish, shared):
     first.expect("got 8")
     first.kill()
     second = publish(far, 0, "sink", WEFT_LISTEN=listen)
-    sender.expect("lost sink EPEERRESET")
+    sender.expect("lost sink WEFT_EPEERRESET")
     second.expect("got 8")
 
 
@@ -48,7 +48,7 @@ def test_a_restart_with_the_shared_nic_and_one_without_it_reset_the_path(network
         for process in processes:
             process.kill()
     publish(far, 0, "sink", WEFT_LISTEN=address).expect("got 8")  # has no port with the old index
-    assert sender.stdout.count("lost sink EPEERRESET") == 2
+    assert sender.stdout.count("lost sink WEFT_EPEERRESET") == 2
 
 
 @pytest.mark.parametrize("narrow", ["sender", "receiver"])
@@ -61,7 +61,7 @@ def test_long_small_messages_cross_a_link_that_becomes_narrow(network, publish, 
     await_more(sink, 100)
     assert "lost" not in sender.stdout
     near.run("ip", "link", "set", "eth0", "mtu", 500)
-    sender.expect("lost sink EMSGSIZE")
+    sender.expect("lost sink WEFT_EMSGSIZE")
     sender.expect("below the minimum of 604 bytes")
 
 
@@ -72,8 +72,8 @@ def test_hosts_that_do_not_answer_do_not_stall_the_others(network, publish, mode
     numbers = {near: [1], sound: [2], dead: range(3, 9)}
     net, env, peers, sinks = "udp", {}, [], []
     for host in numbers:
-        host.run("ip", "-batch", "-", input="".join(f"addr add {prefix}{n}/{length} dev eth0 {'nodad' * (length > 32)}\n"
-                                                    for n in numbers[host]))
+        for n in numbers[host]:
+            host.run("ip", "addr", "add", f"{prefix}{n}/{length}", "dev", "eth0", *["nodad"] * (mode == "ipv6"))
     # The kernel keeps packets for an unresolved neighbour until it has given up asking.
     near.run("sh", "-c", f"echo 1000 >/proc/sys/net/{family}/neigh/eth0/mcast_solicit")
     if mode == "shared":

@@ -199,6 +199,31 @@ static void messages_of_one_stream_come_one_after_the_other(void)
 	world_close();
 }
 
+static void count_frame(struct side_end *end, const struct weft_rx_frame *frame)
+{
+	end->got++;
+	frame->path->port->release(frame->path, frame->loan_id);
+}
+
+static void a_message_finds_room_though_later_ones_have_taken_it_all(void)
+{
+	struct stranger_path *path;
+	struct stranger *stranger;
+
+	meet(9);
+	world.far.ends[0].on_frame = count_frame;
+	stranger = stranger_open("stranger");
+	path = stranger_join(stranger);
+	CU_ASSERT_PTR_NOT_NULL_FATAL(path);
+	for (uint32_t at = 0; at < WEFT__UNSCHEDULED_BYTES; at += 1024)
+		stranger_say_large(stranger, path, 0, 1, 2 * QUOTA_BYTES, at, 1024);
+	world_pass(MS);
+	stranger_say_large(stranger, path, 0, 2, WEFT__UNSCHEDULED_BYTES, 0, 1024);
+	stranger_say_large(stranger, path, 0, 0, 1024, 0, 1024);
+	CU_ASSERT_TRUE(WORLD_WITHIN(10 * MS, world.far.ends[0].got == 1));
+	world_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -207,6 +232,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(one_beyond_the_quota_waits_for_those_before_it),
 		SUITE_CASE(who_sends_more_first_bytes_than_he_may_is_not_heard),
 		SUITE_CASE(messages_of_one_stream_come_one_after_the_other),
+		SUITE_CASE(a_message_finds_room_though_later_ones_have_taken_it_all),
 	};
 
 	return suite_main("path room", cases, SUITE_COUNT(cases), argc, argv);

@@ -49,6 +49,7 @@ int main(int argc, char **argv)
 	struct weft_node *node;
 
 	setlinebuf(stdout);
+	weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_INFO, NULL);
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.name = size ? NULL : argv[2];
 	opts.worker_count = 0;
