@@ -13,6 +13,9 @@
 #include <weft/net.h>
 #include <weft/parse.h>
 
+/* The receiver confirms the end of a stream. What is pending at close is of one that failed or was interrupted. */
+#define LINGER_NS UINT64_C(300000000)
+
 #define LOOK_NS UINT64_C(100000000) /* between two looks at whether a signal has come */
 
 volatile sig_atomic_t stream_interrupted;
@@ -56,6 +59,7 @@ int stream_open(const char *name, const struct stream_networks *networks, struct
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.name = name;
 	opts.worker_count = 0;
+	opts.linger_ns = LINGER_NS;
 	opts.listen = networks->listen;
 	opts.peers = *networks->peers ? networks->peers : NULL;
 	opts.security = networks->security;

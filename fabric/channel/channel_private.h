@@ -321,7 +321,7 @@ static inline void weft__lane_count_sent(struct weft__tx_lane *lane, unsigned in
 static inline int weft__check_lane(struct weft_sender *sender, const struct weft__tx_lane *lane, size_t len_bytes)
 {
 	if (WEFT_LIKELY(sender->status >= 0 && len_bytes <= sender->max_message_bytes && !lane->staged_count &&
-			weft__lane_has_credit(lane, len_bytes)))
+			weft__lane_has_credit(lane, len_bytes) && !sender->station->closing))
 		return 0;
 	return weft__lane_refuses(sender, lane, len_bytes);
 }
@@ -342,6 +342,8 @@ void weft__request_cancel(struct weft_op *op);
 /* The path is another one. The peer had all before that message: whether it has answered those is not known. */
 void weft__requests_resume(struct weft__tx_lane *lane, uint32_t next_sequence);
 void weft__requests_end(struct weft_sender *sender, int status);
+/* The peer has closed the channel: ends the requests, once the replies that it sent before have been read. */
+void weft__requests_reset(struct weft_sender *sender);
 /* Ends what is past its deadline. */
 void weft__requests_sweep(struct weft_timer *timer, void *user);
 

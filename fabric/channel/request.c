@@ -273,6 +273,25 @@ void weft__requests_end(struct weft_sender *sender, int status)
 		}
 }
 
+/* In shared memory the reset overtakes replies in the normal ring. The requests are marked, and end at the second sweep from now:
+ * a busy worker reads a whole ring between two. */
+void weft__requests_reset(struct weft_sender *sender)
+{
+	struct weft__station *station = sender->station;
+	uint32_t window = sender->view->channel->opts.request_window;
+
+	for (uint32_t i = 0; sender->requests_out && i < window; i++) {
+		struct weft_op *op = sender->requests[i].op;
+
+		if (op && !op->status) {
+			op->status = -WEFT_EPEERRESET;
+			op->as.request.deadline_ns = WEFT_NEVER;
+		}
+	}
+	if (sender->requests_out && !weft_timer_is_set(&station->sweep))
+		weft_timer_set(station->worker, &station->sweep, weft_worker_now(station->worker) + SWEEP_NS);
+}
+
 void weft__requests_resume(struct weft__tx_lane *lane, uint32_t next_sequence)
 {
 	struct weft_sender *sender = lane->sender;
@@ -299,10 +318,13 @@ static bool sweep_sender(struct weft_sender *sender, uint64_t now_ns)
 		if (!op)
 			continue;
 		left--;
-		if (op->as.request.deadline_ns <= now_ns)
-			finish(op, -WEFT_ETIMEDOUT);
-		else if (op->as.request.deadline_ns != WEFT_NEVER)
-			remain = true;
+		if (op->as.request.deadline_ns <= now_ns) {
+			finish(op, op->status ? op->status : -WEFT_ETIMEDOUT);
+			continue;
+		}
+		if (op->status) /* marked by weft__requests_reset */
+			op->as.request.deadline_ns = 0;
+		remain |= op->as.request.deadline_ns != WEFT_NEVER;
 	}
 	return remain;
 }

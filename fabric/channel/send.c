@@ -126,6 +126,8 @@ static int send_copied(struct weft_sender *sender, struct weft__tx_lane *lane, u
 
 int weft__sender_refuse(struct weft_sender *sender)
 {
+	if (sender->station->closing)
+		return weft_set_error_static(WEFT_ECLOSED, "the worker is being closed, and accepts no more messages");
 	if (sender->parked)
 		weft__link_wake(sender->link);
 	if (sender->status == -WEFT_EAGAIN)
@@ -155,7 +157,7 @@ int weft__too_long(const struct weft_sender *sender, size_t len_bytes)
 /* Whether the lane takes a message now: 0, or why not. */
 int weft__lane_refuses(struct weft_sender *sender, const struct weft__tx_lane *lane, size_t len_bytes)
 {
-	if (sender->status < 0)
+	if (sender->status < 0 || sender->station->closing)
 		return weft__sender_refuse(sender);
 	if (len_bytes > sender->max_message_bytes)
 		return weft__too_long(sender, len_bytes);

@@ -70,6 +70,8 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 	if (!peer || strlen(peer) > 2 * WEFT_NAME_MAX + 1)
 		return weft_set_error(WEFT_EINVAL, "a peer's name is NODE or NODE/WORKER, each at most %d bytes",
 				      WEFT_NAME_MAX);
+	if (station->closing)
+		return weft_set_error(WEFT_ECLOSED, "no sender to \"%s\": the worker is being closed", peer);
 	view = weft__view_of(station, channel);
 	if (!view)
 		return weft_set_error(WEFT_EINVAL, "channel \"%s\" has not reached this worker: give it a turn first",
@@ -99,6 +101,19 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 	return 0;
 }
 
+/* What the driver has not taken is dropped with the lanes. */
+static void close_lanes(struct weft_sender *sender, int cause)
+{
+	uint64_t bytes = 0;
+
+	for (unsigned int i = 0; i < sender->lane_count; i++)
+		bytes += weft__lane_queued_bytes(&sender->lanes[i]);
+	if (sender->link && !sender->link->end_reported)
+		weft__link_report_loss(sender->link, bytes, cause);
+	for (unsigned int i = 0; i < sender->lane_count; i++)
+		weft__tx_lane_close(&sender->lanes[i], cause);
+}
+
 void weft_sender_close(struct weft_sender **sender_ptr)
 {
 	struct weft_sender *sender = *sender_ptr;
@@ -110,8 +125,7 @@ void weft_sender_close(struct weft_sender **sender_ptr)
 		return;
 	WEFT__ASSERT_OWNER(sender->station);
 	weft__requests_end(sender, -WEFT_ECLOSED);
-	for (unsigned int i = 0; i < sender->lane_count; i++)
-		weft__tx_lane_close(&sender->lanes[i], -WEFT_ECLOSED);
+	close_lanes(sender, -WEFT_ECLOSED);
 	/* The callbacks of what just ended still know the sender's user; nothing refers to the sender itself. */
 	weft_list_remove(&sender->in_link);
 	weft_list_remove(&sender->in_view);
@@ -226,7 +240,7 @@ static void find_quick_max(struct weft_sender *sender)
 /* Whether nothing is to be kept of what it sends. */
 static bool is_quick_kind(const struct weft_sender *sender)
 {
-	return sender->delivery == WEFT_RELIABLE && !sender->link->mover;
+	return sender->delivery == WEFT_RELIABLE && !sender->link->mover && !sender->station->closing;
 }
 
 void weft__sender_limit(struct weft_sender *sender, uint64_t max_message_bytes)
@@ -305,8 +319,7 @@ void weft__sender_lost(struct weft_sender *sender, int cause)
 	bool was_up = sender->path != NULL || sender->parked;
 
 	weft__requests_end(sender, cause);
-	for (unsigned int i = 0; i < sender->lane_count; i++)
-		weft__tx_lane_close(&sender->lanes[i], cause);
+	close_lanes(sender, cause);
 	weft_list_remove(&sender->in_link);
 	weft_list_remove(&sender->in_blocked);
 	sender->link = NULL;

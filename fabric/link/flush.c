@@ -100,6 +100,33 @@ static uint64_t longest(const struct weft__rx_lane *lane)
 												   : room_bytes;
 }
 
+static bool tx_credit(struct weft__rx_lane *lane, const struct weft__credit *credit, unsigned int flags)
+{
+	unsigned char bytes[WEFT__CREDIT_BYTES];
+
+	weft__credit_encode(credit, bytes);
+	if (!weft__link_control(lane->link, WEFT_CLASS_EXPRESS,
+				weft__meta(WEFT__CREDIT, flags, lane->id, lane->generation), bytes, sizeof bytes))
+		return false;
+	lane->told_delivered = credit->delivered_sequence;
+	return true;
+}
+
+void weft__rx_lane_last_credit(struct weft__rx_lane *lane)
+{
+	const struct weft__link *link = lane->link;
+	struct weft__credit credit = {weft__rx_lane_delivered(lane), lane->limit_sequence, lane->limit_bytes, 0};
+
+	if (link->state != WEFT__LINK_UP || link->idle || weft__move_under_way(link) || lane->reset_due ||
+	    !weft__view_receives(lane->view) || credit.delivered_sequence == lane->told_delivered)
+		return;
+	/* When the whole link ends, the peer goes by acknowledgements where there are any. */
+	if (link->station->closing && link->path->port->driver->unacked_bytes)
+		return;
+	credit.max_message_bytes = longest(lane);
+	(void)tx_credit(lane, &credit, 0);
+}
+
 static bool send_credit(struct weft__rx_lane *lane)
 {
 	const struct weft_channel_opts *opts = &lane->view->channel->opts;
@@ -112,12 +139,8 @@ static bool send_credit(struct weft__rx_lane *lane)
 		.max_message_bytes = longest(lane),
 	};
 	bool any_size = !lane->held_messages;
-	unsigned char bytes[WEFT__CREDIT_BYTES];
 
-	weft__credit_encode(&credit, bytes);
-	if (!weft__link_control(lane->link, WEFT_CLASS_EXPRESS,
-				weft__meta(WEFT__CREDIT, any_size ? WEFT__ANY_SIZE : 0, lane->id, lane->generation),
-				bytes, sizeof bytes))
+	if (!tx_credit(lane, &credit, any_size ? WEFT__ANY_SIZE : 0))
 		return false;
 	note_told(lane, &credit);
 	lane->any_size = any_size;
@@ -140,6 +163,8 @@ static bool send_of_lane(struct weft__rx_lane *lane, enum weft__kind kind)
 static bool flush_lane(struct weft__rx_lane *lane)
 {
 	if (lane->reset_due) {
+		if (lane->link->numbers[lane->id].replies) /* the reset would end the requests that they answer */
+			return true;
 		if (!send_of_lane(lane, WEFT__LANE_RESET))
 			return false;
 		lane->resets++;

@@ -69,7 +69,7 @@ static bool senders_quiet(const struct weft__link *link)
 static bool is_quiet(const struct weft__link *link)
 {
 	return link->state == WEFT__LINK_UP && !link->closing && !link->kept && !link->connect_out &&
-	       !weft__move_under_way(link) && !weft__keep_owes(link) && !link->close_lanes[0] &&
+	       !weft__move_under_way(link) && !weft__keep_bytes(link) && !link->close_lanes[0] &&
 	       !link->close_lanes[1] && weft_list_empty(&link->replies) && weft_list_empty(&link->tx_dirty) &&
 	       weft_list_empty(&link->rx_dirty) && lanes_quiet(link) && !link->calls && senders_quiet(link);
 }

@@ -201,16 +201,17 @@ bool weft__keep_flush(struct weft__link *link)
 	return true;
 }
 
-bool weft__keep_owes(const struct weft__link *link)
+uint64_t weft__keep_bytes(const struct weft__link *link)
 {
+	uint64_t bytes = 0;
+
 	for (unsigned int id = 0; link->mover && id < WEFT__LINK_LANES; id++) {
 		const struct weft__kept *kept = weft__tx_lane_at(link, id) ? weft__tx_lane_at(link, id)->kept
 									   : link->mover->leaving[id];
 
-		if (kept && kept->retained.bytes)
-			return true;
+		bytes += kept ? kept->retained.bytes : 0;
 	}
-	return false;
+	return bytes;
 }
 
 /* ---- its life ---- */

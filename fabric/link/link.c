@@ -375,6 +375,7 @@ void weft__link_path_down(void *port_user, struct weft_path *path, enum weft_dow
 	}
 	if (weft__move_path_down(link, path, reason))
 		return;
+	weft__link_report_end(link, cause_of(reason));
 	weft__move_end(link); /* nothing can be said by this path */
 	if (reason != WEFT_DOWN_CLOSED)
 		station->stats.peers_lost++;
@@ -415,6 +416,7 @@ void weft__link_end(struct weft__link *link, int cause)
 
 	if (link->state == WEFT__LINK_DOWN)
 		return;
+	weft__link_report_end(link, cause);
 	if (link->state == WEFT__LINK_UP)
 		weft__move_say_leave(link);
 	if (link->state == WEFT__LINK_UP || link->state == WEFT__LINK_MOVING)

@@ -42,6 +42,12 @@ struct weft__latest {
 	struct weft_op *op; /* to report on; may be NULL */
 };
 
+/* How much a lane had sent at some point. */
+struct weft__lane_position {
+	uint32_t sequence;
+	uint64_t bytes;
+};
+
 /* Our end of a lane that we send on. */
 struct weft__tx_lane {
 	/* what a send looks at, together */
@@ -68,6 +74,9 @@ struct weft__tx_lane {
 	struct weft__latest latest;
 	struct weft_list dirty;  /* on the link's list of lanes with something to tell */
 	struct weft__kept *kept; /* what is not confirmed; NULL where the path does not change */
+	/* pending.c: all before settled is delivered or reported as lost; it moves to checkpoint when credit passes that */
+	struct weft__lane_position settled, checkpoint;
+	bool no_channel; /* the peer has said that it has none of this name */
 };
 
 /* What all messages of a lane have in common, as it stands in weft_rx: copied from one to the other as it is. */
@@ -88,6 +97,7 @@ struct weft__rx_lane {
 	uint64_t received_bytes;
 	uint64_t limit_bytes;       /* so too */
 	uint64_t max_message_bytes; /* and so too: ours, or what the peer announced, if that is less */
+	uint32_t told_delivered;    /* in the last credit */
 	uint32_t any_sequence;      /* this message may exceed the limit of bytes, if any_size */
 	bool any_size;
 	uint32_t held_messages; /* received, and not given back: unexpected or kept */
@@ -144,6 +154,7 @@ struct weft__link {
 	struct weft_path *path; /* NULL unless UP or DOWN */
 	enum weft__link_state state;
 	bool closing;              /* leaves as soon as nothing is pending */
+	bool end_reported;         /* see pending.h */
 	bool shunned;              /* no sender is put on it */
 	bool connect_out;          /* the outcome of a connect has yet to come */
 	bool connect_void;         /* and will be of no use, as the link has come to rest since */
@@ -300,6 +311,8 @@ void weft__link_busy(struct weft__link *link);
 /* Sends control, replies and staged copies that are due, the last within *budget_bytes, which it lowers; true when all of
  * it is gone. */
 bool weft__link_flush(struct weft__link *link, size_t *budget_bytes);
+/* The lane's channel closes: tells its sender what was delivered, if there is room. The sender reports the rest as lost. */
+void weft__rx_lane_last_credit(struct weft__rx_lane *lane);
 /* Sends a frame of control; false when there is no room. */
 bool weft__link_control(struct weft__link *link, enum weft_class class_, uint64_t meta, const void *data,
 			size_t len_bytes);

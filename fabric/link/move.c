@@ -196,7 +196,7 @@ bool weft__move_under_way(const struct weft__link *link)
 
 bool weft__move_owes(const struct weft__link *link)
 {
-	return weft__move_under_way(link) && weft__keep_owes(link);
+	return weft__move_under_way(link) && weft__keep_bytes(link);
 }
 /* ---- breaking ---- */
 

@@ -74,8 +74,8 @@ bool weft__keep_room(struct weft__tx_lane *lane, const struct weft_tx_frame *fra
 void weft__keep(struct weft__tx_lane *lane, const struct weft_tx_frame *frame);
 /* The peer has all messages of the lane before this one. */
 void weft__keep_confirmed(struct weft__tx_lane *lane, uint32_t sequence);
-/* Whether something has been sent that the peer has not said to have. */
-bool weft__keep_owes(const struct weft__link *link);
+/* How much has been sent that the peer has not said to have. */
+uint64_t weft__keep_bytes(const struct weft__link *link);
 /* Asks, answers and tells what is due; false when there was no room. */
 bool weft__keep_flush(struct weft__link *link);
 

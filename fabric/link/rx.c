@@ -69,6 +69,7 @@ void weft__rx_lane_attach(struct weft__rx_lane *lane, struct weft__view *view)
 
 void weft__rx_lane_detach(struct weft__rx_lane *lane)
 {
+	weft__rx_lane_last_credit(lane);
 	weft__arriving_drop(lane, -WEFT_ECLOSED);
 	while (!weft_list_empty(&lane->unexpected))
 		weft__loan_free(WEFT_CONTAINER_OF(lane->unexpected.next, struct weft_loan, in_lane));
@@ -279,8 +280,8 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 	}
 	move_on(lane, rx.len_bytes);
 	count_received(link, 1, rx.len_bytes);
-	if (WEFT_UNLIKELY(!lane->view)) {
-		drop(frame); /* sent before the sender could know that the channel was closed */
+	if (WEFT_UNLIKELY(!lane->view || (is_request && link->station->closing))) {
+		drop(frame); /* sent before the sender could know of the close */
 		return;
 	}
 	address(lane, &rx, frame);

@@ -95,7 +95,7 @@ int weft_sendv(struct weft_sender *sender, const struct iovec *iov, unsigned int
 		return rc;
 	if (how->flags & WEFT_ZERO_COPY)
 		return weft__would_copy(sender, len_bytes);
-	if (sender->status < 0)
+	if (sender->status < 0 || sender->station->closing)
 		return weft__sender_refuse(sender);
 	if (len_bytes > sender->max_message_bytes)
 		return weft__too_long(sender, len_bytes);

@@ -14,7 +14,8 @@ void weft__tx_lane_renew(struct weft__tx_lane *lane)
 	struct weft__link *link = lane->link;
 
 	lane->generation = ++link->next_generation;
-	lane->opened = lane->told = false;
+	lane->opened = lane->told = lane->no_channel = false;
+	lane->settled = lane->checkpoint = (struct weft__lane_position){0};
 	lane->resets = 0;
 	lane->next_sequence = lane->limit_sequence = lane->delivered_sequence = 0;
 	lane->sent_bytes = lane->limit_bytes = 0;
@@ -117,6 +118,7 @@ static struct weft__tx_lane *lane_of(struct weft__link *link, const struct weft_
 static void delivered(struct weft__tx_lane *lane, uint32_t sequence)
 {
 	lane->delivered_sequence = sequence;
+	weft__lane_note_delivered(lane);
 	if (lane->kept)
 		weft__keep_confirmed(lane, sequence);
 	WEFT_LIST_FOR_EACH(at, &lane->unacked) {
@@ -148,6 +150,7 @@ void weft__tx_credit(struct weft__link *link, const struct weft_rx_frame *frame)
 	delivered(lane, credit.delivered_sequence);
 	if (!lane->opened) {
 		lane->opened = true;
+		lane->no_channel = false;
 		weft__sender_ready(lane->sender);
 	} else if (lane->sender->wants_writable) {
 		weft__sender_event(lane->sender, WEFT_SENDER_WRITABLE, 0);
@@ -159,6 +162,7 @@ void weft__tx_credit(struct weft__link *link, const struct weft_rx_frame *frame)
 static void stop_lane(struct weft__tx_lane *lane, int cause)
 {
 	lane->opened = false;
+	lane->no_channel = true;
 	lane->limit_sequence = lane->next_sequence;
 	lane->sender->quick = false;
 	lane->sender->parked = false;
@@ -178,7 +182,8 @@ void weft__tx_lane_reset(struct weft__tx_lane *lane)
 {
 	while (!weft_list_empty(&lane->unacked))
 		weft__op_finish(WEFT_CONTAINER_OF(lane->unacked.next, struct weft_op, link), -WEFT_EPEERRESET);
-	weft__requests_end(lane->sender, -WEFT_EPEERRESET);
+	weft__lane_report_reset(lane);
+	weft__requests_reset(lane->sender);
 	stop_lane(lane, -WEFT_ECLOSED);
 }
 

@@ -128,6 +128,8 @@ void weft_detach(struct weft_node *node, struct weft_worker **worker)
 	if (weft__node_forked(node))
 		return;
 	weft_worker_take(attach.station->worker);
+	if (!node->simulation)
+		weft__stations_linger(node, &attach.station, 1);
 	pthread_mutex_lock(&node->lock);
 	for (unsigned int i = node->base_count; i < WEFT__STATIONS_MAX; i++)
 		if (node->stations[i] == attach.station) {

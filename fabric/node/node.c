@@ -6,7 +6,6 @@
 
 #include "channel/channel_private.h"
 #include "link/connecting.h"
-#include "link/move.h"
 #include "node/share.h"
 
 #include <errno.h>
@@ -22,8 +21,6 @@
 #include <weft/opts.h>
 #include <weft/random.h>
 #include <weft/version.h>
-
-#define GRACE_NS UINT64_C(1000000000)
 
 void weft__node_degrade(struct weft_node *node, unsigned int require, const char *format, ...)
 {
@@ -316,36 +313,16 @@ static void stop_workers(struct weft_node *node)
 	}
 }
 
-static bool owes_anything(const struct weft__station *station)
-{
-	if (!weft_list_empty(&station->busy_links))
-		return true;
-	WEFT_LIST_FOR_EACH(at, (struct weft_list *)(uintptr_t)&station->links)
-		if (weft__move_owes(WEFT_CONTAINER_OF(at, struct weft__link, in_station)))
-			return true;
-	return false;
-}
-
-/* Gives what was accepted a chance to leave. The worker's thread is the caller, or has ended. */
-static void drain(struct weft__station *station)
-{
-	uint64_t end_ns = weft_clock_now(weft_clock_real()) + GRACE_NS;
-
-	while (owes_anything(station) && weft_clock_now(weft_clock_real()) < end_ns)
-		weft_worker_poll(station->worker);
-}
-
 static void close_node(struct weft_node *node)
 {
 	if (node->simulation)
 		weft__simulated_leave(node);
 	stop_workers(node);
 	for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++)
-		if (node->stations[i]) {
+		if (node->stations[i])
 			weft_worker_take(node->stations[i]->worker);
-			if (node->runner_thread.started)
-				drain(node->stations[i]);
-		}
+	if (node->runner_thread.started)
+		weft__stations_linger(node, node->stations, WEFT__STATIONS_MAX);
 	weft__runner_stop(node);
 	if (node->runner)
 		weft_worker_take(node->runner);

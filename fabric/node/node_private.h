@@ -8,6 +8,7 @@
 #include "channel/op.h"
 #include "link/link.h"
 #include "link/names.h"
+#include "link/pending.h"
 #include "node/book.h"
 #include "node/errand.h"
 #include "node/join.h"
@@ -35,6 +36,7 @@ struct weft__station {
 	struct weft_port *ports[WEFT__RAILS_MAX]; /* one for each rail; NULL for a moment after a rail was added */
 	unsigned int port_count;                  /* of those, what the worker polls */
 	bool has_networks;
+	bool closing; /* it accepts no more sends and requests */
 	struct weft_poller poller;
 	char name[WEFT_NAME_MAX + 1]; /* "" for the node's own workers */
 	unsigned int index;           /* its place among the node's stations */
@@ -96,6 +98,7 @@ struct weft__station {
 	unsigned int replies_held;            /* one after the other */
 	bool replies_staged;                  /* some are to be committed when the burst has been handled */
 	struct weft_rx_frame frames[WEFT__RX_BURST];
+	struct weft__loss loss;
 };
 
 struct weft__thread {
@@ -183,6 +186,14 @@ void weft__station_more_memory(void *port_user, size_t len_bytes);
 /* Senders that the driver refused are tried again soon. */
 void weft__station_retry_soon(struct weft__station *station);
 
+/* ---- flush.c ---- */
+
+/* From now on sends fail and requests are dropped, so that callbacks cannot keep a close waiting. Thread: owner. */
+void weft__station_stop_accepting(struct weft__station *station);
+/* Does that for each station that is not NULL, and turns them until nothing is pending or the node's linger time is over. The
+ * runner must be running. Thread: their owner. */
+void weft__stations_linger(struct weft_node *node, struct weft__station *const *stations, unsigned int count);
+
 /* ---- runner.c ---- */
 
 int weft__runner_start(struct weft_node *node);
@@ -190,6 +201,8 @@ void weft__runner_stop(struct weft_node *node);
 /* Runs fn(argument) on the runner and waits for its answer; at once when the runner does not run. Not on a worker's
  * own thread that the runner may wait for. */
 int weft__runner_call(struct weft_node *node, int (*fn)(void *argument), void *argument);
+/* The same on any worker that another thread runs. */
+int weft__worker_call(struct weft_worker *worker, int (*fn)(void *argument), void *argument);
 /* Starts a thread that takes no signals. */
 int weft__thread_start(struct weft__thread *thread, void *(*start)(void *), void *argument);
 void weft__thread_join(struct weft__thread *thread);

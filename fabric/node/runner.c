@@ -74,7 +74,7 @@ static void run_call(struct weft_worker *runner, const struct weft_message *mess
 	pthread_mutex_unlock(&call->lock);
 }
 
-int weft__runner_call(struct weft_node *node, int (*fn)(void *argument), void *argument)
+int weft__worker_call(struct weft_worker *worker, int (*fn)(void *argument), void *argument)
 {
 	struct runner_call call = {.fn = fn,
 				   .argument = argument,
@@ -82,10 +82,8 @@ int weft__runner_call(struct weft_node *node, int (*fn)(void *argument), void *a
 				   .finished = PTHREAD_COND_INITIALIZER};
 	struct weft_message message = {.run = run_call, .with.pointers = {&call}};
 
-	if (!node->runner_thread.started)
-		return fn(argument);
-	while (weft_worker_post(node->runner, &message) < 0)
-		sched_yield(); /* a cold call: the runner's mailbox drains within a turn */
+	while (weft_worker_post(worker, &message) < 0)
+		sched_yield(); /* a cold call: the mailbox drains within a turn */
 	pthread_mutex_lock(&call.lock);
 	while (!call.done)
 		pthread_cond_wait(&call.finished, &call.lock);
@@ -93,4 +91,9 @@ int weft__runner_call(struct weft_node *node, int (*fn)(void *argument), void *a
 	if (call.rc < 0)
 		weft_set_error(call.rc, "%s", call.error);
 	return call.rc;
+}
+
+int weft__runner_call(struct weft_node *node, int (*fn)(void *argument), void *argument)
+{
+	return node->runner_thread.started ? weft__worker_call(node->runner, fn, argument) : fn(argument);
 }

@@ -367,6 +367,7 @@ int weft__station_open(struct weft_node *node, const char *name, int numa, const
 
 void weft__station_end(struct weft__station *station)
 {
+	weft__station_stop_accepting(station);
 	while (weft__errands_run(station)) /* what they hold must be let go of */
 		;
 	while (!weft_list_empty(&station->views))

@@ -19,6 +19,7 @@ static struct weft_node *open_node(const struct weft_node_opts *base, const char
 	snprintf(name, sizeof name, "test-%d-%s", (int)getpid(), which);
 	opts.name = name;
 	opts.worker_count = 0;
+	opts.linger_ns = 1; /* nobody turns the peer while this node closes */
 	CU_ASSERT_EQUAL_FATAL(weft_node_open(&opts, &node), 0);
 	return node;
 }

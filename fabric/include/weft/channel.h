@@ -65,8 +65,8 @@ WEFT_API void weft_channel_opts_init(struct weft_channel_opts *opts, size_t size
 WEFT_API int weft_channel_open(struct weft_node *node, const char *name, const struct weft_channel_opts *opts,
 			       struct weft_channel **out);
 /*
- * Closes it with its senders and posted receives (which end with -WEFT_ECLOSED). Sets *channel to NULL. Thread: any,
- * not inside one of its own callbacks.
+ * Closes it with its senders (as weft_sender_close does) and posted receives (which end with -WEFT_ECLOSED). Replies that were
+ * accepted are still sent. Sets *channel to NULL. Thread: any, not inside one of its own callbacks.
  */
 WEFT_API void weft_channel_close(struct weft_channel **channel);
 

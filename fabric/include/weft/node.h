@@ -75,7 +75,7 @@ struct weft_node_opts {
 				   * the next send opens it again. 0: never. Default 5 minutes */
 	/* open links of one worker, default 256; beyond it the least used idle one is closed. Another machine has no more than are left to others */
 	unsigned int links_max;
-	unsigned int channels_max;    /* open channels of the node; default 1024 */
+	unsigned int channels_max; /* open channels of the node; default 1024 */
 	/* Users, besides our own, whose nodes may connect and be connected to. Default (NULL): $WEFT_ALLOWED_UIDS, such as
 	 * "998,1000", else none. Copied */
 	const uint32_t *allowed_uids;
@@ -123,6 +123,9 @@ struct weft_node_opts {
 	/* How long a handshake waits for the peer, for each of its addresses. At least 100 ms, or WEFT_NEVER. Default (0):
 	 * $WEFT_CONNECT_TIMEOUT, else 2 s (verbs: 4 s, and 8 s on a software device) */
 	uint64_t connect_timeout_ns;
+	/* How long weft_node_close and weft_detach wait at most for accepted messages to reach their peers. 1: not at all. WEFT_NEVER:
+	 * as long as the peers live. Default (0): $WEFT_LINGER, else 30 s */
+	uint64_t linger_ns;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -135,9 +138,11 @@ WEFT_API void weft_node_opts_init(struct weft_node_opts *opts, size_t size);
  */
 WEFT_API int weft_node_open(const struct weft_node_opts *opts, struct weft_node **out);
 /*
- * Leaves in good order: what was accepted is sent (for at most one second), pending operations end with
+ * Leaves in good order. First it waits, for at most linger_ns, until accepted messages and replies have reached their peers or
+ * those are known to be gone; what is left is logged as a warning (weft_flush returns it to the program). Meanwhile handlers
+ * still get messages, new requests are dropped, and sends fail with -WEFT_ECLOSED. Then pending operations end with
  * -WEFT_ECLOSED, peers are told, memory goes. Closes what is still open on it: channels, senders and loans are gone.
- * Callbacks of what ends by that come before it returns, on the calling thread. Threads with attached workers must have
+ * Callbacks come before it returns, on the calling thread. Threads with attached workers must have
  * ended their use of them. Sets *node to NULL. Not inside a callback. Thread: the opener; with worker_count 0 the thread
  * that polls.
  */
@@ -160,8 +165,8 @@ WEFT_API struct weft_worker *weft_node_worker(struct weft_node *node, unsigned i
  * "NODE/NAME". Gives; end it with weft_detach. -WEFT_EADDRINUSE, -WEFT_ENOMEM, -WEFT_EINVAL. Thread: any.
  */
 WEFT_API int weft_attach(struct weft_node *node, const char *name, struct weft_worker **out);
-/* Ends an attached worker and what is open on it; sets *worker to NULL. Callbacks of what ends by that come before it
- * returns, on the calling thread. Not inside a callback. Thread: its thread. */
+/* Ends an attached worker and what is open on it, after lingering as weft_node_close does; sets *worker to NULL. Callbacks come
+ * before it returns, on the calling thread. Not inside a callback. Thread: its thread. */
 WEFT_API void weft_detach(struct weft_node *node, struct weft_worker **worker);
 
 /* Borrowed until close. Thread: any. */

@@ -64,8 +64,9 @@ WEFT_API void weft_sender_opts_init(struct weft_sender_opts *opts, size_t size);
  */
 WEFT_API int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, const char *peer,
 			      const struct weft_sender_opts *opts, struct weft_sender **out);
-/* What was accepted is still sent, except messages of WEFT_LATEST that wait for room and those of weft_sendv that are
- * not copied yet; pending operations end with -WEFT_ECLOSED (see weft_done_fn), in the turns to come. Sets *sender to NULL.
+/* Does not wait: what was accepted is still sent in the turns to come, or when the node closes. Messages of WEFT_LATEST that wait
+ * for room and those of weft_sendv that are not copied yet are cancelled and reported as lost: call weft_flush first to keep
+ * them. Pending operations end with -WEFT_ECLOSED (see weft_done_fn), in the turns to come. Sets *sender to NULL.
  * Also inside its own callbacks. Thread: owner. */
 WEFT_API void weft_sender_close(struct weft_sender **sender);
 /*
@@ -142,7 +143,8 @@ WEFT_API int weft_send_more(struct weft_sender *sender, const void *data, size_t
  */
 WEFT_API int weft_send_many(struct weft_sender *sender, const struct iovec *messages, unsigned int count,
 			    unsigned int *sent);
-/* Commits what weft_send_more held back, without waiting for the end of the turn. Thread: owner. */
+/* Commits what weft_send_more held back, without waiting for the end of the turn. It does not wait for the peer: see weft_flush.
+ * Thread: owner. */
 WEFT_API void weft_sender_flush(struct weft_sender *sender);
 /* Sends a copy with everything that can be said. Borrows data and how. Errors as weft_send. Thread: owner. */
 WEFT_API int weft_send_with(struct weft_sender *sender, const void *data, size_t len_bytes,
@@ -163,6 +165,26 @@ WEFT_API size_t weft_inject_max(const struct weft_sender *sender);
 /* Ends a pending operation early if that is still possible; its callback still comes, once, and not from in here.
  * Thread: owner. */
 WEFT_API void weft_op_cancel(struct weft_op *op);
+
+/* ---- has it arrived? ---- */
+
+/* Upper bounds, which may include headers. Fields may be added at the end. */
+struct weft_flush_result {
+	uint64_t pending_bytes; /* still on their way */
+	uint64_t lost_bytes;    /* given up since the worker's last weft_flush; they may or may not have arrived */
+};
+
+/*
+ * Waits until every message and reply that the worker has accepted has reached its peer, or until deadline_ns on the worker's
+ * clock. A message has reached its peer when that has acknowledged it, or when it is in memory shared with the peer; to know that
+ * it was consumed, send with WEFT_DELIVERED. The worker is turned meanwhile, so callbacks come.
+ * Returns 0; -WEFT_ETIMEDOUT if something is pending; or, once, why something was lost: -WEFT_EPEERRESET (the peer died or cannot
+ * be reached), -WEFT_ECLOSED (it left, or a channel or sender was closed), or why no link could be made. -WEFT_EINVAL inside a
+ * callback. Writes size bytes of result in each case; pass sizeof *result, or NULL and 0.
+ * Thread: owner; for one of the node's own workers, any thread that runs no worker.
+ */
+WEFT_API int weft_flush(struct weft_worker *worker, uint64_t deadline_ns, struct weft_flush_result *result,
+			size_t size);
 
 /* ---- loans: filled in place, handed over without a copy ---- */
 

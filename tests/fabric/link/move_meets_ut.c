@@ -161,6 +161,7 @@ static void a_node_that_is_closed_without_a_path_sends_what_it_had_accepted(void
 	uint32_t number;
 
 	moving_init(&both);
+	both.opts.linger_ns = WEFT_NEVER;
 	number = break_it();
 	weft_sender_close(&both.sender);
 	moving_close_near(&both);

@@ -49,6 +49,7 @@ void moving_init(struct moving *moving)
 {
 	memset(moving, 0, sizeof *moving);
 	weft_node_opts_init(&moving->opts, sizeof moving->opts);
+	moving->opts.linger_ns = 1; /* nobody turns the peer while this node closes */
 	weft_channel_opts_init(&moving->channel_opts, sizeof moving->channel_opts);
 }
 

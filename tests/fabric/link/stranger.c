@@ -80,6 +80,7 @@ void stranger_open(struct stranger *stranger, struct weft_node_opts *opts)
 	snprintf(stranger->name, sizeof stranger->name, "test-%d-stranger", (int)getpid());
 	opts->name = name;
 	opts->worker_count = 0;
+	opts->linger_ns = 1; /* nobody turns the peer while this node closes */
 	CU_ASSERT_EQUAL_FATAL(weft_node_open(opts, &stranger->node), 0);
 	stranger->worker = weft_node_worker(stranger->node, 0);
 	side_driver = weft_driver_find("shm");

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Accepted messages that have not reached the peer: how much is pending on a link, and how much was given up. All counts
+ * are upper bounds in bytes, and a message counts for at least one.
+ */
+#ifndef PENDING_H
+#define PENDING_H
+
+#include "link/link.h"
+
+/* What a worker has given up since the last weft_flush. */
+struct weft__loss {
+	uint64_t bytes;
+	int cause; /* of the first loss, as is peer */
+	char peer[2 * WEFT_NAME_MAX + 2];
+};
+
+/* What would be lost if this node closed now. */
+uint64_t weft__link_pending_bytes(const struct weft__link *link);
+/* The same of one lane, as far as the driver has not taken it. */
+uint64_t weft__lane_queued_bytes(const struct weft__tx_lane *lane);
+
+/* Credit has moved the lane's delivered_sequence. */
+void weft__lane_note_delivered(struct weft__tx_lane *lane);
+
+/* Logs that so many bytes, if any, may never reach the peer, and keeps that for weft_flush. */
+void weft__link_report_loss(struct weft__link *link, uint64_t bytes, int cause);
+/* Reports what the peer had not consumed when it closed the lane's channel. */
+void weft__lane_report_reset(struct weft__tx_lane *lane);
+/* Reports what is pending on a link that ends; only the first call counts. */
+void weft__link_report_end(struct weft__link *link, int cause);
+
+#endif
