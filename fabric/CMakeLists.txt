@@ -8,7 +8,7 @@ target_sources(weft_fabric PRIVATE
                node/opts.c node/place.c node/rails.c node/run.c node/runner.c node/share.c
                node/simulation.c node/station.c node/timeouts.c
                link/back.c link/change.c link/connect.c link/connecting.c link/flush.c link/idle.c link/keep.c
-               link/link.c link/move.c link/numbers.c link/pending.c link/promise.c link/resume.c link/retain.c link/rx.c
+               link/limit.c link/link.c link/move.c link/numbers.c link/pending.c link/promise.c link/resume.c link/retain.c link/rx.c
                link/scout.c link/selector.c link/staged.c link/tx.c
                channel/arriving.c channel/channel.c channel/deferred.c channel/deliver.c channel/latest.c channel/loan.c
                channel/op.c channel/peers.c channel/placing.c channel/reply.c channel/request.c

@@ -243,9 +243,6 @@ void weft__link_path_down(void *port_user, struct weft_path *path, enum weft_dow
 bool weft__link_has_other_way(const struct weft_path *path);
 /* Whether this is the user whom the link had as its peer, if it had one. */
 bool weft__link_same_user(const struct weft__link *link, const struct weft_peer_identity *peer);
-/* All links are taken: logs so, once until weft__link_room. Thread: owner, or runner. */
-void weft__link_full(struct weft__station *station, const char *peer);
-void weft__link_room(struct weft__station *station);
 /* A link to the same peer that is up; only one to the same user, once it is known who that is. NULL: none. */
 struct weft__link *weft__link_up_like(const struct weft__link *like);
 /* The senders of a link that is not up go to one that is. */
@@ -266,6 +263,14 @@ void weft__link_end(struct weft__link *link, int cause);
 bool weft__link_reap(struct weft__link *link);
 /* The port has gone with its paths: only memory is left. */
 void weft__link_forget(struct weft__link *link);
+
+/* ---- limit.c ---- */
+
+/* Whether one more link is allowed: 0, -WEFT_EAGAIN, -WEFT_ENOSPC. */
+int weft__link_check_count(struct weft__station *station, const char *peer);
+/* All links are taken: logs so, once until weft__link_room. Thread: owner, or runner. */
+void weft__link_full(struct weft__station *station, const char *peer);
+void weft__link_room(struct weft__station *station);
 
 /* ---- numbers.c ---- */
 
