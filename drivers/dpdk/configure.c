@@ -21,6 +21,7 @@ static int read_number(const char *name, unsigned long least, unsigned long most
 	const char *text = secure_getenv(name);
 	uint64_t number = 0;
 
+	*out = 0;
 	if (text && *text && weft_parse_number(text, least, most, &number) < 0)
 		return weft_set_error(WEFT_EINVAL, "%s \"%.40s\" is no number from %lu to %lu", name, text, least,
 				      most);
