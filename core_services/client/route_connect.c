@@ -140,8 +140,12 @@ static int open_sender(struct target *target, bool is_elsewhere)
 	/* The application may open senders of its own by that name. */
 	if (*target->addresses && (is_elsewhere || !target->node_id))
 		rc = weft_node_set_peer(route->control->node, node, target->addresses);
-	if (rc == 0 && *target->addresses && (is_elsewhere || target->node_id))
+	/* The addresses that the node knows for the name may be another instance's. */
+	if (rc == 0 && *target->addresses) {
 		opts.addresses = target->addresses;
+		if (!target->node_id && !is_elsewhere)
+			opts.peer_id = WEFT_ANY_PEER_ID;
+	}
 	if (rc == 0)
 		rc = weft_sender_open(route->worker, route->channel, target->peer, &opts, &target->sender);
 	target->has_network = rc == 0 && *target->addresses;

@@ -36,7 +36,7 @@ static inline uint64_t weft__id_of(uint64_t incarnation)
 static inline bool weft__selector_accepts(const struct weft__selector *selector, uint64_t incarnation, uint64_t own)
 {
 	if (selector->id)
-		return selector->id == weft__id_of(incarnation);
+		return selector->id == WEFT_ANY_PEER_ID || selector->id == weft__id_of(incarnation);
 	return !*selector->book_name || incarnation != own;
 }
 

@@ -96,14 +96,17 @@ def test_nodes_with_equal_names_are_told_apart(network, service):
     caller.expect('peer lonely cause it is not found on this host, and listens on no network: its member "h2"')
 
 
-def test_registered_commands_with_equal_names_use_the_shared_network(network, service):
-    hosts = start_cluster(network, share, share)
-    for host in hosts:
-        host.start("weft", "registry", "register", "who", "--peer", "same", "--", service, "answer", host.name,
-                   "polled", "same")
-    caller = hosts[0].start(service, "call", 1, "polled")
-    for host in hosts:
-        caller.expect(f"{host.name} got 1")
+def test_registered_commands_with_equal_names_use_the_shared_network(network, service, scratch):
+    near, far = start_cluster(network, share, share)
+    register = "weft", "registry", "register", "who", "--peer", "same", "--", "sh", "-c"
+    # The local node starts last: until then its name must not lead to the remote one.
+    near.start(*register, f"echo started; until [ -e go ]; do sleep .02; done; exec {service} answer near polled same"
+               ).expect("started")
+    far.start(*register, f"exec {service} answer far polled same")
+    caller = near.start(service, "call", 1, "polled")
+    caller.expect("far got 1")
+    (scratch / "go").touch()
+    caller.expect("near got 1")
 
 
 def test_allowed_uids_applies_to_programs_and_commands(host, service):

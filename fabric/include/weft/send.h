@@ -35,6 +35,9 @@ enum weft_sender_event {
 /* cause: 0 or a negative code: -WEFT_ECLOSED (it left), -WEFT_EPEERRESET (it died), -WEFT_EPROTO, -WEFT_ECONNREFUSED... */
 typedef void weft_sender_event_fn(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user);
 
+/* As peer_id: any node with the name, looked for on this machine before the sender's own addresses. */
+#define WEFT_ANY_PEER_ID UINT64_MAX
+
 struct weft_sender_opts {
 	size_t size;
 	weft_sender_event_fn *on_event; /* may be NULL */
