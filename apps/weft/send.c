@@ -16,11 +16,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/address.h>
+#include <weft/parse.h>
 
 /* A receiver that is starting has a name a little before it receives. */
 #define STARTING_NS UINT64_C(2000000000)
 /* Each address that is silent takes its time before the next one is tried. */
-#define ALL_ADDRESSES_NS UINT64_C(20000000000)
+#define ADDRESS_TRIES 10u
+#define SLICE_NS UINT64_C(100000000)
 
 struct sending {
 	const char *name, *to, *driver;
@@ -315,13 +317,16 @@ static int refused(const struct sending *sending, int rc)
 
 static uint64_t patience_ns(const struct sending *sending)
 {
-	const char *addresses = addresses_of(sending);
+	const char *addresses = addresses_of(sending), *text = secure_getenv("WEFT_CONNECT_TIMEOUT");
+	uint64_t each_ns = STARTING_NS;
 	struct weft_net_address one;
 
+	if (text && *text) /* the node has checked it */
+		(void)weft_parse_duration(text, 1000000000, 0, UINT64_MAX, &each_ns);
 	/* A host name may stand for several addresses. */
 	if (addresses && weft_address_read(weft_net_addresses("udp"), strchr(addresses, ':') + 1, &one) != 0)
-		return ALL_ADDRESSES_NS;
-	return STARTING_NS;
+		return each_ns * ADDRESS_TRIES;
+	return each_ns;
 }
 
 /* Until the receiver is there. */
@@ -332,16 +337,22 @@ static int connect_to_receiver(struct sending *sending, struct weft_channel *cha
 					.on_event = on_event,
 					.user = sending};
 	const struct weft_clock *clock = weft_worker_clock(sending->worker);
-	uint64_t deadline_ns = sending->wait ? WEFT_NEVER : weft_clock_now(clock) + patience_ns(sending);
+	uint64_t slices = sending->wait ? UINT64_MAX : patience_ns(sending) / SLICE_NS, until_ns = 0;
 	int rc = weft_sender_open(sending->worker, channel, sending->name, &opts, &sending->sender);
 
 	if (rc < 0)
 		return rc;
 	if (sending->wait)
 		progress_say("waiting for `weft recv %s`", sending->name);
-	while ((rc = weft_sender_status(sending->sender)) == -WEFT_EAGAIN && !stream_interrupted &&
-	       weft_clock_now(clock) < deadline_ns)
-		weft_worker_turn(sending->worker, deadline_ns);
+	/* Time is counted in slices, so that a stall of this process uses up only one. */
+	while ((rc = weft_sender_status(sending->sender)) == -WEFT_EAGAIN && !stream_interrupted) {
+		if (weft_clock_now(clock) >= until_ns) {
+			if (slices-- == 0)
+				break;
+			until_ns = weft_clock_now(clock) + SLICE_NS;
+		}
+		weft_worker_turn(sending->worker, until_ns);
+	}
 	progress_clear();
 	if (stream_interrupted)
 		return -WEFT_EINTR;

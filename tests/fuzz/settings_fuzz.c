@@ -17,7 +17,7 @@ static void set_up(const struct settings *settings)
 	for (enum setting_id id = 0; id < SETTING_COUNT; id++) {
 		const struct setting_info *info = &setting_table[id];
 
-		WEFT_ASSERT(settings->of[id].number >= info->min &&
+		WEFT_ASSERT((!settings->of[id].text || settings->of[id].number >= info->min) &&
 			    (!info->max || settings->of[id].number <= info->max));
 		origins.options[id] = settings->of[id].text;
 	}
