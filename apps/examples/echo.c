@@ -70,6 +70,10 @@ static int run_client(struct echo *echo, unsigned long total)
 		while (echo->received <= sent && weft_sender_status(echo->back) == 0)
 			weft_worker_turn(echo->worker, WEFT_NEVER);
 	}
+	if (echo->received < total) {
+		fprintf(stderr, "echo: the server is gone\n");
+		return 1;
+	}
 	printf("%lu round trips, %.0f ns each\n", total,
 	       (double)(weft_clock_now(weft_clock_real()) - start_ns) / (double)total);
 	return 0;

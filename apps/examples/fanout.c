@@ -68,7 +68,7 @@ static int publish(struct weft_worker *worker, struct weft_channel *channel, cha
 	weft_loan_release(loan);
 	while (left)
 		weft_worker_turn(worker, WEFT_NEVER);
-	return 0;
+	return weft_flush(worker, WEFT_NEVER, NULL, 0) < 0 ? weft_fail("fanout") : 0;
 }
 
 int main(int argc, char **argv)

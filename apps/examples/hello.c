@@ -29,6 +29,8 @@ int main(int argc, char **argv)
 		if (weft_sender_open(weft_node_worker(node, 0), greetings, "hello", NULL, &sender) < 0 ||
 		    weft_sender_wait(sender, WEFT_NEVER) < 0 || weft_send(sender, argv[1], strlen(argv[1])) < 0)
 			return weft_fail(NULL);
+		if (weft_flush(weft_node_worker(node, 0), WEFT_NEVER, NULL, 0) < 0)
+			return weft_fail(NULL);
 	} else {
 		weft_channel_handle(greetings, print, NULL);
 		weft_node_run(node);

@@ -42,7 +42,7 @@ static int loop(struct weft_worker *worker, struct weft_sender *sender)
 		if (!(fds[1].revents & (POLLIN | POLLHUP)))
 			continue;
 		if (!fgets(line, sizeof line, stdin))
-			return 0;
+			return weft_flush(worker, WEFT_NEVER, NULL, 0) < 0 ? weft_fail("own_loop") : 0;
 		if (weft_send(sender, line, strlen(line)) < 0)
 			return weft_fail("own_loop");
 	}

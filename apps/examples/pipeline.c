@@ -115,6 +115,8 @@ int main(int argc, char **argv)
 	stage.in = stage.out;
 	stage.worker = weft_node_worker(stage.node, 0);
 	status = role[1] == 'o' ? run_source(&stage) : role[1] == 'q' ? run_square(&stage) : run_sink(&stage);
+	if (status == 0 && weft_flush(stage.worker, WEFT_NEVER, NULL, 0) < 0)
+		status = weft_fail("pipeline");
 	weft_node_close(&stage.node);
 	return status;
 }

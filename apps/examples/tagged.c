@@ -56,7 +56,7 @@ static int send_both(struct weft_worker *worker, struct weft_channel *channel)
 
 	if (weft_sender_open(worker, channel, "tagged", &opts, &sender) < 0 ||
 	    weft_sender_wait(sender, WEFT_NEVER) < 0 || send_tagged(sender, TAG_HEAD, "a head") < 0 ||
-	    send_tagged(sender, TAG_BODY, "a body") < 0)
+	    send_tagged(sender, TAG_BODY, "a body") < 0 || weft_flush(worker, WEFT_NEVER, NULL, 0) < 0)
 		return weft_fail("tagged");
 	return 0;
 }

@@ -149,6 +149,8 @@ int weft__replica_take_opts(struct replica *replica, const struct weft_member_op
 	replica->node_opts.waive |= WEFT_REQUIRE_ZERO_COPY; /* it copies all that it receives anyway */
 	replica->node_opts.link_idle_ns = 0; /* a link to a voter is wanted most after its longest silence */
 	replica->node_opts.links_max += PEERS_STRANGERS_MAX + RAFT_MEMBERS_MAX + SEEDS_MAX + FRONT_CLIENTS_MAX;
+	if (!replica->node_opts.linger_ns) /* Raft retransmits: a member that stops need not wait for a silent peer */
+		replica->node_opts.linger_ns = UINT64_C(100000000);
 	replica->node_opts.channels_max += FRONT_CLIENTS_MAX;
 
 	strcpy(replica->self.name, opts->node->name);

@@ -362,8 +362,10 @@ int weft_node_address(const struct weft_node *node, unsigned int index, char *te
 	int len;
 
 	if (!rail)
-		return -WEFT_ENOENT;
+		return weft_set_error_static(WEFT_ENOENT, "the node has no address with this index");
 	weft_device_address(rail->driver, rail->device, address);
 	len = snprintf(text, size_bytes, "%s:%s", rail->driver->name, address);
-	return len >= 0 && (size_t)len < size_bytes ? 0 : -WEFT_ERANGE;
+	if (len < 0 || (size_t)len >= size_bytes)
+		return weft_set_error(WEFT_ERANGE, "the node's address needs %d bytes, not %zu", len + 1, size_bytes);
+	return 0;
 }
