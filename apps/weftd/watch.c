@@ -18,7 +18,7 @@ static uint64_t stamp_of(const char *file)
 {
 	struct stat info;
 
-	if (!file || stat(file, &info) < 0 || !S_ISREG(info.st_mode))
+	if (stat(file, &info) < 0 || !S_ISREG(info.st_mode))
 		return 0;
 	return weft_hash_bytes(&info.st_mtim, sizeof info.st_mtim) + weft_hash_u64(info.st_ino) +
 	       (uint64_t)info.st_size;
@@ -26,7 +26,7 @@ static uint64_t stamp_of(const char *file)
 
 void watch_note_read(const char *file)
 {
-	atomic_store_explicit(&stamp_read, stamp_of(file), memory_order_relaxed);
+	atomic_store_explicit(&stamp_read, file ? stamp_of(file) : 0, memory_order_relaxed);
 }
 
 static void *run(void *file)

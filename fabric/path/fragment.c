@@ -43,7 +43,7 @@ static bool send_fragments(struct weft__path *path, const struct weft_net_tx *pa
 	struct weft__packet_head head;
 	unsigned int count = 0;
 
-	WEFT_ASSERT(length_of(packet) <= sizeof whole);
+	WEFT_ASSERT(packet->piece_count > 0 && length_of(packet) <= sizeof whole);
 	for (unsigned int i = 0; i < packet->piece_count; i++) {
 		memcpy(whole + total, packet->pieces[i].data, packet->pieces[i].len_bytes);
 		total += packet->pieces[i].len_bytes;
