@@ -3,27 +3,27 @@
  * What commands show of the library's log, on standard error (docs/decisions/0035).
  */
 #include "command.h"
-#include "progress.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <weft/errors.h>
 #include <weft/log.h>
 
 /* What lines begin with; NULL: WEFT_LOG has asked for the log as it is. */
 static const char *prefix;
 
+/* On a terminal a line replaces the progress bar. progress_clear() would block while the terminal is stopped. */
 static void say(const char *line)
 {
-	progress_clear();
-	fprintf(stderr, "%s: %s\n", prefix, line);
+	weft_log_print("%s%s: %s", isatty(STDERR_FILENO) ? "\r\033[K" : "", prefix, line);
 }
 
 static void on_line(enum weft_log_level level, const char *component, const char *line, void *user)
 {
 	if (!prefix) {
-		progress_clear();
+		if (isatty(STDERR_FILENO))
+			weft_log_print("\r\033[K\033[A"); /* up one line, to make up for the newline */
 		weft_log_to_stderr(level, component, line, user);
 	} else if (level == WEFT_LOG_ERROR || strcmp(component, "fallback") == 0) {
 		say(line);

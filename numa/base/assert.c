@@ -4,11 +4,13 @@
  */
 #include <weft/assert.h>
 
-#include <stdio.h>
+#include "log_private.h"
+
 #include <stdlib.h>
 
 void weft_assert_failed(const char *expression, const char *file, int line, const char *function)
 {
-	fprintf(stderr, "weft: assertion failed: %s, at %s:%d in %s\n", expression, file, line, function);
+	weft_log_print("weft: assertion failed: %s, at %s:%d in %s", expression, file, line, function);
+	weft_log_flush(LOG_LAST_LINES_NS);
 	abort();
 }

@@ -5,6 +5,7 @@
 #include <weft/errors.h>
 
 #include "limits_private.h"
+#include "log_private.h"
 
 #include <errno.h>
 #include <stdarg.h>
@@ -120,7 +121,9 @@ int weft_error_scope_end(const struct weft_error_scope *scope, int result)
 
 int weft_fail(const char *prefix)
 {
-	fprintf(stderr, "%s: %s\n", prefix ? prefix : program_invocation_short_name,
-		last_error[0] ? last_error : "failed");
+	fflush(stderr); /* what the program has printed comes first */
+	weft_log_print("%s: %s", prefix ? prefix : program_invocation_short_name,
+		       last_error[0] ? last_error : "failed");
+	weft_log_flush(LOG_LAST_LINES_NS);
 	return 1;
 }

@@ -5,12 +5,13 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 
+#include "log_private.h"
+
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 static const char *const level_names[] = {"error", "warn", "info", "debug"};
 
@@ -57,23 +58,24 @@ void weft_log(enum weft_log_level level, const char *component, const char *form
 	current_sink(level, component, line, current_user);
 }
 
-void weft_log_to_stderr(enum weft_log_level level, const char *component, const char *line, void *user)
+void weft__log_format(enum weft_log_level level, const char *component, const char *line, char out[LOG_LINE_BYTES])
 {
-	char text[1200];
 	struct timespec now;
 	struct tm utc;
 	size_t len;
 
-	(void)user;
 	clock_gettime(CLOCK_REALTIME, &now);
 	gmtime_r(&now.tv_sec, &utc);
-	len = strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &utc);
-	len += (size_t)snprintf(text + len, sizeof text - len, ".%06ldZ %s %s %s\n", now.tv_nsec / 1000,
-				level_names[level], component, line);
-	if (len >= sizeof text) { /* cut */
-		len = sizeof text;
-		text[len - 1] = '\n';
-	}
-	if (write(STDERR_FILENO, text, len) < 0)
-		return; /* nowhere left to say it */
+	len = strftime(out, LOG_LINE_BYTES, "%Y-%m-%dT%H:%M:%S", &utc);
+	snprintf(out + len, LOG_LINE_BYTES - len, ".%06ldZ %s %s %s", now.tv_nsec / 1000, level_names[level], component,
+		 line);
+}
+
+void weft_log_to_stderr(enum weft_log_level level, const char *component, const char *line, void *user)
+{
+	char text[LOG_LINE_BYTES];
+
+	(void)user;
+	weft__log_format(level, component, line, text);
+	weft_log_print("%s", text);
 }

@@ -5,10 +5,10 @@
  * cannot be said of addresses and of thread ids. Since a fork copies it, a generation that each forked child raises is
  * kept with it.
  */
+#include "base/log_private.h"
 #include "worker/worker_private.h"
 
 #include <pthread.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -69,7 +69,8 @@ void weft_worker_assert_owner(const struct weft_worker *worker, const char *what
 	if (WEFT_LIKELY(weft_worker_is_owner(worker)))
 		return;
 	pthread_getname_np(pthread_self(), name, sizeof name);
-	fprintf(stderr, "%s: thread %d (%s) of process %d does not own worker %s, thread %d does\n", what, gettid(),
-		name, getpid(), worker->name, atomic_load_explicit(&worker->owner_tid, memory_order_relaxed));
+	weft_log_print("%s: thread %d (%s) of process %d does not own worker %s, thread %d does", what, gettid(), name,
+		       getpid(), worker->name, atomic_load_explicit(&worker->owner_tid, memory_order_relaxed));
+	weft_log_flush(LOG_LAST_LINES_NS);
 	abort();
 }

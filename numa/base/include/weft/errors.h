@@ -83,7 +83,7 @@ WEFT_API const char *weft_last_error(void);
 /*
  * Sets the sentence and returns -code, so that a detector writes: return weft_set_error(WEFT_EINVAL, "...", ...).
  * Copies the text (at most 511 bytes), which may quote weft_last_error(). If descriptors, memory or file size ran out, it
- * adds the resource limit that applies. Cold paths only: it formats. Thread: any.
+ * adds the resource limit that applies, and to a refused system call it adds that seccomp is in use. Cold paths only: it formats. Thread: any.
  */
 WEFT_API int weft_set_error(int code, const char *format, ...) WEFT_PRINTF(2, 3);
 
@@ -108,7 +108,7 @@ WEFT_API int weft_error_scope_end(const struct weft_error_scope *scope, int resu
 
 /*
  * Prints "PREFIX: sentence" of the last error to standard error; PREFIX is the program's name when NULL. Returns 1,
- * so that main can `return weft_fail(NULL)`. The only function that prints. Thread: any.
+ * so that main can `return weft_fail(NULL)`. It waits at most 3 s for a reader that stalls. Thread: any.
  */
 WEFT_API int weft_fail(const char *prefix);
 
