@@ -7,7 +7,7 @@
 
 #include <stddef.h>
 
-/* Appends to text the resource limits that can be the cause of this error (a positive WEFT_E... code), if any is set. */
+/* Appends to text the resource limits or the seccomp filter that can be the cause of this error (a positive WEFT_E... code). */
 void weft__limits_explain(int code, char *text, size_t size);
 
 #endif

@@ -4,11 +4,15 @@
  */
 #include <weft/errors.h>
 #include <weft/hash.h>
+#include <weft/log.h>
 #include <weft/random.h>
 
 #include <errno.h>
+#include <fcntl.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <sys/random.h>
+#include <unistd.h>
 
 static uint64_t rotate_left(uint64_t value, unsigned int bits)
 {
@@ -55,16 +59,35 @@ double weft_random_unit(struct weft_random *random)
 	return (double)(weft_random_next(random) >> 11) * 0x1p-53;
 }
 
+static bool read_urandom(uint64_t *out)
+{
+	int fd = open("/dev/urandom", O_RDONLY | O_CLOEXEC);
+	bool done;
+
+	if (fd < 0)
+		return false;
+	done = read(fd, out, sizeof *out) == (ssize_t)sizeof *out;
+	close(fd);
+	return done;
+}
+
 int weft_random_system(uint64_t *out)
 {
+	static atomic_flag said = ATOMIC_FLAG_INIT;
 	uint64_t value;
 	ssize_t got;
 
 	do
 		got = getrandom(&value, sizeof value, 0);
 	while (got < 0 && errno == EINTR);
-	if (got != (ssize_t)sizeof value)
-		return weft_set_error(WEFT_EIO, "no entropy from getrandom: %s", strerror(errno));
+	if (got != (ssize_t)sizeof value) {
+		const char *why = strerror(errno);
+
+		if (!read_urandom(&value))
+			return weft_set_error(WEFT_EIO, "no entropy from getrandom (%s) or /dev/urandom (%m)", why);
+		if (!atomic_flag_test_and_set_explicit(&said, memory_order_relaxed))
+			weft_log(WEFT_LOG_WARN, "system", "no getrandom, /dev/urandom is read: %s", why);
+	}
 	*out = value;
 	return 0;
 }

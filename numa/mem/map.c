@@ -45,8 +45,11 @@ void *weft__mem_map(int fd, size_t len_bytes, int protection)
 	void *base = len_bytes < MEM_HUGE_BYTES ? mmap(NULL, len_bytes, protection, MAP_SHARED, fd, 0)
 						: map_aligned(fd, len_bytes, protection);
 
-	if (base == MAP_FAILED)
+	if (base == MAP_FAILED) {
+		if (errno == EAGAIN) /* RLIMIT_MEMLOCK after mlockall: trying again does not help */
+			errno = ENOMEM;
 		return NULL;
+	}
 	if (madvise(base, len_bytes, MADV_DONTFORK) || madvise(base, len_bytes, MADV_DONTDUMP)) {
 		int saved = errno;
 

@@ -95,7 +95,7 @@ static struct weft_buf *get_run(struct weft_pool *pool, size_t len_bytes)
 	return buf;
 }
 
-/* Kept apart so that getting stays short. No sentence: on the data path nothing is formatted. */
+/* Kept apart so that getting stays short. No sentence: drivers recover from a miss inside a turn that succeeds. */
 static __attribute__((noinline, cold)) int miss(struct weft_pool *pool, size_t len_bytes)
 {
 	size_t wanted_bytes = atomic_load_explicit(&pool->wanted_bytes, memory_order_relaxed);
@@ -106,7 +106,7 @@ static __attribute__((noinline, cold)) int miss(struct weft_pool *pool, size_t l
 						      memory_order_relaxed, memory_order_relaxed))
 		;
 	pool->stats.misses++;
-	return weft_set_error_static(WEFT_EAGAIN, "the pool has no free buffer of this size: try again later");
+	return -WEFT_EAGAIN;
 }
 
 /* One writer, the owner; others read it. */
@@ -179,6 +179,19 @@ unsigned int weft_pool_drain(struct weft_pool *pool, unsigned int max)
 size_t weft_pool_wants(struct weft_pool *pool)
 {
 	return atomic_exchange_explicit(&pool->wanted_bytes, 0, memory_order_relaxed);
+}
+
+void weft_pool_refuse(struct weft_pool *pool, size_t len_bytes)
+{
+	pool->refused_bytes = len_bytes;
+}
+
+size_t weft_pool_take_refusal(struct weft_pool *pool)
+{
+	size_t len_bytes = pool->refused_bytes;
+
+	pool->refused_bytes = 0;
+	return len_bytes;
 }
 
 bool weft_pool_is_low(const struct weft_pool *pool)

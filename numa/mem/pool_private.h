@@ -70,6 +70,7 @@ struct weft_pool {
 	uint64_t bucket_map[POOL_BUCKET_WORDS];
 	struct weft_pool_stats stats;
 	size_t low_water_bytes; /* 0: an eighth */
+	size_t refused_bytes;   /* see weft_pool_refuse */
 	struct pool_segment *segments;
 	struct weft_mpsc *remote; /* of struct weft_buf * */
 	_Alignas(WEFT_CACHE_LINE) _Atomic size_t wanted_bytes;

@@ -80,6 +80,7 @@ int weft_pool_adopt(struct weft_pool *pool, const struct weft_segment *segment)
 	add_blocks(pool, owner, segment);
 	owner->next = pool->segments;
 	pool->segments = owner;
+	pool->refused_bytes = 0;
 	return 0;
 }
 

@@ -139,7 +139,7 @@ static int populate(const struct weft_segment *segment)
 	if (!(bound ? allocate_bound(segment) : allocate(segment)))
 		return 0;
 	return weft_set_error(errno == ENOSPC ? WEFT_ENOMEM : weft_error_from_errno(errno),
-			      "cannot populate a segment of %zu bytes with %s pages: %m", segment->len_bytes,
+			      "cannot populate a segment of %zu bytes with %s pages: fallocate: %m", segment->len_bytes,
 			      weft_pages_name(segment->pages));
 }
 
@@ -186,10 +186,17 @@ static int make(const struct weft_segment_opts *opts, enum weft_pages pages, str
 	segment.fd = open_memfd(hugetlb ? MFD_HUGETLB | WEFT_MFD_HUGE_2MB : 0);
 	if (segment.fd < 0)
 		return weft_set_error(errno == ENFILE ? WEFT_EMFILE : weft_error_from_errno(errno),
-				      "cannot make a memfd with %s pages: %m", weft_pages_name(segment.pages));
-	if (ftruncate(segment.fd, (off_t)segment.len_bytes) ||
-	    !(segment.base = weft__mem_map(segment.fd, segment.len_bytes, PROT_READ | PROT_WRITE))) {
-		rc = weft_set_error(weft_error_from_errno(errno), "cannot map a segment of %zu bytes, %s pages: %m",
+				      "cannot make a memfd with %s pages: memfd_create: %m",
+				      weft_pages_name(segment.pages));
+	if (!weft_file_size_allowed(segment.len_bytes) || ftruncate(segment.fd, (off_t)segment.len_bytes)) {
+		rc = weft_set_error(errno == EFBIG ? WEFT_ENOSPC : weft_error_from_errno(errno),
+				    "cannot make a segment of %zu bytes: ftruncate: %m", segment.len_bytes);
+		goto close_fd;
+	}
+	segment.base = weft__mem_map(segment.fd, segment.len_bytes, PROT_READ | PROT_WRITE);
+	if (!segment.base) {
+		rc = weft_set_error(weft_error_from_errno(errno),
+				    "cannot map a segment of %zu bytes, %s pages: mmap or madvise: %m",
 				    segment.len_bytes, weft_pages_name(segment.pages));
 		goto close_fd;
 	}

@@ -55,10 +55,10 @@ void weft_cpu_limits_read(const char *root, struct weft_cpu_limits *out)
 	char text[4096];
 
 	weft_cpu_limits_none(out);
-	if (root && *root)
-		affinity_of_file(root, &out->affinity);
-	else
+	if (!root || !*root)
 		affinity_of_this_thread(&out->affinity);
+	if (weft_cpuset_count(&out->affinity) == 0) /* also where sched_getaffinity is refused */
+		affinity_of_file(root, &out->affinity);
 	if (weft__topo_read_file(root, "/sys/devices/system/cpu/isolated", text, sizeof text) == 0)
 		weft__topo_parse_kernel_list(text, &out->isolated);
 	weft_cgroup_read(root, &out->cgroup);

@@ -6,17 +6,25 @@
 
 #include <weft/assert.h>
 #include <weft/errors.h>
+#include <weft/log.h>
+#include <weft/os.h>
 
 #include <errno.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <time.h>
 #include <unistd.h>
+
+/* Linux before 5.11, valgrind or a seccomp filter: any of them stays, so the call is not tried again. */
+static _Atomic bool lacks_pwait2;
 
 int weft__fds_open(struct weft_worker *worker)
 {
 	struct epoll_event event = {.events = EPOLLIN | EPOLLET};
 	int rc;
 
+	if (weft_under_valgrind())
+		atomic_store_explicit(&lacks_pwait2, true, memory_order_relaxed);
 	worker->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
 	if (worker->epoll_fd < 0)
 		return weft_set_error(weft_error_from_errno(errno), "worker %s: epoll_create1: %m", worker->name);
@@ -27,6 +35,10 @@ int weft__fds_open(struct weft_worker *worker)
 	}
 	if (epoll_ctl(worker->epoll_fd, EPOLL_CTL_ADD, worker->event_fd, &event) < 0) {
 		rc = weft_set_error(weft_error_from_errno(errno), "worker %s: epoll_ctl: %m", worker->name);
+		goto close_event;
+	}
+	if (epoll_wait(worker->epoll_fd, &event, 1, 0) < 0 && errno != EINTR) {
+		rc = weft_set_error(weft_error_from_errno(errno), "worker %s: epoll_wait: %m", worker->name);
 		goto close_event;
 	}
 	return 0;
@@ -52,8 +64,8 @@ static int control(struct weft_worker *worker, int op, struct weft_fd_watch *wat
 
 	if (epoll_ctl(worker->epoll_fd, op, watch->fd, &event) == 0)
 		return 0;
-	return weft_set_error(weft_error_from_errno(errno), "worker %s: watching descriptor %d: %m", worker->name,
-			      watch->fd);
+	return weft_set_error(weft_error_from_errno(errno), "worker %s: watching descriptor %d: epoll_ctl: %m",
+			      worker->name, watch->fd);
 }
 
 int weft_worker_add_fd(struct weft_worker *worker, struct weft_fd_watch *watch)
@@ -127,17 +139,34 @@ unsigned int weft__fds_poll(struct weft_worker *worker)
 	return weft__fds_dispatch(worker);
 }
 
-int weft__fds_wait(struct weft_worker *worker, uint64_t span_ns)
+static int wait_precisely(struct weft_worker *worker, uint64_t span_ns)
 {
 	struct timespec span = {(time_t)(span_ns / 1000000000u), (long)(span_ns % 1000000000u)};
-	struct timespec *limit = span_ns == WEFT_NEVER ? NULL : &span;
-	uint64_t span_ms = span_ns / 1000000u + (span_ns % 1000000u != 0);
-	int count = epoll_pwait2(worker->epoll_fd, worker->fetched, WEFT__FETCH_MAX, limit, NULL);
+	int count = epoll_pwait2(worker->epoll_fd, worker->fetched, WEFT__FETCH_MAX,
+				 span_ns == WEFT_NEVER ? NULL : &span, NULL);
 
-	/* Before Linux 5.11 only whole milliseconds could be waited for. */
-	if (count < 0 && errno == ENOSYS)
-		count = epoll_wait(worker->epoll_fd, worker->fetched, WEFT__FETCH_MAX,
-				   limit == NULL ? -1 : (int)(span_ms < 60000 ? span_ms : 60000));
+	if (count < 0 && errno != EINTR && !atomic_exchange_explicit(&lacks_pwait2, true, memory_order_relaxed))
+		weft_log(WEFT_LOG_WARN, "system", "no epoll_pwait2, sleeps are rounded up to milliseconds: %m");
+	return count;
+}
+
+static int wait_milliseconds(struct weft_worker *worker, uint64_t span_ns)
+{
+	uint64_t span_ms = span_ns / 1000000u + (span_ns % 1000000u != 0);
+	int count = epoll_wait(worker->epoll_fd, worker->fetched, WEFT__FETCH_MAX,
+			       (int)(span_ms < 60000 ? span_ms : 60000));
+
+	/* It worked when the worker was opened. Whatever has happened since, do not spin. */
+	if (count < 0 && errno != EINTR)
+		nanosleep(&(struct timespec){.tv_nsec = WEFT__ARMLESS_SLEEP_NS}, NULL);
+	return count;
+}
+
+int weft__fds_wait(struct weft_worker *worker, uint64_t span_ns)
+{
+	int count = atomic_load_explicit(&lacks_pwait2, memory_order_relaxed) ? wait_milliseconds(worker, span_ns)
+									      : wait_precisely(worker, span_ns);
+
 	worker->fetched_count = count > 0 ? count : 0;
 	return count;
 }

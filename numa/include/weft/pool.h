@@ -56,7 +56,8 @@ WEFT_API int weft_pool_adopt(struct weft_pool *pool, const struct weft_segment *
 
 /*
  * A buffer of at least len_bytes with one reference. Gives. -WEFT_EAGAIN when nothing fits now (and remembers the
- * size for weft_pool_wants), -WEFT_EMSGSIZE beyond 1 GiB. Does not allocate memory. Thread: owner.
+ * size for weft_pool_wants, without a change to weft_last_error),
+ * -WEFT_EMSGSIZE beyond 1 GiB. Does not allocate memory. Thread: owner.
  */
 WEFT_API int weft_pool_get(struct weft_pool *pool, size_t len_bytes, struct weft_buf **out);
 /* One more holder. Thread: owner. */
@@ -70,6 +71,10 @@ WEFT_API unsigned int weft_pool_drain(struct weft_pool *pool, unsigned int max);
 
 /* The largest size that a failed get lacked since the last call, 0 if none: how much to grow by. Thread: any. */
 WEFT_API size_t weft_pool_wants(struct weft_pool *pool);
+/* Notes that the pool cannot be grown for a buffer of len_bytes, so that a driver stops waiting for one. Thread: owner. */
+WEFT_API void weft_pool_refuse(struct weft_pool *pool, size_t len_bytes);
+/* The size that was refused since the last call and the last weft_pool_adopt, 0 if none. Thread: owner. */
+WEFT_API size_t weft_pool_take_refusal(struct weft_pool *pool);
 /* Whether free memory is below the low-water mark: deliver by copy instead of lending. Thread: owner. */
 WEFT_API bool weft_pool_is_low(const struct weft_pool *pool);
 
