@@ -65,7 +65,7 @@ static void say_lack(struct shm_device *device, const struct weft_peer_identity 
 	if (!device->accept_said)
 		weft_log(WEFT_LOG_WARN, "shm",
 			 "node %s cannot accept pid %lld error %s action it is told so and may come again: raise the "
-			 "limits of open descriptors and memory",
+			 "limits of open descriptors (ulimit -n) and memory (ulimit -v)",
 			 device->name, (long long)peer->pid, weft_error_name(error));
 	device->accept_said = true;
 }
@@ -169,8 +169,12 @@ static void attach_ready(struct weft_fd_watch *watch, uint32_t events, void *use
 
 static void stalled(struct weft_timer *timer, void *user)
 {
+	struct shm_attach *attach = user;
+
 	(void)timer;
-	shm_attach_free(user);
+	if (attach->lacks_fds)
+		say_lack(attach->device, &attach->peer, -WEFT_EMFILE);
+	shm_attach_free(attach);
 }
 
 /* Whether one more handshake would be too many. */
@@ -244,7 +248,8 @@ void shm_attach_accept(struct weft_fd_watch *watch, uint32_t events, void *user)
 	}
 	fd = accept4(watch->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
 	if (fd < 0) {
-		if (errno == EMFILE || errno == ENFILE || errno == ENOMEM || errno == ENOBUFS)
+		/* After any other error the socket stays readable, and the runner would spin. */
+		if (errno != EAGAIN && errno != EINTR && errno != ECONNABORTED)
 			shm_rendezvous_pause(device, errno);
 		return;
 	}

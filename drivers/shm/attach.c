@@ -96,7 +96,8 @@ int shm_attach_receive(struct shm_attach *attach, struct shm_wire *wire, int fds
 {
 	int rc = shm_wire_receive(attach->fd, attach->who, wire, fds, fd_count);
 
-	if (rc != -WEFT_EMFILE)
+	attach->lacks_fds = rc == -WEFT_EMFILE;
+	if (!attach->lacks_fds)
 		return rc;
 	shm_pause_begin(&attach->pause, attach->device->opts.runner, &attach->watch);
 	return -WEFT_EAGAIN;

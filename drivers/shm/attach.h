@@ -13,7 +13,8 @@
 
 /* One handshake under way. */
 struct shm_attach {
-	bool accepted; /* begun by the peer */
+	bool accepted;  /* begun by the peer */
+	bool lacks_fds; /* a message waits for which we have too few free descriptors */
 	struct shm_device *device;
 	struct shm_port *port; /* of a connector */
 	struct shm_path *path; /* of a connector: waits for the answer */

@@ -8,6 +8,7 @@
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <weft/errors.h>
+#include <weft/log.h>
 
 #define LINGER_NS UINT64_C(10000000000)
 
@@ -65,8 +66,13 @@ static void attach_fail(struct shm_attach *attach, int error, const char *why)
 
 static void stalled(struct weft_timer *timer, void *user)
 {
+	const struct shm_attach *attach = user;
+
 	(void)timer;
-	attach_fail(user, -WEFT_ETIMEDOUT, "the peer did not finish the handshake in time");
+	if (attach->lacks_fds)
+		attach_fail(user, -WEFT_EMFILE, "too few free descriptors for the peer's answer: raise ulimit -n");
+	else
+		attach_fail(user, -WEFT_ETIMEDOUT, "the peer did not finish the handshake in time");
 }
 
 static void answer_ready(struct weft_fd_watch *watch, uint32_t events, void *user)
@@ -84,6 +90,10 @@ static void answer_ready(struct weft_fd_watch *watch, uint32_t events, void *use
 		return;
 	if (rc == 1 && wire.type == SHM_REFUSE) {
 		rc = wire.error < 0 ? wire.error : -WEFT_EPROTO;
+		if (rc == -WEFT_EMFILE || rc == -WEFT_ENOMEM)
+			weft_log(WEFT_LOG_WARN, "shm",
+				 "refused by node %s error %s action raise the limits of that process", attach->to,
+				 weft_error_name(rc));
 	} else if (rc == 1 && shm_half_is(&wire, SHM_ACCEPT, fds, fd_count)) {
 		rc = shm_half_join(path, &wire, fds, &fd_count);
 		if (rc == 0) {

@@ -195,6 +195,11 @@ static void fail(struct shm_path *path, int error)
 
 	weft_log(WEFT_LOG_WARN, "shm", "peer pid %lld error %s action closed", (long long)path->base.peer.pid,
 		 weft_error_name(error));
+	if (!is_violation) {
+		weft_set_error(error, "%s", weft_error_text(error)); /* adds the limit */
+		weft_log(WEFT_LOG_ERROR, "shm", "cannot take the memory of pid %lld: %s",
+			 (long long)path->base.peer.pid, weft_last_error());
+	}
 	path->condemned = true;
 	if (path->pid_fd < 0 && path->control_pause.on)
 		path->control_watch.events = EPOLLRDHUP; /* from its end on */

@@ -24,6 +24,7 @@ static void device_close(struct weft_device **out)
 		shm_path_free(path);
 	}
 	shm_watch_close(device);
+	shm_foreign_join();
 	free(device->name);
 	free(device->runtime_dir);
 	free(device->allowed_uids);

@@ -14,11 +14,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
+#include <weft/errors.h>
 #include <weft/log.h>
 #include <weft/os.h>
 
@@ -34,6 +37,7 @@
 #define ODD_OF_ONE_MAX 8u
 #define ALL_OF_ONE_MAX 1024u
 #define STACK_BYTES ((size_t)256 << 10)
+#define JOIN_SECONDS 1
 
 /* Under the process's lock: descriptors are the process's. */
 struct foreign {
@@ -45,6 +49,8 @@ struct foreign {
 };
 static struct closer {
 	bool runs, closes;
+	bool joinable; /* `thread`, which may have ended */
+	pthread_t thread;
 	struct foreign one;
 } closers[CLOSERS_MAX];
 static struct foreign waiting[WAITING_MAX]; /* oldest first */
@@ -128,42 +134,68 @@ static void *close_them(void *argument)
 	return NULL;
 }
 
-static bool start(struct closer *closer)
+/* Under the lock. Starts one more thread, unless all run. False when none runs, because none can be started. */
+static bool start_closer(void)
 {
-	return weft_thread_start(close_them, closer, STACK_BYTES, NULL) == 0;
-}
+	unsigned int running = 0;
+	struct closer *idle = NULL;
 
-/* One that does not run, and shall; NULL when all do. */
-static struct closer *reserve_closer(void)
-{
 	for (unsigned int i = 0; i < CLOSERS_MAX; i++)
-		if (!closers[i].runs) {
-			closers[i].runs = true;
-			return &closers[i];
-		}
-	return NULL;
+		if (closers[i].runs)
+			running++;
+		else if (!idle)
+			idle = &closers[i];
+	if (!idle)
+		return true;
+	if (idle->joinable)
+		pthread_detach(idle->thread);
+	idle->runs = idle->joinable = weft_thread_start(close_them, idle, STACK_BYTES, &idle->thread) == 0;
+	return idle->runs || running > 0;
 }
 
-/* Where no thread can be had, the next one that is started finds it. False when there is no room. */
+/*
+ * False when there is no room. In a process that can start no thread the caller closes what a well-behaved peer leaves behind,
+ * or descriptors would run out; what should not have come waits for a thread.
+ */
 static bool put_aside(const struct foreign *one)
 {
-	struct closer *closer;
-	bool has_room;
+	static atomic_flag said = ATOMIC_FLAG_INIT;
+	struct weft_error_scope scope;
+	bool has_room, by_caller;
 
+	weft_error_scope_begin(&scope);
 	take_lock();
+	by_caller = !start_closer() && !one->odd;
 	has_room = waiting_count < WAITING_MAX;
-	if (has_room) {
+	if (has_room && !by_caller) {
 		waiting[waiting_count++] = *one;
 		waiting_fds += one->fd >= 0;
 	}
-	closer = reserve_closer();
 	shm_process_unlock();
-	if (closer && !start(closer)) {
+	if (by_caller && !atomic_flag_test_and_set_explicit(&said, memory_order_relaxed))
+		weft_log(WEFT_LOG_WARN, "shm", "descriptors of peers are closed by the runner: %s", weft_last_error());
+	weft_error_scope_end(&scope, 0);
+	if (by_caller)
+		let_go(one);
+	return has_room || by_caller;
+}
+
+void shm_foreign_join(void)
+{
+	struct timespec deadline;
+
+	clock_gettime(CLOCK_REALTIME, &deadline);
+	deadline.tv_sec += JOIN_SECONDS;
+	for (unsigned int i = 0; i < CLOSERS_MAX; i++) {
+		struct closer closer;
+
 		take_lock();
-		closer->runs = false;
+		closer = closers[i];
+		closers[i].joinable = false;
 		shm_process_unlock();
+		if (closer.joinable && pthread_timedjoin_np(closer.thread, NULL, &deadline) != 0)
+			pthread_detach(closer.thread);
 	}
-	return has_room;
 }
 
 static void close_aside(int fd, int64_t who, bool odd)

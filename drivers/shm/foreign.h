@@ -25,6 +25,9 @@ void shm_foreign_hang_up(int fd, int64_t who);
 void shm_foreign_drop_bell(int fd, int64_t who);
 /* Unmaps memory of that process; the array is from malloc. Takes. Thread: any but workers. */
 void shm_foreign_unmap(struct weft_mapping *mappings, unsigned int count, int64_t who);
+/* Waits for the threads that do the closing, so that none outlives a node; for one second at most, since a peer can hold them up.
+ * Thread: any but workers. */
+void shm_foreign_join(void);
 /* Whether it is a Unix socket for packets, as a bell is: sending into it never waits. */
 bool shm_foreign_is_bell(int fd);
 

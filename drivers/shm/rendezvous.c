@@ -22,6 +22,7 @@
 #include <unistd.h>
 #include <weft/errors.h>
 #include <weft/log.h>
+#include <weft/os.h>
 
 #define LOCK_PAUSE_NS 1000000
 #define LOCK_TRIES 3000
@@ -89,6 +90,8 @@ static int lock_dir(const char *dir)
 			continue;
 		}
 		close(fd);
+		if (tries < LOCK_TRIES)
+			return weft_set_error(weft_error_from_errno(errno), "directory %s: flock: %m", dir);
 		return weft_set_error(WEFT_EBUSY,
 				      "directory %s is locked by a process that is starting and does not get on", dir);
 	}
@@ -238,7 +241,10 @@ int shm_rendezvous_listen(struct shm_device *device)
 
 void shm_rendezvous_pause(struct shm_device *device, int error)
 {
-	if (error && !device->listen_said)
+	if ((error == EPERM || error == ENOSYS) && !device->listen_said)
+		weft_log(WEFT_LOG_ERROR, "shm", "no peer can connect to node %s: accept4: %s action allow the call",
+			 device->name, strerror(error));
+	else if (error && !device->listen_said)
 		weft_log(WEFT_LOG_WARN, "shm",
 			 "node %s error %s action peers wait and are accepted later: raise the limit of "
 			 "open descriptors (ulimit -n)",
@@ -343,7 +349,7 @@ int shm_rendezvous_pidfd(int fd, const struct weft_peer_identity *peer)
 		fcntl(pid_fd, F_SETFD, FD_CLOEXEC);
 		return pid_fd;
 	}
-	if (peer->pid <= 0)
+	if (peer->pid <= 0 || weft_under_valgrind())
 		return -1;
 	pid_fd = pidfd_open((pid_t)peer->pid, 0);
 	/* Still connected after that: the number was not somebody else's by then. */

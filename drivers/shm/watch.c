@@ -125,7 +125,7 @@ static void wait_failed(struct shm_watch *watch, int error)
 	/* EFAULT: what was looked at is unmapped by now, and the next look does not find it any more. */
 	if (error == EAGAIN || error == EINTR || error == EFAULT)
 		return;
-	if (error != ENOSYS && error != EPERM && error != EINVAL) {
+	if (error != ENOSYS && error != EPERM && error != EACCES && error != EINVAL) {
 		nanosleep(&(struct timespec){.tv_nsec = WATCH_RETRY_NS}, NULL);
 		return;
 	}
@@ -173,8 +173,13 @@ static int start_thread(struct shm_watch *watch)
 {
 	int rc = weft_thread_start(run, watch, WATCH_STACK_BYTES, &watch->thread);
 
-	if (rc)
+	if (rc) {
+		static atomic_flag said = ATOMIC_FLAG_INIT;
+
+		if (!atomic_flag_test_and_set_explicit(&said, memory_order_relaxed))
+			weft_log(WEFT_LOG_WARN, "shm", "deaths of peers are noticed late: %s", weft_last_error());
 		return rc;
+	}
 	pthread_setname_np(watch->thread, "weft-watch");
 	pthread_mutex_lock(&watch->lock);
 	while (!watch->thread_id)
@@ -200,6 +205,7 @@ static struct shm_watch *watch_new(struct shm_device *device)
 	if (!watch)
 		return NULL;
 	watch->device = device;
+	watch->is_deaf = weft_under_valgrind();
 	pthread_mutex_init(&watch->lock, NULL);
 	pthread_cond_init(&watch->started, NULL);
 	weft_list_push_back(&device->watches, &watch->in_device);

@@ -121,10 +121,9 @@ static bool take_fds(struct msghdr *message, int64_t who, int fds[SHM_FDS_MAX], 
 /* Whether so many more descriptors may be open. The highest numbers are the last that are used. */
 static bool are_free(unsigned int count)
 {
-	struct rlimit limit;
+	struct rlimit limit = {.rlim_cur = 1024}; /* the usual one, where asking is refused */
 
-	if (getrlimit(RLIMIT_NOFILE, &limit) < 0)
-		return false;
+	(void)getrlimit(RLIMIT_NOFILE, &limit);
 	for (rlim_t fd = limit.rlim_cur < INT_MAX ? limit.rlim_cur : INT_MAX; count && fd; fd--)
 		count -= fcntl((int)fd - 1, F_GETFD) < 0;
 	return !count;
