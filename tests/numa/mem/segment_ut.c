@@ -186,7 +186,7 @@ static void options_out_of_range_are_refused(void)
 	weft_segment_opts_init(&good, sizeof good);
 	good.len_bytes = 4096;
 	opts = good;
-	opts.size--;
+	opts.size = 0;
 	CU_ASSERT_EQUAL(weft_segment_open(&opts, &segment), -WEFT_EINVAL);
 	opts = good;
 	opts.len_bytes = 0;
