@@ -4,6 +4,8 @@
 set(WEFT_LAYERS weft_base weft_numa weft_drivers weft_fabric)
 
 set(WEFT_SYMBOL_MAP "${PROJECT_SOURCE_DIR}/fabric/libweft.map")
+# The libraries are linked with nodelete: threads that free memory or write the log may outlive the last close, and dlclose
+# must not unmap their code.
 add_library(weft SHARED)
 add_library(weft::weft ALIAS weft)
 target_link_libraries(weft PRIVATE ${WEFT_LAYERS})
@@ -13,7 +15,7 @@ foreach(layer ${WEFT_LAYERS})
     "$<BUILD_INTERFACE:$<TARGET_PROPERTY:${layer},INTERFACE_INCLUDE_DIRECTORIES>>")
 endforeach()
 target_link_options(weft PRIVATE "LINKER:--version-script=${WEFT_SYMBOL_MAP}" "LINKER:--as-needed"
-                    "LINKER:-Bsymbolic-functions")
+                    "LINKER:-Bsymbolic-functions" "LINKER:-z,nodelete")
 set_target_properties(weft PROPERTIES VERSION ${PROJECT_VERSION} SOVERSION 0 LINKER_LANGUAGE C
                       LINK_DEPENDS "${WEFT_SYMBOL_MAP}")
 if(NOT WEFT_SANITIZE)
@@ -35,7 +37,7 @@ function(weft_library_above name objects description)
   target_link_libraries(weft_${name} PUBLIC weft PRIVATE ${objects})
   target_include_directories(weft_${name} INTERFACE "$<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/core_services/include>")
   target_link_options(weft_${name} PRIVATE "LINKER:--version-script=${WEFT_SYMBOL_MAP}" "LINKER:--as-needed"
-                      "LINKER:-Bsymbolic-functions")
+                      "LINKER:-Bsymbolic-functions" "LINKER:-z,nodelete")
   set_target_properties(weft_${name} PROPERTIES OUTPUT_NAME weft-${name} EXPORT_NAME ${name} VERSION ${PROJECT_VERSION}
                         SOVERSION 0 LINKER_LANGUAGE C INSTALL_RPATH "\$ORIGIN")
   if(NOT WEFT_SANITIZE)
