@@ -146,6 +146,18 @@ static bool has_news(void *user)
 	return sender->status != -WEFT_EAGAIN || (sender->parked && sender->link->state == WEFT__LINK_DORMANT);
 }
 
+/* A sender that waits for its peer keeps trying at a resource limit too. The text of errno makes the message name the limit. */
+static int time_out(const struct weft_sender *sender)
+{
+	int error = sender->link && sender->link->state != WEFT__LINK_UP ? sender->link->connect_error : 0;
+
+	if (error == -WEFT_EMFILE || error == -WEFT_ENOMEM)
+		return weft_set_error(WEFT_ETIMEDOUT, "no connection to \"%s\" in time: %s", sender->peer,
+				      strerror(-error));
+	return weft_set_error(WEFT_ETIMEDOUT, "\"%s\" has not opened channel \"%s\" in time", sender->peer,
+			      sender->view->channel->name);
+}
+
 int weft_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 {
 	struct weft_worker *worker = sender->station->worker;
@@ -160,8 +172,7 @@ int weft_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 		if (sender->parked)
 			weft__link_wake(sender->link);
 		if (weft_clock_now(weft_worker_clock(worker)) >= deadline_ns)
-			return weft_set_error(WEFT_ETIMEDOUT, "\"%s\" has not opened channel \"%s\" in time",
-					      sender->peer, sender->view->channel->name);
+			return time_out(sender);
 		if (sender->station->node->simulation)
 			weft_simulation_run(sender->station->node->simulation, deadline_ns, has_news, sender);
 		else

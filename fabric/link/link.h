@@ -178,6 +178,7 @@ struct weft__link {
 	bool is_scout;             /* all that it does is to try a way, see scout.h */
 	struct weft__link *held_for; /* that link, as long as the path is to stay open */
 	uint64_t retry_ns;
+	int connect_error; /* of the last attempt that failed; 0: none did */
 	struct weft_timer retry;
 	uint64_t close_lanes[WEFT_CLASS_COUNT]; /* bit per lane number: a close is to be sent, after its data */
 	uint32_t next_generation;

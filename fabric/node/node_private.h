@@ -29,6 +29,18 @@
 #define WEFT__CALLS 2048
 #define WEFT__LINK_FIRSTS 256 /* of the calls, and of the operations for answers: for peers that have none */
 
+/* The system has refused a station more memory, as a resource limit does. */
+struct weft__grow_failure {
+	size_t len_bytes;           /* that were needed; 0: the last attempt did not fail */
+	uint64_t first_ns, last_ns; /* of the attempts since which no buffer has come back that could help */
+	uint64_t puts;              /* of the pool at the last attempt */
+	bool unseen;                /* no caller has had the result of the last attempt */
+	bool logged;
+	/* These two are the runner's while grow_asked. */
+	const struct weft_segment *segment; /* made, but not adopted yet */
+	char why[WEFT_ERROR_BYTES];
+};
+
 struct weft__station {
 	struct weft_node *node;
 	struct weft_worker *worker;
@@ -46,6 +58,7 @@ struct weft__station {
 	struct weft__mail grown; /* the runner's answer */
 	bool views_due;          /* a handler was set while messages waited for one, or there is news of peers */
 	size_t next_grow_bytes;
+	struct weft__grow_failure grow_failure;
 	size_t largest_bytes; /* what the largest of its segments holds */
 	size_t refused_bytes; /* a segment for so much is beyond the node's limit; SIZE_MAX: none was yet */
 	int numa;             /* where its memory is wanted; -1: anywhere */
@@ -174,7 +187,7 @@ void weft__station_close(struct weft__station **station);
 struct weft__station *weft__station_of(struct weft_worker *worker);
 /*
  * The pool had no buffer of len_bytes: asks the runner for more memory. -WEFT_EAGAIN, or -WEFT_ENOMEM when there can never
- * be one: the node's limit does not allow for it, and no segment that there is could hold it.
+ * be one: the node's limit does not allow for it, and no segment that there is could hold it; or the system keeps refusing it.
  */
 int weft__station_grow(struct weft__station *station, size_t len_bytes);
 /* Whether its memory runs out and no more is to be had: what it lends should come home soon. */

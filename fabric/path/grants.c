@@ -6,6 +6,9 @@
  */
 #include "path/path_private.h"
 
+#include <weft/errors.h>
+#include <weft/log.h>
+
 /* Who has not used this part of its grants after the time for a probe is not waited for. */
 #define USED_IN_TIME 8u
 
@@ -115,12 +118,35 @@ static bool is_too_soon(const struct weft__incoming *incoming, uint64_t now_ns)
 	return rtt_ns != UINT64_MAX && now_ns - incoming->looked_ns < 2 * rtt_ns;
 }
 
+/* A message for which there will be no memory would block its lane for ever. Closing the path tells the sender. */
+static void close_if_refused(struct weft__path_port *port)
+{
+	size_t refused_bytes = weft_pool_take_refusal(port->pool);
+
+	if (!refused_bytes)
+		return;
+	WEFT_LIST_FOR_EACH(at, &port->receiving) {
+		struct weft__incoming *incoming = WEFT_CONTAINER_OF(at, struct weft__incoming, in_receiving);
+
+		if (incoming->waits && incoming->total_bytes >= refused_bytes &&
+		    incoming->path->state == WEFT__PATH_UP) {
+			weft_log(WEFT_LOG_ERROR, "path",
+				 "no memory for a message of %zu bytes action the path is closed",
+				 (size_t)incoming->total_bytes);
+			weft__path_say_close(incoming->path, WEFT_ENOMEM);
+			weft__path_end(incoming->path, WEFT_DOWN_BROKEN);
+			return;
+		}
+	}
+}
+
 void weft__grants_look_for_slow(struct weft_timer *timer, void *user)
 {
 	struct weft__path_port *port = user;
 	uint64_t now_ns = weft_worker_now(port->worker);
 
 	(void)timer;
+	close_if_refused(port);
 	WEFT_LIST_FOR_EACH(at, &port->receiving) {
 		struct weft__incoming *incoming = WEFT_CONTAINER_OF(at, struct weft__incoming, in_receiving);
 		uint64_t open_bytes = incoming->told_bytes - incoming->come_bytes;
