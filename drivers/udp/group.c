@@ -11,6 +11,7 @@
 #include <netinet/udp.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 #include <weft/errors.h>
 
@@ -94,13 +95,22 @@ static void set_buffers(struct udp_net *net, int fd)
 			tx_bytes, UDP_BUFFER_BYTES, UDP_BUFFER_BYTES);
 }
 
+static bool attach_filter(int fd, int option, struct sock_filter *rules, unsigned short count)
+{
+	struct sock_fprog program;
+
+	memset(&program, 0, sizeof program); /* its padding too, of which valgrind would warn */
+	program.len = count;
+	program.filter = rules;
+	return setsockopt(fd, SOL_SOCKET, option, &program, sizeof program) == 0;
+}
+
 /* Nothing passes. */
 static bool shut(int fd)
 {
 	struct sock_filter nothing[] = {BPF_STMT(BPF_RET | BPF_K, 0)};
-	struct sock_fprog program = {1, nothing};
 
-	return setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program) == 0;
+	return attach_filter(fd, SO_ATTACH_FILTER, nothing, 1);
 }
 
 /*
@@ -133,9 +143,8 @@ static bool steer(int fd, bool to_first)
 {
 	struct sock_filter head[] = {BPF_STMT(BPF_LD | BPF_H | BPF_ABS, 0), BPF_STMT(BPF_RET | BPF_A, 0)};
 	struct sock_filter first[] = {BPF_STMT(BPF_RET | BPF_K, 0)};
-	struct sock_fprog program = {to_first ? 1 : 2, to_first ? first : head};
 
-	return setsockopt(fd, SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, &program, sizeof program) == 0;
+	return attach_filter(fd, SO_ATTACH_REUSEPORT_CBPF, to_first ? first : head, to_first ? 1 : 2);
 }
 
 /* ---- sockets ---- */
@@ -171,10 +180,17 @@ static int bind_next(struct udp_net *net, int fd)
 static int add_socket(struct udp_net *net)
 {
 	int fd = socket(net->family, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP), rc;
+	struct mmsghdr none = {0};
 
 	if (fd < 0)
 		return refuse(net, "socket");
-	rc = bind_next(net, fd);
+	/* Where a seccomp filter refuses these, it would look like packet loss. */
+	if (sendmmsg(fd, &none, 0, 0) < 0)
+		rc = refuse(net, "sendmmsg");
+	else if (recvmmsg(fd, &none, 0, 0, NULL) < 0)
+		rc = refuse(net, "recvmmsg");
+	else
+		rc = bind_next(net, fd);
 	if (rc < 0) {
 		close(fd);
 		return rc;
