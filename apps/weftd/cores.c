@@ -83,6 +83,17 @@ static void explain_taken(const struct share *share)
 		       share->address, why);
 }
 
+/* A seccomp filter may forbid pinning, as systemd's ~@resources does. */
+static int bind_to(const struct cores *cores, const struct setup *setup, const struct weft_cpuset *cpus)
+{
+	int rc = weft_topology_bind(cores->topology, cpus);
+
+	if ((rc != -WEFT_EPERM && rc != -WEFT_ENOSYS) || setup->node.require & WEFT_REQUIRE_PINNING)
+		return rc;
+	weft_log(WEFT_LOG_WARN, "weftd", "degraded %s", weft_last_error());
+	return 0;
+}
+
 static int start_worker(struct cores *cores, const struct setup *setup, unsigned int index)
 {
 	const struct weft_plan_entry *place = weft_plan_find(cores->plan, WEFT_ROLE_WORKER, index);
@@ -104,7 +115,7 @@ static int start_worker(struct cores *cores, const struct setup *setup, unsigned
 		return weft_set_error(WEFT_ENOMEM, "no memory for a name");
 	/* A node plans within its opener's mask: so its slow thread can only go to a control core. */
 	weft_cpuset_add(&allowed, place->cpu);
-	rc = weft_topology_bind(cores->topology, &allowed);
+	rc = bind_to(cores, setup, &allowed);
 	if (rc == 0)
 		rc = weft_node_open(&opts, &cores->workers[index]);
 	if (rc == -WEFT_EADDRINUSE)
@@ -125,7 +136,7 @@ int cores_occupy(struct cores *cores, const struct setup *setup)
 	/* The first comes last: its name stays in the environment, where the member's "member:" looks. */
 	for (unsigned int i = setup->share_count; rc == 0 && i-- > 0;)
 		rc = start_worker(cores, setup, i);
-	return rc < 0 ? rc : weft_topology_bind(cores->topology, &cores->control);
+	return rc < 0 ? rc : bind_to(cores, setup, &cores->control);
 }
 
 void cores_fini(struct cores *cores)

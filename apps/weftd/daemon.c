@@ -6,6 +6,7 @@
 
 #include "watch.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -17,6 +18,7 @@
 #include <weft/log.h>
 
 #define REPORT_AGAIN_NS UINT64_C(50000000)
+#define STACK_MIN_KIB 128ul
 #define QUIET_NS UINT64_C(60000000000)
 
 static const char *const phase_texts[] = {
@@ -45,11 +47,14 @@ static void on_signal(int number)
 static int prepare_process(void)
 {
 	struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
-	struct rlimit files;
+	struct rlimit files, stack;
 
+	if (getrlimit(RLIMIT_STACK, &stack) == 0 && stack.rlim_cur < STACK_MIN_KIB * 1024)
+		return weft_set_error(WEFT_ENOMEM, "a member needs %lu KiB of stack (RLIMIT_STACK): raise ulimit -s",
+				      STACK_MIN_KIB);
 	signals.fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	if (signals.fd < 0)
-		return weft_set_error(WEFT_EMFILE, "no descriptor for signals");
+		return weft_set_error(weft_error_from_errno(errno), "no descriptor for signals: eventfd: %m");
 	sigfillset(&action.sa_mask);
 	sigaction(SIGHUP, &action, NULL);
 	sigaction(SIGINT, &action, NULL);

@@ -25,6 +25,8 @@ static int allocate(int fd, size_t offset_bytes, size_t len_bytes)
 {
 	int rc;
 
+	if (!weft_file_size_allowed(offset_bytes + len_bytes))
+		return -1;
 	do
 		rc = fallocate(fd, 0, (off_t)offset_bytes, (off_t)len_bytes);
 	while (rc && errno == EINTR);
@@ -71,8 +73,8 @@ int weft__region_grow(struct region *region, size_t len_bytes)
 		return weft_set_error(WEFT_ENOMEM, "the store has used up its %u GiB of addresses: restart the member",
 				      (unsigned int)(VIEW_SPAN_BYTES >> 30));
 	if (region->fd >= 0 && grow_file(region, len_bytes))
-		return weft_set_error(WEFT_ENOMEM,
-				      "the store cannot grow to %zu bytes: %m; give the member more memory", len_bytes);
+		return weft_set_error(WEFT_ENOMEM, "the store cannot grow to %zu bytes: %m%s", len_bytes,
+				      errno == EFBIG ? "" : "; give the member more memory");
 	region->usable_bytes = len_bytes;
 	return 0;
 }
@@ -103,7 +105,7 @@ void *weft__region_map(int fd, int protection)
 
 	if (base != MAP_FAILED)
 		return base;
-	weft_set_error(WEFT_ENOMEM, "cannot reserve %u GiB of addresses for the store: %m; see ulimit -v and -l",
+	weft_set_error(WEFT_ENOMEM, "cannot reserve %u GiB of addresses for the store: %m",
 		       (unsigned int)(VIEW_SPAN_BYTES >> 30));
 	return NULL;
 }
@@ -146,7 +148,8 @@ int weft__region_open(struct region *region, bool shared)
 
 	*region = (struct region){.fd = shared ? open_file() : -1, .reader_fd = -1};
 	if (shared && region->fd < 0)
-		return weft_set_error(weft_error_from_errno(errno), "cannot make a memfd for the store: %m");
+		return weft_set_error(weft_error_from_errno(errno),
+				      "cannot make a memfd for the store: memfd_create: %m");
 	region->base = weft__region_map(region->fd, PROT_READ | PROT_WRITE);
 	if (!region->base) {
 		rc = -WEFT_ENOMEM;
