@@ -9,7 +9,7 @@ add_custom_target(threaded_tests)    # what the build with ThreadSanitizer needs
 # A test that starts threads is labelled threaded by itself. These test threads that the library starts.
 set(WEFT_THREADED_TESTS
     accept_ut bell_ut client_config_ut discovery_ut hot_ut idle_ut kill_ut large_ut link_idle_ut link_ut log_ut member_ut
-    own_workers_ut read_ahead_ut request_ut ring_ut runner_ut send_ut sender_ut share_ut shares_ut worker_ut)
+    flush_ut own_workers_ut read_ahead_ut request_ut ring_ut runner_ut send_ut sender_ut share_ut shares_ut worker_ut)
 
 add_subdirectory(support)
 

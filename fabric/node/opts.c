@@ -119,9 +119,9 @@ static int allow_uid_text(void *node, char *text)
 	uint64_t uid;
 
 	if (weft_parse_number(text, 0, UINT32_MAX - 1, &uid) < 0)
-		return weft_set_error(
-			WEFT_EINVAL, "WEFT_ALLOWED_UIDS: \"%.40s\" is not the number of a user: `id -u NAME` tells it",
-			text);
+		return weft_set_error(WEFT_EINVAL,
+				      "WEFT_ALLOWED_UIDS: \"%.40s\" is not the number of a user: `id -u NAME` tells it",
+				      text);
 	return allow_uid(node, (uint32_t)uid);
 }
 

@@ -62,6 +62,10 @@ if(TARGET weft_ud AND TARGET weft_verbs)
                   "${module} rdma_cap_ut" "${module} commands_check" "${module} members_check"
                   "${module} ud_door_ut" "${module} ud_check" "${module} net_conformance_ut ud"
                   "${module} ud_restart_ut" "${paths}")
+  add_executable(closing ../system/programs/closing.c)
+  target_link_libraries(closing PRIVATE weft::weft)
+  weft_guest_test(rdma_closing -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:closing>
+                  -w "${CMAKE_CURRENT_SOURCE_DIR}/closing_check" --each "${module} closing_check")
   add_test(NAME two_guests COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/two_guests_test" $<TARGET_FILE:weft_cli>
            $<TARGET_FILE:weft_verbs> $<TARGET_FILE:weft_ud>)
   set_tests_properties(two_guests PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest;full")

@@ -102,9 +102,8 @@ static void send_some(struct weft_sender *ready, enum weft_sender_event event, i
 
 static void open_sender(struct weft_worker *own, const struct weft_message *message)
 {
-	struct weft_sender_opts opts = {.size = sizeof opts, .wait_for_peer = message != NULL};
+	struct weft_sender_opts opts = {.size = sizeof opts, .on_event = message ? send_some : NULL};
 
-	opts.on_event = message ? send_some : NULL;
 	check(weft_sender_open(own, channel, "receiver", &opts, &sender));
 }
 
