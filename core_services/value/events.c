@@ -105,7 +105,7 @@ static bool syntax_error(const struct events *events)
 		problem = "a text that begins with @, % or ` must be quoted";
 	else if (strstr(problem, "invalid Unicode"))
 		problem = "an escape is half a surrogate pair, or is beyond U+10FFFF";
-	else if (strstr(problem, "unknown escape") || strstr(problem, "hexdecimal"))
+	else if (strstr(problem, "unknown escape") || strstr(problem, "expected hex"))
 		problem = "a backslash begins no known escape (write \\\\, or use single quotes)";
 	else if (strstr(problem, "<document start>"))
 		problem = "more text follows the end of the document";
