@@ -11,11 +11,13 @@
 #include <rte_lcore.h>
 #include <rte_log.h>
 #include <sched.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
 #include <weft/log.h>
+#include <weft/os.h>
 
 #define HUGE_PAGES_LEAST 32u /* of 2 MiB: what a device's pool and DPDK itself need */
 #define MEMORY_MIB "256"     /* without huge pages: as much as it shall ever be */
@@ -153,7 +155,11 @@ static void *run(void *user)
 	char *arguments[ARGUMENTS_MAX] = {program, "--no-telemetry", "--iova-mode=va", "--file-prefix=weft", "--lcores",
 					  cores};
 	int count = 6;
+	sigset_t bus;
 
+	sigemptyset(&bus);
+	sigaddset(&bus, SIGBUS); /* DPDK catches it while it probes huge pages */
+	pthread_sigmask(SIG_UNBLOCK, &bus, NULL);
 	write_cores(cores, sizeof cores);
 	if (start->huge) {
 		arguments[count++] = "--in-memory";
@@ -183,14 +189,16 @@ static int start_now(const char *first_device)
 {
 	struct start start = {.device = first_device, .huge = are_huge_pages_free()};
 	pthread_t thread;
+	int rc;
 
 	if (pthread_key_create(&joined, part) != 0)
 		return weft_set_error(WEFT_ENOMEM, "dpdk: no key for threads");
 	if (!rte_log_get_stream() || rte_log_get_stream() == stderr)
 		listen_to_dpdk();
-	if (pthread_create(&thread, NULL, run, &start) != 0) {
+	rc = weft_thread_start(run, &start, 0, &thread);
+	if (rc < 0) {
 		pthread_key_delete(joined);
-		return weft_set_error(WEFT_EAGAIN, "dpdk: no thread to start DPDK in: see ulimit -u");
+		return rc;
 	}
 	pthread_join(thread, NULL);
 	if (start.rc < 0 && start.error == EALREADY) {
