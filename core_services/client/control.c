@@ -145,6 +145,7 @@ static int await_member(struct weft_control *control, bool patient, uint64_t dea
 int weft_control_open(const struct weft_control_opts *opts, uint64_t deadline_ns, struct weft_control **out)
 {
 	struct weft_control *control = NULL;
+	struct weft_error_scope scope;
 	char why[512];
 	struct weft_control_opts full;
 	int rc = WEFT_OPTS_TAKE(weft_control_opts, &full, opts);
@@ -153,7 +154,8 @@ int weft_control_open(const struct weft_control_opts *opts, uint64_t deadline_ns
 		rc = weft_control_open_async(&full, &control);
 	if (!control)
 		return rc;
-	rc = await_member(control, full.wait_for_member, deadline_ns);
+	weft_error_scope_begin(&scope);
+	rc = weft_error_scope_end(&scope, await_member(control, full.wait_for_member, deadline_ns));
 	if (rc == 0) {
 		*out = control;
 		return 0;

@@ -180,6 +180,7 @@ int weft_registry_wait(struct weft_control *control, const char *name, const str
 		       uint64_t deadline_ns, struct weft_instance *out)
 {
 	struct weft_instance instance;
+	struct weft_error_scope scope;
 	struct client_watch *watch;
 	struct client_wait wait;
 	struct name parsed;
@@ -192,13 +193,14 @@ int weft_registry_wait(struct weft_control *control, const char *name, const str
 		rc = weft__client_watch(control, prefix, 0, (struct client_watcher){.tell = wake}, &watch);
 	if (rc < 0)
 		return rc;
+	weft_error_scope_begin(&scope);
 	do
 		rc = weft_registry_lookup(control, name, filter, &instance);
 	while (registry_waits_on(control, deadline_ns, &rc));
 	weft__client_watch_close(&watch);
 	if (rc == 0 && out)
 		*out = instance;
-	return rc;
+	return weft_error_scope_end(&scope, rc);
 }
 
 struct listing {

@@ -35,8 +35,12 @@ void weft__client_wait_end(int status, void *user)
 
 int weft__client_wait(struct weft_control *control, struct client_wait *wait)
 {
+	struct weft_error_scope scope;
+
+	weft_error_scope_begin(&scope);
 	while (!wait->over)
 		weft_worker_turn(control->worker, WEFT_NEVER);
+	weft_error_scope_end(&scope, 0); /* such as the loss of a member that another has replaced */
 	return wait->status < 0 ? weft_set_error(wait->status, "%s", wait->sentence) : wait->status;
 }
 

@@ -150,15 +150,17 @@ static int check_ready(struct weft_route *route)
 
 int weft_route_wait(struct weft_route *route, uint64_t deadline_ns)
 {
+	struct weft_error_scope scope;
 	struct client_wait wait;
 	int rc = weft__client_wait_begin(route->control, &wait);
 
 	if (rc < 0)
 		return rc;
+	weft_error_scope_begin(&scope);
 	do
 		rc = check_ready(route);
 	while (registry_waits_on(route->control, deadline_ns, &rc));
-	return rc;
+	return weft_error_scope_end(&scope, rc);
 }
 
 int weft_route_pick(struct weft_route *route, struct weft_sender **out, uint64_t *token)
@@ -203,7 +205,7 @@ int weft_route_request(struct weft_route *route, const void *data, size_t len_by
 
 	if (!request) {
 		route->starved = route->opts.on_ready;
-		return -WEFT_EAGAIN;
+		return weft_set_error_static(WEFT_EAGAIN, "all requests of the route are outstanding: try again later");
 	}
 	rc = pick(route, &route->picker);
 	if (rc < 0)

@@ -50,6 +50,7 @@ static int open_node(struct replica *replica)
 int weft_member_open(const struct weft_member_opts *opts, struct weft_member **out)
 {
 	struct weft_member *member = calloc(1, sizeof *member);
+	struct weft_error_scope scope;
 	struct replica *replica;
 	char why[512];
 	int rc;
@@ -58,6 +59,7 @@ int weft_member_open(const struct weft_member_opts *opts, struct weft_member **o
 		return weft_set_error(WEFT_ENOMEM, "no memory for a member");
 	replica = &member->replica;
 	weft_list_init(&replica->chunks);
+	weft_error_scope_begin(&scope);
 	rc = weft__replica_take_opts(replica, opts);
 	if (rc == 0)
 		rc = weft__scratch_open(&replica->scratch, SCRATCH_BYTES);
@@ -71,7 +73,7 @@ int weft_member_open(const struct weft_member_opts *opts, struct weft_member **o
 		rc = weft__pump_start(replica);
 	if (rc == 0)
 		rc = weft__front_open(replica, replica->node, &replica->opts, &replica->front);
-	if (rc == 0) {
+	if (weft_error_scope_end(&scope, rc) == 0) {
 		*out = member;
 		return 0;
 	}

@@ -80,6 +80,15 @@ def test_a_successful_call_leaves_no_error_message(host, app):
     assert 'last error: ""' in server.stdout
 
 
+def test_a_successful_wait_leaves_no_error_message_of_its_attempts(host, app):
+    client = host.start(app, "await")
+    start_member(host)
+    client.expect("connected")
+    host.start("weft", "registry", "register", "late", "--", "sleep", "infinity")
+    assert client.wait() == 0
+    assert 'last error: ""' in client.stdout
+
+
 @pytest.mark.parametrize("mode", ["ask", "control"])
 def test_a_plugin_can_be_unloaded_after_close(host, program, app, mode):
     serve(host, app) if mode == "ask" else start_member(host)

@@ -6,6 +6,7 @@
  *	ask BYTES    asks the server three times, with a small message, a medium one and one of BYTES
  *	hoard BYTES  takes loans of BYTES and keeps them, until that fails
  *	control      writes a value to the cluster and reads it back
+ *	await        waits for the service "late"
  *
  * $UNPRIVILEGED: gives up root first, to whom some limits do not apply. $LOCK_MEMORY: calls mlockall.
  * $WAIT_FOR_PEER: keeps trying to connect, for 4 s.
@@ -18,6 +19,7 @@
 #include <unistd.h>
 #include <weft/config.h>
 #include <weft/log.h>
+#include <weft/registry.h>
 #include <weft/weft.h>
 
 #ifdef TLS_BYTES
@@ -126,19 +128,32 @@ static int run_node(const char *mode, size_t len_bytes)
 	return rc;
 }
 
-static int run_control(void)
+static int write_and_read(struct weft_control *control)
 {
 	struct weft_config_entry entry;
-	struct weft_control *control;
-	int rc = weft_control_open(NULL, deadline_ns, &control);
+	int rc = weft_config_set(control, "test", "pid", weft_value_integer(getpid()), deadline_ns, NULL);
 
-	if (rc < 0)
-		return rc;
-	rc = weft_config_set(control, "test", "pid", weft_value_integer(getpid()), deadline_ns, NULL);
 	if (rc == 0)
 		rc = weft_config_get(control, "test", "pid", WEFT_CONFIG_STALE, NULL, 0, &entry);
 	if (rc == 0 && entry.value.integer != getpid())
 		rc = weft_set_error(WEFT_EIO, "wrong value");
+	return rc;
+}
+
+static int run_control(bool awaits)
+{
+	struct weft_control *control;
+	struct weft_control_opts opts;
+	int rc;
+
+	weft_control_opts_init(&opts, sizeof opts);
+	opts.wait_for_member = true;
+	rc = weft_control_open(&opts, deadline_ns, &control);
+	if (rc < 0)
+		return rc;
+	puts("connected");
+	fflush(stdout);
+	rc = awaits ? weft_registry_wait(control, "late", NULL, deadline_ns, NULL) : write_and_read(control);
 	weft_control_close(&control);
 	return rc;
 }
@@ -153,8 +168,8 @@ int main(int argc, char **argv)
 		return 2;
 	deadline_ns = weft_clock_now(weft_clock_real()) + UINT64_C(50000000000);
 	weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_WARN, NULL);
-	if (strcmp(argv[1], "control") == 0)
-		rc = run_control();
+	if (strcmp(argv[1], "control") == 0 || strcmp(argv[1], "await") == 0)
+		rc = run_control(strcmp(argv[1], "await") == 0);
 	else
 		rc = run_node(argv[1], argc > 2 ? strtoul(argv[2], NULL, 10) : 1);
 	if (rc < 0)
