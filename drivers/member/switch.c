@@ -133,6 +133,7 @@ int weft_switch_open(const struct weft_switch_opts *given, struct weft_switch **
 	sw->shm = weft_driver_find("shm");
 	pthread_mutex_init(&sw->lock, NULL);
 	weft_list_init(&sw->ended);
+	weft_timer_init(&sw->grace, weft__switch_grace_tick, sw);
 	sw->leaves = calloc(MEMBER_SLOTS, sizeof *sw->leaves);
 	rc = sw->leaves ? open_network(sw) : weft_set_error(WEFT_ENOMEM, "no memory for a switch");
 	if (rc == 0)
@@ -142,6 +143,7 @@ int weft_switch_open(const struct weft_switch_opts *given, struct weft_switch **
 		return rc;
 	}
 	add_pollers(sw);
+	weft__switch_grace_tick(&sw->grace, sw);
 	sw->opts.name = sw->opts.address = sw->opts.runtime_dir = NULL;
 	sw->opts.allowed_uids = NULL;
 	*out = sw;
@@ -170,6 +172,7 @@ void weft_switch_close(struct weft_switch **out)
 	struct weft_switch *sw = *out;
 
 	*out = NULL;
+	weft_timer_cancel(sw->opts.runner, &sw->grace);
 	if (sw->poller.poll)
 		weft_worker_remove_poller(sw->opts.worker, &sw->poller);
 	if (sw->timed.poll)

@@ -58,6 +58,8 @@ struct weft_switch {
 	uint64_t knocks_ns; /* when this span of time began, and which hosts have knocked in it */
 	unsigned int knock_count;
 	struct weft_net_address knocked[SWITCH_KNOCKS_MAX];
+	struct weft_timer grace; /* the runner's */
+	_Atomic unsigned int grace_ticks;
 	struct switch_rate resets_sent, resets_received;
 	bool full_told; /* that the network knows no more hosts */
 
@@ -83,6 +85,8 @@ void weft__switch_leave_ended(struct weft_switch *sw);
 void weft__switch_line_free(struct switch_line *line);
 
 /* ---- switch_reset.c ---- */
+/* Counts the time after opening in which no reset is sent. Thread: runner, or init for the first call. */
+void weft__switch_grace_tick(struct weft_timer *timer, void *user);
 /* Answers a packet for a port of this leaf that is not there, if the whole leaf has gone. */
 void weft__switch_reset_send(struct weft_switch *sw, const struct switch_leaf *leaf, const struct weft_net_rx *packet);
 /* Passes a reset on to the leaves; false: the packet is not one. */

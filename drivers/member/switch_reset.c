@@ -5,9 +5,19 @@
  */
 #include "member/switch_private.h"
 
-#define RETURN_NS UINT64_C(500000000) /* for leaves to find a switch that has restarted: their paths outlive that */
+/* Paths outlive a restart of the switch, so their leaves get time to return. In ticks, so that a stall does not use it up. */
+#define GRACE_TICKS 10u
+#define TICK_NS UINT64_C(50000000)
 #define SPAN_NS UINT64_C(10000000)
 #define RESETS_A_SPAN 16u
+
+void weft__switch_grace_tick(struct weft_timer *timer, void *user)
+{
+	struct weft_switch *sw = user;
+
+	if (atomic_fetch_add_explicit(&sw->grace_ticks, 1, memory_order_relaxed) < GRACE_TICKS)
+		weft_timer_set(sw->opts.runner, timer, weft_clock_now(weft_worker_clock(sw->opts.runner)) + TICK_NS);
+}
 
 static bool is_within(struct switch_rate *rate, uint64_t now_ns)
 {
@@ -24,7 +34,7 @@ void weft__switch_reset_send(struct weft_switch *sw, const struct switch_leaf *l
 	int rc;
 
 	if (!sw->opts.reset || atomic_load_explicit(&leaf->line_count, memory_order_relaxed) ||
-	    now_ns < sw->opened_ns + RETURN_NS)
+	    atomic_load_explicit(&sw->grace_ticks, memory_order_relaxed) <= GRACE_TICKS)
 		return;
 	tx.pieces[0].len_bytes = sw->opts.reset(packet->data, packet->len_bytes, reset);
 	if (!tx.pieces[0].len_bytes || !is_within(&sw->resets_sent, now_ns))

@@ -2,7 +2,7 @@
 """Restarts, narrow links and dead hosts over UDP. The peer timeout is an hour, so it is never what helps."""
 import pytest
 
-from harness import eventually
+from harness import BUILD, eventually
 
 ENV = {"WEFT_SECURITY": "none", "WEFT_PEER_TIMEOUT": "1h"}
 
@@ -38,6 +38,7 @@ def test_a_restarted_receiver_resets_the_path(network, publish, shared):
     second.expect("got 8")
 
 
+@pytest.mark.full
 def test_a_restart_with_the_shared_nic_and_one_without_it_reset_the_path(network, publish):
     near, far = network.host(), network.host()
     address = f"udp:{far.address}:7000"
@@ -49,6 +50,21 @@ def test_a_restart_with_the_shared_nic_and_one_without_it_reset_the_path(network
             process.kill()
     publish(far, 0, "sink", WEFT_LISTEN=address).expect("got 8")  # has no port with the old index
     assert sender.stdout.count("lost sink WEFT_EPEERRESET") == 2
+
+
+@pytest.mark.full
+@pytest.mark.skipif(not (BUILD / "libweft-dpdk.so").exists(), reason="built without DPDK")
+def test_a_restarted_receiver_resets_the_path_over_dpdk(network, publish):
+    near, far = network.host(), network.host()
+    env = {"WEFT_DPDK_DEVICE": "net_af_packet0,iface=eth0", "WEFT_DPDK_HUGE_PAGES": "no",
+           "WEFT_MODULE_PATH": str(BUILD)}
+    address = "dpdk:10.79.0.2:7000"
+    first = publish(far, 0, "sink", WEFT_LISTEN=address, **env)
+    sender = publish(near, 8, "sink", WEFT_LISTEN="dpdk:10.79.0.1:7000", WEFT_PEERS=f"sink={address}", **env)
+    first.expect("got 8")
+    first.kill()
+    publish(far, 0, "sink", WEFT_LISTEN=address, **env).expect("got 8")
+    assert "lost sink WEFT_EPEERRESET" in sender.stdout
 
 
 @pytest.mark.parametrize("narrow", ["sender", "receiver"])
@@ -65,7 +81,7 @@ def test_long_small_messages_cross_a_link_that_becomes_narrow(network, publish, 
     sender.expect("below the minimum of 604 bytes")
 
 
-@pytest.mark.parametrize("mode", ["ipv4", "ipv6", "shared"])
+@pytest.mark.parametrize("mode", ["ipv4", *(pytest.param(m, marks=pytest.mark.full) for m in ["ipv6", "shared"])])
 def test_hosts_that_do_not_answer_do_not_stall_the_others(network, publish, mode):
     near, sound, dead = network.host(), network.host(), network.host()
     prefix, length, family = ("fd00::", 64, "ipv6") if mode == "ipv6" else ("10.78.0.", 24, "ipv4")

@@ -4,6 +4,7 @@
  * any more, the version has to change.
  */
 #include "path/device.h"
+#include "path/fragment.h"
 #include "patience.h"
 #include "suite.h"
 
@@ -172,6 +173,17 @@ static void frames_are_written_and_read_as_they_were(void)
 	}
 }
 
+static void a_fragment_is_read_and_reset_as_documented(void)
+{
+	struct packet packet = golden("fragment"), reset;
+	struct weft__fragment fragment = {0};
+
+	CU_ASSERT_TRUE(weft__fragment_read(packet.bytes, packet.len_bytes, &fragment));
+	CU_ASSERT_TRUE(fragment.offset_bytes == 544 && fragment.len_bytes == 8 && fragment.total_bytes == 1184);
+	reset.len_bytes = weft__reset_write(packet.bytes, packet.len_bytes, reset.bytes);
+	CU_ASSERT_TRUE(is_golden(&reset, "reset"));
+}
+
 /* ---- replayed, from a plain socket ---- */
 
 /* Knocks unless something has come. A cookie goes into the knock. */
@@ -247,6 +259,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(greetings_are_written_and_read_as_they_were),
 		SUITE_CASE(frames_are_written_and_read_as_they_were),
+		SUITE_CASE(a_fragment_is_read_and_reset_as_documented),
 		SUITE_CASE(a_node_takes_a_frozen_knock_and_refuses_another_version),
 		SUITE_CASE(so_does_one_behind_a_member),
 	};
