@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Restarts, narrow links and dead hosts over UDP. The peer timeout is an hour, so it is never what helps."""
+import signal
+
 import pytest
 
 from harness import BUILD, eventually
@@ -100,9 +102,11 @@ def test_hosts_that_do_not_answer_do_not_stall_the_others(network, publish, mode
             address = f"[{prefix}{n}]:7000" if mode == "ipv6" else f"{prefix}{n}:7000"
             sinks.append(publish(host, 0, f"sink{n}", WEFT_LISTEN=f"udp:{address}"))
             peers.append(f"sink{n}={net}:{address}")
-    publish(near, 1000, *(peer.split("=")[0] for peer in peers), WEFT_PEERS=",".join(peers), **env)
+    sender = publish(near, 1000, *(peer.split("=")[0] for peer in peers), WEFT_PEERS=",".join(peers), **env)
     for sink in sinks:
         sink.expect("got")
+    sender.popen.send_signal(signal.SIGSTOP)  # or it would spend its windows before the addresses are forgotten
     dead.run("ip", "link", "set", "eth0", "down")
     near.run("ip", "neigh", "flush", "dev", "eth0")
+    sender.popen.send_signal(signal.SIGCONT)
     await_more(sinks[0], 300)
