@@ -22,7 +22,7 @@ static unsigned int turn_member(void *clock)
 	if (turns_left-- > 0)
 		hub_look(&hub);
 	else
-		weft_clock_virtual_set(clock, PATIENCE_NS);
+		weft_clock_virtual_set(clock, weft_clock_now(clock) + PATIENCE_NS);
 	return 0;
 }
 
