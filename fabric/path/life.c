@@ -332,7 +332,11 @@ static bool is_too_narrow(const struct weft__path *path)
 
 static void end_by_mtu(struct weft__path *path)
 {
-	weft__mtu_too_small(weft__path_port(path)->net->driver, &path->route->to, path->recovery.mtu.needs_fragments);
+	struct weft__path_port *port = weft__path_port(path);
+
+	if (!port->mtu_said) /* a sender that waits for its peer connects again at once */
+		weft__mtu_too_small(port->net->driver, &path->route->to, path->recovery.mtu.needs_fragments);
+	port->mtu_said = true;
 	weft__path_say_close(path, WEFT_EMSGSIZE);
 	break_off(path, WEFT_DOWN_MTU);
 }

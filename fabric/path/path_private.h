@@ -308,6 +308,7 @@ struct weft__path_port {
 	uint64_t resets_read;       /* of the device's */
 	struct weft__reset_limit reset_limit;
 	struct weft__reassembly *reassembly;
+	bool mtu_said; /* that a path was too narrow */
 };
 
 static inline struct weft__path *weft__path_of(struct weft_path *path)

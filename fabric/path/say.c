@@ -99,7 +99,7 @@ void weft__mtu_too_small(const struct weft_net_driver *driver, const struct weft
 	char text[WEFT_NET_TEXT_MAX];
 
 	driver->address_write(to, text);
-	weft_log(WEFT_LOG_WARN, "path",
+	weft_log(WEFT_LOG_ERROR, "path",
 		 "the MTU towards %s is below the minimum of %s action the path is closed; raise the MTU of "
 		 "every link on the route",
 		 text, for_old_peer ? "1228 bytes for its older version of weft" : "604 bytes");

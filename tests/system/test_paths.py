@@ -95,7 +95,7 @@ def test_hosts_that_do_not_answer_do_not_stall_the_others(network, publish, mode
     # The kernel keeps packets for an unresolved neighbour until it has given up asking.
     near.run("sh", "-c", f"echo 1000 >/proc/sys/net/{family}/neigh/eth0/mcast_solicit")
     if mode == "shared":
-        publish(near, 0, "sharer", SHARE=f"udp:{prefix}1:7000")
+        publish(near, 0, "sharer", WEFT_SHARE=f"udp:{prefix}1:7000")
         net, env = "member", {"WEFT_LISTEN": "member:"}
     for host in sound, dead:
         for n in numbers[host]:

@@ -2,7 +2,6 @@
 /*
  * Usage: publish SIZE NAME...: sends messages of that size to each of these nodes, which run `publish 0 NAME`, and waits for
  * none. Both print what happens, a line each time. Send buffers are those that Linux gives an ordinary user.
- * With SHARE=ADDRESS in its environment it also shares that network.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -54,7 +53,6 @@ int main(int argc, char **argv)
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.name = size ? NULL : argv[2];
 	opts.worker_count = 0;
-	opts.share = getenv("SHARE");
 	if (count > PEERS_MAX || weft_node_open(&opts, &node) < 0 || weft_channel_open(node, "c", NULL, &channel) < 0)
 		return weft_fail("publish");
 	weft_channel_handle(channel, on_message, NULL);
