@@ -9,8 +9,8 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/resource.h>
-#include <sys/wait.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <weft/arena.h>
@@ -407,7 +407,7 @@ void call_workers()
 
 static const struct weft_driver nothing = {sizeof nothing, "nothing", 0,       nullptr, nullptr, nullptr,
 					   nullptr,        nullptr,   nullptr, nullptr, nullptr, nullptr,
-					   nullptr,        nullptr,   nullptr, nullptr, nullptr};
+					   nullptr,        nullptr,   nullptr, nullptr, nullptr, nullptr};
 WEFT_DRIVER_MODULE(nothing);
 
 void call_drivers()
