@@ -13,7 +13,7 @@
 #define STEPS_MAX 400u
 
 static struct weft_node node;
-static struct weft__book_entry book = {.peer = "peer", .addresses = {{0, true, "elsewhere"}}};
+static struct weft__book_entry book = {.peer = "peer", .addresses = {{.is_connection = true, .text = "elsewhere"}}};
 static struct weft_clock *fuzz_clock;
 struct fuzz_station fuzz;
 

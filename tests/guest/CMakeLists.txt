@@ -42,7 +42,8 @@ if(TARGET weft_verbs)
                   "${module} WEFT_TEST_ADDRESSES=10.77.0.1:0,10.77.0.2:0 conformance_ut verbs"
                   "${module} rdma_routes_ut"
                   "${module} rdma_check")
-  set_tests_properties(rdma PROPERTIES LABELS "once;guest" COST 100) # the one guest of every run
+  # The one guest of every run. Its CPUs poll for each other, so beside other tests it burns several times the processor time.
+  set_tests_properties(rdma PROPERTIES LABELS "once;guest" RUN_SERIAL ON)
 endif()
 
 # The driver ud, over the same; and both from one machine to another.
