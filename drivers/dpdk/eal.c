@@ -208,7 +208,7 @@ static int start_now(const char *first_device)
 	if (start.rc < 0) {
 		pthread_key_delete(joined);
 		return weft_set_error(weft_error_from_errno(start.error),
-				      "dpdk: DPDK does not start: %s (%s); see \"dpdk\" in docs/operations.md",
+				      "dpdk: DPDK does not start: %s (%s); see \"dpdk\" in docs/networks.md",
 				      rte_strerror(start.error), weft__dpdk_complaint());
 	}
 	weft_log(WEFT_LOG_INFO, "dpdk", "started DPDK huge pages %s", start.huge ? "yes" : "no");
