@@ -4,11 +4,13 @@
  * descriptors through; and that none of them is closed by the worker.
  */
 #include "fault.h"
+#include "shm/foreign.h"
 #include "shm/shm.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -109,5 +111,6 @@ int main(int argc, char **argv)
 		SUITE_CASE(descriptors_stay_where_they_are_until_the_bell_is_closed),
 	};
 
+	atexit(shm_foreign_join); /* as closing a device would */
 	return suite_main("shm bell", cases, SUITE_COUNT(cases), argc, argv);
 }

@@ -6,6 +6,7 @@
  */
 #include "fork.h"
 #include "patience.h"
+#include "shm/foreign.h"
 #include "shm/shm.h"
 #include "suite.h"
 
@@ -190,6 +191,7 @@ static void a_forked_child_begins_with_nothing_mapped(void)
 
 	begin(4096);
 	CU_ASSERT_EQUAL(share_all(STRANGER, SHM_SEGMENTS), -WEFT_EQUOTA);
+	shm_foreign_join(); /* or ThreadSanitizer reports their threads as leaked by the child */
 	child = fork_alone();
 	if (child == 0)
 		_exit(shm_ledger_add(STRANGER, 4096) != 0);
@@ -210,5 +212,6 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_forked_child_begins_with_nothing_mapped),
 	};
 
+	atexit(shm_foreign_join); /* as closing a device would */
 	return suite_main("shm shares", cases, SUITE_COUNT(cases), argc, argv);
 }

@@ -33,6 +33,8 @@ int __wrap_sendmmsg(int fd, struct mmsghdr *messages, unsigned int count, int fl
 {
 	int sent;
 
+	if (!count) /* a new socket checks that the call is allowed */
+		return __real_sendmmsg(fd, messages, count, flags);
 	kernel.calls++;
 	errno = kernel.error;
 	if (kernel.error && !kernel.after && kernel.times) {

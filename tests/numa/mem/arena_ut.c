@@ -217,7 +217,7 @@ static void options_out_of_range_are_refused(void)
 
 	weft_arena_opts_init(&good, sizeof good);
 	opts = good;
-	opts.size++;
+	opts.size = 0;
 	CU_ASSERT_EQUAL(weft_arena_open(&opts, &arena), -WEFT_EINVAL);
 	opts = good;
 	opts.control_segment_bytes = 0;
