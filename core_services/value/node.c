@@ -203,15 +203,29 @@ static bool apply_tag(struct yaml_node *node, const yaml_char_t *tag, struct fla
 	return weft__flaw(flaw, "unknown tag '%.60s'; remove it, or quote a text that begins with !", tag);
 }
 
-/* Mistakes that are valid YAML, because nearly anything is a plain scalar. */
-static bool check_plain(const struct builder *builder, const char *text, bool is_key)
+bool weft__node_check_spaces(const struct yaml_node *node, struct flaw *flaw)
 {
-	const char *space = weft__source_false_space(text, strlen(text));
+	const char *space = node->plain ? weft__source_false_space(node->text, strlen(node->text)) : NULL;
 
-	if (space)
-		return weft__flaw(builder->flaw, FALSE_SPACE_CAUSE, space);
-	if (is_key && weft__source_is_comment(text, 0) && text[2] == ' ')
-		return weft__flaw(builder->flaw, C_COMMENT_CAUSE);
+	return !space || weft__flaw(flaw, FALSE_SPACE_CAUSE, space);
+}
+
+/* Whether only a false space keeps it from being a number, a boolean or null. */
+static bool is_nearly_typed(const char *text)
+{
+	char ascii[32];
+
+	return sscanf(text, "%31[ -~]", ascii) == 1 && weft__source_false_space(text + strlen(ascii), 1) &&
+	       weft__scalar_type(ascii) != WEFT_VALUE_STRING;
+}
+
+/* Mistakes that are valid YAML, because nearly anything is a plain scalar. In other values a false space may be meant. */
+static bool check_plain(const struct yaml_node *node, bool is_key, struct flaw *flaw)
+{
+	if ((is_key || is_nearly_typed(node->text)) && !weft__node_check_spaces(node, flaw))
+		return false;
+	if (is_key && weft__source_is_comment(node->text, 0) && node->text[2] == ' ')
+		return weft__flaw(flaw, C_COMMENT_CAUSE);
 	return true;
 }
 
@@ -222,15 +236,14 @@ static const struct yaml_node *read_scalar(struct builder *builder, bool is_key)
 	bool plain = event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
 	struct yaml_node *node = new_node(builder, plain ? weft__scalar_type(text) : WEFT_VALUE_STRING, text);
 
-	if (!node || (plain && !check_plain(builder, text, is_key)) ||
-	    (!is_key && !apply_tag(node, event->data.scalar.tag, builder->flaw)) ||
+	if (!node || (!is_key && !apply_tag(node, event->data.scalar.tag, builder->flaw)) ||
 	    !define_anchor(builder, event->data.scalar.anchor, node))
 		return NULL;
 	/* A key is its text, whatever its tag; but `!!str <<` merges nothing. */
 	node->plain = plain &&
 		      (!event->data.scalar.tag || strcmp((const char *)event->data.scalar.tag, TAG_MERGE) == 0);
 	node->complete = true;
-	return node;
+	return !node->plain || check_plain(node, is_key, builder->flaw) ? node : NULL;
 }
 
 static const struct yaml_node *read_node(struct builder *builder, unsigned int depth, bool is_key);
@@ -265,7 +278,9 @@ static bool read_entries(struct builder *builder, struct yaml_node *node, unsign
 				return false;
 		}
 		entry.value = !is_map || weft__events_next(events) ? read_node(builder, depth, false) : NULL;
-		if (!entry.value)
+		/* On a line of its own, a text with a false space was meant as a map or a list. */
+		if (!entry.value ||
+		    (entry.value->line > entry.line && !weft__node_check_spaces(entry.value, builder->flaw)))
 			return is_map ? weft__flaw_at_key(builder->flaw, entry.key)
 				      : weft__flaw_at_index(builder->flaw, node->count);
 		if (!append(node, entry, builder->flaw))

@@ -42,5 +42,7 @@ static inline bool type_has_entries(enum weft_value_type type)
 /* The graph is to be freed in any case. A flaw has its line. */
 bool weft__graph_read(const char *text, size_t len_bytes, struct yaml_graph *graph, struct flaw *flaw);
 void weft__graph_free(struct yaml_graph *graph);
+/* A flaw if it is an unquoted text with a no-break space, or the like, where the syntax would want a space. */
+bool weft__node_check_spaces(const struct yaml_node *node, struct flaw *flaw);
 
 #endif

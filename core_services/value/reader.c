@@ -6,6 +6,7 @@
 #include "value/encoding.h"
 #include "value/items.h"
 #include "value/scalar.h"
+#include "value/source.h"
 
 bool weft__flaw_at_place(struct flaw *flaw, const struct place *place)
 {
@@ -33,12 +34,18 @@ void weft__reader_note(const struct reader *reader, const struct place *place, c
 static bool read_scalar(const struct reader *reader, const struct yaml_node *node, const struct place *place,
 			struct weft_value **out)
 {
+	const char *space = node->plain ? weft__source_false_space(node->text, strlen(node->text)) : NULL;
 	char *text = strdup(node->text); /* base64 is decoded in place, and an alias may read it again */
 	struct weft_value value;
+	struct flaw note;
 	bool ok;
 
 	if (!text)
 		return weft__flaw_no_memory(reader->flaw);
+	if (space) {
+		weft__flaw(&note, "there is a %s, which is part of the value", space);
+		weft__reader_note(reader, place, note.what);
+	}
 	if (node->plain && strstr(text, " // "))
 		weft__reader_note(reader, place, "// does not begin a comment in YAML, so it is part of the value");
 	ok = weft__scalar_parse(text, node->type, &value, reader->flaw) &&

@@ -102,8 +102,10 @@ static bool read_root(struct reading *reading, const struct yaml_node *root)
 
 	if (root->type == WEFT_VALUE_MAP && !root->tagged)
 		return can_be_folder(root, flaw) && read_folder(reading, root, &place, 0);
-	weft__flaw(flaw, "the document must be names with their values, such as `port: 80`%s",
-		   root->type == WEFT_VALUE_LIST ? ", not a list; `weft config set --file` stores one at a path" : "");
+	if (weft__node_check_spaces(root, flaw))
+		weft__flaw(flaw, "the document must be names with their values, such as `port: 80`%s",
+			   root->type == WEFT_VALUE_LIST ? ", not a list; `weft config set --file` stores one at a path"
+							 : "");
 	return weft__flaw_at_place(flaw, &place);
 }
 

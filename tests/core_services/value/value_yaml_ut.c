@@ -145,6 +145,9 @@ static void what_an_import_skips_or_reshapes_is_noted(void)
 		 "f:1: a: the key '/api' leaves a name of the path empty, so this map is stored as one value\n"},
 		{"a: 80 // http", "a: \"80 // http\"",
 		 "f:1: a: // does not begin a comment in YAML, so it is part of the value\n"},
+		{"a: x" NBSP "\nb: [Note:" NBSP "y]", "a: \"x" NBSP "\"\nb:\n- \"Note:" NBSP "y\"",
+		 "f:1: a: there is a no-break space (U+00A0), which is part of the value\n"
+		 "f:2: b/0: there is a no-break space (U+00A0), which is part of the value\n"},
 		{"a: 'null'\nb: []", "a: \"null\"\nb: []", ""},
 	};
 
@@ -200,10 +203,15 @@ static void errors_name_the_real_cause(void)
 		{"<<: {a: 1}\nb: 1\nb: 2", "f:3: b: comes twice"},
 	};
 	struct weft_value *value = NULL;
+	struct items tree = {0};
+	struct flaw flaw;
 
 	for (size_t i = 0; i < SUITE_COUNT(rows); i++)
 		CU_ASSERT(said(weft_value_from_yaml(rows[i][0], strlen(rows[i][0]), "f", NULL, &value), rows[i][1]));
 	CU_ASSERT_PTR_NULL(value);
+	CU_ASSERT_FALSE(
+		weft__tree_read(&(struct reader){.flaw = &flaw}, "a:" NBSP "1", strlen("a:" NBSP "1"), "", &tree));
+	CU_ASSERT_PTR_NOT_NULL(strstr(flaw.what, "no-break space"));
 }
 
 static void without_memory_aliases_fail_cleanly(void)
