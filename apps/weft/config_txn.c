@@ -77,20 +77,19 @@ static int commit(struct config *config, const struct weft_value *document)
 	return rc;
 }
 
-/* A transaction must not run without a condition that its author meant it to have. */
-static void on_note(const char *path, const char *message, void *in_condition)
+/* A transaction must not run without a condition or a change that its author meant it to have. */
+static void on_note(const char *path, const char *message, void *is_strict)
 {
-	*(bool *)in_condition |= strcmp(path, "if") == 0 || strncmp(path, "if/", 3) == 0;
+	*(bool *)is_strict |= strcmp(path, "set") != 0 && strcmp(path, "delete") != 0;
 	config_note(path, message, NULL);
 }
 
 static int read_transaction(const struct weft_yaml *file, const struct weft_value *schema, struct weft_value **out)
 {
-	bool in_condition = false;
-	int rc = weft_value_from_yaml_notes(file->text, file->len_bytes, file->name, schema, on_note, &in_condition,
-					    out);
+	bool is_strict = false;
+	int rc = weft_value_from_yaml_notes(file->text, file->len_bytes, file->name, schema, on_note, &is_strict, out);
 
-	if (rc < 0 || !in_condition)
+	if (rc < 0 || !is_strict)
 		return rc;
 	weft_value_free(out);
 	return weft_value_from_yaml(file->text, file->len_bytes, file->name, schema, out); /* which refuses null */
