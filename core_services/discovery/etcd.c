@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <weft/log.h>
+#include <weft/parse.h>
 
 #define TTL_DEFAULT_S 30u
 #define TTL_MAX_S 3600u
@@ -57,9 +58,15 @@ static char *key_of(const struct weft__source *source, const struct weft__inquir
 	return key;
 }
 
+/* In seconds, rounded up, as etcd counts no less. 0: it is not valid. */
 static unsigned int ttl_of(const struct weft__source *source)
 {
-	return source->options[TTL] ? weft__source_number(source->options[TTL], TTL_MAX_S) : TTL_DEFAULT_S;
+	uint64_t ttl_ns = TTL_DEFAULT_S * WEFT__SECOND_NS;
+
+	if (source->options[TTL] && weft_parse_duration(source->options[TTL], WEFT__SECOND_NS, WEFT__SECOND_NS,
+							TTL_MAX_S * WEFT__SECOND_NS, &ttl_ns) < 0)
+		return 0;
+	return (unsigned int)howmany(ttl_ns, WEFT__SECOND_NS);
 }
 
 /* Serializable: an etcd that has lost its own majority still knows where to look. */
@@ -183,12 +190,14 @@ static int check(const struct weft__source *source)
 	}
 	if (source->options[KEY] && !source->options[CERT])
 		return weft_set_error(WEFT_EINVAL, "etcd: key= needs cert=");
-	return ttl_of(source) ? 0 : weft_set_error(WEFT_EINVAL, "etcd: ttl is 1 to %u, in seconds", TTL_MAX_S);
+	return ttl_of(source)
+		       ? 0
+		       : weft_set_error(WEFT_EINVAL, "etcd: ttl is 1 to %u seconds: %s", TTL_MAX_S, weft_last_error());
 }
 
 const struct weft__source_kind weft__etcd_source = {
 	.name = "etcd",
-	.usage = "etcd URL... [prefix=KEY] [ttl=SECONDS] [ca=FILE] [cert=FILE] [key=FILE]",
+	.usage = "etcd URL... [prefix=KEY] [ttl=TIME] [ca=FILE] [cert=FILE] [key=FILE]",
 	.options = {[PREFIX] = "prefix", [TTL] = "ttl", [CA] = "ca", [CERT] = "cert", [KEY] = "key"},
 	.check = check,
 	.ask = ask,

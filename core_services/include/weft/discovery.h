@@ -5,7 +5,7 @@
  *
  *   static SEED...                                   as weft_member_seed takes them
  *   dns NAME [server=ADDRESS:PORT] [net=NET]         SRV records; for NAME:PORT, A and AAAA records
- *   etcd URL... [prefix=KEY] [ttl=SECONDS] [ca=FILE] [cert=FILE] [key=FILE]
+ *   etcd URL... [prefix=KEY] [ttl=TIME] [ca=FILE] [cert=FILE] [key=FILE]
  *
  * While seeds are wanted the sources are asked in their order: the next at once when one fails or knows nobody, and after a
  * while when what it knew has not helped. After the last there is a pause, which doubles with each round. In etcd the member

@@ -220,6 +220,7 @@ static void sources_are_replaced_unless_they_are_wrong(void)
 		{"etcd http://a ca=b", "such as https://"},
 		{"etcd http://u:p@a", "no user or password"},
 		{"etcd http://a ttl=0", "ttl is 1 to"},
+		{"etcd http://a ttl=1h1s", "the maximum is 1h"},
 		{"etcd http://a tll=5", "no option \"tll\""},
 		{"dns a,dns a,dns a,dns a,dns a,dns a,dns a,dns a,dns a", "at most 8"},
 	};
@@ -241,7 +242,7 @@ static void sources_may_stand_on_lines_and_addresses_between_commas(void)
 	struct weft__sources *sources;
 
 	CU_ASSERT_EQUAL_FATAL(weft__sources_parse("static a\r\n  b, udp:node1:7000\ndns _a._udp.test\n"
-						  "etcd http://a:2379,http://b:2379\n ttl=5\n",
+						  "etcd http://a:2379,http://b:2379\n ttl=1m30s\n",
 						  &sources),
 			      0);
 	CU_ASSERT_EQUAL(sources->count, 3);
