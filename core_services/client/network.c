@@ -19,12 +19,18 @@ static void set_timer(struct weft_control *control, uint64_t wait_ns)
 			       wait_ns ? weft_worker_now(control->worker) + wait_ns : 0);
 }
 
+static bool is_advertised(const struct network *network)
+{
+	return *network->offer.advertise && strcmp(network->joined, network->offer.name) == 0;
+}
+
 static void find_addresses(struct weft_control *control)
 {
 	struct network *network = &control->network;
 	char *addresses = network->addresses;
 
-	if (*network->offer.advertise && strcmp(weft_control_shared_network(control), network->offer.name) == 0) {
+	snprintf(network->joined, sizeof network->joined, "%s", weft_control_shared_network(control));
+	if (is_advertised(network)) {
 		snprintf(addresses, sizeof network->addresses, "%s", network->offer.advertise);
 		return;
 	}
@@ -84,9 +90,16 @@ void weft__network_close(struct weft_control *control)
 
 void weft__network_offered(struct weft_control *control, const char *member, const struct network_offer *offer)
 {
-	snprintf(control->network.member, sizeof control->network.member, "%s", member);
-	control->network.offer = *offer;
+	struct network *network = &control->network;
+
+	snprintf(network->member, sizeof network->member, "%s", member);
+	network->offer = *offer;
 	set_timer(control, 0);
+	/* The member may have been restarted with another address. */
+	if (network->is_joined && is_advertised(network) && strcmp(network->addresses, offer->advertise) != 0) {
+		find_addresses(control);
+		weft__registrations_network_changed(control);
+	}
 }
 
 void weft__network_want(struct weft_control *control)

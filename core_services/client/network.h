@@ -22,8 +22,9 @@ struct network {
 	bool is_wanted;
 	bool is_settled; /* the first attempt to join is over */
 	bool is_joined;
-	char addresses[256]; /* if joined: where other hosts reach the node */
-	char why_not[256];   /* else */
+	char joined[WEFT_NAME_MAX + 1]; /* if joined: the network's name, */
+	char addresses[256];            /* and where other hosts reach the node */
+	char why_not[256];              /* else */
 };
 
 void weft__network_init(struct weft_control *control);

@@ -120,3 +120,24 @@ def test_allowed_uids_applies_to_programs_and_commands(host, service):
     host.start(service, "serve", "one", "polled", "mine")
     host.start(service, "call", 1, "control").expect("one got 1")
     host.start("weft", "info", "--live").expect("mine")
+
+
+@pytest.mark.parametrize("change", ["port", pytest.param("advertise", marks=pytest.mark.full)])
+def test_a_service_follows_its_member_to_another_address(network, service, change):
+    def start_far(port):
+        options = ("--share", f"udp:{far.address}:{port}")
+        if change == "advertise":
+            options = ("--share", f"udp:0.0.0.0:{port}", "--advertise", f"udp:{far.address}:{port}")
+        return far.weftd("--security", "none", "--role", "client", "--data-dir", "far", *options,
+                         "--discovery", f"static udp:{near.address}:7000")
+
+    near, = start_cluster(network, lambda host: (*share(host), "--grace", "1m"))
+    far = network.host()
+    member = start_far(7000)
+    far.await_cluster()
+    far.start(service, "serve", "far", "polled")
+    near.start(service, "call", 1, "polled").expect("far got 1")
+    member.stop()
+    start_far(7001)
+    eventually(lambda: f"{far.address}:7001" in json.dumps(instances(near)), "the new address is registered")
+    near.start(service, "call", 1, "polled").expect("far got 1")

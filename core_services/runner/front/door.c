@@ -59,7 +59,7 @@ static int check(const struct front *front, int fd, struct ucred *who)
 	return 0;
 }
 
-static void offer_network(const struct front *front, Pb__Welcome *welcome)
+static void offer_network(const struct front *front, Pb__Welcome *welcome, char own[DOOR_ADVERTISE_MAX + 1])
 {
 	const char *name = front->opts->shared_network, *advertise = front->opts->advertise;
 	const char *listen = front->opts->node->listen;
@@ -67,7 +67,9 @@ static void offer_network(const struct front *front, Pb__Welcome *welcome)
 	if (!name || strlen(name) > WEFT_NAME_MAX)
 		return;
 	welcome->network = (char *)name;
-	/* What the member advertises is the shared network's address only if it listens nowhere else. */
+	if (!advertise && weft_node_address(front->node, 0, own, DOOR_ADVERTISE_MAX + 1) == 0)
+		advertise = own;
+	/* The member's address is that of the shared network only if it listens nowhere else. */
 	if (advertise && strlen(advertise) <= DOOR_ADVERTISE_MAX && listen && strcmp(listen, SHARED_ADDRESS) == 0)
 		welcome->advertise = (char *)advertise;
 }
@@ -75,6 +77,7 @@ static void offer_network(const struct front *front, Pb__Welcome *welcome)
 static void let_in(struct front *front, int fd)
 {
 	Pb__Welcome welcome = PB__WELCOME__INIT;
+	char address[DOOR_ADVERTISE_MAX + 1];
 	struct guest *guest;
 	struct ucred who;
 	int rc = check(front, fd, &who);
@@ -93,7 +96,7 @@ static void let_in(struct front *front, int fd)
 	welcome.zone = (char *)front->opts->zone;
 	welcome.leads = weft__replica_leads(front->replica);
 	welcome.current = weft__replica_is_current(front->replica);
-	offer_network(front, &welcome);
+	offer_network(front, &welcome, address);
 	if (!say(front, fd, &welcome, weft__state_view_fd(front_state(front))))
 		weft__guest_dismiss(guest);
 }
