@@ -57,7 +57,7 @@ def of($test; $window): map(select(.test == $test and ($window == null or .windo
 
 def state_tables($state):
 	map(select(.state == $state))
-	| (of("lat"; 1) | section("64 B there and back, one at a time"; round_trips)),
+	| (of("lat"; 1) | section("64 B round trip, one at a time"; round_trips)),
 	  (of("rpc"; 1) | section("32 B request and reply, one at a time"; round_trips)),
 	  (of("rpc"; 32) | section("32 B requests, 32 in flight"; rates("million a second"; 1e6))),
 	  (of("each"; null) | section("64 B one way, each on its own"; rates("million a second"; 1e6))),
@@ -81,7 +81,7 @@ def ahead_line:
 	+ "\(.date); cores \(.cores); rounds: \($rounds), \(.seconds) s a test.",
 	(.versions | to_entries | select(length > 0) | "Peers: " + (map("\(.key) \(.value)") | join(", ")) + ".")),
 "",
-([["cores are", "tests", "one line there and back"]]
+([["cores are", "tests", "round trip of one line"]]
 	+ ([.states[] as $s | [$s, "\(.records[$s])", (.lines_ns[$s] | span(1) + " ns")]])
 	+ (if .records.changed then [["changed meanwhile", "\(.records.changed)", "not counted"]] else [] end)
 	| table),
