@@ -222,12 +222,22 @@ void weft__path_disconnect(struct weft_path *base)
 	weft__path_part(path);
 }
 
+/* Two ends that close at once acknowledge nothing of each other, so control frames alone are not waited for long. */
+static uint64_t linger_deadline(struct weft__path *path)
+{
+	uint64_t span_ns = 4 * (path->recovery.smoothed_rtt_ns + path->recovery.timing.probe_floor_ns);
+
+	if (!path->part_ns)
+		return path->asked_ns + LINGER_NS;
+	return path->part_ns + (weft__path_unacked_bytes(&path->base) ? LINGER_NS : sooner_of(span_ns, LINGER_NS));
+}
+
 /* What was accepted goes out first. Then farewells, until the peer says the same or that is of no use. */
 void weft__path_part(struct weft__path *path)
 {
 	uint64_t now_ns = now_of(path);
 
-	if (!is_quiet(path) && now_ns - path->asked_ns < LINGER_NS) {
+	if (!is_quiet(path) && !path->farewells && now_ns < linger_deadline(path)) {
 		weft__path_dirty(path);
 		weft__path_schedule(path);
 		return;
@@ -248,10 +258,10 @@ static uint64_t ack_deadline(const struct weft__path *path)
 	return path->ack_count ? path->ack_due_ns : UINT64_MAX;
 }
 
-static uint64_t keep_deadline(const struct weft__path *path)
+static uint64_t keep_deadline(struct weft__path *path)
 {
 	if (path->state == WEFT__PATH_PARTING)
-		return path->farewells ? path->part_ns : path->asked_ns + LINGER_NS;
+		return path->farewells ? path->part_ns : linger_deadline(path);
 	return later_of(path->heard_ns, path->said_ns) + ping_ns(path);
 }
 

@@ -167,7 +167,7 @@ struct weft__path {
 	uint64_t heard_ns, said_ns;
 	uint32_t pings_stuck; /* in a row, that the net did not take while nothing was heard */
 	uint64_t asked_ns;    /* since when the peer owes an acknowledgement; or since when it parts */
-	uint64_t part_ns;     /* when the next farewell is due */
+	uint64_t part_ns;     /* when the next farewell is due; before the first, when it first dropped a frame */
 	uint64_t largest_seen_ns;
 	uint64_t ce_count;
 	struct weft__ranges came;

@@ -121,8 +121,11 @@ static enum outcome take_frame(struct weft__path *path, const struct weft__frame
 		return BROKEN;
 	}
 	/* Of one that we leave, or that has ended, only what ends the conversation. */
-	if (path->state != WEFT__PATH_UP && frame->kind != WEFT__FRAME_ACK && frame->kind != WEFT__FRAME_CLOSE)
-		return on_stream && path->farewells ? REFUSED : TAKEN; /* the sender must not think that it arrived */
+	if (path->state != WEFT__PATH_UP && frame->kind != WEFT__FRAME_ACK && frame->kind != WEFT__FRAME_CLOSE) {
+		if (on_stream && !path->part_ns)
+			path->part_ns = path->heard_ns;
+		return on_stream ? REFUSED : TAKEN; /* the sender must not think that it arrived */
+	}
 	switch (frame->kind) {
 	case WEFT__FRAME_MESSAGE:
 		return take_message(path, frame, up);

@@ -74,6 +74,47 @@ static void also_while_the_receiver_still_holds_the_ended_path(void)
 	world_close();
 }
 
+static void disconnect_owing_control(struct side_end *end)
+{
+	struct weft_tx_frame frame = {.meta = 1};
+	struct weft_path *path = end->path;
+
+	CU_ASSERT_EQUAL(end->port->tx(path, WEFT_CLASS_NORMAL, &frame, 1, WEFT_TX_CONTROL, NULL), 1);
+	end->path = NULL;
+	end->port->driver->disconnect(path);
+}
+
+static void a_path_that_is_closing_does_not_acknowledge_what_it_drops(void)
+{
+	struct side_end *near = &world.near.ends[0];
+
+	begin();
+	near->keep_down = true;
+	connect_near_to_far();
+	disconnect_owing_control(&world.far.ends[0]);
+	send_one(near);
+	CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(100 * MS, near->downs));
+	CU_ASSERT_EQUAL(world.far.ends[0].got, 0);
+	CU_ASSERT_TRUE(near->port->driver->unacked_bytes(near->path) > 0);
+	world_close();
+}
+
+static bool is_closing(const struct side_end *end)
+{
+	return !weft_list_empty(&weft__port_of(end->port)->parting);
+}
+
+static void two_ends_that_close_at_once_do_not_wait_for_each_other(void)
+{
+	begin();
+	connect_near_to_far();
+	disconnect_owing_control(&world.far.ends[0]);
+	disconnect_owing_control(&world.near.ends[0]);
+	CU_ASSERT_TRUE(is_closing(&world.near.ends[0]));
+	CU_ASSERT_TRUE(WORLD_WITHIN(100 * MS, !is_closing(&world.near.ends[0]) && !is_closing(&world.far.ends[0])));
+	world_close();
+}
+
 static void resets_are_rate_limited_without_starving_other_paths(void)
 {
 	struct stranger_path busy = {.id = 0x1234567890, .steer = 1}, many = {.steer = 1};
@@ -162,6 +203,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_sender_that_was_timed_out_learns_it_within_a_round_trip),
 		SUITE_CASE(also_while_the_receiver_still_holds_the_ended_path),
+		SUITE_CASE(a_path_that_is_closing_does_not_acknowledge_what_it_drops),
+		SUITE_CASE(two_ends_that_close_at_once_do_not_wait_for_each_other),
 		SUITE_CASE(resets_are_rate_limited_without_starving_other_paths),
 		SUITE_CASE(only_the_answer_to_an_unacknowledged_packet_ends_a_path_and_none_is_answered),
 		SUITE_CASE(a_packet_that_overtakes_the_handshake_is_not_reset),
