@@ -27,8 +27,8 @@ uint64_t weft__verbs_unacked_bytes(struct weft_path *base)
 	struct verbs_path *path = weft__verbs_path_of(base);
 	uint64_t loan_bytes = path->lent_bytes + (uint64_t)path->lent_count * VERBS_LEND_BYTES;
 
-	/* Unsignalled sends get no completion any more, and a peer that said goodbye has read what had come. */
-	if (path->bye_heard)
+	/* Unsignalled sends get no completion any more, so after a goodbye only the layer above knows what was read. */
+	if (path->bye_heard && path->state != VERBS_UP)
 		return path->open_bytes + loan_bytes;
 	if (path->unacked_bytes && path->unsignalled && path->state == VERBS_UP && !path->ending &&
 	    weft__verbs_has_room(path, VERBS_REQUESTS / 4)) {

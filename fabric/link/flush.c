@@ -121,7 +121,7 @@ void weft__rx_lane_last_credit(struct weft__rx_lane *lane)
 	    !weft__view_receives(lane->view) || credit.delivered_sequence == lane->told_delivered)
 		return;
 	/* When the whole link ends, the peer goes by acknowledgements where there are any. */
-	if (link->station->closing && link->path->port->driver->unacked_bytes)
+	if (link->station->closing && weft__link_ends_with_acks(link))
 		return;
 	credit.max_message_bytes = longest(lane);
 	(void)tx_credit(lane, &credit, 0);

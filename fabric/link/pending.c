@@ -29,6 +29,16 @@ static bool has_acks(const struct weft__link *link)
 	return link->path && link->path->port->driver->unacked_bytes;
 }
 
+bool weft__link_ends_with_acks(const struct weft__link *link)
+{
+	const struct weft__station *station = link->station;
+
+	for (unsigned int i = 0; i < station->port_count; i++)
+		if (station->ports[i] == link->path->port)
+			return station->node->rails[i].datagrams;
+	return false;
+}
+
 /* Taken by a driver. During a failover the link's own copies count too, which may be the same messages. */
 static uint64_t in_flight_bytes(const struct weft__link *link)
 {
@@ -109,8 +119,8 @@ void weft__link_report_end(struct weft__link *link, int cause)
 		return;
 	link->end_reported = true;
 	bytes = weft__link_pending_bytes(link);
-	/* In shared memory nothing is in flight, but a peer that is gone may not have read its ring. */
-	for (unsigned int id = 0; link->path && !has_acks(link) && id < link->number_count; id++)
+	/* A peer that is gone may not have read its ring or its receive queue. */
+	for (unsigned int id = 0; link->path && !weft__link_ends_with_acks(link) && id < link->number_count; id++)
 		if (weft__tx_lane_at(link, id))
 			bytes += unconfirmed_bytes(weft__tx_lane_at(link, id));
 	weft__link_report_loss(link, bytes, cause);

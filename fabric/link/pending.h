@@ -20,6 +20,9 @@ uint64_t weft__link_pending_bytes(const struct weft__link *link);
 /* The same of one lane, as far as the driver has not taken it. */
 uint64_t weft__lane_queued_bytes(const struct weft__tx_lane *lane);
 
+/* Whether the driver knows at the end of the link's path what the peer has read. If not (shm, verbs), only credit tells. */
+bool weft__link_ends_with_acks(const struct weft__link *link);
+
 /* Credit has moved the lane's delivered_sequence. */
 void weft__lane_note_delivered(struct weft__tx_lane *lane);
 

@@ -3,6 +3,7 @@
  * Programs that close right after their last message. Networks and the linger time come from the environment.
  *
  *   closing receive COUNT         prints "got BYTES" for COUNT messages, and answers requests with as many bytes as they say
+ *   closing leave COUNT           the same, but closes the node without closing the channel first
  *   closing HOW COUNT BYTES       sends COUNT messages and closes; HOW is copy, loan, iovec, detach, thread, flush or ask.
  *                                 It prints "ready" first, and waits for the end of its input.
  */
@@ -130,8 +131,10 @@ static void send_from_this_thread(void)
 			weft_worker_turn(worker, weft_clock_now(weft_clock_real()) + 1000000);
 		check(rc);
 	}
-	if (strcmp(how, "flush") == 0)
+	if (strcmp(how, "flush") == 0) {
+		weft_sender_flush(sender); /* so that the driver has posted it */
 		check(weft_flush(worker, WEFT_NEVER, NULL, 0));
+	}
 	if (strcmp(how, "loan") == 0)
 		weft_sender_close(&sender);
 	if (strcmp(how, "detach") == 0)
@@ -149,7 +152,8 @@ static void receive(void)
 	puts("ready");
 	while (left)
 		weft_worker_turn(worker, WEFT_NEVER);
-	weft_channel_close(&channel);
+	if (strcmp(how, "leave") != 0)
+		weft_channel_close(&channel);
 }
 
 int main(int argc, char **argv)
