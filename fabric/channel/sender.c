@@ -146,14 +146,20 @@ static bool has_news(void *user)
 	return sender->status != -WEFT_EAGAIN || (sender->parked && sender->link->state == WEFT__LINK_DORMANT);
 }
 
+/* A peer that is at a resource limit refuses a connection with the same codes as we do. */
+static const char *whose_limit(int error)
+{
+	return error == -WEFT_EMFILE || error == -WEFT_ENOMEM ? ", in the peer's process or in this one" : "";
+}
+
 /* A sender that waits for its peer keeps trying at a resource limit too. The text of errno makes the message name the limit. */
 static int time_out(const struct weft_sender *sender)
 {
 	int error = sender->link && sender->link->state != WEFT__LINK_UP ? sender->link->connect_error : 0;
 
 	if (error == -WEFT_EMFILE || error == -WEFT_ENOMEM)
-		return weft_set_error(WEFT_ETIMEDOUT, "no connection to \"%s\" in time: %s", sender->peer,
-				      strerror(-error));
+		return weft_set_error(WEFT_ETIMEDOUT, "no connection to \"%s\" in time: %s%s", sender->peer,
+				      strerror(-error), whose_limit(error));
 	return weft_set_error(WEFT_ETIMEDOUT, "\"%s\" has not opened channel \"%s\" in time", sender->peer,
 			      sender->view->channel->name);
 }
@@ -182,8 +188,8 @@ int weft_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 		weft_set_error(sender->status, "no sender to \"%s\": \"%s\" answers at its address", sender->peer,
 			       sender->stranger);
 	else if (sender->status < 0)
-		weft_set_error(sender->status, "no sender to \"%s\": %s", sender->peer,
-			       weft_error_text(sender->status));
+		weft_set_error(sender->status, "no sender to \"%s\": %s%s", sender->peer,
+			       weft_error_text(sender->status), whose_limit(sender->status));
 	return sender->status;
 }
 

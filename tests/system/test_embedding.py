@@ -194,7 +194,7 @@ def test_a_client_without_descriptors_for_the_handshake_is_told(host, app):
 def test_a_sender_that_waits_for_its_peer_names_the_limit_at_its_deadline(host, app):
     serve(host, app)
     done = host.run("prlimit", "--nofile=11", app, "ask", env={"WAIT_FOR_PEER": "1"}, check=False)
-    assert re.search("WEFT_ETIMEDOUT: .*raise ulimit -n", done.stderr)
+    assert re.search("WEFT_ETIMEDOUT: .*the peer's process or in this one.*raise ulimit -n", done.stderr)
 
 
 @pytest.mark.full
