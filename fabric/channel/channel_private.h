@@ -289,7 +289,11 @@ int weft__send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum 
 int weft__would_copy(const struct weft_sender *sender, size_t len_bytes);
 /* What a send says on a sender that is not ready. */
 int weft__sender_refuse(struct weft_sender *sender);
-/* Whether the options are those of this version: 0, -WEFT_EINVAL. */
+/* Puts back what weft_last_error returned before a step that found no room, in a call that succeeds. */
+static inline void weft__error_restore(const char *before)
+{
+	(void)weft_set_error_static(0, before);
+}
 /* Completes options of another size in *full, and returns that; NULL with the last error set. */
 const struct weft_send_opts *weft__send_opts_widen(const struct weft_send_opts *how, struct weft_send_opts *full);
 /* What a send says of a message that is too long. */
@@ -330,7 +334,7 @@ static inline int weft__check_lane(struct weft_sender *sender, const struct weft
 
 /* There is no room: drops the message, or keeps it as the latest, in a copy or, with loan, as it is. 0, -WEFT_EAGAIN. */
 int weft__send_unreliable(struct weft_sender *sender, struct weft__tx_lane *lane, const void *data, size_t len_bytes,
-			  struct weft_buf *loan, const struct weft_send_opts *how);
+			  struct weft_buf *loan, const struct weft_send_opts *how, const char *error_before);
 /* The lane's latest message, if there is one, is not sent any more. */
 void weft__latest_drop(struct weft__tx_lane *lane, int status);
 /* Sends the latest messages as far as there is credit; false when the driver has no room. */

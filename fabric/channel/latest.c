@@ -96,11 +96,17 @@ static int keep_latest(struct weft__tx_lane *lane, const void *data, size_t len_
 }
 
 int weft__send_unreliable(struct weft_sender *sender, struct weft__tx_lane *lane, const void *data, size_t len_bytes,
-			  struct weft_buf *loan, const struct weft_send_opts *how)
+			  struct weft_buf *loan, const struct weft_send_opts *how, const char *error_before)
 {
+	int rc;
+
 	if (sender->delivery == WEFT_LATEST) /* also before the peer is there */
-		return lane->link ? keep_latest(lane, data, len_bytes, loan, how) : -WEFT_EAGAIN;
-	return sender->status < 0 ? -WEFT_EAGAIN : drop_message(lane, how);
+		rc = lane->link ? keep_latest(lane, data, len_bytes, loan, how) : -WEFT_EAGAIN;
+	else
+		rc = sender->status < 0 ? -WEFT_EAGAIN : drop_message(lane, how);
+	if (rc == 0)
+		weft__error_restore(error_before);
+	return rc;
 }
 
 /* The message has been taken by the driver: what its operation waits for now. */
@@ -161,10 +167,12 @@ static bool push(struct weft__tx_lane *lane)
 
 bool weft__latest_flush(struct weft__link *link)
 {
+	const char *error_before = weft_last_error();
 	bool room = true;
 
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++)
 		if (weft__tx_lane_at(link, i) && weft__tx_lane_at(link, i)->latest.buf)
 			room = push(weft__tx_lane_at(link, i)) && room;
+	weft__error_restore(error_before);
 	return room;
 }

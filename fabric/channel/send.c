@@ -252,6 +252,7 @@ __attribute__((noinline)) int weft_send_with(struct weft_sender *sender, const v
 	static const struct weft_send_opts plain = WEFT_SEND_OPTS_INIT;
 	struct weft_send_opts full;
 	struct weft__tx_lane *lane;
+	const char *before;
 	int rc;
 
 	WEFT__ASSERT_OWNER(sender->station);
@@ -265,11 +266,12 @@ __attribute__((noinline)) int weft_send_with(struct weft_sender *sender, const v
 	if (how->flags & WEFT_INJECT && sender->inline_max && len_bytes > weft_inject_max(sender))
 		return weft_set_error(WEFT_EMSGSIZE, "%zu bytes to inject, the limit is %zu", len_bytes,
 				      weft_inject_max(sender));
+	before = sender->delivery != WEFT_RELIABLE ? weft_last_error() : NULL;
 	rc = weft__check_lane(sender, lane, len_bytes);
 	if (rc == 0)
 		rc = send_reporting(sender, lane, data, len_bytes, how);
 	if (rc == -WEFT_EAGAIN && sender->delivery != WEFT_RELIABLE)
-		return weft__send_unreliable(sender, lane, data, len_bytes, NULL, how);
+		return weft__send_unreliable(sender, lane, data, len_bytes, NULL, how, before);
 	if (rc == 0)
 		weft__latest_drop(lane, -WEFT_ECANCELED); /* an older one is not to come after it */
 	return rc;

@@ -66,6 +66,7 @@ int weft_send_loan(struct weft_sender *sender, struct weft_loan *loan, const str
 	static const struct weft_send_opts plain = WEFT_SEND_OPTS_INIT;
 	struct weft_send_opts full;
 	struct weft__tx_lane *lane;
+	const char *before;
 	int rc;
 
 	WEFT__ASSERT_OWNER(sender->station);
@@ -78,13 +79,14 @@ int weft_send_loan(struct weft_sender *sender, struct weft_loan *loan, const str
 	if (!loan->buf || !loan->len_bytes)
 		return send_as_copy(sender, loan, how);
 	lane = &sender->lanes[how->partition_key % sender->lane_count];
+	before = sender->delivery != WEFT_RELIABLE ? weft_last_error() : NULL;
 	rc = weft__check_lane(sender, lane, loan->len_bytes);
 	if (rc == 0)
 		rc = lend(sender, lane, loan, how);
 	if (rc == 0)
 		weft__latest_drop(lane, -WEFT_ECANCELED);
 	else if (rc == -WEFT_EAGAIN && sender->delivery != WEFT_RELIABLE)
-		rc = weft__send_unreliable(sender, lane, NULL, loan->len_bytes, loan->buf, how);
+		rc = weft__send_unreliable(sender, lane, NULL, loan->len_bytes, loan->buf, how, before);
 	if (rc != -WEFT_EAGAIN)
 		weft_loan_release(loan);
 	return rc;

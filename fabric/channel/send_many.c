@@ -97,6 +97,7 @@ static unsigned int send_series(struct weft_sender *sender, const struct iovec *
 
 int weft_send_many(struct weft_sender *sender, const struct iovec *messages, unsigned int count, unsigned int *sent)
 {
+	const char *before = weft_last_error();
 	bool in_series = may_send_series(sender);
 	unsigned int done = 0;
 	int rc = 0;
@@ -116,7 +117,9 @@ int weft_send_many(struct weft_sender *sender, const struct iovec *messages, uns
 	*sent = done;
 	if (!done)
 		return rc;
-	if (rc < 0)
+	if (rc < 0) {
 		weft_sender_flush(sender);
+		weft__error_restore(before);
+	}
 	return 0;
 }

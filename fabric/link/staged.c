@@ -307,11 +307,13 @@ static void serve(struct weft_list *lanes, size_t *budget_bytes)
 
 bool weft__staged_flush(struct weft__link *link, size_t *budget_bytes)
 {
+	const char *error_before = weft_last_error();
 	bool empty = true;
 
 	for (unsigned int priority = 0; priority < WEFT_PRIORITY_COUNT; priority++) {
 		serve(&link->staged[priority], budget_bytes);
 		empty = empty && weft_list_empty(&link->staged[priority]);
 	}
+	weft__error_restore(error_before);
 	return empty;
 }

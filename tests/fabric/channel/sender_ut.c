@@ -269,6 +269,39 @@ static void the_last_error_is_about_the_last_failure(void)
 	pair_close(&pair);
 }
 
+static void ignore(struct weft_rx *rx, void *user)
+{
+	(void)rx, (void)user;
+}
+
+static void sends_that_succeed_without_room_leave_the_last_error(void)
+{
+	static const enum weft_delivery deliveries[] = {WEFT_RELIABLE, WEFT_BEST_EFFORT, WEFT_LATEST};
+	char byte = 0;
+	struct iovec messages[] = {{&byte, 1}, {&byte, 1}, {&byte, 1}};
+
+	for (unsigned int i = 0; i < SUITE_COUNT(deliveries); i++) {
+		struct weft_channel_opts opts;
+		struct weft_loan *loan;
+		unsigned int sent;
+		struct pair pair;
+
+		weft_channel_opts_init(&opts, sizeof opts);
+		opts.delivery = deliveries[i];
+		opts.window_messages = 1;
+		pair_open(&pair, &opts);
+		weft_channel_handle(pair.far_channel, ignore, NULL);
+		pair_connect(&pair);
+		CU_ASSERT_EQUAL_FATAL(weft_loan_get(pair.near_worker, 1, &loan), 0);
+		weft_set_error(WEFT_EIO, "an older failure");
+		CU_ASSERT_EQUAL(weft_send_many(pair.sender, messages, SUITE_COUNT(messages), &sent), 0);
+		if (opts.delivery != WEFT_RELIABLE)
+			CU_ASSERT_EQUAL(weft_send_loan(pair.sender, loan, NULL), 0);
+		CU_ASSERT_STRING_EQUAL(weft_last_error(), "an older failure");
+		pair_close(&pair);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -283,6 +316,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(only_the_owner_of_a_worker_opens_senders_until_it_exits),
 		SUITE_CASE(a_worker_that_the_node_runs_is_not_the_openers),
 		SUITE_CASE(the_last_error_is_about_the_last_failure),
+		SUITE_CASE(sends_that_succeed_without_room_leave_the_last_error),
 	};
 
 	return suite_main("sender", cases, SUITE_COUNT(cases), argc, argv);

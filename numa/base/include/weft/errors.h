@@ -88,8 +88,8 @@ WEFT_API const char *weft_last_error(void);
 WEFT_API int weft_set_error(int code, const char *format, ...) WEFT_PRINTF(2, 3);
 
 /*
- * The same for the data path: neither formats nor copies. Keeps text, which must be a string literal; NULL stands for
- * weft_error_text(code). Thread: any.
+ * The same for the data path: neither formats nor copies. Keeps text, which must be a string literal or what weft_last_error
+ * returned on this thread; NULL stands for weft_error_text(code). Thread: any.
  */
 WEFT_API int weft_set_error_static(int code, const char *text);
 
