@@ -8,6 +8,7 @@
  */
 #include "value/source.h"
 
+#include <ctype.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -298,4 +299,25 @@ bool weft__source_is_comment(const char *text, size_t at)
 {
 	return (starts_with(text + at, "//") || starts_with(text + at, "/*")) &&
 	       (!at || strchr(JSON_SPACE ",{}[]\"0123456789", text[at - 1]) || text[at + 2] == ' ');
+}
+
+/* The length of the number, boolean or null at the start of text; 0 if there is none. */
+static size_t json_literal(const char *text)
+{
+	if (starts_with(text, "true") || starts_with(text, "null"))
+		return 4;
+	if (starts_with(text, "false"))
+		return 5;
+	return isdigit((uint8_t)text[*text == '-']) ? strspn(text, "0123456789+-.eE") : 0;
+}
+
+bool weft__source_lacks_comma(const struct source *source, const char *scalar)
+{
+	const char *start = source->text + strspn(source->text, JSON_SPACE);
+	const char *end = scalar + json_literal(scalar), *next = end + strspn(end, JSON_SPACE ";");
+	size_t len = json_literal(next);
+
+	if (*start != '{' || start[1 + strspn(start + 1, JSON_SPACE "?")] != '"' || end == scalar)
+		return false;
+	return *next == '"' || (next > end && len && (!next[len] || next[len] == ' '));
 }
