@@ -226,9 +226,15 @@ static int check_cores(const struct settings *settings, enum setting_id id)
 /* Taken as it is, it would be another directory for each place that weftd is started from. */
 static int check_directory(const struct settings *settings, enum setting_id id)
 {
-	if (*or_empty(settings->of[id].text) != '~')
-		return 0;
-	return settings_blame(settings, id, weft_set_error(WEFT_EINVAL, "only a shell knows ~: write the whole path"));
+	char first = *or_empty(settings->of[id].text);
+	int rc = 0;
+
+	if (first == '~')
+		rc = weft_set_error(WEFT_EINVAL, "only a shell knows ~: write the whole path");
+	else if (id == SETTING_RUNTIME_DIR && first && first != '/')
+		rc = weft_set_error(WEFT_EINVAL,
+				    "it must be an absolute path, so that all processes mean the same one");
+	return rc < 0 ? settings_blame(settings, id, rc) : 0;
 }
 
 static int fill_node(struct setup *setup)
