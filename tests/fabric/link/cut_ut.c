@@ -144,6 +144,8 @@ static void a_link_leaves_a_line_that_dies_in_mid_stream_and_comes_back(void)
 	send_until(&number, 1000);
 	weft_log_set_sink(on_line, WEFT_LOG_INFO, NULL);
 	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(stream(&number), arrived > 2000));
+	send_until(&number, number + 1); /* a full window would take nothing after the cut */
+	stream(&number);
 	CU_ASSERT_EQUAL(system("ip link set lva down"), 0);
 	before = number;
 	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(stream(&number), said(BROKEN)));
