@@ -46,7 +46,7 @@ struct weft__latest {
 struct weft__lane_position {
 	uint32_t sequence;
 	uint64_t bytes;
-};
+} __attribute__((packed, aligned(4))); /* a link at rest has 1 KiB, its sender included */
 
 /* Our end of a lane that we send on. */
 struct weft__tx_lane {
@@ -59,6 +59,7 @@ struct weft__tx_lane {
 	bool opened;     /* credit has come */
 	bool any_size;   /* while all is delivered, the next message may exceed the limit of bytes */
 	bool told;       /* the open has been sent */
+	bool no_channel; /* the peer has said that it has none of this name */
 	uint16_t resets; /* how often the peer has said that it closed the channel */
 	uint8_t class_;
 	uint32_t generation; /* of the lane number: credit for an earlier holder of it is ignored */
@@ -76,7 +77,6 @@ struct weft__tx_lane {
 	struct weft__kept *kept; /* what is not confirmed; NULL where the path does not change */
 	/* pending.c: all before settled is delivered or reported as lost; it moves to checkpoint when credit passes that */
 	struct weft__lane_position settled, checkpoint;
-	bool no_channel; /* the peer has said that it has none of this name */
 };
 
 /* What all messages of a lane have in common, as it stands in weft_rx: copied from one to the other as it is. */
@@ -158,6 +158,10 @@ struct weft__link {
 	bool shunned;              /* no sender is put on it */
 	bool connect_out;          /* the outcome of a connect has yet to come */
 	bool connect_void;         /* and will be of no use, as the link has come to rest since */
+	bool holder;               /* all that it has is a path that another link has left, or will take */
+	bool is_scout;             /* all that it does is to try a way, see scout.h */
+	bool served;               /* it has some waiting or promised messages */
+	int connect_error;         /* of the last attempt that failed; 0: none did */
 	struct weft__mail refused; /* if it is that the runner could not even try */
 	/* from the connect until the end; NULL: the peer connected, or no memory */
 	struct weft__connecting *connecting;
@@ -165,20 +169,17 @@ struct weft__link {
 	struct weft__selector selector;
 	uint64_t peer_incarnation; /* 0: it was never up */
 	uint32_t peer_uid;         /* as long as the link lives: whoever says the same name is not the same */
-	uint8_t peer_role;
-	bool peer_reads_series;
-	uint32_t kept; /* received loans of it that the application keeps */
+	uint32_t kept;             /* received loans of it that the application keeps */
 	uint64_t kept_bytes;
 	uint8_t way;               /* the one that is tried, see node/book.h */
 	struct weft__ip_choice ip; /* where that way has a host name */
 	uint8_t peer_index;        /* of the peer's worker */
+	uint8_t peer_role;
+	bool peer_reads_series;
 	uint64_t token;            /* by which who connected proves on another path that it is the same; 0: none yet */
 	struct weft__mover *mover; /* NULL: it ends with its path */
-	bool holder;               /* all that it has is a path that another link has left, or will take */
-	bool is_scout;             /* all that it does is to try a way, see scout.h */
-	struct weft__link *held_for; /* that link, as long as the path is to stay open */
+	struct weft__link *held_for; /* of a holder: that link, as long as the path is to stay open */
 	uint64_t retry_ns;
-	int connect_error; /* of the last attempt that failed; 0: none did */
 	struct weft_timer retry;
 	uint64_t close_lanes[WEFT_CLASS_COUNT]; /* bit per lane number: a close is to be sent, after its data */
 	uint32_t next_generation;
@@ -191,11 +192,11 @@ struct weft__link {
 	bool wake_wanted; /* something wants to send */
 	uint32_t idle_round, idle_tell_round;
 	uint32_t peer_round, peer_off_round; /* of the peer's last question, and of the last that it called off */
+	unsigned int latest_count;           /* lanes with a WEFT_LATEST message that waits */
 	struct weft_timer patience;          /* while the other side has a word to say */
 	uint64_t activity, active_ns;        /* a sum that traffic changes; and when it last had */
 	struct weft_list in_station, in_busy;
 	struct weft_list in_names; /* the station's named_links, or its ended_links */
-	unsigned int latest_count; /* lanes with such a message */
 	struct weft_list senders;
 	struct weft_list tx_dirty, rx_dirty;          /* lanes with something to tell */
 	struct weft_list staged[WEFT_PRIORITY_COUNT]; /* lanes with staged operations, in turns */
@@ -203,7 +204,6 @@ struct weft__link {
 	unsigned int waiting;        /* its messages that wait for a taker, also of lanes that have been closed */
 	unsigned int waiting_closed; /* of those: of lanes that have been closed */
 	unsigned int promised;       /* and those that may have to */
-	bool served;                 /* it has some of either */
 	unsigned int starved_count;  /* lanes of it in the list of those that could be told of nothing */
 	struct weft__asker *asker;   /* what counts its requests that will be answered later; NULL when it is not up */
 	uint16_t calls;              /* requests that came by it and will be answered later */

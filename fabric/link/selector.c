@@ -11,8 +11,8 @@ int weft__selector_init(struct weft__selector *selector, struct weft_node *node,
 	if (!opts->addresses)
 		return 0;
 	/* Named after the addresses, so that all nodes behind a shared network take one entry, however often they restart. */
-	snprintf(selector->book_name, sizeof selector->book_name, "weft.%016" PRIx64,
-		 weft_hash_string(opts->addresses));
+	snprintf(selector->book_name, sizeof selector->book_name, "-.%013" PRIx64,
+		 weft_hash_string(opts->addresses) >> 12);
 	return weft_node_set_peer(node, selector->book_name, opts->addresses);
 }
 

@@ -11,7 +11,7 @@
 
 struct weft__selector {
 	uint64_t id;        /* 0: any node with the name */
-	char book_name[24]; /* under which the book has the addresses; "": under the node's name */
+	char book_name[16]; /* under which the book has the addresses; "": under the node's name */
 };
 
 /* From a sender's options. Errors of weft_node_set_peer. */
