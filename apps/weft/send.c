@@ -302,12 +302,16 @@ static int refused(const struct sending *sending, int rc)
 		return weft_set_error(rc, "at %s there is \"%s\", not \"%s\": send to that, or to the address of this",
 				      sending->to ? sending->to : "its address", stranger, name);
 	if (rc == -WEFT_EAGAIN && there)
-		return weft_set_error(rc, "\"%s\" does not answer as a receiver: it is not `weft recv %s`", name, name);
+		return weft_set_error(
+			rc,
+			"\"%s\" does not answer as a receiver: it is not `weft recv %s`, or the link is so slow that it needs a longer WEFT_CONNECT_TIMEOUT",
+			name, name);
 	if ((rc == -WEFT_EAGAIN || rc == -WEFT_EUNREACHABLE) && sending->to)
-		return weft_set_error(rc,
-				      "\"%s\" does not answer at %s: is `weft recv %s --listen ADDRESS` running there, "
-				      "and do packets get through? --wait tries on",
-				      name, sending->to, name);
+		return weft_set_error(
+			rc,
+			"\"%s\" does not answer at %s: is `weft recv %s --listen ADDRESS` running there, "
+			"and do packets get through? --wait tries on; a slow link needs a longer WEFT_CONNECT_TIMEOUT",
+			name, sending->to, name);
 	if (rc == -WEFT_EAGAIN)
 		return weft_set_error(rc,
 				      "\"%s\" does not answer as a receiver: it is not `weft recv %s`, or is not there",

@@ -83,13 +83,14 @@ struct weft_sender {
 	uint8_t event_count;
 	int causes[WEFT__SENDER_EVENTS]; /* of each event */
 	bool wants_writable;
-	uint64_t woken_sequence; /* how much it had sent when it was last told that there may be room */
 	bool parked;             /* was ready; its link is idle, and the next send wakes it */
+	uint64_t woken_sequence; /* how much it had sent when it was last told that there may be room */
 	struct weft_list in_link, in_view, in_events, in_blocked, in_requesters;
 
 	struct weft__request_slot *requests; /* made at the first request */
 	uint32_t request_free, requests_out;
 	unsigned int lane_count;
+	int last_cause;               /* why it was last lost, or failed to connect; 0: never */
 	struct weft__tx_lane lanes[]; /* lane_count */
 };
 

@@ -155,11 +155,19 @@ static const char *whose_limit(int error)
 /* A sender that waits for its peer keeps trying at a resource limit too. The text of errno makes the message name the limit. */
 static int time_out(const struct weft_sender *sender)
 {
-	int error = sender->link && sender->link->state != WEFT__LINK_UP ? sender->link->connect_error : 0;
+	bool is_up = sender->link && sender->link->state == WEFT__LINK_UP;
+	int error = sender->link && !is_up && sender->link->connect_error ? sender->link->connect_error
+									  : sender->last_cause;
 
-	if (error == -WEFT_EMFILE || error == -WEFT_ENOMEM)
+	if (!is_up && (error == -WEFT_EMFILE || error == -WEFT_ENOMEM))
 		return weft_set_error(WEFT_ETIMEDOUT, "no connection to \"%s\" in time: %s%s", sender->peer,
 				      strerror(-error), whose_limit(error));
+	if (error == -WEFT_EMSGSIZE)
+		return weft_set_error(WEFT_ETIMEDOUT, "no connection to \"%s\" in time: the route's MTU is too small",
+				      sender->peer);
+	if (!is_up)
+		return weft_set_error(WEFT_ETIMEDOUT, "no connection to \"%s\" in time: %s", sender->peer,
+				      error ? weft_error_text(error) : "it has not answered");
 	return weft_set_error(WEFT_ETIMEDOUT, "\"%s\" has not opened channel \"%s\" in time", sender->peer,
 			      sender->view->channel->name);
 }
@@ -344,6 +352,7 @@ void weft__sender_lost(struct weft_sender *sender, int cause)
 	sender->quick = false;
 	sender->parked = false;
 	sender->wants_writable = false;
+	sender->last_cause = cause;
 	sender->status = sender->opts.wait_for_peer ? -WEFT_EAGAIN : cause;
 	weft__sender_event(sender, was_up ? WEFT_SENDER_LOST : WEFT_SENDER_FAILED, cause);
 }

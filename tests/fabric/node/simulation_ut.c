@@ -444,6 +444,7 @@ static void a_handshake_fails_after_the_connect_timeout(void)
 	OK(weft_sim_cut(world.network, "c", "b", true));
 	OK(weft_sender_open(weft_node_worker(node, 0), channel, "b", NULL, &sender));
 	CU_ASSERT_EQUAL(weft_sender_wait(sender, after(19 * SECOND)), -WEFT_ETIMEDOUT);
+	CU_ASSERT_STRING_EQUAL(weft_last_error(), "no connection to \"b\" in time: it has not answered");
 	CU_ASSERT_EQUAL(weft_sender_wait(sender, after(2 * SECOND)), -WEFT_EUNREACHABLE);
 	weft_node_close(&node);
 	world_close();
