@@ -68,9 +68,10 @@ one_core()
 	ratio "$(jq .round_trip_ns.p50 <<<"$json")" "$(jq .floor_round_trip_ns.p50 <<<"$json")"
 }
 
-# 1 when a thousand kills leave nothing behind.
+# 1 when a thousand kills leave nothing behind; nothing if the test isn't built.
 kills()
 {
+	[ -x "$build/tests/fabric/node/kill_ut" ] || return
 	WEFT_TEST_KILLS=1000 timeout 300 "$build/tests/fabric/node/kill_ut" >/dev/null 2>&1 && echo 1 || echo 0
 }
 

@@ -91,5 +91,8 @@ def ahead_line:
 	| "", "### Cores \($state)", ($all.rows | state_tables($state)),
 	  (if $all.rows | any(.state == $state and .system == "weft") then
 		"", "#### Where a peer is ahead of weft",
-		($all.ahead | map(select(.state == $state)) | if length > 0 then .[] | ahead_line else "Nowhere in this run." end)
+		($all.ahead | map(select(.state == $state))
+			| if length > 0 then .[] | ahead_line
+			  elif $all.rows | any(.state == $state and .system != "floor" and (.system | startswith("weft") | not)) then "Nowhere in this run."
+			  else "Not measured: no peer ran." end)
 	   else empty end))

@@ -23,6 +23,7 @@ soak_with_all_faults()
 # The same over a simulated network, at each rate of loss.
 simulated_with_all_faults()
 {
+	[ -x "$build/tests/fabric/path/lossy_ut" ] || return
 	WEFT_TEST_MESSAGES=10000000 timeout 1200 "$build/tests/fabric/path/lossy_ut" at_each_rate_of_loss >/dev/null &&
 		echo 1 || echo 0
 }
