@@ -65,6 +65,7 @@ int weft__line_open(struct weft_control *control, const struct offer *offer)
 	rc = weft_channel_open(control->node, offer->channel, &channel, &line->channel);
 	if (rc < 0)
 		goto free_line;
+	sender.peer_id = WEFT_ANY_PEER_ID; /* not over the link of a remote program with the member's name */
 	rc = weft_sender_open(control->worker, line->channel, offer->member, &sender, &line->sender);
 	if (rc == 0)
 		rc = weft_worker_add_fd(control->worker, &line->door);

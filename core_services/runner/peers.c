@@ -12,6 +12,7 @@
 
 #define UNWANTED_NS UINT64_C(15000000000)
 #define TRIED_NS UINT64_C(3000000000)
+#define BY_NAME_NS UINT64_C(1000000000) /* then the address is tried too */
 #define WAITING_MAX_BYTES (8u << 20)
 #define PARCEL_COST_BYTES 4096 /* so that one who stands still is not kept hours of heartbeats */
 #define PULSE_MAX_BYTES 256
@@ -92,6 +93,7 @@ static int open_outlets(struct peer *peer)
 		opts.on_event = on_sender;
 		opts.wait_for_peer = true;
 		opts.user = &peer->outlets[lane];
+		opts.addresses = peer->by_address ? peer->address : NULL;
 		rc = weft_sender_open(peer->peers->worker, peer->peers->channels[lane], peer->name, &opts,
 				      &peer->outlets[lane].sender);
 	}
@@ -115,8 +117,58 @@ void weft__peer_shun(struct peer *peer, bool shunned)
 	(void)open_outlets(peer); /* or when it is wanted next */
 }
 
+static void reopen_outlets(struct peer *peer, bool by_address)
+{
+	close_outlets(peer);
+	peer->by_address = by_address;
+	peer->progress_ns = weft_worker_now(peer->peers->worker);
+	(void)open_outlets(peer); /* or when it is wanted next */
+}
+
+static bool is_connected(const struct peer *peer)
+{
+	for (unsigned int lane = 0; lane < PEER_LANES; lane++)
+		if (peer->outlets[lane].ready)
+			return true;
+	return false;
+}
+
+/*
+ * The name comes first: it gives shared memory on one machine, and the peer's own link where its address cannot be reached.
+ * But it may lead to a local program with that name, so the outlets go by address while only the address leads to a member.
+ */
+static void check_link(struct peer *peer)
+{
+	struct weft_sender_opts opts = {.size = sizeof opts, .wait_for_peer = true, .addresses = peer->address};
+	struct peers *peers = peer->peers;
+	uint64_t now_ns = weft_worker_now(peers->worker);
+
+	if (is_connected(peer)) {
+		weft_sender_close(&peer->address_probe);
+		peer->progress_ns = now_ns;
+	} else if (peer->address_probe) {
+		if (weft_sender_status(peer->address_probe) == 0) {
+			reopen_outlets(peer, true);
+			weft_sender_close(&peer->address_probe);
+		}
+	} else if (peer->address[0] && now_ns > peer->progress_ns + (peer->by_address ? TRIED_NS : BY_NAME_NS)) {
+		if (peer->by_address)
+			reopen_outlets(peer, false);
+		peer->progress_ns = now_ns;
+		(void)weft_sender_open(peers->worker, peers->channels[PEER_TALK], peer->name, &opts,
+				       &peer->address_probe); /* or later */
+	}
+}
+
+void weft__peers_check_links(struct peers *peers)
+{
+	WEFT_LIST_FOR_EACH(at, &peers->all)
+		check_link(PEER_OF(at));
+}
+
 static void drop(struct peer *peer)
 {
+	weft_sender_close(&peer->address_probe);
 	close_outlets(peer);
 	if (peer->address[0])
 		(void)weft_node_set_peer(peer->peers->node, peer->name, NULL);
@@ -132,6 +184,7 @@ static struct peer *add(struct peers *peers, const char *name)
 	if (!peer)
 		return NULL;
 	peer->peers = peers;
+	peer->progress_ns = weft_worker_now(peers->worker);
 	strcpy(peer->name, name);
 	weft_list_push_back(&peers->all, &peer->link);
 	peers->count++;
@@ -186,6 +239,7 @@ void weft__peer_locate(struct peer *peer, const char *address)
 {
 	if (!address[0] || strcmp(peer->address, address) == 0)
 		return;
+	weft_sender_close(&peer->address_probe);
 	peer->located_ns = weft_worker_now(peer->peers->worker);
 	snprintf(peer->address, sizeof peer->address, "%s", address);
 	if (weft_node_set_peer(peer->peers->node, peer->name, peer->address) < 0)

@@ -35,6 +35,9 @@ struct peer {
 	uint64_t located_ns; /* since when it has its address */
 	char name[WEFT_NAME_MAX + 1];
 	char address[RAFT_ADDRESS_MAX + 1];
+	bool by_address;                   /* the outlets do not look for the name on this machine */
+	struct weft_sender *address_probe; /* while no outlet is ready: is a member at the address? */
+	uint64_t progress_ns;              /* when an outlet was last ready, or the last attempt began */
 
 	/* What its last greeting said. */
 	uint64_t greeted_ns;
@@ -77,6 +80,8 @@ struct peer *weft__peers_by_id(const struct peers *peers, uint64_t id);
 struct peer *weft__peers_want(struct peers *peers, const char *name, bool is_member);
 /* Drops those that nobody has wanted for long. */
 void weft__peers_prune(struct peers *peers);
+/* Call it periodically: connects by address to those whose names lead to no member. */
+void weft__peers_check_links(struct peers *peers);
 
 /* Where it says that it is. */
 void weft__peer_locate(struct peer *peer, const char *address);

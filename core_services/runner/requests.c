@@ -253,6 +253,11 @@ uint64_t weft__replica_group(const struct replica *replica)
 	return replica->raft_opts.group;
 }
 
+bool weft__replica_has_peer(const struct replica *replica, const char *name)
+{
+	return weft__peers_named(&replica->peers, name) != NULL;
+}
+
 bool weft__replica_leads(const struct replica *replica)
 {
 	return replica->status.state == RAFT_LEADER;

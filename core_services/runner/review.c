@@ -200,6 +200,7 @@ void weft__review(struct weft_timer *timer, void *user)
 			next_ns = replica->joining.greet_ns;
 	}
 	weft__peers_prune(&replica->peers);
+	weft__peers_check_links(&replica->peers);
 	replica->stirred = true;
 	if (!weft_timer_is_set(timer))
 		weft_timer_set(replica->worker, timer, next_ns);

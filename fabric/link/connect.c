@@ -81,7 +81,7 @@ static void runner_connect(struct weft_worker *runner, const struct weft_message
 		hello.flags |= WEFT__OWN_LINK;
 	weft__hello_encode(&hello, &bytes);
 	if (!(hello.flags & (WEFT__RESUMES | WEFT__OWN_LINK))) /* else it competes with no connection of the peer's */
-		link->connecting = weft__connecting_begin(station, link->peer);
+		link->connecting = weft__connecting_begin(station, link->peer, way != 0);
 	rc = connect_by(link, way, &bytes);
 	if (rc < 0) {
 		link->refused.message = (struct weft_message){.run = connect_refused,

@@ -15,6 +15,7 @@ struct weft__connecting {
 	struct weft_list link, in_names;
 	const struct weft__station *station; /* to compare with */
 	_Atomic bool ended;
+	bool is_remote;
 	uint64_t insists_ns; /* until then; 0: nobody has been refused for it */
 	char peer[];
 };
@@ -43,7 +44,7 @@ static void free_ended(struct weft_node *node)
 	}
 }
 
-struct weft__connecting *weft__connecting_begin(struct weft__station *station, const char *peer)
+struct weft__connecting *weft__connecting_begin(struct weft__station *station, const char *peer, bool is_remote)
 {
 	struct weft__names *names = &station->node->named_connecting;
 	struct weft__connecting *connecting;
@@ -55,6 +56,7 @@ struct weft__connecting *weft__connecting_begin(struct weft__station *station, c
 	if (!connecting)
 		return NULL;
 	connecting->station = station;
+	connecting->is_remote = is_remote;
 	strcpy(connecting->peer, peer);
 	weft_list_push_back(&station->node->connecting, &connecting->link);
 	weft_list_push_back(weft__names_list(names, peer), &connecting->in_names);
@@ -89,7 +91,7 @@ bool weft__connecting_to(struct weft__station *station, const char *peer, bool i
 		struct weft__connecting *connecting = WEFT_CONTAINER_OF(at, struct weft__connecting, in_names);
 
 		if (!has_ended(connecting) && connecting->station == station && strcmp(connecting->peer, peer) == 0)
-			return !is_remote || insists(connecting);
+			return (!is_remote && !connecting->is_remote) || insists(connecting);
 	}
 	return false;
 }

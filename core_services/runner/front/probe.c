@@ -8,6 +8,7 @@
 #include "wire/command.pb-c.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <weft/log.h>
 #include <weft/request.h>
@@ -204,6 +205,14 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 		ask(probe);
 }
 
+static bool is_named_like_a_member(const struct probe *probe, const char *peer)
+{
+	char node[WEFT_NAME_MAX + 1];
+
+	snprintf(node, sizeof node, "%.*s", (int)strcspn(peer, "/"), peer);
+	return weft__replica_has_peer(probe->probes->replica, node);
+}
+
 static int connect_to(struct probe *probe, const struct weft_instance *instance)
 {
 	struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_sender, .user = probe};
@@ -217,6 +226,8 @@ static int connect_to(struct probe *probe, const struct weft_instance *instance)
 	rc = probe->over ? 0 : take_channel(probe, instance->probe);
 	if (rc < 0)
 		return rc;
+	if (is_named_like_a_member(probe, instance->peer))
+		opts.peer_id = WEFT_ANY_PEER_ID; /* keeps it off the link to that member */
 	return weft_sender_open(probe->probes->worker, probe->over->channel, instance->peer, &opts, &probe->sender);
 }
 

@@ -74,6 +74,12 @@ uint64_t weft__replica_group(const struct replica *replica)
 	return replica->group;
 }
 
+bool weft__replica_has_peer(const struct replica *replica, const char *name)
+{
+	(void)replica, (void)name;
+	return false;
+}
+
 bool weft__replica_leads(const struct replica *replica)
 {
 	return replica->leads;

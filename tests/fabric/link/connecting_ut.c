@@ -26,8 +26,8 @@ static void a_connection_is_known_from_its_beginning_to_its_end(void)
 
 	weft_list_init(&node.connecting);
 	CU_ASSERT_FALSE(weft__connecting_to(&station, "peer", false));
-	first = weft__connecting_begin(&station, "peer");
-	second = weft__connecting_begin(&station, "peer/worker");
+	first = weft__connecting_begin(&station, "peer", false);
+	second = weft__connecting_begin(&station, "peer/worker", false);
 	CU_ASSERT_TRUE(weft__connecting_to(&station, "peer", false));
 	CU_ASSERT_FALSE(weft__connecting_to(&another, "peer", false));
 	weft__connecting_end(first);
@@ -46,9 +46,9 @@ static void those_that_have_ended_are_not_gathered(void)
 	struct weft__connecting *stays;
 
 	weft_list_init(&node.connecting);
-	stays = weft__connecting_begin(&station, "stays");
+	stays = weft__connecting_begin(&station, "stays", false);
 	for (unsigned int i = 0; i < 1000; i++) {
-		weft__connecting_end(weft__connecting_begin(&station, "peer"));
+		weft__connecting_end(weft__connecting_begin(&station, "peer", false));
 		CU_ASSERT_TRUE(count_all() <= 2);
 	}
 	CU_ASSERT_TRUE(weft__connecting_to(&station, "stays", false));
@@ -64,12 +64,16 @@ static void a_peer_elsewhere_that_keeps_asking_is_let_in(void)
 	weft_worker_opts_init(&opts, sizeof opts);
 	CU_ASSERT_FATAL(weft_clock_virtual_open(0, &opts.clock) == 0 && weft_worker_open(&opts, &node.runner) == 0);
 	weft_list_init(&node.connecting);
-	weft__connecting_begin(&station, "peer");
+	weft__connecting_begin(&station, "peer", false);
 	weft_clock_virtual_set(opts.clock, 1000000000);
 	CU_ASSERT_TRUE(weft__connecting_to(&station, "peer", true));
 	weft_clock_virtual_set(opts.clock, 2000000000);
 	CU_ASSERT_FALSE(weft__connecting_to(&station, "peer", true));
 	CU_ASSERT_TRUE(weft__connecting_to(&station, "peer", false));
+	weft__connecting_begin(&station, "remote", true);
+	CU_ASSERT_TRUE(weft__connecting_to(&station, "remote", false));
+	weft_clock_virtual_set(opts.clock, 3000000000);
+	CU_ASSERT_FALSE(weft__connecting_to(&station, "remote", false)); /* a local node with that name */
 	weft__connecting_drop(&node);
 	weft_worker_close(&node.runner);
 	weft_clock_virtual_close(&opts.clock);
