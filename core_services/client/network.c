@@ -88,10 +88,24 @@ void weft__network_close(struct weft_control *control)
 	weft_timer_cancel(control->worker, &control->network.timer);
 }
 
+/* A node joins one network for life. */
+static void warn_if_renamed(const struct weft_control *control, const char *member, const char *offered)
+{
+	const struct network *network = &control->network;
+	bool used_the_offer = network->is_joined && strcmp(network->joined, network->offer.name) == 0;
+
+	if (used_the_offer && strcmp(network->joined, offered) != 0 && strcmp(network->member, member) == 0)
+		weft_log(WEFT_LOG_WARN, "registry",
+			 "node %s may be cut off from other hosts cause it uses the shared network \"%s\", and member "
+			 "%s now offers %s action share that network again, or restart this process",
+			 weft_node_name(control->node), network->joined, member, *offered ? offered : "none");
+}
+
 void weft__network_offered(struct weft_control *control, const char *member, const struct network_offer *offer)
 {
 	struct network *network = &control->network;
 
+	warn_if_renamed(control, member, offer->name);
 	snprintf(network->member, sizeof network->member, "%s", member);
 	network->offer = *offer;
 	set_timer(control, 0);

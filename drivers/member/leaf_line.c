@@ -25,12 +25,16 @@ static void connect_port(struct leaf_port *port)
 				 .port = (uint16_t)port->base.index,
 				 .slot = (uint16_t)atomic_load_explicit(&net->slot, memory_order_relaxed)};
 	struct weft_hello hello = {.len_bytes = sizeof ask};
+	int rc;
 
 	strcpy(ask.name, net->name);
 	memcpy(hello.bytes, &ask, sizeof ask);
 	atomic_store_explicit(&port->wants, false, memory_order_relaxed);
-	if (net->shm->connect(port->shm, net->member, &hello, port) == 0)
+	rc = net->shm->connect(port->shm, net->member, &hello, port);
+	if (rc == 0)
 		return;
+	if (port->worker == net->runner)
+		net->refusal = rc;
 	atomic_store_explicit(&port->next_ns, now_of(net) + AGAIN_NS, memory_order_relaxed);
 	atomic_store_explicit(&port->wants, true, memory_order_relaxed);
 }

@@ -62,7 +62,16 @@ static int wait_for_member(struct leaf_net *net)
 			WEFT_ENODEV,
 			"member: another node named \"%s\" uses the shared network \"%s\": choose another name",
 			net->name, net->member + 1);
-	if (net->refusal && net->refusal != -WEFT_ECONNREFUSED)
+	/* The text of errno makes the message name the limit. */
+	if (net->refusal == -WEFT_EMFILE || net->refusal == -WEFT_ENOMEM)
+		return weft_set_error(WEFT_ENODEV, "member: no connection to the shared network \"%s\": %s",
+				      net->member + 1, strerror(-net->refusal));
+	if (!net->refusal) /* the handshake is still under way */
+		return weft_set_error(WEFT_ENODEV,
+				      "member: no answer from the shared network \"%s\": its process is stopped, or "
+				      "this one has too few free descriptors (ulimit -n)",
+				      net->member + 1);
+	if (net->refusal != -WEFT_ECONNREFUSED)
 		return weft_set_error(WEFT_ENODEV, "member: the shared network \"%s\" refuses this process: %s",
 				      net->member + 1, weft_error_text(net->refusal));
 	return weft_set_error(

@@ -141,3 +141,27 @@ def test_a_service_follows_its_member_to_another_address(network, service, chang
     start_far(7001)
     eventually(lambda: f"{far.address}:7001" in json.dumps(instances(near)), "the new address is registered")
     near.start(service, "call", 1, "polled").expect("far got 1")
+
+
+def test_a_service_says_that_its_network_was_renamed(host, service):
+    member = host.weftd("--founders", 1, "--data-dir", "data", "--share", "old=udp:127.0.0.1:7000")
+    host.await_cluster()
+    server = host.start(service, "serve", "one", "polled")
+    server.expect("registered")
+    member.stop()
+    host.weftd("--founders", 1, "--data-dir", "data", "--share", "new=udp:127.0.0.1:7000")
+    server.expect(f'it uses the shared network "old", and member {host.name} now offers new')
+
+
+def test_a_caller_without_descriptors_for_the_network_names_the_limit(host, service):
+    host.weftd("--founders", 1, "--share", "udp:127.0.0.1:7000")
+    host.await_cluster()
+    host.start(service, "serve", "one", "polled").expect("registered")
+    callers = [host.start("prlimit", f"--nofile={limit}", service, "call", 1, "polled") for limit in range(18, 27)]
+
+    def warnings():
+        return [line for each in callers for line in each.stderr.splitlines() if "cannot use the shared" in line]
+
+    eventually(lambda: len(warnings()) >= 4, "four callers reach the member but not its network")
+    for line in warnings():
+        assert "ulimit -n" in line
