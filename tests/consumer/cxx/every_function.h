@@ -19,6 +19,7 @@
 
 /* Each a part of the library, in the order of its layers. */
 void call_base();
+void call_support();
 void call_topology();
 void call_memory();
 void call_rings_and_statistics();

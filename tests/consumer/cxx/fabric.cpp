@@ -123,6 +123,8 @@ void open_end(struct end &end, const char *which)
 	opts.user = &end;
 	REQUIRE(weft_node_open(&opts, &end.node) == 0 && weft_node_user(end.node) == &end);
 	REQUIRE(weft_node_name(end.node) == name && weft_node_incarnation(end.node) != 0);
+	REQUIRE(weft_node_id(end.node) != 0 && weft_node_join_network(end.node, nullptr) == -WEFT_ENODEV);
+	REQUIRE(weft_flush(weft_node_worker(end.node, 0), 0, nullptr, 0) == 0);
 	REQUIRE((end.worker = weft_node_worker(end.node, 0)) != nullptr);
 	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
 	channel_opts.user = &end;
@@ -142,7 +144,8 @@ void open_sender()
 	REQUIRE(until([] { return weft_sender_status(sender) == 0 && readies == 1 && peers == 1; }));
 	REQUIRE(weft_sender_wait(sender, WEFT_NEVER) == 0 && weft_inject_max(sender) > 0);
 	REQUIRE(weft_sender_stranger(sender) == nullptr);
-	REQUIRE(weft_sender_peer(sender) == std::string(weft_node_name(far.node)) && weft_sender_user(sender) == &sender);
+	REQUIRE(weft_sender_peer(sender) == std::string(weft_node_name(far.node)) &&
+		weft_sender_user(sender) == &sender);
 }
 
 void send_in_each_way()
@@ -171,7 +174,8 @@ void send_in_each_way()
 	weft_loan_trim(loan, 4000);
 	weft_loan_share(loan);
 	weft_loan_release(loan);
-	REQUIRE(until([loan] { return weft_send_loan(sender, loan, nullptr) == 0; }) && until([] { return kept != nullptr; }));
+	REQUIRE(until([loan] { return weft_send_loan(sender, loan, nullptr) == 0; }) &&
+		until([] { return kept != nullptr; }));
 	REQUIRE(weft_loan_len(kept) == 4000 && static_cast<char *>(weft_loan_data(kept))[3999] == 'x');
 	weft_loan_release(kept);
 }
@@ -210,7 +214,8 @@ void receive_in_each_way()
 	char buffer[10];
 
 	weft_channel_handle(far.channel, nullptr, nullptr);
-	REQUIRE(weft_recv_post(far.worker, far.channel, buffer, sizeof buffer, 0, 0, on_received, nullptr, nullptr) == 0);
+	REQUIRE(weft_recv_post(far.worker, far.channel, buffer, sizeof buffer, 0, 0, on_received, nullptr, nullptr) ==
+		0);
 	REQUIRE(weft_send(sender, "post!", 5) == 0 && until([] { return receives == 1; }));
 	weft_channel_place(far.channel, on_place, nullptr);
 	REQUIRE(weft_send(sender, "place", 5) == 0 && until([] { return receives == 2; }));

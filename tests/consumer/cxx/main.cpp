@@ -4,6 +4,7 @@
 int main()
 {
 	call_base();
+	call_support();
 	call_topology();
 	call_memory();
 	call_rings_and_statistics();

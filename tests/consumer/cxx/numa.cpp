@@ -268,6 +268,8 @@ static void call_pool(const struct weft_segment *segment)
 	weft_buf_put(buf);
 	REQUIRE(weft_buf_put_remote(buf) && weft_pool_drain(pool, 8) == 1);
 	weft_pool_describe(pool, &stats);
+	weft_pool_refuse(pool, 7);
+	REQUIRE(weft_pool_take_refusal(pool) == 7);
 	REQUIRE(stats.out_count == 0 && weft_pool_out_count(pool) == 0 && stats.remote_puts == 1);
 	weft_pool_close(&pool);
 }
@@ -389,6 +391,7 @@ void call_workers()
 	weft_worker_take(worker);
 	weft_worker_assert_owner(worker, "worker");
 	REQUIRE(weft_worker_is_owner(worker) && !weft_worker_forked(worker) && !weft_worker_in_callback(worker));
+	REQUIRE(weft_worker_check_owner(worker, "test") == 0);
 	REQUIRE(std::strcmp(weft_worker_name(worker), "every") == 0 && weft_worker_user(worker) == &opts);
 	REQUIRE(weft_worker_clock(worker) == weft_clock_real() && weft_worker_fd(worker) >= 0);
 	call_registrations(worker);
