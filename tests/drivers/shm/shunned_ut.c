@@ -308,5 +308,6 @@ int main(int argc, char **argv)
 #endif
 	};
 
+	atexit(shm_foreign_join); /* as closing a device would */
 	return suite_main("shm shunned", cases, SUITE_COUNT(cases), argc, argv);
 }

@@ -4,11 +4,13 @@
  * change that this test sees is a new WEFT__SHM_VERSION; "wire_ut --update DIRECTORY" then writes the files anew.
  */
 #include "fault.h"
+#include "shm/foreign.h"
 #include "shm/wire.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -235,5 +237,6 @@ int main(int argc, char **argv)
 
 	if (argc == 3 && strcmp(argv[1], "--update") == 0)
 		return update(argv[2]);
+	atexit(shm_foreign_join); /* as closing a device would */
 	return suite_main("shm wire", cases, SUITE_COUNT(cases), argc, argv);
 }
