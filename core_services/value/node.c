@@ -243,7 +243,7 @@ static const struct yaml_node *read_scalar(struct builder *builder, bool is_key)
 	node->plain = plain &&
 		      (!event->data.scalar.tag || strcmp((const char *)event->data.scalar.tag, TAG_MERGE) == 0);
 	node->complete = true;
-	if (node->plain && weft__source_lacks_comma(&builder->events.source, text)) {
+	if (node->plain && weft__source_is_two_values(text) && weft__source_is_json(&builder->events.source)) {
 		weft__flaw(builder->flaw, "a comma is missing in '%.60s'; if that is one text, quote it", text);
 		return NULL;
 	}

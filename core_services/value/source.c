@@ -311,13 +311,17 @@ static size_t json_literal(const char *text)
 	return isdigit((uint8_t)text[*text == '-']) ? strspn(text, "0123456789+-.eE") : 0;
 }
 
-bool weft__source_lacks_comma(const struct source *source, const char *scalar)
+bool weft__source_is_two_values(const char *text)
 {
-	const char *start = source->text + strspn(source->text, JSON_SPACE);
-	const char *end = scalar + json_literal(scalar), *next = end + strspn(end, JSON_SPACE ";");
+	const char *end = text + json_literal(text), *next = end + strspn(end, JSON_SPACE ";");
 	size_t len = json_literal(next);
 
-	if (*start != '{' || start[1 + strspn(start + 1, JSON_SPACE "?")] != '"' || end == scalar)
-		return false;
-	return *next == '"' || (next > end && len && (!next[len] || next[len] == ' '));
+	return end > text && (*next == '"' || (next > end && len && (!next[len] || next[len] == ' ')));
+}
+
+bool weft__source_is_json(const struct source *source)
+{
+	const char *start = source->text + strspn(source->text, JSON_SPACE);
+
+	return *start == '{' && start[1 + strspn(start + 1, JSON_SPACE "?")] == '"';
 }

@@ -21,8 +21,10 @@ void weft__source_restore(char *scalar, bool double_quoted);
 
 /* The name of a character that looks like a space or like nothing, and stands where the syntax needs a space; or NULL. */
 const char *weft__source_false_space(const char *text, size_t len_bytes);
-/* Whether a plain scalar of a document that begins like JSON is two values with no comma between them. */
-bool weft__source_lacks_comma(const struct source *source, const char *scalar);
+/* Whether a plain scalar reads as two JSON values with no comma between them. */
+bool weft__source_is_two_values(const char *text);
+/* Whether the document begins like a JSON object. */
+bool weft__source_is_json(const struct source *source);
 /* Whether a comment of C or JavaScript seems to begin at text[at], rather than the middle of a URL or a glob. */
 bool weft__source_is_comment(const char *text, size_t at);
 

@@ -53,7 +53,7 @@ static bool needs_quotes(const char *string)
 	/* The reader would take these for mistakes. */
 	if (weft__source_false_space(string, strlen(string)))
 		return true;
-	if (weft__source_is_comment(string, strcspn(string, "/")))
+	if (weft__source_is_comment(string, strcspn(string, "/")) || weft__source_is_two_values(string))
 		return true;
 	if (strchr("0123456789+-.", string[0]) && !string[strspn(string, "0123456789+-.:_ abcdefxABCDEFtTZ")])
 		return true; /* YAML 1.1 has 1_000, 0b1, 1:30 and dates */
