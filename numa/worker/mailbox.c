@@ -54,6 +54,7 @@ static __attribute__((noinline, cold)) bool push_into_larger(struct weft_worker 
 
 	if (slot_count >= worker->mailbox_slots || weft_mpsc_open(2 * slot_count, sizeof older, &larger) < 0)
 		return false;
+	worker->work.mailbox_base += worker->mailbox->head;
 	while (weft_mpsc_pop(worker->mailbox, &older))
 		(void)weft_mpsc_push(larger, &older);
 	weft_mpsc_close(&worker->mailbox);
@@ -61,12 +62,12 @@ static __attribute__((noinline, cold)) bool push_into_larger(struct weft_worker 
 	return weft_mpsc_push(larger, message);
 }
 
-int weft_worker_post(struct weft_worker *worker, const struct weft_message *message)
+bool weft__mailbox_post(struct weft_worker *worker, const struct weft_message *message)
 {
 	uint32_t seen;
 
 	if (!weft_mpsc_push(worker->mailbox, message) && !push_into_larger(worker, message))
-		return weft_set_error_static(WEFT_EAGAIN, "the worker's mailbox is full: try again later");
+		return false;
 	seen = look_at_sleeper(worker);
 	if (WEFT_UNLIKELY((seen & WEFT__ASLEEP) != 0)) {
 		weft__worker_kick(worker);
@@ -74,6 +75,13 @@ int weft_worker_post(struct weft_worker *worker, const struct weft_message *mess
 		atomic_compare_exchange_strong_explicit(&worker->sleeping, &seen, seen + 1, memory_order_relaxed,
 							memory_order_relaxed);
 	}
+	return true;
+}
+
+int weft_worker_post(struct weft_worker *worker, const struct weft_message *message)
+{
+	if (!weft__mailbox_post(worker, message))
+		return weft_set_error_static(WEFT_EAGAIN, "the worker's mailbox is full: try again later");
 	return 0;
 }
 
@@ -85,12 +93,21 @@ unsigned int weft__mailbox_drain(struct weft_worker *worker)
 {
 	size_t most = weft__idle_shares_core(worker) ? SIZE_MAX : weft__mpsc_count(worker->mailbox);
 	struct weft_message message;
-	unsigned int count = 0;
+	unsigned int count = 0, items = 0;
 
-	while (count < most && count < WEFT__MAILBOX_BURST && weft_mpsc_pop(worker->mailbox, &message)) {
+	while (count < most && count < WEFT__MAILBOX_BURST && items < WEFT__MAILBOX_BURST &&
+	       weft__mpsc_has(worker->mailbox)) {
+		/* Seeing a message makes the work items posted before it visible. */
+		if (weft__work_queue_has(&worker->work) && weft__work_queue_run_due(worker)) {
+			items++;
+			continue;
+		}
+		(void)weft_mpsc_pop(worker->mailbox, &message);
 		count++;
 		message.run(worker, &message);
 	}
+	if (!weft__mpsc_has(worker->mailbox))
+		weft__work_queue_rearm(worker);
 	weft__count(&worker->counters.messages, count);
-	return count;
+	return count + items;
 }

@@ -67,6 +67,7 @@ static void init(struct weft_worker *worker, const struct weft_worker_opts *opts
 	weft_list_init(&worker->pollers);
 	weft_list_init(&worker->watches);
 	weft__wheel_init(&worker->wheel, worker->now_ns);
+	weft__work_queue_init(&worker->work);
 	weft__idle_init(worker, opts);
 	weft__owner_init(worker);
 	worker->membarrier = weft__membarrier_register();
@@ -119,6 +120,7 @@ void weft_worker_close(struct weft_worker **worker)
 	weft__fds_close(*worker);
 	weft_mpsc_close(&(*worker)->mailbox);
 	weft__wheel_fini(&(*worker)->wheel);
+	pthread_mutex_destroy(&(*worker)->work.lock);
 	free(*worker);
 	*worker = NULL;
 }

@@ -11,6 +11,7 @@
 #include <weft/ring.h>
 #include <weft/worker.h>
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <sys/epoll.h>
 
@@ -58,6 +59,14 @@ struct weft__idle {
 	struct weft__linger linger;
 };
 
+/* See work_queue.c. Thread: any. */
+struct weft__work_queue {
+	_Atomic unsigned int count; /* of items, for a look without the lock */
+	pthread_mutex_t lock;
+	struct weft_list items; /* oldest first */
+	uint64_t mailbox_base;  /* messages read from the smaller mailboxes that a frugal worker has outgrown */
+};
+
 struct weft_worker {
 	/* Each turn. */
 	_Alignas(WEFT_CACHE_LINE) struct weft_mpsc *mailbox;
@@ -102,6 +111,7 @@ struct weft_worker {
 	_Atomic unsigned int fork_generation;
 	_Atomic bool stop;
 	_Alignas(WEFT_CACHE_LINE) _Atomic uint32_t sleeping; /* see WEFT__AWAKE */
+	struct weft__work_queue work;
 
 	_Alignas(WEFT_CACHE_LINE) struct weft__wheel wheel;
 };
@@ -116,7 +126,21 @@ static inline void weft__count(_Atomic uint64_t *counter, uint64_t more)
 void weft__owner_init(struct weft_worker *worker);
 void weft__owner_claim(struct weft_worker *worker);
 
+/* work_queue.c */
+void weft__work_queue_init(struct weft__work_queue *queue);
+/* Runs the oldest item unless an older message is unread. Returns whether it did. */
+bool weft__work_queue_run_due(struct weft_worker *worker);
+/* For when the mailbox has been emptied: brings the worker back to the items that are left. */
+void weft__work_queue_rearm(struct weft_worker *worker);
+
+static inline bool weft__work_queue_has(const struct weft__work_queue *queue)
+{
+	return atomic_load_explicit(&queue->count, memory_order_relaxed) > 0;
+}
+
 /* mailbox.c */
+/* False if the mailbox is full; sets no error. */
+bool weft__mailbox_post(struct weft_worker *worker, const struct weft_message *message);
 unsigned int weft__mailbox_drain(struct weft_worker *worker);
 void weft__worker_kick(struct weft_worker *worker);
 

@@ -4,7 +4,8 @@
  *
  * One turn (weft_worker_poll) has bounded phases: mailbox (at most 64 messages); every 32nd time fds (while any is
  * watched; with traffic each 50 us, lazy ones each 10 ms) and timers (at most 32); pollers (each bounds itself). In it
- * nothing blocks, locks, allocates, maps or formats. Other threads reach a worker only through its mailbox.
+ * nothing blocks, allocates, maps or formats, and only work items take a lock. Other threads reach a worker only through its
+ * mailbox and its work items.
  *
  * When a turn finds nothing, the idle strategy decides: spin; spin for a while that adapts to the gaps seen, then
  * sleep; yield the core; or sleep at once. A sleeper arms its pollers (they raise a flag that producers look at
@@ -125,6 +126,35 @@ struct weft_message {
 
 /* Posts a copy and wakes the worker if it sleeps. -WEFT_EAGAIN when the mailbox is full. Thread: any. */
 WEFT_API int weft_worker_post(struct weft_worker *worker, const struct weft_message *message);
+
+/* ---- work items ---- */
+
+/*
+ * Work for a worker's thread that needs no mailbox slot, so posting it cannot fail. Items and messages run in the order in which
+ * they were posted, at most 64 items per turn. Queueing takes a short lock: use items for control work, not for each message.
+ * Storage is the caller's: zero it, then set run and group. Cancel or take a pending item before freeing it.
+ */
+struct weft_work_item {
+	void (*run)(struct weft_work_item *item, unsigned int events); /* may free the item or post it again */
+	const void *group;                                             /* for weft_work_take; may be NULL */
+	struct weft_list link;                                         /* the worker's, like the rest */
+	uint64_t position;
+	unsigned int events;
+};
+/*
+ * Queues the item and wakes the worker; keeps it until it runs. An item that is pending, which must be on the same worker, keeps
+ * its position and runs once, with the events of all posts ORed together. Thread: any.
+ */
+WEFT_API void weft_work_post(struct weft_worker *worker, struct weft_work_item *item, unsigned int events);
+/* Removes the item if it is pending, and returns its events; else 0. Does not wait for one that is running. Thread: any. */
+WEFT_API unsigned int weft_work_cancel(struct weft_worker *worker, struct weft_work_item *item);
+/* Removes the oldest pending item of a group, for the caller to run or drop at shutdown. NULL if there is none. Thread: any. */
+WEFT_API struct weft_work_item *weft_work_take(struct weft_worker *worker, const void *group, unsigned int *events);
+/*
+ * Runs fn on the worker's thread and blocks until it returns. Returns its result; if that is negative, its error message becomes
+ * the caller's last error. Thread: any but the one that turns the worker.
+ */
+WEFT_API int weft_work_call(struct weft_worker *worker, int (*fn)(void *argument), void *argument);
 
 /* ---- pollers ---- */
 

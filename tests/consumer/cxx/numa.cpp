@@ -354,6 +354,28 @@ static void on_ready(struct weft_fd_watch *watch, uint32_t events, void *user)
 	ready += (events & EPOLLIN) != 0;
 }
 
+static void *call_and_stop(void *argument)
+{
+	auto *worker = static_cast<struct weft_worker *>(argument);
+
+	REQUIRE(weft_work_call(worker, [](void *) { return 7; }, nullptr) == 7);
+	weft_worker_stop(worker);
+	return nullptr;
+}
+
+static void call_work_items(struct weft_worker *worker)
+{
+	struct weft_work_item item = {[](struct weft_work_item *, unsigned int) {}, worker, {}, 0, 0};
+	unsigned int events = 0;
+	pthread_t thread;
+
+	weft_work_post(worker, &item, 1);
+	REQUIRE(weft_work_cancel(worker, &item) == 1 && weft_work_take(worker, worker, &events) == nullptr);
+	REQUIRE(pthread_create(&thread, nullptr, call_and_stop, worker) == 0);
+	weft_worker_run(worker);
+	REQUIRE(pthread_join(thread, nullptr) == 0);
+}
+
 static void call_registrations(struct weft_worker *worker)
 {
 	struct weft_fd_watch watch = {eventfd(1, EFD_CLOEXEC), EPOLLOUT, on_ready, nullptr, false, {}};
@@ -395,6 +417,7 @@ void call_workers()
 	REQUIRE(std::strcmp(weft_worker_name(worker), "every") == 0 && weft_worker_user(worker) == &opts);
 	REQUIRE(weft_worker_clock(worker) == weft_clock_real() && weft_worker_fd(worker) >= 0);
 	call_registrations(worker);
+	call_work_items(worker);
 	weft_worker_turn(worker, weft_worker_renew_now(worker));
 	if (weft_worker_arm(worker))
 		REQUIRE(weft_worker_next_ns(worker) > weft_worker_now(worker));

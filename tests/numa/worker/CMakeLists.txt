@@ -2,6 +2,7 @@
 weft_unit_test(timer_wheel_ut numa LABELS sequential)
 weft_unit_test(mailbox_ut numa)
 weft_unit_test(worker_ut numa SOURCES worker_fixture.c)
+weft_unit_test(work_queue_ut numa)
 weft_unit_test(idle_ut numa)
 weft_unit_test(linger_ut numa LABELS sequential)
 weft_unit_test(run_ut numa SOURCES worker_fixture.c)
