@@ -2,7 +2,7 @@
 /*
  * The `weft` command line: finds the subcommand and hands over.
  */
-#include "command.h"
+#include "common/command.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -86,7 +86,7 @@ static int run(const struct command *table, size_t count, int argc, char **argv)
 		if (strcmp(argv[1], table[i].name) == 0) {
 			snprintf(speaker + len, sizeof speaker - len, " %s", table[i].name);
 			argv[1] = speaker;
-			say_log(speaker);
+			start_log(speaker);
 			return table[i].run(argc - 1, argv + 1);
 		}
 	near = nearest(table, count, argv[1]);

@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the commands that talk to a cluster share.
+ */
+#include "common/cluster.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <weft/clock.h>
+#include <weft/errors.h>
+#include <weft/parse.h>
+
+#define TIMEOUT_DEFAULT_NS UINT64_C(5000000000)
+#define SECOND_NS UINT64_C(1000000000)
+#define DURATION_MAX_NS (1000000000 * SECOND_NS) /* thirty years: a deadline cannot overflow */
+
+uint64_t parse_duration(const char *what, const char *text)
+{
+	uint64_t duration_ns;
+
+	if (weft_parse_duration(text, SECOND_NS, 1, DURATION_MAX_NS, &duration_ns) < 0)
+		usage_error("%s: %s", what, weft_last_error());
+	return duration_ns;
+}
+
+uint64_t parse_unsigned(const char *what, const char *text)
+{
+	uint64_t number;
+
+	if (weft_parse_number(text, 0, UINT64_MAX, &number) < 0)
+		usage_error("%s: %s", what, weft_last_error());
+	return number;
+}
+
+error_t cluster_option(struct cluster *cluster, int key, const char *arg)
+{
+	switch (key) {
+	case OPTION_CLUSTER:
+		cluster->name = arg;
+		return 0;
+	case OPTION_MEMBER:
+		cluster->member = arg;
+		return 0;
+	case OPTION_TIMEOUT:
+		cluster->timeout_ns = parse_duration("--timeout", arg);
+		return 0;
+	case OPTION_JSON:
+		cluster->json = true;
+		return 0;
+	default:
+		return ARGP_ERR_UNKNOWN;
+	}
+}
+
+uint64_t cluster_deadline(const struct cluster *cluster)
+{
+	return weft_clock_now(weft_clock_real()) + (cluster->timeout_ns ? cluster->timeout_ns : TIMEOUT_DEFAULT_NS);
+}
+
+int cluster_connect(struct cluster *cluster)
+{
+	struct weft_control_opts opts;
+	int rc;
+
+	weft_control_opts_init(&opts, sizeof opts);
+	if (cluster->name)
+		opts.cluster = cluster->name;
+	opts.member = cluster->member;
+	opts.on_event = cluster->on_event;
+	opts.user = cluster;
+	rc = weft_control_open(&opts, cluster_deadline(cluster), &cluster->control);
+	if (rc == 0)
+		cluster->node = weft_control_node(cluster->control);
+	return rc == -WEFT_ENOENT ? command_fail() : cluster_status(rc); /* not what was asked for is missing */
+}
+
+void cluster_disconnect(struct cluster *cluster)
+{
+	if (cluster->control)
+		weft_control_close(&cluster->control);
+	cluster->node = NULL;
+}
+
+int cluster_status(int error)
+{
+	if (error == 0)
+		return 0;
+	command_fail();
+	switch (-error) {
+	case WEFT_ENOENT:
+		return STATUS_NOT_FOUND;
+	case WEFT_ECONFLICT:
+	case WEFT_EEXIST:
+		return STATUS_CONFLICT;
+	case WEFT_ECONNREFUSED:
+	case WEFT_EUNREACHABLE:
+	case WEFT_ETIMEDOUT:
+	case WEFT_ESTALE:
+	case WEFT_EBUSY:
+		return STATUS_UNAVAILABLE;
+	default:
+		return 1;
+	}
+}
+
+void print_json_line(json_t *json)
+{
+	if (!json) {
+		weft_set_error(WEFT_ENOMEM, "the answer cannot be made JSON: no memory, or a text in it is not UTF-8");
+		exit(flush_output(command_fail()));
+	}
+	json_dumpf(json, stdout, JSON_COMPACT | JSON_ENCODE_ANY | JSON_ENSURE_ASCII);
+	putchar('\n');
+	json_decref(json);
+}

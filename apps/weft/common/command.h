@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the subcommands of `weft` share.
+ */
+#ifndef COMMAND_H
+#define COMMAND_H
+
+#include <argp.h>
+#include <stdbool.h>
+#include <weft/node.h>
+
+/* Bad usage: one line on standard error, and this status. */
+#define STATUS_USAGE 2
+
+struct command {
+	const char *name, *help;
+	int (*run)(int argc, char **argv); /* argv[0] is "weft NAME"; gives the exit status */
+};
+
+int command_info(int argc, char **argv);
+int command_status(int argc, char **argv);
+int command_doctor(int argc, char **argv);
+int command_send(int argc, char **argv);
+int command_recv(int argc, char **argv);
+int command_registry(int argc, char **argv);
+int command_config(int argc, char **argv);
+int command_share(int argc, char **argv);
+int command_up(int argc, char **argv);
+int command_perf(int argc, char **argv);
+int command_raft(int argc, char **argv);
+
+/* For a command that has commands of its own: runs the one that argv[1] names, as "weft NAME VERB", or lists them. */
+int run_subcommand(const struct command *table, size_t count, int argc, char **argv);
+/* argp_parse, but what is wrong is one line (and STATUS_USAGE). */
+void parse_arguments(const struct argp *argp, int argc, char **argv, void *input);
+/* Prints one line "weft COMMAND: ..." ("weft: ..." before there is a command) and exits with STATUS_USAGE. */
+void usage_error(const char *format, ...) __attribute__((noreturn, format(printf, 1, 2)));
+/* Prints the last error, in the same form. Gives exit status 1. */
+int command_fail(void);
+/* What was printed may still be on its way to a full disk: a command's exit status, or 1, having said why. */
+int flush_output(int status);
+
+/* From now on the log goes to standard error: as much as WEFT_LOG says, else errors and fall-backs. Keeps speaker. */
+void start_log(const char *speaker);
+/* The addresses of peers that a node which has just opened does without. */
+void warn_of_unused_addresses(const struct weft_node *node);
+
+#endif

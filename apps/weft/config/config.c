@@ -1,0 +1,197 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `weft config`: its commands, and their options. An option means the same wherever it is allowed.
+ */
+#include "config/config.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <weft/parse.h>
+
+static const struct argp_option options[] = {
+	{"namespace", 'n', "NAME", 0, "the namespace (default: $WEFT_NAMESPACE, else default)", 0},
+	{"read", 'R', "HOW", 0, "linearizable (default), local, or stale, which needs no majority", 0},
+	{"at", 'a', "REVISION", 0, "as it was at this revision", 0},
+	{"from", 'F', "REVISION", 0, "begin with the changes of this revision", 0},
+	{"revision", 'r', "REVISION", 0,
+	 "only if the path was last changed at this revision; 0: only if it is not there", 0},
+	{"raw", 'w', NULL, 0, "write a string or bytes exactly, with no newline", 0},
+	{"string", 's', NULL, 0, "the value is a string, whatever it looks like", 0},
+	{"bytes", 'b', NULL, 0, "the value is bytes", 0},
+	{"file", 'f', "FILE", 0, "the new value is in this file; - is standard input", 0},
+	{"ttl", 't', "TIME", 0, "delete the path after this time, unless it is set again", 0},
+	{"recursive", 'e', NULL, 0, "also all paths below it", 0},
+	{"count", 'c', "N", 0, "end after so many changes", 0},
+	{"under", 'u', "FOLDER", 0, "put the file's paths into this folder", 0},
+	{"prune", 'p', NULL, 0, "delete the paths that the file does not have", 0},
+	{"schema", 'S', "FILE", 0, "this schema in place of the namespace's", 0},
+	{"remove", 'x', NULL, 0, "leave the namespace without a schema", 0},
+	{"history", 'H', NULL, 0, "show who has changed it, and when", 0},
+	{"quota", 'q', "SIZE", 0, "how much the cluster stores, as in 512M or 2G", 0},
+	{"keep", 'k', "SIZE", 0, "how much history it keeps", 0},
+	{"dry-run", 'd', NULL, 0, "tell what would come of it, and change nothing", 0},
+	{"force", 'o', NULL, 0, "also paths that may not change at run time; the history will say so", 0},
+	CLUSTER_OPTIONS,
+};
+#define OPTION_COUNT (sizeof options / sizeof *options)
+
+static enum weft_config_read parse_how(const char *text)
+{
+	if (strcmp(text, "linearizable") == 0)
+		return WEFT_CONFIG_LINEARIZABLE;
+	if (strcmp(text, "local") == 0)
+		return WEFT_CONFIG_LOCAL;
+	if (strcmp(text, "stale") == 0)
+		return WEFT_CONFIG_STALE;
+	usage_error("--read: '%.40s' is not linearizable, local or stale", text);
+}
+
+static uint64_t parse_positive(const char *what, const char *text)
+{
+	uint64_t number = parse_unsigned(what, text);
+
+	if (!number)
+		usage_error("%s: must be 1 or more", what);
+	return number;
+}
+
+static uint64_t parse_size(const char *what, const char *text)
+{
+	uint64_t size_bytes;
+
+	if (weft_parse_size(text, 1, INT64_MAX, &size_bytes) < 0)
+		usage_error("%s: %s", what, weft_last_error());
+	return size_bytes;
+}
+
+static error_t on_switch(struct config *config, int key, const char *arg)
+{
+	switch (key) {
+	case 'w':
+		config->raw = true;
+		return 0;
+	case 's':
+		config->verbatim = WEFT_VALUE_STRING;
+		return 0;
+	case 'b':
+		config->verbatim = WEFT_VALUE_BYTES;
+		return 0;
+	case 'e':
+		config->recursive = true;
+		return 0;
+	case 'p':
+		config->prune = true;
+		return 0;
+	case 'x':
+		config->remove = true;
+		return 0;
+	case 'H':
+		config->history = true;
+		return 0;
+	case 'd':
+		config->flags |= WEFT_CONFIG_DRY_RUN;
+		return 0;
+	case 'o':
+		config->flags |= WEFT_CONFIG_FORCE;
+		return 0;
+	default:
+		return cluster_option(&config->cluster, key, arg);
+	}
+}
+
+static error_t on_option(int key, char *arg, struct argp_state *state)
+{
+	struct config *config = state->input;
+
+	switch (key) {
+	case 'n':
+		config->ns = arg;
+		return 0;
+	case 'R':
+		config->how = parse_how(arg);
+		return 0;
+	case 'a':
+	case 'F':
+		config->revision = parse_positive(key == 'a' ? "--at" : "--from", arg);
+		return 0;
+	case 'r':
+		config->revision = parse_unsigned("--revision", arg);
+		config->has_revision = true;
+		return 0;
+	case 'f':
+		config->file = arg;
+		return 0;
+	case 't':
+		config->ttl_ns = parse_duration("--ttl", arg);
+		return 0;
+	case 'c':
+		config->count = parse_positive("--count", arg);
+		return 0;
+	case 'u':
+		config->folder = arg;
+		return 0;
+	case 'S':
+		config->schema = arg;
+		return 0;
+	case 'q':
+		config->quota_bytes = parse_size("--quota", arg);
+		return 0;
+	case 'k':
+		config->history_bytes = parse_size("--keep", arg);
+		return 0;
+	case ARGP_KEY_ARG:
+		if (config->word_count == config->verb->words_max)
+			usage_error("'%.40s' is one word too many; quote what has spaces", arg);
+		config->words[config->word_count++] = arg;
+		return 0;
+	default:
+		return on_switch(config, key, arg);
+	}
+}
+
+int config_run(const struct config_verb *verb, int argc, char **argv)
+{
+	const char *ns = getenv("WEFT_NAMESPACE");
+	struct config config = {.verb = verb, .ns = ns && ns[0] ? ns : "default", .how = WEFT_CONFIG_LINEARIZABLE};
+	struct argp_option allowed[OPTION_COUNT + 1] = {0};
+	struct argp argp = {.options = allowed, .parser = on_option, .args_doc = verb->usage, .doc = verb->doc};
+	int status = 0;
+
+	for (size_t i = 0, count = 0; i < OPTION_COUNT; i++)
+		if (options[i].key >= OPTION_CLUSTER || strchr(verb->options, options[i].key))
+			allowed[count++] = options[i];
+	parse_arguments(&argp, argc, argv, &config);
+	if (config.word_count < verb->words_min)
+		usage_error("it takes %.*s", (int)strcspn(verb->usage, "\n"), verb->usage);
+	config.cluster.on_event = verb->on_event;
+	if (!verb->check || verb->check(&config))
+		status = cluster_connect(&config.cluster);
+	if (status == 0)
+		status = cluster_status(verb->run(&config));
+	config_end_notes(argv[0], status == 0);
+	cluster_disconnect(&config.cluster);
+	return status;
+}
+
+int command_config(int argc, char **argv)
+{
+	static const struct command verbs[] = {
+		{"get", "print the value at a path", config_get},
+		{"ls", "list paths with their values", config_ls},
+		{"set", "set a path", config_set},
+		{"cas", "set a path if it has a certain value or revision", config_cas},
+		{"delete", "delete a path, or a folder", config_delete},
+		{"txn", "change several paths at once, on conditions", config_txn},
+		{"watch", "print changes as they are made", config_watch},
+		{"history", "show who has changed what, and when", config_history},
+		{"import", "set the paths of a YAML file, all or none", config_import},
+		{"export", "print paths as a YAML file", config_export},
+		{"validate", "check a YAML file against a schema", config_validate},
+		{"schema", "print or set what a namespace must be like", config_schema},
+		{"compact", "forget old history", config_compact},
+		{"limits", "show or set how much the cluster stores", config_limits},
+		{"show", "show the settings of weftd, and where each comes from", config_show},
+	};
+
+	return run_subcommand(verbs, sizeof verbs / sizeof *verbs, argc, argv);
+}

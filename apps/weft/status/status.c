@@ -1,0 +1,207 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `weft status` and `weft raft status`: how the cluster is, in short and with the figures of the log.
+ */
+#include "common/cluster.h"
+#include "raft/raft.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <weft/raft.h>
+
+static const char *const phases[] = {"joining", "seeking", "serving", "draining", "drained", "failed"};
+
+struct verdict {
+	unsigned int voters, working, unwell;
+	const char *word;
+	int exit_status;
+};
+
+static struct verdict judge(const struct weft_raft_status *status)
+{
+	struct verdict verdict = {.word = "unavailable", .exit_status = STATUS_UNAVAILABLE};
+
+	for (unsigned int i = 0; i < status->member_count; i++) {
+		const struct weft_raft_member *member = &status->members[i];
+
+		verdict.voters += member->role == WEFT_MEMBER_VOTER;
+		verdict.working += member->role == WEFT_MEMBER_VOTER &&
+				   (member->health <= WEFT_RAFT_DISK_SLOW || member->health == WEFT_RAFT_LAGGING);
+		verdict.unwell += member->health != WEFT_RAFT_WELL;
+	}
+	verdict.unwell += weft_raft_status_storage(status)->quota_full;
+	if (status->phase == WEFT_MEMBER_SERVING && status->leader[0] && 2 * verdict.working > verdict.voters) {
+		verdict.word = verdict.unwell || verdict.voters % 2 == 0 ? "degraded" : "healthy";
+		verdict.exit_status = 0;
+	}
+	return verdict;
+}
+
+/* How many more voters may fail. */
+static unsigned int tolerance(const struct verdict *verdict)
+{
+	return verdict->exit_status ? 0 : verdict->working - (verdict->voters / 2 + 1);
+}
+
+static json_t *member_json(const struct weft_raft_member *member)
+{
+	return json_pack("{ss so ss ss si sb ss sI sI sI}", "name", member->name, "id",
+			 json_sprintf("%016" PRIx64, member->id), "address", member->address, "role",
+			 weft_member_role_name(member->role), "priority", member->priority, "durable", member->durable,
+			 "health", weft_raft_health_name(member->health), "match_index",
+			 (json_int_t)member->match_index, "silent_ns", (json_int_t)member->silent_ns,
+			 "snapshot_sent_bytes", (json_int_t)member->snapshot_sent_bytes);
+}
+
+static void add_storage_json(json_t *json, const struct weft_raft_storage *storage)
+{
+	json_object_update_new(json,
+			       json_pack("{sI sI sb ss?}", "used_bytes", (json_int_t)storage->used_bytes, "quota_bytes",
+					 (json_int_t)storage->quota_bytes, "quota_full", storage->quota_full,
+					 "disk_error", storage->disk_error[0] ? storage->disk_error : NULL));
+}
+
+static void print_json(const struct weft_raft_status *status, const struct verdict *verdict)
+{
+	const struct {
+		const char *name;
+		uint64_t value;
+	} figures[] = {
+		{"failure_tolerance", tolerance(verdict)},
+		{"revision", status->revision},
+		{"term", status->term},
+		{"last_index", status->last_index},
+		{"durable_index", status->durable_index},
+		{"commit_index", status->commit_index},
+		{"applied_index", status->applied_index},
+		{"snapshot_index", status->snapshot_index},
+		{"log_bytes", status->log_bytes},
+		{"sync_ns", status->sync_ns},
+		{"pending", status->pending},
+		{"shed", status->shed},
+		{"refused", status->refused},
+	};
+	json_t *members = json_array();
+	json_t *json = json_pack("{ss so ss ss ss ss? ss? sb}", "cluster", status->cluster, "group",
+				 json_sprintf("%016" PRIx64, status->group), "state", verdict->word, "member",
+				 status->name, "phase", phases[status->phase], "hindrance",
+				 status->hindrance[0] ? status->hindrance : NULL, "leader",
+				 status->leader[0] ? status->leader : NULL, "quiet", status->quiet);
+
+	for (size_t i = 0; i < sizeof figures / sizeof *figures; i++)
+		json_object_set_new(json, figures[i].name, json_integer((json_int_t)figures[i].value));
+	for (unsigned int i = 0; i < status->member_count; i++)
+		json_array_append_new(members, member_json(&status->members[i]));
+	add_storage_json(json, weft_raft_status_storage(status));
+	json_object_set_new(json, "members", members);
+	print_json_line(json);
+}
+
+static void print_members(const struct weft_raft_status *status, bool in_full)
+{
+	int width = 4;
+
+	for (unsigned int i = 0; i < status->member_count; i++)
+		if ((int)strlen(status->members[i].name) > width)
+			width = (int)strlen(status->members[i].name);
+	printf("\n%-*s  %-7s  %-20s  %sADDRESS\n", width, "NAME", "ROLE", "HEALTH",
+	       in_full ? "    STORED  ON      PRIORITY  ID                " : "");
+	for (unsigned int i = 0; i < status->member_count; i++) {
+		const struct weft_raft_member *member = &status->members[i];
+		char health[48];
+
+		if (member->silent_ns)
+			snprintf(health, sizeof health, "silent for %.0f s", (double)member->silent_ns / 1e9);
+		else if (member->health == WEFT_RAFT_RESTORING)
+			snprintf(health, sizeof health, "restoring, %" PRIu64 " MiB",
+				 member->snapshot_sent_bytes >> 20);
+		else
+			snprintf(health, sizeof health, "%s", weft_raft_health_name(member->health));
+		printf("%-*s  %-7s  %-20s  ", width, member->name,
+		       strcmp(member->name, status->leader) == 0 ? "leader" : weft_member_role_name(member->role),
+		       health);
+		if (in_full)
+			printf("%10" PRIu64 "  %-6s  %8u  %016" PRIx64 "  ", member->match_index,
+			       member->durable ? "disk" : "memory", member->priority, member->id);
+		puts(member->address[0] ? member->address : "(this machine)");
+	}
+}
+
+static void print_storage(const struct weft_raft_storage *storage)
+{
+	if (storage->disk_error[0])
+		printf("error     %s\n", storage->disk_error);
+	if (storage->quota_full)
+		printf("quota     full: %" PRIu64 " of %" PRIu64
+		       " bytes are used; delete keys, or raise it with `weft config limits --quota`\n",
+		       storage->used_bytes, storage->quota_bytes);
+}
+
+static void print_text(const struct weft_raft_status *status, const struct verdict *verdict, bool in_full)
+{
+	printf("cluster   %s is %s", status->cluster, verdict->word);
+	if (!verdict->exit_status)
+		printf(": %u of %u voters work, %u more may fail", verdict->working, verdict->voters,
+		       tolerance(verdict));
+	printf("\nmember    %s is %s, at revision %" PRIu64 "%s%s\n", status->name, phases[status->phase],
+	       status->revision, status->hindrance[0] ? ": " : "", status->hindrance);
+	print_storage(weft_raft_status_storage(status));
+	if (in_full) {
+		printf("group     %016" PRIx64 ", term %" PRIu64 "%s\n", status->group, status->term,
+		       status->quiet ? ", quiet" : "");
+		printf("log       last %" PRIu64 ", durable %" PRIu64 ", committed %" PRIu64 ", applied %" PRIu64
+		       ", snapshot %" PRIu64 "\n",
+		       status->last_index, status->durable_index, status->commit_index, status->applied_index,
+		       status->snapshot_index);
+		printf("disk      %.1f MiB of log since the snapshot, a write takes %.2f ms\n",
+		       (double)status->log_bytes / (1 << 20), (double)status->sync_ns / 1e6);
+		printf("load      %u requests wait, %" PRIu64 " were shed; %" PRIu64 " messages were refused\n",
+		       status->pending, status->shed, status->refused);
+	}
+	if (status->member_count)
+		print_members(status, in_full);
+}
+
+static error_t parse(int key, char *arg, struct argp_state *state)
+{
+	if (key == ARGP_KEY_ARG)
+		usage_error("unexpected argument '%s'", arg);
+	return cluster_option(state->input, key, arg);
+}
+
+static int show(int argc, char **argv, bool in_full, const char *help)
+{
+	static const struct argp_option options[] = {CLUSTER_OPTIONS, {0}};
+	struct weft_raft_status *status = NULL;
+	struct cluster cluster = {0};
+	struct verdict verdict;
+	int exit_status;
+
+	parse_arguments(&(struct argp){options, parse, .doc = help}, argc, argv, &cluster);
+	exit_status = cluster_connect(&cluster);
+	if (!exit_status)
+		exit_status = cluster_status(weft_raft_status(cluster.control, cluster_deadline(&cluster), &status));
+	cluster_disconnect(&cluster);
+	if (!status)
+		return exit_status;
+	verdict = judge(status);
+	if (cluster.json)
+		print_json(status, &verdict);
+	else
+		print_text(status, &verdict, in_full);
+	weft_raft_status_free(&status);
+	return verdict.exit_status;
+}
+
+#define EXITS \
+	"\vExit status: 0 the cluster serves, healthy or degraded; 5 it is unavailable from here; 2 wrong usage; 1 other."
+
+int command_status(int argc, char **argv)
+{
+	return show(argc, argv, false, "Shows whether the cluster serves, who leads, and how each member is." EXITS);
+}
+
+int command_raft_status(int argc, char **argv)
+{
+	return show(argc, argv, true, "Shows the cluster as weft status does, with term, log, disk and load." EXITS);
+}

@@ -1,0 +1,148 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Starts the members of `weft up`, and hears when they are ready.
+ */
+#include "up/up.h"
+
+#include <errno.h>
+#include <libgen.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define VOTERS_MAX 7u
+
+static int refused(const char *what)
+{
+	return weft_set_error(weft_error_from_errno(errno), "%s cannot be made: %s", what, strerror(errno));
+}
+
+struct up_member *up_member_of(struct up *up, pid_t pid)
+{
+	for (unsigned int i = 0; pid && i < up->count; i++)
+		if (up->members[i].pid == pid)
+			return &up->members[i];
+	return NULL;
+}
+
+/* ---- readiness, as in sd_notify(3) ---- */
+
+/* At an abstract address that the kernel chooses; it also tells who has sent what. */
+static int open_notify_socket(struct up *up)
+{
+	struct sockaddr_un address = {.sun_family = AF_UNIX};
+	socklen_t len = sizeof address;
+	int on = 1;
+
+	up->notify_fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	if (up->notify_fd < 0 || setsockopt(up->notify_fd, SOL_SOCKET, SO_PASSCRED, &on, sizeof on) < 0 ||
+	    bind(up->notify_fd, (struct sockaddr *)&address, sizeof address.sun_family) < 0 ||
+	    getsockname(up->notify_fd, (struct sockaddr *)&address, &len) < 0)
+		return refused("a socket");
+	address.sun_path[0] = '@';
+	return setenv("NOTIFY_SOCKET", address.sun_path, 1) < 0 ? refused("an environment") : 0;
+}
+
+void up_listen(struct up *up)
+{
+	_Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(struct ucred))];
+	char text[256] = "";
+	struct iovec room = {text, sizeof text - 1};
+	struct msghdr message = {.msg_iov = &room,
+				 .msg_iovlen = 1,
+				 .msg_control = control,
+				 .msg_controllen = sizeof control};
+	struct up_member *member;
+	struct ucred sender;
+
+	if (recvmsg(up->notify_fd, &message, 0) < 0 || !CMSG_FIRSTHDR(&message))
+		return;
+	memcpy(&sender, CMSG_DATA((struct cmsghdr *)control), sizeof sender);
+	member = up_member_of(up, sender.pid);
+	if (member && strstr(text, "READY=1"))
+		member->is_ready = true;
+}
+
+/* ---- in the child ---- */
+
+/* The one of this installation, or of this build, before that of $PATH. */
+static void exec_weftd(char **argv)
+{
+	static const char *const places[] = {"weftd", "../weftd/weftd"};
+	char self[PATH_MAX] = "", path[PATH_MAX + 32];
+	const char *folder = readlink("/proc/self/exe", self, sizeof self - 1) > 0 ? dirname(self) : NULL;
+
+	for (size_t i = 0; folder && i < sizeof places / sizeof *places; i++) {
+		snprintf(path, sizeof path, "%s/%s", folder, places[i]);
+		execv(path, argv);
+	}
+	execvp("weftd", argv);
+	fprintf(stderr, "weft up: weftd, which is looked for beside weft and in $PATH, cannot be run: %s\n",
+		strerror(errno));
+}
+
+static void become_member(const struct up *up, const char *name)
+{
+	char seeds[8 + UP_MEMBERS_MAX * (WEFT_NAME_MAX + 1)] = "static", founders[12], voters[12],
+							 data_dir[PATH_MAX] = "";
+	/* clang-format off */
+	const char *argv[16 + UP_OPTIONS_MAX] = {
+		"weftd", "--cluster", up->cluster, "--name", name, "--founders", founders, "--voters", voters,
+		"--discovery", seeds, "--data-dir", data_dir,
+		"--listen=", "--share=", /* whatever the environment says */
+	};
+	/* clang-format on */
+	const char **end = argv;
+
+	for (unsigned int i = 0; i < up->count; i++)
+		strcat(strcat(seeds, " "), up->members[i].name);
+	snprintf(founders, sizeof founders, "%u", up->count);
+	snprintf(voters, sizeof voters, "%u", MIN((up->count - 1) | 1, VOTERS_MAX));
+	if (up->data_dir)
+		snprintf(data_dir, sizeof data_dir, "%s/%s", up->data_dir, name);
+	while (*end)
+		end++;
+	memcpy(end, up->options, up->option_count * sizeof *end);
+	setenv("WEFT_LOG", "error", 0);
+	exec_weftd((char **)argv);
+}
+
+/* It has a session of its own, since Ctrl-C and our SIGTERM together would end it without draining; and it dies with us. */
+static int start_member(const struct up *up, struct up_member *member)
+{
+	pid_t parent = getpid(), pid = fork();
+	sigset_t none;
+
+	if (pid < 0)
+		return refused("a process");
+	if (pid > 0) {
+		member->pid = pid;
+		return 0;
+	}
+	setsid();
+	sigemptyset(&none);
+	sigprocmask(SIG_SETMASK, &none, NULL);
+	if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent)
+		become_member(up, member->name);
+	_exit(127);
+}
+
+int up_start(struct up *up)
+{
+	int rc = open_notify_socket(up);
+
+	if (rc == 0 && up->data_dir && mkdir(up->data_dir, 0700) < 0 && errno != EEXIST)
+		return refused(up->data_dir);
+	for (unsigned int i = 0; i < up->count; i++)
+		snprintf(up->members[i].name, sizeof up->members[i].name, UP_NAME_FORMAT, up->cluster, i + 1);
+	for (unsigned int i = 0; rc == 0 && i < up->count; i++)
+		rc = start_member(up, &up->members[i]);
+	return rc;
+}

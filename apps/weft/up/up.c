@@ -1,0 +1,260 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `weft up`: a cluster on this machine, for as long as the command runs.
+ */
+#include "up/up.h"
+
+#include "common/cluster.h"
+
+#include <limits.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/signalfd.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+static const struct argp_option options[] = {
+	{"members", 'm', "N", 0, "how many, 1 to 16 (default: 3)", 0},
+	{"data-dir", 'd', "DIR", 0, "keep their logs there, for the next time (default: in memory)", 0},
+	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 0},
+	{"json", OPTION_JSON, NULL, 0, "print a line of JSON for each event", 0},
+	{0},
+};
+
+static error_t parse(int key, char *arg, struct argp_state *state)
+{
+	struct up *up = state->input;
+	uint64_t count;
+
+	switch (key) {
+	case 'm':
+		count = parse_unsigned("--members", arg);
+		if (!count || count > UP_MEMBERS_MAX)
+			usage_error("--members: there are 1 to %u, not %.40s", UP_MEMBERS_MAX, arg);
+		up->count = (unsigned int)count;
+		return 0;
+	case 'd':
+		up->data_dir = arg;
+		return 0;
+	case OPTION_CLUSTER:
+		up->cluster = arg;
+		return 0;
+	case OPTION_JSON:
+		up->json = true;
+		return 0;
+	case ARGP_KEY_ARG:
+		if (!up->option_count && *arg != '-')
+			usage_error("'%.40s' is no option of weftd; how many there are is said by --members", arg);
+		if (up->option_count == UP_OPTIONS_MAX)
+			usage_error("at most %d words are passed on to weftd", UP_OPTIONS_MAX);
+		up->options[up->option_count++] = arg;
+		return 0;
+	default:
+		return ARGP_ERR_UNKNOWN;
+	}
+}
+
+/* ---- what it says ---- */
+
+static const char *default_cluster(void)
+{
+	const char *name = getenv("WEFT_CLUSTER");
+
+	return name && *name ? name : "weft";
+}
+
+static void print_up_json(const struct up *up, unsigned int took_ms)
+{
+	json_t *members = json_array();
+
+	for (unsigned int i = 0; i < up->count; i++)
+		json_array_append_new(members,
+				      json_pack("{ss si}", "name", up->members[i].name, "pid", up->members[i].pid));
+	print_json_line(json_pack("{ss ss si so}", "event", "up", "cluster", up->cluster, "took_ms", took_ms, "members",
+				  members));
+}
+
+static void print_up(const struct up *up, unsigned int took_ms)
+{
+	printf("Cluster %s is up after %u ms, in %s:\n", up->cluster, took_ms, up->data_dir ? up->data_dir : "memory");
+	for (unsigned int i = 0; i < up->count; i++)
+		printf("  %s  pid %d\n", up->members[i].name, up->members[i].pid);
+	puts("\nTry, in another terminal:");
+	if (strcmp(up->cluster, "weft") != 0)
+		printf("  export WEFT_CLUSTER=%s\n", up->cluster);
+	if (getenv("WEFT_RUNTIME_DIR"))
+		printf("  export WEFT_RUNTIME_DIR=%s\n", getenv("WEFT_RUNTIME_DIR"));
+	puts("  weft status\n"
+	     "  weft config set greeting hello\n"
+	     "  weft config get greeting");
+	if (up->count >= 3)
+		printf("  kill -9 %d    # the others go on\n", up->members[0].pid);
+	puts("\nCtrl-C ends it.");
+}
+
+static void print_ended(const struct up *up, const char *name, int status, unsigned int left)
+{
+	const char *how = WIFSIGNALED(status) ? "signal" : "status";
+	int number = WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status);
+
+	if (up->json)
+		print_json_line(json_pack("{ss ss si si}", "event", "ended", "name", name, how, number, "left", left));
+	else
+		printf("%s has ended with %s %d: %u of %u left%s\n", name, how, number, left, up->count,
+		       left && 2 * left <= up->count ? ", which may be too few for a majority" : "");
+}
+
+/* ---- running ---- */
+
+struct run {
+	struct up up;
+	bool is_up, ends;
+	int status;
+};
+
+static unsigned int count_running(const struct up *up, bool ready_only)
+{
+	unsigned int count = 0;
+
+	for (unsigned int i = 0; i < up->count; i++)
+		count += up->members[i].pid && (up->members[i].is_ready || !ready_only);
+	return count;
+}
+
+/* In good order; the second time at once. */
+static void end_members(struct run *run)
+{
+	for (unsigned int i = 0; i < run->up.count; i++)
+		if (run->up.members[i].pid) {
+			kill(run->up.members[i].pid, run->ends ? SIGKILL : SIGTERM);
+			kill(run->up.members[i].pid, SIGCONT);
+		}
+	run->ends = true;
+}
+
+static void give_up(struct run *run)
+{
+	run->status = command_fail();
+	end_members(run);
+}
+
+static void member_ended(struct run *run, struct up_member *member, int status)
+{
+	member->pid = 0;
+	if (run->ends)
+		return;
+	if (run->is_up)
+		print_ended(&run->up, member->name, status, count_running(&run->up, false));
+	if (!run->is_up || !count_running(&run->up, false)) {
+		weft_set_error(WEFT_EIO, "%s has ended %s", member->name,
+			       run->is_up ? "as the last" : "before the cluster was up");
+		give_up(run);
+	}
+}
+
+static void take_signal(struct run *run, int fd)
+{
+	struct signalfd_siginfo info;
+	struct up_member *member;
+	int status;
+
+	if (read(fd, &info, sizeof info) == sizeof info && info.ssi_signo != SIGCHLD)
+		end_members(run);
+	for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;)
+		if ((member = up_member_of(&run->up, pid)))
+			member_ended(run, member, status);
+}
+
+static int open_signals(void)
+{
+	sigset_t set;
+	int fd;
+
+	signal(SIGCHLD, SIG_DFL); /* where it is ignored, children vanish unseen */
+	sigemptyset(&set);
+	sigaddset(&set, SIGCHLD);
+	sigaddset(&set, SIGINT);
+	sigaddset(&set, SIGTERM);
+	sigprocmask(SIG_BLOCK, &set, NULL);
+	fd = signalfd(-1, &set, SFD_CLOEXEC);
+	return fd < 0 ? weft_set_error(weft_error_from_errno(errno), "no descriptor for signals: %s", strerror(errno))
+		      : fd;
+}
+
+static int supervise(struct run *run)
+{
+	uint64_t began_ns = weft_clock_now(weft_clock_real());
+	struct up *up = &run->up;
+	int signal_fd = open_signals();
+
+	if (signal_fd < 0 || up_start(up) < 0)
+		give_up(run);
+	while (count_running(up, false)) {
+		struct pollfd fds[] = {{signal_fd, POLLIN, 0}, {up->notify_fd, POLLIN, 0}};
+
+		poll(fds, 2, -1);
+		if (fds[0].revents)
+			take_signal(run, signal_fd);
+		if (fds[1].revents)
+			up_listen(up);
+		if (!run->is_up && count_running(up, true) == up->count) {
+			run->is_up = true;
+			(up->json ? print_up_json : print_up)(up,
+							      (weft_clock_now(weft_clock_real()) - began_ns) / 1000000);
+		}
+		fflush(stdout);
+	}
+	return run->status;
+}
+
+/* Else what is meant for the trial might go to a cluster that is in use, and the other way round. */
+static int check_name_is_free(const char *cluster)
+{
+	struct weft_control *control = NULL;
+	struct weft_control_opts opts;
+	int rc;
+
+	weft_control_opts_init(&opts, sizeof opts);
+	opts.cluster = cluster;
+	rc = weft_control_open(&opts, weft_clock_now(weft_clock_real()) + UINT64_C(5000000000), &control);
+	weft_control_close(&control);
+	if (rc == -WEFT_EINVAL)
+		usage_error("%s", weft_last_error());
+	if (rc == 0 || rc == -WEFT_ETIMEDOUT)
+		return weft_set_error(WEFT_EEXIST,
+				      "a member of cluster %s runs here already: name another by --cluster", cluster);
+	return rc == -WEFT_ECONNREFUSED ? 0 : rc;
+}
+
+/* Fewer than there were might wait for a majority for ever. */
+static void check_none_is_left_out(const struct up *up)
+{
+	char path[PATH_MAX];
+
+	for (unsigned int count = UP_MEMBERS_MAX; up->data_dir && count > up->count; count--) {
+		snprintf(path, sizeof path, "%s/" UP_NAME_FORMAT, up->data_dir, up->cluster, count);
+		if (access(path, F_OK) == 0)
+			usage_error("%s holds a cluster of %u members: say --members %u, or name another directory",
+				    up->data_dir, count, count);
+	}
+}
+
+int command_up(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.options = options,
+		.parser = parse,
+		.args_doc = "[-- WEFTD-OPTION...]",
+		.doc = "Runs a cluster on this machine, for trying things out, until Ctrl-C.\v"
+		       "Each member is a weftd. One that is killed is reported, and the others go on.",
+	};
+	struct run run = {.up = {.count = 3, .cluster = default_cluster()}};
+	int rc;
+
+	parse_arguments(&argp, argc, argv, &run.up);
+	check_none_is_left_out(&run.up);
+	rc = check_name_is_free(run.up.cluster);
+	return rc < 0 ? cluster_status(rc) : supervise(&run);
+}
