@@ -149,7 +149,7 @@ static int operate(struct command *command, const char *ns, const Pb__Operation 
 	}
 }
 
-int weft__config_transact(struct command *command, const Pb__Transaction *transaction)
+static int transact(struct command *command, const Pb__Transaction *transaction)
 {
 	struct store *store = command->store;
 	int rc = compare_all(command, transaction);
@@ -171,3 +171,18 @@ int weft__config_transact(struct command *command, const Pb__Transaction *transa
 		weft__store_abort(store);
 	return 0;
 }
+
+static int apply(struct command *command, const Pb__Command *message)
+{
+	command->is_dry_run = message->transaction->dry_run;
+	return transact(command, message->transaction);
+}
+
+static const struct command_handler handlers[] = {{PB__COMMAND__WHAT_TRANSACTION, COMMAND_FROM_SESSION, apply}, {0}};
+static const char key_spaces[] = {KEY_CONFIG, KEY_SCHEMA, 0};
+
+const struct state_service weft__config_service = {
+	.handlers = handlers,
+	.key_spaces = key_spaces,
+	.is_sound = weft__config_is_sound,
+};

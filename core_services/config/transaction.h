@@ -5,8 +5,8 @@
 #ifndef WEFT_CONFIG_TRANSACTION_H
 #define WEFT_CONFIG_TRANSACTION_H
 
-#include "state/command.h"
+#include "state/service.h"
 
-int weft__config_transact(struct command *command, const Pb__Transaction *transaction);
+extern const struct state_service weft__config_service;
 
 #endif

@@ -180,7 +180,7 @@ static int dispatch(struct command *command, struct service *service, const Pb__
 	}
 }
 
-int weft__registry_apply(struct command *command, const Pb__RegistryCommand *message)
+static int apply_registry(struct command *command, const Pb__RegistryCommand *message)
 {
 	struct service service;
 	int rc = weft__service_begin(&service, command->store, message->name);
@@ -190,7 +190,8 @@ int weft__registry_apply(struct command *command, const Pb__RegistryCommand *mes
 	return rc < 0 ? rc : weft__service_end(&service);
 }
 
-int weft__registry_release(struct command *command, const struct version *owned)
+/* All keys of the session go in one revision. */
+static int release_key(struct command *command, const struct version *owned)
 {
 	struct weft_instance instance;
 	struct service service;
@@ -204,3 +205,17 @@ int weft__registry_release(struct command *command, const struct version *owned)
 	rc = weft__service_remove(&service, instance.token);
 	return rc < 0 ? rc : weft__service_end(&service);
 }
+
+static int apply(struct command *command, const Pb__Command *message)
+{
+	return apply_registry(command, message->registry);
+}
+
+static const struct command_handler handlers[] = {{PB__COMMAND__WHAT_REGISTRY, COMMAND_FROM_ANY, apply}, {0}};
+static const char key_spaces[] = {KEY_REGISTRY, 0};
+
+const struct state_service weft__registry_service = {
+	.handlers = handlers,
+	.key_spaces = key_spaces,
+	.release = release_key,
+};

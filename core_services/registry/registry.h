@@ -5,10 +5,8 @@
 #ifndef WEFT_REGISTRY_REGISTRY_H
 #define WEFT_REGISTRY_REGISTRY_H
 
-#include "state/command.h"
+#include "state/service.h"
 
-int weft__registry_apply(struct command *command, const Pb__RegistryCommand *message);
-/* Deletes a key of command->session, which is ending; all of them go in one revision. -WEFT_ENOMEM. */
-int weft__registry_release(struct command *command, const struct version *owned);
+extern const struct state_service weft__registry_service;
 
 #endif

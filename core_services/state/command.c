@@ -2,8 +2,7 @@
 /*
  * From an entry's bytes to its result: unpack, see whether the session has had it, carry it out as one transaction, keep the answer.
  */
-#include "config/transaction.h"
-#include "registry/registry.h"
+#include "state/service.h"
 #include "state/state_private.h"
 
 #include <inttypes.h>
@@ -16,86 +15,32 @@
 #define UNPACK_MAX_BYTES ((size_t)48 << 20)
 #define RESULT_ROOM_BYTES ((size_t)2 * COMMAND_RESULT_MAX_BYTES) /* to make it, and to pack it */
 
-static bool is_for_members(const Pb__Command *message)
-{
-	return message->what_case == PB__COMMAND__WHAT_OPEN || message->what_case == PB__COMMAND__WHAT_ATTACH ||
-	       message->what_case == PB__COMMAND__WHAT_CLOSE || message->what_case == PB__COMMAND__WHAT_EXPIRE;
-}
-
-static bool needs_session(const Pb__Command *message)
-{
-	return message->what_case == PB__COMMAND__WHAT_TRANSACTION || message->what_case == PB__COMMAND__WHAT_GRANT ||
-	       message->what_case == PB__COMMAND__WHAT_LIMITS;
-}
-
 int weft__command_check(const Pb__Command *command)
 {
+	const struct command_handler *handler = weft__command_handler(command);
+
 	if (command->version > COMMAND_VERSION || command->base.n_unknown_fields)
 		return weft_set_error(WEFT_EVERSION,
 				      "the member does not know this command: upgrade the members first");
-	if (is_for_members(command))
+	if (handler && handler->origin == COMMAND_FROM_MEMBER)
 		return weft_set_error(WEFT_EPERM, "only a member may give this command");
-	return 0;
-}
-
-static int compact(struct store *store, uint64_t revision)
-{
-	if (revision > store->revision)
-		return weft_set_error(WEFT_ERANGE, "cannot compact up to revision %" PRIu64 ": the latest is %" PRIu64,
-				      revision, store->revision);
-	weft__history_compact(store, revision);
-	return 0;
-}
-
-static int set_limits(struct store *store, const Pb__Limits *limits)
-{
-	if (limits->quota_bytes > STORE_QUOTA_MAX_BYTES || limits->history_bytes > STORE_HISTORY_MAX_BYTES)
-		return weft_set_error(WEFT_ERANGE,
-				      "the quota is at most %" PRIu64 " GiB, and the history %" PRIu64 " MiB",
-				      STORE_QUOTA_MAX_BYTES >> 30, STORE_HISTORY_MAX_BYTES >> 20);
-	if (limits->quota_bytes)
-		store->usage.quota_bytes = limits->quota_bytes;
-	if (limits->history_bytes)
-		store->usage.history_bytes = limits->history_bytes;
 	return 0;
 }
 
 static int dispatch(struct command *command, const Pb__Command *message)
 {
-	if (command->session ? is_for_members(message) : needs_session(message))
-		return weft_set_error(WEFT_EINVAL, "this command takes %s session", command->session ? "no" : "a");
-	switch (message->what_case) {
-	case PB__COMMAND__WHAT_TRANSACTION:
-		command->is_dry_run = message->transaction->dry_run;
-		return weft__config_transact(command, message->transaction);
-	case PB__COMMAND__WHAT_GRANT:
-		return weft__lease_grant(command, message->grant);
-	case PB__COMMAND__WHAT_LIMITS:
-		return set_limits(command->store, message->limits);
-	case PB__COMMAND__WHAT_REGISTRY:
-		return weft__registry_apply(command, message->registry);
-	case PB__COMMAND__WHAT_RENEW:
-		return weft__lease_renew(command, message->renew);
-	case PB__COMMAND__WHAT_REVOKE:
-		return weft__lease_revoke(command, message->revoke);
-	case PB__COMMAND__WHAT_COMPACT:
-		return compact(command->store, message->compact);
-	case PB__COMMAND__WHAT_OPEN:
-		return weft__session_open(command, message->open);
-	case PB__COMMAND__WHAT_ATTACH:
-		return weft__session_attach(command, message->attach);
-	case PB__COMMAND__WHAT_CLOSE:
-		return weft__session_close(command, message->close);
-	case PB__COMMAND__WHAT_EXPIRE:
-		return weft__lease_expire(command, message->expire);
-	default:
+	const struct command_handler *handler = weft__command_handler(message);
+
+	if (!handler)
 		return weft_set_error(WEFT_EINVAL, "the command asks for nothing that is known");
-	}
+	if (handler->origin == (command->session ? COMMAND_FROM_MEMBER : COMMAND_FROM_SESSION))
+		return weft_set_error(WEFT_EINVAL, "this command takes %s session", command->session ? "no" : "a");
+	return handler->apply(command, message);
 }
 
 int weft__command_commit(struct command *command)
 {
-	struct stamp stamp = {.wall_ns = command->wall_ns, .cause = command->cause};
+	struct audit_stamp stamp = {.wall_ns = command->wall_ns, .cause = command->cause};
 
 	if (command->session)
 		stamp.signature = WEFT_CONTAINER_OF(command->session, struct kept_session, session)->signature;

@@ -44,7 +44,7 @@ int weft__history_reserve(struct history *history)
 	return 0;
 }
 
-void weft__history_commit(struct store *store, struct version *version, const struct stamp *stamp)
+void weft__history_commit(struct store *store, struct version *version, const struct audit_stamp *stamp)
 {
 	/* A change costs what its compaction will free. */
 	uint32_t cost_bytes = STORE_OVERHEAD_BYTES + store_cost(store_older(store, version));

@@ -2,7 +2,7 @@
 /*
  * Reads a snapshot, and refuses one that breaks anything that the rest of the code relies on.
  */
-#include "config/rules.h"
+#include "state/service.h"
 #include "state/snapshot.h"
 #include "state/state_private.h"
 
@@ -23,7 +23,7 @@ struct loader {
 	size_t len_bytes, size_bytes;
 };
 
-struct bytes {
+struct snapshot_bytes {
 	const char *data;
 	size_t len_bytes;
 };
@@ -34,7 +34,7 @@ static int damaged(const struct state *state, const char *what)
 			      what, state->loader ? state->loader->offset_bytes : 0);
 }
 
-static bool take(struct bytes *from, void *out, size_t len_bytes)
+static bool take(struct snapshot_bytes *from, void *out, size_t len_bytes)
 {
 	if (from->len_bytes < len_bytes)
 		return false;
@@ -44,7 +44,7 @@ static bool take(struct bytes *from, void *out, size_t len_bytes)
 	return true;
 }
 
-static int load_state(struct state *state, struct bytes body)
+static int load_state(struct state *state, struct snapshot_bytes body)
 {
 	struct saved_state saved;
 
@@ -66,7 +66,7 @@ static int load_state(struct state *state, struct bytes body)
 	return 0;
 }
 
-static int load_author(struct state *state, struct bytes body)
+static int load_author(struct state *state, struct snapshot_bytes body)
 {
 	struct table *signatures = &state->loader->signatures;
 	struct signature *signature;
@@ -86,7 +86,7 @@ static bool is_new_owner(const struct state *state, uint64_t id)
 	       !weft__table_find(&state->store.owners, id);
 }
 
-static int load_session(struct state *state, struct bytes body)
+static int load_session(struct state *state, struct snapshot_bytes body)
 {
 	struct signature *signature;
 	struct saved_session saved;
@@ -108,7 +108,7 @@ static int load_session(struct state *state, struct bytes body)
 	return 0;
 }
 
-static int load_answer(struct state *state, struct bytes body)
+static int load_answer(struct state *state, struct snapshot_bytes body)
 {
 	struct saved_answer saved;
 	struct kept_session *kept = take(&body, &saved, sizeof saved)
@@ -125,7 +125,7 @@ static int load_answer(struct state *state, struct bytes body)
 	return weft__answers_keep(&kept->answers, &answer);
 }
 
-static int load_lease(struct state *state, struct bytes body)
+static int load_lease(struct state *state, struct snapshot_bytes body)
 {
 	struct saved_lease saved;
 
@@ -135,15 +135,19 @@ static int load_lease(struct state *state, struct bytes body)
 	return weft__lease_add(state, &(struct lease){saved.id, saved.ttl_ns, saved.renewals, 0});
 }
 
-static bool is_sound(const struct state *state, const struct saved_version *saved, struct key key, struct bytes value)
+static bool is_sound(const struct state *state, const struct saved_version *saved, struct key key,
+		     struct snapshot_bytes value)
 {
+	const struct state_service *service;
+
 	if (!key_is_valid(key) || saved->cause > CHANGE_SESSION_ENDED)
 		return false;
 	if (!saved->created)
 		return !saved->owner && !value.len_bytes;
+	service = weft__service_of_key(key);
 	return saved->created <= saved->revision && saved->owner <= state->last_id &&
-	       value.len_bytes <= STORE_VALUE_MAX_BYTES &&
-	       (key.data[0] == KEY_REGISTRY || weft__config_is_sound(key, value.data, value.len_bytes));
+	       value.len_bytes <= STORE_VALUE_MAX_BYTES && service &&
+	       (!service->is_sound || service->is_sound(key, value.data, value.len_bytes));
 }
 
 static bool comes_next(const struct store *store, const struct saved_version *saved, struct key key, bool change)
@@ -156,19 +160,20 @@ static bool comes_next(const struct store *store, const struct saved_version *sa
 	       (!latest || latest->revision < saved->revision) && (saved->created || version_is_live(latest));
 }
 
-static int load_version(struct state *state, struct bytes body, bool change)
+static int load_version(struct state *state, struct snapshot_bytes body, bool change)
 {
 	struct saved_version saved = {0};
 	struct version head;
-	struct stamp stamp;
-	struct bytes value;
+	struct audit_stamp stamp;
+	struct snapshot_bytes value;
 	struct key key;
 
 	if (!take(&body, &saved, change ? sizeof saved : SAVED_KEY_BYTES) || saved.key_bytes > body.len_bytes)
 		return damaged(state, "key");
 	key = (struct key){body.data, saved.key_bytes};
-	value = (struct bytes){body.data + saved.key_bytes, body.len_bytes - saved.key_bytes};
-	stamp = (struct stamp){weft__table_find(&state->loader->signatures, saved.session), saved.wall_ns, saved.cause};
+	value = (struct snapshot_bytes){body.data + saved.key_bytes, body.len_bytes - saved.key_bytes};
+	stamp = (struct audit_stamp){weft__table_find(&state->loader->signatures, saved.session), saved.wall_ns,
+				     saved.cause};
 	if (!is_sound(state, &saved, key, value) || !comes_next(&state->store, &saved, key, change) ||
 	    (saved.session && !stamp.signature))
 		return damaged(state, "key");
@@ -183,7 +188,7 @@ static int load_version(struct state *state, struct bytes body, bool change)
 	return weft__store_restore(&state->store, &head, key.data, value.data, change ? &stamp : NULL);
 }
 
-static int load_record(struct state *state, uint32_t type, struct bytes body)
+static int load_record(struct state *state, uint32_t type, struct snapshot_bytes body)
 {
 	if (state->loader->phase == ENDED || (state->loader->phase == BEGINNING) != (type == SAVED_STATE))
 		return damaged(state, "record");
@@ -212,7 +217,7 @@ static int load_record(struct state *state, uint32_t type, struct bytes body)
 }
 
 /* Until the record at hand has so many bytes. -WEFT_EAGAIN: the input has run out before. -WEFT_ENOMEM. */
-static int gather(struct loader *loader, struct bytes *input, size_t wanted_bytes)
+static int gather(struct loader *loader, struct snapshot_bytes *input, size_t wanted_bytes)
 {
 	char *record = weft__state_reserve(loader->record, &loader->size_bytes, wanted_bytes, 1);
 	size_t len_bytes = wanted_bytes > loader->len_bytes ? wanted_bytes - loader->len_bytes : 0;
@@ -227,7 +232,7 @@ static int gather(struct loader *loader, struct bytes *input, size_t wanted_byte
 	return loader->len_bytes < wanted_bytes ? -WEFT_EAGAIN : 0;
 }
 
-static int load_next(struct state *state, struct bytes *input)
+static int load_next(struct state *state, struct snapshot_bytes *input)
 {
 	struct loader *loader = state->loader;
 	struct saved_head head;
@@ -240,7 +245,8 @@ static int load_next(struct state *state, struct bytes *input)
 		return damaged(state, "record");
 	rc = gather(loader, input, sizeof head + head.len_bytes);
 	if (!rc)
-		rc = load_record(state, head.type, (struct bytes){loader->record + sizeof head, head.len_bytes});
+		rc = load_record(state, head.type,
+				 (struct snapshot_bytes){loader->record + sizeof head, head.len_bytes});
 	if (rc)
 		return rc;
 	loader->offset_bytes += loader->len_bytes;
@@ -250,7 +256,7 @@ static int load_next(struct state *state, struct bytes *input)
 
 int weft__state_load(struct state *state, const void *data, size_t len_bytes)
 {
-	struct bytes input = {data, len_bytes};
+	struct snapshot_bytes input = {data, len_bytes};
 	int rc = 0;
 
 	if (!state->loader)

@@ -2,7 +2,7 @@
 /*
  * The keys of a lease or a session. Each owner has a trie of them, so they go in the same order on all members.
  */
-#include "registry/registry.h"
+#include "state/service.h"
 #include "state/state_private.h"
 
 static struct trie keys_of(struct store *store, struct owner *owner)
@@ -25,9 +25,11 @@ int weft__owner_follow(struct store *store, const struct version *version)
 
 static int release(struct command *command, const struct version *owned)
 {
+	const struct state_service *service = weft__service_of_key(version_key(owned));
+
 	pulse_step(&command->store->pulse);
-	if (command->cause == CHANGE_SESSION_ENDED && version_key(owned).data[0] == KEY_REGISTRY)
-		return weft__registry_release(command, owned);
+	if (command->cause == CHANGE_SESSION_ENDED && service->release)
+		return service->release(command, owned);
 	return weft__store_delete(command->store, version_key(owned));
 }
 

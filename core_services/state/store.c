@@ -260,7 +260,7 @@ void weft__store_publish(struct store *store)
 	atomic_store_explicit(&head->compacted, store->compacted, memory_order_release);
 }
 
-int weft__store_commit(struct store *store, const struct stamp *stamp)
+int weft__store_commit(struct store *store, const struct audit_stamp *stamp)
 {
 	struct history *history = &store->history;
 	uint64_t begin = history->committed;
@@ -287,7 +287,7 @@ int weft__store_commit(struct store *store, const struct stamp *stamp)
 }
 
 int weft__store_restore(struct store *store, const struct version *head, const char *key, const void *value,
-			const struct stamp *stamp)
+			const struct audit_stamp *stamp)
 {
 	struct trie_leaf latest = weft__trie_locate(store->trie, (struct key){key, head->key_bytes});
 	struct version *version = make(store, head, key, value);

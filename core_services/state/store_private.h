@@ -27,7 +27,7 @@ struct signature {
 	uint64_t saved; /* the last snapshot that has it */
 };
 
-struct stamp {
+struct audit_stamp {
 	struct signature *signature; /* or NULL */
 	uint64_t wall_ns;
 	enum change_cause cause;
@@ -100,17 +100,17 @@ static inline uint32_t store_cost(const struct version *version)
 int weft__store_open(struct store *store, bool shared);
 void weft__store_close(struct store *store);
 /* Ends the open transaction; one without a change makes no revision. -WEFT_ENOMEM. */
-int weft__store_commit(struct store *store, const struct stamp *stamp);
+int weft__store_commit(struct store *store, const struct audit_stamp *stamp);
 /* Shows revision and compacted to the readers of the view. */
 void weft__store_publish(struct store *store);
 /* Of a snapshot: makes a copy of head, with key and value, the key's latest version. With a stamp it is a change. -WEFT_ENOMEM. */
 int weft__store_restore(struct store *store, const struct version *head, const char *key, const void *value,
-			const struct stamp *stamp);
+			const struct audit_stamp *stamp);
 
 /* Room for the event at `end`. -WEFT_ENOMEM. */
 int weft__history_reserve(struct history *history);
 /* Makes a change the event at `committed`. */
-void weft__history_commit(struct store *store, struct version *version, const struct stamp *stamp);
+void weft__history_commit(struct store *store, struct version *version, const struct audit_stamp *stamp);
 /* Up to a revision that there is, and further while the history is over its limit. Frees nothing. */
 void weft__history_compact(struct store *store, uint64_t revision);
 /* Frees some of what has been compacted: more than has come since the last time. */

@@ -58,12 +58,12 @@ void *weft__table_next(const struct table *table, uint64_t after)
 int weft__table_add(struct table *table, uint64_t id, void *thing)
 {
 	size_t at = rank(table, id);
-	struct row *rows = weft__state_reserve(table->rows, &table->capacity, table->count + 1, sizeof *rows);
+	struct table_row *rows = weft__state_reserve(table->rows, &table->capacity, table->count + 1, sizeof *rows);
 
 	if (!rows)
 		return -WEFT_ENOMEM;
 	memmove(rows + at + 1, rows + at, (table->count++ - at) * sizeof *rows);
-	rows[at] = (struct row){id, thing};
+	rows[at] = (struct table_row){id, thing};
 	table->rows = rows;
 	return 0;
 }

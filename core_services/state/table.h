@@ -9,7 +9,7 @@
 #include <stdint.h>
 
 struct table {
-	struct row {
+	struct table_row {
 		uint64_t id;
 		void *thing;
 	} * rows;
