@@ -57,6 +57,7 @@ static void note_membership(struct raft *raft, struct raft_entries *run)
 
 void weft__raft_put_back(struct raft *raft, uint32_t count)
 {
+	WEFT_DASSERT(count <= raft->applied_index - raft->log.base_index);
 	raft->applied_index -= count;
 	raft->applied_term = weft__raft_log_term(&raft->log, raft->applied_index);
 }
@@ -73,6 +74,7 @@ bool weft__raft_next_apply(struct raft *raft, struct raft_action *action)
 	if (raft->membership_index > raft->applied_index)
 		note_membership(raft, &run);
 	raft->applied_index += run.count;
+	WEFT_DASSERT(raft->applied_index <= raft->commit_index);
 	raft->applied_term = weft__raft_log_term(&raft->log, raft->applied_index);
 	*action = (struct raft_action){.type = RAFT_APPLY, .entries = run};
 	return true;

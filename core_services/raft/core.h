@@ -12,6 +12,7 @@
 #include "raft/raft.h"
 
 #include <sys/param.h>
+#include <weft/assert.h>
 #include <weft/errors.h>
 #include <weft/random.h>
 
@@ -206,6 +207,9 @@ static inline bool weft__raft_answers(const struct raft *raft, const struct raft
 /* next.c. Both return a head to be filled in: of the action, and of a message that waits its turn and may be lost. */
 struct raft_head *weft__raft_send(struct raft *raft, struct raft_action *action, uint8_t type, uint64_t to);
 struct raft_head *weft__raft_post(struct raft *raft, uint8_t type, uint64_t to);
+
+/* invariants.c */
+void weft__raft_check_invariants(const struct raft *raft);
 
 /* disk.c: all that changes what must be remembered */
 void weft__raft_set_vote(struct raft *raft, uint64_t term, uint64_t voted_for);

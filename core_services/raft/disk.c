@@ -9,6 +9,9 @@ static struct raft_mark *mark_at(struct raft_disk *disk, unsigned int nth)
 
 void weft__raft_set_vote(struct raft *raft, uint64_t term, uint64_t voted_for)
 {
+	WEFT_DASSERT(term >= raft->term);
+	/* One vote per term. Term 1 has no election: founding resets whatever was stored for it. */
+	WEFT_DASSERT(term > raft->term || !raft->voted_for || term == 1);
 	raft->term = term;
 	raft->voted_for = voted_for;
 	raft->disk.vote_write = raft->disk.issued + 1;
@@ -16,8 +19,12 @@ void weft__raft_set_vote(struct raft *raft, uint64_t term, uint64_t voted_for)
 
 int weft__raft_append(struct raft *raft, const struct raft_entry *head, const void *payload)
 {
-	int rc = weft__raft_log_append(&raft->log, head, payload);
+	int rc;
 
+	/* Before the start, entries come from the disk. */
+	WEFT_DASSERT(!raft->started || (head->term >= raft->log.last_term && head->term <= raft->term));
+	WEFT_DASSERT(raft->state != RAFT_LEADER || head->term == raft->term);
+	rc = weft__raft_log_append(&raft->log, head, payload);
 	if (!rc && head->type == RAFT_ENTRY_MEMBERSHIP)
 		weft__raft_adopt_membership(raft, raft->log.last_index);
 	return rc;
@@ -34,6 +41,8 @@ static void disown_after(struct raft_disk *disk, uint64_t index)
 
 void weft__raft_truncate(struct raft *raft, uint64_t last_index)
 {
+	WEFT_DASSERT(raft->state != RAFT_LEADER); /* a leader only appends */
+	WEFT_DASSERT(last_index >= raft->commit_index);
 	weft__raft_log_truncate(&raft->log, last_index);
 	disown_after(&raft->disk, last_index);
 	if (raft->membership_index > last_index)
@@ -42,6 +51,7 @@ void weft__raft_truncate(struct raft *raft, uint64_t last_index)
 
 void weft__raft_set_snapshot(struct raft *raft, const struct raft_snapshot *snapshot)
 {
+	WEFT_DASSERT(snapshot->index > raft->snapshot.index);
 	raft->snapshot.index = snapshot->index;
 	raft->snapshot.term = snapshot->term;
 	raft->snapshot.len_bytes = snapshot->len_bytes;
@@ -53,6 +63,8 @@ void weft__raft_set_snapshot(struct raft *raft, const struct raft_snapshot *snap
 /* The snapshot that was just set takes the place of the whole log. */
 void weft__raft_drop_log(struct raft *raft)
 {
+	WEFT_DASSERT(raft->state != RAFT_LEADER);
+	WEFT_DASSERT(raft->snapshot.index > raft->commit_index);
 	disown_after(&raft->disk, raft->commit_index);
 	weft__raft_log_reset(&raft->log, raft->snapshot.index, raft->snapshot.term);
 	raft->commit_index = raft->disk.issued_index = raft->snapshot.index;

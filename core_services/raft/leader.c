@@ -10,6 +10,7 @@ void weft__raft_become_leader(struct raft *raft)
 	struct raft_entry noop = {.term = raft->term, .type = RAFT_ENTRY_NOOP};
 	uint64_t first_index = raft->log.last_index + 1;
 
+	WEFT_DASSERT(raft->state == RAFT_CANDIDATE);
 	raft->state = RAFT_LEADER;
 	raft->leader = raft->opts.id;
 	raft->changed = true;
@@ -61,6 +62,7 @@ void weft__raft_advance_commit(struct raft *raft)
 {
 	uint64_t index;
 
+	WEFT_DASSERT(raft->state == RAFT_LEADER);
 	if (raft->self)
 		raft->self->match_index = raft->disk.durable_index;
 	index = majority_index(raft);
@@ -69,6 +71,7 @@ void weft__raft_advance_commit(struct raft *raft)
 		return;
 	if (raft->leading.notice_ns == RAFT_NEVER || !owes_notice(raft))
 		raft->leading.notice_ns = raft->now_ns + NOTICE_NS;
+	WEFT_DASSERT(weft__raft_log_term(&raft->log, index) == raft->term);
 	raft->commit_index = index;
 	if (!weft__raft_is_voter(raft))
 		weft__raft_consider_handover(raft);

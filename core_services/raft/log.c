@@ -105,6 +105,7 @@ int weft__raft_log_append(struct raft_log *log, const struct raft_entry *head, c
 
 void weft__raft_log_truncate(struct raft_log *log, uint64_t last_index)
 {
+	WEFT_DASSERT(last_index >= log->base_index && last_index <= log->last_index);
 	log->end_bytes -= weft__raft_log_bytes_after(log, last_index);
 	log->last_term = weft__raft_log_term(log, last_index);
 	log->last_index = last_index;
@@ -139,6 +140,7 @@ void weft__raft_log_drop_oldest(struct raft_log *log)
 {
 	uint64_t end = weft__raft_log_oldest_end(log);
 
+	WEFT_DASSERT(log->count > 1);
 	log->base_term = weft__raft_log_term(log, end);
 	log->base_index = end;
 	release(log, log->blocks[0]);

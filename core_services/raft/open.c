@@ -125,6 +125,8 @@ int weft__raft_restore(struct raft *raft, const struct raft_write *write)
 		raft->term = write->term;
 		raft->voted_for = write->voted_for;
 	}
+	if (MAX(raft->term, raft->log.last_index) > 2 * RAFT_NUMBER_MAX)
+		return misfit(raft->log.last_index, "has a term or index that could overflow");
 	if (raft->log.last_term > raft->term)
 		return misfit(raft->log.last_index, "is of a term that had not begun");
 	raft->commit_index = MAX(raft->commit_index, write->commit_index);

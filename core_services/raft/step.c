@@ -162,10 +162,8 @@ static void set_trouble(struct raft *raft, uint8_t trouble)
 		raft->following.owes_reply = true;
 }
 
-int weft__raft_step(struct raft *raft, const struct raft_event *event, uint64_t now_ns)
+static int handle(struct raft *raft, const struct raft_event *event)
 {
-	raft->now_ns = MAX(raft->now_ns, now_ns);
-	raft->cursor = 0;
 	switch (event->type) {
 	case RAFT_TICK:
 		tick(raft);
@@ -204,4 +202,19 @@ int weft__raft_step(struct raft *raft, const struct raft_event *event, uint64_t 
 		return 0;
 	}
 	return -WEFT_EINVAL;
+}
+
+int weft__raft_step(struct raft *raft, const struct raft_event *event, uint64_t now_ns)
+{
+	uint64_t commit_index = raft->commit_index;
+	int rc;
+
+	raft->now_ns = MAX(raft->now_ns, now_ns);
+	raft->cursor = 0;
+	rc = handle(raft, event);
+	WEFT_DASSERT(raft->commit_index >= commit_index);
+#ifndef NDEBUG
+	weft__raft_check_invariants(raft);
+#endif
+	return rc;
 }

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <weft/assert.h>
 #include <weft/errors.h>
 
 #define BATCH_BYTES ((size_t)1 << 20) /* of entries, unless one write has more */
@@ -91,6 +92,7 @@ static void append(struct record_head *record, const struct raft_entries *entrie
 		return;
 	if (!record->count)
 		record->first_index = entries->first_index;
+	WEFT_DASSERT(entries->first_index == record->first_index + record->count);
 	memcpy((char *)(record + 1) + record->len_bytes, entries->data, entries->len_bytes);
 	record->entries_crc = weft_crc32c(record->entries_crc, entries->data, entries->len_bytes);
 	record->count += entries->count;
@@ -103,6 +105,11 @@ int weft__batches_add(struct batches *batches, const struct raft_write *write, u
 	size_t before_bytes = batch ? weft__record_size(batch->record->len_bytes) : 0;
 	struct record_head *record, *state = &batches->state;
 
+	/* The term never decreases, and a vote stands for its term. Term 1 has no election. */
+	WEFT_DASSERT(write->term >= state->term);
+	WEFT_DASSERT(write->term > state->term || write->term == 1 || !state->voted_for ||
+		     write->voted_for == state->voted_for);
+	WEFT_DASSERT(!write->drops_log || write->snapshot_index);
 	if (write->entries.len_bytes > RECORD_MAX_BYTES)
 		return weft_set_error(WEFT_EMSGSIZE, "one write to the log has at most 1 GiB");
 	if (!batch)
@@ -158,6 +165,7 @@ void weft__batches_close_first(struct batches *batches, uint64_t oldest_sequence
 	struct record_head *record = batch->record;
 	size_t used_bytes = sizeof *record + record->len_bytes;
 
+	WEFT_DASSERT(!batch->closed);
 	record->oldest_sequence = batches->state.oldest_sequence = oldest_sequence;
 	memset((char *)record + used_bytes, 0, weft__record_size(record->len_bytes) - used_bytes);
 	weft__stamp_set(record, RECORD_MAGIC, sizeof *record);
@@ -168,6 +176,7 @@ void weft__batches_drop_first(struct batches *batches)
 {
 	struct batch *batch = WEFT_CONTAINER_OF(batches->queue.next, struct batch, link);
 
+	WEFT_DASSERT(batch->closed);
 	weft_list_remove(&batch->link);
 	if (batches->unused || batch->room_bytes > 2 * BATCH_BYTES)
 		batch_free(batch);

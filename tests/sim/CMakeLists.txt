@@ -30,6 +30,7 @@ endforeach()
 
 foreach(program raft_sim raft_sim_mistaken)
   target_link_libraries(${program} PRIVATE raft_world weft_base weft_numa Threads::Threads)
+  target_link_options(${program} PRIVATE LINKER:--wrap=weft_assert_failed)
 endforeach()
 
 add_test(NAME raft_sim_few COMMAND raft_sim --members 0 --seed 100000 --seeds 30)

@@ -105,6 +105,15 @@ void world_end(void)
 	pending = scheduled = used_bytes = 0;
 }
 
+/* Replaces weft_assert_failed, so that a failed assertion reports its seed like any other violation. */
+void __wrap_weft_assert_failed(const char *expression, const char *file, int line, const char *function);
+
+void __wrap_weft_assert_failed(const char *expression, const char *file, int line, const char *function)
+{
+	(void)file;
+	violate("the assertion in %s, line %d: %s", function, line, expression);
+}
+
 void violate(const char *format, ...)
 {
 	va_list arguments;
