@@ -11,17 +11,17 @@
 #define BODY_STEP_BYTES 256u
 #define BODY_KEPT_BYTES 2048u
 
-static struct call *first_of(struct weft_list *list)
+static struct client_call *first_of(struct weft_list *list)
 {
-	return weft_list_empty(list) ? NULL : WEFT_CONTAINER_OF(list->next, struct call, link);
+	return weft_list_empty(list) ? NULL : WEFT_CONTAINER_OF(list->next, struct client_call, link);
 }
 
-static struct weft_list *queue_of(struct calls *calls, const struct call *call)
+static struct weft_list *queue_of(struct calls *calls, const struct client_call *call)
 {
 	return call->kind == FRAME_COMMAND ? &calls->commands : &calls->queries;
 }
 
-static void unlist(struct calls *calls, struct call *call)
+static void unlist(struct calls *calls, struct client_call *call)
 {
 	if (call->is_out) { /* an answer that still comes finds nobody */
 		calls->out_bytes -= call->len_bytes;
@@ -41,9 +41,9 @@ void weft__calls_init(struct calls *calls)
 }
 
 /* A free one with room, or NULL. */
-static struct call *prepare(struct calls *calls, size_t len_bytes)
+static struct client_call *prepare(struct calls *calls, size_t len_bytes)
 {
-	struct call *call = first_of(&calls->free);
+	struct client_call *call = first_of(&calls->free);
 
 	if (!call) {
 		call = calloc(1, sizeof *call);
@@ -65,7 +65,7 @@ int weft__call_start(struct weft_control *control, enum frame_kind kind, size_t 
 		     answer_fn *on_answer, struct client_then then, uint8_t **body)
 {
 	struct calls *calls = &control->calls;
-	struct call *call;
+	struct client_call *call;
 	int rc = weft__control_check(control);
 
 	if (rc < 0)
@@ -92,7 +92,8 @@ int weft__call_start(struct weft_control *control, enum frame_kind kind, size_t 
 }
 
 /* It is free before its callback, which so can always make the next. */
-static void end(struct weft_control *control, struct call *call, int status, const uint8_t *data, size_t len_bytes)
+static void end(struct weft_control *control, struct client_call *call, int status, const uint8_t *data,
+		size_t len_bytes)
 {
 	struct calls *calls = &control->calls;
 	struct client_then then = call->then;
@@ -110,13 +111,13 @@ static void end(struct weft_control *control, struct call *call, int status, con
 	weft_list_push_front(&calls->free, &call->link);
 	calls->count--;
 	calls->len_bytes -= call->len_bytes;
-	on_answer(&(struct answer){control, weft__control_explain(control, status), data, len_bytes}, &then);
+	on_answer(&(struct call_reply){control, weft__control_explain(control, status), data, len_bytes}, &then);
 }
 
 static void send_queue(struct weft_control *control, struct weft_list *queue)
 {
 	struct calls *calls = &control->calls;
-	struct call *call;
+	struct client_call *call;
 
 	while ((call = first_of(queue)) && calls->out_bytes < UNANSWERED_MAX_BYTES &&
 	       frames_len(&control->outbox) < (size_t)CHUNKS_OUT_MAX * CHUNK_MAX_BYTES) {
@@ -140,7 +141,7 @@ void weft__calls_send(struct weft_control *control)
 }
 
 /* Whether what the member says instead of an answer is no end. A refusal cannot be one if an earlier sending may count. */
-static bool goes_on(const struct call *call, int code)
+static bool goes_on(const struct client_call *call, int code)
 {
 	if (call->kind == FRAME_ADMIN)
 		return false;
@@ -152,7 +153,7 @@ static bool goes_on(const struct call *call, int code)
 void weft__calls_answered(struct weft_control *control, const struct frame *frame, const uint8_t *body)
 {
 	struct calls *calls = &control->calls;
-	struct call *call = calls->table[frame->number % WEFT_CONTROL_CALLS_MAX];
+	struct client_call *call = calls->table[frame->number % WEFT_CONTROL_CALLS_MAX];
 
 	if (!call || !call->is_out || call->number != frame->number)
 		return;
@@ -168,7 +169,7 @@ void weft__calls_answered(struct weft_control *control, const struct frame *fram
 static void repeat(struct calls *calls, struct weft_list *list)
 {
 	while (!weft_list_empty(list)) {
-		struct call *call = WEFT_CONTAINER_OF(list->prev, struct call, link);
+		struct client_call *call = WEFT_CONTAINER_OF(list->prev, struct client_call, link);
 
 		unlist(calls, call);
 		weft_list_push_front(queue_of(calls, call), &call->link);
@@ -197,7 +198,7 @@ void weft__calls_tick(struct weft_control *control, uint64_t now_ns)
 void weft__calls_fail_commands(struct weft_control *control, bool sent, int status)
 {
 	for (unsigned int i = 0; i < control->calls.made; i++) {
-		struct call *call = control->calls.table[i];
+		struct client_call *call = control->calls.table[i];
 
 		if (call->on_answer && call->kind == FRAME_COMMAND && (call->sequence != 0) == sent)
 			end(control, call, status, NULL, 0);
@@ -207,7 +208,7 @@ void weft__calls_fail_commands(struct weft_control *control, bool sent, int stat
 void weft__client_forget(struct weft_control *control, const void *user)
 {
 	for (unsigned int i = 0; i < control->calls.made; i++) {
-		struct call *call = control->calls.table[i];
+		struct client_call *call = control->calls.table[i];
 
 		if (call->kind == FRAME_COMMAND && call->then.user == user)
 			call->then.done = NULL;

@@ -10,7 +10,7 @@
 #define NUMBER_MAX_BYTES 9 /* encoded */
 #define FETCH_FIRST_BYTES 256
 
-struct lookup {
+struct key_lookup {
 	struct key key;
 	void *buffer;
 	size_t size_bytes;
@@ -21,7 +21,7 @@ struct lookup {
 
 static int look(struct view_read *read, void *user)
 {
-	struct lookup *lookup = user;
+	struct key_lookup *lookup = user;
 
 	lookup->as_of = read->revision;
 	if (!weft__view_find(read, lookup->key, &lookup->item))
@@ -38,8 +38,8 @@ static bool needs_buffer(const uint8_t *encoded, size_t len_bytes)
 	       *encoded != WEFT_VALUE_BOOLEAN;
 }
 
-static inline int get(struct weft_control *control, struct lookup *lookup, enum weft_config_read how, const char *path,
-		      struct weft_config_entry *out)
+static inline int get(struct weft_control *control, struct key_lookup *lookup, enum weft_config_read how,
+		      const char *path, struct weft_config_entry *out)
 {
 	const struct view_item *item = &lookup->item;
 	int rc = weft__client_read(control, how != WEFT_CONFIG_LOCAL, look, lookup);
@@ -75,7 +75,7 @@ int weft_config_get(struct weft_control *control, const char *ns, const char *pa
 		    void *buffer, size_t size_bytes, struct weft_config_entry *out)
 {
 	char room[KEY_MAX_BYTES], number[NUMBER_MAX_BYTES];
-	struct lookup lookup; /* to clear it would take a tenth of the read */
+	struct key_lookup lookup; /* to clear it would take a tenth of the read */
 	int rc = check_local(how);
 
 	lookup.buffer = buffer ? buffer : number;
@@ -96,7 +96,7 @@ int weft_config_get(struct weft_control *control, const char *ns, const char *pa
 static int fetch(struct weft_control *control, struct key key, const char *path, enum weft_config_read how,
 		 uint64_t deadline_ns, struct weft_config_entry **out)
 {
-	struct lookup lookup = {.key = key, .item.len_bytes = FETCH_FIRST_BYTES};
+	struct key_lookup lookup = {.key = key, .item.len_bytes = FETCH_FIRST_BYTES};
 	size_t path_bytes = strlen(path) + 1;
 	int rc = how == WEFT_CONFIG_LINEARIZABLE ? weft_control_sync(control, deadline_ns) : 0;
 

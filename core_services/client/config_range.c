@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 /* Has one of the first two. */
-struct listing {
+struct range_listing {
 	weft_config_entry_fn *each_entry;
 	weft_config_change_fn *each_change;
 	weft_config_end_fn *end;
@@ -62,7 +62,7 @@ static int translate(const Pb__Change *change, uint64_t as_of, struct weft_confi
 
 static int on_each(const Pb__Change *message, uint64_t as_of, void *user)
 {
-	const struct listing *listing = user;
+	const struct range_listing *listing = user;
 	struct weft_config_change change;
 	int rc = translate(message, listing->each_entry ? as_of : message->revision, &change);
 
@@ -74,14 +74,14 @@ static int on_each(const Pb__Change *message, uint64_t as_of, void *user)
 
 static void on_end(int status, uint64_t as_of, void *user)
 {
-	struct listing *listing = user;
+	struct range_listing *listing = user;
 
 	listing->end(status, as_of, listing->end_user);
 	free(listing);
 }
 
 static int start(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
-		 struct listing listing)
+		 struct range_listing listing)
 {
 	struct client_scan scan = {KEY_EMPTY, !listing.each_entry, range->revision, range->how, on_each, on_end, NULL};
 	char room[KEY_MAX_BYTES];
@@ -109,7 +109,7 @@ static void end_wait(int status, uint64_t as_of, void *user)
 }
 
 static int run(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
-	       struct listing listing, uint64_t *as_of)
+	       struct range_listing listing, uint64_t *as_of)
 {
 	struct listing_wait waiter = {.as_of = as_of};
 	int rc = weft__client_wait_begin(control, &waiter.wait);
@@ -124,25 +124,25 @@ static int run(struct weft_control *control, const struct weft_config_range *ran
 int weft_config_list(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
 		     weft_config_entry_fn *each, void *user, uint64_t *as_of)
 {
-	return run(control, range, deadline_ns, (struct listing){.each_entry = each, .user = user}, as_of);
+	return run(control, range, deadline_ns, (struct range_listing){.each_entry = each, .user = user}, as_of);
 }
 
 int weft_config_list_async(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
 			   weft_config_entry_fn *each, weft_config_end_fn *end, void *user)
 {
-	return start(control, range, deadline_ns, (struct listing){each, NULL, end, user, user});
+	return start(control, range, deadline_ns, (struct range_listing){each, NULL, end, user, user});
 }
 
 int weft_config_history(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
 			weft_config_change_fn *each, void *user, uint64_t *as_of)
 {
-	return run(control, range, deadline_ns, (struct listing){.each_change = each, .user = user}, as_of);
+	return run(control, range, deadline_ns, (struct range_listing){.each_change = each, .user = user}, as_of);
 }
 
 int weft_config_history_async(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
 			      weft_config_change_fn *each, weft_config_end_fn *end, void *user)
 {
-	return start(control, range, deadline_ns, (struct listing){NULL, each, end, user, user});
+	return start(control, range, deadline_ns, (struct range_listing){NULL, each, end, user, user});
 }
 
 static void tell(int status, const Pb__Change *message, bool more, const struct client_watcher *watcher)

@@ -57,7 +57,7 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 
 /* ---- line.c: the way to one member ---- */
 
-struct line {
+struct member_connection {
 	struct weft_control *control; /* NULL: it is closed, and waits for the callbacks of its requests */
 	struct weft_fd_watch door;
 	struct weft_channel *channel;
@@ -70,7 +70,7 @@ struct line {
 
 /* Takes the offer's door if it succeeds. */
 int weft__line_open(struct weft_control *control, const struct offer *offer);
-void weft__line_flush(struct line *line);
+void weft__line_flush(struct member_connection *line);
 /* for_good: the member ends the session. */
 void weft__line_close(struct weft_control *control, bool for_good);
 
@@ -101,16 +101,16 @@ void weft__views_close(struct views *views);
 
 /* ---- calls.c: what is sent until it is answered ---- */
 
-struct answer {
+struct call_reply {
 	struct weft_control *control;
 	int status;
 	const uint8_t *data;
 	size_t len_bytes;
 };
 
-typedef void answer_fn(const struct answer *answer, const struct client_then *then);
+typedef void answer_fn(const struct call_reply *answer, const struct client_then *then);
 
-struct call {
+struct client_call {
 	struct weft_list link;
 	uint64_t number; /* its place in the table, plus a multiple of the table's size that grows with each sending */
 	uint64_t sequence; /* of a command that has been sent */
@@ -124,7 +124,7 @@ struct call {
 };
 
 struct calls {
-	struct call *table[WEFT_CONTROL_CALLS_MAX];
+	struct client_call *table[WEFT_CONTROL_CALLS_MAX];
 	unsigned int made, count;
 	size_t len_bytes, out_bytes;
 	struct weft_list free, out;
@@ -163,7 +163,7 @@ void weft__client_session_claim(struct weft_control *control);
 int weft__client_session_claimed(struct weft_control *control, int status, uint64_t id);
 void weft__client_session_ended(struct weft_control *control);
 /* Puts a command into the outbox, in the session. False: it has to wait. */
-bool weft__client_session_send(struct weft_control *control, struct call *call);
+bool weft__client_session_send(struct weft_control *control, struct client_call *call);
 void weft__client_session_release(struct client_session *session, uint64_t sequence);
 
 /* ---- watch.c ---- */
@@ -221,7 +221,7 @@ struct weft_control {
 	unsigned int registration_count;
 	struct search search;
 	struct network network;
-	struct line *line;
+	struct member_connection *line;
 	struct frames inbox, outbox;
 	struct scratch unpacked, building; /* two, since callbacks that are handed one message build others */
 	struct client_session session;

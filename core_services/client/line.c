@@ -8,7 +8,7 @@
 #include <sys/epoll.h>
 #include <unistd.h>
 
-static void stir(struct line *line, int broken)
+static void stir(struct member_connection *line, int broken)
 {
 	if (!line->broken)
 		line->broken = broken;
@@ -33,7 +33,7 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 
 static void on_chunk(struct weft_rx *reply, int status, void *user)
 {
-	struct line *line = user;
+	struct member_connection *line = user;
 
 	line->chunks_out--;
 	if (line->control) {
@@ -47,7 +47,7 @@ static void on_chunk(struct weft_rx *reply, int status, void *user)
 
 int weft__line_open(struct weft_control *control, const struct offer *offer)
 {
-	struct line *line = calloc(1, sizeof *line);
+	struct member_connection *line = calloc(1, sizeof *line);
 	struct weft_sender_opts sender = {.size = sizeof sender, .on_event = on_sender, .user = line};
 	struct weft_channel_opts channel;
 	int rc;
@@ -80,7 +80,7 @@ free_line:
 	return rc;
 }
 
-void weft__line_flush(struct line *line)
+void weft__line_flush(struct member_connection *line)
 {
 	struct frames *outbox = &line->control->outbox;
 
@@ -100,7 +100,7 @@ void weft__line_flush(struct line *line)
 
 void weft__line_close(struct weft_control *control, bool for_good)
 {
-	struct line *line = control->line;
+	struct member_connection *line = control->line;
 
 	weft__frames_clear(&control->inbox);
 	weft__frames_clear(&control->outbox);

@@ -15,7 +15,7 @@
 #define LOAD_INTERVAL_MIN_NS (10 * MILLISECOND_NS)
 #define ADDRESSES_MAX 4 /* that a node keeps of a peer */
 
-_Static_assert(sizeof(((struct record_head *)0)->node_id) * 8 == WEFT_NODE_ID_BITS, "a record holds a node's id");
+_Static_assert(sizeof(((struct instance_header *)0)->node_id) * 8 == WEFT_NODE_ID_BITS, "a record holds a node's id");
 
 void weft_register_opts_init(struct weft_register_opts *opts, size_t size)
 {
@@ -157,14 +157,14 @@ int weft_registry_unregister_async(struct weft_control *control, const char *nam
 	return rc;
 }
 
-struct outcome {
+struct registry_outcome {
 	struct client_wait wait;
 	struct weft_instance *instance;
 };
 
 static void on_done(int status, const struct weft_instance *instance, void *user)
 {
-	struct outcome *outcome = user;
+	struct registry_outcome *outcome = user;
 
 	if (instance && outcome->instance)
 		*outcome->instance = *instance;
@@ -174,7 +174,7 @@ static void on_done(int status, const struct weft_instance *instance, void *user
 int weft_registry_register(struct weft_control *control, const char *name, const struct weft_register_opts *opts,
 			   uint64_t deadline_ns, struct weft_instance *out)
 {
-	struct outcome outcome = {.instance = out};
+	struct registry_outcome outcome = {.instance = out};
 	int rc = weft__client_wait_begin(control, &outcome.wait);
 
 	if (rc == 0)
@@ -184,7 +184,7 @@ int weft_registry_register(struct weft_control *control, const char *name, const
 
 int weft_registry_unregister(struct weft_control *control, const char *name, uint64_t deadline_ns)
 {
-	struct outcome outcome = {0};
+	struct registry_outcome outcome = {0};
 	int rc = weft__client_wait_begin(control, &outcome.wait);
 
 	if (rc == 0)

@@ -13,7 +13,7 @@
 
 static const struct weft_filter available;
 
-struct search {
+struct registry_query {
 	struct name name;
 	const struct weft_filter *filter;
 	struct candidates candidates;
@@ -35,7 +35,7 @@ static bool has_labels(const struct weft_instance *instance, const struct weft_f
 }
 
 /* Of length 0 if there is none. A pick mostly ends with one of the last two that it has considered. */
-static const struct view_item *find_record(struct search *search, unsigned int index)
+static const struct view_item *find_record(struct registry_query *search, unsigned int index)
 {
 	uint64_t token = search->candidates.roster.seats[index].token;
 	unsigned int slot = search->finds % 2;
@@ -50,7 +50,7 @@ static const struct view_item *find_record(struct search *search, unsigned int i
 	return &search->found[slot].record;
 }
 
-static bool read_instance(struct search *search, unsigned int index)
+static bool read_instance(struct registry_query *search, unsigned int index)
 {
 	const struct view_item *record = find_record(search, index);
 
@@ -59,7 +59,7 @@ static bool read_instance(struct search *search, unsigned int index)
 
 static bool seat_has_labels(unsigned int index, void *user)
 {
-	struct search *search = user;
+	struct registry_query *search = user;
 
 	return read_instance(search, index) && has_labels(search->instance, search->filter);
 }
@@ -67,12 +67,12 @@ static bool seat_has_labels(unsigned int index, void *user)
 static uint32_t seat_load(unsigned int index, void *user)
 {
 	const struct view_item *record = find_record(user, index);
-	const struct record_head *head = record->value;
+	const struct instance_header *head = record->value;
 
 	return record->len_bytes < sizeof *head ? UINT32_MAX : head->load;
 }
 
-static int search_begin(struct search *search, const char *name, const struct weft_filter *filter,
+static int search_begin(struct registry_query *search, const char *name, const struct weft_filter *filter,
 			struct weft_instance *instance)
 {
 	search->filter = filter ? filter : &available;
@@ -86,7 +86,7 @@ static int search_begin(struct search *search, const char *name, const struct we
 	return weft__name_parse(&search->name, name);
 }
 
-static void read_roster(struct search *search, struct view_read *read)
+static void read_roster(struct registry_query *search, struct view_read *read)
 {
 	struct view_item item;
 	bool found = weft__view_find(read, name_roster_key(&search->name), &item);
@@ -98,7 +98,7 @@ static void read_roster(struct search *search, struct view_read *read)
 
 static int look_for_one(struct view_read *read, void *user)
 {
-	struct search *search = user;
+	struct registry_query *search = user;
 	unsigned int index;
 
 	read_roster(search, read);
@@ -108,7 +108,7 @@ static int look_for_one(struct view_read *read, void *user)
 
 static int look_at_all(struct view_read *read, void *user)
 {
-	struct search *search = user;
+	struct registry_query *search = user;
 
 	read_roster(search, read);
 	search->count = 0;
@@ -117,7 +117,7 @@ static int look_at_all(struct view_read *read, void *user)
 	return 0;
 }
 
-static int not_found(const struct search *search)
+static int not_found(const struct registry_query *search)
 {
 	const char *name = name_text(&search->name);
 
@@ -131,7 +131,7 @@ static int not_found(const struct search *search)
 int weft_registry_pick(struct weft_control *control, const char *name, const struct weft_filter *filter,
 		       struct weft_picker *picker, struct weft_instance *out)
 {
-	struct search search;
+	struct registry_query search;
 	int rc = search_begin(&search, name, filter, out);
 
 	if (rc < 0)
@@ -160,7 +160,7 @@ int weft_registry_count(struct weft_control *control, const char *name, const st
 			unsigned int *out)
 {
 	struct weft_instance instance;
-	struct search search;
+	struct registry_query search;
 	int rc = search_begin(&search, name, filter, &instance);
 
 	if (rc == 0)
@@ -203,7 +203,7 @@ int weft_registry_wait(struct weft_control *control, const char *name, const str
 	return weft_error_scope_end(&scope, rc);
 }
 
-struct listing {
+struct instance_listing {
 	struct client_wait wait;
 	const struct weft_filter *filter;
 	weft_instance_fn *each;
@@ -213,7 +213,7 @@ struct listing {
 
 static int on_listed(const Pb__Change *change, uint64_t as_of, void *user)
 {
-	struct listing *listing = user;
+	struct instance_listing *listing = user;
 	struct weft_instance instance;
 
 	(void)as_of;
@@ -227,7 +227,7 @@ static int on_listed(const Pb__Change *change, uint64_t as_of, void *user)
 
 static void on_list_end(int status, uint64_t as_of, void *user)
 {
-	struct listing *listing = user;
+	struct instance_listing *listing = user;
 
 	(void)as_of;
 	weft__client_wait_end(status, &listing->wait);
@@ -236,7 +236,7 @@ static void on_list_end(int status, uint64_t as_of, void *user)
 int weft_registry_list(struct weft_control *control, const char *scope, const struct weft_filter *filter,
 		       uint64_t deadline_ns, weft_instance_fn *each, void *user, size_t *count)
 {
-	struct listing listing = {.filter = filter ? filter : &available, .each = each, .user = user};
+	struct instance_listing listing = {.filter = filter ? filter : &available, .each = each, .user = user};
 	struct client_scan scan = {
 		.how = listing.filter->allow_stale ? WEFT_CONFIG_STALE : WEFT_CONFIG_LOCAL,
 		.each = on_listed,

@@ -44,7 +44,7 @@ int weft__client_wait(struct weft_control *control, struct client_wait *wait)
 	return wait->status < 0 ? weft_set_error(wait->status, "%s", wait->sentence) : wait->status;
 }
 
-static int read_result(const struct answer *answer, const Pb__Result **out)
+static int read_result(const struct call_reply *answer, const Pb__Result **out)
 {
 	struct weft_control *control = answer->control;
 	Pb__Result *result = pb__result__unpack(weft__scratch_reset(&control->unpacked), answer->len_bytes,
@@ -57,7 +57,7 @@ static int read_result(const struct answer *answer, const Pb__Result **out)
 	return result->code ? weft_set_error((int)result->code, "%s", result->sentence) : 0;
 }
 
-static void on_result(const struct answer *answer, const struct client_then *then)
+static void on_result(const struct call_reply *answer, const struct client_then *then)
 {
 	const Pb__Result *result = NULL;
 	int status = answer->status < 0 ? answer->status : read_result(answer, &result);
@@ -112,7 +112,7 @@ struct question {
 	size_t *answer_bytes;
 };
 
-static void copy_answer(const struct answer *answer, const struct client_then *then)
+static void copy_answer(const struct call_reply *answer, const struct client_then *then)
 {
 	struct question *question = then->user;
 	int status = answer->status;

@@ -7,7 +7,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-struct scan {
+struct client_scan_state {
 	struct weft_control *control;
 	struct client_scan wanted;
 	uint64_t deadline_ns;
@@ -17,7 +17,7 @@ struct scan {
 
 static answer_fn on_page;
 
-static int ask(struct scan *scan)
+static int ask(struct client_scan_state *scan)
 {
 	uint8_t *body;
 	int rc;
@@ -30,7 +30,7 @@ static int ask(struct scan *scan)
 	return rc;
 }
 
-static void end(struct scan *scan, int status)
+static void end(struct client_scan_state *scan, int status)
 {
 	scan->wanted.end(status, scan->next.as_of, scan->wanted.user);
 	free(scan);
@@ -44,7 +44,7 @@ static void go_on(int status, void *scan)
 		end(scan, status);
 }
 
-static int take_page(struct scan *scan, const Pb__Page *page)
+static int take_page(struct client_scan_state *scan, const Pb__Page *page)
 {
 	int rc = 0;
 
@@ -68,9 +68,9 @@ static int take_page(struct scan *scan, const Pb__Page *page)
 	return rc;
 }
 
-static void on_page(const struct answer *answer, const struct client_then *then)
+static void on_page(const struct call_reply *answer, const struct client_then *then)
 {
-	struct scan *scan = then->user;
+	struct client_scan_state *scan = then->user;
 	Pb__Page *page;
 
 	if (answer->status < 0) {
@@ -88,7 +88,7 @@ static void on_page(const struct answer *answer, const struct client_then *then)
 
 int weft__client_scan(struct weft_control *control, const struct client_scan *wanted, uint64_t deadline_ns)
 {
-	struct scan *scan = malloc(sizeof *scan);
+	struct client_scan_state *scan = malloc(sizeof *scan);
 	int rc;
 
 	if (!scan)

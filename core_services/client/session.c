@@ -70,7 +70,7 @@ static uint8_t *put_varint_field(uint8_t *at, unsigned int field, uint64_t value
 }
 
 /* A packed message is a row of fields, so those that are known only now go in front of what was packed at the call. */
-bool weft__client_session_send(struct weft_control *control, struct call *call)
+bool weft__client_session_send(struct weft_control *control, struct client_call *call)
 {
 	struct client_session *session = &control->session;
 	struct frame frame = {.kind = FRAME_COMMAND, .number = call->number};

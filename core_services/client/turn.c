@@ -106,7 +106,7 @@ static void go_to(struct weft_control *control, const struct offer *offer)
 
 static void listen_to_member(struct weft_control *control)
 {
-	struct line *line = control->line;
+	struct member_connection *line = control->line;
 	int rc = weft__control_take_frames(control);
 
 	if (rc < 0 || line->broken) {

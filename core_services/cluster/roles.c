@@ -34,12 +34,12 @@ bool weft__roles_match(const struct raft_member *record, const struct raft_membe
 	       strcmp(record->address, said->address) == 0;
 }
 
-static const struct raft_progress *progress_of(const struct roster *roster, const struct raft_member *member)
+static const struct raft_progress *progress_of(const struct cluster_roster *roster, const struct raft_member *member)
 {
 	return &roster->progress[member - roster->membership->members];
 }
 
-static bool is_long_dead(const struct roster *roster, const struct raft_member *member)
+static bool is_long_dead(const struct cluster_roster *roster, const struct raft_member *member)
 {
 	const struct raft_progress *progress = progress_of(roster, member);
 
@@ -47,7 +47,7 @@ static bool is_long_dead(const struct roster *roster, const struct raft_member *
 }
 
 /* That it does not answer says too little: at first nobody has answered a new leader. */
-static bool has_vacated(const struct roster *roster, const struct raft_member *member)
+static bool has_vacated(const struct cluster_roster *roster, const struct raft_member *member)
 {
 	uint64_t silence_ns = member->flags & ROLE_DISKLESS ? VACANT_DISKLESS_NS : VACANT_NS;
 
@@ -55,12 +55,12 @@ static bool has_vacated(const struct roster *roster, const struct raft_member *m
 }
 
 /* One that answers and does not keep up, as with a full disk, commits nothing. */
-static bool is_working(const struct roster *roster, const struct raft_member *member)
+static bool is_working(const struct cluster_roster *roster, const struct raft_member *member)
 {
 	return progress_of(roster, member)->answers && progress_of(roster, member)->caught_up;
 }
 
-bool weft__roles_can_spare(const struct roster *roster, const struct raft_member *member)
+bool weft__roles_can_spare(const struct cluster_roster *roster, const struct raft_member *member)
 {
 	unsigned int voters = 0, working = 0;
 
@@ -93,7 +93,7 @@ static bool refuse(const char *why, struct roles_change *out)
 	return false;
 }
 
-bool weft__roles_admit(const struct roster *roster, const struct raft_member *said, struct roles_change *out)
+bool weft__roles_admit(const struct cluster_roster *roster, const struct raft_member *said, struct roles_change *out)
 {
 	const struct raft_member *record = weft__raft_membership_find(roster->membership, said->id);
 	const struct raft_member *namesake = weft__roles_named(roster->membership, said->name);
@@ -127,7 +127,7 @@ struct census {
 	const struct raft_member *worst; /* of those who vote and need not */
 };
 
-static bool is_eligible(const struct roster *roster, const struct raft_member *member)
+static bool is_eligible(const struct cluster_roster *roster, const struct raft_member *member)
 {
 	const struct raft_member *leader = weft__raft_membership_find(roster->membership, roster->leader);
 
@@ -140,7 +140,7 @@ static bool is_eligible(const struct roster *roster, const struct raft_member *m
 }
 
 /* The higher, the better its claim to a vote. */
-static unsigned int rank(const struct roster *roster, const struct raft_member *member)
+static unsigned int rank(const struct cluster_roster *roster, const struct raft_member *member)
 {
 	if (weft__role_of(member) > ROLE_VOTER)
 		return 0;
@@ -150,7 +150,7 @@ static unsigned int rank(const struct roster *roster, const struct raft_member *
 		    member->priority << 1 | (member->id == roster->leader));
 }
 
-static struct census take_census(const struct roster *roster)
+static struct census take_census(const struct cluster_roster *roster)
 {
 	struct census census = {0};
 
@@ -171,7 +171,7 @@ static struct census take_census(const struct roster *roster)
 }
 
 /* An even number of voters bears no more failures than one less, so it is only passed through. */
-static bool wants_promotion(const struct roster *roster, const struct census *census)
+static bool wants_promotion(const struct cluster_roster *roster, const struct census *census)
 {
 	unsigned int living = census->voters - census->dead;
 
@@ -182,7 +182,7 @@ static bool wants_promotion(const struct roster *roster, const struct census *ce
 	return living < roster->voters_wanted && (census->dead || census->voters % 2 == 0 || census->eligible >= 2);
 }
 
-static const char *why_demote(const struct roster *roster, const struct census *census)
+static const char *why_demote(const struct cluster_roster *roster, const struct census *census)
 {
 	bool too_many = census->voters > roster->voters_wanted;
 
@@ -194,7 +194,7 @@ static const char *why_demote(const struct roster *roster, const struct census *
 								     : NULL;
 }
 
-bool weft__roles_balance(const struct roster *roster, struct roles_change *out)
+bool weft__roles_balance(const struct cluster_roster *roster, struct roles_change *out)
 {
 	struct census census = take_census(roster);
 	const char *why;

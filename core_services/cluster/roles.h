@@ -19,7 +19,7 @@ enum role { ROLE_AUTO, ROLE_VOTER, ROLE_LEARNER, ROLE_CLIENT };
 #define ROLE_GIVEN_MASK 0xcu
 #define ROLE_DISKLESS 0x10u
 
-struct roster {
+struct cluster_roster {
 	const struct raft_membership *membership;
 	struct raft_progress progress[RAFT_MEMBERS_MAX]; /* in its order */
 	uint64_t leader, now_ns;
@@ -40,11 +40,11 @@ const struct raft_member *weft__roles_named(const struct raft_membership *member
 /* Whether the record has all that a member says of itself. */
 bool weft__roles_match(const struct raft_member *record, const struct raft_member *said);
 /* Whether a majority would answer if that member had no vote. */
-bool weft__roles_can_spare(const struct roster *roster, const struct raft_member *member);
+bool weft__roles_can_spare(const struct cluster_roster *roster, const struct raft_member *member);
 
 /* The next step for one who wants to be a member as `said`. false: none is needed, or, with out->why, none is possible. */
-bool weft__roles_admit(const struct roster *roster, const struct raft_member *said, struct roles_change *out);
+bool weft__roles_admit(const struct cluster_roster *roster, const struct raft_member *said, struct roles_change *out);
 /* The next promotion or demotion; false: all is as it should be, or can be. */
-bool weft__roles_balance(const struct roster *roster, struct roles_change *out);
+bool weft__roles_balance(const struct cluster_roster *roster, struct roles_change *out);
 
 #endif

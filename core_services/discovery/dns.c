@@ -11,12 +11,12 @@
 
 enum { SERVER, NET };
 
-static const char *net_of(const struct weft__source *source)
+static const char *net_of(const struct weft__seed_source *source)
 {
 	return source->options[NET] ? source->options[NET] : "udp";
 }
 
-static int ask(struct weft__source *source, const struct weft__inquirer *who, struct weft__seeds *seeds)
+static int ask(struct weft__seed_source *source, const struct weft__inquirer *who, struct weft__seeds *seeds)
 {
 	char name[WEFT__SEED_MAX + 1], *port = name;
 	struct weft__question question = {.name = name, .server = source->options[SERVER], .net = net_of(source)};
@@ -31,7 +31,7 @@ static int ask(struct weft__source *source, const struct weft__inquirer *who, st
 	return rc;
 }
 
-static void leave(struct weft__source *source, const struct weft__inquirer *who)
+static void leave(struct weft__seed_source *source, const struct weft__inquirer *who)
 {
 	struct weft__lookup *pending = source->state;
 
@@ -39,7 +39,7 @@ static void leave(struct weft__source *source, const struct weft__inquirer *who)
 	weft__lookup_abandon(&pending);
 }
 
-static int check(const struct weft__source *source)
+static int check(const struct weft__seed_source *source)
 {
 	const char *name = source->targets[0], *port = strchr(name, ':'), *server = source->options[SERVER];
 	const struct weft_net_driver *udp = weft_net_addresses("udp");

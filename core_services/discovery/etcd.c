@@ -24,7 +24,7 @@ struct etcd {
 	json_int_t lease;                                     /* that our key is under; 0: none */
 };
 
-static struct etcd *state_of(struct weft__source *source)
+static struct etcd *state_of(struct weft__seed_source *source)
 {
 	if (!source->state && !(source->state = calloc(1, sizeof(struct etcd))))
 		weft_set_error(WEFT_ENOMEM, "no memory for a connection");
@@ -32,7 +32,7 @@ static struct etcd *state_of(struct weft__source *source)
 }
 
 /* Takes the request; gives the answer unless out is NULL. After a failure the next call goes to the next endpoint. */
-static int call(struct weft__source *source, const struct weft__inquirer *who, const char *path, json_t *request,
+static int call(struct weft__seed_source *source, const struct weft__inquirer *who, const char *path, json_t *request,
 		json_t **out)
 {
 	struct etcd *etcd = source->state;
@@ -50,7 +50,7 @@ static int call(struct weft__source *source, const struct weft__inquirer *who, c
 	return rc;
 }
 
-static char *key_of(const struct weft__source *source, const struct weft__inquirer *who, const char *name,
+static char *key_of(const struct weft__seed_source *source, const struct weft__inquirer *who, const char *name,
 		    char key[WEFT__ETCD_KEY_BYTES])
 {
 	snprintf(key, WEFT__ETCD_KEY_BYTES, "%s/%s/%s", source->options[PREFIX] ? source->options[PREFIX] : "/weft",
@@ -59,7 +59,7 @@ static char *key_of(const struct weft__source *source, const struct weft__inquir
 }
 
 /* In seconds, rounded up, as etcd counts no less. 0: it is not valid. */
-static unsigned int ttl_of(const struct weft__source *source)
+static unsigned int ttl_of(const struct weft__seed_source *source)
 {
 	uint64_t ttl_ns = TTL_DEFAULT_S * WEFT__SECOND_NS;
 
@@ -70,7 +70,7 @@ static unsigned int ttl_of(const struct weft__source *source)
 }
 
 /* Serializable: an etcd that has lost its own majority still knows where to look. */
-static int ask(struct weft__source *source, const struct weft__inquirer *who, struct weft__seeds *seeds)
+static int ask(struct weft__seed_source *source, const struct weft__inquirer *who, struct weft__seeds *seeds)
 {
 	char folder[WEFT__ETCD_KEY_BYTES], end[WEFT__ETCD_KEY_BYTES], own[2 * WEFT__ETCD_KEY_BYTES];
 	json_t *request, *answer = NULL;
@@ -89,7 +89,7 @@ static int ask(struct weft__source *source, const struct weft__inquirer *who, st
 	return rc;
 }
 
-static int keep_alive(struct weft__source *source, const struct weft__inquirer *who)
+static int keep_alive(struct weft__seed_source *source, const struct weft__inquirer *who)
 {
 	struct etcd *etcd = source->state;
 	json_t *answer = NULL;
@@ -101,7 +101,7 @@ static int keep_alive(struct weft__source *source, const struct weft__inquirer *
 	return rc;
 }
 
-static int put(struct weft__source *source, const struct weft__inquirer *who, json_int_t lease)
+static int put(struct weft__seed_source *source, const struct weft__inquirer *who, json_int_t lease)
 {
 	char key[WEFT__ETCD_KEY_BYTES];
 	json_t *request = json_pack("{so so sI}", "key", weft__etcd_bytes(key_of(source, who, who->name, key)), "value",
@@ -110,7 +110,7 @@ static int put(struct weft__source *source, const struct weft__inquirer *who, js
 	return call(source, who, "v3/kv/put", request, NULL);
 }
 
-static int put_under_new_lease(struct weft__source *source, const struct weft__inquirer *who)
+static int put_under_new_lease(struct weft__seed_source *source, const struct weft__inquirer *who)
 {
 	struct etcd *etcd = source->state;
 	json_t *answer = NULL;
@@ -127,7 +127,7 @@ static int put_under_new_lease(struct weft__source *source, const struct weft__i
 }
 
 /* A lease outlives a key that is deleted or overwritten. It is read first, since each put adds to etcd's history. */
-static int restore_key(struct weft__source *source, const struct weft__inquirer *who)
+static int restore_key(struct weft__seed_source *source, const struct weft__inquirer *who)
 {
 	const struct etcd *etcd = source->state;
 	char key[WEFT__ETCD_KEY_BYTES];
@@ -143,7 +143,7 @@ static int restore_key(struct weft__source *source, const struct weft__inquirer 
 	return put(source, who, etcd->lease);
 }
 
-static int announce(struct weft__source *source, const struct weft__inquirer *who, uint64_t *again_ns)
+static int announce(struct weft__seed_source *source, const struct weft__inquirer *who, uint64_t *again_ns)
 {
 	const struct etcd *etcd = state_of(source);
 	int rc = 0;
@@ -161,7 +161,7 @@ static int announce(struct weft__source *source, const struct weft__inquirer *wh
 	return rc;
 }
 
-static void leave(struct weft__source *source, const struct weft__inquirer *who)
+static void leave(struct weft__seed_source *source, const struct weft__inquirer *who)
 {
 	struct etcd *etcd = source->state;
 
@@ -173,7 +173,7 @@ static void leave(struct weft__source *source, const struct weft__inquirer *who)
 	free(etcd);
 }
 
-static int check(const struct weft__source *source)
+static int check(const struct weft__seed_source *source)
 {
 	bool wants_tls = source->options[CA] || source->options[CERT] || source->options[KEY];
 

@@ -23,7 +23,7 @@ void weft__finder_use(struct weft__finder *finder, struct weft__sources *sources
 	leaving.stop_fd = -1;
 	leaving.timeout_ns = LEAVE_NS;
 	for (unsigned int i = 0; finder->sources && i < finder->sources->count; i++) {
-		struct weft__source *source = &finder->sources->list[i];
+		struct weft__seed_source *source = &finder->sources->list[i];
 
 		if (source->state)
 			source->kind->leave(source, &leaving);
@@ -37,14 +37,14 @@ void weft__finder_use(struct weft__finder *finder, struct weft__sources *sources
 		};
 }
 
-static void tell_failure(const struct weft__source *source, const char *what, int error, unsigned int failures)
+static void tell_failure(const struct weft__seed_source *source, const char *what, int error, unsigned int failures)
 {
 	if (error != -WEFT_ECANCELED)
 		weft_log(failures ? WEFT_LOG_DEBUG : WEFT_LOG_WARN, "discovery", "%s source %s %s why %s", what,
 			 source->kind->name, source->targets[0], weft_last_error());
 }
 
-static void announce(struct weft__finder *finder, struct weft__source *source, struct weft__standing *standing)
+static void announce(struct weft__finder *finder, struct weft__seed_source *source, struct weft__standing *standing)
 {
 	uint64_t again_ns = 0;
 	int rc = source->kind->announce(source, &finder->who, &again_ns);
@@ -59,7 +59,7 @@ static void announce(struct weft__finder *finder, struct weft__source *source, s
 	standing->announce_ns = now_ns() + again_ns;
 }
 
-static void ask(struct weft__finder *finder, struct weft__source *source, struct weft__standing *standing,
+static void ask(struct weft__finder *finder, struct weft__seed_source *source, struct weft__standing *standing,
 		struct weft__seeds *seeds)
 {
 	int rc = source->kind->ask(source, &finder->who, seeds);

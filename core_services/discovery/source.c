@@ -48,7 +48,7 @@ uint64_t weft__file_stamp(const char *path)
 	       (uint64_t)info.st_size;
 }
 
-static int take_option(struct weft__source *source, char *value)
+static int take_option(struct weft__seed_source *source, char *value)
 {
 	const struct weft__source_kind *kind = source->kind;
 	const char *name = strsep(&value, "=");
@@ -61,7 +61,7 @@ static int take_option(struct weft__source *source, char *value)
 	return weft_set_error(WEFT_EINVAL, "%s has no option \"%.40s\": write %s", kind->name, name, kind->usage);
 }
 
-static int take_word(struct weft__source *source, char *word)
+static int take_word(struct weft__seed_source *source, char *word)
 {
 	if (!weft__seed_is_plain(word))
 		return weft_set_error(WEFT_EINVAL, "\"%.40s\" is not ASCII, or longer than %d", word, WEFT__SEED_MAX);
@@ -116,7 +116,8 @@ static int take_sources(struct weft__sources *sources)
 			if (take_part(sources, strsep(&lines, "\n"), &is_after_comma) < 0)
 				return -WEFT_EINVAL;
 	}
-	for (const struct weft__source *source = sources->list; source < sources->list + sources->count; source++) {
+	for (const struct weft__seed_source *source = sources->list; source < sources->list + sources->count;
+	     source++) {
 		if (!source->target_count)
 			return weft_set_error(WEFT_EINVAL, "%s names nothing: write %s", source->kind->name,
 					      source->kind->usage);

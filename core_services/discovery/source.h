@@ -25,7 +25,7 @@ struct weft__inquirer {
 	int stop_fd; /* once it can be read, nothing is waited for: -WEFT_ECANCELED */
 };
 
-struct weft__source {
+struct weft__seed_source {
 	const struct weft__source_kind *kind;
 	const char *targets[WEFT_DISCOVERY_SEEDS_MAX]; /* at least one */
 	unsigned int target_count;
@@ -37,19 +37,19 @@ struct weft__source {
 struct weft__source_kind {
 	const char *name, *usage;
 	const char *options[WEFT__SOURCE_OPTIONS_MAX];
-	int (*check)(const struct weft__source *source);
-	int (*ask)(struct weft__source *source, const struct weft__inquirer *who, struct weft__seeds *seeds);
+	int (*check)(const struct weft__seed_source *source);
+	int (*ask)(struct weft__seed_source *source, const struct weft__inquirer *who, struct weft__seeds *seeds);
 	/* Makes him known, or keeps him so, and tells after how long that is due again. May be NULL. */
-	int (*announce)(struct weft__source *source, const struct weft__inquirer *who, uint64_t *again_ns);
+	int (*announce)(struct weft__seed_source *source, const struct weft__inquirer *who, uint64_t *again_ns);
 	/* Of one that has state: withdraws him, and frees it. */
-	void (*leave)(struct weft__source *source, const struct weft__inquirer *who);
+	void (*leave)(struct weft__seed_source *source, const struct weft__inquirer *who);
 };
 
 extern const struct weft__source_kind weft__static_source, weft__dns_source, weft__etcd_source;
 
 struct weft__sources {
 	unsigned int count;
-	struct weft__source list[WEFT_DISCOVERY_SOURCES_MAX];
+	struct weft__seed_source list[WEFT_DISCOVERY_SOURCES_MAX];
 	char words[];
 };
 

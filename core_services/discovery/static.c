@@ -35,7 +35,7 @@ static int check_seed(const char *seed)
 	return seed[len] ? weft_address_check_peer(address) : 0;
 }
 
-static int check(const struct weft__source *source)
+static int check(const struct weft__seed_source *source)
 {
 	for (unsigned int i = 0; i < source->target_count; i++)
 		if (check_seed(source->targets[i]) < 0)
@@ -45,7 +45,7 @@ static int check(const struct weft__source *source)
 	return 0;
 }
 
-static int ask(struct weft__source *source, const struct weft__inquirer *who, struct weft__seeds *seeds)
+static int ask(struct weft__seed_source *source, const struct weft__inquirer *who, struct weft__seeds *seeds)
 {
 	(void)who;
 	for (unsigned int i = 0; i < source->target_count; i++)

@@ -5,14 +5,14 @@
 
 #include <weft/errors.h>
 
-#define NUMBERS_BYTES offsetof(struct record_head, unique)
+#define NUMBERS_BYTES offsetof(struct instance_header, unique)
 #define WORD_BYTES 8u
-#define NODE_ID_BYTES sizeof(((struct record_head *)0)->node_id)
+#define NODE_ID_BYTES sizeof(((struct instance_header *)0)->node_id)
 /* clang-format off */
 #define TEXT(field) {#field, offsetof(struct weft_instance, field), sizeof(((struct weft_instance *)0)->field)}
 /* clang-format on */
 
-_Static_assert(sizeof(struct record_head) == 80, "the layout is that of logs and snapshots");
+_Static_assert(sizeof(struct instance_header) == 80, "the layout is that of logs and snapshots");
 _Static_assert(offsetof(struct weft_instance, unique) == NUMBERS_BYTES, "both begin with the same numbers");
 
 /* Each size is a multiple of WORD_BYTES, and at most 256. */
@@ -26,7 +26,7 @@ static const struct text {
 
 void weft__record_encode(const struct weft_instance *instance, struct record *out)
 {
-	struct record_head head = {.unique = instance->unique};
+	struct instance_header head = {.unique = instance->unique};
 	size_t at = sizeof head;
 
 	memcpy(&head, instance, NUMBERS_BYTES);
@@ -45,15 +45,15 @@ void weft__record_encode(const struct weft_instance *instance, struct record *ou
 bool weft__record_decode(const void *data, size_t len_bytes, struct weft_instance *out)
 {
 	const volatile uint8_t *bytes = data;
-	size_t at = sizeof(struct record_head);
+	size_t at = sizeof(struct instance_header);
 
 	if (len_bytes < at)
 		return false;
 	memcpy(out, data, NUMBERS_BYTES);
-	out->unique = bytes[offsetof(struct record_head, unique)];
+	out->unique = bytes[offsetof(struct instance_header, unique)];
 #pragma GCC unroll 16
 	for (unsigned int i = 0; i < RECORD_TEXTS; i++) {
-		size_t text_bytes = bytes[offsetof(struct record_head, text_bytes) + i];
+		size_t text_bytes = bytes[offsetof(struct instance_header, text_bytes) + i];
 		char *text = (char *)out + texts[i].offset;
 
 		if (text_bytes >= texts[i].size_bytes)
@@ -71,14 +71,14 @@ bool weft__record_decode(const void *data, size_t len_bytes, struct weft_instanc
 
 void weft__record_set_node_id(struct record *record, uint64_t id)
 {
-	memcpy(record->data + offsetof(struct record_head, node_id), &id, NODE_ID_BYTES);
+	memcpy(record->data + offsetof(struct instance_header, node_id), &id, NODE_ID_BYTES);
 }
 
 uint64_t weft__record_node_id(const void *data)
 {
 	uint64_t id = 0;
 
-	memcpy(&id, (const char *)data + offsetof(struct record_head, node_id), NODE_ID_BYTES);
+	memcpy(&id, (const char *)data + offsetof(struct instance_header, node_id), NODE_ID_BYTES);
 	return id;
 }
 

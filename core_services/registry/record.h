@@ -13,7 +13,7 @@
 #define PROBE_MIN_MS 10u
 #define PROBE_MAX_MS 600000u
 
-struct record_head {
+struct instance_header {
 	uint64_t token, since_ns, machine, pid_space;
 	uint32_t pid, conditions, weight, load, load_max;
 	uint32_t probe_interval_ms, probe_timeout_ms, probe_failures;
@@ -25,7 +25,7 @@ struct record_head {
 
 struct record {
 	size_t len_bytes;
-	uint8_t data[sizeof(struct record_head) + sizeof(struct weft_instance)];
+	uint8_t data[sizeof(struct instance_header) + sizeof(struct weft_instance)];
 };
 
 void weft__record_encode(const struct weft_instance *instance, struct record *out);

@@ -82,7 +82,7 @@ static uint64_t stored_node_id(struct service *service, uint64_t token)
 {
 	const struct version *old = record_of(service, token);
 
-	return old && old->value_bytes >= sizeof(struct record_head) ? weft__record_node_id(version_value(old)) : 0;
+	return old && old->value_bytes >= sizeof(struct instance_header) ? weft__record_node_id(version_value(old)) : 0;
 }
 
 int weft__service_put(struct service *service, const struct weft_instance *instance, uint64_t session)

@@ -9,7 +9,7 @@ static int wait_for(const char *what)
 	return weft_set_error(WEFT_EAGAIN, "%s", what);
 }
 
-static int transfer(struct replica *replica, const struct roster *roster, const Pb__Admin *admin)
+static int transfer(struct replica *replica, const struct cluster_roster *roster, const Pb__Admin *admin)
 {
 	const struct raft_member *to = weft__roles_named(roster->membership, admin->name);
 	struct raft_event event = {RAFT_TRANSFER, .peer = to ? to->id : 0};
@@ -28,7 +28,7 @@ static int transfer(struct replica *replica, const struct roster *roster, const 
 	return wait_for("leadership is being handed over");
 }
 
-static int add(struct replica *replica, const struct roster *roster, const Pb__Admin *admin)
+static int add(struct replica *replica, const struct cluster_roster *roster, const Pb__Admin *admin)
 {
 	const struct raft_member *record = weft__roles_named(roster->membership, admin->name);
 	const struct peer *peer = weft__peers_named(&replica->peers, admin->name);
@@ -59,7 +59,7 @@ static int add(struct replica *replica, const struct roster *roster, const Pb__A
 				: "it gets its vote when it has caught up and is well, and fewer than 7 have one");
 }
 
-static int remove_member(struct replica *replica, const struct roster *roster, const Pb__Admin *admin)
+static int remove_member(struct replica *replica, const struct cluster_roster *roster, const Pb__Admin *admin)
 {
 	const struct raft_member *record = weft__raft_membership_find(roster->membership, admin->id);
 
@@ -93,7 +93,7 @@ static int snapshot(struct replica *replica, const Pb__Admin *admin)
 
 static int decide(struct replica *replica, const Pb__Admin *admin)
 {
-	struct roster roster;
+	struct cluster_roster roster;
 
 	if (!admin || (unsigned int)admin->what > PB__ADMIN__WHAT__SNAPSHOT)
 		return weft_set_error(WEFT_EPROTO, "%s does not understand the request", replica->self.name);
@@ -124,7 +124,7 @@ static void carry_out(struct replica *replica, const Pb__Admin *admin, Pb__Admin
 		weft__status_of_members(replica, answer);
 }
 
-static void end(struct replica *replica, struct errand *errand, Pb__AdminAnswer *answer)
+static void end(struct replica *replica, struct pending_request *errand, Pb__AdminAnswer *answer)
 {
 	uint8_t *packed = (uint8_t *)replica->peers.out;
 
@@ -132,7 +132,7 @@ static void end(struct replica *replica, struct errand *errand, Pb__AdminAnswer 
 	weft__pending_end(&replica->pending, errand, 0, packed, pb__admin_answer__pack(answer, packed));
 }
 
-void weft__admin_run(struct replica *replica, struct errand *errand, bool may_pass_on)
+void weft__admin_run(struct replica *replica, struct pending_request *errand, bool may_pass_on)
 {
 	Pb__Admin *admin = pb__admin__unpack(weft__scratch_reset(&replica->scratch), errand->len_bytes,
 					     (uint8_t *)errand->data);
@@ -153,7 +153,7 @@ void weft__admin_run(struct replica *replica, struct errand *errand, bool may_pa
 
 void weft__admin_receive(struct replica *replica, struct peer *peer, Pb__PeerMessage *message)
 {
-	struct errand *errand = weft__pending_find(&replica->pending, message->ticket);
+	struct pending_request *errand = weft__pending_find(&replica->pending, message->ticket);
 	Pb__PeerMessage reply = PB__PEER_MESSAGE__INIT;
 	Pb__AdminAnswer answer;
 

@@ -7,7 +7,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-void weft__leading_roster(const struct replica *replica, struct roster *out)
+void weft__leading_roster(const struct replica *replica, struct cluster_roster *out)
 {
 	out->membership = weft__raft_membership(replica->raft);
 	out->leader = replica->self.id;
@@ -31,7 +31,7 @@ void weft__leading_change(struct replica *replica, const struct roles_change *ch
 	weft_log(WEFT_LOG_INFO, "member", "%s (%016" PRIx64 ") %s", member->name, member->id, change->why);
 }
 
-static bool consider(struct peer *peer, const struct roster *roster, struct roles_change *change)
+static bool consider(struct peer *peer, const struct cluster_roster *roster, struct roles_change *change)
 {
 	if (peer->was_admitted && !weft__raft_membership_find(roster->membership, peer->said.id)) {
 		change->why = "was removed from the cluster: `weft raft add` lets it in again";
@@ -49,7 +49,7 @@ static bool consider(struct peer *peer, const struct roster *roster, struct role
 }
 
 /* Once the name is free, the heir's next greeting is like anybody's. */
-static bool make_way(const struct peer *peer, const struct roster *roster, struct roles_change *change)
+static bool make_way(const struct peer *peer, const struct cluster_roster *roster, struct roles_change *change)
 {
 	const struct namesake *heir = weft__namesakes_heir(peer, roster->now_ns);
 	struct raft_member said = {0};
@@ -61,7 +61,7 @@ static bool make_way(const struct peer *peer, const struct roster *roster, struc
 	return weft__roles_admit(roster, &said, change) && change->removes;
 }
 
-static bool next_change(struct replica *replica, const struct roster *roster, struct roles_change *change)
+static bool next_change(struct replica *replica, const struct cluster_roster *roster, struct roles_change *change)
 {
 	if (weft__raft_membership_find(roster->membership, replica->self.id) &&
 	    weft__roles_admit(roster, &replica->self, change))
@@ -76,7 +76,7 @@ static bool next_change(struct replica *replica, const struct roster *roster, st
 void weft__leading_review(struct replica *replica, uint64_t now_ns)
 {
 	struct roles_change change;
-	struct roster roster;
+	struct cluster_roster roster;
 
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
 		if (!weft__replica_leads(replica) || now_ns > PEER_OF(at)->greeted_ns + RUNNER_APPLIES_NS)

@@ -119,7 +119,7 @@ const char *weft_member_address(const struct weft_member *member)
 
 int weft_member_seed(struct weft_member *member, const char *seed)
 {
-	int rc = weft__seeds_add(&member->replica.joining.seeds, &member->replica.peers, seed);
+	int rc = weft__join_seeds_add(&member->replica.joining.seeds, &member->replica.peers, seed);
 
 	if (rc > 0)
 		weft__joining_hurry(&member->replica);

@@ -26,10 +26,10 @@ void weft__pending_close(struct pending *pending)
 	pending->touched = 0;
 }
 
-int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t len_bytes, struct errand **out)
+int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t len_bytes, struct pending_request **out)
 {
 	struct weft_list *used_before;
-	struct errand *errand;
+	struct pending_request *errand;
 	char *large = NULL;
 
 	if (pending->count >= PENDING_MAX - (queue == PENDING_ADMIN ? 0 : PENDING_RESERVE) ||
@@ -40,7 +40,7 @@ int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t 
 	if (len_bytes > sizeof errand->small && !(large = malloc(len_bytes)))
 		return -WEFT_ENOMEM;
 	used_before = weft_list_pop_front(&pending->free);
-	errand = used_before ? WEFT_CONTAINER_OF(used_before, struct errand, link)
+	errand = used_before ? WEFT_CONTAINER_OF(used_before, struct pending_request, link)
 			     : &pending->errands[pending->touched++];
 	errand->ticket = weft__pending_ticket(pending) + (uint64_t)(errand - pending->errands);
 	errand->data = large ? large : errand->small;
@@ -54,14 +54,15 @@ int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t 
 	return 0;
 }
 
-struct errand *weft__pending_find(const struct pending *pending, uint64_t ticket)
+struct pending_request *weft__pending_find(const struct pending *pending, uint64_t ticket)
 {
-	struct errand *errand = &pending->errands[ticket % PENDING_MAX];
+	struct pending_request *errand = &pending->errands[ticket % PENDING_MAX];
 
 	return ticket && errand->ticket == ticket ? errand : NULL;
 }
 
-void weft__pending_end(struct pending *pending, struct errand *errand, int status, const void *data, size_t len_bytes)
+void weft__pending_end(struct pending *pending, struct pending_request *errand, int status, const void *data,
+		       size_t len_bytes)
 {
 	if (errand->data != errand->small)
 		free(errand->data);
@@ -81,7 +82,7 @@ void weft__pending_recall(struct pending *pending)
 	struct weft_list *proposed = &pending->queues[PENDING_PROPOSED];
 
 	while (!weft_list_empty(proposed)) {
-		struct errand *errand = WEFT_CONTAINER_OF(proposed->prev, struct errand, link);
+		struct pending_request *errand = WEFT_CONTAINER_OF(proposed->prev, struct pending_request, link);
 
 		weft_list_remove(&errand->link);
 		weft_list_push_front(&pending->queues[PENDING_UNSENT], &errand->link);

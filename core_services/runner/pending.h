@@ -23,7 +23,7 @@ enum pending_queue {
 	PENDING_QUEUES
 };
 
-struct errand {
+struct pending_request {
 	struct weft_list link;
 	uint64_t ticket; /* 0: free. They grow, and none of an earlier life of the process is likely to come again */
 	uint64_t since_ns;
@@ -37,7 +37,7 @@ struct errand {
 
 struct pending {
 	struct weft_list queues[PENDING_QUEUES], free;
-	struct errand *errands;
+	struct pending_request *errands;
 	unsigned int lengths[PENDING_QUEUES], count, touched;
 	size_t bytes, proposed_bytes;
 	uint64_t serial, shed;
@@ -48,10 +48,12 @@ int weft__pending_open(struct pending *pending, uint64_t seed);
 void weft__pending_close(struct pending *pending);
 
 /* One more, with room for len_bytes. -WEFT_EBUSY, -WEFT_ENOMEM. */
-int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t len_bytes, struct errand **out);
-struct errand *weft__pending_find(const struct pending *pending, uint64_t ticket);
+int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t len_bytes,
+		      struct pending_request **out);
+struct pending_request *weft__pending_find(const struct pending *pending, uint64_t ticket);
 /* Frees it, then calls back. */
-void weft__pending_end(struct pending *pending, struct errand *errand, int status, const void *data, size_t len_bytes);
+void weft__pending_end(struct pending *pending, struct pending_request *errand, int status, const void *data,
+		       size_t len_bytes);
 /* Those that were proposed are unsent again, ahead of the others. */
 void weft__pending_recall(struct pending *pending);
 
@@ -61,14 +63,14 @@ static inline uint64_t weft__pending_ticket(struct pending *pending)
 	return ++pending->serial * PENDING_MAX;
 }
 
-static inline struct errand *weft__pending_first(const struct pending *pending, enum pending_queue queue)
+static inline struct pending_request *weft__pending_first(const struct pending *pending, enum pending_queue queue)
 {
 	const struct weft_list *head = &pending->queues[queue];
 
-	return weft_list_empty(head) ? NULL : WEFT_CONTAINER_OF(head->next, struct errand, link);
+	return weft_list_empty(head) ? NULL : WEFT_CONTAINER_OF(head->next, struct pending_request, link);
 }
 
-static inline void weft__pending_move(struct pending *pending, struct errand *errand, enum pending_queue queue)
+static inline void weft__pending_move(struct pending *pending, struct pending_request *errand, enum pending_queue queue)
 {
 	pending->lengths[errand->queue]--;
 	pending->lengths[queue]++;

@@ -35,7 +35,7 @@ int weft__replica_step(struct replica *replica, const struct raft_event *event)
 static int apply_command(struct replica *replica, uint64_t index, const struct raft_entry *entry, uint64_t now_ns)
 {
 	const struct command_head *head = (const void *)(entry + 1);
-	struct errand *errand = NULL;
+	struct pending_request *errand = NULL;
 	struct state_result result;
 	int rc;
 

@@ -17,7 +17,7 @@
 static int ask(struct replica *replica, enum pending_queue queue, size_t len_bytes, replica_done_fn *done, void *user,
 	       char **data)
 {
-	struct errand *errand;
+	struct pending_request *errand;
 	int rc;
 
 	if (replica->failed)
@@ -96,7 +96,7 @@ static bool waits_for_more(struct replica *replica, uint64_t now_ns)
 				  pending->lengths[PENDING_PROPOSED], may_pay ? disk->sync_ns : 0, now_ns);
 }
 
-static int propose(struct replica *replica, struct errand *errand, uint64_t now_ns)
+static int propose(struct replica *replica, struct pending_request *errand, uint64_t now_ns)
 {
 	struct command_head head = {replica->self.id, errand->ticket, errand->since_ns + replica->wall_offset_ns};
 	struct raft_event event = {RAFT_PROPOSE, .data = errand->data, .len_bytes = errand->len_bytes};
@@ -118,7 +118,7 @@ static bool flight_is_full(const struct replica *replica)
 static void feed_proposals(struct replica *replica, uint64_t now_ns)
 {
 	struct pending *pending = &replica->pending;
-	struct errand *errand;
+	struct pending_request *errand;
 
 	if (!weft__pending_first(pending, PENDING_PROPOSED)) {
 		replica->proposed_ns = now_ns;
@@ -135,7 +135,8 @@ static void feed_proposals(struct replica *replica, uint64_t now_ns)
 static void feed_reads(struct replica *replica, uint64_t now_ns)
 {
 	const struct weft_list *reads = &replica->pending.queues[PENDING_READS];
-	uint64_t ticket = weft_list_empty(reads) ? 0 : WEFT_CONTAINER_OF(reads->prev, struct errand, link)->ticket;
+	uint64_t ticket = weft_list_empty(reads) ? 0
+						 : WEFT_CONTAINER_OF(reads->prev, struct pending_request, link)->ticket;
 
 	if (ticket < replica->doubt_ticket)
 		ticket = replica->doubt_ticket;
@@ -146,7 +147,7 @@ static void feed_reads(struct replica *replica, uint64_t now_ns)
 
 void weft__requests_feed(struct replica *replica)
 {
-	struct errand *admin = weft__pending_first(&replica->pending, PENDING_ADMIN);
+	struct pending_request *admin = weft__pending_first(&replica->pending, PENDING_ADMIN);
 
 	if (admin) {
 		weft__admin_run(replica, admin, true);
@@ -160,7 +161,7 @@ void weft__requests_feed(struct replica *replica)
 
 void weft__requests_readable(struct replica *replica, uint64_t ticket)
 {
-	struct errand *errand;
+	struct pending_request *errand;
 
 	if (ticket >= replica->doubt_ticket)
 		replica->doubt_ticket = 0;
@@ -168,7 +169,7 @@ void weft__requests_readable(struct replica *replica, uint64_t ticket)
 		weft__pending_end(&replica->pending, errand, 0, NULL, 0);
 }
 
-void weft__requests_applied(struct replica *replica, const struct errand *errand, uint64_t now_ns)
+void weft__requests_applied(struct replica *replica, const struct pending_request *errand, uint64_t now_ns)
 {
 	if (errand->queue != PENDING_PROPOSED)
 		return;
@@ -192,7 +193,7 @@ void weft__requests_repeat(struct replica *replica)
 static void repeat_or_probe(struct replica *replica, uint64_t now_ns)
 {
 	struct pending *pending = &replica->pending;
-	struct errand *probe;
+	struct pending_request *probe;
 
 	if (replica->proposal_is_lost || pending->proposed_bytes <= REPEATED_MAX_BYTES ||
 	    weft__pending_add(pending, PENDING_UNSENT, sizeof(struct command_head), &probe) < 0) {
@@ -205,7 +206,7 @@ static void repeat_or_probe(struct replica *replica, uint64_t now_ns)
 }
 
 /* Its client would send it again, so with a leader it gets the time that a slow link takes. */
-static bool is_overdue(const struct replica *replica, const struct errand *errand, uint64_t now_ns)
+static bool is_overdue(const struct replica *replica, const struct pending_request *errand, uint64_t now_ns)
 {
 	uint64_t from_ns = errand->since_ns;
 
@@ -218,7 +219,7 @@ void weft__requests_review(struct replica *replica, uint64_t now_ns)
 {
 	uint64_t passed_on_ns = MAX(PASSED_ON_NS, replica->raft_opts.election_ns);
 	struct pending *pending = &replica->pending;
-	struct errand *errand;
+	struct pending_request *errand;
 
 	for (enum pending_queue queue = PENDING_UNSENT; queue <= PENDING_READS; queue++)
 		while ((errand = weft__pending_first(pending, queue)) && is_overdue(replica, errand, now_ns))

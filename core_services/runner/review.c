@@ -146,7 +146,7 @@ static void keep_links(struct replica *replica)
 
 static bool has_successor(const struct replica *replica)
 {
-	struct roster roster;
+	struct cluster_roster roster;
 
 	weft__leading_roster(replica, &roster);
 	for (unsigned int i = 0; i < roster.membership->count; i++)

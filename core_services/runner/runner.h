@@ -140,7 +140,7 @@ int weft__requests_check(const void *command, size_t len_bytes, void *user);
 void weft__requests_feed(struct replica *replica);
 void weft__requests_readable(struct replica *replica, uint64_t ticket);
 /* That proposal of this member has been applied, and is about to end. */
-void weft__requests_applied(struct replica *replica, const struct errand *errand, uint64_t now_ns);
+void weft__requests_applied(struct replica *replica, const struct pending_request *errand, uint64_t now_ns);
 /* What has been proposed may be lost. */
 void weft__requests_repeat(struct replica *replica);
 void weft__requests_review(struct replica *replica, uint64_t now_ns);
@@ -200,13 +200,13 @@ const char *weft__joining_missing_founder(const struct replica *replica);
 void weft__joining_review(struct replica *replica, uint64_t now_ns);
 
 /* leading.c */
-void weft__leading_roster(const struct replica *replica, struct roster *out);
+void weft__leading_roster(const struct replica *replica, struct cluster_roster *out);
 void weft__leading_change(struct replica *replica, const struct roles_change *change);
 void weft__leading_review(struct replica *replica, uint64_t now_ns);
 
 /* admin.c */
 /* Answers it, or, if it may, passes it on to the leader. */
-void weft__admin_run(struct replica *replica, struct errand *errand, bool may_pass_on);
+void weft__admin_run(struct replica *replica, struct pending_request *errand, bool may_pass_on);
 void weft__admin_receive(struct replica *replica, struct peer *peer, Pb__PeerMessage *message);
 
 /* status.c: both in scratch memory */

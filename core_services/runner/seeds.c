@@ -33,7 +33,7 @@ static int parse(const char *text, struct seed *seed)
 	return 0;
 }
 
-int weft__seeds_add(struct seeds *seeds, struct peers *peers, const char *text)
+int weft__join_seeds_add(struct seeds *seeds, struct peers *peers, const char *text)
 {
 	char probe[WEFT_NAME_MAX + 1];
 	struct seed seed;

@@ -24,7 +24,7 @@ struct seeds {
 };
 
 /* As weft_member_seed; 1: it is new. */
-int weft__seeds_add(struct seeds *seeds, struct peers *peers, const char *text);
+int weft__join_seeds_add(struct seeds *seeds, struct peers *peers, const char *text);
 /* Makes peers of them, as far as their names are known by now. Returns whether each has greeted us, or is this member. */
 bool weft__seeds_sow(struct seeds *seeds, struct peers *peers);
 /* Stops asking for names. */

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct change {
-	struct change *before;
+struct membership_change {
+	struct membership_change *before;
 	uint64_t index;
 	size_t len_bytes;
 	char payload[];
@@ -32,7 +32,7 @@ struct summary weft__summary(const struct directory *dir, const struct raft_snap
 static void take_back(struct summary *summary, uint64_t from_index)
 {
 	while (summary->changes && summary->changes->index >= from_index) {
-		struct change *change = summary->changes;
+		struct membership_change *change = summary->changes;
 
 		summary->changes = change->before;
 		free(change);
@@ -46,7 +46,7 @@ void weft__summary_free(struct summary *summary)
 
 static int add_entry(struct summary *summary, uint64_t index, const struct raft_entry *entry)
 {
-	struct change *change;
+	struct membership_change *change;
 
 	summary->last_index = index;
 	summary->last_term = entry->term;
@@ -55,7 +55,7 @@ static int add_entry(struct summary *summary, uint64_t index, const struct raft_
 	change = malloc(sizeof *change + entry->len_bytes);
 	if (!change)
 		return weft__storage_no_memory();
-	*change = (struct change){summary->changes, index, entry->len_bytes};
+	*change = (struct membership_change){summary->changes, index, entry->len_bytes};
 	memcpy(change->payload, entry + 1, entry->len_bytes);
 	summary->changes = change;
 	return 0;
@@ -84,7 +84,7 @@ int weft__summary_add(const struct raft_write *write, void *user)
 
 int weft__summary_membership(const struct summary *summary, struct raft_membership *out)
 {
-	const struct change *change = summary->changes;
+	const struct membership_change *change = summary->changes;
 
 	out->count = 0;
 	if (!change && summary->snapshot)

@@ -12,7 +12,7 @@ struct summary {
 	const struct directory *dir;
 	const struct raft_snapshot *snapshot; /* or NULL */
 	uint64_t term, last_index, last_term;
-	struct change *changes; /* of membership, newest first: a later write may take them back */
+	struct membership_change *changes; /* of membership, newest first: a later write may take them back */
 };
 
 /* Keeps both. */

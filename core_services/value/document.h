@@ -43,20 +43,20 @@ bool weft__flaw_at_place(struct flaw *flaw, const struct place *place);
 int weft__document_blame(const char *text, size_t len_bytes, const char *name, struct flaw *flaw);
 
 /* After its first failure a writer does nothing, so only the end needs looking at. */
-struct writer {
+struct yaml_writer {
 	yaml_emitter_t emitter;
 	bool flow, failed;
 	char *text;
 	size_t len, room;
 };
 
-void weft__writer_begin(struct writer *writer, enum weft_yaml_style style);
+void weft__writer_begin(struct yaml_writer *writer, enum weft_yaml_style style);
 /* Of checked values and texts. map_tag, or NULL, is for the value itself if it is a map. */
-void weft__writer_value(struct writer *writer, const struct weft_value *value, const char *map_tag);
-void weft__writer_string(struct writer *writer, const char *string);
-void weft__writer_open_map(struct writer *writer, const char *tag);
-void weft__writer_close_map(struct writer *writer);
+void weft__writer_value(struct yaml_writer *writer, const struct weft_value *value, const char *map_tag);
+void weft__writer_string(struct yaml_writer *writer, const char *string);
+void weft__writer_open_map(struct yaml_writer *writer, const char *tag);
+void weft__writer_close_map(struct yaml_writer *writer);
 /* Gives the text, without its last newline. -WEFT_ENOMEM. */
-int weft__writer_end(struct writer *writer, char **out);
+int weft__writer_end(struct yaml_writer *writer, char **out);
 
 #endif

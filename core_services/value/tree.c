@@ -6,7 +6,7 @@
 
 #include "value/rule.h"
 
-struct reading {
+struct tree_builder {
 	const struct reader *reader;
 	struct items *tree;
 	char path[SCHEMA_PATH_MAX + 2]; /* of what is being read, with room for a '/' */
@@ -41,11 +41,11 @@ static bool can_be_folder(const struct yaml_node *map, struct flaw *why)
 	return true;
 }
 
-static bool read_folder(struct reading *reading, const struct yaml_node *map, const struct place *parent,
+static bool read_folder(struct tree_builder *reading, const struct yaml_node *map, const struct place *parent,
 			unsigned int depth);
 
 /* Reads what is at reading->path. */
-static bool read_entry(struct reading *reading, const struct yaml_node *node, const struct place *place,
+static bool read_entry(struct tree_builder *reading, const struct yaml_node *node, const struct place *place,
 		       unsigned int depth)
 {
 	const struct reader *reader = reading->reader;
@@ -68,7 +68,7 @@ static bool read_entry(struct reading *reading, const struct yaml_node *node, co
 	return item && weft__reader_value(reader, node, place, &item->value);
 }
 
-static bool read_folder(struct reading *reading, const struct yaml_node *map, const struct place *parent,
+static bool read_folder(struct tree_builder *reading, const struct yaml_node *map, const struct place *parent,
 			unsigned int depth)
 {
 	const struct reader *reader = reading->reader;
@@ -95,7 +95,7 @@ static bool read_folder(struct reading *reading, const struct yaml_node *map, co
 	return true;
 }
 
-static bool read_root(struct reading *reading, const struct yaml_node *root)
+static bool read_root(struct tree_builder *reading, const struct yaml_node *root)
 {
 	struct flaw *flaw = reading->reader->flaw;
 	struct place place = {.line = root->line};
@@ -112,7 +112,7 @@ static bool read_root(struct reading *reading, const struct yaml_node *root)
 bool weft__tree_read(const struct reader *reader, const char *text, size_t len_bytes, const char *folder,
 		     struct items *tree)
 {
-	struct reading reading = {.reader = reader, .tree = tree};
+	struct tree_builder reading = {.reader = reader, .tree = tree};
 	struct yaml_graph graph;
 	bool ok;
 
@@ -131,7 +131,7 @@ const struct item *weft__tree_find(const struct items *tree, const char *path, s
 }
 
 /* Writes the items from `first` on whose paths share its first len bytes. Returns the index behind them. */
-static size_t write_folder(struct writer *writer, const struct items *tree, size_t first, size_t len,
+static size_t write_folder(struct yaml_writer *writer, const struct items *tree, size_t first, size_t len,
 			   unsigned int depth)
 {
 	size_t i = first;
@@ -158,7 +158,7 @@ static size_t write_folder(struct writer *writer, const struct items *tree, size
 
 int weft__tree_write(const struct items *tree, size_t skip, char **out)
 {
-	struct writer writer;
+	struct yaml_writer writer;
 
 	weft__writer_begin(&writer, WEFT_YAML_BLOCK);
 	write_folder(&writer, tree, 0, skip, 0);

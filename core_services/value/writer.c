@@ -8,7 +8,7 @@
 
 static int append(void *user, unsigned char *bytes, size_t len)
 {
-	struct writer *writer = user;
+	struct yaml_writer *writer = user;
 
 	if (writer->len + len > writer->room) {
 		size_t room = 2 * writer->len + len;
@@ -25,7 +25,7 @@ static int append(void *user, unsigned char *bytes, size_t len)
 }
 
 /* `made` is what the event's constructor has returned. Takes the event. */
-static void emit(struct writer *writer, yaml_event_t *event, int made)
+static void emit(struct yaml_writer *writer, yaml_event_t *event, int made)
 {
 	if (made && writer->failed)
 		yaml_event_delete(event);
@@ -33,7 +33,7 @@ static void emit(struct writer *writer, yaml_event_t *event, int made)
 		writer->failed = true;
 }
 
-static void write_scalar(struct writer *writer, const char *tag, const char *text, bool quoted)
+static void write_scalar(struct yaml_writer *writer, const char *tag, const char *text, bool quoted)
 {
 	yaml_event_t event;
 
@@ -66,12 +66,12 @@ static bool needs_quotes(const char *string)
 	return false;
 }
 
-void weft__writer_string(struct writer *writer, const char *string)
+void weft__writer_string(struct yaml_writer *writer, const char *string)
 {
 	write_scalar(writer, NULL, string, needs_quotes(string));
 }
 
-static void write_bytes(struct writer *writer, const struct weft_value *value)
+static void write_bytes(struct yaml_writer *writer, const struct weft_value *value)
 {
 	char *text = weft__base64_encode(value->bytes, value->len_bytes);
 
@@ -82,7 +82,7 @@ static void write_bytes(struct writer *writer, const struct weft_value *value)
 	free(text);
 }
 
-static void write_items(struct writer *writer, const struct weft_value *value)
+static void write_items(struct yaml_writer *writer, const struct weft_value *value)
 {
 	for (size_t i = 0; i < weft_value_count(value); i++) {
 		struct weft_value item = weft_value_at(value, i);
@@ -93,7 +93,7 @@ static void write_items(struct writer *writer, const struct weft_value *value)
 	}
 }
 
-static void write_list(struct writer *writer, const struct weft_value *list)
+static void write_list(struct yaml_writer *writer, const struct weft_value *list)
 {
 	yaml_sequence_style_t style = writer->flow ? YAML_FLOW_SEQUENCE_STYLE : YAML_BLOCK_SEQUENCE_STYLE;
 	yaml_event_t event;
@@ -103,7 +103,7 @@ static void write_list(struct writer *writer, const struct weft_value *list)
 	emit(writer, &event, yaml_sequence_end_event_initialize(&event));
 }
 
-void weft__writer_open_map(struct writer *writer, const char *tag)
+void weft__writer_open_map(struct yaml_writer *writer, const char *tag)
 {
 	yaml_mapping_style_t style = writer->flow ? YAML_FLOW_MAPPING_STYLE : YAML_BLOCK_MAPPING_STYLE;
 	yaml_event_t event;
@@ -111,14 +111,14 @@ void weft__writer_open_map(struct writer *writer, const char *tag)
 	emit(writer, &event, yaml_mapping_start_event_initialize(&event, NULL, (const yaml_char_t *)tag, !tag, style));
 }
 
-void weft__writer_close_map(struct writer *writer)
+void weft__writer_close_map(struct yaml_writer *writer)
 {
 	yaml_event_t event;
 
 	emit(writer, &event, yaml_mapping_end_event_initialize(&event));
 }
 
-void weft__writer_value(struct writer *writer, const struct weft_value *value, const char *map_tag)
+void weft__writer_value(struct yaml_writer *writer, const struct weft_value *value, const char *map_tag)
 {
 	char text[SCALAR_TEXT_BYTES];
 
@@ -142,11 +142,11 @@ void weft__writer_value(struct writer *writer, const struct weft_value *value, c
 	}
 }
 
-void weft__writer_begin(struct writer *writer, enum weft_yaml_style style)
+void weft__writer_begin(struct yaml_writer *writer, enum weft_yaml_style style)
 {
 	yaml_event_t event;
 
-	*writer = (struct writer){.flow = style == WEFT_YAML_LINE};
+	*writer = (struct yaml_writer){.flow = style == WEFT_YAML_LINE};
 	writer->failed = !yaml_emitter_initialize(&writer->emitter);
 	yaml_emitter_set_output(&writer->emitter, append, writer);
 	yaml_emitter_set_width(&writer->emitter, -1);
@@ -155,7 +155,7 @@ void weft__writer_begin(struct writer *writer, enum weft_yaml_style style)
 	emit(writer, &event, yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1));
 }
 
-int weft__writer_end(struct writer *writer, char **out)
+int weft__writer_end(struct yaml_writer *writer, char **out)
 {
 	yaml_event_t event;
 
@@ -175,7 +175,7 @@ int weft__writer_end(struct writer *writer, char **out)
 int weft_value_to_yaml(const struct weft_value *value, enum weft_yaml_style style, char **out)
 {
 	struct weft_value *checked;
-	struct writer writer;
+	struct yaml_writer writer;
 	int rc = weft_value_copy(value, &checked);
 
 	if (rc < 0)

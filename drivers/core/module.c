@@ -21,7 +21,7 @@
 #include <weft/log.h>
 
 /* How every table begins. */
-struct table {
+struct driver_table_header {
 	size_t size;
 	const char *name;
 };
@@ -30,22 +30,22 @@ struct table {
 struct exported {
 	uint32_t abi;
 	uint32_t reserved;
-	const struct table *table;
+	const struct driver_table_header *table;
 };
 #define EXPORTED_AS(type)                                                       \
 	(sizeof(type) == sizeof(struct exported) && offsetof(type, abi) == 0 && \
 	 offsetof(type, driver) == offsetof(struct exported, table))
 _Static_assert(EXPORTED_AS(struct weft_driver_module) && EXPORTED_AS(struct weft_net_driver_module),
 	       "both kinds are exported alike");
-_Static_assert(offsetof(struct weft_driver, name) == offsetof(struct table, name) &&
-		       offsetof(struct weft_net_driver, name) == offsetof(struct table, name),
+_Static_assert(offsetof(struct weft_driver, name) == offsetof(struct driver_table_header, name) &&
+		       offsetof(struct weft_net_driver, name) == offsetof(struct driver_table_header, name),
 	       "both kinds of tables begin alike");
 
 struct module {
 	struct module *next;
 	const struct weft__module_kind *kind;
 	union {
-		struct table head;
+		struct driver_table_header head;
 		struct weft_driver driver;
 		struct weft_net_driver net;
 	} table; /* complete; its name is the one below */

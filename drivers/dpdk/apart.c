@@ -9,7 +9,7 @@
 #include <semaphore.h>
 #include <signal.h>
 
-struct errand {
+struct device_call {
 	int (*run)(struct dpdk_device *device);
 	struct dpdk_device *device;
 	int rc;
@@ -18,7 +18,7 @@ struct errand {
 
 static void run(void *user)
 {
-	struct errand *errand = user;
+	struct device_call *errand = user;
 
 	errand->rc = errand->run(errand->device);
 	sem_post(&errand->done);
@@ -42,7 +42,7 @@ static int run_here(struct dpdk_device *device, int (*work)(struct dpdk_device *
 
 int weft__dpdk_apart(struct dpdk_device *device, int (*work)(struct dpdk_device *device))
 {
-	struct errand errand = {.run = work, .device = device};
+	struct device_call errand = {.run = work, .device = device};
 
 	if (!device->apart)
 		return run_here(device, work);

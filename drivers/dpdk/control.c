@@ -64,7 +64,7 @@ void weft__dpdk_ask(struct dpdk_port *port, struct dpdk_route *route, uint64_t n
 }
 
 /* Also who asks says where he is. */
-void weft__dpdk_heard(struct dpdk_port *port, const struct frame *frame)
+void weft__dpdk_heard(struct dpdk_port *port, const struct eth_frame *frame)
 {
 	weft__neighbours_hear(&port->net->neighbours, &frame->from, frame->kind == FRAME_QUESTION,
 			      weft_worker_now(port->worker));

@@ -239,7 +239,7 @@ void weft__dpdk_tag(const struct dpdk_device *device, struct rte_mbuf *frame);
 bool weft__dpdk_untag(const struct dpdk_device *device, struct rte_mbuf *frame);
 
 /* ---- control.c: questions and answers between hosts ---- */
-void weft__dpdk_heard(struct dpdk_port *port, const struct frame *frame);
+void weft__dpdk_heard(struct dpdk_port *port, const struct eth_frame *frame);
 void weft__dpdk_announce(struct dpdk_port *port);
 /* Asks where the route's host is, if it is time to. */
 void weft__dpdk_ask(struct dpdk_port *port, struct dpdk_route *route, uint64_t now_ns);

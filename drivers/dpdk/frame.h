@@ -48,7 +48,7 @@ enum frame_kind {
 	FRAME_FAREWELL, /* the other end of a line between two is about to go */
 };
 
-struct frame {
+struct eth_frame {
 	enum frame_kind kind;
 	struct frame_end from; /* port: of FRAME_UDP only */
 	uint32_t payload_at;   /* of FRAME_UDP: where it begins */
@@ -64,8 +64,8 @@ enum frame_checked { FRAME_CHECKED_IP = 1 << 0, FRAME_CHECKED_UDP = 1 << 1 };
 
 /* Reads a frame for the host of `own`, which never lies outside of the bytes, however they are. Padding after what IP says
  * is allowed. */
-void weft__frame_read(const uint8_t *bytes, uint32_t len_bytes, const struct frame_end *own, unsigned int checked,
-		      struct frame *out);
+void weft__eth_frame_read(const uint8_t *bytes, uint32_t len_bytes, const struct frame_end *own, unsigned int checked,
+			  struct eth_frame *out);
 
 /* Nobody is at no address, nor at that of a group: what says so is not to be answered. */
 static inline bool weft__frame_is_one_v4(const uint8_t *host)
@@ -81,7 +81,7 @@ struct frame_plain {
 };
 
 void weft__frame_plain_init(struct frame_plain *plain, const struct frame_end *own);
-/* How many bytes follow the FRAME_V4_HEAD_BYTES of a frame of which weft__frame_read says FRAME_UDP too, if UDP's sum was
+/* How many bytes follow the FRAME_V4_HEAD_BYTES of a frame of which weft__eth_frame_read says FRAME_UDP too, if UDP's sum was
  * checked. 0: ask that. */
 uint32_t weft__frame_plain_read(const uint8_t *bytes, uint32_t len_bytes, const struct frame_plain *plain);
 

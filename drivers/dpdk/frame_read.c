@@ -8,10 +8,10 @@
 #include <string.h>
 #include <weft/api.h>
 
-struct reader {
+struct frame_parser {
 	const uint8_t *bytes; /* of the frame */
 	const struct frame_end *own;
-	struct frame *out;
+	struct eth_frame *out;
 	unsigned int checked;
 };
 
@@ -22,7 +22,7 @@ static void set_host(struct frame_host *host, uint8_t version, const uint8_t *by
 	memcpy(host->bytes, bytes, version == 4 ? 4 : 16);
 }
 
-static bool is_own(const struct reader *reader, uint8_t version, const uint8_t *host)
+static bool is_own(const struct frame_parser *reader, uint8_t version, const uint8_t *host)
 {
 	return reader->own->host.version == version &&
 	       memcmp(reader->own->host.bytes, host, version == 4 ? 4 : 16) == 0;
@@ -53,10 +53,10 @@ static uint8_t read_mark(const uint8_t *bytes, uint32_t len_bytes)
 
 /* ---- ARP ---- */
 
-static void read_arp(const struct reader *reader, const uint8_t *arp, uint32_t len_bytes)
+static void read_arp(const struct frame_parser *reader, const uint8_t *arp, uint32_t len_bytes)
 {
 	static const uint8_t ether_v4[ARP_OPERATION] = {0, 1, 8, 0, 6, 4};
-	struct frame *out = reader->out;
+	struct eth_frame *out = reader->out;
 	uint16_t operation;
 
 	if (len_bytes < ARP_BYTES || memcmp(arp, ether_v4, sizeof ether_v4) != 0)
@@ -96,9 +96,9 @@ static const uint8_t *find_mac(const uint8_t *option, uint32_t len_bytes, uint8_
 	return len_bytes ? NULL : mac;
 }
 
-static void read_icmp6(const struct reader *reader, const uint8_t *ip, const uint8_t *icmp, uint32_t len_bytes)
+static void read_icmp6(const struct frame_parser *reader, const uint8_t *ip, const uint8_t *icmp, uint32_t len_bytes)
 {
-	struct frame *out = reader->out;
+	struct eth_frame *out = reader->out;
 	const uint8_t *who = icmp + ND_TARGET, *mac;
 	uint8_t mark = 0;
 	bool asks;
@@ -124,10 +124,10 @@ static void read_icmp6(const struct reader *reader, const uint8_t *ip, const uin
 
 /* ---- UDP ---- */
 
-static void read_udp(const struct reader *reader, const uint8_t *ip, uint8_t version, const uint8_t *udp,
+static void read_udp(const struct frame_parser *reader, const uint8_t *ip, uint8_t version, const uint8_t *udp,
 		     uint32_t len_bytes)
 {
-	struct frame *out = reader->out;
+	struct eth_frame *out = reader->out;
 	uint32_t udp_bytes;
 
 	if (len_bytes < UDP_BYTES) {
@@ -162,9 +162,9 @@ static uint64_t sum_v4(const uint8_t *ip, uint32_t head_bytes)
 						   : weft__frame_sum(ip, head_bytes, 0);
 }
 
-static void read_v4(const struct reader *reader, const uint8_t *ip, uint32_t len_bytes)
+static void read_v4(const struct frame_parser *reader, const uint8_t *ip, uint32_t len_bytes)
 {
-	struct frame *out = reader->out;
+	struct eth_frame *out = reader->out;
 	uint32_t head_bytes, ip_bytes;
 
 	if (len_bytes < V4_BYTES || !is_own(reader, 4, ip + V4_TO) || ip[V4_PROTOCOL] != PROTOCOL_UDP)
@@ -186,9 +186,9 @@ static void read_v4(const struct reader *reader, const uint8_t *ip, uint32_t len
 }
 
 /* Extension headers are foreign: nobody here sends any. */
-static void read_v6(const struct reader *reader, const uint8_t *ip, uint32_t len_bytes)
+static void read_v6(const struct frame_parser *reader, const uint8_t *ip, uint32_t len_bytes)
 {
-	struct frame *out = reader->out;
+	struct eth_frame *out = reader->out;
 	uint32_t payload_bytes;
 
 	if (len_bytes < V6_BYTES || ip[0] >> 4 != 6)
@@ -212,10 +212,10 @@ static void read_v6(const struct reader *reader, const uint8_t *ip, uint32_t len
 	read_udp(reader, ip, 6, ip + V6_BYTES, payload_bytes);
 }
 
-void weft__frame_read(const uint8_t *bytes, uint32_t len_bytes, const struct frame_end *own, unsigned int checked,
-		      struct frame *out)
+void weft__eth_frame_read(const uint8_t *bytes, uint32_t len_bytes, const struct frame_end *own, unsigned int checked,
+			  struct eth_frame *out)
 {
-	struct reader reader = {bytes, own, out, checked};
+	struct frame_parser reader = {bytes, own, out, checked};
 	const uint8_t *rest = bytes + FRAME_ETHER_BYTES;
 
 	memset(out, 0, sizeof *out);

@@ -77,7 +77,7 @@ static unsigned int checked(const struct rte_mbuf *mbuf)
 
 /* A frame that carries no packet. */
 static __attribute__((noinline, cold)) void take_other(struct dpdk_port *port, struct rte_mbuf *mbuf,
-						       const struct frame *frame)
+						       const struct eth_frame *frame)
 {
 	switch (frame->kind) {
 	case FRAME_QUESTION:
@@ -103,18 +103,18 @@ static __attribute__((flatten, noinline)) bool take_frame(struct dpdk_port *port
 							  struct weft_net_rx *packet)
 {
 	const uint8_t *bytes;
-	struct frame frame;
+	struct eth_frame frame;
 
 	if (rte_pktmbuf_linearize(mbuf) < 0) {
 		drop(port, mbuf);
 		return false;
 	}
 	if (!weft__dpdk_untag(&port->net->device, mbuf)) {
-		take_other(port, mbuf, &(struct frame){.kind = FRAME_FOREIGN});
+		take_other(port, mbuf, &(struct eth_frame){.kind = FRAME_FOREIGN});
 		return false;
 	}
 	bytes = rte_pktmbuf_mtod(mbuf, const uint8_t *);
-	weft__frame_read(bytes, mbuf->data_len, &port->net->own, port->net->checked | checked(mbuf), &frame);
+	weft__eth_frame_read(bytes, mbuf->data_len, &port->net->own, port->net->checked | checked(mbuf), &frame);
 	if (frame.kind != FRAME_UDP || frame.payload_bytes < WEFT_NET_STEER_BYTES) {
 		take_other(port, mbuf, &frame);
 		return false;

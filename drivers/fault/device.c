@@ -11,10 +11,10 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 
-struct composed {
+struct fault_driver {
 	struct weft_driver driver;
 	const struct weft_driver *below;
-	struct composed *next;
+	struct fault_driver *next;
 	char name[64];
 };
 
@@ -95,7 +95,7 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 	if (!device)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a device");
 	device->driver = opts->driver;
-	device->driver_below = WEFT_CONTAINER_OF(opts->driver, struct composed, driver)->below;
+	device->driver_below = WEFT_CONTAINER_OF(opts->driver, struct fault_driver, driver)->below;
 	device->events = opts->events;
 	device->user = opts->user;
 	rc = read_spec(device, opts->faults);
@@ -142,9 +142,9 @@ static uint64_t unacked_bytes(struct weft_path *base)
 
 /* ---- tables ---- */
 
-static struct composed *compose(const struct weft_driver *below)
+static struct fault_driver *compose(const struct weft_driver *below)
 {
-	struct composed *made = calloc(1, sizeof *made);
+	struct fault_driver *made = calloc(1, sizeof *made);
 
 	if (!made)
 		return NULL;
@@ -175,8 +175,8 @@ static struct composed *compose(const struct weft_driver *below)
 const struct weft_driver *weft__fault_over(const struct weft_driver *below)
 {
 	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-	static struct composed *all;
-	struct composed *at;
+	static struct fault_driver *all;
+	struct fault_driver *at;
 
 	pthread_mutex_lock(&lock);
 	for (at = all; at && at->below != below; at = at->next)

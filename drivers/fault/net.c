@@ -11,10 +11,10 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 
-struct composed {
+struct fault_net_driver {
 	struct weft_net_driver driver;
 	const struct weft_net_driver *below;
-	struct composed *next;
+	struct fault_net_driver *next;
 	char name[64];
 };
 
@@ -73,7 +73,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 
 	if (!net)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a net");
-	net->below_driver = WEFT_CONTAINER_OF(opts->driver, struct composed, driver)->below;
+	net->below_driver = WEFT_CONTAINER_OF(opts->driver, struct fault_net_driver, driver)->below;
 	below.faults = NULL;
 	rc = read_spec(net, opts->faults);
 	if (rc == 0)
@@ -121,9 +121,9 @@ static const char *net_degraded(const struct weft_net *base, unsigned int i)
 
 /* ---- tables ---- */
 
-static struct composed *compose(const struct weft_net_driver *below)
+static struct fault_net_driver *compose(const struct weft_net_driver *below)
 {
-	struct composed *made = calloc(1, sizeof *made);
+	struct fault_net_driver *made = calloc(1, sizeof *made);
 
 	if (!made)
 		return NULL;
@@ -160,8 +160,8 @@ static struct composed *compose(const struct weft_net_driver *below)
 const struct weft_net_driver *weft__fault_net_over(const struct weft_net_driver *below)
 {
 	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-	static struct composed *all;
-	struct composed *at;
+	static struct fault_net_driver *all;
+	struct fault_net_driver *at;
 
 	pthread_mutex_lock(&lock);
 	for (at = all; at && at->below != below; at = at->next)

@@ -21,7 +21,7 @@
 
 enum kind { PROBABILITY, NUMBER, OPERATION };
 
-static const struct key {
+static const struct spec_key {
 	const char *name;
 	enum kind kind;
 	size_t offset;
@@ -116,7 +116,7 @@ static int read_operation(char *value, struct fault_spec *spec)
 	return 0;
 }
 
-static int read_value(const struct key *key, char *value, struct fault_spec *spec)
+static int read_value(const struct spec_key *key, char *value, struct fault_spec *spec)
 {
 	void *to = (char *)spec + key->offset;
 
@@ -131,7 +131,7 @@ static int read_value(const struct key *key, char *value, struct fault_spec *spe
 	return 0;
 }
 
-static const struct key *find_key(const char *name)
+static const struct spec_key *find_key(const char *name)
 {
 	for (unsigned int i = 0; i < KEY_COUNT; i++)
 		if (strcmp(keys[i].name, name) == 0)
@@ -156,7 +156,7 @@ static int say_unknown(const char *name)
 static int read_word(char *word, struct fault_spec *spec, uint64_t *seen)
 {
 	char *value = strchr(word, '=');
-	const struct key *key;
+	const struct spec_key *key;
 
 	if (!value)
 		return weft_set_error(WEFT_EINVAL, "faults: \"%s\" is not KEY=VALUE", word);

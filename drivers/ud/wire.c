@@ -12,7 +12,7 @@
 #define MANAGEMENT_NUMBER 1u
 #define PRIVILEGED_KEYS 0x80000000u
 
-struct bytes {
+struct ud_wire_header {
 	uint16_t steer;
 	uint8_t kind, version;
 	uint16_t count, payload_max;
@@ -20,17 +20,18 @@ struct bytes {
 	uint32_t key, flags;
 	uint32_t numbers[WEFT_NET_PORTS_MAX];
 };
-_Static_assert(sizeof(struct bytes) == ((UD_ASK_BYTES + 7) & ~7u), "as wire.h says, but for the padding at its end");
+_Static_assert(sizeof(struct ud_wire_header) == ((UD_ASK_BYTES + 7) & ~7u),
+	       "as wire.h says, but for the padding at its end");
 
 void weft__ud_write(const struct ud_message *message, unsigned char *to)
 {
-	struct bytes bytes = {.kind = (uint8_t)message->kind,
-			      .version = VERSION,
-			      .count = htobe16(message->count),
-			      .payload_max = htobe16(message->payload_max),
-			      .name = htobe64(message->name),
-			      .key = htobe32(message->key),
-			      .flags = htobe32(message->flags)};
+	struct ud_wire_header bytes = {.kind = (uint8_t)message->kind,
+				       .version = VERSION,
+				       .count = htobe16(message->count),
+				       .payload_max = htobe16(message->payload_max),
+				       .name = htobe64(message->name),
+				       .key = htobe32(message->key),
+				       .flags = htobe32(message->flags)};
 
 	for (unsigned int i = 0; i < message->count; i++)
 		bytes.numbers[i] = htobe32(message->numbers[i]);
@@ -50,7 +51,7 @@ static bool is_sound(const struct ud_message *message)
 bool weft__ud_read(const unsigned char *from, uint32_t len_bytes, struct ud_message *out)
 {
 	struct ud_message message;
-	struct bytes bytes;
+	struct ud_wire_header bytes;
 
 	if (len_bytes != UD_ASK_BYTES)
 		return false;

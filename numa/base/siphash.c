@@ -7,7 +7,7 @@
 #include <endian.h>
 #include <string.h>
 
-struct state {
+struct siphash_state {
 	uint64_t a, b, c, d;
 };
 
@@ -16,9 +16,9 @@ static inline uint64_t rotate_left(uint64_t value, unsigned int bits)
 	return (value << bits) | (value >> (64 - bits));
 }
 
-static inline void mix(struct state *state, unsigned int rounds)
+static inline void mix(struct siphash_state *state, unsigned int rounds)
 {
-	struct state s = *state;
+	struct siphash_state s = *state;
 
 	while (rounds--) {
 		s.a += s.b;
@@ -35,7 +35,7 @@ static inline void mix(struct state *state, unsigned int rounds)
 	*state = s;
 }
 
-static inline void absorb(struct state *state, uint64_t word)
+static inline void absorb(struct siphash_state *state, uint64_t word)
 {
 	state->d ^= word;
 	mix(state, 2);
@@ -47,7 +47,7 @@ uint64_t weft_siphash(const uint64_t key[2], const void *data, size_t len_bytes)
 	const unsigned char *bytes = data;
 	size_t tail_bytes = len_bytes % 8;
 	uint64_t word, last = (uint64_t)len_bytes << 56;
-	struct state state = {
+	struct siphash_state state = {
 		key[0] ^ UINT64_C(0x736f6d6570736575),
 		key[1] ^ UINT64_C(0x646f72616e646f6d),
 		key[0] ^ UINT64_C(0x6c7967656e657261),

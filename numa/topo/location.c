@@ -18,7 +18,7 @@ struct level {
 
 #define LEVELS_MAX 8
 
-struct place {
+struct parsed_location {
 	struct level levels[LEVELS_MAX];
 	unsigned int count;
 };
@@ -80,7 +80,7 @@ static bool read_type(const struct weft_topology *topology, const char *name, in
 }
 
 /* Adds the CPUs of levels i and deeper inside `inside`. Returns how many objects it found at the last level. */
-static unsigned int collect(const struct weft_topology *topology, const struct place *place, unsigned int i,
+static unsigned int collect(const struct weft_topology *topology, const struct parsed_location *place, unsigned int i,
 			    hwloc_const_cpuset_t inside, struct weft_cpuset *out, int *err)
 {
 	const struct level *level = &place->levels[i];
@@ -112,7 +112,7 @@ static unsigned int collect(const struct weft_topology *topology, const struct p
 static int parse_place(const struct weft_topology *topology, const char *token, struct weft_cpuset *out)
 {
 	char copy[128], *at = copy, *part, *colon;
-	struct place place = {.count = 0};
+	struct parsed_location place = {.count = 0};
 	unsigned int found;
 	int err = 0;
 

@@ -15,15 +15,15 @@ static const struct frame_end owns[2] = {
 };
 
 /* He who asked is told by a frame that is for him. */
-static void check_answer(const struct frame_end *own, const struct frame *question)
+static void check_answer(const struct frame_end *own, const struct eth_frame *question)
 {
 	uint8_t bytes[FRAME_NEIGHBOUR_MAX];
 	uint32_t len = weft__frame_write_answer(bytes, own, &question->from);
-	struct frame answer;
+	struct eth_frame answer;
 
 	if (len > sizeof bytes)
 		abort();
-	weft__frame_read(bytes, len, &question->from, 0, &answer);
+	weft__eth_frame_read(bytes, len, &question->from, 0, &answer);
 	if (answer.kind != FRAME_ANSWER || memcmp(&answer.from.host, &own->host, sizeof own->host) != 0 ||
 	    memcmp(answer.from.mac, own->mac, FRAME_MAC_BYTES) != 0)
 		abort();
@@ -34,13 +34,13 @@ static void check_plain(const uint8_t *bytes, uint32_t len_bytes)
 {
 	struct frame_plain plain;
 	uint32_t payload_bytes;
-	struct frame frame;
+	struct eth_frame frame;
 
 	weft__frame_plain_init(&plain, &owns[0]);
 	payload_bytes = weft__frame_plain_read(bytes, len_bytes, &plain);
 	if (!payload_bytes)
 		return;
-	weft__frame_read(bytes, len_bytes, &owns[0], FRAME_CHECKED_UDP, &frame);
+	weft__eth_frame_read(bytes, len_bytes, &owns[0], FRAME_CHECKED_UDP, &frame);
 	if (frame.kind != FRAME_UDP || frame.payload_at != FRAME_V4_HEAD_BYTES || frame.payload_bytes != payload_bytes)
 		abort();
 }
@@ -48,7 +48,7 @@ static void check_plain(const uint8_t *bytes, uint32_t len_bytes)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	const struct frame_end *own;
-	struct frame frame;
+	struct eth_frame frame;
 	uint8_t *bytes;
 
 	if (len_bytes < 1 || len_bytes > UINT16_MAX)
@@ -58,7 +58,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	if (!bytes)
 		return 0;
 	memcpy(bytes, data + 1, len_bytes - 1);
-	weft__frame_read(bytes, (uint32_t)len_bytes - 1, own, (data[0] >> 1) & 3u, &frame);
+	weft__eth_frame_read(bytes, (uint32_t)len_bytes - 1, own, (data[0] >> 1) & 3u, &frame);
 	check_plain(bytes, (uint32_t)len_bytes - 1);
 	free(bytes);
 	if (frame.kind > FRAME_FAREWELL)

@@ -166,7 +166,7 @@ void weft__front_close(struct front **front_ptr)
 	weft_timer_cancel(front->worker, &front->memory_wait);
 	weft_timer_cancel(front->worker, &front->lease_alarm);
 	weft_worker_remove_poller(front->worker, &front->poller);
-	for (struct ticket *ticket = front->free_tickets, *next; ticket; ticket = next) {
+	for (struct front_ticket *ticket = front->free_tickets, *next; ticket; ticket = next) {
 		next = ticket->next_free;
 		free(ticket);
 	}

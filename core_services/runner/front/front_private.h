@@ -62,8 +62,8 @@ struct guest {
 };
 
 /* Something that the replica does for a guest. */
-struct ticket {
-	struct ticket *next_free;
+struct front_ticket {
+	struct front_ticket *next_free;
 	struct guest *guest;
 	uint64_t number;
 	uint32_t len_bytes;
@@ -94,7 +94,7 @@ struct front {
 	struct weft_list guests, stirred;
 	unsigned int guest_count;
 	struct tickets tickets; /* of all guests */
-	struct ticket *free_tickets;
+	struct front_ticket *free_tickets;
 	uint64_t group; /* as the guests were told */
 
 	struct prefixes interests; /* of all guests */
@@ -158,9 +158,9 @@ void weft__guest_free_if_done(struct guest *guest);
 
 /* tickets.c */
 /* NULL: it has its share of them, or there is no memory. */
-struct ticket *weft__ticket_take(struct guest *guest, const struct frame *frame);
+struct front_ticket *weft__ticket_take(struct guest *guest, const struct frame *frame);
 /* May free a guest that is gone. */
-void weft__ticket_end(struct ticket *ticket);
+void weft__ticket_end(struct front_ticket *ticket);
 
 /* requests.c. This, and all that handle a frame, return 0, or -WEFT_EPROTO for one that no client sends. */
 int weft__guest_handle(struct guest *guest, const struct frame *frame, const uint8_t *body);

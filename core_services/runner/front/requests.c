@@ -14,7 +14,7 @@ static void answer_with(struct guest *guest, uint64_t number, const ProtobufCMes
 
 static void pass_on(int status, const void *data, size_t len_bytes, void *user)
 {
-	struct ticket *ticket = user;
+	struct front_ticket *ticket = user;
 
 	weft__frames_put(&ticket->guest->outbox,
 			 (struct frame){FRAME_ANSWER, (uint16_t)-status, (uint32_t)len_bytes, ticket->number}, data);
@@ -24,7 +24,7 @@ static void pass_on(int status, const void *data, size_t len_bytes, void *user)
 
 static void on_barrier(int status, const void *data, size_t len_bytes, void *user)
 {
-	struct ticket *ticket = user;
+	struct front_ticket *ticket = user;
 	Pb__Result result = PB__RESULT__INIT;
 
 	if (status < 0) {
@@ -56,7 +56,7 @@ static int admit_command(struct guest *guest, const uint8_t *body, size_t len_by
 	return rc;
 }
 
-static int ask_replica(struct ticket *ticket, const struct frame *frame, const uint8_t *body)
+static int ask_replica(struct front_ticket *ticket, const struct frame *frame, const uint8_t *body)
 {
 	struct replica *replica = ticket->guest->front->replica;
 	int rc;
@@ -71,7 +71,7 @@ static int ask_replica(struct ticket *ticket, const struct frame *frame, const u
 
 static void call(struct guest *guest, const struct frame *frame, const uint8_t *body)
 {
-	struct ticket *ticket = weft__ticket_take(guest, frame);
+	struct front_ticket *ticket = weft__ticket_take(guest, frame);
 	int rc;
 
 	if (!ticket)

@@ -33,7 +33,7 @@ void weft__guest_close_dead_rival(struct guest *guest, const char *name)
 	const struct version *record = only_record(front_store(guest->front), name);
 	const struct session *owner = record ? weft__session_find(front_state(guest->front), record->owner) : NULL;
 	struct weft_instance rival;
-	struct ticket *ticket;
+	struct front_ticket *ticket;
 
 	if (!owner || owner->id == guest->session ||
 	    !weft__record_decode(version_value(record), record->value_bytes, &rival) || !weft__host_knows_dead(&rival))

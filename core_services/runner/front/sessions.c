@@ -26,7 +26,7 @@ void weft__guest_unclaim(struct guest *guest)
 
 static void on_claimed(int status, const void *data, size_t len_bytes, void *user)
 {
-	struct ticket *ticket = user;
+	struct front_ticket *ticket = user;
 	struct guest *guest = ticket->guest;
 
 	if (status == 0) {
@@ -45,7 +45,7 @@ static void on_claimed(int status, const void *data, size_t len_bytes, void *use
 	weft__ticket_end(ticket);
 }
 
-static int propose_open(struct ticket *ticket, const Pb__Claim *claim)
+static int propose_open(struct front_ticket *ticket, const Pb__Claim *claim)
 {
 	struct guest *guest = ticket->guest;
 	Pb__SessionOpen opening = PB__SESSION_OPEN__INIT;
@@ -64,7 +64,7 @@ static int propose_open(struct ticket *ticket, const Pb__Claim *claim)
 	return weft__front_propose(guest->front, &command, on_claimed, ticket);
 }
 
-static int propose_attach(struct ticket *ticket, const Pb__Claim *claim)
+static int propose_attach(struct front_ticket *ticket, const Pb__Claim *claim)
 {
 	Pb__SessionAttach attach = PB__SESSION_ATTACH__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
@@ -82,7 +82,7 @@ int weft__guest_claim(struct guest *guest, const struct frame *frame, const uint
 {
 	struct front *front = guest->front;
 	Pb__Claim *claim = pb__claim__unpack(weft__scratch_reset(&front->scratch), frame->len_bytes, body);
-	struct ticket *ticket;
+	struct front_ticket *ticket;
 	int rc;
 
 	if (!claim || guest->claiming || guest->session || strlen(claim->node) > AUTHOR_NAME_MAX ||

@@ -33,10 +33,10 @@ static bool is_admitted(const struct guest *guest, const struct frame *frame)
 	return fits(frame, guest->tickets, of_a_modest_guest) && fits(frame, guest->front->tickets, of_all);
 }
 
-struct ticket *weft__ticket_take(struct guest *guest, const struct frame *frame)
+struct front_ticket *weft__ticket_take(struct guest *guest, const struct frame *frame)
 {
 	struct front *front = guest->front;
-	struct ticket *ticket = front->free_tickets;
+	struct front_ticket *ticket = front->free_tickets;
 
 	if (!is_admitted(guest, frame)) {
 		weft__replica_count_shed(front->replica);
@@ -46,7 +46,7 @@ struct ticket *weft__ticket_take(struct guest *guest, const struct frame *frame)
 		front->free_tickets = ticket->next_free;
 	else if (!(ticket = malloc(sizeof *ticket)))
 		return NULL;
-	*ticket = (struct ticket){NULL, guest, frame->number, frame->len_bytes, frame->kind == FRAME_ADMIN};
+	*ticket = (struct front_ticket){NULL, guest, frame->number, frame->len_bytes, frame->kind == FRAME_ADMIN};
 	guest->admin_calls += ticket->is_admin;
 	guest->tickets.count++;
 	guest->tickets.len_bytes += ticket->len_bytes;
@@ -55,7 +55,7 @@ struct ticket *weft__ticket_take(struct guest *guest, const struct frame *frame)
 	return ticket;
 }
 
-void weft__ticket_end(struct ticket *ticket)
+void weft__ticket_end(struct front_ticket *ticket)
 {
 	struct guest *guest = ticket->guest;
 	struct front *front = guest->front;

@@ -13,11 +13,12 @@
 #include <weft/random.h>
 
 static struct raft_membership membership;
-static struct roster roster;
+static struct cluster_roster roster;
 
 static void make(const char *cluster, unsigned int voters)
 {
-	roster = (struct roster){&membership, .leader = 1, .now_ns = 100, .voters_wanted = voters, .replace_ns = 50};
+	roster = (struct cluster_roster){&membership, .leader = 1, .now_ns = 100, .voters_wanted = voters,
+					 .replace_ns = 50};
 	membership.count = (unsigned int)strlen(cluster);
 	for (unsigned int i = 0; i < membership.count; i++) {
 		struct raft_member *member = &membership.members[i];

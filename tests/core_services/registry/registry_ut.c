@@ -61,7 +61,7 @@ static uint32_t conditions_of(uint64_t token)
 	ledger_audit(&ledger);
 	weft__name_parse(&name, "it");
 	record = weft__store_get(weft__state_store(ledger.state), weft__name_record_key(&name, token), STORE_NOW);
-	return record ? ((const struct record_head *)version_value(record))->conditions : ~0u;
+	return record ? ((const struct instance_header *)version_value(record))->conditions : ~0u;
 }
 
 static uint64_t node_id_after_registering(uint64_t id, const struct weft_instance *instance)

@@ -42,7 +42,7 @@ static void give(const uint8_t *bytes, uint32_t len)
 }
 
 /* The next frame for him of this kind; those before it are let go. */
-static bool take(const struct frame_end *him, enum frame_kind kind, struct frame *frame)
+static bool take(const struct frame_end *him, enum frame_kind kind, struct eth_frame *frame)
 {
 	void *object;
 
@@ -50,7 +50,7 @@ static bool take(const struct frame_end *him, enum frame_kind kind, struct frame
 	while (frame->kind != kind && rte_ring_dequeue(there, &object) == 0) {
 		struct rte_mbuf *mbuf = object;
 
-		weft__frame_read(rte_pktmbuf_mtod(mbuf, const uint8_t *), mbuf->data_len, him, 0, frame);
+		weft__eth_frame_read(rte_pktmbuf_mtod(mbuf, const uint8_t *), mbuf->data_len, him, 0, frame);
 		rte_pktmbuf_free(mbuf);
 	}
 	return frame->kind == kind;
@@ -59,7 +59,7 @@ static bool take(const struct frame_end *him, enum frame_kind kind, struct frame
 /* Sends to a worker of his; from which port that comes. */
 static uint16_t port_towards(struct weft_net_route *route, const struct frame_end *him, unsigned int worker)
 {
-	struct frame frame;
+	struct eth_frame frame;
 
 	CU_ASSERT_TRUE_FATAL(NODES_UNTIL(node_send(route, worker, 0, PAYLOAD)));
 	CU_ASSERT_TRUE_FATAL(NODES_UNTIL(take(him, FRAME_UDP, &frame)));
@@ -80,7 +80,7 @@ static struct weft_net_route *open_route(const char *address)
 static void ask_and_answer(struct weft_net_route *route, const struct frame_end *him, struct frame_end *own)
 {
 	uint8_t bytes[FRAME_NEIGHBOUR_MAX];
-	struct frame frame;
+	struct eth_frame frame;
 
 	CU_ASSERT_TRUE(node_send(route, WORKER, 0, PAYLOAD));
 	CU_ASSERT_TRUE_FATAL(NODES_UNTIL(take(him, FRAME_QUESTION, &frame)));
@@ -92,7 +92,7 @@ static void ask_and_answer(struct weft_net_route *route, const struct frame_end 
 static struct weft_net_route *get_to_know(const struct frame_end *him, const char *address, struct frame_end *own)
 {
 	struct weft_net_route *route = open_route(address);
-	struct frame frame;
+	struct eth_frame frame;
 
 	ask_and_answer(route, him, own);
 	/* What waited for that comes from our own port. */
@@ -157,7 +157,7 @@ static void hosts_that_do_not_answer_keep_nobody_else_waiting(void)
 	const struct frame_end him = {.host = {4, {10, 9, 0, 4}}, .mac = {2, 0, 0, 0, 0, 4}, .port = 7001};
 	struct weft_net_route *silent[SILENT], *route;
 	struct frame_end own;
-	struct frame frame;
+	struct eth_frame frame;
 
 	node_open(&near, 1, (unsigned int[]){1});
 	for (unsigned int i = 0; i < SILENT; i++) {
@@ -184,7 +184,7 @@ static bool reaches(struct weft_net_route *route, const struct frame_end *own, c
 {
 	struct weft_net_tx packet = {.route = route, .piece_count = 1, .is_awaited = true};
 	uint8_t bytes[64];
-	struct frame frame;
+	struct eth_frame frame;
 
 	packet.pieces[0] = (struct weft_net_piece){node_packet(bytes, sizeof bytes, worker, 0), sizeof bytes, NULL};
 	return route->port->tx(route->port, &packet, 1) == 1 && take(him, FRAME_UDP, &frame) &&

@@ -26,13 +26,13 @@ static uint32_t read_both_ways(const uint8_t *bytes, uint32_t len)
 	uint8_t *copy = malloc(len ? len : 1);
 	struct frame_plain plain;
 	uint32_t payload_bytes;
-	struct frame frame;
+	struct eth_frame frame;
 
 	CU_ASSERT_PTR_NOT_NULL_FATAL(copy);
 	memcpy(copy, bytes, len);
 	weft__frame_plain_init(&plain, &golden_own4);
 	payload_bytes = weft__frame_plain_read(copy, len, &plain);
-	weft__frame_read(copy, len, &golden_own4, FRAME_CHECKED_UDP, &frame);
+	weft__eth_frame_read(copy, len, &golden_own4, FRAME_CHECKED_UDP, &frame);
 	free(copy);
 	CU_ASSERT_TRUE(!payload_bytes || (frame.kind == FRAME_UDP && frame.payload_at == FRAME_V4_HEAD_BYTES &&
 					  frame.payload_bytes == payload_bytes));

@@ -12,26 +12,26 @@
 #include <string.h>
 
 /* Read by an end, from memory of just that length. */
-static struct frame read_by(const struct frame_end *reader, const uint8_t *bytes, uint32_t len)
+static struct eth_frame read_by(const struct frame_end *reader, const uint8_t *bytes, uint32_t len)
 {
 	uint8_t *copy = malloc(len ? len : 1);
-	struct frame frame;
+	struct eth_frame frame;
 
 	CU_ASSERT_PTR_NOT_NULL_FATAL(copy);
 	memcpy(copy, bytes, len);
-	weft__frame_read(copy, len, reader, 0, &frame);
+	weft__eth_frame_read(copy, len, reader, 0, &frame);
 	free(copy);
 	return frame;
 }
 
-static struct frame read_golden(const char *name, const struct frame_end *reader)
+static struct eth_frame read_golden(const char *name, const struct frame_end *reader)
 {
 	uint8_t bytes[GOLDEN_MAX];
 
 	return read_by(reader, bytes, golden_read(name, bytes));
 }
 
-static bool is_from(const struct frame *frame, const struct frame_end *end)
+static bool is_from(const struct eth_frame *frame, const struct frame_end *end)
 {
 	return memcmp(&frame->from.host, &end->host, sizeof end->host) == 0 &&
 	       memcmp(frame->from.mac, end->mac, FRAME_MAC_BYTES) == 0;
@@ -39,7 +39,7 @@ static bool is_from(const struct frame *frame, const struct frame_end *end)
 
 static void packets_come_up_with_who_sent_them_and_their_mark(void)
 {
-	struct frame frame = read_golden("udp4", &golden_him4);
+	struct eth_frame frame = read_golden("udp4", &golden_him4);
 
 	CU_ASSERT_EQUAL(frame.kind, FRAME_UDP);
 	CU_ASSERT_TRUE(is_from(&frame, &golden_own4));
@@ -73,7 +73,7 @@ static void questions_and_answers_are_told_apart(void)
 	};
 
 	for (unsigned int i = 0; i < sizeof cases / sizeof *cases; i++) {
-		struct frame frame = read_golden(cases[i].name, cases[i].reader);
+		struct eth_frame frame = read_golden(cases[i].name, cases[i].reader);
 
 		CU_ASSERT_EQUAL(frame.kind, cases[i].kind);
 		CU_ASSERT_TRUE(is_from(&frame, cases[i].from));
@@ -206,7 +206,7 @@ static void options_of_ip_are_stepped_over(void)
 {
 	uint8_t bytes[GOLDEN_MAX], *ip = bytes + FRAME_ETHER_BYTES;
 	uint32_t len = golden_read("udp4", bytes);
-	struct frame frame;
+	struct eth_frame frame;
 
 	memmove(ip + V4_BYTES + 4, ip + V4_BYTES, len - FRAME_ETHER_BYTES - V4_BYTES);
 	memset(ip + V4_BYTES, 1, 4);
@@ -222,12 +222,12 @@ static void what_a_device_has_checked_is_not_checked_again(void)
 {
 	uint8_t bytes[GOLDEN_MAX];
 	uint32_t len = golden_read("udp4", bytes);
-	struct frame frame;
+	struct eth_frame frame;
 
 	bytes[len - 1] ^= 1;
-	weft__frame_read(bytes, len, &golden_him4, FRAME_CHECKED_UDP, &frame);
+	weft__eth_frame_read(bytes, len, &golden_him4, FRAME_CHECKED_UDP, &frame);
 	CU_ASSERT_EQUAL(frame.kind, FRAME_UDP);
-	weft__frame_read(bytes, len, &golden_him4, FRAME_CHECKED_IP, &frame);
+	weft__eth_frame_read(bytes, len, &golden_him4, FRAME_CHECKED_IP, &frame);
 	CU_ASSERT_EQUAL(frame.kind, FRAME_BAD);
 }
 

@@ -99,7 +99,7 @@ static void what_a_host_says_of_itself_is_read_again(void)
 		struct frame_end own = *cases[i / 2].own;
 		uint8_t plain[GOLDEN_MAX], marked[GOLDEN_MAX];
 		uint32_t plain_len, len;
-		struct frame frame;
+		struct eth_frame frame;
 
 		plain_len = i % 2 ? weft__frame_write_answer(plain, &own, him)
 				  : weft__frame_write_question(plain, &own, &him->host, NULL);
@@ -108,10 +108,10 @@ static void what_a_host_says_of_itself_is_read_again(void)
 			    : weft__frame_write_question(marked, &own, &him->host, NULL);
 		CU_ASSERT_EQUAL(len, plain_len + MARK_BYTES);
 		CU_ASSERT_TRUE(len <= FRAME_NEIGHBOUR_MAX);
-		weft__frame_read(marked, len, him, 0, &frame);
+		weft__eth_frame_read(marked, len, him, 0, &frame);
 		CU_ASSERT_EQUAL(frame.kind, i % 2 ? FRAME_ANSWER : FRAME_QUESTION);
 		CU_ASSERT_EQUAL(frame.from.mark, own.mark);
-		weft__frame_read(plain, plain_len, him, 0, &frame);
+		weft__eth_frame_read(plain, plain_len, him, 0, &frame);
 		CU_ASSERT_EQUAL(frame.kind, i % 2 ? FRAME_ANSWER : FRAME_QUESTION);
 		CU_ASSERT_EQUAL(frame.from.mark, 0);
 	}
@@ -141,12 +141,12 @@ static void a_sum_of_nothing_is_never_written(void)
 	for (uint32_t i = 0; i <= UINT16_MAX; i++) {
 		uint8_t bytes[GOLDEN_MAX];
 		uint32_t head = whole_frame(bytes, &golden_own4, &golden_him4, 0, &(uint16_t){(uint16_t)i}, 2) - 2;
-		struct frame frame;
+		struct eth_frame frame;
 
 		all_ones += weft__get16(bytes + head - UDP_BYTES + UDP_SUM) == 0xffff;
 		if (weft__get16(bytes + head - UDP_BYTES + UDP_SUM) == 0)
 			CU_FAIL_FATAL("a sum of 0");
-		weft__frame_read(bytes, head + 2, &golden_him4, 0, &frame);
+		weft__eth_frame_read(bytes, head + 2, &golden_him4, 0, &frame);
 		if (frame.kind != FRAME_UDP)
 			CU_FAIL_FATAL("not understood");
 	}
