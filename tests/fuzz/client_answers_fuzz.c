@@ -68,7 +68,7 @@ static void begin(struct weft_control *control, uint64_t whole[2])
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	static struct weft_control_opts opts = {.size = sizeof opts};
-	struct line line = {.member = "hostile"};
+	struct member_connection line = {.member = "hostile"};
 	struct weft_control *control;
 	uint64_t whole[2] = {2, 0};
 	int rc = 0;
