@@ -14,7 +14,7 @@
 #define MOVED_BYTES ((uint64_t)2 << 30)
 #define HEADER_BYTES 4096u
 
-struct copy {
+struct copy_benchmark {
 	_Alignas(FLOOR_LINE) _Atomic uint64_t filled; /* buffers handed over; written by the sender */
 	_Alignas(FLOOR_LINE) _Atomic uint64_t taken;  /* buffers read; written by the receiver */
 	_Alignas(FLOOR_LINE) uint64_t iterations;
@@ -24,16 +24,16 @@ struct copy {
 	uint64_t start_ticks, end_ticks;
 	uint64_t sum;
 };
-_Static_assert(sizeof(struct copy) <= HEADER_BYTES, "buffers start behind the header");
+_Static_assert(sizeof(struct copy_benchmark) <= HEADER_BYTES, "buffers start behind the header");
 
-static uint64_t *buffer_at(struct copy *copy, uint64_t index)
+static uint64_t *buffer_at(struct copy_benchmark *copy, uint64_t index)
 {
 	return (uint64_t *)((unsigned char *)copy + HEADER_BYTES + index % copy->buffers * copy->bytes);
 }
 
 static void copier(void *shared)
 {
-	struct copy *copy = shared;
+	struct copy_benchmark *copy = shared;
 	uint64_t total = copy->warmup + copy->iterations;
 
 	memset(buffer_at(copy, 0), 1, copy->bytes);
@@ -50,7 +50,7 @@ static void copier(void *shared)
 
 static void filler(void *shared)
 {
-	struct copy *copy = shared;
+	struct copy_benchmark *copy = shared;
 	uint64_t total = copy->warmup + copy->iterations;
 	size_t words = copy->bytes / sizeof(uint64_t);
 
@@ -69,7 +69,7 @@ static void filler(void *shared)
 
 static void reader(void *shared)
 {
-	struct copy *copy = shared;
+	struct copy_benchmark *copy = shared;
 	uint64_t sum = 0, total = copy->warmup + copy->iterations;
 	size_t words = copy->bytes / sizeof(uint64_t);
 
@@ -90,7 +90,7 @@ static void reader(void *shared)
 	copy->sum = sum;
 }
 
-static uint64_t sum_expected(const struct copy *copy)
+static uint64_t sum_expected(const struct copy_benchmark *copy)
 {
 	uint64_t sum = 0, words = copy->bytes / sizeof(uint64_t);
 
@@ -99,7 +99,7 @@ static uint64_t sum_expected(const struct copy *copy)
 	return sum;
 }
 
-static void rate_of(const struct copy *copy, struct floor_rate *out)
+static void rate_of(const struct copy_benchmark *copy, struct floor_rate *out)
 {
 	out->messages = copy->iterations;
 	out->seconds = weft_clock_ticks_to_ns(copy->end_ticks - copy->start_ticks) / 1e9;
@@ -111,7 +111,7 @@ static int copy_run(const struct floor_opts *opts, size_t bytes, unsigned int bu
 		    struct floor_rate *out)
 {
 	size_t mapped = HEADER_BYTES + bytes * buffers;
-	struct copy *copy;
+	struct copy_benchmark *copy;
 	void *shared;
 	int err = floor__shared_map(mapped, &shared);
 

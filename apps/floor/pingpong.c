@@ -33,13 +33,13 @@
 #define MID_BELOW_NS 250.0
 
 /* The sequence number stands in the first line with the beginning of the payload, as in any good ring. */
-struct slot {
+struct pingpong_slot {
 	_Atomic uint64_t sequence;
 	unsigned char payload[LEN_MAX];
 } __attribute__((aligned(LINE)));
 
-struct shared {
-	struct slot ping, pong;
+struct pingpong_memory {
+	struct pingpong_slot ping, pong;
 	/* What each side read: checked afterwards, and so that no compiler leaves the reading out. */
 	uint64_t ping_sum __attribute__((aligned(LINE)));
 	uint64_t pong_sum;
@@ -91,7 +91,7 @@ static uint64_t sum_expected(size_t len_bytes, uint64_t iterations)
 	return sum;
 }
 
-static void put(struct slot *slot, uint64_t sequence, size_t len_bytes)
+static void put(struct pingpong_slot *slot, uint64_t sequence, size_t len_bytes)
 {
 	write_payload(slot->payload, len_bytes, sequence);
 	/* release: pairs with the acquire in await(). */
@@ -100,7 +100,7 @@ static void put(struct slot *slot, uint64_t sequence, size_t len_bytes)
 
 /* The sequence number after `before`; 0 when none comes. A side that has looked so often that the other cannot be running
  * lets it run: on one core for both, or on a busy one, it would spin its time slice away. */
-static uint64_t await(struct slot *slot, uint64_t before, unsigned int looks_max)
+static uint64_t await(struct pingpong_slot *slot, uint64_t before, unsigned int looks_max)
 {
 	uint64_t sequence, now_ns, deadline_ns = 0;
 	unsigned int looks = 0;
@@ -119,7 +119,7 @@ static uint64_t await(struct slot *slot, uint64_t before, unsigned int looks_max
 	return sequence;
 }
 
-static void answer(struct shared *shared, size_t len_bytes, unsigned int looks_max)
+static void answer(struct pingpong_memory *shared, size_t len_bytes, unsigned int looks_max)
 {
 	uint64_t sum = 0, sequence = 0;
 
@@ -131,7 +131,7 @@ static void answer(struct shared *shared, size_t len_bytes, unsigned int looks_m
 }
 
 /* Gives how many round trips there were: all, or as many as there was time for; 0 if the other side is gone. */
-static uint64_t ask(struct shared *shared, size_t len_bytes, unsigned int iterations, unsigned int looks_max,
+static uint64_t ask(struct pingpong_memory *shared, size_t len_bytes, unsigned int iterations, unsigned int looks_max,
 		    struct weft_histogram *out)
 {
 	uint64_t limit = (uint64_t)((double)LIMIT_NS / weft_clock_ticks_to_ns(1));
@@ -176,7 +176,8 @@ static unsigned int looks_between(int core_a, int core_b, const cpu_set_t *allow
 
 int floor_pingpong(size_t len_bytes, unsigned int iterations, int core_a, int core_b, struct weft_histogram *out)
 {
-	struct shared *shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	struct pingpong_memory *shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
+					      -1, 0);
 	struct conversion conversion = {out};
 	struct weft_histogram *ticks;
 	unsigned int looks_max;

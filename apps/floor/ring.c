@@ -15,7 +15,7 @@
 #define SLOTS 64u
 #define PAYLOAD_MAX 4096u
 
-struct slot {
+struct ring_benchmark_slot {
 	_Atomic uint64_t sequence;
 	uint64_t words[];
 };
@@ -32,12 +32,12 @@ struct pingpong {
 	uint64_t span_count;
 };
 
-static inline struct slot *slot_at(unsigned char *ring, size_t stride, uint64_t sequence)
+static inline struct ring_benchmark_slot *slot_at(unsigned char *ring, size_t stride, uint64_t sequence)
 {
-	return (struct slot *)(ring + (sequence % SLOTS) * stride);
+	return (struct ring_benchmark_slot *)(ring + (sequence % SLOTS) * stride);
 }
 
-static inline void slot_send(struct slot *slot, size_t words, uint64_t sequence)
+static inline void slot_send(struct ring_benchmark_slot *slot, size_t words, uint64_t sequence)
 {
 	for (size_t i = 0; i < words; i++)
 		slot->words[i] = sequence + i;
@@ -45,7 +45,7 @@ static inline void slot_send(struct slot *slot, size_t words, uint64_t sequence)
 	atomic_store_explicit(&slot->sequence, sequence, memory_order_release);
 }
 
-static inline uint64_t slot_receive(struct slot *slot, size_t words, uint64_t sequence)
+static inline uint64_t slot_receive(struct ring_benchmark_slot *slot, size_t words, uint64_t sequence)
 {
 	uint64_t sum = 0;
 
@@ -97,7 +97,7 @@ static void ring_receiver(void *shared)
 static int pingpong_run(const struct floor_opts *opts, size_t payload_bytes, struct weft_histogram *histogram,
 			struct floor_latency *out)
 {
-	size_t stride = (sizeof(struct slot) + payload_bytes + FLOOR_LINE - 1) / FLOOR_LINE * FLOOR_LINE;
+	size_t stride = (sizeof(struct ring_benchmark_slot) + payload_bytes + FLOOR_LINE - 1) / FLOOR_LINE * FLOOR_LINE;
 	size_t ring_bytes = (SLOTS * stride + 4095) / 4096 * 4096;
 	uint64_t spans = opts->iterations > opts->warmup ? opts->iterations : opts->warmup;
 	size_t bytes = 4096 + 2 * ring_bytes + spans * sizeof(uint32_t);

@@ -12,7 +12,7 @@
 #define OPTIONS_MAX 32
 
 /* What is being read; name is the command's. */
-struct reading {
+struct argument_parser {
 	const struct argp_option *options;
 	const char *name;
 	char **argv;
@@ -24,7 +24,7 @@ static bool is_last(const struct argp_option *option)
 	return !option->name && !option->key;
 }
 
-static const struct argp_option *find_short(const struct reading *reading, char letter)
+static const struct argp_option *find_short(const struct argument_parser *reading, char letter)
 {
 	const struct argp_option *option = reading->options;
 
@@ -35,7 +35,7 @@ static const struct argp_option *find_short(const struct reading *reading, char 
 }
 
 /* The option whose name begins so, if no other one's does; or the one whose name it is. */
-static const struct argp_option *find_long(const struct reading *reading, const char *name, size_t len)
+static const struct argp_option *find_long(const struct argument_parser *reading, const char *name, size_t len)
 {
 	const struct argp_option *found = NULL;
 	const char *names[OPTIONS_MAX] = {"help"};
@@ -66,7 +66,7 @@ static const struct argp_option *find_long(const struct reading *reading, const 
 }
 
 /* The option's value is the rest of this word, if there is one, or the next word; what is optional is only ever the rest. */
-static void want_value(struct reading *reading, const struct argp_option *option, const char *rest)
+static void want_value(struct argument_parser *reading, const struct argp_option *option, const char *rest)
 {
 	if (rest || option->flags & OPTION_ARG_OPTIONAL)
 		return;
@@ -75,7 +75,7 @@ static void want_value(struct reading *reading, const struct argp_option *option
 	reading->at++;
 }
 
-static void check_word(struct reading *reading)
+static void check_word(struct argument_parser *reading)
 {
 	const char *word = reading->argv[reading->at];
 	const struct argp_option *option;
@@ -106,7 +106,7 @@ static bool is_help(const char *word)
 
 void parse_arguments(const struct argp *argp, int argc, char **argv, void *input)
 {
-	struct reading reading = {.options = argp->options, .argv = argv, .argc = argc};
+	struct argument_parser reading = {.options = argp->options, .argv = argv, .argc = argc};
 
 	reading.name = strchr(argv[0], ' ') ? strchr(argv[0], ' ') + 1 : argv[0];
 	for (reading.at = 1; reading.at < argc && strcmp(argv[reading.at], "--") != 0; reading.at++) {

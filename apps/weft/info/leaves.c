@@ -17,23 +17,23 @@
 #define PATIENCE_NS UINT64_C(5000000000)
 
 /* What the member has said. */
-struct view {
+struct leaf_table {
 	struct weft_switch_answer all;
 	struct weft_switch_leaf leaves[WEFT_SWITCH_LEAVES_MAX];
 	uint64_t at_ns;
 };
 
-struct watching {
+struct leaf_watch {
 	struct weft_sender *sender;
-	struct view before, now;
+	struct leaf_table before, now;
 	int status; /* of the last answer; 1: it has not come */
 	bool json;
 };
 
 static void on_answer(struct weft_rx *reply, int status, void *user)
 {
-	struct watching *watching = user;
-	struct view *now = &watching->now;
+	struct leaf_watch *watching = user;
+	struct leaf_table *now = &watching->now;
 	size_t leaves_bytes;
 
 	watching->status = status;
@@ -87,7 +87,7 @@ static json_t *leaf_json(const struct weft_switch_leaf *leaf)
 	return object;
 }
 
-static void print_json(const struct view *now)
+static void print_json(const struct leaf_table *now)
 {
 	const struct weft_net_stats *net = &now->all.stats.net;
 	const struct figure figures[] = {
@@ -118,12 +118,12 @@ struct row {
 	double sent, sent_bytes, sent_dropped, received, received_bytes, received_dropped;
 };
 
-static double rate(const struct watching *watching, uint64_t now, uint64_t before)
+static double rate(const struct leaf_watch *watching, uint64_t now, uint64_t before)
 {
 	return now > before ? (double)(now - before) * 1e9 / (double)(watching->now.at_ns - watching->before.at_ns) : 0;
 }
 
-static struct row row_of(const struct watching *watching, const struct weft_switch_leaf *leaf)
+static struct row row_of(const struct leaf_watch *watching, const struct weft_switch_leaf *leaf)
 {
 	struct row row = {.leaf = leaf};
 
@@ -154,7 +154,7 @@ static int compare(const void *left, const void *right)
 				    : strcmp(one->leaf->name, other->leaf->name);
 }
 
-static void print_table(const struct watching *watching)
+static void print_table(const struct leaf_watch *watching)
 {
 	const struct weft_switch_stats *now = &watching->now.all.stats, *before = &watching->before.all.stats;
 	unsigned int count = watching->now.all.leaf_count;
@@ -183,7 +183,7 @@ static void print_table(const struct watching *watching)
 
 /* ---- asking ---- */
 
-static int ask(struct watching *watching, struct weft_worker *worker)
+static int ask(struct leaf_watch *watching, struct weft_worker *worker)
 {
 	int rc;
 
@@ -195,7 +195,7 @@ static int ask(struct watching *watching, struct weft_worker *worker)
 	return rc < 0 ? rc : watching->status;
 }
 
-static int watch(struct watching *watching, struct weft_worker *worker)
+static int watch(struct leaf_watch *watching, struct weft_worker *worker)
 {
 	while (!stream_interrupted) {
 		uint64_t next_ns = weft_clock_now(weft_worker_clock(worker)) + EACH_NS;
@@ -219,7 +219,7 @@ static int watch(struct watching *watching, struct weft_worker *worker)
 
 int leaves_watch(const char *member, bool json)
 {
-	static struct watching watching;
+	static struct leaf_watch watching;
 	struct weft_channel *channel;
 	struct weft_worker *worker;
 	struct weft_node_opts opts;

@@ -103,7 +103,7 @@ static int stream(struct perf_side *side, const uint64_t *broken_ns, uint64_t *s
 	return left ? weft_set_error(WEFT_ETIMEDOUT, "the link did not go on by another way") : 0;
 }
 
-struct answer {
+struct failover_reply {
 	struct arrivals arrivals;
 	int status;
 	bool is_here;
@@ -111,7 +111,7 @@ struct answer {
 
 static void on_answer(struct weft_rx *reply, int status, void *user)
 {
-	struct answer *answer = user;
+	struct failover_reply *answer = user;
 
 	answer->status = status;
 	answer->is_here = true;
@@ -122,7 +122,7 @@ static void on_answer(struct weft_rx *reply, int status, void *user)
 /* What the server has seen: the request comes after all messages. */
 static int ask(struct perf_side *side, struct arrivals *out)
 {
-	struct answer answer = {0};
+	struct failover_reply answer = {0};
 	uint64_t end_ns = perf_now() + LIFE_NS;
 	int rc;
 

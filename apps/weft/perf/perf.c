@@ -80,14 +80,14 @@ static unsigned int whole(const char *option, const char *text, unsigned int max
 	return (unsigned int)number;
 }
 
-struct cores {
+struct perf_cores {
 	unsigned int count;
 	uint64_t numbers[2];
 };
 
 static int add_core(void *arg, char *item)
 {
-	struct cores *cores = arg;
+	struct perf_cores *cores = arg;
 
 	return cores->count < 2 ? weft_parse_number(item, 0, 99999, &cores->numbers[cores->count++]) : -WEFT_EINVAL;
 }
@@ -103,7 +103,7 @@ static int allowed_core(const char *text, int core)
 
 static void parse_cores(struct perf_opts *opts, const char *text)
 {
-	struct cores cores = {0};
+	struct perf_cores cores = {0};
 
 	if (strcmp(text, "none") == 0) {
 		opts->core_client = opts->core_server = -1;

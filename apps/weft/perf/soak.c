@@ -136,7 +136,7 @@ static int serve(struct perf_side *side)
 
 /* ---- the client ---- */
 
-struct asked {
+struct soak_request {
 	struct tally tally;
 	int status;
 	bool done;
@@ -144,7 +144,7 @@ struct asked {
 
 static void on_tally(struct weft_rx *reply, int status, void *user)
 {
-	struct asked *asked = user;
+	struct soak_request *asked = user;
 
 	asked->status = status;
 	if (status == 0 && reply->len_bytes == sizeof asked->tally)
@@ -154,7 +154,7 @@ static void on_tally(struct weft_rx *reply, int status, void *user)
 
 static int ask(struct perf_side *side, struct tally *out)
 {
-	struct asked asked = {0};
+	struct soak_request asked = {0};
 	int rc;
 
 	while ((rc = weft_request(side->peer, "", 1, WEFT_NEVER, on_tally, &asked, NULL)) == -WEFT_EAGAIN &&

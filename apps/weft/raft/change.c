@@ -13,7 +13,7 @@
 
 enum verb { TRANSFER, ADD, REMOVE, SNAPSHOT };
 
-struct change {
+struct raft_change_args {
 	enum verb verb;
 	struct cluster cluster;
 	const char *name;
@@ -32,7 +32,7 @@ static enum weft_member_role parse_role(const char *text)
 
 static error_t parse(int key, char *arg, struct argp_state *state)
 {
-	struct change *change = state->input;
+	struct raft_change_args *change = state->input;
 
 	switch (key) {
 	case 'r':
@@ -52,7 +52,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static int ask(const struct change *change)
+static int ask(const struct raft_change_args *change)
 {
 	struct weft_control *control = change->cluster.control;
 	uint64_t deadline_ns = cluster_deadline(&change->cluster);
@@ -69,7 +69,7 @@ static int ask(const struct change *change)
 	}
 }
 
-static void report(const struct change *change, const struct weft_raft_status *status)
+static void report(const struct raft_change_args *change, const struct weft_raft_status *status)
 {
 	if (change->cluster.json)
 		print_json_line(json_pack("{ss ss sI sI}", "member", change->name ? change->name : status->name,
@@ -87,7 +87,7 @@ static void report(const struct change *change, const struct weft_raft_status *s
 
 static int run(enum verb verb, const struct argp *argp, int argc, char **argv)
 {
-	struct change change = {.verb = verb};
+	struct raft_change_args change = {.verb = verb};
 	struct weft_raft_status *status = NULL;
 	int exit_status;
 

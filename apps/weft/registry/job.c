@@ -32,7 +32,7 @@ static void kill_all(pid_t guard, pid_t command)
 }
 
 /* The command's pid, or 0 to reassure it. False: it has struck, or is about to. */
-static bool tell_guard(const struct job *job, pid_t word)
+static bool tell_guard(const struct process_group *job, pid_t word)
 {
 	return send(job->guard_fd, &word, sizeof word, MSG_DONTWAIT | MSG_NOSIGNAL) == sizeof word;
 }
@@ -61,14 +61,14 @@ static __attribute__((noreturn)) void guard(int fd, uint64_t patience_ns)
 	_exit(1);
 }
 
-int job_open(struct job *job, uint64_t patience_ns)
+int job_open(struct process_group *job, uint64_t patience_ns)
 {
 	int fds[2], rc = 0;
 
 	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds) < 0)
 		return system_error("no socket for the command's guard");
 	signal(SIGCHLD, SIG_DFL); /* if our parent ignores it, there would be no status to wait for */
-	*job = (struct job){.guard = fork(), .guard_fd = fds[0], .signal_fd = -1};
+	*job = (struct process_group){.guard = fork(), .guard_fd = fds[0], .signal_fd = -1};
 	if (job->guard == 0) {
 		close(fds[0]);
 		guard(fds[1], patience_ns);
@@ -81,7 +81,8 @@ int job_open(struct job *job, uint64_t patience_ns)
 	return rc;
 }
 
-static __attribute__((noreturn)) void become(const struct job *job, char **argv, pid_t parent, const sigset_t *mask)
+static __attribute__((noreturn)) void become(const struct process_group *job, char **argv, pid_t parent,
+					     const sigset_t *mask)
 {
 	int status;
 
@@ -98,7 +99,7 @@ static __attribute__((noreturn)) void become(const struct job *job, char **argv,
 	_exit(status);
 }
 
-int job_start(struct job *job, char **argv)
+int job_start(struct process_group *job, char **argv)
 {
 	static const int taken[] = {SIGCHLD, SIGHUP,  SIGINT,  SIGQUIT,  SIGTERM,
 				    SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH, SIGCONT};
@@ -124,13 +125,13 @@ int job_start(struct job *job, char **argv)
 	return 0;
 }
 
-void job_reassure(struct job *job)
+void job_reassure(struct process_group *job)
 {
 	tell_guard(job, 0);
 }
 
 /* Each is waited for only after its group is killed, so that its number is nobody else's meanwhile. */
-static void end(struct job *job)
+static void end(struct process_group *job)
 {
 	int status;
 
@@ -148,7 +149,7 @@ static bool has_ended(pid_t child)
 	return waitid(P_PID, (id_t)child, &info, WEXITED | WNOHANG | WNOWAIT) == 0 && info.si_pid;
 }
 
-void job_attend(struct job *job)
+void job_attend(struct process_group *job)
 {
 	struct signalfd_siginfo info;
 	ssize_t said;
@@ -165,7 +166,7 @@ void job_attend(struct job *job)
 		kill_all(job->guard, job->command);
 }
 
-void job_close(struct job *job)
+void job_close(struct process_group *job)
 {
 	end(job);
 	if (job->has_terminal)

@@ -11,7 +11,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-struct job {
+struct process_group {
 	pid_t guard, command; /* 0: there is none, or it has been waited for */
 	int guard_fd;
 	int signal_fd; /* when it can be read, call job_attend */
@@ -21,13 +21,13 @@ struct job {
 };
 
 /* Before there are threads, or descriptors that the guard must not keep. */
-int job_open(struct job *job, uint64_t patience_ns);
+int job_open(struct process_group *job, uint64_t patience_ns);
 /* From now on signals are the command's. */
-int job_start(struct job *job, char **argv);
-void job_reassure(struct job *job);
+int job_start(struct process_group *job, char **argv);
+void job_reassure(struct process_group *job);
 /* Passes signals on, and notices the command's end. */
-void job_attend(struct job *job);
+void job_attend(struct process_group *job);
 /* Kills what is left, and waits for the command. */
-void job_close(struct job *job);
+void job_close(struct process_group *job);
 
 #endif

@@ -17,7 +17,7 @@
 
 struct wrapper {
 	struct registry_args *args;
-	struct job job;
+	struct process_group job;
 	struct weft_instance instance;
 	bool lost;
 };
