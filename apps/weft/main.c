@@ -16,16 +16,16 @@
 
 static const struct command commands[] = {
 	{"info", "show cores, plan, memory, devices and what is degraded", command_info},
-	{"doctor", "check what costs performance or will fail, and how to fix it", command_doctor},
-	{"send", "stream standard input to a process that receives by name", command_send},
-	{"recv", "receive a stream by name, to standard output", command_recv},
-	{"share", "let the other processes of this machine use one network", command_share},
-	{"up", "run a cluster on this machine, for trying things out", command_up},
-	{"perf", "measure latency, rate, bandwidth and requests beside the machine's limit", command_perf},
+	{"doctor", "find host settings that reduce performance or cause failures", command_doctor},
+	{"send", "stream standard input to a named receiver", command_send},
+	{"recv", "receive a stream and write it to standard output", command_recv},
+	{"share", "share a NIC or socket with the other processes on this host", command_share},
+	{"up", "run a local cluster for development", command_up},
+	{"perf", "measure latency, message rate and throughput against the hardware baseline", command_perf},
 	{"config", "read, change and watch the cluster's configuration", command_config},
 	{"registry", "find services by name, or run a command under one", command_registry},
-	{"status", "show whether the cluster serves, who leads, and how each member is", command_status},
-	{"raft", "look after the members of a cluster, and their data directories", command_raft},
+	{"status", "show the cluster's health, leader and members", command_status},
+	{"raft", "manage the cluster's members and their data directories", command_raft},
 };
 #define COMMAND_COUNT (sizeof commands / sizeof *commands)
 #define COMMANDS_MAX 32
@@ -71,9 +71,9 @@ static void list(const struct command *table, size_t count)
 static int print_help(void)
 {
 	list(commands, COMMAND_COUNT);
-	puts("\n`weft COMMAND --help` tells the options of a command; `weft --version` the version.\n"
-	     "WEFT_LOG=warn (or info, debug) in the environment shows what is degraded, and what happens to links.\n"
-	     "WEFT_DRIVER=fault+shm and WEFT_FAULT=\"again=0.05,delay=0.01\" in the environment show how it behaves on a bad day.");
+	puts("\n`weft COMMAND --help` lists a command's options; `weft --version` prints the version.\n"
+	     "WEFT_LOG=warn (or info, debug) logs degraded features and link events.\n"
+	     "WEFT_DRIVER=fault+shm and WEFT_FAULT=\"again=0.05,delay=0.01\" inject faults, for testing.");
 	return 0;
 }
 
@@ -101,7 +101,7 @@ int run_subcommand(const struct command *table, size_t count, int argc, char **a
 		usage_error("which command? `%s --help` lists them", speaker);
 	if (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0) {
 		list(table, count);
-		printf("\n`%s COMMAND --help` tells the options of a command.\n", speaker);
+		printf("\n`%s COMMAND --help` lists a command's options.\n", speaker);
 		return 0;
 	}
 	if (argv[1][0] == '-')

@@ -21,8 +21,8 @@ enum { OPTION_CLUSTER = 0x1000, OPTION_MEMBER, OPTION_TIMEOUT, OPTION_JSON };
 /* clang-format off */
 #define CLUSTER_OPTIONS \
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 1}, \
-	{"member", OPTION_MEMBER, "NAME", 0, "talk to this member of the machine (default: any)", 1}, \
-	{"timeout", OPTION_TIMEOUT, "TIME", 0, "wait so long for each answer, as in 500ms or 2m (default: 5s)", 1}, \
+	{"member", OPTION_MEMBER, "NAME", 0, "use this member on the local host (default: any)", 1}, \
+	{"timeout", OPTION_TIMEOUT, "TIME", 0, "the timeout of each request, as in 500ms or 2m (default: 5s)", 1}, \
 	{"json", OPTION_JSON, NULL, 0, "print JSON", 1}
 /* clang-format on */
 

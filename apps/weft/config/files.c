@@ -151,7 +151,7 @@ int config_validate(int argc, char **argv)
 {
 	static const struct config_verb verb = {
 		.usage = "FILE\n--schema=FILE [FILE]",
-		.doc = "Checks that FILE, as a whole namespace, fits the schema. With --schema it needs no cluster.",
+		.doc = "Checks that FILE, as a whole namespace, matches the schema. With --schema it needs no cluster.",
 		.options = "nS",
 		.words_max = 1,
 		.check = check_validate,
@@ -200,7 +200,7 @@ int config_schema(int argc, char **argv)
 {
 	static const struct config_verb verb = {
 		.usage = "[FILE]",
-		.doc = "Prints the namespace's schema, or makes FILE its schema if all that it has fits.",
+		.doc = "Prints the namespace's schema, or sets it from FILE if all existing values match.",
 		.options = "nRxHd",
 		.words_max = 1,
 		.check = check_schema,

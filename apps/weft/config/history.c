@@ -89,7 +89,7 @@ int config_history(int argc, char **argv)
 {
 	static const struct config_verb verb = {
 		.usage = "[PREFIX]",
-		.doc = "Shows who has changed the paths that begin with PREFIX, and when, as far back as the cluster remembers.",
+		.doc = "Shows who has changed the paths that begin with PREFIX, and when, as far back as the history goes.",
 		.options = "nRF",
 		.words_max = 1,
 		.run = history,

@@ -28,7 +28,7 @@ int config_compact(int argc, char **argv)
 {
 	static const struct config_verb verb = {
 		.usage = "REVISION",
-		.doc = "Forgets the changes of all namespaces up to and with REVISION. The values stay.",
+		.doc = "Discards the history of all namespaces up to and including REVISION. Current values stay.",
 		.options = "",
 		.words_min = 1,
 		.words_max = 1,
@@ -79,7 +79,7 @@ static int limits(struct config *config)
 int config_limits(int argc, char **argv)
 {
 	static const struct config_verb verb = {
-		.doc = "Shows how much the cluster stores, the registry included, and how much history it keeps; or sets the limits.",
+		.doc = "Shows or sets the quota of the store, which includes the registry, and the size of its history.",
 		.options = "qk",
 		.run = limits,
 	};

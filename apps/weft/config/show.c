@@ -15,8 +15,8 @@ struct show {
 };
 
 static const struct argp_option options[] = {
-	{"config", 'c', "FILE", 0, "the file that weftd is given", 0},
-	{"origin", 'o', NULL, 0, "say where each comes from: a default, a line of the file, or the environment", 0},
+	{"config", 'c', "FILE", 0, "weftd's settings file", 0},
+	{"origin", 'o', NULL, 0, "show the source of each setting: default, file and line, or environment", 0},
 	{"json", OPTION_JSON, NULL, 0, "print JSON", 0},
 	{0},
 };
@@ -75,7 +75,7 @@ int config_show(int argc, char **argv)
 	static const struct argp argp = {
 		.options = options,
 		.parser = on_option,
-		.doc = "Shows the settings that weftd would have, started in this environment. Asks no member.",
+		.doc = "Shows the settings that weftd would use in this environment. Needs no running cluster.",
 	};
 	struct settings *settings;
 	struct show show = {0};

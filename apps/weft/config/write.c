@@ -163,7 +163,7 @@ int config_delete(int argc, char **argv)
 {
 	static const struct config_verb verb = {
 		.usage = "PATH",
-		.doc = "Deletes PATH. It is no error if there is none.",
+		.doc = "Deletes PATH. A missing path is not an error.",
 		.options = "nredo",
 		.words_min = 1,
 		.words_max = 1,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `weft doctor`: runs every check. Exit status: 0 all is well, 1 something costs performance, 2 something will fail.
+ * `weft doctor`: runs every check. Exit status: 0 no problems, 1 something reduces performance, 2 something will fail.
  * Bad usage is 2 as well, with one line on standard error and no report.
  */
 #include "common/command.h"
@@ -136,10 +136,10 @@ int command_doctor(int argc, char **argv)
 		options,
 		parse,
 		NULL,
-		"Checks what costs performance or will fail: what was measured, what is needed, how to fix it.\v"
-		"Of another machine (--root with --xml or --synthetic) only files are looked at; nothing is tried.\n"
-		"Exit status: 0 all is well, 1 something costs performance, 2 something will fail "
-		"(bad usage is 2 too, with one line and no report).",
+		"Finds host settings that reduce performance or cause failures, and shows how to fix them.\v"
+		"For another host (--root with --xml or --synthetic) it only reads files and runs no probes.\n"
+		"Exit status: 0 no problems, 1 something reduces performance, 2 something will fail "
+		"(or a usage error, without a report).",
 		NULL,
 		NULL,
 		NULL};

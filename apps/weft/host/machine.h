@@ -26,21 +26,22 @@ struct machine {
 };
 
 #define MACHINE_KEY_SECURITY 300
-#define MACHINE_OPTIONS                                                                                              \
-	{"workers", 'w', "N", 0, "plan for N workers (1)", 0},                                                       \
-		{"cores", 'c', "LIST", 0, "only these CPUs for workers: '0-3,8' or 'package:1.core:0-3'", 0},        \
-		{"synthetic", 's', "TEXT", 0, "another machine: 'package:2 numa:2 core:8 pu:2'", 0},                 \
-		{"xml", 'x', "FILE", 0, "another machine: what `lstopo --of xml` wrote there", 0},                   \
-		{"driver", 'D', "NAME", 0, "try a node over this driver: udp", 0},                                   \
-		{"to", 't', "ADDRESS", 0, "ask who answers there: udp:10.0.0.2:7000", 0},                            \
-		{"security",                                                                                         \
-		 MACHINE_KEY_SECURITY,                                                                               \
-		 "none",                                                                                             \
-		 0,                                                                                                  \
-		 "needed beyond this machine: the network is trusted, as nothing is encrypted yet",                  \
-		 0},                                                                                                 \
-	{                                                                                                            \
-		"root", 'r', "DIR", 0, "another machine: a copy of its /proc and /sys; with --synthetic or --xml", 0 \
+#define MACHINE_OPTIONS                                                                                               \
+	{"workers", 'w', "N", 0, "plan for N workers (1)", 0},                                                        \
+		{"cores", 'c', "LIST", 0, "only these CPUs for workers: '0-3,8' or 'package:1.core:0-3'", 0},         \
+		{"synthetic", 's', "TEXT", 0, "describe another host: 'package:2 numa:2 core:8 pu:2'", 0},            \
+		{"xml", 'x', "FILE", 0, "describe another host: the output of `lstopo --of xml`", 0},                 \
+		{"driver", 'D', "NAME", 0, "test a node with this driver, such as udp", 0},                           \
+		{"to", 't', "ADDRESS", 0, "test whether a node answers at this address, as in udp:10.0.0.2:7000", 0}, \
+		{"security",                                                                                          \
+		 MACHINE_KEY_SECURITY,                                                                                \
+		 "none",                                                                                              \
+		 0,                                                                                                   \
+		 "trust the network, where nothing is encrypted; required beyond loopback",                           \
+		 0},                                                                                                  \
+	{                                                                                                             \
+		"root", 'r', "DIR", 0,                                                                                \
+			"describe another host: a copy of its /proc and /sys; with --synthetic or --xml", 0           \
 	}
 
 /* The defaults. Keeps command. */

@@ -22,7 +22,7 @@ struct info {
 static const struct argp_option options[] = {
 	{"json", 'j', NULL, 0, "print JSON", 0},
 	{"live", 'l', "NAME", OPTION_ARG_OPTIONAL,
-	 "each second, who uses the network that is shared as NAME; default 'member', or $WEFT_MEMBER", 0},
+	 "show each second who uses the shared network NAME (default: $WEFT_MEMBER, else member)", 0},
 	MACHINE_OPTIONS,
 	{0},
 };
@@ -130,10 +130,10 @@ int command_info(int argc, char **argv)
 		options,
 		parse,
 		NULL,
-		"Shows the machine, what the system lets weft have of it, the core plan, and what is degraded and "
+		"Shows the host, the resources that weft may use, the core plan, and what is degraded and "
 		"why.\v"
-		"Of another machine only what --xml, --synthetic and --root tell is shown; nothing is tried.\n"
-		"Exit status: 0, 1 when this machine cannot be read, 2 for bad usage.",
+		"For another host it shows only what --xml, --synthetic and --root provide, and runs no probes.\n"
+		"Exit status: 0 success, 1 the host cannot be inspected, 2 usage error.",
 		NULL,
 		NULL,
 		NULL};

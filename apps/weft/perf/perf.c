@@ -29,7 +29,7 @@ enum { KEY_NO_TOUCH = 256, KEY_SPIN, KEY_SECURITY };
 
 static const struct argp_option options[] = {
 	{"size", 's', "SIZE", 0,
-	 "payload of a message (64; 32 for rpc, 64 KiB for fanout, 1 MiB for bw and loan); for death the memory that each "
+	 "payload size (default 64; 32 for rpc, 64 KiB for fanout, 1 MiB for bw and loan); for death the memory that each "
 	 "side holds (256 MiB), for soak the longest message (256 KiB). At most 8 KiB for mix, 64 KiB for rpc, idle and pairs, "
 	 "64 MiB for lat, rate and soak, 256 MiB for bw, loan and fanout, 1 GiB for death",
 	 0},
@@ -37,18 +37,18 @@ static const struct argp_option options[] = {
 	 0},
 	{"count", 'n', "N", 0,
 	 "readers of fanout (4, at most 32), links of idle (127, at most 200), pairs of pairs (4, at most 64), messages of "
-	 "soak (100000, at most 1000000000), breaks of move (20, at most 1000)",
+	 "soak (100000, at most 1000000000), failovers of move (20, at most 1000)",
 	 0},
 	{"duration", 'd', "TIME", 0, "how long to measure: 10ms to 1h (2s)", 0},
-	{"cores", 'c', "A,B", 0, "cores of client and server, or none (the first two that it may use)", 0},
+	{"cores", 'c', "A,B", 0, "CPUs of client and server, or none (default: the first two allowed)", 0},
 	{"no-touch", KEY_NO_TOUCH, NULL, 0, "neither write nor read the payload", 0},
-	{"spin", KEY_SPIN, NULL, 0, "never sleep", 0},
+	{"spin", KEY_SPIN, NULL, 0, "busy-poll instead of sleeping", 0},
 	{"driver", 'D', "NAME", 0,
 	 "shm, or a network such as udp, over loopback or with --to: lat, rate, bw, rpc, loan, mix and soak (shm)", 0},
-	{"to", 't', "ADDRESS", 0, "the server is at udp:10.0.0.2:7000, where `weft perf TEST --listen` runs", 0},
-	{"listen", 'l', "ADDRESS", 0, "be the server of one measurement, at udp:10.0.0.2:7000", 0},
-	{"security", KEY_SECURITY, "none", 0,
-	 "needed beyond this machine: the network is trusted, as nothing is encrypted yet", 0},
+	{"to", 't', "ADDRESS", 0, "connect to `weft perf TEST --listen` at this address, as in udp:10.0.0.2:7000", 0},
+	{"listen", 'l', "ADDRESS", 0, "serve one measurement at this address, as in udp:10.0.0.2:7000", 0},
+	{"security", KEY_SECURITY, "none", 0, "trust the network, where nothing is encrypted; required beyond loopback",
+	 0},
 	{"json", 'j', NULL, 0, "print JSON", 0},
 	{0},
 };
@@ -284,13 +284,13 @@ int command_perf(int argc, char **argv)
 		options,
 		parse,
 		"TEST",
-		"Measures weft between processes, beside the machine's own limit.\v"
-		"Tests: lat (round trip), rate (messages one way), bw (filled loans one way), rpc (requests), "
-		"loan (hand-over of a filled loan), fanout (one loan to many readers), wake (idle, and woken), "
+		"Measures weft between processes, against the hardware baseline.\v"
+		"Tests: lat (round-trip time), rate (messages per second), bw (throughput with loans), rpc (requests), "
+		"loan (hand-over of a filled loan), fanout (one loan to many readers), wake (idle cost and wake-up latency), "
 		"idle (a busy link beside idle ones), open (a node, and the first message to a new peer), "
 		"mix (small urgent messages beside a bulk stream), pairs (several pairs on two cores), "
 		"death (a killed peer with loans out), soak (messages of all sizes on many lanes, each checked), "
-		"move (the best way to a peer breaks).",
+		"move (failover to a peer's next address).",
 		NULL,
 		NULL,
 		NULL};

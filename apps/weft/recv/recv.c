@@ -14,10 +14,9 @@
 #include <weft/net.h>
 
 static const struct argp_option options[] = {
-	{"driver", 'D', "NAME", 0, "listen on this network and no other, by default at a free port; shm: on none", 0},
-	{"listen", 'l', "ADDRESS,...", 0, "where else than on this machine senders find it: udp:10.0.0.2:7000", 0},
-	{"security", 's', "none", 0, "needed beyond this machine: the network is trusted, as nothing is encrypted yet",
-	 0},
+	{"driver", 'D', "NAME", 0, "use only this driver, by default on a free port; shm: no network", 0},
+	{"listen", 'l', "ADDRESS,...", 0, "also accept remote senders here, as in udp:10.0.0.2:7000", 0},
+	{"security", 's', "none", 0, "trust the network, where nothing is encrypted; required beyond loopback", 0},
 	{0},
 };
 

@@ -12,26 +12,26 @@
 #define DOUBT_MIN_NS UINT64_C(200000000)
 
 static const struct argp_option options[] = {
-	{"capabilities", 'c', "LIST", 0, "with all of these, as in read,write", 0},
-	{"tags", 't', "LIST", 0, "with all of these, as in canary,version=2", 0},
-	{"available", 'a', NULL, 0, "leave out what is unhealthy, overloaded or draining", 0},
-	{"all", 'A', NULL, 0, "also what is unhealthy, overloaded or draining", 0},
-	{"stale", 's', NULL, 0, "what the member knows will do, also without a majority", 0},
-	{"count", 'C', NULL, 0, "print only how many there are", 0},
+	{"capabilities", 'c', "LIST", 0, "match or register these capabilities, as in read,write", 0},
+	{"tags", 't', "LIST", 0, "match or register these tags, as in canary,version=2", 0},
+	{"available", 'a', NULL, 0, "omit unhealthy, overloaded and draining instances", 0},
+	{"all", 'A', NULL, 0, "include unhealthy, overloaded and draining instances", 0},
+	{"stale", 's', NULL, 0, "accept the member's local copy, even without a majority", 0},
+	{"count", 'C', NULL, 0, "print only the number of instances", 0},
 	{"pick", 'p', "HOW", 0, "oldest (default), weighted, least-loaded or nearest", 0},
-	{"events", 'E', "N", 0, "end after so many events of instances", 0},
-	{"token", 'T', "TOKEN", 0, "only this instance (default: all of the name)", 0},
-	{"undo", 'U', NULL, 0, "end the draining", 0},
-	{"unique", 'u', NULL, 0, "nobody else may have the name meanwhile", 0},
-	{"standby", 'S', NULL, 0, "while the name is taken, wait for it", 0},
-	{"doubt", 'd', "TIME", 0, "kill the command when its unique name is unconfirmed for so long (default: 2s)", 0},
+	{"events", 'E', "N", 0, "exit after N events", 0},
+	{"token", 'T', "TOKEN", 0, "only this instance (default: all with the name)", 0},
+	{"undo", 'U', NULL, 0, "stop draining", 0},
+	{"unique", 'u', NULL, 0, "hold the name exclusively", 0},
+	{"standby", 'S', NULL, 0, "wait if the name is taken", 0},
+	{"doubt", 'd', "TIME", 0, "kill the command if its unique name is unconfirmed for this long (default: 2s)", 0},
 	{"endpoint", 'e', "TEXT", 0, "how callers reach the command, such as a URL", 0},
 	{"peer", 'n', "NODE", 0, "the command's node, if it has one: for routes and probes", 0},
 	{"addresses", 'l', "LIST", 0,
 	 "where that node listens, as in udp:10.0.0.1:7000; default: the network that weftd shares", 0},
 	{"weight", 'w', "N", 0, "1 to 65535 (default: 100)", 0},
-	{"probe", 'P', "CHANNEL", 0, "it is healthy while its node answers empty requests on this channel", 0},
-	{"probe-interval", 'i', "TIME", 0, "between probes, and for each answer (default: 1s)", 0},
+	{"probe", 'P', "CHANNEL", 0, "check its health with empty requests on this channel", 0},
+	{"probe-interval", 'i', "TIME", 0, "the interval and timeout of probes (default: 1s)", 0},
 	CLUSTER_OPTIONS,
 };
 #define OPTION_COUNT (sizeof options / sizeof *options)
@@ -223,8 +223,7 @@ static int run_lookup(int argc, char **argv)
 
 static int run_wait(int argc, char **argv)
 {
-	struct verb verb = {"ctAs", "NAME",
-			    "Waits, as long as --timeout says, until a name has an available instance."};
+	struct verb verb = {"ctAs", "NAME", "Waits up to --timeout until a name has an available instance."};
 
 	return run(verb, registry_wait, argc, argv);
 }
@@ -238,7 +237,7 @@ static int run_watch(int argc, char **argv)
 
 static int run_drain(int argc, char **argv)
 {
-	struct verb verb = {"TU", "NAME", "Keeps new work from instances, which stay registered."};
+	struct verb verb = {"TU", "NAME", "Stops routing new work to instances. They stay registered."};
 
 	return run(verb, registry_drain, argc, argv);
 }
@@ -246,7 +245,7 @@ static int run_drain(int argc, char **argv)
 static int run_register(int argc, char **argv)
 {
 	struct verb verb = {"ctuSdenlwPi", "NAME -- COMMAND [ARGUMENT...]",
-			    "Runs a command, which is registered for as long as it lives."};
+			    "Runs a command and keeps it registered until it exits."};
 	struct registry_args args = {.doubt_ns = DOUBT_DEFAULT_NS};
 	int own = 1;
 
@@ -269,9 +268,9 @@ int command_registry(int argc, char **argv)
 		{"ls", "list or count what is registered", run_ls},
 		{"lookup", "show one instance of a name", run_lookup},
 		{"wait", "wait until a name has an instance", run_wait},
-		{"watch", "print instances as they come, change and go", run_watch},
-		{"register", "run a command, and keep it registered while it lives", run_register},
-		{"drain", "keep new work from instances", run_drain},
+		{"watch", "print instances as they are added, changed and removed", run_watch},
+		{"register", "run a command, and keep it registered until it exits", run_register},
+		{"drain", "stop routing new work to instances", run_drain},
 	};
 
 	return run_subcommand(verbs, sizeof verbs / sizeof *verbs, argc, argv);

@@ -39,12 +39,10 @@ struct sending {
 };
 
 static const struct argp_option options[] = {
-	{"wait", 'w', NULL, 0, "wait until the receiver is there", 0},
-	{"driver", 'D', "NAME", 0, "over this driver and no other, also on one machine: shm, or that of the address",
-	 0},
-	{"to", 't', "ADDRESS", 0, "where it is, whoever has its name on this machine: udp:10.0.0.2:7000", 0},
-	{"security", 's', "none", 0, "needed beyond this machine: the network is trusted, as nothing is encrypted yet",
-	 0},
+	{"wait", 'w', NULL, 0, "wait for the receiver to start", 0},
+	{"driver", 'D', "NAME", 0, "use only this driver, even on one host: shm, or the driver of the address", 0},
+	{"to", 't', "ADDRESS", 0, "the receiver's address, as in udp:10.0.0.2:7000; local receivers are ignored", 0},
+	{"security", 's', "none", 0, "trust the network, where nothing is encrypted; required beyond loopback", 0},
 	{0},
 };
 

@@ -11,12 +11,11 @@
 #include <sys/resource.h>
 
 static const struct argp_option options[] = {
-	{"name", 'n', "NAME", 0, "by which the others find it, where several share; default 'member', or $WEFT_MEMBER",
+	{"name", 'n', "NAME", 0, "name the network, if the host shares several (default: $WEFT_MEMBER, else member)",
 	 0},
-	{"security", 's', "none", 0, "needed beyond this machine: the network is trusted, as nothing is encrypted yet",
-	 0},
-	{"cores", 'c', "LIST", 0, "where it runs: CPU numbers as in 0-3,8, or places of hwloc", 0},
-	{"spin", 'S', NULL, 0, "never sleep: for a core of its own, and for networks that wake nobody", 0},
+	{"security", 's', "none", 0, "trust the network, where nothing is encrypted; required beyond loopback", 0},
+	{"cores", 'c', "LIST", 0, "run on these CPUs: numbers as in 0-3,8, or hwloc locations", 0},
+	{"spin", 'S', NULL, 0, "busy-poll: for a dedicated core, and for drivers that cannot wake a worker", 0},
 	{0},
 };
 
@@ -103,9 +102,9 @@ int command_share(int argc, char **argv)
 		options,
 		parse,
 		"ADDRESS",
-		"Lets the other processes of this machine use the network at ADDRESS, such as udp:10.0.0.1:7000, until SIGINT or "
-		"SIGTERM: they reach it as member: in what they listen on, and member:HOST:PORT in where they send to.\v"
-		"`weft info --live` shows who does. One that is killed may come again: whoever uses it goes on.",
+		"Lets the other processes on this host use the network at ADDRESS, such as udp:10.0.0.1:7000, until SIGINT or "
+		"SIGTERM: they listen on member: and send to member:HOST:PORT.\v"
+		"`weft info --live` shows their traffic. If this command is killed and restarted at once, they resume.",
 		NULL,
 		NULL,
 		NULL};
