@@ -6,78 +6,43 @@
 
 #include <stdlib.h>
 #include <weft/errors.h>
-#include <weft/hash.h>
 #include <weft/random.h>
 
-#define FIRST_BUCKETS 16
-
 struct prefix {
-	struct prefix *next;
-	uint64_t hash;
+	struct weft_hash_node node;
 	struct weft_list entries;
 	size_t len_bytes;
 	char data[];
 };
 
-static struct prefix **bucket_of(const struct prefixes *table, uint64_t hash)
-{
-	return &table->buckets[hash & (table->bucket_count - 1)];
-}
-
-static void insert(struct prefixes *table, struct prefix *prefix)
-{
-	struct prefix **bucket = bucket_of(table, prefix->hash);
-
-	prefix->next = *bucket;
-	*bucket = prefix;
-}
-
-static bool grow(struct prefixes *table)
-{
-	size_t old_count = table->bucket_count, count = old_count ? 2 * old_count : FIRST_BUCKETS;
-	struct prefix **old = table->buckets, **buckets = calloc(count, sizeof(struct prefix *));
-
-	if (!buckets)
-		return false;
-	if (!old_count)
-		(void)weft_random_system(&table->hash_key[0]); /* without, it is only slower for hostile prefixes */
-	table->buckets = buckets;
-	table->bucket_count = count;
-	for (size_t i = 0; i < old_count; i++)
-		for (struct prefix *at = old[i], *next; at; at = next) {
-			next = at->next;
-			insert(table, at);
-		}
-	free(old);
-	return true;
-}
-
 static struct prefix *find(const struct prefixes *table, struct key key)
 {
-	uint64_t hash;
-
 	if (key.len_bytes > KEY_MAX_BYTES || !table->of_length[key.len_bytes])
 		return NULL;
-	hash = weft_siphash(table->hash_key, key.data, key.len_bytes);
-	for (struct prefix *at = *bucket_of(table, hash); at; at = at->next)
-		if (at->hash == hash && key_compare(key, (struct key){at->data, at->len_bytes}) == 0)
-			return at;
+	WEFT_HASH_FOR_EACH(node, &table->by_bytes, weft_hash_table_hash(&table->by_bytes, key.data, key.len_bytes)) {
+		struct prefix *prefix = WEFT_CONTAINER_OF(node, struct prefix, node);
+
+		if (key_compare(key, (struct key){prefix->data, prefix->len_bytes}) == 0)
+			return prefix;
+	}
 	return NULL;
 }
 
 static struct prefix *make(struct prefixes *table, struct key key)
 {
+	struct weft_hash_table *by_bytes = &table->by_bytes;
 	struct prefix *prefix = malloc(sizeof *prefix + key.len_bytes);
 
-	if (!prefix || (table->count == table->bucket_count && !grow(table))) {
+	if (!prefix || !weft_hash_table_reserve(by_bytes, by_bytes->count + 1)) {
 		free(prefix);
 		return NULL;
 	}
-	prefix->hash = weft_siphash(table->hash_key, key.data, key.len_bytes);
+	if (!by_bytes->count)
+		(void)weft_random_system(&by_bytes->key[0]); /* without, it is only slower for hostile prefixes */
 	prefix->len_bytes = key.len_bytes;
 	memcpy(prefix->data, key.data, key.len_bytes);
 	weft_list_init(&prefix->entries);
-	insert(table, prefix);
+	weft_hash_table_insert(by_bytes, &prefix->node, weft_hash_table_hash(by_bytes, key.data, key.len_bytes));
 	table->count++;
 	table->of_length[key.len_bytes]++;
 	return prefix;
@@ -96,7 +61,7 @@ int weft__prefixes_add(struct prefixes *table, struct key prefix, struct prefix_
 
 void weft__prefixes_remove(struct prefixes *table, struct prefix_entry *entry)
 {
-	struct prefix *prefix = entry->prefix, **at;
+	struct prefix *prefix = entry->prefix;
 
 	if (!prefix)
 		return;
@@ -104,16 +69,11 @@ void weft__prefixes_remove(struct prefixes *table, struct prefix_entry *entry)
 	weft_list_remove(&entry->link);
 	if (!weft_list_empty(&prefix->entries))
 		return;
-	for (at = bucket_of(table, prefix->hash); *at != prefix;)
-		at = &(*at)->next;
-	*at = prefix->next;
+	weft_hash_table_remove(&table->by_bytes, &prefix->node);
 	table->of_length[prefix->len_bytes]--;
 	free(prefix);
-	if (--table->count)
-		return;
-	free(table->buckets);
-	table->buckets = NULL;
-	table->bucket_count = 0;
+	if (!--table->count)
+		weft_hash_table_fini(&table->by_bytes, NULL);
 }
 
 struct weft_list *weft__prefixes_find(const struct prefixes *table, struct key prefix)

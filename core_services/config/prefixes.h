@@ -9,6 +9,7 @@
 #include "view/key.h"
 
 #include <weft/list.h>
+#include <weft_internal/hash_table.h>
 
 struct prefix;
 
@@ -20,9 +21,8 @@ struct prefix_entry {
 
 /* Begins as zeros, and holds no memory while it is empty. */
 struct prefixes {
-	struct prefix **buckets;
-	size_t bucket_count, count;
-	uint64_t hash_key[2];
+	struct weft_hash_table by_bytes;
+	size_t count;
 	uint32_t of_length[KEY_MAX_BYTES + 1];
 };
 

@@ -41,26 +41,24 @@ int weft__sim_name_read(const char *text, struct weft_net_address *out)
 struct sim_host *weft__sim_host(struct weft_sim *sim, const struct weft_net_address *name)
 {
 	uint64_t hash = weft_hash_bytes(name->bytes, name->len_bytes);
-	struct sim_entry *at = NULL;
 	struct sim_host *host;
 
-	while ((at = weft__sim_table_next(&sim->hosts, hash, at))) {
+	WEFT_HASH_FOR_EACH(at, &sim->hosts, hash) {
 		host = WEFT_CONTAINER_OF(at, struct sim_host, entry);
 		if (memcmp(&host->name, name, sizeof *name) == 0)
 			return host;
 	}
-	host = calloc(1, sizeof *host);
+	host = weft_hash_table_reserve(&sim->hosts, sim->hosts.count + 1) ? calloc(1, sizeof *host) : NULL;
 	if (!host) {
 		weft_set_error(WEFT_ENOMEM, "no memory for a simulated host");
 		return NULL;
 	}
-	host->entry.hash = hash;
 	host->name = *name;
-	weft__sim_table_add(&sim->hosts, &host->entry);
+	weft_hash_table_insert(&sim->hosts, &host->entry, hash);
 	return host;
 }
 
-void weft__sim_host_free(struct sim_entry *entry)
+void weft__sim_host_free(struct weft_hash_node *entry)
 {
 	struct sim_host *host = WEFT_CONTAINER_OF(entry, struct sim_host, entry);
 

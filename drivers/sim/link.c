@@ -44,29 +44,27 @@ int weft__sim_link_check(const struct weft_sim_link *link)
 struct sim_link *weft__sim_link(struct weft_sim *sim, struct sim_host *from, struct sim_host *to)
 {
 	uint64_t hash = weft_hash_u64(from->entry.hash + weft_hash_u64(to->entry.hash));
-	struct sim_entry *at = NULL;
 	struct sim_link *link;
 
-	while ((at = weft__sim_table_next(&sim->links, hash, at))) {
+	WEFT_HASH_FOR_EACH(at, &sim->links, hash) {
 		link = WEFT_CONTAINER_OF(at, struct sim_link, entry);
 		if (link->from == from && link->to == to)
 			return link;
 	}
-	link = calloc(1, sizeof *link);
+	link = weft_hash_table_reserve(&sim->links, sim->links.count + 1) ? calloc(1, sizeof *link) : NULL;
 	if (!link) {
 		weft_set_error(WEFT_ENOMEM, "no memory for a simulated link");
 		return NULL;
 	}
-	link->entry.hash = hash;
 	link->from = from;
 	link->to = to;
 	link->is = &sim->opts.link;
 	weft_random_seed(&link->random, weft_hash_u64(sim->opts.seed) ^ hash);
-	weft__sim_table_add(&sim->links, &link->entry);
+	weft_hash_table_insert(&sim->links, &link->entry, hash);
 	return link;
 }
 
-void weft__sim_link_free(struct sim_entry *entry)
+void weft__sim_link_free(struct weft_hash_node *entry)
 {
 	struct sim_link *link = WEFT_CONTAINER_OF(entry, struct sim_link, entry);
 	struct sim_event *event;

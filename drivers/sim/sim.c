@@ -48,20 +48,8 @@ int weft_sim_open(const struct weft_sim_opts *given, struct weft_sim **out)
 	sim->driver = weft__sim_driver;
 	/* Else it is as anywhere. */
 	sim->driver.payload_least = opts->link.payload_max < SIM_LEAST_ANYWHERE ? opts->link.payload_max : 0;
-	rc = weft__sim_table_init(&sim->hosts);
-	if (rc < 0)
-		goto free_sim;
-	rc = weft__sim_table_init(&sim->links);
-	if (rc < 0)
-		goto free_hosts;
 	*out = sim;
 	return 0;
-
-free_hosts:
-	weft__sim_table_fini(&sim->hosts, weft__sim_host_free);
-free_sim:
-	free(sim);
-	return rc;
 }
 
 void weft_sim_close(struct weft_sim **out)
@@ -72,8 +60,8 @@ void weft_sim_close(struct weft_sim **out)
 	for (uint32_t i = 0; i < sim->heap.count; i++)
 		free(sim->heap.events[i]);
 	free(sim->heap.events);
-	weft__sim_table_fini(&sim->links, weft__sim_link_free);
-	weft__sim_table_fini(&sim->hosts, weft__sim_host_free);
+	weft_hash_table_fini(&sim->links, weft__sim_link_free);
+	weft_hash_table_fini(&sim->hosts, weft__sim_host_free);
 	free(sim);
 	*out = NULL;
 }

@@ -9,26 +9,9 @@
 #include <weft/histogram.h>
 #include <weft/random.h>
 #include <weft/sim.h>
+#include <weft_internal/hash_table.h>
 
 #define SIM_RX_BURST 32u
-
-/* ---- table.c: things by a hash, which never go ---- */
-struct sim_entry {
-	struct sim_entry *next;
-	uint64_t hash;
-};
-
-struct sim_table {
-	struct sim_entry **buckets;
-	uint32_t bucket_count, count; /* a power of two */
-};
-
-int weft__sim_table_init(struct sim_table *table);
-/* Frees what is in it. */
-void weft__sim_table_fini(struct sim_table *table, void (*free_entry)(struct sim_entry *entry));
-/* The first with this hash behind `after`, or at all if that is NULL. */
-struct sim_entry *weft__sim_table_next(const struct sim_table *table, uint64_t hash, const struct sim_entry *after);
-void weft__sim_table_add(struct sim_table *table, struct sim_entry *entry);
 
 /* ---- packets ---- */
 
@@ -63,7 +46,7 @@ struct sim_downlink {
 };
 
 struct sim_host {
-	struct sim_entry entry;
+	struct weft_hash_node entry;
 	struct weft_net_address name;
 	struct sim_net *net;           /* NULL: nobody is there */
 	struct sim_downlink *downlink; /* NULL: all links reach it by themselves */
@@ -71,7 +54,7 @@ struct sim_host {
 
 /* One direction between two hosts. */
 struct sim_link {
-	struct sim_entry entry;
+	struct weft_hash_node entry;
 	struct sim_host *from, *to;
 	const struct weft_sim_link *is; /* the network's, or its own */
 	struct weft_sim_link *own;      /* NULL: it is as all are */
@@ -85,7 +68,7 @@ struct sim_link {
 struct weft_sim {
 	struct weft_net_driver driver;
 	struct weft_sim_opts opts;
-	struct sim_table hosts, links;
+	struct weft_hash_table hosts, links;
 	struct sim_heap heap;
 	uint64_t next_number, net_count, unnamed_count;
 	uint64_t waiting;       /* in inboxes */
@@ -125,12 +108,12 @@ int weft__sim_name_read(const char *text, struct weft_net_address *out);
 bool weft__sim_name_is_valid(const struct weft_net_address *name);
 /* The host of this name, which begins to be when it is first named. NULL: no memory, having said so. */
 struct sim_host *weft__sim_host(struct weft_sim *sim, const struct weft_net_address *name);
-void weft__sim_host_free(struct sim_entry *entry);
+void weft__sim_host_free(struct weft_hash_node *entry);
 
 /* ---- link.c ---- */
 /* NULL: no memory, having said so. */
 struct sim_link *weft__sim_link(struct weft_sim *sim, struct sim_host *from, struct sim_host *to);
-void weft__sim_link_free(struct sim_entry *entry);
+void weft__sim_link_free(struct weft_hash_node *entry);
 int weft__sim_link_check(const struct weft_sim_link *link);
 
 /* ---- delay.c ---- */

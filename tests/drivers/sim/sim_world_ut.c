@@ -231,7 +231,7 @@ static void without_memory_it_cannot_be_opened(void)
 		CU_ASSERT_PTR_NULL(sim);
 	}
 	CU_ASSERT_EQUAL(rc, 0);
-	CU_ASSERT_EQUAL(skip, 3);
+	CU_ASSERT_EQUAL(skip, 1);
 	weft_sim_close(&sim);
 	weft_clock_virtual_close(&clock);
 }
