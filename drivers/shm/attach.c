@@ -53,7 +53,7 @@ void shm_attach_start(struct shm_path *path, const struct shm_wire *theirs, void
 	shm_hello_take(&path->theirs, theirs);
 	path->request = request;
 	shm_watch_start(path, path->peer_life);
-	shm_tell_worker(path, SHM_TELL_START);
+	weft_work_post(path->port->worker, &path->work.start, 0);
 }
 
 /* ---- handshakes ---- */

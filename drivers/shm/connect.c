@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
+#include <weft/assert.h>
 #include <weft/errors.h>
 #include <weft/log.h>
 
@@ -59,7 +60,7 @@ static void attach_linger(struct shm_attach *attach)
 /* Ends a handshake; the worker is told. */
 static void attach_fail(struct shm_attach *attach, int error, const char *why)
 {
-	shm_tell_failure(attach->failure, error, why);
+	shm_failure_post(attach->failure, error, why);
 	attach->failure = NULL;
 	attach_linger(attach);
 }
@@ -136,6 +137,7 @@ int shm_attach_connect(struct weft_port *base, const char *to, const struct weft
 	int64_t who = 0;
 	int fd, rc;
 
+	WEFT_DASSERT(weft_worker_is_owner(device->opts.runner));
 	if (shm_foreign_is_full())
 		return weft_set_error(WEFT_EAGAIN,
 				      "no connection to \"%s\": too much that peers sent waits to be closed", to);

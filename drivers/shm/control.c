@@ -157,8 +157,8 @@ static int on_shared(struct shm_path *path, uint32_t segment_id)
 	if (segment_id >= SHM_SEGMENTS || !(path->share_sent[segment_id / 64] & bit))
 		return -WEFT_EPROTO;
 	path->share_sent[segment_id / 64] &= ~bit;
-	path->shares_mapped[segment_id / 64] |= bit;
-	shm_tell_worker(path, SHM_TELL_SHARED);
+	atomic_fetch_or_explicit(&path->shares_mapped[segment_id / 64], bit, memory_order_relaxed);
+	shm_notify_worker(path, SHM_NOTIFY_SHARED);
 	return 0;
 }
 

@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 #include <unistd.h>
+#include <weft/assert.h>
 #include <weft/errors.h>
 
 /* All paths of one process to one port; the worker's. */
@@ -53,6 +54,7 @@ void shm_debtor_leave(struct shm_path *path)
 	path->debtor = NULL;
 	if (!debtor || --debtor->path_count)
 		return;
+	WEFT_DASSERT(!debtor->lent_count && !debtor->lent_bytes);
 	weft_list_remove(&debtor->link);
 	free(debtor);
 }
@@ -71,6 +73,7 @@ void shm_debtor_count(struct shm_path *path, int count, uint64_t len_bytes)
 {
 	if (!path->debtor)
 		return;
+	WEFT_DASSERT(count > 0 || (path->debtor->lent_count > 0 && path->debtor->lent_bytes >= len_bytes));
 	path->debtor->lent_count += (uint32_t)count;
 	path->debtor->lent_bytes += count > 0 ? len_bytes : -len_bytes;
 }

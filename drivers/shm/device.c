@@ -16,7 +16,6 @@ static void device_close(struct weft_device **out)
 
 	shm_attach_cancel(device, NULL);
 	shm_rendezvous_close(device);
-	shm_mail_drop(device, NULL);
 	WEFT_LIST_FOR_EACH(at, &device->paths) {
 		struct shm_path *path = WEFT_CONTAINER_OF(at, struct shm_path, in_device);
 
@@ -59,7 +58,6 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 	weft__put_offs_init(&device->put_offs, "shm", opts->runner);
 	weft_list_init(&device->ports);
 	weft_list_init(&device->paths);
-	shm_mail_init(device);
 	shm_watch_init(device);
 	rc = copy_opts(device, opts);
 	if (rc == 0 && device->name)
@@ -114,7 +112,6 @@ static int port_open(struct weft_device *base, const struct weft_port_opts *opts
 	weft_list_init(&port->quiet);
 	weft_list_init(&port->dirty);
 	weft_list_init(&port->paths);
-	weft_list_init(&port->outbox);
 	weft_list_init(&port->doomed);
 	weft_list_init(&port->debtors);
 	weft_list_push_back(&device->ports, &port->in_device);
@@ -143,7 +140,7 @@ static void port_close(struct weft_port **out)
 	struct shm_device *device = port->device;
 
 	shm_attach_cancel(device, port);
-	shm_mail_drop(device, port);
+	shm_failures_drop(port);
 	WEFT_LIST_FOR_EACH(at, &device->paths) {
 		struct shm_path *path = WEFT_CONTAINER_OF(at, struct shm_path, in_device);
 

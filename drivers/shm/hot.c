@@ -23,7 +23,7 @@ void shm_hot_full(struct shm_path *path)
 	if (++path->hot.full_count < SHM_HOT_FULLS || path->state != SHM_PATH_UP)
 		return;
 	path->hot.state = SHM_HOT_ASKED;
-	shm_tell_runner(path, SHM_TELL_HEAT);
+	weft_work_post(path->device->opts.runner, &path->work.grow, 0);
 }
 
 /* Whether the path's process has fewer than are left: one may have half, and the next ones still get some. Ours may have all. */
@@ -39,13 +39,11 @@ static bool has_share(const struct shm_path *path)
 	return path->who == getpid() || of_one < SHM_HOT_RINGS_MAX - path->device->hot_rings;
 }
 
-void shm_hot_make_on_runner(struct weft_worker *runner, const struct weft_message *message)
+void shm_hot_make_on_runner(struct shm_path *path)
 {
-	struct shm_path *path = message->with.pointers[0];
 	struct shm_device *device = path->device;
 	size_t len_bytes = (size_t)path->port->hot_slots * SHM_SLOT_BYTES;
 
-	(void)runner;
 	if (len_bytes <= (size_t)path->port->slots * SHM_SLOT_BYTES || device->hot_rings >= SHM_HOT_RINGS_MAX ||
 	    !has_share(path) ||
 	    weft_arena_carve(device->opts.arena, len_bytes + SHM_SLOT_BYTES, &path->hot.carving) < 0) {
@@ -60,15 +58,7 @@ void shm_hot_make_on_runner(struct weft_worker *runner, const struct weft_messag
 		memset((char *)path->hot.carving.base + path->hot.skip_bytes, 0, len_bytes);
 		device->hot_rings++;
 	}
-	shm_tell_worker(path, SHM_TELL_HOT);
-}
-
-void shm_hot_made_on_worker(struct weft_worker *worker, const struct weft_message *message)
-{
-	struct shm_path *path = message->with.pointers[0];
-
-	(void)worker;
-	path->hot.state = path->hot.carving.base ? SHM_HOT_MADE : SHM_HOT_REFUSED;
+	shm_notify_worker(path, SHM_NOTIFY_HOT);
 }
 
 /* Whether the count of positions begins anew while units of the larger ring are as they were made. */

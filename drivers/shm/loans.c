@@ -50,6 +50,7 @@ int shm_loan_book(struct shm_path *path, const struct weft_tx_frame *frame, stru
 	}
 	index = path->lent_free;
 	lent = &path->lent[index];
+	WEFT_DASSERT(!lent->buf && path->lent_count < SHM_LOANS);
 	path->lent_free = lent->next_free;
 	weft_buf_ref(frame->loan);
 	lent->buf = frame->loan;
@@ -76,6 +77,8 @@ static void come_home(struct shm_path *path, uint16_t index)
 	struct shm_lent *lent = &path->lent[index];
 	struct shm_port *port = path->port;
 
+	WEFT_DASSERT(lent->buf && path->lent_count > 0 && path->lent_bytes >= lent->len_bytes);
+	WEFT_DASSERT(!lent->cookie || port->home_head - port->home_tail < port->cookies_out);
 	path->lent_count--;
 	path->lent_bytes -= lent->len_bytes;
 	shm_debtor_count(path, -1, lent->len_bytes);
@@ -107,6 +110,7 @@ void shm_loans_home(struct shm_path *path)
 	for (uint16_t i = 0; path->lent_count && i < SHM_LOANS; i++)
 		if (path->lent[i].buf)
 			come_home(path, i);
+	WEFT_DASSERT(!path->lent_count && !path->lent_bytes);
 }
 
 unsigned int shm_port_reap(struct weft_port *base, uint64_t *cookies, unsigned int max)
@@ -116,6 +120,7 @@ unsigned int shm_port_reap(struct weft_port *base, uint64_t *cookies, unsigned i
 
 	while (count < max && port->home_tail != port->home_head)
 		cookies[count++] = port->home[port->home_tail++ % SHM_HOME_MAX];
+	WEFT_DASSERT(count <= port->cookies_out);
 	port->cookies_out -= count;
 	return count;
 }
@@ -157,6 +162,7 @@ void shm_port_release(struct weft_path *base, uint32_t loan_id)
 	WEFT_ASSERT(books && index < SHM_LOANS && books->held[index] == loan_id + 1);
 	books->held[index] = 0;
 	books->pending[path->pending_count++] = loan_id;
+	WEFT_DASSERT(path->pending_count <= path->borrowed);
 	if (!path->dirty)
 		shm_path_dirty(path);
 }

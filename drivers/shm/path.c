@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <unistd.h>
+#include <weft/assert.h>
 #include <weft/errors.h>
 
 struct shm_path *shm_path_new(struct shm_port *port, int64_t who)
@@ -28,8 +29,7 @@ struct shm_path *shm_path_new(struct shm_port *port, int64_t who)
 	weft_list_init(&path->in_dirty);
 	weft_list_init(&path->in_port);
 	weft_list_init(&path->in_doomed);
-	weft_list_init(&path->in_outbox);
-	weft_list_init(&path->in_mail);
+	shm_work_init(path);
 	weft_list_push_back(&port->device->paths, &path->in_device);
 	return path;
 }
@@ -40,8 +40,7 @@ void shm_path_leave_port(struct shm_path *path)
 	weft_list_remove(&path->in_dirty);
 	weft_list_remove(&path->in_port);
 	weft_list_remove(&path->in_doomed);
-	weft_list_remove(&path->in_outbox);
-	weft_list_remove(&path->in_mail);
+	shm_work_cancel(path);
 }
 
 void shm_path_free(struct shm_path *path)
@@ -88,9 +87,8 @@ static void bell_rang(struct weft_fd_watch *watch, uint32_t events, void *user)
 
 /* ---- up ---- */
 
-void shm_path_start_on_worker(struct weft_worker *worker, const struct weft_message *message)
+void shm_path_start_on_worker(struct shm_path *path)
 {
-	struct shm_path *path = message->with.pointers[0];
 	struct shm_port *port = path->port;
 
 	path->state = SHM_PATH_UP;
@@ -100,7 +98,7 @@ void shm_path_start_on_worker(struct weft_worker *worker, const struct weft_mess
 	port->stats.paths++;
 	path->bell_watch = (struct weft_fd_watch){
 		.fd = path->bell.fd, .events = EPOLLIN | EPOLLRDHUP, .ready = bell_rang, .user = path, .lazy = true};
-	if (weft_worker_add_fd(worker, &path->bell_watch) < 0)
+	if (weft_worker_add_fd(port->worker, &path->bell_watch) < 0)
 		path->bell_watch.ready = NULL; /* without a bell the back-stop wakes us */
 	port->device->opts.events->path_up(port->base.user, &path->base, &path->theirs, path->request);
 }
@@ -169,15 +167,11 @@ void shm_path_ending(struct shm_path *path, enum weft_down_reason reason)
 
 static void finish_limbo(struct shm_path *path);
 
-void shm_path_down_on_worker(struct weft_worker *worker, const struct weft_message *message)
+void shm_path_down_on_worker(struct shm_path *path, enum weft_down_reason reason, bool proven)
 {
-	struct shm_path *path = message->with.pointers[0];
-	enum weft_down_reason reason = (enum weft_down_reason)message->with.numbers[1];
-
-	(void)worker;
 	/* Also of one whose word says that it has died: it may hang up and live on. */
 	path->forsaken |= forsakes(reason);
-	if (message->with.numbers[2] && !path->proven) {
+	if (proven && !path->proven) {
 		path->proven = true;
 		if (path->lent)
 			shm_loans_home(path);
@@ -190,42 +184,14 @@ void shm_path_down_on_worker(struct weft_worker *worker, const struct weft_messa
 
 void shm_path_report_down(struct shm_path *path, enum weft_down_reason reason, bool proven)
 {
-	if (!(path->to_worker & SHM_TELL_DOWN)) {
+	if (!path->down_reported)
 		path->down_reason = reason;
-		path->down_proven = false;
-	}
-	path->down_proven |= proven;
-	shm_tell_worker(path, SHM_TELL_DOWN);
+	path->down_reported = true;
+	shm_notify_worker(path, SHM_NOTIFY_DOWN | (proven ? SHM_NOTIFY_PROVEN : 0) |
+					(forsakes(reason) ? SHM_NOTIFY_FORSAKEN : 0));
 }
 
 /* ---- the end: to the runner, back once behind whatever it had posted about the path, and to the runner again ---- */
-
-void shm_path_free_on_runner(struct weft_worker *runner, const struct weft_message *message)
-{
-	(void)runner;
-	shm_path_free(message->with.pointers[0]);
-}
-
-void shm_path_last_on_worker(struct weft_worker *worker, const struct weft_message *message)
-{
-	(void)worker;
-	shm_tell_runner(message->with.pointers[0], SHM_TELL_FREE);
-}
-
-void shm_path_end_on_runner(struct weft_worker *runner, const struct weft_message *message)
-{
-	struct shm_path *path = message->with.pointers[0];
-
-	(void)runner;
-	shm_control_stop(path);
-	shm_tell_worker(path, SHM_TELL_LAST);
-}
-
-void shm_path_bye_on_runner(struct weft_worker *runner, const struct weft_message *message)
-{
-	(void)runner;
-	shm_control_bye(message->with.pointers[0]);
-}
 
 static void finish_limbo(struct shm_path *path)
 {
@@ -237,7 +203,7 @@ static void finish_limbo(struct shm_path *path)
 		return;
 	path->finished = true; /* more than one notice of the peer's end may come */
 	shm_debtor_leave(path);
-	shm_tell_runner(path, SHM_TELL_END);
+	shm_post_close(path, SHM_CLOSE_STOP);
 }
 
 void shm_path_disconnect(struct weft_path *base)
@@ -260,7 +226,7 @@ void shm_path_disconnect(struct weft_path *base)
 	path->state = SHM_PATH_LIMBO;
 	finish_limbo(path);
 	if (!path->finished)
-		shm_tell_runner(path, SHM_TELL_BYE);
+		shm_post_close(path, SHM_CLOSE_BYE);
 }
 
 /* ---- memory ---- */
@@ -276,6 +242,7 @@ int shm_path_share(struct weft_path *base, uint32_t segment_id)
 	struct shm_path *path = WEFT_CONTAINER_OF(base, struct shm_path, base);
 	struct weft_message message = {.run = share_on_runner, .with.pointers = {path}};
 
+	WEFT_DASSERT(weft_worker_is_owner(path->port->worker));
 	if (segment_id >= SHM_SEGMENTS)
 		return -WEFT_ENOSPC;
 	if (path->shared[segment_id] != SHM_SHARE_NONE || path->state != SHM_PATH_UP)

@@ -4,6 +4,8 @@
  */
 #include "shm/shm.h"
 
+#include <weft/assert.h>
+
 /* What is not small data, now in scratch: 1 a frame for the layer above, 0 a message for this driver, -1 nonsense. */
 static __attribute__((noinline)) int take_other(struct shm_path *path, struct shm_rx *rx, enum shm_kind kind,
 						uint32_t len_bytes, const unsigned char *scratch,
@@ -281,6 +283,7 @@ void shm_port_arm(struct weft_port *base, bool on)
 	struct shm_port *port = WEFT_CONTAINER_OF(base, struct shm_port, base);
 	uint32_t epoch = atomic_load_explicit(&port->armed->epoch, memory_order_relaxed);
 
+	WEFT_DASSERT(weft_worker_is_owner(port->worker));
 	port->look_at_all = true;
 	if ((epoch & 1) != on)
 		atomic_store_explicit(&port->armed->epoch,

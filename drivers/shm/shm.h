@@ -97,6 +97,24 @@ enum shm_path_state {
 	SHM_PATH_LIMBO,  /* disconnected; lent buffers wait for the peer's proven end */
 };
 
+/* A path closes in these steps. Before it is freed, the worker sees SHM_NOTIFY_LAST, so nothing about it is still queued. */
+enum shm_close_event { SHM_CLOSE_BYE = 1 << 0, SHM_CLOSE_STOP = 1 << 1, SHM_CLOSE_FREE = 1 << 2 };
+
+enum shm_notify_event {
+	SHM_NOTIFY_HOT = 1 << 0,      /* the larger ring was made or refused */
+	SHM_NOTIFY_SHARED = 1 << 1,   /* see shares_mapped */
+	SHM_NOTIFY_FORSAKEN = 1 << 2, /* with DOWN: sets the flag of that name */
+	SHM_NOTIFY_PROVEN = 1 << 3,   /* likewise */
+	SHM_NOTIFY_DOWN = 1 << 4,
+	SHM_NOTIFY_LAST = 1 << 5,
+};
+
+struct shm_work {
+	struct weft_work_item grow,
+		close; /* for the runner; separate, so that closing never overtakes a request to share */
+	struct weft_work_item start, notify; /* for the worker */
+};
+
 struct shm_path {
 	struct weft_path base;
 	struct shm_port *port;
@@ -120,8 +138,6 @@ struct shm_path {
 	struct weft_list in_dirty;
 	struct weft_list in_port;
 	struct weft_list in_doomed;
-	struct weft_list in_outbox; /* of the port: something to tell the runner, whose mailbox is full */
-	unsigned int to_runner;     /* bits of enum shm_to_runner */
 	struct weft_fd_watch bell_watch;
 	struct shm_lent *lent; /* SHM_LOANS of them, made at the first loan */
 	uint16_t lent_free;
@@ -149,11 +165,10 @@ struct shm_path {
 	struct weft_timer end_timer; /* the socket has ended: has the process? */
 	struct weft_hello theirs;    /* for the worker's start */
 	void *request;
-	struct weft_list in_mail; /* of the device: something to tell the worker, whose mailbox is full */
-	unsigned int to_worker;   /* bits of enum shm_to_worker */
-	uint64_t shares_mapped[SHM_SEGMENTS / 64]; /* ours that the peer has mapped, to be told */
-	enum weft_down_reason down_reason;
-	bool down_proven;
+	_Atomic uint64_t
+		shares_mapped[SHM_SEGMENTS / 64]; /* ours that the peer has mapped; the worker takes the bits */
+	enum weft_down_reason down_reason;        /* the first reported; constant once the worker is notified */
+	bool down_reported;
 	bool control_open, bye_sent, bye_received;
 	bool condemned; /* broke the protocol: only the end of its socket is still of interest */
 	/* Segments, by their ids: what is to be said about them, when the peer's end of the socket has room again. */
@@ -169,16 +184,8 @@ struct shm_path {
 	struct shm_watch *watch;           /* NULL: nobody tells it of our death, or us of its */
 	unsigned int watch_place;
 	struct weft_list in_device;
-};
 
-/* What one of a path's two owners tells the other, in this order. */
-enum shm_to_runner { SHM_TELL_HEAT = 1 << 0, SHM_TELL_BYE = 1 << 1, SHM_TELL_END = 1 << 2, SHM_TELL_FREE = 1 << 3 };
-enum shm_to_worker {
-	SHM_TELL_START = 1 << 0,
-	SHM_TELL_HOT = 1 << 1,
-	SHM_TELL_SHARED = 1 << 2,
-	SHM_TELL_DOWN = 1 << 3,
-	SHM_TELL_LAST = 1 << 4,
+	struct shm_work work;
 };
 
 enum shm_share { SHM_SHARE_NONE, SHM_SHARE_ASKED, SHM_SHARE_DONE };
@@ -199,8 +206,7 @@ struct shm_port {
 	uint32_t passed_over;         /* turns without a look at quiet paths */
 	struct weft_list busy, quiet; /* paths, by how they are polled */
 	struct weft_list dirty;
-	struct weft_list paths;  /* all that the worker knows */
-	struct weft_list outbox; /* paths with something to tell the runner */
+	struct weft_list paths; /* all that the worker knows */
 	struct weft_list doomed;
 	struct weft_list debtors;
 	bool any_doomed;
@@ -233,11 +239,8 @@ struct shm_device {
 	bool begun_said;             /* that one handshake more was too many */
 	struct shm_pause listen_pause;
 	struct weft_list ports, paths;
-	unsigned int hot_rings;    /* made */
-	struct weft_list mail;     /* paths with something to tell their workers */
-	struct weft_list failures; /* connects whose failure is to be told */
+	unsigned int hot_rings; /* made */
 	struct weft__put_offs put_offs;
-	struct weft_timer mail_timer;
 	struct weft_list watches; /* threads that tell of deaths */
 	int watch_fd;             /* by which they tell the runner; -1 until the first path */
 	struct weft_fd_watch died_watch;
@@ -291,19 +294,13 @@ void shm_hot_full(struct shm_path *path);
 void shm_hot_move(struct shm_path *path);
 /* The peer moves a ring: false when it cannot be as it says. */
 bool shm_hot_follow(struct shm_path *path, struct shm_rx *rx, const unsigned char *message, uint32_t len_bytes);
-void shm_hot_make_on_runner(struct weft_worker *runner, const struct weft_message *message);
-void shm_hot_made_on_worker(struct weft_worker *worker, const struct weft_message *message);
+void shm_hot_make_on_runner(struct shm_path *path);
 void shm_hot_free(struct shm_path *path);
 
 /* ---- path.c: a path between runner and worker ---- */
 struct shm_path *shm_path_new(struct shm_port *port, int64_t who);
-/* What the other owner has told; see mail.c. */
-void shm_path_start_on_worker(struct weft_worker *worker, const struct weft_message *message);
-void shm_path_down_on_worker(struct weft_worker *worker, const struct weft_message *message);
-void shm_path_last_on_worker(struct weft_worker *worker, const struct weft_message *message);
-void shm_path_bye_on_runner(struct weft_worker *runner, const struct weft_message *message);
-void shm_path_end_on_runner(struct weft_worker *runner, const struct weft_message *message);
-void shm_path_free_on_runner(struct weft_worker *runner, const struct weft_message *message);
+void shm_path_start_on_worker(struct shm_path *path);
+void shm_path_down_on_worker(struct shm_path *path, enum weft_down_reason reason, bool proven);
 /* Tells the worker (from the runner) that the path is down. proven: the peer's process has ended or given all back. */
 void shm_path_report_down(struct shm_path *path, enum weft_down_reason reason, bool proven);
 /* On the worker: what the peer has sent is still delivered, then the path goes down. */
@@ -318,26 +315,25 @@ void shm_path_dirty(struct shm_path *path);
 void shm_path_busy(struct shm_path *path);
 void shm_path_disconnect(struct weft_path *path);
 int shm_path_share(struct weft_path *path, uint32_t segment_id);
-/* Takes the path off all lists of its port. */
+/* Takes the path off all lists of its port, and cancels its work items. */
 void shm_path_leave_port(struct shm_path *path);
 /* Frees everything at once; neither worker nor runner run, or both know. */
 void shm_path_free(struct shm_path *path);
 void shm_ring_bell(struct shm_path *path);
 
-/* ---- mail.c: between a path's worker and the runner ---- */
+/* ---- work.c: between a path's worker and the runner ---- */
 
-/* Posts these, now or as soon as the other's mailbox has room: neither waits for the other. After SHM_TELL_FREE and
- * SHM_TELL_LAST the path belongs to the other. */
-void shm_tell_runner(struct shm_path *path, unsigned int what);
-void shm_tell_worker(struct shm_path *path, unsigned int what);
-/* Tries again what found no room; on the worker. */
-void shm_mail_flush(struct shm_port *port);
-/* What a port's worker will be told if a connect fails; NULL without memory. Freed by free(), or kept by shm_tell_failure. */
+void shm_work_init(struct shm_path *path);
+void shm_work_cancel(struct shm_path *path);
+/* Posts bits of enum shm_close_event to the runner. After SHM_CLOSE_FREE the path may be gone. */
+void shm_post_close(struct shm_path *path, unsigned int events);
+/* Posts bits of enum shm_notify_event to the worker. */
+void shm_notify_worker(struct shm_path *path, unsigned int events);
+/* What a port's worker gets if a connect fails; NULL without memory. Freed by free(), or taken by shm_failure_post. */
 struct shm_failure *shm_failure_new(struct shm_port *port, void *request);
-void shm_tell_failure(struct shm_failure *failure, int error, const char *why);
-void shm_mail_init(struct shm_device *device);
-/* Forgets what is to be told to a port, or to all (NULL). */
-void shm_mail_drop(struct shm_device *device, const struct shm_port *port);
+void shm_failure_post(struct shm_failure *failure, int error, const char *why);
+/* Frees those that a closing port's worker has not seen. */
+void shm_failures_drop(struct shm_port *port);
 
 /* ---- ledger.c: what the process maps of its peers ---- */
 /* One segment more: 0, -WEFT_ENOMEM when we map as much as a process may, -WEFT_EQUOTA when the peer's process has its share of

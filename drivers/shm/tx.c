@@ -372,9 +372,7 @@ void shm_port_flush(struct weft_port *base)
 		path->dirty = false;
 		weft_list_remove(at);
 	}
-	if (WEFT_UNLIKELY(!weft_list_empty(&port->outbox)))
-		shm_mail_flush(port);
-	base->flush_due = !weft_list_empty(&port->dirty) || !weft_list_empty(&port->outbox);
+	base->flush_due = !weft_list_empty(&port->dirty);
 }
 
 void shm_path_dirty(struct shm_path *path)

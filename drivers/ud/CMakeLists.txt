@@ -12,7 +12,7 @@ if(NOT IBVERBS_FOUND)
 endif()
 
 add_library(weft_ud MODULE desk.c device.c net.c port.c route.c rx.c tx.c wire.c ../ip/address.c ../verbs/error.c
-                           ../verbs/mail.c ../verbs/wanted.c)
+                           ../verbs/wanted.c)
 target_include_directories(weft_ud PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 target_link_libraries(weft_ud PRIVATE weft PkgConfig::IBVERBS Threads::Threads)
 weft_link_time_optimise(weft_ud)

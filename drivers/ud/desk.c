@@ -142,11 +142,11 @@ static void begin(struct ud_net *net, struct ud_ask *ask)
 		weft_timer_set(net->runner, &net->timer, now_ns + TICK_NS);
 }
 
-static void on_letter(struct verbs_letter *letter, unsigned int what)
+static void run_ask(struct weft_work_item *item, unsigned int events)
 {
-	struct ud_ask *ask = WEFT_CONTAINER_OF(letter, struct ud_ask, letter);
+	struct ud_ask *ask = WEFT_CONTAINER_OF(item, struct ud_ask, item);
 
-	(void)what;
+	(void)events;
 	begin(ask->port->net, ask);
 }
 
@@ -268,7 +268,6 @@ static unsigned int poll_desk(void *user)
 	unsigned int count = net->clerk->rx(net->clerk, packets, UD_BURST);
 	struct ud_message message;
 
-	weft__verbs_box_read(&net->box);
 	for (unsigned int i = 0; i < count; i++) {
 		if (!weft__ud_read(packets[i].data, packets[i].len_bytes, &message))
 			continue;
@@ -330,9 +329,6 @@ int weft__ud_desk_serve(struct ud_net *net)
 		net->udp->port_close(&net->clerk);
 		return rc;
 	}
-	weft__verbs_box_open(&net->box, net->runner);
-	/* Nothing of this net lies in the runner's mailbox, which may be read after it is gone. */
-	atomic_store_explicit(&net->box.silent, true, memory_order_relaxed);
 	weft_timer_init(&net->timer, tick, net);
 	net->poller = (struct weft_poller){.poll = poll_desk, .arm = arm, .disarm = disarm, .user = net};
 	weft_worker_add_poller(net->runner, &net->poller);
@@ -345,7 +341,6 @@ void weft__ud_desk_close(struct ud_net *net)
 	if (net->served) {
 		weft_timer_cancel(net->runner, &net->timer);
 		weft_worker_remove_poller(net->runner, &net->poller);
-		weft__verbs_box_close(&net->box);
 		net->udp->port_close(&net->clerk);
 	}
 	if (net->desk)
@@ -354,14 +349,13 @@ void weft__ud_desk_close(struct ud_net *net)
 
 void weft__ud_desk_ask(struct ud_net *net, struct ud_ask *ask)
 {
-	weft__verbs_letter_init(&ask->letter, on_letter);
-	weft__verbs_post(&net->box, &ask->letter, 1);
-	wake(net->runner);
+	ask->item = (struct weft_work_item){.run = run_ask};
+	weft_work_post(net->runner, &ask->item, 0);
 }
 
 void weft__ud_desk_forget(struct ud_net *net, struct ud_ask *ask)
 {
-	weft__verbs_unpost(&net->box, &ask->letter);
+	weft_work_cancel(net->runner, &ask->item);
 	weft_list_remove(&ask->later);
 	if (ask->place)
 		leave_place(net, ask);

@@ -19,10 +19,11 @@
 
 #include "ip/address.h"
 #include "ud/wire.h"
-#include "verbs/mail.h"
 
 #include <infiniband/verbs.h>
+#include <pthread.h>
 #include <stdatomic.h>
+#include <weft/worker.h>
 
 #define UD_RX_SLOTS 1024u /* packets that may come before they are looked at */
 #define UD_TX_SLOTS 256u  /* packets that the device has not sent yet */
@@ -86,7 +87,7 @@ struct ud_ask {
 	unsigned int held_count;
 	/* the runner's, until it is over */
 	struct weft_net_address to;
-	struct verbs_letter letter;
+	struct weft_work_item item;
 	struct weft_list later; /* of the net's that wait for a place */
 	struct ud_ask **place;  /* among those of the net's that are under way; NULL: none */
 	uint64_t next_ns, wait_ns;
@@ -123,7 +124,6 @@ struct ud_net {
 	struct weft_poller poller;
 	struct weft_fd_watch watch; /* what the device tells of itself */
 	struct weft_timer timer;
-	struct verbs_box box;
 	struct ud_ask *asks[UD_ASKS];
 	struct ud_wayless wayless[UD_WAYLESS];
 	struct weft_list later;

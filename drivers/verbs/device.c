@@ -35,17 +35,6 @@ static int check_device(struct verbs_device *device)
 
 /* ---- devices ---- */
 
-static unsigned int poll_box(void *user)
-{
-	weft__verbs_box_read(&((struct verbs_device *)user)->box);
-	return 0;
-}
-
-static void nothing(void *user)
-{
-	(void)user; /* a letter wakes */
-}
-
 int weft__verbs_watch(struct verbs_device *device, struct weft_fd_watch *watched, int fd, weft_fd_fn *ready)
 {
 	int rc;
@@ -69,15 +58,13 @@ static void device_close(struct weft_device **out)
 	struct verbs_device *device = (struct verbs_device *)(void *)*out;
 
 	*out = NULL;
-	weft__verbs_box_read_all(&device->box);
+	weft__verbs_run_pending(device->opts.runner, device);
 	WEFT_LIST_FOR_EACH(at, &device->paths) {
 		struct verbs_path *path = WEFT_CONTAINER_OF(at, struct verbs_path, in_device);
 
 		weft__verbs_bury(path);
 		weft__verbs_path_free(path);
 	}
-	if (device->poller.poll)
-		weft_worker_remove_poller(device->opts.runner, &device->poller);
 	weft__verbs_events_close(device);
 	unwatch(device, &device->door_watch);
 	unwatch(device, &device->channel_watch);
@@ -93,7 +80,6 @@ static void device_close(struct weft_device **out)
 		rdma_destroy_id(device->listener);
 	if (device->channel)
 		rdma_destroy_event_channel(device->channel);
-	weft__verbs_box_close(&device->box);
 	free(device);
 }
 
@@ -131,7 +117,6 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 	weft__put_offs_init(&device->put_offs, "verbs", opts->runner);
 	weft_list_init(&device->ports);
 	weft_list_init(&device->paths);
-	weft__verbs_box_open(&device->box, opts->runner);
 	device->channel = rdma_create_event_channel();
 	rc = device->channel
 		     ? weft__verbs_listen(device, opts->address ? opts->address : ":0")
@@ -151,8 +136,6 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 		device_close(&base);
 		return rc;
 	}
-	device->poller = (struct weft_poller){.poll = poll_box, .arm = nothing, .disarm = nothing, .user = device};
-	weft_worker_add_poller(opts->runner, &device->poller);
 	*out = base;
 	return 0;
 }
@@ -164,6 +147,7 @@ static void arm(struct weft_port *base, bool on)
 	unsigned int told = 0;
 	void *context;
 
+	WEFT_DASSERT(weft_worker_is_owner(port->worker));
 	if (on) {
 		ibv_req_notify_cq(port->cq, 0);
 		return;

@@ -42,7 +42,7 @@ static void tell_path(const struct ibv_qp *pair)
 		struct verbs_path *path = WEFT_CONTAINER_OF(at, struct verbs_path, in_stopped);
 
 		if (path->qp == pair)
-			weft__verbs_post(&path->device->box, &path->to_runner, VERBS_TELL_LAST);
+			weft_work_post(path->device->opts.runner, &path->to_runner, VERBS_TELL_LAST);
 	}
 	pthread_mutex_unlock(&lock);
 }
@@ -54,7 +54,7 @@ static void tell_all(const struct ibv_context *context, uint8_t card_port, unsig
 		struct verbs_device *device = WEFT_CONTAINER_OF(at, struct verbs_device, in_devices);
 
 		if (device->context == context && device->listener->port_num == card_port)
-			weft__verbs_post(&device->box, &device->news, what);
+			weft_work_post(device->opts.runner, &device->news, what);
 	}
 	pthread_mutex_unlock(&lock);
 }
@@ -113,13 +113,13 @@ static void cut(struct weft_timer *timer, void *user)
 	WEFT_LIST_FOR_EACH(at, &device->ports) {
 		struct verbs_port *port = WEFT_CONTAINER_OF(at, struct verbs_port, in_device);
 
-		weft__verbs_post(&port->box, &port->wake, VERBS_TELL_CUT);
+		weft_work_post(port->worker, &port->wake, VERBS_TELL_CUT);
 	}
 }
 
-static void read_news(struct verbs_letter *letter, unsigned int what)
+static void run_link_change(struct weft_work_item *item, unsigned int what)
 {
-	struct verbs_device *device = WEFT_CONTAINER_OF(letter, struct verbs_device, news);
+	struct verbs_device *device = WEFT_CONTAINER_OF(item, struct verbs_device, news);
 	struct weft_worker *runner = device->opts.runner;
 	bool up = what & VERBS_TELL_LINK_UP;
 
@@ -140,7 +140,7 @@ int weft__verbs_events_open(struct verbs_device *device)
 	/* A descriptor of our own: the runner may watch the card for another device already. */
 	int fd = fcntl(device->context->async_fd, F_DUPFD_CLOEXEC, 0), rc;
 
-	weft__verbs_letter_init(&device->news, read_news);
+	device->news = (struct weft_work_item){.run = run_link_change, .group = device};
 	weft_timer_init(&device->link, cut, device);
 	if (fd < 0)
 		return weft__verbs_error("no descriptor for events");
@@ -162,7 +162,7 @@ void weft__verbs_events_close(struct verbs_device *device)
 	pthread_mutex_lock(&lock);
 	weft_list_remove(&device->in_devices);
 	pthread_mutex_unlock(&lock);
-	weft__verbs_unpost(&device->box, &device->news);
+	weft_work_cancel(device->opts.runner, &device->news);
 	weft_timer_cancel(device->opts.runner, &device->link);
 	weft_worker_remove_fd(device->opts.runner, &device->async_watch);
 	close(device->async_watch.fd);

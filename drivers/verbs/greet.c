@@ -109,7 +109,7 @@ int weft__verbs_greet(struct verbs_path *path)
 static void hand_over(struct verbs_path *path)
 {
 	path->told = true;
-	weft__verbs_post(&path->port->box, &path->to_worker, VERBS_TELL_START);
+	weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_START);
 }
 
 /* ---- who listens ---- */
@@ -147,7 +147,7 @@ static int accept_path(struct verbs_path *path)
 
 	if (rc < 0)
 		return rc;
-	path->port = weft__verbs_port_of(port);
+	path->to_worker.group = path->port = weft__verbs_port_of(port);
 	rc = weft__verbs_path_make(path);
 	return rc < 0 ? rc : weft__verbs_path_join(path);
 }

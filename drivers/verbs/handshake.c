@@ -37,12 +37,12 @@ void weft__verbs_fail(struct verbs_path *path, int error, const char *why)
 	path->error = is_word ? weft__put_off(&path->device->put_offs, path->port, path->to, error) : error;
 	snprintf(path->refusal, sizeof path->refusal, "%s", why);
 	if (path->told) { /* the worker has it, and ends it */
-		weft__verbs_post(&path->port->box, &path->to_worker, VERBS_TELL_DIED);
+		weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_DIED);
 		return;
 	}
 	weft__verbs_bury(path);
 	if (asks)
-		weft__verbs_post(&path->port->box, &path->to_worker, VERBS_TELL_FAILED);
+		weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_FAILED);
 	else
 		weft__verbs_path_free(path);
 }
@@ -75,6 +75,7 @@ int weft__verbs_connect(struct weft_port *base, const char *to, const struct wef
 	struct verbs_path *path;
 	int rc = weft__ip_address_read(to, &address);
 
+	WEFT_DASSERT(weft_worker_is_owner(device->opts.runner));
 	if (rc == 0)
 		rc = weft__verbs_check_room(port);
 	if (rc < 0)

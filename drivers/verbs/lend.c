@@ -39,7 +39,7 @@ void weft__verbs_windows_make(struct verbs_path *path)
 		break;
 	}
 	if (!lent) {
-		weft__verbs_post(&path->port->box, &path->to_worker, VERBS_TELL_DIED);
+		weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_DIED);
 		return;
 	}
 	/* release: pairs with the acquire of weft__verbs_lend. */
@@ -61,10 +61,11 @@ int weft__verbs_share(struct weft_path *base, uint32_t segment_id)
 {
 	struct verbs_path *path = weft__verbs_path_of(base);
 
+	WEFT_DASSERT(weft_worker_is_owner(path->port->worker));
 	if (path->state != VERBS_UP)
 		return 0;
 	if (!atomic_load_explicit(&path->lent, memory_order_relaxed))
-		weft__verbs_post(&path->device->box, &path->to_runner, VERBS_TELL_WINDOWS);
+		weft_work_post(path->device->opts.runner, &path->to_runner, VERBS_TELL_WINDOWS);
 	(void)weft__verbs_region(path, segment_id);
 	return 0;
 }
@@ -115,6 +116,7 @@ int weft__verbs_lend(struct verbs_path *path, const struct weft_tx_frame *frame,
 			weft__verbs_say(path, VERBS_NOTHING, 0, 0);
 		return -WEFT_EAGAIN;
 	}
+	WEFT_DASSERT(path->lent_free < VERBS_LOANS && !all[path->lent_free].buf);
 	lent = &all[path->lent_free];
 	*out = (struct verbs_lend){.loan = (uint32_t)lent->generation << 16 | path->lent_free,
 				   .len_bytes = frame->loan_len_bytes};
@@ -141,6 +143,8 @@ static void come_home(struct verbs_path *path, struct verbs_lent *all, uint16_t 
 	struct verbs_port *port = path->port;
 	struct verbs_lent *lent = &all[index];
 
+	WEFT_DASSERT(lent->buf && path->lent_count > 0 && path->lent_bytes >= lent->len_bytes);
+	WEFT_DASSERT(!lent->cookie || port->home_count < port->cookies_out);
 	weft_buf_put(lent->buf);
 	lent->buf = NULL;
 	lent->generation++;
@@ -175,6 +179,7 @@ void weft__verbs_lent_home(struct verbs_path *path)
 	for (uint16_t i = 0; all && i < VERBS_LOANS; i++)
 		if (all[i].buf)
 			come_home(path, all, i);
+	WEFT_DASSERT(!path->lent_count && !path->lent_bytes);
 }
 
 unsigned int weft__verbs_reap(struct weft_port *base, uint64_t *cookies, unsigned int max)
@@ -182,7 +187,8 @@ unsigned int weft__verbs_reap(struct weft_port *base, uint64_t *cookies, unsigne
 	struct verbs_port *port = weft__verbs_port_of(base);
 	unsigned int count = 0;
 
-	weft__verbs_box_read(&port->box);
+	WEFT_DASSERT(weft_worker_is_owner(port->worker));
+	WEFT_DASSERT(port->home_count <= port->cookies_out);
 	weft__verbs_harvest(port);
 	weft__verbs_see_to_news(port);
 	weft__verbs_feed(port);

@@ -15,6 +15,15 @@
 #define PART_NS UINT64_C(1000000000)
 #define SILENT_LOOKS 32u /* as long as a handshake may take */
 
+void weft__verbs_run_pending(struct weft_worker *worker, const void *group)
+{
+	struct weft_work_item *item;
+	unsigned int events;
+
+	while ((item = weft_work_take(worker, group, &events)))
+		item->run(item, events);
+}
+
 /* ---- on the runner ---- */
 
 static void ask_bury(struct verbs_path *path)
@@ -24,12 +33,13 @@ static void ask_bury(struct verbs_path *path)
 	if (path->bury_asked)
 		return;
 	path->bury_asked = true;
-	weft__verbs_post(&path->device->box, &path->to_runner, VERBS_TELL_BURY | (peer_knows ? 0 : VERBS_TELL_HANG_UP));
+	weft_work_post(path->device->opts.runner, &path->to_runner,
+		       VERBS_TELL_BURY | (peer_knows ? 0 : VERBS_TELL_HANG_UP));
 }
 
-static void read_on_runner(struct verbs_letter *letter, unsigned int what)
+static void run_on_runner(struct weft_work_item *item, unsigned int what)
 {
-	struct verbs_path *path = WEFT_CONTAINER_OF(letter, struct verbs_path, to_runner);
+	struct verbs_path *path = WEFT_CONTAINER_OF(item, struct verbs_path, to_runner);
 
 	if (what & VERBS_TELL_REGISTER)
 		weft__verbs_register_wanted(path->device);
@@ -45,13 +55,13 @@ static void read_on_runner(struct verbs_letter *letter, unsigned int what)
 		weft__verbs_bury(path);
 }
 
-static void read_on_worker(struct verbs_letter *letter, unsigned int what);
+static void run_on_worker(struct weft_work_item *item, unsigned int what);
 
 static void init_lists(struct verbs_path *path)
 {
-	struct weft_list *lists[] = {&path->in_port,  &path->in_bucket,  &path->in_news, &path->in_lively,
-				     &path->in_owing, &path->in_starved, &path->arrived, &path->held,
-				     &path->lent_up,  &path->fetching,   &path->sending, &path->in_stopped};
+	struct weft_list *lists[] = {&path->in_port,    &path->in_news, &path->in_lively, &path->in_owing,
+				     &path->in_starved, &path->arrived, &path->held,      &path->lent_up,
+				     &path->fetching,   &path->sending, &path->in_stopped};
 
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
 		weft_list_init(lists[i]);
@@ -69,14 +79,15 @@ struct verbs_path *weft__verbs_path_new(struct verbs_device *device, struct verb
 	path->port = port;
 	path->greeter = -1;
 	path->window = VERBS_WINDOW;
-	weft__verbs_letter_init(&path->to_worker, read_on_worker);
-	weft__verbs_letter_init(&path->to_runner, read_on_runner);
+	path->to_worker = (struct weft_work_item){.run = run_on_worker, .group = port};
+	path->to_runner = (struct weft_work_item){.run = run_on_runner, .group = device};
 	weft_list_push_back(&device->paths, &path->in_device);
 	return path;
 }
 
 void weft__verbs_path_free(struct verbs_path *path)
 {
+	WEFT_DASSERT(!path->to_worker.events && !path->to_runner.events); /* neither is pending */
 	free(atomic_load_explicit(&path->lent, memory_order_relaxed));
 	free(path);
 }
@@ -94,7 +105,7 @@ static void start(struct verbs_path *path)
 						      .pid = -1,
 						      .uid = UINT32_MAX};
 	weft_list_push_back(&port->paths, &path->in_port);
-	weft_list_push_back(&port->buckets[path->qp_number % VERBS_BUCKETS], &path->in_bucket);
+	weft_hash_table_insert(&port->by_queue_pair, &path->by_queue_pair, path->qp_number);
 	if (!weft_timer_is_set(&port->look))
 		weft_timer_set(port->worker, &port->look, weft_worker_now(port->worker) + LOOK_NS);
 	if (path->asks) {
@@ -104,7 +115,7 @@ static void start(struct verbs_path *path)
 		weft__verbs_say(path, VERBS_NOTHING, 0, 0);
 		weft__verbs_ring(port);
 	} else {
-		weft__verbs_post(&path->device->box, &path->to_runner, VERBS_TELL_STARTED);
+		weft_work_post(path->device->opts.runner, &path->to_runner, VERBS_TELL_STARTED);
 	}
 }
 
@@ -121,11 +132,12 @@ static void finish(struct verbs_path *path)
 
 static void buried(struct verbs_path *path)
 {
+	if (!path->buried)
+		weft_hash_table_remove(&path->port->by_queue_pair, &path->by_queue_pair);
 	path->buried = true;
 	path->port->completions += (int)(path->posted - path->retired);
 	path->retired = path->posted;
 	path->port->last = NULL;
-	weft_list_remove(&path->in_bucket);
 	weft__verbs_lent_home(path);
 	WEFT_LIST_FOR_EACH(at, &path->sending)
 		weft__verbs_packet_give(path, WEFT_CONTAINER_OF(at, struct verbs_slot, link));
@@ -137,9 +149,9 @@ static void buried(struct verbs_path *path)
 		finish(path);
 }
 
-static void read_on_worker(struct verbs_letter *letter, unsigned int what)
+static void run_on_worker(struct weft_work_item *item, unsigned int what)
 {
-	struct verbs_path *path = WEFT_CONTAINER_OF(letter, struct verbs_path, to_worker);
+	struct verbs_path *path = WEFT_CONTAINER_OF(item, struct verbs_path, to_worker);
 	struct verbs_port *port = path->port;
 
 	if (what & VERBS_TELL_FAILED) {
@@ -161,7 +173,7 @@ static void read_on_worker(struct verbs_letter *letter, unsigned int what)
 		buried(path);
 	} else if (what & VERBS_TELL_DRAIN) {
 		weft__verbs_harvest_all(port);
-		weft__verbs_post(&path->device->box, &path->to_runner, VERBS_TELL_DRAINED);
+		weft_work_post(path->device->opts.runner, &path->to_runner, VERBS_TELL_DRAINED);
 	}
 }
 
@@ -282,6 +294,7 @@ void weft__verbs_disconnect(struct weft_path *base)
 	struct verbs_path *path = weft__verbs_path_of(base);
 	struct verbs_port *port = path->port;
 
+	WEFT_DASSERT(weft_worker_is_owner(port->worker));
 	WEFT_LIST_FOR_EACH(at, &path->lent_up)
 		weft__verbs_incoming_free(WEFT_CONTAINER_OF(at, struct verbs_incoming, link));
 	if (path->state != VERBS_MADE)

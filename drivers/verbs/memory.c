@@ -81,7 +81,7 @@ struct ibv_mr *weft__verbs_region(struct verbs_path *path, uint32_t segment_id)
 		return NULL;
 	}
 	if (!region && !(atomic_fetch_or_explicit(&device->wanted[segment_id / 64], bit, memory_order_relaxed) & bit))
-		weft__verbs_post(&device->box, &path->to_runner, VERBS_TELL_REGISTER);
+		weft_work_post(device->opts.runner, &path->to_runner, VERBS_TELL_REGISTER);
 	return region;
 }
 
@@ -116,7 +116,7 @@ void weft__verbs_register_wanted(struct verbs_device *device)
 	WEFT_LIST_FOR_EACH(at, &device->ports) {
 		struct verbs_port *port = WEFT_CONTAINER_OF(at, struct verbs_port, in_device);
 
-		weft__verbs_post(&port->box, &port->wake, VERBS_TELL_AWAKE);
+		weft_work_post(port->worker, &port->wake, VERBS_TELL_AWAKE);
 	}
 }
 

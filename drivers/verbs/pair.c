@@ -110,7 +110,7 @@ void weft__verbs_stopped(struct verbs_path *path)
 		return;
 	path->stopped = false;
 	weft_timer_cancel(path->device->opts.runner, &path->timer);
-	weft__verbs_post(&path->port->box, &path->to_worker, VERBS_TELL_DRAIN);
+	weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_DRAIN);
 }
 
 static void waited(struct weft_timer *timer, void *user)
@@ -145,7 +145,7 @@ void weft__verbs_bury(struct verbs_path *path)
 	weft_timer_cancel(device->opts.runner, &path->timer);
 	weft__verbs_events_forget(path);
 	/* What is still to be read of it concerns a path that is no more, but for memory that others may wait for, too. */
-	if (weft__verbs_unpost(&device->box, &path->to_runner) & VERBS_TELL_REGISTER)
+	if (weft_work_cancel(device->opts.runner, &path->to_runner) & VERBS_TELL_REGISTER)
 		weft__verbs_register_wanted(device);
 	path->stopped = false;
 	weft__verbs_windows_close(path);
@@ -164,5 +164,5 @@ void weft__verbs_bury(struct verbs_path *path)
 	path->id = NULL;
 	weft_list_remove(&path->in_device);
 	if (path->told)
-		weft__verbs_post(&path->port->box, &path->to_worker, VERBS_TELL_BURIED);
+		weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_BURIED);
 }

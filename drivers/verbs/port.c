@@ -19,10 +19,10 @@ static void break_all(struct verbs_port *port)
 				     "the card's link is down");
 }
 
-static void woken(struct verbs_letter *letter, unsigned int what)
+static void woken(struct weft_work_item *item, unsigned int what)
 {
 	if (what & VERBS_TELL_CUT)
-		break_all(WEFT_CONTAINER_OF(letter, struct verbs_port, wake));
+		break_all(WEFT_CONTAINER_OF(item, struct verbs_port, wake));
 }
 
 static int smaller(int a, int b)
@@ -82,7 +82,6 @@ static void port_free(struct verbs_port *port)
 	for (unsigned int i = 0; i < VERBS_RX_PIECES; i++)
 		weft__verbs_slots_close(&port->rx[i]);
 	weft__verbs_slots_close(&port->tx);
-	weft__verbs_box_close(&port->box);
 	weft_list_remove(&port->in_device);
 	free(port->incoming);
 	free(port->homes);
@@ -96,8 +95,7 @@ static void init(struct verbs_port *port, struct verbs_device *device, const str
 
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
 		weft_list_init(lists[i]);
-	for (unsigned int i = 0; i < VERBS_BUCKETS; i++)
-		weft_list_init(&port->buckets[i]);
+	weft_hash_table_init_fixed(&port->by_queue_pair, port->buckets, VERBS_BUCKETS);
 	port->base = (struct weft_port){.send = weft__verbs_send,
 					.tx = weft__verbs_tx,
 					.rx = weft__verbs_rx,
@@ -112,8 +110,7 @@ static void init(struct verbs_port *port, struct verbs_device *device, const str
 	port->worker = opts->worker;
 	port->pool = opts->pool;
 	port->loan_quota_bytes = opts->loan_quota_bytes;
-	weft__verbs_box_open(&port->box, opts->worker);
-	weft__verbs_letter_init(&port->wake, woken);
+	port->wake = (struct weft_work_item){.run = woken, .group = port};
 	weft_timer_init(&port->look, weft__verbs_look, port);
 }
 
@@ -146,10 +143,10 @@ int weft__verbs_port_open(struct weft_device *base, const struct weft_port_opts 
 /* One turn of both owners, neither of whom runs. */
 static void turn(struct verbs_port *port)
 {
-	weft__verbs_box_read(&port->box);
+	weft__verbs_run_pending(port->worker, port);
 	weft__verbs_harvest(port);
 	weft__verbs_see_to_news(port);
-	weft__verbs_box_read(&port->device->box);
+	weft__verbs_run_pending(port->device->opts.runner, port->device);
 }
 
 /* Handshakes that were begun for it, and what nobody waits for any more. */
@@ -176,8 +173,6 @@ void weft__verbs_port_close(struct weft_port **out)
 
 	*out = NULL;
 	port->closing = true;
-	atomic_store_explicit(&port->box.silent, true, memory_order_relaxed);
-	atomic_store_explicit(&port->device->box.silent, true, memory_order_relaxed);
 	drop_handshakes(port);
 	turn(port);
 	WEFT_LIST_FOR_EACH(at, &port->paths) {
@@ -191,8 +186,8 @@ void weft__verbs_port_close(struct weft_port **out)
 			break_all(port);
 		turn(port);
 	}
+	weft__verbs_run_pending(port->worker, port); /* what the last turn posted */
 	weft_timer_cancel(port->worker, &port->look);
 	weft_worker_remove_fd(port->worker, &port->events_watch);
-	atomic_store_explicit(&port->device->box.silent, false, memory_order_relaxed);
 	port_free(port);
 }

@@ -137,15 +137,14 @@ void weft__verbs_say(struct verbs_path *path, enum verbs_kind kind, uint64_t met
 
 struct verbs_path *weft__verbs_path_find(struct verbs_port *port, uint32_t queue_pair)
 {
+	struct weft_hash_node *node;
+
 	if (port->last && port->last->qp_number == queue_pair)
 		return port->last;
-	WEFT_LIST_FOR_EACH(at, &port->buckets[queue_pair % VERBS_BUCKETS]) {
-		struct verbs_path *path = WEFT_CONTAINER_OF(at, struct verbs_path, in_bucket);
-
-		if (path->qp_number == queue_pair)
-			return port->last = path;
-	}
-	return NULL;
+	node = weft_hash_table_first(&port->by_queue_pair, queue_pair);
+	if (!node)
+		return NULL;
+	return port->last = WEFT_CONTAINER_OF(node, struct verbs_path, by_queue_pair);
 }
 
 static void count_acked(struct verbs_path *path)

@@ -209,7 +209,6 @@ unsigned int weft__verbs_rx(struct weft_port *base, struct weft_rx_frame *frames
 	for (unsigned int i = 0; i < port->spent_count; i++)
 		weft__verbs_slot_put(port, port->spent[i]);
 	port->spent_count = 0;
-	weft__verbs_box_read(&port->box);
 	weft__verbs_harvest(port);
 	if (WEFT_UNLIKELY(!weft_list_empty(&port->news)))
 		weft__verbs_see_to_news(port);

@@ -17,11 +17,15 @@
 #include "core/put_off.h"
 #include "ip/address.h"
 #include "verbs/error.h"
-#include "verbs/mail.h"
 #include "verbs/wire.h"
 
 #include <infiniband/verbs.h>
+#include <pthread.h>
 #include <rdma/rdma_cma.h>
+#include <stdatomic.h>
+#include <weft/assert.h>
+#include <weft/worker.h>
+#include <weft_internal/hash_table.h>
 
 #define VERBS_SEGMENTS 1024u /* ids of segments are below this */
 #define VERBS_RX_SLOTS 1024u /* of a piece; */
@@ -78,7 +82,7 @@ struct verbs_device {
 	/* What the card tells: events.c. */
 	struct weft_fd_watch async_watch;
 	struct weft_list in_devices;
-	struct verbs_letter news;
+	struct weft_work_item news;
 	struct weft_timer link; /* runs while it is down */
 	bool is_cut;            /* it was down for too long, and is */
 	struct ibv_pd *domain;
@@ -89,8 +93,6 @@ struct verbs_device {
 	/* By the ids of segments. The runner registers, workers look up; see memory.c. */
 	_Atomic(struct ibv_mr *) regions[VERBS_SEGMENTS];
 	_Atomic uint64_t wanted[VERBS_SEGMENTS / 64];
-	struct verbs_box box; /* the runner's */
-	struct weft_poller poller;
 	struct weft_list ports; /* of which each is told when memory was registered; */
 	/* Greetings: two pieces for each handshake, in and out. */
 	struct ibv_comp_channel *door_events;
@@ -172,11 +174,12 @@ struct verbs_path {
 	bool ripe; /* something in held may be ready */
 	enum weft_down_reason reason;
 	const char *why; /* it ended, for people; NULL: somebody wanted it */
-	struct weft_list in_port, in_bucket, in_news, in_lively, in_owing, in_starved;
-	struct weft_list arrived; /* slots to be read */
-	uint32_t arrived_at;      /* so far the first of them was */
-	unsigned int unread;      /* packets that cost the peer a credit, and were not given back */
-	unsigned int owed;        /* credits that it is to be told of */
+	struct weft_list in_port, in_news, in_lively, in_owing, in_starved;
+	struct weft_hash_node by_queue_pair; /* its hash is qp_number */
+	struct weft_list arrived;            /* slots to be read */
+	uint32_t arrived_at;                 /* so far the first of them was */
+	unsigned int unread;                 /* packets that cost the peer a credit, and were not given back */
+	unsigned int owed;                   /* credits that it is to be told of */
 	struct weft_list held, lent_up, fetching;
 	unsigned int held_count, held_alone, loans_in;
 	unsigned int places; /* of the port's incoming */
@@ -218,7 +221,7 @@ struct verbs_path {
 	int error;
 	char refusal[160];
 
-	struct verbs_letter to_worker, to_runner;
+	struct weft_work_item to_worker, to_runner;
 };
 
 /* Work requests of one path that go out together. */
@@ -247,19 +250,19 @@ struct verbs_port {
 	_Atomic unsigned int rx_made;  /* the runner makes them, */
 	unsigned int rx_taken;         /* and the worker takes them, */
 	unsigned int rx_max, promises; /* the runner's: at most, and for how many paths */
-	struct verbs_box box;          /* the worker's */
-	struct verbs_letter wake;
+	struct weft_work_item wake;
 	struct weft_list in_device;
 	struct weft_timer look;
-	struct weft_list paths;                  /* all that were not freed */
-	struct weft_list buckets[VERBS_BUCKETS]; /* of them, by the numbers of their queue pairs */
-	struct verbs_path *last;                 /* of them, the last that was looked for */
-	struct weft_list news;                   /* paths that are to go up or down */
-	struct weft_list lively;                 /* that may have something to hand up */
-	struct weft_list owing;                  /* that owe credits */
-	struct weft_list starved;                /* with loans that wait for memory */
-	struct weft_list unfilled;               /* slots to be posted again */
-	struct verbs_slot *spent[VERBS_BURST];   /* of what the last rx handed up */
+	struct weft_list paths;               /* all that were not freed */
+	struct weft_hash_table by_queue_pair; /* of them */
+	struct weft_hash_bucket buckets[VERBS_BUCKETS];
+	struct verbs_path *last;               /* of them, the last that was looked for */
+	struct weft_list news;                 /* paths that are to go up or down */
+	struct weft_list lively;               /* that may have something to hand up */
+	struct weft_list owing;                /* that owe credits */
+	struct weft_list starved;              /* with loans that wait for memory */
+	struct weft_list unfilled;             /* slots to be posted again */
+	struct verbs_slot *spent[VERBS_BURST]; /* of what the last rx handed up */
 	unsigned int unfilled_count, spent_count, path_count;
 	struct verbs_batch batch;
 	struct weft_list free_incoming;
@@ -357,6 +360,8 @@ void weft__verbs_bury(struct verbs_path *path);
 struct verbs_path *weft__verbs_path_new(struct verbs_device *device, struct verbs_port *port);
 /* Once neither the runner nor the worker need it. */
 void weft__verbs_path_free(struct verbs_path *path);
+/* Runs the work items of a port or a device that closes, while their worker does not run. */
+void weft__verbs_run_pending(struct weft_worker *worker, const void *group);
 /* It will go down. Thread: worker, as all that follow. */
 void weft__verbs_path_end(struct verbs_path *path, enum weft_down_reason reason, const char *why);
 /* Tells the layer above what goes up and down. */

@@ -23,11 +23,12 @@ static struct weft_buf buf = {.refs = 1};
 
 static void set_up(struct shm_path *path, int64_t who)
 {
+	weft_work_cancel(device.opts.runner, &path->work.close);
 	memset(path, 0, sizeof *path);
 	weft_list_init(&path->in_polled);
 	weft_list_init(&path->in_port);
 	weft_list_init(&path->in_doomed);
-	weft_list_init(&path->in_outbox);
+	shm_work_init(path);
 	path->port = &port;
 	path->device = &device;
 	path->state = SHM_PATH_UP;
@@ -39,7 +40,6 @@ static void begin(uint64_t quota_bytes)
 {
 	memset(&port, 0, sizeof port);
 	weft_list_init(&port.debtors);
-	weft_list_init(&port.outbox);
 	port.loan_quota_bytes = quota_bytes;
 	for (unsigned int i = 0; i < PATHS; i++)
 		set_up(&paths[i], GREEDY);

@@ -123,10 +123,8 @@ static void a_path_that_ends_meanwhile_leaves_nothing(void)
 
 static void ask_for_a_ring(struct shm_path *path)
 {
-	struct weft_message message = {.with.pointers = {path}};
-
-	shm_hot_make_on_runner(near.runner, &message);
-	while (path->to_worker || path->hot.state == SHM_COLD)
+	shm_hot_make_on_runner(path);
+	while (path->hot.state == SHM_COLD)
 		sides_turn();
 }
 

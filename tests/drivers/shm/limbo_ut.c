@@ -19,9 +19,9 @@ static struct shm_device device;
 /* A path in limbo, of a peer that holds that many loans. */
 static void begin(uint32_t lent_count)
 {
+	weft_work_cancel(device.opts.runner, &path.work.close);
 	memset(&path, 0, sizeof path);
-	weft_list_init(&port.outbox);
-	weft_list_init(&path.in_outbox);
+	shm_work_init(&path);
 	path.port = &port;
 	path.device = &device;
 	path.state = SHM_PATH_LIMBO;
@@ -30,11 +30,7 @@ static void begin(uint32_t lent_count)
 
 static bool is_over_after(enum weft_down_reason reason, bool proven)
 {
-	struct weft_message message = {.with.pointers = {&path}};
-
-	message.with.numbers[1] = (uint64_t)reason;
-	message.with.numbers[2] = proven;
-	shm_path_down_on_worker(NULL, &message);
+	shm_path_down_on_worker(&path, reason, proven);
 	return path.finished;
 }
 

@@ -47,17 +47,16 @@ static void close_both(void)
 
 static void all_that_a_peer_sent_before_it_left_arrives(void)
 {
-	struct verbs_port *port;
+	struct verbs_path *path;
 
 	open_both();
 	side_join(there, here);
-	port = weft__verbs_port_of(here->port);
+	path = WEFT_CONTAINER_OF(here->path, struct verbs_path, base);
 	for (unsigned int i = 0; i < VERBS_WINDOW; i++)
 		CU_ASSERT_EQUAL_FATAL(there->port->send(there->path, WEFT_CLASS_NORMAL, i, "x", 1, 0), 0);
 	side_close(&far);
 	/* The worker hears that it has gone before it has looked at anything. */
-	CU_ASSERT_TRUE(PATIENCE_UNTIL(weft_worker_poll(near.runner),
-				      atomic_load_explicit(&port->box.any, memory_order_relaxed)));
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(weft_worker_poll(near.runner), path->to_worker.events));
 	CU_ASSERT_TRUE(SIDES_UNTIL(here->downs == 1));
 	CU_ASSERT_EQUAL(here->reason, WEFT_DOWN_CLOSED);
 	CU_ASSERT_EQUAL(here->got, VERBS_WINDOW);
@@ -335,7 +334,7 @@ static void a_link_that_is_up_is_used_though_nobody_said_that_it_is_back(void)
 	device->is_cut = true;
 	side_join(here, there);
 	CU_ASSERT_FALSE(device->is_cut);
-	weft__verbs_post(&device->box, &device->news, VERBS_TELL_LINK_DOWN);
+	weft_work_post(device->opts.runner, &device->news, VERBS_TELL_LINK_DOWN);
 	CU_ASSERT_TRUE(SIDES_UNTIL(weft_timer_is_set(&device->link)));
 	weft_clock_virtual_set(side_clock, weft_clock_now(side_clock) + UINT64_C(1000000000));
 	CU_ASSERT_TRUE(SIDES_UNTIL(!weft_timer_is_set(&device->link)));
