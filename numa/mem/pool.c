@@ -112,6 +112,7 @@ static __attribute__((noinline, cold)) int miss(struct weft_pool *pool, size_t l
 /* One writer, the owner; others read it. */
 static inline void count_out(struct weft_pool *pool, int change)
 {
+	WEFT_DASSERT(change > 0 || pool->stats.out_count > 0);
 	__atomic_store_n(&pool->stats.out_count, pool->stats.out_count + (uint32_t)change, __ATOMIC_RELAXED);
 }
 

@@ -31,6 +31,7 @@ bool weft_worker_arm(struct weft_worker *worker)
 {
 	unsigned int done;
 
+	WEFT_DASSERT(weft_worker_is_owner(worker));
 	if (!worker->claimed)
 		weft__owner_claim(worker);
 	worker->armed = true;

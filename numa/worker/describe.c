@@ -4,6 +4,8 @@
  */
 #include "worker/worker_private.h"
 
+#include <weft/assert.h>
+
 int weft_worker_fd(const struct weft_worker *worker)
 {
 	return worker->epoll_fd;
@@ -14,6 +16,7 @@ uint64_t weft_worker_next_ns(const struct weft_worker *worker)
 	uint64_t timer_ns = weft__wheel_next_ns(&worker->wheel);
 	uint64_t backstop_ns = worker->now_ns + worker->backstop_ns;
 
+	WEFT_DASSERT(weft_worker_is_owner(worker));
 	if (backstop_ns < worker->now_ns)
 		backstop_ns = WEFT_NEVER;
 	else if (worker->armless && worker->backstop_ns > WEFT__ARMLESS_SLEEP_NS)
@@ -28,6 +31,7 @@ uint64_t weft_worker_now(const struct weft_worker *worker)
 
 uint64_t weft_worker_renew_now(struct weft_worker *worker)
 {
+	WEFT_DASSERT(weft_worker_is_owner(worker));
 	worker->now_ns = weft_clock_now(worker->clock);
 	return worker->now_ns;
 }
