@@ -3,15 +3,18 @@ weft_layer(weft_fabric USES weft_drivers weft_numa weft_base
            HEADERS channel.h node.h receive.h request.h send.h simulation.h version.h weft.h)
 target_sources(weft_fabric PRIVATE
                wire/control.c
-               node/attach.c node/addresses.c node/book.c node/describe.c node/errand.c node/flush.c node/fork.c node/grow.c node/leaves.c node/mail.c
-               node/hosts.c node/join.c node/networks.c node/node.c
-               node/opts.c node/place.c node/rails.c node/run.c node/runner.c node/share.c
-               node/simulation.c node/station.c node/timeouts.c
-               link/back.c link/change.c link/connect.c link/connecting.c link/flush.c link/idle.c link/keep.c
-               link/limit.c link/link.c link/move.c link/numbers.c link/pending.c link/promise.c link/resume.c link/retain.c link/rx.c
-               link/scout.c link/selector.c link/staged.c link/tx.c
-               channel/arriving.c channel/channel.c channel/deferred.c channel/deliver.c channel/latest.c channel/loan.c
-               channel/op.c channel/peers.c channel/placing.c channel/reply.c channel/request.c
-               channel/send.c channel/send_loan.c channel/send_many.c channel/sender.c channel/view.c channel/waiting.c)
+               context/address_table.c context/connecting.c context/context.c context/memory.c context/node_core.c
+               context/op.c
+               link/connect.c link/failback.c link/failover.c link/flush.c link/idle.c link/link.c link/numbers.c
+               link/path_switch.c link/pending.c link/promise.c link/replay.c link/resume.c link/retain.c link/rx.c
+               link/standby_probe.c link/state.c link/table.c link/tx.c
+               channel/arriving.c channel/cancel.c channel/channel.c channel/channels.c channel/deferred.c
+               channel/deliver.c channel/endpoint.c channel/latest.c channel/link_events.c channel/loan.c
+               channel/peers.c channel/placing.c channel/receive.c channel/reply.c channel/request.c channel/send.c
+               channel/send_loan.c channel/send_many.c channel/sender.c channel/sender_events.c channel/staged.c
+               channel/waiting.c
+               node/addresses.c node/attach.c node/describe.c node/flush.c node/hosts.c node/join.c node/leaves.c
+               node/networks.c node/node.c node/opts.c node/place.c node/poll.c node/rails.c node/run.c node/runner.c
+               node/share.c node/simulation.c node/timeouts.c node/worker.c)
 target_link_libraries(weft_fabric PRIVATE m)
 add_subdirectory(path)

@@ -4,9 +4,10 @@
  *
  * A posted receive that it fills stays posted, and is still for the first message that is whole: so no peer can hold one. A
  * place hook is asked once, and its answer waits for the message, by whichever path that comes. Answers stand among the
- * view's posted receives, which keeps their messages off the straight way to the handler at no cost to that way.
+ * endpoint's posted receives, which keeps their messages off the straight way to the handler at no cost to that way.
  */
-#include "channel/channel_private.h"
+#include "channel/arriving.h"
+#include "channel/deliver.h"
 
 #define OPS_LEFT (WEFT__OPS / 4 * 3) /* by answers, which wait for as long as peers like */
 
@@ -24,19 +25,19 @@ static void end_answer(struct weft_op *op)
 static bool ask(struct weft__rx_lane *lane, const struct weft_rx *rx, size_t first_bytes)
 {
 	struct weft__link *link = lane->link;
-	struct weft__view *view = lane->view;
+	struct weft__endpoint *endpoint = lane->endpoint;
 	struct weft_placement placement = {0};
 	struct weft_rx first = *rx;
 	struct weft_op *op;
 
-	if (link->station->free_op_count <= OPS_LEFT)
+	if (link->context->ops.free_count <= OPS_LEFT)
 		return false;
-	op = weft__op_get(link->station, WEFT__OP_ANSWER);
+	op = weft__op_get(link->context, WEFT__OP_ANSWER);
 	first.len_bytes = first_bytes;
-	op->status = view->calls.place(&first, rx->len_bytes, &placement, view->calls.place_user);
+	op->status = endpoint->calls.place(&first, rx->len_bytes, &placement, endpoint->calls.place_user);
 	if (op->status != 0)
 		placement = (struct weft_placement){0};
-	weft__op_of_placement(op, view, &placement, rx->len_bytes);
+	weft__op_of_placement(op, endpoint, &placement, rx->len_bytes);
 	op->end = end_answer;
 	op->as.posted.tag = rx->tag;
 	op->as.posted.immediate = rx->immediate;
@@ -44,7 +45,7 @@ static bool ask(struct weft__rx_lane *lane, const struct weft_rx *rx, size_t fir
 		weft__op_finish(op, -WEFT_EPEERRESET);
 		return false;
 	}
-	weft_list_push_back(&view->posted, &op->link);
+	weft_list_push_back(&endpoint->posted, &op->link);
 	lane->answer = op;
 	return true;
 }
@@ -81,11 +82,11 @@ bool weft__arriving_begin(struct weft__rx_lane *lane, const struct weft_rx *rx, 
 
 	if (lane->filled) /* the same number on two streams */
 		return false;
-	if (!check_answer(lane, rx) && lane->view->calls.place && !ask(lane, rx, first_bytes))
+	if (!check_answer(lane, rx) && lane->endpoint->calls.place && !ask(lane, rx, first_bytes))
 		return false;
 	op = lane->answer;
 	if (!op || op->status == -WEFT_EAGAIN)
-		op = weft__posted_find(lane->view, rx->tag);
+		op = weft__posted_find(lane->endpoint, rx->tag);
 	if (!op || op->status != 0 || op->as.posted.stream || op->as.posted.filler ||
 	    op->as.posted.len_bytes < rx->len_bytes)
 		return false;
@@ -99,7 +100,7 @@ void weft__arriving_withdraw(struct weft__rx_lane *lane)
 {
 	if (!lane || !lane->filled)
 		return;
-	lane->link->station->stats.copied_bytes += weft__direct_withdraw(&lane->target);
+	lane->link->context->stats.copied_bytes += weft__direct_withdraw(&lane->target);
 	lane->filled->as.posted.filler = NULL;
 	lane->filled = NULL;
 }

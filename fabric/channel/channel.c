@@ -2,8 +2,11 @@
 /*
  * Channels of a node: opened once for all its workers, each of which learns of it on its own thread.
  */
-#include "channel/channel_private.h"
+#include "channel/channels.h"
+#include "channel/peers.h"
 #include "link/promise.h"
+#include "link/rx.h"
+#include "link/upcalls.h"
 
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -58,7 +61,7 @@ static int check_opts(const struct weft_channel_opts *opts, const char *name)
 	return 0;
 }
 
-static struct weft_channel *find(struct weft_node *node, const char *name)
+static struct weft_channel *find(struct weft__node_core *node, const char *name)
 {
 	WEFT_LIST_FOR_EACH(at, &node->channels) {
 		struct weft_channel *channel = WEFT_CONTAINER_OF(at, struct weft_channel, in_node);
@@ -69,27 +72,27 @@ static struct weft_channel *find(struct weft_node *node, const char *name)
 	return NULL;
 }
 
-/* A view for each worker, which learns of it. All or none. */
-static int add_views(struct weft_node *node, struct weft_channel *channel)
+/* An endpoint for each worker, which learns of it. All or none. */
+static int add_endpoints(struct weft__node_core *node, struct weft_channel *channel)
 {
 	int rc = 0;
 
-	for (unsigned int i = 0; rc == 0 && i < WEFT__STATIONS_MAX; i++)
-		if (node->stations[i])
-			rc = weft__view_new(node->stations[i], channel);
-	for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++) {
-		struct weft__view *view = channel->views[i];
+	for (unsigned int i = 0; rc == 0 && i < WEFT__WORKERS_MAX; i++)
+		if (node->contexts[i])
+			rc = weft__endpoint_new(node->contexts[i], channel);
+	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++) {
+		struct weft__endpoint *endpoint = channel->endpoints[i];
 
-		if (view && rc < 0)
-			weft__view_drop(view);
-		else if (view)
-			weft__errand_send(view->station, &view->arrival, weft__view_arrive);
+		if (endpoint && rc < 0)
+			weft__endpoint_drop(endpoint);
+		else if (endpoint)
+			weft__context_run(endpoint->context, &endpoint->arrival, weft__endpoint_arrive);
 	}
 	return rc;
 }
 
 /* Makes it one of the node's, under the node's lock. */
-static int enrol(struct weft_node *node, struct weft_channel *channel)
+static int enrol(struct weft__node_core *node, struct weft_channel *channel)
 {
 	int rc;
 
@@ -101,7 +104,7 @@ static int enrol(struct weft_node *node, struct weft_channel *channel)
 				      "channel \"%s\": all channels_max %u of node \"%s\" are open; close some, "
 				      "or raise it",
 				      channel->name, node->opts.channels_max, node->name);
-	rc = add_views(node, channel);
+	rc = add_endpoints(node, channel);
 	if (rc < 0)
 		return rc;
 	node->channel_count++;
@@ -109,9 +112,10 @@ static int enrol(struct weft_node *node, struct weft_channel *channel)
 	return 0;
 }
 
-int weft_channel_open(struct weft_node *node, const char *name, const struct weft_channel_opts *opts,
+int weft_channel_open(struct weft_node *owner, const char *name, const struct weft_channel_opts *opts,
 		      struct weft_channel **out)
 {
+	struct weft__node_core *node = weft__core_of(owner);
 	struct weft_channel_opts full;
 	struct weft_channel *channel;
 	int rc = weft__node_fork_check(node);
@@ -149,9 +153,9 @@ void weft__channel_unref(struct weft_channel *channel)
 void weft_channel_close(struct weft_channel **channel_ptr)
 {
 	struct weft_channel *channel = *channel_ptr;
-	struct weft__view *own[WEFT__STATIONS_MAX];
+	struct weft__endpoint *own[WEFT__WORKERS_MAX];
 	unsigned int own_count = 0;
-	struct weft_node *node;
+	struct weft__node_core *node;
 
 	if (!channel)
 		return;
@@ -162,24 +166,24 @@ void weft_channel_close(struct weft_channel **channel_ptr)
 	pthread_mutex_lock(&node->lock);
 	weft_list_remove(&channel->in_node);
 	node->channel_count--;
-	for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++) {
-		struct weft__view *view = node->stations[i] ? channel->views[i] : NULL;
+	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++) {
+		struct weft__endpoint *endpoint = node->contexts[i] ? channel->endpoints[i] : NULL;
 
-		if (view && weft_worker_is_owner(view->station->worker))
-			own[own_count++] = view;
-		else if (view)
-			weft__errand_send(view->station, &view->leaving, weft__view_leave);
+		if (endpoint && weft_worker_is_owner(endpoint->context->worker))
+			own[own_count++] = endpoint;
+		else if (endpoint)
+			weft__context_run(endpoint->context, &endpoint->leaving, weft__endpoint_leave);
 	}
 	pthread_mutex_unlock(&node->lock);
 	/* Here callbacks come, which may use the node: without its lock. */
 	for (unsigned int i = 0; i < own_count; i++)
-		weft__view_drop(own[i]);
+		weft__endpoint_drop(own[i]);
 	weft__channel_unref(channel);
 }
 
 /* ---- where messages go ---- */
 
-struct setting {
+struct callback_change {
 	enum weft__setting what;
 	uint64_t number; /* of the channel's settings */
 	weft_rx_fn *handler;
@@ -188,21 +192,22 @@ struct setting {
 	void *user;
 };
 
-/* On its way to the workers: an errand for each. */
+/* On its way to the workers: a work item for each. */
 struct set_handler {
 	struct weft_channel *channel;
-	struct setting setting;
+	struct callback_change setting;
 	_Atomic unsigned int refs;
-	struct set_errand {
-		struct weft__errand errand;
+	struct set_item {
+		struct weft_work_item item;
 		struct set_handler *set;
-	} errands[WEFT__STATIONS_MAX];
+		struct weft__context *context;
+	} items[WEFT__WORKERS_MAX];
 };
 
-static void tell_lanes(struct weft__view *view)
+static void tell_lanes(struct weft__endpoint *endpoint)
 {
-	WEFT_LIST_FOR_EACH(at, &view->lanes)
-		weft__rx_lane_credit(WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_view), true);
+	WEFT_LIST_FOR_EACH(at, &endpoint->lanes)
+		weft__rx_lane_credit(WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_endpoint), true);
 }
 
 static void set_unref(struct set_handler *set)
@@ -214,7 +219,7 @@ static void set_unref(struct set_handler *set)
 	}
 }
 
-static void put(struct weft__calls *calls, const struct setting *set)
+static void put(struct weft__calls *calls, const struct callback_change *set)
 {
 	switch (set->what) {
 	case WEFT__SET_HANDLER:
@@ -233,42 +238,46 @@ static void put(struct weft__calls *calls, const struct setting *set)
 }
 
 /* For workers that are attached later. Numbers it. */
-static void remember(struct weft_channel *channel, struct setting *set)
+static void remember(struct weft_channel *channel, struct callback_change *set)
 {
 	set->number = ++channel->settings;
 	put(&channel->calls, set);
 }
 
-static void apply(struct weft__view *view, const struct setting *set)
+static void apply(struct weft__endpoint *endpoint, const struct callback_change *set)
 {
-	view->settings[set->what] = set->number;
-	put(&view->calls, set);
+	endpoint->settings[set->what] = set->number;
+	put(&endpoint->calls, set);
 	if (set->what == WEFT__SET_ON_PEER)
-		weft__peers_watch(view);
+		weft__peers_watch(endpoint);
 	if (set->what == WEFT__SET_HANDLER)
-		WEFT_LIST_FOR_EACH(at, &view->lanes)
-			weft__promise_review(WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_view));
+		WEFT_LIST_FOR_EACH(at, &endpoint->lanes)
+			weft__promise_review(WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_endpoint));
 }
 
-static void apply_handler(struct weft__station *station, struct weft__errand *errand)
+static void apply_handler(struct weft_work_item *item, unsigned int events)
 {
-	struct set_handler *set = WEFT_CONTAINER_OF(errand, struct set_errand, errand)->set;
-	struct weft__view *view = set->channel->views[station->index];
+	const struct set_item *own = WEFT_CONTAINER_OF(item, struct set_item, item);
+	struct weft__context *context = own->context;
+	struct set_handler *set = own->set;
+	struct weft__endpoint *endpoint = set->channel->endpoints[context->index];
 
+	(void)events;
 	/* The worker's own settings come at once: before it has heard of the channel, and before those of other threads
 	 * that are older. */
-	if (view && view->settings[set->setting.what] < set->setting.number) {
-		apply(view, &set->setting);
-		station->views_due |= view->calls.handler && !weft_list_empty(&view->unexpected);
-		if (set->setting.what != WEFT__SET_ON_PEER && weft__view_receives(view))
-			tell_lanes(view);
+	if (endpoint && endpoint->settings[set->setting.what] < set->setting.number) {
+		apply(endpoint, &set->setting);
+		weft__channels(context)->endpoints.is_due |= endpoint->calls.handler &&
+							     !weft_list_empty(&endpoint->unexpected);
+		if (set->setting.what != WEFT__SET_ON_PEER && weft__endpoint_receives(endpoint))
+			tell_lanes(endpoint);
 	}
 	set_unref(set);
 }
 
-static void set_on_all(struct weft_channel *channel, const struct setting *setting)
+static void set_on_all(struct weft_channel *channel, const struct callback_change *setting)
 {
-	struct weft_node *node = channel->node;
+	struct weft__node_core *node = channel->node;
 	struct set_handler *set;
 
 	if (weft__node_forked(node))
@@ -284,11 +293,11 @@ static void set_on_all(struct weft_channel *channel, const struct setting *setti
 	atomic_fetch_add_explicit(&channel->refs, 1, memory_order_relaxed);
 	pthread_mutex_lock(&node->lock);
 	remember(channel, &set->setting);
-	for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++)
-		if (node->stations[i]) {
+	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++)
+		if (node->contexts[i]) {
 			atomic_fetch_add_explicit(&set->refs, 1, memory_order_relaxed);
-			set->errands[i].set = set;
-			weft__errand_send(node->stations[i], &set->errands[i].errand, apply_handler);
+			set->items[i] = (struct set_item){.set = set, .context = node->contexts[i]};
+			weft__context_run(node->contexts[i], &set->items[i].item, apply_handler);
 		}
 	pthread_mutex_unlock(&node->lock);
 	set_unref(set);
@@ -296,17 +305,17 @@ static void set_on_all(struct weft_channel *channel, const struct setting *setti
 
 void weft_channel_handle(struct weft_channel *channel, weft_rx_fn *handler, void *user)
 {
-	set_on_all(channel, &(struct setting){.what = WEFT__SET_HANDLER, .handler = handler, .user = user});
+	set_on_all(channel, &(struct callback_change){.what = WEFT__SET_HANDLER, .handler = handler, .user = user});
 }
 
 void weft_channel_place(struct weft_channel *channel, weft_place_fn *hook, void *user)
 {
-	set_on_all(channel, &(struct setting){.what = WEFT__SET_PLACE, .place = hook, .user = user});
+	set_on_all(channel, &(struct callback_change){.what = WEFT__SET_PLACE, .place = hook, .user = user});
 }
 
 void weft_channel_on_peer(struct weft_channel *channel, weft_peer_fn *on_peer, void *user)
 {
-	set_on_all(channel, &(struct setting){.what = WEFT__SET_ON_PEER, .on_peer = on_peer, .user = user});
+	set_on_all(channel, &(struct callback_change){.what = WEFT__SET_ON_PEER, .on_peer = on_peer, .user = user});
 }
 
 const char *weft_channel_name(const struct weft_channel *channel)

@@ -3,95 +3,104 @@
  * Requests that are answered later. The application has the calls until it answers, though the peer that asked be gone; so
  * what a peer has of them is counted by its name, and is still its own when it comes again.
  */
-#include "channel/channel_private.h"
+#include "channel/channels.h"
+#include "channel/reply.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/assert.h>
 #include <weft/errors.h>
 
 /* A peer that is linked or has calls, and how many. All links to one name, as those of its workers, have one. */
-struct weft__asker {
-	struct weft_list link;  /* the station's askers */
+struct weft__caller {
+	struct weft_hash_node by_name;
 	struct weft_list calls; /* until they are answered */
 	unsigned int call_count, link_count;
 	uint32_t uid;
 	char peer[];
 };
 
-static struct weft__asker *find(const struct weft__link *to)
+static uint64_t hash_of(const struct weft__link *to)
 {
-	struct weft_list *named = weft__names_list(&to->station->askers, to->peer);
+	return weft_hash_table_hash(&weft__channels(to->context)->calls.callers, to->peer, strlen(to->peer));
+}
 
-	WEFT_LIST_FOR_EACH(at, named) {
-		struct weft__asker *asker = WEFT_CONTAINER_OF(at, struct weft__asker, link);
+static struct weft__caller *find(const struct weft__link *to)
+{
+	WEFT_HASH_FOR_EACH(at, &weft__channels(to->context)->calls.callers, hash_of(to)) {
+		struct weft__caller *caller = WEFT_CONTAINER_OF(at, struct weft__caller, by_name);
 
-		if (asker->uid == to->peer_uid && strcmp(asker->peer, to->peer) == 0)
-			return asker;
+		if (caller->uid == to->peer_uid && strcmp(caller->peer, to->peer) == 0)
+			return caller;
 	}
 	return NULL;
 }
 
-static struct weft__asker *make(const struct weft__link *to)
+static struct weft__caller *make(const struct weft__link *to)
 {
 	size_t name_bytes = strlen(to->peer) + 1;
-	struct weft__asker *asker = calloc(1, sizeof *asker + name_bytes);
+	struct weft__caller *caller = calloc(1, sizeof *caller + name_bytes);
 
-	if (!asker)
+	if (!caller)
 		return NULL;
-	asker->uid = to->peer_uid;
-	weft_list_init(&asker->calls);
-	memcpy(asker->peer, to->peer, name_bytes);
-	weft_list_push_back(weft__names_list(&to->station->askers, to->peer), &asker->link);
-	return asker;
+	caller->uid = to->peer_uid;
+	weft_list_init(&caller->calls);
+	memcpy(caller->peer, to->peer, name_bytes);
+	weft_hash_table_insert(&weft__channels(to->context)->calls.callers, &caller->by_name, hash_of(to));
+	return caller;
 }
 
-static void forget(struct weft__asker *asker)
+static void forget(struct weft__context *context, struct weft__caller *caller)
 {
-	weft_list_remove(&asker->link);
-	free(asker);
+	weft_hash_table_remove(&weft__channels(context)->calls.callers, &caller->by_name);
+	free(caller);
 }
 
-void weft__asker_join(struct weft__link *link)
+void weft__caller_join(struct weft__link *link)
 {
-	link->asker = find(link);
-	if (!link->asker)
-		link->asker = make(link); /* without memory it is tried again when a request is to be answered later */
-	if (link->asker)
-		link->asker->link_count++;
+	link->users.caller = find(link);
+	if (!link->users.caller)
+		link->users.caller = make(
+			link); /* without memory it is tried again when a request is to be answered later */
+	if (link->users.caller)
+		link->users.caller->link_count++;
 }
 
-void weft__asker_leave(struct weft__link *link)
+void weft__caller_leave(struct weft__link *link)
 {
-	struct weft__asker *asker = link->asker;
+	struct weft__caller *caller = link->users.caller;
 
-	link->asker = NULL;
-	link->calls = 0;
-	if (!asker)
+	link->users.caller = NULL;
+	link->users.call_count = 0;
+	if (!caller)
 		return;
-	WEFT_LIST_FOR_EACH(at, &asker->calls) {
+	WEFT_LIST_FOR_EACH(at, &caller->calls) {
 		struct weft_call *call = WEFT_CONTAINER_OF(at, struct weft_call, link);
 
 		if (call->to == link)
 			call->to = NULL;
 	}
-	if (!--asker->link_count && !asker->call_count)
-		forget(asker);
+	if (!--caller->link_count && !caller->call_count)
+		forget(link->context, caller);
 }
 
-void weft__askers_drop(struct weft__station *station)
+static void free_caller(struct weft_hash_node *node)
 {
-	for (unsigned int i = 0; i < station->askers.count; i++)
-		WEFT_LIST_FOR_EACH(at, &station->askers.lists[i])
-			forget(WEFT_CONTAINER_OF(at, struct weft__asker, link));
+	free(WEFT_CONTAINER_OF(node, struct weft__caller, by_name));
+}
+
+void weft__callers_drop(struct weft__context *context)
+{
+	weft_hash_table_fini(&weft__channels(context)->calls.callers, free_caller);
 }
 
 /* ---- the application's side ---- */
 
 int weft_rx_defer(struct weft_rx *rx, struct weft_call **out)
 {
-	struct weft__station *station = weft__station_of(rx->worker);
+	struct weft__context *context = weft__context_of(rx->worker);
 	struct weft__reply_to to = {0};
-	struct weft__asker *asker;
+	struct weft__caller *caller;
 	struct weft_call *call;
 	int rc = weft__reply_to(rx, &to);
 
@@ -99,45 +108,48 @@ int weft_rx_defer(struct weft_rx *rx, struct weft_call **out)
 		return rc;
 	if (to.link->state != WEFT__LINK_UP)
 		return weft_set_error(WEFT_EPEERRESET, "\"%s\", which asked, is gone", rx->peer);
-	if (!to.link->asker)
-		weft__asker_join(to.link);
-	asker = to.link->asker;
-	if (!asker || !weft__may_have_more(asker->call_count, station->free_call_count, station->deferring))
+	if (!to.link->users.caller)
+		weft__caller_join(to.link);
+	caller = to.link->users.caller;
+	if (!caller || !weft__may_have_more(caller->call_count, weft__channels(context)->calls.free_count,
+					    weft__channels(context)->calls.caller_count))
 		return weft__answered(rx, weft_set_error_static(WEFT_EAGAIN,
 								"too many deferred requests wait for a reply"));
-	if (weft_list_empty(&station->free_calls))
-		call = &station->calls[WEFT__CALLS - station->free_call_count];
+	if (weft_list_empty(&weft__channels(context)->calls.free))
+		call = &weft__channels(context)->calls.table[WEFT__CALLS - weft__channels(context)->calls.free_count];
 	else
-		call = WEFT_CONTAINER_OF(weft_list_pop_front(&station->free_calls), struct weft_call, link);
-	call->station = station;
-	station->free_call_count--;
-	station->deferring += !asker->call_count++;
-	to.link->calls++;
+		call = WEFT_CONTAINER_OF(weft_list_pop_front(&weft__channels(context)->calls.free), struct weft_call,
+					 link);
+	call->context = context;
+	weft__channels(context)->calls.free_count--;
+	weft__channels(context)->calls.caller_count += !caller->call_count++;
+	to.link->users.call_count++;
 	call->to = to.link;
-	call->asker = asker;
+	call->caller = caller;
 	call->request_id = to.request_id;
 	call->lane = to.lane;
 	call->class_ = to.class_;
-	weft_list_push_back(&asker->calls, &call->link);
+	weft_list_push_back(&caller->calls, &call->link);
 	*out = call;
 	return 0;
 }
 
 static void give_back(struct weft_call *call)
 {
-	struct weft__station *station = call->station;
-	struct weft__asker *asker = call->asker;
+	struct weft__context *context = call->context;
+	struct weft__caller *caller = call->caller;
 
+	WEFT_DASSERT(caller->call_count > 0 && weft__channels(context)->calls.free_count < WEFT__CALLS);
 	weft_list_remove(&call->link);
-	weft_list_push_front(&station->free_calls, &call->link);
-	station->free_call_count++;
+	weft_list_push_front(&weft__channels(context)->calls.free, &call->link);
+	weft__channels(context)->calls.free_count++;
 	if (call->to)
-		call->to->calls--;
-	if (--asker->call_count)
+		call->to->users.call_count--;
+	if (--caller->call_count)
 		return;
-	station->deferring--;
-	if (!asker->link_count)
-		forget(asker);
+	weft__channels(context)->calls.caller_count--;
+	if (!caller->link_count)
+		forget(context, caller);
 }
 
 int weft_call_reply(struct weft_call *call, int status, const void *data, size_t len_bytes)
@@ -145,7 +157,7 @@ int weft_call_reply(struct weft_call *call, int status, const void *data, size_t
 	struct weft__reply_to to = {call->to, call->request_id, call->lane, call->class_};
 	int32_t code = status;
 
-	WEFT__ASSERT_OWNER(call->station);
+	WEFT__ASSERT_OWNER(call->context);
 	give_back(call);
 	if (!to.link)
 		return weft_set_error_static(WEFT_EPEERRESET, "the peer that asked is gone");

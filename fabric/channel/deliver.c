@@ -3,8 +3,15 @@
  * From a frame to the application: a place hook is asked first, then posted receives, then the handler; what nothing
  * takes waits in the order of its arrival, inside its sender's window.
  */
-#include "channel/channel_private.h"
+#include "channel/deliver.h"
+
+#include "channel/arriving.h"
+#include "channel/channels.h"
+#include "channel/loan.h"
+#include "channel/placing.h"
+#include "channel/receive.h"
 #include "link/promise.h"
+#include "wire/meta.h"
 
 #include <string.h>
 
@@ -13,9 +20,9 @@ static bool tag_fits(const struct weft_op *op, uint64_t tag)
 	return (tag & op->as.posted.mask) == (op->as.posted.tag & op->as.posted.mask);
 }
 
-struct weft_op *weft__posted_find(struct weft__view *view, uint64_t tag)
+struct weft_op *weft__posted_find(struct weft__endpoint *endpoint, uint64_t tag)
 {
-	WEFT_LIST_FOR_EACH(at, &view->posted) {
+	WEFT_LIST_FOR_EACH(at, &endpoint->posted) {
 		struct weft_op *op = WEFT_CONTAINER_OF(at, struct weft_op, link);
 
 		if (op->kind == WEFT__OP_POSTED && tag_fits(op, tag))
@@ -37,7 +44,7 @@ static struct weft_received received_of(const struct weft_rx *rx, void *buffer)
 }
 
 /* Copies a message to where it belongs and tells; len_bytes is the room there. */
-static void copy_to(struct weft__station *station, const struct weft_rx *rx, void *buffer, size_t len_bytes,
+static void copy_to(struct weft__context *context, const struct weft_rx *rx, void *buffer, size_t len_bytes,
 		    struct weft_op *op, weft_recv_fn *done, void *user)
 {
 	struct weft_received received = received_of(rx, buffer);
@@ -45,8 +52,8 @@ static void copy_to(struct weft__station *station, const struct weft_rx *rx, voi
 
 	if (copied) /* else there may be no buffer */
 		memcpy(buffer, rx->data, copied);
-	station->stats.copied_messages++;
-	station->stats.copied_bytes += copied;
+	context->stats.copied_messages++;
+	context->stats.copied_bytes += copied;
 	if (done)
 		done(op, copied < rx->len_bytes ? -WEFT_ETRUNCATED : 0, &received, user);
 }
@@ -57,7 +64,7 @@ static bool place_later(struct weft_op *op, struct weft__rx_lane *lane, struct w
 {
 	struct weft_loan *loan;
 
-	if (!frame->loan_data || !weft__is_large(rx->len_bytes) || !weft__loans_spare(op->station) ||
+	if (!frame->loan_data || !weft__is_large(rx->len_bytes) || !weft__loans_spare(op->context) ||
 	    !(loan = weft__message_hold(lane, rx, frame)))
 		return false;
 	weft__placing_begin(op, loan);
@@ -72,7 +79,7 @@ static void complete_posted(struct weft_op *op, struct weft__rx_lane *lane, stru
 	weft_list_remove(&op->link);
 	if (place_later(op, lane, rx, frame))
 		return;
-	copy_to(op->station, rx, op->as.posted.buffer, op->as.posted.len_bytes, op, op->as.posted.done, op->user);
+	copy_to(op->context, rx, op->as.posted.buffer, op->as.posted.len_bytes, op, op->as.posted.done, op->user);
 	weft__op_put(op);
 }
 
@@ -87,11 +94,11 @@ static void complete_filled(struct weft_op *op, const struct weft_rx *rx)
 	weft__op_put(op);
 }
 
-void weft__op_of_placement(struct weft_op *op, struct weft__view *view, const struct weft_placement *placement,
+void weft__op_of_placement(struct weft_op *op, struct weft__endpoint *endpoint, const struct weft_placement *placement,
 			   size_t len_bytes)
 {
 	op->user = placement->user;
-	op->as.posted.view = view;
+	op->as.posted.endpoint = endpoint;
 	op->as.posted.buffer = placement->buffer;
 	op->as.posted.len_bytes = len_bytes;
 	op->as.posted.done = placement->done;
@@ -107,9 +114,9 @@ static bool place_hooked_later(struct weft__rx_lane *lane, struct weft_rx *rx, c
 	struct weft_op *op;
 
 	if (!frame->loan_data || !weft__is_large(rx->len_bytes) ||
-	    !(op = weft__op_get(lane->link->station, WEFT__OP_PLACING)))
+	    !(op = weft__op_get(lane->link->context, WEFT__OP_PLACING)))
 		return false;
-	weft__op_of_placement(op, lane->view, placement, rx->len_bytes);
+	weft__op_of_placement(op, lane->endpoint, placement, rx->len_bytes);
 	if (place_later(op, lane, rx, frame))
 		return true;
 	weft__op_put(op);
@@ -117,12 +124,13 @@ static bool place_hooked_later(struct weft__rx_lane *lane, struct weft_rx *rx, c
 }
 
 /* Puts all of the message where the hook said. */
-static void place_now(struct weft__view *view, const struct weft_rx *rx, const struct weft_placement *placement)
+static void place_now(struct weft__endpoint *endpoint, const struct weft_rx *rx, const struct weft_placement *placement)
 {
 	struct weft_received received;
 
 	if (!placement->stream) {
-		copy_to(view->station, rx, placement->buffer, rx->len_bytes, NULL, placement->done, placement->user);
+		copy_to(endpoint->context, rx, placement->buffer, rx->len_bytes, NULL, placement->done,
+			placement->user);
 		return;
 	}
 	weft__stream_now(rx, placement->stream, placement->user);
@@ -134,17 +142,17 @@ static void place_now(struct weft__view *view, const struct weft_rx *rx, const s
 /* True when the hook has dealt with the message. */
 static bool place(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame)
 {
-	struct weft__view *view = lane->view;
+	struct weft__endpoint *endpoint = lane->endpoint;
 	struct weft_placement placement = {0};
 	int rc = -WEFT_EAGAIN;
 	bool asked = lane->answer && weft__arriving_recall(lane, rx, &placement, &rc);
 
-	if (!asked && view->calls.place)
-		rc = view->calls.place(rx, rx->len_bytes, &placement, view->calls.place_user);
+	if (!asked && endpoint->calls.place)
+		rc = endpoint->calls.place(rx, rx->len_bytes, &placement, endpoint->calls.place_user);
 	if (rc == -WEFT_EAGAIN)
 		return false;
 	if (rc == 0 && !place_hooked_later(lane, rx, frame, &placement))
-		place_now(view, rx, &placement);
+		place_now(endpoint, rx, &placement);
 	return true;
 }
 
@@ -171,40 +179,40 @@ struct weft_loan *weft__message_hold(struct weft__rx_lane *lane, struct weft_rx 
 
 void weft__deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame)
 {
-	struct weft__view *view = lane->view;
-	bool promised = !view->calls.handler;
+	struct weft__endpoint *endpoint = lane->endpoint;
+	bool promised = !endpoint->calls.handler;
 	struct weft_op *op;
 
 	if (promised)
 		weft__promise_used(lane);
-	if (view->calls.place && !lane->answer) /* the hook has come since the message began */
+	if (endpoint->calls.place && !lane->answer) /* the hook has come since the message began */
 		weft__arriving_withdraw(lane);
 	if (lane->filled && (op = weft__arriving_finish(lane, frame))) {
 		if (promised)
-			weft__promises_may_feed(view->station);
+			weft__promises_may_feed(endpoint->context);
 		complete_filled(op, rx);
 		return;
 	}
-	if ((view->calls.place || lane->answer) && place(lane, rx, frame)) {
+	if ((endpoint->calls.place || lane->answer) && place(lane, rx, frame)) {
 		if (promised && !(rx->reserved[WEFT__RX_STATE] & WEFT__RX_KEPT)) /* a loan, which it did not take */
-			weft__promises_may_feed(view->station);
+			weft__promises_may_feed(endpoint->context);
 		return;
 	}
-	if (!weft_list_empty(&view->posted) && (op = weft__posted_find(view, rx->tag))) {
+	if (!weft_list_empty(&endpoint->posted) && (op = weft__posted_find(endpoint, rx->tag))) {
 		if (promised)
-			weft__promises_may_feed(view->station);
+			weft__promises_may_feed(endpoint->context);
 		complete_posted(op, lane, rx, frame);
 		return;
 	}
-	if (view->calls.handler)
-		view->calls.handler(rx, view->calls.handler_user);
+	if (endpoint->calls.handler)
+		endpoint->calls.handler(rx, endpoint->calls.handler_user);
 	else
 		weft__wait_for_taker(lane, rx, frame);
 }
 
 /* ---- messages that came before their receive ---- */
 
-void weft__rx_of_loan(struct weft__view *view, struct weft_loan *loan, struct weft_rx *out)
+void weft__rx_of_loan(struct weft__endpoint *endpoint, struct weft_loan *loan, struct weft_rx *out)
 {
 	struct weft__rx_lane *lane = loan->lane;
 
@@ -217,8 +225,8 @@ void weft__rx_of_loan(struct weft__view *view, struct weft_loan *loan, struct we
 		.is_request = loan->is_request,
 		.peer = loan->peer,
 		.peer_incarnation = loan->peer_incarnation,
-		.channel = view->channel,
-		.worker = loan->station->worker,
+		.channel = endpoint->channel,
+		.worker = loan->context->worker,
 	};
 	out->reserved[WEFT__RX_REQUEST_ID] = loan->request_id;
 	out->reserved[WEFT__RX_LANE] = (uintptr_t)lane;
@@ -232,12 +240,12 @@ static void unqueue(struct weft_loan *loan)
 	weft__waiting_taken(loan);
 	weft_list_remove(&loan->link);
 	weft_list_remove(&loan->in_lane);
-	weft_list_push_back(&loan->station->kept, &loan->in_lane);
+	weft_list_push_back(&weft__channels(loan->context)->loans.kept, &loan->in_lane);
 }
 
-static struct weft_loan *find_unexpected(struct weft__view *view, const struct weft_op *op)
+static struct weft_loan *find_unexpected(struct weft__endpoint *endpoint, const struct weft_op *op)
 {
-	WEFT_LIST_FOR_EACH(at, &view->unexpected) {
+	WEFT_LIST_FOR_EACH(at, &endpoint->unexpected) {
 		struct weft_loan *loan = WEFT_CONTAINER_OF(at, struct weft_loan, link);
 
 		if (tag_fits(op, loan->tag))
@@ -258,8 +266,8 @@ static void end_posted(struct weft_op *op)
 			op->as.posted.done(op, op->status, &nothing, op->user);
 		return;
 	}
-	weft__rx_of_loan(op->as.posted.view, loan, &rx);
-	copy_to(op->station, &rx, op->as.posted.buffer, op->as.posted.len_bytes, op, op->as.posted.done, op->user);
+	weft__rx_of_loan(op->as.posted.endpoint, loan, &rx);
+	copy_to(op->context, &rx, op->as.posted.buffer, op->as.posted.len_bytes, op, op->as.posted.done, op->user);
 	weft_loan_release(loan);
 }
 
@@ -280,22 +288,22 @@ static void start_waiting(struct weft_op *op)
 int weft_recv_post(struct weft_worker *worker, struct weft_channel *channel, void *buffer, size_t len_bytes,
 		   uint64_t wanted_tag, uint64_t mask, weft_recv_fn *done, void *user, struct weft_op **out)
 {
-	struct weft__station *station = weft__station_of(worker);
-	struct weft__view *view = weft__view_of(station, channel);
+	struct weft__context *context = weft__context_of(worker);
+	struct weft__endpoint *endpoint = weft__endpoint_of(context, channel);
 	struct weft_op *op;
-	int rc = weft__node_fork_check(station->node);
+	int rc = weft__node_fork_check(context->node);
 
 	if (rc < 0)
 		return rc;
-	WEFT__ASSERT_OWNER(station);
-	if (!view || (!buffer && len_bytes))
+	WEFT__ASSERT_OWNER(context);
+	if (!endpoint || (!buffer && len_bytes))
 		return weft_set_error(WEFT_EINVAL, "no such channel on this worker, or no buffer");
-	op = weft__op_get(station, WEFT__OP_POSTED);
+	op = weft__op_get(context, WEFT__OP_POSTED);
 	if (!op)
 		return weft_set_error(WEFT_ENOMEM, "all %u operations of this worker are in use", WEFT__OPS);
 	op->end = end_posted;
 	op->user = user;
-	op->as.posted.view = view;
+	op->as.posted.endpoint = endpoint;
 	op->as.posted.buffer = buffer;
 	op->as.posted.len_bytes = len_bytes;
 	op->as.posted.tag = wanted_tag;
@@ -304,30 +312,30 @@ int weft_recv_post(struct weft_worker *worker, struct weft_channel *channel, voi
 	op->as.posted.stream = NULL;
 	op->as.posted.by_hook = false;
 	op->as.posted.filler = NULL;
-	op->as.posted.loan = find_unexpected(view, op);
+	op->as.posted.loan = find_unexpected(endpoint, op);
 	if (!op->as.posted.loan)
-		weft_list_push_back(&view->posted, &op->link);
+		weft_list_push_back(&endpoint->posted, &op->link);
 	else if (weft__is_large(op->as.posted.loan->len_bytes))
 		start_waiting(op);
 	else
 		finish_waiting(op);
-	weft__view_receiving(view);
+	weft__endpoint_receiving(endpoint);
 	if (out)
 		*out = op;
 	return 0;
 }
 
-unsigned int weft__view_run_unexpected(struct weft__view *view, unsigned int max)
+unsigned int weft__endpoint_run_unexpected(struct weft__endpoint *endpoint, unsigned int max)
 {
 	unsigned int count = 0;
 
-	while (view->calls.handler && count < max && !weft_list_empty(&view->unexpected)) {
-		struct weft_loan *loan = WEFT_CONTAINER_OF(view->unexpected.next, struct weft_loan, link);
+	while (endpoint->calls.handler && count < max && !weft_list_empty(&endpoint->unexpected)) {
+		struct weft_loan *loan = WEFT_CONTAINER_OF(endpoint->unexpected.next, struct weft_loan, link);
 		struct weft_rx rx;
 
-		weft__rx_of_loan(view, loan, &rx);
+		weft__rx_of_loan(endpoint, loan, &rx);
 		unqueue(loan);
-		view->calls.handler(&rx, view->calls.handler_user);
+		endpoint->calls.handler(&rx, endpoint->calls.handler_user);
 		weft_loan_release(loan);
 		count++;
 	}

@@ -3,7 +3,10 @@
  * What deliveries other than reliable do when there is no room: best effort drops the message; latest-only keeps it in
  * place of the one before, and sends it as soon as credit and driver allow.
  */
-#include "channel/channel_private.h"
+#include "channel/send.h"
+#include "context/op.h"
+#include "link/flush.h"
+#include "link/upcalls.h"
 
 #include <string.h>
 
@@ -15,7 +18,7 @@ static int make_op(struct weft__tx_lane *lane, const struct weft_send_opts *how,
 	*out = NULL;
 	if (how->completion == WEFT_ACCEPTED)
 		return 0;
-	op = weft__op_get(lane->sender->station, WEFT__OP_LATEST);
+	op = weft__op_get(lane->sender->context, WEFT__OP_LATEST);
 	if (!op)
 		return weft_set_error_static(WEFT_EAGAIN, "all operations of the worker are in use: try again later");
 	weft_list_init(&op->link);
@@ -35,7 +38,7 @@ static int drop_message(struct weft__tx_lane *lane, const struct weft_send_opts 
 
 	if (rc < 0)
 		return rc;
-	lane->sender->station->stats.dropped++;
+	lane->sender->context->stats.dropped++;
 	if (op)
 		weft__op_finish(op, -WEFT_ECANCELED);
 	return 0;
@@ -50,8 +53,8 @@ void weft__latest_drop(struct weft__tx_lane *lane, int status)
 	weft_buf_put(latest->buf);
 	latest->buf = NULL;
 	if (lane->link)
-		lane->link->latest_count--;
-	lane->sender->station->stats.dropped++;
+		lane->link->users.latest_count--;
+	lane->sender->context->stats.dropped++;
 	if (latest->op)
 		weft__op_finish(latest->op, status);
 }
@@ -59,7 +62,7 @@ void weft__latest_drop(struct weft__tx_lane *lane, int status)
 static int keep_latest(struct weft__tx_lane *lane, const void *data, size_t len_bytes, struct weft_buf *loan,
 		       const struct weft_send_opts *how)
 {
-	struct weft__station *station = lane->sender->station;
+	struct weft__context *context = lane->sender->context;
 	struct weft_buf *buf = loan;
 	struct weft_op *op;
 	int rc = 0;
@@ -67,9 +70,9 @@ static int keep_latest(struct weft__tx_lane *lane, const void *data, size_t len_
 	if (loan)
 		weft_buf_ref(loan);
 	else
-		rc = weft_pool_get(station->pool, len_bytes ? len_bytes : 1, &buf);
+		rc = weft_pool_get(context->pool, len_bytes ? len_bytes : 1, &buf);
 	if (rc == -WEFT_EAGAIN)
-		rc = weft__station_grow(station, len_bytes);
+		rc = weft__context_grow(context, len_bytes);
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? weft__sender_again(lane->sender, true) : rc;
 	rc = make_op(lane, how, &op);
@@ -90,7 +93,7 @@ static int keep_latest(struct weft__tx_lane *lane, const void *data, size_t len_
 		.completion = how->completion,
 		.op = op,
 	};
-	lane->link->latest_count++;
+	lane->link->users.latest_count++;
 	weft__link_busy(lane->link);
 	return 0;
 }
@@ -120,13 +123,13 @@ static void sent(struct weft__tx_lane *lane, uint32_t sequence, bool lent)
 		weft_list_push_back(&lane->unacked, &op->link);
 	} else if (op && lent) {
 		op->kind = WEFT__OP_LENT;
-		lane->sender->station->cookies_out++;
+		lane->sender->context->ops.lent_count++;
 	} else if (op) {
 		weft__op_finish(op, 0);
 	}
 	weft_buf_put(lane->latest.buf);
 	lane->latest.buf = NULL;
-	lane->link->latest_count--;
+	lane->link->users.latest_count--;
 }
 
 /* False when the driver has no room. Without credit nothing is to be done: credit comes back here. */
@@ -158,8 +161,8 @@ static bool push(struct weft__tx_lane *lane)
 	if (rc < 0)
 		return false;
 	if (!latest->is_loan) {
-		sender->station->stats.copied_messages++;
-		sender->station->stats.copied_bytes += latest->len_bytes;
+		sender->context->stats.copied_messages++;
+		sender->context->stats.copied_bytes += latest->len_bytes;
 	}
 	sent(lane, sequence, lent);
 	return true;

@@ -2,10 +2,17 @@
 /*
  * Loans: pool buffers that the application fills and hands over, and received messages that it keeps.
  */
-#include "channel/channel_private.h"
+#include "channel/loan.h"
+
+#include "channel/channels.h"
+#include "channel/deliver.h"
+#include "channel/receive.h"
+#include "context/memory.h"
 #include "link/promise.h"
+#include "link/rx.h"
 #include "path/limits.h"
 #include "path/table.h"
+#include "wire/meta.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -14,21 +21,21 @@
 #define NO_LOAN "all loans of the worker are in use: release some, or try again after a turn"
 #define SPARED_BYTES ((size_t)64 * 1024)
 
-struct weft_loan *weft__loan_alloc(struct weft__station *station)
+struct weft_loan *weft__loan_alloc(struct weft__context *context)
 {
-	struct weft_list *link = weft_list_pop_front(&station->free_loans);
+	struct weft_list *link = weft_list_pop_front(&weft__channels(context)->loans.free);
 	struct weft_loan *loan;
 
 	if (!link) {
-		if (!station->free_loan_count)
+		if (!weft__links(context)->promises.free_loans)
 			return NULL;
-		loan = &station->loans[WEFT__LOANS - station->free_loan_count];
-		loan->station = station;
+		loan = &weft__channels(context)->loans.table[WEFT__LOANS - weft__links(context)->promises.free_loans];
+		loan->context = context;
 		weft_list_init(&loan->in_lane);
 		link = &loan->link;
 		weft_list_init(link);
 	}
-	station->free_loan_count--;
+	weft__links(context)->promises.free_loans--;
 	loan = WEFT_CONTAINER_OF(link, struct weft_loan, link);
 	loan->holds = 1;
 	loan->waits = false;
@@ -44,6 +51,7 @@ static void give_window_back(struct weft_loan *loan)
 {
 	struct weft__rx_lane *lane = loan->lane;
 
+	WEFT_DASSERT(lane->held_messages > 0 && lane->held_bytes >= loan->len_bytes);
 	lane->held_messages--;
 	lane->held_bytes -= loan->len_bytes;
 	loan->lane = NULL;
@@ -52,8 +60,9 @@ static void give_window_back(struct weft_loan *loan)
 
 void weft__loan_free(struct weft_loan *loan)
 {
-	struct weft__station *station = loan->station;
+	struct weft__context *context = loan->context;
 
+	WEFT_DASSERT(weft__links(context)->promises.free_loans < WEFT__LOANS);
 	if (loan->waits)
 		weft__waiting_taken(loan);
 	weft_list_remove(&loan->link);
@@ -63,22 +72,23 @@ void weft__loan_free(struct weft_loan *loan)
 	if (loan->buf) {
 		weft_buf_put(loan->buf);
 	} else if (loan->from) {
-		loan->from->kept--;
-		loan->from->kept_bytes -= loan->len_bytes;
+		WEFT_DASSERT(loan->from->users.kept_loans > 0 && loan->from->users.kept_bytes >= loan->len_bytes);
+		loan->from->users.kept_loans--;
+		loan->from->users.kept_bytes -= loan->len_bytes;
 		if (loan->from->state == WEFT__LINK_UP)
 			loan->from->path->port->release(loan->from->path, loan->loan_id);
-		station->reap_due |= loan->from->state == WEFT__LINK_DOWN;
+		weft__links(context)->table.reap_due |= loan->from->state == WEFT__LINK_DOWN;
 	}
-	weft_list_push_front(&station->free_loans, &loan->link);
-	station->free_loan_count++;
-	weft__promises_may_feed(station);
+	weft_list_push_front(&weft__channels(context)->loans.free, &loan->link);
+	weft__links(context)->promises.free_loans++;
+	weft__promises_may_feed(context);
 }
 
-void weft__loans_forget_lane(struct weft__station *station, const struct weft__rx_lane *lane)
+void weft__loans_forget_lane(struct weft__context *context, const struct weft__rx_lane *lane)
 {
 	if (!lane->held_messages)
 		return;
-	WEFT_LIST_FOR_EACH(at, &station->kept) {
+	WEFT_LIST_FOR_EACH(at, &weft__channels(context)->loans.kept) {
 		struct weft_loan *loan = WEFT_CONTAINER_OF(at, struct weft_loan, in_lane);
 
 		if (loan->lane == lane)
@@ -88,18 +98,18 @@ void weft__loans_forget_lane(struct weft__station *station, const struct weft__r
 
 int weft_loan_get(struct weft_worker *worker, size_t len_bytes, struct weft_loan **out)
 {
-	struct weft__station *station = weft__station_of(worker);
+	struct weft__context *context = weft__context_of(worker);
 	struct weft_loan *loan;
 	struct weft_buf *buf;
 	int rc;
 
-	WEFT__ASSERT_OWNER(station);
-	if (!weft__loans_spare(station))
+	WEFT__ASSERT_OWNER(context);
+	if (!weft__loans_spare(context))
 		return weft_set_error_static(WEFT_EAGAIN, NO_LOAN);
-	rc = weft_pool_get(station->pool, len_bytes, &buf);
+	rc = weft_pool_get(context->pool, len_bytes, &buf);
 	if (rc < 0)
-		return rc == -WEFT_EAGAIN ? weft__station_grow(station, len_bytes) : rc;
-	loan = weft__loan_alloc(station);
+		return rc == -WEFT_EAGAIN ? weft__context_grow(context, len_bytes) : rc;
+	loan = weft__loan_alloc(context);
 	if (!loan) {
 		weft_buf_put(buf);
 		return weft_set_error_static(WEFT_EAGAIN, NO_LOAN);
@@ -123,26 +133,29 @@ size_t weft_loan_len(const struct weft_loan *loan)
 
 void weft_loan_trim(struct weft_loan *loan, size_t len_bytes)
 {
+	WEFT__ASSERT_OWNER(loan->context);
 	if (len_bytes < loan->len_bytes && loan->buf && !loan->lane)
 		loan->len_bytes = len_bytes;
 }
 
 void weft_loan_share(struct weft_loan *loan)
 {
-	WEFT__ASSERT_OWNER(loan->station);
+	WEFT__ASSERT_OWNER(loan->context);
+	WEFT_DASSERT(loan->holds > 0);
 	loan->holds++;
 }
 
 void weft_loan_release(struct weft_loan *loan)
 {
-	WEFT__ASSERT_OWNER(loan->station);
+	WEFT__ASSERT_OWNER(loan->context);
+	WEFT_DASSERT(loan->holds > 0);
 	if (--loan->holds == 0)
 		weft__loan_free(loan);
 }
 
 static void copy_message(struct weft_loan *loan, const struct weft_rx *rx, void *data)
 {
-	struct weft_node_stats *stats = &loan->station->stats;
+	struct weft_node_stats *stats = &loan->context->stats;
 
 	memcpy(data, rx->data, rx->len_bytes);
 	loan->data = data;
@@ -150,29 +163,34 @@ static void copy_message(struct weft_loan *loan, const struct weft_rx *rx, void 
 	stats->copied_bytes += rx->len_bytes;
 }
 
-int weft__loan_places_make(struct weft__station *station)
+int weft__loan_slots_init(struct weft__context *context, bool may_join)
 {
-	size_t inline_max = station->node->join.is_allowed ? WEFT__INLINE_MAX : 1; /* a network may come later */
+	size_t inline_max = may_join ? WEFT__INLINE_MAX : 1; /* a network may come later */
 
-	for (unsigned int i = 0; i < station->port_count; i++) {
-		if (station->ports[i]->inline_max > inline_max)
-			inline_max = station->ports[i]->inline_max;
+	for (unsigned int i = 0; i < context->port_count; i++) {
+		if (context->ports[i]->inline_max > inline_max)
+			inline_max = context->ports[i]->inline_max;
 		/* The other end's network may let it send more in one piece. */
-		if (station->node->rails[i].datagrams && inline_max < WEFT__INLINE_MAX)
+		if (context->node->rails[i].datagrams && inline_max < WEFT__INLINE_MAX)
 			inline_max = WEFT__INLINE_MAX;
 	}
-	station->place_bytes = (inline_max + WEFT_CACHE_LINE - 1) / WEFT_CACHE_LINE * WEFT_CACHE_LINE;
-	station->places = weft__table_new(WEFT__LOANS, station->place_bytes);
-	return station->places ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for messages that are kept");
+	weft__channels(context)->loans.slot_bytes = (inline_max + WEFT_CACHE_LINE - 1) / WEFT_CACHE_LINE *
+						    WEFT_CACHE_LINE;
+	weft__channels(context)->loans.slots = weft__table_new(WEFT__LOANS, weft__channels(context)->loans.slot_bytes);
+	return weft__channels(context)->loans.slots
+		       ? 0
+		       : weft_set_error(WEFT_ENOMEM, "no memory for messages that are kept");
 }
 
 /* A message of the ring, which is gone after the callback: to where there is always room for it. */
 static void copy_small(struct weft_loan *loan, const struct weft_rx *rx)
 {
-	const struct weft__station *station = loan->station;
+	const struct weft__context *context = loan->context;
 
-	WEFT_ASSERT(rx->len_bytes <= station->place_bytes);
-	copy_message(loan, rx, station->places + (size_t)(loan - station->loans) * station->place_bytes);
+	WEFT_ASSERT(rx->len_bytes <= weft__channels(context)->loans.slot_bytes);
+	copy_message(loan, rx,
+		     weft__channels(context)->loans.slots + (size_t)(loan - weft__channels(context)->loans.table) *
+								    weft__channels(context)->loans.slot_bytes);
 }
 
 /*
@@ -181,7 +199,7 @@ static void copy_small(struct weft_loan *loan, const struct weft_rx *rx)
  */
 static bool copy_lent(struct weft_loan *loan, const struct weft_rx *rx, const struct weft_rx_frame *frame)
 {
-	struct weft_pool *pool = loan->station->pool;
+	struct weft_pool *pool = loan->context->pool;
 
 	if (!(weft__meta_flags(frame->meta) & WEFT__SHORT) || frame->loan_len_bytes > SPARED_BYTES ||
 	    weft_pool_is_low(pool) || weft_pool_get(pool, rx->len_bytes ? rx->len_bytes : 1, &loan->buf) < 0)
@@ -196,15 +214,15 @@ static void borrow_message(struct weft_loan *loan, struct weft__link *link, stru
 	loan->data = (void *)(uintptr_t)frame->loan_data;
 	loan->loan_id = frame->loan_id;
 	loan->from = link;
-	link->kept++;
-	link->kept_bytes += rx->len_bytes;
+	link->users.kept_loans++;
+	link->users.kept_bytes += rx->len_bytes;
 	rx->reserved[WEFT__RX_STATE] |= WEFT__RX_BORROWED;
 }
 
 int weft__loan_of_frame(struct weft__link *link, struct weft__rx_lane *lane, struct weft_rx *rx,
 			const struct weft_rx_frame *frame, struct weft_loan **out)
 {
-	struct weft_loan *loan = weft__loan_alloc(link->station);
+	struct weft_loan *loan = weft__loan_alloc(link->context);
 
 	if (!loan)
 		return weft_set_error_static(WEFT_EAGAIN, NO_LOAN);
@@ -218,7 +236,7 @@ int weft__loan_of_frame(struct weft__link *link, struct weft__rx_lane *lane, str
 		lane->held_messages++;
 		lane->held_bytes += rx->len_bytes;
 	}
-	weft_list_push_back(&link->station->kept, &loan->in_lane);
+	weft_list_push_back(&weft__channels(link->context)->loans.kept, &loan->in_lane);
 	*out = loan;
 	return 0;
 }
@@ -231,13 +249,13 @@ int weft_rx_keep(struct weft_rx *rx, struct weft_loan **out)
 	struct weft_loan *held = (struct weft_loan *)(uintptr_t)rx->reserved[WEFT__RX_LOAN];
 	int rc;
 
-	WEFT__ASSERT_OWNER(weft__station_of(rx->worker));
+	WEFT__ASSERT_OWNER(weft__context_of(rx->worker));
 	if (rx->reserved[WEFT__RX_STATE] & WEFT__RX_KEPT)
 		return weft_set_error(WEFT_EINVAL, "the message was kept already");
 	if (held) {
 		weft_loan_share(held);
 		*out = held;
-	} else if (!weft__loans_spare(link->station)) {
+	} else if (!weft__loans_spare(link->context)) {
 		return weft_set_error_static(WEFT_EAGAIN, NO_LOAN);
 	} else {
 		rc = weft__loan_of_frame(link, lane, rx, frame, out);

@@ -3,13 +3,16 @@
  * Who sends to a channel: one note when the first lane of a link finds it, one when the last has gone. Notes are told
  * in the worker's turn, in order, after the messages that came before them.
  */
-#include "channel/channel_private.h"
+#include "channel/peers.h"
+
+#include "channel/channels.h"
+#include "channel/receive.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 struct weft__note {
-	struct weft_list link; /* its view's list */
+	struct weft_list link; /* its endpoint's list */
 	enum weft_peer_event event;
 	struct weft_peer peer;
 	char name[WEFT_NAME_MAX + 1];
@@ -20,13 +23,13 @@ struct weft__note *weft__note_new(void)
 	return calloc(1, sizeof(struct weft__note)); /* once a lane */
 }
 
-/* Whether another lane of the link is open on the same view. */
+/* Whether another lane of the link is open on the same endpoint. */
 static bool is_alone(const struct weft__rx_lane *lane)
 {
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) {
 		const struct weft__rx_lane *other = weft__rx_lane_at(lane->link, i);
 
-		if (other && other != lane && other->view == lane->view)
+		if (other && other != lane && other->endpoint == lane->endpoint)
 			return false;
 	}
 	return true;
@@ -45,25 +48,25 @@ static void queue(struct weft__note *note, const struct weft__rx_lane *lane, enu
 		.uid = link->path ? link->path->peer.uid : UINT32_MAX,
 		.role = link->peer_role,
 		.cause = cause,
-		.channel = lane->view->channel,
-		.worker = link->station->worker,
+		.channel = lane->endpoint->channel,
+		.worker = link->context->worker,
 	};
-	weft_list_push_back(&lane->view->notes, &note->link);
-	link->station->views_due = true;
+	weft_list_push_back(&lane->endpoint->notes, &note->link);
+	weft__channels(link->context)->endpoints.is_due = true;
 }
 
 void weft__peer_came(struct weft__rx_lane *lane)
 {
 	struct weft__note *note;
 
-	if (!lane->view->calls.on_peer || !is_alone(lane))
+	if (!lane->endpoint->calls.on_peer || !is_alone(lane))
 		return;
 	note = weft__note_new();
 	if (note)
 		queue(note, lane, WEFT_PEER_CAME, 0);
 	else
-		weft__node_degrade(lane->link->station->node, 0, "no memory to tell that %s sends to channel %s",
-				   lane->link->peer, lane->view->channel->name);
+		weft__node_degrade(lane->link->context->node, 0, "no memory to tell that %s sends to channel %s",
+				   lane->link->peer, lane->endpoint->channel->name);
 }
 
 void weft__peer_gone(struct weft__rx_lane *lane, int cause)
@@ -72,48 +75,50 @@ void weft__peer_gone(struct weft__rx_lane *lane, int cause)
 	bool left = cause == 0 || cause == -WEFT_ECLOSED;
 
 	lane->last_note = NULL;
-	if (lane->view && lane->view->calls.on_peer && is_alone(lane))
+	if (lane->endpoint && lane->endpoint->calls.on_peer && is_alone(lane))
 		queue(note, lane, left ? WEFT_PEER_LEFT : WEFT_PEER_LOST, cause);
 	else
 		free(note);
 }
 
-void weft__peers_watch(struct weft__view *view)
+void weft__peers_watch(struct weft__endpoint *endpoint)
 {
-	weft__notes_drop(view);
-	if (!view->calls.on_peer)
+	weft__notes_drop(endpoint);
+	if (!endpoint->calls.on_peer)
 		return;
 	/* Once for each link: for the first of its lanes. */
-	WEFT_LIST_FOR_EACH(at, &view->lanes) {
-		struct weft__rx_lane *lane = WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_view);
+	WEFT_LIST_FOR_EACH(at, &endpoint->lanes) {
+		struct weft__rx_lane *lane = WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_endpoint);
 		struct weft__note *note;
 		unsigned int first = 0;
 
-		while (!weft__rx_lane_at(lane->link, first) || weft__rx_lane_at(lane->link, first)->view != view)
+		while (!weft__rx_lane_at(lane->link, first) ||
+		       weft__rx_lane_at(lane->link, first)->endpoint != endpoint)
 			first++;
 		if (weft__rx_lane_at(lane->link, first) == lane && (note = weft__note_new()))
 			queue(note, lane, WEFT_PEER_CAME, 0);
 	}
 }
 
-unsigned int weft__notes_run(struct weft__view *view, unsigned int max)
+unsigned int weft__notes_run(struct weft__endpoint *endpoint, unsigned int max)
 {
 	unsigned int count = 0;
 
-	while (count < max && !weft_list_empty(&view->notes)) {
-		struct weft__note *note = WEFT_CONTAINER_OF(weft_list_pop_front(&view->notes), struct weft__note, link);
+	while (count < max && !weft_list_empty(&endpoint->notes)) {
+		struct weft__note *note = WEFT_CONTAINER_OF(weft_list_pop_front(&endpoint->notes), struct weft__note,
+							    link);
 
-		view->calls.on_peer(note->event, &note->peer, view->calls.on_peer_user);
+		endpoint->calls.on_peer(note->event, &note->peer, endpoint->calls.on_peer_user);
 		free(note);
 		count++;
 	}
 	return count;
 }
 
-void weft__notes_drop(struct weft__view *view)
+void weft__notes_drop(struct weft__endpoint *endpoint)
 {
-	while (!weft_list_empty(&view->notes))
-		free(WEFT_CONTAINER_OF(weft_list_pop_front(&view->notes), struct weft__note, link));
+	while (!weft_list_empty(&endpoint->notes))
+		free(WEFT_CONTAINER_OF(weft_list_pop_front(&endpoint->notes), struct weft__note, link));
 }
 
 bool weft_rx_shun(struct weft_rx *rx, bool shunned)
@@ -122,6 +127,7 @@ bool weft_rx_shun(struct weft_rx *rx, bool shunned)
 
 	if (!link)
 		return false;
+	WEFT__ASSERT_OWNER(link->context);
 	link->shunned = shunned;
-	return !weft_list_empty(&link->senders);
+	return !weft_list_empty(&link->users.senders);
 }

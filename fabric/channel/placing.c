@@ -3,7 +3,11 @@
  * Large messages on their way to a posted buffer, or to where a place hook said: they stay lent, and are copied, or
  * handed to the hook's stream where they lie, in pieces between other work, each in turn.
  */
-#include "channel/channel_private.h"
+#include "channel/placing.h"
+
+#include "channel/channels.h"
+#include "channel/deliver.h"
+#include "channel/loan.h"
 
 #include <string.h>
 
@@ -29,7 +33,7 @@ static void end_placing(struct weft_op *op)
 	struct weft_rx rx;
 
 	if (status == 0) {
-		weft__rx_of_loan(op->as.posted.view, loan, &rx);
+		weft__rx_of_loan(op->as.posted.endpoint, loan, &rx);
 		received.len_bytes = rx.len_bytes;
 		received.tag = rx.tag;
 		received.immediate = rx.immediate;
@@ -48,7 +52,7 @@ void weft__placing_begin(struct weft_op *op, struct weft_loan *loan)
 	op->end = end_placing;
 	op->as.posted.loan = loan;
 	op->as.posted.taken_bytes = 0;
-	weft_list_push_back(&op->station->placing, &op->link);
+	weft_list_push_back(&weft__channels(op->context)->placing, &op->link);
 }
 
 /* The next piece to where it belongs. */
@@ -63,7 +67,7 @@ static size_t take_piece(struct weft_op *op, size_t max_bytes)
 		op->as.posted.stream(from, len_bytes, at, op->user);
 	} else {
 		memcpy((char *)op->as.posted.buffer + at, from, len_bytes);
-		op->station->stats.copied_bytes += len_bytes;
+		op->context->stats.copied_bytes += len_bytes;
 	}
 	return len_bytes;
 }
@@ -78,29 +82,30 @@ void weft__stream_now(const struct weft_rx *rx, weft_stream_fn *stream, void *us
 	}
 }
 
-unsigned int weft__placing_run(struct weft__station *station, size_t budget_bytes)
+unsigned int weft__placing_run(struct weft__context *context, size_t budget_bytes)
 {
-	while (budget_bytes && !weft_list_empty(&station->placing)) {
-		struct weft_op *op = WEFT_CONTAINER_OF(weft_list_pop_front(&station->placing), struct weft_op, link);
+	while (budget_bytes && !weft_list_empty(&weft__channels(context)->placing)) {
+		struct weft_op *op = WEFT_CONTAINER_OF(weft_list_pop_front(&weft__channels(context)->placing),
+						       struct weft_op, link);
 
 		budget_bytes -= take_piece(op, budget_bytes < PIECE_BYTES ? budget_bytes : PIECE_BYTES);
 		if (op->as.posted.taken_bytes < wanted(op)) {
-			weft_list_push_back(&station->placing, &op->link);
+			weft_list_push_back(&weft__channels(context)->placing, &op->link);
 			continue;
 		}
-		station->stats.copied_messages += !op->as.posted.stream;
+		context->stats.copied_messages += !op->as.posted.stream;
 		weft__op_finish(op, 0);
 	}
 	return 1;
 }
 
-void weft__placing_drop(struct weft__view *view)
+void weft__placing_drop(struct weft__endpoint *endpoint)
 {
-	WEFT_LIST_FOR_EACH(at, &view->station->placing) {
+	WEFT_LIST_FOR_EACH(at, &weft__channels(endpoint->context)->placing) {
 		struct weft_op *op = WEFT_CONTAINER_OF(at, struct weft_op, link);
 
-		if (op->as.posted.view == view)
+		if (op->as.posted.endpoint == endpoint)
 			weft__op_finish(op, -WEFT_ECLOSED);
 	}
-	weft__ops_run_finished(view->station, WEFT__OPS); /* which gives their messages back */
+	weft__ops_run_finished(endpoint->context, WEFT__OPS); /* which gives their messages back */
 }

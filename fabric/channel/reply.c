@@ -2,18 +2,26 @@
 /*
  * Answers: how they go out, and those that find the ring full and wait for room.
  */
-#include "channel/channel_private.h"
+#include "channel/reply.h"
+
+#include "channel/channels.h"
+#include "channel/loan.h"
+#include "channel/receive.h"
+#include "channel/send.h"
+#include "context/op.h"
+#include "link/flush.h"
+#include "link/upcalls.h"
 
 #include <string.h>
 
 #define REPLIES_HELD_MAX 15u
 
 /* Whether what is handled next is another request over the same path. */
-static bool another_request_is_here(const struct weft__station *station, const struct weft_path *path)
+static bool another_request_is_here(const struct weft__context *context, const struct weft_path *path)
 {
-	const struct weft_rx_frame *next = &station->frames[station->frame_next];
+	const struct weft_rx_frame *next = &weft__channels(context)->burst.frames[weft__channels(context)->burst.next];
 
-	return station->frame_next < station->frame_count && next->path == path &&
+	return weft__channels(context)->burst.next < weft__channels(context)->burst.count && next->path == path &&
 	       weft__meta_kind(next->meta) == WEFT__REQUEST;
 }
 
@@ -21,15 +29,15 @@ static bool another_request_is_here(const struct weft__station *station, const s
  * lines and trips. */
 static unsigned int tx_flags(const struct weft__reply_to *to)
 {
-	struct weft__station *station = to->link->station;
+	struct weft__context *context = to->link->context;
 
-	if (to->class_ == WEFT_CLASS_EXPRESS || station->replies_held == REPLIES_HELD_MAX ||
-	    !another_request_is_here(station, to->link->path)) {
-		station->replies_held = 0;
+	if (to->class_ == WEFT_CLASS_EXPRESS || weft__channels(context)->replies.batch_count == REPLIES_HELD_MAX ||
+	    !another_request_is_here(context, to->link->path)) {
+		weft__channels(context)->replies.batch_count = 0;
 		return 0;
 	}
-	station->replies_held++;
-	station->replies_staged = true;
+	weft__channels(context)->replies.batch_count++;
+	weft__channels(context)->replies.is_flush_due = true;
 	return WEFT_TX_MORE;
 }
 
@@ -49,7 +57,7 @@ static bool tx_small(const struct weft__reply_to *to, bool is_error, const void 
 static bool tx_lent(const struct weft__reply_to *to, struct weft_buf *buf, size_t offset_bytes, size_t len_bytes)
 {
 	struct weft_tx_frame frame = {
-		.meta = weft__meta(WEFT__REPLY, weft__short_flag(to->link->station), to->lane, 0),
+		.meta = weft__meta(WEFT__REPLY, weft__short_flag(to->link->context), to->lane, 0),
 		.head = &to->request_id,
 		.head_len_bytes = sizeof to->request_id,
 		.loan = buf,
@@ -89,8 +97,8 @@ static void drop_held(struct weft_op *op)
 static struct weft_op *pop_held(struct weft__link *link, struct weft_op *op)
 {
 	weft_list_remove(&op->link);
-	link->station->holding -= !--link->replies_count;
-	link->numbers[op->as.reply.lane].replies--;
+	weft__channels(link->context)->replies.link_count -= !--link->users.reply_count;
+	link->lanes.numbers[op->as.reply.lane].replies--;
 	return op;
 }
 
@@ -104,13 +112,14 @@ bool weft__may_have_more(unsigned int has, unsigned int free_count, unsigned int
 /* Of the operations, for answers to a requester that does not read. */
 static bool may_hold(const struct weft__link *link)
 {
-	return weft__may_have_more(link->replies_count, link->station->free_op_count, link->station->holding);
+	return weft__may_have_more(link->users.reply_count, link->context->ops.free_count,
+				   weft__channels(link->context)->replies.link_count);
 }
 
 /* Whether earlier answers of its class wait for room. */
 static bool others_wait(const struct weft__reply_to *to)
 {
-	WEFT_LIST_FOR_EACH(at, &to->link->replies)
+	WEFT_LIST_FOR_EACH(at, &to->link->users.replies)
 		if (WEFT_CONTAINER_OF(at, struct weft_op, link)->as.reply.class_ == to->class_)
 			return true;
 	return false;
@@ -119,7 +128,7 @@ static bool others_wait(const struct weft__reply_to *to)
 /* Takes the reference to buf: sends it now or when there is room. */
 static int send_buf(const struct weft__reply_to *to, struct weft_buf *buf, size_t len_bytes, bool is_error)
 {
-	struct weft_op *op = may_hold(to->link) ? weft__op_get(to->link->station, WEFT__OP_REPLY) : NULL;
+	struct weft_op *op = may_hold(to->link) ? weft__op_get(to->link->context, WEFT__OP_REPLY) : NULL;
 
 	if (!op) {
 		weft_buf_put(buf);
@@ -135,9 +144,9 @@ static int send_buf(const struct weft__reply_to *to, struct weft_buf *buf, size_
 		drop_held(op);
 		return 0;
 	}
-	weft_list_push_back(&to->link->replies, &op->link);
-	to->link->station->holding += !to->link->replies_count++;
-	to->link->numbers[to->lane].replies++;
+	weft_list_push_back(&to->link->users.replies, &op->link);
+	weft__channels(to->link->context)->replies.link_count += !to->link->users.reply_count++;
+	to->link->lanes.numbers[to->lane].replies++;
 	weft__link_busy(to->link);
 	return 0;
 }
@@ -146,17 +155,17 @@ static int send_buf(const struct weft__reply_to *to, struct weft_buf *buf, size_
 static __attribute__((noinline)) int reply_by_buffer(const struct weft__reply_to *to, bool is_error, const void *data,
 						     size_t len_bytes)
 {
-	struct weft__station *station = to->link->station;
+	struct weft__context *context = to->link->context;
 	struct weft_buf *buf;
-	int rc = weft_pool_get(station->pool, len_bytes ? len_bytes : 1, &buf);
+	int rc = weft_pool_get(context->pool, len_bytes ? len_bytes : 1, &buf);
 
 	if (rc == -WEFT_EAGAIN)
-		rc = weft__station_grow(station, len_bytes);
+		rc = weft__context_grow(context, len_bytes);
 	if (rc < 0)
 		return rc;
 	memcpy(buf->data, data, len_bytes);
-	station->stats.copied_messages++;
-	station->stats.copied_bytes += len_bytes;
+	context->stats.copied_messages++;
+	context->stats.copied_bytes += len_bytes;
 	return send_buf(to, buf, len_bytes, is_error);
 }
 
@@ -176,7 +185,7 @@ bool weft__replies_flush(struct weft__link *link)
 {
 	bool full[WEFT_CLASS_COUNT] = {false};
 
-	WEFT_LIST_FOR_EACH(at, &link->replies) {
+	WEFT_LIST_FOR_EACH(at, &link->users.replies) {
 		struct weft_op *op = WEFT_CONTAINER_OF(at, struct weft_op, link);
 
 		if (full[op->as.reply.class_])
@@ -186,13 +195,13 @@ bool weft__replies_flush(struct weft__link *link)
 		else
 			full[op->as.reply.class_] = true;
 	}
-	return weft_list_empty(&link->replies);
+	return weft_list_empty(&link->users.replies);
 }
 
 void weft__replies_drop(struct weft__link *link)
 {
-	while (!weft_list_empty(&link->replies))
-		drop_held(pop_held(link, WEFT_CONTAINER_OF(link->replies.next, struct weft_op, link)));
+	while (!weft_list_empty(&link->users.replies))
+		drop_held(pop_held(link, WEFT_CONTAINER_OF(link->users.replies.next, struct weft_op, link)));
 }
 
 /* ---- the application's side ---- */
@@ -202,7 +211,7 @@ static inline int reply_to(struct weft_rx *rx, struct weft__reply_to *to)
 	struct weft__link *link = (struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK];
 	struct weft__rx_lane *lane = (struct weft__rx_lane *)(uintptr_t)rx->reserved[WEFT__RX_LANE];
 
-	WEFT__ASSERT_OWNER(weft__station_of(rx->worker));
+	WEFT__ASSERT_OWNER(weft__context_of(rx->worker));
 	if (!rx->is_request || rx->reserved[WEFT__RX_STATE] & WEFT__RX_ANSWERED)
 		return weft_set_error(WEFT_EINVAL, "this message is no request, or was answered already");
 	rx->reserved[WEFT__RX_STATE] |= WEFT__RX_ANSWERED;

@@ -1,19 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The requester's side: a table of requests in flight for each sender. A request's id is its slot and a generation
- * that its station uses again only 2^32 requests later, so that a late reply finds nobody.
+ * that its context uses again only 2^32 requests later, so that a late reply finds nobody.
  */
-#include "channel/channel_private.h"
+#include "channel/request.h"
+
+#include "channel/channels.h"
+#include "channel/endpoint.h"
+#include "channel/receive.h"
+#include "channel/send.h"
+#include "context/op.h"
+#include "link/upcalls.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/assert.h>
 
 #define SWEEP_NS UINT64_C(1000000)
 #define NO_SLOT UINT32_MAX
 
 static int make_table(struct weft_sender *sender)
 {
-	uint32_t window = sender->view->channel->opts.request_window;
+	uint32_t window = sender->endpoint->channel->opts.request_window;
 
 	sender->requests = calloc(window, sizeof *sender->requests);
 	if (!sender->requests)
@@ -30,16 +38,16 @@ static struct weft_op *take_slot(struct weft_sender *sender)
 	uint32_t slot = sender->request_free;
 	struct weft_op *op;
 
-	if (slot == NO_SLOT || !(op = weft__op_get(sender->station, WEFT__OP_REQUEST)))
+	if (slot == NO_SLOT || !(op = weft__op_get(sender->context, WEFT__OP_REQUEST)))
 		return NULL;
 	sender->request_free = sender->requests[slot].next_free;
 	sender->requests[slot].op = op;
-	sender->requests[slot].generation = ++sender->station->request_generation;
+	sender->requests[slot].generation = ++weft__channels(sender->context)->requests.generation;
 	op->as.request.sender = sender;
 	op->as.request.slot = slot;
 	op->as.request.generation = sender->requests[slot].generation;
 	if (!sender->requests_out++)
-		weft_list_push_back(&sender->station->requesters, &sender->in_requesters);
+		weft_list_push_back(&weft__channels(sender->context)->requests.senders, &sender->in_requesters);
 	return op;
 }
 
@@ -85,8 +93,8 @@ static __attribute__((noinline)) int send_kept(struct weft_sender *sender, struc
 		return weft__sender_again(sender, true);
 	lane->next_sequence++;
 	lane->sent_bytes += len_bytes;
-	sender->station->stats.sent_messages++;
-	sender->station->stats.sent_bytes += len_bytes;
+	sender->context->stats.sent_messages++;
+	sender->context->stats.sent_bytes += len_bytes;
 	return 0;
 }
 
@@ -94,10 +102,11 @@ static int send_request(struct weft_sender *sender, struct weft__tx_lane *lane, 
 			size_t len_bytes, unsigned int tx_flags)
 {
 	uint64_t id = (uint64_t)op->as.request.generation << 32 | op->as.request.slot;
-	struct weft__station *station = sender->station;
+	struct weft__context *context = sender->context;
 	struct weft_buf *buf;
 	int rc;
 
+	WEFT_DASSERT(weft__lane_has_credit(lane, len_bytes));
 	if (sizeof id + len_bytes <= sender->straight_max) {
 		struct weft_tx_frame frame = {
 			.meta = weft__meta(WEFT__REQUEST, 0, lane->id, lane->next_sequence),
@@ -111,16 +120,16 @@ static int send_request(struct weft_sender *sender, struct weft__tx_lane *lane, 
 			return weft__sender_again(sender, true);
 		lane->next_sequence++;
 		lane->sent_bytes += len_bytes;
-		station->stats.sent_messages++;
-		station->stats.sent_bytes += len_bytes;
+		context->stats.sent_messages++;
+		context->stats.sent_bytes += len_bytes;
 		return 0;
 	}
 	op->as.request.sequence = lane->next_sequence;
 	if (sizeof id + len_bytes <= sender->inline_max)
 		return send_kept(sender, lane, id, data, len_bytes, tx_flags);
-	rc = weft_pool_get(station->pool, len_bytes, &buf);
+	rc = weft_pool_get(context->pool, len_bytes, &buf);
 	if (rc == -WEFT_EAGAIN)
-		rc = weft__station_grow(station, len_bytes);
+		rc = weft__context_grow(context, len_bytes);
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? weft__sender_again(sender, true) : rc;
 	memcpy(buf->data, data, len_bytes);
@@ -134,7 +143,7 @@ static inline __attribute__((always_inline)) int request(struct weft_sender *sen
 							 uint64_t deadline_ns, weft_reply_fn *on_reply, void *user,
 							 struct weft_op **out, unsigned int tx_flags)
 {
-	struct weft__station *station = sender->station;
+	struct weft__context *context = sender->context;
 	struct weft__tx_lane *lane = sender->lane0;
 	struct weft_op *op;
 	int rc;
@@ -159,8 +168,9 @@ static inline __attribute__((always_inline)) int request(struct weft_sender *sen
 		weft__op_put(op);
 		return rc;
 	}
-	if (deadline_ns != WEFT_NEVER && !weft_timer_is_set(&station->sweep))
-		weft_timer_set(station->worker, &station->sweep, weft_worker_now(station->worker) + SWEEP_NS);
+	if (deadline_ns != WEFT_NEVER && !weft_timer_is_set(&weft__channels(context)->requests.sweep))
+		weft_timer_set(context->worker, &weft__channels(context)->requests.sweep,
+			       weft_worker_now(context->worker) + SWEEP_NS);
 	if (out)
 		*out = op;
 	return 0;
@@ -169,14 +179,14 @@ static inline __attribute__((always_inline)) int request(struct weft_sender *sen
 int weft_request(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
 		 weft_reply_fn *on_reply, void *user, struct weft_op **out)
 {
-	WEFT__ASSERT_OWNER(sender->station);
+	WEFT__ASSERT_OWNER(sender->context);
 	return request(sender, data, len_bytes, deadline_ns, on_reply, user, out, 0);
 }
 
 int weft_request_more(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
 		      weft_reply_fn *on_reply, void *user, struct weft_op **out)
 {
-	WEFT__ASSERT_OWNER(sender->station);
+	WEFT__ASSERT_OWNER(sender->context);
 	return request(sender, data, len_bytes, deadline_ns, on_reply, user, out, WEFT_TX_MORE);
 }
 
@@ -190,7 +200,7 @@ static struct weft_op *waiting(struct weft__link *link, const struct weft_rx_fra
 	struct weft_sender *sender = lane ? lane->sender : NULL;
 	uint32_t slot = (uint32_t)id;
 
-	if (!sender || !sender->requests || slot >= sender->view->channel->opts.request_window ||
+	if (!sender || !sender->requests || slot >= sender->endpoint->channel->opts.request_window ||
 	    !sender->requests[slot].op || sender->requests[slot].generation != (uint32_t)(id >> 32))
 		return NULL;
 	return sender->requests[slot].op;
@@ -211,8 +221,8 @@ static void answer(struct weft__link *link, struct weft_op *op, const struct wef
 	rx.has_header = rx.is_request = false;
 	rx.peer = link->peer_node;
 	rx.peer_incarnation = link->peer_incarnation;
-	rx.channel = sender->view->channel;
-	rx.worker = sender->station->worker;
+	rx.channel = sender->endpoint->channel;
+	rx.worker = sender->context->worker;
 	rx.reserved[WEFT__RX_REQUEST_ID] = 0;
 	rx.reserved[WEFT__RX_LANE] = rx.reserved[WEFT__RX_STATE] = rx.reserved[WEFT__RX_LOAN] = 0;
 	rx.reserved[WEFT__RX_FRAME] = (uintptr_t)frame;
@@ -262,7 +272,7 @@ void weft__request_cancel(struct weft_op *op)
 
 void weft__requests_end(struct weft_sender *sender, int status)
 {
-	uint32_t window = sender->view->channel->opts.request_window;
+	uint32_t window = sender->endpoint->channel->opts.request_window;
 
 	for (uint32_t i = 0; sender->requests_out && i < window; i++)
 		if (sender->requests[i].op) {
@@ -277,8 +287,8 @@ void weft__requests_end(struct weft_sender *sender, int status)
  * a busy worker reads a whole ring between two. */
 void weft__requests_reset(struct weft_sender *sender)
 {
-	struct weft__station *station = sender->station;
-	uint32_t window = sender->view->channel->opts.request_window;
+	struct weft__context *context = sender->context;
+	uint32_t window = sender->endpoint->channel->opts.request_window;
 
 	for (uint32_t i = 0; sender->requests_out && i < window; i++) {
 		struct weft_op *op = sender->requests[i].op;
@@ -288,14 +298,15 @@ void weft__requests_reset(struct weft_sender *sender)
 			op->as.request.deadline_ns = WEFT_NEVER;
 		}
 	}
-	if (sender->requests_out && !weft_timer_is_set(&station->sweep))
-		weft_timer_set(station->worker, &station->sweep, weft_worker_now(station->worker) + SWEEP_NS);
+	if (sender->requests_out && !weft_timer_is_set(&weft__channels(context)->requests.sweep))
+		weft_timer_set(context->worker, &weft__channels(context)->requests.sweep,
+			       weft_worker_now(context->worker) + SWEEP_NS);
 }
 
 void weft__requests_resume(struct weft__tx_lane *lane, uint32_t next_sequence)
 {
 	struct weft_sender *sender = lane->sender;
-	uint32_t window = sender->view->channel->opts.request_window;
+	uint32_t window = sender->endpoint->channel->opts.request_window;
 
 	for (uint32_t i = 0; lane == sender->lane0 && sender->requests_out && i < window; i++) {
 		struct weft_op *op = sender->requests[i].op;
@@ -308,7 +319,7 @@ void weft__requests_resume(struct weft__tx_lane *lane, uint32_t next_sequence)
 /* Ends what is past its deadline; true when requests with a deadline remain. */
 static bool sweep_sender(struct weft_sender *sender, uint64_t now_ns)
 {
-	uint32_t window = sender->view->channel->opts.request_window;
+	uint32_t window = sender->endpoint->channel->opts.request_window;
 	uint32_t left = sender->requests_out;
 	bool remain = false;
 
@@ -331,12 +342,12 @@ static bool sweep_sender(struct weft_sender *sender, uint64_t now_ns)
 
 void weft__requests_sweep(struct weft_timer *timer, void *user)
 {
-	struct weft__station *station = user;
-	uint64_t now_ns = weft_worker_now(station->worker);
+	struct weft__context *context = user;
+	uint64_t now_ns = weft_worker_now(context->worker);
 	bool remain = false;
 
-	WEFT_LIST_FOR_EACH(at, &station->requesters)
+	WEFT_LIST_FOR_EACH(at, &weft__channels(context)->requests.senders)
 		remain |= sweep_sender(WEFT_CONTAINER_OF(at, struct weft_sender, in_requesters), now_ns);
 	if (remain)
-		weft_timer_set(station->worker, timer, now_ns + SWEEP_NS);
+		weft_timer_set(context->worker, timer, now_ns + SWEEP_NS);
 }

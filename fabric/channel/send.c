@@ -2,10 +2,15 @@
 /*
  * Sending one message: small ones go straight into the ring, larger ones into a buffer that is lent.
  */
-#include "channel/channel_private.h"
-#include "link/move.h"
+#include "channel/send.h"
+
+#include "channel/endpoint.h"
+#include "context/op.h"
+#include "link/replay.h"
+#include "link/upcalls.h"
 
 #include <string.h>
+#include <weft/assert.h>
 #include <weft/opts.h>
 
 uint32_t weft__head_make(unsigned char head[24], bool has_header, uint64_t tag, uint64_t immediate)
@@ -21,12 +26,12 @@ bool weft__lane_tx(struct weft__tx_lane *lane, const struct weft_tx_frame *frame
 {
 	struct weft_sender *sender = lane->sender;
 
-	if (lane->kept && !weft__keep_room(lane, frame))
+	if (lane->replay && !weft__replay_reserve(lane, frame))
 		return false;
 	if (!weft__tx_one(sender->path, (enum weft_class)sender->class_, frame, flags, why))
 		return false;
-	if (lane->kept)
-		weft__keep(lane, frame);
+	if (lane->replay)
+		weft__replay_add(lane, frame);
 	return true;
 }
 
@@ -43,7 +48,7 @@ int weft__send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum 
 		   size_t len_bytes, struct weft_op *op)
 {
 	struct weft_tx_frame frame = {
-		.meta = weft__meta(kind, flags | weft__short_flag(sender->station), lane->id, lane->next_sequence),
+		.meta = weft__meta(kind, flags | weft__short_flag(sender->context), lane->id, lane->next_sequence),
 		.head = head,
 		.head_len_bytes = head_len_bytes,
 		.loan = buf,
@@ -58,8 +63,8 @@ int weft__send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum 
 	if (!weft__lane_tx(lane, &frame, 0, &why))
 		return refused(sender, why, buf->segment_id);
 	weft__lane_count_sent(lane, 1, len_bytes);
-	sender->station->stats.lent_messages++;
-	sender->station->stats.lent_bytes += len_bytes;
+	sender->context->stats.lent_messages++;
+	sender->context->stats.lent_bytes += len_bytes;
 	return 0;
 }
 
@@ -85,6 +90,7 @@ int weft__send_inline(struct weft_sender *sender, struct weft__tx_lane *lane, un
 /* Whether nothing stands in the way of small data on the first lane. */
 static inline bool is_quick(const struct weft_sender *sender, const struct weft__tx_lane *lane, size_t len_bytes)
 {
+	WEFT_DASSERT(weft__sender_cache_is_valid(sender));
 	return WEFT_LIKELY(sender->quick && len_bytes <= sender->quick_max && !lane->staged_count &&
 			   weft__lane_has_credit(lane, len_bytes));
 }
@@ -106,27 +112,27 @@ static inline int send_quick(struct weft_sender *sender, struct weft__tx_lane *l
 static int send_copied(struct weft_sender *sender, struct weft__tx_lane *lane, unsigned int meta_flags,
 		       const unsigned char *head, uint32_t head_len_bytes, const void *data, size_t len_bytes)
 {
-	struct weft__station *station = sender->station;
+	struct weft__context *context = sender->context;
 	struct weft_buf *buf;
-	int rc = weft_pool_get(station->pool, len_bytes, &buf);
+	int rc = weft_pool_get(context->pool, len_bytes, &buf);
 
 	if (rc == -WEFT_EAGAIN)
-		rc = weft__station_grow(station, len_bytes);
+		rc = weft__context_grow(context, len_bytes);
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? weft__sender_again(sender, true) : rc;
 	memcpy(buf->data, data, len_bytes);
 	rc = weft__send_buf(sender, lane, WEFT__DATA, meta_flags, head, head_len_bytes, buf, 0, len_bytes, NULL);
 	weft_buf_put(buf); /* the borrower has a reference of its own */
 	if (rc == 0) {
-		station->stats.copied_messages++;
-		station->stats.copied_bytes += len_bytes;
+		context->stats.copied_messages++;
+		context->stats.copied_bytes += len_bytes;
 	}
 	return rc;
 }
 
 int weft__sender_refuse(struct weft_sender *sender)
 {
-	if (sender->station->closing)
+	if (sender->context->closing)
 		return weft_set_error_static(WEFT_ECLOSED, "the worker is being closed, and accepts no more messages");
 	if (sender->parked)
 		weft__link_wake(sender->link);
@@ -147,7 +153,7 @@ const struct weft_send_opts *weft__send_opts_widen(const struct weft_send_opts *
 
 int weft__too_long(const struct weft_sender *sender, size_t len_bytes)
 {
-	const struct weft_channel *channel = sender->view->channel;
+	const struct weft_channel *channel = sender->endpoint->channel;
 
 	return weft_set_error(WEFT_EMSGSIZE, "%zu bytes to \"%s\", max_message_bytes of channel \"%s\" is %zu%s",
 			      len_bytes, sender->peer, channel->name, (size_t)sender->max_message_bytes,
@@ -157,7 +163,7 @@ int weft__too_long(const struct weft_sender *sender, size_t len_bytes)
 /* Whether the lane takes a message now: 0, or why not. */
 int weft__lane_refuses(struct weft_sender *sender, const struct weft__tx_lane *lane, size_t len_bytes)
 {
-	if (sender->status < 0 || sender->station->closing)
+	if (sender->status < 0 || sender->context->closing)
 		return weft__sender_refuse(sender);
 	if (len_bytes > sender->max_message_bytes)
 		return weft__too_long(sender, len_bytes);
@@ -172,7 +178,7 @@ int weft_send(struct weft_sender *sender, const void *data, size_t len_bytes)
 {
 	struct weft__tx_lane *lane = sender->lane0;
 
-	WEFT__ASSERT_OWNER(sender->station);
+	WEFT__ASSERT_OWNER(sender->context);
 	if (is_quick(sender, lane, len_bytes))
 		return send_quick(sender, lane, data, len_bytes, 0);
 	return weft_send_with(sender, data, len_bytes, NULL);
@@ -183,7 +189,7 @@ int weft_send_more(struct weft_sender *sender, const void *data, size_t len_byte
 	static const struct weft_send_opts more = {.size = sizeof more, .flags = WEFT_MORE};
 	struct weft__tx_lane *lane = sender->lane0;
 
-	WEFT__ASSERT_OWNER(sender->station);
+	WEFT__ASSERT_OWNER(sender->context);
 	if (is_quick(sender, lane, len_bytes))
 		return send_quick(sender, lane, data, len_bytes, WEFT_TX_MORE);
 	return weft_send_with(sender, data, len_bytes, &more);
@@ -191,7 +197,7 @@ int weft_send_more(struct weft_sender *sender, const void *data, size_t len_byte
 
 void weft_sender_flush(struct weft_sender *sender)
 {
-	WEFT__ASSERT_OWNER(sender->station);
+	WEFT__ASSERT_OWNER(sender->context);
 	if (sender->path)
 		sender->path->port->flush(sender->path->port);
 }
@@ -207,7 +213,7 @@ static int send_reporting(struct weft_sender *sender, struct weft__tx_lane *lane
 	int rc;
 
 	if (how->completion != WEFT_ACCEPTED) {
-		op = weft__op_get(sender->station, WEFT__OP_UNACKED);
+		op = weft__op_get(sender->context, WEFT__OP_UNACKED);
 		if (!op)
 			return weft__sender_again(sender, true);
 		op->done = how->done;
@@ -255,7 +261,7 @@ __attribute__((noinline)) int weft_send_with(struct weft_sender *sender, const v
 	const char *before;
 	int rc;
 
-	WEFT__ASSERT_OWNER(sender->station);
+	WEFT__ASSERT_OWNER(sender->context);
 	if (!how)
 		how = &plain;
 	if (WEFT_UNLIKELY(how->size != sizeof *how) && !(how = weft__send_opts_widen(how, &full)))
@@ -279,5 +285,6 @@ __attribute__((noinline)) int weft_send_with(struct weft_sender *sender, const v
 
 size_t weft_inject_max(const struct weft_sender *sender)
 {
+	WEFT__ASSERT_OWNER(sender->context);
 	return sender->inline_max ? sender->inline_max - WEFT__HEADER_BYTES : 0;
 }

@@ -2,7 +2,10 @@
 /*
  * Handing over loans.
  */
-#include "channel/channel_private.h"
+#include "channel/loan.h"
+#include "channel/send.h"
+#include "context/op.h"
+#include "link/upcalls.h"
 
 #include <string.h>
 
@@ -24,7 +27,7 @@ static int send_as_copy(struct weft_sender *sender, struct weft_loan *loan, cons
 static int lend(struct weft_sender *sender, struct weft__tx_lane *lane, struct weft_loan *loan,
 		const struct weft_send_opts *how)
 {
-	struct weft__station *station = sender->station;
+	struct weft__context *context = sender->context;
 	unsigned int flags = (how->has_header ? WEFT__HAS_HEADER : 0) |
 			     (how->completion == WEFT_DELIVERED ? WEFT__ACK_NOW : 0);
 	unsigned char head[WEFT__HEAD_MAX];
@@ -34,7 +37,7 @@ static int lend(struct weft_sender *sender, struct weft__tx_lane *lane, struct w
 	int rc;
 
 	if (how->completion != WEFT_ACCEPTED) {
-		op = weft__op_get(station, how->completion == WEFT_SENT ? WEFT__OP_LENT : WEFT__OP_UNACKED);
+		op = weft__op_get(context, how->completion == WEFT_SENT ? WEFT__OP_LENT : WEFT__OP_UNACKED);
 		if (!op)
 			return weft__sender_again(sender, true);
 		op->done = how->done;
@@ -53,7 +56,7 @@ static int lend(struct weft_sender *sender, struct weft__tx_lane *lane, struct w
 	if (how->op)
 		*how->op = op;
 	if (op->kind == WEFT__OP_LENT) {
-		station->cookies_out++;
+		context->ops.lent_count++;
 	} else {
 		op->as.unacked.sequence = sequence;
 		weft_list_push_back(&lane->unacked, &op->link);
@@ -69,7 +72,7 @@ int weft_send_loan(struct weft_sender *sender, struct weft_loan *loan, const str
 	const char *before;
 	int rc;
 
-	WEFT__ASSERT_OWNER(sender->station);
+	WEFT__ASSERT_OWNER(sender->context);
 	if (!how)
 		how = &plain;
 	if (WEFT_UNLIKELY(how->size != sizeof *how) && !(how = weft__send_opts_widen(how, &full))) {

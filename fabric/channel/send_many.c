@@ -2,9 +2,10 @@
 /*
  * Many messages in one call. Where frames are long enough for it, small ones of one length go as series (decision 0065).
  */
-#include "channel/channel_private.h"
+#include "channel/send.h"
 
 #include <string.h>
+#include <weft/assert.h>
 
 /* Two fill a packet of Ethernet, where one that fits any packet would leave a fifth of it empty. */
 #define SERIES_MAX_BYTES 680u
@@ -13,6 +14,7 @@
 /* What is kept for another path is kept message by message, so the sender must be a quick one. */
 static bool may_send_series(const struct weft_sender *sender)
 {
+	WEFT_DASSERT(weft__sender_cache_is_valid(sender));
 	return sender->quick && sender->inline_max >= SERIES_MAX_BYTES && sender->link->peer_reads_series &&
 	       !sender->lane0->staged_count;
 }
@@ -98,11 +100,12 @@ static unsigned int send_series(struct weft_sender *sender, const struct iovec *
 int weft_send_many(struct weft_sender *sender, const struct iovec *messages, unsigned int count, unsigned int *sent)
 {
 	const char *before = weft_last_error();
-	bool in_series = may_send_series(sender);
+	bool in_series;
 	unsigned int done = 0;
 	int rc = 0;
 
-	WEFT__ASSERT_OWNER(sender->station);
+	WEFT__ASSERT_OWNER(sender->context);
+	in_series = may_send_series(sender);
 	while (done < count && rc == 0) {
 		const struct iovec *next = &messages[done];
 		unsigned int gone = in_series ? send_series(sender, next, count - done) : 0;

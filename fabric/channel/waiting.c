@@ -3,9 +3,12 @@
  * Messages that nothing takes yet: each waits as a loan, which was promised to it when its sender got credit for it. What
  * senders that are gone have left behind has a limit too.
  */
-#include "channel/channel_private.h"
+#include "channel/channels.h"
+#include "channel/deliver.h"
+#include "channel/loan.h"
 #include "link/promise.h"
 
+#include <weft/assert.h>
 #include <weft/log.h>
 
 #define LEFT_MAX (WEFT__LOANS / 2)
@@ -19,50 +22,53 @@ void weft__wait_for_taker(struct weft__rx_lane *lane, struct weft_rx *rx, const 
 		weft_log(WEFT_LOG_WARN, "link",
 			 "peer %s messages wait and no loan is free for one more, since channel %s lost its handler "
 			 "action closed",
-			 lane->link->peer, lane->view->channel->name);
+			 lane->link->peer, lane->endpoint->channel->name);
 		weft__link_end(lane->link, -WEFT_ENOSPC);
 		return;
 	}
 	loan->waits = true;
 	loan->waits_of = lane->link;
-	lane->link->waiting++;
+	lane->link->promises.waiting++;
 	weft__promise_recount(lane->link);
-	weft_list_push_back(&lane->view->unexpected, &loan->link);
+	weft_list_push_back(&lane->endpoint->unexpected, &loan->link);
 }
 
 void weft__waiting_taken(struct weft_loan *loan)
 {
+	WEFT_DASSERT(loan->waits);
+	WEFT_DASSERT(loan->waits_of ? loan->waits_of->promises.waiting > 0
+				    : weft__channels(loan->context)->loans.left_count > 0);
 	if (loan->waits_of) {
-		loan->waits_of->waiting--;
-		loan->waits_of->waiting_closed -= !loan->lane;
+		loan->waits_of->promises.waiting--;
+		loan->waits_of->promises.waiting_closed -= !loan->lane;
 		weft__promise_recount(loan->waits_of);
-		weft__promises_may_feed(loan->station);
+		weft__promises_may_feed(loan->context);
 	} else {
-		loan->station->left_count--;
+		weft__channels(loan->context)->loans.left_count--;
 	}
 	loan->waits = false;
 	if (!loan->lane) { /* no orphan any more */
 		weft_list_remove(&loan->in_lane);
-		weft_list_push_back(&loan->station->kept, &loan->in_lane);
+		weft_list_push_back(&weft__channels(loan->context)->loans.kept, &loan->in_lane);
 	}
 }
 
 void weft__waiting_left(struct weft__link *link)
 {
-	struct weft__station *station = link->station;
+	struct weft__context *context = link->context;
 	unsigned int dropped = 0;
 
-	if (!link->waiting)
+	if (!link->promises.waiting)
 		return;
-	WEFT_LIST_FOR_EACH(at, &station->orphans) {
+	WEFT_LIST_FOR_EACH(at, &weft__channels(context)->loans.orphans) {
 		struct weft_loan *loan = WEFT_CONTAINER_OF(at, struct weft_loan, in_lane);
 
 		if (loan->waits_of != link)
 			continue;
-		link->waiting--;
+		link->promises.waiting--;
 		loan->waits_of = NULL;
-		station->left_count++;
-		if (station->left_count > LEFT_MAX) { /* what comes before it stays whole */
+		weft__channels(context)->loans.left_count++;
+		if (weft__channels(context)->loans.left_count > LEFT_MAX) { /* what comes before it stays whole */
 			weft__loan_free(loan);
 			dropped++;
 		}

@@ -4,11 +4,12 @@
  */
 #include "link/connect.h"
 
-#include "channel/channel_private.h"
-#include "link/connecting.h"
-#include "link/move.h"
-#include "link/mover.h"
-#include "link/scout.h"
+#include "context/upcalls.h"
+#include "link/failover.h"
+#include "link/failover_private.h"
+#include "link/links.h"
+#include "link/standby_probe.h"
+#include "link/upcalls.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -18,56 +19,57 @@
 #define RETRY_FIRST_NS UINT64_C(1000000)
 #define RETRY_MAX_NS UINT64_C(100000000)
 
-static void connect_refused(struct weft_worker *worker, const struct weft_message *message)
+static void connect_refused(struct weft_work_item *item, unsigned int error)
 {
-	(void)worker;
-	weft__link_connect_failed(NULL, message->with.pointers[0], (int)(int64_t)message->with.numbers[1],
-				  weft_error_text((int)(int64_t)message->with.numbers[1]));
+	weft__link_connect_failed(NULL, WEFT_CONTAINER_OF(item, struct weft__link, connect.refused), -(int)error,
+				  weft_error_text(-(int)error));
 }
 
 static bool may_be_local(const struct weft__link *link)
 {
-	const struct weft_node *node = link->station->node;
+	const struct weft__node_core *node = link->context->node;
 
 	if (!weft__selector_is_empty(&link->selector))
 		return link->selector.id; /* which tells it from a local node with its name */
-	return !node->opts.peers_elsewhere || weft__book_ways(&node->book, link->peer_node).count == 1;
+	return !node->opts.peers_elsewhere ||
+	       weft__address_table_candidates(&node->addresses, link->peer_node).count == 1;
 }
 
-static int connect_by(struct weft__link *link, unsigned int way, const struct weft_hello *hello)
+static int connect_by(struct weft__link *link, unsigned int candidate, const struct weft_hello *hello)
 {
-	struct weft_node *node = link->station->node;
+	struct weft__node_core *node = link->context->node;
 	char named[WEFT_HOST_PORT_MAX + WEFT_NAME_MAX + 2];
 	struct weft__address address = {0};
-	const char *to = way ? address.text : link->peer_node;
+	const char *to = candidate ? address.text : link->peer_node;
 	int rc;
 
-	if (!way && !may_be_local(link))
+	if (!candidate && !may_be_local(link))
 		return -WEFT_ECONNREFUSED;
-	if (way && !weft__book_address(&node->book, weft__link_book_name(link), way - 1, &address))
+	if (candidate &&
+	    !weft__address_table_get(&node->addresses, weft__link_address_key(link), candidate - 1, &address))
 		return -WEFT_EUNREACHABLE; /* forgotten since the worker looked */
-	if (!link->station->ports[address.rail])
+	if (!link->context->ports[address.rail])
 		return -WEFT_EAGAIN; /* the rail is being added */
-	rc = weft__address_resolve(node, &link->ip, &address);
+	rc = weft__address_resolve(node, &link->connect.ip, &address);
 	if (rc < 0)
 		return rc;
 	if (node->rails[address.rail].datagrams) { /* several nodes may be at an address */
 		snprintf(named, sizeof named, "%s/%s", to, link->peer_node);
 		to = named;
 	}
-	return node->rails[address.rail].driver->connect(link->station->ports[address.rail], to, hello, link);
+	return node->rails[address.rail].driver->connect(link->context->ports[address.rail], to, hello, link);
 }
 
 static void runner_connect(struct weft_worker *runner, const struct weft_message *message)
 {
 	struct weft__link *link = message->with.pointers[0];
-	struct weft__station *station = link->station;
-	struct weft_node *node = station->node;
-	unsigned int way = (uint8_t)message->with.numbers[2];
+	struct weft__context *context = link->context;
+	struct weft__node_core *node = context->node;
+	unsigned int candidate = (uint8_t)message->with.numbers[2];
 	struct weft__hello hello = {.spread = (uint32_t)message->with.numbers[1],
 				    .role = (uint8_t)node->opts.role,
 				    .flags = (uint8_t)(message->with.numbers[2] >> 8) | WEFT__READS_SERIES,
-				    .from_index = (uint8_t)station->index,
+				    .from_index = (uint8_t)context->index,
 				    .to_index = (uint8_t)(message->with.numbers[2] >> 16),
 				    .token = message->with.numbers[3]};
 	struct weft_hello bytes;
@@ -75,70 +77,66 @@ static void runner_connect(struct weft_worker *runner, const struct weft_message
 
 	(void)runner;
 	strcpy(hello.node, node->name);
-	strcpy(hello.worker, station->name);
+	strcpy(hello.worker, context->name);
 	strcpy(hello.target, link->peer_worker);
 	if (!weft__selector_is_empty(&link->selector))
 		hello.flags |= WEFT__OWN_LINK;
 	weft__hello_encode(&hello, &bytes);
 	if (!(hello.flags & (WEFT__RESUMES | WEFT__OWN_LINK))) /* else it competes with no connection of the peer's */
-		link->connecting = weft__connecting_begin(station, link->peer, way != 0);
-	rc = connect_by(link, way, &bytes);
-	if (rc < 0) {
-		link->refused.message = (struct weft_message){.run = connect_refused,
-							      .with.numbers = {(uint64_t)(uintptr_t)link,
-									       (uint64_t)(int64_t)rc}};
-		weft__mail_send(station, &link->refused);
-	}
+		link->connect.entry = weft__connecting_begin(context, link->peer, candidate != 0);
+	rc = connect_by(link, candidate, &bytes);
+	if (rc < 0)
+		weft_work_post(context->worker, &link->connect.refused, (unsigned int)-rc);
 }
 
 static unsigned int hello_flags(const struct weft__link *link)
 {
-	if (link->is_scout)
+	if (link->is_probe)
 		return WEFT__MAY_MOVE | WEFT__RESUMES; /* with the token 0, which no link has */
-	if (link->mover)
-		return WEFT__MAY_MOVE | WEFT__RESUMES | (link->mover->by_choice ? WEFT__BY_CHOICE : 0);
+	if (link->failover)
+		return WEFT__MAY_MOVE | WEFT__RESUMES | (link->failover->is_failback ? WEFT__BY_CHOICE : 0);
 	return link->token ? WEFT__MAY_MOVE : 0;
 }
 
 int weft__link_connect(struct weft__link *link)
 {
-	struct weft__station *station = link->station;
+	struct weft__context *context = link->context;
 	struct weft_message message = {.run = runner_connect};
-	bool is_new = !link->mover && !link->is_scout;
+	bool is_new = !link->failover && !link->is_probe;
 	int rc;
 
 	message.with.pointers[0] = link;
-	message.with.numbers[1] = weft_hash_u64(station->node->incarnation + station->index);
-	link->ip.has_next = false;
-	link->ip.may_wait = is_new;
+	message.with.numbers[1] = weft_hash_u64(context->node->incarnation + context->index);
+	link->connect.ip.has_next = false;
+	link->connect.ip.may_wait = is_new;
 	if (is_new) {
 		link->token = 0;
 		/* A peer that is known to be local needs no failover, which would cost a copy of each message. */
-		if ((link->way || !link->selector.id) &&
-		    weft__move_knows_ways(station->node, weft__link_book_name(link), link->way))
-			(void)weft__node_draw(station->node, &link->token);
+		if ((link->connect.candidate || !link->selector.id) &&
+		    weft__failover_has_standby(context->node, weft__link_address_key(link), link->connect.candidate))
+			(void)weft__node_draw(context->node, &link->token);
 	}
-	message.with.numbers[2] = link->way | (uint64_t)hello_flags(link) << 8 |
+	message.with.numbers[2] = link->connect.candidate | (uint64_t)hello_flags(link) << 8 |
 				  (uint64_t)(is_new ? WEFT__ANY_INDEX : link->peer_index) << 16;
 	message.with.numbers[3] = link->token;
-	rc = weft_worker_post(station->node->runner, &message);
+	rc = weft_worker_post(context->node->runner, &message);
 	if (rc == 0)
-		link->connect_out = true;
+		link->connect.is_pending = true;
 	return rc;
 }
 
 void weft__link_connect_over(struct weft__link *link)
 {
-	weft__connecting_end(link->connecting);
-	link->connecting = NULL;
+	weft__connecting_end(link->connect.entry);
+	link->connect.entry = NULL;
 }
 
 void weft__link_connect_later(struct weft__link *link)
 {
-	struct weft_worker *worker = link->station->worker;
+	struct weft_worker *worker = link->context->worker;
 
-	link->state = WEFT__LINK_RETRYING;
-	weft_timer_set(worker, &link->retry, weft_worker_now(worker) + link->retry_ns);
+	weft__link_set_state(link, WEFT__LINK_RETRYING);
+	weft_timer_set(worker, &link->connect.retry, weft_worker_now(worker) + link->connect.retry_ns);
 }
 
 static void retry_now(struct weft_timer *timer, void *user)
@@ -147,77 +145,59 @@ static void retry_now(struct weft_timer *timer, void *user)
 
 	(void)timer;
 	if (weft__link_connect(link) == 0)
-		link->state = WEFT__LINK_CONNECTING;
+		weft__link_set_state(link, WEFT__LINK_CONNECTING);
 	else
 		weft__link_connect_later(link);
 }
 
 void weft__link_connect_init(struct weft__link *link)
 {
-	link->retry_ns = RETRY_FIRST_NS;
-	weft_timer_init(&link->retry, retry_now, link);
-	weft__mail_init(&link->refused);
+	link->connect.retry_ns = RETRY_FIRST_NS;
+	weft_timer_init(&link->connect.retry, retry_now, link);
+	link->connect.refused.run = connect_refused;
 }
 
 void weft__link_connect_done(struct weft__link *link)
 {
-	/* The first way is by the machine's own driver, the second by the first address. */
-	if (link->way > 1)
+	/* Candidate 0 is the machine's own driver, and 1 the first address. */
+	if (link->connect.candidate > 1)
 		weft_log(WEFT_LOG_WARN, "fallback",
 			 "peer %s uses driver %s, address %u of those given: those before it failed", link->peer,
-			 link->path->port->driver->name, link->way);
-	link->retry_ns = RETRY_FIRST_NS;
+			 link->path->port->driver->name, link->connect.candidate);
+	link->connect.retry_ns = RETRY_FIRST_NS;
 }
 
 void weft__link_connect_came(struct weft__link *link)
 {
-	link->connect_out = false;
-	link->station->reap_due |= link->state == WEFT__LINK_DOWN;
+	link->connect.is_pending = false;
+	weft__links(link->context)->table.reap_due |= link->state == WEFT__LINK_DOWN;
 }
 
 bool weft__link_connect_was_void(struct weft__link *link)
 {
-	if (!link->connect_void)
+	if (!link->connect.is_stale)
 		return false;
-	link->connect_void = false;
+	link->connect.is_stale = false;
 	if (link->state == WEFT__LINK_CONNECTING && weft__link_connect(link) < 0) /* it has been woken since */
 		weft__link_connect_later(link);
 	return true;
 }
 
-/* Whether some sender keeps trying until the peer is there. */
-static bool somebody_waits(const struct weft__link *link)
-{
-	WEFT_LIST_FOR_EACH(at, &link->senders)
-		if (WEFT_CONTAINER_OF(at, struct weft_sender, in_link)->opts.wait_for_peer)
-			return true;
-	return false;
-}
-
-/* Whether the peer may be reached another way: then that is tried at once. */
-static bool try_next_way(struct weft__link *link, int error)
+/* Tries the next candidate at once, if there is one. */
+static bool try_next_candidate(struct weft__link *link, int error)
 {
 	if (error == -WEFT_EBUSY || error == -WEFT_EAGAIN || link->closing)
 		return false;
-	link->ip.index = link->ip.has_next ? link->ip.index + 1 : 0;
-	if (!link->ip.has_next)
-		link->way++;
-	if (link->way < weft__book_ways(&link->station->node->book, weft__link_book_name(link)).count &&
+	link->connect.ip.index = link->connect.ip.has_next ? link->connect.ip.index + 1 : 0;
+	if (!link->connect.ip.has_next)
+		link->connect.candidate++;
+	if (link->connect.candidate <
+		    weft__address_table_candidates(&link->context->node->addresses, weft__link_address_key(link))
+			    .count &&
 	    weft__link_connect(link) == 0)
 		return true;
-	link->way = 0;
+	link->connect.candidate = 0;
 	return false;
-}
-
-/* The senders that do not wait for the peer have lost; the others stay. */
-static void fail_impatient(struct weft__link *link, int cause)
-{
-	WEFT_LIST_FOR_EACH(at, &link->senders) {
-		struct weft_sender *sender = WEFT_CONTAINER_OF(at, struct weft_sender, in_link);
-
-		if (!sender->opts.wait_for_peer)
-			weft__sender_lost(sender, cause);
-	}
 }
 
 void weft__link_connect_failed(void *port_user, void *request, int error, const char *why)
@@ -227,14 +207,14 @@ void weft__link_connect_failed(void *port_user, void *request, int error, const 
 	bool passes = error == -WEFT_EBUSY || error == -WEFT_EAGAIN;
 
 	(void)port_user;
-	link->connect_error = error;
+	link->connect.error = error;
 	weft__link_connect_came(link);
 	weft_log(WEFT_LOG_DEBUG, "link", "peer %s error %s why %s", link->peer, weft_error_name(error), why);
-	if (link->is_scout) {
-		weft__scout_failed(link, error, why);
+	if (link->is_probe) {
+		weft__standby_probe_failed(link, error, why);
 		return;
 	}
-	if (weft__link_connect_was_void(link) || weft__move_connect_failed(link))
+	if (weft__link_connect_was_void(link) || weft__failover_connect_failed(link))
 		return;
 	weft__link_connect_over(link);
 	/* The peer has connected to us, perhaps where we do not find it, and that connection stays. If it is still to come, or fails,
@@ -244,16 +224,14 @@ void weft__link_connect_failed(void *port_user, void *request, int error, const 
 		weft__link_merge(link, other);
 		return;
 	}
-	if (try_next_way(link, error))
+	if (try_next_candidate(link, error))
 		return;
 	if (error == -WEFT_EBUSY)
-		link->retry_ns = RETRY_MAX_NS;
-	else if (!passes)
-		fail_impatient(link, error);
-	if (link->closing || (!passes && !somebody_waits(link))) {
+		link->connect.retry_ns = RETRY_MAX_NS;
+	if ((!passes && !weft__senders_lose_impatient(link, error)) || link->closing) {
 		weft__link_end(link, error);
 		return;
 	}
 	weft__link_connect_later(link);
-	link->retry_ns = link->retry_ns * 2 < RETRY_MAX_NS ? link->retry_ns * 2 : RETRY_MAX_NS;
+	link->connect.retry_ns = link->connect.retry_ns * 2 < RETRY_MAX_NS ? link->connect.retry_ns * 2 : RETRY_MAX_NS;
 }

@@ -4,18 +4,20 @@
  * of the peer's lanes, then staged copies.
  * Whatever the driver does not take stays marked and is tried again; nothing here is allocated.
  */
-#include "channel/channel_private.h"
-#include "link/link.h"
-#include "link/move.h"
-#include "link/promise.h"
-#include "wire/meta.h"
+#include "link/flush.h"
 
-#include <string.h>
+#include "link/failover.h"
+#include "link/idle.h"
+#include "link/pending.h"
+#include "link/promise.h"
+#include "link/replay.h"
+#include "link/upcalls.h"
+#include "wire/meta.h"
 
 void weft__link_busy(struct weft__link *link)
 {
 	if (weft_list_empty(&link->in_busy))
-		weft_list_push_back(&link->station->busy_links, &link->in_busy);
+		weft_list_push_back(&weft__links(link->context)->busy, &link->in_busy);
 }
 
 bool weft__link_control(struct weft__link *link, enum weft_class class_, uint64_t meta, const void *data,
@@ -28,15 +30,10 @@ bool weft__link_control(struct weft__link *link, enum weft_class class_, uint64_
 
 static bool send_open(struct weft__link *link, struct weft__tx_lane *lane)
 {
-	const struct weft_channel *channel = lane->sender->view->channel;
-	struct weft__lane_terms terms = {
-		.delivery = (uint8_t)channel->opts.delivery,
-		.priority = (uint8_t)channel->opts.priority,
-		.max_message_bytes = channel->opts.max_message_bytes,
-	};
+	struct weft__lane_terms terms;
 	unsigned char bytes[WEFT__LANE_OPEN_MAX];
 
-	memcpy(terms.channel, channel->name, sizeof terms.channel);
+	weft__tx_lane_terms(lane, &terms);
 	/* In the class of the lane's data: a close of the number's earlier holder must come first. */
 	return weft__link_control(link, lane->class_, weft__meta(WEFT__LANE_OPEN, 0, lane->id, lane->generation), bytes,
 				  weft__lane_terms_encode(&terms, bytes));
@@ -44,7 +41,7 @@ static bool send_open(struct weft__link *link, struct weft__tx_lane *lane)
 
 static bool flush_opens(struct weft__link *link)
 {
-	WEFT_LIST_FOR_EACH(at, &link->tx_dirty) {
+	WEFT_LIST_FOR_EACH(at, &link->lanes.tx_dirty) {
 		struct weft__tx_lane *lane = WEFT_CONTAINER_OF(at, struct weft__tx_lane, dirty);
 
 		if (!send_open(link, lane))
@@ -58,12 +55,12 @@ static bool flush_opens(struct weft__link *link)
 static bool flush_closes(struct weft__link *link)
 {
 	for (unsigned int class_ = 0; class_ < WEFT_CLASS_COUNT; class_++)
-		while (link->close_lanes[class_]) {
-			uint16_t id = (uint16_t)__builtin_ctzll(link->close_lanes[class_]);
+		while (link->lanes.closes_due[class_]) {
+			uint16_t id = (uint16_t)__builtin_ctzll(link->lanes.closes_due[class_]);
 
 			if (!weft__link_control(link, class_, weft__meta(WEFT__LANE_CLOSE, 0, id, 0), NULL, 0))
 				return false;
-			link->close_lanes[class_] &= link->close_lanes[class_] - 1;
+			link->lanes.closes_due[class_] &= link->lanes.closes_due[class_] - 1;
 		}
 	return true;
 }
@@ -75,7 +72,7 @@ static bool flush_closes(struct weft__link *link)
  */
 static uint64_t untold_bytes_max(const struct weft__rx_lane *lane)
 {
-	uint64_t window = lane->view->channel->opts.window_bytes;
+	uint64_t window = weft__endpoint_opts(lane->endpoint)->window_bytes;
 	uint64_t spare = window > lane->max_message_bytes ? window - lane->max_message_bytes : 0;
 
 	return spare < window / 4 ? spare : window / 4;
@@ -93,8 +90,8 @@ static void note_told(struct weft__rx_lane *lane, const struct weft__credit *cre
 /* Over a network it is put together in our memory, of which one machine has no more than three quarters. */
 static uint64_t longest(const struct weft__rx_lane *lane)
 {
-	uint64_t max_bytes = lane->view->channel->opts.max_message_bytes;
-	uint64_t room_bytes = lane->link->station->node->opts.memory_max_bytes / 4 * 3;
+	uint64_t max_bytes = weft__endpoint_opts(lane->endpoint)->max_message_bytes;
+	uint64_t room_bytes = lane->link->context->node->opts.memory_max_bytes / 4 * 3;
 
 	return lane->link->path->port->driver->caps & WEFT_DRIVER_SHARES || max_bytes < room_bytes ? max_bytes
 												   : room_bytes;
@@ -117,11 +114,11 @@ void weft__rx_lane_last_credit(struct weft__rx_lane *lane)
 	const struct weft__link *link = lane->link;
 	struct weft__credit credit = {weft__rx_lane_delivered(lane), lane->limit_sequence, lane->limit_bytes, 0};
 
-	if (link->state != WEFT__LINK_UP || link->idle || weft__move_under_way(link) || lane->reset_due ||
-	    !weft__view_receives(lane->view) || credit.delivered_sequence == lane->told_delivered)
+	if (link->state != WEFT__LINK_UP || link->idle.state || weft__failover_in_progress(link) || lane->reset_due ||
+	    !weft__endpoint_receives(lane->endpoint) || credit.delivered_sequence == lane->told_delivered)
 		return;
 	/* When the whole link ends, the peer goes by acknowledgements where there are any. */
-	if (link->station->closing && weft__link_ends_with_acks(link))
+	if (link->context->closing && weft__link_ends_with_acks(link))
 		return;
 	credit.max_message_bytes = longest(lane);
 	(void)tx_credit(lane, &credit, 0);
@@ -129,8 +126,8 @@ void weft__rx_lane_last_credit(struct weft__rx_lane *lane)
 
 static bool send_credit(struct weft__rx_lane *lane)
 {
-	const struct weft_channel_opts *opts = &lane->view->channel->opts;
-	bool handled = lane->view->calls.handler;
+	const struct weft_channel_opts *opts = weft__endpoint_opts(lane->endpoint);
+	bool handled = weft__endpoint_has_handler(lane->endpoint);
 	uint32_t more = handled ? opts->window_messages - lane->held_messages : weft__promise_credit(lane);
 	struct weft__credit credit = {
 		.delivered_sequence = weft__rx_lane_delivered(lane),
@@ -163,7 +160,7 @@ static bool send_of_lane(struct weft__rx_lane *lane, enum weft__kind kind)
 static bool flush_lane(struct weft__rx_lane *lane)
 {
 	if (lane->reset_due) {
-		if (lane->link->numbers[lane->id].replies) /* the reset would end the requests that they answer */
+		if (lane->link->lanes.numbers[lane->id].replies) /* the reset would end the requests that they answer */
 			return true;
 		if (!send_of_lane(lane, WEFT__LANE_RESET))
 			return false;
@@ -171,7 +168,7 @@ static bool flush_lane(struct weft__rx_lane *lane)
 		lane->reset_due = false;
 	}
 	/* Who does not take its answers may not ask more: the link stays busy with them. */
-	if (lane->link->numbers[lane->id].replies && lane->to_tell == WEFT__CREDIT)
+	if (lane->link->lanes.numbers[lane->id].replies && lane->to_tell == WEFT__CREDIT)
 		return true;
 	if (lane->to_tell == WEFT__CREDIT ? !send_credit(lane)
 					  : lane->to_tell && !send_of_lane(lane, (enum weft__kind)lane->to_tell))
@@ -183,32 +180,33 @@ static bool flush_lane(struct weft__rx_lane *lane)
 
 static bool flush_credits(struct weft__link *link)
 {
-	WEFT_LIST_FOR_EACH(at, &link->rx_dirty)
+	WEFT_LIST_FOR_EACH(at, &link->lanes.rx_dirty)
 		if (!flush_lane(WEFT_CONTAINER_OF(at, struct weft__rx_lane, dirty)))
 			return false;
 	return true;
 }
 
-bool weft__link_flush(struct weft__link *link, size_t *budget_bytes)
+/* Lowers *budget_bytes by what it copies. True when nothing is left to send. */
+static bool flush_link(struct weft__link *link, size_t *budget_bytes)
 {
 	bool replied, staged, latest;
 
 	if (link->state != WEFT__LINK_UP)
 		return true;
-	if (WEFT_UNLIKELY(link->mover != NULL)) {
-		enum weft__move_flush outcome = weft__move_flush(link);
+	if (WEFT_UNLIKELY(link->failover != NULL)) {
+		enum weft__failover_flush outcome = weft__failover_flush(link);
 
-		if (outcome != WEFT__MOVE_GOES_ON)
-			return outcome == WEFT__MOVE_WAITS;
+		if (outcome != WEFT__FAILOVER_DONE)
+			return outcome == WEFT__FAILOVER_WAITS;
 	}
-	if (WEFT_UNLIKELY(link->idle || link->idle_classes)) {
+	if (WEFT_UNLIKELY(link->idle.state || link->idle.tx_classes)) {
 		if (!weft__idle_flush(link))
 			return false;
 		/* What else there is to send waits until the link is awake, which is a matter of one answer. */
-		if (link->state != WEFT__LINK_UP || link->idle)
+		if (link->state != WEFT__LINK_UP || link->idle.state)
 			return true;
 	}
-	if (WEFT_UNLIKELY(link->mover != NULL) && !weft__keep_flush(link))
+	if (WEFT_UNLIKELY(link->failover != NULL) && !weft__replay_flush(link))
 		return false;
 	if (!flush_closes(link) || !flush_opens(link))
 		return false;
@@ -216,9 +214,26 @@ bool weft__link_flush(struct weft__link *link, size_t *budget_bytes)
 	if (!flush_credits(link))
 		return false;
 	staged = weft__staged_flush(link, budget_bytes);
-	latest = !link->latest_count || weft__latest_flush(link);
+	latest = !link->users.latest_count || weft__latest_flush(link);
 	/* What has gone just now may be something to ask the peer about. */
-	if (WEFT_UNLIKELY(link->mover != NULL) && !weft__keep_flush(link))
+	if (WEFT_UNLIKELY(link->failover != NULL) && !weft__replay_flush(link))
 		return false;
 	return latest && staged && replied;
+}
+
+unsigned int weft__links_flush(struct weft__context *context, size_t budget_bytes)
+{
+	size_t left_bytes = budget_bytes;
+
+	WEFT_LIST_FOR_EACH(at, &weft__links(context)->busy) {
+		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_busy);
+
+		if (flush_link(link, &left_bytes))
+			weft_list_remove(at);
+		else
+			weft__context_retry_soon(context);
+	}
+	if (!left_bytes && !weft_list_empty(&weft__links(context)->busy)) /* the others come first in the next turn */
+		weft_list_push_back(&weft__links(context)->busy, weft_list_pop_front(&weft__links(context)->busy));
+	return left_bytes < budget_bytes;
 }

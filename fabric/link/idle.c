@@ -14,9 +14,13 @@
  *
  * The last word, that a path goes and the link does not, is also said on a path that was made once too often.
  */
-#include "channel/channel_private.h"
-#include "link/link.h"
-#include "link/move.h"
+#include "link/idle.h"
+
+#include "link/failover.h"
+#include "link/flush.h"
+#include "link/links.h"
+#include "link/replay.h"
+#include "link/upcalls.h"
 #include "wire/meta.h"
 
 #define BOTH_CLASSES ((1 << WEFT_CLASS_COUNT) - 1)
@@ -28,7 +32,7 @@
 
 uint64_t weft__idle_activity(const struct weft__link *link)
 {
-	uint64_t sum = link->next_generation;
+	uint64_t sum = link->lanes.next_generation;
 
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) {
 		if (weft__tx_lane_at(link, i))
@@ -47,19 +51,8 @@ static bool lanes_quiet(const struct weft__link *link)
 
 		if (tx && (!tx->opened || tx->staged_count || tx->latest.buf || !weft_list_empty(&tx->unacked)))
 			return false;
-		if (rx && (rx->held_messages || rx->to_tell || rx->reset_due || (rx->view && rx->view->calls.on_peer)))
-			return false;
-	}
-	return true;
-}
-
-static bool senders_quiet(const struct weft__link *link)
-{
-	WEFT_LIST_FOR_EACH(at, (struct weft_list *)(uintptr_t)&link->senders) {
-		const struct weft_sender *sender = WEFT_CONTAINER_OF(at, struct weft_sender, in_link);
-
-		if (sender->requests_out || (sender->wants_writable && !sender->parked) ||
-		    (sender->status < 0 && !sender->parked))
+		if (rx && (rx->held_messages || rx->to_tell || rx->reset_due ||
+			   (rx->endpoint && weft__endpoint_watches_peers(rx->endpoint))))
 			return false;
 	}
 	return true;
@@ -68,81 +61,81 @@ static bool senders_quiet(const struct weft__link *link)
 /* Whether nothing is pending on this side. */
 static bool is_quiet(const struct weft__link *link)
 {
-	return link->state == WEFT__LINK_UP && !link->closing && !link->kept && !link->connect_out &&
-	       !weft__move_under_way(link) && !weft__keep_bytes(link) && !link->close_lanes[0] &&
-	       !link->close_lanes[1] && weft_list_empty(&link->replies) && weft_list_empty(&link->tx_dirty) &&
-	       weft_list_empty(&link->rx_dirty) && lanes_quiet(link) && !link->calls && senders_quiet(link);
+	return link->state == WEFT__LINK_UP && !link->closing && !link->users.kept_loans && !link->connect.is_pending &&
+	       !weft__failover_in_progress(link) && !weft__replay_bytes(link) && !link->lanes.closes_due[0] &&
+	       !link->lanes.closes_due[1] && weft_list_empty(&link->users.replies) &&
+	       weft_list_empty(&link->lanes.tx_dirty) && weft_list_empty(&link->lanes.rx_dirty) && lanes_quiet(link) &&
+	       !link->users.call_count && weft__senders_are_quiet(link);
 }
 
 /* ---- asking ---- */
 
 static void tell(struct weft__link *link, enum weft__kind what, unsigned int classes, uint32_t round)
 {
-	link->idle_tell = (uint8_t)what;
-	link->idle_classes = (uint8_t)classes;
-	link->idle_tell_round = round;
+	link->idle.tx_kind = (uint8_t)what;
+	link->idle.tx_classes = (uint8_t)classes;
+	link->idle.tx_round = round;
 	weft__link_busy(link);
 }
 
 static void stop_sending(struct weft__link *link, enum weft__idle_state state)
 {
-	link->idle = (uint8_t)state;
-	link->wake_wanted = false;
-	weft_timer_set(link->station->worker, &link->patience, weft_worker_now(link->station->worker) + PATIENCE_NS);
-	WEFT_LIST_FOR_EACH(at, &link->senders)
-		weft__sender_park(WEFT_CONTAINER_OF(at, struct weft_sender, in_link));
+	link->idle.state = (uint8_t)state;
+	link->idle.wake_wanted = false;
+	weft_timer_set(link->context->worker, &link->idle.timeout,
+		       weft_worker_now(link->context->worker) + PATIENCE_NS);
+	weft__senders_park(link);
 }
 
 static void go_on(struct weft__link *link)
 {
-	link->idle = WEFT__AWAKE;
-	weft_timer_cancel(link->station->worker, &link->patience);
-	link->active_ns = weft_worker_now(link->station->worker);
-	WEFT_LIST_FOR_EACH(at, &link->senders)
-		weft__sender_unpark(WEFT_CONTAINER_OF(at, struct weft_sender, in_link));
+	link->idle.state = WEFT__AWAKE;
+	weft_timer_cancel(link->context->worker, &link->idle.timeout);
+	link->idle.active_ns = weft_worker_now(link->context->worker);
+	weft__senders_unpark(link);
 	weft__link_busy(link); /* what was held back */
 }
 
 /* When both ask at once. */
 static bool own_question_counts(const struct weft__link *link)
 {
-	return link->station->node->incarnation > link->peer_incarnation;
+	return link->context->node->incarnation > link->peer_incarnation;
 }
 
 static void ask(struct weft__link *link)
 {
 	stop_sending(link, WEFT__IDLE_ASKED);
-	link->idle_agreed = 0;
+	link->idle.agreed_classes = 0;
 	if (own_question_counts(link)) /* else half of the peer's may have come, and is to be answered */
-		link->idle_heard = 0;
-	link->activity = weft__idle_activity(link);
-	tell(link, WEFT__IDLE_ASK, BOTH_CLASSES, ++link->idle_round);
+		link->idle.asked_classes = 0;
+	link->idle.activity = weft__idle_activity(link);
+	tell(link, WEFT__IDLE_ASK, BOTH_CLASSES, ++link->idle.round);
 }
 
 /* Links within one node stay: their two ends could not tell whose question counts. */
 static bool may_ask(const struct weft__link *link)
 {
-	return link->state == WEFT__LINK_UP && link->idle == WEFT__AWAKE && is_quiet(link) &&
-	       link->peer_incarnation != link->station->node->incarnation;
+	return link->state == WEFT__LINK_UP && link->idle.state == WEFT__AWAKE && is_quiet(link) &&
+	       link->peer_incarnation != link->context->node->incarnation;
 }
 
 /* ---- looking ---- */
 
-static void look_later(struct weft__station *station)
+static void look_later(struct weft__context *context)
 {
-	uint64_t wait_ns = station->node->opts.link_idle_ns / 4;
+	uint64_t wait_ns = context->node->opts.link_idle_ns / 4;
 
-	if (!station->node->opts.link_idle_ns || weft_timer_is_set(&station->idle_look))
+	if (!context->node->opts.link_idle_ns || weft_timer_is_set(&weft__links(context)->idle_timer))
 		return;
 	wait_ns = wait_ns < LOOK_MIN_NS ? LOOK_MIN_NS : wait_ns > LOOK_MAX_NS ? LOOK_MAX_NS : wait_ns;
-	weft_timer_set(station->worker, &station->idle_look, weft_worker_now(station->worker) + wait_ns);
+	weft_timer_set(context->worker, &weft__links(context)->idle_timer, weft_worker_now(context->worker) + wait_ns);
 }
 
 void weft__idle_watch(struct weft__link *link)
 {
-	link->active_ns = weft_worker_now(link->station->worker);
-	link->activity = weft__idle_activity(link);
-	look_later(link->station);
+	link->idle.active_ns = weft_worker_now(link->context->worker);
+	link->idle.activity = weft__idle_activity(link);
+	look_later(link->context);
 }
 
 /* Notes whether there was traffic since the last look. */
@@ -150,58 +143,60 @@ static void look_at(struct weft__link *link, uint64_t now_ns)
 {
 	uint64_t activity = weft__idle_activity(link);
 
-	if (link->idle != WEFT__AWAKE || activity == link->activity)
+	if (link->idle.state != WEFT__AWAKE || activity == link->idle.activity)
 		return;
-	link->activity = activity;
-	link->active_ns = now_ns;
+	link->idle.activity = activity;
+	link->idle.active_ns = now_ns;
 }
 
 void weft__idle_look(struct weft_timer *timer, void *user)
 {
-	struct weft__station *station = user;
-	uint64_t now_ns = weft_worker_now(station->worker);
+	struct weft__context *context = user;
+	uint64_t now_ns = weft_worker_now(context->worker);
 	bool any = false;
 
 	(void)timer;
-	WEFT_LIST_FOR_EACH(at, &station->links) {
-		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_station);
+	WEFT_LIST_FOR_EACH(at, &weft__links(context)->table.all) {
+		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_context);
 
 		if (link->state != WEFT__LINK_UP)
 			continue;
 		any = true;
 		look_at(link, now_ns);
-		if (now_ns - link->active_ns >= station->node->opts.link_idle_ns && may_ask(link))
+		if (now_ns - link->idle.active_ns >= context->node->opts.link_idle_ns && may_ask(link))
 			ask(link);
 	}
 	if (any)
-		look_later(station);
+		look_later(context);
 }
 
 /* Ours to close, or being closed. What we have agreed to is the peer's to close, or not: it may call it off. */
 static bool is_on_its_way(const struct weft__link *link)
 {
-	return link->idle == WEFT__IDLE_ASKED || link->idle == WEFT__IDLE_DUE || link->idle == WEFT__IDLE_CLOSING;
+	return link->idle.state == WEFT__IDLE_ASKED || link->idle.state == WEFT__IDLE_DUE ||
+	       link->idle.state == WEFT__IDLE_CLOSING;
 }
 
-bool weft__idle_close_one(struct weft__station *station)
+bool weft__idle_close_one(struct weft__context *context)
 {
 	struct weft__link *oldest = NULL;
-	uint64_t now_ns = weft_worker_now(station->worker);
+	uint64_t now_ns = weft_worker_now(context->worker);
 	bool agreed_one = false;
 
-	WEFT_LIST_FOR_EACH(at, &station->links) {
-		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_station);
+	WEFT_LIST_FOR_EACH(at, &weft__links(context)->table.all) {
+		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_context);
 
 		if (link->state == WEFT__LINK_UP && is_on_its_way(link))
 			return true;
 		/* Nobody here has anything on it, and its peer may never come again. */
-		if (link->state == WEFT__LINK_MOVING && weft_list_empty(&link->senders) && !weft__move_owes(link)) {
+		if (link->state == WEFT__LINK_FAILOVER && weft_list_empty(&link->users.senders) &&
+		    !weft__failover_has_pending(link)) {
 			weft__link_end(link, -WEFT_EPEERRESET);
 			return true;
 		}
-		agreed_one |= link->state == WEFT__LINK_UP && link->idle == WEFT__IDLE_AGREED;
+		agreed_one |= link->state == WEFT__LINK_UP && link->idle.state == WEFT__IDLE_AGREED;
 		look_at(link, now_ns);
-		if (may_ask(link) && (!oldest || link->active_ns < oldest->active_ns))
+		if (may_ask(link) && (!oldest || link->idle.active_ns < oldest->idle.active_ns))
 			oldest = link;
 	}
 	if (oldest)
@@ -213,20 +208,20 @@ bool weft__idle_close_one(struct weft__station *station)
 
 static void asked(struct weft__link *link, unsigned int class_, uint32_t round)
 {
-	if (round == link->peer_off_round)
+	if (round == link->idle.peer_canceled_round)
 		return; /* called off already: that came by the other class */
-	if (link->idle == WEFT__IDLE_ASKED || link->idle == WEFT__IDLE_DUE) {
+	if (link->idle.state == WEFT__IDLE_ASKED || link->idle.state == WEFT__IDLE_DUE) {
 		if (own_question_counts(link))
 			return; /* it drops its own question when it gets ours */
 		go_on(link);
 	}
-	if (round != link->peer_round)
-		link->idle_heard = 0;
-	link->peer_round = round;
-	link->idle_heard |= (uint8_t)(1u << class_);
-	if (link->idle_heard != BOTH_CLASSES)
+	if (round != link->idle.peer_round)
+		link->idle.asked_classes = 0;
+	link->idle.peer_round = round;
+	link->idle.asked_classes |= (uint8_t)(1u << class_);
+	if (link->idle.asked_classes != BOTH_CLASSES)
 		return;
-	link->idle_heard = 0;
+	link->idle.asked_classes = 0;
 	if (!is_quiet(link)) {
 		tell(link, WEFT__IDLE_NO, 1u << WEFT_CLASS_EXPRESS, round);
 		return;
@@ -237,20 +232,20 @@ static void asked(struct weft__link *link, unsigned int class_, uint32_t round)
 
 static void agreed(struct weft__link *link, unsigned int class_, uint32_t round)
 {
-	if (link->idle != WEFT__IDLE_ASKED || round != link->idle_round)
+	if (link->idle.state != WEFT__IDLE_ASKED || round != link->idle.round)
 		return;
-	link->idle_agreed |= (uint8_t)(1u << class_);
-	if (link->idle_agreed != BOTH_CLASSES)
+	link->idle.agreed_classes |= (uint8_t)(1u << class_);
+	if (link->idle.agreed_classes != BOTH_CLASSES)
 		return;
 	/* Not from inside the frames of this turn: the path would go under them. */
-	link->idle = WEFT__IDLE_DUE;
+	link->idle.state = WEFT__IDLE_DUE;
 	weft__link_busy(link);
 }
 
 static void called_off(struct weft__link *link, uint32_t round)
 {
-	link->peer_off_round = round;
-	if (link->idle == WEFT__IDLE_AGREED && round == link->peer_round)
+	link->idle.peer_canceled_round = round;
+	if (link->idle.state == WEFT__IDLE_AGREED && round == link->idle.peer_round)
 		go_on(link);
 }
 
@@ -271,26 +266,16 @@ void weft__idle_receive(struct weft__link *link, const struct weft_rx_frame *fra
 		agreed(link, class_, round);
 		break;
 	case WEFT__IDLE_NO:
-		if (link->idle == WEFT__IDLE_ASKED && round == link->idle_round)
+		if (link->idle.state == WEFT__IDLE_ASKED && round == link->idle.round)
 			go_on(link);
 		break;
 	case WEFT__IDLE_CLOSE:
-		if (link->idle == WEFT__AWAKE)
+		if (link->idle.state == WEFT__AWAKE)
 			stop_sending(link, WEFT__IDLE_CLOSING);
-		link->idle = WEFT__IDLE_CLOSING;
+		link->idle.state = WEFT__IDLE_CLOSING;
 		break;
 	default:
 		called_off(link, round);
-	}
-}
-
-void weft__idle_lose_parked(struct weft__link *link)
-{
-	WEFT_LIST_FOR_EACH(at, &link->senders) {
-		struct weft_sender *sender = WEFT_CONTAINER_OF(at, struct weft_sender, in_link);
-
-		if (sender->parked)
-			weft__sender_lost(sender, -WEFT_EPEERRESET);
 	}
 }
 
@@ -302,26 +287,21 @@ static bool outcomes_due(const struct weft__link *link)
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++) {
 		const struct weft__tx_lane *lane = weft__tx_lane_at(link, i);
 
-		if (lane && (lane->staged_count || !weft_list_empty(&lane->unacked) || lane->sender->requests_out))
+		if (lane && (lane->staged_count || !weft_list_empty(&lane->unacked)))
 			return true;
 	}
-	return false;
+	return weft__senders_have_requests(link);
 }
 
 bool weft__idle_may_rest(const struct weft__link *link)
 {
-	return !link->kept && weft_list_empty(&link->replies) && !link->calls && !outcomes_due(link);
+	return !link->users.kept_loans && weft_list_empty(&link->users.replies) && !link->users.call_count &&
+	       !outcomes_due(link);
 }
 
 bool weft__idle_is_wanted(const struct weft__link *link)
 {
-	WEFT_LIST_FOR_EACH(at, (struct weft_list *)(uintptr_t)&link->senders) {
-		const struct weft_sender *sender = WEFT_CONTAINER_OF(at, struct weft_sender, in_link);
-
-		if (!sender->parked || sender->wants_writable)
-			return true;
-	}
-	return link->wake_wanted || link->latest_count;
+	return link->idle.wake_wanted || link->users.latest_count || weft__senders_need_link(link);
 }
 
 bool weft__idle_say_close(struct weft_path *path, uint32_t round)
@@ -336,16 +316,16 @@ void weft__idle_overdue(struct weft_timer *timer, void *user)
 	struct weft__link *link = user;
 
 	(void)timer;
-	if (link->state != WEFT__LINK_UP || link->idle == WEFT__AWAKE)
+	if (link->state != WEFT__LINK_UP || link->idle.state == WEFT__AWAKE)
 		return;
-	if (link->idle == WEFT__IDLE_ASKED || link->idle == WEFT__IDLE_DUE) {
+	if (link->idle.state == WEFT__IDLE_ASKED || link->idle.state == WEFT__IDLE_DUE) {
 		go_on(link);
-		tell(link, WEFT__IDLE_OFF, 1u << WEFT_CLASS_EXPRESS, link->idle_round);
+		tell(link, WEFT__IDLE_OFF, 1u << WEFT_CLASS_EXPRESS, link->idle.round);
 	} else if (!weft__idle_may_rest(link)) {
 		weft__link_violation(link, "it wanted to close an idle link, and then sent what is still in use");
 	} else {
 		/* No room for the word: then the peer learns only that the path was closed. */
-		(void)weft__idle_say_close(link->path, link->peer_round);
+		(void)weft__idle_say_close(link->path, link->idle.peer_round);
 		weft__link_rest(link);
 	}
 }
@@ -359,22 +339,22 @@ static bool tell_in(struct weft__link *link, enum weft__kind what, unsigned int 
 
 bool weft__idle_flush(struct weft__link *link)
 {
-	if (link->idle == WEFT__IDLE_DUE) {
-		if (!link->wake_wanted && is_quiet(link) && weft__idle_activity(link) == link->activity) {
-			if (!weft__idle_say_close(link->path, link->idle_round))
+	if (link->idle.state == WEFT__IDLE_DUE) {
+		if (!link->idle.wake_wanted && is_quiet(link) && weft__idle_activity(link) == link->idle.activity) {
+			if (!weft__idle_say_close(link->path, link->idle.round))
 				return false;
 			weft__link_rest(link);
 			return true;
 		}
 		go_on(link);
-		tell(link, WEFT__IDLE_OFF, 1u << WEFT_CLASS_EXPRESS, link->idle_round);
+		tell(link, WEFT__IDLE_OFF, 1u << WEFT_CLASS_EXPRESS, link->idle.round);
 	}
-	while (link->idle_classes) {
-		unsigned int class_ = (unsigned int)__builtin_ctz(link->idle_classes);
+	while (link->idle.tx_classes) {
+		unsigned int class_ = (unsigned int)__builtin_ctz(link->idle.tx_classes);
 
-		if (!tell_in(link, (enum weft__kind)link->idle_tell, class_, link->idle_tell_round))
+		if (!tell_in(link, (enum weft__kind)link->idle.tx_kind, class_, link->idle.tx_round))
 			return false;
-		link->idle_classes &= (uint8_t)(link->idle_classes - 1);
+		link->idle.tx_classes &= (uint8_t)(link->idle.tx_classes - 1);
 	}
 	return true;
 }

@@ -4,8 +4,10 @@
  */
 #include "link/pending.h"
 
-#include "channel/channel_private.h"
-#include "link/move.h"
+#include "context/op.h"
+#include "link/failover.h"
+#include "link/links.h"
+#include "link/replay.h"
 
 #include <stdio.h>
 #include <weft/log.h>
@@ -31,18 +33,18 @@ static bool has_acks(const struct weft__link *link)
 
 bool weft__link_ends_with_acks(const struct weft__link *link)
 {
-	const struct weft__station *station = link->station;
+	const struct weft__context *context = link->context;
 
-	for (unsigned int i = 0; i < station->port_count; i++)
-		if (station->ports[i] == link->path->port)
-			return station->node->rails[i].datagrams;
+	for (unsigned int i = 0; i < context->port_count; i++)
+		if (context->ports[i] == link->path->port)
+			return context->node->rails[i].datagrams;
 	return false;
 }
 
 /* Taken by a driver. During a failover the link's own copies count too, which may be the same messages. */
 static uint64_t in_flight_bytes(const struct weft__link *link)
 {
-	uint64_t kept_bytes = weft__move_under_way(link) ? weft__keep_bytes(link) : 0, unacked_bytes = 0;
+	uint64_t kept_bytes = weft__failover_in_progress(link) ? weft__replay_bytes(link) : 0, unacked_bytes = 0;
 
 	if (link->state == WEFT__LINK_UP && has_acks(link))
 		unacked_bytes = link->path->port->driver->unacked_bytes(link->path);
@@ -53,13 +55,13 @@ uint64_t weft__link_pending_bytes(const struct weft__link *link)
 {
 	uint64_t bytes = in_flight_bytes(link);
 
-	WEFT_LIST_FOR_EACH(at, &link->replies)
+	WEFT_LIST_FOR_EACH(at, &link->users.replies)
 		bytes += at_least_one(WEFT_CONTAINER_OF(at, struct weft_op, link)->as.reply.len_bytes);
-	for (unsigned int id = 0; id < link->number_count; id++) {
+	for (unsigned int id = 0; id < link->lanes.number_count; id++) {
 		const struct weft__tx_lane *lane = weft__tx_lane_at(link, id);
 
 		/* A node that closes does not wait for a peer to open a channel. */
-		if (lane && !(lane->no_channel && link->station->closing))
+		if (lane && !(lane->no_channel && link->context->closing))
 			bytes += weft__lane_queued_bytes(lane);
 	}
 	return bytes;
@@ -92,7 +94,7 @@ static uint64_t unconfirmed_bytes(const struct weft__tx_lane *lane)
 
 void weft__link_report_loss(struct weft__link *link, uint64_t bytes, int cause)
 {
-	struct weft__loss *loss = &link->station->loss;
+	struct weft__loss *loss = &weft__links(link->context)->loss;
 
 	if (!bytes)
 		return;
@@ -120,7 +122,7 @@ void weft__link_report_end(struct weft__link *link, int cause)
 	link->end_reported = true;
 	bytes = weft__link_pending_bytes(link);
 	/* A peer that is gone may not have read its ring or its receive queue. */
-	for (unsigned int id = 0; link->path && !weft__link_ends_with_acks(link) && id < link->number_count; id++)
+	for (unsigned int id = 0; link->path && !weft__link_ends_with_acks(link) && id < link->lanes.number_count; id++)
 		if (weft__tx_lane_at(link, id))
 			bytes += unconfirmed_bytes(weft__tx_lane_at(link, id));
 	weft__link_report_loss(link, bytes, cause);

@@ -8,13 +8,6 @@
 
 #include "link/link.h"
 
-/* What a worker has given up since the last weft_flush. */
-struct weft__loss {
-	uint64_t bytes;
-	int cause; /* of the first loss, as is peer */
-	char peer[2 * WEFT_NAME_MAX + 2];
-};
-
 /* What would be lost if this node closed now. */
 uint64_t weft__link_pending_bytes(const struct weft__link *link);
 /* The same of one lane, as far as the driver has not taken it. */

@@ -6,8 +6,10 @@
  * messages nobody receives holds up no other; and the rest is the application's.
  */
 #include "link/promise.h"
+#include "link/rx.h"
+#include "link/upcalls.h"
 
-#include "channel/channel_private.h"
+#include <weft/assert.h>
 
 #define STEP_FIRST 16u /* messages, at open; doubled each time that half of it has been used */
 #define STEP_MAX 256u  /* which is enough for a stream, and what lanes without traffic keep from others */
@@ -21,16 +23,18 @@
 
 void weft__promise_recount(struct weft__link *link)
 {
-	bool served = link->waiting || link->promised;
+	bool served = link->promises.waiting || link->promises.promised;
 
-	link->station->served += (unsigned int)served - (unsigned int)link->served;
-	link->served = served;
+	weft__links(link->context)->promises.served += (unsigned int)served - (unsigned int)link->promises.served;
+	link->promises.served = served;
 }
 
 static void set_promised(struct weft__rx_lane *lane, uint32_t count)
 {
-	lane->link->promised += count - lane->promised;
-	lane->link->station->promised += count - lane->promised;
+	WEFT_DASSERT(lane->promised <= lane->link->promises.promised);
+	WEFT_DASSERT(lane->link->promises.promised <= weft__links(lane->link->context)->promises.promised);
+	lane->link->promises.promised += count - lane->promised;
+	weft__links(lane->link->context)->promises.promised += count - lane->promised;
 	lane->promised = count;
 	weft__promise_recount(lane->link);
 }
@@ -43,15 +47,15 @@ static uint32_t smaller(uint32_t a, uint32_t b)
 /* Of the window. */
 static uint32_t unused(const struct weft__rx_lane *lane)
 {
-	uint32_t window = lane->view->channel->opts.window_messages;
+	uint32_t window = weft__endpoint_opts(lane->endpoint)->window_messages;
 
 	return window > lane->held_messages ? window - lane->held_messages : 0;
 }
 
 /* Of what is for all links. */
-static long shared_left(const struct weft__station *station)
+static long shared_left(const struct weft__context *context)
 {
-	long left = (long)station->free_loan_count - station->promised - APART;
+	long left = (long)weft__links(context)->promises.free_loans - weft__links(context)->promises.promised - APART;
 
 	return left > 0 ? left : 0;
 }
@@ -62,7 +66,7 @@ static long shared_left(const struct weft__station *station)
  */
 static uint32_t share_left(const struct weft__link *link)
 {
-	long more = (2 * shared_left(link->station) - (long)(link->waiting + link->promised)) / 3;
+	long more = (2 * shared_left(link->context) - (long)(link->promises.waiting + link->promises.promised)) / 3;
 
 	return more > 0 ? (uint32_t)more : 0;
 }
@@ -71,25 +75,26 @@ static uint32_t share_left(const struct weft__link *link)
 static uint32_t least(const struct weft__rx_lane *lane)
 {
 	const struct weft__link *link = lane->link;
-	const struct weft__station *station = link->station;
-	long left = (long)station->free_loan_count - station->promised;
+	const struct weft__context *context = link->context;
+	long left = (long)weft__links(context)->promises.free_loans - weft__links(context)->promises.promised;
 
-	if (!link->served)
+	if (!link->promises.served)
 		return left > 0;
-	return !lane->promised && !lane->held_messages && link->waiting_closed < LEFT_MAX &&
-	       left > weft__loans_of_links(station) + APPLICATION;
+	return !lane->promised && !lane->held_messages && link->promises.waiting_closed < LEFT_MAX &&
+	       left > weft__loans_of_links(context) + APPLICATION;
 }
 
 /* A step in times when so much is left: so lanes that are told and send nothing leave something for those after them. */
 static uint32_t scaled(const struct weft__rx_lane *lane, uint32_t step)
 {
-	return smaller(step, 1 + (uint32_t)(step * shared_left(lane->link->station) / SHARED));
+	return smaller(step, 1 + (uint32_t)(step * shared_left(lane->link->context) / SHARED));
 }
 
 /* What could be promised to it altogether, up to a step; while others of its link have nothing, no more than they will get. */
 static uint32_t could_have(const struct weft__rx_lane *lane, uint32_t step)
 {
-	uint32_t wanted = smaller(unused(lane), lane->link->starved_count ? MODEST : scaled(lane, step)), more, floor;
+	uint32_t wanted = smaller(unused(lane), lane->link->promises.starved_count ? MODEST : scaled(lane, step)), more,
+		 floor;
 
 	if (wanted <= lane->promised)
 		return lane->promised;
@@ -103,21 +108,22 @@ static void starve(struct weft__rx_lane *lane)
 {
 	if (lane->promised || !unused(lane) || !weft_list_empty(&lane->starved))
 		return;
-	lane->link->starved_count++;
-	lane->link->station->starved_count++;
-	weft_list_push_back(&lane->link->station->starved, &lane->starved);
+	lane->link->promises.starved_count++;
+	weft__links(lane->link->context)->promises.starved_count++;
+	weft_list_push_back(&weft__links(lane->link->context)->promises.starved, &lane->starved);
 }
 
 static void starve_no_more(struct weft__rx_lane *lane)
 {
-	struct weft__station *station = lane->link->station;
+	struct weft__context *context = lane->link->context;
 
 	if (weft_list_empty(&lane->starved))
 		return;
-	lane->link->starved_count--;
+	WEFT_DASSERT(lane->link->promises.starved_count > 0);
+	lane->link->promises.starved_count--;
 	weft_list_remove(&lane->starved);
-	if (station->feed_left > --station->starved_count)
-		station->feed_left = station->starved_count;
+	if (weft__links(context)->promises.feed_left > --weft__links(context)->promises.starved_count)
+		weft__links(context)->promises.feed_left = weft__links(context)->promises.starved_count;
 }
 
 uint32_t weft__promise_credit(struct weft__rx_lane *lane)
@@ -131,9 +137,11 @@ uint32_t weft__promise_credit(struct weft__rx_lane *lane)
 
 bool weft__promise_is_due(struct weft__rx_lane *lane)
 {
-	uint32_t step = smaller(lane->step * 2, smaller(STEP_MAX, lane->view->channel->opts.window_messages)), more;
+	uint32_t step = smaller(lane->step * 2,
+				smaller(STEP_MAX, weft__endpoint_opts(lane->endpoint)->window_messages)),
+		 more;
 
-	if (lane->promised > scaled(lane, lane->step) / 2 || !weft__view_receives(lane->view))
+	if (lane->promised > scaled(lane, lane->step) / 2 || !weft__endpoint_receives(lane->endpoint))
 		return false;
 	more = could_have(lane, step) - lane->promised;
 	if (more && (!lane->promised || more >= scaled(lane, step) / 4)) {
@@ -153,10 +161,10 @@ void weft__promise_used(struct weft__rx_lane *lane)
 void weft__promise_review(struct weft__rx_lane *lane)
 {
 	int32_t told = (int32_t)(lane->limit_sequence - lane->next_sequence);
-	bool may_wait = lane->view && !lane->view->calls.handler;
+	bool may_wait = lane->endpoint && !weft__endpoint_has_handler(lane->endpoint);
 
 	if (lane->promised)
-		weft__promises_may_feed(lane->link->station);
+		weft__promises_may_feed(lane->link->context);
 	set_promised(lane, 0);
 	/* With a handler it was told of its whole window. What is beyond its share now must not be anybody else's lack. */
 	if (may_wait && told > 0) {
@@ -170,21 +178,23 @@ void weft__promise_review(struct weft__rx_lane *lane)
 
 bool weft__promise_is_kept(const struct weft__rx_lane *lane)
 {
-	const struct weft__station *station = lane->link->station;
+	const struct weft__context *context = lane->link->context;
 
-	return station->free_loan_count > station->promised || lane->link->waiting < 2 * station->free_loan_count;
+	return weft__links(context)->promises.free_loans > weft__links(context)->promises.promised ||
+	       lane->link->promises.waiting < 2 * weft__links(context)->promises.free_loans;
 }
 
 /* Whoever gets nothing is at the end of the list again, behind those that are still to be looked at. */
-unsigned int weft__promises_feed(struct weft__station *station)
+unsigned int weft__promises_feed(struct weft__context *context)
 {
 	unsigned int fed = 0;
 
-	for (unsigned int i = 0; i < FED_A_TURN && station->feed_left; i++) {
-		struct weft_list *first = station->starved.next;
+	for (unsigned int i = 0; i < FED_A_TURN && weft__links(context)->promises.feed_left; i++) {
+		struct weft_list *first = weft__links(context)->promises.starved.next;
 		struct weft__rx_lane *lane = WEFT_CONTAINER_OF(first, struct weft__rx_lane, starved);
 
-		station->feed_left--;
+		WEFT_DASSERT(weft__links(context)->promises.feed_left <= weft__links(context)->promises.starved_count);
+		weft__links(context)->promises.feed_left--;
 		starve_no_more(lane);
 		if (weft__promise_is_due(lane)) {
 			weft__rx_lane_credit(lane, true);

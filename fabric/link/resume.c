@@ -2,9 +2,14 @@
 /*
  * What both sides of a link say on a path that is new to it, and what is sent again.
  */
-#include "channel/channel_private.h"
-#include "link/move.h"
-#include "link/mover.h"
+#include "context/op.h"
+#include "link/failover.h"
+#include "link/failover_private.h"
+#include "link/flush.h"
+#include "link/rx.h"
+#include "link/tx.h"
+#include "link/upcalls.h"
+#include "wire/meta.h"
 
 #include <string.h>
 
@@ -12,13 +17,14 @@
 
 void weft__resume_begin(struct weft__link *link)
 {
-	struct weft__mover *mover = link->mover;
+	struct weft__failover *failover = link->failover;
 
-	mover->under_way = true;
-	mover->told = mover->heard = mover->granted = mover->grants = mover->anew = false;
-	mover->told_count = 0;
-	mover->has = 0;
-	weft__keep_begin_anew(link);
+	failover->is_resuming = true;
+	failover->list_sent = failover->list_received = failover->list_acked = failover->ack_due =
+		failover->is_replaying = false;
+	failover->list_cursor = 0;
+	failover->peer_lane_mask = 0;
+	weft__replay_reset(link);
 	weft__link_busy(link);
 }
 
@@ -40,9 +46,9 @@ void weft__resume_refuse(struct weft_path *path)
 /* The next part of our list; false: no room. */
 static bool tell_list(struct weft__link *link)
 {
-	struct weft__mover *mover = link->mover;
+	struct weft__failover *failover = link->failover;
 	struct weft__resume resume = {0};
-	unsigned int id = mover->told_count;
+	unsigned int id = failover->list_cursor;
 
 	for (; id < WEFT__LINK_LANES && resume.count < WEFT__RESUME_LANES; id++) {
 		const struct weft__rx_lane *lane = weft__rx_lane_at(link, id);
@@ -55,70 +61,70 @@ static bool tell_list(struct weft__link *link)
 	resume.more = id < WEFT__LINK_LANES;
 	if (!say_list(link->path, &resume))
 		return false;
-	mover->told_count = (uint8_t)id;
-	mover->told = !resume.more;
+	failover->list_cursor = (uint8_t)id;
+	failover->list_sent = !resume.more;
 	return true;
 }
 
 static void hear_list(struct weft__link *link, const struct weft_rx_frame *frame)
 {
-	struct weft__mover *mover = link->mover;
+	struct weft__failover *failover = link->failover;
 	struct weft__resume resume;
 
-	if (mover->heard || weft__resume_decode(frame->data, frame->len_bytes, &resume) < 0) {
+	if (failover->list_received || weft__resume_decode(frame->data, frame->len_bytes, &resume) < 0) {
 		weft__link_violation(link, "a malformed list of lanes, or a second one");
 		return;
 	}
 	if (resume.unknown) {
-		weft__move_unknown(link);
+		weft__failover_rejected(link);
 		return;
 	}
 	for (unsigned int i = 0; i < resume.count; i++) {
 		uint16_t id = resume.lanes[i].id;
 
-		if (id >= WEFT__LINK_LANES || mover->has & UINT64_C(1) << id) {
+		if (id >= WEFT__LINK_LANES || failover->peer_lane_mask & UINT64_C(1) << id) {
 			weft__link_violation(link, "a list of lanes that cannot be");
 			return;
 		}
-		mover->has |= UINT64_C(1) << id;
-		mover->theirs[id] = resume.lanes[i];
+		failover->peer_lane_mask |= UINT64_C(1) << id;
+		failover->peer_lanes[id] = resume.lanes[i];
 	}
-	mover->heard = mover->grants = !resume.more;
+	failover->list_received = failover->ack_due = !resume.more;
 }
 
 /* ---- what the peer lacks ---- */
 
-static bool peer_has(const struct weft__mover *mover, uint16_t id, uint32_t generation)
+static bool peer_has(const struct weft__failover *failover, uint16_t id, uint32_t generation)
 {
-	return mover->has & UINT64_C(1) << id && mover->theirs[id].generation == generation;
+	return failover->peer_lane_mask & UINT64_C(1) << id && failover->peer_lanes[id].generation == generation;
 }
 
 /* What is kept after this message is to be sent again. */
-static void rewind_to(struct weft__kept *kept, uint32_t next_sequence)
+static void rewind_to(struct weft__replay *replay, uint32_t next_sequence)
 {
-	weft__retained_confirm(&kept->retained, next_sequence);
-	weft__retained_rewind(&kept->retained);
-	kept->unasked_bytes = 1;
+	weft__retained_confirm(&replay->retained, next_sequence);
+	weft__retained_rewind(&replay->retained);
+	replay->unasked_bytes = 1;
 }
 
 /* A lane that is open: the peer has it up to some message, or has never heard of it. False: it lies. */
 static bool resume_lane(struct weft__link *link, struct weft__tx_lane *lane)
 {
-	const struct weft__resume_lane *theirs = &link->mover->theirs[lane->id];
+	const struct weft__resume_lane *theirs = &link->failover->peer_lanes[lane->id];
 
-	weft__staged_forget_copies(lane); /* the new path may be in shared memory */
-	if (!peer_has(link->mover, lane->id, lane->generation)) {
-		if (lane->opened || lane->next_sequence || link->mover->has & UINT64_C(1) << lane->id)
+	weft__tx_lane_forget_copies(lane); /* the new path may be in shared memory */
+	if (!peer_has(link->failover, lane->id, lane->generation)) {
+		if (lane->opened || lane->next_sequence || link->failover->peer_lane_mask & UINT64_C(1) << lane->id)
 			return false;
 		lane->told = false;
 		weft_list_remove(&lane->dirty);
-		weft_list_push_back(&link->tx_dirty, &lane->dirty);
+		weft_list_push_back(&link->lanes.tx_dirty, &lane->dirty);
 		return true;
 	}
 	if ((int32_t)(lane->next_sequence - theirs->next_sequence) < 0 ||
 	    (int32_t)(theirs->next_sequence - lane->delivered_sequence) < 0)
 		return false;
-	rewind_to(lane->kept, theirs->next_sequence);
+	rewind_to(lane->replay, theirs->next_sequence);
 	weft__requests_resume(lane, theirs->next_sequence);
 	if (theirs->resets != lane->resets) /* the word of it was lost with the path */
 		weft__tx_lane_reset(lane);
@@ -128,30 +134,30 @@ static bool resume_lane(struct weft__link *link, struct weft__tx_lane *lane)
 
 static bool resume_number(struct weft__link *link, uint16_t id)
 {
-	struct weft__mover *mover = link->mover;
-	struct weft__kept **kept = &mover->leaving[id];
+	struct weft__failover *failover = link->failover;
+	struct weft__replay **replay = &failover->closed_lanes[id];
 
 	if (weft__tx_lane_at(link, id))
 		return resume_lane(link, weft__tx_lane_at(link, id));
-	if (!*kept)
-		return !(mover->has & UINT64_C(1) << id);
-	if (!peer_has(mover, id, (*kept)->generation)) {
-		weft__kept_free(kept); /* it has all of it, and has closed it; or has never heard of it */
+	if (!*replay)
+		return !(failover->peer_lane_mask & UINT64_C(1) << id);
+	if (!peer_has(failover, id, (*replay)->generation)) {
+		weft__replay_free(replay); /* it has all of it, and has closed it; or has never heard of it */
 		return true;
 	}
-	rewind_to(*kept, mover->theirs[id].next_sequence);
-	(*kept)->closes = true;
+	rewind_to(*replay, failover->peer_lanes[id].next_sequence);
+	(*replay)->closes = true;
 	return true;
 }
 
 static void resume(struct weft__link *link)
 {
-	struct weft__mover *mover = link->mover;
+	struct weft__failover *failover = link->failover;
 
-	mover->under_way = false;
-	mover->anew = true;
-	weft_timer_cancel(link->station->worker, &mover->over); /* what is left takes the time that it takes */
-	memset(link->close_lanes, 0, sizeof link->close_lanes);
+	failover->is_resuming = false;
+	failover->is_replaying = true;
+	weft_timer_cancel(link->context->worker, &failover->timeout); /* what is left takes the time that it takes */
+	memset(link->lanes.closes_due, 0, sizeof link->lanes.closes_due);
 	for (uint16_t id = 0; id < WEFT__LINK_LANES; id++) {
 		if (!resume_number(link, id)) {
 			weft__link_violation(link, "it has what was never sent, or has not what it confirmed");
@@ -164,16 +170,16 @@ static void resume(struct weft__link *link)
 
 void weft__resume_receive(struct weft__link *link, const struct weft_rx_frame *frame)
 {
-	struct weft__mover *mover = link->mover;
+	struct weft__failover *failover = link->failover;
 
-	if (!mover->under_way) {
+	if (!failover->is_resuming) {
 		weft__link_violation(link, "it goes on where nothing was broken");
 	} else if (weft__meta_kind(frame->meta) == WEFT__RESUME) {
 		hear_list(link, frame);
 	} else {
-		mover->granted = true;
+		failover->list_acked = true;
 		/* The peer may go on already: what it says next, such as credit, comes after what its list says. */
-		if (mover->heard && !mover->grants)
+		if (failover->list_received && !failover->ack_due)
 			resume(link);
 	}
 	if (link->state == WEFT__LINK_UP)
@@ -192,7 +198,7 @@ static bool send_one_again(struct weft__link *link, enum weft_class class_, cons
 	}
 	if (frame->cookie) {
 		((struct weft_op *)(uintptr_t)frame->cookie)->as.lent.holders++;
-		link->station->cookies_out++;
+		link->context->ops.lent_count++;
 	}
 	return true;
 }
@@ -213,16 +219,16 @@ static bool send_again(struct weft__link *link, enum weft_class class_, struct w
 	return true;
 }
 
-static bool send_leaving_again(struct weft__link *link, uint16_t id, struct weft__kept *kept)
+static bool send_leaving_again(struct weft__link *link, uint16_t id, struct weft__replay *replay)
 {
-	enum weft_class class_ = (enum weft_class)kept->class_;
+	enum weft_class class_ = (enum weft_class)replay->class_;
 
-	if (!kept->closes)
+	if (!replay->closes)
 		return true;
-	if (!send_again(link, class_, &kept->retained) ||
+	if (!send_again(link, class_, &replay->retained) ||
 	    !weft__link_control(link, class_, weft__meta(WEFT__LANE_CLOSE, 0, id, 0), NULL, 0))
 		return false;
-	kept->closes = false;
+	replay->closes = false;
 	return true;
 }
 
@@ -230,10 +236,10 @@ static bool send_all_again(struct weft__link *link)
 {
 	for (uint16_t id = 0; id < WEFT__LINK_LANES; id++) {
 		struct weft__tx_lane *lane = weft__tx_lane_at(link, id);
-		struct weft__kept *kept = link->mover->leaving[id];
+		struct weft__replay *replay = link->failover->closed_lanes[id];
 
-		if (lane ? !send_again(link, (enum weft_class)lane->class_, &lane->kept->retained)
-			 : kept && !send_leaving_again(link, id, kept))
+		if (lane ? !send_again(link, (enum weft_class)lane->class_, &lane->replay->retained)
+			 : replay && !send_leaving_again(link, id, replay))
 			return false;
 	}
 	return true;
@@ -241,39 +247,39 @@ static bool send_all_again(struct weft__link *link)
 
 /* ---- in a turn ---- */
 
-static enum weft__move_flush exchange(struct weft__link *link)
+static enum weft__failover_flush exchange(struct weft__link *link)
 {
-	struct weft__mover *mover = link->mover;
+	struct weft__failover *failover = link->failover;
 
-	/* Who connected begins: until then its path may not be the link's yet, see back.c. */
-	while (!mover->told && (mover->connects || mover->heard))
+	/* Who connected begins: until then its path may not be the link's yet, see failback.c. */
+	while (!failover->list_sent && (failover->is_initiator || failover->list_received))
 		if (!tell_list(link))
-			return WEFT__MOVE_NO_ROOM;
-	if (mover->grants) {
+			return WEFT__FAILOVER_NO_ROOM;
+	if (failover->ack_due) {
 		if (!weft__link_control(link, WEFT_CLASS_EXPRESS, weft__meta(WEFT__RESUME_DONE, 0, 0, 0), NULL, 0))
-			return WEFT__MOVE_NO_ROOM;
-		mover->grants = false;
+			return WEFT__FAILOVER_NO_ROOM;
+		failover->ack_due = false;
 	}
-	if (!mover->heard || !mover->granted)
-		return WEFT__MOVE_WAITS;
+	if (!failover->list_received || !failover->list_acked)
+		return WEFT__FAILOVER_WAITS;
 	resume(link);
-	return WEFT__MOVE_GOES_ON;
+	return WEFT__FAILOVER_DONE;
 }
 
-enum weft__move_flush weft__move_flush(struct weft__link *link)
+enum weft__failover_flush weft__failover_flush(struct weft__link *link)
 {
-	struct weft__mover *mover = link->mover;
-	enum weft__move_flush outcome = mover->under_way ? exchange(link) : WEFT__MOVE_GOES_ON;
+	struct weft__failover *failover = link->failover;
+	enum weft__failover_flush outcome = failover->is_resuming ? exchange(link) : WEFT__FAILOVER_DONE;
 
-	if (outcome != WEFT__MOVE_GOES_ON)
+	if (outcome != WEFT__FAILOVER_DONE)
 		return outcome;
 	if (link->state != WEFT__LINK_UP)
-		return WEFT__MOVE_WAITS;
-	if (!mover->anew)
-		return WEFT__MOVE_GOES_ON;
+		return WEFT__FAILOVER_WAITS;
+	if (!failover->is_replaying)
+		return WEFT__FAILOVER_DONE;
 	if (!send_all_again(link))
-		return WEFT__MOVE_NO_ROOM;
-	mover->anew = false;
-	weft__move_arrived(link);
-	return WEFT__MOVE_GOES_ON;
+		return WEFT__FAILOVER_NO_ROOM;
+	failover->is_replaying = false;
+	weft__failover_complete(link);
+	return WEFT__FAILOVER_DONE;
 }

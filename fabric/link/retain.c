@@ -4,8 +4,8 @@
  */
 #include "link/retain.h"
 
-#include "channel/op.h"
-#include "node/node_private.h"
+#include "context/memory.h"
+#include "context/op.h"
 #include "wire/meta.h"
 
 #include <string.h>
@@ -59,7 +59,7 @@ void weft__retained_init(struct weft__retained *retained)
 	retained->bytes = 0;
 }
 
-int weft__retain_room(struct weft__station *station, struct weft__retained *retained, const struct weft_tx_frame *frame)
+int weft__retain_room(struct weft__context *context, struct weft__retained *retained, const struct weft_tx_frame *frame)
 {
 	uint32_t len_bytes = entry_bytes(frame->head_len_bytes, frame->data_len_bytes);
 	struct weft__retained_piece *piece = last_piece(retained);
@@ -72,9 +72,9 @@ int weft__retain_room(struct weft__station *station, struct weft__retained *reta
 	WEFT_ASSERT(sizeof *piece + len_bytes <= PIECE_BYTES);
 	if (sizeof *piece + len_bytes > wanted)
 		wanted = PIECE_BYTES;
-	rc = weft_pool_get(station->pool, wanted, &buf);
+	rc = weft_pool_get(context->pool, wanted, &buf);
 	if (rc == -WEFT_EAGAIN)
-		rc = weft__station_grow(station, wanted);
+		rc = weft__context_grow(context, wanted);
 	if (rc < 0)
 		return rc;
 	piece = (struct weft__retained_piece *)(void *)buf->data;

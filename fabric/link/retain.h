@@ -2,14 +2,14 @@
 /*
  * What a lane has sent and its receiver has not confirmed, where paths may change: small messages as copies, lent ones
  * with a reference to their buffer, so that who waits for that buffer (WEFT_SENT) is not told before. In buffers of the
- * station's pool.
+ * context's pool.
  */
 #ifndef RETAIN_H
 #define RETAIN_H
 
 #include <weft/driver.h>
 
-struct weft__station;
+struct weft__context;
 
 /* One lane's. */
 struct weft__retained {
@@ -21,7 +21,7 @@ struct weft__retained {
 
 void weft__retained_init(struct weft__retained *retained);
 /* Whether this frame can be retained, so that weft__retain does not fail: 0, or -WEFT_EAGAIN, -WEFT_ENOMEM. */
-int weft__retain_room(struct weft__station *station, struct weft__retained *retained,
+int weft__retain_room(struct weft__context *context, struct weft__retained *retained,
 		      const struct weft_tx_frame *frame);
 /* Keeps a frame that the driver has taken; there is room. Its cookie is an operation of kind WEFT__OP_LENT, or 0. */
 void weft__retain(struct weft__retained *retained, const struct weft_tx_frame *frame);

@@ -10,21 +10,18 @@
 #include <weft/send.h>
 
 struct weft__selector {
-	uint64_t id;        /* 0: any node with the name */
-	char book_name[16]; /* under which the book has the addresses; "": under the node's name */
+	uint64_t id;          /* 0: any node with the name */
+	char address_key[16]; /* the name in the address table; "": the node's name */
 };
-
-/* From a sender's options. Errors of weft_node_set_peer. */
-int weft__selector_init(struct weft__selector *selector, struct weft_node *node, const struct weft_sender_opts *opts);
 
 static inline bool weft__selector_equal(const struct weft__selector *a, const struct weft__selector *b)
 {
-	return a->id == b->id && strcmp(a->book_name, b->book_name) == 0;
+	return a->id == b->id && strcmp(a->address_key, b->address_key) == 0;
 }
 
 static inline bool weft__selector_is_empty(const struct weft__selector *selector)
 {
-	return !selector->id && !*selector->book_name;
+	return !selector->id && !*selector->address_key;
 }
 
 /* Short enough for the spare bytes of a registry record, and never 0. */
@@ -37,7 +34,7 @@ static inline bool weft__selector_accepts(const struct weft__selector *selector,
 {
 	if (selector->id)
 		return selector->id == WEFT_ANY_PEER_ID || selector->id == weft__id_of(incarnation);
-	return !*selector->book_name || incarnation != own;
+	return !*selector->address_key || incarnation != own;
 }
 
 #endif

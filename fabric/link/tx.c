@@ -2,26 +2,37 @@
 /*
  * Lanes that we send on: their numbers, the credit that the peer grants, and what waits for delivery.
  */
-#include "channel/channel_private.h"
-#include "link/link.h"
-#include "link/move.h"
+#include "link/tx.h"
+
+#include "context/op.h"
+#include "link/flush.h"
+#include "link/pending.h"
+#include "link/replay.h"
+#include "link/upcalls.h"
 #include "wire/meta.h"
 
+#include <weft/assert.h>
 #include <weft/errors.h>
+
+void weft__tx_lane_forget_copies(struct weft__tx_lane *lane)
+{
+	while (weft_list_pop_front(&lane->copies))
+		;
+}
 
 void weft__tx_lane_renew(struct weft__tx_lane *lane)
 {
 	struct weft__link *link = lane->link;
 
-	lane->generation = ++link->next_generation;
+	lane->generation = ++link->lanes.next_generation;
 	lane->opened = lane->told = lane->no_channel = false;
 	lane->settled = lane->checkpoint = (struct weft__lane_position){0};
 	lane->resets = 0;
 	lane->next_sequence = lane->limit_sequence = lane->delivered_sequence = 0;
 	lane->sent_bytes = lane->limit_bytes = 0;
-	weft__staged_forget_copies(lane);
+	weft__tx_lane_forget_copies(lane);
 	weft_list_remove(&lane->dirty);
-	weft_list_push_back(&link->tx_dirty, &lane->dirty);
+	weft_list_push_back(&link->lanes.tx_dirty, &lane->dirty);
 	weft__link_busy(link);
 }
 
@@ -32,19 +43,19 @@ int weft__tx_lane_open(struct weft__link *link, struct weft__tx_lane *lane)
 	for (uint16_t id = 0; id < WEFT__LINK_LANES; id++) {
 		uint64_t bit = UINT64_C(1) << id;
 
-		if (weft__tx_lane_at(link, id) || (link->close_lanes[0] | link->close_lanes[1]) & bit)
+		if (weft__tx_lane_at(link, id) || (link->lanes.closes_due[0] | link->lanes.closes_due[1]) & bit)
 			continue;
-		if (weft__keep_uses_number(link, id)) {
+		if (weft__replay_uses_number(link, id)) {
 			leaving = true;
 			continue;
 		}
 		if (!weft__link_make_number(link, id))
 			return weft_set_error(WEFT_ENOMEM, "no memory for a lane to \"%s\"", link->peer);
-		link->numbers[id].tx = lane;
+		link->lanes.numbers[id].tx = lane;
 		lane->id = id;
 		lane->link = link;
 		weft__tx_lane_renew(lane);
-		return weft__keep_lane_open(lane);
+		return weft__replay_lane_open(lane);
 	}
 	if (leaving)
 		return weft_set_error(WEFT_EAGAIN,
@@ -55,12 +66,6 @@ int weft__tx_lane_open(struct weft__link *link, struct weft__tx_lane *lane)
 			      WEFT__LINK_LANES, link->peer);
 }
 
-static void end_staged(struct weft__tx_lane *lane, int status)
-{
-	while (!weft_list_empty(&lane->staged))
-		weft__op_finish(WEFT_CONTAINER_OF(lane->staged.next, struct weft_op, link), status);
-}
-
 void weft__tx_lane_close(struct weft__tx_lane *lane, int status)
 {
 	struct weft__link *link = lane->link;
@@ -68,18 +73,18 @@ void weft__tx_lane_close(struct weft__tx_lane *lane, int status)
 	if (!link)
 		return;
 	if (lane->staged_count)
-		end_staged(lane, status);
-	weft__staged_forget_copies(lane);
+		weft__staged_drop(lane, status);
+	weft__tx_lane_forget_copies(lane);
 	while (!weft_list_empty(&lane->unacked))
 		weft__op_finish(WEFT_CONTAINER_OF(lane->unacked.next, struct weft_op, link), status);
 	weft__latest_drop(lane, status);
 	weft_list_remove(&lane->dirty);
-	link->numbers[lane->id].tx = NULL;
+	link->lanes.numbers[lane->id].tx = NULL;
 	if (lane->told && link->state == WEFT__LINK_UP) {
-		link->close_lanes[lane->class_] |= UINT64_C(1) << lane->id;
+		link->lanes.closes_due[lane->class_] |= UINT64_C(1) << lane->id;
 		weft__link_busy(link);
 	}
-	weft__keep_lane_close(lane);
+	weft__replay_lane_close(lane);
 	lane->link = NULL;
 }
 
@@ -89,7 +94,7 @@ int weft__tx_lane_move(struct weft__tx_lane *lane, struct weft__link *to)
 	int rc;
 
 	if (latest.buf)
-		lane->link->latest_count--;
+		lane->link->users.latest_count--;
 	lane->latest.buf = NULL;
 	weft__tx_lane_close(lane, -WEFT_ECLOSED);
 	rc = weft__tx_lane_open(to, lane);
@@ -97,7 +102,7 @@ int weft__tx_lane_move(struct weft__tx_lane *lane, struct weft__link *to)
 	if (rc < 0)
 		weft__latest_drop(lane, rc);
 	else if (latest.buf)
-		to->latest_count++;
+		to->users.latest_count++;
 	return rc;
 }
 
@@ -117,10 +122,11 @@ static struct weft__tx_lane *lane_of(struct weft__link *link, const struct weft_
 
 static void delivered(struct weft__tx_lane *lane, uint32_t sequence)
 {
+	WEFT_DASSERT((int32_t)(lane->next_sequence - sequence) >= 0);
 	lane->delivered_sequence = sequence;
 	weft__lane_note_delivered(lane);
-	if (lane->kept)
-		weft__keep_confirmed(lane, sequence);
+	if (lane->replay)
+		weft__replay_confirmed(lane, sequence);
 	WEFT_LIST_FOR_EACH(at, &lane->unacked) {
 		struct weft_op *op = WEFT_CONTAINER_OF(at, struct weft_op, link);
 
@@ -134,6 +140,7 @@ void weft__tx_credit(struct weft__link *link, const struct weft_rx_frame *frame)
 {
 	struct weft__tx_lane *lane = lane_of(link, frame);
 	struct weft__credit credit;
+	bool is_first;
 
 	if (!lane)
 		return;
@@ -146,15 +153,11 @@ void weft__tx_credit(struct weft__link *link, const struct weft_rx_frame *frame)
 	lane->limit_sequence = credit.limit_sequence;
 	lane->limit_bytes = credit.limit_bytes;
 	lane->any_size = weft__meta_flags(frame->meta) & WEFT__ANY_SIZE;
-	weft__sender_limit(lane->sender, credit.max_message_bytes);
 	delivered(lane, credit.delivered_sequence);
-	if (!lane->opened) {
-		lane->opened = true;
-		lane->no_channel = false;
-		weft__sender_ready(lane->sender);
-	} else if (lane->sender->wants_writable) {
-		weft__sender_event(lane->sender, WEFT_SENDER_WRITABLE, 0);
-	}
+	is_first = !lane->opened;
+	lane->opened = true;
+	lane->no_channel = false;
+	weft__on_credit(lane, credit.max_message_bytes, is_first);
 	if (lane->latest.buf || lane->staged_count)
 		weft__link_busy(link);
 }
@@ -164,10 +167,7 @@ static void stop_lane(struct weft__tx_lane *lane, int cause)
 	lane->opened = false;
 	lane->no_channel = true;
 	lane->limit_sequence = lane->next_sequence;
-	lane->sender->quick = false;
-	lane->sender->parked = false;
-	lane->sender->status = -WEFT_EAGAIN;
-	weft__sender_event(lane->sender, WEFT_SENDER_WAITING, cause);
+	weft__on_no_channel(lane, cause);
 }
 
 void weft__tx_waiting(struct weft__link *link, const struct weft_rx_frame *frame)

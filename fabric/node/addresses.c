@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The addresses of peers, from text into the book: when a node opens, and while it runs.
+ * The addresses of peers, from text into the address table: when a node opens, and while it runs.
  */
-#include "node/book.h"
-
+#include "context/upcalls.h"
 #include "node/networks.h"
 #include "node/node_private.h"
+#include "wire/control.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -54,9 +54,10 @@ static struct weft__opening opening_of_running(struct weft_node *node)
 	return (struct weft__opening){.node = node, .security = node->unprotected ? "none" : NULL, .is_over = true};
 }
 
-int weft__address_resolve(struct weft_node *node, struct weft__ip_choice *choice, struct weft__address *address)
+int weft__address_resolve(struct weft__node_core *core, struct weft__ip_choice *choice, struct weft__address *address)
 {
-	const struct weft__rail *rail = &node->rails[address->rail];
+	struct weft_node *node = weft__node_of(core);
+	const struct weft__rail *rail = &node->core.rails[address->rail];
 	struct weft__network network = {rail->driver, rail->net, rail->driver->name, rail->datagrams};
 	struct weft__opening opening = opening_of_running(node);
 	struct weft__address usable[WEFT__HOST_IPS_MAX] = {0};
@@ -65,13 +66,12 @@ int weft__address_resolve(struct weft_node *node, struct weft__ip_choice *choice
 
 	if (!address->is_name)
 		return 0;
-	rc = weft__hosts_get(&node->book.hosts, address->text, choice->may_wait ? WEFT__HOST_FRESH : WEFT__HOST_KNOWN,
-			     &ips);
+	rc = weft__hosts_get(&node->hosts, address->text, choice->may_wait ? WEFT__HOST_FRESH : WEFT__HOST_KNOWN, &ips);
 	if (rc < 0)
 		return rc;
 	rc = usable_addresses(&opening, &network, address->text, &ips, usable);
 	if (rc < 0) {
-		weft__hosts_warn(&node->book.hosts, address->text);
+		weft__hosts_warn(&node->hosts, address->text);
 		return rc == -WEFT_EINVAL ? -WEFT_EUNREACHABLE : rc;
 	}
 	choice->has_next = choice->index + 1 < rc;
@@ -82,8 +82,8 @@ int weft__address_resolve(struct weft_node *node, struct weft__ip_choice *choice
 /* 0: none is open. */
 static int any_rail(const struct weft_node *node, const struct weft__network *network)
 {
-	for (unsigned int i = 1; i < node->rail_count; i++)
-		if (node->rails[i].driver == network->driver)
+	for (unsigned int i = 1; i < node->core.rail_count; i++)
+		if (node->core.rails[i].driver == network->driver)
 			return (int)i;
 	return 0;
 }
@@ -99,7 +99,7 @@ static int rail_to_unresolved(const struct weft__opening *opening, const struct 
 				      "peers: %s; check the name, or allow any address for it by security none "
 				      "(--security none, or WEFT_SECURITY=none)",
 				      weft_last_error());
-	weft__node_degrade(opening->node, WEFT_REQUIRE_NETWORKS, "%s cannot be reached yet: %s", peer,
+	weft__node_degrade(&opening->node->core, WEFT_REQUIRE_NETWORKS, "%s cannot be reached yet: %s", peer,
 			   weft_last_error());
 	return rail ? rail : weft__rail_to(opening, network, "0.0.0.0:1");
 }
@@ -115,7 +115,7 @@ static int rail_to_name(const struct weft__opening *opening, const struct weft__
 
 	if (opening->is_over)
 		return any_rail(opening->node, network);
-	if (weft__hosts_get(&opening->node->book.hosts, named, WEFT__HOST_BLOCK, &ips) < 0)
+	if (weft__hosts_get(&opening->node->hosts, named, WEFT__HOST_BLOCK, &ips) < 0)
 		return rail_to_unresolved(opening, network, peer);
 	rc = usable_addresses(&running, network, named, &ips, usable);
 	if (rc < 0)
@@ -127,7 +127,7 @@ static int rail_to_name(const struct weft__opening *opening, const struct weft__
 
 struct reading {
 	const struct weft__opening *opening;
-	struct weft__book_entry *entry;
+	struct weft__peer_addresses *entry;
 	bool faults; /* "fault" has been read, and the '+' behind it: "fault+udp:10.0.0.1:7000" is one address */
 	/* Addresses whose network cannot be had here: the others do, and that is said. */
 	char lacking[WEFT__ADDRESSES_MAX][256];
@@ -152,26 +152,26 @@ static int tell_left_out(struct reading *reading)
 	if (!reading->entry->count && reading->error)
 		return weft_set_error(reading->error, "%s", reading->lacking[reading->lacking_count - 1]);
 	for (unsigned int i = 0; !reading->opening->is_over && i < reading->lacking_count; i++)
-		weft__node_degrade(reading->opening->node, WEFT_REQUIRE_NETWORKS,
+		weft__node_degrade(&reading->opening->node->core, WEFT_REQUIRE_NETWORKS,
 				   "an address of %s is left out, and another one used: %s", reading->entry->peer,
 				   reading->lacking[i]);
 	return 0;
 }
 
-/* What is not in the book is not fallen back to: neither when a link is made, nor when its path breaks. */
+/* What is not in the address table is not fallen back to: neither when a link is made, nor when its path breaks. */
 static bool is_forbidden(const struct reading *reading, const struct weft__network *network)
 {
 	const struct weft_node *node = reading->opening->node;
-	const struct weft__book_entry *entry = reading->entry;
+	const struct weft__peer_addresses *entry = reading->entry;
 
-	return node->opts.require & WEFT_REQUIRE_NETWORKS && entry->count &&
-	       strcmp(node->rails[entry->addresses[0].rail].driver->name, network->name) != 0;
+	return node->core.opts.require & WEFT_REQUIRE_NETWORKS && entry->count &&
+	       strcmp(node->core.rails[entry->addresses[0].rail].driver->name, network->name) != 0;
 }
 
 static int address_part(void *user, const char *part)
 {
 	struct reading *reading = user;
-	struct weft__book_entry *entry = reading->entry;
+	struct weft__peer_addresses *entry = reading->entry;
 	char name[WEFT_NAME_MAX + 1], text[WEFT_NAME_MAX + WEFT_HOST_PORT_MAX + 8];
 	struct weft__network network = {0};
 	const char *address = NULL;
@@ -212,7 +212,7 @@ static int address_part(void *user, const char *part)
 }
 
 /* "NET:ADDRESS+NET:ADDRESS", in the order of preference. */
-static int read_addresses(const struct weft__opening *opening, const char *text, struct weft__book_entry *entry)
+static int read_addresses(const struct weft__opening *opening, const char *text, struct weft__peer_addresses *entry)
 {
 	struct reading reading = {.opening = opening, .entry = entry};
 	int rc = weft__network_each(text, '+', address_part, &reading);
@@ -224,10 +224,10 @@ static int read_addresses(const struct weft__opening *opening, const char *text,
 static int peer_part(void *user, const char *part)
 {
 	const struct weft__opening *opening = user;
-	struct weft__book *book = &opening->node->book;
+	struct weft__address_table *table = &opening->node->core.addresses;
 	const char *equals = strchr(part, '=');
 	size_t len = equals ? (size_t)(equals - part) : 0;
-	struct weft__book_entry entry = {0};
+	struct weft__peer_addresses entry = {0};
 	int rc;
 
 	while (len && isspace((unsigned char)part[len - 1]))
@@ -238,10 +238,12 @@ static int peer_part(void *user, const char *part)
 		return weft_set_error(WEFT_EINVAL,
 				      "peers: \"%.100s\" is no NAME=NET:ADDRESS, such as book=udp:10.0.0.1:7000", part);
 	rc = read_addresses(opening, equals + 1, &entry);
-	return rc < 0 || weft__book_ways(book, entry.peer).count > 1 ? rc : weft__book_write(book, &entry);
+	return rc < 0 || weft__address_table_candidates(table, entry.peer).count > 1
+		       ? rc
+		       : weft__address_table_set(table, &entry);
 }
 
-int weft__book_read(const struct weft__opening *opening)
+int weft__peers_read(const struct weft__opening *opening)
 {
 	const struct weft_node_opts *opts = opening->opts;
 
@@ -252,8 +254,8 @@ int weft__book_read(const struct weft__opening *opening)
 int weft_node_set_peer(struct weft_node *node, const char *name, const char *addresses)
 {
 	struct weft__opening opening = opening_of_running(node);
-	struct weft__book_entry entry = {0};
-	int rc = weft__node_fork_check(node);
+	struct weft__peer_addresses entry = {0};
+	int rc = weft__node_fork_check(&node->core);
 
 	if (rc < 0)
 		return rc;
@@ -262,5 +264,10 @@ int weft_node_set_peer(struct weft_node *node, const char *name, const char *add
 				      WEFT_NAME_MAX);
 	strcpy(entry.peer, name);
 	rc = read_addresses(&opening, addresses, &entry);
-	return rc < 0 ? rc : weft__book_write(&node->book, &entry);
+	return rc < 0 ? rc : weft__address_table_set(&node->core.addresses, &entry);
+}
+
+int weft__node_set_peer(struct weft__node_core *core, const char *name, const char *addresses)
+{
+	return weft_node_set_peer(weft__node_of(core), name, addresses);
 }

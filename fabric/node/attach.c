@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Attached workers: one more station for a thread that the application has already. Its port is opened and closed on
+ * Attached workers: one more context for a thread that the application has already. Its port is opened and closed on
  * the runner, which is running.
  */
+#include "channel/endpoint.h"
 #include "node/node_private.h"
-
-#include "channel/channel_private.h"
+#include "node/worker.h"
 
 #include <string.h>
 #include <weft/topology.h>
@@ -14,67 +14,67 @@ struct attach {
 	struct weft_node *node;
 	const char *name;
 	int numa;
-	struct weft__station *station;
+	struct weft__context *context;
 };
 
-static int open_station(void *argument)
+static int open_context(void *argument)
 {
 	struct attach *attach = argument;
 	struct weft_worker_opts opts;
 
 	weft_worker_opts_init(&opts, sizeof opts);
 	opts.name = attach->name;
-	opts.idle = attach->node->opts.idle;
-	return weft__station_open(attach->node, attach->name, attach->numa, &opts, &attach->station);
+	opts.idle = attach->node->core.opts.idle;
+	return weft__context_open(attach->node, attach->name, attach->numa, &opts, &attach->context);
 }
 
-static int close_station(void *argument)
+static int close_context(void *argument)
 {
 	struct attach *attach = argument;
 
-	weft_worker_take(attach->station->worker); /* its thread waits for us */
-	weft__station_close(&attach->station);
+	weft_worker_take(attach->context->worker); /* its thread waits for us */
+	weft__context_close(&attach->context);
 	return 0;
 }
 
 /* The channel as the other workers have it, with what was said of it before this one came. */
-static int add_view(struct weft__station *station, struct weft_channel *channel)
+static int add_endpoint(struct weft__context *context, struct weft_channel *channel)
 {
-	struct weft__view *view;
-	int rc = weft__view_new(station, channel);
+	struct weft__endpoint *endpoint;
+	int rc = weft__endpoint_new(context, channel);
 
 	if (rc < 0)
 		return rc;
-	view = channel->views[station->index];
-	weft__view_arrive(station, &view->arrival);
-	view->calls = channel->calls;
+	endpoint = channel->endpoints[context->index];
+	weft__endpoint_arrive(&endpoint->arrival, 0);
+	endpoint->calls = channel->calls;
 	return 0;
 }
 
-/* Puts the station where peers find it; gives it the channels that there are. */
-static int enlist(struct weft_node *node, struct weft__station *station)
+/* Puts the context where peers find it; gives it the channels that there are. */
+static int enlist(struct weft_node *node, struct weft__context *context)
 {
-	unsigned int slot = WEFT__STATIONS_MAX;
+	unsigned int slot = WEFT__WORKERS_MAX;
 	int rc = 0;
 
-	pthread_mutex_lock(&node->lock);
-	for (unsigned int i = node->base_count; i < WEFT__STATIONS_MAX; i++) {
-		if (!node->stations[i] && !(node->leaving & UINT64_C(1) << i))
+	pthread_mutex_lock(&node->core.lock);
+	for (unsigned int i = node->base_count; i < WEFT__WORKERS_MAX; i++) {
+		if (!node->core.contexts[i] && !(node->leaving & UINT64_C(1) << i))
 			slot = i < slot ? i : slot;
-		else if (node->stations[i] && strcmp(node->stations[i]->name, station->name) == 0)
-			rc = weft_set_error(WEFT_EADDRINUSE, "a thread is attached as \"%s\" already", station->name);
+		else if (node->core.contexts[i] && strcmp(node->core.contexts[i]->name, context->name) == 0)
+			rc = weft_set_error(WEFT_EADDRINUSE, "a thread is attached as \"%s\" already", context->name);
 	}
-	if (rc == 0 && slot == WEFT__STATIONS_MAX)
-		rc = weft_set_error(WEFT_ENOSPC, "a node has at most %d workers", WEFT__STATIONS_MAX);
-	station->index = slot;
-	WEFT_LIST_FOR_EACH(at, &node->channels)
+	if (rc == 0 && slot == WEFT__WORKERS_MAX)
+		rc = weft_set_error(WEFT_ENOSPC, "a node has at most %d workers", WEFT__WORKERS_MAX);
+	context->index = slot;
+	WEFT_LIST_FOR_EACH(at, &node->core.channels)
 		if (rc == 0)
-			rc = add_view(station, WEFT_CONTAINER_OF(at, struct weft_channel, in_node));
+			rc = add_endpoint(context, WEFT_CONTAINER_OF(at, struct weft_channel, in_node));
 	if (rc == 0)
-		node->stations[slot] = station;
+		node->core.contexts[slot] = context;
 	else
-		weft__station_end(station); /* while nobody else can have its place; nothing is open on it yet */
-	pthread_mutex_unlock(&node->lock);
+		weft__context_end(context); /* while nobody else can have its place; nothing is open on it yet */
+	pthread_mutex_unlock(&node->core.lock);
 	return rc;
 }
 
@@ -86,25 +86,24 @@ static int attach_thread(struct weft_node *node, const char *name, struct weft_w
 	if (!name || !weft__name_valid(name))
 		return weft_set_error(WEFT_EINVAL, "name \"%s\": a worker's name is 1 to %d of [A-Za-z0-9._-]",
 				      name ? name : "", WEFT_NAME_MAX);
-	rc = weft__node_fork_check(node);
+	rc = weft__node_fork_check(&node->core);
 	if (rc == 0)
-		rc = weft__runner_call(node, open_station, &attach);
+		rc = weft__runner_call(node, open_context, &attach);
 	if (rc < 0)
 		return rc;
-	attach.station->attached = true;
-	weft_worker_take(attach.station->worker);
-	rc = enlist(node, attach.station);
+	weft_worker_take(attach.context->worker);
+	rc = enlist(node, attach.context);
 	if (rc < 0) {
-		weft__runner_call(node, close_station, &attach);
+		weft__runner_call(node, close_context, &attach);
 		return rc;
 	}
 	/* The node may have joined a network between the two steps. */
-	if (__atomic_load_n(&attach.station->port_count, __ATOMIC_RELAXED) < node->rail_count)
+	if (__atomic_load_n(&attach.context->port_count, __ATOMIC_RELAXED) < node->core.rail_count)
 		rc = weft__runner_call(node, weft__join_open_ports, node);
 	if (rc < 0)
-		weft_detach(node, &(struct weft_worker *){attach.station->worker});
+		weft_detach(node, &(struct weft_worker *){attach.context->worker});
 	else
-		*out = attach.station->worker;
+		*out = attach.context->worker;
 	return rc;
 }
 
@@ -123,24 +122,24 @@ void weft_detach(struct weft_node *node, struct weft_worker **worker)
 
 	if (!*worker)
 		return;
-	attach.station = weft__station_of(*worker);
+	attach.context = weft__context_of(*worker);
 	*worker = NULL;
-	if (weft__node_forked(node))
+	if (weft__node_forked(&node->core))
 		return;
-	weft_worker_take(attach.station->worker);
-	if (!node->simulation)
-		weft__stations_linger(node, &attach.station, 1);
-	pthread_mutex_lock(&node->lock);
-	for (unsigned int i = node->base_count; i < WEFT__STATIONS_MAX; i++)
-		if (node->stations[i] == attach.station) {
-			node->stations[i] = NULL;
+	weft_worker_take(attach.context->worker);
+	if (!node->core.simulation)
+		weft__contexts_linger(node, &attach.context, 1);
+	pthread_mutex_lock(&node->core.lock);
+	for (unsigned int i = node->base_count; i < WEFT__WORKERS_MAX; i++)
+		if (node->core.contexts[i] == attach.context) {
+			node->core.contexts[i] = NULL;
 			leaving = UINT64_C(1) << i;
 		}
 	node->leaving |= leaving; /* until channels know it no more */
-	pthread_mutex_unlock(&node->lock);
-	weft__station_end(attach.station); /* here, since callbacks are the owner's */
-	weft__runner_call(node, close_station, &attach);
-	pthread_mutex_lock(&node->lock);
+	pthread_mutex_unlock(&node->core.lock);
+	weft__context_end(attach.context); /* here, since callbacks are the owner's */
+	weft__runner_call(node, close_context, &attach);
+	pthread_mutex_lock(&node->core.lock);
 	node->leaving &= ~leaving;
-	pthread_mutex_unlock(&node->lock);
+	pthread_mutex_unlock(&node->core.lock);
 }

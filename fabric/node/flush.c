@@ -2,7 +2,10 @@
 /*
  * Waiting until accepted messages have reached their peers: on request (weft_flush), and before workers close.
  */
-#include "channel/channel_private.h"
+#include "channel/sender.h"
+#include "link/pending.h"
+#include "node/node_private.h"
+#include "node/worker.h"
 
 #include <string.h>
 #include <unistd.h>
@@ -12,40 +15,40 @@
 #define SLEEP_MAX_NS UINT64_C(1000000)
 #define CATCH_UP_TURNS 64
 
-static uint64_t now_of(const struct weft__station *station)
+static uint64_t now_of(const struct weft__context *context)
 {
-	return weft_clock_now(weft_worker_clock(station->worker));
+	return weft_clock_now(weft_worker_clock(context->worker));
 }
 
 /* NULL: nothing is pending. */
-static const struct weft__link *first_pending(const struct weft__station *station)
+static const struct weft__link *first_pending(const struct weft__context *context)
 {
-	WEFT_LIST_FOR_EACH(at, &station->links)
-		if (weft__link_pending_bytes(WEFT_CONTAINER_OF(at, struct weft__link, in_station)))
-			return WEFT_CONTAINER_OF(at, struct weft__link, in_station);
+	WEFT_LIST_FOR_EACH(at, &weft__links(context)->table.all)
+		if (weft__link_pending_bytes(WEFT_CONTAINER_OF(at, struct weft__link, in_context)))
+			return WEFT_CONTAINER_OF(at, struct weft__link, in_context);
 	return NULL;
 }
 
 /* Runs what was posted, commits what WEFT_MORE held back, and hears of peers that are gone. */
-static void catch_up(struct weft__station *station)
+static void catch_up(struct weft__context *context)
 {
-	for (unsigned int turns = 0; turns < CATCH_UP_TURNS && weft_worker_poll(station->worker); turns++)
+	for (unsigned int turns = 0; turns < CATCH_UP_TURNS && weft_worker_poll(context->worker); turns++)
 		;
 }
 
 /* Turns the workers until nothing is pending on any. Those that are done still serve the others, which may send to them. */
-static void drain(struct weft__station *const *stations, unsigned int count, uint64_t deadline_ns)
+static void drain(struct weft__context *const *contexts, unsigned int count, uint64_t deadline_ns)
 {
 	for (;;) {
-		struct weft__station *waiting = NULL;
+		struct weft__context *waiting = NULL;
 		unsigned int done = 0;
 		uint64_t now_ns;
 
 		for (unsigned int i = 0; i < count; i++)
-			done += stations[i] ? weft_worker_poll(stations[i]->worker) : 0;
+			done += contexts[i] ? weft_worker_poll(contexts[i]->worker) : 0;
 		for (unsigned int i = 0; i < count && !waiting; i++)
-			if (stations[i] && first_pending(stations[i]))
-				waiting = stations[i];
+			if (contexts[i] && first_pending(contexts[i]))
+				waiting = contexts[i];
 		if (!waiting)
 			return;
 		now_ns = now_of(waiting);
@@ -59,58 +62,52 @@ static void drain(struct weft__station *const *stations, unsigned int count, uin
 
 /* ---- closing ---- */
 
-void weft__station_stop_accepting(struct weft__station *station)
+void weft__context_stop_accepting(struct weft__context *context)
 {
-	station->closing = true;
-	WEFT_LIST_FOR_EACH(view, &station->views)
-		WEFT_LIST_FOR_EACH(at, &WEFT_CONTAINER_OF(view, struct weft__view, in_station)->senders) {
-			struct weft_sender *sender = WEFT_CONTAINER_OF(at, struct weft_sender, in_view);
-
-			sender->quick = false;
-			sender->opts.wait_for_peer = false; /* so a connect that fails ends the wait */
-		}
+	context->closing = true;
+	weft__senders_stop(context);
 }
 
-void weft__stations_linger(struct weft_node *node, struct weft__station *const *stations, unsigned int count)
+void weft__contexts_linger(struct weft_node *node, struct weft__context *const *contexts, unsigned int count)
 {
-	uint64_t deadline_ns = weft_clock_now(weft_worker_clock(node->runner)) + node->opts.linger_ns;
+	uint64_t deadline_ns = weft_clock_now(weft_worker_clock(node->core.runner)) + node->core.opts.linger_ns;
 
 	for (unsigned int i = 0; i < count; i++)
-		if (stations[i]) {
-			catch_up(stations[i]);
-			weft__station_stop_accepting(stations[i]);
+		if (contexts[i]) {
+			catch_up(contexts[i]);
+			weft__context_stop_accepting(contexts[i]);
 		}
-	drain(stations, count, deadline_ns);
+	drain(contexts, count, deadline_ns);
 }
 
 /* ---- weft_flush ---- */
 
 struct flush {
-	struct weft__station *station;
+	struct weft__context *context;
 	struct weft_flush_result result;
 };
 
-static bool is_flushed(void *station)
+static bool is_flushed(void *context)
 {
-	return !first_pending(station);
+	return !first_pending(context);
 }
 
 static int check_flushed(void *argument)
 {
-	return is_flushed(((struct flush *)argument)->station);
+	return is_flushed(((struct flush *)argument)->context);
 }
 
 /* Fills in the result, and takes the worker's losses. Thread: owner. */
 static int conclude(void *argument)
 {
 	struct flush *flush = argument;
-	struct weft__station *station = flush->station;
-	const struct weft__link *pending = first_pending(station);
-	struct weft__loss *loss = &station->loss;
+	struct weft__context *context = flush->context;
+	const struct weft__link *pending = first_pending(context);
+	struct weft__loss *loss = &weft__links(context)->loss;
 
-	WEFT_LIST_FOR_EACH(at, &station->links)
+	WEFT_LIST_FOR_EACH(at, &weft__links(context)->table.all)
 		flush->result.pending_bytes += weft__link_pending_bytes(
-			WEFT_CONTAINER_OF(at, struct weft__link, in_station));
+			WEFT_CONTAINER_OF(at, struct weft__link, in_context));
 	flush->result.lost_bytes = loss->bytes;
 	loss->bytes = 0;
 	if (flush->result.lost_bytes)
@@ -128,46 +125,46 @@ static int conclude(void *argument)
 /* For a worker that has a thread of its own. */
 static int flush_from_outside(struct flush *flush, uint64_t deadline_ns)
 {
-	struct weft_worker *worker = flush->station->worker;
+	struct weft_worker *worker = flush->context->worker;
 
-	while (!weft__worker_call(worker, check_flushed, flush) && now_of(flush->station) < deadline_ns)
+	while (!weft_work_call(worker, check_flushed, flush) && now_of(flush->context) < deadline_ns)
 		usleep(SLEEP_MAX_NS / 1000);
-	return weft__worker_call(worker, conclude, flush);
+	return weft_work_call(worker, conclude, flush);
 }
 
-static int flush_station(struct flush *flush, uint64_t deadline_ns)
+static int flush_context(struct flush *flush, uint64_t deadline_ns)
 {
-	struct weft__station *station = flush->station;
-	struct weft_node *node = station->node;
-	int rc = weft__node_fork_check(node);
+	struct weft__context *context = flush->context;
+	struct weft_node *node = weft__node_of(context->node);
+	int rc = weft__node_fork_check(&node->core);
 
 	if (rc < 0)
 		return rc;
-	if (!node->simulation && station->index < node->own_count && !weft_worker_is_owner(station->worker))
+	if (!node->core.simulation && context->index < node->own_count && !weft_worker_is_owner(context->worker))
 		return flush_from_outside(flush, deadline_ns);
-	rc = weft__station_check_thread(station, "weft_flush");
+	rc = weft__context_check_thread(context, "weft_flush");
 	if (rc < 0)
 		return rc;
-	if (weft_worker_in_callback(station->worker))
+	if (weft_worker_in_callback(context->worker))
 		return weft_set_error(WEFT_EINVAL,
 				      "weft_flush cannot wait inside a callback: send with WEFT_DELIVERED");
-	if (node->simulation) {
-		weft_simulation_run(node->simulation, deadline_ns, is_flushed, station);
+	if (node->core.simulation) {
+		weft_simulation_run(node->core.simulation, deadline_ns, is_flushed, context);
 	} else {
-		catch_up(station);
-		drain(&station, 1, deadline_ns);
+		catch_up(context);
+		drain(&context, 1, deadline_ns);
 	}
 	return conclude(flush);
 }
 
 int weft_flush(struct weft_worker *worker, uint64_t deadline_ns, struct weft_flush_result *result, size_t size)
 {
-	struct flush flush = {.station = weft__station_of(worker)};
+	struct flush flush = {.context = weft__context_of(worker)};
 	struct weft_error_scope scope;
 	int rc;
 
 	weft_error_scope_begin(&scope);
-	rc = flush_station(&flush, deadline_ns);
+	rc = flush_context(&flush, deadline_ns);
 	if (result) {
 		memset(result, 0, size);
 		memcpy(result, &flush.result, size < sizeof flush.result ? size : sizeof flush.result);

@@ -21,13 +21,6 @@ struct weft__hosts {
 	uint64_t open_deadline_ns; /* until when opening the node waits for answers */
 };
 
-/* Which of a host's IP addresses a link tries. The runner's while a connect is in progress, else the worker's. */
-struct weft__ip_choice {
-	uint8_t index;
-	bool has_next;
-	bool may_wait; /* for a name to be looked up again */
-};
-
 enum weft__host_wait {
 	WEFT__HOST_KNOWN, /* any earlier answer will do */
 	WEFT__HOST_FRESH, /* -WEFT_EAGAIN for a moment, while an old answer is refreshed */

@@ -4,43 +4,48 @@
  */
 #include "node/join.h"
 
-#include "channel/channel_private.h"
+#include "context/memory.h"
 #include "node/networks.h"
 #include "node/node_private.h"
+#include "node/worker.h"
+#include "wire/control.h"
 
 #include <stdio.h>
 #include <string.h>
 #include <weft/assert.h>
 
-static void adopt_port(struct weft__station *station, struct weft__errand *errand)
+static void adopt_port(struct weft_work_item *item, unsigned int events)
 {
-	(void)errand;
-	station->has_networks = true;
+	struct weft__context *context =
+		&WEFT_CONTAINER_OF(item, struct weft__worker, adopt_port)->channels.links.context;
+
+	(void)events;
+	context->has_networks = true;
 	/* Packets come out of the pool too, and a node without a network starts with one that a single message may fill. */
-	weft__station_more_memory(station, 1);
+	weft__context_more_memory(context, 1);
 	/* Relaxed: weft_node_describe reads it with the node's lock, under which the port was opened. */
-	__atomic_store_n(&station->port_count, station->port_count + 1, __ATOMIC_RELAXED);
+	__atomic_store_n(&context->port_count, context->port_count + 1, __ATOMIC_RELAXED);
 }
 
 /* The worker may be running: opening a port of the member driver touches nothing that it owns. */
 int weft__join_open_ports(void *argument)
 {
 	struct weft_node *node = argument;
-	unsigned int last = node->rail_count - 1;
+	unsigned int last = node->core.rail_count - 1;
 	int rc = 0;
 
-	pthread_mutex_lock(&node->lock);
-	for (unsigned int i = 0; rc == 0 && i < WEFT__STATIONS_MAX; i++) {
-		struct weft__station *station = node->stations[i];
+	pthread_mutex_lock(&node->core.lock);
+	for (unsigned int i = 0; rc == 0 && i < WEFT__WORKERS_MAX; i++) {
+		struct weft__context *context = node->core.contexts[i];
 
-		if (!station || station->ports[last])
+		if (!context || context->ports[last])
 			continue;
-		WEFT_ASSERT(station->port_count == last); /* a node joins once */
-		rc = weft__station_open_port(station, last);
+		WEFT_ASSERT(context->port_count == last); /* a node joins once */
+		rc = weft__context_open_port(context, last);
 		if (rc == 0)
-			weft__errand_send(station, &station->adopt_port, adopt_port);
+			weft__context_run(context, &weft__worker_of(context)->adopt_port, adopt_port);
 	}
-	pthread_mutex_unlock(&node->lock);
+	pthread_mutex_unlock(&node->core.lock);
 	return rc;
 }
 
@@ -56,21 +61,21 @@ static void run_join(struct weft_worker *runner, const struct weft_message *mess
 	rc = weft__rail_open_shared(node, join->name, *join->congestion ? join->congestion : NULL);
 	if (rc == 0)
 		rc = weft__join_open_ports(node);
-	pthread_mutex_lock(&node->lock);
+	pthread_mutex_lock(&node->core.lock);
 	join->state = rc == 0 ? WEFT__JOIN_DONE : WEFT__JOIN_FAILED;
 	join->error = rc;
 	snprintf(join->why, sizeof join->why, "%s", rc < 0 ? weft_last_error() : "");
-	pthread_mutex_unlock(&node->lock);
+	pthread_mutex_unlock(&node->core.lock);
 }
 
 static int check(const struct weft_node *node, const char *name)
 {
 	if (!node->join.is_allowed)
-		return weft_set_error(WEFT_EPERM, "node \"%s\" has listen (or WEFT_LISTEN) set, to %s", node->name,
-				      node->rail_count > 1 ? "networks of its own" : "none");
-	if (node->opts.require & WEFT_REQUIRE_ZERO_COPY)
+		return weft_set_error(WEFT_EPERM, "node \"%s\" has listen (or WEFT_LISTEN) set, to %s", node->core.name,
+				      node->core.rail_count > 1 ? "networks of its own" : "none");
+	if (node->core.opts.require & WEFT_REQUIRE_ZERO_COPY)
 		return weft_set_error(WEFT_EDEGRADED, "node \"%s\" requires zero-copy, and a shared network copies",
-				      node->name);
+				      node->core.name);
 	if (!name)
 		return weft_set_error(WEFT_ENODEV, "no network is shared on this machine");
 	if (!weft__name_valid(name))
@@ -92,17 +97,17 @@ static int advance(struct weft_node *node, const char *name)
 	}
 	if (join->state == WEFT__JOIN_IDLE) {
 		snprintf(join->name, sizeof join->name, "%s", name);
-		if (weft_worker_post(node->runner, &message) == 0) /* else the next call posts it */
+		if (weft_worker_post(node->core.runner, &message) == 0) /* else the next call posts it */
 			join->state = WEFT__JOIN_RUNNING;
 	}
-	return weft_set_error(WEFT_EAGAIN, "node \"%s\" is still joining the shared network \"%s\"", node->name,
+	return weft_set_error(WEFT_EAGAIN, "node \"%s\" is still joining the shared network \"%s\"", node->core.name,
 			      join->name);
 }
 
 int weft_node_join_network(struct weft_node *node, const char *name)
 {
 	const char *chosen = weft__option_or_environment(NULL, "WEFT_MEMBER");
-	int rc = weft__node_fork_check(node);
+	int rc = weft__node_fork_check(&node->core);
 
 	if (name && chosen)
 		name = chosen;
@@ -110,8 +115,8 @@ int weft_node_join_network(struct weft_node *node, const char *name)
 		rc = check(node, name);
 	if (rc < 0)
 		return rc;
-	pthread_mutex_lock(&node->lock);
+	pthread_mutex_lock(&node->core.lock);
 	rc = advance(node, name);
-	pthread_mutex_unlock(&node->lock);
+	pthread_mutex_unlock(&node->core.lock);
 	return rc;
 }

@@ -4,8 +4,7 @@
  */
 #include "node/networks.h"
 
-#include "link/link.h"
-#include "node/book.h"
+#include "link/lane.h"
 #include "node/node_private.h"
 #include "path/path.h"
 #include "wire/meta.h"
@@ -53,8 +52,8 @@ int weft__network_find(const struct weft_node *node, const char *name, struct we
 {
 	const struct weft_net_driver *net;
 
-	if (node->simulation)
-		return weft__simulated_network(node->simulation, name, out);
+	if (node->core.simulation)
+		return weft__simulated_network(node->core.simulation, name, out);
 	net = weft_net_addresses(name);
 	if (!net)
 		return -WEFT_ENODEV;

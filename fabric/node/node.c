@@ -2,11 +2,13 @@
 /*
  * Opening and closing a node: memory, runner, device, workers, in that order, and back.
  */
+#include "channel/endpoint.h"
+#include "context/memory.h"
+#include "link/idle.h"
+#include "link/table.h"
 #include "node/node_private.h"
-
-#include "channel/channel_private.h"
-#include "link/connecting.h"
 #include "node/share.h"
+#include "node/worker.h"
 
 #include <errno.h>
 #include <sched.h>
@@ -22,49 +24,29 @@
 #include <weft/random.h>
 #include <weft/version.h>
 
-void weft__node_degrade(struct weft_node *node, unsigned int require, const char *format, ...)
-{
-	char text[256];
-	va_list args;
-
-	va_start(args, format);
-	vsnprintf(text, sizeof text, format, args);
-	va_end(args);
-	weft_log(require & node->opts.waive ? WEFT_LOG_DEBUG : WEFT_LOG_WARN, "node", "degraded %s", text);
-	pthread_mutex_lock(&node->degraded_lock);
-	node->lacking |= require;
-	if (node->degraded_count < sizeof node->degraded / sizeof *node->degraded) {
-		node->degraded[node->degraded_count] = strdup(text);
-		node->degraded_require[node->degraded_count] = require;
-		if (node->degraded[node->degraded_count])
-			node->degraded_count++;
-	}
-	pthread_mutex_unlock(&node->degraded_lock);
-}
-
 const char *weft_node_degraded(const struct weft_node *node, unsigned int index)
 {
-	return index < node->degraded_count ? node->degraded[index] : NULL;
+	return index < node->core.degraded_count ? node->core.degraded[index] : NULL;
 }
 
 unsigned int weft_node_degraded_require(const struct weft_node *node, unsigned int index)
 {
-	return index < node->degraded_count ? node->degraded_require[index] : 0;
+	return index < node->core.degraded_count ? node->core.degraded_require[index] : 0;
 }
 
 /* ---- events of the device ---- */
 
-static struct weft__station *choose_station(struct weft_node *node, const struct weft__hello *hello)
+static struct weft__context *choose_context(struct weft_node *node, const struct weft__hello *hello)
 {
 	/* If that worker is gone, the first one says that there is no such link. */
 	if (hello->flags & WEFT__RESUMES)
-		return hello->to_index < WEFT__STATIONS_MAX && node->stations[hello->to_index]
-			       ? node->stations[hello->to_index]
-			       : node->stations[0];
-	for (unsigned int i = 0; hello->target[0] && i < WEFT__STATIONS_MAX; i++)
-		if (node->stations[i] && strcmp(node->stations[i]->name, hello->target) == 0)
-			return node->stations[i];
-	return hello->target[0] ? NULL : node->stations[hello->spread % node->base_count];
+		return hello->to_index < WEFT__WORKERS_MAX && node->core.contexts[hello->to_index]
+			       ? node->core.contexts[hello->to_index]
+			       : node->core.contexts[0];
+	for (unsigned int i = 0; hello->target[0] && i < WEFT__WORKERS_MAX; i++)
+		if (node->core.contexts[i] && strcmp(node->core.contexts[i]->name, hello->target) == 0)
+			return node->core.contexts[i];
+	return hello->target[0] ? NULL : node->core.contexts[hello->spread % node->base_count];
 }
 
 #define ASK_ROOM_NS UINT64_C(10000000) /* a worker is not asked more often, however many are refused */
@@ -72,32 +54,32 @@ static struct weft__station *choose_station(struct weft_node *node, const struct
 static void close_one(struct weft_worker *worker, const struct weft_message *message)
 {
 	(void)message;
-	weft__idle_close_one(weft__station_of(worker));
+	weft__idle_close_one(weft__context_of(worker));
 }
 
 /* All links of the worker are taken: the least used may make room for when the peer tries again. */
-static void make_room(struct weft__station *station, const char *peer)
+static void make_room(struct weft__context *context, const char *peer)
 {
 	struct weft_message message = {.run = close_one};
-	uint64_t now_ns = weft_clock_now(weft_worker_clock(station->node->runner));
+	uint64_t now_ns = weft_clock_now(weft_worker_clock(context->node->runner));
 
-	weft__link_full(station, peer);
-	if (now_ns - station->room_asked_ns < ASK_ROOM_NS)
+	weft__link_full(context, peer);
+	if (now_ns - weft__worker_of(context)->room_asked_ns < ASK_ROOM_NS)
 		return;
-	if (weft_worker_post(station->worker, &message) == 0) /* full: then the next one that is refused asks for it */
-		station->room_asked_ns = now_ns;
+	if (weft_worker_post(context->worker, &message) == 0) /* full: then the next one that is refused asks for it */
+		weft__worker_of(context)->room_asked_ns = now_ns;
 }
 
 /* A machine has no more than are left to others, so that there are always some for one who comes later. */
-static bool has_room(const struct weft_node *node, const struct weft__station *station,
+static bool has_room(const struct weft_node *node, const struct weft__context *context,
 		     const struct weft_peer_identity *peer)
 {
-	uint64_t all = (uint64_t)node->opts.links_max * node->base_count, used = 0;
+	uint64_t all = (uint64_t)node->core.opts.links_max * node->base_count, used = 0;
 
-	if (__atomic_load_n(&station->stats.links, __ATOMIC_RELAXED) >= node->opts.links_max)
+	if (__atomic_load_n(&context->stats.links, __ATOMIC_RELAXED) >= node->core.opts.links_max)
 		return false;
 	for (unsigned int i = 0; i < node->base_count; i++)
-		used += __atomic_load_n(&node->stations[i]->stats.links, __ATOMIC_RELAXED);
+		used += __atomic_load_n(&node->core.contexts[i]->stats.links, __ATOMIC_RELAXED);
 	return !peer->machine_paths || peer->machine_paths + used < all;
 }
 
@@ -107,42 +89,42 @@ static int accept_path(void *device_user, const struct weft_peer_identity *peer,
 	const struct weft__rail *rail = device_user;
 	struct weft_node *node = rail->node;
 	struct weft__hello hello, answer = {0};
-	struct weft__station *station;
-	char name[2 * WEFT_NAME_MAX + 2];
+	struct weft__context *context;
+	char name[WEFT__PEER_BYTES];
 	int rc = weft__hello_decode(theirs, &hello);
 
 	if (rc < 0)
 		return rc;
 	if (!node->base_count)
 		return -WEFT_EAGAIN; /* it is being opened: a driver turns the runner to wait for something */
-	snprintf(name, sizeof name, hello.worker[0] ? "%s/%s" : "%s", hello.node, hello.worker);
-	pthread_mutex_lock(&node->lock);
-	station = choose_station(node, &hello);
-	if (!station) {
+	weft__hello_peer(&hello, name);
+	pthread_mutex_lock(&node->core.lock);
+	context = choose_context(node, &hello);
+	if (!context) {
 		rc = -WEFT_ENOENT;
-	} else if (!station->ports[rail - node->rails]) {
+	} else if (!context->ports[rail - node->core.rails]) {
 		rc = -WEFT_EAGAIN; /* the rail is being added */
 	} else if (hello.flags & WEFT__RESUMES) {
 		rc = 0; /* of a link that is counted already */
-	} else if (!(hello.flags & WEFT__OWN_LINK) && node->incarnation > peer->incarnation &&
-		   weft__connecting_to(station, name, peer->uid == UINT32_MAX)) {
+	} else if (!(hello.flags & WEFT__OWN_LINK) && node->core.incarnation > peer->incarnation &&
+		   weft__connecting_to(context, name, peer->uid == UINT32_MAX)) {
 		rc = -WEFT_EBUSY; /* ours will do for both */
-	} else if (!has_room(node, station, peer)) {
+	} else if (!has_room(node, context, peer)) {
 		rc = -WEFT_ENOSPC;
-		make_room(station, name);
+		make_room(context, name);
 	} else {
-		weft__link_room(station);
+		weft__link_room(context);
 	}
 	if (rc == 0) {
-		answer.role = (uint8_t)node->opts.role;
+		answer.role = (uint8_t)node->core.opts.role;
 		answer.flags |= WEFT__READS_SERIES;
-		answer.from_index = (uint8_t)station->index;
-		strcpy(answer.node, node->name);
-		strcpy(answer.worker, station->name);
+		answer.from_index = (uint8_t)context->index;
+		strcpy(answer.node, node->core.name);
+		strcpy(answer.worker, context->name);
 		weft__hello_encode(&answer, mine);
-		*port = station->ports[rail - node->rails];
+		*port = context->ports[rail - node->core.rails];
 	}
-	pthread_mutex_unlock(&node->lock);
+	pthread_mutex_unlock(&node->core.lock);
 	return rc;
 }
 
@@ -151,7 +133,7 @@ const struct weft_device_events weft__rail_events = {
 	.path_up = weft__link_path_up,
 	.connect_failed = weft__link_connect_failed,
 	.path_down = weft__link_path_down,
-	.more_memory = weft__station_more_memory,
+	.more_memory = weft__context_more_memory,
 };
 
 /* ---- opening ---- */
@@ -164,46 +146,46 @@ static int open_runner(struct weft_node *node)
 	opts.name = "weft-runner";
 	opts.idle = WEFT_IDLE_BLOCK;
 	opts.user = node;
-	if (node->simulation)
-		weft__simulated_worker_opts(node->simulation, &opts);
-	return weft_worker_open(&opts, &node->runner);
+	if (node->core.simulation)
+		weft__simulated_worker_opts(node->core.simulation, &opts);
+	return weft_worker_open(&opts, &node->core.runner);
 }
 
-static int open_stations(struct weft_node *node)
+static int open_contexts(struct weft_node *node)
 {
 	struct weft_worker_opts opts;
 	int rc = 0;
 
 	weft_worker_opts_init(&opts, sizeof opts);
-	opts.idle = node->opts.idle;
-	node->own_count = node->opts.worker_count;
+	opts.idle = node->core.opts.idle;
+	node->own_count = node->core.opts.worker_count;
 	node->base_count = node->own_count ? node->own_count : 1;
 	for (unsigned int i = 0; rc == 0 && i < node->base_count; i++) {
-		rc = weft__station_open(node, "", node->threads[i].numa, &opts, &node->stations[i]);
+		rc = weft__context_open(node, "", node->threads[i].numa, &opts, &node->core.contexts[i]);
 		if (rc == 0)
-			node->stations[i]->index = i;
+			node->core.contexts[i]->index = i;
 	}
 	return rc;
 }
 
-static const struct weft__thread *thread_of(const struct weft__station *station)
+static const struct weft__thread *thread_of(const struct weft__context *context)
 {
 	unsigned int i = 0;
 
-	while (station->node->stations[i] != station)
+	while (context->node->contexts[i] != context)
 		i++;
-	return &station->node->threads[i];
+	return &weft__node_of(context->node)->threads[i];
 }
 
 static void *run_worker(void *argument)
 {
-	struct weft__station *station = argument;
+	struct weft__context *context = argument;
 
-	weft__thread_pin(station->node, thread_of(station));
-	weft_worker_take(station->worker);
+	weft__thread_pin(weft__node_of(context->node), thread_of(context));
+	weft_worker_take(context->worker);
 	/* release: pairs with the acquire in start_workers(). */
-	atomic_store_explicit(&station->owned, true, memory_order_release);
-	weft_worker_run(station->worker);
+	atomic_store_explicit(&weft__worker_of(context)->owned, true, memory_order_release);
+	weft_worker_run(context->worker);
 	return NULL;
 }
 
@@ -212,11 +194,11 @@ static int start_workers(struct weft_node *node)
 	int rc = 0;
 
 	for (unsigned int i = 0; rc == 0 && i < node->own_count; i++)
-		rc = weft__thread_start(&node->threads[i], run_worker, node->stations[i]);
+		rc = weft__thread_start(&node->threads[i], run_worker, node->core.contexts[i]);
 	/* Until a thread owns its worker, calls on it would run on the caller's.
 	 * acquire: pairs with the release in run_worker(). */
 	for (unsigned int i = 0; rc == 0 && i < node->own_count; i++)
-		while (!atomic_load_explicit(&node->stations[i]->owned, memory_order_acquire))
+		while (!atomic_load_explicit(&weft__worker_of(node->core.contexts[i])->owned, memory_order_acquire))
 			sched_yield();
 	return rc;
 }
@@ -237,14 +219,6 @@ static int start(struct weft_node *node)
 	return rc;
 }
 
-int weft__node_draw(struct weft_node *node, uint64_t *out)
-{
-	if (!node->simulation)
-		return weft_random_system(out);
-	*out = weft_random_next(&node->simulated.random);
-	return 0;
-}
-
 int weft__node_open(struct weft_simulation *simulation, const struct weft_node_opts *opts, struct weft_node **out)
 {
 	struct weft_node *node = calloc(1, sizeof *node);
@@ -253,18 +227,13 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 	if (!node)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a node");
 	node->stop_fd = -1;
-	pthread_mutex_init(&node->lock, NULL);
-	pthread_mutex_init(&node->degraded_lock, NULL);
-	weft_list_init(&node->channels);
-	weft_list_init(&node->connecting);
-	weft__book_init(&node->book);
-	weft__mails_init(node);
-	node->simulation = simulation;
+	weft__node_core_init(&node->core);
+	node->core.simulation = simulation;
 	if (simulation)
 		weft__simulated_join(node);
 	rc = weft__node_opts_take(node, opts);
 	if (rc == 0)
-		rc = weft__node_draw(node, &node->incarnation);
+		rc = weft__node_core_seed(&node->core);
 	if (rc == 0)
 		rc = weft__node_plan(node, weft__share_wants_worker(node, opts));
 	if (rc == 0)
@@ -276,7 +245,7 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 	if (rc == 0)
 		rc = weft__rails_open(node, opts);
 	if (rc == 0)
-		rc = open_stations(node);
+		rc = open_contexts(node);
 	if (rc == 0)
 		rc = weft__share_open(node, opts);
 	if (rc == 0 && !simulation)
@@ -308,56 +277,51 @@ static void stop_workers(struct weft_node *node)
 	for (unsigned int i = 0; i < node->own_count; i++) {
 		if (!node->threads[i].started)
 			continue;
-		weft_worker_stop(node->stations[i]->worker);
+		weft_worker_stop(node->core.contexts[i]->worker);
 		weft__thread_join(&node->threads[i]);
 	}
 }
 
 static void close_node(struct weft_node *node)
 {
-	if (node->simulation)
+	if (node->core.simulation)
 		weft__simulated_leave(node);
 	stop_workers(node);
-	for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++)
-		if (node->stations[i])
-			weft_worker_take(node->stations[i]->worker);
+	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++)
+		if (node->core.contexts[i])
+			weft_worker_take(node->core.contexts[i]->worker);
 	if (node->runner_thread.started)
-		weft__stations_linger(node, node->stations, WEFT__STATIONS_MAX);
+		weft__contexts_linger(node, node->core.contexts, WEFT__WORKERS_MAX);
 	weft__runner_stop(node);
-	if (node->runner)
-		weft_worker_take(node->runner);
+	if (node->core.runner)
+		weft_worker_take(node->core.runner);
 	/* What the runner had posted is taken, so that nothing of it is lost in a mailbox. */
-	for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++)
+	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++)
 		for (unsigned int turns = 0;
-		     node->stations[i] && turns < 64 && weft_worker_poll(node->stations[i]->worker);)
+		     node->core.contexts[i] && turns < 64 && weft_worker_poll(node->core.contexts[i]->worker);)
 			turns++;
 	weft__share_close(node);
-	for (unsigned int i = WEFT__STATIONS_MAX; i-- > 0;)
-		if (node->stations[i])
-			weft__station_close(&node->stations[i]);
-	while (!weft_list_empty(&node->channels)) {
-		struct weft_channel *channel = WEFT_CONTAINER_OF(node->channels.next, struct weft_channel, in_node);
+	for (unsigned int i = WEFT__WORKERS_MAX; i-- > 0;)
+		if (node->core.contexts[i])
+			weft__context_close(&node->core.contexts[i]);
+	while (!weft_list_empty(&node->core.channels)) {
+		struct weft_channel *channel = WEFT_CONTAINER_OF(node->core.channels.next, struct weft_channel,
+								 in_node);
 
 		weft_list_remove(&channel->in_node);
 		weft__channel_unref(channel);
 	}
 	weft__rails_close(node);
 	weft__share_close_within(node);
-	weft__connecting_drop(node);
-	if (node->runner) {
-		weft__mails_stop(node);
-		weft_worker_close(&node->runner);
-	}
-	if (node->arena)
-		weft_arena_close(&node->arena);
+	if (node->core.runner)
+		weft_worker_close(&node->core.runner);
+	if (node->core.arena)
+		weft_arena_close(&node->core.arena);
 	if (node->stop_fd >= 0)
 		close(node->stop_fd);
-	for (unsigned int i = 0; i < node->degraded_count; i++)
-		free(node->degraded[i]);
-	weft__book_fini(&node->book);
+	weft__node_core_fini(&node->core);
+	weft__hosts_fini(&node->hosts);
 	weft__node_opts_drop(node);
-	pthread_mutex_destroy(&node->lock);
-	pthread_mutex_destroy(&node->degraded_lock);
 	free(node);
 }
 
@@ -367,7 +331,7 @@ void weft_node_close(struct weft_node **node_ptr)
 	struct weft_error_scope scope;
 
 	*node_ptr = NULL;
-	if (!node || (node->runner && weft__node_forked(node)))
+	if (!node || (node->core.runner && weft__node_forked(&node->core)))
 		return;
 	weft_error_scope_begin(&scope); /* callers close first and report their error then */
 	close_node(node);
@@ -387,20 +351,25 @@ const char *weft_version(void)
 
 struct weft_worker *weft_node_worker(struct weft_node *node, unsigned int index)
 {
-	return index < node->base_count ? node->stations[index]->worker : NULL;
+	return index < node->base_count ? node->core.contexts[index]->worker : NULL;
 }
 
 const char *weft_node_name(const struct weft_node *node)
 {
-	return node->name;
+	return node->core.name;
 }
 
 void *weft_node_user(const struct weft_node *node)
 {
-	return node->opts.user;
+	return node->core.opts.user;
 }
 
 uint64_t weft_node_incarnation(const struct weft_node *node)
 {
-	return node->incarnation;
+	return node->core.incarnation;
+}
+
+uint64_t weft_node_id(const struct weft_node *node)
+{
+	return weft__id_of(weft_node_incarnation(node));
 }

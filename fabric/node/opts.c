@@ -5,6 +5,7 @@
 #include "node/networks.h"
 #include "node/node_private.h"
 #include "node/timeouts.h"
+#include "wire/control.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -42,9 +43,9 @@ static int check(const struct weft_node_opts *opts)
 				      opts->name, WEFT_NAME_MAX);
 	if (!opts->role || opts->role & ~(unsigned int)(WEFT_NODE_LEAF | WEFT_NODE_MEMBER))
 		return weft_set_error(WEFT_EINVAL, "role %#x: allowed are leaf, member or both", opts->role);
-	if (opts->worker_count > WEFT__STATIONS_MAX / 2)
+	if (opts->worker_count > WEFT__WORKERS_MAX / 2)
 		return weft_set_error(WEFT_EINVAL, "worker_count %u: the limit is %d", opts->worker_count,
-				      WEFT__STATIONS_MAX / 2);
+				      WEFT__WORKERS_MAX / 2);
 	if ((unsigned int)opts->idle > WEFT_IDLE_LINGER)
 		return weft_set_error(WEFT_EINVAL, "idle %d is no idle strategy", (int)opts->idle);
 	if ((unsigned int)opts->pages > WEFT_PAGES_HUGETLB)
@@ -105,12 +106,12 @@ static int require_part(void *user, const char *word)
 
 static int allow_uid(struct weft_node *node, uint32_t uid)
 {
-	uint32_t *uids = reallocarray(node->allowed_uids, node->opts.allowed_uid_count + 1, sizeof *uids);
+	uint32_t *uids = reallocarray(node->allowed_uids, node->core.opts.allowed_uid_count + 1, sizeof *uids);
 
 	if (!uids)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a list of users");
-	uids[node->opts.allowed_uid_count++] = uid;
-	node->opts.allowed_uids = node->allowed_uids = uids;
+	uids[node->core.opts.allowed_uid_count++] = uid;
+	node->core.opts.allowed_uids = node->allowed_uids = uids;
 	return 0;
 }
 
@@ -129,12 +130,12 @@ static int allow_uid_text(void *node, char *text)
 static int take_allowed_uids(struct weft_node *node, const uint32_t *uids, unsigned int count)
 {
 	static const uint32_t no_uids;
-	const char *text = uids || node->simulation ? NULL : secure_getenv("WEFT_ALLOWED_UIDS");
+	const char *text = uids || node->core.simulation ? NULL : secure_getenv("WEFT_ALLOWED_UIDS");
 	int rc = 0;
 
 	/* Never NULL: a node that is opened with these options must not fall back to the environment. */
-	node->opts.allowed_uids = &no_uids;
-	node->opts.allowed_uid_count = 0;
+	node->core.opts.allowed_uids = &no_uids;
+	node->core.opts.allowed_uid_count = 0;
 	if (text && strcmp(text, "none") != 0)
 		return weft_parse_list(text, ',', allow_uid_text, node);
 	for (unsigned int i = 0; uids && rc == 0 && i < count; i++)
@@ -149,24 +150,24 @@ int weft__node_opts_take(struct weft_node *node, const struct weft_node_opts *op
 	if (rc < 0)
 		return rc;
 	if (opts->name)
-		strcpy(node->name, opts->name);
+		strcpy(node->core.name, opts->name);
 	else
-		default_name(node->name);
-	node->opts = *opts;
+		default_name(node->core.name);
+	node->core.opts = *opts;
 	rc = take_allowed_uids(node, opts->allowed_uids, opts->allowed_uid_count);
-	if (rc == 0 && !node->simulation)
-		rc = weft__network_each(secure_getenv("WEFT_REQUIRE"), ',', require_part, &node->opts.require);
+	if (rc == 0 && !node->core.simulation)
+		rc = weft__network_each(secure_getenv("WEFT_REQUIRE"), ',', require_part, &node->core.opts.require);
 	if (rc == 0)
-		rc = weft__timeouts_resolve(&node->opts, !node->simulation);
+		rc = weft__timeouts_resolve(&node->core.opts, !node->core.simulation);
 	if (rc < 0)
 		return rc;
 	if (!copy_string(opts->cores, &node->cores) || !copy_string(opts->runtime_dir, &node->runtime_dir))
 		return weft_set_error(WEFT_ENOMEM, "no memory for a node's options");
-	node->opts.name = node->name;
-	node->opts.cores = node->cores;
-	node->opts.runtime_dir = node->runtime_dir;
-	node->opts.driver = node->opts.faults = node->opts.trust = NULL;
-	node->opts.listen = node->opts.peers = node->opts.security = node->opts.share = NULL;
+	node->core.opts.name = node->core.name;
+	node->core.opts.cores = node->cores;
+	node->core.opts.runtime_dir = node->runtime_dir;
+	node->core.opts.driver = node->core.opts.faults = node->core.opts.trust = NULL;
+	node->core.opts.listen = node->core.opts.peers = node->core.opts.security = node->core.opts.share = NULL;
 	if (opts->hardening && prctl(PR_SET_DUMPABLE, 0) < 0)
 		return weft_set_error(weft_error_from_errno(errno), "hardening: PR_SET_DUMPABLE: %s", strerror(errno));
 	return 0;

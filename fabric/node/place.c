@@ -2,6 +2,7 @@
 /*
  * Where a node's threads run: the core plan, and what of it (and of the rest) could not be had.
  */
+#include "context/context.h"
 #include "node/node_private.h"
 
 #include <weft/plan.h>
@@ -20,11 +21,11 @@ static int numa_of(const struct weft_topology *topology, const struct weft_plan_
 static void take_plan(struct weft_node *node, const struct weft_topology *topology, const struct weft_plan *plan)
 {
 	const struct weft_plan_entry *control = weft_plan_find(plan, WEFT_ROLE_CONTROL, 0);
-	const struct weft_plan_entry *member = weft_plan_find(plan, WEFT_ROLE_WORKER, node->opts.worker_count);
+	const struct weft_plan_entry *member = weft_plan_find(plan, WEFT_ROLE_WORKER, node->core.opts.worker_count);
 
 	node->runner_thread.cpu = control ? (int)control->cpu : -1;
 	node->member_cpu = member ? (int)member->cpu : -1;
-	for (unsigned int i = 0; i < node->opts.worker_count; i++) {
+	for (unsigned int i = 0; i < node->core.opts.worker_count; i++) {
 		const struct weft_plan_entry *entry = weft_plan_find(plan, WEFT_ROLE_WORKER, i);
 
 		node->threads[i].cpu = entry ? (int)entry->cpu : -1;
@@ -35,7 +36,7 @@ static void take_plan(struct weft_node *node, const struct weft_topology *topolo
 		bool shared = reason->code == WEFT_PLAN_WORKERS_SHARE_CPU ||
 			      reason->code == WEFT_PLAN_CONTROL_SHARES_CPU;
 
-		weft__node_degrade(node, shared ? WEFT_REQUIRE_PINNING : 0, "%s", reason->text);
+		weft__node_degrade(&node->core, shared ? WEFT_REQUIRE_PINNING : 0, "%s", reason->text);
 	}
 }
 
@@ -49,11 +50,11 @@ int weft__node_plan(struct weft_node *node, bool with_member)
 	int rc;
 
 	node->runner_thread.cpu = node->member_cpu = -1;
-	for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++)
+	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++)
 		node->threads[i].cpu = node->threads[i].numa = -1;
-	if (node->simulation)
+	if (node->core.simulation)
 		return 0;
-	if (!node->opts.worker_count) {
+	if (!node->core.opts.worker_count) {
 		/* The application's threads stand where it put them. */
 		node->threads[0].numa = weft_topology_numa_here();
 		return 0;
@@ -63,10 +64,10 @@ int weft__node_plan(struct weft_node *node, bool with_member)
 		return rc;
 	weft_cpu_limits_read(NULL, &limits);
 	weft_plan_opts_init(&opts, sizeof opts);
-	opts.workers = node->opts.worker_count + with_member;
-	opts.idle = node->opts.idle;
-	if (node->opts.cores) {
-		rc = weft_topology_parse_cpus(topology, node->opts.cores, &listed);
+	opts.workers = node->core.opts.worker_count + with_member;
+	opts.idle = node->core.opts.idle;
+	if (node->core.opts.cores) {
+		rc = weft_topology_parse_cpus(topology, node->core.opts.cores, &listed);
 		opts.worker_cpus = &listed;
 	}
 	if (rc == 0)
@@ -87,7 +88,8 @@ void weft__thread_pin(struct weft_node *node, const struct weft__thread *thread)
 	CPU_ZERO(&set);
 	CPU_SET(thread->cpu, &set);
 	if (pthread_setaffinity_np(pthread_self(), sizeof set, &set) != 0)
-		weft__node_degrade(node, WEFT_REQUIRE_PINNING, "a thread could not be pinned to CPU %d", thread->cpu);
+		weft__node_degrade(&node->core, WEFT_REQUIRE_PINNING, "a thread could not be pinned to CPU %d",
+				   thread->cpu);
 }
 
 /* Containers often forbid to bind memory; then it is wherever the first touch falls. */
@@ -104,7 +106,7 @@ static bool may_bind(struct weft_node *node, int numa)
 		weft_segment_close(&segment);
 		return true;
 	}
-	weft__node_degrade(node, 0, "memory is not bound to NUMA node %d, where a worker is: %s", numa,
+	weft__node_degrade(&node->core, 0, "memory is not bound to NUMA node %d, where a worker is: %s", numa,
 			   weft_last_error());
 	return false;
 }
@@ -115,29 +117,16 @@ int weft__node_open_memory(struct weft_node *node)
 	struct weft_arena_opts opts;
 
 	node->binds = numa < 0 || may_bind(node, numa);
-	for (unsigned int i = 0; !node->binds && i < WEFT__STATIONS_MAX; i++)
+	for (unsigned int i = 0; !node->binds && i < WEFT__WORKERS_MAX; i++)
 		node->threads[i].numa = -1;
 	weft_arena_opts_init(&opts, sizeof opts);
-	opts.incarnation = node->incarnation;
-	opts.max_bytes = node->opts.memory_max_bytes;
+	opts.incarnation = node->core.incarnation;
+	opts.max_bytes = node->core.opts.memory_max_bytes;
 	if (opts.data_segment_bytes > opts.max_bytes) /* the fabric says how much it wants each time */
 		opts.data_segment_bytes = opts.max_bytes & ~(((size_t)2 << 20) - 1);
-	opts.pages = node->simulation ? WEFT_PAGES_PRIVATE : node->opts.pages;
+	opts.pages = node->core.simulation ? WEFT_PAGES_PRIVATE : node->core.opts.pages;
 	opts.numa_node = node->threads[0].numa;
-	return weft_arena_open(&opts, &node->arena);
-}
-
-int weft__station_memory(struct weft__station *station, size_t len_bytes, const struct weft_segment **out)
-{
-	int rc = weft_arena_grow_near(station->node->arena, len_bytes, station->numa, out);
-
-	if (station->numa < 0 || (rc != -WEFT_ENOMEM && rc != -WEFT_EPERM))
-		return rc;
-	/* Far memory is better than none. */
-	weft__node_degrade(station->node, 0, "memory of a worker is not on its NUMA node %d: %s", station->numa,
-			   weft_last_error());
-	station->numa = -1;
-	return weft_arena_grow_near(station->node->arena, len_bytes, -1, out);
+	return weft_arena_open(&opts, &node->core.arena);
 }
 
 const char *weft_require_name(enum weft_require bit)
@@ -166,36 +155,36 @@ static void look_for_lacks(struct weft_node *node)
 	struct weft_arena_stats arena;
 	struct weft_clock_info clock;
 
-	weft_worker_describe(node->stations[0]->worker, &worker);
-	weft_arena_describe(node->arena, &arena);
+	weft_worker_describe(node->core.contexts[0]->worker, &worker);
+	weft_arena_describe(node->core.arena, &arena);
 	weft_clock_describe(&clock);
 	if (!worker.membarrier)
-		weft__node_degrade(node, WEFT_REQUIRE_SLEEP,
+		weft__node_degrade(&node->core, WEFT_REQUIRE_SLEEP,
 				   "no membarrier: a sleeping worker may notice a message only after its back-stop");
 	if (arena.small_bytes)
 		weft__node_degrade(
-			node, WEFT_REQUIRE_HUGE_PAGES,
+			&node->core, WEFT_REQUIRE_HUGE_PAGES,
 			"shareable memory is on 4 KiB pages: reserve huge pages (vm.nr_hugepages), or Linux 6.1");
 	if (clock.reason[0])
-		weft__node_degrade(node, WEFT_REQUIRE_INVARIANT_CLOCK, "the clock is %s: %s", clock.source,
+		weft__node_degrade(&node->core, WEFT_REQUIRE_INVARIANT_CLOCK, "the clock is %s: %s", clock.source,
 				   clock.reason);
-	for (unsigned int i = 0; i < node->rail_count; i++)
-		if (!(node->rails[i].driver->caps & (WEFT_DRIVER_SHARES | WEFT_DRIVER_PLACES)))
-			weft__node_degrade(node, WEFT_REQUIRE_ZERO_COPY, "driver %s copies every message",
-					   node->rails[i].driver->name);
+	for (unsigned int i = 0; i < node->core.rail_count; i++)
+		if (!(node->core.rails[i].driver->caps & (WEFT_DRIVER_SHARES | WEFT_DRIVER_PLACES)))
+			weft__node_degrade(&node->core, WEFT_REQUIRE_ZERO_COPY, "driver %s copies every message",
+					   node->core.rails[i].driver->name);
 }
 
 /* What was asked for as a requirement and is missing. */
 int weft__node_check_required(struct weft_node *node)
 {
 	look_for_lacks(node);
-	if (!(node->opts.require & node->lacking))
+	if (!(node->core.opts.require & node->core.lacking))
 		return 0;
-	for (unsigned int i = 0; i < node->degraded_count; i++)
-		if (node->opts.require & node->degraded_require[i])
+	for (unsigned int i = 0; i < node->core.degraded_count; i++)
+		if (node->core.opts.require & node->core.degraded_require[i])
 			return weft_set_error(WEFT_EDEGRADED, "node \"%s\" requires %s and cannot have it: %s",
-					      node->name, weft_require_name(node->degraded_require[i]),
-					      node->degraded[i]);
-	return weft_set_error(WEFT_EDEGRADED, "node \"%s\" cannot have what it requires (bits %#x)", node->name,
-			      node->opts.require & node->lacking);
+					      node->core.name, weft_require_name(node->core.degraded_require[i]),
+					      node->core.degraded[i]);
+	return weft_set_error(WEFT_EDEGRADED, "node \"%s\" cannot have what it requires (bits %#x)", node->core.name,
+			      node->core.opts.require & node->core.lacking);
 }

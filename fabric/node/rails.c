@@ -4,7 +4,7 @@
  */
 #include "node/rails.h"
 
-#include "node/book.h"
+#include "link/link.h"
 #include "node/networks.h"
 #include "node/node_private.h"
 #include "path/path.h"
@@ -21,7 +21,7 @@ static void tell_degraded(struct weft__rail *rail)
 	const char *text, *said;
 
 	if (!(rail->driver->caps & WEFT_DRIVER_WAKES))
-		weft__node_degrade(rail->node, WEFT_REQUIRE_SLEEP,
+		weft__node_degrade(&rail->node->core, WEFT_REQUIRE_SLEEP,
 				   "%s: packets do not wake a sleeping worker, which looks for them each millisecond: "
 				   "idle spin does not sleep",
 				   rail->driver->name);
@@ -31,7 +31,7 @@ static void tell_degraded(struct weft__rail *rail)
 		while ((said = weft_node_degraded(rail->node, j)) && strcmp(said, text) != 0)
 			j++;
 		if (!said)
-			weft__node_degrade(rail->node, 0, "%s", text);
+			weft__node_degrade(&rail->node->core, 0, "%s", text);
 	}
 }
 
@@ -55,31 +55,31 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 		return weft_set_error(WEFT_EINVAL, "trust \"%.20s\" is not known: there are \"none\" and \"job\"",
 				      trust);
 	weft_device_opts_init(&opts, sizeof opts);
-	opts.name = node->name;
+	opts.name = node->core.name;
 	opts.address = address;
-	opts.runtime_dir = weft__option_or_environment(node->opts.runtime_dir, "WEFT_RUNTIME_DIR");
-	opts.runner = node->runner;
-	opts.arena = node->arena;
-	opts.incarnation = node->incarnation;
-	opts.worker_count = node->opts.worker_count;
-	opts.allowed_uids = node->opts.allowed_uids;
-	opts.allowed_uid_count = node->opts.allowed_uid_count;
-	opts.connections_max = node->opts.connections_max;
-	opts.peer_timeout_ns = node->opts.peer_timeout_ns;
-	opts.connect_timeout_ns = node->opts.connect_timeout_ns;
+	opts.runtime_dir = weft__option_or_environment(node->core.opts.runtime_dir, "WEFT_RUNTIME_DIR");
+	opts.runner = node->core.runner;
+	opts.arena = node->core.arena;
+	opts.incarnation = node->core.incarnation;
+	opts.worker_count = node->core.opts.worker_count;
+	opts.allowed_uids = node->core.opts.allowed_uids;
+	opts.allowed_uid_count = node->core.opts.allowed_uid_count;
+	opts.connections_max = node->core.opts.connections_max;
+	opts.peer_timeout_ns = node->core.opts.peer_timeout_ns;
+	opts.connect_timeout_ns = node->core.opts.connect_timeout_ns;
 	opts.trusts_peers = trust && strcmp(trust, "job") == 0;
 	opts.events = &weft__rail_events;
 	opts.user = rail;
 	opts.stream_of = weft__network_stream_of;
-	opts.has_other_way = weft__link_has_other_way;
+	opts.has_other_way = weft__link_can_fail_over;
 	/* A driver that makes none refuses them, so that nobody waits for faults in vain. */
 	if (rail->driver->caps & WEFT_DRIVER_FAULTS || (!rail->net && !has_faulty_network(node_opts)))
 		opts.faults = weft__option_or_environment(node_opts ? node_opts->faults : NULL, "WEFT_FAULT");
 	opts.congestion = weft__option_or_environment(node_opts ? node_opts->congestion : NULL, "WEFT_CONGESTION");
-	opts.random = node->simulation ? &node->simulated.random : NULL;
+	opts.random = node->core.simulation ? &node->core.random : NULL;
 	rail->node = node;
 	rc = weft_device_open(rail->driver, &opts, &rail->device);
-	if (rc == 0 && rail->net && !node->simulation)
+	if (rc == 0 && rail->net && !node->core.simulation)
 		tell_degraded(rail);
 	return rc;
 }
@@ -87,37 +87,38 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 static int open_own(struct weft_node *node, const struct weft_node_opts *opts)
 {
 	const char *name = weft__option_or_environment(opts ? opts->driver : NULL, "WEFT_DRIVER");
-	struct weft__rail *rail = &node->rails[0];
-	size_t len = strlen(node->name);
+	struct weft__rail *rail = &node->core.rails[0];
+	size_t len = strlen(node->core.name);
 	int rc;
 
 	rail->driver = weft_driver_find(name ? name : "shm");
 	if (!rail->driver)
 		return -WEFT_ENODEV;
-	node->rail_count = 1;
+	node->core.rail_count = 1;
 	rc = rail_open(rail, node, opts, NULL);
 	if (rc != -WEFT_EADDRINUSE || (opts && opts->name))
 		return rc;
 	/* Processes in different PID namespaces have the same default name. */
-	snprintf(node->name + len, sizeof node->name - len, "-%06x", (unsigned int)(node->incarnation & 0xffffff));
+	snprintf(node->core.name + len, sizeof node->core.name - len, "-%06x",
+		 (unsigned int)(node->core.incarnation & 0xffffff));
 	return rail_open(rail, node, opts, NULL);
 }
 
 static struct weft__rail *rail_of(struct weft_node *node, const struct weft__network *network)
 {
-	for (unsigned int i = 1; i < node->rail_count; i++)
-		if (node->rails[i].driver == network->driver)
-			return &node->rails[i];
+	for (unsigned int i = 1; i < node->core.rail_count; i++)
+		if (node->core.rails[i].driver == network->driver)
+			return &node->core.rails[i];
 	return NULL;
 }
 
 static int open_network(struct weft_node *node, const struct weft_node_opts *opts, const struct weft__network *network,
 			const char *address)
 {
-	struct weft__rail *rail = &node->rails[node->rail_count];
+	struct weft__rail *rail = &node->core.rails[node->core.rail_count];
 	int rc;
 
-	if (node->rail_count == WEFT__RAILS_MAX)
+	if (node->core.rail_count == WEFT__RAILS_MAX)
 		return weft_set_error(WEFT_ENOSPC, "a node has at most %u networks", WEFT__RAILS_MAX - 1);
 	rail->net = network->net;
 	rail->driver = network->driver;
@@ -126,7 +127,7 @@ static int open_network(struct weft_node *node, const struct weft_node_opts *opt
 	if (rc < 0)
 		*rail = (struct weft__rail){0};
 	else
-		node->rail_count++;
+		node->core.rail_count++;
 	return rc;
 }
 
@@ -136,7 +137,7 @@ static int open_simulated(struct weft_node *node, const struct weft_node_opts *o
 	struct weft__network network = {0};
 	int rc = weft__network_find(node, "sim", &network);
 
-	return rc < 0 ? rc : open_network(node, opts, &network, node->name);
+	return rc < 0 ? rc : open_network(node, opts, &network, node->core.name);
 }
 
 /* ---- what to listen on ---- */
@@ -175,7 +176,7 @@ static int open_listen(struct weft__opening *opening)
 
 	if (listen ? strcmp(listen, "auto") != 0 : given != NULL)
 		return weft__network_each(weft__network_addresses(given, "WEFT_LISTEN"), ',', listen_part, opening);
-	join->is_allowed = !opening->node->simulation;
+	join->is_allowed = !opening->node->core.simulation;
 	if (opts && opts->congestion)
 		snprintf(join->congestion, sizeof join->congestion, "%s", opts->congestion);
 	return 0;
@@ -250,8 +251,8 @@ static bool rail_reaches(const struct weft__rail *rail, const char *address, con
 static unsigned int find_rail(const struct weft_node *node, const struct weft__network *network, const char *address,
 			      const char *near)
 {
-	for (unsigned int i = 1; i < node->rail_count; i++)
-		if (node->rails[i].driver == network->driver && rail_reaches(&node->rails[i], address, near))
+	for (unsigned int i = 1; i < node->core.rail_count; i++)
+		if (node->core.rails[i].driver == network->driver && rail_reaches(&node->core.rails[i], address, near))
 			return i;
 	return 0;
 }
@@ -267,17 +268,17 @@ int weft__rail_network(const struct weft__opening *opening, const char *name, st
 	const struct weft_node *node = opening->node;
 	const struct weft__rail *found = NULL;
 
-	if (!opening->is_over || node->simulation)
+	if (!opening->is_over || node->core.simulation)
 		return weft__network_find(node, name, out);
-	for (unsigned int i = 1; i < node->rail_count; i++) {
-		const char *own = node->rails[i].driver->name;
+	for (unsigned int i = 1; i < node->core.rail_count; i++) {
+		const char *own = node->core.rails[i].driver->name;
 
 		if (strcmp(own, name) == 0 || (!found && speaks_udp(own) && speaks_udp(name)))
-			found = &node->rails[i];
+			found = &node->core.rails[i];
 	}
 	if (!found)
 		return weft_set_error(WEFT_ENODEV, "node \"%s\" is not on the network %s: let it listen there",
-				      node->name, name);
+				      node->core.name, name);
 	*out = (struct weft__network){found->driver, found->net, found->driver->name, found->datagrams};
 	return 0;
 }
@@ -289,23 +290,23 @@ int weft__rail_to(const struct weft__opening *opening, const struct weft__networ
 	unsigned int rail;
 	int rc;
 
-	if (node->simulation)
+	if (node->core.simulation)
 		return 0; /* which reaches all hosts */
 	find_near(network->driver, address, near);
 	rail = find_rail(node, network, address, near);
 	/* This machine has more cards than a node has rails: the network may get there from another one. */
-	if (!rail && (node->rail_count == WEFT__RAILS_MAX || opening->is_over))
+	if (!rail && (node->core.rail_count == WEFT__RAILS_MAX || opening->is_over))
 		rail = find_rail(node, network, address, "");
 	if (rail)
 		return (int)rail;
 	if (opening->is_over)
 		return weft_set_error(WEFT_ENODEV, "node \"%s\" listens at no address from which %s:%s is reached",
-				      node->name, network->name, address);
+				      node->core.name, network->name, address);
 	rc = open_network(node, opening->opts, network,
 			  is_loopback(network->net, address) ? beside(address, own)
 			  : *near                            ? near
 							     : ":0");
-	return rc < 0 ? rc : (int)node->rail_count - 1;
+	return rc < 0 ? rc : (int)node->core.rail_count - 1;
 }
 
 /* ---- all of it ---- */
@@ -313,16 +314,16 @@ int weft__rail_to(const struct weft__opening *opening, const struct weft__networ
 /* Else a worker would refuse peers just when its connections are used up, and datagrams are to take over. */
 static void allow_links_beyond_connections(struct weft_node *node)
 {
-	uint64_t links = node->opts.links_max;
+	uint64_t links = node->core.opts.links_max;
 	bool has_datagrams = false;
 
-	for (unsigned int i = 1; i < node->rail_count; i++)
-		if (node->rails[i].datagrams)
+	for (unsigned int i = 1; i < node->core.rail_count; i++)
+		if (node->core.rails[i].datagrams)
 			has_datagrams = true;
 		else
-			links += node->opts.connections_max;
+			links += node->core.opts.connections_max;
 	if (has_datagrams)
-		node->opts.links_max = links < UINT32_MAX ? (unsigned int)links : UINT32_MAX;
+		node->core.opts.links_max = links < UINT32_MAX ? (unsigned int)links : UINT32_MAX;
 }
 
 int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
@@ -338,11 +339,11 @@ int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
 		return weft_set_error(WEFT_EINVAL, "security \"%.20s\" is not known: there is \"none\"",
 				      opening.security);
 	node->unprotected = opening.security;
-	rc = node->simulation ? open_simulated(node, opts) : open_own(node, opts);
+	rc = node->core.simulation ? open_simulated(node, opts) : open_own(node, opts);
 	if (rc == 0)
 		rc = open_listen(&opening);
 	if (rc == 0)
-		rc = weft__book_read(&opening);
+		rc = weft__peers_read(&opening);
 	if (rc == 0)
 		allow_links_beyond_connections(node);
 	return rc;
@@ -350,15 +351,15 @@ int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
 
 void weft__rails_close(struct weft_node *node)
 {
-	for (unsigned int i = node->rail_count; i-- > 0;)
-		if (node->rails[i].device)
-			node->rails[i].driver->device_close(&node->rails[i].device);
+	for (unsigned int i = node->core.rail_count; i-- > 0;)
+		if (node->core.rails[i].device)
+			node->core.rails[i].driver->device_close(&node->core.rails[i].device);
 }
 
 int weft_node_address(const struct weft_node *node, unsigned int index, char *text, size_t size_bytes)
 {
 	char address[WEFT_DEVICE_ADDRESS_MAX];
-	const struct weft__rail *rail = index + 1 < node->rail_count ? &node->rails[index + 1] : NULL;
+	const struct weft__rail *rail = index + 1 < node->core.rail_count ? &node->core.rails[index + 1] : NULL;
 	int len;
 
 	if (!rail)

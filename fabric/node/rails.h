@@ -6,23 +6,10 @@
 #ifndef RAILS_H
 #define RAILS_H
 
-#include <stdbool.h>
-#include <weft/driver.h>
-#include <weft/net.h>
-#include <weft/node.h>
-
-#define WEFT__RAILS_MAX 16u /* one network may need three: loopback of each IP, and beyond; or one for each card */
+#include "context/node_core.h"
 
 struct weft_node;
 struct weft__network;
-
-struct weft__rail {
-	struct weft_node *node;
-	const struct weft_driver *driver;
-	const struct weft_net_driver *net; /* whose addresses it has; NULL: the machine's own */
-	bool datagrams;                    /* net carries its packets, too */
-	struct weft_device *device;
-};
 
 /* What rails are opened with. */
 struct weft__opening {

@@ -2,6 +2,7 @@
 /*
  * weft_node_run: the whole main loop of a simple program.
  */
+#include "context/context.h"
 #include "node/node_private.h"
 
 #include <errno.h>
@@ -78,13 +79,13 @@ void weft_node_stop(struct weft_node *node)
 {
 	uint64_t one = 1;
 
-	if (weft__node_forked(node))
+	if (weft__node_forked(&node->core))
 		return; /* the descriptor is the parent's too */
 	atomic_store_explicit(&node->stopped, true, memory_order_relaxed);
 	if (write(node->stop_fd, &one, sizeof one) < 0)
 		return; /* full: it has been told */
 	if (!node->own_count)
-		weft_worker_stop(node->stations[0]->worker);
+		weft_worker_stop(node->core.contexts[0]->worker);
 }
 
 static void wait_for_stop(struct weft_node *node)
@@ -97,13 +98,13 @@ static void wait_for_stop(struct weft_node *node)
 
 int weft_node_run(struct weft_node *node)
 {
-	int slot, rc = weft__node_fork_check(node);
+	int slot, rc = weft__node_fork_check(&node->core);
 
 	if (rc < 0)
 		return rc;
-	if (node->simulation)
+	if (node->core.simulation)
 		return weft_set_error(WEFT_EINVAL, "node \"%s\" is simulated: weft_simulation_run turns it",
-				      node->name);
+				      node->core.name);
 	slot = enter(node);
 	if (slot < 0)
 		return slot;
@@ -111,7 +112,7 @@ int weft_node_run(struct weft_node *node)
 	if (node->own_count)
 		wait_for_stop(node);
 	else if (!atomic_load_explicit(&node->stopped, memory_order_relaxed))
-		weft_worker_run(node->stations[0]->worker);
+		weft_worker_run(node->core.contexts[0]->worker);
 	give_signals_back();
 	atomic_store_explicit(&running[slot], NULL, memory_order_relaxed);
 	return 0;

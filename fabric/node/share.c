@@ -4,6 +4,7 @@
  */
 #include "node/share.h"
 
+#include "context/memory.h"
 #include "node/networks.h"
 #include "node/node_private.h"
 #include "path/path.h"
@@ -31,14 +32,14 @@ static void tell_degraded(struct weft_node *node)
 	const char *said;
 
 	for (unsigned int i = 0; (said = weft_switch_degraded(weft_node_switch(node), i)); i++)
-		weft__node_degrade(node, 0, "%s", said);
+		weft__node_degrade(&node->core, 0, "%s", said);
 }
 
 /* ---- a member within ---- */
 
 static bool is_leaf_too(const struct weft_node *node)
 {
-	return node->opts.role & WEFT_NODE_LEAF;
+	return node->core.opts.role & WEFT_NODE_LEAF;
 }
 
 bool weft__share_wants_worker(const struct weft_node *node, const struct weft_node_opts *opts)
@@ -48,7 +49,7 @@ bool weft__share_wants_worker(const struct weft_node *node, const struct weft_no
 
 static int open_within(struct weft_node *node, const struct weft_node_opts *own, const char *network)
 {
-	struct weft_node_opts opts = node->opts; /* the copies of what they point to */
+	struct weft_node_opts opts = node->core.opts; /* the copies of what they point to */
 	char cpu[16], why[256];
 	int rc;
 
@@ -66,11 +67,11 @@ static int open_within(struct weft_node *node, const struct weft_node_opts *own,
 		snprintf(cpu, sizeof cpu, "%d", node->member_cpu);
 		opts.cores = cpu;
 	}
-	if (strcmp(opts.name, node->name) == 0)
+	if (strcmp(opts.name, node->core.name) == 0)
 		return weft_set_error(WEFT_EADDRINUSE,
 				      "share: the node has the name by which others find its network, \"%s\": choose "
 				      "another one for either (WEFT_MEMBER names the network)",
-				      node->name);
+				      node->core.name);
 	rc = weft_node_open(&opts, &node->within);
 	if (rc != -WEFT_EADDRINUSE)
 		return rc;
@@ -105,19 +106,19 @@ static int open_switch(struct weft_node *node, const struct weft_net_driver *net
 	opts.name = member_name();
 	opts.driver = net;
 	opts.address = address;
-	opts.runtime_dir = weft__option_or_environment(node->opts.runtime_dir, "WEFT_RUNTIME_DIR");
-	opts.allowed_uids = node->opts.allowed_uids;
-	opts.allowed_uid_count = node->opts.allowed_uid_count;
-	opts.runner = node->runner;
-	opts.worker = node->stations[0]->worker;
-	opts.arena = node->arena;
-	opts.incarnation = node->incarnation;
-	opts.pool = node->stations[0]->pool;
+	opts.runtime_dir = weft__option_or_environment(node->core.opts.runtime_dir, "WEFT_RUNTIME_DIR");
+	opts.allowed_uids = node->core.opts.allowed_uids;
+	opts.allowed_uid_count = node->core.opts.allowed_uid_count;
+	opts.runner = node->core.runner;
+	opts.worker = node->core.contexts[0]->worker;
+	opts.arena = node->core.arena;
+	opts.incarnation = node->core.incarnation;
+	opts.pool = node->core.contexts[0]->pool;
 	opts.wanted = weft__greeting_wanted;
 	opts.reset = weft__reset_write;
 	opts.is_reset = weft__is_reset;
-	opts.more_memory = weft__station_more_memory;
-	opts.user = node->stations[0];
+	opts.more_memory = weft__context_more_memory;
+	opts.user = node->core.contexts[0];
 	return weft_switch_open(&opts, &node->shared);
 }
 

@@ -5,7 +5,6 @@
 #ifndef NODE_SIMULATED_H
 #define NODE_SIMULATED_H
 
-#include <weft/random.h>
 #include <weft/simulation.h>
 
 struct weft__network;
@@ -13,7 +12,6 @@ struct weft__network;
 struct weft__simulated {
 	struct weft_list in_nodes;
 	struct weft_timer turn; /* when the first of its workers has a timer */
-	struct weft_random random;
 };
 
 /* Of node->simulation. */

@@ -3,8 +3,8 @@
  * Nodes in a simulation, and whose turn it is: the network says where packets have come, and each node has one timer on a wheel
  * of the simulation's. So an event costs the same however many nodes there are.
  */
-#include "node/simulated.h"
-
+#include "context/context.h"
+#include "context/upcalls.h"
 #include "node/networks.h"
 #include "node/node_private.h"
 #include "path/path.h"
@@ -95,26 +95,26 @@ static bool round_of(struct weft_node *node, uint64_t *next_ns)
 {
 	bool busy;
 
-	weft_worker_renew_now(node->runner); /* mail is read before the clock is, which has leapt */
-	busy = weft_worker_poll(node->runner);
-	*next_ns = weft_worker_next_ns(node->runner);
-	for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++) {
-		struct weft__station *station = node->stations[i];
+	weft_worker_renew_now(node->core.runner); /* the mailbox is read before the clock is, which has leapt */
+	busy = weft_worker_poll(node->core.runner);
+	*next_ns = weft_worker_next_ns(node->core.runner);
+	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++) {
+		struct weft__context *context = node->core.contexts[i];
 
-		if (!station)
+		if (!context)
 			continue;
-		weft_worker_renew_now(station->worker);
-		busy |= weft_worker_poll(station->worker) > 0;
-		for (unsigned int rail = 0; rail < node->rail_count; rail++)
-			busy |= station->ports[rail]->flush_due;
-		*next_ns = sooner(*next_ns, weft_worker_next_ns(station->worker));
+		weft_worker_renew_now(context->worker);
+		busy |= weft_worker_poll(context->worker) > 0;
+		for (unsigned int rail = 0; rail < node->core.rail_count; rail++)
+			busy |= context->ports[rail]->flush_due;
+		*next_ns = sooner(*next_ns, weft_worker_next_ns(context->worker));
 	}
 	return busy;
 }
 
 static void turn(struct weft_node *node)
 {
-	struct weft_simulation *simulation = node->simulation;
+	struct weft_simulation *simulation = node->core.simulation;
 	uint64_t next_ns = WEFT_NEVER, now_ns = weft_clock_now(simulation->clock);
 	unsigned int quiet = 0;
 
@@ -154,9 +154,9 @@ static void tell_time(struct weft_simulation *simulation)
 	WEFT_LIST_FOR_EACH(at, &simulation->nodes) {
 		struct weft_node *node = WEFT_CONTAINER_OF(at, struct weft_node, simulated.in_nodes);
 
-		for (unsigned int i = 0; i < WEFT__STATIONS_MAX; i++)
-			if (node->stations[i])
-				weft_worker_renew_now(node->stations[i]->worker);
+		for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++)
+			if (node->core.contexts[i])
+				weft_worker_renew_now(node->core.contexts[i]->worker);
 	}
 }
 
@@ -179,18 +179,23 @@ bool weft_simulation_run(struct weft_simulation *simulation, uint64_t deadline_n
 	return is_done;
 }
 
+void weft__node_simulate(struct weft__node_core *core, uint64_t deadline_ns, weft_simulation_done_fn *done, void *user)
+{
+	weft_simulation_run(core->simulation, deadline_ns, done, user);
+}
+
 /* ---- nodes ---- */
 
 void weft__simulated_join(struct weft_node *node)
 {
-	weft_list_push_back(&node->simulation->nodes, &node->simulated.in_nodes);
+	weft_list_push_back(&node->core.simulation->nodes, &node->simulated.in_nodes);
 	weft_timer_init(&node->simulated.turn, on_turn, node);
-	weft_random_seed(&node->simulated.random, weft_random_next(&node->simulation->random));
+	weft_random_seed(&node->core.random, weft_random_next(&node->core.simulation->random));
 }
 
 void weft__simulated_leave(struct weft_node *node)
 {
-	weft_timer_cancel(node->simulation->timers, &node->simulated.turn);
+	weft_timer_cancel(node->core.simulation->timers, &node->simulated.turn);
 	weft_list_remove(&node->simulated.in_nodes);
 }
 

@@ -9,12 +9,12 @@
 #include <weft/errors.h>
 
 /* A bounded reader: after the first overrun everything reads as zero and ok stays false. */
-struct reader {
+struct control_reader {
 	const unsigned char *at, *end;
 	bool ok;
 };
 
-static void read_bytes(struct reader *reader, void *out, size_t len_bytes)
+static void read_bytes(struct control_reader *reader, void *out, size_t len_bytes)
 {
 	if (!reader->ok || (size_t)(reader->end - reader->at) < len_bytes) {
 		reader->ok = false;
@@ -25,7 +25,7 @@ static void read_bytes(struct reader *reader, void *out, size_t len_bytes)
 	reader->at += len_bytes;
 }
 
-static uint8_t read_u8(struct reader *reader)
+static uint8_t read_u8(struct control_reader *reader)
 {
 	uint8_t value;
 
@@ -33,7 +33,7 @@ static uint8_t read_u8(struct reader *reader)
 	return value;
 }
 
-static uint16_t read_u16(struct reader *reader)
+static uint16_t read_u16(struct control_reader *reader)
 {
 	uint16_t value;
 
@@ -41,7 +41,7 @@ static uint16_t read_u16(struct reader *reader)
 	return le16toh(value);
 }
 
-static uint32_t read_u32(struct reader *reader)
+static uint32_t read_u32(struct control_reader *reader)
 {
 	uint32_t value;
 
@@ -49,7 +49,7 @@ static uint32_t read_u32(struct reader *reader)
 	return le32toh(value);
 }
 
-static uint64_t read_u64(struct reader *reader)
+static uint64_t read_u64(struct control_reader *reader)
 {
 	uint64_t value;
 
@@ -58,7 +58,7 @@ static uint64_t read_u64(struct reader *reader)
 }
 
 /* A length byte and that many of a name's characters; empty only where that means something. */
-static void read_name(struct reader *reader, char out[WEFT_NAME_MAX + 1], bool may_be_empty)
+static void read_name(struct control_reader *reader, char out[WEFT_NAME_MAX + 1], bool may_be_empty)
 {
 	uint8_t len_bytes = read_u8(reader);
 
@@ -137,7 +137,7 @@ int weft__hello_decode(const struct weft_hello *bytes, struct weft__hello *out)
 {
 	/* too long is as bad as nothing */
 	size_t len_bytes = bytes->len_bytes <= WEFT_HELLO_MAX ? bytes->len_bytes : 0;
-	struct reader reader = {bytes->bytes, bytes->bytes + len_bytes, len_bytes > 0};
+	struct control_reader reader = {bytes->bytes, bytes->bytes + len_bytes, len_bytes > 0};
 	uint32_t version = read_u32(&reader);
 	struct weft__hello hello;
 
@@ -172,7 +172,8 @@ size_t weft__lane_terms_encode(const struct weft__lane_terms *terms, unsigned ch
 
 int weft__lane_terms_decode(const void *bytes, size_t len_bytes, struct weft__lane_terms *out)
 {
-	struct reader reader = {bytes, (const unsigned char *)bytes + len_bytes, len_bytes <= WEFT__LANE_OPEN_MAX};
+	struct control_reader reader = {bytes, (const unsigned char *)bytes + len_bytes,
+					len_bytes <= WEFT__LANE_OPEN_MAX};
 	struct weft__lane_terms terms;
 
 	terms.delivery = read_u8(&reader);
@@ -196,7 +197,8 @@ void weft__credit_encode(const struct weft__credit *credit, unsigned char out[WE
 
 int weft__credit_decode(const void *bytes, size_t len_bytes, struct weft__credit *out)
 {
-	struct reader reader = {bytes, (const unsigned char *)bytes + len_bytes, len_bytes == WEFT__CREDIT_BYTES};
+	struct control_reader reader = {bytes, (const unsigned char *)bytes + len_bytes,
+					len_bytes == WEFT__CREDIT_BYTES};
 	struct weft__credit credit;
 
 	credit.delivered_sequence = read_u32(&reader);
@@ -229,7 +231,7 @@ size_t weft__resume_encode(const struct weft__resume *resume, unsigned char out[
 
 int weft__resume_decode(const void *bytes, size_t len_bytes, struct weft__resume *out)
 {
-	struct reader reader = {bytes, (const unsigned char *)bytes + len_bytes, len_bytes <= WEFT__RESUME_MAX};
+	struct control_reader reader = {bytes, (const unsigned char *)bytes + len_bytes, len_bytes <= WEFT__RESUME_MAX};
 	struct weft__resume resume = {0};
 	uint8_t flags = read_u8(&reader);
 
@@ -257,7 +259,7 @@ void weft__series_encode(const struct weft__series *series, unsigned char out[WE
 
 int weft__series_decode(const void *bytes, size_t len_bytes, struct weft__series *out)
 {
-	struct reader reader = {bytes, (const unsigned char *)bytes + len_bytes, true};
+	struct control_reader reader = {bytes, (const unsigned char *)bytes + len_bytes, true};
 	struct weft__series series;
 
 	series.count = read_u32(&reader);

@@ -24,7 +24,7 @@ enum weft__kind {
 	WEFT__IDLE_NO,    /* no: there is something to do */
 	WEFT__IDLE_OFF,   /* I have changed my mind */
 	WEFT__IDLE_CLOSE, /* I close the path now; this is no farewell */
-	/* Where paths may change, see link/move.h. */
+	/* Where paths may change, see link/failover.h. */
 	WEFT__RESUME,      /* what I have of your lanes */
 	WEFT__RESUME_DONE, /* I have heard all of that from you: send */
 	WEFT__LEAVE,       /* the end of this path will be that of the link */

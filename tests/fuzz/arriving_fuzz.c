@@ -4,6 +4,7 @@
  * The peer begins several with one number, ends another than it began, or none. Each buffer comes back once, is not written after
  * that, and has all of its message.
  */
+#include "channel/receive.h"
 #include "fuzz.h"
 #include "link_fuzz.h"
 #include "mock_driver.h"
@@ -21,7 +22,7 @@ static void begin_message(struct mock_path *path, uint8_t what, uint8_t how)
 
 	if (mock_begin(path, meta, head, has_header * WEFT__HEADER_BYTES + is_request * WEFT__REQUEST_ID_BYTES,
 		       how & 8 ? 66000 : 70000))
-		weft__link_take_offer(fuzz.station, fuzz.station->ports[0]);
+		weft__receive_offer(fuzz.context, fuzz.context->ports[0]);
 }
 
 static void step(struct fuzz_input *in)

@@ -5,7 +5,7 @@
 #ifndef LINK_FUZZ_H
 #define LINK_FUZZ_H
 
-#include "node/node_private.h"
+#include "link/link.h"
 
 #define FUZZ_INCARNATION UINT64_C(1000)
 #define FUZZ_CHANNELS 2u
@@ -18,13 +18,13 @@ struct fuzz_input {
 	const uint8_t *at, *end;
 };
 
-struct fuzz_station {
+struct fuzz_context {
 	struct weft_node *node;
-	struct weft__station *station;
+	struct weft__context *context;
 	struct weft_channel *channels[FUZZ_CHANNELS];
 	uint64_t ids[FUZZ_IDS]; /* of the last requests that were sent */
 };
-extern struct fuzz_station fuzz;
+extern struct fuzz_context fuzz;
 
 /* ---- link_fuzz_node.c ---- */
 /* One input, from a node without links to one that has all back. Half of the steps are own_step, unless that is NULL. */

@@ -3,7 +3,7 @@
  * The application of the link fuzzer: two channels, two senders, and whatever one may do with them. Each pending operation
  * has a mark, so that one which ends twice, or never, is found out.
  */
-#include "channel/channel_private.h"
+#include "channel/placing.h"
 #include "link_fuzz.h"
 #include "mock_driver.h"
 
@@ -227,7 +227,7 @@ static void open_sender(unsigned int i, uint8_t what)
 	struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_event, .wait_for_peer = what & 1};
 
 	opts.user = &senders[i];
-	weft_sender_open(fuzz.station->worker, fuzz.channels[what >> 1 & 1], what & 4 ? "peer/w" : "peer", &opts,
+	weft_sender_open(fuzz.context->worker, fuzz.channels[what >> 1 & 1], what & 4 ? "peer/w" : "peer", &opts,
 			 &senders[i]);
 }
 
@@ -257,7 +257,7 @@ static void send_one(struct weft_sender *sender, struct fuzz_input *in)
 		rc = weft_send_with(sender, memory, len_bytes, &how);
 		break;
 	case 1:
-		if (weft_loan_get(fuzz.station->worker, len_bytes + 1, &loan) < 0)
+		if (weft_loan_get(fuzz.context->worker, len_bytes + 1, &loan) < 0)
 			return;
 		rc = weft_send_loan(sender, loan, &how);
 		if (rc == -WEFT_EAGAIN)
@@ -271,7 +271,7 @@ static void send_one(struct weft_sender *sender, struct fuzz_input *in)
 		report = mark;
 		if (mark)
 			rc = weft_request(sender, memory, len_bytes,
-					  what & 64 ? weft_worker_now(fuzz.station->worker) + 2000000 : WEFT_NEVER,
+					  what & 64 ? weft_worker_now(fuzz.context->worker) + 2000000 : WEFT_NEVER,
 					  on_reply, mark, &mark->op);
 	}
 	if (report)
@@ -311,7 +311,7 @@ static void post_one(struct weft_channel *channel, uint8_t what)
 	void *buffer = make_buffer(len_bytes);
 
 	if (mark &&
-	    weft_recv_post(fuzz.station->worker, channel, buffer, len_bytes, 0, 0, on_received, mark, &mark->op) == 0)
+	    weft_recv_post(fuzz.context->worker, channel, buffer, len_bytes, 0, 0, on_received, mark, &mark->op) == 0)
 		mark->pending = true;
 	else
 		free_buffer(buffer);

@@ -2,10 +2,11 @@
 /*
  * A node is put together around the mock driver, on a virtual clock: no threads, no time, one run as the other.
  */
-#include "channel/channel_private.h"
-#include "link/connecting.h"
+#include "link/promise.h"
 #include "link_fuzz.h"
 #include "mock_driver.h"
+#include "node/node_private.h"
+#include "node/worker.h"
 
 #include <string.h>
 #include <weft/assert.h>
@@ -13,9 +14,10 @@
 #define STEPS_MAX 400u
 
 static struct weft_node node;
-static struct weft__book_entry book = {.peer = "peer", .addresses = {{.is_connection = true, .text = "elsewhere"}}};
+static struct weft__peer_addresses addresses = {.peer = "peer",
+						.addresses = {{.is_connection = true, .text = "elsewhere"}}};
 static struct weft_clock *fuzz_clock;
-struct fuzz_station fuzz;
+struct fuzz_context fuzz;
 
 uint8_t fuzz_byte(struct fuzz_input *in)
 {
@@ -32,70 +34,70 @@ static void make_node(void)
 	struct weft_arena_opts arena_opts;
 	struct weft_worker_opts opts;
 
-	weft_node_opts_init(&node.opts, sizeof node.opts);
-	node.opts.memory_max_bytes = (size_t)64 << 20;
-	node.opts.link_idle_ns = 1000000;
-	node.opts.links_max = 4;
-	node.incarnation = FUZZ_INCARNATION;
-	strcpy(node.name, "node");
-	pthread_mutex_init(&node.lock, NULL);
-	pthread_mutex_init(&node.degraded_lock, NULL);
-	weft_list_init(&node.channels);
-	weft_list_init(&node.connecting);
+	weft_node_opts_init(&node.core.opts, sizeof node.core.opts);
+	node.core.opts.memory_max_bytes = (size_t)64 << 20;
+	node.core.opts.link_idle_ns = 1000000;
+	node.core.opts.links_max = 4;
+	node.core.incarnation = FUZZ_INCARNATION;
+	strcpy(node.core.name, "node");
+	weft__node_core_init(&node.core);
 	weft_arena_opts_init(&arena_opts, sizeof arena_opts);
-	arena_opts.max_bytes = node.opts.memory_max_bytes;
+	arena_opts.max_bytes = node.core.opts.memory_max_bytes;
 	arena_opts.data_segment_bytes = (size_t)2 << 20;
 	arena_opts.pages = WEFT_PAGES_SMALL;
-	WEFT_ASSERT(weft_arena_open(&arena_opts, &node.arena) == 0);
+	WEFT_ASSERT(weft_arena_open(&arena_opts, &node.core.arena) == 0);
 	WEFT_ASSERT(weft_clock_virtual_open(1000000000, &fuzz_clock) == 0);
 	weft_worker_opts_init(&opts, sizeof opts);
 	opts.clock = fuzz_clock;
-	WEFT_ASSERT(weft_worker_open(&opts, &node.runner) == 0);
-	node.rails[0].driver = &mock_driver;
-	node.rail_count = 1;
-	node.rails[0].device = mock_device;
+	WEFT_ASSERT(weft_worker_open(&opts, &node.core.runner) == 0);
+	node.core.rails[0].driver = &mock_driver;
+	node.core.rail_count = 1;
+	node.core.rails[0].device = mock_device;
 	mock_events = &events;
 	mock_on_sent = fuzz_on_sent;
-	weft__book_init(&node.book);
 	node.base_count = 1;
-	WEFT_ASSERT(weft__station_open(&node, "", -1, &opts, &node.stations[0]) == 0);
+	WEFT_ASSERT(weft__context_open(&node, "", -1, &opts, &node.core.contexts[0]) == 0);
 	fuzz.node = &node;
-	fuzz.station = node.stations[0];
+	fuzz.context = node.core.contexts[0];
 }
 
 void fuzz_turn(uint64_t later_ns)
 {
 	weft_clock_virtual_set(fuzz_clock, weft_clock_now(fuzz_clock) + later_ns);
-	weft_worker_poll(node.runner);
-	weft_worker_poll(fuzz.station->worker);
+	weft_worker_poll(node.core.runner);
+	weft_worker_poll(fuzz.context->worker);
 }
 
 /* ---- the end of a run ---- */
 
 static bool is_quiet(void)
 {
-	const struct weft__station *station = fuzz.station;
+	const struct weft__context *context = fuzz.context;
 
-	return weft_list_empty(&station->links) && weft_list_empty(&station->finished) && !mock_left();
+	return weft_list_empty(&weft__links(context)->table.all) && weft_list_empty(&context->ops.finished) &&
+	       !mock_left();
 }
 
 static void check_home(void)
 {
-	const struct weft__station *station = fuzz.station;
+	const struct weft__context *context = fuzz.context;
 	struct weft_pool_stats pool;
 
 	WEFT_ASSERT(is_quiet());
 	fuzz_application_check();
-	WEFT_ASSERT(station->free_op_count == WEFT__OPS && station->free_loan_count == WEFT__LOANS &&
-		    station->free_call_count == WEFT__CALLS);
-	WEFT_ASSERT(weft_list_empty(&station->views) && weft_list_empty(&station->events) &&
-		    weft_list_empty(&station->placing) && weft_list_empty(&station->busy_links) &&
-		    weft_list_empty(&station->requesters) && weft_list_empty(&station->kept));
-	WEFT_ASSERT(!station->cookies_out && !station->stats.links);
-	weft_pool_describe(station->pool, &pool);
+	WEFT_ASSERT(context->ops.free_count == WEFT__OPS && weft__links(context)->promises.free_loans == WEFT__LOANS &&
+		    weft__channels(context)->calls.free_count == WEFT__CALLS);
+	WEFT_ASSERT(weft_list_empty(&weft__channels(context)->endpoints.all) &&
+		    weft_list_empty(&weft__channels(context)->senders.events) &&
+		    weft_list_empty(&weft__channels(context)->placing) &&
+		    weft_list_empty(&weft__links(context)->busy) &&
+		    weft_list_empty(&weft__channels(context)->requests.senders) &&
+		    weft_list_empty(&weft__channels(context)->loans.kept));
+	WEFT_ASSERT(!context->ops.lent_count && !context->stats.links);
+	weft_pool_describe(context->pool, &pool);
 	WEFT_ASSERT(!pool.out_count);
-	weft__connecting_to(fuzz.station, "nobody", false); /* frees what has ended */
-	WEFT_ASSERT(weft_list_empty(&node.connecting));
+	weft__connecting_to(fuzz.context, "nobody", false); /* frees what has ended */
+	WEFT_ASSERT(weft_list_empty(&node.core.connecting.all));
 }
 
 static void tear_down(void)
@@ -111,7 +113,7 @@ static void tear_down(void)
 
 		fuzz_turn(20000000); /* a link that waits for another path does so for 10 s */
 		if ((request = mock_connect_take()))
-			weft__link_connect_failed(fuzz.station, request, -WEFT_ECONNREFUSED, "the end");
+			weft__link_connect_failed(fuzz.context, request, -WEFT_ECONNREFUSED, "the end");
 		/* What was on its way up when its path ended. */
 		for (unsigned int j = 0; (path = mock_path_at(j)); j++)
 			mock_down(path, WEFT_DOWN_BROKEN);
@@ -172,7 +174,7 @@ static void change_paths(struct fuzz_input *in)
 	case 0:
 		make_hello(in, &hello);
 		if (!mock_path_at(3))
-			mock_up(fuzz.station->ports[0], incarnation, &hello, NULL);
+			mock_up(fuzz.context->ports[0], incarnation, &hello, NULL);
 		break;
 	case 1:
 		if (path)
@@ -183,10 +185,10 @@ static void change_paths(struct fuzz_input *in)
 			break;
 		make_hello(in, &hello);
 		if (what & 4)
-			weft__link_connect_failed(fuzz.station, request, what & 8 ? -WEFT_EBUSY : -WEFT_ECONNREFUSED,
+			weft__link_connect_failed(fuzz.context, request, what & 8 ? -WEFT_EBUSY : -WEFT_ECONNREFUSED,
 						  "fuzz");
 		else
-			mock_up(fuzz.station->ports[0], incarnation, &hello, request);
+			mock_up(fuzz.context->ports[0], incarnation, &hello, request);
 	}
 }
 
@@ -198,8 +200,8 @@ static void begin(struct fuzz_input *in)
 	uint8_t what = fuzz_byte(in);
 
 	fuzz_application_begin(in);
-	book.count = what & 16 ? 1 : 0; /* then the node knows another way to the peer */
-	WEFT_ASSERT(weft__book_write(&node.book, &book) == 0);
+	addresses.count = what & 16 ? 1 : 0; /* then the node knows a standby address for the peer */
+	WEFT_ASSERT(weft__address_table_set(&node.core.addresses, &addresses) == 0);
 	fuzz_turn(0);
 	if (what & 1)
 		change_paths(&(struct fuzz_input){peer_up, peer_up + sizeof peer_up});

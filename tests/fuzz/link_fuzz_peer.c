@@ -2,6 +2,7 @@
 /*
  * The peer of the link fuzzer. It knows what the node knows, so that what it says is often right but for one thing.
  */
+#include "link/link.h"
 #include "link_fuzz.h"
 #include "mock_driver.h"
 #include "wire/meta.h"
@@ -134,11 +135,11 @@ static uint32_t sequence(const struct saying *saying, struct fuzz_input *in)
 	case 2:
 		return tx ? tx->generation : 0;
 	case 3:
-		return saying->link->idle_round;
+		return saying->link->idle.round;
 	case 4:
-		return saying->link->peer_round + 1;
+		return saying->link->idle.peer_round + 1;
 	case 5:
-		return saying->link->peer_round;
+		return saying->link->idle.peer_round;
 	case 6:
 		return (rx ? rx->next_sequence : 0) + fuzz_byte(in) - 2u;
 	}
@@ -231,13 +232,13 @@ void fuzz_say_right(struct fuzz_input *in)
 		grant(path, link);
 		break;
 	case 4:
-		say_in_both(path, WEFT__IDLE_ASK, link->peer_round + 1);
+		say_in_both(path, WEFT__IDLE_ASK, link->idle.peer_round + 1);
 		break;
 	case 5:
-		say_in_both(path, WEFT__IDLE_YES, link->idle_round);
+		say_in_both(path, WEFT__IDLE_YES, link->idle.round);
 		break;
 	case 6:
-		mock_say(path, weft__meta(WEFT__IDLE_CLOSE, 0, 0, link->peer_round), NULL, 0, 0);
+		mock_say(path, weft__meta(WEFT__IDLE_CLOSE, 0, 0, link->idle.peer_round), NULL, 0, 0);
 		mock_down(path, WEFT_DOWN_CLOSED);
 		break;
 	default:

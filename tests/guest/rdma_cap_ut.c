@@ -3,7 +3,7 @@
  * A hub that may have one connection, and two peers: the second is reached by datagrams, and gets the connection when the first
  * has gone. Run in a guest with RDMA devices.
  */
-#include "channel/channel_private.h"
+#include "channel/sender.h"
 #include "patience.h"
 #include "suite.h"
 

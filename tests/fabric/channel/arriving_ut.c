@@ -3,10 +3,13 @@
  * Proves that large messages go from their packets straight into place, by the count of bytes copied; and that whatever
  * happens half-way, nothing is lost, comes twice, or is written to a buffer that was given back.
  */
-#include "channel/channel_private.h"
+#include "channel/endpoint.h"
+#include "channel/receive.h"
+#include "channel/sender.h"
 #include "fabric/pair.h"
 #include "path/path_private.h"
 #include "suite.h"
+#include "wire/meta.h"
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
@@ -69,13 +72,13 @@ static void begin(const char *faults, bool two_ways)
 
 static void end(void)
 {
-	struct weft__station *station = weft__station_of(pair.far_worker);
+	struct weft__context *context = weft__context_of(pair.far_worker);
 
 	weft_channel_close(&pair.far_channel);
-	CU_ASSERT_EQUAL(station->free_op_count, WEFT__OPS);
+	CU_ASSERT_EQUAL(context->ops.free_count, WEFT__OPS);
 	for (unsigned int i = 0; i < 2; i++) { /* so that neither waits for the other's farewell */
-		station = weft__station_of(i ? pair.far_worker : pair.near_worker);
-		WEFT_LIST_FOR_EACH(at, &weft__port_of(station->ports[1])->paths)
+		context = weft__context_of(i ? pair.far_worker : pair.near_worker);
+		WEFT_LIST_FOR_EACH(at, &weft__port_of(context->ports[1])->paths)
 			weft__path_end(WEFT_CONTAINER_OF(at, struct weft__path, in_port), WEFT_DOWN_VIOLATION);
 	}
 	pair_turn(&pair);
@@ -169,16 +172,16 @@ static struct weft_node_stats stats_of(struct weft_node *node)
 /* Out of packets, and once more. */
 static double passes(size_t len_bytes)
 {
-	const struct weft__path_port *port = weft__port_of(weft__station_of(pair.far_worker)->ports[1]);
+	const struct weft__path_port *port = weft__port_of(weft__context_of(pair.far_worker)->ports[1]);
 
 	return (double)(port->stats.copied_bytes + stats_of(pair.far).copied_bytes) / (double)len_bytes;
 }
 
 static struct weft__rx_lane *far_lane(void)
 {
-	struct weft__view *view = weft__view_of(weft__station_of(pair.far_worker), pair.far_channel);
+	struct weft__endpoint *endpoint = weft__endpoint_of(weft__context_of(pair.far_worker), pair.far_channel);
 
-	return WEFT_CONTAINER_OF(view->lanes.next, struct weft__rx_lane, in_view);
+	return WEFT_CONTAINER_OF(endpoint->lanes.next, struct weft__rx_lane, in_endpoint);
 }
 
 static void send_a_part(void)
@@ -404,7 +407,7 @@ static void another_message_under_the_same_number_does_not_get_the_place(void)
 	send_a_part();
 	frame.path = far_lane()->link->path;
 	frame.meta = weft__meta(WEFT__DATA, 0, far_lane()->id, 0);
-	weft__link_receive(far_lane()->link, &frame);
+	weft__receive(far_lane()->link, &frame);
 	expect(1, 0, 100);
 	memset(takers[0].buffer, 0, LARGE);
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, stats_of(pair.far).violations));

@@ -2,7 +2,7 @@
 /*
  * Proves that messages that are sent in one call arrive as if each had had its own, whether they share frames or not.
  */
-#include "channel/channel_private.h"
+#include "channel/sender.h"
 #include "fabric/pair.h"
 #include "suite.h"
 

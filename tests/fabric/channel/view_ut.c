@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Proves that a worker's views of channels can be found whatever it is doing: also by callbacks in a walk over all of them.
+ * Proves that a worker's endpoints of channels can be found whatever it is doing: also by callbacks in a walk over all of them.
  */
-#include "channel/channel_private.h"
+#include "channel/endpoint.h"
 #include "fabric/pair.h"
 #include "suite.h"
 
@@ -13,7 +13,7 @@
 #define CHANNELS 4u
 
 static struct {
-	struct weft__station *station;
+	struct weft__context *context;
 	unsigned int calls, missed;
 } world;
 
@@ -30,7 +30,7 @@ static void look_for_all(enum weft_peer_event event, const struct weft_peer *pee
 	world.calls++;
 	for (unsigned int i = 0; i < CHANNELS; i++) {
 		name_of(i, name);
-		world.missed += !weft__view_named(world.station, name);
+		world.missed += !weft__endpoint_named(world.context, name);
 	}
 }
 
@@ -49,7 +49,7 @@ static void a_callback_finds_also_those_that_the_walk_has_passed(void)
 
 	memset(&world, 0, sizeof world);
 	pair_open(&pair, NULL);
-	world.station = weft__station_of(pair.far_worker);
+	world.context = weft__context_of(pair.far_worker);
 	for (unsigned int i = 0; i < CHANNELS; i++) {
 		name_of(i, name);
 		CU_ASSERT_EQUAL_FATAL(weft_channel_open(pair.near, name, NULL, &near[i]), 0);

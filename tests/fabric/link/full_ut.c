@@ -95,7 +95,7 @@ static int ask(struct stranger *on, uint32_t machine_paths, uint8_t flags)
 	struct weft_port *port;
 
 	weft__hello_encode(&hello, &theirs);
-	return weft__rail_events.accept(&on->node->rails[0], &peer, &theirs, &mine, &port);
+	return weft__rail_events.accept(&on->node->core.rails[0], &peer, &theirs, &mine, &port);
 }
 
 static void one_machine_leaves_others_as_many_links_as_it_has(void)

@@ -38,7 +38,7 @@ void stranger_crowd_join(struct stranger *crowd, unsigned int first, unsigned in
 void stranger_crowd_end(struct stranger *crowd, unsigned int count);
 /* Connects (once more). */
 void stranger_connect(struct stranger *stranger);
-/* What it says of paths that may change when it connects, see link/move.h: with flags 0 nothing. */
+/* What it says of paths that may change when it connects, see link/failover.h: with flags 0 nothing. */
 extern uint8_t stranger_hello_flags; /* enum weft__hello_flags */
 extern uint64_t stranger_hello_token;
 extern uint8_t stranger_hello_worker; /* with WEFT__RESUMES: the node's worker that had the link */

@@ -170,6 +170,32 @@ static void what_is_forgotten_is_not_tried_and_what_is_refused_changes_nothing(v
 	close_side(&far);
 }
 
+static void set_many(unsigned int first, unsigned int count, const char *addresses)
+{
+	char name[32];
+
+	for (unsigned int i = first; i < first + count; i++) {
+		snprintf(name, sizeof name, "peer-%u", i);
+		CU_ASSERT_EQUAL_FATAL(weft_node_set_peer(near.node, name, addresses), 0);
+	}
+}
+
+static void one_peer_is_found_among_ten_thousand_and_removed_ones_are_not(void)
+{
+	open_side(&near, "near", false);
+	open_side(&far, "far", false);
+	set_many(0, 10000, far.address);
+	set_many(0, 5000, NULL);
+	CU_ASSERT_EQUAL(weft_node_set_peer(near.node, "far", far.address), 0);
+	set_many(10000, 5000, far.address); /* these reuse the slots */
+	reaches_far(sender_to("far", false));
+	CU_ASSERT_EQUAL(weft_sender_wait(sender_to("peer-4999", false), patience_end_ns()), -WEFT_ECONNREFUSED);
+	CU_ASSERT_EQUAL(weft_sender_wait(sender_to("peer-5000", false), patience_end_ns()), -WEFT_EUNREACHABLE);
+	CU_ASSERT_EQUAL(weft_sender_wait(sender_to("peer-14999", false), patience_end_ns()), -WEFT_EUNREACHABLE);
+	close_side(&near);
+	close_side(&far);
+}
+
 /* Names that need a name server are in tests/system/test_names.py. */
 static void a_host_name_and_white_space_are_taken(void)
 {
@@ -266,6 +292,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_sender_that_waits_takes_the_address_that_another_thread_puts_right),
 		SUITE_CASE(what_is_forgotten_is_not_tried_and_what_is_refused_changes_nothing),
+		SUITE_CASE(one_peer_is_found_among_ten_thousand_and_removed_ones_are_not),
 		SUITE_CASE(a_host_name_and_white_space_are_taken),
 		SUITE_CASE(who_is_at_an_address_is_found_out_quietly_and_without_harm_to_a_link),
 		SUITE_CASE(so_it_is_where_either_is_on_a_shared_network),

@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What channel/ adds to a worker's context. Each part names the file that owns it.
+ */
+#ifndef CHANNEL_CHANNELS_H
+#define CHANNEL_CHANNELS_H
+
+#include "link/links.h"
+
+#include <weft/channel.h>
+
+#define WEFT__RX_BURST 32
+#define WEFT__CALLS 2048
+
+/* endpoint.c */
+struct weft__endpoint_set {
+	struct weft_list all;
+	bool is_due; /* some endpoint has peer events, or messages for a handler that was set late */
+};
+
+/* sender_events.c */
+struct weft__sender_queues {
+	struct weft_list events;                       /* senders with events to deliver */
+	struct weft_list blocked[WEFT_PRIORITY_COUNT]; /* senders that wait for the retry timer */
+};
+
+/* request.c */
+struct weft__request_set {
+	struct weft_list senders; /* with requests in flight */
+	uint32_t generation;      /* of the last request */
+	struct weft_timer sweep;  /* checks deadlines */
+};
+
+/* reply.c */
+struct weft__reply_batch {
+	unsigned int batch_count; /* replies held back in a row */
+	bool is_flush_due;        /* at the end of the burst */
+	unsigned int link_count;  /* links with replies that wait for room */
+};
+
+/* loan.c and waiting.c. struct weft__promises has the number of free loans. */
+struct weft__loan_table {
+	struct weft_list free;    /* those at the end of the table that were never used are not listed */
+	struct weft_list kept;    /* received loans that the application keeps */
+	struct weft_list orphans; /* waiting messages of closed lanes */
+	unsigned int left_count;  /* of those: of links that have ended */
+	struct weft_loan *table;
+	char *slots; /* one per loan, for a message copied out of the ring */
+	size_t slot_bytes;
+};
+
+/* deferred.c */
+struct weft__call_table {
+	struct weft_list free;
+	unsigned int free_count;   /* those in free, and those at the end of the table that were never used */
+	unsigned int caller_count; /* callers that have calls */
+	struct weft_call *table;
+	struct weft_hash_table callers;
+};
+
+/* receive.c: the frames being handled. */
+struct weft__rx_burst {
+	unsigned int count, next;
+	struct weft_rx_frame frames[WEFT__RX_BURST];
+};
+
+struct weft__channels {
+	struct weft__links links;
+	struct weft_list placing; /* placing.c: operations that copy large messages in pieces */
+	struct weft__endpoint_set endpoints;
+	struct weft__sender_queues senders;
+	struct weft__request_set requests;
+	struct weft__loan_table loans;
+	struct weft__call_table calls;
+	struct weft__reply_batch replies;
+	struct weft__rx_burst burst;
+};
+
+static inline struct weft__channels *weft__channels(const struct weft__context *context)
+{
+	return (struct weft__channels *)(uintptr_t)context;
+}
+
+/* False without memory; weft__channels_fini is still needed. */
+bool weft__channels_init(struct weft__context *context);
+/* After the links have been freed. */
+void weft__channels_fini(struct weft__context *context);
+
+#endif

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Delivery to place hooks and posted receives, and messages that nothing takes yet.
+ */
+#ifndef CHANNEL_DELIVER_H
+#define CHANNEL_DELIVER_H
+
+#include "channel/endpoint.h"
+#include "context/op.h"
+#include "link/link.h"
+
+/* Hands one message to its channel. */
+void weft__deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame);
+/* A message as a loan that waits in its lane, inside its sender's window; NULL without memory. */
+struct weft_loan *weft__message_hold(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame);
+/* A held message as the rx that it would have been. Its lane is NULL when the sender has gone since. */
+void weft__rx_of_loan(struct weft__endpoint *endpoint, struct weft_loan *loan, struct weft_rx *out);
+/* The oldest posted receive for this tag; NULL: none. */
+struct weft_op *weft__posted_find(struct weft__endpoint *endpoint, uint64_t tag);
+/* Fills in op->as.posted with what a hook said of a message of len_bytes. */
+void weft__op_of_placement(struct weft_op *op, struct weft__endpoint *endpoint, const struct weft_placement *placement,
+			   size_t len_bytes);
+/* Hands messages that came before the handler to it, at most max. */
+unsigned int weft__endpoint_run_unexpected(struct weft__endpoint *endpoint, unsigned int max);
+
+/* ---- waiting.c ---- */
+
+/* Keeps the message until something is posted for it. */
+void weft__wait_for_taker(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame);
+/* It does not wait any more. */
+void weft__waiting_taken(struct weft_loan *loan);
+/* The link has ended, and its lanes with it: drops what is too much of what it leaves behind. */
+void weft__waiting_left(struct weft__link *link);
+
+#endif

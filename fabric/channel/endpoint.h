@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A channel, and its endpoints: the state that it has on each worker.
+ */
+#ifndef CHANNEL_ENDPOINT_H
+#define CHANNEL_ENDPOINT_H
+
+#include "context/context.h"
+#include "link/lane.h"
+
+#include <weft/channel.h>
+#include <weft/receive.h>
+
+/* What the application sets of a channel: for all workers, from any thread. */
+enum weft__setting { WEFT__SET_HANDLER, WEFT__SET_PLACE, WEFT__SET_ON_PEER };
+#define WEFT__SETTINGS (WEFT__SET_ON_PEER + 1)
+
+/* A channel's callbacks. */
+struct weft__calls {
+	weft_rx_fn *handler;
+	void *handler_user;
+	weft_place_fn *place;
+	void *place_user;
+	weft_peer_fn *on_peer;
+	void *on_peer_user;
+};
+
+struct weft_channel {
+	struct weft__node_core *node;
+	struct weft_channel_opts opts;
+	char name[WEFT_NAME_MAX + 1];
+	struct weft_list in_node;
+	_Atomic unsigned int refs; /* the opener's, and one for each endpoint */
+	struct weft__calls calls;  /* as last set, under the node's lock: for workers that are attached later */
+	uint64_t settings;         /* how many there were: each has its number */
+	/* By the worker's index. Made under the node's lock, before the worker knows; each is that worker's from then on. */
+	struct weft__endpoint *endpoints[WEFT__WORKERS_MAX];
+};
+
+/* A channel's state on one worker. */
+struct weft__endpoint {
+	struct weft_channel *channel;
+	struct weft__context *context;
+	bool here;                              /* the worker knows it */
+	struct weft_work_item arrival, leaving; /* each posted once, by the threads that open and close the channel */
+	struct weft__calls calls;
+	uint64_t settings[WEFT__SETTINGS]; /* number of the last one of each */
+	struct weft_list notes;            /* peer events that are due */
+	bool posts;                        /* the application posts receives */
+	struct weft_list in_context;
+	struct weft_list lanes;      /* of peers, opened on it */
+	struct weft_list posted;     /* operations, oldest first */
+	struct weft_list unexpected; /* messages that nothing took yet, oldest first */
+	struct weft_list senders;
+};
+
+struct weft__endpoint *weft__endpoint_named(struct weft__context *context, const char *name);
+
+/* The same by channel; NULL if the worker has not learned of it yet. */
+static inline struct weft__endpoint *weft__endpoint_of(const struct weft__context *context,
+						       const struct weft_channel *channel)
+{
+	struct weft__endpoint *endpoint = channel->endpoints[context->index];
+
+	return endpoint && endpoint->here ? endpoint : NULL;
+}
+
+/* The application posts receives: lanes that waited get credit. */
+void weft__endpoint_receiving(struct weft__endpoint *endpoint);
+/* Makes the channel's endpoint on a worker, which does not know of it yet. -WEFT_ENOMEM. Under the node's lock. */
+int weft__endpoint_new(struct weft__context *context, struct weft_channel *channel);
+/* Attaches a lane that a peer has opened for this channel. */
+void weft__endpoint_add_lane(struct weft__endpoint *endpoint, struct weft__rx_lane *lane);
+/* The work items for arrival and leaving: the worker learns of the endpoint, or drops it. */
+void weft__endpoint_arrive(struct weft_work_item *arrival, unsigned int events);
+void weft__endpoint_leave(struct weft_work_item *leaving, unsigned int events);
+/* Ends what is open on it, with the callbacks of that, and frees it; also one that has not arrived. */
+void weft__endpoint_drop(struct weft__endpoint *endpoint);
+/* Runs the handlers and peer events that are due, at most max of each per endpoint. Returns how many. */
+unsigned int weft__endpoints_run(struct weft__context *context, unsigned int max);
+void weft__channel_unref(struct weft_channel *channel);
+
+#endif

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Loans: buffers that the application holds.
+ */
+#ifndef CHANNEL_LOAN_H
+#define CHANNEL_LOAN_H
+
+#include "link/link.h"
+
+#include <weft/receive.h>
+
+/* A buffer being filled or sent, or a received message that is kept or waits for a taker. */
+struct weft_loan {
+	struct weft_list link;    /* the context's free list; or its endpoint's unexpected list */
+	struct weft_list in_lane; /* its lane's unexpected list; or its context's list of orphans or kept ones */
+	struct weft__context *context;
+	void *data;
+	size_t len_bytes;
+	uint32_t holds;
+	uint32_t loan_id;           /* with from */
+	struct weft_buf *buf;       /* ours: to fill or a copy; NULL: with from, or in its own place */
+	struct weft__link *from;    /* whose memory it is; NULL: ours */
+	struct weft__rx_lane *lane; /* whose window it uses; NULL: none */
+	/* while it waits for a taker */
+	bool waits;
+	struct weft__link *waits_of; /* whose share of the waiting ones it is; NULL: that link has ended */
+	/* and from then on */
+	uint32_t sequence;
+	bool has_header, is_request;
+	bool ack_now; /* its sender wants to hear at once that it was consumed */
+	uint64_t tag, immediate, request_id;
+	uint64_t peer_incarnation;
+	char peer[WEFT_NAME_MAX + 1]; /* who may be gone by then */
+};
+
+/* Gives each loan a slot for a small message, once the ports are open. may_join: a network may come later. -WEFT_ENOMEM. */
+int weft__loan_slots_init(struct weft__context *context, bool may_join);
+struct weft_loan *weft__loan_alloc(struct weft__context *context);
+/* Releases its buffer, borrowed memory and window, and frees it, however many hold it. */
+void weft__loan_free(struct weft_loan *loan);
+/* A received message as a loan: borrowed if the frame lent it and its sender can do without, else copied. lane: whose window
+ * it uses; NULL: none, it is a reply. -WEFT_EAGAIN: all loans are in use. */
+int weft__loan_of_frame(struct weft__link *link, struct weft__rx_lane *lane, struct weft_rx *rx,
+			const struct weft_rx_frame *frame, struct weft_loan **out);
+/* The lane has gone: kept loans use nobody's window any more. */
+void weft__loans_forget_lane(struct weft__context *context, const struct weft__rx_lane *lane);
+
+#endif

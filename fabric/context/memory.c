@@ -1,0 +1,207 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Growing a worker's pool.
+ */
+#include "context/memory.h"
+
+#include <stdio.h>
+#include <weft/errors.h>
+#include <weft/log.h>
+
+#define GROWING "more memory is being mapped: try again after a turn"
+#define FIRST_MEMORY_BYTES ((size_t)1 << 20)
+#define FIRST_NETWORK_MEMORY_BYTES ((size_t)6 << 20)
+#define SEGMENT_HEAD_BYTES ((size_t)1 << 20) /* before its payload */
+#define RETRY_NS UINT64_C(50000000)          /* after the system has refused memory */
+#define GIVE_UP_NS UINT64_C(500000000)       /* of such refusals, until callers get an error */
+#define REFUSE_NS UINT64_C(2000000000)       /* and until a peer whose message does not fit is disconnected */
+
+/* On the worker's NUMA node if there is room. On the runner, or before it runs. */
+static int allocate(struct weft__context *context, size_t len_bytes, const struct weft_segment **out)
+{
+	int rc = weft_arena_grow_near(context->node->arena, len_bytes, context->memory.numa, out);
+
+	if (context->memory.numa < 0 || (rc != -WEFT_ENOMEM && rc != -WEFT_EPERM))
+		return rc;
+	/* Far memory is better than none. */
+	weft__node_degrade(context->node, 0, "memory of a worker is not on its NUMA node %d: %s", context->memory.numa,
+			   weft_last_error());
+	context->memory.numa = -1;
+	return weft_arena_grow_near(context->node->arena, len_bytes, -1, out);
+}
+
+static int adopt(struct weft__context *context, const struct weft_segment *segment)
+{
+	size_t len_bytes = segment->len_bytes - SEGMENT_HEAD_BYTES;
+	int rc = weft_pool_adopt(context->pool, segment);
+
+	if (rc < 0)
+		return rc;
+	context->memory.largest_bytes = len_bytes > context->memory.largest_bytes ? len_bytes
+										  : context->memory.largest_bytes;
+	return 0;
+}
+
+static void note_failure(struct weft__context *context, size_t len_bytes)
+{
+	struct weft__grow_failure *failure = &context->memory.failure;
+	struct weft_pool_stats pool;
+
+	weft_pool_describe(context->pool, &pool);
+	failure->last_ns = weft_worker_now(context->worker);
+	/* While buffers that may be large enough come back, it is only backpressure. */
+	if (!failure->len_bytes || (len_bytes <= context->memory.largest_bytes && pool.puts != failure->puts))
+		failure->first_ns = failure->last_ns;
+	failure->len_bytes = len_bytes;
+	failure->puts = pool.puts;
+	failure->unseen = true;
+	if (len_bytes > context->memory.largest_bytes && failure->last_ns - failure->first_ns >= REFUSE_NS)
+		weft_pool_refuse(context->pool, len_bytes);
+	if (!failure->logged)
+		weft_log(WEFT_LOG_ERROR, "node", "no more memory for messages: %s", failure->why);
+	failure->logged = true;
+}
+
+static int report_failure(struct weft__grow_failure *failure, size_t len_bytes)
+{
+	failure->unseen = false;
+	if (failure->last_ns - failure->first_ns < GIVE_UP_NS)
+		return weft_set_error(WEFT_EAGAIN, "waiting for memory: %s", failure->why);
+	return weft_set_error(WEFT_ENOMEM, "no memory for a message of %zu bytes: %s", len_bytes, failure->why);
+}
+
+/* On the worker. A segment that the pool lacks private memory for is kept for the next attempt. */
+static bool try_adopt(struct weft__context *context, const struct weft_segment *segment)
+{
+	struct weft__grow_failure *failure = &context->memory.failure;
+	struct weft_error_scope scope;
+
+	weft_error_scope_begin(&scope);
+	failure->segment = adopt(context, segment) < 0 ? segment : NULL;
+	if (failure->segment)
+		snprintf(failure->why, sizeof failure->why, "%s", weft_last_error());
+	else if (segment->len_bytes > failure->len_bytes)
+		failure->len_bytes = 0;
+	weft_error_scope_end(&scope, 0);
+	return !failure->segment;
+}
+
+static void grown(struct weft_work_item *item, unsigned int events)
+{
+	struct weft__context *context = WEFT_CONTAINER_OF(item, struct weft__context, memory.grown);
+	const struct weft_segment *segment = context->memory.segment;
+	size_t least_bytes = context->memory.least_bytes;
+
+	(void)events;
+	context->memory.is_growing = false;
+	if (context->memory.is_over_quota) { /* for good: nothing is ever taken from the limit */
+		if (least_bytes && least_bytes < context->memory.refused_bytes)
+			context->memory.refused_bytes = least_bytes;
+	} else if (!segment || !try_adopt(context, segment)) {
+		note_failure(context, least_bytes ? least_bytes : 1);
+	}
+	context->retry.wait_ns = WEFT__RETRY_FIRST_NS;
+}
+
+static void runner_grow(struct weft_worker *runner, const struct weft_message *message)
+{
+	struct weft__context *context = message->with.pointers[0];
+	struct weft__grow_failure *failure = &context->memory.failure;
+	const struct weft_segment *segment = failure->segment;
+	size_t best_bytes = message->with.numbers[1], least_bytes = message->with.numbers[2];
+	int rc = segment ? 0 : allocate(context, best_bytes, &segment);
+
+	(void)runner;
+	/* A limit of the system may allow for half: segments are few, and each takes a descriptor. */
+	while (rc < 0 && least_bytes < best_bytes) {
+		best_bytes = rc == -WEFT_EQUOTA || best_bytes / 2 < least_bytes ? least_bytes : best_bytes / 2;
+		rc = allocate(context, best_bytes, &segment);
+	}
+	if (rc < 0)
+		snprintf(failure->why, sizeof failure->why, "%s", weft_last_error());
+	context->memory.segment = segment;
+	context->memory.least_bytes = least_bytes;
+	context->memory.is_over_quota = rc == -WEFT_EQUOTA;
+	weft_work_post(context->worker, &context->memory.grown, 0);
+}
+
+int weft__context_grow(struct weft__context *context, size_t len_bytes)
+{
+	struct weft_message message = {.run = runner_grow};
+	struct weft__grow_failure *failure = &context->memory.failure;
+	size_t wanted;
+
+	if (len_bytes > context->memory.largest_bytes && len_bytes >= context->memory.refused_bytes)
+		return weft_set_error(WEFT_ENOMEM,
+				      "no memory for a message of %zu bytes: memory_max_bytes %zu of node \"%s\" "
+				      "does not allow for it beside what is there already",
+				      len_bytes, context->node->opts.memory_max_bytes, context->node->name);
+	if (context->memory.is_growing)
+		return weft_set_error_static(WEFT_EAGAIN, GROWING);
+	if (failure->len_bytes && len_bytes >= failure->len_bytes &&
+	    (failure->unseen || weft_worker_now(context->worker) - failure->last_ns < RETRY_NS))
+		return report_failure(failure, len_bytes);
+	wanted = weft_pool_wants(context->pool);
+	/* A driver has looked already, or somebody wants more than there can be. */
+	if (wanted < len_bytes || wanted >= context->memory.refused_bytes || failure->len_bytes)
+		wanted = len_bytes;
+	if (wanted >= context->memory.refused_bytes)
+		return weft_set_error_static(
+			WEFT_EAGAIN, "all of memory_max_bytes is in use: try again when buffers have come back");
+	message.with.pointers[0] = context;
+	message.with.numbers[2] = wanted;
+	/* Doubling: a small program stays small, a busy one soon has whole segments. */
+	if (wanted < context->memory.next_bytes)
+		wanted = context->memory.next_bytes;
+	if (context->memory.next_bytes < (size_t)32 << 20)
+		context->memory.next_bytes *= 2;
+	message.with.numbers[1] = wanted;
+	if (weft_worker_post(context->node->runner, &message) == 0)
+		context->memory.is_growing = true;
+	return weft_set_error_static(WEFT_EAGAIN, GROWING);
+}
+
+void weft__context_more_memory(void *port_user, size_t len_bytes)
+{
+	struct weft_error_scope scope;
+
+	weft_error_scope_begin(&scope);
+	(void)weft__context_grow(port_user, len_bytes);
+	weft_error_scope_end(&scope, 0); /* no call of the application has failed */
+}
+
+bool weft__context_is_short(const struct weft__context *context)
+{
+	return (context->memory.refused_bytes != SIZE_MAX || context->memory.failure.len_bytes) &&
+	       weft_pool_is_low(context->pool);
+}
+
+int weft__context_open_pool(struct weft__context *context)
+{
+	/* What comes over a network is put together in our own memory. */
+	bool networked = context->node->rail_count > 1 || context->node->simulation;
+	size_t first_bytes = networked ? FIRST_NETWORK_MEMORY_BYTES : FIRST_MEMORY_BYTES;
+	const struct weft_segment *segment;
+	struct weft_pool_opts opts;
+	int rc;
+
+	context->memory.refused_bytes = SIZE_MAX;
+	context->memory.grown.run = grown;
+	weft_pool_opts_init(&opts, sizeof opts);
+	opts.remote_put_slots = 2; /* the least: its buffers are put by its own worker only */
+	rc = weft_pool_open(&opts, &context->pool);
+	if (rc == 0)
+		rc = allocate(context, first_bytes, &segment);
+	if (rc == 0)
+		rc = adopt(context, segment);
+	context->memory.next_bytes = first_bytes * 4;
+	return rc;
+}
+
+void weft__context_close_pool(struct weft__context *context)
+{
+	if (!context->pool)
+		return;
+	weft_work_cancel(context->worker, &context->memory.grown);
+	weft_pool_close(&context->pool);
+}

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Opening and closing a worker's context.
+ */
+#include "node/worker.h"
+
+#include "channel/loan.h"
+#include "channel/placing.h"
+#include "context/memory.h"
+#include "link/table.h"
+#include "node/node_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+int weft__context_open_port(struct weft__context *context, unsigned int rail)
+{
+	struct weft_node *node = weft__node_of(context->node);
+	struct weft_port_opts opts;
+	int rc;
+
+	weft_port_opts_init(&opts, sizeof opts);
+	opts.worker = context->worker;
+	opts.pool = context->pool;
+	opts.loan_quota_bytes = context->node->opts.memory_max_bytes / 4;
+	opts.user = context;
+	rc = weft_port_open(node->core.rails[rail].driver, node->core.rails[rail].device, &opts, &context->ports[rail]);
+	if (rc == 0 && node->core.rails[rail].datagrams)
+		weft__direct_enable(context->ports[rail], WEFT__LARGE_BYTES);
+	return rc;
+}
+
+static int open_ports(struct weft__context *context)
+{
+	int rc = 0;
+
+	context->port_count = context->node->rail_count;
+	for (unsigned int i = 0; rc == 0 && i < context->port_count; i++)
+		rc = weft__context_open_port(context, i);
+	context->has_networks = context->port_count > 1 || context->node->rails[0].datagrams;
+	return rc;
+}
+
+/* Each part is set up even if another fails, so that all can be torn down. */
+static int init_parts(struct weft__context *context)
+{
+	bool has_ops = weft__ops_init(context), has_links = weft__links_init(context);
+
+	if (!weft__channels_init(context) || !has_ops || !has_links)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a worker");
+	return 0;
+}
+
+int weft__context_open(struct weft_node *node, const char *name, int numa, const struct weft_worker_opts *worker_opts,
+		       struct weft__context **out)
+{
+	struct weft__worker *worker = calloc(1, sizeof *worker);
+	struct weft_worker_opts opts = *worker_opts;
+	struct weft__context *context;
+	int rc;
+
+	if (!worker)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a worker");
+	context = &worker->channels.links.context;
+	context->node = &node->core;
+	context->memory.numa = numa;
+	strcpy(context->name, name);
+	opts.user = context;
+	if (node->core.simulation)
+		weft__simulated_worker_opts(node->core.simulation, &opts);
+	rc = init_parts(context);
+	if (rc == 0)
+		rc = weft_worker_open(&opts, &context->worker);
+	if (rc == 0)
+		rc = weft__context_open_pool(context);
+	if (rc == 0)
+		rc = open_ports(context);
+	if (rc == 0)
+		rc = weft__loan_slots_init(context, node->join.is_allowed);
+	if (rc < 0) {
+		weft__context_close(&context);
+		return rc;
+	}
+	worker->poller = weft__context_poller(context);
+	weft_worker_add_poller(context->worker, &worker->poller);
+	*out = context;
+	return 0;
+}
+
+void weft__context_end(struct weft__context *context)
+{
+	weft__context_stop_accepting(context);
+	weft__context_drain(context); /* the items hold references */
+	while (!weft_list_empty(&weft__channels(context)->endpoints.all))
+		weft__endpoint_drop(WEFT_CONTAINER_OF(weft__channels(context)->endpoints.all.next,
+						      struct weft__endpoint, in_context));
+	weft__links_end(context);
+	weft__ops_run_finished(context, WEFT__OPS);
+}
+
+void weft__context_close(struct weft__context **context_ptr)
+{
+	struct weft__context *context = *context_ptr;
+	struct weft__worker *worker = weft__worker_of(context);
+
+	weft__context_end(context);
+	if (worker->poller.poll)
+		weft_worker_remove_poller(context->worker, &worker->poller);
+	for (unsigned int i = WEFT__RAILS_MAX; i-- > 0;)
+		if (context->ports[i])
+			context->ports[i]->driver->port_close(&context->ports[i]);
+	weft__links_fini(context);
+	weft__channels_fini(context);
+	weft__context_close_pool(context);
+	if (context->worker)
+		weft_worker_close(&context->worker);
+	weft__ops_fini(context);
+	free(worker);
+	*context_ptr = NULL;
+}

@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A worker of a node: opening and closing its context, and its turn.
+ */
+#ifndef NODE_WORKER_H
+#define NODE_WORKER_H
+
+#include "channel/channels.h"
+
+struct weft__worker {
+	struct weft__channels channels;
+	struct weft_poller poller;
+	unsigned int calm_turns; /* since something came in, up to a limit */
+	_Atomic bool owned;      /* its own thread has taken the worker */
+	uint64_t room_asked_ns;  /* the runner's: when it last asked the worker to close an idle link */
+	struct weft_work_item adopt_port;
+};
+
+static inline struct weft__worker *weft__worker_of(struct weft__context *context)
+{
+	return WEFT_CONTAINER_OF(context, struct weft__worker, channels.links.context);
+}
+
+int weft__context_open(struct weft_node *node, const char *name, int numa, const struct weft_worker_opts *worker_opts,
+		       struct weft__context **out);
+/* Thread: init, or runner. */
+int weft__context_open_port(struct weft__context *context, unsigned int rail);
+/* Ends everything that is open on it, and runs the callbacks. Thread: owner. */
+void weft__context_end(struct weft__context *context);
+/* Both sides' threads must be quiet, or be the caller. Ends it first, if that has not been done. */
+void weft__context_close(struct weft__context **context);
+
+/* ---- poll.c ---- */
+
+/* The poller that does the fabric's share of each turn. */
+struct weft_poller weft__context_poller(struct weft__context *context);
+
+/* ---- flush.c ---- */
+
+/* From now on sends fail and requests are dropped, so that callbacks cannot keep a close waiting. Thread: owner. */
+void weft__context_stop_accepting(struct weft__context *context);
+/* Does that for each context that is not NULL, and turns them until nothing is pending or the node's linger time is over. The
+ * runner must be running. Thread: their owner. */
+void weft__contexts_linger(struct weft_node *node, struct weft__context *const *contexts, unsigned int count);
+
+#endif
