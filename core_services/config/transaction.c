@@ -64,7 +64,7 @@ static int compare_key(const struct store *store, const char *ns, const Pb__Comp
 			      version->revision, compare->revision);
 }
 
-static int compare_all(struct command *command, const Pb__Transaction *transaction)
+static int compare_all(struct state_command *command, const Pb__Transaction *transaction)
 {
 	unsigned int prefixes = 0;
 
@@ -90,12 +90,12 @@ static int compare_all(struct command *command, const Pb__Transaction *transacti
 }
 
 /* The key is found, linked in, and committed or undone. */
-static int spend_on_write(struct command *command, struct key key)
+static int spend_on_write(struct state_command *command, struct key key)
 {
 	return weft__config_spend(&command->work, 3 * work_of_key(key.len_bytes));
 }
 
-static int put(struct command *command, struct key key, ProtobufCBinaryData value, uint64_t lease)
+static int put(struct state_command *command, struct key key, ProtobufCBinaryData value, uint64_t lease)
 {
 	if (spend_on_write(command, key))
 		return -WEFT_EMSGSIZE;
@@ -106,12 +106,12 @@ static int put(struct command *command, struct key key, ProtobufCBinaryData valu
 	return weft__store_put(command->store, key, value.data, value.len, lease);
 }
 
-static int delete_key(struct command *command, struct key key)
+static int delete_key(struct state_command *command, struct key key)
 {
 	return spend_on_write(command, key) ? -WEFT_EMSGSIZE : weft__store_delete(command->store, key);
 }
 
-static int delete_prefix(struct command *command, struct key prefix)
+static int delete_prefix(struct state_command *command, struct key prefix)
 {
 	/* To learn that no key is left may take the way to any other. */
 	int rc = weft__config_spend(&command->work, work_of_key(KEY_MAX_BYTES));
@@ -122,7 +122,7 @@ static int delete_prefix(struct command *command, struct key prefix)
 	return rc;
 }
 
-static int operate(struct command *command, const char *ns, const Pb__Operation *operation)
+static int operate(struct state_command *command, const char *ns, const Pb__Operation *operation)
 {
 	char room[KEY_MAX_BYTES];
 	struct key key;
@@ -149,7 +149,7 @@ static int operate(struct command *command, const char *ns, const Pb__Operation 
 	}
 }
 
-static int transact(struct command *command, const Pb__Transaction *transaction)
+static int transact(struct state_command *command, const Pb__Transaction *transaction)
 {
 	struct store *store = command->store;
 	int rc = compare_all(command, transaction);
@@ -172,7 +172,7 @@ static int transact(struct command *command, const Pb__Transaction *transaction)
 	return 0;
 }
 
-static int apply(struct command *command, const Pb__Command *message)
+static int apply(struct state_command *command, const Pb__Command *message)
 {
 	command->is_dry_run = message->transaction->dry_run;
 	return transact(command, message->transaction);

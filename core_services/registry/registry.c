@@ -22,7 +22,7 @@ static void set_load(struct weft_instance *instance, uint32_t load)
 	set_condition(instance, WEFT_OVERLOADED, instance->load_max && load > instance->load_max);
 }
 
-static void answer_with(struct command *command, const struct weft_instance *instance)
+static void answer_with(struct state_command *command, const struct weft_instance *instance)
 {
 	Pb__RegistryResult *result = weft__scratch_take(command->scratch, sizeof *result);
 	struct record *record = weft__scratch_take(command->scratch, sizeof *record);
@@ -41,7 +41,7 @@ static int no_instance(const struct service *service, uint64_t token)
 }
 
 /* What is not the process's to say. Its pid is: the member may know it by another. */
-static void stamp(const struct command *command, const struct service *service, struct weft_instance *instance)
+static void stamp(const struct state_command *command, const struct service *service, struct weft_instance *instance)
 {
 	const struct author *author = command->session->author;
 
@@ -67,7 +67,7 @@ static void inherit(struct weft_instance *instance, const struct weft_instance *
 }
 
 /* A unique instance is alone under its name, so the oldest tells for all. */
-static int check_free(struct command *command, struct service *service, const struct weft_instance *instance)
+static int check_free(struct state_command *command, struct service *service, const struct weft_instance *instance)
 {
 	struct weft_instance oldest;
 
@@ -81,7 +81,7 @@ static int check_free(struct command *command, struct service *service, const st
 			      oldest.member, oldest.token);
 }
 
-static int apply_register(struct command *command, struct service *service, const Pb__RegistryCommand *message)
+static int apply_register(struct state_command *command, struct service *service, const Pb__RegistryCommand *message)
 {
 	struct weft_instance instance, old;
 	int rc;
@@ -107,12 +107,12 @@ static int apply_register(struct command *command, struct service *service, cons
 	return rc;
 }
 
-static int apply_unregister(struct command *command, struct service *service)
+static int apply_unregister(struct state_command *command, struct service *service)
 {
 	return weft__service_remove(service, weft__service_token_of(service, command->session->id));
 }
 
-static int apply_load(struct command *command, struct service *service, const Pb__RegistryCommand *message)
+static int apply_load(struct state_command *command, struct service *service, const Pb__RegistryCommand *message)
 {
 	struct weft_instance instance;
 
@@ -145,7 +145,7 @@ static int apply_drain(struct service *service, const Pb__RegistryCommand *messa
 }
 
 /* Without a session it may come twice, or late. The member puts that right after its next probe. */
-static int apply_probed(struct command *command, struct service *service, const Pb__RegistryCommand *message)
+static int apply_probed(struct state_command *command, struct service *service, const Pb__RegistryCommand *message)
 {
 	struct weft_instance instance;
 	const struct session *owner = weft__session_find(command->state,
@@ -160,7 +160,7 @@ static int apply_probed(struct command *command, struct service *service, const 
 	return weft__service_put(service, &instance, owner->id);
 }
 
-static int dispatch(struct command *command, struct service *service, const Pb__RegistryCommand *message)
+static int dispatch(struct state_command *command, struct service *service, const Pb__RegistryCommand *message)
 {
 	if (message->what == PB__REGISTRY_COMMAND__WHAT__PROBED)
 		return apply_probed(command, service, message);
@@ -180,7 +180,7 @@ static int dispatch(struct command *command, struct service *service, const Pb__
 	}
 }
 
-static int apply_registry(struct command *command, const Pb__RegistryCommand *message)
+static int apply_registry(struct state_command *command, const Pb__RegistryCommand *message)
 {
 	struct service service;
 	int rc = weft__service_begin(&service, command->store, message->name);
@@ -191,7 +191,7 @@ static int apply_registry(struct command *command, const Pb__RegistryCommand *me
 }
 
 /* All keys of the session go in one revision. */
-static int release_key(struct command *command, const struct version *owned)
+static int release_key(struct state_command *command, const struct version *owned)
 {
 	struct weft_instance instance;
 	struct service service;
@@ -206,7 +206,7 @@ static int release_key(struct command *command, const struct version *owned)
 	return rc < 0 ? rc : weft__service_end(&service);
 }
 
-static int apply(struct command *command, const Pb__Command *message)
+static int apply(struct state_command *command, const Pb__Command *message)
 {
 	return apply_registry(command, message->registry);
 }

@@ -8,7 +8,7 @@
 #include <inttypes.h>
 #include <weft/errors.h>
 
-static int compact(struct command *command, const Pb__Command *message)
+static int compact(struct state_command *command, const Pb__Command *message)
 {
 	struct store *store = command->store;
 	uint64_t revision = message->compact;
@@ -20,7 +20,7 @@ static int compact(struct command *command, const Pb__Command *message)
 	return 0;
 }
 
-static int set_limits(struct command *command, const Pb__Command *message)
+static int set_limits(struct state_command *command, const Pb__Command *message)
 {
 	const Pb__Limits *limits = message->limits;
 	struct store *store = command->store;
@@ -36,37 +36,37 @@ static int set_limits(struct command *command, const Pb__Command *message)
 	return 0;
 }
 
-static int grant_lease(struct command *command, const Pb__Command *message)
+static int grant_lease(struct state_command *command, const Pb__Command *message)
 {
 	return weft__lease_grant(command, message->grant);
 }
 
-static int renew_lease(struct command *command, const Pb__Command *message)
+static int renew_lease(struct state_command *command, const Pb__Command *message)
 {
 	return weft__lease_renew(command, message->renew);
 }
 
-static int revoke_lease(struct command *command, const Pb__Command *message)
+static int revoke_lease(struct state_command *command, const Pb__Command *message)
 {
 	return weft__lease_revoke(command, message->revoke);
 }
 
-static int expire_lease(struct command *command, const Pb__Command *message)
+static int expire_lease(struct state_command *command, const Pb__Command *message)
 {
 	return weft__lease_expire(command, message->expire);
 }
 
-static int open_session(struct command *command, const Pb__Command *message)
+static int open_session(struct state_command *command, const Pb__Command *message)
 {
 	return weft__session_open(command, message->open);
 }
 
-static int attach_session(struct command *command, const Pb__Command *message)
+static int attach_session(struct state_command *command, const Pb__Command *message)
 {
 	return weft__session_attach(command, message->attach);
 }
 
-static int close_session(struct command *command, const Pb__Command *message)
+static int close_session(struct state_command *command, const Pb__Command *message)
 {
 	return weft__session_close(command, message->close);
 }

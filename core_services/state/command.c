@@ -27,7 +27,7 @@ int weft__command_check(const Pb__Command *command)
 	return 0;
 }
 
-static int dispatch(struct command *command, const Pb__Command *message)
+static int dispatch(struct state_command *command, const Pb__Command *message)
 {
 	const struct command_handler *handler = weft__command_handler(message);
 
@@ -38,7 +38,7 @@ static int dispatch(struct command *command, const Pb__Command *message)
 	return handler->apply(command, message);
 }
 
-int weft__command_commit(struct command *command)
+int weft__command_commit(struct state_command *command)
 {
 	struct audit_stamp stamp = {.wall_ns = command->wall_ns, .cause = command->cause};
 
@@ -57,7 +57,7 @@ static void pack(struct scratch *scratch, const Pb__Result *result, struct answe
 }
 
 /* Ends a command that has come to rc. -WEFT_ENOMEM. */
-static int conclude(struct command *command, int rc, struct answer *answer)
+static int conclude(struct state_command *command, int rc, struct answer *answer)
 {
 	Pb__Result *result = command->result;
 
@@ -93,7 +93,7 @@ static int check_sequence(const struct answers *answers, uint64_t sequence)
 	return 0;
 }
 
-static int apply_once(struct command *command, const Pb__Command *message, struct answer *answer)
+static int apply_once(struct state_command *command, const Pb__Command *message, struct answer *answer)
 {
 	struct kept_session *kept = weft__table_find(&command->state->sessions, message->session);
 	const struct answer *earlier;
@@ -124,7 +124,7 @@ static int apply_once(struct command *command, const Pb__Command *message, struc
 }
 
 /* *out stays NULL if the bytes are no command. -WEFT_ENOMEM. */
-static int unpack(struct command *command, const uint8_t *data, size_t len_bytes, const Pb__Command **out)
+static int unpack(struct state_command *command, const uint8_t *data, size_t len_bytes, const Pb__Command **out)
 {
 	size_t room_bytes = len_bytes < UNPACK_MAX_BYTES / UNPACK_FACTOR ? len_bytes * UNPACK_FACTOR : UNPACK_MAX_BYTES;
 	struct scratch *scratch = command->scratch;
@@ -152,7 +152,7 @@ static int unpack(struct command *command, const uint8_t *data, size_t len_bytes
 
 int weft__state_check(struct state *state, const void *data, size_t len_bytes)
 {
-	struct command command = {.state = state, .scratch = &state->scratch};
+	struct state_command command = {.state = state, .scratch = &state->scratch};
 	const Pb__Command *message = NULL;
 	int rc = unpack(&command, data, len_bytes, &message);
 
@@ -180,12 +180,12 @@ int weft__state_apply(struct state *state, uint64_t index, const void *data, siz
 		      struct state_result *result)
 {
 	Pb__Result outcome;
-	struct command command = {.state = state,
-				  .store = &state->store,
-				  .now_ns = now_ns,
-				  .work = {.most = WORK_MAX, .pulse = &state->store.pulse},
-				  .result = &outcome,
-				  .scratch = &state->scratch};
+	struct state_command command = {.state = state,
+					.store = &state->store,
+					.now_ns = now_ns,
+					.work = {.most = WORK_MAX, .pulse = &state->store.pulse},
+					.result = &outcome,
+					.scratch = &state->scratch};
 	const Pb__Command *message = NULL;
 	struct answer answer = {0};
 	int rc = unpack(&command, data, len_bytes, &message);

@@ -17,7 +17,7 @@
  * Who carries one out returns 0, and what it wrote to the store becomes the next revision; or an error with a sentence, which go into
  * the result, and the writes are undone. Only -WEFT_ENOMEM may differ between members: it ends this one.
  */
-struct command {
+struct state_command {
 	struct state *state;
 	struct store *store;
 	const struct session *session; /* or NULL */

@@ -90,7 +90,7 @@ int weft__lease_add(struct state *state, const struct lease *lease)
 	return weft__table_add(&state->store.owners, lease->id, &kept->owner);
 }
 
-int weft__lease_grant(struct command *command, uint64_t ttl_ns)
+int weft__lease_grant(struct state_command *command, uint64_t ttl_ns)
 {
 	struct lease lease = {.ttl_ns = ttl_ns, .deadline_ns = command->now_ns + ttl_ns};
 
@@ -110,7 +110,7 @@ int weft__lease_missing(uint64_t id)
 	return weft_set_error(WEFT_EEXPIRED, "lease %" PRIu64 " has ended, or never was: have another granted", id);
 }
 
-int weft__lease_renew(struct command *command, uint64_t id)
+int weft__lease_renew(struct state_command *command, uint64_t id)
 {
 	struct kept_lease *kept = weft__table_find(&command->state->leases, id);
 
@@ -125,7 +125,7 @@ int weft__lease_renew(struct command *command, uint64_t id)
 	return 0;
 }
 
-int weft__lease_revoke(struct command *command, uint64_t id)
+int weft__lease_revoke(struct state_command *command, uint64_t id)
 {
 	struct state *state = command->state;
 	struct kept_lease *kept = weft__table_find(&state->leases, id);
@@ -145,7 +145,7 @@ int weft__lease_revoke(struct command *command, uint64_t id)
 	return 0;
 }
 
-int weft__lease_expire(struct command *command, const Pb__LeaseExpire *message)
+int weft__lease_expire(struct state_command *command, const Pb__LeaseExpire *message)
 {
 	const struct lease *lease = weft__lease_find(command->state, message->lease);
 

@@ -23,7 +23,7 @@ int weft__owner_follow(struct store *store, const struct version *version)
 	return to ? weft__trie_insert(keys_of(store, to), version) : 0;
 }
 
-static int release(struct command *command, const struct version *owned)
+static int release(struct state_command *command, const struct version *owned)
 {
 	const struct state_service *service = weft__service_of_key(version_key(owned));
 
@@ -33,7 +33,7 @@ static int release(struct command *command, const struct version *owned)
 	return weft__store_delete(command->store, version_key(owned));
 }
 
-int weft__owner_end(struct command *command, uint64_t id, enum change_cause cause)
+int weft__owner_end(struct state_command *command, uint64_t id, enum change_cause cause)
 {
 	struct store *store = command->store;
 	struct trie keys = keys_of(store, weft__table_find(&store->owners, id));

@@ -17,7 +17,7 @@ enum command_origin {
 struct command_handler {
 	Pb__Command__WhatCase what;
 	enum command_origin origin;
-	int (*apply)(struct command *command, const Pb__Command *message); /* see struct command */
+	int (*apply)(struct state_command *command, const Pb__Command *message); /* see struct state_command */
 };
 
 struct state_service {
@@ -26,7 +26,7 @@ struct state_service {
 	/* Whether its commands could have written this value, which a snapshot holds. NULL: any value is accepted. */
 	bool (*is_sound)(struct key key, const void *data, size_t len_bytes);
 	/* Deletes a key of command->session, which is ending. -WEFT_ENOMEM. NULL: the key is simply deleted. */
-	int (*release)(struct command *command, const struct version *owned);
+	int (*release)(struct state_command *command, const struct version *owned);
 };
 
 /* Sessions, leases, limits and compaction. */

@@ -47,7 +47,7 @@ struct kept_session *weft__session_add(struct state *state, const struct session
 	return kept;
 }
 
-int weft__session_missing(struct command *command, uint64_t id)
+int weft__session_missing(struct state_command *command, uint64_t id)
 {
 	command->result->no_session = true;
 	return weft_set_error(WEFT_EEXPIRED, "session %" PRIu64 " has ended: its process was out of touch for too long",
@@ -59,7 +59,8 @@ static int overtaken(const struct session *session)
 	return weft_set_error(WEFT_ECONFLICT, "session %" PRIu64 " has been attached anew since", session->id);
 }
 
-static int attach(struct command *command, struct kept_session *kept, uint64_t attachment, const char *member_name)
+static int attach(struct state_command *command, struct kept_session *kept, uint64_t attachment,
+		  const char *member_name)
 {
 	struct session *session = &kept->session;
 
@@ -102,7 +103,7 @@ static struct signature *sign(struct store *store, uint64_t id, const Pb__Sessio
 	return weft__signature_make(store, &author);
 }
 
-int weft__session_open(struct command *command, const Pb__SessionOpen *message)
+int weft__session_open(struct state_command *command, const Pb__SessionOpen *message)
 {
 	struct state *state = command->state;
 	struct kept_session *kept = weft__table_find(&state->nonces, message->nonce);
@@ -127,7 +128,7 @@ int weft__session_open(struct command *command, const Pb__SessionOpen *message)
 	return 0;
 }
 
-int weft__session_attach(struct command *command, const Pb__SessionAttach *message)
+int weft__session_attach(struct state_command *command, const Pb__SessionAttach *message)
 {
 	struct kept_session *kept = weft__table_find(&command->state->sessions, message->session);
 
@@ -142,7 +143,7 @@ static void free_session(struct kept_session *kept)
 	free(kept);
 }
 
-int weft__session_close(struct command *command, const Pb__SessionClose *message)
+int weft__session_close(struct state_command *command, const Pb__SessionClose *message)
 {
 	struct state *state = command->state;
 	struct kept_session *kept = weft__table_find(&state->sessions, message->session);

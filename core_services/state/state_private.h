@@ -45,24 +45,24 @@ struct state {
 };
 
 /* Makes a revision of what it has written so far. */
-int weft__command_commit(struct command *command);
+int weft__command_commit(struct state_command *command);
 
 /* Adds a reference to signature. NULL: -WEFT_ENOMEM. */
 struct kept_session *weft__session_add(struct state *state, const struct session *session, struct signature *signature);
-int weft__session_open(struct command *command, const Pb__SessionOpen *message);
-int weft__session_attach(struct command *command, const Pb__SessionAttach *message);
-int weft__session_close(struct command *command, const Pb__SessionClose *message);
+int weft__session_open(struct state_command *command, const Pb__SessionOpen *message);
+int weft__session_attach(struct state_command *command, const Pb__SessionAttach *message);
+int weft__session_close(struct state_command *command, const Pb__SessionClose *message);
 /* Refuses a command whose session is not there. */
-int weft__session_missing(struct command *command, uint64_t id);
+int weft__session_missing(struct state_command *command, uint64_t id);
 /* Makes the names of one from outside safe to show. */
 void weft__author_clean(struct author *author);
 void weft__sessions_free(struct state *state);
 
 int weft__lease_add(struct state *state, const struct lease *lease);
-int weft__lease_grant(struct command *command, uint64_t ttl_ns);
-int weft__lease_renew(struct command *command, uint64_t id);
-int weft__lease_revoke(struct command *command, uint64_t id);
-int weft__lease_expire(struct command *command, const Pb__LeaseExpire *message);
+int weft__lease_grant(struct state_command *command, uint64_t ttl_ns);
+int weft__lease_renew(struct state_command *command, uint64_t id);
+int weft__lease_revoke(struct state_command *command, uint64_t id);
+int weft__lease_expire(struct state_command *command, const Pb__LeaseExpire *message);
 void weft__leases_free(struct state *state);
 
 /* Copy on write: before one changes or goes, a snapshot that is being taken gets it as it is. */

@@ -127,8 +127,8 @@ static inline struct owner *store_owner(const struct store *store, const struct 
 
 /* Moves the key of a change that is being committed from its last owner to its new one. -WEFT_ENOMEM. */
 int weft__owner_follow(struct store *store, const struct version *version);
-struct command;
+struct state_command;
 /* Deletes the keys of a lease or session, commits that, and forgets the owner. */
-int weft__owner_end(struct command *command, uint64_t id, enum change_cause cause);
+int weft__owner_end(struct state_command *command, uint64_t id, enum change_cause cause);
 
 #endif
