@@ -1,5 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 target_sources(weft_fabric PRIVATE
-               accepted.c alone.c budget.c congestion.c cubic.c cut.c device.c direct.c driver.c fragment.c grants.c greeting.c
-               handshake.c heard.c held.c incoming.c knock.c life.c mtu.c next.c outgoing.c packet.c parcel.c port.c
-               ranges.c receive.c recovery.c reset.c room.c run.c say.c send.c sent.c shares.c transmit.c yield.c)
+               device.c driver.c fast_path.c fragment.c lifecycle.c packet.c port.c seal.c shares.c
+               handshake/accepted.c handshake/connect.c handshake/handshake.c handshake/hello.c handshake/listener.c
+               handshake/reset.c
+               transmit/burst.c transmit/control_frames.c transmit/outgoing.c transmit/scheduler.c transmit/send.c
+               transmit/split.c transmit/transmit.c transmit/unit.c
+               receive/ack.c receive/direct.c receive/incoming.c receive/ranges.c receive/reassembly.c receive/receive.c
+               receive/reorder.c
+               recovery/mtu.c recovery/recovery.c recovery/sent.c
+               congestion/budget.c congestion/congestion.c congestion/cubic.c congestion/grants.c congestion/yield.c)

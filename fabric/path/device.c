@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Devices of paths over datagrams: the address, the door, the slots of ports, and errands to workers.
+ * A device: its net, its listener, the path slots of its ports, and the work items for their workers.
  */
 #include "path/device.h"
+
+#include "path/handshake/accepted.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -10,9 +12,8 @@
 #include <weft/hash.h>
 #include <weft/random.h>
 
-#define ERRAND_AGAIN_NS UINT64_C(1000000)
-#define PART_NS UINT64_C(300000000)
-#define PART_TOGETHER_NS UINT64_C(1000000000)
+#define CLOSE_NS UINT64_C(300000000)
+#define CLOSE_TOGETHER_NS UINT64_C(1000000000)
 
 /* ---- slots ---- */
 
@@ -21,14 +22,14 @@ int weft__device_slot_take(struct weft__path_device *device, struct weft__path *
 	struct weft__path_port *port = weft__path_port(path);
 	uint64_t drawn;
 
-	/* Only this thread takes: there may be fewer by now. */
+	/* Only this thread adds, so the count can only have fallen. */
 	if (atomic_load_explicit(&path->source->paths, memory_order_relaxed) >= WEFT__SOURCE_PATHS)
 		return -WEFT_ENOSPC;
 	drawn = weft_siphash(device->id_key, &device->id_count, sizeof device->id_count);
 	device->id_count++;
 	for (unsigned int i = 0; i < WEFT__SLOT_WORDS; i++) {
 		unsigned int word = (unsigned int)(drawn + i) % WEFT__SLOT_WORDS;
-		/* What looks free is. */
+		/* Only this thread sets bits, so a slot that looks free is free. */
 		uint64_t taken = atomic_load_explicit(&port->slots_taken[word], memory_order_relaxed);
 		unsigned int bit;
 
@@ -39,7 +40,7 @@ int weft__device_slot_take(struct weft__path_device *device, struct weft__path *
 		atomic_fetch_or_explicit(&port->slots_taken[word], UINT64_C(1) << bit, memory_order_acquire);
 		atomic_fetch_add_explicit(&path->source->paths, 1, memory_order_relaxed);
 		path->id = drawn / WEFT__PORT_SLOTS * WEFT__PORT_SLOTS | (word * 64 + bit);
-		if (!path->id) /* which is nobody's name */
+		if (!path->id) /* 0 means no path */
 			path->id = UINT64_C(1) << 63;
 		return 0;
 	}
@@ -56,186 +57,105 @@ void weft__device_slot_free(const struct weft__path *path)
 	atomic_fetch_and_explicit(&port->slots_taken[slot / 64], ~(UINT64_C(1) << slot % 64), memory_order_release);
 }
 
-/* ---- parting ---- */
+/* ---- closing ---- */
 
-uint64_t weft__device_part_until(struct weft__path_device *device, uint64_t now_ns)
+uint64_t weft__device_close_deadline(struct weft__path_device *device, uint64_t now_ns)
 {
 	uint64_t end_ns;
 
 	pthread_mutex_lock(&device->lock);
-	if (now_ns - device->parting_ns >= PART_TOGETHER_NS)
-		device->parting_ns = now_ns;
-	end_ns = device->parting_ns + PART_NS;
+	if (now_ns - device->closing_ns >= CLOSE_TOGETHER_NS)
+		device->closing_ns = now_ns;
+	end_ns = device->closing_ns + CLOSE_NS;
 	pthread_mutex_unlock(&device->lock);
 	return now_ns < end_ns ? now_ns + (end_ns - now_ns) / 2 : now_ns;
 }
 
-/* ---- errands ---- */
+/* ---- work items ---- */
 
-/* The oldest posted one of the port; NULL: it was dropped, when the port began to close. */
-static struct weft__errand *take_posted(struct weft__path_device *device, const struct weft__path_port *port)
+void weft__port_post(struct weft__path_port *port, struct weft_work_item *item,
+		     void (*run)(struct weft_work_item *item, unsigned int events))
 {
-	struct weft__errand *taken = NULL;
-
-	pthread_mutex_lock(&device->lock);
-	WEFT_LIST_FOR_EACH(at, &device->errands) {
-		struct weft__errand *errand = WEFT_CONTAINER_OF(at, struct weft__errand, link);
-
-		if (errand->port == port && errand->posted && !taken)
-			taken = errand;
-	}
-	if (taken)
-		weft_list_remove(&taken->link);
-	pthread_mutex_unlock(&device->lock);
-	return taken;
+	*item = (struct weft_work_item){.run = run, .group = &port->notice};
+	weft_work_post(port->worker, item, 0);
 }
 
-/* There is a message for each errand, which names the port only: the errand may be gone by now. */
-static void errand_on_worker(struct weft_worker *worker, const struct weft_message *message)
+static void on_notice(struct weft_work_item *item, unsigned int events)
 {
-	struct weft__path_port *port = message->with.pointers[0];
-	struct weft__errand *errand = take_posted(port->device, port);
+	struct weft__path_port *port = WEFT_CONTAINER_OF(item, struct weft__path_port, notice);
 
-	(void)worker;
-	if (errand)
-		errand->run(errand);
+	if (events & WEFT__PORT_NETWORK_DOWN)
+		weft__paths_network_down(port);
+	if (events & WEFT__PORT_RESETS)
+		weft__resets_apply(port);
 }
 
-/* Posts what has not been posted; false: some worker's mailbox is full. With the lock. */
-static bool post_errands(struct weft__path_device *device)
-{
-	bool all = true;
-
-	WEFT_LIST_FOR_EACH(at, &device->errands) {
-		struct weft__errand *errand = WEFT_CONTAINER_OF(at, struct weft__errand, link);
-		struct weft_message message = {.run = errand_on_worker, .with.pointers = {errand->port}};
-
-		if (errand->posted)
-			continue;
-		/* It may be run and gone before post returns, but for the lock. */
-		errand->posted = true;
-		if (weft_worker_post(errand->port->worker, &message) < 0) {
-			errand->posted = false;
-			all = false;
-		}
-	}
-	return all;
-}
-
-static void post_again(struct weft_timer *timer, void *user)
-{
-	struct weft__path_device *device = user;
-	bool all;
-
-	pthread_mutex_lock(&device->lock);
-	all = post_errands(device);
-	pthread_mutex_unlock(&device->lock);
-	if (!all)
-		weft_timer_set(device->opts.runner, timer,
-			       weft_clock_now(weft_worker_clock(device->opts.runner)) + ERRAND_AGAIN_NS);
-}
-
-void weft__errand_run(struct weft__path_device *device, struct weft__errand *errand)
-{
-	errand->posted = false;
-	pthread_mutex_lock(&device->lock);
-	weft_list_push_back(&device->errands, &errand->link);
-	pthread_mutex_unlock(&device->lock);
-	post_again(&device->errand_timer, device);
-}
-
-void weft__errands_drop(struct weft__path_device *device, struct weft__path_port *port)
-{
-	pthread_mutex_lock(&device->lock);
-	WEFT_LIST_FOR_EACH(at, &device->errands) {
-		struct weft__errand *errand = WEFT_CONTAINER_OF(at, struct weft__errand, link);
-
-		if (errand->port != port)
-			continue;
-		weft_list_remove(at);
-		errand->drop(errand);
-	}
-	device->cuts[port->index].port = device->reset_notices[port->index].port = NULL;
-	pthread_mutex_unlock(&device->lock);
-}
-
-/* ---- notices to all ports ---- */
-
-static void cut_run(struct weft__errand *errand)
-{
-	weft__paths_cut(errand->port);
-}
-
-static void resets_run(struct weft__errand *errand)
-{
-	weft__resets_apply(errand->port);
-}
-
-static void notice_drop(struct weft__errand *errand)
-{
-	(void)errand; /* it is the device's */
-}
-
-void weft__port_listen(struct weft__path_device *device, struct weft__path_port *port)
-{
-	struct weft__errand *cut = &device->cuts[port->index], *reset = &device->reset_notices[port->index];
-
-	pthread_mutex_lock(&device->lock);
-	*cut = (struct weft__errand){.port = port, .run = cut_run, .drop = notice_drop};
-	*reset = (struct weft__errand){.port = port, .run = resets_run, .drop = notice_drop};
-	weft_list_init(&cut->link);
-	weft_list_init(&reset->link);
-	pthread_mutex_unlock(&device->lock);
-}
-
-void weft__ports_notify(struct weft__path_device *device, struct weft__errand *notices)
+void weft__ports_notify(struct weft__path_device *device, enum weft__port_event event)
 {
 	pthread_mutex_lock(&device->lock);
 	for (unsigned int i = 0; i < WEFT_NET_PORTS_MAX; i++) {
-		struct weft__errand *errand = &notices[i];
+		struct weft__path_port *port = device->ports[i];
 
-		if (!errand->port || !weft_list_empty(&errand->link))
-			continue;
-		errand->posted = false;
-		weft_list_push_back(&device->errands, &errand->link);
+		if (port && port->takes_notices)
+			weft_work_post(port->worker, &port->notice, event);
 	}
 	pthread_mutex_unlock(&device->lock);
-	post_again(&device->errand_timer, device);
 }
 
-static void cut(void *user)
+static void set_takes_notices(struct weft__path_port *port, bool on)
 {
-	struct weft__path_device *device = user;
+	pthread_mutex_lock(&port->device->lock);
+	port->takes_notices = on;
+	pthread_mutex_unlock(&port->device->lock);
+}
 
-	weft__ports_notify(device, device->cuts);
+void weft__port_start_work(struct weft__path_port *port)
+{
+	port->notice = (struct weft_work_item){.run = on_notice, .group = &port->notice};
+	set_takes_notices(port, true);
+}
+
+void weft__port_stop_work(struct weft__path_port *port)
+{
+	struct weft_work_item *item;
+	unsigned int events;
+
+	set_takes_notices(port, false);
+	while ((item = weft_work_take(port->worker, &port->notice, &events)))
+		item->run(item, WEFT__PORT_CLOSING);
+}
+
+static void on_network_down(void *device)
+{
+	weft__ports_notify(device, WEFT__PORT_NETWORK_DOWN);
 }
 
 /* ---- devices ---- */
 
-static void door_arm(void *user)
+static void listener_arm(void *user)
 {
 	struct weft__path_device *device = user;
 
-	device->driver->arm(device->door, true);
+	device->driver->arm(device->listener, true);
 }
 
-static void door_disarm(void *user)
+static void listener_disarm(void *user)
 {
 	struct weft__path_device *device = user;
 
-	device->driver->arm(device->door, false);
+	device->driver->arm(device->listener, false);
 }
 
 bool weft__device_wakes(const struct weft__path_device *device)
 {
-	/* Who lives on a virtual clock does not sleep. */
+	/* A worker on a virtual clock never sleeps. */
 	return (device->driver->caps & WEFT_NET_WAKES) || weft_clock_is_virtual(weft_worker_clock(device->opts.runner));
 }
 
 static int open_net(struct weft__path_device *device)
 {
 	struct weft_net_opts net_opts;
-	struct weft_net_port_opts door_opts;
+	struct weft_net_port_opts listener_opts;
 	int rc;
 
 	weft_net_opts_init(&net_opts, sizeof net_opts);
@@ -248,7 +168,7 @@ static int open_net(struct weft__path_device *device)
 	net_opts.worker_count = device->opts.worker_count;
 	net_opts.checks_itself = true;
 	net_opts.flags = WEFT_NET_ANY_INDEX;
-	net_opts.cut = cut;
+	net_opts.cut = on_network_down;
 	net_opts.user = device;
 	net_opts.name = device->opts.name;
 	net_opts.runtime_dir = device->opts.runtime_dir;
@@ -257,9 +177,9 @@ static int open_net(struct weft__path_device *device)
 	rc = weft_net_open(device->driver, &net_opts, &device->net);
 	if (rc < 0)
 		return rc;
-	weft_net_port_opts_init(&door_opts, sizeof door_opts);
-	door_opts.worker = device->opts.runner;
-	return weft_net_port_open(device->driver, device->net, &door_opts, &device->door);
+	weft_net_port_opts_init(&listener_opts, sizeof listener_opts);
+	listener_opts.worker = device->opts.runner;
+	return weft_net_port_open(device->driver, device->net, &listener_opts, &device->listener);
 }
 
 void weft__path_device_close(struct weft_device **out)
@@ -267,12 +187,11 @@ void weft__path_device_close(struct weft_device **out)
 	struct weft__path_device *device = (struct weft__path_device *)(void *)*out;
 
 	*out = NULL;
-	weft__knocks_drop(device, NULL);
-	weft_timer_cancel(device->opts.runner, &device->errand_timer);
+	weft__connects_cancel(device, NULL);
 	if (device->poller.poll)
 		weft_worker_remove_poller(device->opts.runner, &device->poller);
-	if (device->door)
-		device->driver->port_close(&device->door);
+	if (device->listener)
+		device->driver->port_close(&device->listener);
 	if (device->net)
 		device->driver->close(&device->net);
 	pthread_mutex_destroy(&device->lock);
@@ -293,7 +212,7 @@ int weft__path_device_open(const struct weft_device_opts *opts, struct weft_devi
 {
 	struct weft__path_device *device = calloc(1, sizeof *device);
 	struct weft_device *opened = (struct weft_device *)(void *)device;
-	bool knocks;
+	bool can_arm;
 	int rc;
 
 	if (!device)
@@ -301,14 +220,9 @@ int weft__path_device_open(const struct weft_device_opts *opts, struct weft_devi
 	device->opts = *opts;
 	device->driver = weft__path_net_of(opts->driver);
 	pthread_mutex_init(&device->lock, NULL);
-	weft_list_init(&device->knocks);
-	weft_list_init(&device->errands);
-	weft_timer_init(&device->errand_timer, post_again, device);
+	weft_list_init(&device->connects);
 	device->opts.name = opts->name ? strdup(opts->name) : NULL;
-	device->accepted = weft__accepted_new();
-	rc = device->accepted && (device->opts.name || !opts->name)
-		     ? 0
-		     : weft_set_error(WEFT_ENOMEM, "no memory for a network");
+	rc = device->opts.name || !opts->name ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for a network");
 	if (rc == 0)
 		rc = weft__congestion_find(opts->congestion, &device->congestion);
 	for (unsigned int i = 0; rc == 0 && i < 2; i++) {
@@ -316,16 +230,18 @@ int weft__path_device_open(const struct weft_device_opts *opts, struct weft_devi
 		if (rc == 0)
 			rc = draw_key(opts, &device->id_key[i]);
 	}
+	if (rc == 0 && !(device->accepted = weft__accepted_new(device->cookie_key)))
+		rc = weft_set_error(WEFT_ENOMEM, "no memory for a network");
 	if (rc == 0)
 		rc = open_net(device);
 	if (rc < 0) {
 		weft__path_device_close(&opened);
 		return rc;
 	}
-	knocks = weft__device_wakes(device) || device->driver->caps & WEFT_NET_KNOCKS;
-	device->poller = (struct weft_poller){.poll = weft__handshake_poll,
-					      .arm = knocks ? door_arm : NULL,
-					      .disarm = knocks ? door_disarm : NULL,
+	can_arm = weft__device_wakes(device) || device->driver->caps & WEFT_NET_KNOCKS;
+	device->poller = (struct weft_poller){.poll = weft__listener_poll,
+					      .arm = can_arm ? listener_arm : NULL,
+					      .disarm = can_arm ? listener_disarm : NULL,
 					      .user = device};
 	weft_worker_add_poller(opts->runner, &device->poller);
 	*out = opened;

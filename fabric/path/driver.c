@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The drivers that net drivers are made into.
+ * Builds a reliable driver over a net driver.
  */
 #include "path/device.h"
-#include "path/parcel.h"
 
 #include <weft/errors.h>
 
@@ -82,7 +81,7 @@ void weft__path_over_init(struct weft__path_over *over, const struct weft_net_dr
 		.device_close = weft__path_device_close,
 		.port_open = weft__path_port_open,
 		.port_close = weft__path_port_close,
-		.connect = weft__knock_connect,
+		.connect = weft__path_connect,
 		.disconnect = weft__path_disconnect,
 		.share = share,
 		.arm = arm,

@@ -5,22 +5,22 @@
  */
 #include "path/fragment.h"
 
-#include "path/receive.h"
+#include "path/receive/deliver.h"
 
 #include <endian.h>
 #include <weft/assert.h>
 
 #define FRAGMENTS_MAX 3u
 
-struct fragment_head {
+struct fragment_header {
 	uint16_t offset_bytes, total_bytes;
 	uint32_t zero;
 };
 
-_Static_assert(WEFT__PACKET_HEAD + sizeof(struct fragment_head) == WEFT__FRAGMENT_HEAD, "as in docs/wire.md");
-_Static_assert(WEFT__PACKET_HEAD + WEFT__ACK_MAX + WEFT__MESSAGE_HEAD + WEFT__INLINE_MAX <= WEFT__FRAGMENTED_MAX,
+_Static_assert(WEFT__PACKET_HEADER + sizeof(struct fragment_header) == WEFT__FRAGMENT_HEADER, "as in docs/wire.md");
+_Static_assert(WEFT__PACKET_HEADER + WEFT__ACK_MAX + WEFT__MESSAGE_HEADER + WEFT__INLINE_MAX <= WEFT__FRAGMENTED_MAX,
 	       "any packet of one small message can be fragmented");
-_Static_assert((WEFT__PAYLOAD_MIN - WEFT__FRAGMENT_HEAD) * FRAGMENTS_MAX >= WEFT__FRAGMENTED_MAX, "on any path");
+_Static_assert((WEFT__PAYLOAD_MIN - WEFT__FRAGMENT_HEADER) * FRAGMENTS_MAX >= WEFT__FRAGMENTED_MAX, "on any path");
 
 /* ---- sending ---- */
 
@@ -37,10 +37,10 @@ static uint32_t length_of(const struct weft_net_tx *packet)
 static bool send_fragments(struct weft__path *path, const struct weft_net_tx *packet)
 {
 	struct weft_net_port *net = weft__path_port(path)->net;
-	uint32_t room = (weft__path_payload(path) - WEFT__FRAGMENT_HEAD) & ~(WEFT__FRAME_ALIGN - 1), total = 0;
-	unsigned char whole[WEFT__FRAGMENTED_MAX], heads[FRAGMENTS_MAX][WEFT__FRAGMENT_HEAD];
+	uint32_t room = (weft__path_payload(path) - WEFT__FRAGMENT_HEADER) & ~(WEFT__FRAME_ALIGN - 1), total = 0;
+	unsigned char whole[WEFT__FRAGMENTED_MAX], headers[FRAGMENTS_MAX][WEFT__FRAGMENT_HEADER];
 	struct weft_net_tx fragments[FRAGMENTS_MAX];
-	struct weft__packet_head head;
+	struct weft__packet_header header;
 	unsigned int count = 0;
 
 	WEFT_ASSERT(packet->piece_count > 0 && length_of(packet) <= sizeof whole);
@@ -48,21 +48,21 @@ static bool send_fragments(struct weft__path *path, const struct weft_net_tx *pa
 		memcpy(whole + total, packet->pieces[i].data, packet->pieces[i].len_bytes);
 		total += packet->pieces[i].len_bytes;
 	}
-	(void)weft__packet_head_read(whole, total, &head);
-	head.form = WEFT__FORM_FRAGMENT;
+	(void)weft__packet_header_read(whole, total, &header);
+	header.form = WEFT__FORM_FRAGMENT;
 	for (uint32_t at = 0; at < total; at += room, count++) {
-		struct fragment_head part = {htole16((uint16_t)at), htole16((uint16_t)total), 0};
+		struct fragment_header part = {htole16((uint16_t)at), htole16((uint16_t)total), 0};
 
-		weft__packet_head_write(&head, heads[count]);
-		memcpy(heads[count] + WEFT__PACKET_HEAD, &part, sizeof part);
+		weft__packet_header_write(&header, headers[count]);
+		memcpy(headers[count] + WEFT__PACKET_HEADER, &part, sizeof part);
 		fragments[count] = (struct weft_net_tx){
 			.route = packet->route,
-			.pieces = {{.data = heads[count], .len_bytes = WEFT__FRAGMENT_HEAD},
+			.pieces = {{.data = headers[count], .len_bytes = WEFT__FRAGMENT_HEADER},
 				   {.data = whole + at, .len_bytes = total - at < room ? total - at : room}},
 			.piece_count = 2,
 			.ecn = packet->ecn,
 		};
-		weft__packet_seal(heads[count], fragments[count].pieces, 2);
+		weft__packet_seal(path, &fragments[count]);
 	}
 	return net->tx(net, fragments, count) == count;
 }
@@ -103,45 +103,45 @@ unsigned int weft__fragments_tx(struct weft__path *path, const struct weft_net_t
 
 bool weft__fragment_read(const unsigned char *bytes, uint32_t len_bytes, struct weft__fragment *out)
 {
-	struct fragment_head part;
+	struct fragment_header part;
 
-	if (len_bytes <= WEFT__FRAGMENT_HEAD || weft__packet_head_read(bytes, len_bytes, &out->head) < 0 ||
-	    out->head.form != WEFT__FORM_FRAGMENT)
+	if (len_bytes <= WEFT__FRAGMENT_HEADER || weft__packet_header_read(bytes, len_bytes, &out->header) < 0 ||
+	    out->header.form != WEFT__FORM_FRAGMENT)
 		return false;
-	memcpy(&part, bytes + WEFT__PACKET_HEAD, sizeof part);
+	memcpy(&part, bytes + WEFT__PACKET_HEADER, sizeof part);
 	out->offset_bytes = le16toh(part.offset_bytes);
 	out->total_bytes = le16toh(part.total_bytes);
-	out->len_bytes = len_bytes - WEFT__FRAGMENT_HEAD;
+	out->len_bytes = len_bytes - WEFT__FRAGMENT_HEADER;
 	return out->total_bytes <= WEFT__FRAGMENTED_MAX && out->offset_bytes + out->len_bytes <= out->total_bytes;
 }
 
 __attribute__((noinline, cold)) bool weft__fragment_take(struct weft__path_port *port)
 {
-	struct weft_net_rx *packet = &port->packets[port->packet_at];
+	struct weft_net_rx *packet = &port->rx.packets[port->rx.packet_at];
 	const unsigned char *bytes = packet->data;
 	struct weft__fragment fragment;
 	struct weft__partial *partial;
 	struct weft__path *path;
 
 	if (!weft__fragment_read(bytes, packet->len_bytes, &fragment) ||
-	    !(path = weft__path_by_id(port, fragment.head.path)) || !weft__path_is_from_peer(path, packet) ||
-	    !weft__packet_intact(bytes, packet->len_bytes)) {
+	    !(path = weft__path_by_id(port, fragment.header.path)) || !weft__path_is_from_peer(path, packet) ||
+	    !weft__packet_open(path, packet)) {
 		weft__packet_reject(port, packet);
 		return false;
 	}
-	partial = &port->reassembly->partial[path->id / WEFT__PORT_SLOTS % WEFT__REASSEMBLIES];
+	partial = &port->fragments->partial[path->id / WEFT__PORT_SLOTS % WEFT__REASSEMBLIES];
 	if (!fragment.offset_bytes) {
 		partial->path = path->id;
-		partial->number = fragment.head.number;
-	} else if (partial->path != path->id || partial->number != fragment.head.number ||
+		partial->number = fragment.header.number;
+	} else if (partial->path != path->id || partial->number != fragment.header.number ||
 		   partial->len_bytes != fragment.offset_bytes) {
 		return false;
 	}
-	memcpy(partial->bytes + fragment.offset_bytes, bytes + WEFT__FRAGMENT_HEAD, fragment.len_bytes);
+	memcpy(partial->bytes + fragment.offset_bytes, bytes + WEFT__FRAGMENT_HEADER, fragment.len_bytes);
 	partial->len_bytes = fragment.offset_bytes + fragment.len_bytes;
 	if (partial->len_bytes < fragment.total_bytes)
 		return false;
-	packet->data = memcpy(port->reassembly->whole[port->packet_at], partial->bytes, partial->len_bytes);
+	packet->data = memcpy(port->fragments->whole[port->rx.packet_at], partial->bytes, partial->len_bytes);
 	packet->len_bytes = partial->len_bytes;
 	return true;
 }

@@ -7,12 +7,12 @@
 
 #include "path/path_private.h"
 
-#define WEFT__FRAGMENT_HEAD (WEFT__PACKET_HEAD + 8u)
+#define WEFT__FRAGMENT_HEADER (WEFT__PACKET_HEADER + 8u)
 #define WEFT__FRAGMENTED_MAX 1536u /* bytes of a packet that is sent in fragments */
 #define WEFT__REASSEMBLIES 64u
 
 /* A port's. Fragments are sent back to back, so paths can share a few buffers. */
-struct weft__reassembly {
+struct weft__fragment_buffers {
 	struct weft__partial {
 		uint64_t path, number;
 		uint32_t len_bytes; /* received so far */
@@ -22,7 +22,7 @@ struct weft__reassembly {
 };
 
 struct weft__fragment {
-	struct weft__packet_head head;
+	struct weft__packet_header header;
 	uint32_t offset_bytes, len_bytes, total_bytes;
 };
 
@@ -30,7 +30,7 @@ struct weft__fragment {
 bool weft__fragment_read(const unsigned char *bytes, uint32_t len_bytes, struct weft__fragment *out);
 /* As the net's tx, but a packet that is too long for the path is sent in fragments. */
 unsigned int weft__fragments_tx(struct weft__path *path, const struct weft_net_tx *packets, unsigned int count);
-/* Takes the fragment at packet_at. True: it was the last one, and the whole packet has taken its place in the burst. */
+/* Takes the fragment at packet_at. True: it was the last, and the whole packet has replaced it in the burst. */
 bool weft__fragment_take(struct weft__path_port *port);
 
 static inline unsigned int weft__path_net_tx(struct weft__path *path, const struct weft_net_tx *packets,
@@ -45,7 +45,7 @@ static inline unsigned int weft__path_net_tx(struct weft__path *path, const stru
 
 static inline bool weft__is_fragment(const struct weft_net_rx *packet)
 {
-	return packet->len_bytes > WEFT__FRAGMENT_HEAD &&
+	return packet->len_bytes > WEFT__FRAGMENT_HEADER &&
 	       ((const unsigned char *)packet->data)[2] == (WEFT__WIRE_VERSION << 4 | WEFT__FORM_FRAGMENT);
 }
 

@@ -1,21 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Packets and frames to bytes and back. Whatever is read is checked here, and only here, for its form.
+ * Encoding and decoding of packets and frames. All checks of their syntax are here.
  */
 #include "path/packet.h"
 
 #include <endian.h>
 #include <string.h>
-#include <weft/crc32c.h>
 #include <weft/errors.h>
 
 #define FORM_AT 2u /* and behind it the epoch */
-#define TAG_AT 4u
-#define TAG_BYTES 4u
 #define PATH_AT 8u
 #define NUMBER_AT 16u
 #define FORM_MASK 0x7u
-#define HURRY_BIT 0x8u
+#define ACK_NOW_BIT 0x8u
 #define MICROSECOND_NS UINT64_C(1000)
 
 static void put32(unsigned char *to, uint32_t value)
@@ -56,56 +53,36 @@ static uint64_t get64(const unsigned char *from)
 
 /* ---- packets ---- */
 
-void weft__packet_head_write(const struct weft__packet_head *head, unsigned char *to)
+void weft__packet_header_write(const struct weft__packet_header *header, unsigned char *to)
 {
-	/* In whole words, as the check sum reads them next: it would wait for single bytes to have been written. */
-	put64(to, __builtin_bswap16(head->steer) | (WEFT__WIRE_VERSION << 4 | head->form) << 16 |
-			  (uint32_t)head->epoch << 24);
-	put64(to + PATH_AT, head->path);
-	put64(to + NUMBER_AT, head->number);
+	/* In whole words: the checksum's loads would stall on single-byte stores. */
+	put64(to, __builtin_bswap16(header->steer) | (WEFT__WIRE_VERSION << 4 | header->form) << 16 |
+			  (uint32_t)header->epoch << 24);
+	put64(to + PATH_AT, header->path);
+	put64(to + NUMBER_AT, header->number);
 }
 
-void weft__packet_hurry(unsigned char *head)
+void weft__packet_set_ack_now(unsigned char *header)
 {
-	head[2] |= HURRY_BIT;
+	header[2] |= ACK_NOW_BIT;
 }
 
-int weft__packet_head_read(const unsigned char *packet, size_t len_bytes, struct weft__packet_head *head)
+int weft__packet_header_read(const unsigned char *packet, size_t len_bytes, struct weft__packet_header *header)
 {
-	if (len_bytes < WEFT__PACKET_HEAD)
+	if (len_bytes < WEFT__PACKET_HEADER)
 		return -WEFT_EPROTO;
-	*head = (struct weft__packet_head){
+	*header = (struct weft__packet_header){
 		.steer = (uint16_t)(packet[0] << 8 | packet[1]),
 		.version = packet[2] >> 4,
 		.form = packet[2] & FORM_MASK,
-		.hurry = packet[2] & HURRY_BIT,
+		.ack_now = packet[2] & ACK_NOW_BIT,
 		.epoch = packet[3],
 		.path = get64(packet + PATH_AT),
 		.number = get64(packet + NUMBER_AT),
 	};
-	if (head->version != WEFT__WIRE_VERSION)
+	if (header->version != WEFT__WIRE_VERSION)
 		return -WEFT_EVERSION;
-	return head->form < WEFT__FORM_COUNT && !head->epoch ? 0 : -WEFT_EPROTO;
-}
-
-void weft__packet_seal(unsigned char *head, const struct weft_net_piece *pieces, unsigned int count)
-{
-	uint32_t crc = 0;
-
-	for (unsigned int i = 0; i < count; i++)
-		crc = weft_crc32c(crc, pieces[i].data, pieces[i].len_bytes);
-	put32(head + TAG_AT, crc);
-}
-
-bool weft__packet_intact(const unsigned char *packet, size_t len_bytes)
-{
-	unsigned char begin[TAG_AT + TAG_BYTES];
-	uint32_t crc;
-
-	put64(begin, get32(packet)); /* with no tag */
-	crc = weft_crc32c(0, begin, sizeof begin);
-	crc = weft_crc32c(crc, packet + sizeof begin, len_bytes - sizeof begin);
-	return get32(packet + TAG_AT) == crc;
+	return header->form < WEFT__FORM_COUNT && !header->epoch ? 0 : -WEFT_EPROTO;
 }
 
 /* ---- frames: kind and class, stream, length, sequence; then what the kind has ---- */
@@ -114,8 +91,8 @@ bool weft__packet_intact(const unsigned char *packet, size_t len_bytes)
 #define ECN_BIT 0x10u
 #define WANTS_BIT 0x20u
 
-static void head_write(unsigned char *to, enum weft__frame_kind kind, unsigned int class_, unsigned int stream,
-		       uint32_t len_bytes, uint32_t sequence)
+static void header_write(unsigned char *to, enum weft__frame_kind kind, unsigned int class_, unsigned int stream,
+			 uint32_t len_bytes, uint32_t sequence)
 {
 	put64(to, class_ << KIND_BITS | kind | (stream & 0xff) << 8 | len_bytes << 16 | (uint64_t)sequence << 32);
 }
@@ -123,14 +100,14 @@ static void head_write(unsigned char *to, enum weft__frame_kind kind, unsigned i
 void weft__message_write(unsigned char *to, unsigned int class_, unsigned int stream, uint32_t sequence, uint64_t meta,
 			 uint32_t len_bytes)
 {
-	head_write(to, WEFT__FRAME_MESSAGE, class_, stream, len_bytes, sequence);
+	header_write(to, WEFT__FRAME_MESSAGE, class_, stream, len_bytes, sequence);
 	put64(to + 8, meta);
 }
 
 void weft__large_write(unsigned char *to, unsigned int class_, unsigned int stream, uint32_t sequence, uint64_t meta,
 		       uint64_t total_bytes, uint32_t head_len_bytes, bool wants)
 {
-	head_write(to, WEFT__FRAME_LARGE, class_, stream, head_len_bytes, sequence);
+	header_write(to, WEFT__FRAME_LARGE, class_, stream, head_len_bytes, sequence);
 	to[0] |= wants ? WANTS_BIT : 0;
 	put64(to + 8, meta);
 	put64(to + 16, total_bytes);
@@ -139,7 +116,7 @@ void weft__large_write(unsigned char *to, unsigned int class_, unsigned int stre
 void weft__chunk_write(unsigned char *to, unsigned int stream, uint32_t sequence, uint64_t total_bytes,
 		       uint64_t offset_bytes, uint32_t len_bytes, bool wants)
 {
-	head_write(to, WEFT__FRAME_CHUNK, 0, stream, len_bytes, sequence);
+	header_write(to, WEFT__FRAME_CHUNK, 0, stream, len_bytes, sequence);
 	to[0] |= wants ? WANTS_BIT : 0;
 	put64(to + 8, total_bytes);
 	put64(to + 16, offset_bytes);
@@ -147,38 +124,38 @@ void weft__chunk_write(unsigned char *to, unsigned int stream, uint32_t sequence
 
 void weft__grant_write(unsigned char *to, unsigned int stream, uint32_t sequence, uint64_t up_to_bytes)
 {
-	head_write(to, WEFT__FRAME_GRANT, 0, stream, 0, sequence);
+	header_write(to, WEFT__FRAME_GRANT, 0, stream, 0, sequence);
 	put64(to + 8, up_to_bytes);
 }
 
 void weft__allow_write(unsigned char *to, uint32_t number, uint64_t bytes)
 {
-	head_write(to, WEFT__FRAME_ALLOW, 0, 0, 0, number);
+	header_write(to, WEFT__FRAME_ALLOW, 0, 0, 0, number);
 	put64(to + 8, bytes);
 }
 
 void weft__plain_write(unsigned char *to, enum weft__frame_kind kind, uint32_t reason)
 {
-	head_write(to, kind, 0, 0, 0, reason);
+	header_write(to, kind, 0, 0, 0, reason);
 }
 
 void weft__padded_ping_write(unsigned char *to, uint32_t padding_bytes)
 {
-	head_write(to, WEFT__FRAME_PING, 0, 0, padding_bytes, 0);
+	header_write(to, WEFT__FRAME_PING, 0, 0, padding_bytes, 0);
 }
 
-static void ack_head_write(unsigned char *to, uint32_t count, bool has_ecn, uint64_t delay_ns)
+static void ack_header_write(unsigned char *to, uint32_t count, bool has_ecn, uint64_t delay_ns)
 {
 	uint64_t delay_us = 0;
 
 	if (WEFT_UNLIKELY(delay_ns >= MICROSECOND_NS)) /* not where an answer carries it */
 		delay_us = delay_ns / MICROSECOND_NS < UINT32_MAX ? delay_ns / MICROSECOND_NS : UINT32_MAX;
-	head_write(to, WEFT__FRAME_ACK, has_ecn, 0, count, (uint32_t)delay_us);
+	header_write(to, WEFT__FRAME_ACK, has_ecn, 0, count, (uint32_t)delay_us);
 }
 
 void weft__plain_ack_write(unsigned char *to, uint64_t first, uint64_t last, uint64_t delay_ns)
 {
-	ack_head_write(to, 1, false, delay_ns);
+	ack_header_write(to, 1, false, delay_ns);
 	put64(to + 8, last);
 	put64(to + 16, last - first);
 	put64(to + 24, 0);
@@ -201,7 +178,7 @@ uint32_t weft__ack_write(unsigned char *to, uint32_t room_bytes, const struct we
 		len_bytes += 8;
 		count++;
 	}
-	ack_head_write(to, count, ack->has_ecn, ack->delay_ns);
+	ack_header_write(to, count, ack->has_ecn, ack->delay_ns);
 	put64(to + 8, ack->ranges[0].last);
 	put64(to + 16, ack->ranges[0].last - ack->ranges[0].first);
 	put64(to + 24, ack->ce_count);
@@ -257,10 +234,10 @@ bool weft__plain_ack_read(const unsigned char *frame, uint32_t left_bytes, struc
 /* How long the frame is, data included; 0: no such frame. */
 static uint32_t frame_len(enum weft__frame_kind kind, uint32_t len_bytes)
 {
-	static const uint8_t heads[] = {
-		[WEFT__FRAME_PING] = WEFT__FRAME_HEAD,   [WEFT__FRAME_MESSAGE] = WEFT__MESSAGE_HEAD,
-		[WEFT__FRAME_LARGE] = WEFT__LARGE_HEAD,  [WEFT__FRAME_CHUNK] = WEFT__CHUNK_HEAD,
-		[WEFT__FRAME_GRANT] = WEFT__GRANT_BYTES, [WEFT__FRAME_CLOSE] = WEFT__FRAME_HEAD,
+	static const uint8_t headers[] = {
+		[WEFT__FRAME_PING] = WEFT__FRAME_HEADER,  [WEFT__FRAME_MESSAGE] = WEFT__MESSAGE_HEADER,
+		[WEFT__FRAME_LARGE] = WEFT__LARGE_HEADER, [WEFT__FRAME_CHUNK] = WEFT__CHUNK_HEADER,
+		[WEFT__FRAME_GRANT] = WEFT__GRANT_BYTES,  [WEFT__FRAME_CLOSE] = WEFT__FRAME_HEADER,
 		[WEFT__FRAME_ALLOW] = WEFT__ALLOW_BYTES,
 	};
 
@@ -271,11 +248,11 @@ static uint32_t frame_len(enum weft__frame_kind kind, uint32_t len_bytes)
 	case WEFT__FRAME_MESSAGE:
 	case WEFT__FRAME_LARGE:
 	case WEFT__FRAME_CHUNK:
-		return heads[kind] + len_bytes;
+		return headers[kind] + len_bytes;
 	case WEFT__FRAME_GRANT:
 	case WEFT__FRAME_CLOSE:
 	case WEFT__FRAME_ALLOW:
-		return len_bytes ? 0 : heads[kind]; /* they carry nothing */
+		return len_bytes ? 0 : headers[kind]; /* they carry nothing */
 	}
 	return 0;
 }
@@ -285,31 +262,31 @@ bool weft__message_read(const unsigned char *packet, uint32_t len_bytes, uint32_
 	const unsigned char *from = packet + at;
 	uint32_t left = len_bytes - at, whole;
 
-	if (left < WEFT__MESSAGE_HEAD || (from[0] & ((1u << KIND_BITS) - 1)) != WEFT__FRAME_MESSAGE)
+	if (left < WEFT__MESSAGE_HEADER || (from[0] & ((1u << KIND_BITS) - 1)) != WEFT__FRAME_MESSAGE)
 		return false;
 	message->len_bytes = get16(from + 2);
 	message->stream = from[1];
 	message->sequence = get32(from + 4);
 	message->meta = get64(from + 8);
-	message->data = from + WEFT__MESSAGE_HEAD;
-	whole = WEFT__MESSAGE_HEAD + message->len_bytes;
+	message->data = from + WEFT__MESSAGE_HEADER;
+	whole = WEFT__MESSAGE_HEADER + message->len_bytes;
 	message->end = at + (weft__frame_padded(whole) < left ? weft__frame_padded(whole) : left);
 	return whole <= left;
 }
 
-bool weft__alone_packet_read(const unsigned char *packet, uint32_t len_bytes, struct weft__alone_packet *alone)
+bool weft__fast_packet_read(const unsigned char *packet, uint32_t len_bytes, struct weft__fast_packet *fast)
 {
-	uint32_t at = WEFT__PACKET_HEAD + WEFT__ACK_MIN;
+	uint32_t at = WEFT__PACKET_HEADER + WEFT__ACK_MIN;
 
 	if (len_bytes < at || get16(packet + FORM_AT) != (WEFT__WIRE_VERSION << 4 | WEFT__FORM_PATH))
 		return false;
-	alone->path = get64(packet + PATH_AT);
-	alone->number = get64(packet + NUMBER_AT);
-	alone->ack = packet + WEFT__PACKET_HEAD;
-	return weft__message_read(packet, len_bytes, at, &alone->message) && alone->message.end == len_bytes;
+	fast->path = get64(packet + PATH_AT);
+	fast->number = get64(packet + NUMBER_AT);
+	fast->ack = packet + WEFT__PACKET_HEADER;
+	return weft__message_read(packet, len_bytes, at, &fast->message) && fast->message.end == len_bytes;
 }
 
-static void head_read(const unsigned char *from, struct weft__frame *frame)
+static void header_read(const unsigned char *from, struct weft__frame *frame)
 {
 	*frame = (struct weft__frame){
 		.kind = from[0] & ((1u << KIND_BITS) - 1),
@@ -323,13 +300,13 @@ static void head_read(const unsigned char *from, struct weft__frame *frame)
 
 bool weft__last_chunk_read(const unsigned char *frame, uint32_t left_bytes, struct weft__frame *chunk)
 {
-	if (left_bytes < WEFT__CHUNK_HEAD)
+	if (left_bytes < WEFT__CHUNK_HEADER)
 		return false;
-	head_read(frame, chunk);
+	header_read(frame, chunk);
 	chunk->total_bytes = get64(frame + 8);
 	chunk->offset_bytes = get64(frame + 16);
-	chunk->data = frame + WEFT__CHUNK_HEAD;
-	return chunk->kind == WEFT__FRAME_CHUNK && chunk->len_bytes == left_bytes - WEFT__CHUNK_HEAD;
+	chunk->data = frame + WEFT__CHUNK_HEADER;
+	return chunk->kind == WEFT__FRAME_CHUNK && chunk->len_bytes == left_bytes - WEFT__CHUNK_HEADER;
 }
 
 int weft__frame_read(const unsigned char *packet, uint32_t len_bytes, uint32_t *at, struct weft__frame *frame,
@@ -340,9 +317,9 @@ int weft__frame_read(const unsigned char *packet, uint32_t len_bytes, uint32_t *
 
 	if (!left)
 		return 0;
-	if (left < WEFT__FRAME_HEAD)
+	if (left < WEFT__FRAME_HEADER)
 		return -WEFT_EPROTO;
-	head_read(from, frame);
+	header_read(from, frame);
 	if (frame->kind == WEFT__FRAME_ACK && ack_read(from, left, frame->len_bytes, ack) < 0)
 		return -WEFT_EPROTO;
 	whole = frame_len(frame->kind, frame->len_bytes);

@@ -1,34 +1,34 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What stands in a packet (docs/wire.md). Numbers are little-endian but for the steering bytes.
+ * The packet format (docs/wire.md). Numbers are little-endian but for the steering bytes.
  *
  *   0  steer 2     index of the port that receives it, network order: drivers read nothing else
  *   2  form 1      version in the upper four bits, enum weft__form in the lower
  *   3  epoch 1     of the key that seals it; 0: nothing is sealed
  *   4  tag 4       CRC32C of the whole packet with this field 0. A seal has a longer one
- *   8  path 8      the receiver's own name for the path; 0 in packets of the handshake
+ *   8  path 8      the receiver's id for the path; 0 in packets of the handshake
  *  16  number 8    of the packet: each goes out once
  *  24  frames, each beginning at a multiple of 8
  */
 #ifndef PATH_PACKET_H
 #define PATH_PACKET_H
 
-#include "path/recovery.h"
+#include "path/recovery/recovery.h"
 
 #include <stddef.h>
 #include <weft/net.h>
 
 #define WEFT__WIRE_VERSION 2u
-#define WEFT__PACKET_HEAD 24u
+#define WEFT__PACKET_HEADER 24u
 #define WEFT__FRAME_ALIGN 8u
 
 enum weft__form {
-	WEFT__FORM_PATH,   /* frames of a path that stands */
-	WEFT__FORM_KNOCK,  /* may I have a path? */
-	WEFT__FORM_COOKIE, /* come again with this, so that I know you are there */
+	WEFT__FORM_PATH,    /* frames of an established path */
+	WEFT__FORM_CONNECT, /* a connect request */
+	WEFT__FORM_COOKIE,  /* repeat the request with this cookie, to validate the address */
 	WEFT__FORM_ACCEPT,
 	WEFT__FORM_REFUSE,
-	WEFT__FORM_RESET,    /* the path of that packet is unknown here */
+	WEFT__FORM_RESET,    /* stateless reset: that packet's path is unknown here */
 	WEFT__FORM_FRAGMENT, /* part of a packet of a path */
 	WEFT__FORM_COUNT,
 };
@@ -40,19 +40,19 @@ enum weft__feature {
 };
 #define WEFT__FEATURES (WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS)
 
-struct weft__packet_head {
+struct weft__packet_header {
 	uint16_t steer;
-	uint8_t version; /* of who sent it; written is ours */
+	uint8_t version; /* the sender's; ignored when writing */
 	uint8_t form, epoch;
-	bool hurry; /* its sender waits for the acknowledgement; written by weft__packet_hurry */
+	bool ack_now; /* the sender waits for the ACK; set by weft__packet_set_ack_now */
 	uint64_t path;
 	uint64_t number;
 };
 
 enum weft__frame_kind {
-	WEFT__FRAME_PING = 1, /* wants an acknowledgement, and nothing else. May be padded with what means nothing */
+	WEFT__FRAME_PING = 1, /* elicits an ACK; may be padded */
 	WEFT__FRAME_MESSAGE,  /* a small message, whole */
-	WEFT__FRAME_LARGE,    /* what is to be known of a large one, beside its bytes */
+	WEFT__FRAME_LARGE,    /* a large message's length and metadata */
 	WEFT__FRAME_CHUNK,    /* some of its bytes */
 	WEFT__FRAME_GRANT,    /* receiver: bytes of that message up to there may come */
 	WEFT__FRAME_ACK,
@@ -61,10 +61,10 @@ enum weft__frame_kind {
 };
 
 /* Of all kinds: the first 8 bytes. */
-#define WEFT__FRAME_HEAD 8u
-#define WEFT__MESSAGE_HEAD 16u
-#define WEFT__LARGE_HEAD 24u
-#define WEFT__CHUNK_HEAD 24u
+#define WEFT__FRAME_HEADER 8u
+#define WEFT__MESSAGE_HEADER 16u
+#define WEFT__LARGE_HEADER 24u
+#define WEFT__CHUNK_HEADER 24u
 #define WEFT__GRANT_BYTES 16u
 #define WEFT__ALLOW_BYTES 16u
 #define WEFT__ACK_MAX (32u + 8u * (WEFT__ACK_RANGES_MAX - 1))
@@ -89,15 +89,11 @@ static inline uint32_t weft__frame_padded(uint32_t len_bytes)
 	return (len_bytes + WEFT__FRAME_ALIGN - 1) & ~(WEFT__FRAME_ALIGN - 1);
 }
 
-void weft__packet_head_write(const struct weft__packet_head *head, unsigned char *to);
-/* -WEFT_EPROTO: too short, or not of this kind; -WEFT_EVERSION, with the head read. The tag is looked at by weft__packet_intact. */
-int weft__packet_head_read(const unsigned char *packet, size_t len_bytes, struct weft__packet_head *head);
-/* Writes the tag of a packet whose head is at the front of the first piece. */
-void weft__packet_seal(unsigned char *head, const struct weft_net_piece *pieces, unsigned int count);
-/* Makes a packet of a path say that its sender waits, before it is sealed. */
-void weft__packet_hurry(unsigned char *head);
-/* Whether the tag fits the packet, which is at least WEFT__PACKET_HEAD long. */
-bool weft__packet_intact(const unsigned char *packet, size_t len_bytes);
+void weft__packet_header_write(const struct weft__packet_header *header, unsigned char *to);
+/* -WEFT_EPROTO: too short, or not of this kind; -WEFT_EVERSION, with the header read. See seal.h for the tag. */
+int weft__packet_header_read(const unsigned char *packet, size_t len_bytes, struct weft__packet_header *header);
+/* Sets the ACK-now bit, before the packet is sealed. */
+void weft__packet_set_ack_now(unsigned char *header);
 
 /* A small message as it stands in a packet. */
 struct weft__message {
@@ -108,14 +104,14 @@ struct weft__message {
 	uint8_t stream;
 };
 
-/* A packet of a path that says nothing but an acknowledgement, if that is one, and a small message. */
-struct weft__alone_packet {
+/* A packet for the fast path: what may be an ACK with one range, and one small message. */
+struct weft__fast_packet {
 	uint64_t path, number;
 	const unsigned char *ack; /* WEFT__ACK_MIN bytes */
 	struct weft__message message;
 };
 
-/* Write a frame's head; what follows it is the caller's to copy, and to pad. */
+/* Write a frame's header; what follows it is the caller's to copy, and to pad. */
 void weft__message_write(unsigned char *to, unsigned int class_, unsigned int stream, uint32_t sequence, uint64_t meta,
 			 uint32_t len_bytes);
 void weft__large_write(unsigned char *to, unsigned int class_, unsigned int stream, uint32_t sequence, uint64_t meta,
@@ -123,7 +119,7 @@ void weft__large_write(unsigned char *to, unsigned int class_, unsigned int stre
 void weft__chunk_write(unsigned char *to, unsigned int stream, uint32_t sequence, uint64_t total_bytes,
 		       uint64_t offset_bytes, uint32_t len_bytes, bool wants);
 void weft__grant_write(unsigned char *to, unsigned int stream, uint32_t sequence, uint64_t up_to_bytes);
-/* Number: of those that were sent on the path; an older one is none. */
+/* number: counts the path's ALLOW frames, so that a stale one is ignored. */
 void weft__allow_write(unsigned char *to, uint32_t number, uint64_t bytes);
 void weft__plain_write(unsigned char *to, enum weft__frame_kind kind, uint32_t reason);
 /* So many bytes follow. */
@@ -138,7 +134,7 @@ bool weft__plain_ack_read(const unsigned char *frame, uint32_t left_bytes, struc
 /* Reads the frame at `at` if it is a small message, and whole; false: it is something else, or nothing. */
 bool weft__message_read(const unsigned char *packet, uint32_t len_bytes, uint32_t at, struct weft__message *message);
 /* False: it is another kind of packet, or none. Its tag is not looked at. */
-bool weft__alone_packet_read(const unsigned char *packet, uint32_t len_bytes, struct weft__alone_packet *alone);
+bool weft__fast_packet_read(const unsigned char *packet, uint32_t len_bytes, struct weft__fast_packet *fast);
 /* Reads a frame if it is a chunk that ends its packet; false: it is something else, or nothing. */
 bool weft__last_chunk_read(const unsigned char *frame, uint32_t left_bytes, struct weft__frame *chunk);
 /*

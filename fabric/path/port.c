@@ -2,23 +2,37 @@
 /*
  * Ports of paths over datagrams: their tables, and what they do each turn besides receiving.
  */
-#include "path/alone.h"
 #include "path/device.h"
 #include "path/fragment.h"
-#include "path/held.h"
-#include "path/path_private.h"
 #include "path/table.h"
+#include "path/transmit/control_frames.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <weft/errors.h>
 
 static void init_lists(struct weft__path_port *port)
 {
-	struct weft_list *lists[] = {&port->paths,     &port->parting, &port->dirty,    &port->ended,
-				     &port->free_held, &port->spent,   &port->receiving};
+	struct weft_list *lists[] = {
+		&port->paths,        &port->lifecycle.closing, &port->tx.dirty,          &port->lifecycle.ended,
+		&port->reorder.free, &port->reorder.delivered, &port->incoming.receiving};
 
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
 		weft_list_init(lists[i]);
+}
+
+/* False: no memory. */
+static bool index_init(const struct weft__path_port *port, struct weft_hash_table *index)
+{
+	weft_hash_table_init_fixed(index, weft__table_new(WEFT__BUCKETS, sizeof *index->buckets), WEFT__BUCKETS);
+	memcpy(index->key, port->device->cookie_key, sizeof index->key);
+	return index->buckets;
+}
+
+static void index_free(struct weft_hash_table *index)
+{
+	WEFT_DASSERT(!index->count);
+	weft__table_free(index->buckets, WEFT__BUCKETS, sizeof *index->buckets);
 }
 
 /* Tables are made once and touched when they are used: what is never used costs no memory. */
@@ -26,26 +40,29 @@ static int make_tables(struct weft__path_port *port)
 {
 	port->slots = weft__table_new(WEFT__PORT_SLOTS, sizeof(struct weft__path *));
 	port->slots_taken = weft__table_new(WEFT__SLOT_WORDS, sizeof(_Atomic uint64_t));
-	port->homes = weft__table_new((size_t)2 * WEFT__PORT_OUTGOING, sizeof *port->homes);
-	port->parcels = weft__table_new(WEFT__PORT_PARCELS, sizeof *port->parcels);
-	port->outgoing = weft__table_new(WEFT__PORT_OUTGOING, sizeof *port->outgoing);
-	port->incoming = weft__table_new(WEFT__PORT_INCOMING, sizeof *port->incoming);
-	port->windows = weft__table_new(WEFT__PORT_WINDOWS, sizeof *port->windows);
-	port->sources = weft__table_new(WEFT__SOURCES, sizeof *port->sources);
-	port->held = weft__table_new(WEFT__PORT_HELD, sizeof *port->held);
-	port->held_buckets = weft__table_new(WEFT__BUCKETS, sizeof *port->held_buckets);
-	port->incoming_buckets = weft__table_new(WEFT__BUCKETS, sizeof *port->incoming_buckets);
-	port->peer_ids = weft__table_new(WEFT__BUCKETS, sizeof *port->peer_ids);
-	port->reassembly = weft__table_new(1, sizeof *port->reassembly);
-	port->heads = weft__table_new(WEFT__TX_BURST, sizeof *port->heads);
-	if (!port->slots || !port->slots_taken || !port->homes || !port->parcels || !port->outgoing ||
-	    !port->incoming || !port->windows || !port->sources || !port->held || !port->held_buckets ||
-	    !port->incoming_buckets || !port->peer_ids || !port->reassembly || !port->heads)
+	port->outgoing.completions = weft__table_new((size_t)2 * WEFT__PORT_OUTGOING,
+						     sizeof *port->outgoing.completions);
+	port->units.table = weft__table_new(WEFT__PORT_UNITS, sizeof *port->units.table);
+	port->outgoing.table = weft__table_new(WEFT__PORT_OUTGOING, sizeof *port->outgoing.table);
+	port->incoming.table = weft__table_new(WEFT__PORT_INCOMING, sizeof *port->incoming.table);
+	port->reassembly.windows = weft__table_new(WEFT__PORT_WINDOWS, sizeof *port->reassembly.windows);
+	port->shares.sources = weft__table_new(WEFT__SOURCES, sizeof *port->shares.sources);
+	port->reorder.table = weft__table_new(WEFT__PORT_HELD, sizeof *port->reorder.table);
+	port->fragments = weft__table_new(1, sizeof *port->fragments);
+	port->tx.headers = weft__table_new(WEFT__TX_BURST, sizeof *port->tx.headers);
+	if (!port->slots || !port->slots_taken || !port->outgoing.completions || !port->units.table ||
+	    !port->outgoing.table || !port->incoming.table || !port->reassembly.windows || !port->shares.sources ||
+	    !port->reorder.table || !index_init(port, &port->reorder.index) ||
+	    !index_init(port, &port->incoming.index) || !index_init(port, &port->reset.peer_ids) || !port->fragments ||
+	    !port->tx.headers)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a network's port");
-	weft__places_init(&port->free_parcels, &port->parcels->link, sizeof *port->parcels, WEFT__PORT_PARCELS);
-	weft__places_init(&port->free_outgoing, &port->outgoing->link, sizeof *port->outgoing, WEFT__PORT_OUTGOING);
-	weft__places_init(&port->free_incoming, &port->incoming->link, sizeof *port->incoming, WEFT__PORT_INCOMING);
-	weft__places_init(&port->free_windows, &port->windows->link, sizeof *port->windows, WEFT__PORT_WINDOWS);
+	weft__free_list_init(&port->units.free, &port->units.table->link, sizeof *port->units.table, WEFT__PORT_UNITS);
+	weft__free_list_init(&port->outgoing.free, &port->outgoing.table->link, sizeof *port->outgoing.table,
+			     WEFT__PORT_OUTGOING);
+	weft__free_list_init(&port->incoming.free, &port->incoming.table->link, sizeof *port->incoming.table,
+			     WEFT__PORT_INCOMING);
+	weft__free_list_init(&port->reassembly.free_windows, &port->reassembly.windows->link,
+			     sizeof *port->reassembly.windows, WEFT__PORT_WINDOWS);
 	return 0;
 }
 
@@ -68,37 +85,39 @@ static __attribute__((noinline)) void flush_dirty(struct weft__path_port *port)
 
 	weft_list_init(&due);
 	weft_list_init(&served);
-	while ((first = weft_list_pop_front(&port->dirty)))
+	while ((first = weft_list_pop_front(&port->tx.dirty)))
 		weft_list_push_back(&due, first);
 	while ((first = weft_list_pop_front(&due))) {
 		struct weft__path *path = WEFT_CONTAINER_OF(first, struct weft__path, in_dirty);
 		uint32_t waiting_bytes = port->net->waiting_bytes;
 		bool sent = weft__path_transmit(path);
 
-		if (path->ack_at_once)
+		if (path->ack.immediate)
 			weft__path_acknowledge(path);
 		if (sent)
 			continue;
-		weft__path_dirty(path);                         /* if it has not become so meanwhile */
-		if (port->net->waiting_bytes > waiting_bytes) { /* it has had the net's room: the others have it next */
+		weft__path_dirty(path); /* if it has not become so meanwhile */
+		if (port->net->waiting_bytes >
+		    waiting_bytes) { /* it has filled the net's queue: the others go first next time */
 			weft_list_remove(&path->in_dirty);
 			weft_list_push_back(&served, &path->in_dirty);
 		}
 	}
 	while ((first = weft_list_pop_front(&served)))
-		weft_list_push_back(&port->dirty, first);
+		weft_list_push_back(&port->tx.dirty, first);
 }
 
 void weft__path_flush(struct weft_port *base)
 {
 	struct weft__path_port *port = weft__port_of(base);
 
-	if (port->untimed)
-		weft__alone_time(port);
-	if (!weft_list_empty(&port->dirty))
+	weft__port_assert_owner(port);
+	if (port->fast.untimed)
+		weft__fast_path_timestamp(port);
+	if (!weft_list_empty(&port->tx.dirty))
 		flush_dirty(port);
-	base->flush_due = !weft_list_empty(&port->dirty);
-	port->clock_is_new = false; /* what is sent from now on answers nothing of this turn */
+	base->flush_due = !weft_list_empty(&port->tx.dirty);
+	port->rx.clock_is_new = false; /* what is sent from now on answers nothing of this turn */
 }
 
 static unsigned int reap(struct weft_port *base, uint64_t *cookies, unsigned int max)
@@ -106,11 +125,12 @@ static unsigned int reap(struct weft_port *base, uint64_t *cookies, unsigned int
 	struct weft__path_port *port = weft__port_of(base);
 	unsigned int count = 0;
 
-	weft__path_see_to_control(port);
-	while (count < max && port->home_count) {
-		cookies[count++] = port->homes[port->home_first];
-		port->home_first = (port->home_first + 1) % (2 * WEFT__PORT_OUTGOING);
-		port->home_count--;
+	weft__port_assert_owner(port);
+	weft__path_process_control(port);
+	while (count < max && port->outgoing.completion_count) {
+		cookies[count++] = port->outgoing.completions[port->outgoing.completion_first];
+		port->outgoing.completion_first = (port->outgoing.completion_first + 1) % (2 * WEFT__PORT_OUTGOING);
+		port->outgoing.completion_count--;
 	}
 	return count;
 }
@@ -119,18 +139,19 @@ static void tables_free(struct weft__path_port *port)
 {
 	weft__table_free(port->slots, WEFT__PORT_SLOTS, sizeof(struct weft__path *));
 	weft__table_free(port->slots_taken, WEFT__SLOT_WORDS, sizeof(_Atomic uint64_t));
-	weft__table_free(port->homes, (size_t)2 * WEFT__PORT_OUTGOING, sizeof *port->homes);
-	weft__table_free(port->parcels, WEFT__PORT_PARCELS, sizeof *port->parcels);
-	weft__table_free(port->outgoing, WEFT__PORT_OUTGOING, sizeof *port->outgoing);
-	weft__table_free(port->incoming, WEFT__PORT_INCOMING, sizeof *port->incoming);
-	weft__table_free(port->windows, WEFT__PORT_WINDOWS, sizeof *port->windows);
-	weft__table_free(port->sources, WEFT__SOURCES, sizeof *port->sources);
-	weft__table_free(port->held, WEFT__PORT_HELD, sizeof *port->held);
-	weft__table_free(port->held_buckets, WEFT__BUCKETS, sizeof *port->held_buckets);
-	weft__table_free(port->incoming_buckets, WEFT__BUCKETS, sizeof *port->incoming_buckets);
-	weft__table_free(port->peer_ids, WEFT__BUCKETS, sizeof *port->peer_ids);
-	weft__table_free(port->reassembly, 1, sizeof *port->reassembly);
-	weft__table_free(port->heads, WEFT__TX_BURST, sizeof *port->heads);
+	weft__table_free(port->outgoing.completions, (size_t)2 * WEFT__PORT_OUTGOING,
+			 sizeof *port->outgoing.completions);
+	weft__table_free(port->units.table, WEFT__PORT_UNITS, sizeof *port->units.table);
+	weft__table_free(port->outgoing.table, WEFT__PORT_OUTGOING, sizeof *port->outgoing.table);
+	weft__table_free(port->incoming.table, WEFT__PORT_INCOMING, sizeof *port->incoming.table);
+	weft__table_free(port->reassembly.windows, WEFT__PORT_WINDOWS, sizeof *port->reassembly.windows);
+	weft__table_free(port->shares.sources, WEFT__SOURCES, sizeof *port->shares.sources);
+	weft__table_free(port->reorder.table, WEFT__PORT_HELD, sizeof *port->reorder.table);
+	index_free(&port->reorder.index);
+	index_free(&port->incoming.index);
+	index_free(&port->reset.peer_ids);
+	weft__table_free(port->fragments, 1, sizeof *port->fragments);
+	weft__table_free(port->tx.headers, WEFT__TX_BURST, sizeof *port->tx.headers);
 	free(port);
 }
 
@@ -140,7 +161,7 @@ static unsigned int nothing(void *user)
 	return 0;
 }
 
-/* One that cannot be armed is all that it takes. */
+/* A poller that cannot be armed makes the worker poll by timer. */
 static void poll_by_timer(struct weft__path_port *port)
 {
 	if (weft__device_wakes(port->device))
@@ -149,12 +170,12 @@ static void poll_by_timer(struct weft__path_port *port)
 	weft_worker_add_poller(port->worker, &port->timed);
 }
 
-/* Small messages fit into any packet, with all heads. */
+/* Small messages fit into any packet, with all headers. */
 static uint32_t inline_max(const struct weft_net_port *net)
 {
-	uint32_t room = net->payload_least - WEFT__PACKET_HEAD - WEFT__ACK_MIN;
+	uint32_t room = net->payload_least - WEFT__PACKET_HEADER - WEFT__ACK_MIN;
 
-	room = (room & ~(WEFT__FRAME_ALIGN - 1)) - WEFT__MESSAGE_HEAD;
+	room = (room & ~(WEFT__FRAME_ALIGN - 1)) - WEFT__MESSAGE_HEADER;
 	return net->payload_least && room < WEFT__INLINE_MAX ? room : WEFT__INLINE_MAX;
 }
 
@@ -182,7 +203,7 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 	port->pool = opts->pool;
 	port->loan_quota_bytes = opts->loan_quota_bytes;
 	weft__budget_init(port);
-	weft_timer_init(&port->slow_look, weft__grants_look_for_slow, port);
+	weft_timer_init(&port->grants.slow_timer, weft__grants_check_slow, port);
 	init_lists(port);
 	rc = make_tables(port);
 	pthread_mutex_lock(&device->lock);
@@ -206,31 +227,32 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 	}
 	port->base.inline_max = inline_max(port->net);
 	poll_by_timer(port);
-	weft__port_listen(device, port);
+	weft__port_start_work(port);
 	*out = &port->base;
 	return 0;
 }
 
-/* Peers are owed what was accepted, and a farewell; they have a moment to take it, of which all ports that close have a part. */
-static void part_all(struct weft__path_port *port)
+/* Drains and closes all paths, within the time that the device's closing ports share. */
+static void close_paths(struct weft__path_port *port)
 {
 	struct weft_clock *clock = weft_worker_clock(port->worker);
-	uint64_t until_ns = weft__device_part_until(port->device, weft_clock_now(clock));
+	uint64_t until_ns = weft__device_close_deadline(port->device, weft_clock_now(clock));
 	struct weft_rx_frame frame;
 
 	WEFT_LIST_FOR_EACH(at, &port->paths)
 		weft__path_disconnect(&WEFT_CONTAINER_OF(at, struct weft__path, in_port)->base);
-	/* Where time stands still, there is nothing to wait for. */
-	while (!weft_list_empty(&port->parting) && !weft_clock_is_virtual(clock) && weft_clock_now(clock) < until_ns) {
+	/* A virtual clock does not advance while we wait. */
+	while (!weft_list_empty(&port->lifecycle.closing) && !weft_clock_is_virtual(clock) &&
+	       weft_clock_now(clock) < until_ns) {
 		(void)weft_worker_poll(port->worker);
 		(void)weft__path_rx(&port->base, &frame, 1);
 		weft__path_flush(&port->base);
 	}
-	WEFT_LIST_FOR_EACH(at, &port->parting) {
+	WEFT_LIST_FOR_EACH(at, &port->lifecycle.closing) {
 		struct weft__path *path = WEFT_CONTAINER_OF(at, struct weft__path, in_port);
 
-		if (!path->farewells)
-			weft__path_say_close(path, 0);
+		if (!path->lifecycle.closes_sent)
+			weft__path_send_close(path, 0);
 		weft__path_free(path);
 	}
 }
@@ -241,17 +263,20 @@ void weft__path_port_close(struct weft_port **out)
 	struct weft__path_device *device = port->device;
 
 	*out = NULL;
-	weft__knocks_drop(device, port);
-	weft__errands_drop(device, port);
-	weft_list_init(&port->ended);
-	part_all(port);
+	weft__connects_cancel(device, port);
+	weft__port_stop_work(port);
+	weft_list_init(&port->lifecycle.ended);
+	close_paths(port);
 	if (port->timed.poll)
 		weft_worker_remove_poller(port->worker, &port->timed);
-	weft_timer_cancel(port->worker, &port->slow_look);
-	while (!weft_list_empty(&port->spent))
-		weft__held_free(port, WEFT_CONTAINER_OF(port->spent.next, struct weft__held, link));
-	if (port->packet_copy)
-		weft_buf_put(port->packet_copy);
+	weft_timer_cancel(port->worker, &port->grants.slow_timer);
+	while (!weft_list_empty(&port->reorder.delivered))
+		weft__reorder_release(port, WEFT_CONTAINER_OF(port->reorder.delivered.next, struct weft__held, link));
+	if (port->reorder.packet_copy)
+		weft_buf_put(port->reorder.packet_copy);
+	for (unsigned int table = 0; table < WEFT__TABLES; table++)
+		WEFT_DASSERT(!port->shares.used[table]);
+	WEFT_DASSERT(!port->budget.expected_bytes && !port->reassembly.waiting_count && !port->units.spare);
 	device->driver->port_close(&port->net);
 	pthread_mutex_lock(&device->lock);
 	device->ports[port->index] = NULL;

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Who has how much of a port's tables, by machine.
+ * Per-host accounting of a port's tables.
  */
+#include "path/shares.h"
+
 #include "path/device.h"
 
 #include <weft/hash.h>
 
 const unsigned int weft__table_size[WEFT__TABLES] = {
-	[WEFT__TABLE_PARCELS] = WEFT__PORT_PARCELS,   [WEFT__TABLE_OUTGOING] = WEFT__PORT_OUTGOING,
+	[WEFT__TABLE_UNITS] = WEFT__PORT_UNITS,       [WEFT__TABLE_OUTGOING] = WEFT__PORT_OUTGOING,
 	[WEFT__TABLE_INCOMING] = WEFT__PORT_INCOMING, [WEFT__TABLE_WINDOWS] = WEFT__PORT_WINDOWS,
 	[WEFT__TABLE_HELD] = WEFT__PORT_HELD,
 };
@@ -21,7 +23,35 @@ unsigned int weft__source_index(const struct weft__path_device *device, const st
 	return (unsigned int)(weft_siphash(device->cookie_key, &host, sizeof host) % WEFT__SOURCES);
 }
 
-struct weft__source *weft__source_of(struct weft__path_port *port, const struct weft_net_address *address)
+struct weft__path_source *weft__source_of(struct weft__path_port *port, const struct weft_net_address *address)
 {
-	return &port->sources[weft__source_index(port->device, address)];
+	return &port->shares.sources[weft__source_index(port->device, address)];
+}
+
+bool weft__share_leaves(const struct weft__path *path, enum weft__table table, unsigned int left)
+{
+	unsigned int has = path->source->has[table];
+	unsigned int free_count = weft__table_size[table] - weft__path_port(path)->shares.used[table];
+
+	return has ? has + left < free_count : free_count > 0;
+}
+
+bool weft__share_left(const struct weft__path *path, enum weft__table table)
+{
+	return weft__share_leaves(path, table, 0);
+}
+
+bool weft__share_is_assured(const struct weft__path *path, enum weft__table table, unsigned int has)
+{
+	return has < weft__table_size[table] / 256 &&
+	       weft__path_port(path)->shares.used[table] < weft__table_size[table] / 4 * 3;
+}
+
+void weft__share_count(struct weft__path_port *port, struct weft__path_source *source, enum weft__table table,
+		       int change)
+{
+	WEFT_DASSERT((int)source->has[table] + change >= 0 && source->has[table] <= port->shares.used[table]);
+	WEFT_DASSERT(port->shares.used[table] + (unsigned int)change <= weft__table_size[table]);
+	source->has[table] += (unsigned int)change;
+	port->shares.used[table] += (unsigned int)change;
 }

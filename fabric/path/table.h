@@ -45,12 +45,4 @@ static inline void weft__table_free(void *table, size_t count, size_t size_bytes
 #endif
 }
 
-/* A list in such a table, which becomes one when it is first asked for. */
-static inline struct weft_list *weft__table_list(struct weft_list *list)
-{
-	if (!list->next)
-		weft_list_init(list);
-	return list;
-}
-
 #endif

@@ -65,25 +65,25 @@ static bool body_fits(const struct weft__frame *frame)
 /* Whether weft takes it, as far as its form goes. */
 static bool is_taken(const unsigned char *packet, uint32_t len_bytes)
 {
-	struct weft__packet_head head;
-	struct weft__greeting greeting;
+	struct weft__packet_header head;
+	struct weft__handshake greeting;
 	struct weft__hello hello;
 	struct weft__frame frame;
 	struct weft__ack ack;
-	uint32_t at = WEFT__PACKET_HEAD;
+	uint32_t at = WEFT__PACKET_HEADER;
 	int rc;
 
-	if (weft__packet_head_read(packet, len_bytes, &head) < 0 || !weft__packet_intact(packet, len_bytes))
+	if (weft__packet_header_read(packet, len_bytes, &head) < 0 || !weft__stateless_open(packet, len_bytes))
 		return false;
-	if (head.form == WEFT__FORM_KNOCK || head.form == WEFT__FORM_ACCEPT)
-		return weft__greeting_read(packet, len_bytes, &greeting) == 0 &&
+	if (head.form == WEFT__FORM_CONNECT || head.form == WEFT__FORM_ACCEPT)
+		return weft__handshake_read(packet, len_bytes, &greeting) == 0 &&
 		       weft__hello_decode(&greeting.hello, &hello) == 0;
 	if (head.form == WEFT__FORM_RESET)
 		return weft__is_reset(packet, len_bytes);
 	if (head.form == WEFT__FORM_FRAGMENT)
 		return weft__fragment_read(packet, len_bytes, &(struct weft__fragment){0});
 	if (head.form != WEFT__FORM_PATH)
-		return weft__greeting_read(packet, len_bytes, &greeting) == 0;
+		return weft__handshake_read(packet, len_bytes, &greeting) == 0;
 	while ((rc = weft__frame_read(packet, len_bytes, &at, &frame, &ack)) > 0)
 		if (!body_fits(&frame))
 			return false;
@@ -143,21 +143,19 @@ struct packet {
 
 static void seal(struct packet *packet)
 {
-	struct weft_net_piece piece = {.data = packet->bytes, .len_bytes = packet->len_bytes};
-
-	if (packet->len_bytes < WEFT__PACKET_HEAD)
+	if (packet->len_bytes < WEFT__PACKET_HEADER)
 		return;
 	memset(packet->bytes + 4, 0, 4);
-	weft__packet_seal(packet->bytes, &piece, 1);
+	weft__stateless_seal(packet->bytes, packet->len_bytes);
 }
 
 static void begin(struct packet *packet, uint64_t number)
 {
-	struct weft__packet_head head = {.steer = 3, .path = UINT64_C(0x123456789abcdef0), .number = number};
+	struct weft__packet_header head = {.steer = 3, .path = UINT64_C(0x123456789abcdef0), .number = number};
 
 	memset(packet, 0, sizeof *packet);
-	weft__packet_head_write(&head, packet->bytes);
-	packet->len_bytes = WEFT__PACKET_HEAD;
+	weft__packet_header_write(&head, packet->bytes);
+	packet->len_bytes = WEFT__PACKET_HEADER;
 }
 
 /* Room for a frame of so many bytes. */
@@ -173,27 +171,27 @@ static unsigned char *more(struct packet *packet, uint32_t len_bytes)
 static void message(struct packet *packet, unsigned int stream, uint32_t number, uint64_t meta, const void *body,
 		    uint32_t len_bytes)
 {
-	unsigned char *at = more(packet, WEFT__MESSAGE_HEAD + len_bytes);
+	unsigned char *at = more(packet, WEFT__MESSAGE_HEADER + len_bytes);
 
 	weft__message_write(at, WEFT_CLASS_NORMAL, stream, number, meta, len_bytes);
-	memcpy(at + WEFT__MESSAGE_HEAD, body, len_bytes);
+	memcpy(at + WEFT__MESSAGE_HEADER, body, len_bytes);
 }
 
-static void greet(struct packet *packet, struct weft__greeting *greeting)
+static void greet(struct packet *packet, struct weft__handshake *greeting)
 {
-	greeting->to_path = greeting->form == WEFT__FORM_KNOCK ? 0 : 0x1234;
-	packet->len_bytes = weft__greeting_write(greeting, 0, packet->bytes);
+	greeting->to_path = greeting->form == WEFT__FORM_CONNECT ? 0 : 0x1234;
+	packet->len_bytes = weft__handshake_write(greeting, 0, packet->bytes);
 }
 
 static void make_greetings(struct packet packets[4])
 {
 	struct weft__hello hello = {
 		.node = "left", .worker = "weft", .target = "", .spread = 7, .role = WEFT_NODE_LEAF};
-	struct weft__greeting knock = {
-		.form = WEFT__FORM_KNOCK, .from_path = 0x1234, .incarnation = 88, .steer = 1, .wanted = "right"};
-	struct weft__greeting cookie = {.form = WEFT__FORM_COOKIE, .has_cookie = true};
-	struct weft__greeting accept = {.form = WEFT__FORM_ACCEPT, .from_path = 0x5678, .incarnation = 99, .steer = 2};
-	struct weft__greeting refuse = {.form = WEFT__FORM_REFUSE, .code = WEFT_EQUOTA};
+	struct weft__handshake knock = {
+		.form = WEFT__FORM_CONNECT, .from_path = 0x1234, .incarnation = 88, .steer = 1, .wanted = "right"};
+	struct weft__handshake cookie = {.form = WEFT__FORM_COOKIE, .has_cookie = true};
+	struct weft__handshake accept = {.form = WEFT__FORM_ACCEPT, .from_path = 0x5678, .incarnation = 99, .steer = 2};
+	struct weft__handshake refuse = {.form = WEFT__FORM_REFUSE, .code = WEFT_EQUOTA};
 
 	memset(cookie.cookie, 'c', sizeof cookie.cookie);
 	weft__hello_encode(&hello, &knock.hello);
@@ -215,20 +213,20 @@ static void make_frames(struct packet *packet)
 	unsigned char *at;
 
 	begin(packet, 9);
-	weft__packet_hurry(packet->bytes);
-	weft__padded_ping_write(more(packet, WEFT__FRAME_HEAD + 8), 8);
+	weft__packet_set_ack_now(packet->bytes);
+	weft__padded_ping_write(more(packet, WEFT__FRAME_HEADER + 8), 8);
 	message(packet, LANE, 42, weft__meta(WEFT__DATA, WEFT__ACK_NOW, LANE, 41), "hello", 5);
-	at = more(packet, WEFT__LARGE_HEAD + WEFT__HEADER_BYTES);
+	at = more(packet, WEFT__LARGE_HEADER + WEFT__HEADER_BYTES);
 	weft__large_write(at, WEFT_CLASS_EXPRESS, LANE, 43, weft__meta(WEFT__DATA, WEFT__HAS_HEADER, LANE, 42), 100000,
 			  WEFT__HEADER_BYTES, false);
-	memset(at + WEFT__LARGE_HEAD, 'h', WEFT__HEADER_BYTES);
-	at = more(packet, WEFT__CHUNK_HEAD + 64);
+	memset(at + WEFT__LARGE_HEADER, 'h', WEFT__HEADER_BYTES);
+	at = more(packet, WEFT__CHUNK_HEADER + 64);
 	weft__chunk_write(at, LANE, 43, 100000, 128, 64, true);
-	memset(at + WEFT__CHUNK_HEAD, 'd', 64);
+	memset(at + WEFT__CHUNK_HEADER, 'd', 64);
 	weft__grant_write(more(packet, WEFT__GRANT_BYTES), LANE, 43, 65536);
 	packet->len_bytes += weft__ack_write(packet->bytes + packet->len_bytes, WEFT__ACK_MAX, &ack);
 	weft__allow_write(more(packet, WEFT__ALLOW_BYTES), 3, 8192);
-	weft__plain_write(more(packet, WEFT__FRAME_HEAD), WEFT__FRAME_CLOSE, WEFT_ECLOSED);
+	weft__plain_write(more(packet, WEFT__FRAME_HEADER), WEFT__FRAME_CLOSE, WEFT_ECLOSED);
 	seal(packet);
 }
 
@@ -267,11 +265,11 @@ static void make_messages(struct packet *packet)
 /* Bytes 544 to 551 of a packet of 1184, and the reset that answers them. */
 static void make_fragment_and_reset(struct packet packets[2])
 {
-	const struct weft__packet_head head = {.steer = 1, .form = WEFT__FORM_FRAGMENT, .path = 0x1234, .number = 11};
+	const struct weft__packet_header head = {.steer = 1, .form = WEFT__FORM_FRAGMENT, .path = 0x1234, .number = 11};
 
-	weft__packet_head_write(&head, packets[0].bytes);
-	memcpy(packets[0].bytes + WEFT__PACKET_HEAD, "\x20\x02\xa0\x04\0\0\0\0fragment", 16);
-	packets[0].len_bytes = WEFT__PACKET_HEAD + 16;
+	weft__packet_header_write(&head, packets[0].bytes);
+	memcpy(packets[0].bytes + WEFT__PACKET_HEADER, "\x20\x02\xa0\x04\0\0\0\0fragment", 16);
+	packets[0].len_bytes = WEFT__PACKET_HEADER + 16;
 	seal(&packets[0]);
 	packets[1].len_bytes = weft__reset_write(packets[0].bytes, packets[0].len_bytes, packets[1].bytes);
 }
@@ -320,7 +318,7 @@ static void shorten(struct packet packet, bool on_the_wire)
 static void put_foreign(const char *path)
 {
 	static const enum weft__kind kinds[] = {WEFT__LANE_OPEN, WEFT__CREDIT, WEFT__REQUEST, WEFT__REPLY};
-	struct weft__greeting greeting = {.form = WEFT__FORM_ACCEPT, .from_path = 1};
+	struct weft__handshake greeting = {.form = WEFT__FORM_ACCEPT, .from_path = 1};
 	FILE *file = fopen(path, "rb");
 	unsigned char bytes[PACKET_MAX];
 	struct packet packet;

@@ -384,7 +384,7 @@ bool mock_begin(struct mock_path *path, uint64_t meta, const void *data, uint32_
 	};
 	memcpy(loan->incoming.head, data, len_bytes);
 	WEFT_CONTAINER_OF(queue.prev, struct mock_frame, link)->unfinished = &loan->incoming;
-	port.offered = port.incoming = &loan->incoming;
+	port.incoming.offered = port.incoming.table = &loan->incoming;
 	return true;
 }
 

@@ -96,14 +96,23 @@ static void begin_world(void)
 
 /* ---- the end of a run ---- */
 
-static bool is_quiet(void)
+/* Also of paths that are still on their way from the runner to the worker. */
+static FUZZ_UNSEEN bool has_slots_taken(void)
 {
-	return weft_list_empty(&fuzz.port->paths) && weft_list_empty(&fuzz.port->parting) &&
-	       weft_list_empty(&fuzz.device->knocks) && weft_list_empty(&fuzz.device->errands) &&
-	       weft_list_empty(&fuzz.port->spent) && !fuzz.port->home_count;
+	for (unsigned int i = 0; i < WEFT__SLOT_WORDS; i++)
+		if (atomic_load_explicit(&fuzz.port->slots_taken[i], memory_order_relaxed))
+			return true;
+	return false;
 }
 
-static size_t free_in(const struct weft__places *places)
+static bool is_quiet(void)
+{
+	return weft_list_empty(&fuzz.port->paths) && weft_list_empty(&fuzz.port->lifecycle.closing) &&
+	       weft_list_empty(&fuzz.device->connects) && weft_list_empty(&fuzz.port->reorder.delivered) &&
+	       !fuzz.port->outgoing.completion_count && !has_slots_taken();
+}
+
+static size_t free_in(const struct weft__free_list *places)
 {
 	return places->unused_count + length_of(&places->free);
 }
@@ -114,18 +123,17 @@ static FUZZ_UNSEEN void check_home(void)
 
 	WEFT_ASSERT(is_quiet());
 	fuzz_application_check();
-	WEFT_ASSERT(free_in(&port->free_parcels) == WEFT__PORT_PARCELS &&
-		    free_in(&port->free_outgoing) == WEFT__PORT_OUTGOING &&
-		    free_in(&port->free_incoming) == WEFT__PORT_INCOMING &&
-		    free_in(&port->free_windows) == WEFT__PORT_WINDOWS &&
-		    length_of(&port->free_held) == port->held_made);
-	WEFT_ASSERT(weft_list_empty(&port->dirty) && weft_list_empty(&port->ended) &&
-		    weft_list_empty(&port->receiving) && !port->expected_bytes && !port->senders.receiving &&
-		    !port->waiting_count);
-	WEFT_ASSERT(!port->packet_path && !port->packet_copy && !port->ready_path && !port->offered);
+	WEFT_ASSERT(free_in(&port->units.free) == WEFT__PORT_UNITS &&
+		    free_in(&port->outgoing.free) == WEFT__PORT_OUTGOING &&
+		    free_in(&port->incoming.free) == WEFT__PORT_INCOMING &&
+		    free_in(&port->reassembly.free_windows) == WEFT__PORT_WINDOWS &&
+		    length_of(&port->reorder.free) == port->reorder.touched);
+	WEFT_ASSERT(weft_list_empty(&port->tx.dirty) && weft_list_empty(&port->lifecycle.ended) &&
+		    weft_list_empty(&port->incoming.receiving) && !port->budget.expected_bytes &&
+		    !port->budget.senders.receiving && !port->reassembly.waiting_count);
+	WEFT_ASSERT(!port->rx.packet_path && !port->reorder.packet_copy && !port->rx.ready_path &&
+		    !port->incoming.offered);
 	WEFT_ASSERT(!port->stats.paths && !port->stats.loans_out && !weft_pool_out_count(pool));
-	for (unsigned int i = 0; i < WEFT__SLOT_WORDS; i++)
-		WEFT_ASSERT(atomic_load_explicit(&port->slots_taken[i], memory_order_relaxed) == 0);
 }
 
 static void end_world(void)

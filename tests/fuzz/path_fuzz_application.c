@@ -129,7 +129,7 @@ void fuzz_connect(struct fuzz_input *in)
 	if (path_count >= PATHS_MAX || connect_count >= CONNECTS_MAX)
 		return;
 	connect_count++;
-	WEFT_ASSERT(weft__knock_connect(&fuzz.port->base, what & 1 ? "b" : "a", &hello, paths) == 0);
+	WEFT_ASSERT(weft__path_connect(&fuzz.port->base, what & 1 ? "b" : "a", &hello, paths) == 0);
 }
 
 static void send_large(struct weft_path *path, enum weft_class class_, uint64_t meta, uint32_t head_len_bytes,

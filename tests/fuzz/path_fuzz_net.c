@@ -34,26 +34,26 @@ struct weft_net_address fuzz_net_address(unsigned int peer)
 
 static void hear_greeting(const unsigned char *packet, uint32_t len_bytes, unsigned int peer)
 {
-	struct weft__greeting greeting;
+	struct weft__handshake greeting;
 
-	WEFT_ASSERT(weft__greeting_read(packet, len_bytes, &greeting) == 0);
+	WEFT_ASSERT(weft__handshake_read(packet, len_bytes, &greeting) == 0);
 	if (greeting.form == WEFT__FORM_COOKIE) {
 		memcpy(fuzz.cookies[peer], greeting.cookie, WEFT__COOKIE_BYTES);
 		fuzz.has_cookie[peer] = true;
-	} else if (greeting.form == WEFT__FORM_KNOCK) {
+	} else if (greeting.form == WEFT__FORM_CONNECT) {
 		fuzz.knocked_by = greeting.from_path;
 	}
 }
 
 static void check_packet(const unsigned char *packet, uint32_t len_bytes, unsigned int peer)
 {
-	struct weft__packet_head head;
+	struct weft__packet_header head;
 	struct weft__frame frame;
 	struct weft__ack ack;
-	uint32_t at = WEFT__PACKET_HEAD;
+	uint32_t at = WEFT__PACKET_HEADER;
 	int rc;
 
-	WEFT_ASSERT(weft__packet_head_read(packet, len_bytes, &head) == 0 && weft__packet_intact(packet, len_bytes));
+	WEFT_ASSERT(weft__packet_header_read(packet, len_bytes, &head) == 0 && weft__stateless_open(packet, len_bytes));
 	if (weft__is_reset(packet, len_bytes) || head.form == WEFT__FORM_FRAGMENT)
 		return;
 	if (head.form != WEFT__FORM_PATH) {

@@ -51,18 +51,18 @@ void fuzz_greet(struct fuzz_input *in)
 {
 	uint8_t what = fuzz_byte(in), odd = fuzz_byte(in);
 	unsigned int peer = what >> 3 & 1;
-	struct weft__greeting greeting = {.form = WEFT__FORM_KNOCK + what % 4,
-					  .from_path = 1 + (what >> 4 & 3),
-					  .incarnation = 1 + (what >> 6),
-					  .steer = 1,
-					  .features = odd & 32 ? 0 : WEFT__FEATURES,
-					  .has_cookie = fuzz.has_cookie[peer],
-					  .hello = {.len_bytes = 3, .bytes = "hi"}};
-	unsigned char packet[WEFT__KNOCK_BYTES];
+	struct weft__handshake greeting = {.form = WEFT__FORM_CONNECT + what % 4,
+					   .from_path = 1 + (what >> 4 & 3),
+					   .incarnation = 1 + (what >> 6),
+					   .steer = 1,
+					   .features = odd & 32 ? 0 : WEFT__FEATURES,
+					   .has_cookie = fuzz.has_cookie[peer],
+					   .hello = {.len_bytes = 3, .bytes = "hi"}};
+	unsigned char packet[WEFT__CONNECT_BYTES];
 	uint32_t len_bytes;
 
 	memcpy(greeting.cookie, fuzz.cookies[peer], sizeof greeting.cookie);
-	if (greeting.form != WEFT__FORM_KNOCK)
+	if (greeting.form != WEFT__FORM_CONNECT)
 		greeting.to_path = fuzz.knocked_by;
 	if (greeting.form == WEFT__FORM_REFUSE)
 		greeting.code = fuzz_byte(in) * 37u;
@@ -76,7 +76,7 @@ void fuzz_greet(struct fuzz_input *in)
 		greeting.has_cookie = !greeting.has_cookie;
 	if (odd & 16)
 		greeting.from_path = 0;
-	len_bytes = weft__greeting_write(&greeting, 0, packet);
+	len_bytes = weft__handshake_write(&greeting, 0, packet);
 	fuzz_net_say(0, peer, packet, len_bytes, 0);
 	if (!(odd & 0x80))
 		fuzz_turn(0);
@@ -87,23 +87,22 @@ void fuzz_greet(struct fuzz_input *in)
 static bool begin(struct saying *saying, uint8_t which)
 {
 	saying->path = fuzz_path_at(which % 4);
-	saying->len_bytes = WEFT__PACKET_HEAD;
+	saying->len_bytes = WEFT__PACKET_HEADER;
 	return saying->path && saying->path->route;
 }
 
 static void finish(struct saying *saying, uint8_t how, uint64_t skip)
 {
 	uint64_t *next = &numbers[saying->path->id / WEFT__PORT_SLOTS % NAMES];
-	struct weft__packet_head head = {.steer = 1,
-					 .form = WEFT__FORM_PATH,
-					 .path = saying->path->id,
-					 .number = *next + skip};
-	struct weft_net_piece piece = {.data = saying->bytes, .len_bytes = saying->len_bytes};
+	struct weft__packet_header head = {.steer = 1,
+					   .form = WEFT__FORM_PATH,
+					   .path = saying->path->id,
+					   .number = *next + skip};
 
-	weft__packet_head_write(&head, saying->bytes);
+	weft__packet_header_write(&head, saying->bytes);
 	if (how & 1)
-		weft__packet_hurry(saying->bytes);
-	weft__packet_seal(saying->bytes, &piece, 1);
+		weft__packet_set_ack_now(saying->bytes);
+	weft__stateless_seal(saying->bytes, saying->len_bytes);
 	if (skip < 256)
 		*next = head.number + 1;
 	fuzz_net_say(1, peer_of(saying->path) ^ (how >> 1 & 1), saying->bytes, saying->len_bytes, how >> 2 & 3);
@@ -124,7 +123,7 @@ static unsigned char *room(struct saying *saying, uint32_t len_bytes)
 static uint32_t sequence(const struct saying *saying, unsigned int stream, struct fuzz_input *in)
 {
 	uint8_t what = fuzz_byte(in);
-	uint32_t next = stream < WEFT__STREAMS ? saying->path->rx_next[stream] : 0;
+	uint32_t next = stream < WEFT__STREAMS ? saying->path->rx.next[stream] : 0;
 
 	return what < 0xf0 ? next + what % 16 : next + (what - 0xf8u) * 0x20000u;
 }
@@ -149,7 +148,7 @@ static void put_message(struct saying *saying, struct fuzz_input *in)
 	unsigned int on = stream(in);
 	uint8_t what = fuzz_byte(in);
 	uint32_t number = sequence(saying, on, in), len_bytes = what * 5u;
-	unsigned char *to = room(saying, WEFT__MESSAGE_HEAD + len_bytes);
+	unsigned char *to = room(saying, WEFT__MESSAGE_HEADER + len_bytes);
 
 	if (to)
 		weft__message_write(to, what & 1, on, number, number, len_bytes);
@@ -161,7 +160,7 @@ static void put_large(struct saying *saying, struct fuzz_input *in)
 	uint8_t what = fuzz_byte(in);
 	uint32_t number = sequence(saying, on, in), head_len_bytes = what >> 1 & 63;
 	uint64_t total_bytes = total(in);
-	unsigned char *to = room(saying, WEFT__LARGE_HEAD + head_len_bytes);
+	unsigned char *to = room(saying, WEFT__LARGE_HEADER + head_len_bytes);
 
 	if (to)
 		weft__large_write(to, what & 1, on, number, number, total_bytes, head_len_bytes, what & 0x80);
@@ -175,7 +174,7 @@ static void put_chunk(struct saying *saying, struct fuzz_input *in)
 	uint8_t what = fuzz_byte(in), at = fuzz_byte(in);
 	uint64_t offset_bytes = what & 1 ? total_bytes - at : (uint64_t)at << (what >> 1 & 15);
 	uint32_t len_bytes = fuzz_byte(in) * (what & 0x20 ? 1u : 8u);
-	unsigned char *to = room(saying, WEFT__CHUNK_HEAD + len_bytes);
+	unsigned char *to = room(saying, WEFT__CHUNK_HEADER + len_bytes);
 
 	if (to)
 		weft__chunk_write(to, on, number, total_bytes, offset_bytes, len_bytes, what & 0x80);
@@ -184,7 +183,7 @@ static void put_chunk(struct saying *saying, struct fuzz_input *in)
 /* For one that the port is sending, if there is one. */
 static void put_grant(struct saying *saying, struct fuzz_input *in)
 {
-	const struct weft_list *first = saying->path->outgoing.next;
+	const struct weft_list *first = saying->path->outgoing.all.next;
 	uint8_t what = fuzz_byte(in);
 	uint64_t up_to_bytes = (uint64_t)fuzz_byte(in) << (what >> 2 & 15);
 	unsigned char *to = room(saying, WEFT__GRANT_BYTES);
@@ -192,7 +191,7 @@ static void put_grant(struct saying *saying, struct fuzz_input *in)
 
 	if (!to)
 		return;
-	if (first == &saying->path->outgoing) {
+	if (first == &saying->path->outgoing.all) {
 		weft__grant_write(to, what & 3, what >> 2, up_to_bytes);
 		return;
 	}
@@ -237,7 +236,7 @@ static void put_allowance(struct saying *saying, struct fuzz_input *in)
 static void put_plain(struct saying *saying, struct fuzz_input *in)
 {
 	uint8_t what = fuzz_byte(in);
-	unsigned char *to = room(saying, WEFT__FRAME_HEAD);
+	unsigned char *to = room(saying, WEFT__FRAME_HEADER);
 
 	if (to)
 		weft__plain_write(to, what < 0xf0 ? WEFT__FRAME_PING : WEFT__FRAME_CLOSE, what);
@@ -275,18 +274,16 @@ void fuzz_say_frames(struct fuzz_input *in)
 		fuzz_turn(0);
 }
 
-static void say_sealed(struct saying *saying, unsigned int port, const struct weft__packet_head *head)
+static void say_sealed(struct saying *saying, unsigned int port, const struct weft__packet_header *head)
 {
-	struct weft_net_piece piece = {.data = saying->bytes, .len_bytes = saying->len_bytes};
-
-	weft__packet_head_write(head, saying->bytes);
-	weft__packet_seal(saying->bytes, &piece, 1);
+	weft__packet_header_write(head, saying->bytes);
+	weft__stateless_seal(saying->bytes, saying->len_bytes);
 	fuzz_net_say(port, peer_of(saying->path), saying->bytes, saying->len_bytes, 0);
 }
 
 void fuzz_say_reset(struct fuzz_input *in)
 {
-	struct weft__packet_head head = {.form = WEFT__FORM_RESET};
+	struct weft__packet_header head = {.form = WEFT__FORM_RESET};
 	struct saying saying;
 
 	if (!begin(&saying, fuzz_byte(in)))
@@ -299,7 +296,7 @@ void fuzz_say_reset(struct fuzz_input *in)
 /* A packet with one message, in fragments whose offsets and total the input may falsify. */
 void fuzz_say_fragments(struct fuzz_input *in)
 {
-	struct weft__packet_head head = {.steer = 1};
+	struct weft__packet_header head = {.steer = 1};
 	struct saying whole, part;
 	uint32_t step_bytes;
 
@@ -308,8 +305,8 @@ void fuzz_say_fragments(struct fuzz_input *in)
 	put_message(&whole, in);
 	head.path = whole.path->id;
 	head.number = numbers[head.path / WEFT__PORT_SLOTS % NAMES]++;
-	weft__packet_head_write(&head, whole.bytes);
-	weft__packet_seal(whole.bytes, &(struct weft_net_piece){.data = whole.bytes, .len_bytes = whole.len_bytes}, 1);
+	weft__packet_header_write(&head, whole.bytes);
+	weft__stateless_seal(whole.bytes, whole.len_bytes);
 	head.form = WEFT__FORM_FRAGMENT;
 	part.path = whole.path;
 	step_bytes = 64 + fuzz_byte(in) * 4u;
@@ -318,9 +315,9 @@ void fuzz_say_fragments(struct fuzz_input *in)
 		uint16_t fields[4] = {htole16((uint16_t)(at ^ fuzz_byte(in) * 8u))};
 
 		fields[1] = htole16((uint16_t)(whole.len_bytes ^ fuzz_byte(in) * 8u));
-		memcpy(part.bytes + WEFT__PACKET_HEAD, fields, sizeof fields);
-		memcpy(part.bytes + WEFT__FRAGMENT_HEAD, whole.bytes + at, len_bytes);
-		part.len_bytes = WEFT__FRAGMENT_HEAD + len_bytes;
+		memcpy(part.bytes + WEFT__PACKET_HEADER, fields, sizeof fields);
+		memcpy(part.bytes + WEFT__FRAGMENT_HEADER, whole.bytes + at, len_bytes);
+		part.len_bytes = WEFT__FRAGMENT_HEADER + len_bytes;
 		say_sealed(&part, 1, &head);
 	}
 	fuzz_turn(0);
@@ -338,16 +335,16 @@ void fuzz_say_large(struct fuzz_input *in)
 
 	if (!begin(&saying, what))
 		return;
-	number = saying.path->rx_next[on];
+	number = saying.path->rx.next[on];
 	for (uint64_t i = first; i < first + count && i * CHUNK_BYTES < total_bytes; i++) {
 		uint64_t offset_bytes = i * CHUNK_BYTES, left = total_bytes - offset_bytes;
 		uint32_t len_bytes = left < CHUNK_BYTES ? (uint32_t)left : CHUNK_BYTES;
 
-		saying.len_bytes = WEFT__PACKET_HEAD;
+		saying.len_bytes = WEFT__PACKET_HEADER;
 		if (i == first)
-			weft__large_write(room(&saying, WEFT__LARGE_HEAD), 1, on, number, number, total_bytes, 0,
+			weft__large_write(room(&saying, WEFT__LARGE_HEADER), 1, on, number, number, total_bytes, 0,
 					  what & 0x80);
-		weft__chunk_write(room(&saying, WEFT__CHUNK_HEAD + len_bytes), on, number, total_bytes, offset_bytes,
+		weft__chunk_write(room(&saying, WEFT__CHUNK_HEADER + len_bytes), on, number, total_bytes, offset_bytes,
 				  len_bytes, false);
 		finish(&saying, 0, 0);
 	}

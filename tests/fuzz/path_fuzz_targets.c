@@ -24,7 +24,7 @@ static void give_back(unsigned int i)
 	uint64_t moved_bytes = weft__direct_withdraw(&places[i].target);
 
 	/* The last grain may have counted as a whole one. */
-	WEFT_ASSERT(!incoming || (incoming->come_bytes - moved_bytes < WEFT__GRAIN_BYTES &&
+	WEFT_ASSERT(!incoming || (incoming->received_bytes - moved_bytes < WEFT__GRAIN_BYTES &&
 				  memcmp(incoming->buf->data, places[i].first, sizeof places[i].first) == 0));
 	free(places[i].target.buffer);
 	places[i].target.buffer = NULL;

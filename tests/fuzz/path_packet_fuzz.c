@@ -31,17 +31,17 @@ static void check_ack(const struct weft__ack *ack)
 /* What is recognised at a glance is what is found frame by frame. */
 static void check_alone(const unsigned char *packet, uint32_t len_bytes)
 {
-	struct weft__alone_packet alone;
-	struct weft__packet_head head;
+	struct weft__fast_packet alone;
+	struct weft__packet_header head;
 	struct weft__ack plain, ack;
 	struct weft__frame frame;
-	uint32_t at = WEFT__PACKET_HEAD;
+	uint32_t at = WEFT__PACKET_HEADER;
 
-	if (!weft__alone_packet_read(packet, len_bytes, &alone) ||
+	if (!weft__fast_packet_read(packet, len_bytes, &alone) ||
 	    !weft__plain_ack_read(alone.ack, WEFT__ACK_MIN, &plain))
 		return;
-	WEFT_ASSERT(weft__packet_head_read(packet, len_bytes, &head) == 0 && head.form == WEFT__FORM_PATH &&
-		    !head.hurry);
+	WEFT_ASSERT(weft__packet_header_read(packet, len_bytes, &head) == 0 && head.form == WEFT__FORM_PATH &&
+		    !head.ack_now);
 	WEFT_ASSERT(head.path == alone.path && head.number == alone.number);
 	WEFT_ASSERT(weft__frame_read(packet, len_bytes, &at, &frame, &ack) == 1 && frame.kind == WEFT__FRAME_ACK);
 	WEFT_ASSERT(ack.range_count == 1 && ack.ranges[0].first == plain.ranges[0].first &&
@@ -56,7 +56,7 @@ static void check_alone(const unsigned char *packet, uint32_t len_bytes)
 /* A reset is shorter than what it answers, and is not answered itself. */
 static void check_reset(const unsigned char *packet, uint32_t len_bytes)
 {
-	unsigned char reset[WEFT__PACKET_HEAD], again[WEFT__PACKET_HEAD];
+	unsigned char reset[WEFT__PACKET_HEADER], again[WEFT__PACKET_HEADER];
 	uint32_t reset_bytes = weft__reset_write(packet, len_bytes, reset);
 
 	if (weft__is_reset(packet, len_bytes))
@@ -72,14 +72,14 @@ static void check_fragment(const unsigned char *packet, uint32_t len_bytes)
 
 	if (weft__fragment_read(packet, len_bytes, &fragment))
 		WEFT_ASSERT(fragment.offset_bytes + fragment.len_bytes <= WEFT__FRAGMENTED_MAX &&
-			    WEFT__FRAGMENT_HEAD + fragment.len_bytes == len_bytes);
+			    WEFT__FRAGMENT_HEADER + fragment.len_bytes == len_bytes);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	unsigned char *packet = malloc(len_bytes ? len_bytes : 1); /* of its exact length: reading beyond is seen */
-	struct weft__packet_head head;
-	struct weft__greeting greeting;
+	struct weft__packet_header head;
+	struct weft__handshake greeting;
 	struct weft__frame frame;
 	struct weft__ack ack;
 	uint32_t at = 0;
@@ -87,9 +87,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	WEFT_ASSERT(packet != NULL);
 	if (len_bytes)
 		memcpy(packet, data, len_bytes);
-	if (weft__packet_head_read(packet, len_bytes, &head) == 0)
-		(void)weft__packet_intact(packet, len_bytes);
-	if (weft__greeting_read(packet, len_bytes, &greeting) == 0)
+	if (weft__packet_header_read(packet, len_bytes, &head) == 0)
+		(void)weft__stateless_open(packet, len_bytes);
+	if (weft__handshake_read(packet, len_bytes, &greeting) == 0)
 		WEFT_ASSERT(greeting.hello.len_bytes <= WEFT_HELLO_MAX);
 	while (len_bytes < UINT32_MAX && weft__frame_read(packet, (uint32_t)len_bytes, &at, &frame, &ack) == 1) {
 		WEFT_ASSERT(at <= len_bytes);

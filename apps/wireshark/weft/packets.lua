@@ -1,6 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
 --
--- One packet: its head, and what a handshake says (fabric/path/greeting.c). Returns the function that reads one.
+-- One packet: its head, and what a handshake says (fabric/path/handshake/hello.c). Returns the function that reads one.
 
 local names, messages, frame = ...
 if not names then

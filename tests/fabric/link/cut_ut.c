@@ -33,7 +33,7 @@ static const struct {
 } lines[LINES] = {
 	[NEAR_DOWN] = {WEFT_LOG_WARN, "dpdk", "the link of " NEAR_DEVICE " is down: nothing comes or goes there"},
 	[FAR_DOWN] = {WEFT_LOG_WARN, "dpdk", "the link of " FAR_DEVICE " is down: nothing comes or goes there"},
-	[CUT_OFF] = {WEFT_LOG_WARN, "path", "the network dpdk is cut off paths 1 action they go on by other ways"},
+	[CUT_OFF] = {WEFT_LOG_WARN, "path", "the network dpdk is cut off paths 1 action they fail over"},
 	[BROKEN] = {WEFT_LOG_WARN, "link", "path broken driver dpdk action the next way to it is tried"},
 	[ON_UDP] = {WEFT_LOG_INFO, "link", "goes on driver udp"},
 	[FALLBACK] = {WEFT_LOG_WARN, "fallback", "uses driver udp, address 2 of those given: a better way is broken"},

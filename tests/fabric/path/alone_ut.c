@@ -3,6 +3,7 @@
  * Questions and answers, one at a time, over a simulated network: what is left out between the two is made up for.
  */
 #include "path/path_private.h"
+#include "path/transmit/control_frames.h"
 #include "simulated.h"
 #include "suite.h"
 
@@ -48,7 +49,7 @@ static void on_frame(struct side_end *end, const struct weft_rx_frame *frame)
 	}
 	end->wrong += frame->meta != world.next++ || frame->len_bytes != MESSAGE_BYTES ||
 		      !side_holds(frame->data, MESSAGE_BYTES, frame->meta);
-	world.untimed += weft__port_of(end->port)->untimed != NULL;
+	world.untimed += weft__port_of(end->port)->fast.untimed != NULL;
 	if (frame->meta < world.last)
 		say(frame->path, world.are_urgent ? WEFT_CLASS_EXPRESS : WEFT_CLASS_NORMAL, frame->meta + 1);
 }
@@ -65,7 +66,7 @@ static void step(void)
 
 static bool is_quiet(void)
 {
-	return !weft__path_of(near->path)->parcel_count && !weft__path_of(far->path)->parcel_count;
+	return !weft__path_of(near->path)->units.count && !weft__path_of(far->path)->units.count;
 }
 
 static void open_world(double faults)
@@ -124,7 +125,7 @@ static void they_do_so_again_soon_after_a_loss(void)
 	talk(10);
 	weft__path_of(near->path)->recovery.next_number++; /* as if a lone acknowledgement was lost */
 	talk(100);
-	CU_ASSERT_EQUAL(weft__path_of(far->path)->came.count, 2);
+	CU_ASSERT_EQUAL(weft__path_of(far->path)->ack.received.count, 2);
 	talk(2 * WEFT__RANGES_CALM);
 	world.untimed = 0;
 	talk(200);
@@ -145,7 +146,7 @@ static uint64_t packets_beyond_answers(bool are_urgent)
 	world.last = 19;
 	say(near->path, are_urgent ? WEFT_CLASS_EXPRESS : WEFT_CLASS_NORMAL, 0);
 	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(step(), world.next == 10));
-	weft__path_ask(weft__path_of(near->path));
+	weft__path_request_ack(weft__path_of(near->path));
 	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(step(), world.next > world.last));
 	before = *packets - before - 10;
 	close_world();
@@ -169,8 +170,8 @@ static uint64_t acknowledged_within_ns(uint64_t pause_ns)
 	talk(20);
 	simulated_go_on(&world.net, 0, pause_ns);
 	at_ns = simulated_now_ns(&world.net);
-	weft__path_ask(weft__path_of(near->path));
-	while (weft__path_of(near->path)->parcel_count) {
+	weft__path_request_ack(weft__path_of(near->path));
+	while (weft__path_of(near->path)->units.count) {
 		simulated_go_on(&world.net, 0, STEP_NS);
 		sides_turn();
 	}
@@ -324,10 +325,10 @@ static void an_acknowledgement_that_is_timed_early_tells_of_no_round_trip(void)
 	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(step(), world.next == world.last));
 	CU_ASSERT_TRUE_FATAL(
 		PATIENCE_UNTIL(simulated_go_on(&world.net, 0, STEP_NS), near->port->rx(near->port, &frame, 1)));
-	CU_ASSERT_PTR_NOT_NULL(weft__port_of(near->port)->untimed);
-	path->heard_ns = path->said_ns + 1;
+	CU_ASSERT_PTR_NOT_NULL(weft__port_of(near->port)->fast.untimed);
+	path->lifecycle.last_rx_ns = path->lifecycle.last_tx_ns + 1;
 	(void)near->port->reap(near->port, &cookie, 1);
-	CU_ASSERT_TRUE(!path->recovery.flying_count && path->recovery.min_rtt_ns >= 2 * WAY_NS);
+	CU_ASSERT_TRUE(!path->recovery.packets_in_flight && path->recovery.min_rtt_ns >= 2 * WAY_NS);
 	close_world();
 }
 

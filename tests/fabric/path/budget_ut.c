@@ -121,7 +121,7 @@ static void who_comes_after_one_that_marks_his_packets_has_as_much_as_any(void)
 	for (until_ns = world_now_ns() + 30 * MS; world_now_ns() < until_ns; world_pass(MS / 20))
 		feed(&flows[0]);
 	CU_ASSERT_TRUE(flows[0].all_bytes > 2 * LONG_BYTES);
-	CU_ASSERT_TRUE(weft__port_of(world.far.ends[0].port)->budget_bytes > LONG_BYTES);
+	CU_ASSERT_TRUE(weft__port_of(world.far.ends[0].port)->budget.bytes > LONG_BYTES);
 	feed_all_for(20 * MS);
 	for (unsigned int i = 1; i < CROWD; i++)
 		CU_ASSERT_TRUE(flows[i].most_open_bytes > MANY_BYTES);
@@ -133,21 +133,21 @@ static void who_comes_after_one_that_marks_his_packets_has_as_much_as_any(void)
 static void what_comes_beyond_what_was_told_is_expected_no_more(void)
 {
 	static struct weft__path_port port;
-	static struct weft__source source;
+	static struct weft__path_source source;
 	static struct weft__path path;
 	struct weft__incoming message = {.path = &path, .total_bytes = LONG_BYTES};
 
 	path.base.port = &port.base;
 	path.source = &source;
-	path.proven_bytes = WEFT__UNSCHEDULED_BYTES;
-	port.budget_bytes = LONG_BYTES;
+	path.budget.proven_bytes = WEFT__UNSCHEDULED_BYTES;
+	port.budget.bytes = LONG_BYTES;
 	weft__budget_expect(&message, 300 * WEFT__GRAIN_BYTES);
 	weft__budget_expect(&message, WEFT__GRAIN_BYTES);
-	weft__budget_come(&message, 300 * WEFT__GRAIN_BYTES);
+	weft__budget_on_data(&message, 300 * WEFT__GRAIN_BYTES);
 	weft__budget_expect(&message, 400 * WEFT__GRAIN_BYTES);
-	CU_ASSERT_EQUAL(port.expected_bytes, 100 * WEFT__GRAIN_BYTES);
-	weft__budget_come(&message, 100 * WEFT__GRAIN_BYTES);
-	CU_ASSERT_EQUAL(port.expected_bytes, 0);
+	CU_ASSERT_EQUAL(port.budget.expected_bytes, 100 * WEFT__GRAIN_BYTES);
+	weft__budget_on_data(&message, 100 * WEFT__GRAIN_BYTES);
+	CU_ASSERT_EQUAL(port.budget.expected_bytes, 0);
 	CU_ASSERT_TRUE(weft__budget_left(&message) >= WEFT__UNSCHEDULED_BYTES);
 }
 
@@ -163,7 +163,7 @@ static void a_machine_with_many_paths_leaves_others_what_needs_no_grant(void)
 	stranger = stranger_open("stranger");
 	for (unsigned int i = 0; i < MANY_PATHS; i++)
 		CU_ASSERT_PTR_NOT_NULL_FATAL(stranger_join(stranger));
-	weft__port_of(world.far.ends[0].port)->budget_bytes = MANY_PATHS * UINT64_C(2048);
+	weft__port_of(world.far.ends[0].port)->budget.bytes = MANY_PATHS * UINT64_C(2048);
 	for (unsigned int i = 0; i < MANY_PATHS; i++)
 		stranger_say_large(stranger, &stranger->paths[i], 0, 0, 64, 0, 64);
 	world_pass(MS);
@@ -179,7 +179,7 @@ static void a_machine_with_many_paths_leaves_others_what_needs_no_grant(void)
 		world_pass(MS);
 	}
 	CU_ASSERT_EQUAL(world.far.ends[0].got, MANY_PATHS + 4);
-	CU_ASSERT_EQUAL(weft__path_of(world.near.ends[0].path)->allowance_bytes, WEFT__UNSCHEDULED_BYTES);
+	CU_ASSERT_EQUAL(weft__path_of(world.near.ends[0].path)->outgoing.allowance_bytes, WEFT__UNSCHEDULED_BYTES);
 	world_close();
 }
 

@@ -6,7 +6,7 @@
 #ifndef CHANNEL_H
 #define CHANNEL_H
 
-#include "path/recovery.h"
+#include "path/recovery/recovery.h"
 
 #include <weft/random.h>
 

@@ -3,7 +3,7 @@
  * Proves what all controls share, that no control is a fixed window, and that CUBIC grows and steps back as RFC 9438 says:
  * by numbers worked out by hand, round trip by round trip.
  */
-#include "path/congestion.h"
+#include "path/congestion/congestion.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>

@@ -25,7 +25,7 @@
 #define COOKIE_AT 56
 
 struct packet {
-	_Alignas(8) unsigned char bytes[WEFT__KNOCK_BYTES];
+	_Alignas(8) unsigned char bytes[WEFT__CONNECT_BYTES];
 	uint32_t len_bytes;
 };
 
@@ -53,10 +53,8 @@ static bool is_golden(const struct packet *packet, const char *name)
 
 static void seal(struct packet *packet)
 {
-	struct weft_net_piece piece = {.data = packet->bytes, .len_bytes = packet->len_bytes};
-
 	memset(packet->bytes + 4, 0, 4);
-	weft__packet_seal(packet->bytes, &piece, 1);
+	weft__stateless_seal(packet->bytes, packet->len_bytes);
 }
 
 /* ---- written and read ---- */
@@ -64,8 +62,8 @@ static void seal(struct packet *packet)
 static void greetings_are_written_and_read_as_they_were(void)
 {
 	static const char *const names[] = {"knock", "cookie", "accept", "refuse"};
-	static const struct weft__greeting greetings[] = {
-		{.form = WEFT__FORM_KNOCK,
+	static const struct weft__handshake greetings[] = {
+		{.form = WEFT__FORM_CONNECT,
 		 .from_path = PATH,
 		 .incarnation = INCARNATION,
 		 .steer = 1,
@@ -82,13 +80,13 @@ static void greetings_are_written_and_read_as_they_were(void)
 	};
 
 	for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-		struct weft__greeting read;
+		struct weft__handshake read;
 		struct packet packet;
 
-		packet.len_bytes = weft__greeting_write(&greetings[i], 0, packet.bytes);
+		packet.len_bytes = weft__handshake_write(&greetings[i], 0, packet.bytes);
 		CU_ASSERT_TRUE(is_golden(&packet, names[i]));
-		CU_ASSERT_EQUAL_FATAL(weft__greeting_read(packet.bytes, packet.len_bytes, &read), 0);
-		packet.len_bytes = weft__greeting_write(&read, 0, packet.bytes);
+		CU_ASSERT_EQUAL_FATAL(weft__handshake_read(packet.bytes, packet.len_bytes, &read), 0);
+		packet.len_bytes = weft__handshake_write(&read, 0, packet.bytes);
 		CU_ASSERT_TRUE(is_golden(&packet, names[i]));
 	}
 }
@@ -99,14 +97,14 @@ static uint32_t write_head(unsigned char *to, const struct weft__frame *f, const
 	switch (f->kind) {
 	case WEFT__FRAME_MESSAGE:
 		weft__message_write(to, f->class_, f->stream, f->sequence, f->meta, f->len_bytes);
-		return WEFT__MESSAGE_HEAD;
+		return WEFT__MESSAGE_HEADER;
 	case WEFT__FRAME_LARGE:
 		weft__large_write(to, f->class_, f->stream, f->sequence, f->meta, f->total_bytes, f->len_bytes,
 				  f->wants);
-		return WEFT__LARGE_HEAD;
+		return WEFT__LARGE_HEADER;
 	case WEFT__FRAME_CHUNK:
 		weft__chunk_write(to, f->stream, f->sequence, f->total_bytes, f->offset_bytes, f->len_bytes, f->wants);
-		return WEFT__CHUNK_HEAD;
+		return WEFT__CHUNK_HEADER;
 	case WEFT__FRAME_GRANT:
 		weft__grant_write(to, f->stream, f->sequence, f->offset_bytes);
 		return WEFT__GRANT_BYTES;
@@ -117,17 +115,17 @@ static uint32_t write_head(unsigned char *to, const struct weft__frame *f, const
 		return WEFT__ALLOW_BYTES;
 	default:
 		weft__plain_write(to, f->kind, f->sequence);
-		return WEFT__FRAME_HEAD;
+		return WEFT__FRAME_HEADER;
 	}
 }
 
 static bool frame_is_golden(const struct weft__frame *frame, const struct weft__ack *ack, const char *name)
 {
-	struct weft__packet_head head = {.steer = 3, .path = PATH, .number = 9};
-	struct packet packet = {.len_bytes = WEFT__PACKET_HEAD};
+	struct weft__packet_header head = {.steer = 3, .path = PATH, .number = 9};
+	struct packet packet = {.len_bytes = WEFT__PACKET_HEADER};
 
-	weft__packet_head_write(&head, packet.bytes);
-	packet.len_bytes += write_head(packet.bytes + WEFT__PACKET_HEAD, frame, ack);
+	weft__packet_header_write(&head, packet.bytes);
+	packet.len_bytes += write_head(packet.bytes + WEFT__PACKET_HEADER, frame, ack);
 	if (frame->data && frame->kind != WEFT__FRAME_ACK) {
 		memcpy(packet.bytes + packet.len_bytes, frame->data, frame->len_bytes);
 		packet.len_bytes += weft__frame_padded(frame->len_bytes);
@@ -161,12 +159,12 @@ static void frames_are_written_and_read_as_they_were(void)
 
 	for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
 		struct packet packet = golden(names[i]);
-		uint32_t at = WEFT__PACKET_HEAD;
+		uint32_t at = WEFT__PACKET_HEADER;
 		struct weft__ack read_ack = {0};
 		struct weft__frame read;
 
 		CU_ASSERT_TRUE(frame_is_golden(&frames[i], &ack, names[i]));
-		CU_ASSERT_TRUE(weft__packet_intact(packet.bytes, packet.len_bytes));
+		CU_ASSERT_TRUE(weft__stateless_open(packet.bytes, packet.len_bytes));
 		CU_ASSERT_EQUAL_FATAL(weft__frame_read(packet.bytes, packet.len_bytes, &at, &read, &read_ack), 1);
 		CU_ASSERT_EQUAL(at, packet.len_bytes);
 		CU_ASSERT_TRUE(frame_is_golden(&read, &read_ack, names[i]));

@@ -3,7 +3,7 @@
  * A peer that keeps to no rule, beside one that does: whatever he says or leaves unsaid, memory stays bounded, he alone loses
  * his path, and the other keeps its rate. It sends a message each 10 us, of which some thousandth may be late.
  */
-#include "path/held.h"
+#include "path/receive/reorder.h"
 #include "stranger.h"
 #include "suite.h"
 
@@ -134,7 +134,7 @@ static void who_never_acknowledges_costs_what_one_path_may_have_and_is_given_up(
 	now.stranger->silent = true;
 	near_keeps_its_rate(send_to_him);
 	CU_ASSERT_TRUE(now.buffers_max >=
-		       WEFT__PATH_PARCELS - 2 * WEFT__PATH_PARCELS_LEFT); /* it was back-pressure that ended it */
+		       WEFT__PATH_UNITS - 2 * WEFT__PATH_UNITS_RESERVED); /* it was back-pressure that ended it */
 	CU_ASSERT_TRUE(WORLD_WITHIN(10000 * MS, world.far.ends[0].downs == 1));
 	CU_ASSERT_TRUE(WORLD_WITHIN(100 * MS, weft_pool_out_count(world.far.ends[0].pool) < 64));
 	near_keeps_its_rate(world_step);
@@ -192,9 +192,9 @@ static void be_a_stream_that_cannot_be(void)
 /* Longer than what is kept of small messages. */
 static void say_more_than_a_small_message_has(void)
 {
-	_Alignas(8) unsigned char frame[WEFT__MESSAGE_HEAD + 1304] = {0};
+	_Alignas(8) unsigned char frame[WEFT__MESSAGE_HEADER + 1304] = {0};
 
-	weft__message_write(frame, WEFT_CLASS_NORMAL, 0, 0, 0, sizeof frame - WEFT__MESSAGE_HEAD);
+	weft__message_write(frame, WEFT_CLASS_NORMAL, 0, 0, 0, sizeof frame - WEFT__MESSAGE_HEADER);
 	stranger_say(now.stranger, now.path, frame, sizeof frame);
 }
 
@@ -230,10 +230,11 @@ static void who_lies_loses_his_path_and_nobody_else_does(void)
 /* Without a word of waiting for a grant: so all first bytes seem to be on their way. */
 static void announce(uint32_t first)
 {
-	_Alignas(8) unsigned char frames[ANNOUNCED * WEFT__LARGE_HEAD] = {0};
+	_Alignas(8) unsigned char frames[ANNOUNCED * WEFT__LARGE_HEADER] = {0};
 
 	for (uint32_t i = 0; i < ANNOUNCED; i++)
-		weft__large_write(frames + i * WEFT__LARGE_HEAD, WEFT_CLASS_NORMAL, 0, first + i, 0, 100000, 0, false);
+		weft__large_write(frames + i * WEFT__LARGE_HEADER, WEFT_CLASS_NORMAL, 0, first + i, 0, 100000, 0,
+				  false);
 	stranger_say(now.stranger, now.path, frames, sizeof frames);
 }
 
@@ -282,11 +283,11 @@ static void what_is_announced_has_no_memory_before_it_comes(void)
 	path = weft__path_of(now.to_stranger);
 	stranger_say_large(now.stranger, now.path, 0, 0, 5 << 19, 0, 0); /* the quota is 1 MiB */
 	CU_ASSERT_TRUE(WORLD_WITHIN(10 * MS, now.path->granted_bytes == WEFT__UNSCHEDULED_BYTES));
-	CU_ASSERT_TRUE(path->incoming_bytes <= WEFT__UNSCHEDULED_BYTES);
+	CU_ASSERT_TRUE(path->reassembly.bytes <= WEFT__UNSCHEDULED_BYTES);
 	for (uint32_t at = 0; at < WEFT__UNSCHEDULED_BYTES; at += 1024)
 		stranger_say_large(now.stranger, now.path, 0, 0, 5 << 19, at, 1024);
 	CU_ASSERT_TRUE(WORLD_WITHIN(10 * MS, now.path->granted_bytes > WEFT__UNSCHEDULED_BYTES));
-	CU_ASSERT_EQUAL(path->incoming_bytes, 5 << 19);
+	CU_ASSERT_EQUAL(path->reassembly.bytes, 5 << 19);
 	world_close();
 }
 
@@ -297,7 +298,7 @@ static void one_machine_never_has_more_than_three_quarters_of_the_memory(void)
 	for (uint32_t at = 0; at < WEFT__UNSCHEDULED_BYTES; at += 1024)
 		stranger_say_large(now.stranger, now.path, 0, 0, (3 << 20) + 64, at, 1024);
 	world_pass(10 * MS);
-	CU_ASSERT_TRUE(weft__path_of(now.to_stranger)->incoming_bytes <= WEFT__UNSCHEDULED_BYTES);
+	CU_ASSERT_TRUE(weft__path_of(now.to_stranger)->reassembly.bytes <= WEFT__UNSCHEDULED_BYTES);
 	CU_ASSERT_FALSE(now.path->closed);
 	world_close();
 }
@@ -306,16 +307,14 @@ static void one_machine_never_has_more_than_three_quarters_of_the_memory(void)
 
 #define CHOSEN 200u
 
-static unsigned int longest(struct weft_list *buckets)
+static unsigned int longest(const struct weft_hash_table *index)
 {
 	unsigned int most = 0;
 
 	for (unsigned int i = 0; i < WEFT__BUCKETS; i++) {
 		unsigned int count = 0;
 
-		if (!buckets[i].next)
-			continue; /* never used */
-		WEFT_LIST_FOR_EACH(at, &buckets[i])
+		for (const struct weft_hash_node *node = index->buckets[i].first; node; node = node->next)
 			count++;
 		most = count > most ? count : most;
 	}
@@ -326,6 +325,7 @@ static unsigned int longest(struct weft_list *buckets)
 static void whatever_numbers_he_chooses_his_messages_are_found_at_once(void)
 {
 	const struct weft__path_port *port;
+	const struct weft_hash_table unkeyed = {0};
 	uint32_t number = 0;
 
 	meet(20);
@@ -335,7 +335,8 @@ static void whatever_numbers_he_chooses_his_messages_are_found_at_once(void)
 
 		do
 			number++;
-		while (weft_hash_u64((now.path->id << 8 | stream) << 24 ^ number) % WEFT__BUCKETS != 0);
+		while (weft__message_hash(&unkeyed, weft__path_of(now.to_stranger), stream, number) % WEFT__BUCKETS !=
+		       0);
 		if (stream)
 			stranger_say_large(now.stranger, now.path, stream, number, 100000, 0, 0);
 		else
@@ -344,10 +345,10 @@ static void whatever_numbers_he_chooses_his_messages_are_found_at_once(void)
 			world_pass(MS / 10);
 	}
 	world_pass(MS);
-	CU_ASSERT_EQUAL(weft__path_of(now.to_stranger)->held_count, CHOSEN / 2);
-	CU_ASSERT_EQUAL(weft__path_of(now.to_stranger)->incoming_count, CHOSEN / 2);
-	CU_ASSERT_TRUE(longest(port->held_buckets) < 8);
-	CU_ASSERT_TRUE(longest(port->incoming_buckets) < 8);
+	CU_ASSERT_EQUAL(weft__path_of(now.to_stranger)->reorder.count, CHOSEN / 2);
+	CU_ASSERT_EQUAL(weft__path_of(now.to_stranger)->incoming.count, CHOSEN / 2);
+	CU_ASSERT_TRUE(longest(&port->reorder.index) < 8);
+	CU_ASSERT_TRUE(longest(&port->incoming.index) < 8);
 	world_close();
 }
 

@@ -16,7 +16,7 @@
 #define LEAF_TURNS 20u /* to one of the member */
 #define STEP_NS 1000u
 /* What the line holds at the most. As much again may follow an urgent message in the same turn of the member. */
-#define LINE_BYTES (WEFT__TURN_LIVELY_BYTES + 2 * PIECE_BYTES)
+#define LINE_BYTES (WEFT__TURN_LOW_LATENCY_BYTES + 2 * PIECE_BYTES)
 #define URGENT 2u /* meta; that of bulk says by which path it goes */
 
 static struct side near, far;

@@ -3,7 +3,7 @@
  * Pacing, on a way whose round trip is long: a path that has met congestion spreads its window over it, and one that has not
  * waits for no timer. Of virtual time.
  */
-#include "path/transmit.h"
+#include "path/transmit/packetize.h"
 #include "stranger.h"
 #include "suite.h"
 
@@ -62,7 +62,7 @@ static void send_bytes(uint64_t len_bytes)
 
 static void come_to_rest(void)
 {
-	CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(5 * SECOND_NS, far->got == sent && !path->parcel_count));
+	CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(5 * SECOND_NS, far->got == sent && !path->units.count));
 	world_pass(2 * ROUND_TRIP_NS);
 }
 

@@ -19,55 +19,53 @@ static void a_packet_stands_as_the_page_says(void)
 		0x88, 0x77, 0x66, 0x55, 0x44, 0x33, 0x22, 0x11, /* message */
 		'h',  'e',  'l',  'l',  'o',  0x00, 0x00, 0x00,
 	};
-	struct weft__packet_head head = {.steer = 3,
-					 .form = WEFT__FORM_PATH,
-					 .path = UINT64_C(0x123456789abcdef0),
-					 .number = 9};
+	struct weft__packet_header head = {.steer = 3,
+					   .form = WEFT__FORM_PATH,
+					   .path = UINT64_C(0x123456789abcdef0),
+					   .number = 9};
 	unsigned char packet[sizeof golden] = {0};
-	struct weft_net_piece piece = {.data = packet, .len_bytes = sizeof packet};
 
-	weft__packet_head_write(&head, packet);
-	weft__message_write(packet + WEFT__PACKET_HEAD, WEFT_CLASS_NORMAL, 7, 42, UINT64_C(0x1122334455667788), 5);
-	memcpy(packet + WEFT__PACKET_HEAD + WEFT__MESSAGE_HEAD, "hello", 5);
+	weft__packet_header_write(&head, packet);
+	weft__message_write(packet + WEFT__PACKET_HEADER, WEFT_CLASS_NORMAL, 7, 42, UINT64_C(0x1122334455667788), 5);
+	memcpy(packet + WEFT__PACKET_HEADER + WEFT__MESSAGE_HEADER, "hello", 5);
 	CU_ASSERT_EQUAL(memcmp(packet, golden, sizeof golden), 0);
-	weft__packet_seal(packet, &piece, 1);
-	CU_ASSERT_TRUE(weft__packet_intact(packet, sizeof packet));
+	weft__stateless_seal(packet, sizeof packet);
+	CU_ASSERT_TRUE(weft__stateless_open(packet, sizeof packet));
 	CU_ASSERT_EQUAL(memcmp(packet + 4, "\x4d\xc5\x9b\x73", 4), 0);
 }
 
 static void a_packet_can_say_that_its_sender_waits(void)
 {
-	struct weft__packet_head head = {.path = 1, .number = 2}, read;
-	unsigned char packet[WEFT__PACKET_HEAD];
+	struct weft__packet_header head = {.path = 1, .number = 2}, read;
+	unsigned char packet[WEFT__PACKET_HEADER];
 
-	weft__packet_head_write(&head, packet);
-	CU_ASSERT_EQUAL_FATAL(weft__packet_head_read(packet, sizeof packet, &read), 0);
-	CU_ASSERT_FALSE(read.hurry);
-	weft__packet_hurry(packet);
+	weft__packet_header_write(&head, packet);
+	CU_ASSERT_EQUAL_FATAL(weft__packet_header_read(packet, sizeof packet, &read), 0);
+	CU_ASSERT_FALSE(read.ack_now);
+	weft__packet_set_ack_now(packet);
 	CU_ASSERT_EQUAL(packet[2], 0x28);
-	CU_ASSERT_EQUAL_FATAL(weft__packet_head_read(packet, sizeof packet, &read), 0);
-	CU_ASSERT_TRUE(read.hurry && read.form == WEFT__FORM_PATH && read.number == 2);
+	CU_ASSERT_EQUAL_FATAL(weft__packet_header_read(packet, sizeof packet, &read), 0);
+	CU_ASSERT_TRUE(read.ack_now && read.form == WEFT__FORM_PATH && read.number == 2);
 }
 
 static void one_bit_that_was_altered_is_seen(void)
 {
-	struct weft__packet_head head = {.path = 1, .number = 2};
+	struct weft__packet_header head = {.path = 1, .number = 2};
 	unsigned char packet[64] = {0};
-	struct weft_net_piece piece = {.data = packet, .len_bytes = sizeof packet};
 
-	weft__packet_head_write(&head, packet);
-	weft__packet_seal(packet, &piece, 1);
+	weft__packet_header_write(&head, packet);
+	weft__stateless_seal(packet, sizeof packet);
 	for (unsigned int bit = 0; bit < 8 * sizeof packet; bit++) {
 		packet[bit / 8] ^= (unsigned char)(1u << bit % 8);
-		CU_ASSERT_FALSE(weft__packet_intact(packet, sizeof packet));
+		CU_ASSERT_FALSE(weft__stateless_open(packet, sizeof packet));
 		packet[bit / 8] ^= (unsigned char)(1u << bit % 8);
 	}
-	CU_ASSERT_TRUE(weft__packet_intact(packet, sizeof packet));
+	CU_ASSERT_TRUE(weft__stateless_open(packet, sizeof packet));
 }
 
 static void a_seal_is_the_same_in_one_piece_and_in_three(void)
 {
-	struct weft__packet_head head = {.path = 5, .number = 6};
+	struct weft__packet_header head = {.path = 5, .number = 6};
 	unsigned char packet[200];
 	struct weft_net_piece pieces[3] = {{.data = packet, .len_bytes = 40},
 					   {.data = packet + 40, .len_bytes = 101},
@@ -75,9 +73,9 @@ static void a_seal_is_the_same_in_one_piece_and_in_three(void)
 
 	for (unsigned int i = 0; i < sizeof packet; i++)
 		packet[i] = (unsigned char)(i * 7);
-	weft__packet_head_write(&head, packet);
-	weft__packet_seal(packet, pieces, 3);
-	CU_ASSERT_TRUE(weft__packet_intact(packet, sizeof packet));
+	weft__packet_header_write(&head, packet);
+	weft__packet_seal(NULL, &(struct weft_net_tx){.pieces = {pieces[0], pieces[1], pieces[2]}, .piece_count = 3});
+	CU_ASSERT_TRUE(weft__stateless_open(packet, sizeof packet));
 }
 
 static void every_frame_is_read_as_it_was_written(void)
@@ -88,19 +86,19 @@ static void every_frame_is_read_as_it_was_written(void)
 	struct weft__ack ack;
 
 	weft__padded_ping_write(packet, 8);
-	end += WEFT__FRAME_HEAD + 8;
+	end += WEFT__FRAME_HEADER + 8;
 	weft__large_write(packet + end, WEFT_CLASS_EXPRESS, 70, 11, 99, UINT64_C(1) << 33, 3, false);
-	memcpy(packet + end + WEFT__LARGE_HEAD, "abc", 3);
-	end += WEFT__LARGE_HEAD + 8;
+	memcpy(packet + end + WEFT__LARGE_HEADER, "abc", 3);
+	end += WEFT__LARGE_HEADER + 8;
 	weft__chunk_write(packet + end, 70, 11, UINT64_C(1) << 33, 128, 5, true);
-	memcpy(packet + end + WEFT__CHUNK_HEAD, "12345", 5);
-	end += WEFT__CHUNK_HEAD + 8;
+	memcpy(packet + end + WEFT__CHUNK_HEADER, "12345", 5);
+	end += WEFT__CHUNK_HEADER + 8;
 	weft__grant_write(packet + end, 70, 11, 4096);
 	end += WEFT__GRANT_BYTES;
 	weft__allow_write(packet + end, 3, 8192);
 	end += WEFT__ALLOW_BYTES;
 	weft__plain_write(packet + end, WEFT__FRAME_CLOSE, 71);
-	end += WEFT__FRAME_HEAD;
+	end += WEFT__FRAME_HEADER;
 	CU_ASSERT_EQUAL(weft__frame_read(packet, end, &at, &frame, &ack), 1);
 	CU_ASSERT_TRUE(frame.kind == WEFT__FRAME_PING && frame.len_bytes == 8);
 	CU_ASSERT_EQUAL(weft__frame_read(packet, end, &at, &frame, &ack), 1);
@@ -176,31 +174,31 @@ static void what_is_no_frame_is_refused(void)
 
 static void a_greeting_is_read_as_it_was_written(void)
 {
-	struct weft__greeting knock = {.form = WEFT__FORM_KNOCK,
-				       .from_path = UINT64_C(77) << 32,
-				       .incarnation = 88,
-				       .steer = 9,
-				       .has_cookie = true,
-				       .hello = {.len_bytes = WEFT_HELLO_MAX}},
-			      read;
-	unsigned char packet[WEFT__KNOCK_BYTES];
+	struct weft__handshake knock = {.form = WEFT__FORM_CONNECT,
+					.from_path = UINT64_C(77) << 32,
+					.incarnation = 88,
+					.steer = 9,
+					.has_cookie = true,
+					.hello = {.len_bytes = WEFT_HELLO_MAX}},
+			       read;
+	unsigned char packet[WEFT__CONNECT_BYTES];
 
 	memset(knock.hello.bytes, 'h', WEFT_HELLO_MAX);
 	memset(knock.cookie, 'c', sizeof knock.cookie);
-	CU_ASSERT_EQUAL(weft__greeting_write(&knock, 0, packet), WEFT__KNOCK_BYTES);
-	CU_ASSERT_EQUAL(weft__greeting_read(packet, sizeof packet, &read), 0);
-	CU_ASSERT_TRUE(read.form == WEFT__FORM_KNOCK && read.from_path == UINT64_C(77) << 32 &&
+	CU_ASSERT_EQUAL(weft__handshake_write(&knock, 0, packet), WEFT__CONNECT_BYTES);
+	CU_ASSERT_EQUAL(weft__handshake_read(packet, sizeof packet, &read), 0);
+	CU_ASSERT_TRUE(read.form == WEFT__FORM_CONNECT && read.from_path == UINT64_C(77) << 32 &&
 		       read.incarnation == 88 && read.steer == 9 && read.has_cookie);
 	CU_ASSERT_EQUAL(memcmp(&read.hello, &knock.hello, sizeof read.hello), 0);
-	CU_ASSERT_EQUAL(weft__greeting_read(packet, sizeof packet - 1, &read), -WEFT_EPROTO);
+	CU_ASSERT_EQUAL(weft__handshake_read(packet, sizeof packet - 1, &read), -WEFT_EPROTO);
 	packet[100] ^= 1;
-	CU_ASSERT_EQUAL(weft__greeting_read(packet, sizeof packet, &read), -WEFT_EPROTO);
+	CU_ASSERT_EQUAL(weft__handshake_read(packet, sizeof packet, &read), -WEFT_EPROTO);
 }
 
 static void what_stands_in_all_versions_of_a_knock_is_read(void)
 {
 	/* docs/wire.md, "In every version". A change of what is read of these bytes parts the versions for good. */
-	unsigned char packet[WEFT__KNOCK_BYTES] = {
+	unsigned char packet[WEFT__CONNECT_BYTES] = {
 		0x00, 0x00, 0xf1, 0x07, 0x00, 0x00, 0x00, 0x00, /* version 15, a key's epoch */
 		0x01, 0x02, 0x03, 0x04, 0x05, 0x06, 0x07, 0x08, /* whatever */
 		0x01, 0x02, 0x03, 0x04, 0x05, 0x06, 0x07, 0x08,
@@ -209,13 +207,12 @@ static void what_stands_in_all_versions_of_a_knock_is_read(void)
 		0x03, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, /* incarnation */
 		0x04, 0x00, 0xff, 0xff, 0x05, 0x00, 0x00, 0x00, /* port, length of something, door */
 	};
-	struct weft_net_piece piece = {.data = packet, .len_bytes = sizeof packet};
-	struct weft__greeting read;
+	struct weft__handshake read;
 
 	memcpy(packet + 512, "inbox", 5);
-	weft__packet_seal(packet, &piece, 1);
-	CU_ASSERT_EQUAL(weft__greeting_read(packet, sizeof packet, &read), -WEFT_EVERSION);
-	CU_ASSERT_TRUE(read.version == 15 && read.form == WEFT__FORM_KNOCK && read.steer == 4 && read.code == 5);
+	weft__stateless_seal(packet, sizeof packet);
+	CU_ASSERT_EQUAL(weft__handshake_read(packet, sizeof packet, &read), -WEFT_EVERSION);
+	CU_ASSERT_TRUE(read.version == 15 && read.form == WEFT__FORM_CONNECT && read.steer == 4 && read.code == 5);
 	CU_ASSERT_TRUE(read.from_path == (UINT64_C(0x11) << 56 | 2) && read.incarnation == 3);
 	CU_ASSERT_STRING_EQUAL(read.wanted, "inbox");
 	CU_ASSERT_EQUAL(read.hello.len_bytes, 0);

@@ -15,7 +15,7 @@ static struct weft__path_device device;
 
 static void begin(void)
 {
-	device = (struct weft__path_device){.parting_ns = 0};
+	device = (struct weft__path_device){.closing_ns = 0};
 	pthread_mutex_init(&device.lock, NULL);
 }
 
@@ -28,7 +28,7 @@ static void end(void)
 static uint64_t close_all(uint64_t now_ns)
 {
 	for (unsigned int i = 0; i < PORTS; i++)
-		now_ns = weft__device_part_until(&device, now_ns);
+		now_ns = weft__device_close_deadline(&device, now_ns);
 	return now_ns;
 }
 
@@ -44,8 +44,8 @@ static void one_that_uses_up_its_time_leaves_some_to_the_next(void)
 	uint64_t first_ns, second_ns;
 
 	begin();
-	first_ns = weft__device_part_until(&device, BEGIN_NS);
-	second_ns = weft__device_part_until(&device, first_ns);
+	first_ns = weft__device_close_deadline(&device, BEGIN_NS);
+	second_ns = weft__device_close_deadline(&device, first_ns);
 	CU_ASSERT_TRUE(first_ns >= BEGIN_NS + 100 * MS);
 	CU_ASSERT_TRUE(second_ns >= first_ns + 50 * MS);
 	end();
@@ -57,9 +57,9 @@ static void one_that_closes_later_has_the_whole_span_again(void)
 
 	begin();
 	later_ns = close_all(BEGIN_NS) + 1000 * MS;
-	CU_ASSERT_EQUAL(weft__device_part_until(&device, later_ns) - later_ns,
-			weft__device_part_until(&(struct weft__path_device){.lock = PTHREAD_MUTEX_INITIALIZER},
-						BEGIN_NS) -
+	CU_ASSERT_EQUAL(weft__device_close_deadline(&device, later_ns) - later_ns,
+			weft__device_close_deadline(&(struct weft__path_device){.lock = PTHREAD_MUTEX_INITIALIZER},
+						    BEGIN_NS) -
 				BEGIN_NS);
 	end();
 }

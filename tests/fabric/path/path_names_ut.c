@@ -37,7 +37,7 @@ static void from_one_path_to_the_next_nothing_stays_or_counts(void)
 
 static void a_packet_with_half_of_the_name_is_dropped(void)
 {
-	static const unsigned char ping[WEFT__FRAME_HEAD] = {WEFT__FRAME_PING};
+	static const unsigned char ping[WEFT__FRAME_HEADER] = {WEFT__FRAME_PING};
 	struct stranger *stranger;
 	struct stranger_path *path;
 	struct weft__path_stats before, after;

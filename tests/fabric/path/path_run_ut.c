@@ -2,7 +2,7 @@
 /*
  * One stream at full speed, which takes the short ways: runs of chunks, few acknowledgements, and short messages in a row.
  */
-#include "path/transmit.h"
+#include "path/transmit/packetize.h"
 #include "stranger.h"
 #include "suite.h"
 
@@ -71,8 +71,8 @@ static void lend(void)
 
 static bool a_run_flies(void)
 {
-	for (unsigned int i = 0; i < WEFT__PATH_PARCELS; i++)
-		if (weft__path_port(path)->parcels[i].path && weft__path_port(path)->parcels[i].run_chunks)
+	for (unsigned int i = 0; i < WEFT__PATH_UNITS; i++)
+		if (weft__path_port(path)->units.table[i].path && weft__path_port(path)->units.table[i].burst_chunks)
 			return true;
 	return false;
 }
@@ -85,13 +85,13 @@ static void lend_until_a_run_flies(void)
 
 static void all_arrives(void)
 {
-	CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(5 * SECOND_NS, near->downs || (near->homes == lent && !path->parcel_count)));
+	CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(5 * SECOND_NS, near->downs || (near->homes == lent && !path->units.count)));
 	CU_ASSERT_EQUAL_FATAL(near->downs, 0);
 	CU_ASSERT_EQUAL(far->got, lent);
 	CU_ASSERT_EQUAL(far->wrong, 0);
-	CU_ASSERT_EQUAL(path->owing_count, 0);
-	CU_ASSERT_EQUAL(path->yield.flying_bytes, 0);
-	CU_ASSERT_EQUAL(weft__path_port(path)->used[WEFT__TABLE_PARCELS], 0);
+	CU_ASSERT_EQUAL(path->units.data_count, 0);
+	CU_ASSERT_EQUAL(path->yield.bytes_in_flight, 0);
+	CU_ASSERT_EQUAL(weft__path_port(path)->shares.used[WEFT__TABLE_UNITS], 0);
 }
 
 static void what_is_lost_or_late_of_a_run_goes_again(void)
@@ -136,9 +136,9 @@ static void whole_runs_may_be_lost_or_too_long(void)
 static bool a_run_is_oldest(void)
 {
 	void *name = weft__recovery_oldest(&path->recovery);
-	const struct weft__parcel *oldest = name ? weft__parcel_of(weft__path_port(path), name) : NULL;
+	const struct weft__unit *oldest = name ? weft__unit_from_handle(weft__path_port(path), name) : NULL;
 
-	return oldest && oldest->run_chunks;
+	return oldest && oldest->burst_chunks;
 }
 
 /* Where the way has narrowed, the next chunk would be lost as well, and nothing would tell. */
@@ -153,10 +153,11 @@ static void a_run_is_probed_with_something_short(void)
 	lend_until_a_run_flies();
 	window_bytes = path->recovery.congestion.at.window_bytes;
 	path->recovery.congestion.at.window_bytes = 0; /* so that chunks are left */
-	CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(SECOND_NS, a_run_is_oldest() && weft__next_is_there(path)));
-	before_bytes = path->recovery.flying_bytes;
+	CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(SECOND_NS, a_run_is_oldest() && weft__scheduler_has_work(path)));
+	before_bytes = path->recovery.bytes_in_flight;
 	weft__path_probe(path);
-	CU_ASSERT_TRUE(path->recovery.flying_bytes > before_bytes && path->recovery.flying_bytes < before_bytes + 200);
+	CU_ASSERT_TRUE(path->recovery.bytes_in_flight > before_bytes &&
+		       path->recovery.bytes_in_flight < before_bytes + 200);
 	path->recovery.congestion.at.window_bytes = window_bytes;
 	all_arrives();
 	world_close();
@@ -168,7 +169,7 @@ static void a_path_that_ends_gives_the_places_of_its_runs_back(void)
 	lend_until_a_run_flies();
 	weft__path_closed_by_peer(path);
 	CU_ASSERT_TRUE(WORLD_WITHIN(SECOND_NS, near->downs));
-	CU_ASSERT_EQUAL(weft__port_of(near->port)->used[WEFT__TABLE_PARCELS], 0);
+	CU_ASSERT_EQUAL(weft__port_of(near->port)->shares.used[WEFT__TABLE_UNITS], 0);
 	world_close();
 }
 
@@ -209,7 +210,7 @@ static void short_messages_in_a_row_keep_their_bytes_and_their_streams(void)
 	}
 	CU_ASSERT_TRUE(WORLD_WITHIN(SECOND_NS, far->got == sizeof bytes));
 	CU_ASSERT_EQUAL(far->wrong, 0);
-	CU_ASSERT_EQUAL(weft__path_of(far->path)->rx_next[1], sizeof bytes / 4);
+	CU_ASSERT_EQUAL(weft__path_of(far->path)->rx.next[1], sizeof bytes / 4);
 	world_close();
 }
 
@@ -224,11 +225,11 @@ static void a_chunk_that_follows_is_checked_as_any_other(void)
 	for (unsigned int i = 0; i < SUITE_COUNT(lies); i++) {
 		struct stranger *stranger = i ? &world.strangers[0] : stranger_open("stranger");
 		struct stranger_path *his = stranger_join(stranger);
-		unsigned char frame[WEFT__CHUNK_HEAD + 576] = {0};
+		unsigned char frame[WEFT__CHUNK_HEADER + 576] = {0};
 
 		stranger_say_large(stranger, his, 0, 0, 1024, 0, 512);
 		weft__chunk_write(frame, 0, 0, lies[i].total_bytes, 512, lies[i].len_bytes, false);
-		stranger_say(stranger, his, frame, WEFT__CHUNK_HEAD + lies[i].len_bytes);
+		stranger_say(stranger, his, frame, WEFT__CHUNK_HEADER + lies[i].len_bytes);
 		CU_ASSERT_TRUE(WORLD_WITHIN(SECOND_NS, side_stats(far).violations == i + 1));
 	}
 	world_close();

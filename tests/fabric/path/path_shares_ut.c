@@ -2,6 +2,7 @@
 /*
  * One machine with many paths has one share of a port: whatever a stranger takes, there is room for others.
  */
+#include "path/transmit/control_frames.h"
 #include "stranger.h"
 #include "suite.h"
 
@@ -58,7 +59,7 @@ static void many_paths_of_one_machine_leave_large_messages_of_others_a_place(voi
 			stranger_say_large(stranger, path, 0, number, ABOVE_FIRST_BYTES, 0, 0);
 		world_pass(MS);
 	}
-	CU_ASSERT_TRUE(far_port()->used[WEFT__TABLE_WINDOWS] >= WEFT__PORT_WINDOWS / 2 - 1);
+	CU_ASSERT_TRUE(far_port()->shares.used[WEFT__TABLE_WINDOWS] >= WEFT__PORT_WINDOWS / 2 - 1);
 	send_large();
 	CU_ASSERT_TRUE(WORLD_WITHIN(500 * MS, world.far.ends[0].got == 1));
 	world_close();
@@ -67,10 +68,10 @@ static void many_paths_of_one_machine_leave_large_messages_of_others_a_place(voi
 /* Many in a packet, all of them one ahead of their turn. */
 static void say_early(struct stranger *stranger, struct stranger_path *path, uint32_t first)
 {
-	_Alignas(8) unsigned char frames[80 * WEFT__MESSAGE_HEAD] = {0};
+	_Alignas(8) unsigned char frames[80 * WEFT__MESSAGE_HEADER] = {0};
 
 	for (uint32_t i = 0; i < 80; i++)
-		weft__message_write(frames + i * WEFT__MESSAGE_HEAD, WEFT_CLASS_NORMAL, 0, first + i, 0, 0);
+		weft__message_write(frames + i * WEFT__MESSAGE_HEADER, WEFT_CLASS_NORMAL, 0, first + i, 0, 0);
 	stranger_say(stranger, path, frames, sizeof frames);
 }
 
@@ -92,12 +93,12 @@ static void many_paths_of_one_machine_hold_no_more_than_half_of_what_comes_early
 		}
 		world_pass(MS);
 	}
-	CU_ASSERT_TRUE(far_port()->used[WEFT__TABLE_HELD] >= WEFT__PORT_HELD / 2 - 100);
-	CU_ASSERT_TRUE(far_port()->used[WEFT__TABLE_HELD] <= WEFT__PORT_HELD / 2);
+	CU_ASSERT_TRUE(far_port()->shares.used[WEFT__TABLE_HELD] >= WEFT__PORT_HELD / 2 - 100);
+	CU_ASSERT_TRUE(far_port()->shares.used[WEFT__TABLE_HELD] <= WEFT__PORT_HELD / 2);
 	world_close();
 }
 
-static const struct weft__source *source_of(const struct stranger *stranger)
+static const struct weft__path_source *source_of(const struct stranger *stranger)
 {
 	struct weft_net_address address;
 
@@ -108,7 +109,7 @@ static const struct weft__source *source_of(const struct stranger *stranger)
 /* Each packet has one message, which is early, and a long one that came before. */
 static void packets_with_something_held_count_as_a_whole_for_the_quota(void)
 {
-	_Alignas(8) unsigned char frames[2 * WEFT__MESSAGE_HEAD + 1024] = {0};
+	_Alignas(8) unsigned char frames[2 * WEFT__MESSAGE_HEADER + 1024] = {0};
 	struct stranger *stranger;
 
 	meet(4, QUOTA_BYTES);
@@ -119,7 +120,7 @@ static void packets_with_something_held_count_as_a_whole_for_the_quota(void)
 		CU_ASSERT_PTR_NOT_NULL_FATAL(path);
 		weft__message_write(frames, WEFT_CLASS_NORMAL, 0, UINT32_MAX, 0, 1024);
 		for (uint32_t number = 1; number < 1000; number++) {
-			weft__message_write(frames + WEFT__MESSAGE_HEAD + 1024, WEFT_CLASS_NORMAL, 0, number, 0, 0);
+			weft__message_write(frames + WEFT__MESSAGE_HEADER + 1024, WEFT_CLASS_NORMAL, 0, number, 0, 0);
 			stranger_say(stranger, path, frames, sizeof frames);
 			if (number % 30 == 0)
 				world_pass(MS / 10);
@@ -184,7 +185,7 @@ static void what_is_beyond_the_quota_is_taken_when_its_turn_has_come(void)
 static void one_machine_has_half_of_the_slots_and_the_others_are_let_in(void)
 {
 	struct stranger *stranger, *other;
-	struct weft__source *source;
+	struct weft__path_source *source;
 
 	meet(3, 0);
 	stranger = stranger_open("stranger");
@@ -235,10 +236,10 @@ static void what_the_engine_says_finds_a_place_whatever_others_have(void)
 						       WEFT_TX_MORE),
 				      0);
 	}
-	others = WEFT__PORT_PARCELS - 20 - port->used[WEFT__TABLE_PARCELS];
-	port->used[WEFT__TABLE_PARCELS] += others;
+	others = WEFT__PORT_UNITS - 20 - port->shares.used[WEFT__TABLE_UNITS];
+	port->shares.used[WEFT__TABLE_UNITS] += others;
 	CU_ASSERT_TRUE(weft__path_ping(weft__path_of(near->path)));
-	port->used[WEFT__TABLE_PARCELS] -= others;
+	port->shares.used[WEFT__TABLE_UNITS] -= others;
 	CU_ASSERT_TRUE(WORLD_WITHIN(500 * MS, world.far.ends[0].got == 200));
 	world_close();
 }

@@ -3,7 +3,7 @@
  * Proves that doubles are told from news, that the list is what has come, newest first, and that it stays short; by cases
  * and against a set of bits. Prints its seed; WEFT_TEST_SEED gives another.
  */
-#include "path/ranges.h"
+#include "path/receive/ranges.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>

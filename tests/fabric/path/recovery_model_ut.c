@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Proves, over a network that loses, doubles, reorders, marks and holds back packets and acknowledgements, that each
- * packet is told of once, that nothing is said to have arrived which did not, that every parcel gets there, and that the
+ * packet is told of once, that nothing is said to have arrived which did not, that every unit gets there, and that the
  * counts of what flies are right at any time; and where only our own loop stands still, that nothing is taken for lost.
  * Prints its seed; WEFT_TEST_SEED gives another.
  */
 #include "channel.h"
-#include "path/ranges.h"
-#include "path/recovery.h"
+#include "path/receive/ranges.h"
+#include "path/recovery/recovery.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -22,7 +22,7 @@
 #define MS UINT64_C(1000000)
 
 struct packet {
-	unsigned int parcel; /* 0: none */
+	unsigned int unit; /* 0: none */
 	uint32_t len_bytes;
 	bool came, acked, lost, undone;
 };
@@ -37,8 +37,8 @@ static struct {
 	bool arrived[PARCELS + 1]; /* by what the sender knows */
 	unsigned int flying_of[PARCELS + 1];
 	unsigned int waiting[PACKETS], waiting_first, waiting_count;
-	unsigned int flying_count, arrived_count;
-	uint64_t flying_bytes, stands_until_ns;
+	unsigned int packets_in_flight, arrived_count;
+	uint64_t bytes_in_flight, stands_until_ns;
 	/* the receiver */
 	struct weft__ranges came;
 	bool delivered[PARCELS + 1];
@@ -59,18 +59,18 @@ static struct packet *landed(void *name)
 	struct packet *packet = &model.packets[(uintptr_t)name - 1];
 
 	model.wrong += packet->acked || packet->lost;
-	model.flying_count--;
-	model.flying_bytes -= packet->len_bytes;
-	model.flying_of[packet->parcel]--;
+	model.packets_in_flight--;
+	model.bytes_in_flight -= packet->len_bytes;
+	model.flying_of[packet->unit]--;
 	return packet;
 }
 
 static void parcel_arrived(const struct packet *packet)
 {
 	model.wrong += !packet->came;
-	if (!model.arrived[packet->parcel])
+	if (!model.arrived[packet->unit])
 		model.arrived_count++;
-	model.arrived[packet->parcel] = true;
+	model.arrived[packet->unit] = true;
 }
 
 static void on_acked(void *user, void *name)
@@ -88,8 +88,8 @@ static void on_lost(void *user, void *name)
 
 	(void)user;
 	packet->lost = true;
-	if (!model.arrived[packet->parcel] && !model.flying_of[packet->parcel])
-		model.waiting[model.waiting_count++ % PACKETS] = packet->parcel;
+	if (!model.arrived[packet->unit] && !model.flying_of[packet->unit])
+		model.waiting[model.waiting_count++ % PACKETS] = packet->unit;
 }
 
 static void on_undone(void *user, void *name)
@@ -104,20 +104,20 @@ static void on_undone(void *user, void *name)
 
 /* ---- the sender ---- */
 
-static void send(unsigned int parcel)
+static void send(unsigned int unit)
 {
 	uint64_t number = model.recovery.next_number;
 	struct packet *packet = &model.packets[number];
 
-	packet->parcel = parcel;
-	packet->len_bytes = parcel ? 1000 + (uint32_t)weft_random_below(&model.random, 400) : 50;
-	if (parcel) {
-		model.flying_count++;
-		model.flying_bytes += packet->len_bytes;
-		model.flying_of[parcel]++;
+	packet->unit = unit;
+	packet->len_bytes = unit ? 1000 + (uint32_t)weft_random_below(&model.random, 400) : 50;
+	if (unit) {
+		model.packets_in_flight++;
+		model.bytes_in_flight += packet->len_bytes;
+		model.flying_of[unit]++;
 	}
 	model.wrong += weft__recovery_sent(&model.recovery, model.now_ns, packet->len_bytes,
-					   parcel ? (void *)(uintptr_t)(number + 1) : NULL) != number;
+					   unit ? (void *)(uintptr_t)(number + 1) : NULL) != number;
 	channel_send(model.now_ns, packet->len_bytes, (struct channel_datagram){.number = number});
 }
 
@@ -127,11 +127,11 @@ static void send_what_fits(void)
 
 	for (unsigned int i = 0; i < WEFT__RECOVERY_BURST && room >= 1400 && model.waiting_first < model.waiting_count;
 	     i++) {
-		unsigned int parcel = model.waiting[model.waiting_first++ % PACKETS];
+		unsigned int unit = model.waiting[model.waiting_first++ % PACKETS];
 
-		if (model.arrived[parcel])
+		if (model.arrived[unit])
 			continue;
-		send(parcel);
+		send(unit);
 		room -= model.packets[model.recovery.next_number - 1].len_bytes;
 		if (happens(0.05))
 			send(0);
@@ -144,7 +144,7 @@ static void probe(void)
 
 	model.wrong += !name;
 	if (name)
-		send(model.packets[(uintptr_t)name - 1].parcel);
+		send(model.packets[(uintptr_t)name - 1].unit);
 }
 
 static void look_at_time(void)
@@ -185,9 +185,9 @@ static void take_packet(const struct channel_datagram *datagram)
 		model.unacked++;
 	} else {
 		packet->came = true;
-		model.delivered[packet->parcel] = true;
+		model.delivered[packet->unit] = true;
 		model.ce_count += datagram->is_marked;
-		model.unacked += packet->parcel != 0;
+		model.unacked += packet->unit != 0;
 	}
 	if (model.unacked >= 16)
 		acknowledge();
@@ -215,9 +215,9 @@ static void step_sender(void)
 	model.looked_ns = model.now_ns;
 	look_at_time();
 	send_what_fits();
-	model.wrong += model.recovery.flying_count != model.flying_count;
-	model.wrong += model.recovery.flying_bytes != model.flying_bytes;
-	model.wrong += model.flying_count && weft__recovery_deadline(&model.recovery) > model.now_ns + 2000 * MS;
+	model.wrong += model.recovery.packets_in_flight != model.packets_in_flight;
+	model.wrong += model.recovery.bytes_in_flight != model.bytes_in_flight;
+	model.wrong += model.packets_in_flight && weft__recovery_deadline(&model.recovery) > model.now_ns + 2000 * MS;
 	if (happens(model.opts.stand_still))
 		model.stands_until_ns = model.now_ns + weft_random_below(&model.random, 50 * MS);
 }
@@ -245,13 +245,13 @@ static uint64_t next_ns(void)
 
 static void check_the_end(void)
 {
-	model.wrong += model.flying_count || model.flying_bytes || model.arrived_count != PARCELS;
-	for (unsigned int parcel = 1; parcel <= PARCELS; parcel++)
-		model.wrong += !model.delivered[parcel] || model.flying_of[parcel];
+	model.wrong += model.packets_in_flight || model.bytes_in_flight || model.arrived_count != PARCELS;
+	for (unsigned int unit = 1; unit <= PARCELS; unit++)
+		model.wrong += !model.delivered[unit] || model.flying_of[unit];
 	for (uint64_t number = 0; number < model.recovery.next_number; number++) {
 		const struct packet *packet = &model.packets[number];
 
-		model.wrong += packet->parcel ? packet->acked == packet->lost : packet->acked || packet->lost;
+		model.wrong += packet->unit ? packet->acked == packet->lost : packet->acked || packet->lost;
 		model.wrong += packet->undone && !packet->lost;
 	}
 }
@@ -273,8 +273,8 @@ static void run(const struct channel_opts *opts, uint64_t seed)
 	channel_init(opts, seed);
 	weft__ranges_init(&model.came);
 	weft__recovery_init(&model.recovery, &timing, &weft__congestion_cubic, 1400, &events, NULL);
-	for (unsigned int parcel = 1; parcel <= PARCELS; parcel++)
-		model.waiting[model.waiting_count++] = parcel;
+	for (unsigned int unit = 1; unit <= PARCELS; unit++)
+		model.waiting[model.waiting_count++] = unit;
 	while (steps++ < STEPS_MAX && model.recovery.next_number < PACKETS - 100) {
 		uint64_t at_ns = next_ns();
 

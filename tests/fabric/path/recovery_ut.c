@@ -15,8 +15,8 @@ static void a_packet_arrives_once(void)
 {
 	sender_begin();
 	CU_ASSERT_EQUAL(sender_send(3), 0);
-	CU_ASSERT_EQUAL(sender.recovery.flying_count, 3);
-	CU_ASSERT_EQUAL(sender.recovery.flying_bytes, 3 * PACKET);
+	CU_ASSERT_EQUAL(sender.recovery.packets_in_flight, 3);
+	CU_ASSERT_EQUAL(sender.recovery.bytes_in_flight, 3 * PACKET);
 	CU_ASSERT_EQUAL(sender_ack_range(0, 1), 0);
 	CU_ASSERT_EQUAL(sender.acked_count, 2);
 	CU_ASSERT_EQUAL(sender_ack_range(0, 2), 0);
@@ -24,8 +24,8 @@ static void a_packet_arrives_once(void)
 	CU_ASSERT_EQUAL(sender.acked_count, 3);
 	CU_ASSERT_EQUAL(sender.acked_of[0] + sender.acked_of[1] + sender.acked_of[2], 3);
 	CU_ASSERT_EQUAL(sender.lost_count, 0);
-	CU_ASSERT_EQUAL(sender.recovery.flying_count, 0);
-	CU_ASSERT_EQUAL(sender.recovery.flying_bytes, 0);
+	CU_ASSERT_EQUAL(sender.recovery.packets_in_flight, 0);
+	CU_ASSERT_EQUAL(sender.recovery.bytes_in_flight, 0);
 	CU_ASSERT_EQUAL(weft__recovery_deadline(&sender.recovery), UINT64_MAX);
 }
 
@@ -39,7 +39,7 @@ static void all_ranges_of_an_acknowledgement_count(void)
 	CU_ASSERT_EQUAL(sender.acked_count, 6);
 	CU_ASSERT_EQUAL(sender.acked_of[1] + sender.acked_of[2] + sender.acked_of[5] + sender.acked_of[6], 4);
 	CU_ASSERT_EQUAL(sender.lost_of[0] + sender.lost_of[3] + sender.lost_of[4], 3);
-	CU_ASSERT_EQUAL(sender.recovery.flying_count, 1); /* 7 may be late */
+	CU_ASSERT_EQUAL(sender.recovery.packets_in_flight, 1); /* 7 may be late */
 }
 
 static void what_carries_no_parcel_waits_for_nothing(void)
@@ -47,7 +47,7 @@ static void what_carries_no_parcel_waits_for_nothing(void)
 	sender_begin();
 	CU_ASSERT_EQUAL(weft__recovery_sent(&sender.recovery, sender.now_ns, PACKET, NULL), 0);
 	CU_ASSERT_EQUAL(weft__recovery_sent(&sender.recovery, sender.now_ns, PACKET, NULL), 1);
-	CU_ASSERT_EQUAL(sender.recovery.flying_count, 0);
+	CU_ASSERT_EQUAL(sender.recovery.packets_in_flight, 0);
 	CU_ASSERT_EQUAL(weft__recovery_deadline(&sender.recovery), UINT64_MAX);
 	CU_ASSERT_EQUAL(sender_ack(0), 0);
 	CU_ASSERT_EQUAL(sender_send(1), 2);
@@ -97,7 +97,7 @@ static void three_later_ones_tell_of_a_loss(void)
 	sender_ack(first + 3);
 	CU_ASSERT_EQUAL(sender.lost_count, 1);
 	CU_ASSERT_EQUAL(sender.lost_of[first], 1);
-	CU_ASSERT_EQUAL(sender.recovery.flying_count, 8);
+	CU_ASSERT_EQUAL(sender.recovery.packets_in_flight, 8);
 	CU_ASSERT_EQUAL(sender.recovery.lost_packets, 1);
 	CU_ASSERT_TRUE(sender_window() < 65536);
 }
@@ -168,7 +168,7 @@ static void what_was_late_and_not_lost_is_undone(void)
 	CU_ASSERT_TRUE(sender_window() >= 65536);
 	sender_ack_range(first, first + 11);
 	CU_ASSERT_EQUAL(sender.undone_count, 1);
-	CU_ASSERT_EQUAL(sender.recovery.flying_count, 0);
+	CU_ASSERT_EQUAL(sender.recovery.packets_in_flight, 0);
 	/* So much disorder is no loss from now on. */
 	first = sender_send(5);
 	sender_ack_range(first + 1, first + 3);
@@ -302,17 +302,17 @@ static void where_no_more_can_be_remembered_a_probe_gives_up_the_oldest(void)
 	sender.recovery.congestion.at.window_bytes = WEFT__CONGESTION_MAX_BYTES;
 	while (weft__recovery_room(&sender.recovery))
 		sender_send(1);
-	CU_ASSERT_TRUE(sender.recovery.flying_count > WEFT__SENT_MAX - WEFT__RECOVERY_BURST);
-	sender_send(WEFT__SENT_MAX - sender.recovery.flying_count);
-	CU_ASSERT_EQUAL(sender.recovery.flying_count, WEFT__SENT_MAX);
+	CU_ASSERT_TRUE(sender.recovery.packets_in_flight > WEFT__SENT_MAX - WEFT__RECOVERY_BURST);
+	sender_send(WEFT__SENT_MAX - sender.recovery.packets_in_flight);
+	CU_ASSERT_EQUAL(sender.recovery.packets_in_flight, WEFT__SENT_MAX);
 	CU_ASSERT_EQUAL(sender.lost_count, 0);
 	sender_send(1);
 	CU_ASSERT_EQUAL(sender.lost_of[0], 1);
 	CU_ASSERT_EQUAL(sender.lost_count, 1);
-	CU_ASSERT_EQUAL(sender.recovery.flying_count, WEFT__SENT_MAX);
+	CU_ASSERT_EQUAL(sender.recovery.packets_in_flight, WEFT__SENT_MAX);
 	sender_ack_range(0, sender.recovery.next_number - 1);
 	CU_ASSERT_EQUAL(sender.acked_count, WEFT__SENT_MAX);
-	CU_ASSERT_EQUAL(sender.recovery.flying_bytes, 0);
+	CU_ASSERT_EQUAL(sender.recovery.bytes_in_flight, 0);
 }
 
 static void dropping_forgets_without_a_word(void)
@@ -321,7 +321,7 @@ static void dropping_forgets_without_a_word(void)
 	sender_send(100);
 	weft__recovery_drop(&sender.recovery);
 	CU_ASSERT_EQUAL(sender.acked_count + sender.lost_count + sender.undone_count, 0);
-	CU_ASSERT_EQUAL(sender.recovery.flying_count + sender.recovery.flying_bytes, 0);
+	CU_ASSERT_EQUAL(sender.recovery.packets_in_flight + sender.recovery.bytes_in_flight, 0);
 	CU_ASSERT_PTR_NULL(weft__recovery_oldest(&sender.recovery));
 	CU_ASSERT_EQUAL(weft__recovery_deadline(&sender.recovery), UINT64_MAX);
 }

@@ -101,7 +101,7 @@ static void a_path_that_is_closing_does_not_acknowledge_what_it_drops(void)
 
 static bool is_closing(const struct side_end *end)
 {
-	return !weft_list_empty(&weft__port_of(end->port)->parting);
+	return !weft_list_empty(&weft__port_of(end->port)->lifecycle.closing);
 }
 
 static void two_ends_that_close_at_once_do_not_wait_for_each_other(void)
@@ -140,12 +140,12 @@ static void resets_are_rate_limited_without_starving_other_paths(void)
 /* A reset from the stranger, to far's port 0 or to its worker. */
 static void say_reset(struct stranger *stranger, uint16_t steer, uint64_t id, uint64_t number)
 {
-	struct weft__packet_head head = {.steer = steer, .form = WEFT__FORM_RESET, .path = id, .number = number};
-	unsigned char bytes[WEFT__PACKET_HEAD];
+	struct weft__packet_header head = {.steer = steer, .form = WEFT__FORM_RESET, .path = id, .number = number};
+	unsigned char bytes[WEFT__PACKET_HEADER];
 	struct weft_net_tx tx = {.route = stranger->to_door, .pieces = {{bytes, sizeof bytes, NULL}}, .piece_count = 1};
 
-	weft__packet_head_write(&head, bytes);
-	weft__packet_seal(bytes, tx.pieces, 1);
+	weft__packet_header_write(&head, bytes);
+	weft__packet_seal(NULL, &tx);
 	CU_ASSERT_EQUAL(stranger->door->tx(stranger->door, &tx, 1), 1);
 	world_pass(MS / 4);
 }
@@ -191,7 +191,7 @@ static void a_packet_that_overtakes_the_handshake_is_not_reset(void)
 	stranger_say_message(stranger, &early, 0, 0, 8);
 	world_pass(MS);
 	CU_ASSERT_EQUAL(stranger->resets, 0);
-	weft__path_forget(path);
+	weft__path_discard(path);
 	stranger_say_message(stranger, &early, 0, 0, 8);
 	world_pass(MS);
 	CU_ASSERT_EQUAL(stranger->resets, 1);

@@ -84,8 +84,8 @@ static void all_is_read(unsigned int count)
 		let_go();
 	CU_ASSERT_TRUE(WORLD_WITHIN(1000 * MS, world.far.ends[0].got == count));
 	CU_ASSERT_EQUAL(reader.wrong, 0);
-	CU_ASSERT_EQUAL(far_path()->incoming_bytes, 0);
-	CU_ASSERT_EQUAL(far_path()->early_bytes, 0);
+	CU_ASSERT_EQUAL(far_path()->reassembly.bytes, 0);
+	CU_ASSERT_EQUAL(far_path()->reassembly.early_bytes, 0);
 }
 
 static void what_a_stalled_reader_has_no_room_for_waits_at_its_sender(void)
@@ -99,7 +99,7 @@ static void what_a_stalled_reader_has_no_room_for_waits_at_its_sender(void)
 	packets = stats_of(&world.near).tx_packets;
 	world_pass(2000 * MS);
 	CU_ASSERT_TRUE(reader.count >= QUOTA_BYTES / 100000);
-	CU_ASSERT_TRUE(far_path()->incoming_bytes <= QUOTA_BYTES + 100000 + WEFT__UNSCHEDULED_BYTES);
+	CU_ASSERT_TRUE(far_path()->reassembly.bytes <= QUOTA_BYTES + 100000 + WEFT__UNSCHEDULED_BYTES);
 	CU_ASSERT_TRUE(weft_pool_out_count(world.far.ends[0].pool) < 16);
 	CU_ASSERT_EQUAL(stats_of(&world.far).refused, 0);
 	CU_ASSERT_EQUAL(stats_of(&world.near).resent, 0);
@@ -125,8 +125,8 @@ static void short_ones_are_announced_first_when_there_is_little_room(void)
 		world_pass(MS);
 	}
 	world_pass(500 * MS);
-	CU_ASSERT_TRUE(far_path()->incoming_bytes <= QUOTA_BYTES + WEFT__UNSCHEDULED_BYTES);
-	CU_ASSERT_EQUAL(far_path()->allowed_bytes, 0);
+	CU_ASSERT_TRUE(far_path()->reassembly.bytes <= QUOTA_BYTES + WEFT__UNSCHEDULED_BYTES);
+	CU_ASSERT_EQUAL(far_path()->budget.allowance_bytes, 0);
 	CU_ASSERT_EQUAL(stats_of(&world.far).refused, 0);
 	all_is_read(MESSAGES);
 	/* And the next knows that there is room again. */
@@ -134,7 +134,7 @@ static void short_ones_are_announced_first_when_there_is_little_room(void)
 		send(MESSAGES + i, 20000);
 		CU_ASSERT_TRUE(WORLD_WITHIN(100 * MS, world.far.ends[0].got == MESSAGES + i + 1));
 	}
-	CU_ASSERT_TRUE(far_path()->allowed_bytes > 0);
+	CU_ASSERT_TRUE(far_path()->budget.allowance_bytes > 0);
 	world_close();
 }
 
@@ -145,7 +145,7 @@ static void one_beyond_the_quota_waits_for_those_before_it(void)
 		send(i, 400000);
 	send(STREAMS, 2 * QUOTA_BYTES);
 	world_pass(500 * MS);
-	CU_ASSERT_TRUE(far_path()->incoming_bytes <= 800000 + WEFT__UNSCHEDULED_BYTES);
+	CU_ASSERT_TRUE(far_path()->reassembly.bytes <= 800000 + WEFT__UNSCHEDULED_BYTES);
 	CU_ASSERT_EQUAL(stats_of(&world.far).refused, 0);
 	all_is_read(STREAMS + 1);
 	world_close();
@@ -171,8 +171,8 @@ static void who_sends_more_first_bytes_than_he_may_is_not_heard(void)
 		world_pass(MS);
 	}
 	CU_ASSERT_TRUE(stats_of(&world.far).refused > 0);
-	CU_ASSERT_TRUE(far_path()->incoming_bytes <= QUOTA_BYTES + 100000 + WEFT__UNSCHEDULED_BYTES);
-	CU_ASSERT_TRUE(far_path()->early_bytes <= WEFT__UNSCHEDULED_BYTES);
+	CU_ASSERT_TRUE(far_path()->reassembly.bytes <= QUOTA_BYTES + 100000 + WEFT__UNSCHEDULED_BYTES);
+	CU_ASSERT_TRUE(far_path()->reassembly.early_bytes <= WEFT__UNSCHEDULED_BYTES);
 	CU_ASSERT_FALSE(path->closed);
 	world_close();
 }
@@ -191,7 +191,8 @@ static void messages_of_one_stream_come_one_after_the_other(void)
 	for (uint64_t i = 0; i < count; i++)
 		send(i * STREAMS, len_bytes);
 	for (uint64_t i = 1; i <= count; i++) {
-		CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(100 * MS, (slow += far_path()->slow_count, reader.count >= i)));
+		CU_ASSERT_TRUE_FATAL(
+			WORLD_WITHIN(100 * MS, (slow += far_path()->budget.slow_count, reader.count >= i)));
 		CU_ASSERT_TRUE(port->stats.copied_bytes < i * len_bytes + len_bytes / 2);
 	}
 	CU_ASSERT_EQUAL(slow, 0);

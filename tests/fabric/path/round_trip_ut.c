@@ -3,6 +3,7 @@
  * Round trips over this machine's own network, which are shorter than the turns between two looks of a worker at its clock.
  */
 #include "path/path_private.h"
+#include "path/transmit/control_frames.h"
 #include "side.h"
 #include "suite.h"
 
@@ -42,8 +43,9 @@ static void each_takes_some_time(void)
 	for (unsigned int i = 0; i < TRIPS; i++) {
 		uint64_t number = path->recovery.next_number;
 
-		weft__path_ask(path);
-		CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(path->recovery.next_number > number && !path->recovery.flying_count));
+		weft__path_request_ack(path);
+		CU_ASSERT_TRUE_FATAL(
+			SIDES_UNTIL(path->recovery.next_number > number && !path->recovery.packets_in_flight));
 	}
 	CU_ASSERT_TRUE(path->recovery.min_rtt_ns > 0);
 	part();
@@ -63,14 +65,14 @@ static void ask_and_pause(struct weft__path *path)
 	uint64_t heard;
 	struct weft_rx_frame frame;
 
-	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(!path->recovery.flying_count));
+	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(!path->recovery.packets_in_flight));
 	heard = there->path_stats.rx_packets;
-	weft__path_ask(path);
+	weft__path_request_ack(path);
 	here->flush(here);
 	CU_ASSERT_TRUE_FATAL(
 		PATIENCE_UNTIL(weft_worker_poll(far.ends[0].worker), there->path_stats.rx_packets > heard));
 	pause_near();
-	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(here->rx(here, &frame, 1), !path->recovery.flying_count));
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(here->rx(here, &frame, 1), !path->recovery.packets_in_flight));
 }
 
 static void a_pause_is_known_when_the_answer_is_read(void)
@@ -92,7 +94,7 @@ static void what_is_sent_after_a_pause_is_not_older(void)
 	here->flush(here);
 	pause_near();
 	now_ns = weft_clock_now(weft_worker_clock(near.ends[0].worker));
-	weft__path_ask(path);
+	weft__path_request_ack(path);
 	here->flush(here);
 	CU_ASSERT_TRUE(path->recovery.last_eliciting_ns >= now_ns);
 	part();

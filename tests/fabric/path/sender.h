@@ -6,7 +6,7 @@
 #ifndef SENDER_H
 #define SENDER_H
 
-#include "path/recovery.h"
+#include "path/recovery/recovery.h"
 
 #define PACKET 1000u
 #define MS UINT64_C(1000000)

@@ -3,7 +3,7 @@
  * Proves that the queue of sent packets keeps their order while it grows and wraps, that it finds them by number, and
  * what it forgets to make place: never what is under way.
  */
-#include "path/sent.h"
+#include "path/recovery/sent.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -13,14 +13,14 @@ static struct weft__sent_queue queue;
 static void push(uint64_t number)
 {
 	CU_ASSERT_TRUE_FATAL(weft__sent_reserve(&queue, 1));
-	*weft__sent_push(&queue) = (struct weft__sent){.number = number, .run = 1, .state = WEFT__SENT_FLYING};
+	*weft__sent_push(&queue) = (struct weft__sent){.number = number, .run = 1, .state = WEFT__SENT_IN_FLIGHT};
 }
 
 /* The oldest that flies lands. */
 static void land(enum weft__sent_state state)
 {
 	weft__sent_oldest(&queue)->state = (uint8_t)state;
-	queue.flying++;
+	queue.oldest_in_flight++;
 }
 
 static void nothing_is_allocated_before_it_is_asked_for(void)
@@ -47,7 +47,7 @@ static void it_grows_while_packets_fly_and_keeps_their_order(void)
 	CU_ASSERT_EQUAL(queue.size, 1024);
 	CU_ASSERT_EQUAL(weft__sent_oldest(&queue)->number, 100);
 	for (uint64_t number = 50; number < 1050; number++)
-		wrong += weft__sent_at(&queue, queue.flying + (uint32_t)(number - 50))->number != 2 * number;
+		wrong += weft__sent_at(&queue, queue.oldest_in_flight + (uint32_t)(number - 50))->number != 2 * number;
 	CU_ASSERT_EQUAL(wrong, 0);
 	weft__sent_drop(&queue);
 }
@@ -56,7 +56,7 @@ static void it_finds_by_number_also_where_positions_wrap(void)
 {
 	unsigned int wrong = 0;
 
-	queue.head = queue.tail = queue.flying = UINT32_MAX - 20;
+	queue.head = queue.tail = queue.oldest_in_flight = UINT32_MAX - 20;
 	for (uint64_t number = 0; number < 60; number++)
 		push(10 * number);
 	for (uint64_t number = 0; number < 600; number++) {

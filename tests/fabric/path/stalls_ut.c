@@ -86,10 +86,10 @@ static bool comes_through(struct side_end *end, struct flow *flow)
 /* Many in a packet, all of them one ahead of their turn. */
 static void say_early(struct stranger *stranger, struct stranger_path *path, uint32_t first)
 {
-	_Alignas(8) unsigned char frames[EARLY * WEFT__MESSAGE_HEAD] = {0};
+	_Alignas(8) unsigned char frames[EARLY * WEFT__MESSAGE_HEADER] = {0};
 
 	for (uint32_t i = 0; i < EARLY; i++)
-		weft__message_write(frames + i * WEFT__MESSAGE_HEAD, WEFT_CLASS_NORMAL, 0, first + i, 0, 0);
+		weft__message_write(frames + i * WEFT__MESSAGE_HEADER, WEFT_CLASS_NORMAL, 0, first + i, 0, 0);
 	stranger_say(stranger, path, frames, sizeof frames);
 }
 
@@ -185,7 +185,7 @@ static void what_a_full_receiver_refuses_does_not_keep_out_what_it_waits_for(voi
 				world_pass(MS / 10);
 		}
 	}
-	CU_ASSERT_TRUE(weft__port_of(world.far.ends[0].port)->used[WEFT__TABLE_HELD] > WEFT__PORT_HELD * 3 / 4);
+	CU_ASSERT_TRUE(weft__port_of(world.far.ends[0].port)->shares.used[WEFT__TABLE_HELD] > WEFT__PORT_HELD * 3 / 4);
 	CU_ASSERT_TRUE(WORLD_WITHIN(20000 * MS, comes_through(&world.near.ends[0], &to_far)));
 	world_close();
 }

@@ -71,17 +71,17 @@ static void send_to(struct weft_net_port *port, struct weft_net_route *route, co
 }
 
 /* To whoever is at the other end of the route. */
-static void greet(struct stranger *stranger, struct weft_net_route *route, const struct weft__greeting *greeting)
+static void greet(struct stranger *stranger, struct weft_net_route *route, const struct weft__handshake *greeting)
 {
-	unsigned char packet[WEFT__KNOCK_BYTES];
-	struct weft_net_piece piece = {.data = packet, .len_bytes = weft__greeting_write(greeting, 0, packet)};
+	unsigned char packet[WEFT__CONNECT_BYTES];
+	uint32_t packet_bytes = weft__handshake_write(greeting, 0, packet);
 
 	if (stranger->version) {
 		packet[2] = (unsigned char)(stranger->version << 4 | greeting->form);
 		memset(packet + 4, 0, 4); /* the tag, which is made anew */
-		weft__packet_seal(packet, &piece, 1);
+		weft__stateless_seal(packet, packet_bytes);
 	}
-	send_to(stranger->door, route, packet, piece.len_bytes, false);
+	send_to(stranger->door, route, packet, packet_bytes, false);
 }
 
 struct stranger *stranger_open(const char *host)
@@ -110,12 +110,12 @@ struct stranger *stranger_open(const char *host)
 
 void stranger_knock(struct stranger *stranger, uint64_t own_id, bool with_cookie)
 {
-	struct weft__greeting knock = {.form = WEFT__FORM_KNOCK,
-				       .from_path = own_id,
-				       .incarnation = 77,
-				       .steer = 1,
-				       .has_cookie = with_cookie,
-				       .hello = {.len_bytes = 1}};
+	struct weft__handshake knock = {.form = WEFT__FORM_CONNECT,
+					.from_path = own_id,
+					.incarnation = 77,
+					.steer = 1,
+					.has_cookie = with_cookie,
+					.hello = {.len_bytes = 1}};
 
 	memcpy(knock.cookie, stranger->cookie, sizeof knock.cookie);
 	greet(stranger, stranger->to_door, &knock);
@@ -123,35 +123,35 @@ void stranger_knock(struct stranger *stranger, uint64_t own_id, bool with_cookie
 
 void stranger_say(struct stranger *stranger, struct stranger_path *path, const void *frames, uint32_t len_bytes)
 {
-	struct weft__packet_head head = {.steer = path->steer, .path = path->id, .number = path->number++};
+	struct weft__packet_header head = {.steer = path->steer, .path = path->id, .number = path->number++};
 	_Alignas(8) unsigned char packet[PACKET_MAX];
-	struct weft_net_piece piece = {.data = packet, .len_bytes = WEFT__PACKET_HEAD + len_bytes};
+	uint32_t packet_bytes = WEFT__PACKET_HEADER + len_bytes;
 
-	weft__packet_head_write(&head, packet);
-	memcpy(packet + WEFT__PACKET_HEAD, frames, len_bytes);
-	weft__packet_seal(packet, &piece, 1);
-	send_to(stranger->port, stranger->to_port, packet, piece.len_bytes, stranger->marks);
+	weft__packet_header_write(&head, packet);
+	memcpy(packet + WEFT__PACKET_HEADER, frames, len_bytes);
+	weft__stateless_seal(packet, packet_bytes);
+	send_to(stranger->port, stranger->to_port, packet, packet_bytes, stranger->marks);
 }
 
 void stranger_say_large(struct stranger *stranger, struct stranger_path *path, uint8_t stream, uint32_t sequence,
 			uint64_t total_bytes, uint64_t offset_bytes, uint32_t len_bytes)
 {
-	_Alignas(8) unsigned char frames[WEFT__LARGE_HEAD + WEFT__CHUNK_HEAD + 1344] = {0};
+	_Alignas(8) unsigned char frames[WEFT__LARGE_HEADER + WEFT__CHUNK_HEADER + 1344] = {0};
 
 	weft__large_write(frames, WEFT_CLASS_NORMAL, stream, sequence, stream, total_bytes, 0, true);
 	if (len_bytes)
-		weft__chunk_write(frames + WEFT__LARGE_HEAD, stream, sequence, total_bytes, offset_bytes, len_bytes,
+		weft__chunk_write(frames + WEFT__LARGE_HEADER, stream, sequence, total_bytes, offset_bytes, len_bytes,
 				  true);
-	stranger_say(stranger, path, frames, WEFT__LARGE_HEAD + (len_bytes ? WEFT__CHUNK_HEAD + len_bytes : 0));
+	stranger_say(stranger, path, frames, WEFT__LARGE_HEADER + (len_bytes ? WEFT__CHUNK_HEADER + len_bytes : 0));
 }
 
 void stranger_say_message(struct stranger *stranger, struct stranger_path *path, uint8_t stream, uint32_t sequence,
 			  uint32_t len_bytes)
 {
-	_Alignas(8) unsigned char frame[WEFT__MESSAGE_HEAD + WEFT__INLINE_MAX] = {0};
+	_Alignas(8) unsigned char frame[WEFT__MESSAGE_HEADER + WEFT__INLINE_MAX] = {0};
 
 	weft__message_write(frame, WEFT_CLASS_NORMAL, stream, sequence, stream, len_bytes);
-	stranger_say(stranger, path, frame, weft__frame_padded(WEFT__MESSAGE_HEAD + len_bytes));
+	stranger_say(stranger, path, frame, weft__frame_padded(WEFT__MESSAGE_HEADER + len_bytes));
 }
 
 /* ---- he hears ---- */
@@ -165,11 +165,13 @@ static struct stranger_path *path_of(struct stranger *stranger, uint64_t own_id)
 }
 
 /* Somebody knocks at his door. */
-static void turn_away(struct stranger *stranger, const struct weft__greeting *knock,
+static void turn_away(struct stranger *stranger, const struct weft__handshake *knock,
 		      const struct weft_net_address *from)
 {
 	const struct weft_net_driver *driver = weft_sim_driver(world.net.sim);
-	struct weft__greeting refusal = {.form = WEFT__FORM_REFUSE, .to_path = knock->from_path, .code = WEFT_EVERSION};
+	struct weft__handshake refusal = {.form = WEFT__FORM_REFUSE,
+					  .to_path = knock->from_path,
+					  .code = WEFT_EVERSION};
 	struct weft_net_route *route;
 
 	CU_ASSERT_EQUAL_FATAL(driver->route_open(stranger->door, from, &route), 0);
@@ -179,14 +181,14 @@ static void turn_away(struct stranger *stranger, const struct weft__greeting *kn
 
 static void hear_greeting(struct stranger *stranger, const struct weft_net_rx *packet)
 {
-	struct weft__greeting greeting;
+	struct weft__handshake greeting;
 	struct stranger_path *path;
 
 	if (weft__is_reset(packet->data, packet->len_bytes)) {
 		stranger->resets++;
 		return;
 	}
-	CU_ASSERT_EQUAL(weft__greeting_read(packet->data, packet->len_bytes, &greeting), 0);
+	CU_ASSERT_EQUAL(weft__handshake_read(packet->data, packet->len_bytes, &greeting), 0);
 	switch (greeting.form) {
 	case WEFT__FORM_COOKIE:
 		stranger->cookies++;
@@ -204,7 +206,7 @@ static void hear_greeting(struct stranger *stranger, const struct weft_net_rx *p
 		stranger->refusals++;
 		stranger->refused_with = greeting.code;
 		break;
-	case WEFT__FORM_KNOCK:
+	case WEFT__FORM_CONNECT:
 		turn_away(stranger, &greeting, &packet->from);
 		break;
 	}
@@ -213,14 +215,14 @@ static void hear_greeting(struct stranger *stranger, const struct weft_net_rx *p
 static void hear_packet(struct stranger *stranger, const struct weft_net_rx *packet)
 {
 	_Alignas(8) unsigned char frame_bytes[WEFT__ACK_MIN] = {0};
-	uint32_t at = WEFT__PACKET_HEAD;
-	struct weft__packet_head head;
+	uint32_t at = WEFT__PACKET_HEADER;
+	struct weft__packet_header head;
 	struct stranger_path *path;
 	struct weft__frame frame;
 	struct weft__ack ack;
 	bool wants_ack = false;
 
-	CU_ASSERT_EQUAL(weft__packet_head_read(packet->data, packet->len_bytes, &head), 0);
+	CU_ASSERT_EQUAL(weft__packet_header_read(packet->data, packet->len_bytes, &head), 0);
 	path = path_of(stranger, head.path);
 	if (!path)
 		return;
@@ -257,7 +259,7 @@ struct stranger_path *stranger_join(struct stranger *stranger)
 {
 	struct stranger_path *path = &stranger->paths[stranger->path_count++];
 	unsigned int cookies = stranger->cookies, accepts = stranger->accepts, refusals = stranger->refusals;
-	static const unsigned char ping[WEFT__FRAME_HEAD] = {WEFT__FRAME_PING};
+	static const unsigned char ping[WEFT__FRAME_HEADER] = {WEFT__FRAME_PING};
 
 	path->own_id = stranger->path_count;
 	stranger_knock(stranger, path->own_id, false);

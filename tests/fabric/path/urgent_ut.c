@@ -179,7 +179,7 @@ static uint32_t stream_for(struct weft_buf *buf, uint64_t span_ns)
 	while (simulated_now_ns(&world.net) < end_ns) {
 		send_bulk(buf);
 		step();
-		most_bytes = yield->flying_bytes > most_bytes ? yield->flying_bytes : most_bytes;
+		most_bytes = yield->bytes_in_flight > most_bytes ? yield->bytes_in_flight : most_bytes;
 	}
 	return most_bytes;
 }
@@ -211,15 +211,15 @@ static void bulk_does_not_take_a_standstill_for_their_end(void)
 static void only_acknowledgements_of_bulk_count_towards_their_end(void)
 {
 	static struct weft__recovery recovery;
-	struct weft__yield yield = {.window_bytes = 2000, .flying_bytes = 1000};
+	struct weft__yield yield = {.window_bytes = 2000, .bytes_in_flight = 1000};
 
 	weft__yield_to(&yield, &recovery, 0);
 	recovery.waited_at_ns = 5 * MS;
 	for (unsigned int i = 0; i < 20; i++)
-		weft__yield_heard(&yield, &recovery, yield.flying_bytes);
+		weft__yield_on_ack(&yield, &recovery, yield.bytes_in_flight);
 	CU_ASSERT_EQUAL(weft__yield_window(&yield, &recovery, 5 * MS), 2000);
 	for (unsigned int i = 0; i < 20; i++)
-		weft__yield_heard(&yield, &recovery, yield.flying_bytes + 1000);
+		weft__yield_on_ack(&yield, &recovery, yield.bytes_in_flight + 1000);
 	CU_ASSERT_EQUAL(weft__yield_window(&yield, &recovery, 5 * MS), UINT32_MAX);
 }
 
@@ -236,7 +236,7 @@ static uint32_t least_window_after(uint32_t carried_bytes)
 	for (unsigned int i = 1; i <= 100; i++) {
 		recovery.waited_at_ns = i * recovery.smoothed_rtt_ns;
 		weft__yield_to(&yield, &recovery, recovery.waited_at_ns);
-		weft__yield_heard(&yield, &recovery, carried_bytes);
+		weft__yield_on_ack(&yield, &recovery, carried_bytes);
 	}
 	return weft__yield_window(&yield, &recovery, recovery.waited_at_ns);
 }
@@ -270,7 +270,7 @@ static void however_many_there_are_bulk_goes_on(void)
 	CU_ASSERT_TRUE(world.bulk_bytes > SPAN_NS / 16);
 	while (near->homes < world.bulk_sent)
 		step();
-	CU_ASSERT_EQUAL(weft__path_of(near->path)->yield.flying_bytes, 0);
+	CU_ASSERT_EQUAL(weft__path_of(near->path)->yield.bytes_in_flight, 0);
 	weft_buf_put(buf);
 	close_world();
 }
@@ -290,7 +290,7 @@ static void they_go_little_beyond_what_the_receiver_may_have_to_keep(void)
 	for (end_ns = simulated_now_ns(&world.net) + 200 * MS; simulated_now_ns(&world.net) < end_ns; step()) {
 		while (near->port->send(near->path, WEFT_CLASS_EXPRESS, 0, bytes, sizeof bytes, 0) == 0)
 			;
-		flying_bytes = weft__path_of(near->path)->recovery.flying_bytes;
+		flying_bytes = weft__path_of(near->path)->recovery.bytes_in_flight;
 		most_bytes = flying_bytes > most_bytes ? flying_bytes : most_bytes;
 	}
 	CU_ASSERT_TRUE(most_bytes > WEFT__FLIGHT_BYTES);
@@ -311,7 +311,7 @@ static void they_pass_a_large_urgent_one_that_has_filled_the_window(void)
 	recovery = &weft__path_of(near->path)->recovery;
 	CU_ASSERT_EQUAL_FATAL(weft_pool_get(near->pool, BULK_BYTES, &frame.loan), 0);
 	CU_ASSERT_EQUAL(near->port->tx(near->path, WEFT_CLASS_EXPRESS, &frame, 1, 0, NULL), 1);
-	while (weft_list_empty(&weft__path_of(near->path)->again[WEFT_CLASS_EXPRESS]) && !near->homes)
+	while (weft_list_empty(&weft__path_of(near->path)->scheduler.retransmit[WEFT_CLASS_EXPRESS]) && !near->homes)
 		step();
 	CU_ASSERT_FALSE(near->homes);
 	for (unsigned int i = 0; i < 20; i++) {

@@ -1,0 +1,299 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The grant budget shrinks in proportion to the share of packets with an ECN mark, and otherwise grows a little each
+ * round. This is DCTCP (RFC 8257) applied to a receiver's grants, as in SIRD (Prasopoulos and others, NSDI 2025). In an
+ * incast, new messages need a grant from their first byte.
+ *
+ * Without ECN, the queue is estimated as queueing delay times arrival rate. That signal is later and weaker, so it does
+ * not shrink the budget as far.
+ *
+ * A mark or a long RTT counts only if the last one of another host agrees, as it does at a shared bottleneck. So a peer
+ * that marks its own packets, or is congested on its own route, does not slow down the others.
+ */
+#include "path/congestion/budget.h"
+
+#include "path/path_private.h"
+#include "path/transmit/control_frames.h"
+
+#define BUDGET_MAX_BYTES ((uint64_t)WEFT__GRANTED_AT_ONCE * WEFT__WINDOW_BYTES)
+#define BUDGET_MIN_BYTES 32768u
+#define MORE_BYTES 4096u
+/*
+ * Without ECN: a queue this long counts as congestion, and RTT samples do not shrink the budget below the second value.
+ */
+#define WAITING_BYTES 262144u
+#define WAITING_MIN_BYTES 524288u
+#define ASKED_A_ROUND 4u
+#define WEIGHT 0.25
+#define ALLOWANCE_MIN_BYTES 4096u
+
+void weft__budget_init(struct weft__path_port *port)
+{
+	port->budget.bytes = BUDGET_MAX_BYTES;
+}
+
+/* ---- helpers ---- */
+
+static uint64_t smaller(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+static uint64_t above(uint64_t bytes, uint64_t floor_bytes)
+{
+	return bytes > floor_bytes ? bytes - floor_bytes : 0;
+}
+
+/* ---- RTT samples, for networks without ECN ---- */
+
+/* Estimates the queue from the queueing delay and the last round's arrival rate. */
+static bool was_long(const struct weft__path_port *port, const struct weft__path *path)
+{
+	return (double)path->recovery.waited_ns * (double)port->budget.span_bytes >
+	       (double)WAITING_BYTES * (double)port->budget.span_ns;
+}
+
+/* Called for each packet; its ACK may have brought a new sample. */
+static void time_round_trip(struct weft__path *path)
+{
+	struct weft__path_port *port = weft__path_port(path);
+
+	if (port->budget.round_bytes - port->budget.asked_bytes > port->budget.bytes / ASKED_A_ROUND &&
+	    port->budget.bytes > WAITING_MIN_BYTES && path->state == WEFT__PATH_UP) {
+		port->budget.asked_bytes = port->budget.round_bytes;
+		weft__path_request_ack(path);
+	}
+	if (path->recovery.waited_at_ns == path->budget.sampled_ns)
+		return;
+	path->budget.sampled_ns = path->recovery.waited_at_ns;
+	if (path->source != port->budget.timed_source) {
+		port->budget.other_long = port->budget.timed_long;
+		port->budget.timed_source = path->source;
+	}
+	port->budget.timed_long = was_long(port, path);
+	port->budget.round_timed++;
+	port->budget.round_long += port->budget.timed_long && port->budget.other_long;
+}
+
+/* ---- rounds ---- */
+
+/* The other hosts' signals expire with the round. */
+static void begin_round(struct weft__path_port *port)
+{
+	port->budget.span_ns = weft_worker_now(port->worker) - port->budget.round_at_ns;
+	port->budget.round_at_ns += port->budget.span_ns;
+	port->budget.span_bytes = port->budget.round_bytes;
+	port->budget.round++;
+	port->budget.asked_bytes = port->budget.round_timed = port->budget.round_long = 0;
+	port->budget.round_bytes = port->budget.round_packets = port->budget.round_marked = 0;
+	port->budget.last_source = port->budget.timed_source = NULL;
+	port->budget.last_marked = port->budget.other_marked = port->budget.has_other = false;
+	port->budget.timed_long = port->budget.other_long = false;
+}
+
+/* Runs about once per RTT while the budget is the limit. */
+static __attribute__((noinline)) void adapt(struct weft__path_port *port)
+{
+	double share = port->budget.round_packets ? (double)port->budget.round_marked / port->budget.round_packets : 0;
+
+	port->budget.marked_share += (share - port->budget.marked_share) * WEIGHT;
+	if (port->budget.round_marked)
+		port->budget.bytes -= (uint64_t)((double)port->budget.bytes * port->budget.marked_share / 2);
+	else if (port->budget.round_long * 2 > port->budget.round_timed)
+		port->budget.bytes -= smaller(port->budget.bytes / 4, above(port->budget.bytes, WAITING_MIN_BYTES));
+	else
+		port->budget.bytes += port->budget.bytes / 16 + MORE_BYTES;
+	if (port->budget.bytes < BUDGET_MIN_BYTES)
+		port->budget.bytes = BUDGET_MIN_BYTES;
+	if (port->budget.bytes > BUDGET_MAX_BYTES)
+		port->budget.bytes = BUDGET_MAX_BYTES;
+	begin_round(port);
+}
+
+void weft__budget_on_packet(struct weft__path *path, uint32_t len_bytes, bool marked)
+{
+	struct weft__path_port *port = weft__path_port(path);
+
+	if (path->source != port->budget.last_source) {
+		port->budget.has_other = port->budget.last_source != NULL;
+		port->budget.other_marked = port->budget.last_marked;
+		port->budget.last_source = path->source;
+	}
+	time_round_trip(path);
+	port->budget.last_marked = marked;
+	port->budget.round_bytes += len_bytes;
+	port->budget.round_packets += port->budget.has_other;
+	port->budget.round_marked += marked && port->budget.other_marked;
+	if (port->budget.round_bytes >= port->budget.bytes)
+		adapt(port);
+}
+
+/* ---- accounting ---- */
+
+/* What its sender may send and has not; 0 for a slow one. */
+static uint64_t expected(const struct weft__incoming *incoming)
+{
+	return incoming->slow ? 0 : incoming->told_bytes - incoming->received_bytes;
+}
+
+/*
+ * Adds the message to the totals, or removes it. A path's ungranted bytes count up to the allowance, however much it
+ * announces.
+ */
+static void count(struct weft__incoming *incoming, bool it_does)
+{
+	struct weft__path *path = incoming->path;
+	struct weft__path_port *port = weft__path_port(path);
+	uint64_t bytes = expected(incoming), before = smaller(path->budget.ungranted_bytes, WEFT__UNSCHEDULED_BYTES);
+
+	WEFT_DASSERT(incoming->received_bytes <= incoming->told_bytes && incoming->told_bytes <= incoming->total_bytes);
+	if (!incoming->granted) {
+		path->budget.ungranted_bytes += it_does ? (uint32_t)bytes : -(uint32_t)bytes;
+		bytes = smaller(path->budget.ungranted_bytes, WEFT__UNSCHEDULED_BYTES);
+		bytes = it_does ? bytes - before : before - bytes;
+	}
+	WEFT_DASSERT(it_does || bytes <= path->source->expected_bytes);
+	WEFT_DASSERT(path->source->expected_bytes <= port->budget.expected_bytes);
+	port->budget.expected_bytes += it_does ? bytes : -bytes;
+	path->source->expected_bytes += it_does ? bytes : -bytes;
+	if (!port->budget.heaviest || path->source->expected_bytes > port->budget.heaviest->expected_bytes)
+		port->budget.heaviest = path->source;
+}
+
+static void set_slow(struct weft__incoming *incoming, bool slow)
+{
+	incoming->path->budget.slow_count += slow - incoming->slow;
+	incoming->slow = slow;
+}
+
+void weft__budget_expect(struct weft__incoming *incoming, uint64_t told_bytes)
+{
+	count(incoming, false);
+	incoming->told_bytes = told_bytes;
+	count(incoming, true);
+}
+
+void weft__budget_grant(struct weft__incoming *incoming, uint64_t told_bytes)
+{
+	count(incoming, false);
+	incoming->granted = true;
+	incoming->told_bytes = told_bytes;
+	count(incoming, true);
+}
+
+void weft__budget_on_data(struct weft__incoming *incoming, uint64_t bytes)
+{
+	uint64_t left_bytes = incoming->total_bytes - incoming->received_bytes;
+
+	count(incoming, false);
+	incoming->received_bytes += bytes < left_bytes ? bytes : left_bytes; /* the last grain is not whole */
+	incoming->path->budget.received_bytes += bytes;
+	/* A grant crossed the sender's report that it was blocked. */
+	if (incoming->told_bytes < incoming->received_bytes)
+		incoming->told_bytes = incoming->received_bytes;
+	if (incoming->path->budget.proven_bytes < WEFT__WINDOW_BYTES)
+		incoming->path->budget.proven_bytes += (uint32_t)bytes;
+	if (incoming->received_bytes == incoming->told_bytes)
+		set_slow(incoming, false);
+	count(incoming, true);
+}
+
+void weft__budget_mark_slow(struct weft__incoming *incoming)
+{
+	count(incoming, false);
+	set_slow(incoming, true);
+	incoming->path->budget.proven_bytes = WEFT__UNSCHEDULED_BYTES;
+}
+
+void weft__budget_forget(struct weft__incoming *incoming)
+{
+	count(incoming, false);
+	set_slow(incoming, false);
+}
+
+/* As seen by other hosts, one host holds at most half of the budget, whatever it leaves unused. */
+static uint64_t expected_beside(const struct weft__path_port *port, const struct weft__path_source *source)
+{
+	uint64_t most_bytes = port->budget.bytes / 2;
+
+	if (!port->budget.heaviest || port->budget.heaviest == source)
+		return port->budget.expected_bytes;
+	return port->budget.expected_bytes - above(port->budget.heaviest->expected_bytes, most_bytes);
+}
+
+/*
+ * One message may have a quarter of the budget once its sender has shown that it uses its grants. An idle port always
+ * grants a step.
+ */
+uint64_t weft__budget_left(const struct weft__incoming *incoming)
+{
+	const struct weft__path_port *port = weft__path_port(incoming->path);
+	uint64_t left_bytes = above(port->budget.bytes, expected_beside(port, incoming->path->source));
+	uint64_t open_bytes = incoming->told_bytes - incoming->received_bytes, own_bytes = port->budget.bytes / 4;
+
+	own_bytes = own_bytes < incoming->path->budget.proven_bytes ? own_bytes : incoming->path->budget.proven_bytes;
+	own_bytes = own_bytes > open_bytes ? own_bytes - open_bytes : 0;
+	if (!port->budget.expected_bytes && !open_bytes)
+		return weft__budget_step(incoming) > own_bytes ? weft__budget_step(incoming) : own_bytes;
+	return left_bytes < own_bytes ? left_bytes : own_bytes;
+}
+
+uint64_t weft__budget_step(const struct weft__incoming *incoming)
+{
+	uint64_t of_all_bytes = weft__path_port(incoming->path)->budget.bytes / 16;
+	uint64_t of_own_bytes = incoming->path->budget.proven_bytes / 4;
+	uint64_t step_bytes = of_all_bytes < of_own_bytes ? of_all_bytes : of_own_bytes;
+
+	return step_bytes / WEFT__GRAIN_BYTES * WEFT__GRAIN_BYTES;
+}
+
+/* ---- the allowance ---- */
+
+static uint32_t count_of(const struct weft__senders *senders)
+{
+	uint32_t count = senders->in_round > senders->in_last ? senders->in_round : senders->in_last;
+
+	return senders->receiving > count ? senders->receiving : count;
+}
+
+static void go_to_round(struct weft__senders *senders, uint32_t round)
+{
+	if (senders->round == round)
+		return;
+	senders->in_last = senders->round + 1 == round ? senders->in_round : 0;
+	senders->in_round = 0;
+	senders->round = round;
+}
+
+/* The budget is divided equally among the sending hosts, and then among a host's paths. */
+static uint64_t share(struct weft__path *path)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	struct weft__senders *machines = &port->budget.senders, *paths = &path->source->senders;
+
+	go_to_round(machines, port->budget.round);
+	go_to_round(paths, port->budget.round);
+	if (path->budget.begun_round != port->budget.round + 1)
+		machines->in_round += !paths->in_round++;
+	path->budget.begun_round = port->budget.round + 1;
+	return port->budget.bytes / count_of(machines) / count_of(paths);
+}
+
+void weft__budget_send_allowance(struct weft__path *path)
+{
+	uint64_t share_bytes = share(path);
+	uint32_t allowed_bytes = WEFT__UNSCHEDULED_BYTES;
+	unsigned char *to;
+
+	while (allowed_bytes > share_bytes)
+		allowed_bytes /= 2;
+	if (allowed_bytes < ALLOWANCE_MIN_BYTES || weft__reassembly_is_low(path))
+		allowed_bytes = 0;
+	if (allowed_bytes == path->budget.allowance_bytes)
+		return;
+	to = weft__control_frame_reserve(path, WEFT__ALLOW_BYTES);
+	if (!to)
+		return; /* the next message tries again */
+	weft__allow_write(to, ++path->budget.allowance_number, allowed_bytes);
+	path->budget.allowance_bytes = allowed_bytes;
+}

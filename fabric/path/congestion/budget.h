@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The grant budget: how many bytes of large messages may be in flight towards a port.
+ */
+#ifndef PATH_BUDGET_H
+#define PATH_BUDGET_H
+
+#include "path/shares.h"
+
+struct weft__incoming;
+
+struct weft__path_budget {
+	uint64_t sampled_ns;       /* the last RTT sample that was counted */
+	uint64_t received_bytes;   /* of all large messages so far */
+	unsigned int slow_count;   /* messages that do not use their grants */
+	uint32_t proven_bytes;     /* the most that the sender has shown it can use at a time */
+	uint32_t ungranted_bytes;  /* announced but not received, of messages without a grant */
+	uint32_t begun_round;      /* 1 + the round in which the last message began */
+	uint32_t allowance_bytes;  /* what the peer was told it may send without a grant */
+	uint32_t allowance_number; /* of the last ALLOW frame sent */
+};
+
+/* The budget adapts once per round, which ends when a budget's worth of bytes has arrived. */
+struct weft__port_budget {
+	uint64_t bytes;
+	uint64_t expected_bytes;                  /* granted or announced, but not received */
+	const struct weft__path_source *heaviest; /* the host with the largest part of that */
+	struct weft__senders senders;             /* hosts */
+	uint32_t round;
+	uint64_t round_at_ns, round_bytes;
+	uint64_t span_ns, span_bytes; /* of the previous round */
+	/* ECN marks in this round. One counts only if the last packet of another host was marked too. */
+	uint32_t round_packets, round_marked;
+	double marked_share;
+	const struct weft__path_source *last_source;
+	bool last_marked, other_marked, has_other;
+	/* Long RTT samples, counted in the same way, for networks without ECN. */
+	bool timed_long, other_long;
+	uint32_t round_timed, round_long;
+	const struct weft__path_source *timed_source;
+	uint64_t asked_bytes; /* round_bytes when a sample was last requested */
+};
+
+void weft__budget_init(struct weft__path_port *port);
+/* Counts a received packet; marked: with ECN-CE. */
+void weft__budget_on_packet(struct weft__path *path, uint32_t len_bytes, bool marked);
+/* The sender of a message knows that it may send up to told_bytes: without a grant, or by one. */
+void weft__budget_expect(struct weft__incoming *incoming, uint64_t told_bytes);
+void weft__budget_grant(struct weft__incoming *incoming, uint64_t told_bytes);
+/* Counts bytes of it that arrived for the first time. */
+void weft__budget_on_data(struct weft__incoming *incoming, uint64_t bytes);
+/* Its unused grant stops counting against the budget, until it has been used. */
+void weft__budget_mark_slow(struct weft__incoming *incoming);
+/* Nothing more is expected of it. */
+void weft__budget_forget(struct weft__incoming *incoming);
+/* How much more it may be granted. */
+uint64_t weft__budget_left(const struct weft__incoming *incoming);
+/* The smallest grant that is worth a packet. */
+uint64_t weft__budget_step(const struct weft__incoming *incoming);
+/* Sends an ALLOW frame if the peer's allowance has changed. */
+void weft__budget_send_allowance(struct weft__path *path);
+
+#endif

@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Grants go to the few messages with the fewest bytes remaining (as in Homa: Montazeri and others, SIGCOMM 2018) and to
+ * the oldest, within the port's budget. So an incast fills neither the network's queues nor our memory.
+ */
+#include "path/congestion/grants.h"
+
+#include "path/path_private.h"
+#include "path/transmit/control_frames.h"
+
+#include <weft/errors.h>
+#include <weft/log.h>
+
+/* A sender is slow if it uses less than 1/8 of its grants between two checks. */
+#define USED_IN_TIME 8u
+
+static bool is_next(const struct weft__incoming *incoming)
+{
+	return incoming->sequence == incoming->path->rx.next[incoming->stream];
+}
+
+/* The remaining bytes as a power of two, so that similar messages finish in order. */
+static int size_class(const struct weft__incoming *incoming)
+{
+	return 64 - __builtin_clzll((incoming->total_bytes - incoming->base_bytes - 1) | 1);
+}
+
+/*
+ * By priority: paths that use their grants; messages that are next in their stream; the shortest, unless the oldest is
+ * wanted to prevent starvation; the older.
+ */
+static bool comes_before(const struct weft__incoming *one, const struct weft__incoming *other, bool oldest)
+{
+	if (!one->path->budget.slow_count != !other->path->budget.slow_count)
+		return !one->path->budget.slow_count;
+	if (is_next(one) != is_next(other))
+		return is_next(one);
+	if (!oldest && size_class(one) != size_class(other))
+		return size_class(one) < size_class(other);
+	return (int32_t)(one->number - other->number) < 0;
+}
+
+/* The bytes for which it has a buffer. */
+static uint64_t room(const struct weft__incoming *incoming)
+{
+	return incoming->waits ? incoming->room_bytes : incoming->total_bytes;
+}
+
+/* The best message that needs a grant and was not chosen in this pass, or NULL. */
+static struct weft__incoming *choose(const struct weft__path_port *port, bool oldest)
+{
+	struct weft__incoming *first = NULL;
+
+	WEFT_LIST_FOR_EACH(at, (struct weft_list *)(uintptr_t)&port->incoming.receiving) {
+		struct weft__incoming *incoming = WEFT_CONTAINER_OF(at, struct weft__incoming, in_receiving);
+
+		if (incoming->told_bytes >= room(incoming) || incoming->pass == port->grants.pass)
+			continue;
+		if (!first || comes_before(incoming, first, oldest))
+			first = incoming;
+	}
+	return first;
+}
+
+/* The offset up to which it may be granted now. */
+static uint64_t reach(const struct weft__incoming *incoming)
+{
+	uint64_t window_end = incoming->base_bytes / WEFT__GRAIN_BYTES * WEFT__GRAIN_BYTES + WEFT__WINDOW_BYTES;
+	uint64_t end = (incoming->told_bytes + weft__budget_left(incoming)) / WEFT__GRAIN_BYTES * WEFT__GRAIN_BYTES;
+
+	end = end < window_end ? end : window_end;
+	return end < room(incoming) ? end : room(incoming);
+}
+
+/* Grants at least a step, or the rest. False: the frame could not be queued. */
+static bool grant(struct weft__incoming *incoming)
+{
+	uint64_t end = reach(incoming);
+	unsigned char *to;
+
+	if (end <= incoming->told_bytes ||
+	    (end < room(incoming) && end - incoming->told_bytes < weft__budget_step(incoming)))
+		return true;
+	to = weft__control_frame_reserve(incoming->path, WEFT__GRANT_BYTES);
+	if (!to)
+		return false;
+	weft__grant_write(to, incoming->stream, incoming->sequence, end);
+	weft__budget_grant(incoming, end);
+	if (incoming->granted_bytes < end)
+		incoming->granted_bytes = end;
+	return true;
+}
+
+__attribute__((noinline)) void weft__grants_give(struct weft__path_port *port)
+{
+	struct weft__incoming *incoming;
+	bool sent = true;
+
+	port->grants.due = false;
+	port->grants.pass++;
+	weft__reassembly_retry(port);
+	for (unsigned int i = 1; i <= WEFT__GRANTED_AT_ONCE; i++) {
+		incoming = choose(port, i == WEFT__GRANTED_AT_ONCE);
+		if (!incoming)
+			break;
+		incoming->pass = port->grants.pass;
+		sent &= grant(incoming);
+	}
+	port->grants.due |= !sent;
+	if (!weft_list_empty(&port->incoming.receiving) && !weft_timer_is_set(&port->grants.slow_timer))
+		weft_timer_set(port->worker, &port->grants.slow_timer,
+			       weft_worker_now(port->worker) + port->net->driver->timing.probe_floor_ns);
+}
+
+/* A grant takes a round trip to show any effect. */
+static bool is_too_soon(const struct weft__incoming *incoming, uint64_t now_ns)
+{
+	uint64_t rtt_ns = incoming->path->recovery.min_rtt_ns;
+
+	return rtt_ns != UINT64_MAX && now_ns - incoming->checked_ns < 2 * rtt_ns;
+}
+
+/* A message for which there will be no memory would block its lane for ever. Closing the path tells the sender. */
+static void close_if_refused(struct weft__path_port *port)
+{
+	size_t refused_bytes = weft_pool_take_refusal(port->pool);
+
+	if (!refused_bytes)
+		return;
+	WEFT_LIST_FOR_EACH(at, &port->incoming.receiving) {
+		struct weft__incoming *incoming = WEFT_CONTAINER_OF(at, struct weft__incoming, in_receiving);
+
+		if (incoming->waits && incoming->total_bytes >= refused_bytes &&
+		    incoming->path->state == WEFT__PATH_UP) {
+			weft_log(WEFT_LOG_ERROR, "path",
+				 "no memory for a message of %zu bytes action the path is closed",
+				 (size_t)incoming->total_bytes);
+			weft__path_send_close(incoming->path, WEFT_ENOMEM);
+			weft__path_end(incoming->path, WEFT_DOWN_BROKEN);
+			return;
+		}
+	}
+}
+
+void weft__grants_check_slow(struct weft_timer *timer, void *user)
+{
+	struct weft__path_port *port = user;
+	uint64_t now_ns = weft_worker_now(port->worker);
+
+	(void)timer;
+	close_if_refused(port);
+	WEFT_LIST_FOR_EACH(at, &port->incoming.receiving) {
+		struct weft__incoming *incoming = WEFT_CONTAINER_OF(at, struct weft__incoming, in_receiving);
+		uint64_t open_bytes = incoming->told_bytes - incoming->received_bytes;
+		/* A message behind others in its stream is judged by its path's progress. */
+		uint64_t used_bytes = incoming->checked_behind
+					      ? incoming->path->budget.received_bytes - incoming->checked_path_bytes
+					      : incoming->received_bytes - incoming->checked_received_bytes;
+
+		if (is_too_soon(incoming, now_ns))
+			continue;
+		incoming->checked_ns = now_ns;
+		/* A grant made since the last check has had no time to be used. */
+		if (open_bytes && incoming->checked_told_bytes == incoming->told_bytes &&
+		    used_bytes < open_bytes / USED_IN_TIME + 1)
+			weft__budget_mark_slow(incoming);
+		incoming->checked_told_bytes = incoming->told_bytes;
+		incoming->checked_received_bytes = incoming->received_bytes;
+		incoming->checked_path_bytes = incoming->path->budget.received_bytes;
+		incoming->checked_behind = !is_next(incoming);
+	}
+	weft__grants_give(port);
+}

@@ -1,0 +1,221 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The connector: retransmits its connect request until it gets a reply or times out.
+ */
+#include "path/device.h"
+#include "path/transmit/control_frames.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <weft/errors.h>
+
+#define GIVE_UP_NS UINT64_C(2000000000)
+#define WAIT_MAX_NS UINT64_C(500000000)
+
+/* Belongs to the runner until it ends, then to the worker, which frees it. */
+struct weft__connect_attempt {
+	struct weft_list link;
+	struct weft_work_item work;
+	struct weft__path *path; /* not begun yet */
+	struct weft_net_route *route;
+	struct weft__handshake handshake;
+	struct weft_timer timer;
+	struct weft__path_device *device;
+	uint64_t wait_ns, give_up_ns;
+	int error;
+	const char *why;
+};
+
+static void attempt_drop(struct weft__connect_attempt *attempt)
+{
+	weft__path_discard(attempt->path);
+	free(attempt);
+}
+
+/* On the worker: reports the outcome. */
+static void attempt_report(struct weft_work_item *work, unsigned int events)
+{
+	struct weft__connect_attempt *attempt = WEFT_CONTAINER_OF(work, struct weft__connect_attempt, work);
+	struct weft__path_port *port = weft__path_port(attempt->path);
+	int error = attempt->error;
+	const char *why = attempt->why;
+	void *request = attempt->path->handshake.request;
+
+	if (events & WEFT__PORT_CLOSING) {
+		attempt_drop(attempt);
+		return;
+	}
+	if (error == 0) {
+		error = weft__path_begin(port, attempt->path);
+		why = error < 0 ? "no route to its address" : NULL;
+	}
+	if (error < 0) {
+		weft__path_discard(attempt->path);
+		port->device->opts.events->connect_failed(port->base.user, request, error, why);
+	}
+	free(attempt);
+}
+
+static void attempt_end(struct weft__connect_attempt *attempt, int error, const char *why)
+{
+	struct weft__path_device *device = attempt->device;
+
+	weft_timer_cancel(device->opts.runner, &attempt->timer);
+	weft_list_remove(&attempt->link);
+	device->driver->route_close(&attempt->route);
+	attempt->error = error;
+	attempt->why = why;
+	weft__port_post(weft__path_port(attempt->path), &attempt->work, attempt_report);
+}
+
+static void send_request(struct weft__connect_attempt *attempt)
+{
+	weft__handshake_send(attempt->device, attempt->route, 0, &attempt->handshake);
+	weft_timer_set(attempt->device->opts.runner, &attempt->timer,
+		       weft__device_now(attempt->device) + attempt->wait_ns);
+	attempt->wait_ns = attempt->wait_ns * 2 < WAIT_MAX_NS ? attempt->wait_ns * 2 : WAIT_MAX_NS;
+}
+
+static void fail_by_mtu(struct weft__connect_attempt *attempt)
+{
+	struct weft__path_device *device = attempt->device;
+
+	if (!device->mtu_logged) /* a sender that waits for its peer tries again and again */
+		weft__log_mtu_too_small(device->driver, &attempt->route->to, false);
+	device->mtu_logged = true;
+	attempt_end(attempt, -WEFT_EMSGSIZE, "the MTU of the route is too small");
+}
+
+static void on_timer(struct weft_timer *timer, void *user)
+{
+	struct weft__connect_attempt *attempt = user;
+	uint64_t now_ns = weft__device_now(attempt->device);
+
+	attempt->give_up_ns += now_ns - timer->deadline_ns; /* time that this thread stalled does not count */
+	if (attempt->route->payload_max < WEFT__PAYLOAD_MIN)
+		fail_by_mtu(attempt);
+	else if (now_ns < attempt->give_up_ns)
+		send_request(attempt);
+	else
+		attempt_end(attempt, -WEFT_EUNREACHABLE, "no reply from that address");
+}
+
+/* "ADDRESS", or "ADDRESS/NAME" where several nodes may be at an address. */
+static int read_to(const struct weft__path_device *device, const char *to, struct weft_net_address *address,
+		   char wanted[WEFT_NAME_MAX + 1])
+{
+	const char *slash = strrchr(to, '/');
+	char text[WEFT_NET_TEXT_MAX];
+
+	snprintf(wanted, WEFT_NAME_MAX + 1, "%s", slash ? slash + 1 : "");
+	if (!slash)
+		return device->driver->address_read(to, address);
+	snprintf(text, sizeof text, "%.*s", (int)(slash - to), to);
+	return device->driver->address_read(text, address);
+}
+
+int weft__path_connect(struct weft_port *base, const char *to, const struct weft_hello *mine, void *request)
+{
+	struct weft__path_port *port = weft__port_of(base);
+	struct weft__path_device *device = port->device;
+	struct weft_net_address address;
+	char wanted[WEFT_NAME_MAX + 1];
+	struct weft__connect_attempt *attempt;
+	int rc = read_to(device, to, &address, wanted);
+
+	if (rc < 0)
+		return rc;
+	attempt = calloc(1, sizeof *attempt);
+	if (!attempt || !(attempt->path = weft__path_new(device, port, &address))) {
+		free(attempt);
+		return weft_set_error(
+			WEFT_ENOMEM,
+			"cannot connect to %s: no memory, or the limit of %u paths (%u to one host) is reached", to,
+			WEFT__PORT_SLOTS, WEFT__SOURCE_PATHS);
+	}
+	rc = device->driver->route_open(device->listener, &address, &attempt->route);
+	if (rc < 0) {
+		weft__path_discard(attempt->path);
+		free(attempt);
+		return rc;
+	}
+	attempt->device = device;
+	attempt->path->handshake.request = request;
+	attempt->handshake = (struct weft__handshake){.form = WEFT__FORM_CONNECT,
+						      .from_path = attempt->path->id,
+						      .incarnation = device->opts.incarnation,
+						      .features = WEFT__FEATURES,
+						      .steer = weft__net_port_steer(port->net),
+						      .code = weft__net_port_steer(device->listener),
+						      .hello = *mine};
+	strcpy(attempt->handshake.wanted, wanted);
+	attempt->wait_ns = device->driver->timing.probe_floor_ns * 4;
+	attempt->give_up_ns = weft__device_now(device) + (device->opts.connect_timeout_ns ?: GIVE_UP_NS);
+	weft_timer_init(&attempt->timer, on_timer, attempt);
+	weft_list_push_back(&device->connects, &attempt->link);
+	send_request(attempt);
+	return 0;
+}
+
+/* A reply must come from the address that the request went to, and name its path id. */
+static struct weft__connect_attempt *find_attempt(struct weft__path_device *device,
+						  const struct weft__handshake *handshake,
+						  const struct weft_net_address *from)
+{
+	WEFT_LIST_FOR_EACH(at, &device->connects) {
+		struct weft__connect_attempt *attempt = WEFT_CONTAINER_OF(at, struct weft__connect_attempt, link);
+
+		if (attempt->handshake.from_path == handshake->to_path &&
+		    memcmp(&attempt->route->to, from, sizeof *from) == 0)
+			return attempt;
+	}
+	return NULL;
+}
+
+void weft__connect_on_reply(struct weft__path_device *device, const struct weft__handshake *handshake,
+			    const struct weft_net_rx *packet)
+{
+	struct weft__connect_attempt *attempt = find_attempt(device, handshake, &packet->from);
+
+	if (!attempt)
+		return;
+	switch (handshake->form) {
+	case WEFT__FORM_COOKIE:
+		if (attempt->handshake.has_cookie &&
+		    memcmp(attempt->handshake.cookie, handshake->cookie, WEFT__COOKIE_BYTES) == 0)
+			return; /* a duplicate */
+		attempt->handshake.has_cookie = handshake->has_cookie;
+		memcpy(attempt->handshake.cookie, handshake->cookie, WEFT__COOKIE_BYTES);
+		weft__handshake_send(device, attempt->route, 0, &attempt->handshake);
+		break;
+	case WEFT__FORM_ACCEPT:
+		attempt->path->own = packet->to;
+		weft__path_set_peer(attempt->path, handshake);
+		attempt_end(attempt, 0, NULL);
+		break;
+	case WEFT__FORM_REFUSE:
+		if (handshake->version != WEFT__WIRE_VERSION) {
+			weft__log_version_mismatch(device, handshake, &packet->from);
+			attempt_end(attempt, -WEFT_EVERSION, "refused by a peer of another version");
+			break;
+		}
+		attempt_end(attempt, handshake->code && handshake->code < 4096 ? -(int)handshake->code : -WEFT_EPROTO,
+			    "refused by the peer");
+		break;
+	}
+}
+
+void weft__connects_cancel(struct weft__path_device *device, struct weft__path_port *port)
+{
+	WEFT_LIST_FOR_EACH(at, &device->connects) {
+		struct weft__connect_attempt *attempt = WEFT_CONTAINER_OF(at, struct weft__connect_attempt, link);
+
+		if (port && weft__path_port(attempt->path) != port)
+			continue;
+		weft_timer_cancel(device->opts.runner, &attempt->timer);
+		weft_list_remove(&attempt->link);
+		device->driver->route_close(&attempt->route);
+		attempt_drop(attempt);
+	}
+}

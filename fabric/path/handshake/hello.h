@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Handshake messages, and their encoding (docs/wire.md).
+ */
+#ifndef PATH_HELLO_H
+#define PATH_HELLO_H
+
+#include <weft/driver.h>
+#include <weft/node.h>
+
+/* The length of every connect request. No reply is longer, so a forged source address amplifies nothing. */
+#define WEFT__CONNECT_BYTES 576u
+#define WEFT__COOKIE_BYTES 16u
+
+/* A CONNECT, COOKIE, ACCEPT or REFUSE message; each uses some of the fields. */
+struct weft__handshake {
+	uint8_t version; /* the sender's; ignored when writing */
+	uint8_t form;
+	uint64_t to_path;   /* the receiver's path id; 0 in CONNECT */
+	uint64_t from_path; /* the sender's path id */
+	uint64_t incarnation;
+	uint64_t features; /* CONNECT, ACCEPT: enum weft__feature */
+	uint16_t steer;    /* the sender's port for the path */
+	uint32_t code;     /* REFUSE: enum weft_error. CONNECT: the port that takes the reply */
+	bool has_cookie;
+	unsigned char cookie[WEFT__COOKIE_BYTES];
+	struct weft_hello hello;
+	char wanted[WEFT_NAME_MAX + 1]; /* CONNECT: the node, where several share an address; "": any */
+};
+
+/* Writes a sealed packet of at most WEFT__CONNECT_BYTES, and returns its length. */
+uint32_t weft__handshake_write(const struct weft__handshake *handshake, uint16_t steer, unsigned char *to);
+/* -WEFT_EPROTO; -WEFT_EVERSION: CONNECT or REFUSE of another version, whose version-independent fields were read. */
+int weft__handshake_read(const unsigned char *packet, size_t len_bytes, struct weft__handshake *handshake);
+
+#endif

@@ -1,0 +1,135 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * When ACKs are sent, and the processing of received ones. The message that came with an ACK is delivered and answered
+ * first, so that the response does not wait for loss recovery. A deferred ACK counts as of its arrival.
+ */
+#include "path/receive/ack.h"
+
+#include "path/path_private.h"
+
+/* Drivers with coarse timers have a high cost per packet: over udp, one ACK covers up to 250. */
+#define ACK_DELAY_NS_A_PACKET 2000u
+#define GAP_PACKETS 3u /* RFC 9002, section 6.1.1 */
+
+/* ---- when to send one ---- */
+
+/* Whether a gap lies within the last few packets, whose ACKs tell the sender of the loss. */
+static bool follows_a_gap(const struct weft__path *path)
+{
+	return path->ack.received.count > 1 &&
+	       path->ack.received.at[0].last - path->ack.received.at[0].first < GAP_PACKETS;
+}
+
+/* The sender did not wait for the ACK, so the threshold grows by an eighth (decision 0057). */
+static void raise_ack_threshold(struct weft__path *path)
+{
+	unsigned int count = (WEFT__ACK_PACKETS + path->ack.extra_threshold) * 9 / 8;
+
+	if (count <= path->recovery.timing.ack_delay_ns / ACK_DELAY_NS_A_PACKET)
+		path->ack.extra_threshold = count - WEFT__ACK_PACKETS;
+}
+
+/*
+ * Whether a requested ACK can go with an urgent message that we are about to send; an ACK-only packet would delay that
+ * at both ends. Not with more packets pending: a sender of more needs an accurate RTT.
+ */
+static bool can_piggyback(struct weft__path *path, uint64_t now_ns)
+{
+	uint64_t by_ns = weft__yield_next_by(&path->yield, &path->recovery);
+
+	if (by_ns <= now_ns || path->ack.pending > 1)
+		return false;
+	if (by_ns < path->ack.due_ns)
+		path->ack.due_ns = by_ns;
+	return true;
+}
+
+void weft__ack_schedule(struct weft__path *path, bool signals_congestion, bool ack_now)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	uint64_t now_ns = weft_worker_now(port->worker);
+
+	if (!path->ack.pending++)
+		path->ack.due_ns = now_ns + path->recovery.timing.ack_delay_ns;
+	/* Loss, an ECN mark or the ACK-now bit calls for an immediate ACK. */
+	if (signals_congestion || follows_a_gap(path) || (ack_now && !can_piggyback(path, now_ns))) {
+		path->ack.immediate = true;
+		path->ack.extra_threshold /= 2;
+	} else if (path->ack.pending >= WEFT__ACK_PACKETS + path->ack.extra_threshold && !path->ack.immediate) {
+		path->ack.immediate = true;
+		raise_ack_threshold(path);
+	}
+	if (path->ack.immediate)
+		weft__path_dirty(path);
+	else if (port->ack.deferred_path != path) /* else processing the deferred ACK sets the timer */
+		weft__path_wake_by(path, path->ack.due_ns);
+}
+
+/* ---- received ones ---- */
+
+/* False: the path has ended, or may have been freed. */
+static __attribute__((noinline)) bool process(struct weft__path *path, const struct weft__ack *ack)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	uint32_t bytes_in_flight = path->yield.bytes_in_flight;
+
+	path->recovery.unseen_ns = port->rx.unseen_ns;
+	path->recovery.is_low_latency = weft__port_is_low_latency(port);
+	if (weft__recovery_acknowledged(&path->recovery, path->lifecycle.last_rx_ns, ack) < 0) {
+		weft__path_violation(path, "an acknowledgement of what was never sent");
+		return false;
+	}
+	weft__yield_on_ack(&path->yield, &path->recovery, bytes_in_flight);
+	if (path->state == WEFT__PATH_CLOSING) {
+		if (!path->units.data_count && !path->outgoing.count && !path->lifecycle.closes_sent) {
+			weft__path_continue_close(path);
+			return false;
+		}
+	} else {
+		path->lifecycle.waiting_since_ns = path->lifecycle.last_rx_ns;
+	}
+	if (!weft__fast_path_refresh(path) && weft__scheduler_has_work(path))
+		weft__path_dirty(path); /* the window has opened */
+	else
+		weft__path_schedule(path);
+	return true;
+}
+
+static __attribute__((noinline)) void process_deferred(struct weft__path_port *port)
+{
+	struct weft__path *path = port->ack.deferred_path;
+
+	port->ack.deferred_path = NULL;
+	if (port->ack.fast_path_bytes)
+		weft__budget_on_packet(path, port->ack.fast_path_bytes, false);
+	(void)process(path, &port->ack.deferred);
+}
+
+void weft__ack_process_deferred(struct weft__path_port *port)
+{
+	if (port->ack.deferred_path)
+		process_deferred(port);
+}
+
+bool weft__ack_receive(struct weft__path *path, const struct weft__ack *ack)
+{
+	struct weft__path_port *port = weft__path_port(path);
+
+	/* The deferred one goes first, unless this path is closing: processing it might free the path. */
+	if (path->state == WEFT__PATH_UP)
+		weft__ack_process_deferred(port);
+	return process(path, ack);
+}
+
+uint32_t weft__ack_defer(struct weft__path *path, const unsigned char *frame, uint32_t left_bytes)
+{
+	struct weft__path_port *port = weft__path_port(path);
+
+	/* Several ranges signal a loss. An ACK of an unsent packet must be refused now, before that packet is sent. */
+	if (port->ack.deferred_path || !weft__plain_ack_read(frame, left_bytes, &port->ack.deferred) ||
+	    port->ack.deferred.ranges[0].last >= path->recovery.next_number)
+		return 0;
+	port->ack.deferred_path = path;
+	port->ack.fast_path_bytes = 0;
+	return WEFT__ACK_MIN;
+}

@@ -1,0 +1,218 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A message gets a buffer of its full length, within the quotas of its path and host. Otherwise it waits with a buffer
+ * for its unscheduled bytes only; the waiting messages of a path share WEFT__UNSCHEDULED_BYTES. A message is granted
+ * only as far as its buffer reaches.
+ */
+#include "path/receive/reassembly.h"
+
+#include "path/path_private.h"
+
+#include <string.h>
+
+static uint64_t first_bytes(const struct weft__incoming *incoming)
+{
+	return incoming->total_bytes < WEFT__UNSCHEDULED_BYTES ? incoming->total_bytes : WEFT__UNSCHEDULED_BYTES;
+}
+
+/* ---- quotas ---- */
+
+/* Whether so many bytes more are within the quota of the path, and twice that of all paths with the machine. */
+static bool is_within_quota(const struct weft__path *path, uint64_t bytes)
+{
+	uint64_t quota_bytes = weft__path_port(path)->loan_quota_bytes;
+
+	return !quota_bytes ||
+	       (path->reassembly.bytes + bytes <= quota_bytes && path->source->bytes + bytes <= 2 * quota_bytes);
+}
+
+/*
+ * One message per host may exceed the quota: the only one of its path, or one that is next in its stream, since others
+ * wait for it. Even then the host holds at most three quotas, which is three quarters of our memory.
+ */
+static bool may_be_over(const struct weft__incoming *incoming)
+{
+	const struct weft__path *path = incoming->path;
+	uint64_t others_bytes = path->source->bytes - incoming->room_bytes;
+
+	if (others_bytes + incoming->total_bytes > 3 * weft__path_port(path)->loan_quota_bytes)
+		return false;
+	return incoming->over || (!path->source->has_over && (path->reassembly.bytes == path->reassembly.early_bytes ||
+							      incoming->sequence == path->rx.next[incoming->stream]));
+}
+
+static void count(struct weft__incoming *incoming, uint64_t bytes)
+{
+	WEFT_DASSERT(incoming->room_bytes <= incoming->path->reassembly.bytes &&
+		     incoming->path->reassembly.bytes <= incoming->path->source->bytes);
+	incoming->path->reassembly.bytes += bytes - incoming->room_bytes;
+	incoming->path->source->bytes += bytes - incoming->room_bytes;
+	incoming->room_bytes = bytes;
+}
+
+bool weft__reassembly_is_low(const struct weft__path *path)
+{
+	return !is_within_quota(path, UINT64_C(2) * WEFT__UNSCHEDULED_BYTES);
+}
+
+/* ---- windows and buffers ---- */
+
+static bool take_window(struct weft__incoming *incoming)
+{
+	struct weft__path *path = incoming->path;
+	struct weft__path_port *port = weft__path_port(path);
+
+	if (incoming->window)
+		return true;
+	if (path->reassembly.window_count >= WEFT__PATH_WINDOWS ||
+	    (!weft__share_left(path, WEFT__TABLE_WINDOWS) &&
+	     !weft__share_is_assured(path, WEFT__TABLE_WINDOWS, path->reassembly.window_count)))
+		return false;
+	incoming->window = WEFT_CONTAINER_OF(weft__free_list_get(&port->reassembly.free_windows), struct weft__window,
+					     link);
+	memset(incoming->window->bits, 0, sizeof incoming->window->bits);
+	port->budget.senders.receiving += !path->reassembly.window_count++ && !path->source->senders.receiving++;
+	weft__share_count(port, path->source, WEFT__TABLE_WINDOWS, 1);
+	return true;
+}
+
+static void free_window(struct weft__incoming *incoming)
+{
+	struct weft__path *path = incoming->path;
+	struct weft__path_port *port = weft__path_port(path);
+
+	if (!incoming->window)
+		return;
+	weft__free_list_put(&port->reassembly.free_windows, &incoming->window->link);
+	incoming->window = NULL;
+	port->budget.senders.receiving -= !--path->reassembly.window_count && !--path->source->senders.receiving;
+	weft__share_count(port, path->source, WEFT__TABLE_WINDOWS, -1);
+}
+
+static bool take_buffer(struct weft__incoming *incoming, uint64_t len_bytes, struct weft_buf **out)
+{
+	struct weft__path_port *port = weft__path_port(incoming->path);
+
+	if (!take_window(incoming))
+		return false;
+	if (weft_pool_get(port->pool, len_bytes ? len_bytes : 1, out) == 0)
+		return true;
+	weft__path_wants_memory(port, len_bytes);
+	return false;
+}
+
+static void is_early_no_more(struct weft__incoming *incoming)
+{
+	if (incoming->early)
+		incoming->path->reassembly.early_bytes -= (uint32_t)first_bytes(incoming);
+	incoming->early = false;
+}
+
+static void waits(struct weft__incoming *incoming, bool it_does)
+{
+	weft__path_port(incoming->path)->reassembly.waiting_count += it_does - incoming->waits;
+	incoming->waits = it_does;
+}
+
+/* Its unscheduled bytes must arrive before it gets the full buffer, since an announcement costs the sender nothing. */
+static bool goes_over(struct weft__incoming *incoming)
+{
+	if (!may_be_over(incoming))
+		return false;
+	incoming->over = incoming->path->source->has_over = true;
+	if (incoming->received_bytes >= first_bytes(incoming))
+		return true;
+	(void)weft__reassembly_reserve_unscheduled(incoming);
+	return false;
+}
+
+bool weft__reassembly_reserve(struct weft__incoming *incoming)
+{
+	struct weft_buf *buf = incoming->buf;
+
+	if (incoming->buf && !incoming->waits)
+		return true;
+	waits(incoming, true);
+	if (!is_within_quota(incoming->path, incoming->total_bytes - incoming->room_bytes) && !goes_over(incoming))
+		return false;
+	if (incoming->room_bytes < incoming->total_bytes || !buf) {
+		if (!take_buffer(incoming, incoming->total_bytes, &buf))
+			return false;
+		if (incoming->buf && !incoming->target)
+			memcpy(buf->data, incoming->buf->data, first_bytes(incoming));
+		if (incoming->buf)
+			weft_buf_put(incoming->buf);
+		incoming->buf = buf;
+	}
+	is_early_no_more(incoming);
+	count(incoming, incoming->total_bytes);
+	waits(incoming, false);
+	return true;
+}
+
+/*
+ * On a long path more comes without a grant than may wait here. What has overtaken this message may then hold all the room,
+ * and frees it only when this one is whole.
+ */
+static bool is_awaited(const struct weft__incoming *incoming)
+{
+	struct weft__path *path = incoming->path;
+
+	if (incoming->sequence != path->rx.next[incoming->stream] || incoming->total_bytes > WEFT__UNSCHEDULED_BYTES ||
+	    path->reassembly.early_bytes > WEFT__UNSCHEDULED_BYTES)
+		return false;
+	WEFT_LIST_FOR_EACH(at, &path->incoming.all) {
+		const struct weft__incoming *other = WEFT_CONTAINER_OF(at, struct weft__incoming, link);
+
+		if (other->over && !other->lent && other->sequence != path->rx.next[other->stream])
+			return true;
+	}
+	return false;
+}
+
+bool weft__reassembly_reserve_unscheduled(struct weft__incoming *incoming)
+{
+	struct weft__path *path = incoming->path;
+	uint64_t quota_bytes = weft__path_port(path)->loan_quota_bytes, bytes = first_bytes(incoming);
+
+	if (incoming->buf)
+		return true;
+	if (!incoming->over && !is_awaited(incoming) &&
+	    (path->reassembly.early_bytes + bytes > WEFT__UNSCHEDULED_BYTES ||
+	     (quota_bytes && path->source->bytes + bytes > 2 * quota_bytes)))
+		return false;
+	if (!take_buffer(incoming, bytes, &incoming->buf))
+		return false;
+	path->reassembly.early_bytes += (uint32_t)bytes;
+	incoming->early = true;
+	count(incoming, bytes);
+	return true;
+}
+
+void weft__reassembly_retry(struct weft__path_port *port)
+{
+	if (!port->reassembly.waiting_count)
+		return;
+	WEFT_LIST_FOR_EACH(at, &port->incoming.receiving)
+		(void)weft__reassembly_reserve(WEFT_CONTAINER_OF(at, struct weft__incoming, in_receiving));
+}
+
+void weft__reassembly_complete(struct weft__incoming *incoming)
+{
+	waits(incoming, false);
+	free_window(incoming);
+}
+
+void weft__reassembly_release(struct weft__incoming *incoming)
+{
+	struct weft__path *path = incoming->path;
+
+	weft__reassembly_complete(incoming);
+	is_early_no_more(incoming);
+	count(incoming, 0);
+	if (incoming->over)
+		path->source->has_over = false;
+	if (incoming->buf)
+		weft_buf_put(incoming->buf);
+	weft__path_port(path)->grants.due |= weft__path_port(path)->reassembly.waiting_count != 0;
+}

@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Buffers for the reassembly of large messages, and their quotas.
+ */
+#ifndef PATH_REASSEMBLY_H
+#define PATH_REASSEMBLY_H
+
+#include "path/free_list.h"
+#include "path/limits.h"
+
+struct weft__incoming;
+struct weft__path;
+struct weft__path_port;
+
+/* Which bytes of the receive window have arrived: a ring of bits, one per WEFT__GRAIN_BYTES. */
+struct weft__window {
+	struct weft_list link;
+	uint64_t bits[WEFT__WINDOW_BYTES / WEFT__GRAIN_BYTES / 64];
+};
+
+struct weft__path_reassembly {
+	uint64_t bytes;       /* of messages being reassembled or lent */
+	uint32_t early_bytes; /* the part held by messages that wait for a full buffer */
+	unsigned int window_count;
+};
+
+struct weft__port_reassembly {
+	struct weft__window *windows;
+	struct weft__free_list free_windows;
+	unsigned int waiting_count; /* messages that wait for a full buffer */
+};
+
+/* Gets a buffer of the message's full length; false: there is none now, and it waits. */
+bool weft__reassembly_reserve(struct weft__incoming *incoming);
+/* Gets a buffer for at least the bytes that need no grant; false: they must be retransmitted. */
+bool weft__reassembly_reserve_unscheduled(struct weft__incoming *incoming);
+/* Tries again for the messages that wait. */
+void weft__reassembly_retry(struct weft__path_port *port);
+/* No more chunks are expected. */
+void weft__reassembly_complete(struct weft__incoming *incoming);
+/* Frees the buffer too. */
+void weft__reassembly_release(struct weft__incoming *incoming);
+/* Whether data sent without a grant might find no buffer. */
+bool weft__reassembly_is_low(const struct weft__path *path);
+
+#endif

@@ -1,0 +1,500 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * RFC 9002 with the driver's constants. An ACK detects losses by the packet threshold only. The time threshold is
+ * applied in weft__recovery_due, which knows whether the port was polled in time.
+ */
+#include "path/recovery/recovery.h"
+
+#include <weft/assert.h>
+#include <weft/errors.h>
+
+#define REORDER_FIRST 3u /* packets */
+#define REORDER_LIMIT 64u
+#define PROBE_MAX_NS UINT64_C(1000000000)
+#define CHANCE_QUEUED 8u      /* queued packets below which a loss counts as random, */
+#define CHANCE_SHARE 3277u    /* and the loss rate, of 65536, up to which it does */
+#define SHARE_OF 256u         /* packets over which the loss rate is averaged */
+#define STANDING_BYTES 32768u /* so few of a path's own bytes in a queue are no congestion */
+#define COLLAPSE_PROBES 3u    /* PTOs without progress, for persistent congestion */
+/*
+ * Routes can get longer. A min_rtt that was not confirmed for this time and this many round trips is measured again,
+ * from a few samples, with so few packets in flight that they build no queue.
+ */
+#define ANEW_NS UINT64_C(10000000000)
+#define ANEW_TRIPS 512u
+#define ANEW_TOLD_BY 4u
+#define ANEW_PACKETS 4u
+#define RECOUNT_MAX 16u /* packets in flight, up to which a debug build recounts them on every ACK */
+#define NEVER UINT64_MAX
+
+void weft__recovery_init(struct weft__recovery *recovery, const struct weft_net_timing *timing,
+			 const struct weft__congestion_control *control, uint32_t packet_bytes,
+			 const struct weft__recovery_events *events, void *user)
+{
+	*recovery = (struct weft__recovery){
+		.events = events,
+		.user = user,
+		.timing = *timing,
+		.largest_acked = UINT64_MAX,
+		.min_rtt_ns = UINT64_MAX,
+		.smoothed_rtt_ns = timing->first_rtt_ns,
+		.rtt_variance_ns = timing->first_rtt_ns / 2,
+		.measured_ns = NEVER,
+		.reorder_max = REORDER_FIRST,
+		.lost_since_ns = NEVER,
+	};
+	weft__congestion_init(&recovery->congestion, control, packet_bytes);
+	weft__mtu_init(&recovery->mtu, packet_bytes);
+}
+
+void weft__recovery_drop(struct weft__recovery *recovery)
+{
+	weft__sent_drop(&recovery->sent);
+	recovery->bytes_in_flight = recovery->packets_in_flight = 0;
+}
+
+void weft__recovery_rest(struct weft__recovery *recovery)
+{
+	if (!recovery->packets_in_flight)
+		weft__sent_drop(&recovery->sent);
+}
+
+/* For assertions. */
+static __attribute__((unused)) bool flight_adds_up(const struct weft__recovery *recovery)
+{
+	const struct weft__sent_queue *queue = &recovery->sent;
+	uint32_t bytes = 0, packets = 0;
+
+	for (uint32_t at = queue->oldest_in_flight; at != queue->tail; at += weft__sent_at(queue, at)->run)
+		if (weft__sent_at(queue, at)->state == WEFT__SENT_IN_FLIGHT) {
+			bytes += weft__sent_at(queue, at)->len_bytes;
+			packets++;
+		}
+	return bytes == recovery->bytes_in_flight && packets == recovery->packets_in_flight;
+}
+
+/* ---- time ---- */
+
+static uint64_t max_of(uint64_t a, uint64_t b)
+{
+	return a > b ? a : b;
+}
+
+static uint64_t min_of(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+/* Whether the shortest round trip is still as short. */
+static void look_for_shortest(struct weft__recovery *recovery, uint64_t now_ns, uint64_t number, uint64_t rtt_ns)
+{
+	uint64_t shortest_ns = recovery->min_rtt_ns;
+
+	if (rtt_ns <= shortest_ns + shortest_ns / 8) {
+		recovery->anew.found_ns = now_ns;
+		recovery->anew.left = 0;
+	} else if (recovery->anew.left && number >= recovery->anew.from_number) {
+		recovery->anew.rtt_ns = min_of(recovery->anew.rtt_ns, rtt_ns);
+		if (--recovery->anew.left)
+			return;
+		recovery->min_rtt_ns = recovery->anew.rtt_ns;
+		recovery->anew.found_ns = now_ns;
+	} else if (!recovery->anew.left &&
+		   now_ns - recovery->anew.found_ns > max_of(ANEW_NS, ANEW_TRIPS * recovery->smoothed_rtt_ns)) {
+		recovery->anew.from_number = recovery->next_number;
+		recovery->anew.left = ANEW_TOLD_BY;
+		recovery->anew.rtt_ns = NEVER;
+	}
+}
+
+static void measured(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__sent *sent,
+		     uint64_t ack_delay_ns)
+{
+	uint64_t rtt_ns = now_ns - sent->sent_ns, smoothed_ns = recovery->smoothed_rtt_ns, difference_ns, quick_ns;
+
+	recovery->latest_rtt_ns = rtt_ns;
+	recovery->min_rtt_ns = min_of(recovery->min_rtt_ns, rtt_ns);
+	if (recovery->measured_ns == NEVER) {
+		recovery->measured_ns = recovery->anew.found_ns = now_ns;
+		recovery->smoothed_rtt_ns = recovery->least_rtt_ns = rtt_ns;
+		recovery->rtt_variance_ns = rtt_ns / 2;
+		return;
+	}
+	ack_delay_ns = min_of(ack_delay_ns, recovery->timing.ack_delay_ns);
+	/* Neither the ACK delay nor the time between our polls is queueing. */
+	quick_ns = rtt_ns - min_of(rtt_ns - recovery->min_rtt_ns, ack_delay_ns + recovery->unseen_ns);
+	recovery->least_rtt_ns = min_of(quick_ns, recovery->least_rtt_ns + recovery->least_rtt_ns / 8 + 1);
+	if (rtt_ns - recovery->min_rtt_ns >= ack_delay_ns)
+		rtt_ns -= ack_delay_ns;
+	recovery->waited_ns = rtt_ns - recovery->min_rtt_ns;
+	recovery->waited_at_ns = now_ns;
+	difference_ns = max_of(smoothed_ns, rtt_ns) - min_of(smoothed_ns, rtt_ns);
+	recovery->rtt_variance_ns = (3 * recovery->rtt_variance_ns + difference_ns) / 4;
+	recovery->smoothed_rtt_ns = (7 * smoothed_ns + rtt_ns) / 8;
+	look_for_shortest(recovery, now_ns, sent->number, quick_ns);
+}
+
+static uint64_t first_probe_ns(const struct weft__recovery *recovery)
+{
+	uint64_t slack_ns = max_of(4 * recovery->rtt_variance_ns, recovery->timing.granularity_ns);
+
+	return max_of(recovery->smoothed_rtt_ns + slack_ns + recovery->timing.ack_delay_ns,
+		      recovery->timing.probe_floor_ns);
+}
+
+uint64_t weft__recovery_probe_ns(const struct weft__recovery *recovery)
+{
+	uint64_t probe_ns = first_probe_ns(recovery);
+
+	for (unsigned int i = 0; i < recovery->probes && probe_ns < PROBE_MAX_NS; i++)
+		probe_ns *= 2;
+	return min_of(probe_ns, PROBE_MAX_NS);
+}
+
+/* The time threshold of RFC 9002, section 6.1.2. */
+static uint64_t lost_at(const struct weft__recovery *recovery, const struct weft__sent *sent)
+{
+	uint64_t rtt_ns = max_of(recovery->latest_rtt_ns, recovery->smoothed_rtt_ns);
+
+	return sent->sent_ns + max_of(rtt_ns + rtt_ns / 8, recovery->timing.granularity_ns);
+}
+
+static bool is_overtaken(const struct weft__recovery *recovery, const struct weft__sent *sent)
+{
+	return recovery->largest_acked != UINT64_MAX && sent->number < recovery->largest_acked;
+}
+
+uint64_t weft__recovery_deadline(const struct weft__recovery *recovery)
+{
+	const struct weft__sent *oldest = weft__sent_oldest(&recovery->sent);
+
+	if (!oldest)
+		return NEVER;
+	if (is_overtaken(recovery, oldest))
+		return lost_at(recovery, oldest);
+	return recovery->last_eliciting_ns + weft__recovery_probe_ns(recovery);
+}
+
+/* ---- congestion and loss ---- */
+
+/* Estimates the queued part of the bytes in flight from how far the recent minimum RTT exceeds min_rtt. */
+static uint64_t queued_bytes(const struct weft__recovery *recovery)
+{
+	uint64_t rtt_ns = recovery->least_rtt_ns;
+
+	if (rtt_ns <= recovery->min_rtt_ns)
+		return 0;
+	return (uint64_t)((double)recovery->bytes_in_flight * (double)(rtt_ns - recovery->min_rtt_ns) / (double)rtt_ns);
+}
+
+/*
+ * Whether there is a standing queue: longer than min_rtt, and than the workers' jitter. It replaces an ECN mark where
+ * buffers are deep and nothing marks. Without urgent traffic it may be longer, which keeps the receiver busy.
+ */
+static bool has_standing_queue(const struct weft__recovery *recovery)
+{
+	uint64_t waits_ns = recovery->least_rtt_ns - recovery->min_rtt_ns;
+	uint64_t may_wait_ns = recovery->timing.granularity_ns / (recovery->is_low_latency ? 8 : 1);
+
+	return recovery->measured_ns != NEVER && recovery->least_rtt_ns > 2 * recovery->min_rtt_ns &&
+	       waits_ns > may_wait_ns && queued_bytes(recovery) > STANDING_BYTES;
+}
+
+/*
+ * Whether a loss is random, not congestion: there is no queue (Veno: Fu and Liew 2003) and the loss rate is low, as on
+ * a bad link. With shallow buffers no queue shows, and the loss rate decides.
+ */
+static bool is_by_chance(const struct weft__recovery *recovery)
+{
+	if (recovery->measured_ns == NEVER || recovery->loss_share > CHANCE_SHARE)
+		return false;
+	return queued_bytes(recovery) < (uint64_t)CHANCE_QUEUED * recovery->congestion.packet_bytes;
+}
+
+static void congested(struct weft__recovery *recovery, uint64_t now_ns, uint64_t sent_ns)
+{
+	struct weft__congestion *congestion = &recovery->congestion;
+	uint64_t start_ns = congestion->at.recovery_start_ns;
+
+	congestion->control->congested(congestion, now_ns, sent_ns);
+	if (congestion->at.recovery_start_ns == start_ns)
+		return;
+	recovery->congested++;
+	recovery->congested_lost = 0;
+	recovery->congested_marked = false;
+}
+
+/* The next one in flight, or tail, is the oldest now. */
+static void step_on(struct weft__recovery *recovery)
+{
+	struct weft__sent_queue *queue = &recovery->sent;
+
+	while (queue->oldest_in_flight != queue->tail) {
+		const struct weft__sent *sent = weft__sent_at(queue, queue->oldest_in_flight);
+
+		if (sent->state == WEFT__SENT_IN_FLIGHT)
+			break;
+		if (sent->state == WEFT__SENT_ACKED)
+			recovery->lost_since_ns = NEVER;
+		queue->oldest_in_flight += sent->run;
+	}
+}
+
+static void remove_from_flight(struct weft__recovery *recovery, struct weft__sent *sent, enum weft__sent_state state)
+{
+	WEFT_DASSERT(sent->state == WEFT__SENT_IN_FLIGHT);
+	WEFT_DASSERT(recovery->packets_in_flight && recovery->bytes_in_flight >= sent->len_bytes);
+	recovery->bytes_in_flight -= sent->len_bytes;
+	recovery->packets_in_flight--;
+	sent->state = (uint8_t)state;
+}
+
+static void lose_oldest(struct weft__recovery *recovery, bool by_chance)
+{
+	struct weft__sent *sent = weft__sent_oldest(&recovery->sent);
+
+	weft__mtu_lost(&recovery->mtu, sent->number, sent->len_bytes, recovery->next_number);
+	remove_from_flight(recovery, sent, WEFT__SENT_LOST);
+	sent->congested = recovery->congested;
+	sent->by_chance = by_chance;
+	recovery->congested_lost += !by_chance;
+	recovery->chance_packets += by_chance;
+	recovery->lost_packets++;
+	recovery->loss_share += (65536 - recovery->loss_share) / SHARE_OF;
+	recovery->events->lost(recovery->user, sent->unit);
+	step_on(recovery);
+}
+
+/* Whether this loss establishes persistent congestion (RFC 9002, section 7.6). */
+static bool is_collapse(struct weft__recovery *recovery, uint64_t sent_ns)
+{
+	if (recovery->lost_since_ns == NEVER) {
+		if (sent_ns >= recovery->measured_ns)
+			recovery->lost_since_ns = sent_ns;
+		return false;
+	}
+	return sent_ns - recovery->lost_since_ns > COLLAPSE_PROBES * first_probe_ns(recovery);
+}
+
+/* They go in order, so what is lost is the oldest. */
+static void detect_losses(struct weft__recovery *recovery, uint64_t now_ns, bool by_time)
+{
+	bool collapse = false, by_chance;
+	struct weft__sent *sent;
+
+	while ((sent = weft__sent_oldest(&recovery->sent)) && is_overtaken(recovery, sent)) {
+		if (recovery->largest_acked - sent->number < recovery->reorder_max &&
+		    !(by_time && lost_at(recovery, sent) <= now_ns))
+			break;
+		by_chance = is_by_chance(recovery);
+		if (!by_chance)
+			congested(recovery, now_ns, sent->sent_ns);
+		collapse |= is_collapse(recovery, sent->sent_ns);
+		lose_oldest(recovery, by_chance);
+	}
+	if (!collapse)
+		return;
+	recovery->congestion.control->collapsed(&recovery->congestion);
+	recovery->min_rtt_ns = recovery->latest_rtt_ns;
+	recovery->lost_since_ns = NEVER;
+}
+
+/* A spurious loss: raises the reordering threshold, and undoes the congestion event if nothing else was lost. */
+static void undo(struct weft__recovery *recovery, struct weft__sent *sent)
+{
+	uint64_t late = recovery->largest_acked != UINT64_MAX && sent->number < recovery->largest_acked
+				? recovery->largest_acked - sent->number + 1
+				: 0;
+
+	sent->state = WEFT__SENT_ACKED;
+	recovery->reorder_max = (unsigned int)max_of(recovery->reorder_max, min_of(late, REORDER_LIMIT));
+	recovery->lost_since_ns = NEVER;
+	recovery->undone_packets++;
+	if (!sent->by_chance && sent->congested == recovery->congested && !--recovery->congested_lost &&
+	    !recovery->congested_marked)
+		recovery->congestion.control->undo(&recovery->congestion);
+	recovery->events->undone(recovery->user, sent->unit);
+}
+
+/* ---- packets go out and arrive ---- */
+
+static uint32_t room_within(struct weft__recovery *recovery, uint64_t more_bytes)
+{
+	uint64_t window = recovery->congestion.at.window_bytes;
+
+	if (recovery->anew.left)
+		window = min_of(window, (uint64_t)ANEW_PACKETS * recovery->congestion.packet_bytes);
+	window += more_bytes;
+	if (window <= recovery->bytes_in_flight || !weft__sent_reserve(&recovery->sent, WEFT__RECOVERY_BURST))
+		return 0;
+	return (uint32_t)min_of(window - recovery->bytes_in_flight, UINT32_MAX);
+}
+
+uint32_t weft__recovery_room(struct weft__recovery *recovery)
+{
+	return room_within(recovery, 0);
+}
+
+uint32_t weft__recovery_urgent_room(struct weft__recovery *recovery)
+{
+	return room_within(recovery, WEFT__URGENT_BYTES);
+}
+
+uint64_t weft__recovery_sent(struct weft__recovery *recovery, uint64_t now_ns, uint32_t len_bytes, void *unit)
+{
+	uint64_t number = recovery->next_number++;
+
+	if (!unit)
+		return number;
+	if (!weft__sent_reserve(&recovery->sent, 1)) {
+		WEFT_ASSERT(recovery->packets_in_flight); /* otherwise room was 0, and nothing to be probed */
+		lose_oldest(recovery, false);
+		(void)weft__sent_reserve(&recovery->sent, 1);
+	}
+	*weft__sent_push(&recovery->sent) = (struct weft__sent){
+		.number = number,
+		.sent_ns = now_ns,
+		.unit = unit,
+		.len_bytes = len_bytes,
+		.run = 1,
+		.state = WEFT__SENT_IN_FLIGHT,
+	};
+	recovery->bytes_in_flight += len_bytes;
+	recovery->packets_in_flight++;
+	recovery->last_eliciting_ns = now_ns;
+	return number;
+}
+
+static bool is_sound(const struct weft__recovery *recovery, const struct weft__ack *ack)
+{
+	uint64_t above = recovery->next_number;
+
+	if (ack->range_count < 1 || ack->range_count > WEFT__ACK_RANGES_MAX)
+		return false;
+	for (unsigned int i = 0; i < ack->range_count; i++) {
+		if (ack->ranges[i].first > ack->ranges[i].last || ack->ranges[i].last >= above)
+			return false;
+		above = ack->ranges[i].first;
+	}
+	return true;
+}
+
+/* What one ACK newly acknowledges. */
+struct ack_summary {
+	uint64_t now_ns;
+	uint64_t sent_ns;         /* of the newest packet */
+	uint32_t bytes_in_flight; /* before the ACK */
+	bool any;
+};
+
+static void arrived(struct weft__recovery *recovery, struct ack_summary *summary, struct weft__sent *sent)
+{
+	struct weft__congestion *congestion = &recovery->congestion;
+
+	summary->any = true;
+	summary->sent_ns = sent->sent_ns;
+	if (sent->state == WEFT__SENT_LOST) {
+		undo(recovery, sent);
+		return;
+	}
+	remove_from_flight(recovery, sent, WEFT__SENT_ACKED);
+	weft__mtu_arrived(&recovery->mtu, sent->len_bytes);
+	recovery->loss_share -= recovery->loss_share / SHARE_OF;
+	congestion->control->acked(congestion, summary->now_ns, sent->sent_ns, sent->len_bytes,
+				   summary->bytes_in_flight, recovery->smoothed_rtt_ns);
+	recovery->events->acked(recovery->user, sent->unit);
+}
+
+static void range_arrived(struct weft__recovery *recovery, struct ack_summary *summary, uint64_t first, uint64_t last)
+{
+	struct weft__sent_queue *queue = &recovery->sent;
+	uint32_t begin = weft__sent_find(queue, first), at = begin;
+
+	while (at != queue->tail && weft__sent_at(queue, at)->number <= last) {
+		struct weft__sent *sent = weft__sent_at(queue, at);
+
+		if (sent->state != WEFT__SENT_ACKED)
+			arrived(recovery, summary, sent);
+		at += sent->run;
+	}
+	if (at != begin) /* later ACKs repeat the range, and skip it in one step */
+		weft__sent_at(queue, begin)->run = (uint16_t)(at - begin);
+}
+
+/* Takes an RTT sample if the largest packet number is newly acknowledged. */
+static void measure(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__ack *ack)
+{
+	struct weft__sent_queue *queue = &recovery->sent;
+	uint32_t at = weft__sent_find(queue, ack->ranges[0].last);
+	const struct weft__sent *sent;
+
+	if (at == queue->tail)
+		return;
+	sent = weft__sent_at(queue, at);
+	/* A poll gap longer than the PTO is a local stall, and says nothing about the network. */
+	if (recovery->unseen_ns > weft__recovery_probe_ns(recovery)) {
+		recovery->anew.left = 0; /* min_rtt is measured again later */
+		recovery->anew.found_ns = now_ns;
+		return;
+	}
+	if (sent->number == ack->ranges[0].last && sent->state != WEFT__SENT_ACKED && sent->sent_ns <= now_ns)
+		measured(recovery, now_ns, sent, ack->delay_ns);
+}
+
+int weft__recovery_acknowledged(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__ack *ack)
+{
+	struct ack_summary summary = {.now_ns = now_ns, .bytes_in_flight = recovery->bytes_in_flight};
+	bool marked;
+
+	if (!is_sound(recovery, ack))
+		return weft_set_error(WEFT_EPROTO,
+				      "an acknowledgement of %u ranges is malformed, or covers packets never sent",
+				      ack->range_count);
+	if (recovery->mtu.probe_number != UINT64_MAX)
+		weft__mtu_acknowledged(&recovery->mtu, ack);
+	if (ack->ranges[0].last >= recovery->timed_from)
+		measure(recovery, now_ns, ack);
+	for (unsigned int i = ack->range_count; i--;)
+		range_arrived(recovery, &summary, ack->ranges[i].first, ack->ranges[i].last);
+	if (recovery->largest_acked == UINT64_MAX || recovery->largest_acked < ack->ranges[0].last)
+		recovery->largest_acked = ack->ranges[0].last;
+	step_on(recovery);
+	if (summary.any)
+		recovery->probes = 0;
+	marked = summary.any && ack->has_ecn && ack->ce_count > recovery->ce_count;
+	if (marked)
+		recovery->ce_count = ack->ce_count;
+	if (marked || (summary.any && has_standing_queue(recovery))) {
+		congested(recovery, now_ns, summary.sent_ns);
+		recovery->congested_marked = true;
+	}
+	detect_losses(recovery, now_ns, false);
+	WEFT_DASSERT(recovery->packets_in_flight > RECOUNT_MAX || flight_adds_up(recovery));
+	return 0;
+}
+
+/* ---- the timer ---- */
+
+enum weft__recovery_due weft__recovery_due(struct weft__recovery *recovery, uint64_t now_ns, uint64_t looked_ns)
+{
+	uint64_t deadline_ns = weft__recovery_deadline(recovery);
+
+	WEFT_DASSERT(flight_adds_up(recovery));
+	if (now_ns < deadline_ns || looked_ns < deadline_ns)
+		return WEFT__DUE_NOTHING;
+	if (is_overtaken(recovery, weft__sent_oldest(&recovery->sent))) {
+		detect_losses(recovery, now_ns, true);
+		return WEFT__DUE_NOTHING;
+	}
+	recovery->probes++;
+	recovery->probe_packets++;
+	recovery->last_eliciting_ns = now_ns; /* also if the caller has nothing to send */
+	return WEFT__DUE_PROBE;
+}
+
+void *weft__recovery_oldest(const struct weft__recovery *recovery)
+{
+	const struct weft__sent *oldest = weft__sent_oldest(&recovery->sent);
+
+	return oldest ? oldest->unit : NULL;
+}

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Sends a full burst of consecutive chunks of one large message. What transmit.c checks for each packet (scheduler,
+ * window, pacer, slots) is checked once; if any check fails, transmit.c takes over. The packets share one unit, and a
+ * lost one is split off from it (decision 0057).
+ */
+#include "path/transmit/packetize.h"
+
+#define HEADERS_BYTES (WEFT__PACKET_HEADER + WEFT__CHUNK_HEADER)
+
+static bool has_room(struct weft__path *path, uint32_t burst_bytes)
+{
+	/* With a packet to spare: one that fills the window needs the ACK-now bit. */
+	uint32_t most_bytes = burst_bytes + path->route->payload_max;
+
+	return weft__recovery_room(&path->recovery) >= most_bytes &&
+	       path->recovery.bytes_in_flight + most_bytes <= WEFT__FLIGHT_BYTES &&
+	       weft__recovery_free_slots(&path->recovery) >= WEFT__TX_BURST && weft__units_fit(path, WEFT__TX_BURST);
+}
+
+static bool is_held_back(const struct weft__path *path, uint64_t now_ns, uint32_t burst_bytes)
+{
+	return weft__yield_window(&path->yield, &path->recovery, now_ns) != UINT32_MAX ||
+	       weft__pace_after(path, now_ns, burst_bytes) > now_ns;
+}
+
+static void build(const struct weft__outgoing *outgoing, uint32_t chunk_bytes, struct weft_net_tx *burst)
+{
+	struct weft__path *path = outgoing->path;
+	const char *bytes = outgoing->buf->data + outgoing->offset_bytes;
+	uint64_t at = outgoing->sent_bytes;
+
+	for (unsigned int i = 0; i < WEFT__TX_BURST; i++, at += chunk_bytes) {
+		unsigned char *header = weft__path_port(path)->tx.headers[i];
+		struct weft_net_tx *tx = &burst[i];
+
+		if (i + 1 < WEFT__TX_BURST)
+			weft__chunk_fetch(bytes + at + chunk_bytes, chunk_bytes);
+		weft__path_write_header(path, path->recovery.next_number + i, header);
+		weft__chunk_write(header + WEFT__PACKET_HEADER, outgoing->stream, outgoing->sequence,
+				  outgoing->total_bytes, at, chunk_bytes, false);
+		tx->route = path->route;
+		tx->ecn = WEFT_ECN_ECT0;
+		tx->piece_count = 2;
+		tx->is_awaited = false;
+		tx->pieces[0] = (struct weft_net_piece){.data = header, .len_bytes = HEADERS_BYTES};
+		tx->pieces[1] = (struct weft_net_piece){.data = bytes + at,
+							.len_bytes = chunk_bytes,
+							.buf = outgoing->buf};
+		weft__packet_seal(path, tx);
+	}
+}
+
+static void sent(struct weft__outgoing *outgoing, uint32_t chunk_bytes, unsigned int count, uint64_t now_ns)
+{
+	struct weft__path *path = outgoing->path;
+	uint32_t len_bytes = HEADERS_BYTES + chunk_bytes;
+	void *handle = weft__unit_handle(weft__unit_for_burst(outgoing, chunk_bytes, count));
+
+	if (!path->recovery.packets_in_flight)
+		path->lifecycle.waiting_since_ns = now_ns;
+	path->lifecycle.last_tx_ns = now_ns;
+	path->tx.bytes_since_ack_now += count * len_bytes;
+	path->tx.pace_at_ns = weft__pace_after(path, now_ns, count * len_bytes);
+	weft__path_port(path)->path_stats.tx_packets += count;
+	for (unsigned int i = 0; i < count; i++)
+		(void)weft__recovery_sent(&path->recovery, now_ns, len_bytes, weft__unit_handle_in_burst(handle, i));
+}
+
+__attribute__((noinline, flatten)) unsigned int weft__burst_send(struct weft__path *path, int32_t *may_bytes,
+								 unsigned int *taken)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	uint32_t chunk_bytes = 0;
+	struct weft__outgoing *outgoing = weft__outgoing_for_burst(path, WEFT__TX_BURST, &chunk_bytes);
+	uint32_t burst_bytes = WEFT__TX_BURST * (HEADERS_BYTES + chunk_bytes);
+	struct weft_net_tx burst[WEFT__TX_BURST];
+	uint64_t now_ns;
+
+	/* A delayed ACK stays behind: GSO needs packets of equal length. */
+	if (!outgoing || path->tx.wants_ack_now || path->ack.immediate || *may_bytes < (int32_t)burst_bytes ||
+	    !has_room(path, burst_bytes))
+		return 0;
+	weft__port_renew_clock(port);
+	now_ns = weft_worker_now(port->worker);
+	if (is_held_back(path, now_ns, burst_bytes))
+		return 0;
+	build(outgoing, chunk_bytes, burst);
+	*taken = port->net->tx(port->net, burst, WEFT__TX_BURST);
+	if (*taken)
+		sent(outgoing, chunk_bytes, *taken, now_ns);
+	*may_bytes -= (int32_t)burst_bytes;
+	return WEFT__TX_BURST;
+}
