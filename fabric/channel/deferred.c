@@ -99,6 +99,7 @@ void weft__callers_drop(struct weft__context *context)
 int weft_rx_defer(struct weft_rx *rx, struct weft_call **out)
 {
 	struct weft__context *context = weft__context_of(rx->worker);
+	struct weft__call_table *calls = &weft__channels(context)->calls;
 	struct weft__reply_to to = {0};
 	struct weft__caller *caller;
 	struct weft_call *call;
@@ -111,18 +112,16 @@ int weft_rx_defer(struct weft_rx *rx, struct weft_call **out)
 	if (!to.link->users.caller)
 		weft__caller_join(to.link);
 	caller = to.link->users.caller;
-	if (!caller || !weft__may_have_more(caller->call_count, weft__channels(context)->calls.free_count,
-					    weft__channels(context)->calls.caller_count))
+	if (!caller || !weft__may_have_more(caller->call_count, calls->free_count, calls->caller_count))
 		return weft__answered(rx, weft_set_error_static(WEFT_EAGAIN,
 								"too many deferred requests wait for a reply"));
-	if (weft_list_empty(&weft__channels(context)->calls.free))
-		call = &weft__channels(context)->calls.table[WEFT__CALLS - weft__channels(context)->calls.free_count];
+	if (weft_list_empty(&calls->free))
+		call = &calls->table[WEFT__CALLS - calls->free_count];
 	else
-		call = WEFT_CONTAINER_OF(weft_list_pop_front(&weft__channels(context)->calls.free), struct weft_call,
-					 link);
+		call = WEFT_CONTAINER_OF(weft_list_pop_front(&calls->free), struct weft_call, link);
 	call->context = context;
-	weft__channels(context)->calls.free_count--;
-	weft__channels(context)->calls.caller_count += !caller->call_count++;
+	calls->free_count--;
+	calls->caller_count += !caller->call_count++;
 	to.link->users.call_count++;
 	call->to = to.link;
 	call->caller = caller;
@@ -137,17 +136,18 @@ int weft_rx_defer(struct weft_rx *rx, struct weft_call **out)
 static void give_back(struct weft_call *call)
 {
 	struct weft__context *context = call->context;
+	struct weft__call_table *calls = &weft__channels(context)->calls;
 	struct weft__caller *caller = call->caller;
 
-	WEFT_DASSERT(caller->call_count > 0 && weft__channels(context)->calls.free_count < WEFT__CALLS);
+	WEFT_DASSERT(caller->call_count > 0 && calls->free_count < WEFT__CALLS);
 	weft_list_remove(&call->link);
-	weft_list_push_front(&weft__channels(context)->calls.free, &call->link);
-	weft__channels(context)->calls.free_count++;
+	weft_list_push_front(&calls->free, &call->link);
+	calls->free_count++;
 	if (call->to)
 		call->to->users.call_count--;
 	if (--caller->call_count)
 		return;
-	weft__channels(context)->calls.caller_count--;
+	calls->caller_count--;
 	if (!caller->link_count)
 		forget(context, caller);
 }

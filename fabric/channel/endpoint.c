@@ -186,15 +186,16 @@ static unsigned int run_endpoint(struct weft__context *context, struct weft__end
  * each time and puts it last. Where some were closed meanwhile, others have a second turn. */
 unsigned int weft__endpoints_run(struct weft__context *context, unsigned int max)
 {
+	struct weft__channels *channels = weft__channels(context);
 	unsigned int count = 0, left = 0;
 
-	weft__channels(context)->endpoints.is_due = false;
-	WEFT_LIST_FOR_EACH(at, &weft__channels(context)->endpoints.all)
+	channels->endpoints.is_due = false;
+	WEFT_LIST_FOR_EACH(at, &channels->endpoints.all)
 		left++;
-	for (; left && !weft_list_empty(&weft__channels(context)->endpoints.all); left--) {
-		struct weft_list *first = weft_list_pop_front(&weft__channels(context)->endpoints.all);
+	for (; left && !weft_list_empty(&channels->endpoints.all); left--) {
+		struct weft_list *first = weft_list_pop_front(&channels->endpoints.all);
 
-		weft_list_push_back(&weft__channels(context)->endpoints.all, first);
+		weft_list_push_back(&channels->endpoints.all, first);
 		count += run_endpoint(context, WEFT_CONTAINER_OF(first, struct weft__endpoint, in_context), max);
 	}
 	return count;

@@ -23,19 +23,20 @@
 
 struct weft_loan *weft__loan_alloc(struct weft__context *context)
 {
+	struct weft__promises *promises = &weft__links(context)->promises;
 	struct weft_list *link = weft_list_pop_front(&weft__channels(context)->loans.free);
 	struct weft_loan *loan;
 
 	if (!link) {
-		if (!weft__links(context)->promises.free_loans)
+		if (!promises->free_loans)
 			return NULL;
-		loan = &weft__channels(context)->loans.table[WEFT__LOANS - weft__links(context)->promises.free_loans];
+		loan = &weft__channels(context)->loans.table[WEFT__LOANS - promises->free_loans];
 		loan->context = context;
 		weft_list_init(&loan->in_lane);
 		link = &loan->link;
 		weft_list_init(link);
 	}
-	weft__links(context)->promises.free_loans--;
+	promises->free_loans--;
 	loan = WEFT_CONTAINER_OF(link, struct weft_loan, link);
 	loan->holds = 1;
 	loan->waits = false;
@@ -61,8 +62,9 @@ static void give_window_back(struct weft_loan *loan)
 void weft__loan_free(struct weft_loan *loan)
 {
 	struct weft__context *context = loan->context;
+	struct weft__links *links = weft__links(context);
 
-	WEFT_DASSERT(weft__links(context)->promises.free_loans < WEFT__LOANS);
+	WEFT_DASSERT(links->promises.free_loans < WEFT__LOANS);
 	if (loan->waits)
 		weft__waiting_taken(loan);
 	weft_list_remove(&loan->link);
@@ -77,10 +79,10 @@ void weft__loan_free(struct weft_loan *loan)
 		loan->from->users.kept_bytes -= loan->len_bytes;
 		if (loan->from->state == WEFT__LINK_UP)
 			loan->from->path->port->release(loan->from->path, loan->loan_id);
-		weft__links(context)->table.reap_due |= loan->from->state == WEFT__LINK_DOWN;
+		links->table.reap_due |= loan->from->state == WEFT__LINK_DOWN;
 	}
 	weft_list_push_front(&weft__channels(context)->loans.free, &loan->link);
-	weft__links(context)->promises.free_loans++;
+	links->promises.free_loans++;
 	weft__promises_may_feed(context);
 }
 
@@ -165,6 +167,7 @@ static void copy_message(struct weft_loan *loan, const struct weft_rx *rx, void 
 
 int weft__loan_slots_init(struct weft__context *context, bool may_join)
 {
+	struct weft__loan_table *loans = &weft__channels(context)->loans;
 	size_t inline_max = may_join ? WEFT__INLINE_MAX : 1; /* a network may come later */
 
 	for (unsigned int i = 0; i < context->port_count; i++) {
@@ -174,23 +177,18 @@ int weft__loan_slots_init(struct weft__context *context, bool may_join)
 		if (context->node->rails[i].datagrams && inline_max < WEFT__INLINE_MAX)
 			inline_max = WEFT__INLINE_MAX;
 	}
-	weft__channels(context)->loans.slot_bytes = (inline_max + WEFT_CACHE_LINE - 1) / WEFT_CACHE_LINE *
-						    WEFT_CACHE_LINE;
-	weft__channels(context)->loans.slots = weft__table_new(WEFT__LOANS, weft__channels(context)->loans.slot_bytes);
-	return weft__channels(context)->loans.slots
-		       ? 0
-		       : weft_set_error(WEFT_ENOMEM, "no memory for messages that are kept");
+	loans->slot_bytes = (inline_max + WEFT_CACHE_LINE - 1) / WEFT_CACHE_LINE * WEFT_CACHE_LINE;
+	loans->slots = weft__table_new(WEFT__LOANS, loans->slot_bytes);
+	return loans->slots ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for messages that are kept");
 }
 
 /* A message of the ring, which is gone after the callback: to where there is always room for it. */
 static void copy_small(struct weft_loan *loan, const struct weft_rx *rx)
 {
-	const struct weft__context *context = loan->context;
+	struct weft__loan_table *loans = &weft__channels(loan->context)->loans;
 
-	WEFT_ASSERT(rx->len_bytes <= weft__channels(context)->loans.slot_bytes);
-	copy_message(loan, rx,
-		     weft__channels(context)->loans.slots + (size_t)(loan - weft__channels(context)->loans.table) *
-								    weft__channels(context)->loans.slot_bytes);
+	WEFT_ASSERT(rx->len_bytes <= loans->slot_bytes);
+	copy_message(loan, rx, loans->slots + (size_t)(loan - loans->table) * loans->slot_bytes);
 }
 
 /*

@@ -84,13 +84,14 @@ void weft__stream_now(const struct weft_rx *rx, weft_stream_fn *stream, void *us
 
 unsigned int weft__placing_run(struct weft__context *context, size_t budget_bytes)
 {
-	while (budget_bytes && !weft_list_empty(&weft__channels(context)->placing)) {
-		struct weft_op *op = WEFT_CONTAINER_OF(weft_list_pop_front(&weft__channels(context)->placing),
-						       struct weft_op, link);
+	struct weft__channels *channels = weft__channels(context);
+
+	while (budget_bytes && !weft_list_empty(&channels->placing)) {
+		struct weft_op *op = WEFT_CONTAINER_OF(weft_list_pop_front(&channels->placing), struct weft_op, link);
 
 		budget_bytes -= take_piece(op, budget_bytes < PIECE_BYTES ? budget_bytes : PIECE_BYTES);
 		if (op->as.posted.taken_bytes < wanted(op)) {
-			weft_list_push_back(&weft__channels(context)->placing, &op->link);
+			weft_list_push_back(&channels->placing, &op->link);
 			continue;
 		}
 		context->stats.copied_messages += !op->as.posted.stream;

@@ -19,10 +19,10 @@
 /* Whether what is handled next is another request over the same path. */
 static bool another_request_is_here(const struct weft__context *context, const struct weft_path *path)
 {
-	const struct weft_rx_frame *next = &weft__channels(context)->burst.frames[weft__channels(context)->burst.next];
+	struct weft__rx_burst *burst = &weft__channels(context)->burst;
+	const struct weft_rx_frame *next = &burst->frames[burst->next];
 
-	return weft__channels(context)->burst.next < weft__channels(context)->burst.count && next->path == path &&
-	       weft__meta_kind(next->meta) == WEFT__REQUEST;
+	return burst->next < burst->count && next->path == path && weft__meta_kind(next->meta) == WEFT__REQUEST;
 }
 
 /* An answer that is not urgent waits for the next, if that is certain to come at once: what goes out together takes fewer
@@ -30,14 +30,15 @@ static bool another_request_is_here(const struct weft__context *context, const s
 static unsigned int tx_flags(const struct weft__reply_to *to)
 {
 	struct weft__context *context = to->link->context;
+	struct weft__reply_batch *replies = &weft__channels(context)->replies;
 
-	if (to->class_ == WEFT_CLASS_EXPRESS || weft__channels(context)->replies.batch_count == REPLIES_HELD_MAX ||
+	if (to->class_ == WEFT_CLASS_EXPRESS || replies->batch_count == REPLIES_HELD_MAX ||
 	    !another_request_is_here(context, to->link->path)) {
-		weft__channels(context)->replies.batch_count = 0;
+		replies->batch_count = 0;
 		return 0;
 	}
-	weft__channels(context)->replies.batch_count++;
-	weft__channels(context)->replies.is_flush_due = true;
+	replies->batch_count++;
+	replies->is_flush_due = true;
 	return WEFT_TX_MORE;
 }
 

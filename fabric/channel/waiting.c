@@ -55,20 +55,20 @@ void weft__waiting_taken(struct weft_loan *loan)
 
 void weft__waiting_left(struct weft__link *link)
 {
-	struct weft__context *context = link->context;
+	struct weft__loan_table *loans = &weft__channels(link->context)->loans;
 	unsigned int dropped = 0;
 
 	if (!link->promises.waiting)
 		return;
-	WEFT_LIST_FOR_EACH(at, &weft__channels(context)->loans.orphans) {
+	WEFT_LIST_FOR_EACH(at, &loans->orphans) {
 		struct weft_loan *loan = WEFT_CONTAINER_OF(at, struct weft_loan, in_lane);
 
 		if (loan->waits_of != link)
 			continue;
 		link->promises.waiting--;
 		loan->waits_of = NULL;
-		weft__channels(context)->loans.left_count++;
-		if (weft__channels(context)->loans.left_count > LEFT_MAX) { /* what comes before it stays whole */
+		loans->left_count++;
+		if (loans->left_count > LEFT_MAX) { /* what comes before it stays whole */
 			weft__loan_free(loan);
 			dropped++;
 		}

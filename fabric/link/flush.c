@@ -223,9 +223,10 @@ static bool flush_link(struct weft__link *link, size_t *budget_bytes)
 
 unsigned int weft__links_flush(struct weft__context *context, size_t budget_bytes)
 {
+	struct weft__links *links = weft__links(context);
 	size_t left_bytes = budget_bytes;
 
-	WEFT_LIST_FOR_EACH(at, &weft__links(context)->busy) {
+	WEFT_LIST_FOR_EACH(at, &links->busy) {
 		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_busy);
 
 		if (flush_link(link, &left_bytes))
@@ -233,7 +234,7 @@ unsigned int weft__links_flush(struct weft__context *context, size_t budget_byte
 		else
 			weft__context_retry_soon(context);
 	}
-	if (!left_bytes && !weft_list_empty(&weft__links(context)->busy)) /* the others come first in the next turn */
-		weft_list_push_back(&weft__links(context)->busy, weft_list_pop_front(&weft__links(context)->busy));
+	if (!left_bytes && !weft_list_empty(&links->busy)) /* the others come first in the next turn */
+		weft_list_push_back(&links->busy, weft_list_pop_front(&links->busy));
 	return left_bytes < budget_bytes;
 }

@@ -115,15 +115,15 @@ static void starve(struct weft__rx_lane *lane)
 
 static void starve_no_more(struct weft__rx_lane *lane)
 {
-	struct weft__context *context = lane->link->context;
+	struct weft__promises *promises = &weft__links(lane->link->context)->promises;
 
 	if (weft_list_empty(&lane->starved))
 		return;
 	WEFT_DASSERT(lane->link->promises.starved_count > 0);
 	lane->link->promises.starved_count--;
 	weft_list_remove(&lane->starved);
-	if (weft__links(context)->promises.feed_left > --weft__links(context)->promises.starved_count)
-		weft__links(context)->promises.feed_left = weft__links(context)->promises.starved_count;
+	if (promises->feed_left > --promises->starved_count)
+		promises->feed_left = promises->starved_count;
 }
 
 uint32_t weft__promise_credit(struct weft__rx_lane *lane)
@@ -178,23 +178,23 @@ void weft__promise_review(struct weft__rx_lane *lane)
 
 bool weft__promise_is_kept(const struct weft__rx_lane *lane)
 {
-	const struct weft__context *context = lane->link->context;
+	struct weft__promises *promises = &weft__links(lane->link->context)->promises;
 
-	return weft__links(context)->promises.free_loans > weft__links(context)->promises.promised ||
-	       lane->link->promises.waiting < 2 * weft__links(context)->promises.free_loans;
+	return promises->free_loans > promises->promised || lane->link->promises.waiting < 2 * promises->free_loans;
 }
 
 /* Whoever gets nothing is at the end of the list again, behind those that are still to be looked at. */
 unsigned int weft__promises_feed(struct weft__context *context)
 {
+	struct weft__promises *promises = &weft__links(context)->promises;
 	unsigned int fed = 0;
 
-	for (unsigned int i = 0; i < FED_A_TURN && weft__links(context)->promises.feed_left; i++) {
-		struct weft_list *first = weft__links(context)->promises.starved.next;
+	for (unsigned int i = 0; i < FED_A_TURN && promises->feed_left; i++) {
+		struct weft_list *first = promises->starved.next;
 		struct weft__rx_lane *lane = WEFT_CONTAINER_OF(first, struct weft__rx_lane, starved);
 
-		WEFT_DASSERT(weft__links(context)->promises.feed_left <= weft__links(context)->promises.starved_count);
-		weft__links(context)->promises.feed_left--;
+		WEFT_DASSERT(promises->feed_left <= promises->starved_count);
+		promises->feed_left--;
 		starve_no_more(lane);
 		if (weft__promise_is_due(lane)) {
 			weft__rx_lane_credit(lane, true);

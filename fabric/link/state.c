@@ -9,14 +9,19 @@
 
 #define TO(state) (1u << WEFT__LINK_##state)
 
-static const uint8_t transitions[] = {
-	[WEFT__LINK_CONNECTING] = TO(UP) | TO(RETRYING) | TO(DOWN),
-	[WEFT__LINK_RETRYING] = TO(CONNECTING) | TO(RETRYING) | TO(UP) | TO(DOWN),
-	[WEFT__LINK_UP] = TO(FAILOVER) | TO(DORMANT) | TO(DOWN),
-	[WEFT__LINK_FAILOVER] = TO(UP) | TO(DORMANT) | TO(DOWN),
-	[WEFT__LINK_DORMANT] = TO(CONNECTING) | TO(UP) | TO(DOWN),
-	[WEFT__LINK_DOWN] = 0,
-};
+static __attribute__((unused)) bool is_legal(enum weft__link_state from, enum weft__link_state to)
+{
+	static const uint8_t transitions[] = {
+		[WEFT__LINK_CONNECTING] = TO(UP) | TO(RETRYING) | TO(DOWN),
+		[WEFT__LINK_RETRYING] = TO(CONNECTING) | TO(RETRYING) | TO(UP) | TO(DOWN),
+		[WEFT__LINK_UP] = TO(FAILOVER) | TO(DORMANT) | TO(DOWN),
+		[WEFT__LINK_FAILOVER] = TO(UP) | TO(DORMANT) | TO(DOWN),
+		[WEFT__LINK_DORMANT] = TO(CONNECTING) | TO(UP) | TO(DOWN),
+		[WEFT__LINK_DOWN] = 0,
+	};
+
+	return transitions[from] & 1u << to;
+}
 
 static bool is_open(enum weft__link_state state)
 {
@@ -28,7 +33,7 @@ void weft__link_set_state(struct weft__link *link, enum weft__link_state state)
 	struct weft__link_table *table = &weft__links(link->context)->table;
 	struct weft_node_stats *stats = &link->context->stats;
 
-	WEFT_DASSERT(transitions[link->state] & 1u << state);
+	WEFT_DASSERT(is_legal(link->state, state));
 	WEFT_DASSERT(state == WEFT__LINK_DOWN || (state == WEFT__LINK_UP) == (link->path != NULL));
 	WEFT_DASSERT(state != WEFT__LINK_FAILOVER || link->failover);
 	/* The runner reads it. */

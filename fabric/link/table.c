@@ -44,6 +44,7 @@ struct weft__link *weft__link_next(const struct weft__link *link)
 
 struct weft__link *weft__link_new(struct weft__context *context, const char *peer)
 {
+	struct weft__link_table *table = &weft__links(context)->table;
 	size_t name_bytes = strlen(peer) + 1, node_len = strcspn(peer, "/");
 	struct weft__link *link = calloc(1, sizeof *link + name_bytes + node_len + 1);
 
@@ -63,9 +64,9 @@ struct weft__link *weft__link_new(struct weft__context *context, const char *pee
 	weft_list_init(&link->users.replies);
 	for (unsigned int i = 0; i < WEFT_PRIORITY_COUNT; i++)
 		weft_list_init(&link->users.staged[i]);
-	weft_list_push_back(&weft__links(context)->table.all, &link->in_context);
-	weft_hash_table_insert(&weft__links(context)->table.by_name, &link->by_name, hash_of(context, peer));
-	weft__links(context)->table.count++;
+	weft_list_push_back(&table->all, &link->in_context);
+	weft_hash_table_insert(&table->by_name, &link->by_name, hash_of(context, peer));
+	table->count++;
 	return link;
 }
 

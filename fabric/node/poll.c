@@ -75,22 +75,23 @@ static size_t copy_budget(struct weft__context *context)
 static inline __attribute__((always_inline)) unsigned int receive_from(struct weft__context *context,
 								       struct weft_port *port)
 {
-	unsigned int count = port->rx(port, weft__channels(context)->burst.frames, WEFT__RX_BURST);
+	struct weft__channels *channels = weft__channels(context);
+	unsigned int count = port->rx(port, channels->burst.frames, WEFT__RX_BURST);
 
-	weft__channels(context)->burst.count = count;
+	channels->burst.count = count;
 	for (unsigned int i = 0; i < count; i++) {
-		const struct weft_rx_frame *frame = &weft__channels(context)->burst.frames[i];
+		const struct weft_rx_frame *frame = &channels->burst.frames[i];
 		struct weft__link *link = frame->path->user;
 
-		weft__channels(context)->burst.next = i + 1;
+		channels->burst.next = i + 1;
 		/* A frame before this one may have ended the link. */
 		if (link && link->state == WEFT__LINK_UP)
 			weft__receive(link, frame);
 	}
-	weft__channels(context)->burst.count = 0;
-	if (WEFT_UNLIKELY(weft__channels(context)->replies.is_flush_due)) {
-		weft__channels(context)->replies.is_flush_due = false;
-		weft__channels(context)->replies.batch_count = 0;
+	channels->burst.count = 0;
+	if (WEFT_UNLIKELY(channels->replies.is_flush_due)) {
+		channels->replies.is_flush_due = false;
+		channels->replies.batch_count = 0;
 		port->flush(port);
 	}
 	return count;
@@ -117,23 +118,22 @@ static __attribute__((noinline)) void flush_networks(struct weft__context *conte
 static unsigned int context_poll(void *user)
 {
 	struct weft__context *context = user;
+	struct weft__channels *channels = weft__channels(context);
+	struct weft__links *links = weft__links(context);
 	struct weft_port *own = context->ports[0];
 	unsigned int count = receive_from(context, own);
 
 	if (WEFT_UNLIKELY(context->has_networks))
 		count += receive_from_networks(context);
-	if (WEFT_UNLIKELY(context->ops.lent_count | weft__links(context)->table.reap_due |
-			  weft__channels(context)->endpoints.is_due | !weft_list_empty(&context->ops.finished) |
-			  !weft_list_empty(&weft__channels(context)->senders.events) |
-			  (weft__links(context)->promises.feed_left > 0)))
+	if (WEFT_UNLIKELY(context->ops.lent_count | links->table.reap_due | channels->endpoints.is_due |
+			  !weft_list_empty(&context->ops.finished) | !weft_list_empty(&channels->senders.events) |
+			  (links->promises.feed_left > 0)))
 		count += poll_seldom(context);
-	if (WEFT_UNLIKELY(!weft_list_empty(&weft__links(context)->busy) ||
-			  !weft_list_empty(&weft__channels(context)->placing))) {
-		weft__worker_of(context)->calm_turns = count ? 0
-							     : weft__worker_of(context)->calm_turns +
-								       (weft__worker_of(context)->calm_turns <
-									CALM_TURNS);
-		if (!weft_list_empty(&weft__channels(context)->placing))
+	if (WEFT_UNLIKELY(!weft_list_empty(&links->busy) || !weft_list_empty(&channels->placing))) {
+		struct weft__worker *worker = weft__worker_of(context);
+
+		worker->calm_turns = count ? 0 : worker->calm_turns + (worker->calm_turns < CALM_TURNS);
+		if (!weft_list_empty(&channels->placing))
 			count += weft__placing_run(context, copy_budget(context));
 		count += weft__links_flush(context, copy_budget(context));
 	}
@@ -141,7 +141,7 @@ static unsigned int context_poll(void *user)
 		own->flush(own);
 	if (WEFT_UNLIKELY(context->has_networks))
 		flush_networks(context);
-	return count + (weft__links(context)->promises.feed_left > 0); /* then there is work for the next turn */
+	return count + (links->promises.feed_left > 0); /* then there is work for the next turn */
 }
 
 static void context_arm(void *user)
