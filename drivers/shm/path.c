@@ -191,7 +191,7 @@ void shm_path_report_down(struct shm_path *path, enum weft_down_reason reason, b
 					(forsakes(reason) ? SHM_NOTIFY_FORSAKEN : 0));
 }
 
-/* ---- the end: to the runner, back once behind whatever it had posted about the path, and to the runner again ---- */
+/* ---- closing; enum shm_close_event has the steps ---- */
 
 static void finish_limbo(struct shm_path *path)
 {

@@ -110,8 +110,8 @@ enum shm_notify_event {
 };
 
 struct shm_work {
-	struct weft_work_item grow,
-		close; /* for the runner; separate, so that closing never overtakes a request to share */
+	/* For the runner; separate, so that closing never overtakes a request to share. */
+	struct weft_work_item grow, close;
 	struct weft_work_item start, notify; /* for the worker */
 };
 

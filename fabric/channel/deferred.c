@@ -59,9 +59,8 @@ static void forget(struct weft__context *context, struct weft__caller *caller)
 void weft__caller_join(struct weft__link *link)
 {
 	link->users.caller = find(link);
-	if (!link->users.caller)
-		link->users.caller = make(
-			link); /* without memory it is tried again when a request is to be answered later */
+	if (!link->users.caller) /* if this allocation fails, weft_rx_defer retries it */
+		link->users.caller = make(link);
 	if (link->users.caller)
 		link->users.caller->link_count++;
 }

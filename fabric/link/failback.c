@@ -150,17 +150,16 @@ void weft__failback_receive(struct weft__link *link, const struct weft_rx_frame 
 			break;
 		}
 		drain_requests(link);
-		weft__failover_set_timer(link, &failover->failback_timer,
-					 0); /* not from inside the frames of this turn */
+		/* Switch from the timer, not while this turn's frames are handled. */
+		weft__failover_set_timer(link, &failover->failback_timer, 0);
 		break;
 	case WEFT__BACK_YES:
 		if (!failover->is_initiator)
 			weft__link_violation(link, "it goes back without being asked");
 		else if (failover->failback == WEFT__FAILBACK_REQUESTED && failover->next_path)
 			switch_path(link);
-		else
-			weft__failover_start(
-				link); /* too late: the peer has left this path, and the other one is closed */
+		else /* too late: the peer has left this path, and the other one is closed */
+			weft__failover_start(link);
 		break;
 	default:
 		if (failover->failback == WEFT__FAILBACK_REQUESTED)

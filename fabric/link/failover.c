@@ -386,7 +386,6 @@ static struct weft__link *link_of(struct weft__context *context, const struct we
 
 	weft__hello_peer(hello, peer);
 	WEFT__FOR_EACH_LINK(link, context, peer) {
-
 		if ((link->state == WEFT__LINK_FAILOVER || link->state == WEFT__LINK_UP) && can_resume(link, hello) &&
 		    !link->failover->is_initiator && link->peer_incarnation == path->peer.incarnation &&
 		    weft__link_same_user(link, &path->peer) && link->token == hello->token)

@@ -103,7 +103,7 @@ struct weft__link *weft__link_up_like(const struct weft__link *like)
 	return NULL;
 }
 
-/* For a path that the peer made: the link that gave way to it, or a new one. */
+/* For an accepted path: our retrying or dormant link to that peer, or a new one. */
 static struct weft__link *link_for_incoming(struct weft__context *context, const struct weft_path *path,
 					    const struct weft__hello *hello)
 {

@@ -114,7 +114,7 @@ static int open_switch(struct weft_node *node, const struct weft_net_driver *net
 	opts.arena = node->core.arena;
 	opts.incarnation = node->core.incarnation;
 	opts.pool = node->core.contexts[0]->pool;
-	opts.wanted = weft__greeting_wanted;
+	opts.wanted = weft__handshake_wanted;
 	opts.reset = weft__reset_write;
 	opts.is_reset = weft__is_reset;
 	opts.more_memory = weft__context_more_memory;

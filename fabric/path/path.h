@@ -13,7 +13,7 @@ struct weft__path_stats {
 	uint64_t tx_packets, rx_packets;
 	uint64_t doubles;     /* packets that came twice, or too late to know */
 	uint64_t bad_packets; /* altered, malformed, of another version, or for a path that is not there */
-	uint64_t resent;      /* parcels that went out again */
+	uint64_t resent;      /* retransmitted units */
 	uint64_t probes, refused, held;
 };
 
@@ -38,8 +38,8 @@ struct weft__path_over {
 };
 void weft__path_over_init(struct weft__path_over *over, const struct weft_net_driver *net, weft__stream_fn *stream_of);
 
-/* For which node a packet knocks, if it does and says so: writes WEFT_NAME_MAX + 1 bytes. Thread: any. */
-bool weft__greeting_wanted(const void *packet, uint32_t len_bytes, char *name);
+/* The node that a connect request names; false if none. Writes WEFT_NAME_MAX + 1 bytes. Thread: any. */
+bool weft__handshake_wanted(const void *packet, uint32_t len_bytes, char *name);
 
 /* Writes the reset that answers a packet for an unknown path, and returns its length; 0: it gets none. Thread: any. */
 uint32_t weft__reset_write(const void *packet, uint32_t len_bytes, void *reset);

@@ -53,7 +53,7 @@ struct mock_lent {
 	uint64_t cookie;
 };
 
-static struct weft__path_port port; /* beyond its base only for path/direct.c */
+static struct weft__path_port port; /* beyond its base only for path/receive/direct.c */
 static struct weft_list paths = {&paths, &paths}, queue = {&queue, &queue}, handed = {&handed, &handed};
 static struct weft_list borrowed = {&borrowed, &borrowed}, lent = {&lent, &lent};
 static unsigned int queued, connect_count;

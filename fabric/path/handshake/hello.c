@@ -100,7 +100,7 @@ int weft__handshake_read(const unsigned char *packet, size_t len_bytes, struct w
 	return 0;
 }
 
-bool weft__greeting_wanted(const void *packet, uint32_t len_bytes, char *name)
+bool weft__handshake_wanted(const void *packet, uint32_t len_bytes, char *name)
 {
 	struct weft__handshake handshake;
 	int rc = weft__handshake_read(packet, len_bytes, &handshake);
