@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Messages to one member, relayed if need be: once and in order, or the sender is told.
+ */
+#ifndef WEFT_OVERLAY_ROUTER_H
+#define WEFT_OVERLAY_ROUTER_H
+
+#include "overlay/membership.h"
+
+struct weft__router;
+
+/* -WEFT_ENOMEM. Keeps context and membership. */
+int weft__router_open(struct weft__overlay_context *context, const struct weft__membership *membership,
+		      struct weft__router **out);
+void weft__router_close(struct weft__router **router);
+
+/* False: the frame is malformed. */
+bool weft__router_receive(struct weft__router *router, struct weft__overlay_frame *frame);
+void weft__router_tick(struct weft__router *router);
+void weft__router_link_down(struct weft__router *router, uint64_t id);
+void weft__router_writable(struct weft__router *router, uint64_t id);
+void weft__router_neighbour_up(struct weft__router *router, uint64_t id);
+void weft__router_neighbour_down(struct weft__router *router, uint64_t id);
+void weft__router_member_gone(struct weft__router *router, uint64_t id);
+/* Whether all that the application has sent is acknowledged or given up. */
+bool weft__router_is_drained(const struct weft__router *router);
+
+/* As weft_mesh_send. */
+int weft__router_send(struct weft__router *router, uint64_t to, unsigned int service, const void *data,
+		      size_t len_bytes);
+/* Measures a round trip on the route that messages take; io.on_route follows, once. -WEFT_EUNREACHABLE, -WEFT_EAGAIN. */
+int weft__router_ping(struct weft__router *router, uint64_t to, uint64_t cookie);
+
+#endif
