@@ -24,7 +24,8 @@ int weft__overlay_emit(struct weft__overlay_context *context, uint64_t to, enum 
 		iov[count++] = (struct iovec){(void *)payload, len_bytes};
 	rc = context->io.send(context->io.user, to, class, iov, count);
 	if (rc == 0) {
-		context->stats.sent_messages++;
+		if (context->stats.sent_messages++ == 0)
+			context->first_sent_ns = context->now_ns;
 		context->stats.sent_bytes += total_bytes;
 	}
 	return rc;

@@ -52,7 +52,8 @@ struct weft__overlay_context {
 	uint64_t id, boot_id;
 	uint64_t cluster; /* a hash of its name and id */
 	uint64_t now_ns;
-	uint64_t deadline_ns; /* of the next tick */
+	uint64_t deadline_ns;   /* of the next tick */
+	uint64_t first_sent_ns; /* no other member can know of this one before its first frame */
 	struct weft_random random;
 	uint64_t hash_key[2]; /* for tables whose keys peers choose */
 	struct weft__overlay_io io;

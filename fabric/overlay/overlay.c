@@ -122,8 +122,14 @@ void weft__overlay_link_down(struct weft__overlay *overlay, uint64_t id)
 void weft__overlay_writable(struct weft__overlay *overlay, uint64_t id)
 {
 	weft__membership_writable(overlay->membership, id);
-	weft__broadcast_writable(overlay->broadcast, id);
-	weft__router_writable(overlay->router, id);
+	/* Either can fill the link, so neither always goes first. */
+	if (weft_random_next(&overlay->context.random) & 1) {
+		weft__broadcast_writable(overlay->broadcast, id);
+		weft__router_writable(overlay->router, id);
+	} else {
+		weft__router_writable(overlay->router, id);
+		weft__broadcast_writable(overlay->broadcast, id);
+	}
 }
 
 bool weft__overlay_leave(struct weft__overlay *overlay)

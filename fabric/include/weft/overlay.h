@@ -13,7 +13,7 @@ WEFT_BEGIN_DECLS
 #define WEFT_OVERLAY_MEMBERS_MAX 16384
 #define WEFT_OVERLAY_MESSAGE_MAX 61440  /* bytes of payload */
 #define WEFT_OVERLAY_TOPOLOGY_MAX 32768 /* bytes of a topology's text */
-#define WEFT_OVERLAY_HOPS_MAX 32
+#define WEFT_OVERLAY_HOPS_MAX 64
 #define WEFT_OVERLAY_SERVICES 16 /* 0 to 7 are weft's own */
 
 enum weft_overlay_state {
