@@ -176,15 +176,16 @@ bool weft__context_is_short(const struct weft__context *context)
 	       weft_pool_is_low(context->pool);
 }
 
-int weft__context_open_pool(struct weft__context *context)
+int weft__context_open_pool(struct weft__context *context, size_t first_bytes)
 {
 	/* What comes over a network is put together in our own memory. */
 	bool networked = context->node->rail_count > 1 || context->node->simulation;
-	size_t first_bytes = networked ? FIRST_NETWORK_MEMORY_BYTES : FIRST_MEMORY_BYTES;
 	const struct weft_segment *segment;
 	struct weft_pool_opts opts;
 	int rc;
 
+	if (!first_bytes)
+		first_bytes = networked ? FIRST_NETWORK_MEMORY_BYTES : FIRST_MEMORY_BYTES;
 	context->memory.refused_bytes = SIZE_MAX;
 	context->memory.grown.run = grown;
 	weft_pool_opts_init(&opts, sizeof opts);

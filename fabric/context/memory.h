@@ -8,7 +8,8 @@
 #include "context/context.h"
 
 /* Opens the pool with its first segment. Thread: init. */
-int weft__context_open_pool(struct weft__context *context);
+/* first_bytes 0: the default. */
+int weft__context_open_pool(struct weft__context *context, size_t first_bytes);
 void weft__context_close_pool(struct weft__context *context);
 /*
  * The pool had no buffer of len_bytes: asks the runner for more memory. -WEFT_EAGAIN, or -WEFT_ENOMEM when there can never

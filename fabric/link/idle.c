@@ -123,9 +123,9 @@ static bool may_ask(const struct weft__link *link)
 
 static void look_later(struct weft__context *context)
 {
-	uint64_t wait_ns = context->node->opts.link_idle_ns / 4;
+	uint64_t wait_ns = weft__links(context)->idle_ns / 4;
 
-	if (!context->node->opts.link_idle_ns || weft_timer_is_set(&weft__links(context)->idle_timer))
+	if (!weft__links(context)->idle_ns || weft_timer_is_set(&weft__links(context)->idle_timer))
 		return;
 	wait_ns = wait_ns < LOOK_MIN_NS ? LOOK_MIN_NS : wait_ns > LOOK_MAX_NS ? LOOK_MAX_NS : wait_ns;
 	weft_timer_set(context->worker, &weft__links(context)->idle_timer, weft_worker_now(context->worker) + wait_ns);
@@ -163,7 +163,7 @@ void weft__idle_look(struct weft_timer *timer, void *user)
 			continue;
 		any = true;
 		look_at(link, now_ns);
-		if (now_ns - link->idle.active_ns >= context->node->opts.link_idle_ns && may_ask(link))
+		if (now_ns - link->idle.active_ns >= weft__links(context)->idle_ns && may_ask(link))
 			ask(link);
 	}
 	if (any)

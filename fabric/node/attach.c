@@ -8,12 +8,14 @@
 #include "node/worker.h"
 
 #include <string.h>
+#include <weft/opts.h>
 #include <weft/topology.h>
 
 struct attach {
 	struct weft_node *node;
 	const char *name;
 	int numa;
+	const struct weft_attach_opts *opts;
 	struct weft__context *context;
 };
 
@@ -24,8 +26,8 @@ static int open_context(void *argument)
 
 	weft_worker_opts_init(&opts, sizeof opts);
 	opts.name = attach->name;
-	opts.idle = attach->node->core.opts.idle;
-	return weft__context_open(attach->node, attach->name, attach->numa, &opts, &attach->context);
+	opts.idle = attach->opts->idle;
+	return weft__context_open(attach->node, attach->name, attach->numa, &opts, attach->opts, &attach->context);
 }
 
 static int close_context(void *argument)
@@ -78,9 +80,13 @@ static int enlist(struct weft_node *node, struct weft__context *context)
 	return rc;
 }
 
-static int attach_thread(struct weft_node *node, const char *name, struct weft_worker **out)
+static int attach_thread(struct weft_node *node, const char *name, const struct weft_attach_opts *opts,
+			 struct weft_worker **out)
 {
-	struct attach attach = {.node = node, .name = name, .numa = node->binds ? weft_topology_numa_here() : -1};
+	struct attach attach = {.node = node,
+				.name = name,
+				.numa = node->binds ? weft_topology_numa_here() : -1,
+				.opts = opts};
 	int rc;
 
 	if (!name || !weft__name_valid(name))
@@ -107,12 +113,40 @@ static int attach_thread(struct weft_node *node, const char *name, struct weft_w
 	return rc;
 }
 
-int weft_attach(struct weft_node *node, const char *name, struct weft_worker **out)
+void weft_attach_opts_init(struct weft_attach_opts *opts, size_t size)
+{
+	struct weft_attach_opts defaults = {0};
+	struct weft_node_opts node;
+
+	weft_node_opts_init(&node, sizeof node);
+	defaults.idle = node.idle;
+	defaults.link_idle_ns = node.link_idle_ns;
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
+}
+
+int weft_attach_with(struct weft_node *node, const char *name, const struct weft_attach_opts *opts,
+		     struct weft_worker **out)
 {
 	struct weft_error_scope scope;
+	struct weft_attach_opts full;
+	int rc = WEFT_OPTS_TAKE(weft_attach_opts, &full, opts);
 
+	if (rc < 0)
+		return rc;
+	if (full.initial_memory_bytes && (full.initial_memory_bytes < 1 << 20 || full.initial_memory_bytes > 1 << 30))
+		return weft_set_error(WEFT_EINVAL, "initial_memory_bytes %zu: allowed are 1 MiB to 1 GiB",
+				      full.initial_memory_bytes);
 	weft_error_scope_begin(&scope);
-	return weft_error_scope_end(&scope, attach_thread(node, name, out));
+	return weft_error_scope_end(&scope, attach_thread(node, name, &full, out));
+}
+
+int weft_attach(struct weft_node *node, const char *name, struct weft_worker **out)
+{
+	const struct weft_attach_opts opts = {.size = sizeof opts,
+					      .idle = node->core.opts.idle,
+					      .link_idle_ns = node->core.opts.link_idle_ns};
+
+	return weft_attach_with(node, name, &opts, out);
 }
 
 void weft_detach(struct weft_node *node, struct weft_worker **worker)

@@ -161,7 +161,7 @@ static int open_contexts(struct weft_node *node)
 	node->own_count = node->core.opts.worker_count;
 	node->base_count = node->own_count ? node->own_count : 1;
 	for (unsigned int i = 0; rc == 0 && i < node->base_count; i++) {
-		rc = weft__context_open(node, "", node->threads[i].numa, &opts, &node->core.contexts[i]);
+		rc = weft__context_open(node, "", node->threads[i].numa, &opts, NULL, &node->core.contexts[i]);
 		if (rc == 0)
 			node->core.contexts[i]->index = i;
 	}

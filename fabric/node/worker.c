@@ -52,7 +52,7 @@ static int init_parts(struct weft__context *context)
 }
 
 int weft__context_open(struct weft_node *node, const char *name, int numa, const struct weft_worker_opts *worker_opts,
-		       struct weft__context **out)
+		       const struct weft_attach_opts *attach, struct weft__context **out)
 {
 	struct weft__worker *worker = calloc(1, sizeof *worker);
 	struct weft_worker_opts opts = *worker_opts;
@@ -64,6 +64,7 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 	context = &worker->channels.links.context;
 	context->node = &node->core;
 	context->memory.numa = numa;
+	worker->channels.links.idle_ns = attach ? attach->link_idle_ns : node->core.opts.link_idle_ns;
 	strcpy(context->name, name);
 	opts.user = context;
 	if (node->core.simulation)
@@ -72,7 +73,7 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 	if (rc == 0)
 		rc = weft_worker_open(&opts, &context->worker);
 	if (rc == 0)
-		rc = weft__context_open_pool(context);
+		rc = weft__context_open_pool(context, attach ? attach->initial_memory_bytes : 0);
 	if (rc == 0)
 		rc = open_ports(context);
 	if (rc == 0)

@@ -21,8 +21,9 @@ static inline struct weft__worker *weft__worker_of(struct weft__context *context
 	return WEFT_CONTAINER_OF(context, struct weft__worker, channels.links.context);
 }
 
+/* attach is NULL for the node's own workers. */
 int weft__context_open(struct weft_node *node, const char *name, int numa, const struct weft_worker_opts *worker_opts,
-		       struct weft__context **out);
+		       const struct weft_attach_opts *attach, struct weft__context **out);
 /* Thread: init, or runner. */
 int weft__context_open_port(struct weft__context *context, unsigned int rail);
 /* Ends everything that is open on it, and runs the callbacks. Thread: owner. */

@@ -56,7 +56,7 @@ static void make_node(void)
 	mock_events = &events;
 	mock_on_sent = fuzz_on_sent;
 	node.base_count = 1;
-	WEFT_ASSERT(weft__context_open(&node, "", -1, &opts, &node.core.contexts[0]) == 0);
+	WEFT_ASSERT(weft__context_open(&node, "", -1, &opts, NULL, &node.core.contexts[0]) == 0);
 	fuzz.node = &node;
 	fuzz.context = node.core.contexts[0];
 }

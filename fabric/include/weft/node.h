@@ -165,6 +165,22 @@ WEFT_API struct weft_worker *weft_node_worker(struct weft_node *node, unsigned i
  * "NODE/NAME". Gives; end it with weft_detach. -WEFT_EADDRINUSE, -WEFT_ENOMEM, -WEFT_EINVAL. Thread: any.
  */
 WEFT_API int weft_attach(struct weft_node *node, const char *name, struct weft_worker **out);
+
+/* What an attached worker may have different from its node. */
+struct weft_attach_opts {
+	size_t size;
+	enum weft_idle idle;
+	uint64_t link_idle_ns; /* as in weft_node_opts */
+	/* Shareable memory that it has from the start; more is mapped when needed. 1 MiB to 1 GiB. Default (0): 1 MiB, and 6 MiB
+	 * in a node with a network */
+	size_t initial_memory_bytes;
+};
+
+/* Fills in the defaults, which are those of weft_node_opts_init. Thread: any. */
+WEFT_API void weft_attach_opts_init(struct weft_attach_opts *opts, size_t size);
+/* As weft_attach, with these options in place of the node's. Borrows opts. Gives. Thread: any. */
+WEFT_API int weft_attach_with(struct weft_node *node, const char *name, const struct weft_attach_opts *opts,
+			      struct weft_worker **out);
 /* Ends an attached worker and what is open on it, after lingering as weft_node_close does; sets *worker to NULL. Callbacks come
  * before it returns, on the calling thread. Not inside a callback. Thread: its thread. */
 WEFT_API void weft_detach(struct weft_node *node, struct weft_worker **worker);

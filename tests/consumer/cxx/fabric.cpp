@@ -237,6 +237,10 @@ void look_at_the_node()
 	REQUIRE(weft_require_name(WEFT_REQUIRE_SLEEP) == std::string("sleep") && weft_version()[0]);
 	REQUIRE(weft_attach(near.node, "thread", &attached) == 0);
 	weft_detach(near.node, &attached);
+	weft_attach_opts attach_opts;
+	weft_attach_opts_init(&attach_opts, sizeof attach_opts);
+	REQUIRE(weft_attach_with(near.node, "thread", &attach_opts, &attached) == 0);
+	weft_detach(near.node, &attached);
 	weft_node_stop(near.node);
 	REQUIRE(weft_node_run(near.node) == 0);
 }

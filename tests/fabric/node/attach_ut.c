@@ -172,6 +172,41 @@ static void a_connect_that_failed_is_told_later(void)
 	pair_close(&pair);
 }
 
+static uint32_t links_of(struct weft_node *node)
+{
+	struct weft_node_stats stats;
+
+	weft_node_describe(node, &stats);
+	return stats.links;
+}
+
+static void an_attached_worker_has_options_of_its_own(void)
+{
+	struct weft_worker_stats stats;
+	struct weft_attach_opts opts;
+	struct weft_worker *worker;
+	struct weft_sender *sender;
+	unsigned int got = 0;
+	struct pair pair;
+
+	pair_open(&pair, NULL);
+	weft_channel_handle(pair.far_channel, count, &got);
+	weft_attach_opts_init(&opts, sizeof opts);
+	opts.initial_memory_bytes = 1;
+	CU_ASSERT_EQUAL(weft_attach_with(pair.near, "thread", &opts, &worker), -WEFT_EINVAL);
+	opts.initial_memory_bytes = 1 << 20;
+	opts.idle = WEFT_IDLE_BLOCK;
+	opts.link_idle_ns = 20000000;
+	CU_ASSERT_EQUAL_FATAL(weft_attach_with(pair.near, "thread", &opts, &worker), 0);
+	weft_worker_describe(worker, &stats);
+	CU_ASSERT_TRUE(stats.fenced);
+	CU_ASSERT_EQUAL_FATAL(weft_sender_open(worker, pair.near_channel, weft_node_name(pair.far), NULL, &sender), 0);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, (weft_worker_poll(worker), weft_send(sender, "x", 1) == 0)));
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, (weft_worker_poll(worker), got && links_of(pair.near) == 0)));
+	weft_detach(pair.near, &worker);
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -179,6 +214,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_full_mailbox_of_a_worker_does_not_hold_the_runner),
 		SUITE_CASE(memory_for_a_worker_that_does_not_look_is_told_later),
 		SUITE_CASE(a_worker_is_detached_although_the_runner_has_something_to_tell_it),
+		SUITE_CASE(an_attached_worker_has_options_of_its_own),
 		SUITE_CASE(a_connect_that_failed_is_told_later),
 		SUITE_CASE(what_ends_by_detaching_is_told_on_the_owners_thread),
 	};
