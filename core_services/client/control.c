@@ -74,6 +74,7 @@ static int acquire(struct weft_control *control, const struct weft_control_opts 
 		rc = weft__scratch_open(&control->building, SCRATCH_BYTES);
 	if (rc < 0)
 		return rc;
+	weft__doors_add_named(&control->doors, opts->member ? opts->member : "");
 	control->search.knocks = calloc(weft__doors_count(&control->doors), sizeof *control->search.knocks);
 	if (!control->search.knocks)
 		return weft_set_error(WEFT_ENOMEM, "no memory to look for members");

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/crc32c.h>
 #include <weft/errors.h>
 #include <weft/parse.h>
 
@@ -73,28 +74,45 @@ int weft__doors_trust_environment(struct doors *doors)
 	return strcmp(text, "none") == 0 ? 0 : weft_parse_list(text, ',', trust, doors);
 }
 
+void weft__doors_add_named(struct doors *doors, const char *member)
+{
+	size_t path_bytes = strlen(doors->dir) + strlen(doors->cluster) + sizeof "/@" + sizeof doors->named_slot;
+
+	if (*member && path_bytes <= sizeof((struct sockaddr_un){0}.sun_path))
+		snprintf(doors->named_slot, sizeof doors->named_slot, "n%08x", weft_crc32c(0, member, strlen(member)));
+}
+
 void weft__doors_fini(struct doors *doors)
 {
 	free(doors->uids);
 	doors->uids = NULL;
 }
 
+unsigned int weft__doors_slots(const struct doors *doors)
+{
+	return DOOR_SLOTS + (*doors->named_slot != 0);
+}
+
 unsigned int weft__doors_count(const struct doors *doors)
 {
-	return DOOR_SLOTS * (*doors->dir ? 1 : doors->uid_count);
+	return weft__doors_slots(doors) * (*doors->dir ? 1 : doors->uid_count);
 }
 
 /* Beside the sockets of nodes, whose names have no '@'. */
 socklen_t weft__door_address(const struct doors *doors, unsigned int index, struct sockaddr_un *out)
 {
+	unsigned int slots = weft__doors_slots(doors);
+	char number[12];
+	const char *slot = index % slots == DOOR_SLOTS ? doors->named_slot : number;
 	int len;
 
+	snprintf(number, sizeof number, "%u", index % slots);
 	*out = (struct sockaddr_un){.sun_family = AF_UNIX};
 	if (*doors->dir)
-		len = snprintf(out->sun_path, sizeof out->sun_path, "%s/%s@%u", doors->dir, doors->cluster, index);
+		len = snprintf(out->sun_path, sizeof out->sun_path, "%s/%s@%s", doors->dir, doors->cluster, slot);
 	else
-		len = snprintf(out->sun_path + 1, sizeof out->sun_path - 1, "weft/%u/%s@%u",
-			       doors->uids[index / DOOR_SLOTS], doors->cluster, index % DOOR_SLOTS);
+		len = snprintf(out->sun_path + 1, sizeof out->sun_path - 1, "weft/%u/%s@%s", doors->uids[index / slots],
+			       doors->cluster, slot);
 	return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)len);
 }
 

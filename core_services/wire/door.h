@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Where processes find the members of their machine: each member listens at the first free of some Unix sockets that are named
- * after the cluster. It says a Welcome there. From then on the connection's end tells either side that the other has ended; a process
+ * after the cluster, or, if all are taken, at one named after itself. It says a Welcome there. From then on the connection's end tells either side that the other has ended; a process
  * that only goes to another member sends one byte first.
  */
 #ifndef WEFT_WIRE_DOOR_H
@@ -22,6 +22,7 @@ struct doors {
 	char dir[sizeof(struct sockaddr_un)]; /* "": the sockets are abstract, and named after their user too */
 	uint32_t *uids;                       /* who is trusted, beginning with our own */
 	unsigned int uid_count;
+	char named_slot[10]; /* the suffix of the socket after the DOOR_SLOTS numbered ones; "": there is none */
 };
 
 /* NULL stands for the environment's cluster and directory. Copies. -WEFT_EINVAL, -WEFT_ENOMEM. */
@@ -29,9 +30,13 @@ int weft__doors_init(struct doors *doors, const char *cluster, const char *dir, 
 		     unsigned int allowed_uid_count);
 /* Trusts the users in $WEFT_ALLOWED_UIDS too. -WEFT_EINVAL, -WEFT_ENOMEM. */
 int weft__doors_trust_environment(struct doors *doors);
+/* Adds the socket of that member, if its path fits. Only a process that asks for the member by name finds it there. */
+void weft__doors_add_named(struct doors *doors, const char *member);
 void weft__doors_fini(struct doors *doors);
 
-/* How many there are to knock at. The first DOOR_SLOTS are those that a member of our own user may take. */
+/* Those that a member of our own user may take; they come first. */
+unsigned int weft__doors_slots(const struct doors *doors);
+/* How many there are to knock at. */
 unsigned int weft__doors_count(const struct doors *doors);
 socklen_t weft__door_address(const struct doors *doors, unsigned int index, struct sockaddr_un *out);
 /* A socket for either side, which never waits. -WEFT_EMFILE, -WEFT_ENOMEM. */

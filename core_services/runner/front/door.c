@@ -141,7 +141,8 @@ static void remove_stale(const struct sockaddr_un *address, socklen_t len)
 
 static int take_slot(struct front *front, int fd)
 {
-	for (unsigned int slot = 0; slot < DOOR_SLOTS; slot++) {
+	weft__doors_add_named(&front->doors, weft_node_name(front->node));
+	for (unsigned int slot = 0; slot < weft__doors_slots(&front->doors); slot++) {
 		socklen_t len = weft__door_address(&front->doors, slot, &front->address);
 
 		if (*front->doors.dir)
@@ -154,7 +155,7 @@ static int take_slot(struct front *front, int fd)
 	}
 	return weft_set_error(
 		WEFT_EADDRINUSE,
-		"all %u sockets for members of cluster \"%s\" on this machine are taken: end one, or use a runtime_dir",
+		"all %u sockets for members of cluster \"%s\" on this machine are taken: end one, or use another runtime_dir",
 		DOOR_SLOTS, front->doors.cluster);
 }
 
