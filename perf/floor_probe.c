@@ -185,8 +185,7 @@ static void print_table(const struct probe *probe)
 
 	printf("%-24s %9s  %-9s %9s %9s %9s %9s %10s  %12s %10s\n", "test", "bytes", "state", "p50/ns", "p90", "p99",
 	       "p99.9", "max", "messages/s", "MB/s");
-	json_array_foreach(probe->rows, i, row)
-	{
+	json_array_foreach(probe->rows, i, row) {
 		json_t *ns = json_object_get(row, "ns");
 		const char *before = json_string_value(json_object_get(row, "state_before"));
 		const char *after = json_string_value(json_object_get(row, "state_after"));

@@ -113,8 +113,7 @@ static void print_numa(const json_t *all)
 	const json_t *numa, *pool;
 	size_t i, j;
 
-	json_array_foreach(json_object_get(all, "numa"), i, numa)
-	{
+	json_array_foreach(json_object_get(all, "numa"), i, numa) {
 		printf("numa %-4lld cpus %s", info_number(numa, "node"), info_text(numa, "cpus"));
 		if (info_has(numa, "total_bytes"))
 			printf("  memory %lld MiB", info_number(numa, "total_bytes") >> 20);
@@ -213,8 +212,9 @@ static void print_cores(const json_t *all)
 	if (info_number(all, "cpus_per_core") < 2)
 		return;
 	printf("siblings ");
-	json_array_foreach(json_object_get(all, "core_list"), i, core) if (i < CORES_SHOWN)
-		printf(" %s", info_text(core, "cpus"));
+	json_array_foreach(json_object_get(all, "core_list"), i, core)
+		if (i < CORES_SHOWN)
+			printf(" %s", info_text(core, "cpus"));
 	puts(i > CORES_SHOWN ? " ..." : "");
 }
 

@@ -22,7 +22,8 @@ static uint64_t in_nodes(const json_t *all)
 	uint64_t sum = 0;
 	size_t i;
 
-	json_array_foreach(json_object_get(all, "numa"), i, numa) sum += (uint64_t)info_number(numa, "total_bytes");
+	json_array_foreach(json_object_get(all, "numa"), i, numa)
+		sum += (uint64_t)info_number(numa, "total_bytes");
 	return sum;
 }
 

@@ -147,8 +147,7 @@ static void print_settings(const json_t *all)
 	       strcmp(info_text(meeting, "kind"), "abstract") == 0 ? "abstract sockets of this network namespace"
 								   : "files");
 	printf("settings");
-	json_array_foreach(json_object_get(all, "settings"), i, setting)
-	{
+	json_array_foreach(json_object_get(all, "settings"), i, setting) {
 		if (i == 5)
 			printf("\n        ");
 		print_setting(setting);
