@@ -6,20 +6,20 @@
 
 #define TICK_MIN_NS 1000 /* so that the clock advances even if a host always wants another tick */
 
-static bool is_earlier(const struct weft__sim_event *a, const struct weft__sim_event *b)
+static bool is_earlier(const struct weft__overlay_sim_event *a, const struct weft__overlay_sim_event *b)
 {
 	return a->time_ns != b->time_ns ? a->time_ns < b->time_ns : a->order < b->order;
 }
 
-void weft__sim_schedule(struct weft_overlay_sim *sim, uint64_t time_ns,
-			void (*run)(struct weft_overlay_sim *sim, void *object), void *object)
+void weft__overlay_sim_schedule(struct weft_overlay_sim *sim, uint64_t time_ns,
+				void (*run)(struct weft_overlay_sim *sim, void *object), void *object)
 {
-	struct weft__sim_event event = {time_ns, sim->next_order++, run, object};
+	struct weft__overlay_sim_event event = {time_ns, sim->next_order++, run, object};
 	size_t at = sim->event_count;
 
 	WEFT_ASSERT(time_ns >= sim->now_ns);
 	if (at == sim->event_capacity) {
-		struct weft__sim_event *larger = reallocarray(sim->events, 2 * at + 64, sizeof event);
+		struct weft__overlay_sim_event *larger = reallocarray(sim->events, 2 * at + 64, sizeof event);
 
 		if (!larger) {
 			sim->is_out_of_memory = true;
@@ -34,9 +34,9 @@ void weft__sim_schedule(struct weft_overlay_sim *sim, uint64_t time_ns,
 	sim->event_count++;
 }
 
-static struct weft__sim_event pop(struct weft_overlay_sim *sim)
+static struct weft__overlay_sim_event pop(struct weft_overlay_sim *sim)
 {
-	struct weft__sim_event *events = sim->events, first = events[0], last = events[--sim->event_count];
+	struct weft__overlay_sim_event *events = sim->events, first = events[0], last = events[--sim->event_count];
 	size_t at = 0;
 
 	for (size_t child = 1; child < sim->event_count; at = child, child = 2 * at + 1) {
@@ -50,10 +50,10 @@ static struct weft__sim_event pop(struct weft_overlay_sim *sim)
 	return first;
 }
 
-void weft__sim_run_until(struct weft_overlay_sim *sim, uint64_t end_ns)
+void weft__overlay_sim_run_until(struct weft_overlay_sim *sim, uint64_t end_ns)
 {
 	while (!sim->is_out_of_memory && sim->event_count && sim->events[0].time_ns <= end_ns) {
-		struct weft__sim_event event = pop(sim);
+		struct weft__overlay_sim_event event = pop(sim);
 
 		sim->now_ns = event.time_ns;
 		event.run(sim, event.object);
@@ -64,24 +64,24 @@ void weft__sim_run_until(struct weft_overlay_sim *sim, uint64_t end_ns)
 
 static void tick(struct weft_overlay_sim *sim, void *object)
 {
-	struct weft__sim_host *host = object;
+	struct weft__overlay_sim_host *host = object;
 
 	if (!host->is_running || host->tick_ns != sim->now_ns)
 		return;
 	host->tick_ns = WEFT_NEVER;
 	if (host->paused_until_ns <= sim->now_ns)
-		weft__overlay_tick(weft__sim_input_begin(host));
-	weft__sim_input_end(host);
+		weft__overlay_tick(weft__overlay_sim_input_begin(host));
+	weft__overlay_sim_input_end(host);
 }
 
-struct weft__overlay *weft__sim_input_begin(struct weft__sim_host *host)
+struct weft__overlay *weft__overlay_sim_input_begin(struct weft__overlay_sim_host *host)
 {
 	WEFT_ASSERT(host->is_running);
 	host->overlay.context.now_ns = host->sim->now_ns;
 	return &host->overlay;
 }
 
-void weft__sim_input_end(struct weft__sim_host *host)
+void weft__overlay_sim_input_end(struct weft__overlay_sim_host *host)
 {
 	uint64_t time_ns = host->overlay.context.deadline_ns;
 
@@ -91,6 +91,6 @@ void weft__sim_input_end(struct weft__sim_host *host)
 		time_ns = host->paused_until_ns;
 	if (time_ns < host->tick_ns) {
 		host->tick_ns = time_ns;
-		weft__sim_schedule(host->sim, time_ns, tick, host);
+		weft__overlay_sim_schedule(host->sim, time_ns, tick, host);
 	}
 }

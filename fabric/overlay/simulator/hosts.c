@@ -37,14 +37,14 @@ int weft_overlay_sim_open(const struct weft_overlay_sim_opts *opts, struct weft_
 					 .now_ns = START_NS,
 					 .hosts = calloc(full.hosts, sizeof *sim->hosts)};
 	weft_random_seed(&sim->random, full.seed);
-	weft__sim_network_init(sim);
+	weft__overlay_sim_network_init(sim);
 	if (!sim->hosts || !weft_hash_table_reserve(&sim->hosts_by_id, full.hosts) ||
 	    weft__directory_open(full.seed, &sim->directory) < 0) {
 		weft_overlay_sim_close(&sim);
 		return weft_set_error(WEFT_ENOMEM, "no memory for %u simulated hosts", full.hosts);
 	}
 	for (unsigned int i = 0; i < full.hosts; i++) {
-		struct weft__sim_host *host = &sim->hosts[i];
+		struct weft__overlay_sim_host *host = &sim->hosts[i];
 
 		host->sim = sim;
 		host->index = i;
@@ -61,7 +61,7 @@ void weft_overlay_sim_close(struct weft_overlay_sim **sim)
 		return;
 	for (unsigned int i = 0; (*sim)->hosts && i < (*sim)->opts.hosts; i++)
 		weft_overlay_sim_kill(*sim, i);
-	weft__sim_network_fini(*sim);
+	weft__overlay_sim_network_fini(*sim);
 	if ((*sim)->directory)
 		weft__directory_close(&(*sim)->directory);
 	weft_hash_table_fini(&(*sim)->hosts_by_id, NULL);
@@ -74,7 +74,7 @@ void weft_overlay_sim_close(struct weft_overlay_sim **sim)
 int weft_overlay_sim_run(struct weft_overlay_sim *sim, uint64_t duration_ns)
 {
 	WEFT_ASSERT(duration_ns < WEFT_NEVER / 2);
-	weft__sim_run_until(sim, sim->now_ns + duration_ns);
+	weft__overlay_sim_run_until(sim, sim->now_ns + duration_ns);
 	return sim->is_out_of_memory ? weft_set_error(WEFT_ENOMEM, "the simulation ran out of memory: use fewer hosts")
 				     : 0;
 }
@@ -93,7 +93,7 @@ uint64_t weft_overlay_sim_trace(const struct weft_overlay_sim *sim)
 
 static void on_member(const struct weft_overlay_member *member, void *user)
 {
-	const struct weft__sim_host *host = user;
+	const struct weft__overlay_sim_host *host = user;
 
 	if (host->sim->opts.on_member)
 		host->sim->opts.on_member(host->index, member, host->sim->opts.user);
@@ -101,7 +101,7 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 
 static void on_message(const struct weft_overlay_message *message, void *user)
 {
-	const struct weft__sim_host *host = user;
+	const struct weft__overlay_sim_host *host = user;
 
 	if (host->sim->opts.on_message)
 		host->sim->opts.on_message(host->index, message, host->sim->opts.user);
@@ -109,7 +109,7 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 
 static void on_route(const struct weft_overlay_route *route, void *user)
 {
-	const struct weft__sim_host *host = user;
+	const struct weft__overlay_sim_host *host = user;
 
 	if (host->sim->opts.on_route)
 		host->sim->opts.on_route(host->index, route, host->sim->opts.user);
@@ -117,7 +117,7 @@ static void on_route(const struct weft_overlay_route *route, void *user)
 
 static void on_undelivered(uint64_t member, uint64_t count, void *user)
 {
-	const struct weft__sim_host *host = user;
+	const struct weft__overlay_sim_host *host = user;
 
 	if (host->sim->opts.on_undelivered)
 		host->sim->opts.on_undelivered(host->index, member, count, host->sim->opts.user);
@@ -131,7 +131,7 @@ static void on_writable(void *user)
 
 /* ---- hosts and faults ---- */
 
-static struct weft__sim_host *host_at(const struct weft_overlay_sim *sim, unsigned int index)
+static struct weft__overlay_sim_host *host_at(const struct weft_overlay_sim *sim, unsigned int index)
 {
 	WEFT_ASSERT(index < sim->opts.hosts);
 	return &sim->hosts[index];
@@ -139,18 +139,18 @@ static struct weft__sim_host *host_at(const struct weft_overlay_sim *sim, unsign
 
 static struct weft__overlay *begin(struct weft_overlay_sim *sim, unsigned int host)
 {
-	return weft__sim_input_begin(host_at(sim, host));
+	return weft__overlay_sim_input_begin(host_at(sim, host));
 }
 
 static int end(struct weft_overlay_sim *sim, unsigned int host, int rc)
 {
-	weft__sim_input_end(host_at(sim, host));
+	weft__overlay_sim_input_end(host_at(sim, host));
 	return rc;
 }
 
 int weft_overlay_sim_start(struct weft_overlay_sim *sim, unsigned int host, uint64_t cluster_id)
 {
-	struct weft__sim_host *self = host_at(sim, host);
+	struct weft__overlay_sim_host *self = host_at(sim, host);
 	char address[sizeof "sim:" + sizeof self->name];
 	struct weft__overlay_opts opts = {
 		.cluster = "sim",
@@ -162,7 +162,7 @@ int weft_overlay_sim_start(struct weft_overlay_sim *sim, unsigned int host, uint
 			       .topology = sim->opts.topology,
 			       .probe_interval_ns = sim->opts.probe_interval_ns,
 			       .directory = sim->directory},
-		.io = {.send = weft__sim_send,
+		.io = {.send = weft__overlay_sim_send,
 		       .on_member = on_member,
 		       .on_message = on_message,
 		       .on_route = on_route,
@@ -196,14 +196,14 @@ int weft_overlay_sim_join(struct weft_overlay_sim *sim, unsigned int host, unsig
 
 static void continue_leaving(struct weft_overlay_sim *sim, void *object)
 {
-	struct weft__sim_host *host = object;
+	struct weft__overlay_sim_host *host = object;
 
 	if (!host->is_running || !host->overlay.drain_deadline_ns)
 		return;
 	if (host->paused_until_ns <= sim->now_ns)
 		weft_overlay_sim_leave(sim, host->index);
 	else
-		weft__sim_schedule(sim, host->paused_until_ns, continue_leaving, host);
+		weft__overlay_sim_schedule(sim, host->paused_until_ns, continue_leaving, host);
 }
 
 void weft_overlay_sim_leave(struct weft_overlay_sim *sim, unsigned int host)
@@ -211,12 +211,12 @@ void weft_overlay_sim_leave(struct weft_overlay_sim *sim, unsigned int host)
 	if (end(sim, host, weft__overlay_leave(begin(sim, host))))
 		weft_overlay_sim_kill(sim, host);
 	else
-		weft__sim_schedule(sim, sim->now_ns + OVERLAY_MS, continue_leaving, host_at(sim, host));
+		weft__overlay_sim_schedule(sim, sim->now_ns + OVERLAY_MS, continue_leaving, host_at(sim, host));
 }
 
 void weft_overlay_sim_kill(struct weft_overlay_sim *sim, unsigned int host)
 {
-	struct weft__sim_host *self = host_at(sim, host);
+	struct weft__overlay_sim_host *self = host_at(sim, host);
 
 	if (self->is_running)
 		weft__overlay_fini(&self->overlay);
@@ -279,7 +279,7 @@ uint64_t weft_overlay_sim_id(const struct weft_overlay_sim *sim, unsigned int ho
 
 int weft_overlay_sim_host(const struct weft_overlay_sim *sim, uint64_t id)
 {
-	const struct weft__sim_host *host = weft__sim_host_by_id(sim, id);
+	const struct weft__overlay_sim_host *host = weft__overlay_sim_host_by_id(sim, id);
 
 	return host ? (int)host->index : -WEFT_ENOENT;
 }

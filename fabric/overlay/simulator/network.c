@@ -24,7 +24,7 @@ struct sim_frame {
 struct sim_stream {
 	struct weft_hash_node by_key;
 	struct weft_list link, frames;
-	struct weft__sim_host *from, *to;
+	struct weft__overlay_sim_host *from, *to;
 	uint64_t from_boot_id, to_boot_id; /* the processes at its ends; 0: closed, and not answered yet */
 	uint64_t last_arrival_ns;
 	uint64_t stalled_ns; /* since when; 0: it is not */
@@ -125,8 +125,8 @@ static void break_link(struct weft_overlay_sim *sim, struct sim_stream *stream)
 		if (sibling)
 			close_stream(sibling);
 	}
-	weft__overlay_link_down(weft__sim_input_begin(stream->from), stream->to->by_id.hash);
-	weft__sim_input_end(stream->from);
+	weft__overlay_link_down(weft__overlay_sim_input_begin(stream->from), stream->to->by_id.hash);
+	weft__overlay_sim_input_end(stream->from);
 }
 
 static void deliver(struct weft_overlay_sim *sim, struct sim_stream *stream, struct sim_frame *frame)
@@ -136,13 +136,14 @@ static void deliver(struct weft_overlay_sim *sim, struct sim_stream *stream, str
 	stream->stalled_ns = 0;
 	stream->to_boot_id = stream->to->overlay.context.boot_id;
 	sim->trace = weft_hash_u64(sim->trace ^ stream->by_key.hash ^ sim->now_ns) + frame->len_bytes;
-	weft__overlay_receive(weft__sim_input_begin(stream->to), stream->from->name, frame->bytes, frame->len_bytes);
-	weft__sim_input_end(stream->to);
+	weft__overlay_receive(weft__overlay_sim_input_begin(stream->to), stream->from->name, frame->bytes,
+			      frame->len_bytes);
+	weft__overlay_sim_input_end(stream->to);
 	free(frame);
 	if (stream->is_blocked && stream->queued_bytes <= WINDOW_BYTES / 2 && has_sender(stream)) {
 		stream->is_blocked = false;
-		weft__overlay_writable(weft__sim_input_begin(stream->from), stream->to->by_id.hash);
-		weft__sim_input_end(stream->from);
+		weft__overlay_writable(weft__overlay_sim_input_begin(stream->from), stream->to->by_id.hash);
+		weft__overlay_sim_input_end(stream->from);
 	}
 }
 
@@ -179,10 +180,11 @@ static void run_stream(struct weft_overlay_sim *sim, void *object)
 
 	stream->is_scheduled = next_ns != 0;
 	if (next_ns)
-		weft__sim_schedule(sim, next_ns, run_stream, stream);
+		weft__overlay_sim_schedule(sim, next_ns, run_stream, stream);
 }
 
-static struct sim_stream *open_stream(struct weft__sim_host *from, struct weft__sim_host *to, unsigned int class)
+static struct sim_stream *open_stream(struct weft__overlay_sim_host *from, struct weft__overlay_sim_host *to,
+				      unsigned int class)
 {
 	struct weft_overlay_sim *sim = from->sim;
 	struct sim_stream *stream = find_stream(sim, key(from->index, to->index, class));
@@ -206,10 +208,10 @@ static struct sim_stream *open_stream(struct weft__sim_host *from, struct weft__
 	return stream;
 }
 
-int weft__sim_send(void *user, uint64_t to, enum weft__overlay_class class, const struct iovec *iov,
-		   unsigned int iov_count)
+int weft__overlay_sim_send(void *user, uint64_t to, enum weft__overlay_class class, const struct iovec *iov,
+			   unsigned int iov_count)
 {
-	struct weft__sim_host *from = user, *peer = weft__sim_host_by_id(from->sim, to);
+	struct weft__overlay_sim_host *from = user, *peer = weft__overlay_sim_host_by_id(from->sim, to);
 	struct weft_overlay_sim *sim = from->sim;
 	struct sim_stream *stream;
 	struct sim_frame *frame;
@@ -237,7 +239,7 @@ int weft__sim_send(void *user, uint64_t to, enum weft__overlay_class class, cons
 	stream->queued_bytes += len_bytes;
 	weft_list_push_back(&stream->frames, &frame->link);
 	if (!stream->is_scheduled)
-		weft__sim_schedule(sim, frame->arrival_ns, run_stream, stream);
+		weft__overlay_sim_schedule(sim, frame->arrival_ns, run_stream, stream);
 	stream->is_scheduled = true;
 	return 0;
 }
@@ -263,10 +265,10 @@ static void close_idle_streams(struct weft_overlay_sim *sim, void *object)
 			free_stream(&stream->by_key);
 		}
 	}
-	weft__sim_schedule(sim, sim->now_ns + IDLE_NS, close_idle_streams, object);
+	weft__overlay_sim_schedule(sim, sim->now_ns + IDLE_NS, close_idle_streams, object);
 }
 
-void weft__sim_network_init(struct weft_overlay_sim *sim)
+void weft__overlay_sim_network_init(struct weft_overlay_sim *sim)
 {
 	weft_list_init(&sim->streams);
 	close_idle_streams(sim, NULL);
@@ -277,7 +279,7 @@ static void free_latency(struct weft_hash_node *node)
 	free(WEFT_CONTAINER_OF(node, struct sim_latency, by_pair));
 }
 
-void weft__sim_network_fini(struct weft_overlay_sim *sim)
+void weft__overlay_sim_network_fini(struct weft_overlay_sim *sim)
 {
 	weft_hash_table_fini(&sim->streams_by_key, free_stream);
 	weft_hash_table_fini(&sim->latencies, free_latency);
