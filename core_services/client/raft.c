@@ -12,13 +12,14 @@
 #include <weft/raft.h>
 
 #define PAUSE_NS UINT64_C(5000000)
-#define ANSWER_MAX_BYTES (256u << 10)
+#define ANSWER_MAX_BYTES (1u << 20)
 
 /* What weft_raft_status gives, in one allocation. */
 struct full_status {
 	struct weft_raft_status status;
 	struct weft_raft_storage storage;
-	struct weft_raft_member members[];
+	struct weft_raft_mirrors mirrors;
+	struct weft_raft_member members[]; /* then the mirrors, a pointer to each one's parent, and those names */
 };
 
 const char *weft_raft_health_name(enum weft_raft_health health)
@@ -62,9 +63,42 @@ static int by_name(const void *a, const void *b)
 	return strverscmp(((const struct weft_raft_member *)a)->name, ((const struct weft_raft_member *)b)->name);
 }
 
+static int by_status_name(const void *a, const void *b)
+{
+	return strverscmp((*(Pb__MemberStatus *const *)a)->name, (*(Pb__MemberStatus *const *)b)->name);
+}
+
+static void take_mirrors(const Pb__AdminAnswer *answer, struct full_status *full)
+{
+	struct weft_raft_member *members = full->members + answer->n_members;
+	const char **parents = (const char **)(members + answer->n_mirrors);
+	char *name = (char *)(parents + answer->n_mirrors);
+
+	full->mirrors = (struct weft_raft_mirrors){
+		.size = sizeof full->mirrors,
+		.is_mirror = answer->own->is_mirror,
+		.total = answer->mirror_total,
+		.unwell = answer->mirrors_unwell,
+		.count = (unsigned int)answer->n_mirrors,
+		.members = members,
+		.parents = parents,
+	};
+	copy_text(full->mirrors.parent, sizeof full->mirrors.parent, answer->own->parent);
+	if (answer->n_mirrors)
+		qsort(answer->mirrors, answer->n_mirrors, sizeof(Pb__MemberStatus *), by_status_name);
+	for (size_t i = 0; i < answer->n_mirrors; i++, name += WEFT_NAME_MAX + 1) {
+		take_member(answer->mirrors[i], &members[i]);
+		members[i].role = WEFT_MEMBER_MIRROR;
+		copy_text(name, WEFT_NAME_MAX + 1, answer->mirrors[i]->parent);
+		parents[i] = name;
+	}
+}
+
 static int take_status(const Pb__AdminAnswer *answer, struct weft_raft_status **out)
 {
-	struct full_status *full = malloc(sizeof *full + answer->n_members * sizeof *full->members);
+	size_t mirror_bytes = sizeof(struct weft_raft_member) + sizeof(char *) + WEFT_NAME_MAX + 1;
+	struct full_status *full = malloc(sizeof *full + answer->n_members * sizeof *full->members +
+					  answer->n_mirrors * mirror_bytes);
 	const Pb__OwnStatus *own = answer->own;
 	struct weft_raft_status *status;
 
@@ -104,6 +138,7 @@ static int take_status(const Pb__AdminAnswer *answer, struct weft_raft_status **
 	for (size_t i = 0; i < answer->n_members; i++)
 		take_member(answer->members[i], &status->members[i]);
 	qsort(status->members, status->member_count, sizeof *status->members, by_name);
+	take_mirrors(answer, full);
 	*out = status;
 	return 0;
 }
@@ -169,12 +204,20 @@ static int reach(struct weft_control *control, const Pb__Admin *admin, uint64_t 
 
 int weft_raft_status(struct weft_control *control, uint64_t deadline_ns, struct weft_raft_status **out)
 {
-	return reach(control, &(Pb__Admin)PB__ADMIN__INIT, deadline_ns, out);
+	Pb__Admin admin = PB__ADMIN__INIT;
+
+	admin.lists_mirrors = true;
+	return reach(control, &admin, deadline_ns, out);
 }
 
 const struct weft_raft_storage *weft_raft_status_storage(const struct weft_raft_status *status)
 {
 	return &((const struct full_status *)status)->storage;
+}
+
+const struct weft_raft_mirrors *weft_raft_status_mirrors(const struct weft_raft_status *status)
+{
+	return &((const struct full_status *)status)->mirrors;
 }
 
 void weft_raft_status_free(struct weft_raft_status **status)
@@ -194,6 +237,12 @@ static int find_id(struct weft_control *control, const char *name, uint64_t dead
 	for (unsigned int i = 0; status && i < status->member_count; i++)
 		if (strcmp(status->members[i].name, name ? name : status->leader) == 0)
 			*id = status->members[i].id;
+	for (unsigned int i = 0; status && name && !*id && i < weft_raft_status_mirrors(status)->count; i++)
+		if (strcmp(weft_raft_status_mirrors(status)->members[i].name, name) == 0)
+			rc = weft_set_error(
+				WEFT_EINVAL,
+				"%s is a mirror, outside Raft: stop its weftd to remove it, or use `weft raft add` to move it into Raft",
+				name);
 	weft_raft_status_free(&status);
 	if (rc == 0 && name && !*id)
 		return weft_set_error(WEFT_ENOENT, "no member is named %.70s: `weft raft status` lists them", name);

@@ -28,6 +28,22 @@ const struct raft_member *weft__roles_named(const struct raft_membership *member
 	return NULL;
 }
 
+unsigned int weft__roles_level(const struct raft_membership *membership)
+{
+	unsigned int level = membership->count ? FEATURE_LEVEL : 0;
+
+	FOR_EACH_MEMBER(member, membership)
+	if (member->voter && weft__level_of(member) < level)
+		level = weft__level_of(member);
+	return level;
+}
+
+bool weft__roles_is_mirror(const struct raft_membership *membership, const char *name, unsigned int threshold)
+{
+	return threshold && membership->count >= threshold && !weft__roles_named(membership, name) &&
+	       weft__roles_level(membership) >= FEATURE_LEVEL_MIRRORS;
+}
+
 bool weft__roles_match(const struct raft_member *record, const struct raft_member *said)
 {
 	return record->priority == said->priority && !((record->flags ^ said->flags) & ~ROLE_GIVEN_MASK) &&
@@ -127,16 +143,34 @@ struct census {
 	const struct raft_member *worst; /* of those who vote and need not */
 };
 
-static bool is_eligible(const struct cluster_roster *roster, const struct raft_member *member)
+static bool is_outdated(const struct cluster_roster *roster, const struct raft_member *member)
+{
+	return weft__level_of(member) < roster->level_needed;
+}
+
+bool weft__roles_may_vote(const struct cluster_roster *roster, const struct raft_member *member)
 {
 	const struct raft_member *leader = weft__raft_membership_find(roster->membership, roster->leader);
 
-	if (!is_working(roster, member) || progress_of(roster, member)->trouble)
-		return false;
 	/* A vote without a disk would take durability from a cluster that has it. */
 	if (member->flags & ROLE_DISKLESS && !(leader && leader->flags & ROLE_DISKLESS))
 		return false;
-	return weft__role_of(member) <= ROLE_VOTER;
+	return weft__role_of(member) <= ROLE_VOTER && !is_outdated(roster, member);
+}
+
+bool weft__roles_lack_voters(const struct cluster_roster *roster)
+{
+	unsigned int count = 0;
+
+	FOR_EACH_MEMBER(member, roster->membership)
+	count += weft__roles_may_vote(roster, member) && !is_long_dead(roster, member);
+	return count < roster->voters_wanted;
+}
+
+static bool is_eligible(const struct cluster_roster *roster, const struct raft_member *member)
+{
+	return is_working(roster, member) && !progress_of(roster, member)->trouble &&
+	       weft__roles_may_vote(roster, member);
 }
 
 /* The higher, the better its claim to a vote. */
@@ -144,7 +178,7 @@ static unsigned int rank(const struct cluster_roster *roster, const struct raft_
 {
 	if (weft__role_of(member) > ROLE_VOTER)
 		return 0;
-	if (is_long_dead(roster, member))
+	if (is_long_dead(roster, member) || is_outdated(roster, member))
 		return 1;
 	return 2 + ((weft__role_of(member) == ROLE_VOTER) << 10 | is_working(roster, member) << 9 |
 		    member->priority << 1 | (member->id == roster->leader));
@@ -175,7 +209,7 @@ static bool wants_promotion(const struct cluster_roster *roster, const struct ce
 {
 	unsigned int living = census->voters - census->dead;
 
-	if (weft__role_of(census->worst) > ROLE_VOTER)
+	if (weft__role_of(census->worst) > ROLE_VOTER || is_outdated(roster, census->worst))
 		return census->voters <= roster->voters_wanted;
 	if (weft__role_of(census->best) == ROLE_VOTER)
 		return living < ROLES_VOTERS_MAX + (weft__role_of(census->worst) == ROLE_AUTO ? 1u : 0u);
@@ -190,6 +224,8 @@ static const char *why_demote(const struct cluster_roster *roster, const struct 
 		return "gives up its vote, as its role says";
 	if (census->dead && (too_many || census->voters % 2 == 0))
 		return "is long dead, and loses its vote";
+	if (too_many && is_outdated(roster, census->worst))
+		return "runs a version without mirrors, and loses its vote";
 	return too_many && weft__role_of(census->worst) == ROLE_AUTO ? "becomes a learner: there are voters enough"
 								     : NULL;
 }
@@ -204,5 +240,11 @@ bool weft__roles_balance(const struct cluster_roster *roster, struct roles_chang
 	if (census.best && wants_promotion(roster, &census))
 		return set(census.best, true, "has caught up, and becomes a voter", out);
 	why = why_demote(roster, &census);
-	return why && weft__roles_can_spare(roster, census.worst) && set(census.worst, false, why, out);
+	if (why && weft__roles_can_spare(roster, census.worst))
+		return set(census.worst, false, why, out);
+	FOR_EACH_MEMBER(member, roster->membership)
+	if (!member->voter && (member->flags & (ROLE_MIRROR | ROLE_GIVEN_MASK)) == ROLE_MIRROR &&
+	    member->id != roster->leader && weft__roles_level(roster->membership) >= FEATURE_LEVEL_MIRRORS)
+		return drop(member, "leaves Raft to become a mirror", out);
+	return false;
 }

@@ -18,12 +18,25 @@ enum role { ROLE_AUTO, ROLE_VOTER, ROLE_LEARNER, ROLE_CLIENT };
 #define ROLE_GIVEN_SHIFT 2
 #define ROLE_GIVEN_MASK 0xcu
 #define ROLE_DISKLESS 0x10u
+/*
+ * Members of feature level 0 do not announce these, and as leaders do not record them: the member's feature level, whether it asks
+ * to be a mirror, and a hash of its zone. A downgraded member finds its record wrong and has it corrected, like a changed address.
+ */
+#define ROLE_LEVEL_SHIFT 5
+#define ROLE_LEVEL_MASK 0x60u
+#define ROLE_MIRROR 0x80u
+#define ROLE_ZONE_MASK 0xff00u
+#define ROLE_LEVEL_1_MASK (ROLE_LEVEL_MASK | ROLE_MIRROR | ROLE_ZONE_MASK)
+
+#define FEATURE_LEVEL_MIRRORS 1u /* and the overlay */
+#define FEATURE_LEVEL FEATURE_LEVEL_MIRRORS
 
 struct cluster_roster {
 	const struct raft_membership *membership;
 	struct raft_progress progress[RAFT_MEMBERS_MAX]; /* in its order */
 	uint64_t leader, now_ns;
 	unsigned int voters_wanted;
+	unsigned int level_needed; /* by a voter, for the features that are in use */
 	uint64_t replace_ns;
 };
 
@@ -33,6 +46,15 @@ struct roles_change {
 	const char *why; /* for the log, behind the member's name */
 };
 
+static inline unsigned int weft__level_of(const struct raft_member *member)
+{
+	return (member->flags & ROLE_LEVEL_MASK) >> ROLE_LEVEL_SHIFT;
+}
+
+/* The cluster's feature level: the lowest among its voters, since any of them may lead. */
+unsigned int weft__roles_level(const struct raft_membership *membership);
+/* Whether a newcomer of that name, with that weft_member_opts.mirror_threshold, is to be a mirror. */
+bool weft__roles_is_mirror(const struct raft_membership *membership, const char *name, unsigned int threshold);
 /* The role that counts. */
 enum role weft__role_of(const struct raft_member *member);
 /* NULL: there is none of that name. */
@@ -44,7 +66,11 @@ bool weft__roles_can_spare(const struct cluster_roster *roster, const struct raf
 
 /* The next step for one who wants to be a member as `said`. false: none is needed, or, with out->why, none is possible. */
 bool weft__roles_admit(const struct cluster_roster *roster, const struct raft_member *said, struct roles_change *out);
-/* The next promotion or demotion; false: all is as it should be, or can be. */
+/* Whether its role, disk and version allow a vote. */
+bool weft__roles_may_vote(const struct cluster_roster *roster, const struct raft_member *member);
+/* Whether too few members that may vote are left, so that a mirror should join them. */
+bool weft__roles_lack_voters(const struct cluster_roster *roster);
+/* The next promotion or demotion, or removal of one that asks to be a mirror; false: all is as it should be, or can be. */
 bool weft__roles_balance(const struct cluster_roster *roster, struct roles_change *out);
 
 #endif

@@ -15,6 +15,7 @@
 #define RAFT_MESSAGE_MAX_BYTES (RAFT_ENTRY_MAX_BYTES + (128u << 10))
 
 struct raft;
+struct raft_log;
 
 struct raft_opts {
 	uint64_t id;
@@ -156,6 +157,8 @@ void weft__raft_status(const struct raft *raft, struct raft_status *out);
 bool weft__raft_progress(const struct raft *raft, uint64_t id, struct raft_progress *out);
 /* The latest in the log, committed or not. Borrowed until the next step. */
 const struct raft_membership *weft__raft_membership(const struct raft *raft);
+/* The entries in memory, including recently applied ones (raft/log.h). Borrowed until close. */
+const struct raft_log *weft__raft_entries(const struct raft *raft);
 /* Index, term and membership for a snapshot of what has been applied. */
 void weft__raft_applied(const struct raft *raft, struct raft_snapshot *out);
 

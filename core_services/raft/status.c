@@ -69,6 +69,11 @@ const struct raft_membership *weft__raft_membership(const struct raft *raft)
 	return &raft->membership;
 }
 
+const struct raft_log *weft__raft_entries(const struct raft *raft)
+{
+	return &raft->log;
+}
+
 void weft__raft_applied(const struct raft *raft, struct raft_snapshot *out)
 {
 	out->index = raft->applied_index;

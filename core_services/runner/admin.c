@@ -4,6 +4,16 @@
  */
 #include "runner/runner.h"
 
+#include <stdlib.h>
+#include <string.h>
+
+/* A request that a child has sent up the tree. */
+struct admin_relay {
+	struct replica *replica;
+	uint64_t ticket;
+	char child[WEFT_NAME_MAX + 1];
+};
+
 static int wait_for(const char *what)
 {
 	return weft_set_error(WEFT_EAGAIN, "%s", what);
@@ -32,17 +42,25 @@ static int add(struct replica *replica, const struct cluster_roster *roster, con
 {
 	const struct raft_member *record = weft__roles_named(roster->membership, admin->name);
 	const struct peer *peer = weft__peers_named(&replica->peers, admin->name);
+	const struct mirror_record *mirror = weft__mirroring_find(replica, admin->name);
+	const struct raft_member *said = mirror ? &mirror->member : peer && peer->applies ? &peer->said : NULL;
 	struct roles_change change = {.why = "is given a role by an operator"};
 
+	if (admin->role == WEFT_MEMBER_MIRROR)
+		return weft_set_error(WEFT_EINVAL, "to make %s a mirror, restart it with the role mirror", admin->name);
 	if (admin->role > ROLE_CLIENT)
 		return weft_set_error(WEFT_EINVAL, "there is no role %u", admin->role);
 	if (record)
 		change.member = *record;
-	else if (!peer || !peer->applies)
+	else if (!said)
 		return wait_for(
 			"nobody of that name asks to join: start weftd there, with a member of this cluster as its seed");
-	else if (!weft__roles_admit(roster, &peer->said, &change))
+	else if (!weft__roles_admit(roster, said, &change))
 		return weft_set_error(WEFT_EINVAL, "%s %s", admin->name, change.why ? change.why : "cannot be added");
+	if (admin->role == ROLE_VOTER && weft__level_of(&change.member) < roster->level_needed)
+		return weft_set_error(WEFT_EINVAL,
+				      "%s runs a version that could not lead the cluster's mirrors: upgrade it",
+				      admin->name);
 	if (admin->role == ROLE_VOTER && change.member.flags & ~replica->self.flags & ROLE_DISKLESS)
 		return weft_set_error(WEFT_EINVAL,
 				      "%s has no data directory: its vote would take the cluster's durability",
@@ -81,6 +99,8 @@ static int snapshot(struct replica *replica, const Pb__Admin *admin)
 {
 	struct snapshots *snapshots = &replica->snapshots;
 
+	if (replica->mirroring.is_mirror)
+		return weft_set_error(WEFT_EINVAL, "%s is a mirror, and has no log to compact", replica->self.name);
 	if (replica->status.snapshot_index >= admin->index)
 		return replica->status.snapshot_is_logged ? 0 : wait_for("the log does not name the snapshot yet");
 	if (snapshots->error && weft_worker_now(replica->worker) < snapshots->retry_ns)
@@ -122,6 +142,8 @@ static void carry_out(struct replica *replica, const Pb__Admin *admin, Pb__Admin
 		answer->sentence = (char *)weft_last_error();
 	else if (admin && admin->what == PB__ADMIN__WHAT__STATUS)
 		weft__status_of_members(replica, answer);
+	if (admin && admin->lists_mirrors && weft__replica_leads(replica))
+		weft__status_of_mirrors(replica, answer);
 }
 
 static void end(struct replica *replica, struct pending_request *errand, Pb__AdminAnswer *answer)
@@ -132,17 +154,29 @@ static void end(struct replica *replica, struct pending_request *errand, Pb__Adm
 	weft__pending_end(&replica->pending, errand, 0, packed, pb__admin_answer__pack(answer, packed));
 }
 
+/* The leader, or on a mirror its parent. */
+static struct peer *next_hop(const struct replica *replica)
+{
+	struct mirror_status status;
+
+	if (!replica->mirroring.is_mirror)
+		return weft__peers_by_id(&replica->peers, replica->status.leader);
+	weft__mirroring_status(replica, &status);
+	return weft__peers_named(&replica->peers, status.parent);
+}
+
 void weft__admin_run(struct replica *replica, struct pending_request *errand, bool may_pass_on)
 {
 	Pb__Admin *admin = pb__admin__unpack(weft__scratch_reset(&replica->scratch), errand->len_bytes,
 					     (uint8_t *)errand->data);
-	struct peer *leader = weft__peers_by_id(&replica->peers, replica->status.leader);
+	struct peer *leader = next_hop(replica);
 	Pb__PeerMessage message = PB__PEER_MESSAGE__INIT;
 	Pb__AdminAnswer answer;
 
 	if (may_pass_on && leader && admin && admin->what != PB__ADMIN__WHAT__SNAPSHOT) {
 		message.ticket = errand->ticket;
 		message.admin = admin;
+		message.relay = replica->mirroring.is_mirror;
 		weft__post_talk(replica, leader, &message);
 		weft__pending_move(&replica->pending, errand, PENDING_PASSED_ON);
 		return;
@@ -151,13 +185,43 @@ void weft__admin_run(struct replica *replica, struct pending_request *errand, bo
 	end(replica, errand, &answer);
 }
 
+static void on_relayed(int status, const void *data, size_t len_bytes, void *user)
+{
+	struct admin_relay *relay = user;
+	struct replica *replica = relay->replica;
+	struct peer *child = status == 0 ? weft__peers_named(&replica->peers, relay->child) : NULL;
+	Pb__PeerMessage reply = PB__PEER_MESSAGE__INIT;
+
+	reply.ticket = relay->ticket;
+	reply.answer = child ? pb__admin_answer__unpack(&replica->scratch.allocator, len_bytes, data) : NULL;
+	if (reply.answer)
+		weft__post_talk(replica, child, &reply);
+	free(relay);
+}
+
+/* If this fails, the child times out and answers by itself. */
+static void relay_admin(struct replica *replica, const struct peer *child, const Pb__PeerMessage *message)
+{
+	struct admin_relay *relay = malloc(sizeof *relay);
+	uint8_t *packed = (uint8_t *)replica->peers.out;
+
+	if (!relay)
+		return;
+	*relay = (struct admin_relay){.replica = replica, .ticket = message->ticket};
+	strcpy(relay->child, child->name);
+	if (weft__replica_admin(replica, packed, pb__admin__pack(message->admin, packed), on_relayed, relay) < 0)
+		free(relay);
+}
+
 void weft__admin_receive(struct replica *replica, struct peer *peer, Pb__PeerMessage *message)
 {
 	struct pending_request *errand = weft__pending_find(&replica->pending, message->ticket);
 	Pb__PeerMessage reply = PB__PEER_MESSAGE__INIT;
 	Pb__AdminAnswer answer;
 
-	if (message->admin) {
+	if (message->admin && message->relay) {
+		relay_admin(replica, peer, message);
+	} else if (message->admin) {
 		carry_out(replica, message->admin, &answer);
 		reply.ticket = message->ticket;
 		reply.answer = &answer;

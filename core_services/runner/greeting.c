@@ -38,18 +38,55 @@ static void add_contact(struct contacts *contacts, struct peer *peer)
 	contacts->each[contacts->count++] = contact;
 }
 
+/* A mirror has no link to the leader, but knows where it is. */
+static void add_leader_of_mirror(const struct replica *replica, struct contacts *contacts)
+{
+	const struct raft_member *leader = weft__raft_membership_find(weft__replica_membership(replica),
+								      replica->status.leader);
+
+	if (!leader)
+		return;
+	pb__contact__init(contacts->all);
+	contacts->all->name = (char *)leader->name;
+	contacts->all->address = (char *)leader->address;
+	contacts->each[contacts->count++] = contacts->all;
+}
+
 /* The leader is all that anybody needs. Without one: whom we back, and whoever else we hear. */
 static void list_contacts(const struct replica *replica, struct contacts *contacts)
 {
 	uint64_t first = replica->raft ? replica->status.leader : replica->joining.founding.backs;
 
 	contacts->count = 0;
+	if (replica->mirroring.is_mirror) {
+		add_leader_of_mirror(replica, contacts);
+		return;
+	}
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
 		if (first && (PEER_OF(at)->id == first || PEER_OF(at)->said.id == first))
 			add_contact(contacts, PEER_OF(at));
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
 		if (!replica->status.leader && (PEER_OF(at)->id || PEER_OF(at)->said.id))
 			add_contact(contacts, PEER_OF(at));
+}
+
+/* One that was removed stays out, unless it has left to be a mirror. */
+static unsigned int own_mirror_threshold(const struct replica *replica)
+{
+	if (replica->opts.role == WEFT_MEMBER_MIRROR)
+		return 1;
+	return replica->opts.role == WEFT_MEMBER_AUTO && !replica->joining.was_admitted ? replica->opts.mirror_threshold
+											: 0;
+}
+
+static void describe_self(const struct replica *replica, Pb__Greeting *greeting)
+{
+	greeting->id = replica->self.id;
+	greeting->address = (char *)replica->self.address;
+	greeting->flags = replica->self.flags;
+	greeting->priority = replica->self.priority;
+	greeting->was_admitted = replica->joining.was_admitted;
+	greeting->mirror_threshold = own_mirror_threshold(replica);
 }
 
 static void greet(struct replica *replica, struct peer *peer, const Pb__Greeting *asked,
@@ -60,11 +97,7 @@ static void greet(struct replica *replica, struct peer *peer, const Pb__Greeting
 	struct contacts contacts;
 
 	list_contacts(replica, &contacts);
-	greeting.id = replica->self.id;
-	greeting.address = replica->self.address;
-	greeting.flags = replica->self.flags;
-	greeting.priority = replica->self.priority;
-	greeting.was_admitted = replica->joining.was_admitted;
+	describe_self(replica, &greeting);
 	greeting.backs = replica->opts.founders ? replica->joining.founding.backs : 0;
 	greeting.sent_ns = asked ? asked->sent_ns : weft_worker_renew_now(replica->worker);
 	greeting.is_answer = asked != NULL;
@@ -87,6 +120,27 @@ static void greet(struct replica *replica, struct peer *peer, const Pb__Greeting
 void weft__greet(struct replica *replica, struct peer *peer)
 {
 	greet(replica, peer, NULL, NULL);
+}
+
+/* Any current member can tell a newcomer to be a mirror. It only replies, and keeps no peer: a seed may hear thousands. */
+static bool admit_as_mirror(struct replica *replica, const char *name, const Pb__Greeting *asked)
+{
+	Pb__PeerMessage message = PB__PEER_MESSAGE__INIT;
+	Pb__Greeting greeting = PB__GREETING__INIT;
+
+	if (asked->is_answer || !weft__replica_is_current(replica) || strcmp(name, replica->self.name) == 0 ||
+	    !weft__roles_is_mirror(weft__replica_membership(replica), name, asked->mirror_threshold))
+		return false;
+	greeting.membership.data = weft__scratch_take(&replica->scratch, RAFT_MEMBERSHIP_MAX_BYTES);
+	if (!greeting.membership.data)
+		return false;
+	greeting.membership.len = weft__raft_membership_encode(weft__replica_membership(replica),
+							       greeting.membership.data);
+	describe_self(replica, &greeting);
+	greeting.is_answer = greeting.welcome = true;
+	message.greeting = &greeting;
+	weft__post_talk(replica, NULL, &message);
+	return true;
 }
 
 static bool is_printable(const char *text, size_t max_bytes)
@@ -131,10 +185,12 @@ static void note(struct replica *replica, struct peer *peer, const Pb__Greeting 
 {
 	peer->said = (struct raft_member){.id = greeting->id,
 					  .priority = (uint8_t)greeting->priority,
-					  .flags = (uint16_t)(greeting->flags & (ROLE_ASKED_MASK | ROLE_DISKLESS))};
+					  .flags = (uint16_t)(greeting->flags &
+							      (ROLE_ASKED_MASK | ROLE_DISKLESS | ROLE_LEVEL_1_MASK))};
 	strcpy(peer->said.name, peer->name);
 	strcpy(peer->said.address, greeting->address);
 	peer->was_admitted = greeting->was_admitted;
+	peer->mirror_threshold = greeting->mirror_threshold;
 	weft__peer_locate(peer, greeting->address);
 	for (size_t i = 0; !replica->current && i < greeting->n_contacts; i++) {
 		struct peer *contact = weft__peers_want(&replica->peers, greeting->contacts[i]->name, false);
@@ -183,10 +239,13 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 {
 	const char *misfit = weft__greeting_misfit(replica, message);
 	const Pb__Greeting *greeting = message->greeting;
-	struct peer *peer = misfit || is_sound(greeting) ? weft__peers_want(&replica->peers, name, false) : NULL;
 	uint64_t now_ns = weft_worker_renew_now(replica->worker);
 	const struct namesake *namesake;
+	struct peer *peer;
 
+	if (!misfit && is_sound(greeting) && admit_as_mirror(replica, name, greeting))
+		return;
+	peer = misfit || is_sound(greeting) ? weft__peers_want(&replica->peers, name, false) : NULL;
 	if (!peer) {
 		if (!misfit && is_sound(greeting) && strcmp(name, replica->self.name) == 0)
 			weft__own_name_heard(replica, greeting);
@@ -215,6 +274,8 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 	}
 	if (!message->group)
 		peer->applies = false;
+	if (greeting->membership.len && message->group && replica->raft && own_mirror_threshold(replica))
+		weft__mirroring_start(replica, greeting->membership.data, greeting->membership.len);
 	if (greeting->is_answer && greeting->is_duplicate && !replica->current) {
 		replica->joining.is_duplicate = true;
 		weft__joining_hindered(

@@ -16,12 +16,21 @@
 
 bool weft__joining_is_over(const struct replica *replica)
 {
-	const struct raft_member *record;
+	const struct raft_member *record, *leader;
+	struct raft_member wanted;
 
+	if (replica->mirroring.is_mirror)
+		return weft__mirroring_is_settled(replica);
 	if (!replica->current)
 		return false;
 	record = weft__raft_membership_find(weft__raft_membership(replica->raft), replica->self.id);
-	return record && weft__roles_match(record, &replica->self);
+	if (!record)
+		return false;
+	leader = weft__raft_membership_find(weft__raft_membership(replica->raft), replica->status.leader);
+	wanted = replica->self;
+	if (leader && !weft__level_of(leader)) /* it would not record these */
+		wanted.flags = (uint16_t)((wanted.flags & ~ROLE_LEVEL_1_MASK) | (record->flags & ROLE_LEVEL_1_MASK));
+	return weft__roles_match(record, &wanted);
 }
 
 void weft__joining_hurry(struct replica *replica)

@@ -13,6 +13,7 @@ void weft__leading_roster(const struct replica *replica, struct cluster_roster *
 	out->leader = replica->self.id;
 	out->now_ns = weft_worker_now(replica->worker);
 	out->voters_wanted = replica->opts.policy.voters;
+	out->level_needed = weft__mirror_count(replica->mirroring.protocol) ? FEATURE_LEVEL_MIRRORS : 0;
 	out->replace_ns = replica->opts.policy.replace_ns;
 	for (unsigned int i = 0; i < out->membership->count; i++)
 		if (!weft__raft_progress(replica->raft, out->membership->members[i].id, &out->progress[i]))
@@ -33,6 +34,10 @@ void weft__leading_change(struct replica *replica, const struct roles_change *ch
 
 static bool consider(struct peer *peer, const struct cluster_roster *roster, struct roles_change *change)
 {
+	if (weft__roles_is_mirror(roster->membership, peer->name, peer->mirror_threshold)) {
+		peer->applies = false; /* the answer to its next greeting says so */
+		return false;
+	}
 	if (peer->was_admitted && !weft__raft_membership_find(roster->membership, peer->said.id)) {
 		change->why = "was removed from the cluster: `weft raft add` lets it in again";
 	} else if (weft__roles_admit(roster, &peer->said, change)) {
@@ -61,6 +66,23 @@ static bool make_way(const struct peer *peer, const struct cluster_roster *roste
 	return weft__roles_admit(roster, &said, change) && change->removes;
 }
 
+/* Moves the most suitable mirror into Raft's list, where it is promoted like any learner. */
+static bool recruit_mirror(const struct replica *replica, const struct cluster_roster *roster,
+			   struct roles_change *change)
+{
+	const struct mirror_record *record, *best = NULL;
+
+	if (!roster->level_needed || !weft__roles_lack_voters(roster))
+		return false;
+	for (unsigned int i = 0; (record = weft__mirror_record(replica->mirroring.protocol, i)); i++)
+		if (record->state == MIRROR_CURRENT && !mirror_record_is_silent(record, roster->now_ns) &&
+		    weft__roles_may_vote(roster, &record->member) &&
+		    !weft__roles_named(roster->membership, record->member.name) &&
+		    (!best || record->member.priority > best->member.priority))
+			best = record;
+	return best && weft__roles_admit(roster, &best->member, change);
+}
+
 static bool next_change(struct replica *replica, const struct cluster_roster *roster, struct roles_change *change)
 {
 	if (weft__raft_membership_find(roster->membership, replica->self.id) &&
@@ -70,7 +92,7 @@ static bool next_change(struct replica *replica, const struct cluster_roster *ro
 		if (make_way(PEER_OF(at), roster, change) ||
 		    (PEER_OF(at)->applies && consider(PEER_OF(at), roster, change)))
 			return true;
-	return weft__roles_balance(roster, change);
+	return weft__roles_balance(roster, change) || recruit_mirror(replica, roster, change);
 }
 
 void weft__leading_review(struct replica *replica, uint64_t now_ns)

@@ -97,6 +97,7 @@ void weft_member_close(struct weft_member **member)
 	weft__seeds_rest(&replica->joining.seeds);
 	weft__peers_close(&replica->peers);
 	weft_node_close(&replica->node);
+	weft__mirror_close(&replica->mirroring.protocol);
 	weft__snapshots_abandon(replica);
 	weft__raft_close(&replica->raft);
 	weft__state_close(&replica->state);

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <weft/hash.h>
 #include <weft/opts.h>
 
 #define CLUSTER_MAX_BYTES 32
@@ -14,13 +15,14 @@
 #define HEARTBEAT_MAX_MS 1000u /* that of a quiet group, which all other time limits allow for */
 #define ELECTION_MAX_MS 60000u
 #define TIMEOUT_MAX_MS 3600000u
+#define OVERLAY_LINKS_MAX 512 /* for a worker that weftd attaches to the node */
 #define HEARTBEATS_PER_TIMEOUT 6u
 
 const char *weft_member_role_name(enum weft_member_role role)
 {
-	static const char *const names[] = {"auto", "voter", "learner", "client"};
+	static const char *const names[] = {"auto", "voter", "learner", "client", "mirror"};
 
-	return (unsigned int)role <= WEFT_MEMBER_CLIENT ? names[role] : "?";
+	return (unsigned int)role <= WEFT_MEMBER_MIRROR ? names[role] : "?";
 }
 
 void weft_member_opts_init(struct weft_member_opts *opts, size_t size)
@@ -30,6 +32,7 @@ void weft_member_opts_init(struct weft_member_opts *opts, size_t size)
 		.policy = {.voters = 3, .replace_ns = 60000 * RUNNER_MS, .snapshot_bytes = 64u << 20},
 		.request_timeout_ns = 5000 * RUNNER_MS,
 		.drain_timeout_ns = 3000 * RUNNER_MS,
+		.mirror_threshold = 16,
 	};
 
 	weft_opts_fill(opts, size, &defaults, sizeof defaults);
@@ -108,13 +111,17 @@ static int check(const struct weft_member_opts *opts)
 				      ZONE_MAX_BYTES);
 	if (opts->advertise && strlen(opts->advertise) > RAFT_ADDRESS_MAX)
 		return weft_set_error(WEFT_EINVAL, "advertise: the limit is %d bytes", RAFT_ADDRESS_MAX);
-	if ((unsigned int)opts->role > WEFT_MEMBER_CLIENT || (unsigned int)opts->profile > WEFT_PROFILE_METAL)
+	if ((unsigned int)opts->role > WEFT_MEMBER_MIRROR || (unsigned int)opts->profile > WEFT_PROFILE_METAL)
 		return weft_set_error(WEFT_EINVAL, "role %d, profile %d: there is no such one", (int)opts->role,
 				      (int)opts->profile);
 	if (opts->founders > ROLES_VOTERS_MAX)
 		return weft_set_error(WEFT_EINVAL, "founders %u: the limit is %d", opts->founders, ROLES_VOTERS_MAX);
 	if (opts->founders && opts->role > WEFT_MEMBER_VOTER)
-		return weft_set_error(WEFT_EINVAL, "founders: a learner or client begins no cluster; leave it out");
+		return weft_set_error(WEFT_EINVAL,
+				      "founders: a learner, client or mirror begins no cluster; leave it out");
+	if (opts->mirror_threshold > RAFT_MEMBERS_MAX)
+		return weft_set_error(WEFT_EINVAL, "mirror_threshold %u: allowed are 0 to %d", opts->mirror_threshold,
+				      RAFT_MEMBERS_MAX);
 	return check_times(opts) ?: weft__policy_check(&opts->policy);
 }
 
@@ -137,6 +144,15 @@ int weft_member_opts_check(const struct weft_member_opts *opts)
 	return take(opts, &full, &node);
 }
 
+/* Where mirrors are not possible yet, one that asks to be a mirror serves as a client. */
+static uint16_t own_flags(const struct weft_member_opts *opts)
+{
+	unsigned int role = opts->role == WEFT_MEMBER_MIRROR ? ROLE_CLIENT | ROLE_MIRROR : opts->role;
+	uint64_t zone = opts->zone && *opts->zone ? weft_hash_string(opts->zone) & ROLE_ZONE_MASK : 0;
+
+	return (uint16_t)(role | (opts->data_dir ? 0 : ROLE_DISKLESS) | FEATURE_LEVEL << ROLE_LEVEL_SHIFT | zone);
+}
+
 int weft__replica_take_opts(struct replica *replica, const struct weft_member_opts *given)
 {
 	const struct weft_member_opts *opts = &replica->opts;
@@ -148,14 +164,15 @@ int weft__replica_take_opts(struct replica *replica, const struct weft_member_op
 	replica->node_opts.worker_count = 0;
 	replica->node_opts.waive |= WEFT_REQUIRE_ZERO_COPY; /* it copies all that it receives anyway */
 	replica->node_opts.link_idle_ns = 0; /* a link to a voter is wanted most after its longest silence */
-	replica->node_opts.links_max += PEERS_STRANGERS_MAX + RAFT_MEMBERS_MAX + SEEDS_MAX + FRONT_CLIENTS_MAX;
+	replica->node_opts.links_max += PEERS_STRANGERS_MAX + RAFT_MEMBERS_MAX + SEEDS_MAX + FRONT_CLIENTS_MAX +
+					OVERLAY_LINKS_MAX;
 	if (!replica->node_opts.linger_ns) /* Raft retransmits: a member that stops need not wait for a silent peer */
 		replica->node_opts.linger_ns = UINT64_C(100000000);
 	replica->node_opts.channels_max += FRONT_CLIENTS_MAX;
 
 	strcpy(replica->self.name, opts->node->name);
 	replica->self.priority = (uint8_t)opts->policy.priority;
-	replica->self.flags = (uint16_t)(opts->role | (opts->data_dir ? 0 : ROLE_DISKLESS));
+	replica->self.flags = own_flags(opts);
 
 	weft__raft_opts_init(&replica->raft_opts);
 	replica->raft_opts.check = weft__requests_check;

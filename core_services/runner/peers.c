@@ -4,13 +4,17 @@
  */
 #include "runner/peers.h"
 
+#include "mirror/mirror.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/log.h>
 #include <weft/request.h>
 
 #define UNWANTED_NS UINT64_C(15000000000)
+#define MIRROR_UNWANTED_NS UINT64_C(3000000000)
 #define TRIED_NS UINT64_C(3000000000)
 #define BY_NAME_NS UINT64_C(1000000000) /* then the address is tried too */
 #define WAITING_MAX_BYTES (8u << 20)
@@ -50,7 +54,8 @@ void weft__peer_send(struct peer *peer, enum peer_lane lane, const void *data, s
 	struct outlet *outlet = &peer->outlets[lane];
 	struct parcel *parcel;
 
-	if (!outlet->ready || (!outlet->waiting_bytes && weft_send(outlet->sender, data, len_bytes) != -WEFT_EAGAIN))
+	if (outlet->ready ? !outlet->waiting_bytes && weft_send(outlet->sender, data, len_bytes) != -WEFT_EAGAIN
+			  : lane < PEER_MIRROR)
 		return;
 	parcel = outlet->waiting_bytes < WAITING_MAX_BYTES ? malloc(sizeof *parcel + len_bytes) : NULL;
 	if (!parcel) {
@@ -68,13 +73,13 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 	struct outlet *outlet = user;
 	struct peer *peer = outlet->peer;
 	const struct peers_calls *calls = &peer->peers->calls;
-	bool was_ready = outlet->ready;
+	bool was_ready = outlet->ready, had_queue = outlet->waiting_bytes;
 
 	(void)sender;
 	(void)cause;
 	outlet->ready = event == WEFT_SENDER_READY || event == WEFT_SENDER_WRITABLE;
 	flush(outlet);
-	if (outlet->ready == was_ready && !(outlet->dropped && !outlet->waiting_bytes))
+	if (outlet->ready == was_ready && (was_ready || !had_queue) && !(outlet->dropped && !outlet->waiting_bytes))
 		return;
 	outlet->dropped = false;
 	calls->change(calls->user, peer, (enum peer_lane)(outlet - peer->outlets), outlet->ready);
@@ -87,7 +92,7 @@ static int open_outlets(struct peer *peer)
 	int rc = 0;
 
 	for (unsigned int lane = 0; rc == 0 && lane < PEER_LANES; lane++) {
-		if (peer->outlets[lane].sender)
+		if (peer->outlets[lane].sender || (lane >= PEER_MIRROR && !peer->has_mirror_lanes))
 			continue;
 		weft_sender_opts_init(&opts, sizeof opts);
 		opts.on_event = on_sender;
@@ -214,7 +219,7 @@ struct peer *weft__peers_by_id(const struct peers *peers, uint64_t id)
 	return NULL;
 }
 
-struct peer *weft__peers_want(struct peers *peers, const char *name, bool is_member)
+static struct peer *want(struct peers *peers, const char *name, bool is_member, uint64_t keep_ns)
 {
 	struct peer *peer = weft__peers_named(peers, name);
 
@@ -224,14 +229,30 @@ struct peer *weft__peers_want(struct peers *peers, const char *name, bool is_mem
 	else if (peer)
 		(void)open_outlets(peer);
 	if (peer)
-		peer->wanted_ns = weft_worker_now(peers->worker);
+		peer->expires_ns = MAX(peer->expires_ns, weft_worker_now(peers->worker) + keep_ns);
+	return peer;
+}
+
+struct peer *weft__peers_want(struct peers *peers, const char *name, bool is_member)
+{
+	return want(peers, name, is_member, UNWANTED_NS);
+}
+
+struct peer *weft__peers_want_mirror(struct peers *peers, const char *name)
+{
+	struct peer *peer = want(peers, name, false, MIRROR_UNWANTED_NS);
+
+	if (peer && !peer->has_mirror_lanes) {
+		peer->has_mirror_lanes = true;
+		(void)open_outlets(peer); /* or when it is wanted next */
+	}
 	return peer;
 }
 
 void weft__peers_prune(struct peers *peers)
 {
 	WEFT_LIST_FOR_EACH(at, &peers->all)
-		if (weft_worker_now(peers->worker) - PEER_OF(at)->wanted_ns > UNWANTED_NS)
+		if (weft_worker_now(peers->worker) > PEER_OF(at)->expires_ns)
 			drop(PEER_OF(at));
 }
 
@@ -258,7 +279,7 @@ static void deliver(struct peers *peers, const struct weft_rx *rx)
 {
 	enum peer_lane lane = PEER_RAFT;
 
-	while (lane < PEER_TALK && peers->channels[lane] != rx->channel)
+	while (lane < PEER_LANES - 1 && peers->channels[lane] != rx->channel)
 		lane++;
 	if (!rx->len_bytes || rx->len_bytes > RAFT_MESSAGE_MAX_BYTES)
 		return;
@@ -309,6 +330,8 @@ int weft__peers_open(struct peers *peers, struct weft_node *node, const struct p
 		[PEER_PULSE] = {"weft.raft.pulse", WEFT_PRIORITY_URGENT, PULSE_MAX_BYTES},
 		[PEER_SNAPSHOT] = {"weft.raft.snapshot", WEFT_PRIORITY_BULK, RAFT_MESSAGE_MAX_BYTES},
 		[PEER_TALK] = {"weft.members", WEFT_PRIORITY_HIGH, TALK_MAX_BYTES},
+		[PEER_MIRROR] = {"weft.mirror", WEFT_PRIORITY_HIGH, MIRROR_CONTROL_MAX_BYTES},
+		[PEER_MIRROR_DATA] = {"weft.mirror.data", WEFT_PRIORITY_NORMAL, MIRROR_DATA_MAX_BYTES},
 	};
 
 	*peers = (struct peers){.node = node, .worker = weft_node_worker(node, 0), .calls = *calls};

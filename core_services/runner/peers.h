@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The other members as the runner reaches them: by name, over four lanes each. A peer is kept while it is heard or wanted.
+ * The other members as the runner reaches them: by name, over four lanes each, and two more between a mirror and its parent.
+ * A peer is kept while it is heard or wanted.
  */
 #ifndef WEFT_RUNNER_PEERS_H
 #define WEFT_RUNNER_PEERS_H
@@ -12,7 +13,7 @@
 #define PEERS_STRANGERS_MAX 192 /* beyond so many peers only members are added */
 #define PEER_NAMESAKES_MAX 4
 
-enum peer_lane { PEER_RAFT, PEER_PULSE, PEER_SNAPSHOT, PEER_TALK, PEER_LANES };
+enum peer_lane { PEER_RAFT, PEER_PULSE, PEER_SNAPSHOT, PEER_TALK, PEER_MIRROR, PEER_MIRROR_DATA, PEER_LANES };
 
 /* One who greets under a member's name with another id. */
 struct namesake {
@@ -23,7 +24,8 @@ struct namesake {
 struct peer {
 	struct weft_list link;
 	uint64_t id; /* of the member that has this name; 0: not known */
-	uint64_t wanted_ns;
+	uint64_t expires_ns;
+	bool has_mirror_lanes;
 	struct peers *peers;
 	struct outlet {
 		struct peer *peer;
@@ -42,6 +44,7 @@ struct peer {
 	/* What its last greeting said. */
 	uint64_t greeted_ns;
 	struct raft_member said;
+	unsigned int mirror_threshold;
 	bool has_group, applies, was_admitted;
 	const char *hindrance, *misfit; /* what has been logged against it */
 
@@ -78,6 +81,8 @@ struct peer *weft__peers_named(const struct peers *peers, const char *name);
 struct peer *weft__peers_by_id(const struct peers *peers, uint64_t id);
 /* Finds or adds one, and keeps it for a while. NULL: it is our own name or none, or there is no room. */
 struct peer *weft__peers_want(struct peers *peers, const char *name, bool is_member);
+/* The same with the mirror lanes, and for a shorter while: many mirrors only ask to be redirected. */
+struct peer *weft__peers_want_mirror(struct peers *peers, const char *name);
 /* Drops those that nobody has wanted for long. */
 void weft__peers_prune(struct peers *peers);
 /* Call it periodically: connects by address to those whose names lead to no member. */
@@ -87,7 +92,8 @@ void weft__peers_check_links(struct peers *peers);
 void weft__peer_locate(struct peer *peer, const char *address);
 /* Where others say that it is: counts when the address that it has was tried in vain. */
 void weft__peer_hearsay(struct peer *peer, const char *address);
-/* Copies. Dropped while there is no link, or too much waits: then `change` says when to try again. */
+/* Copies. Dropped while there is no link, or too much waits: then `change` says when to try again.
+ * The mirror lanes also queue while they connect, and report a failure as a broken link. */
 void weft__peer_send(struct peer *peer, enum peer_lane lane, const void *data, size_t len_bytes);
 /* The same on PEER_TALK, so that it can be replied to, unless the last one is still under way. */
 void weft__peer_ask(struct peer *peer, const void *data, size_t len_bytes);

@@ -8,7 +8,7 @@
 
 static const struct raft_member *member_by_id(const struct replica *replica, uint64_t id)
 {
-	return replica->raft ? weft__raft_membership_find(weft__raft_membership(replica->raft), id) : NULL;
+	return replica->raft ? weft__raft_membership_find(weft__replica_membership(replica), id) : NULL;
 }
 
 struct peer *weft__post_member(struct replica *replica, const struct raft_member *member)
@@ -136,17 +136,27 @@ static bool receive_talk(struct replica *replica, const char *name, const void *
 		weft__greeting_receive(replica, name, message);
 		return true;
 	}
-	if (weft__greeting_misfit(replica, message) || !message->group || !replica->raft || !peer || !peer->id)
+	if (weft__greeting_misfit(replica, message) || !message->group || !replica->raft || !peer ||
+	    !(peer->id || peer->has_mirror_lanes))
 		return false;
 	weft__admin_receive(replica, peer, message);
 	return true;
+}
+
+static bool receive_mirror(struct replica *replica, const char *name, const void *data, size_t len_bytes)
+{
+	replica->stirred = true;
+	return replica->raft && weft__mirror_receive(replica->mirroring.protocol, name, data, len_bytes,
+						     weft_worker_renew_now(replica->worker)) == 0;
 }
 
 void weft__post_receive(void *user, enum peer_lane lane, const char *name, const void *data, size_t len_bytes)
 {
 	struct replica *replica = user;
 
-	if (!replica->failed && !(lane == PEER_TALK ? receive_talk : receive_raft)(replica, name, data, len_bytes))
+	if (!replica->failed && !(lane >= PEER_MIRROR ? receive_mirror
+				  : lane == PEER_TALK ? receive_talk
+						      : receive_raft)(replica, name, data, len_bytes))
 		replica->refused++;
 }
 
@@ -156,6 +166,12 @@ void weft__post_change(void *user, struct peer *peer, enum peer_lane lane, bool 
 
 	if (replica->failed)
 		return;
+	if (lane >= PEER_MIRROR) {
+		if (!up)
+			weft__mirror_peer_down(replica->mirroring.protocol, peer->name);
+		replica->stirred = true;
+		return;
+	}
 	if (lane == PEER_TALK) {
 		if (!up)
 			peer->applies = false;

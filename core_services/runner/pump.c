@@ -61,6 +61,14 @@ static __attribute__((noinline)) void apply_membership(struct replica *replica, 
 		replica->joining.was_admitted = true;
 }
 
+int weft__replica_apply_entry(struct replica *replica, uint64_t index, const struct raft_entry *entry, uint64_t now_ns)
+{
+	if (index <= replica->state_index)
+		return 0;
+	replica->state_index = index;
+	return entry->type == RAFT_ENTRY_COMMAND ? apply_command(replica, index, entry, now_ns) : 0;
+}
+
 static bool turn_is_over(struct replica *replica)
 {
 	return replica->turn_end_ns && weft_worker_renew_now(replica->worker) >= replica->turn_end_ns;
@@ -79,9 +87,8 @@ int weft__replica_apply(struct replica *replica, const struct raft_entries *entr
 		if (i % STATE_FORESEE_MAX == 0)
 			weft__state_foresee(replica->state, entry, entries->count - i);
 		replica->applied_term = entry->term;
-		if (entry->type == RAFT_ENTRY_COMMAND)
-			rc = apply_command(replica, entries->first_index + i, entry, now_ns);
-		else if (entry->type == RAFT_ENTRY_MEMBERSHIP)
+		rc = weft__replica_apply_entry(replica, entries->first_index + i, entry, now_ns);
+		if (entry->type == RAFT_ENTRY_MEMBERSHIP)
 			apply_membership(replica, entry);
 	}
 	return rc;
@@ -207,6 +214,8 @@ static void set_alarm(struct replica *replica)
 	advance_alarm(replica, weft__storage_status(replica->storage)->deadline_ns);
 	if (replica->raft)
 		advance_alarm(replica, weft__raft_deadline(replica->raft));
+	if (replica->mirroring.deadline_ns)
+		advance_alarm(replica, replica->mirroring.deadline_ns);
 	if (replica->gather.deadline_ns)
 		advance_alarm(replica, replica->gather.deadline_ns);
 }
@@ -229,8 +238,13 @@ static unsigned int pump(void *user)
 	if (weft__snapshots_poll(replica))
 		replica->stirred = true;
 	weft__requests_feed(replica);
+	/* A mirror's status follows from its poll; a root's poll follows from its status. */
+	if (replica->mirroring.is_mirror)
+		weft__mirroring_poll(replica);
 	if (replica->raft)
 		take_actions(replica);
+	if (replica->raft && !replica->mirroring.is_mirror && !replica->failed)
+		weft__mirroring_poll(replica);
 	set_alarm(replica);
 	return 1;
 }

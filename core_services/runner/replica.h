@@ -40,7 +40,8 @@ bool weft__replica_has_peer(const struct replica *replica, const char *name);
 bool weft__replica_is_current(const struct replica *replica);
 /*
  * Of a leader: whether the processes of a member wait for it in vain, since it is silent, takes nothing, or is none. Not while it
- * gets on with a snapshot; nor while one of that name does, which has come back in its place without a disk.
+ * gets on with a snapshot; nor while one of that name does, which has come back in its place without a disk. The same
+ * holds for a mirror.
  */
 bool weft__replica_misses(const struct replica *replica, uint64_t id, const char *name);
 

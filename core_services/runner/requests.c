@@ -103,7 +103,10 @@ static int propose(struct replica *replica, struct pending_request *errand, uint
 	int rc;
 
 	memcpy(errand->data, &head, sizeof head);
-	rc = weft__raft_step(replica->raft, &event, now_ns);
+	if (replica->mirroring.is_mirror)
+		rc = weft__mirror_propose(replica->mirroring.protocol, event.data, event.len_bytes);
+	else
+		rc = weft__raft_step(replica->raft, &event, now_ns);
 	if (rc == 0)
 		weft__pending_move(&replica->pending, errand, PENDING_PROPOSED);
 	return rc;
@@ -140,8 +143,10 @@ static void feed_reads(struct replica *replica, uint64_t now_ns)
 
 	if (ticket < replica->doubt_ticket)
 		ticket = replica->doubt_ticket;
-	if (ticket > replica->read_asked &&
-	    weft__raft_step(replica->raft, &(struct raft_event){RAFT_READ, .number = ticket}, now_ns) == 0)
+	if (replica->mirroring.is_mirror)
+		weft__mirror_read(replica->mirroring.protocol, ticket);
+	else if (ticket > replica->read_asked &&
+		 weft__raft_step(replica->raft, &(struct raft_event){RAFT_READ, .number = ticket}, now_ns) == 0)
 		replica->read_asked = ticket;
 }
 
@@ -282,6 +287,9 @@ bool weft__replica_misses(const struct replica *replica, uint64_t id, const char
 		return false;
 	membership = weft__raft_membership(replica->raft);
 	is_gone = !weft__raft_membership_find(membership, id);
+	if (is_gone && replica->mirroring.protocol &&
+	    weft__mirror_is_present(replica->mirroring.protocol, id, name, weft_worker_now(replica->worker)))
+		return false;
 	if (!weft__raft_progress(replica->raft, is_gone ? id_of(membership, name) : id, &progress))
 		return is_gone;
 	if (!progress.answers || progress.stalled)

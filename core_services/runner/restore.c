@@ -47,6 +47,7 @@ static int load_snapshot(struct replica *replica, const struct raft_snapshot *sn
 	if (rc == 0)
 		rc = weft__state_load_end(replica->state, now_ns());
 	replica->applied_term = snapshot->term;
+	replica->state_index = snapshot->index;
 	replica->joining.was_admitted = weft__raft_membership_find(&snapshot->membership, replica->self.id);
 	return rc < 0 ? unusable(replica, "snapshot", rc) : 0;
 }
@@ -127,7 +128,7 @@ int weft__replica_restore(struct replica *replica)
 		 "%s has read its snapshot of entry %" PRIu64 " and its log up to %" PRIu64 " in %" PRIu64 " ms",
 		 replica->self.name, replica->status.snapshot_index, replica->status.last_index,
 		 (now_ns() - began_ns) / RUNNER_MS);
-	return 0;
+	return weft__mirroring_open(replica);
 }
 
 void weft__replica_enter(struct replica *replica, uint64_t group, const struct raft_membership *founders)
@@ -139,7 +140,9 @@ void weft__replica_enter(struct replica *replica, uint64_t group, const struct r
 		return;
 	}
 	replica->raft_opts.group = group;
-	rc = weft__raft_open(&replica->raft_opts, NULL, &replica->raft);
+	rc = weft__mirroring_open(replica);
+	if (rc == 0)
+		rc = weft__raft_open(&replica->raft_opts, NULL, &replica->raft);
 	if (rc == 0)
 		rc = weft__raft_start(replica->raft, founders, weft_worker_renew_now(replica->worker));
 	if (rc < 0) {

@@ -63,7 +63,7 @@ static bool keeps_up(struct replica *replica, uint64_t now_ns)
 void weft__review_status(struct replica *replica, uint64_t now_ns)
 {
 	const struct raft_status before = replica->status, *status = &replica->status;
-	bool was_current = replica->current, has_new_leader;
+	bool was_current = replica->current, has_new_leader, has_lease;
 
 	weft__raft_status(replica->raft, &replica->status);
 	/* Heartbeats that have waited for us prove nothing: only a read that begins now does. */
@@ -74,7 +74,9 @@ void weft__review_status(struct replica *replica, uint64_t now_ns)
 		replica->stirred = true;
 	}
 	replica->status_ns = weft_worker_now(replica->worker);
-	replica->current = keeps_up(replica, now_ns) && !replica->doubt_ticket;
+	has_lease = replica->mirroring.is_mirror && weft__mirroring_review(replica);
+	replica->current = (replica->mirroring.is_mirror ? has_lease : keeps_up(replica, now_ns)) &&
+			   !replica->doubt_ticket;
 	has_new_leader = status->leader && (status->leader != before.leader || status->term != before.term);
 	if (has_new_leader) {
 		weft_log(WEFT_LOG_INFO, "member", "%s: the leader of term %" PRIu64 " is %s", replica->self.name,
@@ -87,6 +89,11 @@ void weft__review_status(struct replica *replica, uint64_t now_ns)
 	else if (!was_current && replica->current)
 		weft_log(WEFT_LOG_INFO, "member", "%s serves, from entry %" PRIu64, replica->self.name,
 			 status->applied_index);
+	if (!was_current && replica->current && replica->opts.role == WEFT_MEMBER_MIRROR &&
+	    weft__roles_level(weft__replica_membership(replica)) < FEATURE_LEVEL_MIRRORS &&
+	    !replica->mirroring.is_mirror)
+		weft_log(WEFT_LOG_WARN, "member",
+			 "%s serves as a client until all voters support mirrors: upgrade them", replica->self.name);
 	if (was_current != replica->current || status->leader != before.leader)
 		weft__front_changed(replica->front);
 	if (was_current != replica->current || has_new_leader || (status->durable_index && !before.durable_index))
@@ -187,7 +194,8 @@ void weft__review(struct weft_timer *timer, void *user)
 		now_ns = weft_worker_now(replica->worker);
 		tell_trouble(replica);
 		log_quota(replica);
-		keep_links(replica);
+		if (!replica->mirroring.is_mirror)
+			keep_links(replica);
 		weft__snapshots_review(replica, now_ns);
 		weft__leading_review(replica, now_ns);
 	}

@@ -9,6 +9,7 @@
 
 #include "cluster/founding.h"
 #include "cluster/roles.h"
+#include "mirror/mirror.h"
 #include "runner/front.h"
 #include "runner/gather.h"
 #include "runner/pending.h"
@@ -50,6 +51,15 @@ struct snapshots {
 	uint64_t saved_ns, retry_ns;
 };
 
+struct mirroring {
+	struct mirror *protocol; /* open whenever raft is */
+	bool is_mirror;
+	bool is_saving;                                                   /* the state, for a child */
+	enum { BARRIER_NONE, BARRIER_SUCCEEDED, BARRIER_FAILED } barrier; /* an outcome for the next poll */
+	struct state *incoming;
+	uint64_t since_ns, deadline_ns, route_changes;
+};
+
 struct replica {
 	struct weft_member_opts opts;
 	struct weft_node_opts node_opts;
@@ -67,6 +77,7 @@ struct replica {
 	struct gather gather;
 	struct joining joining;
 	struct snapshots snapshots;
+	struct mirroring mirroring;
 	struct weft_list chunks; /* that are being read */
 	size_t chunks_bytes;
 	struct scratch scratch;
@@ -80,6 +91,7 @@ struct replica {
 	bool stirred;          /* there may be actions */
 
 	struct raft_status status; /* as of the last actions */
+	uint64_t state_index;      /* the last entry in the state; ahead of Raft on a former mirror */
 	uint64_t applied_term, written, read_asked;
 	uint64_t wall_offset_ns, proposed_ns;
 	uint64_t progress_ns;           /* when the oldest of its proposals was last applied */
@@ -116,6 +128,8 @@ void weft__pump_stop(struct replica *replica);
 int weft__replica_step(struct replica *replica, const struct raft_event *event);
 /* Of RAFT_APPLY: one at least, and puts back what is left at the end of the turn. Errors of weft__state_apply. */
 int weft__replica_apply(struct replica *replica, const struct raft_entries *entries, uint64_t now_ns);
+/* Skips an entry that the state already has. Errors of weft__state_apply. */
+int weft__replica_apply_entry(struct replica *replica, uint64_t index, const struct raft_entry *entry, uint64_t now_ns);
 /* It cannot go on: says why, and does nothing more. */
 void weft__replica_fail(struct replica *replica, const char *doing, int error);
 
@@ -152,6 +166,23 @@ bool weft__snapshots_poll(struct replica *replica);
 void weft__snapshots_review(struct replica *replica, uint64_t now_ns);
 void weft__snapshots_unreadable(struct replica *replica, const char *why);
 void weft__snapshots_abandon(struct replica *replica);
+/* Takes *incoming, a snapshot of that entry, as the state, unless the state is already beyond it. */
+void weft__replica_replace_state(struct replica *replica, struct state **incoming, uint64_t index);
+
+/* mirroring.c */
+int weft__mirroring_open(struct replica *replica);
+/* Raft's members, also on a mirror. NULL until it has joined. */
+const struct raft_membership *weft__replica_membership(const struct replica *replica);
+/* Another member has told this one to be a mirror. membership is encoded and unchecked. */
+void weft__mirroring_start(struct replica *replica, const void *membership, size_t len_bytes);
+void weft__mirroring_poll(struct replica *replica);
+/* On a mirror, after replica->status was read from Raft: corrects it, or stops being a mirror. Returns whether it is current. */
+bool weft__mirroring_review(struct replica *replica);
+/* On a mirror: whether it can do without its seeds. */
+bool weft__mirroring_is_settled(const struct replica *replica);
+void weft__mirroring_status(const struct replica *replica, struct mirror_status *out);
+/* On the leader: the live mirror of that name, or NULL. */
+const struct mirror_record *weft__mirroring_find(const struct replica *replica, const char *name);
 
 /* chunks.c */
 /* Of RAFT_SEND_CHUNK. */
@@ -209,8 +240,9 @@ void weft__leading_review(struct replica *replica, uint64_t now_ns);
 void weft__admin_run(struct replica *replica, struct pending_request *errand, bool may_pass_on);
 void weft__admin_receive(struct replica *replica, struct peer *peer, Pb__PeerMessage *message);
 
-/* status.c: both in scratch memory */
+/* status.c: all in scratch memory */
 void weft__status_of_members(struct replica *replica, Pb__AdminAnswer *answer);
+void weft__status_of_mirrors(struct replica *replica, Pb__AdminAnswer *answer);
 void weft__status_own(struct replica *replica, Pb__AdminAnswer *answer);
 
 #endif

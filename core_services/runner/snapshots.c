@@ -87,6 +87,9 @@ void weft__snapshots_review(struct replica *replica, uint64_t now_ns)
 	if (snapshots->stage != SNAPSHOT_NONE || now_ns < snapshots->retry_ns ||
 	    !(snapshots->wanted || is_due(replica)) || replica->status.applied_index <= replica->status.snapshot_index)
 		return;
+	if (replica->mirroring.is_mirror || replica->mirroring.is_saving ||
+	    replica->state_index != replica->status.applied_index)
+		return;
 	weft__raft_applied(replica->raft, &snapshots->about);
 	snapshots->done_bytes = 0;
 	snapshots->spared_ns = snapshots->replay_ns;
@@ -183,21 +186,31 @@ static int store_chunk(struct replica *replica, const struct raft_action *action
 	return rc;
 }
 
+void weft__replica_replace_state(struct replica *replica, struct state **incoming, uint64_t index)
+{
+	struct state *old = replica->state;
+
+	if (index >= replica->state_index) {
+		weft__mirror_cancel_save(replica->mirroring.protocol);
+		replica->state = *incoming;
+		replica->state_index = index;
+		*incoming = old;
+		weft__front_replaced(replica->front);
+		weft__requests_repeat(replica); /* their entries may be in it, and their results are not */
+	}
+	weft__state_close(incoming);
+}
+
 static void install(struct replica *replica)
 {
 	struct snapshots *snapshots = &replica->snapshots;
-	struct state *old = replica->state;
 
-	replica->state = snapshots->incoming;
-	snapshots->incoming = NULL;
 	replica->applied_term = snapshots->about.term;
 	if (weft__raft_membership_find(&snapshots->about.membership, replica->self.id))
 		replica->joining.was_admitted = true;
 	snapshots->spared_ns = snapshots->replay_ns;
 	succeed(replica, "been sent");
-	weft__front_replaced(replica->front);
-	weft__state_close(&old);
-	weft__requests_repeat(replica); /* their entries may be in it, and their results are not */
+	weft__replica_replace_state(replica, &snapshots->incoming, snapshots->about.index);
 }
 
 void weft__snapshots_act(struct replica *replica, const struct raft_action *action)

@@ -9,6 +9,8 @@
 #include <weft/raft.h>
 
 #define WHY_BYTES 256
+#define MIRRORS_LISTED_MAX 512
+#define MIRRORS_LISTED_MAX_BYTES (72u << 10) /* with 128 members, the answer still fits in one message */
 
 static enum weft_raft_health health_of(const struct raft_progress *progress)
 {
@@ -51,7 +53,7 @@ static void describe(const struct replica *replica, const struct raft_member *me
 
 void weft__status_of_members(struct replica *replica, Pb__AdminAnswer *answer)
 {
-	const struct raft_membership *membership = replica->raft ? weft__raft_membership(replica->raft) : NULL;
+	const struct raft_membership *membership = weft__replica_membership(replica);
 	Pb__MemberStatus *all = weft__scratch_take(&replica->scratch, RAFT_MEMBERS_MAX * sizeof *all);
 
 	answer->members = weft__scratch_take(&replica->scratch, RAFT_MEMBERS_MAX * sizeof(Pb__MemberStatus *));
@@ -62,6 +64,53 @@ void weft__status_of_members(struct replica *replica, Pb__AdminAnswer *answer)
 	}
 }
 
+static void describe_mirror(const struct mirror_record *record, uint64_t now_ns, Pb__MemberStatus *out)
+{
+	static const uint8_t healths[] = {
+		[MIRROR_CURRENT] = WEFT_RAFT_WELL,
+		[MIRROR_LAGGING] = WEFT_RAFT_LAGGING,
+		[MIRROR_RESTORING] = WEFT_RAFT_RESTORING,
+	};
+	bool is_silent = mirror_record_is_silent(record, now_ns);
+
+	pb__member_status__init(out);
+	out->id = record->member.id;
+	out->name = (char *)record->member.name;
+	out->address = (char *)record->member.address;
+	out->parent = (char *)record->parent;
+	out->durable = !(record->member.flags & ROLE_DISKLESS);
+	out->priority = record->member.priority;
+	out->health = is_silent ? WEFT_RAFT_SILENT : healths[record->state];
+	out->match_index = record->applied_index;
+	out->silent_ns = is_silent ? now_ns - record->heard_ns : 0;
+}
+
+/* Those that are not well come first, since there may be no room for all. */
+void weft__status_of_mirrors(struct replica *replica, Pb__AdminAnswer *answer)
+{
+	Pb__MemberStatus *all = weft__scratch_take(&replica->scratch, MIRRORS_LISTED_MAX * sizeof *all), one;
+	const struct mirror_record *record;
+	size_t listed_bytes = 0;
+
+	answer->mirrors = weft__scratch_take(&replica->scratch, MIRRORS_LISTED_MAX * sizeof(Pb__MemberStatus *));
+	for (int lists_well = 0; all && answer->mirrors && lists_well <= 1; lists_well++) {
+		for (unsigned int i = 0; (record = weft__mirror_record(replica->mirroring.protocol, i)); i++) {
+			describe_mirror(record, weft_worker_now(replica->worker), &one);
+			if ((one.health == WEFT_RAFT_WELL) != lists_well ||
+			    weft__raft_membership_find(weft__raft_membership(replica->raft), one.id))
+				continue;
+			answer->mirror_total++;
+			answer->mirrors_unwell += !lists_well;
+			listed_bytes += pb__member_status__get_packed_size(&one);
+			if (answer->n_mirrors == MIRRORS_LISTED_MAX || listed_bytes > MIRRORS_LISTED_MAX_BYTES)
+				continue;
+			all[answer->n_mirrors] = one;
+			answer->mirrors[answer->n_mirrors] = &all[answer->n_mirrors];
+			answer->n_mirrors++;
+		}
+	}
+}
+
 static const char *why_not_serving(const struct replica *replica, char text[WHY_BYTES])
 {
 	const char *missing = weft__joining_missing_founder(replica);
@@ -69,6 +118,10 @@ static const char *why_not_serving(const struct replica *replica, char text[WHY_
 
 	if (replica->current || replica->joining.hindrance[0])
 		return replica->joining.hindrance;
+	if (replica->mirroring.is_mirror)
+		return replica->status.leader
+			       ? "it is a mirror, and is catching up with its parent"
+			       : "it is a mirror, and reaches no member that hears a leader with mirror support";
 	if (missing) {
 		snprintf(
 			text, WHY_BYTES,
@@ -99,10 +152,15 @@ void weft__status_own(struct replica *replica, Pb__AdminAnswer *answer)
 	const struct storage_status *disk = weft__storage_status(replica->storage);
 	const struct store *store = weft__state_store(replica->state);
 	const struct raft_status *status = &replica->status;
+	struct mirror_status mirror = {.parent = ""};
 
 	if (!own)
 		return;
+	if (replica->mirroring.is_mirror)
+		weft__mirroring_status(replica, &mirror);
 	pb__own_status__init(own);
+	own->is_mirror = mirror.is_mirror;
+	own->parent = (char *)mirror.parent;
 	own->cluster = (char *)replica->opts.cluster;
 	own->group = replica->raft_opts.group;
 	own->name = replica->self.name;

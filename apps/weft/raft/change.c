@@ -9,7 +9,8 @@
 #include <string.h>
 #include <weft/raft.h>
 
-#define EXITS "\vExit status: 0 done; 3 no such member; 5 not done in time (it may still be); 2 wrong usage; 1 other."
+#define EXITS \
+	"\vExit status: 0 on success, 3 if there is no such member, 5 on a timeout (the change may still happen), 2 for a usage error, 1 for other errors."
 
 enum verb { TRANSFER, ADD, REMOVE, SNAPSHOT };
 
@@ -27,7 +28,7 @@ static enum weft_member_role parse_role(const char *text)
 	for (enum weft_member_role role = WEFT_MEMBER_AUTO; role <= WEFT_MEMBER_CLIENT; role++)
 		if (strcmp(text, weft_member_role_name(role)) == 0)
 			return role;
-	usage_error("--role: '%.40s' is none of auto, voter, learner and client", text);
+	usage_error("--role: '%.40s' is not auto, voter, learner or client", text);
 }
 
 static error_t parse(int key, char *arg, struct argp_state *state)
@@ -107,8 +108,9 @@ static int run(enum verb verb, const struct argp *argp, int argc, char **argv)
 
 int command_raft_transfer(int argc, char **argv)
 {
-	static const struct argp argp = {common_options, parse, "[NAME]",
-					 .doc = "Makes the voter NAME lead, or else the best of the others." EXITS};
+	static const struct argp argp = {
+		common_options, parse, "[NAME]",
+		.doc = "Transfers leadership to the voter NAME, or by default to the best other voter." EXITS};
 
 	return run(TRANSFER, &argp, argc, argv);
 }
@@ -116,13 +118,13 @@ int command_raft_transfer(int argc, char **argv)
 int command_raft_add(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
-		{"role", 'r', "ROLE", 0, "voter, learner, client, or auto: as it asks for itself (default)", 0},
+		{"role", 'r', "ROLE", 0, "voter, learner, client, or auto (default) for the member's own setting", 0},
 		CLUSTER_OPTIONS,
 		{0},
 	};
 	static const struct argp argp = {
 		options, parse, "NAME",
-		.doc = "Gives a member a role, or lets one in again that was removed. New members need only be started: they join by themselves." EXITS};
+		.doc = "Assigns a role to a member, readmits one that was removed, or moves a mirror into Raft. New members join without this command." EXITS};
 
 	return run(ADD, &argp, argc, argv);
 }
@@ -131,7 +133,7 @@ int command_raft_remove(int argc, char **argv)
 {
 	static const struct argp argp = {
 		common_options, parse, "NAME",
-		.doc = "Removes a member, dead or alive, if the others are a majority without it." EXITS};
+		.doc = "Removes a member, dead or alive, if the remaining voters still have a majority." EXITS};
 
 	return run(REMOVE, &argp, argc, argv);
 }
@@ -140,7 +142,7 @@ int command_raft_snapshot(int argc, char **argv)
 {
 	static const struct argp argp = {
 		common_options, parse,
-		.doc = "Has a member of this machine take a snapshot, and drop the log before it." EXITS};
+		.doc = "Makes the local member take a snapshot and discard the log before it." EXITS};
 
 	return run(SNAPSHOT, &argp, argc, argv);
 }

@@ -133,8 +133,8 @@ int command_raft_inspect(int argc, char **argv)
 		.options = options,
 		.parser = parse_directory_request,
 		.args_doc = "DIR",
-		.doc = "Shows what is in a member's data directory and checks all of it. Changes nothing; the member may run.\v"
-		       "Exit status: 0 a member can start with it, 1 damaged or unreadable, 2 bad usage, 3 no member's directory.",
+		.doc = "Shows and verifies a member's data directory. It changes nothing, and the member may be running.\v"
+		       "Exit status: 0 if a member can start from it, 1 if it is damaged or unreadable, 2 for a usage error, 3 if it is not a data directory.",
 	};
 	struct weft_storage_report *report;
 	struct directory_request request = {0};

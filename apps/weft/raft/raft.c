@@ -7,12 +7,12 @@
 
 static const struct command commands[] = {
 	{"status", "show the members, with term, log, disk and load", command_raft_status},
-	{"transfer", "make another voter lead", command_raft_transfer},
-	{"add", "give a member a role, or let one in again that was removed", command_raft_add},
+	{"transfer", "transfer leadership to another voter", command_raft_transfer},
+	{"add", "assign a role, or readmit a removed member", command_raft_add},
 	{"remove", "remove a member", command_raft_remove},
-	{"snapshot", "have a member take a snapshot now", command_raft_snapshot},
-	{"inspect", "show and check what is in a member's data directory", command_raft_inspect},
-	{"recover", "go on from one member's directory when the majority is lost for good", command_raft_recover},
+	{"snapshot", "take a snapshot on the local member", command_raft_snapshot},
+	{"inspect", "show and verify a member's data directory", command_raft_inspect},
+	{"recover", "restart the cluster from one member after losing the majority", command_raft_recover},
 };
 
 error_t parse_directory_request(int key, char *arg, struct argp_state *state)

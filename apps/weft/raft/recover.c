@@ -13,7 +13,7 @@
 #include <weft/storage.h>
 
 static const struct argp_option options[] = {
-	{"yes", 'y', NULL, 0, "do not ask: acknowledged changes may be lost", 0},
+	{"yes", 'y', NULL, 0, "do not ask for confirmation; acknowledged changes may be lost", 0},
 	{"json", OPTION_JSON, NULL, 0, "print JSON", 0},
 	{0},
 };
@@ -84,9 +84,9 @@ int command_raft_recover(int argc, char **argv)
 		.options = options,
 		.parser = parse_directory_request,
 		.args_doc = "DIR",
-		.doc = "Makes the stopped member of DIR the only one of its cluster. Only for when a majority of the voters "
-		       "is lost for good: acknowledged changes may be lost.\v"
-		       "Exit status: 0 done, 1 refused or failed, 2 bad usage, 3 no member's directory.",
+		.doc = "Makes the stopped member that owns DIR the only member of its cluster. Use it only when a majority of the voters "
+		       "is permanently lost: acknowledged changes may be lost.\v"
+		       "Exit status: 0 on success, 1 if refused or failed, 2 for a usage error, 3 if it is not a data directory.",
 	};
 	struct weft_storage_report *report = NULL;
 	struct directory_request request = {0};

@@ -29,7 +29,7 @@ static struct verdict judge(const struct weft_raft_status *status)
 				   (member->health <= WEFT_RAFT_DISK_SLOW || member->health == WEFT_RAFT_LAGGING);
 		verdict.unwell += member->health != WEFT_RAFT_WELL;
 	}
-	verdict.unwell += weft_raft_status_storage(status)->quota_full;
+	verdict.unwell += weft_raft_status_storage(status)->quota_full + weft_raft_status_mirrors(status)->unwell;
 	if (status->phase == WEFT_MEMBER_SERVING && status->leader[0] && 2 * verdict.working > verdict.voters) {
 		verdict.word = verdict.unwell || verdict.voters % 2 == 0 ? "degraded" : "healthy";
 		verdict.exit_status = 0;
@@ -59,6 +59,21 @@ static void add_storage_json(json_t *json, const struct weft_raft_storage *stora
 			       json_pack("{sI sI sb ss?}", "used_bytes", (json_int_t)storage->used_bytes, "quota_bytes",
 					 (json_int_t)storage->quota_bytes, "quota_full", storage->quota_full,
 					 "disk_error", storage->disk_error[0] ? storage->disk_error : NULL));
+}
+
+static void add_mirrors_json(json_t *json, const struct weft_raft_mirrors *mirrors)
+{
+	json_t *list = json_array();
+
+	for (unsigned int i = 0; i < mirrors->count; i++) {
+		json_t *mirror = member_json(&mirrors->members[i]);
+
+		json_object_set_new(mirror, "parent", json_string(mirrors->parents[i]));
+		json_array_append_new(list, mirror);
+	}
+	json_object_update_new(json, json_pack("{sb ss? sI so}", "is_mirror", mirrors->is_mirror, "parent",
+					       mirrors->parent[0] ? mirrors->parent : NULL, "mirror_count",
+					       (json_int_t)mirrors->total, "mirrors", list));
 }
 
 static void print_json(const struct weft_raft_status *status, const struct verdict *verdict)
@@ -94,25 +109,36 @@ static void print_json(const struct weft_raft_status *status, const struct verdi
 		json_array_append_new(members, member_json(&status->members[i]));
 	add_storage_json(json, weft_raft_status_storage(status));
 	json_object_set_new(json, "members", members);
+	add_mirrors_json(json, weft_raft_status_mirrors(status));
 	print_json_line(json);
+}
+
+/* Raft's members, then the mirrors. */
+static const struct weft_raft_member *member_at(const struct weft_raft_status *status, unsigned int i)
+{
+	const struct weft_raft_mirrors *mirrors = weft_raft_status_mirrors(status);
+
+	if (i < status->member_count)
+		return &status->members[i];
+	return i - status->member_count < mirrors->count ? &mirrors->members[i - status->member_count] : NULL;
 }
 
 static void print_members(const struct weft_raft_status *status, bool in_full)
 {
+	const struct weft_raft_member *member;
 	int width = 4;
 
-	for (unsigned int i = 0; i < status->member_count; i++)
-		if ((int)strlen(status->members[i].name) > width)
-			width = (int)strlen(status->members[i].name);
+	for (unsigned int i = 0; (member = member_at(status, i)); i++)
+		if ((int)strlen(member->name) > width)
+			width = (int)strlen(member->name);
 	printf("\n%-*s  %-7s  %-20s  %sADDRESS\n", width, "NAME", "ROLE", "HEALTH",
 	       in_full ? "    STORED  ON      PRIORITY  ID                " : "");
-	for (unsigned int i = 0; i < status->member_count; i++) {
-		const struct weft_raft_member *member = &status->members[i];
+	for (unsigned int i = 0; (member = member_at(status, i)); i++) {
 		char health[48];
 
 		if (member->silent_ns)
 			snprintf(health, sizeof health, "silent for %.0f s", (double)member->silent_ns / 1e9);
-		else if (member->health == WEFT_RAFT_RESTORING)
+		else if (member->health == WEFT_RAFT_RESTORING && member->role != WEFT_MEMBER_MIRROR)
 			snprintf(health, sizeof health, "restoring, %" PRIu64 " MiB",
 				 member->snapshot_sent_bytes >> 20);
 		else
@@ -137,6 +163,18 @@ static void print_storage(const struct weft_raft_storage *storage)
 		       storage->used_bytes, storage->quota_bytes);
 }
 
+static void print_mirrors(const struct weft_raft_mirrors *mirrors)
+{
+	if (mirrors->is_mirror)
+		printf("parent    %s\n", mirrors->parent[0] ? mirrors->parent : "(none)");
+	if (!mirrors->total)
+		return;
+	printf("mirrors   %u of %u are well", mirrors->total - mirrors->unwell, mirrors->total);
+	if (mirrors->count < mirrors->total)
+		printf("; %u are listed", mirrors->count);
+	putchar('\n');
+}
+
 static void print_text(const struct weft_raft_status *status, const struct verdict *verdict, bool in_full)
 {
 	printf("cluster   %s is %s", status->cluster, verdict->word);
@@ -146,6 +184,7 @@ static void print_text(const struct weft_raft_status *status, const struct verdi
 	printf("\nmember    %s is %s, at revision %" PRIu64 "%s%s\n", status->name, phases[status->phase],
 	       status->revision, status->hindrance[0] ? ": " : "", status->hindrance);
 	print_storage(weft_raft_status_storage(status));
+	print_mirrors(weft_raft_status_mirrors(status));
 	if (in_full) {
 		printf("group     %016" PRIx64 ", term %" PRIu64 "%s\n", status->group, status->term,
 		       status->quiet ? ", quiet" : "");
@@ -194,14 +233,16 @@ static int show(int argc, char **argv, bool in_full, const char *help)
 }
 
 #define EXITS \
-	"\vExit status: 0 the cluster serves, healthy or degraded; 5 it is unavailable from here; 2 wrong usage; 1 other."
+	"\vExit status: 0 if the cluster is healthy or degraded, 5 if it is unavailable from this host, 2 for a usage error, 1 for other errors."
 
 int command_status(int argc, char **argv)
 {
-	return show(argc, argv, false, "Shows whether the cluster serves, who leads, and how each member is." EXITS);
+	return show(
+		argc, argv, false,
+		"Shows whether the cluster is available, its leader, and the health of each member and mirror." EXITS);
 }
 
 int command_raft_status(int argc, char **argv)
 {
-	return show(argc, argv, true, "Shows the cluster as weft status does, with term, log, disk and load." EXITS);
+	return show(argc, argv, true, "Shows the same as weft status, plus the term, log, disk and load." EXITS);
 }

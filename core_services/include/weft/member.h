@@ -13,16 +13,18 @@
 
 WEFT_BEGIN_DECLS
 
+struct weft_config_entry;
 struct weft_member;
 
 enum weft_member_role {
-	WEFT_MEMBER_AUTO,    /* a voter when one is wanted, else a learner */
+	WEFT_MEMBER_AUTO,    /* a voter when one is wanted, else a learner; a mirror in a large cluster */
 	WEFT_MEMBER_VOTER,   /* counts for majorities, and may lead */
 	WEFT_MEMBER_LEARNER, /* has all that voters have, and no say */
 	WEFT_MEMBER_CLIENT,  /* only serves its machine: needs no disk, and is never made a voter */
+	WEFT_MEMBER_MIRROR,  /* the same, but outside Raft's list, and fed by another member (docs/mirrors.md) */
 };
 
-/* "auto", "voter", "learner", "client", or "?". Gives a static string. Thread: any. */
+/* "auto", "voter", "learner", "client", "mirror", or "?". Gives a static string. Thread: any. */
 WEFT_API const char *weft_member_role_name(enum weft_member_role role);
 
 enum weft_member_profile {
@@ -67,6 +69,8 @@ struct weft_member_opts {
 	 * Large changes get more. 1 ms to 1 h; default 5 s */
 	uint64_t request_timeout_ns;
 	uint64_t drain_timeout_ns; /* the longest that weft_member_drain takes; 1 ms to 1 h; default 3 s */
+	/* With WEFT_MEMBER_AUTO, a new member becomes a mirror if Raft already has this many. 0 (never) to 128; default 16 */
+	unsigned int mirror_threshold;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -87,6 +91,21 @@ WEFT_API void weft_member_close(struct weft_member **member);
 WEFT_API struct weft_worker *weft_member_worker(struct weft_member *member);
 /* Where others reach it; "" if only on this machine. Borrowed until close. Thread: any. */
 WEFT_API const char *weft_member_address(const struct weft_member *member);
+/* Its node, to which more workers may be attached; detach them before close. Borrowed until close. Thread: any. */
+WEFT_API struct weft_node *weft_member_node(struct weft_member *member);
+/* The id that tells its cluster from others of the same name; 0 until it has joined. Thread: owner. */
+WEFT_API uint64_t weft_member_group(const struct weft_member *member);
+
+/* address is "" for a member that has no network. has_overlay: it has announced a version with the overlay and mirrors. */
+typedef void weft_member_peer_fn(const char *name, const char *address, bool has_overlay, void *user);
+/* Calls visit for each other member of Raft that it knows, also on a mirror. The strings are borrowed. Thread: owner. */
+WEFT_API void weft_member_peers(const struct weft_member *member, weft_member_peer_fn *visit, void *user);
+/*
+ * Reads its own copy of the configuration, like weft_config_get with WEFT_CONFIG_STALE. Copies the value to buffer, which must
+ * not be NULL; *out keeps buffer and path. -WEFT_ENOENT, -WEFT_ETRUNCATED, -WEFT_EINVAL. Thread: owner.
+ */
+WEFT_API int weft_member_config_get(const struct weft_member *member, const char *ns, const char *path, void *buffer,
+				    size_t size_bytes, struct weft_config_entry *out);
 
 /*
  * Where another member may be: "NET:ADDRESS", "NAME=NET:ADDRESS+...", or the NAME of one on this machine. It is greeted for as

@@ -74,6 +74,21 @@ struct weft_raft_storage {
 
 /* Of a status that weft_raft_status gave. Borrowed until that is freed. Thread: any. */
 WEFT_API const struct weft_raft_storage *weft_raft_status_storage(const struct weft_raft_status *status);
+
+/* The cluster's mirrors, which are not among a status's `members`. Only the library makes one: fields may be added at its end. */
+struct weft_raft_mirrors {
+	size_t size;
+	bool is_mirror;                 /* the connection's member is one */
+	char parent[WEFT_NAME_MAX + 1]; /* which feeds it, or "" */
+	unsigned int total;             /* that the leader has heard in the last minute; 0 if no leader answered */
+	unsigned int unwell;            /* of those */
+	unsigned int count;             /* listed here: at most 512, and those that are not well are preferred */
+	const struct weft_raft_member *members; /* sorted by name; match_index is the last entry applied */
+	const char *const *parents;             /* of each */
+};
+
+/* Of a status that weft_raft_status gave. Borrowed until that is freed. Thread: any. */
+WEFT_API const struct weft_raft_mirrors *weft_raft_status_mirrors(const struct weft_raft_status *status);
 /* "well", "disk slow" and so on. Gives a static string. Thread: any. */
 WEFT_API const char *weft_raft_health_name(enum weft_raft_health health);
 
@@ -84,7 +99,8 @@ WEFT_API const char *weft_raft_health_name(enum weft_raft_health health);
 WEFT_API int weft_raft_transfer(struct weft_control *control, const char *name, uint64_t deadline_ns);
 /*
  * Gives a member a role, whatever it asks for itself (WEFT_MEMBER_AUTO takes that back), and lets one in again that was
- * removed and still runs. Others join by themselves. Borrows. -WEFT_EINVAL, -WEFT_ETIMEDOUT. Thread: owner.
+ * removed and still runs; a mirror moves into Raft. Others join by themselves. Not WEFT_MEMBER_MIRROR. Borrows.
+ * -WEFT_EINVAL, -WEFT_ETIMEDOUT. Thread: owner.
  */
 WEFT_API int weft_raft_add(struct weft_control *control, const char *name, enum weft_member_role role,
 			   uint64_t deadline_ns);

@@ -84,7 +84,7 @@ static void a_heartbeat_from_within_a_command_passes_a_full_lane(void)
 
 	BOTH_UNTIL(follower->current);
 	peer = weft__peers_named(&leader->peers, names[1]);
-	for (int lane = 0; lane < PEER_LANES; lane++)
+	for (int lane = 0; lane < PEER_MIRROR; lane++)
 		BOTH_UNTIL(peer->outlets[lane].ready);
 	before = leader->status.last_index;
 	fill_lane(peer);

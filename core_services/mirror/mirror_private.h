@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What the files of the mirror protocol share. */
+#ifndef WEFT_MIRROR_MIRROR_PRIVATE_H
+#define WEFT_MIRROR_MIRROR_PRIVATE_H
+
+#include "mirror/mirror.h"
+#include "wire/mirror.pb-c.h"
+#include "wire/scratch.h"
+
+#include <string.h>
+#include <sys/param.h>
+#include <weft/assert.h>
+#include <weft/errors.h>
+#include <weft/random.h>
+
+#define MIRROR_NEVER UINT64_MAX
+/* Each data message takes this much of the window beyond its payload, which bounds how many the transport must queue. */
+#define MIRROR_MESSAGE_COST_BYTES 4096
+#define MIRROR_PRESENCE_MAX_BYTES (MIRROR_CONTROL_MAX_BYTES - 1024)
+#define MIRROR_MESSAGE(name) mirror_message(PB__MIRROR_MESSAGE__TYPE__##name)
+
+struct mirror_link {
+	uint64_t attachment; /* 0: unused */
+	uint64_t heard_ns;
+	char name[RAFT_NAME_MAX + 1];
+	char address[RAFT_ADDRESS_MAX + 1];
+};
+
+/* A state that has `index` is current until end_ns. */
+struct mirror_lease {
+	uint64_t index, end_ns;
+};
+
+struct mirror_child {
+	struct mirror_link link;
+	uint64_t id;
+	char zone[MIRROR_ZONE_MAX + 1];
+	uint64_t echo_ns;    /* its clock in the message that arrived at link.heard_ns */
+	uint64_t next_index; /* 0 until its first ACK */
+	uint64_t sent_bytes, acked_bytes, progress_ns;
+	uint64_t membership_hash; /* of the last one that it was sent */
+	uint64_t read_id;
+	enum { CHILD_READ_NONE, CHILD_READ_WAITING, CHILD_READ_IN_BARRIER, CHILD_READ_CONFIRMED } read;
+	uint32_t subtree_size;
+	bool is_current, heartbeat_due;
+};
+
+struct mirror_search {
+	struct mirror_link candidate;
+	uint64_t next_ns; /* when the candidate is given up, or the next one is asked */
+	unsigned int failures, redirects;
+	unsigned int position; /* in the order of preference among the roots, in quarters */
+};
+
+struct mirror_reads {
+	enum { READS_IDLE, READS_DUE, READS_ASKED, READS_CONFIRMED } phase;
+	uint64_t wanted, number; /* the highest that the host has asked for, and that this round covers */
+	uint64_t id, index;
+};
+
+struct mirror_presence {
+	uint8_t *outgoing; /* a packed PresenceList */
+	size_t outgoing_bytes;
+	bool is_urgent;
+	uint64_t next_ns; /* when a mirror adds its own record, or a root forwards or expires them */
+	enum mirror_state reported;
+	uint64_t leads_since_ns; /* 0: this member does not lead */
+	struct mirror_record **records;
+	unsigned int count;
+};
+
+struct mirror {
+	struct mirror_opts opts;
+	struct weft_random random;
+	struct scratch scratch;
+	uint8_t *out;
+	uint64_t now_ns;
+	bool is_mirror;
+
+	/* From Raft on a root, from the parent on a mirror. */
+	const struct raft_log *log;
+	const struct raft_membership *membership;
+	uint64_t applied_index, leader, term;
+	struct mirror_lease lease; /* its index has been applied */
+
+	/* Towards the parent. */
+	struct mirror_link parent;
+	struct mirror_search search;
+	struct mirror_lease latest, goal; /* the goal stays until it is applied, so that it is reached under load */
+	uint64_t path[MIRROR_DEPTH_MAX + 1];
+	unsigned int depth;
+	uint64_t route_changes;
+	uint64_t received_bytes, acked_bytes;
+	uint64_t loaded_bytes; /* 0: no snapshot is being loaded */
+	bool ack_due, was_current;
+	struct raft_log ring, proposals;
+	uint64_t forwarded_index;
+	struct mirror_reads reads;
+
+	/* Towards the children. */
+	struct mirror_child children[MIRROR_FANOUT_MAX];
+	uint64_t heartbeat_ns;
+	struct mirror_child *saving_for;
+	uint64_t saving_index, saved_bytes;
+	bool in_barrier;
+
+	struct mirror_presence presence;
+	struct raft_membership members; /* of a mirror */
+};
+
+#define FOR_EACH_CHILD(child, mirror)                                                \
+	for (struct mirror_child *child = (struct mirror_child *)(mirror)->children; \
+	     child < (mirror)->children + MIRROR_FANOUT_MAX; child++)                \
+		if (child->link.attachment)
+
+static inline Pb__MirrorMessage mirror_message(Pb__MirrorMessage__Type type)
+{
+	Pb__MirrorMessage message = PB__MIRROR_MESSAGE__INIT;
+
+	message.type = type;
+	return message;
+}
+
+static inline ProtobufCBinaryData mirror_bytes(const void *data, size_t len_bytes)
+{
+	return (ProtobufCBinaryData){len_bytes, (uint8_t *)data};
+}
+
+static inline bool mirror_link_is(const struct mirror_link *link, const char *name, uint64_t attachment)
+{
+	return link->attachment && link->attachment == attachment && strcmp(link->name, name) == 0;
+}
+
+/* mirror.c */
+/* Fills in the group and the attachment. */
+void weft__mirror_send(struct mirror *mirror, const struct mirror_link *to, Pb__MirrorMessage *message);
+/* Tells the other end, and frees the link. */
+void weft__mirror_detach(struct mirror *mirror, struct mirror_link *link);
+/* Printable ASCII of at most that length. */
+bool weft__mirror_text_valid(const char *text, size_t max_bytes);
+void weft__mirror_link_set(struct mirror_link *link, const char *name, const char *address, uint64_t attachment);
+
+/* children.c */
+void weft__mirror_on_attach(struct mirror *mirror, const char *name, const Pb__MirrorMessage *message);
+int weft__mirror_from_child(struct mirror *mirror, struct mirror_child *child, const Pb__MirrorMessage *message);
+void weft__mirror_drop_child(struct mirror *mirror, struct mirror_child *child);
+uint64_t weft__mirror_poll_children(struct mirror *mirror);
+
+/* feed.c */
+/* Sends entries or a snapshot as far as the window allows. true: there is more to send now. */
+bool weft__mirror_feed(struct mirror *mirror, struct mirror_child *child);
+int weft__mirror_on_entries(struct mirror *mirror, const Pb__MirrorMessage *message);
+int weft__mirror_on_snapshot(struct mirror *mirror, const Pb__MirrorMessage *message);
+void weft__mirror_cancel_load(struct mirror *mirror);
+
+/* parent.c */
+int weft__mirror_from_parent(struct mirror *mirror, const Pb__MirrorMessage *message);
+void weft__mirror_drop_parent(struct mirror *mirror);
+uint64_t weft__mirror_poll_parent(struct mirror *mirror);
+
+/* search.c */
+int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *message);
+void weft__mirror_candidate_failed(struct mirror *mirror);
+uint64_t weft__mirror_poll_search(struct mirror *mirror);
+
+/* presence.c */
+/* Records from below: the leader stores them, and others queue them. */
+int weft__mirror_take_presence(struct mirror *mirror, ProtobufCBinaryData list, bool is_urgent);
+/* Queues this mirror's own record if that is due. */
+void weft__mirror_report(struct mirror *mirror);
+uint64_t weft__mirror_poll_presence(struct mirror *mirror);
+void weft__mirror_forget_records(struct mirror *mirror);
+
+#endif

@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Finding a parent: a mirror asks a Raft member, and follows redirections down the tree. It keeps its old parent until a new one
+ * accepts it, so a false alarm or an election leaves the tree as it is.
+ */
+#include "cluster/roles.h"
+#include "mirror/mirror_private.h"
+
+#include <weft/hash.h>
+
+/* A lease that has not been renewed for so long starts a search. Deeper mirrors wait, since an ancestor may move them all. */
+#define OVERDUE_NS (600 * MIRROR_MS)
+#define OVERDUE_PER_LEVEL_NS (200 * MIRROR_MS)
+#define REPLY_TIMEOUT_NS (300 * MIRROR_MS)
+#define PAUSE_MIN_NS (4 * MIRROR_MS)
+#define DOUBLINGS_MAX 7u
+#define TRIES_PER_ROOT 4 /* if only its descendants refuse: they may be just starting */
+
+/* Higher is better: own zone first, the leader last, and otherwise spread by hash. A zone without roots sticks together. */
+static uint64_t preference(const struct mirror *mirror, const struct raft_member *root)
+{
+	const struct raft_member *self = mirror->opts.self;
+	bool is_near = !((root->flags ^ self->flags) & ROLE_ZONE_MASK);
+	uint64_t key = is_near || !mirror->opts.zone[0] ? self->id : weft_hash_string(mirror->opts.zone);
+
+	if (weft__level_of(root) < FEATURE_LEVEL_MIRRORS || strcmp(root->name, self->name) == 0)
+		return 0;
+	return (uint64_t)is_near << 63 | (uint64_t)(root->id != mirror->leader) << 62 |
+	       weft_hash_u64(key ^ root->id) >> 2 | 1;
+}
+
+/* The nth best, starting over after the last. NULL: no member serves mirrors. */
+static const struct raft_member *nth_root(const struct mirror *mirror, unsigned int nth)
+{
+	const struct raft_membership *members = &mirror->members;
+	uint64_t scores[RAFT_MEMBERS_MAX];
+	unsigned int usable = 0;
+
+	for (unsigned int i = 0; i < members->count; i++) {
+		scores[i] = preference(mirror, &members->members[i]);
+		usable += scores[i] != 0;
+	}
+	for (unsigned int i = 0; usable && i < members->count; i++) {
+		unsigned int better = 0;
+
+		for (unsigned int j = 0; j < members->count; j++)
+			better += scores[j] > scores[i];
+		if (better == nth % usable)
+			return &members->members[i];
+	}
+	return NULL;
+}
+
+void weft__mirror_candidate_failed(struct mirror *mirror)
+{
+	struct mirror_search *search = &mirror->search;
+	uint64_t pause_ns = PAUSE_MIN_NS << MIN(search->failures, DOUBLINGS_MAX);
+
+	search->candidate.attachment = 0;
+	search->position += search->redirects ? 1 : TRIES_PER_ROOT;
+	search->failures++;
+	search->next_ns = mirror->now_ns + pause_ns / 2 + weft_random_below(&mirror->random, pause_ns);
+}
+
+static void ask(struct mirror *mirror, const char *name, const char *address)
+{
+	Pb__MirrorMessage attach = MIRROR_MESSAGE(ATTACH);
+	struct mirror_search *search = &mirror->search;
+
+	if (!name[0] || search->redirects > MIRROR_DEPTH_MAX || strcmp(name, mirror->opts.self->name) == 0 ||
+	    (mirror->parent.attachment && strcmp(name, mirror->parent.name) == 0)) {
+		weft__mirror_candidate_failed(mirror);
+		return;
+	}
+	weft__mirror_link_set(&search->candidate, name, address, weft_random_next(&mirror->random) | 1);
+	search->next_ns = mirror->now_ns + REPLY_TIMEOUT_NS * (1 + MIN(search->failures, DOUBLINGS_MAX) / 2);
+	attach.id = mirror->opts.self->id;
+	attach.address = (char *)mirror->opts.self->address;
+	attach.zone = (char *)mirror->opts.zone;
+	attach.time_ns = mirror->now_ns;
+	weft__mirror_send(mirror, &search->candidate, &attach);
+}
+
+int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *message)
+{
+	struct mirror_search *search = &mirror->search;
+
+	if (message->type == PB__MIRROR_MESSAGE__TYPE__HEARTBEAT) {
+		weft__mirror_drop_parent(mirror);
+		mirror->parent = search->candidate;
+		search->candidate.attachment = 0;
+		return weft__mirror_from_parent(mirror, message);
+	}
+	if (message->type == PB__MIRROR_MESSAGE__TYPE__REDIRECT) {
+		search->redirects += message->name[0] != 0;
+		ask(mirror, message->name, message->address);
+		return 0;
+	}
+	weft__mirror_candidate_failed(mirror);
+	return message->type == PB__MIRROR_MESSAGE__TYPE__DETACH ? 0 : -WEFT_EPROTO;
+}
+
+uint64_t weft__mirror_poll_search(struct mirror *mirror)
+{
+	uint64_t overdue_ns = MIN(OVERDUE_NS + mirror->depth * OVERDUE_PER_LEVEL_NS, MIRROR_LEASE_NS);
+	uint64_t margin_ns = MIRROR_LEASE_NS - overdue_ns;
+	struct mirror_search *search = &mirror->search;
+	const struct raft_member *root;
+
+	if (mirror->parent.attachment && mirror->now_ns + margin_ns < mirror->latest.end_ns) {
+		weft__mirror_detach(mirror, &search->candidate);
+		search->failures = search->position = 0;
+		search->next_ns = 0;
+		return mirror->latest.end_ns - margin_ns;
+	}
+	if (mirror->now_ns < search->next_ns)
+		return search->next_ns;
+	if (search->candidate.attachment) {
+		weft__mirror_candidate_failed(mirror);
+	} else {
+		root = nth_root(mirror, search->position / TRIES_PER_ROOT);
+		search->redirects = 0;
+		ask(mirror, root ? root->name : "", root ? root->address : "");
+	}
+	return search->next_ns;
+}

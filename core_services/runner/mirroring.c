@@ -1,0 +1,247 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs the mirror protocol (mirror/mirror.h) on a member. A mirror keeps an idle Raft instance, so that a leader can add it to
+ * Raft's list at any time; it then keeps its state, and skips the entries that it already has.
+ */
+#include "runner/runner.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <sys/param.h>
+
+#define UNCONFIRMED_NS (2000 * RUNNER_MS) /* without a lease for so long, a mirror contacts its seeds again */
+
+static void send_message(void *user, const char *name, const char *address, enum mirror_lane lane, const void *data,
+			 size_t len_bytes)
+{
+	struct replica *replica = user;
+	struct peer *peer = weft__peers_want_mirror(&replica->peers, name);
+
+	if (!peer)
+		return;
+	weft__peer_hearsay(peer, address);
+	weft__peer_send(peer, lane == MIRROR_DATA ? PEER_MIRROR_DATA : PEER_MIRROR, data, len_bytes);
+}
+
+static void apply(void *user, const struct raft_entries *entries)
+{
+	struct replica *replica = user;
+	const struct raft_entry *entry = entries->data;
+	int rc = 0;
+
+	weft__state_set_pulse(replica->state, NULL, NULL);
+	for (uint32_t i = 0; rc == 0 && i < entries->count; i++, entry = weft__raft_entry_next(entry))
+		rc = weft__replica_apply_entry(replica, entries->first_index + i, entry,
+					       weft_worker_now(replica->worker));
+	if (rc < 0)
+		weft__replica_fail(replica, "applying its log", rc);
+	weft__front_applied(replica->front);
+}
+
+static void readable(void *user, uint64_t number)
+{
+	weft__requests_readable(user, number);
+}
+
+static void propose(void *user, const void *command, size_t len_bytes)
+{
+	struct replica *replica = user;
+
+	if (replica->mirroring.is_mirror)
+		(void)weft__mirror_propose(replica->mirroring.protocol, command, len_bytes);
+	else if (!weft__replica_leads(replica) || weft__requests_check(command, len_bytes, replica) == 0)
+		weft__replica_step(replica,
+				   &(struct raft_event){RAFT_PROPOSE, .data = command, .len_bytes = len_bytes});
+}
+
+static void on_barrier(int status, const void *data, size_t len_bytes, void *user)
+{
+	struct replica *replica = user;
+
+	(void)data;
+	(void)len_bytes;
+	replica->mirroring.barrier = status == 0 ? BARRIER_SUCCEEDED : BARRIER_FAILED;
+	replica->stirred = true;
+}
+
+static int barrier(void *user)
+{
+	return weft__replica_barrier(user, on_barrier, user);
+}
+
+static int save_begin(void *user)
+{
+	struct replica *replica = user;
+	int rc = -WEFT_EBUSY;
+
+	if (replica->snapshots.stage != SNAPSHOT_SAVING &&
+	    (replica->mirroring.is_mirror || replica->state_index == replica->status.applied_index))
+		rc = weft__state_save_begin(replica->state);
+	replica->mirroring.is_saving = rc == 0;
+	return rc;
+}
+
+static size_t save_next(void *user, void *out, size_t size_bytes)
+{
+	return weft__state_save_next(((struct replica *)user)->state, out, size_bytes);
+}
+
+static void save_end(void *user)
+{
+	struct replica *replica = user;
+
+	weft__state_save_end(replica->state);
+	replica->mirroring.is_saving = false;
+}
+
+/* Another parent would not help with a newer format or too little memory. */
+static int check_load(struct replica *replica, int rc)
+{
+	if (rc < 0 && rc != -WEFT_EPROTO)
+		weft__replica_fail(replica, "loading a snapshot", rc);
+	return rc;
+}
+
+static int load(void *user, uint64_t offset_bytes, const void *data, size_t len_bytes)
+{
+	struct replica *replica = user;
+	struct state **incoming = &replica->mirroring.incoming;
+	int rc = offset_bytes ? 0 : weft__state_open(&(struct state_opts){.shared = true}, incoming);
+
+	return check_load(replica, rc < 0 ? rc : weft__state_load(*incoming, data, len_bytes));
+}
+
+static int load_end(void *user, uint64_t index)
+{
+	struct replica *replica = user;
+	struct state **incoming = &replica->mirroring.incoming;
+	int rc = index ? weft__state_load_end(*incoming, weft_worker_now(replica->worker)) : 0;
+
+	if (index && rc == 0) {
+		weft_log(WEFT_LOG_INFO, "member", "%s has loaded a snapshot of entry %" PRIu64 " from its parent",
+			 replica->self.name, index);
+		weft__snapshots_abandon(replica);
+		weft__replica_replace_state(replica, incoming, index);
+	}
+	weft__state_close(incoming);
+	return check_load(replica, rc);
+}
+
+static void duplicate(void *user, const struct raft_member *member)
+{
+	(void)user;
+	weft_log(WEFT_LOG_WARN, "member", "two mirrors are named %s: rename the one at %s", member->name,
+		 member->address[0] ? member->address : "an unknown address");
+}
+
+int weft__mirroring_open(struct replica *replica)
+{
+	static const struct mirror_calls calls = {send_message, apply,    readable, propose,  barrier,  save_begin,
+						  save_next,    save_end, load,     load_end, duplicate};
+	struct mirror_opts opts;
+
+	weft__mirror_opts_init(&opts);
+	opts.self = &replica->self;
+	opts.zone = replica->opts.zone ?: "";
+	opts.group = replica->raft_opts.group;
+	opts.seed = replica->raft_opts.seed;
+	opts.calls = &calls;
+	opts.user = replica;
+	return weft__mirror_open(&opts, &replica->mirroring.protocol);
+}
+
+const struct raft_membership *weft__replica_membership(const struct replica *replica)
+{
+	if (replica->mirroring.is_mirror)
+		return weft__mirror_membership(replica->mirroring.protocol);
+	return replica->raft ? weft__raft_membership(replica->raft) : NULL;
+}
+
+static void set_mode(struct replica *replica, bool is_mirror)
+{
+	weft_log(WEFT_LOG_INFO, "member", "%s %s", replica->self.name,
+		 is_mirror ? "becomes a mirror" : "stops being a mirror: it has been added to Raft");
+	replica->mirroring.is_mirror = is_mirror;
+	replica->behind_ns = 0;
+	replica->read_asked = 0;
+	weft__requests_repeat(replica);
+}
+
+void weft__mirroring_start(struct replica *replica, const void *membership, size_t len_bytes)
+{
+	struct mirroring *mirroring = &replica->mirroring;
+	struct raft_membership members;
+	struct raft_status raft;
+
+	weft__raft_status(replica->raft, &raft);
+	if (raft.leader || raft.applied_index < raft.commit_index ||
+	    weft__raft_membership_decode(membership, len_bytes, &members) < 0)
+		return;
+	if (!mirroring->is_mirror) {
+		mirroring->since_ns = weft_worker_renew_now(replica->worker);
+		set_mode(replica, true);
+	}
+	weft__mirror_start(mirroring->protocol, &members, replica->state_index, weft_worker_now(replica->worker));
+}
+
+void weft__mirroring_status(const struct replica *replica, struct mirror_status *out)
+{
+	weft__mirror_status(replica->mirroring.protocol, weft_worker_now(replica->worker), out);
+}
+
+bool weft__mirroring_is_settled(const struct replica *replica)
+{
+	struct mirror_status status;
+
+	weft__mirroring_status(replica, &status);
+	return weft_worker_now(replica->worker) <
+	       MAX(status.lease_end_ns, replica->mirroring.since_ns) + UNCONFIRMED_NS;
+}
+
+bool weft__mirroring_review(struct replica *replica)
+{
+	struct mirroring *mirroring = &replica->mirroring;
+	struct raft_status *raft = &replica->status;
+	struct mirror_status status;
+
+	if (raft->leader) { /* a leader sends Raft's messages only to those in its list */
+		weft__mirror_stop(mirroring->protocol);
+		set_mode(replica, false);
+		return false;
+	}
+	weft__mirroring_status(replica, &status);
+	if (status.route_changes != mirroring->route_changes)
+		weft__requests_repeat(replica);
+	mirroring->route_changes = status.route_changes;
+	raft->leader = status.leader;
+	raft->term = MAX(raft->term, status.term);
+	raft->last_index = raft->applied_index = status.applied_index;
+	raft->commit_index = raft->leader_commit_index = status.commit_index;
+	return status.is_current;
+}
+
+void weft__mirroring_poll(struct replica *replica)
+{
+	struct mirroring *mirroring = &replica->mirroring;
+	const struct raft_status *status = &replica->status;
+	bool is_usable = weft__replica_is_current(replica) && replica->state_index == status->applied_index;
+	struct mirror_root root = {weft__raft_entries(replica->raft), weft__raft_membership(replica->raft),
+				   status->applied_index, status->term, is_usable ? status->leader : 0};
+
+	if (mirroring->barrier != BARRIER_NONE)
+		weft__mirror_barrier_done(mirroring->protocol, mirroring->barrier == BARRIER_SUCCEEDED);
+	mirroring->barrier = BARRIER_NONE;
+	mirroring->deadline_ns = weft__mirror_poll(mirroring->protocol, mirroring->is_mirror ? NULL : &root,
+						   weft_worker_now(replica->worker));
+}
+
+const struct mirror_record *weft__mirroring_find(const struct replica *replica, const char *name)
+{
+	const struct mirror_record *record;
+
+	for (unsigned int i = 0; (record = weft__mirror_record(replica->mirroring.protocol, i)); i++)
+		if (strcmp(record->member.name, name) == 0 &&
+		    !mirror_record_is_silent(record, weft_worker_now(replica->worker)))
+			return record;
+	return NULL;
+}
