@@ -91,6 +91,7 @@ _weft_options()
 	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --json --help" ;;
 	status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
 	raft-add) echo "--role= --cluster= --member= --timeout= --json --help" ;;
+	sim) echo "--hosts= --seed= --topology= --to= --percent= --partitions= --duration= --rate= --latency= --probe-interval= --svg= --json --help" ;;
 	raft-inspect) echo "--json --help" ;;
 	raft-recover) echo "--yes --json --help" ;;
 	*) echo "--help --version" ;;
@@ -115,6 +116,9 @@ _weft_value()
 	perf--cores | perf-c) words=$(_weft_core_pairs) ;;
 	info--workers | info-w | doctor--workers | doctor-w) words="1 2 4 8" ;;
 	info--cores | info-c | doctor--cores | doctor-c | share--cores | share-c) words="0 0-1 package:0 core:0 numa:0" ;;
+	sim--topology | sim-t | sim--to) words="mesh hyparview client-server: static:" ;;
+	sim--svg) _weft_files -f "$word" ;;
+	sim--[hsprdl]*) ;; # numbers
 	up--members | up-m) words="1 3 5 7" ;;
 	up--data-dir | up-d) _weft_files -d "$word" ;;
 	info--xml | info-x | doctor--xml | doctor-x) _weft_files -f "$word" ;;
@@ -140,7 +144,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf up status config registry raft help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf up status config registry raft sim help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -161,6 +165,7 @@ _weft()
 		*,-*) words=$(_weft_options "$command") ;;
 		perf,*) words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move" ;;
 		config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
+		sim,*) words="join failure partition churn switch" ;;
 		send,*) words=$(_weft_nodes) ;;
 		share,*) words="udp: dpdk:" ;;
 		raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;

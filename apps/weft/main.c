@@ -26,6 +26,7 @@ static const struct command commands[] = {
 	{"registry", "find services by name, or run a command under one", command_registry},
 	{"status", "show the cluster's health, leader and members", command_status},
 	{"raft", "manage the cluster's members and their data directories", command_raft},
+	{"sim", "simulate an overlay of up to 16,384 hosts", command_sim},
 };
 #define COMMAND_COUNT (sizeof commands / sizeof *commands)
 #define COMMANDS_MAX 32
