@@ -147,11 +147,11 @@ static void draw_convergence(const struct sim_run *run, FILE *file)
 			worst = fmin(worst, (double)run->steps[i].agreeing / run->steps[i].running);
 		fprintf(file, "%.1f,%.1f ", step_x(run, first), share_y(worst));
 	}
-	fprintf(file, "'/>\n<text x='%.0f' y='480' fill='" BLUE "'>hosts that know all members</text>\n", PLOT_X);
+	fprintf(file, "'/>\n<text x='%.0f' y='480' fill='" BLUE "'>hosts with a correct member list</text>\n", PLOT_X);
 	if (run->broadcast_count)
 		fprintf(file,
 			"<text x='%.0f' y='480' fill='" ORANGE "'>hosts that a broadcast sent then reached</text>\n",
-			PLOT_X + 220);
+			PLOT_X + 225);
 }
 
 void sim_draw(const struct sim_run *run, const char *scenario, FILE *file)

@@ -27,5 +27,6 @@ void call_workers();
 void call_drivers();
 void call_nets();
 void call_fabric();
+void call_overlay();
 
 #endif

@@ -12,5 +12,6 @@ int main()
 	call_drivers();
 	call_nets();
 	call_fabric();
+	call_overlay();
 	return 0;
 }
