@@ -91,7 +91,7 @@ void weft__log_shrink(struct weft__message_log *log)
 {
 	if (weft__log_is_empty(log))
 		weft__log_clear(log);
-	else if (weft__log_allocated_bytes(log) > 4 * weft__log_bytes_from(log, log->first))
+	else if (weft__log_allocated_bytes(log) > 3 * weft__log_bytes_from(log, log->first))
 		(void)resize(log, log->next - log->first, payload_bytes(log));
 }
 

@@ -148,13 +148,11 @@ void weft__announce_expect(struct weft__broadcast *broadcast, struct weft__broad
 void weft__announce_progress(struct weft__broadcast *broadcast, struct weft__broadcast_stream *stream,
 			     bool is_new_round)
 {
-	bool is_urgent = is_new_round || stream->is_new_parent, is_settled;
-	uint64_t version;
+	bool is_urgent = is_new_round || stream->is_new_parent;
 
 	/* In a mesh all have heard from the origin, and only children wait for this member. */
 	if (is_urgent && weft_list_empty(&stream->children))
-		is_urgent = strcmp(weft__membership_topology(broadcast->membership, &version, &is_settled), "mesh") !=
-			    0;
+		is_urgent = strcmp(weft__membership_topology(broadcast->membership, NULL, NULL), "mesh") != 0;
 	weft__announce_change(broadcast, stream, is_urgent);
 	/* A new round does not excuse a parent that owes messages. */
 	if (is_new_round && stream->offered_next > stream->history.next)
@@ -180,7 +178,7 @@ static void graft(struct weft__broadcast *broadcast, struct weft__broadcast_stre
 	if (stream->is_retired)
 		weft__announce_change(broadcast, stream, false);
 	stream->parent = parent;
-	stream->repair_end = next;
+	stream->repair_end = stream->has_position ? next : 0;
 	stream->is_new_parent = stream->must_ack = true;
 	weft__tree_send_ack(broadcast, stream);
 	weft__stream_schedule_sweep(broadcast);

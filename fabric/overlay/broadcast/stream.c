@@ -7,6 +7,7 @@
 #define STREAMS_MAX ((size_t)2 * WEFT_OVERLAY_MEMBERS_MAX)
 #define HISTORY_NS ((int64_t)(30000 * OVERLAY_MS))
 #define SWEEP_NS (5000 * OVERLAY_MS)
+#define PRESSURE_SWEEP_NS (50 * OVERLAY_MS)
 #define HISTORY_MAX_BYTES (4 * OVERLAY_MIB)
 #define HISTORY_MIN_BYTES (256 * OVERLAY_KIB)
 #define LARGE_BYTES (HISTORY_MIN_BYTES / 2)
@@ -110,6 +111,12 @@ size_t weft__stream_window_bytes(const struct weft__broadcast *broadcast)
 	return history_limit_bytes(broadcast) / 4;
 }
 
+static void trim(struct weft__message_log *history, size_t limit_bytes)
+{
+	while (weft__log_bytes_from(history, 0) > limit_bytes)
+		weft__log_advance(history, history->first + 1);
+}
+
 bool weft__stream_store(struct weft__broadcast *broadcast, struct weft__broadcast_stream *stream, uint64_t seq,
 			const struct weft_overlay_message *message, int64_t sent_ns)
 {
@@ -121,8 +128,7 @@ bool weft__stream_store(struct weft__broadcast *broadcast, struct weft__broadcas
 	begin_change(broadcast, history);
 	if (seq > history->next)
 		weft__log_advance(history, seq);
-	while (weft__log_bytes_from(history, 0) > limit_bytes)
-		weft__log_advance(history, history->first + 1);
+	trim(history, limit_bytes);
 	if (broadcast->allocated_bytes < ALLOCATED_MAX_BYTES)
 		copy = weft__log_append(history, message->len_bytes, message->service, sent_ns);
 	if (copy && message->len_bytes)
@@ -134,7 +140,8 @@ bool weft__stream_store(struct weft__broadcast *broadcast, struct weft__broadcas
 
 void weft__stream_schedule_sweep(struct weft__broadcast *broadcast)
 {
-	weft__broadcast_schedule(broadcast, &broadcast->sweep_ns, SWEEP_NS);
+	weft__broadcast_schedule(broadcast, &broadcast->sweep_ns,
+				 broadcast->allocated_bytes > 2 * BUDGET_BYTES ? PRESSURE_SWEEP_NS : SWEEP_NS);
 }
 
 static bool is_origin_live(const struct weft__broadcast *broadcast, const struct weft__broadcast_stream *stream)
@@ -149,6 +156,7 @@ static bool is_origin_live(const struct weft__broadcast *broadcast, const struct
 void weft__stream_sweep(struct weft__broadcast *broadcast)
 {
 	int64_t expiry_ns = (int64_t)broadcast->context->now_ns - HISTORY_NS;
+	size_t limit_bytes = history_limit_bytes(broadcast);
 
 	broadcast->sweep_ns = WEFT_NEVER;
 	WEFT_LIST_FOR_EACH(link, &broadcast->streams) {
@@ -157,6 +165,7 @@ void weft__stream_sweep(struct weft__broadcast *broadcast)
 		uint64_t keep = is_origin_live(broadcast, stream) ? 1 : 0;
 
 		begin_change(broadcast, history);
+		trim(history, limit_bytes); /* its share may have shrunk since its last message */
 		while (history->next - history->first > keep &&
 		       weft__log_entry(history, history->first)->time_ns < expiry_ns)
 			weft__log_advance(history, history->first + 1);

@@ -274,7 +274,7 @@ static void accept_message(struct weft__broadcast *broadcast, struct weft__broad
 	weft__tree_push(broadcast, stream);
 	weft__announce_progress(broadcast, stream, false);
 	schedule_ack(broadcast, stream, weft_list_empty(&stream->children) ? seq + 1 : 0);
-	context->stats.broadcasts_repaired += stream->is_delivering && seq < stream->repair_end;
+	context->stats.broadcasts_repaired += seq < stream->repair_end;
 	stream->is_delivering |= sent_ns >= joined_ns && stream->origin != context->id;
 	message->missed = stream->missed;
 	stream->missed = 0;

@@ -130,9 +130,7 @@ static void spread(struct request *request)
 /* Where any member may link to any other, one relay nearly always does, so the search widens only step by step. */
 static unsigned int relay_limit(const struct weft__router *router, const struct weft__route_session *session)
 {
-	uint64_t version;
-	bool is_settled;
-	const char *topology = weft__membership_topology(router->membership, &version, &is_settled);
+	const char *topology = weft__membership_topology(router->membership, NULL, NULL);
 	unsigned int limit = session->route.count ? session->route.count - 1 : 1 + session->discoveries / 2;
 
 	if (strcmp(topology, "mesh") != 0 && strcmp(topology, "hyparview") != 0)
@@ -264,9 +262,8 @@ void weft__discovery_reset(struct weft__router *router, struct weft__route_sessi
 bool weft__discovery_prepare(struct weft__router *router, struct weft__route_session *session)
 {
 	uint64_t version, now_ns = router->context->now_ns;
-	bool is_settled;
 
-	(void)weft__membership_topology(router->membership, &version, &is_settled);
+	(void)weft__membership_topology(router->membership, &version, NULL);
 	if (version != session->topology_version && (session->route.count > 2 || session->discoveries ||
 						     !weft__membership_may_link(router->membership, session->peer->id)))
 		weft__discovery_reset(router, session, false);
