@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A member of an overlay, on a worker of a node. weftd runs one; a program can run its own. The member has the node's name.
- * Callbacks come only from the worker's turn, never from inside these calls, and may make any of them but weft_mesh_close.
+ * Callbacks come from the worker's turn, and from inside the calls that say "Not inside a callback". They may make all others.
  */
 #ifndef WEFT_MESH_H
 #define WEFT_MESH_H
@@ -17,11 +17,11 @@ struct weft_mesh_opts {
 	size_t size;
 	const char *cluster; /* default $WEFT_CLUSTER, else "weft" */
 	uint64_t cluster_id; /* tells clusters with one name apart; members ignore those with another. Default 0 */
-	const char
-		*worker_name;  /* of the worker that all members run on, as in "NODE/NAME"; default: none, the first */
-	const char *advertise; /* "NET:ADDRESS+...": where others reach it; default: where the node listens */
-	const char *zone;      /* default none */
-	const char *topology;  /* until it learns of a switch; default "hyparview" */
+	/* The name under which every member has attached its worker (weft_attach). Default none: the node's only worker */
+	const char *worker_name;
+	const char *advertise;      /* "NET:ADDRESS+...": where others reach it; default: where the node listens */
+	const char *zone;           /* default none */
+	const char *topology;       /* until it learns of a switch; default "hyparview" */
 	uint64_t probe_interval_ns; /* the failure detector's other times follow from it; 0: the default */
 };
 
@@ -31,18 +31,34 @@ WEFT_API void weft_mesh_opts_init(struct weft_mesh_opts *opts, size_t size);
  * -WEFT_ENOMEM. Thread: owner of worker. */
 WEFT_API int weft_mesh_open(struct weft_node *node, struct weft_worker *worker, const struct weft_mesh_opts *opts,
 			    struct weft_mesh **out);
-/* Ends it at once; without weft_mesh_leave, others will find it dead. Sets *mesh to NULL. Thread: owner. */
+/* Ends it at once; without weft_mesh_leave, others will find it dead. Sets *mesh to NULL. Not inside a callback.
+ * Thread: owner. */
 WEFT_API void weft_mesh_close(struct weft_mesh **mesh);
 
 /* Joins through any member, in the background: "NET:ADDRESS", "NAME=NET:ADDRESS+..." or the NAME of a node on this host.
- * Copies. -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner. */
+ * Copies. -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOSPC (256 seeds without a name have not answered). Not inside a callback.
+ * Thread: owner. */
 WEFT_API int weft_mesh_join(struct weft_mesh *mesh, const char *seed);
 /* Sends what it has accepted and tells the others that it leaves. Call it between turns until it returns 0 instead of
- * -WEFT_EAGAIN, then close. Thread: owner. */
+ * -WEFT_EAGAIN, then close. Not inside a callback. Thread: owner. */
 WEFT_API int weft_mesh_leave(struct weft_mesh *mesh);
 
 /* Calls visit for each member in the table, this one included. Borrows user. Thread: owner. */
 WEFT_API void weft_mesh_members(const struct weft_mesh *mesh, weft_overlay_member_fn *visit, void *user);
+/* Calls visit for that member. False: it is not in the table. Borrows user. Thread: owner. */
+WEFT_API bool weft_mesh_find(const struct weft_mesh *mesh, uint64_t member, weft_overlay_member_fn *visit, void *user);
+/* Why the last attempt to connect to a member or seed failed; 0 if it did not, or none was made lately. -WEFT_ENOENT: its node
+ * runs, but has no worker named worker_name. Thread: owner. */
+WEFT_API int weft_mesh_link_error(const struct weft_mesh *mesh, uint64_t member);
+
+/* Changes the topology of all members. The highest version wins; 0 is one more than the highest known. Copies. -WEFT_EINVAL,
+ * -WEFT_ENOMEM. Not inside a callback. Thread: owner. */
+WEFT_API int weft_mesh_switch(struct weft_mesh *mesh, const char *topology, uint64_t version);
+/* The topology in force, borrowed until the worker's next turn or weft_mesh_switch. It is settled when this member has the
+ * neighbours that it asks for. Thread: owner. */
+WEFT_API const char *weft_mesh_topology(const struct weft_mesh *mesh, uint64_t *version, bool *is_settled);
+/* Copies size bytes of the counters; pass sizeof *out. Thread: owner. */
+WEFT_API void weft_mesh_stats(const struct weft_mesh *mesh, struct weft_overlay_stats *out, size_t size);
 
 /* What a service is told; each may be NULL. Fields may be added at the end. */
 struct weft_mesh_service {
@@ -53,6 +69,7 @@ struct weft_mesh_service {
 	/* count messages to that member, of any service, are given up; they may or may not have arrived */
 	void (*on_undelivered)(uint64_t member, uint64_t count, void *user);
 	void *user;
+	weft_overlay_route_fn *on_route; /* the result of weft_mesh_ping */
 };
 /* Attaches a service to a number below WEFT_OVERLAY_SERVICES; NULL detaches it. Copies. -WEFT_EINVAL, -WEFT_EEXIST.
  * Thread: owner. */
@@ -67,6 +84,9 @@ WEFT_API int weft_mesh_send(struct weft_mesh *mesh, uint64_t member, unsigned in
 /* Sends to all other members: once, and in order with this member's other broadcasts. Copies. -WEFT_EAGAIN, -WEFT_EMSGSIZE,
  * -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_mesh_broadcast(struct weft_mesh *mesh, unsigned int service, const void *data, size_t len_bytes);
+/* Measures a round trip on the route that messages to the member take. The service's on_route follows once, with the cookie,
+ * which is below 2^56. -WEFT_EAGAIN, -WEFT_EUNREACHABLE, -WEFT_EINVAL. Thread: owner. */
+WEFT_API int weft_mesh_ping(struct weft_mesh *mesh, uint64_t member, unsigned int service, uint64_t cookie);
 
 WEFT_END_DECLS
 

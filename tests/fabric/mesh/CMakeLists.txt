@@ -1,1 +1,2 @@
 # SPDX-License-Identifier: Apache-2.0
+weft_unit_test(mesh_ut fabric LABELS sequential)

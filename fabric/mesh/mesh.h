@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The overlay's driver on a real node: it supplies the clock, one timer and the links.
+ */
+#ifndef WEFT_MESH_MESH_H
+#define WEFT_MESH_MESH_H
+
+#include "overlay/overlay.h"
+
+#include <weft/mesh.h>
+#include <weft/receive.h>
+#include <weft_internal/hash_table.h>
+
+#define MESH_ADDRESSES_MAX 255
+
+struct weft_mesh {
+	struct weft__overlay overlay;
+	struct weft_node *node;
+	struct weft_worker *worker;
+	char worker_name[WEFT_NAME_MAX + 1];
+	struct weft_channel *channels[OVERLAY_CLASS_COUNT];
+	struct weft_mesh_service services[WEFT_OVERLAY_SERVICES];
+	unsigned int callback_depth;
+
+	struct weft_timer timer;
+	uint64_t deadline_ns; /* of peers and seeds; the overlay has its own */
+
+	struct weft_hash_table peers_by_id;
+	struct weft_list peers;
+	struct weft_list seeds; /* addresses whose member has not told its name yet */
+	unsigned int seed_count;
+
+	uint8_t inbound[OVERLAY_FRAME_MAX], outbound[OVERLAY_FRAME_MAX];
+};
+
+/* Before and after each input to the overlay: they set its time, and the timer. */
+void weft__mesh_begin(struct weft_mesh *mesh);
+void weft__mesh_end(struct weft_mesh *mesh);
+
+/* Asks for the ticks below at time_ns or earlier. They renew their requests each time. */
+static inline void weft__mesh_wake_at(struct weft_mesh *mesh, uint64_t time_ns)
+{
+	if (time_ns < mesh->deadline_ns)
+		mesh->deadline_ns = time_ns;
+}
+
+/* As weft__overlay_io.send. */
+int weft__mesh_peers_send(void *user, uint64_t to, enum weft__overlay_class class, const struct iovec *iov,
+			  unsigned int iov_count);
+/* The member has sent a frame, so it is worth connecting to at once. */
+void weft__mesh_peers_heard(struct weft_mesh *mesh, const char *name);
+void weft__mesh_peers_restarted(struct weft_mesh *mesh, const struct weft_overlay_member *member);
+void weft__mesh_peers_tick(struct weft_mesh *mesh);
+void weft__mesh_peers_close(struct weft_mesh *mesh);
+
+int weft__mesh_seeds_add(struct weft_mesh *mesh, const char *text);
+void weft__mesh_seeds_tick(struct weft_mesh *mesh);
+void weft__mesh_seeds_close(struct weft_mesh *mesh);
+
+/* Fills in the callbacks that lead to the services. */
+void weft__mesh_services_io(struct weft__overlay_io *io);
+
+#endif

@@ -1,0 +1,316 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The members that frames are sent to. Each has a sender and a bounded queue per class, opened by the first frame and closed
+ * when unused. A failure is reported from the timer, because the overlay must not be entered from inside its own send.
+ */
+#include "mesh/mesh.h"
+
+#include <stdio.h>
+#include <sys/param.h>
+
+#define QUEUE_MAX_BYTES (256u << 10)
+#define UNUSED_NS (30000 * OVERLAY_MS)
+#define BACKOFF_MIN_NS (2 * OVERLAY_MS)
+#define BACKOFF_MAX_NS (100 * OVERLAY_MS)
+#define BACKOFF_NO_OVERLAY_MAX_NS (20000 * OVERLAY_MS)
+
+struct frame {
+	struct weft_list link;
+	size_t len_bytes;
+	uint8_t data[];
+};
+
+struct queue {
+	struct peer *peer;
+	struct weft_sender *sender;
+	struct weft_list frames;
+	size_t len_bytes;
+	bool is_full; /* the overlay waits for weft__overlay_writable */
+};
+
+struct peer {
+	struct weft_mesh *mesh;
+	struct weft_hash_node by_id;
+	struct weft_list link;
+	uint64_t id;
+	uint64_t addresses_hash; /* of those that its senders were opened with */
+	struct queue queues[OVERLAY_CLASS_COUNT];
+	uint64_t active_ns;  /* when a frame last left, or began to wait in an empty queue */
+	uint64_t connect_ns; /* no sender is opened before this */
+	uint64_t backoff_ns;
+	int error;    /* of the last attempt to connect */
+	bool is_down; /* and the overlay has yet to be told */
+};
+
+static uint64_t now_of(const struct weft_mesh *mesh)
+{
+	return mesh->overlay.context.now_ns;
+}
+
+static uint64_t hash_of(const struct weft_mesh *mesh, uint64_t id)
+{
+	return weft_hash_table_hash(&mesh->peers_by_id, &id, sizeof id);
+}
+
+static struct peer *find(const struct weft_mesh *mesh, uint64_t id)
+{
+	WEFT_HASH_FOR_EACH(node, &mesh->peers_by_id, hash_of(mesh, id))
+		if (WEFT_CONTAINER_OF(node, struct peer, by_id)->id == id)
+			return WEFT_CONTAINER_OF(node, struct peer, by_id);
+	return NULL;
+}
+
+static struct peer *add(struct weft_mesh *mesh, uint64_t id)
+{
+	struct peer *peer;
+
+	if (!weft_hash_table_reserve(&mesh->peers_by_id, mesh->peers_by_id.count + 1))
+		return NULL;
+	peer = malloc(sizeof *peer);
+	if (!peer)
+		return NULL;
+	*peer = (struct peer){.mesh = mesh, .id = id, .active_ns = now_of(mesh)};
+	for (unsigned int i = 0; i < OVERLAY_CLASS_COUNT; i++) {
+		peer->queues[i].peer = peer;
+		weft_list_init(&peer->queues[i].frames);
+	}
+	weft_hash_table_insert(&mesh->peers_by_id, &peer->by_id, hash_of(mesh, id));
+	weft_list_push_back(&mesh->peers, &peer->link);
+	weft__mesh_wake_at(mesh, now_of(mesh) + UNUSED_NS);
+	return peer;
+}
+
+static void disconnect(struct peer *peer)
+{
+	for (struct queue *queue = peer->queues; queue < peer->queues + OVERLAY_CLASS_COUNT; queue++) {
+		weft_sender_close(&queue->sender);
+		WEFT_LIST_FOR_EACH(at, &queue->frames)
+			free(WEFT_CONTAINER_OF(at, struct frame, link));
+		weft_list_init(&queue->frames);
+		queue->len_bytes = 0;
+	}
+}
+
+static void drop(struct peer *peer)
+{
+	disconnect(peer);
+	weft_hash_table_remove(&peer->mesh->peers_by_id, &peer->by_id);
+	weft_list_remove(&peer->link);
+	free(peer);
+}
+
+static void fail(struct peer *peer)
+{
+	disconnect(peer);
+	peer->is_down = true;
+	weft__mesh_wake_at(peer->mesh, now_of(peer->mesh));
+}
+
+/* A node without the overlay's worker stays so until it restarts, and then it makes contact itself. */
+static void fail_to_connect(struct peer *peer, int error)
+{
+	uint64_t max_ns = error == -WEFT_ENOENT ? BACKOFF_NO_OVERLAY_MAX_NS : BACKOFF_MAX_NS;
+
+	peer->error = error;
+	peer->backoff_ns = MIN(MAX(4 * peer->backoff_ns, BACKOFF_MIN_NS), max_ns);
+	peer->active_ns = peer->connect_ns = now_of(peer->mesh) + peer->backoff_ns;
+	fail(peer);
+}
+
+/* ---- sending ---- */
+
+/* False: the frame has to wait. */
+static bool transmit(struct queue *queue, const void *data, size_t len_bytes)
+{
+	struct peer *peer = queue->peer;
+	int rc = queue == &peer->queues[OVERLAY_DATA] ? weft_send_more(queue->sender, data, len_bytes)
+						      : weft_send(queue->sender, data, len_bytes);
+
+	if (rc == 0)
+		peer->active_ns = now_of(peer->mesh);
+	else if (rc != -WEFT_EAGAIN)
+		fail(peer);
+	return rc == 0;
+}
+
+static void drain(struct queue *queue)
+{
+	while (!weft_list_empty(&queue->frames)) {
+		struct frame *frame = WEFT_CONTAINER_OF(queue->frames.next, struct frame, link);
+
+		if (!transmit(queue, frame->data, frame->len_bytes))
+			return;
+		queue->len_bytes -= sizeof *frame + frame->len_bytes;
+		weft_list_remove(&frame->link);
+		free(frame);
+	}
+	if (queue->is_full) {
+		queue->is_full = false;
+		weft__overlay_writable(&queue->peer->mesh->overlay, queue->peer->id);
+	}
+}
+
+static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	struct queue *queue = user;
+	struct peer *peer = queue->peer;
+
+	(void)sender;
+	weft__mesh_begin(peer->mesh);
+	if (event == WEFT_SENDER_FAILED) {
+		fail_to_connect(peer, cause);
+	} else if (event == WEFT_SENDER_LOST) {
+		fail(peer);
+	} else {
+		peer->error = 0;
+		peer->backoff_ns = 0;
+		drain(queue);
+	}
+	weft__mesh_end(peer->mesh);
+}
+
+/* The addresses go with the sender: what the node knows for the name belongs to the application. */
+static int open_sender(struct queue *queue)
+{
+	struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_sender_event, .user = queue};
+	struct peer *peer = queue->peer;
+	struct weft_mesh *mesh = peer->mesh;
+	struct weft_overlay_member member;
+	char name[2 * WEFT_NAME_MAX + 2];
+
+	if (!weft__overlay_locate(&mesh->overlay, peer->id, &member))
+		return -WEFT_EUNREACHABLE;
+	snprintf(name, sizeof name, "%s%s%s", member.name, *mesh->worker_name ? "/" : "", mesh->worker_name);
+	if (*member.addresses) {
+		opts.addresses = member.addresses;
+		opts.peer_id = WEFT_ANY_PEER_ID;
+	}
+	peer->addresses_hash = weft_hash_string(member.addresses);
+	return weft_sender_open(mesh->worker, mesh->channels[queue - peer->queues], name, &opts, &queue->sender);
+}
+
+static void connect_when_due(struct peer *peer)
+{
+	for (struct queue *queue = peer->queues; queue < peer->queues + OVERLAY_CLASS_COUNT; queue++) {
+		int rc;
+
+		if (queue->sender || weft_list_empty(&queue->frames))
+			continue;
+		if (now_of(peer->mesh) < peer->connect_ns)
+			weft__mesh_wake_at(peer->mesh, peer->connect_ns);
+		else if ((rc = open_sender(queue)) < 0)
+			fail_to_connect(peer, rc);
+	}
+}
+
+static void enqueue(struct queue *queue, const void *data, size_t len_bytes)
+{
+	struct frame *frame = malloc(sizeof *frame + len_bytes);
+	struct peer *peer = queue->peer;
+
+	if (!frame) {
+		fail(peer);
+		return;
+	}
+	if (!queue->len_bytes)
+		peer->active_ns = MAX(peer->active_ns, now_of(peer->mesh));
+	frame->len_bytes = len_bytes;
+	memcpy(frame->data, data, len_bytes);
+	weft_list_push_back(&queue->frames, &frame->link);
+	queue->len_bytes += sizeof *frame + len_bytes;
+	connect_when_due(peer);
+}
+
+int weft__mesh_peers_send(void *user, uint64_t to, enum weft__overlay_class class, const struct iovec *iov,
+			  unsigned int iov_count)
+{
+	struct weft_mesh *mesh = user;
+	struct weft__encoder frame = WEFT__ENCODER(mesh->outbound);
+	struct peer *peer = find(mesh, to) ?: add(mesh, to);
+	struct queue *queue;
+
+	if (!peer)
+		return weft_set_error_static(WEFT_ENOMEM, "no memory for a link of the overlay");
+	queue = &peer->queues[class];
+	if (queue->len_bytes >= QUEUE_MAX_BYTES) {
+		queue->is_full = true;
+		return weft_set_error_static(WEFT_EAGAIN, "the queue to a member is full: try again at on_writable");
+	}
+	for (unsigned int i = 0; i < iov_count; i++)
+		weft__encode_bytes(&frame, iov[i].iov_base, iov[i].iov_len);
+	WEFT_ASSERT(!frame.failed);
+	if (queue->sender && !queue->len_bytes && transmit(queue, frame.buffer, frame.len_bytes))
+		return 0;
+	if (!peer->is_down) /* else it is one of the frames that the coming weft__overlay_link_down reports */
+		enqueue(queue, frame.buffer, frame.len_bytes);
+	return 0;
+}
+
+/* ---- upkeep ---- */
+
+void weft__mesh_peers_heard(struct weft_mesh *mesh, const char *name)
+{
+	struct peer *peer = find(mesh, weft_overlay_id(name));
+
+	if (!peer || peer->connect_ns <= now_of(mesh))
+		return;
+	peer->connect_ns = 0;
+	connect_when_due(peer);
+}
+
+/* At its old address the new process resets the link. Elsewhere nothing would, until the peer timeout. */
+void weft__mesh_peers_restarted(struct weft_mesh *mesh, const struct weft_overlay_member *member)
+{
+	struct peer *peer = find(mesh, member->id);
+
+	if (!peer)
+		return;
+	peer->connect_ns = 0;
+	weft__mesh_wake_at(mesh, now_of(mesh));
+	if (peer->addresses_hash != weft_hash_string(member->addresses) &&
+	    (peer->queues[OVERLAY_CONTROL].sender || peer->queues[OVERLAY_DATA].sender))
+		fail(peer);
+}
+
+static void report_down(struct peer *peer)
+{
+	bool was_full = peer->queues[OVERLAY_CONTROL].is_full || peer->queues[OVERLAY_DATA].is_full;
+
+	peer->is_down = peer->queues[OVERLAY_CONTROL].is_full = peer->queues[OVERLAY_DATA].is_full = false;
+	weft__overlay_link_down(&peer->mesh->overlay, peer->id);
+	if (was_full)
+		weft__overlay_writable(&peer->mesh->overlay, peer->id);
+}
+
+void weft__mesh_peers_tick(struct weft_mesh *mesh)
+{
+	WEFT_LIST_FOR_EACH(at, &mesh->peers) {
+		struct peer *peer = WEFT_CONTAINER_OF(at, struct peer, link);
+
+		if (peer->is_down) {
+			report_down(peer);
+		} else if (now_of(mesh) < peer->active_ns + UNUSED_NS) {
+			connect_when_due(peer);
+		} else if (peer->queues[OVERLAY_CONTROL].len_bytes || peer->queues[OVERLAY_DATA].len_bytes) {
+			fail_to_connect(peer, -WEFT_ETIMEDOUT);
+		} else {
+			drop(peer);
+		}
+	}
+	if (!weft_list_empty(&mesh->peers))
+		weft__mesh_wake_at(mesh, now_of(mesh) + UNUSED_NS / 2);
+}
+
+void weft__mesh_peers_close(struct weft_mesh *mesh)
+{
+	WEFT_LIST_FOR_EACH(at, &mesh->peers)
+		drop(WEFT_CONTAINER_OF(at, struct peer, link));
+	weft_hash_table_fini(&mesh->peers_by_id, NULL);
+}
+
+int weft_mesh_link_error(const struct weft_mesh *mesh, uint64_t member)
+{
+	const struct peer *peer = find(mesh, member);
+
+	return peer ? peer->error : 0;
+}

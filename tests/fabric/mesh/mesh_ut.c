@@ -1,0 +1,310 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The mesh on whole simulated nodes: channels, links and paths are the real ones.
+ */
+#include "suite.h"
+
+#include <CUnit/Basic.h>
+#include <stdio.h>
+#include <string.h>
+#include <weft/mesh.h>
+#include <weft/simulation.h>
+
+#define MS UINT64_C(1000000)
+#define SECOND (1000 * MS)
+#define HOSTS_MAX 16
+#define SERVICE 9
+#define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
+#define WITHIN(duration_ns, condition)                                         \
+	do {                                                                   \
+		uint64_t end_ns = weft_clock_now(world.clock) + (duration_ns); \
+                                                                               \
+		while (!(condition) && weft_clock_now(world.clock) < end_ns)   \
+			run(5 * MS);                                           \
+		CU_ASSERT_TRUE_FATAL(condition);                               \
+	} while (0)
+
+struct host {
+	char name[8];
+	struct weft_node *node;
+	struct weft_worker *worker;
+	struct weft_mesh *mesh;
+	uint32_t received, writable;
+	enum weft_overlay_reason last_reason;
+	int join_in_callback;
+	struct weft_overlay_route route;
+};
+
+static struct {
+	struct weft_clock *clock;
+	struct weft_simulation *simulation;
+	struct host hosts[HOSTS_MAX];
+} world;
+
+static void run(uint64_t duration_ns)
+{
+	weft_simulation_run(world.simulation, weft_clock_now(world.clock) + duration_ns, NULL, NULL);
+}
+
+static void on_message(const struct weft_overlay_message *message, void *user)
+{
+	struct host *host = user;
+	uint32_t number;
+
+	memcpy(&number, message->data, sizeof number);
+	CU_ASSERT_EQUAL(number, host->received++);
+	CU_ASSERT_EQUAL(message->missed, 0);
+}
+
+static void on_member(const struct weft_overlay_member *member, void *user)
+{
+	struct host *host = user;
+
+	host->last_reason = member->reason;
+	host->join_in_callback = weft_mesh_join(host->mesh, "h0");
+}
+
+static void on_writable(void *user)
+{
+	((struct host *)user)->writable++;
+}
+
+static void on_route(const struct weft_overlay_route *route, void *user)
+{
+	((struct host *)user)->route = *route;
+}
+
+static struct host *open_node(unsigned int index)
+{
+	struct host *host = &world.hosts[index];
+	struct weft_node_opts opts;
+
+	*host = (struct host){0};
+	(void)snprintf(host->name, sizeof host->name, "h%u", index);
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.name = host->name;
+	opts.link_idle_ns = 5 * SECOND;
+	OK(weft_simulation_node_open(world.simulation, &opts, &host->node));
+	return host;
+}
+
+static void open_mesh(struct host *host, const char *seed)
+{
+	const struct weft_mesh_service service = {.size = sizeof service,
+						  .on_message = on_message,
+						  .on_member = on_member,
+						  .on_writable = on_writable,
+						  .on_route = on_route,
+						  .user = host};
+	struct weft_mesh_opts opts;
+
+	weft_mesh_opts_init(&opts, sizeof opts);
+	opts.cluster = "test";
+	opts.worker_name = "mesh";
+	OK(weft_attach(host->node, "mesh", &host->worker));
+	OK(weft_mesh_open(host->node, host->worker, &opts, &host->mesh));
+	OK(weft_mesh_serve(host->mesh, SERVICE, &service));
+	OK(weft_mesh_join(host->mesh, seed));
+}
+
+static void close_host(struct host *host)
+{
+	weft_mesh_close(&host->mesh);
+	weft_node_close(&host->node);
+}
+
+static void count_alive(const struct weft_overlay_member *member, void *count)
+{
+	*(unsigned int *)count += member->state == WEFT_OVERLAY_ALIVE;
+}
+
+static bool all_see(unsigned int expected)
+{
+	for (const struct host *host = world.hosts; host < world.hosts + HOSTS_MAX; host++) {
+		unsigned int count = 0;
+
+		if (host->mesh)
+			weft_mesh_members(host->mesh, count_alive, &count);
+		if (host->mesh && count != expected)
+			return false;
+	}
+	return true;
+}
+
+static void open_world(unsigned int count, const char *seed)
+{
+	struct weft_sim_opts opts;
+
+	memset(&world, 0, sizeof world);
+	OK(weft_clock_virtual_open(SECOND, &world.clock));
+	weft_sim_opts_init(&opts, sizeof opts);
+	opts.clock = world.clock;
+	opts.seed = suite_seed();
+	OK(weft_simulation_open(&opts, &world.simulation));
+	for (unsigned int i = 0; i < count; i++)
+		open_mesh(open_node(i), seed);
+	WITHIN(10 * SECOND, all_see(count));
+}
+
+static void close_world(void)
+{
+	for (unsigned int i = 0; i < HOSTS_MAX; i++)
+		close_host(&world.hosts[i]);
+	weft_simulation_close(&world.simulation);
+	weft_clock_virtual_close(&world.clock);
+}
+
+static struct weft_sim_stats network_stats(void)
+{
+	struct weft_sim_stats stats;
+
+	weft_sim_describe(weft_simulation_network(world.simulation), &stats);
+	return stats;
+}
+
+static uint64_t trace_of_a_run(void)
+{
+	uint64_t trace;
+
+	open_world(8, "h0");
+	close_host(&world.hosts[3]);
+	WITHIN(20 * SECOND, all_see(7));
+	trace = network_stats().trace;
+	close_world();
+	return trace;
+}
+
+static void the_same_seed_gives_the_same_run(void)
+{
+	uint64_t first = trace_of_a_run();
+
+	CU_ASSERT_EQUAL(trace_of_a_run(), first);
+}
+
+static void a_member_that_leaves_is_told_from_one_that_dies(void)
+{
+	open_world(4, "sim:h0");
+	WITHIN(5 * SECOND, weft_mesh_leave(world.hosts[3].mesh) == 0);
+	close_host(&world.hosts[3]);
+	WITHIN(5 * SECOND, all_see(3));
+	CU_ASSERT_EQUAL(world.hosts[1].last_reason, WEFT_OVERLAY_SHUT_DOWN);
+	close_host(&world.hosts[2]);
+	WITHIN(20 * SECOND, all_see(2) && world.hosts[1].last_reason == WEFT_OVERLAY_TIMED_OUT);
+	open_mesh(open_node(2), "h1");
+	WITHIN(20 * SECOND, all_see(3));
+	CU_ASSERT_EQUAL(world.hosts[1].last_reason, WEFT_OVERLAY_RESTARTED);
+	CU_ASSERT_EQUAL(world.hosts[1].join_in_callback, -WEFT_EINVAL);
+	close_world();
+}
+
+/* Sends large messages as fast as they are taken. target 0: broadcasts. */
+static void flood(struct host *from, uint64_t target, uint32_t count)
+{
+	static uint32_t message[WEFT_OVERLAY_MESSAGE_MAX / sizeof(uint32_t)];
+
+	for (message[0] = 0; message[0] < count;) {
+		uint32_t writable = from->writable;
+		int rc = target ? weft_mesh_send(from->mesh, target, SERVICE, message, sizeof message)
+				: weft_mesh_broadcast(from->mesh, SERVICE, message, sizeof message);
+
+		CU_ASSERT_TRUE_FATAL(rc == 0 || rc == -WEFT_EAGAIN);
+		if (rc == 0)
+			message[0]++;
+		else
+			WITHIN(20 * SECOND, from->writable != writable);
+	}
+	CU_ASSERT_TRUE(from->writable > 0);
+}
+
+static void full_queues_push_back_and_lose_no_broadcast(void)
+{
+	open_world(3, "h0");
+	run(SECOND);
+	flood(&world.hosts[0], 0, 200);
+	WITHIN(20 * SECOND, world.hosts[1].received == 200 && world.hosts[2].received == 200);
+	close_world();
+}
+
+static void messages_are_relayed_around_a_cut_link(void)
+{
+	struct host *from = &world.hosts[1];
+
+	open_world(3, "h0");
+	OK(weft_sim_cut(weft_simulation_network(world.simulation), "h1", "h2", true));
+	OK(weft_sim_cut(weft_simulation_network(world.simulation), "h2", "h1", true));
+	flood(from, weft_overlay_id("h2"), 200);
+	WITHIN(20 * SECOND, world.hosts[2].received == 200);
+	OK(weft_mesh_ping(from->mesh, weft_overlay_id("h2"), SERVICE, 77));
+	WITHIN(20 * SECOND, from->route.cookie == 77);
+	CU_ASSERT_EQUAL(from->route.status, 0);
+	CU_ASSERT_EQUAL(from->route.hop_count, 2);
+	CU_ASSERT_TRUE(all_see(3));
+	close_world();
+}
+
+static void links_that_are_not_used_are_closed(void)
+{
+	struct weft_node_stats stats;
+
+	open_world(8, "h0");
+	OK(weft_mesh_switch(world.hosts[0].mesh, "mesh", 0));
+	run(3 * SECOND);
+	weft_node_describe(world.hosts[5].node, &stats);
+	CU_ASSERT_TRUE(stats.links >= 7);
+	OK(weft_mesh_switch(world.hosts[0].mesh, "client-server:h0", 0));
+	run(60 * SECOND);
+	weft_node_describe(world.hosts[5].node, &stats);
+	CU_ASSERT_TRUE(stats.links <= 2); /* one in each direction */
+	CU_ASSERT_TRUE(all_see(8));
+	close_world();
+}
+
+static void a_seed_without_an_overlay_is_rarely_tried(void)
+{
+	uint64_t before;
+
+	open_world(1, "h1");
+	open_node(1);
+	run(120 * SECOND);
+	CU_ASSERT_EQUAL(weft_mesh_link_error(world.hosts[0].mesh, weft_overlay_id("h1")), -WEFT_ENOENT);
+	before = network_stats().sent;
+	run(60 * SECOND);
+	CU_ASSERT_TRUE(network_stats().sent - before <= 20);
+	open_mesh(&world.hosts[1], "h0");
+	WITHIN(SECOND, all_see(2));
+	close_world();
+}
+
+static void wrong_calls_are_refused(void)
+{
+	static const char *const seeds[] = {"", "=udp:10.0.0.1:1", "a b", "a=nonsense", "nonsense:1"};
+	const struct weft_mesh_service service = {.size = sizeof service};
+	struct host *host = &world.hosts[0];
+	struct weft_mesh *second = NULL;
+
+	open_world(1, "h0");
+	for (size_t i = 0; i < sizeof seeds / sizeof *seeds; i++)
+		CU_ASSERT_TRUE(weft_mesh_join(host->mesh, seeds[i]) < 0);
+	CU_ASSERT_EQUAL(weft_mesh_open(host->node, host->worker, NULL, &second), -WEFT_EINVAL);
+	CU_ASSERT_EQUAL(weft_mesh_open(host->node, weft_node_worker(host->node, 0), NULL, &second), -WEFT_EEXIST);
+	CU_ASSERT_EQUAL(weft_mesh_serve(host->mesh, SERVICE, &service), -WEFT_EEXIST);
+	CU_ASSERT_EQUAL(weft_mesh_serve(host->mesh, WEFT_OVERLAY_SERVICES, &service), -WEFT_EINVAL);
+	CU_ASSERT_EQUAL(weft_mesh_send(host->mesh, weft_overlay_id("nobody"), SERVICE, "", 0), -WEFT_EUNREACHABLE);
+	CU_ASSERT_EQUAL(weft_mesh_switch(host->mesh, "ring", 0), -WEFT_EINVAL);
+	close_world();
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(the_same_seed_gives_the_same_run),
+		SUITE_CASE(a_member_that_leaves_is_told_from_one_that_dies),
+		SUITE_CASE(full_queues_push_back_and_lose_no_broadcast),
+		SUITE_CASE(messages_are_relayed_around_a_cut_link),
+		SUITE_CASE(links_that_are_not_used_are_closed),
+		SUITE_CASE(a_seed_without_an_overlay_is_rarely_tried),
+		SUITE_CASE(wrong_calls_are_refused),
+	};
+
+	return suite_main("mesh", cases, SUITE_COUNT(cases), argc, argv);
+}
