@@ -21,7 +21,7 @@ static int read_cpus(const struct cores *cores, const struct settings *settings,
 	return 0;
 }
 
-static int make_plan(struct cores *cores, const struct setup *setup)
+static int make_plan(struct cores *cores, const struct setup *setup, unsigned int workers, struct weft_plan **out)
 {
 	const char *devices[WORKERS_MAX];
 	struct weft_cpu_limits limits;
@@ -29,7 +29,7 @@ static int make_plan(struct cores *cores, const struct setup *setup)
 	struct weft_plan_opts opts;
 
 	weft_plan_opts_init(&opts, sizeof opts);
-	opts.workers = setup->share_count;
+	opts.workers = workers;
 	opts.idle = (enum weft_idle)setup->settings->of[SETTING_WORKER_IDLE].number;
 	opts.near_devices = devices;
 	for (; opts.near_count < setup->device_count; opts.near_count++)
@@ -38,7 +38,35 @@ static int make_plan(struct cores *cores, const struct setup *setup)
 	    read_cpus(cores, setup->settings, SETTING_WORKER_CORES, &for_workers, &opts.worker_cpus) < 0)
 		return -WEFT_EINVAL;
 	weft_cpu_limits_read(NULL, &limits);
-	return weft_plan_open(cores->topology, &limits, &opts, &cores->plan);
+	return weft_plan_open(cores->topology, &limits, &opts, out);
+}
+
+static unsigned int count_reasons(const struct weft_plan *plan)
+{
+	unsigned int count = 0;
+
+	while (weft_plan_reason_at(plan, count))
+		count++;
+	return count;
+}
+
+/* The overlay gets a core only if that costs the other threads nothing, so that small hosts need no other settings. */
+static void plan_overlay(struct cores *cores, const struct setup *setup)
+{
+	const struct weft_plan_entry *place;
+	struct weft_plan *plan;
+
+	if (make_plan(cores, setup, setup->share_count + 1, &plan) < 0)
+		return;
+	place = weft_plan_find(plan, WEFT_ROLE_WORKER, setup->share_count);
+	if (place->shares_cpu || weft_cpuset_has(&cores->control, place->cpu) ||
+	    count_reasons(plan) > count_reasons(cores->plan)) {
+		weft_plan_close(&plan);
+		return;
+	}
+	weft_plan_close(&cores->plan);
+	cores->plan = plan;
+	cores->overlay = place;
 }
 
 static int check_pinning(const struct weft_plan *plan)
@@ -62,9 +90,11 @@ int cores_init(struct cores *cores, const struct setup *setup)
 	opts.devices = setup->device_count;
 	rc = weft_topology_open(&opts, &cores->topology);
 	if (rc == 0)
-		rc = make_plan(cores, setup);
+		rc = make_plan(cores, setup, setup->share_count, &cores->plan);
 	if (rc < 0)
 		return rc;
+	if (setup->has_overlay)
+		plan_overlay(cores, setup);
 	/* All that were listed and that no worker has; and in any case the one that the plan has chosen. */
 	for (unsigned int i = 0; i < setup->share_count; i++)
 		weft_cpuset_remove(&cores->control, weft_plan_find(cores->plan, WEFT_ROLE_WORKER, i)->cpu);
@@ -108,6 +138,7 @@ static int start_worker(struct cores *cores, const struct setup *setup, unsigned
 	opts.role = WEFT_NODE_MEMBER;
 	opts.share = share->address;
 	opts.listen = "none";
+	opts.memory_max_bytes = setup->settings->of[SETTING_MEMORY].number;
 	opts.security = setup->settings->of[SETTING_SECURITY].text ? "none" : "";
 	opts.cores = cpu;
 	opts.idle = place->idle;
@@ -137,6 +168,16 @@ int cores_occupy(struct cores *cores, const struct setup *setup)
 	for (unsigned int i = setup->share_count; rc == 0 && i-- > 0;)
 		rc = start_worker(cores, setup, i);
 	return rc < 0 ? rc : bind_to(cores, setup, &cores->control);
+}
+
+int cores_bind_overlay(const struct cores *cores, const struct setup *setup)
+{
+	struct weft_cpuset cpus = {0};
+
+	if (!cores->overlay)
+		return 0;
+	weft_cpuset_add(&cpus, cores->overlay->cpu);
+	return bind_to(cores, setup, &cpus);
 }
 
 void cores_fini(struct cores *cores)

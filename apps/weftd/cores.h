@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Which thread runs where: a worker for each shared network on a CPU of its own, and all others on the control cores.
+ * Which thread runs where: a worker for each shared network on a CPU of its own, one for the overlay if a core is
+ * left for it, and all others on the control cores.
  */
 #ifndef WEFTD_CORES_H
 #define WEFTD_CORES_H
@@ -13,6 +14,7 @@ struct cores {
 	struct weft_topology *topology;
 	struct weft_plan *plan;
 	struct weft_cpuset control;
+	const struct weft_plan_entry *overlay; /* NULL: it runs on the control cores, or is off */
 	struct weft_node *workers[WORKERS_MAX];
 };
 
@@ -20,6 +22,8 @@ struct cores {
 int cores_init(struct cores *cores, const struct setup *setup);
 /* Starts the workers, and binds the caller, and so all threads to come, to the control cores. */
 int cores_occupy(struct cores *cores, const struct setup *setup);
+/* For the overlay's thread. */
+int cores_bind_overlay(const struct cores *cores, const struct setup *setup);
 void cores_fini(struct cores *cores);
 
 /* What would be done, to standard output. */

@@ -94,6 +94,7 @@ static void enter_phase(struct daemon *daemon)
 	daemon->is_ready |= daemon->phase == WEFT_MEMBER_SERVING;
 	weft_log(WEFT_LOG_INFO, "weftd", "is %s", phase_texts[daemon->phase]);
 	weft_discovery_want(daemon->discovery, daemon->phase < WEFT_MEMBER_SERVING);
+	overlay_update(daemon->overlay);
 	report(&daemon->report, daemon);
 }
 
@@ -116,10 +117,12 @@ static void follow_signals(struct weft_fd_watch *watch, uint32_t events, void *u
 
 	(void)events;
 	eventfd_read(watch->fd, &count);
-	if (atomic_load_explicit(&stop_wanted, memory_order_relaxed))
+	if (atomic_load_explicit(&stop_wanted, memory_order_relaxed)) {
+		overlay_leave(daemon->overlay);
 		weft_member_drain(daemon->member);
-	else if (atomic_exchange_explicit(&reload_wanted, false, memory_order_relaxed))
+	} else if (atomic_exchange_explicit(&reload_wanted, false, memory_order_relaxed)) {
 		reload(daemon);
+	}
 }
 
 static int serve(struct daemon *daemon)
@@ -155,6 +158,7 @@ static void on_seed(const char *seed, void *user)
 	struct daemon *daemon = user;
 	uint64_t now_ns = weft_worker_now(weft_member_worker(daemon->member));
 
+	overlay_seed(daemon->overlay, seed);
 	if (weft_member_seed(daemon->member, seed) == 0 || now_ns < daemon->quiet_until_ns)
 		return;
 	weft_log(WEFT_LOG_WARN, "weftd", "useless seed %s why %s", seed, weft_last_error());
@@ -183,7 +187,11 @@ static void introduce(const struct daemon *daemon, const struct cores *cores)
 
 	weft_log(WEFT_LOG_INFO, "weftd", "member %s cluster %s address %s control_cpus %s", opts->node->name,
 		 opts->cluster, *address ? address : "none", weft_cpuset_format(&cores->control, cpus, sizeof cpus));
-	if (!opts->data_dir && opts->role != WEFT_MEMBER_CLIENT)
+	if (cores->overlay)
+		weft_log(WEFT_LOG_INFO, "weftd", "overlay cpu %u", cores->overlay->cpu);
+	else if (daemon->overlay)
+		weft_log(WEFT_LOG_INFO, "weftd", "overlay on the control cpus, because no core is left for it");
+	if (!opts->data_dir && opts->role < WEFT_MEMBER_CLIENT)
 		weft_log(WEFT_LOG_WARN, "weftd", "no data_dir: this member forgets everything when it ends");
 	if (weft_member_phase(daemon->member) == WEFT_MEMBER_JOINING && opts->founders != 1 && !opts->expects_seeds)
 		weft_log(WEFT_LOG_WARN, "weftd",
@@ -203,6 +211,8 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 		rc = cores_occupy(cores, setup);
 	if (rc == 0)
 		rc = weft_member_open(&setup->member, &daemon.member);
+	if (rc == 0 && setup->has_overlay)
+		rc = overlay_open(setup, cores, daemon.member, &daemon.overlay);
 	if (rc == 0)
 		rc = open_discovery(&daemon);
 	if (rc == 0)
@@ -214,6 +224,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	if (rc < 0)
 		weft_fail("weftd");
 	weft_discovery_close(&daemon.discovery);
+	overlay_close(&daemon.overlay);
 	if (daemon.member)
 		weft_member_close(&daemon.member);
 	notifier_fini(&daemon.notifier);

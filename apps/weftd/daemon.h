@@ -7,6 +7,7 @@
 
 #include "cores.h"
 #include "notify.h"
+#include "overlay.h"
 
 #include <weft/discovery.h>
 
@@ -15,6 +16,7 @@ struct daemon {
 	struct setup *setup; /* its settings are those in force */
 	struct weft_member *member;
 	struct weft_discovery *discovery;
+	struct overlay *overlay; /* NULL: it is off */
 	struct notifier notifier;
 	struct weft_timer report; /* to the service manager */
 	enum weft_member_phase phase;

@@ -32,16 +32,16 @@ struct arguments {
 static void print_help(void)
 {
 	puts("Usage: weftd [--config FILE] [OPTION...]\n"
-	     "The member of a machine: consensus, configuration and registry on control cores,\n"
-	     "and workers for the machine's traffic on others.\n\n"
+	     "Runs this host's member of a cluster: Raft, configuration and registry on the control\n"
+	     "cores, and workers for the overlay and shared networks on others.\n\n"
 	     "  -c, --config=FILE    read settings from this YAML file\n"
-	     "  -t, --check-config   only check the settings\n"
-	     "  -n, --dry-run        only print the settings and the core plan\n"
-	     "      --json           and that as JSON\n"
+	     "  -t, --check-config   validate the settings and exit\n"
+	     "  -n, --dry-run        print the settings and the core plan, and exit\n"
+	     "      --json           with --dry-run, print JSON\n"
 	     "  -h, --help\n"
 	     "  -V, --version\n\n"
-	     "Settings: --data-dir wins over $WEFT_DATA_DIR, and that over data_dir in the file.\n"
-	     "SIGHUP reloads those with a *. SIGTERM drains; a second one ends it at once.\n");
+	     "Settings: --data-dir overrides $WEFT_DATA_DIR, which overrides data_dir in the file.\n"
+	     "SIGHUP reloads those marked *. SIGTERM drains and exits; a second one exits at once.\n");
 	for (enum setting_id id = 0; id < SETTING_COUNT; id++) {
 		const struct setting_info *info = &setting_table[id];
 		char name[SETTING_NAME_BYTES];

@@ -8,8 +8,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/cpuset.h>
 #include <weft/discovery.h>
+#include <weft/overlay.h>
 #include <weft/parse.h>
 
 /* ---- the items of lists ---- */
@@ -283,6 +285,7 @@ static void fill_member(struct weft_member_opts *member, enum setting_id id, con
 	case SETTING_CLUSTER:        member->cluster = setting->text; break;
 	case SETTING_DATA_DIR:       member->data_dir = setting->text; break;
 	case SETTING_ROLE:           member->role = (enum weft_member_role)setting->number; break;
+	case SETTING_MIRROR_THRESHOLD: member->mirror_threshold = (unsigned int)setting->number; break;
 	case SETTING_ZONE:           member->zone = setting->text; break;
 	case SETTING_FOUNDERS:       member->founders = (unsigned int)setting->number; break;
 	case SETTING_DISCOVERY:      member->expects_seeds = setting->text; break;
@@ -327,6 +330,19 @@ static int fill_and_check_member(struct setup *setup)
 	return rc < 0 ? settings_blame(setup->settings, culprit, rc) : weft_member_opts_check(&setup->member);
 }
 
+static int fill_overlay(struct setup *setup)
+{
+	const struct setting *of = setup->settings->of;
+
+	setup->has_overlay = of[SETTING_OVERLAY].number;
+	setup->probe_interval_ns = of[SETTING_PROBE_INTERVAL].number;
+	if (setup->has_overlay) /* its worker shares the runner's node, and `memory` is for each of them */
+		setup->node.memory_max_bytes = MIN(2 * of[SETTING_MEMORY].number, setting_table[SETTING_MEMORY].max);
+	if (weft_overlay_topology_check(or_empty(of[SETTING_TOPOLOGY].text)) < 0)
+		return settings_blame(setup->settings, SETTING_TOPOLOGY, -WEFT_EINVAL);
+	return 0;
+}
+
 int setup_init(struct setup *setup, const struct origins *origins)
 {
 	int rc;
@@ -335,6 +351,8 @@ int setup_init(struct setup *setup, const struct origins *origins)
 	rc = settings_read(origins->file, origins->options, &setup->settings);
 	if (rc == 0)
 		rc = fill_node(setup);
+	if (rc == 0)
+		rc = fill_overlay(setup);
 	if (rc == 0)
 		rc = fill_and_check_member(setup);
 	if (rc == 0 && (rc = weft_discovery_check(setup->settings->of[SETTING_DISCOVERY].text)) < 0)

@@ -38,6 +38,8 @@ struct setup {
 	unsigned int listened_count;
 	char advertise[2 * ITEM_BYTES];
 	uint32_t uids[UIDS_MAX];
+	bool has_overlay;
+	uint64_t probe_interval_ns;
 };
 
 int setup_init(struct setup *setup, const struct origins *origins);

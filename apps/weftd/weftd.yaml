@@ -23,6 +23,7 @@ discovery:
 # For links that are slow or long; the same on all members.
 # election_timeout: 1s
 # heartbeat: 100ms
+# probe_interval: 1s
 
 # With cores set aside; `weftd --dry-run` shows what is chosen otherwise.
 # control_cores: 1

@@ -1,0 +1,343 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The overlay's thread, and what the runner passes to it: the cluster's id, seeds and the configured topology.
+ */
+#include "overlay.h"
+
+#include "overlay_api.h"
+
+#include <semaphore.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <weft/config.h>
+#include <weft/hash.h>
+#include <weft/log.h>
+#include <weft/os.h>
+
+#define POLL_NS UINT64_C(100000000)
+#define LEAVE_TIMEOUT_NS UINT64_C(2000000000)
+#define LEAVE_POLL_NS UINT64_C(5000000)
+#define LINK_IDLE_NS UINT64_C(5000000000)
+#define EARLY_SEEDS_MAX 1024
+
+struct overlay {
+	/* Constant while the thread runs. */
+	const struct setup *setup;
+	const struct cores *cores;
+	struct weft_node *node;
+	struct weft_worker *worker;
+	const char *address, *topology;
+	pthread_t thread;
+	sem_t started;
+	int start_error;
+	char start_message[512];
+
+	/* The runner's: what it has passed on. */
+	struct weft_member *member;
+	struct weft_timer poll;
+	struct weft_work_item stop;
+	uint64_t group, peers_hash, topology_revision;
+	bool is_leaving;
+
+	/* The thread's. */
+	struct weft_mesh *mesh;
+	struct overlay_api *api;
+	json_t *early_seeds; /* a set, until there is a mesh */
+};
+
+/* ---- on the overlay's thread ---- */
+
+static void join(struct overlay *overlay, const char *seed)
+{
+	if (!overlay->mesh && json_object_size(overlay->early_seeds) < EARLY_SEEDS_MAX)
+		json_object_set_new(overlay->early_seeds, seed, json_null());
+	else if (overlay->mesh && weft_mesh_join(overlay->mesh, seed) < 0) /* Raft warns of the same seed */
+		weft_log(WEFT_LOG_DEBUG, "overlay", "unused seed %s why %s", seed, weft_last_error());
+}
+
+static void close_mesh(struct overlay *overlay)
+{
+	overlay_api_attach(overlay->api, NULL);
+	weft_mesh_close(&overlay->mesh);
+}
+
+static void apply_group(struct overlay *overlay, json_t *group)
+{
+	const struct setup *setup = overlay->setup;
+	struct weft_mesh_opts opts;
+	const char *seed;
+	json_t *unused;
+
+	close_mesh(overlay);
+	weft_mesh_opts_init(&opts, sizeof opts);
+	opts.cluster = setup->member.cluster;
+	opts.cluster_id = (uint64_t)json_integer_value(group);
+	opts.worker_name = WEFT_MEMBERS_WORKER;
+	opts.advertise = overlay->address;
+	opts.zone = setup->member.zone;
+	opts.topology = overlay->topology;
+	opts.probe_interval_ns = setup->probe_interval_ns;
+	if (weft_mesh_open(overlay->node, overlay->worker, &opts, &overlay->mesh) < 0) {
+		weft_log(WEFT_LOG_ERROR, "overlay", "no overlay until a restart: %s", weft_last_error());
+		return;
+	}
+	overlay_api_attach(overlay->api, overlay->mesh);
+	json_object_foreach(overlay->early_seeds, seed, unused)
+		join(overlay, seed);
+	json_object_clear(overlay->early_seeds);
+}
+
+static void apply_seed(struct overlay *overlay, json_t *seed)
+{
+	join(overlay, json_string_value(seed));
+}
+
+static void apply_peers(struct overlay *overlay, json_t *peers)
+{
+	const char *name;
+	json_t *peer;
+
+	overlay_api_set_raft_members(overlay->api, peers);
+	json_object_foreach(peers, name, peer) {
+		const char *addresses = json_string_value(json_object_get(peer, "addresses"));
+		char seed[WEFT_NAME_MAX + 258];
+
+		snprintf(seed, sizeof seed, "%s%s%s", name, *addresses ? "=" : "", addresses);
+		if (json_is_true(json_object_get(peer, "has_overlay")))
+			join(overlay, seed);
+	}
+}
+
+static void warn_of_topology(const char *why)
+{
+	weft_log(WEFT_LOG_WARN, "overlay", "the configured topology is ignored: %s; run weft overlay switch", why);
+}
+
+static void apply_topology(struct overlay *overlay, json_t *change)
+{
+	const char *topology = json_string_value(json_object_get(change, "topology"));
+	uint64_t revision = (uint64_t)json_integer_value(json_object_get(change, "revision"));
+
+	if (overlay->mesh && weft_mesh_switch(overlay->mesh, topology, revision) < 0)
+		warn_of_topology(weft_last_error());
+}
+
+struct update {
+	struct weft_work_item item;
+	struct overlay *overlay;
+	void (*apply)(struct overlay *overlay, json_t *argument);
+	json_t *argument;
+};
+
+static void run_update(struct weft_work_item *item, unsigned int events)
+{
+	struct update *update = WEFT_CONTAINER_OF(item, struct update, item);
+
+	(void)events;
+	update->apply(update->overlay, update->argument);
+	json_decref(update->argument);
+	free(update);
+}
+
+/* A work item too, so that no update is left behind it. */
+static void stop(struct weft_work_item *item, unsigned int events)
+{
+	(void)events;
+	weft_worker_stop(WEFT_CONTAINER_OF(item, struct overlay, stop)->worker);
+}
+
+static int attach(struct overlay *overlay)
+{
+	const struct weft_plan_entry *place = overlay->cores->overlay;
+	const struct weft_attach_opts opts = {.size = sizeof opts,
+					      .idle = place ? place->idle : overlay->setup->node.idle,
+					      .link_idle_ns = LINK_IDLE_NS,
+					      .initial_memory_bytes = 1 << 20};
+	int rc = cores_bind_overlay(overlay->cores, overlay->setup);
+
+	if (rc == 0)
+		rc = weft_attach_with(overlay->node, WEFT_MEMBERS_WORKER, &opts, &overlay->worker);
+	if (rc == 0)
+		rc = overlay_api_open(overlay->node, overlay->worker, &overlay->api);
+	if (rc < 0) {
+		snprintf(overlay->start_message, sizeof overlay->start_message, "%s", weft_last_error());
+		weft_detach(overlay->node, &overlay->worker);
+	}
+	return rc;
+}
+
+static void leave(struct overlay *overlay)
+{
+	uint64_t deadline_ns = weft_worker_renew_now(overlay->worker) + LEAVE_TIMEOUT_NS;
+
+	while (overlay->mesh && weft_mesh_leave(overlay->mesh) == -WEFT_EAGAIN &&
+	       weft_worker_now(overlay->worker) < deadline_ns)
+		weft_worker_turn(overlay->worker, weft_worker_now(overlay->worker) + LEAVE_POLL_NS);
+}
+
+static void *run(void *argument)
+{
+	struct overlay *overlay = argument;
+	int rc;
+
+	pthread_setname_np(pthread_self(), "weft-overlay");
+	rc = overlay->start_error = attach(overlay);
+	sem_post(&overlay->started);
+	if (rc < 0)
+		return NULL;
+	weft_worker_run(overlay->worker);
+	leave(overlay);
+	close_mesh(overlay);
+	overlay_api_close(&overlay->api);
+	return NULL;
+}
+
+/* ---- on the runner ---- */
+
+/* Takes argument. False: no memory. */
+static bool post(struct overlay *overlay, void (*apply)(struct overlay *, json_t *), json_t *argument)
+{
+	struct update *update = argument ? malloc(sizeof *update) : NULL;
+
+	if (!update) {
+		json_decref(argument);
+		return false;
+	}
+	*update = (struct update){{.run = run_update}, overlay, apply, argument};
+	weft_work_post(overlay->worker, &update->item, 1);
+	return true;
+}
+
+static void hash_peer(const char *name, const char *address, bool has_overlay, void *user)
+{
+	*(uint64_t *)user += weft_hash_u64(weft_hash_string(name) + 3 * weft_hash_string(address) + has_overlay);
+}
+
+static void list_peer(const char *name, const char *address, bool has_overlay, void *peers)
+{
+	json_object_set_new(peers, name, json_pack("{ss sb}", "addresses", address, "has_overlay", has_overlay));
+}
+
+static void update_peers(struct overlay *overlay)
+{
+	uint64_t hash = 0;
+	json_t *peers;
+
+	weft_member_peers(overlay->member, hash_peer, &hash);
+	if (hash == overlay->peers_hash)
+		return;
+	peers = json_object();
+	weft_member_peers(overlay->member, list_peer, peers);
+	if (post(overlay, apply_peers, peers))
+		overlay->peers_hash = hash;
+}
+
+/* The key's revision is the topology's version, so all members agree on the latest, across restarts too. */
+static void update_topology(struct overlay *overlay)
+{
+	static char buffer[WEFT_OVERLAY_TOPOLOGY_MAX + 8];
+	struct weft_config_entry entry;
+
+	if (weft_member_config_get(overlay->member, WEFT_TOPOLOGY_NAMESPACE, WEFT_TOPOLOGY_PATH, buffer, sizeof buffer,
+				   &entry) < 0 ||
+	    entry.revision == overlay->topology_revision)
+		return;
+	if (entry.value.type != WEFT_VALUE_STRING)
+		warn_of_topology("it is not a string");
+	else if (!post(overlay, apply_topology,
+		       json_pack("{ss sI}", "topology", entry.value.string, "revision", (json_int_t)entry.revision)))
+		return;
+	overlay->topology_revision = entry.revision;
+}
+
+void overlay_update(struct overlay *overlay)
+{
+	struct weft_worker *runner;
+	uint64_t group;
+
+	if (!overlay || overlay->is_leaving)
+		return;
+	runner = weft_member_worker(overlay->member);
+	weft_timer_set(runner, &overlay->poll, weft_worker_now(runner) + POLL_NS);
+	group = weft_member_group(overlay->member);
+	if (group && group != overlay->group && post(overlay, apply_group, json_integer((json_int_t)group))) {
+		overlay->group = group;
+		overlay->peers_hash = overlay->topology_revision = 0;
+	}
+	if (overlay->group) {
+		update_topology(overlay);
+		update_peers(overlay);
+	}
+}
+
+static void on_poll(struct weft_timer *timer, void *user)
+{
+	(void)timer;
+	overlay_update(user);
+}
+
+void overlay_seed(struct overlay *overlay, const char *seed)
+{
+	if (overlay && !overlay->is_leaving)
+		post(overlay, apply_seed, json_string(seed)); /* or when discovery repeats it */
+}
+
+void overlay_leave(struct overlay *overlay)
+{
+	if (!overlay || overlay->is_leaving)
+		return;
+	overlay->is_leaving = true;
+	weft_timer_cancel(weft_member_worker(overlay->member), &overlay->poll);
+	weft_work_post(overlay->worker, &overlay->stop, 1);
+}
+
+static void free_overlay(struct overlay *overlay)
+{
+	json_decref(overlay->early_seeds);
+	sem_destroy(&overlay->started);
+	free(overlay);
+}
+
+int overlay_open(const struct setup *setup, const struct cores *cores, struct weft_member *member, struct overlay **out)
+{
+	struct overlay *overlay = malloc(sizeof *overlay);
+	int rc;
+
+	if (!overlay)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the overlay");
+	*overlay = (struct overlay){.setup = setup,
+				    .cores = cores,
+				    .node = weft_member_node(member),
+				    .address = weft_member_address(member),
+				    .topology = setup->settings->of[SETTING_TOPOLOGY].text,
+				    .member = member,
+				    .stop.run = stop,
+				    .early_seeds = json_object()};
+	sem_init(&overlay->started, 0, 0);
+	weft_timer_init(&overlay->poll, on_poll, overlay);
+	rc = weft_thread_start(run, overlay, 0, &overlay->thread);
+	while (rc == 0 && sem_wait(&overlay->started) < 0)
+		continue; /* a signal */
+	if (rc == 0 && overlay->start_error < 0) {
+		pthread_join(overlay->thread, NULL);
+		rc = weft_set_error(overlay->start_error, "the overlay cannot start (overlay: off does without it): %s",
+				    overlay->start_message);
+	}
+	if (rc < 0)
+		free_overlay(overlay);
+	else
+		*out = overlay;
+	return rc;
+}
+
+void overlay_close(struct overlay **overlay)
+{
+	if (!*overlay)
+		return;
+	overlay_leave(*overlay);
+	pthread_join((*overlay)->thread, NULL);
+	weft_detach((*overlay)->node, &(*overlay)->worker);
+	free_overlay(*overlay);
+	*overlay = NULL;
+}
