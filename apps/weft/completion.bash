@@ -39,6 +39,7 @@ _weft_verbs()
 	case $1 in
 	config) echo "get ls set cas delete txn watch history import export validate schema compact limits show" ;;
 	registry) echo "ls lookup wait watch register drain" ;;
+	overlay) echo "status switch graph" ;;
 	raft) echo "status transfer add remove snapshot inspect recover" ;;
 	*) return 1 ;;
 	esac
@@ -89,7 +90,11 @@ _weft_options()
 	up) echo "--members= --data-dir= --cluster= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --json --help" ;;
-	status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
+	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
+	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
+	overlay-switch) echo "--force --cluster= --member= --timeout= --json --help" ;;
+	overlay-graph) echo "--dot --cluster= --member= --timeout= --json --help" ;;
+	status | overlay-status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
 	raft-add) echo "--role= --cluster= --member= --timeout= --json --help" ;;
 	sim) echo "--hosts= --seed= --topology= --to= --percent= --partitions= --duration= --rate= --latency= --probe-interval= --svg= --json --help" ;;
 	raft-inspect) echo "--json --help" ;;
@@ -120,6 +125,8 @@ _weft_value()
 	sim--svg) _weft_files -f "$word" ;;
 	sim--[hsprdl]*) ;; # numbers
 	up--members | up-m) words="1 3 5 7" ;;
+	ping--count | ping-c) words="1 3 10" ;;
+	ping--interval | ping-i) words="10ms 100ms 1s" ;;
 	up--data-dir | up-d) _weft_files -d "$word" ;;
 	info--xml | info-x | doctor--xml | doctor-x) _weft_files -f "$word" ;;
 	config-*--file | config-*-f | config-*--schema | config-*-S | config-show--config | config-show-c) _weft_files -f "$word" ;;
@@ -144,7 +151,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf up status config registry raft sim help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf up status members overlay ping config registry raft sim help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -166,7 +173,8 @@ _weft()
 		perf,*) words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move" ;;
 		config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
 		sim,*) words="join failure partition churn switch" ;;
-		send,*) words=$(_weft_nodes) ;;
+		overlay-switch,*) words="mesh hyparview client-server: static:" ;;
+		send,* | ping,*) words=$(_weft_nodes) ;;
 		share,*) words="udp: dpdk:" ;;
 		raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;
 		esac

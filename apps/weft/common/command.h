@@ -27,6 +27,9 @@ int command_config(int argc, char **argv);
 int command_share(int argc, char **argv);
 int command_up(int argc, char **argv);
 int command_perf(int argc, char **argv);
+int command_members(int argc, char **argv);
+int command_overlay(int argc, char **argv);
+int command_ping(int argc, char **argv);
 int command_raft(int argc, char **argv);
 int command_sim(int argc, char **argv);
 

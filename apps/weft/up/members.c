@@ -16,8 +16,10 @@
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
+#include <weft/plan.h>
 
 #define VOTERS_MAX 7u
+#define SMALL_CLUSTER_MAX 16u
 
 static int refused(const char *what)
 {
@@ -88,10 +90,24 @@ static void exec_weftd(char **argv)
 		strerror(errno));
 }
 
-static void become_member(const struct up *up, const char *name)
+/* Each weftd plans as if it had the host to itself, so all would poll on the same two cores. */
+static void share_all_cores(void)
 {
-	char seeds[8 + UP_MEMBERS_MAX * (WEFT_NAME_MAX + 1)] = "static", founders[12], voters[12],
-							 data_dir[PATH_MAX] = "";
+	struct weft_cpu_limits limits;
+	char cpus[1024];
+
+	weft_cpu_limits_read(NULL, &limits);
+	setenv("WEFT_CONTROL_CORES", weft_cpuset_format(&limits.affinity, cpus, sizeof cpus), 0);
+	setenv("WEFT_CONTROL_IDLE", "block", 0);
+}
+
+static void become_member(const struct up *up, const struct up_member *member)
+{
+	/* The founders are the only seeds, because each seed costs each member a link. */
+	unsigned int founder_count = up->count <= SMALL_CLUSTER_MAX ? up->count : VOTERS_MAX;
+	const char *name = member->name;
+	char seeds[8 + SMALL_CLUSTER_MAX * (WEFT_NAME_MAX + 1)] = "static", founders[12], voters[12],
+							    data_dir[PATH_MAX] = "";
 	/* clang-format off */
 	const char *argv[16 + UP_OPTIONS_MAX] = {
 		"weftd", "--cluster", up->cluster, "--name", name, "--founders", founders, "--voters", voters,
@@ -101,9 +117,9 @@ static void become_member(const struct up *up, const char *name)
 	/* clang-format on */
 	const char **end = argv;
 
-	for (unsigned int i = 0; i < up->count; i++)
+	for (unsigned int i = 0; i < founder_count; i++)
 		strcat(strcat(seeds, " "), up->members[i].name);
-	snprintf(founders, sizeof founders, "%u", up->count);
+	snprintf(founders, sizeof founders, "%u", member < up->members + founder_count ? founder_count : 0);
 	snprintf(voters, sizeof voters, "%u", MIN((up->count - 1) | 1, VOTERS_MAX));
 	if (up->data_dir)
 		snprintf(data_dir, sizeof data_dir, "%s/%s", up->data_dir, name);
@@ -130,7 +146,7 @@ static int start_member(const struct up *up, struct up_member *member)
 	sigemptyset(&none);
 	sigprocmask(SIG_SETMASK, &none, NULL);
 	if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent)
-		become_member(up, member->name);
+		become_member(up, member);
 	_exit(127);
 }
 
@@ -140,6 +156,8 @@ int up_start(struct up *up)
 
 	if (rc == 0 && up->data_dir && mkdir(up->data_dir, 0700) < 0 && errno != EEXIST)
 		return refused(up->data_dir);
+	if (up->count > SMALL_CLUSTER_MAX)
+		share_all_cores();
 	for (unsigned int i = 0; i < up->count; i++)
 		snprintf(up->members[i].name, sizeof up->members[i].name, UP_NAME_FORMAT, up->cluster, i + 1);
 	for (unsigned int i = 0; rc == 0 && i < up->count; i++)

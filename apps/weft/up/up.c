@@ -16,8 +16,8 @@
 #include <unistd.h>
 
 static const struct argp_option options[] = {
-	{"members", 'm', "N", 0, "how many, 1 to 16 (default: 3)", 0},
-	{"data-dir", 'd', "DIR", 0, "keep their logs there, for the next time (default: in memory)", 0},
+	{"members", 'm', "N", 0, "the number of members, 1 to 256 (default: 3)", 0},
+	{"data-dir", 'd', "DIR", 0, "store their data in DIR and resume from it (default: in memory)", 0},
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 0},
 	{"json", OPTION_JSON, NULL, 0, "print a line of JSON for each event", 0},
 	{0},
@@ -87,6 +87,7 @@ static void print_up(const struct up *up, unsigned int took_ms)
 	if (getenv("WEFT_RUNTIME_DIR"))
 		printf("  export WEFT_RUNTIME_DIR=%s\n", getenv("WEFT_RUNTIME_DIR"));
 	puts("  weft status\n"
+	     "  weft members\n"
 	     "  weft config set greeting hello\n"
 	     "  weft config get greeting");
 	if (up->count >= 3)
@@ -247,8 +248,9 @@ int command_up(int argc, char **argv)
 		.options = options,
 		.parser = parse,
 		.args_doc = "[-- WEFTD-OPTION...]",
-		.doc = "Runs a cluster on this machine, for trying things out, until Ctrl-C.\v"
-		       "Each member is a weftd. One that is killed is reported, and the others go on.",
+		.doc = "Runs a local cluster for development, until Ctrl-C.\v"
+		       "Each member is a weftd process named CLUSTER-N; other commands select one with --member. If a "
+		       "member is killed, that is reported and the others keep running.",
 	};
 	struct run run = {.up = {.count = 3, .cluster = default_cluster()}};
 	int rc;

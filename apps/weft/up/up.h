@@ -8,7 +8,7 @@
 #include <sys/types.h>
 #include <weft/node.h>
 
-#define UP_MEMBERS_MAX 16u
+#define UP_MEMBERS_MAX 256u
 #define UP_OPTIONS_MAX 64
 #define UP_NAME_FORMAT "%.32s-%u" /* of a member and its directory: the cluster, and a number from 1 */
 

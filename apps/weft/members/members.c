@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `weft members`: the overlay's member table, and its changes.
+ */
+#include "common/stream.h"
+#include "overlay/query.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include <sys/param.h>
+#include <time.h>
+
+#define FLUSH_NS UINT64_C(100000000)
+
+struct members {
+	struct cluster cluster;
+	bool watch;
+	json_t *snapshot; /* while it arrives */
+};
+
+static error_t parse(int key, char *arg, struct argp_state *state)
+{
+	struct members *members = state->input;
+
+	if (key == ARGP_KEY_ARG)
+		usage_error("unexpected argument '%s'", arg);
+	if (key != 'w')
+		return cluster_option(&members->cluster, key, arg);
+	members->watch = true;
+	return 0;
+}
+
+static void print_table(const json_t *members)
+{
+	int name_width = 4, zone_width = 4;
+	json_t *member;
+	size_t i;
+
+	json_array_foreach(members, i, member) {
+		name_width = MAX(name_width, (int)strlen(text_field(member, "name")));
+		zone_width = MAX(zone_width, (int)strlen(text_field(member, "zone")));
+	}
+	printf("%-*s  %-10s  %-12s  %-*s  ADDRESS\n", name_width, "NAME", "STATE", "REASON", zone_width, "ZONE");
+	json_array_foreach(members, i, member) {
+		const char *reason = text_field(member, "reason"), *zone = text_field(member, "zone");
+		const char *addresses = text_field(member, "addresses");
+
+		printf("%-*s  %-10s  %-12s  %-*s  %s\n", name_width, text_field(member, "name"),
+		       text_field(member, "state"), *reason ? reason : "-", zone_width, *zone ? zone : "-",
+		       *addresses ? addresses : "(this host)");
+	}
+}
+
+/* Takes the object, whose members it sorts. */
+static void print_members(const struct cluster *cluster, json_t *object)
+{
+	json_object_set_new(object, "members", sorted_by_name(json_object_get(object, "members")));
+	if (cluster->json) {
+		print_json_line(object);
+		return;
+	}
+	print_table(json_object_get(object, "members"));
+	json_decref(object);
+}
+
+static json_t *member_json(const struct weft_overlay_member *member)
+{
+	return json_pack("{ss ss ss ss ss sI so sb sI}", "name", member->name, "state",
+			 weft_overlay_state_name(member->state), "reason", weft_overlay_reason_name(member->reason),
+			 "addresses", member->addresses, "zone", member->zone, "incarnation",
+			 (json_int_t)member->incarnation, "boot_id", json_sprintf("%016" PRIx64, member->boot_id),
+			 "neighbour", member->is_neighbour, "rtt_ns", (json_int_t)member->rtt_ns);
+}
+
+static void print_change(const struct cluster *cluster, const struct weft_overlay_member *member)
+{
+	struct timespec now;
+	struct tm local;
+	char clock[16];
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	if (cluster->json) {
+		print_json_line(json_pack("{ss sI so}", "event", "change", "wall_ns",
+					  (json_int_t)now.tv_sec * 1000000000 + now.tv_nsec, "member",
+					  member_json(member)));
+		return;
+	}
+	strftime(clock, sizeof clock, "%T", localtime_r(&now.tv_sec, &local));
+	printf("%s.%03ld  %s  %s (%s)\n", clock, now.tv_nsec / 1000000, member->name,
+	       weft_overlay_state_name(member->state), weft_overlay_reason_name(member->reason));
+}
+
+static void on_event(enum weft_members_event event, const struct weft_overlay_member *member, void *user)
+{
+	struct members *members = user;
+
+	switch (event) {
+	case WEFT_MEMBERS_SNAPSHOT_BEGIN:
+		members->snapshot = json_array();
+		return;
+	case WEFT_MEMBERS_SNAPSHOT_ENTRY:
+		json_array_append_new(members->snapshot, member_json(member));
+		return;
+	case WEFT_MEMBERS_SNAPSHOT_END:
+		print_members(&members->cluster,
+			      json_pack("{ss so}", "event", "snapshot", "members", members->snapshot));
+		break;
+	case WEFT_MEMBERS_CHANGE:
+		print_change(&members->cluster, member);
+		break;
+	case WEFT_MEMBERS_UNAVAILABLE:
+		command_fail();
+		if (members->cluster.json)
+			print_json_line(json_pack("{ss}", "event", "unavailable"));
+		break;
+	}
+	fflush(stdout);
+}
+
+static int watch(struct members *members)
+{
+	struct weft_members_watch *handle;
+	int rc = weft_members_watch(members->cluster.control, on_event, members, &handle);
+
+	if (rc < 0)
+		return rc;
+	stream_catch_signals();
+	while (!stream_interrupted && !ferror(stdout))
+		overlay_pause(&members->cluster, FLUSH_NS);
+	weft_members_watch_close(&handle);
+	return 0;
+}
+
+static int list(const struct cluster *cluster)
+{
+	json_t *reply;
+	int rc = overlay_query(cluster, json_pack("{ss}", "op", "members"), &reply);
+
+	if (rc == 0)
+		print_members(cluster, reply);
+	return rc;
+}
+
+int command_members(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		{"watch", 'w', NULL, 0, "then print each change with its reason, until SIGINT or SIGTERM", 0},
+		CLUSTER_OPTIONS,
+		{0},
+	};
+	static const struct argp argp = {
+		options, parse,
+		.doc = "Lists the members of the overlay, as the local weftd sees them. It needs no leader.\v"
+		       "Exit status: 0 success; 5 no weftd with an overlay answers; 2 usage error; 1 other."};
+	struct members members = {0};
+	int status;
+
+	parse_arguments(&argp, argc, argv, &members);
+	status = cluster_connect(&members.cluster);
+	if (!status)
+		status = cluster_status(members.watch ? watch(&members) : list(&members.cluster));
+	cluster_disconnect(&members.cluster);
+	return status;
+}

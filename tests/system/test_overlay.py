@@ -1,0 +1,237 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The overlay of real weftd processes, and its commands."""
+import json
+import os
+import signal
+from pathlib import Path
+
+import pytest
+
+from harness import BUILD, eventually
+
+HAS_DPDK = (BUILD / "libweft-dpdk.so").exists()
+NEEDS_DPDK = [pytest.mark.full, pytest.mark.skipif(not HAS_DPDK, reason="built without DPDK")]
+# The setting that opens the network, and its driver.
+UDP = ("--listen", "udp")
+OTHER_NETWORKS = [pytest.param(("--share", "udp"), id="shared-udp", marks=pytest.mark.full),
+                  pytest.param(("--listen", "dpdk"), id="dpdk", marks=NEEDS_DPDK),
+                  pytest.param(("--share", "dpdk"), id="shared-dpdk", marks=NEEDS_DPDK)]
+NETWORKS = [pytest.param(UDP, id="udp"), *OTHER_NETWORKS]
+FULL_NETWORKS = [pytest.param(UDP, id="udp", marks=pytest.mark.full), *OTHER_NETWORKS]
+
+
+def address(host, driver):
+    """DPDK needs an address that the kernel does not have."""
+    return f"{driver}:{host.address.replace('10.77.', '10.79.') if driver == 'dpdk' else host.address}:7000"
+
+
+def start(host, *options):
+    host.member = host.weftd(*host.options, *options)
+
+
+def start_cluster(network, count, kind=UDP):
+    """The first host is the only voter, and the only seed."""
+    setting, driver = kind
+    hosts = [network.host() for _ in range(count)]
+    for host in hosts:
+        if driver == "dpdk":
+            host.env.update(WEFT_DPDK_DEVICE="net_af_packet0,iface=eth0", WEFT_DPDK_HUGE_PAGES="no",
+                            WEFT_MODULE_PATH=str(BUILD))
+        host.options = ("--security", "none", setting, address(host, driver), "--data-dir", host.name, "--voters", 1,
+                        "--discovery", f"static {address(hosts[0], driver)}", "--founders", int(host is hosts[0]))
+        start(host)
+    await_states(hosts, all_alive(hosts))
+    return hosts
+
+
+def ask(host, *command):
+    """The command's JSON, or {} if it fails."""
+    done = host.run("weft", *command, "--json", check=False)
+    return json.loads(done.stdout) if done.returncode == 0 else {}
+
+
+def states(host, *options):
+    return {member["name"]: member["state"] for member in ask(host, "members", *options).get("members", [])}
+
+
+def all_alive(hosts):
+    return {host.name: "alive" for host in hosts}
+
+
+def await_states(hosts, expected):
+    for host in hosts:
+        eventually(lambda: states(host) == expected, f"{host.name} sees {expected}")
+
+
+def events(watcher):
+    return [json.loads(line) for line in watcher.stdout.split("\n")[:-1]]
+
+
+def await_change(watcher, name, state, reason):
+    def seen():
+        members = [event["member"] for event in events(watcher) if event["event"] == "change"]
+        return (name, state, reason) in [(each["name"], each["state"], each["reason"]) for each in members]
+    eventually(seen, f"{name} is {state}, reason {reason}")
+
+
+def watch(host):
+    watcher = host.start("weft", "members", "--watch", "--json")
+    watcher.expect("snapshot")
+    return watcher
+
+
+def block(network, *pairs):
+    """Drops all frames between the hosts of each pair, and no others."""
+    rules = [f'iifname "{a.name}" oifname "{b.name}" drop' for pair in pairs for a, b in (pair, pair[::-1])]
+    chain = "\n".join(["type filter hook forward priority 0", *rules])
+    network.switch.run("nft", "-f", "-", input=f"flush ruleset\ntable bridge cut {{\nchain cut {{\n{chain}\n}}\n}}\n")
+
+
+def links(host):
+    return {(link["from"], link["to"]) for link in ask(host, "overlay", "graph").get("links", [])}
+
+
+@pytest.mark.parametrize("kind", NETWORKS)
+def test_members_join_leave_die_and_restart(network, kind):
+    hosts = first, second, third = start_cluster(network, 3, kind)
+    watcher = watch(second)
+    assert [member["name"] for member in events(watcher)[0]["members"]] == ["h1", "h2", "h3"]
+
+    assert third.member.stop() == 0
+    await_change(watcher, "h3", "left", "shut-down")
+    start(third)
+    await_change(watcher, "h3", "alive", "restarted")
+    await_states(hosts, all_alive(hosts))
+
+    first.member.kill()  # Raft has no leader from here on
+    await_change(watcher, "h1", "dead", "timed-out")
+    await_states([second, third], {**all_alive(hosts), "h1": "dead"})
+    eventually(lambda: ask(second, "ping", "h3").get("route") == ["h2", "h3"])
+    assert ask(second, "overlay", "status")["topology"] == "hyparview"
+    assert second.run("weft", "ping", "h1", check=False).returncode == 5
+    assert second.run("weft", "ping", "h9", check=False).returncode == 3
+
+    second.member.kill()
+    watcher.expect("unavailable")
+    start(second)
+    eventually(lambda: [event["event"] for event in events(watcher)].count("snapshot") >= 2)
+    eventually(lambda: states(second).get("h3") == "alive")
+    assert watcher.stop() == 0
+
+
+@pytest.mark.parametrize("kind", FULL_NETWORKS)
+def test_a_stopped_or_partitioned_member_is_dead_until_it_is_back(network, kind):
+    hosts = first, second, third, fourth = start_cluster(network, 4, kind)
+    watcher = watch(first)
+    second.member.popen.send_signal(signal.SIGSTOP)
+    await_change(watcher, "h2", "dead", "timed-out")
+    second.member.popen.send_signal(signal.SIGCONT)
+    await_change(watcher, "h2", "alive", "recovered")
+    await_states(hosts, all_alive(hosts))
+
+    block(network, *[(near, far) for near in (first, second) for far in (third, fourth)])
+    await_states([first, second], {**all_alive(hosts), "h3": "dead", "h4": "dead"})
+    await_states([third, fourth], {**all_alive(hosts), "h1": "dead", "h2": "dead"})
+    block(network)
+    await_states(hosts, all_alive(hosts))
+
+
+@pytest.mark.parametrize("kind", FULL_NETWORKS)
+def test_a_filtered_link_is_bypassed_by_a_relay(network, kind):
+    hosts = _, second, third = start_cluster(network, 3, kind)
+    block(network, (second, third))
+    eventually(lambda: ask(second, "ping", "h3").get("route") == ["h2", "h1", "h3"])
+    await_states(hosts, all_alive(hosts))
+    block(network)
+    eventually(lambda: ask(second, "ping", "h3").get("route") == ["h2", "h3"])
+
+
+@pytest.mark.parametrize("kind", NETWORKS)
+def test_a_switch_reaches_all_members_and_survives_their_restart(network, kind):
+    hosts = first, second, third = start_cluster(network, 3, kind)
+    assert first.run("weft", "overlay", "switch", "ring", check=False).returncode == 2
+    assert first.run("weft", "overlay", "switch", "client-server:h9", check=False).returncode == 3
+    switched = eventually(lambda: ask(third, "overlay", "switch", "client-server:h2"))
+    eventually(lambda: links(first) == {("h1", "h2"), ("h2", "h3")})
+    assert '"h1" -- "h2"' in first.run("weft", "overlay", "graph", "--dot", "--timeout", "1m").stdout
+    eventually(lambda: "route h1 > h2 > h3" in first.run("weft", "ping", "h3", check=False).stdout)
+
+    for host in hosts:
+        host.member.kill()
+    for host in hosts:
+        start(host)
+    await_states(hosts, all_alive(hosts))
+    for host in hosts:
+        eventually(lambda: ask(host, "overlay", "status").get("version") == switched["version"])
+    assert ask(third, "overlay", "status")["topology"] == "client-server:h2"
+    eventually(lambda: ask(second, "overlay", "switch", "mesh").get("members") == 3)
+    eventually(lambda: len(links(first)) == 3)
+
+
+def test_foreign_and_malformed_frames_are_counted_and_dropped(host, program):
+    def counter(name):
+        return ask(host, "overlay", "status").get("counters", {}).get(name)
+
+    host.weftd("--founders", 1)
+    await_states([host], {"h0": "alive"})
+    guest = program("overlay_guest")
+    host.run(guest, "garbage", "h0", 20)  # to the Raft thread, which ignores them
+    host.run(guest, "garbage", "h0/mesh", 50)
+    eventually(lambda: counter("malformed") == 50)
+    host.start(guest, "visit", "h0", "bad", 1)  # the same cluster name, with another id
+    host.start("weftd", "--name", "stranger", "--cluster", "other", "--founders", 1, "--discovery", "static h0")
+    eventually(lambda: counter("foreign"))
+    eventually(lambda: "has not joined" in host.run("weft", "members", "--cluster", "other", check=False).stderr)
+    assert states(host) == {"h0": "alive"}
+
+
+def test_a_member_without_the_overlay_stays_in_the_cluster(host):
+    host.start("weftd", "--name", "off", "--overlay", "off", "--discovery", "static h0", "--role", "client")
+    host.weftd("--founders", 1, "--memory", "8MiB")
+    eventually(lambda: states(host, "--member", "h0") == {"h0": "alive", "off": "no-overlay"})
+    refused = host.run("weft", "members", "--member", "off", check=False)
+    assert refused.returncode == 5 and "runs no overlay" in refused.stderr
+    assert host.run("weftd", "--topology", "ring", "--check-config", check=False).returncode == 2
+
+
+@pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="needs two CPUs")
+def test_the_overlay_has_a_core_of_its_own_if_one_is_left(host):
+    control, spare = sorted(os.sched_getaffinity(0))[:2]
+    cores = "--control-cores", control, "--worker-cores", spare
+    member = host.weftd("--founders", 1, *cores)
+    await_states([host], {"h0": "alive"})
+    tasks = Path(f"/proc/{member.pid}/task").iterdir()
+    thread, = [int(task.name) for task in tasks if (task / "comm").read_text() == "weft-overlay\n"]
+    assert os.sched_getaffinity(thread) == {spare}
+    plan = json.loads(host.run("weftd", *cores, "--share", "udp:127.0.0.1:7000", "--require", "pinning", "--dry-run",
+                               "--json").stdout)
+    assert plan["overlay"]["cpus"] == str(control) and plan["workers"][0]["cpu"] == spare
+
+
+@pytest.mark.full
+def test_a_stopped_reader_gets_a_snapshot_and_holds_nobody_up(host, program):
+    host.weftd("--founders", 1)
+    await_states([host], {"h0": "alive"})
+    stopped, running = watch(host), watch(host)
+    stopped.popen.send_signal(signal.SIGSTOP)
+    host.run(program("overlay_guest"), "visit", "h0", ask(host, "status")["group"], 600, timeout=300)
+    await_change(running, "visitor-599", "left", "shut-down")
+    stopped.popen.send_signal(signal.SIGCONT)
+    stopped.expect("visitor-599")
+    assert any(event["event"] == "snapshot" and len(event["members"]) > 1 for event in events(stopped))
+
+
+@pytest.mark.parametrize("count", [5, pytest.param(64, marks=pytest.mark.full)])
+def test_weft_up_outlives_killed_members_and_each_can_be_addressed(host, count):
+    up = host.start("weft", "up", "--members", count, "--json")
+    up.expect("\n")
+    members = events(up)[0]["members"]
+    expected = {member["name"]: "alive" for member in members}
+    last = members[-1]["name"]
+    eventually(lambda: states(host, "--member", last) == expected)
+    assert ask(host, "members", "--member", last)["member"] == last
+    for member in members[1::10]:
+        os.kill(member["pid"], signal.SIGKILL)
+        expected[member["name"]] = "dead"
+    eventually(lambda: states(host, "--member", last) == expected)
+    assert up.stop() == 0
