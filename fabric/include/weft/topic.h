@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Publish and subscribe. On one host it needs no daemon; in a cluster, weftd carries messages to the other hosts. A subscriber
+ * gets each publisher's messages once and in order, and is told of those it missed. See docs/topics.md.
+ *
+ * A topic is 1 to WEFT_TOPIC_NAME_MAX bytes: tokens separated by dots, without spaces or control characters. In a pattern the
+ * token "*" matches one token, and a final ">" one or more.
+ *
+ * Publishers and subscribers belong to a session, which has one of two forms:
+ *
+ *   blocking      it has a node of its own, calls wait, and a background thread keeps it going between them. Any thread may
+ *                 make a call, but a call that waits holds up the session's other calls
+ *   on a worker   calls belong to the worker's thread and return -WEFT_EAGAIN instead of waiting. Callbacks come from the
+ *                 worker's turn, and may make any call that does not wait
+ *
+ * "Thread: session" below stands for these rules. Timeouts are durations; WEFT_NEVER waits without limit.
+ */
+#ifndef WEFT_TOPIC_H
+#define WEFT_TOPIC_H
+
+#include <weft/send.h>
+
+WEFT_BEGIN_DECLS
+
+#define WEFT_TOPIC_NAME_MAX 255
+#define WEFT_TOPIC_HISTORY_MAX 4096          /* messages that a publisher keeps */
+#define WEFT_TOPIC_MISSED_UNKNOWN UINT64_MAX /* see missed in weft_topic_message */
+
+struct weft_mesh;
+struct weft_publisher;
+struct weft_subscriber;
+struct weft_topic_bridge;
+struct weft_topics;
+
+/* ---- sessions ---- */
+
+struct weft_topics_opts {
+	size_t size;
+	const char *cluster; /* default $WEFT_CLUSTER, else "weft" */
+	const char *member;  /* which weftd to use where a host runs several; default: the one that serves the host */
+	/* As in weft_node_opts, and the same as the node's */
+	const char *runtime_dir;
+	const uint32_t *allowed_uids;
+	unsigned int allowed_uid_count;
+	/* How long publishers hold their messages for processes that were there first and have not answered. Default 3 s */
+	uint64_t discovery_timeout_ns;
+	/* How long closing waits for subscribers with WEFT_TOPIC_BLOCK. Default WEFT_NEVER: as long as they live */
+	uint64_t linger_ns;
+};
+
+/* Fills in the defaults. Thread: any. */
+WEFT_API void weft_topics_opts_init(struct weft_topics_opts *opts, size_t size);
+/*
+ * Opens a session; opts may be NULL. With node and worker NULL it is a blocking one. Otherwise worker is the node's only worker,
+ * or one attached under a name of at most 15 bytes. Copies. Gives. -WEFT_EINVAL, -WEFT_EEXIST (the node has one), -WEFT_ENOSPC
+ * (the host has 256), -WEFT_ENOMEM, -WEFT_EMFILE. Thread: owner of worker.
+ */
+WEFT_API int weft_topics_open(struct weft_node *node, struct weft_worker *worker, const struct weft_topics_opts *opts,
+			      struct weft_topics **out);
+/*
+ * Closes its publishers and subscribers, and waits until what was published is delivered; inside a callback of the worker it
+ * cannot wait. Call it before closing the node, and not from the session's own callbacks. Sets *topics to NULL. Returns 0, or
+ * -WEFT_ETIMEDOUT if something was still undelivered. Thread: session.
+ */
+WEFT_API int weft_topics_close(struct weft_topics **topics);
+
+/* ---- publishing ---- */
+
+struct weft_publisher_opts {
+	size_t size;
+	/* On a worker: after -WEFT_EAGAIN, try again. May be NULL */
+	void (*on_writable)(struct weft_publisher *publisher, void *user);
+	void *user;
+};
+
+/* Fills in the defaults. Thread: any. */
+WEFT_API void weft_publisher_opts_init(struct weft_publisher_opts *opts, size_t size);
+/*
+ * Opens a publisher; opts may be NULL. With topics NULL it gets a blocking session of its own. Copies. Gives. -WEFT_EINVAL,
+ * -WEFT_ENOSPC (the session sends and receives for 16384 publishers), and the errors of weft_topics_open. Thread: session.
+ */
+WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, const struct weft_publisher_opts *opts,
+				 struct weft_publisher **out);
+/*
+ * In a blocking session it waits until the subscribers have all messages; on a worker these are sent in the turns to come. Sets
+ * *publisher to NULL. Returns 0, or -WEFT_ETIMEDOUT after linger_ns. Thread: session.
+ */
+WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
+
+/*
+ * Publishes a copy of len_bytes (0 is allowed). It is sent at once; in a burst, with others at the end of the turn. Borrows
+ * data. -WEFT_EAGAIN (on a worker: a subscriber is behind, or memory is being mapped), -WEFT_EMSGSIZE (beyond 1 GiB),
+ * -WEFT_ENOMEM. Thread: session.
+ */
+WEFT_API int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_bytes);
+/* A buffer to fill through weft_loan_data. Gives; it ends by weft_publish_loan. Errors as weft_publish. Thread: session. */
+WEFT_API int weft_publisher_loan(struct weft_publisher *publisher, size_t len_bytes, struct weft_loan **out);
+/*
+ * Publishes a loan of the session's worker. Above 4 KiB it is lent to all subscribers of the host without a copy. Takes it,
+ * whatever it returns except -WEFT_EAGAIN. Errors as weft_publish. Thread: session.
+ */
+WEFT_API int weft_publish_loan(struct weft_publisher *publisher, struct weft_loan *loan);
+
+/* How many subscribers, on all hosts, have confirmed that they get the next message. Thread: session. */
+WEFT_API unsigned int weft_publisher_subscribers(struct weft_publisher *publisher);
+/* Waits until there are count of them, turning the worker. -WEFT_ETIMEDOUT, -WEFT_EINVAL inside a callback. Thread: session. */
+WEFT_API int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns);
+/* Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages. Errors as above. Thread: session. */
+WEFT_API int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns);
+/* The random number that names it in messages. Thread: any. */
+WEFT_API uint64_t weft_publisher_id(const struct weft_publisher *publisher);
+
+/* ---- subscribing ---- */
+
+/* What happens when a subscriber falls behind. */
+enum weft_topic_policy {
+	WEFT_TOPIC_BLOCK,       /* back-pressure: the publisher waits */
+	WEFT_TOPIC_DROP_OLDEST, /* it keeps the newest `depth` messages of each publisher */
+	WEFT_TOPIC_LATEST,      /* it keeps the newest one */
+};
+
+/* A message, or a report of missed ones. Read-only. Fields may be added at the end. */
+struct weft_topic_message {
+	const char *topic;
+	const void *data; /* NULL in a report */
+	size_t len_bytes;
+	uint64_t publisher;
+	uint64_t sequence; /* each publisher counts from 1 */
+	/* Not 0: a report that this many messages, from sequence on, will not arrive. WEFT_TOPIC_MISSED_UNKNOWN: contact with the
+	 * publisher is lost, and it may have sent more; if contact returns, its messages continue from sequence */
+	uint64_t missed;
+};
+typedef void weft_topic_message_fn(const struct weft_topic_message *message, void *user);
+
+struct weft_subscriber_opts {
+	size_t size;
+	enum weft_topic_policy policy;
+	unsigned int depth;   /* for WEFT_TOPIC_DROP_OLDEST: 1 to WEFT_TOPIC_HISTORY_MAX, the default */
+	unsigned int history; /* start with up to this many earlier messages of each publisher; default 0 */
+	/* On a worker: gets each message, borrowed for the callback. NULL: take them with weft_subscriber_next */
+	weft_topic_message_fn *on_message;
+	void *user;
+};
+
+/* Fills in the defaults. Thread: any. */
+WEFT_API void weft_subscriber_opts_init(struct weft_subscriber_opts *opts, size_t size);
+/*
+ * Subscribes; opts may be NULL. With topics NULL it gets a blocking session of its own. Copies. Gives. -WEFT_EINVAL,
+ * -WEFT_ENOSPC (the session has 4096), and the errors of weft_topics_open. Thread: session.
+ */
+WEFT_API int weft_subscriber_open(struct weft_topics *topics, const char *pattern,
+				  const struct weft_subscriber_opts *opts, struct weft_subscriber **out);
+/* Sets *subscriber to NULL. Thread: session. */
+WEFT_API void weft_subscriber_close(struct weft_subscriber **subscriber);
+/*
+ * The next message, borrowed until the next call on this subscriber. Turns the worker while it waits. -WEFT_ETIMEDOUT,
+ * -WEFT_EINVAL (it has on_message, or timeout_ns is not 0 inside a callback). Thread: session.
+ */
+WEFT_API int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t timeout_ns,
+				  const struct weft_topic_message **out);
+
+/* ---- between hosts ---- */
+
+/*
+ * Carries topics between this host and the other members of mesh, as weftd does. Programs choose it by the node's name;
+ * opts->member is not used. Copies. Gives. Errors as weft_topics_open. Thread: owner of worker, which runs mesh.
+ */
+WEFT_API int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, struct weft_mesh *mesh,
+				    const struct weft_topics_opts *opts, struct weft_topic_bridge **out);
+/* Does not wait. Call it before closing the mesh. Sets *bridge to NULL. Thread: owner. */
+WEFT_API void weft_topic_bridge_close(struct weft_topic_bridge **bridge);
+
+WEFT_END_DECLS
+
+#endif

@@ -1,0 +1,222 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The bridge between a host's sessions and the overlay. To the protocol each
+ * other member is a peer, like a local session.
+ */
+#include "topic/endpoint.h"
+
+#include <weft/mesh.h>
+#include <weft/opts.h>
+
+#define MESH_SERVICE 2
+/* Of several members on a host, one also serves the programs that name none.
+ * The others try this often to succeed it. */
+#define TAKEOVER_NS UINT64_C(500000000)
+
+struct host {
+	struct topic_peer peer;
+	struct weft_topic_bridge *bridge;
+	struct weft_hash_node by_id;
+	uint64_t id, boot_id;
+	bool is_up; /* the protocol knows the peer */
+};
+
+struct weft_topic_bridge {
+	struct weft_mesh *mesh;
+	struct weft_hash_table hosts;
+	struct weft_timer takeover_timer;
+	uint64_t own_id;
+	struct topic_endpoint endpoint;
+};
+
+static int send_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
+{
+	const struct host *host = WEFT_CONTAINER_OF(peer, struct host, peer);
+
+	return weft_mesh_send(host->bridge->mesh, host->id, MESH_SERVICE, frame, len_bytes);
+}
+
+static int broadcast_frame(struct topic_peer *any, const void *frame, size_t len_bytes)
+{
+	return weft_mesh_broadcast(WEFT_CONTAINER_OF(any, struct host, peer)->bridge->mesh, MESH_SERVICE, frame,
+				   len_bytes);
+}
+
+static const struct topic_transport transport = {.send = send_frame,
+						 .send_control = send_frame,
+						 .broadcast = broadcast_frame};
+
+static struct host *find(const struct weft_topic_bridge *bridge, uint64_t id)
+{
+	struct weft_hash_node *node = weft_hash_table_first(&bridge->hosts, id);
+
+	return node ? WEFT_CONTAINER_OF(node, struct host, by_id) : NULL;
+}
+
+static struct host *find_or_add(struct weft_topic_bridge *bridge, uint64_t id)
+{
+	struct host *host = find(bridge, id);
+
+	if (host)
+		return host;
+	host = calloc(1, sizeof *host);
+	if (!host || !weft_hash_table_reserve(&bridge->hosts, bridge->hosts.count + 1)) {
+		weft_log(WEFT_LOG_ERROR, "topic", "no memory for a member; topics do not reach it");
+		free(host);
+		return NULL;
+	}
+	*host = (struct host){.peer = {.transport = &transport, .zone = TOPIC_ZONE_HOSTS}, .bridge = bridge, .id = id};
+	weft_hash_table_insert(&bridge->hosts, &host->by_id, id);
+	return host;
+}
+
+static void host_down(struct host *host)
+{
+	if (!host->is_up)
+		return;
+	weft__topic_peer_remove(topic_endpoint_core(&host->bridge->endpoint), &host->peer);
+	host->is_up = false;
+	host->peer.sent_version = 0;
+	host->peer.is_query_due = true; /* if it never took us for dead, it will not
+                                     repeat its interest by itself */
+}
+
+static void host_free(struct weft_hash_node *node)
+{
+	struct host *host = WEFT_CONTAINER_OF(node, struct host, by_id);
+
+	host_down(host);
+	free(host);
+}
+
+static void on_member(const struct weft_overlay_member *member, void *user)
+{
+	struct weft_topic_bridge *bridge = user;
+	struct host *host = member->id == bridge->own_id ? NULL : find_or_add(bridge, member->id);
+	bool is_up = member->state == WEFT_OVERLAY_ALIVE || member->state == WEFT_OVERLAY_SUSPECT;
+
+	if (!host)
+		return;
+	if (!is_up || host->boot_id != member->boot_id)
+		host_down(host);
+	if (member->reason == WEFT_OVERLAY_EXPIRED) {
+		weft_hash_table_remove(&bridge->hosts, &host->by_id);
+		host_free(&host->by_id);
+	} else if (is_up && !host->is_up) {
+		host->is_up = true;
+		host->boot_id = member->boot_id;
+		weft__topic_peer_add(&bridge->endpoint.core, &host->peer);
+	}
+}
+
+static void on_message(const struct weft_overlay_message *message, void *user)
+{
+	struct weft_topic_bridge *bridge = user;
+	struct topic_core *core = topic_endpoint_core(&bridge->endpoint);
+	struct host *host = find_or_add(bridge, message->origin);
+
+	if (!host)
+		return;
+	if (!host->is_up || host->boot_id != message->origin_boot_id) {
+		host->peer.is_query_due = true; /* once the member table has caught up */
+		return;
+	}
+	if (message->missed)
+		weft__topic_peer_resync(core, &host->peer);
+	weft__topic_receive(core, &host->peer, message->data, message->len_bytes);
+}
+
+static void on_writable(void *user)
+{
+	weft__topic_writable(&((struct weft_topic_bridge *)user)->endpoint.core);
+}
+
+static void on_undelivered(uint64_t member, uint64_t count, void *user)
+{
+	struct weft_topic_bridge *bridge = user;
+	struct host *host = find(bridge, member);
+
+	(void)count;
+	if (host && host->is_up)
+		weft__topic_peer_resync(topic_endpoint_core(&bridge->endpoint), &host->peer);
+}
+
+static void take_over(struct weft_timer *timer, void *user)
+{
+	struct topic_endpoint *endpoint = user;
+	int rc = weft__topic_endpoint_rejoin(endpoint, TOPIC_ZONE_DEFAULT);
+
+	if (rc < 0 && endpoint->listeners[TOPIC_ZONE_DEFAULT].domain.fd < 0)
+		weft_timer_set(endpoint->worker, timer, weft_worker_now(endpoint->worker) + TAKEOVER_NS);
+}
+
+static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts *opts)
+{
+	const struct weft_mesh_service service = {.size = sizeof service,
+						  .on_message = on_message,
+						  .on_member = on_member,
+						  .on_writable = on_writable,
+						  .on_undelivered = on_undelivered,
+						  .user = bridge};
+	struct topic_endpoint *endpoint = &bridge->endpoint;
+	int rc;
+
+	endpoint->core.is_bridge = true;
+	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, weft_node_name(endpoint->node));
+	if (rc < 0)
+		return rc;
+	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_DEFAULT, opts, NULL);
+	if (rc < 0 && rc != -WEFT_EADDRINUSE)
+		return rc;
+	if (rc < 0)
+		weft_timer_set(endpoint->worker, &bridge->takeover_timer,
+			       weft_worker_now(endpoint->worker) + TAKEOVER_NS);
+	return weft_mesh_serve(bridge->mesh, MESH_SERVICE, &service);
+}
+
+static void bridge_free(struct weft_topic_bridge *bridge)
+{
+	weft_timer_cancel(bridge->endpoint.worker, &bridge->takeover_timer);
+	weft_hash_table_fini(&bridge->hosts, host_free);
+	weft__topic_endpoint_close(&bridge->endpoint);
+	free(bridge);
+}
+
+int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, struct weft_mesh *mesh,
+			   const struct weft_topics_opts *opts, struct weft_topic_bridge **out)
+{
+	struct weft_topic_bridge *bridge;
+	struct weft_topics_opts full;
+	int rc = WEFT_OPTS_TAKE(weft_topics_opts, &full, opts);
+
+	if (rc < 0)
+		return rc;
+	bridge = calloc(1, sizeof *bridge);
+	if (!bridge)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the topic bridge");
+	rc = weft__topic_endpoint_open(&bridge->endpoint, node, worker);
+	if (rc < 0) {
+		free(bridge);
+		return rc;
+	}
+	bridge->mesh = mesh;
+	bridge->own_id = weft_overlay_id(weft_node_name(node));
+	weft_timer_init(&bridge->takeover_timer, take_over, &bridge->endpoint);
+	rc = start(bridge, &full);
+	if (rc < 0) {
+		bridge_free(bridge);
+		return rc;
+	}
+	weft_mesh_members(mesh, on_member, bridge);
+	*out = bridge;
+	return 0;
+}
+
+void weft_topic_bridge_close(struct weft_topic_bridge **bridge)
+{
+	if (!*bridge)
+		return;
+	weft_mesh_serve((*bridge)->mesh, MESH_SERVICE, NULL);
+	bridge_free(*bridge);
+	*bridge = NULL;
+}

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * How the sessions of a host find each other. Each listens on the lowest free of a domain's numbered Unix sockets, and then
+ * connects to all the others. Of any two, at least the later one finds the other, so nobody polls and nobody leads.
+ */
+#ifndef WEFT_TOPIC_DOMAIN_H
+#define WEFT_TOPIC_DOMAIN_H
+
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <weft/topic.h>
+
+#define TOPIC_BRIDGE_SLOT 0u
+#define TOPIC_SLOTS 257u
+
+struct topic_domain {
+	uint64_t id;                                        /* of the cluster's and the member's name */
+	char dir[sizeof((struct sockaddr_un){0}.sun_path)]; /* "": abstract sockets */
+	uint32_t *uids;                                     /* ours first */
+	unsigned int uid_count;
+	int fd; /* listens; -1 before weft__topic_domain_listen */
+	unsigned int slot;
+};
+
+/* member may be NULL. -WEFT_EINVAL, -WEFT_ENOMEM; call fini even then. */
+int weft__topic_domain_init(struct topic_domain *domain, const struct weft_topics_opts *opts, const char *member);
+void weft__topic_domain_fini(struct topic_domain *domain);
+/* -WEFT_EADDRINUSE (the domain has a bridge), -WEFT_ENOSPC, or the system's error. */
+int weft__topic_domain_listen(struct topic_domain *domain, bool is_bridge);
+/* Connects to each other session. found takes the descriptor; its error ends the search. */
+int weft__topic_domain_connect(const struct topic_domain *domain, int (*found)(int fd, unsigned int slot, void *user),
+			       void *user);
+/* The process at the other end, or -1 if its user is not allowed. */
+pid_t weft__topic_domain_peer(const struct topic_domain *domain, int fd);
+
+#endif

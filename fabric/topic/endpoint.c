@@ -1,0 +1,448 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Connections to the other sessions of the host, and the channel that carries their streams.
+ */
+#include "topic/endpoint.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sys/epoll.h>
+#include <unistd.h>
+
+#define CHANNEL "weft.topic"
+#define HELLO_MAGIC UINT32_C(0x31706f74) /* "top1" */
+#define ACCEPT_RETRY_NS UINT64_C(100000000)
+
+/* Another session. Two that start together connect twice; both connections stay, and either one's end is the session's. */
+struct connection {
+	struct topic_peer peer;
+	struct topic_endpoint *endpoint;
+	struct weft_list link;
+	struct weft_hash_node by_incarnation;
+	struct weft_fd_watch watch; /* fd -1: it has hung up, and its last frames are still to come */
+	struct connection *first;   /* after its hello: the connection that stands for its session */
+	struct weft_sender *sender;
+	uint64_t node_id;
+	pid_t pid;
+	bool is_awaited, has_sent, has_failed;
+	char name[2 * WEFT_NAME_MAX + 2];
+};
+
+#define CONNECTION(at) WEFT_CONTAINER_OF(at, struct connection, link)
+
+static struct connection *find(const struct topic_endpoint *endpoint, uint64_t incarnation)
+{
+	struct weft_hash_node *node = weft_hash_table_first(&endpoint->peers, incarnation);
+
+	return node ? WEFT_CONTAINER_OF(node, struct connection, by_incarnation) : NULL;
+}
+
+static void discovered(struct connection *connection)
+{
+	struct topic_endpoint *endpoint = connection->endpoint;
+
+	if (connection->is_awaited && --endpoint->undiscovered_count == 0) {
+		weft_timer_cancel(endpoint->worker, &endpoint->discovery_timer);
+		weft__topic_set_discovering(topic_endpoint_core(endpoint), false);
+	}
+	connection->is_awaited = false;
+}
+
+static void discovery_timed_out(struct weft_timer *timer, void *user)
+{
+	struct topic_endpoint *endpoint = user;
+
+	(void)timer;
+	WEFT_LIST_FOR_EACH(at, &endpoint->connections) {
+		if (CONNECTION(at)->is_awaited)
+			weft_log(WEFT_LOG_WARN, "fallback",
+				 "process %d does not answer; its subscribers may miss messages",
+				 (int)CONNECTION(at)->pid);
+		discovered(CONNECTION(at));
+	}
+}
+
+static void hang_up(struct connection *connection)
+{
+	if (connection->watch.fd < 0)
+		return;
+	weft_worker_remove_fd(connection->endpoint->worker, &connection->watch);
+	close(connection->watch.fd);
+	connection->watch.fd = -1;
+	discovered(connection);
+}
+
+static void connection_free(struct connection *connection)
+{
+	hang_up(connection);
+	weft_list_remove(&connection->link);
+	free(connection);
+}
+
+static void connection_close(struct connection *connection)
+{
+	struct topic_endpoint *endpoint = connection->endpoint;
+
+	if (connection->first == connection) {
+		WEFT_LIST_FOR_EACH(at, &endpoint->connections)
+			if (CONNECTION(at)->first == connection && CONNECTION(at) != connection)
+				connection_free(CONNECTION(at));
+		weft__topic_peer_remove(topic_endpoint_core(endpoint), &connection->peer);
+		weft_hash_table_remove(&endpoint->peers, &connection->by_incarnation);
+		weft_sender_close(&connection->sender);
+	}
+	connection_free(connection);
+}
+
+/* ---- the transport ---- */
+
+static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	(void)sender, (void)cause;
+	if (event == WEFT_SENDER_READY || event == WEFT_SENDER_WRITABLE)
+		weft__topic_writable(&((struct connection *)user)->endpoint->core);
+}
+
+static int open_sender(struct connection *connection)
+{
+	struct topic_endpoint *endpoint = connection->endpoint;
+	struct weft_sender_opts opts;
+	int rc;
+
+	if (connection->sender)
+		return 0;
+	weft_sender_opts_init(&opts, sizeof opts);
+	opts.on_event = on_sender_event;
+	opts.user = connection;
+	opts.wait_for_peer = true; /* a stopped process outlasts the handshake's timeout */
+	opts.peer_id = connection->node_id;
+	rc = weft_sender_open(endpoint->worker, endpoint->channel, connection->name, &opts, &connection->sender);
+	if (rc < 0 && rc != -WEFT_EAGAIN && !connection->has_failed) {
+		weft_log(WEFT_LOG_ERROR, "topic", "cannot send to process %d: %s", (int)connection->pid,
+			 weft_last_error());
+		connection->has_failed = true;
+	}
+	return rc;
+}
+
+static int send_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
+{
+	struct connection *connection = WEFT_CONTAINER_OF(peer, struct connection, peer);
+	int rc = open_sender(connection);
+
+	return rc < 0 ? rc : weft_send(connection->sender, frame, len_bytes);
+}
+
+static int send_loan(struct topic_peer *peer, uint64_t id, uint64_t sequence, struct weft_loan *loan)
+{
+	struct connection *connection = WEFT_CONTAINER_OF(peer, struct connection, peer);
+	struct weft_send_opts how = {.size = sizeof how, .has_header = true, .tag = id, .immediate = sequence};
+	int rc = open_sender(connection);
+
+	if (rc < 0)
+		return rc;
+	weft_loan_share(loan);
+	rc = weft_send_loan(connection->sender, loan, &how);
+	if (rc == -WEFT_EAGAIN)
+		weft_loan_release(loan);
+	return rc;
+}
+
+static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
+{
+	int fd = WEFT_CONTAINER_OF(peer, struct connection, peer)->watch.fd;
+
+	return fd < 0 || send(fd, frame, len_bytes, MSG_NOSIGNAL) >= 0 ? 0 : -WEFT_EAGAIN;
+}
+
+static const struct topic_transport transport = {.send = send_frame,
+						 .send_control = send_control,
+						 .send_loan = send_loan};
+
+static void on_frame(struct weft_rx *rx, void *user)
+{
+	struct topic_endpoint *endpoint = user;
+	struct connection *connection = rx->worker == endpoint->worker ? find(endpoint, rx->peer_incarnation) : NULL;
+	struct weft_loan *loan = NULL;
+
+	if (!connection)
+		return;
+	connection->has_sent = true;
+	if (!rx->has_header) {
+		weft__topic_receive(topic_endpoint_core(endpoint), &connection->peer, rx->data, rx->len_bytes);
+		return;
+	}
+	(void)weft_rx_keep(rx, &loan); /* without a loan it is asked for again */
+	weft__topic_receive_loan(topic_endpoint_core(endpoint), &connection->peer, rx->tag, rx->immediate, loan);
+}
+
+static ssize_t read_socket(const struct connection *connection)
+{
+	struct topic_endpoint *endpoint = connection->endpoint;
+	ssize_t len = recv(connection->watch.fd, endpoint->input, sizeof endpoint->input, 0);
+
+	/* A peer that closes with unread input causes one reset, ahead of what it has sent. */
+	return len < 0 && errno == ECONNRESET ? recv(connection->watch.fd, endpoint->input, sizeof endpoint->input, 0)
+					      : len;
+}
+
+static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
+{
+	struct topic_endpoint *endpoint = user;
+	struct connection *connection = peer->worker == endpoint->worker ? find(endpoint, peer->incarnation) : NULL;
+	ssize_t len;
+
+	if (!connection || event == WEFT_PEER_CAME || !connection->has_sent)
+		return;
+	while (connection->watch.fd >= 0 && (len = read_socket(connection)) > 0)
+		weft__topic_receive(topic_endpoint_core(endpoint), &connection->peer, endpoint->input, (size_t)len);
+	connection_close(connection);
+}
+
+/* ---- the sockets ---- */
+
+static bool receive_hello(struct connection *connection, struct weft__decoder *in)
+{
+	struct topic_endpoint *endpoint = connection->endpoint;
+	uint64_t magic = weft__decode_uint(in, 4), incarnation = weft__decode_uint(in, 8);
+	struct connection *first = find(endpoint, incarnation);
+
+	connection->node_id = weft__decode_uint(in, 8);
+	weft__decode_text(in, connection->name, sizeof connection->name);
+	if (in->failed || magic != HELLO_MAGIC || !weft_hash_table_reserve(&endpoint->peers, endpoint->peers.count + 1))
+		return false;
+	if (first && first->watch.fd >= 0) {
+		connection->first = first;
+		return true;
+	}
+	if (first) /* it has opened a new session on the same node */
+		connection_close(first);
+	connection->first = connection;
+	weft_hash_table_insert(&endpoint->peers, &connection->by_incarnation, incarnation);
+	weft__topic_peer_add(&endpoint->core, &connection->peer);
+	return true;
+}
+
+/* Its interest may have come over another connection than the one that we made. */
+static void note_interest(struct connection *first)
+{
+	if (first->endpoint->undiscovered_count && first->peer.interest.version)
+		WEFT_LIST_FOR_EACH(at, &first->endpoint->connections)
+			if (CONNECTION(at)->first == first)
+				discovered(CONNECTION(at));
+}
+
+static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user)
+{
+	struct connection *connection = user;
+	struct topic_endpoint *endpoint = connection->endpoint;
+	ssize_t len = read_socket(connection);
+
+	(void)watch, (void)events;
+	if (len < 0 && (errno == EAGAIN || errno == EINTR))
+		return;
+	if (len > 0 && connection->first)
+		weft__topic_receive(topic_endpoint_core(endpoint), &connection->first->peer, endpoint->input,
+				    (size_t)len);
+	else if (len > 0 && !receive_hello(connection, &(struct weft__decoder){endpoint->input, (size_t)len, false}))
+		len = 0;
+	if (len > 0)
+		note_interest(connection->first);
+	else if (connection->has_sent)
+		hang_up(connection); /* on_peer follows its last frame */
+	else
+		connection_close(connection);
+}
+
+/* Takes fd. */
+static int connection_open(struct topic_listener *listener, int fd, bool is_ours)
+{
+	struct topic_endpoint *endpoint = listener->endpoint;
+	pid_t pid = weft__topic_domain_peer(&listener->domain, fd);
+	struct weft__encoder hello = WEFT__ENCODER(endpoint->input);
+	struct connection *connection;
+
+	weft__encode_uint(&hello, HELLO_MAGIC, 4);
+	weft__encode_uint(&hello, weft_node_incarnation(endpoint->node), 8);
+	weft__encode_uint(&hello, weft_node_id(endpoint->node), 8);
+	weft__encode_text(&hello, endpoint->name);
+	if (pid < 0 || send(fd, hello.buffer, hello.len_bytes, MSG_NOSIGNAL) < 0) {
+		close(fd);
+		return 0;
+	}
+	connection = malloc(sizeof *connection);
+	if (connection)
+		*connection = (struct connection){
+			.peer = {.transport = &transport, .zone = listener->zone, .is_undiscovered = is_ours},
+			.endpoint = endpoint,
+			.watch = {.fd = fd, .events = EPOLLIN, .ready = on_readable, .user = connection},
+			.pid = pid,
+			.is_awaited = is_ours && !endpoint->core.is_bridge,
+		};
+	if (!connection || weft_worker_add_fd(endpoint->worker, &connection->watch) < 0) {
+		free(connection);
+		close(fd);
+		return weft_set_error(WEFT_ENOMEM, "topics: no memory for a connection to process %d", (int)pid);
+	}
+	endpoint->undiscovered_count += connection->is_awaited;
+	weft_list_push_back(&endpoint->connections, &connection->link);
+	return 0;
+}
+
+static int on_found(int fd, unsigned int slot, void *user)
+{
+	struct topic_listener *listener = user;
+
+	listener->has_found_bridge |= slot == TOPIC_BRIDGE_SLOT;
+	return connection_open(listener, fd, true);
+}
+
+static void on_connection(struct weft_fd_watch *watch, uint32_t events, void *user)
+{
+	struct topic_listener *listener = user;
+	struct topic_endpoint *endpoint = listener->endpoint;
+	int fd = accept4(watch->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
+
+	(void)events;
+	if (fd >= 0) {
+		connection_open(listener, fd, false);
+	} else if (errno != EAGAIN && errno != EINTR) { /* out of descriptors: the listener would stay readable */
+		weft_worker_change_fd(endpoint->worker, watch, 0);
+		weft_timer_set(endpoint->worker, &endpoint->accept_timer,
+			       weft_worker_now(endpoint->worker) + ACCEPT_RETRY_NS);
+	}
+}
+
+static void accept_again(struct weft_timer *timer, void *user)
+{
+	struct topic_endpoint *endpoint = user;
+
+	(void)timer;
+	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++)
+		if (endpoint->listeners[zone].watch.ready)
+			weft_worker_change_fd(endpoint->worker, &endpoint->listeners[zone].watch, EPOLLIN);
+}
+
+int weft__topic_endpoint_rejoin(struct topic_endpoint *endpoint, enum topic_zone zone)
+{
+	struct topic_listener *listener = &endpoint->listeners[zone];
+	int rc = weft__topic_domain_listen(&listener->domain, endpoint->core.is_bridge);
+
+	if (rc < 0)
+		return rc;
+	listener->watch = (struct weft_fd_watch){listener->domain.fd, EPOLLIN, on_connection, listener, .lazy = false};
+	rc = weft_worker_add_fd(endpoint->worker, &listener->watch);
+	if (rc == 0)
+		return weft__topic_domain_connect(&listener->domain, on_found, listener);
+	listener->watch.ready = NULL;
+	return rc;
+}
+
+int weft__topic_endpoint_join(struct topic_endpoint *endpoint, enum topic_zone zone,
+			      const struct weft_topics_opts *opts, const char *member)
+{
+	int rc = weft__topic_domain_init(&endpoint->listeners[zone].domain, opts, member);
+	uint64_t now_ns = weft_worker_renew_now(endpoint->worker);
+
+	if (rc == 0)
+		rc = weft__topic_endpoint_rejoin(endpoint, zone);
+	endpoint->core.is_discovering = endpoint->undiscovered_count > 0;
+	if (endpoint->core.is_discovering && opts->discovery_timeout_ns < WEFT_NEVER - now_ns)
+		weft_timer_set(endpoint->worker, &endpoint->discovery_timer, now_ns + opts->discovery_timeout_ns);
+	return rc;
+}
+
+/* ---- the worker ---- */
+
+static unsigned int poll_endpoint(void *user)
+{
+	struct topic_endpoint *endpoint = user;
+	struct topic_core *core = &endpoint->core;
+	unsigned int count;
+
+	if (!topic_has_work(core) && weft_list_empty(&core->ready) && !endpoint->is_due)
+		return 0;
+	endpoint->is_due = false;
+	count = weft__topic_poll(topic_endpoint_core(endpoint));
+	if (endpoint->deliver)
+		count += endpoint->deliver(endpoint);
+	if (core->deadline_ns == WEFT_NEVER)
+		weft_timer_cancel(endpoint->worker, &endpoint->timer);
+	else if (!weft_timer_is_set(&endpoint->timer) || endpoint->timer.deadline_ns != core->deadline_ns)
+		weft_timer_set(endpoint->worker, &endpoint->timer, core->deadline_ns);
+	return count + topic_has_work(core);
+}
+
+static void on_timer(struct weft_timer *timer, void *user)
+{
+	(void)timer;
+	((struct topic_endpoint *)user)->is_due = true;
+}
+
+/* All work comes from this worker's own callbacks, so there is no producer to arm. */
+static void do_nothing(void *user)
+{
+	(void)user;
+}
+
+int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node *node, struct weft_worker *worker)
+{
+	bool is_first = worker == weft_node_worker(node, 0);
+	struct weft_channel_opts opts;
+	uint64_t seed;
+	int rc = weft_worker_check_owner(worker, "weft_topics_open");
+
+	for (unsigned int i = 0; rc == 0 && weft_node_worker(node, 1) && weft_node_worker(node, i); i++)
+		if (worker == weft_node_worker(node, i))
+			rc = weft_set_error(WEFT_EINVAL,
+					    "topics: peers cannot address one of several own workers; use weft_attach");
+	/* The protocol has its own windows, one for each stream. The lane's must not let one stream hold up the others. */
+	weft_channel_opts_init(&opts, sizeof opts);
+	opts.max_message_bytes = TOPIC_MESSAGE_MAX_BYTES;
+	opts.window_messages = 8192;
+	opts.window_bytes = (size_t)64 << 30;
+	if (rc == 0)
+		rc = weft_random_system(&seed);
+	if (rc == 0)
+		rc = weft_channel_open(node, CHANNEL, &opts, &endpoint->channel);
+	if (rc < 0)
+		return rc;
+	endpoint->node = node;
+	endpoint->worker = worker;
+	snprintf(endpoint->name, sizeof endpoint->name, "%s%s%s", weft_node_name(node), is_first ? "" : "/",
+		 is_first ? "" : weft_worker_name(worker));
+	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++)
+		endpoint->listeners[zone] = (struct topic_listener){.endpoint = endpoint,
+								    .domain.fd = -1,
+								    .zone = (enum topic_zone)zone};
+	weft__topic_core_init(&endpoint->core, worker, seed);
+	weft_list_init(&endpoint->connections);
+	weft_timer_init(&endpoint->timer, on_timer, endpoint);
+	weft_timer_init(&endpoint->discovery_timer, discovery_timed_out, endpoint);
+	weft_timer_init(&endpoint->accept_timer, accept_again, endpoint);
+	endpoint->poller = (struct weft_poller){poll_endpoint, do_nothing, do_nothing, endpoint, {NULL, NULL}};
+	weft_worker_add_poller(worker, &endpoint->poller);
+	weft_channel_on_peer(endpoint->channel, on_peer, endpoint);
+	weft_channel_handle(endpoint->channel, on_frame, endpoint);
+	return 0;
+}
+
+void weft__topic_endpoint_close(struct topic_endpoint *endpoint)
+{
+	struct weft_list *link;
+
+	while ((link = weft_list_pop_front(&endpoint->connections)))
+		connection_close(CONNECTION(link));
+	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {
+		if (endpoint->listeners[zone].watch.ready)
+			weft_worker_remove_fd(endpoint->worker, &endpoint->listeners[zone].watch);
+		weft__topic_domain_fini(&endpoint->listeners[zone].domain);
+	}
+	weft__topic_core_fini(&endpoint->core);
+	weft_hash_table_fini(&endpoint->peers, NULL);
+	weft_timer_cancel(endpoint->worker, &endpoint->timer);
+	weft_timer_cancel(endpoint->worker, &endpoint->discovery_timer);
+	weft_timer_cancel(endpoint->worker, &endpoint->accept_timer);
+	weft_worker_remove_poller(endpoint->worker, &endpoint->poller);
+	weft_channel_close(&endpoint->channel);
+}

@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The protocol on a worker, connected to the other sessions of the host. Interest travels over the domain's sockets, so a link
+ * is opened only between sessions that have messages for each other. All topics share one channel.
+ */
+#ifndef WEFT_TOPIC_ENDPOINT_H
+#define WEFT_TOPIC_ENDPOINT_H
+
+#include "topic/domain.h"
+#include "topic/protocol.h"
+
+#include <weft/receive.h>
+
+struct topic_listener {
+	struct topic_endpoint *endpoint;
+	struct topic_domain domain;
+	struct weft_fd_watch watch;
+	enum topic_zone zone;
+	bool has_found_bridge;
+};
+
+struct topic_endpoint {
+	struct weft_node *node;
+	struct weft_worker *worker;
+	struct weft_channel *channel;
+	struct weft_poller poller;
+	struct weft_timer timer, discovery_timer, accept_timer;
+	struct topic_listener listeners[TOPIC_ZONE_HOSTS];
+	bool is_due; /* the timer has fired */
+	struct weft_list connections;
+	struct weft_hash_table peers;    /* by incarnation */
+	unsigned int undiscovered_count; /* connections that we made and that have not told their interest */
+	/* Runs after each poll of the protocol, and while there is a subscription on core.ready. May be NULL. */
+	unsigned int (*deliver)(struct topic_endpoint *endpoint);
+	char name[2 * WEFT_NAME_MAX + 2]; /* of the worker, for senders */
+	uint8_t input[TOPIC_FRAME_MAX_BYTES];
+	struct topic_core core;
+};
+
+/* Takes a zeroed endpoint. After an error there is nothing to close. */
+int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node *node, struct weft_worker *worker);
+void weft__topic_endpoint_close(struct topic_endpoint *endpoint);
+/* Joins the domain of member, which may be NULL, as that zone. After -WEFT_EADDRINUSE it may be called again. */
+int weft__topic_endpoint_join(struct topic_endpoint *endpoint, enum topic_zone zone,
+			      const struct weft_topics_opts *opts, const char *member);
+int weft__topic_endpoint_rejoin(struct topic_endpoint *endpoint, enum topic_zone zone);
+
+/* The protocol, with its time brought up to date. */
+static inline struct topic_core *topic_endpoint_core(struct topic_endpoint *endpoint)
+{
+	endpoint->core.now_ns = weft_worker_now(endpoint->worker);
+	return &endpoint->core;
+}
+
+#endif

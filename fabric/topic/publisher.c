@@ -1,0 +1,284 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Publishers.
+ */
+#include "topic/session.h"
+
+#include <weft/opts.h>
+
+#define MEMORY_RETRY_NS UINT64_C(200000)
+
+void weft_publisher_opts_init(struct weft_publisher_opts *opts, size_t size)
+{
+	const struct weft_publisher_opts defaults = {0};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
+}
+
+static int publisher_open(struct weft_topics *topics, const char *topic, const struct weft_publisher_opts *opts,
+			  struct weft_publisher **out)
+{
+	struct weft_publisher *publisher = calloc(1, sizeof *publisher);
+	int rc;
+
+	if (!publisher)
+		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", topic);
+	weft_worker_renew_now(topics->endpoint.worker);
+	rc = weft__topic_publisher_open(topic_endpoint_core(&topics->endpoint), topic, &publisher->stream);
+	if (rc < 0) {
+		free(publisher);
+		return rc;
+	}
+	publisher->topics = topics;
+	publisher->opts = *opts;
+	weft_list_init(&publisher->in_blocked);
+	weft_list_push_back(&topics->publishers, &publisher->link);
+	*out = publisher;
+	return 0;
+}
+
+int weft_publisher_open(struct weft_topics *topics, const char *topic, const struct weft_publisher_opts *opts,
+			struct weft_publisher **out)
+{
+	struct weft_publisher_opts full;
+	bool owns_session = !topics;
+	int rc = WEFT_OPTS_TAKE(weft_publisher_opts, &full, opts);
+
+	if (rc == 0)
+		rc = weft__topic_check(topic, false);
+	if (rc == 0 && owns_session)
+		rc = weft_topics_open(NULL, NULL, NULL, &topics);
+	if (rc < 0)
+		return rc;
+	topic_enter(topics);
+	rc = topic_leave(topics, publisher_open(topics, topic, &full, out));
+	if (rc == 0)
+		(*out)->owns_session = owns_session;
+	else if (owns_session)
+		weft_topics_close(&topics);
+	return rc;
+}
+
+bool weft__topic_is_undelivered(const struct topic_core *core, const struct topic_stream *stream)
+{
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (TOPIC_READER(at)->peer)
+			return true;
+	return core->is_discovering;
+}
+
+static bool is_delivered(const void *argument)
+{
+	const struct weft_publisher *publisher = argument;
+
+	return !weft__topic_is_undelivered(&publisher->topics->endpoint.core, publisher->stream);
+}
+
+static void end(struct weft_publisher *publisher)
+{
+	weft_worker_renew_now(publisher->topics->endpoint.worker);
+	if (!publisher->stream->end)
+		weft__topic_stream_end(topic_endpoint_core(&publisher->topics->endpoint), publisher->stream,
+				       publisher->stream->next);
+}
+
+void weft__topic_publisher_free(struct weft_publisher *publisher)
+{
+	end(publisher);
+	publisher->stream->has_publisher = false;
+	topic_touch(&publisher->topics->endpoint.core, publisher->stream);
+	weft_list_remove(&publisher->link);
+	weft_list_remove(&publisher->in_blocked);
+	free(publisher);
+}
+
+int weft_publisher_close(struct weft_publisher **publisher_ptr)
+{
+	struct weft_publisher *publisher = *publisher_ptr;
+	struct weft_topics *topics = publisher ? publisher->topics : NULL;
+	int rc = 0;
+
+	*publisher_ptr = NULL;
+	if (!topics || weft_worker_forked(topics->endpoint.worker))
+		return 0;
+	if (publisher->owns_session)
+		return weft_topics_close(&topics);
+	topic_enter(topics);
+	end(publisher);
+	if (topics->own_node && weft__topic_wait(topics, topics->linger_ns, is_delivered, publisher) < 0)
+		rc = weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages",
+				    publisher->stream->topic);
+	weft__topic_publisher_free(publisher);
+	return topic_leave(topics, rc);
+}
+
+static bool is_writable(const void *argument)
+{
+	const struct weft_publisher *publisher = argument;
+
+	return !publisher->lacks_memory &&
+	       weft__topic_stream_make_room(&publisher->topics->endpoint.core, publisher->stream);
+}
+
+/* A blocking session waits, and returns 0 to try again. */
+static int back_off(struct weft_publisher *publisher)
+{
+	struct weft_topics *topics = publisher->topics;
+	int rc;
+
+	topic_enlist(&topics->blocked, &publisher->in_blocked);
+	if (!topics->own_node)
+		return weft_set_error_static(WEFT_EAGAIN,
+					     "the topic's queue is full or memory is short: try again at on_writable");
+	rc = weft__topic_wait(topics, WEFT_NEVER, is_writable, publisher);
+	weft_list_remove(&publisher->in_blocked);
+	return rc;
+}
+
+unsigned int weft__topic_publishers_notify(struct weft_topics *topics)
+{
+	struct weft_list *link, due;
+	unsigned int count = 0;
+
+	/* On a list of their own first, because a callback may close any publisher, or block again. */
+	weft_list_init(&due);
+	WEFT_LIST_FOR_EACH(at, &topics->blocked)
+		if (is_writable(WEFT_CONTAINER_OF(at, struct weft_publisher, in_blocked))) {
+			weft_list_remove(at);
+			weft_list_push_back(&due, at);
+		}
+	for (; (link = weft_list_pop_front(&due)); count++) {
+		struct weft_publisher *publisher = WEFT_CONTAINER_OF(link, struct weft_publisher, in_blocked);
+
+		if (publisher->opts.on_writable && !topics->own_node)
+			publisher->opts.on_writable(publisher, publisher->opts.user);
+	}
+	return count;
+}
+
+static int make_room(struct weft_publisher *publisher)
+{
+	if (WEFT_LIKELY(!topic_queue_is_full(&publisher->stream->queue)) ||
+	    weft__topic_stream_make_room(&publisher->topics->endpoint.core, publisher->stream))
+		return 0;
+	return back_off(publisher);
+}
+
+static int get_loan(struct weft_publisher *publisher, size_t len_bytes, struct weft_loan **out)
+{
+	struct weft_topics *topics = publisher->topics;
+	struct weft_worker *worker = topics->endpoint.worker;
+	int rc = make_room(publisher); /* first, since the buffer that it frees can be used again */
+
+	while (rc == 0 && (rc = weft__topic_loan_get(&topics->endpoint.core, len_bytes, out)) == -WEFT_EAGAIN) {
+		publisher->lacks_memory = true;
+		if (!weft_timer_is_set(&topics->retry_timer))
+			weft_timer_set(worker, &topics->retry_timer, weft_worker_renew_now(worker) + MEMORY_RETRY_NS);
+		rc = back_off(publisher);
+	}
+	return rc;
+}
+
+static int publish(struct weft_publisher *publisher, const void *data, size_t len_bytes)
+{
+	struct weft_loan *loan = NULL;
+	int rc = len_bytes > TOPIC_SMALL_MAX_BYTES ? get_loan(publisher, len_bytes, &loan) : make_room(publisher);
+
+	if (rc < 0)
+		return rc;
+	if (loan)
+		memcpy(weft_loan_data(loan), data, len_bytes);
+	weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, data, len_bytes, loan);
+	return 0;
+}
+
+int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_bytes)
+{
+	topic_enter(publisher->topics);
+	return topic_leave(publisher->topics, publish(publisher, data, len_bytes));
+}
+
+int weft_publisher_loan(struct weft_publisher *publisher, size_t len_bytes, struct weft_loan **out)
+{
+	topic_enter(publisher->topics);
+	return topic_leave(publisher->topics, get_loan(publisher, len_bytes, out));
+}
+
+int weft_publish_loan(struct weft_publisher *publisher, struct weft_loan *loan)
+{
+	size_t len_bytes = weft_loan_len(loan);
+	bool is_small = len_bytes <= TOPIC_SMALL_MAX_BYTES;
+	int rc;
+
+	topic_enter(publisher->topics);
+	rc = make_room(publisher);
+	if (rc == 0)
+		weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, weft_loan_data(loan),
+				    len_bytes, is_small ? NULL : loan);
+	if (rc == 0 && is_small)
+		weft_loan_release(loan);
+	return topic_leave(publisher->topics, rc);
+}
+
+unsigned int weft_publisher_subscribers(struct weft_publisher *publisher)
+{
+	unsigned int count;
+
+	topic_enter(publisher->topics);
+	count = weft__topic_stream_subscribers(publisher->stream);
+	topic_leave(publisher->topics, 0);
+	return count;
+}
+
+struct audience {
+	const struct topic_stream *stream;
+	unsigned int count;
+};
+
+static bool has_audience(const void *argument)
+{
+	const struct audience *audience = argument;
+
+	return weft__topic_stream_subscribers(audience->stream) >= audience->count;
+}
+
+int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns)
+{
+	const struct topic_stream *stream = publisher->stream;
+	int rc;
+
+	topic_enter(publisher->topics);
+	rc = weft__topic_wait(publisher->topics, timeout_ns, has_audience, &(struct audience){stream, count});
+	if (rc == -WEFT_ETIMEDOUT)
+		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": only %u of %u subscribers appeared in time",
+			       stream->topic, weft__topic_stream_subscribers(stream), count);
+	return topic_leave(publisher->topics, rc);
+}
+
+static bool is_flushed(const void *argument)
+{
+	const struct weft_publisher *publisher = argument;
+	const struct topic_stream *stream = publisher->stream;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (TOPIC_READER(at)->peer && TOPIC_READER(at)->is_blocking && TOPIC_READER(at)->acked < stream->next)
+			return false;
+	return !publisher->topics->endpoint.core.is_discovering && !stream->burst;
+}
+
+int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns)
+{
+	int rc;
+
+	topic_enter(publisher->topics);
+	rc = weft__topic_wait(publisher->topics, timeout_ns, is_flushed, publisher);
+	if (rc == -WEFT_ETIMEDOUT)
+		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages in time",
+			       publisher->stream->topic);
+	return topic_leave(publisher->topics, rc);
+}
+
+uint64_t weft_publisher_id(const struct weft_publisher *publisher)
+{
+	return publisher->stream->id;
+}

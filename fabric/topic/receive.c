@@ -1,0 +1,287 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The receiving side of a hop. Only the next message in sequence is accepted; anything later is dropped and asked for again.
+ */
+#include "topic/protocol.h"
+
+#define SEEK_INTERVAL_NS UINT64_C(20000000) /* frames that were in flight behind a loss each ask for a seek */
+#define ACK_MESSAGES (TOPIC_QUEUE_ENTRIES / 8)
+#define ACK_FRAMES (TOPIC_LOSSY_WINDOW_FRAMES / 2)
+#define ACK_BYTES (TOPIC_QUEUE_SMALL_BYTES / 4)
+
+static void ask_again(struct topic_core *core, struct topic_stream *stream)
+{
+	if (stream->is_stalled || core->now_ns < stream->seek_after_ns)
+		return;
+	stream->is_seek_due = true;
+	stream->seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
+}
+
+/* Whether a message with this number can be appended now. */
+static bool accepts(struct topic_core *core, struct topic_stream *stream, uint64_t sequence)
+{
+	if (sequence != stream->next || sequence == stream->end) {
+		if (sequence > stream->next)
+			ask_again(core, stream);
+		return false;
+	}
+	if (topic_queue_is_full(&stream->queue) && !weft__topic_stream_make_room(core, stream)) {
+		stream->is_stalled = true;
+		return false;
+	}
+	return true;
+}
+
+static bool receive_batch(struct topic_core *core, struct topic_stream *stream, uint64_t sequence,
+			  struct weft__decoder *in)
+{
+	for (; in->left_bytes && sequence <= stream->next; sequence++) {
+		size_t len_bytes = weft__decode_uint(in, 2);
+		const void *data = weft__decode_bytes(in, len_bytes);
+
+		if (in->failed || len_bytes > TOPIC_SMALL_MAX_BYTES)
+			return false;
+		if (!stream->assembly && accepts(core, stream, sequence))
+			topic_queue_push(&stream->queue, stream->next++, data, len_bytes, NULL);
+	}
+	if (sequence > stream->next)
+		ask_again(core, stream);
+	return true;
+}
+
+/* False: there is no buffer yet, or the message is too large for this node and is skipped. */
+static bool start_assembly(struct topic_core *core, struct topic_stream *stream, uint32_t total_bytes)
+{
+	int rc = weft__topic_loan_get(core, total_bytes, &stream->assembly);
+
+	stream->wanted_bytes = rc == -WEFT_EAGAIN ? total_bytes : 0;
+	if (rc == -WEFT_EAGAIN)
+		stream->is_stalled = true;
+	else if (rc < 0)
+		weft__topic_stream_seek(stream, stream->next + 1);
+	return rc == 0;
+}
+
+static bool receive_fragment(struct topic_core *core, struct topic_stream *stream, uint64_t sequence,
+			     struct weft__decoder *in)
+{
+	uint32_t total_bytes = (uint32_t)weft__decode_uint(in, 4), offset = (uint32_t)weft__decode_uint(in, 4);
+
+	if (in->failed || total_bytes <= TOPIC_SMALL_MAX_BYTES || total_bytes > TOPIC_MESSAGE_MAX_BYTES ||
+	    offset > total_bytes || in->left_bytes > total_bytes - offset)
+		return false;
+	if (!accepts(core, stream, sequence) || stream->wanted_bytes)
+		return true;
+	if (offset != stream->assembled) {
+		if (offset > stream->assembled)
+			ask_again(core, stream);
+		return true;
+	}
+	if (!stream->assembly && !start_assembly(core, stream, total_bytes))
+		return true;
+	if (total_bytes != weft_loan_len(stream->assembly))
+		return false;
+	memcpy((uint8_t *)weft_loan_data(stream->assembly) + offset, in->next, in->left_bytes);
+	stream->assembled += (uint32_t)in->left_bytes;
+	if (stream->assembled == total_bytes) {
+		topic_queue_push(&stream->queue, stream->next++, NULL, total_bytes, stream->assembly);
+		stream->assembly = NULL;
+		stream->assembled = 0;
+	}
+	return true;
+}
+
+static bool receive_gap(struct topic_core *core, struct topic_stream *stream, uint64_t from, struct weft__decoder *in)
+{
+	uint64_t to = weft__decode_uint(in, 8);
+
+	if (in->failed || to > (stream->end ? stream->end : TOPIC_SEQUENCE_MAX))
+		return false;
+	if (from > stream->next)
+		ask_again(core, stream);
+	else if (to > stream->next)
+		weft__topic_stream_seek(stream, to);
+	return true;
+}
+
+/* Makes peer the stream's upstream: for the first time, or after the route was lost or has changed. */
+static void attach(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer, uint64_t start)
+{
+	if (!weft__topic_queue_reserve(&stream->queue))
+		return;
+	core->idle_count -= !weft_list_empty(&stream->in_idle);
+	weft_list_remove(&stream->in_idle);
+	if (weft_list_empty(&stream->readers) && stream->next != stream->end) /* nobody needs what came between */
+		stream->next = stream->floor = topic_max(start, stream->next);
+	weft__topic_stream_seek(stream, stream->next);
+	stream->live = topic_max(stream->live, start);
+	stream->upstream = peer;
+	stream->zone = peer->zone;
+	stream->is_seek_due = true;
+	stream->acked = 0;
+	if (core->is_bridge || stream->next != stream->end)
+		weft__topic_stream_match(core, stream);
+}
+
+static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t start,
+			  struct weft__decoder *in)
+{
+	uint64_t sent = weft__decode_uint(in, 8), end = weft__decode_uint(in, 8), age_ns = weft__decode_uint(in, 8);
+	struct topic_stream *stream = weft__topic_stream_find(core, id);
+	size_t len = weft__decode_uint(in, 1);
+	const void *bytes = weft__decode_bytes(in, len);
+	char topic[WEFT_TOPIC_NAME_MAX + 1] = "";
+
+	if (in->failed || !start || end > TOPIC_SEQUENCE_MAX || (end && end < start) ||
+	    !weft__topic_is_valid(memcpy(topic, bytes, len), false))
+		return false;
+	if (stream && (stream->zone == TOPIC_ZONE_NONE || (end && end < topic_max(stream->next, stream->live))))
+		return false;
+	if (!stream) {
+		if (weft__topic_stream_open(core, id, topic, &stream) < 0) {
+			weft_log(WEFT_LOG_ERROR, "topic", "cannot receive from a publisher: %s", weft_last_error());
+			return true;
+		}
+		stream->next = stream->floor = start;
+		stream->opened_ns = core->now_ns - age_ns; /* may wrap: only ages are compared */
+	}
+	if (stream->upstream != peer)
+		attach(core, stream, peer, start);
+	if (end && !stream->end)
+		weft__topic_stream_end(core, stream, end);
+	stream->is_seek_due |= sent > stream->next && !stream->is_stalled;
+	stream->is_seek_due |= sent == UINT64_MAX;
+	stream->ack_ns = 0;
+	topic_touch(core, stream);
+	return true;
+}
+
+static struct topic_stream *stream_from(struct topic_core *core, const struct topic_peer *peer, uint64_t id,
+					size_t len_bytes)
+{
+	struct topic_stream *stream = weft__topic_stream_find(core, id);
+
+	if (!stream || stream->upstream != peer)
+		return NULL;
+	stream->unacked_frames++;
+	stream->unacked_bytes += len_bytes;
+	topic_touch(core, stream);
+	return stream;
+}
+
+static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in)
+{
+	uint64_t id = weft__decode_uint(in, 8), word = weft__decode_uint(in, 8);
+	uint64_t type = word >> TOPIC_TYPE_SHIFT, sequence = word - (type << TOPIC_TYPE_SHIFT);
+	struct topic_stream *stream;
+
+	if (in->failed || sequence > TOPIC_SEQUENCE_MAX)
+		return false;
+	switch (type) {
+	case TOPIC_BATCH:
+		stream = stream_from(core, peer, id, in->left_bytes);
+		return !stream || receive_batch(core, stream, sequence, in);
+	case TOPIC_FRAGMENT:
+		stream = stream_from(core, peer, id, in->left_bytes);
+		return !stream || receive_fragment(core, stream, sequence, in);
+	case TOPIC_GAP:
+		stream = stream_from(core, peer, id, 0);
+		return !stream || receive_gap(core, stream, sequence, in);
+	case TOPIC_CLOSE:
+		stream = stream_from(core, peer, id, 0);
+		if (stream)
+			weft__topic_stream_detach(core, stream);
+		return true;
+	case TOPIC_OFFER:
+		return receive_offer(core, peer, id, sequence, in);
+	case TOPIC_ACK:
+		return weft__topic_ack_receive(core, peer, id, sequence, in);
+	case TOPIC_INTEREST:
+		return weft__topic_interest_receive(core, peer, sequence, in);
+	default:
+		return false;
+	}
+}
+
+void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const void *frame, size_t len_bytes)
+{
+	core->malformed += !dispatch(core, peer, &(struct weft__decoder){.next = frame, .left_bytes = len_bytes});
+}
+
+void weft__topic_receive_loan(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t sequence,
+			      struct weft_loan *loan)
+{
+	struct topic_stream *stream = stream_from(core, peer, id, loan ? weft_loan_len(loan) : 0);
+
+	if (loan && weft_loan_len(loan) <= TOPIC_SMALL_MAX_BYTES) {
+		core->malformed++;
+	} else if (stream && !loan) {
+		stream->is_stalled = true;
+		stream->seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
+	} else if (stream && !stream->assembly && accepts(core, stream, sequence)) {
+		topic_queue_push(&stream->queue, stream->next++, NULL, weft_loan_len(loan), loan);
+		return;
+	}
+	if (loan)
+		weft_loan_release(loan);
+}
+
+/* After a message was dropped for lack of room: asks for it again once there is some. */
+static void resume(struct topic_core *core, struct topic_stream *stream)
+{
+	if (!weft__topic_stream_make_room(core, stream))
+		return;
+	if (stream->wanted_bytes)
+		start_assembly(core, stream, stream->wanted_bytes);
+	if (stream->wanted_bytes || core->now_ns < stream->seek_after_ns) {
+		topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
+		return;
+	}
+	stream->is_stalled = false;
+	stream->is_seek_due = true;
+	stream->seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
+}
+
+static bool is_ack_urgent(const struct topic_stream *stream, uint64_t acked, uint32_t subscribers)
+{
+	return stream->is_seek_due || stream->end || subscribers != stream->acked_subscribers ||
+	       acked - stream->acked >= ACK_MESSAGES || stream->unacked_frames >= ACK_FRAMES ||
+	       (stream->unacked_bytes >= ACK_BYTES && acked != stream->acked);
+}
+
+void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream)
+{
+	uint64_t acked = topic_min(weft__topic_stream_acked(stream, true),
+				   stream->next + (stream->next == stream->end));
+	uint32_t subscribers = weft__topic_stream_subscribers(stream);
+	struct weft__encoder out;
+
+	if (stream->is_stalled)
+		resume(core, stream);
+	if (stream->ack_ns == WEFT_NEVER) {
+		if (acked == stream->acked && subscribers == stream->acked_subscribers && !stream->unacked_frames &&
+		    !stream->is_seek_due)
+			return;
+		stream->ack_ns = core->now_ns + TOPIC_ACK_DELAY_NS;
+	}
+	if (core->now_ns < stream->ack_ns && !is_ack_urgent(stream, acked, subscribers)) {
+		topic_wake_at(core, stream, stream->ack_ns);
+		return;
+	}
+	out = topic_frame(core, TOPIC_ACK, stream->id, acked);
+	weft__encode_uint(&out, stream->is_seek_due ? stream->next : 0, 8);
+	weft__encode_uint(&out, stream->assembled, 4);
+	weft__encode_uint(&out, subscribers, 4);
+	if (stream->upstream->transport->send(stream->upstream, out.buffer, out.len_bytes) < 0) {
+		topic_wake_at(core, stream, core->now_ns + TOPIC_HEARTBEAT_NS);
+		return;
+	}
+	stream->unacked_bytes = stream->queue.small_bytes + stream->queue.loan_bytes;
+	stream->acked = acked;
+	stream->acked_subscribers = subscribers;
+	stream->unacked_frames = 0;
+	stream->ack_ns = WEFT_NEVER;
+	stream->is_seek_due = false;
+	if (stream->end && acked > stream->end)
+		weft__topic_stream_detach(core, stream);
+}

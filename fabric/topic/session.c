@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Opening and closing sessions.
+ */
+#include "topic/session.h"
+
+#include <weft/opts.h>
+
+void weft_topics_opts_init(struct weft_topics_opts *opts, size_t size)
+{
+	const struct weft_topics_opts defaults = {.discovery_timeout_ns = UINT64_C(3000000000),
+						  .linger_ns = WEFT_NEVER};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
+}
+
+int weft__topic_wait(struct weft_topics *topics, uint64_t timeout_ns, bool (*is_done)(const void *argument),
+		     const void *argument)
+{
+	struct weft_worker *worker = topics->endpoint.worker;
+	uint64_t now_ns, deadline_ns;
+
+	if (is_done(argument))
+		return 0;
+	if (weft_worker_in_callback(worker))
+		return timeout_ns ? weft_set_error_static(WEFT_EINVAL, "topics: a callback cannot wait")
+				  : -WEFT_ETIMEDOUT;
+	now_ns = weft_worker_renew_now(worker);
+	deadline_ns = timeout_ns < WEFT_NEVER - now_ns ? now_ns + timeout_ns : WEFT_NEVER;
+	do {
+		weft_worker_turn(worker, deadline_ns);
+		if (is_done(argument))
+			return 0;
+	} while (weft_worker_renew_now(worker) < deadline_ns);
+	return -WEFT_ETIMEDOUT;
+}
+
+static unsigned int deliver(struct topic_endpoint *endpoint)
+{
+	struct weft_topics *topics = WEFT_CONTAINER_OF(endpoint, struct weft_topics, endpoint);
+	unsigned int count = weft__topic_subscribers_notify(topics);
+
+	return count + weft__topic_publishers_notify(topics);
+}
+
+static void on_retry(struct weft_timer *timer, void *user)
+{
+	struct weft_topics *topics = user;
+
+	(void)timer;
+	WEFT_LIST_FOR_EACH(at, &topics->blocked)
+		WEFT_CONTAINER_OF(at, struct weft_publisher, in_blocked)->lacks_memory = false;
+	topics->endpoint.is_due = true;
+}
+
+static int open_node(const struct weft_topics_opts *given, struct weft_node **out)
+{
+	struct weft_node_opts opts;
+
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.role = WEFT_NODE_LEAF;
+	opts.worker_count = 0;
+	opts.runtime_dir = given->runtime_dir;
+	opts.allowed_uids = given->allowed_uids;
+	opts.allowed_uid_count = given->allowed_uid_count;
+	opts.listen = opts.peers = opts.share = "none";
+	opts.memory_max_bytes = 8 * TOPIC_MESSAGE_MAX_BYTES;
+	opts.links_max = 2 * TOPIC_SLOTS;
+	opts.linger_ns = 1; /* the protocol has waited already */
+	return weft_node_open(&opts, out);
+}
+
+static int start(struct weft_topics *topics, struct weft_node *node, struct weft_worker *worker,
+		 const struct weft_topics_opts *opts)
+{
+	struct topic_endpoint *endpoint = &topics->endpoint;
+	int rc = weft__topic_endpoint_open(endpoint, node, worker);
+
+	if (rc < 0)
+		return rc;
+	topics->linger_ns = opts->linger_ns;
+	weft_list_init(&topics->publishers);
+	weft_list_init(&topics->blocked);
+	weft_timer_init(&topics->retry_timer, on_retry, topics);
+	endpoint->deliver = deliver;
+	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, opts->member);
+	if (rc == 0 && opts->member && *opts->member && !endpoint->listeners[TOPIC_ZONE_LOCAL].has_found_bridge)
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "member %s is not running here; messages stay on this host until it starts", opts->member);
+	if (rc == 0 && topics->own_node)
+		rc = weft__topic_progress_start(topics);
+	if (rc < 0)
+		weft__topic_endpoint_close(endpoint);
+	return rc;
+}
+
+int weft_topics_open(struct weft_node *node, struct weft_worker *worker, const struct weft_topics_opts *opts,
+		     struct weft_topics **out)
+{
+	struct weft_topics_opts full;
+	struct weft_topics *topics;
+	int rc = WEFT_OPTS_TAKE(weft_topics_opts, &full, opts);
+
+	if (rc < 0)
+		return rc;
+	if (!node != !worker)
+		return weft_set_error(WEFT_EINVAL, "topics: give both a node and its worker, or neither");
+	topics = calloc(1, sizeof *topics);
+	if (!topics)
+		return weft_set_error(WEFT_ENOMEM, "no memory for topics");
+	if (node)
+		rc = start(topics, node, worker, &full);
+	else if ((rc = open_node(&full, &topics->own_node)) == 0)
+		rc = start(topics, topics->own_node, weft_node_worker(topics->own_node, 0), &full);
+	if (rc < 0) {
+		weft_node_close(&topics->own_node);
+		free(topics);
+		return rc;
+	}
+	*out = topics;
+	return 0;
+}
+
+static bool is_all_delivered(const void *argument)
+{
+	const struct topic_core *core = argument;
+
+	WEFT_LIST_FOR_EACH(at, &core->streams)
+		if (TOPIC_STREAM(at)->zone == TOPIC_ZONE_NONE && weft__topic_is_undelivered(core, TOPIC_STREAM(at)))
+			return false;
+	return true;
+}
+
+int weft_topics_close(struct weft_topics **topics_ptr)
+{
+	struct weft_topics *topics = *topics_ptr;
+	struct topic_core *core;
+	int rc;
+
+	*topics_ptr = NULL;
+	if (!topics || weft_worker_forked(topics->endpoint.worker))
+		return 0;
+	topic_enter(topics);
+	if (topics->own_node)
+		weft__topic_progress_stop(topics);
+	core = &topics->endpoint.core;
+	WEFT_LIST_FOR_EACH(at, &core->subscriptions)
+		weft__topic_subscriber_free(WEFT_CONTAINER_OF(at, struct weft_subscriber, subscription.link));
+	WEFT_LIST_FOR_EACH(at, &topics->publishers)
+		weft__topic_publisher_free(WEFT_CONTAINER_OF(at, struct weft_publisher, link));
+	rc = weft__topic_wait(topics, topics->linger_ns, is_all_delivered, core);
+	weft_timer_cancel(topics->endpoint.worker, &topics->retry_timer);
+	weft__topic_endpoint_close(&topics->endpoint);
+	weft_node_close(&topics->own_node);
+	free(topics);
+	return rc < 0 ? weft_set_error(WEFT_ETIMEDOUT, "topics: closed before all subscribers had all messages") : 0;
+}

@@ -1,0 +1,86 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What sessions, publishers and subscribers share.
+ */
+#ifndef WEFT_TOPIC_SESSION_H
+#define WEFT_TOPIC_SESSION_H
+
+#include "topic/endpoint.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+/* The thread that turns a blocking session's worker while the application is elsewhere. */
+struct topic_progress {
+	pthread_mutex_t lock; /* whoever holds it owns the worker */
+	pthread_t thread, owner;
+	_Atomic uint64_t calls; /* written under the lock; the thread waits until it stands still */
+	uint64_t polled_ns;
+	int wake_fd;
+	bool is_armed, is_stopping;
+};
+
+struct weft_topics {
+	struct weft_node *own_node; /* NULL: the session is on the application's worker */
+	struct topic_progress progress;
+	struct weft_list publishers, blocked; /* blocked: publishers that are owed on_writable */
+	struct weft_timer retry_timer;        /* for those that wait for memory */
+	struct weft_subscriber *delivering;   /* NULL once its callback has closed it */
+	unsigned int subscriber_count;
+	uint64_t linger_ns;
+	struct topic_endpoint endpoint;
+};
+
+struct weft_publisher {
+	struct weft_topics *topics;
+	struct topic_stream *stream;
+	struct weft_list link, in_blocked;
+	struct weft_publisher_opts opts;
+	bool owns_session, lacks_memory;
+};
+
+struct weft_subscriber {
+	struct weft_topics *topics;
+	struct weft_subscriber_opts opts;
+	bool owns_session;
+	struct topic_subscription subscription;
+};
+
+/* ---- progress.c ---- */
+
+int weft__topic_progress_start(struct weft_topics *topics);
+/* Between enter and leave; it leaves, and the caller owns the worker for good. */
+void weft__topic_progress_stop(struct weft_topics *topics);
+void weft__topic_progress_enter(struct weft_topics *topics);
+
+/* Every call on a session is between these two. They cost a session on a worker nothing but the test. */
+static inline void topic_enter(struct weft_topics *topics)
+{
+	if (topics->own_node)
+		weft__topic_progress_enter(topics);
+}
+
+static inline int topic_leave(struct weft_topics *topics, int result)
+{
+	if (topics->own_node)
+		pthread_mutex_unlock(&topics->progress.lock);
+	return result;
+}
+
+/* ---- session.c ---- */
+
+/* Turns the worker until is_done. 0, -WEFT_ETIMEDOUT without a last error, or -WEFT_EINVAL inside a callback. */
+int weft__topic_wait(struct weft_topics *topics, uint64_t timeout_ns, bool (*is_done)(const void *argument),
+		     const void *argument);
+
+/* ---- publisher.c, subscriber.c ---- */
+
+/* Both run callbacks, and return how many. */
+unsigned int weft__topic_publishers_notify(struct weft_topics *topics);
+unsigned int weft__topic_subscribers_notify(struct weft_topics *topics);
+void weft__topic_publisher_free(struct weft_publisher *publisher);
+void weft__topic_subscriber_free(struct weft_subscriber *subscriber);
+/* Whether a stream that is published here has still to reach another session. */
+bool weft__topic_is_undelivered(const struct topic_core *core, const struct topic_stream *stream);
+
+#endif

@@ -1,0 +1,310 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The life of streams and their readers.
+ */
+#include "topic/protocol.h"
+
+#define IDLE_STREAMS_MAX 1024u
+#define STREAMS_PER_POLL 64u
+/* Beyond these, histories give way to new messages: half of a worker's loans, a quarter of a node's default memory. */
+#define HISTORY_LOANS_MAX 1024u
+#define HISTORY_LOAN_BYTES_MAX ((size_t)256 << 20)
+
+void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, uint64_t seed)
+{
+	struct weft_list *lists[] = {&core->peers,   &core->subscriptions, &core->streams, &core->dirty,
+				     &core->waiting, &core->idle,          &core->ready};
+
+	memset(core, 0, offsetof(struct topic_core, frame));
+	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
+		weft_list_init(lists[i]);
+	core->worker = worker;
+	core->deadline_ns = WEFT_NEVER;
+	core->is_interest_stale = true;
+	weft_random_seed(&core->random, seed);
+}
+
+struct topic_reader *weft__topic_reader_open(struct topic_stream *stream)
+{
+	struct topic_reader *reader = calloc(1, sizeof *reader);
+
+	if (!reader)
+		return NULL;
+	reader->stream = stream;
+	reader->start = reader->cursor = topic_max(stream->next, stream->live);
+	weft_list_init(&reader->in_ready);
+	weft_list_push_back(&stream->readers, &reader->link);
+	stream->hold = 0;
+	return reader;
+}
+
+struct topic_reader *weft__topic_reader_find(const struct topic_stream *stream, const struct topic_peer *peer)
+{
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (TOPIC_READER(at)->peer == peer)
+			return TOPIC_READER(at);
+	return NULL;
+}
+
+void weft__topic_reader_close(struct topic_reader *reader)
+{
+	if (reader->partial)
+		weft_loan_release(reader->partial);
+	weft_list_remove(&reader->link);
+	weft_list_remove(&reader->in_ready);
+	free(reader);
+}
+
+struct topic_stream *weft__topic_stream_find(struct topic_core *core, uint64_t id)
+{
+	struct weft_hash_node *node;
+
+	if (core->last && core->last->id == id)
+		return core->last;
+	node = weft_hash_table_first(&core->by_id, id); /* ids are random */
+	return core->last = node ? WEFT_CONTAINER_OF(node, struct topic_stream, by_id) : NULL;
+}
+
+int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *topic, struct topic_stream **out)
+{
+	size_t topic_bytes = strlen(topic) + 1;
+	struct topic_stream *stream;
+
+	if (core->by_id.count - core->idle_count >= TOPIC_STREAMS_MAX)
+		return weft_set_error(WEFT_ENOSPC, "topic \"%s\": a session handles at most %u publishers at once",
+				      topic, TOPIC_STREAMS_MAX);
+	stream = calloc(1, sizeof *stream + topic_bytes);
+	if (!stream || !weft_hash_table_reserve(&core->by_id, core->by_id.count + 1) ||
+	    !weft__topic_queue_reserve(&stream->queue)) {
+		free(stream);
+		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", topic);
+	}
+	stream->id = id;
+	stream->zone = TOPIC_ZONE_NONE;
+	stream->ack_ns = WEFT_NEVER;
+	memcpy(stream->topic, topic, topic_bytes);
+	weft_list_init(&stream->readers);
+	weft_list_init(&stream->in_dirty);
+	weft_list_init(&stream->in_waiting);
+	weft_list_init(&stream->in_idle);
+	weft_list_push_back(&core->streams, &stream->link);
+	weft_hash_table_insert(&core->by_id, &stream->by_id, id);
+	*out = stream;
+	return 0;
+}
+
+void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next)
+{
+	stream->next = next;
+	if (stream->assembly)
+		weft_loan_release(stream->assembly);
+	stream->assembly = NULL;
+	stream->assembled = stream->wanted_bytes = 0;
+}
+
+static void stream_close(struct topic_core *core, struct topic_stream *stream)
+{
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		weft__topic_reader_close(TOPIC_READER(at));
+	weft__topic_stream_seek(stream, stream->next);
+	weft__topic_queue_free(&stream->queue);
+	core->idle_count -= !weft_list_empty(&stream->in_idle);
+	weft_list_remove(&stream->link);
+	weft_list_remove(&stream->in_dirty);
+	weft_list_remove(&stream->in_waiting);
+	weft_list_remove(&stream->in_idle);
+	weft_hash_table_remove(&core->by_id, &stream->by_id);
+	core->last = NULL;
+	free(stream);
+}
+
+void weft__topic_core_fini(struct topic_core *core)
+{
+	WEFT_ASSERT(weft_list_empty(&core->peers) && weft_list_empty(&core->subscriptions));
+	WEFT_LIST_FOR_EACH(at, &core->streams)
+		stream_close(core, TOPIC_STREAM(at));
+	weft_hash_table_fini(&core->by_id, NULL);
+	for (unsigned int zone = 0; zone < TOPIC_ZONE_NONE; zone++)
+		free(core->interest[zone].patterns);
+}
+
+void weft__topic_stream_match_peer(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer)
+{
+	struct topic_reader *reader = weft__topic_reader_find(stream, peer);
+	bool is_blocking = false;
+	bool is_wanted = peer->zone != stream->zone &&
+			 weft__topic_interest_matches(&peer->interest, stream->topic, &is_blocking);
+
+	if (!reader) {
+		if (!is_wanted || topic_is_orphan(stream) || !(reader = weft__topic_reader_open(stream)))
+			return;
+		reader->peer = peer;
+		reader->base = UINT64_MAX;
+		reader->heard_ns = core->now_ns;
+		reader->is_offer_due = true;
+		if (peer->is_undiscovered && stream->zone == TOPIC_ZONE_NONE)
+			reader->start = reader->cursor = 1;
+	}
+	reader->is_blocking = is_blocking;
+	reader->is_closing = !is_wanted;
+	stream->hold = 0;
+	topic_touch(core, stream);
+}
+
+void weft__topic_stream_match(struct topic_core *core, struct topic_stream *stream)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		weft__topic_stream_match_peer(core, stream, TOPIC_PEER(at));
+	WEFT_LIST_FOR_EACH(at, &core->subscriptions)
+		weft__topic_subscription_match(core, TOPIC_SUBSCRIPTION(at), stream);
+}
+
+void weft__topic_stream_detach(struct topic_core *core, struct topic_stream *stream)
+{
+	stream->upstream = NULL;
+	stream->ended_ns = core->now_ns;
+	/* A subscriber that knows the end reports the rest as missed, and must not get it later. */
+	weft__topic_stream_seek(stream, stream->end && !core->is_bridge ? stream->end : stream->next);
+	topic_touch(core, stream);
+}
+
+void weft__topic_stream_rewind(struct topic_stream *stream, uint64_t sequence)
+{
+	if (!stream->upstream || sequence >= stream->floor)
+		return;
+	weft__topic_queue_trim(&stream->queue, UINT64_MAX);
+	stream->live = topic_max(stream->live, stream->next);
+	stream->floor = sequence;
+	weft__topic_stream_seek(stream, sequence);
+	stream->is_seek_due = true;
+}
+
+uint64_t weft__topic_stream_acked(const struct topic_stream *stream, bool blocking_only)
+{
+	uint64_t acked = UINT64_MAX;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (!blocking_only || TOPIC_READER(at)->is_blocking)
+			acked = topic_min(acked, TOPIC_READER(at)->acked);
+	return acked;
+}
+
+unsigned int weft__topic_stream_subscribers(const struct topic_stream *stream)
+{
+	uint64_t count = 0;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		count += TOPIC_READER(at)->is_closing ? 0 : TOPIC_READER(at)->subscribers;
+	return (unsigned int)topic_min(count, UINT32_MAX);
+}
+
+static uint64_t find_hold(const struct topic_core *core, const struct topic_stream *stream)
+{
+	return core->is_discovering && stream->zone == TOPIC_ZONE_NONE ? 0 : weft__topic_stream_acked(stream, true);
+}
+
+bool weft__topic_stream_make_room(struct topic_core *core, struct topic_stream *stream)
+{
+	while (topic_queue_is_full(&stream->queue)) {
+		uint64_t oldest = topic_queue_at(&stream->queue, 0)->sequence;
+
+		if (oldest >= stream->hold) {
+			stream->hold = find_hold(core, stream);
+			if (oldest >= stream->hold)
+				return false;
+		}
+		topic_queue_pop(&stream->queue);
+		stream->floor = oldest + 1;
+	}
+	return true;
+}
+
+static void trim(struct topic_stream *stream, uint64_t sequence)
+{
+	weft__topic_queue_trim(&stream->queue, sequence);
+	stream->floor = topic_max(stream->floor, topic_min(sequence, stream->next));
+}
+
+int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_loan **out)
+{
+	int rc = weft_loan_get(core->worker, len_bytes, out);
+	size_t loans = 0, loan_bytes = len_bytes;
+
+	if (rc != -WEFT_EAGAIN)
+		return rc;
+	WEFT_LIST_FOR_EACH(at, &core->streams) {
+		loans += TOPIC_STREAM(at)->queue.loans;
+		loan_bytes += TOPIC_STREAM(at)->queue.loan_bytes;
+	}
+	if (loans > HISTORY_LOANS_MAX || loan_bytes > HISTORY_LOAN_BYTES_MAX)
+		WEFT_LIST_FOR_EACH(at, &core->streams)
+			if (TOPIC_STREAM(at)->queue.loans)
+				trim(TOPIC_STREAM(at), find_hold(core, TOPIC_STREAM(at)));
+	return rc;
+}
+
+/* A subscriber remembers a stream after its upstream has gone: to resume it, and to deliver nothing twice. */
+static void retire(struct topic_core *core, struct topic_stream *stream)
+{
+	if (stream->queue.count || !weft_list_empty(&stream->in_idle))
+		return;
+	weft__topic_queue_free(&stream->queue);
+	weft_list_push_back(&core->idle, &stream->in_idle);
+	if (++core->idle_count > IDLE_STREAMS_MAX)
+		stream_close(core, WEFT_CONTAINER_OF(core->idle.next, struct topic_stream, in_idle));
+}
+
+static void stream_poll(struct topic_core *core, struct topic_stream *stream)
+{
+	stream->burst = 0;
+	weft__topic_transmit(core, stream);
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (TOPIC_READER(at)->subscription)
+			weft__topic_subscription_poll(core, TOPIC_READER(at));
+	if (stream->zone == TOPIC_ZONE_NONE) {
+		if (!stream->has_publisher && weft_list_empty(&stream->readers) && !core->is_discovering)
+			stream_close(core, stream);
+		return;
+	}
+	trim(stream, weft__topic_stream_acked(stream, false));
+	if (stream->upstream)
+		weft__topic_acknowledge(core, stream);
+	if (stream->upstream)
+		return;
+	if (!core->is_bridge)
+		retire(core, stream);
+	else if (weft_list_empty(&stream->readers))
+		stream_close(core, stream);
+}
+
+void weft__topic_writable(struct topic_core *core)
+{
+	struct weft_list *link;
+
+	while ((link = weft_list_pop_front(&core->waiting)))
+		topic_touch(core, WEFT_CONTAINER_OF(link, struct topic_stream, in_waiting));
+	core->is_interest_due |= core->is_interest_blocked;
+}
+
+void weft__topic_set_discovering(struct topic_core *core, bool is_discovering)
+{
+	core->is_discovering = is_discovering;
+	WEFT_LIST_FOR_EACH(at, &core->streams)
+		topic_touch(core, TOPIC_STREAM(at));
+}
+
+unsigned int weft__topic_poll(struct topic_core *core)
+{
+	unsigned int count = 0;
+	struct weft_list *link;
+
+	if (core->now_ns >= core->deadline_ns) {
+		core->deadline_ns = WEFT_NEVER;
+		weft__topic_writable(core);
+	}
+	if (core->is_interest_stale || core->is_interest_due)
+		weft__topic_interest_poll(core);
+	for (; count < STREAMS_PER_POLL && (link = weft_list_pop_front(&core->dirty)); count++)
+		stream_poll(core, WEFT_CONTAINER_OF(link, struct topic_stream, in_dirty));
+	return count;
+}

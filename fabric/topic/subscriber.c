@@ -1,0 +1,167 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Subscribers.
+ */
+#include "topic/session.h"
+
+#include <weft/opts.h>
+
+#define SUBSCRIBERS_MAX 4096u
+#define MESSAGES_PER_TURN 256u
+/* A blocking open waits this long at most for publishers to learn of it. Only a stopped process takes longer. */
+#define ANNOUNCE_NS UINT64_C(200000000)
+
+void weft_subscriber_opts_init(struct weft_subscriber_opts *opts, size_t size)
+{
+	const struct weft_subscriber_opts defaults = {.depth = WEFT_TOPIC_HISTORY_MAX};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
+}
+
+static int check(const struct weft_topics *topics, const char *pattern, const struct weft_subscriber_opts *opts)
+{
+	if ((unsigned int)opts->policy > WEFT_TOPIC_LATEST)
+		return weft_set_error(WEFT_EINVAL, "policy %d is not a weft_topic_policy", (int)opts->policy);
+	if (!opts->depth || opts->depth > WEFT_TOPIC_HISTORY_MAX || opts->history > WEFT_TOPIC_HISTORY_MAX)
+		return weft_set_error(WEFT_EINVAL, "depth %u, history %u: the limit is %d, and depth is at least 1",
+				      opts->depth, opts->history, WEFT_TOPIC_HISTORY_MAX);
+	if (opts->on_message && (!topics || topics->own_node))
+		return weft_set_error(WEFT_EINVAL, "on_message needs a session on a worker; use weft_subscriber_next");
+	return weft__topic_check(pattern, true);
+}
+
+static bool is_announced(const void *argument)
+{
+	const struct topic_core *core = argument;
+
+	return !core->is_discovering && !core->is_interest_stale && !core->is_interest_due;
+}
+
+static int subscriber_open(struct weft_topics *topics, const char *pattern, const struct weft_subscriber_opts *opts,
+			   struct weft_subscriber **out)
+{
+	struct weft_subscriber *subscriber;
+
+	if (topics->subscriber_count == SUBSCRIBERS_MAX)
+		return weft_set_error(WEFT_ENOSPC, "topic \"%s\": a session has at most %u subscribers; use wildcards",
+				      pattern, SUBSCRIBERS_MAX);
+	subscriber = calloc(1, sizeof *subscriber);
+	if (!subscriber)
+		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", pattern);
+	subscriber->topics = topics;
+	subscriber->opts = *opts;
+	subscriber->subscription.history = opts->history;
+	if (opts->policy != WEFT_TOPIC_BLOCK)
+		subscriber->subscription.depth = opts->policy == WEFT_TOPIC_LATEST ? 1 : opts->depth;
+	memcpy(subscriber->subscription.pattern, pattern, strlen(pattern) + 1);
+	topics->subscriber_count++;
+	weft_worker_renew_now(topics->endpoint.worker);
+	weft__topic_subscribe(topic_endpoint_core(&topics->endpoint), &subscriber->subscription);
+	if (topics->own_node)
+		(void)weft__topic_wait(topics, ANNOUNCE_NS, is_announced, &topics->endpoint.core);
+	*out = subscriber;
+	return 0;
+}
+
+int weft_subscriber_open(struct weft_topics *topics, const char *pattern, const struct weft_subscriber_opts *opts,
+			 struct weft_subscriber **out)
+{
+	struct weft_subscriber_opts full;
+	bool owns_session = !topics;
+	int rc = WEFT_OPTS_TAKE(weft_subscriber_opts, &full, opts);
+
+	if (rc == 0)
+		rc = check(topics, pattern, &full);
+	if (rc == 0 && owns_session)
+		rc = weft_topics_open(NULL, NULL, NULL, &topics);
+	if (rc < 0)
+		return rc;
+	topic_enter(topics);
+	rc = topic_leave(topics, subscriber_open(topics, pattern, &full, out));
+	if (rc == 0)
+		(*out)->owns_session = owns_session;
+	else if (owns_session)
+		weft_topics_close(&topics);
+	return rc;
+}
+
+void weft__topic_subscriber_free(struct weft_subscriber *subscriber)
+{
+	struct weft_topics *topics = subscriber->topics;
+
+	if (topics->delivering == subscriber)
+		topics->delivering = NULL;
+	topics->subscriber_count--;
+	weft__topic_unsubscribe(&topics->endpoint.core, &subscriber->subscription);
+	free(subscriber);
+}
+
+void weft_subscriber_close(struct weft_subscriber **subscriber_ptr)
+{
+	struct weft_subscriber *subscriber = *subscriber_ptr;
+	struct weft_topics *topics = subscriber ? subscriber->topics : NULL;
+
+	*subscriber_ptr = NULL;
+	if (!topics || weft_worker_forked(topics->endpoint.worker))
+		return;
+	if (subscriber->owns_session) {
+		weft_topics_close(&topics);
+		return;
+	}
+	topic_enter(topics);
+	weft__topic_subscriber_free(subscriber);
+	topic_leave(topics, 0);
+}
+
+unsigned int weft__topic_subscribers_notify(struct weft_topics *topics)
+{
+	struct topic_core *core = &topics->endpoint.core;
+	unsigned int count = 0;
+	struct weft_list *link;
+
+	while (count < MESSAGES_PER_TURN && (link = weft_list_pop_front(&core->ready))) {
+		struct weft_subscriber *subscriber = WEFT_CONTAINER_OF(link, struct weft_subscriber,
+								       subscription.in_ready);
+		const struct weft_topic_message *message;
+
+		topics->delivering = subscriber->opts.on_message ? subscriber : NULL;
+		while (topics->delivering && (message = weft__topic_take(core, &subscriber->subscription))) {
+			subscriber->opts.on_message(message, subscriber->opts.user);
+			if (++count == MESSAGES_PER_TURN && topics->delivering) {
+				topic_enlist(&core->ready, &subscriber->subscription.in_ready);
+				break;
+			}
+		}
+	}
+	topics->delivering = NULL;
+	return count;
+}
+
+struct taking {
+	struct weft_subscriber *subscriber;
+	const struct weft_topic_message **out;
+};
+
+static bool take(const void *argument)
+{
+	const struct taking *taking = argument;
+	const struct weft_topic_message *message = weft__topic_take(&taking->subscriber->topics->endpoint.core,
+								    &taking->subscriber->subscription);
+
+	if (message)
+		*taking->out = message;
+	return message;
+}
+
+int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t timeout_ns, const struct weft_topic_message **out)
+{
+	int rc;
+
+	if (subscriber->opts.on_message)
+		return weft_set_error_static(WEFT_EINVAL, "this subscriber's messages go to its on_message");
+	topic_enter(subscriber->topics);
+	rc = weft__topic_wait(subscriber->topics, timeout_ns, take, &(struct taking){subscriber, out});
+	if (rc == -WEFT_ETIMEDOUT)
+		weft_set_error_static(WEFT_ETIMEDOUT, "no message came in time");
+	return topic_leave(subscriber->topics, rc);
+}

@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Subscriptions: readers that hand messages, and reports of missed ones, to the application.
+ */
+#include "topic/protocol.h"
+
+void weft__topic_subscription_match(struct topic_core *core, struct topic_subscription *subscription,
+				    struct topic_stream *stream)
+{
+	struct topic_reader *reader;
+
+	if (topic_is_orphan(stream) || !weft__topic_matches(subscription->pattern, stream->topic))
+		return;
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (TOPIC_READER(at)->subscription == subscription) {
+			TOPIC_READER(at)->is_loss_reported = false;
+			return;
+		}
+	reader = weft__topic_reader_open(stream);
+	if (!reader)
+		return;
+	reader->subscription = subscription;
+	reader->subscribers = 1;
+	reader->is_blocking = !subscription->depth;
+	/* One that is older than the publisher is owed everything, however late the two learn of each other. */
+	if (core->now_ns - subscription->opened_ns > core->now_ns - stream->opened_ns)
+		reader->start = 1;
+	reader->cursor = reader->acked = reader->start - topic_min(subscription->history, reader->start - 1);
+	weft__topic_stream_rewind(stream, reader->cursor);
+	topic_touch(core, stream);
+}
+
+void weft__topic_subscribe(struct topic_core *core, struct topic_subscription *subscription)
+{
+	subscription->opened_ns = core->now_ns;
+	weft_list_init(&subscription->in_ready);
+	weft_list_init(&subscription->ready);
+	weft_list_push_back(&core->subscriptions, &subscription->link);
+	core->is_interest_stale = true;
+	WEFT_LIST_FOR_EACH(at, &core->streams)
+		weft__topic_subscription_match(core, subscription, TOPIC_STREAM(at));
+}
+
+static void release(struct topic_subscription *subscription)
+{
+	if (subscription->loan)
+		weft_loan_release(subscription->loan);
+	subscription->loan = NULL;
+}
+
+void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription *subscription)
+{
+	WEFT_LIST_FOR_EACH(in_core, &core->streams)
+		WEFT_LIST_FOR_EACH(at, &TOPIC_STREAM(in_core)->readers)
+			if (TOPIC_READER(at)->subscription == subscription) {
+				weft__topic_reader_close(TOPIC_READER(at));
+				topic_touch(core, TOPIC_STREAM(in_core));
+			}
+	release(subscription);
+	weft_list_remove(&subscription->link);
+	weft_list_remove(&subscription->in_ready);
+	core->is_interest_stale = true;
+}
+
+static bool has_news(const struct topic_reader *reader)
+{
+	const struct topic_stream *stream = reader->stream;
+
+	return reader->cursor < stream->next || (topic_is_orphan(stream) && !stream->end && !reader->is_loss_reported);
+}
+
+void weft__topic_subscription_poll(struct topic_core *core, struct topic_reader *reader)
+{
+	const struct topic_stream *stream = reader->stream;
+
+	if (has_news(reader)) {
+		topic_enlist(&reader->subscription->ready, &reader->in_ready);
+		topic_enlist(&core->ready, &reader->subscription->in_ready);
+	} else if (stream->end && reader->cursor >= stream->end) {
+		weft__topic_reader_close(reader);
+	}
+}
+
+static void hand_over(struct topic_reader *reader, const struct topic_entry *entry)
+{
+	struct topic_subscription *subscription = reader->subscription;
+
+	if (entry->loan) {
+		weft_loan_share(subscription->loan = entry->loan);
+		subscription->message.data = weft_loan_data(entry->loan);
+	} else {
+		subscription->message.data = memcpy(subscription->small, reader->stream->queue.ring + entry->offset,
+						    entry->len_bytes);
+	}
+	subscription->message.len_bytes = entry->len_bytes;
+	reader->cursor++;
+}
+
+/* Fills in the subscription's message. False: the reader only skipped history that is no longer kept. */
+static bool read_next(struct topic_reader *reader)
+{
+	struct topic_subscription *subscription = reader->subscription;
+	struct weft_topic_message *message = &subscription->message;
+	struct topic_stream *stream = reader->stream;
+	const struct topic_queue *queue = &stream->queue;
+	uint64_t wanted = reader->cursor;
+	const struct topic_entry *entry;
+
+	if (subscription->depth && queue->count > subscription->depth)
+		wanted = topic_max(wanted, topic_queue_at(queue, queue->count - subscription->depth)->sequence);
+	entry = topic_queue_find(queue, wanted);
+	*message = (struct weft_topic_message){.topic = subscription->topic,
+					       .publisher = stream->id,
+					       .sequence = reader->cursor};
+	if (entry && entry->sequence == reader->cursor) {
+		hand_over(reader, entry);
+		return true;
+	}
+	message->sequence = topic_max(reader->cursor, reader->start);
+	if (reader->cursor >= stream->next) {
+		reader->is_loss_reported = true;
+		message->missed = WEFT_TOPIC_MISSED_UNKNOWN;
+		return true;
+	}
+	reader->cursor = entry ? entry->sequence : stream->next;
+	message->missed = reader->cursor - message->sequence;
+	return reader->cursor > message->sequence;
+}
+
+const struct weft_topic_message *weft__topic_take(struct topic_core *core, struct topic_subscription *subscription)
+{
+	release(subscription);
+	while (!weft_list_empty(&subscription->ready)) {
+		struct topic_reader *reader = WEFT_CONTAINER_OF(subscription->ready.next, struct topic_reader,
+								in_ready);
+		struct topic_stream *stream = reader->stream;
+
+		if (!has_news(reader)) {
+			weft_list_remove(&reader->in_ready);
+			continue;
+		}
+		if (reader->in_ready.next != &subscription->ready) { /* publishers take turns */
+			weft_list_remove(&reader->in_ready);
+			weft_list_push_back(&subscription->ready, &reader->in_ready);
+		}
+		if (subscription->topic_of != stream->id || !*subscription->topic)
+			memcpy(subscription->topic, stream->topic, strlen(stream->topic) + 1);
+		subscription->topic_of = stream->id;
+		topic_touch(core, stream);
+		if (read_next(reader)) {
+			reader->acked = reader->cursor;
+			return &subscription->message;
+		}
+		reader->acked = reader->cursor;
+	}
+	return NULL;
+}

@@ -1,0 +1,352 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The sending side of a hop: offers, data, heartbeats, and the acknowledgements that come back.
+ */
+#include "topic/protocol.h"
+
+#define BURST_MESSAGES 16u  /* sent one by one between polls; more are batched */
+#define FRAMES_PER_POLL 16u /* for each reader */
+#define BATCH_MAX_BYTES 16384u
+#define FRAGMENT_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 8)
+/* How long a stream that has ended waits for a silent reader that does not block. */
+#define LOSSY_LINGER_NS UINT64_C(1000000000)
+#define LOSSY_FIRST_ANSWER_NS UINT64_C(3000000000)
+
+/* A frame in core->frame, and where a reader stands after it. */
+struct step {
+	size_t frame_bytes; /* 0: lend the loan instead */
+	struct weft_loan *loan;
+	uint64_t cursor;
+	uint32_t offset;
+};
+
+static struct step batch(struct topic_core *core, const struct topic_stream *stream, const struct topic_entry *entry)
+{
+	struct weft__encoder out = topic_frame(core, TOPIC_BATCH, stream->id, entry->sequence);
+	const struct topic_queue *queue = &stream->queue;
+	uint32_t index = (uint32_t)(entry - topic_queue_at(queue, 0)) % TOPIC_QUEUE_ENTRIES;
+	uint64_t cursor = entry->sequence;
+
+	do {
+		weft__encode_uint(&out, entry->len_bytes, 2);
+		weft__encode_bytes(&out, queue->ring + entry->offset, entry->len_bytes);
+		entry = topic_queue_at(queue, ++index);
+		cursor++;
+	} while (index < queue->count && entry->sequence == cursor && !entry->loan &&
+		 out.len_bytes + 2 + entry->len_bytes <= BATCH_MAX_BYTES);
+	return (struct step){.frame_bytes = out.len_bytes, .cursor = cursor};
+}
+
+static struct step fragment(struct topic_core *core, const struct topic_reader *reader, struct weft_loan *loan)
+{
+	struct weft__encoder out = topic_frame(core, TOPIC_FRAGMENT, reader->stream->id, reader->cursor);
+	size_t total_bytes = weft_loan_len(loan);
+	size_t offset = reader->offset < total_bytes ? reader->offset : 0;
+	size_t len_bytes = topic_min(total_bytes - offset, FRAGMENT_MAX_BYTES);
+
+	weft__encode_uint(&out, total_bytes, 4);
+	weft__encode_uint(&out, offset, 4);
+	weft__encode_bytes(&out, (const uint8_t *)weft_loan_data(loan) + offset, len_bytes);
+	if (offset + len_bytes == total_bytes)
+		return (struct step){.frame_bytes = out.len_bytes, .cursor = reader->cursor + 1};
+	return (struct step){out.len_bytes, loan, reader->cursor, (uint32_t)(offset + len_bytes)};
+}
+
+static struct step next_step(struct topic_core *core, const struct topic_reader *reader)
+{
+	const struct topic_stream *stream = reader->stream;
+	const struct topic_entry *entry;
+	struct weft__encoder out;
+	uint64_t resume;
+
+	if (reader->partial) /* finished even if the queue has dropped it, or a slow reader would never get one whole */
+		return fragment(core, reader, reader->partial);
+	entry = topic_queue_find(&stream->queue, reader->cursor);
+	if (entry && entry->sequence == reader->cursor) {
+		if (!entry->loan)
+			return batch(core, stream, entry);
+		if (!reader->peer->transport->send_loan)
+			return fragment(core, reader, entry->loan);
+		return (struct step){.loan = entry->loan, .cursor = reader->cursor + 1};
+	}
+	resume = entry ? entry->sequence : stream->next;
+	out = topic_frame(core, TOPIC_GAP, stream->id, reader->cursor);
+	weft__encode_uint(&out, resume, 8);
+	return (struct step){.frame_bytes = out.len_bytes, .cursor = resume};
+}
+
+static void advance(struct topic_reader *reader, const struct step *step)
+{
+	struct weft_loan *previous = reader->partial;
+
+	reader->partial = step->offset ? step->loan : NULL;
+	if (reader->partial)
+		weft_loan_share(reader->partial);
+	if (previous)
+		weft_loan_release(previous);
+	reader->cursor = step->cursor;
+	reader->offset = step->offset;
+	reader->unacked_frames++;
+	reader->unacked_bytes += step->frame_bytes || !step->loan ? step->frame_bytes : weft_loan_len(step->loan);
+}
+
+/* A blocking reader is bounded by the queue. Others have a window, so that a stopped one fills neither ring nor memory. */
+static bool may_send(const struct topic_reader *reader)
+{
+	return reader->peer && reader->base != UINT64_MAX && !reader->is_closing &&
+	       reader->cursor < reader->stream->next &&
+	       (reader->is_blocking || reader->stream->end ||
+		(reader->unacked_frames < TOPIC_LOSSY_WINDOW_FRAMES && reader->unacked_bytes < TOPIC_QUEUE_LOAN_BYTES));
+}
+
+/* False: the transport took nothing. */
+static bool send_step(struct topic_core *core, struct topic_reader *reader)
+{
+	struct step step = next_step(core, reader);
+	struct topic_peer *peer = reader->peer;
+	int rc = step.frame_bytes ? peer->transport->send(peer, core->frame, step.frame_bytes)
+				  : peer->transport->send_loan(peer, reader->stream->id, reader->cursor, step.loan);
+
+	if (rc == 0)
+		advance(reader, &step);
+	return rc == 0;
+}
+
+static bool is_level(const struct topic_reader *reader, uint64_t cursor, uint32_t offset)
+{
+	return may_send(reader) && reader->peer->transport->broadcast && reader->cursor == cursor &&
+	       reader->offset == offset;
+}
+
+/*
+ * If many hosts are level at the front, serves them by broadcast and returns one of them. Those behind are served directly
+ * until they have caught up. The receivers' sequence numbers keep the order between the two routes.
+ */
+static struct topic_reader *broadcast(struct topic_core *core, struct topic_stream *stream)
+{
+	struct topic_reader *front = NULL;
+	unsigned int count = 0;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		struct topic_reader *reader = TOPIC_READER(at);
+
+		if (!is_level(reader, reader->cursor, reader->offset))
+			continue;
+		if (!front || reader->cursor > front->cursor ||
+		    (reader->cursor == front->cursor && reader->offset > front->offset)) {
+			front = reader;
+			count = 0;
+		}
+		count += is_level(reader, front->cursor, front->offset);
+	}
+	if (!front || !topic_prefers_broadcast(core, count))
+		return NULL;
+	for (unsigned int i = 0; may_send(front); i++) {
+		struct step step = next_step(core, front);
+		uint64_t cursor = front->cursor;
+		uint32_t offset = front->offset;
+
+		if (front->peer->transport->broadcast(front->peer, core->frame, step.frame_bytes) < 0)
+			break;
+		WEFT_LIST_FOR_EACH(at, &stream->readers)
+			if (is_level(TOPIC_READER(at), cursor, offset))
+				advance(TOPIC_READER(at), &step);
+		if (i == FRAMES_PER_POLL) {
+			topic_touch(core, stream);
+			break;
+		}
+	}
+	return front;
+}
+
+/* An offer also serves as a heartbeat, and announces the end. */
+static size_t offer(struct topic_core *core, const struct topic_reader *reader)
+{
+	const struct topic_stream *stream = reader->stream;
+	uint64_t start = topic_max(reader->start, topic_min(reader->acked, stream->next));
+	struct weft__encoder out = topic_frame(core, TOPIC_OFFER, stream->id, start);
+
+	weft__encode_uint(&out, reader->base == UINT64_MAX ? UINT64_MAX : reader->cursor, 8);
+	weft__encode_uint(&out, stream->end, 8);
+	weft__encode_uint(&out, core->now_ns - stream->opened_ns, 8);
+	weft__encode_text(&out, stream->topic);
+	return out.len_bytes;
+}
+
+static void send_offer(struct topic_core *core, struct topic_reader *reader)
+{
+	if (reader->peer->transport->send(reader->peer, core->frame, offer(core, reader)) == 0)
+		reader->is_offer_due = false;
+}
+
+static bool send_close(struct topic_core *core, struct topic_peer *peer, uint64_t id)
+{
+	struct weft__encoder out = topic_frame(core, TOPIC_CLOSE, id, 0);
+
+	return peer->transport->send(peer, out.buffer, out.len_bytes) == 0;
+}
+
+/* A stopped peer's link may be full. Leaves it the end and the newest small messages on the control path instead. */
+static void give_up(struct topic_core *core, const struct topic_reader *reader)
+{
+	const struct topic_stream *stream = reader->stream;
+	const struct topic_entry *first = NULL;
+	struct topic_peer *peer = reader->peer;
+	size_t len_bytes = TOPIC_HEADER_BYTES;
+
+	peer->transport->send_control(peer, core->frame, offer(core, reader));
+	for (uint32_t i = stream->queue.count; i-- > 0;) {
+		const struct topic_entry *entry = topic_queue_at(&stream->queue, i);
+
+		len_bytes += 2 + entry->len_bytes;
+		if (entry->loan || len_bytes > BATCH_MAX_BYTES || (first && first->sequence != entry->sequence + 1))
+			break;
+		first = entry;
+	}
+	if (first && reader->cursor < stream->next) {
+		struct weft__encoder gap = topic_frame(core, TOPIC_GAP, stream->id, 0);
+
+		weft__encode_uint(&gap, first->sequence, 8);
+		peer->transport->send_control(peer, core->frame, gap.len_bytes);
+		peer->transport->send_control(peer, core->frame, batch(core, stream, first).frame_bytes);
+	}
+	send_close(core, peer, stream->id);
+}
+
+/* Whether the reader has all that it will get. */
+static bool is_finished(struct topic_core *core, struct topic_reader *reader)
+{
+	const struct topic_stream *stream = reader->stream;
+	uint64_t patience_ns = reader->base == UINT64_MAX ? LOSSY_FIRST_ANSWER_NS : LOSSY_LINGER_NS;
+	bool is_cut_off = topic_is_orphan(stream) && stream->next != stream->end;
+
+	if (stream->end && reader->acked > stream->end)
+		return true;
+	if (reader->is_closing || (is_cut_off && reader->acked >= stream->next))
+		return send_close(core, reader->peer, stream->id);
+	if (reader->is_blocking || !(topic_is_orphan(stream) || stream->next == stream->end) ||
+	    core->now_ns < topic_max(reader->heard_ns, stream->ended_ns) + patience_ns)
+		return false;
+	give_up(core, reader);
+	return true;
+}
+
+static void maintain(struct topic_core *core, struct topic_reader *reader)
+{
+	struct topic_stream *stream = reader->stream;
+
+	if (is_finished(core, reader)) {
+		weft__topic_reader_close(reader);
+		return;
+	}
+	if (reader->acked >= stream->next && !stream->end && !topic_is_orphan(stream) && !reader->is_closing &&
+	    !reader->is_offer_due) {
+		reader->heartbeat_ns = 0;
+		return;
+	}
+	if (core->now_ns >= reader->heartbeat_ns) {
+		/* Only the overlay loses frames. On a host, heartbeats would fill the ring of a stopped peer. */
+		reader->is_offer_due |= reader->heartbeat_ns && reader->peer->zone == TOPIC_ZONE_HOSTS;
+		reader->heartbeat_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
+	}
+	if (reader->is_offer_due && !reader->is_closing)
+		send_offer(core, reader);
+	topic_wake_at(core, stream, reader->heartbeat_ns);
+}
+
+void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream)
+{
+	const struct topic_reader *front = core->host_count ? broadcast(core, stream) : NULL;
+	uint64_t front_cursor = front ? front->cursor : 0;
+	uint32_t front_offset = front ? front->offset : 0;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		struct topic_reader *reader = TOPIC_READER(at);
+		unsigned int frames = 0;
+
+		if (!reader->peer)
+			continue;
+		/* The end goes first: a stopped peer's ring may have no room for it after the data. */
+		if (reader->is_offer_due && !reader->is_closing)
+			send_offer(core, reader);
+		while (may_send(reader) && !is_level(reader, front_cursor, front_offset) && send_step(core, reader))
+			if (++frames == FRAMES_PER_POLL) {
+				topic_touch(core, stream);
+				break;
+			}
+		maintain(core, reader);
+	}
+}
+
+bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,
+			     struct weft__decoder *in)
+{
+	uint64_t seek = weft__decode_uint(in, 8);
+	uint32_t offset = (uint32_t)weft__decode_uint(in, 4), subscribers = (uint32_t)weft__decode_uint(in, 4);
+	struct topic_stream *stream = weft__topic_stream_find(core, id);
+	struct topic_reader *reader = stream ? weft__topic_reader_find(stream, peer) : NULL;
+
+	if (in->failed || seek > TOPIC_SEQUENCE_MAX)
+		return false;
+	if (!reader) {
+		send_close(core, peer, id);
+		return true;
+	}
+	if (!seek && reader->base == UINT64_MAX) /* meant for an earlier reader */
+		return true;
+	if (seek && seek < reader->base) {
+		weft__topic_stream_rewind(stream, seek);
+		reader->base = seek;
+	}
+	if (seek)
+		advance(reader, &(struct step){.loan = reader->partial,
+					       .cursor = seek,
+					       .offset = reader->partial && seek == reader->cursor ? offset : 0});
+	if (seek && !reader->partial)
+		reader->offset = offset;
+	if (acked > reader->acked)
+		reader->heartbeat_ns = 0;
+	reader->acked = acked;
+	reader->base = topic_max(reader->base, acked);
+	reader->subscribers = subscribers;
+	reader->unacked_frames = 0;
+	reader->unacked_bytes = 0;
+	reader->heard_ns = core->now_ns;
+	stream->hold = topic_min(stream->hold, acked);
+	topic_touch(core, stream);
+	return true;
+}
+
+int weft__topic_publisher_open(struct topic_core *core, const char *topic, struct topic_stream **out)
+{
+	int rc = weft__topic_stream_open(core, weft_random_next(&core->random), topic, out);
+
+	if (rc < 0)
+		return rc;
+	(*out)->next = (*out)->floor = 1;
+	(*out)->opened_ns = core->now_ns;
+	(*out)->has_publisher = true;
+	weft__topic_stream_match(core, *out);
+	return 0;
+}
+
+void weft__topic_publish(struct topic_core *core, struct topic_stream *stream, const void *data, size_t len_bytes,
+			 struct weft_loan *loan)
+{
+	topic_queue_push(&stream->queue, stream->next++, data, len_bytes, loan);
+	topic_touch(core, stream);
+	if (stream->burst++ >= BURST_MESSAGES)
+		return;
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (may_send(TOPIC_READER(at)))
+			send_step(core, TOPIC_READER(at));
+}
+
+void weft__topic_stream_end(struct topic_core *core, struct topic_stream *stream, uint64_t end)
+{
+	stream->end = end;
+	stream->ended_ns = core->now_ns;
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		TOPIC_READER(at)->is_offer_due = true;
+	topic_touch(core, stream);
+}
