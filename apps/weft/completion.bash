@@ -88,6 +88,8 @@ _weft_options()
 	config-*) _weft_config_options "${1#config-}" ;;
 	share) echo "--name= --security= --cores= --spin --help" ;;
 	up) echo "--members= --data-dir= --cluster= --json --help" ;;
+	pub) echo "--wait= --whole --cluster= --member= --timeout= --json --help" ;;
+	sub) echo "--count= --policy= --depth= --history= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --json --help" ;;
 	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
@@ -134,6 +136,7 @@ _weft_value()
 	info--root | info-r | doctor--root | doctor-r) _weft_files -d "$word" ;;
 	*--driver | info-D | doctor-D | perf-D | send-D | recv-D) words="shm udp dpdk verbs ud" ;;
 	*--to | send-t | info-t | doctor-t | perf-t | *--listen | recv-l | perf-l) words="udp: dpdk: verbs: ud: member:" ;;
+	sub--policy | sub-p) words="block drop-oldest latest" ;;
 	*--security | send-s | recv-s | share-s) words="none" ;;
 	raft-add--role | raft-add-r) words="auto voter learner client" ;;
 	registry-*--pick | registry-lookup-p) words="oldest weighted least-loaded nearest" ;;
@@ -151,7 +154,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv share perf up status members overlay ping config registry raft sim help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share perf up status members overlay ping config registry raft sim help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

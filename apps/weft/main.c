@@ -19,6 +19,8 @@ static const struct command commands[] = {
 	{"doctor", "find host settings that reduce performance or cause failures", command_doctor},
 	{"send", "stream standard input to a named receiver", command_send},
 	{"recv", "receive a stream and write it to standard output", command_recv},
+	{"pub", "publish the lines of standard input on a topic", command_pub},
+	{"sub", "print the messages of the topics that match a pattern", command_sub},
 	{"share", "share a NIC or socket with the other processes on this host", command_share},
 	{"up", "run a local cluster for development", command_up},
 	{"perf", "measure latency, message rate and throughput against the hardware baseline", command_perf},

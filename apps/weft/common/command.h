@@ -22,6 +22,8 @@ int command_status(int argc, char **argv);
 int command_doctor(int argc, char **argv);
 int command_send(int argc, char **argv);
 int command_recv(int argc, char **argv);
+int command_pub(int argc, char **argv);
+int command_sub(int argc, char **argv);
 int command_registry(int argc, char **argv);
 int command_config(int argc, char **argv);
 int command_share(int argc, char **argv);

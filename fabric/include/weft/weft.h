@@ -13,6 +13,7 @@
 #include <weft/receive.h>
 #include <weft/request.h>
 #include <weft/send.h>
+#include <weft/topic.h>
 #include <weft/version.h>
 #include <weft/worker.h>
 

@@ -28,5 +28,6 @@ void call_drivers();
 void call_nets();
 void call_fabric();
 void call_overlay();
+void call_topics();
 
 #endif

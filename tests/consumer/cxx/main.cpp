@@ -13,5 +13,6 @@ int main()
 	call_nets();
 	call_fabric();
 	call_overlay();
+	call_topics();
 	return 0;
 }
