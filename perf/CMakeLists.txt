@@ -19,3 +19,4 @@ target_link_libraries(round-trips PRIVATE weft::weft)
 
 add_subdirectory(peers)
 add_subdirectory(control)
+add_subdirectory(overlay)
