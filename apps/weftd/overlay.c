@@ -14,12 +14,15 @@
 #include <weft/hash.h>
 #include <weft/log.h>
 #include <weft/os.h>
+#include <weft/random.h>
+#include <weft/topic.h>
 
 #define POLL_NS UINT64_C(100000000)
 #define LEAVE_TIMEOUT_NS UINT64_C(2000000000)
 #define LEAVE_POLL_NS UINT64_C(5000000)
 #define LINK_IDLE_NS UINT64_C(5000000000)
-#define EARLY_SEEDS_MAX 1024
+#define SEEDS_MAX 1024
+#define SEED_INTERVAL_NS UINT64_C(250000000)
 
 struct overlay {
 	/* Constant while the thread runs. */
@@ -43,31 +46,85 @@ struct overlay {
 	/* The thread's. */
 	struct weft_mesh *mesh;
 	struct overlay_api *api;
-	json_t *early_seeds; /* a set, until there is a mesh */
+	struct weft_topic_bridge *bridge;
+	json_t *seeds; /* a set of those that have not been tried */
+	struct weft_timer seed_timer;
+	struct weft_random random;
 };
 
 /* ---- on the overlay's thread ---- */
 
-static void join(struct overlay *overlay, const char *seed)
+static void note_alive(const struct weft_overlay_member *member, void *is_alive)
 {
-	if (!overlay->mesh && json_object_size(overlay->early_seeds) < EARLY_SEEDS_MAX)
-		json_object_set_new(overlay->early_seeds, seed, json_null());
-	else if (overlay->mesh && weft_mesh_join(overlay->mesh, seed) < 0) /* Raft warns of the same seed */
+	*(bool *)is_alive = member->state == WEFT_OVERLAY_ALIVE;
+}
+
+/* False: it is in the overlay already. */
+static bool try_seed(struct overlay *overlay, const char *seed)
+{
+	char name[WEFT_NAME_MAX + 1];
+	bool is_alive = false;
+
+	snprintf(name, sizeof name, "%.*s", (int)strcspn(seed, "="), seed);
+	weft_mesh_find(overlay->mesh, weft_overlay_id(name), note_alive, &is_alive);
+	if (!is_alive && weft_mesh_join(overlay->mesh, seed) < 0) /* Raft warns of the same seed */
 		weft_log(WEFT_LOG_DEBUG, "overlay", "unused seed %s why %s", seed, weft_last_error());
+	return !is_alive;
+}
+
+/* One at a time, in random order: the first usually brings in the others, and hosts that start together would swamp them. */
+static void try_next_seed(struct weft_timer *timer, void *user)
+{
+	struct overlay *overlay = user;
+	bool has_tried = false;
+
+	while (!has_tried && json_object_size(overlay->seeds)) {
+		void *at = json_object_iter(overlay->seeds);
+
+		for (uint64_t skip = weft_random_below(&overlay->random, json_object_size(overlay->seeds)); skip;
+		     skip--)
+			at = json_object_iter_next(overlay->seeds, at);
+		has_tried = try_seed(overlay, json_object_iter_key(at));
+		json_object_del(overlay->seeds, json_object_iter_key(at));
+	}
+	if (has_tried)
+		weft_timer_set(overlay->worker, timer, weft_worker_now(overlay->worker) + SEED_INTERVAL_NS);
+}
+
+static void add_seed(struct overlay *overlay, const char *seed)
+{
+	if (seed && json_object_size(overlay->seeds) < SEEDS_MAX)
+		json_object_set_new(overlay->seeds, seed, json_null());
+	if (overlay->mesh && !weft_timer_is_set(&overlay->seed_timer))
+		weft_timer_set(overlay->worker, &overlay->seed_timer, 0);
 }
 
 static void close_mesh(struct overlay *overlay)
 {
+	weft_timer_cancel(overlay->worker, &overlay->seed_timer);
+	weft_topic_bridge_close(&overlay->bridge);
 	overlay_api_attach(overlay->api, NULL);
 	weft_mesh_close(&overlay->mesh);
+}
+
+static void open_bridge(struct overlay *overlay)
+{
+	const struct setup *setup = overlay->setup;
+	struct weft_topics_opts opts;
+
+	weft_topics_opts_init(&opts, sizeof opts);
+	opts.cluster = setup->member.cluster;
+	opts.runtime_dir = setup->node.runtime_dir;
+	opts.allowed_uids = setup->node.allowed_uids;
+	opts.allowed_uid_count = setup->node.allowed_uid_count;
+	if (weft_topic_bridge_open(overlay->node, overlay->worker, overlay->mesh, &opts, &overlay->bridge) < 0)
+		weft_log(WEFT_LOG_ERROR, "overlay", "topics stay on this host until a restart: %s", weft_last_error());
 }
 
 static void apply_group(struct overlay *overlay, json_t *group)
 {
 	const struct setup *setup = overlay->setup;
 	struct weft_mesh_opts opts;
-	const char *seed;
-	json_t *unused;
 
 	close_mesh(overlay);
 	weft_mesh_opts_init(&opts, sizeof opts);
@@ -83,14 +140,13 @@ static void apply_group(struct overlay *overlay, json_t *group)
 		return;
 	}
 	overlay_api_attach(overlay->api, overlay->mesh);
-	json_object_foreach(overlay->early_seeds, seed, unused)
-		join(overlay, seed);
-	json_object_clear(overlay->early_seeds);
+	open_bridge(overlay);
+	add_seed(overlay, NULL);
 }
 
 static void apply_seed(struct overlay *overlay, json_t *seed)
 {
-	join(overlay, json_string_value(seed));
+	add_seed(overlay, json_string_value(seed));
 }
 
 static void apply_peers(struct overlay *overlay, json_t *peers)
@@ -105,7 +161,7 @@ static void apply_peers(struct overlay *overlay, json_t *peers)
 
 		snprintf(seed, sizeof seed, "%s%s%s", name, *addresses ? "=" : "", addresses);
 		if (json_is_true(json_object_get(peer, "has_overlay")))
-			join(overlay, seed);
+			add_seed(overlay, seed);
 	}
 }
 
@@ -171,6 +227,7 @@ static void leave(struct overlay *overlay)
 {
 	uint64_t deadline_ns = weft_worker_renew_now(overlay->worker) + LEAVE_TIMEOUT_NS;
 
+	weft_topic_bridge_close(&overlay->bridge);
 	while (overlay->mesh && weft_mesh_leave(overlay->mesh) == -WEFT_EAGAIN &&
 	       weft_worker_now(overlay->worker) < deadline_ns)
 		weft_worker_turn(overlay->worker, weft_worker_now(overlay->worker) + LEAVE_POLL_NS);
@@ -181,7 +238,6 @@ static void *run(void *argument)
 	struct overlay *overlay = argument;
 	int rc;
 
-	pthread_setname_np(pthread_self(), "weft-overlay");
 	rc = overlay->start_error = attach(overlay);
 	sem_post(&overlay->started);
 	if (rc < 0)
@@ -294,7 +350,7 @@ void overlay_leave(struct overlay *overlay)
 
 static void free_overlay(struct overlay *overlay)
 {
-	json_decref(overlay->early_seeds);
+	json_decref(overlay->seeds);
 	sem_destroy(&overlay->started);
 	free(overlay);
 }
@@ -313,9 +369,11 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 				    .topology = setup->settings->of[SETTING_TOPOLOGY].text,
 				    .member = member,
 				    .stop.run = stop,
-				    .early_seeds = json_object()};
+				    .seeds = json_object()};
 	sem_init(&overlay->started, 0, 0);
 	weft_timer_init(&overlay->poll, on_poll, overlay);
+	weft_timer_init(&overlay->seed_timer, try_next_seed, overlay);
+	weft_random_seed(&overlay->random, weft_node_incarnation(overlay->node));
 	rc = weft_thread_start(run, overlay, 0, &overlay->thread);
 	while (rc == 0 && sem_wait(&overlay->started) < 0)
 		continue; /* a signal */

@@ -201,7 +201,7 @@ def test_the_overlay_has_a_core_of_its_own_if_one_is_left(host):
     member = host.weftd("--founders", 1, *cores)
     await_states([host], {"h0": "alive"})
     tasks = Path(f"/proc/{member.pid}/task").iterdir()
-    thread, = [int(task.name) for task in tasks if (task / "comm").read_text() == "weft-overlay\n"]
+    thread, = [int(task.name) for task in tasks if (task / "comm").read_text() == "mesh\n"]
     assert os.sched_getaffinity(thread) == {spare}
     plan = json.loads(host.run("weftd", *cores, "--share", "udp:127.0.0.1:7000", "--require", "pinning", "--dry-run",
                                "--json").stdout)
