@@ -137,7 +137,7 @@ static void judge(struct weft__membership *m, struct weft__member_peer *peer)
 
 	if (!peer->is_witnessed && live_count(m) > 2)
 		factor *= UNWITNESSED_FACTOR;
-	if (peer->suspect_rounds > DEAD_ROUNDS * factor - 1) {
+	if (peer->suspect_rounds >= DEAD_ROUNDS * factor) {
 		weft__members_declare(m, peer->slot, WEFT_OVERLAY_DEAD);
 		return;
 	}

@@ -10,6 +10,7 @@
 #define REMEMBERED_MAX 32
 #define RECONNECT_NS OVERLAY_SECOND
 #define RECONNECT_SHARE 8 /* attempts per second that one dead member gets from the whole cluster, at most */
+#define RECONNECT_BATCH 4 /* and that one member makes */
 #define LEAVE_FANOUT 3
 #define LEAVE_ROUNDS 10
 
@@ -216,30 +217,31 @@ static uint64_t select_lost(struct weft__membership *m, unsigned int n)
 	}
 }
 
+/* Takes the lost members in turn, so that a few live ones are soon found among many dead. */
 static void reconnect(struct weft__membership *m)
 {
-	unsigned int lost = m->counts[WEFT_OVERLAY_DEAD] - m->damped_count;
-	uint64_t id;
+	unsigned int lost = m->counts[WEFT_OVERLAY_DEAD] - m->damped_count, attempts;
 
 	for (unsigned int i = 0; i < m->contact_count; i++)
 		lost += is_lost(m, &m->contacts[i]);
-	if (random_below(m, live_count(m)) >= RECONNECT_SHARE * lost)
-		return;
-	id = select_lost(m, random_below(m, lost));
-	if (weft__membership_may_link(m, id))
-		weft__heartbeat_join(m, id);
-	else
-		send_query(m, id);
+	attempts = (RECONNECT_SHARE * lost + random_below(m, live_count(m))) / live_count(m);
+	for (unsigned int i = 0; i < attempts && i < lost && i < RECONNECT_BATCH; i++) {
+		uint64_t id = select_lost(m, m->next_lost++ % lost);
+
+		if (weft__membership_may_link(m, id))
+			weft__heartbeat_join(m, id);
+		else
+			send_query(m, id);
+	}
 }
 
-/* Random choice could take long to find the few members that a restricted topology lets this one link to. */
+/* A restricted topology lets this member link to only a few of the lost ones, which get a turn of their own. */
 static void reconnect_named(struct weft__membership *m)
 {
 	const struct weft__topology *topology = &m->topology;
-	unsigned int start = random_below(m, topology->count);
 
 	for (unsigned int i = 0; i < topology->count; i++) {
-		uint64_t id = topology->names[(start + i) % topology->count];
+		uint64_t id = topology->names[m->next_named++ % topology->count];
 		const struct weft__member_entry *entry = entry_of(m, id);
 
 		if ((entry ? entry->state == WEFT_OVERLAY_DEAD : find_contact(m, id) != NULL) &&
@@ -258,8 +260,7 @@ void weft__join_round(struct weft__membership *m)
 	if (now_of(m) < m->reconnect_ns)
 		return;
 	m->reconnect_ns = now_of(m) + RECONNECT_NS - m->interval_ns / 2;
-	if (weft__topology_is_restricted(&m->topology))
-		reconnect_named(m);
+	reconnect_named(m);
 	reconnect(m);
 }
 

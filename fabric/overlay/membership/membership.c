@@ -50,6 +50,7 @@ int weft__membership_open(struct weft__overlay_context *context, const struct we
 	m->directory = opts->directory;
 	/* A random phase keeps members that start together from probing together. */
 	m->round_ns = context->now_ns + interval_ns / 2 + weft_random_below(&context->random, interval_ns);
+	m->next_lost = random_below(m, INT32_MAX);
 	m->update_ns = WEFT_NEVER;
 	rc = weft__topology_parse(opts->topology ? opts->topology : "hyparview", 0, &m->topology);
 	if (rc == 0 && !m->directory)

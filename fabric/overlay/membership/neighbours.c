@@ -7,6 +7,7 @@
 #define RING_BATCH_MAX 64 /* successors that are tried at once */
 #define RANDOM_LINKS 2    /* that a member of a HyParView requests, besides its successor */
 #define RANDOM_GRANTS 4   /* that it grants */
+#define RANDOM_RETRIES 6  /* after refusals, at once; then one a round */
 #define RANDOM_BATCH_MAX 16
 #define RETIRE_ROUNDS 5 /* old links stay for this long after a switch, so that all members have seen it */
 #define RETIRE_ROUNDS_MAX 30
@@ -20,8 +21,7 @@ static void request(struct weft__membership *m, struct weft__member_peer *peer, 
 		return;
 	peer->request = request;
 	peer->requested_ns = now_of(m);
-	if (request == LINK_NONE || request == LINK_OPTIONAL)
-		peer->is_accepted &= request && !peer->granted;
+	peer->is_accepted &= request != LINK_NONE;
 	weft__peers_set_neighbour(m, peer, peer->granted || peer->is_accepted);
 	if (request || was_neighbour || !peer->silent_rounds)
 		weft__heartbeat_ping(m, peer);
@@ -126,7 +126,7 @@ static void choose_random(struct weft__membership *m)
 		if (peer->request != LINK_OPTIONAL || links == RANDOM_LINKS)
 			continue;
 		if (peer->silent_rounds && !peer->is_neighbour) {
-			m->unanswered++;
+			m->unanswered += m->unanswered < RANDOM_BATCH_MAX;
 			continue;
 		}
 		peer->is_chosen = true;
@@ -138,8 +138,7 @@ static void choose_random(struct weft__membership *m)
 		return;
 	}
 	batch = RANDOM_LINKS - links + m->unanswered;
-	for (; open < batch && open < RANDOM_BATCH_MAX && m->attempts < 2 * batch + RANDOM_LINKS;
-	     open++, m->attempts++) {
+	for (; open < batch && open < RANDOM_BATCH_MAX && m->attempts < batch + RANDOM_RETRIES; open++, m->attempts++) {
 		struct weft__member_peer *peer = random_candidate(m);
 
 		if (!peer)
@@ -197,7 +196,7 @@ void weft__neighbours_round(struct weft__membership *m)
 {
 	if (m->attempts || !m->is_settled)
 		weft__membership_schedule(m, true);
-	m->attempts = 0;
+	m->attempts = m->unanswered || !m->attempts ? 0 : m->attempts - 1;
 	if (m->is_graph_stale && weft__topology_is_restricted(&m->topology))
 		weft__switch_report_unreachable(m);
 	m->is_graph_stale = false;

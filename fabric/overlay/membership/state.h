@@ -120,13 +120,14 @@ struct weft__membership {
 	uint64_t hub;
 	uint64_t switched_ns;
 	uint64_t loading_until_ns;         /* a joiner picks no random neighbours while its table arrives */
-	unsigned int attempts, unanswered; /* random link requests in this round, and those that timed out lately */
+	unsigned int attempts, unanswered; /* recent random link requests, and those that timed out */
 	bool is_stale, is_graph_stale, is_settled;
 	uint64_t update_ns, updated_ns; /* of neighbours and gossip: the next, and the last */
 
 	struct weft__member_contact *contacts;
 	unsigned int contact_count;
 	struct weft__member_contact dialled; /* an address to use instead of the table's; id 0: none */
+	unsigned int next_lost, next_named;
 	uint64_t reconnect_ns, deaf_until_ns;
 
 	bool is_leaving, has_left, is_superseded;

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <weft/assert.h>
 #include <weft/errors.h>
+#include <weft/hash.h>
 #include <weft/list.h>
 
 #define PROCESSES 6

@@ -105,6 +105,7 @@ int main(int argc, char **argv)
 
 	if (text)
 		hosts = (unsigned int)strtoul(text, NULL, 10);
+	setvbuf(stdout, NULL, _IONBF, 0);
 	seed = suite_seed();
 	return suite_main("membership at scale", cases, SUITE_COUNT(cases), argc, argv);
 }

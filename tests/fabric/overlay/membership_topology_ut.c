@@ -41,10 +41,12 @@ static void cut(unsigned int a, unsigned int b)
 
 static void the_text_is_checked(void)
 {
-	static const char *const good[] = {"mesh", "hyparview", "client-server:a", "client-server:a,b.c", "static:a+b,b+a"};
-	static const char *const bad[] = {"",           "meshes",     "mesh:",        "client-server", "client-server:",
-					  "static:a",   "static:a+a", "static:a+b,",  "static:a+b+c",  "static:a+b, b+c",
-					  "static:a,b", "static:+",   "static:a+\xff", "client-server:a+b"};
+	static const char *const good[] = {"mesh", "hyparview", "client-server:a", "client-server:a,b.c",
+					   "static:a+b,b+a"};
+	static const char *const bad[] = {
+		"",           "meshes",     "mesh:",         "client-server",    "client-server:",
+		"static:a",   "static:a+a", "static:a+b,",   "static:a+b+c",     "static:a+b, b+c",
+		"static:a,b", "static:+",   "static:a+\xff", "client-server:a+b"};
 	static char huge[WEFT_OVERLAY_TOPOLOGY_MAX + 2] = "client-server:";
 
 	for (size_t i = 0; i < SUITE_COUNT(good); i++)

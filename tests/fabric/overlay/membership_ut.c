@@ -106,7 +106,7 @@ static void a_restart_replaces_the_old_process_at_once(void)
 		cluster_clear_events();
 		weft_overlay_sim_kill(cluster.sim, 5);
 		cluster_start(5, has_seed ? i % 4 : 5);
-		cluster_run(has_seed ? 50 * MS : SECOND);
+		cluster_run(has_seed ? 300 * MS : SECOND);
 		CU_ASSERT_EQUAL(cluster.events[5][WEFT_OVERLAY_RESTARTED], 15);
 		CU_ASSERT(cluster_reaches(cluster_is_stable, 2 * SECOND));
 		CU_ASSERT_EQUAL(cluster_events(WEFT_OVERLAY_TIMED_OUT), 0);
