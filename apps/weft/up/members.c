@@ -150,7 +150,12 @@ static int start_member(const struct up *up, struct up_member *member)
 	_exit(127);
 }
 
-int up_start(struct up *up)
+int up_start_next(struct up *up)
+{
+	return start_member(up, &up->members[up->started++]);
+}
+
+int up_prepare(struct up *up)
 {
 	int rc = open_notify_socket(up);
 
@@ -160,7 +165,5 @@ int up_start(struct up *up)
 		share_all_cores();
 	for (unsigned int i = 0; i < up->count; i++)
 		snprintf(up->members[i].name, sizeof up->members[i].name, UP_NAME_FORMAT, up->cluster, i + 1);
-	for (unsigned int i = 0; rc == 0 && i < up->count; i++)
-		rc = start_member(up, &up->members[i]);
 	return rc;
 }

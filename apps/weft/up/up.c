@@ -15,6 +15,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#define STARTING_MAX 16u
+#define START_ANYWAY_MS 100
+
 static const struct argp_option options[] = {
 	{"members", 'm', "N", 0, "the number of members, 1 to 256 (default: 3)", 0},
 	{"data-dir", 'd', "DIR", 0, "store their data in DIR and resume from it (default: in memory)", 0},
@@ -184,22 +187,38 @@ static int open_signals(void)
 		      : fd;
 }
 
+/* A few at a time, so that those already running get enough CPU to answer probes. */
+static void start_members(struct run *run, bool is_stalled)
+{
+	struct up *up = &run->up;
+
+	while (!run->ends && up->started < up->count &&
+	       (is_stalled || up->started - count_running(up, true) < STARTING_MAX)) {
+		is_stalled = false;
+		if (up_start_next(up) < 0)
+			give_up(run);
+	}
+}
+
 static int supervise(struct run *run)
 {
 	uint64_t began_ns = weft_clock_now(weft_clock_real());
 	struct up *up = &run->up;
 	int signal_fd = open_signals();
 
-	if (signal_fd < 0 || up_start(up) < 0)
+	if (signal_fd < 0 || up_prepare(up) < 0)
 		give_up(run);
+	start_members(run, false);
 	while (count_running(up, false)) {
 		struct pollfd fds[] = {{signal_fd, POLLIN, 0}, {up->notify_fd, POLLIN, 0}};
+		/* Those that are starting may wait for a voter that has not been started. */
+		bool is_stalled = poll(fds, 2, up->started < up->count ? START_ANYWAY_MS : -1) == 0;
 
-		poll(fds, 2, -1);
 		if (fds[0].revents)
 			take_signal(run, signal_fd);
 		if (fds[1].revents)
 			up_listen(up);
+		start_members(run, is_stalled);
 		if (!run->is_up && count_running(up, true) == up->count) {
 			run->is_up = true;
 			(up->json ? print_up_json : print_up)(up,

@@ -21,14 +21,15 @@ struct up_member {
 struct up {
 	const char *cluster, *data_dir;
 	const char *options[UP_OPTIONS_MAX]; /* for weftd */
-	unsigned int count, option_count;
+	unsigned int count, started, option_count;
 	bool json;
 	int notify_fd;
 	struct up_member members[UP_MEMBERS_MAX];
 };
 
-/* After an error some may run. */
-int up_start(struct up *up);
+int up_prepare(struct up *up);
+/* Starts the next member. */
+int up_start_next(struct up *up);
 /* Reads notify_fd, and notes who is ready. */
 void up_listen(struct up *up);
 /* NULL: it is none. */
