@@ -39,11 +39,13 @@ void weft__membership_tick(struct weft__membership *membership);
 void weft__membership_link_down(struct weft__membership *membership, uint64_t id);
 void weft__membership_writable(struct weft__membership *membership, uint64_t id);
 
-/* Remembers a seed, and joins through it until it is known to be in the same overlay. Copies. -WEFT_ENOMEM. */
+/* Remembers a seed, and joins through it until it is known to be in the same overlay. Copies.
+ * -WEFT_EINVAL, -WEFT_ENOMEM. */
 int weft__membership_join(struct weft__membership *membership, const char *name, const char *addresses);
 /* Announces that this member leaves. True once that has been acknowledged, or nobody is left to tell. */
 bool weft__membership_leave(struct weft__membership *membership);
-/* Spreads a topology to all members; the highest version wins. 0 is one more than the highest known. -WEFT_EINVAL. */
+/* Spreads a topology to all members; the highest version wins. 0 is one more than the highest known, and is
+ * refused if it would cut off a live member. -WEFT_EINVAL, -WEFT_ENOMEM. */
 int weft__membership_switch(struct weft__membership *membership, const char *topology, uint64_t version);
 /* The topology in force, borrowed until the next input. It is settled when the neighbours are those that it asks for. */
 const char *weft__membership_topology(const struct weft__membership *membership, uint64_t *version, bool *is_settled);

@@ -254,6 +254,7 @@ static void reconnect_named(struct weft__membership *m)
 
 void weft__join_round(struct weft__membership *m)
 {
+	m->dialled.id = 0;
 	for (unsigned int i = 0; i < m->contact_count; i++)
 		if (!m->contacts[i].has_joined && now_of(m) >= m->contacts[i].retry_ns)
 			try_seed(m, &m->contacts[i]);

@@ -254,7 +254,7 @@ bool weft__switch_receive(struct weft__membership *m, struct weft__overlay_frame
 /* join.c */
 void weft__join_round(struct weft__membership *m);
 void weft__join_remember(struct weft__membership *m, const struct weft__profile *profile);
-/* Makes links to the record's member use its address, until the table's entry changes. */
+/* Makes links to the record's member use its address, until the next round or change of its entry. */
 void weft__join_dial(struct weft__membership *m, const struct weft__member_record *record);
 bool weft__join_receive_query(struct weft__membership *m, struct weft__overlay_frame *frame);
 bool weft__join_receive_referral(struct weft__membership *m, struct weft__overlay_frame *frame);
