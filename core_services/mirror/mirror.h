@@ -48,6 +48,8 @@ struct mirror_calls {
 	int (*load_end)(void *user, uint64_t index);
 	/* On the leader: a mirror has the name of another that is still heard. */
 	void (*duplicate)(void *user, const struct raft_member *member);
+	/* On the leader, once: the table of mirrors has no room for this one. */
+	void (*table_full)(void *user, const char *name);
 };
 
 struct mirror_opts {

@@ -67,6 +67,7 @@ struct mirror_presence {
 	uint64_t leads_since_ns; /* 0: this member does not lead */
 	struct mirror_record **records;
 	unsigned int count;
+	bool was_full;
 };
 
 struct mirror {

@@ -68,8 +68,12 @@ static int store(struct mirror *mirror, const Pb__Presence *report)
 	    !weft__mirror_text_valid(report->address, RAFT_ADDRESS_MAX))
 		return -WEFT_EPROTO;
 	record = find_or_add(mirror, report);
-	if (!record)
+	if (!record) {
+		if (!mirror->presence.was_full)
+			mirror->opts.calls->table_full(mirror->opts.user, report->name);
+		mirror->presence.was_full = true;
 		return 0;
+	}
 	memcpy(record->member.address, report->address, strlen(report->address) + 1);
 	memcpy(record->parent, report->parent, strlen(report->parent) + 1);
 	record->member.flags = (uint16_t)report->flags;
@@ -145,6 +149,7 @@ void weft__mirror_forget_records(struct mirror *mirror)
 		free(presence->records[--presence->count]);
 	free(presence->records);
 	presence->records = NULL;
+	presence->was_full = false;
 	presence->leads_since_ns = 0;
 }
 

@@ -123,14 +123,16 @@ void weft__greet(struct replica *replica, struct peer *peer)
 }
 
 /* Any current member can tell a newcomer to be a mirror. It only replies, and keeps no peer: a seed may hear thousands. */
-static bool admit_as_mirror(struct replica *replica, const char *name, const Pb__Greeting *asked)
+static bool admit_as_mirror(struct replica *replica, const char *name, const Pb__Greeting *asked, bool has_joined)
 {
 	Pb__PeerMessage message = PB__PEER_MESSAGE__INIT;
 	Pb__Greeting greeting = PB__GREETING__INIT;
 
-	if (asked->is_answer || !weft__replica_is_current(replica) || strcmp(name, replica->self.name) == 0 ||
+	if (asked->is_answer || !replica->raft || strcmp(name, replica->self.name) == 0 ||
 	    !weft__roles_is_mirror(weft__replica_membership(replica), name, asked->mirror_threshold))
 		return false;
+	if (!weft__replica_is_current(replica)) /* in an outage all mirrors ask, and there is nothing to tell them */
+		return has_joined;
 	greeting.membership.data = weft__scratch_take(&replica->scratch, RAFT_MEMBERSHIP_MAX_BYTES);
 	if (!greeting.membership.data)
 		return false;
@@ -243,7 +245,7 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 	const struct namesake *namesake;
 	struct peer *peer;
 
-	if (!misfit && is_sound(greeting) && admit_as_mirror(replica, name, greeting))
+	if (!misfit && is_sound(greeting) && admit_as_mirror(replica, name, greeting, message->group != 0))
 		return;
 	peer = misfit || is_sound(greeting) ? weft__peers_want(&replica->peers, name, false) : NULL;
 	if (!peer) {

@@ -134,10 +134,30 @@ static void duplicate(void *user, const struct raft_member *member)
 		 member->address[0] ? member->address : "an unknown address");
 }
 
+static void table_full(void *user, const char *name)
+{
+	(void)user;
+	weft_log(WEFT_LOG_WARN, "member",
+		 "too many mirrors: the limit is %d, so the sessions of %s and later ones will end; stop some",
+		 MIRRORS_MAX, name);
+}
+
 int weft__mirroring_open(struct replica *replica)
 {
-	static const struct mirror_calls calls = {send_message, apply,    readable, propose,  barrier,  save_begin,
-						  save_next,    save_end, load,     load_end, duplicate};
+	static const struct mirror_calls calls = {
+		.send = send_message,
+		.apply = apply,
+		.readable = readable,
+		.propose = propose,
+		.barrier = barrier,
+		.save_begin = save_begin,
+		.save_next = save_next,
+		.save_end = save_end,
+		.load = load,
+		.load_end = load_end,
+		.duplicate = duplicate,
+		.table_full = table_full,
+	};
 	struct mirror_opts opts;
 
 	weft__mirror_opts_init(&opts);

@@ -136,10 +136,11 @@ static void log_quota(struct replica *replica)
 			 usage.used_bytes, usage.quota_bytes);
 }
 
-/* Links that may be needed at any moment: a leader's to all, and those to voters, who may lead next. */
+/* Links that may be needed at any moment: a leader's to all, and those to voters, who may lead next. A mirror
+ * needs them only when the tree has failed it. */
 static void keep_links(struct replica *replica)
 {
-	const struct raft_membership *membership = weft__raft_membership(replica->raft);
+	const struct raft_membership *membership = weft__replica_membership(replica);
 
 	for (const struct raft_member *member = membership->members; member < membership->members + membership->count;
 	     member++) {
@@ -194,7 +195,7 @@ void weft__review(struct weft_timer *timer, void *user)
 		now_ns = weft_worker_now(replica->worker);
 		tell_trouble(replica);
 		log_quota(replica);
-		if (!replica->mirroring.is_mirror)
+		if (!replica->mirroring.is_mirror || !weft__mirroring_is_settled(replica))
 			keep_links(replica);
 		weft__snapshots_review(replica, now_ns);
 		weft__leading_review(replica, now_ns);

@@ -219,3 +219,49 @@ def test_a_member_joins_by_a_snapshot_of_the_other_version(founding, joining, ve
     eventually(lambda: json.loads(cluster.succeed(last, "raft", "status", "--json"))["snapshot_index"] > 0,
                "a snapshot arrives")
     cluster.check()
+
+
+def start_mirror(cluster, host, version="new"):
+    role = ("--role", "mirror") if version == "new" else ()
+    seeds = " ".join(f"udp:{other.address}:7000" for other in cluster.hosts)
+    return host.start(*cluster.versions[version].weftd, "--name", host.name, "--listen", f"udp:{host.address}:7000",
+                      "--security", "none", "--discovery", f"static {seeds}", *role)
+
+
+def test_a_mirror_is_a_client_until_all_voters_are_upgraded(versions, network):
+    cluster = Cluster(network, versions)
+    for host in cluster.hosts:
+        cluster.start(host, "old")
+    cluster.await_health()
+    mirror = network.host()
+    start_mirror(cluster, mirror).expect("serves as a client until all voters support mirrors")
+    for host in cluster.hosts:
+        assert not cluster.status(mirror)["is_mirror"]
+        assert cluster.members[host].stop() == 0
+        cluster.start(host, "new")
+        cluster.await_health()
+        cluster.write(mirror, "old")
+    eventually(lambda: cluster.status(mirror)["is_mirror"], "it becomes a mirror")
+    cluster.write(mirror, "old")
+    cluster.succeed(mirror, "status", version="old")
+    cluster.check()
+
+
+def test_a_cluster_with_mirrors_takes_released_members_and_can_be_downgraded(versions, network):
+    cluster = Cluster(network, versions)
+    for host in cluster.hosts:
+        cluster.start(host, "new")
+    cluster.await_health()
+    mirror, released = network.host(), network.host()
+    start_mirror(cluster, mirror)
+    eventually(lambda: cluster.status(mirror)["is_mirror"], "it becomes a mirror")
+    start_mirror(cluster, released, "old")
+    cluster.write(released, "old")
+    cluster.write(mirror, "new")
+    for host in cluster.hosts:
+        assert cluster.members[host].stop() == 0
+        cluster.start(host, "old")
+        cluster.await_health()
+    eventually(lambda: not cluster.status(mirror)["is_mirror"], "it joins Raft's list")
+    cluster.write(mirror, "new")
+    cluster.check()

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Clusters are written as a letter for each member, a capital for a voter; the first leads. a: well; s: silent; d: long dead;
- * b: behind; t: in trouble; m: without a disk; v, l: asks to be a voter, a learner.
+ * b: behind; t: in trouble; m: without a disk; v, l: asks to be a voter, a learner; o: of feature level 0, while mirrors
+ * are in use.
  */
 #include "cluster/roles.h"
 #include "suite.h"
@@ -17,7 +18,11 @@ static struct cluster_roster roster;
 
 static void make(const char *cluster, unsigned int voters)
 {
-	roster = (struct cluster_roster){&membership, .leader = 1, .now_ns = 100, .voters_wanted = voters,
+	roster = (struct cluster_roster){&membership,
+					 .leader = 1,
+					 .now_ns = 100,
+					 .voters_wanted = voters,
+					 .level_needed = FEATURE_LEVEL_MIRRORS,
 					 .replace_ns = 50};
 	membership.count = (unsigned int)strlen(cluster);
 	for (unsigned int i = 0; i < membership.count; i++) {
@@ -26,6 +31,7 @@ static void make(const char *cluster, unsigned int voters)
 
 		*member = (struct raft_member){.id = i + 1, .voter = isupper(cluster[i])};
 		member->flags = kind == 'm' ? ROLE_DISKLESS : kind == 'v' ? ROLE_VOTER : kind == 'l' ? ROLE_LEARNER : 0;
+		member->flags |= kind == 'o' ? 0 : FEATURE_LEVEL << ROLE_LEVEL_SHIFT;
 		snprintf(member->name, sizeof member->name, "m%u", i + 1);
 		roster.progress[i] = (struct raft_progress){.heard_ns = kind == 'd' ? 0 : 90,
 							    .answers = !strchr("sd", kind),
@@ -85,7 +91,7 @@ static void roles_that_are_asked_for_come_first(void)
 
 static void any_cluster_settles_and_keeps_its_majority(void)
 {
-	static const char letters[] = "aaasdbtmvlAAASDBTVL";
+	static const char letters[] = "aaasdbtmvloAAASDBTVLO";
 	struct weft_random random;
 
 	weft_random_seed(&random, 1);
@@ -153,6 +159,26 @@ static void a_full_cluster_makes_room_only_among_the_long_dead(void)
 	CU_ASSERT(weft__roles_admit(&roster, &said, &change) && change.removes && change.member.id == 41);
 }
 
+static void a_version_without_mirrors_votes_only_for_lack_of_another(void)
+{
+	CU_ASSERT_STRING_EQUAL(settle("AADo", 3), "AADo");
+	CU_ASSERT(weft__roles_lack_voters(&roster));
+	CU_ASSERT_STRING_EQUAL(settle("AAO", 3), "AAO");
+	CU_ASSERT(weft__roles_lack_voters(&roster));
+	CU_ASSERT_STRING_EQUAL(settle("AAOa", 3), "AAoA");
+	CU_ASSERT(!weft__roles_lack_voters(&roster));
+}
+
+static void a_newcomer_is_a_mirror_if_the_list_is_long_and_all_voters_support_it(void)
+{
+	make("AAAo", 3);
+	CU_ASSERT(weft__roles_is_mirror(&membership, "new", 4));
+	CU_ASSERT(!weft__roles_is_mirror(&membership, "new", 5) && !weft__roles_is_mirror(&membership, "new", 0));
+	CU_ASSERT(!weft__roles_is_mirror(&membership, "m4", 4));
+	make("AAOa", 3);
+	CU_ASSERT(!weft__roles_is_mirror(&membership, "new", 4));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -164,6 +190,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_newcomer_takes_a_name_only_from_one_that_is_silent),
 		SUITE_CASE(a_member_that_moves_keeps_its_vote_and_the_role_that_it_was_given),
 		SUITE_CASE(a_full_cluster_makes_room_only_among_the_long_dead),
+		SUITE_CASE(a_version_without_mirrors_votes_only_for_lack_of_another),
+		SUITE_CASE(a_newcomer_is_a_mirror_if_the_list_is_long_and_all_voters_support_it),
 	};
 
 	return suite_main("roles", cases, SUITE_COUNT(cases), argc, argv);

@@ -1,0 +1,3 @@
+# SPDX-License-Identifier: Apache-2.0
+weft_unit_test(mirror_ut core_services LABELS sequential)
+target_sources(mirror_ut PRIVATE tree.c)
