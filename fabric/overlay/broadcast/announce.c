@@ -18,7 +18,7 @@
 #define ENTRY_BYTES 33
 #define IHAVE_BYTES (1 + 120 * ENTRY_BYTES)
 
-struct entry {
+struct ihave_entry {
 	uint64_t origin, boot_id, next, round, flags;
 };
 
@@ -185,7 +185,7 @@ static void graft(struct weft__broadcast *broadcast, struct weft__broadcast_stre
 }
 
 static void consider_offer(struct weft__broadcast *broadcast, struct weft__broadcast_neighbour *neighbour,
-			   struct weft__broadcast_stream *stream, const struct entry *offer)
+			   struct weft__broadcast_stream *stream, const struct ihave_entry *offer)
 {
 	/* The origin has no parent, so grafting onto it never closes a loop. */
 	if (!stream->parent && (neighbour->id == stream->origin ||
@@ -203,7 +203,7 @@ static void consider_offer(struct weft__broadcast *broadcast, struct weft__broad
 }
 
 static void receive_entry(struct weft__broadcast *broadcast, struct weft__broadcast_neighbour *neighbour,
-			  const struct entry *entry, struct weft__encoder *answers)
+			  const struct ihave_entry *entry, struct weft__encoder *answers)
 {
 	struct weft__broadcast_stream *stream = weft__stream_find(broadcast, entry->origin, entry->boot_id);
 	bool is_own = entry->origin == broadcast->context->id && entry->boot_id == broadcast->context->boot_id;
@@ -237,7 +237,7 @@ bool weft__announce_receive(struct weft__broadcast *broadcast, struct weft__over
 	}
 	weft__encode_uint(&answers, 0, 1);
 	while (in->left_bytes) {
-		struct entry entry;
+		struct ihave_entry entry;
 
 		entry.origin = weft__decode_uint(in, 8);
 		entry.boot_id = weft__decode_uint(in, 8);

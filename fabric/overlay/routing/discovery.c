@@ -24,7 +24,7 @@ struct seen_request {
 };
 
 /* A request as this member passes it on. Its path ends with this member and the target. */
-struct request {
+struct route_request {
 	struct weft__router *router;
 	struct weft__route_header header;
 	struct weft__route_probe probe;
@@ -70,21 +70,21 @@ void weft__probe_answer(struct weft__router *router, const struct weft__route_he
 {
 	uint8_t bytes[ROUTING_FIELDS_BYTES];
 	struct weft__encoder out = WEFT__ENCODER(bytes);
-	struct weft__path path;
+	struct weft__route_path path;
 
 	if (header->target_boot_id != router->context->boot_id)
 		return;
-	weft__path_reverse(&path, &header->path);
+	weft__route_reverse(&path, &header->path);
 	weft__route_encode_header(&out, router->context->boot_id, header->source_boot_id, &path, 1);
 	weft__probe_encode(&out, probe);
 	(void)weft__route_emit(router, path.ids[1], type, &out, NULL, 0);
 }
 
-static void send_request(const struct request *request, uint64_t to)
+static void send_request(const struct route_request *request, uint64_t to)
 {
 	const struct weft__route_header *header = &request->header;
 	struct weft__route_probe probe = request->probe;
-	struct weft__path path = header->path;
+	struct weft__route_path path = header->path;
 	uint8_t bytes[ROUTING_FIELDS_BYTES];
 	struct weft__encoder out = WEFT__ENCODER(bytes);
 
@@ -103,19 +103,19 @@ static void send_request(const struct request *request, uint64_t to)
 
 static void ask_neighbour(const struct weft_overlay_member *neighbour, void *user)
 {
-	const struct request *request = user;
+	const struct route_request *request = user;
 	struct weft__router *router = request->router;
 
-	if (weft__path_contains(&request->header.path, neighbour->id))
+	if (weft__route_contains(&request->header.path, neighbour->id))
 		return;
 	if (router->neighbour_count <= request->fanout ||
 	    weft_random_below(&router->context->random, router->neighbour_count) < request->fanout)
 		send_request(request, neighbour->id);
 }
 
-static void spread(struct request *request)
+static void spread(struct route_request *request)
 {
-	const struct weft__path *path = &request->header.path;
+	const struct weft__route_path *path = &request->header.path;
 	uint64_t target = path->ids[path->count - 1];
 
 	request->fanout = WEFT_OVERLAY_MEMBERS_MAX;
@@ -144,7 +144,7 @@ void weft__discovery_search(struct weft__router *router, struct weft__route_sess
 	struct weft__overlay_context *context = router->context;
 	unsigned int doublings = session->discoveries < RETRY_DOUBLINGS_MAX ? session->discoveries
 									    : RETRY_DOUBLINGS_MAX;
-	struct request request = {
+	struct route_request request = {
 		.router = router,
 		.header = {.source_boot_id = context->boot_id,
 			   .target_boot_id = session->peer->boot_id,
@@ -164,7 +164,7 @@ void weft__discovery_search(struct weft__router *router, struct weft__route_sess
 }
 
 /* Whether this copy of a request is the first, or clearly the cheapest so far. */
-static bool is_worth_handling(struct weft__router *router, const struct request *request, uint64_t cost_ns)
+static bool is_worth_handling(struct weft__router *router, const struct route_request *request, uint64_t cost_ns)
 {
 	const struct weft__route_header *header = &request->header;
 	uint64_t key[4] = {header->path.ids[0], header->source_boot_id, header->path.ids[header->path.count - 1],
@@ -213,7 +213,7 @@ void weft__discovery_expire(struct weft__router *router, uint64_t time_ns)
 bool weft__discovery_receive_request(struct weft__router *router, struct weft__overlay_frame *frame,
 				     const struct weft__route_header *header)
 {
-	struct request request = {.router = router, .header = *header};
+	struct route_request request = {.router = router, .header = *header};
 	uint64_t cost_ns;
 
 	(void)weft__probe_decode(router, frame, &request.probe);
@@ -240,7 +240,8 @@ static void schedule_review(struct weft__router *router, struct weft__route_sess
 			     weft_random_below(&router->context->random, REVIEW_NS / 2);
 }
 
-static void set_route(struct weft__router *router, struct weft__route_session *session, const struct weft__path *path)
+static void set_route(struct weft__router *router, struct weft__route_session *session,
+		      const struct weft__route_path *path)
 {
 	session->route = *path;
 	session->discoveries = 0;
@@ -277,19 +278,19 @@ bool weft__discovery_prepare(struct weft__router *router, struct weft__route_ses
 	if (session->route.count)
 		return true;
 	if (!session->discoveries && weft__route_may_use(router, session->peer->id))
-		set_route(router, session, &(struct weft__path){2, {router->context->id, session->peer->id}});
+		set_route(router, session, &(struct weft__route_path){2, {router->context->id, session->peer->id}});
 	else if (session->discover_ns == WEFT_NEVER || session->discover_ns <= now_ns)
 		weft__discovery_search(router, session);
 	return session->route.count > 0;
 }
 
-static bool is_same_path(const struct weft__path *a, const struct weft__path *b)
+static bool is_same_path(const struct weft__route_path *a, const struct weft__route_path *b)
 {
 	return a->count == b->count && memcmp(a->ids, b->ids, a->count * sizeof *a->ids) == 0;
 }
 
 void weft__discovery_answered(struct weft__router *router, struct weft__route_session *session, unsigned int type,
-			      const struct weft__path *path, const struct weft__route_probe *probe)
+			      const struct weft__route_path *path, const struct weft__route_probe *probe)
 {
 	uint64_t rtt_ns = router->context->now_ns - probe->sent_ns;
 	/* The membership knows only the latency of links between neighbours; the round trip covers the others. */

@@ -13,13 +13,13 @@
 #define METER_HALF_LIFE_NS (500 * OVERLAY_MS)
 #define METER_BYTES_PER_NS 64 /* relaying 100 MB/s costs as much as about 1 ms of latency */
 
-struct queue {
+struct relay_queue {
 	struct weft_list link;
 	uint64_t to, idle_ns;
 	struct weft__message_log frames;
 };
 
-bool weft__path_contains(const struct weft__path *path, uint64_t id)
+bool weft__route_contains(const struct weft__route_path *path, uint64_t id)
 {
 	for (unsigned int i = 0; i < path->count; i++)
 		if (path->ids[i] == id)
@@ -27,7 +27,7 @@ bool weft__path_contains(const struct weft__path *path, uint64_t id)
 	return false;
 }
 
-void weft__path_reverse(struct weft__path *reversed, const struct weft__path *path)
+void weft__route_reverse(struct weft__route_path *reversed, const struct weft__route_path *path)
 {
 	reversed->count = path->count;
 	for (unsigned int i = 0; i < path->count; i++)
@@ -35,7 +35,7 @@ void weft__path_reverse(struct weft__path *reversed, const struct weft__path *pa
 }
 
 void weft__route_encode_header(struct weft__encoder *out, uint64_t source_boot_id, uint64_t target_boot_id,
-			       const struct weft__path *path, unsigned int position)
+			       const struct weft__route_path *path, unsigned int position)
 {
 	weft__encode_uint(out, source_boot_id, 8);
 	weft__encode_uint(out, target_boot_id, 8);
@@ -49,7 +49,7 @@ bool weft__route_decode_header(const struct weft__router *router, struct weft__o
 			       struct weft__route_header *header)
 {
 	struct weft__decoder *in = &frame->body;
-	struct weft__path *path = &header->path;
+	struct weft__route_path *path = &header->path;
 
 	header->source_boot_id = weft__decode_uint(in, 8);
 	header->target_boot_id = weft__decode_uint(in, 8);
@@ -94,10 +94,10 @@ static uint64_t meter_add(struct weft__meter *meter, uint64_t now_ns, size_t len
 	return meter->bytes;
 }
 
-static struct queue *find_queue(const struct weft__router *router, uint64_t to)
+static struct relay_queue *find_queue(const struct weft__router *router, uint64_t to)
 {
 	WEFT_LIST_FOR_EACH(link, &router->queues) {
-		struct queue *queue = WEFT_CONTAINER_OF(link, struct queue, link);
+		struct relay_queue *queue = WEFT_CONTAINER_OF(link, struct relay_queue, link);
 
 		if (queue->to == to)
 			return queue;
@@ -109,7 +109,7 @@ static struct queue *find_queue(const struct weft__router *router, uint64_t to)
 uint64_t weft__forward_load_ns(struct weft__router *router, const struct weft__route_header *header, uint64_t next)
 {
 	struct weft__route_peer *source = weft__router_find_peer(router, header->path.ids[0], header->source_boot_id);
-	const struct queue *queue = find_queue(router, next);
+	const struct relay_queue *queue = find_queue(router, next);
 	uint64_t all_bytes = meter_add(&router->relayed, router->context->now_ns, 0);
 	uint64_t own_bytes = source ? meter_add(&source->relayed, router->context->now_ns, 0) : 0;
 
@@ -117,7 +117,7 @@ uint64_t weft__forward_load_ns(struct weft__router *router, const struct weft__r
 	return (all_bytes - own_bytes) / METER_BYTES_PER_NS + (queue ? weft__log_bytes_from(&queue->frames, 0) : 0);
 }
 
-static void free_queue(struct weft__router *router, struct queue *queue)
+static void free_queue(struct weft__router *router, struct relay_queue *queue)
 {
 	router->queue_allocated_bytes -= weft__log_allocated_bytes(&queue->frames);
 	router->queue_count--;
@@ -134,11 +134,11 @@ static bool are_queues_full(const struct weft__router *router)
 static void enqueue(struct weft__router *router, uint64_t to, const struct weft__encoder *fields, const void *body,
 		    size_t len_bytes)
 {
-	struct queue *queue;
+	struct relay_queue *queue;
 	uint8_t *copy;
 
 	WEFT_LIST_FOR_EACH(link, &router->queues) {
-		queue = WEFT_CONTAINER_OF(link, struct queue, link);
+		queue = WEFT_CONTAINER_OF(link, struct relay_queue, link);
 		if (are_queues_full(router) && weft__log_is_empty(&queue->frames))
 			free_queue(router, queue);
 	}
@@ -172,7 +172,7 @@ void weft__forward(struct weft__router *router, const struct weft__route_header 
 	uint8_t bytes[ROUTING_FIELDS_BYTES];
 	struct weft__encoder out = WEFT__ENCODER(bytes);
 	struct weft__route_peer *source;
-	const struct queue *queue;
+	const struct relay_queue *queue;
 
 	/* Answers retrace a path that has just worked, even if the topology has changed meanwhile. */
 	if ((type == ROUTING_DATA || type == ROUTING_PING) && !weft__route_may_use(router, next))
@@ -196,7 +196,7 @@ void weft__forward(struct weft__router *router, const struct weft__route_header 
 
 bool weft__forward_resume(struct weft__router *router, uint64_t id)
 {
-	struct queue *queue = find_queue(router, id);
+	struct relay_queue *queue = find_queue(router, id);
 	const struct weft__log_entry *entry;
 
 	if (!queue || weft__log_is_empty(&queue->frames))
@@ -211,7 +211,7 @@ bool weft__forward_resume(struct weft__router *router, uint64_t id)
 
 void weft__forward_drop(struct weft__router *router, uint64_t id)
 {
-	struct queue *queue = find_queue(router, id);
+	struct relay_queue *queue = find_queue(router, id);
 
 	if (queue)
 		free_queue(router, queue);
@@ -220,7 +220,7 @@ void weft__forward_drop(struct weft__router *router, uint64_t id)
 void weft__forward_expire(struct weft__router *router, uint64_t time_ns)
 {
 	WEFT_LIST_FOR_EACH(link, &router->queues) {
-		struct queue *queue = WEFT_CONTAINER_OF(link, struct queue, link);
+		struct relay_queue *queue = WEFT_CONTAINER_OF(link, struct relay_queue, link);
 
 		if (queue->idle_ns <= time_ns)
 			free_queue(router, queue);

@@ -10,7 +10,7 @@
 #define PING_TIMEOUT_NS (5000 * OVERLAY_MS)
 
 /* A call of weft__router_ping. The answer to any PING that was sent since then completes it. */
-struct ping {
+struct route_ping {
 	struct weft_list link;
 	uint64_t cookie, started_ns;
 };
@@ -28,7 +28,7 @@ void weft__ping_send(struct weft__router *router, struct weft__route_session *se
 int weft__router_ping(struct weft__router *router, uint64_t to, uint64_t cookie)
 {
 	struct weft__route_session *session;
-	struct ping *ping;
+	struct route_ping *ping;
 	bool has_route;
 	int rc = weft__router_connect(router, to, &session);
 
@@ -39,7 +39,7 @@ int weft__router_ping(struct weft__router *router, uint64_t to, uint64_t cookie)
 		return weft_set_error(WEFT_EAGAIN, "no room for a ping beside the %u unanswered ones: try again later",
 				      router->ping_count);
 	has_route = weft__discovery_prepare(router, session);
-	*ping = (struct ping){.cookie = cookie, .started_ns = router->context->now_ns};
+	*ping = (struct route_ping){.cookie = cookie, .started_ns = router->context->now_ns};
 	weft_list_push_back(&session->pings, &ping->link);
 	router->ping_count++;
 	weft__router_wake_at(router, ping->started_ns + PING_TIMEOUT_NS);
@@ -58,14 +58,14 @@ static void complete(struct weft__router *router, struct weft__route_session *se
 
 	weft_list_init(&done);
 	WEFT_LIST_FOR_EACH(link, &session->pings) {
-		if (WEFT_CONTAINER_OF(link, struct ping, link)->started_ns > time_ns)
+		if (WEFT_CONTAINER_OF(link, struct route_ping, link)->started_ns > time_ns)
 			break;
 		weft_list_remove(link);
 		weft_list_push_back(&done, link);
 	}
 	result->target = session->peer->id;
 	WEFT_LIST_FOR_EACH(link, &done) {
-		struct ping *ping = WEFT_CONTAINER_OF(link, struct ping, link);
+		struct route_ping *ping = WEFT_CONTAINER_OF(link, struct route_ping, link);
 
 		result->cookie = ping->cookie;
 		free(ping);
@@ -87,14 +87,15 @@ void weft__ping_tick(struct weft__router *router, struct weft__route_session *se
 		complete(router, session, now_ns - PING_TIMEOUT_NS, &result);
 	}
 	if (!weft_list_empty(&session->pings))
-		weft__router_wake_at(router, WEFT_CONTAINER_OF(session->pings.next, struct ping, link)->started_ns +
-						     PING_TIMEOUT_NS);
+		weft__router_wake_at(router,
+				     WEFT_CONTAINER_OF(session->pings.next, struct route_ping, link)->started_ns +
+					     PING_TIMEOUT_NS);
 }
 
 void weft__ping_free_all(struct weft__router *router, struct weft__route_session *session)
 {
 	WEFT_LIST_FOR_EACH(link, &session->pings) {
-		free(WEFT_CONTAINER_OF(link, struct ping, link));
+		free(WEFT_CONTAINER_OF(link, struct route_ping, link));
 		router->ping_count--;
 	}
 	weft_list_init(&session->pings);
@@ -106,11 +107,11 @@ static void receive_answer(struct weft__router *router, unsigned int type, const
 	struct weft__route_peer *peer = weft__router_find_peer(router, header->path.ids[0], header->source_boot_id);
 	struct weft__route_session *session = peer ? peer->session : NULL;
 	struct weft_overlay_route result = {.rtt_ns = router->context->now_ns - probe->sent_ns};
-	struct weft__path path;
+	struct weft__route_path path;
 
 	if (!session || header->target_boot_id != router->context->boot_id || probe->sent_ns > router->context->now_ns)
 		return;
-	weft__path_reverse(&path, &header->path);
+	weft__route_reverse(&path, &header->path);
 	weft__discovery_answered(router, session, type, &path, probe);
 	if (type != ROUTING_PONG)
 		return;

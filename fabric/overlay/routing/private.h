@@ -29,7 +29,7 @@ enum {
 #define ROUTING_IDLE_NS (10000 * OVERLAY_MS) /* until buffers and routes are freed */
 
 /* From the source to the target, without a repeated member. */
-struct weft__path {
+struct weft__route_path {
 	unsigned int count;
 	uint64_t ids[ROUTING_PATH_MAX];
 };
@@ -38,7 +38,7 @@ struct weft__path {
 struct weft__route_header {
 	uint64_t source_boot_id, target_boot_id;
 	unsigned int position; /* of the frame's receiver in the path */
-	struct weft__path path;
+	struct weft__route_path path;
 };
 
 /* The body of PING and REQUEST, which PONG and REPLY echo. */
@@ -83,13 +83,13 @@ struct weft__route_session {
 	bool is_blocked; /* the application waits for on_writable */
 	bool is_gone;    /* pings are to fail */
 
-	struct weft__path route; /* count 0: none */
+	struct weft__route_path route; /* count 0: none */
 	uint64_t route_cost_ns, route_rtt_ns, topology_version;
 	uint64_t discover_ns, review_ns;
 	unsigned int discoveries; /* since the route was lost */
 	bool is_reviewing;        /* the next PONG starts a search for a cheaper route */
 
-	struct weft__path ack_route; /* the reverse of the last message's path */
+	struct weft__route_path ack_route; /* the reverse of the last message's path */
 	size_t unacked_received_bytes;
 	uint64_t ack_ns;
 };
@@ -118,10 +118,10 @@ struct weft__route_session *weft__router_session(struct weft__router *router, ui
 int weft__router_connect(struct weft__router *router, uint64_t to, struct weft__route_session **out);
 
 /* forward.c */
-bool weft__path_contains(const struct weft__path *path, uint64_t id);
-void weft__path_reverse(struct weft__path *reversed, const struct weft__path *path);
+bool weft__route_contains(const struct weft__route_path *path, uint64_t id);
+void weft__route_reverse(struct weft__route_path *reversed, const struct weft__route_path *path);
 void weft__route_encode_header(struct weft__encoder *out, uint64_t source_boot_id, uint64_t target_boot_id,
-			       const struct weft__path *path, unsigned int position);
+			       const struct weft__route_path *path, unsigned int position);
 /* False unless the path leads from the frame's sender to this member. */
 bool weft__route_decode_header(const struct weft__router *router, struct weft__overlay_frame *frame,
 			       struct weft__route_header *header);
@@ -157,7 +157,7 @@ bool weft__discovery_receive_request(struct weft__router *router, struct weft__o
 				     const struct weft__route_header *header);
 /* A PONG or REPLY has come back along path. */
 void weft__discovery_answered(struct weft__router *router, struct weft__route_session *session, unsigned int type,
-			      const struct weft__path *path, const struct weft__route_probe *probe);
+			      const struct weft__route_path *path, const struct weft__route_probe *probe);
 /* Forgets the requests that were seen before time_ns. */
 void weft__discovery_expire(struct weft__router *router, uint64_t time_ns);
 

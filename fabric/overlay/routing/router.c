@@ -288,7 +288,7 @@ void weft__router_member_gone(struct weft__router *router, uint64_t id)
 			weft__transfer_give_up(router, session);
 			session->is_gone = true;
 			weft__discovery_reset(router, session, false);
-		} else if (weft__path_contains(&session->route, id)) {
+		} else if (weft__route_contains(&session->route, id)) {
 			weft__discovery_reset(router, session, true);
 		}
 	}

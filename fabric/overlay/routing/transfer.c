@@ -16,7 +16,7 @@
 #define GIVE_UP_NS (15000 * OVERLAY_MS)
 
 /* The body of DATA; that of ACK ends after ack. */
-struct segment {
+struct route_segment {
 	uint64_t ack;   /* the next message that the sender expects */
 	uint64_t start; /* the sender's first message to this process */
 	uint64_t base;  /* it has no earlier message left */
@@ -190,7 +190,7 @@ static void send_ack(struct weft__router *router, struct weft__route_session *se
 }
 
 static void receive_data(struct weft__router *router, struct weft__route_session *session,
-			 const struct segment *segment, const struct weft__decoder *payload)
+			 const struct route_segment *segment, const struct weft__decoder *payload)
 {
 	struct weft__overlay_context *context = router->context;
 	struct weft__route_peer *peer = session->peer;
@@ -225,7 +225,7 @@ static void receive_data(struct weft__router *router, struct weft__route_session
 	context->io.on_message(&message, context->io.user);
 }
 
-static bool decode_segment(struct weft__overlay_frame *frame, struct segment *segment)
+static bool decode_segment(struct weft__overlay_frame *frame, struct route_segment *segment)
 {
 	struct weft__decoder *in = &frame->body;
 
@@ -246,7 +246,7 @@ bool weft__transfer_receive(struct weft__router *router, struct weft__overlay_fr
 {
 	struct weft__decoder body = frame->body;
 	struct weft__route_session *session;
-	struct segment segment = {0};
+	struct route_segment segment = {0};
 
 	if (!decode_segment(frame, &segment))
 		return false;
@@ -262,7 +262,7 @@ bool weft__transfer_receive(struct weft__router *router, struct weft__overlay_fr
 		return true;
 	receive_ack(router, session, segment.ack);
 	if (frame->type == ROUTING_DATA) {
-		weft__path_reverse(&session->ack_route, &header->path);
+		weft__route_reverse(&session->ack_route, &header->path);
 		receive_data(router, session, &segment, &frame->body);
 	}
 	notify_writable(router, session);

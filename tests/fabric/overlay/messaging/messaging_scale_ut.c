@@ -63,7 +63,7 @@ static void survivors_of_a_mass_failure_get_broadcasts_again(void)
 			survivors--;
 		}
 	}
-	for (int second = 1; second <= 10; second++) {
+	for (int second = 1; second <= 10 && (second == 1 || scenario_complete(1) < 1980); second++) {
 		CU_ASSERT_EQUAL(scenario_send(1, ALL, 100), 0);
 		scenario_run(1000 * MS);
 		printf("after %d s, %u of 1999 have all broadcasts\n", second, scenario_complete(1));
