@@ -101,14 +101,32 @@ static void a_long_pause_holds_the_origin_briefly_and_is_counted_exactly(void)
 	scenario_close();
 }
 
-/* The others vouch for h3, so it stays alive, but the topology gives it no neighbour. */
-static void a_live_member_outside_the_tree_holds_the_origin_only_once(void)
+static void a_member_that_is_cut_off_holds_the_origin_only_once(void)
 {
 	scenario_open(4, 4, "static:h0+h1,h1+h2,h2+h3");
 	scenario_cut(2, 3);
 	CU_ASSERT(scenario_stream(0, ALL, LARGE, 3 * HISTORY_MESSAGES) < 3500 * MS);
 	scenario_run(100 * MS);
 	CU_ASSERT_EQUAL(scenario_complete(0), 2);
+	scenario_close();
+}
+
+/* With slow probes the membership does not notice the pause, and the origin has to give up by itself. */
+static void a_silent_member_that_counts_as_alive_holds_the_origin_for_three_seconds(void)
+{
+	uint64_t elapsed_ns;
+
+	scenario_probe_interval_ns = 10000 * MS;
+	scenario_open(4, 4, scenario_line(4, false));
+	scenario_probe_interval_ns = 0;
+	scenario_stream(0, ALL, LARGE, 30);
+	weft_overlay_sim_pause(scenario.sim, 3, 5000 * MS);
+	elapsed_ns = scenario_stream(0, ALL, LARGE, 3 * HISTORY_MESSAGES);
+	CU_ASSERT(elapsed_ns > 2900 * MS && elapsed_ns < 3500 * MS);
+	CU_ASSERT(weft_overlay_sim_state(scenario.sim, 0, 3) <= WEFT_OVERLAY_SUSPECT);
+	scenario_run(4000 * MS);
+	CU_ASSERT_EQUAL(scenario_complete(0), 2);
+	CU_ASSERT_EQUAL(scenario.hosts[3].broadcasts[0].next, scenario.hosts[0].broadcast_count);
 	scenario_close();
 }
 
@@ -246,7 +264,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_lost_last_message_is_repaired),
 		SUITE_CASE(a_slow_member_slows_the_origin_and_misses_nothing),
 		SUITE_CASE(a_long_pause_holds_the_origin_briefly_and_is_counted_exactly),
-		SUITE_CASE(a_live_member_outside_the_tree_holds_the_origin_only_once),
+		SUITE_CASE(a_member_that_is_cut_off_holds_the_origin_only_once),
+		SUITE_CASE(a_silent_member_that_counts_as_alive_holds_the_origin_for_three_seconds),
 		SUITE_CASE(the_death_of_a_forwarder_loses_nothing),
 		SUITE_CASE(a_joiner_starts_at_the_present_even_under_load),
 		SUITE_CASE(a_short_partition_is_repaired_and_a_long_one_reported),

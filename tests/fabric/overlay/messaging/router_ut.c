@@ -6,6 +6,7 @@
 #include "suite.h"
 
 #include "overlay/message_log.h"
+#include "overlay/simulator/simulator.h"
 
 #include <string.h>
 #include <weft/errors.h>
@@ -82,6 +83,25 @@ static void messages_go_straight_where_the_topology_allows(void)
 	CU_ASSERT_EQUAL(scenario_send(0, 1, LARGE + 1), -WEFT_EMSGSIZE);
 	CU_ASSERT_EQUAL(scenario_send(0, 0, 8), -WEFT_EUNREACHABLE);
 	CU_ASSERT_EQUAL(scenario_ping(0, 24), -WEFT_EUNREACHABLE);
+	scenario_close();
+}
+
+static void fill_windows(void *user)
+{
+	(void)user;
+	scenario_burst(0, 3, LARGE, 100 - (unsigned int)scenario.hosts[0].sent_to[3]);
+	scenario_burst(0, ALL, LARGE, 200 - (unsigned int)scenario.hosts[0].broadcast_count);
+}
+
+static void on_writable_alone_keeps_a_sender_going(void)
+{
+	scenario_open(4, 4, DIAMOND);
+	scenario.sim->hosts[0].overlay.context.io.on_writable = fill_windows;
+	fill_windows(NULL);
+	CU_ASSERT(scenario.hosts[0].sent_to[3] < 20 && scenario.hosts[0].broadcast_count < 20);
+	scenario_run(50 * MS);
+	CU_ASSERT(scenario.hosts[0].sent_to[3] == 100 && has_all(0, 3));
+	CU_ASSERT(scenario.hosts[0].broadcast_count == 200 && scenario_complete(0) == 3);
 	scenario_close();
 }
 
@@ -267,6 +287,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(the_log_keeps_its_messages_and_stops_growing),
 		SUITE_CASE(messages_go_straight_where_the_topology_allows),
+		SUITE_CASE(on_writable_alone_keeps_a_sender_going),
 		SUITE_CASE(a_line_of_64_routes_from_end_to_end),
 		SUITE_CASE(a_ring_is_rerouted_when_a_relay_dies_or_a_link_breaks),
 		SUITE_CASE(the_route_follows_latency),

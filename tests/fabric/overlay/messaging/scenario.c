@@ -10,6 +10,7 @@
 #include <weft/errors.h>
 
 struct scenario scenario;
+uint64_t scenario_probe_interval_ns;
 static uint8_t pattern[WEFT_OVERLAY_MESSAGE_MAX + 256];
 
 static void on_message(unsigned int host, const struct weft_overlay_message *message, void *user)
@@ -73,6 +74,7 @@ void scenario_open(unsigned int host_count, unsigned int running, const char *to
 	opts.hosts = host_count;
 	opts.seed = suite_seed();
 	opts.topology = topology;
+	opts.probe_interval_ns = scenario_probe_interval_ns;
 	opts.on_message = on_message;
 	opts.on_undelivered = on_undelivered;
 	opts.on_route = on_route;

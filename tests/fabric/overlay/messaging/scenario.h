@@ -31,6 +31,7 @@ extern struct scenario {
 	unsigned int route_count, hops[WEFT_OVERLAY_HOPS_MAX];
 	struct weft_overlay_route route; /* of the last ping; its hops are the hosts above */
 } scenario;
+extern uint64_t scenario_probe_interval_ns; /* for scenario_open; 0: the default */
 
 /* Starts the first `running` of host_count hosts, and waits until they know each other. */
 void scenario_open(unsigned int host_count, unsigned int running, const char *topology);
