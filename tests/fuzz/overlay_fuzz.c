@@ -99,13 +99,14 @@ static void start(unsigned int index, const char *topology)
 {
 	const struct weft__overlay_opts opts = {
 		.cluster = "fuzz",
-		.boot_id = ++boots,
+		.boot_id = boots,
 		.seed = boots,
 		.now_ns = now_ns,
 		.membership = {.name = names[index], .addresses = "net:1", .zone = "z", .topology = topology},
 		.io = {send_frame, check_member, on_message, on_route, on_undelivered, on_writable, &members[index]},
 	};
 
+	boots++;
 	members[index].name = names[index];
 	members[index].is_blocked = false;
 	WEFT_ASSERT(weft__overlay_init(&members[index].overlay, &opts) == 0);
@@ -215,7 +216,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 
 	weft_log_set_sink(NULL, WEFT_LOG_ERROR, NULL);
 	now_ns = 1000000 * OVERLAY_MS;
-	boots = 0;
+	boots = 1;
 	for (unsigned int i = 0; i < MEMBERS; i++)
 		start(i, topology);
 	for (unsigned int i = 1; i < MEMBERS; i++)

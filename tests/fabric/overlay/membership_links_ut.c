@@ -103,13 +103,14 @@ static void start(unsigned int index, const char *name, const char *topology)
 	const char address[] = {(char)('0' + index), '\0'};
 	const struct weft__overlay_opts opts = {
 		.cluster = "test",
-		.boot_id = weft_hash_u64(++boots),
+		.boot_id = weft_hash_u64(boots),
 		.seed = boots,
 		.now_ns = now_ns,
 		.membership = {.name = name, .addresses = address, .topology = topology},
 		.io = {.send = send_frame, .on_writable = ignore, .user = p},
 	};
 
+	boots++;
 	*p = (struct test_process){.name = name, .is_running = true};
 	WEFT_ASSERT(weft__overlay_init(&p->overlay, &opts) == 0);
 	CU_ASSERT_EQUAL(weft__membership_join(p->overlay.membership, "a", "0"), 0);
