@@ -86,7 +86,7 @@ void weft__overlay_receive(struct weft__overlay *overlay, const char *from, cons
 	struct weft__overlay_context *context = &overlay->context;
 	struct weft__overlay_frame frame = {.from = weft_overlay_id(from),
 					    .from_name = from,
-					    .body = {data, len_bytes}};
+					    .body = {.next = data, .left_bytes = len_bytes}};
 	uint64_t version = weft__decode_uint(&frame.body, 1), cluster;
 	bool is_valid;
 
