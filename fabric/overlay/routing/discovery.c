@@ -24,7 +24,7 @@ struct seen_request {
 };
 
 /* A request as this member passes it on. Its path ends with this member and the target. */
-struct route_request {
+struct path_search {
 	struct weft__router *router;
 	struct weft__route_header header;
 	struct weft__route_probe probe;
@@ -80,7 +80,7 @@ void weft__probe_answer(struct weft__router *router, const struct weft__route_he
 	(void)weft__route_emit(router, path.ids[1], type, &out, NULL, 0);
 }
 
-static void send_request(const struct route_request *request, uint64_t to)
+static void send_request(const struct path_search *request, uint64_t to)
 {
 	const struct weft__route_header *header = &request->header;
 	struct weft__route_probe probe = request->probe;
@@ -103,7 +103,7 @@ static void send_request(const struct route_request *request, uint64_t to)
 
 static void ask_neighbour(const struct weft_overlay_member *neighbour, void *user)
 {
-	const struct route_request *request = user;
+	const struct path_search *request = user;
 	struct weft__router *router = request->router;
 
 	if (weft__route_contains(&request->header.path, neighbour->id))
@@ -113,7 +113,7 @@ static void ask_neighbour(const struct weft_overlay_member *neighbour, void *use
 		send_request(request, neighbour->id);
 }
 
-static void spread(struct route_request *request)
+static void spread(struct path_search *request)
 {
 	const struct weft__route_path *path = &request->header.path;
 	uint64_t target = path->ids[path->count - 1];
@@ -144,7 +144,7 @@ void weft__discovery_search(struct weft__router *router, struct weft__route_sess
 	struct weft__overlay_context *context = router->context;
 	unsigned int doublings = session->discoveries < RETRY_DOUBLINGS_MAX ? session->discoveries
 									    : RETRY_DOUBLINGS_MAX;
-	struct route_request request = {
+	struct path_search request = {
 		.router = router,
 		.header = {.source_boot_id = context->boot_id,
 			   .target_boot_id = session->peer->boot_id,
@@ -164,7 +164,7 @@ void weft__discovery_search(struct weft__router *router, struct weft__route_sess
 }
 
 /* Whether this copy of a request is the first, or clearly the cheapest so far. */
-static bool is_worth_handling(struct weft__router *router, const struct route_request *request, uint64_t cost_ns)
+static bool is_worth_handling(struct weft__router *router, const struct path_search *request, uint64_t cost_ns)
 {
 	const struct weft__route_header *header = &request->header;
 	uint64_t key[4] = {header->path.ids[0], header->source_boot_id, header->path.ids[header->path.count - 1],
@@ -213,7 +213,7 @@ void weft__discovery_expire(struct weft__router *router, uint64_t time_ns)
 bool weft__discovery_receive_request(struct weft__router *router, struct weft__overlay_frame *frame,
 				     const struct weft__route_header *header)
 {
-	struct route_request request = {.router = router, .header = *header};
+	struct path_search request = {.router = router, .header = *header};
 	uint64_t cost_ns;
 
 	(void)weft__probe_decode(router, frame, &request.probe);
