@@ -24,7 +24,7 @@ struct connection {
 	struct weft_sender *sender;
 	uint64_t node_id;
 	pid_t pid;
-	bool is_awaited, has_sent, has_failed;
+	bool is_bridge, is_awaited, has_sent, has_failed;
 	char name[2 * WEFT_NAME_MAX + 2];
 };
 
@@ -62,10 +62,23 @@ static void discovery_timed_out(struct weft_timer *timer, void *user)
 	}
 }
 
+/* A process that was stopped all along may have subscribers, which must learn what they missed. */
+static void on_finished(struct topic_core *core, struct topic_stream *stream)
+{
+	WEFT_LIST_FOR_EACH(at, &WEFT_CONTAINER_OF(core, struct topic_endpoint, core)->connections) {
+		const struct connection *first = CONNECTION(at)->first;
+
+		if (CONNECTION(at)->peer.is_undiscovered && (!first || !first->peer.interest.version))
+			weft__topic_leave_tail(core, stream, &CONNECTION(at)->peer);
+	}
+}
+
 static void hang_up(struct connection *connection)
 {
 	if (connection->watch.fd < 0)
 		return;
+	if (connection->is_bridge && connection->first == connection && !connection->endpoint->is_closing)
+		weft_log(WEFT_LOG_WARN, "fallback", "weftd has gone; topics stay on this host until it returns");
 	weft_worker_remove_fd(connection->endpoint->worker, &connection->watch);
 	close(connection->watch.fd);
 	connection->watch.fd = -1;
@@ -194,8 +207,11 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 
 	if (!connection || event == WEFT_PEER_CAME || !connection->has_sent)
 		return;
-	while (connection->watch.fd >= 0 && (len = read_socket(connection)) > 0)
-		weft__topic_receive(topic_endpoint_core(endpoint), &connection->peer, endpoint->input, (size_t)len);
+	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
+		while (CONNECTION(at)->first == connection && CONNECTION(at)->watch.fd >= 0 &&
+		       (len = read_socket(CONNECTION(at))) > 0)
+			weft__topic_receive(topic_endpoint_core(endpoint), &connection->peer, endpoint->input,
+					    (size_t)len);
 	connection_close(connection);
 }
 
@@ -208,6 +224,7 @@ static bool receive_hello(struct connection *connection, struct weft__decoder *i
 	struct connection *first = find(endpoint, incarnation);
 
 	connection->node_id = weft__decode_uint(in, 8);
+	connection->is_bridge = weft__decode_uint(in, 1);
 	weft__decode_text(in, connection->name, sizeof connection->name);
 	if (in->failed || magic != HELLO_MAGIC || !weft_hash_table_reserve(&endpoint->peers, endpoint->peers.count + 1))
 		return false;
@@ -265,8 +282,10 @@ static int connection_open(struct topic_listener *listener, int fd, bool is_ours
 	weft__encode_uint(&hello, HELLO_MAGIC, 4);
 	weft__encode_uint(&hello, weft_node_incarnation(endpoint->node), 8);
 	weft__encode_uint(&hello, weft_node_id(endpoint->node), 8);
+	weft__encode_uint(&hello, endpoint->core.is_bridge, 1);
 	weft__encode_text(&hello, endpoint->name);
-	if (pid < 0 || send(fd, hello.buffer, hello.len_bytes, MSG_NOSIGNAL) < 0) {
+	/* One that has gone already may have left messages. */
+	if (pid < 0 || (send(fd, hello.buffer, hello.len_bytes, MSG_NOSIGNAL) < 0 && errno != EPIPE)) {
 		close(fd);
 		return 0;
 	}
@@ -416,6 +435,7 @@ int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node 
 								    .domain.fd = -1,
 								    .zone = (enum topic_zone)zone};
 	weft__topic_core_init(&endpoint->core, worker, seed);
+	endpoint->core.on_finished = on_finished;
 	weft_list_init(&endpoint->connections);
 	weft_timer_init(&endpoint->timer, on_timer, endpoint);
 	weft_timer_init(&endpoint->discovery_timer, discovery_timed_out, endpoint);
@@ -431,6 +451,7 @@ void weft__topic_endpoint_close(struct topic_endpoint *endpoint)
 {
 	struct weft_list *link;
 
+	endpoint->is_closing = true;
 	while ((link = weft_list_pop_front(&endpoint->connections)))
 		connection_close(CONNECTION(link));
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {

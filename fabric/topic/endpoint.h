@@ -27,6 +27,7 @@ struct topic_endpoint {
 	struct weft_timer timer, discovery_timer, accept_timer;
 	struct topic_listener listeners[TOPIC_ZONE_HOSTS];
 	bool is_due; /* the timer has fired */
+	bool is_closing;
 	struct weft_list connections;
 	struct weft_hash_table peers;    /* by incarnation */
 	unsigned int undiscovered_count; /* connections that we made and that have not told their interest */

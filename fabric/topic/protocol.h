@@ -158,6 +158,8 @@ struct topic_core {
 	unsigned int idle_count, host_count;
 	struct topic_interest interest[TOPIC_ZONE_NONE]; /* ours, as told to each zone */
 	struct weft_random random;
+	/* Before a stream that was published here is freed. May be NULL. */
+	void (*on_finished)(struct topic_core *core, struct topic_stream *stream);
 	uint64_t malformed;
 	uint8_t frame[TOPIC_FRAME_MAX_BYTES];
 };
@@ -223,6 +225,8 @@ void weft__topic_publish(struct topic_core *core, struct topic_stream *stream, c
 			 struct weft_loan *loan);
 /* No message has a number from end on. A publisher's stream stays until has_publisher is cleared and its readers are done. */
 void weft__topic_stream_end(struct topic_core *core, struct topic_stream *stream, uint64_t end);
+/* Leaves the end and the newest messages of a stream with a peer that has never answered. */
+void weft__topic_leave_tail(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer);
 void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream);
 bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,
 			     struct weft__decoder *in);

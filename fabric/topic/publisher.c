@@ -59,19 +59,14 @@ int weft_publisher_open(struct weft_topics *topics, const char *topic, const str
 	return rc;
 }
 
-bool weft__topic_is_undelivered(const struct topic_core *core, const struct topic_stream *stream)
-{
-	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		if (TOPIC_READER(at)->peer)
-			return true;
-	return core->is_discovering;
-}
-
 static bool is_delivered(const void *argument)
 {
 	const struct weft_publisher *publisher = argument;
 
-	return !weft__topic_is_undelivered(&publisher->topics->endpoint.core, publisher->stream);
+	WEFT_LIST_FOR_EACH(at, &publisher->stream->readers)
+		if (TOPIC_READER(at)->peer)
+			return false;
+	return !publisher->topics->endpoint.core.is_discovering;
 }
 
 static void end(struct weft_publisher *publisher)

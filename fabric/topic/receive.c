@@ -57,8 +57,11 @@ static bool start_assembly(struct topic_core *core, struct topic_stream *stream,
 	stream->wanted_bytes = rc == -WEFT_EAGAIN ? total_bytes : 0;
 	if (rc == -WEFT_EAGAIN)
 		stream->is_stalled = true;
-	else if (rc < 0)
+	if (rc < 0 && rc != -WEFT_EAGAIN) {
+		weft_log(WEFT_LOG_ERROR, "topic", "a message of topic %s is skipped: %s", stream->topic,
+			 weft_last_error());
 		weft__topic_stream_seek(stream, stream->next + 1);
+	}
 	return rc == 0;
 }
 

@@ -125,8 +125,9 @@ static bool is_all_delivered(const void *argument)
 {
 	const struct topic_core *core = argument;
 
+	/* A stream without a publisher is freed as soon as it is delivered. */
 	WEFT_LIST_FOR_EACH(at, &core->streams)
-		if (TOPIC_STREAM(at)->zone == TOPIC_ZONE_NONE && weft__topic_is_undelivered(core, TOPIC_STREAM(at)))
+		if (TOPIC_STREAM(at)->zone == TOPIC_ZONE_NONE)
 			return false;
 	return true;
 }

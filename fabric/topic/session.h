@@ -80,7 +80,5 @@ unsigned int weft__topic_publishers_notify(struct weft_topics *topics);
 unsigned int weft__topic_subscribers_notify(struct weft_topics *topics);
 void weft__topic_publisher_free(struct weft_publisher *publisher);
 void weft__topic_subscriber_free(struct weft_subscriber *subscriber);
-/* Whether a stream that is published here has still to reach another session. */
-bool weft__topic_is_undelivered(const struct topic_core *core, const struct topic_stream *stream);
 
 #endif

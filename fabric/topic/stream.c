@@ -262,8 +262,11 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		if (TOPIC_READER(at)->subscription)
 			weft__topic_subscription_poll(core, TOPIC_READER(at));
 	if (stream->zone == TOPIC_ZONE_NONE) {
-		if (!stream->has_publisher && weft_list_empty(&stream->readers) && !core->is_discovering)
-			stream_close(core, stream);
+		if (stream->has_publisher || !weft_list_empty(&stream->readers) || core->is_discovering)
+			return;
+		if (core->on_finished)
+			core->on_finished(core, stream);
+		stream_close(core, stream);
 		return;
 	}
 	trim(stream, weft__topic_stream_acked(stream, false));

@@ -93,7 +93,7 @@ static void hand_over(struct topic_reader *reader, const struct topic_entry *ent
 						    entry->len_bytes);
 	}
 	subscription->message.len_bytes = entry->len_bytes;
-	reader->cursor++;
+	reader->start = reader->cursor++; /* from here on every gap is reported, in the history too */
 }
 
 /* Fills in the subscription's message. False: the reader only skipped history that is no longer kept. */
@@ -119,6 +119,7 @@ static bool read_next(struct topic_reader *reader)
 	message->sequence = topic_max(reader->cursor, reader->start);
 	if (reader->cursor >= stream->next) {
 		reader->is_loss_reported = true;
+		reader->cursor = message->sequence;
 		message->missed = WEFT_TOPIC_MISSED_UNKNOWN;
 		return true;
 	}

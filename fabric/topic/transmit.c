@@ -52,12 +52,18 @@ static struct step fragment(struct topic_core *core, const struct topic_reader *
 	return (struct step){out.len_bytes, loan, reader->cursor, (uint32_t)(offset + len_bytes)};
 }
 
+static struct step gap(struct topic_core *core, const struct topic_stream *stream, uint64_t from, uint64_t to)
+{
+	struct weft__encoder out = topic_frame(core, TOPIC_GAP, stream->id, from);
+
+	weft__encode_uint(&out, to, 8);
+	return (struct step){.frame_bytes = out.len_bytes, .cursor = to};
+}
+
 static struct step next_step(struct topic_core *core, const struct topic_reader *reader)
 {
 	const struct topic_stream *stream = reader->stream;
 	const struct topic_entry *entry;
-	struct weft__encoder out;
-	uint64_t resume;
 
 	if (reader->partial) /* finished even if the queue has dropped it, or a slow reader would never get one whole */
 		return fragment(core, reader, reader->partial);
@@ -69,10 +75,7 @@ static struct step next_step(struct topic_core *core, const struct topic_reader 
 			return fragment(core, reader, entry->loan);
 		return (struct step){.loan = entry->loan, .cursor = reader->cursor + 1};
 	}
-	resume = entry ? entry->sequence : stream->next;
-	out = topic_frame(core, TOPIC_GAP, stream->id, reader->cursor);
-	weft__encode_uint(&out, resume, 8);
-	return (struct step){.frame_bytes = out.len_bytes, .cursor = resume};
+	return gap(core, stream, reader->cursor, entry ? entry->sequence : stream->next);
 }
 
 static void advance(struct topic_reader *reader, const struct step *step)
@@ -104,9 +107,12 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 {
 	struct step step = next_step(core, reader);
 	struct topic_peer *peer = reader->peer;
-	int rc = step.frame_bytes ? peer->transport->send(peer, core->frame, step.frame_bytes)
-				  : peer->transport->send_loan(peer, reader->stream->id, reader->cursor, step.loan);
+	int rc = step.frame_bytes ? 0 : peer->transport->send_loan(peer, reader->stream->id, reader->cursor, step.loan);
 
+	if (rc == -WEFT_ENOMEM) /* a bridge has to copy a borrowed buffer, and it can never have one of that size */
+		step = gap(core, reader->stream, reader->cursor, step.cursor);
+	if (step.frame_bytes)
+		rc = peer->transport->send(peer, core->frame, step.frame_bytes);
 	if (rc == 0)
 		advance(reader, &step);
 	return rc == 0;
@@ -187,7 +193,7 @@ static bool send_close(struct topic_core *core, struct topic_peer *peer, uint64_
 }
 
 /* A stopped peer's link may be full. Leaves it the end and the newest small messages on the control path instead. */
-static void give_up(struct topic_core *core, const struct topic_reader *reader)
+static void leave_tail(struct topic_core *core, const struct topic_reader *reader)
 {
 	const struct topic_stream *stream = reader->stream;
 	const struct topic_entry *first = NULL;
@@ -204,13 +210,15 @@ static void give_up(struct topic_core *core, const struct topic_reader *reader)
 		first = entry;
 	}
 	if (first && reader->cursor < stream->next) {
-		struct weft__encoder gap = topic_frame(core, TOPIC_GAP, stream->id, 0);
-
-		weft__encode_uint(&gap, first->sequence, 8);
-		peer->transport->send_control(peer, core->frame, gap.len_bytes);
+		peer->transport->send_control(peer, core->frame, gap(core, stream, 0, first->sequence).frame_bytes);
 		peer->transport->send_control(peer, core->frame, batch(core, stream, first).frame_bytes);
 	}
-	send_close(core, peer, stream->id);
+}
+
+void weft__topic_leave_tail(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer)
+{
+	leave_tail(core,
+		   &(struct topic_reader){.stream = stream, .peer = peer, .start = 1, .cursor = 1, .base = UINT64_MAX});
 }
 
 /* Whether the reader has all that it will get. */
@@ -227,7 +235,8 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 	if (reader->is_blocking || !(topic_is_orphan(stream) || stream->next == stream->end) ||
 	    core->now_ns < topic_max(reader->heard_ns, stream->ended_ns) + patience_ns)
 		return false;
-	give_up(core, reader);
+	leave_tail(core, reader);
+	send_close(core, reader->peer, stream->id);
 	return true;
 }
 
