@@ -5,7 +5,6 @@ import os
 import pty
 import random
 import signal
-import subprocess
 
 import pytest
 
@@ -89,6 +88,27 @@ def test_stopped_subscribers_that_drop_hold_nothing_up_and_are_told_what_they_mi
         assert received + missed == 200000 and missed > 100000
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("count", [1000, 100000])
+def test_a_subscriber_that_is_stopped_for_the_publishers_whole_life_gets_the_end(host, count):
+    subscriber = subscribe(host, "t", "--json")
+    subscriber.popen.send_signal(signal.SIGSTOP)
+    assert "does not answer" in host.run("weft", "pub", "t", input=numbers(count)).stderr
+    subscriber.popen.send_signal(signal.SIGCONT)
+    subscriber.expect(f'"{count}"')
+    (received, missed), = account(subscriber).values()
+    assert received + missed == count and received >= 1000
+
+
+@pytest.mark.full
+def test_many_sessions_that_start_together_find_each_other(host):
+    subscribers = [host.start("weft", "sub", "--json", "--count", 16000, "t") for _ in range(48)]
+    publishers = [host.start("sh", "-c", "seq 2000 | weft pub --wait 48 t") for _ in range(8)]
+    assert {process.wait() for process in publishers + subscribers} == {0}
+    for subscriber in subscribers:
+        assert list(account(subscriber).values()) == [(2000, 0)] * 8
+
+
 def test_a_late_subscriber_gets_history_and_hears_of_a_killed_publisher(host):
     early, publisher = subscribe(host, "t"), publish(host, "t")
     publisher.send(1, 100)
@@ -133,6 +153,6 @@ def test_problems_are_explained(host, command, status, text):
 
 
 def test_the_examples_talk_to_each_other(host):
-    subscriber = host.start(BUILD / "apps/examples/subscriber", stdin=subprocess.DEVNULL)
+    subscriber = host.start(BUILD / "apps/examples/subscriber")
     eventually(lambda: host.run(BUILD / "apps/examples/publisher", "hello", "world") and subscriber.stdout)
     subscriber.expect("news.local: hello\nnews.local: world\n")

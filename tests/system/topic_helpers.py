@@ -34,7 +34,7 @@ def publish(host, topic, *options):
 
 
 def account(subscriber):
-    """Checks that `sub --json` got each number once and in order, or a report. Gives (received, missed) by publisher."""
+    """Checks that `sub --json` got each number in order, or a report. Gives (received, missed) by publisher."""
     totals = {}
     for message in map(json.loads, subscriber.stdout.splitlines()):
         received, missed = totals.get(message["publisher"], (0, 0))

@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "protocol_net.h"
+
+#define LINK_FRAMES 48
+#define STEP_NS 1000000
+
+struct net net;
+
+struct frame {
+	struct weft_list link;
+	struct weft_loan *loan;
+	uint64_t id, sequence;
+	size_t len_bytes;
+	uint8_t bytes[];
+};
+
+#define LINK_OF(at) WEFT_CONTAINER_OF(at, struct net_link, peer)
+
+static struct frame *enqueue(struct net_link *link, const void *bytes, size_t len_bytes)
+{
+	struct frame *frame = calloc(1, sizeof *frame + len_bytes);
+
+	WEFT_ASSERT(frame);
+	frame->len_bytes = len_bytes;
+	memcpy(frame->bytes, bytes, len_bytes);
+	weft_list_push_back(&link->frames, &frame->link);
+	link->queued++;
+	return frame;
+}
+
+static bool is_faulty(const struct net_link *link)
+{
+	return link->peer.zone == TOPIC_ZONE_HOSTS && weft_random_unit(&net.random) < net.fault_rate;
+}
+
+static void transmit(struct net_link *link, const void *bytes, size_t len_bytes)
+{
+	for (int copies = 1 + is_faulty(link) - is_faulty(link); copies > 0; copies--) {
+		struct frame *frame = enqueue(link, bytes, len_bytes);
+		/* Broadcasts overtake direct data and the reverse, but control frames always go directly, in order. */
+		bool is_data = frame->bytes[TOPIC_HEADER_BYTES - 1] <= TOPIC_GAP;
+
+		if (is_data && is_faulty(link)) {
+			weft_list_remove(&frame->link);
+			weft_list_push_front(&link->frames, &frame->link);
+		}
+	}
+}
+
+static int send_frame(struct topic_peer *peer, const void *bytes, size_t len_bytes)
+{
+	if (LINK_OF(peer)->queued >= LINK_FRAMES)
+		return -WEFT_EAGAIN;
+	net.direct_bytes += peer->zone == TOPIC_ZONE_HOSTS ? len_bytes : 0;
+	transmit(LINK_OF(peer), bytes, len_bytes);
+	return 0;
+}
+
+static int send_control(struct topic_peer *peer, const void *bytes, size_t len_bytes)
+{
+	enqueue(LINK_OF(peer), bytes, len_bytes);
+	return 0;
+}
+
+static int send_loan(struct topic_peer *peer, uint64_t id, uint64_t sequence, struct weft_loan *loan)
+{
+	struct frame *frame;
+
+	if (LINK_OF(peer)->queued >= LINK_FRAMES)
+		return -WEFT_EAGAIN;
+	frame = enqueue(LINK_OF(peer), "", 0);
+	weft_loan_share(frame->loan = loan);
+	frame->id = id;
+	frame->sequence = sequence;
+	return 0;
+}
+
+static int broadcast(struct topic_peer *any, const void *bytes, size_t len_bytes)
+{
+	struct net_link *links = net.links[LINK_OF(any)->from];
+
+	for (unsigned int to = 0; to < net.hosts; to++)
+		if (links[to].is_up && links[to].queued >= LINK_FRAMES)
+			return -WEFT_EAGAIN;
+	for (unsigned int to = 0; to < net.hosts; to++)
+		if (links[to].is_up)
+			transmit(&links[to], bytes, len_bytes);
+	net.broadcast_bytes += len_bytes;
+	return 0;
+}
+
+static const struct topic_transport local = {.send = send_frame, .send_control = send_control, .send_loan = send_loan};
+static const struct topic_transport overlay = {.send = send_frame,
+					       .send_control = send_control,
+					       .broadcast = broadcast};
+
+/* Hands over up to count frames; they are lost if the receiver doesn't know the sender. */
+static void deliver(struct net_link *link, uint64_t count)
+{
+	struct net_link *back = &net.links[link->to][link->from];
+	struct weft_list *at;
+
+	for (; count && (at = weft_list_pop_front(&link->frames)); count--) {
+		struct frame *frame = WEFT_CONTAINER_OF(at, struct frame, link);
+
+		link->queued--;
+		if (back->is_up && frame->loan)
+			weft__topic_receive_loan(net.cores[link->to], &back->peer, frame->id, frame->sequence,
+						 frame->loan);
+		else if (back->is_up)
+			weft__topic_receive(net.cores[link->to], &back->peer, frame->bytes, frame->len_bytes);
+		else if (frame->loan)
+			weft_loan_release(frame->loan);
+		free(frame);
+		if (link->is_up && link->queued == LINK_FRAMES - 1)
+			weft__topic_writable(net.cores[link->from]);
+	}
+}
+
+void net_set_link(unsigned int from, unsigned int to, bool is_up)
+{
+	struct net_link *link = &net.links[from][to];
+	bool is_overlay = from < NET_HOSTS_MAX && to < NET_HOSTS_MAX;
+
+	if (link->is_up == is_up)
+		return;
+	link->is_up = is_up;
+	if (!is_up) {
+		weft__topic_peer_remove(net.cores[from], &link->peer);
+		deliver(&net.links[to][from], UINT64_MAX);
+		return;
+	}
+	link->peer = (struct topic_peer){.transport = is_overlay ? &overlay : &local,
+					 .zone = is_overlay ? TOPIC_ZONE_HOSTS : TOPIC_ZONE_LOCAL,
+					 .is_query_due = is_overlay};
+	weft__topic_peer_add(net.cores[from], &link->peer);
+}
+
+static unsigned int host_of(unsigned int node)
+{
+	return node % NET_HOSTS_MAX;
+}
+
+void net_start(unsigned int node)
+{
+	net.cores[node] = malloc(sizeof *net.cores[node]);
+	WEFT_ASSERT(net.cores[node]);
+	weft__topic_core_init(net.cores[node], weft_node_worker(net.node, 0), weft_random_next(&net.random));
+	net.cores[node]->is_bridge = node < NET_HOSTS_MAX;
+	net.cores[node]->now_ns = weft_clock_now(net.clock);
+	for (unsigned int other = 0; other < NET_NODES; other++)
+		if (other != node && net.cores[other] &&
+		    (host_of(other) == host_of(node) || (other < NET_HOSTS_MAX && node < NET_HOSTS_MAX))) {
+			net_set_link(node, other, true);
+			net_set_link(other, node, true);
+		}
+}
+
+void net_kill(unsigned int node)
+{
+	if (!net.cores[node])
+		return;
+	for (unsigned int other = 0; other < NET_NODES; other++) {
+		net_set_link(node, other, false);
+		net_set_link(other, node, false);
+	}
+	WEFT_ASSERT(net.cores[node]->malformed == 0);
+	weft__topic_core_fini(net.cores[node]);
+	free(net.cores[node]);
+	net.cores[node] = NULL;
+}
+
+void net_step(void)
+{
+	weft_simulation_run(net.simulation, weft_clock_now(net.clock) + STEP_NS, NULL, NULL);
+	for (unsigned int node = 0; node < NET_NODES; node++) {
+		if (!net.cores[node] || net.is_stopped[node])
+			continue;
+		net.cores[node]->now_ns = weft_clock_now(net.clock);
+		for (unsigned int from = 0; from < NET_NODES; from++)
+			if (net.links[from][node].queued)
+				deliver(&net.links[from][node], weft_random_below(&net.random, LINK_FRAMES));
+		weft__topic_poll(net.cores[node]);
+	}
+}
+
+void net_open(unsigned int hosts, uint64_t seed)
+{
+	struct weft_node_opts node_opts;
+	struct weft_sim_opts opts;
+
+	memset(&net, 0, sizeof net);
+	net.hosts = hosts;
+	weft_random_seed(&net.random, seed);
+	WEFT_ASSERT(weft_clock_virtual_open(STEP_NS, &net.clock) == 0);
+	weft_sim_opts_init(&opts, sizeof opts);
+	opts.clock = net.clock;
+	weft_node_opts_init(&node_opts, sizeof node_opts);
+	node_opts.name = "loans";
+	WEFT_ASSERT(weft_simulation_open(&opts, &net.simulation) == 0);
+	WEFT_ASSERT(weft_simulation_node_open(net.simulation, &node_opts, &net.node) == 0);
+	for (unsigned int from = 0; from < NET_NODES; from++)
+		for (unsigned int to = 0; to < NET_NODES; to++) {
+			net.links[from][to] = (struct net_link){.from = from, .to = to};
+			weft_list_init(&net.links[from][to].frames);
+		}
+	for (unsigned int host = 0; host < hosts; host++) {
+		net_start(NET_BRIDGE(host));
+		net_start(NET_APP(host));
+	}
+	net_start(NET_PUBLISHER);
+}
+
+uint64_t net_close(void)
+{
+	struct weft_node_stats stats;
+
+	for (unsigned int node = 0; node < NET_NODES; node++)
+		net_kill(node);
+	for (unsigned int from = 0; from < NET_NODES; from++)
+		for (unsigned int to = 0; to < NET_NODES; to++)
+			deliver(&net.links[from][to], UINT64_MAX);
+	net_step();
+	weft_node_describe(net.node, &stats);
+	weft_node_close(&net.node);
+	weft_simulation_close(&net.simulation);
+	weft_clock_virtual_close(&net.clock);
+	return stats.buffers_out;
+}

@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Topic state machines on a modelled network. Each host has a bridge and an application; host 0 also has the publisher. Links
+ * within a host are reliable and lend buffers. Links between bridges lose, repeat and reorder frames.
+ */
+#ifndef PROTOCOL_NET_H
+#define PROTOCOL_NET_H
+
+#include "topic/protocol.h"
+
+#include <weft/simulation.h>
+
+#define NET_HOSTS_MAX 12
+#define NET_BRIDGE(host) (host)
+#define NET_APP(host) (NET_HOSTS_MAX + (host))
+#define NET_PUBLISHER NET_APP(NET_HOSTS_MAX) /* on host 0, as numbers wrap */
+#define NET_NODES (NET_PUBLISHER + 1)
+
+struct net_link {
+	struct topic_peer peer; /* how `from` knows `to` */
+	unsigned int from, to, queued;
+	struct weft_list frames;
+	bool is_up;
+};
+
+struct net {
+	struct weft_clock *clock;
+	struct weft_simulation *simulation;
+	struct weft_node *node; /* all loans are its worker's */
+	struct weft_random random;
+	unsigned int hosts;
+	double fault_rate;
+	struct topic_core *cores[NET_NODES];
+	bool is_stopped[NET_NODES];
+	struct net_link links[NET_NODES][NET_NODES];
+	uint64_t direct_bytes, broadcast_bytes; /* sent by bridges */
+};
+
+extern struct net net;
+
+void net_open(unsigned int hosts, uint64_t seed);
+/* Subscriptions must have been removed. Returns how many buffers were left over. */
+uint64_t net_close(void);
+/* One millisecond. */
+void net_step(void);
+/* Sets whether `from` knows `to`. */
+void net_set_link(unsigned int from, unsigned int to, bool is_up);
+void net_kill(unsigned int node);
+void net_start(unsigned int node);
+
+#endif

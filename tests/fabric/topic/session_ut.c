@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Sessions on real nodes of one process, through the public API.
+ */
+#include "patience.h"
+#include "suite.h"
+
+#include <CUnit/CUnit.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+#include <weft/topic.h>
+
+#define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
+#define UNTIL(condition) CU_ASSERT_FATAL(PATIENCE_UNTIL(turn(), condition))
+#define SIDES 3
+
+static struct side {
+	struct weft_node *node;
+	struct weft_topics *topics;
+	struct weft_subscriber *subscriber;
+	uint64_t messages, bytes, close_after;
+} sides[SIDES];
+static struct weft_topics_opts session_opts;
+static unsigned int writables;
+
+static void turn(void)
+{
+	for (unsigned int i = 0; i < SIDES; i++)
+		if (sides[i].node)
+			weft_worker_poll(weft_node_worker(sides[i].node, 0));
+}
+
+static void open_sides(void)
+{
+	struct weft_node_opts opts;
+
+	memset(sides, 0, sizeof sides);
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.worker_count = 0;
+	for (struct side *side = sides; side < sides + SIDES; side++) {
+		OK(weft_node_open(&opts, &side->node));
+		OK(weft_topics_open(side->node, weft_node_worker(side->node, 0), &session_opts, &side->topics));
+	}
+}
+
+static void close_sides(void)
+{
+	for (struct side *side = sides; side < sides + SIDES; side++) {
+		weft_topics_close(&side->topics);
+		weft_node_close(&side->node);
+	}
+}
+
+static void count_message(const struct weft_topic_message *message, void *user)
+{
+	struct side *side = user;
+
+	CU_ASSERT(!message->missed && message->sequence == ++side->messages);
+	side->bytes += message->len_bytes;
+	if (side->messages == side->close_after)
+		weft_subscriber_close(&side->subscriber);
+}
+
+static void subscribe(struct side *side, const char *pattern)
+{
+	struct weft_subscriber_opts opts;
+
+	weft_subscriber_opts_init(&opts, sizeof opts);
+	opts.on_message = count_message;
+	opts.user = side;
+	OK(weft_subscriber_open(side->topics, pattern, &opts, &side->subscriber));
+}
+
+static void count_writable(struct weft_publisher *publisher, void *user)
+{
+	(void)publisher, (void)user;
+	writables++;
+}
+
+static struct weft_publisher *open_publisher(const char *topic, unsigned int subscribers)
+{
+	const struct weft_publisher_opts opts = {.size = sizeof opts, .on_writable = count_writable};
+	struct weft_publisher *publisher;
+
+	OK(weft_publisher_open(sides[0].topics, topic, &opts, &publisher));
+	UNTIL(weft_publisher_subscribers(publisher) == subscribers);
+	return publisher;
+}
+
+static void one_buffer_is_lent_to_all_subscribers(void)
+{
+	const size_t len_bytes = (size_t)20 << 20;
+	struct weft_publisher *publisher;
+	struct weft_node_stats stats;
+	struct weft_loan *loan;
+
+	open_sides();
+	for (unsigned int i = 0; i < SIDES; i++)
+		subscribe(&sides[i], "t");
+	publisher = open_publisher("t", SIDES);
+	UNTIL(weft_publisher_loan(publisher, len_bytes, &loan) == 0);
+	OK(weft_publish_loan(publisher, loan));
+	UNTIL(sides[0].bytes + sides[1].bytes + sides[2].bytes == SIDES * len_bytes);
+	for (unsigned int i = 0; i < SIDES; i++) {
+		weft_node_describe(sides[i].node, &stats);
+		CU_ASSERT(stats.copied_bytes == 0 && stats.lent_bytes == (i ? 0 : 2 * len_bytes));
+	}
+	close_sides();
+}
+
+static void a_stalled_topic_blocks_no_other_between_the_same_processes(void)
+{
+	static const char large[100000];
+	const struct weft_topic_message *message;
+	struct weft_publisher *slow, *fast;
+	struct weft_subscriber *stalled;
+
+	open_sides();
+	OK(weft_subscriber_open(sides[1].topics, "slow", NULL, &stalled));
+	subscribe(&sides[1], "fast");
+	slow = open_publisher("slow", 1);
+	fast = open_publisher("fast", 1);
+	for (unsigned int i = 0; i < 128; i++)
+		UNTIL(weft_publish(slow, large, sizeof large) == 0);
+	for (unsigned int i = 0; i < 10000; i++)
+		UNTIL(weft_publish(fast, large, i % 20 ? 8 : sizeof large) == 0);
+	UNTIL(sides[1].messages == 10000);
+	CU_ASSERT_EQUAL(weft_publish(slow, "", 0), -WEFT_EAGAIN);
+	CU_ASSERT_EQUAL(weft_publisher_flush(slow, 0), -WEFT_ETIMEDOUT);
+	writables = 0;
+	UNTIL(weft_subscriber_next(stalled, 0, &message) == 0);
+	UNTIL(writables == 1);
+	OK(weft_publish(slow, "", 0));
+	close_sides();
+}
+
+static void histories_do_not_use_up_the_workers_loans(void)
+{
+	static const char large[5000];
+
+	open_sides();
+	for (unsigned int topic = 0; topic < 40; topic++) {
+		struct weft_publisher *publisher = open_publisher("t", 0);
+
+		for (unsigned int i = 0; i < 128; i++)
+			UNTIL(weft_publish(publisher, large, sizeof large) == 0);
+	}
+	close_sides();
+}
+
+static void a_callback_can_close_its_subscriber_and_a_node_can_open_another_session(void)
+{
+	struct side *side = &sides[1];
+	struct weft_topics *second;
+
+	open_sides();
+	CU_ASSERT_EQUAL(weft_topics_open(side->node, weft_node_worker(side->node, 0), &session_opts, &second),
+			-WEFT_EEXIST);
+	for (unsigned int round = 0; round < 3; round++) {
+		struct weft_publisher *publisher;
+
+		side->messages = 0;
+		side->close_after = 300;
+		subscribe(side, "t");
+		publisher = open_publisher("t", 1);
+		for (unsigned int i = 0; i < 10000; i++)
+			UNTIL(weft_publish(publisher, "x", 1) == 0);
+		CU_ASSERT(side->messages == 300 && !side->subscriber);
+		OK(weft_publisher_close(&publisher));
+		OK(weft_topics_close(&side->topics));
+		OK(weft_topics_open(side->node, weft_node_worker(side->node, 0), &session_opts, &side->topics));
+	}
+	close_sides();
+}
+
+static void blocking_sessions_work_while_their_thread_is_elsewhere(void)
+{
+	const struct weft_topic_message *message;
+	struct weft_topics *sending, *receiving;
+	struct weft_subscriber *subscriber;
+	struct weft_publisher *publisher;
+
+	OK(weft_topics_open(NULL, NULL, &session_opts, &sending));
+	OK(weft_topics_open(NULL, NULL, &session_opts, &receiving));
+	OK(weft_publisher_open(sending, "t", NULL, &publisher));
+	OK(weft_subscriber_open(receiving, "t", NULL, &subscriber));
+	OK(weft_publisher_wait(publisher, 1, PATIENCE_NS));
+	for (uint64_t i = 0; i < 3000; i++)
+		OK(weft_publish(publisher, &i, sizeof i));
+	for (uint64_t i = 0; i < 3000; i++) {
+		OK(weft_subscriber_next(subscriber, PATIENCE_NS, &message));
+		CU_ASSERT_FATAL(message->len_bytes == sizeof i && memcmp(message->data, &i, sizeof i) == 0);
+	}
+	OK(weft_publisher_flush(publisher, PATIENCE_NS));
+	OK(weft_topics_close(&receiving));
+	OK(weft_topics_close(&sending));
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(one_buffer_is_lent_to_all_subscribers),
+		SUITE_CASE(a_stalled_topic_blocks_no_other_between_the_same_processes),
+		SUITE_CASE(histories_do_not_use_up_the_workers_loans),
+		SUITE_CASE(a_callback_can_close_its_subscriber_and_a_node_can_open_another_session),
+		SUITE_CASE(blocking_sessions_work_while_their_thread_is_elsewhere),
+	};
+	static char cluster[32];
+
+	snprintf(cluster, sizeof cluster, "session-ut-%d", (int)getpid());
+	weft_topics_opts_init(&session_opts, sizeof session_opts);
+	session_opts.cluster = cluster;
+	session_opts.linger_ns = 0; /* one thread turns all nodes, so nobody could answer */
+	session_opts.discovery_timeout_ns = WEFT_NEVER;
+	return suite_main("topic sessions", cases, SUITE_COUNT(cases), argc, argv);
+}

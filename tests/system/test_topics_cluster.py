@@ -1,0 +1,129 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Topics across hosts, carried by weftd."""
+import json
+import os
+import random
+import signal
+
+import pytest
+
+from harness import eventually
+from test_overlay import all_alive, ask, await_states, block, start, start_cluster, states
+from topic_helpers import account, numbers, publish, subscribe
+
+
+def await_subscribers(host, topic, count, *options):
+    host.run("weft", "pub", "--wait", count, *options, topic)
+
+
+def sent_bytes(host):
+    return int(host.run("cat", "/proc/net/dev").stdout.split("eth0:")[1].split()[8])
+
+
+def test_a_publisher_that_exits_at_once_reaches_all_hosts_with_one_copy_each(network, scratch):
+    first, second, third = start_cluster(network, 3)
+    places = [(first, "block"), (second, "block"), (second, "block"), (third, "drop-oldest")]
+    subscribers = [subscribe(host, "n.*", "--policy", policy, "--count", 1000) for host, policy in places]
+    await_subscribers(first, "n.1", 4)
+    first.run("weft", "pub", "n.1", input=numbers(1000))
+    for subscriber in subscribers:
+        assert (subscriber.wait(), subscriber.stdout.replace("n.1 ", "")) == (0, numbers(1000))
+
+    data = random.Random(1).randbytes(1_000_003) * 100
+    outputs = [scratch / f"output{i}" for i in range(3)]
+    subscribers = [second.start("sh", "-c", f"weft sub --raw -n 1 large >{output}") for output in outputs]
+    before = sent_bytes(first)
+    first.run("weft", "pub", "--wait", 3, "--whole", "large", input=data, text=False)
+    assert len(data) < sent_bytes(first) - before < 1.5 * len(data)
+    for subscriber, output in zip(subscribers, outputs):
+        assert subscriber.wait() == 0 and bool(output.read_bytes() == data)
+
+
+def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(network):
+    first, second = hosts = start_cluster(network, 2)
+    subscriber, publisher = subscribe(second, "t", "--json"), publish(first, "t", "--wait", 1)
+    for number, host in enumerate(hosts):
+        publisher.send(200 * number + 1, 200 * number + 100)
+        subscriber.expect(f'"{200 * number + 100}"')
+        host.member.kill()
+        publisher.send(200 * number + 101, 200 * number + 200)
+        start(host)
+        subscriber.expect(f'"{200 * number + 200}"')
+    assert list(account(subscriber).values()) == [(400, 0)] and "weftd has gone" in publisher.stderr
+
+    local = subscribe(first, "t", "--json")
+    second.member.stop()
+    publisher.send(401, 10400)
+    local.expect('"10400"')
+    start(second)
+    subscriber.expect('"10400"')
+    assert list(account(subscriber).values()) == [(400 + 4096, 5904)]
+
+    subscriber.popen.send_signal(signal.SIGSTOP)
+    publisher.finish(10401, 30000)
+    local.expect('"14000"')
+    assert publisher.popen.poll() is None and '"15000"' not in local.stdout
+    subscriber.popen.send_signal(signal.SIGCONT)
+    assert publisher.wait() == 0
+    subscriber.expect('"30000"')
+    assert list(account(subscriber).values()) == [(30000 - 5904, 5904)]
+
+
+@pytest.mark.full
+def test_a_partition_is_repaired_from_the_history(network):
+    first, second = hosts = start_cluster(network, 2)
+    subscriber, publisher = subscribe(second, "t", "--json", "--count", 200), publish(first, "t", "--wait", 1)
+    publisher.send(1, 100)
+    subscriber.expect('"100"')
+    block(network, hosts)
+    publisher.send(101, 200)
+    subscriber.expect('"missed":null')
+    eventually(lambda: states(first).get("h2") == "dead")
+    block(network)
+    await_states(hosts, all_alive(hosts))
+    assert subscriber.wait() == 0 and list(account(subscriber).values()) == [(200, 0)]
+
+
+def start_members(host, count):
+    up = host.start("weft", "up", "--members", count, "--json")
+    up.expect("\n")
+    members = json.loads(up.stdout.splitlines()[0])["members"]
+    for member in members:
+        eventually(lambda: list(states(host, "--member", member["name"]).values()) == ["alive"] * count)
+    return members
+
+
+@pytest.mark.parametrize("count", [3, pytest.param(32, marks=pytest.mark.full)])
+def test_a_topology_switch_under_load_loses_nothing(host, count):
+    names = [member["name"] for member in start_members(host, count)]
+    subscribers = [subscribe(host, "t", "--json", "--member", name) for name in names]
+    subscribers.append(subscribe(host, "t", "--json"))
+    publisher = publish(host, "t", "--member", names[-1], "--wait", count + 1)
+    sent = 0
+    for topology in ["mesh", "hyparview", "mesh"]:
+        switch = host.start("weft", "overlay", "switch", "--timeout", "60s", topology)
+        while switch.popen.poll() is None:
+            publisher.send(sent + 1, sent + 500)
+            sent += 500
+            subscribers[0].expect(f'"{sent - 499}"')
+        assert switch.wait() == 0
+    publisher.finish(sent + 1, sent + 1)
+    assert publisher.wait() == 0
+    for subscriber in subscribers:
+        subscriber.expect(f'"{sent + 1}"')
+        assert list(account(subscriber).values()) == [(sent + 1, 0)] and "missed" not in subscriber.stdout
+    counters = ask(host, "overlay", "status", "--member", names[0])["counters"]
+    assert counters["received_bytes"] > sent and (count == 3 or counters["broadcasts_delivered"] > sent // 500)
+
+
+@pytest.mark.full
+def test_programs_that_name_no_member_outlive_the_one_that_served_them(host):
+    members = start_members(host, 5)
+    subscriber = subscribe(host, "t", "--json", "--count", 200)
+    publisher = publish(host, "t", "--member", members[-1]["name"], "--wait", 1)
+    publisher.send(1, 100)
+    subscriber.expect('"100"')
+    for member in members[:-1]:
+        os.kill(member["pid"], signal.SIGKILL)
+    publisher.send(101, 200)
+    assert subscriber.wait() == 0 and list(account(subscriber).values()) == [(200, 0)]
