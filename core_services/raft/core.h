@@ -229,6 +229,7 @@ void weft__raft_recall_membership(struct raft *raft);
 int weft__raft_append_membership(struct raft *raft, const struct raft_membership *membership);
 bool weft__raft_may_change(const struct raft *raft);
 int weft__raft_change(struct raft *raft, uint64_t id, const struct raft_member *member);
+int weft__raft_add_learners(struct raft *raft, const struct raft_member *members, uint64_t count);
 
 /* election.c */
 void weft__raft_become_follower(struct raft *raft, uint64_t term);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Who is in the group: the latest membership in the log counts, committed or not, and changes by one member (4.1). */
+/* Who is in the group: the latest membership in the log counts, committed or not, and changes by one voter (4.1). */
 #include "raft/core.h"
 
 #include <string.h>
@@ -147,6 +147,25 @@ int weft__raft_change(struct raft *raft, uint64_t id, const struct raft_member *
 	rc = edit(&next, id, member);
 	if (rc)
 		return rc;
+	weft__raft_wake(raft);
+	return weft__raft_append_membership(raft, &next);
+}
+
+/* Learners are in no quorum, so any number of them can be added at once. */
+int weft__raft_add_learners(struct raft *raft, const struct raft_member *members, uint64_t count)
+{
+	struct raft_membership next;
+
+	if (!weft__raft_may_change(raft))
+		return raft->state == RAFT_LEADER ? -WEFT_EBUSY : -WEFT_EPERM;
+	if (count > RAFT_MEMBERS_MAX - raft->membership.count)
+		return -WEFT_ENOSPC;
+	weft__raft_membership_copy(&next, &raft->membership);
+	for (const struct raft_member *member = members; member < members + count; member++) {
+		if (member->voter || weft__raft_membership_find(&next, member->id))
+			return -WEFT_EINVAL;
+		next.members[next.count++] = *member;
+	}
 	weft__raft_wake(raft);
 	return weft__raft_append_membership(raft, &next);
 }

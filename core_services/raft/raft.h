@@ -49,6 +49,7 @@ enum raft_event_type {
 	/* Of the leader (else -WEFT_EPERM); -WEFT_EBUSY while another change or none of its own entries is committed. */
 	RAFT_SET_MEMBER,    /* member: added, or changed. -WEFT_ENOSPC */
 	RAFT_REMOVE_MEMBER, /* peer. -WEFT_ENOENT; both: -WEFT_EINVAL if no voter would be left */
+	RAFT_ADD_LEARNERS,  /* member: `number` new non-voters, in one change. -WEFT_ENOSPC, -WEFT_EINVAL */
 	RAFT_TRANSFER,      /* of the leader. peer, or 0 for the best. -WEFT_ENOENT: no such voter answers */
 	RAFT_PEER_DOWN,     /* peer: its link broke. If it leads, nobody waits for a timeout */
 	RAFT_PEER_UP,       /* peer: it can be sent to again; what was sent before may be lost */

@@ -179,6 +179,8 @@ static int handle(struct raft *raft, const struct raft_event *event)
 		return weft__raft_on_written(raft, event->number);
 	case RAFT_SET_MEMBER:
 		return weft__raft_change(raft, event->member->id, event->member);
+	case RAFT_ADD_LEARNERS:
+		return weft__raft_add_learners(raft, event->member, event->number);
 	case RAFT_REMOVE_MEMBER:
 		return weft__raft_change(raft, event->peer, NULL);
 	case RAFT_TRANSFER:

@@ -52,7 +52,10 @@ static void add_leader_of_mirror(const struct replica *replica, struct contacts 
 	contacts->each[contacts->count++] = contacts->all;
 }
 
-/* The leader is all that anybody needs. Without one: whom we back, and whoever else we hear. */
+/*
+ * The leader is all that anybody needs. Without one: whom we back, and the other members and founders that we hear. Mere newcomers
+ * are left out, or they would all connect to each other.
+ */
 static void list_contacts(const struct replica *replica, struct contacts *contacts)
 {
 	uint64_t first = replica->raft ? replica->status.leader : replica->joining.founding.backs;
@@ -66,7 +69,8 @@ static void list_contacts(const struct replica *replica, struct contacts *contac
 		if (first && (PEER_OF(at)->id == first || PEER_OF(at)->said.id == first))
 			add_contact(contacts, PEER_OF(at));
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
-		if (!replica->status.leader && (PEER_OF(at)->id || PEER_OF(at)->said.id))
+		if (!replica->status.leader &&
+		    (PEER_OF(at)->id || PEER_OF(at)->is_founder || PEER_OF(at)->was_admitted))
 			add_contact(contacts, PEER_OF(at));
 }
 
@@ -192,6 +196,7 @@ static void note(struct replica *replica, struct peer *peer, const Pb__Greeting 
 	strcpy(peer->said.name, peer->name);
 	strcpy(peer->said.address, greeting->address);
 	peer->was_admitted = greeting->was_admitted;
+	peer->is_founder = greeting->backs != 0;
 	peer->mirror_threshold = greeting->mirror_threshold;
 	weft__peer_locate(peer, greeting->address);
 	for (size_t i = 0; !replica->current && i < greeting->n_contacts; i++) {

@@ -7,11 +7,14 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/hash.h>
 
 #define PAUSE_MIN_NS (5 * RUNNER_MS)
 #define PAUSE_MAX_NS (500 * RUNNER_MS)
 #define SEEDS_NS (2000 * RUNNER_MS) /* that founders wait for silent seeds, which may know of a cluster */
+#define SEEDS_FIRST 4u
+#define SEEDS_DOUBLE_NS (750 * RUNNER_MS)
 #define HINDERED_NS (3000 * RUNNER_MS)
 
 bool weft__joining_is_over(const struct replica *replica)
@@ -105,6 +108,27 @@ bool weft__joining_is_founder(const struct replica *replica)
 	return replica->raft && replica->raft_opts.group == weft_hash_u64(replica->self.id);
 }
 
+/*
+ * Only founders are in a race. Others wait for each answer before they ask again, and once they hear a leader they ask nobody else,
+ * so that a crowd of newcomers leaves the few members that admit them time to do it.
+ */
+static bool is_worth_greeting(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
+{
+	if (replica->opts.founders || now_ns >= peer->asked_ns + PAUSE_MAX_NS)
+		return true;
+	if (replica->status.leader && !replica->mirroring.is_mirror)
+		return peer->id == replica->status.leader;
+	return peer->greeted_ns >= peer->asked_ns && (peer->is_founder || peer->was_admitted || !peer->greeted_ns);
+}
+
+/* Discovery may give every host all others as seeds, and each costs a link. A founder must ask them all; others start with a few. */
+static unsigned int seed_limit(const struct replica *replica, uint64_t now_ns)
+{
+	uint64_t doublings = (now_ns - replica->joining.settled_ns) / SEEDS_DOUBLE_NS;
+
+	return replica->opts.founders ? SEEDS_MAX : SEEDS_FIRST << MIN(doublings, 8);
+}
+
 void weft__joining_review(struct replica *replica, uint64_t now_ns)
 {
 	struct joining *joining = &replica->joining;
@@ -113,18 +137,23 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	if (is_over || now_ns > joining->hindered_ns + HINDERED_NS)
 		joining->hindrance[0] = 0;
 	if (is_over) {
+		joining->settled_ns = now_ns;
 		weft__seeds_rest(&joining->seeds);
 		return;
 	}
-	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers) &&
+	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers, seed_limit(replica, now_ns)) &&
 		    (joining->seeds.count || !replica->opts.expects_seeds);
 	if (!replica->raft && weft__founding_tick(&joining->founding, now_ns) && now_ns >= joining->hold_ns &&
 	    (heard_all || now_ns > joining->began_ns + SEEDS_NS))
 		begin_cluster(replica);
 	if (now_ns < joining->greet_ns)
 		return;
-	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all) {
+		if (!is_worth_greeting(replica, PEER_OF(at), now_ns))
+			continue;
+		PEER_OF(at)->asked_ns = now_ns;
 		weft__greet(replica, PEER_OF(at));
+	}
 	weft__own_name_check(replica);
 	joining->greet_ns = now_ns + joining->pause_ns;
 	if (joining->pause_ns < PAUSE_MAX_NS)

@@ -95,6 +95,35 @@ static bool next_change(struct replica *replica, const struct cluster_roster *ro
 	return weft__roles_balance(roster, change) || recruit_mirror(replica, roster, change);
 }
 
+/* Adds all that wait in one change: each change takes a commit, and a crowd would wait for them one after the other. */
+static void admit_newcomers(struct replica *replica, struct cluster_roster *roster)
+{
+	unsigned int before = roster->membership->count;
+	struct raft_event event = {.type = RAFT_ADD_LEARNERS};
+	struct raft_membership *next;
+	struct roles_change change;
+
+	weft__scratch_reset(&replica->scratch);
+	next = weft__scratch_take(&replica->scratch, sizeof *next);
+	weft__raft_membership_copy(next, roster->membership);
+	roster->membership = next;
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all) {
+		if (!PEER_OF(at)->applies || !consider(PEER_OF(at), roster, &change) ||
+		    weft__raft_membership_find(next, change.member.id))
+			continue;
+		roster->progress[next->count] = (struct raft_progress){.heard_ns = roster->now_ns};
+		next->members[next->count++] = change.member;
+	}
+	event.member = next->members + before;
+	event.number = next->count - before;
+	if (!event.number || weft__replica_step(replica, &event) < 0)
+		return; /* they ask again */
+	replica->status.may_change = false;
+	for (unsigned int i = before; i < next->count; i++)
+		weft_log(WEFT_LOG_INFO, "member", "%s (%016" PRIx64 ") joins", next->members[i].name,
+			 next->members[i].id);
+}
+
 void weft__leading_review(struct replica *replica, uint64_t now_ns)
 {
 	struct roles_change change;
@@ -106,6 +135,10 @@ void weft__leading_review(struct replica *replica, uint64_t now_ns)
 	if (!replica->status.may_change)
 		return;
 	weft__leading_roster(replica, &roster);
-	if (next_change(replica, &roster, &change))
+	if (!next_change(replica, &roster, &change))
+		return;
+	if (!weft__raft_membership_find(roster.membership, change.member.id))
+		admit_newcomers(replica, &roster);
+	if (replica->status.may_change)
 		weft__leading_change(replica, &change);
 }

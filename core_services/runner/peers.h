@@ -45,9 +45,10 @@ struct peer {
 	uint64_t greeted_ns;
 	struct raft_member said;
 	unsigned int mirror_threshold;
-	bool has_group, applies, was_admitted;
+	bool is_founder, has_group, applies, was_admitted;
 	const char *hindrance, *misfit; /* what has been logged against it */
 
+	uint64_t asked_ns; /* when the periodic greeting last went to it */
 	uint64_t heard_ns; /* by raft, as a member */
 	struct namesake namesakes[PEER_NAMESAKES_MAX];
 };

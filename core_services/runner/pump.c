@@ -272,7 +272,7 @@ int weft__pump_start(struct replica *replica)
 	if (rc < 0)
 		return rc;
 	weft__founding_init(&replica->joining.founding, replica->self.id, replica->opts.founders, now_ns);
-	replica->joining.began_ns = now_ns;
+	replica->joining.began_ns = replica->joining.settled_ns = now_ns;
 	weft_timer_init(&replica->alarm, stir, replica);
 	weft_timer_init(&replica->review, weft__review, replica);
 	replica->poller = (struct weft_poller){.poll = pump, .arm = arm, .user = replica};

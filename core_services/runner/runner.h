@@ -29,8 +29,9 @@ struct joining {
 	struct seeds seeds;
 	struct founding founding;
 	uint64_t began_ns;
-	uint64_t hold_ns;  /* no cluster is begun before: one has been heard of */
-	uint64_t greet_ns; /* when all are greeted next */
+	uint64_t settled_ns; /* when it last needed no seeds, or began */
+	uint64_t hold_ns;    /* no cluster is begun before: one has been heard of */
+	uint64_t greet_ns;   /* when all are greeted next */
 	uint64_t pause_ns;
 	bool was_admitted;
 	bool is_duplicate;     /* it has been told so, and tells each later leader */

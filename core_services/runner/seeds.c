@@ -113,11 +113,11 @@ static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
 	return false;
 }
 
-bool weft__seeds_sow(struct seeds *seeds, struct peers *peers)
+bool weft__seeds_sow(struct seeds *seeds, struct peers *peers, unsigned int limit)
 {
 	unsigned int heard = 0;
 
-	for (unsigned int i = 0; i < seeds->count; i++)
+	for (unsigned int i = 0; i < seeds->count && i < limit; i++)
 		heard += sow(&seeds->all[i], peers, i);
 	return heard == seeds->count;
 }

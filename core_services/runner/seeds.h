@@ -25,8 +25,11 @@ struct seeds {
 
 /* As weft_member_seed; 1: it is new. */
 int weft__join_seeds_add(struct seeds *seeds, struct peers *peers, const char *text);
-/* Makes peers of them, as far as their names are known by now. Returns whether each has greeted us, or is this member. */
-bool weft__seeds_sow(struct seeds *seeds, struct peers *peers);
+/*
+ * Makes peers of the first `limit`, as far as their names are known by now. Returns whether each of all has greeted us, or is this
+ * member.
+ */
+bool weft__seeds_sow(struct seeds *seeds, struct peers *peers, unsigned int limit);
 /* Stops asking for names. */
 void weft__seeds_rest(struct seeds *seeds);
 

@@ -237,6 +237,22 @@ static void changes_that_cannot_be_are_refused(void)
 	CU_ASSERT_EQUAL(weft__raft_membership(group.members[2].raft)->count, RAFT_MEMBERS_MAX);
 }
 
+static void several_learners_are_added_in_one_entry(void)
+{
+	struct raft_member members[] = {{.id = 7}, {.id = 8}, {.id = 9, .voter = true}, {.id = 2}};
+	uint64_t last_index;
+
+	start(2, 1);
+	last_index = group_status(1).last_index;
+	CU_ASSERT_EQUAL(STEP(1, RAFT_ADD_LEARNERS, .member = members, .number = 3), -WEFT_EINVAL);
+	CU_ASSERT_EQUAL(STEP(1, RAFT_ADD_LEARNERS, .member = members + 3, .number = 1), -WEFT_EINVAL);
+	CU_ASSERT_EQUAL(STEP(1, RAFT_ADD_LEARNERS, .member = members, .number = RAFT_MEMBERS_MAX), -WEFT_ENOSPC);
+	CU_ASSERT_EQUAL(STEP(1, RAFT_ADD_LEARNERS, .member = members, .number = 2), 0);
+	group_run(0);
+	CU_ASSERT_EQUAL(group_status(2).last_index, last_index + 1);
+	CU_ASSERT_EQUAL(weft__raft_membership(group.members[2].raft)->count, 4);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -257,6 +273,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_leader_that_removes_itself_hands_over),
 		SUITE_CASE(one_that_was_removed_keeps_nobody_awake),
 		SUITE_CASE(changes_that_cannot_be_are_refused),
+		SUITE_CASE(several_learners_are_added_in_one_entry),
 	};
 
 	return suite_main("raft_election", cases, SUITE_COUNT(cases), argc, argv);
