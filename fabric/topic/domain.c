@@ -70,7 +70,7 @@ int weft__topic_domain_init(struct topic_domain *domain, const struct weft_topic
 	member = member ? member : "";
 	if (check_name("cluster", cluster) < 0 || check_name("member", member) < 0)
 		return -WEFT_EINVAL;
-	if (strlen(dir) + sizeof "/@0123456789abcdef@256" > sizeof domain->dir)
+	if (strlen(dir) >= sizeof domain->dir)
 		return weft_set_error(WEFT_EINVAL, "directory %s is too long for a socket's path", dir);
 	snprintf(domain->dir, sizeof domain->dir, "%s", dir);
 	/* Both names together would not fit into a socket's address. The key is fixed: all versions must agree on the result. */
@@ -91,7 +91,7 @@ static socklen_t slot_address(const struct topic_domain *domain, uint32_t uid, u
 	*out = (struct sockaddr_un){.sun_family = AF_UNIX};
 	if (*domain->dir)
 		len = snprintf(out->sun_path, sizeof out->sun_path, "%s/@%016" PRIx64 "@%u", domain->dir, domain->id,
-			       slot);
+			       slot % TOPIC_SLOTS);
 	else
 		len = snprintf(out->sun_path + 1, sizeof out->sun_path - 1, "weft/%u/@%016" PRIx64 "@%u", uid,
 			       domain->id, slot);

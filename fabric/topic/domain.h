@@ -12,11 +12,12 @@
 
 #define TOPIC_BRIDGE_SLOT 0u
 #define TOPIC_SLOTS 257u
+#define TOPIC_DIR_BYTES 86 /* leaves room in a socket's path for "/@0123456789abcdef@256" */
 
 struct topic_domain {
-	uint64_t id;                                        /* of the cluster's and the member's name */
-	char dir[sizeof((struct sockaddr_un){0}.sun_path)]; /* "": abstract sockets */
-	uint32_t *uids;                                     /* ours first */
+	uint64_t id;               /* of the cluster's and the member's name */
+	char dir[TOPIC_DIR_BYTES]; /* "": abstract sockets */
+	uint32_t *uids;            /* ours first */
 	unsigned int uid_count;
 	int fd; /* listens; -1 before weft__topic_domain_listen */
 	unsigned int slot;
