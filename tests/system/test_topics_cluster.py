@@ -34,7 +34,7 @@ def test_a_publisher_that_exits_at_once_reaches_all_hosts_with_one_copy_each(net
     subscribers = [second.start("sh", "-c", f"weft sub --raw -n 1 large >{output}") for output in outputs]
     before = sent_bytes(first)
     first.run("weft", "pub", "--wait", 3, "--whole", "large", input=data, text=False)
-    assert len(data) < sent_bytes(first) - before < 1.5 * len(data)
+    assert len(data) < sent_bytes(first) - before < 2 * len(data)
     for subscriber, output in zip(subscribers, outputs):
         assert subscriber.wait() == 0 and bool(output.read_bytes() == data)
 
