@@ -14,28 +14,28 @@
 #define BACKOFF_MAX_NS (100 * OVERLAY_MS)
 #define BACKOFF_NO_OVERLAY_MAX_NS (20000 * OVERLAY_MS)
 
-struct frame {
+struct mesh_frame {
 	struct weft_list link;
 	size_t len_bytes;
 	uint8_t data[];
 };
 
-struct queue {
-	struct peer *peer;
+struct mesh_queue {
+	struct mesh_peer *peer;
 	struct weft_sender *sender;
 	struct weft_list frames;
 	size_t len_bytes;
-	bool is_full; /* the overlay waits for weft__overlay_writable */
+	uint64_t progress_ns; /* when a frame last left, or began to wait in the empty queue */
+	bool is_full;         /* the overlay waits for weft__overlay_writable */
 };
 
-struct peer {
+struct mesh_peer {
 	struct weft_mesh *mesh;
 	struct weft_hash_node by_id;
 	struct weft_list link;
 	uint64_t id;
 	uint64_t addresses_hash; /* of those that its senders were opened with */
-	struct queue queues[OVERLAY_CLASS_COUNT];
-	uint64_t active_ns;  /* when a frame last left, or began to wait in an empty queue */
+	struct mesh_queue queues[OVERLAY_CLASS_COUNT];
 	uint64_t connect_ns; /* no sender is opened before this */
 	uint64_t backoff_ns;
 	int error;    /* of the last attempt to connect */
@@ -52,24 +52,24 @@ static uint64_t hash_of(const struct weft_mesh *mesh, uint64_t id)
 	return weft_hash_table_hash(&mesh->peers_by_id, &id, sizeof id);
 }
 
-static struct peer *find(const struct weft_mesh *mesh, uint64_t id)
+static struct mesh_peer *find(const struct weft_mesh *mesh, uint64_t id)
 {
 	WEFT_HASH_FOR_EACH(node, &mesh->peers_by_id, hash_of(mesh, id))
-		if (WEFT_CONTAINER_OF(node, struct peer, by_id)->id == id)
-			return WEFT_CONTAINER_OF(node, struct peer, by_id);
+		if (WEFT_CONTAINER_OF(node, struct mesh_peer, by_id)->id == id)
+			return WEFT_CONTAINER_OF(node, struct mesh_peer, by_id);
 	return NULL;
 }
 
-static struct peer *add(struct weft_mesh *mesh, uint64_t id)
+static struct mesh_peer *add(struct weft_mesh *mesh, uint64_t id)
 {
-	struct peer *peer;
+	struct mesh_peer *peer;
 
 	if (!weft_hash_table_reserve(&mesh->peers_by_id, mesh->peers_by_id.count + 1))
 		return NULL;
 	peer = malloc(sizeof *peer);
 	if (!peer)
 		return NULL;
-	*peer = (struct peer){.mesh = mesh, .id = id, .active_ns = now_of(mesh)};
+	*peer = (struct mesh_peer){.mesh = mesh, .id = id};
 	for (unsigned int i = 0; i < OVERLAY_CLASS_COUNT; i++) {
 		peer->queues[i].peer = peer;
 		weft_list_init(&peer->queues[i].frames);
@@ -80,18 +80,18 @@ static struct peer *add(struct weft_mesh *mesh, uint64_t id)
 	return peer;
 }
 
-static void disconnect(struct peer *peer)
+static void disconnect(struct mesh_peer *peer)
 {
-	for (struct queue *queue = peer->queues; queue < peer->queues + OVERLAY_CLASS_COUNT; queue++) {
+	for (struct mesh_queue *queue = peer->queues; queue < peer->queues + OVERLAY_CLASS_COUNT; queue++) {
 		weft_sender_close(&queue->sender);
 		WEFT_LIST_FOR_EACH(at, &queue->frames)
-			free(WEFT_CONTAINER_OF(at, struct frame, link));
+			free(WEFT_CONTAINER_OF(at, struct mesh_frame, link));
 		weft_list_init(&queue->frames);
 		queue->len_bytes = 0;
 	}
 }
 
-static void drop(struct peer *peer)
+static void drop(struct mesh_peer *peer)
 {
 	disconnect(peer);
 	weft_hash_table_remove(&peer->mesh->peers_by_id, &peer->by_id);
@@ -99,7 +99,7 @@ static void drop(struct peer *peer)
 	free(peer);
 }
 
-static void fail(struct peer *peer)
+static void fail(struct mesh_peer *peer)
 {
 	disconnect(peer);
 	peer->is_down = true;
@@ -107,36 +107,36 @@ static void fail(struct peer *peer)
 }
 
 /* A node without the overlay's worker stays so until it restarts, and then it makes contact itself. */
-static void fail_to_connect(struct peer *peer, int error)
+static void fail_to_connect(struct mesh_peer *peer, int error)
 {
 	uint64_t max_ns = error == -WEFT_ENOENT ? BACKOFF_NO_OVERLAY_MAX_NS : BACKOFF_MAX_NS;
 
 	peer->error = error;
 	peer->backoff_ns = MIN(MAX(4 * peer->backoff_ns, BACKOFF_MIN_NS), max_ns);
-	peer->active_ns = peer->connect_ns = now_of(peer->mesh) + peer->backoff_ns;
+	peer->connect_ns = now_of(peer->mesh) + peer->backoff_ns;
 	fail(peer);
 }
 
 /* ---- sending ---- */
 
 /* False: the frame has to wait. */
-static bool transmit(struct queue *queue, const void *data, size_t len_bytes)
+static bool transmit(struct mesh_queue *queue, const void *data, size_t len_bytes)
 {
-	struct peer *peer = queue->peer;
+	struct mesh_peer *peer = queue->peer;
 	int rc = queue == &peer->queues[OVERLAY_DATA] ? weft_send_more(queue->sender, data, len_bytes)
 						      : weft_send(queue->sender, data, len_bytes);
 
 	if (rc == 0)
-		peer->active_ns = now_of(peer->mesh);
+		queue->progress_ns = now_of(peer->mesh);
 	else if (rc != -WEFT_EAGAIN)
 		fail(peer);
 	return rc == 0;
 }
 
-static void drain(struct queue *queue)
+static void drain(struct mesh_queue *queue)
 {
 	while (!weft_list_empty(&queue->frames)) {
-		struct frame *frame = WEFT_CONTAINER_OF(queue->frames.next, struct frame, link);
+		struct mesh_frame *frame = WEFT_CONTAINER_OF(queue->frames.next, struct mesh_frame, link);
 
 		if (!transmit(queue, frame->data, frame->len_bytes))
 			return;
@@ -152,8 +152,8 @@ static void drain(struct queue *queue)
 
 static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
 {
-	struct queue *queue = user;
-	struct peer *peer = queue->peer;
+	struct mesh_queue *queue = user;
+	struct mesh_peer *peer = queue->peer;
 
 	(void)sender;
 	weft__mesh_begin(peer->mesh);
@@ -170,10 +170,10 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 }
 
 /* The addresses go with the sender: what the node knows for the name belongs to the application. */
-static int open_sender(struct queue *queue)
+static int open_sender(struct mesh_queue *queue)
 {
 	struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_sender_event, .user = queue};
-	struct peer *peer = queue->peer;
+	struct mesh_peer *peer = queue->peer;
 	struct weft_mesh *mesh = peer->mesh;
 	struct weft_overlay_member member;
 	char name[2 * WEFT_NAME_MAX + 2];
@@ -189,9 +189,9 @@ static int open_sender(struct queue *queue)
 	return weft_sender_open(mesh->worker, mesh->channels[queue - peer->queues], name, &opts, &queue->sender);
 }
 
-static void connect_when_due(struct peer *peer)
+static void connect_when_due(struct mesh_peer *peer)
 {
-	for (struct queue *queue = peer->queues; queue < peer->queues + OVERLAY_CLASS_COUNT; queue++) {
+	for (struct mesh_queue *queue = peer->queues; queue < peer->queues + OVERLAY_CLASS_COUNT; queue++) {
 		int rc;
 
 		if (queue->sender || weft_list_empty(&queue->frames))
@@ -203,17 +203,17 @@ static void connect_when_due(struct peer *peer)
 	}
 }
 
-static void enqueue(struct queue *queue, const void *data, size_t len_bytes)
+static void enqueue(struct mesh_queue *queue, const void *data, size_t len_bytes)
 {
-	struct frame *frame = malloc(sizeof *frame + len_bytes);
-	struct peer *peer = queue->peer;
+	struct mesh_frame *frame = malloc(sizeof *frame + len_bytes);
+	struct mesh_peer *peer = queue->peer;
 
 	if (!frame) {
 		fail(peer);
 		return;
 	}
 	if (!queue->len_bytes)
-		peer->active_ns = MAX(peer->active_ns, now_of(peer->mesh));
+		queue->progress_ns = now_of(peer->mesh);
 	frame->len_bytes = len_bytes;
 	memcpy(frame->data, data, len_bytes);
 	weft_list_push_back(&queue->frames, &frame->link);
@@ -226,8 +226,8 @@ int weft__mesh_peers_send(void *user, uint64_t to, enum weft__overlay_class clas
 {
 	struct weft_mesh *mesh = user;
 	struct weft__encoder frame = WEFT__ENCODER(mesh->outbound);
-	struct peer *peer = find(mesh, to) ?: add(mesh, to);
-	struct queue *queue;
+	struct mesh_peer *peer = find(mesh, to) ?: add(mesh, to);
+	struct mesh_queue *queue;
 
 	if (!peer)
 		return weft_set_error_static(WEFT_ENOMEM, "no memory for a link of the overlay");
@@ -250,7 +250,7 @@ int weft__mesh_peers_send(void *user, uint64_t to, enum weft__overlay_class clas
 
 void weft__mesh_peers_heard(struct weft_mesh *mesh, const char *name)
 {
-	struct peer *peer = find(mesh, weft_overlay_id(name));
+	struct mesh_peer *peer = find(mesh, weft_overlay_id(name));
 
 	if (!peer || peer->connect_ns <= now_of(mesh))
 		return;
@@ -261,7 +261,7 @@ void weft__mesh_peers_heard(struct weft_mesh *mesh, const char *name)
 /* At its old address the new process resets the link. Elsewhere nothing would, until the peer timeout. */
 void weft__mesh_peers_restarted(struct weft_mesh *mesh, const struct weft_overlay_member *member)
 {
-	struct peer *peer = find(mesh, member->id);
+	struct mesh_peer *peer = find(mesh, member->id);
 
 	if (!peer)
 		return;
@@ -272,7 +272,7 @@ void weft__mesh_peers_restarted(struct weft_mesh *mesh, const struct weft_overla
 		fail(peer);
 }
 
-static void report_down(struct peer *peer)
+static void report_down(struct mesh_peer *peer)
 {
 	bool was_full = peer->queues[OVERLAY_CONTROL].is_full || peer->queues[OVERLAY_DATA].is_full;
 
@@ -282,20 +282,25 @@ static void report_down(struct peer *peer)
 		weft__overlay_writable(&peer->mesh->overlay, peer->id);
 }
 
+static bool is_idle(const struct mesh_queue *queue)
+{
+	return now_of(queue->peer->mesh) >= MAX(queue->progress_ns, queue->peer->connect_ns) + UNUSED_NS;
+}
+
 void weft__mesh_peers_tick(struct weft_mesh *mesh)
 {
 	WEFT_LIST_FOR_EACH(at, &mesh->peers) {
-		struct peer *peer = WEFT_CONTAINER_OF(at, struct peer, link);
+		struct mesh_peer *peer = WEFT_CONTAINER_OF(at, struct mesh_peer, link);
+		const struct mesh_queue *control = &peer->queues[OVERLAY_CONTROL], *data = &peer->queues[OVERLAY_DATA];
 
-		if (peer->is_down) {
+		if (peer->is_down)
 			report_down(peer);
-		} else if (now_of(mesh) < peer->active_ns + UNUSED_NS) {
-			connect_when_due(peer);
-		} else if (peer->queues[OVERLAY_CONTROL].len_bytes || peer->queues[OVERLAY_DATA].len_bytes) {
+		else if ((control->len_bytes && is_idle(control)) || (data->len_bytes && is_idle(data)))
 			fail_to_connect(peer, -WEFT_ETIMEDOUT);
-		} else {
+		else if (is_idle(control) && is_idle(data))
 			drop(peer);
-		}
+		else
+			connect_when_due(peer);
 	}
 	if (!weft_list_empty(&mesh->peers))
 		weft__mesh_wake_at(mesh, now_of(mesh) + UNUSED_NS / 2);
@@ -304,13 +309,13 @@ void weft__mesh_peers_tick(struct weft_mesh *mesh)
 void weft__mesh_peers_close(struct weft_mesh *mesh)
 {
 	WEFT_LIST_FOR_EACH(at, &mesh->peers)
-		drop(WEFT_CONTAINER_OF(at, struct peer, link));
+		drop(WEFT_CONTAINER_OF(at, struct mesh_peer, link));
 	weft_hash_table_fini(&mesh->peers_by_id, NULL);
 }
 
 int weft_mesh_link_error(const struct weft_mesh *mesh, uint64_t member)
 {
-	const struct peer *peer = find(mesh, member);
+	const struct mesh_peer *peer = find(mesh, member);
 
 	return peer ? peer->error : 0;
 }

@@ -13,7 +13,7 @@
 #define BACKOFF_MAX_NS (5000 * OVERLAY_MS)
 #define NAME_LETTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
 
-struct seed {
+struct mesh_seed {
 	struct weft_mesh *mesh;
 	struct weft_list link;
 	struct weft_sender *sender;
@@ -28,7 +28,7 @@ static int join(struct weft_mesh *mesh, const char *name, const char *addresses)
 	return weft__membership_join(mesh->overlay.membership, name, addresses);
 }
 
-static void drop(struct seed *seed)
+static void drop(struct mesh_seed *seed)
 {
 	weft_sender_close(&seed->sender);
 	weft_list_remove(&seed->link);
@@ -36,7 +36,7 @@ static void drop(struct seed *seed)
 	free(seed);
 }
 
-static void retry_later(struct seed *seed)
+static void retry_later(struct mesh_seed *seed)
 {
 	weft_sender_close(&seed->sender);
 	seed->backoff_ns = MIN(MAX(2 * seed->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
@@ -47,7 +47,7 @@ static void retry_later(struct seed *seed)
 static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
 {
 	const char *name = weft_sender_stranger(sender);
-	struct seed *seed = user;
+	struct mesh_seed *seed = user;
 	struct weft_mesh *mesh = seed->mesh;
 
 	(void)event;
@@ -60,7 +60,7 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 	weft__mesh_end(mesh);
 }
 
-static int ask_name(struct seed *seed)
+static int ask_name(struct mesh_seed *seed)
 {
 	struct weft_sender_opts opts = {.size = sizeof opts,
 					.on_event = on_sender_event,
@@ -74,11 +74,11 @@ static int ask_name(struct seed *seed)
 static int add_address(struct weft_mesh *mesh, const char *addresses)
 {
 	size_t size_bytes = strlen(addresses) + 1;
-	struct seed *seed;
+	struct mesh_seed *seed;
 	int rc;
 
 	WEFT_LIST_FOR_EACH(at, &mesh->seeds)
-		if (strcmp(WEFT_CONTAINER_OF(at, struct seed, link)->addresses, addresses) == 0)
+		if (strcmp(WEFT_CONTAINER_OF(at, struct mesh_seed, link)->addresses, addresses) == 0)
 			return 0;
 	if (mesh->seed_count == SEEDS_MAX)
 		return weft_set_error(WEFT_ENOSPC, "seed %s: %u other addresses have not answered yet", addresses,
@@ -120,7 +120,7 @@ int weft__mesh_seeds_add(struct weft_mesh *mesh, const char *text)
 void weft__mesh_seeds_tick(struct weft_mesh *mesh)
 {
 	WEFT_LIST_FOR_EACH(at, &mesh->seeds) {
-		struct seed *seed = WEFT_CONTAINER_OF(at, struct seed, link);
+		struct mesh_seed *seed = WEFT_CONTAINER_OF(at, struct mesh_seed, link);
 
 		if (seed->sender)
 			continue;
@@ -134,5 +134,5 @@ void weft__mesh_seeds_tick(struct weft_mesh *mesh)
 void weft__mesh_seeds_close(struct weft_mesh *mesh)
 {
 	WEFT_LIST_FOR_EACH(at, &mesh->seeds)
-		drop(WEFT_CONTAINER_OF(at, struct seed, link));
+		drop(WEFT_CONTAINER_OF(at, struct mesh_seed, link));
 }
