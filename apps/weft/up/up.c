@@ -4,7 +4,7 @@
  */
 #include "up/up.h"
 
-#include "common/cluster.h"
+#include "overlay/query.h"
 
 #include <limits.h>
 #include <poll.h>
@@ -17,6 +17,7 @@
 
 #define STARTING_MAX 16u
 #define START_ANYWAY_MS 100
+#define OVERLAY_POLL_NS UINT64_C(10000000)
 
 static const struct argp_option options[] = {
 	{"members", 'm', "N", 0, "the number of members, 1 to 256 (default: 3)", 0},
@@ -200,6 +201,30 @@ static void start_members(struct run *run, bool is_stalled)
 	}
 }
 
+/* Members join the overlay a moment after they serve. The cluster is up without it too, so errors only end the wait. */
+static void await_overlay(const struct up *up)
+{
+	struct cluster cluster = {0};
+	uint64_t deadline_ns = cluster_deadline(&cluster);
+	struct weft_control_opts opts;
+	json_t *status;
+
+	weft_control_opts_init(&opts, sizeof opts);
+	opts.cluster = up->cluster;
+	if (weft_control_open(&opts, deadline_ns, &cluster.control) < 0)
+		return;
+	while (weft_clock_now(weft_clock_real()) < deadline_ns &&
+	       overlay_query(&cluster, json_pack("{ss}", "op", "status"), &status) == 0) {
+		json_int_t alive = integer_field(json_object_get(status, "members"), "alive");
+
+		json_decref(status);
+		if (alive >= up->count)
+			break;
+		overlay_pause(&cluster, OVERLAY_POLL_NS);
+	}
+	cluster_disconnect(&cluster);
+}
+
 static int supervise(struct run *run)
 {
 	uint64_t began_ns = weft_clock_now(weft_clock_real());
@@ -221,6 +246,7 @@ static int supervise(struct run *run)
 		start_members(run, is_stalled);
 		if (!run->is_up && count_running(up, true) == up->count) {
 			run->is_up = true;
+			await_overlay(up);
 			(up->json ? print_up_json : print_up)(up,
 							      (weft_clock_now(weft_clock_real()) - began_ns) / 1000000);
 		}
