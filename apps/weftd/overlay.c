@@ -179,7 +179,7 @@ static void apply_topology(struct overlay *overlay, json_t *change)
 		warn_of_topology(weft_last_error());
 }
 
-struct update {
+struct overlay_update {
 	struct weft_work_item item;
 	struct overlay *overlay;
 	void (*apply)(struct overlay *overlay, json_t *argument);
@@ -188,7 +188,7 @@ struct update {
 
 static void run_update(struct weft_work_item *item, unsigned int events)
 {
-	struct update *update = WEFT_CONTAINER_OF(item, struct update, item);
+	struct overlay_update *update = WEFT_CONTAINER_OF(item, struct overlay_update, item);
 
 	(void)events;
 	update->apply(update->overlay, update->argument);
@@ -254,13 +254,13 @@ static void *run(void *argument)
 /* Takes argument. False: no memory. */
 static bool post(struct overlay *overlay, void (*apply)(struct overlay *, json_t *), json_t *argument)
 {
-	struct update *update = argument ? malloc(sizeof *update) : NULL;
+	struct overlay_update *update = argument ? malloc(sizeof *update) : NULL;
 
 	if (!update) {
 		json_decref(argument);
 		return false;
 	}
-	*update = (struct update){{.run = run_update}, overlay, apply, argument};
+	*update = (struct overlay_update){{.run = run_update}, overlay, apply, argument};
 	weft_work_post(overlay->worker, &update->item, 1);
 	return true;
 }
@@ -294,13 +294,15 @@ static void update_topology(struct overlay *overlay)
 {
 	static char buffer[WEFT_OVERLAY_TOPOLOGY_MAX + 8];
 	struct weft_config_entry entry;
+	int rc = weft_member_config_get(overlay->member, WEFT_TOPOLOGY_NAMESPACE, WEFT_TOPOLOGY_PATH, buffer,
+					sizeof buffer, &entry);
 
-	if (weft_member_config_get(overlay->member, WEFT_TOPOLOGY_NAMESPACE, WEFT_TOPOLOGY_PATH, buffer, sizeof buffer,
-				   &entry) < 0 ||
-	    entry.revision == overlay->topology_revision)
+	if (rc == -WEFT_ETRUNCATED) /* its revision is unknown, and it is to be reported once */
+		entry = (struct weft_config_entry){.revision = UINT64_MAX};
+	if ((rc < 0 && rc != -WEFT_ETRUNCATED) || entry.revision == overlay->topology_revision)
 		return;
 	if (entry.value.type != WEFT_VALUE_STRING)
-		warn_of_topology("it is not a string");
+		warn_of_topology("it is too long, or not a string");
 	else if (!post(overlay, apply_topology,
 		       json_pack("{ss sI}", "topology", entry.value.string, "revision", (json_int_t)entry.revision)))
 		return;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What programs and commands ask the overlay of their weftd (weft/members.h). Requests and replies are JSON; docs/overlay.md
- * lists them. All of it belongs to the overlay's thread.
+ * What programs and commands ask the overlay of their weftd (weft/members.h). Requests and replies are JSON.
+ * All of it belongs to the overlay's thread.
  */
 #ifndef WEFTD_OVERLAY_API_H
 #define WEFTD_OVERLAY_API_H
@@ -25,7 +25,7 @@ struct overlay_api {
 	struct {
 		json_int_t epoch;    /* tells its sequence numbers from those of an earlier mesh */
 		json_int_t sequence; /* of the last change */
-		struct change *changes[FEED_CHANGES_MAX];
+		struct feed_change *changes[FEED_CHANGES_MAX];
 		struct weft_list readers;
 		struct weft_timer timer;
 	} feed;

@@ -12,7 +12,7 @@
 
 #define WAIT_MAX_NS UINT64_C(2000000000) /* so that readers notice a stopped weftd, and dead readers are forgotten */
 
-struct change {
+struct feed_change {
 	struct weft_overlay_member member;
 	char strings[];
 };
@@ -31,10 +31,10 @@ static void append_member(const struct weft_overlay_member *member, void *list)
 	json_array_append_new(list, member_json(member));
 }
 
-static struct change *copy_member(const struct weft_overlay_member *member)
+static struct feed_change *copy_member(const struct weft_overlay_member *member)
 {
-	struct change *change = malloc(sizeof *change + strlen(member->name) + strlen(member->addresses) +
-				       strlen(member->zone) + 3);
+	struct feed_change *change = malloc(sizeof *change + strlen(member->name) + strlen(member->addresses) +
+					    strlen(member->zone) + 3);
 	char *next;
 
 	if (!change)
@@ -50,7 +50,7 @@ static struct change *copy_member(const struct weft_overlay_member *member)
 void feed_on_member(const struct weft_overlay_member *member, void *user)
 {
 	struct overlay_api *api = user;
-	struct change **slot = &api->feed.changes[++api->feed.sequence % FEED_CHANGES_MAX];
+	struct feed_change **slot = &api->feed.changes[++api->feed.sequence % FEED_CHANGES_MAX];
 	bool is_routine = member->reason == WEFT_OVERLAY_JOINED || member->reason == WEFT_OVERLAY_EXPIRED;
 
 	weft_log(is_routine ? WEFT_LOG_DEBUG : WEFT_LOG_INFO, "overlay", "member %s is %s reason %s", member->name,
@@ -91,7 +91,7 @@ static json_t *changes_after(const struct overlay_api *api, json_int_t after)
 		return NULL;
 	changes = json_array();
 	while (after++ < api->feed.sequence) {
-		const struct change *change = api->feed.changes[after % FEED_CHANGES_MAX];
+		const struct feed_change *change = api->feed.changes[after % FEED_CHANGES_MAX];
 
 		if (!change || json_array_append_new(changes, member_json(&change->member)) < 0) {
 			json_decref(changes);

@@ -12,14 +12,14 @@
 #define SURVEY_INTERVAL_PER_MEMBER_NS UINT64_C(2000000)
 #define REPORTS_KEPT_NS UINT64_C(30000000000)
 
-struct census {
+struct survey_census {
 	json_t *neighbours; /* round trip by name */
 	json_int_t states[WEFT_OVERLAY_LEFT + 1];
 };
 
 static void count_member(const struct weft_overlay_member *member, void *user)
 {
-	struct census *census = user;
+	struct survey_census *census = user;
 
 	census->states[member->state]++;
 	if (member->is_neighbour && census->neighbours)
@@ -43,7 +43,7 @@ static json_t *counters_json(const struct weft_mesh *mesh)
 
 int survey_status(struct overlay_api *api, struct weft_rx *rx, json_t *request, json_t **reply)
 {
-	struct census census = {.neighbours = json_object()};
+	struct survey_census census = {.neighbours = json_object()};
 	json_t *states = json_object();
 	const char *topology;
 	uint64_t version;
@@ -104,7 +104,7 @@ int survey_ping(struct overlay_api *api, struct weft_rx *rx, json_t *request, js
 
 static json_t *own_report(const struct overlay_api *api, json_int_t round, bool with_links)
 {
-	struct census census = {.neighbours = with_links ? json_object() : NULL};
+	struct survey_census census = {.neighbours = with_links ? json_object() : NULL};
 	uint64_t version;
 	bool is_settled;
 
@@ -130,13 +130,13 @@ static int send_json(const struct overlay_api *api, uint64_t member, json_t *mes
 	return rc;
 }
 
-struct report {
+struct survey_report {
 	json_t *all, *one;
 };
 
 static void store_report(const struct weft_overlay_member *member, void *user)
 {
-	const struct report *report = user;
+	const struct survey_report *report = user;
 
 	json_object_set(report->all, member->name, report->one);
 }
@@ -149,7 +149,8 @@ void survey_on_message(const struct weft_overlay_message *message, void *user)
 	bool with_links = json_is_true(json_object_get(json, "links"));
 
 	if (round && !message->is_broadcast)
-		weft_mesh_find(api->mesh, message->origin, store_report, &(struct report){api->survey.reports, json});
+		weft_mesh_find(api->mesh, message->origin, store_report,
+			       &(struct survey_report){api->survey.reports, json});
 	else if (round && send_json(api, message->origin, own_report(api, round, with_links)) == -WEFT_EMSGSIZE)
 		send_json(api, message->origin, own_report(api, round, false));
 	json_decref(json);
@@ -164,14 +165,14 @@ void survey_expire(struct weft_timer *timer, void *user)
 	api->survey.reports = NULL;
 }
 
-struct collection {
+struct survey_collection {
 	json_t *reports, *current, *missing;
 	json_int_t since;
 };
 
 static void collect_report(const struct weft_overlay_member *member, void *user)
 {
-	const struct collection *collection = user;
+	const struct survey_collection *collection = user;
 	json_t *report = json_object_get(collection->reports, member->name);
 
 	if (member->state > WEFT_OVERLAY_SUSPECT)
@@ -185,9 +186,9 @@ static void collect_report(const struct weft_overlay_member *member, void *user)
 /* Replies with the reports from round `since` on; without that, from the next. Rounds are rarer in a large cluster. */
 int survey_cluster(struct overlay_api *api, struct weft_rx *rx, json_t *request, json_t **reply)
 {
-	struct collection collection = {.since = api->survey.round + 1};
+	struct survey_collection collection = {.since = api->survey.round + 1};
 	uint64_t now_ns = weft_worker_now(api->worker), interval_ns;
-	struct census census = {0};
+	struct survey_census census = {0};
 	int with_links = false;
 
 	(void)rx;

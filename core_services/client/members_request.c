@@ -155,6 +155,8 @@ static int explain(const struct members_requester *requester, int status)
 	if (status == -WEFT_ESTALE)
 		return weft_set_error(status, "member \"%s\" has not joined a cluster yet: `weft status` says why",
 				      member);
+	if (status == -WEFT_EPEERRESET || status == -WEFT_ECLOSED)
+		return weft_set_error(-WEFT_EPEERRESET, "member \"%s\" has exited", member);
 	return weft_set_error(status, "no answer from the overlay of member \"%s\": %s", member,
 			      weft_error_text(status));
 }

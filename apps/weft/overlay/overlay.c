@@ -81,6 +81,11 @@ static void print_status(json_t *status)
 		printf("%-24s  %10" JSON_INTEGER_FORMAT "\n", key, json_integer_value(value));
 }
 
+static const struct argp_option options[] = {
+	CLUSTER_OPTIONS,
+	{0},
+};
+
 static error_t parse_status(int key, char *arg, struct argp_state *state)
 {
 	if (key == ARGP_KEY_ARG)
@@ -90,7 +95,6 @@ static error_t parse_status(int key, char *arg, struct argp_state *state)
 
 static int overlay_status(int argc, char **argv)
 {
-	static const struct argp_option options[] = {CLUSTER_OPTIONS, {0}};
 	static const struct argp argp = {
 		options, parse_status,
 		.doc = "Shows the topology, neighbours and counters of the local weftd. It needs no leader.\v"

@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-struct ping {
+struct ping_command {
 	struct cluster cluster;
 	const char *target;
 	uint64_t count, interval_ns;
@@ -15,7 +15,7 @@ struct ping {
 
 static error_t parse(int key, char *arg, struct argp_state *state)
 {
-	struct ping *ping = state->input;
+	struct ping_command *ping = state->input;
 
 	switch (key) {
 	case 'c':
@@ -55,7 +55,7 @@ static int check_target(const char *target, const json_t *table)
 	return weft_set_error(WEFT_ENOENT, "there is no member \"%.64s\": `weft members` lists them", target);
 }
 
-static void print_result(const struct ping *ping, const char *source, json_t *reply)
+static void print_result(const struct ping_command *ping, const char *source, json_t *reply)
 {
 	json_int_t status = integer_field(reply, "status"), rtt_ns = integer_field(reply, "rtt_ns");
 	const char *error = !status ? NULL : status == -WEFT_ETIMEDOUT ? "timed out" : "no route";
@@ -78,7 +78,7 @@ static void print_result(const struct ping *ping, const char *source, json_t *re
 	json_decref(route);
 }
 
-static int send_pings(const struct ping *ping, const char *source)
+static int send_pings(const struct ping_command *ping, const char *source)
 {
 	bool is_answered = false;
 
@@ -112,7 +112,7 @@ int command_ping(int argc, char **argv)
 		options, parse, "MEMBER",
 		.doc = "Measures the round trip from the local weftd to MEMBER, and shows the route. It needs no leader.\v"
 		       "Exit status: 0 it answered; 3 no such member; 5 it did not answer; 2 usage error; 1 other."};
-	struct ping ping = {.count = 1, .interval_ns = 1000000000};
+	struct ping_command ping = {.count = 1, .interval_ns = 1000000000};
 	json_t *table = NULL;
 	int status;
 
