@@ -168,6 +168,17 @@ def test_a_switch_reaches_all_members_and_survives_their_restart(network, kind):
     eventually(lambda: len(links(first)) == 3)
 
 
+@pytest.mark.full
+def test_a_switch_repairs_a_topology_that_cut_all_links(network):
+    hosts = first, _, third = start_cluster(network, 3)
+    first.run("weft", "config", "set", "--namespace", "weft", "overlay/topology", "ring", "--timeout", "1m")
+    third.member.expect("the configured topology is ignored")
+    first.run("weft", "config", "set", "--namespace", "weft", "overlay/topology", "client-server:h9", "--timeout", "1m")
+    eventually(lambda: ask(third, "overlay", "status").get("neighbours") == {})
+    eventually(lambda: ask(third, "overlay", "switch", "hyparview").get("members") == 3)
+    await_states(hosts, all_alive(hosts))
+
+
 def test_foreign_and_malformed_frames_are_counted_and_dropped(host, program):
     def counter(name):
         return ask(host, "overlay", "status").get("counters", {}).get(name)
@@ -183,6 +194,12 @@ def test_foreign_and_malformed_frames_are_counted_and_dropped(host, program):
     eventually(lambda: counter("foreign"))
     eventually(lambda: "has not joined" in host.run("weft", "members", "--cluster", "other", check=False).stderr)
     assert states(host) == {"h0": "alive"}
+
+
+def test_watches_share_a_connection_and_wrong_requests_are_refused(host, program):
+    host.weftd("--founders", 1)
+    await_states([host], {"h0": "alive"})
+    assert host.run(program("overlay_guest"), "watch").stdout.splitlines() == 3 * ["h0 alive"] + 5 * ["WEFT_EINVAL"]
 
 
 def test_a_member_without_the_overlay_stays_in_the_cluster(host):

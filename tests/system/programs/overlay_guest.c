@@ -2,10 +2,12 @@
 /*
  * overlay_guest garbage PEER COUNT    sends COUNT malformed frames to the overlay's control channel at PEER
  * overlay_guest visit SEED GROUP COUNT    joins the overlay of the weftd SEED and leaves it again, under COUNT names
+ * overlay_guest watch    ends watches of the member feed in each possible way, and sends requests that are wrong
  */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/members.h>
 #include <weft/mesh.h>
 #include <weft/weft.h>
 
@@ -66,12 +68,49 @@ static void visit(const char *seed, uint64_t group, long number)
 	weft_node_close(&node);
 }
 
+struct reader {
+	struct weft_members_watch *watch;
+	bool closes_itself, is_done;
+};
+
+static void on_event(enum weft_members_event event, const struct weft_overlay_member *member, void *user)
+{
+	struct reader *reader = user;
+
+	if (member)
+		printf("%s %s\n", member->name, weft_overlay_state_name(member->state));
+	if (member && reader->closes_itself)
+		weft_members_watch_close(&reader->watch);
+	reader->is_done |= !reader->watch || event == WEFT_MEMBERS_SNAPSHOT_END;
+}
+
+static void watch(void)
+{
+	static const char *const wrong[] = {"", "[", "{\"op\":1}", "{\"op\":\"ping\"}",
+					    "{\"op\":\"watch\",\"after\":\"x\"}"};
+	struct reader readers[3] = {{.closes_itself = true}};
+	struct weft_control *control;
+	char *reply;
+
+	CHECK(weft_control_open(NULL, WEFT_NEVER, &control));
+	for (unsigned int i = 0; i < 3; i++)
+		CHECK(weft_members_watch(control, on_event, &readers[i], &readers[i].watch));
+	while (!readers[0].is_done || !readers[1].is_done || !readers[2].is_done)
+		weft_worker_turn(weft_control_worker(control), WEFT_NEVER);
+	for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
+		puts(weft_error_name(weft_members_query(control, wrong[i], WEFT_NEVER, &reply)));
+	weft_members_watch_close(&readers[1].watch);
+	weft_control_close(&control);
+}
+
 int main(int argc, char **argv)
 {
 	long count = strtol(argv[argc - 1], NULL, 10);
 
 	if (strcmp(argv[1], "garbage") == 0)
 		send_garbage(argv[2], count);
+	if (strcmp(argv[1], "watch") == 0)
+		watch();
 	for (long i = 0; strcmp(argv[1], "visit") == 0 && i < count; i++)
 		visit(argv[2], strtoull(argv[3], NULL, 16), i);
 	return 0;
