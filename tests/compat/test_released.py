@@ -265,3 +265,23 @@ def test_a_cluster_with_mirrors_takes_released_members_and_can_be_downgraded(ver
     eventually(lambda: not cluster.status(mirror)["is_mirror"], "it joins Raft's list")
     cluster.write(mirror, "new")
     cluster.check()
+
+
+def test_a_released_member_stays_outside_the_overlay_until_it_is_upgraded(versions, network):
+    def states():
+        table = json.loads(cluster.succeed(new, "members", "--json"))["members"]
+        return {member["name"]: member["state"] for member in table}
+
+    cluster = Cluster(network, versions)
+    old, new, _ = cluster.hosts
+    for host in cluster.hosts:
+        cluster.start(host, "old" if host is old else "new")
+    eventually(lambda: states() == {"h1": "no-overlay", "h2": "alive", "h3": "alive"})
+    assert "2 members switched" in cluster.succeed(new, "overlay", "switch", "mesh")
+    assert "runs no overlay" in old.run("weft", "members", check=False).stderr
+    assert "mesh" not in cluster.members[old].stderr
+
+    assert cluster.members[old].stop() == 0
+    cluster.start(old, "new")
+    eventually(lambda: states() == {"h1": "alive", "h2": "alive", "h3": "alive"})
+    eventually(lambda: json.loads(cluster.succeed(old, "overlay", "status", "--json"))["topology"] == "mesh")

@@ -28,6 +28,7 @@ void call_drivers();
 void call_nets();
 void call_fabric();
 void call_overlay();
+void call_mesh();
 void call_topics();
 
 #endif

@@ -13,6 +13,7 @@ int main()
 	call_nets();
 	call_fabric();
 	call_overlay();
+	call_mesh();
 	call_topics();
 	return 0;
 }
