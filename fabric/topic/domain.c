@@ -125,14 +125,14 @@ static int open_socket(void)
 }
 
 /* Returns a descriptor that holds the lock. Without it, a socket between bind and listen would look stale. */
-static int lock_dir(const char *dir)
+static int lock_dir(const char *dir, bool may_wait)
 {
 	int fd = open(dir, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 
 	if (fd < 0)
 		return system_error(dir);
 	for (unsigned int tries = 0; flock(fd, LOCK_EX | LOCK_NB) < 0; tries++) {
-		if (tries == LOCK_TRIES) {
+		if (tries == LOCK_TRIES || !may_wait) {
 			close(fd);
 			return weft_set_error(WEFT_EBUSY, "directory %s stays locked by another process", dir);
 		}
@@ -187,7 +187,8 @@ int weft__topic_domain_listen(struct topic_domain *domain, bool is_bridge)
 
 	if (fd < 0)
 		return fd;
-	lock_fd = *domain->dir ? lock_dir(domain->dir) : -1;
+	lock_fd = *domain->dir ? lock_dir(domain->dir, !domain->has_tried) : -1;
+	domain->has_tried = true;
 	rc = *domain->dir && lock_fd < 0 ? lock_fd : take_slot(domain, fd, is_bridge);
 	if (lock_fd >= 0)
 		close(lock_fd);

@@ -21,6 +21,7 @@ struct topic_domain {
 	unsigned int uid_count;
 	int fd; /* listens; -1 before weft__topic_domain_listen */
 	unsigned int slot;
+	bool has_tried; /* only the first listen waits for the directory's lock; later ones run among other work */
 };
 
 /* member may be NULL. -WEFT_EINVAL, -WEFT_ENOMEM; call fini even then. */

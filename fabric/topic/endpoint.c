@@ -207,6 +207,9 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 
 	if (!connection || event == WEFT_PEER_CAME || !connection->has_sent)
 		return;
+	if (peer->cause == -WEFT_EPROTO)
+		weft_log(WEFT_LOG_ERROR, "topic", "the link to process %d is broken; restart one of the two",
+			 (int)connection->pid);
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
 		while (CONNECTION(at)->first == connection && CONNECTION(at)->watch.fd >= 0 &&
 		       (len = read_socket(CONNECTION(at))) > 0)

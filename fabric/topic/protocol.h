@@ -128,6 +128,7 @@ struct topic_stream {
 	uint64_t opened_ns, ended_ns;
 	struct weft_list readers;
 	struct weft_list link, in_dirty, in_waiting, in_idle;
+	struct topic_idle *idle; /* the list that in_idle is on, or NULL */
 	struct weft_hash_node by_id;
 	enum topic_zone zone;
 	bool has_publisher;
@@ -151,11 +152,17 @@ struct topic_core {
 	bool is_discovering;        /* not all peers are known, so publishers drop nothing */
 	bool is_bridge, is_interest_stale, is_interest_due, is_interest_blocked;
 	struct weft_list peers, subscriptions, streams;
-	struct weft_list dirty, waiting, idle; /* streams: to poll now; at the deadline; kept to recognise duplicates */
-	struct weft_list ready;                /* subscriptions */
+	struct weft_list dirty, waiting; /* streams to poll now, and at the deadline */
+	/* Streams without an upstream: finished ones, to recognise duplicates, and those that a subscriber may resume. */
+	struct topic_idle {
+		struct weft_list streams;
+		unsigned int count;
+	} finished, lost;
+	struct weft_list ready; /* subscriptions */
 	struct weft_hash_table by_id;
 	struct topic_stream *last; /* that received a frame */
-	unsigned int idle_count, host_count;
+	unsigned int host_count;
+	bool is_refusing; /* the last offer of a new stream was refused, and that is logged */
 	struct topic_interest interest[TOPIC_ZONE_NONE]; /* ours, as told to each zone */
 	struct weft_random random;
 	/* Before a stream that was published here is freed. May be NULL. */
@@ -278,6 +285,14 @@ static inline void topic_wake_at(struct topic_core *core, struct topic_stream *s
 {
 	topic_enlist(&core->waiting, &stream->in_waiting);
 	core->deadline_ns = topic_min(core->deadline_ns, deadline_ns);
+}
+
+static inline void topic_leave_idle(struct topic_stream *stream)
+{
+	if (stream->idle)
+		stream->idle->count--;
+	stream->idle = NULL;
+	weft_list_remove(&stream->in_idle);
 }
 
 static inline bool topic_has_work(const struct topic_core *core)

@@ -112,8 +112,7 @@ static void attach(struct topic_core *core, struct topic_stream *stream, struct 
 {
 	if (!weft__topic_queue_reserve(&stream->queue))
 		return;
-	core->idle_count -= !weft_list_empty(&stream->in_idle);
-	weft_list_remove(&stream->in_idle);
+	topic_leave_idle(stream);
 	if (weft_list_empty(&stream->readers) && stream->next != stream->end) /* nobody needs what came between */
 		stream->next = stream->floor = topic_max(start, stream->next);
 	weft__topic_stream_seek(stream, stream->next);
@@ -141,10 +140,13 @@ static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint
 	if (stream && (stream->zone == TOPIC_ZONE_NONE || (end && end < topic_max(stream->next, stream->live))))
 		return false;
 	if (!stream) {
-		if (weft__topic_stream_open(core, id, topic, &stream) < 0) {
+		int rc = weft__topic_stream_open(core, id, topic, &stream);
+
+		if (rc < 0 && !core->is_refusing)
 			weft_log(WEFT_LOG_ERROR, "topic", "cannot receive from a publisher: %s", weft_last_error());
+		core->is_refusing = rc < 0;
+		if (rc < 0) /* the offer is repeated */
 			return true;
-		}
 		stream->next = stream->floor = start;
 		stream->opened_ns = core->now_ns - age_ns; /* may wrap: only ages are compared */
 	}

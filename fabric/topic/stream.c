@@ -4,7 +4,7 @@
  */
 #include "topic/protocol.h"
 
-#define IDLE_STREAMS_MAX 1024u
+#define FINISHED_STREAMS_MAX 1024u
 #define STREAMS_PER_POLL 64u
 /* Beyond these, histories give way to new messages: half of a worker's loans, a quarter of a node's default memory. */
 #define HISTORY_LOANS_MAX 1024u
@@ -12,8 +12,8 @@
 
 void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, uint64_t seed)
 {
-	struct weft_list *lists[] = {&core->peers,   &core->subscriptions, &core->streams, &core->dirty,
-				     &core->waiting, &core->idle,          &core->ready};
+	struct weft_list *lists[] = {&core->peers,   &core->subscriptions,    &core->streams,      &core->dirty,
+				     &core->waiting, &core->finished.streams, &core->lost.streams, &core->ready};
 
 	memset(core, 0, offsetof(struct topic_core, frame));
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
@@ -70,7 +70,7 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 	size_t topic_bytes = strlen(topic) + 1;
 	struct topic_stream *stream;
 
-	if (core->by_id.count - core->idle_count >= TOPIC_STREAMS_MAX)
+	if (core->by_id.count - core->finished.count - core->lost.count >= TOPIC_STREAMS_MAX)
 		return weft_set_error(WEFT_ENOSPC, "topic \"%s\": a session handles at most %u publishers at once",
 				      topic, TOPIC_STREAMS_MAX);
 	stream = calloc(1, sizeof *stream + topic_bytes);
@@ -108,11 +108,10 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 		weft__topic_reader_close(TOPIC_READER(at));
 	weft__topic_stream_seek(stream, stream->next);
 	weft__topic_queue_free(&stream->queue);
-	core->idle_count -= !weft_list_empty(&stream->in_idle);
+	topic_leave_idle(stream);
 	weft_list_remove(&stream->link);
 	weft_list_remove(&stream->in_dirty);
 	weft_list_remove(&stream->in_waiting);
-	weft_list_remove(&stream->in_idle);
 	weft_hash_table_remove(&core->by_id, &stream->by_id);
 	core->last = NULL;
 	free(stream);
@@ -246,12 +245,16 @@ int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_
 /* A subscriber remembers a stream after its upstream has gone: to resume it, and to deliver nothing twice. */
 static void retire(struct topic_core *core, struct topic_stream *stream)
 {
-	if (stream->queue.count || !weft_list_empty(&stream->in_idle))
+	struct topic_idle *idle = weft_list_empty(&stream->readers) ? &core->finished : &core->lost;
+
+	if (stream->queue.count || stream->idle == idle)
 		return;
 	weft__topic_queue_free(&stream->queue);
-	weft_list_push_back(&core->idle, &stream->in_idle);
-	if (++core->idle_count > IDLE_STREAMS_MAX)
-		stream_close(core, WEFT_CONTAINER_OF(core->idle.next, struct topic_stream, in_idle));
+	topic_leave_idle(stream);
+	stream->idle = idle;
+	weft_list_push_back(&idle->streams, &stream->in_idle);
+	if (++idle->count > (idle == &core->lost ? TOPIC_STREAMS_MAX : FINISHED_STREAMS_MAX))
+		stream_close(core, WEFT_CONTAINER_OF(idle->streams.next, struct topic_stream, in_idle));
 }
 
 static void stream_poll(struct topic_core *core, struct topic_stream *stream)

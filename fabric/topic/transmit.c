@@ -200,7 +200,9 @@ static void leave_tail(struct topic_core *core, const struct topic_reader *reade
 	struct topic_peer *peer = reader->peer;
 	size_t len_bytes = TOPIC_HEADER_BYTES;
 
-	peer->transport->send_control(peer, core->frame, offer(core, reader));
+	if (peer->transport->send_control(peer, core->frame, offer(core, reader)) < 0)
+		weft_log(WEFT_LOG_WARN, "fallback", "a stopped subscriber cannot be told what it missed of topic %s",
+			 stream->topic);
 	for (uint32_t i = stream->queue.count; i-- > 0;) {
 		const struct topic_entry *entry = topic_queue_at(&stream->queue, i);
 
@@ -254,8 +256,9 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 		return;
 	}
 	if (core->now_ns >= reader->heartbeat_ns) {
-		/* Only the overlay loses frames. On a host, heartbeats would fill the ring of a stopped peer. */
-		reader->is_offer_due |= reader->heartbeat_ns && reader->peer->zone == TOPIC_ZONE_HOSTS;
+		/* Only the overlay loses frames, but any peer may have had no room for a new stream. */
+		reader->is_offer_due |= reader->heartbeat_ns &&
+					(reader->peer->zone == TOPIC_ZONE_HOSTS || reader->base == UINT64_MAX);
 		reader->heartbeat_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
 	}
 	if (reader->is_offer_due && !reader->is_closing)

@@ -350,6 +350,39 @@ static void more_patterns_than_fit_a_frame_still_match(void)
 	close_world();
 }
 
+static void thousands_of_publishers_resume_without_repeats(void)
+{
+	const unsigned int count = 1500;
+	unsigned int received = 0;
+	struct topic_core *core;
+
+	open_world(2, 0);
+	core = net.cores[NET_PUBLISHER];
+	sinks[1].pace = 0;
+	step(20);
+	for (unsigned int i = 0; i < count; i++) {
+		struct topic_stream *other;
+
+		CU_ASSERT_EQUAL_FATAL(weft__topic_publisher_open(core, "a.other", &other), 0);
+		weft__topic_publish(core, other, "x", 1, NULL);
+	}
+	for (unsigned int i = 0; i < 2000; i++) {
+		const struct weft_topic_message *message;
+
+		if (i == 800)
+			net_kill(NET_BRIDGE(1));
+		if (i == 1000)
+			net_start(NET_BRIDGE(1));
+		step(1);
+		while ((message = weft__topic_take(net.cores[NET_APP(1)], &sinks[1].subscription)))
+			received += !message->missed;
+	}
+	CU_ASSERT_EQUAL(received, count);
+	for (unsigned int i = 0; i < sink_count; i++)
+		weft__topic_unsubscribe(net.cores[sinks[i].node], &sinks[i].subscription);
+	CU_ASSERT_EQUAL(net_close(), 0);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -362,6 +395,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(short_outages_are_repaired_from_the_history),
 		SUITE_CASE(any_mix_of_faults_is_repaired_or_reported),
 		SUITE_CASE(a_dead_publisher_is_reported_on_every_host),
+		SUITE_CASE(thousands_of_publishers_resume_without_repeats),
 		SUITE_CASE(more_patterns_than_fit_a_frame_still_match),
 	};
 
