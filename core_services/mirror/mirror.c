@@ -6,13 +6,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define SCRATCH_BYTES (8u << 20)
 #define BATCHES_PER_BLOCK 2
 
 void weft__mirror_opts_init(struct mirror_opts *opts)
 {
 	*opts = (struct mirror_opts){
 		.fanout = MIRROR_FANOUT_MAX,
+		.entry_max_bytes = RAFT_ENTRY_MAX_BYTES,
 		.batch_bytes = 64u << 10,
 		.window_bytes = 2u << 20,
 		.ring_bytes = 4u << 20,
@@ -23,7 +23,9 @@ int weft__mirror_open(const struct mirror_opts *opts, struct mirror **out)
 {
 	struct mirror *mirror = calloc(1, sizeof *mirror);
 
-	WEFT_ASSERT(opts->fanout && opts->fanout <= MIRROR_FANOUT_MAX && opts->batch_bytes <= RAFT_ENTRY_MAX_BYTES);
+	WEFT_ASSERT(opts->fanout && opts->fanout <= MIRROR_FANOUT_MAX && opts->batch_bytes <= opts->entry_max_bytes);
+	WEFT_ASSERT(opts->entry_max_bytes >= RAFT_MEMBERSHIP_MAX_BYTES &&
+		    opts->entry_max_bytes <= RAFT_ENTRY_MAX_BYTES);
 	if (mirror) {
 		mirror->opts = *opts;
 		weft_random_seed(&mirror->random, opts->seed);
@@ -31,11 +33,13 @@ int weft__mirror_open(const struct mirror_opts *opts, struct mirror **out)
 		mirror->log = &mirror->ring;
 		mirror->membership = &mirror->members;
 		/* These take memory only as far as they are used. */
-		mirror->out = malloc(MIRROR_DATA_MAX_BYTES);
-		mirror->presence.outgoing = malloc(MIRROR_PRESENCE_MAX_BYTES);
+		mirror->out = malloc(opts->entry_max_bytes + MIRROR_HEADER_MAX_BYTES);
+		mirror->presence.max_bytes = MIN(opts->entry_max_bytes,
+						 MIRROR_CONTROL_MAX_BYTES - MIRROR_HEADER_MAX_BYTES);
+		mirror->presence.outgoing = malloc(mirror->presence.max_bytes);
 	}
 	if (!mirror || !mirror->out || !mirror->presence.outgoing ||
-	    weft__scratch_open(&mirror->scratch, SCRATCH_BYTES) < 0) {
+	    weft__scratch_open(&mirror->scratch, 4 * opts->entry_max_bytes) < 0) {
 		weft__mirror_close(&mirror);
 		return weft_set_error(WEFT_ENOMEM, "no memory to serve mirrors");
 	}
@@ -106,7 +110,7 @@ void weft__mirror_send(struct mirror *mirror, const struct mirror_link *to, Pb__
 	message->group = mirror->opts.group;
 	message->attachment = to->attachment;
 	WEFT_ASSERT(pb__mirror_message__get_packed_size(message) <=
-		    (is_data ? MIRROR_DATA_MAX_BYTES : MIRROR_CONTROL_MAX_BYTES));
+		    mirror->opts.entry_max_bytes + MIRROR_HEADER_MAX_BYTES);
 	mirror->opts.calls->send(mirror->opts.user, to->name, to->address, is_data ? MIRROR_DATA : MIRROR_CONTROL,
 				 mirror->out, pb__mirror_message__pack(message, mirror->out));
 }

@@ -19,7 +19,8 @@
 #define MIRROR_ZONE_MAX 32
 #define MIRRORS_MAX 16384
 #define MIRROR_CONTROL_MAX_BYTES (1u << 20)
-#define MIRROR_DATA_MAX_BYTES (RAFT_ENTRY_MAX_BYTES + 1024)
+#define MIRROR_HEADER_MAX_BYTES 1024
+#define MIRROR_DATA_MAX_BYTES (RAFT_ENTRY_MAX_BYTES + MIRROR_HEADER_MAX_BYTES)
 
 struct mirror;
 
@@ -58,9 +59,10 @@ struct mirror_opts {
 	uint64_t group;
 	uint64_t seed; /* different at each start */
 	unsigned int fanout;
-	size_t batch_bytes;  /* of entries or snapshot in a message, unless it has only one entry */
-	size_t window_bytes; /* sent to a child and not acknowledged */
-	size_t ring_bytes;   /* of applied entries that a mirror keeps; 16 times as much while a child needs them */
+	size_t entry_max_bytes; /* of a payload; the buffers follow from it */
+	size_t batch_bytes;     /* of entries or snapshot in a message, unless it has only one entry */
+	size_t window_bytes;    /* sent to a child and not acknowledged */
+	size_t ring_bytes;      /* of applied entries that a mirror keeps; 16 times as much while a child needs them */
 	const struct mirror_calls *calls;
 	void *user;
 };

@@ -16,7 +16,6 @@
 #define MIRROR_NEVER UINT64_MAX
 /* Each data message takes this much of the window beyond its payload, which bounds how many the transport must queue. */
 #define MIRROR_MESSAGE_COST_BYTES 4096
-#define MIRROR_PRESENCE_MAX_BYTES (MIRROR_CONTROL_MAX_BYTES - 1024)
 #define MIRROR_MESSAGE(name) mirror_message(PB__MIRROR_MESSAGE__TYPE__##name)
 
 struct mirror_link {
@@ -60,7 +59,7 @@ struct mirror_reads {
 
 struct mirror_presence {
 	uint8_t *outgoing; /* a packed PresenceList */
-	size_t outgoing_bytes;
+	size_t outgoing_bytes, max_bytes;
 	bool is_urgent;
 	uint64_t next_ns; /* when a mirror adds its own record, or a root forwards or expires them */
 	enum mirror_state reported;

@@ -109,7 +109,7 @@ int weft__mirror_propose(struct mirror *mirror, const void *command, size_t len_
 {
 	struct raft_entry head = {.len_bytes = (uint32_t)len_bytes, .type = RAFT_ENTRY_COMMAND};
 
-	WEFT_ASSERT(len_bytes <= RAFT_ENTRY_MAX_BYTES);
+	WEFT_ASSERT(len_bytes <= mirror->opts.entry_max_bytes);
 	if (!mirror->parent.attachment)
 		return -WEFT_EUNREACHABLE;
 	if (weft__raft_log_bytes_after(&mirror->proposals, mirror->forwarded_index) >= PROPOSALS_MAX_BYTES)

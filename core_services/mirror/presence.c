@@ -94,10 +94,10 @@ int weft__mirror_take_presence(struct mirror *mirror, ProtobufCBinaryData list, 
 		return 0;
 	if (!presence->leads_since_ns) {
 		if ((mirror->parent.attachment || !mirror->is_mirror) &&
-		    list.len <= MIRROR_PRESENCE_MAX_BYTES - presence->outgoing_bytes) {
+		    list.len <= presence->max_bytes - presence->outgoing_bytes) {
 			memcpy(presence->outgoing + presence->outgoing_bytes, list.data, list.len);
 			presence->outgoing_bytes += list.len;
-			presence->is_urgent |= is_urgent || presence->outgoing_bytes >= MIRROR_PRESENCE_MAX_BYTES / 4;
+			presence->is_urgent |= is_urgent || presence->outgoing_bytes >= presence->max_bytes / 4;
 		}
 		return 0;
 	}

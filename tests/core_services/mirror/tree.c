@@ -195,6 +195,7 @@ static void start(struct tree_host *host)
 		.group = TREE_GROUP,
 		.seed = weft_random_next(&tree.random),
 		.fanout = tree.fanout,
+		.entry_max_bytes = RAFT_MEMBERSHIP_MAX_BYTES,
 		.batch_bytes = BATCH_BYTES,
 		.window_bytes = 32u << 10,
 		.ring_bytes = 1024,
