@@ -18,6 +18,7 @@ struct cluster {
 	bool metal;
 	bool runner_reads_nothing; /* or its process is killed */
 	unsigned int voters, grace_ms, replace_ms, snapshot_bytes, role, priority, allowed_uid;
+	char zone[8];
 
 	char name[32];
 	char dir[64]; /* holds a directory for each member, by its name */

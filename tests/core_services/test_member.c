@@ -86,6 +86,7 @@ int main(int argc, char **argv)
 	opts.cluster = cluster.name;
 	opts.data_dir = cluster.durable ? dir : NULL;
 	opts.role = cluster.role;
+	opts.zone = cluster.zone[0] ? cluster.zone : NULL;
 	opts.profile = cluster.metal ? WEFT_PROFILE_METAL : WEFT_PROFILE_DEFAULT;
 	opts.founders = index < cluster.count ? cluster.count : 0;
 	opts.grace_ns = cluster.grace_ms ? cluster.grace_ms * MS : opts.grace_ns;

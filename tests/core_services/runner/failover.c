@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * failover kill|stop|mixed ROUNDS [metal]: three members with disks, and clients that put, compare-and-set and read all the while.
+ * failover kill|stop|mixed ROUNDS [metal|mirrors]: three members with disks, and clients that put, compare-and-set and read all the while.
  * In each round the leader is killed, or stopped as if its machine had lost power, or any of them or all are; then they come back.
  * Fails unless what the clients saw is linearizable, a last read of each key included. Prints how long the next put has taken.
+ * With `mirrors` there are also two mirrors in a chain, with clients of their own, and one of them is killed in each round.
  */
 #include "cluster.h"
 #include "linearizable.h"
@@ -18,10 +19,12 @@
 #include <weft/config.h>
 #include <weft/hash.h>
 #include <weft/histogram.h>
+#include <weft/member.h>
 
 #define MEMBERS 3
-#define CLIENTS (MEMBERS + 1) /* one for each member, and one that takes any */
-#define PER_KEY 32            /* operations; then the next key is used */
+#define MIRRORS 2
+#define CLIENTS (MEMBERS + MIRRORS + 1) /* one for each member, and one that takes any */
+#define PER_KEY 32                      /* operations; then the next key is used */
 #define OPERATIONS_MAX (1u << 21)
 
 static struct cluster cluster = {.durable = true, .snapshot_bytes = 1 << 20, .grace_ms = 600000};
@@ -143,22 +146,42 @@ static void play_round(const char *how, unsigned int round, struct weft_histogra
 		cluster_await(&cluster, i);
 }
 
+/* Their zone has no voter, so one feeds the other. */
+static void restart_mirror(unsigned int index)
+{
+	if (cluster.members[index].pid)
+		cluster_signal(&cluster, index, SIGKILL);
+	cluster.role = WEFT_MEMBER_MIRROR;
+	snprintf(cluster.zone, sizeof cluster.zone, "far");
+	cluster_start(&cluster, index);
+	cluster.role = WEFT_MEMBER_AUTO;
+	cluster.zone[0] = 0;
+	cluster_await(&cluster, index);
+}
+
 int main(int argc, char **argv)
 {
-	static int members[CLIENTS] = {-1, 0, 1, 2};
+	static int members[CLIENTS] = {-1, 0, 1, 2, 3, 4};
+	unsigned int mirrors = argc > 3 && strcmp(argv[3], "mirrors") == 0 ? MIRRORS : 0;
+	unsigned int clients = CLIENTS - MIRRORS + mirrors;
 	struct weft_histogram *gaps = NULL;
 	pthread_t threads[CLIENTS];
 	unsigned int count;
 
-	need(argc >= 3 && weft_histogram_open(&gaps) == 0, "usage: failover kill|stop|mixed ROUNDS [metal]");
-	cluster.metal = argc > 3;
+	need(argc >= 3 && weft_histogram_open(&gaps) == 0, "usage: failover kill|stop|mixed ROUNDS [metal|mirrors]");
+	cluster.metal = argc > 3 && !mirrors;
 	cluster_open(&cluster);
-	for (unsigned int i = 0; i < CLIENTS; i++)
+	for (unsigned int i = 0; i < mirrors; i++)
+		restart_mirror(MEMBERS + i);
+	for (unsigned int i = 0; i < clients; i++)
 		need(pthread_create(&threads[i], NULL, client, &members[i]) == 0, "no thread");
-	for (unsigned int round = 0; round < strtoul(argv[2], NULL, 10); round++)
+	for (unsigned int round = 0; round < strtoul(argv[2], NULL, 10); round++) {
 		play_round(argv[1], round, gaps);
+		if (mirrors)
+			restart_mirror(MEMBERS + round % mirrors);
+	}
 	atomic_store_explicit(&over, true, memory_order_relaxed);
-	for (unsigned int i = 0; i < CLIENTS; i++)
+	for (unsigned int i = 0; i < clients; i++)
 		pthread_join(threads[i], NULL);
 	count = atomic_load_explicit(&begun, memory_order_relaxed);
 	check_history(count);
