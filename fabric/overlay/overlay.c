@@ -142,5 +142,8 @@ bool weft__overlay_leave(struct weft__overlay *overlay)
 	    !(weft__broadcast_is_drained(overlay->broadcast) && weft__router_is_drained(overlay->router)))
 		return false;
 	overlay->drain_deadline_ns = 1; /* the announcement is not taken back */
-	return weft__membership_leave(overlay->membership);
+	if (!weft__membership_leave(overlay->membership))
+		return false;
+	weft__router_stop(overlay->router);
+	return true;
 }

@@ -24,6 +24,8 @@ void weft__router_neighbour_down(struct weft__router *router, uint64_t id);
 void weft__router_member_gone(struct weft__router *router, uint64_t id);
 /* Whether all that the application has sent is acknowledged or given up. */
 bool weft__router_is_drained(const struct weft__router *router);
+/* This member has left: reports what is still unacknowledged, and accepts nothing more. */
+void weft__router_stop(struct weft__router *router);
 
 /* As weft_mesh_send. */
 int weft__router_send(struct weft__router *router, uint64_t to, unsigned int service, const void *data,

@@ -106,6 +106,7 @@ struct weft__router {
 	struct weft__meter relayed;
 	size_t queue_allocated_bytes;
 	unsigned int queue_count, ping_count, neighbour_count;
+	bool is_stopped;
 };
 
 /* router.c */

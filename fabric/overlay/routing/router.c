@@ -163,6 +163,8 @@ int weft__router_connect(struct weft__router *router, uint64_t to, struct weft__
 	struct weft__route_session *session;
 	struct weft_overlay_member member;
 
+	if (router->is_stopped)
+		return weft_set_error_static(WEFT_EUNREACHABLE, "this member has left the overlay");
 	if (to == router->context->id)
 		return weft_set_error_static(WEFT_EUNREACHABLE, "a member has no route to itself: name another member");
 	if (!weft__membership_find(router->membership, to, &member))
@@ -304,4 +306,14 @@ bool weft__router_is_drained(const struct weft__router *router)
 			return false;
 	}
 	return true;
+}
+
+void weft__router_stop(struct weft__router *router)
+{
+	router->is_stopped = true;
+	WEFT_LIST_FOR_EACH(link, &router->sessions) {
+		weft__transfer_give_up(router, session_at(link));
+		session_at(link)->is_gone = true;
+	}
+	weft__router_tick(router);
 }

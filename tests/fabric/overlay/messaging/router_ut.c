@@ -282,6 +282,29 @@ static void leaving_waits_for_messages_and_acknowledgements(void)
 	scenario_close();
 }
 
+static int resend_error;
+
+static void resend(uint64_t member, uint64_t count, void *user)
+{
+	(void)user;
+	scenario.hosts[0].undelivered += count;
+	resend_error = weft__router_send(scenario.sim->hosts[0].overlay.router, member, 0, "", 0);
+}
+
+static void leaving_reports_what_was_not_acknowledged(void)
+{
+	scenario_open(4, 4, DIAMOND);
+	scenario.sim->hosts[0].overlay.context.io.on_undelivered = resend;
+	weft_overlay_sim_partition(scenario.sim, 0, 1);
+	CU_ASSERT_EQUAL(scenario_burst(0, 3, 100, 5), 5);
+	weft_overlay_sim_leave(scenario.sim, 0);
+	scenario_run(3000 * MS);
+	CU_ASSERT(!weft_overlay_sim_is_running(scenario.sim, 0));
+	CU_ASSERT_EQUAL(scenario.hosts[0].undelivered, 5);
+	CU_ASSERT_EQUAL(resend_error, -WEFT_EUNREACHABLE);
+	scenario_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -299,6 +322,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(both_ends_are_told_of_a_loss_and_go_on_after_a_recovery),
 		SUITE_CASE(a_member_without_a_route_is_given_up),
 		SUITE_CASE(leaving_waits_for_messages_and_acknowledgements),
+		SUITE_CASE(leaving_reports_what_was_not_acknowledged),
 	};
 
 	return suite_main("overlay routing", cases, SUITE_COUNT(cases), argc, argv);
