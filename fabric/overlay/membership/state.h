@@ -104,8 +104,9 @@ struct weft__membership {
 	uint64_t changed_ns, sweep_ns;
 	uint64_t healing_until_ns; /* death reports wait until then */
 	unsigned int name_conflicts;
-	uint64_t name_conflict_ns;
-	bool is_full;
+	uint64_t name_conflict_ns, rival_boot_id;
+	uint64_t joined_ns; /* when it first learned of another member */
+	bool is_established, is_full;
 
 	struct weft__member_peer **peers; /* sorted by id */
 	unsigned int peer_count, peer_capacity, neighbour_count;

@@ -13,6 +13,8 @@
 #define FLAPS_MAX 3
 #define RESTART_STEP 64 /* skips the incarnations of a predecessor that are still on their way */
 #define CONFLICTS_MAX 3
+#define ESTABLISHED_CONFLICTS_MAX 8
+#define ESTABLISHED_ROUNDS 10 /* in the cluster before the first conflict */
 #define CONFLICT_WINDOW_NS (60 * OVERLAY_SECOND)
 
 _Static_assert(sizeof(struct weft__member_entry) == 8, "10,000 simulated members hold 10^8 entries");
@@ -179,6 +181,8 @@ static uint32_t add_process(struct weft__membership *m, const struct weft__membe
 	}
 	if (record->id == m->context->id)
 		m->self = profile->slot;
+	else if (!m->joined_ns)
+		m->joined_ns = now_of(m);
 	entry.profile = profile->index;
 	store(m, profile->slot, changed(entry, record->state));
 	return profile->slot;
@@ -214,15 +218,23 @@ static int compare(const struct weft__membership *m, const struct weft__member_r
 	return (int)record->state - (int)entry->state;
 }
 
-/* A predecessor's records stop coming; a rival's do not. The newcomer started the contest, so it gives up first. */
-static bool loses_name(struct weft__membership *m)
+/*
+ * A predecessor's records stop coming; a rival's do not. Either process may see the conflict first, so an established member
+ * holds out longer than a newcomer, and starts counting again for each new rival.
+ */
+static bool loses_name(struct weft__membership *m, uint64_t rival_boot_id)
 {
 	struct weft__member_entry self = changed(m->entries[m->self], WEFT_OVERLAY_LEFT);
 
-	if (now_of(m) - m->name_conflict_ns > CONFLICT_WINDOW_NS)
+	if (!m->name_conflicts || now_of(m) - m->name_conflict_ns > CONFLICT_WINDOW_NS) {
 		m->name_conflicts = 0;
+		m->is_established = m->joined_ns && now_of(m) - m->joined_ns >= ESTABLISHED_ROUNDS * m->interval_ns;
+	}
+	if (m->is_established && rival_boot_id != m->rival_boot_id)
+		m->name_conflicts = 0;
+	m->rival_boot_id = rival_boot_id;
 	m->name_conflict_ns = now_of(m);
-	if (++m->name_conflicts <= CONFLICTS_MAX)
+	if (++m->name_conflicts <= (m->is_established ? ESTABLISHED_CONFLICTS_MAX : CONFLICTS_MAX))
 		return false;
 	weft_log(WEFT_LOG_ERROR, "overlay", "another live member is called %s; restart this one under its own name",
 		 profile_of(m, &self)->name);
@@ -240,7 +252,7 @@ bool weft__members_refute(struct weft__membership *m, const struct weft__member_
 
 	if (!is_live(&self) || compare(m, record, &self) <= 0 || incarnation > INCARNATION_MAX)
 		return false;
-	if (is_other_process && record->state == WEFT_OVERLAY_ALIVE && loses_name(m))
+	if (is_other_process && record->state == WEFT_OVERLAY_ALIVE && loses_name(m, record->boot_id))
 		return false;
 	if (!is_other_process) {
 		m->context->stats.refutations++;

@@ -35,6 +35,7 @@ struct test_frame {
 static struct test_process processes[PROCESSES];
 static struct weft_list frames;
 static uint64_t now_ns = 1000000 * OVERLAY_MS, boots;
+static bool reopens_links; /* for each frame, as in a large cluster, where few members have a standing link */
 
 static int send_frame(void *user, uint64_t to, enum weft__overlay_class class, const struct iovec *iov,
 		      unsigned int iov_count)
@@ -49,7 +50,7 @@ static int send_frame(void *user, uint64_t to, enum weft__overlay_class class, c
 	if (!weft__overlay_locate(&from->overlay, to, &member) || member.name[1])
 		return 0;
 	link = &from->links[member.name[0] - 'a'];
-	if (!*link)
+	if (!*link || reopens_links)
 		*link = &processes[member.addresses[0] - '0'];
 	frame = malloc(sizeof *frame + OVERLAY_FRAME_MAX);
 	WEFT_ASSERT(frame != NULL);
@@ -185,6 +186,25 @@ static void of_two_processes_with_one_name_one_keeps_it(void)
 	}
 }
 
+/* As when a service manager restarts a host that was cloned with its name. */
+static void a_member_keeps_its_name_against_one_newcomer_after_another(void)
+{
+	reopens_links = true;
+	for (unsigned int i = 0; i < 16; i++) {
+		start_four();
+		run_ms(1000);
+		for (unsigned int attempt = 0; attempt < 4; attempt++) {
+			start(4, "d", "mesh");
+			run_ms(5000);
+			check_that_d_is_at(3);
+			stop(4);
+			run_ms(1000);
+		}
+		stop_all();
+	}
+	reopens_links = false;
+}
+
 static void the_default_topology_yields_to_a_configured_one(void)
 {
 	start(0, "a", NULL);
@@ -247,6 +267,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_member_restarts_at_another_address),
 		SUITE_CASE(of_two_processes_with_one_name_one_keeps_it),
+		SUITE_CASE(a_member_keeps_its_name_against_one_newcomer_after_another),
 		SUITE_CASE(the_default_topology_yields_to_a_configured_one),
 		SUITE_CASE(a_full_table_waits_for_a_full_queue_and_goes_in_batches),
 	};
