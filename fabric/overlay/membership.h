@@ -11,8 +11,8 @@ struct weft__membership;
 /* Names and addresses, stored once. Simulated members share one directory; it gives them no knowledge of each other. */
 struct weft__directory;
 
-int weft__directory_open(uint64_t seed, struct weft__directory **out);
-void weft__directory_close(struct weft__directory **directory);
+int weft__member_directory_open(uint64_t seed, struct weft__directory **out);
+void weft__member_directory_close(struct weft__directory **directory);
 
 struct weft__membership_opts {
 	const char *name, *addresses, *zone, *topology; /* copied */

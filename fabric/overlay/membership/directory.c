@@ -3,7 +3,7 @@
 
 #include <weft/errors.h>
 
-int weft__directory_open(uint64_t seed, struct weft__directory **out)
+int weft__member_directory_open(uint64_t seed, struct weft__directory **out)
 {
 	struct weft__directory *directory = calloc(1, sizeof *directory);
 
@@ -15,7 +15,7 @@ int weft__directory_open(uint64_t seed, struct weft__directory **out)
 	return 0;
 }
 
-void weft__directory_close(struct weft__directory **directory)
+void weft__member_directory_close(struct weft__directory **directory)
 {
 	struct weft__directory *d = *directory;
 
@@ -192,8 +192,8 @@ bool weft__profile_decode(const struct weft__member_record *record, struct weft_
 	return !in.failed && !in.left_bytes && out->name[0] && weft_overlay_id(out->name) == record->id;
 }
 
-bool weft__record_decode(const struct weft__directory *directory, struct weft__decoder *in,
-			 struct weft__member_record *out)
+bool weft__member_record_decode(const struct weft__directory *directory, struct weft__decoder *in,
+				struct weft__member_record *out)
 {
 	struct weft__profile_text text;
 	uint64_t state;
@@ -210,7 +210,7 @@ bool weft__record_decode(const struct weft__directory *directory, struct weft__d
 	return find(directory, out, &out->slot) || weft__profile_decode(out, &text);
 }
 
-void weft__record_encode(struct weft__encoder *out, const struct weft__member_record *record)
+void weft__member_record_encode(struct weft__encoder *out, const struct weft__member_record *record)
 {
 	weft__encode_uint(out, record->id, 8);
 	weft__encode_uint(out, record->incarnation, 4);

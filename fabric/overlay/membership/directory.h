@@ -64,8 +64,8 @@ void weft__directory_release(struct weft__directory *directory, struct weft__pro
 /* False: the profile is malformed, or its name does not give the record's id. */
 bool weft__profile_decode(const struct weft__member_record *record, struct weft__profile_text *out);
 /* False: malformed. */
-bool weft__record_decode(const struct weft__directory *directory, struct weft__decoder *in,
-			 struct weft__member_record *out);
-void weft__record_encode(struct weft__encoder *out, const struct weft__member_record *record);
+bool weft__member_record_decode(const struct weft__directory *directory, struct weft__decoder *in,
+				struct weft__member_record *out);
+void weft__member_record_encode(struct weft__encoder *out, const struct weft__member_record *record);
 
 #endif

@@ -62,7 +62,7 @@ void weft__gossip_flush(struct weft__membership *m, struct weft__member_peer *pe
 		if (entry_at(m, end)) {
 			struct weft__member_record record = weft__members_record(m, end);
 
-			weft__record_encode(&out, &record);
+			weft__member_record_encode(&out, &record);
 		}
 	}
 	bytes[0] = peer->is_behind = end != NO_SLOT;
@@ -99,7 +99,7 @@ bool weft__gossip_receive_records(struct weft__membership *m, struct weft__overl
 	while (frame->body.left_bytes) {
 		struct weft__member_record record;
 
-		if (!weft__record_decode(m->directory, &frame->body, &record))
+		if (!weft__member_record_decode(m->directory, &frame->body, &record))
 			return false;
 		if (is_trusted)
 			weft__members_merge(m, &record, peer);

@@ -42,7 +42,7 @@ static void send_heartbeat(struct weft__membership *m, uint64_t to, enum weft__m
 	weft__encode_uint(&out, entry ? profile_of(m, entry)->boot_id : 0, 8);
 	weft__encode_uint(&out, entry ? entry->incarnation : 0, 4);
 	weft__encode_uint(&out, entry ? entry->state : 0, 1);
-	weft__record_encode(&out, &self);
+	weft__member_record_encode(&out, &self);
 	send_message(m, to, type, &out);
 }
 
@@ -60,7 +60,7 @@ static bool decode(const struct weft__membership *m, struct weft__overlay_frame 
 	out->receiver.boot_id = weft__decode_uint(in, 8);
 	out->receiver.incarnation = (uint32_t)weft__decode_uint(in, 4);
 	state = weft__decode_uint(in, 1);
-	if (!weft__record_decode(m->directory, in, &out->sender) || request > LINK_RETIRING ||
+	if (!weft__member_record_decode(m->directory, in, &out->sender) || request > LINK_RETIRING ||
 	    state > WEFT_OVERLAY_LEFT || out->receiver.incarnation > INCARNATION_MAX)
 		return false;
 	out->request = (enum weft__link_request)request;

@@ -173,7 +173,7 @@ bool weft__join_receive_query(struct weft__membership *m, struct weft__overlay_f
 		send_query(m, frame->from);
 	} else if ((slot = random_partner(m, frame->from)) != NO_SLOT) {
 		record = weft__members_record(m, slot);
-		weft__record_encode(&out, &record);
+		weft__member_record_encode(&out, &record);
 		send_message(m, frame->from, MEMBERSHIP_REFERRAL, &out);
 	}
 	return true;
@@ -183,7 +183,7 @@ bool weft__join_receive_referral(struct weft__membership *m, struct weft__overla
 {
 	struct weft__member_record record;
 
-	if (!weft__record_decode(m->directory, &frame->body, &record) || frame->body.left_bytes)
+	if (!weft__member_record_decode(m->directory, &frame->body, &record) || frame->body.left_bytes)
 		return false;
 	if (record.id != m->context->id && !is_live(entry_at(m, record.slot)) &&
 	    weft__membership_may_link(m, record.id)) {

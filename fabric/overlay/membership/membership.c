@@ -54,7 +54,7 @@ int weft__membership_open(struct weft__overlay_context *context, const struct we
 	m->update_ns = WEFT_NEVER;
 	rc = weft__topology_parse(opts->topology ? opts->topology : "hyparview", 0, &m->topology);
 	if (rc == 0 && !m->directory)
-		rc = weft__directory_open(weft_random_next(&context->random), &m->directory);
+		rc = weft__member_directory_open(weft_random_next(&context->random), &m->directory);
 	if (rc == 0)
 		rc = add_self(m, opts);
 	if (rc < 0)
@@ -76,7 +76,7 @@ void weft__membership_close(struct weft__membership **membership)
 		if (entry_at(m, slot))
 			weft__directory_release(m->directory, profile_of(m, &m->entries[slot]));
 	if (!m->opts.directory)
-		weft__directory_close(&m->directory);
+		weft__member_directory_close(&m->directory);
 	weft__topology_fini(&m->topology);
 	weft__bitmap_fini(&m->suspects);
 	free(m->contacts);
@@ -144,7 +144,7 @@ static void update(struct weft__membership *m)
 	}
 	for (unsigned int i = 0; i < m->peer_count; i++)
 		weft__gossip_flush(m, m->peers[i]);
-	weft__peers_prune(m);
+	weft__member_peers_prune(m);
 }
 
 void weft__membership_tick(struct weft__membership *m)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The set of peers. They are freed only by weft__peers_prune, so a pointer to one lasts for the input at hand.
+ * The set of peers. They are freed only by weft__member_peers_prune, so a pointer to one lasts for the input at hand.
  */
 #include "overlay/membership/state.h"
 
@@ -89,7 +89,7 @@ static bool has_role(const struct weft__membership *m, const struct weft__member
 						    peer->is_behind || now_of(m) < peer->linger_ns);
 }
 
-void weft__peers_prune(struct weft__membership *m)
+void weft__member_peers_prune(struct weft__membership *m)
 {
 	unsigned int kept = 0;
 

@@ -215,7 +215,7 @@ void weft__peers_set_neighbour(struct weft__membership *m, struct weft__member_p
 /* Its process is gone. */
 void weft__peers_reset(struct weft__membership *m, struct weft__member_peer *peer);
 /* Frees the peers that have no role left. */
-void weft__peers_prune(struct weft__membership *m);
+void weft__member_peers_prune(struct weft__membership *m);
 
 /* heartbeat.c */
 void weft__heartbeat_ping(struct weft__membership *m, struct weft__member_peer *peer);

@@ -362,7 +362,7 @@ void weft__members_forget(struct weft__membership *m)
 	for (uint32_t slot = 0; slot < m->entry_count; slot++)
 		if (entry_at(m, slot) && slot != m->self)
 			expire(m, slot);
-	weft__peers_prune(m);
+	weft__member_peers_prune(m);
 	weft__membership_schedule(m, true);
 }
 

@@ -39,7 +39,7 @@ int weft_overlay_sim_open(const struct weft_overlay_sim_opts *opts, struct weft_
 	weft_random_seed(&sim->random, full.seed);
 	weft__overlay_sim_network_init(sim);
 	if (!sim->hosts || !weft_hash_table_reserve(&sim->hosts_by_id, full.hosts) ||
-	    weft__directory_open(full.seed, &sim->directory) < 0) {
+	    weft__member_directory_open(full.seed, &sim->directory) < 0) {
 		weft_overlay_sim_close(&sim);
 		return weft_set_error(WEFT_ENOMEM, "no memory for %u simulated hosts", full.hosts);
 	}
@@ -63,7 +63,7 @@ void weft_overlay_sim_close(struct weft_overlay_sim **sim)
 		weft_overlay_sim_kill(*sim, i);
 	weft__overlay_sim_network_fini(*sim);
 	if ((*sim)->directory)
-		weft__directory_close(&(*sim)->directory);
+		weft__member_directory_close(&(*sim)->directory);
 	weft_hash_table_fini(&(*sim)->hosts_by_id, NULL);
 	free((*sim)->events);
 	free((*sim)->hosts);
