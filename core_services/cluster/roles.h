@@ -37,6 +37,7 @@ struct cluster_roster {
 	uint64_t leader, now_ns;
 	unsigned int voters_wanted;
 	unsigned int level_needed; /* by a voter, for the features that are in use */
+	bool level_may_rise;       /* a new leader has yet to hear which those are */
 	uint64_t replace_ns;
 };
 

@@ -58,6 +58,8 @@ struct mirror_opts {
 	const char *zone;               /* kept; may be "" */
 	uint64_t group;
 	uint64_t seed; /* different at each start */
+	uint64_t
+		margin_ns; /* added to MIRROR_SILENT_NS before a mirror is absent: a cut-off root takes so much longer to notice */
 	unsigned int fanout;
 	size_t entry_max_bytes; /* of a payload; the buffers follow from it */
 	size_t batch_bytes;     /* of entries or snapshot in a message, unless it has only one entry */
@@ -130,6 +132,8 @@ const struct raft_membership *weft__mirror_membership(const struct mirror *mirro
 /* On the leader: the mirrors, sorted by name; NULL beyond the last. Borrowed until the next call that is not const. */
 const struct mirror_record *weft__mirror_record(const struct mirror *mirror, unsigned int nth);
 unsigned int weft__mirror_count(const struct mirror *mirror);
+/* Whether this member has led long enough to have heard of every live mirror. */
+bool weft__mirror_knows_all(const struct mirror *mirror, uint64_t now_ns);
 /* On the leader: whether that mirror is heard, or one of its name that is still restoring, or it is too early to tell. */
 bool weft__mirror_is_present(const struct mirror *mirror, uint64_t id, const char *name, uint64_t now_ns);
 

@@ -174,7 +174,7 @@ static void expire(struct mirror *mirror)
 	for (unsigned int i = 0; i < presence->count; i++) {
 		struct mirror_record *record = presence->records[i];
 
-		if (mirror->now_ns >= record->heard_ns + FORGET_NS ||
+		if (mirror->now_ns >= record->heard_ns + FORGET_NS + mirror->opts.margin_ns ||
 		    weft__raft_membership_find(mirror->membership, record->member.id) ||
 		    is_obsolete(mirror, record, kept ? presence->records[kept - 1] : NULL) ||
 		    is_obsolete(mirror, record, i + 1 < presence->count ? presence->records[i + 1] : NULL))
@@ -221,14 +221,20 @@ unsigned int weft__mirror_count(const struct mirror *mirror)
 	return mirror->presence.count;
 }
 
+bool weft__mirror_knows_all(const struct mirror *mirror, uint64_t now_ns)
+{
+	return mirror->presence.leads_since_ns && now_ns >= mirror->presence.leads_since_ns + MIRROR_SILENT_NS;
+}
+
 bool weft__mirror_is_present(const struct mirror *mirror, uint64_t id, const char *name, uint64_t now_ns)
 {
 	const struct mirror_presence *presence = &mirror->presence;
 	const struct mirror_record *record;
 
+	now_ns -= MIN(now_ns, mirror->opts.margin_ns);
 	for (unsigned int at = lower_bound(presence, name, 0); (record = named_at(presence, at, name)); at++)
 		if (!mirror_record_is_silent(record, now_ns) &&
 		    (record->member.id == id || record->state == MIRROR_RESTORING))
 			return true;
-	return !presence->leads_since_ns || now_ns < presence->leads_since_ns + MIRROR_SILENT_NS;
+	return !weft__mirror_knows_all(mirror, now_ns);
 }

@@ -14,6 +14,7 @@ void weft__leading_roster(const struct replica *replica, struct cluster_roster *
 	out->now_ns = weft_worker_now(replica->worker);
 	out->voters_wanted = replica->opts.policy.voters;
 	out->level_needed = weft__mirror_count(replica->mirroring.protocol) ? FEATURE_LEVEL_MIRRORS : 0;
+	out->level_may_rise = !weft__mirror_knows_all(replica->mirroring.protocol, out->now_ns);
 	out->replace_ns = replica->opts.policy.replace_ns;
 	for (unsigned int i = 0; i < out->membership->count; i++)
 		if (!weft__raft_progress(replica->raft, out->membership->members[i].id, &out->progress[i]))

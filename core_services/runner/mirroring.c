@@ -69,12 +69,13 @@ static int barrier(void *user)
 	return weft__replica_barrier(user, on_barrier, user);
 }
 
+/* Raft's own snapshot goes first, or a queue of children would let the log grow. */
 static int save_begin(void *user)
 {
 	struct replica *replica = user;
 	int rc = -WEFT_EBUSY;
 
-	if (replica->snapshots.stage != SNAPSHOT_SAVING &&
+	if (replica->snapshots.stage != SNAPSHOT_SAVING && !weft__snapshots_are_due(replica) &&
 	    (replica->mirroring.is_mirror || replica->state_index == replica->status.applied_index))
 		rc = weft__state_save_begin(replica->state);
 	replica->mirroring.is_saving = rc == 0;
@@ -165,6 +166,7 @@ int weft__mirroring_open(struct replica *replica)
 	opts.zone = replica->opts.zone ?: "";
 	opts.group = replica->raft_opts.group;
 	opts.seed = replica->raft_opts.seed;
+	opts.margin_ns = 2 * replica->raft_opts.election_ns;
 	opts.calls = &calls;
 	opts.user = replica;
 	return weft__mirror_open(&opts, &replica->mirroring.protocol);

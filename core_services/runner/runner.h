@@ -164,6 +164,8 @@ void weft__requests_review(struct replica *replica, uint64_t now_ns);
 void weft__snapshots_act(struct replica *replica, const struct raft_action *action);
 /* Goes on with the one under way; returns whether it did anything. */
 bool weft__snapshots_poll(struct replica *replica);
+/* Whether the next review starts one, unless the state is being saved for a mirror. */
+bool weft__snapshots_are_due(const struct replica *replica);
 void weft__snapshots_review(struct replica *replica, uint64_t now_ns);
 void weft__snapshots_unreadable(struct replica *replica, const char *why);
 void weft__snapshots_abandon(struct replica *replica);

@@ -77,6 +77,17 @@ static bool is_due(const struct replica *replica)
 	return replica->opts.data_dir && log_bytes / (replica->status.sending_snapshot ? 8 : 1) >= due_bytes;
 }
 
+bool weft__snapshots_are_due(const struct replica *replica)
+{
+	const struct snapshots *snapshots = &replica->snapshots;
+	const struct raft_status *status = &replica->status;
+
+	if (replica->mirroring.is_mirror || replica->state_index != status->applied_index)
+		return false;
+	return snapshots->stage == SNAPSHOT_NONE && weft_worker_now(replica->worker) >= snapshots->retry_ns &&
+	       (snapshots->wanted || is_due(replica)) && status->applied_index > status->snapshot_index;
+}
+
 void weft__snapshots_review(struct replica *replica, uint64_t now_ns)
 {
 	struct snapshots *snapshots = &replica->snapshots;
@@ -84,11 +95,7 @@ void weft__snapshots_review(struct replica *replica, uint64_t now_ns)
 
 	if (snapshots->stage == SNAPSHOT_SAVING && now_ns - snapshots->saved_ns > STALLED_NS)
 		give_up(replica, -WEFT_ETIMEDOUT); /* while it lasts, the state can forget nothing */
-	if (snapshots->stage != SNAPSHOT_NONE || now_ns < snapshots->retry_ns ||
-	    !(snapshots->wanted || is_due(replica)) || replica->status.applied_index <= replica->status.snapshot_index)
-		return;
-	if (replica->mirroring.is_mirror || replica->mirroring.is_saving ||
-	    replica->state_index != replica->status.applied_index)
+	if (!weft__snapshots_are_due(replica) || replica->mirroring.is_saving)
 		return;
 	weft__raft_applied(replica->raft, &snapshots->about);
 	snapshots->done_bytes = 0;

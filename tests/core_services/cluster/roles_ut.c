@@ -169,6 +169,18 @@ static void a_version_without_mirrors_votes_only_for_lack_of_another(void)
 	CU_ASSERT(!weft__roles_lack_voters(&roster));
 }
 
+static void a_new_leader_promotes_an_older_version_only_when_it_knows_of_no_mirror(void)
+{
+	struct roles_change change;
+
+	make("AADo", 3);
+	roster.level_needed = 0;
+	roster.level_may_rise = true;
+	CU_ASSERT(!weft__roles_balance(&roster, &change));
+	roster.level_may_rise = false;
+	CU_ASSERT(weft__roles_balance(&roster, &change) && change.member.id == 4);
+}
+
 static void a_newcomer_is_a_mirror_if_the_list_is_long_and_all_voters_support_it(void)
 {
 	make("AAAo", 3);
@@ -191,6 +203,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_member_that_moves_keeps_its_vote_and_the_role_that_it_was_given),
 		SUITE_CASE(a_full_cluster_makes_room_only_among_the_long_dead),
 		SUITE_CASE(a_version_without_mirrors_votes_only_for_lack_of_another),
+		SUITE_CASE(a_new_leader_promotes_an_older_version_only_when_it_knows_of_no_mirror),
 		SUITE_CASE(a_newcomer_is_a_mirror_if_the_list_is_long_and_all_voters_support_it),
 	};
 

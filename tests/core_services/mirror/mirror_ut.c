@@ -156,6 +156,20 @@ static void a_chain_that_is_cut_off_is_stale_before_the_leader_misses_it(void)
 	tree_close();
 }
 
+static void a_long_election_timeout_delays_the_absence_of_a_mirror(void)
+{
+	tree_open(10, 1, 1, NULL);
+	tree.leader->mirror->opts.margin_ns = 100000 * MS;
+	grow(1);
+	tree_run(100000 * MS);
+	MIRRORS->is_cut_off = true;
+	tree_run(100000 * MS);
+	CU_ASSERT(is_present(MIRRORS));
+	tree_run(MIRROR_SILENT_NS + 100 * MS);
+	CU_ASSERT(!is_present(MIRRORS));
+	tree_close();
+}
+
 static void only_a_mirror_that_is_far_behind_gets_a_snapshot(void)
 {
 	struct tree_host *host;
@@ -336,6 +350,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_parent_that_dies_or_stops_disturbs_no_other_mirror),
 		SUITE_CASE(an_election_leaves_the_tree_as_it_is),
 		SUITE_CASE(a_chain_that_is_cut_off_is_stale_before_the_leader_misses_it),
+		SUITE_CASE(a_long_election_timeout_delays_the_absence_of_a_mirror),
 		SUITE_CASE(only_a_mirror_that_is_far_behind_gets_a_snapshot),
 		SUITE_CASE(a_zone_is_fed_from_within_or_by_one_link),
 		SUITE_CASE(a_leader_without_mirror_support_grants_no_lease),
