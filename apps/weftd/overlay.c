@@ -18,6 +18,7 @@
 #include <weft/topic.h>
 
 #define POLL_NS UINT64_C(100000000)
+#define ADMISSION_WAIT_NS UINT64_C(5000000000)
 #define LEAVE_TIMEOUT_NS UINT64_C(2000000000)
 #define LEAVE_POLL_NS UINT64_C(5000000)
 #define LINK_IDLE_NS UINT64_C(5000000000)
@@ -41,6 +42,7 @@ struct overlay {
 	struct weft_timer poll;
 	struct weft_work_item stop;
 	uint64_t group, peers_hash, topology_revision;
+	uint64_t start_ns; /* from when it runs even if the member does not serve */
 	bool is_leaving;
 
 	/* The thread's. */
@@ -309,6 +311,14 @@ static void update_topology(struct overlay *overlay)
 	overlay->topology_revision = entry.revision;
 }
 
+/* A new member is admitted first. Hosts that start together would otherwise compete with their own admission for CPU. */
+static bool may_start(struct overlay *overlay, uint64_t now_ns)
+{
+	if (!weft_member_group(overlay->member))
+		overlay->start_ns = now_ns + ADMISSION_WAIT_NS;
+	return now_ns >= overlay->start_ns || weft_member_phase(overlay->member) == WEFT_MEMBER_SERVING;
+}
+
 void overlay_update(struct overlay *overlay)
 {
 	struct weft_worker *runner;
@@ -319,7 +329,8 @@ void overlay_update(struct overlay *overlay)
 	runner = weft_member_worker(overlay->member);
 	weft_timer_set(runner, &overlay->poll, weft_worker_now(runner) + POLL_NS);
 	group = weft_member_group(overlay->member);
-	if (group && group != overlay->group && post(overlay, apply_group, json_integer((json_int_t)group))) {
+	if (may_start(overlay, weft_worker_now(runner)) && group != overlay->group &&
+	    post(overlay, apply_group, json_integer((json_int_t)group))) {
 		overlay->group = group;
 		overlay->peers_hash = overlay->topology_revision = 0;
 	}
