@@ -203,9 +203,10 @@ bool weft__member_record_decode(const struct weft__directory *directory, struct 
 	state = weft__decode_uint(in, 1);
 	out->profile_bytes = weft__decode_uint(in, 2);
 	out->profile = weft__decode_bytes(in, out->profile_bytes);
-	if (in->failed || state > WEFT_OVERLAY_LEFT || out->incarnation > INCARNATION_MAX)
+	out->state = (enum weft_overlay_state)(state & 3);
+	out->ttl = (unsigned int)(state >> 2);
+	if (in->failed || (out->ttl && out->state != WEFT_OVERLAY_LEFT) || out->incarnation > INCARNATION_MAX)
 		return false;
-	out->state = (enum weft_overlay_state)state;
 	out->boot_id = weft__decode_uint(&(struct weft__decoder){out->profile, out->profile_bytes, false}, 8);
 	return find(directory, out, &out->slot) || weft__profile_decode(out, &text);
 }
@@ -214,7 +215,7 @@ void weft__member_record_encode(struct weft__encoder *out, const struct weft__me
 {
 	weft__encode_uint(out, record->id, 8);
 	weft__encode_uint(out, record->incarnation, 4);
-	weft__encode_uint(out, record->state, 1);
+	weft__encode_uint(out, record->state | record->ttl << 2, 1);
 	weft__encode_uint(out, record->profile_bytes, 2);
 	weft__encode_bytes(out, record->profile, record->profile_bytes);
 }

@@ -24,7 +24,8 @@ struct weft__member_record {
 	enum weft_overlay_state state;
 	const uint8_t *profile;
 	size_t profile_bytes;
-	uint32_t slot; /* NO_SLOT: the directory lacks the id */
+	uint32_t slot;    /* NO_SLOT: the directory lacks the id */
+	unsigned int ttl; /* of a member that left: sweeps until the sender's tombstone expires; otherwise 0 */
 };
 
 struct weft__profile_text {

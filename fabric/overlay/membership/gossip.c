@@ -11,6 +11,11 @@
 #define MEMBERS_PER_RANGE 4
 #define DIFFER_ROUNDS 10 /* digests differ while gossip is on its way, so a busy member waits this long */
 
+enum {
+	DIGESTS_REPLY = 1,
+	DIGESTS_JOIN = 2, /* echoed by the reply */
+};
+
 void weft__gossip_add_target(struct weft__membership *m, struct weft__member_peer *peer)
 {
 	if (peer->is_target)
@@ -148,7 +153,7 @@ static void linger(struct weft__membership *m, struct weft__member_peer *peer)
 	weft__gossip_add_target(m, peer);
 }
 
-static void send_digests(struct weft__membership *m, struct weft__member_peer *peer, bool is_reply)
+static void send_digests(struct weft__membership *m, struct weft__member_peer *peer, unsigned int flags)
 {
 	uint8_t bytes[2 + 4 * DIGEST_RANGES];
 	struct weft__encoder out = WEFT__ENCODER(bytes);
@@ -156,7 +161,7 @@ static void send_digests(struct weft__membership *m, struct weft__member_peer *p
 
 	while (bits < DIGEST_BITS && (unsigned int)MEMBERS_PER_RANGE << bits < live_count(m))
 		bits++;
-	weft__encode_uint(&out, is_reply, 1);
+	weft__encode_uint(&out, flags, 1);
 	weft__encode_uint(&out, bits, 1);
 	for (unsigned int range = 0; range < 1u << bits; range++)
 		weft__encode_uint(&out, range_digest(m, bits, range), 4);
@@ -178,7 +183,7 @@ void weft__gossip_compare(struct weft__membership *m, struct weft__member_peer *
 		m->loading_until_ns = now_ns + m->interval_ns;
 	m->sync_ns = now_ns + 2 * m->interval_ns;
 	m->differs_since_ns = 0;
-	send_digests(m, peer, false);
+	send_digests(m, peer, is_urgent ? DIGESTS_JOIN : 0);
 }
 
 static void queue_range(struct weft__membership *m, struct weft__member_peer *peer, unsigned int bits, uint64_t range)
@@ -191,20 +196,31 @@ static void queue_range(struct weft__membership *m, struct weft__member_peer *pe
 			weft__bitmap_set(&peer->pending, directory->ring[i].slot);
 }
 
+/* Digests leave tombstones out, so a joiner may lack some in ranges that match. */
+static void queue_departed(struct weft__membership *m, struct weft__member_peer *peer)
+{
+	for (uint32_t slot = 0; slot < m->entry_count; slot++)
+		if (m->entries[slot].state == WEFT_OVERLAY_LEFT)
+			weft__bitmap_set(&peer->pending, slot);
+}
+
 bool weft__gossip_receive_digests(struct weft__membership *m, struct weft__overlay_frame *frame)
 {
-	uint64_t is_reply = weft__decode_uint(&frame->body, 1);
+	unsigned int flags = (unsigned int)weft__decode_uint(&frame->body, 1);
 	unsigned int bits = (unsigned int)weft__decode_uint(&frame->body, 1);
 	uint32_t slot = weft__directory_slot(m->directory, frame->from);
 	struct weft__member_peer *peer;
 
-	if (is_reply > 1 || bits < 1 || bits > DIGEST_BITS || frame->body.left_bytes != (size_t)4 << bits)
+	if (flags > (DIGESTS_REPLY | DIGESTS_JOIN) || bits < 1 || bits > DIGEST_BITS ||
+	    frame->body.left_bytes != (size_t)4 << bits)
 		return false;
 	peer = knows_sender(m, frame) && is_live(entry_at(m, slot)) ? weft__peers_get(m, slot) : NULL;
 	if (!peer)
 		return true;
-	if (!is_reply)
-		send_digests(m, peer, true);
+	if (!(flags & DIGESTS_REPLY))
+		send_digests(m, peer, flags | DIGESTS_REPLY);
+	if (flags & DIGESTS_JOIN)
+		queue_departed(m, peer);
 	for (unsigned int range = 0; range < 1u << bits; range++)
 		if (weft__decode_uint(&frame->body, 4) != range_digest(m, bits, range))
 			queue_range(m, peer, bits, range);

@@ -77,8 +77,12 @@ bool weft__membership_locate(const struct weft__membership *m, uint64_t id, stru
 	const struct weft__member_contact *contact = &m->dialled;
 
 	if (!id || contact->id != id) {
-		if (weft__membership_find(m, id, out))
+		uint32_t slot = weft__directory_slot(m->directory, id);
+
+		if (entry_at(m, slot)) {
+			weft__members_describe(m, slot, out);
 			return true;
+		}
 		contact = find_contact(m, id);
 	}
 	if (contact)

@@ -186,7 +186,7 @@ bool weft__membership_find(const struct weft__membership *m, uint64_t id, struct
 {
 	uint32_t slot = weft__directory_slot(m->directory, id);
 
-	if (!entry_at(m, slot))
+	if (!is_shown(entry_at(m, slot)))
 		return false;
 	weft__members_describe(m, slot, out);
 	return true;
@@ -197,7 +197,7 @@ void weft__membership_each(const struct weft__membership *m, weft_overlay_member
 	struct weft_overlay_member member;
 
 	for (uint32_t slot = 0; slot < m->entry_count; slot++) {
-		if (entry_at(m, slot)) {
+		if (is_shown(entry_at(m, slot))) {
 			weft__members_describe(m, slot, &member);
 			visit(&member, user);
 		}

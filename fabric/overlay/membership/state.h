@@ -97,7 +97,7 @@ struct weft__membership {
 	struct weft__member_entry *entries; /* by slot */
 	uint32_t entry_count, self;
 	unsigned int counts[WEFT_OVERLAY_LEFT + 1]; /* by the state that is shown */
-	unsigned int damped_count;
+	unsigned int damped_count, hidden_count;
 	struct weft__bitmap suspects;
 	uint64_t digest; /* of the live members' records */
 	uint32_t range_digests[DIGEST_RANGES];
@@ -169,6 +169,17 @@ static inline bool is_live(const struct weft__member_entry *entry)
 static inline bool is_usable(const struct weft__member_entry *entry)
 {
 	return is_live(entry) && !entry->is_damped;
+}
+
+/* The tombstone of a member that left before this one knew it. It only rejects stale records, and users never see it. */
+static inline bool is_hidden(const struct weft__member_entry *entry)
+{
+	return entry && entry->state == WEFT_OVERLAY_LEFT && entry->reason == WEFT_OVERLAY_JOINED;
+}
+
+static inline bool is_shown(const struct weft__member_entry *entry)
+{
+	return entry && !is_hidden(entry);
 }
 
 /* Both include this member, unless it is leaving. */

@@ -30,8 +30,14 @@ struct weft__member_record weft__members_record(const struct weft__membership *m
 	const struct weft__profile *profile = profile_of(m, entry);
 
 	return (struct weft__member_record){
-		profile->id, profile->boot_id, entry->incarnation, entry->state, profile->wire, profile->wire_bytes,
-		slot,
+		.id = profile->id,
+		.boot_id = profile->boot_id,
+		.incarnation = entry->incarnation,
+		.state = entry->state,
+		.profile = profile->wire,
+		.profile_bytes = profile->wire_bytes,
+		.slot = slot,
+		.ttl = entry->state == WEFT_OVERLAY_LEFT ? entry->timer : 0,
 	};
 }
 
@@ -63,7 +69,10 @@ static void account(struct weft__membership *m, const struct weft__member_entry 
 
 	if (!entry->profile)
 		return;
-	m->counts[shown_state(entry)] += (unsigned int)step;
+	if (is_hidden(entry))
+		m->hidden_count += (unsigned int)step;
+	else
+		m->counts[shown_state(entry)] += (unsigned int)step;
 	m->damped_count += entry->is_damped ? (unsigned int)step : 0;
 	/* Tombstones expire at different times on different members, so digests leave them out. */
 	if (!is_live(entry))
@@ -118,7 +127,7 @@ static void store(struct weft__membership *m, uint32_t slot, struct weft__member
 		struct weft_overlay_member member;
 
 		weft__members_describe(m, slot, &member);
-		if (slot != m->self || old.profile)
+		if (!is_hidden(&entry) && (slot != m->self || old.profile))
 			notify(m, &member);
 	}
 	if (is_other_process && old.profile)
@@ -184,7 +193,13 @@ static uint32_t add_process(struct weft__membership *m, const struct weft__membe
 	else if (!m->joined_ns)
 		m->joined_ns = now_of(m);
 	entry.profile = profile->index;
-	store(m, profile->slot, changed(entry, record->state));
+	entry = changed(entry, record->state);
+	if (reason == WEFT_OVERLAY_JOINED && record->state == WEFT_OVERLAY_LEFT) {
+		/* A copy expires before its source, so that members cannot keep a tombstone alive by passing it on. */
+		entry.timer = (record->ttl - 1) & 63u;
+		entry.reason = WEFT_OVERLAY_JOINED; /* which hides it */
+	}
+	store(m, profile->slot, entry);
 	return profile->slot;
 }
 
@@ -195,7 +210,8 @@ bool weft__members_add_self(struct weft__membership *m, const struct weft__membe
 
 static bool has_room(struct weft__membership *m)
 {
-	bool is_full = usable_count(m) + m->counts[WEFT_OVERLAY_DEAD] + m->counts[WEFT_OVERLAY_LEFT] >=
+	bool is_full = usable_count(m) + m->counts[WEFT_OVERLAY_DEAD] + m->counts[WEFT_OVERLAY_LEFT] +
+			       m->hidden_count >=
 		       WEFT_OVERLAY_MEMBERS_MAX;
 
 	if (is_full && !m->is_full)
@@ -304,6 +320,27 @@ static void update(struct weft__membership *m, const struct weft__member_record 
 	store(m, record->slot, changed(entry, record->state));
 }
 
+static void expire(struct weft__membership *m, uint32_t slot)
+{
+	const struct weft__member_entry old = m->entries[slot];
+	struct weft__profile *profile = profile_of(m, &old);
+	struct weft_overlay_member member;
+
+	weft__members_describe(m, slot, &member);
+	member.state = old.state == WEFT_OVERLAY_LEFT ? WEFT_OVERLAY_LEFT : WEFT_OVERLAY_DEAD;
+	member.reason = WEFT_OVERLAY_EXPIRED;
+	member.is_neighbour = false;
+	account(m, &old, -1);
+	m->entries[slot] = (struct weft__member_entry){0};
+	weft__bitmap_clear(&m->suspects, slot);
+	retire(m, profile->id, is_usable(&old));
+	if (old.state != WEFT_OVERLAY_LEFT)
+		weft__join_remember(m, profile);
+	if (!is_hidden(&old))
+		notify(m, &member);
+	weft__directory_release(m->directory, profile);
+}
+
 void weft__members_merge(struct weft__membership *m, const struct weft__member_record *record,
 			 struct weft__member_peer *from)
 {
@@ -311,13 +348,18 @@ void weft__members_merge(struct weft__membership *m, const struct weft__member_r
 	uint32_t slot = record->slot;
 	int order;
 
+	/* To users, whatever supersedes a hidden tombstone is a new member. */
+	if (is_hidden(entry) && record->state != WEFT_OVERLAY_DEAD && compare(m, record, entry) > 0) {
+		expire(m, slot);
+		entry = NULL;
+	}
 	if (record->id == m->context->id)
 		weft__members_refute(m, record);
-	else if (!entry && record->state <= WEFT_OVERLAY_SUSPECT && has_room(m))
+	else if (!entry && (record->state <= WEFT_OVERLAY_SUSPECT || record->ttl) && has_room(m))
 		slot = add_process(m, record, WEFT_OVERLAY_JOINED);
-	else if (entry && compare(m, record, entry) > 0 && record->boot_id != profile_of(m, entry)->boot_id)
+	else if (is_shown(entry) && compare(m, record, entry) > 0 && record->boot_id != profile_of(m, entry)->boot_id)
 		add_process(m, record, WEFT_OVERLAY_RESTARTED);
-	else if (entry && compare(m, record, entry) > 0)
+	else if (is_shown(entry) && compare(m, record, entry) > 0)
 		update(m, record);
 	entry = entry_at(m, slot);
 	if (!entry || !from)
@@ -335,26 +377,6 @@ void weft__members_declare(struct weft__membership *m, uint32_t slot, enum weft_
 {
 	WEFT_ASSERT(is_live(entry_at(m, slot)) && state > m->entries[slot].state);
 	store(m, slot, changed(m->entries[slot], state));
-}
-
-static void expire(struct weft__membership *m, uint32_t slot)
-{
-	const struct weft__member_entry old = m->entries[slot];
-	struct weft__profile *profile = profile_of(m, &old);
-	struct weft_overlay_member member;
-
-	weft__members_describe(m, slot, &member);
-	member.state = old.state == WEFT_OVERLAY_LEFT ? WEFT_OVERLAY_LEFT : WEFT_OVERLAY_DEAD;
-	member.reason = WEFT_OVERLAY_EXPIRED;
-	member.is_neighbour = false;
-	account(m, &old, -1);
-	m->entries[slot] = (struct weft__member_entry){0};
-	weft__bitmap_clear(&m->suspects, slot);
-	retire(m, profile->id, is_usable(&old));
-	if (old.state != WEFT_OVERLAY_LEFT)
-		weft__join_remember(m, profile);
-	notify(m, &member);
-	weft__directory_release(m->directory, profile);
 }
 
 void weft__members_forget(struct weft__membership *m)

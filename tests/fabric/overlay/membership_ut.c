@@ -172,6 +172,79 @@ static void a_stalled_host_does_not_revive_one_that_left(void)
 	}
 }
 
+/* Host 1 sleeps while most hosts leave, and wakes up where it reaches only a host that joined after that. */
+static void a_joiner_is_not_told_that_departed_members_are_alive(void)
+{
+	for (unsigned int i = 0; i < 16; i++) {
+		unsigned int hosts = i % 2 ? 4 : 12, joiner = hosts - 1, news = 0;
+
+		cluster_open(hosts, i % 4 < 2 ? "hyparview" : "mesh", seed + i);
+		for (unsigned int host = 0; host < joiner; host++)
+			cluster_start(host, 0);
+		CU_ASSERT(cluster_reaches(cluster_is_stable, 2 * SECOND));
+		weft_overlay_sim_partition(cluster.sim, 1, 1);
+		weft_overlay_sim_pause(cluster.sim, 1, 60 * SECOND);
+		for (unsigned int host = 2; host < joiner; host++)
+			weft_overlay_sim_leave(cluster.sim, host);
+		cluster_run(58 * SECOND);
+		cluster_clear_events();
+		cluster.is_muted[0] = cluster.is_muted[1] = true;
+		cluster_start(joiner, 0);
+		cluster_run(SECOND);
+		weft_overlay_sim_kill(cluster.sim, 0);
+		weft_overlay_sim_partition(cluster.sim, 1, 0);
+		CU_ASSERT_EQUAL(weft_overlay_sim_join(cluster.sim, joiner, 1), 0);
+		cluster_run(10 * SECOND);
+		CU_ASSERT(cluster_is_stable());
+		CU_ASSERT_EQUAL(weft_overlay_sim_count(cluster.sim, joiner, WEFT_OVERLAY_LEFT), 0);
+		CU_ASSERT_EQUAL(weft_overlay_sim_state(cluster.sim, joiner, 2), -WEFT_ENOENT);
+		CU_ASSERT_EQUAL(weft_overlay_sim_state(cluster.sim, 1, 2), WEFT_OVERLAY_LEFT);
+		cluster_run(i < 2 ? 600 * SECOND : 0);
+		for (unsigned int host = 2; host < joiner; host++)
+			for (unsigned int reason = 0; reason <= WEFT_OVERLAY_EXPIRED; reason++)
+				news += cluster.events[host][reason];
+		CU_ASSERT_EQUAL(news, 0);
+		cluster_start(2, joiner);
+		CU_ASSERT(cluster_reaches(cluster_is_stable, 2 * SECOND));
+		CU_ASSERT(cluster.events[2][WEFT_OVERLAY_JOINED] == 1 && !cluster.events[2][WEFT_OVERLAY_RESTARTED]);
+		cluster_close();
+	}
+}
+
+static void note_incarnation(const struct weft_overlay_member *member, void *user)
+{
+	if (member->id == weft_overlay_sim_id(cluster.sim, 0))
+		*(uint64_t *)user = member->incarnation;
+}
+
+/* A new process on host 0 raises its incarnation only if it meets its predecessor's tombstone. */
+static void joiners_pass_a_tombstone_on_until_it_expires(void)
+{
+	for (unsigned int joiners = 10; joiners <= 20; joiners += 10) {
+		uint64_t incarnation = UINT64_MAX;
+
+		cluster_open(joiners + 2, "mesh", seed);
+		cluster_start(0, 1);
+		cluster_start(1, 1);
+		cluster_run(SECOND);
+		/* An incarnation above 0 makes the tombstone win whatever the boot ids are. */
+		weft_overlay_sim_pause(cluster.sim, 0, 3 * SECOND);
+		cluster_run(5 * SECOND);
+		weft_overlay_sim_leave(cluster.sim, 0);
+		for (unsigned int host = 2; host < joiners + 2; host++) {
+			cluster_start(host, host - 1);
+			cluster_run(SECOND);
+			weft_overlay_sim_leave(cluster.sim, host - 1);
+			cluster_run(30 * SECOND);
+		}
+		cluster_start(0, joiners + 1);
+		CU_ASSERT(cluster_reaches(cluster_is_stable, 2 * SECOND));
+		weft_overlay_sim_neighbours(cluster.sim, joiners + 1, note_incarnation, &incarnation);
+		CU_ASSERT(incarnation != UINT64_MAX && (incarnation > 0) == (joiners == 10));
+		cluster_close();
+	}
+}
+
 static void short_stalls_kill_nobody(void)
 {
 	struct weft_random random;
@@ -298,6 +371,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(partitions_heal_and_neither_side_loses_its_own),
 		SUITE_CASE(a_partition_heals_after_its_tombstones_and_seeds_are_gone),
 		SUITE_CASE(a_stalled_host_does_not_revive_one_that_left),
+		SUITE_CASE(a_joiner_is_not_told_that_departed_members_are_alive),
+		SUITE_CASE(joiners_pass_a_tombstone_on_until_it_expires),
 		SUITE_CASE(short_stalls_kill_nobody),
 		SUITE_CASE(a_sick_host_gets_nobody_evicted),
 		SUITE_CASE(a_half_connected_host_gets_nobody_evicted),
