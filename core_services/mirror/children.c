@@ -109,7 +109,7 @@ static int on_ack(struct mirror *mirror, struct mirror_child *child, const Pb__M
 	child->is_current = message->is_current;
 	if (!child->next_index)
 		child->next_index = message->index + 1;
-	return weft__mirror_take_presence(mirror, message->data, message->is_urgent);
+	return weft__mirror_on_child_reports(mirror, child, message);
 }
 
 static int on_propose(struct mirror *mirror, const Pb__MirrorMessage *message)
@@ -185,7 +185,7 @@ static void send_heartbeat(struct mirror *mirror, struct mirror_child *child)
 	Pb__MirrorMessage heartbeat = MIRROR_MESSAGE(HEARTBEAT);
 	void *members;
 	size_t members_bytes;
-	uint64_t hash;
+	uint64_t hash, acked[MIRROR_BATCHES];
 
 	weft__scratch_reset(&mirror->scratch);
 	members = weft__scratch_take(&mirror->scratch, RAFT_MEMBERSHIP_MAX_BYTES);
@@ -203,6 +203,9 @@ static void send_heartbeat(struct mirror *mirror, struct mirror_child *child)
 	heartbeat.index = mirror->lease.index;
 	heartbeat.leader = mirror->leader;
 	heartbeat.term = mirror->term;
+	heartbeat.acked = acked;
+	heartbeat.n_acked = weft__mirror_collect_acked(mirror, child, acked);
+	heartbeat.margin_ns = mirror->presence.margin_ns;
 	weft__mirror_send(mirror, &child->link, &heartbeat);
 }
 

@@ -30,6 +30,7 @@ int weft__mirror_open(const struct mirror_opts *opts, struct mirror **out)
 		mirror->opts = *opts;
 		weft_random_seed(&mirror->random, opts->seed);
 		mirror->ring.block_bytes = mirror->proposals.block_bytes = BATCHES_PER_BLOCK * opts->batch_bytes;
+		mirror->presence.batch = opts->seed / 2 + 1; /* a late acknowledgement must not match after a restart */
 		mirror->log = &mirror->ring;
 		mirror->membership = &mirror->members;
 		/* These take memory only as far as they are used. */
@@ -143,8 +144,8 @@ void weft__mirror_link_set(struct mirror_link *link, const char *name, const cha
 static bool is_valid(const struct mirror *mirror, const Pb__MirrorMessage *message)
 {
 	return message && message->group == mirror->opts.group && message->type != PB__MIRROR_MESSAGE__TYPE__NONE &&
-	       (unsigned int)message->type <= PB__MIRROR_MESSAGE__TYPE__PRESENCE && message->index <= INT64_MAX &&
-	       (message->attachment || message->type == PB__MIRROR_MESSAGE__TYPE__PRESENCE) &&
+	       (unsigned int)message->type <= PB__MIRROR_MESSAGE__TYPE__PRESENCE_ACK && message->index <= INT64_MAX &&
+	       (message->attachment || message->type >= PB__MIRROR_MESSAGE__TYPE__PRESENCE) &&
 	       weft__mirror_text_valid(message->name, RAFT_NAME_MAX) &&
 	       weft__mirror_text_valid(message->address, RAFT_ADDRESS_MAX) &&
 	       weft__mirror_text_valid(message->zone, MIRROR_ZONE_MAX);
@@ -160,7 +161,12 @@ int weft__mirror_receive(struct mirror *mirror, const char *name, const void *da
 	if (!is_valid(mirror, message))
 		return -WEFT_EPROTO;
 	if (message->type == PB__MIRROR_MESSAGE__TYPE__PRESENCE)
-		return mirror->presence.leads_since_ns ? weft__mirror_take_presence(mirror, message->data, false) : 0;
+		return weft__mirror_on_root_reports(mirror, name, message);
+	if (message->type == PB__MIRROR_MESSAGE__TYPE__PRESENCE_ACK) {
+		if (!mirror->is_mirror)
+			weft__mirror_on_acked(mirror, message);
+		return 0;
+	}
 	if (message->type == PB__MIRROR_MESSAGE__TYPE__ATTACH) {
 		weft__mirror_on_attach(mirror, name, message);
 		return 0;
@@ -225,7 +231,7 @@ void weft__mirror_status(const struct mirror *mirror, uint64_t now_ns, struct mi
 {
 	*out = (struct mirror_status){
 		.is_mirror = mirror->is_mirror,
-		.is_current = now_ns < mirror->lease.end_ns,
+		.is_current = now_ns < mirror_current_until(mirror),
 		.is_loading = mirror->loaded_bytes != 0,
 		.lease_end_ns = mirror->latest.end_ns,
 		.leader = now_ns < mirror->latest.end_ns ? mirror->leader : 0,

@@ -16,6 +16,7 @@
 #define MIRROR_NEVER UINT64_MAX
 /* Each data message takes this much of the window beyond its payload, which bounds how many the transport must queue. */
 #define MIRROR_MESSAGE_COST_BYTES 4096
+#define MIRROR_BATCHES 64 /* of reports in flight on one link; an older one is never acknowledged */
 #define MIRROR_MESSAGE(name) mirror_message(PB__MIRROR_MESSAGE__TYPE__##name)
 
 struct mirror_link {
@@ -30,6 +31,18 @@ struct mirror_lease {
 	uint64_t index, end_ns;
 };
 
+/* Reports that this member sent up in one message. Each batch is acknowledged by itself, since any may be lost. */
+struct mirror_batch {
+	uint64_t report_ns; /* when this mirror's own report was added; 0: it has none */
+	bool is_acked;
+};
+
+/* A child's batch that has yet to be acknowledged to it. */
+struct mirror_relay {
+	uint64_t number;  /* 0: unused */
+	uint64_t carrier; /* this member's batch that it went into; 0: stored here, on the leader */
+};
+
 struct mirror_child {
 	struct mirror_link link;
 	uint64_t id;
@@ -40,6 +53,7 @@ struct mirror_child {
 	uint64_t membership_hash; /* of the last one that it was sent */
 	uint64_t read_id;
 	enum { CHILD_READ_NONE, CHILD_READ_WAITING, CHILD_READ_IN_BARRIER, CHILD_READ_CONFIRMED } read;
+	struct mirror_relay relays[MIRROR_BATCHES];
 	uint32_t subtree_size;
 	bool is_current, heartbeat_due;
 };
@@ -60,6 +74,11 @@ struct mirror_reads {
 struct mirror_presence {
 	uint8_t *outgoing; /* a packed PresenceList */
 	size_t outgoing_bytes, max_bytes;
+	uint64_t batch;    /* the number that `outgoing` will have */
+	uint64_t flush_ns; /* when a mirror sends `outgoing` at the latest */
+	struct mirror_batch batches[MIRROR_BATCHES];
+	uint64_t acked_ns;  /* when this mirror made the latest report that the leader has acknowledged; 0: none */
+	uint64_t margin_ns; /* that leader's */
 	bool is_urgent;
 	uint64_t next_ns; /* when a mirror adds its own record, or a root forwards or expires them */
 	enum mirror_state reported;
@@ -89,7 +108,7 @@ struct mirror {
 	struct mirror_lease latest, goal; /* the goal stays until it is applied, so that it is reached under load */
 	uint64_t path[MIRROR_DEPTH_MAX + 1];
 	unsigned int depth;
-	uint64_t route_changes;
+	uint64_t route_changes, route_changed_ns;
 	uint64_t received_bytes, acked_bytes;
 	uint64_t loaded_bytes; /* 0: no snapshot is being loaded */
 	bool ack_due, was_current;
@@ -131,6 +150,18 @@ static inline bool mirror_link_is(const struct mirror_link *link, const char *na
 	return link->attachment && link->attachment == attachment && strcmp(link->name, name) == 0;
 }
 
+/* A mirror serves only while it has a lease and the leader is certain to count it as present. */
+static inline uint64_t mirror_current_until(const struct mirror *mirror)
+{
+	const struct mirror_presence *presence = &mirror->presence;
+
+	if (!mirror->is_mirror)
+		return mirror->lease.end_ns;
+	return presence->acked_ns
+		       ? MIN(mirror->lease.end_ns, presence->acked_ns + MIRROR_SILENT_NS + presence->margin_ns)
+		       : 0;
+}
+
 /* mirror.c */
 /* Fills in the group and the attachment. */
 void weft__mirror_send(struct mirror *mirror, const struct mirror_link *to, Pb__MirrorMessage *message);
@@ -164,8 +195,14 @@ void weft__mirror_candidate_failed(struct mirror *mirror);
 uint64_t weft__mirror_poll_search(struct mirror *mirror);
 
 /* presence.c */
-/* Records from below: the leader stores them, and others queue them. */
-int weft__mirror_take_presence(struct mirror *mirror, ProtobufCBinaryData list, bool is_urgent);
+/* Reports from below: the leader stores them, and others queue them. */
+int weft__mirror_on_child_reports(struct mirror *mirror, struct mirror_child *child, const Pb__MirrorMessage *ack);
+int weft__mirror_on_root_reports(struct mirror *mirror, const char *name, const Pb__MirrorMessage *message);
+/* Empties the queue, whether or not it has been sent. */
+void weft__mirror_next_batch(struct mirror *mirror);
+void weft__mirror_on_acked(struct mirror *mirror, const Pb__MirrorMessage *message);
+/* Returns how many of the child's batches have reached the leader since the last call. */
+size_t weft__mirror_collect_acked(struct mirror *mirror, struct mirror_child *child, uint64_t out[MIRROR_BATCHES]);
 /* Queues this mirror's own record if that is due. */
 void weft__mirror_report(struct mirror *mirror);
 uint64_t weft__mirror_poll_presence(struct mirror *mirror);

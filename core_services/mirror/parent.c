@@ -11,7 +11,7 @@ void weft__mirror_drop_parent(struct mirror *mirror)
 	mirror->depth = 0;
 	mirror->received_bytes = mirror->acked_bytes = 0;
 	mirror->forwarded_index = mirror->proposals.last_index;
-	mirror->presence.outgoing_bytes = 0;
+	weft__mirror_next_batch(mirror);
 	mirror->presence.next_ns = 0;
 }
 
@@ -27,6 +27,7 @@ static void take_path(struct mirror *mirror, const Pb__MirrorMessage *heartbeat)
 	mirror->leader = heartbeat->leader;
 	mirror->term = heartbeat->term;
 	mirror->route_changes++;
+	mirror->route_changed_ns = mirror->now_ns;
 	mirror->heartbeat_ns = 0;
 	mirror->presence.next_ns = 0;
 }
@@ -55,6 +56,7 @@ static int on_heartbeat(struct mirror *mirror, const Pb__MirrorMessage *heartbea
 	if (members->len)
 		(void)weft__raft_membership_decode(members->data, members->len, &mirror->members);
 	take_path(mirror, heartbeat);
+	weft__mirror_on_acked(mirror, heartbeat);
 	end_ns = heartbeat->time_ns + MIN(heartbeat->lease_ns, mirror->now_ns - heartbeat->time_ns + MIRROR_LEASE_NS);
 	if (heartbeat->lease_ns && end_ns > mirror->latest.end_ns)
 		mirror->latest = (struct mirror_lease){heartbeat->index, end_ns};
@@ -168,7 +170,7 @@ static void advance_lease(struct mirror *mirror)
 		mirror->heartbeat_ns = 0;
 	}
 	mirror->goal = mirror->latest;
-	mirror->was_current |= mirror->now_ns < mirror->lease.end_ns;
+	mirror->was_current |= mirror->now_ns < mirror_current_until(mirror);
 }
 
 static void send_ack(struct mirror *mirror)
@@ -184,14 +186,16 @@ static void send_ack(struct mirror *mirror)
 	FOR_EACH_CHILD(child, mirror)
 		ack.subtree_size += child->subtree_size;
 	ack.data = mirror_bytes(presence->outgoing, presence->outgoing_bytes);
+	ack.batch = presence->batch;
 	ack.is_urgent = presence->is_urgent;
 	weft__mirror_send(mirror, &mirror->parent, &ack);
-	presence->outgoing_bytes = 0;
-	presence->is_urgent = mirror->ack_due = false;
+	weft__mirror_next_batch(mirror);
+	mirror->ack_due = false;
 }
 
 uint64_t weft__mirror_poll_parent(struct mirror *mirror)
 {
+	const struct mirror_presence *presence = &mirror->presence;
 	uint64_t deadline_ns;
 
 	if (mirror->parent.attachment && mirror->now_ns >= mirror->parent.heard_ns + MIRROR_SILENT_NS)
@@ -199,14 +203,17 @@ uint64_t weft__mirror_poll_parent(struct mirror *mirror)
 	advance_lease(mirror);
 	advance_reads(mirror);
 	deadline_ns = weft__mirror_poll_search(mirror);
-	if (mirror->now_ns < mirror->lease.end_ns) /* the host must notice when it ends */
-		deadline_ns = MIN(deadline_ns, mirror->lease.end_ns);
+	if (mirror->now_ns < mirror_current_until(mirror)) /* the host must notice when it ends */
+		deadline_ns = MIN(deadline_ns, mirror_current_until(mirror));
 	if (!mirror->parent.attachment)
 		return deadline_ns;
 	send_proposals(mirror);
 	weft__mirror_report(mirror);
-	if (mirror->ack_due || mirror->presence.is_urgent ||
+	if (mirror->ack_due || presence->is_urgent ||
+	    (presence->outgoing_bytes && mirror->now_ns >= presence->flush_ns) ||
 	    mirror->received_bytes - mirror->acked_bytes >= mirror->opts.window_bytes / 4)
 		send_ack(mirror);
+	if (presence->outgoing_bytes)
+		deadline_ns = MIN(deadline_ns, presence->flush_ns);
 	return MIN(deadline_ns, mirror->parent.heard_ns + MIRROR_SILENT_NS);
 }

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Which mirrors are alive. Each one reports itself periodically, records are batched on their way up the tree, and only the leader
- * keeps a table of them. Nothing is written to the log.
+ * keeps a table of them. Nothing is written to the log. Acknowledgements retrace the batches' path down the tree.
  */
 #include "mirror/mirror_private.h"
 
 #include <stdlib.h>
 
 #define REPORT_NS (400 * MIRROR_MS) /* with every second heartbeat */
+#define FLUSH_NS (20 * MIRROR_MS)   /* short, so that a report from any depth is acknowledged in time */
 #define FORGET_NS (60000 * MIRROR_MS)
 
 /* The position of the first record that does not sort before this name and id. */
@@ -84,34 +85,123 @@ static int store(struct mirror *mirror, const Pb__Presence *report)
 	return 0;
 }
 
-int weft__mirror_take_presence(struct mirror *mirror, ProtobufCBinaryData list, bool is_urgent)
+static int store_list(struct mirror *mirror, ProtobufCBinaryData list)
 {
-	struct mirror_presence *presence = &mirror->presence;
-	const Pb__PresenceList *reports;
+	const Pb__PresenceList *reports = pb__presence_list__unpack(&mirror->scratch.allocator, list.len, list.data);
 	int rc = 0;
 
-	if (!list.len)
-		return 0;
-	if (!presence->leads_since_ns) {
-		if ((mirror->parent.attachment || !mirror->is_mirror) &&
-		    list.len <= presence->max_bytes - presence->outgoing_bytes) {
-			memcpy(presence->outgoing + presence->outgoing_bytes, list.data, list.len);
-			presence->outgoing_bytes += list.len;
-			presence->is_urgent |= is_urgent || presence->outgoing_bytes >= presence->max_bytes / 4;
-		}
-		return 0;
-	}
-	reports = pb__presence_list__unpack(&mirror->scratch.allocator, list.len, list.data);
 	for (size_t i = 0; reports && i < reports->n_records; i++)
 		rc = store(mirror, reports->records[i]) ?: rc;
 	return reports ? rc : -WEFT_EPROTO;
+}
+
+/* false: the list is dropped. */
+static bool enqueue(struct mirror *mirror, ProtobufCBinaryData list, bool is_urgent)
+{
+	struct mirror_presence *presence = &mirror->presence;
+
+	if ((mirror->is_mirror && !mirror->parent.attachment) ||
+	    presence->outgoing_bytes + list.len > presence->max_bytes)
+		return false;
+	if (!presence->outgoing_bytes)
+		presence->flush_ns = mirror->now_ns + FLUSH_NS;
+	memcpy(presence->outgoing + presence->outgoing_bytes, list.data, list.len);
+	presence->outgoing_bytes += list.len;
+	presence->is_urgent |= is_urgent || presence->outgoing_bytes >= presence->max_bytes / 4;
+	return true;
+}
+
+void weft__mirror_next_batch(struct mirror *mirror)
+{
+	struct mirror_presence *presence = &mirror->presence;
+
+	if (presence->outgoing_bytes) {
+		presence->batch++;
+		presence->batches[presence->batch % MIRROR_BATCHES] = (struct mirror_batch){0};
+	}
+	presence->outgoing_bytes = 0;
+	presence->is_urgent = false;
+}
+
+int weft__mirror_on_child_reports(struct mirror *mirror, struct mirror_child *child, const Pb__MirrorMessage *ack)
+{
+	struct mirror_relay *relay = &child->relays[ack->batch % MIRROR_BATCHES];
+
+	if (!ack->data.len)
+		return 0;
+	if (mirror->presence.leads_since_ns) {
+		if (store_list(mirror, ack->data) < 0)
+			return -WEFT_EPROTO;
+		*relay = (struct mirror_relay){ack->batch, 0};
+	} else if (enqueue(mirror, ack->data, ack->is_urgent)) {
+		*relay = (struct mirror_relay){ack->batch, mirror->presence.batch};
+	}
+	return 0;
+}
+
+int weft__mirror_on_root_reports(struct mirror *mirror, const char *name, const Pb__MirrorMessage *message)
+{
+	Pb__MirrorMessage reply = MIRROR_MESSAGE(PRESENCE_ACK);
+	uint64_t batch = message->batch;
+	struct mirror_link link;
+
+	if (!mirror->presence.leads_since_ns)
+		return 0;
+	if (store_list(mirror, message->data) < 0)
+		return -WEFT_EPROTO;
+	reply.acked = &batch;
+	reply.n_acked = 1;
+	reply.margin_ns = mirror->opts.margin_ns;
+	weft__mirror_link_set(&link, name, "", 0);
+	weft__mirror_send(mirror, &link, &reply);
+	return 0;
+}
+
+/* NULL: it has not been sent, or is too old. */
+static struct mirror_batch *sent_batch(struct mirror_presence *presence, uint64_t number)
+{
+	return number < presence->batch && presence->batch - number < MIRROR_BATCHES
+		       ? &presence->batches[number % MIRROR_BATCHES]
+		       : NULL;
+}
+
+void weft__mirror_on_acked(struct mirror *mirror, const Pb__MirrorMessage *message)
+{
+	struct mirror_presence *presence = &mirror->presence;
+
+	for (size_t i = 0; i < message->n_acked; i++) {
+		struct mirror_batch *batch = sent_batch(presence, message->acked[i]);
+
+		if (!batch)
+			continue;
+		batch->is_acked = true;
+		presence->acked_ns = MAX(presence->acked_ns, batch->report_ns);
+		presence->margin_ns = message->margin_ns;
+		if (mirror->is_mirror)
+			mirror->heartbeat_ns = 0;
+	}
+}
+
+size_t weft__mirror_collect_acked(struct mirror *mirror, struct mirror_child *child, uint64_t out[MIRROR_BATCHES])
+{
+	size_t count = 0;
+
+	for (struct mirror_relay *relay = child->relays; relay < child->relays + MIRROR_BATCHES; relay++) {
+		const struct mirror_batch *carrier = sent_batch(&mirror->presence, relay->carrier);
+
+		if (relay->number && (!relay->carrier || (carrier && carrier->is_acked))) {
+			out[count++] = relay->number;
+			relay->number = 0;
+		}
+	}
+	return count;
 }
 
 static enum mirror_state own_state(const struct mirror *mirror)
 {
 	if (mirror->loaded_bytes || !mirror->was_current)
 		return MIRROR_RESTORING;
-	return mirror->now_ns < mirror->lease.end_ns ? MIRROR_CURRENT : MIRROR_LAGGING;
+	return mirror->now_ns < mirror_current_until(mirror) ? MIRROR_CURRENT : MIRROR_LAGGING;
 }
 
 /* After a change of route or state the record is urgent: the leader may know nothing of this mirror yet. */
@@ -137,8 +227,8 @@ void weft__mirror_report(struct mirror *mirror)
 	report.parent = mirror->parent.name;
 	list.records = &reports;
 	list.n_records = 1;
-	(void)weft__mirror_take_presence(mirror, mirror_bytes(packed, pb__presence_list__pack(&list, packed)),
-					 is_urgent);
+	if (enqueue(mirror, mirror_bytes(packed, pb__presence_list__pack(&list, packed)), is_urgent))
+		presence->batches[presence->batch % MIRROR_BATCHES].report_ns = mirror->now_ns;
 }
 
 void weft__mirror_forget_records(struct mirror *mirror)
@@ -196,6 +286,8 @@ uint64_t weft__mirror_poll_presence(struct mirror *mirror)
 		weft__mirror_forget_records(mirror);
 	else if (!presence->leads_since_ns)
 		presence->leads_since_ns = mirror->now_ns;
+	if (presence->leads_since_ns)
+		presence->margin_ns = mirror->opts.margin_ns;
 	if (mirror->now_ns < presence->next_ns && !presence->is_urgent)
 		return presence->outgoing_bytes ? presence->next_ns : MIRROR_NEVER;
 	expire(mirror);
@@ -203,10 +295,10 @@ uint64_t weft__mirror_poll_presence(struct mirror *mirror)
 	if (presence->outgoing_bytes && leader && !presence->leads_since_ns) {
 		weft__mirror_link_set(&link, leader->name, leader->address, 0);
 		message.data = mirror_bytes(presence->outgoing, presence->outgoing_bytes);
+		message.batch = presence->batch;
 		weft__mirror_send(mirror, &link, &message);
 	}
-	presence->outgoing_bytes = 0;
-	presence->is_urgent = false;
+	weft__mirror_next_batch(mirror);
 	presence->next_ns = mirror->now_ns + MIRROR_HEARTBEAT_NS / 2;
 	return MIRROR_NEVER;
 }

@@ -11,6 +11,7 @@
 /* A lease that has not been renewed for so long starts a search. Deeper mirrors wait, since an ancestor may move them all. */
 #define OVERDUE_NS (600 * MIRROR_MS)
 #define OVERDUE_PER_LEVEL_NS (200 * MIRROR_MS)
+#define UNACKED_NS (1500 * MIRROR_MS) /* the same for reports that the leader has not acknowledged */
 #define REPLY_TIMEOUT_NS (300 * MIRROR_MS)
 #define PAUSE_MIN_NS (4 * MIRROR_MS)
 #define DOUBLINGS_MAX 7u
@@ -104,14 +105,17 @@ uint64_t weft__mirror_poll_search(struct mirror *mirror)
 {
 	uint64_t overdue_ns = MIN(OVERDUE_NS + mirror->depth * OVERDUE_PER_LEVEL_NS, MIRROR_LEASE_NS);
 	uint64_t margin_ns = MIRROR_LEASE_NS - overdue_ns;
+	uint64_t unacked_ns = MAX(mirror->presence.acked_ns, mirror->route_changed_ns) + UNACKED_NS +
+			      mirror->depth * OVERDUE_PER_LEVEL_NS;
 	struct mirror_search *search = &mirror->search;
 	const struct raft_member *root;
 
-	if (mirror->parent.attachment && mirror->now_ns + margin_ns < mirror->latest.end_ns) {
+	if (mirror->parent.attachment && mirror->now_ns + margin_ns < mirror->latest.end_ns &&
+	    mirror->now_ns < unacked_ns) {
 		weft__mirror_detach(mirror, &search->candidate);
 		search->failures = search->position = 0;
 		search->next_ns = 0;
-		return mirror->latest.end_ns - margin_ns;
+		return MIN(mirror->latest.end_ns - margin_ns, unacked_ns);
 	}
 	if (mirror->now_ns < search->next_ns)
 		return search->next_ns;

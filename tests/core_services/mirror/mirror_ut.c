@@ -156,6 +156,65 @@ static void a_chain_that_is_cut_off_is_stale_before_the_leader_misses_it(void)
 	tree_close();
 }
 
+/* The feed and the leases keep coming down. tree_run asserts that no mirror is current while the leader misses it. */
+static void a_mirror_whose_reports_do_not_arrive_stops_serving(void)
+{
+	for (uint64_t seed = 0; seed < 12; seed++) {
+		size_t queue_bytes;
+
+		tree_open(seed, 3, 2, NULL);
+		grow(20);
+		queue_bytes = MIRRORS->mirror->presence.max_bytes;
+		/* The short queue passes a child's own report, and loses the batches of its descendants. */
+		for (struct tree_host *host = tree.hosts; host < MIRRORS; host++) {
+			if (seed % 3 == 0)
+				host->mirror->presence.max_bytes = 32;
+			else
+				host->uplink = seed % 3 == 1 ? TREE_LOSES : TREE_DELAYS;
+		}
+		CU_ASSERT(!run_undisturbed(8000) || seed % 3 == 0); /* past a short queue, moving may be enough */
+		for (struct tree_host *host = tree.hosts; host < MIRRORS; host++) {
+			host->mirror->presence.max_bytes = queue_bytes;
+			host->uplink = TREE_FORWARDS;
+		}
+		tree_run(5000 * MS);
+		CU_ASSERT(is_settled());
+		tree_close();
+	}
+}
+
+static void mirrors_leave_a_root_that_cannot_forward_reports(void)
+{
+	tree_open(11, 3, 3, NULL);
+	grow(20);
+	CU_ASSERT(tree_status(&tree.hosts[1]).child_count > 0);
+	tree.hosts[1].uplink = TREE_LOSES;
+	tree_run(10000 * MS);
+	CU_ASSERT(is_settled() && !tree_status(&tree.hosts[1]).child_count);
+	tree_close();
+}
+
+static void an_election_does_not_disturb_a_deep_tree(void)
+{
+	tree_open(12, 2, 1, NULL);
+	tree.hosts[1].is_paused = true;
+	for (unsigned int i = 0; i < 14; i++)
+		grow(1);
+	CU_ASSERT_EQUAL(tree_status(deepest()).depth, 14);
+	tree.hosts[1].is_paused = false;
+	for (unsigned int i = 1; i <= 4; i++) {
+		tree_elect(NULL);
+		for (unsigned int ms = 0; ms < 3000; ms += 10) {
+			if (ms == 900)
+				tree_elect(&tree.hosts[i % 2]);
+			tree_run(10 * MS);
+			for (const struct tree_host *host = MIRRORS; host < END; host++)
+				CU_ASSERT(tree_status(host).is_current);
+		}
+	}
+	tree_close();
+}
+
 static void a_long_election_timeout_delays_the_absence_of_a_mirror(void)
 {
 	tree_open(10, 1, 1, NULL);
@@ -299,6 +358,8 @@ static void disturb(void)
 			host->is_cut_off = host != tree.leader && draw(3) == 0;
 	} else if (what == 3) {
 		tree.delay_max_ns = draw(4) ? 10 * MS : 400 * MS;
+	} else if (host->is_root) {
+		host->uplink = draw(3);
 	}
 }
 
@@ -321,6 +382,7 @@ static void run_seed(uint64_t seed)
 	tree.delay_max_ns = 10 * MS;
 	for (struct tree_host *host = tree.hosts; host < END; host++) {
 		host->is_paused = host->is_cut_off = false;
+		host->uplink = TREE_FORWARDS;
 		if (!host->mirror)
 			tree_restart(host);
 	}
@@ -350,6 +412,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_parent_that_dies_or_stops_disturbs_no_other_mirror),
 		SUITE_CASE(an_election_leaves_the_tree_as_it_is),
 		SUITE_CASE(a_chain_that_is_cut_off_is_stale_before_the_leader_misses_it),
+		SUITE_CASE(a_mirror_whose_reports_do_not_arrive_stops_serving),
+		SUITE_CASE(mirrors_leave_a_root_that_cannot_forward_reports),
+		SUITE_CASE(an_election_does_not_disturb_a_deep_tree),
 		SUITE_CASE(a_long_election_timeout_delays_the_absence_of_a_mirror),
 		SUITE_CASE(only_a_mirror_that_is_far_behind_gets_a_snapshot),
 		SUITE_CASE(a_zone_is_fed_from_within_or_by_one_link),

@@ -54,7 +54,7 @@ static void on_send(void *user, const char *name, const char *address, enum mirr
 	struct tree_host *to = named(name);
 
 	(void)address;
-	if (to && to->mirror)
+	if (to && to->mirror && !(to->is_root && ((struct tree_host *)user)->uplink == TREE_LOSES))
 		post(user, to, lane, data, len_bytes);
 }
 
@@ -313,7 +313,8 @@ static void deliver(void)
 		struct tree_host *to = packet->to;
 		int rc = 0;
 
-		if (packet->due_ns > tree.now_ns || to->is_paused || to->is_cut_off != packet->from->is_cut_off)
+		if (packet->due_ns > tree.now_ns || to->is_paused || to->is_cut_off != packet->from->is_cut_off ||
+		    (to->is_root && packet->from->uplink == TREE_DELAYS))
 			continue;
 		if (packet->len_bytes)
 			rc = weft__mirror_receive(to->mirror, packet->from->self.name, packet->data, packet->len_bytes,
@@ -374,6 +375,8 @@ static void check(const struct tree_host *host)
 		    host->state.hash == tree.hashes[index]);
 	WEFT_ASSERT(!status.is_current || index == tree.log.last_index ||
 		    tree.now_ns <= tree.committed_ns[index + 1] + MIRROR_LEASE_NS);
+	WEFT_ASSERT(!status.is_current || !tree.leader ||
+		    weft__mirror_is_present(tree.leader->mirror, host->self.id, host->self.name, tree.now_ns));
 }
 
 void tree_run(uint64_t duration_ns)

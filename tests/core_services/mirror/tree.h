@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Roots and mirrors under a virtual clock. Raft is one shared log, which a root has at once unless it is cut off. Each step asserts
- * that no mirror's state differs from that log, is current beyond its lease, or answers a read too early.
+ * that no mirror's state differs from that log, is current beyond its lease or while the leader misses it, or answers a read too
+ * early.
  */
 #ifndef TESTS_MIRROR_TREE_H
 #define TESTS_MIRROR_TREE_H
@@ -24,6 +25,7 @@ struct tree_host {
 	const char *zone;
 	struct mirror *mirror; /* NULL: dead */
 	bool is_root, is_paused, is_cut_off, has_input, in_barrier;
+	enum { TREE_FORWARDS, TREE_LOSES, TREE_DELAYS } uplink; /* what happens to a root's messages to other roots */
 	uint64_t deadline_ns;
 	struct tree_state state, saving, loading;
 	unsigned int saved_pieces, snapshots_loaded;
