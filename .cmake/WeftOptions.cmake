@@ -23,11 +23,14 @@ set(WEFT_SANITIZE "" CACHE STRING "Sanitizers for the whole build: address,undef
 set(WEFT_CONTROL_PLANE ${control_plane_default} CACHE STRING
     "Build libweft-control, libweft-discovery, weft and weftd: ON, OFF, or AUTO (if their packages are installed)")
 set_property(CACHE WEFT_CONTROL_PLANE PROPERTY STRINGS ON OFF AUTO)
+set(WEFT_CACHE AUTO CACHE STRING
+    "Build libweft-cache without the control plane, which always includes it: ON, OFF, or AUTO (if libcrypto is installed)")
+set_property(CACHE WEFT_CACHE PROPERTY STRINGS ON OFF AUTO)
 
 # Lists in OUT the Debian packages that the control plane needs and that are not installed.
 function(weft_missing_control_packages out)
-  set(modules libprotobuf-c liburing yaml-0.1 libcurl>=7.87 jansson)
-  set(packages libprotobuf-c-dev liburing-dev libyaml-dev libcurl4-openssl-dev libjansson-dev)
+  set(modules libprotobuf-c liburing yaml-0.1 libcurl>=7.87 jansson libcrypto)
+  set(packages libprotobuf-c-dev liburing-dev libyaml-dev libcurl4-openssl-dev libjansson-dev libssl-dev)
   set(missing "")
   foreach(module package IN ZIP_LISTS modules packages)
     pkg_check_modules(WEFT_${package} QUIET ${module})
@@ -53,6 +56,18 @@ if(WEFT_CONTROL_PLANE)
   else()
     message(FATAL_ERROR "weft's control plane and commands need these packages (Debian's names): ${missing}\n"
                         "Install them, or build the messaging library alone with -DWEFT_CONTROL_PLANE=OFF.")
+  endif()
+endif()
+
+set(WEFT_CACHE_ACTIVE ${WEFT_CONTROL_PLANE_ACTIVE}) # weft and weftd need it
+if(WEFT_CACHE AND NOT WEFT_CACHE_ACTIVE)
+  pkg_check_modules(WEFT_libssl-dev QUIET libcrypto)
+  if(WEFT_libssl-dev_FOUND)
+    set(WEFT_CACHE_ACTIVE ON)
+  elseif(WEFT_CACHE STREQUAL "AUTO")
+    message(STATUS "weft: building without libweft-cache. For it, install: libssl-dev")
+  else()
+    message(FATAL_ERROR "libweft-cache needs libcrypto (Debian: libssl-dev). Install it, or use -DWEFT_CACHE=OFF.")
   endif()
 endif()
 

@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the holder offers to the code that moves blobs between hosts, and what it asks of that code.
+ *
+ * Everything runs on the holder's worker. The holder never calls back from inside one of these functions. A negative status,
+ * in either direction, comes with weft_last_error.
+ */
+#ifndef CACHE_HOLDER_REMOTE_H
+#define CACHE_HOLDER_REMOTE_H
+
+#include "common/id.h"
+
+#include <weft/cache_holder.h>
+
+/* Who owns a blob, and whether other users may read it. */
+struct cache_access {
+	uint32_t owner;
+	bool shared;
+};
+
+/* ---- requests of local clients ---- */
+
+/* A get that missed, or a broadcast. The holder owns it; it is valid until it is done or cancelled. */
+struct cache_remote_request {
+	struct weft_blob_id id;
+	uint32_t uid;          /* who asks */
+	const char *members;   /* broadcast: names separated by commas, unchecked; "" for all */
+	bool pin;              /* broadcast */
+	struct weft_list link; /* the remote's, like user */
+	void *user;
+};
+
+struct cache_remote_ops {
+	/* Called for each get that misses, so several may ask for one blob. After success the holder looks again. */
+	void (*fetch)(void *user, struct cache_remote_request *request);
+	/* The blob need not be on this host. */
+	void (*broadcast)(void *user, struct cache_remote_request *request);
+	/* The client has gone or given up. Forget the request, and do not call done. */
+	void (*cancel)(void *user, struct cache_remote_request *request);
+	/* A blob has become available here, or no longer is. May be NULL. Must not call the holder. */
+	void (*changed)(void *user, const struct weft_blob_id *id, bool present);
+};
+
+/* Keeps ops. Before setting NULL, end all requests and release all references and partial blobs. */
+void weft__holder_set_remote(struct weft_cache_holder *holder, const struct cache_remote_ops *ops, void *user);
+struct weft_worker *weft__holder_worker(const struct weft_cache_holder *holder);
+/* For adding to served_bytes and transfer_copied_bytes. The holder counts the rest. */
+struct weft_cache_stats *weft__holder_stats(struct weft_cache_holder *holder);
+
+/* May be called often: the holder limits what it sends. */
+void weft__remote_request_progress(struct cache_remote_request *request, uint64_t done_bytes, uint64_t total_bytes);
+/* May be called from inside fetch or broadcast. host_count is a broadcast's result. */
+void weft__remote_request_done(struct cache_remote_request *request, int status, uint64_t host_count);
+
+/* ---- reading ---- */
+
+/* A blob's content. While it is referenced, it is not evicted and all of this stays valid. */
+struct cache_ref {
+	struct weft_blob_id id;
+	uint64_t size_bytes;
+	const uint8_t *data;
+	const struct cache_digest *digests; /* one per chunk */
+	struct cache_access access;
+};
+
+/* -WEFT_ENOENT if there is no complete blob that uid may read; -WEFT_ENOMEM. */
+int weft__holder_acquire(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
+			 struct cache_ref **out);
+void weft__holder_release(struct cache_ref *ref);
+/* As weft_cache_pin by that user. */
+int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned);
+
+/* ---- writing ---- */
+
+/* A blob that is filled chunk by chunk. Clients see nothing of it until all chunks are verified. */
+struct cache_partial;
+
+/* Each may close the partial blob. */
+struct cache_partial_ops {
+	/* Room has been made and the memory is allocated, or not: -WEFT_ENOSPC, -WEFT_EQUOTA, -WEFT_ENOMEM. */
+	void (*ready)(void *user, int status);
+	/* A chunk that is not valid may be written and verified again. */
+	void (*verified)(void *user, uint64_t index, bool valid);
+	/* Follows the last valid chunk, or ready if there are no chunks: the blob is sealed and visible. */
+	void (*complete)(void *user, int status);
+};
+
+/* Copies digests, keeps ops. -WEFT_EPROTO if size and digests do not make the id; -WEFT_ENOMEM. */
+int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint64_t size_bytes,
+		       const struct cache_digest *digests, struct cache_access access,
+		       const struct cache_partial_ops *ops, void *user, struct cache_partial **out);
+/* Where to write a chunk. NULL before ready, and while the chunk is being verified or is valid: do not write to it then. */
+void *weft__partial_chunk(struct cache_partial *partial, uint64_t index);
+/* Hashes a written chunk on the background thread; verified follows. */
+void weft__partial_verify(struct cache_partial *partial, uint64_t index);
+bool weft__partial_has(const struct cache_partial *partial, uint64_t index);
+/* For serving valid chunks. Its data is set from ready on, and stays valid until close, also after complete. Borrowed. */
+const struct cache_ref *weft__partial_ref(const struct cache_partial *partial);
+/* Required in every case. Discards an incomplete blob; a complete one can be evicted from now on. No callback follows. */
+void weft__partial_close(struct cache_partial *partial);
+
+#endif

@@ -1,0 +1,9 @@
+# SPDX-License-Identifier: Apache-2.0
+# An archive, so that a test links only the parts that it uses.
+add_library(weft_test_cache STATIC $<TARGET_OBJECTS:weft_cache_objects>)
+target_include_directories(weft_test_cache INTERFACE "${PROJECT_SOURCE_DIR}/fabric/cache")
+target_link_libraries(weft_test_cache INTERFACE PkgConfig::CRYPTO m)
+
+if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/transfer/CMakeLists.txt")
+  add_subdirectory(transfer)
+endif()
