@@ -258,13 +258,23 @@ void shm_foreign_hang_up(int fd, int64_t who)
 		close_aside(fd, who, false);
 }
 
-void weft_socket_hang_up(int fd)
+static int64_t peer_of(int fd)
 {
 	struct ucred cred = {0};
 	socklen_t len = sizeof cred;
 
 	(void)getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &cred, &len);
-	shm_foreign_hang_up(fd, shm_who_is(fd, &(struct weft_peer_identity){.pid = cred.pid, .uid = cred.uid}));
+	return shm_who_is(fd, &(struct weft_peer_identity){.pid = cred.pid, .uid = cred.uid});
+}
+
+void weft_socket_hang_up(int fd)
+{
+	shm_foreign_hang_up(fd, peer_of(fd));
+}
+
+void weft_socket_close_received(int socket_fd, int fd)
+{
+	shm_foreign_close(fd, peer_of(socket_fd));
 }
 
 void shm_foreign_drop_bell(int fd, int64_t who)

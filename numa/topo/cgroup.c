@@ -245,3 +245,48 @@ void weft_cgroup_read(const char *root, struct weft_cgroup *out)
 		}
 	free(mounts);
 }
+
+/* The number after key, which starts with a newline, in a file of "key value" lines; 0 if there is none. */
+static uint64_t field_of(const char *text, const char *key)
+{
+	const char *at = strstr(text, key);
+
+	return at ? strtoull(at + strlen(key), NULL, 10) : 0;
+}
+
+static uint64_t available_in(const char *root, const struct hierarchy *h, const char *group, int version)
+{
+	uint64_t limit = number_of(root, h, group, version == 2 ? "memory.max" : "memory.limit_in_bytes");
+	uint64_t used, page_cache = 0;
+	char text[8192] = "\n";
+
+	if (limit == WEFT_UNLIMITED)
+		return limit;
+	used = number_of(root, h, group, version == 2 ? "memory.current" : "memory.usage_in_bytes");
+	/* Not "file" or "cache": those include shared memory, which cannot be dropped. */
+	if (read_group(root, h, group, "memory.stat", text + 1, sizeof text - 1) == 0)
+		page_cache = field_of(text, version == 2 ? "\ninactive_file " : "\ntotal_inactive_file ") +
+			     field_of(text, version == 2 ? "\nactive_file " : "\ntotal_active_file ");
+	return used == WEFT_UNLIMITED ? limit : left_of(limit, left_of(used, page_cache));
+}
+
+uint64_t weft_cgroup_memory_available(const char *root)
+{
+	const size_t size_bytes = 1 << 18;
+	char *text = malloc(size_bytes);
+	uint64_t least = WEFT_UNLIMITED;
+	struct hierarchy h;
+
+	if (!text)
+		return 0;
+	if (weft__topo_read_file(root, "/proc/meminfo", text, size_bytes) == 0 && strstr(text, "\nMemAvailable:"))
+		least = field_of(text, "\nMemAvailable:") * 1024;
+	if (weft__topo_read_file(root, "/proc/self/mountinfo", text, size_bytes) == 0)
+		for (int version = 1; version <= 2; version++) {
+			find_hierarchy(root, text, version == 1 ? "memory" : NULL, &h);
+			for (bool more = h.found; more; more = parent_of(h.group))
+				lower(&least, available_in(root, &h, h.group, version));
+		}
+	free(text);
+	return least;
+}

@@ -2,6 +2,7 @@
 add_library(weft_test_pair OBJECT pair.c)
 target_include_directories(weft_test_pair PUBLIC "${PROJECT_SOURCE_DIR}/tests")
 target_link_libraries(weft_test_pair PUBLIC weft_fabric weft_drivers weft_numa weft_base weft_test_support PkgConfig::CUNIT)
+add_subdirectory(cache)
 add_subdirectory(channel)
 add_subdirectory(link)
 add_subdirectory(mesh)

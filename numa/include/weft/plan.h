@@ -44,6 +44,11 @@ struct weft_cpu_limits {
  * every path ("" or NULL: the real ones). What cannot be read counts as no limit. Borrows root. Thread: any.
  */
 WEFT_API void weft_cgroup_read(const char *root, struct weft_cgroup *out);
+/*
+ * How much more this process can allocate without an out-of-memory kill: the least that the host or any level of its cgroup has
+ * left, with page cache counted as free. WEFT_UNLIMITED if nothing can be read. Borrows root, as above. Thread: any.
+ */
+WEFT_API uint64_t weft_cgroup_memory_available(const char *root);
 /* No limits at all: for plans of machines that are not this one. Thread: any. */
 WEFT_API void weft_cpu_limits_none(struct weft_cpu_limits *out);
 /*
