@@ -17,8 +17,8 @@ struct weft_cache_holder;
 struct weft_cache_name_call;
 
 /*
- * Where names are stored. The holder has checked the name and the user's rights. get and set end with exactly one
- * weft_cache_name_call_done, at once or later, and borrow their arguments until then. Called on the holder's worker.
+ * Where names are stored. The holder has checked the name and the user's rights. Each function ends with exactly one
+ * weft_cache_name_call_done, at once or later, and borrows its arguments until then. Called on the holder's worker.
  */
 struct weft_cache_name_backend {
 	size_t size; /* sizeof this struct */
@@ -28,8 +28,8 @@ struct weft_cache_name_backend {
 	 * if_version (0: the name does not exist); else -WEFT_ECONFLICT. The result is the new value */
 	void (*set)(void *user, const char *name, const struct weft_cache_name *value, uint64_t if_version,
 		    struct weft_cache_name_call *call);
-	/* Visits all names before it returns 0, visit's result or an error */
-	int (*list)(void *user, weft_cache_name_fn *visit, void *visit_user);
+	/* Visits all names. If visit fails, that is the call's status. It has no value */
+	void (*list)(void *user, weft_cache_name_fn *visit, void *visit_user, struct weft_cache_name_call *call);
 };
 
 struct weft_cache_holder_opts {

@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `weft cache`: parses a subcommand's arguments, connects and runs it.
+ */
+#include "cache/cache.h"
+
+#include <string.h>
+#include <weft/parse.h>
+
+static uint64_t parse_bytes(const char *option, const char *text)
+{
+	uint64_t size_bytes;
+
+	if (weft_parse_size(text, UINT64_C(4) << 20, UINT64_MAX, &size_bytes) < 0)
+		usage_error("%s: %s", option, weft_last_error());
+	return size_bytes;
+}
+
+static int parse_node(const char *text)
+{
+	uint64_t node;
+
+	if (strcmp(text, "interleave") == 0)
+		return WEFT_CACHE_NUMA_INTERLEAVE;
+	if (weft_parse_number(text, 0, INT32_MAX, &node) < 0)
+		usage_error("--numa: '%.40s' is neither a node's number nor 'interleave'", text);
+	return (int)node;
+}
+
+static bool parse_flag(struct invocation *in, int key)
+{
+	bool *flag = key == OPTION_SHARED  ? &in->shared
+		     : key == OPTION_PIN   ? &in->pin
+		     : key == OPTION_LOCAL ? &in->local
+		     : key == OPTION_UNDO  ? &in->undo
+		     : key == OPTION_NAMES ? &in->names
+					   : NULL;
+
+	if (flag)
+		*flag = true;
+	return flag;
+}
+
+static error_t parse_option(int key, char *arg, struct argp_state *state)
+{
+	struct invocation *in = state->input;
+
+	switch (key) {
+	case 'o':
+		in->output = arg;
+		return 0;
+	case OPTION_NAME:
+		in->name = arg;
+		return 0;
+	case OPTION_TO:
+		in->members = arg;
+		return 0;
+	case OPTION_IF_VERSION:
+		in->if_version = parse_unsigned("--if-version", arg);
+		return 0;
+	case OPTION_COUNT:
+		in->count = parse_unsigned("--count", arg);
+		return 0;
+	case OPTION_NUMA:
+		in->numa_node = parse_node(arg);
+		return 0;
+	case OPTION_BUDGET:
+		in->budget_bytes = parse_bytes("--budget", arg);
+		return 0;
+	case OPTION_SHARE:
+		in->share_bytes = parse_bytes("--share", arg);
+		return 0;
+	case ARGP_KEY_ARGS:
+		in->arguments = state->argv + state->next;
+		in->argument_count = state->argc - state->next;
+		state->next = state->argc;
+		return 0;
+	default:
+		return parse_flag(in, key) ? 0 : cluster_option(&in->cluster, key, arg);
+	}
+}
+
+uint64_t cache_deadline(const struct invocation *in)
+{
+	return in->cluster.timeout_ns ? in->deadline_ns : cluster_deadline(&in->cluster);
+}
+
+int cache_resolve(struct invocation *in, const char *argument, struct weft_blob_id *id)
+{
+	struct weft_cache_name value;
+	int rc;
+
+	if (weft_blob_id_parse(argument, id) == 0)
+		return 0;
+	rc = weft_cache_name_get(in->cache, argument, cache_deadline(in), &value);
+	if (rc == 0)
+		*id = value.id;
+	return rc;
+}
+
+void cache_show_progress(uint64_t done_bytes, uint64_t total_bytes, void *user)
+{
+	struct invocation *in = user;
+
+	in->progress.total_bytes = total_bytes;
+	in->progress_bytes = done_bytes;
+	progress_show(&in->progress, done_bytes);
+}
+
+/* Says nothing if the work was too short for a bar. */
+void cache_end_progress(struct invocation *in)
+{
+	if (in->progress.shown_ns != in->progress.start_ns)
+		progress_end(&in->progress, in->progress_bytes);
+}
+
+json_t *cache_name_json(const char *name, const struct weft_cache_name *value)
+{
+	char id[WEFT_BLOB_ID_TEXT_BYTES];
+
+	if (!value->version)
+		return json_pack("{s:s, s:n, s:i}", "name", name, "id", "version", 0);
+	return json_pack("{s:s, s:s, s:I, s:I}", "name", name, "id", weft_blob_id_format(&value->id, id), "version",
+			 (json_int_t)value->version, "owner", (json_int_t)value->owner);
+}
+
+static int invoke(const struct subcommand *subcommand, int argc, char **argv)
+{
+	const struct argp argp = {subcommand->options, parse_option, subcommand->usage, subcommand->help, NULL, NULL, NULL};
+	struct invocation in = {.if_version = WEFT_CACHE_ANY_VERSION, .count = UINT64_MAX, .numa_node = WEFT_CACHE_NUMA_ANY};
+	struct weft_cache_opts opts;
+	int status = 0;
+
+	parse_arguments(&argp, argc, argv, &in);
+	if (in.argument_count < subcommand->min_arguments || in.argument_count > subcommand->max_arguments)
+		usage_error("expected %s", subcommand->usage ? subcommand->usage : "no arguments");
+	if (in.if_version != WEFT_CACHE_ANY_VERSION && subcommand == &cache_put && !in.name)
+		usage_error("--if-version needs --name");
+	in.deadline_ns = in.cluster.timeout_ns ? cluster_deadline(&in.cluster) : WEFT_NEVER;
+	weft_cache_opts_init(&opts, sizeof opts);
+	opts.cluster = in.cluster.name;
+	opts.member = in.cluster.member;
+	if (!subcommand->is_server)
+		status = cluster_status(weft_cache_open(&opts, cache_deadline(&in), &in.cache));
+	if (status == 0)
+		status = subcommand->run(&in);
+	weft_cache_close(&in.cache);
+	return status;
+}
+
+#define SUBCOMMANDS(X)                                                \
+	X(put, "store a file or standard input, and print its id")    \
+	X(get, "write a blob to standard output or a file")           \
+	X(run, "run a command with a path to a blob")                 \
+	X(ls, "list blobs or names")                                  \
+	X(stat, "show the cache's counters, or one blob")             \
+	X(rm, "remove blobs or names")                                \
+	X(pin, "protect blobs from eviction")                         \
+	X(name, "point a name to a blob")                             \
+	X(watch, "print a name's id whenever it changes")             \
+	X(broadcast, "copy a blob to the other hosts of the cluster") \
+	X(serve, "run a cache on a host without weftd")
+
+#define DEFINE(verb, help)                                \
+	static int invoke_##verb(int argc, char **argv)   \
+	{                                                 \
+		return invoke(&cache_##verb, argc, argv); \
+	}
+SUBCOMMANDS(DEFINE)
+
+int command_cache(int argc, char **argv)
+{
+#define ROW(verb, help) {#verb, help, invoke_##verb},
+	static const struct command table[] = {SUBCOMMANDS(ROW)};
+
+	return run_subcommand(table, sizeof table / sizeof *table, argc, argv);
+}

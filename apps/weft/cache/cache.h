@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the subcommands of `weft cache` share.
+ */
+#ifndef CACHE_COMMAND_H
+#define CACHE_COMMAND_H
+
+#include "common/cluster.h"
+#include "common/progress.h"
+
+#include <weft/cache.h>
+
+enum {
+	OPTION_NAME = 0x100,
+	OPTION_IF_VERSION,
+	OPTION_SHARED,
+	OPTION_PIN,
+	OPTION_NUMA,
+	OPTION_LOCAL,
+	OPTION_UNDO,
+	OPTION_NAMES,
+	OPTION_COUNT,
+	OPTION_TO,
+	OPTION_BUDGET,
+	OPTION_SHARE,
+};
+
+/* clang-format off */
+#define CACHE_OPTIONS \
+	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 1}, \
+	{"member", OPTION_MEMBER, "NAME", 0, "use this member's cache (default: the host's default cache)", 1}, \
+	{"timeout", OPTION_TIMEOUT, "TIME", 0, "give up after this long, as in 500ms or 2m (default: 5s for each " \
+					       "request, no limit for transferring data)", 1}, \
+	{"json", OPTION_JSON, NULL, 0, "print JSON", 1}, \
+	{0}
+/* clang-format on */
+
+/* A subcommand's arguments and its connection. */
+struct invocation {
+	struct cluster cluster; /* only its options */
+	char **arguments;
+	int argument_count;
+	const char *name, *output, *members;
+	uint64_t if_version, count, budget_bytes, share_bytes;
+	int numa_node;
+	bool shared, pin, local, undo, names;
+	uint64_t deadline_ns; /* for transferring data */
+	struct weft_cache *cache;
+	struct progress progress;
+	uint64_t progress_bytes;
+};
+
+struct subcommand {
+	const struct argp_option *options;
+	const char *usage, *help;
+	int min_arguments, max_arguments;
+	bool is_server;                    /* does not connect */
+	int (*run)(struct invocation *in); /* returns the exit status */
+};
+
+extern const struct subcommand cache_put, cache_get, cache_run, cache_broadcast, cache_ls, cache_stat, cache_rm,
+	cache_pin, cache_name, cache_watch, cache_serve;
+
+int command_cache(int argc, char **argv);
+
+/* For a short request that begins now. */
+uint64_t cache_deadline(const struct invocation *in);
+/* The id that an argument is, or that it names. */
+int cache_resolve(struct invocation *in, const char *argument, struct weft_blob_id *id);
+/* Shows in->progress, which the caller has started; its user is the invocation. */
+weft_cache_progress_fn cache_show_progress;
+void cache_end_progress(struct invocation *in);
+json_t *cache_name_json(const char *name, const struct weft_cache_name *value);
+
+#endif

@@ -1,0 +1,263 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The subcommands that move data: put, get, run and broadcast.
+ */
+#include "cache/cache.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define WRITE_BYTES ((size_t)4 << 20)
+#define STATUS_CANNOT_RUN 126
+#define STATUS_NO_COMMAND 127
+
+static int fail_on(const char *what)
+{
+	weft_set_error(weft_error_from_errno(errno), "%s: %m", what);
+	return command_fail();
+}
+
+static int run_put(struct invocation *in)
+{
+	bool is_stdin = !in->argument_count || strcmp(in->arguments[0], "-") == 0;
+	int fd = is_stdin ? STDIN_FILENO : open(in->arguments[0], O_RDONLY | O_CLOEXEC), rc;
+	char text[WEFT_BLOB_ID_TEXT_BYTES];
+	struct weft_cache_put_opts opts;
+	struct weft_cache_name value;
+	struct weft_blob_id id;
+
+	if (fd < 0)
+		return fail_on(in->arguments[0]);
+	weft_cache_put_opts_init(&opts, sizeof opts);
+	opts.shared = in->shared;
+	opts.pin = in->pin;
+	opts.numa_node = in->numa_node;
+	opts.on_progress = cache_show_progress;
+	opts.user = in;
+	progress_start(&in->progress, "storing", 0, fd);
+	rc = weft_cache_put_fd(in->cache, fd, &opts, in->deadline_ns, &id);
+	cache_end_progress(in);
+	if (!is_stdin)
+		close(fd);
+	if (rc == 0 && in->name)
+		rc = weft_cache_name_set(in->cache, in->name, &id, in->if_version, cache_deadline(in), &value);
+	if (rc < 0)
+		return cluster_status(rc);
+	weft_blob_id_format(&id, text);
+	if (in->cluster.json)
+		print_json_line(in->name ? cache_name_json(in->name, &value) : json_pack("{s:s}", "id", text));
+	else
+		puts(text);
+	return 0;
+}
+
+static const struct argp_option put_options[] = {
+	{"name", OPTION_NAME, "NAME", 0, "point this name to the blob", 0},
+	{"if-version", OPTION_IF_VERSION, "N", 0, "only if the name has this version (0: if it does not exist)", 0},
+	{"shared", OPTION_SHARED, NULL, 0, "let other users read it", 0},
+	{"pin", OPTION_PIN, NULL, 0, "protect it from eviction", 0},
+	{"numa", OPTION_NUMA, "NODE", 0, "place it on this NUMA node, or 'interleave'", 0},
+	CACHE_OPTIONS};
+const struct subcommand cache_put = {
+	put_options, "[FILE]", "Store a file, or standard input, and print its id.", 0, 1, false, run_put};
+
+static int get_blob(struct invocation *in, bool as_file, const struct weft_blob **out)
+{
+	struct weft_cache_get_opts opts;
+	struct weft_blob_id id;
+	int rc = cache_resolve(in, in->arguments[0], &id);
+
+	if (rc < 0)
+		return rc;
+	weft_cache_get_opts_init(&opts, sizeof opts);
+	opts.local_only = in->local;
+	opts.as_file = as_file;
+	opts.on_progress = cache_show_progress;
+	opts.user = in;
+	progress_start(&in->progress, "fetching", 0, -1);
+	rc = weft_cache_get(in->cache, &id, &opts, in->deadline_ns, out);
+	if (rc == 0)
+		in->progress_bytes = (*out)->size_bytes;
+	cache_end_progress(in);
+	return rc;
+}
+
+static bool write_blob(struct invocation *in, const struct weft_blob *blob, int fd)
+{
+	progress_start(&in->progress, "writing", blob->size_bytes, fd);
+	for (uint64_t done = 0; done < blob->size_bytes;) {
+		uint64_t rest = blob->size_bytes - done;
+		ssize_t written = write(fd, (const char *)blob->data + done, rest < WRITE_BYTES ? rest : WRITE_BYTES);
+
+		if (written < 0 && errno != EINTR)
+			return false;
+		done += written > 0 ? (uint64_t)written : 0;
+		cache_show_progress(done, blob->size_bytes, in);
+	}
+	cache_end_progress(in);
+	return true;
+}
+
+static int run_get(struct invocation *in)
+{
+	bool to_file = in->output && strcmp(in->output, "-") != 0;
+	char text[WEFT_BLOB_ID_TEXT_BYTES];
+	const struct weft_blob *blob;
+	int status = 0, fd, rc;
+
+	if (in->cluster.json && !to_file)
+		usage_error("--json needs -o FILE, because the blob would go to standard output");
+	rc = get_blob(in, false, &blob);
+	if (rc < 0)
+		return cluster_status(rc);
+	fd = to_file ? open(in->output, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666) : STDOUT_FILENO;
+	if (fd < 0 || !write_blob(in, blob, fd) || (to_file && close(fd) < 0))
+		status = fail_on(to_file ? in->output : "standard output");
+	else if (in->cluster.json)
+		print_json_line(json_pack("{s:s, s:I}", "id", weft_blob_id_format(&blob->id, text), "size_bytes",
+					  (json_int_t)blob->size_bytes));
+	weft_blob_release(blob);
+	return status;
+}
+
+static const struct argp_option get_options[] = {{"output", 'o', "FILE", 0, "write to this file", 0},
+						 {"local", OPTION_LOCAL, NULL, 0, "do not fetch from other hosts", 0},
+						 CACHE_OPTIONS};
+const struct subcommand cache_get = {
+	get_options, "ID|NAME", "Write a blob to standard output, fetching it first if necessary.", 1, 1, false, run_get};
+
+/* Gives a copy of the argument with each {} replaced, or NULL. */
+static char *substitute(const char *argument, const char *path)
+{
+	char *result = NULL;
+	size_t len;
+	FILE *text = open_memstream(&result, &len);
+
+	if (!text)
+		return NULL;
+	for (const char *mark; (mark = strstr(argument, "{}")); argument = mark + 2)
+		fprintf(text, "%.*s%s", (int)(mark - argument), argument, path);
+	fputs(argument, text);
+	(void)fclose(text);
+	return result;
+}
+
+/* Passes signals on, except those from the terminal, which the command gets anyway. */
+static int supervise(pid_t child, const sigset_t *signals)
+{
+	for (;;) {
+		siginfo_t info;
+		int status;
+
+		if (sigwaitinfo(signals, &info) < 0)
+			continue;
+		if (info.si_signo != SIGCHLD && info.si_code != SI_KERNEL)
+			kill(child, info.si_signo);
+		if (waitpid(child, &status, WNOHANG) == child)
+			return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+	}
+}
+
+static int spawn_and_wait(char **command)
+{
+	static const int forwarded[] = {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
+	posix_spawnattr_t attributes;
+	sigset_t signals, before;
+	pid_t child;
+	int error;
+
+	sigemptyset(&signals);
+	for (size_t i = 0; i < sizeof forwarded / sizeof *forwarded; i++)
+		sigaddset(&signals, forwarded[i]);
+	(void)signal(SIGCHLD, SIG_DFL);
+	pthread_sigmask(SIG_BLOCK, &signals, &before);
+	posix_spawnattr_init(&attributes);
+	posix_spawnattr_setsigmask(&attributes, &before);
+	posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
+	error = posix_spawnp(&child, command[0], NULL, &attributes, command, environ);
+	posix_spawnattr_destroy(&attributes);
+	if (!error)
+		return supervise(child, &signals);
+	errno = error;
+	fail_on(command[0]);
+	return error == ENOENT ? STATUS_NO_COMMAND : STATUS_CANNOT_RUN;
+}
+
+/* This process stays, so that the blob counts as mapped. Its pid makes a path that also works where descriptors are closed. */
+static int run_run(struct invocation *in)
+{
+	char **command, path[64];
+	const struct weft_blob *blob;
+	int count = in->argument_count - 1, made = 0, status;
+	char self[16] = "";
+	int rc = get_blob(in, true, &blob);
+
+	if (rc < 0)
+		return cluster_status(rc);
+	if (readlink("/proc/self", self, sizeof self - 1) < 0) /* not getpid: /proc may be of another pid namespace */
+		return fail_on("/proc/self");
+	snprintf(path, sizeof path, "/proc/%s/fd/%d", self, weft_blob_fd(blob));
+	command = calloc((size_t)count + 1, sizeof *command);
+	while (command && made < count && (command[made] = substitute(in->arguments[made + 1], path)))
+		made++;
+	status = command && command[0] && made == count ? spawn_and_wait(command) : fail_on("the command's arguments");
+	while (made > 0)
+		free(command[--made]);
+	free(command);
+	weft_blob_release(blob);
+	return status;
+}
+
+static const struct argp_option run_options[] = {{"local", OPTION_LOCAL, NULL, 0, "do not fetch from other hosts", 0},
+						 CACHE_OPTIONS};
+const struct subcommand cache_run = {run_options,
+				     "ID|NAME -- COMMAND [ARGUMENT...]",
+				     "Run a command with each {} replaced by a path that it can read, mmap or execute.",
+				     2,
+				     INT_MAX,
+				     false,
+				     run_run};
+
+static int run_broadcast(struct invocation *in)
+{
+	struct weft_cache_broadcast_opts opts;
+	char text[WEFT_BLOB_ID_TEXT_BYTES];
+	struct weft_blob_id id;
+	uint64_t hosts = 0;
+	int rc = cache_resolve(in, in->arguments[0], &id);
+
+	if (rc < 0)
+		return cluster_status(rc);
+	weft_cache_broadcast_opts_init(&opts, sizeof opts);
+	opts.members = in->members;
+	opts.pin = in->pin;
+	opts.on_progress = cache_show_progress;
+	opts.user = in;
+	progress_start(&in->progress, "broadcasting", 0, -1);
+	rc = weft_cache_broadcast(in->cache, &id, &opts, in->deadline_ns, &hosts);
+	if (rc == 0)
+		in->progress_bytes = in->progress.total_bytes;
+	cache_end_progress(in);
+	weft_blob_id_format(&id, text);
+	if (rc == 0 && in->cluster.json)
+		print_json_line(json_pack("{s:s, s:I}", "id", text, "hosts", (json_int_t)hosts));
+	else if (rc == 0)
+		printf("%s is on %" PRIu64 " host%s\n", text, hosts, hosts == 1 ? "" : "s");
+	return cluster_status(rc);
+}
+
+static const struct argp_option broadcast_options[] = {
+	{"to", OPTION_TO, "MEMBERS", 0, "only to these members, separated by commas", 0},
+	{"pin", OPTION_PIN, NULL, 0, "protect it from eviction on each host", 0},
+	CACHE_OPTIONS};
+const struct subcommand cache_broadcast = {
+	broadcast_options, "ID|NAME", "Copy a blob to the cluster's hosts, and wait until they have it.", 1, 1, false,
+	run_broadcast};

@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The subcommands that change or follow pins and names: rm, pin, name and watch.
+ */
+#include "cache/cache.h"
+
+#include <inttypes.h>
+#include <limits.h>
+
+/* Goes on after a failure, and returns the status of the last. */
+static int for_each_argument(struct invocation *in, int (*apply)(struct invocation *in, const char *argument))
+{
+	int status = 0;
+
+	for (int i = 0; i < in->argument_count; i++) {
+		int rc = apply(in, in->arguments[i]);
+
+		if (rc < 0)
+			status = cluster_status(rc);
+	}
+	return status;
+}
+
+static int remove_one(struct invocation *in, const char *argument)
+{
+	struct weft_blob_id id;
+	int rc = weft_blob_id_parse(argument, &id) == 0
+			 ? weft_cache_remove(in->cache, &id, cache_deadline(in))
+			 : weft_cache_name_set(in->cache, argument, NULL, in->if_version, cache_deadline(in), NULL);
+
+	if (rc == 0 && in->cluster.json)
+		print_json_line(json_pack("{s:s}", "removed", argument));
+	return rc;
+}
+
+static int run_rm(struct invocation *in)
+{
+	return for_each_argument(in, remove_one);
+}
+
+static const struct argp_option rm_options[] = {
+	{"if-version", OPTION_IF_VERSION, "N", 0, "remove a name only if it has this version", 0}, CACHE_OPTIONS};
+const struct subcommand cache_rm = {
+	rm_options, "ID|NAME...", "Remove blobs from this host, or remove names but not their blobs.", 1, INT_MAX, false,
+	run_rm};
+
+static int pin_one(struct invocation *in, const char *argument)
+{
+	char text[WEFT_BLOB_ID_TEXT_BYTES];
+	struct weft_blob_id id;
+	int rc = cache_resolve(in, argument, &id);
+
+	if (rc == 0)
+		rc = weft_cache_pin(in->cache, &id, !in->undo, cache_deadline(in));
+	if (rc == 0 && in->cluster.json)
+		print_json_line(json_pack("{s:s, s:b}", "id", weft_blob_id_format(&id, text), "pinned", !in->undo));
+	return rc;
+}
+
+static int run_pin(struct invocation *in)
+{
+	return for_each_argument(in, pin_one);
+}
+
+static const struct argp_option pin_options[] = {{"undo", OPTION_UNDO, NULL, 0, "unpin them", 0}, CACHE_OPTIONS};
+const struct subcommand cache_pin = {
+	pin_options, "ID|NAME...", "Protect blobs on this host from eviction.", 1, INT_MAX, false, run_pin};
+
+static void print_name(const struct invocation *in, const char *name, const struct weft_cache_name *value)
+{
+	char text[WEFT_BLOB_ID_TEXT_BYTES];
+
+	if (in->cluster.json)
+		print_json_line(cache_name_json(name, value));
+	else
+		printf("%s %" PRIu64 "\n", value->version ? weft_blob_id_format(&value->id, text) : "-", value->version);
+}
+
+static int run_name(struct invocation *in)
+{
+	const char *name = in->arguments[0];
+	struct weft_cache_name value;
+	struct weft_blob_id id;
+	int rc = in->argument_count == 1 ? weft_cache_name_get(in->cache, name, cache_deadline(in), &value)
+					 : cache_resolve(in, in->arguments[1], &id);
+
+	if (rc == 0 && in->argument_count == 2)
+		rc = weft_cache_name_set(in->cache, name, &id, in->if_version, cache_deadline(in), &value);
+	if (rc == 0)
+		print_name(in, name, &value);
+	return cluster_status(rc);
+}
+
+static const struct argp_option name_options[] = {
+	{"if-version", OPTION_IF_VERSION, "N", 0, "only if the name has this version (0: if it does not exist)", 0},
+	CACHE_OPTIONS};
+const struct subcommand cache_name = {
+	name_options, "NAME [ID|NAME]", "Point a name to a blob, if one is given, and print its id and version.", 1, 2, false,
+	run_name};
+
+static int run_watch(struct invocation *in)
+{
+	struct weft_cache_name value = {0};
+
+	for (uint64_t printed = 0; printed < in->count; printed++) {
+		int rc = weft_cache_name_watch(in->cache, in->arguments[0], value.version, in->deadline_ns, &value);
+
+		if (rc < 0)
+			return cluster_status(rc);
+		print_name(in, in->arguments[0], &value);
+		if (fflush(stdout) != 0)
+			return 1;
+	}
+	return 0;
+}
+
+static const struct argp_option watch_options[] = {{"count", OPTION_COUNT, "N", 0, "exit after this many lines", 0},
+						   CACHE_OPTIONS};
+const struct subcommand cache_watch = {
+	watch_options, "NAME", "Print a name's id and version, now if it exists and then whenever it changes.", 1, 1, false,
+	run_watch};

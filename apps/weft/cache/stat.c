@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The subcommands that show what the cache contains: ls and stat.
+ */
+#include "cache/cache.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#define COUNTER(field) {#field, offsetof(struct weft_cache_stats, field)}
+
+static const struct {
+	const char *name;
+	size_t offset;
+} counters[] = {
+	COUNTER(budget_bytes),
+	COUNTER(share_bytes),
+	COUNTER(used_bytes),
+	COUNTER(own_bytes),
+	COUNTER(pinned_bytes),
+	COUNTER(mapped_bytes),
+	COUNTER(huge_bytes),
+	COUNTER(reserved_bytes),
+	COUNTER(blobs),
+	COUNTER(files),
+	COUNTER(clients),
+	COUNTER(hits),
+	COUNTER(misses),
+	COUNTER(puts),
+	COUNTER(duplicates),
+	COUNTER(evictions),
+	COUNTER(recovered),
+	COUNTER(put_bytes),
+	COUNTER(hashed_bytes),
+	COUNTER(fetched_bytes),
+	COUNTER(served_bytes),
+	COUNTER(put_copied_bytes),
+	COUNTER(repack_copied_bytes),
+	COUNTER(transfer_copied_bytes),
+};
+
+static json_t *blob_json(const struct weft_blob_info *info)
+{
+	char id[WEFT_BLOB_ID_TEXT_BYTES], numa[16];
+
+	snprintf(numa, sizeof numa, "%d", info->numa_node);
+	return json_pack("{s:s, s:I, s:I, s:b, s:b, s:I, s:b, s:I, s:s, s:I}", "id", weft_blob_id_format(&info->id, id),
+			 "size_bytes", (json_int_t)info->size_bytes, "owner", (json_int_t)info->owner, "shared",
+			 info->shared, "pinned", info->pinned, "mappings", (json_int_t)info->mappings, "packed", info->packed,
+			 "huge_bytes", (json_int_t)info->huge_bytes, "numa",
+			 info->numa_node >= 0                     ? numa
+			 : info->numa_node == WEFT_CACHE_NUMA_ANY ? "any"
+								  : "interleave",
+			 "misplaced_bytes", (json_int_t)info->misplaced_bytes);
+}
+
+/* Takes the object. */
+static void print_fields(const struct invocation *in, json_t *object)
+{
+	const char *key;
+	json_t *value;
+
+	if (in->cluster.json || !object) {
+		print_json_line(object);
+		return;
+	}
+	json_object_foreach(object, key, value) {
+		if (json_is_integer(value))
+			printf("%-24s %" JSON_INTEGER_FORMAT "\n", key, json_integer_value(value));
+		else if (json_is_string(value))
+			printf("%-24s %s\n", key, json_string_value(value));
+		else
+			printf("%-24s %s\n", key, json_is_true(value) ? "yes" : "no");
+	}
+	json_decref(object);
+}
+
+static int print_blob(const struct weft_blob_info *info, void *in)
+{
+	print_fields(in, blob_json(info));
+	return 0;
+}
+
+static int run_stat(struct invocation *in)
+{
+	struct weft_cache_stats stats;
+	struct weft_blob_id id;
+	json_t *object;
+	int rc;
+
+	if (in->argument_count) {
+		rc = cache_resolve(in, in->arguments[0], &id);
+		return cluster_status(rc < 0 ? rc : weft_cache_list(in->cache, &id, print_blob, in, cache_deadline(in)));
+	}
+	rc = weft_cache_describe(in->cache, cache_deadline(in), &stats, sizeof stats);
+	if (rc < 0)
+		return cluster_status(rc);
+	object = json_object();
+	for (size_t i = 0; i < sizeof counters / sizeof *counters; i++) {
+		uint64_t value;
+
+		memcpy(&value, (const char *)&stats + counters[i].offset, sizeof value);
+		json_object_set_new(object, counters[i].name, json_integer((json_int_t)value));
+	}
+	print_fields(in, object);
+	return 0;
+}
+
+static const struct argp_option stat_options[] = {CACHE_OPTIONS};
+const struct subcommand cache_stat = {
+	stat_options, "[ID|NAME]", "Show the counters of this host's cache, or the details of a blob.", 0, 1, false, run_stat};
+
+/* user is a JSON array to append to, or NULL to print a line. */
+static int list_blob(const struct weft_blob_info *info, void *array)
+{
+	char id[WEFT_BLOB_ID_TEXT_BYTES];
+
+	if (array)
+		return json_array_append_new(array, blob_json(info)) ? weft_set_error_static(WEFT_ENOMEM, NULL) : 0;
+	printf("%s %14" PRIu64 " %6u %8u %s%s\n", weft_blob_id_format(&info->id, id), info->size_bytes, info->owner,
+	       info->mappings, info->shared ? "shared" : "private", info->pinned ? ",pinned" : "");
+	return 0;
+}
+
+static int list_name(const char *name, const struct weft_cache_name *value, void *array)
+{
+	char id[WEFT_BLOB_ID_TEXT_BYTES];
+
+	if (array)
+		return json_array_append_new(array, cache_name_json(name, value)) ? weft_set_error_static(WEFT_ENOMEM, NULL)
+										  : 0;
+	printf("%s %16" PRIu64 " %6u %s\n", weft_blob_id_format(&value->id, id), value->version, value->owner, name);
+	return 0;
+}
+
+static int run_ls(struct invocation *in)
+{
+	json_t *array = in->cluster.json ? json_array() : NULL;
+	int rc;
+
+	if (!array && in->names)
+		printf("%-64s %16s %6s %s\n", "ID", "VERSION", "OWNER", "NAME");
+	else if (!array)
+		printf("%-64s %14s %6s %8s %s\n", "ID", "BYTES", "OWNER", "MAPPINGS", "FLAGS");
+	rc = in->names ? weft_cache_list_names(in->cache, list_name, array, cache_deadline(in))
+		       : weft_cache_list(in->cache, NULL, list_blob, array, cache_deadline(in));
+	if (rc == 0 && array)
+		print_json_line(array);
+	else
+		json_decref(array);
+	return cluster_status(rc);
+}
+
+static const struct argp_option ls_options[] = {{"names", OPTION_NAMES, NULL, 0, "list the names instead", 0},
+						CACHE_OPTIONS};
+const struct subcommand cache_ls = {ls_options, NULL, "List the blobs on this host.", 0, 0, false, run_ls};

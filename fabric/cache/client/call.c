@@ -1,0 +1,133 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * One request and its reply, with a deadline, across restarts of the holder.
+ */
+#include "client/client.h"
+
+#include <time.h>
+#include <unistd.h>
+
+#define WAIT_MAX_MS 3600000
+
+struct cache_call *weft__client_find_call(struct weft_cache *cache, uint64_t tag)
+{
+	WEFT_LIST_FOR_EACH(at, &cache->calls)
+		if (WEFT_CONTAINER_OF(at, struct cache_call, link)->request.tag == tag)
+			return WEFT_CONTAINER_OF(at, struct cache_call, link);
+	return NULL;
+}
+
+void weft__client_wake_calls(struct weft_cache *cache)
+{
+	WEFT_LIST_FOR_EACH(at, &cache->calls)
+		pthread_cond_signal(&WEFT_CONTAINER_OF(at, struct cache_call, link)->wake);
+}
+
+void weft__client_deliver(struct cache_call *call, const struct cache_header *header, const char *text,
+			  size_t len_bytes, int fd)
+{
+	call->reply = *header;
+	memcpy(call->text, text, len_bytes);
+	call->text[len_bytes] = '\0';
+	call->text_bytes = len_bytes;
+	call->replied = header->type == CACHE_REPLY;
+	call->progressed = !call->replied;
+	if (call->replied && header->status == 0)
+		call->fd = fd;
+	else if (fd >= 0)
+		close(fd);
+	pthread_cond_signal(&call->wake);
+}
+
+/* Returns false if the deadline has passed. */
+static bool sleep_on(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns)
+{
+	int timeout_ms = weft__client_wait_ms(deadline_ns, WAIT_MAX_MS);
+	struct timespec until;
+	long ns;
+
+	if (!timeout_ms)
+		return false;
+	clock_gettime(CLOCK_MONOTONIC, &until);
+	ns = until.tv_nsec + timeout_ms % 1000 * 1000000L;
+	until.tv_sec += timeout_ms / 1000 + ns / 1000000000;
+	until.tv_nsec = ns % 1000000000;
+	pthread_cond_clockwait(&call->wake, &cache->lock, CLOCK_MONOTONIC, &until);
+	return true;
+}
+
+static int holder_lost(void)
+{
+	return weft_set_error(WEFT_EPEERRESET, "the connection to the cache's holder was lost; try again");
+}
+
+static int send_request(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns)
+{
+	for (;;) {
+		if (call->generation && (call->generation != cache->generation || cache->fd < 0))
+			return holder_lost();
+		/* Releases and offers go first, so that the holder knows what this process holds. */
+		if (cache->fd >= 0 && weft_list_empty(&cache->unoffered) && weft_list_empty(&cache->backlog) &&
+		    weft__client_send(cache, &call->request, call->payload, call->len_bytes, -1))
+			break;
+		if (!sleep_on(cache, call, deadline_ns))
+			return weft_set_error(WEFT_ETIMEDOUT, cache->fd < 0
+								      ? "the cache's holder has exited and not come back in time"
+								      : "the cache's holder takes no requests");
+	}
+	call->generation = cache->generation;
+	return 0;
+}
+
+static int await_reply(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns)
+{
+	while (!call->replied) {
+		uint64_t done_bytes = call->reply.value, total_bytes = call->reply.size;
+
+		if (call->generation != cache->generation || cache->fd < 0)
+			return holder_lost();
+		if (call->progressed && call->on_progress && weft__client_wait_ms(deadline_ns, 1)) {
+			call->progressed = false;
+			pthread_mutex_unlock(&cache->lock);
+			call->on_progress(done_bytes, total_bytes, call->user);
+			pthread_mutex_lock(&cache->lock);
+		} else if (!sleep_on(cache, call, deadline_ns)) {
+			weft__client_notify(cache, CACHE_RELEASE, call->request.tag, 0);
+			return weft_set_error(WEFT_ETIMEDOUT, "the cache has not answered by the deadline");
+		}
+	}
+	return call->reply.status < 0 ? weft_set_error(-call->reply.status, "%s", call->text) : 0;
+}
+
+int weft__client_call_locked(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns)
+{
+	int rc;
+
+	call->fd = -1;
+	call->request.tag = ++cache->last_tag;
+	pthread_cond_init(&call->wake, NULL);
+	weft_list_push_back(&cache->calls, &call->link);
+	for (;;) {
+		rc = send_request(cache, call, deadline_ns);
+		if (rc == 0)
+			rc = await_reply(cache, call, deadline_ns);
+		if (rc != -WEFT_EPEERRESET || call->replied || !call->repeatable)
+			break;
+		call->generation = 0;
+	}
+	weft_list_remove(&call->link);
+	pthread_cond_destroy(&call->wake);
+	return rc;
+}
+
+int weft__client_call(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns)
+{
+	int rc = weft__client_check_fork(cache);
+
+	if (rc < 0)
+		return rc;
+	pthread_mutex_lock(&cache->lock);
+	rc = weft__client_call_locked(cache, call, deadline_ns);
+	pthread_mutex_unlock(&cache->lock);
+	return rc;
+}

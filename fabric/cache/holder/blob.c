@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The table of blobs, and who owns them. Identical content is one blob with several owners. A user becomes an owner by
+ * presenting the content, or by pinning a blob that it may read; knowing the id is not enough.
+ */
+#include "holder/holder.h"
+
+#include <inttypes.h>
+
+struct cache_blob *weft__blob_find(struct weft_cache_holder *holder, const struct weft_blob_id *id)
+{
+	WEFT_HASH_FOR_EACH(node, &holder->blobs, weft_hash_table_hash(&holder->blobs, id, sizeof *id))
+		if (cache_id_equal(&WEFT_CONTAINER_OF(node, struct cache_blob, node)->id, id))
+			return WEFT_CONTAINER_OF(node, struct cache_blob, node);
+	return NULL;
+}
+
+struct cache_owner *weft__blob_owner(const struct cache_blob *blob, uint32_t uid)
+{
+	for (unsigned int i = 0; i < blob->owner_count; i++)
+		if (blob->owners[i].user->uid == uid)
+			return &blob->owners[i];
+	return NULL;
+}
+
+bool weft__blob_is_shared(const struct cache_blob *blob)
+{
+	for (unsigned int i = 0; i < blob->owner_count; i++)
+		if (blob->owners[i].shared)
+			return true;
+	return false;
+}
+
+/* One message for both cases, so that it does not reveal what others have stored. */
+struct cache_blob *weft__blob_find_readable(struct weft_cache_holder *holder, const struct weft_blob_id *id,
+					    uint32_t uid)
+{
+	struct cache_blob *blob = weft__blob_find(holder, id);
+	char text[WEFT_BLOB_ID_TEXT_BYTES];
+
+	if (blob && (weft__blob_owner(blob, uid) || weft__blob_is_shared(blob)))
+		return blob;
+	weft_set_error(WEFT_ENOENT, "blob %s is not in the cache, or not shared with user %u",
+		       weft_blob_id_format(id, text), uid);
+	return NULL;
+}
+
+/* Charges an owner who pins it, else the oldest owner. A slab stays with the user who filled it. */
+static void recharge(struct cache_blob *blob)
+{
+	unsigned int payer = 0;
+
+	while (blob->pins && payer + 1 < blob->owner_count && !blob->owners[payer].pinned)
+		payer++;
+	if (!blob->file->is_slab)
+		weft__file_charge(blob->file, blob->owners[payer].user, blob->file->size_bytes);
+}
+
+int weft__blob_own(struct cache_blob *blob, struct cache_owner wanted)
+{
+	struct weft_cache_stats *stats = &blob->file->holder->stats;
+	struct cache_owner *owner = weft__blob_owner(blob, wanted.user->uid);
+	bool pins = wanted.pinned && !(owner && owner->pinned);
+
+	if (pins && wanted.user->pinned_bytes + blob->size_bytes > stats->share_bytes)
+		return weft_set_error(WEFT_EQUOTA,
+				      "user %u has pinned %" PRIu64 " MiB of its share of %" PRIu64 " MiB; unpin something",
+				      wanted.user->uid, wanted.user->pinned_bytes >> 20, stats->share_bytes >> 20);
+	if (!owner) {
+		struct cache_owner *owners = realloc(blob->owners, (blob->owner_count + 1) * sizeof *owners);
+
+		if (!owners)
+			return weft__holder_no_memory();
+		blob->owners = owners;
+		owner = &owners[blob->owner_count++];
+		*owner = (struct cache_owner){.user = wanted.user};
+	}
+	owner->shared |= wanted.shared;
+	if (pins) {
+		owner->pinned = true;
+		owner->user->pinned_bytes += blob->size_bytes;
+		stats->pinned_bytes += blob->pins++ ? 0 : blob->size_bytes;
+	}
+	recharge(blob);
+	return 0;
+}
+
+void weft__blob_unpin(struct cache_blob *blob, struct cache_owner *owner)
+{
+	if (!owner->pinned)
+		return;
+	owner->pinned = false;
+	owner->user->pinned_bytes -= blob->size_bytes;
+	blob->file->holder->stats.pinned_bytes -= --blob->pins ? 0 : blob->size_bytes;
+	recharge(blob);
+}
+
+void weft__blob_disown(struct cache_blob *blob, struct cache_owner *owner)
+{
+	if (blob->owner_count == 1) {
+		weft__blob_remove(blob, false);
+		return;
+	}
+	weft__blob_unpin(blob, owner);
+	memmove(owner, owner + 1, (size_t)(blob->owners + --blob->owner_count - owner) * sizeof *owner);
+	recharge(blob);
+	WEFT_LIST_FOR_EACH(at, &blob->holds) {
+		struct cache_hold *hold = WEFT_CONTAINER_OF(at, struct cache_hold, blob_link);
+
+		if (hold->client && !weft__blob_is_shared(blob) && !weft__blob_owner(blob, hold->client->user->uid))
+			weft__hold_recall(hold, true);
+	}
+}
+
+static void enter_file(struct cache_blob *blob, struct cache_file *file, uint64_t offset)
+{
+	blob->file = file;
+	blob->offset = offset;
+	weft_list_push_back(&file->blobs, &blob->file_link);
+	file->refs++;
+	file->blob_count++;
+	file->live_bytes += weft__slab_footprint(blob->size_bytes);
+	weft__file_use(file);
+}
+
+static void leave_file(struct cache_blob *blob)
+{
+	struct cache_file *file = blob->file;
+
+	weft_list_remove(&blob->file_link);
+	file->blob_count--;
+	file->live_bytes -= weft__slab_footprint(blob->size_bytes);
+	weft__slab_review(file);
+	weft__file_unref(file);
+}
+
+void weft__blob_move(struct cache_blob *blob, struct cache_file *file, uint64_t offset)
+{
+	leave_file(blob);
+	enter_file(blob, file, offset);
+}
+
+static void announce(struct weft_cache_holder *holder, const struct cache_blob *blob, bool present)
+{
+	if (holder->remote && holder->remote->changed)
+		holder->remote->changed(holder->remote_user, &blob->id, present);
+}
+
+int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes, const struct weft_blob_id *id,
+		   struct cache_owner owner, struct cache_blob **out)
+{
+	struct weft_cache_holder *holder = file->holder;
+	struct cache_blob *blob = weft__blob_find(holder, id);
+	int rc;
+
+	if (blob) {
+		*out = blob;
+		return weft__blob_own(blob, owner);
+	}
+	blob = weft_hash_table_reserve(&holder->blobs, holder->blobs.count + 1) ? calloc(1, sizeof *blob) : NULL;
+	if (!blob)
+		return weft__holder_no_memory();
+	blob->id = *id;
+	blob->size_bytes = size_bytes;
+	weft_list_init(&blob->holds);
+	enter_file(blob, file, offset);
+	rc = weft__blob_own(blob, owner);
+	if (rc < 0) {
+		leave_file(blob);
+		free(blob);
+		return rc;
+	}
+	blob->entry.key = weft_hash_table_hash(&holder->blobs, id, sizeof *id);
+	blob->entry.size_bytes = weft__slab_footprint(size_bytes);
+	weft_hash_table_insert(&holder->blobs, &blob->node, blob->entry.key);
+	weft__s3fifo_insert(&holder->fifo, &blob->entry);
+	announce(holder, blob, true);
+	*out = blob;
+	return 0;
+}
+
+/* Its holds keep the file, and with it the charge, until they end. */
+void weft__blob_remove(struct cache_blob *blob, bool evicted)
+{
+	struct weft_cache_holder *holder = blob->file->holder;
+
+	for (unsigned int i = 0; i < blob->owner_count; i++)
+		weft__blob_unpin(blob, &blob->owners[i]);
+	if (!weft_list_empty(&blob->holds))
+		holder->stats.mapped_bytes -= blob->size_bytes;
+	WEFT_LIST_FOR_EACH(at, &blob->holds) {
+		struct cache_hold *hold = WEFT_CONTAINER_OF(at, struct cache_hold, blob_link);
+
+		if (hold->client)
+			weft__hold_recall(hold, true);
+		weft_list_remove(&hold->blob_link);
+		hold->blob = NULL;
+	}
+	weft_hash_table_remove(&holder->blobs, &blob->node);
+	weft__s3fifo_remove(&holder->fifo, &blob->entry, evicted);
+	holder->stats.evictions += evicted;
+	announce(holder, blob, false);
+	leave_file(blob);
+	free(blob->owners);
+	free(blob);
+}

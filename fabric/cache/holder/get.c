@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Requests about an existing blob: get, pin, remove and broadcast.
+ */
+#include "holder/holder.h"
+
+#define PROGRESS_NS UINT64_C(50000000)
+
+static int ask_remote(struct cache_request *request, void (*ask)(void *user, struct cache_remote_request *request))
+{
+	request->step++;
+	request->state = CACHE_IN_REMOTE;
+	request->remote = (struct cache_remote_request){.id = request->header.id,
+							.uid = request->client->user->uid,
+							.members = request->payload,
+							.pin = request->header.flags & CACHE_F_PIN};
+	weft_list_init(&request->remote.link);
+	ask(request->holder->remote_user, &request->remote);
+	return CACHE_PENDING;
+}
+
+void weft__remote_request_progress(struct cache_remote_request *remote, uint64_t done_bytes, uint64_t total_bytes)
+{
+	struct cache_request *request = WEFT_CONTAINER_OF(remote, struct cache_request, remote);
+	struct cache_header progress = {
+		.type = CACHE_PROGRESS, .tag = request->header.tag, .value = done_bytes, .size = total_bytes};
+	uint64_t now_ns = weft_worker_now(request->holder->worker);
+
+	if (now_ns < request->progress_ns || request->client->output_count)
+		return;
+	request->progress_ns = now_ns + PROGRESS_NS;
+	weft__connection_send(request->client, &progress, NULL, 0, -1);
+}
+
+void weft__remote_request_done(struct cache_remote_request *remote, int status, uint64_t host_count)
+{
+	struct cache_request *request = WEFT_CONTAINER_OF(remote, struct cache_request, remote);
+
+	request->reply.value = host_count;
+	weft__request_resume(request, status);
+}
+
+/* Whoever gets a slab can read all of it. */
+static bool must_unpack(const struct cache_request *request, const struct cache_file *file)
+{
+	return file->is_slab &&
+	       (request->header.flags & CACHE_F_FILE || (!file->shared && file->user != request->client->user));
+}
+
+int weft__handle_get(struct cache_request *request)
+{
+	struct weft_cache_holder *holder = request->holder;
+	struct cache_blob *blob = weft__blob_find_readable(holder, &request->header.id, request->client->user->uid);
+	int rc = 0;
+
+	if (!blob && weft__offer_is_pending(request))
+		return -WEFT_EAGAIN;
+	if (!blob) {
+		holder->stats.misses += !request->step;
+		if (request->step || !holder->remote || request->header.flags & CACHE_F_LOCAL)
+			return -WEFT_ENOENT;
+		return ask_remote(request, holder->remote->fetch);
+	}
+	if (must_unpack(request, blob->file))
+		rc = weft__slab_unpack(&request->task, blob);
+	if (rc == 0)
+		rc = weft__hold_open(request->client, request->header.tag, blob);
+	if (rc < 0)
+		return rc;
+	if (!request->step) {
+		holder->stats.hits++;
+		weft__s3fifo_hit(&blob->entry);
+	}
+	request->reply = (struct cache_header){
+		.size = blob->size_bytes,
+		.offset = blob->offset,
+		.file_bytes = blob->file->size_bytes,
+		.value = blob->file->serial,
+		.flags = (weft__blob_is_shared(blob) ? CACHE_F_SHARED : 0) | (blob->file->is_slab ? 0 : CACHE_F_FILE)};
+	request->reply_fd = blob->file->fd;
+	return 0;
+}
+
+int weft__handle_broadcast(struct cache_request *request)
+{
+	if (request->step)
+		return 0;
+	if (!request->holder->remote)
+		return weft_set_error(WEFT_ENOTSUP, "this cache is in no cluster; to broadcast, run weftd on each host");
+	return ask_remote(request, request->holder->remote->broadcast);
+}
+
+int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned)
+{
+	struct cache_blob *blob = weft__blob_find_readable(holder, id, uid);
+	struct cache_user *user = weft__holder_user(holder, uid);
+
+	if (!blob)
+		return -WEFT_ENOENT;
+	if (!user)
+		return weft__holder_no_memory();
+	if (pinned)
+		return weft__blob_own(blob, (struct cache_owner){.user = user, .pinned = true});
+	if (weft__blob_owner(blob, uid))
+		weft__blob_unpin(blob, weft__blob_owner(blob, uid));
+	return 0;
+}
+
+int weft__handle_pin(struct cache_request *request)
+{
+	return weft__holder_pin(request->holder, &request->header.id, request->client->user->uid,
+				request->header.flags & CACHE_F_PIN);
+}
+
+int weft__handle_remove(struct cache_request *request)
+{
+	struct cache_blob *blob = weft__blob_find(request->holder, &request->header.id);
+	uint32_t uid = request->client->user->uid;
+	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
+
+	if (!owner && !(blob && weft__holder_is_admin(request->holder, uid)))
+		return weft__blob_find_readable(request->holder, &request->header.id, uid)
+			       ? weft_set_error(WEFT_EACCES, "only a blob's owner may remove it")
+			       : -WEFT_ENOENT;
+	if (blob->file->is_slab && blob->file->shared) { /* its bytes stay there, and may no longer be for all */
+		weft__slab_close(blob->file);
+		blob->file->shared = false;
+	}
+	if (owner)
+		weft__blob_disown(blob, owner);
+	else
+		weft__blob_remove(blob, false);
+	return 0;
+}

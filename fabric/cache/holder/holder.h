@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The holder's state. Only its worker touches it, except for a file's memory while a job of that file runs.
+ *
+ * A file is a memfd that counts against the budget until its last reference is gone. It contains one blob or is a slab of small
+ * ones. Blobs and holds refer to files. Memory is never reused, so a mapping cannot change under its reader.
+ */
+#ifndef CACHE_HOLDER_HOLDER_H
+#define CACHE_HOLDER_HOLDER_H
+
+#include "common/protocol.h"
+#include "common/rendezvous.h"
+#include "holder/background.h"
+#include "holder/remote.h"
+#include "holder/s3fifo.h"
+
+#include <stdio.h>
+#include <weft_internal/hash_table.h>
+
+#define CACHE_SLAB_BYTES ((size_t)1 << 20)
+
+struct cache_user {
+	struct weft_list link;
+	uint32_t uid;
+	unsigned int clients, names;
+	uint64_t used_bytes, pinned_bytes;
+	struct cache_file *open_slabs[2]; /* private, shared */
+};
+
+struct cache_file {
+	struct weft_cache_holder *holder;
+	struct cache_user *user; /* who is charged */
+	uint64_t serial, inode, size_bytes, charged_bytes;
+	unsigned int refs;
+	int fd, write_fd;         /* read-only; writable until sealed, else -1 */
+	uint8_t *data, *writable; /* mappings of mapped_bytes, or NULL */
+	uint64_t mapped_bytes;
+	bool in_use; /* no longer a reservation */
+	int numa_node;
+	uint64_t huge_bytes, misplaced_bytes;
+	struct cache_digest *digests; /* NULL if the blob was put into a slab */
+	struct weft_blob_id id;       /* the result of hashing */
+	/* its one job */
+	struct cache_job job;
+	uint64_t allocated_bytes, hashed_chunks;
+	bool keep_writable;
+	void *job_user;
+	/* slab.c */
+	bool is_slab, shared;
+	uint64_t fill_bytes, live_bytes, recalled_at;
+	unsigned int blob_count;
+	struct weft_list blobs, sparse_link;
+};
+
+struct cache_owner {
+	struct cache_user *user;
+	bool shared, pinned;
+};
+
+struct cache_blob {
+	struct weft_hash_node node;
+	struct s3fifo_entry entry;
+	struct weft_blob_id id;
+	struct cache_digest digest; /* if the file has no digests */
+	uint64_t size_bytes, offset;
+	struct cache_file *file;
+	struct weft_list file_link, holds;
+	struct cache_owner *owners; /* at least one */
+	unsigned int owner_count, pins;
+};
+
+/* A client's mapping of a blob, or a cache_ref. */
+struct cache_hold {
+	struct weft_hash_node node;
+	struct weft_list client_link, blob_link, recall_link;
+	struct cache_client *client; /* NULL for a cache_ref */
+	struct cache_blob *blob;     /* NULL once that is removed */
+	struct cache_file *file;
+	uint64_t tag, size_bytes;
+	uint64_t kept_at, busy_at; /* on the holder's logical clock */
+};
+
+struct cache_client {
+	struct weft_list link, requests, holds, output;
+	struct weft_cache_holder *holder;
+	struct cache_user *user;
+	struct weft_fd_watch watch;
+	pid_t pid;
+	unsigned int request_count, hold_count, output_count, output_fds;
+	uint64_t held_bytes;
+	bool unresponsive;
+};
+
+/* Something that the worker runs again after weft__holder_wake. */
+struct cache_task {
+	struct weft_list link;
+	uint64_t started_at; /* on the holder's logical clock */
+	void (*run)(struct cache_task *task);
+};
+
+struct weft_cache_name_call {
+	struct weft_cache_name value;
+	unsigned int conflicts;
+	bool changed; /* while the backend was reading it */
+};
+
+struct cache_request {
+	struct cache_task task;
+	struct weft_list client_link; /* or in the holder's orphans */
+	struct weft_list kind_link;   /* in its offers or watches */
+	struct weft_cache_holder *holder;
+	struct cache_client *client; /* NULL once cancelled */
+	struct cache_header header, reply;
+	int fd, reply_fd; /* owned; borrowed */
+	unsigned int step;
+	enum { CACHE_IDLE, CACHE_IN_JOB, CACHE_IN_BACKEND, CACHE_IN_REMOTE, CACHE_RESERVED } state;
+	int status; /* of what it waited for */
+	char *error;
+	struct cache_file *file;
+	FILE *listing;
+	struct cache_remote_request remote;
+	struct weft_cache_name_call call;
+	uint64_t progress_ns;
+	size_t len_bytes;
+	char payload[]; /* followed by a zero */
+};
+
+struct cache_listener {
+	struct weft_fd_watch watch; /* fd is -1 while it does not listen */
+	struct sockaddr_un address;
+	socklen_t address_len;
+	ino_t inode;
+};
+
+struct weft_cache_holder {
+	struct weft_worker *worker;
+	struct cache_background background;
+	struct weft_cache_stats stats;
+	uint64_t clock, files_max, blobs_max, clients_max;
+	struct weft_list users, clients, tasks, orphans, offers, watches, recalls, sparse_slabs;
+	struct weft_work_item wake;
+	struct weft_timer recall_timer, listen_timer;
+	struct weft_hash_table blobs, holds, names;
+	struct s3fifo fifo;
+	struct cache_rendezvous rendezvous;
+	struct cache_listener listeners[2]; /* the member's and the default socket */
+	struct weft_cache_name_backend backend;
+	void *backend_user;
+	uint64_t name_version;
+	const struct cache_remote_ops *remote;
+	void *remote_user;
+};
+
+/* holder.c */
+/* NULL without memory. */
+struct cache_user *weft__holder_user(struct weft_cache_holder *holder, uint32_t uid);
+bool weft__holder_is_admin(const struct weft_cache_holder *holder, uint32_t uid);
+void weft__holder_wait(struct weft_cache_holder *holder, struct cache_task *task);
+void weft__holder_wake(struct weft_cache_holder *holder);
+int weft__holder_no_memory(void);
+
+/* listener.c */
+int weft__listeners_open(struct weft_cache_holder *holder);
+void weft__listeners_close(struct weft_cache_holder *holder);
+
+/* connection.c */
+/* Takes fd. */
+void weft__connection_accept(struct weft_cache_holder *holder, int fd);
+void weft__connection_close(struct cache_client *client);
+/* Queues what the socket does not take. A client that cannot be served is closed in a later turn. Borrows fd. */
+void weft__connection_send(struct cache_client *client, const struct cache_header *header, const void *payload,
+			   size_t len_bytes, int fd);
+
+/* request.c */
+/* Takes the request, whose header, fd and payload are set. */
+void weft__request_start(struct cache_client *client, struct cache_request *request);
+struct cache_request *weft__request_find(struct cache_client *client, uint64_t tag);
+/* Ends it without a reply. */
+void weft__request_cancel(struct cache_request *request);
+/* What it waited for has ended. Its handler runs again in a later turn, unless status is an error, which is the reply. */
+void weft__request_resume(struct cache_request *request, int status);
+void weft__request_reply(struct cache_request *request, const void *payload, size_t len_bytes, int fd);
+
+/*
+ * Handlers, in put.c, get.c, inspect.c and names.c. Each returns 0 to send request->reply, an error, -WEFT_EAGAIN to run again
+ * after the next wake-up, CACHE_PENDING to wait for weft__request_resume, or CACHE_REPLIED.
+ */
+#define CACHE_REPLIED 2
+typedef int cache_handler_fn(struct cache_request *request);
+cache_handler_fn weft__handle_put, weft__handle_reserve, weft__handle_grow, weft__handle_seal, weft__handle_offer;
+cache_handler_fn weft__handle_get, weft__handle_pin, weft__handle_remove, weft__handle_broadcast;
+cache_handler_fn weft__handle_list, weft__handle_stats, weft__handle_name_list;
+cache_handler_fn weft__handle_name_get, weft__handle_name_set, weft__handle_name_watch;
+/* Whether an earlier offer of the request's blob is being verified. */
+bool weft__offer_is_pending(const struct cache_request *request);
+
+/* name_table.c: the default backend; its user is the holder */
+extern const struct weft_cache_name_backend weft__name_table;
+void weft__name_table_fini(struct weft_cache_holder *holder);
+
+/* file.c. The caller has made room. */
+uint64_t weft__file_cost(uint64_t size_bytes);
+/* A reservation with no memory yet. Gives a reference. */
+int weft__file_create(struct weft_cache_holder *holder, struct cache_user *user, uint64_t size_bytes,
+		      struct cache_file **out);
+/* The same, allocated, and writable only through file->writable. */
+int weft__file_create_small(struct weft_cache_holder *holder, struct cache_user *user, uint64_t size_bytes,
+			    struct cache_file **out);
+/* Checks that a client's descriptor is an immutable memfd. */
+int weft__file_check(int fd, uint64_t *size_bytes, uint64_t *inode);
+/* A reservation for such a descriptor, which it borrows. */
+int weft__file_adopt(struct weft_cache_holder *holder, struct cache_user *user, int fd, uint64_t size_bytes,
+		     struct cache_file **out);
+/* Sets the size that jobs will give it, and charges a user for that. */
+void weft__file_charge(struct cache_file *file, struct cache_user *user, uint64_t size_bytes);
+void weft__file_use(struct cache_file *file);
+void weft__file_unref(struct cache_file *file);
+/* Runs one of the steps below as the file's job. The caller keeps a reference until done. */
+void weft__file_submit(struct cache_file *file, int (*step)(struct cache_job *job),
+		       void (*done)(struct cache_job *job, int status), void *user);
+int weft__file_seal_step(struct cache_job *job);
+/* Seals the file if necessary, and sets its digests and id. */
+int weft__file_hash_step(struct cache_job *job);
+
+/* memory.c */
+/* Gives the file its size and its pages. Leaves it mapped if keep_writable is set. */
+int weft__file_allocate_step(struct cache_job *job);
+
+/* slab.c */
+uint64_t weft__slab_footprint(uint64_t size_bytes);
+/* Copies a small blob into a slab. Gives a reference. Results as for weft__make_room. */
+int weft__slab_store(struct weft_cache_holder *holder, struct cache_task *task, struct cache_user *user, bool shared,
+		     const void *data, size_t len_bytes, struct cache_file **file, uint64_t *offset);
+/* Moves a blob to a file of its own. Results as for weft__make_room. */
+int weft__slab_unpack(struct cache_task *task, struct cache_blob *blob);
+/* Moves the blobs of a slab without holds to a smaller one. */
+void weft__slab_compact(struct cache_file *slab);
+/* Appends no more to it. */
+void weft__slab_close(struct cache_file *slab);
+/* Notes the file for compaction if it is a slab with much dead space. */
+void weft__slab_review(struct cache_file *file);
+
+/* blob.c */
+struct cache_blob *weft__blob_find(struct weft_cache_holder *holder, const struct weft_blob_id *id);
+/* The same if uid may read it; else NULL with -WEFT_ENOENT's message. */
+struct cache_blob *weft__blob_find_readable(struct weft_cache_holder *holder, const struct weft_blob_id *id,
+					    uint32_t uid);
+struct cache_owner *weft__blob_owner(const struct cache_blob *blob, uint32_t uid);
+bool weft__blob_is_shared(const struct cache_blob *blob);
+/* Makes the content at offset a blob, unless it is one already, and adds the owner. Takes its own reference to file. */
+int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes, const struct weft_blob_id *id,
+		   struct cache_owner owner, struct cache_blob **out);
+/* Adds an owner, or adds to an owner's flags. */
+int weft__blob_own(struct cache_blob *blob, struct cache_owner owner);
+void weft__blob_unpin(struct cache_blob *blob, struct cache_owner *owner);
+/* The blob goes with its last owner. */
+void weft__blob_disown(struct cache_blob *blob, struct cache_owner *owner);
+void weft__blob_move(struct cache_blob *blob, struct cache_file *file, uint64_t offset);
+void weft__blob_remove(struct cache_blob *blob, bool evicted);
+
+/* hold.c */
+int weft__hold_open(struct cache_client *client, uint64_t tag, struct cache_blob *blob);
+struct cache_hold *weft__hold_find(struct cache_client *client, uint64_t tag);
+void weft__hold_close(struct cache_hold *hold);
+/* Asks the client to give it back. */
+void weft__hold_recall(struct cache_hold *hold, bool stale);
+void weft__hold_answered(struct cache_hold *hold, const struct cache_header *answer);
+weft_timer_fn weft__recalls_expire;
+int weft__ref_open(struct cache_blob *blob, struct cache_ref **out);
+
+/* evict.c */
+/* Evicts until the user can be charged for one more file. -WEFT_EAGAIN: wait for a wake-up. -WEFT_ENOSPC, -WEFT_EQUOTA. */
+int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
+		    uint64_t size_bytes);
+
+#endif

@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Requests for listings and counters. A listing is a snapshot in a memfd, so it needs no cursor.
+ */
+#include "holder/holder.h"
+
+#include <stdio.h>
+#include <sys/mman.h>
+#include <unistd.h>
+#include <weft/os.h>
+
+static int open_listing(struct cache_request *request)
+{
+	int fd = memfd_create("weft-cache-list", MFD_CLOEXEC), rc;
+
+	request->listing = fd < 0 ? NULL : fdopen(fd, "w");
+	if (request->listing)
+		return 0;
+	rc = weft__cache_system_error("the holder cannot create a listing");
+	if (fd >= 0)
+		close(fd);
+	return rc;
+}
+
+static int append(struct cache_request *request, const void *record, size_t len_bytes)
+{
+	request->reply.size = len_bytes;
+	if (!weft_file_size_allowed(++request->reply.value * len_bytes) || fwrite(record, len_bytes, 1, request->listing) != 1)
+		return weft__cache_system_error("the holder cannot write a listing");
+	return 0;
+}
+
+static int finish_listing(struct cache_request *request)
+{
+	request->reply_fd = fileno(request->listing);
+	return fflush(request->listing) == 0 ? 0 : weft__cache_system_error("the holder cannot write a listing");
+}
+
+static bool is_visible(const struct cache_request *request, const struct cache_blob *blob)
+{
+	uint32_t uid = request->client->user->uid;
+
+	return weft__holder_is_admin(request->holder, uid) || weft__blob_is_shared(blob) || weft__blob_owner(blob, uid);
+}
+
+static int append_blob(struct cache_request *request, const struct cache_blob *blob)
+{
+	const struct cache_file *file = blob->file;
+	struct weft_blob_info info;
+
+	memset(&info, 0, sizeof info); /* the padding goes to the client too */
+	info.id = blob->id;
+	info.size_bytes = blob->size_bytes;
+	info.huge_bytes = file->huge_bytes;
+	info.misplaced_bytes = file->misplaced_bytes;
+	info.numa_node = file->numa_node;
+	info.owner = file->user->uid;
+	info.shared = weft__blob_is_shared(blob);
+	info.pinned = blob->pins > 0;
+	info.packed = file->is_slab;
+	WEFT_LIST_FOR_EACH(at, &blob->holds)
+		info.mappings += WEFT_CONTAINER_OF(at, struct cache_hold, blob_link)->client != NULL;
+	return append(request, &info, sizeof info);
+}
+
+static int append_queue(struct cache_request *request, const struct s3fifo_queue *queue)
+{
+	WEFT_LIST_FOR_EACH(at, &queue->entries) {
+		const struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, entry.link);
+		int rc = is_visible(request, blob) ? append_blob(request, blob) : 0;
+
+		if (rc < 0)
+			return rc;
+	}
+	return 0;
+}
+
+static int fill_blobs(struct cache_request *request)
+{
+	struct weft_cache_holder *holder = request->holder;
+	struct cache_blob *blob = weft__blob_find(holder, &request->header.id);
+
+	if (request->header.flags & CACHE_F_ALL) {
+		int rc = append_queue(request, &holder->fifo.main);
+
+		return rc < 0 ? rc : append_queue(request, &holder->fifo.small);
+	}
+	if (!blob || !is_visible(request, blob))
+		blob = weft__blob_find_readable(holder, &request->header.id, request->client->user->uid);
+	return blob ? append_blob(request, blob) : -WEFT_ENOENT;
+}
+
+int weft__handle_list(struct cache_request *request)
+{
+	int rc = open_listing(request);
+
+	if (rc == 0)
+		rc = fill_blobs(request);
+	return rc < 0 ? rc : finish_listing(request);
+}
+
+static int append_name(const char *name, const struct weft_cache_name *value, void *request)
+{
+	struct cache_name_record record;
+
+	memset(&record, 0, sizeof record);
+	record.value.id = value->id;
+	record.value.version = value->version;
+	record.value.owner = value->owner;
+	snprintf(record.name, sizeof record.name, "%s", name);
+	return append(request, &record, sizeof record);
+}
+
+int weft__handle_name_list(struct cache_request *request)
+{
+	struct weft_cache_holder *holder = request->holder;
+	int rc;
+
+	if (request->listing)
+		return finish_listing(request);
+	rc = open_listing(request);
+	if (rc < 0)
+		return rc;
+	request->state = CACHE_IN_BACKEND;
+	holder->backend.list(holder->backend_user, append_name, request, &request->call);
+	return CACHE_PENDING;
+}
+
+int weft__handle_stats(struct cache_request *request)
+{
+	struct weft_cache_stats stats = request->holder->stats;
+
+	stats.own_bytes = request->client->user->used_bytes;
+	stats.blobs = request->holder->blobs.count;
+	weft__request_reply(request, &stats, sizeof stats, -1);
+	return CACHE_REPLIED;
+}

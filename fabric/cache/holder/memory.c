@@ -1,0 +1,151 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Allocates a file's pages before anybody writes to them, so that a lack of memory is an error and not SIGBUS or an OOM kill.
+ *
+ * Huge pages come from MADV_COLLAPSE, which works with the default shmem_enabled=never. A hugetlb file could not have a blob's
+ * exact size. The file may be resized by its writer at any time, so nothing here touches the mapping.
+ */
+#include "holder/holder.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <linux/mempolicy.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+#include <weft/os.h>
+#include <weft/plan.h>
+
+#define STEP_BYTES (UINT64_C(16) << 20)
+#define HEADROOM_BYTES (UINT64_C(16) << 20) /* for page tables, the heap and other processes */
+#define NODES_MAX 1024
+
+struct node_mask {
+	unsigned long words[NODES_MAX / LONG_BIT];
+};
+
+static bool has_node(const struct node_mask *mask, int node)
+{
+	return node >= 0 && node < NODES_MAX && mask->words[node / LONG_BIT] >> node % LONG_BIT & 1;
+}
+
+static int allowed_nodes(int wanted, struct node_mask *mask)
+{
+	if (syscall(SYS_get_mempolicy, NULL, mask->words, NODES_MAX + 1, NULL, MPOL_F_MEMS_ALLOWED) < 0)
+		return weft__cache_system_error("the holder cannot place memory on NUMA nodes");
+	if (wanted != WEFT_CACHE_NUMA_INTERLEAVE && !has_node(mask, wanted))
+		return weft_set_error(WEFT_EINVAL, "the holder may use no NUMA node %d; `weft info` lists them", wanted);
+	return 0;
+}
+
+/* MPOL_INTERLEAVE would not do: it goes by page number, and a collapse follows the first page, whose number is always even. */
+static int interleaved_node(const struct node_mask *mask, uint64_t extent)
+{
+	uint64_t count = 0;
+
+	for (int node = 0; node < NODES_MAX; node++)
+		count += has_node(mask, node);
+	for (int node = 0, seen = 0; node < NODES_MAX && count; node++)
+		if (has_node(mask, node) && (uint64_t)seen++ == extent % count)
+			return node;
+	return 0;
+}
+
+/* Sets this thread's policy. Preferred and not bound, because a full node must not wake the OOM killer. */
+static int prefer_node(int node)
+{
+	struct node_mask mask = {{0}};
+
+	mask.words[node / LONG_BIT] = 1UL << node % LONG_BIT;
+	if (syscall(SYS_set_mempolicy, MPOL_PREFERRED, mask.words, NODES_MAX + 1) < 0)
+		return weft__cache_system_error("the holder cannot place memory on a NUMA node");
+	return 0;
+}
+
+/* One extent of at most a huge page, on node unless that is negative. */
+static int allocate_extent(struct cache_file *file, uint64_t len_bytes, int node)
+{
+	uint8_t *start = file->writable + file->allocated_bytes;
+	int rc = node < 0 ? 0 : prefer_node(node), actual = -1;
+
+	if (rc < 0)
+		return rc;
+	/* A collapse needs one page to start from, and fills the rest with zeros. */
+	if (len_bytes == CACHE_HUGE_BYTES && madvise(start, 1, WEFT_MADV_POPULATE_WRITE) == 0 &&
+	    madvise(start, len_bytes, WEFT_MADV_COLLAPSE) == 0)
+		file->huge_bytes += len_bytes;
+	else if (fallocate(file->write_fd, 0, (off_t)file->allocated_bytes, (off_t)len_bytes) < 0)
+		return weft_set_error(WEFT_ENOMEM, "the holder cannot allocate a blob's memory: %m");
+	if (file->keep_writable) /* saves the worker the page faults */
+		(void)madvise(start, len_bytes, WEFT_MADV_POPULATE_WRITE);
+	if (node >= 0 && (syscall(SYS_get_mempolicy, &actual, NULL, 0, start + len_bytes - 1, MPOL_F_NODE | MPOL_F_ADDR) < 0 ||
+			  actual != node))
+		file->misplaced_bytes += len_bytes;
+	file->allocated_bytes += len_bytes;
+	return 0;
+}
+
+static int allocate_until(struct cache_file *file, uint64_t end)
+{
+	struct node_mask nodes = {{0}};
+	int rc = file->numa_node == WEFT_CACHE_NUMA_ANY ? 0 : allowed_nodes(file->numa_node, &nodes);
+
+	while (rc == 0 && file->allocated_bytes < end) {
+		uint64_t rest = end - file->allocated_bytes;
+		uint64_t to_boundary = CACHE_HUGE_BYTES - file->allocated_bytes % CACHE_HUGE_BYTES;
+		int node = file->numa_node == WEFT_CACHE_NUMA_INTERLEAVE
+				   ? interleaved_node(&nodes, file->allocated_bytes / CACHE_HUGE_BYTES)
+				   : file->numa_node;
+
+		rc = allocate_extent(file, rest < to_boundary ? rest : to_boundary, node);
+	}
+	if (file->numa_node != WEFT_CACHE_NUMA_ANY)
+		(void)syscall(SYS_set_mempolicy, MPOL_DEFAULT, NULL, 0);
+	return rc;
+}
+
+static int check_available(uint64_t size_bytes)
+{
+	uint64_t available = weft_cgroup_memory_available(NULL);
+
+	if (available >= size_bytes + HEADROOM_BYTES)
+		return 0;
+	return weft_set_error(WEFT_ENOMEM,
+			      "the cache needs %" PRIu64 " MiB more, but the holder's cgroup or host has only %" PRIu64
+			      " MiB left; lower the cache's budget or raise the memory limit",
+			      (size_bytes + HEADROOM_BYTES) >> 20, available >> 20);
+}
+
+static int resize_and_map(struct cache_file *file)
+{
+	int rc;
+
+	if (!weft_file_size_allowed(file->size_bytes) || ftruncate(file->write_fd, (off_t)file->size_bytes) < 0)
+		return weft__cache_system_error("the holder cannot set a blob's size");
+	file->mapped_bytes = file->size_bytes;
+	rc = weft__cache_map(file->write_fd, file->mapped_bytes, PROT_READ | PROT_WRITE, &file->writable);
+	if (rc == 0 && file->keep_writable)
+		rc = weft__cache_map(file->fd, file->mapped_bytes, PROT_READ, &file->data);
+	return rc;
+}
+
+int weft__file_allocate_step(struct cache_job *job)
+{
+	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
+	uint64_t rest = file->size_bytes - file->allocated_bytes;
+	int rc = check_available(rest); /* at each step, because other processes allocate too */
+
+	if (rc == 0 && !file->writable)
+		rc = resize_and_map(file);
+	if (rc == 0)
+		rc = allocate_until(file, file->allocated_bytes + (rest < STEP_BYTES ? rest : STEP_BYTES));
+	if (rc < 0 || file->allocated_bytes < file->size_bytes)
+		return rc < 0 ? rc : CACHE_PENDING;
+	if (!file->keep_writable) {
+		weft__cache_unmap(file->writable, file->mapped_bytes);
+		file->writable = NULL;
+	}
+	return 0;
+}

@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Blobs that arrive from other hosts chunk by chunk. Each chunk is verified where it lies, so the whole is not hashed again.
+ */
+#include "holder/holder.h"
+
+enum chunk_state { CHUNK_MISSING, CHUNK_VERIFYING, CHUNK_VALID };
+
+struct chunk {
+	struct cache_job job;
+	struct cache_partial *partial;
+	enum chunk_state state;
+};
+
+struct cache_partial {
+	struct cache_task task;
+	struct weft_cache_holder *holder;
+	struct cache_ref ref, *complete;
+	struct cache_digest *digests; /* the file's, once there is one */
+	const struct cache_partial_ops *ops;
+	void *user;
+	struct cache_file *file;
+	struct chunk *chunks;
+	uint64_t missing;
+	unsigned int refs; /* the caller's, and one for each job */
+	bool closed;
+};
+
+static void unref(struct cache_partial *partial)
+{
+	if (--partial->refs > 0)
+		return;
+	if (partial->file)
+		weft__file_unref(partial->file);
+	else
+		free(partial->digests);
+	free(partial->chunks);
+	free(partial);
+}
+
+static void on_sealed(struct cache_job *job, int status)
+{
+	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
+	struct cache_partial *partial = file->job_user;
+	struct cache_owner owner = {.user = file->user, .shared = partial->ref.access.shared};
+	struct cache_blob *blob;
+
+	if (!partial->closed) {
+		if (status == 0)
+			status = weft__blob_add(file, 0, file->size_bytes, &partial->ref.id, owner, &blob);
+		if (status == 0)
+			status = weft__ref_open(blob, &partial->complete);
+		partial->ops->complete(partial->user, status);
+	}
+	unref(partial);
+}
+
+static void seal_if_complete(struct cache_partial *partial)
+{
+	if (partial->closed || partial->missing)
+		return;
+	partial->refs++;
+	weft__file_submit(partial->file, weft__file_seal_step, on_sealed, partial);
+}
+
+static void on_allocated(struct cache_job *job, int status)
+{
+	struct cache_partial *partial = WEFT_CONTAINER_OF(job, struct cache_file, job)->job_user;
+
+	if (status == 0)
+		partial->ref.data = partial->file->data;
+	if (!partial->closed)
+		partial->ops->ready(partial->user, status);
+	if (status == 0)
+		seal_if_complete(partial);
+	unref(partial);
+}
+
+static int create_file(struct cache_partial *partial)
+{
+	struct cache_user *user = weft__holder_user(partial->holder, partial->ref.access.owner);
+	uint64_t size_bytes = partial->ref.size_bytes;
+	int rc = user ? weft__make_room(partial->holder, &partial->task, user, weft__file_cost(size_bytes))
+		      : weft__holder_no_memory();
+
+	if (rc != 0)
+		return rc;
+	partial->chunks = calloc(partial->missing + 1, sizeof *partial->chunks);
+	return partial->chunks ? weft__file_create(partial->holder, user, size_bytes, &partial->file)
+			       : weft__holder_no_memory();
+}
+
+static void allocate(struct cache_task *task)
+{
+	struct cache_partial *partial = WEFT_CONTAINER_OF(task, struct cache_partial, task);
+	int rc = create_file(partial);
+
+	if (rc == -WEFT_EAGAIN) {
+		weft__holder_wait(partial->holder, task);
+	} else if (rc != 0) {
+		partial->ops->ready(partial->user, rc);
+	} else {
+		partial->file->digests = partial->digests;
+		partial->file->keep_writable = true;
+		partial->refs++;
+		weft__file_submit(partial->file, weft__file_allocate_step, on_allocated, partial);
+	}
+}
+
+int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint64_t size_bytes,
+		       const struct cache_digest *digests, struct cache_access access,
+		       const struct cache_partial_ops *ops, void *user, struct cache_partial **out)
+{
+	uint64_t count = cache_chunk_count(size_bytes);
+	struct cache_partial *partial;
+	struct cache_digest *copy;
+	struct weft_blob_id actual;
+	int rc = weft__cache_id_of_digests(size_bytes, digests, &actual);
+
+	if (rc < 0)
+		return rc;
+	if (!cache_id_equal(id, &actual))
+		return weft_set_error(WEFT_EPROTO, "a blob's size and chunk digests do not match its id");
+	partial = malloc(sizeof *partial);
+	copy = calloc(count + 1, sizeof *copy);
+	if (!partial || !copy) {
+		free(partial);
+		free(copy);
+		return weft__holder_no_memory();
+	}
+	if (count)
+		memcpy(copy, digests, count * sizeof *copy);
+	*partial = (struct cache_partial){.task = {.run = allocate, .started_at = ++holder->clock},
+					  .holder = holder,
+					  .ref = {*id, size_bytes, NULL, copy, access},
+					  .digests = copy,
+					  .ops = ops,
+					  .user = user,
+					  .missing = count,
+					  .refs = 1};
+	weft_list_init(&partial->task.link);
+	weft__holder_wait(holder, &partial->task);
+	weft__holder_wake(holder);
+	*out = partial;
+	return 0;
+}
+
+static bool is_in_state(const struct cache_partial *partial, uint64_t index, enum chunk_state state)
+{
+	return partial->ref.data && index < cache_chunk_count(partial->ref.size_bytes) &&
+	       partial->chunks[index].state == state;
+}
+
+void *weft__partial_chunk(struct cache_partial *partial, uint64_t index)
+{
+	return is_in_state(partial, index, CHUNK_MISSING) ? partial->file->writable + index * WEFT_BLOB_CHUNK_BYTES : NULL;
+}
+
+bool weft__partial_has(const struct cache_partial *partial, uint64_t index)
+{
+	return is_in_state(partial, index, CHUNK_VALID);
+}
+
+static int verify_step(struct cache_job *job)
+{
+	const struct chunk *chunk = WEFT_CONTAINER_OF(job, struct chunk, job);
+	const struct cache_partial *partial = chunk->partial;
+	uint64_t index = (uint64_t)(chunk - partial->chunks);
+	struct cache_digest digest;
+	int rc = weft__cache_digest(partial->file->writable + index * WEFT_BLOB_CHUNK_BYTES,
+				    cache_chunk_bytes(partial->ref.size_bytes, index), &digest);
+
+	if (rc == 0 && memcmp(&digest, &partial->digests[index], sizeof digest) != 0)
+		rc = weft_set_error_static(WEFT_EPROTO, "a chunk does not match its digest");
+	return rc;
+}
+
+static void on_verified(struct cache_job *job, int status)
+{
+	struct chunk *chunk = WEFT_CONTAINER_OF(job, struct chunk, job);
+	struct cache_partial *partial = chunk->partial;
+	uint64_t index = (uint64_t)(chunk - partial->chunks);
+	size_t len_bytes = cache_chunk_bytes(partial->ref.size_bytes, index);
+
+	chunk->state = status == 0 ? CHUNK_VALID : CHUNK_MISSING;
+	partial->missing -= status == 0;
+	partial->holder->stats.hashed_bytes += len_bytes;
+	partial->holder->stats.fetched_bytes += status == 0 ? len_bytes : 0;
+	if (!partial->closed)
+		partial->ops->verified(partial->user, index, status == 0);
+	seal_if_complete(partial);
+	unref(partial);
+}
+
+void weft__partial_verify(struct cache_partial *partial, uint64_t index)
+{
+	WEFT_ASSERT(is_in_state(partial, index, CHUNK_MISSING));
+	partial->chunks[index] = (struct chunk){{.step = verify_step, .done = on_verified}, partial, CHUNK_VERIFYING};
+	partial->refs++;
+	weft__background_submit(&partial->holder->background, &partial->chunks[index].job);
+}
+
+const struct cache_ref *weft__partial_ref(const struct cache_partial *partial)
+{
+	return &partial->ref;
+}
+
+void weft__partial_close(struct cache_partial *partial)
+{
+	partial->closed = true;
+	weft_list_remove(&partial->task.link);
+	if (partial->complete)
+		weft__holder_release(partial->complete);
+	if (partial->file)
+		weft__background_cancel(&partial->holder->background, &partial->file->job);
+	unref(partial);
+}

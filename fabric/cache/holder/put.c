@@ -1,0 +1,195 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Requests that add a blob. The holder computes every id itself, from memory that nobody can change any more.
+ */
+#include "holder/holder.h"
+
+#include <inttypes.h>
+
+#define SOCKET_COPIES 2 /* into the kernel and out of it */
+
+static struct cache_owner owner_of(const struct cache_request *request)
+{
+	uint32_t flags = request->header.flags;
+
+	return (struct cache_owner){request->client->user, flags & CACHE_F_SHARED, flags & CACHE_F_PIN};
+}
+
+/* Sets the reply, and the counters of a put. */
+static int finish_put(struct cache_request *request, struct cache_blob *blob, bool duplicate, unsigned int copies)
+{
+	struct weft_cache_stats *stats = &request->holder->stats;
+
+	request->reply.id = blob->id;
+	if (request->header.type == CACHE_OFFER || request->header.flags & CACHE_F_HOLD) {
+		stats->recovered += !duplicate;
+		return weft__hold_open(request->client, request->header.tag, blob);
+	}
+	stats->puts++;
+	stats->duplicates += duplicate;
+	stats->put_bytes += blob->size_bytes;
+	copies += !!(request->header.flags & CACHE_F_COPIED);
+	stats->put_copied_bytes += copies * blob->size_bytes;
+	return 0;
+}
+
+int weft__handle_put(struct cache_request *request)
+{
+	struct cache_owner owner = owner_of(request);
+	struct cache_digest digest;
+	struct weft_blob_id id;
+	struct cache_blob *blob;
+	uint64_t offset;
+	int rc = weft__cache_digest(request->payload, request->len_bytes, &digest);
+
+	if (rc == 0)
+		rc = weft__cache_id_of_digests(request->len_bytes, &digest, &id);
+	if (rc < 0)
+		return rc;
+	request->holder->stats.hashed_bytes += request->len_bytes;
+	blob = weft__blob_find(request->holder, &id);
+	if (blob) {
+		rc = weft__blob_own(blob, owner);
+		return rc < 0 ? rc : finish_put(request, blob, true, SOCKET_COPIES);
+	}
+	rc = weft__slab_store(request->holder, &request->task, owner.user, owner.shared, request->payload,
+			      request->len_bytes, &request->file, &offset);
+	if (rc == 0)
+		rc = weft__blob_add(request->file, offset, request->len_bytes, &id, owner, &blob);
+	if (rc != 0)
+		return rc;
+	blob->digest = digest;
+	return finish_put(request, blob, false, SOCKET_COPIES + 1);
+}
+
+static void on_job_done(struct cache_job *job, int status)
+{
+	weft__request_resume(WEFT_CONTAINER_OF(job, struct cache_file, job)->job_user, status);
+}
+
+static int run_job(struct cache_request *request, int (*step)(struct cache_job *job))
+{
+	request->state = CACHE_IN_JOB;
+	weft__file_submit(request->file, step, on_job_done, request);
+	return CACHE_PENDING;
+}
+
+/* The request stays, and is the reservation from now on. */
+static int reserved(struct cache_request *request)
+{
+	request->state = CACHE_RESERVED;
+	request->reply_fd = request->file->write_fd;
+	return 0;
+}
+
+int weft__handle_reserve(struct cache_request *request)
+{
+	struct cache_user *user = request->client->user;
+	int rc;
+
+	if (request->file)
+		return reserved(request);
+	rc = weft__make_room(request->holder, &request->task, user, weft__file_cost(request->header.size));
+	if (rc == 0)
+		rc = weft__file_create(request->holder, user, request->header.size, &request->file);
+	if (rc < 0)
+		return rc;
+	request->file->numa_node = request->header.numa_node;
+	return run_job(request, weft__file_allocate_step);
+}
+
+static struct cache_request *find_reservation(const struct cache_request *request)
+{
+	struct cache_request *reservation = weft__request_find(request->client, request->header.value);
+
+	return reservation && reservation->state == CACHE_RESERVED ? reservation : NULL;
+}
+
+static void take_over(struct cache_request *request, struct cache_request *reservation)
+{
+	request->file = reservation->file;
+	reservation->file = NULL;
+	weft__request_cancel(reservation);
+	weft__file_charge(request->file, request->client->user, request->header.size);
+}
+
+int weft__handle_grow(struct cache_request *request)
+{
+	struct cache_request *reservation = find_reservation(request);
+	int rc;
+
+	if (request->file)
+		return reserved(request);
+	if (!reservation || request->header.size < reservation->file->size_bytes)
+		return weft_set_error(WEFT_EINVAL, "there is no such reservation, or it is larger already");
+	rc = weft__make_room(request->holder, &request->task, request->client->user,
+			     weft__file_cost(request->header.size) - reservation->file->charged_bytes);
+	if (rc < 0)
+		return rc;
+	take_over(request, reservation);
+	return run_job(request, weft__file_allocate_step);
+}
+
+static int add_hashed_file(struct cache_request *request)
+{
+	struct cache_file *file = request->file;
+	struct cache_blob *blob;
+	int rc = weft__blob_add(file, 0, file->size_bytes, &file->id, owner_of(request), &blob);
+
+	request->holder->stats.hashed_bytes += file->size_bytes;
+	return rc < 0 ? rc : finish_put(request, blob, blob->file != file, 0);
+}
+
+int weft__handle_seal(struct cache_request *request)
+{
+	struct cache_request *reservation = find_reservation(request);
+
+	if (request->file)
+		return add_hashed_file(request);
+	if (!reservation || request->header.size > reservation->file->size_bytes)
+		return weft_set_error(WEFT_EINVAL, "cannot seal %" PRIu64 " bytes: that is more than was reserved",
+				      request->header.size);
+	take_over(request, reservation);
+	return run_job(request, weft__file_hash_step);
+}
+
+bool weft__offer_is_pending(const struct cache_request *request)
+{
+	WEFT_LIST_FOR_EACH(at, &request->holder->offers) {
+		const struct cache_request *offer = WEFT_CONTAINER_OF(at, struct cache_request, kind_link);
+
+		if (offer == request)
+			break;
+		if (cache_id_equal(&offer->header.id, &request->header.id))
+			return true;
+	}
+	return false;
+}
+
+/* The offered id is only a hint: it lets gets, and other offers of the same file, wait for this one. */
+int weft__handle_offer(struct cache_request *request)
+{
+	struct cache_blob *blob = weft__blob_find(request->holder, &request->header.id);
+	uint64_t size_bytes, inode;
+	int rc;
+
+	if (request->file && !cache_id_equal(&request->file->id, &request->header.id))
+		return weft_set_error(WEFT_EINVAL, "the offered file does not have the id that was given");
+	if (request->file)
+		return add_hashed_file(request);
+	rc = weft__file_check(request->fd, &size_bytes, &inode);
+	if (rc < 0)
+		return rc;
+	if (blob && !blob->file->is_slab && blob->file->inode == inode) {
+		rc = weft__blob_own(blob, owner_of(request));
+		return rc < 0 ? rc : finish_put(request, blob, true, 0);
+	}
+	if (weft_list_empty(&request->kind_link))
+		weft_list_push_back(&request->holder->offers, &request->kind_link);
+	if (weft__offer_is_pending(request))
+		return -WEFT_EAGAIN;
+	rc = weft__make_room(request->holder, &request->task, request->client->user, weft__file_cost(size_bytes));
+	if (rc == 0)
+		rc = weft__file_adopt(request->holder, request->client->user, request->fd, size_bytes, &request->file);
+	return rc < 0 ? rc : run_job(request, weft__file_hash_step);
+}
