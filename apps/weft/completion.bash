@@ -38,6 +38,7 @@ _weft_verbs()
 {
 	case $1 in
 	config) echo "get ls set cas delete txn watch history import export validate schema compact limits show" ;;
+	cache) echo "put get run ls stat rm pin name watch broadcast serve" ;;
 	registry) echo "ls lookup wait watch register drain" ;;
 	overlay) echo "status switch graph" ;;
 	raft) echo "status transfer add remove snapshot inspect recover" ;;
@@ -65,6 +66,23 @@ _weft_config_options()
 	echo "--cluster= --member= --timeout= --json --help"
 }
 
+_weft_cache_options()
+{
+	case $1 in
+	put) echo "--name= --if-version= --shared --pin --numa=" ;;
+	get) echo "--output= --local" ;;
+	run) echo "--local" ;;
+	ls) echo "--names" ;;
+	rm | name) echo "--if-version=" ;;
+	pin) echo "--undo" ;;
+	watch) echo "--count=" ;;
+	broadcast) echo "--to= --pin" ;;
+	serve) echo "--budget= --share=" ;;
+	esac
+	[[ $1 == serve ]] || echo "--timeout="
+	echo "--cluster= --member= --json --help"
+}
+
 _weft_registry_options()
 {
 	case $1 in
@@ -85,6 +103,7 @@ _weft_options()
 	doctor) echo "--json --workers= --cores= --synthetic= --xml= --driver= --to= --security= --root= --help" ;;
 	send) echo "--wait --driver= --to= --security= --help" ;;
 	config-show) echo "--config= --origin --json --help" ;;
+	cache-*) _weft_cache_options "${1#cache-}" ;;
 	config-*) _weft_config_options "${1#config-}" ;;
 	share) echo "--name= --security= --cores= --spin --help" ;;
 	up) echo "--members= --data-dir= --cluster= --json --help" ;;
@@ -126,6 +145,10 @@ _weft_value()
 	sim--topology | sim-t | sim--to) words="mesh hyparview client-server: static:" ;;
 	sim--svg) _weft_files -f "$word" ;;
 	sim--[hsprdl]*) ;; # numbers
+	cache-get--output | cache-get-o) _weft_files -f "$word" ;;
+	cache-put--numa) words="0 interleave" ;;
+	cache-broadcast--to) words=$(_weft_nodes) ;;
+	cache-serve--budget | cache-serve--share) words="256M 1G 16G" ;;
 	up--members | up-m) words="1 3 5 7" ;;
 	ping--count | ping-c) words="1 3 10" ;;
 	ping--interval | ping-i) words="10ms 100ms 1s" ;;
@@ -154,7 +177,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share perf up status members overlay ping config registry raft sim help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share perf up status members overlay ping cache config registry raft sim help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -174,7 +197,7 @@ _weft()
 		case $command,$word in
 		*,-*) words=$(_weft_options "$command") ;;
 		perf,*) words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move" ;;
-		config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
+		cache-put,* | config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
 		sim,*) words="join failure partition churn switch" ;;
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;
 		send,* | ping,*) words=$(_weft_nodes) ;;

@@ -24,6 +24,7 @@ static const struct command commands[] = {
 	{"share", "share a NIC or socket with the other processes on this host", command_share},
 	{"up", "run a local cluster for development", command_up},
 	{"perf", "measure latency, message rate and throughput against the hardware baseline", command_perf},
+	{"cache", "store, read and distribute large immutable files in shared memory", command_cache},
 	{"config", "read, change and watch the cluster's configuration", command_config},
 	{"registry", "find services by name, or run a command under one", command_registry},
 	{"status", "show the cluster's health, leader and members", command_status},

@@ -61,8 +61,6 @@ struct subcommand {
 extern const struct subcommand cache_put, cache_get, cache_run, cache_broadcast, cache_ls, cache_stat, cache_rm,
 	cache_pin, cache_name, cache_watch, cache_serve;
 
-int command_cache(int argc, char **argv);
-
 /* For a short request that begins now. */
 uint64_t cache_deadline(const struct invocation *in);
 /* The id that an argument is, or that it names. */

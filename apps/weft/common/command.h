@@ -32,6 +32,7 @@ int command_perf(int argc, char **argv);
 int command_members(int argc, char **argv);
 int command_overlay(int argc, char **argv);
 int command_ping(int argc, char **argv);
+int command_cache(int argc, char **argv);
 int command_raft(int argc, char **argv);
 int command_sim(int argc, char **argv);
 
