@@ -1,0 +1,280 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The origin of a broadcast. It tells each receiver whom to fetch from, and repeats that until the receiver reports a result.
+ */
+#include "transfer/fetch.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#define PUSH_INTERVAL_NS (1000 * TRANSFER_MS)
+#define PUSH_INTERVAL_PER_HOST_NS (2 * TRANSFER_MS)
+#define UNANSWERED_MAX 20 /* pushes, after which a receiver is given up */
+
+struct broadcast_receiver {
+	int status; /* -WEFT_EAGAIN until it is known */
+	uint32_t piece_count;
+	unsigned int unanswered;
+	uint64_t push_ns;
+};
+
+struct cache_broadcast {
+	struct weft_list link;
+	struct cache_remote_request *request;
+	struct cache_ref *blob; /* NULL while this host fetches it */
+	uint64_t tag;
+	bool includes_self;
+	size_t count;
+	uint64_t *ids; /* sorted */
+	struct broadcast_receiver *receivers;
+};
+
+#define BROADCAST_OF(at) WEFT_CONTAINER_OF(at, struct cache_broadcast, link)
+
+static int compare_ids(const void *a, const void *b)
+{
+	uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+
+	return (left > right) - (left < right);
+}
+
+static struct broadcast_receiver *find_receiver(const struct cache_broadcast *broadcast, uint64_t member)
+{
+	const uint64_t *id = bsearch(&member, broadcast->ids, broadcast->count, sizeof member, compare_ids);
+
+	return id ? &broadcast->receivers[id - broadcast->ids] : NULL;
+}
+
+void weft__cache_broadcast_cancel(struct cache_remote_request *request)
+{
+	struct cache_broadcast *broadcast = request->user;
+
+	if (broadcast->blob)
+		weft__holder_release(broadcast->blob);
+	weft_list_remove(&broadcast->link);
+	free(broadcast->ids);
+	free(broadcast->receivers);
+	free(broadcast);
+}
+
+static void finish(struct cache_broadcast *broadcast, int status, uint64_t host_count)
+{
+	struct cache_remote_request *request = broadcast->request;
+
+	weft__cache_broadcast_cancel(request);
+	weft__remote_request_done(request, status, host_count);
+}
+
+/* ---- starting ---- */
+
+/* Keeps only the receivers that the request names. */
+static int select_named(const struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
+{
+	size_t kept = 0;
+
+	for (const char *next = broadcast->request->members; *next; next += *next == ',') {
+		size_t len = strcspn(next, ",");
+		struct broadcast_receiver *receiver;
+		char name[WEFT_NAME_MAX + 2];
+
+		snprintf(name, sizeof name, "%.*s", (int)MIN(len, sizeof name - 1), next);
+		next += len;
+		receiver = find_receiver(broadcast, weft_overlay_id(name));
+		if (receiver)
+			receiver->status = -WEFT_EAGAIN;
+		else if (weft_overlay_id(name) == cluster->self)
+			broadcast->includes_self = true;
+		else
+			return weft_set_error(WEFT_EUNREACHABLE, "no member \"%s\" is running: see weft members", name);
+	}
+	for (size_t i = 0; i < broadcast->count; i++)
+		if (broadcast->receivers[i].status)
+			broadcast->ids[kept++] = broadcast->ids[i];
+	broadcast->count = kept;
+	return 0;
+}
+
+static int choose_receivers(const struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
+{
+	struct weft__member_list members;
+	int rc = 0;
+
+	if (weft__transfer_members(cluster, false, 0, &members)) {
+		broadcast->ids = members.ids;
+		broadcast->count = members.count;
+		broadcast->receivers = calloc(members.count + 1, sizeof *broadcast->receivers);
+	}
+	if (!broadcast->receivers)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a broadcast");
+	qsort(broadcast->ids, broadcast->count, sizeof *broadcast->ids, compare_ids);
+	if (*broadcast->request->members)
+		rc = select_named(cluster, broadcast);
+	else
+		broadcast->includes_self = true;
+	for (size_t i = 0; i < broadcast->count; i++)
+		broadcast->receivers[i].status = -WEFT_EAGAIN;
+	return rc;
+}
+
+/* Takes hold of the blob, or has it fetched. */
+static int acquire(struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
+{
+	const struct cache_remote_request *request = broadcast->request;
+	struct cache_fetch *fetch;
+	struct cache_ref *blob;
+	int rc = weft__holder_acquire(cluster->holder, &request->id, request->uid, &blob);
+
+	if (rc == 0) {
+		broadcast->blob = blob;
+		if (request->pin && broadcast->includes_self)
+			rc = weft__holder_pin(cluster->holder, &request->id, request->uid, true);
+	} else if (rc == -WEFT_ENOENT) {
+		rc = weft__fetch_open(cluster, &request->id, request->uid, &fetch);
+		if (rc == 0)
+			fetch->is_broadcast = true;
+	}
+	return rc;
+}
+
+void weft__cache_broadcast_start(void *user, struct cache_remote_request *request)
+{
+	struct cache_broadcast *broadcast = calloc(1, sizeof *broadcast);
+	struct weft_cache_cluster *cluster = user;
+	int rc;
+
+	if (!broadcast) {
+		weft__remote_request_done(request, weft_set_error(WEFT_ENOMEM, "no memory for a broadcast"), 0);
+		return;
+	}
+	request->user = broadcast;
+	broadcast->request = request;
+	broadcast->tag = weft__transfer_unique(cluster);
+	weft_list_push_back(&cluster->broadcasts, &broadcast->link);
+	rc = choose_receivers(cluster, broadcast) ?: acquire(cluster, broadcast);
+	if (rc < 0)
+		finish(broadcast, rc, 0);
+	weft__transfer_wake(cluster);
+}
+
+void weft__cache_broadcast_fetched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
+				   int status)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->broadcasts) {
+		struct cache_broadcast *broadcast = BROADCAST_OF(at);
+		int rc;
+
+		if (broadcast->blob || !cache_id_equal(&broadcast->request->id, id))
+			continue;
+		rc = status < 0 && broadcast->request->uid == uid ? status : acquire(cluster, broadcast);
+		if (rc < 0)
+			finish(broadcast, rc, 0);
+	}
+}
+
+/* ---- collecting results ---- */
+
+void weft__cache_broadcast_on_report(struct weft_cache_cluster *cluster, uint64_t from,
+				     const struct weft__transfer_message *report)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->broadcasts) {
+		struct broadcast_receiver *receiver = find_receiver(BROADCAST_OF(at), from);
+
+		if (BROADCAST_OF(at)->tag != report->tag || !receiver || receiver->status != -WEFT_EAGAIN)
+			continue;
+		receiver->status = report->status;
+		receiver->piece_count = report->number;
+		receiver->unanswered = 0;
+	}
+}
+
+void weft__cache_broadcast_member_lost(struct weft_cache_cluster *cluster, uint64_t member)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->broadcasts) {
+		struct broadcast_receiver *receiver = find_receiver(BROADCAST_OF(at), member);
+
+		if (receiver && receiver->status == -WEFT_EAGAIN)
+			receiver->status = -WEFT_EUNREACHABLE;
+	}
+}
+
+static void push(struct weft_cache_cluster *cluster, const struct cache_broadcast *broadcast, size_t index)
+{
+	struct weft__transfer_message message = {.type = TRANSFER_PUSH,
+						 .flags = broadcast->request->pin ? TRANSFER_PIN : 0,
+						 .uid = broadcast->request->uid,
+						 .tag = broadcast->tag,
+						 .id = broadcast->request->id};
+
+	message.number = weft__tree_ancestors(broadcast->ids, broadcast->count, index, 0, message.members);
+	message.member_count = message.number + weft__tree_ancestors(broadcast->ids, broadcast->count, index, 1,
+								     message.members + message.number);
+	weft__transfer_send(cluster, broadcast->ids[index], &message);
+}
+
+_Static_assert(WEFT_OVERLAY_MEMBERS_MAX < 1 << TRANSFER_MEMBERS_MAX / 2, "a push has room for all ancestors");
+
+static void conclude(const struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
+{
+	size_t done = 0, failed = 0, len = 0;
+	char list[384] = "", name[WEFT_NAME_MAX + 1];
+	int status = 0;
+
+	for (size_t i = 0; i < broadcast->count; i++) {
+		int result = broadcast->receivers[i].status;
+
+		done += result == 0;
+		/* A member without a cache counts only if it was named. */
+		if (result == 0 || (result == -WEFT_ENOTSUP && !*broadcast->request->members))
+			continue;
+		status = status ?: result;
+		if (len < sizeof list)
+			len += (size_t)snprintf(list + len, sizeof list - len, "%s%s (%s)", failed ? ", " : "",
+						weft__transfer_name(cluster, broadcast->ids[i], name),
+						weft_error_text(result));
+		failed++;
+	}
+	if (failed)
+		weft_set_error(-status, "the blob reached %zu of %zu hosts; it is missing on %s%s", done, done + failed,
+			       list, len < sizeof list ? "" : "...");
+	finish(broadcast, status, done);
+}
+
+static void step(struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast, uint64_t now_ns)
+{
+	uint64_t size_bytes = broadcast->blob->size_bytes, done_bytes = 0;
+	bool is_pending = false;
+
+	for (size_t i = 0; i < broadcast->count; i++) {
+		struct broadcast_receiver *receiver = &broadcast->receivers[i];
+
+		if (receiver->status == -WEFT_EAGAIN && now_ns >= receiver->push_ns) {
+			receiver->push_ns = now_ns + PUSH_INTERVAL_NS + broadcast->count * PUSH_INTERVAL_PER_HOST_NS;
+			if (++receiver->unanswered > UNANSWERED_MAX)
+				receiver->status = -WEFT_ETIMEDOUT;
+			else
+				push(cluster, broadcast, i);
+		}
+		is_pending |= receiver->status == -WEFT_EAGAIN;
+		done_bytes += receiver->status == -WEFT_EAGAIN
+				      ? MIN(receiver->piece_count * WEFT_BLOB_CHUNK_BYTES, size_bytes)
+				      : size_bytes;
+	}
+	if (is_pending)
+		weft__remote_request_progress(broadcast->request, done_bytes / broadcast->count, size_bytes);
+	else
+		conclude(cluster, broadcast);
+}
+
+void weft__cache_broadcast_step(struct weft_cache_cluster *cluster)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->broadcasts)
+		if (BROADCAST_OF(at)->blob)
+			step(cluster, BROADCAST_OF(at), weft_worker_now(cluster->worker));
+}
+
+void weft__cache_broadcast_close(struct weft_cache_cluster *cluster)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->broadcasts)
+		finish(BROADCAST_OF(at), weft_set_error(WEFT_ECLOSED, "the cache is shutting down"), 0);
+}

@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Connects the parts of the transfer code to the holder, the overlay and the channels.
+ */
+#include "transfer/fetch.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <weft/hash.h>
+#include <weft/log.h>
+
+#define TICK_NS (100 * TRANSFER_MS)
+
+/* ---- steps ---- */
+
+void weft__transfer_wake(struct weft_cache_cluster *cluster)
+{
+	weft_work_post(cluster->worker, &cluster->step, 1);
+}
+
+static void step(struct weft_work_item *item, unsigned int events)
+{
+	struct weft_cache_cluster *cluster = WEFT_CONTAINER_OF(item, struct weft_cache_cluster, step);
+
+	(void)events;
+	weft__peers_step(cluster);
+	weft__search_step(cluster);
+	weft__fetch_step(cluster);
+	weft__serve_step(cluster);
+	weft__cache_broadcast_step(cluster);
+	if (!weft_timer_is_set(&cluster->tick) &&
+	    (cluster->search_count || cluster->fetch_count || cluster->queued_count ||
+	     !weft_list_empty(&cluster->peers) || !weft_list_empty(&cluster->broadcasts)))
+		weft_timer_set(cluster->worker, &cluster->tick, weft_worker_now(cluster->worker) + TICK_NS);
+}
+
+static void on_tick(struct weft_timer *timer, void *user)
+{
+	(void)timer;
+	weft__transfer_wake(user);
+}
+
+/* ---- the overlay ---- */
+
+uint64_t weft__transfer_unique(struct weft_cache_cluster *cluster)
+{
+	return weft_hash_u64(++cluster->unique) | 1;
+}
+
+bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
+			 const struct weft__transfer_message *message)
+{
+	uint8_t buffer[TRANSFER_MESSAGE_MAX];
+	size_t len_bytes = weft__transfer_encode(message, buffer);
+
+	return weft_mesh_send(cluster->mesh, member, WEFT_CACHE_MESH_SERVICE, buffer, len_bytes) == 0;
+}
+
+struct member_filter {
+	struct weft__member_list *list;
+	uint64_t self, except;
+	bool neighbours_only;
+};
+
+static void list_member(const struct weft_overlay_member *member, void *user)
+{
+	const struct member_filter *filter = user;
+	struct weft__member_list *list = filter->list;
+
+	if (!weft__transfer_is_running(member))
+		return;
+	list->running_count++;
+	if (member->id == filter->self || member->id == filter->except ||
+	    (filter->neighbours_only && !member->is_neighbour))
+		return;
+	if (list->ids)
+		list->ids[list->count] = member->id;
+	list->count++;
+}
+
+bool weft__transfer_members(const struct weft_cache_cluster *cluster, bool neighbours_only, uint64_t except,
+			    struct weft__member_list *out)
+{
+	struct member_filter filter = {out, cluster->self, except, neighbours_only};
+
+	*out = (struct weft__member_list){0};
+	weft_mesh_members(cluster->mesh, list_member, &filter);
+	*out = (struct weft__member_list){.ids = calloc(out->count + 1, sizeof *out->ids)};
+	if (out->ids)
+		weft_mesh_members(cluster->mesh, list_member, &filter);
+	return out->ids != NULL;
+}
+
+static void copy_name(const struct weft_overlay_member *member, void *name)
+{
+	snprintf(name, WEFT_NAME_MAX + 1, "%s", member->name);
+}
+
+char *weft__transfer_name(const struct weft_cache_cluster *cluster, uint64_t member, char name[WEFT_NAME_MAX + 1])
+{
+	if (!weft_mesh_find(cluster->mesh, member, copy_name, name))
+		memcpy(name, "?", 2);
+	return name;
+}
+
+static void on_member(const struct weft_overlay_member *member, void *user)
+{
+	struct weft_cache_cluster *cluster = user;
+
+	if (weft__transfer_is_running(member) && member->reason != WEFT_OVERLAY_RESTARTED)
+		return;
+	weft__peers_lost(cluster, member->id, -WEFT_EPEERRESET);
+	weft__search_member_lost(cluster, member->id);
+	if (!weft__transfer_is_running(member))
+		weft__cache_broadcast_member_lost(cluster, member->id);
+	weft__transfer_wake(cluster);
+}
+
+static void on_undelivered(uint64_t member, uint64_t count, void *user)
+{
+	(void)count;
+	weft__search_member_lost(user, member);
+	weft__transfer_wake(user);
+}
+
+/* ---- messages ---- */
+
+static void count_malformed(struct weft_cache_cluster *cluster)
+{
+	cluster->malformed++;
+	if (!(cluster->malformed & (cluster->malformed - 1)))
+		weft_log(WEFT_LOG_WARN, "cache", "malformed messages from other members: %" PRIu64, cluster->malformed);
+}
+
+static void on_overlay_message(const struct weft_overlay_message *received, void *user)
+{
+	struct weft_cache_cluster *cluster = user;
+	struct weft__transfer_message message;
+
+	if (!weft__transfer_decode(received->data, received->len_bytes, &message) || message.type > TRANSFER_REPORT)
+		count_malformed(cluster);
+	else if (message.type == TRANSFER_QUERY)
+		weft__search_on_query(cluster, received->origin, &message);
+	else if (message.type == TRANSFER_PUSH)
+		weft__fetch_on_push(cluster, received->origin, &message);
+	else if (message.type == TRANSFER_REPORT)
+		weft__cache_broadcast_on_report(cluster, received->origin, &message);
+	else
+		weft__search_on_answer(cluster, received->origin, &message);
+	weft__transfer_wake(cluster);
+}
+
+/* A channel belongs to the whole node, so a peer can address any of its workers. */
+static void on_control_message(struct weft_rx *rx, void *user)
+{
+	struct weft_cache_cluster *cluster = user;
+	struct weft__transfer_message message;
+
+	if (rx->worker != cluster->worker)
+		return;
+	if (!weft__transfer_decode(rx->data, rx->len_bytes, &message) || message.type < TRANSFER_REQUEST)
+		count_malformed(cluster);
+	else if (message.type == TRANSFER_REQUEST)
+		weft__serve_on_request(cluster, &message);
+	else
+		weft__receive_on_reply(cluster, &message);
+	weft__transfer_wake(cluster);
+}
+
+static int place(const struct weft_rx *rx, size_t total_len_bytes, struct weft_placement *out, void *user)
+{
+	const struct weft_cache_cluster *cluster = user;
+
+	return rx->worker == cluster->worker ? weft__receive_place(rx, total_len_bytes, out, user) : -WEFT_EINVAL;
+}
+
+static void cancel(void *cluster, struct cache_remote_request *request)
+{
+	if (request->user)
+		weft__cache_broadcast_cancel(request);
+	else
+		weft_list_remove(&request->link);
+	weft__transfer_wake(cluster);
+}
+
+/* ---- life cycle ---- */
+
+static int open_channels(struct weft_cache_cluster *cluster, struct weft_node *node)
+{
+	struct weft_channel_opts opts;
+	int rc;
+
+	weft_channel_opts_init(&opts, sizeof opts);
+	opts.max_message_bytes = TRANSFER_MESSAGE_MAX;
+	rc = weft_channel_open(node, "weft.cache.control", &opts, &cluster->channels[TRANSFER_CONTROL]);
+	opts.priority = WEFT_PRIORITY_BULK;
+	opts.max_message_bytes = MANIFEST_MAX_BYTES;
+	opts.window_bytes = (SCHEDULER_SOURCE_WINDOW + 1) * WEFT_BLOB_CHUNK_BYTES;
+	if (rc == 0)
+		rc = weft_channel_open(node, "weft.cache.data", &opts, &cluster->channels[TRANSFER_DATA]);
+	if (rc < 0)
+		return rc;
+	weft_channel_handle(cluster->channels[TRANSFER_CONTROL], on_control_message, cluster);
+	weft_channel_place(cluster->channels[TRANSFER_DATA], place, cluster);
+	return 0;
+}
+
+static void close_channels(struct weft_cache_cluster *cluster)
+{
+	for (unsigned int i = 0; i < TRANSFER_CHANNELS; i++)
+		weft_channel_close(&cluster->channels[i]);
+}
+
+int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
+			    struct weft_mesh *mesh, struct weft_cache_holder *holder, struct weft_cache_cluster **out)
+{
+	static const struct cache_remote_ops ops = {.fetch = weft__fetch_for_client,
+						    .broadcast = weft__cache_broadcast_start,
+						    .cancel = cancel};
+	struct weft_mesh_service service = {.size = sizeof service,
+					    .on_message = on_overlay_message,
+					    .on_member = on_member,
+					    .on_undelivered = on_undelivered};
+	struct weft_cache_cluster *cluster;
+	int rc;
+
+	if ((holder && weft__holder_worker(holder) != worker) || (worker_name && strlen(worker_name) > WEFT_NAME_MAX))
+		return weft_set_error(WEFT_EINVAL,
+				      "the holder must run on the mesh's worker, whose name has %d bytes at most",
+				      WEFT_NAME_MAX);
+	cluster = service.user = malloc(sizeof *cluster);
+	if (!cluster)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the cache's transfers");
+	*cluster = (struct weft_cache_cluster){.worker = worker,
+					       .mesh = mesh,
+					       .holder = holder,
+					       .self = weft_overlay_id(weft_node_name(node)),
+					       .unique = weft_node_incarnation(node) + weft_worker_now(worker),
+					       .step.run = step};
+	snprintf(cluster->worker_name, sizeof cluster->worker_name, "%s", worker_name ?: "");
+	weft_timer_init(&cluster->tick, on_tick, cluster);
+	weft_list_init(&cluster->peers);
+	weft_list_init(&cluster->searches);
+	weft_list_init(&cluster->fetches);
+	weft_list_init(&cluster->broadcasts);
+	weft_list_init(&cluster->arrivals);
+	weft_list_init(&cluster->queued);
+	weft_list_init(&cluster->sending);
+	rc = open_channels(cluster, node) ?: weft_mesh_serve(mesh, WEFT_CACHE_MESH_SERVICE, &service);
+	if (rc < 0) {
+		close_channels(cluster);
+		free(cluster);
+		return rc;
+	}
+	if (holder)
+		weft__holder_set_remote(holder, &ops, cluster);
+	*out = cluster;
+	return 0;
+}
+
+void weft_cache_cluster_close(struct weft_cache_cluster **handle)
+{
+	struct weft_cache_cluster *cluster = *handle;
+
+	if (!cluster)
+		return;
+	weft__peers_close(cluster);
+	close_channels(cluster);
+	weft__serve_close(cluster);
+	weft__receive_close(cluster);
+	weft__cache_broadcast_close(cluster);
+	weft__fetch_close(cluster);
+	weft__search_close(cluster);
+	weft_mesh_serve(cluster->mesh, WEFT_CACHE_MESH_SERVICE, NULL);
+	if (cluster->holder)
+		weft__holder_set_remote(cluster->holder, NULL, NULL);
+	weft_timer_cancel(cluster->worker, &cluster->tick);
+	weft_work_cancel(cluster->worker, &cluster->step);
+	free(cluster);
+	*handle = NULL;
+}

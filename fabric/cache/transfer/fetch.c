@@ -1,0 +1,267 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "transfer/fetch.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/param.h>
+#include <weft/log.h>
+
+#define FETCHES_MAX 256
+#define SEARCH_INTERVAL_NS (250 * TRANSFER_MS)
+#define SEARCH_RETRY_NS (3000 * TRANSFER_MS) /* for how long a search that misses members is repeated */
+
+#define FETCH_OF(at) WEFT_CONTAINER_OF(at, struct cache_fetch, link)
+
+struct cache_fetch *weft__fetch_find(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->fetches)
+		if (!FETCH_OF(at)->has_ended && cache_id_equal(&FETCH_OF(at)->id, id))
+			return FETCH_OF(at);
+	return NULL;
+}
+
+int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
+		     struct cache_fetch **out)
+{
+	struct cache_fetch *fetch = *out = weft__fetch_find(cluster, id);
+
+	if (fetch)
+		return 0;
+	if (cluster->fetch_count == FETCHES_MAX)
+		return weft_set_error(WEFT_EBUSY, "this host is fetching %d blobs already: try again later",
+				      FETCHES_MAX);
+	fetch = *out = calloc(1, sizeof *fetch);
+	if (!fetch)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a fetch");
+	fetch->cluster = cluster;
+	fetch->id = *id;
+	fetch->uid = uid;
+	fetch->serial = (uint32_t)weft__transfer_unique(cluster);
+	weft__scheduler_init(&fetch->scheduler);
+	weft_list_init(&fetch->waiters);
+	weft_list_push_back(&cluster->fetches, &fetch->link);
+	cluster->fetch_count++;
+	weft__transfer_wake(cluster);
+	return 0;
+}
+
+static bool is_readable(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid)
+{
+	struct cache_ref *ref;
+
+	if (weft__holder_acquire(cluster->holder, id, uid, &ref) < 0)
+		return false;
+	weft__holder_release(ref);
+	return true;
+}
+
+/* ---- who wants it ---- */
+
+void weft__fetch_for_client(void *cluster, struct cache_remote_request *request)
+{
+	struct cache_fetch *fetch;
+	int rc = weft__fetch_open(cluster, &request->id, request->uid, &fetch);
+
+	request->user = NULL;
+	if (rc < 0)
+		weft__remote_request_done(request, rc, 0);
+	else
+		weft_list_push_back(&fetch->waiters, &request->link);
+}
+
+/* The origin repeats its push until it has the result, so nothing is lost if this does not take one up. */
+static int take_push(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *push,
+		     uint32_t *piece_count)
+{
+	struct cache_fetch *fetch;
+	int rc;
+
+	if (!cluster->holder)
+		return -WEFT_ENOTSUP;
+	if (is_readable(cluster, &push->id, push->uid))
+		return push->flags & TRANSFER_PIN ? weft__holder_pin(cluster->holder, &push->id, push->uid, true) : 0;
+	rc = weft__fetch_open(cluster, &push->id, push->uid, &fetch);
+	if (rc < 0)
+		return rc;
+	if (!fetch->push.origin && fetch->uid == push->uid) {
+		fetch->is_broadcast = true;
+		fetch->push.origin = origin;
+		fetch->push.tag = push->tag;
+		fetch->push.pin = push->flags & TRANSFER_PIN;
+		weft__scheduler_add_trees(&fetch->scheduler, origin, push->members, push->number, push->member_count);
+	}
+	*piece_count = fetch->scheduler.verified_count;
+	return -WEFT_EAGAIN;
+}
+
+void weft__fetch_on_push(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *push)
+{
+	struct weft__transfer_message report = {.type = TRANSFER_REPORT, .tag = push->tag};
+
+	report.status = take_push(cluster, origin, push, &report.number);
+	weft__transfer_send(cluster, origin, &report);
+}
+
+void weft__fetch_end(struct cache_fetch *fetch, int status)
+{
+	struct weft__transfer_message report = {.type = TRANSFER_REPORT, .tag = fetch->push.tag, .status = status};
+	struct weft_cache_cluster *cluster = fetch->cluster;
+	struct weft_list *at;
+	char why[1024];
+
+	fetch->has_ended = true;
+	snprintf(why, sizeof why, "%s", weft_last_error());
+	weft__cache_broadcast_fetched(cluster, &fetch->id, fetch->uid, status);
+	while ((at = weft_list_pop_front(&fetch->waiters))) {
+		struct cache_remote_request *request = WEFT_CONTAINER_OF(at, struct cache_remote_request, link);
+
+		if (request->uid == fetch->uid || status == -WEFT_ECLOSED)
+			weft__remote_request_done(request, status ? weft_set_error(-status, "%s", why) : 0, 0);
+		else if (is_readable(cluster, &request->id, request->uid))
+			weft__remote_request_done(request, 0, 0);
+		else /* another user may have other sources */
+			weft__fetch_for_client(cluster, request);
+	}
+	if (status == 0 && fetch->push.pin)
+		report.status = weft__holder_pin(cluster->holder, &fetch->id, fetch->uid, true);
+	if (fetch->push.origin)
+		weft__transfer_send(cluster, fetch->push.origin, &report);
+	weft__transfer_wake(cluster);
+}
+
+/* ---- sources ---- */
+
+static void start_search(struct cache_fetch *fetch, uint64_t now_ns)
+{
+	struct weft__transfer_message query = {.id = fetch->id, .uid = fetch->uid};
+
+	for (unsigned int i = 0; i < fetch->scheduler.source_count; i++)
+		if (fetch->scheduler.sources[i].failures >= SCHEDULER_ATTEMPTS)
+			query.members[query.member_count++] = fetch->scheduler.sources[i].member;
+	if (fetch->search.has_found || !fetch->search.give_up_ns)
+		fetch->search.give_up_ns = now_ns + SEARCH_RETRY_NS;
+	fetch->search.has_found = false;
+	fetch->search.next_ns = now_ns + SEARCH_INTERVAL_NS;
+	fetch->search.tag = weft__search_start(fetch->cluster, &query);
+}
+
+_Static_assert(SCHEDULER_SOURCES_MAX <= TRANSFER_MEMBERS_MAX, "a query can exclude all sources");
+
+void weft__fetch_found(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
+		       const uint64_t *members, unsigned int count)
+{
+	struct cache_fetch *fetch = weft__fetch_find(cluster, id);
+
+	for (unsigned int i = 0; fetch && fetch->search.tag == tag && i < count; i++)
+		fetch->search.has_found |= weft__scheduler_add(&fetch->scheduler, members[i], SCHEDULER_ALL_STRIPES, 0);
+}
+
+static int explain(const struct cache_fetch *fetch, uint32_t reached, size_t member_count)
+{
+	char id[WEFT_BLOB_ID_TEXT_BYTES], name[WEFT_NAME_MAX + 1];
+	int failure = fetch->failure ?: -WEFT_ETIMEDOUT;
+
+	weft_blob_id_format(&fetch->id, id);
+	if (!fetch->scheduler.source_count)
+		return weft_set_error(WEFT_ENOENT,
+				      "no host has a blob %s that this user may read (%u of %zu members answered)", id,
+				      reached, MAX(member_count, reached));
+	weft__transfer_name(fetch->cluster, fetch->failure ? fetch->failed_member : fetch->scheduler.sources[0].member,
+			    name);
+	if (failure == -WEFT_EPROTO)
+		return weft_set_error(WEFT_EIO,
+				      "member %s sent corrupt data for blob %s, and no other host has it: put it again",
+				      name, id);
+	return weft_set_error(WEFT_EUNREACHABLE, "cannot fetch blob %s from member %s (%s), and no other host has it",
+			      id, name, weft_error_text(failure));
+}
+
+void weft__fetch_searched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
+			  uint32_t reached)
+{
+	struct cache_fetch *fetch = weft__fetch_find(cluster, id);
+	struct weft__member_list members;
+
+	if (!fetch || fetch->search.tag != tag)
+		return;
+	fetch->search.tag = 0;
+	if (fetch->search.has_found || !weft__scheduler_needs_sources(&fetch->scheduler) ||
+	    !weft__transfer_members(cluster, true, 0, &members))
+		return;
+	free(members.ids);
+	if (reached >= members.running_count || weft_worker_now(cluster->worker) > fetch->search.give_up_ns)
+		weft__fetch_end(fetch, explain(fetch, reached, members.running_count));
+}
+
+void weft__fetch_blame(struct cache_fetch *fetch, uint64_t member, int why)
+{
+	char name[WEFT_NAME_MAX + 1];
+
+	fetch->failed_member = member;
+	fetch->failure = why;
+	weft_log(WEFT_LOG_INFO, "cache", "source %s failed: %s", weft__transfer_name(fetch->cluster, member, name),
+		 weft_error_text(why));
+}
+
+void weft__fetch_source_lost(struct weft_cache_cluster *cluster, uint64_t member, int why)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->fetches)
+		if (!FETCH_OF(at)->has_ended && weft__scheduler_fail(&FETCH_OF(at)->scheduler, member))
+			weft__fetch_blame(FETCH_OF(at), member, why);
+}
+
+/* ---- steps ---- */
+
+static bool request_piece(const struct weft__slot *slot, void *user)
+{
+	struct cache_fetch *fetch = user;
+	const struct weft__transfer_message request = {.type = TRANSFER_REQUEST,
+						       .flags = slot->source->rank ? TRANSFER_EXPECTED : 0,
+						       .number = slot->piece,
+						       .uid = fetch->uid,
+						       .tag = (uint64_t)fetch->serial << 32 | slot->sequence,
+						       .id = fetch->id,
+						       .member_count = 1,
+						       .members = {fetch->cluster->self}};
+
+	return weft__peers_send(fetch->cluster, slot->source->member, &request);
+}
+
+static void drop(struct cache_fetch *fetch)
+{
+	if (fetch->partial)
+		weft__partial_close(fetch->partial);
+	fetch->cluster->fetch_count--;
+	weft_list_remove(&fetch->link);
+	free(fetch);
+}
+
+void weft__fetch_step(struct weft_cache_cluster *cluster)
+{
+	uint64_t now_ns = weft_worker_now(cluster->worker);
+
+	WEFT_LIST_FOR_EACH(at, &cluster->fetches) {
+		struct cache_fetch *fetch = FETCH_OF(at);
+
+		if (!fetch->has_ended && !fetch->is_broadcast && weft_list_empty(&fetch->waiters))
+			weft__fetch_end(fetch, -WEFT_ECANCELED);
+		if (fetch->has_ended) {
+			if (!fetch->users)
+				drop(fetch);
+			continue;
+		}
+		weft__scheduler_run(&fetch->scheduler, now_ns, request_piece, fetch);
+		if (!fetch->search.tag && now_ns >= fetch->search.next_ns &&
+		    weft__scheduler_needs_sources(&fetch->scheduler))
+			start_search(fetch, now_ns);
+	}
+}
+
+void weft__fetch_close(struct weft_cache_cluster *cluster)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->fetches) {
+		if (!FETCH_OF(at)->has_ended)
+			weft__fetch_end(FETCH_OF(at), weft_set_error(WEFT_ECLOSED, "the cache is shutting down"));
+		drop(FETCH_OF(at));
+	}
+}

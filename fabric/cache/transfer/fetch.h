@@ -1,0 +1,65 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A blob on its way to this host. fetch.c has its life cycle, and receive.c takes in its pieces.
+ */
+#ifndef WEFT_CACHE_TRANSFER_FETCH_H
+#define WEFT_CACHE_TRANSFER_FETCH_H
+
+#include "transfer/scheduler.h"
+#include "transfer/transfer.h"
+
+struct cache_fetch {
+	struct weft_list link;
+	struct weft_cache_cluster *cluster;
+	struct weft_blob_id id;
+	uint32_t uid;    /* sources offer only what this user may read */
+	uint32_t serial; /* the upper half of its requests' tags */
+	struct weft__scheduler scheduler;
+	struct cache_partial *partial; /* once the manifest is verified */
+	unsigned int users;            /* sends and arrivals in the partial blob's memory, which outlast the end */
+	bool has_ended;
+
+	struct weft_list waiters; /* struct cache_remote_request */
+	bool is_broadcast;        /* it goes on without waiters */
+	struct {
+		uint64_t origin, tag;
+		bool pin;
+	} push;
+
+	struct {
+		uint64_t tag; /* 0: none is running */
+		uint64_t next_ns, give_up_ns;
+		bool has_found;
+	} search;
+	uint64_t failed_member; /* the last source that failed, and why */
+	int failure;
+};
+
+/* The one that has not ended, or NULL. */
+struct cache_fetch *weft__fetch_find(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id);
+/* Finds or starts it. -WEFT_EBUSY, -WEFT_ENOMEM. */
+int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
+		     struct cache_fetch **out);
+/* Tells all who wait. An error comes with weft_last_error. */
+void weft__fetch_end(struct cache_fetch *fetch, int status);
+void weft__fetch_for_client(void *cluster, struct cache_remote_request *request);
+void weft__fetch_on_push(struct weft_cache_cluster *cluster, uint64_t origin,
+			 const struct weft__transfer_message *push);
+void weft__fetch_found(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
+		       const uint64_t *members, unsigned int count);
+void weft__fetch_searched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
+			  uint32_t reached);
+/* Records why a source has failed, for the error message. */
+void weft__fetch_blame(struct cache_fetch *fetch, uint64_t member, int why);
+void weft__fetch_source_lost(struct weft_cache_cluster *cluster, uint64_t member, int why);
+void weft__fetch_step(struct weft_cache_cluster *cluster);
+void weft__fetch_close(struct weft_cache_cluster *cluster);
+
+/* ---- receive.c ---- */
+
+weft_place_fn weft__receive_place;
+void weft__receive_on_reply(struct weft_cache_cluster *cluster, const struct weft__transfer_message *reply);
+/* After the data channel is closed. */
+void weft__receive_close(struct weft_cache_cluster *cluster);
+
+#endif

@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Moving blobs between hosts. Callbacks only record what has happened and call weft__transfer_wake. Each part then acts in its
+ * step function, from one work item, so no part is entered from inside itself.
+ */
+#ifndef WEFT_CACHE_TRANSFER_TRANSFER_H
+#define WEFT_CACHE_TRANSFER_TRANSFER_H
+
+#include "transfer/message.h"
+
+#include <weft/cache_cluster.h>
+#include <weft/receive.h>
+
+#define TRANSFER_MS UINT64_C(1000000)
+#define TRANSFER_RECENT_QUERIES 256
+
+enum weft__transfer_channel {
+	TRANSFER_CONTROL, /* requests and replies, which overtake chunks */
+	TRANSFER_DATA,    /* manifests and chunks, tagged like their requests */
+	TRANSFER_CHANNELS,
+};
+
+struct weft_cache_cluster {
+	struct weft_worker *worker;
+	char worker_name[WEFT_NAME_MAX + 1];
+	struct weft_mesh *mesh;
+	struct weft_cache_holder *holder; /* may be NULL */
+	struct weft_channel *channels[TRANSFER_CHANNELS];
+	uint64_t self, unique;
+	uint64_t malformed;
+	struct weft_work_item step;
+	struct weft_timer tick; /* runs only while one of the lists below has entries */
+
+	struct weft_list peers, searches, fetches, broadcasts;
+	struct weft_list arrivals;        /* pieces that are being received */
+	struct weft_list queued, sending; /* other members' requests */
+	unsigned int search_count, fetch_count, queued_count, sending_count;
+
+	uint64_t recent_queries[TRANSFER_RECENT_QUERIES];
+	unsigned int query_count;
+};
+
+/* ---- cluster.c ---- */
+
+struct weft__member_list {
+	uint64_t *ids; /* for free() */
+	size_t count;
+	size_t running_count; /* of the whole cluster, with this member */
+};
+
+static inline bool weft__transfer_is_running(const struct weft_overlay_member *member)
+{
+	return member->state == WEFT_OVERLAY_ALIVE || member->state == WEFT_OVERLAY_SUSPECT;
+}
+
+void weft__transfer_wake(struct weft_cache_cluster *cluster);
+/* A tag that no member has used. */
+uint64_t weft__transfer_unique(struct weft_cache_cluster *cluster);
+/* Through the overlay. False: it was not accepted. */
+bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
+			 const struct weft__transfer_message *message);
+/* The other members that are running, but for `except`. False without memory. */
+bool weft__transfer_members(const struct weft_cache_cluster *cluster, bool neighbours_only, uint64_t except,
+			    struct weft__member_list *out);
+/* Returns name, which is "?" for an unknown member. */
+char *weft__transfer_name(const struct weft_cache_cluster *cluster, uint64_t member, char name[WEFT_NAME_MAX + 1]);
+
+/* ---- peers.c ---- */
+
+/* NULL if the link has failed; weft__peers_lost follows. */
+struct weft_sender *weft__peers_sender(struct weft_cache_cluster *cluster, uint64_t member,
+				       enum weft__transfer_channel channel);
+/* False: try again in a later step. */
+bool weft__peers_send(struct weft_cache_cluster *cluster, uint64_t member,
+		      const struct weft__transfer_message *message);
+void weft__peers_lost(struct weft_cache_cluster *cluster, uint64_t member, int why);
+void weft__peers_step(struct weft_cache_cluster *cluster);
+void weft__peers_close(struct weft_cache_cluster *cluster);
+
+/* ---- search.c ---- */
+
+/* Takes a query with its id, uid and members set. Returns its tag, or 0 if there is no room for it. */
+uint64_t weft__search_start(struct weft_cache_cluster *cluster, struct weft__transfer_message *query);
+void weft__search_on_query(struct weft_cache_cluster *cluster, uint64_t from,
+			   const struct weft__transfer_message *query);
+void weft__search_on_answer(struct weft_cache_cluster *cluster, uint64_t from,
+			    const struct weft__transfer_message *answer);
+void weft__search_member_lost(struct weft_cache_cluster *cluster, uint64_t member);
+void weft__search_step(struct weft_cache_cluster *cluster);
+void weft__search_close(struct weft_cache_cluster *cluster);
+
+/* ---- serve.c ---- */
+
+void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request);
+void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t member);
+void weft__serve_step(struct weft_cache_cluster *cluster);
+void weft__serve_close(struct weft_cache_cluster *cluster);
+
+/* ---- broadcast.c ---- */
+
+void weft__cache_broadcast_start(void *cluster, struct cache_remote_request *request);
+void weft__cache_broadcast_cancel(struct cache_remote_request *request);
+/* A fetch on this host has ended. An error comes with weft_last_error. */
+void weft__cache_broadcast_fetched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
+				   int status);
+void weft__cache_broadcast_on_report(struct weft_cache_cluster *cluster, uint64_t from,
+				     const struct weft__transfer_message *report);
+void weft__cache_broadcast_member_lost(struct weft_cache_cluster *cluster, uint64_t member);
+void weft__cache_broadcast_step(struct weft_cache_cluster *cluster);
+void weft__cache_broadcast_close(struct weft_cache_cluster *cluster);
+
+#endif
