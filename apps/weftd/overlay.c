@@ -4,6 +4,7 @@
  */
 #include "overlay.h"
 
+#include "cache.h"
 #include "overlay_api.h"
 
 #include <semaphore.h>
@@ -52,6 +53,7 @@ struct overlay {
 	json_t *seeds; /* a set of those that have not been tried */
 	struct weft_timer seed_timer;
 	struct weft_random random;
+	struct daemon_cache cache;
 };
 
 /* ---- on the overlay's thread ---- */
@@ -105,6 +107,7 @@ static void close_mesh(struct overlay *overlay)
 {
 	weft_timer_cancel(overlay->worker, &overlay->seed_timer);
 	weft_topic_bridge_close(&overlay->bridge);
+	cache_attach(&overlay->cache, NULL);
 	overlay_api_attach(overlay->api, NULL);
 	weft_mesh_close(&overlay->mesh);
 }
@@ -144,6 +147,7 @@ static void apply_group(struct overlay *overlay, json_t *group)
 	overlay_api_attach(overlay->api, overlay->mesh);
 	open_bridge(overlay);
 	add_seed(overlay, NULL);
+	cache_attach(&overlay->cache, overlay->mesh);
 }
 
 static void apply_seed(struct overlay *overlay, json_t *seed)
@@ -218,6 +222,8 @@ static int attach(struct overlay *overlay)
 		rc = weft_attach_with(overlay->node, WEFT_MEMBERS_WORKER, &opts, &overlay->worker);
 	if (rc == 0)
 		rc = overlay_api_open(overlay->node, overlay->worker, &overlay->api);
+	if (rc == 0 && (rc = cache_open(&overlay->cache, overlay->setup, overlay->node, overlay->worker)) < 0)
+		overlay_api_close(&overlay->api);
 	if (rc < 0) {
 		snprintf(overlay->start_message, sizeof overlay->start_message, "%s", weft_last_error());
 		weft_detach(overlay->node, &overlay->worker);
@@ -247,6 +253,7 @@ static void *run(void *argument)
 	weft_worker_run(overlay->worker);
 	leave(overlay);
 	close_mesh(overlay);
+	cache_close(&overlay->cache);
 	overlay_api_close(&overlay->api);
 	return NULL;
 }

@@ -25,6 +25,9 @@ discovery:
 # heartbeat: 100ms
 # probe_interval: 1s
 
+# The shared binary cache may take half of the memory by default.
+# cache_budget: 16GiB
+
 # With cores set aside; `weftd --dry-run` shows what is chosen otherwise.
 # control_cores: 1
 # worker_cores: 2-7

@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cache.h"
+
+#include <weft/log.h>
+#include <weft/members.h>
+
+int cache_open(struct daemon_cache *cache, const struct setup *setup, struct weft_node *node,
+	       struct weft_worker *worker)
+{
+	const struct setting *of = setup->settings->of;
+	struct weft_cache_holder_opts opts;
+	int rc;
+
+	*cache = (struct daemon_cache){.node = node, .worker = worker};
+	if (!of[SETTING_CACHE].number)
+		return 0;
+	rc = cache_names_open(setup, worker, &cache->holder, &cache->names);
+	if (rc < 0)
+		return rc;
+	weft_cache_holder_opts_init(&opts, sizeof opts);
+	opts.cluster = setup->member.cluster;
+	opts.member = setup->node.name;
+	opts.runtime_dir = setup->node.runtime_dir;
+	opts.allowed_uids = setup->node.allowed_uids;
+	opts.allowed_uid_count = setup->node.allowed_uid_count;
+	if (of[SETTING_CACHE_BUDGET].text)
+		opts.budget_bytes = of[SETTING_CACHE_BUDGET].number;
+	if (of[SETTING_CACHE_SHARE].text)
+		opts.share_bytes = of[SETTING_CACHE_SHARE].number;
+	opts.names = &cache_names_backend;
+	opts.names_user = cache->names;
+	rc = weft_cache_holder_open(worker, &opts, &cache->holder);
+	if (rc < 0) {
+		cache_names_close(&cache->names);
+		return settings_blame(setup->settings, rc == -WEFT_EINVAL ? SETTING_CACHE_BUDGET : SETTING_CACHE, rc);
+	}
+	return 0;
+}
+
+void cache_attach(struct daemon_cache *cache, struct weft_mesh *mesh)
+{
+	weft_cache_cluster_close(&cache->cluster);
+	if (mesh && weft_cache_cluster_open(cache->node, cache->worker, WEFT_MEMBERS_WORKER, mesh, cache->holder,
+					    &cache->cluster) < 0)
+		weft_log(WEFT_LOG_ERROR, "cache", "no transfers between hosts until a restart: %s", weft_last_error());
+}
+
+void cache_close(struct daemon_cache *cache)
+{
+	cache_names_close(&cache->names);
+	weft_cache_holder_close(&cache->holder);
+}

@@ -1,0 +1,249 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The cache between the weftd of several hosts: fetches, broadcasts and names."""
+import json
+import os
+import signal
+from pathlib import Path
+
+import pytest
+
+from harness import BUILD, eventually
+from test_overlay import NETWORKS, UDP, address, all_alive, ask, await_states, start
+
+MIB = 1 << 20
+NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "WEFT_ALLOWED_UIDS=0")
+
+
+def start_cluster(network, count, *options, kind=UDP, special=None, env=None):
+    """The first host is the only voter. `special` has more options by host name, and `env` is for the last host."""
+    setting, driver = kind
+    hosts = [network.host() for _ in range(count)]
+    for host in hosts:
+        if driver == "dpdk":
+            host.env.update(WEFT_DPDK_DEVICE="net_af_packet0,iface=eth0", WEFT_DPDK_HUGE_PAGES="no",
+                            WEFT_MODULE_PATH=str(BUILD))
+        host.options = ("--security", "none", setting, address(host, driver), "--data-dir", host.name, "--voters", 1,
+                        "--discovery", f"static {address(hosts[0], driver)}", "--founders", int(host is hosts[0]),
+                        "--probe-interval", "1s", *options, *(special or {}).get(host.name, ()))
+        host.member = host.weftd(*host.options, env=env if host is hosts[-1] else None)
+    await_states(hosts, all_alive(hosts))
+    return hosts
+
+
+def cache(host, *arguments, **options):
+    return host.run("weft", "cache", *arguments, **options)
+
+
+def put(host, path, *options):
+    return cache(host, "put", path, *options).stdout.strip()
+
+
+def random_file(scratch, size):
+    path = scratch / f"random{size}"
+    path.write_bytes(os.urandom(size))
+    return path
+
+
+def counter(host, name):
+    return ask(host, "cache", "stat")[name]
+
+
+def assert_gets(host, blob, path, *options):
+    got = host.run("sh", "-c", 'weft cache get "$@" | sha256sum', "-", blob, *options).stdout.split()[0]
+    assert got == host.run("sha256sum", path).stdout.split()[0]
+
+
+def limit(host, rate):
+    host.run("tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", rate, "burst", "128k", "latency", "50ms")
+
+
+@pytest.mark.parametrize("kind", NETWORKS)
+def test_real_files_are_fetched_with_one_copy_on_each_side(network, scratch, kind):
+    source, target = start_cluster(network, 2, kind=kind)
+    files = sorted({path.resolve() for path in Path("/usr/lib").glob("*/lib[cm]*.so.*") if path.exists()},
+                   key=lambda path: path.stat().st_size)
+    files = [path for path in files if path.stat().st_size < 8 * MIB]
+    files = [files[0], files[len(files) // 2], files[-1], random_file(scratch, 0), random_file(scratch, 2 * MIB)]
+    for path in files:
+        assert_gets(target, put(source, path), path)
+    total = sum(path.stat().st_size for path in files)
+    eventually(lambda: counter(source, "served_bytes") == total)
+    assert [counter(host, "transfer_copied_bytes") for host in (source, target)] == [total, total]
+
+    missing = cache(target, "get", "ab" * 32, check=False)
+    assert missing.returncode != 0 and "no host has" in missing.stderr and "2 of 2 members" in missing.stderr
+    assert source.member.stop() == 0
+
+
+def test_many_gets_cause_one_fetch_from_several_sources(network, scratch):
+    *sources, target = start_cluster(network, 3)
+    eventually(lambda: len(ask(target, "overlay", "status").get("neighbours", ())) == 2)
+    path = random_file(scratch, 12 * MIB)
+    for source in sources:
+        blob = put(source, path)
+        limit(source, "40mbit")
+    readers = [target.start("weft", "cache", "get", blob, "-o", f"copy{number}") for number in range(4)]
+    assert [reader.wait() for reader in readers] == [0] * 4
+    assert all((scratch / f"copy{number}").read_bytes() == path.read_bytes() for number in range(4))
+    assert counter(target, "transfer_copied_bytes") == 12 * MIB
+    assert all(counter(source, "served_bytes") > 0 for source in sources)
+
+
+def test_a_search_passes_through_members_without_the_blob_or_a_cache(network, scratch):
+    first, _, _, last = start_cluster(network, 4, "--topology", "static:h1+h2,h2+h3,h3+h4",
+                                      special={"h2": ("--cache", "off"), "h4": ("--cache-budget", "8MiB")})
+    path = random_file(scratch, 100000)
+    assert_gets(last, put(first, path), path)
+    assert "4 of 4 members" in cache(last, "get", "ab" * 32, check=False).stderr
+    assert "h2" in cache(first, "broadcast", put(first, path), "--to", "h2", check=False).stderr
+    too_large = cache(last, "get", put(first, random_file(scratch, 9 * MIB)), check=False)
+    assert too_large.returncode != 0 and "budget" in too_large.stderr
+
+
+@pytest.mark.parametrize("fault, kind", [
+    ("killed", UDP), ("corrupt", UDP), pytest.param("stopped", UDP, marks=pytest.mark.full),
+    pytest.param("killed", ("--listen", "dpdk"), marks=NETWORKS[2].marks)])
+def test_a_fetch_resumes_elsewhere_when_its_source_fails(network, scratch, program, fault, kind):
+    preload = {"LD_PRELOAD": str(program("corrupt_chunks", "-shared", "-fPIC")),
+               "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    target, spare, source = start_cluster(network, 3, kind=kind, env=preload)
+    path = random_file(scratch, 32 * MIB)
+    blob = put(source, path)
+    network.switch.run("tc", "qdisc", "add", "dev", target.name, "root", "tbf", "rate", "20mbit", "burst", "128k",
+                       "latency", "50ms")
+    reader = target.start("weft", "cache", "get", blob, "-o", "copy")
+    eventually(lambda: counter(target, "transfer_copied_bytes") > 0)
+    put(spare, path)
+    if fault == "corrupt":
+        (scratch / "corrupt").touch()
+    else:
+        source.member.popen.send_signal(signal.SIGKILL if fault == "killed" else signal.SIGSTOP)
+    network.switch.run("tc", "qdisc", "del", "dev", target.name, "root")
+    assert reader.wait() == 0
+    assert (scratch / "copy").read_bytes() == path.read_bytes()
+    assert 0 < counter(spare, "served_bytes") < 32 * MIB
+    if fault == "corrupt":
+        assert "corrupt data from member h3" in target.member.stderr
+        alone = cache(target, "get", put(source, random_file(scratch, 2 * MIB)), check=False)
+        assert alone.returncode != 0 and "h3 sent corrupt data" in alone.stderr and not alone.stdout
+        eventually(lambda: counter(target, "reserved_bytes") == 0)
+
+
+@pytest.mark.full
+def test_a_restarted_holder_serves_what_its_clients_still_hold(network, scratch):
+    target, source = start_cluster(network, 2)
+    path = random_file(scratch, 3 * MIB)
+    blob = put(source, path)
+    source.start("weft", "cache", "run", blob, "--", "sh", "-c", "echo mapped; sleep 600").expect("mapped")
+    source.member.kill()
+    start(source)
+    eventually(lambda: ask(source, "cache", "stat").get("recovered") == 1)
+    eventually(lambda: cache(target, "get", blob, "-o", "copy", check=False).returncode == 0)
+    assert (scratch / "copy").read_bytes() == path.read_bytes()
+
+
+@pytest.mark.full
+def test_ending_either_side_of_a_fetch_frees_its_memory(network, scratch):
+    source, target = start_cluster(network, 2)
+    blob = put(source, random_file(scratch, 64 * MIB))
+    limit(source, "40mbit")
+
+    def start_fetch():
+        before = counter(target, "transfer_copied_bytes")
+        reader = target.start("weft", "cache", "get", blob, "-o", "copy")
+        eventually(lambda: counter(target, "transfer_copied_bytes") > before)
+        return reader
+
+    start_fetch().kill()
+    eventually(lambda: counter(target, "reserved_bytes") == 0)
+    reader = start_fetch()
+    assert target.member.stop() == 0
+    reader.kill()
+    start(target)
+    await_states([source, target], all_alive([source, target]))
+    reader = start_fetch()
+    assert source.member.stop() == 0
+    assert reader.wait() != 0 and "from member h1" in reader.stderr
+    eventually(lambda: counter(target, "reserved_bytes") == 0)
+    assert counter(target, "blobs") == 0
+
+
+def test_permissions_travel_with_a_blob(network, scratch):
+    if Path("/proc/self/uid_map").read_text().split()[2] == "1":
+        pytest.skip("needs a second user")
+    source, target = start_cluster(network, 2, "--allowed-uids", 65534)
+    private, shared = put(source, random_file(scratch, 1000)), put(source, random_file(scratch, 2000), "--shared")
+
+    def may_read(blob):
+        return target.run(*NOBODY, "weft", "cache", "get", blob, check=False, text=False).returncode == 0
+
+    assert may_read(shared) and not may_read(private)
+    assert counter(target, "blobs") == 1
+    assert_gets(target, private, scratch / "random1000")
+    assert not may_read(private)
+
+
+def test_a_broadcast_sends_one_copy_per_host_and_names_the_host_that_is_full(network, scratch):
+    origin, *others = start_cluster(network, 6, special={"h4": ("--cache-budget", "20MiB")})
+    path = random_file(scratch, 16 * MIB)
+    blob = put(origin, path)
+    cache(origin, "broadcast", blob, "--pin")
+    for host in others:
+        assert_gets(host, blob, path, "--local")
+        assert counter(host, "pinned_bytes") >= 16 * MIB
+    served = [counter(host, "served_bytes") for host in (origin, *others)]
+    assert max(served) <= 16 * MIB, served
+
+    path = random_file(scratch, 8 * MIB)
+    blob = put(origin, path)
+    failed = cache(origin, "broadcast", blob, check=False)
+    assert failed.returncode != 0 and "reached 4 of 5 hosts; it is missing on h4 (no space left)" in failed.stderr
+    for host in others:
+        if host.name != "h4":
+            assert_gets(host, blob, path, "--local")
+
+    blob = put(others[0], random_file(scratch, 1000))
+    cache(origin, "broadcast", blob, "--to", "h3,h5")
+    assert [cache(host, "get", blob, "--local", "-o", "copy", check=False).returncode == 0 for host in others] == [
+        True, True, False, True, False]
+    assert "h9" in cache(origin, "broadcast", blob, "--to", "h9", check=False).stderr
+
+
+@pytest.mark.full
+def test_a_broadcast_on_slow_links_suspects_nobody_and_survives_a_killed_host(network, scratch):
+    hosts = origin, *others = start_cluster(network, 6)
+    for host in hosts:
+        limit(host, "40mbit")
+    cache(origin, "broadcast", put(origin, random_file(scratch, 20 * MIB)))
+    assert [ask(host, "overlay", "status")["counters"]["suspicions"] for host in hosts] == [0] * 6
+
+    path = random_file(scratch, 32 * MIB)
+    blob = put(origin, path)
+    before = {host: counter(host, "served_bytes") for host in others}
+    broadcast = origin.start("weft", "cache", "broadcast", blob)
+    victim, *_ = eventually(lambda: [host for host in others if counter(host, "served_bytes") > before[host]])
+    victim.member.kill()
+    assert broadcast.wait() != 0 and f"reached 4 of 5 hosts; it is missing on {victim.name}" in broadcast.stderr
+    for host in set(others) - {victim}:
+        assert_gets(host, blob, path, "--local")
+
+
+def test_names_are_cluster_wide_also_on_a_mirror(network, scratch):
+    voter, mirror = start_cluster(network, 2, special={"h2": ("--role", "mirror")})
+    old, new = random_file(scratch, 1000), random_file(scratch, 2000)
+    first = put(voter, old, "--name", "models//current")
+    assert_gets(mirror, "models//current", old)
+    watcher = mirror.start("weft", "cache", "watch", "models//current", "--json")
+    watcher.expect(first)
+    version = json.loads(watcher.stdout.splitlines()[0])["version"]
+
+    second = put(mirror, new, "--name", "models//current", "--if-version", version)
+    assert_gets(voter, "models//current", new)
+    watcher.expect(second)
+    late = cache(voter, "put", old, "--name", "models//current", "--if-version", version, check=False)
+    assert late.returncode != 0 and "version" in late.stderr
+    assert "models//current" in cache(mirror, "ls", "--names").stdout
+
+    cache(voter, "rm", "models//current")
+    assert cache(mirror, "get", "models//current", check=False).returncode != 0
+    assert [host.member.stop() for host in (mirror, voter)] == [0, 0]
