@@ -17,9 +17,11 @@ MIB = 1 << 20
 
 def start_cluster(harness: Any, network: Any, count: int) -> list[Any]:
     hosts = [network.host() for _ in range(count)]
+    # Otherwise every weftd would pin its overlay to the same core of this machine, and poll there.
+    unpinned = ("--control-cores", ",".join(map(str, os.sched_getaffinity(0))), "--control-idle", "block")
     for host in hosts:
         host.weftd("--security", "none", "--listen", f"udp:{host.address}:7000", "--founders", int(host is hosts[0]),
-                   "--discovery", f"static udp:{hosts[0].address}:7000", "--voters", 1)
+                   "--discovery", f"static udp:{hosts[0].address}:7000", "--voters", 1, *unpinned)
     for host in hosts:
         harness.eventually(lambda: host.run("weft", "members", check=False).stdout.count("alive") == count)
     return hosts

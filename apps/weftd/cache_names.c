@@ -5,9 +5,11 @@
  */
 #include "cache_names.h"
 
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <weft/config.h>
 #include <weft/os.h>
 
@@ -230,9 +232,12 @@ static void *run(void *argument)
 {
 	struct cache_names *names = argument;
 	struct weft_control_opts opts;
+	cpu_set_t cpus;
 	int rc;
 
 	pthread_setname_np(pthread_self(), "weft-names");
+	if (sched_getaffinity(getpid(), sizeof cpus, &cpus) == 0) /* the control cores, not the worker's */
+		sched_setaffinity(0, sizeof cpus, &cpus);
 	weft_control_opts_init(&opts, sizeof opts);
 	opts.cluster = names->setup->member.cluster;
 	opts.member = names->setup->node.name;

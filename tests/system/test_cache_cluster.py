@@ -101,7 +101,7 @@ def test_a_search_passes_through_members_without_the_blob_or_a_cache(network, sc
 
 
 @pytest.mark.parametrize("fault, kind", [
-    ("killed", UDP), ("corrupt", UDP), pytest.param("stopped", UDP, marks=pytest.mark.full),
+    ("corrupt", UDP), *(pytest.param(fault, UDP, marks=pytest.mark.full) for fault in ("killed", "stopped")),
     pytest.param("killed", ("--listen", "dpdk"), marks=NETWORKS[2].marks)])
 def test_a_fetch_resumes_elsewhere_when_its_source_fails(network, scratch, program, fault, kind):
     preload = {"LD_PRELOAD": str(program("corrupt_chunks", "-shared", "-fPIC")),
