@@ -238,6 +238,8 @@ static int read_rest(struct weft_blob_writer *writer, int fd, uint64_t *done, ui
 		if (is_full) {
 			int rc = resize(writer, grown(*done), deadline_ns);
 
+			if (rc == -WEFT_ENOSPC || rc == -WEFT_EQUOTA) /* the input may end sooner */
+				rc = resize(writer, *done + WEFT_BLOB_CHUNK_BYTES, deadline_ns);
 			if (rc < 0)
 				return rc;
 			writer->data[*done] = probe;

@@ -4,6 +4,12 @@ add_library(weft_test_cache STATIC $<TARGET_OBJECTS:weft_cache_objects>)
 target_include_directories(weft_test_cache INTERFACE "${PROJECT_SOURCE_DIR}/fabric/cache")
 target_link_libraries(weft_test_cache INTERFACE PkgConfig::CRYPTO m)
 
+weft_unit_test(s3fifo_ut fabric)
+weft_unit_test(cache_ut fabric)
+foreach(test s3fifo_ut cache_ut)
+  target_link_libraries(${test} PRIVATE weft_test_cache)
+endforeach()
+
 if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/transfer/CMakeLists.txt")
   add_subdirectory(transfer)
 endif()
