@@ -112,7 +112,7 @@ class Benchmark:
             "at most 1.02")
 
     def hit_ratio(self) -> None:
-        """Zipf with exponent 1 over ten times the capacity, and after every 2,000 requests a scan of twice the capacity."""
+        """Zipf (exponent 1) over ten times the capacity; every 2,000 requests, a scan of twice the capacity."""
         draw, keys = random.Random(1), range(10 * TRACE_CAPACITY)
         trace: list[int] = []
         for scan in range(1, 11):

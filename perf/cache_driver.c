@@ -88,7 +88,8 @@ static void round_trip(int fd, const char *request, size_t answer_bytes)
 {
 	char answer[2 * VALUE_BYTES];
 
-	if (write(fd, request, strlen(request)) < 0 || recv(fd, answer, answer_bytes, MSG_WAITALL) != (ssize_t)answer_bytes)
+	if (write(fd, request, strlen(request)) < 0 ||
+	    recv(fd, answer, answer_bytes, MSG_WAITALL) != (ssize_t)answer_bytes)
 		exit(1);
 }
 

@@ -86,12 +86,14 @@ static void serve(struct weft_cache_holder *holder, bool wait)
 	}
 	while (wait && (weft_worker_poll(holder->worker) || has_job(holder)))
 		sched_yield();
-	WEFT_ASSERT(holder->stats.used_bytes <= BUDGET_BYTES && holder->stats.reserved_bytes <= holder->stats.used_bytes);
+	WEFT_ASSERT(holder->stats.used_bytes <= BUDGET_BYTES &&
+		    holder->stats.reserved_bytes <= holder->stats.used_bytes);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	struct weft_cache_holder_opts opts;
+	struct weft_worker_opts worker_opts;
 	struct weft_cache_holder *holder;
 	struct weft_worker *worker;
 	int pairs[2][2];
@@ -99,9 +101,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 
 	snprintf(cluster, sizeof cluster, "cache-fuzz-%d", getpid());
 	weft_cache_holder_opts_init(&opts, sizeof opts);
+	weft_worker_opts_init(&worker_opts, sizeof worker_opts);
 	opts.cluster = cluster;
 	opts.budget_bytes = BUDGET_BYTES;
-	WEFT_ASSERT(weft_worker_open(NULL, &worker) == 0 && weft_cache_holder_open(worker, &opts, &holder) == 0);
+	WEFT_ASSERT(weft_worker_open(&worker_opts, &worker) == 0 &&
+		    weft_cache_holder_open(worker, &opts, &holder) == 0);
 	for (id_count = 0; id_count < 4; id_count++)
 		weft_blob_id_compute("a", 1, &ids[id_count]);
 	for (unsigned int i = 0; i < 2; i++) {

@@ -58,7 +58,7 @@ def user(program):
 @pytest.fixture
 def nobody(host, scratch):
     """Another user, who may not be able to enter the build directory."""
-    if len(Path("/proc/self/uid_map").read_text().split()) == 3 and Path("/proc/self/uid_map").read_text().split()[2] == "1":
+    if Path("/proc/self/uid_map").read_text().split()[2:] == ["1"]:
         pytest.skip("this namespace has only one user")
     for file in [BUILD / "apps/weft/weft", *BUILD.glob("libweft*.so.0")]:
         shutil.copy(file, scratch)

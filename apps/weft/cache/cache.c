@@ -126,8 +126,11 @@ json_t *cache_name_json(const char *name, const struct weft_cache_name *value)
 
 static int invoke(const struct subcommand *subcommand, int argc, char **argv)
 {
-	const struct argp argp = {subcommand->options, parse_option, subcommand->usage, subcommand->help, NULL, NULL, NULL};
-	struct invocation in = {.if_version = WEFT_CACHE_ANY_VERSION, .count = UINT64_MAX, .numa_node = WEFT_CACHE_NUMA_ANY};
+	const struct argp argp = {
+		subcommand->options, parse_option, subcommand->usage, subcommand->help, NULL, NULL, NULL};
+	struct invocation in = {.if_version = WEFT_CACHE_ANY_VERSION,
+				.count = UINT64_MAX,
+				.numa_node = WEFT_CACHE_NUMA_ANY};
 	struct weft_cache_opts opts;
 	int status = 0;
 

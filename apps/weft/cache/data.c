@@ -59,15 +59,16 @@ static int run_put(struct invocation *in)
 	return 0;
 }
 
-static const struct argp_option put_options[] = {
-	{"name", OPTION_NAME, "NAME", 0, "point this name to the blob", 0},
-	{"if-version", OPTION_IF_VERSION, "N", 0, "only if the name has this version (0: if it does not exist)", 0},
-	{"shared", OPTION_SHARED, NULL, 0, "let other users read it", 0},
-	{"pin", OPTION_PIN, NULL, 0, "protect it from eviction", 0},
-	{"numa", OPTION_NUMA, "NODE", 0, "place it on this NUMA node, or 'interleave'", 0},
-	CACHE_OPTIONS};
-const struct subcommand cache_put = {
-	put_options, "[FILE]", "Store a file, or standard input, and print its id.", 0, 1, false, run_put};
+static const struct argp_option put_options[] = {{"name", OPTION_NAME, "NAME", 0, "point this name to the blob", 0},
+						 {"if-version", OPTION_IF_VERSION, "N", 0,
+						  "only if the name has this version (0: if it does not exist)", 0},
+						 {"shared", OPTION_SHARED, NULL, 0, "let other users read it", 0},
+						 {"pin", OPTION_PIN, NULL, 0, "protect it from eviction", 0},
+						 {"numa", OPTION_NUMA, "NODE", 0,
+						  "place it on this NUMA node, or 'interleave'", 0},
+						 CACHE_OPTIONS};
+const struct subcommand cache_put = {put_options, "[FILE]", "Store a file, or standard input, and print its id.", 0, 1,
+				     false,       run_put};
 
 static int get_blob(struct invocation *in, bool as_file, const struct weft_blob **out)
 {
@@ -132,7 +133,8 @@ static const struct argp_option get_options[] = {{"output", 'o', "FILE", 0, "wri
 						 {"local", OPTION_LOCAL, NULL, 0, "do not fetch from other hosts", 0},
 						 CACHE_OPTIONS};
 const struct subcommand cache_get = {
-	get_options, "ID|NAME", "Write a blob to standard output, fetching it first if necessary.", 1, 1, false, run_get};
+	get_options, "ID|NAME", "Write a blob to standard output, fetching it first if necessary.", 1, 1,
+	false,       run_get};
 
 /* Gives a copy of the argument with each {} replaced, or NULL. */
 static char *substitute(const char *argument, const char *path)
@@ -254,10 +256,11 @@ static int run_broadcast(struct invocation *in)
 	return cluster_status(rc);
 }
 
-static const struct argp_option broadcast_options[] = {
-	{"to", OPTION_TO, "MEMBERS", 0, "only to these members, separated by commas", 0},
-	{"pin", OPTION_PIN, NULL, 0, "protect it from eviction on each host", 0},
-	CACHE_OPTIONS};
+static const struct argp_option broadcast_options[] = {{"to", OPTION_TO, "MEMBERS", 0,
+							"only to these members, separated by commas", 0},
+						       {"pin", OPTION_PIN, NULL, 0,
+							"protect it from eviction on each host", 0},
+						       CACHE_OPTIONS};
 const struct subcommand cache_broadcast = {
 	broadcast_options, "ID|NAME", "Copy a blob to the cluster's hosts, and wait until they have it.", 1, 1, false,
 	run_broadcast};

@@ -38,11 +38,12 @@ static int run_rm(struct invocation *in)
 	return for_each_argument(in, remove_one);
 }
 
-static const struct argp_option rm_options[] = {
-	{"if-version", OPTION_IF_VERSION, "N", 0, "remove a name only if it has this version", 0}, CACHE_OPTIONS};
+static const struct argp_option rm_options[] = {{"if-version", OPTION_IF_VERSION, "N", 0,
+						 "remove a name only if it has this version", 0},
+						CACHE_OPTIONS};
 const struct subcommand cache_rm = {
-	rm_options, "ID|NAME...", "Remove blobs from this host, or remove names but not their blobs.", 1, INT_MAX, false,
-	run_rm};
+	rm_options, "ID|NAME...", "Remove blobs from this host, or remove names but not their blobs.", 1, INT_MAX,
+	false,      run_rm};
 
 static int pin_one(struct invocation *in, const char *argument)
 {
@@ -63,8 +64,8 @@ static int run_pin(struct invocation *in)
 }
 
 static const struct argp_option pin_options[] = {{"undo", OPTION_UNDO, NULL, 0, "unpin them", 0}, CACHE_OPTIONS};
-const struct subcommand cache_pin = {
-	pin_options, "ID|NAME...", "Protect blobs on this host from eviction.", 1, INT_MAX, false, run_pin};
+const struct subcommand cache_pin = {pin_options, "ID|NAME...", "Protect blobs on this host from eviction.", 1, INT_MAX,
+				     false,       run_pin};
 
 static void print_name(const struct invocation *in, const char *name, const struct weft_cache_name *value)
 {
@@ -73,7 +74,8 @@ static void print_name(const struct invocation *in, const char *name, const stru
 	if (in->cluster.json)
 		print_json_line(cache_name_json(name, value));
 	else
-		printf("%s %" PRIu64 "\n", value->version ? weft_blob_id_format(&value->id, text) : "-", value->version);
+		printf("%s %" PRIu64 "\n", value->version ? weft_blob_id_format(&value->id, text) : "-",
+		       value->version);
 }
 
 static int run_name(struct invocation *in)
@@ -91,12 +93,12 @@ static int run_name(struct invocation *in)
 	return cluster_status(rc);
 }
 
-static const struct argp_option name_options[] = {
-	{"if-version", OPTION_IF_VERSION, "N", 0, "only if the name has this version (0: if it does not exist)", 0},
-	CACHE_OPTIONS};
+static const struct argp_option name_options[] = {{"if-version", OPTION_IF_VERSION, "N", 0,
+						   "only if the name has this version (0: if it does not exist)", 0},
+						  CACHE_OPTIONS};
 const struct subcommand cache_name = {
-	name_options, "NAME [ID|NAME]", "Point a name to a blob, if one is given, and print its id and version.", 1, 2, false,
-	run_name};
+	name_options, "NAME [ID|NAME]", "Point a name to a blob, if one is given, and print its id and version.", 1, 2,
+	false,        run_name};
 
 static int run_watch(struct invocation *in)
 {
@@ -117,5 +119,5 @@ static int run_watch(struct invocation *in)
 static const struct argp_option watch_options[] = {{"count", OPTION_COUNT, "N", 0, "exit after this many lines", 0},
 						   CACHE_OPTIONS};
 const struct subcommand cache_watch = {
-	watch_options, "NAME", "Print a name's id and version, now if it exists and then whenever it changes.", 1, 1, false,
-	run_watch};
+	watch_options, "NAME",   "Print a name's id and version, now if it exists and then whenever it changes.", 1, 1,
+	false,         run_watch};

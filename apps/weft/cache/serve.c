@@ -59,10 +59,11 @@ static int run_serve(struct invocation *in)
 static const struct argp_option serve_options[] = {
 	{"budget", OPTION_BUDGET, "SIZE", 0, "the most memory for blobs (default: half of the host's or cgroup's)", 0},
 	{"share", OPTION_SHARE, "SIZE", 0, "the most for one user (default: the whole budget)", 0},
-	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster name to serve under (default: $WEFT_CLUSTER, else weft)", 1},
+	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster name to serve under (default: $WEFT_CLUSTER, else weft)",
+	 1},
 	{"member", OPTION_MEMBER, "NAME", 0, "a name to select this cache by, if the host has several", 1},
 	{"json", OPTION_JSON, NULL, 0, "print JSON", 1},
 	{0}};
 const struct subcommand cache_serve = {
-	serve_options, NULL, "Run a cache on a host without weftd. WEFT_ALLOWED_UIDS admits other users.", 0, 0, true,
-	run_serve};
+	serve_options, NULL,     "Run a cache on a host without weftd. WEFT_ALLOWED_UIDS admits other users.", 0, 0,
+	true,          run_serve};

@@ -7,7 +7,10 @@
 #include <inttypes.h>
 #include <string.h>
 
-#define COUNTER(field) {#field, offsetof(struct weft_cache_stats, field)}
+#define COUNTER(field)                                           \
+	{                                                        \
+#field, offsetof(struct weft_cache_stats, field) \
+	}
 
 static const struct {
 	const char *name;
@@ -46,8 +49,8 @@ static json_t *blob_json(const struct weft_blob_info *info)
 	snprintf(numa, sizeof numa, "%d", info->numa_node);
 	return json_pack("{s:s, s:I, s:I, s:b, s:b, s:I, s:b, s:I, s:s, s:I}", "id", weft_blob_id_format(&info->id, id),
 			 "size_bytes", (json_int_t)info->size_bytes, "owner", (json_int_t)info->owner, "shared",
-			 info->shared, "pinned", info->pinned, "mappings", (json_int_t)info->mappings, "packed", info->packed,
-			 "huge_bytes", (json_int_t)info->huge_bytes, "numa",
+			 info->shared, "pinned", info->pinned, "mappings", (json_int_t)info->mappings, "packed",
+			 info->packed, "huge_bytes", (json_int_t)info->huge_bytes, "numa",
 			 info->numa_node >= 0                     ? numa
 			 : info->numa_node == WEFT_CACHE_NUMA_ANY ? "any"
 								  : "interleave",
@@ -90,7 +93,8 @@ static int run_stat(struct invocation *in)
 
 	if (in->argument_count) {
 		rc = cache_resolve(in, in->arguments[0], &id);
-		return cluster_status(rc < 0 ? rc : weft_cache_list(in->cache, &id, print_blob, in, cache_deadline(in)));
+		return cluster_status(rc < 0 ? rc
+					     : weft_cache_list(in->cache, &id, print_blob, in, cache_deadline(in)));
 	}
 	rc = weft_cache_describe(in->cache, cache_deadline(in), &stats, sizeof stats);
 	if (rc < 0)
@@ -108,7 +112,8 @@ static int run_stat(struct invocation *in)
 
 static const struct argp_option stat_options[] = {CACHE_OPTIONS};
 const struct subcommand cache_stat = {
-	stat_options, "[ID|NAME]", "Show the counters of this host's cache, or the details of a blob.", 0, 1, false, run_stat};
+	stat_options, "[ID|NAME]", "Show the counters of this host's cache, or the details of a blob.", 0, 1,
+	false,        run_stat};
 
 /* user is a JSON array to append to, or NULL to print a line. */
 static int list_blob(const struct weft_blob_info *info, void *array)
@@ -127,8 +132,9 @@ static int list_name(const char *name, const struct weft_cache_name *value, void
 	char id[WEFT_BLOB_ID_TEXT_BYTES];
 
 	if (array)
-		return json_array_append_new(array, cache_name_json(name, value)) ? weft_set_error_static(WEFT_ENOMEM, NULL)
-										  : 0;
+		return json_array_append_new(array, cache_name_json(name, value))
+			       ? weft_set_error_static(WEFT_ENOMEM, NULL)
+			       : 0;
 	printf("%s %16" PRIu64 " %6u %s\n", weft_blob_id_format(&value->id, id), value->version, value->owner, name);
 	return 0;
 }

@@ -71,9 +71,9 @@ static int send_request(struct weft_cache *cache, struct cache_call *call, uint6
 		    weft__client_send(cache, &call->request, call->payload, call->len_bytes, -1))
 			break;
 		if (!sleep_on(cache, call, deadline_ns))
-			return weft_set_error(WEFT_ETIMEDOUT, cache->fd < 0
-								      ? "the cache's holder has exited and not come back in time"
-								      : "the cache's holder takes no requests");
+			return weft_set_error(WEFT_ETIMEDOUT,
+					      cache->fd < 0 ? "the cache's holder has exited and not come back in time"
+							    : "the cache's holder takes no requests");
 	}
 	call->generation = cache->generation;
 	return 0;

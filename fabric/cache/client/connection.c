@@ -117,19 +117,22 @@ static int await_welcome(struct weft_cache *cache, int fd, uint64_t deadline_ns)
 	int extra;
 
 	if (!weft__rendezvous_trusts(&cache->rendezvous, fd, &peer))
-		return weft_set_error(WEFT_EACCES, "the cache is run by user %u; to trust it, add it to WEFT_ALLOWED_UIDS",
+		return weft_set_error(WEFT_EACCES,
+				      "the cache is run by user %u; to trust it, add it to WEFT_ALLOWED_UIDS",
 				      peer.uid);
 	while ((len = weft__cache_receive(fd, &welcome, text, sizeof text, &extra)) == -WEFT_EAGAIN) {
 		int timeout_ms = weft__client_wait_ms(deadline_ns, RECONNECT_MAX_MS);
 
 		if (!timeout_ms || is_closing(cache))
-			return weft_set_error(WEFT_ETIMEDOUT, "the cache's holder, process %d, does not answer", peer.pid);
+			return weft_set_error(WEFT_ETIMEDOUT, "the cache's holder, process %d, does not answer",
+					      peer.pid);
 		wait_for(cache, fd, POLLIN, timeout_ms);
 	}
 	if (extra >= 0)
 		close(extra);
 	if (len == -WEFT_EVERSION)
-		return weft_set_error(WEFT_EVERSION, "the cache's holder uses another protocol version than this library");
+		return weft_set_error(WEFT_EVERSION,
+				      "the cache's holder uses another protocol version than this library");
 	if (len < 0 || welcome.type != CACHE_WELCOME)
 		return -WEFT_ECONNREFUSED;
 	return welcome.status < 0 ? weft_set_error(-welcome.status, "%.*s", (int)len, text) : 0;
@@ -166,10 +169,11 @@ static int find_holder(struct weft_cache *cache, uint64_t deadline_ns)
 	for (unsigned int i = 0; i < (*where->dir ? 1 : where->uid_count) && rc == -WEFT_ECONNREFUSED; i++)
 		rc = connect_to(cache, where->uids[i], deadline_ns, &fd);
 	if (rc == -WEFT_ECONNREFUSED)
-		return weft_set_error(WEFT_ECONNREFUSED,
-				      "no cache of cluster \"%s\"%s%s runs on this host; start weftd or `weft cache serve`, "
-				      "or set WEFT_ALLOWED_UIDS if another user runs it",
-				      where->cluster, *where->member ? " and member " : "", where->member);
+		return weft_set_error(
+			WEFT_ECONNREFUSED,
+			"no cache of cluster \"%s\"%s%s runs on this host; start weftd or `weft cache serve`, "
+			"or set WEFT_ALLOWED_UIDS if another user runs it",
+			where->cluster, *where->member ? " and member " : "", where->member);
 	if (rc < 0)
 		return rc;
 	pthread_mutex_lock(&cache->lock);
@@ -316,7 +320,8 @@ int weft_cache_open(const struct weft_cache_opts *given, uint64_t deadline_ns, s
 	if (rc == 0)
 		cache->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	if (rc == 0)
-		rc = cache->wake_fd < 0 ? weft__cache_system_error("cannot create an eventfd") : find_holder(cache, deadline_ns);
+		rc = cache->wake_fd < 0 ? weft__cache_system_error("cannot create an eventfd")
+					: find_holder(cache, deadline_ns);
 	if (rc == 0)
 		rc = weft_thread_start(run_thread, cache, 0, &cache->thread);
 	if (rc < 0)

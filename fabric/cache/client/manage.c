@@ -54,8 +54,10 @@ int weft_cache_broadcast(struct weft_cache *cache, const struct weft_blob_id *id
 static int call_with_name(struct weft_cache *cache, struct cache_header request, const char *name, uint64_t deadline_ns,
 			  struct weft_cache_name *out)
 {
-	struct cache_call call = {
-		.request = request, .payload = name, .len_bytes = strlen(name), .repeatable = request.type != CACHE_NAME_SET};
+	struct cache_call call = {.request = request,
+				  .payload = name,
+				  .len_bytes = strlen(name),
+				  .repeatable = request.type != CACHE_NAME_SET};
 	int rc = weft__cache_check_name(name, call.len_bytes);
 
 	if (rc == 0)

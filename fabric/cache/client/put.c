@@ -225,7 +225,8 @@ static uint64_t grown(uint64_t size_bytes)
 }
 
 /* Appends the input to the *done bytes that are there. A file may also be longer or shorter than it said. */
-static int read_rest(struct weft_blob_writer *writer, int fd, uint64_t *done, uint64_t total_bytes, uint64_t deadline_ns)
+static int read_rest(struct weft_blob_writer *writer, int fd, uint64_t *done, uint64_t total_bytes,
+		     uint64_t deadline_ns)
 {
 	for (;;) {
 		bool is_full = *done == writer->size_bytes;

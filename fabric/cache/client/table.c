@@ -246,8 +246,10 @@ static int map(struct weft_cache *cache, struct cache_call *call, struct mapping
 	mapping = malloc(sizeof *mapping);
 	if (!mapping)
 		return weft__client_no_memory();
-	*mapping = (struct mapping){
-		.generation = call->generation, .serial = reply->value, .size_bytes = reply->file_bytes, .fd = -1};
+	*mapping = (struct mapping){.generation = call->generation,
+				    .serial = reply->value,
+				    .size_bytes = reply->file_bytes,
+				    .fd = -1};
 	rc = weft__cache_map(call->fd, mapping->size_bytes, PROT_READ, &mapping->data);
 	if (rc < 0) {
 		free(mapping);
@@ -280,7 +282,7 @@ static struct cache_entry *spare_entry(struct weft_cache *cache)
 	return entry;
 }
 
-/* Makes the entry for a get's reply, with one reference. */
+/* Makes the entry for the reply to a get, with one reference. */
 static int publish(struct weft_cache *cache, struct cache_call *call, struct cache_entry **out)
 {
 	const struct weft_blob_id *id = &call->request.id;

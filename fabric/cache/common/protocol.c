@@ -71,8 +71,10 @@ ssize_t weft__cache_receive(int socket_fd, struct cache_header *header, void *pa
 		struct cmsghdr header;
 	} control;
 	struct iovec parts[] = {{header, sizeof *header}, {payload, room_bytes}};
-	struct msghdr message = {
-		.msg_iov = parts, .msg_iovlen = 2, .msg_control = control.bytes, .msg_controllen = sizeof control};
+	struct msghdr message = {.msg_iov = parts,
+				 .msg_iovlen = 2,
+				 .msg_control = control.bytes,
+				 .msg_controllen = sizeof control};
 	ssize_t got = recvmsg(socket_fd, &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
 	int rc = 0;
 
@@ -126,8 +128,9 @@ static uint8_t *map_aligned(int fd, size_t len_bytes, int protection)
 
 int weft__cache_map(int fd, uint64_t len_bytes, int protection, uint8_t **out)
 {
-	uint8_t *data = len_bytes >= CACHE_HUGE_BYTES ? map_aligned(fd, len_bytes, protection)
-						      : mmap(NULL, len_bytes ? len_bytes : 1, protection, MAP_SHARED, fd, 0);
+	uint8_t *data = len_bytes >= CACHE_HUGE_BYTES
+				? map_aligned(fd, len_bytes, protection)
+				: mmap(NULL, len_bytes ? len_bytes : 1, protection, MAP_SHARED, fd, 0);
 
 	if (data == MAP_FAILED)
 		return weft__cache_system_error("cannot map a blob");

@@ -30,13 +30,13 @@ enum cache_type {
 	CACHE_RELEASE, /* USED */
 	CACHE_KEEP,    /* BUSY, USED */
 	/* requests */
-	CACHE_PUT,        /* SHARED, PIN, HOLD, COPIED; payload: a small blob -> id */
-	CACHE_RESERVE,    /* size, numa_node -> a writable descriptor */
-	CACHE_GROW,       /* value: a reservation; size */
-	CACHE_SEAL,       /* value: a reservation; size, SHARED, PIN, COPIED -> id */
-	CACHE_OFFER,      /* id, SHARED; the descriptor of a blob from an earlier holder -> a hold */
-	CACHE_GET,        /* id, LOCAL, FILE -> a hold: descriptor, size, offset, file_bytes, SHARED, FILE; value: the file */
-	CACHE_PIN,        /* id, PIN */
+	CACHE_PUT,     /* SHARED, PIN, HOLD, COPIED; payload: a small blob -> id */
+	CACHE_RESERVE, /* size, numa_node -> a writable descriptor */
+	CACHE_GROW,    /* value: a reservation; size */
+	CACHE_SEAL,    /* value: a reservation; size, SHARED, PIN, COPIED -> id */
+	CACHE_OFFER,   /* id, SHARED; the descriptor of a blob from an earlier holder -> a hold */
+	CACHE_GET, /* id, LOCAL, FILE -> a hold: descriptor, size, offset, file_bytes, SHARED, FILE; value: the file */
+	CACHE_PIN, /* id, PIN */
 	CACHE_REMOVE,     /* id */
 	CACHE_BROADCAST,  /* id, PIN; payload: members -> value: hosts */
 	CACHE_LIST,       /* id or ALL -> a descriptor with value records of size bytes, each a weft_blob_info */

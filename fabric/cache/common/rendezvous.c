@@ -38,7 +38,8 @@ static int parse_uid(void *rendezvous, char *text)
 	uint64_t uid;
 
 	if (weft_parse_number(text, 0, UINT32_MAX - 1, &uid) < 0)
-		return weft_set_error(WEFT_EINVAL, "WEFT_ALLOWED_UIDS: \"%.40s\" is not a user id; see `id -u NAME`", text);
+		return weft_set_error(WEFT_EINVAL, "WEFT_ALLOWED_UIDS: \"%.40s\" is not a user id; see `id -u NAME`",
+				      text);
 	return add_uid(rendezvous, (uint32_t)uid);
 }
 

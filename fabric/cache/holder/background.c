@@ -8,14 +8,14 @@
 #include <string.h>
 #include <weft/os.h>
 
-int weft__error_save(int status, char **message)
+int weft__cache_error_save(int status, char **message)
 {
 	free(*message);
 	*message = status < 0 ? strdup(weft_last_error()) : NULL;
 	return status;
 }
 
-int weft__error_restore(int status, char **message)
+int weft__cache_error_restore(int status, char **message)
 {
 	if (status < 0)
 		weft_set_error(-status, "%s", *message ? *message : weft_error_text(status));
@@ -26,7 +26,7 @@ int weft__error_restore(int status, char **message)
 
 static void finish(struct cache_background *background, struct cache_job *job, int status)
 {
-	job->status = weft__error_save(status, &job->error);
+	job->status = weft__cache_error_save(status, &job->error);
 	weft_list_push_back(&background->finished, &job->link);
 	weft_work_post(background->worker, &background->item, 1);
 }
@@ -78,7 +78,7 @@ static void run_completions(struct weft_work_item *item, unsigned int events)
 		if (!link)
 			return;
 		job = WEFT_CONTAINER_OF(link, struct cache_job, link);
-		job->done(job, weft__error_restore(job->status, &job->error));
+		job->done(job, weft__cache_error_restore(job->status, &job->error));
 	}
 }
 

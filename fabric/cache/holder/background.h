@@ -39,7 +39,7 @@ void weft__background_submit(struct cache_background *background, struct cache_j
 void weft__background_cancel(struct cache_background *background, struct cache_job *job);
 
 /* Carry an error message across threads or turns. The first returns status; the second also frees the message. */
-int weft__error_save(int status, char **message);
-int weft__error_restore(int status, char **message);
+int weft__cache_error_save(int status, char **message);
+int weft__cache_error_restore(int status, char **message);
 
 #endif

@@ -64,7 +64,8 @@ int weft__blob_own(struct cache_blob *blob, struct cache_owner wanted)
 
 	if (pins && wanted.user->pinned_bytes + blob->size_bytes > stats->share_bytes)
 		return weft_set_error(WEFT_EQUOTA,
-				      "user %u has pinned %" PRIu64 " MiB of its share of %" PRIu64 " MiB; unpin something",
+				      "user %u has pinned %" PRIu64 " MiB of its share of %" PRIu64
+				      " MiB; unpin something",
 				      wanted.user->uid, wanted.user->pinned_bytes >> 20, stats->share_bytes >> 20);
 	if (!owner) {
 		struct cache_owner *owners = realloc(blob->owners, (blob->owner_count + 1) * sizeof *owners);

@@ -73,7 +73,8 @@ static bool flush(struct cache_client *client)
 	WEFT_LIST_FOR_EACH(at, &client->output) {
 		struct packet *packet = WEFT_CONTAINER_OF(at, struct packet, link);
 
-		if (weft__cache_send(client->watch.fd, &packet->header, packet->payload, packet->len_bytes, packet->fd) < 0)
+		if (weft__cache_send(client->watch.fd, &packet->header, packet->payload, packet->len_bytes,
+				     packet->fd) < 0)
 			return errno == EAGAIN;
 		drop_packet(client, packet);
 	}
@@ -83,12 +84,12 @@ static bool flush(struct cache_client *client)
 static void on_answer(struct cache_client *client, const struct cache_header *header)
 {
 	struct cache_hold *hold = weft__hold_find(client, header->tag);
-	struct cache_request *request = hold ? NULL : weft__request_find(client, header->tag);
+	struct cache_request *request = hold ? NULL : weft__cache_request_find(client, header->tag);
 
 	if (hold)
 		weft__hold_answered(hold, header);
 	else if (request && header->type == CACHE_RELEASE)
-		weft__request_cancel(request);
+		weft__cache_request_cancel(request);
 }
 
 /* 0, -WEFT_EAGAIN, or a reason to disconnect. */
@@ -100,7 +101,8 @@ static int receive(struct cache_client *client)
 	if (!request)
 		return -WEFT_ENOMEM;
 	memset(request, 0, sizeof *request);
-	len = weft__cache_receive(client->watch.fd, &request->header, request->payload, CACHE_SMALL_BYTES, &request->fd);
+	len = weft__cache_receive(client->watch.fd, &request->header, request->payload, CACHE_SMALL_BYTES,
+				  &request->fd);
 	if (request->fd >= 0 && request->header.type != CACHE_OFFER) {
 		weft_socket_close_received(client->watch.fd, request->fd);
 		len = -WEFT_EPROTO;
@@ -118,7 +120,7 @@ static int receive(struct cache_client *client)
 	request->len_bytes = (size_t)len;
 	request->payload[len] = '\0';
 	trimmed = realloc(request, sizeof *request + request->len_bytes + 1);
-	weft__request_start(client, trimmed ? trimmed : request);
+	weft__cache_request_start(client, trimmed ? trimmed : request);
 	return 0;
 }
 
@@ -139,8 +141,8 @@ static int admit(struct weft_cache_holder *holder, int fd, struct cache_client *
 	struct ucred peer;
 
 	if (!weft__rendezvous_trusts(&holder->rendezvous, fd, &peer))
-		return weft_set_error(WEFT_EACCES, "user %u may not use this cache; add it to the holder's allowed_uids",
-				      peer.uid);
+		return weft_set_error(WEFT_EACCES,
+				      "user %u may not use this cache; add it to the holder's allowed_uids", peer.uid);
 	if (!client)
 		return weft__holder_no_memory();
 	client->user = weft__holder_user(holder, peer.uid);
@@ -148,7 +150,8 @@ static int admit(struct weft_cache_holder *holder, int fd, struct cache_client *
 		return weft__holder_no_memory();
 	if (client->user->clients >= holder->clients_max)
 		return weft_set_error(WEFT_EBUSY,
-				      "user %u has %" PRIu64 " connections to the cache; raise the holder's RLIMIT_NOFILE",
+				      "user %u has %" PRIu64
+				      " connections to the cache; raise the holder's RLIMIT_NOFILE",
 				      peer.uid, holder->clients_max);
 	client->holder = holder;
 	client->pid = peer.pid;
@@ -181,7 +184,7 @@ void weft__connection_close(struct cache_client *client)
 	struct weft_cache_holder *holder = client->holder;
 
 	WEFT_LIST_FOR_EACH(at, &client->requests)
-		weft__request_cancel(WEFT_CONTAINER_OF(at, struct cache_request, client_link));
+		weft__cache_request_cancel(WEFT_CONTAINER_OF(at, struct cache_request, client_link));
 	WEFT_LIST_FOR_EACH(at, &client->holds)
 		weft__hold_close(WEFT_CONTAINER_OF(at, struct cache_hold, client_link));
 	WEFT_LIST_FOR_EACH(at, &client->output)

@@ -122,7 +122,8 @@ static bool is_hopeless(struct demand *demand)
 
 	demand->over_share = stats->share_bytes < stats->budget_bytes &&
 			     demand->user->pinned_bytes + demand->size_bytes > stats->share_bytes;
-	return demand->over_share || stats->pinned_bytes + stats->reserved_bytes + demand->size_bytes > stats->budget_bytes;
+	return demand->over_share ||
+	       stats->pinned_bytes + stats->reserved_bytes + demand->size_bytes > stats->budget_bytes;
 }
 
 int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
@@ -138,8 +139,8 @@ int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *t
 		struct s3fifo_entry *victim;
 		struct cache_blob *blob;
 
-		demand.over_share =
-			stats->share_bytes < stats->budget_bytes && user->used_bytes + size_bytes > stats->share_bytes;
+		demand.over_share = stats->share_bytes < stats->budget_bytes &&
+				    user->used_bytes + size_bytes > stats->share_bytes;
 		if (!over_budget && !demand.over_share && (!size_bytes || stats->files < holder->files_max) &&
 		    holder->blobs.count < holder->blobs_max)
 			return 0;

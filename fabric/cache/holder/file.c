@@ -104,9 +104,10 @@ int weft__file_create(struct weft_cache_holder *holder, struct cache_user *user,
 static int add_seals(struct cache_file *file, int seals)
 {
 	if (fcntl(file->write_fd, F_ADD_SEALS, seals | SIZE_SEALS | F_SEAL_SEAL) < 0)
-		return errno == EBUSY ? weft_set_error(WEFT_EBUSY, "cannot seal a blob that is still mapped for writing, "
-								   "or that I/O is still writing to")
-				      : weft__cache_system_error("cannot seal a blob");
+		return errno == EBUSY
+			       ? weft_set_error(WEFT_EBUSY, "cannot seal a blob that is still mapped for writing, "
+							    "or that I/O is still writing to")
+			       : weft__cache_system_error("cannot seal a blob");
 	close(file->write_fd);
 	file->write_fd = -1;
 	return 0;
@@ -142,7 +143,8 @@ int weft__file_check(int fd, uint64_t *size_bytes, uint64_t *inode)
 
 	if (seals < 0 || ~seals & (F_SEAL_WRITE | SIZE_SEALS) || fstatfs(fd, &system) < 0 ||
 	    system.f_type != TMPFS_MAGIC || fstat(fd, &info) < 0)
-		return weft_set_error(WEFT_EINVAL, "a blob must be a memfd that is sealed against writing and resizing");
+		return weft_set_error(WEFT_EINVAL,
+				      "a blob must be a memfd that is sealed against writing and resizing");
 	/* Reading a hole would allocate it here, and pages past the end would escape the budget. */
 	if (info.st_blocks * 512 < info.st_size || info.st_blocks * 512 > info.st_size + (off_t)CACHE_HUGE_BYTES)
 		return weft_set_error(WEFT_EINVAL, "a blob's file must have no holes and no pages past its end");

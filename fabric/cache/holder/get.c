@@ -22,8 +22,10 @@ static int ask_remote(struct cache_request *request, void (*ask)(void *user, str
 void weft__remote_request_progress(struct cache_remote_request *remote, uint64_t done_bytes, uint64_t total_bytes)
 {
 	struct cache_request *request = WEFT_CONTAINER_OF(remote, struct cache_request, remote);
-	struct cache_header progress = {
-		.type = CACHE_PROGRESS, .tag = request->header.tag, .value = done_bytes, .size = total_bytes};
+	struct cache_header progress = {.type = CACHE_PROGRESS,
+					.tag = request->header.tag,
+					.value = done_bytes,
+					.size = total_bytes};
 	uint64_t now_ns = weft_worker_now(request->holder->worker);
 
 	if (now_ns < request->progress_ns || request->client->output_count)
@@ -37,7 +39,7 @@ void weft__remote_request_done(struct cache_remote_request *remote, int status, 
 	struct cache_request *request = WEFT_CONTAINER_OF(remote, struct cache_request, remote);
 
 	request->reply.value = host_count;
-	weft__request_resume(request, status);
+	weft__cache_request_resume(request, status);
 }
 
 /* Whoever gets a slab can read all of it. */
@@ -71,12 +73,12 @@ int weft__handle_get(struct cache_request *request)
 		holder->stats.hits++;
 		weft__s3fifo_hit(&blob->entry);
 	}
-	request->reply = (struct cache_header){
-		.size = blob->size_bytes,
-		.offset = blob->offset,
-		.file_bytes = blob->file->size_bytes,
-		.value = blob->file->serial,
-		.flags = (weft__blob_is_shared(blob) ? CACHE_F_SHARED : 0) | (blob->file->is_slab ? 0 : CACHE_F_FILE)};
+	request->reply = (struct cache_header){.size = blob->size_bytes,
+					       .offset = blob->offset,
+					       .file_bytes = blob->file->size_bytes,
+					       .value = blob->file->serial,
+					       .flags = (weft__blob_is_shared(blob) ? CACHE_F_SHARED : 0) |
+							(blob->file->is_slab ? 0 : CACHE_F_FILE)};
 	request->reply_fd = blob->file->fd;
 	return 0;
 }
@@ -86,7 +88,8 @@ int weft__handle_broadcast(struct cache_request *request)
 	if (request->step)
 		return 0;
 	if (!request->holder->remote)
-		return weft_set_error(WEFT_ENOTSUP, "this cache is in no cluster; to broadcast, run weftd on each host");
+		return weft_set_error(WEFT_ENOTSUP,
+				      "this cache is in no cluster; to broadcast, run weftd on each host");
 	return ask_remote(request, request->holder->remote->broadcast);
 }
 

@@ -100,14 +100,17 @@ void weft__hold_close(struct cache_hold *hold)
 void weft__hold_recall(struct cache_hold *hold, bool stale)
 {
 	struct weft_cache_holder *holder = hold->file->holder;
-	struct cache_header recall = {
-		.type = CACHE_RECALL, .tag = hold->tag, .id = hold->blob->id, .flags = stale ? CACHE_F_STALE : 0};
+	struct cache_header recall = {.type = CACHE_RECALL,
+				      .tag = hold->tag,
+				      .id = hold->blob->id,
+				      .flags = stale ? CACHE_F_STALE : 0};
 
 	weft__connection_send(hold->client, &recall, NULL, 0, -1);
 	if (hold->client->unresponsive || !weft_list_empty(&hold->recall_link))
 		return;
 	if (weft_list_empty(&holder->recalls))
-		weft_timer_set(holder->worker, &holder->recall_timer, weft_worker_now(holder->worker) + RECALL_TIMEOUT_NS);
+		weft_timer_set(holder->worker, &holder->recall_timer,
+			       weft_worker_now(holder->worker) + RECALL_TIMEOUT_NS);
 	weft_list_push_back(&holder->recalls, &hold->recall_link);
 }
 

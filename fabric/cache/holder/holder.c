@@ -142,8 +142,8 @@ static int init_tables(struct weft_cache_holder *holder, const struct weft_cache
 	holder->backend.size = sizeof holder->backend;
 	holder->backend_user = opts->names ? opts->names_user : holder;
 	if (rc == 0)
-		rc = weft_opts_take(&holder->backend, sizeof holder->backend, opts->names ? opts->names : &weft__name_table,
-				    "weft_cache_name_backend");
+		rc = weft_opts_take(&holder->backend, sizeof holder->backend,
+				    opts->names ? opts->names : &weft__name_table, "weft_cache_name_backend");
 	if (rc == 0 && (!holder->backend.get || !holder->backend.set || !holder->backend.list))
 		rc = weft_set_error(WEFT_EINVAL, "a weft_cache_name_backend needs get, set and list");
 	return rc;
@@ -200,7 +200,7 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	remove_blobs(&holder->fifo.main);
 	weft__background_fini(&holder->background);
 	WEFT_LIST_FOR_EACH(at, &holder->orphans) /* only the name backend has any left */
-		weft__request_resume(WEFT_CONTAINER_OF(at, struct cache_request, client_link), 0);
+		weft__cache_request_resume(WEFT_CONTAINER_OF(at, struct cache_request, client_link), 0);
 	WEFT_ASSERT(holder->stats.files == 0 && holder->stats.used_bytes == 0 && holder->stats.pinned_bytes == 0);
 	weft_work_cancel(holder->worker, &holder->wake);
 	weft_timer_cancel(holder->worker, &holder->recall_timer);

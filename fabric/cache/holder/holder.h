@@ -173,17 +173,17 @@ void weft__connection_send(struct cache_client *client, const struct cache_heade
 
 /* request.c */
 /* Takes the request, whose header, fd and payload are set. */
-void weft__request_start(struct cache_client *client, struct cache_request *request);
-struct cache_request *weft__request_find(struct cache_client *client, uint64_t tag);
+void weft__cache_request_start(struct cache_client *client, struct cache_request *request);
+struct cache_request *weft__cache_request_find(struct cache_client *client, uint64_t tag);
 /* Ends it without a reply. */
-void weft__request_cancel(struct cache_request *request);
+void weft__cache_request_cancel(struct cache_request *request);
 /* What it waited for has ended. Its handler runs again in a later turn, unless status is an error, which is the reply. */
-void weft__request_resume(struct cache_request *request, int status);
-void weft__request_reply(struct cache_request *request, const void *payload, size_t len_bytes, int fd);
+void weft__cache_request_resume(struct cache_request *request, int status);
+void weft__cache_request_reply(struct cache_request *request, const void *payload, size_t len_bytes, int fd);
 
 /*
  * Handlers, in put.c, get.c, inspect.c and names.c. Each returns 0 to send request->reply, an error, -WEFT_EAGAIN to run again
- * after the next wake-up, CACHE_PENDING to wait for weft__request_resume, or CACHE_REPLIED.
+ * after the next wake-up, CACHE_PENDING to wait for weft__cache_request_resume, or CACHE_REPLIED.
  */
 #define CACHE_REPLIED 2
 typedef int cache_handler_fn(struct cache_request *request);

@@ -25,7 +25,8 @@ static int open_listing(struct cache_request *request)
 static int append(struct cache_request *request, const void *record, size_t len_bytes)
 {
 	request->reply.size = len_bytes;
-	if (!weft_file_size_allowed(++request->reply.value * len_bytes) || fwrite(record, len_bytes, 1, request->listing) != 1)
+	if (!weft_file_size_allowed(++request->reply.value * len_bytes) ||
+	    fwrite(record, len_bytes, 1, request->listing) != 1)
 		return weft__cache_system_error("the holder cannot write a listing");
 	return 0;
 }
@@ -132,6 +133,6 @@ int weft__handle_stats(struct cache_request *request)
 
 	stats.own_bytes = request->client->user->used_bytes;
 	stats.blobs = request->holder->blobs.count;
-	weft__request_reply(request, &stats, sizeof stats, -1);
+	weft__cache_request_reply(request, &stats, sizeof stats, -1);
 	return CACHE_REPLIED;
 }

@@ -58,7 +58,8 @@ static int bind_in_directory(const char *dir, struct cache_listener *listener, i
 	if (lock_fd < 0)
 		return weft__cache_system_error(dir);
 	if (fstat(lock_fd, &info) < 0 || info.st_uid != geteuid() || info.st_mode & 022)
-		rc = weft_set_error(WEFT_EACCES, "directory %s must belong to this user and be writable by no other", dir);
+		rc = weft_set_error(WEFT_EACCES, "directory %s must belong to this user and be writable by no other",
+				    dir);
 	while (rc == 0 && flock(lock_fd, LOCK_EX | LOCK_NB) < 0) {
 		if (--lock_tries == 0)
 			rc = weft_set_error(WEFT_EBUSY, "directory %s stays locked by another process", dir);
@@ -88,7 +89,8 @@ static int start(struct weft_cache_holder *holder, struct cache_listener *listen
 		return weft__cache_system_error("cannot create the cache's socket");
 	if (*holder->rendezvous.dir)
 		rc = bind_in_directory(holder->rendezvous.dir, listener, fd, lock_tries);
-	else if (bind(fd, (struct sockaddr *)&listener->address, listener->address_len) < 0 || listen(fd, SOMAXCONN) < 0)
+	else if (bind(fd, (struct sockaddr *)&listener->address, listener->address_len) < 0 ||
+		 listen(fd, SOMAXCONN) < 0)
 		rc = weft__cache_system_error("cannot listen on the cache's socket");
 	listener->watch = (struct weft_fd_watch){.fd = fd, .events = EPOLLIN, .ready = on_connection, .user = holder};
 	listener->watch.lazy = true;

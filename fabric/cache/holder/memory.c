@@ -22,26 +22,27 @@
 #define HEADROOM_BYTES (UINT64_C(16) << 20) /* for page tables, the heap and other processes */
 #define NODES_MAX 1024
 
-struct node_mask {
+struct node_set {
 	unsigned long words[NODES_MAX / LONG_BIT];
 };
 
-static bool has_node(const struct node_mask *mask, int node)
+static bool has_node(const struct node_set *mask, int node)
 {
 	return node >= 0 && node < NODES_MAX && mask->words[node / LONG_BIT] >> node % LONG_BIT & 1;
 }
 
-static int allowed_nodes(int wanted, struct node_mask *mask)
+static int allowed_nodes(int wanted, struct node_set *mask)
 {
 	if (syscall(SYS_get_mempolicy, NULL, mask->words, NODES_MAX + 1, NULL, MPOL_F_MEMS_ALLOWED) < 0)
 		return weft__cache_system_error("the holder cannot place memory on NUMA nodes");
 	if (wanted != WEFT_CACHE_NUMA_INTERLEAVE && !has_node(mask, wanted))
-		return weft_set_error(WEFT_EINVAL, "the holder may use no NUMA node %d; `weft info` lists them", wanted);
+		return weft_set_error(WEFT_EINVAL, "the holder may use no NUMA node %d; `weft info` lists them",
+				      wanted);
 	return 0;
 }
 
 /* MPOL_INTERLEAVE would not do: it goes by page number, and a collapse follows the first page, whose number is always even. */
-static int interleaved_node(const struct node_mask *mask, uint64_t extent)
+static int interleaved_node(const struct node_set *mask, uint64_t extent)
 {
 	uint64_t count = 0;
 
@@ -56,7 +57,7 @@ static int interleaved_node(const struct node_mask *mask, uint64_t extent)
 /* Sets this thread's policy. Preferred and not bound, because a full node must not wake the OOM killer. */
 static int prefer_node(int node)
 {
-	struct node_mask mask = {{0}};
+	struct node_set mask = {{0}};
 
 	mask.words[node / LONG_BIT] = 1UL << node % LONG_BIT;
 	if (syscall(SYS_set_mempolicy, MPOL_PREFERRED, mask.words, NODES_MAX + 1) < 0)
@@ -80,8 +81,9 @@ static int allocate_extent(struct cache_file *file, uint64_t len_bytes, int node
 		return weft_set_error(WEFT_ENOMEM, "the holder cannot allocate a blob's memory: %m");
 	if (file->keep_writable) /* saves the worker the page faults */
 		(void)madvise(start, len_bytes, WEFT_MADV_POPULATE_WRITE);
-	if (node >= 0 && (syscall(SYS_get_mempolicy, &actual, NULL, 0, start + len_bytes - 1, MPOL_F_NODE | MPOL_F_ADDR) < 0 ||
-			  actual != node))
+	if (node >= 0 &&
+	    (syscall(SYS_get_mempolicy, &actual, NULL, 0, start + len_bytes - 1, MPOL_F_NODE | MPOL_F_ADDR) < 0 ||
+	     actual != node))
 		file->misplaced_bytes += len_bytes;
 	file->allocated_bytes += len_bytes;
 	return 0;
@@ -89,7 +91,7 @@ static int allocate_extent(struct cache_file *file, uint64_t len_bytes, int node
 
 static int allocate_until(struct cache_file *file, uint64_t end)
 {
-	struct node_mask nodes = {{0}};
+	struct node_set nodes = {{0}};
 	int rc = file->numa_node == WEFT_CACHE_NUMA_ANY ? 0 : allowed_nodes(file->numa_node, &nodes);
 
 	while (rc == 0 && file->allocated_bytes < end) {

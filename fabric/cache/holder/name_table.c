@@ -8,33 +8,33 @@
 
 #define NAMES_PER_USER_MAX 16384
 
-struct entry {
+struct name_entry {
 	struct weft_hash_node node;
 	struct cache_user *user;
 	struct weft_cache_name value;
 	char name[];
 };
 
-static struct entry *find(struct weft_cache_holder *holder, const char *name)
+static struct name_entry *find(struct weft_cache_holder *holder, const char *name)
 {
 	WEFT_HASH_FOR_EACH(node, &holder->names, weft_hash_table_hash(&holder->names, name, strlen(name)))
-		if (strcmp(WEFT_CONTAINER_OF(node, struct entry, node)->name, name) == 0)
-			return WEFT_CONTAINER_OF(node, struct entry, node);
+		if (strcmp(WEFT_CONTAINER_OF(node, struct name_entry, node)->name, name) == 0)
+			return WEFT_CONTAINER_OF(node, struct name_entry, node);
 	return NULL;
 }
 
 static void get(void *holder, const char *name, struct weft_cache_name_call *call)
 {
-	struct entry *entry = find(holder, name);
+	struct name_entry *entry = find(holder, name);
 
 	weft_cache_name_call_done(call, 0, entry ? &entry->value : NULL);
 }
 
-static int create(struct weft_cache_holder *holder, const char *name, uint32_t uid, struct entry **out)
+static int create(struct weft_cache_holder *holder, const char *name, uint32_t uid, struct name_entry **out)
 {
 	struct cache_user *user = weft__holder_user(holder, uid);
 	size_t len = strlen(name);
-	struct entry *entry;
+	struct name_entry *entry;
 
 	if (!user || !weft_hash_table_reserve(&holder->names, holder->names.count + 1))
 		return weft__holder_no_memory();
@@ -66,7 +66,7 @@ static void set(void *user, const char *name, const struct weft_cache_name *valu
 		struct weft_cache_name_call *call)
 {
 	struct weft_cache_holder *holder = user;
-	struct entry *entry = find(holder, name);
+	struct name_entry *entry = find(holder, name);
 	int rc = 0;
 
 	if ((entry ? entry->value.version : 0) != if_version)
@@ -93,7 +93,7 @@ static void list(void *user, weft_cache_name_fn *visit, void *visit_user, struct
 
 	for (size_t i = 0; i < names->bucket_count; i++)
 		for (struct weft_hash_node *node = names->buckets[i].first; node && rc == 0; node = node->next) {
-			const struct entry *entry = WEFT_CONTAINER_OF(node, struct entry, node);
+			const struct name_entry *entry = WEFT_CONTAINER_OF(node, struct name_entry, node);
 
 			rc = visit(entry->name, &entry->value, visit_user);
 		}
@@ -104,7 +104,7 @@ const struct weft_cache_name_backend weft__name_table = {sizeof weft__name_table
 
 static void free_entry(struct weft_hash_node *node)
 {
-	free(WEFT_CONTAINER_OF(node, struct entry, node));
+	free(WEFT_CONTAINER_OF(node, struct name_entry, node));
 }
 
 void weft__name_table_fini(struct weft_cache_holder *holder)

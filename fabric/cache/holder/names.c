@@ -30,12 +30,12 @@ void weft_cache_name_call_done(struct weft_cache_name_call *call, int status, co
 	struct cache_request *request = WEFT_CONTAINER_OF(call, struct cache_request, call);
 
 	call->value = status == 0 && value && value->version ? *value : (struct weft_cache_name){0};
-	if (status == -WEFT_ECONFLICT && request->step == STEP_WRITTEN && request->header.value == WEFT_CACHE_ANY_VERSION &&
-	    ++call->conflicts < CONFLICTS_MAX) {
+	if (status == -WEFT_ECONFLICT && request->step == STEP_WRITTEN &&
+	    request->header.value == WEFT_CACHE_ANY_VERSION && ++call->conflicts < CONFLICTS_MAX) {
 		request->step = STEP_START;
 		status = 0;
 	}
-	weft__request_resume(request, status);
+	weft__cache_request_resume(request, status);
 }
 
 static int reply_value(struct cache_request *request)

@@ -6,7 +6,7 @@
 
 enum chunk_state { CHUNK_MISSING, CHUNK_VERIFYING, CHUNK_VALID };
 
-struct chunk {
+struct partial_chunk {
 	struct cache_job job;
 	struct cache_partial *partial;
 	enum chunk_state state;
@@ -20,7 +20,7 @@ struct cache_partial {
 	const struct cache_partial_ops *ops;
 	void *user;
 	struct cache_file *file;
-	struct chunk *chunks;
+	struct partial_chunk *chunks;
 	uint64_t missing;
 	unsigned int refs; /* the caller's, and one for each job */
 	bool closed;
@@ -153,7 +153,8 @@ static bool is_in_state(const struct cache_partial *partial, uint64_t index, enu
 
 void *weft__partial_chunk(struct cache_partial *partial, uint64_t index)
 {
-	return is_in_state(partial, index, CHUNK_MISSING) ? partial->file->writable + index * WEFT_BLOB_CHUNK_BYTES : NULL;
+	return is_in_state(partial, index, CHUNK_MISSING) ? partial->file->writable + index * WEFT_BLOB_CHUNK_BYTES
+							  : NULL;
 }
 
 bool weft__partial_has(const struct cache_partial *partial, uint64_t index)
@@ -163,7 +164,7 @@ bool weft__partial_has(const struct cache_partial *partial, uint64_t index)
 
 static int verify_step(struct cache_job *job)
 {
-	const struct chunk *chunk = WEFT_CONTAINER_OF(job, struct chunk, job);
+	const struct partial_chunk *chunk = WEFT_CONTAINER_OF(job, struct partial_chunk, job);
 	const struct cache_partial *partial = chunk->partial;
 	uint64_t index = (uint64_t)(chunk - partial->chunks);
 	struct cache_digest digest;
@@ -177,7 +178,7 @@ static int verify_step(struct cache_job *job)
 
 static void on_verified(struct cache_job *job, int status)
 {
-	struct chunk *chunk = WEFT_CONTAINER_OF(job, struct chunk, job);
+	struct partial_chunk *chunk = WEFT_CONTAINER_OF(job, struct partial_chunk, job);
 	struct cache_partial *partial = chunk->partial;
 	uint64_t index = (uint64_t)(chunk - partial->chunks);
 	size_t len_bytes = cache_chunk_bytes(partial->ref.size_bytes, index);
@@ -195,7 +196,9 @@ static void on_verified(struct cache_job *job, int status)
 void weft__partial_verify(struct cache_partial *partial, uint64_t index)
 {
 	WEFT_ASSERT(is_in_state(partial, index, CHUNK_MISSING));
-	partial->chunks[index] = (struct chunk){{.step = verify_step, .done = on_verified}, partial, CHUNK_VERIFYING};
+	partial->chunks[index] = (struct partial_chunk){{.step = verify_step, .done = on_verified},
+							partial,
+							CHUNK_VERIFYING};
 	partial->refs++;
 	weft__background_submit(&partial->holder->background, &partial->chunks[index].job);
 }

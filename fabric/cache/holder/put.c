@@ -64,7 +64,7 @@ int weft__handle_put(struct cache_request *request)
 
 static void on_job_done(struct cache_job *job, int status)
 {
-	weft__request_resume(WEFT_CONTAINER_OF(job, struct cache_file, job)->job_user, status);
+	weft__cache_request_resume(WEFT_CONTAINER_OF(job, struct cache_file, job)->job_user, status);
 }
 
 static int run_job(struct cache_request *request, int (*step)(struct cache_job *job))
@@ -100,7 +100,7 @@ int weft__handle_reserve(struct cache_request *request)
 
 static struct cache_request *find_reservation(const struct cache_request *request)
 {
-	struct cache_request *reservation = weft__request_find(request->client, request->header.value);
+	struct cache_request *reservation = weft__cache_request_find(request->client, request->header.value);
 
 	return reservation && reservation->state == CACHE_RESERVED ? reservation : NULL;
 }
@@ -109,7 +109,7 @@ static void take_over(struct cache_request *request, struct cache_request *reser
 {
 	request->file = reservation->file;
 	reservation->file = NULL;
-	weft__request_cancel(reservation);
+	weft__cache_request_cancel(reservation);
 	weft__file_charge(request->file, request->client->user, request->header.size);
 }
 

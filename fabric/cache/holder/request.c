@@ -38,7 +38,7 @@ static void destroy(struct cache_request *request)
 	free(request);
 }
 
-void weft__request_cancel(struct cache_request *request)
+void weft__cache_request_cancel(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
 
@@ -62,7 +62,7 @@ void weft__request_cancel(struct cache_request *request)
 	}
 }
 
-void weft__request_reply(struct cache_request *request, const void *payload, size_t len_bytes, int fd)
+void weft__cache_request_reply(struct cache_request *request, const void *payload, size_t len_bytes, int fd)
 {
 	request->reply.type = CACHE_REPLY;
 	request->reply.tag = request->header.tag;
@@ -72,7 +72,7 @@ void weft__request_reply(struct cache_request *request, const void *payload, siz
 static void run(struct cache_task *task)
 {
 	struct cache_request *request = WEFT_CONTAINER_OF(task, struct cache_request, task);
-	int rc = weft__error_restore(request->status, &request->error);
+	int rc = weft__cache_error_restore(request->status, &request->error);
 
 	if (rc == 0) {
 		rc = handlers[request->header.type](request);
@@ -83,15 +83,15 @@ static void run(struct cache_task *task)
 	}
 	if (rc < 0) {
 		request->reply.status = rc;
-		weft__request_reply(request, weft_last_error(), strlen(weft_last_error()), -1);
+		weft__cache_request_reply(request, weft_last_error(), strlen(weft_last_error()), -1);
 	} else if (rc == 0) {
-		weft__request_reply(request, NULL, 0, request->reply_fd);
+		weft__cache_request_reply(request, NULL, 0, request->reply_fd);
 	}
 	if (request->state != CACHE_RESERVED)
-		weft__request_cancel(request);
+		weft__cache_request_cancel(request);
 }
 
-void weft__request_start(struct cache_client *client, struct cache_request *request)
+void weft__cache_request_start(struct cache_client *client, struct cache_request *request)
 {
 	request->holder = client->holder;
 	request->client = client;
@@ -101,13 +101,14 @@ void weft__request_start(struct cache_client *client, struct cache_request *requ
 	weft_list_init(&request->kind_link);
 	weft_list_push_back(&client->requests, &request->client_link);
 	if (++client->request_count > REQUESTS_MAX)
-		request->status = weft__error_save(
-			weft_set_error(WEFT_EBUSY, "a connection to the cache may have %d calls and writers", REQUESTS_MAX),
+		request->status = weft__cache_error_save(
+			weft_set_error(WEFT_EBUSY, "a connection to the cache may have %d calls and writers",
+				       REQUESTS_MAX),
 			&request->error);
 	run(&request->task);
 }
 
-struct cache_request *weft__request_find(struct cache_client *client, uint64_t tag)
+struct cache_request *weft__cache_request_find(struct cache_client *client, uint64_t tag)
 {
 	WEFT_LIST_FOR_EACH(at, &client->requests) {
 		struct cache_request *request = WEFT_CONTAINER_OF(at, struct cache_request, client_link);
@@ -118,14 +119,14 @@ struct cache_request *weft__request_find(struct cache_client *client, uint64_t t
 	return NULL;
 }
 
-void weft__request_resume(struct cache_request *request, int status)
+void weft__cache_request_resume(struct cache_request *request, int status)
 {
 	if (!request->client) {
 		destroy(request);
 		return;
 	}
 	request->state = CACHE_IDLE;
-	request->status = weft__error_save(status, &request->error);
+	request->status = weft__cache_error_save(status, &request->error);
 	weft__holder_wait(request->holder, &request->task);
 	weft__holder_wake(request->holder);
 }

@@ -85,7 +85,8 @@ struct s3fifo_entry *weft__s3fifo_victim(struct s3fifo *fifo, bool (*eligible)(s
 
 	for (;;) {
 		bool has_small = skipped_small < fifo->small.count, has_main = skipped_main < fifo->main.count;
-		bool from_small = has_small && (!has_main || fifo->small.bytes * (SMALL_FRACTION - 1) >= fifo->main.bytes);
+		bool from_small = has_small &&
+				  (!has_main || fifo->small.bytes * (SMALL_FRACTION - 1) >= fifo->main.bytes);
 		struct s3fifo_entry *entry;
 
 		if (!has_small && !has_main)

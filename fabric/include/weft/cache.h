@@ -153,8 +153,8 @@ WEFT_API int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_
 
 struct weft_cache_broadcast_opts {
 	size_t size;
-	const char *members; /* names separated by commas; default: all members */
-	bool pin;            /* on each of them */
+	const char *members;                 /* names separated by commas; default: all members */
+	bool pin;                            /* on each of them */
 	weft_cache_progress_fn *on_progress; /* may be NULL */
 	void *user;
 };

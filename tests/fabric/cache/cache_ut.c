@@ -64,7 +64,8 @@ static void start_holder(void)
 	worker_opts.idle = WEFT_IDLE_BLOCK;
 	weft_cache_holder_opts_init(&opts, sizeof opts);
 	opts.budget_bytes = BUDGET;
-	CU_ASSERT_FATAL(weft_worker_open(&worker_opts, &worker) == 0 && weft_cache_holder_open(worker, &opts, &holder) == 0);
+	CU_ASSERT_FATAL(weft_worker_open(&worker_opts, &worker) == 0 &&
+			weft_cache_holder_open(worker, &opts, &holder) == 0);
 	CU_ASSERT_FATAL(pthread_create(&holder_thread, NULL, run_worker, NULL) == 0);
 }
 
@@ -272,7 +273,8 @@ static void names_change_by_compare_and_set(void)
 	CU_ASSERT_EQUAL(weft_cache_name_set(cache, "a b", &a, 0, WEFT_NEVER, NULL), -WEFT_EINVAL);
 	CU_ASSERT_EQUAL(weft_cache_name_set(cache, "n", &a, 0, WEFT_NEVER, &first), 0);
 	CU_ASSERT_EQUAL(weft_cache_name_set(cache, "n", &b, 0, WEFT_NEVER, NULL), -WEFT_ECONFLICT);
-	CU_ASSERT_EQUAL(weft_cache_name_watch(cache, "n", first.version, weft_clock_now(weft_clock_real()) + 1000000, &seen),
+	CU_ASSERT_EQUAL(weft_cache_name_watch(cache, "n", first.version, weft_clock_now(weft_clock_real()) + 1000000,
+					      &seen),
 			-WEFT_ETIMEDOUT);
 	CU_ASSERT_EQUAL(weft_cache_name_set(cache, "n", &b, first.version, WEFT_NEVER, &second), 0);
 	CU_ASSERT_EQUAL(weft_cache_name_watch(cache, "n", first.version, WEFT_NEVER, &seen), 0);

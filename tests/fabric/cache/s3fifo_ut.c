@@ -103,8 +103,9 @@ static void it_hits_more_than_lru_on_a_zipf_trace_with_scans(void)
 		cumulative[i] = (i ? cumulative[i - 1] : 0) + 1.0 / (i + 1);
 	for (unsigned int round = 0; round < ROUNDS; round++)
 		for (unsigned int i = 0; i < ROUND_REQUESTS + SCAN_LENGTH; i++) {
-			struct item *item = &items[i < ROUND_REQUESTS ? draw(&random, cumulative)
-								      : POPULAR + round * SCAN_LENGTH + i - ROUND_REQUESTS];
+			struct item *item =
+				&items[i < ROUND_REQUESTS ? draw(&random, cumulative)
+							  : POPULAR + round * SCAN_LENGTH + i - ROUND_REQUESTS];
 
 			fifo_hits += request_s3fifo(item);
 			lru_hits += request_lru(item);
