@@ -11,6 +11,9 @@ if(BUILD_TESTING)
   target_link_libraries(state-cost PRIVATE weft_test_services weft_numa weft_base Threads::Threads)
 endif()
 
+add_executable(cache-driver cache_driver.c)
+target_link_libraries(cache-driver PRIVATE weft::cache)
+
 add_executable(crowd crowd.c)
 target_link_libraries(crowd PRIVATE weft::weft)
 

@@ -177,6 +177,7 @@ static void call_plan(const struct weft_topology *topology)
 	struct weft_plan *plan = nullptr;
 
 	weft_cgroup_read(nullptr, &cgroup);
+	REQUIRE(weft_cgroup_memory_available(nullptr) <= cgroup.memory_bytes);
 	weft_cpu_limits_read("", &limits);
 	weft_cpu_limits_none(&limits);
 	weft_plan_opts_init(&opts, sizeof opts);
@@ -452,6 +453,7 @@ void call_drivers()
 	char address[WEFT_DEVICE_ADDRESS_MAX];
 
 	REQUIRE(shm && weft_driver_at(0) && weft_driver_module.driver == &nothing);
+	weft_socket_close_received(-1, socket(AF_UNIX, SOCK_SEQPACKET, 0));
 	weft_socket_hang_up(socket(AF_UNIX, SOCK_SEQPACKET, 0));
 	weft_worker_opts_init(&worker_opts, sizeof worker_opts);
 	weft_pool_opts_init(&pool_opts, sizeof pool_opts);

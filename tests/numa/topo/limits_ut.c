@@ -160,6 +160,21 @@ static void what_is_left_is_the_least_of_all_levels(void)
 	tear_down();
 }
 
+static void page_cache_counts_as_available_and_shared_memory_does_not(void)
+{
+	set_up();
+	CU_ASSERT_EQUAL(weft_cgroup_memory_available(root), WEFT_UNLIMITED);
+	put("/proc/meminfo", "MemTotal: 9000 kB\nMemAvailable:    2000 kB\n");
+	CU_ASSERT_EQUAL(weft_cgroup_memory_available(root), 2048000);
+	put("/proc/self/cgroup", "0::/jobs/one\n");
+	put("/proc/self/mountinfo", "30 23 0:27 / /cg rw - cgroup2 cgroup2 rw\n");
+	put("/cg/jobs/memory.max", "1000000\n");
+	put("/cg/jobs/memory.current", "999000\n");
+	put("/cg/jobs/memory.stat", "file 900000\nshmem 870000\ninactive_file 20000\nactive_file 10000\n");
+	CU_ASSERT_EQUAL(weft_cgroup_memory_available(root), 31000);
+	tear_down();
+}
+
 static void malformed_files_are_no_limit(void)
 {
 	static const char *const garbage[] = {"", "\n", "x", "1", "-5 100000", "1 0", "99999999999999999999 1", "max"};
@@ -195,6 +210,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_least_of_all_v2_levels_counts),
 		SUITE_CASE(v1_controllers_are_found_where_they_are_mounted),
 		SUITE_CASE(what_is_left_is_the_least_of_all_levels),
+		SUITE_CASE(page_cache_counts_as_available_and_shared_memory_does_not),
 		SUITE_CASE(malformed_files_are_no_limit),
 		SUITE_CASE(this_process_has_an_affinity),
 	};
