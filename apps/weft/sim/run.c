@@ -30,7 +30,7 @@ static void *grow(void *array, uint32_t count, size_t size_bytes)
 
 /* ---- what arrives ---- */
 
-static void on_broadcast(struct sim_run *run, struct sim_host *host, int origin, uint32_t index)
+static void on_broadcast(struct sim_run *run, struct sim_host_status *host, int origin, uint32_t index)
 {
 	run->misordered += index < host->next_broadcast[origin];
 	host->next_broadcast[origin] = index + 1;

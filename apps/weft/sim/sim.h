@@ -24,7 +24,7 @@ struct sim_settings {
 	uint64_t duration_ns;
 };
 
-struct sim_host {
+struct sim_host_status {
 	bool is_minority;
 	bool is_disturbed;                    /* it is down or cut off, or others may still think so */
 	uint32_t next_broadcast[SIM_ORIGINS]; /* one more than the last that it got */
@@ -44,7 +44,7 @@ struct sim_run {
 	struct sim_settings settings;
 	struct weft_overlay_sim *sim;
 	struct weft_random random;
-	struct sim_host *hosts;
+	struct sim_host_status *hosts;
 	struct sim_step *steps;
 	struct sim_broadcast *broadcasts;
 	uint32_t step_count, broadcast_count;
