@@ -54,12 +54,31 @@ static int interleaved_node(const struct node_set *mask, uint64_t extent)
 	return 0;
 }
 
-/* Sets this thread's policy. Preferred and not bound, because a full node must not wake the OOM killer. */
-static int prefer_node(int node)
+static struct node_set only(int node)
 {
 	struct node_set mask = {{0}};
 
 	mask.words[node / LONG_BIT] = 1UL << node % LONG_BIT;
+	return mask;
+}
+
+/* Gives the allocated pages a policy of their own, so that automatic NUMA balancing does not move them to a reader. */
+static int keep_in_place(const struct cache_file *file, const struct node_set *allowed)
+{
+	bool interleaved = file->numa_node == WEFT_CACHE_NUMA_INTERLEAVE;
+	struct node_set mask = interleaved ? *allowed : only(file->numa_node);
+
+	if (syscall(SYS_mbind, file->writable, file->allocated_bytes, interleaved ? MPOL_INTERLEAVE : MPOL_PREFERRED,
+		    mask.words, NODES_MAX + 1, 0) < 0)
+		return weft__cache_system_error("the holder cannot bind memory to NUMA nodes");
+	return 0;
+}
+
+/* Sets this thread's policy. Preferred and not bound, because a full node must not wake the OOM killer. */
+static int prefer_node(int node)
+{
+	struct node_set mask = only(node);
+
 	if (syscall(SYS_set_mempolicy, MPOL_PREFERRED, mask.words, NODES_MAX + 1) < 0)
 		return weft__cache_system_error("the holder cannot place memory on a NUMA node");
 	return 0;
@@ -103,9 +122,10 @@ static int allocate_until(struct cache_file *file, uint64_t end)
 
 		rc = allocate_extent(file, rest < to_boundary ? rest : to_boundary, node);
 	}
-	if (file->numa_node != WEFT_CACHE_NUMA_ANY)
-		(void)syscall(SYS_set_mempolicy, MPOL_DEFAULT, NULL, 0);
-	return rc;
+	if (file->numa_node == WEFT_CACHE_NUMA_ANY)
+		return rc;
+	(void)syscall(SYS_set_mempolicy, MPOL_DEFAULT, NULL, 0);
+	return rc < 0 ? rc : keep_in_place(file, &nodes);
 }
 
 static int check_available(uint64_t size_bytes)

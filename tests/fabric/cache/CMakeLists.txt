@@ -11,7 +11,7 @@ foreach(test s3fifo_ut cache_ut)
 endforeach()
 
 add_test(NAME cache_on_two_nodes COMMAND "${PROJECT_SOURCE_DIR}/tests/guest/run" -n 2 -t 240 -w $<TARGET_FILE:weft_cli>
-         --each "${CMAKE_CURRENT_SOURCE_DIR}/guest_check" $<TARGET_FILE:cache_ut>)
+         "${CMAKE_CURRENT_SOURCE_DIR}/guest_check")
 set_tests_properties(cache_on_two_nodes PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest;full")
 
 if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/transfer/CMakeLists.txt")
