@@ -42,32 +42,97 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static bool has_member(const json_t *members, const char *name, size_t len)
+static const json_t *find_member(const json_t *members, const char *name, size_t len)
 {
 	json_t *member;
 	size_t i;
 
 	json_array_foreach(members, i, member)
 		if (strlen(text_field(member, "name")) == len && strncmp(text_field(member, "name"), name, len) == 0)
-			return true;
-	return false;
+			return member;
+	return NULL;
 }
 
-/* A misspelt server would cut every link. */
-static int check_names(const struct topology_switch *change)
+/* Steps to the next name of a topology's list. *len is that of the previous one, or 0. */
+static bool next_name(const char **name, size_t *len)
 {
-	const char *name = strchrnul(change->topology, ':');
-	json_t *table;
+	*name += *len;
+	*name += strspn(*name, ":,+ ");
+	*len = strcspn(*name, ",+ ");
+	return *len > 0;
+}
+
+/* A misspelt server would cut every link. Adds the live members of the list to live, in its order, each as false. */
+static int check_names(const char *name, const json_t *members, json_t *live)
+{
+	for (size_t len = 0; next_name(&name, &len);) {
+		const json_t *member = find_member(members, name, len);
+		const char *state = member ? text_field(member, "state") : NULL;
+
+		if (!member)
+			return weft_set_error(WEFT_ENOENT,
+					      "there is no member \"%.*s\": if it will join later, use --force",
+					      (int)len, name);
+		if (strcmp(state, "alive") == 0 || strcmp(state, "suspect") == 0)
+			json_object_setn_new(live, name, len, json_false());
+	}
+	if (!json_object_size(live))
+		return weft_set_error(WEFT_ENOENT, "the topology names no live member: to switch anyway, use --force");
+	return 0;
+}
+
+/* Marks the live members that are one link away from a marked one. Returns whether there were any. */
+static bool mark_neighbours(const char *name, json_t *live)
+{
+	bool has_marked = false;
+
+	for (size_t len = 0; next_name(&name, &len);) {
+		const char *from = name;
+		size_t from_len = len;
+		const json_t *a = json_object_getn(live, from, from_len);
+		const json_t *b = next_name(&name, &len) ? json_object_getn(live, name, len) : NULL;
+
+		if (!a || !b || json_is_true(a) == json_is_true(b))
+			continue;
+		json_object_setn_new(live, from, from_len, json_true());
+		json_object_setn_new(live, name, len, json_true());
+		has_marked = true;
+	}
+	return has_marked;
+}
+
+/* Members that are not listed link to the first live one, so only the listed ones can be cut off. */
+static int check_connected(const char *pairs, json_t *live)
+{
+	const char *first = json_object_iter_key(json_object_iter(live)), *name;
+	json_t *is_reached;
+
+	json_object_set_new(live, first, json_true());
+	while (mark_neighbours(pairs, live))
+		continue;
+	json_object_foreach(live, name, is_reached)
+		if (!json_is_true(is_reached))
+			return weft_set_error(
+				WEFT_ENOENT,
+				"the topology has no path of live members from %s to %s: add a link, or use "
+				"--force",
+				first, name);
+	return 0;
+}
+
+/* weftd applies whatever is stored, since all members must agree. So this is the only place to refuse a topology. */
+static int check_topology(const struct topology_switch *change)
+{
+	const char *list = strchr(change->topology, ':');
+	json_t *table, *live = json_object();
 	int rc = overlay_query(&change->cluster, json_pack("{ss}", "op", "members"), &table);
 
-	for (size_t len; rc == 0 && !change->force && *name; name += len) {
-		name += strspn(name, ":,+ ");
-		len = strcspn(name, ",+ ");
-		if (len && !has_member(json_object_get(table, "members"), name, len))
-			rc = weft_set_error(WEFT_ENOENT,
-					    "there is no member \"%.*s\": if it will join later, use --force", (int)len,
-					    name);
+	if (rc == 0 && list && !change->force) {
+		rc = check_names(list, json_object_get(table, "members"), live);
+		if (rc == 0 && strncmp(change->topology, "static:", strlen("static:")) == 0)
+			rc = check_connected(list, live);
 	}
+	json_decref(live);
 	json_decref(table);
 	return rc;
 }
@@ -136,7 +201,7 @@ static int await_members(struct topology_switch *change, uint64_t deadline_ns)
 static int run(struct topology_switch *change)
 {
 	uint64_t start_ns = weft_clock_now(weft_clock_real()), took_ms;
-	int rc = check_names(change) ?: store(change);
+	int rc = check_topology(change) ?: store(change);
 
 	if (rc == 0)
 		rc = await_members(change, start_ns + (change->cluster.timeout_ns ?: TIMEOUT_DEFAULT_NS));
@@ -155,7 +220,7 @@ static int run(struct topology_switch *change)
 int overlay_switch(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
-		{"force", 'f', NULL, 0, "accept names that are not members", 0},
+		{"force", 'f', NULL, 0, "accept unknown names, and a topology that cuts members off", 0},
 		CLUSTER_OPTIONS,
 		{0},
 	};
@@ -164,8 +229,8 @@ int overlay_switch(int argc, char **argv)
 		.doc = "Changes the topology of the whole cluster, and waits until every live member has switched: for 30 s, "
 		       "unless --timeout is given. TOPOLOGY is mesh, hyparview, client-server:SERVER,... or "
 		       "static:A+B,B+C,...\v"
-		       "Exit status: 0 all have switched; 3 it names an unknown member; 4 another switch replaced it; 5 no "
-		       "leader, or some have not switched in time; 2 usage error; 1 other."};
+		       "Exit status: 0 all have switched; 3 it names an unknown member or would cut one off; 4 another "
+		       "switch replaced it; 5 no leader, or some have not switched in time; 2 usage error; 1 other."};
 	struct topology_switch change = {0};
 	int status;
 
