@@ -223,6 +223,27 @@ int weft__topic_domain_connect(const struct topic_domain *domain, int (*found)(i
 	return rc;
 }
 
+int64_t weft__topic_domain_bridge_user(const struct topic_domain *domain)
+{
+	static const char prefix[] = " @weft/";
+	FILE *sockets = *domain->dir ? NULL : fopen("/proc/net/unix", "re");
+	char line[256], suffix[32];
+	int64_t found = -1;
+
+	if (!sockets)
+		return -1;
+	snprintf(suffix, sizeof suffix, "/@%016" PRIx64 "@%u\n", domain->id, TOPIC_BRIDGE_SLOT);
+	while (found < 0 && fgets(line, sizeof line, sockets)) {
+		char *name = strstr(line, prefix), *end = NULL;
+		uint32_t uid = name ? (uint32_t)strtoul(name + strlen(prefix), &end, 10) : 0;
+
+		if (end && strcmp(end, suffix) == 0)
+			found = uid;
+	}
+	fclose(sockets);
+	return found;
+}
+
 pid_t weft__topic_domain_peer(const struct topic_domain *domain, int fd)
 {
 	struct ucred peer;

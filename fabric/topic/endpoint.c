@@ -25,6 +25,7 @@ struct connection {
 	uint64_t node_id;
 	pid_t pid;
 	bool is_bridge, is_awaited, has_sent, has_failed;
+	bool may_refuse; /* it may be the weftd of another user, which hangs up before its hello */
 	char name[2 * WEFT_NAME_MAX + 2];
 };
 
@@ -79,6 +80,10 @@ static void hang_up(struct connection *connection)
 		return;
 	if (connection->is_bridge && connection->first == connection && !connection->endpoint->is_closing)
 		weft_log(WEFT_LOG_WARN, "fallback", "weftd has gone; topics stay on this host until it returns");
+	if (connection->may_refuse && !connection->first && !connection->endpoint->is_closing)
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "weftd refuses user %u, which is not in its allowed_uids; topics stay on this host",
+			 (unsigned int)geteuid());
 	weft_worker_remove_fd(connection->endpoint->worker, &connection->watch);
 	close(connection->watch.fd);
 	connection->watch.fd = -1;
@@ -275,7 +280,7 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 }
 
 /* Takes fd. */
-static int connection_open(struct topic_listener *listener, int fd, bool is_ours)
+static int connection_open(struct topic_listener *listener, int fd, bool is_ours, bool may_refuse)
 {
 	struct topic_endpoint *endpoint = listener->endpoint;
 	pid_t pid = weft__topic_domain_peer(&listener->domain, fd);
@@ -300,6 +305,7 @@ static int connection_open(struct topic_listener *listener, int fd, bool is_ours
 			.watch = {.fd = fd, .events = EPOLLIN, .ready = on_readable, .user = connection},
 			.pid = pid,
 			.is_awaited = is_ours && !endpoint->core.is_bridge,
+			.may_refuse = may_refuse,
 		};
 	if (!connection || weft_worker_add_fd(endpoint->worker, &connection->watch) < 0) {
 		free(connection);
@@ -316,7 +322,7 @@ static int on_found(int fd, unsigned int slot, void *user)
 	struct topic_listener *listener = user;
 
 	listener->has_found_bridge |= slot == TOPIC_BRIDGE_SLOT;
-	return connection_open(listener, fd, true);
+	return connection_open(listener, fd, true, slot == TOPIC_BRIDGE_SLOT && listener->domain.uid_count > 1);
 }
 
 static void on_connection(struct weft_fd_watch *watch, uint32_t events, void *user)
@@ -327,7 +333,7 @@ static void on_connection(struct weft_fd_watch *watch, uint32_t events, void *us
 
 	(void)events;
 	if (fd >= 0) {
-		connection_open(listener, fd, false);
+		connection_open(listener, fd, false, false);
 	} else if (errno != EAGAIN && errno != EINTR) { /* out of descriptors: the listener would stay readable */
 		weft_worker_change_fd(endpoint->worker, watch, 0);
 		weft_timer_set(endpoint->worker, &endpoint->accept_timer,

@@ -115,6 +115,24 @@ static bool is_writable(const void *argument)
 	       weft__topic_stream_make_room(&publisher->topics->endpoint.core, publisher->stream);
 }
 
+/* Waiting would never end then, because the call that waits keeps the session from reading. */
+static bool is_held_by_own_subscriber(const struct topic_stream *stream)
+{
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (TOPIC_READER(at)->subscription && TOPIC_READER(at)->is_blocking &&
+		    topic_queue_is_full(&stream->queue) &&
+		    TOPIC_READER(at)->acked <= topic_queue_at(&stream->queue, 0)->sequence)
+			return true;
+	return false;
+}
+
+static bool may_stop_waiting(const void *argument)
+{
+	const struct weft_publisher *publisher = argument;
+
+	return is_writable(publisher) || is_held_by_own_subscriber(publisher->stream);
+}
+
 /* A blocking session waits, and returns 0 to try again. */
 static int back_off(struct weft_publisher *publisher)
 {
@@ -125,8 +143,11 @@ static int back_off(struct weft_publisher *publisher)
 	if (!topics->own_node)
 		return weft_set_error_static(WEFT_EAGAIN,
 					     "the topic's queue is full or memory is short: try again at on_writable");
-	rc = weft__topic_wait(topics, WEFT_NEVER, is_writable, publisher);
+	rc = weft__topic_wait(topics, WEFT_NEVER, may_stop_waiting, publisher);
 	weft_list_remove(&publisher->in_blocked);
+	if (rc == 0 && is_held_by_own_subscriber(publisher->stream))
+		return weft_set_error_static(
+			WEFT_EAGAIN, "a subscriber of this session is behind: take its messages, then try again");
 	return rc;
 }
 

@@ -4,6 +4,8 @@
  */
 #include "topic/session.h"
 
+#include <stdio.h>
+#include <unistd.h>
 #include <weft/opts.h>
 
 void weft_topics_opts_init(struct weft_topics_opts *opts, size_t size)
@@ -56,8 +58,16 @@ static void on_retry(struct weft_timer *timer, void *user)
 static int open_node(const struct weft_topics_opts *given, struct weft_node **out)
 {
 	struct weft_node_opts opts;
+	char name[WEFT_NAME_MAX + 1];
+	uint64_t random;
+	int rc = weft_random_system(&random);
 
+	if (rc < 0)
+		return rc;
+	/* In a container, the default PROGRAM-PID can take a name such as weft-3 from a member of `weft up`. */
+	snprintf(name, sizeof name, "topics-%d-%08x", (int)getpid(), (unsigned int)random);
 	weft_node_opts_init(&opts, sizeof opts);
+	opts.name = name;
 	opts.role = WEFT_NODE_LEAF;
 	opts.worker_count = 0;
 	opts.runtime_dir = given->runtime_dir;
@@ -68,6 +78,24 @@ static int open_node(const struct weft_topics_opts *given, struct weft_node **ou
 	opts.links_max = 2 * TOPIC_SLOTS;
 	opts.linger_ns = 1; /* the protocol has waited already */
 	return weft_node_open(&opts, out);
+}
+
+/* Having no weftd is normal, unless the program names one or the host has one that is out of reach. */
+static void warn_of_missing_bridge(const struct topic_domain *domain, const char *member)
+{
+	int64_t uid = weft__topic_domain_bridge_user(domain);
+	bool is_foreign = uid >= 0;
+
+	for (unsigned int i = 0; i < domain->uid_count; i++)
+		is_foreign &= uid != domain->uids[i];
+	if (is_foreign)
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "weftd runs as user %u, which is not in WEFT_ALLOWED_UIDS; topics stay on this host",
+			 (unsigned int)uid);
+	else if (member && *member)
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "member %s is not running here, or has no overlay; messages stay on this host until it starts",
+			 member);
 }
 
 static int start(struct weft_topics *topics, struct weft_node *node, struct weft_worker *worker,
@@ -84,9 +112,8 @@ static int start(struct weft_topics *topics, struct weft_node *node, struct weft
 	weft_timer_init(&topics->retry_timer, on_retry, topics);
 	endpoint->deliver = deliver;
 	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, opts->member);
-	if (rc == 0 && opts->member && *opts->member && !endpoint->listeners[TOPIC_ZONE_LOCAL].has_found_bridge)
-		weft_log(WEFT_LOG_WARN, "fallback",
-			 "member %s is not running here; messages stay on this host until it starts", opts->member);
+	if (rc == 0 && !endpoint->listeners[TOPIC_ZONE_LOCAL].has_found_bridge)
+		warn_of_missing_bridge(&endpoint->listeners[TOPIC_ZONE_LOCAL].domain, opts->member);
 	if (rc == 0 && topics->own_node)
 		rc = weft__topic_progress_start(topics);
 	if (rc < 0)

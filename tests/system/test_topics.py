@@ -141,6 +141,21 @@ def test_other_users_meet_only_if_both_allow_it(host):
     assert (subscriber.wait(), subscriber.stdout) == (0, "t shared\n")
 
 
+def test_a_weftd_of_another_user_is_reported(host):
+    nobody = ["setpriv", "--reuid", 65534, "--regid", 65534, "--clear-groups", "weft", "pub", "t"]
+    assert host.run(*nobody).stderr == ""
+    host.start("weft", "up", "--members", 1).expect("is up")
+    eventually(lambda: "weftd runs as user 0" in host.run(*nobody).stderr)
+    eventually(lambda: "weftd refuses user 65534" in host.run(*nobody, env={"WEFT_ALLOWED_UIDS": "0"}).stderr)
+    assert host.run(*nobody, "--cluster", "other").stderr == ""
+
+
+def test_a_session_does_not_take_the_name_of_a_member(host):
+    subscriber = subscribe(host, "t")
+    host.start("weftd", "--name", f"weft-{subscriber.pid}", "--founders", 1, "--data-dir", "data")
+    host.await_cluster()
+
+
 @pytest.mark.parametrize("command, status, text", [
     (["pub", "a.*"], 2, "only subscribers"), (["pub", "a..b"], 2, "tokens"), (["sub", "a.>.b"], 2, "last one"),
     (["sub", "x" * 256], 2, "255"), (["sub", "--policy", "drop", "t"], 2, "drop-oldest"),

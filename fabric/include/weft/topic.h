@@ -89,8 +89,8 @@ WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 
 /*
  * Publishes a copy of len_bytes (0 is allowed). It is sent at once; in a burst, with others at the end of the turn. Borrows
- * data. -WEFT_EAGAIN (on a worker: a subscriber is behind, or memory is being mapped), -WEFT_EMSGSIZE (beyond 1 GiB),
- * -WEFT_ENOMEM. Thread: session.
+ * data. -WEFT_EAGAIN (on a worker: a subscriber is behind, or memory is being mapped; in a blocking session: one of its own
+ * subscribers is behind), -WEFT_EMSGSIZE (beyond 1 GiB), -WEFT_ENOMEM. Thread: session.
  */
 WEFT_API int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_bytes);
 /* A buffer to fill through weft_loan_data. Gives; it ends by weft_publish_loan. Errors as weft_publish. Thread: session. */

@@ -197,6 +197,25 @@ static void blocking_sessions_work_while_their_thread_is_elsewhere(void)
 	OK(weft_topics_close(&sending));
 }
 
+static void a_blocking_session_does_not_wait_for_its_own_subscriber(void)
+{
+	const struct weft_topic_message *message;
+	struct weft_subscriber *subscriber;
+	struct weft_publisher *publisher;
+	struct weft_topics *topics;
+
+	OK(weft_topics_open(NULL, NULL, &session_opts, &topics));
+	OK(weft_subscriber_open(topics, "t", NULL, &subscriber));
+	OK(weft_publisher_open(topics, "t", NULL, &publisher));
+	for (unsigned int i = 0; i < WEFT_TOPIC_HISTORY_MAX; i++)
+		OK(weft_publish(publisher, "a", 1));
+	CU_ASSERT_EQUAL(weft_publish(publisher, "b", 1), -WEFT_EAGAIN);
+	OK(weft_subscriber_next(subscriber, PATIENCE_NS, &message));
+	CU_ASSERT(message->sequence == 1 && !message->missed);
+	OK(weft_publish(publisher, "b", 1));
+	weft_topics_close(&topics);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -205,6 +224,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(histories_do_not_use_up_the_workers_loans),
 		SUITE_CASE(a_callback_can_close_its_subscriber_and_a_node_can_open_another_session),
 		SUITE_CASE(blocking_sessions_work_while_their_thread_is_elsewhere),
+		SUITE_CASE(a_blocking_session_does_not_wait_for_its_own_subscriber),
 	};
 	static char cluster[32];
 
