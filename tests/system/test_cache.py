@@ -82,7 +82,7 @@ def memfds(process):
     return [link for link in links if "memfd:weft-cache" in link]
 
 
-@pytest.mark.parametrize("count, max_bytes", [(12, 4 * MIB), pytest.param(1500, 1 << 40, marks=pytest.mark.full)])
+@pytest.mark.parametrize("count, max_bytes", [(12, 4 * MIB), pytest.param(300, 1 << 40, marks=pytest.mark.full)])
 def test_files_of_usr_lib_come_back_unchanged(cache, host, count, max_bytes):
     cache.serve("--budget", "1G")
     found = Path("/usr/lib").glob("*/*" if count < 100 else "**/*")

@@ -4,8 +4,10 @@
  */
 #include "holder/background.h"
 
+#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <weft/os.h>
 
 int weft__cache_error_save(int status, char **message)
@@ -34,8 +36,12 @@ static void finish(struct cache_background *background, struct cache_job *job, i
 static void *run_steps(void *argument)
 {
 	struct cache_background *background = argument;
+	cpu_set_t cpus;
 
 	pthread_setname_np(pthread_self(), "weft-cache");
+	/* A thread inherits its creator's CPUs, and hashing must not compete with a pinned worker. */
+	if (sched_getaffinity(getpid(), sizeof cpus, &cpus) == 0)
+		(void)sched_setaffinity(0, sizeof cpus, &cpus);
 	pthread_mutex_lock(&background->lock);
 	while (!background->stopping || !weft_list_empty(&background->pending)) {
 		struct weft_list *link = weft_list_pop_front(&background->pending);
