@@ -2,6 +2,7 @@
 """The overlay of real weftd processes, and its commands."""
 import json
 import os
+import random
 import signal
 from pathlib import Path
 
@@ -166,6 +167,20 @@ def test_a_switch_reaches_all_members_and_survives_their_restart(network, kind):
     assert ask(third, "overlay", "status")["topology"] == "client-server:h2"
     eventually(lambda: ask(second, "overlay", "switch", "mesh").get("members") == 3)
     eventually(lambda: len(links(first)) == 3)
+
+
+@pytest.mark.parametrize("kind", FULL_NETWORKS)
+def test_topics_carry_small_and_large_messages_between_hosts(network, kind):
+    first, *others = start_cluster(network, 3, kind)
+    lines = "".join(f"{number}\n" for number in range(1000))
+    large = random.Random(1).randbytes(2_000_000).hex()
+    for topic, data, sub_options, pub_options in (("small", lines, ("--count", 1000), ()),
+                                                  ("large", large, ("--count", 1, "--raw"), ("--whole",))):
+        subscribers = [host.start("weft", "sub", *sub_options, topic) for host in others]
+        first.run("weft", "pub", "--wait", len(others), *pub_options, topic, input=data)
+        for subscriber in subscribers:
+            assert subscriber.wait() == 0
+            assert subscriber.stdout.encode() == data.encode()  # pytest's diff of long strings takes minutes
 
 
 @pytest.mark.full
