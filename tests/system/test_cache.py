@@ -121,6 +121,33 @@ def test_a_blob_may_exceed_4_gib(cache, host, scratch):
     cache.run("run", key, "--", "cmp", "{}", "large", timeout=600)
 
 
+def test_get_replaces_a_file_only_by_a_complete_copy(cache, host, scratch):
+    cache.serve()
+    small, large = cache.put(b"new"), cache.put(bytes(2 * MIB))
+
+    def shell(script):
+        return host.run("sh", "-c", f"cd {scratch}/disk; {script}").stdout.split()
+    host.run("sh", "-c", f"mkdir disk && mount -t tmpfs -o size=1M tmpfs {scratch}/disk")
+    shell("echo old >file; chmod 750 file; ln -s file link")
+    for name in ("file", "absent"):
+        assert "No space" in cache.run("get", large, "-o", scratch / "disk" / name, check=False).stderr
+    assert shell(f"(ulimit -c 0; ulimit -f 1; weft cache get {large} -o file); ls -A; cat file") == [
+        "file", "link", "old"]
+    assert shell(f"weft cache get {small} -o file; stat -c %a file; cat file") == ["750", "new"]
+    assert shell(f"umask 027; weft cache get {small} -o fresh; stat -c %a fresh") == ["640"]
+    assert shell(f"echo old >file; weft cache get {small} -o link; readlink link; cat file") == ["file", "new"]
+
+
+def test_a_refused_name_or_option_changes_nothing(cache):
+    cache.serve()
+    key = cache.put(b"one", "--name", "model")
+    assert cache.status("put", "--pin", "--name", "a b", input="two") == 1
+    assert cache.status("put", "--pin", "--name", "model", "--if-version", "0", input="two") == 4
+    assert cache.status("rm", key, "--if-version", "1") == cache.status("name", "model", "--if-version", "1") == 2
+    assert cache.status("broadcast", key, "--to", "") == 2
+    assert [blob["id"] for blob in cache.json("ls")] == [key]
+
+
 def test_a_repeated_get_makes_no_system_call(cache, host, user):
     cache.serve()
     for size in (1024, MIB):
@@ -138,6 +165,7 @@ def test_run_gives_a_path_to_read_or_execute(cache):
     assert cache.run("run", key, "--", "dd", "if={}").stdout == "#!/bin/sh\necho script\n"
     assert cache.status("run", key, "--", "sh", "-c", "echo x >>{}") != 0
     assert cache.status("run", key, "--", "no-such-command") == 127
+    assert "interpreter" in cache.run("run", cache.put(b"#!/no/such\n"), "--", "{}", check=False).stderr
 
 
 def test_names_and_exit_statuses(cache, host):
@@ -188,6 +216,7 @@ def test_a_user_reads_only_what_the_owner_allows(cache, nobody, host, user):
         assert [nobody.status(verb, key) for verb in ("get", "pin", "stat", "rm")] == [3] * 4
     assert {blob["id"] for blob in nobody.json("ls")} == {public, withdrawn}
     assert nobody.status("rm", public) == nobody.status("name", "mine", public) == 1
+    assert f"stored as {id_of(b'late')}" in nobody.run("put", "--name", "mine", input="late", check=False).stderr
 
     def sees(key, text):
         return host.run(*nobody.prefix, user, "search", key, text).stdout == "found\n"

@@ -53,6 +53,8 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 		in->name = arg;
 		return 0;
 	case OPTION_TO:
+		if (!*arg) /* an unset shell variable must not mean all members */
+			usage_error("--to needs at least one member");
 		in->members = arg;
 		return 0;
 	case OPTION_IF_VERSION:
@@ -85,6 +87,22 @@ uint64_t cache_deadline(const struct invocation *in)
 	return in->cluster.timeout_ns ? in->deadline_ns : cluster_deadline(&in->cluster);
 }
 
+int cache_explain_timeout(int rc, uint64_t deadline_ns, const char *doing)
+{
+	if (rc != -WEFT_ETIMEDOUT || weft_clock_now(weft_clock_real()) < deadline_ns)
+		return rc;
+	return weft_set_error(WEFT_ETIMEDOUT, "timed out %s", doing);
+}
+
+int cache_read_name(struct invocation *in, const char *name, struct weft_cache_name *value)
+{
+	uint64_t deadline_ns = cache_deadline(in);
+
+	return cache_explain_timeout(
+		weft_cache_name_get(in->cache, name, deadline_ns, value), deadline_ns,
+		"reading the name; in a cluster that needs a majority of voters: see `weft status`");
+}
+
 int cache_resolve(struct invocation *in, const char *argument, struct weft_blob_id *id)
 {
 	struct weft_cache_name value;
@@ -92,7 +110,7 @@ int cache_resolve(struct invocation *in, const char *argument, struct weft_blob_
 
 	if (weft_blob_id_parse(argument, id) == 0)
 		return 0;
-	rc = weft_cache_name_get(in->cache, argument, cache_deadline(in), &value);
+	rc = cache_read_name(in, argument, &value);
 	if (rc == 0)
 		*id = value.id;
 	return rc;
@@ -124,6 +142,20 @@ json_t *cache_name_json(const char *name, const struct weft_cache_name *value)
 			 (json_int_t)value->version, "owner", (json_int_t)value->owner);
 }
 
+/* A condition that was ignored would let through a change that the user meant to guard. */
+static void check_if_version(const struct subcommand *subcommand, const struct invocation *in)
+{
+	struct weft_blob_id id;
+
+	if (subcommand == &cache_put && !in->name)
+		usage_error("--if-version needs --name");
+	if (subcommand == &cache_name && in->argument_count == 1)
+		usage_error("--if-version needs a blob to point the name to");
+	for (int i = 0; subcommand == &cache_rm && i < in->argument_count; i++)
+		if (weft_blob_id_parse(in->arguments[i], &id) == 0)
+			usage_error("--if-version applies to names, and %s is an id", in->arguments[i]);
+}
+
 static int invoke(const struct subcommand *subcommand, int argc, char **argv)
 {
 	const struct argp argp = {
@@ -137,8 +169,8 @@ static int invoke(const struct subcommand *subcommand, int argc, char **argv)
 	parse_arguments(&argp, argc, argv, &in);
 	if (in.argument_count < subcommand->min_arguments || in.argument_count > subcommand->max_arguments)
 		usage_error("expected %s", subcommand->usage ? subcommand->usage : "no arguments");
-	if (in.if_version != WEFT_CACHE_ANY_VERSION && subcommand == &cache_put && !in.name)
-		usage_error("--if-version needs --name");
+	if (in.if_version != WEFT_CACHE_ANY_VERSION)
+		check_if_version(subcommand, &in);
 	in.deadline_ns = in.cluster.timeout_ns ? cluster_deadline(&in.cluster) : WEFT_NEVER;
 	weft_cache_opts_init(&opts, sizeof opts);
 	opts.cluster = in.cluster.name;

@@ -63,11 +63,20 @@ extern const struct subcommand cache_put, cache_get, cache_run, cache_broadcast,
 
 /* For a short request that begins now. */
 uint64_t cache_deadline(const struct invocation *in);
+/* Returns rc. If it means that the deadline has passed, the error's text becomes "timed out " and `doing`. */
+int cache_explain_timeout(int rc, uint64_t deadline_ns, const char *doing);
+/* weft_cache_name_get, as a short request. */
+int cache_read_name(struct invocation *in, const char *name, struct weft_cache_name *value);
 /* The id that an argument is, or that it names. */
 int cache_resolve(struct invocation *in, const char *argument, struct weft_blob_id *id);
 /* Shows in->progress, which the caller has started; its user is the invocation. */
 weft_cache_progress_fn cache_show_progress;
 void cache_end_progress(struct invocation *in);
 json_t *cache_name_json(const char *name, const struct weft_cache_name *value);
+
+/* Opens the process's one output file. Gives a descriptor, or -1 and errno. */
+int cache_output_open(const char *path);
+/* Takes fd. Puts a complete file in place; otherwise removes it and keeps errno. Returns false, with errno, on failure. */
+bool cache_output_close(int fd, const char *path, bool complete);
 
 #endif

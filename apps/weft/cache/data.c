@@ -25,6 +25,21 @@ static int fail_on(const char *what)
 	return command_fail();
 }
 
+/* Finds a bad name or version before the put evicts or pins anything. Setting the name checks again, atomically. */
+static int check_name(struct invocation *in)
+{
+	struct weft_cache_name value;
+	int rc = cache_read_name(in, in->name, &value);
+	uint64_t version = rc == 0 ? value.version : 0;
+
+	if (rc < 0 && rc != -WEFT_ENOENT)
+		return rc;
+	if (in->if_version == WEFT_CACHE_ANY_VERSION || in->if_version == version)
+		return 0;
+	return weft_set_error(WEFT_ECONFLICT, "the name %s has version %" PRIu64 ", not %" PRIu64, in->name, version,
+			      in->if_version);
+}
+
 static int run_put(struct invocation *in)
 {
 	bool is_stdin = !in->argument_count || strcmp(in->arguments[0], "-") == 0;
@@ -43,15 +58,24 @@ static int run_put(struct invocation *in)
 	opts.on_progress = cache_show_progress;
 	opts.user = in;
 	progress_start(&in->progress, "storing", 0, fd);
-	rc = weft_cache_put_fd(in->cache, fd, &opts, in->deadline_ns, &id);
+	rc = in->name ? check_name(in) : 0;
+	if (rc == 0)
+		rc = weft_cache_put_fd(in->cache, fd, &opts, in->deadline_ns, &id);
 	cache_end_progress(in);
 	if (!is_stdin)
 		close(fd);
-	if (rc == 0 && in->name)
-		rc = weft_cache_name_set(in->cache, in->name, &id, in->if_version, cache_deadline(in), &value);
 	if (rc < 0)
 		return cluster_status(rc);
 	weft_blob_id_format(&id, text);
+	if (in->name)
+		rc = weft_cache_name_set(in->cache, in->name, &id, in->if_version, cache_deadline(in), &value);
+	if (rc < 0) {
+		char reason[512];
+
+		snprintf(reason, sizeof reason, "%s", weft_last_error());
+		return cluster_status(weft_set_error(-rc, "%s; the blob is stored%s as %s", reason,
+						     in->pin ? " and pinned" : "", text));
+	}
 	if (in->cluster.json)
 		print_json_line(in->name ? cache_name_json(in->name, &value) : json_pack("{s:s}", "id", text));
 	else
@@ -85,6 +109,7 @@ static int get_blob(struct invocation *in, bool as_file, const struct weft_blob 
 	opts.user = in;
 	progress_start(&in->progress, "fetching", 0, -1);
 	rc = weft_cache_get(in->cache, &id, &opts, in->deadline_ns, out);
+	rc = cache_explain_timeout(rc, in->deadline_ns, "waiting for the blob");
 	if (rc == 0)
 		in->progress_bytes = (*out)->size_bytes;
 	cache_end_progress(in);
@@ -113,14 +138,18 @@ static int run_get(struct invocation *in)
 	char text[WEFT_BLOB_ID_TEXT_BYTES];
 	const struct weft_blob *blob;
 	int status = 0, fd, rc;
+	bool written;
 
 	if (in->cluster.json && !to_file)
 		usage_error("--json needs -o FILE, because the blob would go to standard output");
 	rc = get_blob(in, false, &blob);
 	if (rc < 0)
 		return cluster_status(rc);
-	fd = to_file ? open(in->output, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666) : STDOUT_FILENO;
-	if (fd < 0 || !write_blob(in, blob, fd) || (to_file && close(fd) < 0))
+	fd = to_file ? cache_output_open(in->output) : STDOUT_FILENO;
+	written = fd >= 0 && write_blob(in, blob, fd);
+	if (fd >= 0 && to_file)
+		written = cache_output_close(fd, in->output, written);
+	if (!written)
 		status = fail_on(to_file ? in->output : "standard output");
 	else if (in->cluster.json)
 		print_json_line(json_pack("{s:s, s:I}", "id", weft_blob_id_format(&blob->id, text), "size_bytes",
@@ -168,7 +197,7 @@ static int supervise(pid_t child, const sigset_t *signals)
 	}
 }
 
-static int spawn_and_wait(char **command)
+static int spawn_and_wait(char **command, const char *blob_path)
 {
 	static const int forwarded[] = {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 	posix_spawnattr_t attributes;
@@ -189,7 +218,10 @@ static int spawn_and_wait(char **command)
 	if (!error)
 		return supervise(child, &signals);
 	errno = error;
-	fail_on(command[0]);
+	if (strcmp(command[0], blob_path) != 0)
+		fail_on(command[0]);
+	else
+		fail_on(error == ENOENT ? "cannot find the blob's interpreter" : "cannot execute the blob");
 	return error == ENOENT ? STATUS_NO_COMMAND : STATUS_CANNOT_RUN;
 }
 
@@ -210,7 +242,8 @@ static int run_run(struct invocation *in)
 	command = calloc((size_t)count + 1, sizeof *command);
 	while (command && made < count && (command[made] = substitute(in->arguments[made + 1], path)))
 		made++;
-	status = command && command[0] && made == count ? spawn_and_wait(command) : fail_on("the command's arguments");
+	status = command && command[0] && made == count ? spawn_and_wait(command, path)
+							: fail_on("the command's arguments");
 	while (made > 0)
 		free(command[--made]);
 	free(command);
@@ -245,6 +278,7 @@ static int run_broadcast(struct invocation *in)
 	opts.user = in;
 	progress_start(&in->progress, "broadcasting", 0, -1);
 	rc = weft_cache_broadcast(in->cache, &id, &opts, in->deadline_ns, &hosts);
+	rc = cache_explain_timeout(rc, in->deadline_ns, "waiting for the receivers, which go on fetching");
 	if (rc == 0)
 		in->progress_bytes = in->progress.total_bytes;
 	cache_end_progress(in);
@@ -252,7 +286,7 @@ static int run_broadcast(struct invocation *in)
 	if (rc == 0 && in->cluster.json)
 		print_json_line(json_pack("{s:s, s:I}", "id", text, "hosts", (json_int_t)hosts));
 	else if (rc == 0)
-		printf("%s is on %" PRIu64 " host%s\n", text, hosts, hosts == 1 ? "" : "s");
+		printf("%s is on %" PRIu64 " other host%s\n", text, hosts, hosts == 1 ? "" : "s");
 	return cluster_status(rc);
 }
 

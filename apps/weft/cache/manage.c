@@ -83,8 +83,7 @@ static int run_name(struct invocation *in)
 	const char *name = in->arguments[0];
 	struct weft_cache_name value;
 	struct weft_blob_id id;
-	int rc = in->argument_count == 1 ? weft_cache_name_get(in->cache, name, cache_deadline(in), &value)
-					 : cache_resolve(in, in->arguments[1], &id);
+	int rc = in->argument_count == 1 ? cache_read_name(in, name, &value) : cache_resolve(in, in->arguments[1], &id);
 
 	if (rc == 0 && in->argument_count == 2)
 		rc = weft_cache_name_set(in->cache, name, &id, in->if_version, cache_deadline(in), &value);
@@ -108,7 +107,7 @@ static int run_watch(struct invocation *in)
 		int rc = weft_cache_name_watch(in->cache, in->arguments[0], value.version, in->deadline_ns, &value);
 
 		if (rc < 0)
-			return cluster_status(rc);
+			return cluster_status(cache_explain_timeout(rc, in->deadline_ns, "waiting for a change"));
 		print_name(in, in->arguments[0], &value);
 		if (fflush(stdout) != 0)
 			return 1;
