@@ -17,6 +17,9 @@ target_link_libraries(cache-driver PRIVATE weft::cache)
 add_executable(crowd crowd.c)
 target_link_libraries(crowd PRIVATE weft::weft)
 
+add_executable(mesh-member mesh_member.c)
+target_link_libraries(mesh-member PRIVATE weft::weft)
+
 add_executable(round-trips round_trips.c)
 target_link_libraries(round-trips PRIVATE weft::weft)
 
@@ -32,4 +35,3 @@ endif()
 
 add_subdirectory(peers)
 add_subdirectory(control)
-add_subdirectory(overlay)

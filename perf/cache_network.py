@@ -4,6 +4,7 @@
 import argparse
 import contextlib
 import hashlib
+import importlib
 import json
 import os
 import sys
@@ -94,7 +95,7 @@ def main() -> None:
     os.environ["WEFT_BUILD"] = str(arguments.build.resolve())
     sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/system"))
     sys.dont_write_bytecode = True
-    import harness
+    harness = importlib.import_module("harness")
 
     for is_broadcast in (False, True):
         with tempfile.TemporaryDirectory() as directory, open(os.devnull, "w") as null:

@@ -57,7 +57,7 @@ def time_formation(members: list[Process]) -> float:
 
 def form_weft(build: Path, count: int) -> float:
     with Group(build) as group:
-        return time_formation([group.start(build / "perf/overlay/mesh-member", i, count) for i in range(count)])
+        return time_formation([group.start(build / "perf/mesh-member", i, count) for i in range(count)])
 
 
 def form_erlang(build: Path, count: int) -> float:
@@ -203,7 +203,7 @@ def main() -> int:
     known = {each.__name__: each for each in (formation, start, death, switch, scale, load, simulation)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", metavar="MEASUREMENT", help=f"of {', '.join(known)} (default: all)")
-    parser.add_argument("--build", type=Path, default=HERE.parents[1] / "build/release",
+    parser.add_argument("--build", type=Path, default=HERE.parent / "build/release",
                         help="a release build (default: build/release)")
     parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
