@@ -9,9 +9,6 @@
 #include <weft/opts.h>
 
 #define MESH_SERVICE 2
-/* Of several members on a host, one also serves the programs that name none.
- * The others try this often to succeed it. */
-#define TAKEOVER_NS UINT64_C(500000000)
 
 struct host {
 	struct topic_peer peer;
@@ -24,7 +21,6 @@ struct host {
 struct weft_topic_bridge {
 	struct weft_mesh *mesh;
 	struct weft_hash_table hosts;
-	struct weft_timer takeover_timer;
 	uint64_t own_id;
 	struct topic_endpoint endpoint;
 };
@@ -77,8 +73,8 @@ static void host_down(struct host *host)
 	weft__topic_peer_remove(topic_endpoint_core(&host->bridge->endpoint), &host->peer);
 	host->is_up = false;
 	host->peer.sent_version = 0;
-	host->peer.is_query_due = true; /* if it never took us for dead, it will not
-                                     repeat its interest by itself */
+	/* If it never took us for dead, it will not repeat its interest by itself. */
+	host->peer.is_query_due = true;
 }
 
 static void host_free(struct weft_hash_node *node)
@@ -141,15 +137,6 @@ static void on_undelivered(uint64_t member, uint64_t count, void *user)
 		weft__topic_peer_resync(topic_endpoint_core(&bridge->endpoint), &host->peer);
 }
 
-static void take_over(struct weft_timer *timer, void *user)
-{
-	struct topic_endpoint *endpoint = user;
-	int rc = weft__topic_endpoint_rejoin(endpoint, TOPIC_ZONE_DEFAULT);
-
-	if (rc < 0 && endpoint->listeners[TOPIC_ZONE_DEFAULT].domain.fd < 0)
-		weft_timer_set(endpoint->worker, timer, weft_worker_now(endpoint->worker) + TAKEOVER_NS);
-}
-
 static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts *opts)
 {
 	const struct weft_mesh_service service = {.size = sizeof service,
@@ -165,18 +152,15 @@ static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts
 	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, weft_node_name(endpoint->node));
 	if (rc < 0)
 		return rc;
+	/* Of several members on a host, one also serves the programs that name none. */
 	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_DEFAULT, opts, NULL);
 	if (rc < 0 && rc != -WEFT_EADDRINUSE)
 		return rc;
-	if (rc < 0)
-		weft_timer_set(endpoint->worker, &bridge->takeover_timer,
-			       weft_worker_now(endpoint->worker) + TAKEOVER_NS);
 	return weft_mesh_serve(bridge->mesh, MESH_SERVICE, &service);
 }
 
 static void bridge_free(struct weft_topic_bridge *bridge)
 {
-	weft_timer_cancel(bridge->endpoint.worker, &bridge->takeover_timer);
 	weft_hash_table_fini(&bridge->hosts, host_free);
 	weft__topic_endpoint_close(&bridge->endpoint);
 	free(bridge);
@@ -201,7 +185,6 @@ int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, s
 	}
 	bridge->mesh = mesh;
 	bridge->own_id = weft_overlay_id(weft_node_name(node));
-	weft_timer_init(&bridge->takeover_timer, take_over, &bridge->endpoint);
 	rc = start(bridge, &full);
 	if (rc < 0) {
 		bridge_free(bridge);

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 #include <weft/hash.h>
@@ -98,16 +99,36 @@ static socklen_t slot_address(const struct topic_domain *domain, uint32_t uid, u
 	return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)len);
 }
 
-void weft__topic_domain_fini(struct topic_domain *domain)
+static ino_t inode_at_slot(const struct topic_domain *domain)
+{
+	struct sockaddr_un address;
+	struct stat file;
+
+	slot_address(domain, geteuid(), domain->slot, &address);
+	return *domain->dir && lstat(address.sun_path, &file) == 0 ? file.st_ino : 0;
+}
+
+bool weft__topic_domain_has_lost_file(const struct topic_domain *domain)
+{
+	return domain->fd >= 0 && inode_at_slot(domain) != domain->inode;
+}
+
+void weft__topic_domain_stop_listening(struct topic_domain *domain)
 {
 	struct sockaddr_un address;
 
-	if (domain->fd >= 0) {
-		slot_address(domain, geteuid(), domain->slot, &address);
-		if (*domain->dir)
-			unlink(address.sun_path);
-		close(domain->fd);
-	}
+	if (domain->fd < 0)
+		return;
+	slot_address(domain, geteuid(), domain->slot, &address);
+	if (*domain->dir && !weft__topic_domain_has_lost_file(domain))
+		unlink(address.sun_path);
+	close(domain->fd);
+	domain->fd = -1;
+}
+
+void weft__topic_domain_fini(struct topic_domain *domain)
+{
+	weft__topic_domain_stop_listening(domain);
 	free(domain->uids);
 	*domain = (struct topic_domain){.fd = -1};
 }
@@ -190,6 +211,7 @@ int weft__topic_domain_listen(struct topic_domain *domain, bool is_bridge)
 	lock_fd = *domain->dir ? lock_dir(domain->dir, !domain->has_tried) : -1;
 	domain->has_tried = true;
 	rc = *domain->dir && lock_fd < 0 ? lock_fd : take_slot(domain, fd, is_bridge);
+	domain->inode = inode_at_slot(domain);
 	if (lock_fd >= 0)
 		close(lock_fd);
 	if (rc < 0)

@@ -21,6 +21,7 @@ struct topic_domain {
 	unsigned int uid_count;
 	int fd; /* listens; -1 before weft__topic_domain_listen */
 	unsigned int slot;
+	ino_t inode;    /* of its socket file; 0: it has none */
 	bool has_tried; /* only the first listen waits for the directory's lock; later ones run among other work */
 };
 
@@ -29,6 +30,9 @@ int weft__topic_domain_init(struct topic_domain *domain, const struct weft_topic
 void weft__topic_domain_fini(struct topic_domain *domain);
 /* -WEFT_EADDRINUSE (the domain has a bridge), -WEFT_ENOSPC, or the system's error. */
 int weft__topic_domain_listen(struct topic_domain *domain, bool is_bridge);
+/* Whether its socket file has been removed or replaced. */
+bool weft__topic_domain_has_lost_file(const struct topic_domain *domain);
+void weft__topic_domain_stop_listening(struct topic_domain *domain);
 /* Connects to each other session. found takes the descriptor; its error ends the search. */
 int weft__topic_domain_connect(const struct topic_domain *domain, int (*found)(int fd, unsigned int slot, void *user),
 			       void *user);

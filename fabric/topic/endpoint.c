@@ -11,7 +11,7 @@
 
 #define CHANNEL "weft.topic"
 #define HELLO_MAGIC UINT32_C(0x31706f74) /* "top1" */
-#define ACCEPT_RETRY_NS UINT64_C(100000000)
+#define LISTEN_RETRY_NS UINT64_C(500000000)
 
 /* Another session. Two that start together connect twice; both connections stay, and either one's end is the session's. */
 struct connection {
@@ -336,24 +336,14 @@ static void on_connection(struct weft_fd_watch *watch, uint32_t events, void *us
 		connection_open(listener, fd, false, false);
 	} else if (errno != EAGAIN && errno != EINTR) { /* out of descriptors: the listener would stay readable */
 		weft_worker_change_fd(endpoint->worker, watch, 0);
-		weft_timer_set(endpoint->worker, &endpoint->accept_timer,
-			       weft_worker_now(endpoint->worker) + ACCEPT_RETRY_NS);
+		weft_timer_set(endpoint->worker, &endpoint->listen_timer,
+			       weft_worker_now(endpoint->worker) + LISTEN_RETRY_NS);
 	}
 }
 
-static void accept_again(struct weft_timer *timer, void *user)
+static int start_listening(struct topic_listener *listener)
 {
-	struct topic_endpoint *endpoint = user;
-
-	(void)timer;
-	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++)
-		if (endpoint->listeners[zone].watch.ready)
-			weft_worker_change_fd(endpoint->worker, &endpoint->listeners[zone].watch, EPOLLIN);
-}
-
-int weft__topic_endpoint_rejoin(struct topic_endpoint *endpoint, enum topic_zone zone)
-{
-	struct topic_listener *listener = &endpoint->listeners[zone];
+	struct topic_endpoint *endpoint = listener->endpoint;
 	int rc = weft__topic_domain_listen(&listener->domain, endpoint->core.is_bridge);
 
 	if (rc < 0)
@@ -362,8 +352,29 @@ int weft__topic_endpoint_rejoin(struct topic_endpoint *endpoint, enum topic_zone
 	rc = weft_worker_add_fd(endpoint->worker, &listener->watch);
 	if (rc == 0)
 		return weft__topic_domain_connect(&listener->domain, on_found, listener);
-	listener->watch.ready = NULL;
+	weft__topic_domain_stop_listening(&listener->domain);
 	return rc;
+}
+
+/* Resumes accepting, recreates socket files that were removed, and takes over from a bridge that has gone. */
+static void maintain_listeners(struct weft_timer *timer, void *user)
+{
+	struct topic_endpoint *endpoint = user;
+
+	for (struct topic_listener *each = endpoint->listeners; each < endpoint->listeners + TOPIC_ZONE_HOSTS; each++) {
+		if (!each->domain.uids)
+			continue;
+		if (weft__topic_domain_has_lost_file(&each->domain)) {
+			weft_worker_remove_fd(endpoint->worker, &each->watch);
+			weft__topic_domain_stop_listening(&each->domain);
+		}
+		if (each->domain.fd < 0)
+			start_listening(each);
+		else if (!each->watch.events)
+			weft_worker_change_fd(endpoint->worker, &each->watch, EPOLLIN);
+		if (each->domain.fd < 0 || *each->domain.dir)
+			weft_timer_set(endpoint->worker, timer, weft_worker_now(endpoint->worker) + LISTEN_RETRY_NS);
+	}
 }
 
 int weft__topic_endpoint_join(struct topic_endpoint *endpoint, enum topic_zone zone,
@@ -373,7 +384,8 @@ int weft__topic_endpoint_join(struct topic_endpoint *endpoint, enum topic_zone z
 	uint64_t now_ns = weft_worker_renew_now(endpoint->worker);
 
 	if (rc == 0)
-		rc = weft__topic_endpoint_rejoin(endpoint, zone);
+		rc = start_listening(&endpoint->listeners[zone]);
+	weft_timer_set(endpoint->worker, &endpoint->listen_timer, now_ns + LISTEN_RETRY_NS);
 	endpoint->core.is_discovering = endpoint->undiscovered_count > 0;
 	if (endpoint->core.is_discovering && opts->discovery_timeout_ns < WEFT_NEVER - now_ns)
 		weft_timer_set(endpoint->worker, &endpoint->discovery_timer, now_ns + opts->discovery_timeout_ns);
@@ -448,7 +460,7 @@ int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node 
 	weft_list_init(&endpoint->connections);
 	weft_timer_init(&endpoint->timer, on_timer, endpoint);
 	weft_timer_init(&endpoint->discovery_timer, discovery_timed_out, endpoint);
-	weft_timer_init(&endpoint->accept_timer, accept_again, endpoint);
+	weft_timer_init(&endpoint->listen_timer, maintain_listeners, endpoint);
 	endpoint->poller = (struct weft_poller){poll_endpoint, do_nothing, do_nothing, endpoint, {NULL, NULL}};
 	weft_worker_add_poller(worker, &endpoint->poller);
 	weft_channel_on_peer(endpoint->channel, on_peer, endpoint);
@@ -464,7 +476,7 @@ void weft__topic_endpoint_close(struct topic_endpoint *endpoint)
 	while ((link = weft_list_pop_front(&endpoint->connections)))
 		connection_close(CONNECTION(link));
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {
-		if (endpoint->listeners[zone].watch.ready)
+		if (endpoint->listeners[zone].domain.fd >= 0)
 			weft_worker_remove_fd(endpoint->worker, &endpoint->listeners[zone].watch);
 		weft__topic_domain_fini(&endpoint->listeners[zone].domain);
 	}
@@ -472,7 +484,7 @@ void weft__topic_endpoint_close(struct topic_endpoint *endpoint)
 	weft_hash_table_fini(&endpoint->peers, NULL);
 	weft_timer_cancel(endpoint->worker, &endpoint->timer);
 	weft_timer_cancel(endpoint->worker, &endpoint->discovery_timer);
-	weft_timer_cancel(endpoint->worker, &endpoint->accept_timer);
+	weft_timer_cancel(endpoint->worker, &endpoint->listen_timer);
 	weft_worker_remove_poller(endpoint->worker, &endpoint->poller);
 	weft_channel_close(&endpoint->channel);
 }

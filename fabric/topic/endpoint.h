@@ -24,7 +24,7 @@ struct topic_endpoint {
 	struct weft_worker *worker;
 	struct weft_channel *channel;
 	struct weft_poller poller;
-	struct weft_timer timer, discovery_timer, accept_timer;
+	struct weft_timer timer, discovery_timer, listen_timer;
 	struct topic_listener listeners[TOPIC_ZONE_HOSTS];
 	bool is_due; /* the timer has fired */
 	bool is_closing;
@@ -41,10 +41,9 @@ struct topic_endpoint {
 /* Takes a zeroed endpoint. After an error there is nothing to close. */
 int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node *node, struct weft_worker *worker);
 void weft__topic_endpoint_close(struct topic_endpoint *endpoint);
-/* Joins the domain of member, which may be NULL, as that zone. After -WEFT_EADDRINUSE it may be called again. */
+/* Joins the domain of member, which may be NULL, as that zone. After -WEFT_EADDRINUSE it keeps trying. */
 int weft__topic_endpoint_join(struct topic_endpoint *endpoint, enum topic_zone zone,
 			      const struct weft_topics_opts *opts, const char *member);
-int weft__topic_endpoint_rejoin(struct topic_endpoint *endpoint, enum topic_zone zone);
 
 /* The protocol, with its time brought up to date. */
 static inline struct topic_core *topic_endpoint_core(struct topic_endpoint *endpoint)

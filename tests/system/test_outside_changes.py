@@ -100,9 +100,14 @@ def test_a_removed_runtime_directory_is_recreated(host):
     host.env["WEFT_RUNTIME_DIR"] = str(run)
     member = host.weftd("--founders", "1", "--share", ADDRESS)
     host.await_cluster()
+    subscriber = host.start("weft", "sub", "--verbose", "--count", "1", "news")
+    subscriber.expect("subscribed")
+    host.run("weft", "cache", "stat", "--timeout", "60s")  # it starts with the overlay, after the member
     sockets = set(run.iterdir())
     shutil.rmtree(run.rename(host.directory / "removed"))
     eventually(lambda: all(path.is_socket() for path in sockets), "the sockets")
     member.expect("warn member recreated the socket")
     host.run("weft", "config", "set", "back", "yes")
+    host.run("weft", "pub", "--wait", "1", "news", input="back\n")
+    assert subscriber.wait() == 0 and subscriber.stdout == "news back\n"
     assert member.stop() == 0 and not sockets & set(run.iterdir())
