@@ -121,6 +121,16 @@ void weft__notes_drop(struct weft__endpoint *endpoint)
 		free(WEFT_CONTAINER_OF(weft_list_pop_front(&endpoint->notes), struct weft__note, link));
 }
 
+int weft_rx_uid(const struct weft_rx *rx, uint32_t *out)
+{
+	const struct weft__link *link = (const struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK];
+
+	if (!link)
+		return weft_set_error_static(WEFT_EPEERRESET, "the link that the message arrived on has closed");
+	*out = link->peer_uid;
+	return 0;
+}
+
 bool weft_rx_shun(struct weft_rx *rx, bool shunned)
 {
 	struct weft__link *link = (struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK];

@@ -206,6 +206,8 @@ static struct weft__target *target_for(const struct weft__offer *offer)
 	if (!lane || !lane->endpoint || !admit(lane, frame, weft__meta_flags(frame->meta), false, &rx))
 		return NULL;
 	memcpy((void *)&rx.peer, &lane->origin, sizeof lane->origin);
+	rx.reserved[WEFT__RX_LANE] = (uintptr_t)lane;
+	rx.reserved[WEFT__RX_LINK] = (uintptr_t)link;
 	return weft__arriving_begin(lane, &rx, offer->first_bytes) ? &lane->target : NULL;
 }
 

@@ -38,6 +38,12 @@ struct weft_rx {
 WEFT_API int weft_rx_keep(struct weft_rx *rx, struct weft_loan **out);
 
 /*
+ * The user of the sending process, as the kernel reports it, or UINT32_MAX for a message from a network. -WEFT_EPEERRESET if the
+ * message was queued and its link has closed since. Thread: owner, inside the callback.
+ */
+WEFT_API int weft_rx_uid(const struct weft_rx *rx, uint32_t *out);
+
+/*
  * For two nodes that say one name: senders to that name no longer take the link over which rx came, or, with false, do again.
  * Its messages still arrive and can be answered. Returns whether senders are on it now; they stay until they are closed.
  * It keeps nobody out: it holds for this worker while the link lasts, and a new link goes to whoever answers to the name.

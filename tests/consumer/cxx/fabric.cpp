@@ -44,10 +44,12 @@ template <typename Condition> bool until(Condition condition)
 void on_message(struct weft_rx *rx, void *user)
 {
 	struct weft_loan *loan = nullptr;
+	uint32_t uid;
 
 	REQUIRE(user == &far && rx->channel == far.channel && rx->peer == std::string(weft_node_name(near.node)));
 	messages++;
 	(void)weft_rx_shun(rx, false);
+	(void)weft_rx_uid(rx, &uid);
 	if (!rx->is_request) {
 		if (how_to_receive == KEEP)
 			REQUIRE(weft_rx_keep(rx, &kept) == 0);
