@@ -230,6 +230,26 @@ def test_a_user_reads_only_what_the_owner_allows(cache, nobody, host, user):
     assert nobody.get(large) == bytes(MIB) and cache.status("get", large) == 3
 
 
+def test_a_removed_blob_is_not_readable_in_the_slab_that_it_was_copied_out_of(cache, nobody, host, user):
+    cache.serve()
+    public, withdrawn = cache.put(b"public", "--shared"), cache.put(b"withdrawn", "--shared")
+    cache.run("run", withdrawn, "--", "true")
+    cache.run("rm", withdrawn)
+    assert host.run(*nobody.prefix, user, "search", public, "withdrawn").stdout == "absent\n"
+
+
+def test_recovery_does_not_share_a_private_blob_that_another_user_once_shared(cache, nobody, host, user):
+    holder = cache.serve()
+    key = cache.put(bytes(MIB))
+    nobody.put(bytes(MIB), "--shared")
+    host.start(user, "hold", key).expect("checked 0")
+    nobody.run("rm", key)
+    holder.kill()
+    cache.serve()
+    eventually(lambda: cache.status("stat", key) == 0)
+    assert nobody.status("stat", key) == 3
+
+
 def test_a_user_who_is_not_allowed_is_told_so(cache, nobody):
     Cache(cache.host, "env", "WEFT_ALLOWED_UIDS=none").serve()
     assert "allowed_uids" in nobody.run("ls", check=False).stderr

@@ -183,6 +183,39 @@ def test_permissions_travel_with_a_blob(network, scratch):
     assert not may_read(private)
 
 
+def test_a_member_that_another_user_runs_on_the_host_exchanges_no_blobs(host, scratch):
+    if Path("/proc/self/uid_map").read_text().split()[2] == "1":
+        pytest.skip("needs a second user")
+    (scratch / "theirs").mkdir()
+    os.chown(scratch / "theirs", 65534, 65534)
+    options = ("--discovery", "static ours", "--voters", 1)
+    host.start("weftd", "--name", "ours", "--data-dir", "ours", "--founders", 1, "--allowed-uids", 65534, *options)
+    host.start(*NOBODY, "weftd", "--name", "theirs", "--data-dir", "theirs", "--founders", 0, "--allowed-uids", 0,
+               *options)
+    host.env["WEFT_ALLOWED_UIDS"] = "65534"
+    for source, target, size in (("ours", "theirs", 1000), ("theirs", "ours", 2000)):
+        path = random_file(scratch, size)
+        blob = eventually(lambda: cache(host, "put", path, "--member", source, check=False).stdout.strip())
+
+        def is_refused():
+            result = cache(host, "get", blob, "--member", target, "-o", "copy", check=False)
+            assert result.returncode != 0
+            return f"from member {source} (permission denied)" in result.stderr
+        eventually(is_refused)
+
+
+def test_a_copy_is_shared_only_by_the_user_who_shared_it(network, scratch):
+    if Path("/proc/self/uid_map").read_text().split()[2] == "1":
+        pytest.skip("needs a second user")
+    source, target = start_cluster(network, 2, "--allowed-uids", 65534)
+    path = random_file(scratch, 1000)
+    blob = put(source, path)
+    source.run(*NOBODY, "weft", "cache", "put", "--shared", input=path.read_bytes(), text=False)
+    assert_gets(target, blob, path)
+    source.run(*NOBODY, "weft", "cache", "rm", blob)
+    assert target.run(*NOBODY, "weft", "cache", "get", blob, check=False, text=False).returncode != 0
+
+
 def test_a_broadcast_sends_one_copy_per_host_and_names_the_host_that_is_full(network, scratch):
     origin, *others = start_cluster(network, 6, special={"h4": ("--cache-budget", "20MiB")})
     path = random_file(scratch, 16 * MIB)

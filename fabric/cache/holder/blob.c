@@ -23,6 +23,16 @@ struct cache_owner *weft__blob_owner(const struct cache_blob *blob, uint32_t uid
 	return NULL;
 }
 
+const struct cache_owner *weft__blob_grantor(const struct cache_blob *blob, uint32_t uid)
+{
+	const struct cache_owner *owner = weft__blob_owner(blob, uid);
+
+	for (unsigned int i = 0; !owner && i < blob->owner_count; i++)
+		if (blob->owners[i].shared)
+			owner = &blob->owners[i];
+	return owner;
+}
+
 bool weft__blob_is_shared(const struct cache_blob *blob)
 {
 	for (unsigned int i = 0; i < blob->owner_count; i++)
@@ -38,7 +48,7 @@ struct cache_blob *weft__blob_find_readable(struct weft_cache_holder *holder, co
 	struct cache_blob *blob = weft__blob_find(holder, id);
 	char text[WEFT_BLOB_ID_TEXT_BYTES];
 
-	if (blob && (weft__blob_owner(blob, uid) || weft__blob_is_shared(blob)))
+	if (blob && weft__blob_grantor(blob, uid))
 		return blob;
 	weft_set_error(WEFT_ENOENT, "blob %s is not in the cache, or not shared with user %u",
 		       weft_blob_id_format(id, text), uid);

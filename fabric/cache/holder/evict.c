@@ -131,6 +131,7 @@ int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *t
 {
 	struct demand demand = {holder, task, user, size_bytes, false};
 	const struct weft_cache_stats *stats = &holder->stats;
+	struct s3fifo_scan scans[2] = {{0}}; /* by over_share, which can only turn false */
 
 	if (is_hopeless(&demand))
 		return full(&demand);
@@ -151,7 +152,7 @@ int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *t
 								struct cache_file, sparse_link));
 			continue;
 		}
-		victim = weft__s3fifo_victim(&holder->fifo, is_eligible, &demand);
+		victim = weft__s3fifo_victim(&holder->fifo, &scans[demand.over_share], is_eligible, &demand);
 		if (!victim)
 			return full(&demand);
 		blob = WEFT_CONTAINER_OF(victim, struct cache_blob, entry);

@@ -53,6 +53,7 @@ int weft__handle_get(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
 	struct cache_blob *blob = weft__blob_find_readable(holder, &request->header.id, request->client->user->uid);
+	bool shared = blob && weft__blob_grantor(blob, request->client->user->uid)->shared;
 	int rc = 0;
 
 	if (!blob && weft__offer_is_pending(request))
@@ -77,7 +78,7 @@ int weft__handle_get(struct cache_request *request)
 					       .offset = blob->offset,
 					       .file_bytes = blob->file->size_bytes,
 					       .value = blob->file->serial,
-					       .flags = (weft__blob_is_shared(blob) ? CACHE_F_SHARED : 0) |
+					       .flags = (shared ? CACHE_F_SHARED : 0) |
 							(blob->file->is_slab ? 0 : CACHE_F_FILE)};
 	request->reply_fd = blob->file->fd;
 	return 0;
@@ -125,10 +126,7 @@ int weft__handle_remove(struct cache_request *request)
 		return weft__blob_find_readable(request->holder, &request->header.id, uid)
 			       ? weft_set_error(WEFT_EACCES, "only a blob's owner may remove it")
 			       : -WEFT_ENOENT;
-	if (blob->file->is_slab && blob->file->shared) { /* its bytes stay there, and may no longer be for all */
-		weft__slab_close(blob->file);
-		blob->file->shared = false;
-	}
+	weft__slab_unshare(blob->file);
 	if (owner)
 		weft__blob_disown(blob, owner);
 	else

@@ -157,7 +157,7 @@ int weft__ref_open(struct cache_blob *blob, struct cache_ref **out)
 				       .size_bytes = blob->size_bytes,
 				       .data = file->data + blob->offset,
 				       .digests = file->digests ? file->digests : &held->digest,
-				       .access = {blob->owners[0].user->uid, weft__blob_is_shared(blob)}};
+				       .access = {blob->owners[0].user->uid, blob->owners[0].shared}};
 	*out = &held->ref;
 	return 0;
 }
@@ -168,8 +168,11 @@ int weft__holder_acquire(struct weft_cache_holder *holder, const struct weft_blo
 	struct cache_blob *blob = weft__blob_find_readable(holder, id, uid);
 	int rc = blob ? weft__ref_open(blob, out) : -WEFT_ENOENT;
 
-	if (rc == 0 && weft__blob_owner(blob, uid)) /* a copy on another host must be readable by this user */
-		(*out)->access.owner = uid;
+	if (rc == 0) {
+		const struct cache_owner *grantor = weft__blob_grantor(blob, uid);
+
+		(*out)->access = (struct cache_access){grantor->user->uid, grantor->shared};
+	}
 	return rc;
 }
 

@@ -237,6 +237,8 @@ int weft__slab_unpack(struct cache_task *task, struct cache_blob *blob);
 void weft__slab_compact(struct cache_file *slab);
 /* Appends no more to it. */
 void weft__slab_close(struct cache_file *slab);
+/* Gives a shared slab to other users no more: the bytes of a blob that leaves it stay there, and may be withdrawn. */
+void weft__slab_unshare(struct cache_file *file);
 /* Notes the file for compaction if it is a slab with much dead space. */
 void weft__slab_review(struct cache_file *file);
 
@@ -246,6 +248,11 @@ struct cache_blob *weft__blob_find(struct weft_cache_holder *holder, const struc
 struct cache_blob *weft__blob_find_readable(struct weft_cache_holder *holder, const struct weft_blob_id *id,
 					    uint32_t uid);
 struct cache_owner *weft__blob_owner(const struct cache_blob *blob, uint32_t uid);
+/*
+ * The owner through whom uid may read it: uid itself, else one who shares it; or NULL. A fetched or recovered copy takes this
+ * owner's permissions, so that one user's sharing never becomes another's.
+ */
+const struct cache_owner *weft__blob_grantor(const struct cache_blob *blob, uint32_t uid);
 bool weft__blob_is_shared(const struct cache_blob *blob);
 /* Makes the content at offset a blob, unless it is one already, and adds the owner. Takes its own reference to file. */
 int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes, const struct weft_blob_id *id,

@@ -78,13 +78,12 @@ void weft__s3fifo_hit(struct s3fifo_entry *entry)
 	entry->hits += entry->hits < HITS_MAX;
 }
 
-struct s3fifo_entry *weft__s3fifo_victim(struct s3fifo *fifo, bool (*eligible)(struct s3fifo_entry *entry, void *user),
-					 void *user)
+struct s3fifo_entry *weft__s3fifo_victim(struct s3fifo *fifo, struct s3fifo_scan *scan,
+					 bool (*eligible)(struct s3fifo_entry *entry, void *user), void *user)
 {
-	uint64_t skipped_small = 0, skipped_main = 0; /* in a row */
-
 	for (;;) {
-		bool has_small = skipped_small < fifo->small.count, has_main = skipped_main < fifo->main.count;
+		bool has_small = scan->skipped_small < fifo->small.count,
+		     has_main = scan->skipped_main < fifo->main.count;
 		bool from_small = has_small &&
 				  (!has_main || fifo->small.bytes * (SMALL_FRACTION - 1) >= fifo->main.bytes);
 		struct s3fifo_entry *entry;
@@ -99,11 +98,11 @@ struct s3fifo_entry *weft__s3fifo_victim(struct s3fifo *fifo, bool (*eligible)(s
 		push(fifo, entry, !from_small || entry->hits);
 		if (entry->hits) {
 			entry->hits = from_small ? 0 : entry->hits - 1;
-			skipped_main = 0;
+			scan->skipped_main = 0;
 		} else if (from_small) {
-			skipped_small++;
+			scan->skipped_small++;
 		} else {
-			skipped_main++;
+			scan->skipped_main++;
 		}
 	}
 }

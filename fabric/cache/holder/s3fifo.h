@@ -27,13 +27,21 @@ struct s3fifo {
 	uint64_t ghost_count, evictions;
 };
 
+/*
+ * The ineligible entries at the end of each queue, so that a series of evictions passes over them once and not once per victim.
+ * Zero it at the start, and after an insertion or a change of what is eligible.
+ */
+struct s3fifo_scan {
+	uint64_t skipped_small, skipped_main;
+};
+
 void weft__s3fifo_init(struct s3fifo *fifo);
 void weft__s3fifo_fini(struct s3fifo *fifo);
 void weft__s3fifo_insert(struct s3fifo *fifo, struct s3fifo_entry *entry);
 void weft__s3fifo_hit(struct s3fifo_entry *entry);
 /* The next entry to evict among those that are eligible, or NULL. It stays in its queue. */
-struct s3fifo_entry *weft__s3fifo_victim(struct s3fifo *fifo, bool (*eligible)(struct s3fifo_entry *entry, void *user),
-					 void *user);
+struct s3fifo_entry *weft__s3fifo_victim(struct s3fifo *fifo, struct s3fifo_scan *scan,
+					 bool (*eligible)(struct s3fifo_entry *entry, void *user), void *user);
 /* An entry that is evicted, as opposed to deleted, is remembered. */
 void weft__s3fifo_remove(struct s3fifo *fifo, struct s3fifo_entry *entry, bool evicted);
 

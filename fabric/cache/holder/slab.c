@@ -35,6 +35,14 @@ void weft__slab_close(struct cache_file *slab)
 		slab->user->open_slabs[slab->shared] = NULL;
 }
 
+void weft__slab_unshare(struct cache_file *file)
+{
+	if (!file->shared)
+		return;
+	weft__slab_close(file);
+	file->shared = false;
+}
+
 void weft__slab_review(struct cache_file *file)
 {
 	if (file->is_slab && file->blob_count && !is_open(file) && weft_list_empty(&file->sparse_link) &&
@@ -93,6 +101,7 @@ int weft__slab_unpack(struct cache_task *task, struct cache_blob *blob)
 		rc = weft__file_create_small(holder, user, blob->size_bytes, &file);
 	if (rc != 0)
 		return rc;
+	weft__slab_unshare(blob->file);
 	repack(blob, file);
 	weft__cache_unmap(file->writable, file->mapped_bytes);
 	file->writable = NULL;

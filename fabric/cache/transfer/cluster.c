@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 #include <weft/hash.h>
 #include <weft/log.h>
 
@@ -151,6 +152,13 @@ static void on_overlay_message(const struct weft_overlay_message *received, void
 	weft__transfer_wake(cluster);
 }
 
+bool weft__transfer_trusts(const struct weft_rx *rx)
+{
+	uint32_t uid;
+
+	return weft_rx_uid(rx, &uid) == 0 && (uid == UINT32_MAX || uid == 0 || uid == geteuid());
+}
+
 /* A channel belongs to the whole node, so a peer can address any of its workers. */
 static void on_control_message(struct weft_rx *rx, void *user)
 {
@@ -159,10 +167,11 @@ static void on_control_message(struct weft_rx *rx, void *user)
 
 	if (rx->worker != cluster->worker)
 		return;
-	if (!weft__transfer_decode(rx->data, rx->len_bytes, &message) || message.type < TRANSFER_REQUEST)
+	if (!weft__transfer_decode(rx->data, rx->len_bytes, &message) || message.type < TRANSFER_REQUEST ||
+	    (message.type == TRANSFER_REQUEST && message.members[0] != weft_overlay_id(rx->peer)))
 		count_malformed(cluster);
 	else if (message.type == TRANSFER_REQUEST)
-		weft__serve_on_request(cluster, &message);
+		weft__serve_on_request(cluster, &message, weft__transfer_trusts(rx));
 	else
 		weft__receive_on_reply(cluster, &message);
 	weft__transfer_wake(cluster);

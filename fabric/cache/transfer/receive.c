@@ -137,7 +137,13 @@ int weft__receive_place(const struct weft_rx *rx, size_t total_len_bytes, struct
 	struct weft__slot *slot = find_request(cluster, rx->tag, &fetch);
 
 	if (!slot)
-		return -WEFT_ECANCELED; /* it has been requested elsewhere since */
+		return -WEFT_ECANCELED;   /* it has been requested elsewhere since */
+	if (!weft__transfer_trusts(rx)) { /* its manifest could name any owner */
+		weft__fetch_blame(fetch, slot->source->member, -WEFT_EACCES);
+		weft__scheduler_fail(&fetch->scheduler, slot->source->member);
+		weft__transfer_wake(cluster);
+		return -WEFT_EACCES;
+	}
 	if (slot->piece &&
 	    total_len_bytes != cache_chunk_bytes(weft__partial_ref(fetch->partial)->size_bytes, slot->piece - 1)) {
 		weft__scheduler_receiving(slot);

@@ -36,7 +36,8 @@ static bool reply(struct weft_cache_cluster *cluster, uint64_t member, uint64_t 
 				&(struct weft__transfer_message){.type = TRANSFER_REPLY, .tag = tag, .status = status});
 }
 
-void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *message)
+void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *message,
+			    bool is_trusted)
 {
 	struct piece_request *request = cluster->holder && cluster->queued_count < QUEUED_MAX ? malloc(sizeof *request)
 											      : NULL;
@@ -56,7 +57,9 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 					  .keepalive_ns = now_ns + KEEPALIVE_NS,
 					  .expected_until_ns = message->flags & TRANSFER_EXPECTED ? now_ns + EXPECTED_NS
 												  : 0};
-	if (weft__holder_acquire(cluster->holder, &request->id, request->uid, &request->blob) < 0)
+	if (!is_trusted)
+		request->refusal = -WEFT_EACCES;
+	else if (weft__holder_acquire(cluster->holder, &request->id, request->uid, &request->blob) < 0)
 		request->blob = NULL;
 	weft_list_push_back(&cluster->queued, &request->link);
 	cluster->queued_count++;

@@ -62,6 +62,8 @@ bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
 /* The other members that are running, but for `except`. False without memory. */
 bool weft__transfer_members(const struct weft_cache_cluster *cluster, bool neighbours_only, uint64_t except,
 			    struct weft__member_list *out);
+/* Whether the sender may speak for any user. Another user's process on this host may connect, but may not do that. */
+bool weft__transfer_trusts(const struct weft_rx *rx);
 /* Returns name, which is "?" for an unknown member. */
 char *weft__transfer_name(const struct weft_cache_cluster *cluster, uint64_t member, char name[WEFT_NAME_MAX + 1]);
 
@@ -91,7 +93,8 @@ void weft__search_close(struct weft_cache_cluster *cluster);
 
 /* ---- serve.c ---- */
 
-void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request);
+void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request,
+			    bool is_trusted);
 void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t member);
 void weft__serve_step(struct weft_cache_cluster *cluster);
 void weft__serve_close(struct weft_cache_cluster *cluster);

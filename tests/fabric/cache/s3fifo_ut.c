@@ -49,7 +49,7 @@ static bool request_s3fifo(struct item *item)
 		return true;
 	}
 	if (fifo.small.count + fifo.main.count == CAPACITY) {
-		struct s3fifo_entry *victim = weft__s3fifo_victim(&fifo, is_unpinned, NULL);
+		struct s3fifo_entry *victim = weft__s3fifo_victim(&fifo, &(struct s3fifo_scan){0}, is_unpinned, NULL);
 
 		weft__s3fifo_remove(&fifo, victim, true);
 		WEFT_CONTAINER_OF(victim, struct item, entry)->in_fifo = false;
@@ -147,9 +147,35 @@ static void there_is_no_victim_if_none_is_eligible(void)
 		items[i % 20].pinned = true;
 		request_s3fifo(&items[i % 20]);
 	}
-	CU_ASSERT_PTR_NULL(weft__s3fifo_victim(&fifo, is_unpinned, NULL));
+	CU_ASSERT_PTR_NULL(weft__s3fifo_victim(&fifo, &(struct s3fifo_scan){0}, is_unpinned, NULL));
 	items[3].pinned = false;
-	CU_ASSERT_PTR_EQUAL(weft__s3fifo_victim(&fifo, is_unpinned, NULL), &items[3].entry);
+	CU_ASSERT_PTR_EQUAL(weft__s3fifo_victim(&fifo, &(struct s3fifo_scan){0}, is_unpinned, NULL), &items[3].entry);
+	weft__s3fifo_fini(&fifo);
+}
+
+static bool count_and_test(struct s3fifo_entry *entry, void *count)
+{
+	++*(unsigned int *)count;
+	return is_unpinned(entry, NULL);
+}
+
+static void a_series_of_evictions_tests_each_entry_once(void)
+{
+	unsigned int tests = 0, evictions = 0;
+	struct s3fifo_scan scan = {0};
+	struct s3fifo_entry *victim;
+
+	set_up();
+	for (unsigned int i = 0; i < 200; i++) {
+		items[i].pinned = i < 100;
+		weft__s3fifo_insert(&fifo, &items[i].entry);
+		if (!items[i].pinned)
+			weft__s3fifo_hit(&items[i].entry);
+	}
+	for (; (victim = weft__s3fifo_victim(&fifo, &scan, count_and_test, &tests)); evictions++)
+		weft__s3fifo_remove(&fifo, victim, true);
+	CU_ASSERT_EQUAL(evictions, 100);
+	CU_ASSERT_EQUAL(tests, 200);
 	weft__s3fifo_fini(&fifo);
 }
 
@@ -160,6 +186,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_scan_displaces_nothing_that_was_hit_or_is_pinned),
 		SUITE_CASE(an_entry_that_returns_soon_goes_to_the_main_queue),
 		SUITE_CASE(there_is_no_victim_if_none_is_eligible),
+		SUITE_CASE(a_series_of_evictions_tests_each_entry_once),
 	};
 
 	return suite_main("s3fifo", cases, SUITE_COUNT(cases), argc, argv);
