@@ -4,6 +4,8 @@
 #include <weft/log.h>
 #include <weft/members.h>
 
+#define JOIN_TIMEOUT_NS UINT64_C(5000000000)
+
 int cache_open(struct daemon_cache *cache, const struct setup *setup, struct weft_node *node,
 	       struct weft_worker *worker)
 {
@@ -27,6 +29,8 @@ int cache_open(struct daemon_cache *cache, const struct setup *setup, struct wef
 		opts.budget_bytes = of[SETTING_CACHE_BUDGET].number;
 	if (of[SETTING_CACHE_SHARE].text)
 		opts.share_bytes = of[SETTING_CACHE_SHARE].number;
+	if (of[SETTING_DISCOVERY].text || of[SETTING_LISTEN].text || of[SETTING_SHARE].text)
+		opts.join_timeout_ns = JOIN_TIMEOUT_NS;
 	opts.names = &cache_names_backend;
 	opts.names_user = cache->names;
 	rc = weft_cache_holder_open(worker, &opts, &cache->holder);

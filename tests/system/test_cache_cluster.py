@@ -129,6 +129,23 @@ def test_a_fetch_resumes_elsewhere_when_its_source_fails(network, scratch, progr
         eventually(lambda: counter(target, "reserved_bytes") == 0)
 
 
+def test_a_get_outlasts_a_restart_of_its_own_holder(network, scratch):
+    source, target = start_cluster(network, 2)
+    path = random_file(scratch, 16 * MIB)
+    blob = put(source, path)
+    limit(source, "20mbit")
+    reader = target.start("weft", "cache", "get", blob, "-o", "copy")
+    eventually(lambda: counter(target, "transfer_copied_bytes") > 0)
+    target.member.kill()
+    source.run("tc", "qdisc", "del", "dev", "eth0", "root")
+    source.member.popen.send_signal(signal.SIGSTOP)  # so that the get precedes the join
+    start(target)
+    eventually(lambda: ask(target, "cache", "stat").get("clients") == 2)
+    source.member.popen.send_signal(signal.SIGCONT)
+    assert reader.wait() == 0, reader.stderr
+    assert (scratch / "copy").read_bytes() == path.read_bytes()
+
+
 @pytest.mark.full
 def test_a_restarted_holder_serves_what_its_clients_still_hold(network, scratch):
     target, source = start_cluster(network, 2)

@@ -133,6 +133,10 @@ int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *t
 	const struct weft_cache_stats *stats = &holder->stats;
 	struct s3fifo_scan scans[2] = {{0}}; /* by over_share, which can only turn false */
 
+	if (size_bytes > stats->budget_bytes)
+		return weft_set_error(stats->share_bytes < stats->budget_bytes ? WEFT_EQUOTA : WEFT_ENOSPC,
+				      "the blob is larger than the cache's whole budget of %.1f MiB; raise the budget",
+				      mebibytes(stats->budget_bytes));
 	if (is_hopeless(&demand))
 		return full(&demand);
 	for (;;) {

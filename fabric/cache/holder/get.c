@@ -58,6 +58,8 @@ int weft__handle_get(struct cache_request *request)
 
 	if (!blob && weft__offer_is_pending(request))
 		return -WEFT_EAGAIN;
+	if (!blob && !(request->header.flags & CACHE_F_LOCAL) && weft_timer_is_set(&holder->join_timer))
+		return -WEFT_EAGAIN;
 	if (!blob) {
 		holder->stats.misses += !request->step;
 		if (request->step || !holder->remote || request->header.flags & CACHE_F_LOCAL)
@@ -88,6 +90,8 @@ int weft__handle_broadcast(struct cache_request *request)
 {
 	if (request->step)
 		return 0;
+	if (weft_timer_is_set(&request->holder->join_timer))
+		return -WEFT_EAGAIN;
 	if (!request->holder->remote)
 		return weft_set_error(WEFT_ENOTSUP,
 				      "this cache is in no cluster; to broadcast, run weftd on each host");

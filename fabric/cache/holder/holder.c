@@ -82,6 +82,20 @@ void weft__holder_set_remote(struct weft_cache_holder *holder, const struct cach
 	holder->remote_user = user;
 }
 
+void weft__holder_joined(struct weft_cache_holder *holder)
+{
+	if (!weft_timer_is_set(&holder->join_timer))
+		return;
+	weft_timer_cancel(holder->worker, &holder->join_timer);
+	weft__holder_wake(holder);
+}
+
+static void on_join_timeout(struct weft_timer *timer, void *holder)
+{
+	(void)timer;
+	weft__holder_wake(holder);
+}
+
 struct weft_worker *weft__holder_worker(const struct weft_cache_holder *holder)
 {
 	return holder->worker;
@@ -176,6 +190,13 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 		return rc;
 	}
 	weft__background_init(&holder->background, worker);
+	weft_timer_init(&holder->join_timer, on_join_timeout, holder);
+	if (opts.join_timeout_ns) {
+		uint64_t now_ns = weft_worker_renew_now(worker);
+
+		weft_timer_set(worker, &holder->join_timer,
+			       now_ns + smaller(opts.join_timeout_ns, WEFT_NEVER - 1 - now_ns));
+	}
 	*out = holder;
 	return 0;
 }
@@ -204,6 +225,7 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	WEFT_ASSERT(holder->stats.files == 0 && holder->stats.used_bytes == 0 && holder->stats.pinned_bytes == 0);
 	weft_work_cancel(holder->worker, &holder->wake);
 	weft_timer_cancel(holder->worker, &holder->recall_timer);
+	weft_timer_cancel(holder->worker, &holder->join_timer);
 	weft__name_table_fini(holder);
 	WEFT_LIST_FOR_EACH(at, &holder->users)
 		free(WEFT_CONTAINER_OF(at, struct cache_user, link));

@@ -43,6 +43,8 @@ struct cache_remote_ops {
 
 /* Keeps ops. Before setting NULL, end all requests and release all references and partial blobs. */
 void weft__holder_set_remote(struct weft_cache_holder *holder, const struct cache_remote_ops *ops, void *user);
+/* Another member is known: ends the wait of join_timeout_ns. */
+void weft__holder_joined(struct weft_cache_holder *holder);
 struct weft_worker *weft__holder_worker(const struct weft_cache_holder *holder);
 /* For adding to served_bytes and transfer_copied_bytes. The holder counts the rest. */
 struct weft_cache_stats *weft__holder_stats(struct weft_cache_holder *holder);

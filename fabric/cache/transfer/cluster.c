@@ -105,10 +105,19 @@ char *weft__transfer_name(const struct weft_cache_cluster *cluster, uint64_t mem
 	return name;
 }
 
+static void note_joined(const struct weft_overlay_member *member, void *user)
+{
+	struct weft_cache_cluster *cluster = user;
+
+	if (cluster->holder && member->id != cluster->self && weft__transfer_is_running(member))
+		weft__holder_joined(cluster->holder);
+}
+
 static void on_member(const struct weft_overlay_member *member, void *user)
 {
 	struct weft_cache_cluster *cluster = user;
 
+	note_joined(member, cluster);
 	if (weft__transfer_is_running(member) && member->reason != WEFT_OVERLAY_RESTARTED)
 		return;
 	weft__peers_lost(cluster, member->id, -WEFT_EPEERRESET);
@@ -264,6 +273,7 @@ int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, 
 	}
 	if (holder)
 		weft__holder_set_remote(holder, &ops, cluster);
+	weft_mesh_members(mesh, note_joined, cluster);
 	*out = cluster;
 	return 0;
 }

@@ -172,8 +172,13 @@ static int explain(const struct cache_fetch *fetch, uint32_t reached, size_t mem
 		return weft_set_error(WEFT_EIO,
 				      "member %s sent corrupt data for blob %s, and no other host has it: put it again",
 				      name, id);
+	if (failure == -WEFT_ENOENT)
+		return weft_set_error(WEFT_ENOENT, "member %s no longer has blob %s, and no other host has it", name,
+				      id);
 	return weft_set_error(WEFT_EUNREACHABLE, "cannot fetch blob %s from member %s (%s), and no other host has it",
-			      id, name, weft_error_text(failure));
+			      id, name,
+			      failure == -WEFT_EPEERRESET ? "it has exited or does not respond"
+							  : weft_error_text(failure));
 }
 
 void weft__fetch_searched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
