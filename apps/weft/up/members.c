@@ -104,10 +104,9 @@ static void share_all_cores(void)
 static void become_member(const struct up *up, const struct up_member *member)
 {
 	/* The founders are the only seeds, because each seed costs each member a link. */
-	unsigned int founder_count = up->count <= SMALL_CLUSTER_MAX ? up->count : VOTERS_MAX;
+	unsigned int founder_count = MIN(up->count, VOTERS_MAX);
 	const char *name = member->name;
-	char seeds[8 + SMALL_CLUSTER_MAX * (WEFT_NAME_MAX + 1)] = "static", founders[12], voters[12],
-							    data_dir[PATH_MAX] = "";
+	char seeds[8 + VOTERS_MAX * (WEFT_NAME_MAX + 1)] = "static", founders[12], voters[12], data_dir[PATH_MAX] = "";
 	/* clang-format off */
 	const char *argv[16 + UP_OPTIONS_MAX] = {
 		"weftd", "--cluster", up->cluster, "--name", name, "--founders", founders, "--voters", voters,
