@@ -11,6 +11,7 @@
 #define WEFT_TOPIC_PROTOCOL_H
 
 #include "overlay/codec.h"
+#include "overlay/message_log.h"
 #include "topic/queue.h"
 
 #include <weft/log.h>
@@ -117,6 +118,11 @@ struct topic_reader {
 	bool is_offer_due, is_closing;
 };
 
+struct topic_position {
+	uint64_t sequence;
+	uint32_t offset;
+};
+
 struct topic_stream {
 	struct topic_queue queue;
 	uint64_t id;
@@ -138,6 +144,9 @@ struct topic_stream {
 	struct weft_loan *assembly;  /* the message at next, of which assembled bytes have come */
 	uint32_t assembled;
 	uint32_t wanted_bytes; /* of a buffer that could not be had */
+	struct weft__message_log backlog; /* the frames that have come while it waits for that buffer */
+	struct topic_position sought;     /* by the last seek */
+	struct topic_position lagged;     /* where it stood when an offer last showed the sender ahead */
 	uint32_t unacked_frames, acked_subscribers;
 	size_t unacked_bytes;
 	uint64_t acked, ack_ns, seek_after_ns;

@@ -1,17 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The receiving side of a hop. Only the next message in sequence is accepted; anything later is dropped and asked for again.
+ * A seek makes the sender repeat all that it has in flight, so it is sent only when something is really missing.
  */
 #include "topic/protocol.h"
 
-#define SEEK_INTERVAL_NS UINT64_C(20000000) /* frames that were in flight behind a loss each ask for a seek */
+#define SEEK_INTERVAL_NS UINT64_C(20000000)
 #define ACK_MESSAGES (TOPIC_QUEUE_ENTRIES / 8)
 #define ACK_FRAMES (TOPIC_LOSSY_WINDOW_FRAMES / 2)
 #define ACK_BYTES (TOPIC_QUEUE_SMALL_BYTES / 4)
+#define BACKLOG_FRAMES 1024u             /* of a stream */
+#define BACKLOG_BYTES (16 * OVERLAY_MIB) /* of all streams */
 
+static struct topic_position position_of(const struct topic_stream *stream)
+{
+	return (struct topic_position){stream->next, stream->assembled};
+}
+
+static bool is_at(const struct topic_stream *stream, struct topic_position position)
+{
+	return stream->next == position.sequence && stream->assembled == position.offset;
+}
+
+/* Once for each position, since every frame in flight behind a loss comes here. If that seek fails, offers repeat it. */
 static void ask_again(struct topic_core *core, struct topic_stream *stream)
 {
-	if (stream->is_stalled || core->now_ns < stream->seek_after_ns)
+	if (stream->is_stalled || is_at(stream, stream->sought) || core->now_ns < stream->seek_after_ns)
 		return;
 	stream->is_seek_due = true;
 	stream->seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
@@ -55,12 +69,10 @@ static bool start_assembly(struct topic_core *core, struct topic_stream *stream,
 	int rc = weft__topic_loan_get(core, total_bytes, &stream->assembly);
 
 	stream->wanted_bytes = rc == -WEFT_EAGAIN ? total_bytes : 0;
-	if (rc == -WEFT_EAGAIN)
-		stream->is_stalled = true;
 	if (rc < 0 && rc != -WEFT_EAGAIN) {
 		weft_log(WEFT_LOG_ERROR, "topic", "a message of topic %s is skipped: %s", stream->topic,
 			 weft_last_error());
-		weft__topic_stream_seek(stream, stream->next + 1);
+		stream->next++;
 	}
 	return rc == 0;
 }
@@ -73,7 +85,7 @@ static bool receive_fragment(struct topic_core *core, struct topic_stream *strea
 	if (in->failed || total_bytes <= TOPIC_SMALL_MAX_BYTES || total_bytes > TOPIC_MESSAGE_MAX_BYTES ||
 	    offset > total_bytes || in->left_bytes > total_bytes - offset)
 		return false;
-	if (!accepts(core, stream, sequence) || stream->wanted_bytes)
+	if (!accepts(core, stream, sequence))
 		return true;
 	if (offset != stream->assembled) {
 		if (offset > stream->assembled)
@@ -125,6 +137,13 @@ static void attach(struct topic_core *core, struct topic_stream *stream, struct 
 		weft__topic_stream_match(core, stream);
 }
 
+/* One offer proves nothing: it may have overtaken broadcast data, or crossed a seek. Two without progress between them do. */
+static void note_lag(struct topic_stream *stream)
+{
+	stream->is_seek_due |= is_at(stream, stream->lagged);
+	stream->lagged = position_of(stream);
+}
+
 static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t start,
 			  struct weft__decoder *in)
 {
@@ -152,10 +171,10 @@ static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint
 	}
 	if (stream->upstream != peer)
 		attach(core, stream, peer, start);
+	else if (sent == UINT64_MAX || (sent > stream->next && !stream->is_stalled && !stream->wanted_bytes))
+		note_lag(stream);
 	if (end && !stream->end)
 		weft__topic_stream_end(core, stream, end);
-	stream->is_seek_due |= sent > stream->next && !stream->is_stalled;
-	stream->is_seek_due |= sent == UINT64_MAX;
 	stream->ack_ns = 0;
 	topic_touch(core, stream);
 	return true;
@@ -174,8 +193,39 @@ static struct topic_stream *stream_from(struct topic_core *core, const struct to
 	return stream;
 }
 
+/* The first buffer of a size takes a moment to allocate. Dropping frames meanwhile would have a whole window sent twice. */
+static void defer(struct topic_core *core, struct topic_stream *stream, const struct weft__decoder *frame)
+{
+	struct weft__message_log *backlog = &stream->backlog;
+	size_t total_bytes = 0;
+	uint8_t *copy = NULL;
+
+	if (stream->is_stalled)
+		return;
+	WEFT_LIST_FOR_EACH(at, &core->streams)
+		total_bytes += weft__log_bytes_from(&TOPIC_STREAM(at)->backlog, 0);
+	if (total_bytes < BACKLOG_BYTES && backlog->next - backlog->first < BACKLOG_FRAMES &&
+	    frame->left_bytes <= TOPIC_FRAME_MAX_BYTES)
+		copy = weft__log_append(backlog, frame->left_bytes, 0, 0);
+	if (copy)
+		memcpy(copy, frame->next, frame->left_bytes);
+	else
+		stream->is_stalled = true;
+}
+
+static bool receive_data(struct topic_core *core, struct topic_stream *stream, uint64_t type, uint64_t sequence,
+			 struct weft__decoder *in)
+{
+	if (type == TOPIC_BATCH)
+		return receive_batch(core, stream, sequence, in);
+	if (type == TOPIC_FRAGMENT)
+		return receive_fragment(core, stream, sequence, in);
+	return receive_gap(core, stream, sequence, in);
+}
+
 static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in)
 {
+	const struct weft__decoder frame = *in;
 	uint64_t id = weft__decode_uint(in, 8), word = weft__decode_uint(in, 8);
 	uint64_t type = word >> TOPIC_TYPE_SHIFT, sequence = word - (type << TOPIC_TYPE_SHIFT);
 	struct topic_stream *stream;
@@ -184,14 +234,14 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct we
 		return false;
 	switch (type) {
 	case TOPIC_BATCH:
-		stream = stream_from(core, peer, id, in->left_bytes);
-		return !stream || receive_batch(core, stream, sequence, in);
 	case TOPIC_FRAGMENT:
-		stream = stream_from(core, peer, id, in->left_bytes);
-		return !stream || receive_fragment(core, stream, sequence, in);
 	case TOPIC_GAP:
-		stream = stream_from(core, peer, id, 0);
-		return !stream || receive_gap(core, stream, sequence, in);
+		stream = stream_from(core, peer, id, in->left_bytes);
+		if (stream && !stream->wanted_bytes && !receive_data(core, stream, type, sequence, in))
+			return false;
+		if (stream && stream->wanted_bytes) /* also if this very frame began the wait */
+			defer(core, stream, &frame);
+		return true;
 	case TOPIC_CLOSE:
 		stream = stream_from(core, peer, id, 0);
 		if (stream)
@@ -231,14 +281,29 @@ void weft__topic_receive_loan(struct topic_core *core, struct topic_peer *peer, 
 		weft_loan_release(loan);
 }
 
+/* Tries again for the buffer, and then receives the frames that have waited for it. */
+static void retry_assembly(struct topic_core *core, struct topic_stream *stream)
+{
+	struct weft__message_log backlog = stream->backlog;
+
+	start_assembly(core, stream, stream->wanted_bytes);
+	if (stream->wanted_bytes)
+		return;
+	stream->backlog = (struct weft__message_log){0};
+	for (uint64_t i = backlog.first; i < backlog.next; i++) {
+		const struct weft__log_entry *entry = weft__log_entry(&backlog, i);
+
+		weft__topic_receive(core, stream->upstream, backlog.data + entry->offset, entry->len_bytes);
+	}
+	weft__log_clear(&backlog);
+}
+
 /* After a message was dropped for lack of room: asks for it again once there is some. */
 static void resume(struct topic_core *core, struct topic_stream *stream)
 {
 	if (!weft__topic_stream_make_room(core, stream))
 		return;
-	if (stream->wanted_bytes)
-		start_assembly(core, stream, stream->wanted_bytes);
-	if (stream->wanted_bytes || core->now_ns < stream->seek_after_ns) {
+	if (core->now_ns < stream->seek_after_ns) {
 		topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
 		return;
 	}
@@ -261,7 +326,11 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 	uint32_t subscribers = weft__topic_stream_subscribers(stream);
 	struct weft__encoder out;
 
-	if (stream->is_stalled)
+	if (stream->wanted_bytes)
+		retry_assembly(core, stream);
+	if (stream->wanted_bytes)
+		topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
+	else if (stream->is_stalled)
 		resume(core, stream);
 	if (stream->ack_ns == WEFT_NEVER) {
 		if (acked == stream->acked && subscribers == stream->acked_subscribers && !stream->unacked_frames &&
@@ -286,6 +355,8 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 	stream->acked_subscribers = subscribers;
 	stream->unacked_frames = 0;
 	stream->ack_ns = WEFT_NEVER;
+	if (stream->is_seek_due)
+		stream->sought = position_of(stream);
 	stream->is_seek_due = false;
 	if (stream->end && acked > stream->end)
 		weft__topic_stream_detach(core, stream);

@@ -100,6 +100,7 @@ void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next)
 		weft_loan_release(stream->assembly);
 	stream->assembly = NULL;
 	stream->assembled = stream->wanted_bytes = 0;
+	weft__log_clear(&stream->backlog);
 }
 
 static void stream_close(struct topic_core *core, struct topic_stream *stream)

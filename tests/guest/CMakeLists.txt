@@ -63,10 +63,9 @@ if(TARGET weft_ud AND TARGET weft_verbs)
                   "${module} rdma_cap_ut" "${module} commands_check" "${module} members_check"
                   "${module} ud_door_ut" "${module} ud_check" "${module} net_conformance_ut ud"
                   "${module} ud_restart_ut" "${paths}")
-  weft_guest_test(rdma_overlay -n 1 -r -m 1024 -t 480 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs>
+  weft_guest_test(rdma_overlay -n 1 -r -m 1024 -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs>
                   -w $<TARGET_FILE:weft_cli> -w $<TARGET_FILE:weftd> -w "${CMAKE_CURRENT_SOURCE_DIR}/overlay_check" --each
                   "${module} overlay_check listen verbs" "${module} overlay_check listen ud" "${module} overlay_check share ud")
-  set_tests_properties(rdma_overlay PROPERTIES TIMEOUT 540) # emulated RDMA takes many seconds for each MB
   add_executable(closing ../system/programs/closing.c)
   target_link_libraries(closing PRIVATE weft::weft)
   weft_guest_test(rdma_closing -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:closing>

@@ -39,6 +39,20 @@ def test_a_publisher_that_exits_at_once_reaches_all_hosts_with_one_copy_each(net
         assert subscriber.wait() == 0 and bool(output.read_bytes() == data)
 
 
+@pytest.mark.parametrize("rate, size", [("10mbit", 3_000_000),
+                                        pytest.param("2mbit", 1_500_000, marks=pytest.mark.full)])
+def test_one_copy_of_a_large_message_crosses_a_slow_link(network, rate, size):
+    first, second = start_cluster(network, 2)
+    first.run(*f"tc qdisc add dev eth0 root tbf rate {rate} burst 32k limit 8m".split())
+    data = random.Random(1).randbytes(size // 2).hex()
+    subscriber = subscribe(second, "large", "--raw", "--count", 1)
+    first.run("weft", "pub", "--wait", 1, "--whole", "large", input=data)
+    assert subscriber.wait() == 0 and bool(data in subscriber.stdout)
+    counters = ask(first, "overlay", "status")["counters"]
+    # The router retransmits if the machine stalls; router_ut covers it in virtual time.
+    assert size < counters["sent_bytes"] < 1.1 * size + counters["retransmitted"] * 61_440
+
+
 def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(network):
     first, second = hosts = start_cluster(network, 2)
     subscriber, publisher = subscribe(second, "t", "--json"), publish(first, "t", "--wait", 1)

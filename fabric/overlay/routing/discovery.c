@@ -254,7 +254,7 @@ void weft__discovery_reset(struct weft__router *router, struct weft__route_sessi
 {
 	session->route.count = 0;
 	session->route_rtt_ns = 0;
-	session->is_reviewing = false;
+	session->is_reviewing = session->is_queued = false;
 	session->discoveries = has_failed && weft__session_is_waiting(session);
 	session->timeout_ns = session->discover_ns = WEFT_NEVER;
 	weft__router_wake_at(router, router->context->now_ns);

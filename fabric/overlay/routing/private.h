@@ -80,6 +80,7 @@ struct weft__route_session {
 	uint64_t transmitted; /* messages before this one have been sent at least once */
 	uint64_t undelivered; /* not yet reported */
 	unsigned int timeouts;
+	bool is_queued;  /* what is overdue is still queued on the direct link, so retransmitting it there is useless */
 	bool is_blocked; /* the application waits for on_writable */
 	bool is_gone;    /* pings are to fail */
 

@@ -258,7 +258,8 @@ void weft__router_link_down(struct weft__router *router, uint64_t id)
 {
 	weft__forward_drop(router, id);
 	WEFT_LIST_FOR_EACH(link, &router->sessions)
-		if (starts_at(session_at(link), id))
+		if (starts_at(session_at(link), id) ||
+		    (session_at(link)->is_queued && session_at(link)->peer->id == id))
 			weft__discovery_reset(router, session_at(link), true);
 }
 

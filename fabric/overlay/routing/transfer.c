@@ -13,6 +13,7 @@
 #define TIMEOUT_NS (200 * OVERLAY_MS)
 #define TIMEOUT_MAX_NS (3000 * OVERLAY_MS)
 #define TIMEOUT_DOUBLINGS_MAX 4
+#define CHEAP_RETRANSMIT_BYTES (32 * OVERLAY_KIB)
 #define GIVE_UP_NS (15000 * OVERLAY_MS)
 
 /* The body of DATA; that of ACK ends after ack. */
@@ -83,7 +84,9 @@ static void transmit(struct weft__router *router, struct weft__route_session *se
 
 void weft__transfer_restart(struct weft__router *router, struct weft__route_session *session)
 {
-	session->next = session->unacked.first;
+	if (!session->is_queued || session->route.count != 2)
+		session->next = session->unacked.first;
+	session->is_queued = false;
 	session->timeout_ns = WEFT_NEVER;
 	if (!weft_list_empty(&session->pings))
 		weft__ping_send(router, session);
@@ -269,13 +272,21 @@ bool weft__transfer_receive(struct weft__router *router, struct weft__overlay_fr
 	return true;
 }
 
+/*
+ * A direct link loses nothing unless it goes down, so if the search finds it again, it is only slow. An acknowledgement can
+ * still be lost, so the sender retransmits anyway if that costs little, or after several timeouts in a row.
+ */
 static void time_out(struct weft__router *router, struct weft__route_session *session)
 {
+	bool is_direct = session->route.count == 2;
+
 	session->timeouts += session->timeouts < TIMEOUT_DOUBLINGS_MAX;
 	session->congestion_window_bytes /= 2;
 	if (session->congestion_window_bytes < CONGESTION_WINDOW_MIN_BYTES)
 		session->congestion_window_bytes = CONGESTION_WINDOW_MIN_BYTES;
 	weft__discovery_reset(router, session, true);
+	session->is_queued = is_direct && session->timeouts < TIMEOUT_DOUBLINGS_MAX &&
+			     weft__log_bytes_from(&session->unacked, 0) > CHEAP_RETRANSMIT_BYTES;
 }
 
 void weft__transfer_tick(struct weft__router *router, struct weft__route_session *session)

@@ -235,7 +235,7 @@ int weft__overlay_sim_send(void *user, uint64_t to, enum weft__overlay_class cla
 	frame->arrival_ns = sim->now_ns + latency_ns(sim, stream);
 	if (frame->arrival_ns < stream->last_arrival_ns)
 		frame->arrival_ns = stream->last_arrival_ns;
-	stream->last_arrival_ns = frame->arrival_ns += len_bytes * NS_PER_BYTE;
+	stream->last_arrival_ns = frame->arrival_ns += len_bytes * sim->ns_per_byte;
 	stream->queued_bytes += len_bytes;
 	weft_list_push_back(&stream->frames, &frame->link);
 	if (!stream->is_scheduled)
@@ -270,6 +270,7 @@ static void close_idle_streams(struct weft_overlay_sim *sim, void *object)
 
 void weft__overlay_sim_network_init(struct weft_overlay_sim *sim)
 {
+	sim->ns_per_byte = NS_PER_BYTE;
 	weft_list_init(&sim->streams);
 	close_idle_streams(sim, NULL);
 }

@@ -32,6 +32,7 @@ struct weft__overlay_sim_host {
 struct weft_overlay_sim {
 	struct weft_overlay_sim_opts opts;
 	uint64_t now_ns, trace;
+	uint64_t ns_per_byte; /* on every link */
 	bool is_out_of_memory;
 	struct weft_random random;
 	struct weft__directory *directory;

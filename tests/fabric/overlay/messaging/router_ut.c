@@ -86,6 +86,17 @@ static void messages_go_straight_where_the_topology_allows(void)
 	scenario_close();
 }
 
+static void a_slow_direct_link_carries_each_message_once(void)
+{
+	scenario_open(3, 3, "mesh");
+	scenario.sim->ns_per_byte = 8000; /* 1 Mbit/s: one message takes longer than the first timeout */
+	CU_ASSERT_EQUAL(scenario_burst(0, 1, LARGE, 16), 16);
+	scenario_run(10000 * MS);
+	CU_ASSERT(has_all(0, 1) && SCENARIO_TOTAL(route_discoveries) > 0);
+	CU_ASSERT_EQUAL(SCENARIO_TOTAL(retransmitted), 0);
+	scenario_close();
+}
+
 static void fill_windows(void *user)
 {
 	(void)user;
@@ -310,6 +321,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(the_log_keeps_its_messages_and_stops_growing),
 		SUITE_CASE(messages_go_straight_where_the_topology_allows),
+		SUITE_CASE(a_slow_direct_link_carries_each_message_once),
 		SUITE_CASE(on_writable_alone_keeps_a_sender_going),
 		SUITE_CASE(a_line_of_64_routes_from_end_to_end),
 		SUITE_CASE(a_ring_is_rerouted_when_a_relay_dies_or_a_link_breaks),
