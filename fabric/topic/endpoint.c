@@ -24,7 +24,7 @@ struct connection {
 	struct weft_sender *sender;
 	uint64_t node_id;
 	pid_t pid;
-	bool is_bridge, is_awaited, has_sent, has_failed;
+	bool is_awaited, has_sent, has_failed;
 	bool may_refuse; /* it may be the weftd of another user, which hangs up before its hello */
 	char name[2 * WEFT_NAME_MAX + 2];
 };
@@ -78,7 +78,7 @@ static void hang_up(struct connection *connection)
 {
 	if (connection->watch.fd < 0)
 		return;
-	if (connection->is_bridge && connection->first == connection && !connection->endpoint->is_closing)
+	if (connection->peer.is_bridge && connection->first == connection && !connection->endpoint->is_closing)
 		weft_log(WEFT_LOG_WARN, "fallback", "weftd has gone; topics stay on this host until it returns");
 	if (connection->may_refuse && !connection->first && !connection->endpoint->is_closing)
 		weft_log(WEFT_LOG_WARN, "fallback",
@@ -232,7 +232,7 @@ static bool receive_hello(struct connection *connection, struct weft__decoder *i
 	struct connection *first = find(endpoint, incarnation);
 
 	connection->node_id = weft__decode_uint(in, 8);
-	connection->is_bridge = weft__decode_uint(in, 1);
+	connection->peer.is_bridge = weft__decode_uint(in, 1);
 	weft__decode_text(in, connection->name, sizeof connection->name);
 	if (in->failed || magic != HELLO_MAGIC || !weft_hash_table_reserve(&endpoint->peers, endpoint->peers.count + 1))
 		return false;

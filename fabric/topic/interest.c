@@ -193,6 +193,17 @@ void weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer)
 	core->is_interest_due = true;
 }
 
+/* The subscribers behind a bridge outlive it, so they are still owed what it has not acknowledged. */
+static void note_owed(struct topic_stream *stream, const struct topic_reader *reader)
+{
+	uint64_t first = reader->acked ? reader->acked : reader->start;
+
+	if (stream->zone != TOPIC_ZONE_NONE || !reader->peer->is_bridge || !reader->is_blocking)
+		return;
+	stream->owed = stream->owed ? topic_min(stream->owed, first) : first;
+	stream->owed_subscribers = (uint32_t)topic_max(stream->owed_subscribers, topic_max(reader->subscribers, 1));
+}
+
 void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 {
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
@@ -200,6 +211,7 @@ void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 		struct topic_reader *reader = weft__topic_reader_find(stream, peer);
 
 		if (reader) {
+			note_owed(stream, reader);
 			weft__topic_reader_close(reader);
 			topic_touch(core, stream);
 		}

@@ -76,6 +76,7 @@ struct topic_peer {
 	struct weft_list link;
 	struct topic_interest interest;
 	uint64_t sent_version; /* of our interest */
+	bool is_bridge;        /* a weftd, whose end does not end the subscribers behind it */
 	bool is_undiscovered;  /* it was there before us and has not told its interest yet, so it is owed everything */
 	bool is_query_due;     /* ask for its interest */
 };
@@ -139,11 +140,14 @@ struct topic_stream {
 	enum topic_zone zone;
 	bool has_publisher;
 	unsigned int burst; /* messages published since the last poll */
+	/* Of a stream that is published here: a bridge has gone, and its blocking subscribers may lack messages from here on. */
+	uint64_t owed;             /* 0: no */
+	uint32_t owed_subscribers; /* how many the next bridge must find again */
 
 	struct topic_peer *upstream; /* NULL: published here, or lost */
 	struct weft_loan *assembly;  /* the message at next, of which assembled bytes have come */
 	uint32_t assembled;
-	uint32_t wanted_bytes; /* of a buffer that could not be had */
+	uint32_t wanted_bytes;            /* of a buffer that could not be had */
 	struct weft__message_log backlog; /* the frames that have come while it waits for that buffer */
 	struct topic_position sought;     /* by the last seek */
 	struct topic_position lagged;     /* where it stood when an offer last showed the sender ahead */
@@ -171,7 +175,8 @@ struct topic_core {
 	struct weft_hash_table by_id;
 	struct topic_stream *last; /* that received a frame */
 	unsigned int host_count;
-	bool is_refusing; /* the last offer of a new stream was refused, and that is logged */
+	bool has_undelivered; /* a stream that was published here has finished while topic_is_undelivered */
+	bool is_refusing;     /* the last offer of a new stream was refused, and that is logged */
 	struct topic_interest interest[TOPIC_ZONE_NONE]; /* ours, as told to each zone */
 	struct weft_random random;
 	/* Before a stream that was published here is freed. May be NULL. */
@@ -313,6 +318,11 @@ static inline bool topic_has_work(const struct topic_core *core)
 static inline bool topic_is_orphan(const struct topic_stream *stream)
 {
 	return stream->zone != TOPIC_ZONE_NONE && !stream->upstream;
+}
+
+static inline bool topic_is_undelivered(const struct topic_stream *stream)
+{
+	return stream->owed && stream->owed < stream->next;
 }
 
 /* The tree costs every host a copy, so it pays only when many of them want one. */

@@ -69,6 +69,13 @@ static bool is_delivered(const void *argument)
 	return !publisher->topics->endpoint.core.is_discovering;
 }
 
+static int check_delivery(const struct topic_stream *stream)
+{
+	if (!topic_is_undelivered(stream))
+		return 0;
+	return weft_set_error(WEFT_EUNREACHABLE, "topic \"%s\": " TOPIC_UNDELIVERED_TEXT, stream->topic);
+}
+
 static void end(struct weft_publisher *publisher)
 {
 	weft_worker_renew_now(publisher->topics->endpoint.worker);
@@ -103,6 +110,8 @@ int weft_publisher_close(struct weft_publisher **publisher_ptr)
 	if (topics->own_node && weft__topic_wait(topics, topics->linger_ns, is_delivered, publisher) < 0)
 		rc = weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages",
 				    publisher->stream->topic);
+	else if ((rc = check_delivery(publisher->stream)) < 0)
+		publisher->stream->owed = 0; /* so that closing the session does not report it again */
 	weft__topic_publisher_free(publisher);
 	return topic_leave(topics, rc);
 }
@@ -291,7 +300,7 @@ int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 	if (rc == -WEFT_ETIMEDOUT)
 		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages in time",
 			       publisher->stream->topic);
-	return topic_leave(publisher->topics, rc);
+	return topic_leave(publisher->topics, rc < 0 ? rc : check_delivery(publisher->stream));
 }
 
 uint64_t weft_publisher_id(const struct weft_publisher *publisher)

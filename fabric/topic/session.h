@@ -10,6 +10,9 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#define TOPIC_UNDELIVERED_TEXT \
+	"weftd went away, so messages may not have reached subscribers on other hosts; publish them again"
+
 /* The thread that turns a blocking session's worker while the application is elsewhere. */
 struct topic_progress {
 	pthread_mutex_t lock; /* whoever holds it owns the worker */

@@ -268,6 +268,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 	if (stream->zone == TOPIC_ZONE_NONE) {
 		if (stream->has_publisher || !weft_list_empty(&stream->readers) || core->is_discovering)
 			return;
+		core->has_undelivered |= topic_is_undelivered(stream);
 		if (core->on_finished)
 			core->on_finished(core, stream);
 		stream_close(core, stream);

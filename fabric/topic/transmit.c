@@ -324,6 +324,10 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->unacked_frames = 0;
 	reader->unacked_bytes = 0;
 	reader->heard_ns = core->now_ns;
+	/* A new bridge has found the subscribers again, and the history still has what they lack. */
+	if (peer->is_bridge && reader->is_blocking && subscribers >= stream->owed_subscribers &&
+	    stream->owed >= stream->floor)
+		stream->owed = stream->owed_subscribers = 0;
 	stream->hold = topic_min(stream->hold, acked);
 	topic_touch(core, stream);
 	return true;

@@ -53,6 +53,28 @@ def test_one_copy_of_a_large_message_crosses_a_slow_link(network, rate, size):
     assert size < counters["sent_bytes"] < 1.1 * size + counters["retransmitted"] * 61_440
 
 
+@pytest.mark.parametrize("ending", ["kill", "stop"])
+def test_a_publisher_fails_if_weftd_goes_with_messages_unacknowledged(network, ending):
+    first, second = start_cluster(network, 2)
+    blocking, dropping = subscribe(second, "blocks"), subscribe(second, "drops", "--policy", "latest")
+    local = subscribe(first, "*")
+    publishers = {topic: publish(first, topic, "--wait", 2) for topic in ("blocks", "drops")}
+    for publisher, subscriber in zip(publishers.values(), (blocking, dropping)):
+        publisher.send(1, 1)
+        subscriber.expect("1\n")
+        subscriber.popen.send_signal(signal.SIGSTOP)
+    for topic, publisher in publishers.items():
+        publisher.send(2, 100)
+        local.expect(f"{topic} 100")
+    getattr(first.member, ending)()
+    for publisher in publishers.values():
+        publisher.finish(101, 100)
+    assert publishers["blocks"].wait() == 1 and "may not have reached" in publishers["blocks"].stderr
+    assert publishers["drops"].wait() == 0
+    for subscriber in (blocking, dropping):
+        subscriber.popen.send_signal(signal.SIGCONT)
+
+
 def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(network):
     first, second = hosts = start_cluster(network, 2)
     subscriber, publisher = subscribe(second, "t", "--json"), publish(first, "t", "--wait", 1)

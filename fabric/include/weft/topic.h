@@ -59,8 +59,9 @@ WEFT_API int weft_topics_open(struct weft_node *node, struct weft_worker *worker
 			      struct weft_topics **out);
 /*
  * Closes its publishers and subscribers, and waits until what was published is delivered; inside a callback of the worker it
- * cannot wait. Call it before closing the node, and not from the session's own callbacks. Sets *topics to NULL. Returns 0, or
- * -WEFT_ETIMEDOUT if something was still undelivered. Thread: session.
+ * cannot wait. Call it before closing the node, and not from the session's own callbacks. Sets *topics to NULL. Returns 0,
+ * -WEFT_ETIMEDOUT if something was still undelivered, or -WEFT_EUNREACHABLE as weft_publisher_close, for any publisher whose
+ * own close has not returned it. Thread: session.
  */
 WEFT_API int weft_topics_close(struct weft_topics **topics);
 
@@ -83,7 +84,8 @@ WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, 
 				 struct weft_publisher **out);
 /*
  * In a blocking session it waits until the subscribers have all messages; on a worker these are sent in the turns to come. Sets
- * *publisher to NULL. Returns 0, or -WEFT_ETIMEDOUT after linger_ns. Thread: session.
+ * *publisher to NULL. Returns 0, -WEFT_ETIMEDOUT after linger_ns, or -WEFT_EUNREACHABLE if this host's weftd went away and
+ * blocking subscribers on other hosts may lack messages. A subscriber that exits or dies is no error. Thread: session.
  */
 WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 
@@ -105,7 +107,11 @@ WEFT_API int weft_publish_loan(struct weft_publisher *publisher, struct weft_loa
 WEFT_API unsigned int weft_publisher_subscribers(struct weft_publisher *publisher);
 /* Waits until there are count of them, turning the worker. -WEFT_ETIMEDOUT, -WEFT_EINVAL inside a callback. Thread: session. */
 WEFT_API int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns);
-/* Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages. Errors as above. Thread: session. */
+/*
+ * Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages. Errors as above, and
+ * -WEFT_EUNREACHABLE as weft_publisher_close. That error ends if weftd returns and finds the subscribers again while the history
+ * still has what they lack. Thread: session.
+ */
 WEFT_API int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns);
 /* The random number that names it in messages. Thread: any. */
 WEFT_API uint64_t weft_publisher_id(const struct weft_publisher *publisher);

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/mesh.h>
 #include <weft/topic.h>
 
 #define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
@@ -216,6 +217,43 @@ static void a_blocking_session_does_not_wait_for_its_own_subscriber(void)
 	weft_topics_close(&topics);
 }
 
+/* The publishers name the bridge's member and the subscriber does not, so only the bridge connects them. */
+static void losing_the_bridge_with_messages_unacknowledged_is_an_error(void)
+{
+	struct weft_topics_opts opts = session_opts;
+	struct weft_publisher *delivered, *closed, *left_open;
+	struct weft_node *node;
+	struct weft_topic_bridge *bridge;
+	struct weft_subscriber *stalled;
+	struct weft_mesh *mesh;
+
+	open_sides();
+	node = sides[2].node;
+	opts.member = weft_node_name(node);
+	opts.linger_ns = PATIENCE_NS;
+	weft_topics_close(&sides[0].topics);
+	weft_topics_close(&sides[2].topics);
+	OK(weft_mesh_open(node, weft_node_worker(node, 0), NULL, &mesh));
+	OK(weft_topic_bridge_open(node, weft_node_worker(node, 0), mesh, &session_opts, &bridge));
+	OK(weft_topics_open(sides[0].node, weft_node_worker(sides[0].node, 0), &opts, &sides[0].topics));
+	subscribe(&sides[1], "fast");
+	OK(weft_subscriber_open(sides[1].topics, "slow", NULL, &stalled));
+	delivered = open_publisher("fast", 1);
+	closed = open_publisher("slow", 1);
+	left_open = open_publisher("slow", 1);
+	OK(weft_publish(delivered, "a", 1));
+	OK(weft_publish(closed, "b", 1));
+	OK(weft_publish(left_open, "c", 1));
+	UNTIL(weft_publisher_flush(delivered, 0) == 0);
+	weft_topic_bridge_close(&bridge);
+	weft_mesh_close(&mesh);
+	UNTIL(weft_publisher_flush(closed, 0) == -WEFT_EUNREACHABLE);
+	CU_ASSERT_EQUAL(weft_publisher_close(&delivered), 0);
+	CU_ASSERT_EQUAL(weft_publisher_close(&closed), -WEFT_EUNREACHABLE);
+	CU_ASSERT_EQUAL(weft_topics_close(&sides[0].topics), -WEFT_EUNREACHABLE);
+	close_sides();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -225,6 +263,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_callback_can_close_its_subscriber_and_a_node_can_open_another_session),
 		SUITE_CASE(blocking_sessions_work_while_their_thread_is_elsewhere),
 		SUITE_CASE(a_blocking_session_does_not_wait_for_its_own_subscriber),
+		SUITE_CASE(losing_the_bridge_with_messages_unacknowledged_is_an_error),
 	};
 	static char cluster[32];
 
