@@ -167,8 +167,10 @@ def switch(build: Path) -> Iterator[Result]:
 def scale(build: Path) -> Iterator[Result]:
     with Group(build) as group:
         start_time = time.monotonic()
-        members = group.start_cluster(256)
-        yield Result("256 weftd all serve", time.monotonic() - start_time, "s")
+        # As `weft up` starts them. By default all would pin their Raft threads to the same CPU, and poll there.
+        cpus = ",".join(map(str, os.sched_getaffinity(0)))
+        members = group.start_cluster(256, "--control-cores", cpus, "--control-idle", "block", batch=16)
+        yield Result("256 weftd, started 16 at a time, all serve", time.monotonic() - start_time, "s")
         group.await_members(list(range(256)))
         victims = {0, *random.Random(1).sample(range(3, 256), 25)}  # of the three voters, only one may go
         survivors = [host for host in range(256) if host not in victims]

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable
@@ -74,6 +75,7 @@ class Group:
         self.env["PATH"] = f"{build}/apps/weft:{build}/apps/weftd:{os.environ['PATH']}"
 
     def __enter__(self) -> "Group":
+        signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))  # so that __exit__ runs
         return self
 
     def __exit__(self, *exception: object) -> None:
@@ -97,11 +99,13 @@ class Group:
             raise RuntimeError(f"weft {' '.join(arguments)} failed on m{host}: {done.stderr.strip()}")
         return json.loads(done.stdout)
 
-    def start_cluster(self, count: int, *options: str) -> list[Process]:
-        """Starts members m0, m1 and so on at once, with disks, and waits until all serve."""
+    def start_cluster(self, count: int, *options: object, batch: int = 0) -> list[Process]:
+        """Starts members m0, m1 and so on with disks, at once or in batches, and waits until all serve."""
         seeds = " ".join(f"udp:127.0.0.1:{FIRST_PORT + host}" for host in range(3))
-        members = []
+        members: list[Process] = []
         for host in range(count):
+            if batch and host % batch == 0:
+                expect(members[-batch:], "weftd is serving")
             (self.directory / f"run{host}").mkdir(mode=0o700)
             members.append(self.start("weftd", "--name", f"m{host}", "--listen", f"udp:127.0.0.1:{FIRST_PORT + host}",
                                       "--discovery", f"static {seeds}", "--founders", 3 if host < 3 else 0,
