@@ -19,6 +19,7 @@
 #include <unistd.h>
 #include <weft/errors.h>
 #include <weft/log.h>
+#include <weft_internal/secure.h>
 
 /* How every table begins. */
 struct driver_table_header {
@@ -48,6 +49,7 @@ struct module {
 		struct driver_table_header head;
 		struct weft_driver driver;
 		struct weft_net_driver net;
+		struct weft__secure secure;
 	} table; /* complete; its name is the one below */
 	char name[WEFT__DRIVER_NAME_MAX + 1];
 };
