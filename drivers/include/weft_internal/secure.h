@@ -39,13 +39,21 @@ enum weft__refusal {
 	WEFT__REFUSAL_REVOKED = 7,
 	WEFT__REFUSAL_WRONG_NAME = 8,
 	WEFT__REFUSAL_BAD_CERTIFICATE = 9, /* any other defect: purpose, weak key, signature */
+	WEFT__REFUSAL_NOT_MEMBER = 10,
 };
 
-/* Exactly one of key_file, key and tls_dir. All are copied. */
+/* Exactly one of key_file, key, tls_dir and delegated. All are copied. */
 struct weft__credentials_opts {
 	const char *key_file;
 	const uint8_t *key; /* WEFT__SECURE_KEY_BYTES; an application key with the name "job" */
 	const char *tls_dir;
+	const void *delegated; /* what `delegate` gave */
+	size_t delegated_len;
+	/*
+	 * A member needs a member's key or certificate, and accepts only members. An application uses the application keys
+	 * that are derived from a key file's member keys, so one file serves both.
+	 */
+	bool member;
 };
 
 struct weft__tls_opts {
@@ -60,6 +68,7 @@ struct weft__tls_opts {
 struct weft__identity {
 	bool member;	  /* a member key, or a certificate with OU=weft-member; else an application */
 	bool certificate; /* else a shared key */
+	bool delegated;	  /* an application with a proxy certificate from the member `name`; it may have any node name */
 	/* The certificate's first DNS name, or its common name if it has none; or the key's name in our key file. */
 	char name[WEFT__SECURE_NAME_MAX + 1];
 };
@@ -76,10 +85,20 @@ struct weft__secure {
 	int (*credentials_open)(const struct weft__credentials_opts *opts, struct weft__credentials **out);
 	void (*credentials_close)(struct weft__credentials *credentials);
 	/*
-	 * Call about once a second: a few stat calls, and some milliseconds if files changed. True: new credentials are in
-	 * use. Bad files are logged once, and the old credentials stay.
+	 * Call about once a second: it reads the files, and takes some milliseconds if they changed. Returns 1 if new
+	 * credentials are in use, 0 if nothing changed, or an error, which it logs once; then the old credentials stay.
 	 */
-	bool (*credentials_reload)(struct weft__credentials *credentials);
+	int (*credentials_reload)(struct weft__credentials *credentials);
+	/* The same for delegated credentials, which have no files. */
+	int (*credentials_replace)(struct weft__credentials *credentials, const void *delegated, size_t len);
+	/*
+	 * Gives a member's local programs credentials of their own: the application keys, or a new key with an RFC 3820 proxy
+	 * certificate, and the CAs and CRLs (a site's may be large). Release out->iov_base with secret_free.
+	 */
+	int (*delegate)(struct weft__credentials *credentials, struct iovec *out);
+	/* Zeroed memory that core dumps leave out, aligned to 64; NULL if there is none. Freeing wipes it. Thread: any. */
+	void *(*secret_alloc)(size_t bytes);
+	void (*secret_free)(void *secret);
 	/* Our own identity: that of the certificate, or of the first key. Only the visible fields. */
 	void (*credentials_identity)(struct weft__credentials *credentials, struct weft__identity *out);
 	/* The public id of our first key; zeros with certificates. A server tells it to clients before the handshake. */
