@@ -26,6 +26,7 @@
 WEFT_BEGIN_DECLS
 
 struct weft_random;
+struct weft__security;
 struct weft_device;
 struct weft_port;
 struct weft_path;
@@ -61,6 +62,25 @@ struct weft_peer_identity {
 	uint32_t uid; /* UINT32_MAX if remote */
 	uint32_t
 		machine_paths; /* for accept: how many its machine has with this device already, if that is another one */
+};
+
+enum weft_auth_method {
+	WEFT_AUTH_NONE,  /* plain text over a network: nothing is proved */
+	WEFT_AUTH_LOCAL, /* on this machine: the kernel vouches for uid */
+	WEFT_AUTH_KEY,
+	WEFT_AUTH_CERTIFICATE,
+};
+
+#define WEFT_AUTH_NAME_MAX 255
+
+/* What a peer has proved about itself. */
+struct weft_auth {
+	enum weft_auth_method method;
+	uint32_t uid;   /* UINT32_MAX unless it is local */
+	bool member;    /* it has a cluster member's key or certificate, not an application's */
+	bool encrypted; /* false for local peers and over verbs */
+	/* The certificate's name, or the key's name in our key file; else "". A key does not prove the name of the peer's node. */
+	char name[WEFT_AUTH_NAME_MAX + 1];
 };
 
 /* Why a path went down. */
@@ -220,6 +240,7 @@ struct weft_device_opts {
 	unsigned int connections_max; /* verbs: paths of a port, beyond which -WEFT_ENOSPC; 0: what the device can */
 	bool trusts_peers;            /* verbs: they may read whole segments, not only what they are lent */
 	uint64_t peer_timeout_ns, connect_timeout_ns; /* see weft_node_opts; 0: the driver's default */
+	struct weft__security *security; /* the node's credentials, for drivers with `auth`; kept. NULL: plain text */
 };
 
 /* So much memory of one node a peer maps over a path, and no more: whoever lends from more is ended. */
@@ -293,6 +314,9 @@ struct weft_driver {
 	 * that was taken and flushed reaches the peer whatever becomes of this end. Thread: the port's worker.
 	 */
 	uint64_t (*unacked_bytes)(struct weft_path *path);
+	/* What the peer has proved, or NULL for plain text. Borrowed until disconnect. NULL: the driver authenticates nobody, and a
+	 * node with keys does not use it. Thread: the port's worker. */
+	const struct weft_auth *(*auth)(const struct weft_path *path);
 };
 
 /*

@@ -36,6 +36,8 @@ struct weft_node;
 
 #define WEFT_NAME_MAX 64
 #define WEFT_NODE_ID_BITS 40
+#define WEFT_KEY_BYTES 32
+#define WEFT_CREDENTIALS_MAX_BYTES 32768
 
 enum weft_node_role {
 	WEFT_NODE_LEAF = 1,   /* an application */
@@ -93,9 +95,12 @@ struct weft_node_opts {
 	const char *peers;  /* where peers are that are not on this machine: "NAME=NET:ADDRESS+NET:ADDRESS,...", up to 4
 			     * addresses each, in the order in which they are tried; default $WEFT_PEERS, else none.
 			     * "" or "none": none, whatever that says. Borrowed until weft_node_open returns */
-	const char *security; /* "none": addresses beyond this machine may be used though nothing that is sent there is
-			       * protected; default $WEFT_SECURITY, else -WEFT_EACCES for them. Borrowed until
-			       * weft_node_open returns */
+	/* How traffic on networks is protected (docs/security.md): "key" (a shared key), "tls" (certificates) or "none". The first
+	 * two may be followed by ",allow-plaintext" (peers without keys are served too, for a migration) and by
+	 * ",allow-unencrypted-verbs" (verbs authenticates peers but encrypts nothing). Default $WEFT_SECURITY, else the mode whose
+	 * key or directory is set; without any, addresses beyond this machine give -WEFT_EACCES. Borrowed until weft_node_open
+	 * returns */
+	const char *security;
 	const char *share; /* "NET:ADDRESS": a network that the processes of this machine may use, this one included, as
 			    * "member:" in their listen and "member:ADDRESS" in their peers. Its name among several of
 			    * a machine is $WEFT_MEMBER, default "member". Its packets are moved by a worker for them
@@ -126,6 +131,12 @@ struct weft_node_opts {
 	/* How long weft_node_close and weft_detach wait at most for accepted messages to reach their peers. 1: not at all. WEFT_NEVER:
 	 * as long as the peers live. Default (0): $WEFT_LINGER, else 30 s */
 	uint64_t linger_ns;
+	/* The credentials for "security", all borrowed until weft_node_open returns. Files are read again when they change. */
+	const char *key_file; /* default $WEFT_KEY_FILE */
+	const uint8_t *key;   /* WEFT_KEY_BYTES random bytes, in place of key_file: an application key named "job" */
+	const char *tls_dir;  /* with ca.crt, tls.crt, tls.key and optionally ca.crl; default $WEFT_TLS_DIR */
+	/* The node needs a cluster member's credentials, and on networks it talks only to peers that have such. Default false */
+	bool members_only;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -219,6 +230,23 @@ WEFT_API int weft_node_set_peer(struct weft_node *node, const char *name, const 
  * requires zero-copy), -WEFT_EINVAL, -WEFT_ENOMEM. Thread: any.
  */
 WEFT_API int weft_node_join_network(struct weft_node *node, const char *name);
+
+/* ---- security: see docs/security.md ---- */
+
+/* Checks the security options and reads the credentials, without opening a node. The errors of weft_node_open. Borrows.
+ * Thread: any. */
+WEFT_API int weft_security_check(const struct weft_node_opts *opts);
+/*
+ * Writes application credentials that are derived from the node's, for weft_node_import_credentials in another process. They
+ * are secret. WEFT_CREDENTIALS_MAX_BYTES is enough. -WEFT_ENOENT (the node has none), -WEFT_ERANGE. Thread: any.
+ */
+WEFT_API int weft_node_export_credentials(struct weft_node *node, void *buffer, size_t size_bytes, size_t *len_bytes);
+/*
+ * Gives a node without security settings these credentials and their mode. Call it before weft_node_join_network, and again
+ * whenever they change. Copies. -WEFT_EEXIST (the node has settings of its own, or is on a network without keys already),
+ * -WEFT_EINVAL, -WEFT_ENODEV (no module). Thread: any.
+ */
+WEFT_API int weft_node_import_credentials(struct weft_node *node, const void *credentials, size_t len_bytes);
 
 /* The switch of the network that the node shares, for its figures (weft/switch.h); NULL: it shares none. Borrowed until close.
  * Thread: any. */

@@ -10,6 +10,7 @@
 #ifndef WEFT_RECEIVE_H
 #define WEFT_RECEIVE_H
 
+#include <weft/driver.h>
 #include <weft/send.h>
 
 WEFT_BEGIN_DECLS
@@ -42,6 +43,12 @@ WEFT_API int weft_rx_keep(struct weft_rx *rx, struct weft_loan **out);
  * message was queued and its link has closed since. Thread: owner, inside the callback.
  */
 WEFT_API int weft_rx_uid(const struct weft_rx *rx, uint32_t *out);
+
+/*
+ * What the sender has proved about itself (struct weft_auth is in weft/driver.h). Writes size_bytes, which is sizeof *out. The
+ * error of weft_rx_uid. Thread: owner, inside the callback.
+ */
+WEFT_API int weft_rx_auth(const struct weft_rx *rx, struct weft_auth *out, size_t size_bytes);
 
 /*
  * For two nodes that say one name: senders to that name no longer take the link over which rx came, or, with false, do again.
@@ -125,6 +132,8 @@ struct weft_peer {
 	struct weft_worker *worker; /* ours, which its messages come to */
 };
 typedef void weft_peer_fn(enum weft_peer_event event, const struct weft_peer *peer, void *user);
+/* As weft_rx_auth, for the peer that the callback was given. Thread: inside the callback. */
+WEFT_API void weft_peer_auth(const struct weft_peer *peer, struct weft_auth *out, size_t size_bytes);
 
 /*
  * Tells who sends to the channel, and when one ends: after all that it had sent was handed to the handler. Those that are
