@@ -45,7 +45,7 @@ enum weft__refusal {
 /* Exactly one of key_file, key, tls_dir and delegated. All are copied. */
 struct weft__credentials_opts {
 	const char *key_file;
-	const uint8_t *key; /* WEFT__SECURE_KEY_BYTES; an application key with the name "job" */
+	const uint8_t *key; /* WEFT__SECURE_KEY_BYTES; an application key */
 	const char *tls_dir;
 	const void *delegated; /* what `delegate` gave */
 	size_t delegated_len;
@@ -66,10 +66,10 @@ struct weft__tls_opts {
 
 /* What a peer has proved. The module keeps the evidence behind these fields, so never copy the struct to pass it back. */
 struct weft__identity {
-	bool member;	  /* a member key, or a certificate with OU=weft-member; else an application */
+	bool member;      /* a member key, or a certificate with OU=weft-member; else an application */
 	bool certificate; /* else a shared key */
-	bool delegated;	  /* an application with a proxy certificate from the member `name`; it may have any node name */
-	/* The certificate's first DNS name, or its common name if it has none; or the key's name in our key file. */
+	bool delegated; /* an application with a proxy certificate from the member `name`; it may have any node name */
+	/* The certificate's first DNS name, or its common name if it has none; or "key-" and the key's id. */
 	char name[WEFT__SECURE_NAME_MAX + 1];
 };
 

@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds and reads the files of credentials, without stdio, whose buffers would keep copies. */
+#include "secure/files.h"
+
+#include "secure/memory.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <weft/errors.h>
+
+#define FILE_MAX_BYTES (16 << 20)
+
+static int cannot_read(const char *path)
+{
+	return weft_set_error(weft_error_from_errno(errno), "cannot read %s: %s", path, strerror(errno));
+}
+
+static int read_open_file(int fd, const char *path, char **out)
+{
+	struct stat status;
+	size_t len = 0;
+	ssize_t got;
+	char *text;
+	int result = 0;
+
+	if (fstat(fd, &status) < 0)
+		return cannot_read(path);
+	if (!S_ISREG(status.st_mode) || status.st_size > FILE_MAX_BYTES)
+		return weft_set_error(WEFT_EINVAL, "%s is not a regular file of at most 16 MiB", path);
+	text = weft__secret_alloc((size_t)status.st_size + 1);
+	if (!text)
+		return -WEFT_ENOMEM;
+	while ((got = read(fd, text + len, (size_t)status.st_size - len)) > 0)
+		len += (size_t)got;
+	if (got < 0)
+		result = cannot_read(path);
+	else if (strlen(text) != len)
+		result = weft_set_error(WEFT_EINVAL, "%s is not a text file; convert DER to PEM, and UTF-16 to UTF-8",
+					path);
+	if (result < 0)
+		weft__secret_free(text);
+	else
+		*out = text;
+	return result;
+}
+
+int weft__file_read(const char *path, char **out)
+{
+	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY), result;
+
+	if (fd < 0)
+		return cannot_read(path);
+	result = read_open_file(fd, path, out);
+	close(fd);
+	return result;
+}
+
+bool weft__file_of_part(const char *directory, enum weft__part part, char out[PATH_MAX])
+{
+	/* The layouts of Kubernetes and of Docker. */
+	static const char *const names[WEFT__PARTS][2] = {
+		[WEFT__PART_CA] = {"ca.crt", "ca.pem"},
+		[WEFT__PART_CERT] = {"tls.crt", "cert.pem"},
+		[WEFT__PART_KEY] = {"tls.key", "key.pem"},
+		[WEFT__PART_CRL] = {"ca.crl", "crl.pem"},
+	};
+	struct stat status;
+
+	for (unsigned int i = 0; i < 2; i++) {
+		snprintf(out, PATH_MAX, "%s/%s", directory, names[part][i]);
+		/* A dangling link counts: a CRL that cannot be read must not pass for no CRL. */
+		if (lstat(out, &status) == 0 || errno != ENOENT)
+			return true;
+	}
+	snprintf(out, PATH_MAX, "%s/%s", directory, names[part][0]);
+	return false;
+}

@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The files of credentials, and their contents: shared keys and PEM. The module and the `weft` command share this. */
+#ifndef SECURE_FILES_H
+#define SECURE_FILES_H
+
+#include <limits.h>
+#include <openssl/x509.h>
+#include <weft_internal/secure.h>
+
+/* ---- files.c ---- */
+
+enum weft__part { WEFT__PART_KEYS, WEFT__PART_CA, WEFT__PART_CERT, WEFT__PART_KEY, WEFT__PART_CRL, WEFT__PARTS };
+
+/* The text of a regular file, in secret memory. */
+int weft__file_read(const char *path, char **out);
+/* The path of a part (not WEFT__PART_KEYS) in a TLS directory. False: there is no such file; `out` has its usual name. */
+bool weft__file_of_part(const char *directory, enum weft__part part, char out[PATH_MAX]);
+
+/* ---- keys.c ---- */
+
+#define WEFT__KEY_LINES_MAX 32
+#define WEFT__KEY_LINE_BYTES 80
+
+struct weft__key {
+	uint8_t secret[WEFT__SECURE_KEY_BYTES];
+	uint8_t id[WEFT__SECURE_KEY_ID_BYTES]; /* public */
+	bool member;
+};
+
+/* In the file's order. A member key is followed by the application key that is derived from it. */
+struct weft__keys {
+	unsigned int count;
+	struct weft__key key[2 * WEFT__KEY_LINES_MAX];
+};
+
+/* `origin` is for messages, which never quote the text. `out` may be written on failure too. */
+int weft__keys_parse(const char *text, const char *origin, struct weft__keys *out);
+/* The line of a key file, with its newline. Returns its length. */
+size_t weft__key_format(const uint8_t secret[WEFT__SECURE_KEY_BYTES], bool member, char out[WEFT__KEY_LINE_BYTES]);
+/* A key file with only the application keys, in secret memory; NULL if there is none. */
+char *weft__keys_for_applications(const struct weft__keys *keys);
+/* HKDF-SHA256 of a secret of WEFT__SECURE_KEY_BYTES. */
+int weft__hkdf(const uint8_t *secret, const char *label, uint8_t *out, size_t len);
+
+/* ---- x509.c ---- */
+
+#define WEFT__MEMBER_OU "weft-member"
+
+/* Sets the error message to "WHAT: OpenSSL's reason", and returns -code. */
+int weft__openssl_error(int code, const char *what);
+
+/* Each gives at least one object, or fails. */
+int weft__pem_certificates(const char *text, const char *origin, STACK_OF(X509) * *out);
+int weft__pem_crls(const char *text, const char *origin, STACK_OF(X509_CRL) * *out);
+int weft__pem_private_key(const char *text, const char *origin, EVP_PKEY **out);
+
+/* The name and role in a certificate that is not a proxy. */
+void weft__certificate_identity(const X509 *certificate, struct weft__identity *out);
+/* "2030-01-31 12:00:00 UTC", in `out`. */
+const char *weft__time_text(const ASN1_TIME *time, char out[32]);
+
+struct weft__certificate_request {
+	const X509_NAME *subject;
+	X509 *issuer; /* NULL: self-signed */
+	EVP_PKEY *issuer_key;
+	const ASN1_TIME *not_before, *not_after;
+	const char *const *extensions; /* name, value, ..., NULL, as in x509v3_config(5) */
+};
+
+/* Gives a new P-256 key and its certificate. */
+int weft__certificate_issue(const struct weft__certificate_request *request, X509 **certificate, EVP_PKEY **key);
+
+#endif

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The table that libweft-secure.so exports, and its one-time initialisation. */
+#include "secure/module.h"
+
+#include <pthread.h>
+#include <weft/api.h>
+
+static bool openssl_hooked;
+
+static void init_once(void)
+{
+	openssl_hooked = weft__secret_hook_openssl();
+	weft__secret_begin();
+	/* No cleanup at exit, when workers may still be in a handshake. */
+	OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT | OPENSSL_INIT_LOAD_SSL_STRINGS, NULL);
+	weft__cipher_init();
+	weft__secret_end(0);
+}
+
+bool weft__secure_init(void)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+	pthread_once(&once, init_once);
+	return openssl_hooked;
+}
+
+static const struct weft__secure table = {
+	.size = sizeof table,
+	.name = "secure",
+	.credentials_open = weft__credentials_open,
+	.credentials_close = weft__credentials_close,
+	.credentials_reload = weft__credentials_reload,
+	.credentials_replace = weft__credentials_replace,
+	.delegate = weft__delegate,
+	.secret_alloc = weft__secret_alloc,
+	.secret_free = weft__secret_free,
+	.credentials_identity = weft__credentials_identity,
+	.key_hint = weft__credentials_key_hint,
+	.tls_open = weft__tls_open,
+	.tls_close = weft__tls_close,
+	.tls_step = weft__tls_step,
+	.tls_export = weft__tls_export,
+	.tls_cipher = weft__tls_cipher,
+	.tls_identity = weft__tls_identity,
+	.identity_close = weft__identity_close,
+	.check_name = weft__check_name,
+	.recheck = weft__recheck,
+	.explain = weft__explain,
+	.cipher_open = weft__cipher_open,
+	.cipher_close = weft__cipher_close,
+	.cipher_next = weft__cipher_next,
+	.cipher_backend = weft__cipher_backend,
+	.seal = weft__cipher_seal,
+	.open = weft__cipher_unseal,
+};
+
+extern WEFT_API const struct weft__secure_module weft_secure_module;
+const struct weft__secure_module weft_secure_module = {WEFT__SECURE_ABI, 0, &table};
