@@ -5,6 +5,7 @@
  */
 #include "topic/endpoint.h"
 
+#include <stdio.h>
 #include <weft/mesh.h>
 #include <weft/opts.h>
 
@@ -16,6 +17,7 @@ struct host {
 	struct weft_hash_node by_id;
 	uint64_t id, boot_id;
 	bool is_up; /* the protocol knows the peer */
+	char name[WEFT_NAME_MAX + 1];
 };
 
 struct weft_topic_bridge {
@@ -101,6 +103,8 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 	} else if (is_up && !host->is_up) {
 		host->is_up = true;
 		host->boot_id = member->boot_id;
+		snprintf(host->name, sizeof host->name, "%s", member->name);
+		host->peer.member = host->name;
 		weft__topic_peer_add(&bridge->endpoint.core, &host->peer);
 	}
 }
@@ -193,6 +197,11 @@ int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, s
 	weft_mesh_members(mesh, on_member, bridge);
 	*out = bridge;
 	return 0;
+}
+
+void weft_topic_bridge_authorize(struct weft_topic_bridge *bridge, weft_authorize_fn *authorize, void *user)
+{
+	weft__topic_set_authorizer(topic_endpoint_core(&bridge->endpoint), authorize, user);
 }
 
 void weft_topic_bridge_close(struct weft_topic_bridge **bridge)

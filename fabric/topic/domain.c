@@ -266,13 +266,14 @@ int64_t weft__topic_domain_bridge_user(const struct topic_domain *domain)
 	return found;
 }
 
-pid_t weft__topic_domain_peer(const struct topic_domain *domain, int fd)
+pid_t weft__topic_domain_peer(const struct topic_domain *domain, int fd, uint32_t *uid)
 {
 	struct ucred peer;
 	socklen_t len = sizeof peer;
 
 	if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) < 0)
 		return -1;
+	*uid = peer.uid;
 	for (unsigned int i = 0; i < domain->uid_count; i++)
 		if (peer.uid == domain->uids[i])
 			return peer.pid;

@@ -39,6 +39,6 @@ int weft__topic_domain_connect(const struct topic_domain *domain, int (*found)(i
 /* The user of a bridge in this domain, allowed or not, or -1 if the kernel lists none. */
 int64_t weft__topic_domain_bridge_user(const struct topic_domain *domain);
 /* The process at the other end, or -1 if its user is not allowed. */
-pid_t weft__topic_domain_peer(const struct topic_domain *domain, int fd);
+pid_t weft__topic_domain_peer(const struct topic_domain *domain, int fd, uint32_t *uid);
 
 #endif

@@ -236,6 +236,8 @@ static bool receive_hello(struct connection *connection, struct weft__decoder *i
 	weft__decode_text(in, connection->name, sizeof connection->name);
 	if (in->failed || magic != HELLO_MAGIC || !weft_hash_table_reserve(&endpoint->peers, endpoint->peers.count + 1))
 		return false;
+	if (first && first->peer.uid != connection->peer.uid) /* it would get the other's rights */
+		return false;
 	if (first && first->watch.fd >= 0) {
 		connection->first = first;
 		return true;
@@ -283,7 +285,8 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 static int connection_open(struct topic_listener *listener, int fd, bool is_ours, bool may_refuse)
 {
 	struct topic_endpoint *endpoint = listener->endpoint;
-	pid_t pid = weft__topic_domain_peer(&listener->domain, fd);
+	uint32_t uid = UINT32_MAX;
+	pid_t pid = weft__topic_domain_peer(&listener->domain, fd, &uid);
 	struct weft__encoder hello = WEFT__ENCODER(endpoint->input);
 	struct connection *connection;
 
@@ -300,7 +303,10 @@ static int connection_open(struct topic_listener *listener, int fd, bool is_ours
 	connection = malloc(sizeof *connection);
 	if (connection)
 		*connection = (struct connection){
-			.peer = {.transport = &transport, .zone = listener->zone, .is_undiscovered = is_ours},
+			.peer = {.transport = &transport,
+				 .zone = listener->zone,
+				 .uid = uid,
+				 .is_undiscovered = is_ours},
 			.endpoint = endpoint,
 			.watch = {.fd = fd, .events = EPOLLIN, .ready = on_readable, .user = connection},
 			.pid = pid,

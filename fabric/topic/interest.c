@@ -180,6 +180,8 @@ bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *pe
 	free(peer->interest.patterns);
 	peer->interest = (struct topic_interest){patterns, len_bytes, version};
 	core->is_interest_stale |= core->is_bridge;
+	FOR_EACH_PATTERN(at, &peer->interest)
+	weft__topic_check_pattern(core, peer, at + 1);
 	WEFT_LIST_FOR_EACH(at, &core->streams)
 		weft__topic_stream_match_peer(core, TOPIC_STREAM(at), peer);
 	peer->is_undiscovered = false;

@@ -14,6 +14,7 @@
 #include "overlay/message_log.h"
 #include "topic/queue.h"
 
+#include <weft/access.h>
 #include <weft/log.h>
 #include <weft/overlay.h>
 #include <weft/random.h>
@@ -39,6 +40,7 @@ enum topic_frame_type {
 	TOPIC_ACK,
 	TOPIC_CLOSE,
 	TOPIC_INTEREST,
+	TOPIC_DENIED,
 };
 
 /* Peers of one zone reach each other directly, so a stream is forwarded only to other zones. Only a bridge has several. */
@@ -76,6 +78,8 @@ struct topic_peer {
 	struct weft_list link;
 	struct topic_interest interest;
 	uint64_t sent_version; /* of our interest */
+	const char *member;    /* the name of another host; NULL for a session */
+	uint32_t uid;          /* of a session */
 	bool is_bridge;        /* a weftd, whose end does not end the subscribers behind it */
 	bool is_undiscovered;  /* it was there before us and has not told its interest yet, so it is owed everything */
 	bool is_query_due;     /* ask for its interest */
@@ -88,6 +92,7 @@ struct topic_subscription {
 	uint64_t opened_ns;
 	unsigned int depth; /* 0: it blocks */
 	unsigned int history;
+	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
 	/* What was taken last. It is a copy, because the queue moves on while the application reads it. */
 	struct weft_topic_message message;
 	struct weft_loan *loan;
@@ -139,6 +144,7 @@ struct topic_stream {
 	struct weft_hash_node by_id;
 	enum topic_zone zone;
 	bool has_publisher;
+	bool is_denied;     /* by a bridge's rules */
 	unsigned int burst; /* messages published since the last poll */
 	/* Of a stream that is published here: a bridge has gone, and its blocking subscribers may lack messages from here on. */
 	uint64_t owed;             /* 0: no */
@@ -176,11 +182,14 @@ struct topic_core {
 	struct topic_stream *last; /* that received a frame */
 	unsigned int host_count;
 	bool has_undelivered; /* a stream that was published here has finished while topic_is_undelivered */
+	bool has_denied;      /* or while is_denied */
 	bool is_refusing;     /* the last offer of a new stream was refused, and that is logged */
 	struct topic_interest interest[TOPIC_ZONE_NONE]; /* ours, as told to each zone */
 	struct weft_random random;
 	/* Before a stream that was published here is freed. May be NULL. */
 	void (*on_finished)(struct topic_core *core, struct topic_stream *stream);
+	weft_authorize_fn *authorize; /* of a bridge; may be NULL */
+	void *authorize_user;
 	uint64_t malformed;
 	uint8_t frame[TOPIC_FRAME_MAX_BYTES];
 };
@@ -191,6 +200,17 @@ bool weft__topic_is_valid(const char *name, bool is_pattern);
 /* -WEFT_EINVAL, with the last error. */
 int weft__topic_check(const char *name, bool is_pattern);
 bool weft__topic_matches(const char *pattern, const char *topic);
+
+/* ---- access.c ---- */
+
+bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer *peer, const char *topic);
+/* Both tell the peer if it is denied: a pattern is, if it can match no topic that the peer may read. */
+bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic);
+void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern);
+bool weft__topic_denial_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id,
+				const struct weft__decoder *in);
+/* Also applies it to the streams that there are. */
+void weft__topic_set_authorizer(struct topic_core *core, weft_authorize_fn *authorize, void *user);
 
 /* ---- interest.c ---- */
 

@@ -71,6 +71,8 @@ static bool is_delivered(const void *argument)
 
 static int check_delivery(const struct topic_stream *stream)
 {
+	if (stream->is_denied)
+		return weft_set_error(WEFT_EACCES, "publishing on \"%s\": " TOPIC_DENIED_TEXT, stream->topic);
 	if (!topic_is_undelivered(stream))
 		return 0;
 	return weft_set_error(WEFT_EUNREACHABLE, "topic \"%s\": " TOPIC_UNDELIVERED_TEXT, stream->topic);
@@ -111,7 +113,8 @@ int weft_publisher_close(struct weft_publisher **publisher_ptr)
 		rc = weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages",
 				    publisher->stream->topic);
 	else if ((rc = check_delivery(publisher->stream)) < 0)
-		publisher->stream->owed = 0; /* so that closing the session does not report it again */
+		publisher->stream->owed = publisher->stream->is_denied =
+			0; /* so that closing the session does not report it again */
 	weft__topic_publisher_free(publisher);
 	return topic_leave(topics, rc);
 }
@@ -264,7 +267,7 @@ static bool has_audience(const void *argument)
 {
 	const struct audience *audience = argument;
 
-	return weft__topic_stream_subscribers(audience->stream) >= audience->count;
+	return audience->stream->is_denied || weft__topic_stream_subscribers(audience->stream) >= audience->count;
 }
 
 int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns)
@@ -277,6 +280,8 @@ int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, ui
 	if (rc == -WEFT_ETIMEDOUT)
 		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": only %u of %u subscribers appeared in time",
 			       stream->topic, weft__topic_stream_subscribers(stream), count);
+	else if (rc == 0 && weft__topic_stream_subscribers(stream) < count)
+		rc = check_delivery(stream);
 	return topic_leave(publisher->topics, rc);
 }
 

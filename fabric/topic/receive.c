@@ -158,6 +158,9 @@ static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint
 		return false;
 	if (stream && (stream->zone == TOPIC_ZONE_NONE || (end && end < topic_max(stream->next, stream->live))))
 		return false;
+	if ((!stream || stream->upstream != peer) &&
+	    !weft__topic_check_publisher(core, peer, id, stream ? stream->topic : topic))
+		return true;
 	if (!stream) {
 		int rc = weft__topic_stream_open(core, id, topic, &stream);
 
@@ -253,6 +256,8 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct we
 		return weft__topic_ack_receive(core, peer, id, sequence, in);
 	case TOPIC_INTEREST:
 		return weft__topic_interest_receive(core, peer, sequence, in);
+	case TOPIC_DENIED:
+		return weft__topic_denial_receive(core, peer, id, in);
 	default:
 		return false;
 	}

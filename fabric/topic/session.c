@@ -163,7 +163,7 @@ int weft_topics_close(struct weft_topics **topics_ptr)
 {
 	struct weft_topics *topics = *topics_ptr;
 	struct topic_core *core;
-	bool has_undelivered;
+	bool has_undelivered, has_denied;
 	int rc;
 
 	*topics_ptr = NULL;
@@ -179,11 +179,14 @@ int weft_topics_close(struct weft_topics **topics_ptr)
 		weft__topic_publisher_free(WEFT_CONTAINER_OF(at, struct weft_publisher, link));
 	rc = weft__topic_wait(topics, topics->linger_ns, is_all_delivered, core);
 	has_undelivered = core->has_undelivered;
+	has_denied = core->has_denied;
 	weft_timer_cancel(topics->endpoint.worker, &topics->retry_timer);
 	weft__topic_endpoint_close(&topics->endpoint);
 	weft_node_close(&topics->own_node);
 	free(topics);
 	if (rc < 0)
 		return weft_set_error(WEFT_ETIMEDOUT, "topics: closed before all subscribers had all messages");
+	if (has_denied)
+		return weft_set_error(WEFT_EACCES, "topics: publishing: " TOPIC_DENIED_TEXT);
 	return has_undelivered ? weft_set_error(WEFT_EUNREACHABLE, "topics: " TOPIC_UNDELIVERED_TEXT) : 0;
 }

@@ -12,6 +12,7 @@
 
 #define TOPIC_UNDELIVERED_TEXT \
 	"weftd went away, so messages may not have reached subscribers on other hosts; publish them again"
+#define TOPIC_DENIED_TEXT "weftd's rules deny it, so it is limited to this host; weftd's log has the details"
 
 /* The thread that turns a blocking session's worker while the application is elsewhere. */
 struct topic_progress {

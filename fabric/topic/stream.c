@@ -133,7 +133,8 @@ void weft__topic_stream_match_peer(struct topic_core *core, struct topic_stream 
 	struct topic_reader *reader = weft__topic_reader_find(stream, peer);
 	bool is_blocking = false;
 	bool is_wanted = peer->zone != stream->zone &&
-			 weft__topic_interest_matches(&peer->interest, stream->topic, &is_blocking);
+			 weft__topic_interest_matches(&peer->interest, stream->topic, &is_blocking) &&
+			 weft__topic_may_read(core, peer, stream->topic);
 
 	if (!reader) {
 		if (!is_wanted || topic_is_orphan(stream) || !(reader = weft__topic_reader_open(stream)))
@@ -269,6 +270,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		if (stream->has_publisher || !weft_list_empty(&stream->readers) || core->is_discovering)
 			return;
 		core->has_undelivered |= topic_is_undelivered(stream);
+		core->has_denied |= stream->is_denied;
 		if (core->on_finished)
 			core->on_finished(core, stream);
 		stream_close(core, stream);

@@ -150,18 +150,26 @@ static bool take(const void *argument)
 
 	if (message)
 		*taking->out = message;
-	return message;
+	return message || taking->subscriber->subscription.is_denial_due;
 }
 
 int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t timeout_ns, const struct weft_topic_message **out)
 {
+	const struct weft_topic_message *message = NULL;
 	int rc;
 
 	if (subscriber->opts.on_message)
 		return weft_set_error_static(WEFT_EINVAL, "this subscriber's messages go to its on_message");
 	topic_enter(subscriber->topics);
-	rc = weft__topic_wait(subscriber->topics, timeout_ns, take, &(struct taking){subscriber, out});
-	if (rc == -WEFT_ETIMEDOUT)
+	rc = weft__topic_wait(subscriber->topics, timeout_ns, take, &(struct taking){subscriber, &message});
+	if (message) {
+		*out = message;
+	} else if (rc == -WEFT_ETIMEDOUT) {
 		weft_set_error_static(WEFT_ETIMEDOUT, "no message came in time");
+	} else if (rc == 0) {
+		subscriber->subscription.is_denial_due = false;
+		rc = weft_set_error(WEFT_EACCES, "subscribing to \"%s\": " TOPIC_DENIED_TEXT,
+				    subscriber->subscription.pattern);
+	}
 	return topic_leave(subscriber->topics, rc);
 }

@@ -318,6 +318,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 		reader->offset = offset;
 	if (acked > reader->acked)
 		reader->heartbeat_ns = 0;
+	stream->is_denied &= !peer->is_bridge; /* its rules have changed */
 	reader->acked = acked;
 	reader->base = topic_max(reader->base, acked);
 	reader->subscribers = subscribers;

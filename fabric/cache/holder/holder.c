@@ -176,6 +176,8 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 	if (!holder)
 		return weft__holder_no_memory();
 	holder->worker = worker;
+	holder->authorize = opts.authorize;
+	holder->authorize_user = opts.authorize_user;
 	rc = set_limits(holder, &opts);
 	if (rc == 0)
 		rc = init_tables(holder, &opts);

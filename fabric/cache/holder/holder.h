@@ -147,6 +147,8 @@ struct weft_cache_holder {
 	struct cache_listener listeners[2]; /* the member's and the default socket */
 	struct weft_cache_name_backend backend;
 	void *backend_user;
+	weft_authorize_fn *authorize; /* may be NULL */
+	void *authorize_user;
 	uint64_t name_version;
 	const struct cache_remote_ops *remote;
 	void *remote_user;
@@ -192,6 +194,8 @@ cache_handler_fn weft__handle_put, weft__handle_reserve, weft__handle_grow, weft
 cache_handler_fn weft__handle_get, weft__handle_pin, weft__handle_remove, weft__handle_broadcast;
 cache_handler_fn weft__handle_list, weft__handle_stats, weft__handle_name_list;
 cache_handler_fn weft__handle_name_get, weft__handle_name_set, weft__handle_name_watch;
+/* Whether the client, which may have gone, may use the name as its request would. -WEFT_EACCES. */
+int weft__name_authorize(const struct cache_request *request, const char *name);
 /* Whether an earlier offer of the request's blob is being verified. */
 bool weft__offer_is_pending(const struct cache_request *request);
 

@@ -104,6 +104,8 @@ static int append_name(const char *name, const struct weft_cache_name *value, vo
 {
 	struct cache_name_record record;
 
+	if (weft__name_authorize(request, name) < 0)
+		return 0;
 	memset(&record, 0, sizeof record);
 	record.value.id = value->id;
 	record.value.version = value->version;

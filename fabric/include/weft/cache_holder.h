@@ -8,6 +8,7 @@
 #ifndef WEFT_CACHE_HOLDER_H
 #define WEFT_CACHE_HOLDER_H
 
+#include <weft/access.h>
 #include <weft/cache.h>
 #include <weft/worker.h>
 
@@ -46,6 +47,8 @@ struct weft_cache_holder_opts {
 	void *names_user;                            /* kept */
 	/* How long after the start misses and broadcasts wait for weft_cache_cluster_open and a second member; default 0 */
 	uint64_t join_timeout_ns;
+	weft_authorize_fn *authorize; /* asked for each use of a name; default: all are allowed */
+	void *authorize_user;         /* kept */
 };
 
 /* Fills in the defaults. Thread: any. */

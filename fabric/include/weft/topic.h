@@ -18,6 +18,7 @@
 #ifndef WEFT_TOPIC_H
 #define WEFT_TOPIC_H
 
+#include <weft/access.h>
 #include <weft/send.h>
 
 WEFT_BEGIN_DECLS
@@ -160,7 +161,8 @@ WEFT_API int weft_subscriber_open(struct weft_topics *topics, const char *patter
 WEFT_API void weft_subscriber_close(struct weft_subscriber **subscriber);
 /*
  * The next message, borrowed until the next call on this subscriber. Turns the worker while it waits. -WEFT_ETIMEDOUT,
- * -WEFT_EINVAL (it has on_message, or timeout_ns is not 0 inside a callback). Thread: session.
+ * -WEFT_EINVAL (it has on_message, or timeout_ns is not 0 inside a callback), -WEFT_EACCES (once: weftd's rules deny its
+ * pattern, so only this host's publishers reach it). Thread: session.
  */
 WEFT_API int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t timeout_ns,
 				  const struct weft_topic_message **out);
@@ -173,6 +175,11 @@ WEFT_API int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t t
  */
 WEFT_API int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, struct weft_mesh *mesh,
 				    const struct weft_topics_opts *opts, struct weft_topic_bridge **out);
+/*
+ * Has the bridge ask authorize before it carries a publisher's messages from or to a session or a member; NULL allows all. It
+ * applies to current publishers too, so call it again when its answers change. Keeps user. Thread: owner.
+ */
+WEFT_API void weft_topic_bridge_authorize(struct weft_topic_bridge *bridge, weft_authorize_fn *authorize, void *user);
 /* Does not wait. Call it before closing the mesh. Sets *bridge to NULL. Thread: owner. */
 WEFT_API void weft_topic_bridge_close(struct weft_topic_bridge **bridge);
 

@@ -21,6 +21,7 @@ static void call_bridge(const struct weft_topics_opts *opts)
 	REQUIRE(weft_node_open(&node_opts, &node) == 0);
 	REQUIRE(weft_mesh_open(node, weft_node_worker(node, 0), nullptr, &mesh) == 0);
 	REQUIRE(weft_topic_bridge_open(node, weft_node_worker(node, 0), mesh, opts, &bridge) == 0);
+	weft_topic_bridge_authorize(bridge, nullptr, nullptr);
 	weft_topic_bridge_close(&bridge);
 	weft_mesh_close(&mesh);
 	weft_node_close(&node);

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A bridge authorizes its peers once for each stream, never for each message, and tells them what it denies.
+ */
+#include "topic/protocol.h"
+
+#include <stdio.h>
+
+static bool allows(const struct topic_core *core, const struct topic_peer *peer, struct weft_access_request request)
+{
+	request.member = peer->member;
+	request.uid = peer->uid;
+	request.resource = WEFT_RESOURCE_TOPIC;
+	return !core->authorize || core->authorize(&request, core->authorize_user) == 0;
+}
+
+/* If it is lost, the peer's next offer brings another. */
+static void send_denial(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *name)
+{
+	struct weft__encoder out = topic_frame(core, TOPIC_DENIED, id, 0);
+
+	weft__encode_bytes(&out, name, strlen(name));
+	(void)peer->transport->send_control(peer, out.buffer, out.len_bytes);
+}
+
+bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer *peer, const char *topic)
+{
+	return allows(core, peer, (struct weft_access_request){.name = topic, .is_filter = true});
+}
+
+bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic)
+{
+	if (allows(core, peer, (struct weft_access_request){.name = topic, .is_write = true}))
+		return true;
+	send_denial(core, peer, id, topic);
+	return false;
+}
+
+void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern)
+{
+	char prefix[WEFT_TOPIC_NAME_MAX + 1];
+	size_t len = strcspn(pattern, "*>");
+
+	if (!core->authorize || peer->member) /* another host's patterns are those of all its users */
+		return;
+	snprintf(prefix, sizeof prefix, "%.*s", (int)len, pattern);
+	if (!allows(core, peer, (struct weft_access_request){.name = prefix, .is_prefix = pattern[len] != 0}))
+		send_denial(core, peer, 0, pattern);
+}
+
+static void deny_subscriptions(struct topic_core *core, const struct weft__decoder *pattern)
+{
+	WEFT_LIST_FOR_EACH(at, &core->subscriptions) {
+		struct topic_subscription *subscription = TOPIC_SUBSCRIPTION(at);
+
+		if (subscription->was_denied || strlen(subscription->pattern) != pattern->left_bytes ||
+		    memcmp(subscription->pattern, pattern->next, pattern->left_bytes) != 0)
+			continue;
+		subscription->was_denied = subscription->is_denial_due = true;
+		weft_log(WEFT_LOG_WARN, "topic", "weftd's rules deny subscribing to %s", subscription->pattern);
+	}
+}
+
+bool weft__topic_denial_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id,
+				const struct weft__decoder *in)
+{
+	struct topic_stream *stream = weft__topic_stream_find(core, id);
+	struct topic_reader *reader = stream ? weft__topic_reader_find(stream, peer) : NULL;
+
+	if (!id && peer->is_bridge)
+		deny_subscriptions(core, in);
+	if (!reader)
+		return true;
+	if (!stream->is_denied)
+		weft_log(WEFT_LOG_WARN, "topic", "the rules of %s deny publishing on %s", peer->member ?: "weftd",
+			 stream->topic);
+	stream->is_denied = true;
+	weft__topic_reader_close(reader);
+	stream->hold = 0;
+	topic_touch(core, stream);
+	return true;
+}
+
+void weft__topic_set_authorizer(struct topic_core *core, weft_authorize_fn *authorize, void *user)
+{
+	core->authorize = authorize;
+	core->authorize_user = user;
+	WEFT_LIST_FOR_EACH(at, &core->streams) {
+		struct topic_stream *stream = TOPIC_STREAM(at);
+
+		if (stream->upstream && !weft__topic_check_publisher(core, stream->upstream, stream->id, stream->topic))
+			weft__topic_stream_detach(core, stream);
+		weft__topic_stream_match(core, stream);
+	}
+	/* A new version makes publishers that were denied offer their streams again. */
+	for (unsigned int zone = 0; zone < TOPIC_ZONE_NONE; zone++)
+		core->interest[zone].version += core->interest[zone].len_bytes != 0;
+	core->is_interest_due = true;
+}
