@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 # The daemon. It sees public headers only. Its settings are a library, since `weft config show` reads them too.
-add_library(weftd_settings STATIC settings.c settings_file.c settings_table.c)
+add_library(weftd_settings STATIC rules.c settings.c settings_file.c settings_table.c)
 target_include_directories(weftd_settings INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}")
 target_link_libraries(weftd_settings PRIVATE weft::weft weft::control)
 
-add_executable(weftd main.c cache.c cache_names.c cores.c daemon.c dry_run.c notify.c overlay.c overlay_api.c
+add_executable(weftd main.c access.c cache.c cache_names.c cores.c daemon.c dry_run.c notify.c overlay.c overlay_api.c
                overlay_feed.c overlay_survey.c reload.c setup.c watch.c)
 set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)

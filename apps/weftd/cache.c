@@ -31,6 +31,8 @@ int cache_open(struct daemon_cache *cache, const struct setup *setup, struct wef
 		opts.share_bytes = of[SETTING_CACHE_SHARE].number;
 	if (of[SETTING_DISCOVERY].text || of[SETTING_LISTEN].text || of[SETTING_SHARE].text)
 		opts.join_timeout_ns = JOIN_TIMEOUT_NS;
+	opts.authorize = setup->member.authorize;
+	opts.authorize_user = setup->member.authorize_user;
 	opts.names = &cache_names_backend;
 	opts.names_user = cache->names;
 	rc = weft_cache_holder_open(worker, &opts, &cache->holder);

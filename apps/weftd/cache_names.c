@@ -61,6 +61,12 @@ static char *translate(char to[WEFT_CACHE_NAME_MAX + 1], const char *text, char 
 	return to;
 }
 
+bool cache_name_of_key(const char *ns, const char *path, char name[WEFT_CACHE_NAME_MAX + 1])
+{
+	translate(name, path + (*path == '/'), '%', '/');
+	return strcmp(ns, NAMESPACE) == 0;
+}
+
 static void free_job(struct name_job *job)
 {
 	free(job->listed);

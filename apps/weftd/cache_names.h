@@ -20,4 +20,7 @@ int cache_names_open(const struct setup *setup, struct weft_worker *worker, stru
 /* Before the holder is closed, with no turn of the worker in between. */
 void cache_names_close(struct cache_names **names);
 
+/* Whether a configuration key stores a cache name, and which. */
+bool cache_name_of_key(const char *ns, const char *path, char name[WEFT_CACHE_NAME_MAX + 1]);
+
 #endif

@@ -203,6 +203,9 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	struct daemon daemon = {.origins = origins, .setup = setup, .remark = ""};
 	int rc = notifier_init(&daemon.notifier);
 
+	setup->member.authorize = setup->rules ? access_authorize : NULL;
+	setup->member.authorize_user = &daemon.access;
+	access_init(&daemon.access, setup->node.name, &setup->rules);
 	if (rc == 0)
 		rc = prepare_process();
 	weft_log_set_sink(weft_log_to_stderr, (enum weft_log_level)setup->settings->of[SETTING_LOG].number, NULL);
@@ -227,6 +230,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	overlay_close(&daemon.overlay);
 	if (daemon.member)
 		weft_member_close(&daemon.member);
+	access_fini(&daemon.access);
 	notifier_fini(&daemon.notifier);
 	return rc;
 }

@@ -5,6 +5,7 @@
 #ifndef WEFTD_DAEMON_H
 #define WEFTD_DAEMON_H
 
+#include "access.h"
 #include "cores.h"
 #include "notify.h"
 #include "overlay.h"
@@ -17,6 +18,7 @@ struct daemon {
 	struct weft_member *member;
 	struct weft_discovery *discovery;
 	struct overlay *overlay; /* NULL: it is off */
+	struct access access;
 	struct notifier notifier;
 	struct weft_timer report; /* to the service manager */
 	enum weft_member_phase phase;

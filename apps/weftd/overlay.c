@@ -41,7 +41,7 @@ struct overlay {
 	/* The runner's: what it has passed on. */
 	struct weft_member *member;
 	struct weft_timer poll;
-	struct weft_work_item stop;
+	struct weft_work_item stop, reauthorize;
 	uint64_t group, peers_hash, topology_revision;
 	uint64_t start_ns; /* from when it runs even if the member does not serve */
 	bool is_leaving;
@@ -112,6 +112,16 @@ static void close_mesh(struct overlay *overlay)
 	weft_mesh_close(&overlay->mesh);
 }
 
+static void authorize_topics(struct weft_work_item *item, unsigned int events)
+{
+	struct overlay *overlay = WEFT_CONTAINER_OF(item, struct overlay, reauthorize);
+	const struct weft_member_opts *member = &overlay->setup->member;
+
+	(void)events;
+	if (overlay->bridge)
+		weft_topic_bridge_authorize(overlay->bridge, member->authorize, member->authorize_user);
+}
+
 static void open_bridge(struct overlay *overlay)
 {
 	const struct setup *setup = overlay->setup;
@@ -124,6 +134,7 @@ static void open_bridge(struct overlay *overlay)
 	opts.allowed_uid_count = setup->node.allowed_uid_count;
 	if (weft_topic_bridge_open(overlay->node, overlay->worker, overlay->mesh, &opts, &overlay->bridge) < 0)
 		weft_log(WEFT_LOG_ERROR, "overlay", "topics stay on this host until a restart: %s", weft_last_error());
+	authorize_topics(&overlay->reauthorize, 0);
 }
 
 static void apply_group(struct overlay *overlay, json_t *group)
@@ -359,6 +370,12 @@ void overlay_seed(struct overlay *overlay, const char *seed)
 		post(overlay, apply_seed, json_string(seed)); /* or when discovery repeats it */
 }
 
+void overlay_reauthorize(struct overlay *overlay)
+{
+	if (overlay && !overlay->is_leaving)
+		weft_work_post(overlay->worker, &overlay->reauthorize, 1);
+}
+
 void overlay_leave(struct overlay *overlay)
 {
 	if (!overlay || overlay->is_leaving)
@@ -389,6 +406,7 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 				    .topology = setup->settings->of[SETTING_TOPOLOGY].text,
 				    .member = member,
 				    .stop.run = stop,
+				    .reauthorize.run = authorize_topics,
 				    .seeds = json_object()};
 	sem_init(&overlay->started, 0, 0);
 	weft_timer_init(&overlay->poll, on_poll, overlay);

@@ -15,6 +15,8 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 		 struct overlay **out);
 /* Copies. */
 void overlay_seed(struct overlay *overlay, const char *seed);
+/* The access rules have changed. */
+void overlay_reauthorize(struct overlay *overlay);
 /* Passes on what has changed in the member, without waiting for the next poll. */
 void overlay_update(struct overlay *overlay);
 /* Begins to leave gracefully. */

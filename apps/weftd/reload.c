@@ -19,7 +19,17 @@ static bool differs(const struct settings *old, const struct settings *new, enum
 	return strcmp(shown(&old->of[id]), shown(&new->of[id])) != 0;
 }
 
-static int apply(struct daemon *daemon, const struct setup *new)
+static void apply_rules(struct daemon *daemon, struct setup *new)
+{
+	if (!new->rules || differs(daemon->setup->settings, new->settings, SETTING_RULES) ||
+	    !access_replace(&daemon->access, &new->rules))
+		return;
+	weft_member_reauthorize(daemon->member);
+	overlay_reauthorize(daemon->overlay);
+	weft_log(WEFT_LOG_INFO, "weftd", "changed the access rules");
+}
+
+static int apply(struct daemon *daemon, struct setup *new)
 {
 	const struct setting *of = new->settings->of;
 	int rc = 0;
@@ -29,9 +39,11 @@ static int apply(struct daemon *daemon, const struct setup *new)
 		rc = weft_discovery_set_sources(daemon->discovery, of[SETTING_DISCOVERY].text);
 	if (rc == 0)
 		rc = weft_member_set_policy(daemon->member, &new->member.policy);
-	if (rc == 0)
-		weft_log_set_sink(weft_log_to_stderr, (enum weft_log_level)of[SETTING_LOG].number, NULL);
-	return rc;
+	if (rc < 0)
+		return rc;
+	weft_log_set_sink(weft_log_to_stderr, (enum weft_log_level)of[SETTING_LOG].number, NULL);
+	apply_rules(daemon, new);
+	return 0;
 }
 
 /* Tells each difference, and takes over those that are in force now. Returns how many are not. */

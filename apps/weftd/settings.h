@@ -7,6 +7,7 @@
 #define WEFTD_SETTINGS_H
 
 #include <weft/errors.h>
+#include <weft/value.h>
 
 enum setting_id {
 	SETTING_CLUSTER,
@@ -46,6 +47,7 @@ enum setting_id {
 	SETTING_REQUIRE,
 	SETTING_RUNTIME_DIR,
 	SETTING_ALLOWED_UIDS,
+	SETTING_RULES,
 	SETTING_LOG,
 	SETTING_COUNT
 };
@@ -87,5 +89,8 @@ char *setting_option(enum setting_id id, char name[SETTING_NAME_BYTES]);
 int settings_set(struct settings *settings, enum setting_id id, const char *text, const char *origin);
 int settings_take_yaml(struct settings *settings, const char *file, const char *text, size_t len_bytes);
 int settings_take_file(struct settings *settings, const char *file);
+
+/* Reads the rules file that the settings name. Gives, as rules_parse; *out stays NULL if they name none. */
+int settings_read_rules(const struct settings *settings, struct weft_value **out);
 
 #endif

@@ -4,10 +4,13 @@
  */
 #include "settings.h"
 
+#include "rules.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <weft/log.h>
 #include <weft/value.h>
 
@@ -86,22 +89,43 @@ int settings_take_yaml(struct settings *settings, const char *file, const char *
 	return rc;
 }
 
-int settings_take_file(struct settings *settings, const char *file)
+/* Returns the length, or an error. */
+static int read_file(const char *file, char text[FILE_MAX_BYTES + 1])
 {
-	char text[FILE_MAX_BYTES + 1];
 	FILE *stream = fopen(file, "re");
-	size_t len_bytes;
 	int rc;
 
 	if (!stream)
 		return weft_set_error(weft_error_from_errno(errno), "%s cannot be read: %s", file, strerror(errno));
-	len_bytes = fread(text, 1, sizeof text, stream);
+	rc = (int)fread(text, 1, FILE_MAX_BYTES + 1, stream);
 	if (ferror(stream))
 		rc = weft_set_error(WEFT_EIO, "%s cannot be read: %s", file, strerror(errno));
-	else if (len_bytes > FILE_MAX_BYTES)
+	else if (rc > FILE_MAX_BYTES)
 		rc = weft_set_error(WEFT_EMSGSIZE, "%s is longer than %d bytes", file, FILE_MAX_BYTES);
-	else
-		rc = settings_take_yaml(settings, file, text, len_bytes);
 	fclose(stream);
 	return rc;
+}
+
+int settings_take_file(struct settings *settings, const char *file)
+{
+	char text[FILE_MAX_BYTES + 1];
+	int len = read_file(file, text);
+
+	return len < 0 ? len : settings_take_yaml(settings, file, text, (size_t)len);
+}
+
+int settings_read_rules(const struct settings *settings, struct weft_value **out)
+{
+	const char *file = settings->of[SETTING_RULES].text;
+	char text[FILE_MAX_BYTES + 1];
+	struct stat info;
+	int rc;
+
+	if (!file)
+		return 0;
+	if (stat(file, &info) == 0 && !S_ISREG(info.st_mode)) /* a pipe would hold up a reload */
+		rc = weft_set_error(WEFT_EINVAL, "%s is not a regular file", file);
+	else if ((rc = read_file(file, text)) >= 0)
+		rc = rules_parse(file, text, (size_t)rc, out);
+	return rc < 0 ? settings_blame(settings, SETTING_RULES, rc) : 0;
 }

@@ -83,6 +83,8 @@ const struct setting_info setting_table[SETTING_COUNT] = {
 		.help = "the directory for the sockets that local processes connect to (default: abstract sockets)"},
 	[SETTING_ALLOWED_UIDS] = {"allowed_uids", KIND_LIST, "UID,...", NULL,
 		.help = "other users whose processes may connect"},
+	[SETTING_RULES] = {"rules", KIND_TEXT, "FILE", NULL,
+		.help = "the access rules, which a reload reads again (default: allowed users may do everything)"},
 	[SETTING_LOG] = {"log", KIND_CHOICE, "error|warn|info|debug", "info",
 		.help = "the log level; the log goes to standard error", .reloads = true},
 };

@@ -357,6 +357,8 @@ int setup_init(struct setup *setup, const struct origins *origins)
 		rc = fill_and_check_member(setup);
 	if (rc == 0 && (rc = weft_discovery_check(setup->settings->of[SETTING_DISCOVERY].text)) < 0)
 		settings_blame(setup->settings, SETTING_DISCOVERY, rc);
+	if (rc == 0)
+		rc = settings_read_rules(setup->settings, &setup->rules);
 	if (rc < 0)
 		setup_fini(setup);
 	return rc;
@@ -365,4 +367,5 @@ int setup_init(struct setup *setup, const struct origins *origins)
 void setup_fini(struct setup *setup)
 {
 	settings_free(&setup->settings);
+	weft_value_free(&setup->rules);
 }

@@ -31,6 +31,7 @@ struct setup {
 	struct settings *settings;
 	struct weft_member_opts member;
 	struct weft_node_opts node;
+	struct weft_value *rules; /* NULL: there are none, or the daemon has taken them */
 	struct share shares[WORKERS_MAX];
 	char devices[WORKERS_MAX][ITEM_BYTES];
 	unsigned int share_count, device_count;

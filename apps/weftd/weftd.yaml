@@ -19,6 +19,8 @@ discovery:
 # It serves its own user: `sudo -u weft weft status`. Others, root too, must stand here, and set
 # WEFT_ALLOWED_UIDS=$(id -u weft) themselves. That does not go with runtime_dir.
 # allowed_uids: [0, 1000]
+# What those users may read and write; without rules, everything.
+# rules: /etc/weft/rules.yaml
 
 # For links that are slow or long; the same on all members.
 # election_timeout: 1s

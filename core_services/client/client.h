@@ -63,6 +63,10 @@ int weft__client_wait(struct weft_control *control, struct client_wait *wait);
 typedef int client_read_fn(struct view_read *read, void *user);
 /* What `look` returns, or -WEFT_ESTALE, -WEFT_EAGAIN, -WEFT_EPROTO, -WEFT_EFORK. Any thread. */
 int weft__client_read(struct weft_control *control, bool allow_stale, client_read_fn *look, void *user);
+/* To append to an error about what such a read has not found. Any thread. */
+const char *weft__client_missing_hint(const struct weft_control *control);
+/* As weft_control_sync, but -WEFT_EACCES if key may not be read. */
+int weft__client_sync_for(struct weft_control *control, struct key key, uint64_t deadline_ns);
 
 /* ---- lists and history ---- */
 

@@ -66,9 +66,10 @@ static int check_local(enum weft_config_read how)
 			      "a linearizable read has to wait: use weft_config_fetch, or weft_control_sync first");
 }
 
-static int no_such_path(const char *ns, const char *path)
+static int no_such_path(const struct weft_control *control, const char *ns, const char *path)
 {
-	return weft_set_error(WEFT_ENOENT, "namespace \"%s\" has no \"%s\"", ns, path);
+	return weft_set_error(WEFT_ENOENT, "namespace \"%s\" has no \"%s\"%s", ns, path,
+			      weft__client_missing_hint(control));
 }
 
 int weft_config_get(struct weft_control *control, const char *ns, const char *path, enum weft_config_read how,
@@ -90,7 +91,7 @@ int weft_config_get(struct weft_control *control, const char *ns, const char *pa
 		return weft_set_error(WEFT_ETRUNCATED,
 				      "\"%s\" needs a buffer of %zu bytes: give one, or use weft_config_fetch", path,
 				      lookup.item.len_bytes);
-	return rc == -WEFT_ENOENT ? no_such_path(ns, path) : rc;
+	return rc == -WEFT_ENOENT ? no_such_path(control, ns, path) : rc;
 }
 
 static int fetch(struct weft_control *control, struct key key, const char *path, enum weft_config_read how,
@@ -98,7 +99,7 @@ static int fetch(struct weft_control *control, struct key key, const char *path,
 {
 	struct key_lookup lookup = {.key = key, .item.len_bytes = FETCH_FIRST_BYTES};
 	size_t path_bytes = strlen(path) + 1;
-	int rc = how == WEFT_CONFIG_LINEARIZABLE ? weft_control_sync(control, deadline_ns) : 0;
+	int rc = how == WEFT_CONFIG_LINEARIZABLE ? weft__client_sync_for(control, key, deadline_ns) : 0;
 
 	while (rc == 0 || rc == -WEFT_ETRUNCATED) {
 		struct weft_config_entry *entry = malloc(sizeof *entry + path_bytes + lookup.item.len_bytes);
@@ -126,7 +127,7 @@ int weft_config_fetch(struct weft_control *control, const char *ns, const char *
 
 	if (rc == 0)
 		rc = fetch(control, key, path, how, deadline_ns, out);
-	return rc == -WEFT_ENOENT ? no_such_path(ns, path) : rc;
+	return rc == -WEFT_ENOENT ? no_such_path(control, ns, path) : rc;
 }
 
 int weft_config_schema(struct weft_control *control, const char *ns, enum weft_config_read how, uint64_t deadline_ns,

@@ -28,6 +28,7 @@ struct offer {
 	unsigned int door_index;
 	unsigned int rank; /* 0: there is no offer; then one that is shunned, is not current, one that is, the leader */
 	uint64_t group;
+	bool is_filtered;
 	char member[WEFT_NAME_MAX + 1], channel[WEFT_NAME_MAX + 1], zone[CLIENT_ZONE_MAX + 1];
 	struct network_offer network;
 };
@@ -209,7 +210,9 @@ struct weft_control {
 	struct doors doors;
 	char wanted[WEFT_NAME_MAX + 1], zone[CLIENT_ZONE_MAX + 1];
 	_Atomic bool has_zone;
-	char trouble[256]; /* why it has no member */
+	_Atomic bool is_filtered; /* as the last Welcome said; relaxed: it only words errors */
+	char denial[512];         /* the member's words for its last WEFT_EACCES */
+	char trouble[256];        /* why it has no member */
 
 	struct weft_poller poller;
 	struct weft_timer tick;

@@ -4,6 +4,8 @@
  */
 #include "client/control_private.h"
 
+#include <stdatomic.h>
+
 int weft__control_check(const struct weft_control *control)
 {
 	if (weft_worker_forked(control->worker))
@@ -15,6 +17,12 @@ int weft__control_check(const struct weft_control *control)
 	if (control->closing)
 		return weft__control_explain(control, -WEFT_ECLOSED);
 	return control->stranded ? weft__control_explain(control, -WEFT_EUNREACHABLE) : 0;
+}
+
+const char *weft__client_missing_hint(const struct weft_control *control)
+{
+	return atomic_load_explicit(&control->is_filtered, memory_order_relaxed) ? ", or the member's rules hide it"
+										 : "";
 }
 
 static int explain_timeout(const struct weft_control *control)
@@ -62,6 +70,8 @@ int weft__control_explain(const struct weft_control *control, int status)
 		return weft_set_error(status, "member \"%s\" takes no more watched prefixes, or sessions: close some",
 				      member);
 	case WEFT_EACCES:
+		if (*control->denial)
+			return weft_set_error(status, "%s", control->denial);
 		return weft_set_error(status, "only root and the user of member \"%s\" may do that", member);
 	default:
 		return weft_set_error(status, "member \"%s\": %s", member, weft_error_text(status));

@@ -117,12 +117,12 @@ static int look_at_all(struct view_read *read, void *user)
 	return 0;
 }
 
-static int not_found(const struct registry_query *search)
+static int not_found(const struct weft_control *control, const struct registry_query *search)
 {
 	const char *name = name_text(&search->name);
 
 	if (!search->candidates.roster.count)
-		return weft_set_error(WEFT_ENOENT, "%s is not registered", name);
+		return weft_set_error(WEFT_ENOENT, "%s is not registered%s", name, weft__client_missing_hint(control));
 	return weft_set_error(WEFT_ENOENT, "no instance of %s (it has %u) is available%s: see `weft registry ls %s`",
 			      name, search->candidates.roster.count,
 			      search->candidates.accepts ? " with these capabilities and tags" : "", name);
@@ -145,7 +145,7 @@ int weft_registry_pick(struct weft_control *control, const char *name, const str
 							   zone_number(weft__client_zone(control))};
 	search.picker = picker;
 	rc = weft__client_read(control, search.filter->allow_stale, look_for_one, &search);
-	return rc == -WEFT_ENOENT ? not_found(&search) : rc;
+	return rc == -WEFT_ENOENT ? not_found(control, &search) : rc;
 }
 
 int weft_registry_lookup(struct weft_control *control, const char *name, const struct weft_filter *filter,
@@ -170,10 +170,12 @@ int weft_registry_count(struct weft_control *control, const char *name, const st
 	return rc;
 }
 
-/* That it has come has woken the worker, which is all that it is for. */
+/* A change has woken the worker, which is all that it is for. */
 static void wake(int status, const Pb__Change *change, bool more, const struct client_watcher *watcher)
 {
-	(void)status, (void)change, (void)more, (void)watcher;
+	(void)change, (void)more;
+	if (status == -WEFT_EACCES)
+		weft__client_wait_end(status, watcher->user);
 }
 
 int weft_registry_wait(struct weft_control *control, const char *name, const struct weft_filter *filter,
@@ -190,12 +192,14 @@ int weft_registry_wait(struct weft_control *control, const char *name, const str
 	if (rc == 0)
 		rc = weft__name_parse_scope(&parsed, name, &prefix);
 	if (rc == 0)
-		rc = weft__client_watch(control, prefix, 0, (struct client_watcher){.tell = wake}, &watch);
+		rc = weft__client_watch(control, prefix, 0, (struct client_watcher){.tell = wake, .user = &wait},
+					&watch);
 	if (rc < 0)
 		return rc;
 	weft_error_scope_begin(&scope);
 	do
-		rc = weft_registry_lookup(control, name, filter, &instance);
+		rc = wait.over ? weft__client_wait(control, &wait)
+			       : weft_registry_lookup(control, name, filter, &instance);
 	while (registry_waits_on(control, deadline_ns, &rc));
 	weft__client_watch_close(&watch);
 	if (rc == 0 && out)

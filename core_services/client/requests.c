@@ -88,22 +88,36 @@ static void on_synced(int status, const Pb__Result *result, const struct client_
 	((weft_control_done_fn *)then->callback)(status, then->user);
 }
 
-int weft_control_sync_async(struct weft_control *control, uint64_t deadline_ns, weft_control_done_fn *done, void *user)
+static int start_sync(struct weft_control *control, struct key key, uint64_t deadline_ns, weft_control_done_fn *done,
+		      void *user)
 {
 	uint8_t *body;
+	int rc = weft__call_start(control, FRAME_BARRIER, key.len_bytes, deadline_ns, on_result,
+				  (struct client_then){on_synced, (void (*)(void))done, user}, &body);
 
-	return weft__call_start(control, FRAME_BARRIER, 0, deadline_ns, on_result,
-				(struct client_then){on_synced, (void (*)(void))done, user}, &body);
+	if (rc == 0)
+		memcpy(body, key.data, key.len_bytes);
+	return rc;
 }
 
-int weft_control_sync(struct weft_control *control, uint64_t deadline_ns)
+int weft_control_sync_async(struct weft_control *control, uint64_t deadline_ns, weft_control_done_fn *done, void *user)
+{
+	return start_sync(control, KEY_EMPTY, deadline_ns, done, user);
+}
+
+int weft__client_sync_for(struct weft_control *control, struct key key, uint64_t deadline_ns)
 {
 	struct client_wait wait;
 	int rc = weft__client_wait_begin(control, &wait);
 
 	if (rc == 0)
-		rc = weft_control_sync_async(control, deadline_ns, weft__client_wait_end, &wait);
+		rc = start_sync(control, key, deadline_ns, weft__client_wait_end, &wait);
 	return rc < 0 ? rc : weft__client_wait(control, &wait);
+}
+
+int weft_control_sync(struct weft_control *control, uint64_t deadline_ns)
+{
+	return weft__client_sync_for(control, KEY_EMPTY, deadline_ns);
 }
 
 struct question {

@@ -94,6 +94,7 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 	if (control->line && (!welcome->current || is_shunned(control, out->door_index)))
 		return false;
 	out->group = welcome->group;
+	out->is_filtered = welcome->is_filtered;
 	out->rank = welcome->current ? RANK_CURRENT : RANK_STALE;
 	if (*control->wanted || (welcome->current && welcome->leads))
 		out->rank = RANK_BEST;

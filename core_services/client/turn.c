@@ -22,6 +22,8 @@ void weft__control_tell(struct weft_control *control, enum weft_control_event ev
 
 static int handle(struct weft_control *control, const struct frame *frame, const uint8_t *body)
 {
+	if (frame->code == WEFT_EACCES)
+		snprintf(control->denial, sizeof control->denial, "%.*s", (int)frame->len_bytes, (const char *)body);
 	switch (frame->kind) {
 	case FRAME_ANSWER:
 		weft__calls_answered(control, frame, body);
@@ -91,6 +93,7 @@ static void go_to(struct weft_control *control, const struct offer *offer)
 	}
 	snprintf(control->trouble, sizeof control->trouble, "member \"%s\" does not answer", offer->member);
 	control->group = offer->group;
+	atomic_store_explicit(&control->is_filtered, offer->is_filtered, memory_order_relaxed);
 	weft__network_offered(control, offer->member, &offer->network);
 	/* One that has not joined has nothing to read, and may join any group. It sends us away when it does. */
 	if (offer->group)

@@ -29,4 +29,9 @@ void weft__front_replaced(struct front *front);
 /* weft__replica_leads or weft__replica_is_current may say something else now. */
 void weft__front_changed(struct front *front);
 
+/* As weft_member_reauthorize. */
+void weft__front_reauthorize(struct front *front);
+/* Whether the leader may accept the payload that another member proposes. front may be NULL. -WEFT_EACCES, -WEFT_ESTALE. */
+int weft__front_authorize_forwarded(struct front *front, const void *data, size_t len_bytes);
+
 #endif

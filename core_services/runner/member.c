@@ -139,6 +139,11 @@ int weft_member_set_policy(struct weft_member *member, const struct weft_member_
 	return 0;
 }
 
+void weft_member_reauthorize(struct weft_member *member)
+{
+	weft__front_reauthorize(member->replica.front);
+}
+
 void weft_member_drain(struct weft_member *member)
 {
 	struct replica *replica = &member->replica;

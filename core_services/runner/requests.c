@@ -82,7 +82,7 @@ int weft__requests_check(const void *command, size_t len_bytes, void *user)
 			 replica->self.name);
 		replica->has_refused_newer = true;
 	}
-	return rc;
+	return rc ?: weft__front_authorize_forwarded(replica->front, command, len_bytes);
 }
 
 /* A disk that is not well says nothing of what a commit takes. Much at once fills writes without waiting. */

@@ -10,6 +10,13 @@ static struct trie keys_of(struct store *store, struct owner *owner)
 	return (struct trie){&store->heap, &owner->root};
 }
 
+const struct version *weft__store_next_owned(const struct store *store, uint64_t id, struct key after)
+{
+	struct owner *owner = weft__table_find(&store->owners, id);
+
+	return owner ? weft__trie_next((struct trie){store->trie.heap, &owner->root}, KEY_EMPTY, after, false) : NULL;
+}
+
 int weft__owner_follow(struct store *store, const struct version *version)
 {
 	struct owner *from = store_owner(store, store_older(store, version)), *to = store_owner(store, version);

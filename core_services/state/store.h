@@ -23,6 +23,9 @@ const struct version *weft__store_get(const struct store *store, struct key key,
 /* The first key that there is now which begins with prefix and is greater than `after`, which may be KEY_EMPTY. */
 const struct version *weft__store_next(const struct store *store, struct key prefix, struct key after);
 
+/* The same among the keys of a lease or session. */
+const struct version *weft__store_next_owned(const struct store *store, uint64_t id, struct key after);
+
 struct store_cursor {
 	struct key prefix, after;
 	uint64_t revision;

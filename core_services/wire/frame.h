@@ -18,7 +18,7 @@
 enum frame_kind {
 	/* From the process. These are calls, with numbers of its choice; FRAME_ANSWER brings a code, or what stands here. */
 	FRAME_COMMAND = 1, /* Command; Result */
-	FRAME_BARRIER,     /* nothing; Result, for its revision */
+	FRAME_BARRIER,     /* nothing, or a key that it is about to read; Result, for its revision */
 	FRAME_ADMIN,       /* Admin; its answer */
 	FRAME_SCAN,        /* Scan; Page */
 	FRAME_USAGE,       /* nothing; Usage */
@@ -40,7 +40,7 @@ enum frame_kind {
 /* Both ends are on one machine, and have its byte order. The body follows; nothing is aligned. */
 struct frame {
 	uint16_t kind;
-	uint16_t code; /* 0, or a WEFT_E... */
+	uint16_t code; /* 0, or a WEFT_E...; with WEFT_EACCES the body may say why */
 	uint32_t len_bytes;
 	uint64_t number;
 };

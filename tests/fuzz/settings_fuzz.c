@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Any text as the file of weftd, and what it sets as its options: they are refused with a sentence that begins with the file,
- * or are within their limits.
+ * or are within their limits. The same text is also tried as access rules.
  */
 #include "fuzz.h"
+#include "rules.h"
 #include "setup.h"
 
 #include <string.h>
@@ -25,6 +26,20 @@ static void set_up(const struct settings *settings)
 		setup_fini(&setup);
 }
 
+static void try_as_rules(const char *text, size_t len_bytes)
+{
+	struct weft_access_request read = {.name = "a.b"}, write = {.name = "a.b", .is_write = true};
+	struct weft_value *rules;
+
+	if (rules_parse("file", text, len_bytes, &rules) < 0)
+		return;
+	for (; read.resource <= WEFT_RESOURCE_CACHE; write.resource = ++read.resource)
+		WEFT_ASSERT(rules_allow_user(rules, 1, &read) >= rules_allow_user(rules, 1, &write) &&
+			    rules_allow_certificate(rules, "h1", &read) >=
+				    rules_allow_certificate(rules, "h1", &write));
+	weft_value_free(&rules);
+}
+
 void fuzz_text(const char *text, size_t len_bytes)
 {
 	struct settings *settings = NULL;
@@ -35,4 +50,5 @@ void fuzz_text(const char *text, size_t len_bytes)
 	else
 		WEFT_ASSERT(strncmp(weft_last_error(), "file", 4) == 0);
 	settings_free(&settings);
+	try_as_rules(text, len_bytes);
 }

@@ -9,6 +9,7 @@
 #ifndef WEFT_MEMBER_H
 #define WEFT_MEMBER_H
 
+#include <weft/access.h>
 #include <weft/node.h>
 
 WEFT_BEGIN_DECLS
@@ -71,6 +72,10 @@ struct weft_member_opts {
 	uint64_t drain_timeout_ns; /* the longest that weft_member_drain takes; 1 ms to 1 h; default 3 s */
 	/* With WEFT_MEMBER_AUTO, a new member becomes a mirror if Raft already has this many. 0 (never) to 128; default 16 */
 	unsigned int mirror_threshold;
+	/* Asked before a local process reads or changes anything, and on the leader before it accepts another member's change.
+	 * Root and the member's own user can always read. Default: all is allowed */
+	weft_authorize_fn *authorize;
+	void *authorize_user; /* kept */
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -115,6 +120,8 @@ WEFT_API int weft_member_config_get(const struct weft_member *member, const char
 WEFT_API int weft_member_seed(struct weft_member *member, const char *seed);
 /* Copies. -WEFT_EINVAL. Thread: owner. */
 WEFT_API int weft_member_set_policy(struct weft_member *member, const struct weft_member_policy *policy);
+/* Call it when the answers of `authorize` change. Other users' processes reconnect, and keep their sessions. Thread: owner. */
+WEFT_API void weft_member_reauthorize(struct weft_member *member);
 /* Hands leadership over, finishes what it has taken, and is WEFT_MEMBER_DRAINED, within drain_timeout_ns. Thread: owner. */
 WEFT_API void weft_member_drain(struct weft_member *member);
 

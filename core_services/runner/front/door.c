@@ -97,7 +97,9 @@ static void let_in(struct front *front, int fd)
 	welcome.leads = weft__replica_leads(front->replica);
 	welcome.current = weft__replica_is_current(front->replica);
 	offer_network(front, &welcome, address);
-	if (!say(front, fd, &welcome, weft__state_view_fd(front_state(front))))
+	welcome.is_filtered = guest->view != NULL;
+	if (!say(front, fd, &welcome,
+		 guest->view ? weft__filtered_view_fd(guest->view->filtered) : weft__state_view_fd(front_state(front))))
 		weft__guest_dismiss(guest);
 }
 

@@ -95,6 +95,10 @@ int weft__feed_watch(struct guest *guest, struct key prefix, uint64_t from_revis
 
 	if (prefix.len_bytes > KEY_MAX_BYTES)
 		return -WEFT_EPROTO;
+	if (weft__guest_authorize_read(guest, prefix) < 0) {
+		guest_deny(guest, FRAME_WATCHING, 0);
+		return 0;
+	}
 	rc = from_revision <= weft__store_compacted(store) ? -WEFT_ECOMPACTED : take_interest(guest, prefix);
 	guest_say(guest, FRAME_WATCHING, rc, 0);
 	if (rc < 0)
@@ -138,7 +142,8 @@ static unsigned int offer(struct guest *guest, const struct change *change)
 
 	if (guest->feed.open && guest->feed.open != revision)
 		tell_progress(guest, revision - 1);
-	if (!weft__prefixes_match(&guest->feed.prefixes, version_key(change->version), &cursor))
+	if (!weft__prefixes_match(&guest->feed.prefixes, version_key(change->version), &cursor) ||
+	    !weft__guest_sees(guest, version_key(change->version)))
 		return work_of(&cursor);
 	message = weft__front_describe(change);
 	weft__frames_put_message(&guest->outbox, (struct frame){.kind = FRAME_CHANGE, .number = revision},

@@ -41,6 +41,8 @@ static void vouch(struct front *front)
 	if (weft__replica_is_current(front->replica) && clock_gettime(CLOCK_MONOTONIC, &now) == 0)
 		until_ns = (uint64_t)now.tv_sec * 1000 * FRONT_MS + (uint64_t)now.tv_nsec + VOUCH_NS;
 	weft__state_vouch(front_state(front), until_ns);
+	front->valid_until_ns = until_ns;
+	weft__user_views_vouch(front);
 }
 
 /* Also when their Welcome is true no longer: they come again, as after a death, and so need no second way to catch up. */
@@ -101,6 +103,7 @@ static void start(struct front *front)
 {
 	weft_list_init(&front->guests);
 	weft_list_init(&front->stirred);
+	weft_list_init(&front->user_views);
 	weft_list_init(&front->sweep.orphans);
 	weft_timer_init(&front->tick, tick, front);
 	weft_timer_init(&front->memory_wait, stir_all, front);
@@ -177,6 +180,7 @@ void weft__front_close(struct front **front_ptr)
 
 void weft__front_applied(struct front *front)
 {
+	weft__user_views_update(front);
 	front->unmatched = front->interest_count > 0;
 	weft__front_check_sessions(front);
 	weft__probes_applied(&front->probes);

@@ -10,6 +10,7 @@
 #include "runner/front.h"
 #include "runner/front/probes.h"
 #include "state/command.h"
+#include "state/filtered.h"
 #include "wire/client.pb-c.h"
 #include "wire/door.h"
 #include "wire/frame.h"
@@ -40,12 +41,22 @@ struct tickets {
 	size_t len_bytes;
 };
 
+/* What the processes of one user may read. */
+struct user_view {
+	struct weft_list link;
+	struct front *front;
+	struct filtered *filtered;
+	uint32_t uid;
+	unsigned int references;
+};
+
 struct guest {
 	struct front *front;
 	struct weft_list link, in_stirred;
 	enum guest_phase phase;
 	bool ended; /* for good: its session ends with it */
 	struct ucred who;
+	struct user_view *view; /* NULL: it may read everything */
 	struct weft_fd_watch door;
 	struct weft_channel *channel;
 	struct weft_call *kept[CHUNKS_OUT_MAX]; /* requests, for the replies that they allow */
@@ -91,7 +102,8 @@ struct front {
 	uint64_t socket_inode, file_check_ns; /* with a runtime directory */
 	uint64_t complained_ns;
 
-	struct weft_list guests, stirred;
+	struct weft_list guests, stirred, user_views;
+	uint64_t valid_until_ns; /* of all views */
 	unsigned int guest_count;
 	struct tickets tickets; /* of all guests */
 	struct front_ticket *free_tickets;
@@ -137,6 +149,27 @@ static inline void guest_say(struct guest *guest, enum frame_kind kind, int stat
 int weft__front_propose(struct front *front, const Pb__Command *command, replica_done_fn *done, void *user);
 /* Logs why a process is not served; at most once a second, since processes try again. */
 void weft__front_complain(struct front *front, const struct ucred *who, const char *why);
+
+/* A frame with the last error as its body. */
+static inline void guest_deny(struct guest *guest, enum frame_kind kind, uint64_t number)
+{
+	const char *why = weft_last_error();
+
+	weft__frames_put(&guest->outbox, (struct frame){(uint16_t)kind, WEFT_EACCES, (uint32_t)strlen(why), number},
+			 why);
+	guest_stir(guest);
+}
+
+/* access.c. The first three return 0 or -WEFT_EACCES. */
+int weft__guest_authorize_read(const struct guest *guest, struct key prefix);
+int weft__guest_authorize_command(const struct guest *guest, const Pb__Command *command);
+int weft__guest_authorize_admin(const struct guest *guest, const uint8_t *body, size_t len_bytes);
+bool weft__guest_sees(const struct guest *guest, struct key key);
+/* Takes and drops a reference; *view may be NULL. */
+int weft__user_view_get(struct front *front, uint32_t uid, struct user_view **out);
+void weft__user_view_put(struct user_view **view);
+void weft__user_views_update(struct front *front);
+void weft__user_views_vouch(struct front *front);
 
 /* door.c */
 int weft__front_door_open(struct front *front);

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
+#include <unistd.h>
 #include <weft/driver.h>
 #include <weft/random.h>
 
@@ -89,6 +90,7 @@ static int open_channel(struct front *front, struct weft_channel **out)
 int weft__guest_open(struct front *front, int fd, const struct ucred *who, struct guest **out)
 {
 	struct guest *guest = calloc(1, sizeof *guest);
+	bool is_privileged = !who->uid || who->uid == geteuid();
 	int rc;
 
 	if (!guest)
@@ -99,7 +101,9 @@ int weft__guest_open(struct front *front, int fd, const struct ucred *who, struc
 	guest->inbox.max_bytes = guest->outbox.max_bytes = BOX_MAX_BYTES;
 	weft_list_init(&guest->in_stirred);
 	weft_list_init(&guest->feed.interests);
-	rc = open_channel(front, &guest->channel);
+	rc = is_privileged || !front->opts->authorize ? 0 : weft__user_view_get(front, who->uid, &guest->view);
+	if (rc == 0)
+		rc = open_channel(front, &guest->channel);
 	if (rc < 0)
 		goto free_guest;
 	rc = weft_worker_add_fd(front->worker, &guest->door);
@@ -114,6 +118,7 @@ int weft__guest_open(struct front *front, int fd, const struct ucred *who, struc
 close_channel:
 	weft_channel_close(&guest->channel);
 free_guest:
+	weft__user_view_put(&guest->view);
 	free(guest);
 	return rc;
 }
@@ -215,6 +220,7 @@ void weft__guest_dismiss(struct guest *guest)
 	weft_worker_remove_fd(front->worker, &guest->door);
 	weft_socket_hang_up(guest->door.fd);
 	weft__feed_end(guest);
+	weft__user_view_put(&guest->view);
 	weft__guest_unclaim(guest);
 	weft__frames_clear(&guest->inbox);
 	weft_list_remove(&guest->in_stirred);

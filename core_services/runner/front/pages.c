@@ -81,8 +81,9 @@ static int list_keys(const struct store *store, const Pb__Scan *scan, struct pag
 	return 0;
 }
 
-static int list_changes(const struct store *store, const Pb__Scan *scan, struct page *page)
+static int list_changes(const struct guest *guest, const Pb__Scan *scan, struct page *page)
 {
+	const struct store *store = front_store(guest->front);
 	uint64_t from = scan->from ? scan->from : weft__store_compacted(store) + 1;
 	uint64_t first = weft__history_seek(store, from) + scan->skip;
 	struct change change;
@@ -97,14 +98,16 @@ static int list_changes(const struct store *store, const Pb__Scan *scan, struct 
 			page->message.skip = (uint32_t)(at - weft__history_seek(store, change.version->revision));
 			break;
 		}
-		if (key_has_prefix(version_key(change.version), key_of(scan->prefix)))
+		if (key_has_prefix(version_key(change.version), key_of(scan->prefix)) &&
+		    weft__guest_sees(guest, version_key(change.version)))
 			add(page, &change);
 	}
 	return 0;
 }
 
-static int fill(struct front *front, const Pb__Scan *scan, struct page *page)
+static int fill(const struct guest *guest, const Pb__Scan *scan, struct page *page)
 {
+	const struct front *front = guest->front;
 	const struct store *store = front_store(front);
 	uint64_t revision = weft__store_revision(store);
 
@@ -118,7 +121,10 @@ static int fill(struct front *front, const Pb__Scan *scan, struct page *page)
 	page->message.changes = page->pointers;
 	page->message.as_of = scan->as_of ? scan->as_of : revision;
 	page->len_bytes = 0;
-	return scan->history ? list_changes(store, scan, page) : list_keys(store, scan, page);
+	/* Across namespaces, even the key at which a page ends could be a hidden one. */
+	if (guest->view && !key_namespace_prefix(key_of(scan->prefix)).len_bytes)
+		store = weft__filtered_store(guest->view->filtered);
+	return scan->history ? list_changes(guest, scan, page) : list_keys(store, scan, page);
 }
 
 int weft__guest_scan(struct guest *guest, const struct frame *frame, const uint8_t *body)
@@ -130,8 +136,10 @@ int weft__guest_scan(struct guest *guest, const struct frame *frame, const uint8
 
 	if (!scan || !page || !is_key(scan->prefix) || !is_key(scan->after))
 		return -WEFT_EPROTO;
-	rc = fill(guest->front, scan, page);
-	if (rc < 0)
+	rc = weft__guest_authorize_read(guest, key_of(scan->prefix)) ?: fill(guest, scan, page);
+	if (rc == -WEFT_EACCES)
+		guest_deny(guest, FRAME_ANSWER, frame->number);
+	else if (rc < 0)
 		guest_say(guest, FRAME_ANSWER, rc, frame->number);
 	else
 		weft__frames_put_message(&guest->outbox, (struct frame){.kind = FRAME_ANSWER, .number = frame->number},

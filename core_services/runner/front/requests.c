@@ -48,8 +48,9 @@ static int admit_command(struct guest *guest, const uint8_t *body, size_t len_by
 		return -WEFT_EEXPIRED;
 	/* The limits guard the members' memory against their guests. */
 	if (command->what_case == PB__COMMAND__WHAT_LIMITS && guest->who.uid && guest->who.uid != geteuid())
-		return -WEFT_EACCES;
-	rc = weft__command_check(command);
+		return weft_set_error(WEFT_EACCES, "only root and the user of member \"%s\" may do that",
+				      weft_node_name(guest->front->node));
+	rc = weft__command_check(command) ?: weft__guest_authorize_command(guest, command);
 	if (rc == 0 && command->what_case == PB__COMMAND__WHAT_REGISTRY &&
 	    command->registry->what == PB__REGISTRY_COMMAND__WHAT__REGISTER)
 		weft__guest_close_dead_rival(guest, command->registry->name);
@@ -62,9 +63,11 @@ static int ask_replica(struct front_ticket *ticket, const struct frame *frame, c
 	int rc;
 
 	if (frame->kind == FRAME_BARRIER)
-		return weft__replica_barrier(replica, on_barrier, ticket);
+		return weft__guest_authorize_read(ticket->guest, (struct key){(const char *)body, frame->len_bytes})
+			       ?: weft__replica_barrier(replica, on_barrier, ticket);
 	if (frame->kind == FRAME_ADMIN)
-		return weft__replica_admin(replica, body, frame->len_bytes, pass_on, ticket);
+		return weft__guest_authorize_admin(ticket->guest, body, frame->len_bytes)
+			       ?: weft__replica_admin(replica, body, frame->len_bytes, pass_on, ticket);
 	rc = admit_command(ticket->guest, body, frame->len_bytes);
 	return rc < 0 ? rc : weft__replica_propose(replica, body, frame->len_bytes, pass_on, ticket);
 }
@@ -77,7 +80,7 @@ static void call(struct guest *guest, const struct frame *frame, const uint8_t *
 	if (!ticket)
 		guest_say(guest, FRAME_ANSWER, -WEFT_EBUSY, frame->number);
 	else if ((rc = ask_replica(ticket, frame, body)) < 0)
-		pass_on(rc, NULL, 0, ticket);
+		pass_on(rc, weft_last_error(), rc == -WEFT_EACCES ? strlen(weft_last_error()) : 0, ticket);
 }
 
 static void tell_usage(struct guest *guest, uint64_t number)

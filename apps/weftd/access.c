@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "access.h"
+
+#include "cache_names.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/param.h>
+#include <unistd.h>
+#include <weft/clock.h>
+#include <weft/log.h>
+
+#define LOG_INTERVAL_NS UINT64_C(1000000000)
+#define LOG_BURST 20
+
+void access_init(struct access *access, const char *member, struct weft_value **rules)
+{
+	*access = (struct access){member, geteuid(), PTHREAD_MUTEX_INITIALIZER, .rules = *rules};
+	*rules = NULL;
+}
+
+void access_fini(struct access *access)
+{
+	weft_value_free(&access->rules);
+}
+
+bool access_replace(struct access *access, struct weft_value **rules)
+{
+	struct weft_value *old = access->rules;
+
+	pthread_mutex_lock(&access->lock);
+	access->rules = *rules;
+	pthread_mutex_unlock(&access->lock);
+	*rules = old;
+	return !weft_value_equal(old, access->rules);
+}
+
+/* With the lock. certificate NULL: the user is denied. */
+static int deny(struct access *access, const struct weft_access_request *request, const char *certificate)
+{
+	char who[WEFT_NAME_MAX + 16], what[320];
+	uint64_t now_ns;
+
+	if (request->is_filter)
+		return -WEFT_EACCES;
+	if (certificate)
+		snprintf(who, sizeof who, "certificate %s", certificate);
+	else
+		snprintf(who, sizeof who, "user %u", request->uid);
+	snprintf(what, sizeof what, "%s %s%s%s", request->is_write ? "write" : "read",
+		 rules_resource_prefix(request->resource), request->name, request->is_prefix ? ">" : "");
+	for (char *at = what; *at; at++) /* the requester has chosen the name */
+		if ((unsigned char)*at < ' ')
+			*at = '?';
+	now_ns = weft_clock_now(weft_clock_real());
+	if (access->logged_until_ns < now_ns + LOG_BURST * LOG_INTERVAL_NS) {
+		access->logged_until_ns = MAX(access->logged_until_ns, now_ns) + LOG_INTERVAL_NS;
+		weft_log(WEFT_LOG_WARN, "access", "denied %s: %s unlogged %u", who, what, access->unlogged);
+		access->unlogged = 0;
+	} else {
+		access->unlogged++;
+	}
+	return weft_set_error(WEFT_EACCES, "%s may not %s: the rules of member %s must grant it", who, what,
+			      access->member);
+}
+
+int access_authorize(const struct weft_access_request *given, void *user)
+{
+	struct weft_access_request request = *given;
+	struct access *access = user;
+	const char *certificate = request.member ?: access->member;
+	char name[WEFT_CACHE_NAME_MAX + 1];
+	int rc = 0;
+
+	/* Other hosts see a change of a cache name as one of the configuration. */
+	if (request.path && cache_name_of_key(request.name, request.path, name)) {
+		request.resource = WEFT_RESOURCE_CACHE;
+		request.name = name;
+	}
+	pthread_mutex_lock(&access->lock);
+	if (!request.member && request.uid && request.uid != access->own_uid &&
+	    !rules_allow_user(access->rules, request.uid, &request))
+		rc = deny(access, &request, NULL);
+	else if (!rules_allow_certificate(access->rules, certificate, &request))
+		rc = deny(access, &request, certificate);
+	pthread_mutex_unlock(&access->lock);
+	return rc;
+}
