@@ -24,7 +24,7 @@ endif()
 weft_link_time_optimise(weft)
 
 # libweft.so looks for driver modules beside itself, also where a parent project has chosen its directory.
-foreach(module weft_dpdk weft_ud weft_verbs)
+foreach(module weft_dpdk weft_secure weft_ud weft_verbs)
   if(TARGET ${module} AND CMAKE_LIBRARY_OUTPUT_DIRECTORY)
     set_target_properties(${module} PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${CMAKE_LIBRARY_OUTPUT_DIRECTORY}")
   endif()

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The `weft` command. It sees public headers only.
+# The `weft` command. It sees public headers only, and shares the readers of keys and certificates with drivers/secure.
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 # A folder for each command; common/ and host/ hold what several share.
 file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c)
@@ -7,6 +7,7 @@ add_executable(weft_cli ${sources})
 target_include_directories(weft_cli PRIVATE "${CMAKE_CURRENT_SOURCE_DIR}")
 set_target_properties(weft_cli PROPERTIES OUTPUT_NAME weft INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 target_compile_definitions(weft_cli PRIVATE WEFT_VERSION_TEXT="${PROJECT_VERSION}")
-target_link_libraries(weft_cli PRIVATE weft::weft weft::cache weft::control weft_floor weftd_settings PkgConfig::JANSSON m)
+target_link_libraries(weft_cli PRIVATE weft::weft weft::cache weft::control weft_floor weftd_settings PkgConfig::JANSSON m
+                      weft_secure_files)
 install(TARGETS weft_cli RUNTIME DESTINATION "${CMAKE_INSTALL_BINDIR}")
 install(FILES completion.bash DESTINATION "${CMAKE_INSTALL_DATADIR}/bash-completion/completions" RENAME weft)

@@ -40,6 +40,7 @@ _weft_verbs()
 	config) echo "get ls set cas delete txn watch history import export validate schema compact limits show" ;;
 	cache) echo "put get run ls stat rm pin name watch broadcast serve" ;;
 	registry) echo "ls lookup wait watch register drain" ;;
+	pki) echo "key init issue revoke" ;;
 	overlay) echo "status switch graph" ;;
 	raft) echo "status transfer add remove snapshot inspect recover" ;;
 	*) return 1 ;;
@@ -118,6 +119,10 @@ _weft_options()
 	status | overlay-status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
 	raft-add) echo "--role= --cluster= --member= --timeout= --json --help" ;;
 	sim) echo "--hosts= --seed= --topology= --to= --percent= --partitions= --duration= --rate= --latency= --probe-interval= --svg= --json --help" ;;
+	pki-key) echo "--application= --help" ;;
+	pki-init) echo "--days= --help" ;;
+	pki-issue) echo "--member --ca= --out= --days= --help" ;;
+	pki-revoke) echo "--ca= --help" ;;
 	raft-inspect) echo "--json --help" ;;
 	raft-recover) echo "--yes --json --help" ;;
 	*) echo "--help --version" ;;
@@ -143,6 +148,10 @@ _weft_value()
 	info--workers | info-w | doctor--workers | doctor-w) words="1 2 4 8" ;;
 	info--cores | info-c | doctor--cores | doctor-c | share--cores | share-c) words="0 0-1 package:0 core:0 numa:0" ;;
 	sim--topology | sim-t | sim--to) words="mesh hyparview client-server: static:" ;;
+	pki-key--application) _weft_files -f "$word" ;;
+	pki-*--ca | pki-issue--out) _weft_files -d "$word" ;;
+	pki-*--days) words="30 90 365 3650" ;;
+	pki-issue--member) return 1 ;; # takes no value here
 	sim--svg) _weft_files -f "$word" ;;
 	sim--[hsprdl]*) ;; # numbers
 	cache-get--output | cache-get-o) _weft_files -f "$word" ;;
@@ -177,7 +186,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share perf up status members overlay ping cache config registry raft sim help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share perf up status members overlay ping cache config registry raft sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -202,7 +211,8 @@ _weft()
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;
 		send,* | ping,*) words=$(_weft_nodes) ;;
 		share,*) words="udp: dpdk:" ;;
-		raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;
+		pki-revoke,*) _weft_files -f "$word" ;;
+		pki-init,* | raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;
 		esac
 	fi
 	[ -z "$words" ] || mapfile -t COMPREPLY < <(compgen -W "$words" -- "$word")

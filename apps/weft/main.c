@@ -33,6 +33,7 @@ static const struct command commands[] = {
 	{"ping", "measure the round trip to a member, and show the route", command_ping},
 	{"raft", "manage the cluster's members and their data directories", command_raft},
 	{"sim", "simulate an overlay of up to 16,384 hosts", command_sim},
+	{"pki", "make shared keys and certificates", command_pki},
 };
 #define COMMAND_COUNT (sizeof commands / sizeof *commands)
 #define COMMANDS_MAX 32
