@@ -4,11 +4,11 @@
  * PMI-1 as under `weft run`, or Slurm's environment), opens a node and exchanges addresses. Without a launcher the job has
  * one rank. Link with libweft-job.
  *
- * The node has one worker, which belongs to the thread that opened the job. Calls that wait turn it, so handlers of the
- * application's own channels run meanwhile. They must not call the functions that wait.
+ * The node has one worker, which belongs to the thread that opened the job; calls that wait turn it. In a job on several hosts
+ * a background thread turns it between those calls, so a rank may compute for any length of time.
  *
  * When a rank dies, the job has failed: calls that wait return -WEFT_EPEERRESET on all other ranks, and the last error names
- * the dead one. A rank may compute for any length of time between calls.
+ * the dead one.
  */
 #ifndef WEFT_JOB_H
 #define WEFT_JOB_H
@@ -66,15 +66,24 @@ WEFT_API unsigned int weft_job_host_of(const struct weft_job *job, unsigned int 
 WEFT_API const char *weft_job_host_name(const struct weft_job *job, unsigned int rank);
 /* How the job started: "pmix", "pmi1", "slurm" or "none". Gives a static string. Thread: any. */
 WEFT_API const char *weft_job_launcher(const struct weft_job *job);
-/* The rank that made the job fail, or WEFT_JOB_ANY_RANK if it has not failed. Thread: owner. */
+/* The rank that made the job fail, or WEFT_JOB_ANY_RANK if it has not failed. Thread: any. */
 WEFT_API unsigned int weft_job_failed_rank(const struct weft_job *job);
 
 /* ---- channels of the application's own ---- */
 
-/* The rank's node, for weft_channel_open, and its worker. Borrowed until close. Thread: any. */
+/*
+ * The rank's node, for weft_channel_open, and its worker. Both calls, and weft_job_sender_open, pause the background thread: the
+ * application now has the worker, and must turn it or call the job within the peer timeout. Handlers also run inside the job's
+ * calls that wait, and must not make such calls. Borrowed until close. Thread: owner.
+ */
 WEFT_API struct weft_node *weft_job_node(struct weft_job *job);
 WEFT_API struct weft_worker *weft_job_worker(struct weft_job *job);
-/* As weft_sender_open, to a rank. opts may be NULL; its addresses are ignored. Gives. Thread: owner. */
+/*
+ * Resumes the background thread, before a long computation. Until the next weft_job_worker, handlers may run on that thread, and
+ * only they may use the worker and its senders. Thread: owner.
+ */
+WEFT_API void weft_job_release_worker(struct weft_job *job);
+/* As weft_sender_open, to a rank. opts may be NULL. Gives. Thread: owner. */
 WEFT_API int weft_job_sender_open(struct weft_job *job, struct weft_channel *channel, unsigned int rank,
 				  const struct weft_sender_opts *opts, struct weft_sender **out);
 /* The rank whose node has this name, as in weft_rx.peer; WEFT_JOB_ANY_RANK if none has. Borrows peer. Thread: any. */

@@ -1,0 +1,16 @@
+# SPDX-License-Identifier: Apache-2.0
+# Parallel jobs: libweft-job.so. libpmix is loaded at run time, so only its header is needed here.
+add_library(weft_job_objects OBJECT bootstrap.c collectives.c job.c launcher.c network.c peers.c pmi1.c pmix.c progress.c
+            reduce.c slurm.c transfer.c tree.c)
+target_sources(weft_job_objects PUBLIC FILE_SET public_headers TYPE HEADERS BASE_DIRS "${PROJECT_SOURCE_DIR}/fabric/include"
+               FILES "${PROJECT_SOURCE_DIR}/fabric/include/weft/job.h")
+target_include_directories(weft_job_objects PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+target_link_libraries(weft_job_objects PUBLIC weft_fabric weft_drivers weft_numa weft_base)
+
+pkg_check_modules(PMIX QUIET pmix)
+if(PMIX_FOUND)
+  target_include_directories(weft_job_objects SYSTEM PRIVATE ${PMIX_INCLUDE_DIRS})
+  target_compile_definitions(weft_job_objects PRIVATE WEFT_HAVE_PMIX)
+else()
+  message(STATUS "weft: building libweft-job without PMIx. For it, install: libpmix-dev")
+endif()

@@ -1,0 +1,181 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Opening and closing a job, and what it knows of ranks and hosts.
+ */
+#include "job/job_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <weft/opts.h>
+#include <weft/parse.h>
+
+#define SECOND_NS UINT64_C(1000000000)
+#define FLUSH_STEP_NS (SECOND_NS / 10)
+
+void weft_job_opts_init(struct weft_job_opts *opts, size_t size)
+{
+	const struct weft_job_opts defaults = {0};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
+}
+
+static int read_timeout(uint64_t *timeout_ns)
+{
+	const char *text = weft__job_getenv("WEFT_JOB_TIMEOUT");
+
+	*timeout_ns = text ? WEFT_NEVER : 120 * SECOND_NS;
+	if (text && strcmp(text, "never") != 0 && weft_parse_duration(text, SECOND_NS, 1, WEFT_NEVER, timeout_ns) < 0)
+		return weft_set_error(WEFT_EINVAL, "WEFT_JOB_TIMEOUT: %s", weft_last_error());
+	return 0;
+}
+
+static void destroy(struct weft_job *job)
+{
+	if (job->node) {
+		/* Callbacks come while the node closes. In this state they leave the timer and the senders alone. */
+		job->state = JOB_CLOSED;
+		weft_timer_cancel(job->worker, &job->notify_timer);
+		weft_node_close(&job->node);
+	}
+	for (unsigned int rank = 0; job->peers && rank < job->size; rank++)
+		free(job->peers[rank].addresses);
+	free(job->launcher.name);
+	free(job->scratch);
+	free(job->host_begin);
+	free(job->hosts);
+	free(job->order);
+	free(job->peers);
+	free(job);
+}
+
+static int join(struct weft_job *job, const struct weft_job_opts *opts)
+{
+	int rc = weft__job_launcher_open(&job->launcher, opts->timeout_ns);
+
+	if (rc == 0)
+		rc = weft__job_bootstrap(job, opts);
+	if (rc == 0) {
+		/* It opens the links of the tree, over which the ranks then watch each other. */
+		job->deadline_ns = job->launcher.deadline_ns;
+		rc = weft_job_barrier(job);
+		job->deadline_ns = WEFT_NEVER;
+	}
+	if (job->launcher.ops->end_exchange)
+		job->launcher.ops->end_exchange(&job->launcher, rc == 0);
+	return rc < 0 ? rc : weft__job_progress_start(job);
+}
+
+int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out)
+{
+	struct weft_error_scope scope;
+	struct weft_job_opts full;
+	struct weft_job *job;
+	int rc = WEFT_OPTS_TAKE(weft_job_opts, &full, opts);
+
+	if (rc == 0 && !full.timeout_ns)
+		rc = read_timeout(&full.timeout_ns);
+	if (rc < 0)
+		return rc;
+	job = calloc(1, sizeof *job);
+	if (!job)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a job");
+	job->failed_rank = WEFT_JOB_ANY_RANK;
+	weft_timer_init(&job->notify_timer, weft__job_on_notify_timer, job);
+	weft_error_scope_begin(&scope);
+	rc = weft_error_scope_end(&scope, join(job, &full));
+	if (rc == 0) {
+		*out = job;
+		return 0;
+	}
+	/* The launcher is not told that the rank ends in good order, so it ends the other ranks. */
+	weft_error_scope_begin(&scope);
+	destroy(job);
+	weft_error_scope_end(&scope, 0);
+	return rc;
+}
+
+static int finish(struct weft_job *job)
+{
+	/* The others take the news that this rank is closing to mean that all its messages have arrived. */
+	while (job->state == JOB_RUNNING &&
+	       weft_flush(job->worker, weft_worker_renew_now(job->worker) + FLUSH_STEP_NS, NULL, 0) == -WEFT_ETIMEDOUT)
+		;
+	if (job->state == JOB_FAILED)
+		return weft__job_failure_error(job);
+	job->state = JOB_CLOSING;
+	weft__job_notify(job);
+	return weft__job_final_barrier(job);
+}
+
+int weft_job_close(struct weft_job **job)
+{
+	struct weft_error_scope scope;
+	int rc;
+
+	if (!*job)
+		return 0;
+	weft__job_progress_stop(*job);
+	rc = finish(*job);
+	weft_error_scope_begin(&scope);
+	if ((*job)->launcher.ops->finalize)
+		(*job)->launcher.ops->finalize(&(*job)->launcher);
+	destroy(*job);
+	weft_error_scope_end(&scope, 0);
+	*job = NULL;
+	return rc;
+}
+
+unsigned int weft_job_rank(const struct weft_job *job)
+{
+	return job->rank;
+}
+
+unsigned int weft_job_size(const struct weft_job *job)
+{
+	return job->size;
+}
+
+unsigned int weft_job_local_rank(const struct weft_job *job)
+{
+	const struct job_peer *self = &job->peers[job->rank];
+
+	return self->position - job->host_begin[self->host];
+}
+
+unsigned int weft_job_local_size(const struct weft_job *job)
+{
+	unsigned int host = job->peers[job->rank].host;
+
+	return job->host_begin[host + 1] - job->host_begin[host];
+}
+
+unsigned int weft_job_host_count(const struct weft_job *job)
+{
+	return job->host_count;
+}
+
+unsigned int weft_job_host_of(const struct weft_job *job, unsigned int rank)
+{
+	return rank < job->size ? job->peers[rank].host : UINT32_MAX;
+}
+
+const char *weft_job_host_name(const struct weft_job *job, unsigned int rank)
+{
+	return rank < job->size ? job->hosts[job->peers[rank].host].name : NULL;
+}
+
+const char *weft_job_launcher(const struct weft_job *job)
+{
+	return job->launcher.ops->name;
+}
+
+unsigned int weft_job_failed_rank(const struct weft_job *job)
+{
+	return __atomic_load_n(&job->failed_rank, __ATOMIC_RELAXED);
+}
+
+struct weft_node *weft_job_node(struct weft_job *job)
+{
+	weft_job_worker(job);
+	return job->node;
+}

@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Senders to other ranks, and the news that a rank is closing or has failed. Two ranks that talk watch each other over the
+ * control channel. A failure is flooded over those links, which include the tree of the collectives and so reach every rank.
+ */
+#include "job/job_private.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define NOTIFY_RETRY_NS UINT64_C(1000000)
+#define ANNOUNCE_NS UINT64_C(1000000000)
+
+/* A control message is only a header. Its tag is a job_state; a failure has its job_failure << 32 | rank as the immediate. */
+
+static unsigned int rank_of(const struct job_peer *peer)
+{
+	return (unsigned int)(peer - peer->job->peers);
+}
+
+/* False if it has to be tried again. */
+static bool notify_peer(struct job_peer *peer)
+{
+	const struct weft_job *job = peer->job;
+	const struct weft_send_opts how = {.size = sizeof how,
+					   .has_header = true,
+					   .tag = job->state,
+					   .immediate = (uint64_t)job->failure << 32 | job->failed_rank};
+
+	if (!peer->senders[JOB_CONTROL] || peer->notified == job->state)
+		return true;
+	if (weft_send_with(peer->senders[JOB_CONTROL], NULL, 0, &how) == -WEFT_EAGAIN)
+		return false;
+	peer->notified = job->state;
+	return true;
+}
+
+void weft__job_notify(struct weft_job *job)
+{
+	bool done = true;
+
+	for (unsigned int rank = 0; rank < job->size; rank++)
+		done &= notify_peer(&job->peers[rank]);
+	if (done)
+		weft_timer_cancel(job->worker, &job->notify_timer);
+	else
+		weft_timer_set(job->worker, &job->notify_timer, weft_worker_now(job->worker) + NOTIFY_RETRY_NS);
+}
+
+void weft__job_on_notify_timer(struct weft_timer *timer, void *user)
+{
+	(void)timer;
+	weft__job_notify(user);
+}
+
+void weft__job_fail(struct weft_job *job, enum job_failure failure, unsigned int rank)
+{
+	if (job->state == JOB_FAILED || job->state == JOB_CLOSED)
+		return;
+	job->state = JOB_FAILED;
+	job->failure = failure;
+	__atomic_store_n(&job->failed_rank, rank, __ATOMIC_RELAXED);
+	weft__job_notify(job);
+}
+
+static void announce(struct weft_job *job)
+{
+	uint64_t deadline_ns = weft_worker_renew_now(job->worker) + ANNOUNCE_NS;
+
+	job->failure_announced = true;
+	if (job->launcher.ops->report_failure)
+		job->launcher.ops->report_failure(&job->launcher, job->failed_rank);
+	while (weft_timer_is_set(&job->notify_timer) && weft_worker_now(job->worker) < deadline_ns)
+		weft_worker_turn(job->worker, deadline_ns);
+	/* It returns early for what was lost with the failed rank. */
+	if (weft_flush(job->worker, deadline_ns, NULL, 0) < 0)
+		(void)weft_flush(job->worker, deadline_ns, NULL, 0);
+}
+
+int weft__job_failure_error(struct weft_job *job)
+{
+	static const char *const texts[JOB_FAILURE_COUNT] = {
+		[JOB_RANK_DIED] = "died, lost its network, or exited without weft_job_close",
+		[JOB_RANK_UNREACHABLE] = "cannot be reached: it has exited, or WEFT_JOB_NETWORK must name another "
+					 "interface, or a firewall is in the way",
+		[JOB_CALLS_DIFFER] = "called a different collective than another rank: all must make the same calls, "
+				     "with the same lengths, before weft_job_close",
+		[JOB_RANK_GAVE_UP] = "could not go on: see its output",
+	};
+
+	if (!job->failure_announced)
+		announce(job);
+	return weft_set_error(job->failure == JOB_CALLS_DIFFER ? WEFT_EPROTO : WEFT_EPEERRESET, "rank %u on %s %s",
+			      job->failed_rank, weft_job_host_name(job, job->failed_rank), texts[job->failure]);
+}
+
+static void on_control(struct weft_rx *rx, void *user)
+{
+	struct weft_job *job = user;
+	unsigned int from = weft_job_rank_of(job, rx->peer), failed_rank = (uint32_t)rx->immediate;
+	uint64_t failure = rx->immediate >> 32;
+
+	if (from == WEFT_JOB_ANY_RANK)
+		return;
+	if (rx->tag == JOB_CLOSING)
+		job->peers[from].closing = true;
+	else if (rx->tag == JOB_FAILED && failure < JOB_FAILURE_COUNT && failed_rank < job->size)
+		weft__job_fail(job, (enum job_failure)failure, failed_rank);
+}
+
+static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
+{
+	struct weft_job *job = user;
+	unsigned int rank = weft_job_rank_of(job, peer->name);
+
+	if (rank == WEFT_JOB_ANY_RANK || job->state == JOB_CLOSED)
+		return;
+	if (event == WEFT_PEER_CAME)
+		(void)weft__job_connect(&job->peers[rank], JOB_CONTROL); /* else the first send or receive does it */
+	else if (event == WEFT_PEER_LEFT)
+		job->peers[rank].closing = true;
+	else
+		weft__job_fail(job, JOB_RANK_DIED, rank);
+}
+
+static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	struct job_peer *peer = user;
+
+	(void)sender;
+	if (event == WEFT_SENDER_LOST && cause == -WEFT_ECLOSED)
+		peer->closing = true;
+	else if (event == WEFT_SENDER_LOST)
+		weft__job_fail(peer->job, JOB_RANK_DIED, rank_of(peer));
+	else if (event == WEFT_SENDER_FAILED && !peer->closing)
+		weft__job_fail(peer->job, JOB_RANK_UNREACHABLE, rank_of(peer));
+}
+
+static int open_sender(struct weft_job *job, struct weft_channel *channel, unsigned int rank,
+		       const struct weft_sender_opts *opts, struct weft_sender **out)
+{
+	char name[WEFT_NAME_MAX + 1];
+	int rc = 0;
+
+	snprintf(name, sizeof name, "%s%u", job->prefix, rank);
+	if (job->peers[rank].addresses)
+		rc = weft_node_set_peer(job->node, name, job->peers[rank].addresses);
+	return rc < 0 ? rc : weft_sender_open(job->worker, channel, name, opts, out);
+}
+
+int weft__job_connect(struct job_peer *peer, enum job_channel channel)
+{
+	const struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_sender_event, .user = peer};
+	struct weft_job *job = peer->job;
+	int rc = 0;
+
+	if (!peer->senders[JOB_CONTROL]) {
+		rc = open_sender(job, job->channels[JOB_CONTROL], rank_of(peer), &opts, &peer->senders[JOB_CONTROL]);
+		if (job->state != JOB_RUNNING)
+			weft__job_notify(job);
+	}
+	if (rc == 0 && !peer->senders[channel])
+		rc = open_sender(job, job->channels[channel], rank_of(peer), &opts, &peer->senders[channel]);
+	return rc;
+}
+
+int weft_job_sender_open(struct weft_job *job, struct weft_channel *channel, unsigned int rank,
+			 const struct weft_sender_opts *opts, struct weft_sender **out)
+{
+	int rc = weft__job_check_rank(job, rank);
+
+	weft_job_worker(job);
+	return rc < 0 ? rc : open_sender(job, channel, rank, opts, out);
+}
+
+unsigned int weft_job_rank_of(const struct weft_job *job, const char *peer)
+{
+	const char *digits = peer + JOB_PREFIX_BYTES - 1;
+	unsigned long rank;
+	char *end;
+
+	if (strncmp(peer, job->prefix, JOB_PREFIX_BYTES - 1) != 0 || *digits < '0' || *digits > '9')
+		return WEFT_JOB_ANY_RANK;
+	rank = strtoul(digits, &end, 10);
+	return *end || rank >= job->size ? WEFT_JOB_ANY_RANK : (unsigned int)rank;
+}
+
+int weft__job_channels_open(struct weft_job *job)
+{
+	static const char *const names[JOB_CHANNEL_COUNT] = {"weft.job.control", "weft.job.collectives",
+							     "weft.job.messages"};
+	int rc = 0;
+
+	for (unsigned int i = 0; rc == 0 && i < JOB_CHANNEL_COUNT; i++)
+		rc = weft_channel_open(job->node, names[i], NULL, &job->channels[i]);
+	if (rc < 0)
+		return rc;
+	weft_channel_handle(job->channels[JOB_CONTROL], on_control, job);
+	weft_channel_on_peer(job->channels[JOB_CONTROL], on_peer, job);
+	/* Senders get no credit before a channel's first receive, so post one that is cancelled at once. */
+	for (unsigned int i = JOB_COLLECTIVES; rc == 0 && i < JOB_CHANNEL_COUNT; i++) {
+		struct weft_op *op;
+
+		rc = weft_recv_post(job->worker, job->channels[i], NULL, 0, 0, 0, NULL, NULL, &op);
+		if (rc == 0)
+			weft_op_cancel(op);
+	}
+	return rc;
+}

@@ -1,0 +1,218 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Blocking sends and receives between ranks. A message is a series of chunks, each with the sender's rank << 32 | tag as its
+ * tag, and the message's length plus the signature as its immediate. Chunks that come before their receive wait within the
+ * sender's window, so a fast rank cannot fill a slow one's memory.
+ */
+#include "job/job_private.h"
+
+#define CHECK_NS UINT64_C(100000000)
+#define DRAIN_POLLS_MAX 4096
+
+static size_t smaller(size_t a, size_t b)
+{
+	return a < b ? a : b;
+}
+
+/* 0 also when the rest has to wait. */
+static int send_chunks(struct job_transfer *transfer)
+{
+	struct weft_job *job = transfer->job;
+	struct job_peer *peer = &job->peers[transfer->to];
+	const struct weft_send_opts how = {.size = sizeof how,
+					   .has_header = true,
+					   .tag = (uint64_t)job->rank << 32 | transfer->tag,
+					   .immediate = transfer->len_bytes + transfer->signature};
+	int rc = WEFT_LIKELY(peer->senders[transfer->channel]) ? 0 : weft__job_connect(peer, transfer->channel);
+
+	while (rc == 0 && transfer->sending) {
+		size_t offset = transfer->sent_bytes, len = smaller(transfer->len_bytes - offset, JOB_CHUNK_BYTES);
+
+		rc = weft_send_with(peer->senders[transfer->channel],
+				    len ? (const char *)transfer->data + offset : NULL, len, &how);
+		if (rc == 0) {
+			transfer->sent_bytes += len;
+			transfer->sending = transfer->sent_bytes < transfer->len_bytes;
+		} else if (rc == -WEFT_EAGAIN || weft_sender_status(peer->senders[transfer->channel]) < 0) {
+			return 0; /* the sender's next event says what became of the peer */
+		}
+	}
+	return rc == -WEFT_EAGAIN ? 0 : rc;
+}
+
+static int post_receive(struct job_transfer *transfer);
+
+static void on_chunk(struct weft_op *op, int status, const struct weft_received *chunk, void *user)
+{
+	struct job_transfer *transfer = user;
+	struct weft_job *job = transfer->job;
+	uint64_t from = chunk->tag >> 32;
+
+	(void)op;
+	transfer->op = NULL;
+	if ((status < 0 && status != -WEFT_ETRUNCATED) || !transfer->receiving || from >= job->size)
+		return;
+	transfer->from = (unsigned int)from;
+	transfer->message_bytes = chunk->immediate - transfer->signature;
+	transfer->received_bytes += chunk->len_bytes;
+	if (transfer->channel == JOB_COLLECTIVES && transfer->message_bytes != transfer->size_bytes)
+		weft__job_fail(job, JOB_CALLS_DIFFER, transfer->from);
+	else if (transfer->received_bytes >= transfer->message_bytes)
+		transfer->receiving = false;
+	else
+		(void)post_receive(transfer); /* in time for the next chunk; step reports an error */
+}
+
+static int post_receive(struct job_transfer *transfer)
+{
+	struct weft_job *job = transfer->job;
+	size_t offset = smaller(transfer->received_bytes, transfer->size_bytes), room = transfer->size_bytes - offset;
+	bool any = transfer->from == WEFT_JOB_ANY_RANK;
+	int rc = 0;
+
+	if (WEFT_UNLIKELY(!any && !job->peers[transfer->from].senders[JOB_CONTROL]))
+		rc = weft__job_connect(&job->peers[transfer->from], JOB_CONTROL);
+	if (rc < 0)
+		return rc == -WEFT_EAGAIN ? 0 : rc;
+	return weft_recv_post(job->worker, job->channels[transfer->channel],
+			      room ? (char *)transfer->buffer + offset : NULL, room,
+			      (uint64_t)transfer->from << 32 | transfer->tag, any ? UINT32_MAX : UINT64_MAX, on_chunk,
+			      transfer, &transfer->op);
+}
+
+static int step(struct job_transfer *transfer)
+{
+	int rc = transfer->sending ? send_chunks(transfer) : 0;
+
+	return rc == 0 && transfer->receiving && !transfer->op ? post_receive(transfer) : rc;
+}
+
+/* A closing rank that the transfer waits for, or WEFT_JOB_ANY_RANK. */
+static unsigned int closing_rank(const struct job_transfer *transfer)
+{
+	const struct job_peer *peers = transfer->job->peers;
+
+	if (transfer->sending && peers[transfer->to].closing)
+		return transfer->to;
+	if (transfer->receiving && transfer->from != WEFT_JOB_ANY_RANK && peers[transfer->from].closing)
+		return transfer->from;
+	return WEFT_JOB_ANY_RANK;
+}
+
+/* Ends a wait that can never succeed. */
+static __attribute__((cold)) int check(struct job_transfer *transfer)
+{
+	struct weft_job *job = transfer->job;
+	unsigned int rank = closing_rank(transfer);
+
+	job->check_ns = weft_worker_now(job->worker) + CHECK_NS;
+	if (weft_worker_now(job->worker) >= job->deadline_ns)
+		return weft__job_timed_out(&job->launcher);
+	if (rank == WEFT_JOB_ANY_RANK || job->state != JOB_RUNNING)
+		return 0;
+	/* Its last messages have arrived, but may not have been delivered yet. */
+	for (unsigned int i = 0; i < DRAIN_POLLS_MAX && weft_worker_poll(job->worker); i++)
+		;
+	if (step(transfer) < 0 || closing_rank(transfer) != rank)
+		return 0;
+	if (transfer->channel == JOB_COLLECTIVES) {
+		weft__job_fail(job, JOB_CALLS_DIFFER, rank);
+		return 0;
+	}
+	return weft_set_error(WEFT_ECLOSED, "rank %u on %s has called weft_job_close, while rank %u waits for it", rank,
+			      weft_job_host_name(job, rank), job->rank);
+}
+
+static __attribute__((cold)) int abandon(struct job_transfer *transfer, int rc)
+{
+	struct weft_job *job = transfer->job;
+	bool is_partial = (transfer->sending && transfer->sent_bytes && !job->peers[transfer->to].closing) ||
+			  (transfer->receiving && transfer->received_bytes);
+	struct weft_error_scope scope;
+
+	weft_error_scope_begin(&scope);
+	transfer->receiving = false;
+	if (transfer->op)
+		weft_op_cancel(transfer->op);
+	while (transfer->op)
+		weft_worker_poll(job->worker);
+	/* The others would wait for ever, or take the next message for the rest of this one. */
+	if (rc < 0 && (is_partial || transfer->channel == JOB_COLLECTIVES)) {
+		weft__job_fail(job, JOB_RANK_GAVE_UP, job->rank);
+		(void)weft__job_failure_error(job);
+	}
+	weft_error_scope_end(&scope, 0);
+	return rc < 0 ? rc : weft__job_failure_error(job);
+}
+
+int weft__job_transfer(struct weft_job *job, struct job_transfer *transfer)
+{
+	transfer->job = job;
+	for (;;) {
+		int rc = step(transfer);
+
+		if (rc == 0 && (transfer->sending || transfer->receiving) && job->state != JOB_FAILED) {
+			weft_worker_turn(job->worker, job->check_ns);
+			if (WEFT_UNLIKELY(weft_worker_now(job->worker) >= job->check_ns))
+				rc = check(transfer);
+		}
+		if (rc == 0 && !transfer->sending && !transfer->receiving)
+			return 0;
+		if (WEFT_UNLIKELY(rc < 0 || job->state == JOB_FAILED))
+			return abandon(transfer, rc);
+	}
+}
+
+static int transfer_message(struct weft_job *job, struct job_transfer *transfer, struct weft_job_status *status)
+{
+	int rc = transfer->sending ? weft__job_check_rank(job, transfer->to) : 0;
+
+	if (rc == 0 && transfer->receiving && transfer->from != WEFT_JOB_ANY_RANK)
+		rc = weft__job_check_rank(job, transfer->from);
+	if (rc == 0 && ((transfer->len_bytes && !transfer->data) || (transfer->size_bytes && !transfer->buffer)))
+		rc = weft_set_error(WEFT_EINVAL, "a message's buffer is NULL, but its length is not 0");
+	if (rc == 0)
+		rc = weft__job_enter(job);
+	if (rc < 0)
+		return rc;
+	transfer->channel = JOB_MESSAGES;
+	rc = weft__job_leave(job, weft__job_transfer(job, transfer));
+	if (rc == 0 && transfer->message_bytes > transfer->size_bytes)
+		return weft_set_error(WEFT_ETRUNCATED, "rank %u sent %zu bytes, but the buffer has room for %zu",
+				      transfer->from, transfer->message_bytes, transfer->size_bytes);
+	if (rc == 0 && status)
+		*status = (struct weft_job_status){.rank = transfer->from, .len_bytes = transfer->message_bytes};
+	return rc;
+}
+
+int weft_job_send(struct weft_job *job, unsigned int rank, uint32_t tag, const void *data, size_t len_bytes)
+{
+	struct job_transfer transfer = {.tag = tag, .sending = true, .to = rank, .data = data, .len_bytes = len_bytes};
+
+	return transfer_message(job, &transfer, NULL);
+}
+
+int weft_job_recv(struct weft_job *job, unsigned int rank, uint32_t tag, void *buffer, size_t size_bytes,
+		  struct weft_job_status *status)
+{
+	struct job_transfer transfer = {
+		.tag = tag, .receiving = true, .from = rank, .buffer = buffer, .size_bytes = size_bytes};
+
+	return transfer_message(job, &transfer, status);
+}
+
+int weft_job_sendrecv(struct weft_job *job, uint32_t tag, unsigned int to, const void *data, size_t len_bytes,
+		      unsigned int from, void *buffer, size_t size_bytes, struct weft_job_status *status)
+{
+	struct job_transfer transfer = {.tag = tag,
+					.sending = true,
+					.to = to,
+					.data = data,
+					.len_bytes = len_bytes,
+					.receiving = true,
+					.from = from,
+					.buffer = buffer,
+					.size_bytes = size_bytes};
+
+	return transfer_message(job, &transfer, status);
+}
