@@ -7,6 +7,7 @@
 #include <weft/errors.h>
 
 #ifdef WEFT_HAVE_IPSEC_MB
+#define LINUX /* without it, the header does not align its structs as the library needs */
 #include <intel-ipsec-mb.h>
 #endif
 
