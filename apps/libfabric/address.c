@@ -1,0 +1,267 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Endpoint addresses, and the choice of the networks that an endpoint listens on.
+ */
+#include "provider.h"
+
+#include <arpa/inet.h>
+#include <ifaddrs.h>
+#include <inttypes.h>
+#include <net/if.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <weft/hash.h>
+
+#define MAGIC 0x3169662d74666577 /* "weft-fi1" */
+
+_Static_assert(sizeof(struct wfi_address) == FI_NAME_MAX, "no padding, and no longer than applications expect");
+
+static const char *const drivers[] = {NULL, "udp", "dpdk", "ud", "verbs", "member"};
+#define DRIVER_COUNT (sizeof drivers / sizeof *drivers)
+
+static uint16_t driver_of(const char *name, size_t len)
+{
+	for (uint16_t i = 1; i < DRIVER_COUNT; i++)
+		if (strlen(drivers[i]) == len && !memcmp(drivers[i], name, len))
+			return i;
+	return 0;
+}
+
+bool wfi_address_is_valid(const struct wfi_address *address)
+{
+	for (unsigned int i = 0; i < WFI_NETWORKS_MAX; i++)
+		if (address->networks[i].driver >= DRIVER_COUNT)
+			return false;
+	return address->magic == MAGIC;
+}
+
+void wfi_name_of_id(uint64_t id, char name[WEFT_NAME_MAX])
+{
+	snprintf(name, WEFT_NAME_MAX, "fi-%016" PRIx64, id);
+}
+
+uint64_t wfi_id_of_name(const char *name)
+{
+	if (strncmp(name, "fi-", 3) != 0 || strlen(name) != 19 || strspn(name + 3, "0123456789abcdef") != 16)
+		return 0;
+	return strtoull(name + 3, NULL, 16);
+}
+
+/* Shared memory reaches as far as abstract sockets do: one network namespace of one running kernel. */
+static uint64_t this_host(void)
+{
+	FILE *file = fopen("/proc/sys/kernel/random/boot_id", "re");
+	char text[256] = "";
+	struct stat net = {0};
+
+	if (!file || !fgets(text, sizeof text, file))
+		gethostname(text, sizeof text - 1);
+	if (file)
+		fclose(file);
+	stat("/proc/self/ns/net", &net);
+	return (weft_hash_string(text) ^ net.st_ino << 1) | 1;
+}
+
+/* ---- IP addresses ---- */
+
+static bool ip_of(const struct sockaddr *from, struct in6_addr *out)
+{
+	if (from && from->sa_family == AF_INET) {
+		*out = (struct in6_addr){.s6_addr = {[10] = 0xff, [11] = 0xff}};
+		memcpy(out->s6_addr + 12, &((const struct sockaddr_in *)from)->sin_addr, 4);
+		return true;
+	}
+	if (!from || from->sa_family != AF_INET6)
+		return false;
+	*out = ((const struct sockaddr_in6 *)from)->sin6_addr;
+	return !IN6_IS_ADDR_LINKLOCAL(out);
+}
+
+static bool is_any(const struct in6_addr *ip)
+{
+	return IN6_IS_ADDR_UNSPECIFIED(ip) || (IN6_IS_ADDR_V4MAPPED(ip) && !ip->s6_addr32[3]);
+}
+
+static bool is_loopback(const struct in6_addr *ip)
+{
+	return IN6_IS_ADDR_LOOPBACK(ip) || (IN6_IS_ADDR_V4MAPPED(ip) && ip->s6_addr[12] == 127);
+}
+
+static bool lookup(const char *host, int flags, struct in6_addr *out)
+{
+	struct addrinfo hints = {.ai_flags = flags, .ai_socktype = SOCK_DGRAM}, *list;
+	bool found;
+
+	if (getaddrinfo(host, NULL, &hints, &list))
+		return false;
+	found = ip_of(list->ai_addr, out);
+	freeaddrinfo(list);
+	return found;
+}
+
+/*
+ * Finds the address of the interface FI_WEFT_IFACE, or else of the first one that is up, preferring IPv4 and taking loopback last.
+ * With `wanted`, tells instead whether any interface has that address.
+ */
+static bool find_interface(const struct in6_addr *wanted, struct in6_addr *out)
+{
+	const char *name = wanted ? NULL : wfi_param("iface");
+	struct ifaddrs *list;
+	int best = 0;
+
+	if (getifaddrs(&list) < 0)
+		return false;
+	for (const struct ifaddrs *at = list; at; at = at->ifa_next) {
+		struct in6_addr ip;
+		int score;
+
+		if (!(at->ifa_flags & IFF_UP) || !ip_of(at->ifa_addr, &ip) ||
+		    (name && strcmp(name, at->ifa_name) != 0) || (wanted && !IN6_ARE_ADDR_EQUAL(wanted, &ip)))
+			continue;
+		score = 1 + 4 * !is_loopback(&ip) + 2 * !!(at->ifa_flags & IFF_RUNNING) + IN6_IS_ADDR_V4MAPPED(&ip);
+		if (score > best) {
+			best = score;
+			*out = ip;
+		}
+	}
+	freeifaddrs(list);
+	return best > 0;
+}
+
+static int default_ip(struct in6_addr *out)
+{
+	const char *name = wfi_param("iface");
+
+	if (find_interface(NULL, out))
+		return 0;
+	return weft_set_error(WEFT_ENODEV, "interface %s is not up or has no address: check FI_WEFT_IFACE",
+			      name ? name : "lo");
+}
+
+static void append(char text[WFI_ADDRESS_TEXT], const char *separator, const struct wfi_network *network)
+{
+	bool v4 = IN6_IS_ADDR_V4MAPPED(&network->ip);
+	char ip[INET6_ADDRSTRLEN];
+	size_t len = strlen(text);
+
+	inet_ntop(v4 ? AF_INET : AF_INET6, network->ip.s6_addr + (v4 ? 12 : 0), ip, sizeof ip);
+	snprintf(text + len, WFI_ADDRESS_TEXT - len, "%s%s:%s%s%s:%u", len ? separator : "", drivers[network->driver],
+		 v4 ? "" : "[", ip, v4 ? "" : "]", network->port);
+}
+
+void wfi_address_networks(const struct wfi_address *address, char text[WFI_ADDRESS_TEXT])
+{
+	*text = 0;
+	for (unsigned int i = 0; i < WFI_NETWORKS_MAX; i++)
+		if (address->networks[i].driver)
+			append(text, "+", &address->networks[i]);
+}
+
+/* ---- from settings to addresses ---- */
+
+/* Reads a list of drivers into the networks of address. Returns how many there are, or an error. */
+static int read_drivers(const char *list, struct wfi_address *address)
+{
+	int count = 0;
+
+	if (!strcmp(list, "shm"))
+		return 0;
+	for (const char *at = list;; at++) {
+		size_t len = strcspn(at, ",");
+
+		if (count == WFI_NETWORKS_MAX || !(address->networks[count++].driver = driver_of(at, len)))
+			return weft_set_error(
+				WEFT_EINVAL,
+				"FI_WEFT_NETWORK is \"%.64s\": use shm, or one or two of udp, verbs, ud and member",
+				list);
+		at += len;
+		if (!*at)
+			return count;
+	}
+}
+
+int wfi_address_resolve(const char *node, const char *service, uint64_t flags, struct wfi_address *out)
+{
+	struct wfi_address address = {.magic = MAGIC}, configured = {0};
+	struct wfi_network *network = address.networks;
+	const char *list = wfi_param("network");
+	char text[WFI_ADDRESS_TEXT] = "", *end;
+	struct wfi_network named;
+	unsigned long port = service ? strtoul(service, &end, 10) : 0;
+
+	if (service && (*end || port > UINT16_MAX))
+		return -FI_ENODATA;
+	if (node && !lookup(node, flags & FI_NUMERICHOST ? AI_NUMERICHOST : 0, &network->ip))
+		return -FI_ENODATA;
+	network->driver = list && read_drivers(list, &configured) > 0 ? configured.networks[0].driver : 1;
+	network->port = (uint16_t)port;
+	named = *network;
+	if (is_any(&named.ip) || is_loopback(&named.ip)) {
+		address.host = this_host();
+		if (port)
+			find_interface(NULL, &named.ip);
+	} else if (flags & FI_SOURCE || find_interface(&network->ip, &named.ip)) {
+		address.host = this_host();
+	}
+	/* Both sides derive the node's name from host and port, so a client needs nothing else to find a server. */
+	named.driver = 1;
+	append(text, "", &named);
+	address.id = port ? weft_hash_string(text) | 1 : 0;
+	*out = address;
+	return 0;
+}
+
+int wfi_address_listen(const struct wfi_address *source, bool is_protected, char text[WFI_ADDRESS_TEXT])
+{
+	const char *list = wfi_param("network");
+	struct wfi_address chosen = {0};
+	struct in6_addr ip = source->networks[0].ip;
+	int count = read_drivers(list ? list : is_protected ? "udp" : "shm", &chosen);
+	int rc = count > 0 && is_any(&ip) ? default_ip(&ip) : count;
+
+	snprintf(text, WFI_ADDRESS_TEXT, "%s", count ? "" : "none");
+	for (int i = 0; rc >= 0 && i < count; i++) {
+		struct wfi_network network = {chosen.networks[i].driver, i ? 0 : source->networks[0].port, ip};
+
+		if (!strcmp(drivers[network.driver], "member"))
+			snprintf(text + strlen(text), WFI_ADDRESS_TEXT - strlen(text), "%smember:", i ? "," : "");
+		else if (!strcmp(drivers[network.driver], "dpdk"))
+			rc = weft_set_error(WEFT_EINVAL, "dpdk needs an address for each process: set WEFT_LISTEN "
+							 "instead of FI_WEFT_NETWORK, or share the NIC and use member");
+		else
+			append(text, ",", &network);
+	}
+	return rc < 0 ? rc : 0;
+}
+
+/* Reads "DRIVER:HOST:PORT", which it changes. */
+static int read_network(char *text, struct wfi_network *out)
+{
+	char *host = strchr(text, ':'), *port = strrchr(text, ':');
+
+	if (!host || host == port || !(out->driver = driver_of(text, (size_t)(host - text))))
+		return weft_set_error(WEFT_EINVAL, "the provider cannot publish the address \"%s\"", text);
+	*port = 0;
+	out->port = (uint16_t)strtoul(port + 1, NULL, 10);
+	if (*++host == '[') {
+		host++;
+		port[-1] = 0;
+	}
+	if (*host && !lookup(host, AI_NUMERICHOST, &out->ip))
+		return weft_set_error(WEFT_EINVAL, "the provider cannot publish the address %s: use a global one",
+				      host);
+	return is_any(&out->ip) ? default_ip(&out->ip) : 0;
+}
+
+int wfi_address_publish(struct wfi_address *address, const struct weft_node *node)
+{
+	char text[WFI_ADDRESS_TEXT];
+	int rc = 0;
+
+	*address = (struct wfi_address){.magic = MAGIC, .id = address->id, .host = this_host()};
+	for (unsigned int i = 0; rc == 0 && weft_node_address(node, i, text, sizeof text) == 0; i++)
+		rc = i < WFI_NETWORKS_MAX ? read_network(text, &address->networks[i])
+					  : weft_set_error(WEFT_EINVAL, "WEFT_LISTEN has more than two addresses");
+	return rc;
+}

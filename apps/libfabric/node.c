@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The weft node behind an endpoint.
+ */
+#include "provider.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/epoll.h>
+#include <weft/random.h>
+
+#define SECOND 1000000000ull
+/* Ranks of a large job start, swap and stop for longer than weft's own defaults allow. */
+#define TIMEOUT_NS (30 * SECOND)
+#define FLUSH_NS (5 * SECOND)
+
+static bool is_set(const char *variable)
+{
+	const char *value = getenv(variable);
+
+	return value && *value;
+}
+
+static int open_node(struct wfi_ep *ep)
+{
+	char name[WEFT_NAME_MAX], listen[WFI_ADDRESS_TEXT];
+	struct weft_node_opts opts;
+	int rc = ep->address.id ? 0 : weft_random_system(&ep->address.id);
+
+	weft_node_opts_init(&opts, sizeof opts);
+	wfi_name_of_id(ep->address.id, name);
+	opts.name = name;
+	opts.worker_count = 0;
+	opts.link_idle_ns = 0;
+	opts.links_max = 1 << 16;
+	opts.peers_elsewhere = true;
+	opts.peer_timeout_ns = is_set("WEFT_PEER_TIMEOUT") ? 0 : TIMEOUT_NS;
+	opts.connect_timeout_ns = is_set("WEFT_CONNECT_TIMEOUT") ? 0 : TIMEOUT_NS;
+	if (rc == 0 && !is_set("WEFT_LISTEN")) {
+		rc = wfi_address_listen(&ep->address,
+					is_set("WEFT_SECURITY") || is_set("WEFT_KEY_FILE") || is_set("WEFT_TLS_DIR"),
+					listen);
+		opts.listen = listen;
+	}
+	return rc < 0 ? rc : weft_node_open(&opts, &ep->node);
+}
+
+int wfi_node_open(struct wfi_ep *ep)
+{
+	struct weft_channel_opts opts;
+	const char *degraded;
+	int rc = open_node(ep);
+
+	weft_channel_opts_init(&opts, sizeof opts);
+	opts.max_message_bytes = WFI_CHUNK + sizeof(struct wfi_header);
+	opts.window_bytes = 1 << 20;
+	if (rc == 0)
+		rc = wfi_address_publish(&ep->address, ep->node);
+	if (rc == 0)
+		rc = weft_channel_open(ep->node, WFI_CHANNEL, &opts, &ep->channel);
+	if (rc == 0) {
+		ep->worker = weft_node_worker(ep->node, 0);
+		if (epoll_ctl(ep->domain->epoll_fd, EPOLL_CTL_ADD, weft_worker_fd(ep->worker),
+			      &(struct epoll_event){.events = EPOLLIN}) < 0)
+			rc = weft_set_error(weft_error_from_errno(errno), "epoll_ctl: %s", fi_strerror(errno));
+	}
+	if (rc < 0) {
+		WFI_WARN("cannot open an endpoint: %s", weft_last_error());
+		weft_node_close(&ep->node);
+		return -wfi_error_of(rc);
+	}
+	for (unsigned int i = 0; (degraded = weft_node_degraded(ep->node, i)); i++)
+		FI_INFO(&wfi_provider, FI_LOG_EP_CTRL, "degraded: %s\n", degraded);
+	weft_worker_take(ep->worker);
+	weft_worker_poll(ep->worker); /* the channel reaches the worker */
+	weft_list_push_back(&ep->domain->endpoints, &ep->in_domain);
+	return 0;
+}
+
+static void print_stats(struct wfi_ep *ep)
+{
+	char networks[WFI_ADDRESS_TEXT];
+	struct weft_node_stats stats;
+	unsigned int peers[2] = {0};
+
+	for (size_t i = 0; i < WFI_BUCKETS; i++)
+		for (const struct wfi_peer *peer = ep->by_id[i]; peer; peer = peer->next)
+			peers[peer->remote] += peer->connected || peer->incarnation;
+	weft_node_describe(ep->node, &stats);
+	wfi_address_networks(&ep->address, networks);
+	fprintf(stderr,
+		"weft-fi: node %s listen %s shm_peers %u network_peers %u sent_messages %" PRIu64 " sent_bytes %" PRIu64
+		" received_messages %" PRIu64 " received_bytes %" PRIu64 " single_copy_bytes %" PRIu64 "\n",
+		weft_node_name(ep->node), *networks ? networks : "none", peers[0], peers[1], stats.sent_messages,
+		stats.sent_bytes, stats.received_messages, stats.received_bytes, ep->single_copy_bytes);
+}
+
+/* Acknowledgements and injected data may still be queued, and the application takes them for sent. */
+static bool owes_something(struct wfi_ep *ep)
+{
+	WEFT_LIST_FOR_EACH(link, &ep->backlog) {
+		struct wfi_peer *peer = WEFT_CONTAINER_OF(link, struct wfi_peer, in_backlog);
+
+		if (!weft_list_empty(&peer->queues[WFI_RESPONSES]))
+			return true;
+		WEFT_LIST_FOR_EACH(at, &peer->queues[WFI_REQUESTS])
+			if (wfi_op_of(at)->flags & FI_INJECT)
+				return true;
+	}
+	return false;
+}
+
+void wfi_node_close(struct wfi_ep *ep)
+{
+	uint64_t deadline_ns = weft_worker_renew_now(ep->worker) + FLUSH_NS;
+
+	ep->closing = true;
+	while (owes_something(ep) && weft_worker_renew_now(ep->worker) < deadline_ns) {
+		weft_worker_turn(ep->worker, weft_worker_now(ep->worker) + SECOND / 1000);
+		wfi_transmit_backlog(ep);
+	}
+	if (ep->enabled && wfi_param_bool("stats", false))
+		print_stats(ep);
+	weft_list_remove(&ep->in_domain);
+	epoll_ctl(ep->domain->epoll_fd, EPOLL_CTL_DEL, weft_worker_fd(ep->worker), NULL);
+	ep->node_closing = true;
+	weft_node_close(&ep->node);
+	ep->closing = ep->node_closing = false;
+}

@@ -1,0 +1,238 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * An endpoint's peers: finding them by address or by what they send, connecting, and their end. A peer need not be in the
+ * address vector to be answered, because its link carries both directions.
+ */
+#include "provider.h"
+
+static struct wfi_peer *peer_with_id(struct wfi_ep *ep, uint64_t id)
+{
+	struct wfi_peer **bucket = &ep->by_id[(id >> 1) % WFI_BUCKETS], *peer;
+
+	for (peer = *bucket; peer; peer = peer->next)
+		if (peer->id == id)
+			return peer;
+	peer = id ? calloc(1, sizeof *peer) : NULL;
+	if (!peer)
+		return NULL;
+	peer->id = id;
+	peer->ep = ep;
+	peer->addr = FI_ADDR_NOTAVAIL;
+	for (unsigned int i = 0; i < WFI_QUEUE_COUNT; i++)
+		weft_list_init(&peer->queues[i]);
+	weft_list_init(&peer->waiting);
+	weft_list_init(&peer->in_backlog);
+	peer->next = *bucket;
+	*bucket = peer;
+	return peer;
+}
+
+void wfi_peers_free(struct wfi_ep *ep)
+{
+	for (size_t i = 0; i < WFI_BUCKETS; i++)
+		for (struct wfi_peer *peer = ep->by_id[i], *next; peer; peer = next) {
+			next = peer->next;
+			free(peer);
+		}
+	free(ep->by_addr);
+}
+
+/* ---- by address ---- */
+
+/* Only peers on other hosts get addresses: with a second path, a link would keep its messages for a failover. */
+static void locate(struct wfi_peer *peer, const struct wfi_address *address)
+{
+	struct wfi_ep *ep = peer->ep;
+	char name[WEFT_NAME_MAX], networks[WFI_ADDRESS_TEXT];
+	int rc;
+
+	peer->remote = peer->id != ep->address.id && (address->host != ep->address.host || !ep->use_shm);
+	if (!peer->remote)
+		return;
+	wfi_name_of_id(peer->id, name);
+	wfi_address_networks(address, networks);
+	if (*networks)
+		rc = weft_node_set_peer(ep->node, name, networks);
+	else
+		rc = weft_set_error(WEFT_EUNREACHABLE, "it is on another host and listens on no network: give all "
+						       "processes the variables that `weft mpi-env` prints");
+	if (rc < 0) {
+		WFI_WARN("cannot reach %s: %s", name, weft_last_error());
+		peer->error = wfi_error_of(rc);
+	}
+}
+
+static __attribute__((noinline)) struct wfi_peer *resolve(struct wfi_ep *ep, fi_addr_t addr)
+{
+	const struct wfi_av *av = ep->av;
+
+	if (addr >= av->count)
+		return NULL;
+	if (addr >= ep->by_addr_count) {
+		struct wfi_peer **table = reallocarray(ep->by_addr, av->capacity, sizeof(struct wfi_peer *));
+
+		if (!table)
+			return NULL;
+		while (ep->by_addr_count < av->capacity)
+			table[ep->by_addr_count++] = NULL;
+		ep->by_addr = table;
+	}
+	ep->by_addr[addr] = peer_with_id(ep, av->table[addr].id);
+	if (ep->by_addr[addr])
+		locate(ep->by_addr[addr], &av->table[addr]);
+	return ep->by_addr[addr];
+}
+
+struct wfi_peer *wfi_peer_at(struct wfi_ep *ep, fi_addr_t addr)
+{
+	return WEFT_LIKELY(addr < ep->by_addr_count && ep->by_addr[addr]) ? ep->by_addr[addr] : resolve(ep, addr);
+}
+
+fi_addr_t wfi_peer_source(struct wfi_peer *peer)
+{
+	const struct wfi_av *av = peer->ep->av;
+
+	if (!(peer->ep->caps & FI_SOURCE))
+		return FI_ADDR_NOTAVAIL;
+	if (peer->av_version != av->version && (peer->addr >= av->count || av->table[peer->addr].id != peer->id)) {
+		peer->addr = FI_ADDR_NOTAVAIL;
+		for (size_t i = 0; i < av->count && peer->addr == FI_ADDR_NOTAVAIL; i++)
+			if (av->table[i].id == peer->id)
+				peer->addr = i;
+	}
+	peer->av_version = av->version;
+	return peer->addr;
+}
+
+/* Removing and inserting an address is how an application tries a failed peer again. */
+void wfi_peer_forget(struct wfi_ep *ep, fi_addr_t addr)
+{
+	if (addr >= ep->by_addr_count || !ep->by_addr[addr])
+		return;
+	ep->by_addr[addr]->error = 0;
+	ep->by_addr[addr]->died = false;
+	ep->by_addr[addr] = NULL;
+}
+
+/* ---- connecting and failing ---- */
+
+void wfi_peer_fail(struct wfi_peer *peer, int cause)
+{
+	struct wfi_ep *ep = peer->ep;
+	char name[WEFT_NAME_MAX];
+
+	if (ep->node_closing)
+		return;
+	/* Many programs exit without closing their endpoint, which on one host is no news unless it ends an operation. */
+	if (cause != -WEFT_ECLOSED && !peer->error && !ep->closing &&
+	    (peer->remote || (peer->sender && !peer->connected) || peer->queued || peer->outstanding)) {
+		wfi_name_of_id(peer->id, name);
+		WFI_WARN("%s %s: %s", peer->connected || peer->incarnation ? "lost" : "cannot reach", name,
+			 weft_error_text(cause));
+	}
+	peer->error = peer->error ?: wfi_error_of(cause);
+	peer->died |= cause != -WEFT_ECLOSED;
+	peer->connected = false;
+	peer->pid = 0;
+	peer->queued = 0;
+	peer->write_error = 0;
+	weft_sender_close(&peer->sender);
+	weft_list_remove(&peer->in_backlog);
+	while (!weft_list_empty(&peer->waiting))
+		wfi_op_finish(ep, wfi_op_of(peer->waiting.next), peer->error);
+	for (unsigned int i = 0; i < WFI_QUEUE_COUNT; i++)
+		while (!weft_list_empty(&peer->queues[i]))
+			wfi_op_finish(ep, wfi_op_of(peer->queues[i].next), peer->error);
+	if (!ep->closing)
+		wfi_receives_fail(peer);
+}
+
+static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	struct wfi_peer *peer = user;
+
+	(void)sender;
+	if (event == WEFT_SENDER_READY)
+		peer->connected = true;
+	else if (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED)
+		wfi_peer_fail(peer, cause ?: -WEFT_ECLOSED);
+}
+
+int wfi_peer_connect(struct wfi_peer *peer)
+{
+	struct weft_sender_opts opts;
+	char name[WEFT_NAME_MAX];
+	int rc;
+
+	if (peer->sender || peer->error)
+		return -peer->error;
+	weft_sender_opts_init(&opts, sizeof opts);
+	opts.on_event = on_sender_event;
+	opts.user = peer;
+	wfi_name_of_id(peer->id, name);
+	rc = weft_sender_open(peer->ep->worker, peer->ep->channel, name, &opts, &peer->sender);
+	if (rc == 0 || rc == -WEFT_EAGAIN)
+		return rc;
+	wfi_peer_fail(peer, rc);
+	return -peer->error;
+}
+
+/* ---- by what they send ---- */
+
+void wfi_on_peer(enum weft_peer_event event, const struct weft_peer *who, void *user)
+{
+	struct wfi_ep *ep = user;
+	struct wfi_peer *peer = peer_with_id(ep, wfi_id_of_name(who->name));
+
+	if (!peer)
+		return;
+	if (event != WEFT_PEER_CAME) {
+		if (peer->incarnation == who->incarnation)
+			wfi_peer_fail(peer, who->cause ?: -WEFT_ECLOSED);
+		return;
+	}
+	peer->incarnation = who->incarnation;
+	peer->error = 0;
+	peer->died = false;
+	peer->remote = who->uid == UINT32_MAX;
+	peer->pid = ep->use_single_copy && !peer->remote ? (pid_t)who->pid : 0;
+}
+
+static bool dispatch(struct wfi_peer *peer, const struct wfi_message *message)
+{
+	switch (message->header.type) {
+	case WFI_DATA:
+		return wfi_on_data(peer, message);
+	case WFI_CTS:
+		return wfi_on_cts(peer, message);
+	case WFI_ACK:
+		return wfi_on_ack(peer, message);
+	case WFI_WRITE:
+		wfi_on_write(peer, message);
+		return true;
+	case WFI_READ:
+		wfi_on_read(peer, message);
+		return true;
+	case WFI_ATOMIC:
+		wfi_on_atomic(peer, message);
+		return true;
+	default:
+		wfi_on_send(peer, message);
+		return true;
+	}
+}
+
+/* Takes every message at once, so that one which nobody expects never holds up those behind it. */
+void wfi_on_message(struct weft_rx *rx, void *user)
+{
+	struct wfi_ep *ep = user;
+	struct wfi_peer **cached = &ep->by_incarnation[rx->peer_incarnation % WFI_BUCKETS], *peer = *cached;
+	struct wfi_message message;
+
+	if (WEFT_UNLIKELY(!peer || peer->incarnation != rx->peer_incarnation))
+		peer = *cached = peer_with_id(ep, wfi_id_of_name(rx->peer));
+	if (!peer || ep->closing)
+		return;
+	if (!wfi_decode(rx, &message) || !dispatch(peer, &message))
+		wfi_peer_fail(peer, -WEFT_EPROTO);
+}

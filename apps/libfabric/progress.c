@@ -1,0 +1,335 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Who polls a domain's workers: the application in its calls, or the progress thread while the application computes or sleeps.
+ * Without that thread, peers on a network would take a busy process for dead.
+ *
+ * A lock would wait for the previous message's stores to reach the other core. So an application that serializes its calls only
+ * raises a flag, and the progress thread pays for the exclusion with a membarrier when it takes over.
+ */
+#include "provider.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <linux/futex.h>
+#include <linux/membarrier.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <sys/syscall.h>
+
+#define MS 1000000u
+#define SPIN_NS 50000 /* before a blocking call sleeps */
+
+#define FOR_EACH_EP(ep, domain)                                                                         \
+	for (struct wfi_ep *ep = WEFT_CONTAINER_OF((domain)->endpoints.next, struct wfi_ep, in_domain); \
+	     &(ep)->in_domain != &(domain)->endpoints;                                                  \
+	     (ep) = WEFT_CONTAINER_OF((ep)->in_domain.next, struct wfi_ep, in_domain))
+
+static uint64_t now_ns(void)
+{
+	return weft_clock_now(weft_clock_real());
+}
+
+static void take_workers(struct wfi_domain *domain)
+{
+	FOR_EACH_EP(ep, domain)
+	if (WEFT_UNLIKELY(!weft_worker_is_owner(ep->worker)))
+		weft_worker_take(ep->worker);
+}
+
+static void disarm(struct wfi_domain *domain)
+{
+	if (domain->armed)
+		FOR_EACH_EP(ep, domain)
+	weft_worker_disarm(ep->worker);
+	domain->armed = false;
+}
+
+static bool poll_endpoints(struct wfi_domain *domain)
+{
+	bool busy = false;
+
+	FOR_EACH_EP(ep, domain)
+	{
+		busy |= weft_worker_poll(ep->worker) > 0;
+		if (!weft_list_empty(&ep->backlog))
+			busy |= wfi_transmit_backlog(ep);
+		if (!weft_list_empty(&ep->copies)) {
+			wfi_copy_step(ep);
+			busy = true;
+		}
+	}
+	return busy;
+}
+
+/* ---- the application's side ---- */
+
+static __attribute__((noinline)) void enter_locked(struct wfi_domain *domain)
+{
+	atomic_fetch_add_explicit(&domain->contenders, 1, memory_order_relaxed);
+	pthread_mutex_lock(&domain->lock);
+	atomic_fetch_sub_explicit(&domain->contenders, 1, memory_order_relaxed);
+	atomic_store_explicit(&domain->background, false, memory_order_relaxed);
+	take_workers(domain);
+	disarm(domain);
+	if (domain->serialized) {
+		atomic_store_explicit(&domain->in_call, true, memory_order_relaxed);
+		pthread_mutex_unlock(&domain->lock);
+	}
+}
+
+void wfi_enter(struct wfi_domain *domain)
+{
+	if (domain->serialized) {
+		atomic_store_explicit(&domain->in_call, true, memory_order_relaxed);
+		atomic_signal_fence(memory_order_seq_cst); /* pairs with the membarrier in take_over */
+		if (WEFT_LIKELY(!atomic_load_explicit(&domain->background, memory_order_relaxed))) {
+			take_workers(domain);
+			return;
+		}
+	}
+	enter_locked(domain);
+}
+
+/* Asks the progress thread to take over without waiting for its period. */
+static void hand_over(struct wfi_domain *domain)
+{
+	eventfd_write(domain->wake_fd, 1);
+}
+
+void wfi_leave(struct wfi_domain *domain)
+{
+	bool has_sleepers = domain->sleepers;
+
+	if (domain->serialized)
+		atomic_store_explicit(&domain->in_call, false, memory_order_release); /* pairs with take_over */
+	else
+		pthread_mutex_unlock(&domain->lock);
+	if (WEFT_UNLIKELY(has_sleepers))
+		hand_over(domain);
+}
+
+void wfi_progress(struct wfi_domain *domain)
+{
+	atomic_store_explicit(&domain->polls, atomic_load_explicit(&domain->polls, memory_order_relaxed) + 1,
+			      memory_order_relaxed);
+	poll_endpoints(domain);
+}
+
+void wfi_wake(struct wfi_domain *domain)
+{
+	atomic_fetch_add_explicit(&domain->events, 1, memory_order_release); /* pairs with the load in wfi_block */
+	syscall(SYS_futex, &domain->events, FUTEX_WAKE_PRIVATE, INT_MAX, NULL, NULL, 0);
+}
+
+bool wfi_block(struct wfi_domain *domain, bool (*is_ready)(void *), void *argument, int timeout_ms)
+{
+	uint64_t start_ns = now_ns(), deadline_ns = timeout_ms < 0 ? WEFT_NEVER : start_ns + (uint64_t)timeout_ms * MS;
+
+	for (;;) {
+		uint32_t events = atomic_load_explicit(&domain->events, memory_order_acquire); /* pairs with wfi_wake */
+		uint64_t at_ns, left_ns;
+
+		if (!is_ready(argument))
+			wfi_progress(domain);
+		if (is_ready(argument))
+			return true;
+		at_ns = now_ns();
+		if (at_ns >= deadline_ns)
+			return false;
+		if (at_ns - start_ns < SPIN_NS && !atomic_load_explicit(&domain->contenders, memory_order_relaxed))
+			continue;
+		left_ns = MIN(deadline_ns - at_ns, 999 * MS);
+		domain->sleepers++;
+		wfi_leave(domain);
+		syscall(SYS_futex, &domain->events, FUTEX_WAIT_PRIVATE, events, &(struct timespec){0, (long)left_ns},
+			NULL, 0);
+		wfi_enter(domain);
+		domain->sleepers--;
+	}
+}
+
+/* ---- the progress thread, which holds the lock except while it sleeps ---- */
+
+static void take_over(struct wfi_domain *domain)
+{
+	atomic_store_explicit(&domain->background, true, memory_order_relaxed);
+	if (!domain->serialized)
+		return;
+	/* After the barrier a call either shows in in_call, or sees `background` and takes the lock. Pairs with wfi_leave. */
+	if (syscall(SYS_membarrier, MEMBARRIER_CMD_PRIVATE_EXPEDITED, 0, 0) < 0 ||
+	    atomic_load_explicit(&domain->in_call, memory_order_acquire))
+		atomic_store_explicit(&domain->background, false, memory_order_relaxed);
+}
+
+/* Polls the workers, and returns for how many milliseconds they can do without. */
+static int serve(struct wfi_domain *domain)
+{
+	uint64_t start_ns = now_ns(), next_ns = start_ns + 1000 * (uint64_t)MS, at_ns;
+
+	take_workers(domain);
+	disarm(domain);
+	/* Arming interrupts the other processes of the host, so it is not worth it in the middle of a transfer. */
+	while (!poll_endpoints(domain)) {
+		if (atomic_load_explicit(&domain->contenders, memory_order_relaxed))
+			return 0;
+		if (!domain->was_busy || now_ns() - start_ns > SPIN_NS)
+			goto idle;
+	}
+	domain->was_busy = true;
+	return 0;
+idle:
+	domain->was_busy = false;
+	domain->armed = true;
+	FOR_EACH_EP(ep, domain)
+	{
+		if (!weft_worker_arm(ep->worker))
+			return 0;
+		next_ns = MIN(next_ns, weft_list_empty(&ep->backlog) ? weft_worker_next_ns(ep->worker) : start_ns + MS);
+	}
+	at_ns = now_ns();
+	return next_ns > at_ns ? (int)((next_ns - at_ns + MS - 1) / MS) : 0;
+}
+
+static void *run(void *argument)
+{
+	struct wfi_domain *domain = argument;
+	uint64_t polls = 0;
+
+	pthread_mutex_lock(&domain->lock);
+	while (!domain->stop) {
+		bool serving = atomic_load_explicit(&domain->background, memory_order_relaxed);
+		struct pollfd fds[] = {{domain->wake_fd, POLLIN, 0}, {domain->epoll_fd, POLLIN, 0}};
+		int timeout_ms = serving ? serve(domain) : domain->period_ms;
+		uint64_t before = polls;
+		eventfd_t count;
+
+		if (!timeout_ms && !atomic_load_explicit(&domain->contenders, memory_order_relaxed))
+			continue;
+		pthread_mutex_unlock(&domain->lock);
+		/* A call that waits for the lock gets it now. */
+		poll(fds, serving && timeout_ms ? 2 : 1, timeout_ms ?: domain->period_ms);
+		if (fds[0].revents)
+			eventfd_read(domain->wake_fd, &count);
+		polls = atomic_load_explicit(&domain->polls, memory_order_relaxed);
+		pthread_mutex_lock(&domain->lock);
+		if (!atomic_load_explicit(&domain->background, memory_order_relaxed) &&
+		    (fds[0].revents || (!serving && polls == before)))
+			take_over(domain);
+	}
+	pthread_mutex_unlock(&domain->lock);
+	return NULL;
+}
+
+int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *attr)
+{
+	sigset_t all, before;
+	int error;
+
+	domain->serialized = attr->threading == FI_THREAD_DOMAIN &&
+			     syscall(SYS_membarrier, MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED, 0, 0) == 0;
+	domain->period_ms = attr->data_progress == FI_PROGRESS_AUTO ? 1 : 10;
+	pthread_mutex_init(&domain->lock, NULL);
+	domain->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	if (domain->wake_fd < 0)
+		return -errno;
+	domain->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
+	if (domain->epoll_fd < 0) {
+		error = errno;
+		goto close_wake;
+	}
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &before);
+	error = pthread_create(&domain->thread, NULL, run, domain);
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	if (!error) {
+		pthread_setname_np(domain->thread, "weft-progress");
+		return 0;
+	}
+	close(domain->epoll_fd);
+close_wake:
+	close(domain->wake_fd);
+	return -error;
+}
+
+void wfi_progress_stop(struct wfi_domain *domain)
+{
+	pthread_mutex_lock(&domain->lock);
+	domain->stop = true;
+	pthread_mutex_unlock(&domain->lock);
+	hand_over(domain);
+	pthread_join(domain->thread, NULL);
+	pthread_mutex_destroy(&domain->lock);
+	close(domain->epoll_fd);
+	close(domain->wake_fd);
+}
+
+/* ---- wait objects ---- */
+
+int wfi_wait_open(struct wfi_wait *wait, struct wfi_domain *domain, enum fi_wait_obj kind)
+{
+	*wait = (struct wfi_wait){.domain = domain, .kind = kind, .fd = -1};
+	if (kind == FI_WAIT_FD || kind == FI_WAIT_UNSPEC) {
+		wait->kind = FI_WAIT_FD;
+		wait->fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+		if (wait->fd < 0)
+			return -errno;
+	} else if (kind != FI_WAIT_NONE && kind != FI_WAIT_YIELD) {
+		return -FI_ENOSYS;
+	}
+	wfi_domain_count(domain, 1);
+	return 0;
+}
+
+int wfi_wait_close(struct wfi_wait *wait)
+{
+	if (wait->users)
+		return -FI_EBUSY;
+	if (wait->fd >= 0)
+		close(wait->fd);
+	wfi_domain_count(wait->domain, -1);
+	return 0;
+}
+
+int wfi_wait_control(struct wfi_wait *wait, int command, void *argument)
+{
+	if (command == FI_GETWAITOBJ)
+		*(enum fi_wait_obj *)argument = wait->kind;
+	else if (command != FI_GETWAIT)
+		return -FI_ENOSYS;
+	else if (wait->fd < 0)
+		return -FI_ENODATA;
+	else
+		*(int *)argument = wait->fd;
+	return 0;
+}
+
+int wfi_wait_try(struct wfi_wait *wait, bool (*is_ready)(void *), void *argument)
+{
+	eventfd_t count;
+	bool ready;
+
+	if (wait->fd < 0)
+		return -FI_EINVAL;
+	eventfd_read(wait->fd, &count);
+	wfi_enter(wait->domain);
+	wfi_progress(wait->domain);
+	ready = is_ready(argument);
+	wait->armed = !ready;
+	wfi_leave(wait->domain);
+	if (ready)
+		return -FI_EAGAIN;
+	hand_over(wait->domain);
+	return 0;
+}
+
+void wfi_wait_notify(struct wfi_wait *wait)
+{
+	if (WEFT_UNLIKELY(wait->armed)) {
+		wait->armed = false;
+		eventfd_write(wait->fd, 1);
+	}
+	if (WEFT_UNLIKELY(wait->domain->sleepers))
+		wfi_wake(wait->domain);
+}

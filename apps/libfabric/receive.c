@@ -1,0 +1,348 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Matching receives with messages, oldest first on both sides. An unexpected eager message is copied; of a large one only the
+ * request to send is kept.
+ */
+#include "provider.h"
+
+#include <errno.h>
+
+#define COPY_STEP (4u << 20) /* bytes between two polls, so that a huge message does not silence the endpoint */
+
+/* ---- completion ---- */
+
+/* len_bytes is what the application gets of the message that `header` describes. */
+static void report(struct wfi_ep *ep, const struct wfi_op *op, const struct wfi_header *header, size_t len_bytes,
+		   uint64_t released, int error)
+{
+	struct wfi_completion *completion;
+
+	if (!error && len_bytes < header->len)
+		error = FI_ETRUNC;
+	if (!(op->flags & FI_PEEK))
+		wfi_cntr_count(ep->counters[WFI_RECEIVED], error);
+	if (!ep->rx.cq || !(error || released || (op->flags | ep->rx.always) & (FI_COMPLETION | FI_PEEK)) ||
+	    !(completion = wfi_cq_add(ep->rx.cq)))
+		return;
+	completion->entry.op_context = op->context;
+	completion->entry.flags = op->kind | released | (header->flags & WFI_HAS_DATA ? FI_REMOTE_CQ_DATA : 0);
+	completion->entry.len = len_bytes;
+	completion->entry.buf = op->iov_count ? op->iov->iov_base : NULL;
+	completion->entry.data = header->data;
+	completion->entry.tag = header->tag;
+	completion->source = op->peer ? wfi_peer_source(op->peer) : FI_ADDR_NOTAVAIL;
+	completion->overflow_bytes = error == FI_ETRUNC ? header->len - len_bytes : 0;
+	completion->error = error;
+}
+
+/* A multi-receive buffer is released by the last receive in it to end. */
+static void finish(struct wfi_ep *ep, struct wfi_op *op, const struct wfi_header *header, int error)
+{
+	struct wfi_op *parent = op->parent;
+	bool releases = parent && !--parent->children && !parent->posted;
+
+	report(ep, op, header, error ? op->done_bytes : op->len_bytes, releases ? FI_MULTI_RECV : 0, error);
+	wfi_op_put(ep, op);
+	if (releases)
+		wfi_op_put(ep, parent);
+}
+
+void wfi_receive_finish(struct wfi_ep *ep, struct wfi_op *op, int error)
+{
+	finish(ep, op, &op->header, error);
+}
+
+/* Ends a receive that has no message. */
+static void abandon(struct wfi_ep *ep, struct wfi_op *op, int error)
+{
+	report(ep, op, &(struct wfi_header){.tag = op->tag}, 0, op->children ? 0 : op->flags & FI_MULTI_RECV, error);
+	op->posted = false;
+	weft_list_remove(&op->link);
+	if (!op->children)
+		wfi_op_put(ep, op);
+}
+
+/* ---- moving the data ---- */
+
+static void finish_copy(struct wfi_ep *ep, struct wfi_op *op)
+{
+	struct wfi_peer *peer = op->peer;
+
+	weft_list_remove(&op->link);
+	wfi_acknowledge(peer, op->header.id, 0, NULL, 0);
+	finish(ep, op, &op->header, 0);
+}
+
+void wfi_copy_step(struct wfi_ep *ep)
+{
+	struct wfi_op *op = wfi_op_of(ep->copies.next);
+	struct iovec source[WFI_IOV_MAX], from[WFI_IOV_MAX], to[WFI_IOV_MAX];
+	size_t len_bytes = MIN(op->len_bytes - op->done_bytes, COPY_STEP);
+	unsigned int count = op->header.range_count;
+	ssize_t copied = -1;
+
+	for (unsigned int i = 0; i < count; i++) /* NOLINTNEXTLINE(performance-no-int-to-ptr): of another process */
+		source[i] = (struct iovec){(void *)(uintptr_t)op->header.ranges[i].addr, op->header.ranges[i].len};
+	if (op->peer->pid) {
+		unsigned int to_count = wfi_slice(op->iov, op->iov_count, op->done_bytes, len_bytes, to);
+
+		copied = process_vm_readv(op->peer->pid, to, to_count, from,
+					  wfi_slice(source, count, op->done_bytes, len_bytes, from), 0);
+		if (copied < 0 && errno != ESRCH)
+			FI_WARN(&wfi_provider, FI_LOG_EP_DATA,
+				"cannot read the memory of process %d: %s. Its large messages take two copies\n",
+				op->peer->pid, fi_strerror(errno));
+	}
+	if (copied <= 0) {
+		op->peer->pid = 0;
+		op->done_bytes = 0;
+		wfi_transmit(op->peer, op, WFI_RESPONSES);
+		return;
+	}
+	ep->single_copy_bytes += (size_t)copied;
+	op->done_bytes += (size_t)copied;
+	if (op->done_bytes == op->len_bytes)
+		finish_copy(ep, op);
+}
+
+static __attribute__((noinline)) void begin_rendezvous(struct wfi_ep *ep, struct wfi_op *op,
+						       const struct wfi_header *header)
+{
+	memcpy(&op->header, header, wfi_header_bytes(header));
+	weft_list_remove(&op->link);
+	if (!op->len_bytes)
+		finish_copy(ep, op);
+	else if (op->peer->pid && header->range_count)
+		weft_list_push_back(&ep->copies, &op->link);
+	else
+		wfi_transmit(op->peer, op, WFI_RESPONSES);
+}
+
+/* A receive for the next len_bytes of a multi-receive buffer. NULL: out of memory. */
+static __attribute__((noinline)) struct wfi_op *carve(struct wfi_ep *ep, struct wfi_op *buffer, size_t len_bytes)
+{
+	struct iovec part = {(char *)buffer->iov->iov_base + buffer->done_bytes,
+			     MIN(len_bytes, buffer->len_bytes - buffer->done_bytes)};
+	struct wfi_op *op = wfi_op_get(ep, &part, 1);
+
+	if (!op)
+		return NULL;
+	op->context = buffer->context;
+	op->kind = buffer->kind;
+	op->flags = buffer->flags & ~FI_MULTI_RECV;
+	op->parent = buffer;
+	buffer->children++;
+	buffer->done_bytes += part.iov_len;
+	if (buffer->len_bytes - buffer->done_bytes < MAX(ep->min_multi_recv, 1)) {
+		buffer->posted = false;
+		weft_list_remove(&buffer->link);
+	}
+	return op;
+}
+
+/* Gives a message to a receive that carve has seen to. `error` says why its data can no longer be fetched. */
+static void deliver(struct wfi_ep *ep, struct wfi_op *op, struct wfi_peer *peer, const struct wfi_header *header,
+		    const void *payload, int error)
+{
+	op->peer = peer;
+	op->len_bytes = MIN(op->len_bytes, header->len);
+	if (header->type == WFI_RTS && !error) {
+		begin_rendezvous(ep, op, header);
+		return;
+	}
+	if (WEFT_LIKELY(!error && op->iov_count == 1 && op->len_bytes))
+		memcpy(op->iov->iov_base, payload, op->len_bytes);
+	else if (!error)
+		wfi_scatter(op->iov, op->iov_count, 0, payload, op->len_bytes);
+	finish(ep, op, header, error);
+}
+
+/* ---- matching ---- */
+
+static bool matches(const struct wfi_op *receive, const struct wfi_peer *peer, uint64_t tag)
+{
+	return !((receive->tag ^ tag) & ~receive->ignore) && (!receive->peer || receive->peer == peer);
+}
+
+static bool keep_unexpected(struct wfi_peer *peer, const struct wfi_message *message)
+{
+	struct wfi_op *op = wfi_op_get(peer->ep, NULL, 0);
+
+	if (!op)
+		return false;
+	if (!wfi_op_allocate(op, message->payload_bytes)) {
+		wfi_op_put(peer->ep, op);
+		return false;
+	}
+	op->peer = peer;
+	memcpy(&op->header, &message->header, WFI_HEADER_MIN);
+	for (unsigned int i = 0; i < message->header.range_count; i++)
+		op->header.ranges[i] = message->header.ranges[i];
+	if (message->payload_bytes)
+		memcpy(op->copy, message->payload, message->payload_bytes);
+	weft_list_push_back(&peer->ep->unexpected[message->header.flags & WFI_TAGGED], &op->link);
+	return true;
+}
+
+static bool take_message(struct wfi_peer *peer, const struct wfi_message *message)
+{
+	const struct wfi_header *header = &message->header;
+	struct wfi_ep *ep = peer->ep;
+
+	WEFT_LIST_FOR_EACH(link, &ep->posted[header->flags & WFI_TAGGED]) {
+		struct wfi_op *op = wfi_op_of(link);
+
+		if (!matches(op, peer, header->tag))
+			continue;
+		if (WEFT_UNLIKELY(op->flags & FI_MULTI_RECV) && !(op = carve(ep, op, header->len)))
+			return false;
+		deliver(ep, op, peer, header, message->payload, 0);
+		return true;
+	}
+	return keep_unexpected(peer, message);
+}
+
+void wfi_on_send(struct wfi_peer *peer, const struct wfi_message *message)
+{
+	if (WEFT_UNLIKELY(!take_message(peer, message))) {
+		if (peer->ep->rx.cq)
+			peer->ep->rx.cq->overrun = true;
+		wfi_peer_fail(peer, -WEFT_ENOMEM);
+	} else if (message->header.type == WFI_SEND && message->header.flags & WFI_WANTS_ACK) {
+		wfi_acknowledge(peer, message->header.id, 0, NULL, 0);
+	}
+}
+
+/* The oldest unexpected message for a receive, or the one that was claimed with its context. */
+static struct wfi_op *find_unexpected(struct wfi_ep *ep, const struct wfi_op *receive)
+{
+	bool wants_claimed = (receive->flags & (FI_CLAIM | FI_PEEK)) == FI_CLAIM;
+
+	WEFT_LIST_FOR_EACH(link, &ep->unexpected[!!(receive->kind & FI_TAGGED)]) {
+		struct wfi_op *message = wfi_op_of(link);
+
+		if (message->claimed == wants_claimed &&
+		    (wants_claimed ? message->context == receive->context
+				   : matches(receive, message->peer, message->header.tag)))
+			return message;
+	}
+	return NULL;
+}
+
+/* FI_PEEK and FI_DISCARD describe a message without copying it. */
+static void inspect(struct wfi_ep *ep, struct wfi_op *op, struct wfi_op *message)
+{
+	op->iov_count = 0;
+	op->peer = message->peer;
+	report(ep, op, &message->header, message->header.len, 0, 0);
+	if (op->flags & FI_DISCARD) {
+		if (message->header.type == WFI_RTS && !message->error)
+			wfi_acknowledge(message->peer, message->header.id, 0, NULL, 0);
+		wfi_op_put(ep, message);
+	} else if (op->flags & FI_CLAIM) {
+		message->claimed = true;
+		message->context = op->context;
+	}
+	wfi_op_put(ep, op);
+}
+
+static void match_or_post(struct wfi_ep *ep, struct wfi_op *op)
+{
+	struct wfi_op *message;
+
+	op->posted = true;
+	while ((message = find_unexpected(ep, op))) {
+		struct wfi_op *taker = op;
+		bool is_last;
+
+		if (op->flags & (FI_PEEK | FI_DISCARD)) {
+			inspect(ep, op, message);
+			return;
+		}
+		if (op->flags & FI_MULTI_RECV && !(taker = carve(ep, op, message->header.len))) {
+			abandon(ep, op, FI_ENOMEM);
+			return;
+		}
+		is_last = taker == op || !op->posted;
+		deliver(ep, taker, message->peer, &message->header, message->copy, message->error);
+		wfi_op_put(ep, message);
+		if (is_last)
+			return;
+	}
+	if (op->flags & (FI_PEEK | FI_CLAIM))
+		abandon(ep, op, FI_ENOMSG);
+	else if (op->peer && op->peer->died)
+		abandon(ep, op, op->peer->error);
+	else
+		weft_list_push_back(&ep->posted[!!(op->kind & FI_TAGGED)], &op->link);
+}
+
+static int post_receive(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t kind, uint64_t flags)
+{
+	size_t count = flags & (FI_PEEK | FI_DISCARD) ? 0 : msg->iov_count;
+	struct wfi_peer *peer = NULL;
+	struct wfi_op *op;
+
+	if (!ep->enabled)
+		return -FI_EOPBADSTATE;
+	if (WEFT_UNLIKELY(flags & (FI_PEEK | FI_CLAIM | FI_DISCARD)) &&
+	    (kind & FI_MSG || !(flags & (FI_PEEK | FI_CLAIM))))
+		return -FI_EBADFLAGS;
+	if (count > WFI_IOV_MAX || (flags & FI_MULTI_RECV && count != 1))
+		return -FI_EINVAL;
+	if (ep->caps & FI_DIRECTED_RECV && msg->addr != FI_ADDR_UNSPEC && (flags & (FI_CLAIM | FI_PEEK)) != FI_CLAIM &&
+	    !(peer = wfi_peer_at(ep, msg->addr)))
+		return -FI_EINVAL;
+	op = wfi_op_get(ep, msg->msg_iov, count);
+	if (!op)
+		return -FI_ENOMEM;
+	op->peer = peer;
+	op->context = msg->context;
+	op->kind = kind;
+	op->flags = flags;
+	op->tag = msg->tag;
+	op->ignore = msg->ignore;
+	match_or_post(ep, op);
+	return 0;
+}
+
+ssize_t wfi_receive(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t kind, uint64_t flags)
+{
+	int rc;
+
+	wfi_enter(ep->domain);
+	if (flags & FI_PEEK) /* reading the answer makes no progress, since the queue is not empty then */
+		wfi_progress(ep->domain);
+	rc = post_receive(ep, msg, kind | FI_RECV, kind & FI_TAGGED ? flags & ~FI_MULTI_RECV : flags);
+	wfi_leave(ep->domain);
+	return rc;
+}
+
+int wfi_receive_cancel(struct wfi_ep *ep, void *context)
+{
+	for (unsigned int tagged = 0; tagged < 2; tagged++)
+		WEFT_LIST_FOR_EACH(link, &ep->posted[tagged])
+			if (wfi_op_of(link)->context == context) {
+				abandon(ep, wfi_op_of(link), FI_ECANCELED);
+				return 0;
+			}
+	return -FI_ENOENT;
+}
+
+/* Eager messages that have arrived stay valid. A receive directed at a peer that left in good order stays posted. */
+void wfi_receives_fail(struct wfi_peer *peer)
+{
+	struct wfi_ep *ep = peer->ep;
+
+	WEFT_LIST_FOR_EACH(link, &ep->copies)
+		if (wfi_op_of(link)->peer == peer)
+			wfi_receive_finish(ep, wfi_op_of(link), peer->error);
+	for (unsigned int tagged = 0; tagged < 2; tagged++) {
+		WEFT_LIST_FOR_EACH(link, &ep->unexpected[tagged])
+			if (wfi_op_of(link)->peer == peer && wfi_op_of(link)->header.type == WFI_RTS)
+				wfi_op_of(link)->error = peer->error;
+		WEFT_LIST_FOR_EACH(link, &ep->posted[tagged])
+			if (wfi_op_of(link)->peer == peer && peer->died)
+				abandon(ep, wfi_op_of(link), peer->error);
+	}
+}

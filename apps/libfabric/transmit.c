@@ -1,0 +1,355 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Sending: eager messages directly, and everything else through a peer's queues, as far as its credit reaches.
+ */
+#include "provider.h"
+
+#define EAGER_LOCAL (16u << 10) /* above this, one copy by the kernel beats two through shared memory */
+#define STACK_BYTES 240         /* what fits into a shared-memory ring */
+
+/* ---- one weft message; errors are weft's ---- */
+
+static int send_short(struct wfi_peer *peer, uint64_t immediate, uint64_t tag, const void *data, size_t len_bytes)
+{
+	struct weft_send_opts how = {.size = sizeof how, .has_header = true, .tag = tag, .immediate = immediate};
+
+	return weft_send_with(peer->sender, data, len_bytes, &how);
+}
+
+static int send_long(struct wfi_peer *peer, const struct wfi_header *header, const struct iovec *iov, size_t count,
+		     size_t offset_bytes, size_t len_bytes)
+{
+	size_t total_bytes = wfi_header_bytes(header) + len_bytes;
+	unsigned char stack[STACK_BYTES];
+	struct weft_loan *loan = NULL;
+	int rc = total_bytes > sizeof stack ? weft_loan_get(peer->ep->worker, total_bytes, &loan) : 0;
+
+	if (rc < 0)
+		return rc;
+	wfi_gather(iov, count, offset_bytes,
+		   mempcpy(loan ? weft_loan_data(loan) : stack, header, wfi_header_bytes(header)), len_bytes);
+	if (!loan)
+		return weft_send(peer->sender, stack, total_bytes);
+	rc = weft_send_loan(peer->sender, loan, NULL);
+	if (rc == -WEFT_EAGAIN)
+		weft_loan_release(loan);
+	return rc;
+}
+
+/* The next chunk of a rendezvous, or of the answer to a read, whose region may have been closed since the last. */
+static int send_data(struct wfi_peer *peer, struct wfi_op *op)
+{
+	struct wfi_header *header = &op->header;
+	struct wfi_mr *regions[WFI_IOV_MAX];
+	struct iovec parts[WFI_IOV_MAX];
+	bool answers_read = !op->kind;
+	int rc;
+
+	if (answers_read && wfi_mr_resolve(peer->ep->domain, header, FI_REMOTE_READ, op->iov, regions)) {
+		*header = (struct wfi_header){.type = WFI_ACK, .id = header->tag, .data = FI_EACCES};
+		op->len_bytes = op->done_bytes = 0;
+		return send_long(peer, header, NULL, 0, 0, 0);
+	}
+	if (!wfi_slice(op->iov, op->iov_count, op->done_bytes, MIN(op->len_bytes - op->done_bytes, WFI_CHUNK), parts))
+		return -WEFT_EINVAL;
+	rc = send_short(peer, WFI_DATA, header->tag, parts->iov_base, parts->iov_len);
+	if (rc < 0)
+		return rc;
+	op->done_bytes += parts->iov_len;
+	if (answers_read && op->done_bytes == op->len_bytes)
+		wfi_report_access(peer, header, FI_RMA | FI_REMOTE_READ, regions);
+	return 0;
+}
+
+/* Sends an operation's next message. Returns 1 if it has more. */
+static int send_next(struct wfi_peer *peer, struct wfi_op *op)
+{
+	struct wfi_header *header = &op->header;
+	size_t len_bytes = MIN(op->len_bytes - op->done_bytes, WFI_CHUNK - sizeof *header);
+	int rc;
+
+	switch (header->type) {
+	case WFI_DATA:
+		rc = send_data(peer, op);
+		return rc < 0 ? rc : op->done_bytes < op->len_bytes;
+	case WFI_WRITE:
+		header->tag = op->done_bytes;
+		rc = send_long(peer, header, op->iov, op->iov_count, op->done_bytes, len_bytes);
+		if (rc == 0)
+			op->done_bytes += len_bytes;
+		return rc < 0 ? rc : op->done_bytes < op->len_bytes;
+	case WFI_SEND:
+	case WFI_ACK:
+		return send_long(peer, header, op->iov, op->iov_count, 0, op->len_bytes);
+	case WFI_ATOMIC:
+		len_bytes = header->len * wfi_atomic_operands(header->operation);
+		return send_long(peer, header, &(struct iovec){op->copy, len_bytes}, 1, 0, len_bytes);
+	case WFI_RTS:
+		if (op->kind & FI_RECV) /* a receive keeps the request that it answers */
+			return send_long(peer,
+					 &(struct wfi_header){.type = WFI_CTS,
+							      .id = header->id,
+							      .tag = op->id,
+							      .len = op->len_bytes},
+					 NULL, 0, 0, 0);
+		/* fall through */
+	default:
+		return send_long(peer, header, NULL, 0, 0, 0);
+	}
+}
+
+/* ---- queues ---- */
+
+static void after_sending(struct wfi_peer *peer, struct wfi_op *op)
+{
+	uint8_t type = op->header.type;
+
+	peer->queued--;
+	if (type == WFI_ACK || ((type == WFI_SEND || type == WFI_DATA) && !(op->header.flags & WFI_WANTS_ACK))) {
+		wfi_op_finish(peer->ep, op, 0);
+		return;
+	}
+	if (!op->outstanding && !(op->kind & FI_RECV)) {
+		op->outstanding = true;
+		peer->outstanding++;
+	}
+	op->waiting = true;
+	weft_list_remove(&op->link);
+	weft_list_push_back(&peer->waiting, &op->link);
+}
+
+static struct wfi_op *next_in_line(struct wfi_peer *peer)
+{
+	for (unsigned int i = 0; i < WFI_QUEUE_COUNT; i++) {
+		struct wfi_op *op = wfi_op_of(peer->queues[i].next);
+
+		if (!weft_list_empty(&peer->queues[i]) &&
+		    !(i == WFI_REQUESTS && op->flags & FI_FENCE && peer->outstanding))
+			return op;
+	}
+	return NULL;
+}
+
+static bool drain(struct wfi_peer *peer)
+{
+	bool sent = false;
+	struct wfi_op *op;
+
+	if (wfi_peer_connect(peer) < 0 || !peer->connected)
+		return false;
+	while ((op = next_in_line(peer))) {
+		int rc = send_next(peer, op);
+
+		if (rc < 0) {
+			/* If the link is lost, its event follows, after the answers that have already arrived. */
+			if (rc != -WEFT_EAGAIN && rc != weft_sender_status(peer->sender))
+				wfi_peer_fail(peer, rc);
+			return sent;
+		}
+		sent = true;
+		if (rc == 0)
+			after_sending(peer, op);
+	}
+	if (!peer->queued)
+		weft_list_remove(&peer->in_backlog);
+	return sent;
+}
+
+bool wfi_transmit_backlog(struct wfi_ep *ep)
+{
+	bool sent = false;
+
+	WEFT_LIST_FOR_EACH(link, &ep->backlog)
+		sent |= drain(WEFT_CONTAINER_OF(link, struct wfi_peer, in_backlog));
+	return sent;
+}
+
+void wfi_transmit(struct wfi_peer *peer, struct wfi_op *op, enum wfi_queue queue)
+{
+	op->peer = peer;
+	op->waiting = false;
+	if (peer->error) {
+		wfi_op_finish(peer->ep, op, peer->error);
+		return;
+	}
+	weft_list_remove(&op->link);
+	weft_list_push_back(&peer->queues[queue], &op->link);
+	if (!peer->queued++)
+		weft_list_push_back(&peer->ep->backlog, &peer->in_backlog);
+	drain(peer);
+}
+
+void wfi_acknowledge(struct wfi_peer *peer, uint64_t id, int error, const void *result, size_t len_bytes)
+{
+	struct wfi_op *op = wfi_op_get(peer->ep, &(struct iovec){NULL, len_bytes}, 1);
+
+	if (!op || !wfi_op_allocate(op, len_bytes)) {
+		if (op)
+			wfi_op_put(peer->ep, op);
+		wfi_peer_fail(peer, -WEFT_ENOMEM);
+		return;
+	}
+	op->iov->iov_base = len_bytes ? memcpy(op->copy, result, len_bytes) : NULL;
+	op->header = (struct wfi_header){.type = WFI_ACK, .id = id, .data = (uint64_t)error};
+	wfi_transmit(peer, op, WFI_RESPONSES);
+}
+
+/* ---- the application's requests ---- */
+
+int wfi_transmit_begin(struct wfi_ep *ep, fi_addr_t addr, uint64_t flags, size_t len_bytes, struct wfi_peer **out)
+{
+	struct wfi_peer *peer;
+	int rc;
+
+	if (!ep->enabled)
+		return -FI_EOPBADSTATE;
+	if (flags & (FI_COMMIT_COMPLETE | FI_TRIGGER | FI_MULTICAST))
+		return -FI_EBADFLAGS;
+	if (flags & FI_INJECT && len_bytes > WFI_INJECT_MAX)
+		return -FI_EMSGSIZE;
+	peer = wfi_peer_at(ep, addr);
+	if (!peer)
+		return -FI_EINVAL;
+	*out = peer;
+	if (WEFT_LIKELY(peer->connected && peer->queued < WFI_QUEUE_SIZE))
+		return 0;
+	rc = wfi_peer_connect(peer);
+	/* An inject has no context to report a failed connection with, so it waits for the outcome. */
+	if (rc == 0 && (peer->queued >= WFI_QUEUE_SIZE || flags & WFI_SILENT))
+		rc = -FI_EAGAIN;
+	if (rc == -FI_EAGAIN)
+		wfi_progress(ep->domain);
+	return rc;
+}
+
+int wfi_request(struct wfi_peer *peer, struct wfi_op *op, uint64_t kind, uint64_t flags, void *context)
+{
+	struct wfi_header *header = &op->header;
+
+	if (flags & FI_INJECT && !(kind & (FI_READ | FI_ATOMIC))) {
+		if (!wfi_op_allocate(op, op->len_bytes)) {
+			wfi_op_put(peer->ep, op);
+			return -FI_ENOMEM;
+		}
+		wfi_gather(op->iov, op->iov_count, 0, op->copy, op->len_bytes);
+		op->iov[0] = (struct iovec){op->copy, op->len_bytes};
+		op->iov_count = 1;
+	}
+	if (header->type == WFI_RTS && !peer->remote) /* other hosts have no use for our addresses */
+		for (; header->range_count < op->iov_count; header->range_count++)
+			header->ranges[header->range_count] =
+				(struct fi_rma_iov){(uintptr_t)op->iov[header->range_count].iov_base,
+						    op->iov[header->range_count].iov_len, 0};
+	header->id = op->id;
+	op->kind = kind;
+	op->flags = flags;
+	op->context = context;
+	wfi_transmit(peer, op, WFI_REQUESTS);
+	return 0;
+}
+
+static __attribute__((noinline)) int queue_send(struct wfi_peer *peer, const struct fi_msg_tagged *msg, uint64_t kind,
+						uint64_t flags, bool is_eager, unsigned int wire_flags)
+{
+	struct wfi_op *op = wfi_op_get(peer->ep, msg->msg_iov, msg->iov_count);
+
+	if (!op)
+		return -FI_ENOMEM;
+	op->header = (struct wfi_header){
+		.type = is_eager && !(flags & FI_MATCH_COMPLETE) ? WFI_SEND : WFI_RTS,
+		.flags = (uint8_t)(wire_flags | (flags & WFI_ACKED_LEVELS ? WFI_WANTS_ACK : 0)),
+		.tag = msg->tag,
+		.data = wire_flags & WFI_HAS_DATA ? msg->data : 0,
+		.len = op->len_bytes,
+	};
+	return wfi_request(peer, op, kind, flags, msg->context);
+}
+
+static int post_send(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t kind, uint64_t flags)
+{
+	ssize_t len_bytes = wfi_iov_bytes(msg->msg_iov, msg->iov_count);
+	unsigned int wire_flags = (kind & FI_TAGGED ? WFI_TAGGED : 0) | (flags & FI_REMOTE_CQ_DATA ? WFI_HAS_DATA : 0);
+	uint64_t data = flags & FI_REMOTE_CQ_DATA ? msg->data : 0;
+	struct wfi_peer *peer;
+	bool is_eager;
+	int rc;
+
+	if (len_bytes < 0)
+		return (int)len_bytes;
+	rc = wfi_transmit_begin(ep, msg->addr, flags, (size_t)len_bytes, &peer);
+	if (rc < 0)
+		return rc;
+	is_eager = len_bytes <= (peer->remote ? WFI_CHUNK : EAGER_LOCAL);
+	if (WEFT_LIKELY(is_eager && peer->connected && weft_list_empty(&peer->queues[WFI_REQUESTS]) &&
+			msg->iov_count == 1 && !(flags & (WFI_ACKED_LEVELS | FI_FENCE)) && wfi_data_is_short(data))) {
+		rc = send_short(peer, wfi_immediate(WFI_SEND, wire_flags, data), msg->tag, msg->msg_iov->iov_base,
+				(size_t)len_bytes);
+		if (WEFT_LIKELY(rc == 0)) {
+			wfi_report_transmit(ep, msg->context, kind, flags, 0);
+			return 0;
+		}
+		if (flags & WFI_SILENT) { /* pushes back on a sender that never reads its completion queue */
+			wfi_progress(ep->domain);
+			return -wfi_error_of(rc);
+		}
+	}
+	return queue_send(peer, msg, kind, flags, is_eager, wire_flags);
+}
+
+ssize_t wfi_send(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t kind, uint64_t flags)
+{
+	int rc;
+
+	wfi_enter(ep->domain);
+	rc = post_send(ep, msg, kind | FI_SEND, flags);
+	wfi_leave(ep->domain);
+	return rc;
+}
+
+/* ---- answers ---- */
+
+bool wfi_on_cts(struct wfi_peer *peer, const struct wfi_message *message)
+{
+	struct wfi_op *op = wfi_op_find(peer, message->header.id);
+
+	if (!op || !(op->kind & FI_SEND) || op->header.type != WFI_RTS || message->header.len > op->len_bytes)
+		return false;
+	op->header.type = WFI_DATA;
+	op->header.tag = message->header.tag;
+	op->len_bytes = message->header.len;
+	wfi_transmit(peer, op, WFI_BULK);
+	return true;
+}
+
+bool wfi_on_ack(struct wfi_peer *peer, const struct wfi_message *message)
+{
+	struct wfi_op *op = wfi_op_find(peer, message->header.id);
+	int error = (int)message->header.data;
+
+	if (!op || op->kind & FI_RECV || message->payload_bytes != (op->kind & FI_READ && !error ? op->len_bytes : 0))
+		return false;
+	wfi_scatter(op->iov, op->iov_count, 0, message->payload, message->payload_bytes);
+	wfi_op_finish(peer->ep, op, error);
+	return true;
+}
+
+bool wfi_on_data(struct wfi_peer *peer, const struct wfi_message *message)
+{
+	struct wfi_op *op = wfi_op_find(peer, message->header.tag);
+	bool acknowledges;
+	uint64_t id;
+
+	if (!op || !(op->kind & FI_RECV || op->header.type == WFI_READ) ||
+	    message->payload_bytes > op->len_bytes - op->done_bytes)
+		return false;
+	wfi_scatter(op->iov, op->iov_count, op->done_bytes, message->payload, message->payload_bytes);
+	op->done_bytes += message->payload_bytes;
+	if (op->done_bytes < op->len_bytes)
+		return true;
+	acknowledges = op->kind & FI_RECV && op->header.flags & WFI_WANTS_ACK;
+	id = op->header.id;
+	wfi_op_finish(peer->ep, op, 0);
+	if (acknowledges)
+		wfi_acknowledge(peer, id, 0, NULL, 0);
+	return true;
+}
