@@ -123,6 +123,7 @@ _weft_options()
 	pki-init) echo "--days= --help" ;;
 	pki-issue) echo "--member --ca= --out= --days= --help" ;;
 	pki-revoke) echo "--ca= --help" ;;
+	run) echo "--ranks= --bind= --grace= --no-label --verbose --help" ;;
 	raft-inspect) echo "--json --help" ;;
 	raft-recover) echo "--yes --json --help" ;;
 	*) echo "--help --version" ;;
@@ -152,6 +153,9 @@ _weft_value()
 	pki-*--ca | pki-issue--out) _weft_files -d "$word" ;;
 	pki-*--days) words="30 90 365 3650" ;;
 	pki-issue--member) return 1 ;; # takes no value here
+	run--bind | run-b) words="core cpu numa none" ;;
+	run--ranks | run-n) words="2 4 8" ;;
+	run--grace | run-g) words="1s 5s 1m" ;;
 	sim--svg) _weft_files -f "$word" ;;
 	sim--[hsprdl]*) ;; # numbers
 	cache-get--output | cache-get-o) _weft_files -f "$word" ;;
@@ -186,7 +190,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share perf up status members overlay ping cache config registry raft sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share run perf up status members overlay ping cache config registry raft sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -210,6 +214,7 @@ _weft()
 		sim,*) words="join failure partition churn switch" ;;
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;
 		send,* | ping,*) words=$(_weft_nodes) ;;
+		run,*) _weft_files -f "$word" ;;
 		share,*) words="udp: dpdk:" ;;
 		pki-revoke,*) _weft_files -f "$word" ;;
 		pki-init,* | raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;

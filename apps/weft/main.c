@@ -23,6 +23,7 @@ static const struct command commands[] = {
 	{"sub", "print the messages of the topics that match a pattern", command_sub},
 	{"share", "share a NIC or socket with the other processes on this host", command_share},
 	{"up", "run a local cluster for development", command_up},
+	{"run", "start the ranks of a parallel job on this host", command_run},
 	{"perf", "measure latency, message rate and throughput against the hardware baseline", command_perf},
 	{"cache", "store, read and distribute large immutable files in shared memory", command_cache},
 	{"config", "read, change and watch the cluster's configuration", command_config},

@@ -28,6 +28,7 @@ int command_registry(int argc, char **argv);
 int command_config(int argc, char **argv);
 int command_share(int argc, char **argv);
 int command_up(int argc, char **argv);
+int command_run(int argc, char **argv);
 int command_perf(int argc, char **argv);
 int command_members(int argc, char **argv);
 int command_overlay(int argc, char **argv);

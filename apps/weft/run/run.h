@@ -1,0 +1,79 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `weft run`: the launcher's state.
+ */
+#ifndef RUN_H
+#define RUN_H
+
+#include "run/pmi_server.h"
+
+#include <signal.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <sys/resource.h>
+#include <weft/cpuset.h>
+
+/* A rank's descriptors. The first two are also the indexes of its output streams. */
+enum { RANK_STDOUT, RANK_STDERR, RANK_PMI, RANK_FDS };
+
+struct partial_line {
+	char *text;
+	size_t len;
+	bool is_continued; /* its beginning has been written, with the label */
+};
+
+struct rank {
+	pid_t pid; /* 0 once it has ended */
+	int wait_status;
+	int fds[RANK_FDS]; /* -1 once closed */
+	struct partial_line lines[RANK_PMI];
+	struct weft_cpuset cpus; /* empty: not bound */
+};
+
+/* Labelled lines that are still to be written. While there are any the ranks' pipes are not read, so the ranks wait. */
+struct output {
+	char *text;
+	size_t len, written;
+	int stream;
+	int error; /* an errno that lost output */
+};
+
+struct run {
+	char **command;
+	unsigned int size;
+	const char *bind; /* NULL: by core if there are enough */
+	bool label, verbose;
+	uint64_t grace_ns;
+
+	struct rank *ranks;
+	unsigned int running;
+	pid_t group; /* the ranks' process group, which the guard leads */
+	struct pmi_server pmi;
+	struct output output;
+	sigset_t inherited_mask;
+	struct rlimit inherited_files;
+
+	int status;                /* the exit status; -1 while nothing has failed */
+	int first_failed;          /* the first rank that ended badly, or -1 */
+	uint64_t term_ns, kill_ns; /* when the ranks get SIGTERM and SIGKILL */
+	bool interrupted;          /* a signal asked the launcher to end */
+};
+
+/* binding.c: the CPUs of each rank, and the default size. Gives run->ranks. A weft error. */
+int plan_ranks(struct run *run);
+
+/* spawn.c. The first two print why they failed, and return an exit status. */
+int start_guard(struct run *run);
+int start_rank(struct run *run, unsigned int index);
+void signal_ranks(const struct run *run, int signal);
+/* Kills and reaps all descendants that are left, also those that have left the process group. */
+void kill_descendants(struct run *run);
+
+/* output.c */
+void output_read(struct run *run, unsigned int index, int stream);
+void output_write(struct run *run);
+
+/* supervise.c: serves the ranks until they have ended and their output is written. Returns the exit status. */
+int supervise(struct run *run, int signal_fd);
+
+#endif
