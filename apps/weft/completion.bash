@@ -114,6 +114,7 @@ _weft_options()
 	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --json --help" ;;
 	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
+	mpi-env) echo "--network= --iface= --security= --stats --mpirun --json --help" ;;
 	overlay-switch) echo "--force --cluster= --member= --timeout= --json --help" ;;
 	overlay-graph) echo "--dot --cluster= --member= --timeout= --json --help" ;;
 	status | overlay-status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
@@ -163,6 +164,8 @@ _weft_value()
 	cache-broadcast--to) words=$(_weft_nodes) ;;
 	cache-serve--budget | cache-serve--share) words="256M 1G 16G" ;;
 	up--members | up-m) words="1 3 5 7" ;;
+	mpi-env--network) words="udp verbs ud member shm" ;;
+	mpi-env--iface) words=$(ls /sys/class/net) ;;
 	ping--count | ping-c) words="1 3 10" ;;
 	ping--interval | ping-i) words="10ms 100ms 1s" ;;
 	up--data-dir | up-d) _weft_files -d "$word" ;;
@@ -190,7 +193,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share run perf up status members overlay ping cache config registry raft sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share run mpi-env perf up status members overlay ping cache config registry raft sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

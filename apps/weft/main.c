@@ -35,6 +35,7 @@ static const struct command commands[] = {
 	{"raft", "manage the cluster's members and their data directories", command_raft},
 	{"sim", "simulate an overlay of up to 16,384 hosts", command_sim},
 	{"pki", "make shared keys and certificates", command_pki},
+	{"mpi-env", "print the variables that make Open MPI use weft", command_mpi_env},
 };
 #define COMMAND_COUNT (sizeof commands / sizeof *commands)
 #define COMMANDS_MAX 32

@@ -37,6 +37,7 @@ int command_cache(int argc, char **argv);
 int command_raft(int argc, char **argv);
 int command_sim(int argc, char **argv);
 int command_pki(int argc, char **argv);
+int command_mpi_env(int argc, char **argv);
 
 /* For a command that has commands of its own: runs the one that argv[1] names, as "weft NAME VERB", or lists them. */
 int run_subcommand(const struct command *table, size_t count, int argc, char **argv);

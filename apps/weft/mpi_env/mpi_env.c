@@ -1,0 +1,260 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `weft mpi-env`: the variables that make Open MPI use the libfabric provider.
+ */
+#include "common/cluster.h"
+#include "common/command.h"
+#include "secure/files.h"
+
+#include <dlfcn.h>
+#include <errno.h>
+#include <libgen.h>
+#include <openssl/rand.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { OPTION_NETWORK = 256, OPTION_IFACE, OPTION_SECURITY, OPTION_STATS, OPTION_MPIRUN, OPTION_AS_JSON };
+
+struct mpi_env {
+	const char *network, *iface, *security;
+	bool stats, mpirun, json;
+};
+
+static const char *variable(const char *name)
+{
+	const char *value = getenv(name);
+
+	return value && *value ? value : NULL;
+}
+
+static bool is_network(const char *name, size_t len)
+{
+	static const char *const names[] = {"udp", "verbs", "ud", "member"};
+
+	for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+		if (strlen(names[i]) == len && !memcmp(names[i], name, len))
+			return true;
+	return false;
+}
+
+static void check_networks(const char *list)
+{
+	size_t len = strcspn(list, ",");
+
+	if (strcmp(list, "shm") != 0 &&
+	    !(is_network(list, len) && (!list[len] || is_network(list + len + 1, strlen(list + len + 1)))))
+		usage_error("the network is '%s': use shm, or one or two of udp, verbs, ud and member. "
+			    "For dpdk, set WEFT_LISTEN for each rank",
+			    list);
+}
+
+static error_t parse(int key, char *arg, struct argp_state *state)
+{
+	struct mpi_env *env = state->input;
+
+	switch (key) {
+	case OPTION_NETWORK:
+		env->network = arg;
+		return 0;
+	case OPTION_IFACE:
+		env->iface = arg;
+		return 0;
+	case OPTION_SECURITY:
+		env->security = arg;
+		return 0;
+	case OPTION_STATS:
+		env->stats = true;
+		return 0;
+	case OPTION_MPIRUN:
+		env->mpirun = true;
+		return 0;
+	case OPTION_AS_JSON:
+		env->json = true;
+		return 0;
+	case ARGP_KEY_ARG:
+		usage_error("unexpected argument '%s'", arg);
+	default:
+		return ARGP_ERR_UNKNOWN;
+	}
+}
+
+static int set(json_t *variables, const char *name, const char *value)
+{
+	if (!value || json_object_set_new(variables, name, json_string(value)) == 0)
+		return 0;
+	return weft_set_error(WEFT_EINVAL, "the value of %s is not valid UTF-8", name);
+}
+
+/* Ranks may start in another directory. */
+static int set_path(json_t *variables, const char *name, const char *path)
+{
+	char directory[PATH_MAX], absolute[2 * PATH_MAX];
+
+	if (!path || *path == '/' || !getcwd(directory, sizeof directory))
+		return set(variables, name, path);
+	snprintf(absolute, sizeof absolute, "%s/%s", directory, path);
+	return set(variables, name, absolute);
+}
+
+static int set_provider_path(json_t *variables)
+{
+	char library[PATH_MAX] = "", path[PATH_MAX + 32];
+	Dl_info info;
+
+	if (!dladdr(weft_error_name(0), &info) || !realpath(info.dli_fname, library))
+		return weft_set_error(WEFT_ENOENT, "cannot tell where libweft.so is");
+	snprintf(path, sizeof path, "%s/libfabric/libweft-fi.so", dirname(library));
+	if (access(path, R_OK) < 0)
+		return weft_set_error(WEFT_ENOENT, "%s: %s: install libfabric-dev and build weft again", path,
+				      strerror(errno));
+	return set(variables, "FI_PROVIDER_PATH", dirname(path));
+}
+
+/* The file appears complete or not at all, and of jobs that start at once the first one's key stays. */
+static int create_key(const char *path)
+{
+	char temporary[PATH_MAX + 8], line[WEFT__KEY_LINE_BYTES];
+	uint8_t secret[WEFT__SECURE_KEY_BYTES];
+	int fd, error = 0;
+	size_t len;
+
+	if (RAND_priv_bytes(secret, sizeof secret) != 1)
+		return weft__openssl_error(WEFT_EIO, "cannot get random bytes");
+	len = weft__key_format(secret, false, line);
+	snprintf(temporary, sizeof temporary, "%s.XXXXXX", path);
+	for (char *slash = temporary; (slash = strchr(slash + 1, '/')); *slash = '/') {
+		*slash = 0;
+		mkdir(temporary, 0700);
+	}
+	errno = ENOSPC; /* for a short write */
+	fd = mkstemp(temporary);
+	if (fd < 0 || write(fd, line, len) != (ssize_t)len || fsync(fd) < 0 ||
+	    (link(temporary, path) < 0 && errno != EEXIST))
+		error = errno;
+	if (fd >= 0) {
+		close(fd);
+		unlink(temporary);
+	}
+	explicit_bzero(secret, sizeof secret);
+	explicit_bzero(line, sizeof line);
+	if (!error)
+		return 0;
+	return weft_set_error(weft_error_from_errno(error),
+			      "cannot create the key %s: %s: set WEFT_KEY_FILE to a key that all hosts can read", path,
+			      strerror(error));
+}
+
+static int default_key(char path[PATH_MAX])
+{
+	const char *config = variable("XDG_CONFIG_HOME"), *home = variable("HOME");
+
+	if (!config && !home)
+		return weft_set_error(WEFT_ENOENT,
+				      "HOME is not set: set WEFT_KEY_FILE to a key that all hosts can read");
+	if (snprintf(path, PATH_MAX, "%s%s/weft/mpi.key", config ? config : home, config ? "" : "/.config") >= PATH_MAX)
+		return weft_set_error(WEFT_EINVAL, "the path of the home directory is too long: set WEFT_KEY_FILE");
+	return access(path, F_OK) == 0 ? 0 : create_key(path);
+}
+
+static int set_security(json_t *variables, const struct mpi_env *env)
+{
+	struct weft_node_opts opts;
+	char path[PATH_MAX];
+	bool needs_key;
+	int rc = 0;
+
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.security = env->security;
+	opts.key_file = variable("WEFT_KEY_FILE");
+	opts.tls_dir = variable("WEFT_TLS_DIR");
+	if (strstr(env->network, "verbs") && (!env->security || (strcmp(env->security, "none") != 0 &&
+								 !strstr(env->security, "allow-unencrypted-verbs"))))
+		usage_error("verbs cannot encrypt: use --network=ud, or accept that with "
+			    "--security=key,allow-unencrypted-verbs");
+	needs_key = env->security ? !strncmp(env->security, "key", 3)
+				  : !opts.tls_dir && strcmp(env->network, "shm") != 0;
+	if (needs_key && !opts.key_file) {
+		rc = default_key(path);
+		opts.key_file = path;
+	}
+	rc = rc ?: set(variables, "WEFT_SECURITY", opts.security);
+	rc = rc ?: set_path(variables, "WEFT_KEY_FILE", opts.key_file);
+	return rc ?: set_path(variables, "WEFT_TLS_DIR", opts.tls_dir);
+}
+
+static int collect(json_t *variables, const struct mpi_env *env)
+{
+	/* With these, Open MPI fails instead of falling back to its own transports. */
+	static const char *const open_mpi[][2] = {
+		{"OMPI_MCA_pml", "cm"},
+		{"OMPI_MCA_mtl", "ofi"},
+		{"OMPI_MCA_mtl_ofi_provider_include", "weft"},
+		{"OMPI_MCA_osc", "sm,pt2pt"},
+	};
+	int rc = set_provider_path(variables);
+
+	for (size_t i = 0; i < sizeof open_mpi / sizeof *open_mpi; i++)
+		rc = rc ?: set(variables, open_mpi[i][0], open_mpi[i][1]);
+	rc = rc ?: set(variables, "FI_WEFT_NETWORK", env->network);
+	rc = rc ?: set(variables, "FI_WEFT_IFACE", env->iface);
+	rc = rc ?: set(variables, "FI_WEFT_STATS", env->stats ? "1" : NULL);
+	return rc ?: set_security(variables, env);
+}
+
+static void print_word(const char *value)
+{
+	if (*value && !value[strspn(value, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+.,/:")]) {
+		fputs(value, stdout);
+		return;
+	}
+	putchar('\'');
+	for (; *value; value++)
+		*value == '\'' ? fputs("'\\''", stdout) : putchar(*value);
+	putchar('\'');
+}
+
+int command_mpi_env(int argc, char **argv)
+{
+	static const struct argp_option options[] = {
+		{"network", OPTION_NETWORK, "LIST", 0,
+		 "between hosts: udp (default), verbs, ud, member; or shm for none", 0},
+		{"iface", OPTION_IFACE, "NAME", 0, "the interface to listen on (default: the first that is up)", 0},
+		{"security", OPTION_SECURITY, "MODE", 0, "key (default), tls or none", 0},
+		{"stats", OPTION_STATS, NULL, 0, "make each rank print its counters when it ends", 0},
+		{"mpirun", OPTION_MPIRUN, NULL, 0, "print options for mpirun instead of shell commands", 0},
+		{"json", OPTION_AS_JSON, NULL, 0, "print JSON", 0},
+		{0},
+	};
+	static const struct argp argp = {
+		options, parse,
+		.doc = "Prints the variables that make Open MPI use weft: eval \"$(weft mpi-env)\""
+		       "\vExit status: 0 success; 2 usage error; 1 other."};
+	struct mpi_env env = {.network = variable("FI_WEFT_NETWORK") ?: "udp",
+			      .iface = variable("FI_WEFT_IFACE"),
+			      .security = variable("WEFT_SECURITY")};
+	json_t *variables, *value;
+	const char *name;
+
+	parse_arguments(&argp, argc, argv, &env);
+	check_networks(env.network);
+	if (env.json && env.mpirun)
+		usage_error("--json and --mpirun exclude each other");
+	variables = json_object();
+	if (collect(variables, &env) < 0) {
+		json_decref(variables);
+		return command_fail();
+	}
+	if (env.json) {
+		print_json_line(variables);
+		return flush_output(0);
+	}
+	json_object_foreach(variables, name, value) {
+		printf("%s %s=", env.mpirun ? "-x" : "export", name);
+		print_word(json_string_value(value));
+		putchar('\n');
+	}
+	json_decref(variables);
+	return flush_output(0);
+}
