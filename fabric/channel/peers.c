@@ -15,8 +15,24 @@ struct weft__note {
 	struct weft_list link; /* its endpoint's list */
 	enum weft_peer_event event;
 	struct weft_peer peer;
+	struct weft_auth auth;
 	char name[WEFT_NAME_MAX + 1];
 };
+
+static void auth_of(const struct weft__link *link, struct weft_auth *out)
+{
+	if (link->peer_auth)
+		*out = *link->peer_auth;
+	else
+		*out = (struct weft_auth){.method = link->peer_uid == UINT32_MAX ? WEFT_AUTH_NONE : WEFT_AUTH_LOCAL,
+					  .uid = link->peer_uid};
+}
+
+static void auth_copy(const struct weft_auth *auth, struct weft_auth *out, size_t size_bytes)
+{
+	memset(out, 0, size_bytes);
+	memcpy(out, auth, size_bytes < sizeof *auth ? size_bytes : sizeof *auth);
+}
 
 struct weft__note *weft__note_new(void)
 {
@@ -41,6 +57,7 @@ static void queue(struct weft__note *note, const struct weft__rx_lane *lane, enu
 
 	note->event = event;
 	strcpy(note->name, link->peer_node);
+	auth_of(link, &note->auth);
 	note->peer = (struct weft_peer){
 		.name = note->name,
 		.incarnation = link->peer_incarnation,
@@ -129,6 +146,23 @@ int weft_rx_uid(const struct weft_rx *rx, uint32_t *out)
 		return weft_set_error_static(WEFT_EPEERRESET, "the link that the message arrived on has closed");
 	*out = link->peer_uid;
 	return 0;
+}
+
+int weft_rx_auth(const struct weft_rx *rx, struct weft_auth *out, size_t size_bytes)
+{
+	const struct weft__link *link = (const struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK];
+	struct weft_auth auth;
+
+	if (!link)
+		return weft_set_error_static(WEFT_EPEERRESET, "the link that the message arrived on has closed");
+	auth_of(link, &auth);
+	auth_copy(&auth, out, size_bytes);
+	return 0;
+}
+
+void weft_peer_auth(const struct weft_peer *peer, struct weft_auth *out, size_t size_bytes)
+{
+	auth_copy(&WEFT_CONTAINER_OF(peer, const struct weft__note, peer)->auth, out, size_bytes);
 }
 
 bool weft_rx_shun(struct weft_rx *rx, bool shunned)

@@ -293,6 +293,10 @@ void weft__failover_take_path(struct weft__link *link, struct weft_path *path)
 	struct weft__failover *failover = link->failover;
 
 	weft__link_take_path(link, path);
+	if (!weft__link_take_auth(link)) {
+		weft__link_end(link, -WEFT_ENOMEM);
+		return;
+	}
 	weft_timer_cancel(link->context->worker, &failover->retry);
 	if (failover->was_idle && !failover->is_initiator) { /* it was only broken */
 		failover->was_idle = false;
@@ -308,7 +312,7 @@ bool weft__failover_connected(struct weft__link *link, struct weft_path *path)
 	if (!failover || (link->state != WEFT__LINK_FAILOVER && link->state != WEFT__LINK_UP))
 		return false;
 	if (link->state == WEFT__LINK_FAILOVER && !failover->is_failback) {
-		if (path->peer.incarnation != link->peer_incarnation || !weft__link_same_user(link, &path->peer)) {
+		if (path->peer.incarnation != link->peer_incarnation || !weft__link_same_user(link, path)) {
 			weft__link_end(link, -WEFT_EPEERRESET);
 			path->port->driver->disconnect(path);
 			return true;
@@ -321,7 +325,7 @@ bool weft__failover_connected(struct weft__link *link, struct weft_path *path)
 	link->connect.candidate = failover->current;
 	if (failover->is_failback && link->state == WEFT__LINK_UP && link->idle.state == WEFT__AWAKE &&
 	    !weft__failover_in_progress(link) && path->peer.incarnation == link->peer_incarnation &&
-	    weft__link_same_user(link, &path->peer)) {
+	    weft__link_same_user(link, path)) {
 		weft__failback_offer(link, path);
 		return true;
 	}
@@ -388,7 +392,7 @@ static struct weft__link *link_of(struct weft__context *context, const struct we
 	WEFT__FOR_EACH_LINK(link, context, peer) {
 		if ((link->state == WEFT__LINK_FAILOVER || link->state == WEFT__LINK_UP) && can_resume(link, hello) &&
 		    !link->failover->is_initiator && link->peer_incarnation == path->peer.incarnation &&
-		    weft__link_same_user(link, &path->peer) && link->token == hello->token)
+		    weft__link_same_user(link, path) && link->token == hello->token)
 			return link;
 	}
 	return NULL;

@@ -86,8 +86,40 @@ int weft__link_to(struct weft__context *context, const char *peer, const struct 
 
 /* ---- events of the driver ---- */
 
-bool weft__link_same_user(const struct weft__link *link, const struct weft_peer_identity *peer)
+static const struct weft_auth *auth_of(const struct weft_path *path)
 {
+	const struct weft_driver *driver = path->port->driver;
+
+	return driver->auth ? driver->auth(path) : NULL;
+}
+
+bool weft__link_take_auth(struct weft__link *link)
+{
+	const struct weft_auth *auth = auth_of(link->path);
+
+	free(link->peer_auth);
+	link->peer_auth = auth ? malloc(sizeof *auth) : NULL;
+	if (link->peer_auth)
+		*link->peer_auth = *auth;
+	return link->peer_auth || !auth;
+}
+
+/* A process keeps its credentials, so another that claims its incarnation cannot take its link over. */
+static bool has_same_auth(const struct weft__link *link, const struct weft_path *path)
+{
+	const struct weft_auth *old = link->peer_auth, *auth = auth_of(path);
+
+	if (!old || link->peer_incarnation != path->peer.incarnation || path->peer.uid != UINT32_MAX)
+		return true;
+	return auth && auth->member == old->member && strcmp(auth->name, old->name) == 0;
+}
+
+bool weft__link_same_user(const struct weft__link *link, const struct weft_path *path)
+{
+	const struct weft_peer_identity *peer = &path->peer;
+
+	if (!has_same_auth(link, path))
+		return false;
 	if (!link->peer_incarnation || link->peer_uid == peer->uid)
 		return true;
 	/* Over a network nobody knows the user: there it is known by what it drew when it began. */
@@ -98,7 +130,7 @@ struct weft__link *weft__link_up_like(const struct weft__link *like)
 {
 	WEFT__FOR_EACH_LINK(link, like->context, like->peer)
 		if (link->state == WEFT__LINK_UP && link_serves(link, &like->selector) &&
-		    weft__link_same_user(like, &link->path->peer))
+		    weft__link_same_user(like, link->path))
 			return link;
 	return NULL;
 }
@@ -113,7 +145,7 @@ static struct weft__link *link_for_incoming(struct weft__context *context, const
 	WEFT__FOR_EACH_LINK(link, context, peer) {
 		if ((link->state == WEFT__LINK_RETRYING || link->state == WEFT__LINK_DORMANT) &&
 		    !link->connect.is_pending && link_serves(link, &(struct weft__selector){0}) &&
-		    weft__link_same_user(link, &path->peer)) {
+		    weft__link_same_user(link, path)) {
 			weft_timer_cancel(context->worker, &link->connect.retry);
 			return link;
 		}
@@ -202,14 +234,14 @@ void weft__link_path_up(void *port_user, struct weft_path *path, const struct we
 	}
 	if (link ? weft__failover_connected(link, path) : weft__failover_accepted(context, path, &hello))
 		return;
-	if (link && !weft__link_same_user(link, &path->peer)) {
+	if (link && !weft__link_same_user(link, path)) {
 		weft__link_connect_failed(port_user, link, -WEFT_EACCES, "another user has the name now");
 		path->port->driver->disconnect(path);
 		return;
 	}
 	/* The peer's connection was accepted before ours was begun: that one stays. The peer may have taken ours meanwhile. */
 	if (link && context->node->incarnation > path->peer.incarnation && (other = weft__link_up_like(link)) &&
-	    weft__link_same_user(other, &path->peer)) {
+	    weft__link_same_user(other, path)) {
 		weft__link_merge(link, other);
 		(void)weft__idle_say_close(path, 0);
 		path->port->driver->disconnect(path);
@@ -224,7 +256,9 @@ void weft__link_path_up(void *port_user, struct weft_path *path, const struct we
 		}
 	}
 	take_path(link, path, &hello);
-	if (link->closing)
+	if (!weft__link_take_auth(link))
+		weft__link_end(link, -WEFT_ENOMEM);
+	else if (link->closing)
 		weft__link_end(link, -WEFT_ECLOSED);
 	else
 		enable_failover(link, &hello, request);

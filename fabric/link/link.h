@@ -121,6 +121,7 @@ struct weft__link {
 	struct weft__selector selector;
 	const char *peer_node, *peer_worker; /* the parts of peer; the second may be "" */
 	uint64_t peer_incarnation;           /* 0: it was never up */
+	struct weft_auth *peer_auth;         /* of its last path; NULL: local or plain text */
 	uint32_t peer_uid;  /* fixed for the link's life: the same name under another user is another peer */
 	uint8_t peer_index; /* of the peer's worker */
 	uint8_t peer_role;
@@ -167,8 +168,10 @@ void weft__link_connect_failed(void *port_user, void *request, int error, const 
 void weft__link_path_down(void *port_user, struct weft_path *path, enum weft_down_reason reason);
 /* Whether the link on this path would survive its loss. */
 bool weft__link_can_fail_over(const struct weft_path *path);
-/* Whether this is the user that the link's peer had, if it had a peer. */
-bool weft__link_same_user(const struct weft__link *link, const struct weft_peer_identity *peer);
+/* Whether the path's peer has the user and the credentials that the link's peer had, if it had a peer. */
+bool weft__link_same_user(const struct weft__link *link, const struct weft_path *path);
+/* Records what the peer of the link's new path has proved. False: no memory. */
+bool weft__link_take_auth(struct weft__link *link);
 /* A link that is up to the same peer and, if that is known, the same user. NULL: none. */
 struct weft__link *weft__link_up_like(const struct weft__link *like);
 /* The senders of a link that is not up go to one that is. */

@@ -102,6 +102,7 @@ void weft__link_free(struct weft__link *link)
 		weft_hash_table_remove(&table->by_name, &link->by_name);
 	table->count--;
 	weft__link_numbers_fini(link);
+	free(link->peer_auth);
 	free(link);
 }
 

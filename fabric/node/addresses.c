@@ -40,7 +40,7 @@ static int usable_addresses(const struct weft__opening *opening, const struct we
 		snprintf(address->text, sizeof address->text, "%s%s", ips->texts[i], strchr(named, ':'));
 		rc = check_host(network, named, address->text);
 		if (rc == 0)
-			rc = weft__network_check(network, address->text, opening->security);
+			rc = weft__network_check(network, address->text, opening->has_security);
 		if (rc == 0)
 			rc = weft__rail_to(opening, network, address->text);
 		address->rail = (unsigned int)rc;
@@ -51,7 +51,7 @@ static int usable_addresses(const struct weft__opening *opening, const struct we
 
 static struct weft__opening opening_of_running(struct weft_node *node)
 {
-	return (struct weft__opening){.node = node, .security = node->unprotected ? "none" : NULL, .is_over = true};
+	return (struct weft__opening){.node = node, .has_security = node->goes_beyond, .is_over = true};
 }
 
 int weft__address_resolve(struct weft__node_core *core, struct weft__ip_choice *choice, struct weft__address *address)
@@ -94,10 +94,10 @@ static int rail_to_unresolved(const struct weft__opening *opening, const struct 
 {
 	int rail = any_rail(opening->node, network);
 
-	if (!opening->security && !rail)
+	if (!opening->has_security && !rail)
 		return weft_set_error(WEFT_EACCES,
-				      "peers: %s; check the name, or allow any address for it by security none "
-				      "(--security none, or WEFT_SECURITY=none)",
+				      "peers: %s; check the name, or allow any address for it by security none, "
+				      "key or tls (--security, or WEFT_SECURITY)",
 				      weft_last_error());
 	weft__node_degrade(&opening->node->core, WEFT_REQUIRE_NETWORKS, "%s cannot be reached yet: %s", peer,
 			   weft_last_error());
@@ -195,7 +195,7 @@ static int address_part(void *user, const char *part)
 		rc = check_host(&network, entry->peer, address);
 	is_name = rc == WEFT_ADDRESS_IS_NAME;
 	if (rc == 0)
-		rc = weft__network_check(&network, address, reading->opening->security);
+		rc = weft__network_check(&network, address, reading->opening->has_security);
 	if (rc < 0)
 		return rc;
 	if (is_forbidden(reading, &network))

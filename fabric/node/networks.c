@@ -107,18 +107,18 @@ int weft__network_each(const char *text, char separator, int (*each)(void *user,
 }
 
 /* Whoever knows a path's name can speak on it. */
-int weft__network_check(const struct weft__network *network, const char *address, const char *security)
+int weft__network_check(const struct weft__network *network, const char *address, bool has_security)
 {
 	struct weft_net_address parsed;
 	int rc = network->net->address_read(address, &parsed);
 
 	/* The network of a member may be any, whatever it is asked for. */
-	if (rc < 0 || security || (!(network->net->caps & WEFT_NET_SINGLE) && network->net->is_loopback(&parsed)))
+	if (rc < 0 || has_security || (!(network->net->caps & WEFT_NET_SINGLE) && network->net->is_loopback(&parsed)))
 		return rc;
 	return weft_set_error(
 		WEFT_EACCES,
-		"%s:%s reaches beyond this machine, where nothing that is sent is encrypted or authenticated "
-		"yet: where all who are on the network are trusted, allow it by security none, the only kind "
-		"there is (--security none, or WEFT_SECURITY=none)",
+		"%s:%s reaches beyond this machine, so choose how it is protected: --key-file FILE or --tls-dir DIR "
+		"(WEFT_KEY_FILE, WEFT_TLS_DIR); or, where everyone on the network is trusted, --security none "
+		"(WEFT_SECURITY=none)",
 		network->name, address);
 }

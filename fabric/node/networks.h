@@ -26,8 +26,8 @@ int weft__network_each(const char *text, char separator, int (*each)(void *user,
 int weft__network_split(const char *what, const char *text, char *net, const char **address);
 /* -WEFT_ENODEV, -WEFT_ENOSPC; in a simulation -WEFT_EINVAL. */
 int weft__network_find(const struct weft_node *node, const char *name, struct weft__network *out);
-/* Beyond this machine nothing is encrypted yet: that must be wanted. -WEFT_EACCES unless security, which is "none", was named. */
-int weft__network_check(const struct weft__network *network, const char *address, const char *security);
+/* -WEFT_EACCES for an address beyond this machine, unless a security mode was chosen. */
+int weft__network_check(const struct weft__network *network, const char *address, bool has_security);
 /* What keeps its order on a path that loses packets: see weft__stream_fn. */
 uint8_t weft__network_stream_of(uint64_t meta, enum weft_class class_);
 

@@ -233,6 +233,8 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 		weft__simulated_join(node);
 	rc = weft__node_opts_take(node, opts);
 	if (rc == 0)
+		rc = weft__security_open(node, opts);
+	if (rc == 0)
 		rc = weft__node_core_seed(&node->core);
 	if (rc == 0)
 		rc = weft__node_plan(node, weft__share_wants_worker(node, opts));
@@ -312,6 +314,7 @@ static void close_node(struct weft_node *node)
 		weft__channel_unref(channel);
 	}
 	weft__rails_close(node);
+	weft__security_close(&node->security);
 	weft__share_close_within(node);
 	if (node->core.runner)
 		weft_worker_close(&node->core.runner);

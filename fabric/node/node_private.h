@@ -9,6 +9,7 @@
 #include "node/hosts.h"
 #include "node/join.h"
 #include "node/rails.h"
+#include "node/security.h"
 #include "node/simulated.h"
 
 struct weft__thread {
@@ -29,7 +30,8 @@ struct weft_node {
 	struct weft_switch *shared; /* NULL: it forwards no packets for others */
 	struct weft_node *within;   /* which does that for it, see node/share.h; NULL: none */
 	int member_cpu;             /* where that one's worker runs; -1: anywhere */
-	_Atomic bool unprotected;   /* security is "none" */
+	_Atomic bool goes_beyond;   /* it may use addresses beyond this machine */
+	struct weft__node_security security;
 
 	uint64_t leaving; /* a bit for each context that is being detached; under core.lock */
 	struct weft__thread threads[WEFT__WORKERS_MAX];

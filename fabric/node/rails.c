@@ -44,13 +44,34 @@ static bool has_faulty_network(const struct weft_node_opts *opts)
 	return (listen && strstr(listen, "fault+")) || (peers && strstr(peers, "fault+"));
 }
 
+/* A node with keys uses no driver that would send its messages in plain text, unless it was told to. */
+static int check_security(const struct weft__rail *rail, const struct weft__security *security)
+{
+	const struct weft_driver *driver = rail->driver;
+
+	if (!security->credentials || rail->datagrams || driver->caps & WEFT_DRIVER_LOCAL)
+		return 0;
+	if (!driver->auth)
+		return weft_set_error(WEFT_EACCES,
+				      "driver %s can neither encrypt nor authenticate: use udp, dpdk or ud",
+				      driver->name);
+	if (!security->allow_verbs)
+		return weft_set_error(WEFT_EACCES,
+				      "%s cannot encrypt, because the NIC moves the data: use ud:ADDRESS for encrypted "
+				      "RDMA, or only authenticate peers, with security \"%s,allow-unencrypted-verbs\"",
+				      driver->name, security->certificates ? "tls" : "key");
+	return 0;
+}
+
 static int rail_open(struct weft__rail *rail, struct weft_node *node, const struct weft_node_opts *node_opts,
 		     const char *address)
 {
 	const char *trust = weft__option_or_environment(node_opts ? node_opts->trust : NULL, "WEFT_TRUST");
 	struct weft_device_opts opts;
-	int rc;
+	int rc = check_security(rail, &node->security.shared);
 
+	if (rc < 0)
+		return rc;
 	if (trust && strcmp(trust, "job") != 0 && strcmp(trust, "none") != 0)
 		return weft_set_error(WEFT_EINVAL, "trust \"%.20s\" is not known: there are \"none\" and \"job\"",
 				      trust);
@@ -77,6 +98,7 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 		opts.faults = weft__option_or_environment(node_opts ? node_opts->faults : NULL, "WEFT_FAULT");
 	opts.congestion = weft__option_or_environment(node_opts ? node_opts->congestion : NULL, "WEFT_CONGESTION");
 	opts.random = node->core.simulation ? &node->core.random : NULL;
+	opts.security = node->security.shared.credentials ? &node->security.shared : NULL;
 	rail->node = node;
 	rc = weft_device_open(rail->driver, &opts, &rail->device);
 	if (rc == 0 && rail->net && !node->core.simulation)
@@ -159,7 +181,7 @@ static int listen_on(const struct weft__opening *opening, const char *text)
 				      name);
 	rc = weft__host_resolve_own(network.net, address, numeric);
 	if (rc == 0)
-		rc = weft__network_check(&network, numeric, opening->security);
+		rc = weft__network_check(&network, numeric, opening->has_security);
 	return rc < 0 ? rc : open_network(opening->node, opening->opts, &network, numeric);
 }
 
@@ -192,7 +214,7 @@ int weft__rail_open_shared(struct weft_node *node, const char *name, const char 
 	if (rc < 0 || rail_of(node, &network))
 		return rc;
 	/* This opens nothing else: a rail that leads beyond the machine could not have been opened without it. */
-	node->unprotected = true;
+	node->goes_beyond = true;
 	snprintf(address, sizeof address, "@%s", name);
 	return open_network(node, &opts, &network, address);
 }
@@ -328,17 +350,10 @@ static void allow_links_beyond_connections(struct weft_node *node)
 
 int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts)
 {
-	struct weft__opening opening = {
-		.node = node,
-		.opts = opts,
-		.security = weft__option_or_environment(opts ? opts->security : NULL, "WEFT_SECURITY"),
-	};
+	struct weft__opening opening = {.node = node, .opts = opts, .has_security = node->security.is_set};
 	int rc;
 
-	if (opening.security && strcmp(opening.security, "none") != 0)
-		return weft_set_error(WEFT_EINVAL, "security \"%.20s\" is not known: there is \"none\"",
-				      opening.security);
-	node->unprotected = opening.security;
+	node->goes_beyond = opening.has_security;
 	rc = node->core.simulation ? open_simulated(node, opts) : open_own(node, opts);
 	if (rc == 0)
 		rc = open_listen(&opening);

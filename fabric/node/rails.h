@@ -15,7 +15,7 @@ struct weft__network;
 struct weft__opening {
 	struct weft_node *node;
 	const struct weft_node_opts *opts; /* may be NULL */
-	const char *security;              /* NULL: none was named */
+	bool has_security;                 /* a mode was chosen, if only "none" */
 	bool is_over;                      /* the node runs: the rails that it has must do */
 };
 

@@ -47,7 +47,7 @@ bool weft__share_wants_worker(const struct weft_node *node, const struct weft_no
 	return is_leaf_too(node) && shared_network(opts);
 }
 
-static int open_within(struct weft_node *node, const struct weft_node_opts *own, const char *network)
+static int open_within(struct weft_node *node, const char *network)
 {
 	struct weft_node_opts opts = node->core.opts; /* the copies of what they point to */
 	char cpu[16], why[256];
@@ -62,7 +62,7 @@ static int open_within(struct weft_node *node, const struct weft_node_opts *own,
 	opts.faults = ""; /* they are the leaf's */
 	opts.listen = opts.peers = "none";
 	opts.share = network;
-	opts.security = own ? own->security : NULL;
+	opts.security = node->security.is_set ? "none" : ""; /* it only forwards packets, encrypted or not */
 	if (node->member_cpu >= 0) {
 		snprintf(cpu, sizeof cpu, "%d", node->member_cpu);
 		opts.cores = cpu;
@@ -85,7 +85,7 @@ int weft__share_open_within(struct weft_node *node, const struct weft_node_opts 
 
 	if (!weft__share_wants_worker(node, opts))
 		return 0;
-	rc = open_within(node, opts, shared_network(opts));
+	rc = open_within(node, shared_network(opts));
 	if (rc == 0)
 		tell_degraded(node);
 	return rc;
@@ -124,7 +124,6 @@ static int open_switch(struct weft_node *node, const struct weft_net_driver *net
 
 int weft__share_open(struct weft_node *node, const struct weft_node_opts *opts)
 {
-	const char *security = weft__option_or_environment(opts ? opts->security : NULL, "WEFT_SECURITY");
 	const char *text = shared_network(opts), *address;
 	struct weft__network network;
 	char name[WEFT_NAME_MAX + 1], numeric[WEFT_NET_TEXT_MAX];
@@ -142,7 +141,7 @@ int weft__share_open(struct weft_node *node, const struct weft_node_opts *opts)
 	if (rc == 0)
 		rc = weft__host_resolve_own(network.net, address, numeric);
 	if (rc == 0)
-		rc = weft__network_check(&network, numeric, security);
+		rc = weft__network_check(&network, numeric, node->security.is_set);
 	if (rc == 0)
 		rc = open_switch(node, network.net, numeric);
 	if (rc == 0)

@@ -217,8 +217,8 @@ int weft_simulation_node_open(struct weft_simulation *simulation, const struct w
 			      struct weft_node **out)
 {
 	struct weft_node_opts own;
-	const char **from_environment[] = {&own.runtime_dir, &own.faults, &own.listen,     &own.peers,
-					   &own.security,    &own.share,  &own.congestion, &own.trust};
+	const char **from_environment[] = {&own.runtime_dir, &own.faults,     &own.listen, &own.peers,    &own.security,
+					   &own.share,       &own.congestion, &own.trust,  &own.key_file, &own.tls_dir};
 	int rc = WEFT_OPTS_TAKE(weft_node_opts, &own, opts);
 
 	if (rc < 0)

@@ -3,9 +3,11 @@ target_sources(weft_fabric PRIVATE
                device.c driver.c fast_path.c fragment.c lifecycle.c packet.c port.c seal.c shares.c
                handshake/accepted.c handshake/connect.c handshake/handshake.c handshake/hello.c handshake/listener.c
                handshake/reset.c
+               secure/encrypt.c secure/renew.c secure/tls.c secure/tls_client.c secure/tls_server.c
                transmit/burst.c transmit/control_frames.c transmit/outgoing.c transmit/scheduler.c transmit/send.c
                transmit/split.c transmit/transmit.c transmit/unit.c
                receive/ack.c receive/direct.c receive/incoming.c receive/ranges.c receive/reassembly.c receive/receive.c
                receive/reorder.c
                recovery/mtu.c recovery/recovery.c recovery/sent.c
-               congestion/budget.c congestion/congestion.c congestion/cubic.c congestion/grants.c congestion/yield.c)
+               congestion/budget.c congestion/congestion.c congestion/cubic.c congestion/grants.c congestion/yield.c
+               ../node/security.c)

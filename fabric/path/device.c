@@ -88,6 +88,8 @@ static void on_notice(struct weft_work_item *item, unsigned int events)
 		weft__paths_network_down(port);
 	if (events & WEFT__PORT_RESETS)
 		weft__resets_apply(port);
+	if (events & WEFT__PORT_VERDICTS)
+		weft__paths_apply_verdicts(port);
 }
 
 void weft__ports_notify(struct weft__path_device *device, enum weft__port_event event)
@@ -188,6 +190,9 @@ void weft__path_device_close(struct weft_device **out)
 
 	*out = NULL;
 	weft__connects_cancel(device, NULL);
+	weft__half_open_expire(device, UINT64_MAX);
+	if (device->secure.timer.fire)
+		weft__renewals_stop(device);
 	if (device->poller.poll)
 		weft_worker_remove_poller(device->opts.runner, &device->poller);
 	if (device->listener)
@@ -221,6 +226,8 @@ int weft__path_device_open(const struct weft_device_opts *opts, struct weft_devi
 	device->driver = weft__path_net_of(opts->driver);
 	pthread_mutex_init(&device->lock, NULL);
 	weft_list_init(&device->connects);
+	weft_list_init(&device->secure.keys);
+	weft_list_init(&device->secure.half_open);
 	device->opts.name = opts->name ? strdup(opts->name) : NULL;
 	rc = device->opts.name || !opts->name ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for a network");
 	if (rc == 0)
@@ -244,6 +251,8 @@ int weft__path_device_open(const struct weft_device_opts *opts, struct weft_devi
 					      .disarm = can_arm ? listener_disarm : NULL,
 					      .user = device};
 	weft_worker_add_poller(opts->runner, &device->poller);
+	if (opts->security)
+		weft__renewals_start(device);
 	*out = opened;
 	return 0;
 }

@@ -7,6 +7,7 @@
 
 #include "path/path.h"
 #include "path/path_private.h"
+#include "path/secure/tls.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -17,8 +18,9 @@
 /* Events of the work items that the runner posts to a port. */
 enum weft__port_event {
 	WEFT__PORT_NETWORK_DOWN = 1 << 0,
-	WEFT__PORT_RESETS = 1 << 1,  /* stateless resets have arrived */
-	WEFT__PORT_CLOSING = 1 << 2, /* the item only frees what it holds */
+	WEFT__PORT_RESETS = 1 << 1,   /* stateless resets have arrived */
+	WEFT__PORT_CLOSING = 1 << 2,  /* the item only frees what it holds */
+	WEFT__PORT_VERDICTS = 1 << 3, /* some paths' keys have one */
 };
 
 struct weft__accepted_table;
@@ -42,6 +44,7 @@ struct weft__path_device {
 	struct weft__path_port *ports[WEFT_NET_PORTS_MAX];
 	struct weft__resets resets;
 	struct weft__reset_limit reset_limit; /* the runner's */
+	struct weft__device_secure secure;
 };
 
 /* The table's functions, see weft/driver.h. */

@@ -62,6 +62,13 @@ const char *weft__path_degraded(const struct weft_device *base, unsigned int i)
 	return device->driver->degraded ? device->driver->degraded(device->net, i) : NULL;
 }
 
+static const struct weft_auth *auth(const struct weft_path *base)
+{
+	const struct weft__keys *keys = WEFT_CONTAINER_OF(base, const struct weft__path, base)->keys;
+
+	return keys ? &keys->session->auth : NULL;
+}
+
 #define OVERS_MAX 64
 static struct weft__path_over overs[OVERS_MAX];
 static unsigned int over_count;
@@ -89,6 +96,7 @@ void weft__path_over_init(struct weft__path_over *over, const struct weft_net_dr
 		.address = address,
 		.copies = net->copies,
 		.unacked_bytes = weft__path_unacked_bytes,
+		.auth = auth,
 	};
 }
 

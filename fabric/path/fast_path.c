@@ -147,7 +147,7 @@ static bool needs_fragments(const struct weft__path *path, uint32_t frame_bytes)
 {
 	uint32_t len_bytes = WEFT__PACKET_HEADER + WEFT__ACK_MIN + frame_bytes;
 
-	return len_bytes > WEFT__PAYLOAD_MIN && len_bytes > weft__path_payload(path);
+	return len_bytes > WEFT__ALWAYS_FITS && len_bytes > weft__path_payload(path);
 }
 
 bool weft__fast_path_send(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame)
@@ -173,7 +173,7 @@ bool weft__fast_path_send(struct weft__path *path, enum weft_class class_, const
 	weft__path_begin_tx(path, packet, at + frame_bytes, &tx);
 	tx.is_awaited = true;
 	weft__packet_seal(path, &tx);
-	if (WEFT_UNLIKELY(port->net->tx(port->net, &tx, 1) != 1)) {
+	if (WEFT_UNLIKELY(weft__packets_tx(path, &tx, 1) != 1)) {
 		weft_buf_put(buf);
 		return false;
 	}

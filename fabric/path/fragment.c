@@ -20,7 +20,7 @@ struct fragment_header {
 _Static_assert(WEFT__PACKET_HEADER + sizeof(struct fragment_header) == WEFT__FRAGMENT_HEADER, "as in docs/wire.md");
 _Static_assert(WEFT__PACKET_HEADER + WEFT__ACK_MAX + WEFT__MESSAGE_HEADER + WEFT__INLINE_MAX <= WEFT__FRAGMENTED_MAX,
 	       "any packet of one small message can be fragmented");
-_Static_assert((WEFT__PAYLOAD_MIN - WEFT__FRAGMENT_HEADER) * FRAGMENTS_MAX >= WEFT__FRAGMENTED_MAX, "on any path");
+_Static_assert((WEFT__ALWAYS_FITS - WEFT__FRAGMENT_HEADER) * FRAGMENTS_MAX >= WEFT__FRAGMENTED_MAX, "on any path");
 
 /* ---- sending ---- */
 
@@ -36,7 +36,6 @@ static uint32_t length_of(const struct weft_net_tx *packet)
 /* Returns whether the net took them all. */
 static bool send_fragments(struct weft__path *path, const struct weft_net_tx *packet)
 {
-	struct weft_net_port *net = weft__path_port(path)->net;
 	uint32_t room = (weft__path_payload(path) - WEFT__FRAGMENT_HEADER) & ~(WEFT__FRAME_ALIGN - 1), total = 0;
 	unsigned char whole[WEFT__FRAGMENTED_MAX], headers[FRAGMENTS_MAX][WEFT__FRAGMENT_HEADER];
 	struct weft_net_tx fragments[FRAGMENTS_MAX];
@@ -64,12 +63,11 @@ static bool send_fragments(struct weft__path *path, const struct weft_net_tx *pa
 		};
 		weft__packet_seal(path, &fragments[count]);
 	}
-	return net->tx(net, fragments, count) == count;
+	return weft__packets_tx(path, fragments, count) == count;
 }
 
 static bool send_too_long(struct weft__path *path, const struct weft_net_tx *packet)
 {
-	struct weft_net_port *net = weft__path_port(path)->net;
 	struct weft__mtu *mtu = &path->recovery.mtu;
 
 	if (path->peer_features & WEFT__FEATURE_FRAGMENTS && length_of(packet) <= WEFT__FRAGMENTED_MAX)
@@ -77,12 +75,11 @@ static bool send_too_long(struct weft__path *path, const struct weft_net_tx *pac
 	/* While the MTU is being searched for, it may yet turn out to be enough. */
 	if (length_of(packet) > path->route->payload_max || mtu->state == WEFT__MTU_SETTLED)
 		mtu->needs_fragments = !(path->peer_features & WEFT__FEATURE_FRAGMENTS);
-	return net->tx(net, packet, 1) == 1;
+	return weft__packets_tx(path, packet, 1) == 1;
 }
 
 unsigned int weft__fragments_tx(struct weft__path *path, const struct weft_net_tx *packets, unsigned int count)
 {
-	struct weft_net_port *net = weft__path_port(path)->net;
 	uint32_t payload = weft__path_payload(path);
 	unsigned int done = 0;
 
@@ -91,7 +88,7 @@ unsigned int weft__fragments_tx(struct weft__path *path, const struct weft_net_t
 
 		while (done + fit < count && length_of(&packets[done + fit]) <= payload)
 			fit++;
-		taken = fit ? net->tx(net, packets + done, fit) : send_too_long(path, &packets[done]);
+		taken = fit ? weft__packets_tx(path, packets + done, fit) : send_too_long(path, &packets[done]);
 		done += taken;
 		if (!taken || taken < fit)
 			break;
@@ -109,10 +106,24 @@ bool weft__fragment_read(const unsigned char *bytes, uint32_t len_bytes, struct 
 	    out->header.form != WEFT__FORM_FRAGMENT)
 		return false;
 	memcpy(&part, bytes + WEFT__PACKET_HEADER, sizeof part);
+	memcpy(&out->seal_count, bytes + WEFT__SEAL_COUNT_AT, sizeof out->seal_count);
+	out->seal_count = le32toh(out->seal_count);
 	out->offset_bytes = le16toh(part.offset_bytes);
 	out->total_bytes = le16toh(part.total_bytes);
 	out->len_bytes = len_bytes - WEFT__FRAGMENT_HEADER;
 	return out->total_bytes <= WEFT__FRAGMENTED_MAX && out->offset_bytes + out->len_bytes <= out->total_bytes;
+}
+
+/*
+ * A packet that the net refused in part leaves its number to another. Encrypted packets have no checksum to tell a mixture of
+ * the two, but the fragments of one are encrypted one after the other.
+ */
+static bool is_next_seal(struct weft__partial *partial, const struct weft__fragment *fragment)
+{
+	if (fragment->offset_bytes && fragment->seal_count != partial->seal_count + 1)
+		return false;
+	partial->seal_count = fragment->seal_count;
+	return true;
 }
 
 __attribute__((noinline, cold)) bool weft__fragment_take(struct weft__path_port *port)
@@ -137,10 +148,18 @@ __attribute__((noinline, cold)) bool weft__fragment_take(struct weft__path_port 
 		   partial->len_bytes != fragment.offset_bytes) {
 		return false;
 	}
+	if (path->keys && !is_next_seal(partial, &fragment))
+		return false;
 	memcpy(partial->bytes + fragment.offset_bytes, bytes + WEFT__FRAGMENT_HEADER, fragment.len_bytes);
 	partial->len_bytes = fragment.offset_bytes + fragment.len_bytes;
 	if (partial->len_bytes < fragment.total_bytes)
 		return false;
+	/* What was verified for one path must not reach another. */
+	if (weft__packet_header_read(partial->bytes, partial->len_bytes, &fragment.header) < 0 ||
+	    fragment.header.path != path->id) {
+		port->path_stats.bad_packets++;
+		return false;
+	}
 	packet->data = memcpy(port->fragments->whole[port->rx.packet_at], partial->bytes, partial->len_bytes);
 	packet->len_bytes = partial->len_bytes;
 	return true;

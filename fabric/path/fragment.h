@@ -15,7 +15,8 @@
 struct weft__fragment_buffers {
 	struct weft__partial {
 		uint64_t path, number;
-		uint32_t len_bytes; /* received so far */
+		uint32_t len_bytes;  /* received so far */
+		uint32_t seal_count; /* of the last fragment, if it was encrypted */
 		unsigned char bytes[WEFT__FRAGMENTED_MAX];
 	} partial[WEFT__REASSEMBLIES];
 	_Alignas(8) unsigned char whole[WEFT__NET_BURST][WEFT__FRAGMENTED_MAX]; /* by position in the burst */
@@ -24,6 +25,7 @@ struct weft__fragment_buffers {
 struct weft__fragment {
 	struct weft__packet_header header;
 	uint32_t offset_bytes, len_bytes, total_bytes;
+	uint32_t seal_count; /* if it was encrypted */
 };
 
 /* False: it is not a fragment, or lies outside its packet. The checksum is not verified. */
@@ -36,11 +38,9 @@ bool weft__fragment_take(struct weft__path_port *port);
 static inline unsigned int weft__path_net_tx(struct weft__path *path, const struct weft_net_tx *packets,
 					     unsigned int count)
 {
-	struct weft_net_port *net = weft__path_port(path)->net;
-
 	if (WEFT_UNLIKELY(weft__path_payload(path) < WEFT__PAYLOAD_LEAST))
 		return weft__fragments_tx(path, packets, count);
-	return net->tx(net, packets, count);
+	return weft__packets_tx(path, packets, count);
 }
 
 static inline bool weft__is_fragment(const struct weft_net_rx *packet)

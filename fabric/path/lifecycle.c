@@ -203,6 +203,7 @@ void weft__path_free(struct weft__path *path)
 	weft__device_slot_free(path);
 	weft_list_remove(&path->in_port);
 	weft__reset_unwatch(path);
+	weft__keys_release(path);
 	port->net->driver->route_close(&path->route);
 	free(path->handshake.hello);
 	free(path);
@@ -402,6 +403,37 @@ static void keep_alive(struct weft__path *path)
 	weft__recovery_rest(&path->recovery);
 }
 
+static enum weft__verdict verdict_of(const struct weft__path *path)
+{
+	return path->keys ? atomic_load_explicit(&path->keys->verdict, memory_order_relaxed) : WEFT__VERDICT_NONE;
+}
+
+void weft__paths_apply_verdicts(struct weft__path_port *port)
+{
+	WEFT_LIST_FOR_EACH(at, &port->paths) {
+		struct weft__path *path = WEFT_CONTAINER_OF(at, struct weft__path, in_port);
+
+		if (path->state == WEFT__PATH_UP && verdict_of(path))
+			weft__path_wake_by(path, now_of(path));
+	}
+}
+
+/* False: the path has ended, or was freed. */
+static bool check_keys(struct weft__path *path)
+{
+	enum weft__verdict verdict = verdict_of(path);
+
+	if (verdict == WEFT__VERDICT_UNTRUSTED) {
+		weft__path_send_close(path, WEFT_EACCES);
+		abort_path(path, WEFT_DOWN_BROKEN);
+		return false;
+	}
+	if (verdict == WEFT__VERDICT_GONE && !path->reset.received_ns)
+		path->reset.received_ns = now_of(path);
+	weft__keys_update(path);
+	return true;
+}
+
 static void on_timer(struct weft_timer *timer, void *user)
 {
 	struct weft__path *path = user;
@@ -411,6 +443,8 @@ static void on_timer(struct weft_timer *timer, void *user)
 	(void)timer;
 	weft__ack_process_deferred(weft__path_port(path));
 	path->fast.is_clear = false;
+	if (path->keys && !check_keys(path))
+		return;
 	if (path->reset.received_ns && looked_ns >= reset_deadline(path)) {
 		end_by_reset(path);
 		return;

@@ -47,6 +47,8 @@ void weft__path_continue_close(struct weft__path *path);
 void weft__paths_report_down(struct weft__path_port *port);
 /* The network is down: ends the paths that can fail over. */
 void weft__paths_network_down(struct weft__path_port *port);
+/* Wakes the paths whose keys have a verdict. */
+void weft__paths_apply_verdicts(struct weft__path_port *port);
 /* Sets the timer to the path's earliest deadline. */
 void weft__path_schedule(struct weft__path *path);
 /* Makes the timer fire no later than that. */

@@ -85,6 +85,12 @@ int weft__packet_header_read(const unsigned char *packet, size_t len_bytes, stru
 	return header->form < WEFT__FORM_COUNT && !header->epoch ? 0 : -WEFT_EPROTO;
 }
 
+bool weft__any_header_read(const unsigned char *packet, size_t len_bytes, struct weft__packet_header *header)
+{
+	return len_bytes >= WEFT__PACKET_HEADER &&
+	       weft__packet_header_read(packet, len_bytes, header) != -WEFT_EVERSION;
+}
+
 /* ---- frames: kind and class, stream, length, sequence; then what the kind has ---- */
 
 #define KIND_BITS 4u

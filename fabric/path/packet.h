@@ -4,8 +4,8 @@
  *
  *   0  steer 2     index of the port that receives it, network order: drivers read nothing else
  *   2  form 1      version in the upper four bits, enum weft__form in the lower
- *   3  epoch 1     of the key that seals it; 0: nothing is sealed
- *   4  tag 4       CRC32C of the whole packet with this field 0. A seal has a longer one
+ *   3  epoch 1     of the key that encrypts it; 0: plain text
+ *   4  tag 4       CRC32C of the whole packet with this field 0; if encrypted, the count of seals
  *   8  path 8      the receiver's id for the path; 0 in packets of the handshake
  *  16  number 8    of the packet: each goes out once
  *  24  frames, each beginning at a multiple of 8
@@ -20,6 +20,7 @@
 
 #define WEFT__WIRE_VERSION 2u
 #define WEFT__PACKET_HEADER 24u
+#define WEFT__SEAL_COUNT_AT 4u
 #define WEFT__FRAME_ALIGN 8u
 
 enum weft__form {
@@ -30,6 +31,7 @@ enum weft__form {
 	WEFT__FORM_REFUSE,
 	WEFT__FORM_RESET,    /* stateless reset: that packet's path is unknown here */
 	WEFT__FORM_FRAGMENT, /* part of a packet of a path */
+	WEFT__FORM_TLS,      /* part of a TLS handshake */
 	WEFT__FORM_COUNT,
 };
 
@@ -37,7 +39,11 @@ enum weft__form {
 enum weft__feature {
 	WEFT__FEATURE_FRAGMENTS = 1 << 0,
 	WEFT__FEATURE_LONG_PATHS = 1 << 1, /* as many large messages as a long path has in flight (outgoing.c) */
+	WEFT__FEATURE_KEY = 1 << 2,        /* its security mode; neither: none */
+	WEFT__FEATURE_CERTIFICATES = 1 << 3,
+	WEFT__FEATURE_RENEWAL = 1 << 4, /* this handshake makes no path (secure/renew.c) */
 };
+#define WEFT__FEATURE_MODES (WEFT__FEATURE_KEY | WEFT__FEATURE_CERTIFICATES)
 #define WEFT__FEATURES (WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS)
 
 struct weft__packet_header {
@@ -92,6 +98,8 @@ static inline uint32_t weft__frame_padded(uint32_t len_bytes)
 void weft__packet_header_write(const struct weft__packet_header *header, unsigned char *to);
 /* -WEFT_EPROTO: too short, or not of this kind; -WEFT_EVERSION, with the header read. See seal.h for the tag. */
 int weft__packet_header_read(const unsigned char *packet, size_t len_bytes, struct weft__packet_header *header);
+/* The same for a packet that may be encrypted; false: it is not one of this version. */
+bool weft__any_header_read(const unsigned char *packet, size_t len_bytes, struct weft__packet_header *header);
 /* Sets the ACK-now bit, before the packet is sealed. */
 void weft__packet_set_ack_now(unsigned char *header);
 

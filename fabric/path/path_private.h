@@ -24,6 +24,7 @@
 #include "path/receive/reorder.h"
 #include "path/recovery/recovery.h"
 #include "path/seal.h"
+#include "path/secure/keys.h"
 #include "path/shares.h"
 #include "path/transmit/outgoing.h"
 #include "path/transmit/scheduler.h"
@@ -39,11 +40,13 @@ struct weft__path {
 	struct weft_path base;
 	struct weft_net_route *route;
 	struct weft__path_source *source;
-	uint64_t id, peer_id; /* ours, and the peer's */
+	struct weft__keys *keys; /* NULL: plain text */
+	uint64_t id, peer_id;    /* ours, and the peer's */
 	uint16_t peer_steer;
 	uint8_t state; /* enum weft__path_state */
 	uint8_t down_reason;
 	uint8_t peer_features; /* enum weft__feature */
+	uint8_t tag_bytes;     /* that encryption adds to a packet */
 	struct weft__path_fast fast;
 	struct weft_list in_port, in_dirty;
 	struct weft__path_lifecycle lifecycle;
@@ -75,6 +78,7 @@ struct weft__path_port {
 	struct weft__path **slots; /* by the low 16 bits of a path's id */
 	struct weft_driver_stats stats;
 	struct weft__path_stats path_stats;
+	struct weft__port_secure secure;
 	struct weft__port_fast fast;
 	struct weft__port_tx tx;
 	struct weft__port_units units;
@@ -114,14 +118,36 @@ static inline struct weft__path_port *weft__path_port(const struct weft__path *p
 	return weft__port_of(path->base.port);
 }
 
-/* The largest packet for the peer. Until the first RTT sample, some networks know only the local limit. */
+/* The largest packet for the peer, before encryption. Until the first RTT sample, some networks know only the local limit. */
 static inline uint32_t weft__path_payload(const struct weft__path *path)
 {
 	uint32_t most = path->route->payload_max, least = path->route->port->payload_least;
 
 	most = most < path->recovery.mtu.most_bytes ? most : path->recovery.mtu.most_bytes;
 	most = path->recovery.min_rtt_ns != UINT64_MAX || !least || most < least ? most : least;
-	return most > WEFT__PAYLOAD_MIN ? most : WEFT__PAYLOAD_MIN; /* a path below that is ended by its timer */
+	most = most > WEFT__PAYLOAD_MIN ? most : WEFT__PAYLOAD_MIN; /* a path below that is ended by its timer */
+	return most - path->tag_bytes;
+}
+
+/* See seal.h. */
+static inline void weft__packet_seal(struct weft__path *path, struct weft_net_tx *packet)
+{
+	if (WEFT_LIKELY(!path->keys))
+		weft__checksum_write(packet);
+}
+
+static inline bool weft__packet_open(const struct weft__path *path, const struct weft_net_rx *packet)
+{
+	return WEFT_UNLIKELY(path->keys) || weft__checksum_is_valid(packet);
+}
+
+/* Hands sealed packets to the net, and returns how many it took. */
+static inline unsigned int weft__packets_tx(struct weft__path *path, const struct weft_net_tx *packets,
+					    unsigned int count)
+{
+	struct weft_net_port *net = weft__path_port(path)->net;
+
+	return WEFT_UNLIKELY(path->keys) ? weft__encrypt_tx(path, packets, count) : net->tx(net, packets, count);
 }
 
 /* Whether urgent messages were sent recently, so that bulk on all paths leaves capacity for them. */

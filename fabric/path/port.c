@@ -54,7 +54,7 @@ static int make_tables(struct weft__path_port *port)
 	    !port->outgoing.table || !port->incoming.table || !port->reassembly.windows || !port->shares.sources ||
 	    !port->reorder.table || !index_init(port, &port->reorder.index) ||
 	    !index_init(port, &port->incoming.index) || !index_init(port, &port->reset.peer_ids) || !port->fragments ||
-	    !port->tx.headers)
+	    !port->tx.headers || (port->device->opts.security && !weft__port_secure_init(port)))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a network's port");
 	weft__free_list_init(&port->units.free, &port->units.table->link, sizeof *port->units.table, WEFT__PORT_UNITS);
 	weft__free_list_init(&port->outgoing.free, &port->outgoing.table->link, sizeof *port->outgoing.table,
@@ -152,6 +152,7 @@ static void tables_free(struct weft__path_port *port)
 	index_free(&port->reset.peer_ids);
 	weft__table_free(port->fragments, 1, sizeof *port->fragments);
 	weft__table_free(port->tx.headers, WEFT__TX_BURST, sizeof *port->tx.headers);
+	weft__port_secure_fini(port);
 	free(port);
 }
 

@@ -4,6 +4,7 @@
  * in one line, as everywhere.
  */
 #include "common/command.h"
+#include "common/security.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -104,8 +105,9 @@ static bool is_help(const char *word)
 	return strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || strcmp(word, "-?") == 0;
 }
 
-void parse_arguments(const struct argp *argp, int argc, char **argv, void *input)
+void parse_arguments(const struct argp *own, int argc, char **argv, void *input)
 {
+	const struct argp *argp = security_extend(own);
 	struct argument_parser reading = {.options = argp->options, .argv = argv, .argc = argc};
 
 	reading.name = strchr(argv[0], ' ') ? strchr(argv[0], ' ') + 1 : argv[0];

@@ -113,8 +113,6 @@ void stream_set_listen(struct stream_networks *networks, const char *address)
 
 void stream_set_security(struct stream_networks *networks, const char *security)
 {
-	if (strcmp(security, "none") != 0)
-		usage_error("--security '%.40s' is not known: only 'none' is", security);
 	networks->security = security;
 }
 

@@ -238,7 +238,9 @@ WEFT_API int weft_node_join_network(struct weft_node *node, const char *name);
 WEFT_API int weft_security_check(const struct weft_node_opts *opts);
 /*
  * Writes application credentials that are derived from the node's, for weft_node_import_credentials in another process. They
- * are secret. WEFT_CREDENTIALS_MAX_BYTES is enough. -WEFT_ENOENT (the node has none), -WEFT_ERANGE. Thread: any.
+ * are secret. WEFT_CREDENTIALS_MAX_BYTES is enough except with a large CA bundle or CRL: then it returns -WEFT_ERANGE, and sets
+ * len_bytes to what is needed. The bytes stay the same until the node's files change. -WEFT_ENOENT (the node has none), -WEFT_EPERM
+ * (it is not members_only). Thread: any.
  */
 WEFT_API int weft_node_export_credentials(struct weft_node *node, void *buffer, size_t size_bytes, size_t *len_bytes);
 /*

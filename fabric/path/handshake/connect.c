@@ -2,34 +2,23 @@
 /*
  * The connector: retransmits its connect request until it gets a reply or times out.
  */
-#include "path/device.h"
+#include "path/handshake/attempt.h"
 #include "path/transmit/control_frames.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
+#include <weft/hash.h>
 
 #define GIVE_UP_NS UINT64_C(2000000000)
 #define WAIT_MAX_NS UINT64_C(500000000)
 
-/* Belongs to the runner until it ends, then to the worker, which frees it. */
-struct weft__connect_attempt {
-	struct weft_list link;
-	struct weft_work_item work;
-	struct weft__path *path; /* not begun yet */
-	struct weft_net_route *route;
-	struct weft__handshake handshake;
-	struct weft_timer timer;
-	struct weft__path_device *device;
-	uint64_t wait_ns, give_up_ns;
-	int error;
-	const char *why;
-};
-
 static void attempt_drop(struct weft__connect_attempt *attempt)
 {
-	weft__path_discard(attempt->path);
+	if (attempt->path)
+		weft__path_discard(attempt->path);
+	weft__session_close(attempt->session);
 	free(attempt);
 }
 
@@ -57,13 +46,20 @@ static void attempt_report(struct weft_work_item *work, unsigned int events)
 	free(attempt);
 }
 
-static void attempt_end(struct weft__connect_attempt *attempt, int error, const char *why)
+void weft__attempt_end(struct weft__connect_attempt *attempt, int error, const char *why)
 {
 	struct weft__path_device *device = attempt->device;
 
 	weft_timer_cancel(device->opts.runner, &attempt->timer);
 	weft_list_remove(&attempt->link);
 	device->driver->route_close(&attempt->route);
+	if (attempt->renewed) {
+		weft__renewal_end(device, attempt->renewed, error, attempt->session, &attempt->hello);
+		attempt_drop(attempt);
+		return;
+	}
+	weft__session_close(attempt->session);
+	attempt->session = NULL;
 	attempt->error = error;
 	attempt->why = why;
 	weft__port_post(weft__path_port(attempt->path), &attempt->work, attempt_report);
@@ -71,10 +67,18 @@ static void attempt_end(struct weft__connect_attempt *attempt, int error, const 
 
 static void send_request(struct weft__connect_attempt *attempt)
 {
-	weft__handshake_send(attempt->device, attempt->route, 0, &attempt->handshake);
+	if (attempt->session)
+		weft__tls_client_fill(attempt);
+	weft__handshake_send(attempt->device, attempt->route, attempt->listener_steer, &attempt->handshake);
 	weft_timer_set(attempt->device->opts.runner, &attempt->timer,
 		       weft__device_now(attempt->device) + attempt->wait_ns);
 	attempt->wait_ns = attempt->wait_ns * 2 < WAIT_MAX_NS ? attempt->wait_ns * 2 : WAIT_MAX_NS;
+}
+
+void weft__attempt_send(struct weft__connect_attempt *attempt)
+{
+	attempt->wait_ns = attempt->device->driver->timing.probe_floor_ns * 4;
+	send_request(attempt);
 }
 
 static void fail_by_mtu(struct weft__connect_attempt *attempt)
@@ -84,7 +88,7 @@ static void fail_by_mtu(struct weft__connect_attempt *attempt)
 	if (!device->mtu_logged) /* a sender that waits for its peer tries again and again */
 		weft__log_mtu_too_small(device->driver, &attempt->route->to, false);
 	device->mtu_logged = true;
-	attempt_end(attempt, -WEFT_EMSGSIZE, "the MTU of the route is too small");
+	weft__attempt_end(attempt, -WEFT_EMSGSIZE, "the MTU of the route is too small");
 }
 
 static void on_timer(struct weft_timer *timer, void *user)
@@ -93,12 +97,13 @@ static void on_timer(struct weft_timer *timer, void *user)
 	uint64_t now_ns = weft__device_now(attempt->device);
 
 	attempt->give_up_ns += now_ns - timer->deadline_ns; /* time that this thread stalled does not count */
+	attempt->had_timeout = true;
 	if (attempt->route->payload_max < WEFT__PAYLOAD_MIN)
 		fail_by_mtu(attempt);
 	else if (now_ns < attempt->give_up_ns)
 		send_request(attempt);
 	else
-		attempt_end(attempt, -WEFT_EUNREACHABLE, "no reply from that address");
+		weft__attempt_end(attempt, -WEFT_EUNREACHABLE, "no reply from that address");
 }
 
 /* "ADDRESS", or "ADDRESS/NAME" where several nodes may be at an address. */
@@ -113,6 +118,42 @@ static int read_to(const struct weft__path_device *device, const char *to, struc
 		return device->driver->address_read(to, address);
 	snprintf(text, sizeof text, "%.*s", (int)(slash - to), to);
 	return device->driver->address_read(text, address);
+}
+
+/* With keys, the hello waits until it can be encrypted. */
+static void attempt_begin(struct weft__path_device *device, struct weft__connect_attempt *attempt,
+			  const struct weft_hello *mine, uint64_t timeout_ns)
+{
+	attempt->device = device;
+	attempt->handshake.form = WEFT__FORM_CONNECT;
+	attempt->handshake.incarnation = device->opts.incarnation;
+	attempt->handshake.features |= WEFT__FEATURES | weft__device_mode(device);
+	attempt->handshake.code = weft__net_port_steer(device->listener);
+	*(device->opts.security ? &attempt->hello : &attempt->handshake.hello) = *mine;
+	attempt->give_up_ns = weft__device_now(device) + timeout_ns;
+	weft_timer_init(&attempt->timer, on_timer, attempt);
+	weft_list_push_back(&device->connects, &attempt->link);
+	weft__attempt_send(attempt);
+}
+
+bool weft__connect_renew(struct weft__path_device *device, struct weft__keys *keys)
+{
+	struct weft__connect_attempt *attempt = calloc(1, sizeof *attempt);
+	struct weft_hello query = {.len_bytes = sizeof keys->session->binding};
+
+	if (!attempt || device->driver->route_open(device->listener, &keys->address, &attempt->route) < 0) {
+		free(attempt);
+		return false;
+	}
+	attempt->renewed = keys;
+	attempt->handshake.from_path = weft_siphash(device->id_key, &device->id_count, sizeof device->id_count) | 1;
+	device->id_count++;
+	attempt->handshake.features = WEFT__FEATURE_RENEWAL;
+	attempt->handshake.steer = 1; /* no port is meant, but a request must name one */
+	strcpy(attempt->handshake.wanted, keys->session->node);
+	memcpy(query.bytes, keys->session->binding, query.len_bytes);
+	attempt_begin(device, attempt, &query, GIVE_UP_NS);
+	return true;
 }
 
 int weft__path_connect(struct weft_port *base, const char *to, const struct weft_hello *mine, void *request)
@@ -140,21 +181,11 @@ int weft__path_connect(struct weft_port *base, const char *to, const struct weft
 		free(attempt);
 		return rc;
 	}
-	attempt->device = device;
 	attempt->path->handshake.request = request;
-	attempt->handshake = (struct weft__handshake){.form = WEFT__FORM_CONNECT,
-						      .from_path = attempt->path->id,
-						      .incarnation = device->opts.incarnation,
-						      .features = WEFT__FEATURES,
-						      .steer = weft__net_port_steer(port->net),
-						      .code = weft__net_port_steer(device->listener),
-						      .hello = *mine};
+	attempt->handshake.from_path = attempt->path->id;
+	attempt->handshake.steer = weft__net_port_steer(port->net);
 	strcpy(attempt->handshake.wanted, wanted);
-	attempt->wait_ns = device->driver->timing.probe_floor_ns * 4;
-	attempt->give_up_ns = weft__device_now(device) + (device->opts.connect_timeout_ns ?: GIVE_UP_NS);
-	weft_timer_init(&attempt->timer, on_timer, attempt);
-	weft_list_push_back(&device->connects, &attempt->link);
-	send_request(attempt);
+	attempt_begin(device, attempt, mine, device->opts.connect_timeout_ns ?: GIVE_UP_NS);
 	return 0;
 }
 
@@ -187,21 +218,36 @@ void weft__connect_on_reply(struct weft__path_device *device, const struct weft_
 			return; /* a duplicate */
 		attempt->handshake.has_cookie = handshake->has_cookie;
 		memcpy(attempt->handshake.cookie, handshake->cookie, WEFT__COOKIE_BYTES);
-		weft__handshake_send(device, attempt->route, 0, &attempt->handshake);
+		if (attempt->handshake.features & WEFT__FEATURE_MODES && !attempt->session)
+			weft__tls_client_begin(attempt, handshake);
+		else
+			weft__handshake_send(device, attempt->route, attempt->listener_steer, &attempt->handshake);
 		break;
+	case WEFT__FORM_TLS:
 	case WEFT__FORM_ACCEPT:
+		if (attempt->session) {
+			weft__tls_client_on_reply(attempt, handshake, packet);
+			break;
+		}
+		if (handshake->form == WEFT__FORM_TLS || attempt->handshake.features & WEFT__FEATURE_MODES)
+			break; /* a request with keys is never accepted in plain text */
 		attempt->path->own = packet->to;
 		weft__path_set_peer(attempt->path, handshake);
-		attempt_end(attempt, 0, NULL);
+		weft__attempt_end(attempt, 0, NULL);
 		break;
 	case WEFT__FORM_REFUSE:
 		if (handshake->version != WEFT__WIRE_VERSION) {
 			weft__log_version_mismatch(device, handshake, &packet->from);
-			attempt_end(attempt, -WEFT_EVERSION, "refused by a peer of another version");
+			weft__attempt_end(attempt, -WEFT_EVERSION, "refused by a peer of another version");
 			break;
 		}
-		attempt_end(attempt, handshake->code && handshake->code < 4096 ? -(int)handshake->code : -WEFT_EPROTO,
-			    "refused by the peer");
+		if (handshake->code == WEFT_EACCES && handshake->hello.len_bytes == 1) {
+			weft__tls_client_on_refusal(attempt, handshake);
+			break;
+		}
+		weft__attempt_end(attempt,
+				  handshake->code && handshake->code < 4096 ? -(int)handshake->code : -WEFT_EPROTO,
+				  "refused by the peer");
 		break;
 	}
 }
@@ -211,7 +257,7 @@ void weft__connects_cancel(struct weft__path_device *device, struct weft__path_p
 	WEFT_LIST_FOR_EACH(at, &device->connects) {
 		struct weft__connect_attempt *attempt = WEFT_CONTAINER_OF(at, struct weft__connect_attempt, link);
 
-		if (port && weft__path_port(attempt->path) != port)
+		if (port && (!attempt->path || weft__path_port(attempt->path) != port))
 			continue;
 		weft_timer_cancel(device->opts.runner, &attempt->timer);
 		weft_list_remove(&attempt->link);

@@ -11,7 +11,7 @@
 void weft__handshake_send(struct weft__path_device *device, struct weft_net_route *route, uint16_t steer,
 			  const struct weft__handshake *handshake)
 {
-	unsigned char packet[WEFT__CONNECT_BYTES];
+	unsigned char packet[WEFT__HANDSHAKE_MAX_BYTES];
 	struct weft_net_tx tx = {.route = route, .piece_count = 1};
 
 	/* If the net is full, the connector's retransmission recovers. */
@@ -76,6 +76,7 @@ struct weft__path *weft__path_new(struct weft__path_device *device, struct weft_
 void weft__path_discard(struct weft__path *path)
 {
 	weft__device_slot_free(path);
+	weft__keys_release(path);
 	free(path->handshake.hello);
 	free(path);
 }

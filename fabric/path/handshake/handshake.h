@@ -8,7 +8,7 @@
  *   CONNECT + cookie ->
  *                         <-  ACCEPT or REFUSE
  *
- * Thread: runner.
+ * With keys, a TLS handshake follows the cookie (secure/tls.h). Thread: runner.
  */
 #ifndef PATH_HANDSHAKE_H
 #define PATH_HANDSHAKE_H
@@ -17,9 +17,11 @@
 
 #include <weft/net.h>
 
+struct weft__keys;
 struct weft__path;
 struct weft__path_device;
 struct weft__path_port;
+struct weft__session;
 
 #define WEFT__COOKIE_LIFE_NS UINT64_C(4000000000) /* by default a connector gives up after half of it */
 
@@ -45,12 +47,22 @@ void weft__path_discard(struct weft__path *path);
 
 /* Handles the packets at the device's port 0, and returns their number. */
 unsigned int weft__listener_poll(void *device);
+/* Sends from the address that the request was sent to. */
+void weft__listener_reply(struct weft__path_device *device, const struct weft_net_rx *packet,
+			  const struct weft__handshake *request, const struct weft__handshake *handshake);
+void weft__listener_refuse(struct weft__path_device *device, const struct weft__handshake *request,
+			   const struct weft_net_rx *packet, int code);
+/* Asks the layer above, and replies. session is NULL for plain text; else *session is taken and cleared if a path is made. */
+void weft__listener_accept(struct weft__path_device *device, const struct weft__handshake *request,
+			   const struct weft_net_rx *packet, struct weft__session **session);
 
 /* ---- connect.c ---- */
 
 /* See weft/driver.h. */
 int weft__path_connect(struct weft_port *port, const char *to, const struct weft_hello *mine, void *request);
-/* Handles COOKIE, ACCEPT and REFUSE. */
+/* Starts a renewal of these keys, which ends in weft__renewal_end. False: no memory or no route. */
+bool weft__connect_renew(struct weft__path_device *device, struct weft__keys *keys);
+/* Handles COOKIE, ACCEPT, REFUSE and TLS. */
 void weft__connect_on_reply(struct weft__path_device *device, const struct weft__handshake *handshake,
 			    const struct weft_net_rx *packet);
 /* Cancels the attempts of a port, or all (NULL), without an event. */

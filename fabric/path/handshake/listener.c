@@ -12,9 +12,8 @@
 
 #define LISTENER_BURST 16u
 
-/* Sends from the address that the request was sent to. */
-static void reply(struct weft__path_device *device, const struct weft_net_rx *packet,
-		  const struct weft__handshake *request, const struct weft__handshake *handshake)
+void weft__listener_reply(struct weft__path_device *device, const struct weft_net_rx *packet,
+			  const struct weft__handshake *request, const struct weft__handshake *handshake)
 {
 	struct weft_net_route *route;
 	int rc;
@@ -72,14 +71,14 @@ static void accepted_begin(struct weft_work_item *work, unsigned int events)
 	free(accepted);
 }
 
-static void refuse(struct weft__path_device *device, const struct weft__handshake *request,
-		   const struct weft_net_rx *packet, int code)
+void weft__listener_refuse(struct weft__path_device *device, const struct weft__handshake *request,
+			   const struct weft_net_rx *packet, int code)
 {
 	struct weft__handshake refusal = {.form = WEFT__FORM_REFUSE,
 					  .to_path = request->from_path,
 					  .code = (uint32_t)-code};
 
-	reply(device, packet, request, &refusal);
+	weft__listener_reply(device, packet, request, &refusal);
 }
 
 /* The paths of the sender's host on all ports; 0 for our own host. */
@@ -102,8 +101,8 @@ static uint32_t count_of_machine(struct weft__path_device *device, const struct 
 	return count;
 }
 
-static void accept_request(struct weft__path_device *device, const struct weft__handshake *request,
-			   const struct weft_net_rx *packet)
+void weft__listener_accept(struct weft__path_device *device, const struct weft__handshake *request,
+			   const struct weft_net_rx *packet, struct weft__session **session)
 {
 	struct weft_peer_identity peer = {.incarnation = request->incarnation,
 					  .pid = -1,
@@ -118,39 +117,48 @@ static void accept_request(struct weft__path_device *device, const struct weft__
 	struct accepted_path *accepted;
 	int rc;
 
-	if (!weft__accepted_has_space(device, &packet->from))
-		return; /* the connector retransmits */
 	rc = device->opts.events->accept(device->opts.user, &peer, &request->hello, &mine.hello, &base);
 	if (rc < 0) {
-		refuse(device, request, packet, rc);
+		weft__listener_refuse(device, request, packet, rc);
 		return;
 	}
 	port = weft__port_of(base);
 	accepted = calloc(1, sizeof *accepted);
 	if (!accepted || !(accepted->path = weft__path_new(device, port, &packet->from))) {
 		free(accepted);
-		refuse(device, request, packet, -WEFT_EAGAIN);
+		weft__listener_refuse(device, request, packet, -WEFT_EAGAIN);
 		return;
 	}
 	accepted->path->own = packet->to;
 	weft__path_set_peer(accepted->path, request);
 	mine.from_path = accepted->path->id;
 	mine.steer = weft__net_port_steer(port->net);
+	if (session) {
+		weft__tls_seal_hello(*session, &mine);
+		if (!weft__keys_install(accepted->path, *session)) {
+			weft__path_discard(accepted->path);
+			free(accepted);
+			weft__listener_refuse(device, request, packet, -WEFT_EAGAIN);
+			return;
+		}
+		*session = NULL;
+	}
 	weft__accepted_add(device, request, &packet->from, &mine);
 	weft__port_post(port, &accepted->work, accepted_begin);
-	reply(device, packet, request, &mine);
+	weft__listener_reply(device, packet, request, &mine);
 }
 
 static void on_request(struct weft__path_device *device, const struct weft__handshake *request,
 		       const struct weft_net_rx *packet)
 {
+	const struct weft__security *security = device->opts.security;
 	const struct weft__handshake *before;
 
 	if (!device->opts.name || !request->from_path || !request->steer)
 		return;
 	if (request->version != WEFT__WIRE_VERSION) {
 		weft__log_version_mismatch(device, request, &packet->from);
-		refuse(device, request, packet, -WEFT_EVERSION);
+		weft__listener_refuse(device, request, packet, -WEFT_EVERSION);
 		return;
 	}
 	if (!cookie_is_valid(device, &packet->from, request)) {
@@ -158,15 +166,23 @@ static void on_request(struct weft__path_device *device, const struct weft__hand
 						 .to_path = request->from_path,
 						 .has_cookie = true};
 
+		if (security) {
+			cookie.features = weft__device_mode(device);
+			cookie.steer = weft__net_port_steer(device->listener); /* a shared NIC needs it */
+			cookie.hello.len_bytes = WEFT__SECURE_KEY_ID_BYTES;
+			security->module->key_hint(security->credentials, cookie.hello.bytes);
+		}
 		cookie_make(device, &packet->from, request, weft__device_now(device), cookie.cookie);
-		reply(device, packet, request, &cookie);
+		weft__listener_reply(device, packet, request, &cookie);
 		return;
 	}
 	before = weft__accepted_find(device, request, &packet->from);
-	if (before)
-		reply(device, packet, request, before);
-	else
-		accept_request(device, request, packet);
+	/* Without space to remember the reply, the connector retransmits. */
+	if (before && !request->piece.refusal)
+		weft__listener_reply(device, packet, request, before);
+	else if (weft__accepted_has_space(device, &packet->from) &&
+		 !weft__tls_server_on_request(device, request, packet))
+		weft__listener_accept(device, request, packet, NULL);
 }
 
 unsigned int weft__listener_poll(void *user)
@@ -188,7 +204,7 @@ unsigned int weft__listener_poll(void *user)
 						 &packets[i]);
 			continue;
 		}
-		if (handshake.form == WEFT__FORM_CONNECT)
+		if (handshake.form == WEFT__FORM_CONNECT || (handshake.form == WEFT__FORM_TLS && !handshake.to_path))
 			on_request(device, &handshake, &packets[i]);
 		else
 			weft__connect_on_reply(device, &handshake, &packets[i]);

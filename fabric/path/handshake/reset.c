@@ -2,6 +2,7 @@
 /*
  * A packet does not say which worker sent it, so its reset goes to port 0. The runner shows it to all workers, and the one that
  * has a path to a peer with that id ends it. The id is the proof: only the two ends and those who see their packets know it.
+ * That is too little for an encrypted path, which first asks the peer (secure/renew.c).
  */
 #include "path/handshake/reset.h"
 
@@ -21,9 +22,9 @@ uint32_t weft__reset_write(const void *packet, uint32_t len_bytes, void *reset)
 	struct weft__packet_header header;
 
 	/* Always shorter than what it answers, and never the answer to a reset. */
-	if (len_bytes <= WEFT__PACKET_HEADER || weft__packet_header_read(packet, len_bytes, &header) < 0 ||
+	if (len_bytes <= WEFT__PACKET_HEADER || !weft__any_header_read(packet, len_bytes, &header) ||
 	    (header.form != WEFT__FORM_PATH && header.form != WEFT__FORM_FRAGMENT) ||
-	    !weft__stateless_open(packet, len_bytes))
+	    (!header.epoch && !weft__stateless_open(packet, len_bytes)))
 		return 0;
 	header = (struct weft__packet_header){.form = WEFT__FORM_RESET, .path = header.path, .number = header.number};
 	weft__packet_header_write(&header, reset);
@@ -40,7 +41,7 @@ void weft__reset_send(struct weft_net_port *net, struct weft__reset_limit *limit
 	uint64_t *next_ns;
 	int rc;
 
-	if (weft__packet_header_read(packet->data, packet->len_bytes, &header) < 0)
+	if (!weft__any_header_read(packet->data, packet->len_bytes, &header))
 		return;
 	next_ns = &limit->next_ns[weft_hash_u64(header.path) % WEFT__RESET_LIMITS];
 	if (now_ns < *next_ns || !weft__reset_write(packet->data, packet->len_bytes, reset))
@@ -72,7 +73,7 @@ __attribute__((noinline, cold)) void weft__packet_reject(struct weft__path_port 
 	struct weft__packet_header header;
 
 	port->path_stats.bad_packets++;
-	if (weft__packet_header_read(packet->data, packet->len_bytes, &header) == 0 && is_unknown(port, header.path))
+	if (weft__any_header_read(packet->data, packet->len_bytes, &header) && is_unknown(port, header.path))
 		weft__reset_send(port->net, &port->reset.limit, weft_worker_now(port->worker), packet);
 }
 
@@ -158,6 +159,10 @@ void weft__resets_apply(struct weft__path_port *port)
 
 			if (path->reset.received_ns || !applies_to(&reset, path))
 				continue;
+			if (path->keys) {
+				weft__keys_on_reset(path);
+				continue;
+			}
 			path->reset.received_ns = now_ns;
 			weft__path_schedule(path);
 		}

@@ -382,6 +382,8 @@ static inline __attribute__((always_inline)) void poll_net(struct weft__path_por
 	port->rx.clock_is_new = false;
 	port->rx.packet_at = 0;
 	port->rx.packet_count = port->net->rx(port->net, port->rx.packets, WEFT__NET_BURST);
+	if (port->rx.packet_count && WEFT_UNLIKELY(port->secure.buffers))
+		weft__decrypt_burst(port);
 }
 
 __attribute__((noinline)) void weft__port_time_arrival(struct weft__path_port *port)

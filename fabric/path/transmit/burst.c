@@ -86,7 +86,7 @@ __attribute__((noinline, flatten)) unsigned int weft__burst_send(struct weft__pa
 	if (is_held_back(path, now_ns, burst_bytes))
 		return 0;
 	build(outgoing, chunk_bytes, burst);
-	*taken = port->net->tx(port->net, burst, WEFT__TX_BURST);
+	*taken = weft__packets_tx(path, burst, WEFT__TX_BURST);
 	if (*taken)
 		sent(outgoing, chunk_bytes, *taken, now_ns);
 	*may_bytes -= (int32_t)burst_bytes;

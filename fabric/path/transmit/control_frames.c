@@ -44,7 +44,7 @@ static bool send_once(struct weft__path *path, struct weft_net_tx *tx)
 	struct weft__path_port *port = weft__path_port(path);
 
 	weft__packet_seal(path, tx);
-	if (port->net->tx(port->net, tx, 1) != 1)
+	if (weft__packets_tx(path, tx, 1) != 1)
 		return false;
 	port->path_stats.tx_packets++;
 	(void)weft__recovery_sent(&path->recovery, weft_worker_now(port->worker), tx->pieces[0].len_bytes, NULL);
@@ -72,7 +72,7 @@ static bool probe(struct weft__path *path, uint32_t len_bytes)
 	static unsigned char padding[WEFT_NET_PAYLOAD_MAX]; /* never written, so it takes no memory */
 	struct weft_net_tx tx;
 	unsigned char *to = begin_once(path, &tx);
-	uint32_t padding_bytes = len_bytes - tx.pieces[0].len_bytes;
+	uint32_t padding_bytes = len_bytes - tx.pieces[0].len_bytes - path->tag_bytes;
 
 	weft__padded_ping_write(to, padding_bytes);
 	weft__packet_set_ack_now(weft__path_port(path)->tx.headers[0]);

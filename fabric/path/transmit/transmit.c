@@ -29,7 +29,7 @@ static bool is_too_long(const struct weft__unit *unit)
 {
 	uint32_t len_bytes = weft__unit_packet_bytes(unit);
 
-	return len_bytes > WEFT__PAYLOAD_MIN && len_bytes > weft__path_payload(unit->path);
+	return len_bytes > WEFT__ALWAYS_FITS && len_bytes > weft__path_payload(unit->path);
 }
 
 /* ---- one packet ---- */
@@ -295,7 +295,6 @@ bool weft__path_transmit(struct weft__path *path)
 
 void weft__path_acknowledge(struct weft__path *path)
 {
-	struct weft__path_port *port = weft__path_port(path);
 	struct weft_net_tx tx;
 	uint32_t len_bytes;
 
@@ -303,7 +302,7 @@ void weft__path_acknowledge(struct weft__path *path)
 		return;
 	len_bytes = build(path, 0, NULL, true, &tx);
 	weft__packet_seal(path, &tx);
-	if (port->net->tx(port->net, &tx, 1) == 1) {
+	if (weft__packets_tx(path, &tx, 1) == 1) {
 		weft__path_sent(path, NULL, len_bytes);
 		weft__path_ack_sent(path);
 	}

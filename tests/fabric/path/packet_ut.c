@@ -74,7 +74,7 @@ static void a_seal_is_the_same_in_one_piece_and_in_three(void)
 	for (unsigned int i = 0; i < sizeof packet; i++)
 		packet[i] = (unsigned char)(i * 7);
 	weft__packet_header_write(&head, packet);
-	weft__packet_seal(NULL, &(struct weft_net_tx){.pieces = {pieces[0], pieces[1], pieces[2]}, .piece_count = 3});
+	weft__checksum_write(&(struct weft_net_tx){.pieces = {pieces[0], pieces[1], pieces[2]}, .piece_count = 3});
 	CU_ASSERT_TRUE(weft__stateless_open(packet, sizeof packet));
 }
 

@@ -145,7 +145,7 @@ static void say_reset(struct stranger *stranger, uint16_t steer, uint64_t id, ui
 	struct weft_net_tx tx = {.route = stranger->to_door, .pieces = {{bytes, sizeof bytes, NULL}}, .piece_count = 1};
 
 	weft__packet_header_write(&head, bytes);
-	weft__packet_seal(NULL, &tx);
+	weft__checksum_write(&tx);
 	CU_ASSERT_EQUAL(stranger->door->tx(stranger->door, &tx, 1), 1);
 	world_pass(MS / 4);
 }

@@ -1,0 +1,176 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * AES-256-GCM for the packets of a path (docs/wire.md). The header is the associated data. Packets are encrypted into a staging
+ * buffer, because their pieces may be lent or retransmitted, and decrypted into another, so that nothing unverified reaches
+ * the application's memory. Replays are dropped with all other duplicates, by packet number.
+ */
+#include "path/receive/deliver.h"
+#include "path/table.h"
+
+#include <endian.h>
+#include <weft/errors.h>
+
+#define EPOCH_AT 3u
+#define NUMBER_AT 16u
+#define PACKET_MAX 65536u
+
+/* Packets lie back to back, so only the start of each is ever touched. */
+struct weft__secure_buffers {
+	_Alignas(8) unsigned char tx[WEFT__TX_BURST * PACKET_MAX];
+	_Alignas(8) unsigned char rx[WEFT__NET_BURST * PACKET_MAX];
+};
+
+bool weft__port_secure_init(struct weft__path_port *port)
+{
+	port->secure.buffers = weft__table_new(1, sizeof *port->secure.buffers);
+	return port->secure.buffers;
+}
+
+void weft__port_secure_fini(struct weft__path_port *port)
+{
+	weft__table_free(port->secure.buffers, 1, sizeof *port->secure.buffers);
+}
+
+static void nonce_of(const unsigned char *header, uint8_t nonce[WEFT__SECURE_NONCE_BYTES])
+{
+	memcpy(nonce, header + WEFT__SEAL_COUNT_AT, 4);
+	memcpy(nonce + 4, header + NUMBER_AT, 8);
+}
+
+/* 0 means plain text. */
+static uint8_t epoch_after(uint8_t epoch)
+{
+	return (uint8_t)(epoch % UINT8_MAX + 1);
+}
+
+/* ---- sending ---- */
+
+/* Returns the length, with the tag. */
+static uint32_t encrypt(struct weft__keys *keys, const struct weft_net_tx *packet, unsigned char *to)
+{
+	struct iovec pieces[WEFT_NET_PIECES_MAX];
+	uint8_t nonce[WEFT__SECURE_NONCE_BYTES];
+	uint32_t count = htole32(keys->seal_count++), len_bytes = packet->pieces[0].len_bytes;
+
+	pieces[0] = (struct iovec){(char *)(uintptr_t)packet->pieces[0].data + WEFT__PACKET_HEADER,
+				   len_bytes - WEFT__PACKET_HEADER};
+	for (unsigned int i = 1; i < packet->piece_count; i++) {
+		pieces[i] = (struct iovec){(void *)(uintptr_t)packet->pieces[i].data, packet->pieces[i].len_bytes};
+		len_bytes += packet->pieces[i].len_bytes;
+	}
+	WEFT_DASSERT(len_bytes + WEFT__SECURE_TAG_BYTES <= PACKET_MAX);
+	memcpy(to, packet->pieces[0].data, WEFT__PACKET_HEADER);
+	to[EPOCH_AT] = keys->tx_epoch;
+	memcpy(to + WEFT__SEAL_COUNT_AT, &count, sizeof count);
+	nonce_of(to, nonce);
+	keys->module->seal(keys->tx, nonce, to, WEFT__PACKET_HEADER, pieces, packet->piece_count,
+			   to + WEFT__PACKET_HEADER);
+	return len_bytes + WEFT__SECURE_TAG_BYTES;
+}
+
+__attribute__((noinline)) unsigned int weft__encrypt_tx(struct weft__path *path, const struct weft_net_tx *packets,
+							unsigned int count)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	unsigned char *to = port->secure.buffers->tx;
+	struct weft_net_tx sealed[WEFT__TX_BURST];
+
+	WEFT_DASSERT(count && count <= WEFT__TX_BURST);
+	/* Rather stall than repeat a nonce, if the peer acknowledges nothing and so the key cannot change. */
+	if (WEFT_UNLIKELY(path->keys->seal_count - path->keys->epoch_seal_count > UINT32_MAX - 2 * WEFT__TX_BURST))
+		return 0;
+	for (unsigned int i = 0; i < count; i++) {
+		uint32_t len_bytes = encrypt(path->keys, &packets[i], to);
+
+		sealed[i].route = packets[i].route;
+		sealed[i].pieces[0] = (struct weft_net_piece){.data = to, .len_bytes = len_bytes};
+		sealed[i].piece_count = 1;
+		sealed[i].ecn = packets[i].ecn;
+		sealed[i].is_awaited = packets[i].is_awaited;
+		to += weft__frame_padded(len_bytes);
+	}
+	return port->net->tx(port->net, sealed, count);
+}
+
+/* ---- receiving ---- */
+
+static __attribute__((noinline, cold)) void enter_next_epoch(struct weft__path *path)
+{
+	struct weft__keys *keys = path->keys;
+	struct weft__cipher *old = keys->rx;
+
+	keys->rx = keys->rx_next;
+	keys->rx_next = old;
+	keys->has_rx_next = false;
+	keys->rx_epoch = epoch_after(keys->rx_epoch);
+	weft__path_wake_by(path, weft_worker_now(weft__path_port(path)->worker)); /* the timer derives the next key */
+}
+
+/* `to` has a copy of the header. Packets that a key update has overtaken are dropped, and retransmitted. */
+static bool decrypt(struct weft__path *path, struct weft_net_rx *packet, unsigned char *to)
+{
+	struct weft__keys *keys = path->keys;
+	bool is_next = to[EPOCH_AT] != keys->rx_epoch;
+	uint8_t nonce[WEFT__SECURE_NONCE_BYTES];
+
+	if (WEFT_UNLIKELY(packet->len_bytes < WEFT__PACKET_HEADER + WEFT__SECURE_TAG_BYTES ||
+			  packet->len_bytes > PACKET_MAX || path->state == WEFT__PATH_ENDED ||
+			  (is_next && (to[EPOCH_AT] != epoch_after(keys->rx_epoch) || !keys->has_rx_next))))
+		return false;
+	nonce_of(to, nonce);
+	if (!keys->module->open(is_next ? keys->rx_next : keys->rx, nonce, to, WEFT__PACKET_HEADER,
+				(const unsigned char *)packet->data + WEFT__PACKET_HEADER,
+				packet->len_bytes - WEFT__PACKET_HEADER, to + WEFT__PACKET_HEADER))
+		return false;
+	if (WEFT_UNLIKELY(is_next))
+		enter_next_epoch(path);
+	to[EPOCH_AT] = 0;
+	packet->data = to;
+	packet->len_bytes -= WEFT__SECURE_TAG_BYTES;
+	return true;
+}
+
+__attribute__((noinline)) void weft__decrypt_burst(struct weft__path_port *port)
+{
+	unsigned char *to = port->secure.buffers->rx;
+	unsigned int kept = 0;
+
+	for (unsigned int i = 0; i < port->rx.packet_count; i++) {
+		struct weft_net_rx *packet = &port->rx.packets[i];
+		struct weft__packet_header header;
+		struct weft__path *path = NULL;
+
+		if (packet->len_bytes >= WEFT__PACKET_HEADER &&
+		    weft__any_header_read(memcpy(to, packet->data, WEFT__PACKET_HEADER), WEFT__PACKET_HEADER, &header))
+			path = weft__path_by_id(port, header.path);
+		if (WEFT_UNLIKELY(!path || (path->keys && !decrypt(path, packet, to)))) {
+			weft__packet_reject(port, packet);
+			continue;
+		}
+		if (path->keys)
+			to += weft__frame_padded(packet->len_bytes);
+		if (kept != i)
+			port->rx.packets[kept] = *packet;
+		kept++;
+	}
+	port->rx.packet_count = kept;
+}
+
+/* ---- key updates ---- */
+
+/* Without memory, the next timer tries again. */
+void weft__keys_update(struct weft__path *path)
+{
+	struct weft__keys *keys = path->keys;
+	uint64_t acked = path->recovery.largest_acked;
+
+	if (!keys->has_rx_next)
+		keys->has_rx_next = keys->module->cipher_next(keys->rx, &keys->rx_next) == 0;
+	/* The peer can follow by one epoch only, so it must have acknowledged a packet of this one (RFC 9001, section 6.1). */
+	if (keys->seal_count - keys->epoch_seal_count < WEFT__KEY_UPDATE_PACKETS || acked == UINT64_MAX ||
+	    acked < keys->epoch_number || keys->module->cipher_next(keys->tx, &keys->tx) < 0)
+		return;
+	keys->tx_epoch = epoch_after(keys->tx_epoch);
+	keys->epoch_seal_count = keys->seal_count;
+	keys->epoch_number = path->recovery.next_number;
+}

@@ -1,0 +1,213 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The keys of a device's paths, and their renewal: a new handshake beside a running path, in which the client names that path
+ * by the secret binding of its session. It gives both ends the peer's current identity, so that credentials rotate without
+ * interrupting traffic. And it says reliably whether the peer still has the path, which a reset cannot.
+ */
+#include "path/device.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <weft/errors.h>
+
+#define UNTRUSTED_NS UINT64_C(5000000000) /* for a peer to show credentials that are accepted */
+#define QUERY_INTERVAL_NS UINT64_C(100000000)
+
+/* An answer is one of these, then the name of the node that gives it. */
+enum { UNKNOWN_PATH, RENEWED };
+
+static struct weft__keys *keys_at(struct weft_list *link)
+{
+	return WEFT_CONTAINER_OF(link, struct weft__keys, in_device);
+}
+
+bool weft__keys_install(struct weft__path *path, struct weft__session *session)
+{
+	struct weft__keys *keys = calloc(1, sizeof *keys);
+
+	if (!keys)
+		return false;
+	keys->module = session->security->module;
+	keys->tx = session->tx;
+	keys->rx = session->rx;
+	keys->tx_epoch = keys->rx_epoch = 1;
+	keys->session = session;
+	keys->address = path->to;
+	session->tx = session->rx = NULL;
+	session->auth.encrypted = true;
+	free(session->out);
+	session->out = NULL;
+	weft_list_push_back(&weft__path_port(path)->device->secure.keys, &keys->in_device);
+	path->keys = keys;
+	path->tag_bytes = WEFT__SECURE_TAG_BYTES;
+	return true;
+}
+
+void weft__keys_release(struct weft__path *path)
+{
+	if (path->keys) /* release: pairs with the acquire in is_released() */
+		atomic_store_explicit(&path->keys->is_released, true, memory_order_release);
+}
+
+static bool is_released(struct weft__keys *keys)
+{
+	/* acquire: pairs with the release in weft__keys_release() */
+	return atomic_load_explicit(&keys->is_released, memory_order_acquire);
+}
+
+static void keys_free(struct weft__keys *keys)
+{
+	weft_list_remove(&keys->in_device);
+	keys->module->cipher_close(keys->tx);
+	keys->module->cipher_close(keys->rx);
+	keys->module->cipher_close(keys->rx_next);
+	weft__session_close(keys->session);
+	free(keys);
+}
+
+/* ---- the outcome ---- */
+
+static void end_path(struct weft__path_device *device, struct weft__keys *keys, enum weft__verdict verdict)
+{
+	if (verdict == WEFT__VERDICT_UNTRUSTED)
+		weft__session_log_closed(keys->session);
+	atomic_store_explicit(&keys->verdict, (uint8_t)verdict, memory_order_relaxed);
+	weft__ports_notify(device, WEFT__PORT_VERDICTS);
+}
+
+bool weft__is_same_peer(const struct weft__session *one, const struct weft__session *other)
+{
+	return one->auth.member == other->auth.member && one->identity->delegated == other->identity->delegated &&
+	       strcmp(one->auth.name, other->auth.name) == 0;
+}
+
+static void take_identity(struct weft__keys *keys, struct weft__session *from)
+{
+	struct weft__identity *old = keys->session->identity;
+
+	keys->session->identity = from->identity;
+	keys->session->generation = from->generation;
+	from->identity = old;
+	keys->untrusted_ns = 0;
+}
+
+/* In constant time, since the binding is secret. */
+static bool has_binding(const struct weft__keys *keys, const struct weft_hello *query)
+{
+	unsigned char difference = query->len_bytes != WEFT__SESSION_BINDING_BYTES;
+
+	for (unsigned int i = 0; i < WEFT__SESSION_BINDING_BYTES; i++)
+		difference |= keys->session->binding[i] ^ query->bytes[i];
+	return !difference;
+}
+
+void weft__renewal_answer(struct weft__path_device *device, struct weft__session *session,
+			  const struct weft_hello *query, struct weft_hello *answer)
+{
+	size_t name_bytes = strnlen(device->opts.name, WEFT_NAME_MAX);
+
+	answer->bytes[0] = UNKNOWN_PATH;
+	memcpy(answer->bytes + 1, device->opts.name, name_bytes);
+	answer->len_bytes = (uint16_t)(1 + name_bytes);
+	WEFT_LIST_FOR_EACH(at, &device->secure.keys) {
+		struct weft__keys *keys = keys_at(at);
+
+		/* Both ends of a node's path to itself are here. */
+		if (has_binding(keys, query) && !is_released(keys) && answer->bytes[0] == UNKNOWN_PATH &&
+		    weft__is_same_peer(keys->session, session)) {
+			take_identity(keys, session);
+			answer->bytes[0] = RENEWED;
+		}
+	}
+}
+
+void weft__renewal_end(struct weft__path_device *device, struct weft__keys *keys, int error,
+		       struct weft__session *session, const struct weft_hello *answer)
+{
+	const char *node = keys->session->node;
+
+	keys->is_renewing = false;
+	if (error == -WEFT_EACCES && keys->untrusted_ns)
+		end_path(device, keys, WEFT__VERDICT_UNTRUSTED);
+	/* Whoever controls the network can divert the query to another node, which would not know the path either. */
+	if (error || answer->len_bytes != 1 + strlen(node) || memcmp(answer->bytes + 1, node, strlen(node)) != 0)
+		return;
+	if (answer->bytes[0] == RENEWED)
+		take_identity(keys, session);
+	else
+		end_path(device, keys, WEFT__VERDICT_GONE);
+}
+
+/* ---- when to renew ---- */
+
+static void check(struct weft__path_device *device, struct weft__keys *keys, uint64_t now_ns)
+{
+	bool was_reset = atomic_exchange_explicit(&keys->was_reset, false, memory_order_relaxed);
+
+	if (atomic_load_explicit(&keys->verdict, memory_order_relaxed))
+		return;
+	if (weft__session_recheck(keys->session) && !keys->untrusted_ns)
+		keys->untrusted_ns = now_ns + UNTRUSTED_NS;
+	if (keys->untrusted_ns && now_ns >= keys->untrusted_ns) {
+		weft_set_error_static(WEFT_EACCES,
+				      "its credentials are no longer accepted, and it has shown no others");
+		end_path(device, keys, WEFT__VERDICT_UNTRUSTED);
+	} else if ((keys->untrusted_ns || was_reset) && !keys->is_renewing) {
+		keys->is_renewing = weft__connect_renew(device, keys); /* else the next check or reset tries again */
+	}
+}
+
+static void check_all(struct weft__path_device *device)
+{
+	uint64_t now_ns = weft__device_now(device);
+
+	WEFT_LIST_FOR_EACH(at, &device->secure.keys) {
+		if (!is_released(keys_at(at)))
+			check(device, keys_at(at), now_ns);
+		else if (!keys_at(at)->is_renewing)
+			keys_free(keys_at(at));
+	}
+}
+
+static void on_timer(struct weft_timer *timer, void *user)
+{
+	struct weft__path_device *device = user;
+
+	weft__security_poll(device->opts.security, weft__device_now(device));
+	weft__half_open_expire(device, weft__device_now(device));
+	check_all(device);
+	weft_timer_set(device->opts.runner, timer, weft__device_now(device) + WEFT__SESSION_POLL_NS);
+}
+
+static void on_reset(struct weft_work_item *item, unsigned int events)
+{
+	(void)events;
+	check_all(WEFT_CONTAINER_OF(item, struct weft__path_device, secure.on_reset));
+}
+
+void weft__keys_on_reset(struct weft__path *path)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	uint64_t now_ns = weft_worker_now(port->worker);
+
+	if (now_ns < path->keys->query_ns)
+		return;
+	path->keys->query_ns = now_ns + QUERY_INTERVAL_NS;
+	atomic_store_explicit(&path->keys->was_reset, true, memory_order_relaxed);
+	weft_work_post(port->device->opts.runner, &port->device->secure.on_reset, 0);
+}
+
+void weft__renewals_start(struct weft__path_device *device)
+{
+	device->secure.on_reset.run = on_reset;
+	weft_timer_init(&device->secure.timer, on_timer, device);
+	weft_timer_set(device->opts.runner, &device->secure.timer, weft__device_now(device) + WEFT__SESSION_POLL_NS);
+}
+
+void weft__renewals_stop(struct weft__path_device *device)
+{
+	weft_timer_cancel(device->opts.runner, &device->secure.timer);
+	weft_work_cancel(device->opts.runner, &device->secure.on_reset);
+	WEFT_LIST_FOR_EACH(at, &device->secure.keys)
+		keys_free(keys_at(at));
+}
