@@ -41,11 +41,16 @@ static int read_open_file(int fd, const char *path, char **out)
 	else if (strlen(text) != len)
 		result = weft_set_error(WEFT_EINVAL, "%s is not a text file; convert DER to PEM, and UTF-16 to UTF-8",
 					path);
-	if (result < 0)
+	if (result < 0) {
 		weft__secret_free(text);
-	else
-		*out = text;
-	return result;
+		return result;
+	}
+	/* Otherwise a comment would swallow the keys after it, in a file whose lines end with CR alone. */
+	for (char *at = strchr(text, '\r'); at; at = strchr(at + 1, '\r'))
+		if (at[1] != '\n')
+			*at = '\n';
+	*out = text;
+	return 0;
 }
 
 int weft__file_read(const char *path, char **out)

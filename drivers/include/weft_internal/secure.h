@@ -129,7 +129,7 @@ struct weft__secure {
 	void (*identity_close)(struct weft__identity *identity);
 	/* Whether the certificate has this among its names. A shared key proves no name, and passes. */
 	enum weft__refusal (*check_name)(const struct weft__identity *identity, const char *name);
-	/* Whether the current credentials would accept the peer now. About 0.1 ms with certificates. */
+	/* Whether the current credentials would accept the peer now. About 0.3 ms with certificates. */
 	enum weft__refusal (*recheck)(struct weft__credentials *credentials, const struct weft__identity *identity);
 	/* For the side that was refused: what the peer's number means and what to do. A static string, for any number. */
 	const char *(*explain)(unsigned int refusal);
