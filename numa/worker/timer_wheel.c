@@ -11,6 +11,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #define FEW_TIMERS 32u /* so many a new one passes in the sorted list, at most */
 #define TICK_SHIFT 10u
@@ -211,6 +212,11 @@ static void sweep(struct weft__wheel *wheel, uint64_t end)
 	wheel->tick = end;
 }
 
+static uint64_t next_far(const struct weft__wheel *wheel)
+{
+	return weft_list_empty(&wheel->far) ? UINT64_MAX : ((wheel->tick >> FAR_SHIFT) + 1) << FAR_SHIFT;
+}
+
 /* The start of the next coarse slot after the wheel's tick with something in it, or of the next far round. */
 static uint64_t next_coarse(const struct weft__wheel *wheel)
 {
@@ -225,13 +231,7 @@ static uint64_t next_coarse(const struct weft__wheel *wheel)
 		if (at < WEFT__WHEEL_COARSE_SLOTS && (from + at) << shift < next)
 			next = (from + at) << shift;
 	}
-	if (!weft_list_empty(&wheel->far)) {
-		uint64_t round = ((wheel->tick >> FAR_SHIFT) + 1) << FAR_SHIFT;
-
-		if (round < next)
-			next = round;
-	}
-	return next;
+	return MIN(next, next_far(wheel));
 }
 
 static void advance_without_slots(struct weft__wheel *wheel, uint64_t end)
@@ -287,6 +287,33 @@ unsigned int weft__wheel_fire(struct weft__wheel *wheel, unsigned int limit)
 	return fired;
 }
 
+/* The first tick in a coarse slot, so that a sleeper wakes once for it. A crowded slot gives its start. */
+static uint64_t first_in(const struct weft_list *slot, uint64_t start)
+{
+	uint64_t first = UINT64_MAX;
+	unsigned int count = 0;
+
+	for (const struct weft_list *at = slot->next; at != slot; at = at->next) {
+		if (++count > FEW_TIMERS)
+			return start;
+		first = MIN(first, tick_of(at));
+	}
+	return first;
+}
+
+static uint64_t first_of_level(const struct weft__wheel *wheel, unsigned int level)
+{
+	unsigned int shift = FINE_SHIFT + level * LEVEL_SHIFT;
+	uint64_t from = (wheel->tick >> shift) + 1, end = from + WEFT__WHEEL_COARSE_SLOTS, first = UINT64_MAX;
+
+	while (first == UINT64_MAX &&
+	       (from += find_set(wheel->slots->coarse_bits[level], WEFT__WHEEL_COARSE_SLOTS, from, end - from)) < end) {
+		first = first_in(&wheel->slots->coarse[level][from & (WEFT__WHEEL_COARSE_SLOTS - 1)], from << shift);
+		from++;
+	}
+	return first;
+}
+
 uint64_t weft__wheel_next_ns(const struct weft__wheel *wheel)
 {
 	uint64_t next, at = 0;
@@ -297,7 +324,8 @@ uint64_t weft__wheel_next_ns(const struct weft__wheel *wheel)
 		next = weft_list_empty(&wheel->far) ? UINT64_MAX : tick_of(wheel->far.next);
 		return next > WEFT_NEVER >> TICK_SHIFT ? WEFT_NEVER : next << TICK_SHIFT;
 	}
-	next = next_coarse(wheel);
+	next = MIN(first_of_level(wheel, 0), first_of_level(wheel, 1));
+	next = MIN(next, next_far(wheel));
 	while (at < WEFT__WHEEL_FINE_SLOTS) {
 		uint64_t tick;
 

@@ -256,6 +256,21 @@ static void a_timer_for_never_waits_for_ever(void)
 	tear_down();
 }
 
+static void a_sleeper_wakes_only_for_the_deadline(void)
+{
+	struct model model, cancelled;
+
+	set_up(1);
+	weft_timer_init(&model.timer, note, &model);
+	weft_timer_init(&cancelled.timer, note, &cancelled);
+	weft_timer_set(worker, &cancelled.timer, 20000000);
+	weft_timer_set(worker, &model.timer, 50000000);
+	weft_timer_cancel(worker, &cancelled.timer);
+	CU_ASSERT_TRUE(weft_worker_next_ns(worker) - 50000000 < 1024);
+	weft_timer_cancel(worker, &model.timer);
+	tear_down();
+}
+
 /* With few timers it has no slots; with many it gets them, while some are set. */
 static void those_of_a_frugal_worker_do_the_same(void)
 {
@@ -279,6 +294,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_timer_cancelled_by_one_of_the_same_slot_does_not_fire),
 		SUITE_CASE(a_timer_that_sets_itself_into_the_past_fires_once_a_turn),
 		SUITE_CASE(a_timer_for_never_waits_for_ever),
+		SUITE_CASE(a_sleeper_wakes_only_for_the_deadline),
 		SUITE_CASE(those_of_a_frugal_worker_do_the_same),
 	};
 
