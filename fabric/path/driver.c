@@ -26,6 +26,8 @@ static void arm(struct weft_port *base, bool on)
 {
 	struct weft__path_port *port = weft__port_of(base);
 
+	if (on)
+		weft__paths_before_sleep(port);
 	port->device->driver->arm(port->net, on);
 }
 

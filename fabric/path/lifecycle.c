@@ -110,6 +110,8 @@ static void stop(struct weft__path *path)
 		port->ack.deferred_path = NULL;
 	if (port->fast.untimed == path)
 		port->fast.untimed = NULL;
+	if (port->lifecycle.early == path)
+		port->lifecycle.early = NULL;
 }
 
 void weft__path_end(struct weft__path *path, enum weft_down_reason reason)
@@ -291,6 +293,8 @@ __attribute__((noinline)) void weft__path_wake_by(struct weft__path *path, uint6
 	/* An earlier timer reschedules itself. */
 	if (!weft_timer_is_set(&path->lifecycle.timer) || path->lifecycle.timer.deadline_ns > deadline_ns)
 		weft_timer_set(weft__path_port(path)->worker, &path->lifecycle.timer, deadline_ns);
+	else
+		weft__path_port(path)->lifecycle.early = path;
 }
 
 void weft__path_schedule(struct weft__path *path)
@@ -305,6 +309,18 @@ void weft__path_schedule(struct weft__path *path)
 		deadline_ns = sooner_of(deadline_ns, reset_deadline(path));
 	deadline_ns = sooner_of(deadline_ns, path->recovery.mtu.due_ns);
 	weft__path_wake_by(path, sooner_of(deadline_ns, keep_deadline(path)));
+}
+
+void weft__paths_before_sleep(struct weft__path_port *port)
+{
+	struct weft__path *path = port->lifecycle.early;
+
+	port->lifecycle.early = NULL;
+	/* With more in flight, is_dead relies on the early timer. */
+	if (!path || path->state != WEFT__PATH_UP || path->recovery.packets_in_flight > DEAD_PROBES)
+		return;
+	weft_timer_cancel(port->worker, &path->lifecycle.timer);
+	weft__path_schedule(path);
 }
 
 /* Whether the peer has been silent for the timeout while we were polling. */

@@ -31,6 +31,7 @@ struct weft__path_lifecycle {
 struct weft__port_lifecycle {
 	struct weft_list ended;   /* paths whose path_down is yet to be reported, by in_dirty */
 	struct weft_list closing; /* by in_port */
+	struct weft__path *early; /* the latest path whose timer was left earlier than needed */
 	bool mtu_logged;          /* that a path's MTU is too small */
 };
 
@@ -53,6 +54,8 @@ void weft__paths_apply_verdicts(struct weft__path_port *port);
 void weft__path_schedule(struct weft__path *path);
 /* Makes the timer fire no later than that. */
 void weft__path_wake_by(struct weft__path *path, uint64_t deadline_ns);
+/* Before the worker sleeps: moves such a timer to its real deadline, which saves a wake-up. */
+void weft__paths_before_sleep(struct weft__path_port *port);
 void weft__path_free(struct weft__path *path);
 
 #endif
