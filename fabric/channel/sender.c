@@ -109,6 +109,8 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 	sender->max_message_bytes = channel->opts.max_message_bytes;
 	init_lists(sender);
 	rc = init_selector(&sender->selector, context->node, &full);
+	if (rc == 0 && full.addresses && full.inbound_incarnation)
+		weft__link_claim_inbound(context, peer, full.inbound_incarnation, &sender->selector);
 	if (rc == 0)
 		rc = weft__sender_join_link(sender);
 	if (rc < 0) {

@@ -84,6 +84,22 @@ int weft__link_to(struct weft__context *context, const char *peer, const struct 
 	return 0;
 }
 
+void weft__link_claim_inbound(struct weft__context *context, const char *peer, uint64_t incarnation,
+			      const struct weft__selector *selector)
+{
+	struct weft__link *inbound = NULL;
+
+	WEFT__FOR_EACH_LINK(link, context, peer) {
+		if (link_serves(link, selector))
+			return;
+		if (link->state == WEFT__LINK_UP && link->peer_incarnation == incarnation &&
+		    link_serves(link, &(struct weft__selector){0}) && weft_list_empty(&link->users.senders))
+			inbound = link;
+	}
+	if (inbound && weft__selector_accepts(selector, incarnation, context->node->incarnation))
+		inbound->selector = *selector;
+}
+
 /* ---- events of the driver ---- */
 
 static const struct weft_auth *auth_of(const struct weft_path *path)

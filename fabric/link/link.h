@@ -162,6 +162,9 @@ void weft__link_set_state(struct weft__link *link, enum weft__link_state state);
 /* The link to peer, made if there is none: -WEFT_ENOMEM, -WEFT_EAGAIN (the runner's mailbox is full). */
 int weft__link_to(struct weft__context *context, const char *peer, const struct weft__selector *selector,
 		  struct weft__link **out);
+/* Gives the selector to an unused link that this incarnation of the peer has opened, unless another link has it already. */
+void weft__link_claim_inbound(struct weft__context *context, const char *peer, uint64_t incarnation,
+			      const struct weft__selector *selector);
 /* Events of the driver. */
 void weft__link_path_up(void *port_user, struct weft_path *path, const struct weft_hello *theirs, void *request);
 void weft__link_connect_failed(void *port_user, void *request, int error, const char *why);

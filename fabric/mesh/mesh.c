@@ -58,7 +58,9 @@ static void on_frame(struct weft_rx *rx, void *user)
 		memcpy(mesh->inbound, rx->data, rx->len_bytes);
 	weft__mesh_begin(mesh);
 	weft__mesh_peers_heard(mesh, rx->peer);
+	mesh->rx = rx;
 	weft__overlay_receive(&mesh->overlay, rx->peer, mesh->inbound, rx->len_bytes);
+	mesh->rx = NULL;
 	weft__mesh_end(mesh);
 }
 

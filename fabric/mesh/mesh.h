@@ -21,6 +21,7 @@ struct weft_mesh {
 	struct weft_channel *channels[OVERLAY_CLASS_COUNT];
 	struct weft_mesh_service services[WEFT_OVERLAY_SERVICES];
 	unsigned int callback_depth;
+	const struct weft_rx *rx; /* the frame that the overlay is handling, or NULL */
 
 	struct weft_timer timer;
 	uint64_t deadline_ns; /* of peers and seeds; the overlay has its own */

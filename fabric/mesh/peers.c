@@ -185,6 +185,9 @@ static int open_sender(struct mesh_queue *queue)
 		opts.addresses = member.addresses;
 		opts.peer_id = WEFT_ANY_PEER_ID;
 	}
+	/* One link for both directions saves a handshake, and lets replies carry the acknowledgements. */
+	if (mesh->rx && member.boot_id == mesh->overlay.sender_boot_id)
+		opts.inbound_incarnation = mesh->rx->peer_incarnation;
 	peer->addresses_hash = weft_hash_string(member.addresses);
 	return weft_sender_open(mesh->worker, mesh->channels[queue - peer->queues], name, &opts, &queue->sender);
 }

@@ -92,7 +92,7 @@ void weft__overlay_receive(struct weft__overlay *overlay, const char *from, cons
 
 	frame.type = (unsigned int)weft__decode_uint(&frame.body, 1);
 	cluster = weft__decode_uint(&frame.body, 8);
-	frame.boot_id = weft__decode_uint(&frame.body, 8);
+	frame.boot_id = overlay->sender_boot_id = weft__decode_uint(&frame.body, 8);
 	is_valid = !frame.body.failed && version == OVERLAY_VERSION && len_bytes <= OVERLAY_FRAME_MAX;
 	context->stats.received_messages++;
 	context->stats.received_bytes += len_bytes;

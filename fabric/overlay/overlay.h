@@ -13,6 +13,7 @@
 #include "overlay/router.h"
 
 struct weft__overlay {
+	uint64_t sender_boot_id; /* of the latest frame received */
 	struct weft__overlay_context context;
 	struct weft__membership *membership;
 	struct weft__broadcast *broadcast;

@@ -51,6 +51,9 @@ struct weft_sender_opts {
 	 * is then not looked for on this machine, and is never the sender's own node. Default: what the node knows for the
 	 * name. Borrowed until weft_sender_open returns */
 	const char *addresses;
+	/* With addresses: if the node with this weft_rx.peer_incarnation has opened a link to this worker, and nothing is sent on
+	 * it yet, take that link instead of opening a second one. Default 0: never */
+	uint64_t inbound_incarnation;
 };
 /* Fills in the defaults. Thread: any. */
 WEFT_API void weft_sender_opts_init(struct weft_sender_opts *opts, size_t size);

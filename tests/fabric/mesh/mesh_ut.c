@@ -259,6 +259,17 @@ static void links_that_are_not_used_are_closed(void)
 	close_world();
 }
 
+static void a_member_replies_on_the_link_that_it_was_reached_by(void)
+{
+	struct weft_node_stats stats;
+
+	open_world(2, "h0");
+	run(20 * SECOND);
+	weft_node_describe(world.hosts[0].node, &stats);
+	CU_ASSERT_EQUAL(stats.links, 1);
+	close_world();
+}
+
 static void a_seed_without_an_overlay_is_rarely_tried(void)
 {
 	uint64_t before;
@@ -302,6 +313,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(full_queues_push_back_and_lose_no_broadcast),
 		SUITE_CASE(messages_are_relayed_around_a_cut_link),
 		SUITE_CASE(links_that_are_not_used_are_closed),
+		SUITE_CASE(a_member_replies_on_the_link_that_it_was_reached_by),
 		SUITE_CASE(a_seed_without_an_overlay_is_rarely_tried),
 		SUITE_CASE(wrong_calls_are_refused),
 	};
