@@ -345,7 +345,8 @@ void overlay_update(struct overlay *overlay)
 	if (!overlay || overlay->is_leaving)
 		return;
 	runner = weft_member_worker(overlay->member);
-	weft_timer_set(runner, &overlay->poll, weft_worker_now(runner) + POLL_NS);
+	/* Aligned, to share a wake-up with the member's own timer. */
+	weft_timer_set(runner, &overlay->poll, (weft_worker_now(runner) / POLL_NS + 1) * POLL_NS);
 	group = weft_member_group(overlay->member);
 	if (may_start(overlay, weft_worker_now(runner)) && group != overlay->group &&
 	    post(overlay, apply_group, json_integer((json_int_t)group))) {

@@ -72,11 +72,14 @@ static void host_down(struct host *host)
 {
 	if (!host->is_up)
 		return;
+	/*
+	 * If it never took us for dead, it will not repeat its interest by itself. One that had none is not asked, or each
+	 * false death would make all members connect to it.
+	 */
+	host->peer.is_query_due |= host->peer.interest.len_bytes != 0;
 	weft__topic_peer_remove(topic_endpoint_core(&host->bridge->endpoint), &host->peer);
 	host->is_up = false;
 	host->peer.sent_version = 0;
-	/* If it never took us for dead, it will not repeat its interest by itself. */
-	host->peer.is_query_due = true;
 }
 
 static void host_free(struct weft_hash_node *node)

@@ -87,7 +87,7 @@ static void tick(struct weft_timer *timer, void *user)
 	weft__front_restore_socket(front, now_ns);
 	weft__feeds_reassure(front);
 	weft__front_sweep(front, now_ns);
-	weft_timer_set(front->worker, timer, now_ns + TICK_NS);
+	weft_timer_set(front->worker, timer, now_ns - now_ns % TICK_NS + TICK_NS); /* aligned, to share a wake-up */
 }
 
 static void stir_all(struct weft_timer *timer, void *user)

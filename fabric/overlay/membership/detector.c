@@ -12,7 +12,6 @@
 #define UNWITNESSED_FACTOR 3 /* if no helper answers, this member may be the one that is cut off */
 #define BACKOFF_MAX 8
 #define HEALTH_MAX 15
-#define HEALTH_STEP 4 /* each step adds the normal length to all timeouts */
 #define LATE_ROUNDS_MAX 4
 #define HELPERS 3
 #define HELPER_CANDIDATES 64
@@ -133,7 +132,7 @@ void weft__membership_link_down(struct weft__membership *m, uint64_t id)
 
 static void judge(struct weft__membership *m, struct weft__member_peer *peer)
 {
-	unsigned int factor = (1 + m->health / HEALTH_STEP) << peer->backoff;
+	unsigned int factor = 1u << peer->backoff;
 
 	if (!peer->is_witnessed && live_count(m) > 2)
 		factor *= UNWITNESSED_FACTOR;
@@ -156,7 +155,7 @@ static void count_silence(struct weft__membership *m, struct weft__member_peer *
 	peer->failed_rounds++;
 	if (peer->silent_rounds++ == 0)
 		weft__membership_schedule(m, true);
-	if (peer->silent_rounds >= DROP_ROUNDS * (1 + m->health / HEALTH_STEP)) {
+	if (peer->silent_rounds >= DROP_ROUNDS) {
 		if (peer->request != LINK_REQUIRED)
 			peer->request = LINK_NONE;
 		peer->granted = LINK_NONE;

@@ -8,7 +8,7 @@
 #define PROBE_INTERVAL_MIN_NS OVERLAY_MS
 #define PROBE_INTERVAL_MAX_NS (60 * OVERLAY_SECOND)
 #define UNPACED_MEMBERS 64
-#define PACE_PER_MEMBER_NS UINT64_C(10000)
+#define UPDATES_PER_ROUND 5
 #define STALL_MAX_NS (120 * OVERLAY_SECOND) /* well below the life of a tombstone */
 
 static int add_self(struct weft__membership *m, const struct weft__membership_opts *opts)
@@ -92,7 +92,7 @@ void weft__membership_schedule(struct weft__membership *m, bool is_stale)
 	m->is_stale |= is_stale;
 	if (m->update_ns != WEFT_NEVER)
 		return;
-	m->update_ns = m->updated_ns + (live_count(m) > UNPACED_MEMBERS ? live_count(m) * PACE_PER_MEMBER_NS : 0);
+	m->update_ns = m->updated_ns + (live_count(m) > UNPACED_MEMBERS ? m->interval_ns / UPDATES_PER_ROUND : 0);
 	if (m->update_ns < now_of(m))
 		m->update_ns = now_of(m);
 	weft__overlay_wake_at(m->context, m->update_ns);
@@ -107,14 +107,17 @@ static void check_stall(struct weft__membership *m)
 	weft__members_forget(m);
 }
 
-/* Up to 32 members the interval is the configured one. Each doubling beyond that adds half of it. */
+/*
+ * Up to 32 members the interval is the configured one. Each doubling beyond that adds half of it. Poor local health
+ * stretches it too, so that an overloaded member both waits longer and sends less.
+ */
 static uint64_t scaled_interval(const struct weft__membership *m)
 {
 	unsigned int halves = 2;
 
 	for (unsigned int count = live_count(m); count >= 64; count /= 2)
 		halves++;
-	return m->opts.probe_interval_ns * halves / 2;
+	return m->opts.probe_interval_ns * halves / 2 * (1 + m->health / HEALTH_STEP);
 }
 
 static void run_round(struct weft__membership *m)

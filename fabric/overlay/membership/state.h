@@ -13,6 +13,7 @@
 #include <weft/errors.h>
 
 #define OVERLAY_SECOND (1000 * OVERLAY_MS)
+#define HEALTH_STEP 4 /* each step adds the normal length to a round */
 #define DIGEST_BITS 8 /* the top bits of an id select its range */
 #define DIGEST_RANGES (1u << DIGEST_BITS)
 
