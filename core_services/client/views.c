@@ -157,6 +157,8 @@ static int read_view(struct views *views, bool allow_stale, client_read_fn *look
 				"the member has yet to reach what was read from the one before: try again");
 		found = look(&read, user);
 	} while ((rc = weft__view_end(&read)) == -WEFT_EAGAIN && ++tries < VIEW_TRIES);
+	if (rc == -WEFT_ENOMEM)
+		return weft_set_error(rc, "the store has outgrown the addresses reserved for it: connect again");
 	if (rc < 0)
 		return weft_set_error(rc, "the member's memory cannot be read: %s", weft_error_text(rc));
 	raise_floor(views, read.revision);

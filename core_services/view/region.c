@@ -80,33 +80,33 @@ int weft__region_grow(struct region *region, size_t len_bytes)
 }
 
 /* Aligned, as huge pages need it. */
-static void *map_file(int fd, int protection)
+static void *map_file(int fd, int protection, size_t span_bytes)
 {
-	char *room = mmap(NULL, VIEW_SPAN_BYTES + HUGE_BYTES, PROT_NONE, ANONYMOUS, -1, 0), *base;
+	char *room = mmap(NULL, span_bytes + HUGE_BYTES, PROT_NONE, ANONYMOUS, -1, 0), *base;
 	size_t skip_bytes = -(uintptr_t)room & (HUGE_BYTES - 1);
 
 	if (room == MAP_FAILED)
 		return MAP_FAILED;
-	base = mmap(room + skip_bytes, VIEW_SPAN_BYTES, protection, MAP_SHARED | MAP_FIXED, fd, 0);
+	base = mmap(room + skip_bytes, span_bytes, protection, MAP_SHARED | MAP_FIXED, fd, 0);
 	if (base == MAP_FAILED) {
-		munmap(room, VIEW_SPAN_BYTES + HUGE_BYTES);
+		munmap(room, span_bytes + HUGE_BYTES);
 		return MAP_FAILED;
 	}
 	if (skip_bytes)
 		munmap(room, skip_bytes);
-	munmap(base + VIEW_SPAN_BYTES, HUGE_BYTES - skip_bytes);
-	(void)madvise(base, VIEW_SPAN_BYTES, MADV_DONTDUMP);
+	munmap(base + span_bytes, HUGE_BYTES - skip_bytes);
+	(void)madvise(base, span_bytes, MADV_DONTDUMP);
 	return base;
 }
 
-void *weft__region_map(int fd, int protection)
+void *weft__region_map(int fd, int protection, size_t span_bytes)
 {
-	void *base = fd < 0 ? mmap(NULL, VIEW_SPAN_BYTES, protection, ANONYMOUS, -1, 0) : map_file(fd, protection);
+	void *base = fd < 0 ? mmap(NULL, span_bytes, protection, ANONYMOUS, -1, 0)
+			    : map_file(fd, protection, span_bytes);
 
 	if (base != MAP_FAILED)
 		return base;
-	weft_set_error(WEFT_ENOMEM, "cannot reserve %u GiB of addresses for the store: %m",
-		       (unsigned int)(VIEW_SPAN_BYTES >> 30));
+	weft_set_error(WEFT_ENOMEM, "cannot reserve %zu MiB of addresses for the store: %m", span_bytes >> 20);
 	return NULL;
 }
 
@@ -150,7 +150,7 @@ int weft__region_open(struct region *region, bool shared)
 	if (shared && region->fd < 0)
 		return weft_set_error(weft_error_from_errno(errno),
 				      "cannot make a memfd for the store: memfd_create: %m");
-	region->base = weft__region_map(region->fd, PROT_READ | PROT_WRITE);
+	region->base = weft__region_map(region->fd, PROT_READ | PROT_WRITE, VIEW_SPAN_BYTES);
 	if (!region->base) {
 		rc = -WEFT_ENOMEM;
 		goto close_file;

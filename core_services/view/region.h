@@ -18,8 +18,8 @@ struct region {
 	bool lacks_huge;
 };
 
-/* VIEW_SPAN_BYTES of a file, or with -1 of none; for readers too. NULL, with a sentence: -WEFT_ENOMEM. */
-void *weft__region_map(int fd, int protection);
+/* span_bytes of a file, or with -1 of none; for readers too. NULL, with a sentence: -WEFT_ENOMEM. */
+void *weft__region_map(int fd, int protection, size_t span_bytes);
 
 /* With a head. -WEFT_ENOMEM, -WEFT_EMFILE. */
 int weft__region_open(struct region *region, bool shared);

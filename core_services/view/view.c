@@ -12,16 +12,21 @@
 #include <linux/magic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 #include <weft/errors.h>
 
 #define LOAD_ONCE(field) __atomic_load_n(&(field), __ATOMIC_RELAXED)
+#define SPAN_STEP_BYTES (UINT64_C(2) << 20)
+#define LIMIT_SHARE 8
 
 struct view {
 	const struct view_head *head;
 	_Atomic uint64_t file_bytes; /* that it has at least */
+	size_t span_bytes;           /* that are mapped */
+	atomic_bool outgrown;        /* a read went past the mapping, and was inside the file */
 	int fd;
 };
 
@@ -33,8 +38,26 @@ static __attribute__((cold, noinline)) bool has_grown_to(struct view *view, uint
 	if (fstat(view->fd, &file))
 		return false;
 	file_bytes = (uint64_t)file.st_size < VIEW_SPAN_BYTES ? (uint64_t)file.st_size : VIEW_SPAN_BYTES;
+	if (len_bytes > view->span_bytes && len_bytes <= file_bytes)
+		atomic_store_explicit(&view->outgrown, true, memory_order_relaxed);
+	file_bytes = file_bytes < view->span_bytes ? file_bytes : view->span_bytes;
 	atomic_store_explicit(&view->file_bytes, file_bytes, memory_order_relaxed);
 	return len_bytes <= file_bytes;
+}
+
+/* Batch systems limit the address space. A reader then takes a share of the limit, or the store's present size if that is more. */
+static size_t choose_span(int fd)
+{
+	struct rlimit limit;
+	struct stat file;
+	uint64_t span_bytes;
+
+	if (getrlimit(RLIMIT_AS, &limit) || fstat(fd, &file))
+		return VIEW_SPAN_BYTES;
+	span_bytes = limit.rlim_cur / LIMIT_SHARE > (uint64_t)file.st_size ? limit.rlim_cur / LIMIT_SHARE
+									   : (uint64_t)file.st_size;
+	return span_bytes < VIEW_SPAN_BYTES ? (span_bytes + SPAN_STEP_BYTES - 1) & ~(SPAN_STEP_BYTES - 1)
+					    : VIEW_SPAN_BYTES;
 }
 
 /* Any other file could end a reader with SIGBUS. */
@@ -75,7 +98,8 @@ int weft__view_open(int fd, struct view **out)
 		rc = weft_set_error(weft_error_from_errno(errno), "cannot keep the member's view: %m");
 		goto free_view;
 	}
-	base = weft__region_map(fd, PROT_READ);
+	view->span_bytes = choose_span(fd);
+	base = weft__region_map(fd, PROT_READ, view->span_bytes);
 	if (!base) {
 		rc = -WEFT_ENOMEM;
 		goto close_file;
@@ -88,7 +112,7 @@ int weft__view_open(int fd, struct view **out)
 	return 0;
 
 unmap:
-	munmap(base, VIEW_SPAN_BYTES);
+	munmap(base, view->span_bytes);
 close_file:
 	close(view->fd);
 free_view:
@@ -100,7 +124,7 @@ void weft__view_close(struct view **view)
 {
 	if (!*view)
 		return;
-	munmap((void *)(*view)->head, VIEW_SPAN_BYTES);
+	munmap((void *)(*view)->head, (*view)->span_bytes);
 	close((*view)->fd);
 	free(*view);
 	*view = NULL;
@@ -238,7 +262,9 @@ int weft__view_end(const struct view_read *read)
 	if (atomic_load_explicit(&head->reclaimed, memory_order_relaxed) > read->epoch ||
 	    atomic_load_explicit(&head->compacted, memory_order_relaxed) > read->revision)
 		return -WEFT_EAGAIN;
-	return read->damaged ? -WEFT_EPROTO : 0;
+	if (!read->damaged)
+		return 0;
+	return atomic_load_explicit(&read->view->outgrown, memory_order_relaxed) ? -WEFT_ENOMEM : -WEFT_EPROTO;
 }
 
 int weft__view_get(struct view *view, struct key key, void *buffer, size_t size_bytes, struct view_item *out,

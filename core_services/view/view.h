@@ -45,7 +45,10 @@ struct view_item {
 
 void weft__view_begin(struct view *view, struct view_read *read);
 bool weft__view_find(struct view_read *read, struct key key, struct view_item *out);
-/* 0: what was found, and not found, is true. -WEFT_EAGAIN: the writer has overtaken it. -WEFT_EPROTO. Sets no sentence. */
+/*
+ * 0: what was found, and not found, is true. -WEFT_EAGAIN: the writer has overtaken it. -WEFT_ENOMEM: the store has outgrown the
+ * part that is mapped under ulimit -v. -WEFT_EPROTO. Sets no sentence.
+ */
 int weft__view_end(const struct view_read *read);
 
 /*
