@@ -6,6 +6,7 @@
  *   2. "+ADDRESS+ADDRESS", only "+" in a job on one host, or "-" if the rank could not open its node.
  */
 #include "job/job_private.h"
+#include "job/network.h"
 
 #include <ctype.h>
 #include <stdio.h>

@@ -114,6 +114,10 @@ int weft_job_close(struct weft_job **job)
 
 	if (!*job)
 		return 0;
+	if (weft_worker_forked((*job)->worker)) {
+		*job = NULL;
+		return weft_set_error(WEFT_EFORK, "the job belongs to the parent process");
+	}
 	weft__job_progress_stop(*job);
 	rc = finish(*job);
 	weft_error_scope_begin(&scope);

@@ -70,12 +70,10 @@ struct weft_job {
 	void *scratch;                 /* JOB_CHUNK_BYTES, for reductions */
 };
 
-/* ---- bootstrap.c, network.c ---- */
+/* ---- bootstrap.c ---- */
 
 /* Learns the ranks' hosts, opens the node and its channels, and learns their addresses. */
 int weft__job_bootstrap(struct weft_job *job, const struct weft_job_opts *opts);
-/* Turns "DRIVER[:INTERFACE]" into an address to listen on. */
-int weft__job_listen_address(const char *network, char *address, size_t size_bytes);
 
 /* ---- peers.c ---- */
 

@@ -2,7 +2,7 @@
 /*
  * Chooses the interface on which a rank listens: the fastest NIC, and of equally fast ones the nearest to the rank's CPUs.
  */
-#include "job/job_private.h"
+#include "network.h"
 
 #include <arpa/inet.h>
 #include <glob.h>
@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/cpuset.h>
+#include <weft/errors.h>
 
 #define PATH_BYTES 128
 

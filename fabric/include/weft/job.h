@@ -46,7 +46,8 @@ WEFT_API void weft_job_opts_init(struct weft_job_opts *opts, size_t size);
 WEFT_API int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out);
 /*
  * Waits until all ranks have called it, unless the job has failed. Then closes the node and sets *job to NULL, whatever it
- * returns. A rank that exits without this call counts as dead. Errors as weft_job_barrier. Thread: owner.
+ * returns. A rank that exits without this call counts as dead. Not inside a callback. Errors as weft_job_barrier; in the child
+ * of a fork, which may make no other call, -WEFT_EFORK. Thread: owner.
  */
 WEFT_API int weft_job_close(struct weft_job **job);
 
