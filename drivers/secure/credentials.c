@@ -104,7 +104,8 @@ int weft__credentials_open(const struct weft__credentials_opts *opts, struct wef
 		weft_log(WEFT_LOG_WARN, "security", "peers may refuse our credentials: %s", weft_last_error());
 	if (!protected && credentials->path[0])
 		weft_log(WEFT_LOG_WARN, "security",
-			 "a core dump may contain keys: the program used OpenSSL before weft did");
+			 "a core dump may contain keys: the program used OpenSSL before weft did action "
+			 "preload libweft-secure.so");
 	*out = credentials;
 	return 0;
 }

@@ -16,7 +16,6 @@
 #define CLASSES 10 /* blocks of ALIGNMENT << class; a larger one is a mapping of its own */
 #define CHUNK_BYTES ((size_t)256 << 10)
 #define STACK_WIPE_BYTES (32 << 10)
-#define OPENSSL_SECURE_HEAP_BYTES ((size_t)1 << 20)
 
 /* AddressSanitizer can check only what comes from malloc, and it writes no core dumps. */
 #if defined(__SANITIZE_ADDRESS__)
@@ -189,12 +188,8 @@ bool weft__secret_hook_openssl(void)
 
 	pthread_atfork(take_lock, release_lock, release_lock);
 	CRYPTO_get_mem_functions(&current, NULL, NULL);
-	if (USE_MALLOC || (current == CRYPTO_malloc && CRYPTO_set_mem_functions(hook_malloc, hook_realloc, hook_free)))
-		return true;
-	/* The second best: this one takes private keys, at least. */
-	if (!CRYPTO_secure_malloc_initialized())
-		CRYPTO_secure_malloc_init(OPENSSL_SECURE_HEAP_BYTES, 16);
-	return false;
+	return USE_MALLOC ||
+	       (current == CRYPTO_malloc && CRYPTO_set_mem_functions(hook_malloc, hook_realloc, hook_free));
 }
 
 /* ---- what calls leave behind ---- */

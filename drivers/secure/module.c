@@ -7,9 +7,14 @@
 
 static bool openssl_hooked;
 
-static void init_once(void)
+/* On loading, so that a program that uses OpenSSL before weft does can preload this module. */
+__attribute__((constructor)) static void hook_openssl(void)
 {
 	openssl_hooked = weft__secret_hook_openssl();
+}
+
+static void init_once(void)
+{
 	weft__secret_begin();
 	/* No cleanup at exit, when workers may still be in a handshake. */
 	OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT | OPENSSL_INIT_LOAD_SSL_STRINGS, NULL);
