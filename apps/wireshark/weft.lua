@@ -13,8 +13,8 @@ end
 
 local PACKET_HEAD = 24
 local names, first_len = part("names"), part("crc32c")
-local messages = part("messages", names)
-local packet = part("packets", names, messages, part("frames", names, messages))
+local messages, secure = part("messages", names), part("secure", names)
+local packet = part("packets", names, messages, part("frames", names, messages), secure)
 
 local weft = Proto("weft", "Weft")
 weft.prefs.ports = Pref.range("UDP ports", "", "Packets to or from these ports are weft's, whatever they look like. "
@@ -55,17 +55,21 @@ end
 -- Of a port that is weft's, or of a conversation that was found to be.
 function weft.dissector(tvb, pinfo, root)
 	local text = text_of(tvb)
-	return packets(tvb, pinfo, root, text, #text >= PACKET_HEAD and first_len(text) or nil)
+	local len = #text >= PACKET_HEAD and (secure.is_encrypted(text) and secure.first_len or first_len)(text)
+	return packets(tvb, pinfo, root, text, len or nil)
 end
 
 -- Whether a datagram is weft's beyond doubt. Of one of which the capture has only some, a handshake's head says it.
 local function recognise(tvb, pinfo, root)
 	local text = text_of(tvb)
-	if #text < PACKET_HEAD or not text:find("^..[\32-\38\40]\0") then
+	if secure.looks_encrypted(text) then -- less sure than a CRC, so it does not claim the conversation
+		packets(tvb, pinfo, root, text, secure.first_len(text))
+		return true
+	elseif #text < PACKET_HEAD or not text:find("^..[\32-\40]\0") then
 		return false
 	end
 	local len, whole = first_len(text), #text == tvb:reported_len()
-	if not len and (whole or not text:find("^\0\0[\33-\36]\0....\0\0\0\0\0\0\0\0.\0\0\0\0\0\0\0")) then
+	if not len and (whole or not text:find("^\0\0[\33-\36\39]\0....\0\0\0\0\0\0\0\0.\0\0\0\0\0\0\0")) then
 		return false
 	end
 	pinfo.conversation = weft
@@ -86,4 +90,5 @@ function weft.prefs_changed()
 	end
 end
 by_port:add_for_decode_as(weft)
+weft.init = secure.forget
 weft:register_heuristic("udp", recognise)

@@ -73,11 +73,15 @@ static bool is_taken(const unsigned char *packet, uint32_t len_bytes)
 	uint32_t at = WEFT__PACKET_HEADER;
 	int rc;
 
+	/* Without the key, only the length of an encrypted packet can be checked. */
+	if (weft__any_header_read(packet, len_bytes, &head) && head.epoch &&
+	    (head.form == WEFT__FORM_PATH || head.form == WEFT__FORM_FRAGMENT))
+		return len_bytes >= WEFT__PACKET_HEADER + WEFT__SECURE_TAG_BYTES;
 	if (weft__packet_header_read(packet, len_bytes, &head) < 0 || !weft__stateless_open(packet, len_bytes))
 		return false;
 	if (head.form == WEFT__FORM_CONNECT || head.form == WEFT__FORM_ACCEPT)
 		return weft__handshake_read(packet, len_bytes, &greeting) == 0 &&
-		       weft__hello_decode(&greeting.hello, &hello) == 0;
+		       (greeting.features & WEFT__FEATURE_MODES || weft__hello_decode(&greeting.hello, &hello) == 0);
 	if (head.form == WEFT__FORM_RESET)
 		return weft__is_reset(packet, len_bytes);
 	if (head.form == WEFT__FORM_FRAGMENT)

@@ -56,7 +56,7 @@ local function first_len(text)
 	local tag, crc, done = number_of(text, 5), crc_of(0xffffffff, text:sub(1, 4) .. "\0\0\0\0", 1, 8), 8
 	local at = PACKET_HEAD + 3
 	while true do
-		at = text:find("[\32-\36\40]\0", at)
+		at = text:find("[\32-\36\39\40]\0", at)
 		local len = at and at - 3 or #text
 		crc, done = crc_of(crc, text, done + 1, len), len
 		if xor(crc, 0xffffffff) % 4294967296 == tag then

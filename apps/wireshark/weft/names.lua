@@ -4,7 +4,9 @@
 -- table of them.
 
 local names = {}
-names.forms = {[0] = "Path", "Knock", "Cookie", "Accept", "Refuse", "Reset", "Fragment"}
+names.forms = {[0] = "Path", "Knock", "Cookie", "Accept", "Refuse", "Reset", "Fragment", "TLS"}
+names.refusals = {[0] = "none", "malformed handshake", "different modes", "wrong key", "unknown CA", "certificate expired",
+	"certificate not yet valid", "certificate revoked", "wrong name", "bad certificate", "not a member"}
 names.kinds = {"Ping", "Message", "Large", "Chunk", "Grant", "Acknowledgement", "Close", "Allowance"}
 names.metas = {"data", "request", "reply", "lane open", "lane close", "lane waiting", "lane reset", "credit", "idle ask",
 	"idle yes", "idle no", "idle off", "idle close", "resume", "resume done", "leave", "lane closed", "lane ask", "lane has",
@@ -37,6 +39,17 @@ field("tag.status", "uint8", "Tag status", base.DEC, {[0] = "bad", "good", "unve
 field("path", "uint64", "Path (the receiver's name for it)", base.HEX)
 field("number", "uint64", "Packet number")
 field("features", "uint64", "Features", base.HEX)
+field("security", "uint8", "Security mode", base.DEC, {[0] = "none", "key", "tls"}, 0x0c)
+field("renewal", "bool", "Renewal", 8, nil, 0x10)
+field("key_hint", "bytes", "ID of the listener's shared key")
+field("refusal", "uint8", "Reason for the refusal", base.DEC, names.refusals)
+field("tls.offset", "uint16", "Position in the TLS stream")
+field("tls.len", "uint16", "Length of the TLS data")
+field("tls.acked", "uint16", "TLS bytes received")
+field("tls.data", "bytes", "TLS data")
+field("seal_count", "uint32", "Seal count")
+field("encrypted", "bytes", "Encrypted data")
+field("auth_tag", "bytes", "Authentication tag (AES-256-GCM)")
 field("fragment.offset", "uint16", "Offset in the packet")
 field("fragment.total", "uint16", "Length of the packet")
 field("to_path", "uint64", "The receiver's name for the path", base.HEX)

@@ -2,13 +2,14 @@
 --
 -- One packet: its head, and what a handshake says (fabric/path/handshake/hello.c). Returns the function that reads one.
 
-local names, messages, frame = ...
+local names, messages, frame, secure = ...
 if not names then
 	return -- Wireshark reads every file of its folders for plugins by itself
 end
 local F, E, forms, errors, malformed = names.fields, names.experts, names.forms, names.errors, names.malformed
 local VERSION, PACKET_HEAD, GREETING_HEAD, KNOCK_BYTES, HELLO_MAX, WANTED_AT = 2, 24, 72, 576, 256, 512
 local RESET, FRAGMENT, FRAGMENT_HEAD, FRAGMENTED_MAX = 5, 6, 32, 1536
+local TLS = 7
 
 local function greeting(tree, tvb, form, reported)
 	if tvb:len() < GREETING_HEAD then
@@ -32,10 +33,18 @@ local function greeting(tree, tvb, form, reported)
 		malformed(len_item, "A hello has at most 256 bytes, within its packet")
 	elseif hello_len > tvb:len() - GREETING_HEAD then
 		len_item:add_proto_expert_info(E.cut)
+	elseif form == TLS then
+		return secure.tls(tree, tvb, GREETING_HEAD, hello_len, reported)
+	elseif hello_len > 0 and form == 2 then
+		tree:add(F.key_hint, tvb(GREETING_HEAD, hello_len))
+	elseif hello_len > 0 and form == 4 then
+		return " " .. secure.refusal(tree, tvb(GREETING_HEAD, 1))
+	elseif hello_len > 0 and form == 3 and secure.follows_tls(tvb) then
+		tree:add(F.encrypted, tvb(GREETING_HEAD, hello_len))
 	elseif hello_len > 0 then
 		local node = messages.hello(tree, tvb(GREETING_HEAD, hello_len))
 		return node and " from " .. node or ""
-	elseif form == 1 or form == 3 then
+	elseif form == 3 or form == 1 and not secure.has_mode(tvb) then
 		malformed(len_item, "Who knocks or accepts says hello")
 	end
 	return form == 4 and " " .. (errors[code] or tostring(code)) or ""
@@ -56,7 +65,7 @@ local function fragment(tree, tvb, reported)
 	return string.format(" of #%s %u+%u of %u", tvb(16, 8):le_uint64(), offset, len, total)
 end
 
--- The head of a packet, into the tree. Returns its form; nil: it cannot be read on.
+-- The head of a packet, into the tree. Returns its form and whether it is encrypted; nil: it cannot be read on.
 local function packet_head(tree, tvb, tag)
 	local second = tvb(2, 1):uint()
 	local form = second % 8
@@ -67,23 +76,29 @@ local function packet_head(tree, tvb, tag)
 		return nil
 	end
 	tree:add(F.hurry, tvb(2, 1))
-	local form_item = tree:add(F.form, tvb(2, 1))
+	tree:add(F.form, tvb(2, 1))
 	local epoch_item = tree:add(F.epoch, tvb(3, 1))
-	local tag_item = tree:add_le(F.tag, tvb(4, 4))
-	tag_item:add(F["tag.status"], tvb(4, 4), tag):set_generated()
-	if tag == 0 then
-		tag_item:add_proto_expert_info(E.tag)
+	local encrypted = secure.is_encrypted(tvb(0, 4):raw())
+	local tag_item = tree:add_le(encrypted and F.seal_count or F.tag, tvb(4, 4))
+	if not encrypted then
+		tag_item:add(F["tag.status"], tvb(4, 4), tag):set_generated()
+		if tag == 0 then
+			tag_item:add_proto_expert_info(E.tag)
+		end
 	end
 	tree:add_le(F.path, tvb(8, 8))
-	tree:add_le(form >= 1 and form < RESET and F.features or F.number, tvb(16, 8))
-	if not forms[form] then
-		malformed(form_item, "No form of packets")
-		return nil
-	elseif tvb(3, 1):uint() ~= 0 then
-		malformed(epoch_item, "There are no keys in this version")
+	if form >= 1 and form < RESET or form == TLS then
+		local features = tree:add_le(F.features, tvb(16, 8))
+		features:add(F.security, tvb(16, 1))
+		features:add(F.renewal, tvb(16, 1))
+	else
+		tree:add_le(F.number, tvb(16, 8))
+	end
+	if tvb(3, 1):uint() ~= 0 and not encrypted then
+		malformed(epoch_item, "Packets of this form are never encrypted")
 		return nil
 	end
-	return form
+	return form, encrypted
 end
 
 -- Below root as weft; tag says how its tag fits (0 bad, 1 good, 2 not all of it is there). Returns a text for the info column.
@@ -93,12 +108,14 @@ local function packet(weft, root, tvb, reported, tag)
 		tree:add_proto_expert_info(tvb:len() < reported and E.cut or E.malformed, "Packets have a head of 24 bytes")
 		return "Too short"
 	end
-	local form = packet_head(tree, tvb, tag)
+	local form, encrypted = packet_head(tree, tvb, tag)
 	if not form then
 		return "Unknown packet"
 	end
 	local text = forms[form]
-	if form == RESET then
+	if encrypted then
+		text = secure.encrypted(tree, tvb, reported)
+	elseif form == RESET then
 		if reported ~= PACKET_HEAD then
 			malformed(tree, "A reset has 24 bytes")
 		end
@@ -117,7 +134,7 @@ local function packet(weft, root, tvb, reported, tag)
 			.. (#texts > 6 and "; ..." or "")
 	end
 	tree:append_text(", " .. text)
-	return text .. (tag == 0 and " [bad tag]" or "")
+	return text .. (tag == 0 and not encrypted and " [bad tag]" or "")
 end
 
 return packet
