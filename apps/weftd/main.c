@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <getopt.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <weft/nearest.h>
 #include <weft/version.h>
@@ -140,6 +141,8 @@ int main(int argc, char **argv)
 	for (int fd = 0; fd < 3; fd++)
 		if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDWR) < 0)
 			return 1;
+	/* These load X11, OpenCL and ICU, which cost megabytes and which weftd has no use for. */
+	setenv("HWLOC_PLUGINS_BLACKLIST", "hwloc_gl,hwloc_opencl,hwloc_xml_libxml", 0);
 	if (read_arguments(argc, argv, &arguments) < 0)
 		return refuse();
 	if (arguments.action == 'h')

@@ -248,6 +248,7 @@ static int fill_node(struct setup *setup)
 	node->name = of[SETTING_NAME].text;
 	node->idle = (enum weft_idle)of[SETTING_CONTROL_IDLE].number;
 	node->memory_max_bytes = of[SETTING_MEMORY].number;
+	node->initial_memory_bytes = 1 << 20; /* most members never need more */
 	node->runtime_dir = or_empty(of[SETTING_RUNTIME_DIR].text);
 	node->listen = or_empty(of[SETTING_LISTEN].text);
 	node->security = or_empty(of[SETTING_SECURITY].text);

@@ -176,6 +176,13 @@ bool weft__context_is_short(const struct weft__context *context)
 	       weft_pool_is_low(context->pool);
 }
 
+int weft__check_initial_memory(size_t first_bytes)
+{
+	if (first_bytes && (first_bytes < 1 << 20 || first_bytes > 1 << 30))
+		return weft_set_error(WEFT_EINVAL, "initial_memory_bytes %zu: allowed are 1 MiB to 1 GiB", first_bytes);
+	return 0;
+}
+
 int weft__context_open_pool(struct weft__context *context, size_t first_bytes)
 {
 	/* What comes over a network is put together in our own memory. */

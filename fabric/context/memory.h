@@ -10,6 +10,8 @@
 /* Opens the pool with its first segment. Thread: init. */
 /* first_bytes 0: the default. */
 int weft__context_open_pool(struct weft__context *context, size_t first_bytes);
+/* -WEFT_EINVAL unless that is valid as first_bytes. */
+int weft__check_initial_memory(size_t first_bytes);
 void weft__context_close_pool(struct weft__context *context);
 /*
  * The pool had no buffer of len_bytes: asks the runner for more memory. -WEFT_EAGAIN, or -WEFT_ENOMEM when there can never

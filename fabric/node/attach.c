@@ -4,6 +4,7 @@
  * the runner, which is running.
  */
 #include "channel/endpoint.h"
+#include "context/memory.h"
 #include "node/node_private.h"
 #include "node/worker.h"
 
@@ -133,9 +134,8 @@ int weft_attach_with(struct weft_node *node, const char *name, const struct weft
 
 	if (rc < 0)
 		return rc;
-	if (full.initial_memory_bytes && (full.initial_memory_bytes < 1 << 20 || full.initial_memory_bytes > 1 << 30))
-		return weft_set_error(WEFT_EINVAL, "initial_memory_bytes %zu: allowed are 1 MiB to 1 GiB",
-				      full.initial_memory_bytes);
+	if (weft__check_initial_memory(full.initial_memory_bytes) < 0)
+		return -WEFT_EINVAL;
 	weft_error_scope_begin(&scope);
 	return weft_error_scope_end(&scope, attach_thread(node, name, &full, out));
 }

@@ -2,6 +2,7 @@
 /*
  * A node's options: defaults, checks that name the field, and copies of what the caller may free.
  */
+#include "context/memory.h"
 #include "node/networks.h"
 #include "node/node_private.h"
 #include "node/timeouts.h"
@@ -58,6 +59,8 @@ static int check(const struct weft_node_opts *opts)
 				      "memory_max_bytes %zu: a node has at most %zu, for its peers map no more of it; "
 				      "open several nodes",
 				      opts->memory_max_bytes, (size_t)WEFT_PATH_MEMORY_MAX_BYTES);
+	if (weft__check_initial_memory(opts->initial_memory_bytes) < 0)
+		return -WEFT_EINVAL;
 	if (!opts->links_max || !opts->channels_max)
 		return weft_set_error(WEFT_EINVAL, "links_max %u, channels_max %u: a node needs at least one of each",
 				      opts->links_max, opts->channels_max);

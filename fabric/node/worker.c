@@ -73,7 +73,8 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 	if (rc == 0)
 		rc = weft_worker_open(&opts, &context->worker);
 	if (rc == 0)
-		rc = weft__context_open_pool(context, attach ? attach->initial_memory_bytes : 0);
+		rc = weft__context_open_pool(context, attach ? attach->initial_memory_bytes
+							     : node->core.opts.initial_memory_bytes);
 	if (rc == 0)
 		rc = open_ports(context);
 	if (rc == 0)

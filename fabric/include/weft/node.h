@@ -137,6 +137,7 @@ struct weft_node_opts {
 	const char *tls_dir;  /* with ca.crt, tls.crt, tls.key and optionally ca.crl; default $WEFT_TLS_DIR */
 	/* The node needs a cluster member's credentials, and on networks it talks only to peers that have such. Default false */
 	bool members_only;
+	size_t initial_memory_bytes; /* as in weft_attach_opts, for the runner and the planned workers */
 };
 
 /* Fills in the defaults. Thread: any. */
