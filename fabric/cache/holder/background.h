@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The holder's background thread. Jobs take turns in short steps, so that a large blob does not hold up a small one.
+ * A background thread of the holder. Jobs take turns in short steps, so that a large blob does not hold up a small one.
  */
 #ifndef CACHE_HOLDER_BACKGROUND_H
 #define CACHE_HOLDER_BACKGROUND_H

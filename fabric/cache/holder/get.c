@@ -38,6 +38,8 @@ void weft__remote_request_done(struct cache_remote_request *remote, int status, 
 {
 	struct cache_request *request = WEFT_CONTAINER_OF(remote, struct cache_request, remote);
 
+	if (status == 0 && request->header.type == CACHE_GET)
+		status = weft__holder_acquire(request->holder, &remote->id, remote->uid, &request->fetched);
 	request->reply.value = host_count;
 	weft__cache_request_resume(request, status);
 }

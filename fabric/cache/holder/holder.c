@@ -192,6 +192,7 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 		return rc;
 	}
 	weft__background_init(&holder->background, worker);
+	weft__background_init(&holder->verifier, worker);
 	weft_timer_init(&holder->join_timer, on_join_timeout, holder);
 	if (opts.join_timeout_ns) {
 		uint64_t now_ns = weft_worker_renew_now(worker);
@@ -221,6 +222,7 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 		weft__connection_close(WEFT_CONTAINER_OF(at, struct cache_client, link));
 	remove_blobs(&holder->fifo.small);
 	remove_blobs(&holder->fifo.main);
+	weft__background_fini(&holder->verifier); /* first: its completions submit to the other */
 	weft__background_fini(&holder->background);
 	WEFT_LIST_FOR_EACH(at, &holder->orphans) /* only the name backend has any left */
 		weft__cache_request_resume(WEFT_CONTAINER_OF(at, struct cache_request, client_link), 0);

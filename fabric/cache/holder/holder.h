@@ -119,6 +119,7 @@ struct cache_request {
 	struct cache_file *file;
 	FILE *listing;
 	struct cache_remote_request remote;
+	struct cache_ref *fetched; /* keeps the blob from eviction until the get has its own hold */
 	struct weft_cache_name_call call;
 	uint64_t progress_ns;
 	size_t len_bytes;
@@ -135,6 +136,7 @@ struct cache_listener {
 struct weft_cache_holder {
 	struct weft_worker *worker;
 	struct cache_background background;
+	struct cache_background verifier; /* hashes fetched chunks while the first thread allocates the next */
 	struct weft_cache_stats stats;
 	uint64_t clock, files_max, blobs_max, clients_max;
 	struct weft_list users, clients, tasks, orphans, offers, watches, recalls, sparse_slabs;

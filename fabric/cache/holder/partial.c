@@ -4,6 +4,11 @@
  */
 #include "holder/holder.h"
 
+#include <sys/param.h>
+
+/* Allocating all at once would take CPU time from the workers just when a broadcast fills its pipeline. */
+#define ALLOCATE_AHEAD_CHUNKS 24
+
 enum chunk_state { CHUNK_MISSING, CHUNK_VERIFYING, CHUNK_VALID };
 
 struct partial_chunk {
@@ -21,9 +26,9 @@ struct cache_partial {
 	void *user;
 	struct cache_file *file;
 	struct partial_chunk *chunks;
-	uint64_t missing;
-	unsigned int refs; /* the caller's, and one for each job */
-	bool closed;
+	uint64_t missing, ready_count, wanted_count; /* chunks */
+	unsigned int refs;                           /* the caller's, and one for each job */
+	bool closed, is_allocating;
 };
 
 static void unref(struct cache_partial *partial)
@@ -63,16 +68,41 @@ static void seal_if_complete(struct cache_partial *partial)
 	weft__file_submit(partial->file, weft__file_seal_step, on_sealed, partial);
 }
 
+/* Ends after each step, so that chunks can arrive while the rest is allocated. */
+static int allocate_step(struct cache_job *job)
+{
+	int rc = weft__file_allocate_step(job);
+
+	return rc == CACHE_PENDING ? 0 : rc;
+}
+
+static void on_allocated(struct cache_job *job, int status);
+
+static void allocate_ahead(struct cache_partial *partial)
+{
+	if (partial->closed || partial->is_allocating || partial->ready_count >= partial->wanted_count)
+		return;
+	partial->is_allocating = true;
+	partial->refs++;
+	weft__file_submit(partial->file, allocate_step, on_allocated, partial);
+}
+
 static void on_allocated(struct cache_job *job, int status)
 {
-	struct cache_partial *partial = WEFT_CONTAINER_OF(job, struct cache_file, job)->job_user;
+	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
+	struct cache_partial *partial = file->job_user;
 
-	if (status == 0)
-		partial->ref.data = partial->file->data;
+	if (status == 0) {
+		partial->is_allocating = false; /* after a failure it stays set, so that there is no other attempt */
+		partial->ref.data = file->data;
+		partial->ready_count = cache_chunk_count(file->allocated_bytes); /* steps are whole chunks */
+	}
 	if (!partial->closed)
-		partial->ops->ready(partial->user, status);
-	if (status == 0)
+		partial->ops->ready(partial->user, status, partial->ready_count);
+	if (status == 0) {
+		allocate_ahead(partial);
 		seal_if_complete(partial);
+	}
 	unref(partial);
 }
 
@@ -98,12 +128,13 @@ static void allocate(struct cache_task *task)
 	if (rc == -WEFT_EAGAIN) {
 		weft__holder_wait(partial->holder, task);
 	} else if (rc != 0) {
-		partial->ops->ready(partial->user, rc);
+		partial->ops->ready(partial->user, rc, 0);
 	} else {
 		partial->file->digests = partial->digests;
 		partial->file->keep_writable = true;
+		partial->is_allocating = true;
 		partial->refs++;
-		weft__file_submit(partial->file, weft__file_allocate_step, on_allocated, partial);
+		weft__file_submit(partial->file, allocate_step, on_allocated, partial);
 	}
 }
 
@@ -147,8 +178,7 @@ int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_
 
 static bool is_in_state(const struct cache_partial *partial, uint64_t index, enum chunk_state state)
 {
-	return partial->ref.data && index < cache_chunk_count(partial->ref.size_bytes) &&
-	       partial->chunks[index].state == state;
+	return index < partial->ready_count && partial->chunks[index].state == state;
 }
 
 void *weft__partial_chunk(struct cache_partial *partial, uint64_t index)
@@ -200,7 +230,10 @@ void weft__partial_verify(struct cache_partial *partial, uint64_t index)
 							partial,
 							CHUNK_VERIFYING};
 	partial->refs++;
-	weft__background_submit(&partial->holder->background, &partial->chunks[index].job);
+	weft__background_submit(&partial->holder->verifier, &partial->chunks[index].job);
+	partial->wanted_count = MIN(MAX(partial->wanted_count, index + ALLOCATE_AHEAD_CHUNKS),
+				    cache_chunk_count(partial->ref.size_bytes));
+	allocate_ahead(partial);
 }
 
 const struct cache_ref *weft__partial_ref(const struct cache_partial *partial)

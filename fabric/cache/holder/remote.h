@@ -79,8 +79,8 @@ struct cache_partial;
 
 /* Each may close the partial blob. */
 struct cache_partial_ops {
-	/* Room has been made and the memory is allocated, or not: -WEFT_ENOSPC, -WEFT_EQUOTA, -WEFT_ENOMEM. */
-	void (*ready)(void *user, int status);
+	/* The first chunk_count chunks have memory. Repeated as chunks arrive. Or -WEFT_ENOSPC, -WEFT_EQUOTA, -WEFT_ENOMEM. */
+	void (*ready)(void *user, int status, uint64_t chunk_count);
 	/* A chunk that is not valid may be written and verified again. */
 	void (*verified)(void *user, uint64_t index, bool valid);
 	/* Follows the last valid chunk, or ready if there are no chunks: the blob is sealed and visible. */
@@ -91,9 +91,9 @@ struct cache_partial_ops {
 int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint64_t size_bytes,
 		       const struct cache_digest *digests, struct cache_access access,
 		       const struct cache_partial_ops *ops, void *user, struct cache_partial **out);
-/* Where to write a chunk. NULL before ready, and while the chunk is being verified or is valid: do not write to it then. */
+/* Where to write a chunk. NULL until it is ready, and while it is being verified or is valid: do not write to it then. */
 void *weft__partial_chunk(struct cache_partial *partial, uint64_t index);
-/* Hashes a written chunk on the background thread; verified follows. */
+/* Hashes a written chunk on a background thread; verified follows. */
 void weft__partial_verify(struct cache_partial *partial, uint64_t index);
 bool weft__partial_has(const struct cache_partial *partial, uint64_t index);
 /* For serving valid chunks. Its data is set from ready on, and stays valid until close, also after complete. Borrowed. */

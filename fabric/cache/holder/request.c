@@ -32,6 +32,8 @@ static void destroy(struct cache_request *request)
 	weft_list_remove(&request->client_link);
 	if (request->file)
 		weft__file_unref(request->file);
+	if (request->fetched)
+		weft__holder_release(request->fetched);
 	if (request->listing)
 		(void)fclose(request->listing);
 	free(request->error);

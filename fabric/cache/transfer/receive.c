@@ -38,15 +38,14 @@ static void on_complete(void *user, int status)
 		weft__fetch_end(fetch, status);
 }
 
-static void on_ready(void *user, int status)
+static void on_ready(void *user, int status, uint64_t chunk_count)
 {
 	struct cache_fetch *fetch = user;
 
 	if (status < 0)
 		on_complete(fetch, status);
 	else
-		fetch->scheduler.piece_count += (uint32_t)cache_chunk_count(
-			weft__partial_ref(fetch->partial)->size_bytes);
+		fetch->scheduler.piece_count = 1 + (uint32_t)chunk_count;
 	weft__transfer_wake(fetch->cluster);
 }
 

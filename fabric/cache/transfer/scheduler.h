@@ -43,7 +43,7 @@ struct weft__slot {
 };
 
 struct weft__scheduler {
-	uint32_t piece_count; /* 1 until the caller has room for the chunks and raises it */
+	uint32_t piece_count; /* 1 at first; the caller raises it as it gets room for chunks */
 	uint32_t verified_count;
 	uint32_t next_piece[SCHEDULER_STRIPES];
 	uint32_t sequence;

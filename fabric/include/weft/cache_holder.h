@@ -3,7 +3,8 @@
  * The holder of a host's cache, for programs that run one themselves. Link with -lweft-cache.
  *
  * It serves the clients of weft/cache.h over a Unix socket on the given worker. Allocating, hashing and freeing large blobs run on
- * a thread of its own, which starts with the first of them. All blobs count against the memory cgroup of the holder's process.
+ * a thread of its own, and fetched chunks are verified on a second; each starts when it is first needed. All blobs count
+ * against the memory cgroup of the holder's process.
  */
 #ifndef WEFT_CACHE_HOLDER_H
 #define WEFT_CACHE_HOLDER_H

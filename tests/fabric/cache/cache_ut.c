@@ -3,6 +3,7 @@
  * Clients and a real holder, which runs on another thread of this process.
  */
 #include "client/client.h"
+#include "holder/remote.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -11,6 +12,7 @@
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
+#include <weft/assert.h>
 #include <weft/cache_holder.h>
 #include <weft/random.h>
 
@@ -55,7 +57,7 @@ static void *run_worker(void *unused)
 	return unused;
 }
 
-static void start_holder(void)
+static void start_holder_with(const struct cache_remote_ops *remote)
 {
 	struct weft_cache_holder_opts opts;
 	struct weft_worker_opts worker_opts;
@@ -66,7 +68,13 @@ static void start_holder(void)
 	opts.budget_bytes = BUDGET;
 	CU_ASSERT_FATAL(weft_worker_open(&worker_opts, &worker) == 0 &&
 			weft_cache_holder_open(worker, &opts, &holder) == 0);
+	weft__holder_set_remote(holder, remote, NULL);
 	CU_ASSERT_FATAL(pthread_create(&holder_thread, NULL, run_worker, NULL) == 0);
+}
+
+static void start_holder(void)
+{
+	start_holder_with(NULL);
 }
 
 static void stop_holder(void)
@@ -347,6 +355,79 @@ static void threads_share_a_connection_while_blobs_are_evicted_and_removed(void)
 	tear_down();
 }
 
+/* A fetch of zeros that fill the budget, and a rival for that memory, which the holder serves ahead of the get. */
+static struct {
+	struct cache_digest digests[BUDGET / MIB];
+	struct cache_remote_request *request;
+	struct cache_partial *partial;
+	int rival_status;
+} fetch;
+
+static void on_rival_ready(void *user, int status, uint64_t chunk_count)
+{
+	(void)user, (void)chunk_count;
+	fetch.rival_status = status;
+	weft__partial_close(fetch.partial);
+}
+
+static void on_fetch_ready(void *user, int status, uint64_t chunk_count)
+{
+	(void)user, (void)status;
+	for (uint64_t i = 0; i < chunk_count; i++)
+		if (weft__partial_chunk(fetch.partial, i))
+			weft__partial_verify(fetch.partial, i);
+}
+
+static void on_fetch_verified(void *user, uint64_t index, bool valid)
+{
+	(void)user, (void)index;
+	WEFT_ASSERT(valid);
+}
+
+static void open_partial(const struct cache_partial_ops *ops)
+{
+	int rc = weft__partial_open(holder, &fetch.request->id, BUDGET, fetch.digests,
+				    (struct cache_access){.owner = fetch.request->uid}, ops, NULL, &fetch.partial);
+
+	WEFT_ASSERT(rc == 0);
+}
+
+static void on_fetch_complete(void *user, int status)
+{
+	static const struct cache_partial_ops rival = {.ready = on_rival_ready};
+	struct cache_partial *complete = fetch.partial;
+
+	(void)user;
+	open_partial(&rival);
+	weft__remote_request_done(fetch.request, status, 0);
+	weft__partial_close(complete);
+}
+
+static void start_fetch(void *user, struct cache_remote_request *request)
+{
+	static const struct cache_partial_ops ops = {on_fetch_ready, on_fetch_verified, on_fetch_complete};
+
+	(void)user;
+	fetch.request = request;
+	open_partial(&ops);
+}
+
+static void a_fetched_blob_is_not_evicted_before_its_get_maps_it(void)
+{
+	static const struct cache_remote_ops remote = {.fetch = start_fetch};
+	static uint8_t zeros[MIB];
+	struct weft_blob_id id;
+
+	for (size_t i = 0; i < SUITE_COUNT(fetch.digests); i++)
+		CU_ASSERT_EQUAL(weft__cache_digest(zeros, MIB, &fetch.digests[i]), 0);
+	CU_ASSERT_EQUAL(weft__cache_id_of_digests(BUDGET, fetch.digests, &id), 0);
+	start_holder_with(&remote);
+	CU_ASSERT_FATAL(weft_cache_open(NULL, WEFT_NEVER, &cache) == 0);
+	CU_ASSERT_PTR_NOT_NULL(get(id));
+	tear_down();
+	CU_ASSERT_EQUAL(fetch.rival_status, -WEFT_ENOSPC);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -357,6 +438,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(idle_mappings_are_evicted_but_pinned_and_referenced_blobs_are_not),
 		SUITE_CASE(a_removed_blob_stays_readable_and_charged_until_it_is_released),
 		SUITE_CASE(a_few_hot_blobs_in_each_slab_survive_a_scan_by_compaction),
+		SUITE_CASE(a_fetched_blob_is_not_evicted_before_its_get_maps_it),
 		SUITE_CASE(names_change_by_compare_and_set),
 		SUITE_CASE(a_restarted_holder_recovers_mapped_blobs_and_fails_writers),
 		SUITE_CASE(threads_share_a_connection_while_blobs_are_evicted_and_removed),
