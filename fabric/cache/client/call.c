@@ -4,10 +4,13 @@
  */
 #include "client/client.h"
 
+#include <sched.h>
+#include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 
 #define WAIT_MAX_MS 3600000
+#define POLL_NS 200000
 
 struct cache_call *weft__client_find_call(struct weft_cache *cache, uint64_t tag)
 {
@@ -79,8 +82,34 @@ static int send_request(struct weft_cache *cache, struct cache_call *call, uint6
 	return 0;
 }
 
+static int64_t monotonic_ns(void)
+{
+	struct timespec now;
+
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return now.tv_sec * INT64_C(1000000000) + now.tv_nsec;
+}
+
+/* A hit is answered sooner than the connection's thread and then this one could be woken. Offers are left to that thread. */
+static void poll_for_reply(struct weft_cache *cache, const struct cache_call *call)
+{
+	int64_t end_ns = monotonic_ns() + POLL_NS;
+
+	while (!call->replied && monotonic_ns() < end_ns) {
+		pthread_mutex_unlock(&cache->lock);
+		sched_yield();
+		pthread_mutex_lock(&cache->lock);
+		if (cache->fd < 0 || !weft_list_empty(&cache->unoffered))
+			return;
+		if (!weft__client_receive(cache))
+			shutdown(cache->fd, SHUT_RDWR); /* the thread reconnects */
+	}
+}
+
 static int await_reply(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns)
 {
+	if (call->request.type == CACHE_GET)
+		poll_for_reply(cache, call);
 	while (!call->replied) {
 		uint64_t done_bytes = call->reply.value, total_bytes = call->reply.size;
 

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A client's state. Callers send their requests themselves; the connection's thread receives everything. One lock guards all of
- * it except the path of a repeated get and its release, and nobody blocks on the socket while holding that lock.
+ * A client's state. Callers send their requests themselves; the connection's thread receives everything that a get does not
+ * take while it polls. One lock guards all of it except the path of a repeated get and its release, and nobody blocks on the
+ * socket while holding that lock.
  */
 #ifndef CACHE_CLIENT_CLIENT_H
 #define CACHE_CLIENT_CLIENT_H
@@ -61,7 +62,9 @@ struct weft_cache {
 int weft__client_wait_ms(uint64_t deadline_ns, int max_ms);
 int weft__client_no_memory(void);
 int weft__client_check_fork(const struct weft_cache *cache);
-/* These three need the lock. */
+/* These four need the lock. */
+/* Handles a message if there is one. False: the connection has ended. */
+bool weft__client_receive(struct weft_cache *cache);
 void weft__client_wake_thread(struct weft_cache *cache);
 /* Sends RELEASE or KEEP, unless there is no holder. */
 void weft__client_notify(struct weft_cache *cache, enum cache_type type, uint64_t tag, uint32_t flags);

@@ -36,7 +36,8 @@ int weft__client_check_fork(const struct weft_cache *cache)
 
 int weft__client_wait_ms(uint64_t deadline_ns, int max_ms)
 {
-	uint64_t now_ns = weft_clock_now(weft_clock_real());
+	/* The clock's first use in a process calibrates it, which takes 2 ms. */
+	uint64_t now_ns = deadline_ns == WEFT_NEVER ? 0 : weft_clock_now(weft_clock_real());
 	uint64_t left_ms = deadline_ns > now_ns ? (deadline_ns - now_ns - 1) / 1000000 + 1 : 0;
 
 	return left_ms < (uint64_t)max_ms ? (int)left_ms : max_ms;
@@ -199,7 +200,7 @@ static void disconnect(struct weft_cache *cache)
 	weft__client_wake_calls(cache);
 }
 
-static void receive(struct weft_cache *cache)
+bool weft__client_receive(struct weft_cache *cache)
 {
 	char text[CACHE_REPLY_BYTES];
 	struct cache_header header;
@@ -213,14 +214,12 @@ static void receive(struct weft_cache *cache)
 		len = (ssize_t)strlen(weft_last_error());
 		memcpy(text, weft_last_error(), (size_t)len);
 	}
-	if (len < 0 && len != -WEFT_EAGAIN)
-		disconnect(cache);
 	if (len < 0)
-		return;
+		return len == -WEFT_EAGAIN;
 	call = header.type == CACHE_RECALL ? NULL : weft__client_find_call(cache, header.tag);
 	if (call && !call->replied) {
 		weft__client_deliver(call, &header, text, (size_t)len, fd);
-		return;
+		return true;
 	}
 	if (fd >= 0)
 		close(fd);
@@ -228,6 +227,7 @@ static void receive(struct weft_cache *cache)
 		weft__table_recall(cache, &header);
 	else if (header.type == CACHE_REPLY)
 		weft__table_offer_answered(cache, &header);
+	return true;
 }
 
 static void reconnect(struct weft_cache *cache)
@@ -263,8 +263,8 @@ static void *run_thread(void *argument)
 			cache->blocked = false;
 			weft__client_wake_calls(cache);
 		}
-		if (events & ~POLLOUT)
-			receive(cache);
+		if (events & ~POLLOUT && !weft__client_receive(cache))
+			disconnect(cache);
 	}
 	pthread_mutex_unlock(&cache->lock);
 	return NULL;
