@@ -189,6 +189,12 @@ def test_names_and_exit_statuses(cache, host):
     assert cache.status("get") == 2
 
 
+def test_a_watch_ends_with_the_reader_of_its_output(cache, host):
+    cache.serve()
+    key = cache.put(b"one", "--name", "model")
+    assert host.run("bash", "-o", "pipefail", "-c", "weft cache watch model | head -1").stdout.startswith(key)
+
+
 def test_placement_is_reported_and_an_unknown_node_is_refused(cache):
     cache.serve()
     for numa in ("0", "interleave"):

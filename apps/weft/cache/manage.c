@@ -4,8 +4,12 @@
  */
 #include "cache/cache.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <poll.h>
+#include <unistd.h>
+#include <weft/os.h>
 
 /* Goes on after a failure, and returns the status of the last. */
 static int for_each_argument(struct invocation *in, int (*apply)(struct invocation *in, const char *argument))
@@ -99,13 +103,29 @@ const struct subcommand cache_name = {
 	name_options, "NAME [ID|NAME]", "Point a name to a blob, if one is given, and print its id and version.", 1, 2,
 	false,        run_name};
 
+/* A name may never change again, so a failed write cannot be relied on to end `weft cache watch NAME | head -1`. */
+static void *exit_when_output_closes(void *unused)
+{
+	struct pollfd output = {.fd = STDOUT_FILENO};
+
+	while (poll(&output, 1, -1) < 0 && errno == EINTR)
+		continue;
+	if (output.revents & POLLERR)
+		_exit(0);
+	return unused;
+}
+
 static int run_watch(struct invocation *in)
 {
 	struct weft_cache_name value = {0};
+	pthread_t thread;
+	int rc = weft_thread_start(exit_when_output_closes, NULL, 0, &thread);
 
+	if (rc < 0)
+		return cluster_status(rc);
+	pthread_detach(thread);
 	for (uint64_t printed = 0; printed < in->count; printed++) {
-		int rc = weft_cache_name_watch(in->cache, in->arguments[0], value.version, in->deadline_ns, &value);
-
+		rc = weft_cache_name_watch(in->cache, in->arguments[0], value.version, in->deadline_ns, &value);
 		if (rc < 0)
 			return cluster_status(cache_explain_timeout(rc, in->deadline_ns, "waiting for a change"));
 		print_name(in, in->arguments[0], &value);
