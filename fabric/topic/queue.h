@@ -80,6 +80,7 @@ static inline void topic_queue_push(struct topic_queue *queue, uint64_t sequence
 		queue->loans++;
 		queue->loan_bytes += len_bytes;
 	} else if (data) {
+		__asm__("" : "+r"(len_bytes)); /* if gcc knows the bound, it uses `rep movs`, which is slow to start */
 		memcpy(queue->ring + entry->offset, data, len_bytes);
 		queue->write_offset += entry->len_bytes;
 		queue->small_bytes += entry->len_bytes;
