@@ -7,14 +7,18 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/pidfd.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 #include <weft/hash.h>
+#include <weft/os.h>
 #include <weft/parse.h>
 
 #define NAME_LETTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
@@ -278,4 +282,24 @@ pid_t weft__topic_domain_peer(const struct topic_domain *domain, int fd, uint32_
 		if (peer.uid == domain->uids[i])
 			return peer.pid;
 	return -1;
+}
+
+bool weft__topic_domain_is_alive(int fd, pid_t pid)
+{
+	/* The socket alone does not tell: a forked child may keep it open. */
+	int pid_fd = weft_under_valgrind() ? -1 : pidfd_open(pid, 0);
+	struct pollfd fds[] = {{.fd = pid_fd, .events = POLLIN}, {.fd = fd, .events = POLLRDHUP}};
+	bool is_alive = fd >= 0 && (kill(pid, 0) == 0 || errno != ESRCH) && poll(fds, 2, 0) == 0;
+
+	if (pid_fd >= 0)
+		close(pid_fd);
+	return is_alive;
+}
+
+ssize_t weft__topic_domain_read(int fd, void *buffer, size_t size_bytes)
+{
+	ssize_t len = recv(fd, buffer, size_bytes, 0);
+
+	/* A peer that closes with unread input causes one reset, ahead of what it has sent. */
+	return len < 0 && errno == ECONNRESET ? recv(fd, buffer, size_bytes, 0) : len;
 }

@@ -40,5 +40,9 @@ int weft__topic_domain_connect(const struct topic_domain *domain, int (*found)(i
 int64_t weft__topic_domain_bridge_user(const struct topic_domain *domain);
 /* The process at the other end, or -1 if its user is not allowed. */
 pid_t weft__topic_domain_peer(const struct topic_domain *domain, int fd, uint32_t *uid);
+/* Whether the session at the other end of fd, in process pid, is still there. fd may be -1. */
+bool weft__topic_domain_is_alive(int fd, pid_t pid);
+/* As recv. */
+ssize_t weft__topic_domain_read(int fd, void *buffer, size_t size_bytes);
 
 #endif

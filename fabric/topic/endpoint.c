@@ -85,6 +85,7 @@ static void hang_up(struct connection *connection)
 			 "weftd refuses user %u, which is not in its allowed_uids; topics stay on this host",
 			 (unsigned int)geteuid());
 	weft_worker_remove_fd(connection->endpoint->worker, &connection->watch);
+	shutdown(connection->watch.fd, SHUT_RDWR); /* a forked child may have the socket too */
 	close(connection->watch.fd);
 	connection->watch.fd = -1;
 	discovered(connection);
@@ -116,9 +117,13 @@ static void connection_close(struct connection *connection)
 
 static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
 {
+	struct connection *connection = user;
+
 	(void)sender, (void)cause;
 	if (event == WEFT_SENDER_READY || event == WEFT_SENDER_WRITABLE)
-		weft__topic_writable(&((struct connection *)user)->endpoint->core);
+		weft__topic_writable(&connection->endpoint->core);
+	else if (event == WEFT_SENDER_LOST) /* it reconnects by itself */
+		weft__topic_peer_resync(&connection->endpoint->core, &connection->peer);
 }
 
 static int open_sender(struct connection *connection)
@@ -194,16 +199,6 @@ static void on_frame(struct weft_rx *rx, void *user)
 	weft__topic_receive_loan(topic_endpoint_core(endpoint), &connection->peer, rx->tag, rx->immediate, loan);
 }
 
-static ssize_t read_socket(const struct connection *connection)
-{
-	struct topic_endpoint *endpoint = connection->endpoint;
-	ssize_t len = recv(connection->watch.fd, endpoint->input, sizeof endpoint->input, 0);
-
-	/* A peer that closes with unread input causes one reset, ahead of what it has sent. */
-	return len < 0 && errno == ECONNRESET ? recv(connection->watch.fd, endpoint->input, sizeof endpoint->input, 0)
-					      : len;
-}
-
 static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
 {
 	struct topic_endpoint *endpoint = user;
@@ -212,12 +207,16 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 
 	if (!connection || event == WEFT_PEER_CAME || !connection->has_sent)
 		return;
-	if (peer->cause == -WEFT_EPROTO)
-		weft_log(WEFT_LOG_ERROR, "topic", "the link to process %d is broken; restart one of the two",
-			 (int)connection->pid);
+	/* If only the link broke, the senders reconnect. */
+	if (peer->cause && weft__topic_domain_is_alive(connection->watch.fd, connection->pid)) {
+		connection->has_sent = false;
+		weft__topic_peer_resync(&endpoint->core, &connection->peer);
+		return;
+	}
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
 		while (CONNECTION(at)->first == connection && CONNECTION(at)->watch.fd >= 0 &&
-		       (len = read_socket(CONNECTION(at))) > 0)
+		       (len = weft__topic_domain_read(CONNECTION(at)->watch.fd, endpoint->input,
+						      sizeof endpoint->input)) > 0)
 			weft__topic_receive(topic_endpoint_core(endpoint), &connection->peer, endpoint->input,
 					    (size_t)len);
 	connection_close(connection);
@@ -263,7 +262,7 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 {
 	struct connection *connection = user;
 	struct topic_endpoint *endpoint = connection->endpoint;
-	ssize_t len = read_socket(connection);
+	ssize_t len = weft__topic_domain_read(connection->watch.fd, endpoint->input, sizeof endpoint->input);
 
 	(void)watch, (void)events;
 	if (len < 0 && (errno == EAGAIN || errno == EINTR))

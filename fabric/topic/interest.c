@@ -232,10 +232,13 @@ void weft__topic_peer_resync(struct topic_core *core, struct topic_peer *peer)
 	peer->is_query_due = core->is_interest_due = true;
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
+		struct topic_reader *reader = weft__topic_reader_find(stream, peer);
 
-		if (stream->upstream == peer) {
+		if (reader)
+			reader->is_offer_due = true;
+		if (stream->upstream == peer)
 			stream->is_seek_due = true;
+		if (reader || stream->upstream == peer)
 			topic_touch(core, stream);
-		}
 	}
 }

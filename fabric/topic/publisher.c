@@ -155,8 +155,12 @@ static int back_off(struct weft_publisher *publisher)
 	if (!topics->own_node)
 		return weft_set_error_static(WEFT_EAGAIN,
 					     "the topic's queue is full or memory is short: try again at on_writable");
-	rc = weft__topic_wait(topics, WEFT_NEVER, may_stop_waiting, publisher);
+	rc = weft__topic_wait(topics, publisher->opts.timeout_ns ?: WEFT_NEVER, may_stop_waiting, publisher);
 	weft_list_remove(&publisher->in_blocked);
+	if (rc == -WEFT_ETIMEDOUT)
+		return weft_set_error(WEFT_ETIMEDOUT,
+				      "topic \"%s\": a subscriber is behind and has not caught up in time",
+				      publisher->stream->topic);
 	if (rc == 0 && is_held_by_own_subscriber(publisher->stream))
 		return weft_set_error_static(
 			WEFT_EAGAIN, "a subscriber of this session is behind: take its messages, then try again");
@@ -243,7 +247,7 @@ int weft_publish_loan(struct weft_publisher *publisher, struct weft_loan *loan)
 	if (rc == 0)
 		weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, weft_loan_data(loan),
 				    len_bytes, is_small ? NULL : loan);
-	if (rc == 0 && is_small)
+	if (rc == 0 ? is_small : rc != -WEFT_EAGAIN)
 		weft_loan_release(loan);
 	return topic_leave(publisher->topics, rc);
 }

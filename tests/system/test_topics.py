@@ -72,6 +72,15 @@ def test_a_stopped_subscriber_holds_its_publisher_alone_until_it_dies(host):
     assert list(account(running).values()) == [(50000, 0)]
 
 
+def test_the_timeout_limits_back_pressure_before_the_input_ends(host):
+    stopped, publisher = subscribe(host, "t"), publish(host, "t", "--timeout", "200ms")
+    publisher.send(1, 1)
+    stopped.expect("t 1")
+    stopped.popen.send_signal(signal.SIGSTOP)
+    publisher.send(2, 5000)
+    assert publisher.wait() == 5 and "has not caught up" in publisher.stderr
+
+
 def test_stopped_subscribers_that_drop_hold_nothing_up_and_are_told_what_they_missed(host):
     subscribers = [subscribe(host, "t", "--json", "--policy", policy) for policy in ["drop-oldest", "latest"]]
     publisher = publish(host, "t", "--wait", 2)

@@ -32,7 +32,7 @@ static const struct argp_option options[] = {
 	{"whole", OPTION_WHOLE, NULL, 0, "publish all of the input as one message", 0},
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 1},
 	{"member", OPTION_MEMBER, "NAME", 0, "act as a program on this member's host", 1},
-	{"timeout", OPTION_TIMEOUT, "TIME", 0, "limit the wait for subscribers, at the start and at the end", 1},
+	{"timeout", OPTION_TIMEOUT, "TIME", 0, "limit each wait for subscribers to appear or catch up", 1},
 	{"json", OPTION_JSON, NULL, 0, "print a summary as JSON", 1},
 	{0},
 };
@@ -130,6 +130,7 @@ int command_pub(int argc, char **argv)
 		.doc = "Publishes each line of standard input on TOPIC, such as sensors.roof.wind, and exits when the "
 		       "subscribers have them.",
 	};
+	struct weft_publisher_opts publisher_opts;
 	struct weft_topics *topics = NULL;
 	struct weft_topics_opts opts;
 	struct pub pub = {0};
@@ -142,9 +143,11 @@ int command_pub(int argc, char **argv)
 	opts.member = pub.cluster.member;
 	if (pub.cluster.timeout_ns)
 		opts.linger_ns = pub.cluster.timeout_ns;
+	weft_publisher_opts_init(&publisher_opts, sizeof publisher_opts);
+	publisher_opts.timeout_ns = pub.cluster.timeout_ns;
 	rc = weft_topics_open(NULL, NULL, &opts, &topics);
 	if (rc == 0)
-		rc = weft_publisher_open(topics, pub.topic, NULL, &pub.publisher);
+		rc = weft_publisher_open(topics, pub.topic, &publisher_opts, &pub.publisher);
 	if (rc == 0) {
 		snprintf(id, sizeof id, "%016" PRIx64, weft_publisher_id(pub.publisher));
 		rc = weft_publisher_wait(pub.publisher, (unsigned int)pub.subscribers, opts.linger_ns);

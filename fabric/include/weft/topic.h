@@ -73,6 +73,8 @@ struct weft_publisher_opts {
 	/* On a worker: after -WEFT_EAGAIN, try again. May be NULL */
 	void (*on_writable)(struct weft_publisher *publisher, void *user);
 	void *user;
+	/* In a blocking session: how long publishing waits for a subscriber that is behind. Default 0: no limit */
+	uint64_t timeout_ns;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -93,7 +95,7 @@ WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 /*
  * Publishes a copy of len_bytes (0 is allowed). It is sent at once; in a burst, with others at the end of the turn. Borrows
  * data. -WEFT_EAGAIN (on a worker: a subscriber is behind, or memory is being mapped; in a blocking session: one of its own
- * subscribers is behind), -WEFT_EMSGSIZE (beyond 1 GiB), -WEFT_ENOMEM. Thread: session.
+ * subscribers is behind), -WEFT_ETIMEDOUT (after timeout_ns), -WEFT_EMSGSIZE (beyond 1 GiB), -WEFT_ENOMEM. Thread: session.
  */
 WEFT_API int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_bytes);
 /* A buffer to fill through weft_loan_data. Gives; it ends by weft_publish_loan. Errors as weft_publish. Thread: session. */

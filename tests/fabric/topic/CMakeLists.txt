@@ -2,3 +2,4 @@
 weft_unit_test(protocol_ut fabric SOURCES protocol_net.c LABELS sequential)
 target_include_directories(protocol_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(session_ut fabric LABELS threaded)
+target_include_directories(session_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

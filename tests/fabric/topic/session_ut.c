@@ -2,6 +2,7 @@
 /*
  * Sessions on real nodes of one process, through the public API.
  */
+#include "link/table.h"
 #include "patience.h"
 #include "suite.h"
 
@@ -254,6 +255,31 @@ static void losing_the_bridge_with_messages_unacknowledged_is_an_error(void)
 	close_sides();
 }
 
+static void break_links(const struct side *side, const struct side *peer)
+{
+	struct weft__context *context = weft__context_of(weft_node_worker(side->node, 0));
+
+	WEFT__FOR_EACH_LINK(link, context, weft_node_name(peer->node))
+		weft__link_violation(link, "injected by the test");
+}
+
+static void sessions_lose_nothing_when_their_link_breaks(void)
+{
+	struct weft_publisher *publisher;
+
+	open_sides();
+	subscribe(&sides[1], "t");
+	publisher = open_publisher("t", 1);
+	for (unsigned int round = 0; round < 4; round++) {
+		for (unsigned int i = 0; i < 5000; i++)
+			UNTIL(weft_publish(publisher, "x", 1) == 0);
+		break_links(&sides[round % 2], &sides[!(round % 2)]);
+	}
+	OK(weft_publisher_close(&publisher));
+	UNTIL(sides[1].messages == 20000);
+	close_sides();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -264,6 +290,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(blocking_sessions_work_while_their_thread_is_elsewhere),
 		SUITE_CASE(a_blocking_session_does_not_wait_for_its_own_subscriber),
 		SUITE_CASE(losing_the_bridge_with_messages_unacknowledged_is_an_error),
+		SUITE_CASE(sessions_lose_nothing_when_their_link_breaks),
 	};
 	static char cluster[32];
 
