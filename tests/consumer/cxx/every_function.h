@@ -30,5 +30,6 @@ void call_fabric();
 void call_overlay();
 void call_mesh();
 void call_topics();
+void call_cache();
 
 #endif

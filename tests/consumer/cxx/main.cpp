@@ -15,5 +15,6 @@ int main()
 	call_overlay();
 	call_mesh();
 	call_topics();
+	call_cache();
 	return 0;
 }
