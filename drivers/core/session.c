@@ -95,6 +95,7 @@ static enum weft__refusal finish(struct weft__session *session)
 	session->auth.method = session->identity->certificate ? WEFT_AUTH_CERTIFICATE : WEFT_AUTH_KEY;
 	session->auth.uid = UINT32_MAX;
 	session->auth.member = session->identity->member;
+	session->auth.delegated = session->identity->delegated;
 	snprintf(session->auth.name, sizeof session->auth.name, "%s", session->identity->name);
 	module->tls_close(tls);
 	session->tls = NULL;

@@ -13,13 +13,14 @@ if(NOT VERBS_FOUND)
 endif()
 
 # Tests reach into a path to misbehave on it, so its objects are had without the module, too.
-add_library(weft_verbs_parts OBJECT device.c error.c events.c fetch.c greet.c handshake.c lend.c life.c listen.c
+add_library(weft_verbs_parts OBJECT auth.c device.c error.c events.c fetch.c greet.c handshake.c lend.c life.c listen.c
                                     memory.c pair.c port.c receives.c request.c rx.c tx.c wanted.c)
 target_include_directories(weft_verbs_parts PUBLIC "${PROJECT_SOURCE_DIR}/drivers"
                            $<TARGET_PROPERTY:weft_drivers,INTERFACE_INCLUDE_DIRECTORIES>)
 target_link_libraries(weft_verbs_parts PUBLIC PkgConfig::VERBS Threads::Threads)
 
-add_library(weft_verbs MODULE $<TARGET_OBJECTS:weft_verbs_parts> wire.c ../core/put_off.c ../ip/address.c)
+add_library(weft_verbs MODULE $<TARGET_OBJECTS:weft_verbs_parts> wire.c ../core/put_off.c ../core/session.c
+                              ../ip/address.c)
 target_include_directories(weft_verbs PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 target_link_libraries(weft_verbs PRIVATE weft PkgConfig::VERBS Threads::Threads)
 weft_link_time_optimise(weft_verbs)

@@ -65,6 +65,7 @@ static void device_close(struct weft_device **out)
 		weft__verbs_bury(path);
 		weft__verbs_path_free(path);
 	}
+	weft_timer_cancel(device->opts.runner, &device->recheck);
 	weft__verbs_events_close(device);
 	unwatch(device, &device->door_watch);
 	unwatch(device, &device->channel_watch);
@@ -90,7 +91,8 @@ static int open_door(struct verbs_device *device)
 	if (device->domain)
 		device->door_events = ibv_create_comp_channel(device->context);
 	if (device->door_events)
-		device->door = ibv_create_cq(device->context, 2 * VERBS_GREETERS, NULL, device->door_events, 0);
+		device->door = ibv_create_cq(device->context, (VERBS_AUTH_TURNS + 2) * VERBS_GREETERS, NULL,
+					     device->door_events, 0);
 	if (!device->door)
 		return weft__verbs_error("no queue for handshakes");
 	ibv_req_notify_cq(device->door, 0);
@@ -115,6 +117,7 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 	if (!device->opts.stream_of)
 		device->opts.stream_of = by_class;
 	weft__put_offs_init(&device->put_offs, "verbs", opts->runner);
+	weft_timer_init(&device->recheck, weft__verbs_auth_recheck, device);
 	weft_list_init(&device->ports);
 	weft_list_init(&device->paths);
 	device->channel = rdma_create_event_channel();
@@ -136,6 +139,8 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 		device_close(&base);
 		return rc;
 	}
+	if (opts->security)
+		weft_timer_set(opts->runner, &device->recheck, weft_clock_now(weft_worker_clock(opts->runner)));
 	*out = base;
 	return 0;
 }
@@ -195,6 +200,7 @@ static const struct weft_driver driver = {
 	.addresses = "udp",
 	.near = weft__verbs_near,
 	.unacked_bytes = weft__verbs_unacked_bytes,
+	.auth = weft__verbs_auth_of,
 };
 
 WEFT_DRIVER_MODULE(driver);

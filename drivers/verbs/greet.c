@@ -8,20 +8,29 @@
 #include <string.h>
 #include <weft/errors.h>
 
+#define AUTH_SENT VERBS_GREETERS /* added to the id of a send that is not the hello */
+
 /* Each handshake has two slots: what comes, and what goes. */
 static struct verbs_slot *slot_of(const struct verbs_path *path, bool goes)
 {
 	return &path->device->greetings.slots[2 * path->greeter + goes];
 }
 
-static void host_of(const struct verbs_path *path, uint8_t host[16])
+void weft__verbs_peer_address(const struct verbs_path *path, struct weft_net_address *out)
 {
 	const struct sockaddr *peer = rdma_get_peer_addr(path->id);
 	union ip_sockaddr at = {0};
-	struct weft_net_address address = {0};
 
+	*out = (struct weft_net_address){0};
 	memcpy(&at, peer, peer->sa_family == AF_INET ? sizeof at.v4 : sizeof at.v6);
-	weft__ip_address_from(&at, &address);
+	weft__ip_address_from(&at, out);
+}
+
+static void host_of(const struct verbs_path *path, uint8_t host[16])
+{
+	struct weft_net_address address;
+
+	weft__verbs_peer_address(path, &address);
 	weft__ip_address_split(&address, host);
 }
 
@@ -50,17 +59,28 @@ static bool may_begin(const struct verbs_path *path)
 	return left && alike < VERBS_GREETERS / 4 * 3 && (path->asks || same_host < left);
 }
 
+static int post_receive(struct verbs_path *path)
+{
+	struct ibv_sge piece = {(uintptr_t)slot_of(path, false)->data, VERBS_PACKET_BYTES,
+				path->device->greetings.region->lkey};
+	struct ibv_recv_wr request = {.wr_id = VERBS_RECEIVED | (uint64_t)path->greeter,
+				      .sg_list = &piece,
+				      .num_sge = 1};
+	struct ibv_recv_wr *bad;
+
+	path->is_receiving = true;
+	return ibv_post_recv(path->id->qp, &request, &bad) ? weft__verbs_error("no greeting can be received") : 0;
+}
+
 int weft__verbs_door_open(struct verbs_path *path)
 {
 	struct verbs_device *device = path->device;
 	struct ibv_qp_init_attr opts = {
 		.send_cq = device->door,
 		.recv_cq = device->door,
-		.cap = {.max_send_wr = 1, .max_recv_wr = 1, .max_send_sge = 1, .max_recv_sge = 1},
+		.cap = {.max_send_wr = VERBS_AUTH_TURNS + 1, .max_recv_wr = 1, .max_send_sge = 1, .max_recv_sge = 1},
 		.qp_type = IBV_QPT_RC,
 		.sq_sig_all = 1};
-	struct ibv_recv_wr request = {.num_sge = 1}, *bad;
-	struct ibv_sge piece;
 
 	if (!may_begin(path))
 		return weft_set_error(WEFT_EAGAIN, "verbs: too many handshakes are under way already");
@@ -70,11 +90,7 @@ int weft__verbs_door_open(struct verbs_path *path)
 	device->greeters[path->greeter] = path;
 	if (rdma_create_qp(path->id, device->domain, &opts))
 		return weft__verbs_error("no queue pair for a handshake");
-	piece = (struct ibv_sge){(uintptr_t)slot_of(path, false)->data, VERBS_PACKET_BYTES,
-				 device->greetings.region->lkey};
-	request.wr_id = VERBS_RECEIVED | (uint64_t)path->greeter;
-	request.sg_list = &piece;
-	return ibv_post_recv(path->id->qp, &request, &bad) ? weft__verbs_error("no greeting can be received") : 0;
+	return post_receive(path);
 }
 
 void weft__verbs_door_leave(struct verbs_path *path)
@@ -84,18 +100,29 @@ void weft__verbs_door_leave(struct verbs_path *path)
 	path->greeter = -1;
 }
 
+static int post_send(struct verbs_path *path, uint32_t len_bytes, uint64_t id)
+{
+	struct ibv_sge piece = {(uintptr_t)slot_of(path, true)->data, len_bytes, path->device->greetings.region->lkey};
+	struct ibv_send_wr request = {.wr_id = id, .sg_list = &piece, .num_sge = 1, .opcode = IBV_WR_SEND}, *bad;
+
+	return ibv_post_send(path->id->qp, &request, &bad) ? weft__verbs_error("no greeting can be sent") : 0;
+}
+
+int weft__verbs_send_auth(struct verbs_path *path, const struct verbs_auth *message)
+{
+	uint32_t len_bytes = weft__verbs_auth_write(message, slot_of(path, true)->data);
+	int rc = path->is_receiving ? 0 : post_receive(path);
+
+	return rc < 0 ? rc : post_send(path, len_bytes, AUTH_SENT + (uint64_t)path->greeter);
+}
+
 static int say(struct verbs_path *path)
 {
-	struct verbs_slot *slot = slot_of(path, true);
-	struct ibv_sge piece = {(uintptr_t)slot->data, VERBS_GREETING_BYTES, path->device->greetings.region->lkey};
-	struct ibv_send_wr request = {.wr_id = (uint64_t)path->greeter,
-				      .sg_list = &piece,
-				      .num_sge = 1,
-				      .opcode = IBV_WR_SEND},
-			   *bad;
+	int rc = path->asks && !path->is_receiving ? post_receive(path) : 0;
 
-	weft__verbs_greeting_write(&path->mine, slot->data);
-	return ibv_post_send(path->id->qp, &request, &bad) ? weft__verbs_error("no greeting can be sent") : 0;
+	weft__verbs_auth_seal(path);
+	weft__verbs_greeting_write(&path->mine, slot_of(path, true)->data);
+	return rc < 0 ? rc : post_send(path, VERBS_GREETING_BYTES, (uint64_t)path->greeter);
 }
 
 int weft__verbs_greet(struct verbs_path *path)
@@ -154,8 +181,11 @@ static int accept_path(struct verbs_path *path)
 
 static void on_question(struct verbs_path *path)
 {
-	int rc = accept_path(path);
+	int rc;
 
+	if (!weft__verbs_auth_admit(path))
+		return;
+	rc = accept_path(path);
 	if (rc == 0) {
 		hand_over(path);
 		return;
@@ -184,6 +214,12 @@ static void on_answer(struct verbs_path *path)
 		weft__verbs_fail(path, path->theirs.error, why);
 		return;
 	}
+	if (!path->qp) {
+		weft__verbs_fail(path, -WEFT_EPROTO, "the peer skips the security handshake");
+		return;
+	}
+	if (!weft__verbs_auth_admit(path))
+		return;
 	if (weft__verbs_path_join(path) < 0) {
 		weft__verbs_fail(path, -WEFT_EIO, weft_last_error());
 		return;
@@ -198,8 +234,16 @@ static void on_answer(struct verbs_path *path)
 
 static void on_greeting(struct verbs_path *path, uint32_t len_bytes)
 {
-	int rc = weft__verbs_greeting_read(slot_of(path, false)->data, len_bytes, &path->theirs);
+	struct verbs_auth message;
+	int rc;
 
+	path->is_receiving = false;
+	/* After our hello, only a refusal may come instead of the peer's. */
+	if (weft__verbs_auth_read(slot_of(path, false)->data, len_bytes, &message) && (!path->qp || message.refusal)) {
+		weft__verbs_auth_receive(path, &message);
+		return;
+	}
+	rc = weft__verbs_greeting_read(slot_of(path, false)->data, len_bytes, &path->theirs);
 	if (rc < 0)
 		weft__verbs_fail(path, rc,
 				 rc == -WEFT_EVERSION ? "the peer speaks another version of the protocol"
@@ -220,7 +264,7 @@ static void on_done(struct verbs_device *device, const struct ibv_wc *done)
 	if (done->wr_id & VERBS_RECEIVED) {
 		if (done->status == IBV_WC_SUCCESS)
 			on_greeting(path, done->byte_len);
-	} else if (!path->asks && path->told) {
+	} else if (!path->asks && path->told && done->wr_id < AUTH_SENT) {
 		weft__verbs_door_leave(path); /* the answer is there, or the other has gone */
 	}
 }

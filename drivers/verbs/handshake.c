@@ -187,8 +187,8 @@ static void on_event(struct verbs_device *device, enum rdma_cm_event_type event,
 		ask(path);
 		break;
 	case RDMA_CM_EVENT_ESTABLISHED:
-		if (path->asks && weft__verbs_greet(path) < 0)
-			weft__verbs_fail(path, -WEFT_EIO, weft_last_error());
+		if (path->asks)
+			weft__verbs_auth_begin(path);
 		break;
 	case RDMA_CM_EVENT_REJECTED:
 		on_refused(path, status);

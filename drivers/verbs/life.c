@@ -88,6 +88,7 @@ struct verbs_path *weft__verbs_path_new(struct verbs_device *device, struct verb
 void weft__verbs_path_free(struct verbs_path *path)
 {
 	WEFT_DASSERT(!path->to_worker.events && !path->to_runner.events); /* neither is pending */
+	weft__session_close(path->auth.session);
 	free(atomic_load_explicit(&path->lent, memory_order_relaxed));
 	free(path);
 }

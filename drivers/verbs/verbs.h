@@ -26,6 +26,7 @@
 #include <weft/assert.h>
 #include <weft/worker.h>
 #include <weft_internal/hash_table.h>
+#include <weft_internal/session.h>
 
 #define VERBS_SEGMENTS 1024u /* ids of segments are below this */
 #define VERBS_RX_SLOTS 1024u /* of a piece; */
@@ -102,6 +103,8 @@ struct verbs_device {
 	struct verbs_path *greeters[VERBS_GREETERS];
 	struct weft_list paths; /* the runner's: not buried */
 	struct weft__put_offs put_offs;
+	struct weft_timer recheck; /* with keys: whether peers are still trusted */
+	struct weft__refusal_log refusal_log;
 };
 
 /* A buffer that the peer reads. */
@@ -211,11 +214,17 @@ struct verbs_path {
 	struct weft_list in_device;
 	struct weft_timer timer; /* of its handshake; then until it is drained */
 	struct weft_list in_stopped;
-	bool stopped; /* the device is to say what it took last */
-	bool asks;    /* we did */
-	bool told;    /* the worker knows of it */
-	int greeter;  /* its place among greetings; -1: none any more */
+	bool stopped;      /* the device is to say what it took last */
+	bool asks;         /* we did */
+	bool told;         /* the worker knows of it */
+	bool is_receiving; /* a receive is posted for the handshake */
+	int greeter;       /* its place among greetings; -1: none any more */
 	struct verbs_greeting theirs, mine;
+	struct {
+		struct weft__session *session; /* NULL: the peer is not authenticated */
+		uint32_t sent_bytes, turns;
+		bool is_refused;
+	} auth;
 	char to[WEFT_DEVICE_ADDRESS_MAX]; /* whom we asked */
 	void *request;
 	int error;
@@ -333,10 +342,25 @@ int weft__verbs_door_open(struct verbs_path *path); /* -WEFT_EAGAIN: too many at
 void weft__verbs_door_leave(struct verbs_path *path);
 int weft__verbs_greet(struct verbs_path *path);
 void weft__verbs_on_door(struct weft_fd_watch *watch, uint32_t events, void *device);
+/* Sends a message, and posts the receive for the next. */
+int weft__verbs_send_auth(struct verbs_path *path, const struct verbs_auth *message);
+void weft__verbs_peer_address(const struct verbs_path *path, struct weft_net_address *out);
 /* The worker has taken a path that the peer asked for. */
 void weft__verbs_answer(struct verbs_path *path);
 /* No path comes of it: whoever asked is told. */
 void weft__verbs_fail(struct verbs_path *path, int error, const char *why);
+
+/* ---- auth.c. Thread: runner. The first three may fail the path ---- */
+
+/* The connecting side authenticates, if the device has keys, and then sends its hello. */
+void weft__verbs_auth_begin(struct verbs_path *path);
+void weft__verbs_auth_receive(struct verbs_path *path, const struct verbs_auth *message);
+/* Opens and checks the peer's hello. False: the peer is refused. */
+bool weft__verbs_auth_admit(struct verbs_path *path);
+void weft__verbs_auth_seal(struct verbs_path *path);
+void weft__verbs_auth_recheck(struct weft_timer *timer, void *device);
+/* See weft/driver.h. Thread: the port's worker. */
+const struct weft_auth *weft__verbs_auth_of(const struct weft_path *path);
 
 /* ---- pair.c: queue pairs of paths. Thread: runner ---- */
 

@@ -7,8 +7,9 @@
 #include <string.h>
 #include <weft/errors.h>
 
-#define MAGIC 0x31425657u /* "WVB1" */
-#define NO_WINDOWS 1u     /* among the flags of a greeting */
+#define MAGIC 0x31425657u      /* "WVB1" */
+#define AUTH_MAGIC 0x31415657u /* "WVA1" */
+#define NO_WINDOWS 1u          /* among the flags of a greeting */
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are written as they lie in memory");
 _Static_assert(sizeof(struct verbs_frame) == VERBS_FRAME_BYTES && sizeof(struct verbs_lend) == VERBS_LEND_BYTES,
@@ -101,4 +102,35 @@ int weft__verbs_greeting_read(const unsigned char *from, uint32_t len_bytes, str
 				       .hello.len_bytes = in.hello_bytes};
 	memcpy(out->hello.bytes, in.hello, in.hello_bytes);
 	return 0;
+}
+
+/* ---- the security handshake ---- */
+
+struct auth_header {
+	uint32_t magic;
+	uint8_t mode, refusal;
+	uint16_t len_bytes;
+};
+_Static_assert(sizeof(struct auth_header) == VERBS_AUTH_HEADER_BYTES, "no gaps");
+
+uint32_t weft__verbs_auth_write(const struct verbs_auth *message, unsigned char *to)
+{
+	struct auth_header header = {AUTH_MAGIC, message->mode, message->refusal, message->len_bytes};
+
+	memcpy(to, &header, sizeof header);
+	if (message->len_bytes)
+		memcpy(to + sizeof header, message->data, message->len_bytes);
+	return VERBS_AUTH_HEADER_BYTES + message->len_bytes;
+}
+
+bool weft__verbs_auth_read(const unsigned char *from, uint32_t len_bytes, struct verbs_auth *out)
+{
+	struct auth_header header;
+
+	if (len_bytes < sizeof header)
+		return false;
+	memcpy(&header, from, sizeof header);
+	*out = (struct verbs_auth){header.mode, header.refusal, header.len_bytes, from + sizeof header};
+	return header.magic == AUTH_MAGIC && header.mode <= VERBS_MODE_TLS &&
+	       header.len_bytes == len_bytes - sizeof header;
 }

@@ -75,6 +75,25 @@ struct verbs_greeting {
 	struct weft_hello hello;
 };
 
+#define VERBS_AUTH_HEADER_BYTES 8u
+#define VERBS_AUTH_DATA_MAX (VERBS_PACKET_BYTES - VERBS_AUTH_HEADER_BYTES)
+#define VERBS_AUTH_TURNS 15u /* messages that each side may send before its hello */
+
+enum verbs_mode { VERBS_MODE_NONE, VERBS_MODE_KEY, VERBS_MODE_TLS };
+
+/* A message of the security handshake (auth.c). */
+struct verbs_auth {
+	uint8_t mode;
+	uint8_t refusal; /* enum weft__refusal */
+	uint16_t len_bytes;
+	const unsigned char *data; /* borrowed */
+};
+
+/* Returns the length. */
+uint32_t weft__verbs_auth_write(const struct verbs_auth *message, unsigned char *to);
+/* False: it is not such a message. */
+bool weft__verbs_auth_read(const unsigned char *from, uint32_t len_bytes, struct verbs_auth *out);
+
 /* Writes VERBS_GREETING_BYTES. */
 void weft__verbs_greeting_write(const struct verbs_greeting *greeting, unsigned char *to);
 /* -WEFT_EPROTO, -WEFT_EVERSION. */

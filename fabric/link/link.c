@@ -127,7 +127,8 @@ static bool has_same_auth(const struct weft__link *link, const struct weft_path 
 
 	if (!old || link->peer_incarnation != path->peer.incarnation || path->peer.uid != UINT32_MAX)
 		return true;
-	return auth && auth->member == old->member && strcmp(auth->name, old->name) == 0;
+	return auth && auth->member == old->member && auth->delegated == old->delegated &&
+	       (auth->method == WEFT_AUTH_KEY || strcmp(auth->name, old->name) == 0); /* keys rotate */
 }
 
 bool weft__link_same_user(const struct weft__link *link, const struct weft_path *path)

@@ -78,8 +78,9 @@ struct weft_auth {
 	enum weft_auth_method method;
 	uint32_t uid;   /* UINT32_MAX unless it is local */
 	bool member;    /* it has a cluster member's key or certificate, not an application's */
+	bool delegated; /* an application on the host of the member `name`, which vouches for it */
 	bool encrypted; /* false for local peers and over verbs */
-	/* The certificate's name, or the key's name in our key file; else "". A key does not prove the name of the peer's node. */
+	/* The certificate's name, or the key's public id; else "". A key does not prove the name of the peer's node. */
 	char name[WEFT_AUTH_NAME_MAX + 1];
 };
 

@@ -77,8 +77,8 @@ static void end_path(struct weft__path_device *device, struct weft__keys *keys, 
 
 bool weft__is_same_peer(const struct weft__session *one, const struct weft__session *other)
 {
-	return one->auth.member == other->auth.member && one->identity->delegated == other->identity->delegated &&
-	       strcmp(one->auth.name, other->auth.name) == 0;
+	return one->auth.member == other->auth.member && one->auth.delegated == other->auth.delegated &&
+	       (one->auth.method == WEFT_AUTH_KEY || strcmp(one->auth.name, other->auth.name) == 0); /* keys rotate */
 }
 
 static void take_identity(struct weft__keys *keys, struct weft__session *from)

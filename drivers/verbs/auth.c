@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Authentication without encryption; on the runner. Before the hellos, both sides take turns to send a message over the
+ * handshake's queue pair: the first two have the modes and a key hint, and the rest a TLS handshake. The hellos are then
+ * sealed together with the numbers of the path's queue pair. Nothing protects the data that follows.
+ */
+#include "verbs/verbs.h"
+
+#include <string.h>
+#include <weft/errors.h>
+
+#define FIELDS 4u
+
+static uint8_t mode_of(const struct verbs_device *device)
+{
+	const struct weft__security *security = device->opts.security;
+
+	return !security ? VERBS_MODE_NONE : security->certificates ? VERBS_MODE_TLS : VERBS_MODE_KEY;
+}
+
+static enum weft__refusal refuse_mode(const struct verbs_path *path, uint8_t mode)
+{
+	static const char *const names[] = {"none", "key", "tls"};
+
+	return weft__refuse_mode(path->device->opts.security, names[mode]);
+}
+
+static uint64_t now_of(const struct verbs_device *device)
+{
+	return weft_clock_now(weft_worker_clock(device->opts.runner));
+}
+
+static void log_refusal(struct verbs_path *path, unsigned int refusal)
+{
+	struct weft_net_address address;
+	char text[WEFT_NET_TEXT_MAX];
+
+	weft__verbs_peer_address(path, &address);
+	weft__ip_address_write(&address, text);
+	weft__refusal_log(&path->device->refusal_log, now_of(path->device), text, refusal);
+}
+
+static void send_message(struct verbs_path *path, struct verbs_auth message)
+{
+	message.mode = mode_of(path->device);
+	if (++path->auth.turns > VERBS_AUTH_TURNS || weft__verbs_send_auth(path, &message) < 0)
+		weft__verbs_fail(path, -WEFT_EIO, "the security handshake could not be sent");
+}
+
+/* The connecting side ends the connection, once both know why. */
+static void refuse(struct verbs_path *path, enum weft__refusal refusal)
+{
+	log_refusal(path, refusal);
+	path->auth.is_refused = true;
+	send_message(path, (struct verbs_auth){.refusal = (uint8_t)refusal});
+}
+
+static void on_refusal(struct verbs_path *path, const struct verbs_auth *message)
+{
+	if (!path->auth.is_refused) {
+		if (message->refusal == WEFT__REFUSAL_MODE || !path->device->opts.security)
+			refuse_mode(path, message->mode);
+		else
+			weft__refused_by_peer(path->device->opts.security, message->refusal);
+		log_refusal(path, message->refusal);
+	}
+	path->auth.is_refused = true;
+	if (path->asks)
+		weft__verbs_fail(path, -WEFT_EACCES, "the security handshake failed");
+	else
+		send_message(path, (struct verbs_auth){.refusal = WEFT__REFUSAL_PROTOCOL});
+}
+
+static void send_hello(struct verbs_path *path)
+{
+	if (weft__verbs_greet(path) < 0)
+		weft__verbs_fail(path, -WEFT_EIO, weft_last_error());
+}
+
+static void send_stream(struct verbs_path *path)
+{
+	const struct weft__session *session = path->auth.session;
+	uint32_t at = path->auth.sent_bytes, left = session->out_bytes - at;
+	uint16_t len_bytes = (uint16_t)(left < VERBS_AUTH_DATA_MAX ? left : VERBS_AUTH_DATA_MAX);
+
+	path->auth.sent_bytes += len_bytes;
+	if (!left && path->asks && weft__session_is_done(session))
+		send_hello(path);
+	else
+		send_message(path,
+			     (struct verbs_auth){.data = left ? session->out + at : NULL, .len_bytes = len_bytes});
+}
+
+void weft__verbs_auth_begin(struct verbs_path *path)
+{
+	if (path->device->opts.security)
+		send_message(path, (struct verbs_auth){0});
+	else
+		send_hello(path);
+}
+
+static void on_first(struct verbs_path *path, const struct verbs_auth *message)
+{
+	struct weft__security *security = path->device->opts.security;
+	uint8_t hint[WEFT__SECURE_KEY_ID_BYTES];
+
+	if (!security && !path->asks) { /* the peer decides whether it goes on in plain text */
+		send_message(path, (struct verbs_auth){0});
+	} else if (security && path->asks && message->mode == VERBS_MODE_NONE && security->allow_plaintext) {
+		send_hello(path);
+	} else if (!security || message->mode != mode_of(path->device)) {
+		refuse(path, refuse_mode(path, message->mode));
+	} else if (!(path->auth.session = weft__session_open(security, !path->asks,
+							     message->len_bytes == sizeof hint ? message->data
+											       : NULL))) {
+		weft__verbs_fail(path, -WEFT_ENOMEM, "no memory for a security handshake");
+	} else if (path->asks) {
+		send_stream(path);
+	} else {
+		security->module->key_hint(security->credentials, hint);
+		send_message(path, (struct verbs_auth){.data = hint, .len_bytes = sizeof hint});
+	}
+}
+
+void weft__verbs_auth_receive(struct verbs_path *path, const struct verbs_auth *message)
+{
+	enum weft__refusal refusal = WEFT__REFUSAL_NONE;
+
+	if (message->refusal || path->auth.is_refused) {
+		on_refusal(path, message);
+		return;
+	}
+	if (!path->auth.session) {
+		on_first(path, message);
+		return;
+	}
+	if (message->len_bytes)
+		refusal = weft__session_feed(path->auth.session, message->data, message->len_bytes);
+	if (refusal)
+		refuse(path, refusal);
+	else
+		send_stream(path);
+}
+
+/* ---- hellos ---- */
+
+static void fields_of(const struct verbs_greeting *greeting, uint64_t fields[FIELDS])
+{
+	fields[0] = greeting->queue_pair;
+	fields[1] = greeting->packet_number;
+	fields[2] = greeting->no_windows;
+	fields[3] = greeting->incarnation;
+}
+
+void weft__verbs_auth_seal(struct verbs_path *path)
+{
+	uint64_t fields[FIELDS];
+
+	if (!path->auth.session || path->mine.error)
+		return;
+	fields_of(&path->mine, fields);
+	weft__session_seal_hello(path->auth.session, fields, sizeof fields, &path->mine.hello);
+}
+
+static enum weft__refusal check_hello(struct verbs_path *path)
+{
+	const struct weft__security *security = path->device->opts.security;
+	uint64_t fields[FIELDS];
+
+	if (!path->auth.session)
+		return !security || security->allow_plaintext ? WEFT__REFUSAL_NONE : refuse_mode(path, VERBS_MODE_NONE);
+	fields_of(&path->theirs, fields);
+	if (!weft__session_open_hello(path->auth.session, fields, sizeof fields, &path->theirs.hello))
+		return WEFT__REFUSAL_PROTOCOL;
+	return weft__session_admit(path->auth.session, &path->theirs.hello);
+}
+
+bool weft__verbs_auth_admit(struct verbs_path *path)
+{
+	enum weft__refusal refusal = path->auth.is_refused ? WEFT__REFUSAL_PROTOCOL : check_hello(path);
+
+	if (refusal && path->asks) {
+		log_refusal(path, refusal);
+		weft__verbs_fail(path, -WEFT_EACCES, "the security handshake failed");
+	} else if (refusal) {
+		refuse(path, refusal);
+	}
+	return !refusal;
+}
+
+/* ---- established paths ---- */
+
+const struct weft_auth *weft__verbs_auth_of(const struct weft_path *base)
+{
+	const struct weft__session *session = WEFT_CONTAINER_OF(base, const struct verbs_path, base)->auth.session;
+
+	return session ? &session->auth : NULL;
+}
+
+void weft__verbs_auth_recheck(struct weft_timer *timer, void *user)
+{
+	struct verbs_device *device = user;
+
+	weft__security_poll(device->opts.security, now_of(device));
+	WEFT_LIST_FOR_EACH(at, &device->paths) {
+		struct verbs_path *path = WEFT_CONTAINER_OF(at, struct verbs_path, in_device);
+
+		if (!path->told || path->stopped || !path->auth.session || !weft__session_recheck(path->auth.session))
+			continue;
+		weft__session_log_closed(path->auth.session);
+		weft__verbs_fail(path, -WEFT_EACCES, "");
+	}
+	weft_timer_set(device->opts.runner, timer, now_of(device) + WEFT__SESSION_POLL_NS);
+}
