@@ -64,6 +64,8 @@ static void open_apart(struct pair *pair, const char *net, const struct weft_nod
 	}
 	snprintf(listen, sizeof listen, "%s:127.0.0.1:0", net);
 	near_opts.security = far_opts.security = strcmp(net, "member") == 0 ? "none" : NULL;
+	if (getenv("PAIR_KEY"))
+		near_opts.key = far_opts.key = (const uint8_t *)"thirty-two bytes, for tests only";
 	far_opts.listen = listen;
 	far_opts.runtime_dir = far_dir;
 	near_opts.runtime_dir = near_dir;

@@ -75,6 +75,25 @@ static void check_fragment(const unsigned char *packet, uint32_t len_bytes)
 			    WEFT__FRAGMENT_HEADER + fragment.len_bytes == len_bytes);
 }
 
+/* With a valid checksum, which a mutation would hardly find. A TLS packet is written back as it was read. */
+static void check_tls(unsigned char *packet, uint32_t len_bytes)
+{
+	unsigned char written[WEFT__HANDSHAKE_MAX_BYTES];
+	struct weft__handshake read, again;
+
+	if (len_bytes < WEFT__PACKET_HEADER)
+		return;
+	memset(packet + WEFT__SEAL_COUNT_AT, 0, sizeof(uint32_t));
+	weft__stateless_seal(packet, len_bytes);
+	if (weft__handshake_read(packet, len_bytes, &read) < 0 || read.form != WEFT__FORM_TLS)
+		return;
+	WEFT_ASSERT(read.piece.data + read.piece.len_bytes <= packet + len_bytes);
+	WEFT_ASSERT(weft__handshake_write(&read, 0, written) == len_bytes);
+	WEFT_ASSERT(weft__handshake_read(written, len_bytes, &again) == 0 && again.piece.offset == read.piece.offset &&
+		    again.piece.acked == read.piece.acked && again.piece.len_bytes == read.piece.len_bytes &&
+		    memcmp(again.piece.data, read.piece.data, read.piece.len_bytes) == 0);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	unsigned char *packet = malloc(len_bytes ? len_bytes : 1); /* of its exact length: reading beyond is seen */
@@ -102,6 +121,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 		check_alone(packet, (uint32_t)len_bytes);
 		check_reset(packet, (uint32_t)len_bytes);
 		check_fragment(packet, (uint32_t)len_bytes);
+		check_tls(packet, (uint32_t)len_bytes);
 	}
 	free(packet);
 	return 0;

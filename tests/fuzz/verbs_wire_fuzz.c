@@ -14,6 +14,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 				       1); /* of just this length, so that a sanitizer sees what is behind it */
 	struct verbs_greeting greeting;
 	struct verbs_read read;
+	struct verbs_auth auth;
 	uint32_t at = 0, before = 0;
 
 	if (!packet || len_bytes > VERBS_PACKET_BYTES) {
@@ -32,6 +33,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	}
 	if (weft__verbs_greeting_read(packet, (uint32_t)len_bytes, &greeting) == 0 &&
 	    (greeting.hello.len_bytes > WEFT_HELLO_MAX || greeting.error > 0))
+		abort();
+	if (weft__verbs_auth_read(packet, (uint32_t)len_bytes, &auth) &&
+	    (auth.data + auth.len_bytes != packet + len_bytes || auth.mode > VERBS_MODE_TLS))
 		abort();
 	free(packet);
 	return 0;

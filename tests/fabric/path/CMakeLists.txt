@@ -65,3 +65,11 @@ set_tests_properties(incast_ut PROPERTIES COST 25)
 # What strangers may do who keep to no rule.
 weft_simulated_tests(sequential accepted_ut budget_ut grants_ut hostile_peer_ut path_names_ut path_shares_ut room_ut stalls_ut
                      stopped_ut versions_ut)
+
+if(TARGET weft_secure)
+  weft_unit_test(encryption_ut fabric LABELS sequential)
+  target_include_directories(encryption_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+  set_target_properties(encryption_ut PROPERTIES ENABLE_EXPORTS ON)
+  add_dependencies(encryption_ut weft_secure)
+  set_tests_properties(encryption_ut PROPERTIES ENVIRONMENT "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}")
+endif()

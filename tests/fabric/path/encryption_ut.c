@@ -1,0 +1,553 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Whole nodes with shared keys in the simulator. A tap on the driver sees every packet, and may refuse, drop or add some.
+ */
+#include "context/context.h"
+#include "path/device.h"
+#include "path/transmit/control_frames.h"
+#include "suite.h"
+
+#include <CUnit/Basic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include <weft/simulation.h>
+#include <weft/weft.h>
+
+#define MS UINT64_C(1000000)
+#define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
+#define FILLER 0x5a
+#define NONCES_MAX 100000u
+
+struct packet {
+	_Alignas(8) unsigned char bytes[1536];
+	uint32_t len_bytes;
+	struct weft__packet_header header;
+	struct weft_net_port *port;
+	struct weft_net_route *route;
+};
+
+enum fate { PASS, DROP, REFUSE };
+
+struct end {
+	struct weft_node *node;
+	struct weft_channel *channel;
+	char key_file[32];
+};
+
+static struct {
+	struct weft_simulation *simulation;
+	struct weft_clock *clock;
+	struct end a, b, c;
+	struct weft_sender *sender;
+	enum fate (*tap)(struct packet *packet);
+	uint64_t sent, got, wrong, lost;
+	struct weft_auth auth;
+} test;
+
+static int (*sim_port_open)(struct weft_net *, const struct weft_net_port_opts *, struct weft_net_port **);
+static unsigned int (*sim_tx)(struct weft_net_port *, const struct weft_net_tx *, unsigned int);
+
+/* ---- the tap ---- */
+
+static void inject(const struct packet *packet)
+{
+	struct weft_net_tx tx = {.route = packet->route,
+				 .pieces = {{.data = packet->bytes, .len_bytes = packet->len_bytes}},
+				 .piece_count = 1};
+
+	CU_ASSERT_EQUAL(sim_tx(packet->port, &tx, 1), 1);
+}
+
+static unsigned int tap_tx(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count)
+{
+	for (unsigned int i = 0; i < count; i++) {
+		struct packet packet = {.port = port, .route = packets[i].route};
+		enum fate fate;
+
+		for (unsigned int j = 0; j < packets[i].piece_count; j++) {
+			memcpy(packet.bytes + packet.len_bytes, packets[i].pieces[j].data, packets[i].pieces[j].len_bytes);
+			packet.len_bytes += packets[i].pieces[j].len_bytes;
+		}
+		CU_ASSERT_TRUE(weft__any_header_read(packet.bytes, packet.len_bytes, &packet.header));
+		fate = test.tap ? test.tap(&packet) : PASS;
+		if (fate == REFUSE)
+			return i;
+		if (fate == PASS)
+			inject(&packet);
+	}
+	return count;
+}
+
+static int tap_port_open(struct weft_net *net, const struct weft_net_port_opts *opts, struct weft_net_port **out)
+{
+	int rc = sim_port_open(net, opts, out);
+
+	if (rc == 0) {
+		sim_tx = (*out)->tx;
+		(*out)->tx = tap_tx;
+	}
+	return rc;
+}
+
+static bool is_to(const struct packet *packet, const char *host)
+{
+	return strcmp((const char *)packet->route->to.bytes, host) == 0;
+}
+
+/* ---- nodes ---- */
+
+/* One key for each digit. */
+static void write_keys(const struct end *end, const char *digits)
+{
+	FILE *file = fopen(end->key_file, "w");
+
+	CU_ASSERT_PTR_NOT_NULL_FATAL(file);
+	for (; *digits; digits++)
+		(void)fprintf(file, "0123456789abcdeffedcba987654321002468ace13579bdfeca86420fdb9753%c\n", *digits);
+	OK(fclose(file));
+}
+
+static void on_message(struct weft_rx *rx, void *user)
+{
+	const unsigned char *bytes = rx->data;
+
+	(void)user;
+	test.wrong += memcmp(bytes, &test.got, sizeof test.got) != 0 || bytes[rx->len_bytes - 1] != FILLER;
+	test.got++;
+	OK(weft_rx_auth(rx, &test.auth, sizeof test.auth));
+}
+
+static void on_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	(void)sender;
+	(void)cause;
+	(void)user;
+	test.lost += event == WEFT_SENDER_LOST;
+}
+
+static void end_close(struct end *end)
+{
+	if (end->node)
+		OK(unlink(end->key_file));
+	weft_node_close(&end->node);
+}
+
+static void end_open(struct end *end, const char *name, const char *keys, const char *listen)
+{
+	struct weft_node_opts opts;
+
+	strcpy(end->key_file, "/tmp/weft-key-XXXXXX");
+	OK(close(mkstemp(end->key_file)));
+	write_keys(end, keys);
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.name = name;
+	opts.key_file = end->key_file;
+	opts.listen = listen;
+	opts.links_max = 1024;
+	OK(weft_simulation_node_open(test.simulation, &opts, &end->node));
+	OK(weft_channel_open(end->node, "test", NULL, &end->channel));
+	weft_channel_handle(end->channel, on_message, NULL);
+}
+
+static struct weft_sender *sender_open(const struct end *from, const char *to, const char *addresses)
+{
+	struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_event, .addresses = addresses};
+	struct weft_sender *sender = NULL;
+
+	OK(weft_sender_open(weft_node_worker(from->node, 0), from->channel, to, &opts, &sender));
+	return sender;
+}
+
+static void pass(uint64_t span_ns)
+{
+	weft_simulation_run(test.simulation, weft_clock_now(test.clock) + span_ns, NULL, NULL);
+}
+
+/* a and b have key 1, and a has a sender to b. */
+static void begin(uint32_t payload_max, double faults, enum fate (*tap)(struct packet *))
+{
+	struct weft_net_driver *driver;
+	struct weft_sim_opts opts;
+
+	memset(&test, 0, sizeof test);
+	test.tap = tap;
+	weft_sim_opts_init(&opts, sizeof opts);
+	OK(weft_clock_virtual_open(0, &test.clock));
+	opts.clock = test.clock;
+	opts.seed = suite_seed();
+	opts.link.payload_max = payload_max;
+	opts.link.loss = opts.link.duplicate = opts.link.corrupt = opts.link.reorder = faults;
+	opts.link.reorder_ns = 50000;
+	OK(weft_simulation_open(&opts, &test.simulation));
+	driver = (struct weft_net_driver *)(uintptr_t)weft_sim_driver(weft_simulation_network(test.simulation));
+	sim_port_open = driver->port_open;
+	driver->port_open = tap_port_open;
+	end_open(&test.a, "a", "1", NULL);
+	end_open(&test.b, "b", "1", "sim:b2");
+	test.sender = sender_open(&test.a, "b", NULL);
+	OK(weft_sender_wait(test.sender, WEFT_NEVER));
+}
+
+static void finish(void)
+{
+	test.tap = NULL;
+	end_close(&test.a);
+	end_close(&test.b);
+	end_close(&test.c);
+	weft_simulation_close(&test.simulation);
+	weft_clock_virtual_close(&test.clock);
+}
+
+static bool has_all(void *user)
+{
+	(void)user;
+	return test.got == test.sent;
+}
+
+/* Sends messages, and expects each once and in order. */
+static void carry(size_t len_bytes, unsigned int count)
+{
+	static unsigned char data[300000];
+
+	memset(data, FILLER, len_bytes);
+	for (uint64_t end = test.sent + count; test.sent < end && !test.lost;) {
+		memcpy(data, &test.sent, sizeof test.sent);
+		if (weft_send(test.sender, data, len_bytes) == 0)
+			test.sent++;
+		else
+			pass(MS);
+	}
+	CU_ASSERT_TRUE(weft_simulation_run(test.simulation, weft_clock_now(test.clock) + 9000 * MS, has_all, NULL));
+	CU_ASSERT_EQUAL(test.wrong + test.lost, 0);
+}
+
+static struct weft__path_port *port_of(const struct end *end)
+{
+	return weft__port_of(weft__core_of(end->node)->contexts[0]->ports[0]);
+}
+
+static struct weft__path *path_of(const struct end *end)
+{
+	CU_ASSERT_FALSE_FATAL(weft_list_empty(&port_of(end)->paths));
+	return WEFT_CONTAINER_OF(port_of(end)->paths.next, struct weft__path, in_port);
+}
+
+/* ---- packets ---- */
+
+static enum fate expect_ciphertext(struct packet *packet)
+{
+	CU_ASSERT_PTR_NULL(memmem(packet->bytes, packet->len_bytes, "ZZZZZZZZ", 8));
+	CU_ASSERT_TRUE(packet->len_bytes <= packet->route->payload_max);
+	return PASS;
+}
+
+static void messages_of_all_sizes_cross_a_bad_network_unreadable(void)
+{
+	static const uint32_t payloads[] = {1472, 1200, 576};
+	static const size_t sizes[] = {16, 490, 1128, 1129, 20000, 300000};
+
+	for (size_t i = 0; i < SUITE_COUNT(payloads); i++) {
+		begin(payloads[i], 0.03, expect_ciphertext);
+		for (size_t j = 0; j < SUITE_COUNT(sizes); j++)
+			carry(sizes[j], sizes[j] > 2000 ? 3 : 60);
+		CU_ASSERT_TRUE(test.auth.method == WEFT_AUTH_KEY && test.auth.encrypted && !test.auth.member);
+		finish();
+	}
+}
+
+static void a_black_hole_is_found_and_small_messages_go_in_fragments(void)
+{
+	struct weft_sim_opts opts;
+
+	begin(1472, 0, expect_ciphertext);
+	weft_sim_opts_init(&opts, sizeof opts);
+	opts.link.hole_bytes = 700;
+	OK(weft_sim_set_link(weft_simulation_network(test.simulation), "a", "b", &opts.link));
+	carry(100000, 3);
+	carry(1128, 20);
+	finish();
+}
+
+static struct packet last_to_a, last_to_b;
+
+static enum fate record(struct packet *packet)
+{
+	if (packet->header.epoch)
+		*(is_to(packet, "a") ? &last_to_a : &last_to_b) = *packet;
+	return PASS;
+}
+
+static void expect_dropped(const struct packet *packet, const uint64_t *counter)
+{
+	uint64_t before = *counter;
+
+	inject(packet);
+	pass(MS);
+	CU_ASSERT_EQUAL(*counter, before + 1);
+}
+
+static void altered_replayed_truncated_reflected_and_plain_packets_are_dropped(void)
+{
+	const struct weft__path_stats *stats;
+	struct packet original, packet;
+
+	begin(1472, 0, record);
+	pass(100 * MS);
+	carry(64, 1);
+	original = last_to_b;
+	stats = &port_of(&test.b)->path_stats;
+	expect_dropped(&original, &stats->doubles);
+	for (uint32_t i = WEFT_NET_STEER_BYTES; i < original.len_bytes; i++) {
+		packet = original;
+		packet.bytes[i] ^= 1;
+		expect_dropped(&packet, &stats->bad_packets);
+		packet = original;
+		packet.len_bytes = i;
+		expect_dropped(&packet, &stats->bad_packets);
+	}
+	packet = original; /* b's own packet, addressed to b's path */
+	packet.len_bytes = last_to_a.len_bytes;
+	memcpy(packet.bytes, last_to_a.bytes, packet.len_bytes);
+	memcpy(packet.bytes + 8, original.bytes + 8, 8);
+	expect_dropped(&packet, &stats->bad_packets);
+	packet = original; /* a close frame with a valid checksum */
+	packet.header.epoch = 0;
+	packet.header.number += 1000;
+	packet.len_bytes = WEFT__PACKET_HEADER + WEFT__FRAME_HEADER;
+	weft__packet_header_write(&packet.header, packet.bytes);
+	weft__plain_write(packet.bytes + WEFT__PACKET_HEADER, WEFT__FRAME_CLOSE, 0);
+	weft__stateless_seal(packet.bytes, packet.len_bytes);
+	expect_dropped(&packet, &stats->bad_packets);
+	carry(64, 10);
+	finish();
+}
+
+static struct nonce {
+	uint64_t path, number, seal_count;
+} nonces[NONCES_MAX];
+static unsigned int nonce_count;
+
+static enum fate refuse_some(struct packet *packet)
+{
+	uint32_t seal_count;
+
+	if (!packet->header.epoch)
+		return PASS;
+	CU_ASSERT_TRUE_FATAL(nonce_count < NONCES_MAX);
+	memcpy(&seal_count, packet->bytes + WEFT__SEAL_COUNT_AT, sizeof seal_count);
+	nonces[nonce_count++] = (struct nonce){packet->header.path, packet->header.number, seal_count};
+	return nonce_count % 7 ? PASS : REFUSE;
+}
+
+static int compare_nonces(const void *one, const void *other)
+{
+	return memcmp(one, other, sizeof(struct nonce));
+}
+
+static void no_nonce_is_used_twice_when_the_driver_refuses_packets(void)
+{
+	unsigned int reused_numbers = 0;
+
+	for (uint32_t payload = 576; payload <= 1472; payload += 896) {
+		nonce_count = 0;
+		begin(payload, 0, refuse_some);
+		for (unsigned int i = 0; i < 50; i++)
+			carry(i % 2 ? 1128 : 16, 1);
+		carry(300000, 3);
+		finish();
+		qsort(nonces, nonce_count, sizeof *nonces, compare_nonces);
+		for (unsigned int i = 1; i < nonce_count; i++) {
+			CU_ASSERT_NOT_EQUAL(compare_nonces(&nonces[i - 1], &nonces[i]), 0);
+			reused_numbers += nonces[i - 1].path == nonces[i].path && nonces[i - 1].number == nonces[i].number;
+		}
+	}
+	CU_ASSERT_TRUE(reused_numbers > 100);
+}
+
+static void keys_are_updated_through_all_epochs_but_only_once_acknowledged(void)
+{
+	struct weft__keys *keys;
+
+	begin(1472, 0, NULL);
+	keys = path_of(&test.a)->keys;
+	for (unsigned int i = 1; i < 300; i++) {
+		carry(5000, 2);
+		pass(10 * MS);
+		keys->seal_count += WEFT__KEY_UPDATE_PACKETS;
+		pass(1100 * MS);
+		carry(64, 1);
+		CU_ASSERT_EQUAL_FATAL(path_of(&test.b)->keys->rx_epoch, i % 255 + 1);
+	}
+	OK(weft_sim_cut(weft_simulation_network(test.simulation), "a", "b", true));
+	for (unsigned int i = 0; i < 2; i++) {
+		keys->seal_count += WEFT__KEY_UPDATE_PACKETS;
+		pass(1100 * MS);
+	}
+	OK(weft_sim_cut(weft_simulation_network(test.simulation), "a", "b", false));
+	carry(64, 1);
+	finish();
+}
+
+/* ---- handshakes ---- */
+
+static uint32_t request_bytes;
+
+static enum fate expect_no_amplification(struct packet *packet)
+{
+	if (is_to(packet, "c")) {
+		CU_ASSERT_TRUE(packet->len_bytes <= request_bytes);
+		request_bytes = 0;
+	} else if (packet->header.form != WEFT__FORM_PATH) {
+		request_bytes = packet->len_bytes;
+	}
+	CU_ASSERT_TRUE(is_to(packet, "c") || !port_of(&test.b)->device->secure.half_open_count);
+	return PASS;
+}
+
+static void a_node_without_the_key_gets_no_state_and_no_longer_reply(void)
+{
+	begin(1472, 0, NULL);
+	test.tap = expect_no_amplification;
+	end_open(&test.c, "c", "2", NULL);
+	CU_ASSERT_EQUAL(weft_sender_wait(sender_open(&test.c, "b", NULL), WEFT_NEVER), -WEFT_EACCES);
+	CU_ASSERT_EQUAL(port_of(&test.b)->device->secure.half_open_count, 0);
+	CU_ASSERT_EQUAL(port_of(&test.b)->stats.paths, 1);
+	finish();
+}
+
+static enum fate stall_handshakes_of_a(struct packet *packet)
+{
+	return packet->header.form == WEFT__FORM_TLS && is_to(packet, "a") ? DROP : PASS;
+}
+
+static void a_burst_of_handshakes_is_bounded_and_keeps_nobody_out(void)
+{
+	const struct weft__device_secure *secure;
+
+	begin(1472, 0, NULL);
+	secure = &port_of(&test.b)->device->secure;
+	test.tap = stall_handshakes_of_a;
+	for (unsigned int i = 0; i < WEFT__HALF_OPEN_MAX; i++) {
+		char name[16];
+
+		(void)snprintf(name, sizeof name, "n%u", i);
+		sender_open(&test.a, name, "sim:b");
+		pass(MS / 10);
+	}
+	CU_ASSERT_EQUAL(secure->half_open_count, WEFT__HALF_OPEN_MAX / 2);
+	carry(20000, 10);
+	end_open(&test.c, "c", "1", NULL);
+	OK(weft_sender_wait(sender_open(&test.c, "b", NULL), WEFT_NEVER));
+	pass(12000 * MS);
+	CU_ASSERT_EQUAL(secure->half_open_count, 0);
+	finish();
+}
+
+static unsigned int renewals;
+
+/* In place of each packet to b, a reset for it goes to a. */
+static enum fate forge_resets(struct packet *packet)
+{
+	struct packet reset = last_to_a;
+
+	renewals += packet->header.form == WEFT__FORM_ACCEPT;
+	if (!packet->header.epoch || !is_to(packet, "b"))
+		return PASS;
+	reset.len_bytes = weft__reset_write(packet->bytes, packet->len_bytes, reset.bytes);
+	inject(&reset);
+	return DROP;
+}
+
+static enum fate drop_all(struct packet *packet)
+{
+	(void)packet;
+	return DROP;
+}
+
+static void a_forged_reset_is_ignored_and_a_restart_is_noticed(void)
+{
+	begin(1472, 0, record);
+	carry(64, 1);
+	pass(100 * MS);
+	test.tap = forge_resets;
+	weft__path_request_ack(path_of(&test.a));
+	pass(1000 * MS);
+	CU_ASSERT_TRUE(renewals > 0 && renewals <= 10);
+	test.tap = NULL;
+	carry(64, 1);
+	test.tap = drop_all;
+	end_close(&test.b);
+	test.tap = NULL;
+	end_open(&test.b, "b", "1", NULL);
+	pass(200 * MS);
+	(void)weft_send(test.sender, "?", 1);
+	pass(100 * MS);
+	CU_ASSERT_EQUAL(test.lost, 1);
+	finish();
+}
+
+static void carry_for(uint64_t span_ns)
+{
+	for (uint64_t end_ns = weft_clock_now(test.clock) + span_ns; weft_clock_now(test.clock) < end_ns; pass(50 * MS))
+		carry(3000, 2);
+}
+
+static void a_key_rotates_under_traffic_and_the_link_still_fails_over(void)
+{
+	struct weft_auth before;
+
+	begin(1472, 0.01, NULL);
+	weft_sender_close(&test.sender);
+	test.sender = sender_open(&test.a, "b", "sim:b+sim:b2");
+	carry(64, 1);
+	before = test.auth;
+	for (unsigned int step = 0; step < 4; step++) {
+		write_keys(step % 2 ? &test.a : &test.b, step < 2 ? "21" : "2");
+		carry_for(2000 * MS);
+	}
+	carry_for(7000 * MS);
+	OK(weft_sim_cut(weft_simulation_network(test.simulation), "a", "b", true));
+	OK(weft_sim_cut(weft_simulation_network(test.simulation), "b", "a", true));
+	carry(3000, 10);
+	CU_ASSERT_TRUE(test.auth.encrypted);
+	CU_ASSERT_STRING_NOT_EQUAL(test.auth.name, before.name);
+	finish();
+}
+
+static enum fate drop_handshakes(struct packet *packet)
+{
+	return packet->header.epoch ? PASS : DROP;
+}
+
+static void a_peer_whose_key_was_removed_is_cut_off_even_if_it_evades_the_handshake(void)
+{
+	for (unsigned int evades = 0; evades < 2; evades++) {
+		begin(1472, 0, NULL);
+		test.tap = evades ? drop_handshakes : NULL;
+		write_keys(&test.b, "2");
+		pass(evades ? 7500 * MS : 1500 * MS);
+		CU_ASSERT_EQUAL(test.lost, 1);
+		CU_ASSERT_EQUAL(port_of(&test.b)->stats.paths, 0);
+		finish();
+	}
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(messages_of_all_sizes_cross_a_bad_network_unreadable),
+		SUITE_CASE(a_black_hole_is_found_and_small_messages_go_in_fragments),
+		SUITE_CASE(altered_replayed_truncated_reflected_and_plain_packets_are_dropped),
+		SUITE_CASE(no_nonce_is_used_twice_when_the_driver_refuses_packets),
+		SUITE_CASE(keys_are_updated_through_all_epochs_but_only_once_acknowledged),
+		SUITE_CASE(a_node_without_the_key_gets_no_state_and_no_longer_reply),
+		SUITE_CASE(a_burst_of_handshakes_is_bounded_and_keeps_nobody_out),
+		SUITE_CASE(a_forged_reset_is_ignored_and_a_restart_is_noticed),
+		SUITE_CASE(a_key_rotates_under_traffic_and_the_link_still_fails_over),
+		SUITE_CASE(a_peer_whose_key_was_removed_is_cut_off_even_if_it_evades_the_handshake),
+	};
+
+	return suite_main("encryption", cases, SUITE_COUNT(cases), argc, argv);
+}
