@@ -67,7 +67,8 @@ static unsigned int tap_tx(struct weft_net_port *port, const struct weft_net_tx 
 		enum fate fate;
 
 		for (unsigned int j = 0; j < packets[i].piece_count; j++) {
-			memcpy(packet.bytes + packet.len_bytes, packets[i].pieces[j].data, packets[i].pieces[j].len_bytes);
+			memcpy(packet.bytes + packet.len_bytes, packets[i].pieces[j].data,
+			       packets[i].pieces[j].len_bytes);
 			packet.len_bytes += packets[i].pieces[j].len_bytes;
 		}
 		CU_ASSERT_TRUE(weft__any_header_read(packet.bytes, packet.len_bytes, &packet.header));
@@ -360,7 +361,8 @@ static void no_nonce_is_used_twice_when_the_driver_refuses_packets(void)
 		qsort(nonces, nonce_count, sizeof *nonces, compare_nonces);
 		for (unsigned int i = 1; i < nonce_count; i++) {
 			CU_ASSERT_NOT_EQUAL(compare_nonces(&nonces[i - 1], &nonces[i]), 0);
-			reused_numbers += nonces[i - 1].path == nonces[i].path && nonces[i - 1].number == nonces[i].number;
+			reused_numbers += nonces[i - 1].path == nonces[i].path &&
+					  nonces[i - 1].number == nonces[i].number;
 		}
 	}
 	CU_ASSERT_TRUE(reused_numbers > 100);
