@@ -52,6 +52,7 @@ static bool send_fragments(struct weft__path *path, const struct weft_net_tx *pa
 	for (uint32_t at = 0; at < total; at += room, count++) {
 		struct fragment_header part = {htole16((uint16_t)at), htole16((uint16_t)total), 0};
 
+		WEFT_ASSERT(count < FRAGMENTS_MAX);
 		weft__packet_header_write(&header, headers[count]);
 		memcpy(headers[count] + WEFT__PACKET_HEADER, &part, sizeof part);
 		fragments[count] = (struct weft_net_tx){
