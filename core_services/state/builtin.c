@@ -58,17 +58,17 @@ static int expire_lease(struct state_command *command, const Pb__Command *messag
 
 static int open_session(struct state_command *command, const Pb__Command *message)
 {
-	return weft__session_open(command, message->open);
+	return weft__session_apply_open(command, message->open);
 }
 
 static int attach_session(struct state_command *command, const Pb__Command *message)
 {
-	return weft__session_attach(command, message->attach);
+	return weft__session_apply_attach(command, message->attach);
 }
 
 static int close_session(struct state_command *command, const Pb__Command *message)
 {
-	return weft__session_close(command, message->close);
+	return weft__session_apply_close(command, message->close);
 }
 
 static const struct command_handler handlers[] = {

@@ -103,7 +103,7 @@ static struct signature *sign(struct store *store, uint64_t id, const Pb__Sessio
 	return weft__signature_make(store, &author);
 }
 
-int weft__session_open(struct state_command *command, const Pb__SessionOpen *message)
+int weft__session_apply_open(struct state_command *command, const Pb__SessionOpen *message)
 {
 	struct state *state = command->state;
 	struct kept_session *kept = weft__table_find(&state->nonces, message->nonce);
@@ -128,7 +128,7 @@ int weft__session_open(struct state_command *command, const Pb__SessionOpen *mes
 	return 0;
 }
 
-int weft__session_attach(struct state_command *command, const Pb__SessionAttach *message)
+int weft__session_apply_attach(struct state_command *command, const Pb__SessionAttach *message)
 {
 	struct kept_session *kept = weft__table_find(&command->state->sessions, message->session);
 
@@ -143,7 +143,7 @@ static void free_session(struct kept_session *kept)
 	free(kept);
 }
 
-int weft__session_close(struct state_command *command, const Pb__SessionClose *message)
+int weft__session_apply_close(struct state_command *command, const Pb__SessionClose *message)
 {
 	struct state *state = command->state;
 	struct kept_session *kept = weft__table_find(&state->sessions, message->session);

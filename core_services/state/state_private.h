@@ -49,9 +49,9 @@ int weft__command_commit(struct state_command *command);
 
 /* Adds a reference to signature. NULL: -WEFT_ENOMEM. */
 struct kept_session *weft__session_add(struct state *state, const struct session *session, struct signature *signature);
-int weft__session_open(struct state_command *command, const Pb__SessionOpen *message);
-int weft__session_attach(struct state_command *command, const Pb__SessionAttach *message);
-int weft__session_close(struct state_command *command, const Pb__SessionClose *message);
+int weft__session_apply_open(struct state_command *command, const Pb__SessionOpen *message);
+int weft__session_apply_attach(struct state_command *command, const Pb__SessionAttach *message);
+int weft__session_apply_close(struct state_command *command, const Pb__SessionClose *message);
 /* Refuses a command whose session is not there. */
 int weft__session_missing(struct state_command *command, uint64_t id);
 /* Makes the names of one from outside safe to show. */
