@@ -66,6 +66,7 @@ def test_configuration_is_read_and_written_by_the_rules(host):
     assert "rules hide it" in local.stderr
     host.run(*NOBODY, "raft", "status")
     denied(host, "write config:*", "raft", "snapshot")
+    denied(host, "write config:*", "config", "compact", 1)
 
 
 def test_the_memory_that_a_user_maps_has_no_hidden_value(host):

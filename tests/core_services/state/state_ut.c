@@ -3,7 +3,9 @@
  * Sessions, leases, limits and the audit trail, under commands that come twice, late and out of order.
  */
 #include "commands.h"
+#include "state/filtered.h"
 #include "suite.h"
+#include "view/view.h"
 
 #include <CUnit/CUnit.h>
 #include <stdlib.h>
@@ -237,6 +239,71 @@ static void the_pulse_goes_on_while_keys_are_written_committed_undone_and_releas
 	subject_close(&s);
 }
 
+static bool is_in_n(struct key key, void *user)
+{
+	(void)user;
+	return key_has_prefix(key, key_of(""));
+}
+
+static void change_at_random(struct subject *s, struct weft_random *random)
+{
+	char path[] = {(char)('a' + weft_random_below(random, 8)), 0};
+	Pb__Operation *put = OPERATION(PUT, .path = path, .value = filled(2 + weft_random_below(random, 30000), *path));
+	Pb__Command *command = CHANGE(weft_random_below(random, 3) ? put : DELETE(path), PUT("z", "1"));
+
+	command->transaction->ns = (char *[]){"m", "n", "nn"}[weft_random_below(random, 3)];
+	CU_ASSERT(!submit(s, command));
+}
+
+static void check_filtered_view(const struct subject *s, struct view *view)
+{
+	const struct version *expected;
+	struct view_read read;
+	struct view_item item;
+
+	weft__view_begin(view, &read);
+	CU_ASSERT(read.revision == weft__state_revision(s->state));
+	for (char path[] = "a"; *path <= 'z'; ++*path) {
+		bool found = weft__view_find(&read, key_of(path), &item);
+
+		expected = get(s, path);
+		CU_ASSERT(found == (expected != NULL));
+		if (found && expected)
+			CU_ASSERT(version_has_value(expected, item.value, item.len_bytes) &&
+				  item.revision == expected->revision && item.created == expected->created);
+	}
+	CU_ASSERT(!weft__view_find(&read, (struct key){"cm/z", 4}, &item));
+	CU_ASSERT(!weft__view_find(&read, (struct key){"cnn/z", 5}, &item));
+	CU_ASSERT(!weft__view_end(&read));
+}
+
+static void a_filtered_copy_follows_its_namespaces_until_it_misses_a_change(void)
+{
+	struct subject s = subject_open(false);
+	struct filtered *filtered = NULL;
+	struct weft_random random;
+	struct view *view = NULL;
+
+	weft_random_seed(&random, suite_seed());
+	for (int i = 0; i < 50; i++)
+		change_at_random(&s, &random);
+	CU_ASSERT_FATAL(!weft__filtered_open(weft__state_store(s.state), is_in_n, NULL, &filtered));
+	CU_ASSERT_FATAL(!weft__view_open(weft__filtered_view_fd(filtered), &view));
+	for (int round = 0; round < 1000; round++) {
+		check_filtered_view(&s, view);
+		for (uint64_t count = weft_random_below(&random, 8); count; count--)
+			change_at_random(&s, &random);
+		CU_ASSERT(!weft__filtered_update(filtered));
+	}
+	CU_ASSERT(weft__store_compacted(weft__filtered_store(filtered)) > 50);
+	change_at_random(&s, &random);
+	CU_ASSERT(!submit(&s, COMMAND(COMPACT, .compact = weft__state_revision(s.state))));
+	CU_ASSERT(weft__filtered_update(filtered) == -WEFT_ECOMPACTED);
+	weft__view_close(&view);
+	weft__filtered_close(&filtered);
+	subject_close(&s);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -252,6 +319,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(values_transactions_and_leases_are_as_big_as_their_limits),
 		SUITE_CASE(who_hoards_results_is_refused_and_others_are_not),
 		SUITE_CASE(the_pulse_goes_on_while_keys_are_written_committed_undone_and_released),
+		SUITE_CASE(a_filtered_copy_follows_its_namespaces_until_it_misses_a_change),
 	};
 
 	return suite_main("state", cases, SUITE_COUNT(cases), argc, argv);
