@@ -139,7 +139,10 @@ static int start_worker(struct cores *cores, const struct setup *setup, unsigned
 	opts.share = share->address;
 	opts.listen = "none";
 	opts.memory_max_bytes = setup->settings->of[SETTING_MEMORY].number;
-	opts.security = setup->settings->of[SETTING_SECURITY].text ? "none" : "";
+	/* It only forwards packets, which their senders encrypt. */
+	opts.security = *setup->security ? "none" : "";
+	opts.key_file = opts.tls_dir = "";
+	opts.members_only = false;
 	opts.cores = cpu;
 	opts.idle = place->idle;
 	if (setenv("WEFT_MEMBER", share->name, 1) < 0)

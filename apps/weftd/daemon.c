@@ -185,8 +185,10 @@ static void introduce(const struct daemon *daemon, const struct cores *cores)
 	const char *address = weft_member_address(daemon->member);
 	char cpus[64];
 
-	weft_log(WEFT_LOG_INFO, "weftd", "member %s cluster %s address %s control_cpus %s", opts->node->name,
-		 opts->cluster, *address ? address : "none", weft_cpuset_format(&cores->control, cpus, sizeof cpus));
+	weft_log(WEFT_LOG_INFO, "weftd", "member %s cluster %s address %s control_cpus %s security %s",
+		 opts->node->name, opts->cluster, *address ? address : "none",
+		 weft_cpuset_format(&cores->control, cpus, sizeof cpus),
+		 *daemon->setup->security ? daemon->setup->security : "none");
 	if (cores->overlay)
 		weft_log(WEFT_LOG_INFO, "weftd", "overlay cpu %u", cores->overlay->cpu);
 	else if (daemon->overlay)

@@ -60,11 +60,11 @@ static int check_address(struct setup *setup, const char *text, struct own_addre
 		    strtoul(strrchr(text, ':') + 1, NULL, 10))
 			return weft_set_error(WEFT_EINVAL, "%s is shared already: choose another port, or leave it out",
 					      text);
-	if (setup->settings->of[SETTING_SECURITY].text || own->is_name || is_loopback)
+	if (*setup->node.security || own->is_name || is_loopback)
 		return 0;
 	return weft_set_error(WEFT_EACCES,
-			      "%s reaches beyond this machine, where nothing is encrypted or authenticated yet: if all "
-			      "who are on the network are trusted, set security to none",
+			      "%s reaches beyond this machine: set key_file (see `weft pki key`) or tls_dir, or on a "
+			      "trusted network set security to none",
 			      text);
 }
 
@@ -239,6 +239,61 @@ static int check_directory(const struct settings *settings, enum setting_id id)
 	return rc < 0 ? settings_blame(settings, id, rc) : 0;
 }
 
+static int take_security_word(struct setup *setup, const char *text)
+{
+	bool is_mode = strcmp(text, "none") == 0 || strcmp(text, "key") == 0 || strcmp(text, "tls") == 0;
+	bool is_modifier = strcmp(text, "allow-plaintext") == 0 || strcmp(text, "allow-unencrypted-verbs") == 0;
+	size_t len = strlen(setup->security);
+
+	if (len ? !is_modifier || strcmp(setup->security, "none") == 0 || strstr(setup->security, text) : !is_mode)
+		return weft_set_error(WEFT_EINVAL,
+				      "\"%.40s\" is not one of none|key|tls, or after the last two allow-plaintext or "
+				      "allow-unencrypted-verbs",
+				      text);
+	snprintf(setup->security + len, sizeof setup->security - len, "%s%s", len ? "," : "", text);
+	return 0;
+}
+
+/* Credentials that the mode would ignore are an error too: traffic must not be unprotected by accident. */
+static int check_mode_has(const struct setup *setup, const char *mode, enum setting_id id)
+{
+	bool is_needed = strncmp(setup->security, mode, strlen(mode)) == 0;
+
+	if (is_needed == (setup->settings->of[id].text != NULL))
+		return check_directory(setup->settings, id);
+	if (is_needed)
+		weft_set_error(WEFT_EINVAL, "%s needs %s", mode, setting_table[id].key);
+	else
+		weft_set_error(WEFT_EINVAL, "it needs security %s, not %s: leave one out", mode, setup->security);
+	return settings_blame(setup->settings, is_needed ? SETTING_SECURITY : id, -WEFT_EINVAL);
+}
+
+/* The files are not read here: the settings may be for another machine. */
+static int fill_security(struct setup *setup)
+{
+	const struct setting *of = setup->settings->of;
+	const char *key_file = of[SETTING_KEY_FILE].text, *tls_dir = of[SETTING_TLS_DIR].text;
+
+	if (take_list(setup, SETTING_SECURITY, take_security_word) < 0)
+		return -WEFT_EINVAL;
+	if (!*setup->security) /* take_list skips a lone "none" */
+		strcpy(setup->security, of[SETTING_SECURITY].text ? "none" : key_file ? "key" : tls_dir ? "tls" : "");
+	setup->node.security = setup->security;
+	setup->node.key_file = or_empty(key_file);
+	setup->node.tls_dir = or_empty(tls_dir);
+	setup->node.members_only = key_file || tls_dir;
+	return check_mode_has(setup, "key", SETTING_KEY_FILE) ?: check_mode_has(setup, "tls", SETTING_TLS_DIR);
+}
+
+int setup_check_credentials(const struct setup *setup)
+{
+	int rc = weft_security_check(&setup->node);
+
+	return rc < 0 ? settings_blame(setup->settings, *setup->security == 'k' ? SETTING_KEY_FILE : SETTING_TLS_DIR,
+				       rc)
+		      : 0;
+}
+
 static int fill_node(struct setup *setup)
 {
 	const struct setting *of = setup->settings->of;
@@ -251,11 +306,10 @@ static int fill_node(struct setup *setup)
 	node->initial_memory_bytes = 1 << 20; /* most members never need more */
 	node->runtime_dir = or_empty(of[SETTING_RUNTIME_DIR].text);
 	node->listen = or_empty(of[SETTING_LISTEN].text);
-	node->security = or_empty(of[SETTING_SECURITY].text);
 	node->peers = node->share = "none";
 	node->allowed_uids = setup->uids;
-	if (take_list(setup, SETTING_SHARE, take_share) < 0 || take_list(setup, SETTING_DEVICES, take_device) < 0 ||
-	    take_list(setup, SETTING_LISTEN, take_listen) < 0 ||
+	if (fill_security(setup) < 0 || take_list(setup, SETTING_SHARE, take_share) < 0 ||
+	    take_list(setup, SETTING_DEVICES, take_device) < 0 || take_list(setup, SETTING_LISTEN, take_listen) < 0 ||
 	    take_list(setup, SETTING_LISTEN, check_names_host) < 0 ||
 	    take_list(setup, SETTING_ADVERTISE, take_advertised) < 0 ||
 	    check_cores(setup->settings, SETTING_CONTROL_CORES) < 0 ||
@@ -274,7 +328,8 @@ static int fill_node(struct setup *setup)
 		if (check_names_host(setup, setup->shares[0].address) < 0)
 			return settings_blame(setup->settings, SETTING_SHARE, -WEFT_EINVAL);
 		node->listen = "member:";
-		node->security = "none"; /* it gets no farther than the shared network, which is checked */
+		if (!*node->security)
+			node->security = "none"; /* it gets no farther than the shared network, which is checked */
 	}
 	return 0;
 }

@@ -37,6 +37,7 @@ struct setup {
 	unsigned int share_count, device_count;
 	const struct weft_net_driver *listened[LISTENED_MAX];
 	unsigned int listened_count;
+	char security[64]; /* the mode and its modifiers; "": none was chosen */
 	char advertise[2 * ITEM_BYTES];
 	uint32_t uids[UIDS_MAX];
 	bool has_overlay;
@@ -44,6 +45,8 @@ struct setup {
 };
 
 int setup_init(struct setup *setup, const struct origins *origins);
+/* Reads the key file or the certificates. */
+int setup_check_credentials(const struct setup *setup);
 void setup_fini(struct setup *setup);
 
 #endif

@@ -5,8 +5,10 @@ data_dir: /var/lib/weft
 
 # A worker moves the packets of this network, for the machine's processes and for the member itself.
 share: udp:10.0.0.1:7000
-# Nothing is encrypted or authenticated yet: this says that all who are on the network are trusted.
-security: none
+# The same file on every machine, made by `weft pki key`, and readable only by weftd's user.
+key_file: /etc/weft/cluster.key
+# Or a certificate for each, made by `weft pki issue NAME --member`. On a trusted network, `security: none` does without both.
+# tls_dir: /etc/weft/tls
 
 # The first three begin the cluster when all of them have met. Leave it out on machines that come later.
 founders: 3

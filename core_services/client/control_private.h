@@ -66,6 +66,7 @@ struct member_connection {
 	unsigned int door_index, chunks_out;
 	uint64_t opened_ns;
 	int broken; /* why, or 0 */
+	bool wants_credentials;
 	char member[WEFT_NAME_MAX + 1];
 };
 

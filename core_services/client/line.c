@@ -17,9 +17,10 @@ static void stir(struct member_connection *line, int broken)
 
 static void on_door(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
-	(void)watch;
+	struct member_connection *line = user;
+
 	(void)events;
-	stir(user, -WEFT_EPIPE);
+	stir(line, weft__network_receive(line->control, watch->fd) ? 0 : -WEFT_EPIPE);
 }
 
 static void on_sender(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)

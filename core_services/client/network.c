@@ -14,7 +14,8 @@ static void set_timer(struct weft_control *control, uint64_t wait_ns)
 {
 	struct network *network = &control->network;
 
-	if (network->is_wanted && *network->member && !network->is_joined)
+	if (network->is_wanted && *network->member && !network->is_joined &&
+	    (network->has_credentials || !network->offer.needs_credentials))
 		weft_timer_set(control->worker, &network->timer,
 			       wait_ns ? weft_worker_now(control->worker) + wait_ns : 0);
 }
@@ -108,6 +109,7 @@ void weft__network_offered(struct weft_control *control, const char *member, con
 	warn_if_renamed(control, member, offer->name);
 	snprintf(network->member, sizeof network->member, "%s", member);
 	network->offer = *offer;
+	weft_timer_cancel(control->worker, &network->timer); /* this member may need credentials first */
 	set_timer(control, 0);
 	/* The member may have been restarted with another address. */
 	if (network->is_joined && is_advertised(network) && strcmp(network->addresses, offer->advertise) != 0) {
@@ -120,8 +122,49 @@ void weft__network_want(struct weft_control *control)
 {
 	if (control->network.is_wanted)
 		return;
-	control->network.is_wanted = true;
+	control->network.is_wanted = control->stirred = true;
 	set_timer(control, 0);
+}
+
+void weft__network_send(struct weft_control *control)
+{
+	if (!control->network.is_wanted || !control->network.offer.needs_credentials ||
+	    control->line->wants_credentials)
+		return;
+	control->line->wants_credentials = true;
+	weft__frames_put(&control->outbox, (struct frame){.kind = FRAME_CREDENTIALS}, "");
+}
+
+static void import_credentials(struct weft_control *control, const void *credentials, size_t len_bytes)
+{
+	struct network *network = &control->network;
+	int rc = weft_node_import_credentials(control->node, credentials, len_bytes);
+
+	if (rc < 0 && network->is_joined && (rc != -WEFT_EEXIST || !network->has_credentials))
+		weft_log(WEFT_LOG_WARN, "registry",
+			 "node %s cannot use the credentials of member %s cause %s action restart this process",
+			 weft_node_name(control->node), network->member, weft_last_error());
+	if (rc == 0 || rc == -WEFT_EEXIST) {
+		network->has_credentials = true;
+		set_timer(control, 0);
+	} else if (!network->is_joined) {
+		note_failure(control, rc);
+		network->is_settled = true;
+		weft__registrations_network_changed(control);
+	}
+}
+
+bool weft__network_receive(struct weft_control *control, int fd)
+{
+	uint8_t *credentials = control->line->wants_credentials ? malloc(DOOR_CREDENTIALS_MAX_BYTES) : NULL;
+	ssize_t len = credentials ? recv(fd, credentials, DOOR_CREDENTIALS_MAX_BYTES, MSG_DONTWAIT) : 0;
+
+	if (len > 0) {
+		import_credentials(control, credentials, (size_t)len);
+		explicit_bzero(credentials, (size_t)len);
+	}
+	free(credentials);
+	return len > 0;
 }
 
 const char *weft_control_shared_network(const struct weft_control *control)
@@ -131,4 +174,9 @@ const char *weft_control_shared_network(const struct weft_control *control)
 	if (!*control->network.offer.name)
 		return NULL;
 	return chosen && *chosen ? chosen : control->network.offer.name;
+}
+
+bool weft_control_shared_network_is_secure(const struct weft_control *control)
+{
+	return control->network.offer.needs_credentials;
 }

@@ -13,6 +13,7 @@
 struct network_offer {
 	char name[WEFT_NAME_MAX + 1];           /* "": it shares none */
 	char advertise[DOOR_ADVERTISE_MAX + 1]; /* "": other hosts use the network's own address */
+	bool needs_credentials;
 };
 
 struct network {
@@ -22,6 +23,7 @@ struct network {
 	bool is_wanted;
 	bool is_settled; /* the first attempt to join is over */
 	bool is_joined;
+	bool has_credentials;           /* the member's, or settings of its own */
 	char joined[WEFT_NAME_MAX + 1]; /* if joined: the network's name, */
 	char addresses[256];            /* and where other hosts reach the node */
 	char why_not[256];              /* else */
@@ -32,5 +34,9 @@ void weft__network_close(struct weft_control *control);
 /* The connection has a new member. Copies. */
 void weft__network_offered(struct weft_control *control, const char *member, const struct network_offer *offer);
 void weft__network_want(struct weft_control *control);
+/* Asks the connected member for credentials, if they are needed. */
+void weft__network_send(struct weft_control *control);
+/* Reads them from the member's socket. False: the member has hung up. */
+bool weft__network_receive(struct weft_control *control, int fd);
 
 #endif

@@ -66,7 +66,8 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 	if (!welcome || welcome->code > UINT16_MAX || !copy(out->member, sizeof out->member, welcome->member) ||
 	    !copy(out->channel, sizeof out->channel, welcome->channel) ||
 	    !copy(out->zone, sizeof out->zone, welcome->zone) ||
-	    !copy(out->network.name, sizeof out->network.name, welcome->network) ||
+	    !copy(out->network.name, sizeof out->network.name,
+		  *welcome->secure_network ? welcome->secure_network : welcome->network) ||
 	    !copy(out->network.advertise, sizeof out->network.advertise, welcome->advertise))
 		return note(control, -WEFT_EPROTO, "what listens for cluster \"%s\" is no member",
 			    control->doors.cluster);
@@ -94,6 +95,7 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 	if (control->line && (!welcome->current || is_shunned(control, out->door_index)))
 		return false;
 	out->group = welcome->group;
+	out->network.needs_credentials = *welcome->secure_network;
 	out->is_filtered = welcome->is_filtered;
 	out->rank = welcome->current ? RANK_CURRENT : RANK_STALE;
 	if (*control->wanted || (welcome->current && welcome->leads))

@@ -194,6 +194,7 @@ static unsigned int turn(void *user)
 	}
 	weft__watches_send(control);
 	if (control->connected) {
+		weft__network_send(control);
 		weft__client_session_claim(control);
 		weft__calls_send(control);
 		weft__line_flush(control->line);

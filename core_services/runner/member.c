@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #define SCRATCH_BYTES (1u << 20)
 #define ADDRESSES_MAX 4
@@ -44,7 +45,11 @@ static int open_node(struct replica *replica)
 		return rc;
 	replica->worker = weft_node_worker(replica->node, 0);
 	rc = find_address(replica);
-	return rc < 0 ? rc : weft__peers_open(&replica->peers, replica->node, &calls);
+	if (rc == 0)
+		rc = weft__peers_open(&replica->peers, replica->node, &calls);
+	replica->peers.members_only = replica->node_opts.members_only;
+	replica->peers.own_uid = geteuid();
+	return rc;
 }
 
 int weft_member_open(const struct weft_member_opts *opts, struct weft_member **out)

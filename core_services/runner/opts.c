@@ -125,6 +125,22 @@ static int check(const struct weft_member_opts *opts)
 	return check_times(opts) ?: weft__policy_check(&opts->policy);
 }
 
+static bool is_set(const char *option, const char *variable)
+{
+	const char *text = option ?: secure_getenv(variable);
+
+	return text && *text;
+}
+
+static bool has_credentials(const struct weft_node_opts *node)
+{
+	const char *mode = node->security ?: secure_getenv("WEFT_SECURITY");
+
+	if (mode && *mode)
+		return strcmp(mode, "none") != 0;
+	return node->key || is_set(node->key_file, "WEFT_KEY_FILE") || is_set(node->tls_dir, "WEFT_TLS_DIR");
+}
+
 /* Completes and checks both structs; opts->node then points to node. */
 static int take(const struct weft_member_opts *given, struct weft_member_opts *opts, struct weft_node_opts *node)
 {
@@ -133,6 +149,7 @@ static int take(const struct weft_member_opts *given, struct weft_member_opts *o
 	if (rc == 0)
 		rc = WEFT_OPTS_TAKE(weft_node_opts, node, opts->node);
 	opts->node = node;
+	node->members_only |= rc == 0 && (opts->authorize || has_credentials(node));
 	return rc < 0 ? rc : check(opts);
 }
 

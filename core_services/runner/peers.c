@@ -294,12 +294,31 @@ void weft__peers_reply(struct peers *peers, const void *data, size_t len_bytes)
 	peers->rx = NULL;
 }
 
+/* On a network, the handshake has decided. */
+static bool is_from_member(struct peers *peers, const struct weft_rx *rx)
+{
+	uint32_t uid;
+
+	if (!peers->members_only)
+		return true;
+	if (weft_rx_uid(rx, &uid) < 0)
+		return false;
+	if (uid == UINT32_MAX || uid == 0 || uid == peers->own_uid)
+		return true;
+	if (weft_worker_now(peers->worker) >= peers->next_warning_ns) {
+		peers->next_warning_ns = weft_worker_now(peers->worker) + TRIED_NS;
+		weft_log(WEFT_LOG_WARN, "access", "denied user %u: joining as member %s", uid, rx->peer);
+	}
+	return false;
+}
+
 static void on_message(struct weft_rx *rx, void *user)
 {
 	struct peers *peers = user;
 
 	peers->rx = rx;
-	deliver(peers, rx);
+	if (is_from_member(peers, rx))
+		deliver(peers, rx);
 	weft__peers_reply(peers, "", 0);
 }
 

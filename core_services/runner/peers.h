@@ -66,6 +66,9 @@ struct peers {
 	struct weft_worker *worker;
 	struct weft_channel *channels[PEER_LANES];
 	struct peers_calls calls;
+	bool members_only; /* on this host, only root and own_uid can be members */
+	uint32_t own_uid;
+	uint64_t next_warning_ns;
 	struct weft_list all;
 	unsigned int count;
 	struct weft_rx *rx; /* the message that is being received, unless it is a reply */

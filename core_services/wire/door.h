@@ -2,7 +2,7 @@
 /*
  * Where processes find the members of their machine: each member listens at the first free of some Unix sockets that are named
  * after the cluster, or, if all are taken, at one named after itself. It says a Welcome there. From then on the connection's end tells either side that the other has ended; a process
- * that only goes to another member sends one byte first.
+ * that only goes to another member sends one byte first. All that a member sends after the Welcome is credentials.
  */
 #ifndef WEFT_WIRE_DOOR_H
 #define WEFT_WIRE_DOOR_H
@@ -14,8 +14,9 @@
 #define DOOR_VERSION 1u /* of all that a process and a member say to each other */
 #define DOOR_SLOTS 32u
 #define DOOR_WELCOME_MAX_BYTES 512u
-#define DOOR_ADVERTISE_MAX 200u  /* so that a Welcome fits */
-#define SHARED_ADDRESS "member:" /* how an address on a shared network begins */
+#define DOOR_CREDENTIALS_MAX_BYTES (192u << 10) /* fits a socket's default buffer */
+#define DOOR_ADVERTISE_MAX 200u                 /* so that a Welcome fits */
+#define SHARED_ADDRESS "member:"                /* how an address on a shared network begins */
 
 struct doors {
 	char cluster[33];

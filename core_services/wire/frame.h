@@ -26,6 +26,7 @@ enum frame_kind {
 	FRAME_CLAIM = 16, /* Claim, one at a time */
 	FRAME_WATCH,   /* a prefix; number: the first revision. The stream of changes goes back there if it is beyond */
 	FRAME_UNWATCH, /* a prefix: once for each FRAME_WATCH that succeeded */
+	FRAME_CREDENTIALS, /* nothing, once: the member sends them over the Unix socket, now and when they change */
 
 	/* From the member. */
 	FRAME_ANSWER = 32,

@@ -108,10 +108,10 @@ static void become_member(const struct up *up, const struct up_member *member)
 	const char *name = member->name;
 	char seeds[8 + VOTERS_MAX * (WEFT_NAME_MAX + 1)] = "static", founders[12], voters[12], data_dir[PATH_MAX] = "";
 	/* clang-format off */
-	const char *argv[16 + UP_OPTIONS_MAX] = {
+	const char *argv[17 + UP_OPTIONS_MAX] = {
 		"weftd", "--cluster", up->cluster, "--name", name, "--founders", founders, "--voters", voters,
 		"--discovery", seeds, "--data-dir", data_dir,
-		"--listen=", "--share=", /* whatever the environment says */
+		"--listen=", "--share=", "--tls-dir=", /* whatever the environment says */
 	};
 	/* clang-format on */
 	const char **end = argv;

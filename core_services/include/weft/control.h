@@ -92,6 +92,8 @@ WEFT_API const char *weft_control_member(const struct weft_control *control);
 /* The name of the network that registrations and routes use: $WEFT_MEMBER, else the first that its member shares. NULL if that
  * shares none, or there has been no member yet. Borrowed until the worker's next turn. Thread: owner. */
 WEFT_API const char *weft_control_shared_network(const struct weft_control *control);
+/* Whether that network's traffic is encrypted, so that a node needs credentials for it. Thread: owner. */
+WEFT_API bool weft_control_shared_network_is_secure(const struct weft_control *control);
 
 typedef void weft_control_done_fn(int status, void *user);
 

@@ -46,7 +46,7 @@ struct weft_member_opts {
 	size_t size;
 	const char *cluster; /* [A-Za-z0-9._-], at most 32; default $WEFT_CLUSTER, else "weft" */
 	/* Its node: name (required, the only one in the cluster), listen, security, idle, allowed_uids and so on. worker_count
-	 * is ignored */
+	 * is ignored, and members_only is set if it has credentials or `authorize` */
 	const struct weft_node_opts *node;
 	const char *advertise; /* "NET:ADDRESS+...": where others reach it; default: where it listens */
 	const char *zone;      /* rack or room, for picks by locality; at most 32 bytes; default none */

@@ -66,7 +66,7 @@ static void offer_network(const struct front *front, Pb__Welcome *welcome, char 
 
 	if (!name || strlen(name) > WEFT_NAME_MAX)
 		return;
-	welcome->network = (char *)name;
+	*(front->has_credentials ? &welcome->secure_network : &welcome->network) = (char *)name;
 	if (!advertise && weft_node_address(front->node, 0, own, DOOR_ADVERTISE_MAX + 1) == 0)
 		advertise = own;
 	/* The member's address is that of the shared network only if it listens nowhere else. */

@@ -85,6 +85,7 @@ static void tick(struct weft_timer *timer, void *user)
 	vouch(front);
 	weft__front_door_resume(front);
 	weft__front_restore_socket(front, now_ns);
+	weft__credentials_check(front);
 	weft__feeds_reassure(front);
 	weft__front_sweep(front, now_ns);
 	weft_timer_set(front->worker, timer, now_ns - now_ns % TICK_NS + TICK_NS); /* aligned, to share a wake-up */
@@ -112,6 +113,8 @@ static void start(struct front *front)
 	front->poller = (struct weft_poller){.poll = turn, .arm = arm, .user = front};
 	weft_worker_add_poller(front->worker, &front->poller);
 	weft__probes_open(&front->probes, front->replica, front->node);
+	front->probes.needs_peer_id = front->opts->node->members_only;
+	weft__credentials_open(front);
 	weft__front_changed(front);
 }
 

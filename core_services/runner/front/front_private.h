@@ -57,6 +57,8 @@ struct guest {
 	bool ended; /* for good: its session ends with it */
 	struct ucred who;
 	struct user_view *view; /* NULL: it may read everything */
+	bool wants_credentials;
+	uint64_t credentials_hash; /* of those that it was last sent */
 	struct weft_fd_watch door;
 	struct weft_channel *channel;
 	struct weft_call *kept[CHUNKS_OUT_MAX]; /* requests, for the replies that they allow */
@@ -101,6 +103,7 @@ struct front {
 	struct sockaddr_un address;
 	uint64_t socket_inode, file_check_ns; /* with a runtime directory */
 	uint64_t complained_ns;
+	bool has_credentials;
 
 	struct weft_list guests, stirred, user_views;
 	uint64_t valid_until_ns; /* of all views */
@@ -170,6 +173,12 @@ int weft__user_view_get(struct front *front, uint32_t uid, struct user_view **ou
 void weft__user_view_put(struct user_view **view);
 void weft__user_views_update(struct front *front);
 void weft__user_views_vouch(struct front *front);
+
+/* credentials.c */
+void weft__credentials_open(struct front *front);
+int weft__guest_want_credentials(struct guest *guest);
+/* Passes on credentials that have rotated. */
+void weft__credentials_check(struct front *front);
 
 /* door.c */
 int weft__front_door_open(struct front *front);

@@ -226,7 +226,7 @@ static int connect_to(struct probe *probe, const struct weft_instance *instance)
 	rc = probe->over ? 0 : take_channel(probe, instance->probe);
 	if (rc < 0)
 		return rc;
-	if (is_named_like_a_member(probe, instance->peer))
+	if (probe->probes->needs_peer_id || is_named_like_a_member(probe, instance->peer))
 		opts.peer_id = WEFT_ANY_PEER_ID; /* keeps it off the link to that member */
 	return weft_sender_open(probe->probes->worker, probe->over->channel, instance->peer, &opts, &probe->sender);
 }

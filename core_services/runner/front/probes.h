@@ -23,7 +23,8 @@ struct probes {
 	struct weft_list all, channels;
 	struct prefixes by_key; /* of their records */
 	unsigned int channel_count, verdict_count;
-	bool crowded; /* an instance has found no room since the last sweep began */
+	bool needs_peer_id; /* to reach other users' nodes: see members_only */
+	bool crowded;       /* an instance has found no room since the last sweep began */
 
 	uint64_t next_change; /* of the history */
 	bool sweeping;        /* through all records, where the history does not tell of them */

@@ -116,6 +116,8 @@ int weft__guest_handle(struct guest *guest, const struct frame *frame, const uin
 		return weft__guest_scan(guest, frame, body);
 	case FRAME_CLAIM:
 		return weft__guest_claim(guest, frame, body);
+	case FRAME_CREDENTIALS:
+		return weft__guest_want_credentials(guest);
 	case FRAME_WATCH:
 		return weft__feed_watch(guest, prefix, frame->number);
 	case FRAME_UNWATCH:
