@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <weft/log.h>
 
 void weft__hello_peer(const struct weft__hello *hello, char peer[WEFT__PEER_BYTES])
@@ -152,6 +153,12 @@ struct weft__link *weft__link_up_like(const struct weft__link *like)
 	return NULL;
 }
 
+/* Such a process could take a member's name, and be sent what is meant for that member. */
+static bool is_untrusted_user(const struct weft__context *context, const struct weft_peer_identity *peer)
+{
+	return context->node->opts.members_only && peer->uid != UINT32_MAX && peer->uid != 0 && peer->uid != geteuid();
+}
+
 /* For an accepted path: our retrying or dormant link to that peer, or a new one. */
 static struct weft__link *link_for_incoming(struct weft__context *context, const struct weft_path *path,
 					    const struct weft__hello *hello)
@@ -159,6 +166,13 @@ static struct weft__link *link_for_incoming(struct weft__context *context, const
 	char peer[WEFT__PEER_BYTES];
 
 	weft__hello_peer(hello, peer);
+	if (is_untrusted_user(context, &path->peer)) {
+		struct weft__link *own = weft__link_new(context, peer);
+
+		if (own)
+			own->shunned = true;
+		return own;
+	}
 	WEFT__FOR_EACH_LINK(link, context, peer) {
 		if ((link->state == WEFT__LINK_RETRYING || link->state == WEFT__LINK_DORMANT) &&
 		    !link->connect.is_pending && link_serves(link, &(struct weft__selector){0}) &&
@@ -179,6 +193,8 @@ void weft__link_merge(struct weft__link *from, struct weft__link *to)
 
 static bool is_peer_of(const struct weft__link *link, const struct weft_path *path, const struct weft__hello *hello)
 {
+	if (is_untrusted_user(link->context, &path->peer) && (!link->selector.id || *link->selector.address_key))
+		return false;
 	return strcmp(hello->node, link->peer_node) == 0 &&
 	       weft__selector_accepts(&link->selector, path->peer.incarnation, link->context->node->incarnation);
 }

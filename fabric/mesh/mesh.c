@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 #include <sys/param.h>
+#include <unistd.h>
 #include <weft/opts.h>
 
 #define ADDRESS_COUNT_MAX 4
@@ -46,9 +47,13 @@ static void on_timer(struct weft_timer *timer, void *user)
 static void on_frame(struct weft_rx *rx, void *user)
 {
 	struct weft_mesh *mesh = user;
+	uint32_t uid;
 
 	/* A peer can send to any worker of the node, and the others must not touch the mesh. */
 	if (rx->worker != weft_channel_user(rx->channel))
+		return;
+	/* Other users of this host may be allowed to use the node, but not to be members. */
+	if (weft_rx_uid(rx, &uid) < 0 || (uid != UINT32_MAX && uid != 0 && uid != mesh->uid))
 		return;
 	if (rx->len_bytes > sizeof mesh->inbound) {
 		mesh->overlay.context.stats.malformed++;
@@ -148,6 +153,7 @@ int weft_mesh_open(struct weft_node *node, struct weft_worker *worker, const str
 	if (!mesh)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a member of an overlay");
 	mesh->node = node;
+	mesh->uid = geteuid();
 	mesh->worker = worker;
 	mesh->deadline_ns = WEFT_NEVER;
 	snprintf(mesh->worker_name, sizeof mesh->worker_name, "%s", full.worker_name ?: "");

@@ -17,6 +17,7 @@ struct weft_mesh {
 	struct weft__overlay overlay;
 	struct weft_node *node;
 	struct weft_worker *worker;
+	uint32_t uid; /* of this process */
 	char worker_name[WEFT_NAME_MAX + 1];
 	struct weft_channel *channels[OVERLAY_CLASS_COUNT];
 	struct weft_mesh_service services[WEFT_OVERLAY_SERVICES];

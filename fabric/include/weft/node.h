@@ -135,7 +135,8 @@ struct weft_node_opts {
 	const char *key_file; /* default $WEFT_KEY_FILE */
 	const uint8_t *key;   /* WEFT_KEY_BYTES random bytes, in place of key_file: an application key named "job" */
 	const char *tls_dir;  /* with ca.crt, tls.crt, tls.key and optionally ca.crl; default $WEFT_TLS_DIR */
-	/* The node needs a cluster member's credentials, and on networks it talks only to peers that have such. Default false */
+	/* The node needs a cluster member's credentials, and on networks it talks only to peers that have such. On this
+	 * machine, its senders reach users other than root and its own only with peer_id and without addresses. Default false */
 	bool members_only;
 	size_t initial_memory_bytes; /* as in weft_attach_opts, for the runner and the planned workers */
 };
