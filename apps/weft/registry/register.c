@@ -119,6 +119,11 @@ static bool uses_shared_network(const struct registry_args *args)
 	       (!listen || !*listen || strcmp(listen, "member:") == 0);
 }
 
+static bool has_security_settings(void)
+{
+	return getenv("WEFT_SECURITY") || getenv("WEFT_KEY_FILE") || getenv("WEFT_TLS_DIR");
+}
+
 static int export_network(const struct wrapper *wrapper)
 {
 	const char *name = weft_control_shared_network(wrapper->args->cluster.control);
@@ -126,7 +131,7 @@ static int export_network(const struct wrapper *wrapper)
 	if (!name || !*wrapper->instance.addresses)
 		return 0;
 	return setenv("WEFT_MEMBER", name, 1) || setenv("WEFT_LISTEN", "member:", 1) ||
-	       setenv("WEFT_SECURITY", "none", 0);
+	       (!has_security_settings() && setenv("WEFT_SECURITY", "none", 0));
 }
 
 static int register_and_run(struct wrapper *wrapper)
@@ -137,6 +142,9 @@ static int register_and_run(struct wrapper *wrapper)
 	char token[24];
 	int rc;
 
+	if (is_shared && weft_control_shared_network_is_secure(args->cluster.control) && !has_security_settings())
+		return weft_set_error(WEFT_EACCES, "the shared network is encrypted, and weftd cannot give the command "
+						   "credentials: set WEFT_KEY_FILE or WEFT_TLS_DIR");
 	args->registration.on_event = on_registration;
 	args->registration.user = wrapper;
 	if (is_shared)

@@ -101,7 +101,7 @@ int main(int argc, char **argv)
 
 	if (argc < 4)
 		return 2;
-	weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_WARN, NULL);
+	weft_log_set_sink(weft_log_to_stderr, getenv("VERBOSE") ? WEFT_LOG_INFO : WEFT_LOG_WARN, NULL);
 	weft_control_opts_init(&opts, sizeof opts);
 	weft_node_opts_init(&node, sizeof node);
 	node.worker_count = strcmp(argv[3], "workers") == 0 ? 2 : 0;
