@@ -72,6 +72,8 @@ static __attribute__((noinline)) void enter_locked(struct wfi_domain *domain)
 	atomic_fetch_sub_explicit(&domain->contenders, 1, memory_order_relaxed);
 	atomic_store_explicit(&domain->background, false, memory_order_relaxed);
 	take_workers(domain);
+	if (domain->armed) /* the progress thread sleeps on the workers, and has to go back to watching the application */
+		eventfd_write(domain->wake_fd, 1);
 	disarm(domain);
 	if (domain->serialized) {
 		atomic_store_explicit(&domain->in_call, true, memory_order_relaxed);
@@ -95,6 +97,7 @@ void wfi_enter(struct wfi_domain *domain)
 /* Asks the progress thread to take over without waiting for its period. */
 static void hand_over(struct wfi_domain *domain)
 {
+	atomic_store_explicit(&domain->wanted, true, memory_order_relaxed);
 	eventfd_write(domain->wake_fd, 1);
 }
 
@@ -214,8 +217,9 @@ static void *run(void *argument)
 			eventfd_read(domain->wake_fd, &count);
 		polls = atomic_load_explicit(&domain->polls, memory_order_relaxed);
 		pthread_mutex_lock(&domain->lock);
-		if (!atomic_load_explicit(&domain->background, memory_order_relaxed) &&
-		    (fds[0].revents || (!serving && polls == before)))
+		if ((atomic_exchange_explicit(&domain->wanted, false, memory_order_relaxed) ||
+		     (!serving && polls == before)) &&
+		    !atomic_load_explicit(&domain->background, memory_order_relaxed))
 			take_over(domain);
 	}
 	pthread_mutex_unlock(&domain->lock);

@@ -60,6 +60,7 @@ struct wfi_domain {
 	bool serialized;                 /* FI_THREAD_DOMAIN: the application's calls need no lock */
 	_Atomic bool in_call;            /* of a serialized application */
 	_Atomic bool background;         /* the progress thread has the domain; written under the lock */
+	_Atomic bool wanted;             /* it is to take over at once */
 	_Atomic uint64_t polls;          /* by the application */
 	_Atomic uint32_t events;         /* a futex that changes with each completion while there are sleepers */
 	unsigned int sleepers;           /* application threads in a blocking call */

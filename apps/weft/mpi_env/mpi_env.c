@@ -9,17 +9,17 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <libgen.h>
-#include <openssl/rand.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { OPTION_NETWORK = 256, OPTION_IFACE, OPTION_SECURITY, OPTION_STATS, OPTION_MPIRUN, OPTION_AS_JSON };
+enum { OPTION_NETWORK = 256, OPTION_IFACE, OPTION_SECURITY, OPTION_RMA, OPTION_STATS, OPTION_MPIRUN, OPTION_AS_JSON };
 
 struct mpi_env {
 	const char *network, *iface, *security;
-	bool stats, mpirun, json;
+	bool rma, stats, mpirun, json;
 };
 
 static const char *variable(const char *name)
@@ -63,6 +63,9 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		return 0;
 	case OPTION_SECURITY:
 		env->security = arg;
+		return 0;
+	case OPTION_RMA:
+		env->rma = true;
 		return 0;
 	case OPTION_STATS:
 		env->stats = true;
@@ -120,8 +123,8 @@ static int create_key(const char *path)
 	int fd, error = 0;
 	size_t len;
 
-	if (RAND_priv_bytes(secret, sizeof secret) != 1)
-		return weft__openssl_error(WEFT_EIO, "cannot get random bytes");
+	if (getentropy(secret, sizeof secret) < 0)
+		return weft_set_error(WEFT_EIO, "cannot get random bytes: %s", strerror(errno));
 	len = weft__key_format(secret, false, line);
 	snprintf(temporary, sizeof temporary, "%s.XXXXXX", path);
 	for (char *slash = temporary; (slash = strchr(slash + 1, '/')); *slash = '/') {
@@ -179,6 +182,7 @@ static int set_security(json_t *variables, const struct mpi_env *env)
 		rc = default_key(path);
 		opts.key_file = path;
 	}
+	rc = rc ?: weft_security_check(&opts);
 	rc = rc ?: set(variables, "WEFT_SECURITY", opts.security);
 	rc = rc ?: set_path(variables, "WEFT_KEY_FILE", opts.key_file);
 	return rc ?: set_path(variables, "WEFT_TLS_DIR", opts.tls_dir);
@@ -191,12 +195,15 @@ static int collect(json_t *variables, const struct mpi_env *env)
 		{"OMPI_MCA_pml", "cm"},
 		{"OMPI_MCA_mtl", "ofi"},
 		{"OMPI_MCA_mtl_ofi_provider_include", "weft"},
-		{"OMPI_MCA_osc", "sm,pt2pt"},
 	};
 	int rc = set_provider_path(variables);
 
 	for (size_t i = 0; i < sizeof open_mpi / sizeof *open_mpi; i++)
 		rc = rc ?: set(variables, open_mpi[i][0], open_mpi[i][1]);
+	/* Debian disables pt2pt, without which windows cannot span hosts. */
+	rc = rc ?: set(variables, "OMPI_MCA_osc", env->rma ? "sm,rdma" : "sm,rdma,pt2pt");
+	rc = rc ?: set(variables, "OMPI_MCA_btl", env->rma ? "self,ofi" : "self,vader");
+	rc = rc ?: set(variables, "OMPI_MCA_btl_ofi_provider_include", env->rma ? "weft" : NULL);
 	rc = rc ?: set(variables, "FI_WEFT_NETWORK", env->network);
 	rc = rc ?: set(variables, "FI_WEFT_IFACE", env->iface);
 	rc = rc ?: set(variables, "FI_WEFT_STATS", env->stats ? "1" : NULL);
@@ -222,6 +229,7 @@ int command_mpi_env(int argc, char **argv)
 		 "between hosts: udp (default), verbs, ud, member; or shm for none", 0},
 		{"iface", OPTION_IFACE, "NAME", 0, "the interface to listen on (default: the first that is up)", 0},
 		{"security", OPTION_SECURITY, "MODE", 0, "key (default), tls or none", 0},
+		{"rma", OPTION_RMA, NULL, 0, "use RMA and atomics for MPI windows, on a second endpoint", 0},
 		{"stats", OPTION_STATS, NULL, 0, "make each rank print its counters when it ends", 0},
 		{"mpirun", OPTION_MPIRUN, NULL, 0, "print options for mpirun instead of shell commands", 0},
 		{"json", OPTION_AS_JSON, NULL, 0, "print JSON", 0},
