@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What two MPI ranks do in test_libfabric.py. Each prints "done" if all was right.
+ */
+#include <mpi.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define WORLD MPI_COMM_WORLD
+#define CHECK(condition)                                                   \
+	do {                                                               \
+		if (!(condition)) {                                        \
+			fprintf(stderr, "%d: %s\n", __LINE__, #condition); \
+			MPI_Abort(WORLD, 1);                               \
+		}                                                          \
+	} while (0)
+
+static int rank;
+
+/* Rank 0 sends count words, which rank 1 probes for and checks. */
+static void transfer(int count)
+{
+	uint64_t *words = calloc((size_t)count, sizeof *words);
+	MPI_Message message;
+	MPI_Status status;
+	int probed;
+
+	if (!words)
+		abort();
+	if (rank == 0) {
+		for (int i = 0; i < count; i++)
+			words[i] = (uint64_t)i * 3;
+		MPI_Send(words, count, MPI_UINT64_T, 1, 0, WORLD);
+	} else {
+		MPI_Mprobe(MPI_ANY_SOURCE, MPI_ANY_TAG, WORLD, &message, &status);
+		MPI_Get_count(&status, MPI_UINT64_T, &probed);
+		MPI_Mrecv(words, count, MPI_UINT64_T, &message, &status);
+		CHECK(probed == count);
+	}
+	for (int i = 0; i < count; i++)
+		CHECK(words[i] == (uint64_t)i * 3);
+	free(words);
+}
+
+static void windows(void)
+{
+	long values[2] = {0}, mine = rank + 1, old, got;
+	MPI_Win window;
+
+	MPI_Win_create(values, sizeof values, sizeof *values, MPI_INFO_NULL, WORLD, &window);
+	MPI_Win_fence(0, window);
+	MPI_Put(&mine, 1, MPI_LONG, !rank, 0, 1, MPI_LONG, window);
+	MPI_Accumulate(&mine, 1, MPI_LONG, 0, 1, 1, MPI_LONG, MPI_SUM, window);
+	MPI_Win_fence(MPI_MODE_NOSUCCEED, window);
+	CHECK(values[0] == !rank + 1 && values[1] == (rank ? 0 : 3));
+	MPI_Barrier(WORLD);
+	MPI_Win_lock(MPI_LOCK_EXCLUSIVE, !rank, 0, window);
+	MPI_Fetch_and_op(&mine, &old, MPI_LONG, !rank, 1, MPI_SUM, window);
+	MPI_Get(&got, 1, MPI_LONG, !rank, 0, 1, MPI_LONG, window);
+	MPI_Win_unlock(!rank, window);
+	CHECK(old == (rank ? 3 : 0) && got == mine);
+	MPI_Win_free(&window);
+}
+
+/* Rank 0 waits for a rank that dies, and outlives the launcher's attempt to end the job. */
+static void death(void)
+{
+	int word;
+
+	signal(SIGTERM, SIG_IGN);
+	MPI_Comm_set_errhandler(WORLD, MPI_ERRORS_RETURN);
+	MPI_Barrier(WORLD);
+	if (rank == 1)
+		raise(SIGKILL);
+	CHECK(MPI_Recv(&word, 1, MPI_INT, 1, 0, WORLD, MPI_STATUS_IGNORE) != MPI_SUCCESS);
+	puts("done");
+	fflush(stdout);
+	_exit(0);
+}
+
+int main(int argc, char **argv)
+{
+	int provided;
+
+	MPI_Init_thread(&argc, &argv, getenv("THREADS") ? MPI_THREAD_MULTIPLE : MPI_THREAD_SINGLE, &provided);
+	MPI_Comm_rank(WORLD, &rank);
+	for (int i = 1; i < argc; i++) {
+		if (!strcmp(argv[i], "windows"))
+			windows();
+		else if (!strcmp(argv[i], "ready"))
+			dprintf(STDOUT_FILENO, "ready\n");
+		else if (!strcmp(argv[i], "death"))
+			death();
+		else if (!strncmp(argv[i], "compute=", 8))
+			sleep(rank ? (unsigned int)strtoul(argv[i] + 8, NULL, 10) : 0);
+		else
+			transfer((int)strtol(argv[i], NULL, 10));
+	}
+	puts("done");
+	return MPI_Finalize();
+}

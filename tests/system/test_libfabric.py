@@ -1,0 +1,133 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The libfabric provider between real processes, and `weft mpi-env`."""
+import json
+import signal
+import stat
+import subprocess
+
+import pytest
+
+from harness import SOURCE
+
+
+@pytest.fixture(scope="session")
+def scenes(tmp_path_factory):
+    output = tmp_path_factory.mktemp("mpi") / "mpi_scenes"
+    subprocess.run(["mpicc.openmpi", "-O1", "-o", output, SOURCE / "tests/system/programs/mpi_scenes.c"], check=True)
+    return output
+
+
+def mpi_env(host, *options, env=None, **keywords):
+    return host.run("weft", "mpi-env", *options, env={"XDG_CONFIG_HOME": str(host.directory), **(env or {})},
+                    **keywords)
+
+
+def settings(host, *options):
+    return {**json.loads(mpi_env(host, "--json", "--stats", *options).stdout), "TMPDIR": str(host.directory)}
+
+
+def mpirun(hosts, *command, options=()):
+    """The command line for a rank on each of two hosts, which may be the same."""
+    start = ["mpirun.openmpi", "--allow-run-as-root", "--oversubscribe", "--bind-to", "none",
+             "--mca", "mpi_yield_when_idle", "1", *options]
+    if hosts[0] is hosts[1]:
+        return [*start, "-n", "2", *command]
+    agent = hosts[0].directory / "agent"  # in place of ssh
+    agent.write_text(f'#!/bin/sh\nshift\nexec nsenter --target {hosts[1].pid} --net --uts sh -c "$*"\n')
+    agent.chmod(0o755)
+    return [*start, "--mca", "plm_rsh_agent", agent, "--mca", "rtc", "^hwloc",
+            "-H", ",".join(host.address for host in hosts), *command]
+
+
+def counters(stderr):
+    """Each counter, summed over the ranks."""
+    lines = [line.split()[5:] for line in stderr.splitlines() if line.startswith("weft-fi: node")]
+    assert lines, f"weft was not used: {stderr}"
+    return {name: sum(int(words[2 * index + 1]) for words in lines) for index, name in enumerate(lines[0][::2])}
+
+
+def test_one_host_copies_large_messages_once(host, scenes):
+    done = host.run(*mpirun([host, host], scenes, 1, 1 << 20, "windows"),
+                    env={**settings(host, "--rma"), "THREADS": "1"})
+    seen = counters(done.stderr)
+    assert done.stdout.count("done") == 2
+    assert seen["single_copy_bytes"] == 8 << 20 and seen["network_peers"] == 0
+    assert seen["shm_peers"] == 4  # messages and RMA have an endpoint each
+
+
+def test_a_rank_that_computes_keeps_its_encrypted_link(network, scenes):
+    hosts = network.host(), network.host()
+    env = {**settings(hosts[0]), "WEFT_PEER_TIMEOUT": "2500ms"}
+    assert "WEFT_KEY_FILE" in env
+    done = hosts[0].run(*mpirun(hosts, scenes, 1, "compute=3", 1 << 20, "windows"), env=env)
+    seen = counters(done.stderr)
+    assert done.stdout.count("done") == 2
+    assert seen["received_bytes"] >= 8 << 20 and seen["network_peers"] == 2 and seen["single_copy_bytes"] == 0
+
+
+def test_a_killed_rank_fails_the_receive_that_waits_for_it(host, scenes):
+    job = host.start(*mpirun([host, host], scenes, "death", options=["--enable-recovery"]), env=settings(host))
+    job.expect("done")
+
+
+def test_ranks_without_a_network_are_told_the_fix(network, scenes):
+    hosts = network.host(), network.host()
+    done = hosts[0].run(*mpirun(hosts, scenes, 1), env=settings(hosts[0], "--network=shm"), check=False)
+    assert done.returncode != 0 and "listens on no network" in done.stderr and "weft mpi-env" in done.stderr
+
+
+@pytest.mark.full
+def test_a_rank_with_another_key_is_refused(network, scenes):
+    hosts = network.host(), network.host()
+    other = hosts[0].directory / "other.key"
+    other.write_text(hosts[0].run("weft", "pki", "key").stdout)
+    other.chmod(0o600)
+    script = f'[ "$OMPI_COMM_WORLD_RANK" = 0 ] || export WEFT_KEY_FILE={other}; exec {scenes} 1'
+    done = hosts[0].run(*mpirun(hosts, "sh", "-c", script), env=settings(hosts[0]), check=False)
+    assert done.returncode != 0 and "done" not in done.stdout and "permission denied" in done.stderr
+
+
+@pytest.mark.full
+def test_a_silent_host_fails_the_job(network, scenes):
+    hosts = network.host(), network.host()
+    script = f'echo "pid $OMPI_COMM_WORLD_RANK $$ "; exec {scenes} 1 windows ready compute=600 1'
+    job = hosts[0].start(*mpirun(hosts, "sh", "-c", script), env={**settings(hosts[0]), "WEFT_PEER_TIMEOUT": "3s"})
+    job.expect("ready")
+    job.expect("pid 1")
+    rank = job.stdout.split("pid 1 ")[1].split()[0]
+    hosts[1].run("kill", f"-{signal.SIGSTOP.value}", rank)
+    try:
+        job.expect("weft-fi: lost")
+    finally:
+        hosts[1].run("kill", "-KILL", rank, check=False)
+    assert job.wait() != 0
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("path", [{}, {"FI_WEFT_SINGLE_COPY": "0"}, {"FI_WEFT_SHM": "0"}], ids=["once", "twice", "udp"])
+def test_a_message_beyond_2_gib(host, scenes, path):
+    words = (1 << 28) + 1000
+    done = host.run(*mpirun([host, host], scenes, words), env={**settings(host), **path}, timeout=240)
+    assert done.stdout.count("done") == 2
+    assert counters(done.stderr)["received_bytes" if path else "single_copy_bytes"] >= 8 * words
+
+
+def test_mpi_env_creates_one_private_key(host):
+    key = host.directory / "weft/mpi.key"
+    assert "WEFT_KEY_FILE" not in mpi_env(host, "--security=none").stdout and not key.exists()
+    assert f"export WEFT_KEY_FILE={key}\n" in mpi_env(host).stdout
+    first = key.read_text()
+    assert f"-x WEFT_KEY_FILE={key}\n" in mpi_env(host, "--mpirun").stdout
+    assert key.read_text() == first and stat.S_IMODE(key.stat().st_mode) == 0o600
+    script = mpi_env(host, "--iface", "it's $odd").stdout + 'printf %s "$FI_WEFT_IFACE"'
+    assert host.run("sh", "-c", script).stdout == "it's $odd"
+
+
+@pytest.mark.parametrize("options, env, status, words", [
+    (["--network=tcp"], {}, 2, "udp, verbs"),
+    (["--network=verbs"], {}, 2, "allow-unencrypted-verbs"),
+    ([], {"WEFT_KEY_FILE": "missing.key"}, 1, "missing.key"),
+])
+def test_mpi_env_refuses_what_cannot_work(host, options, env, status, words):
+    done = mpi_env(host, *options, env=env, check=False)
+    assert done.returncode == status and words in done.stderr and not done.stdout
