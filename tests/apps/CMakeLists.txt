@@ -85,3 +85,4 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
   set_tests_properties(dozen_test PROPERTIES TIMEOUT 300 RUN_SERIAL ON LABELS "apps;dpdk;once"
     ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;ASAN_OPTIONS=detect_leaks=0")
 endif()
+add_subdirectory(libfabric)
