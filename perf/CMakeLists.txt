@@ -23,6 +23,11 @@ target_link_libraries(mesh-member PRIVATE weft::weft)
 add_executable(round-trips round_trips.c)
 target_link_libraries(round-trips PRIVATE weft::weft)
 
+if(TARGET weft_secure)
+  add_executable(security-driver security_driver.c)
+  target_link_libraries(security-driver PRIVATE weft::weft PkgConfig::WEFT_OPENSSL)
+endif()
+
 add_executable(topic-driver topic_driver.c)
 target_link_libraries(topic-driver PRIVATE weft::weft)
 pkg_check_modules(NATS QUIET IMPORTED_TARGET libnats)

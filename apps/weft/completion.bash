@@ -100,18 +100,18 @@ _weft_options()
 {
 	case $1 in
 	registry-*) echo "$(_weft_registry_options "${1#*-}") --cluster= --member= --timeout= --json --help" ;;
-	info) echo "--json --live --workers= --cores= --synthetic= --xml= --driver= --to= --security= --root= --help" ;;
+	info) echo "--json --live --workers= --cores= --synthetic= --xml= --driver= --to= --security= --key-file= --tls-dir= --root= --help" ;;
 	doctor) echo "--json --workers= --cores= --synthetic= --xml= --driver= --to= --security= --root= --help" ;;
-	send) echo "--wait --driver= --to= --security= --help" ;;
+	send) echo "--wait --driver= --to= --security= --key-file= --tls-dir= --help" ;;
 	config-show) echo "--config= --origin --json --help" ;;
 	cache-*) _weft_cache_options "${1#cache-}" ;;
 	config-*) _weft_config_options "${1#config-}" ;;
-	share) echo "--name= --security= --cores= --spin --help" ;;
+	share) echo "--name= --security= --key-file= --tls-dir= --cores= --spin --help" ;;
 	up) echo "--members= --data-dir= --cluster= --json --help" ;;
 	pub) echo "--wait= --whole --cluster= --member= --timeout= --json --help" ;;
 	sub) echo "--count= --policy= --depth= --history= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
-	recv) echo "--driver= --listen= --security= --help" ;;
-	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --json --help" ;;
+	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
+	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --key-file= --tls-dir= --json --help" ;;
 	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
 	mpi-env) echo "--network= --iface= --security= --rma --stats --mpirun --json --help" ;;
@@ -176,7 +176,9 @@ _weft_value()
 	*--driver | info-D | doctor-D | perf-D | send-D | recv-D) words="shm udp dpdk verbs ud" ;;
 	*--to | send-t | info-t | doctor-t | perf-t | *--listen | recv-l | perf-l) words="udp: dpdk: verbs: ud: member:" ;;
 	sub--policy | sub-p) words="block drop-oldest latest" ;;
-	*--security | send-s | recv-s | share-s) words="none" ;;
+	*--key-file) _weft_files -f "$word" ;;
+	*--tls-dir) _weft_files -d "$word" ;;
+	*--security | send-s | recv-s | share-s) words="key tls none" ;;
 	raft-add--role | raft-add-r) words="auto voter learner client" ;;
 	registry-*--pick | registry-lookup-p) words="oldest weighted least-loaded nearest" ;;
 	registry-*--doubt | registry-*--probe-interval) words="500ms 1s 2s" ;;

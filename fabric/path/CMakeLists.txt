@@ -9,5 +9,4 @@ target_sources(weft_fabric PRIVATE
                receive/ack.c receive/direct.c receive/incoming.c receive/ranges.c receive/reassembly.c receive/receive.c
                receive/reorder.c
                recovery/mtu.c recovery/recovery.c recovery/sent.c
-               congestion/budget.c congestion/congestion.c congestion/cubic.c congestion/grants.c congestion/yield.c
-               ../node/security.c)
+               congestion/budget.c congestion/congestion.c congestion/cubic.c congestion/grants.c congestion/yield.c)

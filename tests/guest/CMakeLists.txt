@@ -66,6 +66,11 @@ if(TARGET weft_ud AND TARGET weft_verbs)
   weft_guest_test(rdma_overlay -n 1 -r -m 1024 -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs>
                   -w $<TARGET_FILE:weft_cli> -w $<TARGET_FILE:weftd> -w "${CMAKE_CURRENT_SOURCE_DIR}/overlay_check" --each
                   "${module} overlay_check listen verbs" "${module} overlay_check listen ud" "${module} overlay_check share ud")
+  if(TARGET weft_secure)
+    weft_guest_test(rdma_security -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs>
+                    -f $<TARGET_FILE:weft_secure> -w $<TARGET_FILE:weft_cli> -w "${CMAKE_CURRENT_SOURCE_DIR}/security_check"
+                    --each "${module} security_check")
+  endif()
   add_executable(closing ../system/programs/closing.c)
   target_link_libraries(closing PRIVATE weft::weft)
   weft_guest_test(rdma_closing -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:closing>

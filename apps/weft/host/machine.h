@@ -6,6 +6,8 @@
 #ifndef MACHINE_H
 #define MACHINE_H
 
+#include "common/security.h"
+
 #include <argp.h>
 #include <weft/plan.h>
 
@@ -33,12 +35,7 @@ struct machine {
 		{"xml", 'x', "FILE", 0, "describe another host: the output of `lstopo --of xml`", 0},                 \
 		{"driver", 'D', "NAME", 0, "test a node with this driver, such as udp", 0},                           \
 		{"to", 't', "ADDRESS", 0, "test whether a node answers at this address, as in udp:10.0.0.2:7000", 0}, \
-		{"security",                                                                                          \
-		 MACHINE_KEY_SECURITY,                                                                                \
-		 "none",                                                                                              \
-		 0,                                                                                                   \
-		 "trust the network, where nothing is encrypted; required beyond loopback",                           \
-		 0},                                                                                                  \
+		{"security", MACHINE_KEY_SECURITY, "MODE", 0, SECURITY_HELP, 0},                                      \
 	{                                                                                                             \
 		"root", 'r', "DIR", 0,                                                                                \
 			"describe another host: a copy of its /proc and /sys; with --synthetic or --xml", 0           \

@@ -192,12 +192,13 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 static void say_where(const struct perf_side *side, const char *test)
 {
 	char address[WEFT_NET_TEXT_MAX + WEFT_NAME_MAX], count[24] = "";
+	const char *security = side->opts->networks.security;
 
 	if (strcmp(test, perf_move.name) == 0)
 		snprintf(count, sizeof count, " --count %u", nodes_left);
 	if (weft_node_address(side->node, 0, address, sizeof address) == 0)
-		fprintf(stderr, "weft perf: listens on %s for one `weft perf %s%s --to %s%s`\n", address, test, count,
-			address, side->opts->networks.security ? " --security none" : "");
+		fprintf(stderr, "weft perf: listens on %s for one `weft perf %s%s --to %s%s%s`\n", address, test, count,
+			address, security ? " --security " : "", security ? security : "");
 }
 
 int perf_network_serve(const struct perf *perf)

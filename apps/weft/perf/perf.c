@@ -8,6 +8,7 @@
 #include "bare.h"
 #include "common/command.h"
 #include "common/progress.h"
+#include "common/security.h"
 #include "floor.h"
 
 #include <sched.h>
@@ -47,8 +48,7 @@ static const struct argp_option options[] = {
 	 "shm, or a network such as udp, over loopback or with --to: lat, rate, bw, rpc, loan, mix and soak (shm)", 0},
 	{"to", 't', "ADDRESS", 0, "connect to `weft perf TEST --listen` at this address, as in udp:10.0.0.2:7000", 0},
 	{"listen", 'l', "ADDRESS", 0, "serve one measurement at this address, as in udp:10.0.0.2:7000", 0},
-	{"security", KEY_SECURITY, "none", 0, "trust the network, where nothing is encrypted; required beyond loopback",
-	 0},
+	{"security", KEY_SECURITY, "MODE", 0, SECURITY_HELP, 0},
 	{"json", 'j', NULL, 0, "print JSON", 0},
 	{0},
 };

@@ -5,6 +5,7 @@
  */
 #include "common/command.h"
 #include "common/progress.h"
+#include "common/security.h"
 #include "common/stream.h"
 #include "recv/output.h"
 
@@ -16,7 +17,7 @@
 static const struct argp_option options[] = {
 	{"driver", 'D', "NAME", 0, "use only this driver, by default on a free port; shm: no network", 0},
 	{"listen", 'l', "ADDRESS,...", 0, "also accept remote senders here, as in udp:10.0.0.2:7000", 0},
-	{"security", 's', "none", 0, "trust the network, where nothing is encrypted; required beyond loopback", 0},
+	{"security", 's', "MODE", 0, SECURITY_HELP, 0},
 	{0},
 };
 

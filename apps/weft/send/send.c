@@ -5,6 +5,7 @@
  */
 #include "common/command.h"
 #include "common/progress.h"
+#include "common/security.h"
 #include "common/stream.h"
 #include "send/name_hint.h"
 
@@ -42,7 +43,7 @@ static const struct argp_option options[] = {
 	{"wait", 'w', NULL, 0, "wait for the receiver to start", 0},
 	{"driver", 'D', "NAME", 0, "use only this driver, even on one host: shm, or the driver of the address", 0},
 	{"to", 't', "ADDRESS", 0, "the receiver's address, as in udp:10.0.0.2:7000; local receivers are ignored", 0},
-	{"security", 's', "none", 0, "trust the network, where nothing is encrypted; required beyond loopback", 0},
+	{"security", 's', "MODE", 0, SECURITY_HELP, 0},
 	{0},
 };
 

@@ -3,6 +3,7 @@
  * `weft share ADDRESS`: the member of a machine, whose network the other processes use.
  */
 #include "common/command.h"
+#include "common/security.h"
 #include "common/stream.h"
 
 #include <stdio.h>
@@ -13,7 +14,7 @@
 static const struct argp_option options[] = {
 	{"name", 'n', "NAME", 0, "name the network, if the host shares several (default: $WEFT_MEMBER, else member)",
 	 0},
-	{"security", 's', "none", 0, "trust the network, where nothing is encrypted; required beyond loopback", 0},
+	{"security", 's', "MODE", 0, SECURITY_HELP, 0},
 	{"cores", 'c', "LIST", 0, "run on these CPUs: numbers as in 0-3,8, or hwloc locations", 0},
 	{"spin", 'S', NULL, 0, "busy-poll: for a dedicated core, and for drivers that cannot wake a worker", 0},
 	{0},
@@ -35,8 +36,6 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		sharing->name = arg;
 		return 0;
 	case 's':
-		if (strcmp(arg, "none") != 0)
-			usage_error("--security '%.40s' is not known: only 'none' is", arg);
 		sharing->opts.security = arg;
 		return 0;
 	case 'c':

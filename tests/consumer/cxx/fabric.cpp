@@ -44,12 +44,14 @@ template <typename Condition> bool until(Condition condition)
 void on_message(struct weft_rx *rx, void *user)
 {
 	struct weft_loan *loan = nullptr;
+	struct weft_auth auth;
 	uint32_t uid;
 
 	REQUIRE(user == &far && rx->channel == far.channel && rx->peer == std::string(weft_node_name(near.node)));
 	messages++;
 	(void)weft_rx_shun(rx, false);
 	(void)weft_rx_uid(rx, &uid);
+	REQUIRE(weft_rx_auth(rx, &auth, sizeof auth) == 0 && auth.method == WEFT_AUTH_LOCAL && auth.uid == uid);
 	if (!rx->is_request) {
 		if (how_to_receive == KEEP)
 			REQUIRE(weft_rx_keep(rx, &kept) == 0);
@@ -101,8 +103,11 @@ int on_place(const struct weft_rx *rx, size_t total_len_bytes, struct weft_place
 
 void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
 {
+	struct weft_auth auth;
+
 	(void)user;
-	peers += event == WEFT_PEER_CAME && peer->pid == getpid();
+	weft_peer_auth(peer, &auth, sizeof auth);
+	peers += event == WEFT_PEER_CAME && peer->pid == getpid() && auth.method == WEFT_AUTH_LOCAL;
 }
 
 void on_event(struct weft_sender *from, enum weft_sender_event event, int cause, void *user)
@@ -236,6 +241,9 @@ void look_at_the_node()
 	REQUIRE(weft_node_set_peer(near.node, "nobody", nullptr) == 0);
 	REQUIRE(weft_node_address(near.node, 1000, text, sizeof text) == -WEFT_ENOENT);
 	REQUIRE(!weft_node_switch(near.node));
+	size_t len_bytes;
+	REQUIRE(weft_security_check(nullptr) == 0 && weft_node_import_credentials(near.node, "?", 1) < 0);
+	REQUIRE(weft_node_export_credentials(near.node, text, sizeof text, &len_bytes) == -WEFT_ENOENT);
 	REQUIRE(weft_require_name(WEFT_REQUIRE_SLEEP) == std::string("sleep") && weft_version()[0]);
 	REQUIRE(weft_attach(near.node, "thread", &attached) == 0);
 	weft_detach(near.node, &attached);
