@@ -11,19 +11,19 @@
 
 enum kind { BARRIER = 1, FINAL_BARRIER, BROADCAST, ALLGATHER, ALLREDUCE };
 
-struct call {
+struct collective {
 	struct weft_job *job;
 	uint64_t signature;
 };
 
-static struct call call_of(struct weft_job *job, enum kind kind, uint64_t argument, size_t len_bytes)
+static struct collective call_of(struct weft_job *job, enum kind kind, uint64_t argument, size_t len_bytes)
 {
-	return (struct call){job, weft_hash_u64((uint64_t)kind << 60 ^ argument << 40 ^ len_bytes)};
+	return (struct collective){job, weft_hash_u64((uint64_t)kind << 60 ^ argument << 40 ^ len_bytes)};
 }
 
 /* Sends to the neighbour unless data is NULL, and receives from it unless buffer is. */
-static int exchange(const struct call *call, unsigned int neighbour, const void *data, size_t len_bytes, void *buffer,
-		    size_t size_bytes)
+static int exchange(const struct collective *call, unsigned int neighbour, const void *data, size_t len_bytes,
+		    void *buffer, size_t size_bytes)
 {
 	struct weft_job *job = call->job;
 	unsigned int rank = job->order[job->tree.neighbours[neighbour].position];
@@ -42,7 +42,7 @@ static int exchange(const struct call *call, unsigned int neighbour, const void 
 }
 
 /* The largest subtree first, since it takes longest. */
-static int send_down(const struct call *call, const void *data, size_t len_bytes)
+static int send_down(const struct collective *call, const void *data, size_t len_bytes)
 {
 	int rc = 0;
 
@@ -54,7 +54,8 @@ static int send_down(const struct call *call, const void *data, size_t len_bytes
 /* ---- barrier and allreduce ---- */
 
 /* Reduces up to one chunk, in place. A barrier is this with no elements. */
-static int reduce_chunk(const struct call *call, void *values, size_t len_bytes, size_t count, job_reduce_fn *reduce)
+static int reduce_chunk(const struct collective *call, void *values, size_t len_bytes, size_t count,
+			job_reduce_fn *reduce)
 {
 	const struct job_tree *tree = &call->job->tree;
 	void *theirs = call->job->scratch;
@@ -76,7 +77,7 @@ static int reduce_chunk(const struct call *call, void *values, size_t len_bytes,
 
 static int barrier(struct weft_job *job, enum kind kind)
 {
-	const struct call call = call_of(job, kind, 0, 0);
+	const struct collective call = call_of(job, kind, 0, 0);
 
 	return reduce_chunk(&call, job->scratch, 0, 0, NULL);
 }
@@ -110,7 +111,7 @@ int weft_job_allreduce(struct weft_job *job, const void *data, void *result, siz
 {
 	size_t element_bytes = 0, len_bytes;
 	job_reduce_fn *reduce = weft__job_reducer(type, op, &element_bytes);
-	struct call call;
+	struct collective call;
 	int rc;
 
 	if (!reduce)
@@ -133,7 +134,7 @@ int weft_job_allreduce(struct weft_job *job, const void *data, void *result, siz
 
 /* ---- broadcast ---- */
 
-static int broadcast_chunk(const struct call *call, unsigned int root, void *data, size_t len_bytes)
+static int broadcast_chunk(const struct collective *call, unsigned int root, void *data, size_t len_bytes)
 {
 	const struct weft_job *job = call->job;
 	const struct job_tree *tree = &job->tree;
@@ -150,7 +151,7 @@ static int broadcast_chunk(const struct call *call, unsigned int root, void *dat
 
 int weft_job_broadcast(struct weft_job *job, unsigned int root, void *data, size_t len_bytes)
 {
-	const struct call call = call_of(job, BROADCAST, root, len_bytes);
+	const struct collective call = call_of(job, BROADCAST, root, len_bytes);
 	int rc = weft__job_check_rank(job, root);
 
 	if (rc == 0)
@@ -166,7 +167,7 @@ int weft_job_broadcast(struct weft_job *job, unsigned int root, void *data, size
 /* ---- allgather ---- */
 
 /* blocks is ordered by position, so what a rank has collected is always one range. */
-static int gather_blocks(const struct call *call, char *blocks, size_t block_bytes)
+static int gather_blocks(const struct collective *call, char *blocks, size_t block_bytes)
 {
 	const struct job_tree *tree = &call->job->tree;
 	size_t all_bytes = call->job->size * block_bytes;
@@ -191,7 +192,7 @@ static int gather_blocks(const struct call *call, char *blocks, size_t block_byt
 
 static int allgather(struct weft_job *job, const void *data, size_t len_bytes, char *all)
 {
-	const struct call call = call_of(job, ALLGATHER, 0, len_bytes);
+	const struct collective call = call_of(job, ALLGATHER, 0, len_bytes);
 	size_t all_bytes = job->size * len_bytes;
 	char *blocks = job->sorted_by_host ? all : all_bytes <= JOB_CHUNK_BYTES ? job->scratch : malloc(all_bytes);
 	int rc;

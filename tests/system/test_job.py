@@ -200,7 +200,8 @@ def test_the_fastest_and_then_the_nearest_nic_is_chosen(network, app):
     cpu = int(re.search(r"Cpus_allowed_list:\s*(\d+)", hosts[0].run("cat", "/proc/self/status").stdout)[1])
     # The hosts answer for all their addresses on eth0, so each of these interfaces works.
     script = "mount -t tmpfs none /sys/class/net\n"
-    for number, (name, speed, cpus) in enumerate([("slow", 1000, cpu), ("far", 100000, cpu + 1), ("near", 100000, cpu)]):
+    nics = [("slow", 1000, cpu), ("far", 100000, cpu + 1), ("near", 100000, cpu)]
+    for number, (name, speed, cpus) in enumerate(nics):
         script += f"""
             ip link add {name} up type veth peer name {name}-peer; ip link set {name}-peer up
             ip address add 10.77.0.{101 + number}/32 dev {name}

@@ -44,7 +44,7 @@ static unsigned int list_units(const struct weft_topology *topology, const char 
 	return count;
 }
 
-int plan_ranks(struct run *run)
+int plan_ranks(struct launch *run)
 {
 	static struct weft_cpuset units[WEFT_CPU_MAX];
 	bool unbound = run->bind && strcmp(run->bind, "none") == 0;

@@ -44,11 +44,11 @@ static void take_lines(struct partial_line *line, unsigned int index, bool at_en
 	memmove(line->text, line->text + done, line->len);
 }
 
-void output_read(struct run *run, unsigned int index, int stream)
+void output_read(struct launch *run, unsigned int index, int stream)
 {
 	struct rank *rank = &run->ranks[index];
 	struct partial_line *line = &rank->lines[stream];
-	struct output *output = &run->output;
+	struct pending_output *output = &run->output;
 	ssize_t got;
 	FILE *to;
 
@@ -78,9 +78,9 @@ void output_read(struct run *run, unsigned int index, int stream)
 	}
 }
 
-void output_write(struct run *run)
+void output_write(struct launch *run)
 {
-	struct output *output = &run->output;
+	struct pending_output *output = &run->output;
 	size_t left = output->len - output->written;
 	/* A pipe that polls writable takes this much without blocking. */
 	ssize_t put = write(STDOUT_FILENO + output->stream, output->text + output->written,

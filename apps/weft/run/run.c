@@ -28,7 +28,7 @@ static const struct argp_option options[] = {
 
 static error_t parse_option(int key, char *text, struct argp_state *state)
 {
-	struct run *run = state->input;
+	struct launch *run = state->input;
 	uint64_t number;
 
 	switch (key) {
@@ -80,7 +80,7 @@ static bool takes_next(const char *word)
 }
 
 /* Options end where the command begins: the rest are its own. */
-static void read_arguments(struct run *run, int argc, char **argv)
+static void read_arguments(struct launch *run, int argc, char **argv)
 {
 	int end = 1;
 
@@ -92,7 +92,7 @@ static void read_arguments(struct run *run, int argc, char **argv)
 		usage_error("which command? For example: weft run -n 4 ./solver");
 }
 
-static int open_signals(struct run *run)
+static int open_signals(struct launch *run)
 {
 	static const int handled[] = {SIGCHLD, SIGINT,  SIGTERM, SIGHUP,  SIGQUIT,
 				      SIGUSR1, SIGUSR2, SIGTSTP, SIGCONT, SIGPIPE};
@@ -109,7 +109,7 @@ static int open_signals(struct run *run)
 	return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
-static int start_ranks(struct run *run)
+static int start_ranks(struct launch *run)
 {
 	int status = start_guard(run);
 	char cpus[256];
@@ -131,7 +131,7 @@ static int start_ranks(struct run *run)
 
 int command_run(int argc, char **argv)
 {
-	struct run run = {.label = true, .grace_ns = 5 * SECOND_NS};
+	struct launch run = {.label = true, .grace_ns = 5 * SECOND_NS};
 	int signal_fd, status;
 
 	read_arguments(&run, argc, argv);

@@ -31,14 +31,14 @@ struct rank {
 };
 
 /* Labelled lines that are still to be written. While there are any the ranks' pipes are not read, so the ranks wait. */
-struct output {
+struct pending_output {
 	char *text;
 	size_t len, written;
 	int stream;
 	int error; /* an errno that lost output */
 };
 
-struct run {
+struct launch {
 	char **command;
 	unsigned int size;
 	const char *bind; /* NULL: by core if there are enough */
@@ -49,7 +49,7 @@ struct run {
 	unsigned int running;
 	pid_t group; /* the ranks' process group, which the guard leads */
 	struct pmi_server pmi;
-	struct output output;
+	struct pending_output output;
 	sigset_t inherited_mask;
 	struct rlimit inherited_files;
 
@@ -60,20 +60,20 @@ struct run {
 };
 
 /* binding.c: the CPUs of each rank, and the default size. Gives run->ranks. A weft error. */
-int plan_ranks(struct run *run);
+int plan_ranks(struct launch *run);
 
 /* spawn.c. The first two print why they failed, and return an exit status. */
-int start_guard(struct run *run);
-int start_rank(struct run *run, unsigned int index);
-void signal_ranks(const struct run *run, int signal);
+int start_guard(struct launch *run);
+int start_rank(struct launch *run, unsigned int index);
+void signal_ranks(const struct launch *run, int signal);
 /* Kills and reaps all descendants that are left, also those that have left the process group. */
-void kill_descendants(struct run *run);
+void kill_descendants(struct launch *run);
 
 /* output.c */
-void output_read(struct run *run, unsigned int index, int stream);
-void output_write(struct run *run);
+void output_read(struct launch *run, unsigned int index, int stream);
+void output_write(struct launch *run);
 
 /* supervise.c: serves the ranks until they have ended and their output is written. Returns the exit status. */
-int supervise(struct run *run, int signal_fd);
+int supervise(struct launch *run, int signal_fd);
 
 #endif

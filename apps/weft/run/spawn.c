@@ -20,7 +20,7 @@
 #define STATUS_NOT_EXECUTABLE 126
 #define STATUS_NOT_FOUND 127
 
-int start_guard(struct run *run)
+int start_guard(struct launch *run)
 {
 	sigset_t all;
 	int alive[2];
@@ -53,7 +53,7 @@ static void set_number(const char *variable, unsigned int number)
 	setenv(variable, text, 1);
 }
 
-static void set_environment(const struct run *run, unsigned int index, int pmi_fd)
+static void set_environment(const struct launch *run, unsigned int index, int pmi_fd)
 {
 	set_number("PMI_FD", (unsigned int)pmi_fd);
 	set_number("PMI_RANK", index);
@@ -66,7 +66,7 @@ static void set_environment(const struct run *run, unsigned int index, int pmi_f
 }
 
 /* In the child. Returns only if it fails, with errno set. */
-static void exec_rank(const struct run *run, unsigned int index, const int fds[RANK_FDS])
+static void exec_rank(const struct launch *run, unsigned int index, const int fds[RANK_FDS])
 {
 	const struct weft_cpuset *cpus = &run->ranks[index].cpus;
 	int terminal = open("/dev/tty", O_RDONLY | O_CLOEXEC);
@@ -87,7 +87,7 @@ static void exec_rank(const struct run *run, unsigned int index, const int fds[R
 	execvp(run->command[0], run->command);
 }
 
-static bool open_descriptors(const struct run *run, int ours[RANK_FDS], int theirs[RANK_FDS])
+static bool open_descriptors(const struct launch *run, int ours[RANK_FDS], int theirs[RANK_FDS])
 {
 	for (int i = run->label ? 0 : RANK_PMI; i < RANK_FDS; i++) {
 		int pair[2];
@@ -102,7 +102,7 @@ static bool open_descriptors(const struct run *run, int ours[RANK_FDS], int thei
 	return true;
 }
 
-int start_rank(struct run *run, unsigned int index)
+int start_rank(struct launch *run, unsigned int index)
 {
 	struct rank *rank = &run->ranks[index];
 	int theirs[RANK_FDS] = {-1, -1, -1}, report[2] = {-1, -1}, error = 0;
@@ -130,7 +130,7 @@ int start_rank(struct run *run, unsigned int index)
 	return !error ? 0 : error == ENOENT ? STATUS_NOT_FOUND : STATUS_NOT_EXECUTABLE;
 }
 
-void signal_ranks(const struct run *run, int signal)
+void signal_ranks(const struct launch *run, int signal)
 {
 	if (run->group > 0)
 		kill(-run->group, signal);
@@ -171,7 +171,7 @@ static unsigned int kill_children(void)
 	return count;
 }
 
-void kill_descendants(struct run *run)
+void kill_descendants(struct launch *run)
 {
 	signal_ranks(run, SIGKILL);
 	run->group = 0;

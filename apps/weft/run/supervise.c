@@ -22,12 +22,12 @@ static uint64_t now_ns(void)
 	return weft_clock_now(weft_clock_real());
 }
 
-static bool is_ending(const struct run *run)
+static bool is_ending(const struct launch *run)
 {
 	return run->kill_ns != WEFT_NEVER;
 }
 
-static void end_job(struct run *run, uint64_t delay_ns)
+static void end_job(struct launch *run, uint64_t delay_ns)
 {
 	if (is_ending(run))
 		return;
@@ -36,7 +36,7 @@ static void end_job(struct run *run, uint64_t delay_ns)
 }
 
 /* For failures that are not a rank's exit status. */
-static void fail(struct run *run, unsigned int index, const char *why, int status)
+static void fail(struct launch *run, unsigned int index, const char *why, int status)
 {
 	if (is_ending(run))
 		return;
@@ -45,7 +45,7 @@ static void fail(struct run *run, unsigned int index, const char *why, int statu
 	end_job(run, 0);
 }
 
-static void reap(struct run *run)
+static void reap(struct launch *run)
 {
 	int status;
 
@@ -64,7 +64,7 @@ static void reap(struct run *run)
 		}
 }
 
-static void handle_signal(struct run *run, int signal)
+static void handle_signal(struct launch *run, int signal)
 {
 	if (signal == SIGCHLD) {
 		reap(run);
@@ -83,13 +83,13 @@ static void handle_signal(struct run *run, int signal)
 
 static void send_reply(void *user, unsigned int index, const char *line)
 {
-	const struct run *run = user;
+	const struct launch *run = user;
 
 	/* There is room unless the rank is gone, or sends requests without reading the replies. */
 	(void)send(run->ranks[index].fds[RANK_PMI], line, strlen(line), MSG_NOSIGNAL);
 }
 
-static void serve_pmi(struct run *run, unsigned int index)
+static void serve_pmi(struct launch *run, unsigned int index)
 {
 	int *fd = &run->ranks[index].fds[RANK_PMI];
 	char bytes[PMI_LINE_BYTES];
@@ -109,7 +109,7 @@ static void serve_pmi(struct run *run, unsigned int index)
 	}
 }
 
-static void check_progress(struct run *run)
+static void check_progress(struct launch *run)
 {
 	for (unsigned int i = 0; run->pmi.barrier_count && i < run->size; i++)
 		if (!run->ranks[i].pid && !run->pmi.clients[i].in_barrier)
@@ -123,7 +123,7 @@ static void check_progress(struct run *run)
 		signal_ranks(run, SIGKILL);
 }
 
-static int poll_timeout_ms(const struct run *run)
+static int poll_timeout_ms(const struct launch *run)
 {
 	uint64_t next_ns = run->term_ns < run->kill_ns ? run->term_ns : run->kill_ns, at_ns = now_ns();
 
@@ -136,7 +136,7 @@ static int poll_timeout_ms(const struct run *run)
 }
 
 /* fds has the signals, the output, and then each rank's. *next makes the ranks' pipes take turns. False when all is done. */
-static bool turn(struct run *run, struct pollfd *fds, size_t *next)
+static bool turn(struct launch *run, struct pollfd *fds, size_t *next)
 {
 	size_t count = (size_t)run->size * RANK_FDS, first = *next;
 	struct pollfd *rank_fds = fds + 2;
@@ -178,7 +178,7 @@ static bool turn(struct run *run, struct pollfd *fds, size_t *next)
 }
 
 /* The status of the rank that caused the failure: it may be reaped later than a rank that only noticed it. */
-static int report_exit(const struct run *run)
+static int report_exit(const struct launch *run)
 {
 	int named = pmi_server_failed_rank(&run->pmi);
 	int index = named >= 0 && run->ranks[named].wait_status ? named : run->first_failed;
@@ -192,7 +192,7 @@ static int report_exit(const struct run *run)
 	return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
 }
 
-int supervise(struct run *run, int signal_fd)
+int supervise(struct launch *run, int signal_fd)
 {
 	struct pollfd *fds = calloc((size_t)run->size * RANK_FDS + 2, sizeof *fds);
 	size_t next = 0;
