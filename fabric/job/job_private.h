@@ -55,7 +55,7 @@ struct weft_job {
 	struct job_progress progress;
 
 	enum job_failure failure;
-	unsigned int failed_rank;
+	unsigned int failed_rank, noticed_by;
 	bool failure_announced;
 	struct weft_timer notify_timer;
 

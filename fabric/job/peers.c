@@ -12,7 +12,10 @@
 #define NOTIFY_RETRY_NS UINT64_C(1000000)
 #define ANNOUNCE_NS UINT64_C(1000000000)
 
-/* A control message is only a header. Its tag is a job_state; a failure has its job_failure << 32 | rank as the immediate. */
+/*
+ * A control message is only a header. Its tag is job_failure << 32 | job_state, and its immediate is the rank that noticed the
+ * failure << 32 | the rank that failed.
+ */
 
 static unsigned int rank_of(const struct job_peer *peer)
 {
@@ -25,8 +28,8 @@ static bool notify_peer(struct job_peer *peer)
 	const struct weft_job *job = peer->job;
 	const struct weft_send_opts how = {.size = sizeof how,
 					   .has_header = true,
-					   .tag = job->state,
-					   .immediate = (uint64_t)job->failure << 32 | job->failed_rank};
+					   .tag = (uint64_t)job->failure << 32 | job->state,
+					   .immediate = (uint64_t)job->noticed_by << 32 | job->failed_rank};
 
 	if (!peer->senders[JOB_CONTROL] || peer->notified == job->state)
 		return true;
@@ -54,14 +57,20 @@ void weft__job_on_notify_timer(struct weft_timer *timer, void *user)
 	weft__job_notify(user);
 }
 
-void weft__job_fail(struct weft_job *job, enum job_failure failure, unsigned int rank)
+static void set_failure(struct weft_job *job, enum job_failure failure, unsigned int rank, unsigned int noticed_by)
 {
 	if (job->state == JOB_FAILED || job->state == JOB_CLOSED)
 		return;
 	job->state = JOB_FAILED;
 	job->failure = failure;
+	job->noticed_by = noticed_by;
 	__atomic_store_n(&job->failed_rank, rank, __ATOMIC_RELAXED);
 	weft__job_notify(job);
+}
+
+void weft__job_fail(struct weft_job *job, enum job_failure failure, unsigned int rank)
+{
+	set_failure(job, failure, rank, job->rank);
 }
 
 static void announce(struct weft_job *job)
@@ -84,29 +93,32 @@ int weft__job_failure_error(struct weft_job *job)
 		[JOB_RANK_DIED] = "died, lost its network, or exited without weft_job_close",
 		[JOB_RANK_UNREACHABLE] = "cannot be reached: it has exited, or WEFT_JOB_NETWORK must name another "
 					 "interface, or a firewall is in the way",
-		[JOB_CALLS_DIFFER] = "called a different collective than another rank: all must make the same calls, "
-				     "with the same lengths, before weft_job_close",
 		[JOB_RANK_GAVE_UP] = "could not go on: see its output",
 	};
 
 	if (!job->failure_announced)
 		announce(job);
-	return weft_set_error(job->failure == JOB_CALLS_DIFFER ? WEFT_EPROTO : WEFT_EPEERRESET, "rank %u on %s %s",
-			      job->failed_rank, weft_job_host_name(job, job->failed_rank), texts[job->failure]);
+	if (job->failure == JOB_CALLS_DIFFER)
+		return weft_set_error(WEFT_EPROTO,
+				      "ranks %u and %u called different collectives: all ranks must make the "
+				      "same calls, with the same lengths, before weft_job_close",
+				      job->failed_rank, job->noticed_by);
+	return weft_set_error(WEFT_EPEERRESET, "rank %u on %s %s", job->failed_rank,
+			      weft_job_host_name(job, job->failed_rank), texts[job->failure]);
 }
 
 static void on_control(struct weft_rx *rx, void *user)
 {
 	struct weft_job *job = user;
 	unsigned int from = weft_job_rank_of(job, rx->peer), failed_rank = (uint32_t)rx->immediate;
-	uint64_t failure = rx->immediate >> 32;
+	uint64_t failure = rx->tag >> 32;
 
 	if (from == WEFT_JOB_ANY_RANK)
 		return;
 	if (rx->tag == JOB_CLOSING)
 		job->peers[from].closing = true;
-	else if (rx->tag == JOB_FAILED && failure < JOB_FAILURE_COUNT && failed_rank < job->size)
-		weft__job_fail(job, (enum job_failure)failure, failed_rank);
+	else if ((uint32_t)rx->tag == JOB_FAILED && failure < JOB_FAILURE_COUNT && failed_rank < job->size)
+		set_failure(job, (enum job_failure)failure, failed_rank, (unsigned int)(rx->immediate >> 32));
 }
 
 static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)

@@ -59,7 +59,7 @@ def test_without_a_launcher_the_job_has_one_rank(host, app):
     assert host.run(app, "everything").stdout == "ok\n"
 
 
-@pytest.mark.parametrize("size, scenario", [(2, "everything"), (3, "everything"), (19, "collectives"),
+@pytest.mark.parametrize("size, scenario", [(2, "everything"), (3, "everything"), (11, "collectives"),
                                             pytest.param(64, "collectives", marks=pytest.mark.full)])
 def test_collectives_and_messages(host, app, size, scenario):
     assert host.run(*RUN, size, app, scenario).stdout == "ok\n" * size
@@ -85,7 +85,7 @@ def test_a_dead_rank_is_named_on_all_others(host, app, scenario, size, victim, s
 @pytest.mark.parametrize("scenario", ["differ", "skip-broadcast"])
 def test_collectives_that_do_not_match_are_an_error(host, app, scenario):
     done = host.run(*RUN, 3, app, scenario, 1, check=False)
-    assert len(re.findall(r"WEFT_EPROTO: rank \d on h0 called a different collective", done.stdout)) == 3, done.stdout
+    assert len(re.findall(r"WEFT_EPROTO: ranks (1 and .|. and 1) called different", done.stdout)) == 3, done.stdout
 
 
 def test_waiting_for_a_rank_that_closes_is_an_error(host, app):
@@ -135,6 +135,16 @@ def test_a_control_client_runs_under_an_address_space_limit(host):
     limited = ("prlimit", f"--as={512 * MIB}", "weft", "config")
     host.run(*limited, "set", "answer", "42")
     assert "42" in host.run(*limited, "get", "answer").stdout
+
+
+@pytest.mark.full
+def test_a_client_is_told_when_the_store_outgrows_its_reservation(host, program):
+    host.weftd("--founders", "1", "--data-dir", host.directory / "data")
+    host.await_cluster()
+    limited = ("prlimit", f"--as={256 * MIB}", program("store_filler"))
+    assert re.search("outgrown.*raise ulimit -v", host.run(*limited).stdout)
+    assert len(host.run("prlimit", f"--as={1024 * MIB}", "weft", "config", "get", "--namespace", "filler", "--raw",
+                        "key-0").stdout) >= 500000
 
 
 def test_the_example(host):

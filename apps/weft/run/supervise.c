@@ -54,7 +54,9 @@ static void reap(struct launch *run)
 			if (run->ranks[i].pid != pid)
 				continue;
 			run->ranks[i].pid = 0;
-			run->ranks[i].wait_status = status;
+			/* Once the launcher has signalled the ranks, their statuses no longer show what failed first. */
+			if (run->first_failed < 0 || run->term_ns != WEFT_NEVER)
+				run->ranks[i].wait_status = status;
 			if (status && run->first_failed < 0) {
 				run->first_failed = (int)i;
 				end_job(run, run->grace_ns / REPORT_SHARE);
