@@ -12,8 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { OPTION_KEY_FILE = 400, OPTION_TLS_DIR };
-
 struct doctor {
 	struct machine machine;
 	bool json;
@@ -26,8 +24,6 @@ static const char *const severity_names[] = {"ok", "warn", "fail"};
 static const struct argp_option options[] = {
 	{"json", 'j', NULL, 0, "print JSON", 0},
 	MACHINE_OPTIONS,
-	{"key-file", OPTION_KEY_FILE, "FILE", 0, "check this key file (default: WEFT_KEY_FILE)", 0},
-	{"tls-dir", OPTION_TLS_DIR, "DIR", 0, "check this TLS directory (default: WEFT_TLS_DIR)", 0},
 	{0},
 };
 
@@ -35,9 +31,6 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 {
 	struct doctor *doctor = state->input;
 
-	/* In the environment, so that the nodes that checks open use them too. */
-	if (key == OPTION_KEY_FILE || key == OPTION_TLS_DIR)
-		return setenv(key == OPTION_KEY_FILE ? "WEFT_KEY_FILE" : "WEFT_TLS_DIR", arg, 1) < 0 ? ENOMEM : 0;
 	if (key != 'j')
 		return machine_option(&doctor->machine, key, arg);
 	doctor->json = true;
@@ -179,6 +172,7 @@ int command_doctor(int argc, char **argv)
 	run_checks(&doctor, memory_checks);
 	run_checks(&doctor, network_checks);
 	run_checks(&doctor, system_checks);
+	/* --key-file and --tls-dir set these variables too. */
 	if (is_set("WEFT_KEY_FILE"))
 		run_checks(&doctor, key_file_checks);
 	if (is_set("WEFT_TLS_DIR"))
