@@ -32,13 +32,13 @@ struct weft__snapshot *weft__credentials_snapshot(struct weft__credentials *cred
 	return snapshot;
 }
 
-static int read_part(const char *path, enum weft__part part, struct weft__source *out)
+static int read_part(const char *path, enum weft__part part, struct weft__credentials_text *out)
 {
 	snprintf(out->origin[part], sizeof out->origin[part], "%.255s", path);
 	return weft__file_read(path, &out->text[part]);
 }
 
-static int read_files(const struct weft__credentials *credentials, struct weft__source *out)
+static int read_files(const struct weft__credentials *credentials, struct weft__credentials_text *out)
 {
 	char path[PATH_MAX];
 	int result = 0;
@@ -52,7 +52,7 @@ static int read_files(const struct weft__credentials *credentials, struct weft__
 }
 
 static int read_first(struct weft__credentials *credentials, const struct weft__credentials_opts *opts,
-		      struct weft__source *out)
+		      struct weft__credentials_text *out)
 {
 	const char *path = opts->key_file ? opts->key_file : opts->tls_dir;
 	char cwd[PATH_MAX] = "";
@@ -81,7 +81,7 @@ int weft__credentials_open(const struct weft__credentials_opts *opts, struct wef
 {
 	struct weft__credentials *credentials = calloc(1, sizeof *credentials);
 	bool protected = weft__secure_init();
-	struct weft__source source = {0};
+	struct weft__credentials_text source = {0};
 	int result;
 
 	if (!credentials)
@@ -93,7 +93,7 @@ int weft__credentials_open(const struct weft__credentials_opts *opts, struct wef
 	result = read_first(credentials, opts, &source);
 	if (result == 0)
 		result = weft__snapshot_open(&source, opts->member, &credentials->current);
-	weft__source_clear(&source);
+	weft__credentials_text_clear(&source);
 	weft__secret_end(0);
 	if (result < 0) {
 		weft__credentials_close(credentials);
@@ -122,7 +122,7 @@ void weft__credentials_close(struct weft__credentials *credentials)
 
 /* ---- rotation ---- */
 
-static bool same_text(const struct weft__source *a, const struct weft__source *b)
+static bool same_text(const struct weft__credentials_text *a, const struct weft__credentials_text *b)
 {
 	for (unsigned int part = 0; part < WEFT__PARTS; part++)
 		if (!a->text[part] != !b->text[part] || (a->text[part] && strcmp(a->text[part], b->text[part]) != 0))
@@ -130,7 +130,7 @@ static bool same_text(const struct weft__source *a, const struct weft__source *b
 	return true;
 }
 
-static int install(struct weft__credentials *credentials, struct weft__source *source)
+static int install(struct weft__credentials *credentials, struct weft__credentials_text *source)
 {
 	struct weft__snapshot *old = credentials->current, *fresh;
 	enum weft__refusal refusal;
@@ -160,7 +160,7 @@ static int install(struct weft__credentials *credentials, struct weft__source *s
 /* From the files if `delegated` is NULL. */
 static int update(struct weft__credentials *credentials, const void *delegated, size_t len)
 {
-	struct weft__source source = {0};
+	struct weft__credentials_text source = {0};
 	int result;
 
 	pthread_mutex_lock(&credentials->update_lock);
@@ -168,7 +168,7 @@ static int update(struct weft__credentials *credentials, const void *delegated, 
 	result = delegated ? weft__delegated_read(delegated, len, &source) : read_files(credentials, &source);
 	if (result == 0)
 		result = install(credentials, &source);
-	weft__source_clear(&source);
+	weft__credentials_text_clear(&source);
 	weft__secret_end(0);
 	if (result >= 0) {
 		credentials->logged_error[0] = '\0';

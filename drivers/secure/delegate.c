@@ -28,7 +28,7 @@ static int pack(const char *const text[WEFT__PARTS], struct iovec *out)
 	return 0;
 }
 
-int weft__delegated_read(const void *delegated, size_t len, struct weft__source *out)
+int weft__delegated_read(const void *delegated, size_t len, struct weft__credentials_text *out)
 {
 	const char *at = delegated, *end = at + len;
 	unsigned int part = 0;

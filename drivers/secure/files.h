@@ -28,17 +28,17 @@ struct weft__key {
 };
 
 /* In the file's order. A member key is followed by the application key that is derived from it. */
-struct weft__keys {
+struct weft__key_file {
 	unsigned int count;
 	struct weft__key key[2 * WEFT__KEY_LINES_MAX];
 };
 
 /* `origin` is for messages, which never quote the text. `out` may be written on failure too. */
-int weft__keys_parse(const char *text, const char *origin, struct weft__keys *out);
+int weft__keys_parse(const char *text, const char *origin, struct weft__key_file *out);
 /* The line of a key file, with its newline. Returns its length. */
 size_t weft__key_format(const uint8_t secret[WEFT__SECURE_KEY_BYTES], bool member, char out[WEFT__KEY_LINE_BYTES]);
 /* A key file with only the application keys, in secret memory; NULL if there is none. */
-char *weft__keys_for_applications(const struct weft__keys *keys);
+char *weft__keys_for_applications(const struct weft__key_file *keys);
 /* HKDF-SHA256 of a secret of WEFT__SECURE_KEY_BYTES. */
 int weft__hkdf(const uint8_t *secret, const char *label, uint8_t *out, size_t len);
 

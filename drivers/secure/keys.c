@@ -59,7 +59,7 @@ static bool parse_key(const char *at, struct weft__key *key)
 }
 
 /* Counts the key that has been parsed into the next place. */
-static int add_key(struct weft__keys *keys)
+static int add_key(struct weft__key_file *keys)
 {
 	struct weft__key *key = &keys->key[keys->count++];
 	int result = weft__hkdf(key->secret, "weft key id", key->id, sizeof key->id);
@@ -71,7 +71,7 @@ static int add_key(struct weft__keys *keys)
 	return result < 0 ? result : add_key(keys);
 }
 
-int weft__keys_parse(const char *text, const char *origin, struct weft__keys *out)
+int weft__keys_parse(const char *text, const char *origin, struct weft__key_file *out)
 {
 	unsigned int key_lines = 0;
 	int result = 0;
@@ -106,7 +106,7 @@ size_t weft__key_format(const uint8_t secret[WEFT__SECURE_KEY_BYTES], bool membe
 	return (size_t)(stpcpy(out + DIGITS, member ? "\n" : " application\n") - out);
 }
 
-char *weft__keys_for_applications(const struct weft__keys *keys)
+char *weft__keys_for_applications(const struct weft__key_file *keys)
 {
 	char *text = weft__secret_alloc((size_t)keys->count * WEFT__KEY_LINE_BYTES), *at = text;
 

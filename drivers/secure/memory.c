@@ -27,14 +27,14 @@
 #endif
 
 /* Precedes every allocation. */
-struct block {
+struct secret_header {
 	size_t bytes;
-	struct block *next; /* in a free list; the block itself if it came from malloc */
+	struct secret_header *next; /* in a free list; the block itself if it came from malloc */
 };
-#define PADDING (ALIGNMENT - sizeof(struct block))
+#define PADDING (ALIGNMENT - sizeof(struct secret_header))
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct block *free_lists[CLASSES];
+static struct secret_header *free_lists[CLASSES];
 static char *chunk;
 static size_t chunk_left;
 static _Thread_local unsigned int depth;
@@ -53,7 +53,7 @@ static unsigned int class_of(size_t bytes)
 {
 	unsigned int size_class = 0;
 
-	while (size_class < CLASSES && ((size_t)ALIGNMENT << size_class) - sizeof(struct block) < bytes)
+	while (size_class < CLASSES && ((size_t)ALIGNMENT << size_class) - sizeof(struct secret_header) < bytes)
 		size_class++;
 	return size_class;
 }
@@ -78,10 +78,10 @@ static void *map(size_t bytes)
 	return start + PADDING;
 }
 
-static struct block *take_block(unsigned int size_class)
+static struct secret_header *take_block(unsigned int size_class)
 {
 	size_t bytes = (size_t)ALIGNMENT << size_class;
-	struct block *block;
+	struct secret_header *block;
 
 	take_lock();
 	block = free_lists[size_class];
@@ -93,7 +93,7 @@ static struct block *take_block(unsigned int size_class)
 			chunk_left = chunk ? CHUNK_BYTES : 0;
 		}
 		if (chunk) {
-			block = (struct block *)chunk;
+			block = (struct secret_header *)chunk;
 			chunk += bytes;
 			chunk_left -= bytes;
 		}
@@ -105,7 +105,7 @@ static struct block *take_block(unsigned int size_class)
 static void *allocate(size_t bytes, bool secret)
 {
 	unsigned int size_class = USE_MALLOC ? CLASSES : class_of(bytes);
-	struct block *block;
+	struct secret_header *block;
 
 	if (bytes > SIZE_MAX / 2)
 		return NULL;
@@ -115,7 +115,7 @@ static void *allocate(size_t bytes, bool secret)
 		block = size_class < CLASSES ? take_block(size_class) : map(bytes);
 	if (!block)
 		return NULL;
-	*block = (struct block){.bytes = bytes, .next = secret ? NULL : block};
+	*block = (struct secret_header){.bytes = bytes, .next = secret ? NULL : block};
 	return block + 1;
 }
 
@@ -130,12 +130,12 @@ void *weft__secret_alloc(size_t bytes)
 
 void weft__secret_free(void *secret)
 {
-	struct block *block;
+	struct secret_header *block;
 	unsigned int size_class;
 
 	if (!secret)
 		return;
-	block = (struct block *)secret - 1;
+	block = (struct secret_header *)secret - 1;
 	if (block->next == block) {
 		free(block);
 		return;
@@ -173,7 +173,7 @@ static void *hook_realloc(void *memory, size_t bytes, const char *file, int line
 	void *moved = hook_malloc(bytes, file, line);
 
 	if (memory && moved) {
-		size_t old_bytes = ((struct block *)memory - 1)->bytes;
+		size_t old_bytes = ((struct secret_header *)memory - 1)->bytes;
 
 		memcpy(moved, memory, old_bytes < bytes ? old_bytes : bytes);
 	}

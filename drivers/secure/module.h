@@ -10,7 +10,7 @@
 #include <stdatomic.h>
 
 /* Credentials as text, in secret memory. A part that is missing is NULL. */
-struct weft__source {
+struct weft__credentials_text {
 	char *text[WEFT__PARTS];
 	char origin[WEFT__PARTS][256]; /* for messages */
 };
@@ -18,13 +18,13 @@ struct weft__source {
 /* One version of the credentials. It never changes once in use; a handshake keeps the one that it began with. */
 struct weft__snapshot {
 	atomic_uint references;
-	struct weft__source source;
+	struct weft__credentials_text source;
 	bool member;
 	struct weft__identity own;
 	enum weft__refusal own_refusal; /* what a peer with the same files would say to us */
 	SSL_CTX *context;
-	struct weft__keys *keys; /* NULL with certificates */
-	STACK_OF(X509) * chain;  /* ours, the leaf first */
+	struct weft__key_file *keys; /* NULL with certificates */
+	STACK_OF(X509) * chain;      /* ours, the leaf first */
 	EVP_PKEY *private_key;
 	X509_STORE *store;
 };
@@ -44,9 +44,9 @@ bool weft__secure_init(void);
 
 /* ---- snapshot.c ---- */
 
-void weft__source_clear(struct weft__source *source);
+void weft__credentials_text_clear(struct weft__credentials_text *source);
 /* Takes the source's texts, also when it fails. If own_refusal is set, the error message says why. */
-int weft__snapshot_open(struct weft__source *source, bool member, struct weft__snapshot **out);
+int weft__snapshot_open(struct weft__credentials_text *source, bool member, struct weft__snapshot **out);
 void weft__snapshot_release(struct weft__snapshot *snapshot);
 /* The key with this id (NULL: the first for our role), or NULL. */
 const struct weft__key *weft__snapshot_key(const struct weft__snapshot *snapshot, const uint8_t *id);
@@ -66,7 +66,7 @@ void weft__credentials_key_hint(struct weft__credentials *credentials, uint8_t o
 
 int weft__delegate(struct weft__credentials *credentials, struct iovec *out);
 /* The reverse. `out` may be written on failure too. */
-int weft__delegated_read(const void *delegated, size_t len, struct weft__source *out);
+int weft__delegated_read(const void *delegated, size_t len, struct weft__credentials_text *out);
 
 /* ---- verify.c ---- */
 

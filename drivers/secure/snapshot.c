@@ -8,7 +8,7 @@
 #include <string.h>
 #include <weft/errors.h>
 
-void weft__source_clear(struct weft__source *source)
+void weft__credentials_text_clear(struct weft__credentials_text *source)
 {
 	for (unsigned int part = 0; part < WEFT__PARTS; part++) {
 		weft__secret_free(source->text[part]);
@@ -93,7 +93,7 @@ static int load_crls(struct weft__snapshot *snapshot)
 
 static int load_own_certificate(struct weft__snapshot *snapshot)
 {
-	const struct weft__source *source = &snapshot->source;
+	const struct weft__credentials_text *source = &snapshot->source;
 	const char *origin = source->origin[WEFT__PART_CERT];
 	int result = weft__pem_certificates(source->text[WEFT__PART_CERT], origin, &snapshot->chain);
 	bool done;
@@ -140,13 +140,13 @@ static int load(struct weft__snapshot *snapshot)
 	return result < 0 ? result : load_own_certificate(snapshot);
 }
 
-int weft__snapshot_open(struct weft__source *source, bool member, struct weft__snapshot **out)
+int weft__snapshot_open(struct weft__credentials_text *source, bool member, struct weft__snapshot **out)
 {
 	struct weft__snapshot *snapshot = calloc(1, sizeof *snapshot);
 	int result;
 
 	if (!snapshot) {
-		weft__source_clear(source);
+		weft__credentials_text_clear(source);
 		return weft_set_error(WEFT_ENOMEM, "no memory for credentials");
 	}
 	atomic_init(&snapshot->references, 1);
@@ -175,6 +175,6 @@ void weft__snapshot_release(struct weft__snapshot *snapshot)
 	EVP_PKEY_free(snapshot->private_key);
 	sk_X509_pop_free(snapshot->chain, X509_free);
 	weft__secret_free(snapshot->keys);
-	weft__source_clear(&snapshot->source);
+	weft__credentials_text_clear(&snapshot->source);
 	free(snapshot);
 }

@@ -23,28 +23,32 @@ enum weft__refusal weft__refuse(enum weft__refusal refusal, const char *format, 
 
 const char *weft__explain(unsigned int refusal)
 {
-	static const char *const texts[] = {
-		[WEFT__REFUSAL_PROTOCOL] = "the TLS handshake failed at the peer; see its log",
-		[WEFT__REFUSAL_MODE] = "the peer uses another security mode; give both sides the same --security",
-		[WEFT__REFUSAL_WRONG_KEY] =
-			"wrong key: the peer does not have our key; give both sides the same key file",
-		[WEFT__REFUSAL_UNKNOWN_CA] =
-			"unknown CA: the peer does not trust our certificate's issuer; add the CA to "
-			"its ca.crt, or the intermediate certificates to our tls.crt",
-		[WEFT__REFUSAL_EXPIRED] =
-			"the peer says that our certificate has expired; renew it, or check the clocks",
-		[WEFT__REFUSAL_NOT_YET_VALID] = "the peer says that our certificate is not yet valid; check the clocks",
-		[WEFT__REFUSAL_REVOKED] = "the peer says that our certificate is revoked; get a new one",
-		[WEFT__REFUSAL_WRONG_NAME] =
-			"wrong name: the peer says that our certificate is not for this node's name; "
-			"rename the node, or issue a certificate for its name",
-		[WEFT__REFUSAL_BAD_CERTIFICATE] = "the peer cannot use our certificate; its log says why",
-		[WEFT__REFUSAL_NOT_MEMBER] = "the peer accepts only members, and we have an application's credentials",
-	};
-
-	if (refusal >= sizeof texts / sizeof *texts || !texts[refusal])
+	switch (refusal) {
+	case WEFT__REFUSAL_PROTOCOL:
+		return "the TLS handshake failed at the peer; see its log";
+	case WEFT__REFUSAL_MODE:
+		return "the peer uses another security mode; give both sides the same --security";
+	case WEFT__REFUSAL_WRONG_KEY:
+		return "wrong key: the peer does not have our key; give both sides the same key file";
+	case WEFT__REFUSAL_UNKNOWN_CA:
+		return "unknown CA: the peer does not trust our certificate's issuer; add the CA to "
+		       "its ca.crt, or the intermediate certificates to our tls.crt";
+	case WEFT__REFUSAL_EXPIRED:
+		return "the peer says that our certificate has expired; renew it, or check the clocks";
+	case WEFT__REFUSAL_NOT_YET_VALID:
+		return "the peer says that our certificate is not yet valid; check the clocks";
+	case WEFT__REFUSAL_REVOKED:
+		return "the peer says that our certificate is revoked; get a new one";
+	case WEFT__REFUSAL_WRONG_NAME:
+		return "wrong name: the peer says that our certificate is not for this node's name; "
+		       "rename the node, or issue a certificate for its name";
+	case WEFT__REFUSAL_BAD_CERTIFICATE:
+		return "the peer cannot use our certificate; its log says why";
+	case WEFT__REFUSAL_NOT_MEMBER:
+		return "the peer accepts only members, and we have an application's credentials";
+	default:
 		return "the peer refused us for a reason that this version does not know; see its log";
-	return texts[refusal];
+	}
 }
 
 /* ---- shared keys ---- */

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Key files and certificates: `weft pki`, `weft doctor`, and what libweft-secure.so makes of them. It needs no network."""
+"""Key files and certificates: `weft pki`, `weft doctor`, and what libweft-secure.so makes of them."""
 import base64
 import hmac
 import json
@@ -48,14 +48,15 @@ def site(name, issuer=None, extensions=LEAF, key=EC, subject=None, dates="-days 
     Path("extensions").write_text(extensions)
     run("openssl", "req", "-new", "-nodes", "-newkey", *key.split(), "-keyout", f"{name}/tls.key", "-out", "request",
         "-subj", subject or f"/O=site/OU=weft-member/CN={name}")
-    openssl_ca(issuer or name, *(["-cert", f"{issuer}/tls.crt"] if issuer else ["-selfsign"]), "-in", "request", "-preserveDN",
-               "-extfile", "extensions", "-out", f"{name}/tls.crt", *dates.split())
+    openssl_ca(issuer or name, *(["-cert", f"{issuer}/tls.crt"] if issuer else ["-selfsign"]), "-in", "request",
+               "-preserveDN", "-extfile", "extensions", "-out", f"{name}/tls.crt", *dates.split())
     join(f"{name}/ca.crt", "root/tls.crt")
 
 
 class Probe:
     def __init__(self, client, server, **options):
-        self.process = subprocess.Popen([PROBE, client, server], stdin=subprocess.PIPE, stdout=subprocess.PIPE, **options)
+        self.process = subprocess.Popen([PROBE, client, server], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                        **options)
 
     def __enter__(self):
         self("wait until the files are read")
@@ -95,7 +96,8 @@ def files(tmp_path, monkeypatch):
 def test_roles_with_keys():
     Path("apps").write_text(pki("key --application old"))
     assert Path("old").read_text().strip() not in Path("apps").read_text()
-    assert re.fullmatch(r"client sees member (key-\w{16}); server sees member \1;", handshake("member:old", "member:old"))
+    assert re.fullmatch(r"client sees member (key-\w{16}); server sees member \1;",
+                        handshake("member:old", "member:old"))
     for client in "application:old", "application:apps", "delegated:old":
         assert handshake(client, "application:apps").count("sees application") == 2
         assert re.match("server refuses: .*not a member's.*accepts only members", handshake(client, "member:old"))
@@ -156,7 +158,8 @@ def test_a_sites_ca_with_an_intermediate():
     join("docker/cert.pem", "ed/tls.crt")
     join("docker/key.pem", "ed/tls.crt")
     for name in "n1", "N1.example.org", "x.n1.example.org":
-        assert handshake("member:docker", "member:rsa", name) == "client sees member n1.example.org; server sees member ed;"
+        assert handshake("member:docker", "member:rsa", name) == (
+            "client sees member n1.example.org; server sees member ed;")
     assert handshake("delegated:rsa", "delegated:ed").count("sees delegated application") == 2
     with Probe("member:ed", "member:rsa") as probe:
         assert "refuses" not in probe("handshake")
@@ -220,9 +223,9 @@ def test_bad_files_leave_the_old_credentials_in_use():
     with Probe("member:a", "member:b") as probe:
         for name, text, message in (
                 ("tls.key", Path("a/tls.key").read_text(), "is not the key of"), ("tls.key", encrypted, "passphrase"),
-                ("tls.crt", Path("b/tls.crt").read_text()[:300], "damaged or incomplete"), ("ca.crt", "", "no certificate"),
-                ("ca.crt", Path("foreign/ca.crt").read_text(), "unknown CA"), ("ca.crl", "", "no CRL"),
-                ("ca.crl", "0\0", "convert DER to PEM"), ("tls.crt", None, "cannot read")):
+                ("tls.crt", Path("b/tls.crt").read_text()[:300], "damaged or incomplete"),
+                ("ca.crt", "", "no certificate"), ("ca.crt", Path("foreign/ca.crt").read_text(), "unknown CA"),
+                ("ca.crl", "", "no CRL"), ("ca.crl", "0\0", "convert DER to PEM"), ("tls.crt", None, "cannot read")):
             path = Path("b", name)
             good = path.read_text()
             path.unlink()
@@ -238,8 +241,8 @@ def test_key_files_as_editors_save_them():
     key = Path("old").read_text().strip()
     Path("edited").write_bytes(f"\ufeff\r\n# cluster\r  {key.upper()}\tmember # current\r\n".encode())
     assert handshake("member:edited", "member:old").count("sees member") == 2
-    for text, message in ((key[1:], "line 1"), (f"\n{key}0", "line 2"), (f"{key} admin", "line 1"), ("# none", "has no key"),
-                          (f"{key}\n" * 33, "more than 32")):
+    for text, message in ((key[1:], "line 1"), (f"\n{key}0", "line 2"), (f"{key} admin", "line 1"),
+                          ("# none", "has no key"), (f"{key}\n" * 33, "more than 32")):
         Path("bad").write_text(text)
         error = load_error("bad")
         assert message in error and key[1:20] not in error

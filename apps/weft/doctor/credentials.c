@@ -26,7 +26,7 @@ static bool failed(struct finding *out, int result)
 /* Root may let one group read a key; for any other owner, the group is somebody else. */
 static void check_secret(const char *path, bool shared, struct finding *out)
 {
-	struct weft__keys keys;
+	struct weft__key_file keys;
 	struct stat status;
 	EVP_PKEY *key = NULL;
 	char *text = NULL;

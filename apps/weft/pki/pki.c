@@ -75,7 +75,7 @@ static int print_secret(const char *text)
 static int print_application_keys(const char *path)
 {
 	char *text = NULL, *lines = NULL;
-	struct weft__keys keys;
+	struct weft__key_file keys;
 	int result = weft__file_read(path, &text);
 
 	if (result == 0)
@@ -105,27 +105,28 @@ static int finish(int result)
 	return result < 0 ? command_fail() : 0;
 }
 
+static const struct argp_option key_options[] = {
+	{"application", OPTION_APPLICATION, "FILE", 0, "print the application keys of this key file instead", 0},
+	{0},
+};
+
 static int command_key(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"application", OPTION_APPLICATION, "FILE", 0, "print the application keys of this key file instead",
-		 0},
-		{0},
-	};
-	static const struct argp argp = {options, parse, .doc = "Prints a new shared key." EXIT_STATUS};
+	static const struct argp argp = {key_options, parse, .doc = "Prints a new shared key." EXIT_STATUS};
 	struct pki pki = {0};
 
 	parse_arguments(&argp, argc, argv, &pki);
 	return finish(pki.application ? print_application_keys(pki.application) : print_new_key());
 }
 
+static const struct argp_option init_options[] = {
+	{"days", OPTION_DAYS, "N", 0, "how long the CA is valid (default: 3650)", 0},
+	{0},
+};
+
 static int command_init(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"days", OPTION_DAYS, "N", 0, "how long the CA is valid (default: 3650)", 0},
-		{0},
-	};
-	static const struct argp argp = {options, parse, "[DIR]",
+	static const struct argp argp = {init_options, parse, "[DIR]",
 					 .doc = "Creates a certificate authority in DIR (default: " DEFAULT_CA
 						")." EXIT_STATUS};
 	struct pki pki = {.argument = DEFAULT_CA, .argument_name = "DIR", .days = 3650};
@@ -135,16 +136,17 @@ static int command_init(int argc, char **argv)
 	return finish(pki_init(&pki));
 }
 
+static const struct argp_option issue_options[] = {
+	{"member", OPTION_MEMBER, NULL, 0, "for a member of the cluster (weftd), not an application", 0},
+	{"ca", OPTION_CA, "DIR", 0, "the CA's directory (default: " DEFAULT_CA ")", 0},
+	{"out", OPTION_OUT, "DIR", 0, "the TLS directory to create or renew (default: NAME)", 0},
+	{"days", OPTION_DAYS, "N", 0, "how long the certificate is valid (default: 365)", 0},
+	{0},
+};
+
 static int command_issue(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"member", OPTION_MEMBER, NULL, 0, "for a member of the cluster (weftd), not an application", 0},
-		{"ca", OPTION_CA, "DIR", 0, "the CA's directory (default: " DEFAULT_CA ")", 0},
-		{"out", OPTION_OUT, "DIR", 0, "the TLS directory to create or renew (default: NAME)", 0},
-		{"days", OPTION_DAYS, "N", 0, "how long the certificate is valid (default: 365)", 0},
-		{0},
-	};
-	static const struct argp argp = {options, parse, "NAME",
+	static const struct argp argp = {issue_options, parse, "NAME",
 					 .doc = "Writes a key and a certificate for the node NAME." EXIT_STATUS};
 	struct pki pki = {.argument_name = "NAME", .ca = DEFAULT_CA, .days = 365};
 	size_t len;
@@ -158,14 +160,15 @@ static int command_issue(int argc, char **argv)
 	return finish(pki_issue(&pki));
 }
 
+static const struct argp_option revoke_options[] = {
+	{"ca", OPTION_CA, "DIR", 0, "the CA's directory (default: " DEFAULT_CA ")", 0},
+	{0},
+};
+
 static int command_revoke(int argc, char **argv)
 {
-	static const struct argp_option options[] = {
-		{"ca", OPTION_CA, "DIR", 0, "the CA's directory (default: " DEFAULT_CA ")", 0},
-		{0},
-	};
 	static const struct argp argp = {
-		options, parse, "CERTIFICATE",
+		revoke_options, parse, "CERTIFICATE",
 		.doc = "Adds a certificate to the CA's revocation list. CERTIFICATE is a file, or "
 		       "a TLS directory." EXIT_STATUS};
 	struct pki pki = {.argument_name = "CERTIFICATE", .ca = DEFAULT_CA};

@@ -156,7 +156,7 @@ static void derived_keys_never_change(void)
 	uint8_t material[WEFT__SECURE_MATERIAL_BYTES] = {0}, nonce[12] = {0}, sealed[TAG],
 		expected[WEFT__SECURE_KEY_BYTES];
 	struct weft__cipher *first, *next = NULL, *known;
-	static struct weft__keys keys;
+	static struct weft__key_file keys;
 
 	CU_ASSERT_FATAL(secure->cipher_open(material, WEFT__CIPHER_BEST, &first) == 0);
 	CU_ASSERT_FATAL(secure->cipher_next(first, &next) == 0);
