@@ -31,5 +31,6 @@ void call_overlay();
 void call_mesh();
 void call_topics();
 void call_cache();
+void call_job();
 
 #endif

@@ -16,5 +16,6 @@ int main()
 	call_mesh();
 	call_topics();
 	call_cache();
+	call_job();
 	return 0;
 }

@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * weft/job.h: a job of one rank, which talks to itself.
+ */
+#include "every_function.h"
+
+#include <weft/job.h>
+
+void call_job()
+{
+	struct weft_job_status status;
+	struct weft_channel *channel;
+	struct weft_sender *sender;
+	struct weft_job_opts opts;
+	struct weft_job *job;
+	int32_t mine = 7, got = 0;
+
+	weft_job_opts_init(&opts, sizeof opts);
+	REQUIRE(weft_job_open(&opts, &job) == 0 && weft_job_launcher(job) && weft_job_host_name(job, 0));
+	REQUIRE(weft_job_rank(job) == 0 && weft_job_local_rank(job) == 0 && weft_job_host_of(job, 0) == 0);
+	REQUIRE(weft_job_size(job) == 1 && weft_job_local_size(job) == 1 && weft_job_host_count(job) == 1);
+	REQUIRE(weft_job_send(job, 0, 1, &mine, sizeof mine) == 0);
+	REQUIRE(weft_job_recv(job, WEFT_JOB_ANY_RANK, 1, &got, sizeof got, &status) == 0 && got == mine);
+	REQUIRE(weft_job_sendrecv(job, 2, 0, &mine, 1, 0, &got, sizeof got, &status) == 0 && status.len_bytes == 1);
+	REQUIRE(weft_job_barrier(job) == 0 && weft_job_broadcast(job, 0, &mine, sizeof mine) == 0);
+	REQUIRE(weft_job_allgather(job, &mine, sizeof mine, &got) == 0);
+	REQUIRE(weft_job_allreduce(job, &mine, &got, 1, WEFT_JOB_INT32, WEFT_JOB_SUM) == 0 && got == mine);
+	REQUIRE(weft_channel_open(weft_job_node(job), "own", nullptr, &channel) == 0 && weft_job_worker(job));
+	REQUIRE(weft_job_sender_open(job, channel, 0, nullptr, &sender) == 0);
+	REQUIRE(weft_job_rank_of(job, weft_sender_peer(sender)) == 0);
+	weft_job_release_worker(job);
+	REQUIRE(weft_job_failed_rank(job) == WEFT_JOB_ANY_RANK && weft_job_close(&job) == 0);
+}
