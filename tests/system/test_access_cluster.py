@@ -145,7 +145,7 @@ def test_an_allowed_user_can_serve_but_cannot_join(network, program):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
-@pytest.mark.parametrize("mode", ["none", "key"])
+@pytest.mark.parametrize("mode", [pytest.param("none", marks=pytest.mark.full), "key"])
 def test_an_allowed_user_with_the_name_of_a_member_gets_its_messages_only_without_security(network, program, mode):
     cluster = Cluster(network, mode, 2)
     first, second = cluster.hosts
