@@ -101,7 +101,7 @@ _weft_options()
 	case $1 in
 	registry-*) echo "$(_weft_registry_options "${1#*-}") --cluster= --member= --timeout= --json --help" ;;
 	info) echo "--json --live --workers= --cores= --synthetic= --xml= --driver= --to= --security= --key-file= --tls-dir= --root= --help" ;;
-	doctor) echo "--json --workers= --cores= --synthetic= --xml= --driver= --to= --security= --root= --help" ;;
+	doctor) echo "--json --workers= --cores= --synthetic= --xml= --driver= --to= --security= --key-file= --tls-dir= --root= --help" ;;
 	send) echo "--wait --driver= --to= --security= --key-file= --tls-dir= --help" ;;
 	config-show) echo "--config= --origin --json --help" ;;
 	cache-*) _weft_cache_options "${1#cache-}" ;;
