@@ -33,19 +33,33 @@ def run(group: Group, settings: Settings, launcher: list[str]) -> list[float]:
     return [float(word) for word in done.stdout.split("result ")[1].split()]
 
 
+def distance(result: list[float]) -> str | None:
+    """Of the two cores, by the round trip of a cache line before and after. None if it changed."""
+    names = {"" if not ns else "near" if ns < 100 else "mid" if ns < 350 else "far" for ns in result[len(FIGURES):]}
+    return names.pop() if len(names) == 1 else None
+
+
 def compare(group: Group, systems: dict[str, Settings], launcher: list[str], rounds: int) -> dict[str, list[float]]:
-    """Runs the systems in turns and prints them. Gives each one's median ratios to the first in the same round."""
-    results = [{name: run(group, settings, launcher) for name, settings in systems.items()} for _ in range(rounds)]
-    first = next(iter(systems))
-    ratios: dict[str, list[float]] = {name: [] for name in systems}
-    for index, (figure, unit) in enumerate(FIGURES):
-        print(f"  {figure}")
-        for name in systems:
-            values = [result[name][index] for result in results]
-            ratios[name].append(statistics.median(result[name][index] / result[first][index] for result in results))
-            print(f"    {name:22} {statistics.median(values):7.3f} {unit:4} ({min(values):.3f} to {max(values):.3f})"
-                  f"  {ratios[name][-1]:5.2f}x", flush=True)
-    return ratios
+    """Runs the systems in turns and prints them. Gives each one's medians at the most common distance."""
+    results: dict[str, list[list[float]]] = {name: [] for name in systems}
+    for _ in range(rounds):
+        for name, settings in systems.items():
+            results[name].append(run(group, settings, launcher))
+    counts = {cores: min(sum(distance(result) == cores for result in runs) for runs in results.values())
+              for cores in ("", "near", "mid", "far")}
+    if not any(counts.values()):
+        raise RuntimeError(f"the cores kept moving, so use more rounds: {results}")
+    medians: dict[str, list[float]] = {}
+    for cores in sorted(filter(counts.__getitem__, counts), key=counts.__getitem__):
+        medians = {name: [] for name in systems}
+        for index, (figure, unit) in enumerate(FIGURES):
+            print(f"  {figure}" + (f", {cores} cores" if cores else ""))
+            for name, runs in results.items():
+                values = [result[index] for result in runs if distance(result) == cores]
+                medians[name].append(statistics.median(values))
+                print(f"    {name:22} {medians[name][-1]:7.3f} {unit:4} ({min(values):.3f} to {max(values):.3f})"
+                      f"  {medians[name][-1] / next(iter(medians.values()))[-1]:5.2f}x", flush=True)
+    return medians
 
 
 def one_host(group: Group, program: str, rounds: int) -> bool:
@@ -56,9 +70,9 @@ def one_host(group: Group, program: str, rounds: int) -> bool:
                           "LOCAL_ONLY": "1"},
         "weft": weft_settings(group, "--network=shm"),
     }
-    ratios = compare(group, systems, ["--bind-to", "core", "-n", "2", program], rounds)
-    latency, rate, bandwidth = ratios.pop("weft")
-    return all(latency <= 1.1 * other[0] and rate >= other[1] and bandwidth >= other[2] for other in ratios.values())
+    medians = compare(group, systems, ["--bind-to", "core", "-n", "2", program], rounds)
+    latency, rate, bandwidth = medians.pop("weft")
+    return all(latency <= 1.1 * other[0] and rate >= other[1] and bandwidth >= other[2] for other in medians.values())
 
 
 def two_hosts(group: Group, program: str, rounds: int) -> bool:
@@ -82,8 +96,8 @@ def two_hosts(group: Group, program: str, rounds: int) -> bool:
     launcher = ["--mca", "plm_rsh_agent", str(agent), "--mca", "rtc", "^hwloc", "--bind-to", "none",
                 "-H", "10.77.0.1", "-n", "1", "taskset", "-c", str(cpus[0]), program, ":",
                 "-H", "10.77.0.2", "-n", "1", "taskset", "-c", str(cpus[1]), program]
-    latency, _, bandwidth = compare(group, systems, launcher, rounds)["weft over udp"]
-    return latency <= 1 and bandwidth >= 1
+    tcp, udp, _ = compare(group, systems, launcher, rounds).values()
+    return udp[0] <= tcp[0] and udp[2] >= tcp[2]
 
 
 def main() -> int:
@@ -104,7 +118,7 @@ def main() -> int:
         subprocess.run(["mpicc.openmpi", "-O2", "-rdynamic", "-o", program, Path(__file__).with_name("mpi_bench.c")],
                        check=True)
         parts = {"one-host": one_host, "two-hosts": two_hosts}
-        met = [part(group, program, arguments.rounds) for name, part in parts.items() if arguments.only in (None, name)]
+        met = [parts[name](group, program, arguments.rounds) for name in parts if arguments.only in (None, name)]
     return 0 if all(met) else 1
 
 

@@ -12,10 +12,12 @@
 
 #define WINDOW 64
 #define BATCHES 9
-#define BATCH_SECONDS 0.01
+#define BATCH_SECONDS 0.003
 
 static int rank;
 static char *out, *in;
+static volatile long *line; /* shared, if the ranks are on one host */
+static MPI_Win window;
 
 /* Open MPI 4.1 always asks for two capabilities that the shm provider of libfabric 1.17 does not list. */
 int fi_getinfo(uint32_t version, const char *node, const char *service, uint64_t flags, const struct fi_info *hints,
@@ -83,10 +85,50 @@ static double seconds_per_step(void (*step)(int), int bytes)
 	return seconds[BATCHES / 2];
 }
 
+/* A virtual machine's CPUs move between near and far cores, which changes every figure on one host. */
+static void bounce_line(int unused)
+{
+	static long turn;
+
+	(void)unused;
+	if (rank == 0)
+		line[0] = ++turn;
+	else
+		turn++;
+	while (line[rank ? 0 : 32] != turn)
+		continue;
+	if (rank == 1)
+		line[32] = turn;
+}
+
+static double line_round_trip_ns(void)
+{
+	const long count = 5000;
+
+	return line ? batch(bounce_line, 0, count) / (double)count * 1e9 : 0;
+}
+
+static void share_line(void)
+{
+	MPI_Aint size;
+	MPI_Comm host;
+	int ranks, unit;
+	void *base;
+
+	MPI_Comm_split_type(MPI_COMM_WORLD, MPI_COMM_TYPE_SHARED, 0, MPI_INFO_NULL, &host);
+	MPI_Comm_size(host, &ranks);
+	if (ranks < 2)
+		return;
+	MPI_Win_allocate_shared(rank ? 0 : 4096, 1, MPI_INFO_NULL, host, &base, &window);
+	MPI_Win_shared_query(window, 0, &size, &unit, &base);
+	line = rank ? base : memset(base, 0, 4096);
+	MPI_Barrier(host);
+}
+
 int main(int argc, char **argv)
 {
 	const int large = 1 << 20;
-	double latency, rate, bandwidth;
+	double latency, rate, bandwidth, before_ns, after_ns;
 
 	MPI_Init(&argc, &argv);
 	MPI_Comm_rank(MPI_COMM_WORLD, &rank);
@@ -94,11 +136,16 @@ int main(int argc, char **argv)
 	if (!out)
 		return MPI_Abort(MPI_COMM_WORLD, 1);
 	in = (char *)memset(out, 1, 2 * (size_t)large) + large;
+	share_line();
+	before_ns = line_round_trip_ns();
 	latency = seconds_per_step(ping_pong, 8) / 2;
 	rate = WINDOW / seconds_per_step(stream, 64);
+	after_ns = line_round_trip_ns();
 	bandwidth = (double)WINDOW * large / seconds_per_step(stream, large);
 	if (rank == 0)
-		printf("result %f %f %f\n", latency * 1e6, rate / 1e6, bandwidth / 1e9);
+		printf("result %f %f %f %.0f %.0f\n", latency * 1e6, rate / 1e6, bandwidth / 1e9, before_ns, after_ns);
+	if (line)
+		MPI_Win_free(&window);
 	free(out);
 	return MPI_Finalize();
 }

@@ -94,6 +94,7 @@ static int enable(struct wfi_ep *ep)
 		return -FI_ENOCQ;
 	if (!ep->enabled) {
 		weft_channel_on_peer(ep->channel, wfi_on_peer, ep);
+		weft_channel_place(ep->channel, wfi_on_place, ep);
 		weft_channel_handle(ep->channel, wfi_on_message, ep);
 	}
 	ep->enabled = true;

@@ -53,8 +53,7 @@ int wfi_node_open(struct wfi_ep *ep)
 	int rc = open_node(ep);
 
 	weft_channel_opts_init(&opts, sizeof opts);
-	opts.max_message_bytes = WFI_CHUNK + sizeof(struct wfi_header);
-	opts.window_bytes = 1 << 20;
+	opts.max_message_bytes = WFI_PLACED_CHUNK;
 	if (rc == 0)
 		rc = wfi_address_publish(&ep->address, ep->node);
 	if (rc == 0)

@@ -158,6 +158,12 @@ void wfi_report_transmit(struct wfi_ep *ep, void *context, uint64_t kind, uint64
 
 void wfi_op_finish(struct wfi_ep *ep, struct wfi_op *op, int error)
 {
+	if (op->placing) {
+		op->error = error ?: FI_EIO;
+		op->waiting = false;
+		weft_list_remove(&op->link);
+		return;
+	}
 	if (op->kind & FI_RECV && !ep->closing) {
 		wfi_receive_finish(ep, op, error);
 		return;

@@ -222,17 +222,32 @@ static bool dispatch(struct wfi_peer *peer, const struct wfi_message *message)
 	}
 }
 
+static struct wfi_peer *sender_of(struct wfi_ep *ep, const struct weft_rx *rx)
+{
+	struct wfi_peer **cached = &ep->by_incarnation[rx->peer_incarnation % WFI_BUCKETS];
+
+	if (WEFT_UNLIKELY(!*cached || (*cached)->incarnation != rx->peer_incarnation))
+		*cached = peer_with_id(ep, wfi_id_of_name(rx->peer));
+	return ep->closing ? NULL : *cached;
+}
+
 /* Takes every message at once, so that one which nobody expects never holds up those behind it. */
 void wfi_on_message(struct weft_rx *rx, void *user)
 {
-	struct wfi_ep *ep = user;
-	struct wfi_peer **cached = &ep->by_incarnation[rx->peer_incarnation % WFI_BUCKETS], *peer = *cached;
+	struct wfi_peer *peer = sender_of(user, rx);
 	struct wfi_message message;
 
-	if (WEFT_UNLIKELY(!peer || peer->incarnation != rx->peer_incarnation))
-		peer = *cached = peer_with_id(ep, wfi_id_of_name(rx->peer));
-	if (!peer || ep->closing)
-		return;
-	if (!wfi_decode(rx, &message) || !dispatch(peer, &message))
+	if (peer && (!wfi_decode(rx, &message) || !dispatch(peer, &message)))
 		wfi_peer_fail(peer, -WEFT_EPROTO);
+}
+
+int wfi_on_place(const struct weft_rx *rx, size_t len_bytes, struct weft_placement *out, void *user)
+{
+	struct wfi_message message;
+	struct wfi_peer *peer;
+
+	if (WEFT_LIKELY(len_bytes <= WFI_CHUNK) || !rx->has_header || !(peer = sender_of(user, rx)) ||
+	    !wfi_decode(rx, &message) || message.header.type != WFI_DATA)
+		return -WEFT_EAGAIN;
+	return wfi_place_data(peer, &message.header, len_bytes, out) ? 0 : -WEFT_EAGAIN;
 }

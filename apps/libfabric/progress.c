@@ -21,28 +21,41 @@
 #define MS 1000000u
 #define SPIN_NS 50000 /* before a blocking call sleeps */
 
-#define FOR_EACH_EP(ep, domain)                                                                         \
-	for (struct wfi_ep *ep = WEFT_CONTAINER_OF((domain)->endpoints.next, struct wfi_ep, in_domain); \
-	     &(ep)->in_domain != &(domain)->endpoints;                                                  \
-	     (ep) = WEFT_CONTAINER_OF((ep)->in_domain.next, struct wfi_ep, in_domain))
+static struct wfi_ep *ep_at(struct weft_list *link)
+{
+	return WEFT_CONTAINER_OF(link, struct wfi_ep, in_domain);
+}
 
 static uint64_t now_ns(void)
 {
 	return weft_clock_now(weft_clock_real());
 }
 
-static void take_workers(struct wfi_domain *domain)
+/* Unlike a pthread_t, it is never reused. The default TLS model would cost a call in every poll. */
+static _Thread_local uint64_t thread_number __attribute__((tls_model("initial-exec")));
+
+static __attribute__((noinline)) void change_owner(struct wfi_domain *domain)
 {
-	FOR_EACH_EP(ep, domain)
-	if (WEFT_UNLIKELY(!weft_worker_is_owner(ep->worker)))
-		weft_worker_take(ep->worker);
+	static _Atomic uint64_t last_number;
+
+	if (!thread_number)
+		thread_number = atomic_fetch_add_explicit(&last_number, 1, memory_order_relaxed) + 1;
+	domain->owner = thread_number;
+	WEFT_LIST_FOR_EACH(link, &domain->endpoints)
+		weft_worker_take(ep_at(link)->worker);
+}
+
+static inline void take_workers(struct wfi_domain *domain)
+{
+	if (WEFT_UNLIKELY(domain->owner != thread_number))
+		change_owner(domain);
 }
 
 static void disarm(struct wfi_domain *domain)
 {
 	if (domain->armed)
-		FOR_EACH_EP(ep, domain)
-	weft_worker_disarm(ep->worker);
+		WEFT_LIST_FOR_EACH(link, &domain->endpoints)
+			weft_worker_disarm(ep_at(link)->worker);
 	domain->armed = false;
 }
 
@@ -50,8 +63,9 @@ static bool poll_endpoints(struct wfi_domain *domain)
 {
 	bool busy = false;
 
-	FOR_EACH_EP(ep, domain)
-	{
+	WEFT_LIST_FOR_EACH(link, &domain->endpoints) {
+		struct wfi_ep *ep = ep_at(link);
+
 		busy |= weft_worker_poll(ep->worker) > 0;
 		if (!weft_list_empty(&ep->backlog))
 			busy |= wfi_transmit_backlog(ep);
@@ -185,8 +199,9 @@ static int serve(struct wfi_domain *domain)
 idle:
 	domain->was_busy = false;
 	domain->armed = true;
-	FOR_EACH_EP(ep, domain)
-	{
+	WEFT_LIST_FOR_EACH(link, &domain->endpoints) {
+		struct wfi_ep *ep = ep_at(link);
+
 		if (!weft_worker_arm(ep->worker))
 			return 0;
 		next_ns = MIN(next_ns, weft_list_empty(&ep->backlog) ? weft_worker_next_ns(ep->worker) : start_ns + MS);
@@ -233,6 +248,7 @@ int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *a
 
 	domain->serialized = attr->threading == FI_THREAD_DOMAIN &&
 			     syscall(SYS_membarrier, MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED, 0, 0) == 0;
+	domain->owner = UINT64_MAX;
 	domain->period_ms = attr->data_progress == FI_PROGRESS_AUTO ? 1 : 10;
 	pthread_mutex_init(&domain->lock, NULL);
 	domain->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);

@@ -21,8 +21,9 @@
 #include <weft/log.h>
 
 #define WFI_INJECT_MAX 4096
-#define WFI_CHUNK (64u << 10) /* the most payload in one weft message, and the eager limit between hosts */
-#define WFI_QUEUE_SIZE 4096   /* operations that may wait for credit from one peer */
+#define WFI_CHUNK (64u << 10)         /* the most payload in an eager message, or in a chunk that the handler copies */
+#define WFI_PLACED_CHUNK (256u << 10) /* between hosts: weft puts such a chunk into place from its packets */
+#define WFI_QUEUE_SIZE 4096           /* operations that may wait for credit from one peer */
 #define WFI_BUCKETS 1024
 
 #define WFI_ACKED_LEVELS (FI_TRANSMIT_COMPLETE | FI_DELIVERY_COMPLETE | FI_MATCH_COMPLETE)
@@ -60,6 +61,7 @@ struct wfi_domain {
 	bool serialized;                 /* FI_THREAD_DOMAIN: the application's calls need no lock */
 	_Atomic bool in_call;            /* of a serialized application */
 	_Atomic bool background;         /* the progress thread has the domain; written under the lock */
+	uint64_t owner;                  /* the thread that has the workers */
 	_Atomic bool wanted;             /* it is to take over at once */
 	_Atomic uint64_t polls;          /* by the application */
 	_Atomic uint32_t events;         /* a futex that changes with each completion while there are sleepers */
@@ -159,6 +161,7 @@ struct wfi_op {
 	int error;
 	unsigned int iov_count;
 	unsigned int children; /* receives in progress in this multi-receive buffer */
+	unsigned int placing;  /* chunks that weft is writing to its buffer; it cannot end before them */
 	struct wfi_op *parent;
 	size_t len_bytes, done_bytes; /* to transfer, and transferred */
 	unsigned char *copy;          /* a payload of its own: `small`, or allocated */
@@ -295,6 +298,7 @@ int wfi_peer_connect(struct wfi_peer *peer);
 void wfi_peer_fail(struct wfi_peer *peer, int cause);
 weft_peer_fn wfi_on_peer;
 weft_rx_fn wfi_on_message;
+weft_place_fn wfi_on_place;
 void wfi_peers_free(struct wfi_ep *ep);
 
 /* ---- transmit.c ---- */
@@ -313,6 +317,9 @@ ssize_t wfi_send(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t ki
 bool wfi_on_cts(struct wfi_peer *peer, const struct wfi_message *message);
 bool wfi_on_ack(struct wfi_peer *peer, const struct wfi_message *message);
 bool wfi_on_data(struct wfi_peer *peer, const struct wfi_message *message);
+/* Finds the place for a WFI_DATA of len_bytes that has begun to arrive. False leaves it to wfi_on_data. */
+bool wfi_place_data(struct wfi_peer *peer, const struct wfi_header *header, size_t len_bytes,
+		    struct weft_placement *out);
 
 /* ---- receive.c ---- */
 

@@ -42,6 +42,7 @@ static int send_data(struct wfi_peer *peer, struct wfi_op *op)
 	struct wfi_header *header = &op->header;
 	struct wfi_mr *regions[WFI_IOV_MAX];
 	struct iovec parts[WFI_IOV_MAX];
+	size_t chunk_bytes = peer->remote ? WFI_PLACED_CHUNK : WFI_CHUNK;
 	bool answers_read = !op->kind;
 	int rc;
 
@@ -50,9 +51,9 @@ static int send_data(struct wfi_peer *peer, struct wfi_op *op)
 		op->len_bytes = op->done_bytes = 0;
 		return send_long(peer, header, NULL, 0, 0, 0);
 	}
-	if (!wfi_slice(op->iov, op->iov_count, op->done_bytes, MIN(op->len_bytes - op->done_bytes, WFI_CHUNK), parts))
+	if (!wfi_slice(op->iov, op->iov_count, op->done_bytes, MIN(op->len_bytes - op->done_bytes, chunk_bytes), parts))
 		return -WEFT_EINVAL;
-	rc = send_short(peer, WFI_DATA, header->tag, parts->iov_base, parts->iov_len);
+	rc = send_short(peer, wfi_immediate(WFI_DATA, 0, op->done_bytes), header->tag, parts->iov_base, parts->iov_len);
 	if (rc < 0)
 		return rc;
 	op->done_bytes += parts->iov_len;
@@ -333,23 +334,61 @@ bool wfi_on_ack(struct wfi_peer *peer, const struct wfi_message *message)
 	return true;
 }
 
+static struct wfi_op *taker_of(struct wfi_peer *peer, const struct wfi_header *header, size_t len_bytes)
+{
+	struct wfi_op *op = wfi_op_find(peer, header->tag);
+
+	if (!op || !(op->kind & FI_RECV || op->header.type == WFI_READ))
+		return NULL;
+	return header->data <= op->len_bytes && len_bytes <= op->len_bytes - header->data ? op : NULL;
+}
+
+static void count_data(struct wfi_op *op, size_t len_bytes)
+{
+	bool acknowledges = op->kind & FI_RECV && op->header.flags & WFI_WANTS_ACK;
+	struct wfi_peer *peer = op->peer;
+	uint64_t id = op->header.id;
+
+	op->done_bytes = MIN(op->done_bytes + len_bytes, op->len_bytes);
+	if (op->done_bytes < op->len_bytes)
+		return;
+	wfi_op_finish(peer->ep, op, 0);
+	if (acknowledges && !peer->ep->closing)
+		wfi_acknowledge(peer, id, 0, NULL, 0);
+}
+
 bool wfi_on_data(struct wfi_peer *peer, const struct wfi_message *message)
 {
-	struct wfi_op *op = wfi_op_find(peer, message->header.tag);
-	bool acknowledges;
-	uint64_t id;
+	struct wfi_op *op = taker_of(peer, &message->header, message->payload_bytes);
 
-	if (!op || !(op->kind & FI_RECV || op->header.type == WFI_READ) ||
-	    message->payload_bytes > op->len_bytes - op->done_bytes)
+	if (!op)
 		return false;
-	wfi_scatter(op->iov, op->iov_count, op->done_bytes, message->payload, message->payload_bytes);
-	op->done_bytes += message->payload_bytes;
-	if (op->done_bytes < op->len_bytes)
-		return true;
-	acknowledges = op->kind & FI_RECV && op->header.flags & WFI_WANTS_ACK;
-	id = op->header.id;
-	wfi_op_finish(peer->ep, op, 0);
-	if (acknowledges)
-		wfi_acknowledge(peer, id, 0, NULL, 0);
+	wfi_scatter(op->iov, op->iov_count, message->header.data, message->payload, message->payload_bytes);
+	count_data(op, message->payload_bytes);
+	return true;
+}
+
+static void on_placed(struct weft_op *handle, int status, const struct weft_received *received, void *user)
+{
+	struct wfi_op *op = user;
+
+	(void)handle;
+	op->placing--;
+	if (status < 0 || op->error)
+		wfi_op_finish(op->peer->ep, op, op->error ?: wfi_error_of(status));
+	else
+		count_data(op, received->len_bytes);
+}
+
+bool wfi_place_data(struct wfi_peer *peer, const struct wfi_header *header, size_t len_bytes,
+		    struct weft_placement *out)
+{
+	struct wfi_op *op = taker_of(peer, header, len_bytes);
+	struct iovec parts[WFI_IOV_MAX];
+
+	if (!op || wfi_slice(op->iov, op->iov_count, header->data, len_bytes, parts) != 1)
+		return false;
+	op->placing++;
+	*out = (struct weft_placement){.buffer = parts->iov_base, .done = on_placed, .user = op};
 	return true;
 }

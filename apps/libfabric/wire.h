@@ -18,7 +18,7 @@
 
 enum wfi_type {
 	WFI_SEND = 1, /* an eager message */
-	WFI_DATA,     /* the next bytes for the receiver's operation `tag` */
+	WFI_DATA,     /* the bytes at offset `data` for the receiver's operation `tag` */
 	WFI_RTS,      /* request to send `len` bytes, which are at `ranges` in the sender's memory */
 	WFI_CTS,      /* clear to send `len` bytes of operation `id`, to operation `tag` */
 	WFI_ACK,      /* operation `id` has ended with error `data`; the payload is the result of a fetching atomic */
