@@ -21,24 +21,25 @@
 
 static const struct perf_test *const tests[] = {&perf_lat,    &perf_rate,  &perf_bw,   &perf_rpc,  &perf_loan,
 						&perf_fanout, &perf_wake,  &perf_idle, &perf_open, &perf_mix,
-						&perf_pairs,  &perf_death, &perf_soak, &perf_move};
+						&perf_pairs,  &perf_death, &perf_soak, &perf_move, &perf_job};
 #define TEST_COUNT (sizeof tests / sizeof *tests)
-#define TEST_NAMES "lat, rate, bw, rpc, loan, fanout, wake, idle, open, mix, pairs, death, soak, move"
+#define TEST_NAMES "lat, rate, bw, rpc, loan, fanout, wake, idle, open, mix, pairs, death, soak, move, job"
 #define SECOND_NS UINT64_C(1000000000)
 
 enum { KEY_NO_TOUCH = 256, KEY_SPIN, KEY_SECURITY };
 
 static const struct argp_option options[] = {
 	{"size", 's', "SIZE", 0,
-	 "payload size (default 64; 32 for rpc, 64 KiB for fanout, 1 MiB for bw and loan); for death the memory that each "
+	 "payload size (default 64; 32 for rpc, 64 KiB for fanout, 1 MiB for bw, loan and job); for death the memory that each "
 	 "side holds (256 MiB), for soak the longest message (256 KiB). At most 8 KiB for mix, 64 KiB for rpc, idle and pairs, "
-	 "64 MiB for lat, rate and soak, 256 MiB for bw, loan and fanout, 1 GiB for death",
+	 "64 MiB for lat, rate and soak, 256 MiB for bw, loan, fanout and job, 1 GiB for death",
 	 0},
 	{"window", 'w', "N", 0, "messages in a burst, requests or bulk messages in flight (1; 4 for mix; at most 1024)",
 	 0},
 	{"count", 'n', "N", 0,
 	 "readers of fanout (4, at most 32), links of idle (127, at most 200), pairs of pairs (4, at most 64), messages of "
-	 "soak (100000, at most 1000000000), failovers of move (20, at most 1000)",
+	 "soak (100000, at most 1000000000), failovers of move (20, at most 1000), "
+	 "peers that each rank of job measures (64)",
 	 0},
 	{"duration", 'd', "TIME", 0, "how long to measure: 10ms to 1h (2s)", 0},
 	{"cores", 'c', "A,B", 0, "CPUs of client and server, or none (default: the first two allowed)", 0},
@@ -166,6 +167,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		return 0;
 	case 'c':
 		parse_cores(&perf->opts, arg);
+		perf->has_cores = true;
 		return 0;
 	case 'D':
 		perf_network_driver(&perf->opts, arg);
@@ -192,6 +194,8 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		choose_test(perf, arg);
 		return 0;
 	case ARGP_KEY_END:
+		if (!perf->test && (getenv("PMIX_RANK") || getenv("PMI_RANK") || getenv("SLURM_STEP_ID")))
+			perf->test = &perf_job;
 		if (!perf->test)
 			usage_error("which test? There are " TEST_NAMES "; `weft perf --help` tells more");
 		return 0;
@@ -223,6 +227,21 @@ static void settle_network(struct perf *perf)
 		opts->faults = perf_network_cut(opts);
 	if (opts->networks.security && !opts->network)
 		usage_error("--security is for networks: give --driver, --to or --listen too");
+}
+
+/* A job is measured with the settings that its programs will have. */
+static void settle_job(const struct perf *perf)
+{
+	const struct perf_opts *opts = &perf->opts;
+
+	if (opts->driver || opts->networks.listen || *opts->networks.peers)
+		usage_error("job takes no --driver, --to or --listen: choose its network with WEFT_JOB_NETWORK");
+	if (perf->has_cores)
+		usage_error("job takes no --cores: the launcher binds the ranks");
+	if (!opts->touch)
+		usage_error("job takes no --no-touch");
+	if (!opts->len_bytes)
+		usage_error("--size is 0, job needs at least one byte");
 }
 
 /* Defaults of the test, and what it cannot take. */
@@ -290,7 +309,8 @@ int command_perf(int argc, char **argv)
 		"idle (a busy link beside idle ones), open (a node, and the first message to a new peer), "
 		"mix (small urgent messages beside a bulk stream), pairs (several pairs on two cores), "
 		"death (a killed peer with loans out), soak (messages of all sizes on many lanes, each checked), "
-		"move (failover to a peer's next address).",
+		"move (failover to a peer's next address), "
+		"job (under a launcher, where it is the default: all ranks of a job, with slow hosts and links pointed out).",
 		NULL,
 		NULL,
 		NULL};
@@ -300,6 +320,10 @@ int command_perf(int argc, char **argv)
 	choose_cores(&perf.opts);
 	parse_arguments(&argp, argc, argv, &perf);
 	settle(&perf);
+	if (perf.test == &perf_job) {
+		settle_job(&perf);
+		return perf_job_main(&perf.opts);
+	}
 	settle_network(&perf);
 	if (perf.opts.networks.listen || *perf.opts.networks.peers)
 		perf.opts.test_apart = perf.test->name;

@@ -97,13 +97,13 @@ struct perf_test {
 };
 
 extern const struct perf_test perf_lat, perf_rate, perf_bw, perf_rpc, perf_loan, perf_fanout, perf_wake, perf_idle,
-	perf_open, perf_mix, perf_pairs, perf_death, perf_soak, perf_move;
+	perf_open, perf_mix, perf_pairs, perf_death, perf_soak, perf_move, perf_job;
 
 /* A finished run, to be printed. */
 struct perf {
 	const struct perf_test *test;
 	struct perf_opts opts;
-	bool has_len, has_window, has_count;
+	bool has_len, has_window, has_count, has_cores;
 	double line_before_ns, line_after_ns;
 	struct weft_histogram *floor_ns; /* the bare ping-pong of the same size; NULL when it cannot be had */
 	struct floor_rate floor_rate;    /* messages 0: it cannot be had */
@@ -113,6 +113,10 @@ struct perf {
 /* ---- baseline.c ---- */
 /* Measures the floor that belongs to the test, if the machine lets it. */
 void perf_baseline_measure(struct perf *perf);
+
+/* ---- job.c ---- */
+/* The whole of `weft perf job`, as one rank. Returns the exit status. */
+int perf_job_main(const struct perf_opts *opts);
 
 /* ---- print.c ---- */
 void perf_print(const struct perf *perf);

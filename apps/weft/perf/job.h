@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The results of `weft perf job`: job.c measures them, job_links.c finds what is slow, and job_print.c prints them.
+ */
+#ifndef PERF_JOB_H
+#define PERF_JOB_H
+
+#include "perf/perf.h"
+
+#include <weft/job.h>
+
+#define PERF_JOB_SMALL_BYTES 8
+
+/* Between two ranks or two hosts, or of one host; a <= b. */
+struct perf_figures {
+	unsigned int a, b;
+	double round_trip_ns, bytes_per_second;
+	bool is_slow;
+};
+
+struct perf_summary {
+	size_t count; /* 0: there are no figures */
+	struct perf_figures best, typical, median, worst;
+};
+
+struct perf_job_report {
+	const struct weft_job *job;
+	const struct perf_opts *opts;
+	double barrier_ns, allreduce_ns, all_to_all_ns, all_to_all_bytes_per_second;
+	/* pairs are of ranks, and links of hosts; a link from a host to itself is its shared memory. */
+	struct perf_figures *pairs, *links, *hosts;
+	size_t pair_count, link_count;
+	const char **host_names;
+	struct perf_summary within_hosts, between_hosts;
+};
+
+/* Takes pairs with one entry for each direction, merges those, and fills in links, hosts and the summaries. -WEFT_ENOMEM. */
+int perf_job_analyze(struct perf_job_report *report);
+void perf_job_print(const struct perf_job_report *report);
+
+#endif
