@@ -1,0 +1,89 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Measures native jobs on one host beside Open MPI: collectives of two ranks, and the start of many.
+
+The same program runs on both, in turns. Exit status: 0 all targets met, 1 one is missed.
+"""
+import argparse
+import json
+import os
+import re
+import statistics
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from processes import Group
+
+COLLECTIVE_COUNT = 200_000
+MPIRUN = "mpirun.openmpi", "--allow-run-as-root", "--oversubscribe"
+WEFT, OPEN_MPI = "weft", "Open MPI"
+
+Results = dict[str, list[dict[str, float]]]
+
+
+def run(group: Group, launcher: tuple[str, ...], program: Path, ranks: int, count: int) -> dict[str, float]:
+    launched_ns = time.monotonic_ns()
+    process = group.start(*launcher, "-n", ranks, program, count)
+    found = re.search("{.*}", process.output()) if process.popen.wait(120) == 0 else None
+    result: dict[str, float] = json.loads(found[0]) if found else {}
+    if result.get("ranks") != ranks:
+        raise RuntimeError(f"{process.popen.args!r}: {process.output()}")
+    return {**result, "start_ms": (result["started_ns"] - launched_ns) / 1e6}
+
+
+def compare(group: Group, ranks: int, count: int, rounds: int) -> Results:
+    native = group.build / "perf/job-driver"
+    systems = {OPEN_MPI: (MPIRUN, group.directory / "job-mpi"), WEFT: (("weft", "run"), native),
+               "weft under mpirun": (MPIRUN, native)}
+    results: Results = {name: [] for name in systems}
+    for _ in range(rounds):
+        for name, (launcher, program) in systems.items():
+            results[name].append(run(group, launcher, program, ranks, count))
+    return results
+
+
+def show(title: str, results: Results, key: str, unit: str) -> dict[str, float]:
+    """Prints one figure of each system, and returns the medians."""
+    print(title)
+    medians = {}
+    for name, runs in results.items():
+        values = [result[key] for result in runs]
+        medians[name] = statistics.median(values)
+        print(f"  {name:20} {medians[name]:8.1f} {unit:3}  ({min(values):.1f} to {max(values):.1f})"
+              f"  {medians[name] / medians[OPEN_MPI]:5.2f}x", flush=True)
+    return medians
+
+
+def measure(build: Path, ranks: int, rounds: int) -> bool:
+    with Group(build) as group:
+        subprocess.run(["mpicc.openmpi", "-O3", "-DUSE_MPI", "-o", group.directory / "job-mpi",
+                        Path(__file__).with_name("job_driver.c")], check=True)
+        pair = compare(group, 2, COLLECTIVE_COUNT, rounds)
+        barrier = show("Barrier, 2 ranks (target: at most 0.8x)", pair, "barrier_ns", "ns")
+        allreduce = show("Allreduce of 8 bytes, 2 ranks (target: at most 0.8x)", pair, "allreduce_ns", "ns")
+        many = compare(group, ranks, 1, rounds)
+        start = show(f"Launch to the first barrier, {ranks} ranks (target: at most 1x)", many, "start_ms", "ms")
+        memory = show("Memory per rank at that point (target: at most 16 MiB)", many, "memory_mib", "MiB")
+    return (barrier[WEFT] <= 0.8 * barrier[OPEN_MPI] and allreduce[WEFT] <= 0.8 * allreduce[OPEN_MPI]
+            and start[WEFT] <= start[OPEN_MPI] and memory[WEFT] <= 16)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--build", type=Path, default=Path(__file__).resolve().parents[1] / "build/release",
+                        help="a release build (default: build/release)")
+    parser.add_argument("--ranks", type=int, default=64, help="how many to start (default: 64)")
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+    if not arguments.isolated:
+        os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.executable, "-B", *sys.argv, "--isolated"])
+    os.environ["PATH"] += ":/usr/sbin"
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    return 0 if measure(arguments.build.resolve(), arguments.ranks, arguments.rounds) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
