@@ -79,6 +79,10 @@ if(TARGET weft_ud AND TARGET weft_verbs)
     weft_guest_test(rdma_cache -n 1 -m 1024 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:weftd>
                     -w $<TARGET_FILE:weft_cli> -w "${CMAKE_CURRENT_SOURCE_DIR}/cache_check" --each "${module} cache_check")
   endif()
+  if(TARGET weft_fi)
+    add_test(NAME rdma_mpi COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/mpi_test" "${PROJECT_BINARY_DIR}")
+    set_tests_properties(rdma_mpi PROPERTIES TIMEOUT 600 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest;full")
+  endif()
   add_test(NAME two_guests COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/two_guests_test" $<TARGET_FILE:weft_cli>
            $<TARGET_FILE:weft_verbs> $<TARGET_FILE:weft_ud>)
   set_tests_properties(two_guests PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest;full")
