@@ -214,7 +214,7 @@ _weft()
 	if ! _weft_value "$command" "$before" "$word"; then
 		case $command,$word in
 		*,-*) words=$(_weft_options "$command") ;;
-		perf,*) words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move" ;;
+		perf,*) words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move job" ;;
 		cache-put,* | config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
 		sim,*) words="join failure partition churn switch" ;;
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;
