@@ -22,9 +22,9 @@ static const char *const drivers[] = {NULL, "udp", "dpdk", "ud", "verbs", "membe
 
 static uint16_t driver_of(const char *name, size_t len)
 {
-	for (uint16_t i = 1; i < DRIVER_COUNT; i++)
+	for (size_t i = 1; i < DRIVER_COUNT; i++)
 		if (strlen(drivers[i]) == len && !memcmp(drivers[i], name, len))
-			return i;
+			return (uint16_t)i;
 	return 0;
 }
 

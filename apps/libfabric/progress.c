@@ -18,7 +18,7 @@
 #include <sys/eventfd.h>
 #include <sys/syscall.h>
 
-#define MS 1000000u
+#define MS UINT64_C(1000000)
 #define SPIN_NS 50000 /* before a blocking call sleeps */
 
 static struct wfi_ep *ep_at(struct weft_list *link)
@@ -183,7 +183,7 @@ static void take_over(struct wfi_domain *domain)
 /* Polls the workers, and returns for how many milliseconds they can do without. */
 static int serve(struct wfi_domain *domain)
 {
-	uint64_t start_ns = now_ns(), next_ns = start_ns + 1000 * (uint64_t)MS, at_ns;
+	uint64_t start_ns = now_ns(), next_ns = start_ns + 1000 * MS, at_ns;
 
 	take_workers(domain);
 	disarm(domain);

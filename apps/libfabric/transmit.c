@@ -93,7 +93,7 @@ static int send_next(struct wfi_peer *peer, struct wfi_op *op)
 							      .tag = op->id,
 							      .len = op->len_bytes},
 					 NULL, 0, 0, 0);
-		/* fall through */
+		return send_long(peer, header, NULL, 0, 0, 0);
 	default:
 		return send_long(peer, header, NULL, 0, 0, 0);
 	}
