@@ -116,8 +116,6 @@ static SSL *tls_open(int fd, bool is_server)
 			SSL_CTX_use_certificate_chain_file(context, "tls.crt") &&
 			SSL_CTX_use_PrivateKey_file(context, "tls.key", SSL_FILETYPE_PEM),
 		"TLS settings");
-	SSL_CTX_set_read_ahead(context, 1); /* fewer system calls */
-	SSL_CTX_set_default_read_buffer_len(context, 1 << 18);
 	tls = SSL_new(context);
 	require(tls && SSL_set_fd(tls, fd) && (is_server ? SSL_accept(tls) : SSL_connect(tls)) == 1, "TLS handshake");
 	return tls;
