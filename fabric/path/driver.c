@@ -66,7 +66,7 @@ const char *weft__path_degraded(const struct weft_device *base, unsigned int i)
 
 static const struct weft_auth *auth(const struct weft_path *base)
 {
-	const struct weft__keys *keys = WEFT_CONTAINER_OF(base, const struct weft__path, base)->keys;
+	const struct weft__path_keys *keys = WEFT_CONTAINER_OF(base, const struct weft__path, base)->keys;
 
 	return keys ? &keys->session->auth : NULL;
 }

@@ -40,8 +40,8 @@ struct weft__path {
 	struct weft_path base;
 	struct weft_net_route *route;
 	struct weft__path_source *source;
-	struct weft__keys *keys; /* NULL: plain text */
-	uint64_t id, peer_id;    /* ours, and the peer's */
+	struct weft__path_keys *keys; /* NULL: plain text */
+	uint64_t id, peer_id;         /* ours, and the peer's */
 	uint16_t peer_steer;
 	uint8_t state; /* enum weft__path_state */
 	uint8_t down_reason;

@@ -11,7 +11,7 @@
 #include <weft/driver.h>
 #include <weft_internal/secure.h>
 
-#define WEFT__SESSION_STREAM_MAX (2 * WEFT__SECURE_FLIGHT_MAX)
+#define WEFT__SESSION_STREAM_MAX ((size_t)2 * WEFT__SECURE_FLIGHT_MAX)
 #define WEFT__SESSION_BINDING_BYTES 32
 #define WEFT__SESSION_NODE_MAX 64
 #define WEFT__SESSION_POLL_NS UINT64_C(1000000000)

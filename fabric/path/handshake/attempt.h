@@ -11,8 +11,8 @@
 struct weft__connect_attempt {
 	struct weft_list link;
 	struct weft_work_item work;
-	struct weft__path *path;    /* not begun yet; NULL in a renewal */
-	struct weft__keys *renewed; /* NULL unless it is a renewal */
+	struct weft__path *path;         /* not begun yet; NULL in a renewal */
+	struct weft__path_keys *renewed; /* NULL unless it is a renewal */
 	struct weft_net_route *route;
 	struct weft__handshake handshake; /* what is sent */
 	struct weft_timer timer;

@@ -136,7 +136,7 @@ static void attempt_begin(struct weft__path_device *device, struct weft__connect
 	weft__attempt_send(attempt);
 }
 
-bool weft__connect_renew(struct weft__path_device *device, struct weft__keys *keys)
+bool weft__connect_renew(struct weft__path_device *device, struct weft__path_keys *keys)
 {
 	struct weft__connect_attempt *attempt = calloc(1, sizeof *attempt);
 	struct weft_hello query = {.len_bytes = sizeof keys->session->binding};

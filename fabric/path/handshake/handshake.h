@@ -17,7 +17,7 @@
 
 #include <weft/net.h>
 
-struct weft__keys;
+struct weft__path_keys;
 struct weft__path;
 struct weft__path_device;
 struct weft__path_port;
@@ -61,7 +61,7 @@ void weft__listener_accept(struct weft__path_device *device, const struct weft__
 /* See weft/driver.h. */
 int weft__path_connect(struct weft_port *port, const char *to, const struct weft_hello *mine, void *request);
 /* Starts a renewal of these keys, which ends in weft__renewal_end. False: no memory or no route. */
-bool weft__connect_renew(struct weft__path_device *device, struct weft__keys *keys);
+bool weft__connect_renew(struct weft__path_device *device, struct weft__path_keys *keys);
 /* Handles COOKIE, ACCEPT, REFUSE and TLS. */
 void weft__connect_on_reply(struct weft__path_device *device, const struct weft__handshake *handshake,
 			    const struct weft_net_rx *packet);

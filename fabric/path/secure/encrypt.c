@@ -46,7 +46,7 @@ static uint8_t epoch_after(uint8_t epoch)
 /* ---- sending ---- */
 
 /* Returns the length, with the tag. */
-static uint32_t encrypt(struct weft__keys *keys, const struct weft_net_tx *packet, unsigned char *to)
+static uint32_t encrypt(struct weft__path_keys *keys, const struct weft_net_tx *packet, unsigned char *to)
 {
 	struct iovec pieces[WEFT_NET_PIECES_MAX];
 	uint8_t nonce[WEFT__SECURE_NONCE_BYTES];
@@ -96,7 +96,7 @@ __attribute__((noinline)) unsigned int weft__encrypt_tx(struct weft__path *path,
 
 static __attribute__((noinline, cold)) void enter_next_epoch(struct weft__path *path)
 {
-	struct weft__keys *keys = path->keys;
+	struct weft__path_keys *keys = path->keys;
 	struct weft__cipher *old = keys->rx;
 
 	keys->rx = keys->rx_next;
@@ -109,7 +109,7 @@ static __attribute__((noinline, cold)) void enter_next_epoch(struct weft__path *
 /* `to` has a copy of the header. Packets that a key update has overtaken are dropped, and retransmitted. */
 static bool decrypt(struct weft__path *path, struct weft_net_rx *packet, unsigned char *to)
 {
-	struct weft__keys *keys = path->keys;
+	struct weft__path_keys *keys = path->keys;
 	bool is_next = to[EPOCH_AT] != keys->rx_epoch;
 	uint8_t nonce[WEFT__SECURE_NONCE_BYTES];
 
@@ -161,7 +161,7 @@ __attribute__((noinline)) void weft__decrypt_burst(struct weft__path_port *port)
 /* Without memory, the next timer tries again. */
 void weft__keys_update(struct weft__path *path)
 {
-	struct weft__keys *keys = path->keys;
+	struct weft__path_keys *keys = path->keys;
 	uint64_t acked = path->recovery.largest_acked;
 
 	if (!keys->has_rx_next)

@@ -22,7 +22,7 @@ enum weft__verdict {
 	WEFT__VERDICT_UNTRUSTED, /* its credentials are no longer accepted */
 };
 
-struct weft__keys {
+struct weft__path_keys {
 	/* the worker's */
 	const struct weft__secure *module;
 	struct weft__cipher *tx, *rx, *rx_next;
@@ -83,7 +83,7 @@ bool weft__is_same_peer(const struct weft__session *one, const struct weft__sess
 void weft__renewal_answer(struct weft__path_device *device, struct weft__session *session,
 			  const struct weft_hello *query, struct weft_hello *answer);
 /* Our renewal has ended: with error 0, session and answer are valid. Thread: runner. */
-void weft__renewal_end(struct weft__path_device *device, struct weft__keys *keys, int error,
+void weft__renewal_end(struct weft__path_device *device, struct weft__path_keys *keys, int error,
 		       struct weft__session *session, const struct weft_hello *answer);
 
 #endif

@@ -16,14 +16,14 @@
 /* An answer is one of these, then the name of the node that gives it. */
 enum { UNKNOWN_PATH, RENEWED };
 
-static struct weft__keys *keys_at(struct weft_list *link)
+static struct weft__path_keys *keys_at(struct weft_list *link)
 {
-	return WEFT_CONTAINER_OF(link, struct weft__keys, in_device);
+	return WEFT_CONTAINER_OF(link, struct weft__path_keys, in_device);
 }
 
 bool weft__keys_install(struct weft__path *path, struct weft__session *session)
 {
-	struct weft__keys *keys = calloc(1, sizeof *keys);
+	struct weft__path_keys *keys = calloc(1, sizeof *keys);
 
 	if (!keys)
 		return false;
@@ -49,13 +49,13 @@ void weft__keys_release(struct weft__path *path)
 		atomic_store_explicit(&path->keys->is_released, true, memory_order_release);
 }
 
-static bool is_released(struct weft__keys *keys)
+static bool is_released(struct weft__path_keys *keys)
 {
 	/* acquire: pairs with the release in weft__keys_release() */
 	return atomic_load_explicit(&keys->is_released, memory_order_acquire);
 }
 
-static void keys_free(struct weft__keys *keys)
+static void keys_free(struct weft__path_keys *keys)
 {
 	weft_list_remove(&keys->in_device);
 	keys->module->cipher_close(keys->tx);
@@ -67,7 +67,7 @@ static void keys_free(struct weft__keys *keys)
 
 /* ---- the outcome ---- */
 
-static void end_path(struct weft__path_device *device, struct weft__keys *keys, enum weft__verdict verdict)
+static void end_path(struct weft__path_device *device, struct weft__path_keys *keys, enum weft__verdict verdict)
 {
 	if (verdict == WEFT__VERDICT_UNTRUSTED)
 		weft__session_log_closed(keys->session);
@@ -81,7 +81,7 @@ bool weft__is_same_peer(const struct weft__session *one, const struct weft__sess
 	       (one->auth.method == WEFT_AUTH_KEY || strcmp(one->auth.name, other->auth.name) == 0); /* keys rotate */
 }
 
-static void take_identity(struct weft__keys *keys, struct weft__session *from)
+static void take_identity(struct weft__path_keys *keys, struct weft__session *from)
 {
 	struct weft__identity *old = keys->session->identity;
 
@@ -92,7 +92,7 @@ static void take_identity(struct weft__keys *keys, struct weft__session *from)
 }
 
 /* In constant time, since the binding is secret. */
-static bool has_binding(const struct weft__keys *keys, const struct weft_hello *query)
+static bool has_binding(const struct weft__path_keys *keys, const struct weft_hello *query)
 {
 	unsigned char difference = query->len_bytes != WEFT__SESSION_BINDING_BYTES;
 
@@ -110,7 +110,7 @@ void weft__renewal_answer(struct weft__path_device *device, struct weft__session
 	memcpy(answer->bytes + 1, device->opts.name, name_bytes);
 	answer->len_bytes = (uint16_t)(1 + name_bytes);
 	WEFT_LIST_FOR_EACH(at, &device->secure.keys) {
-		struct weft__keys *keys = keys_at(at);
+		struct weft__path_keys *keys = keys_at(at);
 
 		/* Both ends of a node's path to itself are here. */
 		if (has_binding(keys, query) && !is_released(keys) && answer->bytes[0] == UNKNOWN_PATH &&
@@ -121,7 +121,7 @@ void weft__renewal_answer(struct weft__path_device *device, struct weft__session
 	}
 }
 
-void weft__renewal_end(struct weft__path_device *device, struct weft__keys *keys, int error,
+void weft__renewal_end(struct weft__path_device *device, struct weft__path_keys *keys, int error,
 		       struct weft__session *session, const struct weft_hello *answer)
 {
 	const char *node = keys->session->node;
@@ -140,7 +140,7 @@ void weft__renewal_end(struct weft__path_device *device, struct weft__keys *keys
 
 /* ---- when to renew ---- */
 
-static void check(struct weft__path_device *device, struct weft__keys *keys, uint64_t now_ns)
+static void check(struct weft__path_device *device, struct weft__path_keys *keys, uint64_t now_ns)
 {
 	bool was_reset = atomic_exchange_explicit(&keys->was_reset, false, memory_order_relaxed);
 

@@ -370,7 +370,7 @@ static void no_nonce_is_used_twice_when_the_driver_refuses_packets(void)
 
 static void keys_are_updated_through_all_epochs_but_only_once_acknowledged(void)
 {
-	struct weft__keys *keys;
+	struct weft__path_keys *keys;
 
 	begin(1472, 0, NULL);
 	keys = path_of(&test.a)->keys;
