@@ -103,7 +103,7 @@ def test_netpipe_in_other_modes(slurm, network, mode):
 
 @networks(by_default="shm")
 def test_mpi4py(slurm, network):
-    done = run(slurm, network, most_ranks(network), 3 * MIB, *MPI4PY, SOURCE / "tests/system/programs/mpi_checks.py")
+    done = run(slurm, network, most_ranks(network), 2 * MIB, *MPI4PY, SOURCE / "tests/system/programs/mpi_checks.py")
     assert done.stdout == "passed\n"
 
 
