@@ -152,21 +152,31 @@ bool weft__session_open_hello(struct weft__session *session, const void *fields,
 	return true;
 }
 
-enum weft__refusal weft__session_admit(struct weft__session *session, const struct weft_hello *hello)
+enum weft__refusal weft__session_check_name(const struct weft__session *session, const char *node)
 {
 	const struct weft__secure *module = session->security->module;
 	char prefix[sizeof session->node], *suffix;
 
-	if (!session->security->node_of(hello, session->node))
-		return malformed("the peer's hello is malformed");
 	/* Processes that share a certificate call themselves NAME_SUFFIX. No host name has an underscore. */
-	suffix = strrchr(strcpy(prefix, session->node), '_');
+	suffix = strrchr(strcpy(prefix, node), '_');
 	if (suffix && suffix > prefix) {
 		*suffix = 0;
 		if (!module->check_name(session->identity, prefix))
 			return WEFT__REFUSAL_NONE;
 	}
-	return module->check_name(session->identity, session->node);
+	return module->check_name(session->identity, node);
+}
+
+enum weft__refusal weft__session_admit(struct weft__session *session, const struct weft_hello *hello)
+{
+	if (!session->security->node_of(hello, session->node))
+		return malformed("the peer's hello is malformed");
+	return weft__session_check_name(session, session->node);
+}
+
+bool weft__session_is_stale(const struct weft__session *session)
+{
+	return session->generation != atomic_load_explicit(&session->security->generation, memory_order_relaxed);
 }
 
 enum weft__refusal weft__session_recheck(struct weft__session *session)

@@ -75,9 +75,13 @@ void weft__session_seal_hello(struct weft__session *session, const void *fields,
 /* False: the hello or the fields are not authentic. */
 bool weft__session_open_hello(struct weft__session *session, const void *fields, size_t len_bytes,
 			      struct weft_hello *hello);
+/* Whether the peer's credentials cover this valid node name. */
+enum weft__refusal weft__session_check_name(const struct weft__session *session, const char *node);
 /* Checks the name in the peer's hello against its certificate, and records it. */
 enum weft__refusal weft__session_admit(struct weft__session *session, const struct weft_hello *hello);
-/* Checks the identity against the current credentials, if the generation has changed. A refusal is returned only once. */
+/* Whether the generation has changed since the identity was checked. */
+bool weft__session_is_stale(const struct weft__session *session);
+/* Checks the identity against the current credentials, if the session is stale. A refusal is returned only once. */
 enum weft__refusal weft__session_recheck(struct weft__session *session);
 
 /* The refusal for a peer that has another mode ("none", "key" or "tls"). security may be NULL. */

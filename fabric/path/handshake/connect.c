@@ -139,7 +139,7 @@ static void attempt_begin(struct weft__path_device *device, struct weft__connect
 bool weft__connect_renew(struct weft__path_device *device, struct weft__path_keys *keys)
 {
 	struct weft__connect_attempt *attempt = calloc(1, sizeof *attempt);
-	struct weft_hello query = {.len_bytes = sizeof keys->session->binding};
+	struct weft_hello query = {0};
 
 	if (!attempt || device->driver->route_open(device->listener, &keys->address, &attempt->route) < 0) {
 		free(attempt);
@@ -151,7 +151,7 @@ bool weft__connect_renew(struct weft__path_device *device, struct weft__path_key
 	attempt->handshake.features = WEFT__FEATURE_RENEWAL;
 	attempt->handshake.steer = 1; /* no port is meant, but a request must name one */
 	strcpy(attempt->handshake.wanted, keys->session->node);
-	memcpy(query.bytes, keys->session->binding, query.len_bytes);
+	weft__renewal_query(keys, &query);
 	attempt_begin(device, attempt, &query, GIVE_UP_NS);
 	return true;
 }

@@ -77,8 +77,10 @@ bool weft__keys_install(struct weft__path *path, struct weft__session *session);
 void weft__keys_release(struct weft__path *path);
 /* A reset proves nothing: has the runner ask the peer whether it still has the path. Thread: the port's. */
 void weft__keys_on_reset(struct weft__path *path);
-/* Whether both sessions are with the same holder of credentials. */
-bool weft__is_same_peer(const struct weft__session *one, const struct weft__session *other);
+/* Whether the new session is with the same holder of credentials, which still cover its node's name. */
+bool weft__is_same_peer(const struct weft__session *old, const struct weft__session *new);
+/* The hello of a renewal of that path. */
+void weft__renewal_query(const struct weft__path_keys *keys, struct weft_hello *query);
 /* Answers the peer's renewal, whose hello is in `query`. May exchange the session's identity. Thread: runner. */
 void weft__renewal_answer(struct weft__path_device *device, struct weft__session *session,
 			  const struct weft_hello *query, struct weft_hello *answer);

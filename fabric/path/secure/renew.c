@@ -12,6 +12,8 @@
 
 #define UNTRUSTED_NS UINT64_C(5000000000) /* for a peer to show credentials that are accepted */
 #define QUERY_INTERVAL_NS UINT64_C(100000000)
+#define RECHECK_BATCH 16u /* each may verify a certificate chain, and the runner has other work */
+#define RECHECK_PAUSE_NS UINT64_C(1000000)
 
 /* An answer is one of these, then the name of the node that gives it. */
 enum { UNKNOWN_PATH, RENEWED };
@@ -75,10 +77,11 @@ static void end_path(struct weft__path_device *device, struct weft__path_keys *k
 	weft__ports_notify(device, WEFT__PORT_VERDICTS);
 }
 
-bool weft__is_same_peer(const struct weft__session *one, const struct weft__session *other)
+bool weft__is_same_peer(const struct weft__session *old, const struct weft__session *new)
 {
-	return one->auth.member == other->auth.member && one->auth.delegated == other->auth.delegated &&
-	       (one->auth.method == WEFT_AUTH_KEY || strcmp(one->auth.name, other->auth.name) == 0); /* keys rotate */
+	return old->auth.member == new->auth.member && old->auth.delegated == new->auth.delegated &&
+	       (old->auth.method == WEFT_AUTH_KEY || strcmp(old->auth.name, new->auth.name) == 0) && /* keys rotate */
+	       !weft__session_check_name(new, old->node);
 }
 
 static void take_identity(struct weft__path_keys *keys, struct weft__session *from)
@@ -91,11 +94,24 @@ static void take_identity(struct weft__path_keys *keys, struct weft__session *fr
 	keys->untrusted_ns = 0;
 }
 
-/* In constant time, since the binding is secret. */
-static bool has_binding(const struct weft__path_keys *keys, const struct weft_hello *query)
+void weft__renewal_query(const struct weft__path_keys *keys, struct weft_hello *query)
 {
-	unsigned char difference = query->len_bytes != WEFT__SESSION_BINDING_BYTES;
+	memcpy(query->bytes, keys->session->binding, WEFT__SESSION_BINDING_BYTES);
+	query->bytes[WEFT__SESSION_BINDING_BYTES] = keys->session->is_server;
+	query->len_bytes = WEFT__SESSION_BINDING_BYTES + 1;
+}
 
+/*
+ * Only the path's other end answers, or a peer could reflect our query and have our credentials taken for its own. In constant
+ * time, since the binding is secret.
+ */
+static bool is_queried(const struct weft__path_keys *keys, const struct weft_hello *query)
+{
+	unsigned char difference = 0;
+
+	if (query->len_bytes != WEFT__SESSION_BINDING_BYTES + 1 ||
+	    query->bytes[WEFT__SESSION_BINDING_BYTES] != !keys->session->is_server)
+		return false;
 	for (unsigned int i = 0; i < WEFT__SESSION_BINDING_BYTES; i++)
 		difference |= keys->session->binding[i] ^ query->bytes[i];
 	return !difference;
@@ -112,9 +128,7 @@ void weft__renewal_answer(struct weft__path_device *device, struct weft__session
 	WEFT_LIST_FOR_EACH(at, &device->secure.keys) {
 		struct weft__path_keys *keys = keys_at(at);
 
-		/* Both ends of a node's path to itself are here. */
-		if (has_binding(keys, query) && !is_released(keys) && answer->bytes[0] == UNKNOWN_PATH &&
-		    weft__is_same_peer(keys->session, session)) {
+		if (is_queried(keys, query) && !is_released(keys) && weft__is_same_peer(keys->session, session)) {
 			take_identity(keys, session);
 			answer->bytes[0] = RENEWED;
 		}
@@ -144,10 +158,10 @@ static void check(struct weft__path_device *device, struct weft__path_keys *keys
 {
 	bool was_reset = atomic_exchange_explicit(&keys->was_reset, false, memory_order_relaxed);
 
-	if (atomic_load_explicit(&keys->verdict, memory_order_relaxed))
-		return;
 	if (weft__session_recheck(keys->session) && !keys->untrusted_ns)
 		keys->untrusted_ns = now_ns + UNTRUSTED_NS;
+	if (atomic_load_explicit(&keys->verdict, memory_order_relaxed))
+		return;
 	if (keys->untrusted_ns && now_ns >= keys->untrusted_ns) {
 		weft_set_error_static(WEFT_EACCES,
 				      "its credentials are no longer accepted, and it has shown no others");
@@ -160,12 +174,21 @@ static void check(struct weft__path_device *device, struct weft__path_keys *keys
 static void check_all(struct weft__path_device *device)
 {
 	uint64_t now_ns = weft__device_now(device);
+	unsigned int rechecks = 0;
 
 	WEFT_LIST_FOR_EACH(at, &device->secure.keys) {
-		if (!is_released(keys_at(at)))
-			check(device, keys_at(at), now_ns);
-		else if (!keys_at(at)->is_renewing)
-			keys_free(keys_at(at));
+		struct weft__path_keys *keys = keys_at(at);
+
+		if (is_released(keys)) {
+			if (!keys->is_renewing)
+				keys_free(keys);
+		} else if (weft__session_is_stale(keys->session) && rechecks++ == RECHECK_BATCH) {
+			weft_timer_set(device->opts.runner, &device->secure.timer,
+				       weft_worker_renew_now(device->opts.runner) + RECHECK_PAUSE_NS);
+			return;
+		} else {
+			check(device, keys, now_ns);
+		}
 	}
 }
 
@@ -175,8 +198,8 @@ static void on_timer(struct weft_timer *timer, void *user)
 
 	weft__security_poll(device->opts.security, weft__device_now(device));
 	weft__half_open_expire(device, weft__device_now(device));
-	check_all(device);
 	weft_timer_set(device->opts.runner, timer, weft__device_now(device) + WEFT__SESSION_POLL_NS);
+	check_all(device);
 }
 
 static void on_reset(struct weft_work_item *item, unsigned int events)

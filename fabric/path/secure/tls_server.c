@@ -37,6 +37,25 @@ void weft__half_open_expire(struct weft__path_device *device, uint64_t now_ns)
 	}
 }
 
+/* A full table must not keep other hosts out: the host that has most gives up its newest, if it has `least` or more. */
+static bool evict(struct weft__path_device *device, unsigned int least)
+{
+	uint16_t counts[WEFT__SOURCES] = {0};
+	struct half_open *victim = NULL;
+
+	WEFT_LIST_FOR_EACH(at, &device->secure.half_open) {
+		struct half_open *entry = WEFT_CONTAINER_OF(at, struct half_open, link);
+
+		if (++counts[entry->source] >= least) {
+			least = counts[entry->source];
+			victim = entry;
+		}
+	}
+	if (victim)
+		drop(device, victim);
+	return victim;
+}
+
 /* The request's handshake, begun if this is its first packet and there is room; else NULL. */
 static struct half_open *find_or_begin(struct weft__path_device *device, const struct weft__handshake *request,
 				       const struct weft_net_address *from)
@@ -50,8 +69,11 @@ static struct half_open *find_or_begin(struct weft__path_device *device, const s
 			return entry;
 		of_source += entry->source == source;
 	}
-	if (request->piece.offset || !request->piece.len_bytes ||
-	    of_source >= WEFT__HALF_OPEN_MAX - device->secure.half_open_count)
+	if (request->piece.offset || !request->piece.len_bytes)
+		return NULL;
+	if (device->secure.half_open_count == WEFT__HALF_OPEN_MAX
+		    ? !evict(device, of_source + 2)
+		    : of_source >= WEFT__HALF_OPEN_MAX - device->secure.half_open_count)
 		return NULL;
 	entry = malloc(sizeof *entry);
 	if (!entry)

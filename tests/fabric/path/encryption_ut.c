@@ -424,6 +424,17 @@ static enum fate stall_handshakes_of_a(struct packet *packet)
 	return packet->header.form == WEFT__FORM_TLS && is_to(packet, "a") ? DROP : PASS;
 }
 
+static void open_senders(const struct end *from, unsigned int count)
+{
+	for (unsigned int i = 0; i < count; i++) {
+		char name[16];
+
+		(void)snprintf(name, sizeof name, "n%u", i);
+		sender_open(from, name, "sim:b");
+		pass(MS / 10);
+	}
+}
+
 static void a_burst_of_handshakes_is_bounded_and_keeps_nobody_out(void)
 {
 	const struct weft__device_secure *secure;
@@ -431,19 +442,38 @@ static void a_burst_of_handshakes_is_bounded_and_keeps_nobody_out(void)
 	begin(1472, 0, NULL);
 	secure = &port_of(&test.b)->device->secure;
 	test.tap = stall_handshakes_of_a;
-	for (unsigned int i = 0; i < WEFT__HALF_OPEN_MAX; i++) {
-		char name[16];
-
-		(void)snprintf(name, sizeof name, "n%u", i);
-		sender_open(&test.a, name, "sim:b");
-		pass(MS / 10);
-	}
+	open_senders(&test.a, WEFT__HALF_OPEN_MAX);
 	CU_ASSERT_EQUAL(secure->half_open_count, WEFT__HALF_OPEN_MAX / 2);
 	carry(20000, 10);
 	end_open(&test.c, "c", "1", NULL);
 	OK(weft_sender_wait(sender_open(&test.c, "b", NULL), WEFT_NEVER));
 	pass(12000 * MS);
 	CU_ASSERT_EQUAL(secure->half_open_count, 0);
+	finish();
+}
+
+static enum fate stall_handshakes_but_of_c(struct packet *packet)
+{
+	return packet->header.form == WEFT__FORM_TLS && !is_to(packet, "b") && !is_to(packet, "c") ? DROP : PASS;
+}
+
+static void hosts_that_fill_the_table_of_handshakes_keep_nobody_out(void)
+{
+	struct end hosts[12] = {0};
+	const unsigned int *count;
+
+	begin(1472, 0, NULL);
+	count = &port_of(&test.b)->device->secure.half_open_count;
+	test.tap = stall_handshakes_but_of_c;
+	for (unsigned int i = 0; i < SUITE_COUNT(hosts) && *count < WEFT__HALF_OPEN_MAX; i++) {
+		end_open(&hosts[i], (char[]){(char)('d' + i), 0}, "1", NULL);
+		open_senders(&hosts[i], (WEFT__HALF_OPEN_MAX - *count + 1) / 2);
+	}
+	CU_ASSERT_EQUAL(*count, WEFT__HALF_OPEN_MAX);
+	end_open(&test.c, "c", "1", NULL);
+	CU_ASSERT_EQUAL(weft_sender_wait(sender_open(&test.c, "b", NULL), 100 * MS), 0);
+	for (unsigned int i = 0; i < SUITE_COUNT(hosts); i++)
+		end_close(&hosts[i]);
 	finish();
 }
 
@@ -536,6 +566,66 @@ static void a_peer_whose_key_was_removed_is_cut_off_even_if_it_evades_the_handsh
 	}
 }
 
+/* b's handshake packets come back to it from a's address. */
+static enum fate reflect_handshakes(struct packet *packet)
+{
+	if (packet->header.epoch || packet->header.form == WEFT__FORM_RESET || test.lost)
+		return PASS;
+	packet->port = last_to_b.port;
+	packet->route = last_to_b.route;
+	renewals += packet->header.form == WEFT__FORM_ACCEPT;
+	return PASS;
+}
+
+static void a_reflected_renewal_does_not_vouch_for_the_peer(void)
+{
+	begin(1472, 0, record);
+	carry(64, 1);
+	renewals = 0;
+	test.tap = reflect_handshakes;
+	write_keys(&test.b, "2");
+	pass(7500 * MS);
+	CU_ASSERT_TRUE(renewals > 0);
+	CU_ASSERT_EQUAL(test.lost, 1);
+	finish();
+}
+
+static unsigned int count_rechecked(unsigned int generation)
+{
+	unsigned int count = 0;
+
+	WEFT_LIST_FOR_EACH(at, &port_of(&test.b)->device->secure.keys)
+		count += WEFT_CONTAINER_OF(at, struct weft__path_keys, in_device)->session->generation == generation;
+	return count;
+}
+
+static bool has_rechecked_some(void *generation)
+{
+	return count_rechecked(*(unsigned int *)generation);
+}
+
+static void many_peers_are_checked_again_in_short_steps(void)
+{
+	struct end hosts[40] = {0};
+	unsigned int generation;
+
+	begin(1472, 0, NULL);
+	for (unsigned int i = 0; i < SUITE_COUNT(hosts); i++) {
+		end_open(&hosts[i], (char[]){(char)('d' + i / 10), (char)('0' + i % 10), 0}, "1", NULL);
+		OK(weft_sender_wait(sender_open(&hosts[i], "b", NULL), WEFT_NEVER));
+	}
+	pass(1500 * MS);
+	generation = ++port_of(&test.b)->device->opts.security->generation;
+	CU_ASSERT_TRUE(weft_simulation_run(test.simulation, weft_clock_now(test.clock) + 2000 * MS, has_rechecked_some,
+					   &generation));
+	CU_ASSERT_TRUE(count_rechecked(generation) < SUITE_COUNT(hosts) / 2);
+	pass(20 * MS);
+	CU_ASSERT_EQUAL(count_rechecked(generation), SUITE_COUNT(hosts) + 1);
+	for (unsigned int i = 0; i < SUITE_COUNT(hosts); i++)
+		end_close(&hosts[i]);
+	finish();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -546,9 +636,12 @@ int main(int argc, char **argv)
 		SUITE_CASE(keys_are_updated_through_all_epochs_but_only_once_acknowledged),
 		SUITE_CASE(a_node_without_the_key_gets_no_state_and_no_longer_reply),
 		SUITE_CASE(a_burst_of_handshakes_is_bounded_and_keeps_nobody_out),
+		SUITE_CASE(hosts_that_fill_the_table_of_handshakes_keep_nobody_out),
 		SUITE_CASE(a_forged_reset_is_ignored_and_a_restart_is_noticed),
 		SUITE_CASE(a_key_rotates_under_traffic_and_the_link_still_fails_over),
 		SUITE_CASE(a_peer_whose_key_was_removed_is_cut_off_even_if_it_evades_the_handshake),
+		SUITE_CASE(a_reflected_renewal_does_not_vouch_for_the_peer),
+		SUITE_CASE(many_peers_are_checked_again_in_short_steps),
 	};
 
 	return suite_main("encryption", cases, SUITE_COUNT(cases), argc, argv);
