@@ -187,8 +187,11 @@ static void on_frame(struct weft_rx *rx, void *user)
 	struct topic_endpoint *endpoint = user;
 	struct connection *connection = rx->worker == endpoint->worker ? find(endpoint, rx->peer_incarnation) : NULL;
 	struct weft_loan *loan = NULL;
+	uint32_t uid;
 
-	if (!connection)
+	/* Without its link the user is unknown, but a session that has ended may have left frames. */
+	if (!connection ||
+	    (weft_rx_uid(rx, &uid) == 0 ? !topic_is_user_of(&connection->peer, uid) : !connection->has_sent))
 		return;
 	connection->has_sent = true;
 	if (!rx->has_header) {
@@ -205,7 +208,8 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 	struct connection *connection = peer->worker == endpoint->worker ? find(endpoint, peer->incarnation) : NULL;
 	ssize_t len;
 
-	if (!connection || event == WEFT_PEER_CAME || !connection->has_sent)
+	if (!connection || event == WEFT_PEER_CAME || !connection->has_sent ||
+	    !topic_is_user_of(&connection->peer, peer->uid))
 		return;
 	/* If only the link broke, the senders reconnect. */
 	if (peer->cause && weft__topic_domain_is_alive(connection->watch.fd, connection->pid)) {

@@ -52,4 +52,13 @@ static inline struct topic_core *topic_endpoint_core(struct topic_endpoint *endp
 	return &endpoint->core;
 }
 
+/*
+ * Another user could claim a session's incarnation, and so get its rights. Root may have opened the node before it dropped its
+ * privileges, and on a network the handshake has decided.
+ */
+static inline bool topic_is_user_of(const struct topic_peer *session, uint32_t uid)
+{
+	return uid == session->uid || uid == 0 || uid == UINT32_MAX;
+}
+
 #endif

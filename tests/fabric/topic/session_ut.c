@@ -280,6 +280,37 @@ static void sessions_lose_nothing_when_their_link_breaks(void)
 	close_sides();
 }
 
+static void set_peer_uid(const struct side *side, const struct side *peer, uint32_t uid)
+{
+	struct weft__context *context = weft__context_of(weft_node_worker(side->node, 0));
+
+	WEFT__FOR_EACH_LINK(link, context, weft_node_name(peer->node))
+		link->peer_uid = uid;
+}
+
+/* A process chooses its incarnation, so only its user shows that it is the session that was authorized. */
+static void frames_from_another_user_than_the_sessions_are_dropped(void)
+{
+	struct weft_publisher *publisher;
+
+	open_sides();
+	subscribe(&sides[1], "t");
+	subscribe(&sides[2], "t");
+	publisher = open_publisher("t", 2);
+	OK(weft_publish(publisher, "x", 1));
+	UNTIL(sides[1].messages == 1);
+	set_peer_uid(&sides[1], &sides[0], geteuid() + 1);
+	OK(weft_publish(publisher, "y", 1));
+	UNTIL(sides[2].messages == 2);
+	for (unsigned int i = 0; i < 100; i++)
+		turn();
+	CU_ASSERT_EQUAL(sides[1].messages, 1);
+	set_peer_uid(&sides[1], &sides[0], geteuid());
+	weft_subscriber_close(&sides[1].subscriber);
+	UNTIL(weft_publisher_subscribers(publisher) == 1);
+	close_sides();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -291,6 +322,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_blocking_session_does_not_wait_for_its_own_subscriber),
 		SUITE_CASE(losing_the_bridge_with_messages_unacknowledged_is_an_error),
 		SUITE_CASE(sessions_lose_nothing_when_their_link_breaks),
+		SUITE_CASE(frames_from_another_user_than_the_sessions_are_dropped),
 	};
 	static char cluster[32];
 
