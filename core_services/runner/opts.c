@@ -136,9 +136,12 @@ static bool has_credentials(const struct weft_node_opts *node)
 {
 	const char *mode = node->security ?: secure_getenv("WEFT_SECURITY");
 
+	/* As for the node, credentials among the options override the environment's mode. */
+	if (node->key || (node->key_file && *node->key_file) || (node->tls_dir && *node->tls_dir))
+		return true;
 	if (mode && *mode)
 		return strcmp(mode, "none") != 0;
-	return node->key || is_set(node->key_file, "WEFT_KEY_FILE") || is_set(node->tls_dir, "WEFT_TLS_DIR");
+	return is_set(node->key_file, "WEFT_KEY_FILE") || is_set(node->tls_dir, "WEFT_TLS_DIR");
 }
 
 /* Completes and checks both structs; opts->node then points to node. */

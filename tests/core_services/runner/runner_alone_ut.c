@@ -247,6 +247,21 @@ static void a_forwarded_command_of_a_newer_version_stays_out_of_the_log(void)
 	weft_member_close(&member);
 }
 
+static void a_member_with_a_key_file_takes_only_members_whatever_the_environment_says(void)
+{
+	static struct replica taken;
+
+	weft_node_opts_init(&node, sizeof node);
+	weft_member_opts_init(&opts, sizeof opts);
+	node.name = "a";
+	node.key_file = "cluster.key";
+	opts.node = &node;
+	CU_ASSERT_EQUAL(setenv("WEFT_SECURITY", "none", 1), 0);
+	CU_ASSERT_EQUAL(weft__replica_take_opts(&taken, &opts), 0);
+	CU_ASSERT_TRUE(taken.node_opts.members_only);
+	CU_ASSERT_EQUAL(unsetenv("WEFT_SECURITY"), 0);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -257,6 +272,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(short_commands_that_are_much_work_end_a_turn_and_bring_a_snapshot),
 		SUITE_CASE(a_snapshot_is_said_to_be_taken_only_when_a_restart_would_find_it),
 		SUITE_CASE(a_forwarded_command_of_a_newer_version_stays_out_of_the_log),
+		SUITE_CASE(a_member_with_a_key_file_takes_only_members_whatever_the_environment_says),
 	};
 
 	return suite_main("a member alone", cases, SUITE_COUNT(cases), argc, argv);
