@@ -89,6 +89,17 @@ static int open_credentials(struct weft__security *security, const struct weft__
 	return 0;
 }
 
+/* WEFT_SECURITY=none may be left over from before the keys, and must not turn them off unnoticed. */
+static int check_none(const struct weft_node_opts *opts)
+{
+	const char *key_file = weft__option_or_environment(opts->key_file, "WEFT_KEY_FILE");
+
+	if (opts->security || (!key_file && !weft__option_or_environment(opts->tls_dir, "WEFT_TLS_DIR")))
+		return 0;
+	return weft_set_error(WEFT_EINVAL, "WEFT_SECURITY is none, but %s is set: unset one of them",
+			      key_file ? "WEFT_KEY_FILE" : "WEFT_TLS_DIR");
+}
+
 static int read_options(struct weft__node_security *security, const struct weft_node_opts *opts)
 {
 	struct weft__credentials_opts source = {.member = opts->members_only};
@@ -104,7 +115,7 @@ static int read_options(struct weft__node_security *security, const struct weft_
 		return weft_set_error(WEFT_EINVAL, "security is \"%.40s\", but the credentials are for \"%s\"", text,
 				      implied);
 	if (has_mode(text, "none"))
-		return 0;
+		return check_none(opts);
 	if (has_mode(text, "tls"))
 		source.tls_dir = weft__option_or_environment(opts->tls_dir, "WEFT_TLS_DIR");
 	else if (!(source.key = opts->key))

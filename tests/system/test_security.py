@@ -120,6 +120,9 @@ def test_bad_settings_are_refused(host):
     for options, why in cases:
         done = host.run("weft", "recv", "--listen", ADDRESS, *options, "inbox", check=False)
         assert done.returncode == 2 and why in done.stderr
+    env = {"WEFT_SECURITY": "none", "WEFT_KEY_FILE": "key"}
+    done = host.run("weft", "send", "--to", ADDRESS, "inbox", input=TEXT, env=env, check=False)
+    assert done.returncode == 2 and "unset one of them" in done.stderr
 
 
 @pytest.mark.full
@@ -149,6 +152,24 @@ def test_a_certificate_is_replaced_under_traffic_and_then_revoked(network, scrat
     sink.expect("is no longer trusted")
     sender.expect("lost sink")
     sender.expect("revoked")
+
+
+@pytest.mark.full
+def test_a_link_ends_when_the_new_certificate_lacks_the_nodes_name(network, scratch, program):
+    near, far = network.host(), network.host()
+    issue(near, "client", "client")
+    issue(near, "host", "sink")
+    near.run("openssl", "req", "-key", "sink/tls.key", "-CA", "ca/ca.crt", "-CAkey", "ca/ca.key", "-subj", "/CN=host",
+             "-addext", "subjectAltName=DNS:host,DNS:sink", "-out", "sink/tls.crt")
+    publish, address = program("publish", "-rdynamic"), f"udp:{far.address}:7000"
+    sink = far.start(publish, 0, "sink", env={**PATIENT, "WEFT_LISTEN": address, "WEFT_TLS_DIR": "sink"})
+    sender = near.start(publish, 8, "sink", env={**PATIENT, "WEFT_PEERS": f"sink={address}", "WEFT_TLS_DIR": "client"})
+    sink.expect("got 8")
+    near.run("weft", "pki", "revoke", "sink/tls.crt", "--ca", "ca")
+    issue(near, "host", "sink")
+    sink.expect("reloaded")
+    shutil.copy(scratch / "ca/ca.crl", scratch / "client")
+    sender.expect("lost sink")
 
 
 def test_a_restarted_receiver_behind_a_shared_nic_is_noticed(network, program):
