@@ -130,6 +130,14 @@ static bool same_text(const struct weft__credentials_text *a, const struct weft_
 	return true;
 }
 
+/* Our certificate or its CA has expired while in use, which is no fault of the new files. */
+static bool has_aged(const struct weft__snapshot *old, const struct weft__snapshot *fresh)
+{
+	return fresh->own_refusal == WEFT__REFUSAL_EXPIRED && old->source.text[WEFT__PART_CERT] &&
+	       strcmp(old->source.text[WEFT__PART_CERT], fresh->source.text[WEFT__PART_CERT]) == 0 &&
+	       strcmp(old->source.text[WEFT__PART_CA], fresh->source.text[WEFT__PART_CA]) == 0;
+}
+
 static int install(struct weft__credentials *credentials, struct weft__credentials_text *source)
 {
 	struct weft__snapshot *old = credentials->current, *fresh;
@@ -143,7 +151,7 @@ static int install(struct weft__credentials *credentials, struct weft__credentia
 		return result;
 	/* A CRL counts even if it revokes us; and a defect that the old files had too is no reason to keep them. */
 	refusal = fresh->own_refusal;
-	if (refusal && refusal != WEFT__REFUSAL_REVOKED && refusal != old->own_refusal) {
+	if (refusal && refusal != WEFT__REFUSAL_REVOKED && refusal != old->own_refusal && !has_aged(old, fresh)) {
 		weft__snapshot_release(fresh);
 		return -WEFT_EACCES;
 	}

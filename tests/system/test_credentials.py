@@ -9,6 +9,7 @@ import resource
 import shutil
 import signal
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -214,6 +215,18 @@ def test_revocation_reaches_established_peers(role):
             assert re.match(verdict, probe("recheck"))
         assert re.match(r"server refuses: .*revoked.*\|.*revoked", probe("handshake"))
     assert "is revoked" in handshake("application:app", "application:b")
+
+
+@pytest.mark.full
+def test_a_node_whose_certificate_has_expired_still_takes_a_new_crl():
+    site("root", extensions=CA)
+    site("good", "root")
+    end = time.time() + 3
+    site("brief", "root", dates=time.strftime("-enddate %Y%m%d%H%M%SZ", time.gmtime(end)))
+    with Probe("member:good", "member:brief") as probe:
+        time.sleep(max(0, end + 1 - time.time()))
+        openssl_ca("root", "-cert", "root/tls.crt", "-gencrl", "-out", "brief/ca.crl")
+        assert probe("reload") == "same; new;"
 
 
 def test_bad_files_leave_the_old_credentials_in_use():
