@@ -67,7 +67,7 @@ weft_simulated_tests(sequential accepted_ut budget_ut grants_ut hostile_peer_ut 
                      stopped_ut versions_ut)
 
 if(TARGET weft_secure)
-  weft_unit_test(encryption_ut fabric LABELS sequential)
+  weft_unit_test(encryption_ut fabric SOURCES encrypted_nodes.c LABELS sequential)
   target_include_directories(encryption_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
   set_target_properties(encryption_ut PROPERTIES ENABLE_EXPORTS ON)
   add_dependencies(encryption_ut weft_secure)
