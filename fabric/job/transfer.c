@@ -87,7 +87,18 @@ static int step(struct job_transfer *transfer)
 	return rc == 0 && transfer->receiving && !transfer->op ? post_receive(transfer) : rc;
 }
 
-/* A closing rank that the transfer waits for, or WEFT_JOB_ANY_RANK. */
+/* Only connected ranks say that they are closing, so this connects to the first that may still send. */
+static bool all_others_closing(struct weft_job *job)
+{
+	for (unsigned int rank = 0; rank < job->size; rank++)
+		if (rank != job->rank && !job->peers[rank].closing) {
+			(void)weft__job_connect(&job->peers[rank], JOB_CONTROL);
+			return false;
+		}
+	return true;
+}
+
+/* A closing rank that the transfer waits for, the job's size if it waits for any and all are closing, or WEFT_JOB_ANY_RANK. */
 static unsigned int closing_rank(const struct job_transfer *transfer)
 {
 	const struct job_peer *peers = transfer->job->peers;
@@ -96,6 +107,9 @@ static unsigned int closing_rank(const struct job_transfer *transfer)
 		return transfer->to;
 	if (transfer->receiving && transfer->from != WEFT_JOB_ANY_RANK && peers[transfer->from].closing)
 		return transfer->from;
+	if (transfer->receiving && transfer->from == WEFT_JOB_ANY_RANK && !transfer->sending &&
+	    all_others_closing(transfer->job))
+		return transfer->job->size;
 	return WEFT_JOB_ANY_RANK;
 }
 
@@ -119,6 +133,10 @@ static __attribute__((cold)) int check(struct job_transfer *transfer)
 		weft__job_fail(job, JOB_CALLS_DIFFER, rank);
 		return 0;
 	}
+	if (rank == job->size)
+		return weft_set_error(WEFT_ECLOSED,
+				      "all other ranks have called weft_job_close, while rank %u waits for a message",
+				      job->rank);
 	return weft_set_error(WEFT_ECLOSED, "rank %u on %s has called weft_job_close, while rank %u waits for it", rank,
 			      weft_job_host_name(job, rank), job->rank);
 }

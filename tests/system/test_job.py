@@ -92,6 +92,11 @@ def test_waiting_for_a_rank_that_closes_is_an_error(host, app):
     assert host.run(*RUN, 4, app, "skip-send", 3).stdout.count("rank 3 on h0 has called weft_job_close") == 3
 
 
+def test_waiting_for_any_rank_is_an_error_once_all_close(host, app):
+    said = host.run(*RUN, 5, app, "anyone", 1).stdout
+    assert "all other ranks have called weft_job_close" in said and said.count("ok\n") == 5
+
+
 def test_a_rank_that_cannot_open_its_node_fails_the_others(host, app):
     done = host.run(*RUN, 2, "sh", "-c", f'[ $PMI_RANK = 1 ] && export WEFT_DRIVER=nothing; exec {app} describe',
                     check=False)

@@ -249,6 +249,19 @@ static void skip_send(unsigned int sender)
 	}
 }
 
+static void wait_for_anyone(unsigned int receiver)
+{
+	if (rank == receiver) {
+		for (unsigned int i = 1; i < size; i++)
+			must(weft_job_recv(job, WEFT_JOB_ANY_RANK, 0, NULL, 0, NULL));
+		EXPECT(weft_job_recv(job, WEFT_JOB_ANY_RANK, 0, NULL, 0, NULL) == -WEFT_ECLOSED);
+		puts(weft_last_error());
+	} else {
+		usleep(rank == size - 1 ? 400000 : 0);
+		must(weft_job_send(job, receiver, 0, NULL, 0));
+	}
+}
+
 /* Rank 0 sends, and makes no call until rank 1 has the message and the pause is over. */
 static void compute(unsigned int pause_ms)
 {
@@ -285,6 +298,7 @@ int main(int argc, char **argv)
 			 {"exit", leave},
 			 {"differ", differ},
 			 {"skip-send", skip_send},
+			 {"anyone", wait_for_anyone},
 			 {"compute", compute},
 			 {"skip-broadcast", skip_broadcast},
 			 {"marker", send_marker}};
