@@ -29,6 +29,8 @@ static uint64_t read_field(struct wfi_cntr *cntr, const uint64_t *field)
 	wfi_enter(cntr->wait.domain);
 	wfi_progress(cntr->wait.domain);
 	value = *field;
+	if (field == &cntr->errors)
+		cntr->errors_seen = value;
 	cntr->seen = cntr->value + cntr->errors;
 	wfi_leave(cntr->wait.domain);
 	return value;
@@ -38,6 +40,8 @@ static int change(struct wfi_cntr *cntr, uint64_t *field, bool adds, uint64_t va
 {
 	wfi_enter(cntr->wait.domain);
 	*field = adds ? *field + value : value;
+	if (field == &cntr->errors)
+		cntr->errors_seen = cntr->errors;
 	wfi_wait_notify(&cntr->wait);
 	wfi_leave(cntr->wait.domain);
 	return 0;
@@ -89,9 +93,11 @@ static int wait_for(struct fid_cntr *fid, uint64_t value, int timeout_ms)
 	if (cntr->wait.kind == FI_WAIT_NONE)
 		return -FI_EINVAL;
 	wfi_enter(cntr->wait.domain);
-	threshold.errors = cntr->errors;
+	threshold.errors = cntr->errors_seen;
 	if (wfi_block(cntr->wait.domain, is_reached, &threshold, timeout_ms))
 		rc = cntr->value >= value ? 0 : -FI_EAVAIL;
+	if (rc == -FI_EAVAIL)
+		cntr->errors_seen = cntr->errors;
 	wfi_leave(cntr->wait.domain);
 	return rc;
 }

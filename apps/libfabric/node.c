@@ -119,6 +119,8 @@ void wfi_node_close(struct wfi_ep *ep)
 		weft_worker_turn(ep->worker, weft_worker_now(ep->worker) + SECOND / 1000);
 		wfi_transmit_backlog(ep);
 	}
+	if (owes_something(ep))
+		WFI_WARN("closing with injected data or acknowledgements unsent: a peer has stopped receiving");
 	if (ep->enabled && wfi_param_bool("stats", false))
 		print_stats(ep);
 	weft_list_remove(&ep->in_domain);

@@ -6,6 +6,7 @@
 #include "provider.h"
 
 #define BLOCK 128 /* operations in one allocation */
+#define GENERATION ((uint64_t)1 << 32)
 
 /* ---- vectors ---- */
 
@@ -74,7 +75,7 @@ static __attribute__((noinline)) bool grow(struct wfi_ep *ep)
 		return false;
 	blocks[ep->op_count / BLOCK] = block;
 	for (unsigned int i = 0; i < BLOCK; i++) {
-		block[i].id = ep->op_count++;
+		block[i].id = GENERATION + ep->op_count++;
 		weft_list_push_back(&ep->free_ops, &block[i].link);
 	}
 	return true;
@@ -118,7 +119,7 @@ void wfi_op_put(struct wfi_ep *ep, struct wfi_op *op)
 		op->peer->outstanding--;
 	op->copy = NULL;
 	op->waiting = op->outstanding = false;
-	op->id += (uint64_t)1 << 32;
+	op->id += GENERATION;
 	weft_list_remove(&op->link);
 	weft_list_push_front(&ep->free_ops, &op->link);
 }
@@ -136,6 +137,7 @@ void wfi_ops_free(struct wfi_ep *ep)
 	for (size_t i = 0; i < ep->op_count; i++) {
 		struct wfi_op *op = &ep->ops[i / BLOCK][i % BLOCK];
 
+		explicit_bzero(&op->id, sizeof op->id); /* stops a receiver that reads its buffer */
 		if (op->copy != op->small)
 			free(op->copy);
 	}

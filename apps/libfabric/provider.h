@@ -103,7 +103,8 @@ struct wfi_cntr {
 	struct fid_cntr fid;
 	struct wfi_wait wait;
 	uint64_t value, errors;
-	uint64_t seen; /* value + errors at the last read, for fi_trywait */
+	uint64_t seen;        /* value + errors at the last read, for fi_trywait */
+	uint64_t errors_seen; /* by the application: the progress thread may count one just before fi_cntr_wait */
 };
 
 struct wfi_av {

@@ -73,34 +73,48 @@ static void finish_copy(struct wfi_ep *ep, struct wfi_op *op)
 	finish(ep, op, &op->header, 0);
 }
 
+static struct iovec remote_iov(uint64_t address, size_t len_bytes)
+{
+	return (struct iovec){(void *)(uintptr_t)address, len_bytes}; /* NOLINT(performance-no-int-to-ptr): not ours */
+}
+
+/*
+ * Reads the next bytes, and then the send's id. If that has changed, the sender has given up or closed its endpoint, and its
+ * buffer may hold anything.
+ */
+static bool read_sender(const struct wfi_op *op, size_t len_bytes)
+{
+	struct iovec source[WFI_IOV_MAX], from[WFI_IOV_MAX + 1], to[WFI_IOV_MAX + 1];
+	unsigned int from_count, to_count = wfi_slice(op->iov, op->iov_count, op->done_bytes, len_bytes, to);
+	uint64_t id = 0;
+	ssize_t copied;
+
+	for (unsigned int i = 0; i < op->header.range_count; i++)
+		source[i] = remote_iov(op->header.ranges[i].addr, op->header.ranges[i].len);
+	from_count = wfi_slice(source, op->header.range_count, op->done_bytes, len_bytes, from);
+	from[from_count++] = remote_iov(op->header.ranges->key, sizeof id);
+	to[to_count++] = (struct iovec){&id, sizeof id};
+	copied = process_vm_readv(op->peer->pid, to, to_count, from, from_count, 0);
+	if (copied < 0 && errno != ESRCH)
+		FI_WARN(&wfi_provider, FI_LOG_EP_DATA,
+			"cannot read the memory of process %d: %s. Its large messages take two copies\n", op->peer->pid,
+			fi_strerror(errno));
+	return (size_t)copied == len_bytes + sizeof id && id == op->header.id;
+}
+
 void wfi_copy_step(struct wfi_ep *ep)
 {
 	struct wfi_op *op = wfi_op_of(ep->copies.next);
-	struct iovec source[WFI_IOV_MAX], from[WFI_IOV_MAX], to[WFI_IOV_MAX];
 	size_t len_bytes = MIN(op->len_bytes - op->done_bytes, COPY_STEP);
-	unsigned int count = op->header.range_count;
-	ssize_t copied = -1;
 
-	for (unsigned int i = 0; i < count; i++) /* NOLINTNEXTLINE(performance-no-int-to-ptr): of another process */
-		source[i] = (struct iovec){(void *)(uintptr_t)op->header.ranges[i].addr, op->header.ranges[i].len};
-	if (op->peer->pid) {
-		unsigned int to_count = wfi_slice(op->iov, op->iov_count, op->done_bytes, len_bytes, to);
-
-		copied = process_vm_readv(op->peer->pid, to, to_count, from,
-					  wfi_slice(source, count, op->done_bytes, len_bytes, from), 0);
-		if (copied < 0 && errno != ESRCH)
-			FI_WARN(&wfi_provider, FI_LOG_EP_DATA,
-				"cannot read the memory of process %d: %s. Its large messages take two copies\n",
-				op->peer->pid, fi_strerror(errno));
-	}
-	if (copied <= 0) {
+	if (!op->peer->pid || !read_sender(op, len_bytes)) {
 		op->peer->pid = 0;
 		op->done_bytes = 0;
 		wfi_transmit(op->peer, op, WFI_RESPONSES);
 		return;
 	}
-	ep->single_copy_bytes += (size_t)copied;
-	op->done_bytes += (size_t)copied;
+	ep->single_copy_bytes += len_bytes;
+	op->done_bytes += len_bytes;
 	if (op->done_bytes == op->len_bytes)
 		finish_copy(ep, op);
 }

@@ -240,7 +240,7 @@ int wfi_request(struct wfi_peer *peer, struct wfi_op *op, uint64_t kind, uint64_
 		for (; header->range_count < op->iov_count; header->range_count++)
 			header->ranges[header->range_count] =
 				(struct fi_rma_iov){(uintptr_t)op->iov[header->range_count].iov_base,
-						    op->iov[header->range_count].iov_len, 0};
+						    op->iov[header->range_count].iov_len, (uintptr_t)&op->id};
 	header->id = op->id;
 	op->kind = kind;
 	op->flags = flags;
@@ -343,7 +343,8 @@ static struct wfi_op *taker_of(struct wfi_peer *peer, const struct wfi_header *h
 	return header->data <= op->len_bytes && len_bytes <= op->len_bytes - header->data ? op : NULL;
 }
 
-static void count_data(struct wfi_op *op, size_t len_bytes)
+/* Returns whether that ends the operation. */
+static bool count_data(struct wfi_op *op, size_t len_bytes)
 {
 	bool acknowledges = op->kind & FI_RECV && op->header.flags & WFI_WANTS_ACK;
 	struct wfi_peer *peer = op->peer;
@@ -351,10 +352,11 @@ static void count_data(struct wfi_op *op, size_t len_bytes)
 
 	op->done_bytes = MIN(op->done_bytes + len_bytes, op->len_bytes);
 	if (op->done_bytes < op->len_bytes)
-		return;
+		return false;
 	wfi_op_finish(peer->ep, op, 0);
 	if (acknowledges && !peer->ep->closing)
 		wfi_acknowledge(peer, id, 0, NULL, 0);
+	return true;
 }
 
 bool wfi_on_data(struct wfi_peer *peer, const struct wfi_message *message)
@@ -374,10 +376,9 @@ static void on_placed(struct weft_op *handle, int status, const struct weft_rece
 
 	(void)handle;
 	op->placing--;
-	if (status < 0 || op->error)
+	/* The peer may have closed meanwhile, which does no harm if all its chunks have arrived. */
+	if (status < 0 || (!count_data(op, received->len_bytes) && op->error))
 		wfi_op_finish(op->peer->ep, op, op->error ?: wfi_error_of(status));
-	else
-		count_data(op, received->len_bytes);
 }
 
 bool wfi_place_data(struct wfi_peer *peer, const struct wfi_header *header, size_t len_bytes,

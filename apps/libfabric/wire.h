@@ -19,12 +19,12 @@
 enum wfi_type {
 	WFI_SEND = 1, /* an eager message */
 	WFI_DATA,     /* the bytes at offset `data` for the receiver's operation `tag` */
-	WFI_RTS,      /* request to send `len` bytes, which are at `ranges` in the sender's memory */
-	WFI_CTS,      /* clear to send `len` bytes of operation `id`, to operation `tag` */
-	WFI_ACK,      /* operation `id` has ended with error `data`; the payload is the result of a fetching atomic */
-	WFI_WRITE,    /* the bytes at offset `tag` of a write to `ranges` */
-	WFI_READ,     /* answered by WFI_DATA */
-	WFI_ATOMIC,   /* the payload has the operands, then the values to compare with */
+	WFI_RTS,   /* request to send `len` bytes, which are at `ranges` in the sender's memory; `key`: where `id` is */
+	WFI_CTS,   /* clear to send `len` bytes of operation `id`, to operation `tag` */
+	WFI_ACK,   /* operation `id` has ended with error `data`; the payload is the result of a fetching atomic */
+	WFI_WRITE, /* the bytes at offset `tag` of a write to `ranges` */
+	WFI_READ,  /* answered by WFI_DATA */
+	WFI_ATOMIC, /* the payload has the operands, then the values to compare with */
 };
 
 enum wfi_flag {

@@ -239,6 +239,56 @@ void a_message_completes_at_the_level_asked_for(void)
 	close_sides();
 }
 
+/* Both sides connect at once, so each may have a link of its own, and the two end in any order. */
+static void open_two_links(void)
+{
+	open_sides(make_hints(), FI_SELECTIVE_COMPLETION);
+	MUST(fi_tsend(a.ep, NULL, 0, NULL, PEER, 0, NULL));
+	MUST(fi_tsend(b.ep, NULL, 0, NULL, PEER, 0, NULL));
+	CU_ASSERT_FATAL(PATIENCE_UNTIL(progress(), fi_cntr_read(a.sent) && fi_cntr_read(b.sent)));
+	catch_up();
+}
+
+void messages_survive_a_close_that_follows_them(void)
+{
+	const uint64_t count = 40; /* more than one poll takes */
+
+	for (int i = 0; i < 8; i++) {
+		struct side *from = i & 1 ? &a : &b, *to = i & 1 ? &b : &a;
+		struct side *first = i & 2 ? from : to, *last = i & 2 ? to : from;
+		size_t len = both_protocols[i / 4];
+		struct fid_cntr *cntrs[2];
+		uint64_t goals[2];
+
+		open_two_links();
+		for (int n = 0; n < 2; n++) {
+			cntrs[n] = (n ? last : first) == from ? from->sent : to->received;
+			goals[n] = fi_cntr_read(cntrs[n]) + count;
+		}
+		for (uint64_t n = 0; n < count; n++) {
+			MUST(fi_recv(to->ep, in, len, NULL, PEER, NULL));
+			MUST(fi_send(from->ep, out, len, NULL, PEER, NULL));
+		}
+		MUST(fi_cntr_wait(cntrs[0], goals[0], 60000));
+		close_side(first);
+		CU_ASSERT(fi_cntr_wait(cntrs[1], goals[1], 60000) == 0 && is_quiet(last));
+		close_sides();
+	}
+}
+
+/* Closing gives the send's buffer back to the application, so the receiver must not read it any more. */
+void an_abandoned_message_is_not_received(void)
+{
+	open_two_links();
+	MUST(fi_send(a.ep, out, LARGE, NULL, PEER, NULL));
+	catch_up();
+	close_side(&a);
+	memset(out, 0, LARGE);
+	MUST(fi_recvmsg(b.ep, &(struct fi_msg){&(struct iovec){in, LARGE}, NULL, 1, PEER, in, 0}, FI_COMPLETION));
+	expect(&b, in, FI_ESHUTDOWN);
+	close_sides();
+}
+
 void a_closed_peer_ends_pending_messages(void)
 {
 	open_sides(make_hints(), 0);
@@ -248,6 +298,8 @@ void a_closed_peer_ends_pending_messages(void)
 	catch_up();
 	close_side(&a);
 	expect(&b, out, FI_ESHUTDOWN);
+	CU_ASSERT(fi_cntr_wait(b.sent, 1, 0) == -FI_EAVAIL); /* also for an error from before the call, but only once */
+	CU_ASSERT(fi_cntr_wait(b.sent, 1, 0) == -FI_ETIMEDOUT);
 	probe(2, 0, NULL, FI_ESHUTDOWN);
 	CU_ASSERT(probe(3, 0, NULL, 0).len == 100);
 	CU_ASSERT(fi_inject(b.ep, out, 1, PEER) == -FI_ESHUTDOWN);

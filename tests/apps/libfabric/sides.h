@@ -63,6 +63,8 @@ void catch_up(void);
 	X(injected_messages_count_but_do_not_complete)  \
 	X(unexpected_messages_never_block_a_later_one)  \
 	X(a_message_completes_at_the_level_asked_for)   \
+	X(messages_survive_a_close_that_follows_them)   \
+	X(an_abandoned_message_is_not_received)         \
 	X(a_closed_peer_ends_pending_messages)
 #define RMA_CASES(X)                                \
 	X(rma_writes_and_reads_in_order)            \
