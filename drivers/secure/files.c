@@ -16,6 +16,11 @@
 
 static int cannot_read(const char *path)
 {
+	const char *name = basename(path);
+
+	if (errno == ENOENT && strspn(name, "0123456789abcdefABCDEF") == (size_t)2 * WEFT__SECURE_KEY_BYTES)
+		return weft_set_error(WEFT_ENOENT, "no such file, and the name looks like a key; put the key into a "
+						   "file, and give that file's path");
 	return weft_set_error(weft_error_from_errno(errno), "cannot read %s: %s", path, strerror(errno));
 }
 

@@ -25,14 +25,28 @@ static int no_passphrase(char *buffer, int size, int writing, void *asked)
 	return -1;
 }
 
-/* After a loop that read `count` objects: did it stop at the end of the text, or at a damaged one? */
-static int check_end(int count, const char *origin, const char *what)
+static int occurrences(const char *text, const char *part)
+{
+	int count = 0;
+
+	for (; (text = strstr(text, part)); text++)
+		count++;
+	return count;
+}
+
+/*
+ * After a loop that read `count` objects: did it stop at the end of the text, or at a damaged one? OpenSSL skips an
+ * indented block without an error, which would lose a revocation. `present` counts every block.
+ */
+static int check_end(int count, int present, const char *origin, const char *what)
 {
 	unsigned long error = ERR_peek_last_error();
 
 	ERR_clear_error();
 	if (ERR_GET_LIB(error) != ERR_LIB_PEM || ERR_GET_REASON(error) != PEM_R_NO_START_LINE)
 		return weft_set_error(WEFT_EINVAL, "%s: %s %d is damaged or incomplete", origin, what, count + 1);
+	if (count < present)
+		return weft_set_error(WEFT_EINVAL, "%s: a %s's BEGIN line is indented or damaged", origin, what);
 	return count > 0 ? 0 : weft_set_error(WEFT_EINVAL, "%s has no %s in PEM format", origin, what);
 }
 
@@ -47,7 +61,7 @@ int weft__pem_certificates(const char *text, const char *origin, STACK_OF(X509) 
 		;
 	X509_free(one);
 	BIO_free(bio);
-	result = check_end(sk_X509_num(all), origin, "certificate");
+	result = check_end(sk_X509_num(all), occurrences(text, "BEGIN CERTIFICATE-"), origin, "certificate");
 	if (result < 0)
 		sk_X509_pop_free(all, X509_free);
 	else
@@ -67,7 +81,7 @@ int weft__pem_crls(const char *text, const char *origin, STACK_OF(X509_CRL) * *o
 		;
 	X509_CRL_free(one);
 	BIO_free(bio);
-	result = check_end(sk_X509_CRL_num(all), origin, "CRL");
+	result = check_end(sk_X509_CRL_num(all), occurrences(text, "BEGIN X509 CRL-"), origin, "CRL");
 	if (result < 0)
 		sk_X509_CRL_pop_free(all, X509_CRL_free);
 	else
