@@ -274,6 +274,23 @@ static int write_trust(const struct ca *ca, const char *directory)
 	return result;
 }
 
+/* weftd would keep its old certificate until that expires, and refuse the new one at its next start. */
+static int check_role_stays(const struct pki *pki)
+{
+	struct weft__identity identity = {0};
+	STACK_OF(X509) *old = NULL;
+	char path[PATH_MAX];
+
+	if (!pki->member && weft__file_of_part(pki->out, WEFT__PART_CERT, path) &&
+	    read_pem(path, NULL, &old, NULL) == 0)
+		weft__certificate_identity(sk_X509_value(old, 0), &identity);
+	sk_X509_pop_free(old, X509_free);
+	if (identity.member)
+		return weft_set_error(WEFT_EEXIST,
+				      "%s is a member's certificate; renew it with --member, or remove it first", path);
+	return 0;
+}
+
 int pki_issue(const struct pki *pki)
 {
 	char path[PATH_MAX], names[WEFT__SECURE_NAME_MAX], when[32];
@@ -294,6 +311,8 @@ int pki_issue(const struct pki *pki)
 	int result = ca_open(pki->ca, &ca);
 
 	snprintf(names, sizeof names, "DNS:%s", pki->argument);
+	if (result == 0)
+		result = check_role_stays(pki);
 	if (result == 0)
 		result = issue(&ca, pki->argument, pki, extensions, &chain, &key);
 	if (result == 0)
