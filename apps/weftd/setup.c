@@ -285,10 +285,13 @@ static int fill_security(struct setup *setup)
 	return check_mode_has(setup, "key", SETTING_KEY_FILE) ?: check_mode_has(setup, "tls", SETTING_TLS_DIR);
 }
 
-int setup_check_credentials(const struct setup *setup)
+int setup_check_credentials(const struct setup *setup, bool is_dry_run)
 {
 	int rc = weft_security_check(&setup->node);
 
+	/* At boot the clock may not be set yet, or a renewal may be on its way. The node logs a warning. */
+	if (rc == -WEFT_EEXPIRED && !is_dry_run)
+		return 0;
 	return rc < 0 ? settings_blame(setup->settings, *setup->security == 'k' ? SETTING_KEY_FILE : SETTING_TLS_DIR,
 				       rc)
 		      : 0;

@@ -46,7 +46,7 @@ struct setup {
 
 int setup_init(struct setup *setup, const struct origins *origins);
 /* Reads the key file or the certificates. */
-int setup_check_credentials(const struct setup *setup);
+int setup_check_credentials(const struct setup *setup, bool is_dry_run);
 void setup_fini(struct setup *setup);
 
 #endif

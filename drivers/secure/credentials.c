@@ -13,7 +13,8 @@
 #include <weft/log.h>
 
 struct weft__credentials {
-	char path[PATH_MAX]; /* absolute; empty if there are no files */
+	char path[PATH_MAX];                  /* absolute; empty if there are no files */
+	char name[WEFT__SECURE_NAME_MAX + 1]; /* empty: not checked */
 	bool directory, member;
 	pthread_mutex_t update_lock; /* held for a whole reload, which handshakes must not wait for */
 	char logged_error[WEFT_ERROR_BYTES];
@@ -77,6 +78,34 @@ static int read_first(struct weft__credentials *credentials, const struct weft__
 	return read_files(credentials, out);
 }
 
+/* As peers will check it, who also accept NAME_SUFFIX. */
+static enum weft__refusal check_own_name(const char *name, const struct weft__snapshot *snapshot)
+{
+	struct weft__peer self = {.identity = snapshot->own, .chain = snapshot->chain};
+	char prefix[WEFT__SECURE_NAME_MAX + 1], *suffix = strrchr(strcpy(prefix, name), '_');
+
+	if (suffix)
+		*suffix = '\0';
+	return weft__check_name(&self.identity, prefix) ? weft__check_name(&self.identity, name) : WEFT__REFUSAL_NONE;
+}
+
+static int open_snapshot(const struct weft__credentials *credentials, struct weft__credentials_text *source,
+			 struct weft__snapshot **out)
+{
+	int result = weft__snapshot_open(source, credentials->member, out);
+
+	if (result == 0 && credentials->name[0] && !(*out)->own_refusal)
+		(*out)->own_refusal = check_own_name(credentials->name, *out);
+	return result;
+}
+
+static int error_of(enum weft__refusal refusal)
+{
+	if (refusal == WEFT__REFUSAL_EXPIRED || refusal == WEFT__REFUSAL_NOT_YET_VALID)
+		return -WEFT_EEXPIRED;
+	return refusal ? -WEFT_EACCES : 0;
+}
+
 int weft__credentials_open(const struct weft__credentials_opts *opts, struct weft__credentials **out)
 {
 	struct weft__credentials *credentials = calloc(1, sizeof *credentials);
@@ -89,10 +118,13 @@ int weft__credentials_open(const struct weft__credentials_opts *opts, struct wef
 	pthread_mutex_init(&credentials->update_lock, NULL);
 	pthread_mutex_init(&credentials->lock, NULL);
 	credentials->member = opts->member;
+	snprintf(credentials->name, sizeof credentials->name, "%s", opts->name ? opts->name : "");
 	weft__secret_begin();
 	result = read_first(credentials, opts, &source);
 	if (result == 0)
-		result = weft__snapshot_open(&source, opts->member, &credentials->current);
+		result = open_snapshot(credentials, &source, &credentials->current);
+	if (result == 0 && opts->strict)
+		result = error_of(credentials->current->own_refusal);
 	weft__credentials_text_clear(&source);
 	weft__secret_end(0);
 	if (result < 0) {
@@ -146,7 +178,7 @@ static int install(struct weft__credentials *credentials, struct weft__credentia
 
 	if (same_text(source, &old->source))
 		return 0;
-	result = weft__snapshot_open(source, credentials->member, &fresh);
+	result = open_snapshot(credentials, source, &fresh);
 	if (result < 0)
 		return result;
 	/* A CRL counts even if it revokes us; and a defect that the old files had too is no reason to keep them. */

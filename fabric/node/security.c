@@ -100,9 +100,12 @@ static int check_none(const struct weft_node_opts *opts)
 			      key_file ? "WEFT_KEY_FILE" : "WEFT_TLS_DIR");
 }
 
-static int read_options(struct weft__node_security *security, const struct weft_node_opts *opts)
+static int read_options(struct weft__node_security *security, const struct weft_node_opts *opts, bool strict)
 {
-	struct weft__credentials_opts source = {.member = opts->members_only};
+	/* Other nodes may never use a network, and then their names do not matter. */
+	struct weft__credentials_opts source = {.member = opts->members_only,
+						.name = opts->members_only ? opts->name : NULL,
+						.strict = strict};
 	const char *text = setting_of(opts), *implied = implied_mode(opts->key, opts->key_file, opts->tls_dir);
 	int rc = 0;
 
@@ -151,7 +154,7 @@ int weft__security_open(struct weft_node *node, const struct weft_node_opts *opt
 	struct weft__security *shared = &node->security.shared;
 	struct weft__identity own;
 	char name[WEFT_NAME_MAX + 1];
-	int rc = stays_local(opts) ? 0 : read_options(&node->security, opts);
+	int rc = stays_local(opts) ? 0 : read_options(&node->security, opts, false);
 
 	if (rc < 0 || opts->name || !shared->certificates)
 		return rc;
@@ -176,7 +179,7 @@ int weft_security_check(const struct weft_node_opts *opts)
 	int rc = WEFT_OPTS_TAKE(weft_node_opts, &full, opts);
 
 	if (rc == 0)
-		rc = read_options(&security, &full);
+		rc = read_options(&security, &full, true);
 	weft__security_close(&security);
 	return rc;
 }

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Access rules (docs/access.md), by local user and by member."""
+import json
 import os
 import signal
 
@@ -67,6 +68,18 @@ def test_configuration_is_read_and_written_by_the_rules(host):
     host.run(*NOBODY, "raft", "status")
     denied(host, "write config:*", "raft", "snapshot")
     denied(host, "write config:*", "config", "compact", 1)
+
+
+def test_revoking_a_lease_needs_write_access_to_its_keys(host, program):
+    start(host, RULES, "--founders", 1)
+    for namespace, is_allowed in ("shared", False), ("shop", True):
+        get = "weft", "config", "get", "-n", namespace, "key", "--json"
+        host.run("weft", "config", "set", "-n", namespace, "key", "1", "--ttl", "1h")
+        lease = json.loads(host.run(*get).stdout)["lease"]
+        done = host.run(*NOBODY[:-1], program("revoke_lease"), lease, check=False)
+        assert (done.returncode == 0) == is_allowed, done
+        assert (host.run(*get, check=False).returncode != 0) == is_allowed
+    host.daemon.expect(f"denied user {USER}: write config:shared")
 
 
 def test_the_memory_that_a_user_maps_has_no_hidden_value(host):

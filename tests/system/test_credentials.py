@@ -271,6 +271,7 @@ def test_pki_protects_its_files():
     assert not Path("a/ca.key").exists()
     run("openssl", "verify", "-x509_strict", "-crl_check", "-CAfile", "a/ca.crt", "-CRLfile", "a/ca.crl", "a/tls.crt")
     assert "exists already" in pki("init", status=1)
+    assert "renew it with --member" in pki("issue a", status=1)
     assert "weft pki init" in pki("issue x --ca nowhere", status=1)
     assert "a node's name" in pki("issue x,DNS:y", status=2)
     pki("init second")
@@ -294,6 +295,35 @@ def test_doctor():
     assert re.match('warn: .*CA "root" expires on', doctor("tls-certificate", "--tls-dir", "node"))
     site("node", "root", dates="-startdate 20010101000000Z -enddate 20020101000000Z")
     assert re.match("fail: .*expired on 2002", doctor("tls-certificate", "--tls-dir", "node"))
+    site("node", "root", "extendedKeyUsage=serverAuth\n")
+    assert re.match("fail: .*needs serverAuth and clientAuth", doctor("tls-certificate", "--tls-dir", "node"))
+    shutil.copy("a/tls.key", "node")
+    assert re.match("fail: .*is not the key", doctor("tls-certificate", "--tls-dir", "node"))
+
+
+def test_a_dry_run_refuses_an_expired_certificate_but_weftd_starts(host):
+    site("root", extensions=CA)
+    site("h0", "root", dates="-startdate 20010101000000Z -enddate 20020101000000Z")
+    options = "--founders", 1, "--tls-dir", Path("h0").resolve()
+    done = host.run("weftd", "--dry-run", *options, check=False)
+    assert done.returncode == 2 and "expired on 2002" in done.stderr
+    daemon = host.weftd(*options)
+    daemon.expect("is serving")
+    assert "expired on 2002" in daemon.stderr
+
+
+def test_an_indented_pem_block_is_not_skipped():
+    pki("revoke b")
+    for name in "ca.crl", "ca.crt":
+        with open(f"a/{name}", "a") as file:
+            file.writelines(f"  {line}" for line in Path("weft-ca", name).read_text().splitlines(True))
+        assert re.search(f"{name}: .*indented", load_error("a"))
+
+
+def test_a_key_in_place_of_its_file_is_not_printed():
+    key = Path("old").read_text().strip()
+    error = load_error(key)
+    assert "looks like a key" in error and key not in error
 
 
 def secrets_of(path):

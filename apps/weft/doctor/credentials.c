@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <weft/errors.h>
+#include <weft/node.h>
 
 #define WARNING_DAYS 30
 #define DAY_S 86400L
@@ -176,6 +177,20 @@ static void check_chain(const STACK_OF(X509) * chain, const STACK_OF(X509) * cas
 	}
 }
 
+/* What a node finds when it loads the files: a key that does not match, a weak signature, a wrong key usage. */
+static void check_usable(struct finding *out)
+{
+	struct weft_node_opts opts;
+
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.security = "tls";
+	if (weft_security_check(&opts) == 0)
+		return;
+	measured(out, "; %s", weft_last_error());
+	fix(out, "get a new key and certificate; docs/security.md lists the requirements");
+	worsen(out, SEVERITY_FAIL);
+}
+
 static void tls_certificate(const struct machine *machine, struct finding *out)
 {
 	STACK_OF(X509) *chain = NULL, *cas = NULL;
@@ -186,6 +201,8 @@ static void tls_certificate(const struct machine *machine, struct finding *out)
 	if (!failed(out, read_part(WEFT__PART_CERT, &chain, NULL)) &&
 	    !failed(out, read_part(WEFT__PART_CA, &cas, NULL)) && !failed(out, read_part(WEFT__PART_CRL, NULL, &crls)))
 		check_chain(chain, cas, crls, out);
+	if (out->severity != SEVERITY_FAIL)
+		check_usable(out);
 	sk_X509_CRL_pop_free(crls, X509_CRL_free);
 	sk_X509_pop_free(cas, X509_free);
 	sk_X509_pop_free(chain, X509_free);

@@ -54,6 +54,9 @@ struct weft__credentials_opts {
 	 * that are derived from a key file's member keys, so one file serves both.
 	 */
 	bool member;
+	const char *name; /* the node's, which its certificate must allow, also after a reload; or NULL */
+	/* Credentials that peers would refuse are an error, not a warning: WEFT_EEXPIRED for their dates, else WEFT_EACCES. */
+	bool strict;
 };
 
 struct weft__tls_opts {

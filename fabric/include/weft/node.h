@@ -235,8 +235,10 @@ WEFT_API int weft_node_join_network(struct weft_node *node, const char *name);
 
 /* ---- security: see docs/security.md ---- */
 
-/* Checks the security options and reads the credentials, without opening a node. The errors of weft_node_open. Borrows.
- * Thread: any. */
+/*
+ * Checks the security options and reads the credentials, without opening a node. The errors of weft_node_open, and for a
+ * certificate that peers would refuse -WEFT_EEXPIRED (its dates) or -WEFT_EACCES. Borrows. Thread: any.
+ */
 WEFT_API int weft_security_check(const struct weft_node_opts *opts);
 /*
  * Writes application credentials that are derived from the node's, for weft_node_import_credentials in another process. They
