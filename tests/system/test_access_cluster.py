@@ -280,3 +280,14 @@ def test_a_member_needs_a_certificate_for_its_name(host):
     daemon.expect("is serving")
     host.run("weft", "pki", "issue", "--member", "h9", "--out", "h0")
     daemon.expect("keeping the old credentials: wrong name")
+
+
+def test_doctor_tells_a_refused_handshake_from_silence(host):
+    for name in "ours", "theirs":
+        replace(host.directory / name, host.run("weft", "pki", "key").stdout)
+    host.start("weft", "recv", "inbox", "--listen", "udp:127.0.0.1:7000", "--key-file", "theirs").expect("listens")
+    for to in "udp:127.0.0.1:7000", "udp:127.0.0.1:7000+udp:127.0.0.1:7000":
+        done = host.run("weft", "doctor", "--json", "--to", to, "--key-file", "ours", check=False)
+        peer = json.loads(done.stdout)["checks"][0]
+        assert peer["severity"] == "fail" and "the handshake fails" in peer["measured"]
+        assert "credentials" in peer["fix"] and "wrong key" in done.stderr

@@ -185,10 +185,13 @@ static void node(const struct machine *machine, struct finding *out)
 static void peer(const struct machine *machine, struct finding *out)
 {
 	char name[WEFT_NAME_MAX + 1];
+	int rc = probe_reach(machine, name);
 
 	needed(out, "a node answers at that address");
 	fix(out, "start it, with this address in its listen (WEFT_LISTEN), and let both ways through the firewall");
-	if (probe_reach(machine, name) == 0) {
+	if (rc == -WEFT_EPERM)
+		fix(out, "use credentials that both sides accept; the reason is on standard error");
+	if (rc == 0) {
 		measured(out, "%.100s: \"%s\" answers", machine->to, name);
 		return;
 	}

@@ -84,6 +84,8 @@ static int ask(struct weft_node *node, char name[WEFT_NAME_MAX + 1])
 		snprintf(name, WEFT_NAME_MAX + 1, "%s", rc == 0 ? ASKED : weft_sender_stranger(sender));
 		return 0;
 	}
+	if (rc == -WEFT_EACCES) /* to the callers, that code means an address that cannot be used */
+		return weft_set_error(WEFT_EPERM, "a node answers, but the handshake fails");
 	return weft_set_error(
 		rc, "no node answers: nobody listens there, or behind the member there, or a firewall is between");
 }
