@@ -13,7 +13,6 @@
 #define SECOND 1000000000ull
 /* Ranks of a large job start, swap and stop for longer than weft's own defaults allow. */
 #define TIMEOUT_NS (30 * SECOND)
-#define FLUSH_NS (5 * SECOND)
 
 static bool is_set(const char *variable)
 {
@@ -112,18 +111,21 @@ static bool owes_something(struct wfi_ep *ep)
 
 void wfi_node_close(struct wfi_ep *ep)
 {
-	uint64_t deadline_ns = weft_worker_renew_now(ep->worker) + FLUSH_NS;
+	uint64_t deadline_ns = weft_worker_renew_now(ep->worker) + TIMEOUT_NS;
 
 	ep->closing = true;
-	while (owes_something(ep) && weft_worker_renew_now(ep->worker) < deadline_ns) {
-		weft_worker_turn(ep->worker, weft_worker_now(ep->worker) + SECOND / 1000);
+	weft_list_remove(&ep->in_domain);
+	/* The peer may be, or be waiting for, another endpoint of the domain, which nobody else can poll during this call. */
+	while ((owes_something(ep) || weft_flush(ep->worker, 0, NULL, 0) == -WEFT_ETIMEDOUT) &&
+	       weft_worker_renew_now(ep->worker) < deadline_ns) {
+		weft_worker_turn(ep->worker, weft_worker_now(ep->worker) + SECOND / 10000);
 		wfi_transmit_backlog(ep);
+		wfi_progress(ep->domain);
 	}
 	if (owes_something(ep))
 		WFI_WARN("closing with injected data or acknowledgements unsent: a peer has stopped receiving");
 	if (ep->enabled && wfi_param_bool("stats", false))
 		print_stats(ep);
-	weft_list_remove(&ep->in_domain);
 	epoll_ctl(ep->domain->epoll_fd, EPOLL_CTL_DEL, weft_worker_fd(ep->worker), NULL);
 	ep->node_closing = true;
 	weft_node_close(&ep->node);

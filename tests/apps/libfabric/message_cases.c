@@ -276,6 +276,27 @@ void messages_survive_a_close_that_follows_them(void)
 	}
 }
 
+/* The receiver is in the same domain, which the close holds. */
+void injected_messages_outlive_their_endpoint(void)
+{
+	struct fi_msg msg = {&(struct iovec){out, 4096}, NULL, 1, SELF, NULL, 0};
+	const uint64_t count = 3000; /* beyond the window */
+	struct fid_ep *ep;
+
+	open_sides(make_hints(), FI_SELECTIVE_COMPLETION);
+	MUST(fi_endpoint(a.domain, a.info, &ep, NULL));
+	MUST(fi_ep_bind(ep, &a.av->fid, 0));
+	MUST(fi_ep_bind(ep, &a.sent->fid, FI_SEND));
+	MUST(fi_enable(ep));
+	for (uint64_t i = 0; i < count; i++) {
+		MUST(fi_recv(a.ep, in, LARGE, NULL, FI_ADDR_UNSPEC, NULL));
+		POST(fi_sendmsg(ep, &msg, FI_INJECT));
+	}
+	MUST(fi_close(&ep->fid));
+	CU_ASSERT(fi_cntr_wait(a.received, count, 60000) == 0);
+	close_sides();
+}
+
 /* Closing gives the send's buffer back to the application, so the receiver must not read it any more. */
 void an_abandoned_message_is_not_received(void)
 {

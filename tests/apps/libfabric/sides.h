@@ -64,6 +64,7 @@ void catch_up(void);
 	X(unexpected_messages_never_block_a_later_one)  \
 	X(a_message_completes_at_the_level_asked_for)   \
 	X(messages_survive_a_close_that_follows_them)   \
+	X(injected_messages_outlive_their_endpoint)     \
 	X(an_abandoned_message_is_not_received)         \
 	X(a_closed_peer_ends_pending_messages)
 #define RMA_CASES(X)                                \
