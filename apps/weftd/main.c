@@ -24,6 +24,18 @@ static const struct option own_options[] = {
 };
 #define OPTION_COUNT (SETTING_COUNT + sizeof own_options / sizeof *own_options)
 
+/* Abbreviations that version 0.1.0 accepts, and that newer options would make ambiguous. */
+static const struct option abbreviations[] = {
+	{"dr", no_argument, NULL, 'n'},
+	{"h", no_argument, NULL, 'h'},
+	{"he", no_argument, NULL, 'h'},
+	{"m", required_argument, NULL, FIRST_SETTING + SETTING_MEMORY},
+	{"pro", required_argument, NULL, FIRST_SETTING + SETTING_PROFILE},
+	{"req", required_argument, NULL, FIRST_SETTING + SETTING_REQUIRE},
+	{"requ", required_argument, NULL, FIRST_SETTING + SETTING_REQUIRE},
+	{"ru", required_argument, NULL, FIRST_SETTING + SETTING_RUNTIME_DIR},
+};
+
 struct arguments {
 	struct origins origins;
 	int action; /* the letter of its option; 0: run */
@@ -76,12 +88,13 @@ static int refuse_option(const struct option *options, char *word)
 static int read_arguments(int argc, char **argv, struct arguments *arguments)
 {
 	char names[SETTING_COUNT][SETTING_NAME_BYTES];
-	struct option options[OPTION_COUNT + 1] = {0};
+	struct option options[OPTION_COUNT + sizeof abbreviations / sizeof *abbreviations + 1] = {0};
 
 	for (int id = 0; id < SETTING_COUNT; id++)
 		options[id] = (struct option){setting_option(id, names[id]) + 2, required_argument, NULL,
 					      FIRST_SETTING + id};
 	memcpy(options + SETTING_COUNT, own_options, sizeof own_options);
+	memcpy(options + OPTION_COUNT, abbreviations, sizeof abbreviations);
 	for (int key, at = 1; (key = getopt_long(argc, argv, "+:c:tnhV", options, NULL)) >= 0; at = optind) {
 		if (key == '?')
 			return refuse_option(options, argv[at]);

@@ -358,3 +358,23 @@ def test_a_core_dump_has_no_keys(client, server):
     assert server.encode() in core
     for secret in [traffic, *secrets_of(client.split(":")[1]), *secrets_of(server.split(":")[1])]:
         assert [at for at in range(0, len(secret) - 15, 8) if secret[at:at + 16] in core] == []
+
+
+def test_perf_runs_with_certificates_for_its_node_names(host):
+    for name in "perf-server", "perf-client":
+        pki(f"issue {name}")
+    address = "udp:127.0.0.1:7000"
+    server = host.start("weft", "perf", "lat", "--listen", address, "--tls-dir", Path("perf-server").resolve())
+    server.expect("listens")
+    host.run("weft", "perf", "lat", "--to", address, "--duration", "10ms", "--tls-dir", Path("perf-client").resolve())
+
+
+def test_new_options_leave_released_abbreviations_working(host):
+    receiver = host.start("weft", "recv", "inbox", "--listen", "udp:127.0.0.1:7000")
+    receiver.expect("listens")
+    host.run("weft", "send", "inbox", "--t", "udp:127.0.0.1:7000", input="hello")
+    receiver.expect("hello")
+    done = host.run("weftd", "--dr", "--json", "--m", "64MiB", "--pro", "metal", "--req", "sleep", "--ru", "/run/x")
+    settings = json.loads(done.stdout)["settings"]
+    assert [settings[key]["value"] for key in ("memory", "profile", "require", "runtime_dir")] == [
+        "64MiB", "metal", "sleep", "/run/x"]

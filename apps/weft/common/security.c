@@ -56,20 +56,26 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 
 const struct argp *security_extend(const struct argp *argp)
 {
-	static struct argp_option options[OPTIONS_MAX + sizeof added / sizeof *added + 1];
+	static struct argp_option options[OPTIONS_MAX + sizeof added / sizeof *added + 2];
 	static struct argp extended;
-	unsigned int count = 0;
+	struct argp_option alias = {0};
+	unsigned int count = 0, t_count = 0;
 
 	security_key = 0;
 	for (const struct argp_option *at = argp->options; at && (at->name || at->key) && count < OPTIONS_MAX; at++) {
 		options[count++] = *at;
 		if (at->name && strcmp(at->name, "security") == 0)
 			security_key = at->key;
+		/* --tls-dir must not take the abbreviation --t from the option that has it. */
+		if (at->name && at->name[0] == 't' && ++t_count == 1)
+			alias = (struct argp_option){"t", at->key, at->arg, at->flags | OPTION_HIDDEN, NULL, 0};
 		if (at->name && strcmp(at->name, added[0].name) == 0)
 			return argp; /* it has its own */
 	}
 	if (!security_key)
 		return argp;
+	if (t_count == 1)
+		options[count++] = alias;
 	memcpy(options + count, added, sizeof added);
 	options[count + sizeof added / sizeof *added] = (struct argp_option){0};
 	command_parser = argp->parser;
