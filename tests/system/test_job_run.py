@@ -41,6 +41,15 @@ def test_a_line_may_have_any_length(host):
     assert host.run(*shell(1, "head -c 131072 /dev/zero")).stdout == "[0] " + "\0" * 131072 + "\n"
 
 
+def test_long_lines_of_several_ranks_do_not_mix(host):
+    # Neither rank ends its line before the launcher has read most of the other's.
+    done = host.run(*shell(2, "head -c 300000 /dev/zero | tr '\\0' $PMI_RANK; touch wrote$PMI_RANK; "
+                              "until [ -e wrote0 -a -e wrote1 ]; do sleep 0.01; done; echo"))
+    lines = [(line[:4], line[4:]) for line in done.stdout.splitlines()]
+    for rank in "01":
+        assert "".join(text for label, text in lines if label == f"[{rank}] ") == rank * 300000
+
+
 def test_options_after_the_command_are_its_own_and_only_rank_0_has_input(host):
     assert host.run("weft", "run", "-vn2", "--no-label", "cat", "-n", input="text\n").stdout == "     1\ttext\n"
 

@@ -21,8 +21,12 @@ static void close_stream(struct rank *rank, int stream)
 	rank->lines[stream] = (struct partial_line){0};
 }
 
-/* Moves the complete lines to `to`, and at the end of the stream the rest too. */
-static void take_lines(struct partial_line *line, unsigned int index, bool at_end, FILE *to)
+/*
+ * Moves the complete lines to `to`, and at the end of the stream the rest too. *unfinished is the line of which only a piece has
+ * been written, or NULL. If another rank interrupts it, its rest gets a label of its own.
+ */
+static void take_lines(struct partial_line *line, unsigned int index, bool at_end,
+		       const struct partial_line **unfinished, FILE *to)
 {
 	size_t done = 0;
 
@@ -32,14 +36,16 @@ static void take_lines(struct partial_line *line, unsigned int index, bool at_en
 
 		if (!newline && !at_end && len < LINE_MAX_BYTES)
 			break;
-		if (!line->is_continued)
-			fprintf(to, "[%u] ", index);
+		if (*unfinished != line)
+			fprintf(to, "%s[%u] ", *unfinished ? "\n" : "", index);
 		fwrite(begin, 1, len, to);
-		line->is_continued = !newline;
+		*unfinished = newline ? NULL : line;
 		done += len;
 	}
-	if (at_end && line->is_continued)
+	if (at_end && *unfinished == line) {
 		fputc('\n', to);
+		*unfinished = NULL;
+	}
 	line->len -= done;
 	memmove(line->text, line->text + done, line->len);
 }
@@ -65,7 +71,7 @@ void output_read(struct launch *run, unsigned int index, int stream)
 	/* After the job, a process that could not be killed may still hold the pipe. */
 	if (got < 0 && (errno != EAGAIN || !run->running))
 		got = 0;
-	take_lines(line, index, got == 0, to);
+	take_lines(line, index, got == 0, &output->unfinished[stream], to);
 	if (fclose(to) != 0)
 		output->error = ENOMEM;
 	if (got == 0)

@@ -19,7 +19,6 @@ enum { RANK_STDOUT, RANK_STDERR, RANK_PMI, RANK_FDS };
 struct partial_line {
 	char *text;
 	size_t len;
-	bool is_continued; /* its beginning has been written, with the label */
 };
 
 struct rank {
@@ -36,6 +35,8 @@ struct pending_output {
 	size_t len, written;
 	int stream;
 	int error; /* an errno that lost output */
+	/* For each stream, the long line whose end has not been written yet, or NULL. */
+	const struct partial_line *unfinished[RANK_PMI];
 };
 
 struct launch {
