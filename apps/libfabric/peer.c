@@ -22,6 +22,8 @@ static struct wfi_peer *peer_with_id(struct wfi_ep *ep, uint64_t id)
 		weft_list_init(&peer->queues[i]);
 	weft_list_init(&peer->waiting);
 	weft_list_init(&peer->in_backlog);
+	weft_list_init(&peer->unexpected[0]);
+	weft_list_init(&peer->unexpected[1]);
 	peer->next = *bucket;
 	*bucket = peer;
 	return peer;

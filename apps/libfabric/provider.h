@@ -147,6 +147,8 @@ struct wfi_peer {
 	struct weft_list queues[WFI_QUEUE_COUNT];
 	struct weft_list waiting; /* operations that wait for its answer */
 	struct weft_list in_backlog;
+	/* Its share of the endpoint's lists, so that a directed receive need not search other peers' messages. */
+	struct weft_list unexpected[2];
 };
 
 /* A transmit, a receive, an unexpected message, or the response to a peer's request. */
@@ -169,6 +171,7 @@ struct wfi_op {
 	struct iovec iov[WFI_IOV_MAX];
 	struct wfi_header header; /* to send; of a receive, the message that it matched */
 	unsigned char small[64];
+	struct weft_list in_peer; /* of an unexpected message */
 };
 
 enum wfi_counter { WFI_SENT, WFI_RECEIVED, WFI_READS, WFI_WRITES, WFI_REMOTE_READS, WFI_REMOTE_WRITES, WFI_COUNTERS };

@@ -195,7 +195,14 @@ static bool keep_unexpected(struct wfi_peer *peer, const struct wfi_message *mes
 	if (message->payload_bytes)
 		memcpy(op->copy, message->payload, message->payload_bytes);
 	weft_list_push_back(&peer->ep->unexpected[message->header.flags & WFI_TAGGED], &op->link);
+	weft_list_push_back(&peer->unexpected[message->header.flags & WFI_TAGGED], &op->in_peer);
 	return true;
+}
+
+static void free_unexpected(struct wfi_ep *ep, struct wfi_op *message)
+{
+	weft_list_remove(&message->in_peer);
+	wfi_op_put(ep, message);
 }
 
 static bool take_message(struct wfi_peer *peer, const struct wfi_message *message)
@@ -231,9 +238,11 @@ void wfi_on_send(struct wfi_peer *peer, const struct wfi_message *message)
 static struct wfi_op *find_unexpected(struct wfi_ep *ep, const struct wfi_op *receive)
 {
 	bool wants_claimed = (receive->flags & (FI_CLAIM | FI_PEEK)) == FI_CLAIM;
+	struct weft_list *lists = receive->peer ? receive->peer->unexpected : ep->unexpected;
 
-	WEFT_LIST_FOR_EACH(link, &ep->unexpected[!!(receive->kind & FI_TAGGED)]) {
-		struct wfi_op *message = wfi_op_of(link);
+	WEFT_LIST_FOR_EACH(link, &lists[!!(receive->kind & FI_TAGGED)]) {
+		struct wfi_op *message = receive->peer ? WEFT_CONTAINER_OF(link, struct wfi_op, in_peer)
+						       : wfi_op_of(link);
 
 		if (message->claimed == wants_claimed &&
 		    (wants_claimed ? message->context == receive->context
@@ -252,7 +261,7 @@ static void inspect(struct wfi_ep *ep, struct wfi_op *op, struct wfi_op *message
 	if (op->flags & FI_DISCARD) {
 		if (message->header.type == WFI_RTS && !message->error)
 			wfi_acknowledge(message->peer, message->header.id, 0, NULL, 0);
-		wfi_op_put(ep, message);
+		free_unexpected(ep, message);
 	} else if (op->flags & FI_CLAIM) {
 		message->claimed = true;
 		message->context = op->context;
@@ -279,7 +288,7 @@ static void match_or_post(struct wfi_ep *ep, struct wfi_op *op)
 		}
 		is_last = taker == op || !op->posted;
 		deliver(ep, taker, message->peer, &message->header, message->copy, message->error);
-		wfi_op_put(ep, message);
+		free_unexpected(ep, message);
 		if (is_last)
 			return;
 	}

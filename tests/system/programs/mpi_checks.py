@@ -43,6 +43,21 @@ def wildcards_keep_the_order_of_each_sender():
     world.Barrier()
 
 
+def directed_and_wildcard_receives_share_a_backlog():
+    count = 200
+    sends = [world.isend(number, 0, tag=3) for number in range(count if rank else 0)]
+    world.Barrier()
+    if rank == 0:
+        received, status = [0] * size, MPI.Status()
+        for step in range(count * (size - 1)):
+            source = max(other for other in range(1, size) if received[other] < count)
+            number = world.recv(source=source if step % 3 else MPI.ANY_SOURCE, tag=3, status=status)
+            assert number == received[status.source]
+            received[status.source] += 1
+    MPI.Request.Waitall(sends)
+    world.Barrier()
+
+
 def a_synchronous_send_waits_for_its_receive():
     send = world.Issend(b"sync", right, 1)
     assert not send.Test()
@@ -93,6 +108,7 @@ def windows_take_puts_and_accumulates():
 
 unexpected_messages_match_by_tag()
 wildcards_keep_the_order_of_each_sender()
+directed_and_wildcard_receives_share_a_backlog()
 a_synchronous_send_waits_for_its_receive()
 a_receive_can_be_cancelled()
 a_short_buffer_is_an_error()
