@@ -123,6 +123,11 @@ def test_mpi_env_creates_one_private_key(host):
     assert host.run("sh", "-c", script).stdout == "it's $odd"
 
 
+def test_mpi_env_can_change_the_security_of_an_earlier_call(host):
+    earlier = json.loads(mpi_env(host, "--json").stdout)
+    assert "export WEFT_SECURITY=none\n" in mpi_env(host, "--security=none", env=earlier).stdout
+
+
 @pytest.mark.parametrize("options, env, status, words", [
     (["--network=tcp"], {}, 2, "udp, verbs"),
     (["--network=verbs"], {}, 2, "allow-unencrypted-verbs"),

@@ -170,8 +170,11 @@ static int set_security(json_t *variables, const struct mpi_env *env)
 
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.security = env->security;
-	opts.key_file = variable("WEFT_KEY_FILE");
-	opts.tls_dir = variable("WEFT_TLS_DIR");
+	/* The shell may still have the credentials of another mode, from an earlier call. */
+	if (!env->security || !strncmp(env->security, "key", 3))
+		opts.key_file = variable("WEFT_KEY_FILE");
+	if (!env->security || !strncmp(env->security, "tls", 3))
+		opts.tls_dir = variable("WEFT_TLS_DIR");
 	if (strstr(env->network, "verbs") && (!env->security || (strcmp(env->security, "none") != 0 &&
 								 !strstr(env->security, "allow-unencrypted-verbs"))))
 		usage_error("verbs cannot encrypt: use --network=ud, or accept that with "
@@ -203,6 +206,8 @@ static int collect(json_t *variables, const struct mpi_env *env)
 	/* Debian disables pt2pt, without which windows cannot span hosts. */
 	rc = rc ?: set(variables, "OMPI_MCA_osc", env->rma ? "sm,rdma" : "sm,rdma,pt2pt");
 	rc = rc ?: set(variables, "OMPI_MCA_btl", env->rma ? "self,ofi" : "self,vader");
+	/* osc/rdma would announce that the job aborts, although pt2pt then takes a window that spans hosts. */
+	rc = rc ?: set(variables, "OMPI_MCA_bml_r2_show_unreach_errors", env->rma ? NULL : "0");
 	rc = rc ?: set(variables, "OMPI_MCA_btl_ofi_provider_include", env->rma ? "weft" : NULL);
 	rc = rc ?: set(variables, "FI_WEFT_NETWORK", env->network);
 	rc = rc ?: set(variables, "FI_WEFT_IFACE", env->iface);
