@@ -187,7 +187,10 @@ struct fi_provider *fi_prov_ini(void)
 	const char *log = getenv("WEFT_LOG");
 	enum weft_log_level level;
 
-	if (log && !weft_log_enabled(WEFT_LOG_ERROR) && weft_log_level_parse(log, &level) == 0)
+	/* Only the log says why a link ran out of memory or descriptors, so errors are always printed. */
+	if (!log || weft_log_level_parse(log, &level) < 0)
+		level = WEFT_LOG_ERROR;
+	if (!weft_log_enabled(WEFT_LOG_ERROR))
 		weft_log_set_sink(weft_log_to_stderr, level, NULL);
 	fi_param_define(&wfi_provider, "network", FI_PARAM_STRING,
 			"Networks between hosts: one or two of udp, verbs, ud and member, or shm for none "

@@ -21,6 +21,19 @@ static bool is_set(const char *variable)
 	return value && *value;
 }
 
+/* Open MPI does not speak PMI-1. Under such a launcher it silently makes each rank a job of its own, a "singleton". */
+static int check_launcher(void)
+{
+	const char *mode = getenv("OMPI_MCA_ess"), *size = getenv("PMI_SIZE");
+
+	if (!mode || strcmp(mode, "singleton") != 0 || !size || strtol(size, NULL, 10) < 2)
+		return 0;
+	return weft_set_error(WEFT_EINVAL,
+			      "each of the %.10s ranks would run alone, because Open MPI cannot use this launcher: "
+			      "use Open MPI's mpirun or srun --mpi=pmix, or unset PMI_SIZE for independent processes",
+			      size);
+}
+
 static int open_node(struct wfi_ep *ep)
 {
 	char name[WEFT_NAME_MAX], listen[WFI_ADDRESS_TEXT];
@@ -49,7 +62,7 @@ int wfi_node_open(struct wfi_ep *ep)
 {
 	struct weft_channel_opts opts;
 	const char *degraded;
-	int rc = open_node(ep);
+	int rc = check_launcher() ?: open_node(ep);
 
 	weft_channel_opts_init(&opts, sizeof opts);
 	opts.max_message_bytes = WFI_PLACED_CHUNK;

@@ -67,6 +67,7 @@ def assert_carried(output, network, ranks, least_bytes):
 def run(slurm, network, ranks, least_bytes, *command):
     done = slurm.login.run(*launcher(network, ranks), *command, env=weft_env(slurm, network))
     assert_carried(done.stderr, network, ranks, least_bytes)
+    assert "abort" not in done.stderr
     slurm.assert_clean()
     return done
 
@@ -178,6 +179,34 @@ def test_an_interrupted_job_leaves_nothing(slurm, end):
         slurm.cancel_all()
     assert job.wait() != 0
     slurm.assert_clean()
+
+
+@pytest.mark.full
+def test_a_rank_without_address_space_for_a_link_says_so(slurm):
+    script = """
+import os, resource, time
+from mpi4py.MPI import COMM_WORLD as world
+world.Barrier()
+if world.rank:
+    used = int(open("/proc/self/statm").read().split()[0]) * resource.getpagesize()
+    resource.setrlimit(resource.RLIMIT_AS, (used + 2**21,) * 2)
+    os.mkdir("limited")
+    world.Recv(bytearray(16000), 0)
+else:
+    while not os.path.exists("limited"):
+        time.sleep(0.01)
+    world.Ssend(bytes(16000), 1)
+"""
+    job = slurm.login.start(*launcher("shm", 2), *MPI4PY, "-c", script, env=weft_env(slurm))
+    job.expect("raise ulimit -v")
+    assert job.wait() != 0
+
+
+@pytest.mark.full
+def test_open_mpi_ranks_that_each_think_they_are_alone_are_told_the_fix(slurm):
+    done = slurm.login.run("weft", "run", "-n", 2, *MPI4PY, "-c", "from mpi4py import MPI", env=weft_env(slurm),
+                           check=False)
+    assert done.returncode != 0 and "use Open MPI's mpirun" in done.stderr
 
 
 @pytest.mark.full
