@@ -101,6 +101,19 @@ static int publish(const struct job_launcher *launcher, const char *name, const 
 	return 0;
 }
 
+/* Rank 0 publishes nothing until all others have, so the delay may be another rank's. */
+static unsigned int first_missing(const struct job_launcher *launcher, unsigned int otherwise)
+{
+	char name[FILE_NAME_BYTES];
+
+	for (unsigned int rank = 0; rank < launcher->size; rank++) {
+		snprintf(name, sizeof name, "%u.%u", launcher->round, rank);
+		if (faccessat(launcher->fd, name, F_OK, 0) < 0)
+			return rank;
+	}
+	return otherwise;
+}
+
 /* Gives the file that rank `writer` publishes; NULL with *error. */
 static FILE *await(const struct job_launcher *launcher, const char *name, unsigned int writer, int *error)
 {
@@ -124,7 +137,7 @@ static FILE *await(const struct job_launcher *launcher, const char *name, unsign
 		if (!weft__job_wait_ms(launcher)) {
 			*error = weft_set_error(WEFT_ETIMEDOUT,
 						"rank %u wrote nothing to %.200s within WEFT_JOB_TIMEOUT: " ADVICE,
-						writer, launcher->name);
+						first_missing(launcher, writer), launcher->name);
 			return NULL;
 		}
 		poll(NULL, 0, pause_ms);

@@ -104,6 +104,14 @@ def test_a_rank_that_cannot_open_its_node_fails_the_others(host, app):
     assert "weft run: rank 1 exited with status 1" in done.stderr
 
 
+def test_a_timeout_names_the_rank_that_did_not_join(host, app):
+    first = host.start(app, "describe", env=slurm_variables(0, 3, host.directory))
+    eventually(lambda: list(host.directory.glob(".weft-job-*/*.0")))
+    done = host.run(app, "describe", env={**slurm_variables(1, 3, host.directory), "WEFT_JOB_TIMEOUT": "50ms"},
+                    check=False)
+    assert "rank 2 wrote nothing" in done.stdout + done.stderr and first.wait() != 0
+
+
 @pytest.mark.parametrize("env, advice", [
     ({"PMI_SIZE": "4"}, "each would run alone"),
     ({"OMPI_COMM_WORLD_SIZE": "4"}, "each would run alone"),
