@@ -144,7 +144,7 @@ def test_perf_points_out_a_slow_host_and_a_slow_link():
 @pytest.mark.full
 def test_the_documented_check_runs(slurm):
     output = slurm.sbatch(documented_script("check"), "--nodes=2")
-    assert "2 ranks on 2 hosts" in output and "pairs between hosts" in output
+    assert "2 ranks on 2 hosts" in output and "links between hosts" in output
 
 
 def test_the_documented_native_job_runs(slurm, rank):

@@ -96,11 +96,11 @@ void perf_job_print(const struct perf_job_report *report)
 		print_json(report);
 		return;
 	}
-	printf("weft perf job: %u ranks on %u host%s, %zu pairs, messages of %d and %zu bytes\n",
-	       weft_job_size(report->job), hosts, hosts == 1 ? "" : "s", report->pair_count, PERF_JOB_SMALL_BYTES,
-	       report->opts->len_bytes);
-	print_summary("pairs within a host", &report->within_hosts);
-	print_summary("pairs between hosts", &report->between_hosts);
+	printf("weft perf job: %u ranks on %u host%s, %zu pair%s, messages of %d and %zu bytes\n",
+	       weft_job_size(report->job), hosts, hosts == 1 ? "" : "s", report->pair_count,
+	       report->pair_count == 1 ? "" : "s", PERF_JOB_SMALL_BYTES, report->opts->len_bytes);
+	print_summary("links within a host", &report->within_hosts);
+	print_summary("links between hosts", &report->between_hosts);
 	puts("  all ranks");
 	printf("    %-22s %10.2f\n", "barrier, us", report->barrier_ns / 1e3);
 	printf("    %-22s %10.2f\n", "allreduce, us", report->allreduce_ns / 1e3);
