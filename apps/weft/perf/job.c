@@ -14,7 +14,7 @@
 enum { TAG_PAIR, TAG_ALL_TO_ALL, TAG_RESULT };
 enum { KIND_PING, KIND_DATA, KIND_END }; /* the first byte of a message within a pair */
 
-struct run {
+struct job_run {
 	struct weft_job *job;
 	unsigned int rank, size;
 	size_t len_bytes;
@@ -26,14 +26,14 @@ struct run {
 
 /* ---- pairs ---- */
 
-static int ping(struct run *run, unsigned int peer)
+static int ping(struct job_run *run, unsigned int peer)
 {
 	run->out[0] = KIND_PING;
 	return weft_job_sendrecv(run->job, TAG_PAIR, peer, run->out, PERF_JOB_SMALL_BYTES, peer, run->in,
 				 PERF_JOB_SMALL_BYTES, NULL);
 }
 
-static int measure_round_trip(struct run *run, unsigned int peer, uint64_t duration_ns, double *out_ns)
+static int measure_round_trip(struct job_run *run, unsigned int peer, uint64_t duration_ns, double *out_ns)
 {
 	uint64_t now = perf_now(), end = now + duration_ns;
 	int rc = 0;
@@ -51,7 +51,7 @@ static int measure_round_trip(struct run *run, unsigned int peer, uint64_t durat
 }
 
 /* Bursts double in length. Sending until the time is up would fill buffers that a slow link takes long to drain. */
-static int measure_bandwidth(struct run *run, unsigned int peer, uint64_t duration_ns, double *out)
+static int measure_bandwidth(struct job_run *run, unsigned int peer, uint64_t duration_ns, double *out)
 {
 	uint64_t elapsed_ns = 0;
 	int rc = 0;
@@ -70,7 +70,7 @@ static int measure_bandwidth(struct run *run, unsigned int peer, uint64_t durati
 	return rc;
 }
 
-static int lead(struct run *run, unsigned int peer, uint64_t duration_ns)
+static int lead(struct job_run *run, unsigned int peer, uint64_t duration_ns)
 {
 	struct perf_figures *pair = &run->pairs[run->pair_count++];
 	double rates[3] = {0};
@@ -88,7 +88,7 @@ static int lead(struct run *run, unsigned int peer, uint64_t duration_ns)
 	return rc < 0 ? rc : weft_job_send(run->job, peer, TAG_PAIR, run->out, 1);
 }
 
-static int follow(struct run *run, unsigned int peer)
+static int follow(struct job_run *run, unsigned int peer)
 {
 	int rc;
 
@@ -116,7 +116,7 @@ static unsigned int partner(unsigned int rank, unsigned int size, unsigned int r
 	return (unsigned int)(peer == rank ? circle : peer);
 }
 
-static int measure_pairs(struct run *run, unsigned int rounds, uint64_t duration_ns)
+static int measure_pairs(struct job_run *run, unsigned int rounds, uint64_t duration_ns)
 {
 	uint64_t each_ns = duration_ns / rounds / 2;
 	int rc = 0;
@@ -136,7 +136,7 @@ static int measure_pairs(struct run *run, unsigned int rounds, uint64_t duration
 	return rc;
 }
 
-static int gather_pairs(struct run *run, unsigned int rounds)
+static int gather_pairs(struct job_run *run, unsigned int rounds)
 {
 	struct weft_job_status status;
 
@@ -155,19 +155,19 @@ static int gather_pairs(struct run *run, unsigned int rounds)
 
 /* ---- all ranks at once ---- */
 
-static int barrier(struct run *run, size_t len_bytes)
+static int barrier(struct job_run *run, size_t len_bytes)
 {
 	(void)len_bytes;
 	return weft_job_barrier(run->job);
 }
 
-static int allreduce(struct run *run, size_t len_bytes)
+static int allreduce(struct job_run *run, size_t len_bytes)
 {
 	return weft_job_allreduce(run->job, run->out, run->in, len_bytes / sizeof(int64_t), WEFT_JOB_INT64,
 				  WEFT_JOB_SUM);
 }
 
-static int all_to_all(struct run *run, size_t len_bytes)
+static int all_to_all(struct job_run *run, size_t len_bytes)
 {
 	int rc = 0;
 
@@ -178,7 +178,7 @@ static int all_to_all(struct run *run, size_t len_bytes)
 }
 
 /* The slowest rank's mean time. Doubling the count lets all ranks stop together without communicating in the timed loop. */
-static int measure_all(struct run *run, int (*operation)(struct run *run, size_t len_bytes), size_t len_bytes,
+static int measure_all(struct job_run *run, int (*operation)(struct job_run *run, size_t len_bytes), size_t len_bytes,
 		       uint64_t duration_ns, double *out_ns)
 {
 	uint64_t elapsed_ns = 0;
@@ -199,7 +199,7 @@ static int measure_all(struct run *run, int (*operation)(struct run *run, size_t
 	return rc;
 }
 
-static int measure_collectives(struct run *run, uint64_t duration_ns, struct perf_job_report *report)
+static int measure_collectives(struct job_run *run, uint64_t duration_ns, struct perf_job_report *report)
 {
 	double large_ns = 1;
 	int rc;
@@ -220,7 +220,7 @@ static int measure_collectives(struct run *run, uint64_t duration_ns, struct per
 /* ---- the command ---- */
 
 /* Ranks with different options would wait for each other for ever. */
-static int check_ranks(struct run *run, const struct perf_opts *opts)
+static int check_ranks(struct job_run *run, const struct perf_opts *opts)
 {
 	double mine[] = {(double)opts->len_bytes, opts->count, opts->seconds}, most[3], least[3];
 	int rc;
@@ -238,7 +238,7 @@ static int check_ranks(struct run *run, const struct perf_opts *opts)
 	return rc;
 }
 
-static int measure(struct run *run, const struct perf_opts *opts, struct perf_job_report *report)
+static int measure(struct job_run *run, const struct perf_opts *opts, struct perf_job_report *report)
 {
 	unsigned int rounds = opts->count < round_count(run->size) ? opts->count : round_count(run->size);
 	uint64_t duration_ns = (uint64_t)(opts->seconds * 1e9);
@@ -272,7 +272,7 @@ static int open_job(const struct perf_opts *opts, struct weft_job **job)
 int perf_job_main(const struct perf_opts *opts)
 {
 	struct perf_job_report report = {.opts = opts};
-	struct run run = {.len_bytes = opts->len_bytes};
+	struct job_run run = {.len_bytes = opts->len_bytes};
 	int rc = open_job(opts, &run.job), status;
 
 	if (rc < 0)
