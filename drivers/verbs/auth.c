@@ -4,12 +4,15 @@
  * handshake's queue pair: the first two have the modes and a key hint, and the rest a TLS handshake. The hellos are then
  * sealed together with the numbers of the path's queue pair. Nothing protects the data that follows.
  */
+#include "verbs/renew.h"
 #include "verbs/verbs.h"
 
 #include <string.h>
 #include <weft/errors.h>
+#include <weft/log.h>
 
 #define FIELDS 4u
+#define PLAINTEXT_LOG_NS UINT64_C(10000000000)
 
 static uint8_t mode_of(const struct verbs_device *device)
 {
@@ -25,19 +28,33 @@ static enum weft__refusal refuse_mode(const struct verbs_path *path, uint8_t mod
 	return weft__refuse_mode(path->device->opts.security, names[mode]);
 }
 
-static uint64_t now_of(const struct verbs_device *device)
+static void peer_text(const struct verbs_path *path, char text[WEFT_NET_TEXT_MAX])
 {
-	return weft_clock_now(weft_worker_clock(device->opts.runner));
+	struct weft_net_address address;
+
+	weft__verbs_peer_address(path, &address);
+	weft__ip_address_write(&address, text);
 }
 
 static void log_refusal(struct verbs_path *path, unsigned int refusal)
 {
-	struct weft_net_address address;
 	char text[WEFT_NET_TEXT_MAX];
 
-	weft__verbs_peer_address(path, &address);
-	weft__ip_address_write(&address, text);
-	weft__refusal_log(&path->device->refusal_log, now_of(path->device), text, refusal);
+	peer_text(path, text);
+	weft__refusal_log(&path->device->refusal_log, weft__verbs_now(path->device), text, refusal);
+}
+
+static void log_plaintext(struct verbs_path *path)
+{
+	uint64_t now_ns = weft__verbs_now(path->device);
+	char text[WEFT_NET_TEXT_MAX];
+
+	if (now_ns < path->device->plaintext_log_ns)
+		return;
+	path->device->plaintext_log_ns = now_ns + PLAINTEXT_LOG_NS;
+	peer_text(path, text);
+	weft_log(WEFT_LOG_WARN, "security", "peer at %s has no keys action plain text is used, by allow-plaintext",
+		 text);
 }
 
 static void send_message(struct verbs_path *path, struct verbs_auth message)
@@ -73,7 +90,9 @@ static void on_refusal(struct verbs_path *path, const struct verbs_auth *message
 
 static void send_hello(struct verbs_path *path)
 {
-	if (weft__verbs_greet(path) < 0)
+	if (path->auth.renews && weft__verbs_renewal_query(path) < 0)
+		weft__verbs_fail(path, -WEFT_EACCES, "");
+	else if (weft__verbs_greet(path) < 0)
 		weft__verbs_fail(path, -WEFT_EIO, weft_last_error());
 }
 
@@ -93,10 +112,27 @@ static void send_stream(struct verbs_path *path)
 
 void weft__verbs_auth_begin(struct verbs_path *path)
 {
+	uint16_t port = weft__ip_address_port(&path->device->address);
+
 	if (path->device->opts.security)
-		send_message(path, (struct verbs_auth){0});
+		send_message(path, (struct verbs_auth){.data = (const unsigned char *)&port, .len_bytes = sizeof port});
 	else
 		send_hello(path);
+}
+
+/* Where the connecting side listens, for renewals. A false port only makes them fail. */
+static void note_listener(struct verbs_path *path, const struct verbs_auth *message)
+{
+	struct weft_net_address address;
+	uint16_t port;
+
+	_Static_assert(sizeof path->to >= WEFT_NET_TEXT_MAX, "any address fits");
+	if (message->len_bytes != sizeof port)
+		return;
+	memcpy(&port, message->data, sizeof port);
+	weft__verbs_peer_address(path, &address);
+	weft__ip_address_set_port(&address, port);
+	weft__ip_address_write(&address, path->to);
 }
 
 static void on_first(struct verbs_path *path, const struct verbs_auth *message)
@@ -117,6 +153,7 @@ static void on_first(struct verbs_path *path, const struct verbs_auth *message)
 	} else if (path->asks) {
 		send_stream(path);
 	} else {
+		note_listener(path, message);
 		security->module->key_hint(security->credentials, hint);
 		send_message(path, (struct verbs_auth){.data = hint, .len_bytes = sizeof hint});
 	}
@@ -148,7 +185,7 @@ static void fields_of(const struct verbs_greeting *greeting, uint64_t fields[FIE
 {
 	fields[0] = greeting->queue_pair;
 	fields[1] = greeting->packet_number;
-	fields[2] = greeting->no_windows;
+	fields[2] = greeting->no_windows | (uint64_t)greeting->is_renewal << 1;
 	fields[3] = greeting->incarnation;
 }
 
@@ -167,11 +204,18 @@ static enum weft__refusal check_hello(struct verbs_path *path)
 	const struct weft__security *security = path->device->opts.security;
 	uint64_t fields[FIELDS];
 
+	if (path->asks ? path->theirs.is_renewal != path->auth.renews
+		       : path->theirs.is_renewal && !path->auth.session) {
+		weft_set_error_static(WEFT_EPROTO, "the peer's hello is of the wrong kind");
+		return WEFT__REFUSAL_PROTOCOL;
+	}
 	if (!path->auth.session)
 		return !security || security->allow_plaintext ? WEFT__REFUSAL_NONE : refuse_mode(path, VERBS_MODE_NONE);
 	fields_of(&path->theirs, fields);
 	if (!weft__session_open_hello(path->auth.session, fields, sizeof fields, &path->theirs.hello))
 		return WEFT__REFUSAL_PROTOCOL;
+	if (path->theirs.is_renewal)
+		return path->asks ? WEFT__REFUSAL_NONE : weft__verbs_renewal_answer(path);
 	return weft__session_admit(path->auth.session, &path->theirs.hello);
 }
 
@@ -184,6 +228,8 @@ bool weft__verbs_auth_admit(struct verbs_path *path)
 		weft__verbs_fail(path, -WEFT_EACCES, "the security handshake failed");
 	} else if (refusal) {
 		refuse(path, refusal);
+	} else if (path->device->opts.security && !path->auth.session) {
+		log_plaintext(path);
 	}
 	return !refusal;
 }
@@ -195,20 +241,4 @@ const struct weft_auth *weft__verbs_auth_of(const struct weft_path *base)
 	const struct weft__session *session = WEFT_CONTAINER_OF(base, const struct verbs_path, base)->auth.session;
 
 	return session ? &session->auth : NULL;
-}
-
-void weft__verbs_auth_recheck(struct weft_timer *timer, void *user)
-{
-	struct verbs_device *device = user;
-
-	weft__security_poll(device->opts.security, now_of(device));
-	WEFT_LIST_FOR_EACH(at, &device->paths) {
-		struct verbs_path *path = WEFT_CONTAINER_OF(at, struct verbs_path, in_device);
-
-		if (!path->told || path->stopped || !path->auth.session || !weft__session_recheck(path->auth.session))
-			continue;
-		weft__session_log_closed(path->auth.session);
-		weft__verbs_fail(path, -WEFT_EACCES, "");
-	}
-	weft_timer_set(device->opts.runner, timer, now_of(device) + WEFT__SESSION_POLL_NS);
 }

@@ -2,6 +2,7 @@
 /*
  * Devices over RDMA, and the module's table.
  */
+#include "verbs/renew.h"
 #include "verbs/software.h"
 #include "verbs/verbs.h"
 
@@ -117,7 +118,7 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 	if (!device->opts.stream_of)
 		device->opts.stream_of = by_class;
 	weft__put_offs_init(&device->put_offs, "verbs", opts->runner);
-	weft_timer_init(&device->recheck, weft__verbs_auth_recheck, device);
+	weft_timer_init(&device->recheck, weft__verbs_recheck, device);
 	weft_list_init(&device->ports);
 	weft_list_init(&device->paths);
 	device->channel = rdma_create_event_channel();

@@ -2,6 +2,7 @@
 /*
  * Greetings, over doors: queue pairs that are used for one handshake; on the runner.
  */
+#include "verbs/renew.h"
 #include "verbs/verbs.h"
 
 #include <stdio.h>
@@ -127,9 +128,15 @@ static int say(struct verbs_path *path)
 
 int weft__verbs_greet(struct verbs_path *path)
 {
-	int rc = weft__verbs_path_make(path);
+	int rc = path->auth.renews ? 0 : weft__verbs_path_make(path);
 
 	return rc < 0 ? rc : say(path);
+}
+
+/* Whether our hello has gone out, or will without another message from the peer. */
+static bool has_greeted(const struct verbs_path *path)
+{
+	return path->qp || path->mine.is_renewal;
 }
 
 /* Hands it to its worker, with whom it ends from now on. */
@@ -185,8 +192,8 @@ static void on_question(struct verbs_path *path)
 
 	if (!weft__verbs_auth_admit(path))
 		return;
-	rc = accept_path(path);
-	if (rc == 0) {
+	rc = path->theirs.is_renewal ? 0 : accept_path(path);
+	if (rc == 0 && !path->theirs.is_renewal) {
 		hand_over(path);
 		return;
 	}
@@ -214,12 +221,16 @@ static void on_answer(struct verbs_path *path)
 		weft__verbs_fail(path, path->theirs.error, why);
 		return;
 	}
-	if (!path->qp) {
+	if (!has_greeted(path)) {
 		weft__verbs_fail(path, -WEFT_EPROTO, "the peer skips the security handshake");
 		return;
 	}
 	if (!weft__verbs_auth_admit(path))
 		return;
+	if (path->auth.renews) {
+		weft__verbs_renewal_end(path, 0);
+		return;
+	}
 	if (weft__verbs_path_join(path) < 0) {
 		weft__verbs_fail(path, -WEFT_EIO, weft_last_error());
 		return;
@@ -239,7 +250,8 @@ static void on_greeting(struct verbs_path *path, uint32_t len_bytes)
 
 	path->is_receiving = false;
 	/* After our hello, only a refusal may come instead of the peer's. */
-	if (weft__verbs_auth_read(slot_of(path, false)->data, len_bytes, &message) && (!path->qp || message.refusal)) {
+	if (weft__verbs_auth_read(slot_of(path, false)->data, len_bytes, &message) &&
+	    (!has_greeted(path) || message.refusal)) {
 		weft__verbs_auth_receive(path, &message);
 		return;
 	}

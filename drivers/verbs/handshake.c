@@ -9,6 +9,7 @@
  *   queue pair, to the worker      <-          greeting, with its queue pair
  *   first packet on the path       ->          it is up
  */
+#include "verbs/renew.h"
 #include "verbs/verbs.h"
 
 #include <errno.h>
@@ -34,6 +35,10 @@ void weft__verbs_fail(struct verbs_path *path, int error, const char *why)
 	/* Without a place among greetings it is we who say "not now". */
 	bool is_word = asks && !path->told && (error != -WEFT_EAGAIN || path->greeter >= 0);
 
+	if (path->auth.renews) {
+		weft__verbs_renewal_end(path, error);
+		return;
+	}
 	path->error = is_word ? weft__put_off(&path->device->put_offs, path->port, path->to, error) : error;
 	snprintf(path->refusal, sizeof path->refusal, "%s", why);
 	if (path->told) { /* the worker has it, and ends it */
@@ -66,9 +71,8 @@ static void begin(struct verbs_path *path)
 
 /* ---- who asks ---- */
 
-int weft__verbs_connect(struct weft_port *base, const char *to, const struct weft_hello *mine, void *request)
+int weft__verbs_dial(struct verbs_port *port, const char *to, struct verbs_path **out)
 {
-	struct verbs_port *port = weft__verbs_port_of(base);
 	struct verbs_device *device = port->device;
 	struct weft_net_address address, own = device->address;
 	union ip_sockaddr from, there;
@@ -76,8 +80,6 @@ int weft__verbs_connect(struct weft_port *base, const char *to, const struct wef
 	int rc = weft__ip_address_read(to, &address);
 
 	WEFT_DASSERT(weft_worker_is_owner(device->opts.runner));
-	if (rc == 0)
-		rc = weft__verbs_check_room(port);
 	if (rc < 0)
 		return rc;
 	if (!weft__ip_address_is_host(&address))
@@ -95,8 +97,6 @@ int weft__verbs_connect(struct weft_port *base, const char *to, const struct wef
 		return weft_set_error(WEFT_ENOMEM, "no memory for a path");
 	path->asks = true;
 	snprintf(path->to, sizeof path->to, "%s", to);
-	path->request = request;
-	path->mine.hello = *mine;
 	path->mine.incarnation = device->opts.incarnation;
 	if (rdma_create_id(device->channel, &path->id, path, RDMA_PS_TCP)) {
 		rc = weft__verbs_error("no connection");
@@ -111,6 +111,23 @@ int weft__verbs_connect(struct weft_port *base, const char *to, const struct wef
 				    strerror(errno));
 		weft__verbs_bury(path);
 		weft__verbs_path_free(path);
+		return rc;
+	}
+	*out = path;
+	return 0;
+}
+
+int weft__verbs_connect(struct weft_port *base, const char *to, const struct weft_hello *mine, void *request)
+{
+	struct verbs_port *port = weft__verbs_port_of(base);
+	struct verbs_path *path = NULL;
+	int rc = weft__verbs_check_room(port);
+
+	if (rc == 0)
+		rc = weft__verbs_dial(port, to, &path);
+	if (path) {
+		path->request = request;
+		path->mine.hello = *mine;
 	}
 	return rc;
 }

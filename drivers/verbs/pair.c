@@ -2,6 +2,7 @@
 /*
  * The queue pair of a path: made, joined with the peer's, and buried; on the runner.
  */
+#include "verbs/renew.h"
 #include "verbs/verbs.h"
 
 #include <string.h>
@@ -144,6 +145,7 @@ void weft__verbs_bury(struct verbs_path *path)
 
 	weft_timer_cancel(device->opts.runner, &path->timer);
 	weft__verbs_events_forget(path);
+	weft__verbs_renewal_detach(path);
 	/* What is still to be read of it concerns a path that is no more, but for memory that others may wait for, too. */
 	if (weft_work_cancel(device->opts.runner, &path->to_runner) & VERBS_TELL_REGISTER)
 		weft__verbs_register_wanted(device);

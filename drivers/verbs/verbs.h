@@ -105,6 +105,8 @@ struct verbs_device {
 	struct weft__put_offs put_offs;
 	struct weft_timer recheck; /* with keys: whether peers are still trusted */
 	struct weft__refusal_log refusal_log;
+	uint64_t plaintext_log_ns; /* when the next warning may be logged */
+	unsigned int renewals;
 };
 
 /* A buffer that the peer reads. */
@@ -223,9 +225,11 @@ struct verbs_path {
 	struct {
 		struct weft__session *session; /* NULL: the peer is not authenticated */
 		uint32_t sent_bytes, turns;
-		bool is_refused;
+		bool is_refused, renews;    /* renews: it only repeats the handshake of its partner */
+		struct verbs_path *partner; /* a path and its renewal point at each other */
+		uint64_t untrusted_ns;      /* when it is closed unless renewed; 0: the peer is trusted */
 	} auth;
-	char to[WEFT_DEVICE_ADDRESS_MAX]; /* whom we asked */
+	char to[WEFT_DEVICE_ADDRESS_MAX]; /* where the peer listens */
 	void *request;
 	int error;
 	char refusal[160];
@@ -333,6 +337,8 @@ void weft__verbs_near(const char *to, char *text);
 /* ---- handshake.c, greet.c: how paths are made. Thread: runner ---- */
 
 int weft__verbs_connect(struct weft_port *port, const char *to, const struct weft_hello *mine, void *request);
+/* Starts a connection, without a hello yet. Sets *out only on success. */
+int weft__verbs_dial(struct verbs_port *port, const char *to, struct verbs_path **out);
 /* What the connection manager tells. */
 void weft__verbs_on_channel(struct weft_fd_watch *watch, uint32_t events, void *device);
 /* The way stands: greetings can go. */
@@ -358,7 +364,6 @@ void weft__verbs_auth_receive(struct verbs_path *path, const struct verbs_auth *
 /* Opens and checks the peer's hello. False: the peer is refused. */
 bool weft__verbs_auth_admit(struct verbs_path *path);
 void weft__verbs_auth_seal(struct verbs_path *path);
-void weft__verbs_auth_recheck(struct weft_timer *timer, void *device);
 /* See weft/driver.h. Thread: the port's worker. */
 const struct weft_auth *weft__verbs_auth_of(const struct weft_path *path);
 

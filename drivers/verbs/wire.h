@@ -71,6 +71,7 @@ struct verbs_greeting {
 	uint32_t queue_pair;
 	uint32_t packet_number; /* with which its sender begins */
 	bool no_windows;        /* its loans have the keys of segments, which are not to be closed */
+	bool is_renewal;        /* it makes no path: see renew.c */
 	uint64_t incarnation;
 	struct weft_hello hello;
 };
