@@ -53,8 +53,10 @@ static void on_frame(struct weft_rx *rx, void *user)
 	if (rx->worker != weft_channel_user(rx->channel))
 		return;
 	/* Other users of this host may be allowed to use the node, but not to be members. */
-	if (weft_rx_uid(rx, &uid) < 0 || (uid != UINT32_MAX && uid != 0 && uid != mesh->uid))
+	if (weft_rx_uid(rx, &uid) < 0 || (uid != UINT32_MAX && uid != 0 && uid != mesh->uid)) {
+		mesh->overlay.context.stats.foreign++;
 		return;
+	}
 	if (rx->len_bytes > sizeof mesh->inbound) {
 		mesh->overlay.context.stats.malformed++;
 		return;

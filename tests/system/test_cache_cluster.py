@@ -2,6 +2,7 @@
 """The cache between the weftd of several hosts: fetches, broadcasts and names."""
 import json
 import os
+import re
 import signal
 from pathlib import Path
 
@@ -217,15 +218,13 @@ def test_a_member_that_another_user_runs_on_the_host_exchanges_no_blobs(host, sc
     host.start(*NOBODY, "weftd", "--name", "theirs", "--data-dir", "theirs", "--founders", 0, "--allowed-uids", 0,
                *options)
     host.env["WEFT_ALLOWED_UIDS"] = "65534"
+    eventually(lambda: re.search(r'"foreign": *[1-9]',
+                                 host.run("weft", "overlay", "status", "--json", "--member", "ours", check=False).stdout))
     for source, target, size in (("ours", "theirs", 1000), ("theirs", "ours", 2000)):
         path = random_file(scratch, size)
         blob = eventually(lambda: cache(host, "put", path, "--member", source, check=False).stdout.strip())
-
-        def is_refused():
-            result = cache(host, "get", blob, "--member", target, "-o", "copy", check=False)
-            assert result.returncode != 0
-            return f"from member {source} (permission denied)" in result.stderr
-        eventually(is_refused)
+        assert cache(host, "get", blob, "--member", source, "-o", "copy").returncode == 0
+        assert cache(host, "get", blob, "--member", target, "-o", "copy", check=False).returncode != 0
 
 
 def test_a_copy_is_shared_only_by_the_user_who_shared_it(network, scratch):

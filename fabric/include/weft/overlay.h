@@ -85,7 +85,7 @@ struct weft_overlay_stats {
 	uint64_t sent_messages, sent_bytes; /* to other members, of all kinds */
 	uint64_t received_messages, received_bytes;
 	uint64_t malformed; /* dropped: they could not be decoded */
-	uint64_t foreign;   /* dropped: from another cluster */
+	uint64_t foreign;   /* dropped: from another cluster, or from another user on this host */
 	uint64_t suspicions, refutations;
 	uint64_t broadcasts_delivered, broadcasts_duplicate, broadcasts_repaired, broadcasts_missed;
 	uint64_t relayed, route_discoveries, retransmitted, undelivered;
