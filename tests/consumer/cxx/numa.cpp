@@ -359,7 +359,8 @@ static void *call_and_stop(void *argument)
 {
 	auto *worker = static_cast<struct weft_worker *>(argument);
 
-	REQUIRE(weft_work_call(worker, [](void *) { return 7; }, nullptr) == 7);
+	REQUIRE(weft_work_call(
+			worker, [](void *) { return 7; }, nullptr) == 7);
 	weft_worker_stop(worker);
 	return nullptr;
 }
@@ -432,9 +433,9 @@ void call_workers()
 
 /* ---- drivers ---- */
 
-static const struct weft_driver nothing = {sizeof nothing, "nothing", 0,       nullptr, nullptr, nullptr,
-					   nullptr,        nullptr,   nullptr, nullptr, nullptr, nullptr,
-					   nullptr,        nullptr,   nullptr, nullptr, nullptr, nullptr};
+static const struct weft_driver nothing = {sizeof nothing, "nothing", 0,       nullptr, nullptr, nullptr, nullptr,
+					   nullptr,        nullptr,   nullptr, nullptr, nullptr, nullptr, nullptr,
+					   nullptr,        nullptr,   nullptr, nullptr, nullptr};
 WEFT_DRIVER_MODULE(nothing);
 
 void call_drivers()
