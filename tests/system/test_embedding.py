@@ -16,8 +16,9 @@ MIB = 1 << 20
 UDP_SERVER = ["env", "WEFT_LISTEN=udp:127.0.0.1:7000"]
 UDP_CLIENT = ["env", "WEFT_LISTEN=udp:127.0.0.1:7001", "WEFT_PEERS=server=udp:127.0.0.1:7000"]
 WEFTD = ["weftd", "--name", "m", "--founders", "1", "--data-dir", "data"]
-VALGRIND = ["valgrind", "-q", "--leak-check=full", "--show-leak-kinds=all", "--errors-for-leak-kinds=all",
-            "--error-exitcode=9"]
+# hwloc's plugins, where they are installed, load libraries that never free their memory.
+VALGRIND = ["env", "HWLOC_PLUGINS_PATH=/nonexistent", "valgrind", "-q", "--leak-check=full", "--show-leak-kinds=all",
+            "--errors-for-leak-kinds=all", "--error-exitcode=9"]
 OPTIONAL_CALLS = ("epoll_pwait2 membarrier pidfd_open futex_waitv set_robust_list getrandom close_range mbind "
                   "get_mempolicy set_mempolicy sched_setaffinity sched_getaffinity io_uring_setup").split()
 
