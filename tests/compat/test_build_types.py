@@ -51,5 +51,5 @@ def test_a_parent_with_only_hwloc_links_runs_and_installs(host, scratch):
     directory = build(HERE / "subproject", CACHE / "parent", f"-DWEFT_SOURCE={SOURCE}", only_hwloc(CACHE))
     assert host.run(directory / "open_node").stdout == "opened\n"
     prefix = install(directory, scratch / "prefix")
-    assert [path.name for path in prefix.rglob("libweft*.so")] == ["libweft.so"]
+    assert {path.name for path in prefix.rglob("libweft*.so")} == {"libweft.so", "libweft-job.so"}
     assert (prefix / "include/weft/weft.h").exists() and not (prefix / "include/weft/control.h").exists()
