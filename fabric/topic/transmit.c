@@ -300,7 +300,8 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 
 	if (in->failed || seek > TOPIC_SEQUENCE_MAX)
 		return false;
-	if (!reader) {
+	/* Offers that were queued behind the last data make a peer that has finished ask for the stream again. */
+	if (!reader || (seek && stream->end && reader->acked > stream->end)) {
 		send_close(core, peer, id);
 		return true;
 	}
