@@ -218,8 +218,8 @@ def test_a_member_that_another_user_runs_on_the_host_exchanges_no_blobs(host, sc
     host.start(*NOBODY, "weftd", "--name", "theirs", "--data-dir", "theirs", "--founders", 0, "--allowed-uids", 0,
                *options)
     host.env["WEFT_ALLOWED_UIDS"] = "65534"
-    eventually(lambda: re.search(r'"foreign": *[1-9]',
-                                 host.run("weft", "overlay", "status", "--json", "--member", "ours", check=False).stdout))
+    status = ("weft", "overlay", "status", "--json", "--member", "ours")
+    eventually(lambda: re.search(r'"foreign": *[1-9]', host.run(*status, check=False).stdout))
     for source, target, size in (("ours", "theirs", 1000), ("theirs", "ours", 2000)):
         path = random_file(scratch, size)
         blob = eventually(lambda: cache(host, "put", path, "--member", source, check=False).stdout.strip())
