@@ -229,7 +229,7 @@ void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 
 void weft__topic_peer_resync(struct topic_core *core, struct topic_peer *peer)
 {
-	peer->is_query_due = core->is_interest_due = true;
+	peer->has_lost_frames = peer->is_query_due = core->is_interest_due = true;
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 		struct topic_reader *reader = weft__topic_reader_find(stream, peer);

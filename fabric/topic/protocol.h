@@ -83,6 +83,7 @@ struct topic_peer {
 	bool is_bridge;        /* a weftd, whose end does not end the subscribers behind it */
 	bool is_undiscovered;  /* it was there before us and has not told its interest yet, so it is owed everything */
 	bool is_query_due;     /* ask for its interest */
+	bool has_lost_frames;  /* so offers are repeated, as they are to other hosts */
 };
 
 struct topic_subscription {

@@ -256,9 +256,10 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 		return;
 	}
 	if (core->now_ns >= reader->heartbeat_ns) {
-		/* Only the overlay loses frames, but any peer may have had no room for a new stream. */
+		/* Only the overlay and broken links lose frames, but any peer may have had no room for a new stream. */
 		reader->is_offer_due |= reader->heartbeat_ns &&
-					(reader->peer->zone == TOPIC_ZONE_HOSTS || reader->base == UINT64_MAX);
+					(reader->peer->zone == TOPIC_ZONE_HOSTS || reader->peer->has_lost_frames ||
+					 reader->base == UINT64_MAX);
 		reader->heartbeat_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
 	}
 	if (reader->is_offer_due && !reader->is_closing)
