@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Cluster-wide queries. A request spreads down a tree of overlay members, each answers it, and the answers are merged on the way
+ * up. Every member is either counted once or named as missing. All of it belongs to the overlay's thread.
+ *
+ * A program asks with weft_members_query:
+ *     {"op": "query", "kind": KIND, "request": ANY, "local": false, "timeout_ns": 2000000000}     (at most 4 KiB)
+ * and gets the result:
+ *     {"answer": ANY or null, "answered": COUNT, "missing": [NAME, ...]}
+ * Only "op" and "kind" are required. "local" asks this member alone.
+ */
+#ifndef WEFTD_QUERY_H
+#define WEFTD_QUERY_H
+
+#include <jansson.h>
+#include <weft/mesh.h>
+#include <weft/receive.h>
+
+#define QUERY_MESH_SERVICE 1
+#define QUERY_ANSWER_MAX_BYTES (12u << 20) /* as JSON; the members behind a larger answer count as missing */
+
+struct queries;
+
+/* Requests and answers come from other hosts: check them. request may be NULL. */
+struct query_kind {
+	const char *name;
+	/* Gives this member's answer. NULL: it cannot answer, and counts as missing. */
+	json_t *(*answer)(const json_t *request, void *user);
+	/* Gives the merger of an array of two or more answers, each of which may be merged already. It may change them. */
+	json_t *(*merge)(const json_t *request, json_t *answers, void *user);
+	/* Optional: checks, and may change, a local program's request before it spreads. 0 or an error for the program. */
+	int (*admit)(const struct weft_rx *rx, json_t *request, void *user);
+	bool is_slow; /* answer runs on a background thread, one call at a time, so that it delays no probe */
+	void *user;
+};
+
+/* Borrows result. */
+typedef void query_done_fn(json_t *result, void *user);
+
+/* Thread: the runner, whose CPUs the background thread inherits. */
+int queries_open(struct queries **out);
+/* Copies. Before the first queries_attach. */
+void queries_add_kind(struct queries *queries, const struct query_kind *kind);
+/* NULL: there is no such kind. */
+const struct query_kind *queries_find_kind(const struct queries *queries, const char *name);
+/* Runs queries on this mesh; NULL before it is closed, which ends those in progress. */
+void queries_attach(struct queries *queries, struct weft_worker *worker, struct weft_mesh *mesh, const char *name);
+void queries_close(struct queries **queries);
+
+/*
+ * Starts a query in the form above. done follows once, from a later turn or from queries_attach. Borrows query. -WEFT_EINVAL,
+ * -WEFT_ESTALE (no mesh), -WEFT_EBUSY (too many in progress), -WEFT_ENOMEM.
+ */
+int query_start(struct queries *queries, json_t *query, query_done_fn *done, void *user);
+
+#endif
