@@ -88,6 +88,16 @@ static void report(struct weft_timer *timer, void *user)
 		weft_timer_set(worker, timer, weft_worker_renew_now(worker) + again_ns);
 }
 
+/* The other hosts may be down for long, and the boot of this one must not wait for them. */
+static void on_ready_timeout(struct weft_timer *timer, void *user)
+{
+	struct daemon *daemon = user;
+
+	(void)timer;
+	daemon->is_ready = true;
+	report(&daemon->report, daemon);
+}
+
 static void enter_phase(struct daemon *daemon)
 {
 	daemon->phase = weft_member_phase(daemon->member);
@@ -128,6 +138,7 @@ static void follow_signals(struct weft_fd_watch *watch, uint32_t events, void *u
 static int serve(struct daemon *daemon)
 {
 	struct weft_worker *worker = weft_member_worker(daemon->member);
+	const struct setting *ready = &daemon->setup->settings->of[SETTING_READY_TIMEOUT];
 	int rc;
 
 	signals.events = EPOLLIN;
@@ -138,6 +149,9 @@ static int serve(struct daemon *daemon)
 	if (rc < 0)
 		return rc;
 	weft_timer_init(&daemon->report, report, daemon);
+	weft_timer_init(&daemon->ready_timeout, on_ready_timeout, daemon);
+	if (ready->text)
+		weft_timer_set(worker, &daemon->ready_timeout, weft_worker_renew_now(worker) + ready->number);
 	enter_phase(daemon);
 	while (daemon->phase < WEFT_MEMBER_DRAINED) {
 		weft_worker_turn(worker, WEFT_NEVER);
@@ -145,6 +159,7 @@ static int serve(struct daemon *daemon)
 			enter_phase(daemon);
 	}
 	weft_timer_cancel(worker, &daemon->report);
+	weft_timer_cancel(worker, &daemon->ready_timeout);
 	weft_worker_remove_fd(worker, &signals);
 	if (daemon->phase == WEFT_MEMBER_FAILED)
 		return weft_set_error(WEFT_EIO, "the member cannot go on: the log says why");

@@ -21,8 +21,9 @@ struct daemon {
 	struct access access;
 	struct notifier notifier;
 	struct weft_timer report; /* to the service manager */
+	struct weft_timer ready_timeout;
 	enum weft_member_phase phase;
-	bool is_ready;           /* it has served */
+	bool is_ready;           /* it has served, or ready_timeout has passed */
 	const char *remark;      /* on the last reload, for the status */
 	uint64_t quiet_until_ns; /* about seeds that are refused */
 };

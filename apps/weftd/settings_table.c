@@ -46,6 +46,8 @@ const struct setting_info setting_table[SETTING_COUNT] = {
 		.help = "how long a request waits for a majority before it returns to its client"},
 	[SETTING_DRAIN_TIMEOUT] = {"drain_timeout", KIND_TIME, "TIME", "3s",
 		.help = "the time allowed after SIGTERM to transfer leadership and finish requests"},
+	[SETTING_READY_TIMEOUT] = {"ready_timeout", KIND_TIME, "TIME", NULL,
+		.help = "tell systemd that weftd has started after this time, even without a leader (default: never)"},
 	[SETTING_VOTERS] = {"voters", KIND_NUMBER, "N", "3",
 		.help = "the target number of voters: 1, 3, 5 or 7", .min = 1, .max = 7, .reloads = true},
 	[SETTING_PRIORITY] = {"priority", KIND_NUMBER, "N", "0",
