@@ -33,6 +33,7 @@ struct overlay {
 	struct weft_node *node;
 	struct weft_worker *worker;
 	const char *address, *topology;
+	struct queries *queries;
 	pthread_t thread;
 	sem_t started;
 	int start_error;
@@ -232,7 +233,7 @@ static int attach(struct overlay *overlay)
 	if (rc == 0)
 		rc = weft_attach_with(overlay->node, WEFT_MEMBERS_WORKER, &opts, &overlay->worker);
 	if (rc == 0)
-		rc = overlay_api_open(overlay->node, overlay->worker, &overlay->api);
+		rc = overlay_api_open(overlay->node, overlay->worker, overlay->queries, &overlay->api);
 	if (rc == 0 && (rc = cache_open(&overlay->cache, overlay->setup, overlay->node, overlay->worker)) < 0)
 		overlay_api_close(&overlay->api);
 	if (rc < 0) {
@@ -264,6 +265,7 @@ static void *run(void *argument)
 	weft_worker_run(overlay->worker);
 	leave(overlay);
 	close_mesh(overlay);
+	queries_close(&overlay->queries);
 	cache_close(&overlay->cache);
 	overlay_api_close(&overlay->api);
 	return NULL;
@@ -388,6 +390,7 @@ void overlay_leave(struct overlay *overlay)
 
 static void free_overlay(struct overlay *overlay)
 {
+	queries_close(&overlay->queries);
 	json_decref(overlay->seeds);
 	sem_destroy(&overlay->started);
 	free(overlay);
@@ -413,7 +416,7 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 	weft_timer_init(&overlay->poll, on_poll, overlay);
 	weft_timer_init(&overlay->seed_timer, try_next_seed, overlay);
 	weft_random_seed(&overlay->random, weft_node_incarnation(overlay->node));
-	rc = weft_thread_start(run, overlay, 0, &overlay->thread);
+	rc = queries_open(&overlay->queries) ?: weft_thread_start(run, overlay, 0, &overlay->thread);
 	while (rc == 0 && sem_wait(&overlay->started) < 0)
 		continue; /* a signal */
 	if (rc == 0 && overlay->start_error < 0) {

@@ -4,14 +4,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define REQUEST_MAX_BYTES 1024
+#define REQUEST_MAX_BYTES 4096
 
 static const struct {
 	const char *name;
 	operation_fn *run;
 } operations[] = {
 	{"watch", feed_watch},      {"members", feed_members}, {"status", survey_status},
-	{"survey", survey_cluster}, {"ping", survey_ping},
+	{"survey", survey_cluster}, {"ping", survey_ping},     {"query", program_query_poll},
 };
 
 int overlay_api_defer(struct weft_rx *rx, struct weft_list *list, uint64_t cookie)
@@ -85,7 +85,8 @@ static void on_request(struct weft_rx *rx, void *user)
 	json_decref(reply);
 }
 
-int overlay_api_open(struct weft_node *node, struct weft_worker *worker, struct overlay_api **out)
+int overlay_api_open(struct weft_node *node, struct weft_worker *worker, struct queries *queries,
+		     struct overlay_api **out)
 {
 	struct overlay_api *api = calloc(1, sizeof *api);
 	struct weft_channel_opts opts;
@@ -104,6 +105,8 @@ int overlay_api_open(struct weft_node *node, struct weft_worker *worker, struct 
 	api->node = node;
 	api->worker = worker;
 	weft_list_init(&api->feed.readers);
+	api->queries = queries;
+	weft_list_init(&api->program_queries);
 	weft_list_init(&api->pings);
 	weft_timer_init(&api->feed.timer, feed_wake_readers, api);
 	weft_timer_init(&api->survey.expiry, survey_expire, api);
@@ -120,6 +123,8 @@ void overlay_api_attach(struct overlay_api *api, struct weft_mesh *mesh)
 						  .on_route = survey_on_route,
 						  .user = api};
 
+	queries_attach(api->queries, api->worker, mesh, weft_node_name(api->node));
+	program_query_forget_all(api);
 	overlay_api_finish_all(&api->pings, -WEFT_ECLOSED);
 	survey_expire(&api->survey.expiry, api);
 	feed_reset(api);

@@ -6,7 +6,8 @@
 #ifndef WEFTD_OVERLAY_API_H
 #define WEFTD_OVERLAY_API_H
 
-#include <jansson.h>
+#include "query.h"
+
 #include <weft/members.h>
 #include <weft/mesh.h>
 #include <weft/request.h>
@@ -30,6 +31,9 @@ struct overlay_api {
 		struct weft_timer timer;
 	} feed;
 
+	struct queries *queries;
+	struct weft_list program_queries;
+
 	struct weft_list pings;
 	uint64_t last_cookie;
 
@@ -48,7 +52,8 @@ struct deferred {
 	uint64_t cookie;
 };
 
-int overlay_api_open(struct weft_node *node, struct weft_worker *worker, struct overlay_api **out);
+int overlay_api_open(struct weft_node *node, struct weft_worker *worker, struct queries *queries,
+		     struct overlay_api **out);
 /* Serves requests from this mesh; NULL before it is closed. */
 void overlay_api_attach(struct overlay_api *api, struct weft_mesh *mesh);
 void overlay_api_set_raft_members(struct overlay_api *api, json_t *members);
@@ -67,6 +72,11 @@ operation_fn feed_watch, feed_members;
 weft_overlay_member_fn feed_on_member;
 weft_timer_fn feed_wake_readers;
 void feed_reset(struct overlay_api *api);
+
+/* overlay_query.c */
+operation_fn program_query_poll;
+/* After the queries have ended. */
+void program_query_forget_all(struct overlay_api *api);
 
 /* overlay_survey.c */
 operation_fn survey_status, survey_cluster, survey_ping;

@@ -45,6 +45,7 @@ void queries_add_kind(struct queries *queries, const struct query_kind *kind);
 const struct query_kind *queries_find_kind(const struct queries *queries, const char *name);
 /* Runs queries on this mesh; NULL before it is closed, which ends those in progress. */
 void queries_attach(struct queries *queries, struct weft_worker *worker, struct weft_mesh *mesh, const char *name);
+/* Waits for a slow answer in progress. Accepts NULL. */
 void queries_close(struct queries **queries);
 
 /*
