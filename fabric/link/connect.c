@@ -68,7 +68,8 @@ static void runner_connect(struct weft_worker *runner, const struct weft_message
 	unsigned int candidate = (uint8_t)message->with.numbers[2];
 	struct weft__hello hello = {.spread = (uint32_t)message->with.numbers[1],
 				    .role = (uint8_t)node->opts.role,
-				    .flags = (uint8_t)(message->with.numbers[2] >> 8) | WEFT__READS_SERIES,
+				    .flags = (uint8_t)(message->with.numbers[2] >> 8) | WEFT__READS_SERIES |
+					     WEFT__READS_TRACE,
 				    .from_index = (uint8_t)context->index,
 				    .to_index = (uint8_t)(message->with.numbers[2] >> 16),
 				    .token = message->with.numbers[3]};
