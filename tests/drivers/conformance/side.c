@@ -239,7 +239,7 @@ void side_open(struct side *side, const char *which, unsigned int end_count, uin
 	opts.events = &events;
 	opts.user = side;
 	opts.faults = side_faults;
-	opts.trusts_peers = side_trusts_peers;
+	opts.trusts_peers = side_trusts_peers || getenv("WEFT_TEST_TRUST"); /* for devices without memory windows */
 	opts.congestion = side_congestion;
 	opts.allowed_uids = &side_allowed_uid;
 	opts.allowed_uid_count = side_allowed_uid != UINT32_MAX;
