@@ -44,7 +44,7 @@ static void answer(struct ud_net *net, const struct ud_message *question, const 
 
 	for (uint16_t i = 0; i < WEFT_NET_PORTS_MAX; i++)
 		if (net->ports[i] && net->ports[i]->open) {
-			message.numbers[i] = net->ports[i]->qp->qp_num;
+			message.numbers[i] = atomic_load_explicit(&net->ports[i]->qp_number, memory_order_relaxed);
 			message.count = i + 1;
 		}
 	send_to(net, to, &message);
@@ -192,7 +192,9 @@ static void gid_of(const struct weft_net_address *address, union ibv_gid *out)
 static struct ud_peer *peer_new(struct ud_net *net, const struct ud_message *message, const struct weft_net_address *at)
 {
 	struct ud_peer *peer = calloc(1, sizeof *peer + message->count * sizeof *peer->numbers);
-	struct ibv_ah_attr way = {.grh = {.sgid_index = net->gid_index, .hop_limit = 64},
+	struct ibv_ah_attr way = {.grh = {.sgid_index = net->gid_index,
+					  .hop_limit = 64,
+					  .traffic_class = net->traffic_class},
 				  .is_global = 1,
 				  .port_num = net->plug};
 

@@ -98,10 +98,13 @@ int weft__ud_device_open(struct ud_net *net)
 {
 	const char *wanted = weft__verbs_wanted();
 	struct ibv_device **all;
-	int count = 0, rc = weft__verbs_check_wanted();
+	int count = 0, traffic_class, rc = weft__verbs_traffic_class(&traffic_class);
 
+	if (rc == 0)
+		rc = weft__verbs_check_wanted();
 	if (rc < 0)
 		return rc;
+	net->traffic_class = traffic_class < 0 ? 0 : (uint8_t)traffic_class;
 	errno = 0;
 	all = ibv_get_device_list(&count);
 	if (!all && errno == ENOMEM)

@@ -61,7 +61,8 @@ static int stop(struct ud_port *port, enum ibv_qp_state state)
 {
 	if (weft__verbs_is_software(&port->net->attr) && port->qp->state != IBV_QPS_RESET && flush(port) < 0)
 		return -WEFT_EIO;
-	if (enter(port, state))
+	/* irdma takes RESET for the error state, even on a new queue pair. */
+	if (port->qp->state != IBV_QPS_RESET && enter(port, state))
 		return weft__verbs_error("a queue pair cannot be stopped");
 	drain(port->tx_queue);
 	drain(port->rx_queue);
@@ -70,15 +71,46 @@ static int stop(struct ud_port *port, enum ibv_qp_state state)
 	return 0;
 }
 
+/* Replaces the port's queue pair, which is stopped, if it has one. */
+static int make_queue_pair(struct ud_port *port)
+{
+	struct ibv_qp_init_attr opts = {.qp_type = IBV_QPT_UD,
+					.send_cq = port->tx_queue,
+					.recv_cq = port->rx_queue,
+					.cap = {.max_send_wr = port->tx_count,
+						.max_recv_wr = port->rx_count + 1, /* and the mark */
+						.max_send_sge = 1,
+						.max_recv_sge = 1}};
+	struct ibv_qp *qp = ibv_create_qp(port->net->domain, &opts);
+
+	if (!qp)
+		return weft__verbs_error("no queue pair for a worker");
+	if (port->qp)
+		ibv_destroy_qp(port->qp);
+	drain(port->tx_queue);
+	drain(port->rx_queue);
+	port->qp = qp;
+	port->inline_max = opts.cap.max_inline_data;
+	atomic_store_explicit(&port->qp_number, qp->qp_num, memory_order_relaxed);
+	return 0;
+}
+
+static int enter_init(struct ud_port *port)
+{
+	struct ibv_qp_attr init = {.qp_state = IBV_QPS_INIT, .port_num = port->net->plug, .qkey = port->net->key};
+
+	return ibv_modify_qp(port->qp, &init, IBV_QP_STATE | IBV_QP_PKEY_INDEX | IBV_QP_PORT | IBV_QP_QKEY);
+}
+
 int weft__ud_port_start(struct ud_port *port)
 {
-	struct ibv_qp_attr init = {.qp_state = IBV_QPS_INIT, .port_num = port->net->plug, .qkey = port->net->key},
-			   receive = {.qp_state = IBV_QPS_RTR}, send = {.qp_state = IBV_QPS_RTS};
+	struct ibv_qp_attr receive = {.qp_state = IBV_QPS_RTR}, send = {.qp_state = IBV_QPS_RTS};
 	uint16_t slots[UD_BURST];
 
 	if (stop(port, IBV_QPS_RESET) < 0)
 		return -WEFT_EIO;
-	if (ibv_modify_qp(port->qp, &init, IBV_QP_STATE | IBV_QP_PKEY_INDEX | IBV_QP_PORT | IBV_QP_QKEY))
+	/* irdma cannot restart a queue pair. */
+	if (enter_init(port) && (make_queue_pair(port) < 0 || enter_init(port)))
 		return weft__verbs_error("a queue pair does not start");
 	port->broken = false;
 	for (unsigned int i = 0; i < port->rx_count; i += UD_BURST) {
@@ -122,30 +154,22 @@ static int make_memory(struct ud_port *port)
 static int make_queues(struct ud_port *port)
 {
 	struct ibv_context *context = port->net->context;
-	struct ibv_qp_init_attr opts = {.qp_type = IBV_QPT_UD,
-					.cap = {.max_send_wr = port->tx_count,
-						.max_recv_wr = port->rx_count + 1, /* and the mark */
-						.max_send_sge = 1,
-						.max_recv_sge = 1}};
 
 	port->events = ibv_create_comp_channel(context);
 	if (port->events)
-		port->rx_queue = ibv_create_cq(context, (int)opts.cap.max_recv_wr, NULL, port->events, 0);
+		port->rx_queue = ibv_create_cq(context, (int)port->rx_count + 1, NULL, port->events, 0);
 	if (port->rx_queue)
 		port->tx_queue = ibv_create_cq(context, (int)port->tx_count, NULL, NULL, 0);
-	opts.recv_cq = port->rx_queue;
-	opts.send_cq = port->tx_queue;
-	if (port->tx_queue)
-		port->qp = ibv_create_qp(port->net->domain, &opts);
-	if (!port->qp)
-		return weft__verbs_error("no queue pair for a worker");
-	port->inline_max = opts.cap.max_inline_data;
+	if (!port->tx_queue)
+		return weft__verbs_error("no completion queues for a worker");
 	fcntl(port->events->fd, F_SETFL, O_NONBLOCK);
-	return 0;
+	return make_queue_pair(port);
 }
 
 void weft__ud_port_free(struct ud_port *port)
 {
+	if (port->qp && port->qp->state == IBV_QPS_RTS)
+		(void)stop(port, IBV_QPS_ERR);
 	if (port->qp)
 		ibv_destroy_qp(port->qp);
 	if (port->tx_queue)
@@ -189,6 +213,15 @@ static int make(struct ud_net *net, unsigned int index, struct ud_port **out)
 
 /* ---- opening ---- */
 
+/* Drops the packets that arrived while the port was closed. */
+static void discard_received(struct ud_port *port)
+{
+	struct weft_net_rx packets[UD_BURST];
+
+	for (unsigned int i = 0; i < port->rx_count; i += UD_BURST)
+		(void)weft__ud_rx(&port->base, packets, UD_BURST);
+}
+
 int weft__ud_port_open(struct weft_net *base, const struct weft_net_port_opts *opts, struct weft_net_port **out)
 {
 	struct ud_net *net = (struct ud_net *)(void *)base;
@@ -203,14 +236,17 @@ int weft__ud_port_open(struct weft_net *base, const struct weft_net_port_opts *o
 		return rc;
 	net->ports[opts->index] = port;
 	port->worker = opts->worker;
-	port->stats = (struct weft_net_stats){0};
 	port->base = (struct weft_net_port){.tx = weft__ud_tx,
 					    .rx = weft__ud_rx,
 					    .reap = weft__ud_reap,
 					    .max_burst = UD_BURST};
-	rc = weft__ud_port_start(port);
+	if (port->qp->state == IBV_QPS_RTS)
+		discard_received(port);
+	else
+		rc = weft__ud_port_start(port);
 	if (rc < 0)
 		return rc;
+	port->stats = (struct weft_net_stats){0};
 	port->open = true;
 	*out = &port->base;
 	return 0;
@@ -225,8 +261,9 @@ void weft__ud_port_close(struct weft_net_port **out)
 		weft_worker_remove_fd(port->worker, &port->watch);
 	port->watched = false;
 	weft__ud_finish(port);
-	/* Else it goes on to take packets that nobody looks at. */
-	(void)stop(port, IBV_QPS_ERR);
+	/* A healthy queue pair keeps running, as irdma could not restart it. Pending sends use the address handles freed below. */
+	if (port->broken || port->sent < port->posted)
+		(void)stop(port, IBV_QPS_ERR);
 	weft__ud_routes_end(port);
 	*out = NULL;
 }

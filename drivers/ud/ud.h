@@ -5,7 +5,8 @@
  *   net     an address of an RDMA device over Ethernet, and a UDP socket of the kernel's at the same address, over which
  *           nets ask each other for their queue pairs (wire.h)
  *   port    a queue pair with its own memory. It stays with its net when it is closed, so that its number does: who knows it
- *           may go on sending when the port is opened again.
+ *           may go on sending when the port is opened again. The number changes only after an error on a device that cannot
+ *           reset a queue pair; peers then learn it by refreshing their routes.
  *   route   whom packets go to: a peer, once it has answered
  *
  * A port and its routes are its worker's, questions and answers the runner's. What a worker wants to know lies in an ask, which
@@ -111,6 +112,7 @@ struct ud_net {
 	struct ibv_device_attr attr;
 	uint8_t plug; /* the device's port, as it counts them */
 	uint8_t gid_index;
+	uint8_t traffic_class;
 	uint16_t payload_max;
 	uint32_t key;
 	bool takes_all;
@@ -167,6 +169,7 @@ struct ud_port {
 	struct ud_held *held;
 	struct weft_net_stats stats;
 	struct ud_share all, shares[WEFT_NET_LEAVES_MAX];
+	_Atomic uint32_t qp_number; /* for the runner, as the worker may replace qp */
 };
 
 static inline struct ud_port *weft__ud_port_of(struct weft_net_port *base)

@@ -5,6 +5,7 @@
 #include "verbs/renew.h"
 #include "verbs/software.h"
 #include "verbs/verbs.h"
+#include "verbs/wanted.h"
 
 #include <fcntl.h>
 #include <stdlib.h>
@@ -13,23 +14,44 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 
-/* What the driver is made of; a device without it is not worth to be used. */
+/* The flags are not enough: bnxt_re sets them, but its provider cannot allocate a window. */
+static bool has_windows(const struct verbs_device *device)
+{
+	unsigned int flags = device->attr.device_cap_flags;
+	struct ibv_mw *window;
+
+	if (!(flags & (IBV_DEVICE_MEM_WINDOW_TYPE_2A | IBV_DEVICE_MEM_WINDOW_TYPE_2B)) ||
+	    !(flags & IBV_DEVICE_MEM_MGT_EXTENSIONS))
+		return false;
+	window = ibv_alloc_mw(device->domain, IBV_MW_TYPE_2);
+	if (!window)
+		return false;
+	ibv_dealloc_mw(window);
+	return true;
+}
+
+/* Refuses a device that lacks what the driver needs, and names an alternative that works on it. */
 static int check_device(struct verbs_device *device)
 {
 	const char *name = ibv_get_device_name(device->context->device);
+	int rc = weft__verbs_check_transport(device->context->device);
 
+	if (rc < 0)
+		return rc;
 	if (ibv_query_device(device->context, &device->attr))
 		return weft__verbs_error("the device does not say what it can do");
 	device->is_software = weft__verbs_is_software(&device->attr);
+	if (!device->attr.max_srq)
+		return weft_set_error(WEFT_ENOTSUP,
+				      "verbs: %s has no shared receive queues: use ud:ADDRESS, which needs none", name);
 	if (device->opts.trusts_peers) {
 		weft_log(WEFT_LOG_INFO, "verbs", "device %s trust job action peers may read whole segments", name);
 		return 0;
 	}
-	if (!(device->attr.device_cap_flags & (IBV_DEVICE_MEM_WINDOW_TYPE_2A | IBV_DEVICE_MEM_WINDOW_TYPE_2B)) ||
-	    !(device->attr.device_cap_flags & IBV_DEVICE_MEM_MGT_EXTENSIONS))
+	if (!has_windows(device))
 		return weft_set_error(WEFT_ENOTSUP,
-				      "verbs: %s has no memory windows of type 2, through which alone peers may read: "
-				      "take ud, udp or dpdk, or let peers read all messages by WEFT_TRUST=job",
+				      "verbs: %s has no type 2 memory windows, which limit what a peer can read: use "
+				      "ud:ADDRESS, or set WEFT_TRUST=job on all nodes to let peers read all messages",
 				      name);
 	return 0;
 }
@@ -121,11 +143,9 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 	weft_timer_init(&device->recheck, weft__verbs_recheck, device);
 	weft_list_init(&device->ports);
 	weft_list_init(&device->paths);
-	device->channel = rdma_create_event_channel();
-	rc = device->channel
-		     ? weft__verbs_listen(device, opts->address ? opts->address : ":0")
-		     : weft_set_error(WEFT_ENODEV, "verbs: this machine has no RDMA connection manager: load the "
-						   "module rdma_ucm");
+	rc = weft__verbs_traffic_class(&device->traffic_class);
+	if (rc == 0)
+		rc = weft__verbs_listen(device, opts->address ? opts->address : ":0");
 	if (rc == 0)
 		rc = open_door(device);
 	if (rc == 0)

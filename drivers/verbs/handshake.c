@@ -71,6 +71,16 @@ static void begin(struct verbs_path *path)
 
 /* ---- who asks ---- */
 
+/* Before the route is resolved: the kernel derives the VLAN priority from the class. */
+static int set_traffic_class(struct verbs_path *path)
+{
+	uint8_t value = (uint8_t)path->device->traffic_class;
+
+	if (path->device->traffic_class < 0)
+		return 0;
+	return rdma_set_option(path->id, RDMA_OPTION_ID, RDMA_OPTION_ID_TOS, &value, sizeof value);
+}
+
 int weft__verbs_dial(struct verbs_port *port, const char *to, struct verbs_path **out)
 {
 	struct verbs_device *device = port->device;
@@ -98,7 +108,7 @@ int weft__verbs_dial(struct verbs_port *port, const char *to, struct verbs_path 
 	path->asks = true;
 	snprintf(path->to, sizeof path->to, "%s", to);
 	path->mine.incarnation = device->opts.incarnation;
-	if (rdma_create_id(device->channel, &path->id, path, RDMA_PS_TCP)) {
+	if (rdma_create_id(device->channel, &path->id, path, RDMA_PS_TCP) || set_traffic_class(path)) {
 		rc = weft__verbs_error("no connection");
 		weft__verbs_bury(path);
 		weft__verbs_path_free(path);

@@ -79,6 +79,10 @@ int weft__verbs_listen(struct verbs_device *device, const char *text)
 		rc = weft__verbs_check_wanted();
 	if (rc < 0)
 		return rc;
+	device->channel = rdma_create_event_channel();
+	if (!device->channel)
+		return weft_set_error(WEFT_ENODEV,
+				      "verbs: this machine has no RDMA connection manager: load the module rdma_ucm");
 	any = weft__ip_address_is_any(&wanted) || weft__ip_address_is_wildcard(&wanted);
 	weft__ip_address_to(&wanted, &at);
 	errno = 0;

@@ -85,6 +85,9 @@ int weft__verbs_path_join(struct verbs_path *path)
 			"verbs: this device cannot close the peer's memory windows: it needs trust job, too");
 	if (rdma_init_qp_attr(path->id, &attr, &mask))
 		return weft__verbs_error("no way to the peer's queue pair");
+	/* The accepting side would otherwise use the class of the connecting side. */
+	if (path->device->traffic_class >= 0)
+		attr.ah_attr.grh.traffic_class = (uint8_t)path->device->traffic_class;
 	attr.dest_qp_num = path->theirs.queue_pair;
 	attr.rq_psn = path->theirs.packet_number;
 	attr.max_dest_rd_atomic = READS_AT_ONCE;

@@ -10,7 +10,7 @@
 #include <weft/errors.h>
 
 #define PART_NS UINT64_C(300000000)
-#define COMPLETIONS 32768
+#define COMPLETIONS 32767 /* mlx5 adds one and rounds up to a power of two, at 64 locked bytes each */
 
 static void break_all(struct verbs_port *port)
 {
@@ -34,11 +34,12 @@ static int make_queues(struct verbs_port *port)
 {
 	struct verbs_device *device = port->device;
 	struct ibv_srq_init_attr opts = {.attr = {.max_sge = 1}};
+	int receives;
 
 	port->completions = smaller(COMPLETIONS, device->attr.max_cqe);
 	/* Half of them are for what is sent. */
-	port->rx_max = (unsigned int)smaller(VERBS_RX_PIECES, smaller(device->attr.max_srq_wr, port->completions / 2) /
-								      (int)VERBS_RX_SLOTS);
+	receives = smaller(device->attr.max_srq_wr, (port->completions + 1) / 2);
+	port->rx_max = (unsigned int)smaller(VERBS_RX_PIECES, receives / (int)VERBS_RX_SLOTS);
 	opts.attr.max_wr = port->rx_max * VERBS_RX_SLOTS;
 
 	port->events = ibv_create_comp_channel(device->context);

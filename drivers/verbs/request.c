@@ -43,6 +43,18 @@ struct ibv_send_wr *weft__verbs_request(struct verbs_path *path, enum verbs_requ
 	return request;
 }
 
+/* bnxt_re has no send with invalidate before rdma-core 47, and no flag says so. */
+static __attribute__((cold, noinline)) void end_refused(struct verbs_port *port)
+{
+	struct verbs_path *path = port->batch.path;
+	bool may_lack_invalidate = path->mine.no_windows && !path->theirs.no_windows;
+
+	weft__verbs_path_end(path, WEFT_DOWN_BROKEN,
+			     may_lack_invalidate ? "the device takes no requests; if it cannot close the peer's memory "
+						   "windows, set WEFT_TRUST=job on the peer too, or use ud"
+						 : "the device takes no requests");
+}
+
 void weft__verbs_ring(struct verbs_port *port)
 {
 	struct verbs_batch *batch = &port->batch;
@@ -60,7 +72,7 @@ void weft__verbs_ring(struct verbs_port *port)
 		memset(batch->opened, 0, sizeof batch->opened);
 	if (!batch->path->bury_asked &&
 	    (port->completions < 0 || ibv_post_send(batch->path->qp, batch->requests, &bad)))
-		weft__verbs_path_end(batch->path, WEFT_DOWN_BROKEN, "the device takes no requests");
+		end_refused(port);
 	for (unsigned int i = 0; i < count; i++) {
 		if (batch->copied[i])
 			weft__verbs_packet_give(batch->path, batch->copied[i]);

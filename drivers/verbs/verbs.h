@@ -91,6 +91,7 @@ struct verbs_device {
 	/* Linux's software device: when it sends something again after a loss, it opens windows behind it once more and fails.
 	 * So they are opened when nothing is under way. */
 	bool is_software;
+	int traffic_class; /* -1: the connection manager's default */
 	/* By the ids of segments. The runner registers, workers look up; see memory.c. */
 	_Atomic(struct ibv_mr *) regions[VERBS_SEGMENTS];
 	_Atomic uint64_t wanted[VERBS_SEGMENTS / 64];

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
+#include <weft/parse.h>
 
 const char *weft__verbs_wanted(void)
 {
@@ -14,29 +15,61 @@ const char *weft__verbs_wanted(void)
 	return wanted && *wanted ? wanted : NULL;
 }
 
+int weft__verbs_check_transport(struct ibv_device *device)
+{
+	const char *name = ibv_get_device_name(device);
+
+	if (device->transport_type == IBV_TRANSPORT_IB) /* includes RoCE */
+		return 0;
+	if (device->transport_type == IBV_TRANSPORT_IWARP)
+		return weft_set_error(WEFT_ENODEV,
+				      "the RDMA device %s uses iWARP, which weft does not support: switch it to "
+				      "RoCE v2, or use udp or dpdk",
+				      name);
+	return weft_set_error(WEFT_ENODEV,
+			      "the RDMA device %s is neither InfiniBand nor RoCE (EFA, for example): use udp or dpdk",
+			      name);
+}
+
 int weft__verbs_check_wanted(void)
 {
 	const char *wanted = weft__verbs_wanted();
-	struct ibv_device **all;
 	char names[256] = "";
 	bool found = false;
 	size_t len = 0;
-	int count = 0;
+	int count = 0, rc = 0;
+	struct ibv_device **all = ibv_get_device_list(&count);
 
-	if (!wanted)
-		return 0;
-	all = ibv_get_device_list(&count);
 	for (int i = 0; all && i < count; i++) {
 		const char *name = ibv_get_device_name(all[i]);
 
-		found |= strcmp(name, wanted) == 0;
+		if ((!wanted || strcmp(name, wanted) == 0) && (!found || rc < 0)) {
+			found = true;
+			rc = weft__verbs_check_transport(all[i]);
+		}
 		if (len < sizeof names)
 			len += (size_t)snprintf(names + len, sizeof names - len, "%s%s", i ? ", " : "", name);
 	}
 	if (all)
 		ibv_free_device_list(all);
-	return found ? 0
-		     : weft_set_error(WEFT_ENODEV,
-				      "WEFT_VERBS_DEVICE is \"%.64s\", and the RDMA devices of this machine are: %s",
-				      wanted, count ? names : "none");
+	if (found || !wanted)
+		return rc;
+	return weft_set_error(WEFT_ENODEV,
+			      "WEFT_VERBS_DEVICE is \"%.64s\", and the RDMA devices of this machine are: %s", wanted,
+			      count ? names : "none");
+}
+
+int weft__verbs_traffic_class(int *out)
+{
+	const char *text = secure_getenv("WEFT_RDMA_TRAFFIC_CLASS");
+	bool is_set = text && *text;
+	uint64_t value = 0;
+
+	if (is_set && weft_parse_number(text, 0, UINT8_MAX, &value) < 0)
+		return weft_set_error(WEFT_EINVAL,
+				      "WEFT_RDMA_TRAFFIC_CLASS is \"%.20s\": give a number from 0 to 255, the DSCP "
+				      "times 4 plus the ECN bits",
+				      text);
+	*out = is_set ? (int)value : -1;
+	return 0;
 }

@@ -1,13 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The RDMA device that WEFT_VERBS_DEVICE names, for all drivers of such devices.
+ * Settings that all RDMA drivers share: the device (WEFT_VERBS_DEVICE) and the traffic class.
  */
 #ifndef VERBS_WANTED_H
 #define VERBS_WANTED_H
 
+#include <infiniband/verbs.h>
+
 /* NULL: any. */
 const char *weft__verbs_wanted(void);
-/* -WEFT_ENODEV if this machine has no device of that name: the last error says which it has. */
+/* -WEFT_ENODEV if this machine has no device of that name, or only devices that are neither InfiniBand nor RoCE. */
 int weft__verbs_check_wanted(void);
+/* -WEFT_ENODEV if the device is neither InfiniBand nor RoCE. */
+int weft__verbs_check_transport(struct ibv_device *device);
+/* Reads WEFT_RDMA_TRAFFIC_CLASS; -1 if it is not set. -WEFT_EINVAL. */
+int weft__verbs_traffic_class(int *out);
 
 #endif

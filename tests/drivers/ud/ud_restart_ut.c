@@ -16,6 +16,7 @@
 #include <weft/net.h>
 
 #define RESTARTS 100u
+#define REFRESH_EVERY 128u
 #define CPU_OF_PACKETS 0 /* see tests/guest/rdma */
 #define OTHER_CPU 1
 #define HANG_NS UINT64_C(1000000000)
@@ -52,7 +53,9 @@ __attribute__((visibility("default"))) int ibv_modify_qp(struct ibv_qp *qp, stru
 		return errno = EIO;
 	}
 	device.qp = qp;
-	*(void **)&real = dlsym(dlopen("libibverbs.so.1", RTLD_NOW | RTLD_NOLOAD), "ibv_modify_qp");
+	*(void **)&real = dlsym(RTLD_NEXT, "ibv_modify_qp"); /* of a preloaded model of a NIC */
+	if (!real)
+		*(void **)&real = dlsym(dlopen("libibverbs.so.1", RTLD_NOW | RTLD_NOLOAD), "ibv_modify_qp");
 	return real(qp, attr, attr_mask);
 }
 
@@ -99,7 +102,9 @@ static void *flood(void *address)
 		      driver->route_open(end.port, address, &packet.route) == 0;
 
 	WEFT_ASSERT(stands); /* CUnit is for one thread */
-	while (!atomic_load_explicit(&is_over, memory_order_relaxed)) {
+	for (unsigned int i = 1; !atomic_load_explicit(&is_over, memory_order_relaxed); i++) {
+		if (i % REFRESH_EVERY == 0) /* the receiver may have replaced its queue pair */
+			driver->route_refresh(packet.route);
 		(void)end.port->tx(end.port, &packet, 1);
 		weft_worker_poll(end.worker);
 		end.port->reap(end.port);
@@ -119,6 +124,7 @@ static void end_flood(pthread_t thread)
 static void a_port_is_opened_again_while_packets_come(void)
 {
 	static struct weft_net_address address;
+	struct ibv_qp_attr error = {.qp_state = IBV_QPS_ERR};
 	struct weft_net_rx packet;
 	struct end end = {0};
 	pthread_t thread;
@@ -131,6 +137,8 @@ static void a_port_is_opened_again_while_packets_come(void)
 	for (unsigned int i = 0; i < RESTARTS; i++) {
 		CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(weft_worker_poll(end.worker), end.port->rx(end.port, &packet, 1)));
 		driver->port_close(&end.port);
+		if (i % 2) /* only a stopped queue pair is restarted */
+			CU_ASSERT_EQUAL_FATAL(ibv_modify_qp(device.qp, &error, IBV_QP_STATE), 0);
 		CU_ASSERT_EQUAL_FATAL(open_port(&end), 0);
 	}
 	end_flood(thread);
