@@ -5,6 +5,7 @@
  */
 #include "common/command.h"
 #include "doctor/checks.h"
+#include "doctor/nics.h"
 
 #include <jansson.h>
 #include <stdarg.h>
@@ -125,14 +126,17 @@ static enum severity worst(const struct doctor *doctor)
 static void finish(const struct doctor *doctor)
 {
 	const unsigned int *count = doctor->count;
-	json_t *all;
+	json_t *all, *nics = nics_find(doctor->machine.root);
 
 	if (!doctor->json) {
+		nics_print(nics);
+		json_decref(nics);
 		printf("%u ok, %u warn, %u fail\n", count[SEVERITY_OK], count[SEVERITY_WARN], count[SEVERITY_FAIL]);
 		return;
 	}
 	all = json_pack("{s:s,s:i,s:i,s:i,s:O}", "worst", severity_names[worst(doctor)], "ok", (int)count[SEVERITY_OK],
 			"warn", (int)count[SEVERITY_WARN], "fail", (int)count[SEVERITY_FAIL], "checks", doctor->report);
+	json_object_set_new(all, "nics", nics);
 	json_dumpf(all, stdout, JSON_INDENT(2));
 	putchar('\n');
 	json_decref(all);
