@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A library for LD_PRELOAD that makes Soft-RoCE refuse what a family of real NICs refuses. WEFT_TEST_NIC names the family. The
+ * constraints come from Linux's drivers/infiniband/hw and rdma-core's providers. The vendor stays Soft-RoCE's, so that weft keeps
+ * its workarounds for that device.
+ */
+#include <dlfcn.h>
+#include <errno.h>
+#include <infiniband/verbs.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define EXPORT __attribute__((visibility("default")))
+#define REAL(name) ((__typeof__(&(name)))real_function(#name))
+#define QP_NUMBERS (1u << 20) /* of Soft-RoCE */
+
+struct model {
+	const char *name;
+	enum ibv_transport_type transport;
+	unsigned int hidden_flags;
+	uint32_t inline_max;
+	int reads_max, cq_max; /* 0: Soft-RoCE's */
+	bool no_srq, no_windows, no_restart, binds_by_old_key;
+};
+
+static const struct model models[] = {
+	/* The real limit of a CQ is higher, but one more entry would double its locked memory. */
+	{.name = "mlx5", .inline_max = 828, .reads_max = 16, .cq_max = 32767, .binds_by_old_key = true},
+	{.name = "irdma",
+	 .hidden_flags = IBV_DEVICE_MEM_WINDOW_TYPE_2A | IBV_DEVICE_MEM_WINDOW_TYPE_2B,
+	 .inline_max = 101,
+	 .no_srq = true,
+	 .no_restart = true},
+	{.name = "bnxt_re", .inline_max = 96, .no_windows = true}, /* before rdma-core 47 */
+	{.name = "iwarp", .transport = IBV_TRANSPORT_IWARP},
+	{.name = "efa", .transport = IBV_TRANSPORT_UNSPECIFIED},
+};
+
+static const struct model *model;
+static int (*_Atomic real_post_send)(struct ibv_qp *, struct ibv_send_wr *, struct ibv_send_wr **);
+static atomic_bool is_stopped[QP_NUMBERS];
+
+__attribute__((constructor)) static void choose_model(void)
+{
+	const char *name = getenv("WEFT_TEST_NIC");
+
+	for (size_t i = 0; name && i < sizeof models / sizeof *models; i++)
+		if (strcmp(name, models[i].name) == 0)
+			model = &models[i];
+	if (!model) {
+		fputs("WEFT_TEST_NIC names no model\n", stderr);
+		abort();
+	}
+}
+
+static void *real_function(const char *name)
+{
+	return dlsym(dlopen("libibverbs.so.1", RTLD_NOW), name);
+}
+
+static struct ibv_mw *refuse_window(struct ibv_pd *domain, enum ibv_mw_type type)
+{
+	(void)domain;
+	(void)type;
+	errno = EOPNOTSUPP;
+	return NULL;
+}
+
+static bool is_allowed(const struct ibv_send_wr *request)
+{
+	if (request->opcode == IBV_WR_BIND_MW)
+		return !model->no_windows &&
+		       !(model->binds_by_old_key && request->bind_mw.rkey == request->bind_mw.mw->rkey);
+	return request->opcode != IBV_WR_SEND_WITH_INV || !model->no_windows;
+}
+
+static int post_send(struct ibv_qp *qp, struct ibv_send_wr *requests, struct ibv_send_wr **bad)
+{
+	for (const struct ibv_send_wr *at = requests; at; at = at->next)
+		if (!is_allowed(at)) {
+			*bad = requests;
+			return errno = EINVAL;
+		}
+	return atomic_load_explicit(&real_post_send, memory_order_relaxed)(qp, requests, bad);
+}
+
+EXPORT struct ibv_device **ibv_get_device_list(int *num_devices)
+{
+	struct ibv_device **all = REAL(ibv_get_device_list)(num_devices);
+
+	for (struct ibv_device **at = all; at && *at; at++)
+		(*at)->transport_type = model->transport;
+	return all;
+}
+
+EXPORT struct ibv_context *ibv_open_device(struct ibv_device *device)
+{
+	struct ibv_context *context = REAL(ibv_open_device)(device);
+
+	if (!context)
+		return NULL;
+	atomic_store_explicit(&real_post_send, context->ops.post_send, memory_order_relaxed);
+	context->ops.post_send = post_send;
+	if (model->no_windows)
+		context->ops.alloc_mw = refuse_window;
+	return context;
+}
+
+EXPORT int ibv_query_device(struct ibv_context *context, struct ibv_device_attr *device_attr)
+{
+	int rc = REAL(ibv_query_device)(context, device_attr);
+
+	device_attr->device_cap_flags &= ~model->hidden_flags;
+	if (model->no_srq)
+		device_attr->max_srq = device_attr->max_srq_wr = device_attr->max_srq_sge = 0;
+	if (model->reads_max)
+		device_attr->max_qp_rd_atom = device_attr->max_qp_init_rd_atom = model->reads_max;
+	if (model->cq_max)
+		device_attr->max_cqe = (1 << 22) - 1;
+	return rc;
+}
+
+EXPORT struct ibv_cq *ibv_create_cq(struct ibv_context *context, int cqe, void *cq_context,
+				    struct ibv_comp_channel *channel, int comp_vector)
+{
+	if (model->cq_max && cqe > model->cq_max) {
+		errno = ENOMEM;
+		return NULL;
+	}
+	return REAL(ibv_create_cq)(context, cqe, cq_context, channel, comp_vector);
+}
+
+EXPORT struct ibv_srq *ibv_create_srq(struct ibv_pd *pd, struct ibv_srq_init_attr *srq_init_attr)
+{
+	if (model->no_srq) {
+		errno = EOPNOTSUPP;
+		return NULL;
+	}
+	return REAL(ibv_create_srq)(pd, srq_init_attr);
+}
+
+EXPORT struct ibv_qp *ibv_create_qp(struct ibv_pd *pd, struct ibv_qp_init_attr *qp_init_attr)
+{
+	struct ibv_qp *qp;
+
+	if (qp_init_attr->cap.max_inline_data > model->inline_max) {
+		errno = EINVAL;
+		return NULL;
+	}
+	qp = REAL(ibv_create_qp)(pd, qp_init_attr);
+	if (qp)
+		atomic_store_explicit(&is_stopped[qp->qp_num % QP_NUMBERS], false, memory_order_relaxed);
+	return qp;
+}
+
+EXPORT int ibv_modify_qp(struct ibv_qp *qp, struct ibv_qp_attr *attr, int attr_mask)
+{
+	atomic_bool *stopped = &is_stopped[qp->qp_num % QP_NUMBERS];
+
+	if (model->reads_max &&
+	    ((attr_mask & IBV_QP_MAX_QP_RD_ATOMIC && attr->max_rd_atomic > model->reads_max) ||
+	     (attr_mask & IBV_QP_MAX_DEST_RD_ATOMIC && attr->max_dest_rd_atomic > model->reads_max)))
+		return errno = EINVAL;
+	if (model->no_restart && attr_mask & IBV_QP_STATE) {
+		if (attr->qp_state == IBV_QPS_RESET || attr->qp_state == IBV_QPS_ERR)
+			atomic_store_explicit(stopped, true, memory_order_relaxed);
+		else if (atomic_load_explicit(stopped, memory_order_relaxed))
+			return errno = EINVAL;
+	}
+	return REAL(ibv_modify_qp)(qp, attr, attr_mask);
+}
