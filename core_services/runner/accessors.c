@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What the program that runs a member can read from it directly. */
 #include "config/key.h"
+#include "registry/record.h"
 #include "runner/runner.h"
 #include "state/store.h"
 
@@ -53,4 +54,43 @@ int weft_member_config_get(const struct weft_member *member, const char *ns, con
 					  .lease = version->owner,
 					  .as_of = weft__state_revision(state)};
 	return weft_value_decode(buffer, version->value_bytes, &out->value);
+}
+
+uint64_t weft_member_leader_term(const struct weft_member *member)
+{
+	return member->replica.status.state == RAFT_LEADER ? member->replica.status.term : 0;
+}
+
+static void visit_change(const struct change *change, weft_member_change_fn *visit, void *user)
+{
+	const struct version *last = version_is_live(change->version) ? change->version : change->before;
+	const char *key = version_key(change->version).data;
+	struct weft_member_change out = {.revision = change->version->revision,
+					 .is_new = !version_is_live(change->before),
+					 .is_deleted = !version_is_live(change->version)};
+	struct weft_instance instance;
+
+	if (change->author && change->cause <= CHANGE_FORCED) {
+		out.member = change->author->member;
+		out.program = change->author->program;
+		out.uid = change->author->uid;
+	}
+	if (key[0] == KEY_CONFIG)
+		out.key = key + 1;
+	else if (key[0] == KEY_REGISTRY && key[1] == 'i' && last &&
+		 weft__record_decode(version_value(last), last->value_bytes, &instance))
+		out.instance = &instance;
+	else
+		return;
+	visit(&out, user);
+}
+
+uint64_t weft_member_changes(const struct weft_member *member, uint64_t after, weft_member_change_fn *visit, void *user)
+{
+	const struct store *store = weft__state_store(member->replica.state);
+	struct change change;
+
+	for (uint64_t i = weft__history_seek(store, after + 1); visit && weft__history_at(store, i, &change) == 0; i++)
+		visit_change(&change, visit, user);
+	return weft__store_revision(store);
 }

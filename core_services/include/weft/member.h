@@ -15,6 +15,7 @@
 WEFT_BEGIN_DECLS
 
 struct weft_config_entry;
+struct weft_instance;
 struct weft_member;
 
 enum weft_member_role {
@@ -111,6 +112,25 @@ WEFT_API void weft_member_peers(const struct weft_member *member, weft_member_pe
  */
 WEFT_API int weft_member_config_get(const struct weft_member *member, const char *ns, const char *path, void *buffer,
 				    size_t size_bytes, struct weft_config_entry *out);
+/* The term in which it leads, or 0 if it does not lead. Thread: owner. */
+WEFT_API uint64_t weft_member_leader_term(const struct weft_member *member);
+
+/* A change of one configuration key or registered instance. Borrowed for the callback. Fields may be added at the end. */
+struct weft_member_change {
+	uint64_t revision;
+	const char *key;                      /* "NAMESPACE/PATH", or NULL */
+	const struct weft_instance *instance; /* if key is NULL; one that was deleted is as it was last */
+	bool is_new, is_deleted;
+	const char *member, *program; /* that asked for it; both NULL if a session or lease ended */
+	uint32_t uid;
+};
+typedef void weft_member_change_fn(const struct weft_member_change *change, void *user);
+/*
+ * Calls visit, unless that is NULL, for each change after that revision that is still in its history. Returns the revision that it
+ * has applied. Borrows user. Thread: owner.
+ */
+WEFT_API uint64_t weft_member_changes(const struct weft_member *member, uint64_t after, weft_member_change_fn *visit,
+				      void *user);
 
 /*
  * Where another member may be: "NET:ADDRESS", "NAME=NET:ADDRESS+...", or the NAME of one on this machine. It is greeted for as

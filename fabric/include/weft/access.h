@@ -15,6 +15,7 @@ enum weft_resource {
 	WEFT_RESOURCE_REGISTRY, /* a namespace */
 	WEFT_RESOURCE_TOPIC,
 	WEFT_RESOURCE_CACHE, /* a name */
+	WEFT_RESOURCE_EVENT, /* a type */
 };
 
 /* Borrowed for the call. Later versions may append fields. */
