@@ -7,7 +7,6 @@
 #include <net/if.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/sysinfo.h>
 #include <weft/errors.h>
 #include <weft/parse.h>
 
@@ -40,9 +39,7 @@ static int choose_queues(struct dpdk_net *net, const struct rte_eth_dev_info *in
 	if (rc < 0)
 		return rc;
 	if (!wanted)
-		wanted = !weft__dpdk_is_pci(net->spec.device) || net->takes_all ? 1
-			 : net->worker_count                                    ? net->worker_count
-										: (unsigned long)get_nprocs();
+		wanted = weft__dpdk_is_pci(net->spec.device) && !net->takes_all ? net->worker_count : 1;
 	device->queue_count = (uint16_t)RTE_MAX(RTE_MIN(wanted, most), 1ul);
 	return 0;
 }
@@ -78,12 +75,19 @@ static int choose_mtu(struct dpdk_net *net, const struct rte_eth_dev_info *info)
 	rc = rte_eth_dev_get_mtu(device->id, &device->mtu);
 	if (rc < 0 || device->mtu < MTU_LEAST)
 		device->mtu = RTE_ETHER_MTU;
+	device->port_mtu = device->mtu;
 	if (!wanted || wanted == device->mtu)
 		return 0;
-	rc = device->jumbo ? check_interface(net, wanted, info) : rte_eth_dev_set_mtu(device->id, (uint16_t)wanted);
-	if (rc < 0 && wanted > device->mtu)
-		return device->jumbo ? rc : weft__dpdk_no_device(net->spec.device, "does not take WEFT_DPDK_MTU", rc);
 	device->mtu = (uint16_t)wanted;
+	/* mlx5 would change the MTU of the kernel's interface. */
+	if (!device->isolated)
+		device->port_mtu = device->mtu;
+	if (device->jumbo || device->isolated)
+		return check_interface(net, wanted, info);
+	if (wanted > info->max_mtu)
+		return weft_set_error(WEFT_EINVAL,
+				      "dpdk device \"%.120s\" carries at most %u bytes: lower WEFT_DPDK_MTU from %lu",
+				      net->spec.device, info->max_mtu, wanted);
 	return 0;
 }
 
@@ -136,36 +140,46 @@ static bool can_steer(const struct dpdk_net *net, const struct rte_eth_dev_info 
 	       info->reta_size <= RTE_ETH_RSS_RETA_SIZE_512 && info->reta_size % STEER_BUCKETS == 0;
 }
 
-bool weft__dpdk_steer(const struct dpdk_net *net, const struct rte_eth_dev_info *info)
+/* Some ENA devices ignore the key without an error. */
+static bool has_our_key(const struct dpdk_device *device, const struct rte_eth_dev_info *info)
+{
+	uint8_t key[UINT8_MAX] = {0};
+	struct rte_eth_rss_conf rss = {.rss_key = key, .rss_key_len = info->hash_key_size};
+
+	return rte_eth_dev_rss_hash_conf_get(device->id, &rss) == 0 && memcmp(key, weft__steer_key, STEER_KEY_MIN) == 0;
+}
+
+bool weft__dpdk_steer(const struct dpdk_net *net)
 {
 	struct rte_eth_rss_reta_entry64 table[RTE_ETH_RSS_RETA_SIZE_512 / RTE_ETH_RETA_GROUP_SIZE] = {{0}};
+	struct rte_eth_dev_info info;
 
-	if (!can_steer(net, info))
+	if (rte_eth_dev_info_get(net->device.id, &info) < 0 || !can_steer(net, &info) ||
+	    !has_our_key(&net->device, &info))
 		return false;
-	for (uint16_t i = 0; i < info->reta_size; i++) {
+	for (uint16_t i = 0; i < info.reta_size; i++) {
 		struct rte_eth_rss_reta_entry64 *group = &table[i / RTE_ETH_RETA_GROUP_SIZE];
 
 		group->mask = UINT64_MAX;
 		group->reta[i % RTE_ETH_RETA_GROUP_SIZE] = (uint16_t)(i % STEER_BUCKETS % net->device.queue_count);
 	}
-	return rte_eth_dev_rss_reta_update(net->device.id, table, info->reta_size) == 0;
+	return rte_eth_dev_rss_reta_update(net->device.id, table, info.reta_size) == 0;
 }
 
 /* ---- all of it ---- */
 
-int weft__dpdk_configure(struct dpdk_net *net, const struct rte_eth_dev_info *info)
+static int configure(struct dpdk_net *net, const struct rte_eth_dev_info *info)
 {
 	struct dpdk_device *device = &net->device;
-	uint64_t tx_sums = RTE_ETH_TX_OFFLOAD_UDP_CKSUM;
+	uint64_t tx_sums = device->needs_prepare ? 0 : RTE_ETH_TX_OFFLOAD_UDP_CKSUM;
 	uint64_t rx_sums = RTE_ETH_RX_OFFLOAD_UDP_CKSUM | RTE_ETH_RX_OFFLOAD_IPV4_CKSUM;
 	struct rte_eth_conf conf = {
-		.rxmode = {.mtu = device->jumbo ? RTE_ETHER_MTU : device->mtu,
+		.rxmode = {.mtu = device->jumbo ? RTE_ETHER_MTU : device->port_mtu,
 			   .offloads = info->rx_offload_capa & rx_sums},
 		.txmode = {.offloads = info->tx_offload_capa & tx_sums},
 	};
 	/* DPDK keeps the pointer, and drivers of cards read the key each time that they are started. */
 	static uint8_t key[STEER_KEY_MAX];
-	int rc;
 
 	device->sums_tx = conf.txmode.offloads != 0;
 	if (device->memory.store->pieces)
@@ -179,8 +193,53 @@ int weft__dpdk_configure(struct dpdk_net *net, const struct rte_eth_dev_info *in
 		conf.rx_adv_conf.rss_conf.rss_key = key;
 		conf.rx_adv_conf.rss_conf.rss_key_len = info->hash_key_size;
 	}
-	rc = rte_eth_dev_configure(device->id, device->queue_count, device->queue_count, &conf);
+	return rte_eth_dev_configure(device->id, device->queue_count, device->queue_count, &conf);
+}
+
+/* Some PMDs (ENA, tap, af_xdp) apply the MTU only in this call, which a port accepts only once it is configured. */
+static int set_mtu(const struct dpdk_device *device)
+{
+	unsigned long wanted = 0;
+	int rc;
+
+	(void)weft__dpdk_read_mtu(&wanted);
+	if (!wanted || device->jumbo || device->isolated)
+		return 0;
+	rc = rte_eth_dev_set_mtu(device->id, device->mtu);
+	return rc == -ENOTSUP || device->mtu <= RTE_ETHER_MTU ? 0 : rc;
+}
+
+int weft__dpdk_configure(struct dpdk_net *net, const struct rte_eth_dev_info *info)
+{
+	struct dpdk_device *device = &net->device;
+	int rc = configure(net, info);
+
+	/* iavf announces more queues than its physical function grants. */
+	while (rc < 0 && device->queue_count > 1 && weft__dpdk_is_pci(net->spec.device)) {
+		device->queue_count = (uint16_t)rte_align32prevpow2(device->queue_count - 1u);
+		rc = configure(net, info);
+	}
+	if (rc >= 0 && (rc = set_mtu(device)) < 0)
+		return weft__dpdk_no_device(net->spec.device, "does not take WEFT_DPDK_MTU", rc);
 	if (rc >= 0)
 		rc = set_up_queues(device);
 	return rc < 0 ? weft__dpdk_no_device(net->spec.device, "is not to be configured", rc) : 0;
+}
+
+int weft__dpdk_reconfigure(struct dpdk_net *net)
+{
+	struct dpdk_device *device = &net->device;
+	struct rte_ether_addr ours, now;
+	struct rte_eth_dev_info info;
+	int rc = rte_eth_dev_info_get(device->id, &info);
+
+	if (rc >= 0)
+		rc = configure(net, &info);
+	if (rc >= 0)
+		rc = set_mtu(device);
+	/* A virtual function without an assigned address draws a new one. */
+	memcpy(&ours, net->own.mac, sizeof ours);
+	if (rc >= 0 && rte_eth_macaddr_get(device->id, &now) == 0 && !rte_is_same_ether_addr(&ours, &now))
+		rc = rte_eth_dev_default_mac_addr_set(device->id, &ours);
+	return rc >= 0 ? set_up_queues(device) : rc;
 }

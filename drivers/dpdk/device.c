@@ -30,6 +30,9 @@ static const struct driver {
 	const char *jumbo; /* words that make room for packets beyond 1500 bytes, which DPDK says that it has not */
 	bool calls_system; /* may do so for each look */
 	bool reads_room;   /* from the other end's memory, for each burst that is sent, also for an empty one */
+	/* Its checksum offload needs rte_eth_tx_prepare for each burst, and may lack one IP version: weft does without. */
+	bool needs_prepare;
+	bool has_timers; /* its watchdog runs only if the application runs DPDK's timers */
 } drivers[] = {
 	{"net_memif", REACH_ANY, .copies = 1, .gives_up = "role=client", .apart = true, .reads_room = true,
 	 .why = "memif copies each packet into shared memory and out of it", .jumbo = ",bsize=10240"},
@@ -41,6 +44,7 @@ static const struct driver {
 	 .why = "pcap copies each packet into the kernel and out of it"},
 	{"net_tap", REACH_POOL, .copies = 1, .calls_system = true,
 	 .why = "tap copies each packet into the kernel and out of it"},
+	{"net_ena", .needs_prepare = true, .has_timers = true},
 	{"net_virtio_user", REACH_EAL, .copies = 0},
 	{"net_vhost", REACH_ANY, .copies = 1, .why = "vhost copies each packet into shared memory and out of it"},
 };
@@ -89,18 +93,35 @@ static void write_words(const char *device, bool jumbo, char *out, size_t size)
 	snprintf(out, size, "%s%s", device, more ? more : "");
 }
 
+/* A NIC's port need not be named after it: mlx5 appends the name of a bond. */
+static bool find_port(const char *device, uint16_t *id)
+{
+	char name[SPEC_DEVICE_MAX];
+	struct rte_dev_iterator ports;
+
+	snprintf(name, sizeof name, "%.*s", (int)strcspn(device, ","), device);
+	if (rte_eth_dev_get_port_by_name(name, id) == 0)
+		return true;
+	if (!weft__dpdk_is_pci(device) || rte_eth_iterator_init(&ports, name) < 0)
+		return false;
+	*id = rte_eth_iterator_next(&ports);
+	if (*id == RTE_MAX_ETHPORTS)
+		return false;
+	rte_eth_iterator_cleanup(&ports);
+	return true;
+}
+
 /* One that is there already, of the application's or of the bus, is not made again. */
 static int find(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
-	char name[SPEC_DEVICE_MAX], words[SPEC_DEVICE_MAX + 64];
+	char words[SPEC_DEVICE_MAX + 64];
 	unsigned long mtu;
 	int rc = weft__dpdk_read_mtu(&mtu);
 
 	if (rc < 0)
 		return rc;
-	snprintf(name, sizeof name, "%.*s", (int)strcspn(net->spec.device, ","), net->spec.device);
-	if (rte_eth_dev_get_port_by_name(name, &device->id) == 0)
+	if (find_port(net->spec.device, &device->id))
 		return 0;
 	rc = weft__interface_is_free(net->spec.device);
 	if (rc == 0)
@@ -112,7 +133,7 @@ static int find(struct dpdk_net *net)
 	rc = rte_dev_probe(words);
 	if (rc < 0)
 		return weft__dpdk_no_device(net->spec.device, "is not to be had", rc);
-	if (rte_eth_dev_get_port_by_name(name, &device->id) != 0)
+	if (!find_port(net->spec.device, &device->id))
 		return weft__dpdk_no_device(net->spec.device, "is no device for packets", ENODEV);
 	device->probed = true;
 	return 0;
@@ -190,8 +211,13 @@ static int open_found(struct dpdk_net *net)
 	device->reads_room = driver->reads_room;
 	device->jumbo = driver->jumbo;
 	device->interface = info.if_index;
+	device->needs_prepare = driver->needs_prepare;
+	device->has_timers = driver->has_timers;
+	device->isolated = strstr(info.driver_name, "mlx");
 	find_reach(net, &info);
 	rc = weft__dpdk_choose(net, &info);
+	if (rc == 0 && device->isolated)
+		rc = weft__dpdk_isolate(net);
 	if (rc == 0)
 		rc = weft__dpdk_pool_open(net, &info);
 	if (rc == 0)
@@ -205,9 +231,11 @@ static int open_found(struct dpdk_net *net)
 		return weft__dpdk_no_device(net->spec.device, "does not start", rc);
 	net->own.mark = FRAME_CHOOSES;
 	/* Whoever takes all has one worker. */
-	if (!net->takes_all && weft__dpdk_steer(net, &info))
+	if (!net->takes_all && device->steers)
 		net->own.mark |= FRAME_STEERS;
-	return 0;
+	if (device->isolated && net->runner && (rc = weft__dpdk_neighbour_socket_open(net)) < 0)
+		return rc;
+	return weft__dpdk_await_link(net);
 }
 
 static bool is_own_xdp(const struct dpdk_net *net)
@@ -261,6 +289,7 @@ void weft__dpdk_device_close(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
 
+	weft__dpdk_neighbour_socket_close(net);
 	weft__dpdk_line_end(net);
 	weft__xdp_close(&net->sockets);
 	weft__dpdk_pool_close(device);

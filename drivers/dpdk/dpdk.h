@@ -32,7 +32,7 @@
 #define DPDK_WAITING_MAX 64u                        /* packets of a route whose hardware address is being asked for */
 #define DPDK_ALL_WAITING_MAX (8 * DPDK_WAITING_MAX) /* of all routes of a port */
 #define DPDK_ANSWER_TURNS 2u /* after an awaited packet, in which a port looks for its answer more than once */
-#define DPDK_DEGRADED_MAX 4u
+#define DPDK_DEGRADED_MAX 5u
 
 /* In front of the bytes of each buffer: who sent what is in it. */
 struct dpdk_meta {
@@ -54,9 +54,12 @@ struct dpdk_device {
 	bool apart;    /* it is started and ended in DPDK's thread of interrupts */
 	bool jumbo;    /* how long packets are is not DPDK's business, which takes all for short */
 	bool counts_from_pool; /* it finds bytes by arithmetic on the pool, so that they stay where it put them */
-	bool calls_system, reads_room; /* see the drivers in device.c */
-	bool sums_tx;                  /* it puts check sums into what it sends */
-	bool is_down;                  /* what was told of its link; the runner's */
+	bool calls_system, reads_room;  /* see the drivers in device.c */
+	bool sums_tx;                   /* it puts check sums into what it sends */
+	bool is_down;                   /* what was told of its link; the runner's */
+	bool isolated;                  /* the kernel shares the port: see isolate.c */
+	bool steers;                    /* RSS is set up as steer.h says */
+	bool needs_prepare, has_timers; /* see the drivers in device.c */
 	uint16_t queue_count;
 	uint16_t mtu;
 	uint16_t vlan;          /* 0: none */
@@ -71,6 +74,10 @@ struct dpdk_device {
 	unsigned int parted_looks; /* and how often the other end was about to go */
 	struct dpdk_turn rx[DPDK_QUEUES_MAX], tx[DPDK_QUEUES_MAX];
 	struct dpdk_memory memory;
+	uint16_t port_mtu;        /* at least mtu: an isolated port keeps the kernel's */
+	unsigned int start_lcore; /* whose list has the PMD's timers */
+	_Atomic bool reset_asked; /* by the PMD, in any thread */
+	bool resetting;           /* until that has succeeded; the runner's */
 };
 
 struct dpdk_port;
@@ -103,7 +110,8 @@ struct dpdk_net {
 	struct dpdk_port *ports[WEFT_NET_PORTS_MAX];
 	unsigned int degraded_count;
 	char degraded[DPDK_DEGRADED_MAX][224];
-	struct xdp_sockets sockets; /* of its device, if that is af_xdp and ours */
+	struct xdp_sockets sockets;            /* of its device, if that is af_xdp and ours */
+	struct weft_fd_watch neighbour_socket; /* of an isolated port; no callback: there is none */
 };
 
 struct dpdk_route {
@@ -161,9 +169,9 @@ struct dpdk_port {
 
 /* ---- eal.c ---- */
 /* Starts DPDK, once for the process, or adopts what the application has started. */
-int weft__dpdk_start(const char *first_device);
-/* Whether a device is named as those of the PCI bus are, as in 0000:3b:00.0. */
-bool weft__dpdk_is_pci(const char *device);
+int weft__dpdk_start(const struct dpdk_spec *first);
+/* Runs the timers that a PMD has set in this lcore, unless DPDK is the application's. Thread: runner. */
+void weft__dpdk_run_timers(unsigned int lcore);
 /* Whether its memory is in huge pages. */
 bool weft__dpdk_has_huge_pages(void);
 /* The calling thread becomes one of DPDK's, until it ends. */
@@ -177,6 +185,8 @@ static inline void weft__dpdk_join(void)
 }
 /* The last complaint of DPDK's, for an error. Thread: init. */
 const char *weft__dpdk_complaint(void);
+/* Makes these two texts the last complaint. Thread: init. */
+void weft__dpdk_complain(const char *what, const char *why);
 /* What comes next has nothing to do with it. Thread: init. */
 void weft__dpdk_complaint_forget(void);
 
@@ -187,6 +197,8 @@ int weft__dpdk_socket_clear(const char *device);
 /* ---- rights.c ---- */
 /* Whether something that such a device needs is not there, and what: a phrase for an error. */
 bool weft__dpdk_lacks(const char *device, char *text, size_t size);
+/* Whether this NIC stays bound to its kernel driver while DPDK uses it. */
+bool weft__dpdk_is_bifurcated(const char *nic);
 
 /* ---- apart.c ---- */
 /* Does it where this device wants it done, and waits for it. */
@@ -206,8 +218,23 @@ int weft__dpdk_read_mtu(unsigned long *out);
 int weft__dpdk_choose(struct dpdk_net *net, const struct rte_eth_dev_info *info);
 /* With what was chosen, and buffers. */
 int weft__dpdk_configure(struct dpdk_net *net, const struct rte_eth_dev_info *info);
+/* The same after a reset, with as many queues as before. Returns DPDK's error. */
+int weft__dpdk_reconfigure(struct dpdk_net *net);
 /* Has the device lead packets to the queues of the workers that they are for, as steer.h says; false: it cannot. */
-bool weft__dpdk_steer(const struct dpdk_net *net, const struct rte_eth_dev_info *info);
+bool weft__dpdk_steer(const struct dpdk_net *net);
+
+/* ---- isolate.c ---- */
+/* Before the port is configured. -WEFT_ENODEV. */
+int weft__dpdk_isolate(const struct dpdk_net *net);
+/* After each start, as a stop removes the rule. Sets device.steers. Returns DPDK's error. */
+int weft__dpdk_add_flow(struct dpdk_net *net);
+void weft__dpdk_remove_flow(const struct dpdk_device *device);
+
+/* ---- neighbour_socket.c ---- */
+/* For a net with a runner. -WEFT_EACCES and others. */
+int weft__dpdk_neighbour_socket_open(struct dpdk_net *net);
+/* Harmless when it is not open. */
+void weft__dpdk_neighbour_socket_close(struct dpdk_net *net);
 
 /* ---- interface.c ---- */
 /* How long packets may be; 0: not known. */
@@ -222,6 +249,8 @@ int weft__interface_is_free(const char *device);
 void weft__dpdk_line_init(struct dpdk_net *net);
 /* From now on the runner tells when the link goes and comes, and has a device started again that does not do so itself. */
 int weft__dpdk_line_start(struct dpdk_net *net);
+/* Waits until a NIC has a link, or WEFT_DPDK_LINK_TIMEOUT has passed, which is no error. -WEFT_EINVAL. */
+int weft__dpdk_await_link(const struct dpdk_net *net);
 /* Harmless when it was not started. */
 void weft__dpdk_line_end(struct dpdk_net *net);
 bool weft__dpdk_line_is_up(const struct dpdk_device *device);

@@ -10,6 +10,7 @@
 #include <rte_errno.h>
 #include <rte_lcore.h>
 #include <rte_log.h>
+#include <rte_timer.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -21,13 +22,16 @@
 
 #define HUGE_PAGES_LEAST 32u /* of 2 MiB: what a device's pool and DPDK itself need */
 #define MEMORY_MIB "256"     /* without huge pages: as much as it shall ever be */
-#define FREE_PAGES "/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages"
-#define ARGUMENTS_MAX 16
+/* DPDK 23.11 and later map each 4 KiB page by itself, and vfio allows 65535 mappings. The rest is for segments. */
+#define VFIO_MEMORY_MIB "240"
+#define NO_SUCH_NIC "ffff:ff:1f.7"
+#define ARGUMENTS_MAX 64
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static bool started;
+static bool started, adopted;
 static pthread_key_t joined; /* threads that leave DPDK when they end */
 static char complaint[160];
+static char failure[400]; /* of our last attempt to start it */
 
 /* ---- what DPDK says ---- */
 
@@ -78,6 +82,11 @@ const char *weft__dpdk_complaint(void)
 	return complaint[0] ? complaint : "DPDK does not say why";
 }
 
+void weft__dpdk_complain(const char *what, const char *why)
+{
+	snprintf(complaint, sizeof complaint, "%s%s", what, why);
+}
+
 void weft__dpdk_complaint_forget(void)
 {
 	complaint[0] = 0;
@@ -101,21 +110,49 @@ __attribute__((noinline, cold)) void weft__dpdk_join_now(void)
 		pthread_setspecific(joined, &joined);
 }
 
+static void fire(struct rte_timer *timer)
+{
+	timer->f(timer, timer->arg);
+}
+
+/* A periodic timer moves to the list of the lcore that has run it. */
+void weft__dpdk_run_timers(unsigned int lcore)
+{
+	unsigned int lcores[2];
+
+	weft__dpdk_join();
+	lcores[0] = rte_lcore_id();
+	lcores[1] = lcore;
+	if (!adopted && lcores[0] != LCORE_ID_ANY)
+		(void)rte_timer_alt_manage(0, lcores, lcore == lcores[0] || lcore == LCORE_ID_ANY ? 1 : 2, fire);
+}
+
 /* ---- the start ---- */
 
-/* Decided beforehand, as DPDK cannot start twice. */
-static bool are_huge_pages_free(void)
+static unsigned long count_free_pages(unsigned int page_kib)
 {
-	const char *wanted = secure_getenv("WEFT_DPDK_HUGE_PAGES");
-	FILE *file = fopen(FREE_PAGES, "re");
 	unsigned long count = 0;
+	char path[80];
+	FILE *file;
 
+	snprintf(path, sizeof path, "/sys/kernel/mm/hugepages/hugepages-%ukB/free_hugepages", page_kib);
+	file = fopen(path, "re");
 	if (!file)
-		return false;
+		return 0;
 	if (fscanf(file, "%9lu", &count) != 1)
 		count = 0;
 	fclose(file);
-	return count >= HUGE_PAGES_LEAST && !(wanted && strcmp(wanted, "no") == 0);
+	return count;
+}
+
+/* Decided beforehand, as DPDK cannot start twice. A virtual device is not worth a page of 1 GiB. */
+static bool are_huge_pages_free(bool for_nic)
+{
+	const char *wanted = secure_getenv("WEFT_DPDK_HUGE_PAGES");
+
+	if (wanted && strcmp(wanted, "no") == 0)
+		return false;
+	return count_free_pages(2048) >= HUGE_PAGES_LEAST || (for_nic && count_free_pages(1048576));
 }
 
 /* One main core by DPDK's count, which may be any of those that are ours: nobody is bound. */
@@ -137,60 +174,107 @@ static void write_cores(char *text, size_t size)
 	snprintf(text + len, size - len, ")");
 }
 
-bool weft__dpdk_is_pci(const char *device)
-{
-	return strspn(device, "0123456789abcdefABCDEF") >= 2 && strchr(device, ':') && strchr(device, '.');
-}
-
 struct start {
-	const char *device;
-	bool huge;
+	char *arguments[ARGUMENTS_MAX + 1];
+	int count;
+	char cores[2048], device[SPEC_DEVICE_MAX], extra[1024];
 	int rc, error;
 };
+
+static void add(struct start *start, char *argument)
+{
+	start->arguments[start->count++] = argument;
+}
+
+static void add_own_arguments(struct start *start, const struct dpdk_spec *first)
+{
+	bool huge = are_huge_pages_free(first->any_pci), is_nic = weft__dpdk_is_pci(first->device);
+
+	write_cores(start->cores, sizeof start->cores);
+	add(start, "weft");
+	add(start, "--no-telemetry");
+	add(start, "--file-prefix=weft");
+	add(start, "--lcores");
+	add(start, start->cores);
+	/* For vfio and uio DPDK chooses: physical addresses where there is no IOMMU. */
+	if (!is_nic || weft__dpdk_is_bifurcated(first->device))
+		add(start, "--iova-mode=va");
+	add(start, huge ? "--in-memory" : "--no-huge");
+	if (!huge) {
+		add(start, "--no-shconf");
+		add(start, "-m");
+		add(start, first->any_pci ? VFIO_MEMORY_MIB : MEMORY_MIB);
+	}
+	/* Else each huge page is a piece of its own, of which virtio-user can share eight. */
+	if (huge && !is_nic)
+		add(start, "--single-file-segments");
+	/* --no-pci also forbids later probes. Other entries' NICs may be other processes', so they are probed on demand. */
+	snprintf(start->device, sizeof start->device, "%s", is_nic ? first->device : NO_SUCH_NIC);
+	add(start, first->any_pci ? "-a" : "--no-pci");
+	if (first->any_pci)
+		add(start, start->device);
+}
+
+/* They come last, so that they override ours. */
+static int add_user_arguments(struct start *start)
+{
+	const char *text = secure_getenv("WEFT_DPDK_EAL_ARGS");
+	bool fits = (size_t)snprintf(start->extra, sizeof start->extra, "%s", text ? text : "") < sizeof start->extra;
+	bool after_option = false;
+	char *rest, *word = strtok_r(start->extra, " \t\n", &rest);
+
+	for (; word && start->count < ARGUMENTS_MAX; word = strtok_r(NULL, " \t\n", &rest)) {
+		/* DPDK would ignore it. */
+		if (*word != '-' && !after_option)
+			return weft_set_error(WEFT_EINVAL,
+					      "WEFT_DPDK_EAL_ARGS: \"%.60s\" is neither an option nor its value", word);
+		after_option = *word == '-' && !strchr(word, '=');
+		add(start, word);
+	}
+	if (word || !fits)
+		return weft_set_error(WEFT_EINVAL, "WEFT_DPDK_EAL_ARGS is too long: at most 48 words and %zu bytes",
+				      sizeof start->extra - 1);
+	return 0;
+}
 
 static void *run(void *user)
 {
 	struct start *start = user;
-	char program[] = "weft", cores[2048], device[SPEC_DEVICE_MAX];
-	char *arguments[ARGUMENTS_MAX] = {program, "--no-telemetry", "--iova-mode=va", "--file-prefix=weft", "--lcores",
-					  cores};
-	int count = 6;
 	sigset_t bus;
 
 	sigemptyset(&bus);
 	sigaddset(&bus, SIGBUS); /* DPDK catches it while it probes huge pages */
 	pthread_sigmask(SIG_UNBLOCK, &bus, NULL);
-	write_cores(cores, sizeof cores);
-	if (start->huge) {
-		arguments[count++] = "--in-memory";
-	} else {
-		arguments[count++] = "--no-huge";
-		arguments[count++] = "--no-shconf";
-		arguments[count++] = "-m";
-		arguments[count++] = MEMORY_MIB;
-	}
-	if (weft__dpdk_is_pci(start->device)) {
-		snprintf(device, sizeof device, "%s", start->device);
-		arguments[count++] = "-a";
-		arguments[count++] = device;
-	} else {
-		arguments[count++] = "--no-pci";
-		/* Else each huge page is a piece of its own, of which virtio-user can share eight. */
-		if (start->huge)
-			arguments[count++] = "--single-file-segments";
-	}
-	start->rc = rte_eal_init(count, arguments);
+	start->rc = rte_eal_init(start->count, start->arguments);
 	start->error = rte_errno;
 	return NULL;
 }
 
-/* With the lock. */
-static int start_now(const char *first_device)
+static int refuse_start(const struct start *start)
 {
-	struct start start = {.device = first_device, .huge = are_huge_pages_free()};
+	const char *advice = start->extra[0] ? "check WEFT_DPDK_EAL_ARGS" : "see \"dpdk\" in docs/networks.md";
+
+	if (strstr(weft__dpdk_complaint(), "physical addresses are not available"))
+		advice =
+			"without an IOMMU a NIC needs 32 free huge pages (sysctl vm.nr_hugepages=128) and CAP_SYS_ADMIN";
+	/* After a failure of ours, DPDK says that it has been started. */
+	if (start->error != EALREADY)
+		snprintf(failure, sizeof failure, "%s (%s); %s", rte_strerror(start->error), weft__dpdk_complaint(),
+			 advice);
+	return weft_set_error(weft_error_from_errno(start->error), "dpdk: DPDK does not start: %s", failure);
+}
+
+/* With the lock. */
+static int start_now(const struct dpdk_spec *first)
+{
+	struct start start = {.count = 0};
 	pthread_t thread;
 	int rc;
 
+	add_own_arguments(&start, first);
+	rc = add_user_arguments(&start);
+	if (rc < 0)
+		return rc;
 	if (pthread_key_create(&joined, part) != 0)
 		return weft_set_error(WEFT_ENOMEM, "dpdk: no key for threads");
 	if (!rte_log_get_stream() || rte_log_get_stream() == stderr)
@@ -201,27 +285,26 @@ static int start_now(const char *first_device)
 		return rc;
 	}
 	pthread_join(thread, NULL);
-	if (start.rc < 0 && start.error == EALREADY) {
+	adopted = start.rc < 0 && start.error == EALREADY && !failure[0];
+	if (adopted) {
 		weft_log(WEFT_LOG_INFO, "dpdk", "adopts what the application has started of DPDK");
 		return 0;
 	}
 	if (start.rc < 0) {
 		pthread_key_delete(joined);
-		return weft_set_error(weft_error_from_errno(start.error),
-				      "dpdk: DPDK does not start: %s (%s); see \"dpdk\" in docs/networks.md",
-				      rte_strerror(start.error), weft__dpdk_complaint());
+		return refuse_start(&start);
 	}
-	weft_log(WEFT_LOG_INFO, "dpdk", "started DPDK huge pages %s", start.huge ? "yes" : "no");
+	weft_log(WEFT_LOG_INFO, "dpdk", "started DPDK huge pages %s", rte_eal_has_hugepages() ? "yes" : "no");
 	return 0;
 }
 
-int weft__dpdk_start(const char *first_device)
+int weft__dpdk_start(const struct dpdk_spec *first)
 {
 	int rc = 0;
 
 	pthread_mutex_lock(&lock);
 	if (!started)
-		rc = start_now(first_device);
+		rc = start_now(first);
 	started |= rc == 0;
 	pthread_mutex_unlock(&lock);
 	return rc;

@@ -7,21 +7,43 @@
 
 #include <rte_alarm.h>
 #include <rte_dev.h>
+#include <rte_errno.h>
+#include <rte_pause.h>
+#include <stdlib.h>
+#include <unistd.h>
+#include <weft/errors.h>
 #include <weft/log.h>
+#include <weft/parse.h>
 
 #define LOOK_NS UINT64_C(100000000)
 #define CUT_LOOKS 3u    /* until it is no flicker: paths are told then */
 #define DOWN_LOOKS 5u   /* before it is started again */
 #define EMPTY_LOOKS 10u /* before the node's buffers are taken from it */
+#define RESET_LOOKS 10u /* between attempts to recover from a reset */
+#define TAKE_TRIES 4096u
+#define SECOND_NS UINT64_C(1000000000)
+#define LINK_TIMEOUT_NS (10 * SECOND_NS) /* ixgbe allows a link 9 s */
+#define LINK_POLL_US 10000u
 
 static int start(struct dpdk_device *device)
 {
-	int rc = rte_eth_dev_start(device->id);
+	struct dpdk_net *net = WEFT_CONTAINER_OF(device, struct dpdk_net, device);
+	int rc;
 
+	if (device->has_timers)
+		weft__dpdk_join();
+	device->start_lcore = rte_lcore_id();
+	rc = rte_eth_dev_start(device->id);
 	if (rc < 0)
 		return rc;
-	/* Multicast is what IPv6 asks by. */
-	rte_eth_allmulticast_enable(device->id);
+	if (!device->isolated) {
+		/* Multicast is what IPv6 asks by. */
+		rte_eth_allmulticast_enable(device->id);
+		device->steers = weft__dpdk_steer(net);
+	} else if ((rc = weft__dpdk_add_flow(net)) < 0) {
+		rte_eth_dev_stop(device->id);
+		return rc;
+	}
 	/* Seen by whoever has a turn after this one, or before there are any. */
 	atomic_store_explicit(&device->started, true, memory_order_relaxed);
 	return 0;
@@ -29,9 +51,11 @@ static int start(struct dpdk_device *device)
 
 static int stop(struct dpdk_device *device)
 {
-	if (atomic_load_explicit(&device->started, memory_order_relaxed))
-		rte_eth_dev_stop(device->id);
-	atomic_store_explicit(&device->started, false, memory_order_relaxed);
+	if (!atomic_exchange_explicit(&device->started, false, memory_order_relaxed))
+		return 0;
+	if (device->isolated)
+		weft__dpdk_remove_flow(device);
+	rte_eth_dev_stop(device->id);
 	return 0;
 }
 
@@ -48,12 +72,23 @@ static int end(struct dpdk_device *device)
 	return 0;
 }
 
+/* A polling worker has its queue most of the time, so one try for each of many would never get them all. */
+static bool take_soon(struct dpdk_turn *turn)
+{
+	for (unsigned int i = 0; i < TAKE_TRIES; i++) {
+		if (weft__dpdk_take(turn))
+			return true;
+		rte_pause();
+	}
+	return false;
+}
+
 /* All queues, so that nobody is in the device; false: somebody is, another time then. */
 static bool take_all(struct dpdk_device *device)
 {
 	unsigned int taken = 0, all = 2u * device->queue_count;
 
-	while (taken < all && weft__dpdk_take(taken % 2 ? &device->tx[taken / 2] : &device->rx[taken / 2]))
+	while (taken < all && take_soon(taken % 2 ? &device->tx[taken / 2] : &device->rx[taken / 2]))
 		taken++;
 	if (taken == all)
 		return true;
@@ -74,7 +109,7 @@ bool weft__dpdk_line_is_up(const struct dpdk_device *device)
 {
 	struct rte_eth_link link;
 
-	if (device->interface && !weft__interface_is_up(device->interface))
+	if (device->resetting || (device->interface && !weft__interface_is_up(device->interface)))
 		return false;
 	/* One that did not start again may have a link all the same. */
 	if (device->emptied && !atomic_load_explicit(&device->started, memory_order_relaxed))
@@ -111,16 +146,53 @@ static void start_again(void *user)
 static void empty(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
-	struct rte_eth_dev_info info;
 	bool started = atomic_load_explicit(&device->started, memory_order_relaxed);
 
 	if ((started && (device->emptied || !weft__dpdk_has_pieces(device))) || !take_all(device))
 		return;
 	device->emptied = true;
 	stop(device);
-	if (start(device) == 0 && (net->own.mark & FRAME_STEERS) && rte_eth_dev_info_get(device->id, &info) == 0)
-		(void)weft__dpdk_steer(net, &info);
+	(void)start(device);
 	leave_all(device);
+}
+
+/* Thread: the PMD's choice. It may hold locks, so the runner does the work. */
+static int on_reset(uint16_t id, enum rte_eth_event_type event, void *user, void *detail)
+{
+	struct dpdk_device *device = user;
+
+	(void)id;
+	(void)event;
+	(void)detail;
+	atomic_store_explicit(&device->reset_asked, true, memory_order_relaxed);
+	return 0;
+}
+
+/* Virtual functions and ENA leave this to the application. It fails until the physical function is back. */
+static void recover(struct dpdk_net *net)
+{
+	struct dpdk_device *device = &net->device;
+	bool asked = atomic_load_explicit(&device->reset_asked, memory_order_relaxed);
+	int rc;
+
+	if (asked && !device->resetting)
+		weft_log(WEFT_LOG_WARN, "dpdk", "resetting %.120s, as its driver asks", net->spec.device);
+	device->resetting |= asked;
+	if (!device->resetting || (!asked && device->down_looks % RESET_LOOKS) || !take_all(device))
+		return;
+	atomic_store_explicit(&device->reset_asked, false, memory_order_relaxed);
+	stop(device);
+	rc = rte_eth_dev_reset(device->id);
+	if (rc >= 0 || rc == -ENOTSUP)
+		rc = weft__dpdk_reconfigure(net);
+	if (rc >= 0)
+		rc = start(device);
+	device->resetting = rc < 0;
+	leave_all(device);
+	if (rc < 0)
+		weft_log(WEFT_LOG_DEBUG, "dpdk", "the reset of %.120s failed: %s", net->spec.device, rte_strerror(-rc));
+	else
+		weft_log(WEFT_LOG_INFO, "dpdk", "the reset of %.120s is complete", net->spec.device);
 }
 
 static void look_at_card(struct dpdk_net *net, bool up)
@@ -131,7 +203,7 @@ static void look_at_card(struct dpdk_net *net, bool up)
 	weft__dpdk_map_wanted(net);
 	if (up)
 		device->emptied = false;
-	else if (device->down_looks % EMPTY_LOOKS == 0)
+	else if (device->down_looks % EMPTY_LOOKS == 0 && !device->resetting)
 		empty(net);
 }
 
@@ -139,8 +211,12 @@ static void look(struct weft_timer *timer, void *user)
 {
 	struct dpdk_net *net = user;
 	struct dpdk_device *device = &net->device;
-	bool up = weft__dpdk_line_is_up(device);
+	bool up;
 
+	if (device->has_timers)
+		weft__dpdk_run_timers(device->start_lcore);
+	recover(net);
+	up = weft__dpdk_line_is_up(device);
 	weft_timer_set(net->runner, timer, weft_clock_now(weft_worker_clock(net->runner)) + LOOK_NS);
 	tell(net, up);
 	weft__dpdk_memif_look(device, up);
@@ -164,15 +240,36 @@ void weft__dpdk_line_init(struct dpdk_net *net)
 
 int weft__dpdk_line_start(struct dpdk_net *net)
 {
-	int rc = weft__dpdk_apart(&net->device, start);
+	int rc = rte_eth_dev_callback_register(net->device.id, RTE_ETH_EVENT_INTR_RESET, on_reset, &net->device);
 
+	if (rc == 0)
+		rc = weft__dpdk_apart(&net->device, start);
 	if (net->runner)
 		weft_timer_set(net->runner, &net->look, 0);
 	return rc;
 }
 
+/* Some PMDs return from their start seconds before the link is up, which is longer than a handshake waits. */
+int weft__dpdk_await_link(const struct dpdk_net *net)
+{
+	const char *text = secure_getenv("WEFT_DPDK_LINK_TIMEOUT");
+	uint64_t timeout_ns = LINK_TIMEOUT_NS, start_ns = weft_clock_now(weft_clock_real());
+
+	if (text && *text && weft_parse_duration(text, SECOND_NS, 0, 600 * SECOND_NS, &timeout_ns) < 0)
+		return weft_set_error(WEFT_EINVAL, "WEFT_DPDK_LINK_TIMEOUT \"%.40s\" is not a time from 0 to 600s",
+				      text);
+	while (weft__dpdk_is_pci(net->spec.device) && !weft__dpdk_line_is_up(&net->device) &&
+	       weft_clock_now(weft_clock_real()) - start_ns < timeout_ns)
+		usleep(LINK_POLL_US);
+	return 0;
+}
+
 void weft__dpdk_line_end(struct dpdk_net *net)
 {
+	/* -EAGAIN: it is running. */
+	while (rte_eth_dev_callback_unregister(net->device.id, RTE_ETH_EVENT_INTR_RESET, on_reset, &net->device) ==
+	       -EAGAIN)
+		usleep(LINK_POLL_US);
 	if (net->runner)
 		weft_timer_cancel(net->runner, &net->look);
 	weft__dpdk_memif_part(net);

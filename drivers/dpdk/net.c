@@ -44,6 +44,9 @@ static void find_degraded(struct dpdk_net *net)
 			"for each worker, they come to the right one",
 			net->device.queue_count > 1 ? "the device does not choose queues by workers"
 						    : "there is one queue");
+	else if (net->worker_count > net->device.queue_count)
+		degrade(net, "dpdk: %u workers share %u queues, and hand packets over to each other", net->worker_count,
+			net->device.queue_count);
 	if (net->device.copies_why)
 		degrade(net, "dpdk: %s, which a network card of DPDK's own does not", net->device.copies_why);
 	if (net->device.memory.why)
@@ -145,7 +148,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	weft__dpdk_line_init(net);
 	rc = read_address_and_device(net, opts->address);
 	if (rc == 0)
-		rc = weft__dpdk_start(net->spec.device);
+		rc = weft__dpdk_start(&net->spec);
 	if (rc == 0)
 		rc = weft__dpdk_device_open(net);
 	if (rc < 0) {

@@ -14,6 +14,8 @@
 #include <weft/errors.h>
 
 #define POOL_CACHE 256u
+/* What a thread can keep: a cache fills to 1.5 times its size; a burst each way. */
+#define THREAD_BUFFERS (POOL_CACHE * 3 / 2 + 2 * DPDK_BURST)
 #define PIECES_CACHE 64u
 #define SHIFT_MAX 8u
 #define JUMBO_BYTES 10240u
@@ -49,7 +51,7 @@ static uintptr_t shift_of(const struct dpdk_net *net)
 
 static uint16_t room_of(const struct dpdk_device *device)
 {
-	uint32_t room = RTE_PKTMBUF_HEADROOM + device->mtu + FRAME_ETHER_BYTES + 4 + SHIFT_MAX;
+	uint32_t room = RTE_PKTMBUF_HEADROOM + device->port_mtu + FRAME_ETHER_BYTES + 4 + SHIFT_MAX;
 
 	if (room < RTE_MBUF_DEFAULT_BUF_SIZE + SHIFT_MAX)
 		room = RTE_MBUF_DEFAULT_BUF_SIZE + SHIFT_MAX;
@@ -60,11 +62,14 @@ static uint16_t room_of(const struct dpdk_device *device)
 }
 
 /* Each packet that waits may be the only one of its route, which has a keeper then. Of those of af_xdp two in five may be out
- * of reach. */
+ * of reach. Intel's PMDs keep both rings of each queue full. */
 static unsigned int count_of(const struct dpdk_device *device)
 {
+	unsigned int workers = WEFT_CONTAINER_OF(device, struct dpdk_net, device)->worker_count;
+	unsigned int threads = RTE_MAX(workers, (unsigned int)device->queue_count) + 1;
+
 	return device->queue_count * ((device->counts_from_pool ? 4 : 2) * DPDK_DESCRIPTORS) + 2 * DPDK_RING_PACKETS +
-	       2 * DPDK_ALL_WAITING_MAX;
+	       2 * DPDK_ALL_WAITING_MAX + threads * THREAD_BUFFERS;
 }
 
 /*
@@ -163,7 +168,7 @@ static const char *what_forbids_segments(void)
 	if (wanted && strcmp(wanted, "no") == 0)
 		return "WEFT_DPDK_SEGMENTS is no";
 	if (rte_eal_iova_mode() != RTE_IOVA_VA)
-		return "DPDK was started without --iova-mode=va";
+		return "DPDK uses physical addresses, as it does without an IOMMU";
 	return strcmp(rte_mbuf_best_mempool_ops(), PLAIN_POOLS) == 0 ? NULL : "DPDK has pools of a special kind here";
 }
 

@@ -32,6 +32,7 @@ static const struct needs {
 	{"net_af_xdp", {&raw, &admin, &system_admin, &lock}},
 	{"net_pcap", {&raw}},
 	{"net_tap", {&admin}},
+	{"mlx", {&raw, &admin}}, /* a NIC, by its kernel driver */
 };
 
 static bool has(const struct right *right)
@@ -104,22 +105,52 @@ static bool read_link(const char *card, const char *link, char *out, size_t size
 	return true;
 }
 
+bool weft__dpdk_is_bifurcated(const char *nic)
+{
+	char driver[64];
+
+	return read_link(nic, "driver", driver, sizeof driver) && strncmp(driver, "mlx", 3) == 0;
+}
+
+static bool lacks_vfio(const char *card, char *text, size_t size)
+{
+	static const struct right raw_io = {"CAP_SYS_RAWIO", CAP_SYS_RAWIO};
+	char group[64], path[96];
+	bool no_iommu;
+
+	if (!read_link(card, "iommu_group", group, sizeof group))
+		return false;
+	snprintf(path, sizeof path, "/dev/vfio/noiommu-%s", group);
+	no_iommu = access(path, F_OK) == 0;
+	if (!no_iommu)
+		snprintf(path, sizeof path, "/dev/vfio/%s", group);
+	if (access(path, R_OK | W_OK) < 0)
+		snprintf(text, size, "this process may not open %s: give it to its user", path);
+	else if (no_iommu && !has(&raw_io))
+		snprintf(text, size, "without an IOMMU it needs %s", raw_io.name);
+	else if (no_iommu && rte_eal_iova_mode() != RTE_IOVA_PA)
+		snprintf(text, size, "without an IOMMU it needs huge pages and WEFT_DPDK_EAL_ARGS=--iova-mode=pa");
+	else
+		return false;
+	return true;
+}
+
 static bool lacks_card(const char *card, char *text, size_t size)
 {
-	char driver[64], group[64], path[96];
+	char driver[64];
 
 	if (!read_link(card, "subsystem", driver, sizeof driver))
 		snprintf(text, size, "there is no such card");
 	else if (!read_link(card, "driver", driver, sizeof driver))
 		snprintf(text, size, "no driver has it: dpdk-devbind.py -b vfio-pci %.12s", card);
-	else if (strcmp(driver, "vfio-pci") != 0 &&
-		 strncmp(driver, "mlx", 3) != 0) /* which is shared with the kernel */
-		snprintf(text, size, "the kernel's driver %s has it: dpdk-devbind.py -b vfio-pci %.12s", driver, card);
-	else if (strcmp(driver, "vfio-pci") == 0 && read_link(card, "iommu_group", group, sizeof group) &&
-		 (snprintf(path, sizeof path, "/dev/vfio/%s", group), access(path, R_OK | W_OK) < 0))
-		snprintf(text, size, "this process may not open %s: give it to its user", path);
+	else if (weft__dpdk_is_bifurcated(card))
+		return lacks_right(driver, text, size) || lacks_memory(CARD_MIB, text, size);
+	else if (strcmp(driver, "vfio-pci") == 0)
+		return lacks_vfio(card, text, size) || lacks_memory(CARD_MIB, text, size);
+	else if (strstr(driver, "uio"))
+		return false;
 	else
-		return lacks_memory(CARD_MIB, text, size);
+		snprintf(text, size, "the kernel's driver %s has it: dpdk-devbind.py -b vfio-pci %.12s", driver, card);
 	return true;
 }
 

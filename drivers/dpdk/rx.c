@@ -8,6 +8,7 @@
 #include <string.h>
 
 #define WORD 8u
+#define VECTOR 8u /* vector PMDs round a burst down to this, and receive nothing if asked for fewer */
 #define ANSWER_LOOKS 24u
 /* Since its own worker has looked into a queue: longer than the 32 busy turns after which he looks at the clock. */
 #define OTHERS_NS UINT64_C(1000000)
@@ -37,7 +38,17 @@ static __attribute__((noinline, cold)) void drop(struct dpdk_port *port, struct 
 	rte_pktmbuf_free(mbuf);
 }
 
-/* Gives it to the port that it names: the buffer has what the frame carried, and who sent it beside that. */
+/* For a ring: the buffer has what the frame carried, and who sent it beside that. */
+static void pack(struct rte_mbuf *mbuf, const struct weft_net_rx *packet)
+{
+	mbuf->data_off = (uint16_t)RTE_PTR_DIFF(packet->data, mbuf->buf_addr);
+	mbuf->data_len = (uint16_t)packet->len_bytes;
+	mbuf->pkt_len = packet->len_bytes;
+	weft__dpdk_meta_of(mbuf)->from = packet->from;
+	weft__dpdk_meta_of(mbuf)->ecn = packet->ecn;
+}
+
+/* Gives it to the port that it names. */
 static __attribute__((noinline)) void hand_over(struct dpdk_port *port, struct rte_mbuf *mbuf,
 						const struct weft_net_rx *packet)
 {
@@ -45,11 +56,7 @@ static __attribute__((noinline)) void hand_over(struct dpdk_port *port, struct r
 	struct dpdk_net *net = port->net;
 	struct rte_ring *ring = NULL;
 
-	mbuf->data_off = (uint16_t)RTE_PTR_DIFF(packet->data, mbuf->buf_addr);
-	mbuf->data_len = (uint16_t)packet->len_bytes;
-	mbuf->pkt_len = packet->len_bytes;
-	weft__dpdk_meta_of(mbuf)->from = packet->from;
-	weft__dpdk_meta_of(mbuf)->ecn = packet->ecn;
+	pack(mbuf, packet);
 	if (net->any_index &&
 	    (index >= WEFT_NET_PORTS_MAX || !atomic_load_explicit(&net->open[index], memory_order_relaxed)))
 		index = 0;
@@ -239,7 +246,8 @@ static __attribute__((noinline)) unsigned int take_handed_over(struct dpdk_port 
 							       unsigned int max)
 {
 	struct rte_mbuf *mbufs[DPDK_BURST];
-	unsigned int count = rte_ring_dequeue_burst(port->ring, (void **)mbufs, max, NULL);
+	unsigned int count = rte_ring_dequeue_burst(port->ring, (void **)mbufs, max > VECTOR ? max - VECTOR : max,
+						    NULL);
 
 	for (unsigned int i = 0; i < count; i++) {
 		packets[i].data = rte_pktmbuf_mtod(mbufs[i], const void *);
@@ -251,6 +259,25 @@ static __attribute__((noinline)) unsigned int take_handed_over(struct dpdk_port 
 	return count;
 }
 
+/* Fewer than a vector: a whole one is received into the port's ring. */
+static __attribute__((noinline, cold)) unsigned int take_few(struct dpdk_port *port, struct weft_net_rx *packets,
+							     unsigned int max)
+{
+	struct weft_net_rx vector[VECTOR];
+	unsigned int count = rte_ring_count(port->ring) < VECTOR ? look_into_queues(port, vector, VECTOR) : 0;
+
+	for (unsigned int i = 0; i < count; i++) {
+		/* They are counted when they leave the ring. */
+		port->stats.rx_packets--;
+		port->stats.rx_bytes -= vector[i].len_bytes;
+		pack(port->held[i], &vector[i]);
+		if (rte_ring_enqueue(port->ring, port->held[i]) != 0)
+			drop(port, port->held[i]);
+	}
+	port->held_count = 0;
+	return take_handed_over(port, packets, max);
+}
+
 __attribute__((flatten)) unsigned int weft__dpdk_rx(struct weft_net_port *base, struct weft_net_rx *packets,
 						    unsigned int max)
 {
@@ -259,7 +286,11 @@ __attribute__((flatten)) unsigned int weft__dpdk_rx(struct weft_net_port *base, 
 
 	weft__dpdk_join();
 	release(port);
-	max = RTE_MIN(max, DPDK_BURST);
+	if (WEFT_UNLIKELY(max < VECTOR || max > DPDK_BURST)) {
+		if (max < VECTOR)
+			return take_few(port, packets, max);
+		max = DPDK_BURST;
+	}
 	if (!rte_ring_empty(port->ring)) {
 		count = take_handed_over(port, packets, max);
 		port->answer_turns = 0;

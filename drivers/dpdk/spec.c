@@ -100,10 +100,15 @@ static const char *read_entry(const char *entry, size_t len, struct frame_host *
 	return NULL;
 }
 
+bool weft__dpdk_is_pci(const char *device)
+{
+	return strspn(device, "0123456789abcdefABCDEF") >= 2 && strchr(device, ':') && strchr(device, '.');
+}
+
 int weft__dpdk_spec_read(const char *text, const struct frame_host *own, struct dpdk_spec *out)
 {
 	struct dpdk_spec for_any = {.device = ""};
-	bool found = false;
+	bool found = false, any_pci = false;
 
 	for (const char *at = text; at;) {
 		const char *end = strchrnul(at, ';'), *why;
@@ -115,6 +120,7 @@ int weft__dpdk_spec_read(const char *text, const struct frame_host *own, struct 
 			why = "it names more than one device for any host";
 		if (why)
 			return refuse(text, why);
+		any_pci |= weft__dpdk_is_pci(spec.device);
 		if (host.version == 0)
 			for_any = spec;
 		if (!found && memcmp(&host, own, sizeof host) == 0) {
@@ -127,6 +133,7 @@ int weft__dpdk_spec_read(const char *text, const struct frame_host *own, struct 
 		return weft_set_error(WEFT_ENODEV, "WEFT_DPDK_DEVICE \"%.120s\" has no device for this address", text);
 	if (!found)
 		*out = for_any;
+	out->any_pci = any_pci;
 	return 0;
 }
 

@@ -15,8 +15,11 @@ struct dpdk_spec {
 	char device[SPEC_DEVICE_MAX];
 	unsigned int bits;         /* of own address that those have who are reached directly; 0: all are */
 	struct frame_host gateway; /* version 0: none */
+	bool any_pci;              /* this entry or another names a PCI device */
 };
 
+/* Whether a device is named as those of the PCI bus are, as in 0000:3b:00.0. */
+bool weft__dpdk_is_pci(const char *device);
 /* The entry for a host out of such a text. -WEFT_EINVAL, -WEFT_ENODEV, with a sentence. */
 int weft__dpdk_spec_read(const char *text, const struct frame_host *own, struct dpdk_spec *out);
 /* Whom to give what is for this host; NULL: there is no way to it. Borrows both. */
