@@ -73,6 +73,7 @@ if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/compat/CMakeLists.txt")
   add_subdirectory(compat)
 endif()
 add_subdirectory(guest)
+add_subdirectory(packages)
 
 # weft_sort_targets(DIRECTORY): makes what is built in and below it part of the targets that tests/run builds.
 function(weft_sort_targets directory)

@@ -3,6 +3,7 @@
 
 #include <CUnit/CUnit.h>
 #include <dirent.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #define TRIES_MAX 30000
@@ -34,10 +35,10 @@ static unsigned int count_threads(void)
 
 pid_t fork_alone(void)
 {
-	unsigned int count;
+	unsigned int count, alone = ALONE + !!getenv("QEMU_LD_PREFIX"); /* qemu-user has a thread too */
 
-	for (unsigned int tries = 0; (count = count_threads()) > ALONE && tries < TRIES_MAX; tries++)
+	for (unsigned int tries = 0; (count = count_threads()) > alone && tries < TRIES_MAX; tries++)
 		usleep(PAUSE_US);
-	CU_ASSERT_TRUE(count > 0 && count <= ALONE);
+	CU_ASSERT_TRUE(count > 0 && count <= alone);
 	return fork();
 }

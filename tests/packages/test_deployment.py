@@ -1,0 +1,112 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The commands of docs/deploy.md, on three fresh Debian systems that boot with systemd. `prepare` makes their root."""
+import os
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness import BUILD, SOURCE, eventually
+
+pytestmark = pytest.mark.full
+ROOT = BUILD / "tests/packages/debs/root"
+
+
+def guide():
+    """Yields each command of the guide as (host or "all", command, expected lines), with the test network's addresses."""
+    text = (SOURCE / "docs/deploy.md").read_text().replace("10.0.0.", "10.77.0.")
+    pattern = r"^    (all|h\d)# (.*<<END\n(?s:.*?)^    END\n|.*\n)((?:    (?!\w+# ).*\n)*)"
+    for where, command, output in re.findall(pattern, text, re.MULTILINE):
+        yield where, re.sub(r"^    ", "", command, flags=re.MULTILINE), [line.strip() for line in output.splitlines()]
+
+
+class System:
+    """A container on a host's network. Its changes go to an overlay, so that ROOT stays fresh."""
+
+    def __init__(self, host, key):
+        self.host = host
+        self.root = host.directory / f"{host.name}-root"
+        self.variables = ""
+        # Three instances of systemd cannot share a cgroup.
+        unified = next(filter(Path.exists, map(Path, ["/sys/fs/cgroup/unified", "/sys/fs/cgroup"])))
+        self.cgroup = unified / f"weft-test-{host.directory.name}-{host.name}"
+        self.cgroup.mkdir()
+        host.run("sh", "-ec", f"""
+            mount -t tmpfs none /run; mkdir {self.root} /run/upper /run/work
+            mount -t cgroup2 none /sys/fs/cgroup || mountpoint /sys/fs/cgroup
+            mount -t overlay none -o lowerdir={ROOT},upperdir=/run/upper,workdir=/run/work {self.root}
+            cd {self.root}; mkdir -p -m 700 root/.ssh; : >etc/machine-id; echo {host.name} >etc/hostname
+            for i in 1 2 3; do echo 10.77.0.$i h$i; done >>etc/hosts
+            cp {key} root/.ssh/id_ed25519; cp {key}.pub root/.ssh/authorized_keys
+            echo StrictHostKeyChecking accept-new >root/.ssh/config""")
+        self.boot()
+
+    def boot(self):
+        self.nspawn = self.host.start("sh", "-ec", f"""
+            mkdir -p /sys/fs/cgroup/{self.cgroup.name}/nspawn; echo $$ >/sys/fs/cgroup/{self.cgroup.name}/nspawn/cgroup.procs
+            exec systemd-nspawn --boot --keep-unit --register=no --link-journal=no --resolv-conf=off --console=pipe \\
+                --directory={self.root}""", env={"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"})
+        eventually(lambda: self.init() and re.search("running|degraded", self.run("systemctl is-system-running || :")),
+                   f"{self.host.name} boots")
+
+    def init(self):
+        children = Path(f"/proc/{self.nspawn.pid}/task/{self.nspawn.pid}/children").read_text().split()
+        return next((pid for pid in children if Path(f"/proc/{pid}/root/run/systemd/private").exists()), None)
+
+    def run(self, command):
+        """Runs a command as root in /root. Shell variables last from one call to the next."""
+        script = f"cd /root; . /run/variables 2>/dev/null || :; set -e\n{command}\necho address=$address >/run/variables"
+        return self.host.run("nsenter", "--all", f"--target={self.init()}", "env", "-i", "HOME=/root",
+                             "PATH=/usr/local/bin:/usr/sbin:/usr/bin", "bash", "-c", script, timeout=300).stdout
+
+    def shut_down(self):
+        self.nspawn.stop()
+
+    def close(self):
+        (self.cgroup / "cgroup.kill").write_text("1")
+        eventually(lambda: "populated 0" in (self.cgroup / "cgroup.events").read_text())
+        for directory, _, _ in os.walk(self.cgroup, topdown=False):
+            os.rmdir(directory)
+
+
+@pytest.fixture
+def systems(network, scratch):
+    subprocess.run(["chroot", ROOT, "sh", "-c", "rm -f /root/key*; ssh-keygen -q -t ed25519 -N '' -f /root/key"], check=True)
+    made = {}
+    try:
+        for _ in range(3):
+            host = network.host()
+            made[host.name] = System(host, ROOT / "root/key")
+        yield made
+    finally:
+        for system in made.values():
+            system.close()
+
+
+def test_three_empty_hosts_become_a_cluster(systems):
+    h1, h2, h3 = systems.values()
+    commands = list(guide())
+    assert len(commands) == len(re.findall(r"^    \w+# ", (SOURCE / "docs/deploy.md").read_text(), re.MULTILINE))
+    for where, command, expected in commands:
+        for system in systems.values() if where == "all" else [systems[where]]:
+            if expected or "who-call who" in command:  # a reader would repeat it while the cluster settles
+                eventually(lambda: set(expected + ["done"]) <= set(system.run(f"{command.strip()} && echo done || :").splitlines()), command)
+            else:
+                system.run(command)
+    assert h1.run("sudo -u weft who-call who 4").count("answered") == 4
+
+    # After a power failure, the first host boots without waiting for the others.
+    for system in systems.values():
+        system.shut_down()
+    h1.boot()
+    assert "without a leader" in h1.run("systemctl status weftd")
+    h2.boot()
+    assert h1.run("sudo -u weft weft config get --timeout 60s greeting") == "hello\n"
+
+    # The other packages install, their modules are found, and purging keeps the data.
+    h1.run("apt-get install -y --no-install-recommends ./debs/*.deb")
+    for address in "dpdk:10.77.0.1:7001", "verbs:10.77.0.1:7001", "ud:10.77.0.1:7001":
+        assert "libweft-" not in h1.run(f"! timeout 20 weft recv --listen {address} --security none inbox 2>&1")
+    assert "/libfabric" in h1.run("weft mpi-env")
+    h1.run("apt-get purge -y libweft0; ! systemctl is-active weftd; test -n \"$(ls /var/lib/weft)\"")
