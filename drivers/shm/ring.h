@@ -330,6 +330,9 @@ static inline void shm_stage_publish(struct shm_stage *stage)
 	first_part = tx->mask + 1 - index < count ? tx->mask + 1 - index : count;
 	if (count > first_part)
 		memcpy(tx->units, stage->units + first_part, (size_t)(count - first_part) * SHM_UNIT_BYTES);
+	/* One store per line first, so that all lines are requested at once. Zen 4 ignores prefetchw for a shared line. */
+	for (uint32_t i = SHM_LINE_UNITS; i < first_part; i += SHM_LINE_UNITS)
+		__atomic_store_n(&unit[i].meta, 0, __ATOMIC_RELAXED);
 	for (uint32_t i = SHM_LINE_UNITS; i < first_part; i++)
 		shm_copy_16((unsigned char *)(unit + i), (const unsigned char *)(stage->units + i));
 	atomic_signal_fence(memory_order_acq_rel); /* pairs with nothing: the compiler keeps the order of lines */

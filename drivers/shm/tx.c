@@ -217,6 +217,24 @@ static __attribute__((noinline)) int send_slow(struct shm_path *path, enum weft_
 	return send_direct(path, tx, end, meta, data, len_bytes);
 }
 
+/* The rest of a burst: a stage that is not empty belongs to a path that is up. */
+static __attribute__((noinline)) int send_more(struct shm_path *path, enum weft_class class_, uint64_t meta,
+					       const void *data, uint32_t len_bytes)
+{
+	struct shm_port *port = path->port;
+	struct shm_tx *tx = &path->tx[class_];
+	unsigned char *to = shm_stage_data(&port->stage);
+
+	if (!port->stage.count || len_bytes > SHM_INLINE_MAX ||
+	    !shm_stage_fits(&port->stage, tx, shm_units_for(len_bytes)))
+		return send_slow(path, class_, meta, data, len_bytes, WEFT_TX_MORE);
+	shm_stage_add(&port->stage, tx, SHM_INLINE, meta, len_bytes);
+	shm_copy(to, data, len_bytes);
+	count_inline(port, len_bytes);
+	port->base.flush_due = true;
+	return 0;
+}
+
 /* Small data on its own, that fits right here, goes straight into the ring. */
 int shm_port_send(struct weft_path *base, enum weft_class class_, uint64_t meta, const void *data, uint32_t len_bytes,
 		  unsigned int flags)
@@ -225,7 +243,9 @@ int shm_port_send(struct weft_path *base, enum weft_class class_, uint64_t meta,
 	struct shm_tx *tx = &path->tx[class_];
 	uint32_t end = shm_tx_end(tx->tail, len_bytes);
 
-	if (WEFT_UNLIKELY(flags & WEFT_TX_MORE || len_bytes > SHM_INLINE_MAX || !shm_tx_within(tx, end)))
+	if (WEFT_UNLIKELY(flags & WEFT_TX_MORE))
+		return send_more(path, class_, meta, data, len_bytes);
+	if (WEFT_UNLIKELY(len_bytes > SHM_INLINE_MAX || !shm_tx_within(tx, end)))
 		return send_slow(path, class_, meta, data, len_bytes, flags);
 	return send_direct(path, tx, end, meta, data, len_bytes);
 }

@@ -13,6 +13,9 @@
 #include <weft/assert.h>
 #include <weft/opts.h>
 
+/* Larger copies go out at once despite WEFT_MORE, so that the receiver reads one while the next is copied. */
+#define BATCHED_COPY_MAX_BYTES 2048u
+
 uint32_t weft__head_make(unsigned char head[24], bool has_header, uint64_t tag, uint64_t immediate)
 {
 	if (!has_header)
@@ -43,9 +46,9 @@ static int refused(struct weft_sender *sender, int why, uint32_t segment_id)
 	return weft__sender_again(sender, true);
 }
 
-int weft__send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum weft__kind kind, unsigned int flags,
-		   const unsigned char *head, uint32_t head_len_bytes, struct weft_buf *buf, size_t offset_bytes,
-		   size_t len_bytes, struct weft_op *op)
+static int send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum weft__kind kind, unsigned int flags,
+		    const unsigned char *head, uint32_t head_len_bytes, struct weft_buf *buf, size_t offset_bytes,
+		    size_t len_bytes, struct weft_op *op, unsigned int tx_flags)
 {
 	struct weft_tx_frame frame = {
 		.meta = weft__meta(kind, flags | weft__short_flag(sender->context), lane->id, lane->next_sequence),
@@ -60,12 +63,19 @@ int weft__send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum 
 
 	if (op)
 		op->as.lent.holders = 1;
-	if (!weft__lane_tx(lane, &frame, 0, &why))
+	if (!weft__lane_tx(lane, &frame, tx_flags, &why))
 		return refused(sender, why, buf->segment_id);
 	weft__lane_count_sent(lane, 1, len_bytes);
 	sender->context->stats.lent_messages++;
 	sender->context->stats.lent_bytes += len_bytes;
 	return 0;
+}
+
+int weft__send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum weft__kind kind, unsigned int flags,
+		   const unsigned char *head, uint32_t head_len_bytes, struct weft_buf *buf, size_t offset_bytes,
+		   size_t len_bytes, struct weft_op *op)
+{
+	return send_buf(sender, lane, kind, flags, head, head_len_bytes, buf, offset_bytes, len_bytes, op, 0);
 }
 
 /* The message fits into slots: one frame, no memory. */
@@ -110,7 +120,8 @@ static inline int send_quick(struct weft_sender *sender, struct weft__tx_lane *l
 
 /* One copy into a buffer of ours, which is then lent. */
 static int send_copied(struct weft_sender *sender, struct weft__tx_lane *lane, unsigned int meta_flags,
-		       const unsigned char *head, uint32_t head_len_bytes, const void *data, size_t len_bytes)
+		       const unsigned char *head, uint32_t head_len_bytes, const void *data, size_t len_bytes,
+		       unsigned int tx_flags)
 {
 	struct weft__context *context = sender->context;
 	struct weft_buf *buf;
@@ -121,7 +132,8 @@ static int send_copied(struct weft_sender *sender, struct weft__tx_lane *lane, u
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? weft__sender_again(sender, true) : rc;
 	memcpy(buf->data, data, len_bytes);
-	rc = weft__send_buf(sender, lane, WEFT__DATA, meta_flags, head, head_len_bytes, buf, 0, len_bytes, NULL);
+	rc = send_buf(sender, lane, WEFT__DATA, meta_flags, head, head_len_bytes, buf, 0, len_bytes, NULL,
+		      len_bytes <= BATCHED_COPY_MAX_BYTES ? tx_flags : 0);
 	weft_buf_put(buf); /* the borrower has a reference of its own */
 	if (rc == 0) {
 		context->stats.copied_messages++;
@@ -207,6 +219,7 @@ static int send_reporting(struct weft_sender *sender, struct weft__tx_lane *lane
 			  const struct weft_send_opts *how)
 {
 	unsigned int meta_flags = how->has_header ? WEFT__HAS_HEADER : 0;
+	unsigned int tx_flags = how->flags & WEFT_MORE ? WEFT_TX_MORE : 0;
 	struct weft_op *op = NULL;
 	unsigned char head[WEFT__HEAD_MAX];
 	uint32_t head_len = weft__head_make(head, how->has_header, how->tag, how->immediate);
@@ -224,10 +237,9 @@ static int send_reporting(struct weft_sender *sender, struct weft__tx_lane *lane
 	if (how->completion == WEFT_DELIVERED)
 		meta_flags |= WEFT__ACK_NOW;
 	if (head_len + len_bytes <= sender->inline_max)
-		rc = weft__send_inline(sender, lane, meta_flags, head, head_len, data, len_bytes,
-				       how->flags & WEFT_MORE ? WEFT_TX_MORE : 0);
+		rc = weft__send_inline(sender, lane, meta_flags, head, head_len, data, len_bytes, tx_flags);
 	else
-		rc = send_copied(sender, lane, meta_flags, head, head_len, data, len_bytes);
+		rc = send_copied(sender, lane, meta_flags, head, head_len, data, len_bytes, tx_flags);
 	if (!op)
 		return rc;
 	if (rc < 0) {
