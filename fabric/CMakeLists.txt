@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 weft_layer(weft_fabric USES weft_drivers weft_numa weft_base
-           HEADERS access.h channel.h mesh.h node.h overlay.h overlay_sim.h receive.h request.h send.h simulation.h topic.h version.h weft.h)
+           HEADERS access.h channel.h error_info.h mesh.h node.h overlay.h overlay_sim.h receive.h request.h send.h simulation.h topic.h
+                   trace.h version.h weft.h)
 target_sources(weft_fabric PRIVATE
                wire/control.c
                context/address_table.c context/connecting.c context/context.c context/memory.c context/node_core.c
@@ -12,12 +13,13 @@ target_sources(weft_fabric PRIVATE
                channel/deliver.c channel/endpoint.c channel/latest.c channel/link_events.c channel/loan.c
                channel/peers.c channel/placing.c channel/receive.c channel/reply.c channel/request.c channel/send.c
                channel/send_loan.c channel/send_many.c channel/sender.c channel/sender_events.c channel/staged.c
-               channel/waiting.c
+               channel/traced.c channel/waiting.c
                node/addresses.c node/attach.c node/describe.c node/flush.c node/hosts.c node/join.c node/leaves.c
                node/networks.c node/node.c node/opts.c node/place.c node/poll.c node/rails.c node/run.c node/runner.c
                node/security.c node/share.c node/simulation.c node/timeouts.c node/worker.c)
 target_link_libraries(weft_fabric PRIVATE m)
 add_subdirectory(path)
+add_subdirectory(trace)
 add_subdirectory(overlay)
 add_subdirectory(mesh)
 add_subdirectory(topic)

@@ -10,6 +10,7 @@
 #include "link/promise.h"
 #include "path/table.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 static void init_lists(struct weft__channels *channels)
@@ -56,6 +57,7 @@ void weft__channels_fini(struct weft__context *context)
 		weft_timer_cancel(context->worker, &channels->requests.sweep);
 	}
 	weft__callers_drop(context);
+	free(channels->traces.pending);
 	weft__table_free(channels->loans.table, WEFT__LOANS, sizeof *channels->loans.table);
 	weft__table_free(channels->loans.slots, WEFT__LOANS, channels->loans.slot_bytes);
 	weft__table_free(channels->calls.table, WEFT__CALLS, sizeof *channels->calls.table);

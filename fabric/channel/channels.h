@@ -31,6 +31,13 @@ struct weft__request_set {
 	struct weft_timer sweep;  /* checks deadlines */
 };
 
+/* traced.c */
+struct weft__request_traces {
+	struct weft__pending_span *pending;
+	struct weft_span *serving; /* of the request in the handler, unless that is deferred; or NULL */
+	int status;                /* of its answer */
+};
+
 /* reply.c */
 struct weft__reply_batch {
 	unsigned int batch_count; /* replies held back in a row */
@@ -74,6 +81,7 @@ struct weft__channels {
 	struct weft__call_table calls;
 	struct weft__reply_batch replies;
 	struct weft__rx_burst burst;
+	struct weft__request_traces traces;
 };
 
 static inline struct weft__channels *weft__channels(const struct weft__context *context)

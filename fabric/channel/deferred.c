@@ -5,6 +5,7 @@
  */
 #include "channel/channels.h"
 #include "channel/reply.h"
+#include "channel/traced.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -127,6 +128,10 @@ int weft_rx_defer(struct weft_rx *rx, struct weft_call **out)
 	call->request_id = to.request_id;
 	call->lane = to.lane;
 	call->class_ = to.class_;
+	call->span = NULL;
+	call->is_unsampled = false;
+	if (weft__trace_is_on())
+		weft__serve_deferred(call);
 	weft_list_push_back(&caller->calls, &call->link);
 	*out = call;
 	return 0;
@@ -157,9 +162,28 @@ int weft_call_reply(struct weft_call *call, int status, const void *data, size_t
 	int32_t code = status;
 
 	WEFT__ASSERT_OWNER(call->context);
+	if (call->span)
+		weft__span_finish(call->span, status);
 	give_back(call);
 	if (!to.link)
 		return weft_set_error_static(WEFT_EPEERRESET, "the peer that asked is gone");
 	return status < 0 ? weft__reply_copy(&to, true, &code, sizeof code)
 			  : weft__reply_copy(&to, false, data, len_bytes);
+}
+
+int weft_call_reply_error_info(struct weft_call *call, const struct weft_error_info *error)
+{
+	struct weft__reply_to to = {call->to, call->request_id, call->lane, call->class_};
+	int rc;
+
+	WEFT__ASSERT_OWNER(call->context);
+	if (call->span && error->message)
+		weft_span_attribute(call->span, "error.message", error->message);
+	rc = to.link ? weft__reply_error_info(&to, error) : -WEFT_EPEERRESET;
+	if (rc < 0) /* the call ends either way, and a bare code is better than no answer */
+		return weft_call_reply(call, error->code < 0 ? error->code : -WEFT_EINVAL, NULL, 0) ?: rc;
+	if (call->span)
+		weft__span_finish(call->span, error->code);
+	give_back(call);
+	return 0;
 }

@@ -7,6 +7,7 @@
 #include "channel/arriving.h"
 #include "channel/deliver.h"
 #include "channel/request.h"
+#include "channel/traced.h"
 #include "link/rx.h"
 #include "wire/meta.h"
 
@@ -143,9 +144,31 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 		weft__rx_lane_credit(lane, flags & WEFT__ACK_NOW);
 }
 
-static __attribute__((noinline)) void receive_request(struct weft__link *link, const struct weft_rx_frame *frame)
+static void receive_traced(struct weft__link *link, const struct weft_rx_frame *frame)
 {
 	receive_message(link, frame, weft__meta_flags(frame->meta), true);
+}
+
+/* With tracing on, nearly all requests are unsampled, so that case costs only the two stores. */
+static __attribute__((noinline)) void receive_request(struct weft__link *link, const struct weft_rx_frame *frame)
+{
+	unsigned int flags = weft__meta_flags(frame->meta);
+	uint8_t *state = NULL;
+
+	if (weft__trace_is_on()) {
+		state = &weft__trace_this_thread()->current.state;
+		if (!(flags & WEFT__UNSAMPLED) || *state != WEFT_TRACE_NONE) {
+			weft__serve_traced(link, frame, receive_traced);
+			return;
+		}
+		*state = WEFT_TRACE_UNSAMPLED;
+	} else if (WEFT_UNLIKELY(flags & (WEFT__TRACED | WEFT__UNSAMPLED))) {
+		weft__serve_traced(link, frame, receive_traced);
+		return;
+	}
+	receive_message(link, frame, flags, true);
+	if (state)
+		*state = WEFT_TRACE_NONE;
 }
 
 static __attribute__((noinline)) void receive_flagged(struct weft__link *link, const struct weft_rx_frame *frame)
@@ -231,6 +254,8 @@ static __attribute__((noinline)) void receive_other(struct weft__link *link, con
 		weft__link_violation(link, "control with a loan");
 	} else if (weft__meta_kind(frame->meta) == WEFT__SERIES) {
 		receive_series(link, frame);
+	} else if (weft__meta_kind(frame->meta) == WEFT__TRACE) {
+		weft__trace_receive(link, frame);
 	} else {
 		weft__link_receive_control(link, frame);
 	}

@@ -8,9 +8,11 @@
 #include "channel/loan.h"
 #include "channel/receive.h"
 #include "channel/send.h"
+#include "channel/traced.h"
 #include "context/op.h"
 #include "link/flush.h"
 #include "link/upcalls.h"
+#include "trace/error_chain.h"
 
 #include <string.h>
 
@@ -55,14 +57,14 @@ static bool tx_small(const struct weft__reply_to *to, bool is_error, const void 
 	return weft__tx_one(to->link->path, (enum weft_class)to->class_, &frame, tx_flags(to), NULL);
 }
 
-static bool tx_lent(const struct weft__reply_to *to, struct weft_buf *buf, size_t offset_bytes, size_t len_bytes)
+static bool tx_lent(const struct weft__reply_to *to, bool is_error, struct weft_buf *buf, size_t len_bytes)
 {
+	unsigned int flags = weft__short_flag(to->link->context) | (is_error ? WEFT__IS_ERROR : 0);
 	struct weft_tx_frame frame = {
-		.meta = weft__meta(WEFT__REPLY, weft__short_flag(to->link->context), to->lane, 0),
+		.meta = weft__meta(WEFT__REPLY, flags, to->lane, 0),
 		.head = &to->request_id,
 		.head_len_bytes = sizeof to->request_id,
 		.loan = buf,
-		.loan_offset_bytes = offset_bytes,
 		.loan_len_bytes = len_bytes,
 	};
 	int why = -WEFT_EAGAIN;
@@ -86,7 +88,7 @@ static bool tx_held(struct weft__link *link, struct weft_op *op)
 
 	if (is_small(link, op->as.reply.len_bytes))
 		return tx_small(&to, op->as.reply.is_error, op->as.reply.buf->data, op->as.reply.len_bytes);
-	return tx_lent(&to, op->as.reply.buf, 0, op->as.reply.len_bytes);
+	return tx_lent(&to, op->as.reply.is_error, op->as.reply.buf, op->as.reply.len_bytes);
 }
 
 static void drop_held(struct weft_op *op)
@@ -182,6 +184,18 @@ int weft__reply_copy(const struct weft__reply_to *to, bool is_error, const void 
 	return reply_copy(to, is_error, data, len_bytes);
 }
 
+int weft__reply_error_info(const struct weft__reply_to *to, const struct weft_error_info *error)
+{
+	int32_t code = error->code;
+	char bytes[sizeof code + WEFT_ERROR_CHAIN_BYTES];
+	int len_bytes = weft__error_encode(error, bytes + sizeof code);
+
+	if (len_bytes < 0)
+		return len_bytes;
+	memcpy(bytes, &code, sizeof code);
+	return weft__reply_copy(to, true, bytes, sizeof code + (to->link->peer_reads_trace ? (size_t)len_bytes : 0));
+}
+
 bool weft__replies_flush(struct weft__link *link)
 {
 	bool full[WEFT_CLASS_COUNT] = {false};
@@ -249,7 +263,19 @@ int weft_reply_error(struct weft_rx *rx, int status)
 	struct weft__reply_to to = {0};
 	int rc = weft__reply_to(rx, &to);
 
-	return rc < 0 ? rc : weft__answered(rx, weft__reply_copy(&to, true, &code, sizeof code));
+	if (rc == 0 && (rc = weft__answered(rx, weft__reply_copy(&to, true, &code, sizeof code))) == 0)
+		weft__serve_failed(to.link->context, status, NULL);
+	return rc;
+}
+
+int weft_reply_error_info(struct weft_rx *rx, const struct weft_error_info *error)
+{
+	struct weft__reply_to to = {0};
+	int rc = weft__reply_to(rx, &to);
+
+	if (rc == 0 && (rc = weft__answered(rx, weft__reply_error_info(&to, error))) == 0)
+		weft__serve_failed(to.link->context, error->code, error->message);
+	return rc;
 }
 
 int weft_reply_loan(struct weft_rx *rx, struct weft_loan *loan)

@@ -17,9 +17,11 @@ struct weft_call {
 	struct weft__context *context;
 	struct weft__link *to;       /* NULL: the requester is gone */
 	struct weft__caller *caller; /* accounts for it even then */
+	struct weft_span *span;      /* of the request, if it has a valid trace context; else NULL */
 	uint64_t request_id;
 	uint16_t lane;
 	uint8_t class_; /* enum weft_class */
+	bool is_unsampled;
 };
 
 /* Where a reply goes, whatever it was made from. */
@@ -35,6 +37,8 @@ int weft__reply_to(struct weft_rx *rx, struct weft__reply_to *to);
 /* Returns rc; a request whose answer could not be taken may be answered again. */
 int weft__answered(struct weft_rx *rx, int rc);
 int weft__reply_copy(const struct weft__reply_to *to, bool is_error, const void *data, size_t len_bytes);
+/* Sends nothing if the error cannot be encoded: -WEFT_EINVAL, -WEFT_EMSGSIZE. */
+int weft__reply_error_info(const struct weft__reply_to *to, const struct weft_error_info *error);
 /*
  * Whether a peer that has so many may have one more: as many as are still free, so that one alone gets half of them and many
  * get less each. One is kept for each peer that has none from those that have some (served: so many). It is not kept from

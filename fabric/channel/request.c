@@ -9,8 +9,10 @@
 #include "channel/endpoint.h"
 #include "channel/receive.h"
 #include "channel/send.h"
+#include "channel/traced.h"
 #include "context/op.h"
 #include "link/upcalls.h"
+#include "trace/error_chain.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -79,10 +81,11 @@ static void finish(struct weft_op *op, int status)
 
 /* The same for one that is kept until the peer has it. */
 static __attribute__((noinline)) int send_kept(struct weft_sender *sender, struct weft__tx_lane *lane, uint64_t id,
-					       const void *data, size_t len_bytes, unsigned int tx_flags)
+					       const void *data, size_t len_bytes, unsigned int tx_flags,
+					       unsigned int meta_flags)
 {
 	struct weft_tx_frame frame = {
-		.meta = weft__meta(WEFT__REQUEST, 0, lane->id, lane->next_sequence),
+		.meta = weft__meta(WEFT__REQUEST, meta_flags, lane->id, lane->next_sequence),
 		.head = &id,
 		.head_len_bytes = sizeof id,
 		.data = data,
@@ -98,8 +101,9 @@ static __attribute__((noinline)) int send_kept(struct weft_sender *sender, struc
 	return 0;
 }
 
-static int send_request(struct weft_sender *sender, struct weft__tx_lane *lane, struct weft_op *op, const void *data,
-			size_t len_bytes, unsigned int tx_flags)
+static inline __attribute__((always_inline)) int send_request(struct weft_sender *sender, struct weft__tx_lane *lane,
+							      struct weft_op *op, const void *data, size_t len_bytes,
+							      unsigned int tx_flags, unsigned int meta_flags)
 {
 	uint64_t id = (uint64_t)op->as.request.generation << 32 | op->as.request.slot;
 	struct weft__context *context = sender->context;
@@ -109,7 +113,7 @@ static int send_request(struct weft_sender *sender, struct weft__tx_lane *lane, 
 	WEFT_DASSERT(weft__lane_has_credit(lane, len_bytes));
 	if (sizeof id + len_bytes <= sender->straight_max) {
 		struct weft_tx_frame frame = {
-			.meta = weft__meta(WEFT__REQUEST, 0, lane->id, lane->next_sequence),
+			.meta = weft__meta(WEFT__REQUEST, meta_flags, lane->id, lane->next_sequence),
 			.head = &id,
 			.head_len_bytes = sizeof id,
 			.data = data,
@@ -126,22 +130,23 @@ static int send_request(struct weft_sender *sender, struct weft__tx_lane *lane, 
 	}
 	op->as.request.sequence = lane->next_sequence;
 	if (sizeof id + len_bytes <= sender->inline_max)
-		return send_kept(sender, lane, id, data, len_bytes, tx_flags);
+		return send_kept(sender, lane, id, data, len_bytes, tx_flags, meta_flags);
 	rc = weft_pool_get(context->pool, len_bytes, &buf);
 	if (rc == -WEFT_EAGAIN)
 		rc = weft__context_grow(context, len_bytes);
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? weft__sender_again(sender, true) : rc;
 	memcpy(buf->data, data, len_bytes);
-	rc = weft__send_buf(sender, lane, WEFT__REQUEST, 0, (const unsigned char *)&id, sizeof id, buf, 0, len_bytes,
-			    NULL);
+	rc = weft__send_buf(sender, lane, WEFT__REQUEST, meta_flags, (const unsigned char *)&id, sizeof id, buf, 0,
+			    len_bytes, NULL);
 	weft_buf_put(buf);
 	return rc;
 }
 
 static inline __attribute__((always_inline)) int request(struct weft_sender *sender, const void *data, size_t len_bytes,
 							 uint64_t deadline_ns, weft_reply_fn *on_reply, void *user,
-							 struct weft_op **out, unsigned int tx_flags)
+							 struct weft_op **out, unsigned int tx_flags,
+							 unsigned int meta_flags)
 {
 	struct weft__context *context = sender->context;
 	struct weft__tx_lane *lane = sender->lane0;
@@ -162,7 +167,7 @@ static inline __attribute__((always_inline)) int request(struct weft_sender *sen
 	op->user = user;
 	op->as.request.on_reply = on_reply;
 	op->as.request.deadline_ns = deadline_ns;
-	rc = send_request(sender, lane, op, data, len_bytes, tx_flags);
+	rc = send_request(sender, lane, op, data, len_bytes, tx_flags, meta_flags);
 	if (rc < 0) {
 		free_slot(op);
 		weft__op_put(op);
@@ -176,18 +181,34 @@ static inline __attribute__((always_inline)) int request(struct weft_sender *sen
 	return 0;
 }
 
+int weft__request_flagged(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
+			  weft_reply_fn *on_reply, void *user, struct weft_op **out, unsigned int tx_flags,
+			  unsigned int meta_flags)
+{
+	return request(sender, data, len_bytes, deadline_ns, on_reply, user, out, tx_flags, meta_flags);
+}
+
 int weft_request(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
 		 weft_reply_fn *on_reply, void *user, struct weft_op **out)
 {
+	bool is_tracing = weft__trace_is_on();
+
 	WEFT__ASSERT_OWNER(sender->context);
-	return request(sender, data, len_bytes, deadline_ns, on_reply, user, out, 0);
+	if (is_tracing && !weft__trace_skip())
+		return weft__request_traced(sender, data, len_bytes, deadline_ns, on_reply, user, out, 0);
+	return request(sender, data, len_bytes, deadline_ns, on_reply, user, out, 0, is_tracing * WEFT__UNSAMPLED);
 }
 
 int weft_request_more(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
 		      weft_reply_fn *on_reply, void *user, struct weft_op **out)
 {
+	bool is_tracing = weft__trace_is_on();
+
 	WEFT__ASSERT_OWNER(sender->context);
-	return request(sender, data, len_bytes, deadline_ns, on_reply, user, out, WEFT_TX_MORE);
+	if (is_tracing && !weft__trace_skip())
+		return weft__request_traced(sender, data, len_bytes, deadline_ns, on_reply, user, out, WEFT_TX_MORE);
+	return request(sender, data, len_bytes, deadline_ns, on_reply, user, out, WEFT_TX_MORE,
+		       is_tracing * WEFT__UNSAMPLED);
 }
 
 /* ---- how requests end ---- */
@@ -236,33 +257,70 @@ static void answer(struct weft__link *link, struct weft_op *op, const struct wef
 		frame->path->port->release(frame->path, frame->loan_id);
 }
 
+const struct weft_error_info *weft_request_error(void)
+{
+	return weft__trace_thread.request_error;
+}
+
+/* Unlike a bare status it is delivered at once, because the chain is on the stack. */
+static void answer_with_error(struct weft_op *op, int status, const struct weft_error_info *error)
+{
+	weft_reply_fn *on_reply = op->as.request.on_reply;
+	struct weft_sender *sender = op->as.request.sender;
+	void *user = op->user;
+
+	free_slot(op);
+	weft__op_put(op);
+	if (sender->wants_writable)
+		weft__sender_event(sender, WEFT_SENDER_WRITABLE, 0);
+	weft__trace_thread.request_error = error;
+	on_reply(NULL, status, user);
+	weft__trace_thread.request_error = NULL;
+}
+
+/* False if it is malformed. */
+static __attribute__((noinline)) bool receive_error(struct weft_op *op, const struct weft_rx_frame *frame)
+{
+	const char *data = frame->loan_data ?: (const char *)frame->data + WEFT__REQUEST_ID_BYTES;
+	size_t len_bytes = frame->loan_data ? frame->loan_len_bytes : frame->len_bytes - WEFT__REQUEST_ID_BYTES;
+	struct weft__error_chain chain;
+	int32_t status = 0;
+	bool is_bare = len_bytes == sizeof status && !frame->loan_data;
+	bool has_chain = len_bytes > sizeof status &&
+			 weft__error_decode(data + sizeof status, len_bytes - sizeof status, &chain);
+
+	if (is_bare)
+		memcpy(&status, data, sizeof status);
+	if (frame->loan_data)
+		frame->path->port->release(frame->path, frame->loan_id);
+	if (op && has_chain)
+		answer_with_error(op, chain.errors[0].code, chain.errors);
+	else if (op && is_bare)
+		finish(op, status < 0 ? status : -WEFT_EPROTO);
+	return is_bare || has_chain;
+}
+
 void weft__request_reply(struct weft__link *link, const struct weft_rx_frame *frame)
 {
-	bool is_error = weft__meta_flags(frame->meta) & WEFT__IS_ERROR;
 	struct weft_op *op;
-	int32_t status;
 	uint64_t id;
 
-	if (frame->len_bytes < sizeof id ||
-	    (is_error && (frame->len_bytes != sizeof id + sizeof status || frame->loan_data))) {
+	if (frame->len_bytes < sizeof id) {
 		if (frame->loan_data)
 			frame->path->port->release(frame->path, frame->loan_id);
 		weft__link_violation(link, "malformed reply");
 		return;
 	}
 	memcpy(&id, frame->data, sizeof id);
-	op = waiting(link, frame, id);
-	if (!op) {
-		if (frame->loan_data)
-			frame->path->port->release(frame->path, frame->loan_id);
-		return; /* too late: it ended by deadline, cancel or close */
+	op = waiting(link, frame, id); /* NULL: too late, it ended by deadline, cancel or close */
+	if (WEFT_UNLIKELY(weft__meta_flags(frame->meta) & WEFT__IS_ERROR)) {
+		if (!receive_error(op, frame))
+			weft__link_violation(link, "malformed reply");
+	} else if (op) {
+		answer(link, op, frame, (const char *)frame->data + sizeof id, frame->len_bytes - sizeof id);
+	} else if (frame->loan_data) {
+		frame->path->port->release(frame->path, frame->loan_id);
 	}
-	if (is_error) {
-		memcpy(&status, (const char *)frame->data + sizeof id, sizeof status);
-		finish(op, status < 0 ? status : -WEFT_EPROTO);
-		return;
-	}
-	answer(link, op, frame, (const char *)frame->data + sizeof id, frame->len_bytes - sizeof id);
 }
 
 void weft__request_cancel(struct weft_op *op)

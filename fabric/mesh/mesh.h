@@ -12,6 +12,7 @@
 #include <weft_internal/hash_table.h>
 
 #define MESH_ADDRESSES_MAX 255
+#define MESH_TRACE_SERVICE 7
 
 struct weft_mesh {
 	struct weft__overlay overlay;
@@ -33,6 +34,7 @@ struct weft_mesh {
 	unsigned int seed_count;
 
 	uint8_t inbound[OVERLAY_FRAME_MAX], outbound[OVERLAY_FRAME_MAX];
+	uint8_t traced[WEFT_OVERLAY_MESSAGE_MAX];
 };
 
 /* Before and after each input to the overlay: they set its time, and the timer. */
@@ -58,6 +60,14 @@ void weft__mesh_peers_close(struct weft_mesh *mesh);
 int weft__mesh_seeds_add(struct weft_mesh *mesh, const char *text);
 void weft__mesh_seeds_tick(struct weft_mesh *mesh);
 void weft__mesh_seeds_close(struct weft_mesh *mesh);
+
+/* Sends a message with its trace context, if it has one. to NULL: broadcasts it. */
+int weft__mesh_send(struct weft_mesh *mesh, const uint64_t *to, unsigned int service, const void *data,
+		    size_t len_bytes);
+/* Hands the content of a message of MESH_TRACE_SERVICE to deliver, within its context and span. */
+void weft__mesh_receive_traced(struct weft_mesh *mesh, struct weft_overlay_message message,
+			       weft_overlay_message_fn *deliver);
+weft_overlay_message_fn weft__mesh_on_relay;
 
 /* Fills in the callbacks that lead to the services. */
 void weft__mesh_services_io(struct weft__overlay_io *io);

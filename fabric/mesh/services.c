@@ -32,7 +32,10 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 	const struct weft_mesh_service *service = &mesh->services[message->service];
 
 	WEFT_ASSERT(message->service < WEFT_OVERLAY_SERVICES);
-	CALL(mesh, service, on_message, message, service->user);
+	if (message->service == MESH_TRACE_SERVICE)
+		weft__mesh_receive_traced(mesh, *message, on_message);
+	else
+		CALL(mesh, service, on_message, message, service->user);
 }
 
 static void on_route(const struct weft_overlay_route *route, void *user)
@@ -66,6 +69,7 @@ void weft__mesh_services_io(struct weft__overlay_io *io)
 {
 	io->on_member = on_member;
 	io->on_message = on_message;
+	io->on_relay = weft__mesh_on_relay;
 	io->on_route = on_route;
 	io->on_undelivered = on_undelivered;
 	io->on_writable = on_writable;
@@ -73,6 +77,9 @@ void weft__mesh_services_io(struct weft__overlay_io *io)
 
 static int check_service(unsigned int service)
 {
+	if (service == MESH_TRACE_SERVICE)
+		return weft_set_error(WEFT_EINVAL, "service %u carries trace context: applications use 8 to %d",
+				      service, WEFT_OVERLAY_SERVICES - 1);
 	if (service < WEFT_OVERLAY_SERVICES)
 		return 0;
 	return weft_set_error(WEFT_EINVAL, "service %u: the numbers are 0 to %d", service, WEFT_OVERLAY_SERVICES - 1);
@@ -97,7 +104,7 @@ int weft_mesh_send(struct weft_mesh *mesh, uint64_t member, unsigned int service
 	int rc;
 
 	weft__mesh_begin(mesh);
-	rc = check_service(service) ?: weft__router_send(mesh->overlay.router, member, service, data, len_bytes);
+	rc = check_service(service) ?: weft__mesh_send(mesh, &member, service, data, len_bytes);
 	weft__mesh_end(mesh);
 	return rc;
 }
@@ -107,7 +114,7 @@ int weft_mesh_broadcast(struct weft_mesh *mesh, unsigned int service, const void
 	int rc;
 
 	weft__mesh_begin(mesh);
-	rc = check_service(service) ?: weft__broadcast_send(mesh->overlay.broadcast, service, data, len_bytes);
+	rc = check_service(service) ?: weft__mesh_send(mesh, NULL, service, data, len_bytes);
 	weft__mesh_end(mesh);
 	return rc;
 }

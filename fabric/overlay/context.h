@@ -43,6 +43,7 @@ struct weft__overlay_io {
 	weft_overlay_member_fn *on_member;
 	weft_overlay_message_fn *on_message;
 	weft_overlay_route_fn *on_route;
+	weft_overlay_message_fn *on_relay; /* sees what is passed on, and may only read the member table; or NULL */
 	void (*on_undelivered)(uint64_t member, uint64_t count, void *user);
 	void (*on_writable)(void *user); /* after -WEFT_EAGAIN from a send or broadcast of the application */
 	void *user;

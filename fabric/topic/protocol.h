@@ -13,6 +13,7 @@
 #include "overlay/codec.h"
 #include "overlay/message_log.h"
 #include "topic/queue.h"
+#include "trace/trace.h"
 
 #include <weft/access.h>
 #include <weft/log.h>
@@ -24,6 +25,7 @@
 #define TOPIC_HEADER_BYTES 16u
 #define TOPIC_MESSAGE_MAX_BYTES ((size_t)1 << 30)
 #define TOPIC_STREAMS_MAX 16384u
+#define TOPIC_TRACE_SLOTS ((size_t)2 * TOPIC_QUEUE_ENTRIES) /* for the queue, and for messages on their way */
 #define TOPIC_TYPE_SHIFT 56
 #define TOPIC_SEQUENCE_MAX (UINT64_C(1) << 55)
 
@@ -41,6 +43,7 @@ enum topic_frame_type {
 	TOPIC_CLOSE,
 	TOPIC_INTEREST,
 	TOPIC_DENIED,
+	TOPIC_TRACE,
 };
 
 /* Peers of one zone reach each other directly, so a stream is forwarded only to other zones. Only a bridge has several. */
@@ -96,6 +99,7 @@ struct topic_subscription {
 	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
 	/* What was taken last. It is a copy, because the queue moves on while the application reads it. */
 	struct weft_topic_message message;
+	struct weft_trace_context trace;
 	struct weft_loan *loan;
 	uint64_t topic_of; /* the stream whose name is in topic */
 	char pattern[WEFT_TOPIC_NAME_MAX + 1], topic[WEFT_TOPIC_NAME_MAX + 1];
@@ -130,8 +134,14 @@ struct topic_position {
 	uint32_t offset;
 };
 
+struct topic_trace {
+	uint64_t sequence;
+	struct weft_trace_context context;
+};
+
 struct topic_stream {
 	struct topic_queue queue;
+	struct topic_trace *traces; /* by sequence number modulo TOPIC_TRACE_SLOTS; NULL until a message has one */
 	uint64_t id;
 	uint64_t next;  /* the sequence number to append */
 	uint64_t live;  /* where new readers start, unless next is higher */
@@ -281,6 +291,23 @@ void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const
 void weft__topic_receive_loan(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t sequence,
 			      struct weft_loan *loan);
 void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream);
+
+/* ---- traces.c ---- */
+
+void weft__topic_trace_keep(struct topic_stream *stream, uint64_t sequence, const struct weft_trace_context *context);
+/* Sends the context of the message that the reader is about to get, if it has one. Errors as send. */
+int weft__topic_trace_send(const struct topic_reader *reader,
+			   int (*send)(struct topic_peer *peer, const void *frame, size_t len_bytes));
+bool weft__topic_trace_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t sequence,
+			       struct weft__decoder *in);
+
+/* NULL if the message has none. */
+static inline const struct weft_trace_context *topic_trace_of(const struct topic_stream *stream, uint64_t sequence)
+{
+	const struct topic_trace *trace = stream->traces ? &stream->traces[sequence % TOPIC_TRACE_SLOTS] : NULL;
+
+	return trace && trace->sequence == sequence && trace->context.state ? &trace->context : NULL;
+}
 
 /* ---- subscription.c ---- */
 

@@ -211,6 +211,24 @@ static int get_loan(struct weft_publisher *publisher, size_t len_bytes, struct w
 	return rc;
 }
 
+/* Gives the next message its context. Its span has no length, because publishing waits for nobody from here on. */
+static __attribute__((noinline)) void trace_next(struct topic_stream *stream)
+{
+	struct weft_span span;
+
+	weft__span_begin(&span, NULL, WEFT_SPAN_PRODUCER, "publish", stream->topic, NULL);
+	if (span.context.state == WEFT_TRACE_VALID)
+		weft__topic_trace_keep(stream, stream->next, &span.context);
+	weft__span_finish(&span, 0);
+}
+
+static inline void append(struct weft_publisher *publisher, const void *data, size_t len_bytes, struct weft_loan *loan)
+{
+	if (weft__trace_is_on() && !weft__trace_skip())
+		trace_next(publisher->stream);
+	weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, data, len_bytes, loan);
+}
+
 static int publish(struct weft_publisher *publisher, const void *data, size_t len_bytes)
 {
 	struct weft_loan *loan = NULL;
@@ -220,7 +238,7 @@ static int publish(struct weft_publisher *publisher, const void *data, size_t le
 		return rc;
 	if (loan)
 		memcpy(weft_loan_data(loan), data, len_bytes);
-	weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, data, len_bytes, loan);
+	append(publisher, data, len_bytes, loan);
 	return 0;
 }
 
@@ -245,8 +263,7 @@ int weft_publish_loan(struct weft_publisher *publisher, struct weft_loan *loan)
 	topic_enter(publisher->topics);
 	rc = make_room(publisher);
 	if (rc == 0)
-		weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, weft_loan_data(loan),
-				    len_bytes, is_small ? NULL : loan);
+		append(publisher, weft_loan_data(loan), len_bytes, is_small ? NULL : loan);
 	if (rc == 0 ? is_small : rc != -WEFT_EAGAIN)
 		weft_loan_release(loan);
 	return topic_leave(publisher->topics, rc);

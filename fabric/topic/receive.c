@@ -258,6 +258,8 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct we
 		return weft__topic_interest_receive(core, peer, sequence, in);
 	case TOPIC_DENIED:
 		return weft__topic_denial_receive(core, peer, id, in);
+	case TOPIC_TRACE:
+		return weft__topic_trace_receive(core, peer, id, sequence, in);
 	default:
 		return false;
 	}

@@ -115,6 +115,7 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 	weft_list_remove(&stream->in_waiting);
 	weft_hash_table_remove(&core->by_id, &stream->by_id);
 	core->last = NULL;
+	free(stream->traces);
 	free(stream);
 }
 
@@ -252,6 +253,8 @@ static void retire(struct topic_core *core, struct topic_stream *stream)
 	if (stream->queue.count || stream->idle == idle)
 		return;
 	weft__topic_queue_free(&stream->queue);
+	free(stream->traces);
+	stream->traces = NULL;
 	topic_leave_idle(stream);
 	stream->idle = idle;
 	weft_list_push_back(&idle->streams, &stream->in_idle);

@@ -113,6 +113,24 @@ void weft_subscriber_close(struct weft_subscriber **subscriber_ptr)
 	topic_leave(topics, 0);
 }
 
+/* Records the span of a message that has a trace context. It covers on_message, if the subscriber has one. */
+static __attribute__((noinline)) void receive_traced(struct weft_subscriber *subscriber)
+{
+	struct topic_subscription *subscription = &subscriber->subscription;
+	struct weft_trace_context outer;
+	struct weft_span span;
+
+	weft__span_begin(&span, &subscription->trace, WEFT_SPAN_CONSUMER, "receive", subscription->topic, NULL);
+	subscription->trace = span.context;
+	if (subscriber->opts.on_message) {
+		weft_trace_current(&outer);
+		weft_trace_set_current(&span.context);
+		subscriber->opts.on_message(&subscription->message, subscriber->opts.user);
+		weft_trace_set_current(&outer);
+	}
+	weft__span_finish(&span, 0);
+}
+
 unsigned int weft__topic_subscribers_notify(struct weft_topics *topics)
 {
 	struct topic_core *core = &topics->endpoint.core;
@@ -126,7 +144,10 @@ unsigned int weft__topic_subscribers_notify(struct weft_topics *topics)
 
 		topics->delivering = subscriber->opts.on_message ? subscriber : NULL;
 		while (topics->delivering && (message = weft__topic_take(core, &subscriber->subscription))) {
-			subscriber->opts.on_message(message, subscriber->opts.user);
+			if (message->trace)
+				receive_traced(subscriber);
+			else
+				subscriber->opts.on_message(message, subscriber->opts.user);
 			if (++count == MESSAGES_PER_TURN && topics->delivering) {
 				topic_enlist(&core->ready, &subscriber->subscription.in_ready);
 				break;
@@ -163,6 +184,8 @@ int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t timeout_ns
 	topic_enter(subscriber->topics);
 	rc = weft__topic_wait(subscriber->topics, timeout_ns, take, &(struct taking){subscriber, &message});
 	if (message) {
+		if (message->trace)
+			receive_traced(subscriber);
 		*out = message;
 	} else if (rc == -WEFT_ETIMEDOUT) {
 		weft_set_error_static(WEFT_ETIMEDOUT, "no message came in time");

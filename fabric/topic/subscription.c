@@ -84,7 +84,12 @@ void weft__topic_subscription_poll(struct topic_core *core, struct topic_reader 
 static void hand_over(struct topic_reader *reader, const struct topic_entry *entry)
 {
 	struct topic_subscription *subscription = reader->subscription;
+	const struct weft_trace_context *trace = topic_trace_of(reader->stream, entry->sequence);
 
+	if (trace) {
+		subscription->trace = *trace;
+		subscription->message.trace = &subscription->trace;
+	}
 	if (entry->loan) {
 		weft_loan_share(subscription->loan = entry->loan);
 		subscription->message.data = weft_loan_data(entry->loan);

@@ -20,7 +20,9 @@ struct step {
 	uint32_t offset;
 };
 
-static struct step batch(struct topic_core *core, const struct topic_stream *stream, const struct topic_entry *entry)
+/* with_traces: ends before a message that has a trace context, which must be sent first. */
+static struct step batch(struct topic_core *core, const struct topic_stream *stream, const struct topic_entry *entry,
+			 bool with_traces)
 {
 	struct weft__encoder out = topic_frame(core, TOPIC_BATCH, stream->id, entry->sequence);
 	const struct topic_queue *queue = &stream->queue;
@@ -33,7 +35,8 @@ static struct step batch(struct topic_core *core, const struct topic_stream *str
 		entry = topic_queue_at(queue, ++index);
 		cursor++;
 	} while (index < queue->count && entry->sequence == cursor && !entry->loan &&
-		 out.len_bytes + 2 + entry->len_bytes <= BATCH_MAX_BYTES);
+		 out.len_bytes + 2 + entry->len_bytes <= BATCH_MAX_BYTES &&
+		 !(with_traces && topic_trace_of(stream, cursor)));
 	return (struct step){.frame_bytes = out.len_bytes, .cursor = cursor};
 }
 
@@ -70,7 +73,7 @@ static struct step next_step(struct topic_core *core, const struct topic_reader 
 	entry = topic_queue_find(&stream->queue, reader->cursor);
 	if (entry && entry->sequence == reader->cursor) {
 		if (!entry->loan)
-			return batch(core, stream, entry);
+			return batch(core, stream, entry, stream->traces);
 		if (!reader->peer->transport->send_loan)
 			return fragment(core, reader, entry->loan);
 		return (struct step){.loan = entry->loan, .cursor = reader->cursor + 1};
@@ -107,8 +110,12 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 {
 	struct step step = next_step(core, reader);
 	struct topic_peer *peer = reader->peer;
-	int rc = step.frame_bytes ? 0 : peer->transport->send_loan(peer, reader->stream->id, reader->cursor, step.loan);
+	int rc = 0;
 
+	if (reader->stream->traces && weft__topic_trace_send(reader, peer->transport->send) < 0)
+		return false;
+	if (!step.frame_bytes)
+		rc = peer->transport->send_loan(peer, reader->stream->id, reader->cursor, step.loan);
 	if (rc == -WEFT_ENOMEM) /* a bridge has to copy a borrowed buffer, and it can never have one of that size */
 		step = gap(core, reader->stream, reader->cursor, step.cursor);
 	if (step.frame_bytes)
@@ -152,7 +159,8 @@ static struct topic_reader *broadcast(struct topic_core *core, struct topic_stre
 		uint64_t cursor = front->cursor;
 		uint32_t offset = front->offset;
 
-		if (front->peer->transport->broadcast(front->peer, core->frame, step.frame_bytes) < 0)
+		if (weft__topic_trace_send(front, front->peer->transport->broadcast) < 0 ||
+		    front->peer->transport->broadcast(front->peer, core->frame, step.frame_bytes) < 0)
 			break;
 		WEFT_LIST_FOR_EACH(at, &stream->readers)
 			if (is_level(TOPIC_READER(at), cursor, offset))
@@ -213,7 +221,7 @@ static void leave_tail(struct topic_core *core, const struct topic_reader *reade
 	}
 	if (first && reader->cursor < stream->next) {
 		peer->transport->send_control(peer, core->frame, gap(core, stream, 0, first->sequence).frame_bytes);
-		peer->transport->send_control(peer, core->frame, batch(core, stream, first).frame_bytes);
+		peer->transport->send_control(peer, core->frame, batch(core, stream, first, false).frame_bytes);
 	}
 }
 

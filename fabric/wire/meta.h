@@ -35,14 +35,17 @@ enum weft__kind {
 	WEFT__BACK_YES,    /* yes: I have left this one */
 	WEFT__BACK_NO,     /* not now: I wait for answers */
 	WEFT__SERIES,      /* messages without headers, numbered from this one's number on: struct weft__series */
+	WEFT__TRACE,       /* the trace context of the request with this lane and sequence number */
 };
 
 enum weft__meta_flags {
 	WEFT__HAS_HEADER = 1 << 0, /* head begins with tag and immediate, 8 bytes each */
 	WEFT__ACK_NOW = 1 << 1,    /* say at once when it is delivered */
-	WEFT__IS_ERROR = 1 << 2,   /* a reply that carries a 4-byte status instead of data */
-	WEFT__ANY_SIZE = 1 << 3,   /* credit: nothing is held, so the next message may exceed the limit of bytes */
-	WEFT__SHORT = 1 << 4,      /* lent by who runs out of memory: better copied than kept */
+	WEFT__IS_ERROR = 1 << 2, /* a reply that carries a 4-byte status, and perhaps an error chain, instead of data */
+	WEFT__ANY_SIZE = 1 << 3, /* credit: nothing is held, so the next message may exceed the limit of bytes */
+	WEFT__SHORT = 1 << 4,    /* lent by who runs out of memory: better copied than kept */
+	WEFT__TRACED = 1 << 5,   /* a request that follows its WEFT__TRACE */
+	WEFT__UNSAMPLED = 1 << 6, /* a request of a trace that is not sampled; peers without tracing ignore it */
 };
 
 #define WEFT__HEADER_BYTES 16

@@ -259,14 +259,18 @@ void fuzz_say(struct fuzz_input *in)
 	uint8_t how = fuzz_byte(in);
 	struct mock_path *path;
 	struct saying saying;
-	unsigned int kind;
+	unsigned int kind, flags;
 	uint64_t meta;
 
 	if (!begin(&saying, in, &path))
 		return;
 	kind = fuzz_byte(in);
-	kind = kind >= 0xf0 ? WEFT__SERIES : kind % WEFT__SERIES; /* so that the corpus keeps its meaning */
-	meta = weft__meta((enum weft__kind)kind, how & 7, saying.lane, sequence(&saying, in));
+	flags = (how & 7u) | (kind >= 0x80 ? WEFT__TRACED : kind & WEFT__UNSAMPLED);
+	kind = kind >= 0xf0   ? WEFT__SERIES
+	       : kind >= 0xe8 ? WEFT__TRACE
+			      : kind % WEFT__SERIES; /* so that the corpus keeps its meaning */
+	meta = weft__meta((enum weft__kind)kind, kind == WEFT__REQUEST ? flags : how & 7u, saying.lane,
+			  sequence(&saying, in));
 	if (kind == WEFT__RESUME)
 		put_resume(&saying, in);
 	else if (kind == WEFT__SERIES)

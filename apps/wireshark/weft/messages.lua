@@ -9,6 +9,7 @@ end
 local F, E, metas, malformed = names.fields, names.experts, names.metas, names.malformed
 local PROTOCOL, NAME_MAX, LANES = 3, 64, 64
 local REQUEST, REPLY, LANE_OPEN, CREDIT, IDLE_ASK, IDLE_CLOSE, RESUME, SERIES = 2, 3, 4, 8, 9, 13, 14, 23
+local TRACE = 24
 
 -- A name with its length before it, at an offset of range: where the next thing is, and the name; nil: it is none.
 local function read_name(tree, id, range, at, may_be_empty)
@@ -40,6 +41,7 @@ local function hello(tree, range)
 	item:add(F["hello.resumes"], range(9, 1))
 	item:add(F["hello.by_choice"], range(9, 1))
 	item:add(F["hello.reads_series"], range(9, 1))
+	item:add(F["hello.reads_trace"], range(9, 1))
 	item:add(F["hello.from"], range(10, 1))
 	item:add(F["hello.to"], range(11, 1))
 	item:add_le(F["hello.token"], range(12, 8))
@@ -124,6 +126,15 @@ local function series(tree, range)
 	return string.format(" (%u of %u B)", count, len)
 end
 
+local function trace(tree, range)
+	if range:len() ~= 25 then
+		return malformed(tree, "A trace context has 25 bytes")
+	end
+	tree:add(F["trace.id"], range(0, 16))
+	tree:add(F["trace.span"], range(16, 8))
+	tree:add(F["trace.flags"], range(24, 1))
+end
+
 -- Header and request id, as flags and kind say. Where the data begins; nil: they are not all there.
 local function message_heads(tree, range, kind, flags)
 	local at = 0
@@ -153,15 +164,23 @@ local function message_body(tree, tvb, at, len, kind, flags, is_large)
 		return credit(tree, range)
 	elseif kind == RESUME then
 		return resume(tree, range)
+	elseif kind == TRACE then
+		return trace(tree, range)
 	elseif kind == SERIES then
 		return (is_large or flags ~= 0) and malformed(tree, "A series is small, and has no flags") or series(tree, range)
 	end
 	local begin = kind <= REPLY and message_heads(tree, range, kind, flags) or 0
 	local is_error = kind == REPLY and math.floor(flags / 4) % 2 == 1
-	if is_error and len == begin + 4 then
+	if is_large and len > begin then
+		malformed(tree, "Beside a large message there is more than its heads")
+	elseif is_error and not is_large then
+		if len ~= begin + 4 and len < begin + 30 then
+			return malformed(tree, "An error has 4 bytes, and perhaps a chain of at least 26")
+		end
 		tree:add_le(F["reply.status"], range(begin, 4))
-	elseif is_error or (is_large and len > begin) then
-		malformed(tree, is_error and "An error has 4 bytes" or "Beside a large message there is more than its heads")
+		if len > begin + 4 then
+			tree:add(F.data, range(begin + 4))
+		end
 	elseif len > begin then
 		tree:add(F.data, range(begin))
 	end
@@ -173,7 +192,7 @@ local function meta(tree, range, stream)
 	local kind, flags, lane = range(0, 1):uint(), range(1, 1):uint(), range(2, 2):le_uint()
 	local kind_item = item:add(F["meta.kind"], range(0, 1))
 	local flag_item = item:add(F["meta.flags"], range(1, 1))
-	for _, flag in ipairs({"header", "ack_now", "error", "any_size", "short"}) do
+	for _, flag in ipairs({"header", "ack_now", "error", "any_size", "short", "traced", "unsampled"}) do
 		flag_item:add(F["meta." .. flag], range(1, 1))
 	end
 	local lane_item = item:add_le(F["meta.lane"], range(2, 2))

@@ -7,7 +7,9 @@
 #ifndef WEFT_REQUEST_H
 #define WEFT_REQUEST_H
 
+#include <weft/error_info.h>
 #include <weft/receive.h>
+#include <weft/trace.h>
 
 WEFT_BEGIN_DECLS
 
@@ -19,6 +21,8 @@ struct weft_call;
  * nobody can know whether it was carried out. -WEFT_EPEERRESET comes also when the link goes on by another path.
  */
 typedef void weft_reply_fn(struct weft_rx *reply, int status, void *user);
+/* Inside on_reply: the structured error that the request was answered with, borrowed for the callback, or NULL. Thread: owner. */
+WEFT_API const struct weft_error_info *weft_request_error(void);
 
 /*
  * Sends a request: borrows data, keeps user. deadline_ns is on the worker's clock, WEFT_NEVER for none; it fires at most
@@ -47,6 +51,9 @@ WEFT_API int weft_reply(struct weft_rx *rx, const void *data, size_t len_bytes);
 WEFT_API int weft_reply_loan(struct weft_rx *rx, struct weft_loan *loan);
 /* Answers with an error code (negative) instead of data. Errors as weft_reply. Thread: owner, inside the callback. */
 WEFT_API int weft_reply_error(struct weft_rx *rx, int status);
+/* Answers with a structured error, whose code is the requester's status. A requester of version 0.1.0 gets only that. Copies.
+ * Errors as weft_reply and weft_error_info_copy. Thread: owner, inside the callback. */
+WEFT_API int weft_reply_error_info(struct weft_rx *rx, const struct weft_error_info *error);
 
 /* Answers later: gives a call that weft_call_reply ends. -WEFT_EINVAL if rx is no request or was answered; -WEFT_EPEERRESET
  * when the requester is gone; -WEFT_EAGAIN when as many requests of this peer are deferred as the worker has free calls
@@ -57,6 +64,10 @@ WEFT_API int weft_rx_defer(struct weft_rx *rx, struct weft_call **out);
 /* Answers a deferred request; takes the call whatever it returns. status 0 with data, or a negative code.
  * -WEFT_EPEERRESET when the requester is gone, -WEFT_EAGAIN when no memory is free. Thread: owner. */
 WEFT_API int weft_call_reply(struct weft_call *call, int status, const void *data, size_t len_bytes);
+/* The same with a structured error. If that is invalid or too large, it sends only a code, and fails. Thread: owner. */
+WEFT_API int weft_call_reply_error_info(struct weft_call *call, const struct weft_error_info *error);
+/* The trace context of a deferred request, to make current for work on it outside its handler. Thread: owner. */
+WEFT_API void weft_call_trace(const struct weft_call *call, struct weft_trace_context *out);
 
 WEFT_END_DECLS
 

@@ -20,6 +20,7 @@
 
 #include <weft/access.h>
 #include <weft/send.h>
+#include <weft/trace.h>
 
 WEFT_BEGIN_DECLS
 
@@ -138,6 +139,8 @@ struct weft_topic_message {
 	/* Not 0: a report that this many messages, from sequence on, will not arrive. WEFT_TOPIC_MISSED_UNKNOWN: contact with the
 	 * publisher is lost, and it may have sent more; if contact returns, its messages continue from sequence */
 	uint64_t missed;
+	/* Its trace context, or NULL. It is current in on_message; after weft_subscriber_next, make it so yourself */
+	const struct weft_trace_context *trace;
 };
 typedef void weft_topic_message_fn(const struct weft_topic_message *message, void *user);
 

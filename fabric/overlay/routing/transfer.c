@@ -254,6 +254,14 @@ bool weft__transfer_receive(struct weft__router *router, struct weft__overlay_fr
 	if (!decode_segment(frame, &segment))
 		return false;
 	if (!weft__route_is_at_target(header)) {
+		const struct weft__overlay_io *io = &router->context->io;
+
+		if (frame->type == ROUTING_DATA && io->on_relay)
+			io->on_relay(&(struct weft_overlay_message){.origin = header->path.ids[0],
+								    .service = segment.service,
+								    .data = frame->body.next,
+								    .len_bytes = frame->body.left_bytes},
+				     io->user);
 		weft__forward(router, header, frame->type, body.next, body.left_bytes);
 		return true;
 	}

@@ -27,6 +27,7 @@ void call_workers();
 void call_drivers();
 void call_nets();
 void call_fabric();
+void call_trace();
 void call_overlay();
 void call_mesh();
 void call_topics();

@@ -12,6 +12,7 @@ int main()
 	call_drivers();
 	call_nets();
 	call_fabric();
+	call_trace();
 	call_overlay();
 	call_mesh();
 	call_topics();

@@ -210,7 +210,7 @@ static void who_comes_again_still_has_the_calls_that_it_had(void)
 	stranger_close(&stranger);
 }
 
-/* An error is a number, and lends nothing: what came with it would never be given back. */
+/* What an error lends must be a chain of errors. */
 static void an_error_that_lends_memory_ends_the_link(void)
 {
 	unsigned char head[12] = {0};

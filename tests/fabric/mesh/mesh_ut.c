@@ -9,6 +9,7 @@
 #include <string.h>
 #include <weft/mesh.h>
 #include <weft/simulation.h>
+#include <weft/trace.h>
 
 #define MS UINT64_C(1000000)
 #define SECOND (1000 * MS)
@@ -33,6 +34,7 @@ struct host {
 	enum weft_overlay_reason last_reason;
 	int join_in_callback;
 	struct weft_overlay_route route;
+	struct weft_trace_context trace; /* during the last message */
 };
 
 static struct {
@@ -54,6 +56,7 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 	memcpy(&number, message->data, sizeof number);
 	CU_ASSERT_EQUAL(number, host->received++);
 	CU_ASSERT_EQUAL(message->missed, 0);
+	weft_trace_current(&host->trace);
 }
 
 static void on_member(const struct weft_overlay_member *member, void *user)
@@ -305,6 +308,37 @@ static void wrong_calls_are_refused(void)
 	close_world();
 }
 
+static struct weft_span spans[WEFT_SPAN_CONSUMER + 1]; /* the last of each kind */
+
+static void keep_span(const struct weft_span *span)
+{
+	spans[span->kind] = *span;
+}
+
+static void trace_context_crosses_relays_and_broadcasts(void)
+{
+	const struct weft_span *sent = &spans[WEFT_SPAN_PRODUCER], *received = &spans[WEFT_SPAN_CONSUMER];
+	struct host *hosts = world.hosts;
+	uint32_t number = 0;
+
+	open_world(3, "h0");
+	OK(weft_mesh_switch(hosts[0].mesh, "static:h0+h1,h1+h2", 0));
+	run(10 * SECOND);
+	OK(weft_trace_record(1, keep_span));
+	OK(weft_mesh_broadcast(hosts[0].mesh, SERVICE, &number, sizeof number));
+	WITHIN(5 * SECOND, hosts[1].received == 1 && hosts[2].received == 1);
+	CU_ASSERT(sent->start_ns && memcmp(hosts[2].trace.trace_id, sent->context.trace_id, 16) == 0);
+	number++;
+	OK(weft_mesh_send(hosts[0].mesh, weft_overlay_id("h2"), SERVICE, &number, sizeof number));
+	WITHIN(5 * SECOND, hosts[2].received == 2);
+	CU_ASSERT_STRING_EQUAL(spans[WEFT_SPAN_INTERNAL].name, "relay overlay");
+	CU_ASSERT_EQUAL(memcmp(&spans[WEFT_SPAN_INTERNAL].parent, &sent->context, sizeof sent->context), 0);
+	CU_ASSERT_EQUAL(memcmp(&received->parent, &sent->context, sizeof sent->context), 0);
+	CU_ASSERT_EQUAL(memcmp(&hosts[2].trace, &received->context, sizeof sent->context), 0);
+	OK(weft_trace_record(0, NULL));
+	close_world();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -312,6 +346,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_member_that_leaves_is_told_from_one_that_dies),
 		SUITE_CASE(full_queues_push_back_and_lose_no_broadcast),
 		SUITE_CASE(messages_are_relayed_around_a_cut_link),
+		SUITE_CASE(trace_context_crosses_relays_and_broadcasts),
 		SUITE_CASE(links_that_are_not_used_are_closed),
 		SUITE_CASE(a_member_replies_on_the_link_that_it_was_reached_by),
 		SUITE_CASE(a_seed_without_an_overlay_is_rarely_tried),

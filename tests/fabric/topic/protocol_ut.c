@@ -10,6 +10,7 @@
 
 #define SEEDS 8
 #define STEPS_MAX 60000
+#define TRACED_EVERY 125
 
 struct sink {
 	struct topic_subscription subscription;
@@ -56,6 +57,23 @@ static struct sink *add_sink(unsigned int host, unsigned int depth, unsigned int
 	return sink;
 }
 
+static struct weft_trace_context trace_of(uint64_t sequence)
+{
+	struct weft_trace_context context = {.trace_id = {1}, .state = WEFT_TRACE_VALID};
+
+	memcpy(context.span_id, &sequence, sizeof sequence);
+	return context;
+}
+
+/* A context may be lost with its frame, but never ends up on another message. */
+static void check_trace(const struct weft_topic_message *message)
+{
+	const struct weft_trace_context expected = trace_of(message->sequence);
+
+	CU_ASSERT_FATAL(message->trace ? memcmp(message->trace, &expected, sizeof expected) == 0
+				       : message->sequence % TRACED_EVERY || net.fault_rate > 0);
+}
+
 static void check(struct sink *sink, const struct weft_topic_message *message)
 {
 	if (!sink->next)
@@ -69,6 +87,7 @@ static void check(struct sink *sink, const struct weft_topic_message *message)
 	} else {
 		CU_ASSERT_FATAL(message->len_bytes == length_of(sink->next) &&
 				memcmp(message->data, content_of(sink->next), message->len_bytes) == 0);
+		check_trace(message);
 		sink->received++;
 		sink->next++;
 	}
@@ -103,6 +122,8 @@ static bool try_publish(void)
 	published_bytes += len_bytes;
 	if (loan)
 		memcpy(weft_loan_data(loan), content_of(published), len_bytes);
+	if (published % TRACED_EVERY == 0)
+		weft__topic_trace_keep(stream, published, (struct weft_trace_context[]){trace_of(published)});
 	weft__topic_publish(core, stream, content_of(published), len_bytes, loan);
 	return true;
 }

@@ -22,6 +22,7 @@ static struct side {
 	struct weft_topics *topics;
 	struct weft_subscriber *subscriber;
 	uint64_t messages, bytes, close_after;
+	struct weft_trace_context trace; /* during the last message */
 } sides[SIDES];
 static struct weft_topics_opts session_opts;
 static unsigned int writables;
@@ -60,6 +61,7 @@ static void count_message(const struct weft_topic_message *message, void *user)
 
 	CU_ASSERT(!message->missed && message->sequence == ++side->messages);
 	side->bytes += message->len_bytes;
+	weft_trace_current(&side->trace);
 	if (side->messages == side->close_after)
 		weft_subscriber_close(&side->subscriber);
 }
@@ -311,10 +313,31 @@ static void frames_from_another_user_than_the_sessions_are_dropped(void)
 	close_sides();
 }
 
+static void a_trace_context_is_current_for_its_own_message_only(void)
+{
+	struct weft_trace_context context;
+	struct weft_publisher *publisher;
+
+	OK(weft_traceparent_parse("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01", &context));
+	open_sides();
+	subscribe(&sides[1], "t");
+	publisher = open_publisher("t", 1);
+	weft_trace_set_current(&context);
+	OK(weft_publish(publisher, "a", 1));
+	weft_trace_set_current(NULL);
+	UNTIL(sides[1].messages == 1);
+	CU_ASSERT_EQUAL(memcmp(&sides[1].trace, &context, sizeof context), 0);
+	OK(weft_publish(publisher, "b", 1));
+	UNTIL(sides[1].messages == 2);
+	CU_ASSERT_EQUAL(sides[1].trace.state, WEFT_TRACE_NONE);
+	close_sides();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(one_buffer_is_lent_to_all_subscribers),
+		SUITE_CASE(a_trace_context_is_current_for_its_own_message_only),
 		SUITE_CASE(a_stalled_topic_blocks_no_other_between_the_same_processes),
 		SUITE_CASE(histories_do_not_use_up_the_workers_loans),
 		SUITE_CASE(a_callback_can_close_its_subscriber_and_a_node_can_open_another_session),

@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A request's context travels in a frame of its own just before it, because the header of a lent message has no room. That frame
+ * is not replayed after a failover, and a request that has lost it is served outside any trace.
+ */
+#include "channel/traced.h"
+
+#include "channel/channels.h"
+#include "channel/endpoint.h"
+#include "channel/request.h"
+#include "channel/send.h"
+#include "context/op.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+_Static_assert(WEFT__TRACE_BYTES == TRACE_CONTEXT_BYTES, "a lane holds an encoded context");
+
+/* The span of a request in flight or of a deferred one. There is one for each operation, then one for each call. */
+struct weft__pending_span {
+	struct weft_span span;
+	weft_reply_fn *on_reply;
+	void *user;
+};
+
+/* Allocated for the worker's first trace. False without memory: the request then goes on untraced. */
+static bool have_spans(struct weft__context *context)
+{
+	struct weft__request_traces *traces = &weft__channels(context)->traces;
+
+	if (!traces->pending)
+		traces->pending = calloc(WEFT__OPS + WEFT__CALLS, sizeof *traces->pending);
+	return traces->pending;
+}
+
+/* ---- the requester ---- */
+
+static void on_traced_reply(struct weft_rx *reply, int status, void *user)
+{
+	struct weft__pending_span *pending = user;
+	const struct weft_error_info *error = weft_request_error();
+	struct weft_trace_context outer;
+
+	if (error)
+		weft_span_attribute(&pending->span, "error.message", error->message);
+	weft__span_finish(&pending->span, status);
+	weft_trace_current(&outer);
+	weft_trace_set_current(&pending->span.parent);
+	pending->on_reply(reply, status, pending->user); /* which may reuse pending */
+	weft_trace_set_current(&outer);
+}
+
+static bool send_context(struct weft_sender *sender, const struct weft_trace_context *trace)
+{
+	uint8_t bytes[TRACE_CONTEXT_BYTES];
+	const struct weft_tx_frame frame = {
+		.meta = weft__meta(WEFT__TRACE, 0, sender->lane0->id, sender->lane0->next_sequence),
+		.data = bytes,
+		.data_len_bytes = sizeof bytes,
+	};
+
+	weft__trace_encode(trace, bytes);
+	return weft__tx_one(sender->path, (enum weft_class)sender->class_, &frame, WEFT_TX_MORE, NULL);
+}
+
+int weft__request_traced(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
+			 weft_reply_fn *on_reply, void *user, struct weft_op **out, unsigned int tx_flags)
+{
+	struct weft__context *context = sender->context;
+	struct weft__pending_span *pending;
+	unsigned int meta_flags = 0;
+	struct weft_span span;
+	struct weft_op *op;
+	int rc = weft__check_lane(sender, sender->lane0, len_bytes);
+
+	if (rc < 0)
+		return rc;
+	weft__span_begin(&span, NULL, WEFT_SPAN_CLIENT, "request", sender->endpoint->channel->name, sender->peer);
+	if (span.context.state == WEFT_TRACE_UNSAMPLED) {
+		meta_flags = WEFT__UNSAMPLED;
+	} else if (span.context.state == WEFT_TRACE_VALID && sender->link->peer_reads_trace) {
+		if (!send_context(sender, &span.context))
+			return weft__sender_again(sender, true);
+		meta_flags = WEFT__TRACED;
+	}
+	rc = weft__request_flagged(sender, data, len_bytes, deadline_ns, on_reply, user, &op, tx_flags, meta_flags);
+	if (rc < 0)
+		return rc;
+	if (out)
+		*out = op;
+	if (span.context.state == WEFT_TRACE_NONE || !have_spans(context))
+		return 0;
+	pending = &weft__channels(context)->traces.pending[op - context->ops.table];
+	memcpy(&pending->span, &span, span.start_ns ? sizeof span : offsetof(struct weft_span, end_ns));
+	pending->on_reply = on_reply;
+	pending->user = user;
+	op->as.request.on_reply = on_traced_reply;
+	op->user = pending;
+	return 0;
+}
+
+/* ---- the server ---- */
+
+void weft__trace_receive(struct weft__link *link, const struct weft_rx_frame *frame)
+{
+	struct weft__rx_lane *lane = weft__rx_lane_at(link, weft__meta_lane(frame->meta));
+
+	if (!lane || frame->len_bytes != sizeof lane->trace) {
+		weft__link_violation(link, "a trace context that is malformed, or of a lane that is not open");
+		return;
+	}
+	lane->trace_sequence = weft__meta_sequence(frame->meta);
+	memcpy(lane->trace, frame->data, sizeof lane->trace);
+}
+
+void weft__serve_traced(struct weft__link *link, const struct weft_rx_frame *frame,
+			void (*receive)(struct weft__link *link, const struct weft_rx_frame *frame))
+{
+	const struct weft__rx_lane *lane = weft__rx_lane_at(link, weft__meta_lane(frame->meta));
+	struct weft__request_traces *traces = &weft__channels(link->context)->traces;
+	struct weft_trace_context parent = {0}, outer;
+	unsigned int flags = weft__meta_flags(frame->meta);
+	struct weft_span span;
+
+	if (!lane || !lane->endpoint) {
+		receive(link, frame);
+		return;
+	}
+	if (flags & WEFT__TRACED && lane->trace_sequence == weft__meta_sequence(frame->meta))
+		weft__trace_decode(lane->trace, &parent);
+	else if (flags & WEFT__UNSAMPLED)
+		parent.state = WEFT_TRACE_UNSAMPLED;
+	weft__span_begin(&span, &parent, WEFT_SPAN_SERVER, "serve", lane->terms.channel, link->peer);
+	weft_trace_current(&outer);
+	weft_trace_set_current(&span.context);
+	traces->serving = &span;
+	traces->status = 0;
+	receive(link, frame);
+	if (traces->serving)
+		weft__span_finish(&span, traces->status);
+	traces->serving = NULL;
+	weft_trace_set_current(&outer);
+}
+
+void weft__serve_failed(struct weft__context *context, int status, const char *message)
+{
+	struct weft__request_traces *traces = &weft__channels(context)->traces;
+
+	traces->status = status;
+	if (traces->serving && message)
+		weft_span_attribute(traces->serving, "error.message", message);
+}
+
+void weft__serve_deferred(struct weft_call *call)
+{
+	struct weft__channels *channels = weft__channels(call->context);
+	const struct weft_span *span = channels->traces.serving;
+
+	call->is_unsampled = (span ? span->context : weft__trace_thread.current).state == WEFT_TRACE_UNSAMPLED;
+	if (!span || span->context.state != WEFT_TRACE_VALID || !have_spans(call->context))
+		return;
+	call->span = &channels->traces.pending[WEFT__OPS + (call - channels->calls.table)].span;
+	*call->span = *span;
+	channels->traces.serving = NULL;
+}
+
+void weft_call_trace(const struct weft_call *call, struct weft_trace_context *out)
+{
+	*out = (struct weft_trace_context){.state = call->is_unsampled ? WEFT_TRACE_UNSAMPLED : WEFT_TRACE_NONE};
+	if (call->span)
+		*out = call->span->context;
+}

@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A traced message travels as one of MESH_TRACE_SERVICE: its context, its own service's number, then its data.
+ */
+#include "mesh/mesh.h"
+#include "trace/trace.h"
+
+#define PREFIX_BYTES (TRACE_CONTEXT_BYTES + 1)
+#define FIRST_APPLICATION_SERVICE 8
+
+static const char *name_of(const struct weft_mesh *mesh, uint64_t id)
+{
+	struct weft_overlay_member member;
+
+	return weft__membership_find(mesh->overlay.membership, id, &member) ? member.name : NULL;
+}
+
+static int transmit(struct weft_mesh *mesh, const uint64_t *to, unsigned int service, const void *data,
+		    size_t len_bytes)
+{
+	return to ? weft__router_send(mesh->overlay.router, *to, service, data, len_bytes)
+		  : weft__broadcast_send(mesh->overlay.broadcast, service, data, len_bytes);
+}
+
+int weft__mesh_send(struct weft_mesh *mesh, const uint64_t *to, unsigned int service, const void *data,
+		    size_t len_bytes)
+{
+	struct weft_span span;
+	int rc;
+
+	if (!weft__trace_is_on() || service < FIRST_APPLICATION_SERVICE ||
+	    len_bytes > sizeof mesh->traced - PREFIX_BYTES || weft__trace_skip())
+		return transmit(mesh, to, service, data, len_bytes);
+	weft__span_begin(&span, NULL, WEFT_SPAN_PRODUCER, to ? "send" : "broadcast", "overlay",
+			 to ? name_of(mesh, *to) : NULL);
+	if (span.context.state != WEFT_TRACE_VALID)
+		return transmit(mesh, to, service, data, len_bytes);
+	weft__trace_encode(&span.context, mesh->traced);
+	mesh->traced[TRACE_CONTEXT_BYTES] = (uint8_t)service;
+	if (len_bytes)
+		memcpy(mesh->traced + PREFIX_BYTES, data, len_bytes);
+	rc = transmit(mesh, to, MESH_TRACE_SERVICE, mesh->traced, PREFIX_BYTES + len_bytes);
+	if (rc != -WEFT_EAGAIN)
+		weft__span_finish(&span, rc);
+	return rc;
+}
+
+static bool unwrap(struct weft_overlay_message *message, struct weft_trace_context *context)
+{
+	const uint8_t *bytes = message->data;
+
+	if (message->len_bytes < PREFIX_BYTES || !weft__trace_decode(bytes, context))
+		return false;
+	message->service = bytes[TRACE_CONTEXT_BYTES];
+	message->data = bytes + PREFIX_BYTES;
+	message->len_bytes -= PREFIX_BYTES;
+	return message->service >= FIRST_APPLICATION_SERVICE && message->service < WEFT_OVERLAY_SERVICES;
+}
+
+void weft__mesh_receive_traced(struct weft_mesh *mesh, struct weft_overlay_message message,
+			       weft_overlay_message_fn *deliver)
+{
+	struct weft_trace_context parent, outer;
+	struct weft_span span;
+
+	if (!unwrap(&message, &parent)) {
+		mesh->overlay.context.stats.malformed++;
+		return;
+	}
+	weft__span_begin(&span, &parent, WEFT_SPAN_CONSUMER, "receive", "overlay", name_of(mesh, message.origin));
+	weft_trace_current(&outer);
+	weft_trace_set_current(&span.context);
+	deliver(&message, mesh);
+	weft_trace_set_current(&outer);
+	weft__span_finish(&span, 0);
+}
+
+void weft__mesh_on_relay(const struct weft_overlay_message *message, void *user)
+{
+	struct weft_overlay_message inner = *message;
+	struct weft_trace_context parent;
+	struct weft_span span;
+
+	if (message->service != MESH_TRACE_SERVICE || !unwrap(&inner, &parent))
+		return;
+	weft__span_begin(&span, &parent, WEFT_SPAN_INTERNAL, "relay", "overlay", name_of(user, message->origin));
+	weft__span_finish(&span, 0);
+}

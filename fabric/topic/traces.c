@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The trace contexts of a stream's messages. Each travels in a frame of its own before its message, on every hop and with every
+ * retransmission, so a stream without traces pays nothing.
+ */
+#include "topic/protocol.h"
+
+#include <stdlib.h>
+
+void weft__topic_trace_keep(struct topic_stream *stream, uint64_t sequence, const struct weft_trace_context *context)
+{
+	if (!stream->traces)
+		stream->traces = calloc(TOPIC_TRACE_SLOTS, sizeof *stream->traces);
+	if (stream->traces) /* else the message goes on untraced */
+		stream->traces[sequence % TOPIC_TRACE_SLOTS] = (struct topic_trace){sequence, *context};
+}
+
+int weft__topic_trace_send(const struct topic_reader *reader,
+			   int (*send)(struct topic_peer *peer, const void *frame, size_t len_bytes))
+{
+	const struct weft_trace_context *context = topic_trace_of(reader->stream, reader->cursor);
+	uint8_t frame[TOPIC_HEADER_BYTES + TRACE_CONTEXT_BYTES];
+	struct weft__encoder out = WEFT__ENCODER(frame);
+
+	if (!context || reader->offset)
+		return 0;
+	weft__encode_uint(&out, reader->stream->id, 8);
+	weft__encode_uint(&out, (uint64_t)TOPIC_TRACE << TOPIC_TYPE_SHIFT | reader->cursor, 8);
+	weft__trace_encode(context, frame + TOPIC_HEADER_BYTES);
+	return send(reader->peer, frame, sizeof frame);
+}
+
+bool weft__topic_trace_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t sequence,
+			       struct weft__decoder *in)
+{
+	const uint8_t *bytes = weft__decode_bytes(in, TRACE_CONTEXT_BYTES);
+	struct topic_stream *stream = weft__topic_stream_find(core, id);
+	struct weft_trace_context context;
+
+	if (!bytes || !weft__trace_decode(bytes, &context))
+		return false;
+	if (stream && stream->upstream == peer && sequence - stream->next < TOPIC_TRACE_SLOTS - TOPIC_QUEUE_ENTRIES)
+		weft__topic_trace_keep(stream, sequence, &context);
+	return true;
+}
