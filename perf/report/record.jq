@@ -18,4 +18,6 @@
 	| with_entries(select(.value != null))),
   (if $test == "lat" and $result.floor_round_trip_ns then
 	$frame + {system: "floor", round_trip_ns: $result.floor_round_trip_ns}
+   elif $test == "each" and $result.floor_per_second then
+	$frame + {system: "floor", per_second: $result.floor_per_second}
    else empty end)
