@@ -78,7 +78,7 @@ static bool ask(struct query *query, const json_t *ids, size_t first, size_t end
 	*branch = (struct query_branch){.member = id_at(ids, first),
 					.tag = ++queries->last_tag,
 					.below = json_array(),
-					.ack_ns = first + 1 < end ? now_ns + left_ns / 4 : WEFT_NEVER};
+					.ack_ns = first + 1 < end ? now_ns + left_ns / 4 + 1 : WEFT_NEVER};
 	weft_list_push_back(&query->branches, &branch->link);
 	while (++first < end)
 		json_array_append(branch->below, json_array_get(ids, first));
@@ -193,7 +193,7 @@ static void on_timer(struct weft_timer *timer, void *user)
 	WEFT_LIST_FOR_EACH(at, &query->branches) {
 		struct query_branch *branch = WEFT_CONTAINER_OF(at, struct query_branch, link);
 
-		if (branch->ack_ns < now_ns)
+		if (branch->ack_ns <= now_ns)
 			bypass(query, branch);
 	}
 	schedule(query);
