@@ -86,3 +86,9 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;ASAN_OPTIONS=detect_leaks=0")
 endif()
 add_subdirectory(libfabric)
+
+weft_unit_test(query_ut fabric LABELS sequential SOURCES "${PROJECT_SOURCE_DIR}/apps/weftd/query.c"
+               "${PROJECT_SOURCE_DIR}/apps/weftd/query_io.c")
+pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
+target_include_directories(query_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd")
+target_link_libraries(query_ut PRIVATE PkgConfig::JANSSON)
