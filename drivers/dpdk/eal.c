@@ -255,8 +255,7 @@ static int refuse_start(const struct start *start)
 	const char *advice = start->extra[0] ? "check WEFT_DPDK_EAL_ARGS" : "see \"dpdk\" in docs/networks.md";
 
 	if (strstr(weft__dpdk_complaint(), "physical addresses are not available"))
-		advice =
-			"without an IOMMU a NIC needs 32 free huge pages (sysctl vm.nr_hugepages=128) and CAP_SYS_ADMIN";
+		advice = "without an IOMMU it needs 32 free huge pages and CAP_SYS_ADMIN";
 	/* After a failure of ours, DPDK says that it has been started. */
 	if (start->error != EALREADY)
 		snprintf(failure, sizeof failure, "%s (%s); %s", rte_strerror(start->error), weft__dpdk_complaint(),

@@ -112,6 +112,17 @@ bool weft__dpdk_is_bifurcated(const char *nic)
 	return read_link(nic, "driver", driver, sizeof driver) && strncmp(driver, "mlx", 3) == 0;
 }
 
+/* DPDK has chosen by its first device, and by whether it has huge pages. */
+static bool lacks_physical_addresses(char *text, size_t size)
+{
+	if (rte_eal_iova_mode() == RTE_IOVA_PA)
+		return false;
+	snprintf(text, size, "without an IOMMU it needs %s",
+		 weft__dpdk_has_huge_pages() ? "WEFT_DPDK_EAL_ARGS=--iova-mode=pa"
+					     : "32 free huge pages: sysctl vm.nr_hugepages=128");
+	return true;
+}
+
 static bool lacks_vfio(const char *card, char *text, size_t size)
 {
 	static const struct right raw_io = {"CAP_SYS_RAWIO", CAP_SYS_RAWIO};
@@ -128,10 +139,8 @@ static bool lacks_vfio(const char *card, char *text, size_t size)
 		snprintf(text, size, "this process may not open %s: give it to its user", path);
 	else if (no_iommu && !has(&raw_io))
 		snprintf(text, size, "without an IOMMU it needs %s", raw_io.name);
-	else if (no_iommu && rte_eal_iova_mode() != RTE_IOVA_PA)
-		snprintf(text, size, "without an IOMMU it needs huge pages and WEFT_DPDK_EAL_ARGS=--iova-mode=pa");
 	else
-		return false;
+		return no_iommu && lacks_physical_addresses(text, size);
 	return true;
 }
 
@@ -148,7 +157,7 @@ static bool lacks_card(const char *card, char *text, size_t size)
 	else if (strcmp(driver, "vfio-pci") == 0)
 		return lacks_vfio(card, text, size) || lacks_memory(CARD_MIB, text, size);
 	else if (strstr(driver, "uio"))
-		return false;
+		return lacks_physical_addresses(text, size);
 	else
 		snprintf(text, size, "the kernel's driver %s has it: dpdk-devbind.py -b vfio-pci %.12s", driver, card);
 	return true;
