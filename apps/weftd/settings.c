@@ -72,6 +72,18 @@ char *setting_option(enum setting_id id, char name[SETTING_NAME_BYTES])
 	return name;
 }
 
+/* Variables that we have set ourselves. A reload must not take them for the user's, which override the file. */
+static bool is_ours[SETTING_COUNT];
+
+/* "$WEFT_DATA_DIR". Gives name back. */
+static char *variable_of(enum setting_id id, char name[SETTING_NAME_BYTES])
+{
+	snprintf(name, SETTING_NAME_BYTES, "$WEFT_%s", setting_table[id].key);
+	for (char *at = name; *at; at++)
+		*at = (char)toupper(*at);
+	return name;
+}
+
 static int override(struct settings *settings, enum setting_id id, const char *option)
 {
 	char name[SETTING_NAME_BYTES];
@@ -79,11 +91,24 @@ static int override(struct settings *settings, enum setting_id id, const char *o
 
 	if (option)
 		return settings_set(settings, id, option, setting_option(id, name));
-	snprintf(name, sizeof name, "$WEFT_%s", setting_table[id].key);
-	for (char *at = name; *at; at++)
-		*at = (char)toupper(*at);
-	text = secure_getenv(name + 1);
+	text = is_ours[id] ? NULL : secure_getenv(variable_of(id, name) + 1);
 	return text && *text ? settings_set(settings, id, text, name) : 0;
+}
+
+int settings_export(const struct settings *settings)
+{
+	for (enum setting_id id = 0; id < SETTING_COUNT; id++) {
+		const struct setting *setting = &settings->of[id];
+		char name[SETTING_NAME_BYTES];
+
+		if (!setting_table[id].exported || *setting->origin == '$')
+			continue;
+		is_ours[id] = true;
+		variable_of(id, name);
+		if ((setting->text ? setenv(name + 1, setting->text, 1) : unsetenv(name + 1)) < 0)
+			return weft_set_error(WEFT_ENOMEM, "no memory for the settings");
+	}
+	return 0;
 }
 
 int settings_read(const char *file, const char *const *options, struct settings **out)

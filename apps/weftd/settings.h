@@ -46,6 +46,11 @@ enum setting_id {
 	SETTING_WORKER_CORES,
 	SETTING_WORKER_IDLE,
 	SETTING_DEVICES,
+	SETTING_DPDK_DEVICE,
+	SETTING_DPDK_EAL_ARGS,
+	SETTING_DPDK_MTU,
+	SETTING_DPDK_QUEUES,
+	SETTING_RDMA_TRAFFIC_CLASS,
 	SETTING_MEMORY,
 	SETTING_REQUIRE,
 	SETTING_RUNTIME_DIR,
@@ -65,6 +70,7 @@ struct setting_info {
 	const char *help;
 	uint64_t min, max; /* of a number, a time or a size; max 0: what fits an int64_t */
 	bool reloads;
+	bool exported; /* a driver reads it from its variable */
 };
 extern const struct setting_info setting_table[SETTING_COUNT];
 
@@ -81,6 +87,8 @@ struct settings {
 /* options has a text or NULL for each setting; it and file may be NULL. Gives. An error names origin and key. */
 int settings_read(const char *file, const char *const *options, struct settings **out);
 void settings_free(struct settings **settings);
+/* Sets the variables that drivers read. Before there are other threads. -WEFT_ENOMEM. */
+int settings_export(const struct settings *settings);
 /* Puts a setting's origin and key before the last error. Returns error. */
 int settings_blame(const struct settings *settings, enum setting_id id, int error);
 

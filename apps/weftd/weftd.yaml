@@ -29,6 +29,11 @@ discovery:
 # heartbeat: 100ms
 # probe_interval: 1s
 
+# For `share: dpdk:10.0.0.101:7000`, and for RoCE; `weft doctor` tells what each NIC supports.
+# dpdk_device: 0000:3b:00.0
+# dpdk_mtu: 9000
+# rdma_traffic_class: 106
+
 # The shared binary cache may take half of the memory by default.
 # cache_budget: 16GiB
 

@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The DPDK settings in weftd's file reach the driver."""
+import signal
+
+import pytest
+
+from harness import BUILD
+
+pytestmark = pytest.mark.skipif(not (BUILD / "libweft-dpdk.so").exists(), reason="built without DPDK")
+
+SETTINGS = """\
+founders: 1
+security: none
+share: dpdk:10.9.0.1:7000
+dpdk_device: net_null0,no-rx=1
+dpdk_queues: 2
+"""
+
+
+def start(host, scratch, more):
+    (scratch / "weftd.yaml").write_text(SETTINGS + more)
+    return host.start("weftd", "--config", scratch / "weftd.yaml", env={"WEFT_DPDK_HUGE_PAGES": "no"})
+
+
+def test_the_file_sets_up_the_device_and_a_change_needs_a_restart(host, scratch):
+    daemon = start(host, scratch, "dpdk_mtu: 9000\ndpdk_eal_args: -m 128\n")
+    host.await_cluster()
+    (scratch / "weftd.yaml").write_text(SETTINGS + "dpdk_mtu: 4000\n")
+    daemon.popen.send_signal(signal.SIGHUP)
+    daemon.expect("needs a restart: dpdk_mtu from 9000 to 4000")
+    daemon.expect("needs a restart: dpdk_eal_args from -m 128 to unset")
+
+
+def test_wrong_eal_arguments_are_named(host, scratch):
+    daemon = start(host, scratch, "dpdk_eal_args: --iova-mode=sideways\n")
+    assert daemon.wait() == 1
+    assert "check WEFT_DPDK_EAL_ARGS" in daemon.stderr
