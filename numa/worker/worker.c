@@ -65,6 +65,7 @@ static void init(struct weft_worker *worker, const struct weft_worker_opts *opts
 	worker->mailbox_slots = opts->mailbox_slots;
 	worker->now_ns = weft_clock_now(worker->clock);
 	weft_list_init(&worker->pollers);
+	weft_list_init(&worker->sampling.samplers);
 	weft_list_init(&worker->watches);
 	weft__wheel_init(&worker->wheel, worker->now_ns);
 	weft__work_queue_init(&worker->work);
@@ -144,6 +145,7 @@ static __attribute__((noinline)) unsigned int tick(struct weft_worker *worker)
 	worker->countdown = worker->is_virtual ? 0 : WEFT__TURNS_PER_TICK - 1;
 	worker->now_ns = weft_clock_now(worker->clock);
 	atomic_store_explicit(&worker->counters.turns, worker->turn_count, memory_order_relaxed);
+	weft__sampling_tick(worker);
 	done = 0;
 	/* While armed, an edge taken here would be missing where it ends the sleep. */
 	if (fds_due(worker) && !worker->armed && !worker->fetching) {

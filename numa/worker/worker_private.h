@@ -59,6 +59,15 @@ struct weft__idle {
 	struct weft__linger linger;
 };
 
+/* See sampler.c. */
+struct weft__sampling {
+	uint64_t tick_ns, busy_turns; /* at the last tick */
+	uint64_t busy_ns;
+	uint64_t due_ns;
+	struct weft_list samplers;
+	struct weft_list *next; /* in the current round; NULL: none is under way */
+};
+
 /* See work_queue.c. Thread: any. */
 struct weft__work_queue {
 	_Atomic unsigned int count; /* of items, for a look without the lock */
@@ -90,6 +99,7 @@ struct weft_worker {
 	uint64_t backstop_ns;
 	uint32_t sleep_number; /* of the last sleep */
 	uint64_t turn_count;
+	struct weft__sampling sampling;
 
 	/* fds. */
 	int epoll_fd, event_fd;
@@ -158,6 +168,9 @@ static inline void weft__fds_fetched(struct weft_worker *worker)
 int weft__fds_wait(struct weft_worker *worker, uint64_t span_ns);
 /* Calls back for the events kept. Returns how many callbacks there were. */
 unsigned int weft__fds_dispatch(struct weft_worker *worker);
+
+/* sampler.c */
+void weft__sampling_tick(struct weft_worker *worker);
 
 /* arm.c */
 bool weft__membarrier_register(void);

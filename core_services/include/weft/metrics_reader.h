@@ -43,6 +43,7 @@ struct weft_metrics_query {
 	const char *host;  /* gives each series the label "host" with this value, unless it has one; default none */
 	const char *match; /* shell patterns for names, with commas between them: "weft_link_*,jobs_total"; default all */
 	const char *by;    /* the labels to keep, with commas between them; "": none. Default (NULL): all */
+	const char *without; /* the labels to drop, likewise; default none */
 };
 
 /* An empty snapshot. Gives. -WEFT_ENOMEM. Thread: any. */
@@ -74,7 +75,7 @@ WEFT_API const char *weft_series_label(const struct weft_series *series, const c
  * Thread: owner. */
 WEFT_API double weft_series_percentile(const struct weft_series *series, double percent);
 
-/* A portable encoding. Gives bytes, which the caller frees with free(). -WEFT_ENOMEM. Thread: owner. */
+/* A portable encoding, which is UTF-8 without zeros. Gives bytes, which the caller frees with free(). -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_metrics_encode(struct weft_metrics *metrics, void **bytes, size_t *len_bytes);
 /* Adds an encoded snapshot. Borrows bytes, and checks them. -WEFT_EPROTO, -WEFT_EVERSION, -WEFT_ENOMEM, -WEFT_EQUOTA. Thread:
  * owner. */

@@ -6,7 +6,7 @@
  * A handle has one writer, so an update takes no lock and no atomic read-modify-write. Threads that update the same series
  * each open a handle with the same name and labels, and readers add them up.
  *
- * After fork() the parent's handles must not be updated in the child; closing one only forgets it.
+ * After fork() a child's updates to the parent's handles have no effect. It may open its own.
  */
 #ifndef WEFT_METRICS_H
 #define WEFT_METRICS_H

@@ -218,6 +218,23 @@ WEFT_API void weft_timer_cancel(struct weft_worker *worker, struct weft_timer *t
 /* Thread: owner. */
 WEFT_API bool weft_timer_is_set(const struct weft_timer *timer);
 
+/* ---- samplers ---- */
+
+/*
+ * Copies state into metrics (weft/metrics.h). It is called about ten times a second, but never wakes the worker, so an idle one
+ * calls it about once a second, and one on a virtual clock never. Set up by its owner, kept by the worker while added.
+ */
+struct weft_sampler {
+	/* Returns true to be called again soon, if it does its work in parts. It must not add or remove samplers, or turn the worker */
+	bool (*sample)(void *user);
+	void *user;
+	struct weft_list link; /* the worker's */
+};
+/* Thread: owner. */
+WEFT_API void weft_worker_add_sampler(struct weft_worker *worker, struct weft_sampler *sampler);
+/* Harmless for a zeroed sampler that was never added. Thread: owner. */
+WEFT_API void weft_worker_remove_sampler(struct weft_worker *worker, struct weft_sampler *sampler);
+
 /* ---- what it did ---- */
 
 struct weft_worker_stats {
@@ -231,6 +248,8 @@ struct weft_worker_stats {
 };
 /* Thread: any; counters may be some turns old. */
 WEFT_API void weft_worker_describe(const struct weft_worker *worker, struct weft_worker_stats *out);
+/* The time spent in turns that found work, and in up to 31 empty turns around each. Thread: owner. */
+WEFT_API uint64_t weft_worker_busy_ns(const struct weft_worker *worker);
 
 WEFT_END_DECLS
 
