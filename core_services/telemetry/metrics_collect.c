@@ -215,7 +215,7 @@ static bool reports_applications(int last_index, uint64_t netns)
 int weft_metrics_collect(struct weft_metrics *metrics, enum weft_metrics_scope scope,
 			 const struct weft_metrics_query *query)
 {
-	struct weft_series series = {.name = "weft_metrics_skipped_total", .type = WEFT_METRIC_COUNTER};
+	struct weft_series series = {.name = "weft_metrics_skipped_records", .type = WEFT_METRIC_GAUGE};
 	uint64_t netns = weft__metrics_netns(), skipped = 0;
 	struct weft_metrics_query full;
 	struct segment segment;

@@ -44,3 +44,13 @@ void weft__context_drain(struct weft__context *context)
 	while (context->worker && (item = weft_work_take(context->worker, context, &events)))
 		item->run(item, events);
 }
+
+void *weft__context_record(struct weft__context *context, enum weft__metric_group group, size_t size_bytes,
+			   const char *label)
+{
+	const char *labels[] = {context->node->name, context->metrics.label, label, NULL};
+
+	if (context->node->simulation)
+		return &context->metrics.unused;
+	return weft__metrics_open(group, size_bytes, labels, &context->metrics.unused);
+}

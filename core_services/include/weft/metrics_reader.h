@@ -55,7 +55,7 @@ WEFT_API void weft_metrics_query_init(struct weft_metrics_query *query, size_t s
 
 /*
  * Adds the current values. It never waits for another process, but takes milliseconds: keep it off a busy worker. Damaged
- * records are skipped and counted in weft_metrics_skipped_total. Borrows query, which may be NULL. -WEFT_ENOMEM,
+ * records are skipped and counted in weft_metrics_skipped_records. Borrows query, which may be NULL. -WEFT_ENOMEM,
  * -WEFT_EQUOTA (too many series), -WEFT_EINVAL, -WEFT_ENOSYS. Thread: owner.
  */
 WEFT_API int weft_metrics_collect(struct weft_metrics *metrics, enum weft_metrics_scope scope,

@@ -160,7 +160,7 @@
 
 /* Single series, opened by name. */
 #define WEFT__OTHER_METRICS(X) \
-	X(OTHER, skipped, "weft_metrics_skipped_total", "", \
+	X(OTHER, skipped, "weft_metrics_skipped_records", "", \
 	  "Damaged or conflicting records that this reading left out.") \
 	X(OTHER, overflows, "weft_metrics_overflows_total", "", \
 	  "Links, channels and topics without metrics because counter memory was full.")
