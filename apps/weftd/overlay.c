@@ -5,6 +5,7 @@
 #include "overlay.h"
 
 #include "cache.h"
+#include "metrics_query.h"
 #include "overlay_api.h"
 
 #include <semaphore.h>
@@ -416,7 +417,9 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 	weft_timer_init(&overlay->poll, on_poll, overlay);
 	weft_timer_init(&overlay->seed_timer, try_next_seed, overlay);
 	weft_random_seed(&overlay->random, weft_node_incarnation(overlay->node));
-	rc = queries_open(&overlay->queries) ?: weft_thread_start(run, overlay, 0, &overlay->thread);
+	rc = queries_open(&overlay->queries) ?: metrics_query_add(overlay->queries, weft_node_name(overlay->node));
+	if (rc == 0)
+		rc = weft_thread_start(run, overlay, 0, &overlay->thread);
 	while (rc == 0 && sem_wait(&overlay->started) < 0)
 		continue; /* a signal */
 	if (rc == 0 && overlay->start_error < 0) {

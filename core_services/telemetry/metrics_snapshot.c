@@ -184,8 +184,8 @@ static bool make_room(struct weft_metrics *metrics)
 
 static struct metrics_entry *new_entry(const struct family *family, const struct key *key)
 {
-	struct metrics_entry *entry = calloc(1, sizeof *entry + key->label_count * sizeof *entry->labels +
-							key->len_bytes);
+	struct metrics_entry *entry = calloc(1,
+					     sizeof *entry + key->label_count * sizeof *entry->labels + key->len_bytes);
 	const char *text;
 
 	if (!entry)

@@ -9,6 +9,7 @@
 #include "context/node_core.h"
 
 #include <weft/errors.h>
+#include <weft_internal/metrics.h>
 
 #define WEFT__OPS 4096
 #define WEFT__RETRY_FIRST_NS UINT64_C(20000)
@@ -55,6 +56,17 @@ struct weft__retry {
 	uint64_t wait_ns;
 };
 
+struct weft__context_metrics {
+	char label[WEFT_NAME_MAX + 1]; /* the worker's name, or its index */
+	/* Written in place of a record where there is none, so that the data path needs no test. */
+	union {
+		struct weft__worker_metrics worker;
+		struct weft__channel_metrics channel;
+		struct weft__link_metrics link;
+		struct weft__path_metrics path;
+	} unused;
+};
+
 struct weft__context {
 	struct weft__node_core *node;
 	struct weft_worker *worker;
@@ -69,6 +81,7 @@ struct weft__context {
 	char name[WEFT_NAME_MAX + 1];             /* "" for the node's own workers */
 	struct weft__retry retry;
 	struct weft__memory memory;
+	struct weft__context_metrics metrics;
 };
 
 /* For the data path, in debug builds: aborts unless the calling thread owns the context's worker. */
@@ -91,5 +104,8 @@ void weft__context_run(struct weft__context *context, struct weft_work_item *ite
 		       void (*run)(struct weft_work_item *item, unsigned int events));
 /* Runs the items of weft__context_run that are still queued. Thread: owner. */
 void weft__context_drain(struct weft__context *context);
+/* Opens a record with the labels node, worker and, unless it is NULL, label. Never NULL; for weft__metrics_close. Thread: any. */
+void *weft__context_record(struct weft__context *context, enum weft__metric_group group, size_t size_bytes,
+			   const char *label);
 
 #endif

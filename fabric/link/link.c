@@ -19,6 +19,7 @@
 #include <string.h>
 #include <unistd.h>
 #include <weft/log.h>
+#include <weft_internal/probe.h>
 
 void weft__hello_peer(const struct weft__hello *hello, char peer[WEFT__PEER_BYTES])
 {
@@ -348,6 +349,7 @@ bool weft__link_can_fail_over(const struct weft_path *path)
 void weft__link_violation(struct weft__link *link, const char *what)
 {
 	link->context->stats.violations++;
+	WEFT__PROBE(violation, link->peer_node, what);
 	weft_log(WEFT_LOG_WARN, "link", "peer %s violation %s action closed", link->peer, what);
 	weft__link_end(link, -WEFT_EPROTO);
 }

@@ -104,6 +104,7 @@ struct weft__link {
 	bool shunned;                    /* takes no new senders */
 	bool is_placeholder;             /* see path_switch.h */
 	struct weft__failover *failover; /* NULL: the link ends with its path */
+	struct weft__link_metrics *metrics;
 	struct weft__link_lanes lanes;
 	struct weft__link_users users;
 	struct weft__link_promises promises;
@@ -117,6 +118,8 @@ struct weft__link {
 	};
 	struct weft__link *held_for; /* of a placeholder: the link that will take its path */
 	uint64_t token;              /* identifies the link to the peer on another path; 0: none yet */
+
+	struct weft__path_metrics *path_metrics; /* NULL unless UP and sampled since */
 
 	struct weft__selector selector;
 	const char *peer_node, *peer_worker; /* the parts of peer; the second may be "" */

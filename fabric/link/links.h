@@ -14,6 +14,7 @@ struct weft__link_table {
 	unsigned int count;          /* of all */
 	struct weft_list all;        /* in any state */
 	struct weft_list ended;
+	struct weft_list *next_sampled; /* in all; NULL: the sampler begins with the first */
 	struct weft_hash_table by_name; /* those that have not ended */
 };
 

@@ -6,6 +6,7 @@
 #include "link/links.h"
 
 #include <weft/assert.h>
+#include <weft_internal/probe.h>
 
 #define TO(state) (1u << WEFT__LINK_##state)
 
@@ -42,5 +43,10 @@ void weft__link_set_state(struct weft__link *link, enum weft__link_state state)
 		weft_hash_table_remove(&table->by_name, &link->by_name);
 		weft_list_push_back(&table->ended, &link->in_ended);
 	}
+	WEFT__PROBE(link_state, &link->context->node->name[0], link->peer_node, (int)link->state, (int)state);
+	link->metrics->up = state == WEFT__LINK_UP || state == WEFT__LINK_DORMANT;
+	link->metrics->failovers += state == WEFT__LINK_FAILOVER;
+	weft__metrics_close(link->path_metrics);
+	link->path_metrics = NULL;
 	link->state = state;
 }

@@ -54,6 +54,7 @@ struct weft__link *weft__link_new(struct weft__context *context, const char *pee
 	link->peer_node = memcpy(link->peer + name_bytes, peer, node_len);
 	link->peer_worker = link->peer + node_len + (peer[node_len] == '/');
 	link->context = context;
+	link->metrics = weft__context_record(context, WEFT__GROUP_LINK, sizeof *link->metrics, peer);
 	weft__link_numbers_init(link);
 	weft__link_connect_init(link);
 	weft_timer_init(&link->idle.timeout, weft__idle_overdue, link);
@@ -94,6 +95,8 @@ void weft__link_free(struct weft__link *link)
 		weft_work_cancel(worker, &link->connect.refused);
 	weft_timer_cancel(worker, &link->connect.retry);
 	weft_timer_cancel(worker, &link->idle.timeout);
+	if (table->next_sampled == &link->in_context)
+		table->next_sampled = link->in_context.next;
 	weft_list_remove(&link->in_context);
 	weft_list_remove(&link->in_busy);
 	if (link->state == WEFT__LINK_DOWN)
@@ -102,6 +105,8 @@ void weft__link_free(struct weft__link *link)
 		weft_hash_table_remove(&table->by_name, &link->by_name);
 	table->count--;
 	weft__link_numbers_fini(link);
+	weft__metrics_close(link->metrics);
+	weft__metrics_close(link->path_metrics);
 	free(link->peer_auth);
 	free(link);
 }

@@ -8,6 +8,7 @@
 
 #include <weft/driver.h>
 #include <weft/net.h>
+#include <weft_internal/metrics_table.h>
 
 struct weft__path_stats {
 	uint64_t tx_packets, rx_packets;
@@ -51,6 +52,11 @@ bool weft__path_has_unread(struct weft_port *port);
 
 /* What a port's engine has counted. */
 void weft__path_describe(struct weft_port *port, struct weft__path_stats *out);
+
+/* For metrics. The first writes WEFT_NET_TEXT_MAX bytes at most; the last adds to sum. Thread: the port's. */
+void weft__path_peer_address(struct weft_path *path, char *text);
+void weft__path_sample(struct weft_path *path, struct weft__path_metrics *out);
+void weft__path_port_sample(struct weft_port *port, struct weft__worker_metrics *sum);
 
 /* The i-th thing that a device's net could not have; NULL past the end. Borrowed until close. Thread: runner, or init. */
 const char *weft__path_degraded(const struct weft_device *device, unsigned int i);

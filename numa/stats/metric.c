@@ -102,11 +102,12 @@ int weft_metric_open(const struct weft_metric_opts *opts, struct weft_metric **o
 							       : sizeof(uint64_t);
 	values = weft__record_open(&spec);
 	if (!values)
-		return weft_set_error(WEFT_EQUOTA,
-				      "metric \"%s\": this process is at its limit of %" PRIu64 " series, or of 1 KiB "
-				      "for each (a histogram takes 8 KiB); close some, use fewer label values, or raise "
-				      "WEFT_METRICS_MAX",
-				      full.name, weft__metrics_limit());
+		return weft_set_error(
+			WEFT_EQUOTA,
+			"metric \"%s\": this process is at its limit of %" PRIu64 " series, or of 1 KiB "
+			"for each (a histogram takes 8 KiB); close some, use fewer label values, or raise "
+			"WEFT_METRICS_MAX",
+			full.name, weft__metrics_limit());
 	*out = values;
 	return 0;
 }

@@ -20,7 +20,7 @@
 
 #define LIMIT_DEFAULT 10000
 #define LIMIT_MAX 200000
-#define BYTES_PER_SERIES 1024u      /* of the application's share, on average */
+#define BYTES_PER_SERIES 1024u /* of the application's share, on average */
 #define MIB ((size_t)1 << 20)
 #define OWN_BYTES (8 * MIB) /* weft's share: about 15,000 links */
 #define NO_GROUP ((gid_t)-1)

@@ -40,9 +40,10 @@ enum weft_metrics_scope {
 /* Selects and groups series, in this order. */
 struct weft_metrics_query {
 	size_t size;
-	const char *host;  /* gives each series the label "host" with this value, unless it has one; default none */
-	const char *match; /* shell patterns for names, with commas between them: "weft_link_*,jobs_total"; default all */
-	const char *by;    /* the labels to keep, with commas between them; "": none. Default (NULL): all */
+	const char *host; /* gives each series the label "host" with this value, unless it has one; default none */
+	const char
+		*match; /* shell patterns for names, with commas between them: "weft_link_*,jobs_total"; default all */
+	const char *by; /* the labels to keep, with commas between them; "": none. Default (NULL): all */
 	const char *without; /* the labels to drop, likewise; default none */
 };
 

@@ -5,6 +5,7 @@
 #include "holder/holder.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <sys/resource.h>
 #include <unistd.h>
 #include <weft/opts.h>
@@ -200,6 +201,9 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 		weft_timer_set(worker, &holder->join_timer,
 			       now_ns + smaller(opts.join_timeout_ns, WEFT_NEVER - 1 - now_ns));
 	}
+	snprintf(holder->member, sizeof holder->member, "%s", opts.member ?: "");
+	holder->sampler = (struct weft_sampler){.sample = weft__holder_sample, .user = holder};
+	weft_worker_add_sampler(worker, &holder->sampler);
 	*out = holder;
 	return 0;
 }
@@ -217,6 +221,8 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	if (!holder)
 		return;
 	*holder_pointer = NULL;
+	weft_worker_remove_sampler(holder->worker, &holder->sampler);
+	weft__metric_group_close(holder->metrics, sizeof(struct weft__cache_metrics));
 	weft__listeners_close(holder);
 	WEFT_LIST_FOR_EACH(at, &holder->clients)
 		weft__connection_close(WEFT_CONTAINER_OF(at, struct cache_client, link));

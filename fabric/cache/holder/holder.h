@@ -16,6 +16,7 @@
 
 #include <stdio.h>
 #include <weft_internal/hash_table.h>
+#include <weft_internal/metrics.h>
 
 #define CACHE_SLAB_BYTES ((size_t)1 << 20)
 
@@ -138,6 +139,9 @@ struct weft_cache_holder {
 	struct cache_background background;
 	struct cache_background verifier; /* hashes fetched chunks while the first thread allocates the next */
 	struct weft_cache_stats stats;
+	struct weft_sampler sampler;
+	struct weft_metric *metrics[sizeof(struct weft__cache_metrics) / sizeof(uint64_t)];
+	char member[65]; /* their label */
 	uint64_t clock, files_max, blobs_max, clients_max;
 	struct weft_list users, clients, tasks, orphans, offers, watches, recalls, sparse_slabs;
 	struct weft_work_item wake;
@@ -163,6 +167,9 @@ bool weft__holder_is_admin(const struct weft_cache_holder *holder, uint32_t uid)
 void weft__holder_wait(struct weft_cache_holder *holder, struct cache_task *task);
 void weft__holder_wake(struct weft_cache_holder *holder);
 int weft__holder_no_memory(void);
+
+/* metrics.c */
+bool weft__holder_sample(void *user);
 
 /* listener.c */
 int weft__listeners_open(struct weft_cache_holder *holder);

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <weft/assert.h>
 #include <weft/errors.h>
+#include <weft_internal/probe.h>
 
 /* A unit lies in one buffer of the pool, of 2 or 16 KiB. */
 #define SMALL_BUFFER_BYTES 2048u
@@ -396,6 +397,8 @@ static void on_lost(void *user, void *handle)
 			path->scheduler.chunks_behind += unit->is_chunk_behind;
 		}
 		port->path_stats.resent++;
+		path->retransmits++;
+		WEFT__PROBE(retransmit, path->id, (unsigned int)unit->losses);
 		weft__path_dirty(path);
 	}
 }

@@ -5,7 +5,6 @@
 #ifndef WEFT_INTERNAL_METRICS_H
 #define WEFT_INTERNAL_METRICS_H
 
-#include <string.h>
 #include <weft/metrics.h>
 #include <weft_internal/metrics_table.h>
 
@@ -22,38 +21,34 @@ void *weft__metrics_open(enum weft__metric_group group, size_t size_bytes, const
 /* Ignores what is not a record of this process, such as a fallback. Thread: any. */
 void weft__metrics_close(void *values);
 
+/* Copies a group's struct into its record, so that a reader sees no value half written. */
+static inline void weft__metrics_store(void *record, const void *values, size_t size_bytes)
+{
+	for (size_t i = 0; i < size_bytes / sizeof(uint64_t); i++)
+		__atomic_store_n((uint64_t *)record + i, ((const uint64_t *)values)[i], __ATOMIC_RELAXED);
+}
+
 /* ---- from other libraries: a handle for each row of a group that has one label ---- */
 
-/* All or none: metrics are not worth failing for, and weft_metrics_overflows_total tells of it. */
-static inline void weft__metric_group_open(struct weft_metric **handles, const char *const *names, size_t count,
-					   struct weft_label label)
+/*
+ * Copies a group's struct into its series, and opens those whose handle is still NULL. A failure is not worth reporting here:
+ * weft_metrics_overflows_total tells of it.
+ */
+static inline void weft__metric_group_set(struct weft_metric **handles, const char *const *names,
+					  struct weft_label label, const void *values, size_t size_bytes)
 {
 	struct weft_metric_opts opts = {.size = sizeof opts, .label_count = 1, .labels = &label};
 
-	for (size_t i = 0; i < count; i++) {
+	for (size_t i = 0; i < size_bytes / sizeof(int64_t); i++) {
 		opts.name = names[i];
-		if (weft_metric_open(&opts, &handles[i]) == 0)
-			continue;
-		while (i-- > 0)
-			weft_metric_close(&handles[i]);
-		return;
+		if (handles[i] || weft_metric_open(&opts, &handles[i]) == 0)
+			weft_metric_set(handles[i], ((const int64_t *)values)[i]);
 	}
 }
 
-/* values is the group's struct. */
-static inline void weft__metric_group_set(struct weft_metric *const *handles, const void *values, size_t count)
+static inline void weft__metric_group_close(struct weft_metric **handles, size_t size_bytes)
 {
-	for (size_t i = 0; i < count && handles[i]; i++) {
-		int64_t value;
-
-		memcpy(&value, (const char *)values + i * sizeof value, sizeof value);
-		weft_metric_set(handles[i], value);
-	}
-}
-
-static inline void weft__metric_group_close(struct weft_metric **handles, size_t count)
-{
-	for (size_t i = 0; i < count; i++)
+	for (size_t i = 0; i < size_bytes / sizeof(int64_t); i++)
 		weft_metric_close(&handles[i]);
 }
 

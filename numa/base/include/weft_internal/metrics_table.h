@@ -49,7 +49,8 @@
 	X(CHANNEL, superseded, "weft_channel_dropped_messages_total", "superseded", "") \
 	X(CHANNEL, send_queue, "weft_channel_send_queue_messages", "", "Messages waiting to be sent.") \
 	X(CHANNEL, receive_queue, "weft_channel_receive_queue_messages", "", \
-	  "Received messages that the application has not taken or released.")
+	  "Received messages that the application has not taken or released.") \
+	X(CHANNEL, blocked, "weft_channel_blocked_senders", "", "Senders that were refused and still wait for room.")
 
 /* Counted in place; the queues are sampled. */
 #define WEFT__LINK_METRICS(X) \
@@ -91,7 +92,7 @@
 	X(PUBLISHER, bytes, "weft_topic_published_bytes_total", "", "Payload published.") \
 	X(PUBLISHER, backpressure, "weft_topic_backpressure_total", "", \
 	  "Times that a publisher had to wait for a subscriber or for memory.") \
-	X(PUBLISHER, queue, "weft_topic_queue_messages", "", "Messages in the publisher's queue, history included.")
+	X(PUBLISHER, queue, "weft_topic_queue_messages", "", "Length of the queue at the last publish, history included.")
 
 /* Counted in place. The topic is the subscriber's pattern. */
 #define WEFT__SUBSCRIBER_METRICS(X) \
@@ -175,7 +176,7 @@
 	G(SUBSCRIBER, subscriber, "node,topic") \
 	G(OVERLAY, overlay, "node") \
 	G(RAFT, raft, "node") \
-	G(CACHE, cache, "cache") \
+	G(CACHE, cache, "node") \
 	G(DAEMON, daemon, "node") \
 	G(OTHER, other, "")
 

@@ -6,6 +6,7 @@
 #define WEFT_INTERNAL_PROBE_H
 
 #ifdef WEFT_HAVE_USDT
+#define SDT_USE_VARIADIC
 #include <sys/sdt.h>
 #define WEFT__PROBE(name, ...) STAP_PROBEV(weft, name, __VA_ARGS__)
 #else
