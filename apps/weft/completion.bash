@@ -112,6 +112,7 @@ _weft_options()
 	sub) echo "--count= --policy= --depth= --history= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --key-file= --tls-dir= --json --help" ;;
+	stats) echo "--all-hosts --by= --prometheus --list --cluster= --member= --timeout= --json --help" ;;
 	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
 	mpi-env) echo "--network= --iface= --security= --key-file= --tls-dir= --rma --stats --mpirun --json --help" ;;
@@ -195,7 +196,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share run mpi-env perf up status members overlay ping cache config registry raft sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share run mpi-env perf up status stats members overlay ping cache config registry raft sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

@@ -79,6 +79,8 @@ int weft_member_open(const struct weft_member_opts *opts, struct weft_member **o
 	if (rc == 0)
 		rc = weft__front_open(replica, replica->node, &replica->opts, &replica->front);
 	if (weft_error_scope_end(&scope, rc) == 0) {
+		replica->sampler = (struct weft_sampler){.sample = weft__replica_sample, .user = replica};
+		weft_worker_add_sampler(replica->worker, &replica->sampler);
 		*out = member;
 		return 0;
 	}
@@ -95,6 +97,8 @@ void weft_member_close(struct weft_member **member)
 		return;
 	replica = &(*member)->replica;
 	replica->failed = true; /* what is called back from here on starts nothing */
+	weft_worker_remove_sampler(replica->worker, &replica->sampler);
+	weft__metric_group_close(replica->metrics, sizeof(struct weft__raft_metrics));
 	weft__pending_close(&replica->pending);
 	if (replica->front)
 		weft__front_close(&replica->front);

@@ -19,6 +19,7 @@
 #include "wire/scratch.h"
 
 #include <weft/log.h>
+#include <weft_internal/metrics.h>
 
 #define RUNNER_VERSION 1
 #define RUNNER_VERSION_LEAST 1
@@ -83,6 +84,9 @@ struct replica {
 	size_t chunks_bytes;
 	struct scratch scratch;
 
+	struct weft_sampler sampler;
+	struct weft_metric *metrics[sizeof(struct weft__raft_metrics) / sizeof(uint64_t)];
+
 	struct weft_poller poller;
 	struct weft_fd_watch disk;
 	struct weft_timer alarm, review;
@@ -111,6 +115,9 @@ struct replica {
 struct weft_member {
 	struct replica replica;
 };
+
+/* metrics.c */
+bool weft__replica_sample(void *user);
 
 /* opts.c */
 int weft__policy_check(const struct weft_member_policy *policy);

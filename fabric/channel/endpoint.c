@@ -95,6 +95,8 @@ int weft__endpoint_new(struct weft__context *context, struct weft_channel *chann
 		return weft_set_error(WEFT_ENOMEM, "no memory for channel \"%s\"", channel->name);
 	endpoint->channel = channel;
 	endpoint->context = context;
+	endpoint->metrics = weft__context_record(context, WEFT__GROUP_CHANNEL, sizeof *endpoint->metrics,
+						 channel->name);
 	weft_list_init(&endpoint->in_context);
 	weft_list_init(&endpoint->lanes);
 	weft_list_init(&endpoint->notes);
@@ -161,6 +163,7 @@ void weft__endpoint_drop(struct weft__endpoint *endpoint)
 		weft_work_cancel(endpoint->context->worker, &endpoint->arrival);
 	endpoint->channel->endpoints[endpoint->context->index] = NULL;
 	weft__channel_unref(endpoint->channel);
+	weft__metrics_close(endpoint->metrics);
 	free(endpoint);
 }
 

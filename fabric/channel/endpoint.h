@@ -41,6 +41,7 @@ struct weft_channel {
 struct weft__endpoint {
 	struct weft_channel *channel;
 	struct weft__context *context;
+	struct weft__channel_metrics *metrics;
 	bool here;                              /* the worker knows it */
 	struct weft_work_item arrival, leaving; /* each posted once, by the threads that open and close the channel */
 	struct weft__calls calls;
@@ -52,6 +53,9 @@ struct weft__endpoint {
 	struct weft_list posted;     /* operations, oldest first */
 	struct weft_list unexpected; /* messages that nothing took yet, oldest first */
 	struct weft_list senders;
+	struct {
+		uint32_t send_queue, receive_queue, blocked;
+	} sampled; /* node/metrics.c sums the lanes here, over several calls */
 };
 
 struct weft__endpoint *weft__endpoint_named(struct weft__context *context, const char *name);

@@ -9,6 +9,7 @@
 #include "link/upcalls.h"
 
 #include <string.h>
+#include <weft_internal/probe.h>
 
 /* An operation that reports on the message, if one is wanted: 0, -WEFT_EAGAIN. */
 static int make_op(struct weft__tx_lane *lane, const struct weft_send_opts *how, struct weft_op **out)
@@ -39,6 +40,8 @@ static int drop_message(struct weft__tx_lane *lane, const struct weft_send_opts 
 	if (rc < 0)
 		return rc;
 	lane->sender->context->stats.dropped++;
+	lane->sender->endpoint->metrics->no_room++;
+	WEFT__PROBE(message_dropped, lane->sender->peer, &lane->sender->endpoint->channel->name[0]);
 	if (op)
 		weft__op_finish(op, -WEFT_ECANCELED);
 	return 0;
@@ -55,6 +58,8 @@ void weft__latest_drop(struct weft__tx_lane *lane, int status)
 	if (lane->link)
 		lane->link->users.latest_count--;
 	lane->sender->context->stats.dropped++;
+	lane->sender->endpoint->metrics->superseded++;
+	WEFT__PROBE(message_dropped, lane->sender->peer, &lane->sender->endpoint->channel->name[0]);
 	if (latest->op)
 		weft__op_finish(latest->op, status);
 }

@@ -104,12 +104,19 @@ static inline struct weft__rx_lane *lane_of(const struct weft__link *link, const
 	return weft__rx_lane_at(link, weft__meta_lane(frame->meta));
 }
 
-static inline void count_received(struct weft__link *link, uint32_t count, size_t len_bytes)
+static inline void count_received(struct weft__link *link, struct weft__endpoint *endpoint, uint32_t count,
+				  size_t len_bytes)
 {
 	struct weft_node_stats *stats = &link->context->stats;
 
 	stats->received_messages += count;
 	stats->received_bytes += count * len_bytes;
+	link->metrics->received_messages += count;
+	link->metrics->received_bytes += count * len_bytes;
+	if (WEFT_LIKELY(endpoint)) {
+		endpoint->metrics->received_messages += count;
+		endpoint->metrics->received_bytes += count * len_bytes;
+	}
 }
 
 static inline void move_on(struct weft__rx_lane *lane, size_t len_bytes)
@@ -131,7 +138,7 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 		return;
 	}
 	move_on(lane, rx.len_bytes);
-	count_received(link, 1, rx.len_bytes);
+	count_received(link, lane->endpoint, 1, rx.len_bytes);
 	if (WEFT_UNLIKELY(!lane->endpoint || (is_request && link->context->closing))) {
 		drop(frame); /* sent before the sender could know of the close */
 		return;
@@ -200,7 +207,7 @@ static __attribute__((noinline, flatten)) void receive_series(struct weft__link 
 		weft__link_violation(link, "a series out of sequence, beyond its credit, too long or malformed");
 		return;
 	}
-	count_received(link, series.count, series.len_bytes);
+	count_received(link, lane->endpoint, series.count, series.len_bytes);
 	address(lane, &rx, &frame);
 	rx.len_bytes = series.len_bytes;
 	for (; at < end; at += weft__series_stride(series.len_bytes)) {

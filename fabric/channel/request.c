@@ -94,10 +94,7 @@ static __attribute__((noinline)) int send_kept(struct weft_sender *sender, struc
 
 	if (!weft__lane_tx(lane, &frame, tx_flags, NULL))
 		return weft__sender_again(sender, true);
-	lane->next_sequence++;
-	lane->sent_bytes += len_bytes;
-	sender->context->stats.sent_messages++;
-	sender->context->stats.sent_bytes += len_bytes;
+	weft__lane_count_sent(lane, 1, len_bytes);
 	return 0;
 }
 
@@ -122,10 +119,7 @@ static inline __attribute__((always_inline)) int send_request(struct weft_sender
 
 		if (!weft__tx_one(sender->path, (enum weft_class)sender->class_, &frame, tx_flags, NULL))
 			return weft__sender_again(sender, true);
-		lane->next_sequence++;
-		lane->sent_bytes += len_bytes;
-		context->stats.sent_messages++;
-		context->stats.sent_bytes += len_bytes;
+		weft__lane_count_sent(lane, 1, len_bytes);
 		return 0;
 	}
 	op->as.request.sequence = lane->next_sequence;

@@ -5,6 +5,7 @@
 #ifndef CHANNEL_SEND_H
 #define CHANNEL_SEND_H
 
+#include "channel/endpoint.h"
 #include "channel/sender.h"
 #include "context/memory.h"
 #include "wire/meta.h"
@@ -58,12 +59,18 @@ int weft__lane_refuses(struct weft_sender *sender, const struct weft__tx_lane *l
 static inline void weft__lane_count_sent(struct weft__tx_lane *lane, unsigned int count, size_t len_bytes)
 {
 	struct weft_node_stats *stats = &lane->link->context->stats;
+	struct weft__channel_metrics *channel = lane->sender->endpoint->metrics;
+	struct weft__link_metrics *link = lane->link->metrics;
 
 	WEFT_DASSERT(weft__lane_has_credit(lane, len_bytes) && lane->limit_sequence - lane->next_sequence >= count);
 	lane->next_sequence += count;
 	lane->sent_bytes += len_bytes;
 	stats->sent_messages += count;
 	stats->sent_bytes += len_bytes;
+	channel->sent_messages += count;
+	channel->sent_bytes += len_bytes;
+	link->sent_messages += count;
+	link->sent_bytes += len_bytes;
 }
 
 /* Whether the sender takes a message of this length on the lane now: 0, or why not. */

@@ -11,6 +11,7 @@
 #include "link/tx.h"
 
 #include <string.h>
+#include <weft_internal/probe.h>
 
 #define RETRY_MAX_NS UINT64_C(5000000)
 
@@ -177,6 +178,10 @@ int weft__sender_again(struct weft_sender *sender, bool by_driver)
 	struct weft__context *context = sender->context;
 
 	context->stats.again++;
+	sender->endpoint->metrics->backpressure++;
+	if (sender->link)
+		sender->link->metrics->backpressure++;
+	WEFT__PROBE(backpressure, sender->peer, &sender->endpoint->channel->name[0]);
 	sender->wants_writable = true;
 	if (by_driver && weft_list_empty(&sender->in_blocked)) {
 		struct weft_list *blocked =

@@ -170,6 +170,8 @@ int weft_mesh_open(struct weft_node *node, struct weft_worker *worker, const str
 	for (unsigned int i = 0; i < OVERLAY_CLASS_COUNT; i++)
 		weft_channel_handle(mesh->channels[i], on_frame, mesh);
 	weft__mesh_end(mesh);
+	mesh->sampler = (struct weft_sampler){.sample = weft__mesh_sample, .user = mesh};
+	weft_worker_add_sampler(worker, &mesh->sampler);
 	*out = mesh;
 	return 0;
 }
@@ -182,6 +184,8 @@ void weft_mesh_close(struct weft_mesh **mesh_ptr)
 		return;
 	WEFT_ASSERT(!mesh->callback_depth);
 	*mesh_ptr = NULL;
+	weft_worker_remove_sampler(mesh->worker, &mesh->sampler);
+	weft__metrics_close(mesh->metrics);
 	weft__overlay_fini(&mesh->overlay);
 	weft__mesh_seeds_close(mesh);
 	weft__mesh_peers_close(mesh);

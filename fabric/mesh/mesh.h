@@ -10,6 +10,7 @@
 #include <weft/mesh.h>
 #include <weft/receive.h>
 #include <weft_internal/hash_table.h>
+#include <weft_internal/metrics.h>
 
 #define MESH_ADDRESSES_MAX 255
 #define MESH_TRACE_SERVICE 7
@@ -32,6 +33,9 @@ struct weft_mesh {
 	struct weft_list peers;
 	struct weft_list seeds; /* addresses whose member has not told its name yet */
 	unsigned int seed_count;
+
+	struct weft_sampler sampler;
+	struct weft__overlay_metrics *metrics; /* NULL until it is sampled */
 
 	uint8_t inbound[OVERLAY_FRAME_MAX], outbound[OVERLAY_FRAME_MAX];
 	uint8_t traced[WEFT_OVERLAY_MESSAGE_MAX];
@@ -68,6 +72,8 @@ int weft__mesh_send(struct weft_mesh *mesh, const uint64_t *to, unsigned int ser
 void weft__mesh_receive_traced(struct weft_mesh *mesh, struct weft_overlay_message message,
 			       weft_overlay_message_fn *deliver);
 weft_overlay_message_fn weft__mesh_on_relay;
+
+bool weft__mesh_sample(void *user);
 
 /* Fills in the callbacks that lead to the services. */
 void weft__mesh_services_io(struct weft__overlay_io *io);

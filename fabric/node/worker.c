@@ -8,8 +8,10 @@
 #include "channel/placing.h"
 #include "context/memory.h"
 #include "link/table.h"
+#include "node/metrics.h"
 #include "node/node_private.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -51,6 +53,20 @@ static int init_parts(struct weft__context *context)
 	return 0;
 }
 
+/* The node's own workers are opened in order, each into the first free place. */
+static void label_worker(struct weft__context *context)
+{
+	unsigned int index = 0;
+
+	if (*context->name) {
+		strcpy(context->metrics.label, context->name);
+		return;
+	}
+	while (index < WEFT__WORKERS_MAX && context->node->contexts[index])
+		index++;
+	snprintf(context->metrics.label, sizeof context->metrics.label, "%u", index);
+}
+
 int weft__context_open(struct weft_node *node, const char *name, int numa, const struct weft_worker_opts *worker_opts,
 		       const struct weft_attach_opts *attach, struct weft__context **out)
 {
@@ -66,6 +82,7 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 	context->memory.numa = numa;
 	worker->channels.links.idle_ns = attach ? attach->link_idle_ns : node->core.opts.link_idle_ns;
 	strcpy(context->name, name);
+	label_worker(context);
 	opts.user = context;
 	if (node->core.simulation)
 		weft__simulated_worker_opts(node->core.simulation, &opts);
@@ -79,6 +96,8 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 		rc = open_ports(context);
 	if (rc == 0)
 		rc = weft__loan_slots_init(context, node->join.is_allowed);
+	if (rc == 0)
+		rc = weft__context_metrics_open(context);
 	if (rc < 0) {
 		weft__context_close(&context);
 		return rc;
@@ -106,6 +125,7 @@ void weft__context_close(struct weft__context **context_ptr)
 	struct weft__worker *worker = weft__worker_of(context);
 
 	weft__context_end(context);
+	weft__context_metrics_close(context);
 	if (worker->poller.poll)
 		weft_worker_remove_poller(context->worker, &worker->poller);
 	for (unsigned int i = WEFT__RAILS_MAX; i-- > 0;)

@@ -18,6 +18,7 @@ void weft_publisher_opts_init(struct weft_publisher_opts *opts, size_t size)
 static int publisher_open(struct weft_topics *topics, const char *topic, const struct weft_publisher_opts *opts,
 			  struct weft_publisher **out)
 {
+	const char *labels[] = {weft_node_name(topics->endpoint.node), topic, NULL};
 	struct weft_publisher *publisher = calloc(1, sizeof *publisher);
 	int rc;
 
@@ -31,6 +32,8 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 	}
 	publisher->topics = topics;
 	publisher->opts = *opts;
+	publisher->metrics = weft__metrics_open(WEFT__GROUP_PUBLISHER, sizeof publisher->unused, labels,
+						&publisher->unused);
 	weft_list_init(&publisher->in_blocked);
 	weft_list_push_back(&topics->publishers, &publisher->link);
 	*out = publisher;
@@ -93,6 +96,7 @@ void weft__topic_publisher_free(struct weft_publisher *publisher)
 	topic_touch(&publisher->topics->endpoint.core, publisher->stream);
 	weft_list_remove(&publisher->link);
 	weft_list_remove(&publisher->in_blocked);
+	weft__metrics_close(publisher->metrics);
 	free(publisher);
 }
 
@@ -151,6 +155,7 @@ static int back_off(struct weft_publisher *publisher)
 	struct weft_topics *topics = publisher->topics;
 	int rc;
 
+	publisher->metrics->backpressure++;
 	topic_enlist(&topics->blocked, &publisher->in_blocked);
 	if (!topics->own_node)
 		return weft_set_error_static(WEFT_EAGAIN,
@@ -227,6 +232,9 @@ static inline void append(struct weft_publisher *publisher, const void *data, si
 	if (weft__trace_is_on() && !weft__trace_skip())
 		trace_next(publisher->stream);
 	weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, data, len_bytes, loan);
+	publisher->metrics->messages++;
+	publisher->metrics->bytes += len_bytes;
+	publisher->metrics->queue = publisher->stream->queue.count;
 }
 
 static int publish(struct weft_publisher *publisher, const void *data, size_t len_bytes)

@@ -9,6 +9,7 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <weft_internal/metrics.h>
 
 #define TOPIC_UNDELIVERED_TEXT \
 	"weftd went away, so messages may not have reached subscribers on other hosts; publish them again"
@@ -41,12 +42,14 @@ struct weft_publisher {
 	struct weft_list link, in_blocked;
 	struct weft_publisher_opts opts;
 	bool owns_session, lacks_memory;
+	struct weft__publisher_metrics *metrics, unused; /* metrics points to unused if it has no record */
 };
 
 struct weft_subscriber {
 	struct weft_topics *topics;
 	struct weft_subscriber_opts opts;
 	bool owns_session;
+	struct weft__subscriber_metrics *metrics, unused; /* as for a publisher */
 	struct topic_subscription subscription;
 };
 

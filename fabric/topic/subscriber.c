@@ -40,6 +40,7 @@ static bool is_announced(const void *argument)
 static int subscriber_open(struct weft_topics *topics, const char *pattern, const struct weft_subscriber_opts *opts,
 			   struct weft_subscriber **out)
 {
+	const char *labels[] = {weft_node_name(topics->endpoint.node), pattern, NULL};
 	struct weft_subscriber *subscriber;
 
 	if (topics->subscriber_count == SUBSCRIBERS_MAX)
@@ -50,6 +51,8 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", pattern);
 	subscriber->topics = topics;
 	subscriber->opts = *opts;
+	subscriber->metrics = weft__metrics_open(WEFT__GROUP_SUBSCRIBER, sizeof subscriber->unused, labels,
+						 &subscriber->unused);
 	subscriber->subscription.history = opts->history;
 	if (opts->policy != WEFT_TOPIC_BLOCK)
 		subscriber->subscription.depth = opts->policy == WEFT_TOPIC_LATEST ? 1 : opts->depth;
@@ -93,6 +96,7 @@ void weft__topic_subscriber_free(struct weft_subscriber *subscriber)
 		topics->delivering = NULL;
 	topics->subscriber_count--;
 	weft__topic_unsubscribe(&topics->endpoint.core, &subscriber->subscription);
+	weft__metrics_close(subscriber->metrics);
 	free(subscriber);
 }
 
@@ -131,6 +135,20 @@ static __attribute__((noinline)) void receive_traced(struct weft_subscriber *sub
 	weft__span_finish(&span, 0);
 }
 
+static const struct weft_topic_message *take_counted(struct weft_subscriber *subscriber)
+{
+	const struct weft_topic_message *message = weft__topic_take(&subscriber->topics->endpoint.core,
+								    &subscriber->subscription);
+
+	if (message && message->missed) {
+		subscriber->metrics->missed += message->missed == WEFT_TOPIC_MISSED_UNKNOWN ? 1 : message->missed;
+	} else if (message) {
+		subscriber->metrics->messages++;
+		subscriber->metrics->bytes += message->len_bytes;
+	}
+	return message;
+}
+
 unsigned int weft__topic_subscribers_notify(struct weft_topics *topics)
 {
 	struct topic_core *core = &topics->endpoint.core;
@@ -143,7 +161,7 @@ unsigned int weft__topic_subscribers_notify(struct weft_topics *topics)
 		const struct weft_topic_message *message;
 
 		topics->delivering = subscriber->opts.on_message ? subscriber : NULL;
-		while (topics->delivering && (message = weft__topic_take(core, &subscriber->subscription))) {
+		while (topics->delivering && (message = take_counted(subscriber))) {
 			if (message->trace)
 				receive_traced(subscriber);
 			else
@@ -166,8 +184,7 @@ struct taking {
 static bool take(const void *argument)
 {
 	const struct taking *taking = argument;
-	const struct weft_topic_message *message = weft__topic_take(&taking->subscriber->topics->endpoint.core,
-								    &taking->subscriber->subscription);
+	const struct weft_topic_message *message = take_counted(taking->subscriber);
 
 	if (message)
 		*taking->out = message;

@@ -1,0 +1,148 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Copies the state of a worker, its links and their paths into counter memory. Only messages, bytes, back-pressure and drops
+ * are counted in place, which keeps the data path short.
+ */
+#include "node/metrics.h"
+
+#include "channel/endpoint.h"
+#include "channel/sender.h"
+#include "node/worker.h"
+#include "path/path.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define LINKS_PER_CALL 16
+
+static const struct weft__rail *rail_of(const struct weft__link *link)
+{
+	const struct weft__context *context = link->context;
+
+	for (unsigned int i = 0; i < context->port_count; i++)
+		if (context->ports[i] == link->path->port)
+			return &context->node->rails[i];
+	return NULL;
+}
+
+static void open_path_record(struct weft__link *link, const struct weft__rail *rail)
+{
+	struct weft__context *context = link->context;
+	char index[4], address[WEFT_NET_TEXT_MAX + 1] = "";
+	const char *labels[] = {
+		context->node->name, context->metrics.label, link->peer, index, rail->driver->name, address, NULL};
+
+	snprintf(index, sizeof index, "%u", link->peer_index);
+	if (rail->datagrams)
+		weft__path_peer_address(link->path, address);
+	link->path_metrics = weft__metrics_open(WEFT__GROUP_PATH,
+						rail->datagrams ? sizeof *link->path_metrics : sizeof(uint64_t), labels,
+						&context->metrics.unused);
+	link->path_metrics->info = 1;
+}
+
+static void sample_link(struct weft__link *link)
+{
+	const struct weft__rail *rail = link->state == WEFT__LINK_UP ? rail_of(link) : NULL;
+	uint64_t staged = link->users.reply_count, unacked = 0, held = 0;
+
+	for (unsigned int id = 0; id < link->lanes.number_count; id++) {
+		const struct weft__tx_lane *tx = link->lanes.numbers[id].tx;
+		const struct weft__rx_lane *rx = link->lanes.numbers[id].rx;
+
+		if (tx) {
+			staged += tx->staged_count;
+			unacked += tx->next_sequence - tx->delivered_sequence;
+			tx->sender->endpoint->sampled.send_queue += tx->staged_count;
+			tx->sender->endpoint->sampled.blocked += tx == tx->sender->lane0 && tx->sender->wants_writable;
+		}
+		if (rx)
+			held += rx->held_messages;
+		if (rx && rx->endpoint)
+			rx->endpoint->sampled.receive_queue += rx->held_messages;
+	}
+	link->metrics->send_queue = staged;
+	link->metrics->unacked = unacked;
+	link->metrics->receive_queue = held;
+	if (rail && !link->path_metrics)
+		open_path_record(link, rail);
+	if (rail && rail->datagrams)
+		weft__path_sample(link->path, link->path_metrics);
+}
+
+static void sample_channels(struct weft__context *context)
+{
+	WEFT_LIST_FOR_EACH(at, &weft__channels(context)->endpoints.all) {
+		struct weft__endpoint *endpoint = WEFT_CONTAINER_OF(at, struct weft__endpoint, in_context);
+
+		endpoint->metrics->send_queue = endpoint->sampled.send_queue;
+		endpoint->metrics->receive_queue = endpoint->sampled.receive_queue;
+		endpoint->metrics->blocked = endpoint->sampled.blocked;
+		memset(&endpoint->sampled, 0, sizeof endpoint->sampled);
+	}
+}
+
+static void sample_worker(struct weft__context *context)
+{
+	const struct weft_node_stats *stats = &context->stats;
+	struct weft__worker_metrics values;
+	struct weft_worker_stats worker;
+	struct weft_pool_stats pool;
+
+	weft_worker_describe(context->worker, &worker);
+	weft_pool_describe(context->pool, &pool);
+	values = (struct weft__worker_metrics){
+		.busy_ns = weft_worker_busy_ns(context->worker),
+		.turns = worker.turns,
+		.sleeps = worker.sleeps,
+		.links = stats->links,
+		.peers_lost = stats->peers_lost,
+		.violations = stats->violations,
+		.copies = stats->copied_messages,
+		.copied_bytes = stats->copied_bytes,
+		.loans = stats->lent_messages,
+		.lent_bytes = stats->lent_bytes,
+		.pool_bytes = pool.total_bytes,
+		.pool_used_bytes = pool.total_bytes - pool.free_bytes,
+		.pool_misses = pool.misses,
+	};
+	for (unsigned int i = 0; i < context->port_count; i++)
+		if (context->node->rails[i].datagrams)
+			weft__path_port_sample(context->ports[i], &values);
+	weft__metrics_store(weft__worker_of(context)->metrics, &values, sizeof values);
+}
+
+static bool sample(void *user)
+{
+	struct weft__context *context = user;
+	struct weft__link_table *table = &weft__links(context)->table;
+	struct weft_list *at = table->next_sampled ?: table->all.next;
+
+	for (unsigned int i = 0; i < LINKS_PER_CALL && at != &table->all; i++, at = at->next)
+		sample_link(WEFT_CONTAINER_OF(at, struct weft__link, in_context));
+	table->next_sampled = at == &table->all ? NULL : at;
+	if (table->next_sampled)
+		return true;
+	sample_channels(context);
+	sample_worker(context);
+	return false;
+}
+
+int weft__context_metrics_open(struct weft__context *context)
+{
+	struct weft__worker *worker = weft__worker_of(context);
+	int rc = context->node->simulation ? 0 : weft__metrics_start();
+
+	if (rc < 0)
+		return rc;
+	worker->metrics = weft__context_record(context, WEFT__GROUP_WORKER, sizeof *worker->metrics, NULL);
+	worker->sampler = (struct weft_sampler){.sample = sample, .user = context};
+	weft_worker_add_sampler(context->worker, &worker->sampler);
+	return 0;
+}
+
+void weft__context_metrics_close(struct weft__context *context)
+{
+	weft_worker_remove_sampler(context->worker, &weft__worker_of(context)->sampler);
+	weft__metrics_close(weft__worker_of(context)->metrics);
+}
