@@ -7,6 +7,7 @@
 
 #include "access.h"
 #include "cores.h"
+#include "events.h"
 #include "notify.h"
 #include "overlay.h"
 

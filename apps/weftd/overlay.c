@@ -5,6 +5,7 @@
 #include "overlay.h"
 
 #include "cache.h"
+#include "events.h"
 #include "metrics_query.h"
 #include "overlay_api.h"
 
@@ -110,6 +111,7 @@ static void close_mesh(struct overlay *overlay)
 	weft_timer_cancel(overlay->worker, &overlay->seed_timer);
 	weft_topic_bridge_close(&overlay->bridge);
 	cache_attach(&overlay->cache, NULL);
+	events_attach(NULL);
 	overlay_api_attach(overlay->api, NULL);
 	weft_mesh_close(&overlay->mesh);
 }
@@ -161,6 +163,7 @@ static void apply_group(struct overlay *overlay, json_t *group)
 	open_bridge(overlay);
 	add_seed(overlay, NULL);
 	cache_attach(&overlay->cache, overlay->mesh);
+	events_attach(overlay->mesh);
 }
 
 static void apply_seed(struct overlay *overlay, json_t *seed)
@@ -234,11 +237,14 @@ static int attach(struct overlay *overlay)
 	if (rc == 0)
 		rc = weft_attach_with(overlay->node, WEFT_MEMBERS_WORKER, &opts, &overlay->worker);
 	if (rc == 0)
+		rc = events_open(overlay->setup, overlay->node, overlay->worker);
+	if (rc == 0)
 		rc = overlay_api_open(overlay->node, overlay->worker, overlay->queries, &overlay->api);
 	if (rc == 0 && (rc = cache_open(&overlay->cache, overlay->setup, overlay->node, overlay->worker)) < 0)
 		overlay_api_close(&overlay->api);
 	if (rc < 0) {
 		snprintf(overlay->start_message, sizeof overlay->start_message, "%s", weft_last_error());
+		events_close();
 		weft_detach(overlay->node, &overlay->worker);
 	}
 	return rc;
@@ -267,6 +273,7 @@ static void *run(void *argument)
 	leave(overlay);
 	close_mesh(overlay);
 	queries_close(&overlay->queries);
+	events_close();
 	cache_close(&overlay->cache);
 	overlay_api_close(&overlay->api);
 	return NULL;
@@ -350,6 +357,7 @@ void overlay_update(struct overlay *overlay)
 	runner = weft_member_worker(overlay->member);
 	/* Aligned, to share a wake-up with the member's own timer. */
 	weft_timer_set(runner, &overlay->poll, (weft_worker_now(runner) / POLL_NS + 1) * POLL_NS);
+	events_observe(overlay->member, weft_node_name(overlay->node));
 	group = weft_member_group(overlay->member);
 	if (may_start(overlay, weft_worker_now(runner)) && group != overlay->group &&
 	    post(overlay, apply_group, json_integer((json_int_t)group))) {
@@ -384,6 +392,7 @@ void overlay_leave(struct overlay *overlay)
 {
 	if (!overlay || overlay->is_leaving)
 		return;
+	events_observe(overlay->member, weft_node_name(overlay->node));
 	overlay->is_leaving = true;
 	weft_timer_cancel(weft_member_worker(overlay->member), &overlay->poll);
 	weft_work_post(overlay->worker, &overlay->stop, 1);

@@ -37,6 +37,9 @@ discovery:
 # The shared binary cache may take half of the memory by default.
 # cache_budget: 16GiB
 
+# Without this, the host's events are lost when weftd restarts.
+# event_dir: /var/lib/weft/events
+
 # With cores set aside; `weftd --dry-run` shows what is chosen otherwise.
 # control_cores: 1
 # worker_cores: 2-7

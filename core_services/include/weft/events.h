@@ -66,7 +66,8 @@ WEFT_API int weft_events_flush(struct weft_events *events, uint64_t deadline_ns)
 /* An event must pass each field that is set. Events that the access rules hide are left out. */
 struct weft_event_filter {
 	size_t size;
-	const char *types;           /* separated by commas; a final * matches any ending, as in "order.*,weft.error" */
+	/* Separated by commas. A final * matches any ending, and a leading ! excludes: "order.*,!order.viewed", or "!weft.span" */
+	const char *types;
 	const char *correlation;     /* exactly this */
 	const char *host;            /* only this member's store is read */
 	uint64_t since_ns, until_ns; /* the event's time, inclusive */

@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "events.h"
+
+#include <jansson.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <weft/config.h>
+#include <weft/event_service.h>
+#include <weft/instance.h>
+
+#define QUEUED_MAX 16384
+#define RULES_NAMESPACE "weft"
+#define RULES_PATH "events/rules"
+
+/* An event, or with type NULL the encoded rules, on the way to the overlay's thread. */
+struct queued_event {
+	struct weft_list link;
+	const char *type;
+	char correlation[WEFT_EVENT_CORRELATION_MAX + 1];
+	size_t len_bytes;
+	char data[];
+};
+
+static struct weft_event_service *service;
+
+static void drain(struct weft_work_item *item, unsigned int events);
+
+static struct {
+	pthread_mutex_t lock;
+	struct weft_worker *worker; /* NULL: there is no service */
+	struct weft_list list;
+	size_t count, dropped;
+	struct weft_work_item item;
+} queue = {PTHREAD_MUTEX_INITIALIZER, .list = {&queue.list, &queue.list}, .item.run = drain};
+
+/* The runner's. */
+static struct {
+	uint64_t term;           /* in which it leads, or 0 */
+	uint64_t revision;       /* that it has seen */
+	uint64_t rules_revision; /* that it applies, or 0 */
+	bool has_served;
+} observed;
+
+/* ---- on the overlay's thread ---- */
+
+static void apply_rules(const struct queued_event *queued)
+{
+	struct weft_value rules;
+	bool has_rules = weft_value_decode(queued->data, queued->len_bytes, &rules) == 0;
+
+	if (weft_event_service_set_rules(service, has_rules ? &rules : NULL) < 0)
+		weft_log(WEFT_LOG_WARN, "events", "the event rules are ignored: %s", weft_last_error());
+	else if (has_rules)
+		weft_log(WEFT_LOG_INFO, "events", "applies %zu event rules", weft_value_count(&rules));
+}
+
+static void drain(struct weft_work_item *item, unsigned int events)
+{
+	struct queued_event *queued;
+	size_t dropped;
+
+	(void)item;
+	(void)events;
+	do {
+		struct weft_list *link;
+
+		pthread_mutex_lock(&queue.lock);
+		link = weft_list_pop_front(&queue.list);
+		queue.count -= link != NULL;
+		dropped = link ? 0 : queue.dropped;
+		queue.dropped -= dropped;
+		pthread_mutex_unlock(&queue.lock);
+		queued = link ? WEFT_CONTAINER_OF(link, struct queued_event, link) : NULL;
+		if (queued && service && !queued->type)
+			apply_rules(queued);
+		else if (queued && service)
+			weft_event_service_emit(service,
+						&(struct weft_event){queued->type, queued->correlation, queued->data,
+								     .len_bytes = queued->len_bytes});
+		free(queued);
+	} while (queued);
+	if (dropped)
+		weft_log(WEFT_LOG_WARN, "events", "%zu of weftd's own events were dropped: too many came at once",
+			 dropped);
+}
+
+static void set_worker(struct weft_worker *worker)
+{
+	pthread_mutex_lock(&queue.lock);
+	if (queue.worker)
+		weft_work_cancel(queue.worker, &queue.item);
+	queue.worker = worker;
+	pthread_mutex_unlock(&queue.lock);
+}
+
+int events_open(const struct setup *setup, struct weft_node *node, struct weft_worker *worker)
+{
+	const struct setting *of = setup->settings->of;
+	const struct weft_event_service_opts opts = {.size = sizeof opts,
+						     .memory_bytes = of[SETTING_EVENT_MEMORY].number,
+						     .dir = of[SETTING_EVENT_DIR].text,
+						     .authorize = setup->member.authorize,
+						     .authorize_user = setup->member.authorize_user};
+	int rc;
+
+	set_worker(worker);
+	rc = weft_event_service_open(node, worker, &opts, &service);
+	if (rc == 0)
+		return 0;
+	events_close();
+	return settings_blame(setup->settings,
+			      opts.dir && rc != -WEFT_ENOMEM ? SETTING_EVENT_DIR : SETTING_EVENT_MEMORY, rc);
+}
+
+void events_attach(struct weft_mesh *mesh)
+{
+	(void)weft_event_service_attach(service, mesh); /* its number is free in a new mesh */
+}
+
+void events_close(void)
+{
+	set_worker(NULL);
+	drain(&queue.item, 0);
+	weft_event_service_close(&service);
+}
+
+/* ---- on any thread ---- */
+
+static bool post(const char *type, const char *correlation, const void *data, size_t len_bytes)
+{
+	struct queued_event *queued = malloc(sizeof *queued + len_bytes);
+	bool is_queued;
+
+	if (queued) {
+		*queued = (struct queued_event){.type = type, .len_bytes = len_bytes};
+		snprintf(queued->correlation, sizeof queued->correlation, "%.*s", WEFT_EVENT_CORRELATION_MAX,
+			 correlation);
+		memcpy(queued->data, data, len_bytes);
+	}
+	pthread_mutex_lock(&queue.lock);
+	is_queued = queued && queue.worker && queue.count < QUEUED_MAX;
+	if (is_queued) {
+		weft_list_push_back(&queue.list, &queued->link);
+		queue.count++;
+		weft_work_post(queue.worker, &queue.item, 1);
+	} else if (queue.worker) {
+		queue.dropped++;
+	}
+	pthread_mutex_unlock(&queue.lock);
+	if (!is_queued)
+		free(queued);
+	return is_queued;
+}
+
+/* Keeps type, and takes data. */
+static void record(const char *type, const char *correlation, json_t *data)
+{
+	char *text = json_dumps(data, JSON_COMPACT);
+
+	post(type, correlation, text ?: "{}", strlen(text ?: "{}"));
+	free(text);
+	json_decref(data);
+}
+
+/* JSON takes only UTF-8. */
+static json_t *text_json(const char *text)
+{
+	json_t *json = json_string(text);
+	char ascii[1200];
+
+	if (json || !text)
+		return json;
+	snprintf(ascii, sizeof ascii, "%s", text);
+	for (char *at = ascii; *at; at++)
+		if (*at & 0x80)
+			*at = '?';
+	return json_string(ascii);
+}
+
+void events_log_sink(enum weft_log_level level, const char *component, const char *line, void *user)
+{
+	bool is_failover = strcmp(component, "link") == 0 && strstr(line, " path broken ");
+
+	weft_log_to_stderr(level, component, line, user);
+	if (level <= WEFT_LOG_WARN)
+		record(is_failover ? "weft.link.failover" : "weft.warning", component,
+		       json_pack("{ss so}", "component", component, "message", text_json(line)));
+}
+
+/* ---- on the runner ---- */
+
+struct change_summary {
+	const char *self;
+	uint64_t revision; /* of data */
+	json_t *data;      /* one event for all keys of a transaction */
+	json_int_t count;
+};
+
+static void finish_transaction(struct change_summary *summary)
+{
+	if (!summary->data)
+		return;
+	json_object_set_new(summary->data, "key_count", json_integer(summary->count));
+	record("weft.config.changed", "", summary->data);
+	summary->data = NULL;
+}
+
+static void record_instance(const struct weft_member_change *change)
+{
+	const struct weft_instance *instance = change->instance;
+	const char *type = change->member ? "weft.service.removed" : "weft.service.lost";
+
+	if (change->is_new || change->is_deleted)
+		record(change->is_new ? "weft.service.added" : type, instance->name,
+		       json_pack("{ss ss so* sI sb}", "name", instance->name, "member", instance->member, "program",
+				 text_json(instance->program), "token", (json_int_t)instance->token, "unique",
+				 instance->unique));
+}
+
+/* Every member applies a change. The one whose program made it records it, and the leader those that no program made. */
+static void on_change(const struct weft_member_change *change, void *user)
+{
+	struct change_summary *summary = user;
+
+	if (change->member ? strcmp(change->member, summary->self) != 0 : !observed.term)
+		return;
+	if (change->revision != summary->revision)
+		finish_transaction(summary);
+	if (change->instance) {
+		record_instance(change);
+	} else if (summary->data) {
+		summary->count++;
+	} else {
+		summary->revision = change->revision;
+		summary->count = 1;
+		summary->data = json_pack("{sI so* sb so* so*}", "revision", (json_int_t)change->revision, "key",
+					  text_json(change->key), "deleted", change->is_deleted, "program",
+					  text_json(change->program), "uid",
+					  change->member ? json_integer(change->uid) : NULL);
+	}
+}
+
+/* The leader alone applies the rules, so that each match is reported once. */
+static void update_rules(const struct weft_member *member)
+{
+	static char buffer[1 << 16];
+	struct weft_config_entry entry = {0};
+	int rc = observed.term
+			 ? weft_member_config_get(member, RULES_NAMESPACE, RULES_PATH, buffer, sizeof buffer, &entry)
+			 : -WEFT_ENOENT;
+
+	if (rc == -WEFT_ETRUNCATED)
+		entry.revision = UINT64_MAX;
+	if (entry.revision == observed.rules_revision ||
+	    !post(NULL, "", buffer, rc < 0 ? 0 : weft_value_encode(&entry.value, NULL, 0)))
+		return;
+	if (rc == -WEFT_ETRUNCATED)
+		weft_log(WEFT_LOG_WARN, "events", "the event rules are ignored: %s", "they exceed 64 KiB");
+	observed.rules_revision = entry.revision;
+}
+
+void events_observe(const struct weft_member *member, const char *name)
+{
+	struct change_summary summary = {.self = name};
+	uint64_t previous_term = observed.term;
+
+	observed.term = weft_member_leader_term(member);
+	update_rules(member);
+	if (observed.term && observed.term != previous_term)
+		record("weft.leader.elected", name,
+		       json_pack("{ss sI}", "member", name, "term", (json_int_t)observed.term));
+	/* Until it serves it replays its log, which is old news. */
+	observed.revision = weft_member_changes(member, observed.revision, observed.has_served ? on_change : NULL,
+						&summary);
+	finish_transaction(&summary);
+	if (!observed.has_served && weft_member_phase(member) == WEFT_MEMBER_SERVING) {
+		observed.has_served = true;
+		record("weft.member.started", name, json_pack("{ss}", "member", name));
+	}
+}

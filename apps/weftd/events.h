@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * weftd's event service, which runs on the overlay's thread, and the events of its own. A process has one.
+ */
+#ifndef WEFTD_EVENTS_H
+#define WEFTD_EVENTS_H
+
+#include "setup.h"
+
+#include <weft/log.h>
+#include <weft/mesh.h>
+
+/* Thread: the overlay's. mesh is NULL before it is closed. */
+int events_open(const struct setup *setup, struct weft_node *node, struct weft_worker *worker);
+void events_attach(struct weft_mesh *mesh);
+void events_close(void);
+
+/* Records what has happened in the member since the last call. Thread: the runner. */
+void events_observe(const struct weft_member *member, const char *name);
+/* Writes to standard error, and records warnings and errors. Thread: any. */
+weft_log_sink_fn events_log_sink;
+
+#endif

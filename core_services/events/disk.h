@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Copies a store to files, on a thread of its own. Each class has CLASS.log, which becomes CLASS.old when it is as large as the
+ * class's ring. The worker only hands over copies, and never waits for the disk.
+ */
+#ifndef WEFT_EVENTS_DISK_H
+#define WEFT_EVENTS_DISK_H
+
+#include "events/store.h"
+
+struct event_disk;
+
+/*
+ * Loads the files into an empty store, whose `restarted` it may lower. on_progress follows each attempt to write, on the worker.
+ * Keeps store. -WEFT_EBUSY, -WEFT_EVERSION, and what the file system says.
+ */
+int weft__event_disk_open(const char *dir, struct event_store *store, struct weft_worker *worker,
+			  void (*on_progress)(void *user), void *user, struct event_disk **out);
+/* Writes the rest, and waits for that. */
+void weft__event_disk_close(struct event_disk **disk);
+/* Starts writing what is new, unless a write is in progress. */
+void weft__event_disk_write(struct event_disk *disk);
+/* 0: all events up to that position are written. -WEFT_EAGAIN: not yet. -WEFT_EIO: writing fails. */
+int weft__event_disk_status(const struct event_disk *disk, uint64_t position);
+
+#endif
