@@ -58,10 +58,7 @@ static int check(const struct weft__seed_source *source)
 	if (server && (*server == ':' || weft_address_read(udp, server, &address) < 0 ||
 		       !weft__source_number(strrchr(server, ':') + 1, UINT16_MAX)))
 		return weft_set_error(WEFT_EINVAL, "dns: server \"%.100s\" is no address such as 10.0.0.2:53", server);
-	snprintf(text, sizeof text, "%s:10.0.0.1:1", net_of(source));
-	if (weft_address_check_peer(text) < 0)
-		return weft_set_error(WEFT_EINVAL, "dns: net=%.40s: %s", net_of(source), weft_last_error());
-	return 0;
+	return weft__source_check_net(source, source->options[NET]);
 }
 
 const struct weft__source_kind weft__dns_source = {

@@ -3,49 +3,37 @@
  * The source "etcd": each member keeps its address at PREFIX/CLUSTER/NAME, under a lease, and reads those of the others.
  */
 #include "discovery/etcd_json.h"
-#include "discovery/http.h"
+#include "discovery/servers.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
 #include <weft/log.h>
-#include <weft/parse.h>
-
-#define TTL_DEFAULT_S 30u
-#define TTL_MAX_S 3600u
-#define RENEW_MAX_NS (10 * WEFT__SECOND_NS) /* so that a lost key is soon back, however long the lease */
 
 enum { PREFIX, TTL, CA, CERT, KEY };
 
 struct etcd {
-	struct weft__http *clients[WEFT_DISCOVERY_SEEDS_MAX]; /* of each endpoint that has been used */
-	unsigned int endpoint;                                /* the one that answered last */
-	json_int_t lease;                                     /* that our key is under; 0: none */
+	struct weft__servers endpoints;
+	json_int_t lease; /* that our key is under; 0: none */
 };
 
-static struct etcd *state_of(struct weft__seed_source *source)
+static struct weft__tls_files files_of(const struct weft__seed_source *source)
 {
-	if (!source->state && !(source->state = calloc(1, sizeof(struct etcd))))
-		weft_set_error(WEFT_ENOMEM, "no memory for a connection");
-	return source->state;
+	return (struct weft__tls_files){source->options[CA], source->options[CERT], source->options[KEY]};
 }
 
-/* Takes the request; gives the answer unless out is NULL. After a failure the next call goes to the next endpoint. */
-static int call(struct weft__seed_source *source, const struct weft__inquirer *who, const char *path, json_t *request,
+/* Takes the body; gives the answer unless out is NULL. */
+static int call(struct weft__seed_source *source, const struct weft__inquirer *who, const char *path, json_t *body,
 		json_t **out)
 {
+	struct weft__http_request request = {.method = "POST", .path = path, .body = body};
+	struct weft__tls_files files = files_of(source);
 	struct etcd *etcd = source->state;
-	struct weft__tls_files files = {source->options[CA], source->options[CERT], source->options[KEY]};
-	struct weft__http **client = &etcd->clients[etcd->endpoint];
 	json_t *unwanted = NULL;
-	int rc = *client ? 0 : weft__http_open(source->targets[etcd->endpoint], &files, client);
+	int rc = body ? weft__servers_call(&etcd->endpoints, source, &files, who, &request, out ? out : &unwanted)
+		      : weft_set_error(WEFT_ENOMEM, "no memory for a request");
 
-	if (rc == 0)
-		rc = weft__http_post(*client, who, path, request, out ? out : &unwanted);
-	if (rc < 0 && rc != -WEFT_ECANCELED)
-		etcd->endpoint = (etcd->endpoint + 1) % source->target_count;
-	json_decref(request);
+	json_decref(body);
 	json_decref(unwanted);
 	return rc;
 }
@@ -58,17 +46,6 @@ static char *key_of(const struct weft__seed_source *source, const struct weft__i
 	return key;
 }
 
-/* In seconds, rounded up, as etcd counts no less. 0: it is not valid. */
-static unsigned int ttl_of(const struct weft__seed_source *source)
-{
-	uint64_t ttl_ns = TTL_DEFAULT_S * WEFT__SECOND_NS;
-
-	if (source->options[TTL] && weft_parse_duration(source->options[TTL], WEFT__SECOND_NS, WEFT__SECOND_NS,
-							TTL_MAX_S * WEFT__SECOND_NS, &ttl_ns) < 0)
-		return 0;
-	return (unsigned int)howmany(ttl_ns, WEFT__SECOND_NS);
-}
-
 /* Serializable: an etcd that has lost its own majority still knows where to look. */
 static int ask(struct weft__seed_source *source, const struct weft__inquirer *who, struct weft__seeds *seeds)
 {
@@ -76,7 +53,7 @@ static int ask(struct weft__seed_source *source, const struct weft__inquirer *wh
 	json_t *request, *answer = NULL;
 	int rc;
 
-	if (!state_of(source))
+	if (!weft__source_state(source, sizeof(struct etcd)))
 		return -WEFT_ENOMEM;
 	strcpy(end, key_of(source, who, "", folder));
 	end[strlen(end) - 1]++;
@@ -114,7 +91,8 @@ static int put_under_new_lease(struct weft__seed_source *source, const struct we
 {
 	struct etcd *etcd = source->state;
 	json_t *answer = NULL;
-	int rc = call(source, who, "v3/lease/grant", json_pack("{si}", "TTL", (int)ttl_of(source)), &answer);
+	int rc = call(source, who, "v3/lease/grant",
+		      json_pack("{si}", "TTL", (int)weft__source_ttl(source->options[TTL])), &answer);
 	json_int_t lease = weft__etcd_number(answer, "ID");
 
 	json_decref(answer);
@@ -145,7 +123,7 @@ static int restore_key(struct weft__seed_source *source, const struct weft__inqu
 
 static int announce(struct weft__seed_source *source, const struct weft__inquirer *who, uint64_t *again_ns)
 {
-	const struct etcd *etcd = state_of(source);
+	const struct etcd *etcd = weft__source_state(source, sizeof *etcd);
 	int rc = 0;
 
 	if (!etcd)
@@ -157,7 +135,7 @@ static int announce(struct weft__seed_source *source, const struct weft__inquire
 	else if (rc == 0)
 		rc = restore_key(source, who);
 	if (rc == 0)
-		*again_ns = MIN(ttl_of(source) * WEFT__SECOND_NS / 3, RENEW_MAX_NS);
+		*again_ns = weft__source_renewal_ns(weft__source_ttl(source->options[TTL]));
 	return rc;
 }
 
@@ -167,32 +145,18 @@ static void leave(struct weft__seed_source *source, const struct weft__inquirer 
 
 	if (etcd->lease) /* if that fails, it expires */
 		(void)call(source, who, "v3/lease/revoke", json_pack("{sI}", "ID", etcd->lease), NULL);
-	for (unsigned int i = 0; i < source->target_count; i++)
-		if (etcd->clients[i])
-			weft__http_close(etcd->clients[i]);
+	weft__servers_close(&etcd->endpoints);
 	free(etcd);
 }
 
 static int check(const struct weft__seed_source *source)
 {
-	bool wants_tls = source->options[CA] || source->options[CERT] || source->options[KEY];
+	struct weft__tls_files files = files_of(source);
 
-	for (unsigned int i = 0; i < source->target_count; i++) {
-		const char *url = source->targets[i];
-
-		if (strchr(url, '@'))
-			return weft_set_error(WEFT_EINVAL, "etcd: no user or password is sent: use cert= and key=");
-		if (strncmp(url, "https://", 8) != 0 && (wants_tls || strncmp(url, "http://", 7) != 0))
-			return weft_set_error(WEFT_EINVAL, "etcd: \"%.100s\" is no URL such as http%s://10.0.0.1:2379",
-					      url, wants_tls ? "s" : "");
-		if (weft__http_check(url) < 0)
-			return weft_set_error(WEFT_EINVAL, "etcd: %s", weft_last_error());
-	}
-	if (source->options[KEY] && !source->options[CERT])
-		return weft_set_error(WEFT_EINVAL, "etcd: key= needs cert=");
-	return ttl_of(source)
-		       ? 0
-		       : weft_set_error(WEFT_EINVAL, "etcd: ttl is 1 to %u seconds: %s", TTL_MAX_S, weft_last_error());
+	for (unsigned int i = 0; i < source->target_count; i++)
+		if (weft__server_check(source, source->targets[i], &files, 2379) < 0)
+			return -WEFT_EINVAL;
+	return weft__source_check_ttl(source, source->options[TTL]);
 }
 
 const struct weft__source_kind weft__etcd_source = {

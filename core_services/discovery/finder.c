@@ -16,6 +16,11 @@ static uint64_t now_ns(void)
 	return weft_clock_now(weft_clock_real());
 }
 
+static bool announces(const struct weft__seed_source *source)
+{
+	return source->kind->announce && (!source->kind->announces || source->kind->announces(source));
+}
+
 void weft__finder_use(struct weft__finder *finder, struct weft__sources *sources)
 {
 	struct weft__inquirer leaving = finder->who;
@@ -32,7 +37,7 @@ void weft__finder_use(struct weft__finder *finder, struct weft__sources *sources
 	finder->sources = sources;
 	for (unsigned int i = 0; sources && i < sources->count; i++)
 		finder->standings[i] = (struct weft__standing){
-			.announce_ns = sources->list[i].kind->announce && *finder->who.name ? 0 : UINT64_MAX,
+			.announce_ns = announces(&sources->list[i]) && *finder->who.name ? 0 : UINT64_MAX,
 			.seed_count = UINT_MAX,
 		};
 }

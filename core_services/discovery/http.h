@@ -17,13 +17,23 @@ struct weft__tls_files {
 	const char *ca, *cert, *key;
 };
 
-/* -WEFT_EINVAL unless it is a URL with a host and a usable port. */
+struct weft__http_request {
+	const char *method;
+	const char *path;       /* is appended to the URL */
+	const json_t *body;     /* may be NULL */
+	const char *token_file; /* has a bearer token, and is read for each request since tokens rotate; may be NULL */
+	/* Set by the call. */
+	long status;      /* 0: there was no response */
+	bool is_filtered; /* Consul says that its ACLs have left out results */
+};
+
+/* -WEFT_EINVAL unless it is a URL with a host and a usable port. Without libcurl any passes. */
 int weft__http_check(const char *url);
 /* Keeps url and the names of the files. */
 int weft__http_open(const char *url, const struct weft__tls_files *files, struct weft__http **out);
 void weft__http_close(struct weft__http *http);
-/* path is appended to the URL. Gives the answer, if its status is 200. */
-int weft__http_post(struct weft__http *http, const struct weft__inquirer *who, const char *path, const json_t *request,
+/* Succeeds if the status is 200, and gives the answer unless out is NULL. Fails at once while a Retry-After lasts. */
+int weft__http_call(struct weft__http *http, const struct weft__inquirer *who, struct weft__http_request *request,
 		    json_t **out);
 
 #endif

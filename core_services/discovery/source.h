@@ -9,7 +9,7 @@
 #include <weft/errors.h>
 
 #define WEFT__SEED_MAX 400
-#define WEFT__SOURCE_OPTIONS_MAX 5
+#define WEFT__SOURCE_OPTIONS_MAX 8
 #define WEFT__SECOND_NS UINT64_C(1000000000)
 
 struct weft__seeds {
@@ -41,11 +41,14 @@ struct weft__source_kind {
 	int (*ask)(struct weft__seed_source *source, const struct weft__inquirer *who, struct weft__seeds *seeds);
 	/* Makes him known, or keeps him so, and tells after how long that is due again. May be NULL. */
 	int (*announce)(struct weft__seed_source *source, const struct weft__inquirer *who, uint64_t *again_ns);
+	/* Whether announce is to be called. NULL: it is. */
+	bool (*announces)(const struct weft__seed_source *source);
 	/* Of one that has state: withdraws him, and frees it. */
 	void (*leave)(struct weft__seed_source *source, const struct weft__inquirer *who);
 };
 
-extern const struct weft__source_kind weft__static_source, weft__dns_source, weft__etcd_source;
+extern const struct weft__source_kind weft__static_source, weft__dns_source, weft__etcd_source, weft__consul_source,
+	weft__kubernetes_source;
 
 struct weft__sources {
 	unsigned int count;
@@ -57,6 +60,16 @@ struct weft__sources {
 int weft__sources_parse(const char *text, struct weft__sources **out);
 /* A whole number from 1 to max; else 0. */
 unsigned int weft__source_number(const char *text, unsigned int max);
+/* The source's state, zeroed at first. NULL: -WEFT_ENOMEM. */
+void *weft__source_state(struct weft__seed_source *source, size_t size_bytes);
+/* These check the value of an option, which may be NULL. -WEFT_EINVAL. */
+int weft__source_check_net(const struct weft__seed_source *source, const char *net);
+int weft__source_check_ttl(const struct weft__seed_source *source, const char *ttl);
+/* In seconds, rounded up; for NULL the default. 0: it is not valid. */
+unsigned int weft__source_ttl(const char *ttl);
+uint64_t weft__source_renewal_ns(unsigned int ttl_s);
+/* The one word of ASCII in a file, without the white space around it. Errors name the file, never its content. */
+int weft__read_word(const char *path, char *out, size_t size_bytes);
 /* A number that changes when the file is written, replaced or removed. path may be NULL. */
 uint64_t weft__file_stamp(const char *path);
 

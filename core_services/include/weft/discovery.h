@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Discovery: where the other members of a cluster may be. In libweft-discovery.so, so that only who uses it loads libcurl.
+ * Discovery: where the other members of a cluster may be. In libweft-discovery.so, which loads libcurl only for sources that use HTTP.
  * Sources are written as words, with commas or line breaks between them (docs/discovery.md):
  *
  *   static SEED...                                   as weft_member_seed takes them
  *   dns NAME [server=ADDRESS:PORT] [net=NET]         SRV records; for NAME:PORT, A and AAAA records
  *   etcd URL... [prefix=KEY] [ttl=TIME] [ca=FILE] [cert=FILE] [key=FILE]
+ *   consul URL... [service=NAME] [token=FILE] [ttl=TIME] [register=no] [net=NET] [ca=FILE] [cert=FILE] [key=FILE]
+ *   kubernetes SERVICE [namespace=NAME] [port=NAME|NUMBER] [net=NET] [server=URL] [account=DIR]
  *
  * While seeds are wanted the sources are asked in their order: the next at once when one fails or knows nobody, and after a
- * while when what it knew has not helped. After the last there is a pause, which doubles with each round. In etcd the member
- * announces itself, under a lease, whether seeds are wanted or not.
+ * while when what it knew has not helped. After the last there is a pause, which doubles with each round. In etcd and Consul the member
+ * announces itself, with a time to live, whether seeds are wanted or not.
  *
  * One thread does all that may wait. It inherits the binding of the one that opens, and takes no signals. Each name lookup
  * has a short-lived thread too, which closing does not wait for.

@@ -197,7 +197,15 @@ static void of_what_a_server_says_only_what_is_sound_is_taken(void)
 static void sources_are_replaced_unless_they_are_wrong(void)
 {
 	static const char *const wrong[][2] = {
-		{"consul x", "not with \"consul\""},
+		{"zookeeper x", "not with \"zookeeper\""},
+		{"consul a:8500", "such as http://10.0.0.1:8500"},
+		{"consul http://a register=off", "yes or no"},
+		{"consul http://a net=upd", "unknown network"},
+		{"kubernetes a b", "one service"},
+		{"kubernetes a.b", "the service"},
+		{"kubernetes a namespace=../b", "the namespace"},
+		{"kubernetes a port=70000", "from 1 to 65535"},
+		{"kubernetes a server=http://a account=b", "such as https://"},
 		{"static a, dns", "dns names nothing"},
 		{"static 10.0.0.1:7000", "no address such as"},
 		{"static host:7000", "udp:node1:7000"},
