@@ -78,6 +78,7 @@ struct client_scan {
 	int (*each)(const Pb__Change *change, uint64_t as_of, void *user); /* not 0: ends it with that */
 	weft_config_end_fn *end;
 	void *user;
+	bool sizes_only; /* as in Scan */
 };
 
 /* Copies. */

@@ -83,7 +83,7 @@ static void on_end(int status, uint64_t as_of, void *user)
 static int start(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
 		 struct range_listing listing)
 {
-	struct client_scan scan = {KEY_EMPTY, !listing.each_entry, range->revision, range->how, on_each, on_end, NULL};
+	struct client_scan scan = {KEY_EMPTY, !listing.each_entry, range->revision, range->how, on_each, .end = on_end};
 	char room[KEY_MAX_BYTES];
 	int rc = prefix_of(range->ns, range->prefix, room, &scan.prefix);
 

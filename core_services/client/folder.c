@@ -4,7 +4,10 @@
  */
 #include "client/folder.h"
 
+#include <stdlib.h>
 #include <string.h>
+
+#define TEXT_MAX_BYTES (WEFT_VALUE_BYTES_MAX - 4096) /* what can be imported, with a comment in front */
 
 int weft__folder_prefix(const char *folder, char prefix[FOLDER_PREFIX_BYTES])
 {
@@ -49,13 +52,21 @@ int weft_config_export(struct weft_control *control, const struct weft_config_ra
 	struct weft_config_range folder = *range;
 	struct export export = {0};
 	uint64_t revision = 0;
+	char *text = NULL;
 	int rc = weft__folder_prefix(range->prefix, export.prefix);
 
 	folder.prefix = export.prefix;
 	if (rc == 0)
 		rc = weft_config_list(control, &folder, deadline_ns, on_entry, &export, &revision);
 	if (rc == 0)
-		rc = weft__tree_write(&export.tree, strlen(export.prefix), out);
+		rc = weft__tree_write(&export.tree, strlen(export.prefix), &text);
+	if (rc == 0 && strlen(text) > TEXT_MAX_BYTES) {
+		free(text);
+		rc = weft_set_error(WEFT_EMSGSIZE,
+				    "an export is at most 1 GiB: export one folder at a time, or use weft backup");
+	} else if (rc == 0) {
+		*out = text;
+	}
 	if (rc == 0 && as_of)
 		*as_of = revision;
 	weft__items_free(&export.tree);

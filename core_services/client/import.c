@@ -4,6 +4,8 @@
  * checks the schema in any case; it is checked here as well because only here is known on which line a value stood.
  */
 #include "client/folder.h"
+#include "config/batches.h"
+#include "state/store_private.h"
 #include "value/document.h"
 #include "value/rule.h"
 
@@ -13,17 +15,22 @@
 #define ATTEMPTS_MAX 8
 /* A document of up to so many paths is guarded path by path, so that busy neighbours cannot keep it out. */
 #define GUARDS_MAX 1024
+/* More than one transaction can add, with a margin since the parser's count of paths is approximate. */
+#define NEW_PATHS_MAX 65536u
+#define BATCH_ADVICE "--batch allows several transactions"
 
 struct import {
 	struct weft_config_import_opts opts;
 	char prefix[FOLDER_PREFIX_BYTES];
 	struct items wanted;
 	struct weft_value *schema;
+	size_t paths_max; /* 0: no limit */
 };
 
 struct attempt {
 	const struct import *import;
 	struct weft_config_entry *schema; /* the cluster's, or NULL */
+	const struct weft_value *rules;   /* the schema that will hold, if this version can read it */
 	struct items found;               /* of what is wanted or to be pruned */
 	uint64_t *right_since;            /* for each wanted path that need not be set, its revision */
 	uint64_t as_of;
@@ -49,15 +56,47 @@ static int read_documents(struct import *import)
 	const struct weft_config_import_opts *opts = &import->opts;
 	const struct weft_yaml *schema = &opts->schema, *document = &opts->document;
 	struct flaw flaw;
-	struct reader reader = {&flaw, schema->name, opts->on_note ? opts->on_note : log_note, opts->user};
+	struct reader reader = {&flaw, schema->name, opts->on_note ? opts->on_note : log_note, opts->user,
+				import->paths_max};
 
 	if (schema->text && !(weft__document_read(&reader, schema->text, schema->len_bytes, &import->schema) &&
 			      weft__rule_check(import->schema, true, &flaw)))
 		return blame(schema, &flaw);
 	reader.name = document->name;
-	if (document->text &&
-	    !weft__tree_read(&reader, document->text, document->len_bytes, import->prefix, &import->wanted))
+	if (!document->text ||
+	    weft__tree_read(&reader, document->text, document->len_bytes, import->prefix, &import->wanted))
+		return 0;
+	if (flaw.code != WEFT_EQUOTA)
 		return blame(document, &flaw);
+	if (opts->batch_timeout_ns)
+		return weft_set_error(WEFT_EQUOTA, "%s: %s, which exceeds the quota: see weft config limits",
+				      document->name ?: "import", flaw.what);
+	return weft_set_error(WEFT_EMSGSIZE, "%s: %s, too many for one transaction: " BATCH_ADVICE,
+			      document->name ?: "import", flaw.what);
+}
+
+static uint64_t next_deadline(const struct import *import, uint64_t deadline_ns)
+{
+	uint64_t timeout_ns = import->opts.batch_timeout_ns;
+
+	if (timeout_ns && __builtin_add_overflow(weft_clock_now(weft_clock_real()), timeout_ns, &deadline_ns))
+		return WEFT_NEVER;
+	return deadline_ns;
+}
+
+/* Only the difference must fit a transaction, so a document may have as many more paths as the store has keys. */
+static int limit_paths(struct import *import, struct weft_control *control, uint64_t deadline_ns)
+{
+	struct weft_config_usage usage;
+	int rc;
+
+	if (import->opts.document.len_bytes <= NEW_PATHS_MAX)
+		return 0;
+	rc = weft_config_describe(control, next_deadline(import, deadline_ns), &usage);
+	if (rc < 0)
+		return rc;
+	import->paths_max = usage.keys +
+			    (import->opts.batch_timeout_ns ? usage.quota_bytes / STORE_OVERHEAD_BYTES : NEW_PATHS_MAX);
 	return 0;
 }
 
@@ -99,6 +138,7 @@ static int check_schema(struct attempt *attempt, struct weft_control *control, u
 	/* One with keywords of a later version is left to the cluster. */
 	if (!schema && attempt->schema && weft__rule_check(&attempt->schema->value, true, &flaw))
 		schema = &attempt->schema->value;
+	attempt->rules = schema;
 	return !schema || weft__tree_fits(&import->wanted, schema, &flaw) ? 0 : blame(&import->opts.document, &flaw);
 }
 
@@ -208,18 +248,102 @@ static int commit(const struct attempt *attempt, struct weft_control *control, u
 	return rc;
 }
 
+/* The sets and then the deletions, in an order that the schema accepts. *out is to be freed in any case. */
+static int order_changes(const struct attempt *attempt, struct batch_change **out)
+{
+	static const enum weft_config_action actions[] = {WEFT_CONFIG_SET, WEFT_CONFIG_DELETE};
+	struct batch_change *next = *out = calloc(attempt->op_count, sizeof **out);
+	int rc = next ? 0 : no_memory(attempt->import);
+
+	for (size_t i = 0; next && rc == 0 && i < 2; i++) {
+		struct batch_change *first = next;
+
+		for (const struct weft_config_op *op = attempt->ops; op < attempt->ops + attempt->op_count; op++)
+			if (op->action == actions[i])
+				*next++ = (struct batch_change){.path = op->path, .value = i ? NULL : &op->value};
+		rc = weft__import_order(first, (size_t)(next - first), attempt->rules);
+	}
+	return rc;
+}
+
+/* A new schema goes first. As in a single transaction, it does not keep the import from changing what it fixes. */
+static int commit_batch(const struct attempt *attempt, struct weft_control *control, const struct batch_change *changes,
+			size_t count, bool is_first, struct weft_config_result *total)
+{
+	const struct weft_config_import_opts *opts = &attempt->import->opts;
+	bool has_schema = attempt->ops[0].action == WEFT_CONFIG_SET_SCHEMA;
+	struct weft_config_op *ops = calloc(count + 1, sizeof *ops);
+	struct weft_config_txn txn = {.ns = opts->ns, .ops = ops, .flags = opts->flags};
+	struct weft_config_result result = {.revision = attempt->as_of};
+	int rc = 0;
+
+	if (!ops)
+		return no_memory(attempt->import);
+	if (has_schema && is_first)
+		ops[txn.op_count++] = attempt->ops[0];
+	else if (has_schema)
+		txn.flags |= WEFT_CONFIG_FORCE;
+	for (const struct batch_change *change = changes; change < changes + count; change++)
+		ops[txn.op_count++] = (struct weft_config_op){change->value ? WEFT_CONFIG_SET : WEFT_CONFIG_DELETE,
+							      change->path,
+							      .value = change->value ? *change->value
+										     : (struct weft_value){0}};
+	result.changes = (unsigned int)txn.op_count;
+	if (is_first || !(opts->flags & WEFT_CONFIG_DRY_RUN)) /* the later ones depend on it */
+		rc = weft_config_commit(control, &txn, next_deadline(attempt->import, 0), &result);
+	for (size_t i = 0; rc == 0 && opts->on_diff && i < txn.op_count; i++)
+		tell(attempt, &ops[i]);
+	if (rc == 0)
+		*total = (struct weft_config_result){result.revision, .changes = total->changes + result.changes};
+	free(ops);
+	return rc;
+}
+
+static int commit_batches(const struct attempt *attempt, struct weft_control *control, struct weft_config_result *out)
+{
+	size_t count = attempt->op_count - (attempt->ops[0].action == WEFT_CONFIG_SET_SCHEMA);
+	struct weft_config_result total = {0};
+	struct batch_change *changes;
+	int rc = order_changes(attempt, &changes);
+
+	for (size_t done = 0, part; rc == 0 && done < count; done += part) {
+		part = weft__import_next_batch(changes + done, count - done);
+		rc = commit_batch(attempt, control, changes + done, part, !done, &total);
+	}
+	free(changes);
+	if (rc < 0 && total.changes)
+		return weft_set_error(rc, "stopped after %u of %zu changes, which stay: %s", total.changes,
+				      attempt->op_count, weft_last_error());
+	if (rc == 0 && out)
+		*out = total;
+	return rc;
+}
+
+static int commit_any_size(const struct attempt *attempt, struct weft_control *control, uint64_t deadline_ns,
+			   struct weft_config_result *out)
+{
+	int rc = commit(attempt, control, deadline_ns, out);
+
+	if (rc != -WEFT_EMSGSIZE || attempt->op_count < 2)
+		return rc;
+	if (attempt->import->opts.batch_timeout_ns)
+		return commit_batches(attempt, control, out);
+	return weft_set_error(rc, "%s (the import has %zu changes; " BATCH_ADVICE ")", weft_last_error(),
+			      attempt->op_count);
+}
+
 static int try_import(const struct import *import, struct weft_control *control, uint64_t deadline_ns,
 		      struct weft_config_result *out)
 {
 	struct attempt attempt = {.import = import};
-	int rc = check_schema(&attempt, control, deadline_ns);
+	int rc = check_schema(&attempt, control, next_deadline(import, deadline_ns));
 
 	if (rc == 0 && import->opts.document.text)
-		rc = list(&attempt, control, deadline_ns);
+		rc = list(&attempt, control, next_deadline(import, deadline_ns));
 	if (rc == 0)
 		rc = plan(&attempt);
 	if (rc == 0)
-		rc = commit(&attempt, control, deadline_ns, out);
+		rc = commit_any_size(&attempt, control, next_deadline(import, deadline_ns), out);
 	free(attempt.compares);
 	free(attempt.ops);
 	free(attempt.right_since);
@@ -247,6 +371,8 @@ int weft_config_import(struct weft_control *control, const struct weft_config_im
 	if (!opts->document.text && (opts->prune || !opts->schema.text))
 		return weft_set_error(WEFT_EINVAL, "an import needs a document, unless it only sets a schema");
 	rc = weft__folder_prefix(opts->folder, import.prefix);
+	if (rc == 0)
+		rc = limit_paths(&import, control, deadline_ns);
 	if (rc == 0)
 		rc = read_documents(&import);
 	if (rc == 0)

@@ -100,6 +100,7 @@ int weft__client_scan(struct weft_control *control, const struct client_scan *wa
 	pb__scan__init(&scan->next);
 	scan->next.prefix = (ProtobufCBinaryData){wanted->prefix.len_bytes, scan->prefix};
 	scan->next.history = wanted->history;
+	scan->next.sizes_only = wanted->sizes_only;
 	scan->next.stale = wanted->how != WEFT_CONFIG_LOCAL;
 	if (wanted->history)
 		scan->next.from = wanted->revision;

@@ -29,6 +29,9 @@ void weft__front_replaced(struct front *front);
 /* weft__replica_leads or weft__replica_is_current may say something else now. */
 void weft__front_changed(struct front *front);
 
+/* Ends the backup in progress, if there is one, and logs why. */
+void weft__front_cancel_backup(struct front *front, const char *why);
+
 /* As weft_member_reauthorize. */
 void weft__front_reauthorize(struct front *front);
 /* Whether the leader may accept the payload that another member proposes. front may be NULL. -WEFT_EACCES, -WEFT_ESTALE. */

@@ -73,13 +73,11 @@ static int barrier(void *user)
 static int save_begin(void *user)
 {
 	struct replica *replica = user;
-	int rc = -WEFT_EBUSY;
 
-	if (replica->snapshots.stage != SNAPSHOT_SAVING && !weft__snapshots_are_due(replica) &&
+	if (!weft__state_is_saving(replica->state) && !weft__snapshots_are_due(replica) &&
 	    (replica->mirroring.is_mirror || replica->state_index == replica->status.applied_index))
-		rc = weft__state_save_begin(replica->state);
-	replica->mirroring.is_saving = rc == 0;
-	return rc;
+		return weft__state_save_begin(replica->state);
+	return -WEFT_EBUSY;
 }
 
 static size_t save_next(void *user, void *out, size_t size_bytes)
@@ -92,7 +90,6 @@ static void save_end(void *user)
 	struct replica *replica = user;
 
 	weft__state_save_end(replica->state);
-	replica->mirroring.is_saving = false;
 }
 
 /* Another parent would not help with a newer format or too little memory. */

@@ -56,7 +56,6 @@ struct snapshots {
 struct mirroring {
 	struct mirror *protocol; /* open whenever raft is */
 	bool is_mirror;
-	bool is_saving;                                                   /* the state, for a child */
 	enum { BARRIER_NONE, BARRIER_SUCCEEDED, BARRIER_FAILED } barrier; /* an outcome for the next poll */
 	struct state *incoming;
 	uint64_t since_ns, deadline_ns, route_changes;
@@ -171,7 +170,7 @@ void weft__requests_review(struct replica *replica, uint64_t now_ns);
 void weft__snapshots_act(struct replica *replica, const struct raft_action *action);
 /* Goes on with the one under way; returns whether it did anything. */
 bool weft__snapshots_poll(struct replica *replica);
-/* Whether the next review starts one, unless the state is being saved for a mirror. */
+/* Whether the next review starts one, unless the state is being saved for a mirror or a backup. */
 bool weft__snapshots_are_due(const struct replica *replica);
 void weft__snapshots_review(struct replica *replica, uint64_t now_ns);
 void weft__snapshots_unreadable(struct replica *replica, const char *why);

@@ -95,7 +95,11 @@ void weft__snapshots_review(struct replica *replica, uint64_t now_ns)
 
 	if (snapshots->stage == SNAPSHOT_SAVING && now_ns - snapshots->saved_ns > STALLED_NS)
 		give_up(replica, -WEFT_ETIMEDOUT); /* while it lasts, the state can forget nothing */
-	if (!weft__snapshots_are_due(replica) || replica->mirroring.is_saving)
+	if (!weft__snapshots_are_due(replica))
+		return;
+	if (weft__storage_status(replica->storage)->wants_snapshot)
+		weft__front_cancel_backup(replica->front, "the disk is nearly full, and a snapshot must come first");
+	if (weft__state_is_saving(replica->state))
 		return;
 	weft__raft_applied(replica->raft, &snapshots->about);
 	snapshots->done_bytes = 0;

@@ -268,6 +268,11 @@ int weft__state_load(struct state *state, const void *data, size_t len_bytes)
 	return rc == -WEFT_EAGAIN ? 0 : rc;
 }
 
+bool weft__state_is_loading_keys(const struct state *state)
+{
+	return state->loader && state->loader->phase >= VERSIONS;
+}
+
 int weft__state_load_end(struct state *state, uint64_t now_ns)
 {
 	const struct loader *loader = state->loader;

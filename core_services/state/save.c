@@ -18,6 +18,7 @@ enum phase { SESSIONS, LEASES, KEYS, DONE };
 struct saver {
 	struct saved_state begun;
 	enum phase phase;
+	bool hides_nonces;
 	uint64_t seen; /* the end of the history at the last call */
 	uint64_t after_id;
 	struct key after; /* the walk has passed it */
@@ -88,6 +89,8 @@ int weft__save_session(struct state *state, struct kept_session *kept)
 	kept->saved = state->snapshots;
 	saved = (struct saved_session){session->id, session->nonce, session->member, session->attachment,
 				       kept->answers.unanswered};
+	if (state->saver->hides_nonces)
+		saved.nonce = saved.id; /* they must still differ */
 	save_author(state, kept->signature);
 	name_bytes = strcmp(session->member_name, session->author->member) != 0 ? strlen(session->member_name) : 0;
 	record(state->saver, SAVED_SESSION, &saved, sizeof saved, name_bytes);
@@ -238,6 +241,16 @@ int weft__state_save_begin(struct state *state)
 	state->snapshots++;
 	state->saver = saver;
 	return 0;
+}
+
+void weft__state_save_without_nonces(struct state *state)
+{
+	state->saver->hides_nonces = true;
+}
+
+bool weft__state_is_saving(const struct state *state)
+{
+	return state->saver;
 }
 
 static size_t take(struct saver *saver, char *out, size_t size_bytes)

@@ -61,6 +61,9 @@ uint64_t weft__state_revision(const struct state *state);
 
 /* A snapshot is of the state as it is at its beginning, and is taken in pieces between further commands. -WEFT_ENOMEM. */
 int weft__state_save_begin(struct state *state);
+/* Right after save_begin, for a backup: leaves out the secrets with which processes claim their sessions. */
+void weft__state_save_without_nonces(struct state *state);
+bool weft__state_is_saving(const struct state *state);
 /* Fills at most size_bytes, maybe far fewer, and returns how many; 0: that was all. */
 size_t weft__state_save_next(struct state *state, void *out, size_t size_bytes);
 /* Also early. */
@@ -68,6 +71,8 @@ void weft__state_save_end(struct state *state);
 
 /* Into an empty state, in pieces of any size. -WEFT_EPROTO, -WEFT_EVERSION, -WEFT_ENOMEM. */
 int weft__state_load(struct state *state, const void *data, size_t len_bytes);
+/* Whether the load is past all sessions and leases. */
+bool weft__state_is_loading_keys(const struct state *state);
 int weft__state_load_end(struct state *state, uint64_t now_ns);
 
 #endif

@@ -16,8 +16,6 @@
 #include <unistd.h>
 #include <weft/errors.h>
 
-#define LOCK_NAME "lock"
-
 static int sync_parent(const char *path)
 {
 	struct directory dir;

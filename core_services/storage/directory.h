@@ -7,6 +7,8 @@
 
 #include <weft/api.h>
 
+#define LOCK_NAME "lock"
+
 enum file_kind { FILE_SEGMENT, FILE_SNAPSHOT, FILE_DRAFT, FILE_MARK };
 
 struct directory {

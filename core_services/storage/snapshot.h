@@ -28,6 +28,7 @@ struct snapshot {
 	struct snapshot_block *filling, *cached;
 	uint64_t stored_bytes;
 	bool finished, durable;
+	bool is_offline; /* no log is written meanwhile, so writeback is not waited for */
 	int error, job_error;
 	atomic_bool abandoned;
 	/* In memory. */

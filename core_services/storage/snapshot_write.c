@@ -88,7 +88,8 @@ static int write_block(struct job *job)
 			 sizeof block->crc + block->len_bytes, weft__snapshot_offset(snapshot, block->position));
 	/* An error that this reports is not reported again by the sync at the end. */
 	if (rc == 0 && (block->position + 1) % DIRTY_BLOCKS == 0 &&
-	    sync_file_range(snapshot->file.fd, 0, 0, and_wait) < 0 && errno != ENOSYS)
+	    sync_file_range(snapshot->file.fd, 0, 0, snapshot->is_offline ? SYNC_FILE_RANGE_WRITE : and_wait) < 0 &&
+	    errno != ENOSYS)
 		rc = weft__file_failed(&snapshot->file, "written", errno);
 	return end_job(snapshot, rc);
 }

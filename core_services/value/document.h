@@ -22,6 +22,7 @@ struct reader {
 	const char *name;           /* of the file, for notes; may be NULL */
 	weft_yaml_note_fn *on_note; /* NULL: a null in a value is a flaw */
 	void *user;
+	size_t paths_max; /* of a tree, beyond which parsing stops with WEFT_EQUOTA; 0: no limit */
 };
 
 /* How a node was reached. Through aliases, one node can be in several places. */

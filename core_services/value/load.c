@@ -12,7 +12,7 @@ int weft_value_from_yaml_notes(const char *text, size_t len_bytes, const char *n
 {
 	struct weft_value *value = NULL;
 	struct flaw flaw;
-	struct reader reader = {&flaw, name, on_note, user};
+	struct reader reader = {&flaw, name, on_note, .user = user};
 
 	if (schema && !weft__rule_check(schema, false, &flaw))
 		return weft__flaw_report(&flaw, "schema");

@@ -25,6 +25,8 @@ struct builder {
 	struct flaw *flaw;
 	void *anchors; /* of tsearch(3) */
 	size_t alias_values, alias_bytes;
+	size_t paths, paths_max;
+	unsigned int value_depth; /* open collections that are not folders */
 };
 
 static struct yaml_node *new_node(struct builder *builder, enum weft_value_type type, const char *text)
@@ -266,6 +268,21 @@ static const char *read_key(struct builder *builder, unsigned int depth)
 	return key->plain && strcmp(key->text, merge_key) == 0 ? merge_key : key->text;
 }
 
+static bool is_folder(const struct yaml_node *node)
+{
+	return node->type == WEFT_VALUE_MAP && !node->tagged;
+}
+
+static bool count_path(struct builder *builder, const struct yaml_node *value)
+{
+	builder->paths += !builder->value_depth && value->type != WEFT_VALUE_NONE && !is_folder(value);
+	if (!builder->paths_max || builder->paths <= builder->paths_max)
+		return true;
+	weft__flaw(builder->flaw, "the document has more than %zu paths", builder->paths_max);
+	builder->flaw->code = WEFT_EQUOTA;
+	return false;
+}
+
 static bool read_entries(struct builder *builder, struct yaml_node *node, unsigned int depth)
 {
 	struct events *events = &builder->events;
@@ -287,7 +304,7 @@ static bool read_entries(struct builder *builder, struct yaml_node *node, unsign
 		    (entry.value->line > entry.line && !weft__node_check_spaces(entry.value, builder->flaw)))
 			return is_map ? weft__flaw_at_key(builder->flaw, entry.key)
 				      : weft__flaw_at_index(builder->flaw, node->count);
-		if (!append(node, entry, builder->flaw))
+		if (!count_path(builder, entry.value) || !append(node, entry, builder->flaw))
 			return false;
 		node->values += entry.value->values;
 		node->bytes += entry.value->bytes + (is_map ? strlen(entry.key) : 0);
@@ -308,9 +325,12 @@ static const struct yaml_node *read_collection(struct builder *builder, unsigned
 	if (!node ||
 	    !apply_tag(node, is_map ? event->data.mapping_start.tag : event->data.sequence_start.tag, builder->flaw) ||
 	    !define_anchor(builder, is_map ? event->data.mapping_start.anchor : event->data.sequence_start.anchor,
-			   node) ||
-	    !read_entries(builder, node, depth + 1))
+			   node))
 		return NULL;
+	builder->value_depth += !is_folder(node);
+	if (!read_entries(builder, node, depth + 1))
+		return NULL;
+	builder->value_depth -= !is_folder(node);
 	node->complete = true;
 	return node;
 }
@@ -364,7 +384,13 @@ static bool read_stream(struct builder *builder)
 
 bool weft__graph_read(const char *text, size_t len_bytes, struct yaml_graph *graph, struct flaw *flaw)
 {
-	struct builder builder = {.graph = graph, .flaw = flaw};
+	return weft__graph_read_tree(text, len_bytes, 0, graph, flaw);
+}
+
+bool weft__graph_read_tree(const char *text, size_t len_bytes, size_t paths_max, struct yaml_graph *graph,
+			   struct flaw *flaw)
+{
+	struct builder builder = {.graph = graph, .flaw = flaw, .paths_max = paths_max};
 	bool ok;
 
 	*graph = (struct yaml_graph){0};

@@ -41,6 +41,9 @@ static inline bool type_has_entries(enum weft_value_type type)
 
 /* The graph is to be freed in any case. A flaw has its line. */
 bool weft__graph_read(const char *text, size_t len_bytes, struct yaml_graph *graph, struct flaw *flaw);
+/* The same, but stops with WEFT_EQUOTA at more than paths_max values in folders (value/tree.h), unless that is 0. */
+bool weft__graph_read_tree(const char *text, size_t len_bytes, size_t paths_max, struct yaml_graph *graph,
+			   struct flaw *flaw);
 void weft__graph_free(struct yaml_graph *graph);
 /* A flaw if it is an unquoted text with a no-break space, or the like, where the syntax would want a space. */
 bool weft__node_check_spaces(const struct yaml_node *node, struct flaw *flaw);

@@ -117,8 +117,8 @@ bool weft__tree_read(const struct reader *reader, const char *text, size_t len_b
 	bool ok;
 
 	snprintf(reading.path, sizeof reading.path, "%s", folder);
-	ok = weft__graph_read(text, len_bytes, &graph, reader->flaw) && read_root(&reading, graph.root) &&
-	     weft__items_sort(tree, reader->flaw);
+	ok = weft__graph_read_tree(text, len_bytes, reader->paths_max, &graph, reader->flaw) &&
+	     read_root(&reading, graph.root) && weft__items_sort(tree, reader->flaw);
 	weft__graph_free(&graph);
 	return ok;
 }

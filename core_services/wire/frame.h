@@ -22,6 +22,7 @@ enum frame_kind {
 	FRAME_ADMIN,       /* Admin; its answer */
 	FRAME_SCAN,        /* Scan; Page */
 	FRAME_USAGE,       /* nothing; Usage */
+	FRAME_BACKUP,      /* Backup; a block of a snapshot, which is empty at the end */
 
 	FRAME_CLAIM = 16, /* Claim, one at a time */
 	FRAME_WATCH,   /* a prefix; number: the first revision. The stream of changes goes back there if it is beyond */

@@ -36,7 +36,7 @@ static void as_tree(const char *text, size_t len_bytes)
 	struct items tree = {0}, again = {0};
 	char *written = NULL;
 	struct flaw flaw;
-	struct reader reader = {&flaw, "f", on_note, NULL};
+	struct reader reader = {&flaw, "f", .on_note = on_note};
 
 	if (weft__tree_read(&reader, text, len_bytes, "", &tree) &&
 	    (weft__tree_write(&tree, 0, &written) < 0 ||

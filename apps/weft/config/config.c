@@ -24,6 +24,7 @@ static const struct argp_option options[] = {
 	{"count", 'c', "N", 0, "exit after N changes", 0},
 	{"under", 'u', "FOLDER", 0, "put the file's paths into this folder", 0},
 	{"prune", 'p', NULL, 0, "delete the paths that the file does not have", 0},
+	{"batch", 'B', NULL, 0, "use several transactions if the changes do not fit one", 0},
 	{"schema", 'S', "FILE", 0, "use this schema instead of the namespace's", 0},
 	{"remove", 'x', NULL, 0, "remove the namespace's schema", 0},
 	{"history", 'H', NULL, 0, "show who changed it, and when", 0},
@@ -81,6 +82,9 @@ static error_t on_switch(struct config *config, int key, const char *arg)
 		return 0;
 	case 'p':
 		config->prune = true;
+		return 0;
+	case 'B':
+		config->batch = true;
 		return 0;
 	case 'x':
 		config->remove = true;
@@ -178,6 +182,7 @@ int command_config(int argc, char **argv)
 	static const struct command verbs[] = {
 		{"get", "print the value at a path", config_get},
 		{"ls", "list paths with their values", config_ls},
+		{"namespaces", "list namespaces with their sizes", config_namespaces},
 		{"set", "set a path", config_set},
 		{"cas", "set a path if it has a certain value or revision", config_cas},
 		{"delete", "delete a path, or a folder", config_delete},

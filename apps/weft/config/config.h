@@ -23,7 +23,7 @@ struct config {
 	enum weft_value_type verbatim; /* values are strings, or bytes, as they stand; WEFT_VALUE_NONE: YAML */
 	unsigned int flags;
 	uint64_t revision, count, ttl_ns, quota_bytes, history_bytes;
-	bool has_revision, raw, recursive, prune, remove, history;
+	bool has_revision, raw, recursive, prune, remove, history, batch;
 };
 
 struct config_verb {
@@ -41,6 +41,7 @@ int config_run(const struct config_verb *verb, int argc, char **argv);
 
 int config_get(int argc, char **argv);
 int config_ls(int argc, char **argv);
+int config_namespaces(int argc, char **argv);
 int config_set(int argc, char **argv);
 int config_cas(int argc, char **argv);
 int config_delete(int argc, char **argv);

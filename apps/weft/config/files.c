@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/clock.h>
 
 static void on_diff(const char *path, const struct weft_value *before, const struct weft_value *after, void *diffs)
 {
@@ -31,6 +32,8 @@ static int import_files(struct config *config, const char *document, const char 
 	opts.folder = config->folder;
 	opts.prune = config->prune;
 	opts.flags = config->flags;
+	if (config->batch)
+		opts.batch_timeout_ns = cluster_deadline(&config->cluster) - weft_clock_now(weft_clock_real());
 	opts.on_diff = on_diff;
 	opts.on_note = config_note;
 	opts.user = diffs;
@@ -62,7 +65,7 @@ int config_import(int argc, char **argv)
 		.usage = "FILE",
 		.doc = "Sets the paths of FILE (- is standard input) that differ, in one transaction, and shows the difference."
 		       "\vA mapping is a folder of paths; with !map before it, it is one value.",
-		.options = "nupSdo",
+		.options = "nupBSdo",
 		.words_min = 1,
 		.words_max = 1,
 		.run = import_document,

@@ -197,6 +197,24 @@ struct weft_config_usage {
 /* As the member has it, current or not. Thread: owner. */
 WEFT_API int weft_config_describe(struct weft_control *control, uint64_t deadline_ns, struct weft_config_usage *out);
 
+/* Later versions may add to its end. */
+struct weft_config_namespace {
+	const char *name;
+	uint64_t paths;
+	uint64_t used_bytes; /* of the quota, by its paths and its schema */
+	bool has_schema;
+};
+
+/* Returns 0 to go on; anything else ends the call with that status. Borrows ns. */
+typedef int weft_config_namespace_fn(const struct weft_config_namespace *ns, void *user);
+
+/*
+ * Hands `each` the namespaces that have a path or a schema and may be read, in the order of strcmp and at one revision. Takes time
+ * in proportion to the number of paths. Errors of weft_config_list. Thread: owner.
+ */
+WEFT_API int weft_config_namespaces(struct weft_control *control, enum weft_config_read how, uint64_t deadline_ns,
+				    weft_config_namespace_fn *each, void *user);
+
 struct weft_config_watch;
 
 /*

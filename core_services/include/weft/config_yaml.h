@@ -42,6 +42,8 @@ struct weft_config_import_opts {
 	weft_config_diff_fn *on_diff; /* after success, for each thing that was changed; may be NULL */
 	void *user;
 	weft_yaml_note_fn *on_note; /* while the documents are read; may be NULL */
+	/* Not 0: a difference that is too large for one transaction is committed in several. Each request then has this long */
+	uint64_t batch_timeout_ns;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -50,14 +52,18 @@ WEFT_API void weft_config_import_opts_init(struct weft_config_import_opts *opts,
 /*
  * Makes the folder say what the document says, by one transaction of only what differs: a second import changes nothing and
  * wakes no watcher. out may be NULL. Borrows. Errors of weft_config_commit, whose limits hold for the difference; -WEFT_EINVAL
- * tells file, line and path; -WEFT_ECONFLICT: others came in between, eight times in a row. Thread: owner.
+ * tells file, line and path; -WEFT_ECONFLICT: others came in between, eight times in a row.
+ *
+ * With batch_timeout_ns, deadline_ns is not used. Batches are not atomic together and overwrite concurrent changes; on_diff follows
+ * each, and after an error the import can be repeated. Thread: owner.
  */
 WEFT_API int weft_config_import(struct weft_control *control, const struct weft_config_import_opts *opts,
 				uint64_t deadline_ns, struct weft_config_result *out);
 
 /*
  * The folder range->prefix at one revision, as a text without a newline at its end. Imported, it gives the same paths, types and
- * values. as_of may be NULL. Gives, for free(3). Errors of weft_config_list. Thread: owner.
+ * values. as_of may be NULL. Gives, for free(3). Errors of weft_config_list; -WEFT_EMSGSIZE: the text would be
+ * longer than an import reads, 1 GiB. Thread: owner.
  */
 WEFT_API int weft_config_export(struct weft_control *control, const struct weft_config_range *range,
 				uint64_t deadline_ns, char **out, uint64_t *as_of);

@@ -11,6 +11,7 @@
 
 #include <weft/control.h>
 #include <weft/member.h>
+#include <weft/storage.h>
 
 WEFT_BEGIN_DECLS
 
@@ -114,6 +115,14 @@ WEFT_API int weft_raft_remove(struct weft_control *control, const char *name, ui
  * its disk says. Thread: owner.
  */
 WEFT_API int weft_raft_snapshot(struct weft_control *control, uint64_t deadline_ns);
+/*
+ * Writes a backup of the member's state at one revision to fd, for weft_storage_restore; changes go on meanwhile. Call
+ * weft_control_sync first to include all that was acknowledged, and fsync(2) afterwards. timeout_ns limits each wait for the
+ * member, not the whole. out may be NULL. Borrows fd, which must be blocking and may be a pipe. After an error, discard what was
+ * written. -WEFT_ECANCELED (the member has restarted or cancelled it), -WEFT_EACCES, -WEFT_ESTALE (it has not joined),
+ * -WEFT_EVERSION (it is too old), -WEFT_ETIMEDOUT, errors of write(2). Thread: owner.
+ */
+WEFT_API int weft_raft_backup(struct weft_control *control, int fd, uint64_t timeout_ns, struct weft_backup_info *out);
 
 WEFT_END_DECLS
 

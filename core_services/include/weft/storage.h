@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A member's data directory, seen from outside: what is in it, and how a cluster goes on from it when its majority is lost for
- * good. In libweft-control.so.
+ * A member's data directory, seen from outside: what is in it, how a cluster goes on from it when its majority is lost for
+ * good, and how one is made from a backup. In libweft-control.so.
  */
 #ifndef WEFT_STORAGE_H
 #define WEFT_STORAGE_H
@@ -60,6 +60,29 @@ WEFT_API void weft_storage_report_free(struct weft_storage_report **report);
  * -WEFT_EINVAL (its log is empty), -WEFT_EPERM (it is another user's), -WEFT_ENOSPC. Thread: any.
  */
 WEFT_API int weft_storage_recover(const char *dir, uint64_t *group);
+
+/* Describes a backup, which weft_raft_backup writes. */
+struct weft_backup_info {
+	uint64_t revision;
+	uint64_t wall_ns; /* when it was taken, since 1970 */
+	uint64_t size_bytes;
+	char cluster[72];
+	uint64_t reserved[4];
+};
+
+/*
+ * Reads a backup from fd to its end, and checks its checksums. out may be NULL. Borrows fd, which may be a pipe. -WEFT_EPROTO
+ * (damaged, truncated or not a backup), -WEFT_EVERSION, -WEFT_ENOMEM, errors of read(2). Thread: any.
+ */
+WEFT_API int weft_storage_verify_backup(int fd, struct weft_backup_info *out);
+/*
+ * Founds a new cluster from the backup in fd: makes dir the data directory of its only member, `name`. cluster NULL keeps the
+ * backup's cluster name. dir is created, but not its parents; after an error it is as before. out may be NULL. Borrows. Errors of
+ * weft_storage_verify_backup; -WEFT_EINVAL (a name), -WEFT_EEXIST (dir has a member's files), -WEFT_EPERM (it is another
+ * user's), -WEFT_EIO, -WEFT_ENOSPC. Thread: any.
+ */
+WEFT_API int weft_storage_restore(int fd, const char *dir, const char *name, const char *cluster,
+				  struct weft_backup_info *out);
 
 WEFT_END_DECLS
 

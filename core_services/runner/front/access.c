@@ -122,6 +122,14 @@ int weft__guest_authorize_admin(const struct guest *guest, const uint8_t *body, 
 	return ask(guest->front, (struct weft_access_request){.uid = guest->who.uid, .name = "*", .is_write = true});
 }
 
+int weft__guest_authorize_backup(const struct guest *guest)
+{
+	struct weft_access_request config = {.uid = guest->who.uid, .resource = WEFT_RESOURCE_CONFIG, .name = "*"};
+	struct weft_access_request registry = {.uid = guest->who.uid, .resource = WEFT_RESOURCE_REGISTRY, .name = "*"};
+
+	return guest->view ? ask(guest->front, config) ?: ask(guest->front, registry) : 0;
+}
+
 int weft__front_authorize_forwarded(struct front *front, const void *data, size_t len_bytes)
 {
 	const struct session *session;

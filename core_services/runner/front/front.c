@@ -86,6 +86,7 @@ static void tick(struct weft_timer *timer, void *user)
 	weft__front_door_resume(front);
 	weft__front_restore_socket(front, now_ns);
 	weft__credentials_check(front);
+	weft__backup_check(front, now_ns);
 	weft__feeds_reassure(front);
 	weft__front_sweep(front, now_ns);
 	weft_timer_set(front->worker, timer, now_ns - now_ns % TICK_NS + TICK_NS); /* aligned, to share a wake-up */

@@ -89,6 +89,12 @@ struct sweep {
 	struct weft_list orphans; /* in the order in which the round will meet them */
 };
 
+struct backup {
+	struct guest *guest; /* NULL: none is in progress */
+	struct state *state;
+	uint64_t next_block, asked_ns;
+};
+
 struct front {
 	struct replica *replica;
 	struct weft_node *node;
@@ -121,6 +127,7 @@ struct front {
 	uint64_t sessions_generation;
 	struct sweep sweep;
 	struct probes probes;
+	struct backup backup;
 	uint64_t leads_since_ns; /* 0: it does not */
 };
 
@@ -163,16 +170,24 @@ static inline void guest_deny(struct guest *guest, enum frame_kind kind, uint64_
 	guest_stir(guest);
 }
 
-/* access.c. The first three return 0 or -WEFT_EACCES. */
+/* access.c. The first four return 0 or -WEFT_EACCES. */
 int weft__guest_authorize_read(const struct guest *guest, struct key prefix);
 int weft__guest_authorize_command(const struct guest *guest, const Pb__Command *command);
 int weft__guest_authorize_admin(const struct guest *guest, const uint8_t *body, size_t len_bytes);
+int weft__guest_authorize_backup(const struct guest *guest);
 bool weft__guest_sees(const struct guest *guest, struct key key);
 /* Takes and drops a reference; *view may be NULL. */
 int weft__user_view_get(struct front *front, uint32_t uid, struct user_view **out);
 void weft__user_view_put(struct user_view **view);
 void weft__user_views_update(struct front *front);
 void weft__user_views_vouch(struct front *front);
+
+/* backup.c */
+int weft__guest_backup(struct guest *guest, const struct frame *frame, const uint8_t *body);
+/* Harmless if the guest has none in progress. */
+void weft__backup_end(struct guest *guest);
+/* Cancels one that has stalled, since the member can take no snapshot meanwhile. */
+void weft__backup_check(struct front *front, uint64_t now_ns);
 
 /* credentials.c */
 void weft__credentials_open(struct front *front);

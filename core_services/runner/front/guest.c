@@ -171,7 +171,7 @@ static int handle_some(struct guest *guest)
 		if (rc == 0)
 			rc = weft__guest_handle(guest, &frame, body);
 		len_bytes += frame.len_bytes;
-		if (frame.kind == FRAME_SCAN || len_bytes > CHUNK_MAX_BYTES)
+		if (frame.kind == FRAME_SCAN || frame.kind == FRAME_BACKUP || len_bytes > CHUNK_MAX_BYTES)
 			break; /* that is a turn's work */
 	}
 	weft__frames_consume(&guest->inbox, 0);
@@ -220,6 +220,7 @@ void weft__guest_dismiss(struct guest *guest)
 	weft_worker_remove_fd(front->worker, &guest->door);
 	weft_socket_hang_up(guest->door.fd);
 	weft__feed_end(guest);
+	weft__backup_end(guest);
 	weft__user_view_put(&guest->view);
 	weft__guest_unclaim(guest);
 	weft__frames_clear(&guest->inbox);

@@ -12,6 +12,7 @@ struct page {
 	Pb__Page message;
 	Pb__Change changes[PAGE_CHANGES_MAX], *pointers[PAGE_CHANGES_MAX];
 	size_t len_bytes;
+	bool sizes_only;
 };
 
 static ProtobufCBinaryData value_of(const struct version *version)
@@ -63,6 +64,10 @@ static void add(struct page *page, const struct change *change)
 	Pb__Change *message = &page->changes[page->message.n_changes];
 
 	*message = weft__front_describe(change);
+	if (page->sizes_only) {
+		message->value_bytes = (uint32_t)message->value.len;
+		message->value.len = 0;
+	}
 	page->pointers[page->message.n_changes++] = message;
 	page->len_bytes += change->version->key_bytes + message->value.len + message->before.len;
 }
@@ -121,6 +126,7 @@ static int fill(const struct guest *guest, const Pb__Scan *scan, struct page *pa
 	page->message.changes = page->pointers;
 	page->message.as_of = scan->as_of ? scan->as_of : revision;
 	page->len_bytes = 0;
+	page->sizes_only = scan->sizes_only;
 	/* Across namespaces, even the key at which a page ends could be a hidden one. */
 	if (guest->view && !key_namespace_prefix(key_of(scan->prefix)).len_bytes)
 		store = weft__filtered_store(guest->view->filtered);

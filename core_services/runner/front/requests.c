@@ -114,6 +114,8 @@ int weft__guest_handle(struct guest *guest, const struct frame *frame, const uin
 		return 0;
 	case FRAME_SCAN:
 		return weft__guest_scan(guest, frame, body);
+	case FRAME_BACKUP:
+		return weft__guest_backup(guest, frame, body);
 	case FRAME_CLAIM:
 		return weft__guest_claim(guest, frame, body);
 	case FRAME_CREDENTIALS:

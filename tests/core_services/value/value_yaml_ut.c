@@ -155,7 +155,7 @@ static void what_an_import_skips_or_reshapes_is_noted(void)
 		char notes[NOTES_BYTES] = "", *written = NULL;
 		struct items tree = {0};
 		struct flaw flaw;
-		struct reader reader = {&flaw, "f", add_note, notes};
+		struct reader reader = {&flaw, "f", add_note, .user = notes};
 
 		CU_ASSERT_FATAL(weft__tree_read(&reader, rows[i][0], strlen(rows[i][0]), "", &tree));
 		CU_ASSERT_FATAL(said(weft__tree_write(&tree, 0, &written), NULL));
