@@ -29,8 +29,8 @@ set_property(CACHE WEFT_CACHE PROPERTY STRINGS ON OFF AUTO)
 
 # Lists in OUT the Debian packages that the control plane needs and that are not installed.
 function(weft_missing_control_packages out)
-  set(modules libprotobuf-c liburing yaml-0.1 libcurl>=7.87 jansson libcrypto)
-  set(packages libprotobuf-c-dev liburing-dev libyaml-dev libcurl4-openssl-dev libjansson-dev libssl-dev)
+  set(modules libprotobuf-c liburing yaml-0.1 jansson libcrypto)
+  set(packages libprotobuf-c-dev liburing-dev libyaml-dev libjansson-dev libssl-dev)
   set(missing "")
   foreach(module package IN ZIP_LISTS modules packages)
     pkg_check_modules(WEFT_${package} QUIET ${module})

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # Each example is one file that shows how few lines a thing takes.
-foreach(example blobs caller counter echo fanout hello listen own_loop pi pipeline publisher request service subscriber tagged)
+foreach(example backup blobs caller counter echo fanout hello listen own_loop pi pipeline publisher request service subscriber tagged)
   add_executable(example_${example} ${example}.c)
   set_target_properties(example_${example} PROPERTIES OUTPUT_NAME ${example})
   target_link_libraries(example_${example} PRIVATE weft::weft)
 endforeach()
-foreach(example caller counter service)
+foreach(example backup caller counter service)
   target_link_libraries(example_${example} PRIVATE weft::control)
 endforeach()
 target_link_libraries(example_blobs PRIVATE weft::cache)

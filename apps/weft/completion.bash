@@ -37,7 +37,7 @@ _weft_core_pairs()
 _weft_verbs()
 {
 	case $1 in
-	config) echo "get ls set cas delete txn watch history import export validate schema compact limits show" ;;
+	config) echo "get ls namespaces set cas delete txn watch history import export validate schema compact limits show" ;;
 	cache) echo "put get run ls stat rm pin name watch broadcast serve" ;;
 	registry) echo "ls lookup wait watch register drain" ;;
 	pki) echo "key init issue revoke" ;;
@@ -58,12 +58,13 @@ _weft_config_options()
 	txn) echo "--dry-run --force" ;;
 	watch) echo "--from= --count=" ;;
 	history) echo "--read= --from=" ;;
-	import) echo "--under= --prune --schema= --dry-run --force" ;;
+	import) echo "--under= --prune --batch --schema= --dry-run --force" ;;
+	namespaces) echo "--read=" ;;
 	validate) echo "--schema=" ;;
 	schema) echo "--read= --remove --history --dry-run" ;;
 	limits) echo "--quota= --keep=" ;;
 	esac
-	[[ $1 == compact || $1 == limits ]] || echo "--namespace="
+	[[ $1 == compact || $1 == limits || $1 == namespaces ]] || echo "--namespace="
 	echo "--cluster= --member= --timeout= --json --help"
 }
 
@@ -126,6 +127,8 @@ _weft_options()
 	pki-issue) echo "--member --ca= --out= --days= --help" ;;
 	pki-revoke) echo "--ca= --help" ;;
 	run) echo "--ranks= --bind= --grace= --no-label --verbose --help" ;;
+	backup) echo "--stale --cluster= --member= --timeout= --json --help" ;;
+	restore) echo "--data-dir= --name= --cluster= --verify --json --help" ;;
 	raft-inspect) echo "--json --help" ;;
 	raft-recover) echo "--yes --json --help" ;;
 	*) echo "--help --version" ;;
@@ -169,7 +172,8 @@ _weft_value()
 	mpi-env--iface) words=$(ls /sys/class/net) ;;
 	ping--count | ping-c) words="1 3 10" ;;
 	ping--interval | ping-i) words="10ms 100ms 1s" ;;
-	up--data-dir | up-d) _weft_files -d "$word" ;;
+	restore--name | restore-n) words=$HOSTNAME ;;
+	up--data-dir | up-d | restore--data-dir | restore-d) _weft_files -d "$word" ;;
 	info--xml | info-x | doctor--xml | doctor-x) _weft_files -f "$word" ;;
 	config-*--file | config-*-f | config-*--schema | config-*-S | config-show--config | config-show-c) _weft_files -f "$word" ;;
 	config-*--read | config-*-R) words="linearizable local stale" ;;
@@ -196,7 +200,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share run mpi-env perf up status stats members overlay ping cache config registry raft sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share run mpi-env perf up status stats members overlay ping cache config registry raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -222,7 +226,7 @@ _weft()
 		send,* | ping,*) words=$(_weft_nodes) ;;
 		run,*) _weft_files -f "$word" ;;
 		share,*) words="udp: dpdk:" ;;
-		pki-revoke,*) _weft_files -f "$word" ;;
+		pki-revoke,* | backup,* | restore,*) _weft_files -f "$word" ;;
 		pki-init,* | raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;
 		esac
 	fi

@@ -34,6 +34,8 @@ static const struct command commands[] = {
 	{"overlay", "show, draw or switch the overlay's topology", command_overlay},
 	{"ping", "measure the round trip to a member, and show the route", command_ping},
 	{"raft", "manage the cluster's members and their data directories", command_raft},
+	{"backup", "save the cluster's state to a file", command_backup},
+	{"restore", "found a new cluster from a backup", command_restore},
 	{"sim", "simulate an overlay of up to 16,384 hosts", command_sim},
 	{"pki", "make shared keys and certificates", command_pki},
 	{"mpi-env", "print the variables that make Open MPI use weft", command_mpi_env},

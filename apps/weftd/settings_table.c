@@ -23,7 +23,7 @@ const struct setting_info setting_table[SETTING_COUNT] = {
 	[SETTING_FOUNDERS] = {"founders", KIND_NUMBER, "N", "0",
 		.help = "form a cluster when N new members have met and found none; 0: only join one", .max = 255},
 	[SETTING_DISCOVERY] = {"discovery", KIND_LIST, "SOURCE,...", NULL,
-		.help = "sources of other members' addresses: 'static SEED...', 'dns NAME[:PORT]', 'etcd URL...'", .reloads = true},
+		.help = "sources of other members' addresses: 'static SEED...', 'dns NAME[:PORT]', 'etcd URL...', 'consul URL...', 'kubernetes SERVICE'", .reloads = true},
 	[SETTING_SHARE] = {"share", KIND_LIST, "[NAME=]NET:ADDRESS,...", NULL,
 		.help = "networks to share with the host's processes, each served by a worker"},
 	[SETTING_LISTEN] = {"listen", KIND_LIST, "NET:ADDRESS,...", NULL,

@@ -66,6 +66,7 @@ int cluster_connect(struct cluster *cluster)
 	if (cluster->name)
 		opts.cluster = cluster->name;
 	opts.member = cluster->member;
+	opts.wait_for_member = true; /* it may be restarting */
 	opts.on_event = cluster->on_event;
 	opts.user = cluster;
 	rc = weft_control_open(&opts, cluster_deadline(cluster), &cluster->control);

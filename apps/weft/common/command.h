@@ -36,6 +36,8 @@ int command_overlay(int argc, char **argv);
 int command_ping(int argc, char **argv);
 int command_cache(int argc, char **argv);
 int command_raft(int argc, char **argv);
+int command_backup(int argc, char **argv);
+int command_restore(int argc, char **argv);
 int command_sim(int argc, char **argv);
 int command_pki(int argc, char **argv);
 int command_mpi_env(int argc, char **argv);

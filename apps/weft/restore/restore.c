@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `weft restore FILE`. */
+#include "backup/backup.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+#include <weft/errors.h>
+
+struct restore_command {
+	const char *file, *dir, *name, *cluster;
+	bool verify, json;
+};
+
+static const struct argp_option options[] = {
+	{"data-dir", 'd', "DIR", 0, "the first member's data directory, which must be new or empty", 0},
+	{"name", 'n', "NAME", 0, "the first member's name", 0},
+	{"cluster", OPTION_CLUSTER, "NAME", 0, "the new cluster's name (default: the one in the backup)", 0},
+	{"verify", 'v', NULL, 0, "only check the file and describe it", 0},
+	{"json", OPTION_JSON, NULL, 0, "print JSON", 0},
+	{0},
+};
+
+static error_t on_option(int key, char *arg, struct argp_state *state)
+{
+	struct restore_command *restore = state->input;
+
+	if (key == 'd')
+		restore->dir = arg;
+	else if (key == 'n')
+		restore->name = arg;
+	else if (key == OPTION_CLUSTER)
+		restore->cluster = arg;
+	else if (key == 'v')
+		restore->verify = true;
+	else if (key == OPTION_JSON)
+		restore->json = true;
+	else if (key == ARGP_KEY_ARG && !restore->file)
+		restore->file = arg;
+	else if (key == ARGP_KEY_ARG || key == ARGP_KEY_NO_ARGS)
+		usage_error("it takes one FILE");
+	else
+		return ARGP_ERR_UNKNOWN;
+	return 0;
+}
+
+void print_backup(const char *verb, const struct weft_backup_info *info, bool json)
+{
+	time_t seconds = (time_t)(info->wall_ns / 1000000000);
+	char when[32];
+	struct tm utc;
+
+	strftime(when, sizeof when, "%FT%TZ", gmtime_r(&seconds, &utc));
+	if (json)
+		print_json_line(json_pack("{ss sI ss sI}", "cluster", info->cluster, "revision",
+					  (json_int_t)info->revision, "time", when, "size_bytes",
+					  (json_int_t)info->size_bytes));
+	else
+		printf("%s the backup of cluster %s: revision %" PRIu64 ", taken %s, %" PRIu64 " bytes\n", verb,
+		       info->cluster, info->revision, when, info->size_bytes);
+}
+
+static int run(const struct restore_command *restore, struct weft_backup_info *info)
+{
+	int fd = strcmp(restore->file, "-") == 0 ? dup(STDIN_FILENO) : open(restore->file, O_RDONLY | O_CLOEXEC), rc;
+
+	if (fd < 0)
+		return weft_set_error(WEFT_EIO, "cannot read %s: %s", restore->file, strerror(errno));
+	rc = restore->verify ? weft_storage_verify_backup(fd, info)
+			     : weft_storage_restore(fd, restore->dir, restore->name, restore->cluster, info);
+	close(fd);
+	return rc;
+}
+
+int command_restore(int argc, char **argv)
+{
+	static const struct argp argp = {
+		.options = options,
+		.parser = on_option,
+		.args_doc = "FILE --data-dir=DIR --name=NAME\n--verify FILE",
+		.doc = "Founds a new cluster from a backup (- is standard input), by making the data directory of its first member.",
+	};
+	struct weft_backup_info info = {0};
+	struct restore_command restore = {0};
+
+	parse_arguments(&argp, argc, argv, &restore);
+	if (!restore.verify && !(restore.dir && restore.name))
+		usage_error("give --data-dir and --name of the new cluster's first member, or --verify");
+	if (run(&restore, &info) < 0)
+		return command_fail();
+	print_backup(restore.verify ? "verified" : "restored", &info, restore.json);
+	if (!restore.verify && !restore.json)
+		printf("Start weftd with --cluster %s --name %s --data-dir %s, then the other members with empty directories.\n",
+		       restore.cluster ?: info.cluster, restore.name, restore.dir);
+	return 0;
+}
