@@ -3,7 +3,7 @@
  * `weft perf lat`: one message there and one back, one at a time, through the public API. Up to 64 KiB both sides send from their handlers,
  * as soon as they have read what came, as the floor and the peers do.
  */
-#include "perf/perf.h"
+#include "perf/traffic.h"
 
 #include <string.h>
 
@@ -132,7 +132,10 @@ static int measure(struct perf_side *side, struct perf_result *result)
 {
 	int rc = perf_lat_connect(side);
 
-	return rc < 0 ? rc : perf_lat_run(side, side->opts->seconds, result->latency_ns);
+	if (rc == 0)
+		rc = perf_lat_run(side, side->opts->seconds, result->latency_ns);
+	result->messages = pong.received;
+	return rc;
 }
 
 const struct perf_test perf_lat = {
@@ -145,4 +148,6 @@ const struct perf_test perf_lat = {
 	.over_networks = true,
 	.serve = perf_lat_serve,
 	.measure = measure,
+	.transport = &perf_requests,
+	.sweeps = true,
 };

@@ -95,6 +95,7 @@ static int measure(struct perf_side *side, struct perf_result *result)
 		if (now_ns < warm_ns)
 			weft_histogram_reset(result->latency_ns);
 	} while (rc == 0 && now_ns < end_ns);
+	result->messages = handed.answers;
 	return rc;
 }
 
@@ -102,9 +103,11 @@ const struct perf_test perf_loan = {
 	.name = "loan",
 	.help = "hand-over of a filled loan, and a small answer",
 	.default_len_bytes = 1 << 20,
+	.min_len_bytes = 1,
 	.max_len_bytes = 256 << 20,
 	.default_window = 1,
 	.over_networks = true,
 	.serve = serve,
 	.measure = measure,
+	.sweeps = true,
 };

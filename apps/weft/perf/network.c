@@ -5,7 +5,8 @@
  */
 #include "common/command.h"
 #include "common/progress.h"
-#include "perf/perf.h"
+#include "perf/control.h"
+#include "perf/protocol.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -16,9 +17,6 @@
 #include <weft/driver.h>
 #include <weft/net.h>
 
-/* Of the sides that were started on their own. */
-#define SERVER "perf-server"
-#define CLIENT "perf-client"
 #define LOOK_NS UINT64_C(100000000)
 #define TURNS 256u /* between two looks at the clock */
 
@@ -46,8 +44,59 @@ bool perf_network_is_faulty(const struct perf_opts *opts)
 
 void perf_network_to(struct perf_opts *opts, const char *address)
 {
-	stream_set_peer(&opts->networks, SERVER, address);
+	struct stream_networks further;
+
+	if (opts->to_count == PERF_PROCESSES_MAX - 1)
+		usage_error("--to: at most %d servers", PERF_PROCESSES_MAX - 1);
+	stream_set_peer(opts->to_count ? &further : &opts->networks, PERF_SERVER, address);
+	opts->to[opts->to_count++] = address;
 	opts->network = true;
+}
+
+const char *perf_network_security(const struct perf_opts *opts)
+{
+	const char *mode = opts->networks.security ?: getenv("WEFT_SECURITY");
+
+	if (!opts->network)
+		return "none";
+	if (mode && *mode)
+		return strncmp(mode, "tls", 3) == 0 ? "tls" : strncmp(mode, "key", 3) == 0 ? "key" : "none";
+	return *(getenv("WEFT_TLS_DIR") ?: "") ? "tls" : *(getenv("WEFT_KEY_FILE") ?: "") ? "key" : "none";
+}
+
+static char certificate_name[WEFT_NAME_MAX + 1];
+
+int perf_network_identify(const struct perf_opts *opts)
+{
+	struct weft_node_opts node_opts;
+	struct weft_node *node;
+	const char *name, *suffix;
+	int rc;
+
+	if (strcmp(perf_network_security(opts), "tls") != 0)
+		return 0;
+	weft_node_opts_init(&node_opts, sizeof node_opts);
+	node_opts.worker_count = 0;
+	node_opts.listen = node_opts.peers = "none";
+	node_opts.security = "tls";
+	rc = weft_node_open(&node_opts, &node);
+	if (rc < 0)
+		return rc;
+	name = weft_node_name(node); /* NAME_PID by default */
+	suffix = strrchr(name, '_');
+	if (suffix)
+		snprintf(certificate_name, sizeof certificate_name, "%.*s", (int)(suffix - name), name);
+	weft_node_close(&node);
+	return 0;
+}
+
+void perf_network_name(char out[64], const char *name)
+{
+	if (!*certificate_name || strcmp(certificate_name, name) == 0)
+		snprintf(out, 64, "%s", name);
+	else if (snprintf(out, 64, "%s_%s", certificate_name, name) >= 64)
+		usage_error("the certificate's name leaves no room for the node name \"%s_%s\": use a shorter one",
+			    certificate_name, name);
 }
 
 /* Also that of one side, by its address. */
@@ -64,7 +113,7 @@ const char *perf_network_cut(const struct perf_opts *opts)
 	const struct weft_net_driver *net = NULL;
 	char name[WEFT_NAME_MAX + 1];
 
-	if (sscanf(opts->networks.peers, SERVER "=%64[^:]", name) == 1)
+	if (sscanf(opts->networks.peers, PERF_SERVER "=%64[^:]", name) == 1)
 		net = weft_net_addresses(name);
 	return net && strcmp(net->name, name) == 0 ? "cut=100,notice_us=10000" : "cut=3000";
 }
@@ -157,14 +206,59 @@ void perf_network_end(const struct perf_offer *offer)
 
 /* ---- one side ---- */
 
+static void warn_of_certificate(const char *node_name)
+{
+	if (*certificate_name && strcmp(certificate_name, node_name) != 0)
+		fprintf(stderr,
+			"weft perf: with a server for one test, the certificate of \"%s\" must also name %s; "
+			"`weft perf serve` takes any\n",
+			certificate_name, node_name);
+}
+
+/* Opens the client's node, and starts the test if the server is `weft perf serve`. */
+static int open_client(struct perf_side *side, const struct perf_opts *opts)
+{
+	char name[64];
+	int rc;
+
+	perf_network_name(name, PERF_CLIENT);
+	rc = perf_side_open_node(side, opts, name, opts->core_client) ?: perf_control_open(side, NULL);
+	if (rc == 0)
+		return perf_side_open_channel(side, perf_control_name(side->control, 1));
+	if (rc != -WEFT_ENOTSUP)
+		return rc;
+	perf_control_close(side, 0);
+	if (strcmp(name, PERF_CLIENT) == 0)
+		return perf_side_open_channel(side, PERF_SERVER);
+	warn_of_certificate(PERF_CLIENT);
+	perf_side_close(side); /* a server for one test knows its client by name */
+	return perf_side_open(side, opts, PERF_CLIENT, PERF_SERVER, opts->core_client);
+}
+
+static int add_cpu_time(struct perf_side *side, struct perf_result *result)
+{
+	uint64_t client_ns = perf_cpu_ns(0) - side->cpu_ns[0], server_ns = 0;
+	int rc = 0;
+
+	if (side->control)
+		rc = perf_control_call(side->control, json_pack("{s:s}", "command", "collect"));
+	if (side->control && rc == 0)
+		server_ns = perf_json_count(perf_control_reply(side->control, 1), "cpu_ns");
+	perf_figure_cpu(result, client_ns, server_ns);
+	return rc;
+}
+
 int perf_network_far(const struct perf_opts *opts, int (*measure)(struct perf_side *side, struct perf_result *result),
 		     struct perf_result *result)
 {
 	struct perf_side side;
-	int rc = perf_side_open(&side, opts, CLIENT, SERVER, opts->core_client);
+	int rc = open_client(&side, opts);
 
 	if (rc == 0)
-		rc = perf_explain(&side, measure(&side, result));
+		rc = perf_explain(&side, measure(&side, result)) ?: add_cpu_time(&side, result);
+	if (rc == 0 && side.control && opts->describe_hosts)
+		rc = perf_control_describe(side.control, result);
+	perf_control_close(&side, rc);
 	perf_side_close(&side);
 	return rc;
 }
@@ -173,8 +267,9 @@ int perf_network_anew(struct perf_side *side)
 {
 	const struct perf_opts *opts = side->opts;
 
+	perf_control_close(side, 0);
 	perf_side_close(side);
-	return perf_side_open(side, opts, CLIENT, SERVER, opts->core_client);
+	return open_client(side, opts);
 }
 
 static unsigned int nodes_left; /* that the other side opens, one after the other */
@@ -208,10 +303,11 @@ int perf_network_serve(const struct perf *perf)
 
 	nodes_left = perf->test == &perf_move ? perf->opts.count : 1;
 	stream_catch_signals();
-	rc = perf_side_open(&side, &perf->opts, SERVER, CLIENT, perf->opts.core_server);
+	rc = perf_side_open(&side, &perf->opts, PERF_SERVER, PERF_CLIENT, perf->opts.core_server);
 	if (rc == 0) {
 		weft_channel_on_peer(side.channel, on_peer, NULL);
 		say_where(&side, perf->test->name);
+		warn_of_certificate(PERF_SERVER);
 		rc = perf->test->serve(&side);
 	}
 	while (rc == 0 && !gone && !stream_interrupted) {

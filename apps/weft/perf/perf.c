@@ -5,37 +5,61 @@
  */
 #include "perf/perf.h"
 
-#include "bare.h"
 #include "common/command.h"
-#include "common/progress.h"
 #include "common/security.h"
-#include "floor.h"
+#include "perf/protocol.h"
+#include "perf/sweep.h"
+#include "perf/traffic.h"
 
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <weft/net.h>
 #include <weft/parse.h>
 
 static const struct perf_test *const tests[] = {&perf_lat,    &perf_rate,  &perf_bw,   &perf_rpc,  &perf_loan,
 						&perf_fanout, &perf_wake,  &perf_idle, &perf_open, &perf_mix,
-						&perf_pairs,  &perf_death, &perf_soak, &perf_move, &perf_job};
+						&perf_pairs,  &perf_death, &perf_soak, &perf_move, &perf_job,
+						&perf_topic,  &perf_cache};
 #define TEST_COUNT (sizeof tests / sizeof *tests)
-#define TEST_NAMES "lat, rate, bw, rpc, loan, fanout, wake, idle, open, mix, pairs, death, soak, move, job"
+#define TEST_NAMES \
+	"lat, rate, bw, rpc, loan, fanout, wake, idle, open, mix, pairs, death, soak, move, job, topic, cache"
+#define THREADS_MAX 256
 #define SECOND_NS UINT64_C(1000000000)
 
-enum { KEY_NO_TOUCH = 256, KEY_SPIN, KEY_SECURITY };
+enum {
+	KEY_NO_TOUCH = 256,
+	KEY_SPIN,
+	KEY_SECURITY,
+	KEY_WORKERS,
+	KEY_STREAMS,
+	KEY_PATTERN,
+	KEY_PROCESSES,
+	KEY_REPEAT,
+	KEY_CSV,
+	KEY_REPORT,
+};
+
+struct perf_arguments {
+	struct perf perf;
+	struct perf_sweep sweep;
+	bool is_serve, is_diff;
+	const char *files[2];
+	unsigned int file_count;
+	const char *test_option; /* the first one given that only a test takes */
+};
 
 static const struct argp_option options[] = {
 	{"size", 's', "SIZE", 0,
-	 "payload size (default 64; 32 for rpc, 64 KiB for fanout, 1 MiB for bw, loan and job); for death the memory that each "
+	 "payload size, or a sweep such as 64,1K,64K or 64..1M "
+	 "(default 64; 32 for rpc, 64 KiB for fanout, 1 MiB for bw, loan, cache and job); for death the memory that each "
 	 "side holds (256 MiB), for soak the longest message (256 KiB). At most 8 KiB for mix, 64 KiB for rpc, idle and pairs, "
-	 "64 MiB for lat, rate and soak, 256 MiB for bw, loan, fanout and job, 1 GiB for death",
+	 "64 MiB for lat, rate, topic and soak, 256 MiB for bw, loan, cache, fanout and job, 1 GiB for death",
 	 0},
 	{"window", 'w', "N", 0, "messages in a burst, requests or bulk messages in flight (1; 4 for mix; at most 1024)",
 	 0},
+	{"w", 'w', "N", OPTION_HIDDEN, NULL, 0}, /* --workers must not make the abbreviation ambiguous */
 	{"count", 'n', "N", 0,
 	 "readers of fanout (4, at most 32), links of idle (127, at most 200), pairs of pairs (4, at most 64), messages of "
 	 "soak (100000, at most 1000000000), failovers of move (20, at most 1000), "
@@ -47,10 +71,22 @@ static const struct argp_option options[] = {
 	{"spin", KEY_SPIN, NULL, 0, "busy-poll instead of sleeping", 0},
 	{"driver", 'D', "NAME", 0,
 	 "shm, or a network such as udp, over loopback or with --to: lat, rate, bw, rpc, loan, mix and soak (shm)", 0},
-	{"to", 't', "ADDRESS", 0, "connect to `weft perf TEST --listen` at this address, as in udp:10.0.0.2:7000", 0},
-	{"listen", 'l', "ADDRESS", 0, "serve one measurement at this address, as in udp:10.0.0.2:7000", 0},
+	{"to", 't', "ADDRESS", 0, "the server's address, as in udp:10.0.0.2:7000; repeat it for several servers", 0},
+	{"listen", 'l', "ADDRESS", 0,
+	 "the address to serve at, as in udp:10.0.0.2:7000; with a TEST, for one measurement", 0},
 	{"security", KEY_SECURITY, "MODE", 0, SECURITY_HELP, 0},
 	{"json", 'j', NULL, 0, "print JSON", 0},
+	{"rate", 'r', "RATE", 0, "offer this many messages per second in all (open loop), or a sweep such as 10k..5M",
+	 0},
+	{"workers", KEY_WORKERS, "N", 0, "worker threads in each process (1, at most 64)", 0},
+	{"streams", KEY_STREAMS, "N", 0, "streams from each worker to each peer (1, at most 32)", 0},
+	{"pattern", KEY_PATTERN, "NAME", 0, "who sends: one-way (the client), both, incast (the servers) or all-to-all",
+	 0},
+	{"processes", KEY_PROCESSES, "N", 0, "processes on this host, with the client (2; 4 for incast and all-to-all)",
+	 0},
+	{"repeat", KEY_REPEAT, "N", 0, "measure N times in new processes, to find the spread (1, at most 100)", 0},
+	{"csv", KEY_CSV, NULL, 0, "print CSV", 0},
+	{"report", KEY_REPORT, "FILE", 0, "also write an HTML page with plots", 0},
 	{0},
 };
 
@@ -61,15 +97,6 @@ static double seconds(const char *text)
 	if (weft_parse_duration(text, SECOND_NS, SECOND_NS / 100, 3600 * SECOND_NS, &duration_ns) < 0)
 		usage_error("--duration: %s", weft_last_error());
 	return (double)duration_ns / SECOND_NS;
-}
-
-static size_t size(const char *text)
-{
-	uint64_t size_bytes;
-
-	if (weft_parse_size(text, 0, 1 << 30, &size_bytes) < 0)
-		usage_error("--size: %s", weft_last_error());
-	return size_bytes;
 }
 
 static unsigned int whole(const char *option, const char *text, unsigned int max)
@@ -134,24 +161,70 @@ static void choose_cores(struct perf_opts *opts)
 	}
 }
 
-static void choose_test(struct perf *perf, const char *name)
+const struct perf_test *perf_test_find(const char *name)
 {
-	if (perf->test)
-		usage_error("one test, not also '%.40s'", name);
 	for (size_t i = 0; i < TEST_COUNT; i++)
 		if (strcmp(tests[i]->name, name) == 0)
-			perf->test = tests[i];
-	if (!perf->test)
-		usage_error("unknown test '%.40s'; there are " TEST_NAMES, name);
+			return tests[i];
+	return NULL;
 }
 
-static error_t parse(int key, char *arg, struct argp_state *state)
+static void take_word(struct perf_arguments *arguments, const char *word)
 {
-	struct perf *perf = state->input;
+	if (arguments->is_diff && arguments->file_count < 2)
+		arguments->files[arguments->file_count++] = word;
+	else if (arguments->is_diff)
+		usage_error("diff takes two files, not also '%.40s'", word);
+	else if (arguments->perf.test || arguments->is_serve)
+		usage_error("one test, not also '%.40s'", word);
+	else if (strcmp(word, "serve") == 0)
+		arguments->is_serve = true;
+	else if (strcmp(word, "diff") == 0)
+		arguments->is_diff = true;
+	else if (!(arguments->perf.test = perf_test_find(word)))
+		usage_error("unknown test '%.40s'; there are " TEST_NAMES, word);
+}
+
+static enum perf_pattern pattern(const char *name)
+{
+	enum perf_pattern found = perf_pattern_find(name);
+
+	if (found == PERF_PATTERNS)
+		usage_error("--pattern '%.40s' is not known: choose one-way, both, incast or all-to-all", name);
+	return found;
+}
+
+/* The options that choose the traffic generator. */
+static error_t parse_traffic(int key, char *arg, struct perf_arguments *arguments)
+{
+	struct perf_opts *opts = &arguments->perf.opts;
+
+	if (key == 'r')
+		perf_list_rates(&arguments->sweep.rates, arg);
+	else if (key == KEY_WORKERS)
+		opts->workers = whole("--workers", arg, PERF_WORKERS_MAX);
+	else if (key == KEY_STREAMS)
+		opts->streams = whole("--streams", arg, PERF_STREAMS_MAX);
+	else if (key == KEY_PATTERN)
+		opts->pattern = pattern(arg);
+	else if (key == KEY_PROCESSES)
+		opts->processes = whole("--processes", arg, PERF_PROCESSES_MAX);
+	else
+		return ARGP_ERR_UNKNOWN;
+	if (opts->processes == 1)
+		usage_error("--processes is 1, but a test needs a client and at least one server");
+	opts->traffic = true;
+	return 0;
+}
+
+static error_t parse_test(int key, char *arg, struct perf_arguments *arguments)
+{
+	struct perf *perf = &arguments->perf;
 
 	switch (key) {
 	case 's':
-		perf->opts.len_bytes = size(arg);
+		perf_list_sizes(&arguments->sweep.sizes, arg);
+		perf->opts.len_bytes = arguments->sweep.sizes.values[0];
 		perf->has_len = true;
 		return 0;
 	case 'w':
@@ -165,24 +238,50 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	case 'd':
 		perf->opts.seconds = seconds(arg);
 		return 0;
-	case 'c':
-		parse_cores(&perf->opts, arg);
-		perf->has_cores = true;
-		return 0;
 	case 'D':
 		perf_network_driver(&perf->opts, arg);
 		return 0;
 	case 't':
 		perf_network_to(&perf->opts, arg);
 		return 0;
+	case KEY_NO_TOUCH:
+		perf->opts.touch = false;
+		return 0;
+	case KEY_REPEAT:
+		arguments->sweep.repeat = whole("--repeat", arg, PERF_REPEAT_MAX);
+		return 0;
+	case KEY_CSV:
+		arguments->sweep.csv = true;
+		return 0;
+	case KEY_REPORT:
+		arguments->sweep.report = arg;
+		return 0;
+	default:
+		return parse_traffic(key, arg, arguments);
+	}
+}
+
+static error_t parse(int key, char *arg, struct argp_state *state)
+{
+	struct perf_arguments *arguments = state->input;
+	struct perf *perf = &arguments->perf;
+
+	if (parse_test(key, arg, arguments) == 0) {
+		for (const struct argp_option *option = options; !arguments->test_option; option++)
+			if (option->key == key)
+				arguments->test_option = option->name;
+		return 0;
+	}
+	switch (key) {
+	case 'c':
+		parse_cores(&perf->opts, arg);
+		perf->has_cores = true;
+		return 0;
 	case 'l':
 		stream_set_listen(&perf->opts.networks, arg);
 		return 0;
 	case KEY_SECURITY:
 		stream_set_security(&perf->opts.networks, arg);
-		return 0;
-	case KEY_NO_TOUCH:
-		perf->opts.touch = false;
 		return 0;
 	case KEY_SPIN:
 		perf->opts.idle = WEFT_IDLE_SPIN;
@@ -191,9 +290,11 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		perf->opts.json = true;
 		return 0;
 	case ARGP_KEY_ARG:
-		choose_test(perf, arg);
+		take_word(arguments, arg);
 		return 0;
 	case ARGP_KEY_END:
+		if (arguments->is_serve || arguments->is_diff)
+			return 0;
 		if (!perf->test && (getenv("PMIX_RANK") || getenv("PMI_RANK") || getenv("SLURM_STEP_ID")))
 			perf->test = &perf_job;
 		if (!perf->test)
@@ -218,7 +319,7 @@ static void settle_network(struct perf *perf)
 	opts->network |= opts->networks.listen != NULL;
 	if (opts->network && !perf->test->over_networks)
 		usage_error("%s is for this machine only; over networks there are lat, rate, bw, rpc, loan, mix, "
-			    "soak and move",
+			    "soak, move, topic and cache",
 			    perf->test->name);
 	if (perf_network_is_faulty(opts) && perf->test != &perf_soak && perf->test != &perf_mix)
 		usage_error("--driver '%.40s' makes faults, and is for mix and soak: measure the driver itself",
@@ -255,11 +356,6 @@ static void settle(struct perf *perf)
 		usage_error("%s takes no --window", test->name);
 	if (perf->has_count && !test->default_count)
 		usage_error("%s takes no --count", test->name);
-	if (perf->opts.count > test->max_count)
-		usage_error("--count is %u, %s takes at most %u", perf->opts.count, test->name, test->max_count);
-	if (perf->has_len && perf->opts.len_bytes > test->max_len_bytes)
-		usage_error("--size is %zu, %s takes at most %zu", perf->opts.len_bytes, test->name,
-			    test->max_len_bytes);
 	if (!perf->has_len)
 		perf->opts.len_bytes = test->default_len_bytes;
 	if (!perf->has_window)
@@ -267,34 +363,97 @@ static void settle(struct perf *perf)
 	if (!perf->has_count)
 		perf->opts.count = test->default_count;
 	perf->opts.urgent = test->urgent;
-	if ((test == &perf_loan || test == &perf_fanout || test == &perf_bw) && !perf->opts.len_bytes)
-		usage_error("--size is 0, a loan has at least one byte");
 }
 
-/* One line before, and none while it runs: a bar would be drawn by one of the cores that are measured. */
-static void say_until_when(const struct perf *perf)
+/* A test that the traffic generator runs. */
+static void settle_traffic(struct perf *perf, const struct perf_sweep *sweep)
 {
-	time_t end = time(NULL) + (time_t)(perf->opts.seconds + 0.5);
-	struct tm local;
-	char until[16] = "";
+	struct perf_opts *opts = &perf->opts;
 
-	if (perf->test == &perf_soak) {
-		progress_say("sending %u messages", perf->opts.count);
+	opts->traffic |= opts->to_count > 1 || (perf->test->transport && !perf->test->measure);
+	if (!opts->traffic)
 		return;
-	}
-	if (localtime_r(&end, &local))
-		strftime(until, sizeof until, "%H:%M:%S", &local);
-	progress_say("measuring %s for %g s, until about %s", perf->test->name, perf->opts.seconds, until);
+	if (!perf->test->transport)
+		usage_error("%s takes no --rate, --workers, --streams, --pattern, --processes or second --to; "
+			    "lat, rpc, rate, bw, topic and cache do",
+			    perf->test->name);
+	if (opts->networks.listen)
+		usage_error("--listen serves one plain test: start `weft perf serve --listen ADDRESS` instead");
+	if (opts->to_count && opts->processes)
+		usage_error("--processes starts servers on this host: leave it out, and give one --to for each server");
+	if (perf->test->transport->uses_weftd && !opts->to_count && opts->driver)
+		usage_error("%s takes no --driver: between hosts it goes through weftd, with --to", perf->test->name);
+	if (!opts->processes)
+		opts->processes = opts->to_count ? opts->to_count + 1 : opts->pattern >= PERF_INCAST ? 4 : 2;
+	opts->workers = opts->workers ?: 1;
+	opts->streams = opts->streams ?: 1;
+	opts->is_local = !opts->to_count;
+	opts->linger_ns = 300 * PERF_MS;
+	if (!perf->has_window && sweep->rates.count && !perf->test->transport->send)
+		opts->window = perf->test->transport->open_loop_window;
+	if (opts->is_local && opts->processes * opts->workers > THREADS_MAX)
+		usage_error("%u processes with %u workers each are too many for one host: at most %d workers in all",
+			    opts->processes, opts->workers, THREADS_MAX);
 }
 
-static int run(struct perf *perf)
+/* Every point of a sweep is checked before the first one runs. */
+static void settle_sweep(const struct perf *perf, struct perf_sweep *sweep)
 {
-	const struct perf_test *test = perf->test;
+	struct perf_opts point = perf->opts;
 
-	if (*perf->opts.networks.peers)
-		return perf_network_far(&perf->opts, test->measure, &perf->result);
-	return test->run ? test->run(&perf->opts, &perf->result)
-			 : perf_pair(&perf->opts, test->serve, test->measure, &perf->result);
+	if (sweep->sizes.count > 1 && !perf->test->sweeps)
+		usage_error("%s takes one --size; lat, rpc, rate, bw, loan, topic and cache take several",
+			    perf->test->name);
+	if (sweep->csv && perf->opts.json)
+		usage_error("give --csv or --json, not both");
+	if (!sweep->sizes.count)
+		sweep->sizes = (struct perf_list){1, {point.len_bytes}};
+	if (!sweep->rates.count)
+		sweep->rates.count = 1;
+	if ((perf->test == &perf_job || point.networks.listen) && perf_sweep_is_wanted(sweep))
+		usage_error("%s takes no list of sizes, --repeat, --csv or --report",
+			    perf->test == &perf_job ? "job" : "a server");
+	for (unsigned int i = 0; i < sweep->sizes.count * sweep->rates.count; i++) {
+		point.len_bytes = sweep->sizes.values[i / sweep->rates.count];
+		point.rate = sweep->rates.values[i % sweep->rates.count];
+		if (perf_plan_check(perf->test, &point) < 0)
+			usage_error("%s", weft_last_error());
+	}
+}
+
+static int serve(struct perf_arguments *arguments)
+{
+	struct perf_opts *opts = &arguments->perf.opts;
+
+	if (arguments->test_option)
+		usage_error("serve takes no --%s: the client chooses the test", arguments->test_option);
+	if (!opts->networks.listen)
+		usage_error("serve needs an address, such as --listen udp:10.0.0.2:7000");
+	opts->network = true;
+	if (perf_network_identify(opts) < 0)
+		usage_error("%s", weft_last_error());
+	return perf_serve(opts);
+}
+
+static int measure(struct perf_arguments *arguments)
+{
+	struct perf *perf = &arguments->perf;
+
+	settle(perf);
+	settle_traffic(perf, &arguments->sweep);
+	settle_sweep(perf, &arguments->sweep);
+	if (perf->test == &perf_job) {
+		settle_job(perf);
+		return perf_job_main(&perf->opts);
+	}
+	settle_network(perf);
+	if (perf_network_identify(&perf->opts) < 0)
+		usage_error("%s", weft_last_error());
+	if (perf->opts.networks.listen || *perf->opts.networks.peers)
+		perf->opts.test_apart = perf->test->name;
+	if (perf->opts.networks.listen)
+		return perf_network_serve(perf);
+	return perf_sweep_run(perf, &arguments->sweep);
 }
 
 int command_perf(int argc, char **argv)
@@ -302,7 +461,7 @@ int command_perf(int argc, char **argv)
 	static const struct argp argp = {
 		options,
 		parse,
-		"TEST",
+		"TEST\nserve --listen ADDRESS\ndiff A.json B.json",
 		"Measures weft between processes, against the hardware baseline.\v"
 		"Tests: lat (round-trip time), rate (messages per second), bw (throughput with loans), rpc (requests), "
 		"loan (hand-over of a filled loan), fanout (one loan to many readers), wake (idle cost and wake-up latency), "
@@ -310,37 +469,21 @@ int command_perf(int argc, char **argv)
 		"mix (small urgent messages beside a bulk stream), pairs (several pairs on two cores), "
 		"death (a killed peer with loans out), soak (messages of all sizes on many lanes, each checked), "
 		"move (failover to a peer's next address), "
-		"job (under a launcher, where it is the default: all ranks of a job, with slow hosts and links pointed out).",
+		"job (under a launcher, where it is the default: all ranks of a job, with slow hosts and links pointed out), "
+		"topic (publish and subscribe), cache (blobs from a put to a get in another process).\n\n"
+		"Instead of a test: serve (stay up and serve any test), diff (what changed between two results).",
 		NULL,
 		NULL,
 		NULL};
-	struct perf perf = {.opts = {.seconds = 2, .touch = true, .idle = WEFT_IDLE_ADAPTIVE}};
-	int rc;
+	struct perf_arguments arguments = {.perf.opts = {.seconds = 2, .touch = true, .idle = WEFT_IDLE_ADAPTIVE},
+					   .sweep.repeat = 1};
 
-	choose_cores(&perf.opts);
-	parse_arguments(&argp, argc, argv, &perf);
-	settle(&perf);
-	if (perf.test == &perf_job) {
-		settle_job(&perf);
-		return perf_job_main(&perf.opts);
-	}
-	settle_network(&perf);
-	if (perf.opts.networks.listen || *perf.opts.networks.peers)
-		perf.opts.test_apart = perf.test->name;
-	if (perf.opts.networks.listen)
-		return perf_network_serve(&perf);
-	rc = perf_result_open(&perf.result);
-	if (rc < 0)
-		return command_fail();
-	say_until_when(&perf);
-	perf.line_before_ns = floor_placement(perf.opts.core_client, perf.opts.core_server);
-	perf_baseline_measure(&perf);
-	rc = run(&perf);
-	perf.line_after_ns = floor_placement(perf.opts.core_client, perf.opts.core_server);
-	progress_clear();
-	if (rc == 0)
-		perf_print(&perf);
-	perf_result_close(&perf.result);
-	weft_histogram_close(&perf.floor_ns);
-	return rc < 0 ? command_fail() : 0;
+	perf_cpus_init();
+	choose_cores(&arguments.perf.opts);
+	parse_arguments(&argp, argc, argv, &arguments);
+	if (arguments.is_diff && (arguments.file_count != 2 || arguments.test_option))
+		usage_error("diff takes two files from `weft perf --json`, and no option but --json");
+	if (arguments.is_diff)
+		return perf_diff(arguments.files[0], arguments.files[1], arguments.perf.opts.json);
+	return arguments.is_serve ? serve(&arguments) : measure(&arguments);
 }

@@ -10,6 +10,7 @@
 #include "common/stream.h"
 #include "payload.h"
 
+#include <jansson.h>
 #include <stdbool.h>
 #include <sys/types.h>
 #include <weft/histogram.h>
@@ -19,6 +20,17 @@
 #define PERF_WINDOW_MAX 1024
 #define PERF_FIGURES 12
 #define PERF_DISTRIBUTIONS 6
+#define PERF_SERVER "perf-server" /* node names of the sides that are started on their own */
+#define PERF_CLIENT "perf-client"
+#define PERF_PROCESSES_MAX 64
+#define PERF_WORKERS_MAX 64
+#define PERF_STREAMS_MAX 32
+#define PERF_RATE_MAX 1000000000
+#define PERF_MS UINT64_C(1000000)
+
+/* Who sends to whom. The client has rank 0, the servers the ranks from 1. */
+enum perf_pattern { PERF_ONE_WAY, PERF_BOTH_WAYS, PERF_INCAST, PERF_ALL_TO_ALL, PERF_PATTERNS };
+extern const char *const perf_pattern_names[PERF_PATTERNS];
 
 struct perf_opts {
 	size_t len_bytes;
@@ -40,7 +52,21 @@ struct perf_opts {
 	struct stream_networks networks; /* where */
 	const char *runtime_dir;         /* NULL: this machine's own */
 	int told_fd;                     /* of a server: who wants to know where it listens; 0: nobody */
+	uint64_t linger_ns;              /* of a node; 0: the default */
+	const char *to[PERF_PROCESSES_MAX - 1];
+	unsigned int to_count;
+	bool describe_hosts; /* add each host's hardware and noise to the result */
+
+	bool traffic;  /* the traffic generator runs the test (traffic.h), with the fields below */
+	uint64_t rate; /* messages per second of all streams together; 0: closed loop */
+	enum perf_pattern pattern;
+	unsigned int processes, rank, workers, streams;
+	uint64_t id;   /* keeps the topics and blobs of different runs apart */
+	bool is_local; /* the client has started the servers, and no weftd is used */
 };
+
+struct perf_control;
+struct perf_transport;
 
 /* One side of a running test. */
 struct perf_side {
@@ -55,12 +81,17 @@ struct perf_side {
 	uint64_t answered;      /* messages or requests that this side has answered */
 	int lost;               /* 0, or why a sender has lost the other side */
 	char lost_peer[64];
+	bool cancelled;               /* a server's client is done or gone */
+	struct perf_control *control; /* a client's connection to `weft perf serve`, or NULL */
+	uint64_t cpu_ns[2];           /* of client and server when they had connected */
 };
 
 struct perf_result {
 	struct weft_histogram *latency_ns; /* round trips */
 	double rate;                       /* messages or requests a second */
 	double bytes_per_second;
+	uint64_t messages; /* during which the CPU time was taken; 0: not counted */
+	json_t *details;   /* further fields of the JSON result */
 	/* Whatever else a test has measured, by the names that JSON has for it. */
 	struct {
 		const char *name;
@@ -94,21 +125,53 @@ struct perf_test {
 	int (*measure)(struct perf_side *side, struct perf_result *result);
 	/* The whole test, for one that makes its own processes; else NULL. */
 	int (*run)(const struct perf_opts *opts, struct perf_result *result);
+	const struct perf_transport *transport; /* for the traffic generator; NULL: it cannot run this test */
+	size_t min_len_bytes;
+	bool sweeps; /* its result is a round trip, a rate or both */
 };
 
 extern const struct perf_test perf_lat, perf_rate, perf_bw, perf_rpc, perf_loan, perf_fanout, perf_wake, perf_idle,
-	perf_open, perf_mix, perf_pairs, perf_death, perf_soak, perf_move, perf_job;
+	perf_open, perf_mix, perf_pairs, perf_death, perf_soak, perf_move, perf_job, perf_topic, perf_cache;
 
 /* A finished run, to be printed. */
 struct perf {
 	const struct perf_test *test;
 	struct perf_opts opts;
 	bool has_len, has_window, has_count, has_cores;
+	bool skips_baseline; /* a sweep has it already */
 	double line_before_ns, line_after_ns;
 	struct weft_histogram *floor_ns; /* the bare ping-pong of the same size; NULL when it cannot be had */
 	struct floor_rate floor_rate;    /* messages 0: it cannot be had */
 	struct perf_result result;
 };
+
+/* ---- perf.c ---- */
+/* NULL if there is none. */
+const struct perf_test *perf_test_find(const char *name);
+
+/* ---- measure.c ---- */
+/* Runs the test once, with its baseline. Gives perf->result, also on failure; perf_measure_end frees it. */
+int perf_measure(struct perf *perf);
+void perf_measure_end(struct perf *perf);
+
+/* ---- serve.c ---- */
+/* `weft perf serve`. Returns the exit status. */
+int perf_serve(const struct perf_opts *opts);
+/* A server for one measurement, in a process of its own. Returns the exit status. */
+int perf_serve_once(const struct perf_opts *opts, const char *name);
+
+/* ---- host.c ---- */
+/* Remembers the CPUs that the process may use. Call it before any thread is pinned. */
+void perf_cpus_init(void);
+unsigned int perf_cpus_count(void);
+/* The allowed CPU that comes `offset` after `first`, wrapping around; -1 if first is. */
+int perf_cpu_after(int first, unsigned int offset);
+/* Lets the calling thread run on all of them. */
+void perf_unpin(void);
+/* The CPU time of all threads of a process; pid 0 is this one. */
+uint64_t perf_cpu_ns(pid_t pid);
+/* The hardware, and the noise on a core (-1: any) during a part of `seconds`. Gives. */
+json_t *perf_host_describe(int core, double seconds);
 
 /* ---- baseline.c ---- */
 /* Measures the floor that belongs to the test, if the machine lets it. */
@@ -119,7 +182,10 @@ void perf_baseline_measure(struct perf *perf);
 int perf_job_main(const struct perf_opts *opts);
 
 /* ---- print.c ---- */
-void perf_print(const struct perf *perf);
+/* Gives. */
+json_t *perf_to_json(const struct perf *perf);
+void perf_print_json(const json_t *json);
+void perf_print_text(const struct perf *perf);
 
 /* ---- result.c ---- */
 int perf_result_open(struct perf_result *result);
@@ -128,6 +194,8 @@ void perf_result_close(struct perf_result *result);
 void perf_figure(struct perf_result *result, const char *name, double value);
 /* Adds a distribution, which stays the result's; -WEFT_ENOMEM. */
 int perf_distribution(struct perf_result *result, const char *name, struct weft_histogram **out);
+/* Adds the CPU time per message; server_ns is 0 if it is not known. */
+void perf_figure_cpu(struct perf_result *result, uint64_t client_ns, uint64_t server_ns);
 void perf_record_ticks(struct weft_histogram *histogram, uint64_t ticks);
 
 /* ---- process.c ---- */
@@ -146,6 +214,11 @@ int perf_pair(const struct perf_opts *opts, int (*serve)(struct perf_side *side)
 /* What --driver and --to say. Bad usage ends the process. */
 void perf_network_driver(struct perf_opts *opts, const char *name);
 void perf_network_to(struct perf_opts *opts, const char *address);
+/* "none", "key" or "tls". */
+const char *perf_network_security(const struct perf_opts *opts);
+/* With certificates, finds the name in ours, which perf_network_name puts before node names. */
+int perf_network_identify(const struct perf_opts *opts);
+void perf_network_name(char out[64], const char *name);
 /* How a side's node is opened. */
 void perf_network_node(const struct perf_opts *opts, struct weft_node_opts *node_opts);
 /* A server on this machine listens where it likes, and tells it its client: before it is started; in it, once its node is
@@ -175,6 +248,9 @@ int perf_network_serve(const struct perf *perf);
 /* Opens node and channel; the other side is called peer_name. */
 int perf_side_open(struct perf_side *side, const struct perf_opts *opts, const char *name, const char *peer_name,
 		   int core);
+/* Its two steps. The second uses side->opts as they are by then. */
+int perf_side_open_node(struct perf_side *side, const struct perf_opts *opts, const char *name, int core);
+int perf_side_open_channel(struct perf_side *side, const char *peer_name);
 /* Opens the sender to the other side and waits for it. */
 int perf_side_connect(struct perf_side *side);
 /* The same for any channel and peer. */

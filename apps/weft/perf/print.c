@@ -38,7 +38,7 @@ static const char *driver_of(const struct perf *perf)
 	return name;
 }
 
-static void print_json(const struct perf *perf)
+json_t *perf_to_json(const struct perf *perf)
 {
 	json_t *report = json_pack("{s:s, s:I, s:I, s:I, s:b, s:f, s:f, s:s, s:s}", "test", perf->test->name,
 				   "size_bytes", (json_int_t)perf->opts.len_bytes, "window",
@@ -52,6 +52,9 @@ static void print_json(const struct perf *perf)
 		json_object_set_new(report, "cores",
 				    json_pack("[i, i]", perf->opts.core_client, perf->opts.core_server));
 	json_object_set_new(report, "driver", json_string(driver_of(perf)));
+	json_object_set_new(report, "security", json_string(perf_network_security(&perf->opts)));
+	json_object_set_new(report, "spin", json_boolean(perf->opts.idle == WEFT_IDLE_SPIN));
+	json_object_set_new(report, "duration_ns", json_integer((json_int_t)(perf->opts.seconds * 1e9 + 0.5)));
 	if (weft_histogram_count(perf->result.latency_ns))
 		json_object_set_new(report, "round_trip_ns", percentiles(perf->result.latency_ns));
 	if (perf->floor_ns)
@@ -69,9 +72,14 @@ static void print_json(const struct perf *perf)
 		json_object_set_new(report, "floor_per_second", json_real(perf->floor_rate.messages_per_second));
 		json_object_set_new(report, "floor_bytes_per_second", json_real(perf->floor_rate.bytes_per_second));
 	}
-	json_dumpf(report, stdout, JSON_INDENT(2));
+	json_object_update(report, perf->result.details);
+	return report;
+}
+
+void perf_print_json(const json_t *json)
+{
+	json_dumpf(json, stdout, JSON_INDENT(2));
 	putchar('\n');
-	json_decref(report);
 }
 
 static void print_row(const char *name, const struct weft_histogram *ns)
@@ -117,7 +125,7 @@ static void print_rate(const char *name, double per_second, double bytes_per_sec
 		printf("  %-16s %.0f a second, %.1f MB/s\n", name, per_second, bytes_per_second / 1e6);
 }
 
-static void print_text(const struct perf *perf)
+void perf_print_text(const struct perf *perf)
 {
 	printf("weft perf %s:", perf->test->name);
 	if (perf->test->default_len_bytes)
@@ -143,12 +151,4 @@ static void print_text(const struct perf *perf)
 		print_rate("weft", perf->result.rate, perf->result.bytes_per_second);
 	if (perf->floor_rate.messages)
 		print_rate("floor", perf->floor_rate.messages_per_second, perf->floor_rate.bytes_per_second);
-}
-
-void perf_print(const struct perf *perf)
-{
-	if (perf->opts.json)
-		print_json(perf);
-	else
-		print_text(perf);
 }

@@ -17,7 +17,10 @@
 
 void perf_name(char out[64], const char *role)
 {
-	snprintf(out, 64, "perf-%d-%s", (int)getpid(), role);
+	char name[64];
+
+	snprintf(name, sizeof name, "perf-%d-%s", (int)getpid(), role);
+	perf_network_name(out, name);
 }
 
 /* The child's whole life. */
@@ -85,6 +88,8 @@ int perf_pair(const struct perf_opts *opts, int (*serve)(struct perf_side *side)
 	side.peer_pid = child;
 	if (rc == 0)
 		rc = perf_explain(&side, measure(&side, result));
+	if (rc == 0)
+		perf_figure_cpu(result, perf_cpu_ns(0) - side.cpu_ns[0], perf_cpu_ns(child) - side.cpu_ns[1]);
 	perf_child_stop(child, SIGTERM);
 	perf_network_end(&offer);
 	perf_side_close(&side);

@@ -3,7 +3,7 @@
  * `weft perf rate` and `weft perf bw`: one way, as fast as the receiver takes it. rate sends copies, each committed on its
  * own or in bursts of --window; bw fills loans and hands them over. The receiver says at the end how many have come.
  */
-#include "perf/perf.h"
+#include "perf/traffic.h"
 
 #include <string.h>
 
@@ -160,6 +160,7 @@ static int measure_with(struct perf_side *side, struct perf_result *result,
 		rc = ask_count(side, &last);
 	now_ns = weft_clock_now(weft_clock_real());
 	result->rate = (double)(last - first) * 1e9 / (double)(now_ns - start_ns);
+	result->messages = last;
 	result->bytes_per_second = result->rate * (double)side->opts->len_bytes;
 	return rc;
 }
@@ -190,15 +191,20 @@ const struct perf_test perf_rate = {
 	.over_networks = true,
 	.serve = serve,
 	.measure = measure_rate,
+	.transport = &perf_copies,
+	.sweeps = true,
 };
 const struct perf_test perf_bw = {
 	.name = "bw",
 	.help = "bytes a second by filled loans, one way",
 	.default_len_bytes = 1 << 20,
+	.min_len_bytes = 1,
 	.max_len_bytes = 256 << 20,
 	.default_window = 1,
 	.floor = PERF_FLOOR_ONE_WAY,
 	.over_networks = true,
 	.serve = serve,
 	.measure = measure_bw,
+	.transport = &perf_loans,
+	.sweeps = true,
 };

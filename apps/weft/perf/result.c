@@ -10,11 +10,13 @@
 int perf_result_open(struct perf_result *result)
 {
 	memset(result, 0, sizeof *result);
+	result->details = json_object();
 	return weft_histogram_open(&result->latency_ns);
 }
 
 void perf_result_close(struct perf_result *result)
 {
+	json_decref(result->details);
 	weft_histogram_close(&result->latency_ns);
 	while (result->distribution_count)
 		weft_histogram_close(&result->distributions[--result->distribution_count].ns);
@@ -25,6 +27,15 @@ void perf_figure(struct perf_result *result, const char *name, double value)
 	WEFT_ASSERT(result->figure_count < PERF_FIGURES);
 	result->figures[result->figure_count].name = name;
 	result->figures[result->figure_count++].value = value;
+}
+
+void perf_figure_cpu(struct perf_result *result, uint64_t client_ns, uint64_t server_ns)
+{
+	if (!result->messages)
+		return;
+	perf_figure(result, "client_cpu_per_message_ns", (double)client_ns / (double)result->messages);
+	if (server_ns)
+		perf_figure(result, "server_cpu_per_message_ns", (double)server_ns / (double)result->messages);
 }
 
 int perf_distribution(struct perf_result *result, const char *name, struct weft_histogram **out)

@@ -2,7 +2,7 @@
 /*
  * `weft perf rpc`: requests with --window of them in flight; their rate, and the time of one of each window.
  */
-#include "perf/perf.h"
+#include "perf/traffic.h"
 
 #include <string.h>
 
@@ -117,6 +117,7 @@ static int measure(struct perf_side *side, struct perf_result *result)
 	result->bytes_per_second = result->rate * (double)side->opts->len_bytes;
 	while (rc == 0 && flight.out)
 		weft_worker_poll(side->worker);
+	result->messages = flight.answered;
 	if (rc == 0 && flight.failed)
 		rc = weft_set_error(WEFT_EIO, "%llu requests failed", (unsigned long long)flight.failed);
 	return rc;
@@ -132,4 +133,6 @@ const struct perf_test perf_rpc = {
 	.over_networks = true,
 	.serve = serve,
 	.measure = measure,
+	.transport = &perf_requests,
+	.sweeps = true,
 };

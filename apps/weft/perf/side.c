@@ -16,49 +16,61 @@
 
 uint64_t perf_sink;
 
-int perf_side_open(struct perf_side *side, const struct perf_opts *opts, const char *name, const char *peer_name,
-		   int core)
+int perf_side_open_node(struct perf_side *side, const struct perf_opts *opts, const char *name, int core)
 {
-	struct weft_channel_opts channel_opts;
 	struct weft_node_opts node_opts;
-	char channel[WEFT_NAME_MAX + 1] = PERF_CHANNEL;
 	int rc;
 
 	memset(side, 0, sizeof *side);
 	side->opts = opts;
-	strncpy(side->peer_name, peer_name, sizeof side->peer_name - 1);
 	if (floor_pin(core) < 0)
 		return weft_set_error(weft_error_from_errno(errno), "core %d cannot be used: %s", core,
 				      strerror(errno));
-	side->payload = calloc(1, opts->len_bytes + 8);
-	if (!side->payload)
-		return weft_set_error(WEFT_ENOMEM, "no memory for a payload of %zu bytes", opts->len_bytes);
 	weft_node_opts_init(&node_opts, sizeof node_opts);
 	node_opts.name = name;
 	node_opts.worker_count = 0;
-	node_opts.idle = opts->idle;
+	node_opts.idle = opts->traffic ? WEFT_IDLE_BLOCK : opts->idle; /* the traffic has workers of its own */
 	node_opts.pages = opts->pages;
+	node_opts.linger_ns = opts->linger_ns;
 	if (opts->memory_max_bytes)
 		node_opts.memory_max_bytes = opts->memory_max_bytes;
 	perf_network_node(opts, &node_opts);
+	rc = weft_node_open(&node_opts, &side->node);
+	if (opts->network && (rc == -WEFT_EINVAL || rc == -WEFT_ENODEV || rc == -WEFT_EACCES))
+		usage_error("%s", weft_last_error());
+	if (rc < 0)
+		return rc;
+	warn_of_unused_addresses(side->node);
+	side->worker = weft_node_worker(side->node, 0);
+	return 0;
+}
+
+int perf_side_open_channel(struct perf_side *side, const char *peer_name)
+{
+	const struct perf_opts *opts = side->opts;
+	char channel[WEFT_NAME_MAX + 1] = PERF_CHANNEL;
+	struct weft_channel_opts channel_opts;
+
+	snprintf(side->peer_name, sizeof side->peer_name, "%s", peer_name);
 	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
 	channel_opts.max_message_bytes = opts->len_bytes > 1 << 20 ? opts->len_bytes : 1 << 20;
+	/* A server answers with as many bytes as a client from elsewhere has sent. */
+	side->payload = calloc(1, (opts->networks.listen ? channel_opts.max_message_bytes : opts->len_bytes) + 8);
+	if (!side->payload)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a payload of %zu bytes", opts->len_bytes);
 	if (opts->urgent)
 		channel_opts.priority = WEFT_PRIORITY_URGENT;
 	if (channel_opts.window_bytes < 4 * opts->len_bytes)
 		channel_opts.window_bytes = 4 * opts->len_bytes;
-	if (opts->test_apart) /* so that sides of different tests do not meet */
+	if (opts->test_apart && !side->control) /* so that sides of different tests do not meet */
 		snprintf(channel, sizeof channel, PERF_CHANNEL ".%s", opts->test_apart);
-	rc = weft_node_open(&node_opts, &side->node);
-	if (opts->network && (rc == -WEFT_EINVAL || rc == -WEFT_ENODEV || rc == -WEFT_EACCES))
-		usage_error("%s", weft_last_error());
-	if (rc == 0)
-		warn_of_unused_addresses(side->node);
-	if (rc == 0)
-		rc = weft_channel_open(side->node, channel, &channel_opts, &side->channel);
-	if (rc == 0)
-		side->worker = weft_node_worker(side->node, 0);
-	return rc;
+	return weft_channel_open(side->node, channel, &channel_opts, &side->channel);
+}
+
+int perf_side_open(struct perf_side *side, const struct perf_opts *opts, const char *name, const char *peer_name,
+		   int core)
+{
+	return perf_side_open_node(side, opts, name, core) ?: perf_side_open_channel(side, peer_name);
 }
 
 static void on_sender(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
@@ -86,46 +98,40 @@ int perf_wait(struct perf_side *side)
 	return perf_explain(side, side->lost);
 }
 
-/* Why nobody has answered at --to. */
-static int say_unmet(const struct perf_side *side, const struct weft_sender *sender)
-{
-	const char *test = side->opts->test_apart, *stranger = weft_sender_stranger(sender);
-
-	if (stranger)
-		return weft_set_error(WEFT_ETIMEDOUT, "at that address there is \"%s\", not `weft perf %s --listen`",
-				      stranger, test);
-	if (weft_inject_max(sender))
-		return weft_set_error(WEFT_ETIMEDOUT, "the other side runs another test than %s: give both the same",
-				      test);
-	return weft_set_error(
-		WEFT_ETIMEDOUT,
-		"nobody answers at that address: is `weft perf %s --listen ADDRESS` running there, and do "
-		"packets get through?",
-		test);
-}
-
 int perf_connect(struct perf_side *side, struct weft_channel *channel, const char *peer, struct weft_sender **out)
 {
 	struct weft_sender_opts opts = {.size = sizeof opts,
 					.on_event = on_sender,
 					.wait_for_peer = true,
 					.user = side};
+	uint64_t deadline_ns = side->opts->networks.listen ? WEFT_NEVER : perf_now() + CONNECT_NS;
 	int rc = weft_sender_open(side->worker, channel, peer, &opts, out);
 
-	if (rc == 0) /* who listens waits for whoever comes */
-		rc = stream_sender_wait(*out, side->opts->networks.listen ? WEFT_NEVER : perf_now() + CONNECT_NS);
-	return rc == -WEFT_ETIMEDOUT && side->opts->test_apart ? say_unmet(side, *out) : rc;
+	if (rc < 0)
+		return rc;
+	do
+		rc = stream_sender_wait(*out, perf_now() + 100 * PERF_MS);
+	while (rc == -WEFT_ETIMEDOUT && !side->cancelled && perf_now() < deadline_ns);
+	if (rc == -WEFT_ETIMEDOUT && side->opts->test_apart && !side->control)
+		return weft_set_error(WEFT_ETIMEDOUT, "the other side runs another test than %s: give both the same",
+				      side->opts->test_apart);
+	return rc;
 }
 
 int perf_side_connect(struct perf_side *side)
 {
-	return perf_connect(side, side->channel, side->peer_name, &side->peer);
+	int rc = perf_connect(side, side->channel, side->peer_name, &side->peer);
+
+	side->cpu_ns[0] = perf_cpu_ns(0);
+	side->cpu_ns[1] = side->peer_pid ? perf_cpu_ns(side->peer_pid) : 0;
+	return rc;
 }
 
 void perf_side_close(struct perf_side *side)
 {
 	weft_node_close(&side->node);
 	free(side->payload);
+	side->payload = NULL;
 }
 
 static void answer_again(struct weft_worker *worker, const struct weft_message *message)

@@ -245,6 +245,7 @@ static int measure(struct perf_side *side, struct perf_result *result)
 		return weft_set_error(WEFT_EIO, "%llu of %u messages came, %llu out of their order, %llu altered",
 				      (unsigned long long)tally.messages, side->opts->count,
 				      (unsigned long long)tally.disordered, (unsigned long long)tally.altered);
+	result->messages = tally.messages;
 	result->rate = (double)tally.messages * 1e9 / (double)span_ns;
 	result->bytes_per_second = (double)tally.bytes * 1e9 / (double)span_ns;
 	return 0;

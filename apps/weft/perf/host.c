@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The host that a test runs on: its CPUs, its hardware, and how much it disturbs a thread that never sleeps.
+ */
+#include "floor.h"
+#include "host/system.h"
+#include "perf/protocol.h"
+
+#include <net/if.h>
+#include <sched.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/param.h>
+#include <sys/utsname.h>
+#include <time.h>
+#include <weft/topology.h>
+
+#define INTERRUPTION_NS 2000 /* a longer gap between two readings of the clock is one */
+#define NOISE_MAX_NS (500 * PERF_MS)
+#define COPY_BYTES ((size_t)1 << 20)
+
+static cpu_set_t allowed;
+
+void perf_cpus_init(void)
+{
+	sched_getaffinity(0, sizeof allowed, &allowed);
+}
+
+unsigned int perf_cpus_count(void)
+{
+	return (unsigned int)CPU_COUNT(&allowed);
+}
+
+int perf_cpu_after(int first, unsigned int offset)
+{
+	int cpu = first;
+
+	while (first >= 0 && offset) {
+		cpu = (cpu + 1) % CPU_SETSIZE;
+		offset -= CPU_ISSET(cpu, &allowed) != 0;
+	}
+	return cpu;
+}
+
+void perf_unpin(void)
+{
+	sched_setaffinity(0, sizeof allowed, &allowed);
+}
+
+uint64_t perf_cpu_ns(pid_t pid)
+{
+	struct timespec time;
+	clockid_t clock;
+
+	if (clock_getcpuclockid(pid, &clock) != 0 || clock_gettime(clock, &time) < 0)
+		return 0;
+	return (uint64_t)time.tv_sec * 1000000000 + (uint64_t)time.tv_nsec;
+}
+
+static void add_text(json_t *host, const char *name, const char *text)
+{
+	char printable[256];
+
+	if (*text)
+		json_object_set_new(host, name, json_string(perf_printable(text, printable, sizeof printable)));
+}
+
+static void add_processor(json_t *host, int core)
+{
+	FILE *file = fopen("/proc/cpuinfo", "re");
+	char line[256], text[128] = "";
+
+	while (file && fgets(line, sizeof line, file) && sscanf(line, "model name : %127[^\n]", text) != 1)
+		;
+	if (file)
+		fclose(file);
+	add_text(host, "processor", text);
+	snprintf(line, sizeof line, "/sys/devices/system/cpu/cpu%d/cpufreq/scaling_governor", MAX(core, 0));
+	add_text(host, "governor", system_line("", line, text, sizeof text));
+	add_text(host, "transparent_huge_pages",
+		 system_choice("", "/sys/kernel/mm/transparent_hugepage/enabled", text, sizeof text));
+}
+
+static void add_topology(json_t *host)
+{
+	struct weft_topology_summary summary;
+	struct weft_topology *topology;
+
+	if (weft_topology_open(NULL, &topology) < 0)
+		return;
+	weft_topology_describe(topology, &summary);
+	weft_topology_close(&topology);
+	json_object_update_new(host, json_pack("{s:i, s:i, s:i, s:I}", "cores", (int)summary.cores, "cpus",
+					       (int)summary.cpus, "numa_nodes", (int)summary.numa_nodes, "memory_bytes",
+					       (json_int_t)summary.memory_bytes));
+}
+
+/* The interfaces that are up, as "eth0 (25000 Mbit/s, MTU 9000)". */
+static void add_interfaces(json_t *host)
+{
+	struct if_nameindex *interfaces = if_nameindex();
+	char all[256] = "", path[96], state[16], speed[16], mtu[16];
+	size_t len = 0;
+
+	for (struct if_nameindex *at = interfaces; at && at->if_name && len < sizeof all; at++) {
+		snprintf(path, sizeof path, "/sys/class/net/%s", at->if_name);
+		if (strcmp(system_line(path, "/operstate", state, sizeof state), "up") != 0)
+			continue;
+		if (*system_line(path, "/speed", speed, sizeof speed) == '-')
+			*speed = 0;
+		len += (size_t)snprintf(all + len, sizeof all - len, "%s%s (%s%sMTU %s)", len ? ", " : "", at->if_name,
+					speed, *speed ? " Mbit/s, " : "", system_line(path, "/mtu", mtu, sizeof mtu));
+	}
+	if (interfaces)
+		if_freenameindex(interfaces);
+	add_text(host, "interfaces", all);
+}
+
+/* Reads the clock in a loop: whatever else gets the core leaves a gap. */
+static void add_noise(json_t *host, uint64_t duration_ns)
+{
+	uint64_t start_ns = perf_now(), last_ns = start_ns, lost_ns = 0, longest_ns = 0, count = 0;
+	double elapsed_ns;
+
+	while (last_ns - start_ns < duration_ns) {
+		uint64_t gap_ns = perf_now() - last_ns;
+
+		last_ns += gap_ns;
+		longest_ns = MAX(longest_ns, gap_ns);
+		if (gap_ns > INTERRUPTION_NS) {
+			lost_ns += gap_ns;
+			count++;
+		}
+	}
+	elapsed_ns = (double)(last_ns - start_ns);
+	json_object_update_new(host, json_pack("{s:f, s:f, s:I}", "noise_percent", 100 * (double)lost_ns / elapsed_ns,
+					       "interruptions_per_second", (double)count * 1e9 / elapsed_ns,
+					       "longest_interruption_ns", (json_int_t)longest_ns));
+}
+
+static void add_copy_rate(json_t *host, int core)
+{
+	struct floor_opts opts;
+	struct floor_rate rate;
+
+	floor_opts_init(&opts, sizeof opts);
+	opts.sender_core = opts.receiver_core = core >= 0 ? core : sched_getcpu();
+	opts.iterations = 200;
+	if (floor_memcpy(&opts, COPY_BYTES, &rate) == 0)
+		json_object_set_new(host, "memcpy_bytes_per_second", json_real(rate.bytes_per_second));
+}
+
+json_t *perf_host_describe(int core, double seconds)
+{
+	json_t *host = json_object();
+	struct utsname system;
+
+	if (uname(&system) == 0) {
+		add_text(host, "host", system.nodename);
+		add_text(host, "kernel", system.release);
+		add_text(host, "architecture", system.machine);
+	}
+	add_text(host, "weft", WEFT_VERSION_TEXT);
+	add_processor(host, core);
+	add_topology(host);
+	add_interfaces(host);
+	add_copy_rate(host, core);
+	floor_pin(core);
+	add_noise(host, MIN((uint64_t)(seconds * 1e9 / 4), NOISE_MAX_NS));
+	perf_unpin();
+	return host;
+}

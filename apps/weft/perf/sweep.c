@@ -1,0 +1,194 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs the measurements of a command. In a sweep each gets a process of its own, so that none inherits another's memory.
+ */
+#include "perf/sweep.h"
+
+#include "common/command.h"
+#include "floor.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+bool perf_sweep_is_wanted(const struct perf_sweep *sweep)
+{
+	return sweep->sizes.count > 1 || sweep->rates.count > 1 || sweep->repeat > 1 || sweep->csv || sweep->report;
+}
+
+static bool prints_text(const struct perf *perf, const struct perf_sweep *sweep)
+{
+	return !perf->opts.json && !sweep->csv;
+}
+
+static bool prints_table(const struct perf *perf, const struct perf_sweep *sweep)
+{
+	return prints_text(perf, sweep) && perf->test->sweeps && (perf->opts.traffic || perf_sweep_is_wanted(sweep));
+}
+
+/* Gives the result; NULL after a failure, which it has reported. */
+static json_t *measure_here(struct perf *perf, const struct perf_sweep *sweep)
+{
+	json_t *result = NULL;
+
+	if (perf_measure(perf) < 0)
+		command_fail();
+	else
+		result = perf_to_json(perf);
+	if (result && prints_text(perf, sweep) && !prints_table(perf, sweep))
+		perf_print_text(perf);
+	perf_measure_end(perf);
+	return result;
+}
+
+/* Returns an exit status, and with 0 gives *out. */
+static int measure_in_child(struct perf *perf, const struct perf_sweep *sweep, json_t **out)
+{
+	int fds[2], status = 0;
+	pid_t child;
+
+	fflush(NULL);
+	if (pipe2(fds, O_CLOEXEC) < 0 || (child = floor_fork()) < 0) {
+		weft_set_error(weft_error_from_errno(errno), "cannot start a measurement: %s", strerror(errno));
+		return command_fail();
+	}
+	if (child == 0) {
+		json_t *result = measure_here(perf, sweep);
+
+		_exit(flush_output(!result || json_dumpfd(result, fds[1], JSON_COMPACT) < 0));
+	}
+	close(fds[1]);
+	*out = json_loadfd(fds[0], JSON_DISABLE_EOF_CHECK, NULL);
+	close(fds[0]);
+	waitpid(child, &status, 0);
+	if (*out)
+		return 0;
+	if (WIFEXITED(status) && WEXITSTATUS(status))
+		return WEXITSTATUS(status);
+	weft_set_error(WEFT_EIO, "a measurement ended without a result: %s", strsignal(WTERMSIG(status)));
+	return command_fail();
+}
+
+static void copy_baseline(json_t *from, json_t *to)
+{
+	const char *name;
+	json_t *value;
+
+	json_object_foreach(from, name, value)
+		if (strncmp(name, "floor_", 6) == 0)
+			json_object_set(to, name, value);
+}
+
+/* Repeats are the outer loop, so that a slow minute of the host shows as spread, and not as one slow point. */
+static int measure_all(struct perf *perf, const struct perf_sweep *sweep, json_t *document)
+{
+	unsigned int points = sweep->sizes.count * sweep->rates.count;
+	json_t *results = json_object_get(document, "results"), *result = NULL;
+
+	for (unsigned int i = 0; i < points * sweep->repeat; i++) {
+		int status;
+
+		perf->opts.len_bytes = sweep->sizes.values[i % points / sweep->rates.count];
+		perf->opts.rate = sweep->rates.values[i % sweep->rates.count];
+		perf->opts.describe_hosts = i == 0 &&
+					    (sweep->report || (perf->opts.json && perf_sweep_is_wanted(sweep)));
+		perf->skips_baseline = i % sweep->rates.count != 0;
+		if (perf_sweep_is_wanted(sweep))
+			status = measure_in_child(perf, sweep, &result);
+		else
+			status = !(result = measure_here(perf, sweep));
+		if (status)
+			return status;
+		if (perf->opts.describe_hosts)
+			json_object_set(document, "hosts", json_object_get(result, "hosts"));
+		json_object_del(result, "hosts");
+		if (perf->skips_baseline)
+			copy_baseline(json_array_get(results, i - 1), result);
+		json_array_append_new(results, result);
+		if (prints_table(perf, sweep))
+			perf_table_row(results, &perf->opts);
+	}
+	return 0;
+}
+
+static void print(const struct perf *perf, const struct perf_sweep *sweep, const json_t *document)
+{
+	const json_t *results = json_object_get(document, "results"), *knees = json_object_get(document, "knees");
+
+	if (sweep->csv)
+		perf_csv_print(results);
+	else if (perf->opts.json)
+		perf_print_json(perf_sweep_is_wanted(sweep) ? document : json_array_get(results, 0));
+	for (size_t i = 0; i < json_array_size(knees) && prints_text(perf, sweep); i++)
+		perf_knee_print(stdout, json_array_get(knees, i));
+}
+
+static int report_failed(const char *path)
+{
+	weft_set_error(weft_error_from_errno(errno), "cannot write the report %s: %s", path, strerror(errno));
+	return command_fail();
+}
+
+static int write_report(const char *path, const json_t *document)
+{
+	FILE *file = fopen(path, "we");
+	bool failed;
+
+	if (!file)
+		return report_failed(path);
+	perf_report_write(file, document);
+	failed = ferror(file);
+	return fclose(file) != 0 || failed ? report_failed(path) : 0;
+}
+
+/* Tried before a long sweep, and without touching an older report. */
+static bool can_write(const char *path)
+{
+	bool exists = access(path, F_OK) == 0;
+	int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0666);
+
+	if (fd >= 0 && close(fd) == 0 && !exists)
+		unlink(path);
+	return fd >= 0;
+}
+
+static void warn_of_shared_cpus(struct perf_opts *opts)
+{
+	unsigned int workers = opts->workers * (opts->is_local ? opts->processes : 1);
+
+	if (!opts->traffic || workers <= perf_cpus_count())
+		return;
+	fprintf(stderr, "weft perf: %u workers share %u CPUs, so they are not pinned and will delay each other\n",
+		workers, perf_cpus_count());
+	opts->core_client = opts->core_server = -1;
+}
+
+int perf_sweep_run(struct perf *perf, const struct perf_sweep *sweep)
+{
+	json_t *document, *points;
+	time_t now = time(NULL);
+	char started[32];
+	int status;
+
+	if (sweep->report && !can_write(sweep->report))
+		return report_failed(sweep->report);
+	warn_of_shared_cpus(&perf->opts);
+	strftime(started, sizeof started, "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&now, &(struct tm){0}));
+	document = json_pack("{s:i, s:s, s:s, s:[]}", "version", PERF_SWEEP_VERSION, "test", perf->test->name,
+			     "started", started, "results");
+	status = measure_all(perf, sweep, document);
+	points = perf_points(json_object_get(document, "results"));
+	json_object_set_new(document, "complete", json_boolean(status == 0));
+	json_object_set_new(document, "knees", perf_knees(points));
+	/* What was measured before a failure is kept. */
+	if (json_array_size(points))
+		print(perf, sweep, document);
+	if (json_array_size(points) && sweep->report)
+		status = write_report(sweep->report, document) ?: status;
+	json_decref(points);
+	json_decref(document);
+	return status;
+}

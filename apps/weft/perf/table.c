@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Results as the rows of a text table or of CSV.
+ */
+#include "perf/protocol.h"
+#include "perf/sweep.h"
+
+#include <string.h>
+
+const struct perf_column perf_columns[] = {
+	{"size_bytes", "size"},
+	{"offered_per_second", "offered"},
+	{"per_second", "messages"},
+	{"bytes_per_second", "throughput"},
+	{"floor_bytes_per_second", "baseline"},
+	{"round_trip_ns.p50", "p50"},
+	{"round_trip_ns.p99", "p99"},
+	{"round_trip_ns.p99_9", "p99.9"},
+	{"floor_round_trip_ns.p50", "baseline p50"},
+	{"client_cpu_per_message_ns", "client CPU"},
+	{"server_cpu_per_message_ns", "server CPU"},
+	{NULL, NULL},
+};
+
+static void print_title(const json_t *first, const struct perf_opts *opts)
+{
+	printf("weft perf %s over %s", perf_json_text(first, "test"), perf_json_text(first, "driver"));
+	for (unsigned int i = 0; i < opts->to_count; i++)
+		printf("%s%s", i ? ", " : " to ", opts->to[i]);
+	if (opts->network)
+		printf(", security %s", perf_json_text(first, "security"));
+	if (opts->window)
+		printf(", window %u", opts->window);
+	if (opts->traffic)
+		printf(", %s, processes %u, workers %u, streams %u", perf_pattern_names[opts->pattern], opts->processes,
+		       opts->workers, opts->streams);
+	printf("\n%sCPU time is per message.\n",
+	       json_object_get(first, "round_trip_ns.p50") ? "Percentiles are of the round trip. " : "");
+}
+
+/* The first result chooses the columns. Without a row, prints their headings. */
+static void print_line(const json_t *first, const json_t *row)
+{
+	char text[PERF_TEXT];
+
+	for (const struct perf_column *column = perf_columns; column->name; column++) {
+		const json_t *value = json_object_get(row, column->name);
+		int width = (int)strlen(column->heading);
+
+		if (!json_object_get(first, column->name))
+			continue;
+		perf_format(perf_unit_of(column->name), json_number_value(value), text);
+		printf(" %*s", width > 9 ? width + 1 : 9, !row ? column->heading : value ? text : "-");
+	}
+	putchar('\n');
+}
+
+void perf_table_row(const json_t *results, const struct perf_opts *opts)
+{
+	json_t *first = perf_flatten(json_array_get(results, 0));
+	json_t *last = perf_flatten(json_array_get(results, json_array_size(results) - 1));
+
+	if (json_array_size(results) == 1) {
+		print_title(first, opts);
+		print_line(first, NULL);
+	}
+	print_line(first, last);
+	fflush(stdout);
+	json_decref(first);
+	json_decref(last);
+}
+
+/* Strings are names of tests, drivers and modes, which need no quotes. */
+static void print_cell(const json_t *value)
+{
+	if (json_is_string(value))
+		fputs(json_string_value(value), stdout);
+	else if (json_is_number(value))
+		printf("%.*g", json_is_real(value) ? 12 : 19, json_number_value(value));
+	else if (json_is_boolean(value))
+		fputs(json_is_true(value) ? "true" : "false", stdout);
+}
+
+void perf_csv_print(const json_t *results)
+{
+	json_t *columns = json_object(), *result, *value;
+	const char *name;
+	size_t i;
+
+	json_array_foreach(results, i, result)
+		json_object_update_missing_new(columns, perf_flatten(result));
+	i = 0;
+	json_object_foreach(columns, name, value)
+		printf("%s%s", i++ ? "," : "", name);
+	putchar('\n');
+	json_array_foreach(results, i, result) {
+		json_t *row = perf_flatten(result);
+		const char *separator = "";
+
+		json_object_foreach(columns, name, value) {
+			fputs(separator, stdout);
+			print_cell(json_object_get(row, name));
+			separator = ",";
+		}
+		putchar('\n');
+		json_decref(row);
+	}
+	json_decref(columns);
+}
