@@ -40,6 +40,7 @@ _weft_verbs()
 	config) echo "get ls namespaces set cas delete txn watch history import export validate schema compact limits show" ;;
 	cache) echo "put get run ls stat rm pin name watch broadcast serve" ;;
 	registry) echo "ls lookup wait watch register drain" ;;
+	events) echo "emit tail query chain" ;;
 	pki) echo "key init issue revoke" ;;
 	overlay) echo "status switch graph" ;;
 	raft) echo "status transfer add remove snapshot inspect recover" ;;
@@ -120,6 +121,10 @@ _weft_options()
 	overlay-switch) echo "--force --cluster= --member= --timeout= --json --help" ;;
 	overlay-graph) echo "--dot --cluster= --member= --timeout= --json --help" ;;
 	status | overlay-status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
+	events-emit) echo "--correlation= --parent= --lines --cluster= --member= --timeout= --json --help" ;;
+	events-tail) echo "--correlation= --host= --since= --from-start --cursor= --count= --cluster= --member= --timeout= --json --help" ;;
+	events-query) echo "--correlation= --host= --since= --until= --limit= --cluster= --member= --timeout= --json --help" ;;
+	events-chain) echo "--cluster= --member= --timeout= --json --help" ;;
 	raft-add) echo "--role= --cluster= --member= --timeout= --json --help" ;;
 	sim) echo "--hosts= --seed= --topology= --to= --percent= --partitions= --duration= --rate= --latency= --probe-interval= --svg= --json --help" ;;
 	pki-key) echo "--application= --help" ;;
@@ -154,6 +159,10 @@ _weft_value()
 	info--workers | info-w | doctor--workers | doctor-w) words="1 2 4 8" ;;
 	info--cores | info-c | doctor--cores | doctor-c | share--cores | share-c) words="0 0-1 package:0 core:0 numa:0" ;;
 	sim--topology | sim-t | sim--to) words="mesh hyparview client-server: static:" ;;
+	events-tail--cursor) _weft_files -f "$word" ;;
+	events-*--since | events-*--until) words="1m 10m 1h" ;;
+	events-*--host) words=$(_weft_nodes) ;;
+	events-*--correlation | events-*--parent | events-*--limit | events-*--count | events-*-[cpn]) ;;
 	pki-key--application) _weft_files -f "$word" ;;
 	pki-*--ca | pki-issue--out) _weft_files -d "$word" ;;
 	pki-*--days) words="30 90 365 3650" ;;
@@ -200,7 +209,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share run mpi-env perf up status stats members overlay ping cache config registry raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share run mpi-env perf up status stats members overlay ping cache config registry events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

@@ -33,6 +33,7 @@ static const struct command commands[] = {
 	{"members", "list the members of the overlay, or watch them change", command_members},
 	{"overlay", "show, draw or switch the overlay's topology", command_overlay},
 	{"ping", "measure the round trip to a member, and show the route", command_ping},
+	{"events", "emit, follow and search the cluster's events", command_events},
 	{"raft", "manage the cluster's members and their data directories", command_raft},
 	{"backup", "save the cluster's state to a file", command_backup},
 	{"restore", "found a new cluster from a backup", command_restore},

@@ -1,0 +1,132 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `weft events tail`: a subscription, whose cursor can be kept in a file.
+ */
+#include "common/stream.h"
+#include "events/events.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define TURN_NS UINT64_C(100000000)
+#define SAVE_NS UINT64_C(1000000000)
+
+struct events_tail {
+	const struct events_command *command;
+	struct weft_event_subscription *subscription;
+	uint64_t count;
+	int error;
+};
+
+/* Gives the cursor, or NULL if there is no file yet. */
+static int load_cursor(const char *path, char **cursor)
+{
+	FILE *file = fopen(path, "re");
+	size_t size = 0;
+	int rc = 0;
+
+	if (!file)
+		return errno == ENOENT ? 0 : weft_set_error(WEFT_EIO, "cannot open %s: %m", path);
+	if (getline(cursor, &size, file) < 0)
+		rc = weft_set_error(WEFT_EIO, "%s holds no cursor: remove it to start from now", path);
+	else
+		(*cursor)[strcspn(*cursor, "\r\n")] = '\0';
+	fclose(file);
+	return rc;
+}
+
+/* Only after the output, so that a crash repeats events and skips none. */
+static int save_cursor(const struct events_tail *tail)
+{
+	const char *path = tail->command->cursor_file;
+	char temporary[PATH_MAX], *cursor;
+	FILE *file;
+	int rc;
+
+	if (!path || fflush(stdout) != 0 || ferror(stdout))
+		return 0;
+	rc = weft_event_subscription_cursor(tail->subscription, &cursor);
+	if (rc < 0)
+		return rc;
+	snprintf(temporary, sizeof temporary, "%s.new", path);
+	file = fopen(temporary, "we");
+	if (!file || (fprintf(file, "%s\n", cursor) < 0) + (fclose(file) != 0) || rename(temporary, path) < 0)
+		rc = weft_set_error(WEFT_EIO, "cannot write %s: %m", path);
+	free(cursor);
+	return rc;
+}
+
+static void stop(struct events_tail *tail, int error)
+{
+	tail->error = error ?: save_cursor(tail);
+	weft_event_subscription_close(&tail->subscription);
+}
+
+static void on_event(const struct weft_event *event, void *user)
+{
+	struct events_tail *tail = user;
+
+	event_print(event, tail->command->cluster.json, 0);
+	if (++tail->count == tail->command->count)
+		stop(tail, 0);
+}
+
+static void on_gap(const char *host, uint64_t from_ns, uint64_t to_ns, void *user)
+{
+	const struct events_tail *tail = user;
+	char from[EVENT_TIME_BYTES], to[EVENT_TIME_BYTES];
+
+	event_time_text(from_ns, from);
+	event_time_text(to_ns, to);
+	if (tail->command->cluster.json)
+		print_json_line(json_pack("{sb ss ss ss}", "gap", true, "host", host, "from", from, "to", to));
+	else
+		fprintf(stderr, "weft events tail: gap: events of %s from %s to %s may be lost\n", host, from, to);
+}
+
+static void on_status(const char *host, int status, void *user)
+{
+	if (!host && (status == -WEFT_EACCES || status == -WEFT_ECONNREFUSED))
+		stop(user, status);
+	else if (status)
+		command_fail();
+	else
+		fprintf(stderr, "weft events tail: %s answers again\n", host ?: "weftd");
+}
+
+int events_tail(struct events_command *command)
+{
+	struct weft_worker *worker = weft_control_worker(command->cluster.control);
+	struct events_tail tail = {.command = command};
+	struct weft_event_subscription_opts opts = {.size = sizeof opts,
+						    .filter = &command->filter,
+						    .on_event = on_event,
+						    .on_gap = on_gap,
+						    .on_status = on_status,
+						    .user = &tail};
+	uint64_t save_ns = 0;
+	char *cursor = NULL;
+
+	stream_catch_signals();
+	tail.error = command->cursor_file ? load_cursor(command->cursor_file, &cursor) : 0;
+	opts.cursor = cursor ?: command->from_start || command->filter.since_ns ? "0" : NULL;
+	tail.error = tail.error ?: weft_events_subscribe(command->events, &opts, &tail.subscription);
+	if (tail.error == -WEFT_EINVAL && cursor && strstr(weft_last_error(), "cursor"))
+		weft_set_error(WEFT_EINVAL, "%s holds no cursor: remove it to start from now", command->cursor_file);
+	else if (tail.error == -WEFT_EINVAL)
+		usage_error("%s", weft_last_error());
+	free(cursor);
+	while (tail.subscription) {
+		uint64_t now_ns = weft_worker_now(worker);
+		int rc = now_ns >= save_ns ? save_cursor(&tail) : 0;
+
+		save_ns = now_ns >= save_ns ? now_ns + SAVE_NS : save_ns;
+		if (rc < 0 || stream_interrupted || fflush(stdout) != 0 || ferror(stdout))
+			stop(&tail, rc);
+		else
+			weft_worker_turn(worker, now_ns + TURN_NS);
+	}
+	return cluster_status(tail.error);
+}

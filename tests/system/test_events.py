@@ -1,0 +1,219 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Events (docs/events.md), through `weft events` and the library."""
+import json
+import os
+import signal
+
+import pytest
+
+from harness import eventually
+
+USER = 65534
+AS_USER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", "--inh-caps=+dac_override",
+           "--ambient-caps=+dac_override", "env", "WEFT_ALLOWED_UIDS=0")
+TIMEOUT = "--timeout", "60s"
+
+
+def parse(text):
+    return [json.loads(line) for line in text[:text.rfind("\n") + 1].splitlines()]
+
+
+def emit(host, *arguments, **options):
+    return host.run("weft", "events", "emit", *arguments, *TIMEOUT, **options).stdout.strip()
+
+
+def query(host, *arguments, user=()):
+    done = host.run(*user, "weft", "events", "query", "--json", "--limit", 0, *arguments, *TIMEOUT, check=False)
+    assert done.returncode in (0, 6), done
+    return parse(done.stdout)
+
+
+def field(events, name="data"):
+    return [event.get(name) for event in events]
+
+
+def tail(host, *arguments):
+    """The next events from the cursor in the file, which is new the first time."""
+    return parse(host.run("weft", "events", "tail", "--json", "--cursor", "cursor", "--from-start", *arguments).stdout)
+
+
+def start(host, *options):
+    host.options = options or host.options
+    host.daemon = host.weftd(*host.options)
+    host.daemon.expect("is serving")
+
+
+def start_cluster(network, count, *options):
+    hosts = [network.host() for _ in range(count)]
+    for host in hosts:
+        host.options = ("--founders", count, "--security", "none", "--listen", f"udp:{host.address}:7000",
+                        "--discovery", "static " + " ".join(f"udp:{h.address}:7000" for h in hosts), *options)
+        host.daemon = host.weftd(*host.options)
+    for host in hosts:
+        eventually(lambda: host.run("weft", "members", check=False).stdout.count("alive") == count, "the overlay")
+    return hosts
+
+
+def test_queries_select_by_type_time_and_correlation(host):
+    start(host, "--founders", 1)
+    emit(host, "order.placed", "a", "-c", "one")
+    emit(host, "order.paid", "--lines", "-c", "two", input="b\r\nc\n" + "d")
+    emit(host, "orders", "e", "-c", "one")
+    events = query(host, "order*")
+    assert field(events) == list("abcde") and len(set(field(events, "id"))) == 5
+    assert field(query(host, "order.*,!order.paid")) == ["a"]
+    assert field(query(host, "!weft.*,!order.*")) == ["e"]
+    assert field(query(host, "-c", "one")) == ["a", "e"]
+    assert field(query(host, "order*", "--limit", 3)) == list("cde")
+    assert field(query(host, "order*", "--since", events[1]["time"], "--until", events[4]["time"][:-1] + "999Z",
+                       "-c", "one")) == ["e"]
+    assert field(query(host, "order*", "--until", events[1]["time"], "-c", "one")) == ["a"]
+    for verb in ("emit", "weft.leader.elected"), ("emit", "a b"), ("query", "a*b"), ("chain", "xyz"):
+        assert host.run("weft", "events", *verb, check=False).returncode == 2
+    assert host.run("weft", "events", "chain", "1", *TIMEOUT, check=False).returncode == 3
+
+
+def test_payloads_stay_text(host):
+    start(host, "--founders", 1)
+    text = "\"<b>'\\\n\x1b[2J\u009b\u202eé"
+    emit(host, "odd", text, "-c", text)
+    emit(host, "odd", "-", input=b"\xff\0", text=False)
+    first, second = query(host, "odd")
+    assert first["data"] == first["correlation"] == text and second["data_hex"] == "ff00"
+    first, second = host.run("weft", "events", "query", "odd", *TIMEOUT).stdout.splitlines()
+    assert first.count(r'''"<b>'\\\n\x1b[2J\xc2\x9b\xe2\x80\xaeé''') == 2 and second.endswith(r"\xff\x00")
+
+
+def test_what_was_accepted_outlives_the_program_and_a_batch_is_all_or_nothing(host, program):
+    start(host, "--founders", 1)
+    for end, count, size in ("exit", 1, 16), ("kill", 5000, 16), ("kill", 1, 30000), ("exit", 200, 30000):
+        kind = f"{end}.{count}"
+        done = host.run(program("event_user"), kind, count, size, end, check=False)
+        assert not done.stderr
+        eventually(lambda: [int(data) for data in field(query(host, kind))] == list(range(count)), kind)
+    assert "type must be" in host.run(program("event_user"), "half", 1, 16, "batch", "no good", check=False).stderr
+    assert not query(host, "half")
+
+
+def test_a_subscriber_resumes_or_is_told_of_the_gap(host, program):
+    start(host, "--founders", 1, "--event-memory", "8MiB")
+    emit(host, "job", "--lines", input="a\nb\nc\n")
+    assert field(tail(host, "job", "--count", 2)) == ["a", "b"]
+    host.run(program("event_user"), "weft.span", 2000, 4000)
+    assert field(tail(host, "job", "--count", 1)) == ["c"]  # spans displace only spans
+    host.run(program("event_user"), "job", 2000, 4000)
+    gap, event = tail(host, "job", "--count", 1)
+    assert gap["gap"] and gap["host"] == host.name and int(event["data"]) > 900
+    assert int(tail(host, "job", "--count", 1)[0]["data"]) == int(event["data"]) + 1
+    assert query(host, "weft.member.started")
+
+
+def test_events_on_disk_survive_restarts(host):
+    start(host, "--founders", 1, "--event-dir", "events")
+    emit(host, "job", "--lines", input="a\nb\n")
+    assert field(tail(host, "job", "--count", 1)) == ["a"]
+    assert host.daemon.stop() == 0
+    start(host)
+    emit(host, "job", "c")
+    assert field(tail(host, "job", "--count", 2)) == ["b", "c"]
+    emit(host, "job", "d")
+    host.daemon.stop(signal.SIGKILL)
+    with (host.directory / "events/application.log").open("ab") as log:
+        log.write(b"a torn write")
+    start(host)
+    host.daemon.expect("damaged events are cut off")
+    emit(host, "job", "e")
+    assert field(query(host, "job")) == list("abcde")
+    assert field(tail(host, "job", "--count", 2)) == [None, "d", "e"]  # a gap: what was not flushed may be lost
+    assert "is in use" in host.run("weftd", "--name", "other", *host.options, check=False).stderr
+
+
+def test_a_full_disk_holds_up_nobody(host, program):
+    disk = host.directory / "disk"
+    host.run("mount", "--mkdir", "-t", "tmpfs", "-o", "size=256k", "none", disk)
+    start(host, "--founders", 1, "--event-dir", disk)
+    assert "only in memory" in host.run(program("event_user"), "job", 300, 4000, check=False).stderr
+    host.daemon.expect("cannot write events")
+    assert len(query(host, "job")) == 300
+    host.run("mount", "-o", "remount,size=16m", disk)
+    host.daemon.expect(f"writes events to {disk} again")
+    emit(host, "job")
+    host.daemon.stop(signal.SIGKILL)
+    start(host)
+    assert len(query(host, "job")) == 301
+
+
+def test_a_cluster_has_one_stream_of_events(network, program):
+    hosts = start_cluster(network, 3)
+    follower = hosts[0].start("weft", "events", "tail", "--json", "--from-start", "load,weft.member.died")
+    for host in hosts:
+        host.run(program("event_user"), "load", 2000, 16)
+    eventually(lambda: len(parse(follower.stdout)) >= 6000, "all events")
+    for host in hosts:
+        assert [int(e["data"]) for e in parse(follower.stdout) if e["host"] == host.name and e["type"] == "load"] \
+            == list(range(2000))
+
+    root = emit(hosts[0], "step", "root")
+    middle = emit(hosts[1], "step", "middle", "-p", root)
+    emit(hosts[1], "step", "sibling", "-p", root)
+    left = emit(hosts[2], "step", "left", "-p", middle)
+    emit(hosts[0], "step", "right", "-p", middle)
+    emit(hosts[1], "step", "leaf", "-p", left)
+    chain = parse(hosts[2].run("weft", "events", "chain", middle, "--json", *TIMEOUT).stdout)
+    assert field(chain) == ["root", "middle", "left", "leaf", "right"]
+
+    rules = {"many": {"type": "login.failed", "count": 3, "within": "1h", "per": "correlation", "emit": "alarm.many"},
+             "undo": {"type": "paid", "followed_by": "refunded", "within": "1h", "emit": "alarm.undo"}}
+    hosts[1].run("weft", "config", "set", "-n", "weft", "events/rules", json.dumps(rules), *TIMEOUT)
+    eventually(lambda: any("applies 2 event rules" in host.daemon.stderr for host in hosts), "the rules")
+
+    def raise_alarms(user):
+        last = [emit(host, "login.failed", "-c", user) for host in hosts][-1]
+        emit(hosts[0], "paid")
+        emit(hosts[1], "refunded")
+        return [e for e in query(hosts[2], "alarm.*") if e["parent"] == last]
+    users = (f"user{i}" for i in range(1000))
+    alarm, = eventually(lambda: raise_alarms(next(users)), "an alarm")  # an election restarts the count
+    assert alarm["source"] == "rule:many" and alarm["correlation"].startswith("user")
+    eventually(lambda: query(hosts[0], "alarm.undo"), "the second alarm")
+    parents = field(query(hosts[0], "alarm.*"), "parent")
+    assert len(parents) == len(set(parents))
+
+    change, = eventually(lambda: query(hosts[0], "weft.config.changed"), "the change")
+    assert change["host"] == "h2" and json.loads(change["data"])["key"] == "weft/events/rules"
+    terms = [json.loads(data)["term"] for data in field(query(hosts[0], "weft.leader.elected"))]
+    assert terms and len(terms) == len(set(terms))
+    service = hosts[1].start("weft", "registry", "register", "shop/till", "--", "sleep", "inf")
+    eventually(lambda: query(hosts[0], "weft.service.added", "-c", "shop/till"), "the registration")
+    service.kill()
+    eventually(lambda: query(hosts[0], "weft.service.lost", "-c", "shop/till"), "its end")
+
+    hosts[2].daemon.stop(signal.SIGKILL)
+    eventually(lambda: "h3" in field(parse(follower.stdout)[6000:], "correlation"), "the death")
+    done = hosts[1].run("weft", "events", "query", "step", *TIMEOUT, check=False)
+    assert done.returncode == 6 and "host h3 is missing" in done.stderr and "root" in done.stdout
+    start(hosts[2])
+    emit(hosts[2], "load", "back")
+    follower.expect("back")
+    assert [event["host"] for event in parse(follower.stdout) if event.get("gap")] == ["h3"]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
+def test_access_rules_cover_emitting_and_reading(network, program):
+    (network.directory / "rules").write_text(f"""rules:
+      - {{users: [{USER}], read: ["event:public.*"], write: ["event:mine"]}}
+      - {{certificates: [h1], write: ["config:*", "event:*"]}}
+      - {{certificates: [h2], write: ["event:public.*", "event:mine"]}}
+    """)
+    first, second = start_cluster(network, 2, "--rules", "rules", "--allowed-uids", USER)
+    for host, kind in (first, "secret"), (first, "public.one"), (second, "public.two"):
+        emit(host, kind)
+    first.run(*AS_USER, "weft", "events", "emit", "mine", *TIMEOUT)
+    done = first.run(*AS_USER, program("event_user"), "mine", 1, 16, "batch", "public.one", check=False)
+    assert f"user {USER} may not write event:public.one" in done.stderr
+    allowed = ["public.one", "public.two", "mine"]
+    assert field(query(first, user=AS_USER), "type") == allowed
+    assert field(query(second), "type") == allowed
+    for verb in "query", "tail":
+        done = first.run(*AS_USER, "weft", "events", verb, "secret", *TIMEOUT, check=False)
+        assert done.returncode == 1 and "access rules" in done.stderr
