@@ -54,4 +54,5 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
   foreach(family mlx5 i40e iavf ena)
     weft_nic_test(net_conformance_${family} ${family} $<TARGET_FILE:nic_conformance_ut> dpdk4)
   endforeach()
+  set_property(TEST net_conformance_iavf APPEND PROPERTY LABELS full) # its data path is that of i40e
 endif()
