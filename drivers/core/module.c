@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Drivers that are loaded at run time: libweft-NAME.so from the directories in WEFT_MODULE_PATH, then from where this
- * library is; nowhere else, and never from a directory that depends on where the process stands. A module is never
- * unloaded, since threads may be in it, and tables are borrowed for ever.
+ * library is, or weft/ there, where packages put them; nowhere else, and never from a directory that depends on where the
+ * process stands. A module is never unloaded, since threads may be in it, and tables are borrowed for ever.
  *
  * Tables of both kinds (weft/driver.h, weft/net.h) begin alike, and so do the symbols by which modules export them.
  */
@@ -185,14 +185,16 @@ static const void *find_and_load(const struct weft__module_kind *kind, const cha
 {
 	/* Not for programs with more rights than their caller. */
 	const char *list = secure_getenv("WEFT_MODULE_PATH");
-	char path[PATH_MAX], own[PATH_MAX];
+	char path[PATH_MAX], own[PATH_MAX], packaged[PATH_MAX + sizeof "/weft"];
 
 	for (struct module *module = modules; module; module = module->next)
 		if (module->kind == kind && strcmp(module->name, name) == 0)
 			return &module->table;
 	list = list ? list : "";
 	own_directory(own);
-	if (file_in_list(list, name, path) || file_in(own, strlen(own), name, path))
+	snprintf(packaged, sizeof packaged, "%s/weft", own);
+	if (file_in_list(list, name, path) || file_in(own, strlen(own), name, path) ||
+	    (*own && file_in(packaged, strlen(packaged), name, path)))
 		return load(kind, path, name);
 	say_unknown(kind, name, list, own);
 	return NULL;
