@@ -113,7 +113,7 @@ _weft_options()
 	pub) echo "--wait= --whole --cluster= --member= --timeout= --json --help" ;;
 	sub) echo "--count= --policy= --depth= --history= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
-	perf) echo "--size= --window= --count= --duration= --cores= --no-touch --spin --driver= --to= --listen= --security= --key-file= --tls-dir= --json --help" ;;
+	perf) echo "--size= --window= --count= --duration= --rate= --workers= --streams= --pattern= --processes= --repeat= --csv --report= --cores= --no-touch --spin --driver= --to= --listen= --security= --key-file= --tls-dir= --json --help" ;;
 	stats) echo "--all-hosts --by= --prometheus --list --cluster= --member= --timeout= --json --help" ;;
 	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
@@ -155,6 +155,10 @@ _weft_value()
 	perf--window | perf-w) words="1 4 16 32 64" ;;
 	perf--count | perf-n) words="1 2 4 8 16 32" ;;
 	perf--duration | perf-d) words="0.1 1 2 10" ;;
+	perf--pattern) words="one-way both incast all-to-all" ;;
+	perf--rate | perf-r) words="10k 100k 1M 10k..10M" ;;
+	perf--workers | perf--streams | perf--processes | perf--repeat) words="2 4 8" ;;
+	perf--report) _weft_files -f "$word" ;;
 	perf--cores | perf-c) words=$(_weft_core_pairs) ;;
 	info--workers | info-w | doctor--workers | doctor-w) words="1 2 4 8" ;;
 	info--cores | info-c | doctor--cores | doctor-c | share--cores | share-c) words="0 0-1 package:0 core:0 numa:0" ;;
@@ -228,7 +232,13 @@ _weft()
 	if ! _weft_value "$command" "$before" "$word"; then
 		case $command,$word in
 		*,-*) words=$(_weft_options "$command") ;;
-		perf,*) words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move job" ;;
+		perf,*)
+			if [ "${COMP_WORDS[2]}" = diff ] && ((COMP_CWORD > 2)); then
+				_weft_files -f "$word"
+			else
+				words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move job topic cache serve diff"
+			fi
+			;;
 		cache-put,* | config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
 		sim,*) words="join failure partition churn switch" ;;
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;
