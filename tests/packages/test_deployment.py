@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The commands of docs/deploy.md, on three fresh Debian systems that boot with systemd. `prepare` makes their root."""
+"""The commands of docs/deploy.md, on three fresh Debian systems that boot systemd. `prepare` makes their root."""
 import os
 import re
 import subprocess
@@ -14,7 +14,7 @@ ROOT = BUILD / "tests/packages/debs/root"
 
 
 def guide():
-    """Yields each command of the guide as (host or "all", command, expected lines), with the test network's addresses."""
+    """Yields each command as (host or "all", command, expected lines), with the test network's addresses."""
     text = (SOURCE / "docs/deploy.md").read_text().replace("10.0.0.", "10.77.0.")
     pattern = r"^    (all|h\d)# (.*<<END\n(?s:.*?)^    END\n|.*\n)((?:    (?!\w+# ).*\n)*)"
     for where, command, output in re.findall(pattern, text, re.MULTILINE):
@@ -27,7 +27,6 @@ class System:
     def __init__(self, host, key):
         self.host = host
         self.root = host.directory / f"{host.name}-root"
-        self.variables = ""
         # Three instances of systemd cannot share a cgroup.
         unified = next(filter(Path.exists, map(Path, ["/sys/fs/cgroup/unified", "/sys/fs/cgroup"])))
         self.cgroup = unified / f"weft-test-{host.directory.name}-{host.name}"
@@ -44,7 +43,7 @@ class System:
 
     def boot(self):
         self.nspawn = self.host.start("sh", "-ec", f"""
-            mkdir -p /sys/fs/cgroup/{self.cgroup.name}/nspawn; echo $$ >/sys/fs/cgroup/{self.cgroup.name}/nspawn/cgroup.procs
+            cd /sys/fs/cgroup/{self.cgroup.name}; mkdir -p nspawn; echo $$ >nspawn/cgroup.procs
             exec systemd-nspawn --boot --keep-unit --register=no --link-journal=no --resolv-conf=off --console=pipe \\
                 --directory={self.root}""", env={"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"})
         eventually(lambda: self.init() and re.search("running|degraded", self.run("systemctl is-system-running || :")),
@@ -55,8 +54,8 @@ class System:
         return next((pid for pid in children if Path(f"/proc/{pid}/root/run/systemd/private").exists()), None)
 
     def run(self, command):
-        """Runs a command as root in /root. Shell variables last from one call to the next."""
-        script = f"cd /root; . /run/variables 2>/dev/null || :; set -e\n{command}\necho address=$address >/run/variables"
+        """Runs a command as root in /root. The guide's shell variable lasts from one call to the next."""
+        script = f"cd /root; . /run/vars 2>/dev/null; set -e\n{command}\necho address=$address >/run/vars"
         return self.host.run("nsenter", "--all", f"--target={self.init()}", "env", "-i", "HOME=/root",
                              "PATH=/usr/local/bin:/usr/sbin:/usr/bin", "bash", "-c", script, timeout=300).stdout
 
@@ -72,7 +71,8 @@ class System:
 
 @pytest.fixture
 def systems(network, scratch):
-    subprocess.run(["chroot", ROOT, "sh", "-c", "rm -f /root/key*; ssh-keygen -q -t ed25519 -N '' -f /root/key"], check=True)
+    keygen = "rm -f /root/key*; ssh-keygen -q -t ed25519 -N '' -f /root/key"
+    subprocess.run(["chroot", ROOT, "sh", "-c", keygen], check=True)
     made = {}
     try:
         for _ in range(3):
@@ -91,7 +91,8 @@ def test_three_empty_hosts_become_a_cluster(systems):
     for where, command, expected in commands:
         for system in systems.values() if where == "all" else [systems[where]]:
             if expected or "who-call who" in command:  # a reader would repeat it while the cluster settles
-                eventually(lambda: set(expected + ["done"]) <= set(system.run(f"{command.strip()} && echo done || :").splitlines()), command)
+                attempt = f"{command.strip()} && echo done || :"
+                eventually(lambda: {*expected, "done"} <= set(system.run(attempt).splitlines()), command)
             else:
                 system.run(command)
     assert h1.run("sudo -u weft who-call who 4").count("answered") == 4
@@ -109,4 +110,6 @@ def test_three_empty_hosts_become_a_cluster(systems):
     for address in "dpdk:10.77.0.1:7001", "verbs:10.77.0.1:7001", "ud:10.77.0.1:7001":
         assert "libweft-" not in h1.run(f"! timeout 20 weft recv --listen {address} --security none inbox 2>&1")
     assert "/libfabric" in h1.run("weft mpi-env")
-    h1.run("apt-get purge -y libweft0; ! systemctl is-active weftd; test -n \"$(ls /var/lib/weft)\"")
+    h1.run("apt-get purge -y libweft0")
+    assert h1.run("systemctl is-active weftd || :") == "inactive\n"
+    assert h1.run("ls /var/lib/weft")
