@@ -112,6 +112,7 @@ _weft_options()
 	up) echo "--members= --data-dir= --cluster= --json --help" ;;
 	pub) echo "--wait= --whole --cluster= --member= --timeout= --json --help" ;;
 	sub) echo "--count= --policy= --depth= --history= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
+	selftest) echo "--listen= --to= --report= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --rate= --workers= --streams= --pattern= --processes= --repeat= --csv --report= --cores= --no-touch --spin --driver= --to= --listen= --security= --key-file= --tls-dir= --json --help" ;;
 	stats) echo "--all-hosts --by= --prometheus --list --cluster= --member= --timeout= --json --help" ;;
@@ -152,6 +153,9 @@ _weft_value()
 	local command=$1 option=$2 word=$3
 	case $command$option in
 	perf--size | perf-s) words="8 64 512 4096 65536 1048576 67108864" ;;
+	selftest--report | selftest-o) _weft_files -f "$word" ;;
+	selftest--max-size | selftest-m) words="64K 1M 16M" ;;
+	selftest--duration | selftest-d) words="100ms 1s 10s" ;;
 	perf--window | perf-w) words="1 4 16 32 64" ;;
 	perf--count | perf-n) words="1 2 4 8 16 32" ;;
 	perf--duration | perf-d) words="0.1 1 2 10" ;;
@@ -196,7 +200,7 @@ _weft_value()
 	sub--policy | sub-p) words="block drop-oldest latest" ;;
 	*--key-file) _weft_files -f "$word" ;;
 	*--tls-dir) _weft_files -d "$word" ;;
-	*--security | send-s | recv-s | share-s) words="key tls none" ;;
+	*--security | send-s | recv-s | selftest-s | share-s) words="key tls none" ;;
 	raft-add--role | raft-add-r) words="auto voter learner client" ;;
 	registry-*--pick | registry-lookup-p) words="oldest weighted least-loaded nearest" ;;
 	registry-*--doubt | registry-*--probe-interval) words="500ms 1s 2s" ;;
@@ -213,7 +217,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor send recv pub sub share run mpi-env perf up status stats members overlay ping cache config registry events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status stats members overlay ping cache config registry events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

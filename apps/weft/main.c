@@ -17,6 +17,7 @@
 static const struct command commands[] = {
 	{"info", "show cores, plan, memory, devices and what is degraded", command_info},
 	{"doctor", "find host settings that reduce performance or cause failures", command_doctor},
+	{"selftest", "check the network between two hosts, and write a report", command_selftest},
 	{"send", "stream standard input to a named receiver", command_send},
 	{"recv", "receive a stream and write it to standard output", command_recv},
 	{"pub", "publish the lines of standard input on a topic", command_pub},

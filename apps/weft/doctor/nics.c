@@ -112,14 +112,18 @@ static json_t *advise_dpdk(const struct nic *nic)
 	if (!*nic->pci || is_infiniband(nic) || strcmp(nic->driver, "efa") == 0)
 		return advice("no", NULL, "not an Ethernet NIC");
 	setting = json_sprintf("WEFT_DPDK_DEVICE=%s", nic->pci);
-	if (strcmp(nic->driver, "mlx5_core") == 0)
-		return advice("yes", setting, "keep it on mlx5_core; needs CAP_NET_RAW and CAP_NET_ADMIN");
-	if (strcmp(nic->driver, "vfio-pci") == 0)
-		return advice("yes", setting, nic->has_iommu ? "" : "no IOMMU: needs root and huge pages");
+	if (strncmp(nic->driver, "mlx", 3) == 0)
+		return advice(strcmp(nic->driver, "mlx5_core") == 0 ? "yes" : "unknown", setting,
+			      "keep its kernel driver; needs CAP_NET_RAW and CAP_NET_ADMIN");
+	if (strcmp(nic->driver, "vfio-pci") == 0 && nic->has_iommu)
+		return advice("yes", setting, "");
+	if (strcmp(nic->driver, "vfio-pci") == 0 || strstr(nic->driver, "uio"))
+		return advice("yes", setting, "no IOMMU is used: needs root and huge pages");
 	return advice("setup", setting,
-		      nic->has_iommu ? "bind it to vfio-pci, which takes it from the kernel"
-				     : "enable the IOMMU or vfio's no-IOMMU mode, and bind it to vfio-pci, which takes "
-				       "it from the kernel");
+		      nic->has_iommu
+			      ? "bind it to vfio-pci, which takes it from the kernel"
+			      : "enable the IOMMU and bind it to vfio-pci, or bind it to a uio driver; either takes "
+				"it from the kernel");
 }
 
 /* Why neither RDMA driver works; NULL if one may. */
