@@ -107,6 +107,7 @@ static void on_block(const struct call_reply *reply, const struct client_then *t
 			(void)request_block(download, CANCEL_BLOCK);
 	}
 	download->drained.over = download->outcome.over && !download->in_flight;
+	download->control->is_downloading = !download->outcome.over;
 }
 
 int weft_raft_backup(struct weft_control *control, int fd, uint64_t timeout_ns, struct weft_backup_info *out)

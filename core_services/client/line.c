@@ -84,8 +84,9 @@ free_line:
 void weft__line_flush(struct member_connection *line)
 {
 	struct frames *outbox = &line->control->outbox;
+	unsigned int polls = line->control->is_downloading ? CHUNKS_OUT_MAX - 1 : 1;
 
-	while (line->chunks_out < (frames_len(outbox) ? CHUNKS_OUT_MAX : 1)) {
+	while (line->chunks_out < (frames_len(outbox) ? CHUNKS_OUT_MAX : polls)) {
 		const void *chunk;
 		size_t len_bytes = frames_chunk(outbox, &chunk);
 		int rc = weft_request(line->sender, chunk, len_bytes, WEFT_NEVER, on_chunk, line, NULL);

@@ -84,6 +84,10 @@ static char *to_utf8(const uint8_t *bytes, size_t len_bytes)
 
 	if (!text)
 		return NULL;
+	if (step == 1 && len_bytes && !memchr(bytes, 0, len_bytes)) {
+		at = len_bytes;
+		to = mempcpy(to, bytes, len_bytes);
+	}
 	for (; at + step <= len_bytes; at += step) {
 		uint32_t code = read_unit(bytes + at, encoding);
 
@@ -248,8 +252,15 @@ static void copy_text(const char *text, FILE *to, size_t *comment_bytes)
 	const char *at = copy_json(text, to);
 
 	*comment_bytes = ends_at_comment(text, at) ? (size_t)ftell(to) : SIZE_MAX;
-	while (*at)
-		at += copy_character(at, to);
+	while (*at) {
+		size_t len = 0;
+
+		/* Most of a large document is runs of bytes that need no rewriting. */
+		while (at[len] && (uint8_t)at[len] < 0x7f && at[len] != '\\' && at[len] != '\r')
+			len++;
+		fwrite_unlocked(at, 1, len, to);
+		at += len ?: copy_character(at, to);
+	}
 }
 
 bool weft__source_prepare(const char *text, size_t len_bytes, struct source *out)

@@ -7,7 +7,7 @@
 
 #include <weft/log.h>
 
-#define BLOCK_BYTES (128u << 10)
+#define BLOCK_BYTES (2 * (size_t)CHUNK_MAX_BYTES - sizeof(struct frame))
 #define STALLED_NS (30000 * FRONT_MS)
 
 void weft__backup_end(struct guest *guest)
