@@ -143,29 +143,34 @@ static struct rule_event *remember(struct event_rule *rule, const struct rule_ev
 	return &rule->pending[rule->end++ % PENDING_MAX];
 }
 
-/* The unused events that have its key and are near enough in time, itself included, in the order of their times. */
+/* The unused events that have its key and are near enough in time, itself included, in the order of their arrival. */
 static size_t find_near(struct event_rule *rule, const struct rule_event *event, struct rule_event **near)
 {
 	size_t count = 0;
 
 	for (size_t i = rule->first; i < rule->end; i++) {
 		struct rule_event *other = &rule->pending[i % PENDING_MAX];
-		size_t at = count;
 
-		if (other->key != event->key || other->is_used || other->time_ns + rule->within_ns < event->time_ns ||
-		    event->time_ns + rule->within_ns < other->time_ns)
-			continue;
-		for (count++; at && near[at - 1]->time_ns > other->time_ns; at--) /* they are almost sorted */
-			near[at] = near[at - 1];
-		near[at] = other;
+		if (other->key == event->key && !other->is_used && other->time_ns + rule->within_ns >= event->time_ns &&
+		    event->time_ns + rule->within_ns >= other->time_ns)
+			near[count++] = other;
 	}
 	return count;
+}
+
+static int compare_times(const void *left, const void *right)
+{
+	const struct rule_event *a = *(struct rule_event *const *)left, *b = *(struct rule_event *const *)right;
+
+	return (a->time_ns > b->time_ns) - (a->time_ns < b->time_ns);
 }
 
 /* Each of these uses up the events of a match, and gives its first and its last. */
 static bool match_count(const struct event_rule *rule, struct rule_event **near, size_t count,
 			struct rule_event *ends[2])
 {
+	if (count >= rule->count)
+		qsort(near, count, sizeof *near, compare_times);
 	for (size_t i = 0; i + rule->count <= count; i++) {
 		ends[0] = near[i];
 		ends[1] = near[i + rule->count - 1];
@@ -180,10 +185,9 @@ static bool match_count(const struct event_rule *rule, struct rule_event **near,
 
 static bool match_sequence(struct rule_event *event, struct rule_event **near, size_t count, struct rule_event *ends[2])
 {
-	bool is_later = false;
-
 	for (size_t i = 0; i < count; i++) {
-		is_later |= near[i] == event;
+		bool is_later = near[i]->time_ns > event->time_ns;
+
 		ends[0] = is_later ? event : near[i];
 		ends[1] = is_later ? near[i] : event;
 		if (near[i] != event && ends[0]->is_first && ends[1]->is_then) {

@@ -217,3 +217,27 @@ def test_access_rules_cover_emitting_and_reading(network, program):
     for verb in "query", "tail":
         done = first.run(*AS_USER, "weft", "events", verb, "secret", *TIMEOUT, check=False)
         assert done.returncode == 1 and "access rules" in done.stderr
+
+
+@pytest.mark.full
+def test_failovers_and_returns_are_events(network):
+    hosts = network.host(), network.host()
+    for host, role in zip(hosts, (("--founders", 1), ("--role", "client"))):
+        start(host, *role, "--security", "none", "--listen", f"udp:{host.address}:7000,udp:{host.address}:7001",
+              "--discovery", f"static udp:{hosts[0].address}:7000")
+
+    def await_event(kind):
+        eventually(lambda: query(hosts[0], kind, "--host", "h1"), kind)
+    eventually(lambda: hosts[0].run("weft", "members").stdout.count("alive") == 2, "the overlay")
+    for host in hosts:
+        host.run("nft", "add table ip cut; add chain ip cut in { type filter hook input priority 0; }; "
+                 "add rule ip cut in udp dport 7000 drop")
+    await_event("weft.link.failover")
+    for host in hosts:
+        host.run("nft", "flush ruleset")
+    hosts[1].daemon.popen.send_signal(signal.SIGSTOP)
+    await_event("weft.member.died")
+    hosts[1].daemon.popen.send_signal(signal.SIGCONT)
+    await_event("weft.member.recovered")
+    hosts[1].daemon.stop()
+    await_event("weft.member.left")
