@@ -181,7 +181,7 @@ static json_t *text_json(const char *text)
 
 void events_log_sink(enum weft_log_level level, const char *component, const char *line, void *user)
 {
-	bool is_failover = strcmp(component, "link") == 0 && strstr(line, " path broken ");
+	bool is_failover = strcmp(component, "fallback") == 0 && strstr(line, " uses driver ");
 
 	weft_log_to_stderr(level, component, line, user);
 	if (level <= WEFT_LOG_WARN)

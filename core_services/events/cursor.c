@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define HOSTS_MAX (4 * WEFT_OVERLAY_MEMBERS_MAX)
+#define HOSTS_MAX ((size_t)4 * WEFT_OVERLAY_MEMBERS_MAX)
 
 struct host_reader *weft__subscription_host(struct weft_event_subscription *subscription, const char *name)
 {

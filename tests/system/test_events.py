@@ -223,16 +223,19 @@ def test_access_rules_cover_emitting_and_reading(network, program):
 def test_failovers_and_returns_are_events(network):
     hosts = network.host(), network.host()
     for host, role in zip(hosts, (("--founders", 1), ("--role", "client"))):
-        start(host, *role, "--security", "none", "--listen", f"udp:{host.address}:7000,udp:{host.address}:7001",
+        standby = host.address.replace("10.77.", "10.78.")
+        host.run("ip", "address", "add", f"{standby}/24", "dev", "eth0")
+        start(host, *role, "--security", "none", "--listen", "udp:0.0.0.0:7000",
+              "--advertise", f"udp:{host.address}:7000+udp:{standby}:7000",
               "--discovery", f"static udp:{hosts[0].address}:7000")
 
-    def await_event(kind):
-        eventually(lambda: query(hosts[0], kind, "--host", "h1"), kind)
+    def await_event(kind, readers=hosts[:1]):
+        eventually(lambda: any(query(host, kind, "--host", host.name) for host in readers), kind)
     eventually(lambda: hosts[0].run("weft", "members").stdout.count("alive") == 2, "the overlay")
     for host in hosts:
         host.run("nft", "add table ip cut; add chain ip cut in { type filter hook input priority 0; }; "
-                 "add rule ip cut in udp dport 7000 drop")
-    await_event("weft.link.failover")
+                 "add rule ip cut in ip daddr 10.77.0.0/24 drop")
+    await_event("weft.link.failover", hosts)
     for host in hosts:
         host.run("nft", "flush ruleset")
     hosts[1].daemon.popen.send_signal(signal.SIGSTOP)
