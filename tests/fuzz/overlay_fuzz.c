@@ -103,7 +103,13 @@ static void start(unsigned int index, const char *topology)
 		.seed = boots,
 		.now_ns = now_ns,
 		.membership = {.name = names[index], .addresses = "net:1", .zone = "z", .topology = topology},
-		.io = {send_frame, check_member, on_message, on_route, on_undelivered, on_writable, &members[index]},
+		.io = {.send = send_frame,
+		       .on_member = check_member,
+		       .on_message = on_message,
+		       .on_route = on_route,
+		       .on_undelivered = on_undelivered,
+		       .on_writable = on_writable,
+		       .user = &members[index]},
 	};
 
 	boots++;
