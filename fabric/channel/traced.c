@@ -33,6 +33,12 @@ static bool have_spans(struct weft__context *context)
 	return traces->pending;
 }
 
+/* weft's own requests include long polls that renew themselves, which would keep a trace open for ever. */
+static bool is_internal(const char *channel)
+{
+	return strncmp(channel, "weft.", 5) == 0;
+}
+
 /* ---- the requester ---- */
 
 static void on_traced_reply(struct weft_rx *reply, int status, void *user)
@@ -76,7 +82,9 @@ int weft__request_traced(struct weft_sender *sender, const void *data, size_t le
 	if (rc < 0)
 		return rc;
 	weft__span_begin(&span, NULL, WEFT_SPAN_CLIENT, "request", sender->endpoint->channel->name, sender->peer);
-	if (span.context.state == WEFT_TRACE_UNSAMPLED) {
+	if (is_internal(sender->endpoint->channel->name)) { /* only now, so that it has used up its sampling decision */
+		span.context.state = WEFT_TRACE_NONE;
+	} else if (span.context.state == WEFT_TRACE_UNSAMPLED) {
 		meta_flags = WEFT__UNSAMPLED;
 	} else if (span.context.state == WEFT_TRACE_VALID && sender->link->peer_reads_trace) {
 		if (!send_context(sender, &span.context))
@@ -122,7 +130,7 @@ void weft__serve_traced(struct weft__link *link, const struct weft_rx_frame *fra
 	unsigned int flags = weft__meta_flags(frame->meta);
 	struct weft_span span;
 
-	if (!lane || !lane->endpoint) {
+	if (!lane || !lane->endpoint || is_internal(lane->terms.channel)) {
 		receive(link, frame);
 		return;
 	}

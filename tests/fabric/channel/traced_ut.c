@@ -108,7 +108,7 @@ static void a_traceparent_is_read_and_written_as_the_standard_says(void)
 {
 	static const char *const bad[] = {
 		"",
-		PARENT "-",
+		"00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01-",
 		"00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7",
 		"ff-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01",
 		"00-4BF92F3577B34DA6A3CE929D0E0E4736-00f067aa0ba902b7-01",
