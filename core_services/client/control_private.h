@@ -220,7 +220,7 @@ struct weft_control {
 	bool stirred, tick_due, ticks_fast, in_turn, closing;
 	bool connected;
 	bool is_downloading; /* a backup, whose next chunk is to come while this one is written */
-	bool stranded; /* for good: another cluster has taken the place of its own */
+	bool stranded;       /* for good: another cluster has taken the place of its own */
 	uint64_t group;
 	struct weft_list observers, registrations;
 	unsigned int registration_count;
