@@ -21,6 +21,10 @@ WORKLOADS = {
     "shm request": ["shm", "request"],
     "udp round trip": ["udp", "message"],
 }
+# For a request with tracing on but nothing sampled. Plain messages are never traced.
+TRACING_LIMIT = 1.05
+RUNS = [*((name, name, arguments, LIMIT) for name, arguments in WORKLOADS.items()),
+        ("tracing request", "shm request", ["shm", "request", "1e-9"], TRACING_LIMIT)]
 
 
 def count(program: Path, arguments: list[str]) -> int:
@@ -47,16 +51,16 @@ def main() -> int:
     stored = json.loads((HERE / "instructions.json").read_text())
     status = 0
     print(f"{'workload':16} {'instructions':>12} {'stored':>8} {'change':>8}")
-    for name, arguments in WORKLOADS.items():
+    for label, name, arguments, limit in RUNS:
         try:
             counted = count(program, arguments)
         except (OSError, RuntimeError, subprocess.TimeoutExpired) as error:
             print(f"{parser.prog}: {error}", file=sys.stderr)
             return 2
-        is_over = counted > stored[name] * LIMIT
+        is_over = counted > stored[name] * limit
         status |= is_over
-        verdict = f"  above the limit of {LIMIT - 1:.0%}" if is_over else ""
-        print(f"{name:16} {counted:12} {stored[name]:8} {counted / stored[name] - 1:+8.1%}{verdict}")
+        verdict = f"  above the limit of {limit - 1:.0%}" if is_over else ""
+        print(f"{label:16} {counted:12} {stored[name]:8} {counted / stored[name] - 1:+8.1%}{verdict}")
     return status
 
 

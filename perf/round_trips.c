@@ -49,6 +49,11 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 	on_answer(reply, user);
 }
 
+static void discard(const struct weft_span *span)
+{
+	(void)span;
+}
+
 static void open_end(struct end *end, const char *name, bool over_udp, weft_rx_fn *handler)
 {
 	struct weft_node_opts opts;
@@ -107,10 +112,12 @@ int main(int argc, char **argv)
 	char names[2][32];
 	bool over_udp;
 
-	if (argc != 3) {
-		fprintf(stderr, "Usage: %s shm|udp message|request\n", argv[0]);
+	if (argc != 3 && argc != 4) {
+		fprintf(stderr, "Usage: %s shm|udp message|request [SAMPLE-RATIO]\n", argv[0]);
 		return 2;
 	}
+	if (argc == 4)
+		check(weft_trace_record(strtod(argv[3], NULL), discard));
 	over_udp = strcmp(argv[1], "udp") == 0;
 	is_request = strcmp(argv[2], "request") == 0;
 	snprintf(names[0], sizeof names[0], "client-%07d", (int)getpid());
