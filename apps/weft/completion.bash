@@ -116,6 +116,8 @@ _weft_options()
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --rate= --workers= --streams= --pattern= --processes= --repeat= --csv --report= --cores= --no-touch --spin --driver= --to= --listen= --security= --key-file= --tls-dir= --json --help" ;;
 	stats) echo "--all-hosts --by= --prometheus --list --cluster= --member= --timeout= --json --help" ;;
+	trace) echo "--cluster= --member= --timeout= --json --help" ;;
+	errors) echo "--since= --cluster= --member= --timeout= --json --help" ;;
 	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
 	mpi-env) echo "--network= --iface= --security= --key-file= --tls-dir= --rma --stats --mpirun --json --help" ;;
@@ -187,6 +189,7 @@ _weft_value()
 	up--members | up-m) words="1 3 5 7" ;;
 	mpi-env--network) words="udp verbs ud member shm" ;;
 	mpi-env--iface) words=$(ls /sys/class/net) ;;
+	errors--since | errors-s) words="10m 1h 24h" ;;
 	ping--count | ping-c) words="1 3 10" ;;
 	ping--interval | ping-i) words="10ms 100ms 1s" ;;
 	restore--name | restore-n) words=$HOSTNAME ;;
@@ -217,7 +220,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status stats members overlay ping cache config registry events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status stats members overlay ping trace errors cache config registry events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

@@ -35,6 +35,8 @@ static const struct command commands[] = {
 	{"overlay", "show, draw or switch the overlay's topology", command_overlay},
 	{"ping", "measure the round trip to a member, and show the route", command_ping},
 	{"events", "emit, follow and search the cluster's events", command_events},
+	{"trace", "print the path of a request across hosts, with its times", command_trace},
+	{"errors", "group the cluster's errors, and show where they began", command_errors},
 	{"raft", "manage the cluster's members and their data directories", command_raft},
 	{"backup", "save the cluster's state to a file", command_backup},
 	{"restore", "found a new cluster from a backup", command_restore},

@@ -285,3 +285,14 @@ def test_a_released_member_stays_outside_the_overlay_until_it_is_upgraded(versio
     cluster.start(old, "new")
     eventually(lambda: states() == {"h1": "alive", "h2": "alive", "h3": "alive"})
     eventually(lambda: json.loads(cluster.succeed(old, "overlay", "status", "--json"))["topology"] == "mesh")
+
+
+def test_requests_with_trace_context_and_structured_errors_cross_versions(versions, host):
+    host.weftd("--founders", "1")
+    host.await_cluster()
+    tiers = BUILD / "apps/examples/tiers"
+    host.start(*versions["old"].service, "old")
+    for ratio in "1", "1e-9":
+        host.run(tiers, "order", "old", "apple", env={"WEFT_TRACE_SAMPLE": ratio})
+    host.start(tiers, "serve", "new", env={"WEFT_TRACE_SAMPLE": "1"})
+    assert host.run(*versions["old"].caller, "new", 2).stdout == "failed: no such thing\n" * 2

@@ -34,6 +34,8 @@ int command_run(int argc, char **argv);
 int command_perf(int argc, char **argv);
 int command_members(int argc, char **argv);
 int command_overlay(int argc, char **argv);
+int command_trace(int argc, char **argv);
+int command_errors(int argc, char **argv);
 int command_ping(int argc, char **argv);
 int command_cache(int argc, char **argv);
 int command_events(int argc, char **argv);

@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reading spans and errors from the cluster's event stores, and printing their texts.
+ */
+#include "trace/records.h"
+
+#include <string.h>
+#include <sys/param.h>
+#include <time.h>
+
+#define FIELD_WIDTH_MAX 32
+
+static void keep(struct records *records, const struct weft_event_list *list)
+{
+	for (const struct weft_event *event = list->events; event < list->events + list->count; event++) {
+		json_t *item = json_loadb(event->data, event->len_bytes, 0, NULL);
+
+		/* Any program may emit these types, so the data may be anything. */
+		if (json_object_set_new(item, "host", json_string(event->host)) == 0) {
+			json_object_set_new(item, "trace_id", json_string(event->correlation));
+			json_object_set_new(item, "time_ns", json_integer((json_int_t)(event->time_ns & INT64_MAX)));
+			json_array_append(records->items, item);
+		}
+		json_decref(item);
+	}
+	for (size_t i = 0; i < list->missing_count; i++) {
+		json_array_append_new(records->missing, json_string(list->missing[i]));
+		fprintf(stderr, "weft: %s does not answer, so its part is missing\n", list->missing[i]);
+	}
+	records->is_incomplete = list->is_incomplete || list->count == RECORDS_MAX;
+	if (records->is_incomplete)
+		fprintf(stderr, "weft: there are too many to read them all, so the oldest are missing\n");
+}
+
+int records_read(struct records *records, const char *type, const char *trace_id)
+{
+	struct weft_event_filter filter = {.size = sizeof filter,
+					   .types = type,
+					   .correlation = trace_id,
+					   .limit = RECORDS_MAX};
+	struct weft_events *events = NULL;
+	struct weft_event_list *list;
+	struct timespec now;
+	int status = cluster_connect(&records->cluster);
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	records->now_ns = (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
+	records->items = json_array();
+	records->missing = json_array();
+	if (records->since_ns && records->since_ns < records->now_ns)
+		filter.since_ns = records->now_ns - records->since_ns;
+	if (status == 0)
+		status = cluster_status(weft_events_open(records->cluster.control, &events));
+	if (status == 0)
+		status = cluster_status(weft_events_query(events, &filter, cluster_deadline(&records->cluster), &list));
+	if (status == 0) {
+		keep(records, list);
+		weft_event_list_free(&list);
+	}
+	if (events)
+		weft_events_close(&events);
+	cluster_disconnect(&records->cluster);
+	return status;
+}
+
+void records_free(struct records *records)
+{
+	json_decref(records->items);
+	json_decref(records->missing);
+}
+
+void records_print_json(const struct records *records, const char *key, json_t *value)
+{
+	print_json_line(
+		json_pack("{so sO sb}", key, value, "missing", records->missing, "incomplete", records->is_incomplete));
+}
+
+void print_field(const char *text, int width)
+{
+	int gap = width > 0; /* a text that is too wide must not run into the next column */
+
+	for (const unsigned char *at = (const unsigned char *)text; *at; at++) {
+		if (*at < ' ' || *at == 0x7f) {
+			width -= printf("\\x%02x", *at);
+		} else if (*at == 0xc2 && at[1] >= 0x80 && at[1] < 0xa0) { /* the C1 controls, in UTF-8 */
+			width -= printf("\\u%04x", *++at);
+		} else {
+			putchar(*at);
+			width -= (*at & 0xc0) != 0x80;
+		}
+	}
+	printf("%*s", MAX(width, gap), "");
+}
+
+int field_width(const json_t *objects, const char *key, const char *heading)
+{
+	size_t width = strlen(heading), i;
+	const json_t *object;
+
+	json_array_foreach(objects, i, object)
+		width = MAX(width, strnlen(text_field(object, key), FIELD_WIDTH_MAX));
+	return (int)width + 2;
+}
+
+void print_wall_time(json_int_t time_ns)
+{
+	time_t seconds = (time_t)(time_ns / 1000000000);
+	struct tm local;
+	char text[32];
+
+	strftime(text, sizeof text, "%F %T", localtime_r(&seconds, &local));
+	fputs(text, stdout);
+}
+
+void print_pairs(json_t *object)
+{
+	const char *key;
+	json_t *value;
+
+	json_object_foreach(object, key, value) {
+		putchar(' ');
+		print_field(key, 0);
+		putchar('=');
+		print_field(json_string_value(value) ?: "", 0);
+	}
+}

@@ -1,0 +1,361 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The queues and threads between the program and each destination. They last as long as the process, so a thread that ends a
+ * span needs no lock or reference.
+ */
+#include "telemetry/trace_export.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <weft/log.h>
+#include <weft/opts.h>
+#include <weft/ring.h>
+
+#define MS UINT64_C(1000000)
+#define QUEUE_SPANS 4096
+#define QUEUE_ERRORS 1024
+#define IDLE_NS (100 * MS)
+#define BUSY_NS (5 * MS)
+#define BACKOFF_FIRST_NS (250 * MS)
+#define BACKOFF_LAST_NS (4000 * MS)
+#define EXIT_FLUSH_NS (3000 * MS)
+#define DEFAULT_RATIO 0.01
+
+struct trace_destination {
+	const char *name;
+	int (*send)(const struct weft_span *spans, size_t count);
+	struct weft_mpsc *spans;
+	_Atomic bool is_running;
+	_Atomic uint64_t dropped; /* since the last flush */
+	struct weft_span *batch;  /* the thread's own */
+	bool is_failing;          /* likewise */
+	/* Under the lock. */
+	uint64_t flushed; /* the last flush that it has completed */
+	char why[WEFT_ERROR_BYTES];
+};
+
+enum { TO_FILE, TO_COLLECTOR, TO_WEFTD, DESTINATIONS };
+
+static struct trace_destination destinations[DESTINATIONS] = {
+	[TO_FILE] = {.name = "the file", .send = weft__trace_file_send},
+	[TO_COLLECTOR] = {.name = "the collector", .send = weft__trace_collector_send},
+	[TO_WEFTD] = {.name = "weftd", .send = weft__trace_events_send},
+};
+static struct weft_mpsc *errors; /* served by the thread of TO_WEFTD */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
+static uint64_t flush_count;
+static bool is_started, is_forked;
+
+static bool is_running(const struct trace_destination *to)
+{
+	/* Pairs with the release in start_thread: its queues exist. */
+	return atomic_load_explicit(&to->is_running, memory_order_acquire);
+}
+
+static void on_span(const struct weft_span *span)
+{
+	for (struct trace_destination *to = destinations; to < destinations + DESTINATIONS; to++)
+		if (is_running(to) && !weft_mpsc_push(to->spans, span))
+			atomic_fetch_add_explicit(&to->dropped, 1, memory_order_relaxed);
+}
+
+static struct timespec deadline_after(uint64_t duration_ns)
+{
+	struct timespec time;
+	uint64_t ns;
+
+	clock_gettime(CLOCK_MONOTONIC, &time);
+	ns = (uint64_t)time.tv_nsec + duration_ns % (1000 * MS);
+	time.tv_sec += (time_t)(duration_ns / (1000 * MS) + ns / (1000 * MS));
+	time.tv_nsec = (long)(ns % (1000 * MS));
+	return time;
+}
+
+/* ---- a destination's thread ---- */
+
+/* Sleeps, unless a flush waits for this thread. Returns the number of the latest flush. */
+static uint64_t pause_for(const struct trace_destination *to, uint64_t duration_ns)
+{
+	const struct timespec deadline = deadline_after(duration_ns);
+	uint64_t latest;
+
+	pthread_mutex_lock(&lock);
+	while (flush_count == to->flushed && pthread_cond_clockwait(&changed, &lock, CLOCK_MONOTONIC, &deadline) == 0)
+		continue;
+	latest = flush_count;
+	pthread_mutex_unlock(&lock);
+	return latest;
+}
+
+static void account(struct trace_destination *to, int rc, size_t count)
+{
+	if (rc < 0 && !to->is_failing)
+		weft_log(WEFT_LOG_WARN, "trace", "export to %s fails, so spans or errors are dropped: %s", to->name,
+			 weft_last_error());
+	to->is_failing = rc < 0;
+	if (rc == 0)
+		return;
+	pthread_mutex_lock(&lock);
+	snprintf(to->why, sizeof to->why, "%s", weft_last_error());
+	atomic_fetch_add_explicit(&to->dropped, count, memory_order_relaxed);
+	pthread_mutex_unlock(&lock);
+}
+
+static size_t send_spans(struct trace_destination *to)
+{
+	size_t count = 0;
+	int rc;
+
+	while (count < TRACE_BATCH_MAX && weft_mpsc_pop(to->spans, &to->batch[count]))
+		count++;
+	if (!count)
+		return 0;
+	rc = to->send(to->batch, count);
+	/* A flush cuts the wait short, and allows one more attempt. */
+	for (uint64_t delay_ns = BACKOFF_FIRST_NS; rc == -WEFT_EAGAIN && delay_ns <= BACKOFF_LAST_NS; delay_ns *= 2) {
+		if (pause_for(to, delay_ns) != to->flushed)
+			delay_ns = BACKOFF_LAST_NS;
+		rc = to->send(to->batch, count);
+	}
+	/* Spans need no weftd if they have somewhere else to go. */
+	if (to == &destinations[TO_WEFTD] && rc == -WEFT_ECONNREFUSED &&
+	    (is_running(&destinations[TO_FILE]) || is_running(&destinations[TO_COLLECTOR])))
+		return count;
+	account(to, rc, count);
+	return count;
+}
+
+static size_t send_errors(struct trace_destination *to)
+{
+	struct weft__error_report reports[TRACE_BATCH_MAX];
+	size_t count = 0;
+
+	weft__trace_events_poll();
+	while (count < TRACE_BATCH_MAX && weft_mpsc_pop(errors, &reports[count]))
+		count++;
+	if (count)
+		account(to, weft__error_events_send(reports, count), count);
+	for (size_t i = 0; i < count; i++)
+		free(reports[i].error);
+	return count;
+}
+
+static void *run(void *argument)
+{
+	struct trace_destination *to = argument;
+	bool was_busy = false;
+
+	pthread_setname_np(pthread_self(), "weft-trace");
+	/* Its own requests to weftd must not become spans. */
+	weft_trace_set_current(&(struct weft_trace_context){.state = WEFT_TRACE_UNSAMPLED});
+	for (;;) {
+		uint64_t flush = pause_for(to, was_busy ? BUSY_NS : IDLE_NS);
+
+		was_busy = false;
+		for (size_t i = 0; i < QUEUE_SPANS / TRACE_BATCH_MAX; i++) {
+			size_t count = to == &destinations[TO_WEFTD] ? send_errors(to) : 0;
+
+			count += send_spans(to);
+			was_busy |= count > 0;
+			if (count < TRACE_BATCH_MAX)
+				break;
+		}
+		pthread_mutex_lock(&lock);
+		if (to->flushed != flush)
+			pthread_cond_broadcast(&changed);
+		to->flushed = flush;
+		pthread_mutex_unlock(&lock);
+	}
+	return NULL;
+}
+
+/* ---- starting and flushing ---- */
+
+static void flush_at_exit(void)
+{
+	static bool is_done;
+	bool was_done = is_done;
+
+	is_done = true;
+	if (!was_done && !is_forked && weft_trace_export_flush(EXIT_FLUSH_NS) < 0) {
+		weft_log(WEFT_LOG_WARN, "trace", "at exit: %s", weft_last_error());
+		weft_log_flush(EXIT_FLUSH_NS);
+	}
+}
+
+static void stop_in_child(void)
+{
+	is_forked = true;
+	if (is_started)
+		weft_trace_record(0, NULL);
+}
+
+static int check_fork(void)
+{
+	return is_forked ? weft_set_error(WEFT_EFORK, "a forked child has no threads to export spans and errors") : 0;
+}
+
+/* Under the lock. */
+static int start_thread(struct trace_destination *to)
+{
+	static bool has_hooks;
+	sigset_t all, before;
+	pthread_t thread;
+	int error;
+
+	if (is_running(to))
+		return 0;
+	if ((!to->spans && weft_mpsc_open(QUEUE_SPANS, sizeof(struct weft_span), &to->spans) < 0) ||
+	    (!errors && weft_mpsc_open(QUEUE_ERRORS, sizeof(struct weft__error_report), &errors) < 0) ||
+	    (!to->batch && !(to->batch = calloc(TRACE_BATCH_MAX, sizeof *to->batch))))
+		return weft_set_error(WEFT_ENOMEM, "no memory for the queue to %s", to->name);
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &before);
+	error = pthread_create(&thread, NULL, run, to);
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	if (error)
+		return weft_set_error(WEFT_ENOMEM, "cannot start the thread that exports to %s: %s", to->name,
+				      strerror(error));
+	pthread_detach(thread);
+	/* Pairs with the acquire in is_running. */
+	atomic_store_explicit(&to->is_running, true, memory_order_release);
+	/* Again after libcurl is loaded: handlers run in reverse order, and the flush must precede OpenSSL's cleanup. */
+	if (!has_hooks || to == &destinations[TO_COLLECTOR])
+		atexit(flush_at_exit);
+	if (!has_hooks)
+		pthread_atfork(NULL, NULL, stop_in_child);
+	has_hooks = true;
+	return 0;
+}
+
+void weft_trace_export_opts_init(struct weft_trace_export_opts *opts, size_t size)
+{
+	const struct weft_trace_export_opts defaults = {.sample_ratio = -1};
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
+}
+
+static const char *option_or_environment(const char *option, const char *variable)
+{
+	const char *text = option ?: secure_getenv(variable);
+
+	return text && *text ? text : NULL;
+}
+
+/* By jansson, because strtod would want the locale's decimal point. */
+static int find_ratio(double *ratio)
+{
+	const char *text = option_or_environment(NULL, "WEFT_TRACE_SAMPLE");
+	json_t *number;
+
+	if (!(*ratio < 0))
+		return *ratio <= 1 ? 0 : weft_set_error(WEFT_EINVAL, "sample_ratio %g: it must be from 0 to 1", *ratio);
+	*ratio = DEFAULT_RATIO;
+	if (!text)
+		return 0;
+	number = json_loads(text, JSON_DECODE_ANY, NULL);
+	*ratio = json_is_number(number) ? json_number_value(number) : -1;
+	json_decref(number);
+	if (*ratio < 0 || *ratio > 1)
+		return weft_set_error(WEFT_EINVAL, "WEFT_TRACE_SAMPLE must be a number from 0 to 1, such as 0.01");
+	return 0;
+}
+
+static int start(struct weft_trace_export_opts *opts)
+{
+	const char *file = option_or_environment(opts->file, "WEFT_TRACE_FILE");
+	const char *endpoint = option_or_environment(opts->endpoint, "WEFT_TRACE_ENDPOINT");
+	int rc = is_started ? weft_set_error(WEFT_EEXIST, "the export of spans has been started already")
+			    : find_ratio(&opts->sample_ratio);
+
+	if (rc == 0 && endpoint)
+		rc = weft__trace_collector_open(endpoint);
+	if (rc == 0 && file)
+		rc = weft__trace_file_open(file);
+	if (rc < 0)
+		return rc;
+	is_started = true;
+	if (endpoint)
+		rc = start_thread(&destinations[TO_COLLECTOR]);
+	if (rc == 0 && file)
+		rc = start_thread(&destinations[TO_FILE]);
+	if (rc == 0)
+		rc = start_thread(&destinations[TO_WEFTD]);
+	return rc ?: weft_trace_record(opts->sample_ratio, on_span);
+}
+
+int weft_trace_export_start(const struct weft_trace_export_opts *opts)
+{
+	struct weft_trace_export_opts full;
+	int rc = check_fork() ?: WEFT_OPTS_TAKE(weft_trace_export_opts, &full, opts);
+
+	if (rc < 0)
+		return rc;
+	pthread_mutex_lock(&lock);
+	rc = start(&full);
+	pthread_mutex_unlock(&lock);
+	return rc;
+}
+
+/* Under the lock. */
+static int await_flush(struct trace_destination *to, uint64_t flush, const struct timespec *deadline)
+{
+	uint64_t dropped;
+	int rc = 0;
+
+	while (to->flushed < flush)
+		if (pthread_cond_clockwait(&changed, &lock, CLOCK_MONOTONIC, deadline) != 0)
+			return weft_set_error(WEFT_ETIMEDOUT, "%s has not taken all spans and errors in time",
+					      to->name);
+	dropped = atomic_exchange_explicit(&to->dropped, 0, memory_order_relaxed);
+	if (dropped)
+		rc = weft_set_error(WEFT_EIO, "%" PRIu64 " spans or errors have not reached %s: %s", dropped, to->name,
+				    *to->why ? to->why : "its queue was full; sample fewer");
+	*to->why = '\0';
+	return rc;
+}
+
+int weft_trace_export_flush(uint64_t timeout_ns)
+{
+	const struct timespec deadline = deadline_after(timeout_ns);
+	int rc = check_fork();
+	uint64_t flush;
+
+	if (rc < 0)
+		return rc;
+	pthread_mutex_lock(&lock);
+	flush = ++flush_count;
+	pthread_cond_broadcast(&changed);
+	for (struct trace_destination *to = destinations; to < destinations + DESTINATIONS; to++)
+		if (is_running(to))
+			rc = await_flush(to, flush, &deadline) ?: rc;
+	pthread_mutex_unlock(&lock);
+	return rc;
+}
+
+int weft_error_report(const struct weft_error_info *error)
+{
+	struct weft__error_report report;
+	int rc = check_fork();
+
+	if (rc == 0 && !is_running(&destinations[TO_WEFTD])) {
+		pthread_mutex_lock(&lock);
+		rc = start_thread(&destinations[TO_WEFTD]);
+		pthread_mutex_unlock(&lock);
+	}
+	if (rc == 0)
+		rc = weft_error_info_copy(error, &report.error);
+	if (rc < 0)
+		return rc;
+	weft_trace_current(&report.trace);
+	if (weft_mpsc_push(errors, &report))
+		return 0;
+	free(report.error);
+	return weft_set_error_static(WEFT_EAGAIN, "too many errors wait for weftd, so this one is not reported");
+}
