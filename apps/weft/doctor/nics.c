@@ -26,7 +26,7 @@ static const struct {
 	const char *driver, *works, *note;
 } verbs_families[] = {
 	{"mlx5_core", "yes", ""},
-	{"rxe", "yes", "Soft-RoCE is slower than udp"},
+	{"rxe", "yes", "Soft-RoCE, which runs in the kernel"},
 	{"ice", "no", "no shared receive queues: use ud"},
 	{"iavf", "no", "no shared receive queues: use ud"},
 	{"idpf", "setup", "no type 2 memory windows: use ud, or WEFT_TRUST=job, which lets peers read all messages"},
@@ -110,7 +110,7 @@ static json_t *advise_dpdk(const struct nic *nic)
 	json_t *setting;
 
 	if (!*nic->pci || is_infiniband(nic) || strcmp(nic->driver, "efa") == 0)
-		return advice("no", NULL, "not an Ethernet NIC");
+		return advice("no", NULL, "not a PCI Ethernet NIC");
 	setting = json_sprintf("WEFT_DPDK_DEVICE=%s", nic->pci);
 	if (strncmp(nic->driver, "mlx", 3) == 0)
 		return advice(strcmp(nic->driver, "mlx5_core") == 0 ? "yes" : "unknown", setting,
