@@ -12,14 +12,14 @@
 
 #define TEXTS_MAX (2 + 2 * WEFT_METRIC_LABELS_MAX)
 
-struct reader {
+struct record_reader {
 	struct weft_metrics *metrics;
 	const struct weft_metrics_query *query;
 	char program[sizeof((struct weft__metrics_header *)0)->program + 1], pid[12];
 	/* The current record. */
 	const char *texts[TEXTS_MAX];
 	unsigned int text_count;
-	uint64_t copy[WEFT__METRICS_UNITS_MAX * WEFT__METRICS_UNIT / sizeof(uint64_t)];
+	uint64_t copy[WEFT__METRICS_UNIT / sizeof(uint64_t) * WEFT__METRICS_UNITS_MAX];
 };
 
 /* ---- records ---- */
@@ -45,7 +45,7 @@ static void set_histogram(struct weft_series *series, const struct weft__histogr
 								: series->max;
 }
 
-static int add_application(const struct reader *reader, const struct weft__metrics_record *record)
+static int add_application(const struct record_reader *reader, const struct weft__metrics_record *record)
 {
 	const struct weft__histogram_values *histogram = (const void *)record->values;
 	bool is_histogram = record->type == WEFT_METRIC_HISTOGRAM;
@@ -71,7 +71,7 @@ static int add_application(const struct reader *reader, const struct weft__metri
 }
 
 /* A newer version may have more groups and rows, and an older one fewer. */
-static int add_group(const struct reader *reader, const struct weft__metrics_record *record)
+static int add_group(const struct record_reader *reader, const struct weft__metrics_record *record)
 {
 	struct weft_label labels[SERIES_LABELS_MAX] = {{"reason", ""}};
 	struct weft_series series = {.labels = labels, .label_count = 1};
@@ -100,7 +100,7 @@ static int add_group(const struct reader *reader, const struct weft__metrics_rec
 	return rc;
 }
 
-static int add_record(struct reader *reader, size_t size_bytes)
+static int add_record(struct record_reader *reader, size_t size_bytes)
 {
 	const struct weft__metrics_record *record = (const void *)reader->copy;
 	const char *text, *end;
@@ -137,7 +137,7 @@ int weft__metrics_read_memory(struct weft_metrics *metrics, const void *memory, 
 			      const struct weft_metrics_query *query, uint64_t *skipped)
 {
 	const struct weft__metrics_header *header = memory;
-	struct reader reader = {.metrics = metrics, .query = query};
+	struct record_reader reader = {.metrics = metrics, .query = query};
 	/* pairs with the release in allocate */
 	size_t used_bytes = atomic_load_explicit(&header->used_bytes, memory_order_acquire), at = sizeof *header;
 
@@ -163,7 +163,7 @@ int weft__metrics_read_memory(struct weft_metrics *metrics, const void *memory, 
 
 /* ---- segments ---- */
 
-struct segment {
+struct metrics_segment {
 	const struct weft__metrics_header *header;
 	size_t size_bytes;
 	int pid; /* 0: in another PID namespace */
@@ -171,7 +171,7 @@ struct segment {
 };
 
 /* Attaches the segment at an index of the kernel's table, if it is a live process's counter memory. only_pid 0: any. */
-static bool attach(int index, uint64_t netns, int only_pid, struct segment *out)
+static bool attach(int index, uint64_t netns, int only_pid, struct metrics_segment *out)
 {
 	const struct weft__metrics_header *header;
 	struct shmid_ds status;
@@ -192,15 +192,15 @@ static bool attach(int index, uint64_t netns, int only_pid, struct segment *out)
 		shmdt(header);
 		return false;
 	}
-	*out = (struct segment){header, status.shm_segsz, status.shm_cpid,
-				atomic_load_explicit(&header->is_daemon, memory_order_relaxed)};
+	*out = (struct metrics_segment){header, status.shm_segsz, status.shm_cpid,
+					atomic_load_explicit(&header->is_daemon, memory_order_relaxed)};
 	return true;
 }
 
 /* The daemon that comes first in the kernel's table reports the host's applications. */
 static bool reports_applications(int last_index, uint64_t netns)
 {
-	struct segment segment;
+	struct metrics_segment segment;
 
 	for (int i = 0; i <= last_index; i++) {
 		if (!attach(i, netns, 0, &segment))
@@ -218,7 +218,7 @@ int weft_metrics_collect(struct weft_metrics *metrics, enum weft_metrics_scope s
 	struct weft_series series = {.name = "weft_metrics_skipped_records", .type = WEFT_METRIC_GAUGE};
 	uint64_t netns = weft__metrics_netns(), skipped = 0;
 	struct weft_metrics_query full;
-	struct segment segment;
+	struct metrics_segment segment;
 	struct shm_info info;
 	int last_index, own = getpid(), rc = WEFT_OPTS_TAKE(weft_metrics_query, &full, query);
 

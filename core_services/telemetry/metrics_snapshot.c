@@ -20,7 +20,7 @@ struct family {
 	char name[];
 };
 
-struct key {
+struct series_key {
 	size_t len_bytes;
 	unsigned int label_count;
 	char text[KEY_MAX_BYTES];
@@ -113,7 +113,7 @@ static bool insert_label(struct weft_label *sorted, unsigned int *count, struct 
 	return order != 0;
 }
 
-static bool make_key(const struct weft_series *series, const struct weft_metrics_query *query, struct key *key)
+static bool make_key(const struct weft_series *series, const struct weft_metrics_query *query, struct series_key *key)
 {
 	struct weft_label sorted[SERIES_LABELS_MAX];
 	char *end = stpcpy(key->text, series->name) + 1;
@@ -182,7 +182,7 @@ static bool make_room(struct weft_metrics *metrics)
 	return true;
 }
 
-static struct metrics_entry *new_entry(const struct family *family, const struct key *key)
+static struct metrics_entry *new_entry(const struct family *family, const struct series_key *key)
 {
 	struct metrics_entry *entry = calloc(1,
 					     sizeof *entry + key->label_count * sizeof *entry->labels + key->len_bytes);
@@ -208,12 +208,12 @@ static struct metrics_entry *new_entry(const struct family *family, const struct
 	return entry;
 }
 
-static int find_entry(struct weft_metrics *metrics, const struct weft_series *series, const struct key *key,
+static int find_entry(struct weft_metrics *metrics, const struct weft_series *series, const struct series_key *key,
 		      struct metrics_entry **out)
 {
 	uint64_t hash = weft_hash_table_hash(&metrics->by_key, key->text, key->len_bytes);
 	size_t weight = series->type == WEFT_METRIC_HISTOGRAM ? HISTOGRAM_WEIGHT : 1;
-	const struct family *family;
+	const struct family *family = NULL;
 	int rc;
 
 	WEFT_HASH_FOR_EACH(node, &metrics->by_key, hash) {
@@ -248,7 +248,7 @@ int weft__metrics_add(struct weft_metrics *metrics, const struct weft_series *se
 {
 	struct metrics_entry *entry = NULL;
 	struct weft_series *sum;
-	struct key key;
+	struct series_key key;
 	int rc;
 
 	if (series->type < WEFT_METRIC_COUNTER || series->type > WEFT_METRIC_HISTOGRAM ||

@@ -208,7 +208,7 @@ void weft__link_connect_failed(void *port_user, void *request, int error, const 
 	bool passes = error == -WEFT_EBUSY || error == -WEFT_EAGAIN;
 
 	(void)port_user;
-	link->connect.error = error;
+	link->connect.error = (int16_t)error;
 	weft__link_connect_came(link);
 	weft_log(WEFT_LOG_DEBUG, "link", "peer %s error %s why %s", link->peer, weft_error_name(error), why);
 	if (link->is_probe) {

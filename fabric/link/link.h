@@ -44,7 +44,7 @@ struct weft__link_connect {
 	bool is_stale;                  /* and is of no use, because the link has gone dormant since */
 	uint8_t candidate;              /* being tried; see struct weft__candidates */
 	struct weft__ip_choice ip;      /* if the candidate is a host name */
-	int error;                      /* of the last attempt that failed; 0: none did */
+	int16_t error;                  /* of the last attempt that failed; 0: none did */
 	struct weft__connecting *entry; /* in the runner's table; NULL: the peer connected, or no memory */
 	struct weft_work_item refused;  /* reports that the runner could not even start it */
 	uint64_t retry_ns;

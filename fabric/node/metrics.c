@@ -133,7 +133,7 @@ int weft__context_metrics_open(struct weft__context *context)
 	struct weft__worker *worker = weft__worker_of(context);
 	int rc = context->node->simulation ? 0 : weft__metrics_start();
 
-	if (rc < 0)
+	if (rc == -WEFT_EINVAL) /* without memory for metrics the node still works */
 		return rc;
 	worker->metrics = weft__context_record(context, WEFT__GROUP_WORKER, sizeof *worker->metrics, NULL);
 	worker->sampler = (struct weft_sampler){.sample = sample, .user = context};

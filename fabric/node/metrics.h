@@ -7,7 +7,7 @@
 
 #include "context/context.h"
 
-/* Opens the worker's record and adds the sampler. Errors of weft__metrics_start. */
+/* Opens the worker's record and adds the sampler. -WEFT_EINVAL: a variable is wrong. */
 int weft__context_metrics_open(struct weft__context *context);
 /* Also after an open that failed or never came. */
 void weft__context_metrics_close(struct weft__context *context);

@@ -124,18 +124,6 @@ static inline void store(uint64_t *value, uint64_t to)
 	__atomic_store_n(value, to, __ATOMIC_RELAXED);
 }
 
-void weft_metric_add(struct weft_metric *metric, int64_t amount)
-{
-	uint64_t *value = (uint64_t *)(void *)metric;
-
-	store(value, *value + (uint64_t)amount);
-}
-
-void weft_metric_set(struct weft_metric *metric, int64_t value)
-{
-	store((uint64_t *)(void *)metric, (uint64_t)value);
-}
-
 void weft_metric_record(struct weft_metric *metric, uint64_t value)
 {
 	struct weft__histogram_values *histogram = (struct weft__histogram_values *)(void *)metric;

@@ -33,7 +33,7 @@ static int check_opts(const struct weft_worker_opts *given, struct weft_worker_o
 {
 	int rc = WEFT_OPTS_TAKE(weft_worker_opts, opts, given);
 
-	if (rc < 0 || given == NULL)
+	if (rc < 0)
 		return rc;
 	if ((unsigned int)opts->idle > WEFT_IDLE_LINGER)
 		return weft_set_error(WEFT_EINVAL, "worker option idle is %d, which is no strategy", (int)opts->idle);

@@ -15,7 +15,7 @@
 
 WEFT_BEGIN_DECLS
 
-struct weft_metric;
+struct weft_metric; /* a counter's or gauge's handle is the address of the 64-bit value */
 
 #define WEFT_METRIC_NAME_MAX 127 /* bytes of a metric's or a label's name */
 #define WEFT_METRIC_TEXT_MAX 255 /* bytes of a help text or a label's value */
@@ -54,9 +54,19 @@ WEFT_API int weft_metric_open(const struct weft_metric_opts *opts, struct weft_m
 WEFT_API void weft_metric_close(struct weft_metric **metric);
 
 /* Adds to a counter or a gauge; only a gauge may go down. Thread: owner. */
-WEFT_API void weft_metric_add(struct weft_metric *metric, int64_t amount);
+static inline void weft_metric_add(struct weft_metric *metric, int64_t amount)
+{
+	uint64_t *value = (uint64_t *)(void *)metric;
+
+	__atomic_store_n(value, *value + (uint64_t)amount, __ATOMIC_RELAXED);
+}
+
 /* Sets a gauge, or a counter that mirrors a count kept elsewhere. Thread: owner. */
-WEFT_API void weft_metric_set(struct weft_metric *metric, int64_t value);
+static inline void weft_metric_set(struct weft_metric *metric, int64_t value)
+{
+	__atomic_store_n((uint64_t *)(void *)metric, (uint64_t)value, __ATOMIC_RELAXED);
+}
+
 /* Adds a sample to a histogram. Thread: owner. */
 WEFT_API void weft_metric_record(struct weft_metric *metric, uint64_t value);
 
