@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The daemon. It sees public headers only. Its settings are a library, since `weft config show` reads them too.
-add_library(weftd_settings STATIC rules.c settings.c settings_file.c settings_table.c)
+add_library(weftd_settings STATIC rules.c settings.c settings_file.c settings_http.c settings_table.c)
 target_include_directories(weftd_settings INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}")
 target_link_libraries(weftd_settings PRIVATE weft::weft weft::control)
 
@@ -11,6 +11,27 @@ set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 target_link_libraries(weftd PRIVATE weftd_settings weft::weft weft::cache weft::control weft::discovery weft::telemetry
                       PkgConfig::JANSSON)
+
+# What `weft top` and the page show.
+add_library(weftd_overview STATIC overview/overview.c overview/problems.c overview/recent.c overview/rows.c overview/summary.c)
+target_include_directories(weftd_overview INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}")
+target_link_libraries(weftd_overview PUBLIC weft::weft weft::control weft::telemetry PkgConfig::JANSSON m)
+target_sources(weftd PRIVATE summary_query.c)
+target_link_libraries(weftd PRIVATE weftd_overview)
+
+pkg_check_modules(MICROHTTPD IMPORTED_TARGET libmicrohttpd>=0.9.71)
+if(MICROHTTPD_FOUND)
+  file(GLOB page CONFIGURE_DEPENDS page/*)
+  add_custom_command(OUTPUT page_files.c DEPENDS embed_page.cmake ${page}
+                     COMMAND "${CMAKE_COMMAND}" -DOUTPUT=page_files.c -P "${CMAKE_CURRENT_SOURCE_DIR}/embed_page.cmake")
+  target_sources(weftd PRIVATE http.c http_overview.c page_files.c)
+  target_link_libraries(weftd PRIVATE PkgConfig::MICROHTTPD)
+else()
+  message(STATUS "libmicrohttpd is not here, so weftd --http is left out: install libmicrohttpd-dev for it")
+  target_sources(weftd PRIVATE http_absent.c)
+endif()
+install(FILES monitoring/alerts.yaml monitoring/dashboard.json DESTINATION "${CMAKE_INSTALL_DATADIR}/weft/monitoring")
+
 install(TARGETS weftd RUNTIME DESTINATION "${CMAKE_INSTALL_BINDIR}")
 weft_install_unit(weftd)
 install(FILES weftd.yaml DESTINATION "${CMAKE_INSTALL_DOCDIR}")

@@ -105,6 +105,7 @@ static void enter_phase(struct daemon *daemon)
 	weft_log(WEFT_LOG_INFO, "weftd", "is %s", phase_texts[daemon->phase]);
 	weft_discovery_want(daemon->discovery, daemon->phase < WEFT_MEMBER_SERVING);
 	overlay_update(daemon->overlay);
+	http_set_phase(daemon->http, daemon->phase, phase_texts[daemon->phase]);
 	report(&daemon->report, daemon);
 }
 
@@ -233,6 +234,8 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 		rc = weft_member_open(&setup->member, &daemon.member);
 	if (rc == 0 && setup->has_overlay)
 		rc = overlay_open(setup, cores, daemon.member, &daemon.overlay);
+	if (rc == 0 && setup->http.ss_family != AF_UNSPEC)
+		rc = http_open(setup, daemon.member, &daemon.http);
 	if (rc == 0)
 		rc = open_discovery(&daemon);
 	if (rc == 0)
@@ -243,6 +246,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	}
 	if (rc < 0)
 		weft_fail("weftd");
+	http_close(&daemon.http);
 	weft_discovery_close(&daemon.discovery);
 	overlay_close(&daemon.overlay);
 	if (daemon.member)

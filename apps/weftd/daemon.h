@@ -8,6 +8,7 @@
 #include "access.h"
 #include "cores.h"
 #include "events.h"
+#include "http.h"
 #include "notify.h"
 #include "overlay.h"
 
@@ -19,6 +20,7 @@ struct daemon {
 	struct weft_member *member;
 	struct weft_discovery *discovery;
 	struct overlay *overlay; /* NULL: it is off */
+	struct http *http;       /* NULL: it is off */
 	struct access access;
 	struct notifier notifier;
 	struct weft_timer report; /* to the service manager */

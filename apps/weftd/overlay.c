@@ -8,6 +8,7 @@
 #include "events.h"
 #include "metrics_query.h"
 #include "overlay_api.h"
+#include "summary_query.h"
 
 #include <semaphore.h>
 #include <stdio.h>
@@ -57,6 +58,7 @@ struct overlay {
 	struct weft_timer seed_timer;
 	struct weft_random random;
 	struct daemon_cache cache;
+	struct host_summary summary;
 };
 
 /* ---- on the overlay's thread ---- */
@@ -234,6 +236,7 @@ static int attach(struct overlay *overlay)
 					      .initial_memory_bytes = 1 << 20};
 	int rc = cores_bind_overlay(overlay->cores, overlay->setup);
 
+	summary_query_add(overlay->queries, &overlay->summary, weft_node_name(overlay->node));
 	if (rc == 0)
 		rc = weft_attach_with(overlay->node, WEFT_MEMBERS_WORKER, &opts, &overlay->worker);
 	if (rc == 0)
@@ -401,6 +404,7 @@ void overlay_leave(struct overlay *overlay)
 static void free_overlay(struct overlay *overlay)
 {
 	queries_close(&overlay->queries);
+	summary_fini(&overlay->summary);
 	json_decref(overlay->seeds);
 	sem_destroy(&overlay->started);
 	free(overlay);

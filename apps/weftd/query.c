@@ -84,7 +84,7 @@ static bool ask(struct query *query, const json_t *ids, size_t first, size_t end
 		json_array_append(branch->below, json_array_get(ids, first));
 	if (query_send(queries, branch->member, QUERY_REQUEST, branch->tag,
 		       json_pack("{ss sO* sI sI sO}", "kind", query->kind->name, "request", query->request,
-				 "timeout_ns", (json_int_t)(left_ns / 4 * 3), "fanout", (json_int_t)query->fanout,
+				 "timeout_ns", (json_int_t)left_ns / 4 * 3, "fanout", (json_int_t)query->fanout,
 				 "below", branch->below)))
 		return true;
 	free_branch(branch);

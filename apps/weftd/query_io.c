@@ -156,7 +156,9 @@ void query_ask_self(struct queries *queries, const struct query_kind *kind, cons
 		query_on_own_answer(queries, tag, kind->is_slow ? NULL : kind->answer(request, kind->user));
 		return;
 	}
-	*job = (struct query_job){.kind = kind, .tag = tag, .request = json_deep_copy(request)};
+	*job = (struct query_job){.kind = kind,
+				  .tag = tag,
+				  .request = kind->prepare ? kind->prepare(queries->mesh) : json_deep_copy(request)};
 	queries->background.job_count++;
 	pthread_mutex_lock(&queries->background.lock);
 	weft_list_push_back(&queries->background.waiting, &job->link);

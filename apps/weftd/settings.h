@@ -6,6 +6,7 @@
 #ifndef WEFTD_SETTINGS_H
 #define WEFTD_SETTINGS_H
 
+#include <sys/socket.h>
 #include <weft/errors.h>
 #include <weft/value.h>
 
@@ -58,6 +59,7 @@ enum setting_id {
 	SETTING_RUNTIME_DIR,
 	SETTING_ALLOWED_UIDS,
 	SETTING_RULES,
+	SETTING_HTTP,
 	SETTING_LOG,
 	SETTING_COUNT
 };
@@ -105,5 +107,7 @@ int settings_take_file(struct settings *settings, const char *file);
 
 /* Reads the rules file that the settings name. Gives, as rules_parse; *out stays NULL if they name none. */
 int settings_read_rules(const struct settings *settings, struct weft_value **out);
+/* Reads the address of the HTTP server; *out stays as it is if that is off. */
+int settings_read_http(const struct settings *settings, struct sockaddr_storage *out);
 
 #endif

@@ -105,6 +105,8 @@ const struct setting_info setting_table[SETTING_COUNT] = {
 		.help = "other users whose processes may connect"},
 	[SETTING_RULES] = {"rules", KIND_TEXT, "FILE", NULL,
 		.help = "the access rules, which a reload reads again (default: allowed users may do everything)"},
+	[SETTING_HTTP] = {"http", KIND_TEXT, "[HOST:]PORT", NULL,
+		.help = "serve /metrics, /healthz, /readyz and a live page here, read-only (default: off)"},
 	[SETTING_LOG] = {"log", KIND_CHOICE, "error|warn|info|debug", "info",
 		.help = "the log level; the log goes to standard error", .reloads = true},
 };

@@ -418,6 +418,8 @@ int setup_init(struct setup *setup, const struct origins *origins)
 	if (rc == 0 && (rc = weft_discovery_check(setup->settings->of[SETTING_DISCOVERY].text)) < 0)
 		settings_blame(setup->settings, SETTING_DISCOVERY, rc);
 	if (rc == 0)
+		rc = settings_read_http(setup->settings, &setup->http);
+	if (rc == 0)
 		rc = settings_read_rules(setup->settings, &setup->rules);
 	if (rc < 0)
 		setup_fini(setup);

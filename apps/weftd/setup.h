@@ -42,6 +42,7 @@ struct setup {
 	uint32_t uids[UIDS_MAX];
 	bool has_overlay;
 	uint64_t probe_interval_ns;
+	struct sockaddr_storage http; /* AF_UNSPEC: off */
 };
 
 int setup_init(struct setup *setup, const struct origins *origins);

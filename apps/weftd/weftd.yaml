@@ -40,6 +40,9 @@ discovery:
 # Without this, the host's events are lost when weftd restarts.
 # event_dir: /var/lib/weft/events
 
+# /metrics, /healthz, /readyz and a live page, for anybody who can connect.
+# http: 127.0.0.1:9470
+
 # With cores set aside; `weftd --dry-run` shows what is chosen otherwise.
 # control_cores: 1
 # worker_cores: 2-7

@@ -1,0 +1,18 @@
+# SPDX-License-Identifier: Apache-2.0
+# cmake -DOUTPUT=FILE -P embed_page.cmake: writes the C file that defines page_files.
+set(type.html "text/html; charset=utf-8")
+set(type.css "text/css; charset=utf-8")
+set(type.js "text/javascript; charset=utf-8")
+set(type.svg "image/svg+xml")
+set(text "#include \"page_files.h\"\nconst struct page_file page_files[] = {\n")
+file(GLOB files "${CMAKE_CURRENT_LIST_DIR}/page/*")
+foreach(file ${files})
+  get_filename_component(name "${file}" NAME)
+  get_filename_component(extension "${file}" LAST_EXT)
+  string(REPLACE index.html "" name "${name}")
+  file(SIZE "${file}" size)
+  file(READ "${file}" bytes HEX)
+  string(REGEX REPLACE "(..)" "0x\\1," bytes "${bytes}")
+  string(APPEND text "{\"/${name}\", \"${type${extension}}\", (const unsigned char[]){${bytes}}, ${size}},\n")
+endforeach()
+file(WRITE "${OUTPUT}" "${text}{0}};\n")

@@ -1,0 +1,69 @@
+# SPDX-License-Identifier: Apache-2.0
+# Prometheus alert rules for weft. They expect the scrape job to be named "weft". See monitoring.md.
+groups:
+  - name: weft
+    rules:
+      - alert: WeftDown
+        expr: up{job="weft"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "weftd on {{ $labels.instance }} does not answer"
+      - alert: WeftNoLeader
+        expr: weft_raft_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node }} hears no Raft leader; run weft status there"
+      - alert: WeftFrequentElections
+        expr: max by (job) (delta(weft_raft_term[15m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 5 elections in 15 minutes; check the voters' links and disks"
+      - alert: WeftDiskError
+        expr: weft_raft_disk_error == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.node }} refuses writes"
+      - alert: WeftStoreAlmostFull
+        expr: max by (job) (weft_store_used_bytes / (weft_store_quota_bytes > 0)) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Configuration and registry use {{ $value | humanizePercentage }} of their quota"
+      - alert: WeftMembersDead
+        expr: quantile by (job) (0.5, weft_overlay_dead_members) >= 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Most members see {{ $value }} others as dead; weft members names them"
+      - alert: WeftPacketLoss
+        expr: >
+          sum by (instance, peer) (rate(weft_path_lost_packets_total[2m]) - rate(weft_path_spurious_losses_total[2m]))
+          / sum by (instance, peer) (rate(weft_path_sent_packets_total[2m])) > 0.01
+          and sum by (instance, peer) (increase(weft_path_lost_packets_total[2m])) >= 10
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the packets from {{ $labels.instance }} to {{ $labels.peer }} are lost"
+      - alert: WeftChannelBlocked
+        expr: >
+          sum by (instance, node, channel) (weft_channel_blocked_senders) > 0
+          and sum by (instance, node, channel) (rate(weft_channel_sent_messages_total[1m])) == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} cannot send on {{ $labels.channel }}: the receiver takes nothing"
+      - alert: WeftChannelDrops
+        expr: sum by (instance, channel) (rate(weft_channel_dropped_messages_total{reason!="superseded"}[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Channel {{ $labels.channel }} on {{ $labels.instance }} drops messages"
+      - alert: WeftSubscriberMissesMessages
+        expr: sum by (instance, topic) (rate(weft_topic_missed_messages_total[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A subscriber to {{ $labels.topic }} on {{ $labels.instance }} misses messages"

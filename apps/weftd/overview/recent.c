@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The overview's latest events and errors.
+ */
+#include "overview.h"
+
+#include <string.h>
+
+#define INTERVAL_NS UINT64_C(5000000000) /* each query asks every member */
+#define EVENTS_MAX 50
+#define ERRORS_MAX 200
+
+static json_t *event_row(const struct weft_event *event)
+{
+	return json_pack("{sI ss ss ss so}", "time_ms", (json_int_t)(event->time_ns / 1000000), "host", event->host,
+			 "type", event->type, "source", event->source, "data",
+			 text_json(event->data, event->len_bytes));
+}
+
+static double by_time(const json_t *row)
+{
+	return row_number(row, "time_ms");
+}
+
+static json_t *list_events(const struct weft_event_list *list)
+{
+	json_t *rows = json_array();
+
+	for (size_t i = list->count; i-- > 0;)
+		json_array_append_new(rows, event_row(&list->events[i]));
+	return rows;
+}
+
+/* A row for each fingerprint, with its latest occurrence. */
+static json_t *list_errors(const struct weft_event_list *list)
+{
+	static const char *const fields[] = {"service", "severity", "code_name", "message", "origin"};
+	json_t *groups = json_object();
+
+	for (const struct weft_event *event = list->events; event < list->events + list->count; event++) {
+		json_t *error = json_loadb(event->data, event->len_bytes, 0, NULL);
+		json_t *group = error ? row_find(groups, row_text(error, "fingerprint")) : NULL;
+
+		for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+			const char *text = row_text(error, fields[i]);
+
+			json_object_set_new(group, fields[i], text_json(text, strlen(text)));
+		}
+		json_object_update_new(group, json_pack("{sI ss}", "time_ms", (json_int_t)(event->time_ns / 1000000),
+							"host", event->host));
+		row_add(group, "count", 1);
+		json_decref(error);
+	}
+	return rows_sorted(groups, by_time, EVENTS_MAX);
+}
+
+static int read_latest(struct overview *overview, const char *table, const char *types, size_t limit,
+		       json_t *(*to_rows)(const struct weft_event_list *list))
+{
+	const struct weft_event_filter filter = {.size = sizeof filter, .types = types, .limit = limit};
+	uint64_t deadline_ns = weft_clock_now(weft_clock_real()) + overview->timeout_ns;
+	struct weft_event_list *list;
+	int rc = weft_events_query(overview->events, &filter, deadline_ns, &list);
+
+	if (rc < 0)
+		return rc;
+	json_object_set_new(overview->recent, table, to_rows(list));
+	weft_event_list_free(&list);
+	return 0;
+}
+
+static void refresh(struct overview *overview)
+{
+	int rc = overview->events ? 0 : weft_events_open(overview->control, &overview->events);
+
+	json_decref(overview->recent);
+	overview->recent = json_object();
+	if (rc == 0)
+		rc = read_latest(overview, "errors", WEFT_EVENT_ERROR, ERRORS_MAX, list_errors);
+	if (rc == 0)
+		rc = read_latest(overview, "events", "*,!" WEFT_EVENT_SPAN ",!" WEFT_EVENT_ERROR, EVENTS_MAX,
+				 list_events);
+	if (rc < 0)
+		json_object_set_new(overview->recent, "events_failure",
+				    text_json(weft_last_error(), strlen(weft_last_error())));
+	overview->events_due_ns = weft_clock_now(weft_clock_real()) + INTERVAL_NS;
+}
+
+void overview_add_events(struct overview *overview, json_t *view)
+{
+	if (weft_clock_now(weft_clock_real()) >= overview->events_due_ns)
+		refresh(overview);
+	json_object_update_new(view, json_deep_copy(overview->recent));
+}
