@@ -26,6 +26,9 @@ target_link_libraries(job-driver PRIVATE weft::job)
 add_executable(mesh-member mesh_member.c)
 target_link_libraries(mesh-member PRIVATE weft::weft)
 
+add_executable(metrics-driver metrics_driver.c)
+target_link_libraries(metrics-driver PRIVATE weft::telemetry)
+
 add_executable(round-trips round_trips.c)
 target_link_libraries(round-trips PRIVATE weft::weft)
 

@@ -20,7 +20,7 @@ WEFTD = ["weftd", "--name", "m", "--founders", "1", "--data-dir", "data"]
 VALGRIND = ["env", "HWLOC_PLUGINS_PATH=/nonexistent", "valgrind", "-q", "--leak-check=full", "--show-leak-kinds=all",
             "--errors-for-leak-kinds=all", "--error-exitcode=9"]
 OPTIONAL_CALLS = ("epoll_pwait2 membarrier pidfd_open futex_waitv set_robust_list getrandom close_range mbind "
-                  "get_mempolicy set_mempolicy sched_setaffinity sched_getaffinity io_uring_setup").split()
+                  "get_mempolicy set_mempolicy sched_setaffinity sched_getaffinity io_uring_setup shmget").split()
 
 
 @functools.cache
@@ -125,7 +125,7 @@ def test_optional_system_calls_have_fallbacks(host, app, refuse, error):
     host.run(*filtered, app, "control")
     for process in server, member:
         eventually(lambda: is_asleep(process))
-    for call in "epoll_pwait2", "membarrier", "futex_waitv", "getrandom":
+    for call in "epoll_pwait2", "membarrier", "futex_waitv", "getrandom", "no System V shared memory":
         server.expect(call)
     assert server.stderr.count("epoll_pwait2") == 1
     member.expect("no io_uring")

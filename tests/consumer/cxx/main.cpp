@@ -9,6 +9,7 @@ int main()
 	call_memory();
 	call_rings_and_statistics();
 	call_workers();
+	call_metrics();
 	call_drivers();
 	call_nets();
 	call_fabric();
