@@ -118,6 +118,7 @@ _weft_options()
 	stats) echo "--all-hosts --by= --prometheus --list --cluster= --member= --timeout= --json --help" ;;
 	trace) echo "--cluster= --member= --timeout= --json --help" ;;
 	errors) echo "--since= --cluster= --member= --timeout= --json --help" ;;
+	top) echo "--local --interval= --count= --cluster= --member= --timeout= --json --help" ;;
 	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
 	mpi-env) echo "--network= --iface= --security= --key-file= --tls-dir= --rma --stats --mpirun --json --help" ;;
@@ -220,7 +221,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status stats members overlay ping trace errors cache config registry events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top stats members overlay ping trace errors cache config registry events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

@@ -31,6 +31,7 @@ static const struct command commands[] = {
 	{"registry", "find services by name, or run a command under one", command_registry},
 	{"status", "show the cluster's health, leader and members", command_status},
 	{"stats", "show the metrics of this host or the cluster", command_stats},
+	{"top", "show what is in trouble, and the traffic of links, channels and services", command_top},
 	{"members", "list the members of the overlay, or watch them change", command_members},
 	{"overlay", "show, draw or switch the overlay's topology", command_overlay},
 	{"ping", "measure the round trip to a member, and show the route", command_ping},

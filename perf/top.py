@@ -1,0 +1,96 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Measures how often `weft top` refreshes in a large cluster.
+
+Real members talk over udp on the loopback interface of a private network namespace. 256 of them need 6 GiB.
+Exit status: 0 the targets are met, 1 one is missed, 2 it was not measured.
+"""
+import argparse
+import json
+import os
+import statistics
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from overlay import HERE, Result
+from processes import FIRST_PORT, Group, expect
+
+PAGE_PORT = 6999
+REPORTS = 30
+# Waits, so that there are rates to draw.
+SCREENSHOT = """
+import os, shutil, sys, time
+from selenium import webdriver
+options = webdriver.ChromeOptions()
+for flag in ("headless disable-gpu disable-quic no-first-run disable-background-networking disable-component-update "
+             "disable-sync window-size=1400,1300" + " no-sandbox" * (os.geteuid() == 0)).split():
+    options.add_argument("--" + flag)
+with webdriver.Chrome(service=webdriver.chrome.service.Service(shutil.which("chromedriver")), options=options) as page:
+    page.get(sys.argv[1])
+    time.sleep(15)
+    page.save_screenshot(sys.argv[2])
+"""
+
+
+def refresh(group: Group, interval: str) -> tuple[list[float], int]:
+    """Gives the seconds between reports, and how many reports lack a member."""
+    top = group.start("weft", "top", "--json", "--count", REPORTS + 1, "--interval", interval, host=0)
+    if top.popen.wait() != 0:
+        raise RuntimeError(top.output()[-500:])
+    reports = [json.loads(line) for line in top.output().splitlines() if line.startswith("{")]
+    gaps = [(later["time_ms"] - earlier["time_ms"]) / 1000 for earlier, later in zip(reports, reports[1:])]
+    return gaps, sum(any("sent_per_s" not in member for member in report["members"]) for report in reports[1:])
+
+
+def measure(build: Path, count: int, screenshot: Path | None) -> Iterator[Result]:
+    with Group(build) as group:
+        cpus = ",".join(map(str, os.sched_getaffinity(0)))
+        options = ("--control-cores", cpus, "--control-idle", "block")
+        group.start_cluster(count - 1, *options, batch=16)
+        (group.directory / f"run{count - 1}").mkdir(mode=0o700)
+        last = group.start("weftd", "--name", f"m{count - 1}", "--listen", f"udp:127.0.0.1:{FIRST_PORT + count - 1}",
+                           "--discovery", f"static udp:127.0.0.1:{FIRST_PORT}", "--http", PAGE_PORT, *options,
+                           host=count - 1)
+        expect([last], "weftd is serving")
+        group.await_members(list(range(count)))
+        gaps, incomplete = refresh(group, "1s")
+        # The 10 ms allow for the timer.
+        yield Result(f"weft top on {count} members: time between refreshes, median", statistics.median(gaps), "s",
+                     at_most=1.01)
+        yield Result("  longest", max(gaps), "s")
+        yield Result(f"  reports of {REPORTS} that lack a member", incomplete, "", at_most=0)
+        yield Result("  collecting one report, without a pause, median",
+                     statistics.median(refresh(group, "1ms")[0]), "s", at_most=1)
+        if screenshot:
+            subprocess.run([sys.executable, "-c", SCREENSHOT, f"http://127.0.0.1:{PAGE_PORT}/", screenshot], check=True)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--members", type=int, default=256, help="at least 4 (default: 256)")
+    parser.add_argument("--screenshot", type=Path, metavar="PNG",
+                        help="also save a picture of the page; needs chromium-driver and python3-selenium")
+    parser.add_argument("--build", type=Path, default=HERE.parent / "build/release",
+                        help="a release build (default: build/release)")
+    parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+    if arguments.members < 4:
+        parser.error("--members must be at least 4")
+    if not arguments.in_namespace:
+        os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.executable, "-B", *sys.argv, "--in-namespace"])
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    is_missed = False
+    try:
+        for result in measure(arguments.build.resolve(), arguments.members, arguments.screenshot):
+            print(result, flush=True)
+            is_missed |= result.is_missed()
+    except (OSError, RuntimeError, subprocess.CalledProcessError) as error:
+        print(f"not measured: {error}")
+        return 2
+    return is_missed
+
+
+if __name__ == "__main__":
+    sys.exit(main())
