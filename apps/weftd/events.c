@@ -51,7 +51,7 @@ static void apply_rules(const struct queued_event *queued)
 	bool has_rules = weft_value_decode(queued->data, queued->len_bytes, &rules) == 0;
 
 	if (weft_event_service_set_rules(service, has_rules ? &rules : NULL) < 0)
-		weft_log(WEFT_LOG_WARN, "events", "the event rules are ignored: %s", weft_last_error());
+		weft_log(WEFT_LOG_ERROR, "events", "the event rules are ignored: %s", weft_last_error());
 	else if (has_rules)
 		weft_log(WEFT_LOG_INFO, "events", "applies %zu event rules", weft_value_count(&rules));
 }
@@ -257,7 +257,7 @@ static void update_rules(const struct weft_member *member)
 	    !post(NULL, "", buffer, rc < 0 ? 0 : weft_value_encode(&entry.value, NULL, 0)))
 		return;
 	if (rc == -WEFT_ETRUNCATED)
-		weft_log(WEFT_LOG_WARN, "events", "the event rules are ignored: %s", "they exceed 64 KiB");
+		weft_log(WEFT_LOG_ERROR, "events", "the event rules are ignored: %s", "they exceed 64 KiB");
 	observed.rules_revision = entry.revision;
 }
 

@@ -22,10 +22,16 @@ def emit(host, *arguments, **options):
     return host.run("weft", "events", "emit", *arguments, *TIMEOUT, **options).stdout.strip()
 
 
-def query(host, *arguments, user=()):
-    done = host.run(*user, "weft", "events", "query", "--json", "--limit", 0, *arguments, *TIMEOUT, check=False)
+def query(host, *arguments):
+    done = host.run("weft", "events", "query", "--json", "--limit", 0, *arguments, *TIMEOUT, check=False)
     assert done.returncode in (0, 6), done
     return parse(done.stdout)
+
+
+def complete(host, *arguments, user=()):
+    """None if a host is missing, as one is for a moment after a stall."""
+    done = host.run(*user, "weft", "events", *arguments, "--json", *TIMEOUT, check=False)
+    return parse(done.stdout) if done.returncode == 0 else None
 
 
 def field(events, name="data"):
@@ -71,6 +77,8 @@ def test_queries_select_by_type_time_and_correlation(host):
     for verb in ("emit", "weft.leader.elected"), ("emit", "a b"), ("query", "a*b"), ("chain", "xyz"):
         assert host.run("weft", "events", *verb, check=False).returncode == 2
     assert host.run("weft", "events", "chain", "1", *TIMEOUT, check=False).returncode == 3
+    host.run("weft", "config", "set", "-n", "weft", "events/rules", "{bad: {count: 0}}", *TIMEOUT)
+    eventually(lambda: any("count must be" in data for data in field(query(host, "weft.warning"))), "a warning")
 
 
 def test_payloads_stay_text(host):
@@ -148,7 +156,7 @@ def test_a_cluster_has_one_stream_of_events(network, program):
     follower = hosts[0].start("weft", "events", "tail", "--json", "--from-start", "load,weft.member.died")
     for host in hosts:
         host.run(program("event_user"), "load", 2000, 16)
-    eventually(lambda: len(parse(follower.stdout)) >= 6000, "all events")
+    eventually(lambda: follower.stdout.count('"load"') >= 6000, "all events")
     for host in hosts:
         assert [int(e["data"]) for e in parse(follower.stdout) if e["host"] == host.name and e["type"] == "load"] \
             == list(range(2000))
@@ -159,7 +167,7 @@ def test_a_cluster_has_one_stream_of_events(network, program):
     left = emit(hosts[2], "step", "left", "-p", middle)
     emit(hosts[0], "step", "right", "-p", middle)
     emit(hosts[1], "step", "leaf", "-p", left)
-    chain = parse(hosts[2].run("weft", "events", "chain", middle, "--json", *TIMEOUT).stdout)
+    chain = eventually(lambda: complete(hosts[2], "chain", middle), "a chain from all hosts")
     assert field(chain) == ["root", "middle", "left", "leaf", "right"]
 
     rules = {"many": {"type": "login.failed", "count": 3, "within": "1h", "per": "correlation", "emit": "alarm.many"},
@@ -181,8 +189,9 @@ def test_a_cluster_has_one_stream_of_events(network, program):
 
     change, = eventually(lambda: query(hosts[0], "weft.config.changed"), "the change")
     assert change["host"] == "h2" and json.loads(change["data"])["key"] == "weft/events/rules"
-    terms = [json.loads(data)["term"] for data in field(query(hosts[0], "weft.leader.elected"))]
-    assert terms and len(terms) == len(set(terms))
+    elections = eventually(lambda: complete(hosts[0], "query", "weft.leader.elected"), "an election")
+    terms = [json.loads(data)["term"] for data in field(elections)]
+    assert len(terms) == len(set(terms))
     service = hosts[1].start("weft", "registry", "register", "shop/till", "--", "sleep", "inf")
     eventually(lambda: query(hosts[0], "weft.service.added", "-c", "shop/till"), "the registration")
     service.kill()
@@ -190,7 +199,7 @@ def test_a_cluster_has_one_stream_of_events(network, program):
 
     hosts[2].daemon.stop(signal.SIGKILL)
     eventually(lambda: "h3" in field(parse(follower.stdout)[6000:], "correlation"), "the death")
-    done = hosts[1].run("weft", "events", "query", "step", *TIMEOUT, check=False)
+    done = hosts[0].run("weft", "events", "query", "step", *TIMEOUT, check=False)
     assert done.returncode == 6 and "host h3 is missing" in done.stderr and "root" in done.stdout
     start(hosts[2])
     emit(hosts[2], "load", "back")
@@ -212,8 +221,8 @@ def test_access_rules_cover_emitting_and_reading(network, program):
     done = first.run(*AS_USER, program("event_user"), "mine", 1, 16, "batch", "public.one", check=False)
     assert f"user {USER} may not write event:public.one" in done.stderr
     allowed = ["public.one", "public.two", "mine"]
-    assert field(query(first, user=AS_USER), "type") == allowed
-    assert field(query(second), "type") == allowed
+    assert field(eventually(lambda: complete(first, "query", user=AS_USER)), "type") == allowed
+    assert field(eventually(lambda: complete(second, "query")), "type") == allowed
     for verb in "query", "tail":
         done = first.run(*AS_USER, "weft", "events", verb, "secret", *TIMEOUT, check=False)
         assert done.returncode == 1 and "access rules" in done.stderr

@@ -32,7 +32,7 @@ static int load_cursor(const char *path, char **cursor)
 	if (getline(cursor, &size, file) < 0)
 		rc = weft_set_error(WEFT_EIO, "%s holds no cursor: remove it to start from now", path);
 	else
-		(*cursor)[strcspn(*cursor, "\r\n")] = '\0';
+		(*cursor)[strcspn(*cursor, " \t\r\n")] = '\0';
 	fclose(file);
 	return rc;
 }
