@@ -1,9 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 # libweft-telemetry.so: reads metrics, exports traces, and carries events and errors. It is apart from libweft.so, which only
 # writes counters and passes trace context on.
-pkg_check_modules(TELEMETRY REQUIRED IMPORTED_TARGET GLOBAL libcurl>=7.87 jansson)
+pkg_check_modules(TELEMETRY REQUIRED IMPORTED_TARGET GLOBAL jansson)
 file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c ../events/*.c)
 add_library(weft_telemetry_objects OBJECT ${sources})
 target_include_directories(weft_telemetry_objects PRIVATE .. ../include)
 target_link_libraries(weft_telemetry_objects PRIVATE weft_control weft_fabric weft_drivers weft_numa weft_base PkgConfig::TELEMETRY
                       Threads::Threads m)
+
+# Only libcurl's headers are needed: the library is loaded when spans go to a collector.
+pkg_check_modules(TELEMETRY_CURL QUIET libcurl)
+if(TELEMETRY_CURL_FOUND)
+  target_compile_definitions(weft_telemetry_objects PRIVATE WEFT_HAVE_CURL)
+  target_include_directories(weft_telemetry_objects SYSTEM PRIVATE ${TELEMETRY_CURL_INCLUDE_DIRS})
+else()
+  message(STATUS "Spans cannot be exported over HTTP. For that, install libcurl: libcurl4-openssl-dev")
+endif()

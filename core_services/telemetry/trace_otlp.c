@@ -5,8 +5,6 @@
  */
 #include "telemetry/trace_export.h"
 
-#define CURL_DISABLE_TYPECHECK
-#include <curl/curl.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -15,21 +13,10 @@
 #include <unistd.h>
 #include <weft/errors.h>
 
-#define LIBCURL "libcurl.so.4"
-#define TIMEOUT_MS 10000L
-
 static struct {
 	int fd;
 	bool is_torn; /* the last line was written only in part */
 } file;
-
-static struct {
-	__typeof__(curl_easy_setopt) *set;
-	__typeof__(curl_easy_perform) *perform;
-	__typeof__(curl_easy_getinfo) *get;
-	CURL *easy;
-	char error[CURL_ERROR_SIZE];
-} http;
 
 /* Gives a string, or NULL with the last error. */
 static char *otlp_text(const struct weft_span *spans, size_t count)
@@ -76,6 +63,22 @@ int weft__trace_file_send(const struct weft_span *spans, size_t count)
 	free(line);
 	return rc;
 }
+
+#ifdef WEFT_HAVE_CURL
+
+#define CURL_DISABLE_TYPECHECK
+#include <curl/curl.h>
+
+#define LIBCURL "libcurl.so.4"
+#define TIMEOUT_MS 10000L
+
+static struct {
+	__typeof__(curl_easy_setopt) *set;
+	__typeof__(curl_easy_perform) *perform;
+	__typeof__(curl_easy_getinfo) *get;
+	CURL *easy;
+	char error[CURL_ERROR_SIZE];
+} http;
 
 static size_t discard(const char *data, size_t one, size_t len_bytes, void *user)
 {
@@ -134,3 +137,20 @@ int weft__trace_collector_send(const struct weft_span *spans, size_t count)
 	return weft_set_error(status == 429 || (status >= 502 && status <= 504) ? WEFT_EAGAIN : WEFT_EIO,
 			      "the collector answers with HTTP status %ld", status);
 }
+
+#else
+
+int weft__trace_collector_open(const char *url)
+{
+	(void)url;
+	return weft_set_error(WEFT_ENOTSUP,
+			      "this build has no OTLP/HTTP: build with libcurl's headers, or export to a file");
+}
+
+int weft__trace_collector_send(const struct weft_span *spans, size_t count)
+{
+	(void)spans, (void)count;
+	return weft__trace_collector_open(NULL);
+}
+
+#endif
