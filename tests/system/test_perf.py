@@ -129,7 +129,7 @@ def test_a_sweep_gives_csv_and_a_report(host, scratch):
     page = (scratch / "r.html").read_text()
     plots = [ElementTree.fromstring(svg) for svg in re.findall("<svg.*?</svg>", page, re.S)]
     assert len(plots) == 5 and len(plots[0].findall("g/circle")) == 3 * 3
-    assert "<th>host<td>h0<td>h0" in page and "noise: time lost" in page
+    assert "<th>host<td>h0<td>h0" in page and "noise: time lost" in page and "baseline: memcpy" in page
     assert not re.search("src=|href=|url\\(|nan|inf\\b", page)
 
 

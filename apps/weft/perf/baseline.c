@@ -91,8 +91,9 @@ void perf_baseline_measure(struct perf *perf)
 {
 	if (*perf->opts.networks.peers)
 		return; /* between machines there is none to be had here */
-	if (perf->opts.traffic && (perf->opts.processes > 2 || perf->opts.workers > 1))
-		return; /* it is that of one pair of cores */
+	if (perf->opts.traffic && (perf->opts.processes > 2 || perf->opts.workers > 1 ||
+				   perf->opts.pattern == PERF_BOTH_WAYS || perf->opts.pattern == PERF_ALL_TO_ALL))
+		return; /* it is that of one sender and one receiver */
 	if (perf->opts.network && perf->test->floor == PERF_FLOOR_ROUND_TRIP)
 		datagram_round_trip(perf);
 	else if (perf->opts.network)

@@ -45,8 +45,8 @@ static int add_object(json_t *results, json_t *object, const char *path)
 	if (!sweep)
 		return add_result(results, object, path);
 	if (json_number_value(json_object_get(object, "version")) != PERF_SWEEP_VERSION)
-		return weft_set_error(WEFT_EVERSION, "%s is not a sweep of version %d: is it from a newer weft?", path,
-				      PERF_SWEEP_VERSION);
+		return weft_set_error(WEFT_EVERSION, "%s: \"version\" is not the number %d: is it from a newer weft?",
+				      path, PERF_SWEEP_VERSION);
 	for (size_t i = 0; i < json_array_size(sweep) && rc == 0; i++)
 		rc = add_result(results, json_array_get(sweep, i), path);
 	return rc;
@@ -114,6 +114,13 @@ static const json_t *setting_of(const json_t *point, size_t run, const char *nam
 	return json_object_get(json_array_get(point, run), name);
 }
 
+static bool differ(const json_t *a, const json_t *b)
+{
+	if (json_is_number(a) && json_is_number(b))
+		return json_number_value(a) != json_number_value(b);
+	return a && b && !json_equal(a, b);
+}
+
 /* Runs with other settings are not repeats. The last setting, the distance of the cores, is not the user's choice. */
 static int check_repeats(const json_t *points, const char *path)
 {
@@ -126,7 +133,7 @@ static int check_repeats(const json_t *points, const char *path)
 				const json_t *a = setting_of(point, 0, settings[s]),
 					     *b = setting_of(point, run, settings[s]);
 
-				if (a && b && !json_equal(a, b))
+				if (differ(a, b))
 					return weft_set_error(WEFT_EINVAL,
 							      "%s mixes runs that differ in \"%s\": split it", path,
 							      settings[s]);
@@ -189,7 +196,7 @@ static void compare_point(const json_t *point_a, const json_t *point_b, json_t *
 	for (size_t s = 0; s < sizeof settings / sizeof *settings; s++) {
 		const json_t *a = setting_of(point_a, 0, settings[s]), *b = setting_of(point_b, 0, settings[s]);
 
-		if (a && b && !json_equal(a, b))
+		if (differ(a, b))
 			json_object_set_new(json_object_get(diff, "settings"), settings[s], json_pack("[O, O]", a, b));
 	}
 	json_object_foreach(json_array_get(point_a, 0), name, value) {

@@ -9,6 +9,7 @@
 #include <net/if.h>
 #include <sched.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <sys/utsname.h>
@@ -17,6 +18,7 @@
 
 #define INTERRUPTION_NS 2000 /* a longer gap between two readings of the clock is one */
 #define NOISE_MAX_NS (500 * PERF_MS)
+#define COPIES 100
 #define COPY_BYTES ((size_t)1 << 20)
 
 static cpu_set_t allowed;
@@ -138,16 +140,25 @@ static void add_noise(json_t *host, uint64_t duration_ns)
 					       "longest_interruption_ns", (json_int_t)longest_ns));
 }
 
-static void add_copy_rate(json_t *host, int core)
+/* The fastest of many copies, so that noise does not count twice. */
+static void add_copy_rate(json_t *host)
 {
-	struct floor_opts opts;
-	struct floor_rate rate;
+	unsigned char *bytes = malloc(2 * COPY_BYTES);
+	uint64_t best_ns = UINT64_MAX;
 
-	floor_opts_init(&opts, sizeof opts);
-	opts.sender_core = opts.receiver_core = core >= 0 ? core : sched_getcpu();
-	opts.iterations = 200;
-	if (floor_memcpy(&opts, COPY_BYTES, &rate) == 0)
-		json_object_set_new(host, "memcpy_bytes_per_second", json_real(rate.bytes_per_second));
+	if (!bytes)
+		return;
+	memset(bytes, 1, 2 * COPY_BYTES);
+	for (unsigned int i = 0; i < COPIES; i++) {
+		uint64_t start_ns = perf_now(), elapsed_ns;
+
+		memcpy(bytes + COPY_BYTES, bytes, COPY_BYTES);
+		__asm__ volatile("" : : "r"(bytes) : "memory"); /* keeps the copy */
+		elapsed_ns = perf_now() - start_ns + 1;
+		best_ns = MIN(best_ns, elapsed_ns);
+	}
+	free(bytes);
+	json_object_set_new(host, "memcpy_bytes_per_second", json_real((double)COPY_BYTES * 1e9 / (double)best_ns));
 }
 
 json_t *perf_host_describe(int core, double seconds)
@@ -164,8 +175,8 @@ json_t *perf_host_describe(int core, double seconds)
 	add_processor(host, core);
 	add_topology(host);
 	add_interfaces(host);
-	add_copy_rate(host, core);
 	floor_pin(core);
+	add_copy_rate(host);
 	add_noise(host, MIN((uint64_t)(seconds * 1e9 / 4), NOISE_MAX_NS));
 	perf_unpin();
 	return host;

@@ -79,6 +79,7 @@ struct perf_side {
 	pid_t peer_pid;         /* the client's view of the server */
 	unsigned char *payload; /* opts->len_bytes of it */
 	uint64_t answered;      /* messages or requests that this side has answered */
+	void *allocation;       /* that holds the payload */
 	int lost;               /* 0, or why a sender has lost the other side */
 	char lost_peer[64];
 	bool cancelled;               /* a server's client is done or gone */

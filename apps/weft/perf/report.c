@@ -19,7 +19,7 @@ static const char style[] =
 	".grid{stroke:#e4e4e4}.axis{stroke:#888;fill:none}.knee{stroke:#222;stroke-dasharray:2 3}"
 	".table{overflow-x:auto}table{border-collapse:collapse;font-variant-numeric:tabular-nums}"
 	"th,td{padding:.2em .7em;text-align:left;border-bottom:1px solid #eee}"
-	".figures th,.figures td{text-align:right;white-space:nowrap}small{color:#666}";
+	".figures th,.figures td{text-align:right;white-space:nowrap;font-size:13px;padding:.2em .45em}small{color:#666}";
 
 static const struct perf_chart {
 	const char *title;
@@ -44,7 +44,6 @@ static const struct perf_column settings[] = {
 	{"workers", "workers per process"},
 	{"streams", "streams per worker and peer"},
 	{"window", "window"},
-	{"count", "count"},
 	{"duration_ns", "duration of each run"},
 	{"cores", "cores"},
 	{"spin", "busy polling"},

@@ -50,14 +50,18 @@ int perf_side_open_channel(struct perf_side *side, const char *peer_name)
 	const struct perf_opts *opts = side->opts;
 	char channel[WEFT_NAME_MAX + 1] = PERF_CHANNEL;
 	struct weft_channel_opts channel_opts;
+	size_t room_bytes;
 
 	snprintf(side->peer_name, sizeof side->peer_name, "%s", peer_name);
 	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
 	channel_opts.max_message_bytes = opts->len_bytes > 1 << 20 ? opts->len_bytes : 1 << 20;
 	/* A server answers with as many bytes as a client from elsewhere has sent. */
-	side->payload = calloc(1, (opts->networks.listen ? channel_opts.max_message_bytes : opts->len_bytes) + 8);
-	if (!side->payload)
+	room_bytes = opts->networks.listen ? channel_opts.max_message_bytes : opts->len_bytes;
+	side->allocation = calloc(1, room_bytes + 8 + WEFT_CACHE_LINE);
+	if (!side->allocation)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a payload of %zu bytes", opts->len_bytes);
+	/* Aligned, so that results do not depend on what was allocated before. */
+	side->payload = (unsigned char *)side->allocation + -(uintptr_t)side->allocation % WEFT_CACHE_LINE;
 	if (opts->urgent)
 		channel_opts.priority = WEFT_PRIORITY_URGENT;
 	if (channel_opts.window_bytes < 4 * opts->len_bytes)
@@ -130,8 +134,8 @@ int perf_side_connect(struct perf_side *side)
 void perf_side_close(struct perf_side *side)
 {
 	weft_node_close(&side->node);
-	free(side->payload);
-	side->payload = NULL;
+	free(side->allocation);
+	side->allocation = side->payload = NULL;
 }
 
 static void answer_again(struct weft_worker *worker, const struct weft_message *message)

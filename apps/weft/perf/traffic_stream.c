@@ -136,7 +136,7 @@ void perf_ticket_end(struct perf_ticket *ticket, int status)
 	if (status < 0)
 		perf_stream_fail(stream, status);
 	else if (ticket->due_ns)
-		weft_histogram_record(worker->latency_ns, MAX(perf_now(), ticket->due_ns) - ticket->due_ns);
+		weft_histogram_record(worker->latency_ns, perf_now() - ticket->due_ns);
 	if (--ticket->acks_left)
 		return;
 	stream->in_flight--;
