@@ -105,8 +105,9 @@ def test_topics_and_cache_go_through_the_cluster(network):
 def test_a_server_takes_part_in_failovers(host, scratch):
     server = host.start("weft", "perf", "serve", "--listen", "udp::7000", *PLAIN, env=PATIENT)
     server.expect("serving on")
+    (scratch / "client").mkdir(0o700)
     result = perf(host, "move", "--json", "--count", 2, "--to", "fault+udp:127.0.0.1:7000+udp:127.0.0.1:7000", *PLAIN,
-                  env={"WEFT_RUNTIME_DIR": str(scratch)})
+                  env={"WEFT_RUNTIME_DIR": str(scratch / "client")})
     assert json.loads(result.stdout)["gap_ns"]["count"] == 2
 
 

@@ -12,7 +12,7 @@
 
 #define CONNECT_NS (5000 * PERF_MS)
 #define BUSY_NS (10000 * PERF_MS) /* a server may first have to find out that its last client is dead */
-#define END_NS (2000 * PERF_MS)
+#define END_NS (5000 * PERF_MS)
 #define RETRY_NS (10 * PERF_MS)
 
 struct perf_connection {

@@ -76,6 +76,7 @@ int perf_pair(const struct perf_opts *opts, int (*serve)(struct perf_side *side)
 
 	perf_name(server, "server");
 	perf_name(client, "client");
+	server_opts.linger_ns = 1; /* we acknowledge nothing while we wait for its exit */
 	rc = perf_network_offer(&server_opts, &offer);
 	if (rc == 0)
 		rc = perf_child_start(&server_opts, server, client, opts->core_server, serve, &child);
