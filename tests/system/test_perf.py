@@ -134,12 +134,13 @@ def test_a_sweep_gives_csv_and_a_report(host, scratch):
     assert not re.search("src=|href=|url\\(|nan|inf\\b", page)
 
 
-def test_the_server_reports_a_failing_client_and_goes_on(host):
-    server = serve(host)
-    failed = perf(host, "cache", *server.to, check=False)  # the host has no cache
-    assert failed.returncode == 1 and "the server at udp:127.0.0.1:7000: " in failed.stderr
-    server.expect('cache of 1048576 bytes for "perf-')
-    assert "failed: " in server.stderr
+def test_either_side_tells_the_other_why_it_fails(host):
+    server = serve(host, env={**PATIENT, "WEFT_CLUSTER": "servers"})
+    failed = perf(host, "cache", *server.to, check=False)
+    assert failed.returncode == 1 and 'the server at udp:127.0.0.1:7000: no cache of cluster "servers"' in failed.stderr
+    host.start("weft", "cache", "serve", "--cluster", "servers").expect("ready")
+    assert perf(host, "cache", *server.to, check=False).returncode == 1
+    server.expect('failed: the client reports: no cache of cluster "weft"')
     assert measure(host, "rate", *server.to)["per_second"] > 0
 
 

@@ -148,7 +148,9 @@ int perf_plan_check(const struct perf_test *test, const struct perf_opts *opts)
 
 static void add_bucket(uint64_t low, uint64_t high, uint64_t count, void *pairs)
 {
-	json_array_append_new(pairs, json_pack("[I, I]", (json_int_t)(low + (high - low) / 2), (json_int_t)count));
+	uint64_t middle = low + (high - low) / 2;
+
+	json_array_append_new(pairs, json_pack("[I, I]", (json_int_t)middle, (json_int_t)count));
 }
 
 json_t *perf_histogram_encode(const struct weft_histogram *histogram)

@@ -58,7 +58,9 @@ static int measure_in_child(struct perf *perf, const struct perf_sweep *sweep, j
 	if (child == 0) {
 		json_t *result = measure_here(perf, sweep);
 
-		_exit(flush_output(!result || json_dumpfd(result, fds[1], JSON_COMPACT) < 0));
+		status = !result || json_dumpfd(result, fds[1], JSON_COMPACT) < 0;
+		json_decref(result);
+		_exit(flush_output(status));
 	}
 	close(fds[1]);
 	*out = json_loadfd(fds[0], JSON_DISABLE_EOF_CHECK, NULL);
