@@ -3,7 +3,8 @@
  * Failback: returning to a better candidate while the path works. Replies are not retransmitted, so the switch happens when no
  * request is in flight:
  *
- *   1. The initiator opens the better path. Both sides hold it, and keep using the old one.
+ *   1. The initiator opens the better path. Both sides hold it, and keep using the old one. The runners do the handshake, which
+ *      proves nothing about the workers' ports, so the initiator waits until a probe on the path is acknowledged.
  *   2. The initiator stops sending, waits for its requests to end, and asks (WEFT__BACK_ASK).
  *   3. The acceptor does the same, agrees, and leaves the old path. The rest is as in a failover; see resume.c.
  *
@@ -17,15 +18,21 @@
 #include "link/upcalls.h"
 #include "wire/meta.h"
 
+#include <weft/log.h>
+
 #define POLL_NS UINT64_C(200000)
 #define POLLS_MAX 25u                 /* for requests to end, on each side */
 #define ANSWER_NS UINT64_C(100000000) /* for the acceptor's answer */
+#define PROBE_POLL_NS UINT64_C(4000000)
+#define PROBE_POLLS_MAX 250u
 
 static void drain_requests(struct weft__link *link)
 {
 	link->failover->failback = WEFT__FAILBACK_DRAINING;
 	link->failover->failback_polls = 0;
 	weft__senders_park(link);
+	/* Switch from the timer, not while this turn's frames are handled. */
+	weft__failover_set_timer(link, &link->failover->failback_timer, 0);
 }
 
 /* Closes the better path. */
@@ -98,11 +105,47 @@ static bool send_request_or_consent(struct weft__link *link)
 	return true;
 }
 
+/* The peer drops frames on a path that it only holds. Without WEFT_TX_CONTROL, the probe counts as unacknowledged bytes. */
+static void send_probe(struct weft__link *link, struct weft_path *path)
+{
+	struct weft_tx_frame frame = {.meta = weft__meta(WEFT__BACK_NO, 0, 0, 0)};
+
+	if (path->port->tx(path, WEFT_CLASS_EXPRESS, &frame, 1, 0, NULL) != 1) {
+		postpone(link);
+		return;
+	}
+	link->failover->failback = WEFT__FAILBACK_PROBING;
+	link->failover->failback_polls = 0;
+	weft__failover_set_timer(link, &link->failover->failback_timer, PROBE_POLL_NS);
+}
+
+static void check_probe(struct weft__link *link)
+{
+	struct weft__failover *failover = link->failover;
+	struct weft_path *path = failover->next_path->path;
+
+	if (link->idle.state != WEFT__AWAKE) {
+		postpone(link);
+	} else if (!path->port->driver->unacked_bytes(path)) {
+		drain_requests(link);
+	} else if (++failover->failback_polls < PROBE_POLLS_MAX) {
+		weft__failover_set_timer(link, &failover->failback_timer, PROBE_POLL_NS);
+	} else {
+		weft_log(WEFT_LOG_INFO, "link", "peer %s no failback: address %u connects but carries no data",
+			 link->peer, failover->failback_to);
+		postpone(link);
+	}
+}
+
 static void on_timer(struct weft_timer *timer, void *user)
 {
 	struct weft__link *link = user;
 	struct weft__failover *failover = link->failover;
 
+	if (failover->failback == WEFT__FAILBACK_PROBING) {
+		check_probe(link);
+		return;
+	}
 	if (failover->failback == WEFT__FAILBACK_DRAINING) {
 		if (!weft__senders_have_requests(link) && send_request_or_consent(link))
 			return;
@@ -134,9 +177,11 @@ void weft__failback_offer(struct weft__link *link, struct weft_path *path)
 		return;
 	}
 	if (!failover->is_initiator)
-		return; /* until it is asked */
-	drain_requests(link);
-	weft__failover_set_timer(link, &failover->failback_timer, 0);
+		return;                                                          /* until it is asked */
+	if (path->port->driver->unacked_bytes && !path->port->driver->addresses) /* a datagram network */
+		send_probe(link, path);
+	else
+		drain_requests(link);
 }
 
 void weft__failback_receive(struct weft__link *link, const struct weft_rx_frame *frame)
@@ -150,8 +195,6 @@ void weft__failback_receive(struct weft__link *link, const struct weft_rx_frame 
 			break;
 		}
 		drain_requests(link);
-		/* Switch from the timer, not while this turn's frames are handled. */
-		weft__failover_set_timer(link, &failover->failback_timer, 0);
 		break;
 	case WEFT__BACK_YES:
 		if (!failover->is_initiator)

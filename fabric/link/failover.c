@@ -200,7 +200,7 @@ void weft__failover_send_leave(struct weft__link *link)
 bool weft__failover_in_progress(const struct weft__link *link)
 {
 	return link->failover && (link->state == WEFT__LINK_FAILOVER || link->failover->is_resuming ||
-				  link->failover->is_replaying || link->failover->failback);
+				  link->failover->is_replaying || link->failover->failback > WEFT__FAILBACK_PROBING);
 }
 
 bool weft__failover_has_pending(const struct weft__link *link)

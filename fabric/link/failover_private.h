@@ -18,7 +18,12 @@ struct weft__replay {
 };
 
 /* See failback.c. */
-enum weft__failback_state { WEFT__FAILBACK_NONE, WEFT__FAILBACK_DRAINING, WEFT__FAILBACK_REQUESTED };
+enum weft__failback_state {
+	WEFT__FAILBACK_NONE,
+	WEFT__FAILBACK_PROBING, /* senders go on; in the later states they are stopped */
+	WEFT__FAILBACK_DRAINING,
+	WEFT__FAILBACK_REQUESTED
+};
 
 /* Candidates are numbered as in struct weft__candidates. */
 struct weft__failover {
@@ -47,7 +52,7 @@ struct weft__failover {
 	/* failback.c */
 	uint8_t failback;             /* enum weft__failback_state */
 	uint8_t failback_to;          /* the candidate of next_path */
-	uint8_t failback_polls;       /* how often requests were found in flight */
+	uint8_t failback_polls;       /* how often the probe or requests were found in flight */
 	struct weft__link *next_path; /* the placeholder with the better path; NULL: none */
 	struct weft_timer failback_timer;
 

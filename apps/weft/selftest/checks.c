@@ -250,7 +250,6 @@ static int exchange(struct selftest_client *client)
 	return rc == -WEFT_EPEERRESET ? selftest_echo(client, SMALL_BYTES, 1) : rc;
 }
 
-/* A request is always in flight, which keeps the link from failing back to the address that is cut off. */
 static int check_failover(struct test *test)
 {
 	uint64_t gap_ns = 0;

@@ -223,6 +223,30 @@ static void going_back_ends_no_request(void)
 	moving_close(&both);
 }
 
+/* The cut port is the worker's, so the runner still completes handshakes at the first address. */
+static void no_failback_to_an_address_that_carries_no_data(void)
+{
+	uint32_t number = 0;
+
+	moving_init(&both);
+	both.opts.peer_timeout_ns = UINT64_C(30000000000); /* longer than a failover may take */
+	both.opts.peers_elsewhere = true;
+	both.near_faults = "cut=100,notice_us=1000";
+	both.has_faulty_address = true;
+	moving_open(&both);
+	weft_channel_handle(both.far_channel, moving_on_message, &both);
+	moving_connect(&both);
+	while (!both.broken && number < 10000) {
+		moving_send_more(&both, number, 1);
+		moving_expect(&both, ++number);
+	}
+	CU_ASSERT_TRUE(MOVING_UNTIL(&both, both.silent || both.lost));
+	moving_send_more(&both, number, 100);
+	moving_expect(&both, number + 100);
+	CU_ASSERT_TRUE(both.on_udp > 0 && both.on_first == 0);
+	moving_close(&both);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -232,6 +256,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_break_that_only_the_other_side_sees_is_as_good),
 		SUITE_CASE(a_node_that_is_closed_without_a_path_sends_what_it_had_accepted),
 		SUITE_CASE(going_back_ends_no_request),
+		SUITE_CASE(no_failback_to_an_address_that_carries_no_data),
 	};
 
 	return suite_main("move meets", cases, SUITE_COUNT(cases), argc, argv);

@@ -23,6 +23,7 @@ static void on_line(enum weft_log_level level, const char *component, const char
 	__atomic_fetch_add(&moving->on_udp, strstr(line, "goes on driver udp") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->on_first, strstr(line, "goes on driver fault+") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->broken, strstr(line, "path broken") != NULL, __ATOMIC_RELAXED);
+	__atomic_fetch_add(&moving->silent, strstr(line, "carries no data") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->reached, strstr(line, "answers at address 1") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->unreached, level == WEFT_LOG_WARN && strstr(line, "not reached at udp:127.0.0.1:"),
 			   __ATOMIC_RELAXED);
@@ -81,12 +82,14 @@ static void open_far(struct moving *moving, const char *faults, const char *list
 
 void moving_open(struct moving *moving)
 {
-	char address[96], peers[192];
+	char address[96], peers[320];
 
 	open_far(moving, moving->far_faults, "udp:127.0.0.1:0");
 	CU_ASSERT_EQUAL_FATAL(weft_node_address(moving->far_node, 0, address, sizeof address), 0);
 	snprintf(peers, sizeof peers, "%s=%s", weft_node_name(moving->far_node),
 		 moving->far_address ? moving->far_address : address);
+	if (moving->has_faulty_address)
+		snprintf(peers, sizeof peers, "%s=fault+%s+%s", weft_node_name(moving->far_node), address, address);
 	moving->near_node = open_node(moving, "near", moving->near_faults, NULL, moving->no_other_way ? NULL : peers);
 	moving->near_worker = weft_node_worker(moving->near_node, 0);
 	CU_ASSERT_EQUAL_FATAL(weft_channel_open(moving->near_node, "test", &moving->channel_opts,

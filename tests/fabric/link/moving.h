@@ -17,6 +17,7 @@ struct moving {
 	const char *near_faults, *far_faults;
 	bool no_other_way;       /* near does not know far's address */
 	const char *far_address; /* or takes this for it */
+	bool has_faulty_address; /* near first tries far's address through the fault driver */
 	struct weft_node_opts opts;
 	struct weft_channel_opts channel_opts;
 
@@ -27,6 +28,7 @@ struct moving {
 	unsigned int on_udp, on_first;   /* how often a link went on there; the first way is one with faults */
 	unsigned int broken;             /* and how often one of them noticed that its path had broken */
 	unsigned int reached, unreached; /* the way after a break, tried before there is one */
+	unsigned int silent;             /* failbacks that were not made, as the better path carried no data */
 	unsigned int lost, refused;
 	uint32_t arrived, wrong; /* by moving_on_message, whose user is this */
 };
