@@ -85,6 +85,14 @@ def test_a_wrong_key_fails_and_is_reported(pair):
     assert report["listener"] is None
 
 
+def test_an_error_that_quotes_the_dpdk_device_hides_its_secret(network):
+    env = {"WEFT_LISTEN": "dpdk:10.77.0.8:7000", "WEFT_DPDK_DEVICE": "10.77.0.7=net_memif0,secret=hunter2"}
+    status, report, checks = selftest(network.host(), "dpdk:10.77.0.9:7000", "--security", "none", env=env)
+    if "libweft-dpdk" in checks["connect"]["detail"]:
+        pytest.skip("built without DPDK")
+    assert status == 2 and "secret=***" in checks["connect"]["detail"] and "hunter2" not in json.dumps(report)
+
+
 @pytest.mark.full
 def test_all_sizes_pass_with_certificates(pair):
     client, server = pair

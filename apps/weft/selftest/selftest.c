@@ -81,6 +81,25 @@ static unsigned char *make_pattern(size_t len_bytes)
 	return pattern;
 }
 
+/* Errors and log lines quote the DPDK device, and memif takes a secret among its arguments. */
+static json_t *mask_secrets(json_t *json)
+{
+	char *text = json_is_string(json) ? strdup(json_string_value(json)) : NULL;
+
+	for (char *at = text; at && (at = strstr(at, "secret="));) {
+		at += strlen("secret=");
+		memset(at, '*', strcspn(at, ",; "));
+	}
+	if (json_is_string(json))
+		json_string_set(json, text ?: "");
+	free(text);
+	for (size_t i = 0; i < json_array_size(json); i++)
+		mask_secrets(json_array_get(json, i));
+	for (void *at = json_object_iter(json); at; at = json_object_iter_next(json, at))
+		mask_secrets(json_object_iter_value(at));
+	return json;
+}
+
 static json_t *make_report(const struct selftest_client *client, enum selftest_result worst, json_t *checks)
 {
 	time_t now = time(NULL);
@@ -104,7 +123,7 @@ static int run_client(const struct selftest_opts *opts, FILE *file)
 	if (!pattern)
 		usage_error("no memory for messages of that size: lower --max-size");
 	worst = selftest_run(&client, checks);
-	report = make_report(&client, worst, checks);
+	report = mask_secrets(make_report(&client, worst, checks));
 	is_written = json_dumpf(report, file, JSON_INDENT(2) | JSON_REAL_PRECISION(6)) == 0 && fputc('\n', file) != EOF;
 	is_written &= fclose(file) == 0;
 	if (!is_written)
