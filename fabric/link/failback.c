@@ -177,8 +177,9 @@ void weft__failback_offer(struct weft__link *link, struct weft_path *path)
 		return;
 	}
 	if (!failover->is_initiator)
-		return;                                                          /* until it is asked */
-	if (path->port->driver->unacked_bytes && !path->port->driver->addresses) /* a datagram network */
+		return; /* until it is asked */
+	/* Only a datagram network can lose data behind a working handshake. */
+	if (path->port->driver->unacked_bytes && !path->port->driver->addresses)
 		send_probe(link, path);
 	else
 		drain_requests(link);
