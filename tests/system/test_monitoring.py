@@ -292,8 +292,9 @@ def test_with_256_members_the_trouble_is_labelled_and_lost_contact_is_shown(brow
 
 def fetch(host, path):
     """From a server on the host's loopback interface."""
-    done = host.run("curl", "-s", "--noproxy", "*", "-w", "%{http_code}", f"http://127.0.0.1:{PORT}{path}", check=False)
-    return int(done.stdout[-3:]), done.stdout[:-3]
+    script = rf"exec 3<>/dev/tcp/127.0.0.1/{PORT} && printf 'GET {path} HTTP/1.0\r\n\r\n' >&3 && cat <&3"
+    header, _, body = host.run("bash", "-c", script, check=False).stdout.partition("\n\n")
+    return int(header.split()[1]) if header else 0, body
 
 
 def test_a_member_without_a_cluster_is_healthy_but_not_ready(host):

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define LOST_MIN 3 /* packets: fewer say nothing about a quiet link */
+#define LOST_MIN 5 /* packets: a healthy link can lose a few while it opens */
 #define LOSS_WARNING 0.01
 #define LOSS_CRITICAL 0.05
 #define ERROR_AGE_MS 60000

@@ -6,7 +6,8 @@
 
 #include <string.h>
 
-#define INTERVAL_NS UINT64_C(5000000000) /* each query asks every member */
+/* Each query asks every member, so they are rare; but not so rare that the idle links to those close in between. */
+#define INTERVAL_NS UINT64_C(3000000000)
 #define EVENTS_MAX 50
 #define ERRORS_MAX 200
 

@@ -97,7 +97,7 @@ export function matrix(view) {
     .map(([name, level]) => svg("text", {x: -8, y: middle(name), "text-anchor": "end", class: level}, short(name)));
   const columns = [...labelled(members, [...bad, ...down])].map(([name, level]) =>
     svg("text", step >= 70 ? {x: middle(name), y: -12, "text-anchor": "middle", class: level}
-                           : {transform: `translate(${middle(name)},-8) rotate(-40)`, class: level}, short(name)));
+                           : {transform: `translate(${middle(name)},-8) rotate(${step < 24 ? -60 : -40})`, class: level}, short(name)));
   return [svg("svg", {viewBox: "-90 -48 430 330", role: "img"},
               svg("rect", {width: side, height: side, rx: 4, class: "backdrop"}), mass, bands, cells, rows, columns),
           note(`Deeper blue is slower: ${duration(fastest)} to ${duration(slowest)}. Red is loss.`)];
