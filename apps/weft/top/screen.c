@@ -157,17 +157,16 @@ static void put_table(const struct screen *screen, const struct top_table *table
 static size_t put_status(const struct screen *screen, const json_t *view)
 {
 	const json_t *problems = json_object_get(view, "problems"), *members = json_object_get(view, "members");
-	size_t count = json_array_size(problems), shown = MIN(count, screen->height / 3), alive = 0;
+	size_t count = json_array_size(problems), shown = MIN(count, screen->height / 3);
 	char line[LINE_BYTES], time[CELL_BYTES];
 
-	for (size_t i = 0; i < json_array_size(members); i++)
-		alive += strcmp(row_text(json_array_get(members, i), "state"), "alive") == 0;
 	format_cell(view, &(struct top_column){"", "time_ms", AS_TIME}, time);
 	if (strcmp(row_text(view, "scope"), "host") == 0)
 		snprintf(line, sizeof line, "%s  host %s only", time, row_text(view, "member"));
 	else
-		snprintf(line, sizeof line, "%s  cluster %s: %zu of %zu members alive, leader %s, seen from %s", time,
-			 row_text(view, "cluster"), alive, json_array_size(members),
+		snprintf(line, sizeof line, "%s  cluster %s: %zu members, %zu missing, leader %s, seen from %s", time,
+			 row_text(view, "cluster"), json_array_size(members),
+			 json_array_size(json_object_get(view, "missing")),
 			 *row_text(view, "leader") ? row_text(view, "leader") : "none", row_text(view, "member"));
 	put_line(screen, "title", line);
 	for (size_t i = 0; i < shown; i++) {
