@@ -145,6 +145,17 @@ def test_a_damaged_backup_is_refused_and_changes_nothing(host, scratch):
     assert files == {path: path.read_bytes() for path in (scratch / "empty").iterdir()}
 
 
+def test_an_interrupted_restore_leaves_nothing(host, scratch):
+    os.mkfifo(scratch / "pipe")
+    restore = host.start("weft", "restore", "pipe", "-d", "data", "-n", "h0")
+    with open(scratch / "pipe", "wb", buffering=0) as pipe:
+        pipe.write((GOLDEN / "1").read_bytes()[:-8])
+        eventually((scratch / "data/lock").exists)
+        assert restore.stop(signal.SIGTERM) == -signal.SIGTERM
+    assert "interrupted" in restore.stderr and not (scratch / "data").exists()
+    assert host.run("weft", "restore", GOLDEN / "1", "--verify", "-d", "data", "-n", "h0", check=False).returncode == 2
+
+
 def test_a_backup_of_format_1_is_restored(host):
     host.run("weft", "restore", GOLDEN / "1", "--data-dir", "data", "--name", "h0")
     host.weftd("--data-dir", "data")

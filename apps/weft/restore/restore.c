@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -15,6 +16,9 @@ struct restore_command {
 	const char *file, *dir, *name, *cluster;
 	bool verify, json;
 };
+
+static int input_fd, empty_fd;
+static volatile sig_atomic_t caught_signal;
 
 static const struct argp_option options[] = {
 	{"data-dir", 'd', "DIR", 0, "the first member's data directory, which must be new or empty", 0},
@@ -64,14 +68,39 @@ void print_backup(const char *verb, const struct weft_backup_info *info, bool js
 		       info->cluster, info->revision, when, info->size_bytes);
 }
 
+/* The restore then finds the backup truncated, and removes what it has written. */
+static void end_input(int number)
+{
+	caught_signal = number;
+	dup2(empty_fd, input_fd);
+}
+
+static int restore_from(int fd, const struct restore_command *restore, struct weft_backup_info *info)
+{
+	static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
+	int rc;
+
+	input_fd = fd;
+	empty_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
+	for (size_t i = 0; empty_fd >= 0 && i < sizeof signals / sizeof *signals; i++)
+		if (signal(signals[i], end_input) == SIG_IGN) /* as under nohup */
+			signal(signals[i], SIG_IGN);
+	rc = weft_storage_restore(fd, restore->dir, restore->name, restore->cluster, info);
+	if (rc < 0 && caught_signal) {
+		fprintf(stderr, "weft restore: interrupted; nothing was restored\n");
+		signal(caught_signal, SIG_DFL);
+		raise(caught_signal);
+	}
+	return rc;
+}
+
 static int run(const struct restore_command *restore, struct weft_backup_info *info)
 {
 	int fd = strcmp(restore->file, "-") == 0 ? dup(STDIN_FILENO) : open(restore->file, O_RDONLY | O_CLOEXEC), rc;
 
 	if (fd < 0)
 		return weft_set_error(WEFT_EIO, "cannot read %s: %s", restore->file, strerror(errno));
-	rc = restore->verify ? weft_storage_verify_backup(fd, info)
-			     : weft_storage_restore(fd, restore->dir, restore->name, restore->cluster, info);
+	rc = restore->verify ? weft_storage_verify_backup(fd, info) : restore_from(fd, restore, info);
 	close(fd);
 	return rc;
 }
@@ -90,6 +119,10 @@ int command_restore(int argc, char **argv)
 	parse_arguments(&argp, argc, argv, &restore);
 	if (!restore.verify && !(restore.dir && restore.name))
 		usage_error("give --data-dir and --name of the new cluster's first member, or --verify");
+	if (restore.verify && (restore.dir || restore.name || restore.cluster))
+		usage_error("--verify restores nothing, so it takes no --data-dir, --name or --cluster");
+	if (strcmp(restore.file, "-") == 0 && isatty(STDIN_FILENO))
+		usage_error("a backup is binary: redirect standard input, or name a file");
 	if (run(&restore, &info) < 0)
 		return command_fail();
 	print_backup(restore.verify ? "verified" : "restored", &info, restore.json);
