@@ -11,7 +11,8 @@
 #include <sys/param.h>
 #include <weft/histogram.h>
 
-#define EVERY_SIZE_BYTES 9216u /* the largest MTU */
+#define EVERY_SIZE_BYTES 9216u               /* the largest MTU */
+#define SIZES_BUDGET_NS UINT64_C(8000000000) /* for the small sizes, and again for the large ones */
 #define SMALL_BYTES 64u
 #define LARGE_BYTES (1u << 20)
 #define ROUND_TRIPS_MIN 500u /* enough to see a loss of 1% */
@@ -115,18 +116,32 @@ static int check_connect(struct test *test)
 	return rc < 0 ? rc : conclude(test, SELFTEST_OK, "\"%s\" answers", test->client->peer);
 }
 
+/* All sizes together are over 100 MB each way, so a slow link gets fewer. */
 static int check_sizes(struct test *test)
 {
 	size_t max_bytes = test->client->opts->size_max_bytes, every_bytes = MIN(max_bytes, EVERY_SIZE_BYTES);
+	uint64_t end_ns = selftest_now() + SIZES_BUDGET_NS;
+	size_t len = 0, done_bytes = 0;
 	int rc = 0;
 
-	for (size_t len = 0; rc == 0 && len <= every_bytes; len += SELFTEST_BATCH)
-		rc = selftest_echo(test->client, len, (unsigned int)MIN(SELFTEST_BATCH, every_bytes + 1 - len));
-	for (size_t len = 16384; rc == 0 && len < max_bytes; len *= 2)
-		rc = selftest_echo(test->client, len - 1, 3);
-	if (rc == 0)
-		rc = selftest_echo(test->client, max_bytes - 1, 2);
-	return rc < 0 ? rc : conclude(test, SELFTEST_OK, "0 to %zu bytes come back unchanged", max_bytes);
+	for (; rc == 0 && len <= every_bytes && selftest_now() < end_ns; len += SELFTEST_BATCH) {
+		done_bytes = MIN(len + SELFTEST_BATCH - 1, every_bytes);
+		rc = selftest_echo(test->client, len, (unsigned int)(done_bytes + 1 - len));
+	}
+	end_ns += len > every_bytes ? SIZES_BUDGET_NS : 0;
+	for (len = 16384; rc == 0 && done_bytes < max_bytes && selftest_now() < end_ns; len *= 2) {
+		size_t first_bytes = MIN(len, max_bytes) - 1;
+
+		done_bytes = MIN(len + 1, max_bytes);
+		rc = selftest_echo(test->client, first_bytes, (unsigned int)(done_bytes + 1 - first_bytes));
+	}
+	if (rc < 0)
+		return rc;
+	if (done_bytes < max_bytes)
+		return conclude(test, SELFTEST_WARN,
+				"0 to %zu bytes come back unchanged; the link is too slow to check larger messages",
+				done_bytes);
+	return conclude(test, SELFTEST_OK, "0 to %zu bytes come back unchanged", max_bytes);
 }
 
 static bool is_narrowed(const struct test *test)
@@ -236,8 +251,8 @@ static int check_throughput(struct test *test)
 	int rc = stream(test, len_bytes, &rate);
 
 	return rc < 0 ? rc
-		      : conclude(test, SELFTEST_OK, "%.2f Gbit/s with messages of %zu bytes",
-				 figure(test, "bytes_per_second", rate * (double)len_bytes) * 8 / 1e9, len_bytes);
+		      : conclude(test, SELFTEST_OK, "%.1f Mbit/s with messages of %zu bytes",
+				 figure(test, "bytes_per_second", rate * (double)len_bytes) * 8 / 1e6, len_bytes);
 }
 
 /* A numbered message, which must survive a failover, and a request, which may not. */

@@ -62,6 +62,7 @@ static int connect_by_name(struct selftest_client *client, const char *addresses
 	char peers[2 * STREAM_PEERS_MAX], listen[STREAM_PEERS_MAX];
 	struct weft_node_opts opts;
 	struct weft_channel *channel;
+	const char *text;
 	int rc;
 
 	snprintf(peers, sizeof peers, "%s=%s%s", client->peer, faults ? "fault+" : "", addresses);
@@ -81,6 +82,9 @@ static int connect_by_name(struct selftest_client *client, const char *addresses
 	rc = stream_sender_wait(client->sender, selftest_now() + TIMEOUT_NS);
 	if (rc == -WEFT_EACCES)
 		return weft_set_error(rc, "the handshake fails: use credentials that both sides accept");
+	for (unsigned int i = 0; rc < 0 && (text = weft_node_degraded(client->node, i)); i++)
+		if (strstr(text, "cannot be resolved"))
+			return weft_set_error(rc, "%s", text);
 	if (rc < 0)
 		return weft_set_error(rc,
 				      "%s: is `weft selftest --listen` running there, and does the firewall allow it?",
