@@ -76,7 +76,7 @@ def test_hosts_with_their_own_certificates_send_all_to_all(network, scratch):
     for each in hosts:
         each.run("weft", "pki", "issue", each.name)
     first, second = (serve(each, "--tls-dir", each.name) for each in hosts[1:])
-    to = (*first.to, *second.to)
+    to = ("--peers", f"{first.to[1]},{second.to[1]}")
     result = measure(hosts[0], "rate", "--pattern", "all-to-all", "--workers", 2, *to, "--tls-dir", "h1")
     assert result["security"] == "tls" and all(rank["sent"] and rank["received"] for rank in result["ranks"])
     assert measure(hosts[0], "lat", *first.to, "--tls-dir", "h1")["round_trip_ns"]["count"] > 0
@@ -86,7 +86,7 @@ def test_hosts_with_their_own_certificates_send_all_to_all(network, scratch):
 @pytest.mark.full
 def test_servers_with_one_name_send_to_each_other(network):
     client, *others = (network.host() for _ in range(4))
-    to = [word for each in others for word in serve(each, *PLAIN).to]
+    to = ("--peers", ",".join(serve(each, *PLAIN).to[1] for each in others))
     ranks = measure(client, "rpc", "--pattern", "all-to-all", "--rate", 6000, "--duration", "0.1", *to, *PLAIN)["ranks"]
     assert [rank["name"] for rank in ranks[1:]] == ["perf-server"] * 3 and all(rank["received"] for rank in ranks)
 
@@ -180,6 +180,12 @@ def test_a_server_for_one_test_takes_longer_messages_but_no_generated_traffic(ho
     assert server.wait() == 0
 
 
+def test_a_plain_test_takes_the_last_address(host):
+    server = serve(host)
+    result = measure(host, "loan", "--driver", "member", "--to", "udp:127.0.0.1:7001", "--to", "\n" + server.to[1])
+    assert result["driver"] == "udp" and result["round_trip_ns"]["count"] > 0 and "ranks" not in result
+
+
 def test_absurd_requests_are_refused(host):
     for words, line in {
         "from 1 to 1G": "lat --rate 5G", "whole number": "lat --rate 0", "such as 500": "lat --rate fast",
@@ -189,6 +195,11 @@ def test_absurd_requests_are_refused(host):
         "256 MiB together": "bw --size 256M --streams 2", "at least 8": "topic --size 4", "one --size": "mix -s 1,2",
         "takes no --rate": "soak --workers 2", "too many": "rate --processes 64 --workers 64",
         "all-to-all": "lat --pattern ring", "client chooses": "serve", "--window": "rpc --w 2000",
+        "6144 streams": "rate --processes 4 --workers 64 --streams 32",
+        "in one option": "rate --pattern incast --to udp:127.0.0.1:7000 --to udp:127.0.0.1:7001",
+        "--peers ADDRESS": "rate --peers udp:127.0.0.1:7000 --to udp:127.0.0.1:7001",
+        "twice": "rate --peers udp:127.0.0.1:7000,udp:127.0.0.1:7000",
+        "several --peers": "loan --peers udp:127.0.0.1:7000,udp:127.0.0.1:7001",
     }.items():
         done = perf(host, *line.split(), check=False)
         assert done.returncode == 2 and done.stderr.count("\n") == 1, line
@@ -216,6 +227,9 @@ def test_diff_judges_a_change_by_the_spread(host):
         output = json.loads(diff(host, runs(name, [95, 100, 102]), runs(name, values, driver="udp")).stdout)
         assert [(figure["a"], figure["verdict"]) for figure in output["figures"]] == [(100, verdict)]
         assert output["settings"] == {"driver": ["shm", "udp"]}
+    plain, generated = runs("x_ns", [1], duration_ns=1), runs("x_ns", [1], duration_ns=2, workers=4, spin=True)
+    assert json.loads(diff(host, plain, generated).stdout)["settings"] == {"workers": [None, 4], "duration_ns": [1, 2]}
+    assert 'differ in "workers"' in diff(host, plain, plain + generated).stderr
 
 
 def test_diff_reads_what_perf_writes_and_explains_the_rest(host):

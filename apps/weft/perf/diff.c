@@ -14,8 +14,9 @@
 #define RESOLUTION 0.02 /* of the histograms, rounded up */
 
 /* What may explain a change. */
-static const char *const settings[] = {"driver", "security", "pattern", "processes", "workers",     "streams",
-				       "window", "count",    "spin",    "touched",   "state_before"};
+static const char *const settings[] = {"pattern", "processes", "workers", "streams", "driver",      "security",
+				       "window",  "count",     "spin",    "touched", "duration_ns", "state_before"};
+#define GENERATOR_SETTINGS 4 /* the first ones */
 
 static int add_result(json_t *results, json_t *result, const char *path)
 {
@@ -109,9 +110,12 @@ static int read_results(const char *path, json_t *results)
 	return rc == 0 && !json_array_size(results) ? weft_set_error(WEFT_EINVAL, "%s has no results", path) : rc;
 }
 
-static const json_t *setting_of(const json_t *point, size_t run, const char *name)
+/* A plain test has null for the generator's settings. Others are missing in older files: NULL, for unknown. */
+static const json_t *setting_of(const json_t *point, size_t run, size_t setting)
 {
-	return json_object_get(json_array_get(point, run), name);
+	const json_t *value = json_object_get(json_array_get(point, run), settings[setting]);
+
+	return !value && setting < GENERATOR_SETTINGS ? json_null() : value;
 }
 
 static bool differ(const json_t *a, const json_t *b)
@@ -129,15 +133,11 @@ static int check_repeats(const json_t *points, const char *path)
 
 	json_array_foreach(points, i, point)
 		for (size_t run = 1; run < json_array_size(point); run++)
-			for (size_t s = 0; s + 1 < sizeof settings / sizeof *settings; s++) {
-				const json_t *a = setting_of(point, 0, settings[s]),
-					     *b = setting_of(point, run, settings[s]);
-
-				if (differ(a, b))
+			for (size_t s = 0; s + 1 < sizeof settings / sizeof *settings; s++)
+				if (differ(setting_of(point, 0, s), setting_of(point, run, s)))
 					return weft_set_error(WEFT_EINVAL,
 							      "%s mixes runs that differ in \"%s\": split it", path,
 							      settings[s]);
-			}
 	return 0;
 }
 
@@ -194,7 +194,7 @@ static void compare_point(const json_t *point_a, const json_t *point_b, json_t *
 	json_t *value;
 
 	for (size_t s = 0; s < sizeof settings / sizeof *settings; s++) {
-		const json_t *a = setting_of(point_a, 0, settings[s]), *b = setting_of(point_b, 0, settings[s]);
+		const json_t *a = setting_of(point_a, 0, s), *b = setting_of(point_b, 0, s);
 
 		if (differ(a, b))
 			json_object_set_new(json_object_get(diff, "settings"), settings[s], json_pack("[O, O]", a, b));

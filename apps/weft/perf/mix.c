@@ -64,7 +64,8 @@ static void on_bulk(struct weft_rx *rx, void *user)
 {
 	struct perf_side *side = user;
 
-	if (!side->opts->touch || unread.end - unread.first == QUEUE)
+	/* read_slice takes whole slices, and the client may be anybody. */
+	if (!side->opts->touch || rx->len_bytes != BULK_BYTES || unread.end - unread.first == QUEUE)
 		return;
 	if (weft_rx_keep(rx, &unread.loans[unread.end % QUEUE]) == 0 && unread.end++ == unread.first)
 		read_next_turn(side);

@@ -44,13 +44,29 @@ bool perf_network_is_faulty(const struct perf_opts *opts)
 
 void perf_network_to(struct perf_opts *opts, const char *address)
 {
-	struct stream_networks further;
-
-	if (opts->to_count == PERF_PROCESSES_MAX - 1)
-		usage_error("--to: at most %d servers", PERF_PROCESSES_MAX - 1);
-	stream_set_peer(opts->to_count ? &further : &opts->networks, PERF_SERVER, address);
-	opts->to[opts->to_count++] = address;
+	stream_set_peer(&opts->networks, PERF_SERVER, address);
+	opts->to[0] = address;
+	opts->to_count = 1;
 	opts->network = true;
+}
+
+void perf_network_peers(struct perf_opts *opts, char *addresses)
+{
+	struct stream_networks checked;
+
+	perf_network_to(opts, strsep(&addresses, ","));
+	while (addresses) {
+		const char *address = strsep(&addresses, ",");
+
+		if (opts->to_count == PERF_PROCESSES_MAX - 1)
+			usage_error("--peers: at most %d servers", PERF_PROCESSES_MAX - 1);
+		for (unsigned int i = 0; i < opts->to_count; i++)
+			if (strcmp(opts->to[i], address) == 0)
+				usage_error("--peers has '%.80s' twice, but a server takes one test at a time",
+					    address);
+		stream_set_peer(&checked, PERF_SERVER, address);
+		opts->to[opts->to_count++] = address;
+	}
 }
 
 const char *perf_network_security(const struct perf_opts *opts)

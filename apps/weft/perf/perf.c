@@ -39,6 +39,7 @@ enum {
 	KEY_REPEAT,
 	KEY_CSV,
 	KEY_REPORT,
+	KEY_PEERS,
 };
 
 struct perf_arguments {
@@ -47,7 +48,8 @@ struct perf_arguments {
 	bool is_serve, is_diff;
 	const char *files[2];
 	unsigned int file_count;
-	const char *test_option; /* the first one given that only a test takes */
+	unsigned int to_options, peers_options; /* how often each was given */
+	const char *test_option;                /* the first one given that only a test takes */
 };
 
 static const struct argp_option options[] = {
@@ -71,7 +73,8 @@ static const struct argp_option options[] = {
 	{"spin", KEY_SPIN, NULL, 0, "busy-poll instead of sleeping", 0},
 	{"driver", 'D', "NAME", 0,
 	 "shm, or a network such as udp, over loopback or with --to: lat, rate, bw, rpc, loan, mix and soak (shm)", 0},
-	{"to", 't', "ADDRESS", 0, "the server's address, as in udp:10.0.0.2:7000; repeat it for several servers", 0},
+	{"to", 't', "ADDRESS", 0, "the server's address, as in udp:10.0.0.2:7000", 0},
+	{"peers", KEY_PEERS, "ADDRESS,...", 0, "instead of --to: the addresses of several servers (at most 63)", 0},
 	{"listen", 'l', "ADDRESS", 0,
 	 "the address to serve at, as in udp:10.0.0.2:7000; with a TEST, for one measurement", 0},
 	{"security", KEY_SECURITY, "MODE", 0, SECURITY_HELP, 0},
@@ -243,6 +246,11 @@ static error_t parse_test(int key, char *arg, struct perf_arguments *arguments)
 		return 0;
 	case 't':
 		perf_network_to(&perf->opts, arg);
+		arguments->to_options++;
+		return 0;
+	case KEY_PEERS:
+		perf_network_peers(&perf->opts, arg);
+		arguments->peers_options++;
 		return 0;
 	case KEY_NO_TOUCH:
 		perf->opts.touch = false;
@@ -374,13 +382,13 @@ static void settle_traffic(struct perf *perf, const struct perf_sweep *sweep)
 	if (!opts->traffic)
 		return;
 	if (!perf->test->transport)
-		usage_error("%s takes no --rate, --workers, --streams, --pattern, --processes or second --to; "
+		usage_error("%s takes no --rate, --workers, --streams, --pattern, --processes or several --peers; "
 			    "lat, rpc, rate, bw, topic and cache do",
 			    perf->test->name);
 	if (opts->networks.listen)
 		usage_error("--listen serves one plain test: start `weft perf serve --listen ADDRESS` instead");
 	if (opts->to_count && opts->processes)
-		usage_error("--processes starts servers on this host: leave it out, and give one --to for each server");
+		usage_error("--processes starts servers on this host: leave it out with --to or --peers");
 	if (perf->test->transport->uses_weftd && !opts->to_count && opts->driver)
 		usage_error("%s takes no --driver: between hosts it goes through weftd, with --to", perf->test->name);
 	if (!opts->processes)
@@ -441,6 +449,9 @@ static int measure(struct perf_arguments *arguments)
 
 	settle(perf);
 	settle_traffic(perf, &arguments->sweep);
+	/* A plain test takes the last --to. Elsewhere that would drop servers that the user meant to load. */
+	if (arguments->to_options + arguments->peers_options > 1 && (perf->opts.traffic || arguments->peers_options))
+		usage_error("give several servers in one option: --peers ADDRESS,ADDRESS");
 	settle_sweep(perf, &arguments->sweep);
 	if (perf->test == &perf_job) {
 		settle_job(perf);

@@ -212,9 +212,11 @@ int perf_pair(const struct perf_opts *opts, int (*serve)(struct perf_side *side)
 	      int (*measure)(struct perf_side *side, struct perf_result *result), struct perf_result *result);
 
 /* ---- network.c ---- */
-/* What --driver and --to say. Bad usage ends the process. */
+/* What --driver, --to and --peers say. Bad usage ends the process. */
 void perf_network_driver(struct perf_opts *opts, const char *name);
 void perf_network_to(struct perf_opts *opts, const char *address);
+/* Splits addresses in place, and keeps them. */
+void perf_network_peers(struct perf_opts *opts, char *addresses);
 /* "none", "key" or "tls". */
 const char *perf_network_security(const struct perf_opts *opts);
 /* With certificates, finds the name in ours, which perf_network_name puts before node names. */

@@ -26,15 +26,16 @@ static json_t *percentiles(const struct weft_histogram *ns)
 			 "sampled", sampled);
 }
 
-/* Its name; with --to alone the network of that. */
+/* With --to, the address chooses the network, whatever --driver says. */
 static const char *driver_of(const struct perf *perf)
 {
 	static char name[WEFT_NAME_MAX + 1];
 	const char *to = strchr(perf->opts.networks.peers, '=');
 
-	if (perf->opts.driver || !to)
+	if (!to)
 		return perf->opts.driver ? perf->opts.driver : "shm";
-	snprintf(name, sizeof name, "%.*s", (int)strcspn(to + 1, ":"), to + 1);
+	to += 1 + strspn(to + 1, " \t\n");
+	snprintf(name, sizeof name, "%.*s", (int)strcspn(to, ":"), to);
 	return name;
 }
 
@@ -135,7 +136,7 @@ void perf_print_text(const struct perf *perf)
 	if (perf->test->default_count)
 		printf(" count %u", perf->opts.count);
 	if (perf->opts.driver)
-		printf(" over %s", perf->opts.driver);
+		printf(" over %s", driver_of(perf));
 	if (*perf->opts.networks.peers)
 		printf(" to %s", strchr(perf->opts.networks.peers, '=') + 1);
 	if (perf->opts.core_client >= 0)

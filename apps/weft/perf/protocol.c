@@ -9,6 +9,7 @@
 #define BUFFERS_MAX_BYTES ((uint64_t)256 << 20) /* a quarter of a node's memory */
 #define OFFERED_MAX_BYTES 1e12                  /* per second */
 #define OFFERED_MIN_MESSAGES 10
+#define PROCESS_STREAMS_MAX 4096 /* each takes 64 KiB for its messages in flight */
 
 const char *const perf_pattern_names[PERF_PATTERNS] = {"one-way", "both", "incast", "all-to-all"};
 
@@ -115,6 +116,11 @@ static int check_traffic(const struct perf_opts *opts)
 	unsigned int streams = opts->workers * opts->streams * (opts->processes - 1); /* of the busiest process */
 	double rate = (double)opts->rate;
 
+	if (streams > PROCESS_STREAMS_MAX)
+		return weft_set_error(
+			WEFT_EINVAL,
+			"%u streams in one process are too many, the limit is %d: lower --workers or --streams",
+			streams, PROCESS_STREAMS_MAX);
 	if ((uint64_t)opts->len_bytes * streams > BUFFERS_MAX_BYTES)
 		return weft_set_error(WEFT_EINVAL,
 				      "--size is %zu, too much for the %u streams of one process: they take at most "

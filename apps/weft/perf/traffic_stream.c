@@ -209,7 +209,7 @@ static uint64_t advance(struct perf_stream *stream, const struct perf_schedule *
 	return rc < 0 ? WEFT_NEVER : due_ns;
 }
 
-/* Messages that were due but never sent count with the time that they have waited so far. */
+/* Messages that were due but never sent count with the time that they have waited so far, once for each receiver. */
 static void record_backlog(struct perf_stream *stream, const struct perf_schedule *schedule, uint64_t now_ns)
 {
 	struct perf_worker *worker = stream->worker;
@@ -223,7 +223,7 @@ static void record_backlog(struct perf_stream *stream, const struct perf_schedul
 	worker->unsent += count;
 	for (uint64_t i = 0; i < count; i += step)
 		weft_histogram_record_many(worker->latency_ns, now_ns - due_at(stream, schedule, stream->sent + i),
-					   howmany(MIN(step, count - i), schedule->probe_period));
+					   howmany(MIN(step, count - i), schedule->probe_period) * worker->receivers);
 }
 
 static struct perf_schedule plan(const struct perf_worker *worker, uint64_t duration_ns)
