@@ -114,7 +114,7 @@ _weft_options()
 	sub) echo "--count= --policy= --depth= --history= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	selftest) echo "--listen= --to= --report= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
-	perf) echo "--size= --window= --count= --duration= --rate= --workers= --streams= --pattern= --processes= --repeat= --csv --report= --cores= --no-touch --spin --driver= --to= --listen= --security= --key-file= --tls-dir= --json --help" ;;
+	perf) echo "--size= --window= --count= --duration= --rate= --workers= --streams= --pattern= --processes= --repeat= --csv --report= --cores= --no-touch --spin --driver= --to= --peers= --listen= --security= --key-file= --tls-dir= --json --help" ;;
 	stats) echo "--all-hosts --by= --prometheus --list --cluster= --member= --timeout= --json --help" ;;
 	trace) echo "--cluster= --member= --timeout= --json --help" ;;
 	errors) echo "--since= --cluster= --member= --timeout= --json --help" ;;
@@ -200,7 +200,7 @@ _weft_value()
 	config-*--read | config-*-R) words="linearizable local stale" ;;
 	info--root | info-r | doctor--root | doctor-r) _weft_files -d "$word" ;;
 	*--driver | info-D | doctor-D | perf-D | send-D | recv-D) words="shm udp dpdk verbs ud" ;;
-	*--to | send-t | info-t | doctor-t | perf-t | *--listen | recv-l | perf-l) words="udp: dpdk: verbs: ud: member:" ;;
+	*--to | send-t | info-t | doctor-t | perf-t | perf--peers | *--listen | recv-l | perf-l) words="udp: dpdk: verbs: ud: member:" ;;
 	sub--policy | sub-p) words="block drop-oldest latest" ;;
 	*--key-file) _weft_files -f "$word" ;;
 	*--tls-dir) _weft_files -d "$word" ;;
