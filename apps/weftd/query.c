@@ -36,7 +36,7 @@ struct query {
 	void *user;
 
 	struct weft_list branches; /* that have not replied */
-	bool awaits_self;
+	bool awaits_self, is_merging;
 	json_t *answers, *missing; /* the latter has ids */
 	json_int_t answered;
 };
@@ -118,13 +118,30 @@ static json_t *names_of(const struct weft_mesh *mesh, const json_t *ids)
 	return names;
 }
 
+static void lose_branches(struct query *query)
+{
+	WEFT_LIST_FOR_EACH(at, &query->branches)
+		lose_branch(query, WEFT_CONTAINER_OF(at, struct query_branch, link));
+}
+
+/* Large answers would hold up the overlay. But if its own answer is late, the background thread may be stuck. */
+static bool start_merging(struct query *query)
+{
+	if (query->awaits_self || json_array_size(query->answers) < 2 ||
+	    !query_merge_later(query->queries, query->kind, query->request, query->answers, query->tag))
+		return false;
+	lose_branches(query);
+	query->answers = json_array();
+	query->is_merging = true;
+	return true;
+}
+
 static void finish(struct query *query)
 {
 	struct queries *queries = query->queries;
 	json_t *answer, *result;
 
-	WEFT_LIST_FOR_EACH(at, &query->branches)
-		lose_branch(query, WEFT_CONTAINER_OF(at, struct query_branch, link));
+	lose_branches(query);
 	if (query->awaits_self)
 		json_array_append_new(query->missing, id_json(queries->self));
 	answer = json_array_size(query->answers) > 1
@@ -187,7 +204,8 @@ static void on_timer(struct weft_timer *timer, void *user)
 
 	(void)timer;
 	if (is_complete(query) || now_ns >= query->deadline_ns) {
-		finish(query);
+		if (!start_merging(query))
+			finish(query);
 		return;
 	}
 	WEFT_LIST_FOR_EACH(at, &query->branches) {
@@ -207,7 +225,9 @@ void query_on_own_answer(struct queries *queries, uint64_t tag, json_t *answer)
 		if (query->tag != tag)
 			continue;
 		query->awaits_self = false;
-		if (json_array_append(query->answers, answer) == 0)
+		if (query->is_merging)
+			json_array_append(query->answers, answer);
+		else if (json_array_append(query->answers, answer) == 0)
 			query->answered++;
 		else
 			json_array_append_new(query->missing, id_json(queries->self));

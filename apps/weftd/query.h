@@ -30,7 +30,7 @@ struct query_kind {
 	json_t *(*merge)(const json_t *request, json_t *answers, void *user);
 	/* Optional: checks, and may change, a local program's request before it spreads. 0 or an error for the program. */
 	int (*admit)(const struct weft_rx *rx, json_t *request, void *user);
-	bool is_slow; /* answer runs on a background thread, one call at a time, so that it delays no probe */
+	bool is_slow; /* answer and, as a rule, merge run on a background thread, so that they delay no probe */
 	/* Optional, with is_slow: runs first, on the overlay's thread, and gives what answer gets in place of request. */
 	json_t *(*prepare)(const struct weft_mesh *mesh);
 	void *user;

@@ -26,6 +26,7 @@ struct query_job {
 	const struct query_kind *kind;
 	uint64_t tag;
 	json_t *request, *answer;
+	json_t *parts; /* to merge; NULL: to answer */
 };
 
 /* ---- sending ---- */
@@ -115,7 +116,8 @@ static void *run_jobs(void *argument)
 		}
 		job = WEFT_CONTAINER_OF(weft_list_pop_front(&queries->background.waiting), struct query_job, link);
 		pthread_mutex_unlock(&queries->background.lock);
-		job->answer = job->kind->answer(job->request, job->kind->user);
+		job->answer = job->parts ? job->kind->merge(job->request, job->parts, job->kind->user)
+					 : job->kind->answer(job->request, job->kind->user);
 		pthread_mutex_lock(&queries->background.lock);
 		weft_list_push_back(&queries->background.finished, &job->link);
 		weft_work_post(queries->worker, &queries->background.collect, 1);
@@ -133,6 +135,7 @@ static void end_jobs(struct queries *queries, struct weft_list *jobs)
 		query_on_own_answer(queries, job->tag, job->answer);
 		queries->background.job_count--;
 		json_decref(job->request);
+		json_decref(job->parts);
 		free(job);
 	}
 	weft_list_init(jobs);
@@ -147,10 +150,26 @@ static void collect_jobs(struct weft_work_item *item, unsigned int events)
 	end_jobs(queries, &queries->background.finished);
 }
 
+static struct query_job *new_job(const struct queries *queries, const struct query_kind *kind)
+{
+	return kind->is_slow && queries->background.job_count < QUERIES_MAX ? malloc(sizeof(struct query_job)) : NULL;
+}
+
+static void submit(struct queries *queries, struct query_job *job)
+{
+	queries->background.job_count++;
+	pthread_mutex_lock(&queries->background.lock);
+	if (job->parts) /* its deadline may have come already */
+		weft_list_push_front(&queries->background.waiting, &job->link);
+	else
+		weft_list_push_back(&queries->background.waiting, &job->link);
+	pthread_cond_signal(&queries->background.wake);
+	pthread_mutex_unlock(&queries->background.lock);
+}
+
 void query_ask_self(struct queries *queries, const struct query_kind *kind, const json_t *request, uint64_t tag)
 {
-	struct query_job *job = kind->is_slow && queries->background.job_count < QUERIES_MAX ? malloc(sizeof *job)
-											     : NULL;
+	struct query_job *job = new_job(queries, kind);
 
 	if (!job) {
 		query_on_own_answer(queries, tag, kind->is_slow ? NULL : kind->answer(request, kind->user));
@@ -159,11 +178,19 @@ void query_ask_self(struct queries *queries, const struct query_kind *kind, cons
 	*job = (struct query_job){.kind = kind,
 				  .tag = tag,
 				  .request = kind->prepare ? kind->prepare(queries->mesh) : json_deep_copy(request)};
-	queries->background.job_count++;
-	pthread_mutex_lock(&queries->background.lock);
-	weft_list_push_back(&queries->background.waiting, &job->link);
-	pthread_cond_signal(&queries->background.wake);
-	pthread_mutex_unlock(&queries->background.lock);
+	submit(queries, job);
+}
+
+bool query_merge_later(struct queries *queries, const struct query_kind *kind, const json_t *request, json_t *answers,
+		       uint64_t tag)
+{
+	struct query_job *job = new_job(queries, kind);
+
+	if (!job)
+		return false;
+	*job = (struct query_job){.kind = kind, .tag = tag, .request = json_deep_copy(request), .parts = answers};
+	submit(queries, job);
+	return true;
 }
 
 /* ---- opening and closing ---- */

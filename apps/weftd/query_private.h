@@ -45,7 +45,7 @@ struct queries {
 
 /* query.c */
 void query_on_message(const struct weft_overlay_message *message, void *user);
-/* This member's answer, or NULL, to the query with that tag, which may have ended. Takes answer. */
+/* This member's answer or merger, or NULL, for the query with that tag, which may have ended. Takes answer. */
 void query_on_own_answer(struct queries *queries, uint64_t tag, json_t *answer);
 void query_end_all(struct queries *queries);
 
@@ -54,5 +54,8 @@ void query_end_all(struct queries *queries);
 bool query_send(struct queries *queries, uint64_t member, enum query_message type, uint64_t tag, json_t *body);
 /* query_on_own_answer follows, at once or from a later turn. */
 void query_ask_self(struct queries *queries, const struct query_kind *kind, const json_t *request, uint64_t tag);
+/* Takes answers, and query_on_own_answer follows from a later turn. False: neither. */
+bool query_merge_later(struct queries *queries, const struct query_kind *kind, const json_t *request, json_t *answers,
+		       uint64_t tag);
 
 #endif

@@ -75,6 +75,17 @@ void query_ask_self(struct queries *queries, const struct query_kind *kind, cons
 	query_on_own_answer(queries, tag, json_true());
 }
 
+bool query_merge_later(struct queries *queries, const struct query_kind *kind, const json_t *request, json_t *answers,
+		       uint64_t tag)
+{
+	(void)queries;
+	(void)kind;
+	(void)request;
+	(void)answers;
+	(void)tag;
+	return false;
+}
+
 const struct query_kind *queries_find_kind(const struct queries *queries, const char *name)
 {
 	return strcmp(name, "k") == 0 ? queries->kinds : NULL;
