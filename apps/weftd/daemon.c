@@ -226,7 +226,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	access_init(&daemon.access, setup->node.name, &setup->rules);
 	if (rc == 0)
 		rc = prepare_process();
-	weft_log_set_sink(events_log_sink, (enum weft_log_level)setup->settings->of[SETTING_LOG].number, NULL);
+	events_set_log_level((enum weft_log_level)setup->settings->of[SETTING_LOG].number);
 	notify(&daemon.notifier, "STATUS=reading what it remembers\n");
 	if (rc == 0)
 		rc = cores_occupy(cores, setup);

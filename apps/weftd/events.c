@@ -3,6 +3,7 @@
 
 #include <jansson.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -24,6 +25,7 @@ struct queued_event {
 };
 
 static struct weft_event_service *service;
+static _Atomic enum weft_log_level printed_level; /* guards no other data, so relaxed */
 
 static void drain(struct weft_work_item *item, unsigned int events);
 
@@ -179,17 +181,24 @@ static json_t *text_json(const char *text)
 	return json_string(ascii);
 }
 
-void events_log_sink(enum weft_log_level level, const char *component, const char *line, void *user)
+static void log_sink(enum weft_log_level level, const char *component, const char *line, void *user)
 {
 	bool is_failover = strcmp(component, "fallback") == 0 && strstr(line, " uses driver ");
 
-	weft_log_to_stderr(level, component, line, user);
+	if (level <= atomic_load_explicit(&printed_level, memory_order_relaxed))
+		weft_log_to_stderr(level, component, line, user);
 	if (level <= WEFT_LOG_WARN)
 		record(is_failover ? "weft.link.failover" : "weft.warning", component,
 		       json_pack("{ss so}", "component", component, "message", text_json(line)));
 }
 
 /* ---- on the runner ---- */
+
+void events_set_log_level(enum weft_log_level level)
+{
+	atomic_store_explicit(&printed_level, level, memory_order_relaxed);
+	weft_log_set_sink(log_sink, level > WEFT_LOG_WARN ? level : WEFT_LOG_WARN, NULL);
+}
 
 struct change_summary {
 	const char *self;

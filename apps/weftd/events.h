@@ -17,7 +17,7 @@ void events_close(void);
 
 /* Records what has happened in the member since the last call. Thread: the runner. */
 void events_observe(const struct weft_member *member, const char *name);
-/* Writes to standard error, and records warnings and errors. Thread: any. */
-weft_log_sink_fn events_log_sink;
+/* Logs to standard error up to that level, and records warnings and errors at any level. Thread: the runner. */
+void events_set_log_level(enum weft_log_level level);
 
 #endif

@@ -41,7 +41,7 @@ static int apply(struct daemon *daemon, struct setup *new)
 		rc = weft_member_set_policy(daemon->member, &new->member.policy);
 	if (rc < 0)
 		return rc;
-	weft_log_set_sink(events_log_sink, (enum weft_log_level)of[SETTING_LOG].number, NULL);
+	events_set_log_level((enum weft_log_level)of[SETTING_LOG].number);
 	apply_rules(daemon, new);
 	return 0;
 }

@@ -286,5 +286,6 @@ int weft_events_flush(struct weft_events *events, uint64_t deadline_ns)
 		events->has_lost = false;
 		return weft_set_error(WEFT_EPEERRESET, "weftd has exited, so events since the last flush may be lost");
 	}
+	events->cookie += result.reply.status < 0; /* so that a refusal is reported once */
 	return result.reply.status < 0 ? weft_set_error(result.reply.status, "%s", result.reply.text) : 0;
 }

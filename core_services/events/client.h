@@ -45,12 +45,12 @@ struct host_reader {
 	struct weft_event_subscription *subscription;
 	char name[WEFT_NAME_MAX + 1];
 	uint64_t position;
-	uint64_t dropped; /* what was dropped before it began is no gap */
-	uint64_t end;     /* of the store at the first page; 0 before that */
-	bool is_exact;    /* position is from the host, and not the subscription's start */
+	uint64_t dropped[EVENT_CLASSES]; /* what was dropped before it began is no gap */
+	uint64_t end;                    /* of the store at the first page; 0 before that */
+	bool is_exact;                   /* position is from the host, and not the subscription's start */
 	bool is_listed, is_done;
 	int status;
-	uint64_t retry_ns;
+	uint64_t retry_ns, backoff_ns;
 	struct events_call *call;
 };
 
@@ -66,6 +66,7 @@ struct weft_event_subscription {
 	size_t host_count;
 	bool has_hosts;
 	uint64_t list_ns; /* when to ask for the hosts again */
+	uint64_t list_backoff_ns;
 	struct events_call *list_call;
 	struct weft_timer timer;
 	int status; /* of the local weftd */

@@ -48,8 +48,8 @@ struct events_page {
 	struct events_header header;
 	uint64_t after, next; /* the page has the matches after the first position, up to and with the second */
 	uint64_t end;         /* the store's last position */
-	uint64_t dropped;     /* the last position at which a match may have been dropped */
 	uint64_t restarted;   /* where the store last began without all that it had */
+	uint64_t dropped[EVENT_CLASSES]; /* the last position at which a match may have been dropped */
 };
 
 static inline size_t events_read_size(const struct events_read *read)

@@ -205,7 +205,8 @@ int weft_events_query(struct weft_events *events, const struct weft_event_filter
 	if (rc < 0)
 		return end(results, rc, out);
 	sort_from(results, 0);
-	if (filter && filter->size >= sizeof *filter && filter->limit && results->list.count > filter->limit) {
+	if (filter && filter->size > offsetof(struct weft_event_filter, limit) && filter->limit &&
+	    results->list.count > filter->limit) {
 		size_t extra = results->list.count - filter->limit;
 
 		for (size_t i = 0; i < extra; i++)

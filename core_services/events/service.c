@@ -129,8 +129,6 @@ static void finish_flush(struct weft_event_service *service, struct pending_flus
 
 	if (reply.status)
 		snprintf(reply.text, sizeof reply.text, "%.255s", refusal ? refusal->text : weft_last_error());
-	if (refusal)
-		refusal->status = 0;
 	(void)weft_call_reply(flush->call, 0, &reply, sizeof reply.status + strlen(reply.text)); /* or it times out */
 	weft_list_remove(&flush->link);
 	free(flush);

@@ -13,7 +13,7 @@
 
 #define REFUSALS_MAX 256
 
-/* The first batch of a handle that was refused since its last flush. */
+/* The first refused batch with a cookie. A flush may time out, so it stays: a program that has seen it changes its cookie. */
 struct emit_refusal {
 	uint64_t cookie;
 	int status; /* 0: unused */

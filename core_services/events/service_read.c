@@ -74,8 +74,10 @@ static void answer(struct weft_event_service *service, struct pending_read *pend
 						  service->opts.authorize ? weft__event_service_allows : NULL, &subject,
 						  page);
 	bool has_news = len_bytes > sizeof *page || page->next < page->end || page->after != pending->read.after ||
-			page->dropped > page->after || page->restarted > page->after;
+			page->restarted > page->after;
 
+	for (int i = 0; i < EVENT_CLASSES; i++)
+		has_news |= page->dropped[i] > page->after;
 	if (pending->read.may_wait && !has_news && weft_worker_now(service->worker) < pending->deadline_ns) {
 		pending->read.after = page->next;
 		weft__event_service_wake(service, &service->read_timer, SWEEP_NS);

@@ -108,14 +108,14 @@ static bool is_wanted(const struct event_scan *scan, const struct event_record *
 	       (!scan->is_visible || scan->is_visible(record->text, scan->user));
 }
 
-/* The position just before the ring's latest `count` matches; 0 if it has fewer. */
+/* The position just before the ring's latest `count` matches; 0 if its latest SCAN_MAX events have fewer. */
 static uint64_t before_latest(const struct event_ring *ring, const struct event_scan *scan, uint64_t count)
 {
-	uint64_t block = ring->end, found = 0;
+	uint64_t block = ring->end, found = 0, scanned = 0;
 	struct event_iterator at;
 
-	while (found < count && block > ring->first)
-		for (at = start_of(ring, --block); at.block == block; weft__event_ring_advance(&at))
+	while (found < count && block > ring->first && scanned < SCAN_MAX)
+		for (at = start_of(ring, --block); at.block == block; weft__event_ring_advance(&at), scanned++)
 			found += is_wanted(scan, at.record);
 	if (found < count)
 		return 0;
@@ -157,7 +157,7 @@ size_t weft__event_store_read(struct event_store *store, const struct events_rea
 		if (!(classes >> i & 1))
 			continue;
 		iterators[i] = weft__event_ring_seek(&store->rings[i], page->after);
-		page->dropped = MAX(page->dropped, store->rings[i].dropped);
+		page->dropped[i] = store->rings[i].dropped;
 	}
 	page->next = page->after;
 	for (int scanned = 0; (at = earliest(iterators)); scanned++) {

@@ -66,11 +66,13 @@ static void set_status(struct weft_event_subscription *subscription, struct host
 	subscription->opts.on_status(host ? host->name : NULL, status, subscription->opts.user);
 }
 
-static uint64_t retry_time(struct weft_event_subscription *subscription, int status)
+/* It backs off, or the retries for hundreds of hosts would keep a busy weftd busy. */
+static uint64_t retry_time(struct weft_event_subscription *subscription, int status, uint64_t *backoff_ns)
 {
-	uint64_t retry_ns = weft_worker_now(subscription->events->worker) +
-			    (status == -WEFT_EAGAIN ? BUSY_RETRY_NS : ERROR_RETRY_NS);
+	uint64_t retry_ns;
 
+	*backoff_ns = status == -WEFT_EAGAIN ? MIN(2 * *backoff_ns ?: BUSY_RETRY_NS, ERROR_RETRY_NS) : ERROR_RETRY_NS;
+	retry_ns = weft_worker_now(subscription->events->worker) + *backoff_ns;
 	wake_by(subscription, retry_ns);
 	return retry_ns;
 }
@@ -84,8 +86,9 @@ static void report_gap(const struct host_reader *host, const struct events_page 
 
 	if (!host->position)
 		return;
-	if (page->dropped > MAX(from, host->dropped))
-		to = MIN(page->dropped, page->next);
+	for (int i = 0; i < EVENT_CLASSES; i++)
+		if (page->dropped[i] > MAX(from, host->dropped[i]))
+			to = MAX(to, MIN(page->dropped[i], page->next));
 	/* No restart concerns a query, or a running subscription that finds a new host. */
 	if (!subscription->is_query && (host->is_exact || subscription->is_resumed) && from < page->restarted &&
 	    page->restarted <= page->next)
@@ -102,7 +105,8 @@ static void deliver(struct host_reader *host, const struct events_page *page, si
 
 	report_gap(host, page);
 	if (!host->position)
-		host->dropped = page->dropped;
+		memcpy(host->dropped, page->dropped, sizeof host->dropped);
+	host->backoff_ns = 0;
 	host->end = host->end ?: page->end;
 	for (size_t at = sizeof *page; at < len_bytes && !subscription->is_closed;) {
 		const struct event_record *record = (const void *)((const char *)page + at);
@@ -142,7 +146,7 @@ static void read_host(struct host_reader *host)
 	rc = weft__events_call(subscription->events, read, events_read_size(read), now_ns + EVENTS_READ_TIMEOUT_NS,
 			       on_page, host, &host->call);
 	if (rc < 0) {
-		host->retry_ns = retry_time(subscription, rc);
+		host->retry_ns = retry_time(subscription, rc, &host->backoff_ns);
 		set_status(subscription, NULL, rc);
 	}
 }
@@ -167,7 +171,7 @@ static void on_page(struct weft_rx *reply, int status, void *user)
 	if (status == 0)
 		deliver(host, page, reply->len_bytes);
 	else
-		host->retry_ns = retry_time(subscription, status);
+		host->retry_ns = retry_time(subscription, status, &host->backoff_ns);
 	read_host(host);
 	end_callback(subscription);
 }
@@ -202,12 +206,13 @@ static void on_hosts(struct weft_rx *reply, int status, void *user)
 	subscription->is_in_callback = true;
 	status = status ?: take_hosts(subscription, reply->data, reply->len_bytes);
 	if (status < 0) {
-		subscription->list_ns = retry_time(subscription, status);
+		subscription->list_ns = retry_time(subscription, status, &subscription->list_backoff_ns);
 		set_status(subscription, NULL, status);
 	} else {
 		subscription->list_ns = subscription->is_query
 						? WEFT_NEVER
 						: weft_worker_now(subscription->events->worker) + LIST_INTERVAL_NS;
+		subscription->list_backoff_ns = 0;
 		wake_by(subscription, 0);
 	}
 	end_callback(subscription);
@@ -227,7 +232,7 @@ static void on_timer(struct weft_timer *timer, void *user)
 					   &subscription->list_call);
 
 		if (rc < 0) {
-			subscription->list_ns = retry_time(subscription, rc);
+			subscription->list_ns = retry_time(subscription, rc, &subscription->list_backoff_ns);
 			set_status(subscription, NULL, rc);
 		}
 	} else if (!subscription->list_call && subscription->list_ns != WEFT_NEVER) {

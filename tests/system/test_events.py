@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import subprocess
 
 import pytest
 
@@ -114,6 +115,28 @@ def test_a_subscriber_resumes_or_is_told_of_the_gap(host, program):
     assert gap["gap"] and gap["host"] == host.name and int(event["data"]) > 900
     assert int(tail(host, "job", "--count", 1)[0]["data"]) == int(event["data"]) + 1
     assert query(host, "weft.member.started")
+
+
+def test_spans_that_were_dropped_earlier_hide_no_gap(host, program):
+    start(host, "--founders", 1, "--event-memory", "8MiB")
+    host.run(program("event_user"), "job", 900, 4000)
+    host.run(program("event_user"), "weft.span", 1000, 4000)
+    output = host.start("weft", "events", "tail", "--json", "--from-start", "--count", 400, "job,weft.span",
+                        stdout=subprocess.PIPE).popen.stdout
+    assert json.loads(output.readline())["type"] == "job"  # the full pipe now holds it up
+    host.run(program("event_user"), "job", 600, 4000)
+    assert any(field(parse(output.read().decode()), "gap"))
+
+
+def test_warnings_are_events_at_any_log_level(host):
+    settings = host.directory / "weftd.yaml"
+    settings.write_text("log: error\n")
+    daemon = host.weftd("--founders", 1, "--config", settings)
+    host.await_cluster()
+    settings.write_text("log: error\nevent_memory: 8MiB\n")
+    daemon.popen.send_signal(signal.SIGHUP)
+    eventually(lambda: any("needs a restart" in data for data in field(query(host, "weft.warning"))), "a warning")
+    assert "needs a restart" not in daemon.stderr
 
 
 def test_events_on_disk_survive_restarts(host):

@@ -9,6 +9,7 @@
 #include <CUnit/CUnit.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <weft/random.h>
 
 #define STORE_BYTES (1 << 20)
@@ -43,7 +44,7 @@ static void a_reader_gets_each_event_in_order_or_a_gap_that_covers_it(void)
 {
 	static const char *const types[] = {"a", "weft.span", "weft.error", "weft.x"};
 	static const char data[3000];
-	uint64_t ids[2048], last = 0, gaps = 0, delivered = 0;
+	uint64_t ids[2048], last = 0, dropped = 0, gaps = 0, delivered = 0;
 	struct weft_random random;
 
 	reset("");
@@ -59,8 +60,10 @@ static void a_reader_gets_each_event_in_order_or_a_gap_that_covers_it(void)
 			weft__event_store_append(&store, &event, 0); /* its id is its position */
 		}
 		count = read_page(ids);
+		for (int i = 0; i < EVENT_CLASSES; i++)
+			dropped = MAX(dropped, page->dropped[i]);
 		for (size_t i = 0; i < count; last = ids[i++]) {
-			CU_ASSERT_TRUE_FATAL(ids[i] == last + 1 || (ids[i] > last && ids[i] - 1 <= page->dropped));
+			CU_ASSERT_TRUE_FATAL(ids[i] == last + 1 || (ids[i] > last && ids[i] - 1 <= dropped));
 			gaps += ids[i] != last + 1;
 		}
 		delivered += count;
@@ -78,6 +81,20 @@ static void a_limit_skips_to_the_latest_matches(void)
 	request.last = 1000;
 	CU_ASSERT_EQUAL_FATAL(read_page(ids), 1000);
 	CU_ASSERT_TRUE(ids[0] == 3002 && ids[999] == 5000);
+}
+
+static void a_limit_does_not_scan_a_large_store_at_once(void)
+{
+	uint64_t ids[2];
+
+	reset("rare");
+	weft__event_store_fini(&store);
+	CU_ASSERT_EQUAL_FATAL(weft__event_store_init(&store, (size_t)16 * STORE_BYTES), 0);
+	for (uint64_t id = 1; id <= 150000; id++)
+		weft__event_store_append(&store, &(struct weft_event){id <= 2 ? "rare" : "a", .id = id}, 0);
+	request.last = 1;
+	CU_ASSERT_EQUAL(read_page(ids), 2);
+	CU_ASSERT_TRUE(page->next < page->end);
 }
 
 static void a_reader_whose_clock_is_ahead_misses_nothing(void)
@@ -224,6 +241,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_reader_gets_each_event_in_order_or_a_gap_that_covers_it),
 		SUITE_CASE(a_limit_skips_to_the_latest_matches),
+		SUITE_CASE(a_limit_does_not_scan_a_large_store_at_once),
 		SUITE_CASE(a_reader_whose_clock_is_ahead_misses_nothing),
 		SUITE_CASE(the_golden_file_loads_and_is_written_alike),
 		SUITE_CASE(any_damage_is_noticed_and_never_splits_a_frame),
