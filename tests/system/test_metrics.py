@@ -105,10 +105,10 @@ def test_topics_are_counted(host):
 def test_the_cluster_is_merged_and_missing_hosts_are_named(network, start):
     first, second = hosts = [network.host() for _ in range(2)]
 
-    def member(host, name, port):
+    def member(host, name, port, *options):
         return host.start("weftd", "--name", name, "--security", "none", "--listen", f"udp:{host.address}:{port}",
                           "--voters", 1, "--founders", int(name == "a"), "--discovery",
-                          f"static udp:{first.address}:7000")
+                          f"static udp:{first.address}:7000", *options)
     member(first, "a", 7000)
     # Two members on a host must not both report its programs.
     others = [member(second, "b", 7000), member(second, "c", 7001)]
@@ -132,6 +132,9 @@ def test_the_cluster_is_merged_and_missing_hosts_are_named(network, start):
         host.run("promtool", "check", "metrics", input=host.run("weft", "stats", "--prometheus").stdout)
     others[1].popen.send_signal(signal.SIGSTOP)
     eventually(lambda: stats(first, "-a", "weft_raft_term")["missing"] == ["c"])
+    member(first, "d", 7001, "--overlay", "off")
+    eventually(lambda: stats(first, "-a", "--member", "a", "weft_raft_term")["missing"] == ["c", "d"])
+    assert '"hots"' in first.run("weft", "stats", "--by", "node,hots", "weft_raft_term").stderr
 
 
 def test_other_users_need_the_group(host, start, scratch):

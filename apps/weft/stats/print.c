@@ -97,7 +97,9 @@ void stats_print_lines(struct weft_metrics *metrics, bool with_zeros)
 		if (with_zeros || !is_zero(series))
 			print_line(series, name_width);
 	if (!name_width)
-		fprintf(stderr, "weft stats: no metrics; it sees the running processes of this user, or as root all\n");
+		fprintf(stderr,
+			"weft stats: %s; other users' processes are hidden unless they set WEFT_METRICS_GROUP\n",
+			with_zeros ? "no metric matches" : "no metrics");
 }
 
 static json_t *number_json(double value)

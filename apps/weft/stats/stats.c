@@ -67,6 +67,25 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	}
 }
 
+/* The query goes through the overlay, so it knows nothing of members outside it, such as those of version 0.1.0. */
+static int add_unasked(const struct stats *stats, json_t *missing)
+{
+	json_t *table, *member;
+	size_t i;
+	int rc = overlay_query(&stats->cluster, json_pack("{ss}", "op", "members"), &table);
+
+	if (rc < 0)
+		return rc;
+	json_array_foreach(json_object_get(table, "members"), i, member) {
+		const char *state = text_field(member, "state");
+
+		if (strcmp(state, "no-overlay") == 0 || strcmp(state, "unknown") == 0)
+			json_array_append(missing, json_object_get(member, "name"));
+	}
+	json_decref(table);
+	return 0;
+}
+
 /* Adds "answered" and "missing" to result. */
 static int ask_cluster(const struct stats *stats, const struct weft_metrics_query *query, struct weft_metrics *metrics,
 		       json_t *result)
@@ -84,6 +103,8 @@ static int ask_cluster(const struct stats *stats, const struct weft_metrics_quer
 		rc = weft_metrics_decode(metrics, json_string_value(answer), json_string_length(answer));
 	else
 		rc = weft_set_error(WEFT_EIO, "weftd could not collect or merge the metrics: select fewer");
+	if (rc == 0)
+		rc = add_unasked(stats, json_object_get(reply, "missing"));
 	json_object_set_new(result, "answered", json_integer(integer_field(reply, "answered")));
 	json_object_set_new(result, "missing", sorted_by_name(json_object_get(reply, "missing")));
 	json_decref(reply);
@@ -100,6 +121,18 @@ static void warn_of_missing(const json_t *result)
 	free(names);
 }
 
+/* A misspelt label merges everything, which looks like an answer. */
+static int warn_of_unknown_label(void *metrics, char *label)
+{
+	const struct weft_series *series;
+
+	for (size_t i = 0; (series = weft_metrics_at(metrics, i)); i++)
+		if (*weft_series_label(series, label))
+			return 0;
+	fprintf(stderr, "weft stats: --by: none of these series has the label \"%s\"\n", label);
+	return 0;
+}
+
 static int print(const struct stats *stats, struct weft_metrics *metrics, json_t *result)
 {
 	size_t len_bytes;
@@ -113,6 +146,8 @@ static int print(const struct stats *stats, struct weft_metrics *metrics, json_t
 		return 0;
 	}
 	warn_of_missing(result);
+	if (stats->by && weft_metrics_count(metrics))
+		(void)weft_parse_list(stats->by, ',', warn_of_unknown_label, metrics);
 	if (!stats->prometheus) {
 		stats_print_lines(metrics, *stats->match);
 		return 0;
