@@ -157,6 +157,21 @@ def test_top_names_the_same_problems_from_any_member(cluster):
     assert ("channel", "weft.stream on h1") in problems(local)
 
 
+def test_a_service_whose_last_instance_died_stays_a_problem(cluster):
+    h1, h2, _ = cluster.hosts
+    instance = h2.start("weft", "registry", "register", "shop/mail", "--", "sleep", "infinity")
+    eventually(lambda: h1.run("weft", "events", "query", "weft.service.added", "--correlation", "shop/mail",
+                              check=False).stdout, "it is registered")
+    instance.kill()
+    expected = {"level": "critical", "kind": "service", "subject": "shop/mail",
+                "text": "has lost its last instance, on h2"}
+    eventually(lambda: expected in top(h1)["problems"], "weft top names the service")
+
+
+def test_top_does_not_call_a_host_healthy_if_it_sees_nothing(host):
+    assert problems(top(host, "--local")) == {("monitoring", "metrics")}
+
+
 def read_screen(host, rows, columns):
     """The first frame that weft top draws on a terminal."""
     master, terminal = pty.openpty()

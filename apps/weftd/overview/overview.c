@@ -200,10 +200,17 @@ static void add_raft(const struct overview *overview, json_t *view, json_t *memb
 	weft_raft_status_free(&status);
 }
 
-static int count_instance(const struct weft_instance *instance, void *services)
-{
-	json_t *service = row_find(services, instance->name);
+struct service_index {
+	json_t *by_name, *by_peer;
+};
 
+static int count_instance(const struct weft_instance *instance, void *user)
+{
+	const struct service_index *services = user;
+	json_t *service = row_find(services->by_name, instance->name);
+
+	json_object_set_new(services->by_peer, instance->peer,
+			    json_sprintf("%s on %s", instance->name, instance->member));
 	json_object_set_new(service, "name", json_string(instance->name));
 	row_add(service, "instances", 1);
 	row_add(service, "available", !instance->conditions);
@@ -218,18 +225,30 @@ static int count_instance(const struct weft_instance *instance, void *services)
 
 static double service_rank(const json_t *service)
 {
-	return 1 - row_number(service, "available") / row_number(service, "instances");
+	return 1 - row_number(service, "available") / fmax(1, row_number(service, "instances"));
 }
 
 static void add_services(const struct overview *overview, json_t *view)
 {
 	const struct weft_filter all = {.tolerated = WEFT_ANY_CONDITION, .allow_stale = true};
-	json_t *services = json_object();
+	struct service_index services = {json_object(), json_object()};
+	json_t *link;
+	size_t i;
 
-	if (weft_registry_list(overview->control, NULL, &all, after(LOCAL_TIMEOUT_NS), count_instance, services, NULL) <
-	    0)
+	if (weft_registry_list(overview->control, NULL, &all, after(LOCAL_TIMEOUT_NS), count_instance, &services,
+			       NULL) < 0)
 		report_failure(view, "services");
-	json_object_set_new(view, "services", rows_sorted(services, service_rank, SERVICES_MAX));
+	else
+		overview_add_lost_services(overview, view, services.by_name);
+	json_object_set_new(view, "services", rows_sorted(services.by_name, service_rank, SERVICES_MAX));
+	/* A link that is down has no address, and its peer's name alone says little. */
+	json_array_foreach(json_object_get(view, "links"), i, link) {
+		json_t *service = json_object_get(services.by_peer, row_text(link, "name"));
+
+		if (service)
+			json_object_set(link, "service", service);
+	}
+	json_decref(services.by_peer);
 }
 
 /* ---- both ---- */
@@ -260,8 +279,8 @@ json_t *overview_of_cluster(struct overview *overview)
 	if (overview->is_restricted) {
 		json_object_set(view, "restricted", json_true());
 	} else {
-		add_services(overview, view);
 		overview_add_events(overview, view);
+		add_services(overview, view);
 	}
 	return end(view, members);
 }
@@ -272,6 +291,9 @@ json_t *overview_of_host(struct host_summary *summary)
 
 	if (!tables)
 		report_failure(view, "metrics");
+	else if (!json_object_size(summary->counters))
+		overview_report(view, NULL, false, "monitoring", "metrics",
+				"are empty: no process that this user may read uses weft");
 	json_object_set_new(view, "member", json_string(summary->host));
 	add_summary(view, members, tables);
 	json_decref(tables);

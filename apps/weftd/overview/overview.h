@@ -48,6 +48,8 @@ void overview_fini(struct overview *overview);
 
 /* Adds events and errors. */
 void overview_add_events(struct overview *overview, json_t *view);
+/* The registry forgets a service with its last instance. This adds those that died lately to services, which is by name. */
+void overview_add_lost_services(const struct overview *overview, const json_t *view, json_t *services);
 /* Adds to problems, and gives the rows that have one its level. */
 void overview_diagnose(json_t *view);
 /* row may be NULL. */

@@ -52,7 +52,8 @@ static void check_link(json_t *view, json_t *link)
 
 	snprintf(subject, sizeof subject, "%s -> %s", row_text(link, "host"), row_text(link, "name"));
 	if (json_object_get(link, "down"))
-		overview_report(view, link, true, "link", subject, "is down");
+		overview_report(view, link, true, "link", subject, "is down%s%s",
+				*row_text(link, "service") ? "; the peer is " : "", row_text(link, "service"));
 	else if (row_number(link, "recent_lost") >= LOST_MIN && loss >= LOSS_WARNING)
 		overview_report(view, link, loss >= LOSS_CRITICAL, "link", subject, "loses %.1f %% of its packets",
 				100 * loss);
@@ -87,6 +88,11 @@ static void check_service(json_t *view, json_t *service)
 
 	if (available > 0 && !json_object_get(service, "failing_on"))
 		return;
+	if (json_object_get(service, "lost_on")) {
+		overview_report(view, service, true, "service", row_text(service, "name"),
+				"has lost its last instance, on %s", row_text(service, "lost_on"));
+		return;
+	}
 	overview_report(view, service, available == 0, "service", row_text(service, "name"),
 			"has %.0f of %.0f instances available%s%s", available, row_number(service, "instances"),
 			*row_text(service, "failing_on") ? "; one is failing on " : "",

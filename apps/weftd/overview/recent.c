@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The overview's latest events and errors.
+ * The overview's latest events, errors and lost services.
  */
 #include "overview.h"
 
@@ -10,6 +10,8 @@
 #define INTERVAL_NS UINT64_C(3000000000)
 #define EVENTS_MAX 50
 #define ERRORS_MAX 200
+#define SERVICE_EVENTS_MAX 200
+#define LOST_AGE_MS 600000
 
 static json_t *event_row(const struct weft_event *event)
 {
@@ -55,6 +57,26 @@ static json_t *list_errors(const struct weft_event_list *list)
 	return rows_sorted(groups, by_time, EVENTS_MAX);
 }
 
+/* The services whose latest event is the loss of an instance. */
+static json_t *list_lost(const struct weft_event_list *list)
+{
+	json_t *rows = json_object();
+
+	for (const struct weft_event *event = list->events; event < list->events + list->count; event++) {
+		json_t *data = json_loadb(event->data, event->len_bytes, 0, NULL);
+
+		json_object_del(rows, event->correlation);
+		if (strcmp(event->type, "weft.service.lost") == 0)
+			json_object_set_new(rows, event->correlation,
+					    json_pack("{ss ss sI si si}", "name", event->correlation, "lost_on",
+						      row_text(data, "member"), "time_ms",
+						      (json_int_t)(event->time_ns / 1000000), "instances", 0,
+						      "available", 0));
+		json_decref(data);
+	}
+	return rows;
+}
+
 static int read_latest(struct overview *overview, const char *table, const char *types, size_t limit,
 		       json_t *(*to_rows)(const struct weft_event_list *list))
 {
@@ -81,6 +103,8 @@ static void refresh(struct overview *overview)
 	if (rc == 0)
 		rc = read_latest(overview, "events", "*,!" WEFT_EVENT_SPAN ",!" WEFT_EVENT_ERROR, EVENTS_MAX,
 				 list_events);
+	if (rc == 0)
+		rc = read_latest(overview, "lost", "weft.service.*", SERVICE_EVENTS_MAX, list_lost);
 	if (rc < 0)
 		json_object_set_new(overview->recent, "events_failure",
 				    text_json(weft_last_error(), strlen(weft_last_error())));
@@ -92,4 +116,16 @@ void overview_add_events(struct overview *overview, json_t *view)
 	if (weft_clock_now(weft_clock_real()) >= overview->events_due_ns)
 		refresh(overview);
 	json_object_update_new(view, json_deep_copy(overview->recent));
+	json_object_del(view, "lost");
+}
+
+void overview_add_lost_services(const struct overview *overview, const json_t *view, json_t *services)
+{
+	const char *name;
+	json_t *row;
+
+	json_object_foreach(json_object_get(overview->recent, "lost"), name, row)
+		if (!json_object_get(services, name) &&
+		    row_number(view, "time_ms") - row_number(row, "time_ms") < LOST_AGE_MS)
+			json_object_set_new(services, name, json_deep_copy(row));
 }

@@ -79,10 +79,12 @@ bool flow_is_blocked(const json_t *flow)
 	       row_number(flow, "sent_per_s") == 0;
 }
 
+/* weft's own heartbeats would otherwise push a quiet application off the screen. */
 static double flow_rank(const json_t *flow)
 {
 	return 1e12 * (flow_is_blocked(flow) + (row_number(flow, "recent_drops") > 0)) +
-	       row_number(flow, "sent_per_s") + row_number(flow, "received_per_s");
+	       1e3 * (strncmp(row_text(flow, "name"), "weft.", 5) != 0) + row_number(flow, "sent_per_s") +
+	       row_number(flow, "received_per_s");
 }
 
 static const struct {
@@ -137,8 +139,10 @@ static void add_to_row(struct summary_sample *sample, const struct summary_colum
 	double increase = series->value >= before ? series->value - before : series->value, recent = 0;
 	json_t *row = find_row(sample, column->table, series);
 
+	/* Of a long interval only a part is recent. The rest would dilute the loss that follows. */
 	if (sample->seconds > 0)
-		recent = json_number_value(json_array_get(last, 1)) * exp(-sample->seconds / DECAY_SECONDS) + increase;
+		recent = json_number_value(json_array_get(last, 1)) * exp(-sample->seconds / DECAY_SECONDS) +
+			 increase * fmin(1, DECAY_SECONDS / sample->seconds);
 	json_object_set_new(sample->counters, key, json_pack("[ff]", series->value, recent));
 	if (column->method == SUM)
 		row_add(row, column->field, series->value);
