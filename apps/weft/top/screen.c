@@ -163,6 +163,8 @@ static size_t put_status(const struct screen *screen, const json_t *view)
 	format_cell(view, &(struct top_column){"", "time_ms", AS_TIME}, time);
 	if (strcmp(row_text(view, "scope"), "host") == 0)
 		snprintf(line, sizeof line, "%s  host %s only", time, row_text(view, "member"));
+	else if (!*row_text(view, "member"))
+		snprintf(line, sizeof line, "%s  the local weftd does not answer", time);
 	else
 		snprintf(line, sizeof line, "%s  cluster %s: %zu members, %zu missing, leader %s, seen from %s", time,
 			 row_text(view, "cluster"), json_array_size(members),

@@ -12,6 +12,7 @@
 #include <weft/members.h>
 #include <weft/raft.h>
 #include <weft/registry.h>
+#include <weft/switch.h>
 
 #define LOCAL_TIMEOUT_NS UINT64_C(2000000000) /* for what the local member answers by itself */
 #define SERVICES_MAX 1000
@@ -83,6 +84,9 @@ static json_t *join_links(const json_t *links, json_t *members)
 		json_t *pair;
 
 		name_target(link, members, names, target, sizeof target);
+		/* A link to a seed has no named peer yet, and a seed need not be up. */
+		if (strncmp(target, WEFT_SWITCH_ANYONE, strlen(WEFT_SWITCH_ANYONE)) == 0)
+			continue;
 		state = row_text(json_object_get(members, target), "state");
 		/* A dead member is one problem, not one for each link to it. */
 		if (strcmp(target, row_text(link, "host")) == 0 || strcmp(state, "dead") == 0 ||
