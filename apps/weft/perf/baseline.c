@@ -85,6 +85,8 @@ static void one_way(struct perf *perf)
 	}
 	if (rc < 0)
 		perf->floor_rate.messages = 0;
+	/* Padding to whole lines is not payload. */
+	perf->floor_rate.bytes_per_second = perf->floor_rate.messages_per_second * (double)perf->opts.len_bytes;
 }
 
 void perf_baseline_measure(struct perf *perf)

@@ -128,7 +128,7 @@ static int connect_to(struct perf_control *control, struct perf_connection *serv
 			return weft_set_error(
 				WEFT_ETIMEDOUT,
 				"nobody answers at that address (%s): is `weft perf serve` or `weft perf %s "
-				"--listen ADDRESS` running there, and do packets get through?",
+				"--listen ADDRESS` running there, with the same security, and do packets get through?",
 				server->at.address, opts->test_apart ?: "TEST");
 		if (name)
 			snprintf(server->at.name, sizeof server->at.name, "%s", name);

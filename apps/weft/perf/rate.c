@@ -6,8 +6,10 @@
 #include "perf/traffic.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #define BATCH_BYTES 32768u
+#define ROUND_BYTES (1u << 20) /* between two readings of the clock, so that a slow link keeps to --duration */
 
 struct counted {
 	struct perf_side *side;
@@ -128,7 +130,8 @@ static int measure_with(struct perf_side *side, struct perf_result *result,
 			int (*send_some)(struct perf_side *side, uint64_t *sent))
 {
 	uint64_t start_ns, end_ns, now_ns, sent = 0, first = 0, last = 0;
-	unsigned int sends = side->opts->len_bytes > 1 << 20 ? 1 : 64; /* between two looks at the clock */
+	size_t burst_bytes = MAX(side->opts->len_bytes * side->opts->window, 1);
+	size_t sends = MAX(MIN(ROUND_BYTES / burst_bytes, 64), 1);
 	bool warm = false;
 	int rc = perf_side_connect(side);
 

@@ -228,7 +228,7 @@ void perf_report_write(FILE *file, const json_t *sweep)
 		"<!DOCTYPE html>\n<html lang='en'><meta charset='utf-8'><meta name='viewport' content='width=device-width'>\n"
 		"<title>weft perf %s</title><style>%s</style>\n<h1>weft perf %s</h1>\n<p>Started %s. Runs: %zu.%s</p>\n",
 		test, style, test, perf_json_text(sweep, "started"), json_array_size(results),
-		json_is_true(json_object_get(sweep, "complete")) ? "" : " <b>The next one failed.</b>");
+		json_is_true(json_object_get(sweep, "complete")) ? "" : " <b>The sweep ended early.</b>");
 	for (size_t i = 0; i < json_array_size(knees); i++) {
 		fputs("<p>", file);
 		perf_knee_print(file, json_array_get(knees, i));

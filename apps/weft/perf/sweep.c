@@ -9,10 +9,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <string.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
+
+static volatile sig_atomic_t measuring_child, caught_signal;
 
 bool perf_sweep_is_wanted(const struct perf_sweep *sweep)
 {
@@ -44,6 +47,29 @@ static json_t *measure_here(struct perf *perf, const struct perf_sweep *sweep)
 	return result;
 }
 
+static void stop_child(int number)
+{
+	caught_signal = number;
+	kill(measuring_child, SIGKILL);
+}
+
+/* Meanwhile SIGINT and SIGTERM end only the child, so that the results so far are still printed. Gives. */
+static json_t *read_result(pid_t child, int fd)
+{
+	static const int signals[2] = {SIGINT, SIGTERM};
+	sighandler_t before[2];
+	json_t *result;
+
+	measuring_child = child;
+	for (unsigned int i = 0; i < 2; i++)
+		if ((before[i] = signal(signals[i], stop_child)) == SIG_IGN) /* as in a script's background job */
+			signal(signals[i], SIG_IGN);
+	result = json_loadfd(fd, JSON_DISABLE_EOF_CHECK, NULL);
+	for (unsigned int i = 0; i < 2; i++)
+		signal(signals[i], before[i]);
+	return result;
+}
+
 /* Returns an exit status, and with 0 gives *out. */
 static int measure_in_child(struct perf *perf, const struct perf_sweep *sweep, json_t **out)
 {
@@ -63,9 +89,13 @@ static int measure_in_child(struct perf *perf, const struct perf_sweep *sweep, j
 		_exit(flush_output(status));
 	}
 	close(fds[1]);
-	*out = json_loadfd(fds[0], JSON_DISABLE_EOF_CHECK, NULL);
+	*out = read_result(child, fds[0]);
 	close(fds[0]);
 	waitpid(child, &status, 0);
+	if (caught_signal) {
+		json_decref(*out);
+		return 128 + caught_signal;
+	}
 	if (*out)
 		return 0;
 	if (WIFEXITED(status) && WEXITSTATUS(status))
