@@ -98,6 +98,7 @@ def test_topics_and_cache_go_through_the_cluster(network):
     for test in "topic", "cache":
         result = measure(first, test, "--pattern", "both", *server.to, *PLAIN)
         assert all(rank["received"] for rank in result["ranks"])
+        assert result["driver"] == "weftd" and "security" not in result
     assert json.loads(second.run("weft", "cache", "stat", "--json").stdout)["fetched_bytes"] > 0
 
 

@@ -5,6 +5,7 @@
 #include "perf/perf.h"
 
 #include "floor.h"
+#include "perf/traffic.h"
 #include "timing.h"
 
 #include <jansson.h>
@@ -52,8 +53,13 @@ json_t *perf_to_json(const struct perf *perf)
 	if (perf->opts.core_client >= 0)
 		json_object_set_new(report, "cores",
 				    json_pack("[i, i]", perf->opts.core_client, perf->opts.core_server));
-	json_object_set_new(report, "driver", json_string(driver_of(perf)));
-	json_object_set_new(report, "security", json_string(perf_network_security(&perf->opts)));
+	if (perf->opts.traffic && perf->opts.to_count && perf->test->transport->uses_weftd) {
+		/* Our own network and security carry only the commands. */
+		json_object_set_new(report, "driver", json_string("weftd"));
+	} else {
+		json_object_set_new(report, "driver", json_string(driver_of(perf)));
+		json_object_set_new(report, "security", json_string(perf_network_security(&perf->opts)));
+	}
 	json_object_set_new(report, "spin", json_boolean(perf->opts.idle == WEFT_IDLE_SPIN));
 	json_object_set_new(report, "duration_ns", json_integer((json_int_t)(perf->opts.seconds * 1e9 + 0.5)));
 	if (weft_histogram_count(perf->result.latency_ns))

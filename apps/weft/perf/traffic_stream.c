@@ -42,8 +42,11 @@ void perf_worker_fail(struct perf_worker *worker, int rc)
 
 void perf_stream_fail(struct perf_stream *stream, int status)
 {
+	const char *reason = status == -WEFT_EPEERRESET ? "the peer has died, or was silent for WEFT_PEER_TIMEOUT"
+							: weft_error_text(status);
+
 	perf_worker_fail(stream->worker, weft_set_error(-status, "the stream to %s failed: %s",
-							stream->peer ?: "the subscribers", weft_error_text(status)));
+							stream->peer ?: "the subscribers", reason));
 }
 
 int perf_worker_wait(struct perf_worker *worker, uint64_t deadline_ns, const char *what)
