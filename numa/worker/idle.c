@@ -153,6 +153,7 @@ static void sleep_until(struct weft_worker *worker, uint64_t deadline_ns)
 	count = weft__fds_wait(worker, until_ns > worker->now_ns ? until_ns - worker->now_ns : 0);
 	weft_worker_disarm(worker);
 	refresh(worker);
+	weft__sampling_woken(worker, count > 0);
 	if (count == 0 && until_ns == backstop_ns) {
 		weft__count(&worker->counters.wakes_by_backstop, 1);
 		worker->idle.vain_sleeps++;

@@ -4,9 +4,11 @@
  */
 #include "worker/worker_private.h"
 
+#include <time.h>
 #include <weft/assert.h>
 
 #define INTERVAL_NS UINT64_C(100000000)
+#define LONG_SPAN_NS UINT64_C(1000000) /* between ticks: beside it a system call costs nothing */
 
 void weft_worker_add_sampler(struct weft_worker *worker, struct weft_sampler *sampler)
 {
@@ -47,14 +49,41 @@ static __attribute__((noinline)) void run_samplers(struct weft_worker *worker)
 	sampling->due_ns = worker->now_ns + INTERVAL_NS;
 }
 
+/* A program that turns the worker itself may sleep between turns, so a long span counts only as far as the thread ran. */
+static __attribute__((noinline)) uint64_t without_sleep(struct weft__sampling *sampling, uint64_t span_ns)
+{
+	struct timespec time;
+	uint64_t cpu_ns, ran_ns;
+
+	if (clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time) < 0)
+		return span_ns;
+	cpu_ns = (uint64_t)time.tv_sec * 1000000000 + (uint64_t)time.tv_nsec;
+	ran_ns = pthread_equal(sampling->thread, pthread_self()) ? cpu_ns - sampling->cpu_ns : 0;
+	sampling->thread = pthread_self();
+	sampling->cpu_ns = cpu_ns;
+	return ran_ns < span_ns ? ran_ns : span_ns;
+}
+
+/* The callbacks of descriptors and mail run before the next tick, and in no turn that has been counted as busy by then. */
+void weft__sampling_woken(struct weft_worker *worker, bool has_work)
+{
+	worker->sampling.tick_ns = worker->now_ns;
+	worker->sampling.is_woken = has_work;
+}
+
 /* There is a tick before and after each sleep, with no busy turn in between. */
 void weft__sampling_tick(struct weft_worker *worker)
 {
 	struct weft__sampling *sampling = &worker->sampling;
 	uint64_t busy_turns = atomic_load_explicit(&worker->counters.busy_turns, memory_order_relaxed);
+	uint64_t span_ns = worker->now_ns - sampling->tick_ns;
 
-	if (busy_turns != sampling->busy_turns)
-		sampling->busy_ns += worker->now_ns - sampling->tick_ns;
+	if (busy_turns != sampling->busy_turns || sampling->is_woken) {
+		if (span_ns > LONG_SPAN_NS && !worker->running && !worker->is_virtual)
+			span_ns = without_sleep(sampling, span_ns);
+		sampling->busy_ns += span_ns;
+	}
+	sampling->is_woken = false;
 	sampling->busy_turns = busy_turns;
 	sampling->tick_ns = worker->now_ns;
 	if (worker->now_ns >= sampling->due_ns && !worker->is_virtual)

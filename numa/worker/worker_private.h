@@ -63,6 +63,9 @@ struct weft__idle {
 struct weft__sampling {
 	uint64_t tick_ns, busy_turns; /* at the last tick */
 	uint64_t busy_ns;
+	bool is_woken;    /* by an event, since the last tick */
+	pthread_t thread; /* whose CPU time was last read */
+	uint64_t cpu_ns;
 	uint64_t due_ns;
 	struct weft_list samplers;
 	struct weft_list *next; /* in the current round; NULL: none is under way */
@@ -171,6 +174,7 @@ unsigned int weft__fds_dispatch(struct weft_worker *worker);
 
 /* sampler.c */
 void weft__sampling_tick(struct weft_worker *worker);
+void weft__sampling_woken(struct weft_worker *worker, bool has_work);
 
 /* arm.c */
 bool weft__membarrier_register(void);

@@ -248,7 +248,10 @@ struct weft_worker_stats {
 };
 /* Thread: any; counters may be some turns old. */
 WEFT_API void weft_worker_describe(const struct weft_worker *worker, struct weft_worker_stats *out);
-/* The time spent in turns that found work, and in up to 31 empty turns around each. Thread: owner. */
+/*
+ * The time spent in turns that found work, and in up to 31 empty turns around each. Outside weft_worker_run it leaves out long
+ * sleeps of the thread, between turns or in callbacks. Thread: owner.
+ */
 WEFT_API uint64_t weft_worker_busy_ns(const struct weft_worker *worker);
 
 WEFT_END_DECLS

@@ -379,6 +379,31 @@ static void what_epoll_cannot_watch_is_refused(void)
 	worker_tear_down();
 }
 
+/* ---- busy time ---- */
+
+#define NAP_NS UINT64_C(2000000)
+
+static unsigned int always_works(void *user)
+{
+	(void)user;
+	return 1;
+}
+
+static void busy_time_leaves_out_sleeps_between_polls(void)
+{
+	struct weft_poller poller = {.poll = always_works};
+
+	worker_set_up(WEFT_IDLE_SPIN);
+	weft_worker_add_poller(worker, &poller);
+	for (unsigned int i = 0; i < 100; i++) {
+		weft_worker_poll(worker);
+		usleep(NAP_NS / 1000);
+	}
+	CU_ASSERT_TRUE(weft_worker_busy_ns(worker) > 0 && weft_worker_busy_ns(worker) < 50 * NAP_NS);
+	weft_worker_remove_poller(worker, &poller);
+	worker_tear_down();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -395,6 +420,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_watch_removed_by_a_callback_is_not_called),
 		SUITE_CASE(a_watch_without_a_callback_only_wakes),
 		SUITE_CASE(what_epoll_cannot_watch_is_refused),
+		SUITE_CASE(busy_time_leaves_out_sleeps_between_polls),
 	};
 
 	return suite_main("worker", cases, SUITE_COUNT(cases), argc, argv);
