@@ -81,6 +81,9 @@ int weft__request_traced(struct weft_sender *sender, const void *data, size_t le
 
 	if (rc < 0)
 		return rc;
+	/* Or a caller that retries on a full window would send a context each time, and those need no credit. */
+	if (sender->requests_out == sender->endpoint->channel->opts.request_window)
+		return weft__sender_again(sender, false);
 	weft__span_begin(&span, NULL, WEFT_SPAN_CLIENT, "request", sender->endpoint->channel->name, sender->peer);
 	if (is_internal(sender->endpoint->channel->name)) { /* only now, so that it has used up its sampling decision */
 		span.context.state = WEFT_TRACE_NONE;

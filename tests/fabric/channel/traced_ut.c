@@ -3,6 +3,7 @@
  * Trace context, spans and structured errors of requests. Both nodes are turned by one thread, outside any trace, so a handler
  * has only the context that came over the link.
  */
+#include "channel/endpoint.h"
 #include "channel/sender.h"
 #include "fabric/pair.h"
 #include "suite.h"
@@ -296,6 +297,22 @@ static void a_peer_that_does_not_read_traces_gets_no_context(void)
 	end();
 }
 
+static void a_request_refused_by_a_full_window_sends_no_context(void)
+{
+	const struct weft_trace_context parent = parsed(PARENT);
+
+	begin(0, NULL);
+	pair.sender->endpoint->channel->opts.request_window = 1;
+	send_request(&parent, 8);
+	weft_sender_flush(pair.sender);
+	weft_trace_set_current(&parent);
+	CU_ASSERT_EQUAL(weft_request(pair.sender, "", 0, WEFT_NEVER, on_reply, NULL, NULL), -WEFT_EAGAIN);
+	weft_trace_set_current(NULL);
+	CU_ASSERT_FALSE(pair.sender->path->port->flush_due);
+	CU_ASSERT(PAIR_UNTIL(&pair, seen.replies == 1));
+	end();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -308,6 +325,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(an_error_crosses_a_reply_intact),
 		SUITE_CASE(a_long_chain_keeps_its_root_cause_and_a_bad_one_still_ends_the_call),
 		SUITE_CASE(a_peer_that_does_not_read_traces_gets_no_context),
+		SUITE_CASE(a_request_refused_by_a_full_window_sends_no_context),
 	};
 
 	return suite_main("traced", cases, SUITE_COUNT(cases), argc, argv);
