@@ -35,6 +35,7 @@ void weft__trace_events_poll(void)
 {
 	if (!control)
 		return;
+	weft_worker_disarm(weft_control_worker(control)); /* we slept: timers and descriptors are due in this turn */
 	weft_worker_poll(weft_control_worker(control));
 	if (events && weft_control_member(control))
 		return;
