@@ -45,7 +45,7 @@ static void run_app(const char *label, long first, long last)
 		pause();
 }
 
-static void on_message(const struct weft_rx *rx, void *hoards)
+static void on_message(struct weft_rx *rx, void *hoards)
 {
 	struct weft_loan *loan;
 
