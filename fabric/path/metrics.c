@@ -20,7 +20,8 @@ void weft__path_sample(struct weft_path *base, struct weft__path_metrics *out)
 
 	if (path->state == WEFT__PATH_ENDED)
 		return;
-	out->sent_packets = recovery->next_number;
+	/* The loss of an ACK-only packet is never detected, so counting those would understate the loss rate. */
+	out->sent_packets = recovery->next_number - path->ack_only_packets;
 	out->lost_packets = recovery->lost_packets;
 	out->spurious = recovery->undone_packets;
 	out->retransmits = path->retransmits;

@@ -65,7 +65,7 @@ struct weft__path {
 	struct weft__path_incoming incoming;
 	struct weft__path_reassembly reassembly;
 	struct weft__path_handshake handshake;
-	uint64_t retransmits;
+	uint64_t retransmits, ack_only_packets;
 	struct weft_net_address to, own; /* the peer's, and the local one that it uses; own may be empty */
 };
 

@@ -48,6 +48,7 @@ static bool send_once(struct weft__path *path, struct weft_net_tx *tx)
 		return false;
 	port->path_stats.tx_packets++;
 	(void)weft__recovery_sent(&path->recovery, weft_worker_now(port->worker), tx->pieces[0].len_bytes, NULL);
+	path->ack_only_packets++;
 	return true;
 }
 

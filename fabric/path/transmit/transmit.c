@@ -161,6 +161,7 @@ void weft__path_sent(struct weft__path *path, struct weft__unit *unit, uint32_t 
 			path->lifecycle.waiting_since_ns = now_ns;
 	}
 	(void)weft__recovery_sent(&path->recovery, now_ns, len_bytes, unit ? weft__unit_handle(unit) : NULL);
+	path->ack_only_packets += !unit;
 }
 
 /* ---- many ---- */

@@ -73,7 +73,7 @@
 /* Sampled. A path that is not over datagrams has only the first. */
 #define WEFT__PATH_METRICS(X) \
 	X(PATH, info, "weft_path_info", "", "1 for the path that a link uses.") \
-	X(PATH, sent_packets, "weft_path_sent_packets_total", "", "Packets sent.") \
+	X(PATH, sent_packets, "weft_path_sent_packets_total", "", "Packets sent, except bare acknowledgements.") \
 	X(PATH, lost_packets, "weft_path_lost_packets_total", "", "Sent packets that were declared lost.") \
 	X(PATH, spurious, "weft_path_spurious_losses_total", "", "Packets declared lost that had arrived.") \
 	X(PATH, retransmits, "weft_path_retransmits_total", "", "Retransmits of lost data.") \
