@@ -32,7 +32,7 @@ static int start_server(struct perf_client *client, const struct perf_opts *give
 {
 	struct perf_address *at = &client->started[rank];
 	struct perf_opts server = *given;
-	char role[16];
+	char role[24];
 	int rc;
 
 	snprintf(role, sizeof role, "server%u", rank);
