@@ -8,7 +8,7 @@
 #include <string.h>
 
 #define HARVEST 16
-#define FINISH_NS UINT64_C(20000000)
+#define FINISH_NS UINT64_C(250000000) /* a software device on a busy host can take this long */
 
 void weft__ud_harvest(struct ud_port *port)
 {
