@@ -10,7 +10,7 @@ add_executable(weftd main.c access.c cache.c cache_names.c cores.c daemon.c dry_
 set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 target_link_libraries(weftd PRIVATE weftd_settings weft::weft weft::cache weft::control weft::discovery weft::telemetry
-                      PkgConfig::JANSSON)
+                      weft::coordination PkgConfig::JANSSON)
 
 # What `weft top` and the page show.
 add_library(weftd_overview STATIC overview/overview.c overview/problems.c overview/recent.c overview/rows.c overview/summary.c)

@@ -147,7 +147,7 @@ def compile_c(source, output, *flags):
     """Builds a C file against the libraries of the build, as an application would."""
     includes = [f"-I{path}" for path in [*SOURCE.glob("*/include"), SOURCE / "numa/base/include"]]
     subprocess.run(["cc", "-O1", "-Wall", "-D_GNU_SOURCE", *includes, "-o", output, source, f"-L{BUILD}",
-                    f"-Wl,-rpath,{BUILD}", "-Wl,--as-needed", *flags, "-lweft-telemetry", "-lweft-discovery",
-                    "-lweft-control", "-lweft"],
+                    f"-Wl,-rpath,{BUILD}", "-Wl,--as-needed", *flags, "-lweft-coordination", "-lweft-telemetry",
+                    "-lweft-discovery", "-lweft-control", "-lweft"],
                    check=True)
     return output

@@ -1,0 +1,8 @@
+# SPDX-License-Identifier: Apache-2.0
+# libweft-coordination.so: locks, groups, work queues, guards, replicated data and supervision. It uses only the public
+# functions of the libraries below it.
+file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c ../crdt/*.c ../supervisor/*.c)
+add_library(weft_coordination_objects OBJECT ${sources})
+target_include_directories(weft_coordination_objects PRIVATE .. ../include)
+target_link_libraries(weft_coordination_objects PRIVATE weft_telemetry weft_control weft_fabric weft_drivers weft_numa weft_base
+                      PkgConfig::TELEMETRY Threads::Threads m)
