@@ -20,6 +20,9 @@ target_link_libraries(crowd PRIVATE weft::weft)
 add_executable(event-driver event_driver.c)
 target_link_libraries(event-driver PRIVATE weft::telemetry)
 
+add_executable(guard-driver guard_driver.c)
+target_link_libraries(guard-driver PRIVATE weft::control)
+
 add_executable(job-driver job_driver.c)
 target_link_libraries(job-driver PRIVATE weft::job)
 

@@ -25,8 +25,10 @@ void weft_route_opts_init(struct weft_route_opts *opts, size_t size)
 static bool is_ready(unsigned int index, void *user)
 {
 	const struct weft_route *route = user;
+	const struct target *target = route->chosen[index];
 
-	return target_is_ready(route->chosen[index]);
+	return target->breaker.ready_ns <= route->pick_ns && target->seat.token != route->avoided_token &&
+	       target_is_ready(target);
 }
 
 static uint32_t cost(unsigned int index, void *user)
@@ -56,6 +58,7 @@ static int keep_opts(struct weft_route *route, const struct weft_route_opts *opt
 		return weft_set_error(WEFT_EINVAL, "capabilities and tags have at most %zu bytes each",
 				      sizeof route->tags - 1);
 	route->opts = *opts;
+	route->pick_ns = WEFT_NEVER;
 	route->seed = weft_node_incarnation(weft_control_node(route->control)) + (uintptr_t)route;
 	weft_picker_init(&route->picker, opts->policy, route->seed);
 	route->candidates = (struct candidates){
@@ -87,9 +90,12 @@ int weft_route_open(struct weft_control *control, struct weft_channel *channel, 
 	rc = weft__name_parse(&route->name, name);
 	if (rc == 0)
 		rc = keep_opts(route, opts);
+	if (rc == 0 && opts->guard)
+		rc = weft__route_guard_open(route);
 	if (rc == 0)
 		rc = weft__route_follow(route);
 	if (rc < 0) {
+		free(route->guarded);
 		free(route);
 		return rc;
 	}
@@ -103,6 +109,7 @@ static void free_when_idle(struct weft_route *route)
 		return;
 	WEFT_LIST_FOR_EACH(at, &route->targets)
 		free(WEFT_CONTAINER_OF(at, struct target, link));
+	free(route->guarded);
 	free(route);
 }
 
@@ -119,16 +126,25 @@ void weft_route_close(struct weft_route **route_ptr)
 	WEFT_LIST_FOR_EACH(at, &route->targets)
 		weft_sender_close(&WEFT_CONTAINER_OF(at, struct target, link)->sender);
 	route->closed = true;
+	if (route->guarded) {
+		route->outstanding++; /* the last request to end must not free the route yet */
+		weft__route_guard_close(route);
+		route->outstanding--;
+	}
 	free_when_idle(route);
 }
 
-/* The index of a chosen target, or an error. */
-static int pick(struct weft_route *route, struct weft_picker *picker)
+int weft__route_check_stale(const struct weft_route *route)
 {
 	uint64_t revision;
+
+	return route->opts.filter.allow_stale ? 0 : weft_config_revision(route->control, WEFT_CONFIG_LOCAL, &revision);
+}
+
+int weft__route_pick(struct weft_route *route, struct weft_picker *picker)
+{
 	unsigned int index;
-	int rc = route->opts.filter.allow_stale ? 0
-						: weft_config_revision(route->control, WEFT_CONFIG_LOCAL, &revision);
+	int rc = weft__route_check_stale(route);
 
 	if (rc < 0)
 		return rc;
@@ -143,7 +159,7 @@ static int pick(struct weft_route *route, struct weft_picker *picker)
 static int check_ready(struct weft_route *route)
 {
 	struct weft_picker any = {.policy = WEFT_PICK_OLDEST};
-	int rc = pick(route, &any);
+	int rc = weft__route_pick(route, &any);
 
 	return rc < 0 ? rc : 0;
 }
@@ -165,7 +181,8 @@ int weft_route_wait(struct weft_route *route, uint64_t deadline_ns)
 
 int weft_route_pick(struct weft_route *route, struct weft_sender **out, uint64_t *token)
 {
-	int index = pick(route, &route->picker);
+	int index = route->guarded ? weft__route_pick_healthy(route, weft_worker_now(route->worker), 0)
+				   : weft__route_pick(route, &route->picker);
 
 	if (index < 0)
 		return index;
@@ -175,16 +192,12 @@ int weft_route_pick(struct weft_route *route, struct weft_sender **out, uint64_t
 	return 0;
 }
 
-static void on_request_end(struct weft_rx *reply, int status, void *user)
+void weft__route_end_request(struct weft_route *route, struct route_request *request, struct weft_rx *reply, int status)
 {
-	struct route_request *request = user, ended = *request;
-	struct weft_route *route = ended.target->route;
+	struct route_request ended = *request;
 
 	request->next_free = route->free_requests;
 	route->free_requests = request;
-	ended.target->outstanding--;
-	if (!route->closed && !ended.target->chosen && !ended.target->outstanding)
-		route_review_soon(route);
 	/* Either callback may close the route, which this request keeps in memory until they have returned. */
 	ended.on_reply(reply, status, ended.user);
 	if (!route->closed && route->starved && route->free_requests) {
@@ -196,27 +209,60 @@ static void on_request_end(struct weft_rx *reply, int status, void *user)
 		free_when_idle(route);
 }
 
-int weft_route_request(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
-		       weft_reply_fn *on_reply, void *user, struct weft_op **op)
+static void on_request_end(struct weft_rx *reply, int status, void *user)
+{
+	struct route_request *request = user;
+
+	target_end_request(request->target);
+	weft__route_end_request(request->target->route, request, reply, status);
+}
+
+static int send_unguarded(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
+			  struct weft_op **op)
 {
 	struct route_request *request = route->free_requests;
-	struct target *target;
+	int rc = weft__route_pick(route, &route->picker);
+
+	if (rc < 0)
+		return rc;
+	request->target = route->chosen[rc];
+	rc = weft_request(request->target->sender, data, len_bytes, deadline_ns, on_request_end, request, op);
+	if (rc == 0)
+		request->target->outstanding++;
+	return rc;
+}
+
+static int start_request(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
+			 weft_reply_fn *on_reply, void *user, bool may_retry, struct weft_op **op)
+{
+	struct route_request *request = route->free_requests;
 	int rc;
 
 	if (!request) {
 		route->starved = route->opts.on_ready;
 		return weft_set_error_static(WEFT_EAGAIN, "all requests of the route are outstanding: try again later");
 	}
-	rc = pick(route, &route->picker);
-	if (rc < 0)
-		return rc;
-	target = route->chosen[rc];
-	rc = weft_request(target->sender, data, len_bytes, deadline_ns, on_request_end, request, op);
+	rc = route->guarded ? weft__route_send_guarded(route, data, len_bytes, deadline_ns, may_retry, op)
+			    : send_unguarded(route, data, len_bytes, deadline_ns, op);
 	if (rc < 0)
 		return rc;
 	route->free_requests = request->next_free;
-	*request = (struct route_request){.target = target, .on_reply = on_reply, .user = user};
+	request->on_reply = on_reply;
+	request->user = user;
 	route->outstanding++;
-	target->outstanding++;
 	return 0;
+}
+
+int weft_route_request(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
+		       weft_reply_fn *on_reply, void *user, struct weft_op **op)
+{
+	return start_request(route, data, len_bytes, deadline_ns, on_reply, user, false, op);
+}
+
+int weft_route_request_retry(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
+			     weft_reply_fn *on_reply, void *user)
+{
+	if (!route->guarded)
+		return weft_set_error_static(WEFT_EINVAL, "retries need a guard: set it in the route's options");
+	return start_request(route, data, len_bytes, deadline_ns, on_reply, user, true, NULL);
 }

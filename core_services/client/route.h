@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A route knows all instances of its name from a watch (route_targets.c), connects to those that it has chosen (route_connect.c),
- * and sends to them (route.c).
+ * and sends to them (route.c), through its guard if it has one (route_guard.c).
  */
 #ifndef WEFT_CLIENT_ROUTE_H
 #define WEFT_CLIENT_ROUTE_H
 
+#include "guard/breaker.h"
 #include "registry/name.h"
 #include "registry/pick.h"
 
@@ -20,8 +21,9 @@ struct target {
 	struct seat seat;
 	uint32_t load;
 	uint32_t outstanding;
-	bool retired;     /* it gets nothing new, and is freed when nothing is outstanding */
-	bool unconfirmed; /* not told again since the watch began anew */
+	struct breaker breaker; /* open while it is ejected */
+	bool retired;           /* it gets nothing new, and is freed when nothing is outstanding */
+	bool unconfirmed;       /* not told again since the watch began anew */
 	bool chosen;
 	uint64_t rank; /* the lowest are chosen */
 	struct weft_sender *sender;
@@ -63,12 +65,33 @@ struct weft_route {
 	struct seat seats[WEFT_ROUTE_SENDERS_MAX];
 	struct target *chosen[WEFT_ROUTE_SENDERS_MAX];
 
+	/* What the pick in progress leaves out: instances that are ejected at this time, and one more. Else WEFT_NEVER and 0 */
+	uint64_t pick_ns, avoided_token;
+	struct guarded_request *guarded; /* NULL without a guard */
+	struct weft_timer admit;         /* set while on_ready is owed for a refusal by the guard */
+
 	bool closed;  /* it is freed when nothing is outstanding */
 	bool starved; /* a request has found none free */
 	unsigned int outstanding;
 	struct route_request *free_requests;
 	struct route_request requests[];
 };
+
+/* 0, or -WEFT_ESTALE unless the filter allows it. */
+int weft__route_check_stale(const struct weft_route *route);
+/* The index of a chosen target, or an error. */
+int weft__route_pick(struct weft_route *route, struct weft_picker *picker);
+/* Frees the request and calls its callback. May free the route. */
+void weft__route_end_request(struct weft_route *route, struct route_request *request, struct weft_rx *reply,
+			     int status);
+
+int weft__route_guard_open(struct weft_route *route);
+void weft__route_guard_close(struct weft_route *route);
+/* As weft__route_pick, but avoids ejected instances and the one with failed_token, if there are others. */
+int weft__route_pick_healthy(struct weft_route *route, uint64_t now_ns, uint64_t failed_token);
+/* Sends the first free request. */
+int weft__route_send_guarded(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
+			     bool may_retry, struct weft_op **op);
 
 /* Begins to follow the name. */
 int weft__route_follow(struct weft_route *route);
@@ -85,6 +108,13 @@ void weft__route_check_soon(struct weft_route *route);
 static inline void route_review_soon(struct weft_route *route)
 {
 	weft_timer_set(route->worker, &route->review, 0);
+}
+
+static inline void target_end_request(struct target *target)
+{
+	target->outstanding--;
+	if (!target->route->closed && !target->chosen && !target->outstanding)
+		route_review_soon(target->route);
 }
 
 static inline bool target_is_ready(const struct target *target)

@@ -64,7 +64,7 @@ static void every_init_writes_exactly_the_given_size(void)
 	CHECK_INIT(worker), CHECK_INIT(device), CHECK_INIT(port), CHECK_INIT(net), CHECK_INIT(net_port);
 	CHECK_INIT(sim), CHECK_INIT(switch), CHECK_INIT(node), CHECK_INIT(channel), CHECK_INIT(sender);
 	CHECK_INIT(control), CHECK_INIT(config_import), CHECK_INIT(member);
-	CHECK_INIT(register), CHECK_INIT(route);
+	CHECK_INIT(register), CHECK_INIT(route), CHECK_INIT(guard);
 }
 
 static void fields_past_an_older_size_keep_their_defaults(void)

@@ -21,7 +21,7 @@ enum weft_severity {
 	WEFT_SEVERITY_CRITICAL, /* the service cannot work until somebody steps in */
 };
 
-/* Advice for the caller. weft itself repeats nothing. */
+/* Advice for the caller. Only weft_route_request_retry acts on it. */
 enum weft_retry {
 	WEFT_RETRY_NEVER,
 	WEFT_RETRY_NOW,

@@ -10,6 +10,8 @@
 static struct party *caller, *a, *b;
 static struct weft_route_opts opts;
 static struct weft_route *route;
+static struct weft_guard_opts guard_opts;
+static int last_status;
 static unsigned int answered, failed, readies;
 
 static void on_ready(struct weft_route *ready, void *user)
@@ -21,6 +23,7 @@ static void on_ready(struct weft_route *ready, void *user)
 static void on_reply(struct weft_rx *reply, int status, void *user)
 {
 	(void)reply, (void)user;
+	last_status = status;
 	++*(status == 0 ? &answered : &failed);
 }
 
@@ -33,6 +36,8 @@ static void begin(enum weft_pick policy)
 	opts.policy = policy;
 	opts.filter = available;
 	opts.on_ready = on_ready;
+	weft_guard_opts_init(&guard_opts, sizeof guard_opts);
+	guard_opts.backoff_ns = MS;
 }
 
 static void open_route(void)
@@ -44,6 +49,7 @@ static void open_route(void)
 static void end(void)
 {
 	weft_route_close(&route);
+	weft_guard_close(&opts.guard);
 	parties_end();
 }
 
@@ -181,6 +187,109 @@ static void of_more_instances_than_it_uses_the_next_moves_up(void)
 	end();
 }
 
+static const struct weft_guard_stats *open_guarded_route(void)
+{
+	CU_ASSERT_EQUAL_FATAL(weft_guard_open("it", &guard_opts, &opts.guard), 0);
+	open_route();
+	join(a);
+	return weft_guard_stats(opts.guard);
+}
+
+static int request_with_retries(void)
+{
+	return weft_route_request_retry(route, "?", 1, WEFT_NEVER, on_reply, NULL);
+}
+
+/* Returns the status of the last. */
+static int complete(int (*start)(void), unsigned int count)
+{
+	while (count--) {
+		unsigned int before = answered + failed;
+
+		CU_ASSERT_EQUAL_FATAL(start(), 0);
+		EVENTUALLY(answered + failed > before);
+	}
+	return last_status;
+}
+
+static void a_failing_instance_is_ejected_but_not_the_last_one(void)
+{
+	const struct weft_guard_stats *stats;
+
+	begin(WEFT_PICK_ROUND_ROBIN);
+	guard_opts.eject_failures = 2;
+	guard_opts.open_ns = guard_opts.open_max_ns = 10 * PATIENCE_NS;
+	guard_opts.retries_max = 1;
+	stats = open_guarded_route();
+	join(b);
+	a->refusal = -WEFT_ENOENT; /* an answer, not a failure */
+	complete(request_with_retries, 6);
+	CU_ASSERT(failed == 3 && stats->failed == 0 && stats->retries == 0);
+	a->refusal = -WEFT_EIO;
+	complete(request_with_retries, 10);
+	CU_ASSERT(failed == 3 && a->asked == 5 && stats->ejections == 1 && stats->retries == 2);
+	b->refusal = -WEFT_EBUSY;
+	CU_ASSERT_EQUAL(complete(request_with_retries, 3), -WEFT_EBUSY);
+	complete(request, 1);
+	CU_ASSERT(a->asked == 5 && stats->ejections == 1 && stats->retries == 5);
+
+	a->refusal = 0;
+	CU_ASSERT_EQUAL(weft_registry_unregister(b->control, "it", patience_end_ns()), 0);
+	EVENTUALLY(complete(request, 1) == 0);
+	end();
+}
+
+static void a_route_says_when_its_guard_admits_again(void)
+{
+	const struct weft_guard_stats *stats;
+
+	begin(WEFT_PICK_ROUND_ROBIN);
+	guard_opts.pool_size = 1;
+	guard_opts.breaker_failures = 1;
+	guard_opts.open_ns = guard_opts.open_max_ns = 10 * PATIENCE_NS;
+	stats = open_guarded_route();
+	a->holds = true;
+	call(1);
+	CU_ASSERT_EQUAL(request(), -WEFT_EBUSY);
+	readies = 0;
+	party_release(a);
+	EVENTUALLY(readies && answered);
+
+	weft_guard_set_rate(opts.guard, 0, 1, 0);
+	CU_ASSERT_EQUAL(request(), -WEFT_EQUOTA);
+	readies = 0;
+	weft_guard_set_rate(opts.guard, 1e9, 1, 0);
+	EVENTUALLY(readies);
+
+	a->refusal = -WEFT_EIO;
+	complete(request, 1);
+	CU_ASSERT(request() == -WEFT_ECONNREFUSED && stats->admitted == 2);
+	end();
+}
+
+static void closing_ends_retries_and_returns_permits(void)
+{
+	const struct weft_guard_stats *stats;
+
+	begin(WEFT_PICK_ROUND_ROBIN);
+	open_route();
+	CU_ASSERT_EQUAL(request_with_retries(), -WEFT_EINVAL);
+	guard_opts.retries_max = 1;
+	guard_opts.backoff_ns = guard_opts.backoff_max_ns = 86400000 * MS;
+	guard_opts.seed = 1;
+	stats = open_guarded_route();
+	a->refusal = -WEFT_EIO;
+	CU_ASSERT_EQUAL(request_with_retries(), 0);
+	EVENTUALLY(stats->retries == 1);
+	a->holds = true;
+	call(1);
+	weft_route_close(&route);
+	CU_ASSERT(failed == 1 && last_status == -WEFT_ECLOSED && stats->active == 0);
+	weft_guard_close(&opts.guard);
+	EVENTUALLY(failed == 2);
+	end();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -189,6 +298,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_slow_instance_is_avoided_and_a_draining_one_finishes),
 		SUITE_CASE(a_full_route_says_when_there_is_room_and_a_closed_one_ends_its_requests),
 		SUITE_CASE(of_more_instances_than_it_uses_the_next_moves_up),
+		SUITE_CASE(a_failing_instance_is_ejected_but_not_the_last_one),
+		SUITE_CASE(a_route_says_when_its_guard_admits_again),
+		SUITE_CASE(closing_ends_retries_and_returns_permits),
 	};
 
 	return parties_main("registry_route", cases, SUITE_COUNT(cases), argc, argv);

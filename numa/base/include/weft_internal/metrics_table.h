@@ -166,6 +166,19 @@
 	X(OTHER, overflows, "weft_metrics_overflows_total", "", \
 	  "Links, channels and topics without metrics because counter memory was full.")
 
+/* Exact. */
+#define WEFT__GUARD_METRICS(X) \
+	X(GUARD, admitted, "weft_guard_admitted_calls_total", "", "Calls and retries that the guard let through.") \
+	X(GUARD, failed, "weft_guard_failed_calls_total", "", "Those of them that failed.") \
+	X(GUARD, breaker, "weft_guard_refused_calls_total", "breaker", "Calls and retries that the guard refused.") \
+	X(GUARD, pool, "weft_guard_refused_calls_total", "pool", "") \
+	X(GUARD, rate, "weft_guard_refused_calls_total", "rate", "") \
+	X(GUARD, budget, "weft_guard_refused_calls_total", "budget", "") \
+	X(GUARD, retries, "weft_guard_retries_total", "", "Retries granted.") \
+	X(GUARD, ejections, "weft_guard_ejections_total", "", "Instances that routes ejected.") \
+	X(GUARD, active, "weft_guard_active_calls", "", "Calls in progress.") \
+	X(GUARD, open, "weft_guard_open_breakers", "", "Circuit breakers that are open.")
+
 /* G(GROUP, group, labels) */
 #define WEFT__METRIC_GROUPS(G) \
 	G(WORKER, worker, "node,worker") \
@@ -178,7 +191,8 @@
 	G(RAFT, raft, "node") \
 	G(CACHE, cache, "node") \
 	G(DAEMON, daemon, "node") \
-	G(OTHER, other, "")
+	G(OTHER, other, "") \
+	G(GUARD, guard, "guard")
 
 /* WEFT__GROUP_LINK and so on. An application's record holds one series, and describes it itself. */
 #define WEFT__GROUP_ENUM(GROUP, group, labels) WEFT__GROUP_##GROUP,

@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: Apache-2.0
+target_sources(weft_core_services PRIVATE breaker.c guard.c guard_open.c)
