@@ -39,6 +39,7 @@ struct registration {
 	struct weft_instance held; /* as the cluster has it; token 0: it has none */
 	bool established;          /* the process has been told that it is registered */
 	bool outdated;             /* the wish is yet to be sent */
+	bool must_replace;         /* what is held is to be unregistered before that */
 	bool busy;                 /* a command is under way */
 	bool doubted;              /* a rival has had its moment to be found dead */
 	char refusal[400];         /* why it is not registered yet */

@@ -213,7 +213,7 @@ static void send_register(struct registration *registration)
 	weft__record_set_node_id(&record, registration->node_id);
 	message.what = PB__REGISTRY_COMMAND__WHAT__REGISTER;
 	message.record = (ProtobufCBinaryData){record.len_bytes, record.data};
-	registration->outdated = false;
+	registration->outdated = registration->must_replace = false;
 	send_command(registration, &message, on_registered);
 }
 
@@ -249,7 +249,8 @@ void weft__registration_step(struct weft_timer *timer, void *user)
 	(void)timer;
 	if (registration->busy)
 		return;
-	if (is_held && (!registration->wanted || registration->held.unique != registration->wish.unique))
+	if (is_held && (!registration->wanted || registration->must_replace ||
+			registration->held.unique != registration->wish.unique))
 		send_unregister(registration);
 	else if (registration->wanted && registration->outdated)
 		send_register(registration);

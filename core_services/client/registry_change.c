@@ -108,6 +108,7 @@ static void want(struct registration *registration, const struct weft_register_o
 	}
 	registration->wish = *wish;
 	registration->wanted = registration->outdated = true;
+	registration->must_replace |= opts->new_instance;
 	registration->standby = opts->standby;
 	registration->load_interval_ns = opts->load_interval_ns;
 	registration->on_event = opts->on_event;
@@ -132,6 +133,8 @@ int weft_registry_register_async(struct weft_control *control, const char *name,
 	if (rc < 0)
 		return rc;
 	registration = weft__registration_find(control, &parsed);
+	if (registration && registration->wanted && opts->new_instance)
+		return weft_set_error(WEFT_EEXIST, "this connection has already registered %s", name_text(&parsed));
 	if (registration && registration->established && registration->wish.unique != wish.unique)
 		return weft_set_error(WEFT_EINVAL, "%s cannot change between shared and unique: unregister it first",
 				      name);

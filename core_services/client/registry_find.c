@@ -9,6 +9,7 @@
 #include "registry/pick.h"
 #include "registry/record.h"
 
+#include <inttypes.h>
 #include <weft/registry.h>
 
 static const struct weft_filter available;
@@ -20,6 +21,8 @@ struct registry_query {
 	struct view_read *read;
 	struct weft_instance *instance; /* the last that was looked at */
 	struct weft_picker *picker;
+	uint64_t token;   /* that is asked for */
+	uint64_t *tokens; /* of those that are counted, or NULL */
 	unsigned int count;
 	unsigned int finds;
 	struct {
@@ -112,9 +115,23 @@ static int look_at_all(struct view_read *read, void *user)
 
 	read_roster(search, read);
 	search->count = 0;
-	for (unsigned int index = 0; index < search->candidates.roster.count; index++)
-		search->count += is_eligible(&search->candidates, index);
+	for (unsigned int index = 0; index < search->candidates.roster.count; index++) {
+		if (!is_eligible(&search->candidates, index))
+			continue;
+		if (search->tokens)
+			search->tokens[search->count] = search->candidates.roster.seats[index].token;
+		search->count++;
+	}
 	return 0;
+}
+
+static int look_for_token(struct view_read *read, void *user)
+{
+	struct registry_query *search = user;
+	struct view_item record;
+	bool found = weft__view_find(read, weft__name_record_key(&search->name, search->token), &record);
+
+	return found && weft__record_decode(record.value, record.len_bytes, search->instance) ? 0 : -WEFT_ENOENT;
 }
 
 static int not_found(const struct weft_control *control, const struct registry_query *search)
@@ -156,18 +173,39 @@ int weft_registry_lookup(struct weft_control *control, const char *name, const s
 	return weft_registry_pick(control, name, filter, &oldest, out);
 }
 
-int weft_registry_count(struct weft_control *control, const char *name, const struct weft_filter *filter,
-			unsigned int *out)
+int weft_registry_get(struct weft_control *control, const char *name, uint64_t token, struct weft_instance *out)
+{
+	struct registry_query search;
+	int rc = search_begin(&search, name, NULL, out);
+
+	search.token = token;
+	if (rc == 0)
+		rc = weft__client_read(control, false, look_for_token, &search);
+	if (rc == -WEFT_ENOENT)
+		return weft_set_error(WEFT_ENOENT, "%s has no instance with token %" PRIu64 "%s",
+				      name_text(&search.name), token, weft__client_missing_hint(control));
+	return rc;
+}
+
+int weft_registry_tokens(struct weft_control *control, const char *name, const struct weft_filter *filter,
+			 uint64_t *tokens, unsigned int *count)
 {
 	struct weft_instance instance;
 	struct registry_query search;
 	int rc = search_begin(&search, name, filter, &instance);
 
+	search.tokens = tokens;
 	if (rc == 0)
 		rc = weft__client_read(control, search.filter->allow_stale, look_at_all, &search);
 	if (rc == 0)
-		*out = search.count;
+		*count = search.count;
 	return rc;
+}
+
+int weft_registry_count(struct weft_control *control, const char *name, const struct weft_filter *filter,
+			unsigned int *out)
+{
+	return weft_registry_tokens(control, name, filter, NULL, out);
 }
 
 /* A change has woken the worker, which is all that it is for. */

@@ -132,8 +132,9 @@ static void on_close(struct client_observer *observer)
 	weft_registry_watch_close(&watch);
 }
 
-int weft_registry_watch(struct weft_control *control, const char *scope, weft_registry_watch_fn *on_event, void *user,
-			struct weft_registry_watch **out)
+/* token is NULL for a whole scope. */
+static int open_watch(struct weft_control *control, const char *scope, const uint64_t *token,
+		      weft_registry_watch_fn *on_event, void *user, struct weft_registry_watch **out)
 {
 	struct weft_registry_watch *watch = malloc(sizeof *watch);
 	int rc;
@@ -145,7 +146,10 @@ int weft_registry_watch(struct weft_control *control, const char *scope, weft_re
 					      .on_event = on_event,
 					      .user = user};
 	weft_timer_init(&watch->start, on_start, watch);
-	rc = weft__name_parse_scope(&watch->scope, scope, &watch->prefix);
+	rc = token ? weft__name_parse(&watch->scope, scope)
+		   : weft__name_parse_scope(&watch->scope, scope, &watch->prefix);
+	if (rc == 0 && token)
+		watch->prefix = weft__name_record_key(&watch->scope, *token);
 	if (rc == 0)
 		rc = start_listing(watch);
 	if (rc < 0) {
@@ -155,6 +159,18 @@ int weft_registry_watch(struct weft_control *control, const char *scope, weft_re
 	weft__client_observe(control, &watch->observer);
 	*out = watch;
 	return 0;
+}
+
+int weft_registry_watch(struct weft_control *control, const char *scope, weft_registry_watch_fn *on_event, void *user,
+			struct weft_registry_watch **out)
+{
+	return open_watch(control, scope, NULL, on_event, user, out);
+}
+
+int weft_registry_watch_instance(struct weft_control *control, const char *name, uint64_t token,
+				 weft_registry_watch_fn *on_event, void *user, struct weft_registry_watch **out)
+{
+	return open_watch(control, name, &token, on_event, user, out);
 }
 
 void weft_registry_watch_close(struct weft_registry_watch **watch_ptr)

@@ -51,6 +51,9 @@ struct weft_register_opts {
 	uint32_t probe_failures;                      /* in a row make it WEFT_UNHEALTHY, until one passes; default 3 */
 	weft_registration_fn *on_event;               /* may be NULL */
 	void *user;
+	/* Never keeps a token: -WEFT_EEXIST at once if this connection has registered the name, and an instance that it is still
+	 * unregistering is removed first */
+	bool new_instance;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -115,6 +118,12 @@ WEFT_API int weft_registry_pick(struct weft_control *control, const char *name, 
 /* How many instances of a name fit, in the same way; none is no error. Thread: any. */
 WEFT_API int weft_registry_count(struct weft_control *control, const char *name, const struct weft_filter *filter,
 				 unsigned int *out);
+/* The tokens of those, oldest first; tokens has room for WEFT_INSTANCES_MAX. Thread: any. */
+WEFT_API int weft_registry_tokens(struct weft_control *control, const char *name, const struct weft_filter *filter,
+				  uint64_t *tokens, unsigned int *count);
+/* As weft_registry_lookup, for the instance with this token, whatever its conditions. Thread: any. */
+WEFT_API int weft_registry_get(struct weft_control *control, const char *name, uint64_t token,
+			       struct weft_instance *out);
 /* Waits until weft_registry_lookup finds one; out may be NULL. Thread: owner. */
 WEFT_API int weft_registry_wait(struct weft_control *control, const char *name, const struct weft_filter *filter,
 				uint64_t deadline_ns, struct weft_instance *out);
@@ -151,6 +160,10 @@ typedef void weft_registry_watch_fn(enum weft_registry_event event, const struct
  */
 WEFT_API int weft_registry_watch(struct weft_control *control, const char *scope, weft_registry_watch_fn *on_event,
 				 void *user, struct weft_registry_watch **out);
+/* The same for one instance of a name: changes of the others do not wake this process. Gives. Thread: owner. */
+WEFT_API int weft_registry_watch_instance(struct weft_control *control, const char *name, uint64_t token,
+					  weft_registry_watch_fn *on_event, void *user,
+					  struct weft_registry_watch **out);
 /* Also inside a callback. None comes after. Sets *watch to NULL. Thread: owner. */
 WEFT_API void weft_registry_watch_close(struct weft_registry_watch **watch);
 
