@@ -42,6 +42,7 @@ _weft_verbs()
 	registry) echo "ls lookup wait watch register drain" ;;
 	events) echo "emit tail query chain" ;;
 	pki) echo "key init issue revoke" ;;
+	work) echo "submit serve status requeue rm" ;;
 	overlay) echo "status switch graph" ;;
 	raft) echo "status transfer add remove snapshot inspect recover" ;;
 	*) return 1 ;;
@@ -135,6 +136,9 @@ _weft_options()
 	pki-init) echo "--days= --help" ;;
 	pki-issue) echo "--member --ca= --out= --days= --help" ;;
 	pki-revoke) echo "--ca= --help" ;;
+	work-submit) echo "--lines --fast --capabilities= --input= --locality-wait= --attempts= --retry-delay= --task-timeout= --capacity= --cluster= --member= --timeout= --json --help" ;;
+	work-serve) echo "--slots= --capabilities= --lease= --cluster= --member= --timeout= --json --help" ;;
+	work-status | work-requeue | work-rm) echo "--cluster= --member= --timeout= --json --help" ;;
 	run) echo "--ranks= --bind= --grace= --no-label --verbose --help" ;;
 	backup) echo "--stale --cluster= --member= --timeout= --json --help" ;;
 	restore) echo "--data-dir= --name= --cluster= --verify --json --help" ;;
@@ -177,6 +181,8 @@ _weft_value()
 	pki-key--application) _weft_files -f "$word" ;;
 	pki-*--ca | pki-issue--out) _weft_files -d "$word" ;;
 	pki-*--days) words="30 90 365 3650" ;;
+	work-*--locality-wait | work-*--retry-delay | work-*--task-timeout | work-*--lease) words="100ms 1s 10s 1m" ;;
+	work-*--capa* | work-*--input | work-*--attempts | work-*--slots) ;;
 	pki-issue--member) return 1 ;; # takes no value here
 	run--bind | run-b) words="core cpu numa none" ;;
 	run--ranks | run-n) words="2 4 8" ;;
@@ -221,7 +227,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top stats members overlay ping trace errors cache config registry events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top stats members overlay ping trace errors cache work config registry events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

@@ -27,6 +27,7 @@ static const struct command commands[] = {
 	{"run", "start the ranks of a parallel job on this host", command_run},
 	{"perf", "measure latency, message rate and throughput against the hardware baseline", command_perf},
 	{"cache", "store, read and distribute large immutable files in shared memory", command_cache},
+	{"work", "distribute tasks to workers across the cluster", command_work},
 	{"config", "read, change and watch the cluster's configuration", command_config},
 	{"registry", "find services by name, or run a command under one", command_registry},
 	{"status", "show the cluster's health, leader and members", command_status},

@@ -90,6 +90,7 @@ file(GLOB metrics_sources "${PROJECT_SOURCE_DIR}/core_services/telemetry/metrics
 weft_fuzzer(metrics core_services SOURCES ${metrics_sources})
 weft_fuzzer(storage core_services)
 weft_fuzzer(backup core_services)
+weft_fuzzer(task core_services SOURCES "${PROJECT_SOURCE_DIR}/core_services/coordination/work/record.c")
 weft_fuzzer(shm_ring drivers)
 target_include_directories(shm_ring_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 weft_fuzzer(member_line drivers)

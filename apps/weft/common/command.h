@@ -39,6 +39,7 @@ int command_trace(int argc, char **argv);
 int command_errors(int argc, char **argv);
 int command_ping(int argc, char **argv);
 int command_cache(int argc, char **argv);
+int command_work(int argc, char **argv);
 int command_events(int argc, char **argv);
 int command_raft(int argc, char **argv);
 int command_backup(int argc, char **argv);

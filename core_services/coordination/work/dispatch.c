@@ -1,0 +1,248 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Sends fast tasks to workers that have a free slot, and retries them. A task is a request, and its reply is the acknowledgement.
+ */
+#include "coordination/work/submit.h"
+
+#include <string.h>
+
+#define TICK_NS (10 * TASK_MS)         /* how often tasks that could not be sent are tried again */
+#define LOST_PAUSE_NS (2000 * TASK_MS) /* so that a retry goes elsewhere than to the worker that did not answer */
+#define SKIPS_MAX 4                    /* between ticks, so that tasks which cannot be sent cost little */
+
+enum offer { OFFER_SENT, OFFER_SKIPPED, OFFER_ALL_BUSY };
+
+static void on_reply(struct weft_rx *reply, int status, void *user);
+
+/* A new worker replaces the idle one that was seen longest ago, and gets one task until it has told its slots. */
+static struct task_target *target_of(struct task_submitter *submitter, uint64_t token, uint64_t now_ns)
+{
+	struct task_target *oldest = NULL;
+
+	for (struct task_target *at = submitter->targets; at < submitter->targets + WEFT_ROUTE_SENDERS_MAX; at++) {
+		if (at->token == token) {
+			at->seen_ns = now_ns;
+			return at;
+		}
+		if (!at->outstanding && (!oldest || at->seen_ns < oldest->seen_ns))
+			oldest = at;
+	}
+	if (oldest)
+		*oldest = (struct task_target){.token = token, .seen_ns = now_ns, .slots = 1};
+	return oldest;
+}
+
+static uint64_t bit_of(const struct task_submitter *submitter, const struct task_target *target)
+{
+	return UINT64_C(1) << (target - submitter->targets);
+}
+
+static bool send_to(struct submission *submission, struct task_target *target, struct weft_sender *sender)
+{
+	struct weft_task_queue *queue = submission->submitter->queue;
+	struct task_record record = submission->copy.record;
+	uint64_t deadline_ns;
+
+	if (__builtin_add_overflow(weft_worker_now(queue->worker), queue->opts.timeout_ns, &deadline_ns))
+		deadline_ns = WEFT_NEVER;
+	record.task.attempts++;
+	record.needs_input = submission->local_until_ns;
+	if (weft_request_more(sender, queue->scratch, weft__task_encode(&record, queue->scratch), deadline_ns, on_reply,
+			      submission, NULL) < 0)
+		return false;
+	queue->references++;
+	submission->target = target;
+	target->outstanding++;
+	return true;
+}
+
+/* Goes once round the route's workers. */
+static enum offer offer(struct submission *submission, uint64_t now_ns)
+{
+	struct task_submitter *submitter = submission->submitter;
+	bool has_room = false;
+	struct weft_sender *sender;
+	uint64_t token, first = 0;
+
+	if (now_ns < submission->due_ns)
+		return OFFER_SKIPPED;
+	if (now_ns >= submission->local_until_ns)
+		submission->local_until_ns = submission->declined = 0;
+	for (int i = 0; i < WEFT_ROUTE_SENDERS_MAX; i++) {
+		struct task_target *target;
+		bool is_free;
+
+		if (weft_route_pick(submitter->route, &sender, &token) < 0 || token == first)
+			break;
+		first = first ?: token;
+		target = target_of(submitter, token, now_ns);
+		if (!target)
+			continue;
+		is_free = target->outstanding < target->slots && now_ns >= target->paused_until_ns;
+		has_room |= is_free;
+		if ((submission->declined & bit_of(submitter, target)) ||
+		    (target->has_declined &&
+		     !weft__task_capable(target->capabilities, submission->copy.record.task.capabilities)))
+			continue;
+		if (is_free && send_to(submission, target, sender))
+			return OFFER_SENT;
+	}
+	return has_room ? OFFER_SKIPPED : OFFER_ALL_BUSY;
+}
+
+static void pump(struct task_submitter *submitter, unsigned int skips_max)
+{
+	struct weft_worker *worker = submitter->queue->worker;
+	uint64_t now_ns = weft_worker_now(worker);
+
+	while (skips_max && !weft_list_empty(&submitter->waiting)) {
+		struct weft_list *link = submitter->waiting.next;
+		enum offer result = offer(WEFT_CONTAINER_OF(link, struct submission, link), now_ns);
+
+		if (result == OFFER_ALL_BUSY)
+			break;
+		weft_list_remove(link);
+		if (result == OFFER_SKIPPED) {
+			weft_list_push_back(&submitter->waiting, link);
+			skips_max--;
+		}
+	}
+	if (!weft_list_empty(&submitter->waiting) && !weft_timer_is_set(&submitter->tick))
+		weft_timer_set(worker, &submitter->tick, now_ns + TICK_NS);
+}
+
+static void on_tick(struct weft_timer *timer, void *user)
+{
+	struct task_submitter *submitter = user;
+
+	(void)timer;
+	pump(submitter, submitter->pending);
+}
+
+static void on_ready(struct weft_route *route, void *user)
+{
+	(void)route;
+	pump(user, SKIPS_MAX);
+}
+
+static void give_up(struct submission *submission, const char *why_not_stored)
+{
+	const struct weft_task *task = &submission->copy.record.task;
+	int rc = weft_set_error(WEFT_ECANCELED, "task %016" PRIx64 " failed its last attempt: %s%s%s", task->id,
+				task->error, *why_not_stored ? "; it is not on the dead-letter list: " : "",
+				why_not_stored);
+
+	weft__task_submission_end(submission, rc);
+}
+
+static void on_dead_letter(int status, const struct weft_config_result *result, void *user)
+{
+	struct submission *submission = user;
+
+	(void)result;
+	if (weft__task_release(submission->submitter->queue))
+		give_up(submission, status < 0 ? weft_last_error() : "");
+}
+
+static void retry(struct submission *submission, const char *reason, size_t len_bytes)
+{
+	struct task_submitter *submitter = submission->submitter;
+	struct weft_task_queue *queue = submitter->queue;
+	struct task_record *record = &submission->copy.record;
+	struct task_paths paths = task_paths_of(record->task.id);
+	struct weft_config_op op = {.path = paths.dead};
+
+	weft__task_copy_text(submission->error, reason, len_bytes);
+	record->task.error = submission->error;
+	if (++record->task.attempts < record->attempts_max) {
+		submission->due_ns = weft_worker_now(queue->worker) + task_backoff_ns(record);
+		weft_list_push_back(&submitter->waiting, &submission->link);
+		return;
+	}
+	weft__task_report(queue, TASKS_DEAD, &record->task);
+	if (submitter->dead_letters == queue->opts.capacity) { /* a stream of failing tasks would fill the store */
+		give_up(submission, "this submitter has added too many");
+		return;
+	}
+	submitter->dead_letters++;
+	op.value = task_value(queue, record);
+	if (weft__task_commit(queue, (struct weft_config_txn){.ops = &op, .op_count = 1}, on_dead_letter, submission) <
+	    0)
+		give_up(submission, weft_last_error());
+}
+
+static void take_reply(struct submission *submission, const uint8_t *reply, size_t len_bytes)
+{
+	struct task_submitter *submitter = submission->submitter;
+	const char *text = (const char *)reply + TASK_REPLY_BYTES;
+	struct task_target *target = submission->target;
+
+	target->slots = (unsigned int)(reply[1] | reply[2] << 8) ?: 1;
+	switch (reply[0]) {
+	case TASK_ACKED:
+		weft__task_submission_end(submission, 0);
+		return;
+	case TASK_BUSY:
+		target->paused_until_ns = weft_worker_now(submitter->queue->worker) + TICK_NS;
+		break;
+	case TASK_DECLINED:
+		weft__task_copy_text(target->capabilities, text, len_bytes - TASK_REPLY_BYTES);
+		target->has_declined = true;
+		submission->declined |= bit_of(submitter, target);
+		break;
+	default:
+		retry(submission, text, len_bytes - TASK_REPLY_BYTES);
+		return;
+	}
+	weft_list_push_front(&submitter->waiting, &submission->link);
+}
+
+static void on_reply(struct weft_rx *reply, int status, void *user)
+{
+	struct submission *submission = user;
+	struct task_submitter *submitter = submission->submitter;
+	struct task_target *target = submission->target;
+
+	if (!weft__task_release(submitter->queue))
+		return;
+	target->outstanding--;
+	if (status == 0 && reply->len_bytes >= TASK_REPLY_BYTES) {
+		take_reply(submission, reply->data, reply->len_bytes);
+	} else {
+		char reason[WEFT_TASK_TEXT_MAX];
+
+		snprintf(reason, sizeof reason, "no acknowledgement: %s", weft_error_text(status ?: WEFT_EPROTO));
+		target->slots = 1;
+		target->paused_until_ns = weft_worker_now(submitter->queue->worker) + LOST_PAUSE_NS;
+		retry(submission, reason, strlen(reason));
+	}
+	pump(submitter, SKIPS_MAX);
+}
+
+void weft__task_dispatch(struct submission *submission)
+{
+	struct task_submitter *submitter = submission->submitter;
+	struct weft_task_queue *queue = submitter->queue;
+	uint64_t now_ns = weft_worker_renew_now(queue->worker); /* the application may not have turned it for long */
+
+	submission->due_ns = submission->local_until_ns = submission->declined = 0;
+	if (*submission->copy.record.task.input)
+		submission->local_until_ns = now_ns + queue->opts.locality_wait_ns;
+	weft_list_push_back(&submitter->waiting, &submission->link);
+	pump(submitter, 1);
+}
+
+int weft__task_dispatch_open(struct task_submitter *submitter)
+{
+	struct weft_task_queue *queue = submitter->queue;
+	struct weft_route_opts opts;
+
+	weft_route_opts_init(&opts, sizeof opts);
+	opts.policy = WEFT_PICK_ROUND_ROBIN;
+	opts.filter.allow_stale = true; /* fast tasks need no leader */
+	opts.requests_max = 1;          /* only its senders are used */
+	opts.on_ready = on_ready;
+	opts.user = submitter;
+	weft_timer_init(&submitter->tick, on_tick, submitter);
+	return weft_route_open(queue->control, queue->channel, queue->workers, &opts, &submitter->route);
+}

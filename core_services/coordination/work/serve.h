@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The serving side of a handle.
+ */
+#ifndef WORK_SERVE_H
+#define WORK_SERVE_H
+
+#include "coordination/work/queue.h"
+
+/* One attempt. A durable task keeps its slot from the claim until the store has its result. */
+struct task_slot {
+	struct weft_task task; /* what the application is given */
+	struct weft_list link; /* unused, or its result has to be written again */
+	struct task_server *server;
+	bool is_running, has_failed;
+	struct weft_call *call; /* of a fast task */
+	struct task_copy copy;  /* of a durable one */
+	uint64_t revision;      /* of its record: any later claim changes it */
+	char error[WEFT_TASK_TEXT_MAX + 1];
+};
+
+struct task_server {
+	struct weft_task_queue *queue;
+	struct weft_task_serve_opts opts;
+	char capabilities[WEFT_TASK_TEXT_MAX + 1];
+	struct weft_list unused, unrecorded;
+	unsigned int busy;
+	bool is_accepting, is_granting;
+	uint64_t lease; /* of all its claims; 0: none */
+	struct weft_config_keeper *keeper;
+	struct weft_timer timer;
+	struct weft_sampler sampler;
+	uint64_t paused_until_ns;
+	int store_status; /* the last that was logged */
+	uint8_t request[TASK_RECORD_MAX];
+	struct task_slot slots[];
+};
+
+static inline bool task_has_input(const struct task_server *server, const struct weft_task *task)
+{
+	return server->opts.has_input && server->opts.has_input(task->input, server->opts.user);
+}
+
+/* serve.c */
+struct task_slot *weft__task_slot_take(struct task_server *server);
+void weft__task_slot_free(struct task_slot *slot);
+void weft__task_slot_run(struct task_slot *slot, const struct weft_task *task);
+/* claim.c */
+void weft__task_claim_next(struct weft_timer *timer, void *server);
+void weft__task_record_result(struct task_slot *slot);
+int weft__task_keep_lease(struct task_server *server, uint64_t lease);
+
+#endif
