@@ -29,6 +29,9 @@ target_link_libraries(job-driver PRIVATE weft::job)
 add_executable(work-driver work_driver.c)
 target_link_libraries(work-driver PRIVATE weft::coordination)
 
+add_executable(lock-driver lock_driver.c)
+target_link_libraries(lock-driver PRIVATE weft::coordination)
+
 add_executable(mesh-member mesh_member.c)
 target_link_libraries(mesh-member PRIVATE weft::weft)
 

@@ -139,6 +139,9 @@ _weft_options()
 	work-submit) echo "--lines --fast --capabilities= --input= --locality-wait= --attempts= --retry-delay= --task-timeout= --capacity= --cluster= --member= --timeout= --json --help" ;;
 	work-serve) echo "--slots= --capabilities= --lease= --cluster= --member= --timeout= --json --help" ;;
 	work-status | work-requeue | work-rm) echo "--cluster= --member= --timeout= --json --help" ;;
+	lock) echo "--permits= --no-wait --doubt= --cluster= --member= --timeout= --json --help" ;;
+	elect) echo "--prefer-zone= --endpoint= --doubt= --cluster= --member= --timeout= --json --help" ;;
+	barrier) echo "--count= --cluster= --member= --timeout= --json --help" ;;
 	run) echo "--ranks= --bind= --grace= --no-label --verbose --help" ;;
 	backup) echo "--stale --cluster= --member= --timeout= --json --help" ;;
 	restore) echo "--data-dir= --name= --cluster= --verify --json --help" ;;
@@ -227,7 +230,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top stats members overlay ping trace errors cache work config registry events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top stats members overlay ping trace errors cache work config registry lock elect barrier events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

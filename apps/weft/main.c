@@ -30,6 +30,9 @@ static const struct command commands[] = {
 	{"work", "distribute tasks to workers across the cluster", command_work},
 	{"config", "read, change and watch the cluster's configuration", command_config},
 	{"registry", "find services by name, or run a command under one", command_registry},
+	{"lock", "run a command while holding a cluster-wide lock", command_lock},
+	{"elect", "run a command as the elected leader, or show who leads", command_elect},
+	{"barrier", "wait until a number of processes have arrived", command_barrier},
 	{"status", "show the cluster's health, leader and members", command_status},
 	{"stats", "show the metrics of this host or the cluster", command_stats},
 	{"top", "show what is in trouble, and the traffic of links, channels and services", command_top},
@@ -47,7 +50,7 @@ static const struct command commands[] = {
 	{"mpi-env", "print the variables that make Open MPI use weft", command_mpi_env},
 };
 #define COMMAND_COUNT (sizeof commands / sizeof *commands)
-#define COMMANDS_MAX 32
+#define COMMANDS_MAX 64
 
 /* What each error begins with. */
 static char speaker[64] = "weft";

@@ -216,13 +216,40 @@ static void finish_transaction(struct change_summary *summary)
 	summary->data = NULL;
 }
 
+struct instance_events {
+	const char *kind; /* the first capability, which libweft-coordination sets */
+	const char *added, *removed, *lost, *loaded;
+};
+
+static const struct instance_events *events_of(const struct weft_instance *instance)
+{
+	static const struct instance_events table[] = {
+		{"weft.lock", "weft.lock.requested", "weft.lock.released", "weft.lock.lost", NULL},
+		{"weft.election", "weft.election.joined", "weft.election.left", "weft.election.lost",
+		 "weft.election.won"},
+		{"weft.barrier", "weft.barrier.reached", "weft.barrier.left", "weft.barrier.lost", NULL},
+		{"weft.group", "weft.group.joined", "weft.group.left", "weft.group.lost", NULL},
+		{"", "weft.service.added", "weft.service.removed", "weft.service.lost", NULL},
+	};
+	const struct instance_events *row = table;
+
+	while (strncmp(instance->capabilities, row->kind, strlen(row->kind)) != 0)
+		row++;
+	return row;
+}
+
 static void record_instance(const struct weft_member_change *change)
 {
 	const struct weft_instance *instance = change->instance;
-	const char *type = change->member ? "weft.service.removed" : "weft.service.lost";
+	const struct instance_events *events = events_of(instance);
+	const char *type = instance->load ? events->loaded : NULL;
 
-	if (change->is_new || change->is_deleted)
-		record(change->is_new ? "weft.service.added" : type, instance->name,
+	if (change->is_new)
+		type = events->added;
+	else if (change->is_deleted)
+		type = change->member ? events->removed : events->lost;
+	if (type)
+		record(type, instance->name,
 		       json_pack("{ss ss so* sI sb}", "name", instance->name, "member", instance->member, "program",
 				 text_json(instance->program), "token", (json_int_t)instance->token, "unique",
 				 instance->unique));

@@ -164,7 +164,19 @@
 	X(OTHER, skipped, "weft_metrics_skipped_records", "", \
 	  "Damaged or conflicting records that this reading left out.") \
 	X(OTHER, overflows, "weft_metrics_overflows_total", "", \
-	  "Links, channels and topics without metrics because counter memory was full.")
+	  "Links, channels and topics without metrics because counter memory was full.") \
+	X(OTHER, lock_grants, "weft_lock_grants_total", "", \
+	  "Locks, semaphore permits and leaderships granted.") \
+	X(OTHER, lock_wait_ns, "weft_lock_wait_seconds_total", "", \
+	  "Time that those requests waited.") \
+	X(OTHER, lock_losses, "weft_lock_losses_total", "", \
+	  "Locks lost by a holder that was still running.") \
+	X(OTHER, barrier_passes, "weft_barrier_passes_total", "", \
+	  "Times that a process passed a barrier.") \
+	X(OTHER, group_misses, "weft_group_missed_messages_total", "", \
+	  "Times that a send to a whole group missed a member.") \
+	X(OTHER, monitor_failures, "weft_monitor_failures_total", "", \
+	  "Monitored instances that ended without unregistering.")
 
 /* Exact. */
 #define WEFT__GUARD_METRICS(X) \
