@@ -48,6 +48,10 @@ static void measure(const char *name, uint32_t breaker_failures, double rate, ui
 
 int main(void)
 {
+	struct weft_clock_info clock;
+
+	weft_clock_describe(&clock);
+	fprintf(stderr, "Each figure includes a clock reading of %.1f ns (%s).\n", clock.read_ns, clock.source);
 	measure("breaker", 5, 0, 0);
 	measure("limiter", 0, 1e9, 0);
 	measure("refusing", 0, 1, 0);

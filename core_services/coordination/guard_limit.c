@@ -78,7 +78,7 @@ static void divide(struct weft_timer *timer, void *user)
 static void report(struct weft_timer *timer, void *user)
 {
 	struct weft_shared_limit *limit = user;
-	const struct weft_guard_stats *stats = weft_guard_stats(limit->guard);
+	const struct weft_guard_counters *stats = weft_guard_stats(limit->guard);
 	uint64_t now_ns = weft_worker_now(limit->worker);
 	/* A caller that waits for its next token is never refused, but may want more too. */
 	bool is_limited = stats->refused_by_rate != limit->refused || stats->next_token_ns > now_ns;

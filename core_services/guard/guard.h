@@ -13,7 +13,7 @@
 
 #define GUARD_RETRY_COST 100 /* the budget counts hundredths of a retry */
 
-/* X(field of weft_guard_stats, metric, reason) */
+/* X(field of weft_guard_counters, metric, reason) */
 #define GUARD_METRICS(X)                                                   \
 	X(admitted, "weft_guard_admitted_calls_total", "")                 \
 	X(failed, "weft_guard_failed_calls_total", "")                     \
@@ -34,7 +34,7 @@ enum { GUARD_METRICS(GUARD_METRIC_INDEX) GUARD_METRIC_COUNT };
 
 struct weft_guard {
 	struct weft_guard_opts opts;
-	struct weft_guard_stats stats;
+	struct weft_guard_counters stats;
 	struct weft_metric *metrics[GUARD_METRIC_COUNT];
 	struct breaker breaker;
 	struct token_bucket bucket;

@@ -126,7 +126,7 @@ int weft_guard_set_rate(struct weft_guard *guard, double rate, uint32_t burst, u
 	return 0;
 }
 
-const struct weft_guard_stats *weft_guard_stats(const struct weft_guard *guard)
+const struct weft_guard_counters *weft_guard_stats(const struct weft_guard *guard)
 {
 	return &guard->stats;
 }

@@ -98,7 +98,7 @@ WEFT_API int weft_guard_set_rate(struct weft_guard *guard, double rate, uint32_t
 /* ---- watching ---- */
 
 /* Only the library makes one: fields may be added at its end. The counters count from weft_guard_open. */
-struct weft_guard_stats {
+struct weft_guard_counters {
 	const char *name;
 	uint64_t admitted, failed; /* attempts */
 	uint64_t refused_by_breaker, refused_by_pool, refused_by_rate;
@@ -110,7 +110,7 @@ struct weft_guard_stats {
 };
 
 /* Stays up to date. Borrowed until close. Thread: owner. */
-WEFT_API const struct weft_guard_stats *weft_guard_stats(const struct weft_guard *guard);
+WEFT_API const struct weft_guard_counters *weft_guard_stats(const struct weft_guard *guard);
 
 enum weft_guard_event {
 	WEFT_GUARD_OPENED, /* the breaker */

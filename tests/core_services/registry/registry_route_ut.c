@@ -187,7 +187,7 @@ static void of_more_instances_than_it_uses_the_next_moves_up(void)
 	end();
 }
 
-static const struct weft_guard_stats *open_guarded_route(void)
+static const struct weft_guard_counters *open_guarded_route(void)
 {
 	CU_ASSERT_EQUAL_FATAL(weft_guard_open("it", &guard_opts, &opts.guard), 0);
 	open_route();
@@ -214,7 +214,7 @@ static int complete(int (*start)(void), unsigned int count)
 
 static void a_failing_instance_is_ejected_but_not_the_last_one(void)
 {
-	const struct weft_guard_stats *stats;
+	const struct weft_guard_counters *stats;
 
 	begin(WEFT_PICK_ROUND_ROBIN);
 	guard_opts.eject_failures = 2;
@@ -241,7 +241,7 @@ static void a_failing_instance_is_ejected_but_not_the_last_one(void)
 
 static void a_route_says_when_its_guard_admits_again(void)
 {
-	const struct weft_guard_stats *stats;
+	const struct weft_guard_counters *stats;
 
 	begin(WEFT_PICK_ROUND_ROBIN);
 	guard_opts.pool_size = 1;
@@ -269,7 +269,7 @@ static void a_route_says_when_its_guard_admits_again(void)
 
 static void closing_ends_retries_and_returns_permits(void)
 {
-	const struct weft_guard_stats *stats;
+	const struct weft_guard_counters *stats;
 
 	begin(WEFT_PICK_ROUND_ROBIN);
 	open_route();
