@@ -49,7 +49,9 @@ void weft__registration_lose(struct registration *registration)
 	if (!registration->established)
 		return;
 	weft_log(WEFT_LOG_WARN, "registry", "name %s token %" PRIu64 " lost with its session action %s", lost.name,
-		 lost.token, lost.unique ? "the process must stop acting as its owner" : "it is registered again");
+		 lost.token,
+		 lost.unique ? "the process must stop acting as its owner"
+			     : "it is registered again, unless it is a lock or a barrier");
 	registration->wish.conditions = lost.conditions & WEFT_DRAINING;
 	if (lost.unique) {
 		registration->established = false;

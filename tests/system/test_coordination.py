@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Locks, elections, barriers, groups and monitors (docs/coordination.md)."""
 import json
+import re
 import signal
 
 import pytest
@@ -60,7 +61,7 @@ def test_a_killed_holder_passes_the_lock_on(member):
     assert second.stdout == ""
     first.stop(signal.SIGKILL)
     assert token(second) > token(first)
-    assert "weft_lock_grants_total" in member.run("weft", "stats", "weft_lock_*").stdout
+    assert re.search(r"weft_lock_grants_total +1\b", member.run("weft", "stats", "weft_lock_*").stdout)
     assert second.stop() == 128 + signal.SIGTERM
     assert member.run("weft", "lock", "job", *PATIENT, "--", "sh", "-c", "exit 7", check=False).returncode == 7
     await_events(member, "weft.lock.requested", "weft.lock.lost", "weft.lock.released")
@@ -121,7 +122,7 @@ def test_an_election_prefers_a_zone_and_a_group_spans_hosts(network):
     for process in members:
         eventually(lambda: process.stdout.count("hello from") == 3, "a greeting from each member")
     members[1].kill()
-    members[0].expect(f"group-{members[1].pid}: exited")
+    members[2].expect(f"group-{members[1].pid}: exited")
 
 
 @pytest.mark.full
