@@ -172,6 +172,14 @@ def test_the_stored_format_is_stable_and_a_later_one_is_left_alone(member):
     assert log(member)[0] == ("a", "1", "hello") and log(member, "done")[0] == ("0123456789abcdef", "models/a")
 
 
+def test_a_handle_serves_its_own_tasks_and_releases_them_at_close(member, program):
+    user = member.start(program("task_user"))
+    user.expect("100 acknowledged, WEFT_EAGAIN")
+    eventually(lambda: [task["state"] for task in status(member)["tasks"]] == ["waiting"])
+    eventually(lambda: not status(member)["workers"])
+    assert user.stop() == 0
+
+
 def test_the_example(member):
     worker = member.start(BUILD / "apps/examples/squares")
     member.run(BUILD / "apps/examples/squares", 20)
