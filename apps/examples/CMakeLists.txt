@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Each example is one file that shows how few lines a thing takes.
-foreach(example audit backup blobs caller counter echo fanout guarded group hello leader listen metered own_loop pi pipeline publisher request service squares subscriber tagged tiers)
+foreach(example audit backup blobs caller counter echo fanout guarded group hello leader listen metered own_loop pi pipeline publisher request service squares subscriber tagged tiers visits)
   add_executable(example_${example} ${example}.c)
   set_target_properties(example_${example} PROPERTIES OUTPUT_NAME ${example})
   target_link_libraries(example_${example} PRIVATE weft::weft)
@@ -16,3 +16,4 @@ target_link_libraries(example_group PRIVATE weft::coordination)
 target_link_libraries(example_leader PRIVATE weft::coordination)
 target_link_libraries(example_pi PRIVATE weft::job)
 target_link_libraries(example_tiers PRIVATE weft::control weft::telemetry)
+target_link_libraries(example_visits PRIVATE weft::coordination)

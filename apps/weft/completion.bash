@@ -40,6 +40,7 @@ _weft_verbs()
 	config) echo "get ls namespaces set cas delete txn watch history import export validate schema compact limits show" ;;
 	cache) echo "put get run ls stat rm pin name watch broadcast serve" ;;
 	registry) echo "ls lookup wait watch register drain" ;;
+	state) echo "get set add incr rm watch" ;;
 	events) echo "emit tail query chain" ;;
 	pki) echo "key init issue revoke" ;;
 	work) echo "submit serve status requeue rm" ;;
@@ -126,6 +127,10 @@ _weft_options()
 	overlay-switch) echo "--force --cluster= --member= --timeout= --json --help" ;;
 	overlay-graph) echo "--dot --cluster= --member= --timeout= --json --help" ;;
 	status | overlay-status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
+	state-get) echo "--rule= --cluster= --member= --timeout= --json --help" ;;
+	state-watch) echo "--rule= --count= --cluster= --member= --timeout= --json --help" ;;
+	state-incr) echo "--by= --cluster= --member= --timeout= --json --help" ;;
+	state-set | state-add | state-rm) echo "--cluster= --member= --timeout= --json --help" ;;
 	events-emit) echo "--correlation= --parent= --lines --cluster= --member= --timeout= --json --help" ;;
 	events-tail) echo "--correlation= --host= --since= --from-start --cursor= --count= --cluster= --member= --timeout= --json --help" ;;
 	events-query) echo "--correlation= --host= --since= --until= --limit= --cluster= --member= --timeout= --json --help" ;;
@@ -177,6 +182,8 @@ _weft_value()
 	info--workers | info-w | doctor--workers | doctor-w) words="1 2 4 8" ;;
 	info--cores | info-c | doctor--cores | doctor-c | share--cores | share-c) words="0 0-1 package:0 core:0 numa:0" ;;
 	sim--topology | sim-t | sim--to) words="mesh hyparview client-server: static:" ;;
+	state-*--rule | state-*-r) words="latest all min max" ;;
+	state-*--count | state-*--by | state-*-[nb]) ;;
 	events-tail--cursor) _weft_files -f "$word" ;;
 	events-*--since | events-*--until) words="1m 10m 1h" ;;
 	events-*--host) words=$(_weft_nodes) ;;
@@ -230,7 +237,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top stats members overlay ping trace errors cache work config registry lock elect barrier events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top stats members overlay ping trace errors cache work config registry lock elect barrier state events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

@@ -39,6 +39,7 @@ static const struct command commands[] = {
 	{"members", "list the members of the overlay, or watch them change", command_members},
 	{"overlay", "show, draw or switch the overlay's topology", command_overlay},
 	{"ping", "measure the round trip to a member, and show the route", command_ping},
+	{"state", "read and change data that stays writable in a partition", command_state},
 	{"events", "emit, follow and search the cluster's events", command_events},
 	{"trace", "print the path of a request across hosts, with its times", command_trace},
 	{"errors", "group the cluster's errors, and show where they began", command_errors},

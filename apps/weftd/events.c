@@ -121,6 +121,12 @@ void events_attach(struct weft_mesh *mesh)
 	(void)weft_event_service_attach(service, mesh); /* its number is free in a new mesh */
 }
 
+void events_emit(const struct weft_event *event, void *user)
+{
+	(void)user;
+	weft_event_service_emit(service, event);
+}
+
 void events_close(void)
 {
 	set_worker(NULL);

@@ -7,6 +7,7 @@
 
 #include "setup.h"
 
+#include <weft/events.h>
 #include <weft/log.h>
 #include <weft/mesh.h>
 
@@ -14,6 +15,8 @@
 int events_open(const struct setup *setup, struct weft_node *node, struct weft_worker *worker);
 void events_attach(struct weft_mesh *mesh);
 void events_close(void);
+/* Stores an event of a service that shares the thread. user is not used. */
+void events_emit(const struct weft_event *event, void *user);
 
 /* Records what has happened in the member since the last call. Thread: the runner. */
 void events_observe(const struct weft_member *member, const char *name);

@@ -19,6 +19,7 @@
 #include <weft/log.h>
 #include <weft/os.h>
 #include <weft/random.h>
+#include <weft/state_service.h>
 #include <weft/topic.h>
 
 #define POLL_NS UINT64_C(100000000)
@@ -54,6 +55,7 @@ struct overlay {
 	struct weft_mesh *mesh;
 	struct overlay_api *api;
 	struct weft_topic_bridge *bridge;
+	struct weft_state_service *state;
 	json_t *seeds; /* a set of those that have not been tried */
 	struct weft_timer seed_timer;
 	struct weft_random random;
@@ -113,6 +115,7 @@ static void close_mesh(struct overlay *overlay)
 	weft_timer_cancel(overlay->worker, &overlay->seed_timer);
 	weft_topic_bridge_close(&overlay->bridge);
 	cache_attach(&overlay->cache, NULL);
+	weft_state_service_attach(overlay->state, NULL);
 	events_attach(NULL);
 	overlay_api_attach(overlay->api, NULL);
 	weft_mesh_close(&overlay->mesh);
@@ -166,6 +169,7 @@ static void apply_group(struct overlay *overlay, json_t *group)
 	add_seed(overlay, NULL);
 	cache_attach(&overlay->cache, overlay->mesh);
 	events_attach(overlay->mesh);
+	(void)weft_state_service_attach(overlay->state, overlay->mesh); /* its number is free in a new mesh */
 }
 
 static void apply_seed(struct overlay *overlay, json_t *seed)
@@ -234,6 +238,8 @@ static int attach(struct overlay *overlay)
 					      .idle = place ? place->idle : overlay->setup->node.idle,
 					      .link_idle_ns = LINK_IDLE_NS,
 					      .initial_memory_bytes = 1 << 20};
+	const struct weft_state_service_opts state = {sizeof state, overlay->setup->member.authorize, events_emit,
+						      overlay->setup->member.authorize_user};
 	int rc = cores_bind_overlay(overlay->cores, overlay->setup);
 
 	summary_query_add(overlay->queries, &overlay->summary, weft_node_name(overlay->node));
@@ -242,11 +248,14 @@ static int attach(struct overlay *overlay)
 	if (rc == 0)
 		rc = events_open(overlay->setup, overlay->node, overlay->worker);
 	if (rc == 0)
+		rc = weft_state_service_open(overlay->node, overlay->worker, &state, &overlay->state);
+	if (rc == 0)
 		rc = overlay_api_open(overlay->node, overlay->worker, overlay->queries, &overlay->api);
 	if (rc == 0 && (rc = cache_open(&overlay->cache, overlay->setup, overlay->node, overlay->worker)) < 0)
 		overlay_api_close(&overlay->api);
 	if (rc < 0) {
 		snprintf(overlay->start_message, sizeof overlay->start_message, "%s", weft_last_error());
+		weft_state_service_close(&overlay->state);
 		events_close();
 		weft_detach(overlay->node, &overlay->worker);
 	}
@@ -276,6 +285,7 @@ static void *run(void *argument)
 	leave(overlay);
 	close_mesh(overlay);
 	queries_close(&overlay->queries);
+	weft_state_service_close(&overlay->state);
 	events_close();
 	cache_close(&overlay->cache);
 	overlay_api_close(&overlay->api);

@@ -18,7 +18,7 @@ static const char schema_text[] =
 	"        read: {type: list, items: {type: string}}\n"
 	"        write: {type: list, items: {type: string}}\n";
 
-static const char *const prefixes[] = {"config:", "registry:", "topic:", "cache:", "event:"};
+static const char *const prefixes[] = {"config:", "registry:", "topic:", "cache:", "event:", "state:"};
 
 const char *rules_resource_prefix(enum weft_resource resource)
 {
@@ -49,7 +49,7 @@ static bool is_pattern(const char *text, char wildcard)
 /* Each of these returns what is wrong with an item, or NULL. */
 static const char *check_grant(struct weft_value grant)
 {
-	for (enum weft_resource resource = 0; resource <= WEFT_RESOURCE_EVENT; resource++) {
+	for (enum weft_resource resource = 0; resource < sizeof prefixes / sizeof *prefixes; resource++) {
 		const char *pattern = pattern_of(grant.string, resource);
 
 		if (!pattern)
@@ -60,7 +60,7 @@ static const char *check_grant(struct weft_value grant)
 			return NULL;
 		return "write a name, or its beginning and a final * (for topics, a final >)";
 	}
-	return "begin it with config:, registry:, topic:, cache: or event:";
+	return "begin it with config:, registry:, topic:, cache:, event: or state:";
 }
 
 static const char *check_user(struct weft_value user)

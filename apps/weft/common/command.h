@@ -44,6 +44,7 @@ int command_ping(int argc, char **argv);
 int command_cache(int argc, char **argv);
 int command_work(int argc, char **argv);
 int command_events(int argc, char **argv);
+int command_state(int argc, char **argv);
 int command_raft(int argc, char **argv);
 int command_backup(int argc, char **argv);
 int command_restore(int argc, char **argv);

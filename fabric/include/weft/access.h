@@ -16,6 +16,7 @@ enum weft_resource {
 	WEFT_RESOURCE_TOPIC,
 	WEFT_RESOURCE_CACHE, /* a name */
 	WEFT_RESOURCE_EVENT, /* a type */
+	WEFT_RESOURCE_STATE, /* the name of a replicated object */
 };
 
 /* Borrowed for the call. Later versions may append fields. */

@@ -157,7 +157,19 @@
 
 /* Opening one of these marks the process as one that answers cluster-wide queries. */
 #define WEFT__DAEMON_METRICS(X) \
-	X(DAEMON, start, "weft_daemon_start_time_seconds", "", "When weftd started, in Unix time.")
+	X(DAEMON, start, "weft_daemon_start_time_seconds", "", "When weftd started, in Unix time.") \
+	X(DAEMON, state_entries, "weft_state_entries", "", \
+	  "Entries of replicated data.") \
+	X(DAEMON, state_bytes, "weft_state_size_bytes", "", \
+	  "Size of those entries.") \
+	X(DAEMON, state_replicas, "weft_state_replicas", "", \
+	  "Replicas, past and present, that this one keeps metadata for.") \
+	X(DAEMON, state_conflicts, "weft_state_conflicts", "", \
+	  "Registers and keys that have concurrent values.") \
+	X(DAEMON, state_repairs, "weft_state_repairs_total", "", \
+	  "Anti-entropy messages that brought missing changes.") \
+	X(DAEMON, state_rejected, "weft_state_rejected_total", "", \
+	  "Malformed messages from other replicas.")
 
 /* Single series, opened by name. */
 #define WEFT__OTHER_METRICS(X) \

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The one format of replicated data: in the store, between replicas, and between a program and its weftd. Little-endian.
+ */
+#ifndef WEFT_CRDT_RECORD_H
+#define WEFT_CRDT_RECORD_H
+
+#include <string.h>
+#include <weft/state.h>
+
+#define CRDT_VERSION 1
+#define CRDT_MS UINT64_C(1000000)
+#define CRDT_REMOVAL 0 /* beside enum weft_state_type */
+#define CRDT_RECORD_MAX (WEFT_STATE_VALUE_MAX + 2048)
+
+/* Identifies one write. Each weftd process is a new replica, and numbers its writes from 1. */
+struct crdt_dot {
+	uint64_t replica, seq;
+};
+
+/* An entry, which is the value of one write; or a removal of the dots from dot.seq to last. */
+struct crdt_record {
+	struct crdt_dot dot;
+	uint64_t last;
+	uint64_t time_ns;
+	int64_t amount;     /* of a counter */
+	uint64_t epoch;     /* of a counter; see types.c */
+	uint32_t conflicts; /* in a reply; in the store, whether the conflict has been reported */
+	uint16_t size;      /* in all, a multiple of 8 */
+	uint16_t value_bytes;
+	uint64_t type;
+	char text[]; /* of an entry: name, key, host and value, each followed by a zero byte */
+};
+
+union crdt_record_buffer {
+	struct crdt_record record;
+	char bytes[CRDT_RECORD_MAX];
+};
+
+static inline const char *crdt_key(const struct crdt_record *entry)
+{
+	return entry->text + strlen(entry->text) + 1;
+}
+
+static inline const char *crdt_host(const struct crdt_record *entry)
+{
+	return crdt_key(entry) + strlen(crdt_key(entry)) + 1;
+}
+
+static inline const char *crdt_value(const struct crdt_record *entry)
+{
+	return crdt_host(entry) + strlen(crdt_host(entry)) + 1;
+}
+
+/* Checks the item and writes it as an entry without a dot. A name may end with *. -WEFT_EINVAL, -WEFT_EMSGSIZE. */
+int weft__crdt_encode(const struct weft_state_item *item, union crdt_record_buffer *out);
+/* The valid record at data, which is aligned, or NULL. */
+const struct crdt_record *weft__crdt_decode(const void *data, size_t len_bytes);
+/* Points into entry. */
+struct weft_state_item weft__crdt_item(const struct crdt_record *entry);
+
+#endif

@@ -1,0 +1,107 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * One replica, as a pure state machine: its owner passes in the time and the messages, which may be lost, repeated or reordered.
+ */
+#ifndef WEFT_CRDT_REPLICA_H
+#define WEFT_CRDT_REPLICA_H
+
+#include "crdt/store.h"
+
+#define CRDT_MESSAGE_MAX 61440
+#define CRDT_ENTRIES_MAX 65536 /* these two stop local writes; a merge may exceed them */
+#define CRDT_BYTES_MAX (8u << 20)
+#define CRDT_RETENTION_NS (CRDT_MS * 1000 * 3600 * 24 * 7) /* the longest partition that is sure to lose nothing */
+
+/* Destinations, beside the id of a peer. */
+#define CRDT_EVERYONE 0
+#define CRDT_NEIGHBOURS UINT64_MAX
+
+enum crdt_kind {
+	CRDT_DELTA,        /* records of recent writes */
+	CRDT_DIGEST,       /* a hash of the store; a peer that differs pulls, and replies */
+	CRDT_DIGEST_REPLY, /* a peer that differs pulls */
+	CRDT_PULL,         /* a struct crdt_summary for each origin */
+	CRDT_PAGE,         /* records that the puller may lack */
+};
+
+/* Entries come before removals, so that a key does not vanish between the two halves of an overwrite. */
+enum crdt_phase { CRDT_ENTRIES, CRDT_REMOVALS, CRDT_DONE };
+
+struct crdt_cursor {
+	uint64_t phase;
+	struct crdt_dot dot;
+};
+
+struct crdt_summary {
+	uint64_t replica;
+	uint64_t prefix; /* it has seen all dots up to this */
+	uint64_t hash;
+};
+
+struct crdt_header {
+	uint32_t version, kind;
+	uint64_t tag;              /* the digest, or the number of a pull and its page */
+	struct crdt_cursor cursor; /* where a pull begins, or the page after this one */
+};
+
+struct crdt_message {
+	struct crdt_header header;
+	char body[CRDT_MESSAGE_MAX - sizeof(struct crdt_header)];
+};
+
+struct crdt_time {
+	uint64_t now_ns;  /* monotonic */
+	uint64_t wall_ns; /* since 1970 */
+};
+
+/* Zero it and set the first group. */
+struct crdt_replica {
+	uint64_t id; /* random, never used again */
+	const char *host;
+	void (*send)(uint64_t to, const void *data, size_t len_bytes, void *user); /* must not call back */
+	void (*on_conflict)(const struct weft_state_item *item, void *user);       /* with a write of this replica */
+	void *user;
+
+	struct crdt_time time; /* the owner sets it before each call */
+
+	struct crdt_store store;
+	uint64_t clock_ns;                     /* the hybrid logical clock */
+	uint64_t round_ns, interval_ns;        /* of digests */
+	uint64_t scanned_changes, compact_ns;  /* when conflicts were counted, and counters are compacted */
+	uint64_t conflicts, repairs, rejected; /* for metrics */
+	struct {
+		uint64_t tag, deadline_ns;
+		struct crdt_cursor cursor;
+	} pull;
+	size_t delta_bytes;
+	struct crdt_message delta, in, out;
+};
+
+/* ---- replica.c ---- */
+
+/* Sends what is due, and returns when to call it again. Call it after any of the others too. */
+uint64_t weft__crdt_tick(struct crdt_replica *replica);
+void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void *data, size_t len_bytes);
+/* Compares digests soon, because a peer has appeared or a delta was not sent. */
+void weft__crdt_expedite(struct crdt_replica *replica);
+/* Joins a local change and queues it for the peers. Sets its time, and an entry's dot. -WEFT_ENOMEM. */
+int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record);
+
+/* ---- types.c ---- */
+
+typedef void crdt_item_fn(const struct weft_state_item *item, void *user);
+
+/* Sets, adds or increments, by the item's type. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_EQUOTA, -WEFT_ENOMEM. */
+int weft__crdt_write(struct crdt_replica *replica, const struct weft_state_item *item);
+/* key "" removes the object. -WEFT_ENOENT. */
+int weft__crdt_remove(struct crdt_replica *replica, const char *name, const char *key);
+void weft__crdt_read(const struct crdt_store *store, const char *pattern, enum weft_state_rule rule,
+		     crdt_item_fn *visit, void *user);
+/* Changes with the objects that match; never 0. */
+uint64_t weft__crdt_version(const struct crdt_store *store, const char *pattern);
+/* Updates replica->conflicts, and calls on_conflict for new ones. */
+void weft__crdt_scan_conflicts(struct crdt_replica *replica);
+/* Folds each counter's old entries into one. */
+void weft__crdt_compact(struct crdt_replica *replica);
+
+#endif

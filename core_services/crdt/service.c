@@ -1,0 +1,376 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs a replica on the overlay, and serves the programs of its host.
+ */
+#include "crdt/protocol.h"
+#include "crdt/replica.h"
+
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/param.h>
+#include <time.h>
+#include <weft/metrics.h>
+#include <weft/opts.h>
+#include <weft/random.h>
+#include <weft/request.h>
+#include <weft/state_service.h>
+
+#define FANOUT 8 /* the most neighbours that get a digest in one round */
+#define WAKE_DELAY_NS (2 * CRDT_MS)
+#define WAIT_MAX_NS (2000 * CRDT_MS) /* so that watches notice a stalled weftd, and dead ones are forgotten */
+
+_Static_assert(CRDT_MESSAGE_MAX <= WEFT_OVERLAY_MESSAGE_MAX, "a message must fit into the overlay's");
+
+static const char *const metric_names[] = {
+	"weft_state_entries",   "weft_state_size_bytes",    "weft_state_replicas",
+	"weft_state_conflicts", "weft_state_repairs_total", "weft_state_rejected_total",
+};
+#define METRIC_COUNT (sizeof metric_names / sizeof *metric_names)
+
+struct weft_state_service {
+	struct weft_state_service_opts opts;
+	struct weft_worker *worker;
+	struct weft_channel *channel;
+	struct weft_mesh *mesh;
+	struct weft_timer tick, wake;
+	struct weft_list waiters;
+	uint64_t announced_changes;
+	struct weft_random random;
+	struct weft_metric *metrics[METRIC_COUNT];
+	struct crdt_replica replica;
+	struct state_request_buffer request;
+};
+
+struct state_waiter {
+	struct weft_list link;
+	struct weft_call *call;
+	uint64_t version, deadline_ns;
+	char pattern[WEFT_STATE_NAME_MAX + 1];
+};
+
+/* Gives the replica, with the time set, and has it ticked after this turn's other work, which then shares one delta. */
+static struct crdt_replica *enter(struct weft_state_service *service)
+{
+	struct timespec wall;
+
+	clock_gettime(CLOCK_REALTIME, &wall);
+	service->replica.time = (struct crdt_time){weft_worker_now(service->worker),
+						   (uint64_t)wall.tv_sec * 1000 * CRDT_MS + (uint64_t)wall.tv_nsec};
+	weft_timer_set(service->worker, &service->tick, 0);
+	return &service->replica;
+}
+
+static void wake_by(struct weft_state_service *service, uint64_t deadline_ns)
+{
+	if (!weft_timer_is_set(&service->wake) || deadline_ns < service->wake.deadline_ns)
+		weft_timer_set(service->worker, &service->wake, deadline_ns);
+}
+
+static void on_tick(struct weft_timer *timer, void *user)
+{
+	struct weft_state_service *service = user;
+	struct crdt_replica *replica = enter(service);
+	uint64_t next_ns = weft__crdt_tick(replica);
+	const uint64_t values[METRIC_COUNT] = {
+		replica->store.entries.count, replica->store.bytes, replica->store.origins.count,
+		replica->conflicts,           replica->repairs,     replica->rejected};
+
+	weft_timer_cancel(service->worker, timer);
+	if (next_ns != WEFT_NEVER)
+		weft_timer_set(service->worker, timer, next_ns);
+	for (size_t i = 0; i < METRIC_COUNT; i++)
+		weft_metric_set(service->metrics[i], (int64_t)values[i]);
+	if (service->announced_changes != replica->store.changes && !weft_list_empty(&service->waiters))
+		wake_by(service, replica->time.now_ns + WAKE_DELAY_NS);
+	service->announced_changes = replica->store.changes;
+}
+
+static void on_conflict(const struct weft_state_item *item, void *user)
+{
+	const struct weft_state_service *service = user;
+	char correlation[WEFT_EVENT_CORRELATION_MAX + 1];
+	json_t *data = json_pack("{ss so* si}", "name", item->name, "key", json_string(item->key), "values",
+				 (int)item->conflicts + 1);
+	char *text = json_dumps(data, JSON_COMPACT);
+
+	snprintf(correlation, sizeof correlation, "%.*s", WEFT_EVENT_CORRELATION_MAX, item->name);
+	if (text && service->opts.on_event)
+		service->opts.on_event(&(struct weft_event){"weft.state.conflict", correlation, text,
+							    .len_bytes = strlen(text)},
+				       service->opts.user);
+	free(text);
+	json_decref(data);
+}
+
+/* ---- the overlay ---- */
+
+struct neighbour_sample {
+	struct weft_random *random;
+	uint64_t ids[FANOUT], count;
+};
+
+static void sample_neighbour(const struct weft_overlay_member *member, void *user)
+{
+	struct neighbour_sample *sample = user;
+	uint64_t slot = sample->count;
+
+	if (!member->is_neighbour)
+		return;
+	if (++sample->count > FANOUT)
+		slot = weft_random_below(sample->random, sample->count);
+	if (slot < FANOUT)
+		sample->ids[slot] = member->id;
+}
+
+/* Anti-entropy makes up for whatever is not sent. */
+static void send_message(uint64_t to, const void *data, size_t len_bytes, void *user)
+{
+	struct weft_state_service *service = user;
+	struct neighbour_sample sample = {&service->random, {to}, to != CRDT_NEIGHBOURS};
+
+	if (!service->mesh)
+		return;
+	if (to == CRDT_EVERYONE) {
+		(void)weft_mesh_broadcast(service->mesh, WEFT_STATE_MESH_SERVICE, data, len_bytes);
+		return;
+	}
+	if (to == CRDT_NEIGHBOURS)
+		weft_mesh_members(service->mesh, sample_neighbour, &sample);
+	for (size_t i = 0; i < MIN(sample.count, FANOUT); i++)
+		(void)weft_mesh_send(service->mesh, sample.ids[i], WEFT_STATE_MESH_SERVICE, data, len_bytes);
+}
+
+static void on_message(const struct weft_overlay_message *message, void *user)
+{
+	struct crdt_replica *replica = enter(user);
+
+	if (message->missed)
+		weft__crdt_expedite(replica);
+	weft__crdt_receive(replica, message->origin, message->data, message->len_bytes);
+}
+
+static void on_member(const struct weft_overlay_member *member, void *user)
+{
+	if (member->state == WEFT_OVERLAY_ALIVE)
+		weft__crdt_expedite(enter(user));
+}
+
+static void on_writable(void *user)
+{
+	weft__crdt_expedite(enter(user));
+}
+
+int weft_state_service_attach(struct weft_state_service *service, struct weft_mesh *mesh)
+{
+	const struct weft_mesh_service calls = {sizeof calls, on_message, on_member, on_writable, .user = service};
+	int rc;
+
+	if (service->mesh)
+		(void)weft_mesh_serve(service->mesh, WEFT_STATE_MESH_SERVICE, NULL);
+	rc = mesh ? weft_mesh_serve(mesh, WEFT_STATE_MESH_SERVICE, &calls) : 0;
+	service->mesh = rc == 0 ? mesh : NULL;
+	return rc;
+}
+
+/* ---- programs ---- */
+
+static void finish_waiter(struct state_waiter *waiter)
+{
+	(void)weft_call_reply(waiter->call, -WEFT_EAGAIN, NULL, 0); /* or it times out */
+	weft_list_remove(&waiter->link);
+	free(waiter);
+}
+
+static void on_wake(struct weft_timer *timer, void *user)
+{
+	struct weft_state_service *service = user;
+
+	(void)timer;
+	WEFT_LIST_FOR_EACH(at, &service->waiters) {
+		struct state_waiter *waiter = WEFT_CONTAINER_OF(at, struct state_waiter, link);
+
+		if (weft_worker_now(service->worker) >= waiter->deadline_ns ||
+		    weft__crdt_version(&service->replica.store, waiter->pattern) != waiter->version)
+			finish_waiter(waiter);
+		else
+			wake_by(service, waiter->deadline_ns);
+	}
+}
+
+static int add_waiter(struct weft_state_service *service, struct weft_rx *rx, const char *pattern, uint64_t version)
+{
+	struct state_waiter *waiter = malloc(sizeof *waiter);
+
+	if (!waiter || weft_rx_defer(rx, &waiter->call) < 0) {
+		free(waiter);
+		return weft_set_error(WEFT_EBUSY, "weftd has too many watches: close some, or use a wider pattern");
+	}
+	waiter->version = version;
+	waiter->deadline_ns = weft_worker_now(service->worker) + WAIT_MAX_NS;
+	stpcpy(waiter->pattern, pattern);
+	weft_list_push_back(&service->waiters, &waiter->link);
+	wake_by(service, waiter->deadline_ns);
+	return 0;
+}
+
+static int authorize(const struct weft_state_service *service, struct weft_access_request request)
+{
+	request.resource = WEFT_RESOURCE_STATE;
+	return service->opts.authorize ? service->opts.authorize(&request, service->opts.user) : 0;
+}
+
+struct state_reader {
+	const struct weft_state_service *service;
+	uint32_t uid;
+	FILE *stream;
+	const char *name; /* the last that was checked */
+	bool is_allowed;
+};
+
+static void append_item(const struct weft_state_item *item, void *user)
+{
+	struct state_reader *reader = user;
+	union crdt_record_buffer buffer;
+
+	if (strcmp(reader->name, item->name) != 0) {
+		reader->name = item->name;
+		reader->is_allowed = authorize(reader->service, (struct weft_access_request){.uid = reader->uid,
+											     .name = item->name,
+											     .is_filter = true}) == 0;
+	}
+	if (reader->is_allowed && weft__crdt_encode(item, &buffer) == 0)
+		fwrite(&buffer, buffer.record.size, 1, reader->stream);
+}
+
+static int get(struct weft_state_service *service, struct weft_rx *rx, uint32_t uid, const char *pattern)
+{
+	const struct state_reply header = {0, weft__crdt_version(&service->replica.store, pattern)};
+	struct state_reader reader = {service, uid, .name = ""};
+	size_t len_bytes;
+	char *reply = NULL;
+	int rc;
+
+	if (header.version == service->request.header.known)
+		return add_waiter(service, rx, pattern, header.version);
+	reader.stream = open_memstream(&reply, &len_bytes);
+	if (reader.stream) {
+		fwrite(&header, sizeof header, 1, reader.stream);
+		weft__crdt_read(&service->replica.store, pattern, (enum weft_state_rule)service->request.header.rule,
+				append_item, &reader);
+	}
+	if (!reader.stream || (ferror(reader.stream) != 0) + (fclose(reader.stream) != 0))
+		rc = weft_set_error(WEFT_ENOMEM, "%s: weftd has no memory for the result", pattern);
+	else if (len_bytes > STATE_REPLY_MAX)
+		rc = weft_set_error(WEFT_EMSGSIZE, "%s: the result exceeds 16 MiB: use a narrower pattern", pattern);
+	else
+		rc = weft_reply(rx, reply, len_bytes);
+	free(reply);
+	return rc;
+}
+
+static int serve(struct weft_state_service *service, struct weft_rx *rx)
+{
+	const struct state_request *request = &service->request.header;
+	const struct crdt_record *entry = NULL;
+	struct weft_state_item item;
+	uint32_t uid;
+	int rc;
+
+	/* A peer can send to any worker of the node, and other hosts must go through the overlay. */
+	if (rx->worker != service->worker || weft_rx_uid(rx, &uid) < 0 || uid == UINT32_MAX)
+		return weft_set_error(WEFT_EACCES, "weftd serves replicated data only to programs on its host");
+	if (rx->len_bytes >= sizeof *request && rx->len_bytes <= sizeof service->request) {
+		memcpy(&service->request, rx->data, rx->len_bytes);
+		entry = weft__crdt_decode(&service->request.item, rx->len_bytes - sizeof *request);
+	}
+	if (!entry || entry->type == CRDT_REMOVAL || request->version != CRDT_VERSION ||
+	    request->operation > STATE_REMOVE || request->rule > WEFT_STATE_MAX)
+		return weft_set_error(WEFT_EVERSION, "weftd does not understand this request: upgrade it");
+	item = weft__crdt_item(entry);
+	if (request->operation == STATE_GET && strchr(item.name, '*'))
+		return get(service, rx, uid, item.name);
+	rc = authorize(service, (struct weft_access_request){.uid = uid,
+							     .name = item.name,
+							     .is_write = request->operation != STATE_GET});
+	if (rc < 0 || request->operation == STATE_GET)
+		return rc ?: get(service, rx, uid, item.name);
+	rc = request->operation == STATE_WRITE ? weft__crdt_write(enter(service), &item)
+					       : weft__crdt_remove(enter(service), item.name, item.key);
+	if (rc == 0) /* a failure must not make the program repeat the change */
+		(void)weft_reply(rx, &(struct state_reply){0}, sizeof(struct state_reply));
+	return rc;
+}
+
+static void on_request(struct weft_rx *rx, void *user)
+{
+	int rc = rx->is_request ? serve(user, rx) : 0;
+
+	if (rc < 0) {
+		struct {
+			struct state_reply header;
+			char text[WEFT_ERROR_BYTES];
+		} reply = {.header.status = rc};
+
+		snprintf(reply.text, sizeof reply.text, "%s", weft_last_error());
+		if (weft_reply(rx, &reply, sizeof reply.header + strlen(reply.text)) < 0)
+			(void)weft_reply_error(rx, rc);
+	}
+}
+
+int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
+			    const struct weft_state_service_opts *opts, struct weft_state_service **out)
+{
+	struct weft_state_service *service = calloc(1, sizeof *service);
+	const struct weft_label label = {"node", weft_node_name(node)};
+	struct weft_metric_opts metric = {.size = sizeof metric, .label_count = 1, .labels = &label};
+	int rc;
+
+	if (!service)
+		return weft_set_error(WEFT_ENOMEM, "no memory for replicated data");
+	service->opts.size = sizeof service->opts;
+	service->worker = worker;
+	service->replica.host = weft_node_name(node);
+	service->replica.send = send_message;
+	service->replica.on_conflict = on_conflict;
+	service->replica.user = service;
+	weft_list_init(&service->waiters);
+	weft_timer_init(&service->tick, on_tick, service);
+	weft_timer_init(&service->wake, on_wake, service);
+	rc = weft_opts_take(&service->opts, sizeof service->opts, opts, "weft_state_service_opts");
+	rc = rc ?: weft_random_system(&service->replica.id) ?: weft__crdt_channel_get(node, &service->channel);
+	for (size_t i = 0; rc == 0 && i < METRIC_COUNT; i++) {
+		metric.name = metric_names[i];
+		rc = weft_metric_open(&metric, &service->metrics[i]);
+	}
+	if (rc < 0) {
+		weft_state_service_close(&service);
+		return rc;
+	}
+	weft_random_seed(&service->random, service->replica.id);
+	weft_channel_handle(service->channel, on_request, service);
+	*out = service;
+	return 0;
+}
+
+void weft_state_service_close(struct weft_state_service **service_ptr)
+{
+	struct weft_state_service *service = *service_ptr;
+
+	if (!service)
+		return;
+	weft_state_service_attach(service, NULL);
+	WEFT_LIST_FOR_EACH(at, &service->waiters)
+		finish_waiter(WEFT_CONTAINER_OF(at, struct state_waiter, link));
+	if (service->channel) {
+		weft_channel_handle(service->channel, NULL, NULL);
+		weft__crdt_channel_put(service->channel);
+	}
+	weft_timer_cancel(service->worker, &service->tick);
+	weft_timer_cancel(service->worker, &service->wake);
+	for (size_t i = 0; i < METRIC_COUNT; i++)
+		weft_metric_close(&service->metrics[i]);
+	weft__crdt_store_fini(&service->replica.store);
+	free(service);
+	*service_ptr = NULL;
+}

@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The dot store that all types share (Almeida, Shoker and Baquero, "Delta State Replicated Data Types"): the live entries, and a
+ * causal context of all dots seen. A dot that is in the context but has no entry has been removed, so removals leave no
+ * tombstones. Any set of records is a delta, and joining records is idempotent and commutative.
+ */
+#ifndef WEFT_CRDT_STORE_H
+#define WEFT_CRDT_STORE_H
+
+#include "crdt/record.h"
+
+/* A sorted array of pointers. */
+struct crdt_index {
+	void **at;
+	size_t count, capacity;
+};
+
+struct crdt_range {
+	uint64_t first, last;
+};
+
+/* One replica's part of the store. */
+struct crdt_origin {
+	uint64_t replica;
+	uint64_t changed_ns;       /* the latest write or removal of one of its dots */
+	uint64_t entries_hash;     /* a sum, so the order of joins does not matter */
+	struct crdt_index seen;    /* of struct crdt_range, with gaps between them */
+	struct crdt_index entries; /* by seq */
+};
+
+/* All zero is an empty store. */
+struct crdt_store {
+	struct crdt_index origins; /* by replica */
+	struct crdt_index entries; /* by name, type, key and dot */
+	size_t bytes;              /* of the entries */
+	uint64_t changes;
+};
+
+/* record has a valid dot. It has no effect after -WEFT_ENOMEM. */
+int weft__crdt_join(struct crdt_store *store, const struct crdt_record *record);
+void weft__crdt_store_fini(struct crdt_store *store);
+/* Forgets origins.at[index], which has no entries. */
+void weft__crdt_forget(struct crdt_store *store, size_t index);
+
+/* NULL: the store has nothing of that replica. */
+struct crdt_origin *weft__crdt_origin(const struct crdt_store *store, uint64_t replica);
+/* Equal in stores that have the same of that replica. */
+uint64_t weft__crdt_origin_hash(const struct crdt_origin *origin);
+/* The index of the origin's first entry from seq on. */
+size_t weft__crdt_seek_seq(const struct crdt_origin *origin, uint64_t seq);
+/* The index of the first entry that does not sort before these. */
+size_t weft__crdt_seek(const struct crdt_store *store, const char *name, uint64_t type, const char *key);
+/* Finds the origin's first run of removed dots from seq on. False: there is none. */
+bool weft__crdt_next_removed(const struct crdt_origin *origin, uint64_t seq, struct crdt_range *out);
+
+#endif

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The replica behind weft/state.h, for a program that runs a member itself; weftd runs one. In libweft-coordination.so.
+ */
+#ifndef WEFT_STATE_SERVICE_PUBLIC_H
+#define WEFT_STATE_SERVICE_PUBLIC_H
+
+#include <weft/access.h>
+#include <weft/events.h>
+#include <weft/mesh.h>
+
+WEFT_BEGIN_DECLS
+
+#define WEFT_STATE_MESH_SERVICE 5
+
+struct weft_state_service;
+
+struct weft_state_service_opts {
+	size_t size;
+	weft_authorize_fn *authorize; /* asked about WEFT_RESOURCE_STATE; default: all is allowed */
+	void (*on_event)(const struct weft_event *event, void *user); /* borrows event; may be NULL */
+	void *user;                                                   /* kept, for both */
+};
+
+/*
+ * Starts an empty replica, and serves programs on worker, which is attached to the member's node as WEFT_MEMBERS_WORKER. opts may
+ * be NULL. Copies. Gives. -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOSPC. Thread: owner of worker.
+ */
+WEFT_API int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
+				     const struct weft_state_service_opts *opts, struct weft_state_service **out);
+/* Sets *service to NULL. Not inside a callback. Thread: owner. */
+WEFT_API void weft_state_service_close(struct weft_state_service **service);
+/* Keeps mesh, which is on the same worker; pass NULL before closing that. -WEFT_EEXIST. Thread: owner. */
+WEFT_API int weft_state_service_attach(struct weft_state_service *service, struct weft_mesh *mesh);
+
+WEFT_END_DECLS
+
+#endif

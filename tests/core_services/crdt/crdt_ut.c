@@ -1,0 +1,460 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Replicas on a simulated network that loses, repeats and reorders messages, under a virtual clock.
+ */
+#include "crdt/replica.h"
+#include "suite.h"
+
+#include <CUnit/CUnit.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <weft/hash.h>
+#include <weft/random.h>
+
+#define HOSTS 5
+#define IN_FLIGHT_MAX 4096
+#define STEP_NS (10 * CRDT_MS)
+#define DAY_NS (CRDT_RETENTION_NS / 7)
+#define KEYS 4
+
+struct packet {
+	unsigned int from, to;
+	size_t len_bytes;
+	char data[];
+};
+
+static struct crdt_replica replicas[HOSTS];
+static struct {
+	struct weft_random random;
+	struct packet *packets[IN_FLIGHT_MAX];
+	size_t count, sent_bytes;
+	unsigned int side[HOSTS], fault_percent, conflicts_reported;
+	uint64_t now_ns;
+	int64_t skew_ns[HOSTS];
+} net;
+
+static unsigned int draw(size_t bound)
+{
+	return (unsigned int)weft_random_below(&net.random, bound);
+}
+
+/* Peer ids are indexes plus one, and the neighbours form a ring. */
+static void send_packet(uint64_t to, const void *data, size_t len_bytes, void *user)
+{
+	unsigned int from = (unsigned int)((struct crdt_replica *)user - replicas);
+
+	for (unsigned int i = 0; i < HOSTS && net.count < IN_FLIGHT_MAX; i++) {
+		bool is_neighbour = (from + 1) % HOSTS == i || (i + 1) % HOSTS == from;
+		struct packet *packet;
+
+		if (i == from || !(to == CRDT_EVERYONE || to == i + 1 || (to == CRDT_NEIGHBOURS && is_neighbour)))
+			continue;
+		packet = malloc(sizeof *packet + len_bytes);
+		if (!packet)
+			abort();
+		*packet = (struct packet){from, i, len_bytes};
+		memcpy(packet->data, data, len_bytes);
+		net.packets[net.count++] = packet;
+		net.sent_bytes += len_bytes;
+	}
+}
+
+static void count_conflict(const struct weft_state_item *item, void *user)
+{
+	(void)item;
+	(void)user;
+	net.conflicts_reported++;
+}
+
+static struct crdt_replica *at(unsigned int host)
+{
+	replicas[host].time = (struct crdt_time){net.now_ns, net.now_ns + 20000 * DAY_NS + (uint64_t)net.skew_ns[host]};
+	return &replicas[host];
+}
+
+static void restart(unsigned int host)
+{
+	weft__crdt_store_fini(&replicas[host].store);
+	memset(&replicas[host], 0, sizeof *replicas);
+	replicas[host].id = weft_random_next(&net.random);
+	replicas[host].host = "host";
+	replicas[host].send = send_packet;
+	replicas[host].on_conflict = count_conflict;
+	replicas[host].user = &replicas[host];
+}
+
+static void reset(uint64_t seed)
+{
+	while (net.count)
+		free(net.packets[--net.count]);
+	memset(&net, 0, sizeof net);
+	weft_random_seed(&net.random, seed);
+	for (unsigned int i = 0; i < HOSTS; i++)
+		restart(i);
+}
+
+static void run(unsigned int steps)
+{
+	for (; steps; steps--, net.now_ns += STEP_NS) {
+		for (unsigned int i = 0; i < HOSTS; i++)
+			weft__crdt_tick(at(i));
+		for (size_t turns = net.fault_percent ? draw(net.count + 1) : net.count; turns && net.count; turns--) {
+			size_t i = draw(net.count);
+			struct packet *packet = net.packets[i];
+
+			if (net.side[packet->from] == net.side[packet->to] && draw(100) >= net.fault_percent)
+				weft__crdt_receive(at(packet->to), packet->from + 1, packet->data, packet->len_bytes);
+			if (draw(100) >= net.fault_percent) {
+				net.packets[i] = net.packets[--net.count];
+				free(packet);
+			}
+		}
+	}
+}
+
+/* Everything that a store holds, and not by the hash that the replicas use. */
+static uint64_t fingerprint(const struct crdt_store *store)
+{
+	uint64_t hash = 0;
+
+	for (size_t i = 0; i < store->entries.count; i++) {
+		const struct crdt_record *entry = store->entries.at[i];
+
+		hash = weft_hash_u64(hash) + weft_hash_bytes(entry, offsetof(struct crdt_record, conflicts)) +
+		       weft_hash_bytes(entry->text, entry->size - sizeof *entry);
+	}
+	for (size_t i = 0; i < store->origins.count; i++) {
+		const struct crdt_origin *origin = store->origins.at[i];
+
+		for (size_t j = 0; j < origin->seen.count; j++)
+			hash = weft_hash_u64(hash + origin->replica) +
+			       weft_hash_bytes(origin->seen.at[j], sizeof(struct crdt_range));
+	}
+	return hash;
+}
+
+static bool have_converged(void)
+{
+	for (unsigned int i = 1; i < HOSTS; i++)
+		if (fingerprint(&replicas[i].store) != fingerprint(&replicas[0].store))
+			return false;
+	return true;
+}
+
+static void heal(void)
+{
+	memset(net.side, 0, sizeof net.side);
+	for (unsigned int i = 0; i < 1000 && !have_converged(); i++)
+		run(10);
+	CU_ASSERT_TRUE_FATAL(have_converged());
+}
+
+static void partition(void)
+{
+	net.side[0] = net.side[1] = 1;
+}
+
+static int try_write(unsigned int host, enum weft_state_type type, const char *name, const char *key, const char *value)
+{
+	return weft__crdt_write(at(host), &(struct weft_state_item){name, key, value, strlen(value), .type = type});
+}
+
+static void put(unsigned int host, enum weft_state_type type, const char *name, const char *key, const char *value)
+{
+	CU_ASSERT_EQUAL_FATAL(try_write(host, type, name, key, value), 0);
+}
+
+static void increment(unsigned int host, int64_t amount)
+{
+	const struct weft_state_item item = {"counter", "", .count = amount, .type = WEFT_STATE_COUNTER};
+
+	CU_ASSERT_EQUAL_FATAL(weft__crdt_write(at(host), &item), 0);
+}
+
+static void print_item(const struct weft_state_item *item, void *stream)
+{
+	if (item->type == WEFT_STATE_COUNTER)
+		fprintf(stream, "%" PRId64, item->count);
+	else
+		fprintf(stream, "%s=%s%.*s ", item->key, (const char *)item->value, (int)item->conflicts, "!!!!!");
+}
+
+/* Each item as "key=value ", with a ! for each conflict. */
+static const char *show(unsigned int host, const char *pattern, enum weft_state_rule rule)
+{
+	static char text[256];
+	FILE *stream = fmemopen(text, sizeof text, "w");
+
+	text[0] = '\0';
+	weft__crdt_read(&replicas[host].store, pattern, rule, print_item, stream);
+	fclose(stream);
+	return text;
+}
+
+/* Returns what it adds to the counter. */
+static int64_t change_at_random(unsigned int host)
+{
+	const char key[] = {(char)('a' + draw(KEYS)), '\0'}, value[] = {(char)('0' + draw(10)), '\0'};
+	int64_t amount = (int64_t)draw(100) - 30;
+
+	switch (draw(6)) {
+	case 0:
+		put(host, WEFT_STATE_REGISTER, "register", "", value);
+		return 0;
+	case 1:
+		put(host, WEFT_STATE_MAP, "map", key, value);
+		return 0;
+	case 2:
+		put(host, WEFT_STATE_SET, "set", key, "");
+		return 0;
+	case 3:
+		weft__crdt_remove(at(host), draw(2) ? "map" : "set", draw(8) ? key : "");
+		return 0;
+	default:
+		increment(host, amount);
+		return amount;
+	}
+}
+
+static void join_store(struct crdt_store *into, const struct crdt_store *from)
+{
+	struct crdt_range range;
+
+	for (size_t i = 0; i < from->entries.count; i++)
+		CU_ASSERT_EQUAL(weft__crdt_join(into, from->entries.at[i]), 0);
+	for (size_t i = 0; i < from->origins.count; i++) {
+		const struct crdt_origin *origin = from->origins.at[i];
+
+		for (uint64_t seq = 0; weft__crdt_next_removed(origin, seq, &range); seq = range.last + 1)
+			weft__crdt_join(into,
+					&(struct crdt_record){{origin->replica, range.first}, .last = range.last});
+	}
+}
+
+/* Evaluates an expression such as "0(12)", whose digits are hosts. */
+static uint64_t joined(const char *expression)
+{
+	struct crdt_store stores[2] = {0};
+	unsigned int depth = 0;
+	uint64_t hash;
+
+	for (; *expression; expression++)
+		if (*expression == '(')
+			depth++;
+		else if (*expression == ')')
+			join_store(&stores[--depth], &stores[1]);
+		else
+			join_store(&stores[depth], &replicas[*expression - '0'].store);
+	hash = fingerprint(&stores[0]);
+	weft__crdt_store_fini(&stores[0]);
+	weft__crdt_store_fini(&stores[1]);
+	return hash;
+}
+
+static void the_join_is_idempotent_commutative_and_associative(void)
+{
+	for (uint64_t seed = suite_seed(), end = seed + 100; seed != end; seed++) {
+		reset(seed);
+		net.fault_percent = 50;
+		for (int i = 0; i < 80; i++) {
+			change_at_random(draw(HOSTS));
+			run(draw(3) == 0);
+		}
+		CU_ASSERT_EQUAL(joined("0"), fingerprint(&replicas[0].store));
+		CU_ASSERT_EQUAL(joined("00"), joined("0"));
+		CU_ASSERT_EQUAL(joined("01"), joined("10"));
+		CU_ASSERT_EQUAL(joined("(01)2"), joined("0(12)"));
+	}
+}
+
+static void replicas_converge_on_the_join_despite_loss_duplication_and_reordering(void)
+{
+	for (uint64_t seed = suite_seed(), end = seed + 60; seed != end; seed++) {
+		uint64_t expected;
+		int64_t sum = 0;
+
+		reset(seed);
+		net.fault_percent = 10 + draw(30);
+		for (int i = 0; i < 300; i++) {
+			net.side[draw(HOSTS)] ^= draw(20) == 0;
+			net.skew_ns[draw(HOSTS)] = ((int64_t)draw(200) - 100) * 1000000000;
+			sum += change_at_random(draw(HOSTS));
+			run(draw(3));
+		}
+		expected = joined("01234");
+		heal();
+		CU_ASSERT_EQUAL(fingerprint(&replicas[0].store), expected);
+		CU_ASSERT_EQUAL(strtoll(show(0, "counter", WEFT_STATE_LATEST), NULL, 10), sum);
+	}
+}
+
+static void concurrent_writes_are_kept_and_resolved_by_the_rule(void)
+{
+	reset(suite_seed());
+	put(0, WEFT_STATE_MAP, "map", "k", "old");
+	heal();
+	partition();
+	net.side[4] = 2;
+	put(0, WEFT_STATE_MAP, "map", "k", "10");
+	put(0, WEFT_STATE_MAP, "map", "same", "x");
+	run(1);
+	put(4, WEFT_STATE_MAP, "map", "k", "9");
+	run(1);
+	put(2, WEFT_STATE_MAP, "map", "k", "9.5");
+	put(2, WEFT_STATE_MAP, "map", "same", "x");
+	run(10);
+	heal();
+	run(300);
+	CU_ASSERT_STRING_EQUAL(show(1, "map", WEFT_STATE_LATEST), "k=9.5!! same=x ");
+	CU_ASSERT_STRING_EQUAL(show(1, "map", WEFT_STATE_MIN), "k=9!! same=x ");
+	CU_ASSERT_STRING_EQUAL(show(1, "m*", WEFT_STATE_MAX), "k=10!! same=x ");
+	CU_ASSERT_STRING_EQUAL(show(1, "*", WEFT_STATE_ALL), "k=9.5!! k=9!! k=10!! same=x ");
+	CU_ASSERT_STRING_EQUAL(show(1, "ma", WEFT_STATE_ALL), "");
+	CU_ASSERT_EQUAL(net.conflicts_reported, 3);
+	CU_ASSERT_EQUAL(replicas[3].conflicts, 1);
+	put(3, WEFT_STATE_MAP, "map", "k", "new");
+	run(300);
+	CU_ASSERT_STRING_EQUAL(show(0, "map", WEFT_STATE_ALL), "k=new same=x ");
+	CU_ASSERT_EQUAL(replicas[3].conflicts, 0);
+}
+
+static void an_add_wins_over_a_concurrent_removal_only(void)
+{
+	reset(suite_seed());
+	put(0, WEFT_STATE_SET, "set", "a", "");
+	put(0, WEFT_STATE_SET, "set", "b", "");
+	heal();
+	partition();
+	put(0, WEFT_STATE_SET, "set", "a", "");
+	run(10);
+	CU_ASSERT_EQUAL(weft__crdt_remove(at(3), "set", ""), 0);
+	CU_ASSERT_EQUAL(weft__crdt_remove(at(3), "set", "a"), -WEFT_ENOENT);
+	heal();
+	CU_ASSERT_STRING_EQUAL(show(3, "set", WEFT_STATE_ALL), "a= ");
+}
+
+static void the_clock_follows_what_it_has_seen_but_not_a_far_future(void)
+{
+	reset(suite_seed());
+	net.skew_ns[0] = 30 * INT64_C(1000000000);
+	net.skew_ns[1] = (int64_t)DAY_NS;
+	put(0, WEFT_STATE_REGISTER, "a", "", "");
+	put(1, WEFT_STATE_REGISTER, "b", "", "");
+	heal();
+	partition();
+	put(2, WEFT_STATE_REGISTER, "c", "", "");
+	CU_ASSERT(replicas[2].clock_ns > replicas[0].clock_ns);
+	CU_ASSERT(replicas[2].clock_ns < replicas[1].clock_ns);
+}
+
+static void a_new_host_catches_up_in_pages_and_fetches_each_entry_once(void)
+{
+	char key[16], value[200] = "";
+
+	reset(suite_seed());
+	memset(value, 'v', sizeof value - 1);
+	for (int i = 0; i < 6000; i++) {
+		snprintf(key, sizeof key, "%u", draw(4000));
+		put(draw(2), WEFT_STATE_MAP, "map", key, value);
+	}
+	heal();
+	run(300);
+	restart(2);
+	net.sent_bytes = 0;
+	weft__crdt_expedite(at(1));
+	weft__crdt_expedite(at(3));
+	run(80);
+	CU_ASSERT_TRUE(have_converged());
+	CU_ASSERT(net.sent_bytes < replicas[0].store.bytes * 5 / 4);
+	restart(2);
+	net.fault_percent = 30;
+	heal();
+}
+
+static void metadata_of_departed_replicas_is_reclaimed_and_counts_stay(void)
+{
+	reset(suite_seed());
+	for (unsigned int day = 0; day < 120; day++) {
+		unsigned int host = day % HOSTS;
+
+		restart(host);
+		run(150);
+		increment(host, 2);
+		increment(draw(HOSTS), 1);
+		put(host, WEFT_STATE_REGISTER, "register", "", "x");
+		run(150);
+		if (day % 10 < 5) /* so that both sides fold */
+			partition();
+		net.now_ns += DAY_NS;
+		run(150);
+		memset(net.side, 0, sizeof net.side);
+		run(300);
+		CU_ASSERT_EQUAL_FATAL(strtoll(show(draw(HOSTS), "counter", WEFT_STATE_ALL), NULL, 10), 3LL * (day + 1));
+		CU_ASSERT(replicas[0].store.origins.count <= 21 + 2 * HOSTS);
+	}
+	for (int week = 0; week < 4; week++) {
+		net.now_ns += CRDT_RETENTION_NS;
+		run(300);
+	}
+	CU_ASSERT_STRING_EQUAL(show(0, "counter", WEFT_STATE_ALL), "360");
+	CU_ASSERT_EQUAL(replicas[0].store.entries.count, 2);
+	CU_ASSERT(replicas[0].store.origins.count <= 3);
+}
+
+static void a_removal_outlives_the_hosts_that_saw_it(void)
+{
+	reset(suite_seed());
+	put(2, WEFT_STATE_REGISTER, "register", "", "x");
+	heal();
+	partition();
+	CU_ASSERT_EQUAL(weft__crdt_remove(at(3), "register", ""), 0);
+	for (unsigned int host = 2; host < HOSTS; host++) {
+		run(300);
+		net.now_ns += 2 * DAY_NS;
+		restart(host);
+	}
+	heal();
+	CU_ASSERT_STRING_EQUAL(show(0, "*", WEFT_STATE_ALL), "");
+}
+
+static void bad_writes_and_writes_beyond_the_limit_change_nothing(void)
+{
+	static char value[WEFT_STATE_VALUE_MAX + 2];
+	char key[16];
+	int rc = 0;
+
+	reset(suite_seed());
+	put(0, WEFT_STATE_SET, "set", "a", "");
+	CU_ASSERT_EQUAL(try_write(0, WEFT_STATE_MAP, "set", "a", "x"), -WEFT_EINVAL);
+	CU_ASSERT_EQUAL(try_write(0, WEFT_STATE_SET, "set", "", ""), -WEFT_EINVAL);
+	CU_ASSERT_EQUAL(try_write(0, WEFT_STATE_SET, "s*", "a", ""), -WEFT_EINVAL);
+	CU_ASSERT_EQUAL(try_write(0, WEFT_STATE_SET, "s t", "a", ""), -WEFT_EINVAL);
+	memset(value, 'v', sizeof value - 1);
+	CU_ASSERT_EQUAL(try_write(0, WEFT_STATE_MAP, "map", "a", value), -WEFT_EMSGSIZE);
+	CU_ASSERT_STRING_EQUAL(show(0, "*", WEFT_STATE_ALL), "a= ");
+	for (int i = 0; rc == 0; i++) {
+		snprintf(key, sizeof key, "%d", i);
+		rc = try_write(0, WEFT_STATE_MAP, "map", key, value + 1);
+	}
+	CU_ASSERT_EQUAL(rc, -WEFT_EQUOTA);
+	CU_ASSERT(replicas[0].store.bytes <= CRDT_BYTES_MAX);
+	put(0, WEFT_STATE_MAP, "map", "0", value + 1);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(the_join_is_idempotent_commutative_and_associative),
+		SUITE_CASE(replicas_converge_on_the_join_despite_loss_duplication_and_reordering),
+		SUITE_CASE(concurrent_writes_are_kept_and_resolved_by_the_rule),
+		SUITE_CASE(an_add_wins_over_a_concurrent_removal_only),
+		SUITE_CASE(the_clock_follows_what_it_has_seen_but_not_a_far_future),
+		SUITE_CASE(a_new_host_catches_up_in_pages_and_fetches_each_entry_once),
+		SUITE_CASE(metadata_of_departed_replicas_is_reclaimed_and_counts_stay),
+		SUITE_CASE(a_removal_outlives_the_hosts_that_saw_it),
+		SUITE_CASE(bad_writes_and_writes_beyond_the_limit_change_nothing),
+	};
+
+	return suite_main("crdt", cases, SUITE_COUNT(cases), argc, argv);
+}
