@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "supervisor/spawn.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <linux/capability.h>
+#include <linux/close_range.h>
+#include <linux/mempolicy.h>
+#include <pwd.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <sys/wait.h>
+#include <unistd.h>
+#include <weft/errors.h>
+#include <weft/parse.h>
+
+#define NEEDED_CAPABILITIES (1u << CAP_SETUID | 1u << CAP_SETGID | 1u << CAP_KILL)
+
+int weft__account_find(const char *user, struct account *out)
+{
+	struct __user_cap_header_struct header = {_LINUX_CAPABILITY_VERSION_3, 0};
+	struct __user_cap_data_struct caps[2] = {0};
+	struct passwd entry, *found = NULL;
+	char buffer[4096];
+	uint64_t uid;
+
+	if (weft_parse_number(user, 0, UINT32_MAX - 1, &uid) == 0)
+		getpwuid_r((uid_t)uid, &entry, buffer, sizeof buffer, &found);
+	else
+		getpwnam_r(user, &entry, buffer, sizeof buffer, &found);
+	if (!found)
+		return weft_set_error(WEFT_EINVAL, "this host has no user '%.80s'", user);
+	if (entry.pw_uid == 0 || entry.pw_gid == 0)
+		return weft_set_error(WEFT_EINVAL, "services do not run as root or in its group: name another user");
+	syscall(SYS_capget, &header, caps);
+	if (entry.pw_uid != geteuid() && (caps[0].effective & NEEDED_CAPABILITIES) != NEEDED_CAPABILITIES)
+		return weft_set_error(WEFT_EPERM, "switching to '%s' needs CAP_SETUID, CAP_SETGID and CAP_KILL", user);
+	*out = (struct account){.uid = entry.pw_uid, .gid = entry.pw_gid, .group_count = ACCOUNT_GROUPS_MAX};
+	snprintf(out->name, sizeof out->name, "%s", entry.pw_name);
+	snprintf(out->home, sizeof out->home, "%s", entry.pw_dir);
+	if (getgrouplist(entry.pw_name, entry.pw_gid, out->groups, &out->group_count) < 0)
+		return weft_set_error(WEFT_EINVAL, "'%s' is in more than %d groups", user, ACCOUNT_GROUPS_MAX);
+	return 0;
+}
+
+bool weft__numa_node_cores(int node, struct weft_cpuset *out)
+{
+	char path[64], text[1024] = "";
+	FILE *file;
+
+	snprintf(path, sizeof path, "/sys/devices/system/node/node%d/cpulist", node);
+	file = fopen(path, "re");
+	if (!file)
+		return false;
+	if (fscanf(file, "%1023s", text) != 1 || weft_cpuset_parse(text, out) < 0)
+		weft_cpuset_zero(out); /* a node with memory only */
+	fclose(file);
+	return true;
+}
+
+static void require(bool ok, const char *what, const char *object)
+{
+	const char *parts[] = {"cannot ", what, object, ": ", NULL, "\n"};
+	struct iovec line[6];
+
+	if (ok)
+		return;
+	parts[4] = strerrordesc_np(errno) ?: "unknown error";
+	for (size_t i = 0; i < 6; i++)
+		line[i] = (struct iovec){(void *)(uintptr_t)parts[i], strlen(parts[i])};
+	(void)!writev(STDERR_FILENO, line, 6);
+	_exit(127);
+}
+
+static bool drop_privileges(const struct account *account)
+{
+	struct __user_cap_header_struct header = {_LINUX_CAPABILITY_VERSION_3, 0};
+	struct __user_cap_data_struct none[2] = {0};
+
+	if (account->uid != geteuid() && (setgroups((size_t)account->group_count, account->groups) < 0 ||
+					  setresgid(account->gid, account->gid, account->gid) < 0 ||
+					  setresuid(account->uid, account->uid, account->uid) < 0))
+		return false;
+	/* Capabilities survive a switch between two users other than root. */
+	return syscall(SYS_capset, &header, none) == 0 && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0;
+}
+
+/* Only the supervisor keeps the pipe open. Whichever end closes first, the kernel signals the owner of the other. */
+static bool arm_lifeline(const int lifeline[2])
+{
+	for (int i = 0; i < 2; i++)
+		if (fcntl(lifeline[i], F_SETOWN, -getpid()) < 0 || fcntl(lifeline[i], F_SETSIG, SIGKILL) < 0 ||
+		    fcntl(lifeline[i], F_SETFL, O_ASYNC) < 0)
+			return false;
+	return true;
+}
+
+static __attribute__((noreturn)) void run_child(const struct spawn_spec *launch, char **argv, int output_fd,
+						const int lifeline[2])
+{
+	unsigned long nodes[2] = {launch->numa_node < 0 ? 0 : 1ul << launch->numa_node};
+	sigset_t none;
+
+	require(dup2(output_fd, STDOUT_FILENO) >= 0 && dup2(output_fd, STDERR_FILENO) >= 0 &&
+			dup2(open("/dev/null", O_RDONLY), STDIN_FILENO) >= 0 &&
+			close_range(3, ~0u, CLOSE_RANGE_CLOEXEC) == 0,
+		"set up descriptors", "");
+	require(drop_privileges(launch->account), "switch to user ", launch->account->name);
+	require(setsid() >= 0 && arm_lifeline(lifeline), "create a process group", "");
+	require(weft_cpuset_is_empty(&launch->cores) ||
+			syscall(SYS_sched_setaffinity, 0, sizeof launch->cores.words, launch->cores.words) == 0,
+		"bind to the cores", "");
+	require(!nodes[0] || syscall(SYS_set_mempolicy, MPOL_BIND, nodes, 8 * sizeof nodes) == 0,
+		"bind to the NUMA node", "");
+	require(chdir(launch->directory) == 0, "enter ", launch->directory);
+	for (int number = 1; number < NSIG; number++)
+		signal(number, SIG_DFL);
+	sigemptyset(&none);
+	sigprocmask(SIG_SETMASK, &none, NULL);
+	execve(argv[0], argv, launch->env);
+	require(false, "run ", argv[0]);
+	__builtin_unreachable();
+}
+
+int weft__child_start(const struct spawn_spec *launch, const struct weft_value *command, int output_fd,
+		      struct child *out)
+{
+	char *argv[1024 + 1] = {0}; /* the schema's limit */
+	struct child child = {.pidfd = -1};
+	int error;
+
+	for (size_t i = 0; i < weft_value_count(command); i++)
+		argv[i] = (char *)(uintptr_t)weft_value_at(command, i).string;
+	if (pipe2(child.lifeline, O_CLOEXEC) < 0)
+		return weft_set_error(weft_error_from_errno(errno), "pipe: %m");
+	child.pid = fork();
+	if (child.pid == 0)
+		run_child(launch, argv, output_fd, child.lifeline);
+	if (child.pid > 0 && (child.pidfd = (int)syscall(SYS_pidfd_open, child.pid, 0)) >= 0) {
+		*out = child;
+		return 0;
+	}
+	error = errno;
+	weft__child_reap(&child);
+	return weft_set_error(weft_error_from_errno(error), "cannot create a process: %s", strerror(error));
+}
+
+void weft__child_signal(const struct child *child, int number)
+{
+	if (child->pid > 0 && kill(-child->pid, number) < 0) /* it has yet to create its group */
+		kill(child->pid, number);
+}
+
+int weft__child_reap(struct child *child)
+{
+	int status = 0;
+
+	weft__child_signal(child, SIGKILL);
+	while (child->pid > 0 && waitpid(child->pid, &status, 0) < 0 && errno == EINTR)
+		continue;
+	close(child->lifeline[0]);
+	close(child->lifeline[1]);
+	if (child->pidfd >= 0)
+		close(child->pidfd);
+	child->pid = 0;
+	return status;
+}
