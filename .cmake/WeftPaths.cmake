@@ -26,10 +26,10 @@ foreach(variable WEFT_PC_PREFIX WEFT_PC_LIBDIR WEFT_PC_INCLUDEDIR)
   string(REPLACE " " "\\ " ${variable} "${${variable}}")
 endforeach()
 
-# weft_install_unit(PROGRAM): installs PROGRAM.service with the program's absolute path, since systemd searches only a few
+# weft_install_unit(UNIT PROGRAM): installs UNIT.service with the program's absolute path, since systemd searches only a few
 # standard directories. The path is known only at install time (cmake --install --prefix).
-function(weft_install_unit program)
-  set(unit "${CMAKE_CURRENT_SOURCE_DIR}/${program}.service")
+function(weft_install_unit name program)
+  set(unit "${CMAKE_CURRENT_SOURCE_DIR}/${name}.service")
   install(FILES "${unit}" DESTINATION lib/systemd/system)
   install(CODE "include([[${CMAKE_CURRENT_FUNCTION_LIST_DIR}/WeftUnit.cmake]])
                 weft_write_unit([[${unit}]] ${program} [[${CMAKE_INSTALL_BINDIR}]])")

@@ -42,6 +42,7 @@ _weft_verbs()
 	registry) echo "ls lookup wait watch register drain" ;;
 	state) echo "get set add incr rm watch" ;;
 	events) echo "emit tail query chain" ;;
+	service) echo "apply ls scale restart logs rm supervise" ;;
 	pki) echo "key init issue revoke" ;;
 	work) echo "submit serve status requeue rm" ;;
 	overlay) echo "status switch graph" ;;
@@ -137,6 +138,9 @@ _weft_options()
 	events-chain) echo "--cluster= --member= --timeout= --json --help" ;;
 	raft-add) echo "--role= --cluster= --member= --timeout= --json --help" ;;
 	sim) echo "--hosts= --seed= --topology= --to= --percent= --partitions= --duration= --rate= --latency= --probe-interval= --svg= --json --help" ;;
+	service-apply) echo "--check --cluster= --member= --timeout= --json --help" ;;
+	service-logs) echo "--follow --cluster= --member= --timeout= --json --help" ;;
+	service-*) echo "--cluster= --member= --timeout= --json --help" ;;
 	pki-key) echo "--application= --help" ;;
 	pki-init) echo "--days= --help" ;;
 	pki-issue) echo "--member --ca= --out= --days= --help" ;;
@@ -237,7 +241,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top stats members overlay ping trace errors cache work config registry lock elect barrier state events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top stats members overlay ping trace errors cache work config registry service lock elect barrier state events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -268,6 +272,7 @@ _weft()
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;
 		send,* | ping,*) words=$(_weft_nodes) ;;
 		run,*) _weft_files -f "$word" ;;
+		service-apply,* | service-supervise,*) _weft_files -f "$word" ;;
 		share,*) words="udp: dpdk:" ;;
 		pki-revoke,* | backup,* | restore,*) _weft_files -f "$word" ;;
 		pki-init,* | raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;

@@ -33,6 +33,7 @@ static const struct command commands[] = {
 	{"lock", "run a command while holding a cluster-wide lock", command_lock},
 	{"elect", "run a command as the elected leader, or show who leads", command_elect},
 	{"barrier", "wait until a number of processes have arrived", command_barrier},
+	{"service", "keep processes running across the cluster", command_service},
 	{"status", "show the cluster's health, leader and members", command_status},
 	{"stats", "show the metrics of this host or the cluster", command_stats},
 	{"top", "show what is in trouble, and the traffic of links, channels and services", command_top},

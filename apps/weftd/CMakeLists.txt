@@ -33,6 +33,7 @@ endif()
 install(FILES monitoring/alerts.yaml monitoring/dashboard.json DESTINATION "${CMAKE_INSTALL_DATADIR}/weft/monitoring")
 
 install(TARGETS weftd RUNTIME DESTINATION "${CMAKE_INSTALL_BINDIR}")
-weft_install_unit(weftd)
+weft_install_unit(weftd weftd)
+weft_install_unit(weft-supervisor weft)
 install(FILES weftd.yaml DESTINATION "${CMAKE_INSTALL_DOCDIR}")
 install(FILES completion.bash DESTINATION "${CMAKE_INSTALL_DATADIR}/bash-completion/completions" RENAME weftd)

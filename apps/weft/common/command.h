@@ -30,6 +30,7 @@ int command_registry(int argc, char **argv);
 int command_lock(int argc, char **argv);
 int command_elect(int argc, char **argv);
 int command_barrier(int argc, char **argv);
+int command_service(int argc, char **argv);
 int command_config(int argc, char **argv);
 int command_share(int argc, char **argv);
 int command_up(int argc, char **argv);

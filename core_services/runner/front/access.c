@@ -9,12 +9,24 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include <weft/service.h>
 
 #define USER_VIEW(at) WEFT_CONTAINER_OF(at, struct user_view, link)
 
 static int ask(const struct front *front, struct weft_access_request request)
 {
-	return front->opts->authorize ? front->opts->authorize(&request, front->opts->authorize_user) : 0;
+	if (front->opts->authorize)
+		return front->opts->authorize(&request, front->opts->authorize_user);
+	/* Whoever writes there runs commands on other hosts. */
+	if (request.is_write && request.resource == WEFT_RESOURCE_CONFIG && request.uid && request.uid != geteuid() &&
+	    strcmp(request.name, WEFT_SERVICE_NAMESPACE) == 0)
+		return weft_set_error(WEFT_EACCES,
+				      "user %u may not change services: an access rule must grant write on "
+				      "config:" WEFT_SERVICE_NAMESPACE,
+				      request.uid);
+	return 0;
 }
 
 /* A prefix that spans namespaces passes: what it finds is filtered. */
@@ -25,7 +37,7 @@ static int ask_key(const struct front *front, struct weft_access_request request
 	size_t skip = is_registry ? RECORDS_PREFIX.len_bytes : 1;
 	char ns[NAME_PART_MAX + 2];
 
-	if (!front->opts->authorize || prefix.len_bytes <= skip)
+	if (prefix.len_bytes <= skip)
 		return 0;
 	snprintf(ns, sizeof ns, "%.*s", (int)(prefix.len_bytes - skip - 1), prefix.data + skip);
 	request.resource = is_registry ? WEFT_RESOURCE_REGISTRY : WEFT_RESOURCE_CONFIG;
@@ -90,7 +102,8 @@ static int ask_command(const struct front *front, struct weft_access_request req
 	struct name name;
 
 	request.is_write = true;
-	switch (front->opts->authorize ? command->what_case : PB__COMMAND__WHAT__NOT_SET) {
+	switch (front->opts->authorize || (request.uid && request.uid != geteuid()) ? command->what_case
+										    : PB__COMMAND__WHAT__NOT_SET) {
 	case PB__COMMAND__WHAT_TRANSACTION:
 		return ask_transaction(front, request, command->transaction);
 	case PB__COMMAND__WHAT_REGISTRY: /* the state refuses a name that is not valid */

@@ -173,6 +173,18 @@
 
 /* Single series, opened by name. */
 #define WEFT__OTHER_METRICS(X) \
+	X(OTHER, supervisor_processes, "weft_supervisor_processes", "", \
+	  "Supervised processes that are running.") \
+	X(OTHER, supervisor_starts, "weft_supervisor_starts_total", "", \
+	  "Processes started.") \
+	X(OTHER, supervisor_failures, "weft_supervisor_failures_total", "", \
+	  "Processes that exited unasked or could not be started.") \
+	X(OTHER, supervisor_probe_failures, "weft_supervisor_probe_failures_total", "", \
+	  "Failed health probes of running processes.") \
+	X(OTHER, supervisor_fences, "weft_supervisor_fences_total", "", \
+	  "Times that the lease could not be renewed in time.") \
+	X(OTHER, supervisor_dropped_output_bytes, "weft_supervisor_dropped_output_bytes_total", "", \
+	  "Output of processes that was not stored.") \
 	X(OTHER, skipped, "weft_metrics_skipped_records", "", \
 	  "Damaged or conflicting records that this reading left out.") \
 	X(OTHER, overflows, "weft_metrics_overflows_total", "", \

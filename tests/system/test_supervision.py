@@ -1,0 +1,188 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`weft service` with real members, supervisors and processes (docs/supervision.md)."""
+import json
+import os
+import signal
+from pathlib import Path
+
+import pytest
+
+from harness import BUILD, SOURCE, eventually
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
+
+WAIT = ("--timeout", "60s")
+NOBODY = 65534
+SLEEP = ["/bin/sleep", "600"]
+
+
+def service(host, *arguments, **options):
+    return host.run("weft", "service", *arguments, *WAIT, **options)
+
+
+def apply(host, *children, **group):
+    service(host, "apply", "-", input=json.dumps({"name": "s", "children": children, **group}))
+
+
+def shell(name, script, **keys):
+    return {"name": name, "command": ["/bin/sh", "-c", script], **keys}
+
+
+def instances(host):
+    rows = map(json.loads, service(host, "ls", "--json").stdout.splitlines())
+    return {f"{row['process']}.{row['instance']}": row for row in rows}
+
+
+def running(host, count, condition=lambda rows: True):
+    def check():
+        rows = instances(host)
+        return [row["state"] for row in rows.values()] == ["running"] * count and condition(rows) and rows
+    return eventually(check, f"{count} instances run")
+
+
+def supervise(host, grace="60s", prefix=(), **settings):
+    path = host.directory / f"{host.name}.yaml"
+    path.write_text(json.dumps({"user": NOBODY, "grace": grace, **settings}))
+    host.supervisor = host.start(*prefix, "weft", "service", "supervise", path, *WAIT)
+    host.supervisor.expect("supervisor.ready")
+
+
+@pytest.fixture
+def single(host):
+    host.weftd("--founders", 1, "--zone", "a", "--allowed-uids", NOBODY)
+    supervise(host, capabilities=["ssd"])
+    return host
+
+
+def test_commands_run_unprivileged_and_can_be_scaled_updated_and_removed(single):
+    core = str(max(os.sched_getaffinity(0)))
+    web = shell("web", "echo $GREETING $WEFT_SERVICE_INSTANCE $PWD; exec sleep 600", count=2, cores=core, numa_node=0,
+                zones=["a"], capabilities=["ssd"], env={"GREETING": "hello"}, directory="/usr")
+    other = {"name": "other", "command": SLEEP, "count": "per-host"}
+    apply(single, web, other)
+    first = running(single, 3)
+    process = Path(f"/proc/{first['web.0']['pid']}")
+    for line in f"Uid:\t{NOBODY}\t{NOBODY}\t{NOBODY}", "CapPrm:\t" + "0" * 16, f"Cpus_allowed_list:\t{core}\n":
+        assert line in (process / "status").read_text()
+    assert "bind:0" in (process / "numa_maps").read_text()
+    eventually(lambda: "web.1 h0: hello 1 /usr" in service(single, "logs", "s", "web").stdout)
+    assert service(single, "logs", "s", "other").stdout == ""
+
+    service(single, "scale", "s", "web", 3)
+    running(single, 4)
+    apply(single, web, {**other, "env": {"A": "b"}})
+    rows = running(single, 3, lambda rows: rows["other.@h0"]["restarts"] == 1)
+    assert rows["web.0"] == first["web.0"]
+    assert "weft_supervisor_starts_total" in single.run("weft", "stats", "--prometheus").stdout
+    assert "other.@h0" in single.run("weft", "events", "query", "service.stopped").stdout
+
+    apply(single, {**web, "count": 1, "capabilities": ["gpu"]})
+    eventually(lambda: [row["state"] for row in instances(single).values()] == ["unplaced"])
+    service(single, "rm", "s")
+    assert not instances(single) and not process.exists()
+    assert service(single, "rm", "s", check=False).returncode == 3
+
+
+def test_strategy_start_order_probe_and_restart_limit(single, scratch):
+    def child(name):
+        script = f"trap 'echo -{name} >>order; exit' TERM; echo +{name} >>order; touch {name}; sleep 600 & wait"
+        probe = {"command": ["/usr/bin/test", "-e", name], "interval": "20ms", "failures": 1, "timeout": "60s"}
+        return shell(name, script, directory=str(scratch), probe=probe)
+
+    apply(single, child("a"), child("b"), {"name": "g", "children": [child("c"), child("d")]},
+          strategy="rest-for-one", max_restarts=1, period="1h")
+    first = running(single, 4)
+    (scratch / "b").unlink()
+    rows = running(single, 4, lambda rows: rows["d.0"]["restarts"] == 1)
+    assert rows["a.0"] == first["a.0"]
+    order = eventually(lambda: len(words := (scratch / "order").read_text().split()) == 10 and words)
+    assert order[:8] == "+a +b +c +d -b -d -c +b".split()
+
+    os.kill(rows["a.0"]["pid"], signal.SIGKILL)
+    eventually(lambda: {row["state"] for row in instances(single).values()} == {"failed"})
+    service(single, "restart", "s")
+    running(single, 4)
+
+
+def test_a_command_that_cannot_run_says_why(single):
+    apply(single, {"name": "p", "command": ["/missing"]}, max_restarts=0)
+    single.supervisor.expect("service.failed")
+    eventually(lambda: "cannot run /missing: No such file" in service(single, "logs", "s").stdout)
+
+
+def test_wrong_files_and_other_users_change_nothing(single, scratch):
+    for text, error in [("    commandd: [/x]", "f:4: children/0/commandd: unknown key 'commandd'; the nearest known one is"),
+                        ("    command: [sleep]", "f:4: children/0/command: give the program's absolute path"),
+                        ("    command: [/x]\n    period: 1s", "f:5: children/0/period: is for a group"),
+                        ("    command: [/x]\n    count: all", "f:5: children/0/count: must be a number or per-host"),
+                        ("    command: [/x]\n  - {name: p, command: [/x]}", "f:5: children/1/name: another child")]:
+        (scratch / "f").write_text(f"name: s\nchildren:\n  - name: p\n{text}\n")
+        assert error in service(single, "apply", "f", check=False).stderr
+    (scratch / "f").write_text("user: root\n")
+    assert "f:1: user: services do not run as root" in service(single, "supervise", "f", check=False).stderr
+
+    nobody = ("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "--inh-caps=+dac_override",
+              "--ambient-caps=+dac_override", "env", "WEFT_ALLOWED_UIDS=0", "weft")
+    single.run(*nobody, "config", "set", "allowed", "1")
+    done = single.run(*nobody, "service", "apply", "-", check=False,
+                      input="{name: s, children: [{name: p, command: [/x]}]}")
+    assert "may not change services" in done.stderr and not instances(single)
+
+
+def test_the_units_capabilities_suffice_and_are_not_passed_on(host):
+    caps = "+setuid,+setgid,+kill,+dac_override"  # the last is for reaching the build directory
+    daemon = ("setpriv", "--reuid=1", "--regid=1", "--clear-groups", "--no-new-privs", f"--inh-caps={caps}",
+              f"--ambient-caps={caps}")
+    host.start(*daemon, "weftd", "--name", "h0", "--founders", 1)
+    supervise(host, prefix=daemon)
+    host.run(*daemon, BUILD / "apps/examples/supervised")
+    pid = json.loads(host.run(*daemon, "weft", "service", "ls", "--json").stdout.splitlines()[0])["pid"]
+    eventually(lambda: Path(f"/proc/{pid}/comm").read_text() == "sleep\n")
+    status = Path(f"/proc/{pid}/status").read_text()
+    assert f"Uid:\t{NOBODY}" in status and "CapPrm:\t" + "0" * 16 in status and "CapAmb:\t" + "0" * 16 in status
+    assert host.supervisor.stop() == 0 and not Path(f"/proc/{pid}").exists()
+
+
+def test_stored_records_of_version_1_are_taken_over(single):
+    golden = SOURCE / "tests/core_services/supervisor/golden-v1.yaml"
+    single.run("weft", "config", "import", "-n", "weft.services", golden)
+    rows = running(single, 2)
+    assert rows["p.0"]["restarts"] == 8 and rows["p.1"]["restarts"] == 0
+
+
+@pytest.mark.full
+def test_a_singleton_never_runs_twice(network, scratch):
+    hosts = [network.host() for _ in range(3)]
+    seeds = " ".join(f"udp:{host.address}:7000" for host in hosts)
+    for host in hosts:
+        host.member = host.weftd("--founders", 3, "--security", "none", "--listen", f"udp:{host.address}:7000",
+                                 "--discovery", f"static {seeds}")
+    for host in hosts:
+        supervise(host, grace="4s")
+    # The lock is held by a grandchild too, which only a kill of the whole process group ends.
+    script = "exec 9>lock; flock -n 9 || touch twice; echo $WEFT_SERVICE_TOKEN >>tokens; sleep 600 & wait"
+    apply(hosts[0], shell("one", script, directory=str(scratch)))
+
+    def tokens():
+        return list(map(int, (scratch / "tokens").read_text().split())) if (scratch / "tokens").exists() else []
+
+    def fail_over(fault):
+        name = running(hosts[0], 1)["one.0"]["host"]
+        before = eventually(tokens)
+        victim = next(host for host in hosts if host.name == name)
+        fault(victim)
+        running(next(host for host in hosts if host is not victim), 1, lambda rows: rows["one.0"]["host"] != name)
+        eventually(lambda: len(tokens()) > len(before))
+        return victim
+
+    victim = fail_over(lambda host: network.switch.run("ip", "link", "set", host.name, "nomaster"))
+    victim.supervisor.expect("supervisor.fenced")
+    network.switch.run("ip", "link", "set", victim.name, "master", "br0")
+    eventually(lambda: victim.supervisor.stderr.count("supervisor.ready") > 1)
+
+    victim = fail_over(lambda host: host.supervisor.popen.send_signal(signal.SIGSTOP))
+    assert victim.supervisor.wait() == -signal.SIGKILL
+    supervise(victim, grace="4s")
+
+    fail_over(lambda host: (host.supervisor.kill(), host.member.kill()))
+    assert not (scratch / "twice").exists() and tokens() == sorted(set(tokens()))
