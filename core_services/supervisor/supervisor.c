@@ -126,15 +126,22 @@ static int join(struct supervisor *supervisor)
 	return rc;
 }
 
-static int renew(struct supervisor *supervisor)
+/* Its lease was revoked or its record deleted, so other hosts are taking over without waiting for the grace time. */
+static bool is_evicted(const struct supervisor *supervisor)
 {
 	const struct model_host *self = weft__model_host(&supervisor->planner.model, supervisor->planner.host);
+
+	return supervisor->token && supervisor->seen_revision >= supervisor->token &&
+	       (!self || self->token != supervisor->token);
+}
+
+static int renew(struct supervisor *supervisor)
+{
 	uint64_t sent_ns = clock_ns(CLOCK_BOOTTIME), deadline_ns = after(supervisor, supervisor->grace_ns / 2);
 	struct weft_control *control = supervisor->control;
 	int rc;
 
-	if (supervisor->token && supervisor->seen_revision >= supervisor->token &&
-	    (!self || self->token != supervisor->token))
+	if (is_evicted(supervisor))
 		rc = -WEFT_EEXPIRED;
 	else if (!supervisor->lease)
 		rc = weft_config_lease_grant(control, supervisor->grace_ns, deadline_ns, &supervisor->lease);
@@ -189,7 +196,7 @@ static void step(struct weft_timer *timer, void *user)
 	struct planner *planner = &supervisor->planner;
 	int rc;
 
-	if (!lease_left_ns(supervisor))
+	if (!lease_left_ns(supervisor) || (supervisor->watch && is_evicted(supervisor)))
 		fence(&supervisor->fence, supervisor);
 	if (supervisor->is_stopping || supervisor->is_committing || !supervisor->watch ||
 	    supervisor->seen_revision < supervisor->awaited_revision)
@@ -340,19 +347,29 @@ static void on_stop(struct weft_fd_watch *watch, uint32_t events, void *user)
 	stop_all(user);
 }
 
+/* A long grace time must not delay joining, or reloading the model. */
+static uint64_t renewal_interval_ns(const struct supervisor *supervisor)
+{
+	uint64_t interval_ns = supervisor->grace_ns / 10;
+
+	return supervisor->planner.token && supervisor->watch ? interval_ns : MIN(interval_ns, SECOND_NS);
+}
+
 /* The lease is renewed until the last process has stopped. */
 static void serve(struct supervisor *supervisor)
 {
-	uint64_t due_ns = 0;
+	uint64_t tried_ns = 0;
 
 	while (!supervisor->is_stopping || supervisor->running || supervisor->is_committing) {
+		uint64_t due_ns = tried_ns ? tried_ns + renewal_interval_ns(supervisor) : 0;
+
 		if (supervisor->error)
 			stop_all(supervisor);
 		if (after(supervisor, 0) < due_ns) {
 			weft_worker_turn(supervisor->worker, due_ns);
 			continue;
 		}
-		due_ns = after(supervisor, supervisor->grace_ns / 10);
+		tried_ns = after(supervisor, 0);
 		if (!supervisor->offer && check(supervisor, describe_host(supervisor)) < 0)
 			continue;
 		if (check(supervisor, renew(supervisor)) == 0 && !supervisor->watch)

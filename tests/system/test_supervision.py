@@ -104,6 +104,17 @@ def test_strategy_start_order_probe_and_restart_limit(single, scratch):
     running(single, 4)
 
 
+def test_a_host_whose_record_is_deleted_fences_before_its_next_renewal_and_rejoins(host):
+    host.weftd("--founders", 1)
+    supervise(host, grace="1h")
+    apply(host, {"name": "p", "command": SLEEP})
+    pid = running(host, 1)["p.0"]["pid"]
+    host.run("weft", "config", "delete", "-n", "weft.services", "v1/hosts/h0", *WAIT)
+    host.supervisor.expect("supervisor.fenced")
+    running(host, 1, lambda rows: rows["p.0"]["pid"] != pid)
+    assert not Path(f"/proc/{pid}").exists()
+
+
 def test_a_command_that_cannot_run_says_why(single):
     apply(single, {"name": "p", "command": ["/missing"]}, max_restarts=0)
     single.supervisor.expect("service.failed")
