@@ -37,8 +37,8 @@ int weft__account_find(const char *user, struct account *out)
 		getpwnam_r(user, &entry, buffer, sizeof buffer, &found);
 	if (!found)
 		return weft_set_error(WEFT_EINVAL, "this host has no user '%.80s'", user);
-	if (entry.pw_uid == 0 || entry.pw_gid == 0)
-		return weft_set_error(WEFT_EINVAL, "services do not run as root or in its group: name another user");
+	if (entry.pw_uid == 0)
+		return weft_set_error(WEFT_EINVAL, "services do not run as root: name another user");
 	syscall(SYS_capget, &header, caps);
 	if (entry.pw_uid != geteuid() && (caps[0].effective & NEEDED_CAPABILITIES) != NEEDED_CAPABILITIES)
 		return weft_set_error(WEFT_EPERM, "switching to '%s' needs CAP_SETUID, CAP_SETGID and CAP_KILL", user);
@@ -47,6 +47,9 @@ int weft__account_find(const char *user, struct account *out)
 	snprintf(out->home, sizeof out->home, "%s", entry.pw_dir);
 	if (getgrouplist(entry.pw_name, entry.pw_gid, out->groups, &out->group_count) < 0)
 		return weft_set_error(WEFT_EINVAL, "'%s' is in more than %d groups", user, ACCOUNT_GROUPS_MAX);
+	for (int i = 0; i < out->group_count; i++) /* the primary group is among them */
+		if (out->groups[i] == 0)
+			return weft_set_error(WEFT_EINVAL, "services do not run in root's group: name another user");
 	return 0;
 }
 
