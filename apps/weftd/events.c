@@ -238,8 +238,9 @@ static const struct instance_events *events_of(const struct weft_instance *insta
 		{"", "weft.service.added", "weft.service.removed", "weft.service.lost", NULL},
 	};
 	const struct instance_events *row = table;
+	size_t len = strcspn(instance->capabilities, ",");
 
-	while (strncmp(instance->capabilities, row->kind, strlen(row->kind)) != 0)
+	while (*row->kind && (strlen(row->kind) != len || strncmp(instance->capabilities, row->kind, len) != 0))
 		row++;
 	return row;
 }
