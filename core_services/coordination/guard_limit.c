@@ -110,8 +110,6 @@ static void on_registry(enum weft_registry_event event, const struct weft_instan
 		limit->demands[index] = instance->load;
 		if (strcmp(instance->endpoint, limit->id) == 0)
 			limit->token = instance->token;
-		else if (limit->token == instance->token)
-			limit->token = 0;
 	} else if (index < limit->count) {
 		limit->count--;
 		limit->tokens[index] = limit->tokens[limit->count];
@@ -131,6 +129,7 @@ static int join(struct weft_shared_limit *limit, const char *name, uint64_t dead
 		return rc;
 	snprintf(limit->id, sizeof limit->id, "%" PRIx64, id);
 	weft_register_opts_init(&opts, sizeof opts);
+	opts.new_instance = true; /* or it would take over another limit's, or a lock's, registration */
 	opts.peer = "";
 	opts.load_interval_ns = limit->opts.interval_ns;
 	opts.endpoint = limit->id;

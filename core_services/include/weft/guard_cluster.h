@@ -30,8 +30,9 @@ struct weft_shared_limit_opts {
 WEFT_API void weft_shared_limit_opts_init(struct weft_shared_limit_opts *opts, size_t size);
 /*
  * Registers under name (weft/registry.h), which must serve no other purpose, and keeps the guard's rate at this process's share.
- * Until it has a share the guard admits nothing. A connection can join each name once. It turns the worker until it is registered,
- * and so is not for callbacks. Copies name and opts; keeps control and guard. Gives. Errors as weft_registry_register. Thread: owner.
+ * Until it has a share the guard admits nothing. It turns the worker until it is registered, and so is not for callbacks.
+ * Copies name and opts; keeps control and guard. Gives. -WEFT_EEXIST if this connection has already registered the name; errors as
+ * weft_registry_register. Thread: owner.
  */
 WEFT_API int weft_shared_limit_open(struct weft_control *control, struct weft_guard *guard, const char *name,
 				    const struct weft_shared_limit_opts *opts, uint64_t deadline_ns,

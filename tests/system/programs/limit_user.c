@@ -10,7 +10,7 @@
 int main(int argc, char **argv)
 {
 	struct weft_shared_limit_opts opts;
-	struct weft_shared_limit *limit;
+	struct weft_shared_limit *limit, *again;
 	struct weft_control *control;
 	struct weft_guard *guard;
 	long share = 0, printed = -1;
@@ -23,6 +23,10 @@ int main(int argc, char **argv)
 	if (weft_control_open(NULL, WEFT_NEVER, &control) < 0 || weft_guard_open(argv[1], NULL, &guard) < 0 ||
 	    weft_shared_limit_open(control, guard, argv[1], &opts, WEFT_NEVER, &limit) < 0)
 		return weft_fail(NULL);
+	if (weft_shared_limit_open(control, guard, argv[1], &opts, WEFT_NEVER, &again) != -WEFT_EEXIST) {
+		fputs("one connection joined a limit twice\n", stderr);
+		return 1;
+	}
 	for (;;) {
 		uint64_t now_ns = weft_worker_renew_now(weft_control_worker(control));
 		struct weft_permit permit = {0};
