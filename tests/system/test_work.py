@@ -149,7 +149,8 @@ def test_sigterm_lets_running_tasks_finish(member):
 
 def test_bad_input_is_refused(member):
     for arguments in ("--attempts", 0), ("--capacity", 2**32 + 1), ("--capabilities", "a b"), ("--input", "\n"):
-        assert work(member, "submit", *arguments, check=False).returncode == 2
+        assert work(member, "submit", "x", *arguments, check=False).returncode == 2
+    assert "standard input" in work(member, "submit", input="piped", check=False).stderr
     assert "32 KiB" in work(member, "submit", "-", input="x" * 32769, check=False).stderr
     assert not status(member)["tasks"]
     work(member, "submit", "--lines", input="x" * 32768 + "\r\n")

@@ -91,6 +91,9 @@ static int run(const struct argp *argp, int argc, char **argv, int least, int mo
 		usage_error("the arguments are %s", argp->args_doc);
 	if (command.reads_lines && command.argument_count)
 		usage_error("give either DATA or --lines");
+	/* Otherwise piped data would be dropped, and an empty task submitted in its place. */
+	if (verb == work_submit && !command.reads_lines && !command.argument_count)
+		usage_error("give DATA, - to read it from standard input, or --lines; '' is an empty task");
 	status = cluster_connect(&command.cluster);
 	if (status)
 		return status;
@@ -140,7 +143,7 @@ static int command_submit(int argc, char **argv)
 		{0},
 	};
 	static const struct argp argp = {
-		options, parse, "QUEUE [DATA]",
+		options, parse, "QUEUE {DATA | - | --lines}",
 		.doc = "Submits a task, and prints its id once it is stored. If DATA is -, it is read from standard "
 		       "input.\vExit status: 0 success; 1 a task failed; 2 usage error; 5 no answer, or no room, in time."};
 
