@@ -71,7 +71,7 @@ void weft__supervisor_report(struct supervisor *supervisor, const char *type, co
 	vsnprintf(text, sizeof text, format, args);
 	va_end(args);
 	event.len_bytes = strlen(text);
-	weft_log(WEFT_LOG_INFO, "supervisor", "%s %s%s%s", type, service ?: "", service ? "/" : "", text);
+	weft_log(WEFT_LOG_INFO, "supervisor", "%s %s%s%s", type, service ?: "", service ? ": " : "", text);
 	weft_events_emit(supervisor->events, &event, 1, 0, NULL);
 }
 

@@ -67,6 +67,9 @@ def test_commands_run_unprivileged_and_can_be_scaled_updated_and_removed(single)
     assert "bind:0" in (process / "numa_maps").read_text()
     eventually(lambda: "web.1 h0: hello 1 /usr" in service(single, "logs", "s", "web").stdout)
     assert service(single, "logs", "s", "other").stdout == ""
+    for names in ("s", "typo"), ("typo",):
+        refused = service(single, "logs", *names, check=False)
+        assert (refused.returncode, refused.stdout) == (3, "") and "typo" in refused.stderr
 
     service(single, "scale", "s", "web", 3)
     running(single, 4)

@@ -184,13 +184,14 @@ static int run_rm(int argc, char **argv)
 
 static void print_output(const struct weft_event *event, void *user)
 {
-	const struct service_args *args = user;
+	struct service_args *args = user;
 	const char *label = event->data, *end = label + event->len_bytes, *process = args->words[1];
 	int label_len = (int)strcspn(label, "\n");
 	size_t process_len = strcspn(label, ".");
 
 	if (process && (strlen(process) != process_len || strncmp(label, process, process_len) != 0))
 		return;
+	args->has_rows = true;
 	for (const char *line = label + label_len + 1, *stop; line < end; line = stop + 1) {
 		stop = memchr(line, '\n', (size_t)(end - line)) ?: end;
 		if (args->cluster.json) {
@@ -203,6 +204,25 @@ static void print_output(const struct weft_event *event, void *user)
 		}
 	}
 	fflush(stdout);
+}
+
+static void match_process(const struct weft_service_instance *row, void *user)
+{
+	struct service_args *args = user;
+
+	args->has_rows |= !args->words[1] || strcmp(row->process, args->words[1]) == 0;
+}
+
+/* Tells a misspelled name from a silent process. Output outlives its service, so this is only for when there is none. */
+static int check_names(struct service_args *args)
+{
+	int rc = weft_service_list(args->cluster.control, args->words[0], cluster_deadline(&args->cluster),
+				   match_process, args);
+
+	if (rc == 0 && !args->has_rows)
+		return weft_set_error(WEFT_ENOENT, "service %s has no process %s", args->words[0],
+				      args->words[1] ?: "");
+	return rc;
 }
 
 static int logs(struct service_args *args, uint64_t deadline_ns)
@@ -227,7 +247,7 @@ static int logs(struct service_args *args, uint64_t deadline_ns)
 	if (found)
 		weft_event_list_free(&found);
 	weft_events_close(&events);
-	return rc;
+	return rc == 0 && !args->follow && !args->has_rows ? check_names(args) : rc;
 }
 
 static int run_logs(int argc, char **argv)
