@@ -125,7 +125,7 @@ def test_a_command_that_cannot_run_says_why(single):
 
 
 def test_wrong_files_and_other_users_change_nothing(single, scratch):
-    for text, error in [("    commandd: [/x]", "f:4: children/0/commandd: unknown key 'commandd'; the nearest known one is"),
+    for text, error in [("    commandd: [/x]", "f:4: children/0/commandd: unknown key 'commandd'; the nearest known"),
                         ("    command: [sleep]", "f:4: children/0/command: give the program's absolute path"),
                         ("    command: [/x]\n    period: 1s", "f:5: children/0/period: is for a group"),
                         ("    command: [/x]\n    count: all", "f:5: children/0/count: must be a number or per-host"),
