@@ -36,9 +36,12 @@ template <typename Condition> bool until(Condition condition)
 {
 	uint64_t end_ns = weft_clock_now(weft_clock_real()) + UINT64_C(10000000000);
 
-	while (!condition() && weft_clock_now(weft_clock_real()) < end_ns)
+	while (!condition()) { // not again once true: it may give a loan away
+		if (weft_clock_now(weft_clock_real()) >= end_ns)
+			return false;
 		turn();
-	return condition();
+	}
+	return true;
 }
 
 void on_message(struct weft_rx *rx, void *user)
