@@ -180,9 +180,10 @@ static void plan_idle(struct plan_step *step, struct model_slot slot, const stru
 		step->planner->wake_ns = MIN(step->planner->wake_ns, slot.seen_ns + slot.delay_ns);
 		return;
 	}
-	/* An instance that restarts alone waits for nobody. */
-	if (!(is_current && slot.state == SLOT_BACKOFF) &&
-	    (progress.outdated || !predecessors_run(step, tree, process, progress)))
+	/* An instance that restarts alone waits only for later processes to stop, as rest-for-one requires. */
+	if (is_current && slot.state == SLOT_BACKOFF
+		    ? progress.outdated >> (process - tree->nodes) >> 1
+		    : progress.outdated || !predecessors_run(step, tree, process, progress))
 		return;
 	if (!has_room(step))
 		return;
