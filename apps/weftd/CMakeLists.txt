@@ -12,6 +12,11 @@ pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 target_link_libraries(weftd PRIVATE weftd_settings weft::weft weft::cache weft::control weft::discovery weft::telemetry
                       weft::coordination PkgConfig::JANSSON)
 
+# The policies.
+file(GLOB policies CONFIGURE_DEPENDS adaptive/*.c)
+target_sources(weftd PRIVATE ${policies})
+target_link_libraries(weftd PRIVATE weft_adaptive)
+
 # What `weft top` and the page show.
 add_library(weftd_overview STATIC overview/overview.c overview/problems.c overview/recent.c overview/rows.c overview/summary.c)
 target_include_directories(weftd_overview INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}")

@@ -162,8 +162,7 @@ static bool post(const char *type, const char *correlation, const void *data, si
 	return is_queued;
 }
 
-/* Keeps type, and takes data. */
-static void record(const char *type, const char *correlation, json_t *data)
+void events_record(const char *type, const char *correlation, json_t *data)
 {
 	char *text = json_dumps(data, JSON_COMPACT);
 
@@ -172,8 +171,7 @@ static void record(const char *type, const char *correlation, json_t *data)
 	json_decref(data);
 }
 
-/* JSON takes only UTF-8. */
-static json_t *text_json(const char *text)
+json_t *events_text(const char *text)
 {
 	json_t *json = json_string(text);
 	char ascii[1200];
@@ -194,8 +192,8 @@ static void log_sink(enum weft_log_level level, const char *component, const cha
 	if (level <= atomic_load_explicit(&printed_level, memory_order_relaxed))
 		weft_log_to_stderr(level, component, line, user);
 	if (level <= WEFT_LOG_WARN)
-		record(is_failover ? "weft.link.failover" : "weft.warning", component,
-		       json_pack("{ss so}", "component", component, "message", text_json(line)));
+		events_record(is_failover ? "weft.link.failover" : "weft.warning", component,
+			      json_pack("{ss so}", "component", component, "message", events_text(line)));
 }
 
 /* ---- on the runner ---- */
@@ -218,7 +216,7 @@ static void finish_transaction(struct change_summary *summary)
 	if (!summary->data)
 		return;
 	json_object_set_new(summary->data, "key_count", json_integer(summary->count));
-	record("weft.config.changed", "", summary->data);
+	events_record("weft.config.changed", "", summary->data);
 	summary->data = NULL;
 }
 
@@ -256,10 +254,10 @@ static void record_instance(const struct weft_member_change *change)
 	else if (change->is_deleted)
 		type = change->member ? events->removed : events->lost;
 	if (type)
-		record(type, instance->name,
-		       json_pack("{ss ss so* sI sb}", "name", instance->name, "member", instance->member, "program",
-				 text_json(instance->program), "token", (json_int_t)instance->token, "unique",
-				 instance->unique));
+		events_record(type, instance->name,
+			      json_pack("{ss ss so* sI sb}", "name", instance->name, "member", instance->member,
+					"program", events_text(instance->program), "token", (json_int_t)instance->token,
+					"unique", instance->unique));
 }
 
 /* Every member applies a change. The one whose program made it records it, and the leader those that no program made. */
@@ -279,8 +277,8 @@ static void on_change(const struct weft_member_change *change, void *user)
 		summary->revision = change->revision;
 		summary->count = 1;
 		summary->data = json_pack("{sI so* sb so* so*}", "revision", (json_int_t)change->revision, "key",
-					  text_json(change->key), "deleted", change->is_deleted, "program",
-					  text_json(change->program), "uid",
+					  events_text(change->key), "deleted", change->is_deleted, "program",
+					  events_text(change->program), "uid",
 					  change->member ? json_integer(change->uid) : NULL);
 	}
 }
@@ -312,14 +310,14 @@ void events_observe(const struct weft_member *member, const char *name)
 	observed.term = weft_member_leader_term(member);
 	update_rules(member);
 	if (observed.term && observed.term != previous_term)
-		record("weft.leader.elected", name,
-		       json_pack("{ss sI}", "member", name, "term", (json_int_t)observed.term));
+		events_record("weft.leader.elected", name,
+			      json_pack("{ss sI}", "member", name, "term", (json_int_t)observed.term));
 	/* Until it serves it replays its log, which is old news. */
 	observed.revision = weft_member_changes(member, observed.revision, observed.has_served ? on_change : NULL,
 						&summary);
 	finish_transaction(&summary);
 	if (!observed.has_served && weft_member_phase(member) == WEFT_MEMBER_SERVING) {
 		observed.has_served = true;
-		record("weft.member.started", name, json_pack("{ss}", "member", name));
+		events_record("weft.member.started", name, json_pack("{ss}", "member", name));
 	}
 }

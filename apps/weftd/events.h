@@ -7,6 +7,7 @@
 
 #include "setup.h"
 
+#include <jansson.h>
 #include <weft/events.h>
 #include <weft/log.h>
 #include <weft/mesh.h>
@@ -17,6 +18,11 @@ void events_attach(struct weft_mesh *mesh);
 void events_close(void);
 /* Stores an event of a service that shares the thread. user is not used. */
 void events_emit(const struct weft_event *event, void *user);
+
+/* Records an event of weftd's own. Keeps type, and takes data. Thread: any. */
+void events_record(const char *type, const char *correlation, json_t *data);
+/* Gives text as a JSON string; if it is not UTF-8, only ASCII is kept. Thread: any. */
+json_t *events_text(const char *text);
 
 /* Records what has happened in the member since the last call. Thread: the runner. */
 void events_observe(const struct weft_member *member, const char *name);

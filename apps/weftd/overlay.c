@@ -4,6 +4,7 @@
  */
 #include "overlay.h"
 
+#include "adaptive/host.h"
 #include "cache.h"
 #include "events.h"
 #include "metrics_query.h"
@@ -117,6 +118,7 @@ static void close_mesh(struct overlay *overlay)
 	cache_attach(&overlay->cache, NULL);
 	weft_state_service_attach(overlay->state, NULL);
 	events_attach(NULL);
+	adaptive_attach_mesh(NULL, NULL, NULL);
 	overlay_api_attach(overlay->api, NULL);
 	weft_mesh_close(&overlay->mesh);
 }
@@ -169,6 +171,7 @@ static void apply_group(struct overlay *overlay, json_t *group)
 	add_seed(overlay, NULL);
 	cache_attach(&overlay->cache, overlay->mesh);
 	events_attach(overlay->mesh);
+	adaptive_attach_mesh(overlay->worker, overlay->mesh, overlay->queries);
 	(void)weft_state_service_attach(overlay->state, overlay->mesh); /* its number is free in a new mesh */
 }
 
@@ -371,6 +374,7 @@ void overlay_update(struct overlay *overlay)
 	/* Aligned, to share a wake-up with the member's own timer. */
 	weft_timer_set(runner, &overlay->poll, (weft_worker_now(runner) / POLL_NS + 1) * POLL_NS);
 	events_observe(overlay->member, weft_node_name(overlay->node));
+	adaptive_update();
 	group = weft_member_group(overlay->member);
 	if (may_start(overlay, weft_worker_now(runner)) && group != overlay->group &&
 	    post(overlay, apply_group, json_integer((json_int_t)group))) {
@@ -407,12 +411,14 @@ void overlay_leave(struct overlay *overlay)
 		return;
 	events_observe(overlay->member, weft_node_name(overlay->node));
 	overlay->is_leaving = true;
+	adaptive_stop();
 	weft_timer_cancel(weft_member_worker(overlay->member), &overlay->poll);
 	weft_work_post(overlay->worker, &overlay->stop, 1);
 }
 
 static void free_overlay(struct overlay *overlay)
 {
+	adaptive_close();
 	queries_close(&overlay->queries);
 	summary_fini(&overlay->summary);
 	json_decref(overlay->seeds);
@@ -441,6 +447,8 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 	weft_timer_init(&overlay->seed_timer, try_next_seed, overlay);
 	weft_random_seed(&overlay->random, weft_node_incarnation(overlay->node));
 	rc = queries_open(&overlay->queries) ?: metrics_query_add(overlay->queries, weft_node_name(overlay->node));
+	if (rc == 0)
+		rc = adaptive_open(setup, member, overlay->queries);
 	if (rc == 0)
 		rc = weft_thread_start(run, overlay, 0, &overlay->thread);
 	while (rc == 0 && sem_wait(&overlay->started) < 0)

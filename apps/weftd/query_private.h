@@ -9,7 +9,7 @@
 
 #include <pthread.h>
 
-#define QUERY_KINDS_MAX 8
+#define QUERY_KINDS_MAX 12
 #define QUERIES_MAX 256 /* in progress on one member */
 
 /* A message is its type, a tag and an offset (1, 8 and 4 bytes, little-endian), and JSON. The asker chooses the tag. */

@@ -12,5 +12,6 @@ foreach(part raft storage value view state config registry guard cluster mirror 
   add_subdirectory(${part})
 endforeach()
 
+add_subdirectory(adaptive)
 add_subdirectory(supervisor)
 weft_unit_test(opts_ut core_services)

@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What a policy in weftd is, and what it can use. All policies share one thread on the control cores. They may block it, for a few
+ * seconds at most: neither Raft nor the overlay waits for it. Unless it says otherwise, everything here belongs to that thread.
+ */
+#ifndef WEFTD_ADAPTIVE_H
+#define WEFTD_ADAPTIVE_H
+
+#include "../query.h"
+#include "../setup.h"
+#include "adaptive/policy.h"
+
+#include <weft/config.h>
+#include <weft/metrics_reader.h>
+
+#define ADAPTIVE_TIMEOUT_NS UINT64_C(2000000000) /* for a query, or a call on the control connection */
+
+struct adaptive_tick {
+	struct policy_context context;
+	const struct setup *setup; /* its settings may be reloaded meanwhile: read them in adaptive_call_member */
+	const char *self;          /* this member's name */
+	uint64_t leader_term;      /* 0: this member does not lead */
+	uint64_t interval_ns;      /* the cluster's setting */
+	uint64_t next_ns;          /* of the next tick: one interval from now, unless the policy changes it */
+};
+
+/* A policy is open while its mode is not off, and if is_leader_only, for one term of this member's leadership. */
+struct adaptive_policy {
+	bool is_leader_only;
+	bool runs_when_off; /* to undo what it has done */
+	/* Optional: a path in POLICY_NAMESPACE. The policy ticks at once when that changes, or exists when it is opened. */
+	const char *watched_path;
+	const struct query_kind *query; /* optional: every member answers it, on the threads that query.h names */
+	/* Optional. After an error, which is logged, it is tried again an interval later. The first tick is at next_ns. */
+	int (*open)(struct adaptive_tick *tick, void **state);
+	void (*tick)(void *state, struct adaptive_tick *tick);
+	void (*close)(void *state); /* optional */
+};
+
+/* Weak: a policy that is not linked in is left out. */
+#define ADAPTIVE_DECLARE(name, purpose) extern const struct adaptive_policy name##_policy __attribute__((weak));
+POLICIES(ADAPTIVE_DECLARE)
+
+/* Records a decision of the running policy as an event, and logs it. A policy_decision_fn; user is not used. */
+void adaptive_emit(const struct policy_decision *decision, void *user);
+
+/* This member's metrics, or the whole cluster's with the label "host"; match is as in weft_metrics_query. Gives. */
+int adaptive_local_metrics(const char *match, struct weft_metrics **out);
+int adaptive_cluster_metrics(const char *match, struct weft_metrics **out);
+/* Runs a cluster-wide query, and gives its result (query.h). Takes request, which may be NULL. Only the leader should ask. */
+int adaptive_query(const char *kind, json_t *request, json_t **out);
+
+/* As weft_member_config_get: cheap, and needs no connection. */
+int adaptive_config_get(const char *ns, const char *path, void *buffer, size_t size_bytes,
+			struct weft_config_entry *out);
+/*
+ * A connection to this member, for changes, lists, the registry and events; NULL: see the last error. It costs a node, so ask for
+ * it only when there is work. It is closed after a minute without a call of this function, unless an open policy has passed
+ * keep, as one must that holds a watch or handle. It is turned between ticks.
+ */
+struct weft_control *adaptive_control(bool keep);
+/* ADAPTIVE_TIMEOUT_NS from now. */
+uint64_t adaptive_deadline(void);
+
+/* Run fn, which must be brief, on the member's or the overlay's thread. Return its result and last error, or -WEFT_ECLOSED. */
+int adaptive_call_member(int (*fn)(struct weft_member *member, void *user), void *user);
+int adaptive_call_mesh(int (*fn)(struct weft_mesh *mesh, void *user), void *user);
+
+#endif
