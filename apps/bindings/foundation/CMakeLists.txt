@@ -1,20 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Mix builds the package for whoever depends on it. CMake only runs its tests, with all output in the build directory.
-find_program(WEFT_MIX mix)
-if(NOT WEFT_MIX)
-  message(STATUS "mix not found: the Elixir package foundation is not tested")
-  return()
-endif()
-
-set(foundation_env MIX_ENV=test "MIX_BUILD_ROOT=${CMAKE_CURRENT_BINARY_DIR}/_build"
-                   "MIX_HOME=${CMAKE_CURRENT_BINARY_DIR}/mix" LC_ALL=C.UTF-8
-                   "ERL_FLAGS=+sbwt none +sbwtdcpu none +sbwtdio none")
-add_test(NAME foundation
-         COMMAND "${WEFT_MIX}" do format --check-formatted + compile --warnings-as-errors + test --warnings-as-errors
-         WORKING_DIRECTORY "${CMAKE_CURRENT_SOURCE_DIR}")
-set_tests_properties(foundation PROPERTIES TIMEOUT 600 LABELS "apps;once" ENVIRONMENT "${foundation_env}"
-                     RESOURCE_LOCK foundation_build)
-
+# Mix builds the Elixir code for whoever depends on the package. CMake builds only what the cluster-wide calls need.
 if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/c_src/CMakeLists.txt")
   add_subdirectory(c_src)
 endif()

@@ -2,11 +2,25 @@
 defmodule Foundation.Application do
   @moduledoc "Starts the services under `Foundation.Supervisor`."
   use Application
+  alias Foundation.{Infrastructure, Services}
 
   @impl true
   def start(_type, _args) do
-    children = [{Task.Supervisor, name: Foundation.TaskSupervisor}]
+    children = [
+      Foundation.Tables,
+      Foundation.ProcessRegistry,
+      {Services.ConfigServer, namespace: :production},
+      {Services.EventStore, namespace: :production},
+      {Services.TelemetryService, namespace: :production},
+      Infrastructure.ConnectionManager,
+      Infrastructure.CircuitBreaker,
+      {DynamicSupervisor, name: Foundation.BEAM.Processes},
+      {Task.Supervisor, name: Foundation.TaskSupervisor}
+    ]
+
     cluster = Enum.filter([Foundation.Cluster.Supervisor], &Code.ensure_loaded?/1)
-    Supervisor.start_link(children ++ cluster, strategy: :one_for_one, name: Foundation.Supervisor)
+    # The services have a public stop/0, so a burst of restarts is no sign of a crash loop.
+    options = [strategy: :one_for_one, name: Foundation.Supervisor, max_restarts: 100, max_seconds: 1]
+    Supervisor.start_link(children ++ cluster, options)
   end
 end

@@ -1,0 +1,85 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Foundation.Events do
+  @moduledoc "Creates, stores and queries events. Correlation ids group them, and parent ids make trees of them."
+  alias Foundation.{Cluster, Logic.EventLogic, Services.EventStore, Types.Error, Types.Event, Utils}
+
+  @type result(value) :: {:ok, value} | {:error, Error.t()}
+
+  defdelegate initialize, to: EventStore
+  defdelegate status, to: EventStore
+  defdelegate available?, to: EventStore
+  defdelegate store(event), to: EventStore
+  defdelegate store_batch(events), to: EventStore
+  defdelegate get(id), to: EventStore
+  defdelegate query(query), to: EventStore
+  defdelegate get_by_correlation(id), to: EventStore
+  defdelegate get_correlation_chain(id), to: EventStore, as: :get_by_correlation
+  defdelegate get_recent(limit \\ 100), to: EventStore
+  defdelegate prune_before(cutoff), to: EventStore
+  defdelegate stats, to: EventStore
+  defdelegate serialize(event), to: EventLogic, as: :serialize_event
+  defdelegate deserialize(binary), to: EventLogic, as: :deserialize_event
+
+  defdelegate emit_distributed(type, data, opts \\ []), to: Cluster.Events
+  defdelegate subscribe_cluster_wide(types), to: Cluster.Events
+
+  @doc """
+  Creates a valid event, without storing it. Options set `:event_id`, `:timestamp`, `:wall_time`, `:node`, `:pid`,
+  `:parent_id` and `:correlation_id`, which defaults to a new UUID.
+  """
+  @spec new_event(atom, term, keyword) :: result(Event.t())
+  def new_event(type, data, opts \\ []), do: EventLogic.create_event(type, data, opts)
+
+  @doc "Like `new_event/3`, but returns the event or raises."
+  @spec debug_new_event(atom, term, keyword) :: Event.t()
+  def debug_new_event(type, data, opts \\ []) do
+    case new_event(type, data, opts) do
+      {:ok, event} -> event
+      {:error, error} -> raise "Event creation failed: #{error.message}"
+    end
+  end
+
+  @doc "Creates a `:function_entry` event with a new `:call_id`. Arguments over 10,000 bytes are truncated."
+  @spec function_entry(module, atom, arity, [term], keyword) :: result(Event.t())
+  def function_entry(module, function, arity, args, opts \\ []) do
+    data = %{module: module, function: function, arity: arity, args: Utils.truncate_if_large(args)}
+    caller = Map.new([:caller_module, :caller_function, :caller_line], &{&1, opts[&1]})
+    new_event(:function_entry, data |> Map.merge(caller) |> Map.put(:call_id, Utils.generate_id()), opts)
+  end
+
+  @doc "Creates a `:function_exit` event. A result over 10,000 bytes is truncated."
+  @spec function_exit(module, atom, arity, pos_integer, term, non_neg_integer, term) :: result(Event.t())
+  def function_exit(module, function, arity, call_id, result, duration_ns, exit_reason) do
+    new_event(:function_exit, %{
+      module: module,
+      function: function,
+      arity: arity,
+      call_id: call_id,
+      result: Utils.truncate_if_large(result),
+      duration_ns: duration_ns,
+      exit_reason: exit_reason
+    })
+  end
+
+  @doc "Creates a `:state_change` event. States over 10,000 bytes are truncated."
+  @spec state_change(pid, atom, term, term, keyword) :: result(Event.t())
+  def state_change(server_pid, callback, old_state, new_state, opts \\ []) do
+    data = %{
+      server_pid: server_pid,
+      callback: callback,
+      old_state: Utils.truncate_if_large(old_state),
+      new_state: Utils.truncate_if_large(new_state),
+      state_diff: EventLogic.diff(old_state, new_state)
+    }
+
+    new_event(:state_change, data, opts)
+  end
+
+  @doc "Returns the number of bytes that `serialize/1` gives."
+  @spec serialized_size(Event.t()) :: result(non_neg_integer)
+  def serialized_size(event), do: with({:ok, binary} <- serialize(event), do: {:ok, byte_size(binary)})
+
+  @doc "Returns the events with a timestamp from `first` to `last`, in time order."
+  @spec get_time_range(integer, integer) :: result([Event.t()])
+  def get_time_range(first, last), do: query(time_range: {first, last}, order_by: :timestamp)
+end
