@@ -13,7 +13,10 @@ defmodule Foundation.Config.GracefulDegradation do
 
   @doc "Drops the cache and the pending updates."
   @spec cleanup_fallback_system() :: :ok
-  def cleanup_fallback_system, do: table(:ok, &(:ets.delete_all_objects(&1) && :ok))
+  def cleanup_fallback_system do
+    table(true, &:ets.delete_all_objects/1)
+    :ok
+  end
 
   @doc "Like `Foundation.Config.get/1`, but while the service is down returns a value seen in the last 300 s."
   @spec get_with_fallback([atom]) :: {:ok, term} | {:error, Error.t()}
