@@ -235,6 +235,14 @@ int weft_mesh_switch(struct weft_mesh *mesh, const char *topology, uint64_t vers
 	return rc;
 }
 
+int weft_mesh_avoid(struct weft_mesh *mesh, const uint64_t *members, size_t count, uint64_t duration_ns)
+{
+	int rc = begin_change(mesh, __func__) ?: weft__router_avoid(mesh->overlay.router, members, count, duration_ns);
+
+	weft__mesh_end(mesh);
+	return rc;
+}
+
 const char *weft_mesh_topology(const struct weft_mesh *mesh, uint64_t *version, bool *is_settled)
 {
 	return weft__membership_topology(mesh->overlay.membership, version, is_settled);

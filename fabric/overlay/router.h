@@ -27,6 +27,8 @@ bool weft__router_is_drained(const struct weft__router *router);
 /* This member has left: reports what is still unacknowledged, and accepts nothing more. */
 void weft__router_stop(struct weft__router *router);
 
+/* As weft_mesh_avoid. */
+int weft__router_avoid(struct weft__router *router, const uint64_t *ids, size_t count, uint64_t duration_ns);
 /* As weft_mesh_send. */
 int weft__router_send(struct weft__router *router, uint64_t to, unsigned int service, const void *data,
 		      size_t len_bytes);

@@ -51,6 +51,14 @@ WEFT_API bool weft_mesh_find(const struct weft_mesh *mesh, uint64_t member, weft
  * runs, but has no worker named worker_name. Thread: owner. */
 WEFT_API int weft_mesh_link_error(const struct weft_mesh *mesh, uint64_t member);
 
+#define WEFT_MESH_AVOIDED_MAX 8
+/*
+ * For duration_ns, routes messages around the direct links to these members, instead of those of the last call. A link is still
+ * used if no other route is found, and by probes and broadcasts. Copies. -WEFT_EINVAL (too many). Not inside a callback.
+ * Thread: owner.
+ */
+WEFT_API int weft_mesh_avoid(struct weft_mesh *mesh, const uint64_t *members, size_t count, uint64_t duration_ns);
+
 /* Changes the topology of all members. The highest version wins; 0 is one more than the highest known. Copies. -WEFT_EINVAL,
  * -WEFT_ENOMEM. Not inside a callback. Thread: owner. */
 WEFT_API int weft_mesh_switch(struct weft_mesh *mesh, const char *topology, uint64_t version);

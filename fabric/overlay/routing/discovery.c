@@ -7,6 +7,7 @@
 
 #define RETRY_NS (100 * OVERLAY_MS)
 #define RETRY_DOUBLINGS_MAX 3
+#define AVOID_SEARCHES_MAX 3
 #define REVIEW_NS (4000 * OVERLAY_MS) /* and up to half as much again */
 #define REQUESTS_MAX 16384
 #define REQUEST_LIFETIME_NS (4000 * OVERLAY_MS)
@@ -154,6 +155,8 @@ void weft__discovery_search(struct weft__router *router, struct weft__route_sess
 		.relay_limit = relay_limit(router, session),
 	};
 
+	if (session->discoveries >= AVOID_SEARCHES_MAX)
+		router->avoided_until_ns = 0; /* a bad link is better than none */
 	context->stats.route_discoveries++;
 	spread(&request);
 	if (session->route.count)

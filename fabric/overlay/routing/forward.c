@@ -70,6 +70,9 @@ bool weft__route_may_use(const struct weft__router *router, uint64_t id)
 {
 	struct weft_overlay_member member;
 
+	for (size_t i = 0; router->context->now_ns < router->avoided_until_ns && i < WEFT_MESH_AVOIDED_MAX; i++)
+		if (router->avoided[i] == id)
+			return false;
 	return weft__membership_find(router->membership, id, &member) && member.state <= WEFT_OVERLAY_SUSPECT &&
 	       (member.is_neighbour || weft__membership_may_link(router->membership, id));
 }

@@ -12,6 +12,7 @@
 #include "overlay/router.h"
 
 #include <weft/clock.h>
+#include <weft/mesh.h>
 #include <weft_internal/hash_table.h>
 
 enum {
@@ -104,6 +105,7 @@ struct weft__router {
 	struct weft_list queues;   /* of relayed frames that wait for a link */
 	uint64_t deadline_ns;
 	uint64_t start; /* above every number that a forgotten peer has seen */
+	uint64_t avoided[WEFT_MESH_AVOIDED_MAX], avoided_until_ns; /* ids, or 0 */
 	struct weft__meter relayed;
 	size_t queue_allocated_bytes;
 	unsigned int queue_count, ping_count, neighbour_count;

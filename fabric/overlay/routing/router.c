@@ -223,6 +223,22 @@ static bool starts_at(const struct weft__route_session *session, uint64_t id)
 	return session->route.count && session->route.ids[1] == id;
 }
 
+int weft__router_avoid(struct weft__router *router, const uint64_t *ids, size_t count, uint64_t duration_ns)
+{
+	uint64_t now_ns = router->context->now_ns;
+
+	if (count > WEFT_MESH_AVOIDED_MAX)
+		return weft_set_error(WEFT_EINVAL, "at most %d links can be avoided", WEFT_MESH_AVOIDED_MAX);
+	for (size_t i = 0; i < WEFT_MESH_AVOIDED_MAX; i++)
+		router->avoided[i] = i < count ? ids[i] : 0;
+	router->avoided_until_ns = duration_ns < WEFT_NEVER - now_ns ? now_ns + duration_ns : WEFT_NEVER;
+	WEFT_LIST_FOR_EACH(link, &router->sessions)
+		for (size_t i = 0; i < count; i++)
+			if (starts_at(session_at(link), ids[i]))
+				weft__discovery_reset(router, session_at(link), false);
+	return 0;
+}
+
 /* Sessions take turns: one that has sent goes to the end of the list. */
 static bool resume_sessions(struct weft__router *router, uint64_t id)
 {
