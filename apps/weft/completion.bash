@@ -121,6 +121,7 @@ _weft_options()
 	stats) echo "--all-hosts --by= --prometheus --list --cluster= --member= --timeout= --json --help" ;;
 	trace) echo "--cluster= --member= --timeout= --json --help" ;;
 	errors) echo "--since= --cluster= --member= --timeout= --json --help" ;;
+	advise) echo "--all --since= --cluster= --member= --timeout= --json --help" ;;
 	top) echo "--local --interval= --count= --cluster= --member= --timeout= --json --help" ;;
 	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
@@ -210,7 +211,7 @@ _weft_value()
 	up--members | up-m) words="1 3 5 7" ;;
 	mpi-env--network) words="udp verbs ud member shm" ;;
 	mpi-env--iface) words=$(ls /sys/class/net) ;;
-	errors--since | errors-s) words="10m 1h 24h" ;;
+	errors--since | errors-s | advise--since | advise-s) words="10m 1h 24h" ;;
 	ping--count | ping-c) words="1 3 10" ;;
 	ping--interval | ping-i) words="10ms 100ms 1s" ;;
 	restore--name | restore-n) words=$HOSTNAME ;;
@@ -241,7 +242,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top stats members overlay ping trace errors cache work config registry service lock elect barrier state events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top advise stats members overlay ping trace errors cache work config registry service lock elect barrier state events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

@@ -37,6 +37,7 @@ static const struct command commands[] = {
 	{"status", "show the cluster's health, leader and members", command_status},
 	{"stats", "show the metrics of this host or the cluster", command_stats},
 	{"top", "show what is in trouble, and the traffic of links, channels and services", command_top},
+	{"advise", "list what the cluster's policies advise and have done", command_advise},
 	{"members", "list the members of the overlay, or watch them change", command_members},
 	{"overlay", "show, draw or switch the overlay's topology", command_overlay},
 	{"ping", "measure the round trip to a member, and show the route", command_ping},

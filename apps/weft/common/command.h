@@ -37,6 +37,7 @@ int command_up(int argc, char **argv);
 int command_run(int argc, char **argv);
 int command_perf(int argc, char **argv);
 int command_top(int argc, char **argv);
+int command_advise(int argc, char **argv);
 int command_members(int argc, char **argv);
 int command_overlay(int argc, char **argv);
 int command_trace(int argc, char **argv);
