@@ -30,7 +30,8 @@ struct adaptive_policy {
 	bool runs_when_off; /* to undo what it has done */
 	/* Optional: a path in POLICY_NAMESPACE. The policy ticks at once when that changes, or exists when it is opened. */
 	const char *watched_path;
-	const struct query_kind *query; /* optional: every member answers it, on the threads that query.h names */
+	/* Optional: every member answers it, on the threads that query.h names. If its user is NULL, it gets the member's name. */
+	const struct query_kind *query;
 	/* Optional. After an error, which is logged, it is tried again an interval later. The first tick is at next_ns. */
 	int (*open)(struct adaptive_tick *tick, void **state);
 	void (*tick)(void *state, struct adaptive_tick *tick);

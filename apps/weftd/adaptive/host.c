@@ -327,9 +327,15 @@ int adaptive_open(const struct setup *setup, struct weft_member *member, struct 
 
 	host.setup = setup;
 	host.member = member;
-	for (size_t i = 0; i < POLICY_COUNT; i++)
-		if (table[i].policy && table[i].policy->query)
-			queries_add_kind(queries, table[i].policy->query);
+	for (size_t i = 0; i < POLICY_COUNT; i++) {
+		struct query_kind kind;
+
+		if (!table[i].policy || !table[i].policy->query)
+			continue;
+		kind = *table[i].policy->query;
+		kind.user = kind.user ?: (void *)setup->node.name;
+		queries_add_kind(queries, &kind);
+	}
 	adaptive_attach_member(member);
 	adaptive_update();
 	rc = weft_thread_start(run, NULL, 0, &host.thread);
