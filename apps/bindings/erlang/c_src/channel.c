@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Channels and senders, and sending through senders and publishers. */
+#include "nif.h"
+
+#include <string.h>
+
+/* Longer messages are gathered in a loan, which saves a copy. */
+#define GATHER_BYTES 4096
+/* Copying this much counts as 1% of a process's time slice. */
+#define BYTES_PER_PERCENT 65536
+
+static void on_message(struct weft_rx *rx, void *user)
+{
+	struct nif_handle *handle = user;
+	ErlNifEnv *env = handle->node->env;
+
+	if (!env) /* the node is closing */
+		return;
+	if (rx->is_request) {
+		weft_reply_error(rx, -WEFT_ENOTSUP);
+		return;
+	}
+	nif_add_event(handle->node,
+		      enif_make_tuple5(env, ATOM(message), enif_make_resource(env, handle), nif_string(env, rx->peer),
+				       enif_make_uint64(env, rx->tag), nif_binary(env, rx->data, rx->len_bytes)));
+	if (rx->len_bytes >= BYTES_PER_PERCENT)
+		enif_consume_timeslice(env, rx->len_bytes < NIF_LARGE_BYTES ? (int)(rx->len_bytes / BYTES_PER_PERCENT) : 100);
+	if (!nif_use_credit(handle))
+		weft_channel_handle(handle->channel, NULL, NULL);
+}
+
+void nif_channel_resume(struct nif_handle *handle)
+{
+	weft_channel_handle(handle->channel, on_message, handle);
+}
+
+/* open_channel(Node, Name, Priority, MaxMessageBytes): it delivers nothing before set_active. */
+NIF(open_channel)
+{
+	struct weft_channel_opts opts;
+	struct nif_handle *handle;
+	struct nif_node *node;
+	unsigned int priority;
+	ERL_NIF_TERM result;
+	const char *name;
+	int rc;
+
+	weft_channel_opts_init(&opts, sizeof opts);
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &name) ||
+	    !name || !enif_get_uint(env, argv[2], &priority) || !enif_get_ulong(env, argv[3], &opts.max_message_bytes))
+		return enif_make_badarg(env);
+	opts.priority = (enum weft_priority)priority;
+	rc = nif_enter(node);
+	if (rc)
+		return nif_status(env, rc);
+	handle = nif_handle_new(node, NIF_CHANNEL);
+	handle->large = opts.max_message_bytes > NIF_LARGE_BYTES;
+	result = nif_handle_result(env, handle, weft_channel_open(node->node, name, &opts, &handle->channel));
+	nif_leave(env, node);
+	return result;
+}
+
+static void on_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	struct nif_handle *handle = user;
+	ErlNifEnv *env = handle->node->env;
+
+	(void)sender;
+	handle->blocked = false;
+	if (env && (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED))
+		nif_add_event(handle->node, enif_make_tuple3(env, ATOM(closed), enif_make_resource(env, handle),
+							     nif_reason(env, cause, weft_error_text(cause))));
+}
+
+/* open_sender(Channel, Peer, WaitForPeer) */
+NIF(open_sender)
+{
+	struct nif_handle *channel, *handle;
+	struct weft_sender_opts opts;
+	ERL_NIF_TERM result;
+	const char *peer;
+	int rc, wait;
+
+	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&channel) || !nif_get_text(env, argv[1], &peer) ||
+	    !peer || !enif_get_int(env, argv[2], &wait))
+		return enif_make_badarg(env);
+	rc = nif_enter(channel->node);
+	if (rc)
+		return nif_status(env, rc);
+	handle = nif_handle_new(channel->node, NIF_SENDER);
+	handle->channel = channel->channel;
+	weft_sender_opts_init(&opts, sizeof opts);
+	opts.on_event = on_event;
+	opts.user = handle;
+	opts.wait_for_peer = wait;
+	rc = channel->kind == NIF_CHANNEL
+		     ? weft_sender_open(channel->node->worker, channel->channel, peer, &opts, &handle->sender)
+		     : weft_set_error_static(WEFT_ECLOSED, "this is no open channel");
+	result = nif_handle_result(env, handle, rc);
+	nif_leave(env, channel->node);
+	return result;
+}
+
+/* Adds up a list of binaries, and copies them if `to` is given. SIZE_MAX if it is no such list. */
+static size_t gather(ErlNifEnv *env, ERL_NIF_TERM list, unsigned char *to)
+{
+	ErlNifBinary piece;
+	ERL_NIF_TERM head;
+	size_t len = 0;
+
+	while (enif_get_list_cell(env, list, &head, &list)) {
+		if (!enif_inspect_binary(env, head, &piece))
+			return SIZE_MAX;
+		if (to && piece.size)
+			memcpy(to + len, piece.data, piece.size);
+		len += piece.size;
+	}
+	return enif_is_empty_list(env, list) ? len : SIZE_MAX;
+}
+
+static int send_pieces(ErlNifEnv *env, struct nif_handle *handle, ERL_NIF_TERM pieces, size_t len, uint64_t tag)
+{
+	struct weft_send_opts how = {.size = sizeof how, .has_header = tag != 0, .tag = tag};
+	bool is_sender = handle->kind == NIF_SENDER;
+	unsigned char small[GATHER_BYTES];
+	struct weft_loan *loan;
+	int rc;
+
+	if (!is_sender && handle->kind != NIF_PUBLISHER)
+		return weft_set_error_static(WEFT_ECLOSED, "this is no open sender or publisher");
+	if (handle->blocked)
+		return -WEFT_EAGAIN;
+	if (len <= sizeof small) {
+		gather(env, pieces, small);
+		rc = is_sender ? weft_send_with(handle->sender, small, len, &how)
+			       : weft_publish(handle->publisher, small, len);
+	} else {
+		rc = weft_loan_get(handle->node->worker, len, &loan);
+		if (rc)
+			return rc;
+		gather(env, pieces, weft_loan_data(loan));
+		rc = is_sender ? weft_send_loan(handle->sender, loan, &how) : weft_publish_loan(handle->publisher, loan);
+		if (rc == -WEFT_EAGAIN)
+			weft_loan_release(loan);
+	}
+	handle->blocked = rc == -WEFT_EAGAIN;
+	return rc;
+}
+
+/* send(SenderOrPublisher, Tag, [binary()]) -> ok | again | {error, _} */
+NIF(send)
+{
+	size_t len = gather(env, argv[2], NULL);
+	struct nif_handle *handle;
+	ErlNifUInt64 tag;
+	int rc;
+
+	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle) || !enif_get_uint64(env, argv[1], &tag) ||
+	    len == SIZE_MAX)
+		return enif_make_badarg(env);
+	if (len > NIF_LARGE_BYTES && enif_thread_type() == ERL_NIF_THR_NORMAL_SCHEDULER)
+		return enif_schedule_nif(env, "send", NIF_DIRTY, nif_send, argc, argv);
+	rc = nif_enter(handle->node);
+	if (rc == 0) {
+		rc = send_pieces(env, handle, argv[2], len, tag);
+		nif_leave(env, handle->node);
+	}
+	if (rc == 0 && len <= NIF_LARGE_BYTES)
+		enif_consume_timeslice(env, 1 + (int)(len / BYTES_PER_PERCENT));
+	return rc == -WEFT_EAGAIN ? ATOM(again) : nif_status(env, rc);
+}

@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The NIF has no thread of its own. The process weft_node polls the worker, and any process may send. A mutex makes the calling
+ * scheduler the worker's owner for one call. Normal schedulers only try that mutex, and answer `again` if it is taken.
+ */
+#ifndef WEFT_ERLANG_NIF_H
+#define WEFT_ERLANG_NIF_H
+
+#include <erl_nif.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <weft/request.h>
+#include <weft/topic.h>
+
+/* Longer messages are copied on a dirty scheduler. */
+#define NIF_LARGE_BYTES ((size_t)1 << 20)
+
+struct nif_node {
+	pthread_mutex_t lock; /* guards the rest, and the node's handles */
+	struct weft_node *node;
+	struct weft_worker *worker; /* NULL once closed */
+	struct weft_topics *topics; /* opened on first use */
+	struct weft_poller topic_poller;
+	struct weft_list handles, subscribers; /* each open handle is on one of them, which holds a reference */
+	ErlNifPid server;
+	int fd; /* a duplicate of the worker's, because enif_select decides when it is closed */
+	bool armed;
+	atomic_uint large_handles; /* a hint that is read without the lock */
+	ErlNifEnv *env;            /* set while the worker is polled */
+	ERL_NIF_TERM events;       /* of this poll, newest first */
+};
+
+enum nif_kind { NIF_CLOSED, NIF_CHANNEL, NIF_SENDER, NIF_PUBLISHER, NIF_SUBSCRIBER };
+
+struct nif_handle {
+	struct weft_list link;
+	struct nif_node *node; /* holds a reference */
+	enum nif_kind kind;
+	struct weft_channel *channel; /* of a sender too */
+	struct weft_sender *sender;
+	struct weft_publisher *publisher;
+	struct weft_subscriber *subscriber;
+	long credit;  /* messages left to deliver; negative: no limit */
+	bool blocked; /* a send met back-pressure, and no event has come since */
+	bool large;   /* it may receive more than NIF_LARGE_BYTES at once */
+};
+
+#define NIF_ATOMS(X) X(ok) X(error) X(again) X(undefined) X(poll) X(message) X(topic) X(missed) X(passive) X(closed)
+#define NIF_ATOM_FIELD(name) ERL_NIF_TERM is_##name;
+extern struct nif_atoms {
+	NIF_ATOMS(NIF_ATOM_FIELD)
+} nif_atoms;
+#define ATOM(name) nif_atoms.is_##name
+
+extern ErlNifResourceType *nif_node_type, *nif_handle_type, *nif_cache_type, *nif_blob_type;
+
+/* ---- terms.c ---- */
+
+ERL_NIF_TERM nif_binary(ErlNifEnv *env, const void *data, size_t len_bytes);
+ERL_NIF_TERM nif_string(ErlNifEnv *env, const char *text);
+/* {Code, Text}, such as {enoent, <<"...">>}. */
+ERL_NIF_TERM nif_reason(ErlNifEnv *env, int code, const char *text);
+/* ok, or {error, {Code, Text}} with this thread's last error. */
+ERL_NIF_TERM nif_status(ErlNifEnv *env, int rc);
+/* {ok, Value}, or the error. */
+ERL_NIF_TERM nif_result(ErlNifEnv *env, int rc, ERL_NIF_TERM value);
+/* A binary as a C string that lives as long as env; `undefined` gives NULL. False for anything else, or a zero byte. */
+bool nif_get_text(ErlNifEnv *env, ERL_NIF_TERM term, const char **out);
+
+/* ---- node.c ---- */
+
+/* Makes the caller the worker's owner. -WEFT_EAGAIN (never on a dirty scheduler), -WEFT_ECLOSED. */
+int nif_enter(struct nif_node *node);
+/* Ends that, and wakes the server if it sleeps: the worker may have work now. */
+void nif_leave(ErlNifEnv *env, struct nif_node *node);
+void nif_add_event(struct nif_node *node, ERL_NIF_TERM event);
+/* Counts a delivered message. Returns false, after adding a `passive` event, if it was the last. */
+bool nif_use_credit(struct nif_handle *handle);
+struct nif_handle *nif_handle_new(struct nif_node *node, enum nif_kind kind);
+/* Takes a new handle: lists it and returns {ok, Handle} if rc is 0, else the error. */
+ERL_NIF_TERM nif_handle_result(ErlNifEnv *env, struct nif_handle *handle, int rc);
+
+/* ---- channel.c, cache.c ---- */
+
+void nif_channel_resume(struct nif_handle *handle);
+void nif_blob_free(ErlNifEnv *env, void *object);
+
+/* The functions of weft_nif: X(name, arity, scheduler). */
+#define NIF_DIRTY ERL_NIF_DIRTY_JOB_IO_BOUND
+#define NIF_FUNCTIONS(X)                \
+	X(open_node, 5, NIF_DIRTY)      \
+	X(close_node, 1, NIF_DIRTY)     \
+	X(set_peer, 3, NIF_DIRTY)       \
+	X(poll, 2, 0)                   \
+	X(set_active, 2, NIF_DIRTY)     \
+	X(close, 1, NIF_DIRTY)          \
+	X(open_channel, 4, NIF_DIRTY)   \
+	X(open_sender, 3, NIF_DIRTY)    \
+	X(send, 3, 0)                   \
+	X(open_publisher, 2, NIF_DIRTY) \
+	X(subscribe, 5, NIF_DIRTY)      \
+	X(subscribers, 1, NIF_DIRTY)    \
+	X(cache_open, 3, NIF_DIRTY)     \
+	X(cache_put, 5, NIF_DIRTY)      \
+	X(cache_get, 3, NIF_DIRTY)
+#define NIF(name) ERL_NIF_TERM nif_##name(ErlNifEnv *env, int argc __attribute__((unused)), const ERL_NIF_TERM argv[])
+#define NIF_DECLARE(name, arity, scheduler) NIF(name);
+NIF_FUNCTIONS(NIF_DECLARE)
+
+#endif

@@ -1,0 +1,263 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The node: ownership of its worker, polling, and the life of handles. */
+#include "nif.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+
+/* A few microseconds: longer than an empty poll or a small send on another scheduler. */
+#define LOCK_TRIES 256
+
+static bool is_dirty(void)
+{
+	return enif_thread_type() != ERL_NIF_THR_NORMAL_SCHEDULER;
+}
+
+int nif_enter(struct nif_node *node)
+{
+	for (int tries = 0; pthread_mutex_trylock(&node->lock) != 0; tries++) {
+		if (tries < LOCK_TRIES)
+			continue;
+		if (!is_dirty())
+			return -WEFT_EAGAIN;
+		pthread_mutex_lock(&node->lock);
+		break;
+	}
+	if (!node->worker) {
+		pthread_mutex_unlock(&node->lock);
+		return weft_set_error_static(WEFT_ECLOSED, "the weft node has stopped");
+	}
+	if (!weft_worker_is_owner(node->worker))
+		weft_worker_take(node->worker);
+	if (node->armed)
+		weft_worker_disarm(node->worker);
+	return 0;
+}
+
+void nif_leave(ErlNifEnv *env, struct nif_node *node)
+{
+	bool was_armed = node->armed;
+
+	node->armed = false;
+	pthread_mutex_unlock(&node->lock);
+	if (was_armed)
+		enif_send(env, &node->server, NULL, ATOM(poll));
+}
+
+void nif_add_event(struct nif_node *node, ERL_NIF_TERM event)
+{
+	node->events = enif_make_list_cell(node->env, event, node->events);
+}
+
+bool nif_use_credit(struct nif_handle *handle)
+{
+	ErlNifEnv *env = handle->node->env;
+
+	if (handle->credit <= 0 || --handle->credit > 0)
+		return true;
+	nif_add_event(handle->node, enif_make_tuple2(env, ATOM(passive), enif_make_resource(env, handle)));
+	return false;
+}
+
+struct nif_handle *nif_handle_new(struct nif_node *node, enum nif_kind kind)
+{
+	struct nif_handle *handle = enif_alloc_resource(nif_handle_type, sizeof *handle);
+
+	*handle = (struct nif_handle){.node = node, .kind = kind};
+	enif_keep_resource(node);
+	return handle;
+}
+
+ERL_NIF_TERM nif_handle_result(ErlNifEnv *env, struct nif_handle *handle, int rc)
+{
+	struct nif_node *node = handle->node;
+
+	if (rc) {
+		enif_release_resource(handle);
+		return nif_status(env, rc);
+	}
+	weft_list_push_back(handle->kind == NIF_SUBSCRIBER ? &node->subscribers : &node->handles, &handle->link);
+	node->large_handles += handle->large;
+	return nif_result(env, 0, enif_make_resource(env, handle));
+}
+
+static void forget(struct nif_handle *handle)
+{
+	handle->kind = NIF_CLOSED;
+	handle->node->large_handles -= handle->large;
+	weft_list_remove(&handle->link);
+	enif_release_resource(handle);
+}
+
+/* open_node(Name, Listen, Peers, Security, KeyFile) -> {ok, {Node, Name, Address}} */
+NIF(open_node)
+{
+	struct weft_node_opts opts;
+	struct weft_node *opened;
+	struct nif_node *node;
+	char address[256] = "";
+	ERL_NIF_TERM term;
+	int rc, fd;
+
+	weft_node_opts_init(&opts, sizeof opts);
+	if (!nif_get_text(env, argv[0], &opts.name) || !nif_get_text(env, argv[1], &opts.listen) ||
+	    !nif_get_text(env, argv[2], &opts.peers) || !nif_get_text(env, argv[3], &opts.security) ||
+	    !nif_get_text(env, argv[4], &opts.key_file))
+		return enif_make_badarg(env);
+	opts.worker_count = 0;
+	opts.idle = WEFT_IDLE_BLOCK; /* weft_node does the spinning; this mode arms without membarrier */
+	opts.links_max = 1024;
+	rc = weft_node_open(&opts, &opened);
+	if (rc)
+		return nif_status(env, rc);
+	fd = fcntl(weft_worker_fd(weft_node_worker(opened, 0)), F_DUPFD_CLOEXEC, 0);
+	if (fd < 0) {
+		rc = weft_error_from_errno(errno);
+		weft_node_close(&opened);
+		return nif_status(env, weft_set_error(rc, "cannot duplicate the worker's descriptor"));
+	}
+	node = enif_alloc_resource(nif_node_type, sizeof *node);
+	*node = (struct nif_node){.node = opened, .worker = weft_node_worker(opened, 0), .fd = fd};
+	pthread_mutex_init(&node->lock, NULL);
+	weft_list_init(&node->handles);
+	weft_list_init(&node->subscribers);
+	enif_self(env, &node->server);
+	weft_worker_take(node->worker);
+	term = enif_make_resource(env, node);
+	enif_release_resource(node);
+	if (weft_node_address(opened, 0, address, sizeof address) != 0)
+		address[0] = 0;
+	return nif_result(env, 0,
+			  enif_make_tuple3(env, term, nif_string(env, weft_node_name(opened)), nif_string(env, address)));
+}
+
+NIF(close_node)
+{
+	struct nif_node *node;
+	struct weft_list *link;
+
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node))
+		return enif_make_badarg(env);
+	if (nif_enter(node))
+		return ATOM(ok);
+	if (node->topics) {
+		weft_worker_remove_poller(node->worker, &node->topic_poller);
+		weft_topics_close(&node->topics);
+	}
+	enif_select(env, node->fd, ERL_NIF_SELECT_STOP, node, NULL, ATOM(undefined));
+	weft_node_close(&node->node);
+	node->worker = NULL;
+	while ((link = weft_list_pop_front(&node->handles)) || (link = weft_list_pop_front(&node->subscribers)))
+		forget(WEFT_CONTAINER_OF(link, struct nif_handle, link));
+	pthread_mutex_unlock(&node->lock);
+	return ATOM(ok);
+}
+
+NIF(set_peer)
+{
+	const char *name, *addresses;
+	struct nif_node *node;
+	int rc;
+
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &name) ||
+	    !name || !nif_get_text(env, argv[2], &addresses))
+		return enif_make_badarg(env);
+	rc = nif_enter(node);
+	if (rc == 0) {
+		rc = weft_node_set_peer(node->node, name, addresses);
+		nif_leave(env, node);
+	}
+	return nif_status(env, rc);
+}
+
+/*
+ * poll(Node, MaySleep) -> {Outcome, Events}. Outcome is `ok` (there was work), `again` (there was none), or the milliseconds for
+ * which the server may sleep: a message wakes it earlier.
+ */
+NIF(poll)
+{
+	ERL_NIF_TERM outcome, events;
+	struct nif_node *node;
+	int may_sleep;
+
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !enif_get_int(env, argv[1], &may_sleep))
+		return enif_make_badarg(env);
+	if (atomic_load_explicit(&node->large_handles, memory_order_relaxed) && !is_dirty())
+		return enif_schedule_nif(env, "poll", NIF_DIRTY, nif_poll, argc, argv);
+	if (nif_enter(node))
+		return enif_make_tuple2(env, ATOM(ok), enif_make_list(env, 0));
+	node->env = env;
+	node->events = enif_make_list(env, 0);
+	node->armed = may_sleep && weft_worker_arm(node->worker);
+	if (node->armed) {
+		uint64_t now_ns = weft_worker_renew_now(node->worker), next_ns = weft_worker_next_ns(node->worker);
+		uint64_t wait_ms = next_ns > now_ns ? (next_ns - now_ns) / 1000000 : 0;
+
+		outcome = enif_make_uint64(env, wait_ms < 1000 ? wait_ms : 1000);
+		enif_select(env, node->fd, ERL_NIF_SELECT_READ, node, NULL, ATOM(undefined));
+	} else {
+		outcome = may_sleep || weft_worker_poll(node->worker) ? ATOM(ok) : ATOM(again);
+	}
+	enif_make_reverse_list(env, node->events, &events);
+	node->env = NULL;
+	pthread_mutex_unlock(&node->lock);
+	return enif_make_tuple2(env, outcome, events);
+}
+
+/* set_active(Handle, Credit): adds credit; a negative one lifts the limit. */
+NIF(set_active)
+{
+	struct nif_handle *handle;
+	int rc, credit;
+
+	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle) || !enif_get_int(env, argv[1], &credit))
+		return enif_make_badarg(env);
+	rc = nif_enter(handle->node);
+	if (rc)
+		return nif_status(env, rc);
+	if (handle->kind != NIF_CHANNEL && handle->kind != NIF_SUBSCRIBER)
+		rc = weft_set_error_static(WEFT_ECLOSED, "this is no open channel or subscriber");
+	else if (credit != 0)
+		handle->credit = credit < 0 || handle->credit < 0 ? credit : handle->credit + credit;
+	if (handle->kind == NIF_CHANNEL && handle->credit)
+		nif_channel_resume(handle);
+	nif_leave(env, handle->node);
+	return nif_status(env, rc);
+}
+
+static void close_handle(struct nif_handle *handle)
+{
+	if (handle->kind == NIF_SENDER)
+		weft_sender_close(&handle->sender);
+	if (handle->kind == NIF_PUBLISHER)
+		weft_publisher_close(&handle->publisher);
+	if (handle->kind == NIF_SUBSCRIBER)
+		weft_subscriber_close(&handle->subscriber);
+	if (handle->kind == NIF_CHANNEL) {
+		WEFT_LIST_FOR_EACH(link, &handle->node->handles) {
+			struct nif_handle *other = WEFT_CONTAINER_OF(link, struct nif_handle, link);
+
+			if (other->kind == NIF_SENDER && other->channel == handle->channel) {
+				weft_sender_close(&other->sender);
+				forget(other);
+			}
+		}
+		weft_channel_close(&handle->channel);
+	}
+	forget(handle);
+}
+
+NIF(close)
+{
+	struct nif_handle *handle;
+
+	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle))
+		return enif_make_badarg(env);
+	if (nif_enter(handle->node))
+		return ATOM(ok);
+	if (handle->kind != NIF_CLOSED)
+		close_handle(handle);
+	nif_leave(env, handle->node);
+	return ATOM(ok);
+}

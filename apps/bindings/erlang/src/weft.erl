@@ -1,0 +1,187 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc Channels, topics and the cache. See docs/erlang.md.
+%%
+%% A handle belongs to the process that opened it: that process gets its messages, and the handle closes when it exits. Any
+%% process may use it. A bad argument raises an exception in the caller.
+-module(weft).
+
+-export([start/1, stop/0, name/0, peer_name/1, set_peer/2, close/1, set_active/2]).
+-export([open_channel/2, open_sender/3, send/2, send/3]).
+-export([open_publisher/1, publish/2, publish/3, subscribers/1, subscribe/2]).
+-export([cache_put/2, cache_get/2]).
+-export_type([channel/0, sender/0, publisher/0, subscriber/0, priority/0, active/0, reason/0, error/0, message/0]).
+
+-type channel() :: reference().
+-type sender() :: reference().
+-type publisher() :: reference().
+-type subscriber() :: reference().
+-type priority() :: urgent | high | normal | bulk.
+-type active() :: true | non_neg_integer().
+-type reason() :: {Code :: atom(), Text :: binary()}.
+-type error() :: {error, reason()}.
+-type message() :: {weft, channel(), Peer :: binary(), Data :: binary()}
+                 | {weft_topic, subscriber(), Topic :: binary(), Data :: binary()}
+                 | {weft_missed, subscriber(), Topic :: binary(), pos_integer() | undefined}
+                 | {weft_passive, channel() | subscriber()}
+                 | {weft_error, sender() | subscriber(), reason()}.
+
+-define(MAX_MESSAGE_BYTES, (1 bsl 20)).
+-define(NAME_MAX, 64).
+-define(CACHE_TIMEOUT, 30000).
+
+%% @doc Opens this VM's weft node. Other calls open it with the defaults if need be.
+-spec start(#{name | listen | peers | security | key_file => iodata()}) -> ok | error().
+start(Options) ->
+    Keys = [name, listen, peers, security, key_file],
+    check(Options, Keys),
+    weft_node:start(maps:from_list([{Key, text(Key, Options)} || Key <- Keys])).
+
+%% @doc Waits until accepted messages have reached their peers, and closes the node with all handles.
+-spec stop() -> ok.
+stop() -> weft_node:stop().
+
+%% @doc The name by which peers reach this VM.
+-spec name() -> binary() | error().
+name() -> weft_node:call(name).
+
+%% @doc The weft name of an Erlang node: `a@host' is `a.host'.
+-spec peer_name(node()) -> binary().
+peer_name(Node) ->
+    Full = atom_to_binary(Node),
+    case << <<(name_char(Char))>> || <<Char>> <= Full >> of
+        Name when byte_size(Name) =< ?NAME_MAX -> Name;
+        <<Start:(?NAME_MAX - 32)/binary, _/binary>> -> <<Start/binary, (binary:encode_hex(erlang:md5(Full)))/binary>>
+    end.
+
+%% @doc Says where a peer on another host is, such as `"udp:10.0.0.2:7000"'.
+-spec set_peer(node() | iodata(), iodata()) -> ok | error().
+set_peer(Node, Addresses) when is_atom(Node) -> set_peer(peer_name(Node), Addresses);
+set_peer(Name, Addresses) -> weft_node:call({set_peer, iolist_to_binary(Name), iolist_to_binary(Addresses)}).
+
+%% @doc Closes a handle. A channel closes with its senders.
+-spec close(channel() | sender() | publisher() | subscriber()) -> ok.
+close(Handle) -> weft_node:close(Handle).
+
+%% @doc Lets N more messages through, or all.
+-spec set_active(channel() | subscriber(), active()) -> ok | error().
+set_active(Handle, Active) -> weft_nif:set_active(Handle, credit(Active)).
+
+-spec open_channel(iodata(), #{priority => priority(), max_message_bytes => pos_integer(), active => active()}) ->
+          {ok, channel()} | error().
+open_channel(Name, Options) ->
+    check(Options, [priority, max_message_bytes, active]),
+    Priority = map_get(maps:get(priority, Options, normal), #{urgent => 0, high => 1, normal => 2, bulk => 3}),
+    open_receiver(fun(Node) -> weft_nif:open_channel(Node, iolist_to_binary(Name), Priority, max_bytes(Options)) end,
+                  Options).
+
+%% @doc Opens a sender to the channel of the same name at a weft node or an Erlang node. It connects in the background.
+-spec open_sender(channel(), node() | iodata(), #{wait_for_peer => boolean()}) -> {ok, sender()} | error().
+open_sender(Channel, Node, Options) when is_atom(Node) ->
+    [_, Host] = string:split(atom_to_list(Node), "@"),
+    case weft_node:call({locate, peer_name(Node), Host}) of
+        ok -> open_sender(Channel, peer_name(Node), Options);
+        Error -> Error
+    end;
+open_sender(Channel, Peer, Options) ->
+    check(Options, [wait_for_peer]),
+    Wait = flag(wait_for_peer, Options),
+    weft_node:call({open, fun(_) -> weft_nif:open_sender(Channel, iolist_to_binary(Peer), Wait) end}).
+
+-spec send(sender(), iodata()) -> ok | error().
+send(Sender, Data) -> send(Sender, Data, infinity).
+
+%% @doc Sends a copy. Under back-pressure the caller waits; after `etimedout' nothing has been sent.
+-spec send(sender(), iodata(), timeout()) -> ok | error().
+send(Sender, Data, Timeout) -> weft_node:send(Sender, 0, Data, Timeout).
+
+-spec open_publisher(iodata()) -> {ok, publisher()} | error().
+open_publisher(Topic) ->
+    weft_node:call({open, fun(Node) -> weft_nif:open_publisher(Node, iolist_to_binary(Topic)) end}).
+
+-spec publish(publisher(), iodata()) -> ok | error().
+publish(Publisher, Data) -> send(Publisher, Data).
+
+-spec publish(publisher(), iodata(), timeout()) -> ok | error().
+publish(Publisher, Data, Timeout) -> send(Publisher, Data, Timeout).
+
+%% @doc How many subscribers will get the next message.
+-spec subscribers(publisher()) -> non_neg_integer().
+subscribers(Publisher) -> weft_nif:subscribers(Publisher).
+
+-spec subscribe(iodata(), #{policy => block | drop_oldest | latest, history => non_neg_integer(), active => active(),
+                            max_message_bytes => pos_integer()}) -> {ok, subscriber()} | error().
+subscribe(Pattern, Options) ->
+    check(Options, [policy, history, active, max_message_bytes]),
+    Policy = map_get(maps:get(policy, Options, block), #{block => 0, drop_oldest => 1, latest => 2}),
+    History = maps:get(history, Options, 0),
+    open_receiver(fun(Node) -> weft_nif:subscribe(Node, iolist_to_binary(Pattern), Policy, History, max_bytes(Options)) end,
+                  Options).
+
+%% @doc Stores a copy in this host's cache, and returns its id in hexadecimal.
+-spec cache_put(iodata(), #{name | cluster | member => iodata(), pin => boolean(), timeout => timeout()}) ->
+          {ok, binary()} | error().
+cache_put(Data, Options) ->
+    check(Options, [name, pin, cluster, member, timeout]),
+    with_cache(fun(Cache, Timeout) -> weft_nif:cache_put(Cache, Data, text(name, Options), flag(pin, Options), Timeout) end,
+               Options).
+
+%% @doc Maps a blob, given its id or name, as a binary. Nothing is copied; garbage collection releases it.
+-spec cache_get(iodata(), #{cluster | member => iodata(), timeout => timeout()}) -> {ok, binary()} | error().
+cache_get(IdOrName, Options) ->
+    check(Options, [cluster, member, timeout]),
+    with_cache(fun(Cache, Timeout) -> weft_nif:cache_get(Cache, iolist_to_binary(IdOrName), Timeout) end, Options).
+
+with_cache(Use, Options) ->
+    Timeout = maps:get(timeout, Options, ?CACHE_TIMEOUT),
+    Key = {?MODULE, text(cluster, Options), text(member, Options)},
+    case persistent_term:get(Key, undefined) of
+        undefined ->
+            case global:trans({Key, self()}, fun() -> connect_cache(Key, Timeout) end, [node()]) of
+                ok -> with_cache(Use, Options);
+                Error -> Error
+            end;
+        Cache ->
+            Use(Cache, Timeout)
+    end.
+
+connect_cache({_, Cluster, Member} = Key, Timeout) ->
+    IsOpen = persistent_term:get(Key, undefined) =/= undefined,
+    case IsOpen orelse weft_nif:load() of
+        true -> ok;
+        ok ->
+            case weft_nif:cache_open(Cluster, Member, Timeout) of
+                {ok, Cache} -> persistent_term:put(Key, Cache);
+                Error -> Error
+            end;
+        Error -> Error
+    end.
+
+open_receiver(Open, Options) ->
+    Credit = credit(maps:get(active, Options, true)),
+    case weft_node:call({open, Open}) of
+        {ok, Handle} ->
+            _ = weft_nif:set_active(Handle, Credit),
+            {ok, Handle};
+        Error ->
+            Error
+    end.
+
+check(Options, Known) ->
+    case maps:keys(maps:without(Known, Options)) of
+        [] -> ok;
+        [Key | _] -> error({bad_option, Key})
+    end.
+
+text(Key, Options) when is_map_key(Key, Options) -> iolist_to_binary(map_get(Key, Options));
+text(_, _) -> undefined.
+
+flag(Key, Options) -> map_get(maps:get(Key, Options, false), #{false => 0, true => 1}).
+
+max_bytes(Options) -> maps:get(max_message_bytes, Options, ?MAX_MESSAGE_BYTES).
+
+credit(true) -> -1;
+credit(Count) when is_integer(Count), Count >= 0, Count < 1 bsl 31 -> Count.
+
+name_char($@) -> $.;
+name_char(Char) when Char >= $a, Char =< $z; Char >= $A, Char =< $Z; Char >= $0, Char =< $9; Char == $.; Char == $_ -> Char;
+name_char(_) -> $-.

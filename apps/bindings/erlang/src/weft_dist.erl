@@ -1,0 +1,101 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc The distribution carrier that `erl -proto_dist weft' selects. net_kernel calls it; OTP's own handshake runs over it.
+-module(weft_dist).
+
+-export([listen/2, address/0, accept/1, accept_connection/5, setup/5, select/1, close/1]).
+
+-include_lib("kernel/include/net_address.hrl").
+-include_lib("kernel/include/dist_util.hrl").
+
+%% Whether listen/2 opened the weft node, so that close/1 must close it.
+-type listener() :: owned | shared.
+
+-spec listen(atom(), string()) -> {ok, {listener(), #net_address{}, pos_integer()}} | {error, term()}.
+listen(Name, Host) ->
+    Wanted = weft:peer_name(list_to_atom(atom_to_list(Name) ++ "@" ++ Host)),
+    {Creation, _} = rand:uniform_s((1 bsl 32) - 4, rand:seed_s(exsss)),
+    Listening = fun(Listener) -> {ok, {Listener, (address())#net_address{address = Wanted, host = Host}, Creation + 3}} end,
+    case weft:start(#{name => Wanted}) of
+        ok ->
+            Listening(owned);
+        {error, {eexist, _}} ->
+            case weft:name() of
+                Wanted -> Listening(shared);
+                Other -> {error, {weft_is_open_under_another_name, Other}}
+            end;
+        {error, {_, Text}} ->
+            {error, binary_to_list(Text)}
+    end.
+
+-spec address() -> #net_address{}.
+address() -> #net_address{protocol = weft, family = weft}.
+
+-spec accept(listener()) -> pid().
+accept(_Listener) ->
+    Kernel = self(),
+    Acceptor = spawn_opt(fun() -> accept_loop(Kernel, monitor(process, weft_node)) end, [link, {priority, max}]),
+    {ok, _} = weft_node:call({dist_channel, Acceptor}),
+    Acceptor.
+
+accept_loop(Kernel, Monitor) ->
+    receive
+        {connection, Controller} ->
+            Kernel ! {accept, self(), Controller, weft, weft},
+            receive
+                {Kernel, controller, Owner} -> Owner ! {self(), controller};
+                {Kernel, unsupported_protocol} -> exit(unsupported_protocol)
+            end,
+            accept_loop(Kernel, Monitor);
+        {'DOWN', Monitor, _, _, _} ->
+            exit(weft_node_stopped) % net_kernel starts another acceptor, which opens the node again
+    end.
+
+-spec accept_connection(pid(), pid(), node(), list(), non_neg_integer()) -> pid().
+accept_connection(Acceptor, Controller, ThisNode, Allowed, SetupTime) ->
+    Kernel = self(),
+    spawn_handshake(fun() ->
+                        receive {Acceptor, controller} -> ok end,
+                        try link(Controller) catch error:noproc -> exit(connection_closed) end,
+                        Data = handshake_data(Kernel, ThisNode, Controller, SetupTime),
+                        dist_util:handshake_other_started(Data#hs_data{allowed = Allowed})
+                    end).
+
+-spec setup(node(), atom(), node(), longnames | shortnames, non_neg_integer()) -> pid().
+setup(Node, Type, ThisNode, _LongOrShortNames, SetupTime) ->
+    Kernel = self(),
+    spawn_handshake(fun() ->
+                        {ok, Channel} = weft_node:call({dist_channel, undefined}),
+                        Data = handshake_data(Kernel, ThisNode, weft_dist_output:connect(Channel, Node), SetupTime),
+                        dist_util:handshake_we_started(Data#hs_data{other_node = Node, other_version = 6, request_type = Type})
+                    end).
+
+-spec select(node()) -> boolean().
+select(Node) ->
+    case string:split(atom_to_list(Node), "@") of
+        [[_ | _], [_ | _]] -> true;
+        _ -> false
+    end.
+
+-spec close(listener()) -> ok.
+close(owned) -> weft:stop();
+close(shared) -> ok.
+
+spawn_handshake(Run) -> spawn_opt(Run, [link, {priority, max}]).
+
+handshake_data(Kernel, ThisNode, Controller, SetupTime) ->
+    #hs_data{kernel_pid = Kernel,
+             this_node = ThisNode,
+             socket = Controller,
+             timer = dist_util:start_timer(SetupTime),
+             this_flags = 0,
+             f_send = fun weft_dist_output:send/2,
+             f_recv = fun weft_dist_output:recv/3,
+             f_setopts_pre_nodeup = fun(_) -> ok end,
+             f_setopts_post_nodeup = fun(_) -> ok end,
+             f_getll = fun(_) -> {ok, Controller} end,
+             f_address = fun(_, Node) -> peer_address(Node) end,
+             f_handshake_complete = fun weft_dist_output:activate/3,
+             mf_tick = fun weft_dist_output:tick/1}.
+
+peer_address(Node) ->
+    (address())#net_address{address = weft:peer_name(Node), host = lists:last(string:split(atom_to_list(Node), "@"))}.

@@ -1,0 +1,10 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% All distribution connections of a node share one channel. A message's tag is the id of its connection, which the initiator
+%% draws, and its kind. The DATA messages of a connection are a stream of packets, each after a 32-bit length.
+-define(CHANNEL, <<"erlang.dist">>).
+-define(MAX_MESSAGE_BYTES, (1 bsl 20)).
+
+-define(CONNECT, 1).
+-define(DATA, 2).
+-define(CLOSE, 3).
+-define(TAG(Id, Kind), ((Id) bsl 2 bor (Kind))).

@@ -1,0 +1,122 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private The distribution controller of one connection: the process that sends. While it waits for room, the runtime's
+%% buffer fills up to dist_buf_busy_limit and then suspends the processes that send to that node.
+-module(weft_dist_output).
+
+-export([connect/2, accept/3, send/2, recv/3, activate/3, tick/1]).
+
+-include("weft_dist.hrl").
+
+%% Packets are batched until a message has this size.
+-define(BATCH_BYTES, 32768).
+-define(CLOSE_TIMEOUT_MS, 5000).
+-define(SPAWN, [{priority, max}]).
+
+%% Starts a controller that is linked to the caller.
+-spec connect(reference(), node()) -> pid().
+connect(Channel, Node) ->
+    {Id, _} = rand:uniform_s(1 bsl 56, rand:seed_s(exsss)),
+    Key = {weft:peer_name(Node), Id},
+    spawn_opt(fun() ->
+                  gen_server:cast(weft_node, {dist, {add, Key, self()}}),
+                  Sender = open(Channel, Node, Id),
+                  write(Sender, ?TAG(Id, ?CONNECT), []),
+                  handshake(Sender, Key)
+              end, [link | ?SPAWN]).
+
+%% Starts a controller and offers it to the acceptor. Without one, the connection is refused.
+-spec accept(reference(), {binary(), non_neg_integer()}, pid() | undefined) -> pid().
+accept(Channel, {Peer, Id} = Key, Acceptor) ->
+    spawn_opt(fun() ->
+                  Sender = open(Channel, Peer, Id),
+                  true = is_pid(Acceptor) andalso is_process_alive(Acceptor) orelse exit(connection_closed),
+                  Acceptor ! {connection, self()},
+                  handshake(Sender, Key)
+              end, ?SPAWN).
+
+-spec send(pid(), iodata()) -> ok.
+send(Controller, Packet) ->
+    Controller ! {send, Packet},
+    ok.
+
+-spec recv(pid(), non_neg_integer(), timeout()) -> {ok, [byte()]} | {error, timeout}.
+recv(Controller, _Length, Timeout) ->
+    Controller ! {read, self()},
+    receive {packet, Controller, Packet} -> {ok, binary_to_list(Packet)} after Timeout -> {error, timeout} end.
+
+-spec activate(pid(), node(), erlang:dist_handle()) -> ok.
+activate(Controller, _Node, Handle) ->
+    Controller ! {activate, Handle},
+    ok.
+
+-spec tick(pid()) -> ok.
+tick(Controller) -> send(Controller, []).
+
+%% A second process owns the sender, so that the peer is told however the controller ends.
+open(Channel, Peer, Id) ->
+    Controller = self(),
+    {_, Monitor} = spawn_monitor(fun() -> own_sender(Controller, Channel, Peer, Id) end),
+    receive
+        {sender, Sender} -> Sender;
+        {'DOWN', Monitor, _, _, _} -> exit(connection_closed)
+    end.
+
+own_sender(Controller, Channel, Peer, Id) ->
+    Monitor = monitor(process, Controller),
+    _ = monitor(process, weft_node),
+    case weft:open_sender(Channel, Peer, #{}) of
+        {ok, Sender} ->
+            Controller ! {sender, Sender},
+            receive
+                {'DOWN', Monitor, _, _, _} -> weft_node:send(Sender, ?TAG(Id, ?CLOSE), [], ?CLOSE_TIMEOUT_MS);
+                _PeerLostOrNodeStopped -> exit(Controller, connection_closed)
+            end;
+        {error, {_, Text}} ->
+            logger:error("weft: cannot connect to ~ts: ~ts", [Peer, Text])
+    end.
+
+handshake(Sender, {_, Id} = Key) ->
+    receive
+        {send, Packet} ->
+            write(Sender, ?TAG(Id, ?DATA), [<<(iolist_size(Packet)):32>>, Packet]),
+            handshake(Sender, Key);
+        {read, Reader} ->
+            gen_server:cast(weft_node, {dist, {read, Key, Reader}}),
+            handshake(Sender, Key);
+        {activate, Handle} ->
+            erlang:dist_ctrl_input_handler(Handle, whereis(weft_node)),
+            gen_server:cast(weft_node, {dist, {activate, Key, Handle}}),
+            _ = erlang:dist_ctrl_set_opt(Handle, get_size, true),
+            drain(Sender, ?TAG(Id, ?DATA), Handle, [], 0)
+    end.
+
+drain(Sender, Tag, Handle, Batch, Bytes) when Bytes >= ?BATCH_BYTES ->
+    write_batch(Sender, Tag, Batch, Bytes),
+    drain(Sender, Tag, Handle, [], 0);
+drain(Sender, Tag, Handle, Batch, Bytes) ->
+    case erlang:dist_ctrl_get_data(Handle) of
+        {Size, Packet} ->
+            drain(Sender, Tag, Handle, [Batch, <<Size:32>> | Packet], Bytes + 4 + Size);
+        none ->
+            write_batch(Sender, Tag, Batch, Bytes),
+            erlang:dist_ctrl_get_data_notification(Handle),
+            receive
+                dist_data -> drain(Sender, Tag, Handle, [], 0);
+                {send, []} -> drain(Sender, Tag, Handle, [<<0:32>>], 4)
+            end
+    end.
+
+write_batch(_, _, _, 0) ->
+    ok;
+write_batch(Sender, Tag, Batch, Bytes) when Bytes =< ?MAX_MESSAGE_BYTES ->
+    write(Sender, Tag, Batch);
+write_batch(Sender, Tag, Batch, Bytes) ->
+    {First, Rest} = split_binary(iolist_to_binary(Batch), ?MAX_MESSAGE_BYTES),
+    write(Sender, Tag, First),
+    write_batch(Sender, Tag, Rest, Bytes - ?MAX_MESSAGE_BYTES).
+
+write(Sender, Tag, Data) ->
+    case weft_node:send(Sender, Tag, Data, infinity) of
+        ok -> ok;
+        {error, _} -> exit(connection_closed)
+    end.

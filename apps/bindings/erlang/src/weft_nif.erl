@@ -1,0 +1,72 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private The functions of c_src/, which describes them.
+-module(weft_nif).
+
+-export([load/0, open_node/5, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/4, open_sender/3,
+         send/3, open_publisher/2, subscribe/5, subscribers/1, cache_open/3, cache_put/5, cache_get/3]).
+-export_type([event/0, text/0]).
+
+-type text() :: binary() | undefined.
+-type result(Value) :: {ok, Value} | weft:error().
+-type event() :: {message, reference(), Peer :: binary(), Tag :: non_neg_integer(), binary()}
+               | {topic, reference(), Topic :: binary(), binary()}
+               | {missed, reference(), Topic :: binary(), pos_integer() | undefined}
+               | {passive, reference()}
+               | {closed, reference(), weft:reason()}.
+
+-define(NIF, erlang:nif_error(not_loaded)).
+
+%% Not an on_load function: in a release, distribution starts before those run.
+-spec load() -> ok | weft:error().
+load() ->
+    Path = filename:join([filename:dirname(filename:dirname(code:which(?MODULE))), "priv", "weft_nif"]),
+    case erlang:load_nif(Path, 0) of
+        ok -> ok;
+        {error, {reload, _}} -> ok;
+        {error, {_, Text}} -> {error, {enodev, unicode:characters_to_binary(Text)}}
+    end.
+
+-spec open_node(text(), text(), text(), text(), text()) -> result({reference(), binary(), binary()}).
+open_node(_Name, _Listen, _Peers, _Security, _KeyFile) -> ?NIF.
+
+-spec close_node(reference()) -> ok.
+close_node(_Node) -> ?NIF.
+
+-spec set_peer(reference(), binary(), binary()) -> ok | weft:error().
+set_peer(_Node, _Name, _Addresses) -> ?NIF.
+
+-spec poll(reference(), 0 | 1) -> {ok | again | non_neg_integer(), [event()]}.
+poll(_Node, _MaySleep) -> ?NIF.
+
+-spec set_active(reference(), integer()) -> ok | weft:error().
+set_active(_Handle, _Credit) -> ?NIF.
+
+-spec close(reference()) -> ok.
+close(_Handle) -> ?NIF.
+
+-spec open_channel(reference(), binary(), 0..3, pos_integer()) -> result(reference()).
+open_channel(_Node, _Name, _Priority, _MaxMessageBytes) -> ?NIF.
+
+-spec open_sender(reference(), binary(), 0 | 1) -> result(reference()).
+open_sender(_Channel, _Peer, _WaitForPeer) -> ?NIF.
+
+-spec send(reference(), non_neg_integer(), [binary()]) -> ok | again | weft:error().
+send(_Handle, _Tag, _Pieces) -> ?NIF.
+
+-spec open_publisher(reference(), binary()) -> result(reference()).
+open_publisher(_Node, _Topic) -> ?NIF.
+
+-spec subscribe(reference(), binary(), 0..2, non_neg_integer(), pos_integer()) -> result(reference()).
+subscribe(_Node, _Pattern, _Policy, _History, _MaxMessageBytes) -> ?NIF.
+
+-spec subscribers(reference()) -> non_neg_integer().
+subscribers(_Publisher) -> ?NIF.
+
+-spec cache_open(text(), text(), timeout()) -> result(reference()).
+cache_open(_Cluster, _Member, _Timeout) -> ?NIF.
+
+-spec cache_put(reference(), iodata(), text(), 0 | 1, timeout()) -> result(binary()).
+cache_put(_Cache, _Data, _Name, _Pin, _Timeout) -> ?NIF.
+
+-spec cache_get(reference(), binary(), timeout()) -> result(binary()).
+cache_get(_Cache, _IdOrName, _Timeout) -> ?NIF.

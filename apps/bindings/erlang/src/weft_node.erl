@@ -1,0 +1,215 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private The process that owns this VM's weft node. It polls the worker, hands messages to the owners of handles, closes
+%% the handles of owners that exit, and retries sends that met back-pressure while their callers wait.
+-module(weft_node).
+-behaviour(gen_server).
+
+-export([start/1, stop/0, call/1, close/1, send/4]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2, handle_continue/2, terminate/2]).
+
+%% How long it polls after the last work before it sleeps.
+-define(SPIN_US, 50).
+%% How often waiting sends are retried when nothing else happens.
+-define(RETRY_MS, 2).
+
+-record(state, {node :: reference(),
+                name :: binary(),
+                address :: binary(),
+                known_peers :: [binary()], % those whose addresses the user gave
+                owners = #{} :: #{reference() => {pid(), Monitor :: reference()}},
+                waiting = #{} :: #{reference() => [{gen_server:from(), non_neg_integer(), [binary()], integer() | infinity}]},
+                dist :: weft_dist_input:state() | undefined,
+                last_work_us :: integer()}).
+
+-spec start(#{atom() => weft_nif:text()}) -> ok | weft:error().
+start(Options) ->
+    case gen_server:start({local, ?MODULE}, ?MODULE, Options, []) of
+        {ok, _} -> ok;
+        {error, {already_started, _}} -> {error, {eexist, <<"this VM's weft node is open already">>}};
+        {error, {shutdown, Reason}} -> {error, Reason};
+        {error, Crash} -> error(Crash)
+    end.
+
+-spec stop() -> ok.
+stop() ->
+    try gen_server:stop(?MODULE) catch exit:noproc -> ok end.
+
+%% Opens the node first if need be.
+-spec call(term()) -> term().
+call(Request) ->
+    case is_pid(whereis(?MODULE)) orelse start(default_options()) of
+        {error, {Code, _}} = Error when Code =/= eexist -> Error;
+        _ -> call_running(Request)
+    end.
+
+-spec close(reference()) -> ok.
+close(Handle) ->
+    gen_server:cast(?MODULE, {forget, Handle}),
+    weft_nif:close(Handle).
+
+-spec send(reference(), non_neg_integer(), iodata(), timeout()) -> ok | weft:error().
+send(Handle, Tag, Data, Timeout) when Timeout =:= infinity; is_integer(Timeout), Timeout >= 0 ->
+    Pieces = erlang:iolist_to_iovec(Data),
+    case weft_nif:send(Handle, Tag, Pieces) of
+        again when Timeout =:= infinity -> call_running({send, Handle, Tag, Pieces, infinity});
+        again -> call_running({send, Handle, Tag, Pieces, now_us() + 1000 * Timeout});
+        Result -> Result
+    end.
+
+call_running(Request) ->
+    try gen_server:call(?MODULE, Request, infinity) of
+        {raise, Reason} -> error(Reason);
+        Reply -> Reply
+    catch
+        exit:{_, {gen_server, call, _}} -> {error, {eclosed, <<"the weft node has stopped">>}}
+    end.
+
+default_options() when node() =:= nonode@nohost -> #{};
+default_options() -> #{name => weft:peer_name(node())}.
+
+init(Options) ->
+    %% The node outlives the application that happens to use it first.
+    group_leader(whereis(init), self()),
+    process_flag(message_queue_data, off_heap),
+    [Name, Listen, Peers, Security, KeyFile] =
+        [maps:get(Key, Options, undefined) || Key <- [name, listen, peers, security, key_file]],
+    case weft_nif:load() of
+        ok -> opened(weft_nif:open_node(Name, Listen, Peers, Security, KeyFile), Peers);
+        Error -> opened(Error, Peers)
+    end.
+
+opened({error, Reason}, _) ->
+    {stop, {shutdown, Reason}};
+opened(Result, undefined) ->
+    opened(Result, unicode:characters_to_binary(os:getenv("WEFT_PEERS", "")));
+opened({ok, {Node, Name, Address}}, Peers) ->
+    Server = self(),
+    %% Frees the name even if this process is killed.
+    spawn(fun() ->
+              Monitor = monitor(process, Server),
+              receive {'DOWN', Monitor, _, _, _} -> weft_nif:close_node(Node) end
+          end),
+    Known = [string:trim(hd(string:split(Entry, "="))) || Entry <- string:split(Peers, ",", all)],
+    {ok, #state{node = Node, name = Name, address = Address, known_peers = Known, last_work_us = now_us()}, {continue, poll}}.
+
+handle_call({send, Handle, Tag, Pieces, Deadline}, From, #state{waiting = Waiting} = State) ->
+    Queue = maps:get(Handle, Waiting, []) ++ [{From, Tag, Pieces, Deadline}],
+    {noreply, retry(State#state{waiting = Waiting#{Handle => Queue}}), {continue, poll}};
+handle_call(Request, {Caller, _}, State) ->
+    {Reply, Next} = try request(Request, Caller, State) catch error:Reason -> {{raise, Reason}, State} end,
+    {reply, Reply, Next, {continue, poll}}.
+
+request(name, _, State) ->
+    {State#state.name, State};
+request({open, Open}, Caller, #state{node = Node, owners = Owners} = State) ->
+    case Open(Node) of
+        {ok, Handle} ->
+            Monitor = monitor(process, Caller, [{tag, {owner_down, Handle}}]),
+            {{ok, Handle}, State#state{owners = Owners#{Handle => {Caller, Monitor}}}};
+        Error ->
+            {Error, State}
+    end;
+request({set_peer, Name, Addresses}, _, #state{node = Node, known_peers = Known} = State) ->
+    case weft_nif:set_peer(Node, Name, Addresses) of
+        ok -> {ok, State#state{known_peers = lists:usort([Name | Known])}};
+        Error -> {Error, State}
+    end;
+%% Without a given address, an Erlang node on another host is expected on our own network and port.
+request({locate, Name, Host}, _, #state{node = Node, address = Address, known_peers = Known} = State) ->
+    IsLocal = lists:suffix([$@ | Host], atom_to_list(node())),
+    case binary:split(Address, <<":">>, [global]) of
+        [Network, _, _ | _] = Parts when not IsLocal ->
+            Guess = iolist_to_binary([Network, $:, bracket(Host), $:, lists:last(Parts)]),
+            {case lists:member(Name, Known) of true -> ok; false -> weft_nif:set_peer(Node, Name, Guess) end, State};
+        _ ->
+            {ok, State}
+    end;
+request({dist_channel, _} = Request, Caller, #state{dist = undefined} = State) ->
+    case weft_dist_input:open(State#state.node) of
+        {ok, Dist} -> request(Request, Caller, State#state{dist = Dist});
+        Error -> {Error, State}
+    end;
+request({dist_channel, undefined}, _, #state{dist = Dist} = State) ->
+    {{ok, weft_dist_input:channel(Dist)}, State};
+request({dist_channel, Acceptor}, _, #state{dist = Dist} = State) ->
+    {{ok, weft_dist_input:channel(Dist)}, State#state{dist = weft_dist_input:request({accept, Acceptor}, Dist)}}.
+
+bracket(Host) ->
+    case lists:member($:, Host) of true -> [$[, Host, $]]; false -> Host end.
+
+handle_cast({forget, Handle}, #state{owners = Owners} = State) ->
+    _ = [demonitor(Monitor, [flush]) || #{Handle := {_, Monitor}} <- [Owners]],
+    {noreply, State#state{owners = maps:remove(Handle, Owners)}, {continue, poll}};
+handle_cast({dist, Request}, #state{dist = Dist} = State) when Dist =/= undefined ->
+    {noreply, State#state{dist = weft_dist_input:request(Request, Dist)}, {continue, poll}};
+handle_cast(_, State) ->
+    {noreply, State, {continue, poll}}.
+
+handle_info({{owner_down, Handle}, _, _, _, _}, State) ->
+    weft_nif:close(Handle),
+    handle_cast({forget, Handle}, State);
+handle_info({{dist, Request}, _, _, _, _}, State) ->
+    handle_cast({dist, Request}, State);
+handle_info(poll, State) ->
+    handle_continue(poll, State#state{last_work_us = now_us()});
+handle_info(_TimeoutOrSelect, State) ->
+    handle_continue(poll, State).
+
+handle_continue(poll, #state{node = Node, last_work_us = Last} = State) ->
+    Now = now_us(),
+    {Outcome, Events} = weft_nif:poll(Node, if Now - Last > ?SPIN_US -> 1; true -> 0 end),
+    Next = lists:foldl(fun event/2, State, Events),
+    case Outcome of
+        ok ->
+            spin(retry(Next#state{last_work_us = Now}));
+        again ->
+            spin(Next);
+        SleepMs ->
+            #state{waiting = Waiting} = Retried = retry(Next),
+            {noreply, Retried, if map_size(Waiting) > 0 -> min(SleepMs, ?RETRY_MS); true -> SleepMs end}
+    end.
+
+spin(State) ->
+    erlang:yield(),
+    {noreply, State, 0}.
+
+terminate(_, State) ->
+    weft_nif:close_node(State#state.node).
+
+event({message, Channel, Peer, Tag, Data}, #state{dist = Dist} = State) ->
+    case Dist =/= undefined andalso weft_dist_input:channel(Dist) of
+        Channel -> State#state{dist = weft_dist_input:message(Peer, Tag, Data, Dist)};
+        _ -> notify(Channel, {weft, Channel, Peer, Data}, State)
+    end;
+event({topic, Handle, Topic, Data}, State) -> notify(Handle, {weft_topic, Handle, Topic, Data}, State);
+event({missed, Handle, Topic, Count}, State) -> notify(Handle, {weft_missed, Handle, Topic, Count}, State);
+event({passive, Handle}, State) -> notify(Handle, {weft_passive, Handle}, State);
+event({closed, Handle, Reason}, State) -> notify(Handle, {weft_error, Handle, Reason}, State).
+
+notify(Handle, Message, #state{owners = Owners} = State) ->
+    _ = [Owner ! Message || #{Handle := {Owner, _}} <- [Owners]],
+    State.
+
+retry(#state{waiting = Waiting} = State) when map_size(Waiting) =:= 0 ->
+    State;
+retry(#state{waiting = Waiting} = State) ->
+    Left = maps:filtermap(fun(Handle, Queue) -> case retry(Handle, Queue) of [] -> false; Rest -> {true, Rest} end end,
+                          Waiting),
+    State#state{waiting = Left}.
+
+retry(_, []) ->
+    [];
+retry(Handle, [{From, Tag, Pieces, _} | Rest] = Queue) ->
+    case weft_nif:send(Handle, Tag, Pieces) of
+        again ->
+            Now = now_us(),
+            {Late, Left} = lists:partition(fun({_, _, _, Deadline}) -> Deadline =< Now end, Queue),
+            Error = {error, {etimedout, <<"the receiver is not there or is behind; nothing was sent">>}},
+            lists:foreach(fun({Caller, _, _, _}) -> gen_server:reply(Caller, Error) end, Late),
+            Left;
+        Result ->
+            gen_server:reply(From, Result),
+            retry(Handle, Rest)
+    end.
+
+now_us() -> erlang:monotonic_time(microsecond).
