@@ -4,22 +4,24 @@
  */
 #include "mesh/mesh.h"
 
-static void count_member(const struct weft_overlay_member *member, void *user)
+static void count_neighbour(const struct weft_overlay_member *member, void *user)
 {
 	struct weft__overlay_metrics *values = user;
 
-	values->alive += member->state == WEFT_OVERLAY_ALIVE;
-	values->suspect += member->state == WEFT_OVERLAY_SUSPECT;
-	values->dead += member->state == WEFT_OVERLAY_DEAD;
-	values->neighbours += member->is_neighbour;
+	(void)member;
+	values->neighbours++;
 }
 
 bool weft__mesh_sample(void *user)
 {
 	struct weft_mesh *mesh = user;
 	const struct weft_overlay_stats *stats = &mesh->overlay.context.stats;
+	const struct weft__membership *membership = mesh->overlay.membership;
 	const char *labels[] = {weft_node_name(mesh->node), NULL};
 	struct weft__overlay_metrics values = {
+		.alive = weft__membership_count(membership, WEFT_OVERLAY_ALIVE),
+		.suspect = weft__membership_count(membership, WEFT_OVERLAY_SUSPECT),
+		.dead = weft__membership_count(membership, WEFT_OVERLAY_DEAD),
 		.sent_messages = stats->sent_messages,
 		.sent_bytes = stats->sent_bytes,
 		.received_messages = stats->received_messages,
@@ -34,7 +36,7 @@ bool weft__mesh_sample(void *user)
 		.missed = stats->broadcasts_missed,
 	};
 
-	weft_mesh_members(mesh, count_member, &values);
+	weft__membership_each_neighbour(membership, count_neighbour, &values);
 	if (!mesh->metrics) /* only now, so that simulated members take no record */
 		mesh->metrics = weft__metrics_open(WEFT__GROUP_OVERLAY, sizeof values, labels, NULL);
 	if (mesh->metrics)
