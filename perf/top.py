@@ -44,10 +44,10 @@ def refresh(group: Group, interval: str) -> tuple[list[float], int]:
     return gaps, sum(any("sent_per_s" not in member for member in report["members"]) for report in reports[1:])
 
 
-def measure(build: Path, count: int, screenshot: Path | None) -> Iterator[Result]:
+def measure(build: Path, count: int, probe_interval: str, screenshot: Path | None) -> Iterator[Result]:
     with Group(build) as group:
         cpus = ",".join(map(str, os.sched_getaffinity(0)))
-        options = ("--control-cores", cpus, "--control-idle", "block")
+        options = ("--control-cores", cpus, "--control-idle", "block", "--probe-interval", probe_interval)
         group.start_cluster(count - 1, *options, batch=16)
         (group.directory / f"run{count - 1}").mkdir(mode=0o700)
         last = group.start("weftd", "--name", f"m{count - 1}", "--listen", f"udp:127.0.0.1:{FIRST_PORT + count - 1}",
@@ -70,6 +70,8 @@ def measure(build: Path, count: int, screenshot: Path | None) -> Iterator[Result
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--members", type=int, default=256, help="at least 4 (default: 256)")
+    parser.add_argument("--probe-interval", default="100ms", metavar="TIME",
+                        help="weftd's setting; a longer one lets a small machine run more members (default: 100ms)")
     parser.add_argument("--screenshot", type=Path, metavar="PNG",
                         help="also save a picture of the page; needs chromium-driver and python3-selenium")
     parser.add_argument("--build", type=Path, default=HERE.parent / "build/release",
@@ -79,11 +81,14 @@ def main() -> int:
     if arguments.members < 4:
         parser.error("--members must be at least 4")
     if not arguments.in_namespace:
-        os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.executable, "-B", *sys.argv, "--in-namespace"])
+        # With a PID namespace, no member outlives a benchmark that is killed.
+        os.execvp("unshare", ["unshare", "--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc",
+                              sys.executable, "-B", *sys.argv, "--in-namespace"])
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     is_missed = False
     try:
-        for result in measure(arguments.build.resolve(), arguments.members, arguments.screenshot):
+        for result in measure(arguments.build.resolve(), arguments.members, arguments.probe_interval,
+                              arguments.screenshot):
             print(result, flush=True)
             is_missed |= result.is_missed()
     except (OSError, RuntimeError, subprocess.CalledProcessError) as error:
