@@ -83,16 +83,13 @@ static bool forward_output(struct process *process)
 	char data[sizeof process->label + OUTPUT_CHUNK_BYTES];
 	int skip = sprintf(data, "%s\n", process->label);
 	ssize_t len = read(process->output.fd, data + skip, OUTPUT_CHUNK_BYTES);
-	struct weft_event event = {.type = WEFT_SERVICE_OUTPUT_EVENT,
-				   .correlation = process->task.name.service,
-				   .data = data,
-				   .len_bytes = (size_t)(skip + len)};
 	uint64_t now_ns = now_of(process);
 
 	if (len <= 0)
 		return false;
 	if (process->output_due_ns > now_ns + OUTPUT_BURST_NS ||
-	    weft_events_emit(process->supervisor->events, &event, 1, 0, NULL) < 0)
+	    !weft__event_queue_emit(&process->supervisor->events, WEFT_SERVICE_OUTPUT_EVENT, process->task.name.service,
+				    data, (size_t)(skip + len)))
 		count(process, METRIC_DROPPED_BYTES, len);
 	else
 		process->output_due_ns = MAX(process->output_due_ns, now_ns) +

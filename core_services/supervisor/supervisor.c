@@ -64,15 +64,13 @@ void weft__supervisor_report(struct supervisor *supervisor, const char *type, co
 			     ...)
 {
 	char text[512];
-	struct weft_event event = {.type = type, .correlation = service, .data = text};
 	va_list args;
 
 	va_start(args, format);
 	vsnprintf(text, sizeof text, format, args);
 	va_end(args);
-	event.len_bytes = strlen(text);
 	weft_log(WEFT_LOG_INFO, "supervisor", "%s %s%s%s", type, service ?: "", service ? ": " : "", text);
-	weft_events_emit(supervisor->events, &event, 1, 0, NULL);
+	weft__event_queue_emit(&supervisor->events, type, service, text, strlen(text));
 }
 
 /* ---- the lease ---- */
@@ -387,17 +385,13 @@ static void serve(struct supervisor *supervisor)
 static int run(struct supervisor *supervisor)
 {
 	struct sigevent kill_self = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGKILL};
-	struct weft_event first = {.type = "supervisor.started"};
 	int rc;
 
 	if (timer_create(CLOCK_BOOTTIME, &kill_self, &supervisor->watchdog) < 0)
 		return weft_set_error(weft_error_from_errno(errno), "no watchdog timer: %m");
 	rc = weft_worker_add_fd(supervisor->worker, &supervisor->stop);
 	if (rc == 0) {
-		/* Later events must not wait, so this one makes the connection. */
-		if (weft_events_emit(supervisor->events, &first, 1, after(supervisor, CALL_TIMEOUT_NS), NULL) < 0)
-			weft_log(WEFT_LOG_WARN, "supervisor", "output and events are not stored yet: %s",
-				 weft_last_error());
+		weft__event_queue_emit(&supervisor->events, "supervisor.started", NULL, "", 0);
 		serve(supervisor);
 		weft_worker_remove_fd(supervisor->worker, &supervisor->stop);
 		rc = supervisor->error ? weft_set_error(-supervisor->error, "%s", supervisor->error_text) : 0;
@@ -425,10 +419,10 @@ int weft_supervisor_run(struct weft_control *control, const struct weft_yaml *se
 	weft_list_init(&supervisor->planner.tasks);
 	weft_timer_init(&supervisor->step, step, supervisor);
 	weft_timer_init(&supervisor->fence, fence, supervisor);
-	rc = read_settings(supervisor, settings) ?: open_metrics(supervisor) ?: weft_events_open(control, &supervisor->events);
+	rc = read_settings(supervisor, settings) ?: open_metrics(supervisor) ?: weft__event_queue_open(&supervisor->events, control);
 	if (rc == 0) {
 		rc = run(supervisor);
-		weft_events_close(&supervisor->events);
+		weft__event_queue_close(&supervisor->events);
 	}
 	for (int i = 0; i < SUPERVISOR_METRIC_COUNT; i++)
 		weft_metric_close(&supervisor->metrics[i]);

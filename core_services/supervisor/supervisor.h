@@ -5,11 +5,11 @@
 #ifndef SUPERVISOR_SUPERVISOR_H
 #define SUPERVISOR_SUPERVISOR_H
 
+#include "supervisor/event_queue.h"
 #include "supervisor/plan.h"
 #include "supervisor/spawn.h"
 
 #include <time.h>
-#include <weft/events.h>
 #include <weft/metrics.h>
 
 enum supervisor_metric {
@@ -26,7 +26,7 @@ struct supervisor {
 	struct planner planner;
 	struct weft_control *control;
 	struct weft_worker *worker;
-	struct weft_events *events;
+	struct event_queue events;
 	struct weft_metric *metrics[SUPERVISOR_METRIC_COUNT];
 	struct weft_value *settings, *offer; /* offer: the host's record */
 	struct account account;

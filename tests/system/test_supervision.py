@@ -118,6 +118,19 @@ def test_a_host_whose_record_is_deleted_fences_before_its_next_renewal_and_rejoi
     assert not Path(f"/proc/{pid}").exists()
 
 
+def test_output_waits_for_a_weftd_that_restarts(host, scratch):
+    options = "--founders", 1, "--data-dir", scratch / "data"
+    weftd = host.weftd(*options)
+    supervise(host)
+    apply(host, shell("p", "trap 'echo meanwhile' USR1; echo ready; while :; do sleep 0.1; done"))
+    pid = running(host, 1)["p.0"]["pid"]
+    eventually(lambda: "ready" in service(host, "logs", "s").stdout)
+    weftd.stop(signal.SIGKILL)
+    os.kill(pid, signal.SIGUSR1)
+    host.weftd(*options)
+    eventually(lambda: "meanwhile" in service(host, "logs", "s", check=False).stdout)
+
+
 def test_a_command_that_cannot_run_says_why(single):
     apply(single, {"name": "p", "command": ["/missing"]}, max_restarts=0)
     single.supervisor.expect("service.failed")
