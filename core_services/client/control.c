@@ -214,6 +214,11 @@ const char *weft_control_member(const struct weft_control *control)
 	return control->connected ? control->line->member : NULL;
 }
 
+uint64_t weft_control_grace_ns(const struct weft_control *control)
+{
+	return control->connected ? control->line->grace_ns : 0;
+}
+
 void weft__client_observe(struct weft_control *control, struct client_observer *observer)
 {
 	weft_list_push_back(&control->observers, &observer->link);

@@ -30,6 +30,7 @@ struct offer {
 	uint64_t group;
 	bool is_filtered;
 	char member[WEFT_NAME_MAX + 1], channel[WEFT_NAME_MAX + 1], zone[CLIENT_ZONE_MAX + 1];
+	uint64_t grace_ns;
 	struct network_offer network;
 };
 
@@ -64,7 +65,7 @@ struct member_connection {
 	struct weft_channel *channel;
 	struct weft_sender *sender;
 	unsigned int door_index, chunks_out;
-	uint64_t opened_ns;
+	uint64_t opened_ns, grace_ns;
 	int broken; /* why, or 0 */
 	bool wants_credentials;
 	char member[WEFT_NAME_MAX + 1];

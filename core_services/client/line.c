@@ -60,6 +60,7 @@ int weft__line_open(struct weft_control *control, const struct offer *offer)
 	line->door_index = offer->door_index;
 	line->door = (struct weft_fd_watch){offer->door_fd, EPOLLIN, on_door, line, .lazy = true};
 	strcpy(line->member, offer->member);
+	line->grace_ns = offer->grace_ns;
 	weft_channel_opts_init(&channel, sizeof channel);
 	channel.max_message_bytes = CHUNK_MAX_BYTES;
 	channel.request_window = CHUNKS_OUT_MAX + 1;

@@ -95,6 +95,7 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 	if (control->line && (!welcome->current || is_shunned(control, out->door_index)))
 		return false;
 	out->group = welcome->group;
+	out->grace_ns = welcome->grace_ns;
 	out->network.needs_credentials = *welcome->secure_network;
 	out->is_filtered = welcome->is_filtered;
 	out->rank = welcome->current ? RANK_CURRENT : RANK_STALE;

@@ -9,11 +9,13 @@
 #include "coordination/counters.h"
 
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/clock.h>
 #include <weft/lock.h>
+#include <weft/log.h>
 #include <weft/opts.h>
 
 #define MILLISECOND_NS UINT64_C(1000000)
@@ -22,6 +24,7 @@
 #define RECHECK_NS (250 * MILLISECOND_NS) /* a stopped predecessor wakes nobody */
 #define FLUSH_TURNS 4                     /* the registration's timer, the connection's poller, and two to spare */
 #define CHECKS_PER_DOUBT 8
+#define DOUBT_MARGIN_NS (3000 * MILLISECOND_NS) /* a member takes about 2 s to notice a partition */
 #define ELECTION "weft.election"
 #define WHOLE_NAME UINT64_MAX
 #define FIELD_SIZE(field) sizeof(((struct weft_instance *)0)->field)
@@ -344,6 +347,20 @@ static int configure(struct weft_lock *lock, const char *name, const struct weft
 	return 0;
 }
 
+/* Only a warning: with fencing tokens a long doubt time is a valid choice. */
+static void check_doubt_time(const struct weft_lock *lock)
+{
+	static atomic_flag has_warned = ATOMIC_FLAG_INIT; /* guards no other data, so relaxed */
+	uint64_t grace_ns = weft_control_grace_ns(lock->control), doubt_ns = lock->opts.doubt_ns;
+
+	if (grace_ns && (doubt_ns > grace_ns || grace_ns - doubt_ns < DOUBT_MARGIN_NS) &&
+	    !atomic_flag_test_and_set_explicit(&has_warned, memory_order_relaxed))
+		weft_log(
+			WEFT_LOG_WARN, "lock",
+			"%s can have two holders in a partition: keep the doubt time (%g s) 3 s below weftd's grace (%g s)",
+			lock->name, (double)doubt_ns / 1e9, (double)grace_ns / 1e9);
+}
+
 static int request(struct weft_control *control, const char *name, const struct weft_lock_opts *opts, bool is_election,
 		   uint64_t deadline_ns, weft_lock_fn *done, struct weft_lock **out)
 {
@@ -360,8 +377,10 @@ static int request(struct weft_control *control, const char *name, const struct 
 	weft_timer_init(&lock->step, on_step, lock);
 	weft__coordination_counters_open();
 	rc = configure(lock, name, opts, is_election);
-	if (rc == 0)
+	if (rc == 0) {
+		check_doubt_time(lock);
 		rc = enqueue(lock);
+	}
 	if (rc < 0)
 		free(lock);
 	else

@@ -22,7 +22,7 @@ int main(void)
 	change.document.text = "db: {port: 5432}";
 	change.document.len_bytes = strlen(change.document.text);
 	if (weft_discovery_check("static a b") < 0 || weft_control_open(&opts, WEFT_NEVER, &control) < 0 ||
-	    weft_config_import(control, &change, WEFT_NEVER, NULL) < 0 ||
+	    !weft_control_grace_ns(control) || weft_config_import(control, &change, WEFT_NEVER, NULL) < 0 ||
 	    weft_config_get(control, "shop", "db/port", WEFT_CONFIG_STALE, NULL, 0, &entry) < 0)
 		return weft_fail(NULL);
 	weft_control_close(&control);

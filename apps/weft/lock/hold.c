@@ -145,6 +145,7 @@ int hold_and_run(struct hold_args *args)
 
 	if (rc < 0)
 		return command_fail();
+	start_log(args->is_election ? "weft elect" : "weft lock");
 	status = cluster_connect(&args->cluster);
 	if (status == 0)
 		rc = acquire_and_run(&holder);

@@ -89,6 +89,8 @@ WEFT_API struct weft_worker *weft_control_worker(const struct weft_control *cont
 WEFT_API void *weft_control_user(const struct weft_control *control);
 /* The name of its member; NULL while it has none. Borrowed until the worker's next turn. Thread: owner. */
 WEFT_API const char *weft_control_member(const struct weft_control *control);
+/* That member's setting `grace`; 0 while it has no member, or if the member is too old to say. Thread: owner. */
+WEFT_API uint64_t weft_control_grace_ns(const struct weft_control *control);
 /* The name of the network that registrations and routes use: $WEFT_MEMBER, else the first that its member shares. NULL if that
  * shares none, or there has been no member yet. Borrowed until the worker's next turn. Thread: owner. */
 WEFT_API const char *weft_control_shared_network(const struct weft_control *control);

@@ -94,6 +94,7 @@ static void let_in(struct front *front, int fd)
 	welcome.channel = (char *)weft_channel_name(guest->channel);
 	welcome.group = front->group;
 	welcome.zone = (char *)front->opts->zone;
+	welcome.grace_ns = front->opts->grace_ns;
 	welcome.leads = weft__replica_leads(front->replica);
 	welcome.current = weft__replica_is_current(front->replica);
 	offer_network(front, &welcome, address);
