@@ -26,7 +26,7 @@ static void on_line(enum weft_log_level level, const char *component, const char
 			weft_log_print("\r\033[K\033[A"); /* up one line, to make up for the newline */
 		weft_log_to_stderr(level, component, line, user);
 	} else if (level == WEFT_LOG_ERROR || strcmp(component, "fallback") == 0 ||
-		   (level == WEFT_LOG_WARN && strcmp(component, "security") == 0)) {
+		   (level == WEFT_LOG_WARN && (strcmp(component, "security") == 0 || strcmp(component, "lock") == 0))) {
 		print_line(line);
 	}
 }
