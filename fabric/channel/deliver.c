@@ -180,9 +180,12 @@ struct weft_loan *weft__message_hold(struct weft__rx_lane *lane, struct weft_rx 
 void weft__deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame)
 {
 	struct weft__endpoint *endpoint = lane->endpoint;
-	bool promised = !endpoint->calls.handler;
 	struct weft_op *op;
+	bool promised;
 
+	/* Messages that waited while the channel had no handler come first. */
+	weft__endpoint_run_unexpected(endpoint, UINT32_MAX);
+	promised = !endpoint->calls.handler;
 	if (promised)
 		weft__promise_used(lane);
 	if (endpoint->calls.place && !lane->answer) /* the hook has come since the message began */
