@@ -6,6 +6,8 @@
 
 /* Longer messages are gathered in a loan, which saves a copy. */
 #define GATHER_BYTES 4096
+/* A passive channel holds each sender's window in the worker's 2048 loans. */
+#define WINDOW_MESSAGES 256
 /* Copying this much counts as 1% of a process's time slice. */
 #define BYTES_PER_PERCENT 65536
 
@@ -24,7 +26,8 @@ static void on_message(struct weft_rx *rx, void *user)
 		      enif_make_tuple5(env, ATOM(message), enif_make_resource(env, handle), nif_string(env, rx->peer),
 				       enif_make_uint64(env, rx->tag), nif_binary(env, rx->data, rx->len_bytes)));
 	if (rx->len_bytes >= BYTES_PER_PERCENT)
-		enif_consume_timeslice(env, rx->len_bytes < NIF_LARGE_BYTES ? (int)(rx->len_bytes / BYTES_PER_PERCENT) : 100);
+		enif_consume_timeslice(env, rx->len_bytes < NIF_LARGE_BYTES ? (int)(rx->len_bytes / BYTES_PER_PERCENT)
+									    : 100);
 	if (!nif_use_credit(handle))
 		weft_channel_handle(handle->channel, NULL, NULL);
 }
@@ -49,6 +52,7 @@ NIF(open_channel)
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &name) ||
 	    !name || !enif_get_uint(env, argv[2], &priority) || !enif_get_ulong(env, argv[3], &opts.max_message_bytes))
 		return enif_make_badarg(env);
+	opts.window_messages = WINDOW_MESSAGES;
 	opts.priority = (enum weft_priority)priority;
 	rc = nif_enter(node);
 	if (rc)
@@ -81,8 +85,8 @@ NIF(open_sender)
 	const char *peer;
 	int rc, wait;
 
-	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&channel) || !nif_get_text(env, argv[1], &peer) ||
-	    !peer || !enif_get_int(env, argv[2], &wait))
+	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&channel) ||
+	    !nif_get_text(env, argv[1], &peer) || !peer || !enif_get_int(env, argv[2], &wait))
 		return enif_make_badarg(env);
 	rc = nif_enter(channel->node);
 	if (rc)
@@ -139,7 +143,8 @@ static int send_pieces(ErlNifEnv *env, struct nif_handle *handle, ERL_NIF_TERM p
 		if (rc)
 			return rc;
 		gather(env, pieces, weft_loan_data(loan));
-		rc = is_sender ? weft_send_loan(handle->sender, loan, &how) : weft_publish_loan(handle->publisher, loan);
+		rc = is_sender ? weft_send_loan(handle->sender, loan, &how)
+			       : weft_publish_loan(handle->publisher, loan);
 		if (rc == -WEFT_EAGAIN)
 			weft_loan_release(loan);
 	}
@@ -155,8 +160,8 @@ NIF(send)
 	ErlNifUInt64 tag;
 	int rc;
 
-	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle) || !enif_get_uint64(env, argv[1], &tag) ||
-	    len == SIZE_MAX)
+	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle) ||
+	    !enif_get_uint64(env, argv[1], &tag) || len == SIZE_MAX)
 		return enif_make_badarg(env);
 	if (len > NIF_LARGE_BYTES && enif_thread_type() == ERL_NIF_THR_NORMAL_SCHEDULER)
 		return enif_schedule_nif(env, "send", NIF_DIRTY, nif_send, argc, argv);

@@ -129,7 +129,8 @@ NIF(open_node)
 	if (weft_node_address(opened, 0, address, sizeof address) != 0)
 		address[0] = 0;
 	return nif_result(env, 0,
-			  enif_make_tuple3(env, term, nif_string(env, weft_node_name(opened)), nif_string(env, address)));
+			  enif_make_tuple3(env, term, nif_string(env, weft_node_name(opened)),
+					   nif_string(env, address)));
 }
 
 NIF(close_node)

@@ -17,7 +17,8 @@ static size_t deliver(struct nif_handle *handle)
 		return SIZE_MAX;
 	term = enif_make_resource(env, handle);
 	if (rc) {
-		nif_add_event(handle->node, enif_make_tuple3(env, ATOM(closed), term, nif_reason(env, rc, weft_last_error())));
+		nif_add_event(handle->node,
+			      enif_make_tuple3(env, ATOM(closed), term, nif_reason(env, rc, weft_last_error())));
 		return SIZE_MAX;
 	}
 	if (!message->missed)
@@ -93,7 +94,8 @@ NIF(open_publisher)
 	const char *topic;
 	int rc;
 
-	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &topic) || !topic)
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &topic) ||
+	    !topic)
 		return enif_make_badarg(env);
 	rc = nif_enter(node);
 	if (rc)

@@ -1,0 +1,58 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Measures Erlang distribution over weft beside the default TCP carrier, between two nodes of this host.
+
+Run it in a private network namespace (tests/support/own_network). Exit status: 0 all targets met, 1 one is missed.
+"""
+import argparse
+import os
+import statistics
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+PORT = "7000"
+# The figure's name, its label, whether more is better, and the factor by which weft should win.
+TARGETS = [("round_trip_us", "64 B round trip, µs", False, 2), ("small_per_s", "64 B messages/s", True, 2),
+           ("large_per_s", "64 KiB messages/s", True, 2), ("beside_bulk_p99_us", "p99 beside bulk, µs", False, 5)]
+
+
+def measure(carrier: str, args: argparse.Namespace, directory: str) -> dict[str, float]:
+    """Each node has one core and one scheduler. With a fixed port, TCP needs no epmd either."""
+    def erl(core: int, name: str) -> list[str]:
+        return ["taskset", "-c", str(core), "erl", "-noinput", "-setcookie", "bench", "-pa", directory, "-proto_dist", carrier,
+                "-start_epmd", "false", "-erl_epmd_port", PORT, "-sname", f"{name}@localhost"]
+
+    env = {**os.environ, "ERL_LIBS": str(args.build.resolve() / "apps/bindings/erlang")}
+    cores = sorted(os.sched_getaffinity(0))
+    with subprocess.Popen(erl(cores[0], "server"), env=env) as server:
+        try:
+            command = [*erl(cores[-1], "client"), "-dist_listen", "false", "-run", "weft_bench", "main", carrier, str(args.ms)]
+            output = subprocess.run(command, env=env, stdout=subprocess.PIPE, text=True, check=True, timeout=120).stdout
+        finally:
+            server.kill()
+    return {name: float(value) for name, value in map(str.split, output.splitlines())}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("build", type=Path, help="a build directory with the target weft_erlang")
+    parser.add_argument("--ms", type=int, default=1000, help="the length of each measurement")
+    parser.add_argument("--repeat", type=int, default=3, help="report the median of this many runs")
+    args = parser.parse_args()
+    with tempfile.TemporaryDirectory() as directory:
+        subprocess.run(["erlc", "-o", directory, Path(__file__).parent / "erlang/weft_bench.erl"], check=True)
+        runs = [[measure(carrier, args, directory) for carrier in ("weft", "inet_tcp")] for _ in range(args.repeat)]
+    missed = False
+    print(f"{'':22}{'weft':>12}{'TCP':>12}{'factor':>8}{'target':>8}")
+    for name, label, more_is_better, target in TARGETS:
+        weft, tcp = (statistics.median(run[side][name] for run in runs) for side in (0, 1))
+        factor = weft / tcp if more_is_better else tcp / weft
+        missed |= factor < target
+        print(f"{label:22}{weft:12.1f}{tcp:12.1f}{factor:8.1f}{target:8}")
+    return int(missed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

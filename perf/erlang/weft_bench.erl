@@ -1,0 +1,89 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The measurements of perf/erlang.py. The node `client` prints one line of "name value" for each.
+-module(weft_bench).
+
+-export([main/1]).
+
+-define(SERVER, server@localhost).
+-define(WINDOW_BYTES, (8 bsl 20)).
+
+main([Carrier, Milliseconds]) ->
+    Time = list_to_integer(Milliseconds),
+    connect(),
+    Echo = spawn(?SERVER, fun echo/0),
+    Ping = fun(Data) -> Echo ! {self(), Data}, receive Data -> ok end end,
+    _ = round_trips(Ping, Time div 5, 0),
+    report(round_trip_us, percentile(round_trips(Ping, Time, 0), 50)),
+    report(small_per_s, rate(64, 4096, Time)),
+    report(large_per_s, rate(65536, 64, Time)),
+    {Small, Bulk} = case Carrier of "weft" -> channels(); _ -> {Ping, fun() -> rate(1 bsl 20, ?WINDOW_BYTES bsr 21, Time) end} end,
+    spawn(Bulk),
+    report(beside_bulk_p99_us, percentile(round_trips(Small, Time, 1), 99)),
+    halt().
+
+connect() ->
+    net_kernel:connect_node(?SERVER) orelse begin timer:sleep(50), connect() end.
+
+report(Name, Value) -> io:format("~s ~.2f~n", [Name, float(Value)]).
+
+echo() ->
+    receive {From, Data} -> From ! Data; _ -> ok end,
+    echo().
+
+now_ns() -> erlang:monotonic_time(nanosecond).
+
+round_trips(Ping, Time, PauseMs) ->
+    Data = binary:copy(<<1>>, 64),
+    End = now_ns() + Time * 1000000,
+    Loop = fun Loop(Times) ->
+               _ = PauseMs > 0 andalso timer:sleep(PauseMs),
+               Start = now_ns(),
+               Ping(Data),
+               Now = now_ns(),
+               if Now > End -> [Now - Start | Times]; true -> Loop([Now - Start | Times]) end
+           end,
+    Loop([]).
+
+percentile(Times, Percent) -> lists:nth(max(1, length(Times) * Percent div 100), lists:sort(Times)) / 1000.
+
+rate(Bytes, Burst, Time) ->
+    Sink = spawn_opt(?SERVER, fun echo/0, [{message_queue_data, off_heap}]),
+    Data = binary:copy(<<2>>, Bytes),
+    stream(fun() -> Sink ! Data end, fun() -> Sink ! {self(), ack} end, Burst, Time).
+
+%% Keeps two bursts in flight, and returns messages per second.
+stream(Send, AskForAck, Burst, Time) ->
+    Start = now_ns(),
+    AskForAck(),
+    Loop = fun Loop(Count) ->
+               lists:foreach(fun(_) -> Send() end, lists:seq(1, Burst)),
+               AskForAck(),
+               receive _ -> ok end,
+               case now_ns() - Start of
+                   Elapsed when Elapsed > Time * 1000000 -> Count * 1.0e9 / Elapsed;
+                   _ -> Loop(Count + Burst)
+               end
+           end,
+    Loop(0).
+
+%% The same traffic as over distribution, but on an urgent and a bulk channel.
+channels() ->
+    Client = node(),
+    [spawn(?SERVER, fun() -> answer(open(Priority, Client)) end) || Priority <- [urgent, bulk]],
+    Sender = open(urgent, ?SERVER),
+    Small = fun(Data) -> ok = weft:send(Sender, Data), receive {weft, _, _, Data} -> ok end end,
+    Small(<<>>),
+    Block = binary:copy(<<2>>, 1 bsl 20),
+    {Small, fun() ->
+                Bulk = open(bulk, ?SERVER),
+                stream(fun() -> weft:send(Bulk, Block) end, fun() -> weft:send(Bulk, "ack") end, ?WINDOW_BYTES bsr 21, 1 bsl 30)
+            end}.
+
+open(Priority, Node) ->
+    {ok, Channel} = weft:open_channel(atom_to_list(Priority), #{priority => Priority}),
+    {ok, Sender} = weft:open_sender(Channel, Node, #{}),
+    Sender.
+
+answer(Sender) ->
+    receive {weft, _, _, Data} -> byte_size(Data) =< 64 andalso weft:send(Sender, Data) end,
+    answer(Sender).

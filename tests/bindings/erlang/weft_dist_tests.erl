@@ -1,0 +1,121 @@
+%% SPDX-License-Identifier: Apache-2.0
+-module(weft_dist_tests).
+
+-include_lib("eunit/include/eunit.hrl").
+-import(weft_test_nodes, [start/2, run/2, kill/1, until/1]).
+
+-define(CASE(Body), {??Body, {timeout, 120, ?_test(Body)}}).
+
+one_host_test_() ->
+    {setup, fun() -> {start(a@one, []), start(b@one, [])} end, fun({A, _}) -> peer:stop(A) end,
+     fun({A, B}) ->
+         [?CASE(run(A, fun() -> rpc_and_large_terms(b@one) end)),
+          ?CASE(run(A, fun() -> order(b@one) end)),
+          ?CASE(run(A, fun() -> global_and_pg(b@one) end)),
+          ?CASE(run(A, fun() -> mnesia(b@one) end)),
+          ?CASE(run(A, fun() -> channel(b@one) end)),
+          ?CASE(run(A, fun() -> reconnect(b@one) end)),
+          ?CASE(run(A, fun() -> back_pressure(b@one) end)),
+          ?CASE(?assertEqual(pang, run(A, fun() -> net_adm:ping(nobody@one) end))),
+          ?CASE(run(A, fun() -> wrong_cookie(b@one) end)),
+          ?CASE(dynamic_name()),
+          ?CASE(kill_and_restart(A, B, b@one))]
+     end}.
+
+%% Separate runtime directories keep the nodes from finding each other through shared memory.
+two_hosts_test_() ->
+    Env = fun(Host) ->
+              Dir = filename:absname(Host),
+              ok = filelib:ensure_path(Dir),
+              [{"WEFT_LISTEN", "udp:" ++ Host ++ ":7000"}, {"WEFT_RUNTIME_DIR", "/proc/self/cwd/" ++ Host},
+               {"WEFT_PEER_TIMEOUT", "60s"}]
+          end,
+    {setup, fun() -> {start('a@127.0.0.2', Env("127.0.0.2")), start('b@127.0.0.3', Env("127.0.0.3"))} end,
+     fun({A, B}) -> peer:stop(A), peer:stop(B) end,
+     fun({A, _}) ->
+         [?CASE(run(A, fun() -> Test('b@127.0.0.3') end))
+          || Test <- [fun rpc_and_large_terms/1, fun order/1, fun channel/1, fun reconnect/1]]
+     end}.
+
+rpc_and_large_terms(Node) ->
+    ?assertEqual(Node, rpc:call(Node, erlang, node, [])),
+    ?assertMatch({ok, {net_address, _, _, weft, weft}}, net_kernel:node_info(Node, address)),
+    Large = binary:copy(rand:bytes(1001), 5000),
+    ?assert([Large] =:= erpc:call(Node, lists, reverse, [[Large]])).
+
+order(Node) ->
+    Self = self(),
+    spawn(Node, fun() -> [Self ! {n, N} || N <- lists:seq(1, 20000)] end),
+    ?assert(lists:seq(1, 20000) =:= [receive {n, N} -> N end || _ <- lists:seq(1, 20000)]).
+
+global_and_pg(Node) ->
+    ok = global:sync(),
+    Pid = spawn(Node, fun() -> {ok, _} = pg:start_link(), pg:join(group, self()), receive stop -> ok end end),
+    yes = global:register_name(name, Pid),
+    ?assertEqual(Pid, erpc:call(Node, global, whereis_name, [name])),
+    {ok, _} = pg:start_link(),
+    until(fun() -> pg:get_members(group) =:= [Pid] end),
+    Monitor = monitor(process, Pid),
+    global:send(name, stop),
+    ?assertEqual(normal, receive {'DOWN', Monitor, _, _, Reason} -> Reason end).
+
+mnesia(Node) ->
+    {[ok, ok], []} = rpc:multicall(mnesia, start, []),
+    {ok, [Node]} = mnesia:change_config(extra_db_nodes, [Node]),
+    {atomic, ok} = mnesia:create_table(pair, [{ram_copies, [node(), Node]}]),
+    {atomic, ok} = mnesia:sync_transaction(fun() -> mnesia:write({pair, key, value}) end),
+    ?assertEqual([{pair, key, value}], erpc:call(Node, ets, lookup, [pair, key])),
+    rpc:multicall(mnesia, stop, []).
+
+channel(Node) ->
+    Self = self(),
+    spawn(Node, fun() ->
+                    {ok, Channel} = weft:open_channel("side", #{priority => urgent}),
+                    receive {weft, Channel, Peer, Data} -> Self ! {got, Peer, Data} end
+                end),
+    {ok, Channel} = weft:open_channel("side", #{priority => urgent}),
+    {ok, Sender} = weft:open_sender(Channel, Node, #{}),
+    ok = weft:send(Sender, "hello"),
+    ?assertEqual({got, weft:peer_name(node()), <<"hello">>}, receive {got, _, _} = Got -> Got end).
+
+%% More connections than a link has lanes: each must give its own back.
+reconnect(Node) ->
+    [begin
+         true = erlang:disconnect_node(Node),
+         until(fun() -> net_adm:ping(Node) =:= pong end)
+     end || _ <- lists:seq(1, 70)].
+
+back_pressure(Node) ->
+    Receiver = spawn(Node, fun Discard() -> receive {done, From} -> From ! done; _ -> Discard() end end),
+    Os = erpc:call(Node, os, getpid, []),
+    Self = self(),
+    Block = binary:copy(<<0>>, 1 bsl 16),
+    os:cmd("kill -STOP " ++ Os),
+    Sender = spawn(fun() -> [Receiver ! Block || _ <- lists:seq(1, 1000)], Receiver ! {done, Self} end),
+    until(fun() -> process_info(Sender, status) =:= {status, suspended} end),
+    timer:sleep(100),
+    until(fun() -> process_info(Sender, status) =:= {status, suspended} end),
+    os:cmd("kill -CONT " ++ Os),
+    receive done -> ok end.
+
+%% A node with a dynamic name does not listen. That is how `erl -remsh` connects.
+dynamic_name() ->
+    ?assertEqual("a@one", os:cmd("erl -noshell -proto_dist weft -no_epmd -sname undefined@one -setcookie test "
+                                 "-eval 'net_kernel:connect_node(a@one), "
+                                 "io:format(\"~w\", [rpc:call(a@one, erlang, node, [])]), halt().'")).
+
+wrong_cookie(Node) ->
+    erlang:disconnect_node(Node),
+    erlang:set_cookie(Node, wrong),
+    ?assertEqual(pang, net_adm:ping(Node)),
+    erlang:set_cookie(Node, test),
+    until(fun() -> net_adm:ping(Node) =:= pong end).
+
+kill_and_restart(A, B, Node) ->
+    Watcher = run(A, fun() -> spawn(fun() -> monitor_node(Node, true), receive {nodedown, Node} -> ok end end) end),
+    pong = run(A, fun() -> net_adm:ping(Node) end),
+    kill(B),
+    until(fun() -> not run(A, fun() -> is_process_alive(Watcher) end) end),
+    Again = start(Node, []),
+    ?assertEqual(pong, run(A, fun() -> net_adm:ping(Node) end)),
+    peer:stop(Again).

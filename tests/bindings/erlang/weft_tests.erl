@@ -1,0 +1,109 @@
+%% SPDX-License-Identifier: Apache-2.0
+-module(weft_tests).
+
+-include_lib("eunit/include/eunit.hrl").
+-import(weft_test_nodes, [until/1]).
+
+module_test_() ->
+    {setup, fun() -> ok = weft:start(#{name => "me"}) end, fun(_) -> weft:stop() end,
+     [{spawn, {timeout, 120, Test}}
+      || Test <- [fun sizes/0, fun back_pressure/0, fun owner_exit/0, fun misuse/0, fun topics/0, fun cache/0, fun stop/0]]}.
+
+peer_name_test() ->
+    ?assertEqual(<<"a.host.example">>, weft:peer_name('a@host.example')),
+    [One, Two] = [weft:peer_name(list_to_atom("a@" ++ lists:duplicate(Length, $h))) || Length <- [100, 101]],
+    ?assertEqual(64, byte_size(One)),
+    ?assertNotEqual(One, Two).
+
+loopback(Name, Options) ->
+    {ok, Channel} = weft:open_channel(Name, Options),
+    {ok, Sender} = weft:open_sender(Channel, weft:name(), #{}),
+    {Channel, Sender}.
+
+next(Channel) -> receive {weft, Channel, <<"me">>, Data} -> Data end.
+
+sizes() ->
+    {Channel, Sender} = loopback("sizes", #{max_message_bytes => 3 bsl 20}),
+    [begin
+         Data = binary:copy(<<Size>>, Size),
+         ok = weft:send(Sender, [[], Data]),
+         ?assert(Data =:= next(Channel))
+     end || Size <- [0, 1, 4096, 4097, 70000, 3 bsl 20]],
+    ?assertMatch({error, {emsgsize, _}}, weft:send(Sender, binary:copy(<<0>>, 4 bsl 20))).
+
+back_pressure() ->
+    {Channel, Sender} = loopback("slow", #{active => 1}),
+    ok = weft:send(Sender, <<0:32>>),
+    ?assertEqual(<<0:32>>, next(Channel)),
+    receive {weft_passive, Channel} -> ok end,
+    Fill = fun Fill(N) ->
+               case weft:send(Sender, <<N:32>>, 20) of
+                   ok when N < 10000 -> Fill(N + 1);
+                   {error, {etimedout, _}} -> N - 1
+               end
+           end,
+    Sent = Fill(1),
+    ?assertEqual({message_queue_len, 0}, process_info(self(), message_queue_len)),
+    ok = weft:set_active(Channel, true),
+    ok = weft:send(Sender, "end"),
+    ?assertEqual([<<N:32>> || N <- lists:seq(1, Sent)] ++ [<<"end">>], [next(Channel) || _ <- lists:seq(0, Sent)]).
+
+owner_exit() ->
+    {_, Monitor} = spawn_monitor(fun() -> exit(loopback("owned", #{})) end),
+    {_, Sender} = receive {'DOWN', Monitor, _, _, Handles} -> Handles end,
+    until(fun() -> element(1, weft:open_channel("owned", #{})) =:= ok end),
+    ?assertMatch({error, {eclosed, _}}, weft:send(Sender, "late")).
+
+misuse() ->
+    {Channel, Sender} = loopback("misuse", #{}),
+    ?assertMatch({error, {eexist, _}}, weft:open_channel("misuse", #{})),
+    ?assertMatch({error, {eexist, _}}, weft:start(#{})),
+    ?assertError({bad_option, prio}, weft:open_channel("x", #{prio => high})),
+    ?assertError(badarg, weft:open_channel(<<"a", 0>>, #{})),
+    ?assertError(badarg, weft:send(make_ref(), "x")),
+    ?assertError(badarg, weft:send(Sender, [atom])),
+    ?assertMatch({error, {eclosed, _}}, weft:send(Channel, "x")),
+    {ok, Absent} = weft:open_sender(Channel, "nobody", #{}),
+    ?assertMatch({error, {econnrefused, _}}, weft:send(Absent, "x")),
+    receive {weft_error, Absent, {econnrefused, _}} -> ok end,
+    [ok = weft:close(Handle) || Handle <- [Channel, Channel, Sender]],
+    ?assertMatch({error, {eclosed, _}}, weft:open_sender(Channel, "me", #{})).
+
+topics() ->
+    {ok, All} = weft:subscribe("news.*", #{}),
+    {ok, Latest} = weft:subscribe("news.>", #{policy => latest, active => 0}),
+    {ok, Publisher} = weft:open_publisher("news.today"),
+    until(fun() -> weft:subscribers(Publisher) =:= 2 end),
+    Messages = [binary:copy(<<N>>, N * 1000) || N <- lists:seq(1, 10)],
+    [ok = weft:publish(Publisher, Message) || Message <- Messages],
+    ?assert(Messages =:= [receive {weft_topic, All, <<"news.today">>, Data} -> Data end || _ <- Messages]),
+    ok = weft:set_active(Latest, true),
+    ?assertEqual(9, receive {weft_missed, Latest, _, Count} -> Count end),
+    ?assert(lists:last(Messages) =:= receive {weft_topic, Latest, _, Last} -> Last end),
+    ?assertMatch({error, {einval, _}}, weft:open_publisher("two words")).
+
+cache() ->
+    ?assertMatch({error, {econnrefused, _}}, weft:cache_get("model", #{})),
+    Holder = open_port({spawn_executable, os:getenv("COMMAND")}, [{args, ["cache", "serve"]}, stderr_to_stdout]),
+    {os_pid, Pid} = erlang:port_info(Holder, os_pid),
+    try
+        until(fun() -> element(1, weft:cache_put("", #{})) =:= ok end),
+        Data = binary:copy(<<"weft">>, 1 bsl 20),
+        {ok, Id} = weft:cache_put(Data, #{name => "model"}),
+        Before = erlang:memory(binary),
+        Blobs = [weft:cache_get(Key, #{}) || Key <- [Id, "model"]],
+        ?assert(erlang:memory(binary) - Before < 1 bsl 20),
+        ?assert([{ok, Data}, {ok, Data}] =:= Blobs),
+        ?assertMatch({error, {enoent, _}}, weft:cache_get("other", #{}))
+    after
+        os:cmd("kill " ++ integer_to_list(Pid))
+    end.
+
+stop() ->
+    {_, Sender} = loopback("stop", #{}),
+    ok = weft:stop(),
+    ?assertMatch({error, {eclosed, _}}, weft:send(Sender, "x")),
+    ok = weft:start(#{name => "me"}),
+    Server = whereis(weft_node),
+    exit(Server, kill),
+    until(fun() -> weft:start(#{name => "me"}) =:= ok end).
