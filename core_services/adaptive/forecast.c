@@ -5,11 +5,10 @@
 #include <math.h>
 
 #define TIME_MAX_S 1e15
-#define VALUE_MAX 1e100
 #define TREND_MODEL (FORECAST_MODELS - 1)
 /* Forecasts scored per horizon, and how many of them the errors average over. */
 #define SCORES_PER_HORIZON 12
-#define SCORES_KEPT 500
+#define SCORES_KEPT 200
 /* A model with 10 % more error than the best gets about a fifth of its weight. */
 #define WEIGHT_POWER 16
 
@@ -26,7 +25,7 @@ static const double level_horizons[FORECAST_LEVELS] = {1e-9, 0.5, 3, 24};
 void weft__forecast_init(struct forecast *forecast, double horizon_s)
 {
 	assert(horizon_s > 0);
-	*forecast = (struct forecast){.horizon_s = horizon_s, .error = NAN};
+	*forecast = (struct forecast){.horizon_s = horizon_s, .error = NAN, .expected = NAN};
 }
 
 static unsigned int slot_index(unsigned int season, int64_t slot)
@@ -77,8 +76,8 @@ static void predict_models(const struct forecast *forecast, double ahead_s, doub
 		double base = season->has_level ? seasonal(forecast, s, forecast->time_s + ahead_s) : NAN;
 
 		for (unsigned int l = 0; l < FORECAST_LEVELS; l++)
-			model[s * FORECAST_LEVELS + l] =
-				isnan(base) ? forecast->seasons[0].level[l] : base + season->level[l];
+			model[s * FORECAST_LEVELS + l] = isnan(base) ? forecast->seasons[0].level[l]
+								     : base + season->level[l];
 	}
 	model[TREND_MODEL] = forecast->trend_level + forecast->trend_per_s * ahead_s;
 }
@@ -114,6 +113,8 @@ double weft__forecast_predict(const struct forecast *forecast, double ahead_s)
 /* Compares the forecasts that are due with the new sample, unless it comes after a gap. */
 static void score_pending(struct forecast *forecast, double time_s, double value)
 {
+	if (time_s - forecast->time_s > forecast->horizon_s / 2)
+		forecast->expected = NAN;
 	while (forecast->pending_count > 0 && forecast->pending[forecast->first_pending].due_s <= time_s) {
 		const struct forecast_pending *due = &forecast->pending[forecast->first_pending];
 
@@ -121,13 +122,14 @@ static void score_pending(struct forecast *forecast, double time_s, double value
 		forecast->pending_count--;
 		if (time_s - due->due_s > forecast->horizon_s / 2)
 			continue;
+		forecast->expected = due->combined;
 		if (forecast->scored == 0)
 			forecast->error = 0;
 		forecast->scored = fmin(forecast->scored + 1, SCORES_KEPT);
 		forecast->error += (fabs(value - due->combined) - forecast->error) / forecast->scored;
 		for (unsigned int m = 0; m < FORECAST_MODELS; m++)
-			forecast->model_error[m] +=
-				(fabs(value - due->model[m]) - forecast->model_error[m]) / forecast->scored;
+			forecast->model_error[m] += (fabs(value - due->model[m]) - forecast->model_error[m]) /
+						    forecast->scored;
 	}
 }
 
@@ -157,11 +159,31 @@ static void update_trend(struct forecast *forecast, double step_s, double value)
 	forecast->trend_per_s += -expm1(-step_s / forecast->horizon_s) * correction / step_s;
 }
 
+/* The slow levels clip each change, so that outliers hardly move them (Gelper, Fried and Croux 2010). */
+static void update_levels(struct forecast_season *season, const double *gain, double value)
+{
+	if (isnan(value))
+		return;
+	for (unsigned int l = 0; l < FORECAST_LEVELS; l++) {
+		double change = value - season->level[l], most;
+
+		if (!season->has_level) {
+			season->level[l] = value;
+			continue;
+		}
+		season->deviation[l] += gain[l] * (fabs(change) - season->deviation[l]);
+		most = level_horizons[l] > 1 ? season->deviation[l] / 2 : INFINITY;
+		season->level[l] += gain[l] * fmax(-most, fmin(most, change));
+	}
+	season->has_level = true;
+}
+
 bool weft__forecast_add(struct forecast *forecast, double time_s, double value)
 {
 	double step_s = time_s - forecast->time_s, gain[FORECAST_LEVELS];
 
-	if (!(fabs(time_s) <= TIME_MAX_S && fabs(value) <= VALUE_MAX) || (forecast->samples > 0 && step_s <= 0))
+	if (!(fabs(time_s) <= TIME_MAX_S && fabs(value) <= FORECAST_VALUE_MAX) ||
+	    (forecast->samples > 0 && step_s <= 0))
 		return false;
 	if (forecast->samples++ == 0)
 		forecast->trend_level = value;
@@ -172,17 +194,9 @@ bool weft__forecast_add(struct forecast *forecast, double time_s, double value)
 		gain[l] = fmax(-expm1(-fabs(step_s) / (level_horizons[l] * forecast->horizon_s)),
 			       1 / (double)forecast->samples);
 	for (unsigned int s = 0; s < FORECAST_SEASONS; s++) {
-		struct forecast_season *season = &forecast->seasons[s];
-		double rest;
-
 		if (s > 0)
 			update_profile(forecast, s, time_s, value);
-		rest = value - seasonal(forecast, s, time_s);
-		if (isnan(rest))
-			continue;
-		for (unsigned int l = 0; l < FORECAST_LEVELS; l++)
-			season->level[l] += (season->has_level ? gain[l] : 1) * (rest - season->level[l]);
-		season->has_level = true;
+		update_levels(&forecast->seasons[s], gain, value - seasonal(forecast, s, time_s));
 	}
 	forecast->time_s = time_s;
 	forecast->value = value;

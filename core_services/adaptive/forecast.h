@@ -17,11 +17,13 @@
 #define FORECAST_MODELS (FORECAST_SEASONS * FORECAST_LEVELS + 1)
 #define FORECAST_SLOTS (12 + 288 + 48 + 168)
 #define FORECAST_PENDING 14
+#define FORECAST_VALUE_MAX 1e100
 
 struct forecast_season {
 	int64_t slot; /* being filled, counted from time 0 */
 	double sum, count;
-	double level[FORECAST_LEVELS]; /* of the series less this season */
+	double level[FORECAST_LEVELS];     /* of the series less this season */
+	double deviation[FORECAST_LEVELS]; /* mean absolute, from the level */
 	bool has_level;
 };
 
@@ -30,12 +32,13 @@ struct forecast_pending {
 	double due_s, combined, model[FORECAST_MODELS];
 };
 
-/* About 8 KiB. May be copied. Callers may read the first five fields. */
+/* About 8 KiB. May be copied. Callers may read the first six fields. */
 struct forecast {
 	double horizon_s;
 	double time_s, value; /* the last sample */
 	uint64_t samples;
-	double error; /* recent mean absolute error at the horizon; NAN until a forecast has come due */
+	double error;    /* recent mean absolute error at the horizon; NAN until a forecast has come due */
+	double expected; /* what was forecast for the last sample, one horizon earlier; NAN: nothing */
 	double trend_level, trend_per_s;
 	double model_error[FORECAST_MODELS], scored;
 	struct forecast_season seasons[FORECAST_SEASONS];
