@@ -32,6 +32,13 @@ static const struct argp_option options[] = {
 	{"keep", 'k', "SIZE", 0, "how much history to keep", 0},
 	{"dry-run", 'd', NULL, 0, "show the result without changing anything", 0},
 	{"force", 'o', NULL, 0, "also change paths that the schema fixes at run time; recorded in the history", 0},
+	{"minimize", 'm', "METRIC", 0, "watch a metric for which lower is better", 0},
+	{"maximize", 'M', "METRIC", 0, "watch a metric for which higher is better", 0},
+	{"steps", 'P', "PERCENTS", 0, "the share of hosts at each stage (default: 5,20,50)", 0},
+	{"hold", 'l', "TIME", 0, "the shortest time for which a stage is measured (default: 1m)", 0},
+	{"tolerance", 'T', "PERCENT", 0, "how much worse a metric may get (default: 10)", 0},
+	{"trials", 'N', "N", 0, "how many values to try at most (default: 8)", 0},
+	{"detach", 'D', NULL, 0, "exit once it has started", 0},
 	CLUSTER_OPTIONS,
 };
 #define OPTION_COUNT (sizeof options / sizeof *options)
@@ -107,6 +114,8 @@ static error_t on_option(int key, char *arg, struct argp_state *state)
 {
 	struct config *config = state->input;
 
+	if (config->verb->on_option && config->verb->on_option(key, arg))
+		return 0;
 	switch (key) {
 	case 'n':
 		config->ns = arg;
@@ -187,6 +196,8 @@ int command_config(int argc, char **argv)
 		{"cas", "set a path if it has a certain value or revision", config_cas},
 		{"delete", "delete a path, or a folder", config_delete},
 		{"txn", "change several paths atomically, with conditions", config_txn},
+		{"rollout", "change a path on more and more hosts, and revert if metrics get worse", config_rollout},
+		{"tune", "search a range for the value that is best for a metric", config_tune},
 		{"watch", "print changes as they are made", config_watch},
 		{"history", "show who has changed what, and when", config_history},
 		{"import", "set the paths of a YAML file atomically", config_import},

@@ -34,6 +34,8 @@ struct config_verb {
 	bool (*check)(const struct config *config);
 	int (*run)(struct config *config); /* 0, or an error with its sentence */
 	weft_control_event_fn *on_event;   /* may be NULL */
+	/* May be NULL. For options that only this verb knows; returns false for others */
+	bool (*on_option)(int key, const char *arg);
 };
 
 /* Reads the command line, connects, runs, and returns the exit status. */
@@ -55,6 +57,8 @@ int config_schema(int argc, char **argv);
 int config_compact(int argc, char **argv);
 int config_limits(int argc, char **argv);
 int config_show(int argc, char **argv);
+int config_rollout(int argc, char **argv);
+int config_tune(int argc, char **argv);
 
 /* The first word as a prefix, with namespace, revision and the kind of read. */
 struct weft_config_range config_range(const struct config *config);
