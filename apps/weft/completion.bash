@@ -37,7 +37,7 @@ _weft_core_pairs()
 _weft_verbs()
 {
 	case $1 in
-	config) echo "get ls namespaces set cas delete txn watch history import export validate schema compact limits show" ;;
+	config) echo "get ls namespaces set cas delete txn rollout tune watch history import export validate schema compact limits show" ;;
 	cache) echo "put get run ls stat rm pin name watch broadcast serve" ;;
 	registry) echo "ls lookup wait watch register drain" ;;
 	state) echo "get set add incr rm watch" ;;
@@ -59,6 +59,8 @@ _weft_config_options()
 	set) echo "--string --bytes --file= --ttl= --dry-run --force" ;;
 	cas) echo "--revision= --string --bytes --file= --ttl= --dry-run --force" ;;
 	delete) echo "--revision= --recursive --dry-run --force" ;;
+	rollout) echo "--string --minimize= --maximize= --steps= --hold= --tolerance= --detach" ;;
+	tune) echo "--minimize= --maximize= --steps= --hold= --tolerance= --trials= --detach" ;;
 	txn) echo "--dry-run --force" ;;
 	watch) echo "--from= --count=" ;;
 	history) echo "--read= --from=" ;;

@@ -84,6 +84,10 @@ struct client_scan {
 /* Copies. */
 int weft__client_scan(struct weft_control *control, const struct client_scan *scan, uint64_t deadline_ns);
 
+/* As weft_config_list, but without the value that a rollout stages on this host. */
+int weft__client_list_stored(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
+			     weft_config_entry_fn *each, void *user, uint64_t *as_of);
+
 /* ---- watches ---- */
 
 struct client_watch;
@@ -101,6 +105,7 @@ struct client_watcher {
 int weft__client_watch(struct weft_control *control, struct key prefix, uint64_t from_revision,
 		       struct client_watcher watcher, struct client_watch **out);
 void weft__client_watch_close(struct client_watch **watch);
+struct weft_control *weft__client_watch_control(const struct client_watcher *watcher);
 /* For a `tell` that cannot use a change: ends its watch, and calls it once more, with status. */
 void weft__client_watch_fail(const struct client_watcher *watcher, int status);
 
@@ -122,5 +127,7 @@ void weft__client_observe(struct weft_control *control, struct client_observer *
 int weft__control_check(const struct weft_control *control);
 /* That of its first member, which stands for the machine's; "" before. Any thread. */
 const char *weft__client_zone(const struct weft_control *control);
+/* Its name, by which a rollout knows this host; "" before. Any thread. */
+const char *weft__client_first_member(const struct weft_control *control);
 
 #endif

@@ -4,6 +4,7 @@
  */
 #include "client/client.h"
 #include "config/key.h"
+#include "config/staged.h"
 
 #include <stdlib.h>
 
@@ -11,6 +12,7 @@
 #define FETCH_FIRST_BYTES 256
 
 struct key_lookup {
+	const char *member;
 	struct key key;
 	void *buffer;
 	size_t size_bytes;
@@ -26,6 +28,7 @@ static int look(struct view_read *read, void *user)
 	lookup->as_of = read->revision;
 	if (!weft__view_find(read, lookup->key, &lookup->item))
 		return -WEFT_ENOENT;
+	weft__config_stage(read, lookup->member, lookup->key, &lookup->item);
 	if (lookup->item.len_bytes > lookup->size_bytes)
 		return -WEFT_ETRUNCATED;
 	memcpy(lookup->buffer, lookup->item.value, lookup->item.len_bytes);
@@ -42,8 +45,10 @@ static inline int get(struct weft_control *control, struct key_lookup *lookup, e
 		      const char *path, struct weft_config_entry *out)
 {
 	const struct view_item *item = &lookup->item;
-	int rc = weft__client_read(control, how != WEFT_CONFIG_LOCAL, look, lookup);
+	int rc;
 
+	lookup->member = weft__client_first_member(control);
+	rc = weft__client_read(control, how != WEFT_CONFIG_LOCAL, look, lookup);
 	if (rc < 0)
 		return rc;
 	if (lookup->numbers_only && needs_buffer(lookup->buffer, item->len_bytes))

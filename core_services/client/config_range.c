@@ -4,6 +4,7 @@
  */
 #include "client/client.h"
 #include "config/key.h"
+#include "config/staged.h"
 #include "state/store.h"
 
 #include <stdlib.h>
@@ -14,6 +15,15 @@ struct range_listing {
 	weft_config_change_fn *each_change;
 	weft_config_end_fn *end;
 	void *user, *end_user;
+	bool is_stored;               /* it leaves staged values out */
+	struct weft_control *control; /* set if it shows them */
+};
+
+struct staged_lookup {
+	const char *member;
+	const Pb__Change *change;
+	size_t len_bytes; /* 0: nothing is staged */
+	uint8_t value[STAGED_VALUE_MAX_BYTES];
 };
 
 struct listing_wait {
@@ -60,14 +70,42 @@ static int translate(const Pb__Change *change, uint64_t as_of, struct weft_confi
 	return weft_set_error(WEFT_EPROTO, "what the member has sent for \"%s\" is no value", out->entry.path);
 }
 
+static int look_for_staged(struct view_read *read, void *user)
+{
+	struct staged_lookup *lookup = user;
+	const Pb__Change *change = lookup->change;
+	struct view_item item = {.value = change->value.data, .len_bytes = change->value.len};
+
+	lookup->len_bytes = 0;
+	if (weft__config_stage(read, lookup->member, (struct key){change->key, strlen(change->key)}, &item)) {
+		memcpy(lookup->value, item.value, item.len_bytes);
+		lookup->len_bytes = item.len_bytes;
+	}
+	return 0;
+}
+
+/* Replaces *value, which then keeps lookup, if a rollout stages another on this host. */
+static void stage(struct weft_control *control, const Pb__Change *change, struct staged_lookup *lookup,
+		  struct weft_value *value)
+{
+	lookup->member = weft__client_first_member(control);
+	lookup->change = change;
+	/* While the view lags behind a new member, the stored value stands. */
+	if (change->value.len && weft__client_read(control, true, look_for_staged, lookup) == 0)
+		decode((ProtobufCBinaryData){lookup->len_bytes, lookup->value}, value);
+}
+
 static int on_each(const Pb__Change *message, uint64_t as_of, void *user)
 {
 	const struct range_listing *listing = user;
 	struct weft_config_change change;
+	struct staged_lookup staged;
 	int rc = translate(message, listing->each_entry ? as_of : message->revision, &change);
 
 	if (rc < 0)
 		return rc;
+	if (listing->control)
+		stage(listing->control, message, &staged, &change.entry.value);
 	return listing->each_entry ? listing->each_entry(&change.entry, listing->user)
 				   : listing->each_change(&change, listing->user);
 }
@@ -89,6 +127,8 @@ static int start(struct weft_control *control, const struct weft_config_range *r
 
 	if (rc < 0)
 		return rc;
+	if (listing.each_entry && !listing.is_stored && !range->revision)
+		listing.control = control;
 	scan.user = malloc(sizeof listing);
 	if (!scan.user)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a list");
@@ -127,10 +167,17 @@ int weft_config_list(struct weft_control *control, const struct weft_config_rang
 	return run(control, range, deadline_ns, (struct range_listing){.each_entry = each, .user = user}, as_of);
 }
 
+int weft__client_list_stored(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
+			     weft_config_entry_fn *each, void *user, uint64_t *as_of)
+{
+	return run(control, range, deadline_ns,
+		   (struct range_listing){.each_entry = each, .user = user, .is_stored = true}, as_of);
+}
+
 int weft_config_list_async(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
 			   weft_config_entry_fn *each, weft_config_end_fn *end, void *user)
 {
-	return start(control, range, deadline_ns, (struct range_listing){each, NULL, end, user, user});
+	return start(control, range, deadline_ns, (struct range_listing){each, NULL, end, user, .end_user = user});
 }
 
 int weft_config_history(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
@@ -142,13 +189,14 @@ int weft_config_history(struct weft_control *control, const struct weft_config_r
 int weft_config_history_async(struct weft_control *control, const struct weft_config_range *range, uint64_t deadline_ns,
 			      weft_config_change_fn *each, weft_config_end_fn *end, void *user)
 {
-	return start(control, range, deadline_ns, (struct range_listing){NULL, each, end, user, user});
+	return start(control, range, deadline_ns, (struct range_listing){NULL, each, end, user, .end_user = user});
 }
 
 static void tell(int status, const Pb__Change *message, bool more, const struct client_watcher *watcher)
 {
 	weft_config_watch_fn *on_change = (weft_config_watch_fn *)watcher->callback;
 	struct weft_config_change change;
+	struct staged_lookup staged;
 
 	if (status < 0) {
 		on_change(status, NULL, watcher->user);
@@ -156,6 +204,7 @@ static void tell(int status, const Pb__Change *message, bool more, const struct 
 		weft__client_watch_fail(watcher, -WEFT_EPROTO);
 	} else {
 		change.more = more;
+		stage(weft__client_watch_control(watcher), message, &staged, &change.entry.value);
 		on_change(0, &change, watcher->user);
 	}
 }

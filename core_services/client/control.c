@@ -224,6 +224,12 @@ void weft__client_observe(struct weft_control *control, struct client_observer *
 	weft_list_push_back(&control->observers, &observer->link);
 }
 
+const char *weft__client_first_member(const struct weft_control *control)
+{
+	/* pairs with the release in go_to */
+	return atomic_load_explicit(&control->has_zone, memory_order_acquire) ? control->first_member : "";
+}
+
 const char *weft__client_zone(const struct weft_control *control)
 {
 	/* pairs with the release in go_to */

@@ -210,8 +210,8 @@ struct weft_control {
 	weft_control_event_fn *on_event;
 	void *user;
 	struct doors doors;
-	char wanted[WEFT_NAME_MAX + 1], zone[CLIENT_ZONE_MAX + 1];
-	_Atomic bool has_zone;
+	char wanted[WEFT_NAME_MAX + 1], zone[CLIENT_ZONE_MAX + 1], first_member[WEFT_NAME_MAX + 1];
+	_Atomic bool has_zone;    /* and first_member */
 	_Atomic bool is_filtered; /* as the last Welcome said; relaxed: it only words errors */
 	char denial[512];         /* the member's words for its last WEFT_EACCES */
 	char trouble[256];        /* why it has no member */

@@ -4,6 +4,7 @@
  */
 #include "client/folder.h"
 
+#include "client/client.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -57,7 +58,7 @@ int weft_config_export(struct weft_control *control, const struct weft_config_ra
 
 	folder.prefix = export.prefix;
 	if (rc == 0)
-		rc = weft_config_list(control, &folder, deadline_ns, on_entry, &export, &revision);
+		rc = weft__client_list_stored(control, &folder, deadline_ns, on_entry, &export, &revision);
 	if (rc == 0)
 		rc = weft__tree_write(&export.tree, strlen(export.prefix), &text);
 	if (rc == 0 && strlen(text) > TEXT_MAX_BYTES) {

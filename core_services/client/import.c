@@ -3,6 +3,7 @@
  * Import: lists a folder, and commits the difference to a document on condition that what was listed still holds. The cluster
  * checks the schema in any case; it is checked here as well because only here is known on which line a value stood.
  */
+#include "client/client.h"
 #include "client/folder.h"
 #include "config/batches.h"
 #include "state/store_private.h"
@@ -175,7 +176,7 @@ static int list(struct attempt *attempt, struct weft_control *control, uint64_t 
 	attempt->right_since = calloc(import->wanted.count + 1, sizeof *attempt->right_since);
 	if (!attempt->right_since)
 		return no_memory(import);
-	return weft_config_list(control, &range, deadline_ns, on_entry, attempt, &attempt->as_of);
+	return weft__client_list_stored(control, &range, deadline_ns, on_entry, attempt, &attempt->as_of);
 }
 
 static void add_op(struct attempt *attempt, enum weft_config_action action, const char *path, struct weft_value value)

@@ -102,6 +102,7 @@ static void go_to(struct weft_control *control, const struct offer *offer)
 		weft__view_close(&view);
 	if (!atomic_load_explicit(&control->has_zone, memory_order_relaxed)) {
 		strcpy(control->zone, offer->zone);
+		strcpy(control->first_member, offer->member);
 		/* pairs with the acquire in weft__client_zone */
 		atomic_store_explicit(&control->has_zone, true, memory_order_release);
 	}

@@ -97,6 +97,11 @@ void weft__client_watch_fail(const struct client_watcher *watcher, int status)
 	fail(WEFT_CONTAINER_OF(watcher, struct client_watch, watcher), status);
 }
 
+struct weft_control *weft__client_watch_control(const struct client_watcher *watcher)
+{
+	return WEFT_CONTAINER_OF(watcher, struct client_watch, watcher)->control;
+}
+
 static void let_go(struct weft_control *control)
 {
 	struct watches *watches = &control->watches;

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The value that a rollout stages on some hosts in place of the stored one (docs/rollouts.md).
+ */
+#ifndef WEFT_CONFIG_STAGED_H
+#define WEFT_CONFIG_STAGED_H
+
+#include "view/view.h"
+
+#define STAGED_VALUE_MAX_BYTES 16384u /* encoded */
+
+/*
+ * If `key`, whose encoded value is item->value, has a staged value on that member, points item->value and item->len_bytes at it
+ * and returns true.
+ */
+bool weft__config_stage(struct view_read *read, const char *member, struct key key, struct view_item *item);
+
+#endif

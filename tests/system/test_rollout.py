@@ -1,0 +1,112 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Rollouts on real members, each with a program that knows nothing of them (apps/examples/canary.c)."""
+import json
+
+import pytest
+
+from harness import SOURCE, compile_c, eventually
+
+WATCH = ("-n", "demo", "--minimize", "canary_cost", "--json")
+FAST = (*WATCH, "--hold", "500ms")
+
+
+@pytest.fixture(scope="module")
+def canary(tmp_path_factory):
+    return compile_c(SOURCE / "apps/examples/canary.c", tmp_path_factory.mktemp("rollout") / "canary")
+
+
+def config(host, *words, **options):
+    return host.run("weft", "config", *words, "--timeout", "30s", **options)
+
+
+def start_cluster(network, canary, count):
+    hosts = [network.host() for _ in range(count)]
+    seeds = "static " + " ".join(f"udp:{host.address}:7000" for host in hosts[:3])
+    for host in hosts:
+        host.daemon = host.weftd("--security", "none", "--listen", f"udp:{host.address}:7000", "--discovery", seeds,
+                                 *(("--founders", 3) if host in hosts[:3] else ()))
+    for host in hosts:
+        host.await_cluster()
+    config(hosts[0], "set", "-n", "demo", "batch", "10")
+    for host in hosts:
+        host.program = host.start(canary)
+    for host in hosts:
+        host.program.expect("batch 10")
+    eventually(lambda: len(metric(hosts[0], "canary_cost")) == count, "all hosts report")
+    return hosts
+
+
+def metric(host, name):
+    done = host.run("weft", "stats", "--all-hosts", "--json", "--by", "host", name, check=False)
+    return {series["labels"]["host"]: series["value"] for series in json.loads(done.stdout or "{}").get("series", [])}
+
+
+def seen(host):
+    return [int(line.split()[1]) for line in host.program.stdout.splitlines()]
+
+
+def status(host):
+    return json.loads(config(host, "rollout", "status", "--json").stdout)
+
+
+def outcome(done):
+    return json.loads(done.stdout.splitlines()[-1])
+
+
+def assert_reverted_on_one_host(hosts):
+    done = config(hosts[0], "rollout", "batch", "60", *FAST, check=False)
+    assert done.returncode == 1 and "canary_cost was 1700 on 1 of" in outcome(done)["reason"]
+    eventually(lambda: sum(60 in seen(host) for host in hosts) == 1 and all(seen(host)[-1] == 10 for host in hosts))
+
+
+def test_bad_changes_are_reverted_and_a_good_one_survives_its_leader(network, canary):
+    hosts = start_cluster(network, canary, 3)
+    assert config(hosts[0], "rollout", "status", check=False).returncode == 3
+    assert config(hosts[0], "rollout", "nothing", "1", *FAST, check=False).returncode == 3
+    assert config(hosts[0], "rollout", "batch", "1", check=False).returncode == 2
+    assert_reverted_on_one_host(hosts)
+    eventually(lambda: "canary_cost was 1700" in "".join(host.daemon.stderr for host in hosts))
+
+    config(hosts[0], "rollout", "batch", "20", *WATCH, "--hold", "3s", "--detach")
+    eventually(lambda: any(seen(host)[-1] == 20 for host in hosts))
+    leaders = []
+
+    def find_leader():
+        leading = metric(hosts[0], "weft_raft_is_leader")
+        leaders.extend(host for host in hosts if leading.get(host.name))
+        return leaders
+    eventually(find_leader)
+    leader = leaders[0]
+    leader.daemon.kill()
+    others = [host for host in hosts if host is not leader]
+    eventually(lambda: status(others[0])["phase"] in ("completed", "reverted"), timeout=120)
+    # After a chance election, the leader that was killed may be the canary.
+    reason = status(others[0])["reason"]
+    assert reason in ("", f"{leader.name} does not report canary_cost")
+    eventually(lambda: all(seen(host)[-1] == (10 if reason else 20) for host in others))
+
+
+@pytest.mark.full
+def test_reads_abort_missing_metrics_and_tuning(network, canary):
+    hosts = start_cluster(network, canary, 3)
+    config(hosts[0], "rollout", "batch", "11", *WATCH, "--hold", "4s", "--detach")
+    eventually(lambda: any(seen(host)[-1] == 11 for host in hosts))
+    chosen = next(host for host in hosts if seen(host)[-1] == 11)
+    assert config(chosen, "get", "-n", "demo", "batch").stdout.split() == ["11"]
+    assert "11" in config(chosen, "ls", "-n", "demo").stdout
+    assert "batch: 10" in config(chosen, "export", "-n", "demo").stdout
+    assert config(chosen, "rollout", "batch", "12", *FAST, check=False).returncode == 4
+    assert outcome(config(chosen, "rollout", "abort", "--json"))["phase"] == "reverted"
+    eventually(lambda: seen(chosen)[-1] == 10)
+
+    done = config(hosts[0], "rollout", "batch", "11", *FAST, "--maximize", "no_such_total", check=False)
+    assert "there are 0" in outcome(done)["reason"]
+
+    best = outcome(config(hosts[0], "tune", "batch", "1", "64", "--trials", "6", *FAST))["to"]
+    assert abs(best - 20) <= 2
+    eventually(lambda: all(seen(host)[-1] == best for host in hosts))
+
+
+@pytest.mark.full
+def test_a_harmful_change_reaches_less_than_a_quarter_of_16_members(network, canary):
+    assert_reverted_on_one_host(start_cluster(network, canary, 16))
