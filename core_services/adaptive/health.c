@@ -13,6 +13,7 @@
 #define DEGRADED_FACTOR 3.0
 #define ELEVATED_FACTOR 2.0
 #define WILSON_Z 2.0
+#define DELAY_PACKETS_MIN 8 /* with fewer, the smoothed round trip is out of date */
 #define MEMORY_HORIZON_S 1800.0
 #define MEMORY_PLENTY 0.2
 
@@ -55,7 +56,7 @@ static void set_loss(struct health_values *values, double sent, double lost)
 
 	if (sent < 1)
 		return;
-	lost = fmin(fmax(lost, 0), sent);
+	lost = lost < 1 ? 0 : fmin(lost, sent); /* a fraction is what decay has left of old losses */
 	values->of[HEALTH_LOSS] = lost / sent;
 	values->least_loss = (lost + z2 / 2 - WILSON_Z * sqrt(lost * (sent - lost) / sent + z2 / 4)) / (sent + z2);
 }
@@ -79,6 +80,9 @@ static size_t merge_directions(struct health_link *links, size_t count)
 		links[kept - 1].lost += links[i].lost;
 		links[kept - 1].delay_s = fmax(links[kept - 1].delay_s, links[i].delay_s);
 	}
+	for (size_t i = 0; i < kept; i++)
+		if (links[i].sent < DELAY_PACKETS_MIN)
+			links[i].delay_s = 0;
 	return kept;
 }
 

@@ -215,6 +215,17 @@ static void a_bad_link_is_not_blamed_on_its_ends(void)
 	CU_ASSERT(!is_applied("h1", "h5") && outcomes[POLICY_RESOLVED] == 1);
 }
 
+static void old_measurements_of_an_idle_link_do_not_count(void)
+{
+	const struct health_host hosts[] = {{"a", NAN, NAN}, {"b", NAN, NAN}, {"c", NAN, NAN}};
+	struct health_link links[] = {{0, 1, 100, 0, 0}, {0, 2, 100, 0, 0}, {1, 2, 3, 0.5, 0.2}};
+	struct health_report report;
+
+	CU_ASSERT(weft__health_assess(hosts, 3, links, 3, &report) && report.finding_count == 0);
+	links[2] = (struct health_link){1, 2, 100, 0, 0.2};
+	CU_ASSERT(weft__health_assess(hosts, 3, links, 3, &report) && report.finding_count == 1);
+}
+
 static void shared_trouble_and_minorities_cause_no_action(void)
 {
 	start(POLICY_ACT, 4);
@@ -288,6 +299,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(advice_changes_nothing_and_is_given_once),
 		SUITE_CASE(a_relapse_doubles_the_wait),
 		SUITE_CASE(a_bad_link_is_not_blamed_on_its_ends),
+		SUITE_CASE(old_measurements_of_an_idle_link_do_not_count),
 		SUITE_CASE(shared_trouble_and_minorities_cause_no_action),
 		SUITE_CASE(at_most_a_quarter_is_drained),
 		SUITE_CASE(an_action_that_overloads_the_others_is_reverted),
