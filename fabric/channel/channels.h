@@ -28,6 +28,7 @@ struct weft__sender_queues {
 struct weft__request_set {
 	struct weft_list senders; /* with requests in flight */
 	uint32_t generation;      /* of the last request */
+	bool is_sweep_soon;       /* otherwise it is due at the earliest deadline, if there is one */
 	struct weft_timer sweep;  /* checks deadlines */
 };
 

@@ -16,10 +16,22 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/assert.h>
 
 #define SWEEP_NS UINT64_C(1000000)
 #define NO_SLOT UINT32_MAX
+
+/* So that sending a request need not compare deadlines. */
+static inline void sweep_soon(struct weft__context *context)
+{
+	struct weft__request_set *requests = &weft__channels(context)->requests;
+
+	if (requests->is_sweep_soon)
+		return;
+	requests->is_sweep_soon = true;
+	weft_timer_set(context->worker, &requests->sweep, weft_worker_now(context->worker) + SWEEP_NS);
+}
 
 static int make_table(struct weft_sender *sender)
 {
@@ -167,9 +179,8 @@ static inline __attribute__((always_inline)) int request(struct weft_sender *sen
 		weft__op_put(op);
 		return rc;
 	}
-	if (deadline_ns != WEFT_NEVER && !weft_timer_is_set(&weft__channels(context)->requests.sweep))
-		weft_timer_set(context->worker, &weft__channels(context)->requests.sweep,
-			       weft_worker_now(context->worker) + SWEEP_NS);
+	if (deadline_ns != WEFT_NEVER)
+		sweep_soon(context);
 	if (out)
 		*out = op;
 	return 0;
@@ -350,9 +361,8 @@ void weft__requests_reset(struct weft_sender *sender)
 			op->as.request.deadline_ns = WEFT_NEVER;
 		}
 	}
-	if (sender->requests_out && !weft_timer_is_set(&weft__channels(context)->requests.sweep))
-		weft_timer_set(context->worker, &weft__channels(context)->requests.sweep,
-			       weft_worker_now(context->worker) + SWEEP_NS);
+	if (sender->requests_out)
+		sweep_soon(context);
 }
 
 void weft__requests_resume(struct weft__tx_lane *lane, uint32_t next_sequence)
@@ -368,12 +378,12 @@ void weft__requests_resume(struct weft__tx_lane *lane, uint32_t next_sequence)
 	}
 }
 
-/* Ends what is past its deadline; true when requests with a deadline remain. */
-static bool sweep_sender(struct weft_sender *sender, uint64_t now_ns)
+/* Ends what is past its deadline; returns the earliest deadline that remains. */
+static uint64_t sweep_sender(struct weft_sender *sender, uint64_t now_ns)
 {
 	uint32_t window = sender->endpoint->channel->opts.request_window;
 	uint32_t left = sender->requests_out;
-	bool remain = false;
+	uint64_t earliest_ns = WEFT_NEVER;
 
 	for (uint32_t i = 0; left && i < window; i++) {
 		struct weft_op *op = sender->requests[i].op;
@@ -387,19 +397,23 @@ static bool sweep_sender(struct weft_sender *sender, uint64_t now_ns)
 		}
 		if (op->status) /* marked by weft__requests_reset */
 			op->as.request.deadline_ns = 0;
-		remain |= op->as.request.deadline_ns != WEFT_NEVER;
+		earliest_ns = MIN(earliest_ns, op->as.request.deadline_ns);
 	}
-	return remain;
+	return earliest_ns;
 }
 
 void weft__requests_sweep(struct weft_timer *timer, void *user)
 {
 	struct weft__context *context = user;
-	uint64_t now_ns = weft_worker_now(context->worker);
-	bool remain = false;
+	struct weft__request_set *requests = &weft__channels(context)->requests;
+	uint64_t now_ns = weft_worker_now(context->worker), earliest_ns = WEFT_NEVER;
 
-	WEFT_LIST_FOR_EACH(at, &weft__channels(context)->requests.senders)
-		remain |= sweep_sender(WEFT_CONTAINER_OF(at, struct weft_sender, in_requesters), now_ns);
-	if (remain)
-		weft_timer_set(context->worker, timer, now_ns + SWEEP_NS);
+	requests->is_sweep_soon = false;
+	WEFT_LIST_FOR_EACH(at, &requests->senders) {
+		uint64_t due_ns = sweep_sender(WEFT_CONTAINER_OF(at, struct weft_sender, in_requesters), now_ns);
+
+		earliest_ns = MIN(earliest_ns, due_ns);
+	}
+	if (earliest_ns != WEFT_NEVER && !requests->is_sweep_soon) /* a callback may have sent a request */
+		weft_timer_set(context->worker, timer, MAX(earliest_ns, now_ns + SWEEP_NS));
 }

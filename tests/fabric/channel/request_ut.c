@@ -182,6 +182,36 @@ static void a_deadline_ends_a_request_and_the_late_reply_answers_nobody(void)
 	pair_close(&pair);
 }
 
+static void a_distant_deadline_fires_no_timers_and_delays_no_earlier_one(void)
+{
+	uint64_t now_ns = weft_clock_now(weft_clock_real());
+	struct weft_worker_stats before, after;
+	struct end distant, soon;
+	unsigned int count = 0;
+	struct weft_call *first;
+	struct pair pair;
+
+	pair_open(&pair, NULL);
+	weft_channel_handle(pair.far_channel, defer, &count);
+	pair_connect(&pair);
+	CU_ASSERT_EQUAL(ask(&pair, 1, now_ns + UINT64_C(3600000000000), &distant, NULL), 0);
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, count == 1));
+	first = deferred;
+	weft_worker_describe(pair.near_worker, &before);
+	now_ns = weft_clock_now(weft_clock_real());
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, weft_clock_now(weft_clock_real()) > now_ns + 100000000));
+	weft_worker_describe(pair.near_worker, &after);
+	CU_ASSERT_TRUE(after.timers_fired - before.timers_fired < 20);
+	CU_ASSERT_EQUAL(ask(&pair, 2, weft_clock_now(weft_clock_real()) + 5000000, &soon, NULL), 0);
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, soon.calls == 1 && count == 2));
+	CU_ASSERT_EQUAL(soon.status, -WEFT_ETIMEDOUT);
+	CU_ASSERT_EQUAL(distant.calls, 0);
+	weft_call_reply(first, 0, NULL, 0);
+	weft_call_reply(deferred, 0, NULL, 0);
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, distant.calls == 1));
+	pair_close(&pair);
+}
+
 static void a_cancelled_request_ends_once(void)
 {
 	unsigned int count = 0;
@@ -345,6 +375,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_sender_is_told_when_others_have_given_operations_back),
 		SUITE_CASE(a_request_can_be_answered_later),
 		SUITE_CASE(a_deadline_ends_a_request_and_the_late_reply_answers_nobody),
+		SUITE_CASE(a_distant_deadline_fires_no_timers_and_delays_no_earlier_one),
 		SUITE_CASE(a_cancelled_request_ends_once),
 		SUITE_CASE(an_error_can_be_the_answer),
 		SUITE_CASE(large_requests_and_replies_are_lent),
