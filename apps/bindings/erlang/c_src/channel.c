@@ -9,7 +9,17 @@
 /* A passive channel holds each sender's window in the worker's 2048 loans. */
 #define WINDOW_MESSAGES 256
 /* Copying this much counts as 1% of a process's time slice. */
-#define BYTES_PER_PERCENT 65536
+#define BYTES_PER_PERCENT 4096
+/* One poll may copy a sender's whole window, and urgent messages wait for that. */
+#define BULK_WINDOW_BYTES ((size_t)1 << 20)
+
+static void charge_copy(ErlNifEnv *env, size_t len_bytes)
+{
+	size_t percent = 1 + len_bytes / BYTES_PER_PERCENT;
+
+	if (enif_thread_type() == ERL_NIF_THR_NORMAL_SCHEDULER)
+		enif_consume_timeslice(env, percent < 100 ? (int)percent : 100);
+}
 
 static void on_message(struct weft_rx *rx, void *user)
 {
@@ -25,9 +35,7 @@ static void on_message(struct weft_rx *rx, void *user)
 	nif_add_event(handle->node,
 		      enif_make_tuple5(env, ATOM(message), enif_make_resource(env, handle), nif_string(env, rx->peer),
 				       enif_make_uint64(env, rx->tag), nif_binary(env, rx->data, rx->len_bytes)));
-	if (rx->len_bytes >= BYTES_PER_PERCENT)
-		enif_consume_timeslice(env, rx->len_bytes < NIF_LARGE_BYTES ? (int)(rx->len_bytes / BYTES_PER_PERCENT)
-									    : 100);
+	charge_copy(env, rx->len_bytes);
 	if (!nif_use_credit(handle))
 		weft_channel_handle(handle->channel, NULL, NULL);
 }
@@ -54,6 +62,8 @@ NIF(open_channel)
 		return enif_make_badarg(env);
 	opts.window_messages = WINDOW_MESSAGES;
 	opts.priority = (enum weft_priority)priority;
+	if (priority == WEFT_PRIORITY_BULK)
+		opts.window_bytes = BULK_WINDOW_BYTES;
 	rc = nif_enter(node);
 	if (rc)
 		return nif_status(env, rc);
@@ -170,7 +180,7 @@ NIF(send)
 		rc = send_pieces(env, handle, argv[2], len, tag);
 		nif_leave(env, handle->node);
 	}
-	if (rc == 0 && len <= NIF_LARGE_BYTES)
-		enif_consume_timeslice(env, 1 + (int)(len / BYTES_PER_PERCENT));
+	if (rc == 0)
+		charge_copy(env, len);
 	return rc == -WEFT_EAGAIN ? ATOM(again) : nif_status(env, rc);
 }
