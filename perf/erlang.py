@@ -21,15 +21,16 @@ TARGETS = [("round_trip_us", "64 B round trip, µs", False, 2), ("small_per_s", 
 def measure(carrier: str, args: argparse.Namespace, directory: str) -> dict[str, float]:
     """Each node has one core and one scheduler. With a fixed port, TCP needs no epmd either."""
     def erl(core: int, name: str) -> list[str]:
-        return ["taskset", "-c", str(core), "erl", "-noinput", "-setcookie", "bench", "-pa", directory, "-proto_dist", carrier,
-                "-start_epmd", "false", "-erl_epmd_port", PORT, "-sname", f"{name}@localhost"]
+        return ["taskset", "-c", str(core), "erl", "-noinput", "-setcookie", "bench", "-pa", directory,
+                "-proto_dist", carrier, "-start_epmd", "false", "-erl_epmd_port", PORT, "-sname", f"{name}@localhost"]
 
     env = {**os.environ, "ERL_LIBS": str(args.build.resolve() / "apps/bindings/erlang")}
     cores = sorted(os.sched_getaffinity(0))
     with subprocess.Popen(erl(cores[0], "server"), env=env) as server:
         try:
-            command = [*erl(cores[-1], "client"), "-dist_listen", "false", "-run", "weft_bench", "main", carrier, str(args.ms)]
-            output = subprocess.run(command, env=env, stdout=subprocess.PIPE, text=True, check=True, timeout=120).stdout
+            command = [*erl(cores[-1], "client"), "-dist_listen", "false",
+                       "-run", "weft_bench", "main", carrier, str(args.ms)]
+            output = subprocess.check_output(command, env=env, text=True, timeout=120)
         finally:
             server.kill()
     return {name: float(value) for name, value in map(str.split, output.splitlines())}

@@ -5,7 +5,7 @@
 -export([main/1]).
 
 -define(SERVER, server@localhost).
--define(WINDOW_BYTES, (8 bsl 20)).
+-define(BULK_BURST, 4). % messages of 1 MiB
 
 main([Carrier, Milliseconds]) ->
     Time = list_to_integer(Milliseconds),
@@ -16,7 +16,10 @@ main([Carrier, Milliseconds]) ->
     report(round_trip_us, percentile(round_trips(Ping, Time, 0), 50)),
     report(small_per_s, rate(64, 4096, Time)),
     report(large_per_s, rate(65536, 64, Time)),
-    {Small, Bulk} = case Carrier of "weft" -> channels(); _ -> {Ping, fun() -> rate(1 bsl 20, ?WINDOW_BYTES bsr 21, Time) end} end,
+    {Small, Bulk} = case Carrier of
+                        "weft" -> channels();
+                        _ -> {Ping, fun() -> rate(1 bsl 20, ?BULK_BURST, Time) end}
+                    end,
     spawn(Bulk),
     report(beside_bulk_p99_us, percentile(round_trips(Small, Time, 1), 99)),
     halt().
@@ -76,7 +79,7 @@ channels() ->
     Block = binary:copy(<<2>>, 1 bsl 20),
     {Small, fun() ->
                 Bulk = open(bulk, ?SERVER),
-                stream(fun() -> weft:send(Bulk, Block) end, fun() -> weft:send(Bulk, "ack") end, ?WINDOW_BYTES bsr 21, 1 bsl 30)
+                stream(fun() -> weft:send(Bulk, Block) end, fun() -> weft:send(Bulk, "ack") end, ?BULK_BURST, 1 bsl 30)
             end}.
 
 open(Priority, Node) ->
