@@ -1,0 +1,235 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "events.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define SMALL_REPLY_BYTES 128
+
+struct py_loop {
+	struct weft_work_item interrupt;
+	unsigned int interrupts;
+	pthread_mutex_t mutex; /* orders py_interrupt and py_loop_detach */
+	struct weft_worker *worker;
+	struct py_event *head, **tail;
+};
+
+static _Thread_local struct py_loop *current;
+
+static void on_interrupt(struct weft_work_item *item, unsigned int events)
+{
+	(void)events;
+	((struct py_loop *)item)->interrupts++;
+}
+
+struct py_loop *py_loop_new(struct weft_worker *worker)
+{
+	struct py_loop *loop = calloc(1, sizeof *loop);
+
+	if (loop == NULL)
+		return NULL;
+	loop->interrupt.run = on_interrupt;
+	pthread_mutex_init(&loop->mutex, NULL);
+	loop->worker = worker;
+	loop->tail = &loop->head;
+	return loop;
+}
+
+void py_loop_detach(struct py_loop *loop)
+{
+	pthread_mutex_lock(&loop->mutex);
+	weft_work_cancel(loop->worker, &loop->interrupt);
+	loop->worker = NULL;
+	pthread_mutex_unlock(&loop->mutex);
+}
+
+void py_loop_free(struct py_loop *loop)
+{
+	while (loop->head != NULL)
+		free(py_next(loop));
+	free(loop);
+}
+
+void py_enter(struct py_loop *loop)
+{
+	current = loop;
+	if (!weft_worker_is_owner(loop->worker))
+		weft_worker_take(loop->worker);
+}
+
+void py_interrupt(struct py_loop *loop)
+{
+	pthread_mutex_lock(&loop->mutex);
+	if (loop->worker != NULL)
+		weft_work_post(loop->worker, &loop->interrupt, 1);
+	pthread_mutex_unlock(&loop->mutex);
+}
+
+uint64_t py_now(void)
+{
+	return weft_clock_now(weft_clock_real());
+}
+
+bool py_turn(struct py_loop *loop, uint64_t timeout_ns, bool until_work)
+{
+	uint64_t deadline_ns = timeout_ns == WEFT_NEVER ? WEFT_NEVER : py_now() + timeout_ns;
+	bool worked = false;
+
+	loop->interrupts = 0;
+	do {
+		unsigned int done = weft_worker_turn(loop->worker, deadline_ns);
+
+		worked |= done > loop->interrupts;
+	} while (loop->interrupts == 0 && !(worked && until_work) && py_now() < deadline_ns);
+	return worked;
+}
+
+struct py_event *py_next(struct py_loop *loop)
+{
+	struct py_event *event = loop->head;
+
+	if (event == NULL)
+		return NULL;
+	loop->head = event->next;
+	if (loop->head == NULL)
+		loop->tail = &loop->head;
+	return event;
+}
+
+void py_event_free(struct py_event *event)
+{
+	if (event->call != NULL)
+		weft_call_reply(event->call, -WEFT_ECANCELED, NULL, 0);
+	if (event->loan != NULL)
+		weft_loan_release(event->loan);
+	free(event);
+}
+
+/* Queues an event with room for len_bytes of data. */
+static struct py_event *push(void *user, int status, const char *text, size_t len_bytes)
+{
+	const char *source = status < 0 ? weft_last_error() : text;
+	size_t text_bytes = strlen(source) + 1;
+	struct py_event *event = malloc(sizeof *event + len_bytes + text_bytes);
+
+	if (event == NULL) {
+		/* A callback cannot fail, and going on would lose a reliable message. */
+		fputs("weft: out of memory while receiving\n", stderr);
+		abort();
+	}
+	*event = (struct py_event){.handler = (uintptr_t)user, .status = status, .len_bytes = len_bytes};
+	event->data = (char *)(event + 1);
+	event->text = memcpy(event->data + len_bytes, source, text_bytes);
+	*current->tail = event;
+	current->tail = &event->next;
+	return event;
+}
+
+void py_on_message(struct weft_rx *rx, void *user)
+{
+	struct weft_call *call = NULL;
+	struct weft_loan *loan = NULL;
+	struct py_event *event;
+
+	if (rx->is_request && weft_rx_defer(rx, &call) < 0) {
+		weft_reply_error(rx, -WEFT_EBUSY);
+		return;
+	}
+	if (weft_rx_keep(rx, &loan) == 0) {
+		event = push(user, 0, rx->peer, 0);
+		event->data = weft_loan_data(loan);
+		event->len_bytes = rx->len_bytes;
+		event->loan = loan;
+	} else {
+		event = push(user, 0, rx->peer, rx->len_bytes);
+		if (rx->len_bytes > 0)
+			memcpy(event->data, rx->data, rx->len_bytes);
+	}
+	event->call = call;
+}
+
+static void on_reply(struct weft_rx *reply, int status, void *user)
+{
+	const struct weft_error_info *error = weft_request_error();
+	struct py_event *event;
+
+	if (status < 0) {
+		weft_set_error(-status, "the request failed: %s", error ? error->message : weft_error_text(status));
+		push(user, status, "", 0);
+		return;
+	}
+	event = push(user, 0, "", reply->len_bytes);
+	if (reply->len_bytes > 0)
+		memcpy(event->data, reply->data, reply->len_bytes);
+}
+
+int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, uintptr_t handler, struct weft_op **op)
+{
+	/* NOLINTNEXTLINE(performance-no-int-to-ptr): an id, never dereferenced */
+	return weft_request(sender, data, len_bytes, WEFT_NEVER, on_reply, (void *)handler, op);
+}
+
+int py_reply(struct py_loop *loop, struct py_event *event, int status, const void *data, size_t len_bytes)
+{
+	struct weft_call *call = event->call;
+	int rc;
+
+	/* weft_call_reply takes the call even if it finds no buffer, so make sure first that there is one. */
+	if (len_bytes > SMALL_REPLY_BYTES) {
+		struct weft_loan *loan;
+
+		rc = weft_loan_get(loop->worker, len_bytes, &loan);
+		if (rc < 0)
+			return rc;
+		weft_loan_release(loan);
+	}
+	event->call = NULL;
+	rc = weft_call_reply(call, status, data, len_bytes);
+	return rc == -WEFT_EAGAIN ? weft_set_error(WEFT_ENOMEM, "no memory is free for the reply") : rc;
+}
+
+void py_on_done(int status, void *user)
+{
+	push(user, status, "", 0);
+}
+
+void py_on_lock(struct weft_lock *lock, int status, void *user)
+{
+	push(user, status, "", 0)->number = weft_lock_token(lock);
+}
+
+void py_on_registered(int status, const struct weft_instance *instance, void *user)
+{
+	push(user, status, "", 0)->number = instance != NULL ? instance->token : 0;
+}
+
+void py_on_commit(int status, const struct weft_config_result *result, void *user)
+{
+	push(user, status, "", 0)->number = status == 0 ? result->revision : 0;
+}
+
+int py_on_entry(const struct weft_config_entry *entry, void *user)
+{
+	size_t len_bytes = entry->value.type == WEFT_VALUE_NONE ? 0 : weft_value_encode(&entry->value, NULL, 0);
+	struct py_event *event = push(user, 0, entry->path, len_bytes);
+
+	if (len_bytes > 0)
+		weft_value_encode(&entry->value, event->data, len_bytes);
+	event->number = entry->revision;
+	return 0;
+}
+
+void py_on_list_end(int status, uint64_t as_of, void *user)
+{
+	push(user, status < 0 ? status : 1, "", 0)->number = as_of;
+}
+
+void py_on_change(int status, const struct weft_config_change *change, void *user)
+{
+	if (status < 0)
+		push(user, status, "", 0);
+	else
+		py_on_entry(&change->entry, user);
+}

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Turns weft's callbacks into a queue of events, so that no Python code runs inside the library: it would need the GIL, and an
+ * exception such as KeyboardInterrupt could not pass through. A callback's `user` is the id of the Python handler.
+ *
+ * cffi reads this file too, without its preprocessor lines. Calls need the loop's Python lock unless they say otherwise.
+ */
+#ifndef WEFT_PYTHON_EVENTS_H
+#define WEFT_PYTHON_EVENTS_H
+
+#include <weft/config.h>
+#include <weft/lock.h>
+#include <weft/request.h>
+
+struct py_event {
+	struct py_event *next;
+	uintptr_t handler;
+	int status;      /* negative: text says why. 1: the end of a listing */
+	uint64_t number; /* a revision or a token */
+	char *text;      /* a peer, a path or an error */
+	char *data;
+	size_t len_bytes;
+	struct weft_loan *loan; /* holds data, and with it the sender's window */
+	struct weft_call *call; /* of a request that is not answered yet */
+};
+
+struct py_loop;
+
+/* NULL without memory. The loop outlives its worker: detach it before the node is closed. */
+struct py_loop *py_loop_new(struct weft_worker *worker);
+void py_loop_detach(struct py_loop *loop);
+void py_loop_free(struct py_loop *loop);
+/* Makes the calling thread the worker's owner. */
+void py_enter(struct py_loop *loop);
+/* Ends the current or the next py_turn. Needs no lock. */
+void py_interrupt(struct py_loop *loop);
+/* Runs the worker until the timeout, an interrupt or, if asked, any work. Returns whether there was work. */
+bool py_turn(struct py_loop *loop, uint64_t timeout_ns, bool until_work);
+/* The oldest event, or NULL. Freeing it releases its loan and cancels its call. */
+struct py_event *py_next(struct py_loop *loop);
+void py_event_free(struct py_event *event);
+
+int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, uintptr_t handler, struct weft_op **op);
+/* After -WEFT_EAGAIN the event still has its call, and the reply can be repeated. */
+int py_reply(struct py_loop *loop, struct py_event *event, int status, const void *data, size_t len_bytes);
+/* The time of weft_clock_real. Needs no lock. */
+uint64_t py_now(void);
+/* Gives the child of this thread's next fork a copy of this memory, at the same address. Needs no lock. */
+bool py_inherit(char *data, size_t len_bytes);
+
+void py_on_message(struct weft_rx *rx, void *user);
+void py_on_done(int status, void *user);
+void py_on_lock(struct weft_lock *lock, int status, void *user);
+void py_on_registered(int status, const struct weft_instance *instance, void *user);
+void py_on_commit(int status, const struct weft_config_result *result, void *user);
+int py_on_entry(const struct weft_config_entry *entry, void *user);
+void py_on_list_end(int status, uint64_t as_of, void *user);
+void py_on_change(int status, const struct weft_config_change *change, void *user);
+
+#endif

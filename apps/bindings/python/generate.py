@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Usage: generate.py OUTPUT.c. Writes the cffi module; the C compiler checks these declarations against the headers."""
+import importlib
+import re
+import sys
+from pathlib import Path
+
+SOURCE = Path(__file__).resolve().parents[3]
+# Whole declarations of these functions are taken from the headers.
+FUNCTIONS = {
+    "numa/base/include/weft/errors.h": "last_error error_name error_text",
+    "fabric/include/weft/node.h": "node_(opts_init|open|close|worker|name|set_peer)",
+    "fabric/include/weft/channel.h": "channel_(opts_init|open|close|handle)",
+    "fabric/include/weft/send.h": "sender_(opts_init|open|close) send send_loan flush op_cancel "
+                                  "loan_(get|data|share|release)",
+    "fabric/include/weft/topic.h": "topics_(open|close) publish publisher_(open|close|subscribers) "
+                                   "subscriber_(opts_init|open|close|next)",
+    "fabric/include/weft/cache.h": "blob_(id_format|id_parse|release|writer_[a-z]+) "
+                                   "cache_(open|close|put|put_opts_init|reserve|get|pin|remove|name_get|name_set)",
+    "fabric/include/weft/job.h": "job_(open|close|rank|size|send|recv|sendrecv|barrier|broadcast|allgather|allreduce)",
+    "core_services/include/weft/value.h": "value_(integer|float|boolean|string|bytes|list|map|free|count|at|key|"
+                                          "decode)",
+    "core_services/include/weft/control.h": "control_(opts_init|open|close|sync_async)",
+    "core_services/include/weft/config.h": "config_(fetch|commit_async|list_async|watch|watch_close)",
+    "core_services/include/weft/registry.h": "register_opts_init "
+                                             "registry_(register_async|unregister_async|lookup|tokens|get)",
+    "core_services/include/weft/lock.h": "lock_(opts_init|acquire_async|check|close)",
+}
+TYPES = """
+static const int WEFT_EAGAIN, WEFT_EBUSY, WEFT_ECLOSED, WEFT_EFORK, WEFT_EINVAL, WEFT_ENOENT, WEFT_ETIMEDOUT;
+static const int WEFT_EPEERRESET, WEFT_ECONNREFUSED, WEFT_INSTANCES_MAX, WEFT_BLOB_ID_TEXT_BYTES;
+enum weft_delivery { WEFT_RELIABLE, WEFT_BEST_EFFORT, WEFT_LATEST, ... };
+enum weft_priority { WEFT_PRIORITY_URGENT, WEFT_PRIORITY_HIGH, WEFT_PRIORITY_NORMAL, WEFT_PRIORITY_BULK, ... };
+enum weft_topic_policy { WEFT_TOPIC_BLOCK, WEFT_TOPIC_DROP_OLDEST, WEFT_TOPIC_LATEST, ... };
+enum weft_job_type { WEFT_JOB_INT32, WEFT_JOB_UINT32, WEFT_JOB_INT64, WEFT_JOB_UINT64, WEFT_JOB_FLOAT,
+                     WEFT_JOB_DOUBLE, ... };
+enum weft_job_op { WEFT_JOB_SUM, WEFT_JOB_PRODUCT, WEFT_JOB_MIN, WEFT_JOB_MAX, ... };
+enum weft_value_type { WEFT_VALUE_INTEGER, WEFT_VALUE_FLOAT, WEFT_VALUE_BOOLEAN, WEFT_VALUE_STRING, WEFT_VALUE_BYTES,
+                       WEFT_VALUE_LIST, WEFT_VALUE_MAP, ... };
+enum weft_config_read { WEFT_CONFIG_LOCAL, ... };
+enum weft_config_test { WEFT_CONFIG_IF_REVISION, ... };
+enum weft_config_action { WEFT_CONFIG_SET, WEFT_CONFIG_DELETE, ... };
+struct weft_node_opts { const char *name, *listen, *peers; unsigned int worker_count; size_t memory_max_bytes; ...; };
+struct weft_channel_opts { enum weft_delivery delivery; enum weft_priority priority;
+                           size_t max_message_bytes, window_bytes; ...; };
+struct weft_sender_opts { bool wait_for_peer; ...; };
+struct weft_subscriber_opts { enum weft_topic_policy policy; unsigned int history; ...; };
+struct weft_topic_message { const char *topic; const void *data; size_t len_bytes; uint64_t sequence, missed; ...; };
+struct weft_blob_id { ...; };
+struct weft_blob { const void *data; uint64_t size_bytes; ...; };
+struct weft_cache_name { struct weft_blob_id id; ...; };
+struct weft_cache_put_opts { bool shared, pin; ...; };
+struct weft_job_status { unsigned int rank; size_t len_bytes; ...; };
+struct weft_value { enum weft_value_type type; size_t len_bytes; int64_t integer; double real; bool boolean;
+                    const void *bytes; ...; };
+struct weft_field { const char *key; struct weft_value value; ...; };
+struct weft_control_opts { struct weft_node *node; ...; };
+struct weft_config_entry { struct weft_value value; uint64_t revision; ...; };
+struct weft_config_range { const char *ns, *prefix; ...; };
+struct weft_config_compare { enum weft_config_test test; const char *path; uint64_t revision; ...; };
+struct weft_config_op { enum weft_config_action action; const char *path; struct weft_value value; ...; };
+struct weft_config_txn { const char *ns; const struct weft_config_compare *compares; size_t compare_count;
+                         const struct weft_config_op *ops; size_t op_count; ...; };
+struct weft_register_opts { bool unique; const char *endpoint, *tags; ...; };
+struct weft_instance { uint64_t token; uint32_t pid; char name[...], peer[...], addresses[...], endpoint[...],
+                       tags[...]; ...; };
+struct weft_lock_opts { unsigned int permits; bool no_wait; void *user; ...; };
+void free(void *);
+"""
+
+
+def declarations() -> str:
+    text = TYPES
+    for header, names in FUNCTIONS.items():
+        code = re.sub(r"/\*.*?\*/", "", (SOURCE / header).read_text(), flags=re.S)
+        code = code.replace("[WEFT_BLOB_ID_TEXT_BYTES]", "[]")
+        wanted = "|".join(names.replace("(", "(?:").split())
+        functions = "\n".join(re.findall(rf"WEFT_API ([^;(]*\bweft_(?:{wanted})\([^;]*;)", code))
+        callbacks = re.findall(r"(typedef \w+ (\w+)\([^;]*;)", code)
+        text += "\n".join(typedef for typedef, name in callbacks if name in functions or "done" in name) + functions
+    return text + re.sub(r"^#.*", "", Path(__file__).with_name("events.h").read_text(), flags=re.M)
+
+
+if __name__ == "__main__":
+    ffi = importlib.import_module("cffi").FFI()  # cffi has no type stubs
+    ffi.cdef(declarations())
+    ffi.set_source("weft._native", "".join(f"#include <weft/{Path(header).name}>\n" for header in FUNCTIONS)
+                   + '#include "events.h"\n')
+    ffi.emit_c_code(sys.argv[1])

@@ -1,0 +1,14 @@
+# SPDX-License-Identifier: Apache-2.0
+"""weft for Python: channels, requests, topics, cache, configuration, registry, locks and jobs. See docs/python.md."""
+from ._base import ClosedError, Error, ForkError, NotFoundError, Timeout
+from ._cache import BlobWriter, Cache
+from ._channel import Channel, Loan, Message
+from ._cluster import Cluster, Entry, Instance, Lock, Watch
+from ._job import Job
+from ._node import Node
+from ._topic import Publisher, Subscriber, TopicMessage
+from ._value import Value
+
+__all__ = ["BlobWriter", "Cache", "Channel", "ClosedError", "Cluster", "Entry", "Error", "ForkError", "Instance", "Job",
+           "Loan", "Lock", "Message", "Node", "NotFoundError", "Publisher", "Subscriber", "Timeout", "TopicMessage",
+           "Value", "Watch"]

@@ -1,0 +1,159 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The C library, its errors, and conversions of arguments and memory."""
+import atexit
+import importlib
+import os
+import sys
+import weakref
+from collections.abc import Callable
+from typing import Any, Self
+
+_native = importlib.import_module("weft._native")
+ffi: Any = _native.ffi
+lib: Any = _native.lib
+
+Buffer = Any  # any contiguous object with the buffer protocol, which has no type before Python 3.12
+NEVER = 2**64 - 1
+NULL = ffi.NULL
+AGAIN: int = -lib.WEFT_EAGAIN
+
+
+class Error(OSError):
+    """A call failed. errno is the positive WEFT_E... code."""
+
+    @property
+    def name(self) -> str:
+        """The name of the code, such as "WEFT_ECONFLICT"."""
+        return decode(lib.weft_error_name(self.errno))
+
+
+class Timeout(Error, TimeoutError):
+    """The timeout has passed."""
+
+
+class ClosedError(Error):
+    """The object, or its peer, is closed."""
+
+
+class ForkError(Error):
+    """The object belongs to the parent process."""
+
+
+class NotFoundError(Error, LookupError):
+    """There is no such blob, path or name."""
+
+
+_CLASSES = {lib.WEFT_ETIMEDOUT: Timeout, lib.WEFT_ECLOSED: ClosedError, lib.WEFT_EFORK: ForkError,
+            lib.WEFT_ENOENT: NotFoundError}
+
+
+def error(status: int, text: str) -> Error:
+    return _CLASSES.get(-status, Error)(-status, text or decode(lib.weft_error_text(status)))
+
+
+def closed(what: str) -> Error:
+    return ClosedError(lib.WEFT_ECLOSED, f"the {what} is closed")
+
+
+def forked(what: str) -> Error:
+    return ForkError(lib.WEFT_EFORK, f"this {what} belongs to the parent process; open a new one after fork")
+
+
+def check(status: int) -> None:
+    if status < 0:
+        raise error(status, decode(lib.weft_last_error()))
+
+
+def decode(pointer: Any) -> str:
+    return str(ffi.string(pointer), "utf-8", "replace")
+
+
+def encode(text: str) -> Any:
+    """A C string, which lives as long as the result."""
+    if not isinstance(text, str):
+        raise TypeError(f"expected str, not {type(text).__name__}")
+    if "\0" in text:
+        raise ValueError("embedded null character")
+    return ffi.new("char[]", text.encode())
+
+
+def optional(text: str | None) -> Any:
+    return NULL if text is None else encode(text)
+
+
+def choice(prefix: str, value: str, allowed: str) -> int:
+    if value not in allowed.split():
+        raise ValueError(f"{value!r} is not one of: {allowed}")
+    return int(getattr(lib, prefix + value.upper()))
+
+
+def options(kind: str, **fields: Any) -> Any:
+    """A struct weft_KIND_opts. The caller keeps alive what the fields point to."""
+    opts = ffi.new(f"struct weft_{kind}_opts *")
+    getattr(lib, f"weft_{kind}_opts_init")(opts, ffi.sizeof(opts[0]))
+    for name, value in fields.items():
+        setattr(opts, name, value)
+    return opts
+
+
+def deadline(timeout: float | None) -> int:
+    return NEVER if timeout is None else min(int(lib.py_now()) + int(max(min(timeout, 1e10), 0) * 1e9), NEVER)
+
+
+def on_release(target: object, function: Callable[..., object], *arguments: object) -> None:
+    """Calls function when target is gone, but neither at exit nor in a forked child."""
+    pid = os.getpid()
+    weakref.finalize(target, lambda: os.getpid() == pid and function(*arguments)).atexit = False
+
+
+_views: "weakref.WeakValueDictionary[tuple[int, int], Any]" = weakref.WeakValueDictionary()
+
+
+def view(address: Any, size: int, release: Callable[[], object], inherit: bool = True) -> memoryview:
+    """A view of C memory. release is called once it and all views made from it are gone."""
+    pointer = ffi.cast("char *", address)
+    on_release(pointer, release)
+    if inherit and size:
+        _views[id(pointer), size] = pointer
+    return memoryview(ffi.buffer(pointer, size))
+
+
+def _inherit_views() -> None:
+    for reference in _views.valuerefs():
+        if (pointer := reference()) is not None and not lib.py_inherit(pointer, reference.key[1]):
+            raise MemoryError("cannot copy weft's views for the child process, which must not use them")
+
+
+os.register_at_fork(before=_inherit_views, after_in_child=_views.clear)
+
+at_exit: dict[object, Callable[[], object]] = {}
+os.register_at_fork(after_in_child=at_exit.clear)
+
+
+@atexit.register
+def _close_all() -> None:
+    while at_exit:
+        at_exit.popitem()[1]()
+
+
+def close_at_exit(key: object, close: Callable[[], object]) -> None:
+    # Children of multiprocessing leave by os._exit, which skips atexit.
+    if not at_exit and "multiprocessing.util" in sys.modules and sys.modules["multiprocessing"].parent_process():
+        sys.modules["multiprocessing.util"].Finalize(None, _close_all, exitpriority=-100)
+    at_exit[key] = close
+
+
+class Resource:
+    """Something to close, which stays in its process."""
+
+    def close(self) -> None:
+        raise NotImplementedError
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def __reduce__(self) -> str:
+        raise TypeError(f"a weft.{type(self).__name__} cannot be copied or pickled; open one in each process")

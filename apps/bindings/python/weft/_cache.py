@@ -1,0 +1,157 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The shared binary cache."""
+import _thread
+import os
+import threading
+from collections.abc import Callable
+from typing import Any
+
+from ._base import (NEVER, NULL, Buffer, check, closed, deadline, decode, encode, ffi, forked, lib, on_release, options,
+                    view)
+from ._threaded import Threaded, awaitable, blocking
+
+
+class _Connection:
+    """Stays open as long as a call, a writer or a view refers to it."""
+
+    def __init__(self, timeout: float) -> None:
+        out = ffi.new("struct weft_cache **")
+        check(lib.weft_cache_open(NULL, deadline(timeout), out))
+        self.cache = out[0]
+        # Closing waits for a thread, which a finalizer should not do.
+        on_release(self, _thread.start_new_thread, lib.weft_cache_close, (out,))
+
+    def resolve(self, key: str, end: int) -> Any:
+        blob_id, name = ffi.new("struct weft_blob_id *"), ffi.new("struct weft_cache_name *")
+        if lib.weft_blob_id_parse(encode(key), blob_id) < 0:
+            check(lib.weft_cache_name_get(self.cache, encode(key), end, name))
+            blob_id[0] = name.id
+        return blob_id
+
+
+def _format(blob_id: Any) -> str:
+    text = ffi.new("char[]", lib.WEFT_BLOB_ID_TEXT_BYTES)
+    return decode(lib.weft_blob_id_format(blob_id, text))
+
+
+class _Client(Threaded):
+    _pid: int
+
+    def _dispatch(self, task: Callable[[], None]) -> None:
+        if os.getpid() != self._pid:
+            raise forked("cache")
+        _thread.start_new_thread(task, ())
+
+
+class _Reservation:
+    def __init__(self, connection: _Connection, writer: Any) -> None:
+        self.writer = writer
+        self.views: set[object] = set()
+        on_release(self, lambda _: lib.weft_blob_writer_abort(writer), connection)
+
+
+class BlobWriter(_Client):
+    """From Cache.reserve(): fill `data` in place, drop all views of it, and seal it."""
+
+    def __init__(self, connection: _Connection, writer: Any, size: int) -> None:
+        self._pid, self._size = os.getpid(), size
+        self._lock = threading.RLock()
+        self._reservation: _Reservation | None = _Reservation(connection, writer)
+
+    @property
+    def data(self) -> memoryview:
+        """A writable view, which stays valid as long as it lives."""
+        if os.getpid() != self._pid:
+            raise forked("blob writer")
+        with self._lock:
+            if (reservation := self._reservation) is None:
+                raise closed("blob writer")
+            key, kept = object(), reservation
+            kept.views.add(key)
+        return view(lib.weft_blob_writer_data(kept.writer[0]), self._size, lambda: kept.views.discard(key))
+
+    def __buffer__(self, flags: int) -> memoryview:
+        return self.data
+
+    def _seal(self, *, timeout: float | None = None) -> str:
+        """Makes the memory an immutable blob and returns its id. Raises BufferError while a view of it lives."""
+        end, out = deadline(timeout), ffi.new("struct weft_blob_id *")
+        with self._lock:
+            if (reservation := self._reservation) is None:
+                raise closed("blob writer")
+            if reservation.views:
+                raise BufferError("delete all views of the blob writer before sealing it")
+            self._reservation = None
+        check(lib.weft_blob_writer_seal(reservation.writer, self._size, end, out))
+        return _format(out)
+
+    seal, seal_async = blocking(_seal), awaitable(_seal)
+
+    def close(self) -> None:
+        """Discards memory that was not sealed, once no view is left."""
+        self._reservation = None
+
+
+class Cache(_Client):
+    """Connects to the cache of this host. A key is a blob's id, as 64 hexadecimal digits, or a name."""
+
+    def __init__(self, *, timeout: float = 5) -> None:
+        self._pid = os.getpid()
+        self._connection: _Connection | None = _Connection(timeout)
+
+    def close(self) -> None:
+        """Disconnects once no view is left."""
+        self._connection = None
+
+    def _open(self) -> _Connection:
+        if (connection := self._connection) is None:
+            raise closed("cache")
+        return connection
+
+    def _put(self, data: Buffer, *, shared: bool = False, pin: bool = False, timeout: float | None = None) -> str:
+        """Stores a copy and returns its id. Other users can read it if it is shared."""
+        connection, raw, out = self._open(), ffi.from_buffer(data), ffi.new("struct weft_blob_id *")
+        opts = options("cache_put", shared=shared, pin=pin)
+        check(lib.weft_cache_put(connection.cache, raw, len(raw), opts, deadline(timeout), out))
+        return _format(out)
+
+    def _reserve(self, size: int, *, shared: bool = False, pin: bool = False,
+                 timeout: float | None = None) -> BlobWriter:
+        """Allocates a blob to fill in place."""
+        connection, out = self._open(), ffi.new("struct weft_blob_writer **")
+        opts = options("cache_put", shared=shared, pin=pin)
+        check(lib.weft_cache_reserve(connection.cache, size, opts, deadline(timeout), out))
+        return BlobWriter(connection, out, size)
+
+    def _get(self, key: str, *, timeout: float | None = None) -> memoryview:
+        """Maps a blob read-only, after fetching it if only other hosts have it."""
+        connection, end, out = self._open(), deadline(timeout), ffi.new("struct weft_blob **")
+        check(lib.weft_cache_get(connection.cache, connection.resolve(key, end), NULL, end, out))
+        blob = out[0]
+
+        def release(_: _Connection = connection) -> None:
+            lib.weft_blob_release(blob)
+        return view(blob.data, blob.size_bytes, release, inherit=False).toreadonly()
+
+    def _set_name(self, name: str, key: str | None, *, timeout: float | None = None) -> None:
+        """Points a name to a blob, or deletes the name if key is None."""
+        connection, end = self._open(), deadline(timeout)
+        blob_id, any_version = NULL if key is None else connection.resolve(key, end), NEVER
+        check(lib.weft_cache_name_set(connection.cache, encode(name), blob_id, any_version, end, NULL))
+
+    def _pin(self, key: str, pinned: bool = True, *, timeout: float | None = None) -> None:
+        """Protects a blob from eviction, or ends that."""
+        connection, end = self._open(), deadline(timeout)
+        check(lib.weft_cache_pin(connection.cache, connection.resolve(key, end), pinned, end))
+
+    def _remove(self, key: str, *, timeout: float | None = None) -> None:
+        """Removes a blob from this host. Views of it stay valid."""
+        connection, end = self._open(), deadline(timeout)
+        check(lib.weft_cache_remove(connection.cache, connection.resolve(key, end), end))
+
+    put, put_async = blocking(_put), awaitable(_put)
+    reserve, reserve_async = blocking(_reserve), awaitable(_reserve)
+    get, get_async = blocking(_get), awaitable(_get)
+    set_name, set_name_async = blocking(_set_name), awaitable(_set_name)
+    pin, pin_async = blocking(_pin), awaitable(_pin)
+    remove, remove_async = blocking(_remove), awaitable(_remove)

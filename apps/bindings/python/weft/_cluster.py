@@ -1,0 +1,262 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Configuration, registry and locks, through the weftd of this host."""
+import functools
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from ._base import AGAIN, NEVER, NULL, check, deadline, decode, encode, ffi, lib, optional, options
+from ._loop import Events, Handle, Operation, T, awaitable, blocking, take
+from ._node import Node
+from ._value import Value, from_c, from_encoding, to_c
+
+
+class Entry(NamedTuple):
+    """A configuration value, with the revision of its last change. In a watch, None means deleted."""
+    path: str
+    value: Any
+    revision: int
+
+
+class Instance(NamedTuple):
+    """A process that is registered under a name. peer is its node."""
+    name: str
+    peer: str
+    addresses: str
+    endpoint: str
+    tags: str
+    pid: int
+    token: int
+
+
+def _instance(found: Any) -> Instance:
+    return Instance(decode(found.name), decode(found.peer), decode(found.addresses), decode(found.endpoint),
+                    decode(found.tags), found.pid, found.token)
+
+
+def _callback(name: str) -> Any:
+    return ffi.addressof(lib, f"py_on_{name}")
+
+
+class _Child(Handle):
+    """A lock or a watch: it gets events, and ends with its connection at the latest."""
+
+    def __init__(self, cluster: "Cluster", kind: str, start: Callable[[Any, Any], int]) -> None:
+        self._cluster = cluster
+        self._loop = loop = cluster._loop
+        self._pointer = pointer = ffi.new(f"struct weft_{kind} **")
+        handler, self._queue = loop.listen()
+        children, key = cluster._children, object()
+
+        def close() -> None:
+            children.discard(key)
+            if pointer[0]:
+                getattr(lib, f"weft_{kind}_close")(pointer)
+            loop.forget(handler)
+
+        self._key, loop.closers[key] = key, close
+        children.add(key)
+        check(start(ffi.cast("void *", handler), pointer))
+
+    def _next(self) -> Operation[tuple[int, int, str, bytes]]:
+        while not self._queue:
+            self._check_open()
+            yield self._queue
+        return take(self._queue)
+
+
+class Lock(_Child):
+    """A held lock, from Cluster.lock(). Closing it releases it."""
+    token = 0  # the fencing token
+
+    def check(self) -> None:
+        """Raises unless the local weftd confirms that the lock is still held."""
+        def run() -> None:
+            self._check_open()
+            check(lib.weft_lock_check(self._pointer[0]))
+        self._loop.call(run)
+
+    def __del__(self) -> None:
+        """A lock that is held is never released by the garbage collector."""
+        if not self.token:
+            super().__del__()
+
+
+class Watch(_Child):
+    """From Cluster.watch()."""
+
+    def _receive(self, *, timeout: float | None = None) -> Operation[Entry]:
+        """Waits for the next change."""
+        _, revision, path, data = yield from self._next()
+        return Entry(path, from_encoding(data), revision)
+
+    receive, receive_async = blocking(_receive), awaitable(_receive)
+
+
+class Cluster(Handle):
+    """Connects to the weftd of this host. Registered names lead to `node`; by default it opens one of its own."""
+
+    def __init__(self, node: Node | None = None, *, timeout: float = 5) -> None:
+        self.node = Node() if node is None else node
+        self._loop = loop = self.node._loop
+        self._control = control = ffi.new("struct weft_control **")
+        children: set[object] = set()
+        self._children = children
+
+        def close() -> None:
+            while children:
+                loop.closers.pop(children.pop())()
+            lib.weft_control_close(control)
+
+        def connect() -> None:
+            check(lib.weft_control_open(options("control", node=loop.node[0]), deadline(timeout), control))
+            self._own(close)
+        loop.call(connect)
+
+    def _connection(self) -> Any:
+        self._check_open()
+        return self._control[0]
+
+    def _events(self, start: Callable[[Any], Any], finish: Callable[[Events], Operation[T]]) -> Operation[T]:
+        handler, queue = self._loop.listen()
+        try:
+            while (status := start(ffi.cast("void *", handler))) == AGAIN:
+                yield None
+            check(status)
+            result: T = yield from finish(queue)
+            return result
+        finally:
+            self._loop.later(functools.partial(self._loop.forget, handler))
+
+    def _call(self, function: Any, callback: str, timeout: float | None, *arguments: Any) -> Operation[int]:
+        """Makes an ..._async call, and returns the number in its event."""
+        def finish(queue: Events) -> Operation[int]:
+            while not queue:
+                yield queue
+            return take(queue)[1]
+
+        end = deadline(timeout)
+        number: int = yield from self._events(
+            lambda user: function(self._connection(), *arguments, end, _callback(callback), user), finish)
+        return number
+
+    def _sync(self, *, timeout: float | None = None) -> Operation[None]:
+        """Waits until local reads see all that was committed anywhere before this call."""
+        yield from self._call(lib.weft_control_sync_async, "done", timeout)
+
+    def get(self, namespace: str, path: str) -> Entry:
+        """Reads a value from local memory, without waiting. Raises NotFoundError if there is none."""
+        def read() -> Entry:
+            out = ffi.new("struct weft_config_entry **")
+            check(lib.weft_config_fetch(self._connection(), encode(namespace), encode(path), lib.WEFT_CONFIG_LOCAL,
+                                        NEVER, out))
+            with ffi.gc(out[0], lib.free) as entry:
+                return Entry(path, from_c(entry.value), entry.revision)
+        return self._loop.call(read)
+
+    def _commit(self, namespace: str, path: str, change: dict[str, Any], if_revision: int | None,
+                timeout: float | None) -> Operation[int]:
+        c_namespace, c_path = encode(namespace), encode(path)
+        op = ffi.new("struct weft_config_op *", {"path": c_path, **change})
+        compare = ffi.new("struct weft_config_compare *",
+                          {"test": lib.WEFT_CONFIG_IF_REVISION, "path": c_path, "revision": if_revision or 0})
+        txn = ffi.new("struct weft_config_txn *", {"ns": c_namespace, "ops": op, "op_count": 1, "compares": compare,
+                                                   "compare_count": if_revision is not None})
+        revision: int = yield from self._call(lib.weft_config_commit_async, "commit", timeout, txn)
+        return revision
+
+    def _set(self, namespace: str, path: str, value: Value, *, if_revision: int | None = None,
+             timeout: float | None = None) -> Operation[int]:
+        """Sets a value and returns the revision. With if_revision (0: absent) it is a compare-and-swap."""
+        keep: list[Any] = []
+        change = {"action": lib.WEFT_CONFIG_SET, "value": to_c(value, keep)}
+        revision: int = yield from self._commit(namespace, path, change, if_revision, timeout)
+        return revision
+
+    def _delete(self, namespace: str, path: str, *, if_revision: int | None = None,
+                timeout: float | None = None) -> Operation[int]:
+        """Deletes a value, if there is one, and returns the revision."""
+        change = {"action": lib.WEFT_CONFIG_DELETE}
+        revision: int = yield from self._commit(namespace, path, change, if_revision, timeout)
+        return revision
+
+    def _entries(self, namespace: str, prefix: str = "", *, timeout: float | None = None) -> Operation[list[Entry]]:
+        """All values whose path begins with prefix, at one revision."""
+        def finish(queue: Events) -> Operation[list[Entry]]:
+            found: list[Entry] = []
+            while True:
+                while not queue:
+                    yield queue
+                is_end, revision, path, data = take(queue)
+                if is_end:
+                    return found
+                found.append(Entry(path, from_encoding(data), revision))
+
+        texts, end = {"ns": encode(namespace), "prefix": encode(prefix)}, deadline(timeout)
+        span = ffi.new("struct weft_config_range *", texts)
+        entries: list[Entry] = yield from self._events(lambda user: lib.weft_config_list_async(
+            self._connection(), span, end, _callback("entry"), _callback("list_end"), user), finish)
+        return entries
+
+    def watch(self, namespace: str, prefix: str = "", *, from_revision: int = 0) -> Watch:
+        """Follows the changes under a prefix: from now, or from a revision."""
+        return self._loop.call(Watch, self, "config_watch", lambda user, out: lib.weft_config_watch(
+            self._connection(), encode(namespace), encode(prefix), from_revision, _callback("change"), user, out))
+
+    def _register(self, name: str, *, unique: bool = False, endpoint: str | None = None, tags: str | None = None,
+                  timeout: float | None = None) -> Operation[int]:
+        """Registers the node under a name until it unregisters or closes, and returns the token."""
+        texts = {"endpoint": optional(endpoint), "tags": optional(tags)}
+        opts = options("register", unique=unique, **texts)
+        token: int = yield from self._call(lib.weft_registry_register_async, "registered", timeout, encode(name), opts)
+        return token
+
+    def _unregister(self, name: str, *, timeout: float | None = None) -> Operation[None]:
+        """Ends a registration."""
+        yield from self._call(lib.weft_registry_unregister_async, "registered", timeout, encode(name))
+
+    def _lookup(self, name: str, *, wait: bool = False, timeout: float | None = None) -> Operation[Instance]:
+        """The oldest available instance of a name. Raises NotFoundError, or waits for one."""
+        out = ffi.new("struct weft_instance *")
+        while (status := lib.weft_registry_lookup(self._connection(), encode(name), NULL, out)) == AGAIN or (
+                wait and status == -lib.WEFT_ENOENT):
+            yield None
+        check(status)
+        return _instance(out)
+
+    def instances(self, name: str) -> list[Instance]:
+        """The available instances of a name, oldest first, from local memory."""
+        def read() -> list[Instance]:
+            tokens, count = ffi.new("uint64_t[]", lib.WEFT_INSTANCES_MAX), ffi.new("unsigned int *")
+            control, text, out = self._connection(), encode(name), ffi.new("struct weft_instance *")
+            check(lib.weft_registry_tokens(control, text, NULL, tokens, count))
+            found = []
+            for token in tokens[0:count[0]]:
+                if (status := lib.weft_registry_get(control, text, token, out)) != -lib.WEFT_ENOENT:
+                    check(status)
+                    found.append(_instance(out))
+            return found
+        return self._loop.call(read)
+
+    def _lock(self, name: str, *, permits: int = 1, wait: bool = True, timeout: float | None = None) -> Operation[Lock]:
+        """Acquires a cluster-wide lock, or one permit of a semaphore. After an error the request is withdrawn."""
+        def start(user: Any, out: Any) -> int:
+            opts = options("lock", permits=permits, no_wait=not wait, user=user)
+            return int(lib.weft_lock_acquire_async(self._connection(), encode(name), opts, NEVER, _callback("lock"),
+                                                   out))
+
+        lock = Lock(self, "lock", start)
+        try:
+            lock.token = (yield from lock._next())[1]
+        except BaseException:
+            self._loop.later(lock._closer())
+            raise
+        return lock
+
+    sync, sync_async = blocking(_sync), awaitable(_sync)
+    set, set_async = blocking(_set), awaitable(_set)
+    delete, delete_async = blocking(_delete), awaitable(_delete)
+    entries, entries_async = blocking(_entries), awaitable(_entries)
+    register, register_async = blocking(_register), awaitable(_register)
+    unregister, unregister_async = blocking(_unregister), awaitable(_unregister)
+    lookup, lookup_async = blocking(_lookup), awaitable(_lookup)
+    lock, lock_async = blocking(_lock), awaitable(_lock)

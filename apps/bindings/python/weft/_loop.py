@@ -1,0 +1,322 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Shares one weft worker among Python threads and asyncio tasks.
+
+An operation is a generator that runs under the lock and yields when it must wait. A blocking caller then runs the
+worker itself for a moment, so a quick reply needs no thread switch. After that it sleeps, as an asyncio task does at
+once, and a background thread runs the worker. Finalizers take no lock: they leave their work to later().
+"""
+import asyncio
+import contextlib
+import functools
+import itertools
+import os
+import threading
+import time
+import weakref
+from collections import deque
+from collections.abc import Callable, Coroutine, Generator
+from queue import Empty, SimpleQueue
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from ._base import NEVER, Error, Resource, Timeout, at_exit, close_at_exit, closed, decode, error, ffi, forked, lib
+
+T = TypeVar("T")
+P = ParamSpec("P")
+H = TypeVar("H", bound="Handle")
+# An operation yields the queue that it waits for, or None to be resumed after any work.
+Events = deque[Any]
+Operation = Generator[Events | None, None, T]
+
+CALLER_TURN_NS = 1_000_000  # how long a blocking caller runs the worker
+HANDOVER_S = 0.005  # how long the background thread leaves the worker to callers
+RETRY_NS = 50_000_000  # sleepers without a queue try again at least this often
+LINGER_NS = 30_000_000_000
+
+_inside: set[int] = set()  # threads that hold the lock of a loop
+_loops: "weakref.WeakSet[Loop]" = weakref.WeakSet()
+_WAITING: Any = object()
+_new_queue: Callable[[], Events] = deque  # calling the alias Events would be several times slower
+
+
+class Loop:
+    def __init__(self, node: Any) -> None:
+        self.node = node
+        self.worker = lib.weft_node_worker(node[0], 0)
+        native = lib.py_loop_new(self.worker)
+        if not native:
+            lib.weft_node_close(node)
+            raise MemoryError
+        self.native = ffi.gc(native, lib.py_loop_free)
+        self.ids = itertools.count(1)
+        self.queues: dict[int, Events] = {}
+        self.closers: dict[object, Callable[[], object]] = {}  # run in reverse order when the node closes
+        self.loans = 0  # that have views, and keep the node's memory
+        self.closing = self.forked = False
+        self._lock = threading.Lock()
+        self._turning = False
+        self._contenders: set[int] = set()
+        self._sleepers: dict[Callable[[], object], Events | None] = {}
+        self._deferred: deque[Callable[[], object]] = deque()
+        self._wakeups: SimpleQueue[None] = SimpleQueue()
+        self._closed = threading.Event()
+        _loops.add(self)
+        threading.Thread(target=self._background, name="weft", daemon=True).start()
+        close_at_exit(self, self.close)
+
+    def call(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Runs function as the worker's owner."""
+        thread = threading.get_ident()
+        if self.forked:
+            raise forked("node")
+        if thread in _inside:
+            raise Error(lib.WEFT_EBUSY, "a signal handler or finalizer called weft in the middle of another call")
+        try:
+            _inside.add(thread)
+            self._contenders.add(thread)
+            if self._turning:
+                lib.py_interrupt(self.native)
+            with self._lock:
+                self._contenders.discard(thread)
+                if self.closing:
+                    raise closed("node")
+                lib.py_enter(self.native)
+                while self._deferred:
+                    self._deferred.popleft()()
+                return function(*arguments)
+        finally:
+            _inside.discard(thread)
+            self._contenders.discard(thread)
+            if self._sleepers:
+                self._wakeups.put(None)
+
+    def later(self, function: Callable[[], object]) -> None:
+        """Has function run as the worker's owner soon. Safe in finalizers and signal handlers."""
+        if not self.forked:
+            self._deferred.append(function)
+            lib.py_interrupt(self.native)
+
+    def soon(self, function: Callable[[], object]) -> None:
+        """Runs function now if that is possible, else later."""
+        self.later(function)
+        with contextlib.suppress(Error):
+            self.call(self.turn, 0)
+
+    def turn(self, timeout_ns: int, until_work: bool = True) -> bool:
+        """Runs the worker, hands out its events and wakes those who wait for them."""
+        try:
+            self._turning = True
+            # Whoever comes after this check sees _turning and interrupts.
+            if self._contenders or self._deferred:
+                timeout_ns = 0
+            worked: bool = lib.py_turn(self.native, timeout_ns, until_work)
+        finally:
+            self._turning = False
+        while event := lib.py_next(self.native):
+            queue = self.queues.get(event.handler)
+            if queue is None:
+                lib.py_event_free(event)
+            else:
+                queue.append(event)
+        if self._sleepers:
+            self.wake(worked or timeout_ns == RETRY_NS and not self._contenders)
+        return worked
+
+    def wake(self, retry: bool, everybody: bool = False) -> None:
+        for wake, queue in self._sleepers.copy().items():
+            if everybody or (retry if queue is None else queue):
+                self._sleepers.pop(wake, None)
+                wake()
+
+    def listen(self) -> tuple[int, Events]:
+        """A handler id for callbacks, and the queue that gets their events."""
+        handler = next(self.ids)
+        self.queues[handler] = queue = _new_queue()
+        return handler, queue
+
+    def forget(self, handler: int) -> None:
+        queue = self.queues.pop(handler, None)
+        while queue:
+            lib.py_event_free(queue.popleft())
+
+    def _step(self, operation: Operation[Any], turn_ns: int, wake: Callable[[], object]) -> Any:
+        """Returns the operation's result, or _WAITING after registering wake as a sleeper."""
+        try:
+            queue = next(operation)
+            # Work that does not concern the caller, such as an acknowledgement, often comes just before its reply.
+            for _ in 1, 2, 3, 4:
+                worked = self.turn(turn_ns)
+                queue = next(operation)
+                if not worked:
+                    break
+        except StopIteration as end:
+            return end.value
+        self._sleepers[wake] = queue
+        return _WAITING
+
+    def run(self, operation: Operation[T], timeout: float | None) -> T:
+        end = None if timeout is None else time.monotonic() + timeout
+        turn_ns = CALLER_TURN_NS if timeout is None or timeout > 0.004 else 0
+        alarm = threading.Lock()
+        wake = alarm.release
+        result: T
+        try:
+            alarm.acquire()
+            while (result := self.call(self._step, operation, turn_ns, wake)) is _WAITING:
+                turn_ns = 0
+                while not alarm.acquire(timeout=_remaining(end, timeout)):
+                    pass
+            return result
+        except BaseException:
+            self._sleepers.pop(wake, None)
+            operation.close()
+            raise
+
+    async def run_async(self, operation: Operation[T], timeout: float | None) -> T:
+        end = None if timeout is None else time.monotonic() + timeout
+        event_loop, alarm = asyncio.get_running_loop(), asyncio.Event()
+        result: T
+
+        def wake() -> None:
+            with contextlib.suppress(RuntimeError):  # the event loop is closed
+                event_loop.call_soon_threadsafe(alarm.set)
+
+        try:
+            while (result := self.call(self._step, operation, 0, wake)) is _WAITING:
+                timer = event_loop.call_later(_remaining(end, timeout), alarm.set)
+                try:
+                    await alarm.wait()
+                finally:
+                    timer.cancel()
+                alarm.clear()
+            return result
+        finally:
+            self._sleepers.pop(wake, None)
+            operation.close()
+
+    def close(self, wait: bool = True) -> None:
+        if self.forked:
+            return
+        self.closing = True
+        self._wakeups.put(None)
+        lib.py_interrupt(self.native)
+        if wait and threading.get_ident() not in _inside:
+            self._closed.wait()
+
+    def _serve(self) -> None:
+        with self._lock:
+            lib.py_enter(self.native)
+            while self._deferred:
+                self._deferred.popleft()()
+            if self.closing and not self._closed.is_set():
+                self.turn(0)
+            elif self._sleepers:
+                self.turn(RETRY_NS)
+            else:
+                # Stays in C, so that peers and locks are served even while another thread keeps the GIL.
+                self.turn(NEVER, until_work=False)
+        if self._contenders or not self._sleepers:
+            with contextlib.suppress(Empty):
+                self._wakeups.get(timeout=HANDOVER_S)
+        while not self._wakeups.empty():
+            self._wakeups.get()
+
+    def _background(self) -> None:
+        _inside.add(threading.get_ident())
+        try:
+            while not self.closing:
+                self._serve()
+            with self._lock:
+                lib.py_enter(self.native)
+                self.wake(True, everybody=True)
+                while self._deferred or self.closers:
+                    (self._deferred.popleft() if self._deferred else self.closers.popitem()[1])()
+                if self.loans:
+                    lib.weft_flush(self.worker, lib.py_now() + LINGER_NS, ffi.NULL, 0)
+                    self._closed.set()
+            while self.loans:
+                self._serve()
+            with self._lock:
+                lib.py_loop_detach(self.native)
+                lib.weft_node_close(self.node)
+        finally:
+            self.closing = True
+            self._closed.set()
+            at_exit.pop(self, None)
+            _inside.discard(threading.get_ident())
+
+
+def _remaining(end: float | None, timeout: float | None) -> float:
+    left = 3600 if end is None else min(end - time.monotonic(), 3600)
+    if not left > 0:
+        raise Timeout(lib.WEFT_ETIMEDOUT, f"timed out after {timeout} s")
+    return left
+
+
+def _after_fork() -> None:
+    _inside.clear()
+    for loop in _loops:
+        loop.forked = True
+
+
+os.register_at_fork(after_in_child=_after_fork)
+
+
+class Handle(Resource):
+    """Something that is open on a node."""
+    _loop: Loop
+    _key: object = None
+
+    def _own(self, close: Callable[[], object]) -> None:
+        """close, which must not refer to self, runs once: on close(), garbage collection or the node's close."""
+        self._key = object()
+        self._loop.closers[self._key] = close
+
+    def _check_open(self) -> None:
+        if self._key not in self._loop.closers:
+            raise closed(type(self).__name__.lower())
+
+    def _closer(self) -> Callable[[], None]:
+        loop, key = self._loop, self._key
+
+        def close() -> None:
+            if function := loop.closers.pop(key, None):
+                function()
+                loop.wake(True, everybody=True)
+        return close
+
+    def close(self) -> None:
+        """Closes it. Calls that wait on it raise ClosedError."""
+        self._loop.soon(self._closer())
+
+    def __del__(self) -> None:
+        if self._key is not None and self._key in self._loop.closers:
+            self._loop.later(self._closer())
+
+
+def take(queue: Events) -> tuple[int, int, str, bytes]:
+    """Frees the oldest event, and returns its status, number, text and data, or raises its error."""
+    event = queue.popleft()
+    result = event.status, event.number, decode(event.text), ffi.unpack(event.data, event.len_bytes)
+    lib.py_event_free(event)
+    if result[0] < 0:
+        raise error(result[0], result[2])
+    return result
+
+
+def blocking(method: Callable[Concatenate[H, P], Operation[T]]) -> Callable[Concatenate[H, P], T]:
+    """The blocking form of an operation. It enforces the keyword argument `timeout`."""
+    @functools.wraps(method)
+    def run(self: H, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        timeout: Any = kwargs.get("timeout")
+        return self._loop.run(method(self, *args, **kwargs), timeout)
+    return run
+
+
+def awaitable(method: Callable[Concatenate[H, P], Operation[T]]
+              ) -> Callable[Concatenate[H, P], Coroutine[Any, Any, T]]:
+    """The asyncio form of an operation."""
+    @functools.wraps(method)
+    async def run(self: H, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        timeout: Any = kwargs.get("timeout")
+        return await self._loop.run_async(method(self, *args, **kwargs), timeout)
+    return run

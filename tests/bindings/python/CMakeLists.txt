@@ -1,0 +1,5 @@
+# SPDX-License-Identifier: Apache-2.0
+if(TARGET weft_python)
+  weft_pytest(test_python.py)
+  weft_pytest(test_languages.py)
+endif()

@@ -1,0 +1,301 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The Python binding. The test process has a network namespace of its own, so nodes may have fixed names."""
+import array
+import asyncio
+import gc
+import multiprocessing
+import os
+import pickle
+import re
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import numpy
+import pytest
+
+from harness import BUILD, PATIENCE, SOURCE, Process, eventually
+
+PACKAGE = str(BUILD / "apps/bindings/python")
+sys.path.insert(0, PACKAGE)
+import weft  # noqa: E402
+
+WAIT = {"timeout": PATIENCE}
+ENV = {**os.environ, "PYTHONPATH": PACKAGE, "PATH": f"{BUILD}/apps/weft:{BUILD}/apps/weftd:{os.environ['PATH']}"}
+
+
+def open_node(name, **options):
+    """A closed node gives up its name only some time after its last view is gone."""
+    def attempt():
+        try:
+            return weft.Node(name, **options)
+        except weft.Error as failure:
+            assert failure.name == "WEFT_EADDRINUSE"
+            gc.collect()
+    return eventually(attempt)
+
+
+@pytest.fixture
+def pair():
+    with open_node("a") as a, open_node("b") as b:
+        yield a, a.channel("c", max_message_bytes=8 << 20), b, b.channel("c", max_message_bytes=8 << 20)
+
+
+@pytest.fixture
+def python(scratch):
+    started = []
+
+    def start(code):
+        started.append(Process([sys.executable, "-uc", code], ENV, scratch / str(len(started))))
+        return started[-1]
+    yield start
+    for process in started:
+        process.kill()
+
+
+@pytest.fixture(scope="module")
+def weftd(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("weftd")
+    process = Process(["weftd", "--name", "m", "--founders", "1", "--data-dir", directory / "data"], ENV,
+                      directory / "m")
+    eventually(lambda: subprocess.run(["weft", "config", "ls", "--timeout", "1s"], env=ENV).returncode == 0)
+    yield
+    process.kill()
+
+
+def echo(channel):
+    with pytest.raises(weft.ClosedError):
+        for request in channel:
+            request.reply(request.data)
+
+
+def test_threads_share_channels_and_close_ends_their_waits(pair):
+    _, client, b, server = pair
+    payloads = [bytes([i]) * (i * i * 7) for i in range(200)]
+    with ThreadPoolExecutor(6) as pool:
+        servers = [pool.submit(echo, server) for _ in range(2)]
+        try:
+            assert list(pool.map(lambda data: client.request("b", data, **WAIT), payloads)) == payloads
+        finally:
+            b.close()
+        for thread in servers:
+            thread.result()
+
+
+def test_asyncio_requests_errors_and_cancellation(pair):
+    _, client, _, server = pair
+
+    async def main():
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(server.receive_async(), 0.01)
+        calls = [asyncio.create_task(client.request_async("b", b"%d" % i, **WAIT)) for i in range(4)]
+        requests = {bytes(message): message for message in [await server.receive_async(**WAIT) for _ in calls]}
+        calls[3].cancel()
+        await requests[b"0"].reply_async(b"zero")
+        await requests[b"1"].reply_async(code=10001)
+        del requests[b"2"]
+        zero, failed, dropped, cancelled = await asyncio.gather(*calls, return_exceptions=True)
+        assert (zero, failed.errno, dropped.name) == (b"zero", 10001, "WEFT_ECANCELED")
+        assert isinstance(cancelled, asyncio.CancelledError)
+        with pytest.raises(weft.Error, match="already answered"):
+            requests[b"0"].reply(b"again")
+    asyncio.run(main())
+
+
+def test_a_receiver_that_is_behind_holds_up_the_sender(pair):
+    _, sender, _, receiver = pair
+    sender.send("b", b"0", **WAIT)
+    with pytest.raises(weft.Timeout):
+        for count in range(1, 100000):
+            sender.send("b", b"%d" % count, timeout=0.1)
+    assert [int(bytes(receiver.receive(**WAIT))) for _ in range(count)] == list(range(count))
+
+
+def test_a_restarted_peer_is_reached_again(pair):
+    _, sender, b, receiver = pair
+    sender.send("b", b"one", **WAIT)
+    assert receiver.receive(**WAIT).peer == "a"
+    b.close()
+    with open_node("b") as again:
+        receiver = again.channel("c")
+
+        def arrives():
+            sender.send("b", b"two", **WAIT)
+            try:
+                return receiver.receive(timeout=0.1).data == b"two"
+            except weft.Timeout:
+                return False
+        eventually(arrives)
+
+
+def test_a_loan_is_not_copied_and_outlives_both_nodes(pair):
+    a, sender, b, receiver = pair
+    with a.loan(4 << 20, **WAIT) as loan:
+        written = numpy.frombuffer(loan.data, numpy.uint32)
+        written[:] = 7
+        sender.send("b", loan, **WAIT)
+        assert loan.data.readonly
+    read = numpy.frombuffer(receiver.receive(**WAIT).data, numpy.uint32)
+    written[0] = 8
+    assert read[0] == 8 and not read.flags.writeable
+    a.close()
+    b.close()
+    del written
+    gc.collect()
+    child = multiprocessing.get_context("fork").Process(target=lambda: sys.exit(int(read[-1])))
+    child.start()
+    child.join()
+    assert child.exitcode == 7 and read.sum() == 7 * read.size + 1
+
+
+def test_misuse_raises(pair):
+    a, channel, b, other = pair
+    for failure, call in [
+            (TypeError, lambda: channel.send("b", "text")), (TypeError, lambda: channel.send(None, b"")),
+            (ValueError, lambda: channel.send("b\0", b"")), (weft.Error, lambda: channel.send("b", bytes(9 << 20))),
+            (ValueError, lambda: channel.send("b", numpy.zeros(8)[::2])), (OverflowError, lambda: a.loan(-1)),
+            (ValueError, lambda: other.send("a", a.loan(8))), (weft.Error, lambda: a.channel("c")),
+            (weft.Error, lambda: weft.Node("a")), (TypeError, lambda: pickle.dumps(channel)),
+            (weft.Timeout, lambda: channel.request("nobody", b"", timeout=0)), (weft.Error, lambda: a.publisher(""))]:
+        with pytest.raises(failure):
+            call()
+    channel.close()
+    b.close()
+    for call in channel.receive, other.receive, lambda: channel.send("b", b""), lambda: b.subscribe("x"):
+        with pytest.raises(weft.ClosedError):
+            call()
+
+
+def test_a_forked_child_opens_its_own_node(pair):
+    _, inherited, _, receiver = pair
+    kept = []
+
+    def child():
+        with pytest.raises(weft.ForkError):
+            inherited.send("b", b"")
+        inherited.close()
+        kept.append(weft.Node().channel("c"))
+        kept[0].send("b", b"from the child")
+
+    process = multiprocessing.get_context("fork").Process(target=child)
+    process.start()
+    assert receiver.receive(**WAIT).data == b"from the child"
+    process.join()
+    assert process.exitcode == 0
+
+
+def test_messages_sent_right_before_exit_arrive(python):
+    with open_node("b", listen="udp:127.0.0.1:7000") as node:
+        receiver = node.channel("c")
+        sender = python("import weft\nc = weft.Node(listen='udp:127.0.0.1:0').channel('c')\n"
+                        "for i in range(300): c.send('b', bytes(2000))")
+        assert [len(receiver.receive(**WAIT).data) for _ in range(300)] == [2000] * 300
+        assert (sender.wait(), sender.stderr) == (0, "")
+
+
+def test_ctrl_c_ends_a_wait_while_daemon_threads_wait_too(python):
+    process = python("import signal, threading, weft\nsignal.signal(signal.SIGINT, signal.default_int_handler)\n"
+                     "c = weft.Node().channel('c')\nthreading.Thread(target=c.receive, daemon=True).start()\n"
+                     "print('ready')\nc.receive()")
+    process.expect("ready")
+    assert process.stop(signal.SIGINT) == -signal.SIGINT and "KeyboardInterrupt" in process.stderr
+
+
+def test_topics(pair):
+    a, _, b, _ = pair
+    subscribers, publisher = [a.subscribe("news.*"), b.subscribe("news.>")], a.publisher("news.today")
+    publisher.wait_for_subscribers(2, **WAIT)
+    publisher.publish(b"one")
+    asyncio.run(publisher.publish_async(b""))
+    for subscriber in subscribers:
+        assert subscriber.receive(**WAIT) == ("news.today", b"one", 1, 0)
+        assert asyncio.run(subscriber.receive_async(**WAIT)) == ("news.today", b"", 2, 0)
+
+
+def test_cache(weftd):
+    with weft.Cache() as cache:
+        writer = cache.reserve(1 << 20)
+        items = numpy.frombuffer(writer.data, numpy.uint8)
+        items[:] = 3
+        with pytest.raises(BufferError):
+            writer.seal()
+        del items
+        key = writer.seal()
+        assert asyncio.run(cache.put_async(b"\3" * (1 << 20))) == key
+        cache.set_name("threes", key)
+        cache.pin(key)
+        items = numpy.frombuffer(cache.get("threes"), numpy.uint8)
+        cache.remove(key)
+        with pytest.raises(weft.NotFoundError):
+            cache.get("missing")
+    with pytest.raises(weft.ClosedError):
+        cache.get(key)
+    assert items.sum() == 3 << 20
+
+
+def test_configuration_and_registry(weftd):
+    value = {"list": [1, 2.5, True, "é", b"\0", []], "map": {}}
+    with weft.Cluster() as cluster:
+        watch = cluster.watch("app")
+        revision = cluster.set("app", "db", value, if_revision=0, **WAIT)
+        assert cluster.get("app", "db") == ("db", value, revision) == watch.receive(**WAIT)
+        assert cluster.entries("app", **WAIT) == [("db", value, revision)]
+        with pytest.raises(weft.Error) as failure:
+            cluster.set("app", "db", 1, if_revision=0, **WAIT)
+        assert failure.value.name == "WEFT_ECONFLICT"
+        asyncio.run(cluster.delete_async("app", "db", **WAIT))
+        assert watch.receive(**WAIT).value is None
+        token = cluster.register("workers", endpoint="jobs", **WAIT)
+        found = cluster.lookup("workers", wait=True, **WAIT)
+        assert (found.token, found.peer, found.endpoint) == (token, cluster.node.name, "jobs")
+        assert cluster.instances("workers") == [found]
+        cluster.unregister("workers", **WAIT)
+        assert cluster.instances("workers") == []
+    with pytest.raises(weft.ClosedError):
+        watch.receive()
+
+
+def test_a_lock_passes_to_the_next(weftd):
+    with weft.Cluster() as first, weft.Cluster() as second:
+        held = first.lock("printer", **WAIT)
+        with pytest.raises(weft.Timeout):
+            second.lock("printer", timeout=0.05)
+        threading.Timer(0.05, held.close).start()
+        with asyncio.run(second.lock_async("printer", **WAIT)) as lock:
+            assert lock.token > held.token > 0
+            lock.check()
+        with pytest.raises(weft.ClosedError):
+            held.check()
+
+
+def test_job():
+    code = """import array, weft
+job = weft.Job()
+total, word = array.array("d", [job.rank + 1]), bytearray(b"%d" % job.rank)
+job.allreduce(total)
+job.broadcast(word, root=1)
+job.send(1, b"x") if job.rank == 0 else job.receive_into(None, word)
+job.barrier()
+assert (total[0], job.allgather(word)) == (3, b"1x")
+"""
+    subprocess.run(["weft", "run", "-n", "2", sys.executable, "-c", code], env=ENV, check=True, **WAIT)
+    with weft.Job() as job, pytest.raises(TypeError):
+        job.allreduce(array.array("b", [1]))
+
+
+def test_the_first_program_of_the_manual(python):
+    server, client = re.findall(r"```python\n(.*?)```", (SOURCE / "docs/python.md").read_text(), re.S)[:2]
+    python(server)
+    process = python(client)
+    assert (process.wait(), process.stdout) == (0, "hello, world\n")
+
+
+@pytest.mark.full
+def test_pip_installs_a_wheel_that_carries_the_libraries(scratch):
+    subprocess.run([sys.executable, "-m", "pip", "install", "--no-build-isolation", "--no-index", "--no-deps",
+                    f"--config-settings=build-dir={BUILD}", "--target", scratch, SOURCE], check=True)
+    maps = subprocess.check_output([sys.executable, "-c", "import weft; weft.Node(); print(open('/proc/self/maps')"
+                                    ".read())"], cwd=scratch, text=True)
+    assert f"{scratch}/weft/libweft.so.0" in maps and (scratch / "weft/py.typed").exists()
