@@ -25,16 +25,16 @@ one_host_test_() ->
 %% Separate runtime directories keep the nodes from finding each other through shared memory.
 two_hosts_test_() ->
     Env = fun(Host) ->
-              Dir = filename:absname(Host),
-              ok = filelib:ensure_path(Dir),
+              ok = filelib:ensure_path(Host),
               [{"WEFT_LISTEN", "udp:" ++ Host ++ ":7000"}, {"WEFT_RUNTIME_DIR", "/proc/self/cwd/" ++ Host},
                {"WEFT_PEER_TIMEOUT", "60s"}]
           end,
     {setup, fun() -> {start('a@127.0.0.2', Env("127.0.0.2")), start('b@127.0.0.3', Env("127.0.0.3"))} end,
-     fun({A, B}) -> peer:stop(A), peer:stop(B) end,
-     fun({A, _}) ->
+     fun({A, _}) -> peer:stop(A) end,
+     fun({A, B}) ->
          [?CASE(run(A, fun() -> Test('b@127.0.0.3') end))
           || Test <- [fun rpc_and_large_terms/1, fun order/1, fun channel/1, fun reconnect/1]]
+         ++ [?CASE(restart_before_timeout(B, 'b@127.0.0.3', Env("127.0.0.3"), 'a@127.0.0.2'))]
      end}.
 
 rpc_and_large_terms(Node) ->
@@ -118,4 +118,11 @@ kill_and_restart(A, B, Node) ->
     until(fun() -> not run(A, fun() -> is_process_alive(Watcher) end) end),
     Again = start(Node, []),
     ?assertEqual(pong, run(A, fun() -> net_adm:ping(Node) end)),
+    peer:stop(Again).
+
+%% The other node still holds its connection to the dead one.
+restart_before_timeout(Peer, Node, Env, Other) ->
+    kill(Peer),
+    Again = start(Node, Env),
+    ?assertEqual(pong, run(Again, fun() -> net_adm:ping(Other) end)),
     peer:stop(Again).
