@@ -9,10 +9,9 @@
 #include "policy.h"
 #include "tune.h"
 
-#include <weft/node.h>
 #include <weft/value.h>
 
-/* In POLICY_NAMESPACE. Readers find a staged value by the last four (config/staged.c). */
+/* In POLICY_NAMESPACE. Readers find a staged value by the last four (client/staged.c). */
 #define ROLLOUT_STATE "rollout/state"
 #define ROLLOUT_KEY "rollout/key"
 #define ROLLOUT_FROM "rollout/from"
@@ -21,6 +20,7 @@
 
 #define ROLLOUT_VERSION 1
 #define ROLLOUT_VALUE_MAX_BYTES 16384u /* encoded; the same as STAGED_VALUE_MAX_BYTES */
+#define ROLLOUT_NAME_MAX 64
 #define ROLLOUT_METRICS_MAX 4
 #define ROLLOUT_STEPS_MAX 8
 #define ROLLOUT_HOSTS_MAX 1024 /* that take part; any others get the value at the end */
@@ -45,7 +45,7 @@ struct rollout_metric {
 
 /* One value per metric; NAN: missing. */
 struct rollout_host {
-	char name[WEFT_NAME_MAX + 1];
+	char name[ROLLOUT_NAME_MAX + 1];
 	double values[ROLLOUT_METRICS_MAX];
 };
 

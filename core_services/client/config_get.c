@@ -3,8 +3,8 @@
  * One value of the configuration, from the member's memory. It is copied first and checked then.
  */
 #include "client/client.h"
+#include "client/staged.h"
 #include "config/key.h"
-#include "config/staged.h"
 
 #include <stdlib.h>
 

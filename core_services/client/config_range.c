@@ -3,8 +3,8 @@
  * Lists, history and watches of the configuration: keys and bytes become paths and values.
  */
 #include "client/client.h"
+#include "client/staged.h"
 #include "config/key.h"
-#include "config/staged.h"
 #include "state/store.h"
 
 #include <stdlib.h>

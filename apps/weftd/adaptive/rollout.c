@@ -16,6 +16,8 @@
 
 #define RETRY_NS UINT64_C(500000000)
 
+_Static_assert(ROLLOUT_NAME_MAX == WEFT_NAME_MAX, "a host is known by the name of its member");
+
 struct rollout_driver {
 	uint64_t revision; /* of the state below; 0: none is loaded */
 	bool is_valid;

@@ -77,7 +77,7 @@ static enum rollout_phase simulate(unsigned int seed, effect_fn *effect, unsigne
 		.step_count = 3,
 		.percents = {5, 20, 50},
 		.metric_count = 1,
-		.metrics = {{"latency_seconds"}},
+		.metrics = {{.name = "latency_seconds"}},
 		.search = {.low = 1, .high = 64, .current = 4, .is_integer = true, .trials_max = trials}};
 	sample.leader = "h0";
 	sample.host_count = hosts;

@@ -2,8 +2,8 @@
 /*
  * The value that a rollout stages on some hosts in place of the stored one (docs/rollouts.md).
  */
-#ifndef WEFT_CONFIG_STAGED_H
-#define WEFT_CONFIG_STAGED_H
+#ifndef WEFT_CLIENT_STAGED_H
+#define WEFT_CLIENT_STAGED_H
 
 #include "view/view.h"
 

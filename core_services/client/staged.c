@@ -2,7 +2,7 @@
 /*
  * Every local read passes here, so the usual case is one failed lookup. The view may change meanwhile: nothing is decoded.
  */
-#include "config/staged.h"
+#include "client/staged.h"
 
 #include <weft/service.h>
 
