@@ -19,7 +19,7 @@
 #define KEY_BYTES 512
 #define DEFAULT_METRICS                                                                                                    \
 	"weft_raft_sync_seconds,weft_worker_busy_seconds_total,weft_net_retransmits_total,weft_net_dropped_packets_total," \
-	"weft_overlay_suspicions_total"
+	"weft_overlay_suspicions_total,foundation_*"
 
 struct watched {
 	char key[KEY_BYTES]; /* name{label="value",...} */
