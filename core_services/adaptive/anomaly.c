@@ -8,6 +8,7 @@
 /* On the first day any part of a daily cycle is new, so the limits follow sooner and only sudden changes count. */
 #define FIRST_DAY_DELAY_S 600
 #define END_SAMPLES 24 /* normal ones in a row that end an anomaly */
+#define SLOWEST_CHART 2
 #define ERROR_CHART (ANOMALY_CHARTS - 1)
 /* Until the daily season has been learned, the forecast's errors are large and would widen that chart's limits. */
 #define ERROR_CHART_AFTER_S (2 * DAY_S)
@@ -90,7 +91,7 @@ bool weft__anomaly_add(struct anomaly_detector *detector, double time_s, double 
 		       struct anomaly_result *out)
 {
 	struct forecast *forecast = &detector->forecast;
-	struct anomaly_result result = {.expected = forecast->samples ? forecast->value : value,
+	struct anomaly_result result = {.expected = forecast->samples ? detector->charts[SLOWEST_CHART].average : value,
 					.kind = charts[0].kind};
 	/* An outlier is kept from the forecast, which would otherwise expect it again and report its absence. */
 	bool is_outlier = score_of(&detector->charts[0], value, forecast->value) > threshold;

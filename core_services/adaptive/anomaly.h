@@ -44,7 +44,7 @@ struct anomaly_result {
 	enum anomaly_change change;
 	/* How far the worst chart is outside its limits, as a share of the distance between them; 0: inside. No probability. */
 	double score;
-	double expected;  /* the forecast for this sample, or else the previous value */
+	double expected;  /* the forecast for this sample, or else the recent average */
 	const char *kind; /* static: "outlier", "shift", "drift" or "contextual", by the chart */
 	bool is_high;
 };
