@@ -38,6 +38,9 @@ target_link_libraries(mesh-member PRIVATE weft::weft)
 add_executable(metrics-driver metrics_driver.c)
 target_link_libraries(metrics-driver PRIVATE weft::telemetry)
 
+add_executable(watch-driver watch_driver.c)
+target_link_libraries(watch-driver PRIVATE weft::telemetry)
+
 add_executable(round-trips round_trips.c)
 target_link_libraries(round-trips PRIVATE weft::weft)
 

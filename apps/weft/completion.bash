@@ -126,6 +126,7 @@ _weft_options()
 	advise) echo "--all --since= --cluster= --member= --timeout= --json --help" ;;
 	top) echo "--local --interval= --count= --cluster= --member= --timeout= --json --help" ;;
 	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
+	analyze) echo "--horizon= --limit= --threshold= --svg= --json --samples --column= --time-column= --separator= --decimal= --date-order= --time-unit= --average-duplicates --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
 	mpi-env) echo "--network= --iface= --security= --key-file= --tls-dir= --rma --stats --mpirun --json --help" ;;
 	overlay-switch) echo "--force --cluster= --member= --timeout= --json --help" ;;
@@ -214,6 +215,12 @@ _weft_value()
 	mpi-env--network) words="udp verbs ud member shm" ;;
 	mpi-env--iface) words=$(ls /sys/class/net) ;;
 	errors--since | errors-s | advise--since | advise-s) words="10m 1h 24h" ;;
+	analyze--horizon) words="1h 6h 24h" ;;
+	analyze--separator) words="comma semicolon tab pipe space" ;;
+	analyze--decimal) words="point comma" ;;
+	analyze--date-order) words="dmy mdy ymd" ;;
+	analyze--time-unit) words="s ms us ns excel" ;;
+	analyze--svg) _weft_files -f "$word" ;;
 	ping--count | ping-c) words="1 3 10" ;;
 	ping--interval | ping-i) words="10ms 100ms 1s" ;;
 	restore--name | restore-n) words=$HOSTNAME ;;
@@ -244,7 +251,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top advise stats members overlay ping trace errors cache work config registry service lock elect barrier state events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top advise stats members overlay ping trace errors analyze cache work config registry service lock elect barrier state events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -274,7 +281,7 @@ _weft()
 		sim,*) words="join failure partition churn switch" ;;
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;
 		send,* | ping,*) words=$(_weft_nodes) ;;
-		run,*) _weft_files -f "$word" ;;
+		run,* | analyze,*) _weft_files -f "$word" ;;
 		service-apply,* | service-supervise,*) _weft_files -f "$word" ;;
 		share,*) words="udp: dpdk:" ;;
 		pki-revoke,* | backup,* | restore,*) _weft_files -f "$word" ;;

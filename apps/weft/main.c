@@ -45,6 +45,7 @@ static const struct command commands[] = {
 	{"events", "emit, follow and search the cluster's events", command_events},
 	{"trace", "print the path of a request across hosts, with its times", command_trace},
 	{"errors", "group the cluster's errors, and show where they began", command_errors},
+	{"analyze", "find anomalies in a recorded series, and forecast it", command_analyze},
 	{"raft", "manage the cluster's members and their data directories", command_raft},
 	{"backup", "save the cluster's state to a file", command_backup},
 	{"restore", "found a new cluster from a backup", command_restore},

@@ -42,6 +42,7 @@ int command_members(int argc, char **argv);
 int command_overlay(int argc, char **argv);
 int command_trace(int argc, char **argv);
 int command_errors(int argc, char **argv);
+int command_analyze(int argc, char **argv);
 int command_ping(int argc, char **argv);
 int command_cache(int argc, char **argv);
 int command_work(int argc, char **argv);
