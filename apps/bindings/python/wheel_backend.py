@@ -52,7 +52,7 @@ def build_wheel(wheel_directory: str, config_settings: dict[str, str] | None = N
         record += f"{path},sha256={digest},{len(data)}\n"
     files[f"{info}/RECORD"] = f"{record}{info}/RECORD,,\n".encode()
     name = f"weft-{version}-{tag}.whl"
-    with zipfile.ZipFile(Path(wheel_directory, name), "w", zipfile.ZIP_DEFLATED) as wheel:
+    with zipfile.ZipFile(Path(wheel_directory, name), "w", zipfile.ZIP_DEFLATED, compresslevel=1) as wheel:
         for path, data in files.items():
             wheel.writestr(path, data)
     return name
