@@ -1,5 +1,3 @@
 # SPDX-License-Identifier: Apache-2.0
 # Mix builds the Elixir code for whoever depends on the package. CMake builds only what the cluster-wide calls need.
-if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/c_src/CMakeLists.txt")
-  add_subdirectory(c_src)
-endif()
+add_subdirectory(c_src)

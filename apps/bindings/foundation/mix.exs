@@ -9,10 +9,6 @@ defmodule Foundation.MixProject do
       elixir: "~> 1.14",
       description: "Configuration, events, telemetry and service discovery, backed by weft",
       package: [licenses: ["Apache-2.0"]],
-      xref: [
-        exclude:
-          for(name <- ~w(Config Events Telemetry ProcessRegistry ServiceMesh), do: :"Elixir.Foundation.Cluster.#{name}")
-      ],
       deps: []
     ]
   end

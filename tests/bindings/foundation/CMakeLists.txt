@@ -14,3 +14,13 @@ add_test(NAME foundation
          WORKING_DIRECTORY "${PROJECT_SOURCE_DIR}/apps/bindings/foundation")
 set_tests_properties(foundation PROPERTIES TIMEOUT 600 LABELS "apps;once" ENVIRONMENT "${foundation_env}"
                      RESOURCE_LOCK foundation_build)
+
+if(TARGET weft-foundation-port)
+  foreach(part quick full)
+    add_test(NAME foundation_cluster_${part}
+             COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/cluster" "${PROJECT_BINARY_DIR}" --only cluster:${part} test/cluster)
+    set_tests_properties(foundation_cluster_${part} PROPERTIES TIMEOUT 600 LABELS "apps;once"
+                         ENVIRONMENT "${foundation_env}" RESOURCE_LOCK foundation_build SKIP_RETURN_CODE 77)
+  endforeach()
+  set_tests_properties(foundation_cluster_full PROPERTIES LABELS "full;once")
+endif()

@@ -15,12 +15,12 @@ defmodule Foundation.Application do
       Infrastructure.ConnectionManager,
       Infrastructure.CircuitBreaker,
       {DynamicSupervisor, name: Foundation.BEAM.Processes},
-      {Task.Supervisor, name: Foundation.TaskSupervisor}
+      {Task.Supervisor, name: Foundation.TaskSupervisor},
+      Foundation.Cluster.Supervisor
     ]
 
-    cluster = Enum.filter([Foundation.Cluster.Supervisor], &Code.ensure_loaded?/1)
     # The services have a public stop/0, so a burst of restarts is no sign of a crash loop.
     options = [strategy: :one_for_one, name: Foundation.Supervisor, max_restarts: 100, max_seconds: 1]
-    Supervisor.start_link(children ++ cluster, options)
+    Supervisor.start_link(children, options)
   end
 end

@@ -1,0 +1,9 @@
+# SPDX-License-Identifier: Apache-2.0
+# The port program is installed with weft, so that the Mix package needs no C compiler.
+if(NOT TARGET weft::coordination OR NOT TARGET weft::telemetry)
+  return()
+endif()
+add_executable(weft-foundation-port main.c messaging.c registry.c reply.c store.c)
+target_link_libraries(weft-foundation-port PRIVATE weft::weft weft::control weft::coordination weft::telemetry)
+set_target_properties(weft-foundation-port PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
+install(TARGETS weft-foundation-port RUNTIME DESTINATION "${CMAKE_INSTALL_BINDIR}")

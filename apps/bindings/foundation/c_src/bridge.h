@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * weft-foundation-port: an Erlang port program that holds one connection to weftd (see Foundation.Cluster.Bridge).
+ *
+ * Frames in both directions begin with a 4-byte length. A request is a sequence of strings, each with a 4-byte length before it
+ * and a zero byte after it: id, operation, deadline (milliseconds since 1970, or 0), arguments. A reply is the external term
+ * {Id, Kind, Fields}. A request gets any number of `row` replies, then `ok` or `error`. One that opens a handle also gets `event`
+ * replies until it is closed.
+ */
+#ifndef FOUNDATION_BRIDGE_H
+#define FOUNDATION_BRIDGE_H
+
+#include <weft/control.h>
+
+#define ARGS_MAX 8
+/* Returned by an operation whose callback will reply. */
+#define PENDING 1
+
+struct request {
+	void *id; /* a number, in the form that callbacks take */
+	uint64_t deadline_ns;
+	const char *arg[ARGS_MAX];
+	size_t len_bytes[ARGS_MAX];
+};
+
+struct operation {
+	const char *name;
+	const char *arguments;                     /* for each: s for text, b for any bytes */
+	int (*run)(const struct request *request); /* returns 0, PENDING or an error */
+};
+
+/* Each ends with an empty entry. */
+extern const struct operation store_operations[], registry_operations[], messaging_operations[];
+
+extern struct weft_control *bridge_control;
+extern struct weft_control_opts bridge_opts;
+
+/* Fields: s a string, b a pointer and a size_t, u a uint64_t, i an int64_t, v a pointer to a weft_value. */
+void reply(void *id, const char *kind, const char *fields, ...);
+/* Replies `ok`, or `error` with the last error. */
+void reply_status(int status, void *id);
+
+/* Ends a handle. Returns as an operation does, for the request that closes it. */
+typedef int handle_close_fn(void *object, const struct request *request);
+
+/* Keeps object until the operation "close" names the id of this request. */
+void handle_add(const struct request *request, void *object, handle_close_fn *close);
+/* The place of an object that lives as long as the program. It holds NULL at first. */
+void **cached(const char *kind, const char *name);
+/* Exits if an allocation has failed. */
+void *allocated(void *memory);
+
+#endif

@@ -1,0 +1,240 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads requests from standard input and runs them, one at a time. Usage: weft-foundation-port CLUSTER MEMBER */
+#include "bridge.h"
+
+#include <errno.h>
+#include <search.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <time.h>
+#include <unistd.h>
+
+#define READ_BYTES 65536
+#define CONNECT_TIMEOUT_NS UINT64_C(10000000000)
+#define HEADER_STRINGS 3
+
+struct slot {
+	char *key;
+	void *object;
+	handle_close_fn *close;
+};
+
+struct weft_control *bridge_control;
+struct weft_control_opts bridge_opts;
+
+static void *entries;
+static char *input;
+static size_t input_start, input_end, input_size;
+
+void *allocated(void *memory)
+{
+	if (!memory) {
+		fputs("weft-foundation-port: out of memory\n", stderr);
+		_exit(1);
+	}
+	return memory;
+}
+
+static int compare_entries(const void *a, const void *b)
+{
+	return strcmp(((const struct slot *)a)->key, ((const struct slot *)b)->key);
+}
+
+static void free_entry(struct slot *entry)
+{
+	free(entry->key);
+	free(entry);
+}
+
+/* Adds the entry if there is none. */
+static struct slot *find_entry(const char *kind, const char *name)
+{
+	struct slot *fresh = allocated(calloc(1, sizeof *fresh)), *found;
+
+	if (asprintf(&fresh->key, "%s %s", kind, name) < 0)
+		allocated(NULL);
+	found = *(struct slot **)allocated(tsearch(fresh, &entries, compare_entries));
+	if (found != fresh)
+		free_entry(fresh);
+	return found;
+}
+
+void **cached(const char *kind, const char *name)
+{
+	return &find_entry(kind, name)->object;
+}
+
+void handle_add(const struct request *request, void *object, handle_close_fn *close)
+{
+	struct slot *entry;
+	char id[24];
+
+	snprintf(id, sizeof id, "%ju", (uintmax_t)(uintptr_t)request->id);
+	entry = find_entry("handle", id);
+	entry->object = object;
+	entry->close = close;
+}
+
+static int close_handle(const struct request *request)
+{
+	struct slot *entry = find_entry("handle", request->arg[0]);
+	int rc = entry->close ? entry->close(entry->object, request) : 0;
+
+	tdelete(entry, &entries, compare_entries);
+	free_entry(entry);
+	return rc;
+}
+
+static const struct operation *find_operation(const char *name)
+{
+	static const struct operation own[] = {{"close", "s", close_handle}, {0}};
+	const struct operation *tables[] = {own, store_operations, registry_operations, messaging_operations};
+
+	for (size_t i = 0; i < sizeof tables / sizeof *tables; i++)
+		for (const struct operation *operation = tables[i]; operation->name; operation++)
+			if (strcmp(operation->name, name) == 0)
+				return operation;
+	return NULL;
+}
+
+static size_t read_length(const char *bytes)
+{
+	const unsigned char *b = (const unsigned char *)bytes;
+
+	return (size_t)b[0] << 24 | (size_t)b[1] << 16 | (size_t)b[2] << 8 | b[3];
+}
+
+/* The deadline is absolute so that the time spent behind other requests counts. */
+static uint64_t to_deadline(uint64_t wall_ms)
+{
+	struct timespec now;
+	uint64_t now_ms;
+
+	if (!wall_ms)
+		return WEFT_NEVER;
+	clock_gettime(CLOCK_REALTIME, &now);
+	now_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+	return weft_clock_now(weft_clock_real()) + (wall_ms > now_ms ? wall_ms - now_ms : 0) * 1000000;
+}
+
+static int run_frame(const char *frame, size_t len_bytes, struct request *request)
+{
+	const char *header[HEADER_STRINGS];
+	const struct operation *operation;
+	size_t count = 0;
+
+	for (size_t at = 0, len; at < len_bytes; at += len + 5, count++) {
+		len = len_bytes - at < 5 ? SIZE_MAX : read_length(frame + at);
+		if (len == SIZE_MAX || len > len_bytes - at - 5 || frame[at + 4 + len] ||
+		    count == HEADER_STRINGS + ARGS_MAX)
+			return weft_set_error(WEFT_EPROTO, "a request to the port program is malformed");
+		if (count < HEADER_STRINGS) {
+			header[count] = frame + at + 4;
+		} else {
+			request->arg[count - HEADER_STRINGS] = frame + at + 4;
+			request->len_bytes[count - HEADER_STRINGS] = len;
+		}
+	}
+	if (count < HEADER_STRINGS)
+		return weft_set_error(WEFT_EPROTO, "a request to the port program has no header");
+	request->id = (void *)(uintptr_t)strtoull(header[0], NULL, 10); /* NOLINT(performance-no-int-to-ptr) */
+	request->deadline_ns = to_deadline(strtoull(header[2], NULL, 10));
+	operation = find_operation(header[1]);
+	if (!operation || strlen(operation->arguments) != count - HEADER_STRINGS)
+		return weft_set_error(WEFT_EVERSION, "weft-foundation-port does not know \"%s\": upgrade weft",
+				      header[1]);
+	for (size_t i = 0; i < count - HEADER_STRINGS; i++)
+		if (operation->arguments[i] == 's' && memchr(request->arg[i], 0, request->len_bytes[i]))
+			return weft_set_error(WEFT_EINVAL, "the text \"%s\" is followed by a zero byte",
+					      request->arg[i]);
+	return operation->run(request);
+}
+
+/* Returns whether a whole request had arrived. */
+static bool run_next(void)
+{
+	struct request request = {0};
+	size_t available = input_end - input_start, len_bytes;
+	char *frame;
+	int rc;
+
+	if (available < 4 || (len_bytes = read_length(input + input_start)) > available - 4)
+		return false;
+	/* A copy, because more input may move the buffer while the operation waits. */
+	frame = memcpy(allocated(malloc(len_bytes + 1)), input + input_start + 4, len_bytes);
+	input_start += 4 + len_bytes;
+	rc = run_frame(frame, len_bytes, &request);
+	if (rc != PENDING)
+		reply_status(rc, request.id);
+	free(frame);
+	return true;
+}
+
+/* Also runs while an operation waits, so the program, and all that it holds, ends with its port. */
+static void on_input(struct weft_fd_watch *watch, uint32_t events, void *user)
+{
+	ssize_t got;
+
+	(void)events;
+	(void)user;
+	if (input_start) {
+		memmove(input, input + input_start, input_end - input_start);
+		input_end -= input_start;
+		input_start = 0;
+	}
+	if (input_size - input_end < READ_BYTES) {
+		input_size = 2 * input_size + READ_BYTES;
+		input = allocated(realloc(input, input_size));
+	}
+	got = read(watch->fd, input + input_end, input_size - input_end);
+	if (got > 0)
+		input_end += (size_t)got;
+	else if (got == 0 || (errno != EINTR && errno != EAGAIN))
+		_exit(0);
+}
+
+/* Id 0 fails every request. The port is then closed: exiting first could lose the reply to a broken pipe. */
+static _Noreturn void give_up(int status)
+{
+	char discarded[4096];
+
+	reply_status(status, NULL);
+	while (read(STDIN_FILENO, discarded, sizeof discarded) > 0)
+		continue;
+	_exit(1);
+}
+
+static void on_control_event(struct weft_control *control, enum weft_control_event event, void *user)
+{
+	(void)control;
+	(void)user;
+	if (event == WEFT_CONTROL_OTHER_CLUSTER)
+		give_up(weft_set_error(WEFT_EUNREACHABLE, "the cluster was founded anew: try again"));
+}
+
+int main(int argc, char **argv)
+{
+	static struct weft_fd_watch watch = {.fd = STDIN_FILENO, .events = EPOLLIN, .ready = on_input};
+	int rc;
+
+	if (argc != 3) {
+		fputs("weft-foundation-port is started by the Elixir package foundation\n", stderr);
+		return 2;
+	}
+	signal(SIGINT, SIG_IGN); /* Ctrl-C is for the BEAM */
+	weft_control_opts_init(&bridge_opts, sizeof bridge_opts);
+	bridge_opts.cluster = *argv[1] ? argv[1] : NULL;
+	bridge_opts.member = *argv[2] ? argv[2] : NULL;
+	bridge_opts.on_event = on_control_event;
+	rc = weft_control_open(&bridge_opts, weft_clock_now(weft_clock_real()) + CONNECT_TIMEOUT_NS, &bridge_control);
+	if (rc == 0)
+		rc = weft_worker_add_fd(weft_control_worker(bridge_control), &watch);
+	if (rc < 0)
+		give_up(rc);
+	for (;;)
+		if (!run_next())
+			weft_worker_turn(weft_control_worker(bridge_control), WEFT_NEVER);
+}

@@ -1,0 +1,194 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Operations on events, topics and metrics. */
+#include "bridge.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <weft/events.h>
+#include <weft/metrics.h>
+#include <weft/topic.h>
+
+#define PUBLISH_RETRY_NS 1000000
+#define EVENT_QUERY_LIMIT 1000
+
+static struct weft_events *events;
+static struct weft_topics *topics;
+
+static int open_events(void)
+{
+	return events ? 0 : weft_events_open(bridge_control, &events);
+}
+
+/* type, correlation id, data */
+static int emit_event(const struct request *r)
+{
+	struct weft_event event = {.type = r->arg[0],
+				   .correlation = r->arg[1],
+				   .data = r->arg[2],
+				   .len_bytes = r->len_bytes[2]};
+	int rc = open_events() ?: weft_events_emit(events, &event, 1, r->deadline_ns, NULL);
+
+	return rc ?: weft_events_flush(events, r->deadline_ns);
+}
+
+static void reply_event(void *id, const char *kind, const struct weft_event *event)
+{
+	reply(id, kind, "ssub", event->type, event->host, event->time_ns, event->data, event->len_bytes);
+}
+
+/* types, correlation id or "", earliest time */
+static int query_events(const struct request *r)
+{
+	struct weft_event_filter filter = {.size = sizeof filter,
+					   .types = r->arg[0],
+					   .correlation = *r->arg[1] ? r->arg[1] : NULL,
+					   .since_ns = strtoull(r->arg[2], NULL, 10),
+					   .limit = EVENT_QUERY_LIMIT};
+	struct weft_event_list *list;
+	int rc = open_events() ?: weft_events_query(events, &filter, r->deadline_ns, &list);
+
+	if (rc < 0)
+		return rc;
+	for (size_t i = 0; i < list->count; i++)
+		reply_event(r->id, "row", &list->events[i]);
+	for (size_t i = 0; i < list->missing_count; i++)
+		reply(r->id, "row", "s", list->missing[i]);
+	weft_event_list_free(&list);
+	return 0;
+}
+
+static void on_event(const struct weft_event *event, void *id)
+{
+	reply_event(id, "event", event);
+}
+
+static void on_gap(const char *host, uint64_t from_ns, uint64_t to_ns, void *id)
+{
+	reply(id, "event", "suu", host, from_ns, to_ns);
+}
+
+static int close_subscription(void *object, const struct request *r)
+{
+	struct weft_event_subscription *subscription = object;
+
+	(void)r;
+	weft_event_subscription_close(&subscription);
+	return 0;
+}
+
+/* types, earliest time. It reads the stores from their start, so that nothing is missed while it connects to the hosts. */
+static int subscribe_to_events(const struct request *r)
+{
+	struct weft_event_filter filter = {.size = sizeof filter,
+					   .types = r->arg[0],
+					   .since_ns = strtoull(r->arg[1], NULL, 10)};
+	struct weft_event_subscription_opts opts = {.size = sizeof opts,
+						    .filter = &filter,
+						    .cursor = "0",
+						    .on_event = on_event,
+						    .on_gap = on_gap,
+						    .user = r->id};
+	struct weft_event_subscription *subscription;
+	int rc = open_events() ?: weft_events_subscribe(events, &opts, &subscription);
+
+	if (rc == 0)
+		handle_add(r, subscription, close_subscription);
+	return rc;
+}
+
+static int open_topics(void)
+{
+	struct weft_topics_opts opts;
+
+	if (topics)
+		return 0;
+	weft_topics_opts_init(&opts, sizeof opts);
+	opts.cluster = bridge_opts.cluster;
+	opts.member = bridge_opts.member;
+	return weft_topics_open(weft_control_node(bridge_control), weft_control_worker(bridge_control), &opts, &topics);
+}
+
+/* topic, data */
+static int publish(const struct request *r)
+{
+	void **slot = cached("publisher", r->arg[0]);
+	struct weft_publisher *publisher = *slot;
+	int rc = publisher ? 0 : open_topics() ?: weft_publisher_open(topics, r->arg[0], NULL, &publisher);
+
+	if (rc < 0)
+		return rc;
+	*slot = publisher;
+	while ((rc = weft_publish(publisher, r->arg[1], r->len_bytes[1])) == -WEFT_EAGAIN) {
+		uint64_t now_ns = weft_clock_now(weft_clock_real());
+
+		if (now_ns >= r->deadline_ns)
+			return weft_set_error(WEFT_EAGAIN, "a subscriber of %s is behind: try again later", r->arg[0]);
+		weft_worker_turn(weft_control_worker(bridge_control), now_ns + PUBLISH_RETRY_NS);
+	}
+	return rc;
+}
+
+static void on_message(const struct weft_topic_message *message, void *id)
+{
+	if (message->missed)
+		reply(id, "event", "u", message->missed);
+	else
+		reply(id, "event", "b", message->data, message->len_bytes);
+}
+
+static int close_subscriber(void *object, const struct request *r)
+{
+	struct weft_subscriber *subscriber = object;
+
+	(void)r;
+	weft_subscriber_close(&subscriber);
+	return 0;
+}
+
+/* pattern, "block" | "drop" */
+static int subscribe_to_topic(const struct request *r)
+{
+	struct weft_subscriber_opts opts;
+	struct weft_subscriber *subscriber;
+	int rc;
+
+	weft_subscriber_opts_init(&opts, sizeof opts);
+	opts.policy = strcmp(r->arg[1], "drop") == 0 ? WEFT_TOPIC_DROP_OLDEST : WEFT_TOPIC_BLOCK;
+	opts.on_message = on_message;
+	opts.user = r->id;
+	rc = open_topics() ?: weft_subscriber_open(topics, r->arg[0], &opts, &subscriber);
+	if (rc == 0)
+		handle_add(r, subscriber, close_subscriber);
+	return rc;
+}
+
+/* name, value. A name that ends in "_total" is a counter. */
+static int set_metric(const struct request *r)
+{
+	void **slot = cached("metric", r->arg[0]);
+	struct weft_metric *metric = *slot;
+	const char *suffix = strrchr(r->arg[0], '_');
+	struct weft_metric_opts opts;
+	int rc;
+
+	weft_metric_opts_init(&opts, sizeof opts);
+	opts.name = r->arg[0];
+	opts.help = "A metric of Foundation.Telemetry.";
+	opts.type = suffix && strcmp(suffix, "_total") == 0 ? WEFT_METRIC_COUNTER : WEFT_METRIC_GAUGE;
+	rc = metric ? 0 : weft_metric_open(&opts, &metric);
+	if (rc < 0)
+		return rc;
+	*slot = metric;
+	weft_metric_set(metric, strtoll(r->arg[1], NULL, 10));
+	return 0;
+}
+
+const struct operation messaging_operations[] = {
+	{"emit", "ssb", emit_event},
+	{"query_events", "sss", query_events},
+	{"watch_events", "ss", subscribe_to_events},
+	{"publish", "sb", publish},
+	{"subscribe", "ss", subscribe_to_topic},
+	{"set_metric", "ss", set_metric},
+	{0},
+};

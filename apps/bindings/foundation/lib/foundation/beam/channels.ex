@@ -1,0 +1,135 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Foundation.BEAM.Channels do
+  @moduledoc """
+  Messages between BEAMs over weft's topics, without Erlang distribution.
+
+  Each of the four channels has its own port program and queues, so that bulk data does not hold up the others.
+  `:coordination`, `:events` and `:data` make a sender wait for a BEAM that is behind, and `:gossip` drops the oldest
+  messages instead.
+  """
+  alias Foundation.Cluster
+  alias Foundation.Cluster.{Bridge, Counters, Instance, ServiceMesh, Term}
+  alias Foundation.Distributed.Context
+
+  @type channel :: :coordination | :data | :gossip | :events
+  @type destination :: :all | node() | pid() | Instance.t() | {:service | :capability, Cluster.name()}
+
+  @channels [:coordination, :data, :gossip, :events]
+  @bridges Map.new(@channels, &{&1, Module.concat(Bridge, &1)})
+  @counters [:messages_sent, :bytes_sent, :messages_received, :errors]
+
+  @doc false
+  @spec bridges() :: [atom()]
+  def bridges, do: Map.values(@bridges)
+
+  @doc """
+  Sends the caller `{:channel_message, channel, message, %{node: node, context: context}}` for each message to all, to
+  its node or to itself, until it exits. `{:channel_gap, channel}` says that messages were missed or not decodable.
+  """
+  @spec subscribe(channel()) :: :ok | Cluster.error()
+  def subscribe(channel) when channel in @channels do
+    owner = self()
+    address = Instance.encode_pid(owner)
+    policy = if channel == :gossip, do: :drop, else: :block
+    on_event = &deliver(owner, address, channel, &1)
+    on_lost = fn _error -> send(owner, {:channel_gap, channel}) end
+
+    each_topic(channel, fn topic ->
+      opts = [bridge: @bridges[channel], key: {topic, owner}, reopen: true, on_event: on_event, on_lost: on_lost]
+      with {:ok, _} <- Bridge.open(:subscribe, [topic, policy], opts), do: :ok
+    end)
+  end
+
+  @spec unsubscribe(channel()) :: :ok | Cluster.error()
+  def unsubscribe(channel) when channel in @channels do
+    each_topic(channel, &Bridge.close({&1, self()}, bridge: @bridges[channel]))
+  end
+
+  @doc """
+  Sends a message to the subscribers at `destination`. It succeeds even if there are none. A service or a capability
+  stands for one healthy instance. After `:timeout` (5000 ms) of waiting for a receiver the error is `:backpressure`.
+  """
+  @spec send_message(channel(), destination(), term(), keyword()) :: :ok | Cluster.error()
+  def send_message(channel, destination, message, opts \\ []) when channel in @channels do
+    opts = [bridge: @bridges[channel]] ++ Keyword.take(opts, [:timeout])
+
+    with {:ok, group, address} <- resolve(destination),
+         {:ok, binary} <- Term.encode({"#{node()}", Context.current(), message}),
+         :ok <- Bridge.run(:publish, [topic(channel, group), [<<byte_size(address)::16>>, address, binary]], opts) do
+      Counters.add({channel, :messages_sent}, 1)
+      Counters.add({channel, :bytes_sent}, byte_size(binary))
+      :ok
+    else
+      error ->
+        Counters.add({channel, :errors}, 1)
+        error
+    end
+  end
+
+  @spec broadcast(channel(), term(), keyword()) :: :ok | Cluster.error()
+  def broadcast(channel, message, opts \\ []), do: send_message(channel, :all, message, opts)
+
+  @doc """
+  Sets the rules by which `route/3` chooses a channel in this BEAM: `{predicate, channel}` pairs, of which the first
+  that is true of the message applies.
+  """
+  @spec configure_routing([{(term() -> boolean()), channel()}]) :: :ok | Cluster.error()
+  def configure_routing(rules) when is_list(rules) do
+    if Enum.all?(rules, &match?({predicate, channel} when is_function(predicate, 1) and channel in @channels, &1)),
+      do: Application.put_env(:foundation, :channel_routing, rules),
+      else: Cluster.error(:invalid_argument, "a routing rule is {predicate, one of #{inspect(@channels)}}")
+  end
+
+  @doc "Like `send_message/4`, on the channel that the routing rules choose, or else on `:data`."
+  @spec route(destination(), term(), keyword()) :: :ok | Cluster.error()
+  def route(destination, message, opts \\ []) do
+    rules = Application.get_env(:foundation, :channel_routing, [])
+    channel = Enum.find_value(rules, :data, fn {predicate, channel} -> predicate.(message) && channel end)
+    send_message(channel, destination, message, opts)
+  end
+
+  @doc "This BEAM's counters for each channel."
+  @spec get_channel_metrics() :: {:ok, %{channel() => %{atom() => non_neg_integer()}}}
+  def get_channel_metrics do
+    {:ok, Map.new(@channels, fn channel -> {channel, Map.new(@counters, &{&1, Counters.add({channel, &1}, 0)})} end)}
+  end
+
+  defp each_topic(channel, fun) do
+    Cluster.each(["all", "beam.#{Cluster.id()}", node_group(node())], &fun.(topic(channel, &1)))
+  end
+
+  defp topic(channel, group), do: "foundation.#{channel}.#{group}"
+  defp node_group(node), do: "node." <> Base.encode16(:erlang.md5(to_string(node)))
+
+  defp resolve(:all), do: {:ok, "all", ""}
+  defp resolve(node) when node == node(), do: {:ok, "beam.#{Cluster.id()}", ""}
+  defp resolve(node) when is_atom(node), do: {:ok, node_group(node), ""}
+  defp resolve(pid) when is_pid(pid), do: put_elem(resolve(node(pid)), 2, Instance.encode_pid(pid))
+  defp resolve(%Instance{beam: nil, name: name}), do: Cluster.error(:not_found, "#{name} is not an Erlang process")
+  defp resolve(%Instance{} = to), do: {:ok, "beam.#{to.beam}", to.endpoint |> String.split(" ") |> List.last()}
+  defp resolve({:service, name}), do: with({:ok, to} <- ServiceMesh.route_to_best_instance(name), do: resolve(to))
+
+  defp resolve({:capability, capability}) do
+    case ServiceMesh.discover_services(capability: capability) do
+      {:ok, []} -> Cluster.error(:not_found, "no healthy instance has the capability #{capability}")
+      {:ok, instances} -> resolve(Enum.random(instances))
+      error -> error
+    end
+  end
+
+  defp deliver(_owner, address, _channel, [<<size::16, to::binary-size(size), _::binary>>])
+       when to != "" and to != address,
+       do: :ok
+
+  defp deliver(owner, _address, channel, fields) do
+    with [<<size::16, _to::binary-size(size), binary::binary>>] <- fields,
+         {:ok, {node, context, message}} when is_map(context) <- Term.decode(binary) do
+      Counters.add({channel, :messages_received}, 1)
+      send(owner, {:channel_message, channel, message, %{node: Term.to_node(node), context: context}})
+    else
+      _ ->
+        Counters.add({channel, :errors}, 1)
+        send(owner, {:channel_gap, channel})
+    end
+  end
+end

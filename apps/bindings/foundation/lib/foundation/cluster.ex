@@ -1,0 +1,74 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Foundation.Cluster do
+  @moduledoc """
+  What the cluster-wide calls share: settings, errors and names. They need a `weftd` on this host.
+
+      config :foundation, cluster: [name: "weft", member: "weft-1"]
+
+  With `cluster: true` or a keyword list, the BEAM joins when the application starts. Without the setting it joins at
+  the first cluster-wide call, and with `cluster: false` never.
+  """
+  alias Foundation.Types.Error
+
+  @type error :: {:error, Error.t()}
+  @type name :: atom() | String.t()
+
+  @codes [
+    cluster_unavailable: 8000,
+    timeout: 8001,
+    not_found: 8002,
+    conflict: 8003,
+    invalid_argument: 8004,
+    backpressure: 8005,
+    access_denied: 8006,
+    unsafe_term: 8007,
+    canceled: 8008,
+    limit_exceeded: 8009
+  ]
+
+  @doc "The setting `:cluster` as a keyword list, or `nil` if it does not ask to join."
+  @spec settings() :: keyword() | nil
+  def settings do
+    case Application.get_env(:foundation, :cluster) do
+      true -> []
+      settings when is_list(settings) -> settings
+      _ -> nil
+    end
+  end
+
+  @doc "A random id of this BEAM, which tells it from others even if it has no node name."
+  @spec id() :: String.t()
+  def id, do: :persistent_term.get(__MODULE__, "")
+
+  @doc false
+  @spec create_id() :: :ok
+  def create_id, do: :persistent_term.put(__MODULE__, Base.encode16(:crypto.strong_rand_bytes(8), case: :lower))
+
+  @doc false
+  @spec error(atom(), String.t(), map()) :: error()
+  def error(type, message, context \\ %{}) do
+    fields = [code: Keyword.fetch!(@codes, type), error_type: type, message: message, context: context]
+    {:error, Error.new(fields ++ [severity: :medium, category: :system, subcategory: :cluster])}
+  end
+
+  @doc false
+  @spec weft_error(String.t(), String.t()) :: error()
+  def weft_error("WEFT_" <> code = name, text), do: error(error_type(code), text, %{weft_error: name})
+
+  defp error_type("ETIMEDOUT"), do: :timeout
+  defp error_type("ENOENT"), do: :not_found
+  defp error_type("EINVAL"), do: :invalid_argument
+  defp error_type(code) when code in ~w(EEXIST ECONFLICT), do: :conflict
+  defp error_type(code) when code in ~w(EAGAIN EBUSY), do: :backpressure
+  defp error_type(code) when code in ~w(EACCES EPERM), do: :access_denied
+  defp error_type(code) when code in ~w(EMSGSIZE EQUOTA ENOSPC), do: :limit_exceeded
+  defp error_type(_code), do: :cluster_unavailable
+
+  @doc false
+  @spec registry_name(String.t(), name()) :: String.t()
+  def registry_name(kind, name), do: "foundation.#{kind}/#{name}"
+
+  @doc false
+  @spec each(Enumerable.t(), (term() -> :ok | error())) :: :ok | error()
+  def each(items, fun), do: Enum.find_value(items, :ok, &with(:ok <- fun.(&1), do: nil))
+end

@@ -1,0 +1,264 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Foundation.Cluster.Bridge do
+  @moduledoc false
+  # Runs operations in `weft-foundation-port` (see c_src/bridge.h), where each port is one connection to weftd.
+  #
+  # A handle (a registration, lock or subscription) is closed when its owner exits. A connection can hold a registry name
+  # only once, so further local holders of a name get further ports. An operation that blocks its port for long gets one
+  # of its own.
+  use GenServer
+  require Logger
+  alias Foundation.Cluster
+
+  @program "weft-foundation-port"
+  @timeout 5_000
+  @retry_ms 1_000
+  @names_per_port 1_000
+
+  @type result :: {:ok, [list()]} | Cluster.error()
+  @type argument :: iodata() | atom() | integer()
+
+  @spec start_link(atom()) :: GenServer.on_start()
+  def start_link(name), do: GenServer.start_link(__MODULE__, [], name: name)
+
+  @doc "Returns the rows of an operation. Options: `:timeout`, `:bridge`, and `:dedicated` for a port of its own."
+  @spec call(atom(), [argument()], keyword()) :: result()
+  def call(op, args, opts \\ []) do
+    with {:ok, _id, rows} <- submit(op, args, opts, %{}), do: {:ok, rows}
+  end
+
+  @doc "Like `call/3`, for an operation that has no rows."
+  @spec run(atom(), [argument()], keyword()) :: :ok | Cluster.error()
+  def run(op, args, opts \\ []) do
+    with {:ok, _rows} <- call(op, args, opts), do: :ok
+  end
+
+  @doc """
+  Opens a handle. Besides those of `call/3`, the options are:
+
+    * `:owner`, by default the caller, and `:key`, under which `close/2` finds it. Opening a key twice has no effect.
+    * `:name`, the registry name that it holds.
+    * `:on_event` and `:on_lost`, which run in the bridge and must not block.
+    * `:reopen`: open it again when it is lost. `args` may be a function, which is then called again.
+    * `:passive`: return at once, and open it whenever the bridge is connected.
+  """
+  @spec open(atom(), [argument()] | (() -> [argument()]), keyword()) :: result()
+  def open(op, args, opts) do
+    handle = opts |> Keyword.take([:owner, :key, :name, :on_event, :on_lost, :reopen, :passive]) |> Map.new()
+    with {:ok, _id, rows} <- submit(op, args, opts, Map.put(handle, :handle, true)), do: {:ok, rows}
+  end
+
+  @spec close(term(), keyword()) :: :ok | Cluster.error()
+  def close(key, opts \\ []) do
+    with {:ok, _id, _rows} <- request(opts, {:close, key}), do: :ok
+  end
+
+  defp submit(op, args, opts, fields) do
+    # Encoding here makes a bad argument raise in the caller.
+    encode = if is_function(args), do: fn -> encode(args.()) end, else: constant(encode(args))
+    deadline = deadline(Keyword.get(opts, :timeout, @timeout))
+    defaults = %{op: op, args: encode, owner: self(), dedicated: opts[:dedicated], from: nil, rows: [], port: nil}
+    defaults = Map.merge(defaults, %{handle: false, key: nil, name: nil, reopen: false, passive: false})
+    request(opts, {:submit, Map.merge(defaults, fields), deadline})
+  end
+
+  defp constant(value), do: fn -> value end
+
+  defp request(opts, message) do
+    GenServer.call(Keyword.get(opts, :bridge, __MODULE__), message, :infinity)
+  catch
+    :exit, _ -> Cluster.error(:cluster_unavailable, "the application :foundation is stopped, or has `cluster: false`")
+  end
+
+  defp deadline(:infinity), do: 0
+  defp deadline(ms) when ms in 0..4_294_967_295, do: System.os_time(:millisecond) + ms
+
+  defp encode(strings) do
+    for string <- strings do
+      data = if is_atom(string) or is_integer(string), do: to_string(string), else: string
+      [<<IO.iodata_length(data)::32>>, data, 0]
+    end
+  end
+
+  @impl true
+  def init([]) do
+    Process.flag(:trap_exit, true)
+    :timer.send_interval(@retry_ms, :retry)
+    if Cluster.settings() != nil, do: send(self(), :retry)
+    # ports: those that requests share, the main one first. active: whether handles without a port are retried.
+    {:ok, %{ports: [], requests: %{}, monitors: %{}, next_id: 1, active: Cluster.settings() != nil}}
+  end
+
+  @impl true
+  def handle_call({:submit, request, deadline}, from, state) do
+    case request.key && find(state, request.key) do
+      {id, %{from: nil}} ->
+        {:reply, {:ok, id, []}, state}
+
+      {_id, _opening} ->
+        {:reply, Cluster.error(:conflict, "the same call is already in progress"), state}
+
+      nil when request.passive ->
+        {id, state} = add(state, request)
+        {:reply, {:ok, id, []}, resume(state)}
+
+      nil ->
+        {id, state} = state |> activate() |> add(%{request | from: from})
+        {:noreply, start(state, id, deadline)}
+    end
+  end
+
+  def handle_call({:close, key}, from, state) do
+    case find(state, key) do
+      {id, %{port: port}} when port != nil -> {:noreply, remove(state, id, from)}
+      {id, _request} -> {:reply, {:ok, id, []}, remove(state, id, nil)}
+      nil -> {:reply, {:ok, 0, []}, state}
+    end
+  end
+
+  @impl true
+  def handle_info({port, {:data, frame}}, state) do
+    case :erlang.binary_to_term(frame) do
+      {0, :error, [code, text]} -> {:noreply, fail_port(state, port, Cluster.weft_error(code, text))}
+      {id, kind, fields} -> {:noreply, dispatch(state, id, state.requests[id], port, kind, fields)}
+    end
+  end
+
+  def handle_info({:EXIT, port, _reason}, state) when is_port(port) do
+    {:noreply, fail_port(state, port, Cluster.error(:cluster_unavailable, "#{@program} has exited"))}
+  end
+
+  def handle_info({:DOWN, monitor, :process, _pid, _reason}, state) do
+    {:noreply, remove(state, state.monitors[monitor], nil)}
+  end
+
+  def handle_info(:retry, state) do
+    used = MapSet.new(state.requests, fn {_id, request} -> request.port end)
+    idle = state.ports |> Enum.drop(1) |> Enum.reject(&(&1 in used))
+    Enum.each(idle, &close_port/1)
+    {:noreply, resume(%{state | ports: state.ports -- idle})}
+  end
+
+  defp dispatch(state, _id, request, port, _kind, _fields) when request == nil or request.port != port, do: state
+  defp dispatch(state, id, request, _port, :row, row), do: put_in(state.requests[id].rows, [row | request.rows])
+  defp dispatch(state, id, _request, _port, :error, [code, text]), do: fail(state, id, Cluster.weft_error(code, text))
+
+  defp dispatch(state, _id, request, _port, :event, fields) do
+    request.on_event.(fields)
+    state
+  end
+
+  defp dispatch(state, id, request, _port, :ok, []) do
+    if request.from, do: GenServer.reply(request.from, {:ok, id, Enum.reverse(request.rows)})
+    state = put_in(state.requests[id], %{request | from: nil, rows: []})
+    # A reply shows that weftd is there, so from now on it is worth retrying.
+    if request.handle, do: %{state | active: true}, else: remove(%{state | active: true}, id, nil)
+  end
+
+  defp find(state, key), do: Enum.find(state.requests, fn {_id, request} -> request.key == key end)
+
+  defp add(%{next_id: id} = state, request) do
+    monitor = if request.handle or request.dedicated, do: Process.monitor(request.owner)
+    monitors = if monitor, do: Map.put(state.monitors, monitor, id), else: state.monitors
+    requests = Map.put(state.requests, id, Map.put(request, :monitor, monitor))
+    {id, %{state | requests: requests, monitors: monitors, next_id: id + 1}}
+  end
+
+  # Passive handles are opened before the first request, which may depend on them.
+  defp activate(%{ports: []} = state), do: %{resume(%{state | active: true}) | active: state.active}
+  defp activate(state), do: state
+
+  defp resume(%{active: false} = state), do: state
+
+  defp resume(state) do
+    for {id, %{port: nil}} <- state.requests, reduce: state, do: (state -> start(state, id, deadline(@timeout)))
+  end
+
+  defp start(state, id, deadline) do
+    request = state.requests[id]
+
+    case choose_port(state, request) do
+      {:ok, port, state} ->
+        # A port that has just exited ignores a message, whereas Port.command/2 would raise.
+        send(port, {self(), {:command, [encode([id, request.op, deadline]), request.args.()]}})
+        put_in(state.requests[id].port, port)
+
+      error ->
+        fail(state, id, error)
+    end
+  end
+
+  defp choose_port(state, %{dedicated: true}), do: with({:ok, port} <- open_port(), do: {:ok, port, state})
+
+  defp choose_port(state, %{name: name}) do
+    if port = Enum.find(state.ports, &(name == nil or can_hold?(state, &1, name))) do
+      {:ok, port, state}
+    else
+      with {:ok, port} <- open_port(), do: {:ok, port, %{state | ports: state.ports ++ [port]}}
+    end
+  end
+
+  defp can_hold?(state, port, name) do
+    names = for {_id, %{port: ^port, name: held}} when held != nil <- state.requests, do: held
+    name not in names and length(names) < @names_per_port
+  end
+
+  defp open_port do
+    settings = Cluster.settings() || []
+    program = settings[:program] || System.get_env("WEFT_FOUNDATION_PORT") || @program
+    args = [to_string(settings[:name]), to_string(settings[:member])]
+
+    case System.find_executable(program) do
+      nil -> Cluster.error(:cluster_unavailable, "#{program} was not found: install weft, or set WEFT_FOUNDATION_PORT")
+      path -> {:ok, Port.open({:spawn_executable, path}, [:binary, packet: 4, args: args])}
+    end
+  rescue
+    error in [ErlangError, SystemLimitError] ->
+      Cluster.error(:cluster_unavailable, "cannot start #{@program}: #{Exception.message(error)}")
+  end
+
+  defp close_port(port), do: Process.exit(port, :kill)
+
+  defp fail_port(state, port, error) do
+    close_port(port)
+    ids = for {id, %{port: ^port}} <- state.requests, do: id
+    state = Enum.reduce(ids, %{state | ports: state.ports -- [port]}, &put_in(&2.requests[&1].port, nil))
+    Enum.reduce(ids, state, &fail(&2, &1, error))
+  end
+
+  defp fail(state, id, {:error, reason} = error) do
+    request = state.requests[id]
+    if request.from == nil and request[:on_lost], do: request.on_lost.(reason)
+
+    if request.from == nil and request.reopen do
+      if request.port, do: Logger.warning("Foundation reopens #{request.op}: #{reason.message}")
+      put_in(release(state, id, request, nil).requests[id].port, nil)
+    else
+      if request.from, do: GenServer.reply(request.from, error)
+      remove(put_in(state.requests[id].from, nil), id, nil)
+    end
+  end
+
+  defp remove(state, id, closer) do
+    {request, state} = pop_in(state.requests[id])
+    if request.monitor, do: Process.demonitor(request.monitor, [:flush])
+    if request.from, do: GenServer.reply(request.from, Cluster.error(:canceled, "its owner has exited or closed it"))
+    release(%{state | monitors: Map.delete(state.monitors, request.monitor)}, id, request, closer)
+  end
+
+  defp release(state, _id, %{port: nil}, _closer), do: state
+
+  defp release(state, _id, %{dedicated: true, port: port}, _closer) do
+    close_port(port)
+    state
+  end
+
+  defp release(state, id, %{handle: true, port: port} = request, closer) do
+    close = %{request | handle: false, key: nil, name: nil, reopen: false, from: closer, rows: []}
+    {close_id, state} = add(state, Map.delete(close, :on_lost))
+    send(port, {self(), {:command, encode([close_id, :close, deadline(@timeout), id])}})
+    state
+  end
+
+  defp release(state, _id, _request, _closer), do: state
+end

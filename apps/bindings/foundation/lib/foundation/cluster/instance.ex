@@ -1,0 +1,76 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Foundation.Cluster.Instance do
+  @moduledoc """
+  A process that is registered in the cluster.
+
+  `pid` is `nil` if the process is in another BEAM that has no node name, or is no Erlang process.
+  `Foundation.BEAM.Channels` can reach an instance in any BEAM.
+  """
+  alias Foundation.Cluster
+  alias Foundation.Cluster.{Bridge, Term}
+
+  defstruct [:name, :token, :pid, :node, :beam, :endpoint, :member, :health_status, :weight, capabilities: []]
+
+  @type t :: %__MODULE__{
+          name: String.t(),
+          token: pos_integer(),
+          pid: pid() | nil,
+          node: node() | nil,
+          beam: String.t() | nil,
+          endpoint: String.t(),
+          member: String.t(),
+          health_status: :healthy | :unhealthy | :draining,
+          weight: pos_integer(),
+          capabilities: [String.t()]
+        }
+
+  @draining 4
+
+  @doc false
+  @spec endpoint(pid()) :: String.t()
+  def endpoint(pid) when node(pid) == node(), do: "#{Cluster.id()} #{node()} #{encode_pid(pid)}"
+
+  @doc false
+  @spec encode_pid(pid()) :: String.t()
+  def encode_pid(pid), do: Base.encode64(:erlang.term_to_binary(pid, minor_version: 2))
+
+  @doc false
+  @spec list(String.t(), keyword()) :: {:ok, [t()]} | Cluster.error()
+  def list(scope, opts \\ []) do
+    with {:ok, rows} <- Bridge.call(:instances, [scope], opts), do: {:ok, Enum.map(rows, &from_row/1)}
+  end
+
+  @doc false
+  @spec from_row(list()) :: t()
+  def from_row([_change, name, token, endpoint, capabilities, member, conditions, weight, _load]) do
+    instance = %__MODULE__{
+      name: name |> String.split("/") |> List.last(),
+      token: token,
+      endpoint: endpoint,
+      member: member,
+      health_status: health(conditions),
+      weight: weight,
+      capabilities: String.split(capabilities, ",", trim: true)
+    }
+
+    case String.split(endpoint, " ") do
+      [beam, node, pid] -> locate(%{instance | beam: beam, node: Term.to_node(node)}, pid)
+      _foreign -> instance
+    end
+  end
+
+  defp health(0), do: :healthy
+  defp health(conditions) when conditions >= @draining, do: :draining
+  defp health(_conditions), do: :unhealthy
+
+  # The pid of another unnamed BEAM would be taken for a local one.
+  defp locate(instance, encoded) do
+    with {:ok, binary} <- Base.decode64(encoded),
+         {:ok, pid} when is_pid(pid) <- Term.decode(binary),
+         true <- instance.beam == Cluster.id() or node(pid) not in [node(), :nonode@nohost] do
+      %{instance | pid: pid}
+    else
+      _ -> instance
+    end
+  end
+end

@@ -1,0 +1,61 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Foundation.Cluster.ServiceMesh do
+  @moduledoc "Services with any number of instances, in the registry namespace `foundation.services`."
+  alias Foundation.Cluster
+  alias Foundation.Cluster.{Bridge, Counters, Instance}
+  alias Foundation.Distributed.Discovery
+
+  @doc """
+  Registers a local process as an instance until it exits. It is registered again after an outage.
+
+  The options are `:capabilities`, `:weight` (1 to 65535, default 100) and `:timeout`.
+  """
+  @spec register_mesh_service(Cluster.name(), pid(), keyword()) :: :ok | Cluster.error()
+  def register_mesh_service(service, pid, opts \\ []) when is_pid(pid) do
+    name = Cluster.registry_name("services", service)
+    capabilities = opts |> Keyword.get(:capabilities, []) |> Enum.join(",")
+    args = [name, :shared, Instance.endpoint(pid), capabilities, Keyword.get(opts, :weight, 100)]
+    handle = [owner: pid, name: name, key: {name, pid}, reopen: true] ++ Keyword.take(opts, [:timeout])
+    with {:ok, _} <- Bridge.open(:register, args, handle), do: :ok
+  end
+
+  @spec unregister_mesh_service(Cluster.name(), pid()) :: :ok | Cluster.error()
+  def unregister_mesh_service(service, pid), do: Bridge.close({Cluster.registry_name("services", service), pid})
+
+  @doc "See `Foundation.Distributed.Discovery.discover_services/1`."
+  @spec discover_services(Discovery.criteria()) :: {:ok, [Instance.t()]} | Cluster.error()
+  defdelegate discover_services(criteria \\ []), to: Discovery
+
+  @doc """
+  Picks a healthy instance. `context` has criteria as for `discover_services/1`, and a `:strategy`: `:round_robin`
+  (the default), `:weighted`, or `:nearest`, which prefers instances in this BEAM.
+  """
+  @spec route_to_best_instance(Cluster.name(), Discovery.criteria()) :: {:ok, Instance.t()} | Cluster.error()
+  def route_to_best_instance(service, context \\ []) do
+    criteria = context |> Map.new() |> Map.merge(%{service_type: service, health_status: :healthy})
+
+    case discover_services(criteria) do
+      {:ok, []} -> Cluster.error(:not_found, "the service #{service} has no healthy instance that fits")
+      {:ok, instances} -> pick(Map.get(criteria, :strategy, :round_robin), service, instances)
+      error -> error
+    end
+  end
+
+  defp pick(:round_robin, service, instances) do
+    {:ok, Enum.at(instances, rem(Counters.add({:route, service}, 1), length(instances)))}
+  end
+
+  # The earliest of exponentially distributed times, which is each instance's in proportion to its weight.
+  defp pick(:weighted, _service, instances) do
+    {:ok, Enum.min_by(instances, &(-:math.log(:rand.uniform_real()) / max(&1.weight, 1)))}
+  end
+
+  defp pick(:nearest, service, instances) do
+    local = Enum.filter(instances, &(&1.beam == Cluster.id()))
+    pick(:round_robin, service, if(local == [], do: instances, else: local))
+  end
+
+  defp pick(strategy, _service, _instances) do
+    Cluster.error(:invalid_argument, "the strategy #{inspect(strategy)} is not :round_robin, :weighted or :nearest")
+  end
+end

@@ -1,0 +1,22 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Foundation.Cluster.Supervisor do
+  @moduledoc false
+  use Supervisor
+  alias Foundation.Cluster
+
+  @spec start_link(term()) :: Supervisor.on_start()
+  def start_link(_arg \\ []), do: Supervisor.start_link(__MODULE__, [], name: __MODULE__)
+
+  @impl true
+  def init([]) do
+    if Application.get_env(:foundation, :cluster) == false do
+      :ignore
+    else
+      Cluster.create_id()
+      names = [Cluster.Bridge | Foundation.BEAM.Channels.bridges()]
+      bridges = for name <- names, do: Supervisor.child_spec({Cluster.Bridge, name}, id: name)
+      users = [Cluster.Config, Cluster.Telemetry, Cluster.Topologies]
+      Supervisor.init([Cluster.Counters | bridges] ++ users, strategy: :rest_for_one)
+    end
+  end
+end

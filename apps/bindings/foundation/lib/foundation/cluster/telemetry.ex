@@ -1,0 +1,251 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Foundation.Cluster.Telemetry do
+  @moduledoc "Metrics of all BEAMs, and weft's anomaly detection on them."
+  use GenServer
+  require Logger
+  alias Foundation.Cluster
+  alias Foundation.Cluster.{Bridge, Instance, Term}
+  alias Foundation.Distributed.{Consensus, Discovery}
+  alias Foundation.Services.TelemetryService
+
+  @requests "foundation.metrics.request"
+  @resend_ms 250
+  @export_ms 1_000
+  @aggregations [:sum, :avg, :min, :max]
+
+  @doc """
+  Asks every BEAM for its metrics, and combines them by `:aggregation`: `:sum` (the default), `:avg`, `:min` or `:max`.
+
+  `metrics` has names such as `"web.requests"`, each with measurements such as `%{"counter" => 7}`. `beams` are the
+  BEAMs that answered, and `missing` those that did not within `:timeout` (5000 ms).
+  """
+  @spec get_cluster_metrics(keyword()) ::
+          {:ok, %{metrics: map(), beams: [Instance.t()], missing: [Instance.t()]}} | Cluster.error()
+  def get_cluster_metrics(opts \\ []) do
+    aggregation = Keyword.get(opts, :aggregation, :sum)
+    timeout = Keyword.get(opts, :timeout, 5_000)
+
+    if aggregation in @aggregations and is_integer(timeout) do
+      # In a task, so that late answers do not reach the caller's mailbox.
+      Foundation.TaskSupervisor
+      |> Task.Supervisor.async_nolink(fn -> gather(aggregation, timeout) end)
+      |> Task.await(:infinity)
+    else
+      Cluster.error(
+        :invalid_argument,
+        "the aggregation is one of #{inspect(@aggregations)}, and the timeout an integer"
+      )
+    end
+  end
+
+  defp gather(aggregation, timeout) do
+    deadline = System.monotonic_time(:millisecond) + timeout
+    id = Base.encode16(:crypto.strong_rand_bytes(8))
+    task = self()
+
+    on_event = fn [answer] ->
+      with {:ok, {^id, beam, metrics}} <- Term.decode(answer), do: send(task, {beam, metrics})
+    end
+
+    with :ok <- Bridge.run(:sync, [], timeout: timeout),
+         {:ok, beams} <- Discovery.beams(),
+         {:ok, _} <- Bridge.open(:subscribe, [answers(Cluster.id()), :drop], on_event: on_event) do
+      others = for %{beam: beam} <- beams, beam != Cluster.id(), do: beam
+      results = collect(id, others, %{Cluster.id() => measurements()}, deadline)
+      {answered, missing} = Enum.split_with(beams, &Map.has_key?(results, &1.beam))
+      {:ok, %{metrics: aggregate(Map.values(results), aggregation), beams: answered, missing: missing}}
+    end
+  end
+
+  # The request is repeated because the news of a subscription takes a moment to reach other hosts.
+  defp collect(id, beams, results, deadline) do
+    if Enum.all?(beams, &Map.has_key?(results, &1)) or System.monotonic_time(:millisecond) > deadline do
+      results
+    else
+      _ = Bridge.run(:publish, [@requests, Cluster.id() <> id])
+      collect(id, beams, receive_answers(beams, results), deadline)
+    end
+  end
+
+  defp receive_answers(beams, results) do
+    receive do
+      {beam, metrics} when is_list(metrics) ->
+        results = Map.put(results, beam, metrics)
+        if Enum.all?(beams, &Map.has_key?(results, &1)), do: results, else: receive_answers(beams, results)
+    after
+      @resend_ms -> results
+    end
+  end
+
+  defp aggregate(results, aggregation) do
+    samples = for metrics <- results, {name, key, value} when is_number(value) <- metrics, do: {{name, key}, value}
+
+    for {{name, key}, values} <- Enum.group_by(samples, &elem(&1, 0), &elem(&1, 1)), reduce: %{} do
+      metrics -> put_in(metrics, [Access.key(name, %{}), key], combine(aggregation, values))
+    end
+  end
+
+  defp combine(:sum, values), do: Enum.sum(values)
+  defp combine(:avg, values), do: Enum.sum(values) / length(values)
+  defp combine(:min, values), do: Enum.min(values)
+  defp combine(:max, values), do: Enum.max(values)
+
+  defp answers(beam), do: "foundation.metrics.answer.#{beam}"
+
+  # Names are strings because the receiver may not have their atoms.
+  defp measurements do
+    for {name, metric} <- snapshot(), {key, value} when is_number(value) <- metric.measurements do
+      {Enum.map_join(name, ".", &text/1), text(key), value}
+    end
+  end
+
+  defp text(name) when is_atom(name) or is_binary(name), do: to_string(name)
+  defp text(name), do: inspect(name)
+
+  defp snapshot do
+    case TelemetryService.snapshot() do
+      {:ok, metrics} -> metrics
+      {:error, _} -> %{}
+    end
+  end
+
+  @doc """
+  Exports this BEAM's metrics to weft each second, and has every weftd watch them for anomalies. `names` are event
+  names or their beginnings, such as `[:web, :latency]` or `:web`; none means all.
+
+  The counter `[:web, :requests]` becomes `foundation_web_requests_total`, the gauge `[:web, :queue]` becomes
+  `foundation_web_queue`, and another measurement the mean of its new samples, as in `foundation_web_stop_duration`.
+  Values are rounded to integers.
+  """
+  @spec enable_predictive_monitoring([atom() | [atom()]]) :: :ok | Cluster.error()
+  def enable_predictive_monitoring(names \\ []) when is_list(names) do
+    with :ok <- update_setting("adaptive/anomaly", &if(&1 == "off", do: "advise", else: &1)),
+         :ok <-
+           update_setting(
+             "adaptive/anomaly_metrics",
+             &Enum.join(Enum.uniq(String.split(&1, ",") ++ ["foundation_*"]), ",")
+           ) do
+      export(if names == [], do: :all, else: Enum.map(names, &List.wrap/1))
+    end
+  end
+
+  # An absent setting has a default that suits.
+  defp update_setting(path, fun) do
+    with {:ok, old, revision} when is_binary(old) <- Consensus.fetch("weft", path, []),
+         new when new != old <- fun.(old),
+         {:error, %{error_type: :conflict}} <- Bridge.run(:config_put, ["weft", path, :yaml, inspect(new), revision]) do
+      update_setting(path, fun)
+    else
+      {:error, %{error_type: type}} = error when type != :not_found -> error
+      _done_or_unchanged -> :ok
+    end
+  end
+
+  @doc """
+  The anomalies and the limits about to be reached that any weftd has reported in the last `:window` milliseconds
+  (default one hour), oldest first. `missing` names the hosts that did not answer.
+
+  Each is a map of `:kind` (`:anomaly` or `:limit`), `:subject`, `:summary`, `:evidence`, `:time`, and `:active`, which
+  is false once it is resolved.
+  """
+  @spec detect_performance_anomalies(keyword()) :: {:ok, %{anomalies: [map()], missing: [String.t()]}} | Cluster.error()
+  def detect_performance_anomalies(opts \\ []) do
+    since = max(System.os_time(:nanosecond) - Keyword.get(opts, :window, 3_600_000) * 1_000_000, 0)
+    args = ["weft.adaptive.anomaly,weft.adaptive.limit", "", since]
+
+    with {:ok, rows} <- Bridge.call(:query_events, args, [dedicated: true] ++ Keyword.take(opts, [:timeout])) do
+      reports =
+        for [_type, _host, time, json] <- rows,
+            {:ok, [[%{} = report]]} <- [Bridge.call(:parse_json, [json])],
+            do: {time, report}
+
+      resolved = for {time, %{"outcome" => "resolved", "subject" => subject}} <- reports, into: %{}, do: {subject, time}
+
+      anomalies =
+        for {time, %{"outcome" => "advised", "subject" => subject} = report} <- reports do
+          %{
+            kind: if(report["policy"] == "limit", do: :limit, else: :anomaly),
+            subject: subject,
+            summary: report["summary"],
+            evidence: report["evidence"],
+            time: DateTime.from_unix!(time, :nanosecond),
+            active: Map.get(resolved, subject, 0) < time
+          }
+        end
+
+      {:ok, %{anomalies: anomalies, missing: for([host] <- rows, do: host)}}
+    end
+  end
+
+  @doc false
+  @spec export(:all | [[atom()]]) :: :ok
+  def export(:all), do: export([[]])
+  def export(prefixes), do: GenServer.cast(__MODULE__, {:export, prefixes})
+
+  @doc false
+  @spec start_link(term()) :: GenServer.on_start()
+  def start_link(_arg), do: GenServer.start_link(__MODULE__, [], name: __MODULE__)
+
+  @impl true
+  def init([]) do
+    server = self()
+    name = Cluster.registry_name("cluster", "beams")
+    opts = [passive: true, reopen: true]
+    {:ok, []} = Bridge.open(:subscribe, [@requests, :drop], [on_event: &send(server, {:request, &1})] ++ opts)
+
+    {:ok, []} =
+      Bridge.open(:register, fn -> [name, :shared, Instance.endpoint(server), "", 100] end, [name: name] ++ opts)
+
+    {:ok, %{prefixes: [], previous: %{}, failed: false}}
+  end
+
+  @impl true
+  def handle_cast({:export, prefixes}, state) do
+    if state.prefixes == [], do: send(self(), :export)
+    {:noreply, %{state | prefixes: Enum.uniq(prefixes ++ state.prefixes)}}
+  end
+
+  @impl true
+  def handle_info({:request, fields}, state) do
+    with [<<beam::binary-size(16), id::binary-size(16)>>] <- fields,
+         {:ok, answer} <- Term.encode({id, Cluster.id(), measurements()}) do
+      Bridge.run(:publish, [answers(beam), answer])
+    end
+
+    {:noreply, state}
+  end
+
+  def handle_info(:export, state) do
+    current =
+      for {name, metric} <- snapshot(),
+          Enum.any?(state.prefixes, &List.starts_with?(name, &1)),
+          {key, statistics} <- metric.statistics,
+          into: %{},
+          do: {{name, key}, Map.put(statistics, :latest, metric.measurements[key])}
+
+    errors = for {id, now} <- current, {:error, error} <- [set_metric(id, now, state.previous[id])], do: error.message
+    if errors != [] and not state.failed, do: Logger.warning("Foundation cannot export a metric: #{hd(errors)}")
+    Process.send_after(self(), :export, @export_ms)
+    {:noreply, %{state | previous: current, failed: errors != []}}
+  end
+
+  defp set_metric({name, :counter}, now, _before), do: set_metric(name ++ [:total], now.sum)
+  defp set_metric({name, :gauge}, now, _before), do: set_metric(name, now.latest)
+
+  defp set_metric({name, key}, now, before) do
+    before = if before != nil and before.count <= now.count, do: before, else: %{count: 0, sum: 0}
+    samples = now.count - before.count
+    if samples > 0, do: set_metric(name ++ [key], (now.sum - before.sum) / samples), else: :ok
+  end
+
+  defp set_metric(parts, value) when is_number(value) do
+    name =
+      [:foundation | parts] |> Enum.map_join("_", &text/1) |> String.downcase() |> String.replace(~r/[^a-z0-9_]/, "_")
+
+    # weft takes seconds in nanoseconds.
+    scale = if String.ends_with?(name, ["_seconds", "_seconds_total"]), do: 1_000_000_000, else: 1
+    Bridge.run(:set_metric, [name, round(value * scale)])
+  end
+
+  defp set_metric(_parts, _value), do: :ok
+end

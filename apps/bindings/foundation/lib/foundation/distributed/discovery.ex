@@ -1,0 +1,77 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Foundation.Distributed.Discovery do
+  @moduledoc "Finds the cluster's services, BEAMs and hosts."
+  alias Foundation.Cluster
+  alias Foundation.Cluster.{Bridge, Instance}
+
+  @typedoc """
+  An instance must match each that is given: `:service_type` (its name), `:capability`, `:capabilities` (all of them),
+  `:nodes`, and `:health_status` (`:healthy` by default, `:unhealthy`, `:draining` or `:any`).
+  """
+  @type criteria :: keyword() | map()
+
+  @changes %{"added" => :added, "changed" => :changed, "removed" => :removed}
+
+  @spec register_service(Cluster.name(), pid(), keyword()) :: :ok | Cluster.error()
+  defdelegate register_service(name, pid, opts \\ []), to: Cluster.ServiceMesh, as: :register_mesh_service
+
+  @doc "The matching instances, by name and age."
+  @spec discover_services(criteria()) :: {:ok, [Instance.t()]} | Cluster.error()
+  def discover_services(criteria \\ []) do
+    criteria = normalize(criteria, :healthy)
+    with {:ok, instances} <- Instance.list(scope(criteria)), do: {:ok, Enum.filter(instances, &matches?(&1, criteria))}
+  end
+
+  @doc """
+  Sends the caller `{:service_event, :added | :changed | :removed, instance}` for the matching instances, whatever
+  their health, starting with the present ones. After `{:service_event, :reset, nil}` all are reported anew.
+  """
+  @spec subscribe(criteria()) :: :ok | Cluster.error()
+  def subscribe(criteria \\ []) do
+    owner = self()
+    filter = %{normalize(criteria, :any) | health_status: :any}
+
+    on_event = fn [change | _] = row ->
+      instance = Instance.from_row(row)
+      if matches?(instance, filter), do: send(owner, {:service_event, @changes[change], instance})
+    end
+
+    on_lost = fn _error -> send(owner, {:service_event, :reset, nil}) end
+    opts = [key: {:services, owner, criteria}, reopen: true, on_event: on_event, on_lost: on_lost]
+    with {:ok, _} <- Bridge.open(:watch_instances, [scope(filter)], opts), do: :ok
+  end
+
+  @spec unsubscribe(criteria()) :: :ok | Cluster.error()
+  def unsubscribe(criteria \\ []), do: Bridge.close({:services, self(), criteria})
+
+  @doc "The BEAMs that have joined the cluster."
+  @spec beams() :: {:ok, [Instance.t()]} | Cluster.error()
+  def beams, do: Instance.list(Cluster.registry_name("cluster", "beams"))
+
+  @doc "Each weftd, with its state: `\"alive\"`, `\"suspect\"`, `\"dead\"` and so on."
+  @spec members() :: {:ok, [%{name: String.t(), state: String.t()}]} | Cluster.error()
+  def members do
+    with {:ok, [[%{"members" => members}]]} <- Bridge.call(:overlay_query, [~s({"op": "members"})]) do
+      {:ok, for(member <- members, do: %{name: member["name"], state: member["state"]})}
+    end
+  end
+
+  defp normalize(criteria, health) do
+    capabilities = List.wrap(criteria[:capability]) ++ List.wrap(criteria[:capabilities])
+
+    %{
+      service_type: criteria[:service_type],
+      capabilities: Enum.map(capabilities, &to_string/1),
+      nodes: criteria[:nodes] && List.wrap(criteria[:nodes]),
+      health_status: criteria[:health_status] || health
+    }
+  end
+
+  defp scope(criteria), do: Cluster.registry_name("services", criteria.service_type || "")
+
+  defp matches?(instance, criteria) do
+    Enum.all?(criteria.capabilities, &(&1 in instance.capabilities)) and
+      criteria.health_status in [:any, instance.health_status] and
+      (criteria.nodes == nil or instance.node in criteria.nodes)
+  end
+end

@@ -1,0 +1,61 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Foundation.Cluster.StandaloneTest do
+  use ExUnit.Case
+  alias Foundation.Cluster.{Term, Topologies}
+  alias Foundation.Distributed.Context
+
+  test "without weft, a cluster-wide call says what is missing" do
+    Application.put_env(:foundation, :cluster, program: "/nonexistent/weft-foundation-port")
+    on_exit(fn -> Application.delete_env(:foundation, :cluster) end)
+
+    for result <- [
+          Foundation.Config.set_cluster_wide([:dev, :debug_mode], true),
+          Foundation.Events.emit_distributed(:started, %{}),
+          Foundation.Telemetry.get_cluster_metrics(),
+          Foundation.Telemetry.enable_predictive_monitoring(),
+          Foundation.ServiceRegistry.register_mesh_service(:web, self()),
+          Foundation.BEAM.Channels.broadcast(:gossip, 1),
+          Foundation.Distributed.Coordination.barrier(:start, 2)
+        ] do
+      assert {:error, %{error_type: :cluster_unavailable, message: message}} = result
+      assert message =~ "install weft"
+    end
+  end
+
+  test "decoding refuses functions, new atoms, compressed terms and garbage" do
+    assert {:ok, binary} = Term.encode(%{list: [1 | 2.5]})
+    assert Term.decode(binary) == {:ok, %{list: [1 | 2.5]}}
+    assert {:error, %{error_type: :unsafe_term}} = Term.encode([%{callback: {&is_atom/1}}])
+    compressed = :erlang.term_to_binary(:binary.copy("a", 1000), [:compressed])
+
+    for bad <- [:erlang.term_to_binary([&System.halt/0]), <<131, 119, 5, "zq9zq">>, compressed, <<131, 108>>, "", 7] do
+      assert {:error, %{error_type: :unsafe_term}} = Term.decode(bad)
+    end
+  end
+
+  test "a context nests, follows a task and is restored" do
+    Context.with_global_context(%{user: 1}, fn ->
+      outer = Context.current()
+
+      inner =
+        Context.with_global_context(%{step: 2}, fn -> Task.await(Task.async(Context.wrap(&Context.current/0))) end)
+
+      assert inner == Map.put(outer, :step, 2)
+      assert Context.call(node(), Context, :current, [], 60_000) == outer
+    end)
+
+    assert Context.current() == %{}
+  end
+
+  test "libcluster topologies name the nodes to connect" do
+    dns = [query: "app.example", node_basename: "app", resolver: fn ~c"app.example" -> [{192, 0, 2, 1}] end]
+    assert Topologies.nodes(strategy: Cluster.Strategy.DNSPoll, config: dns) == [:"app@192.0.2.1"]
+    assert_raise ArgumentError, fn -> Topologies.nodes(strategy: Cluster.Strategy.Gossip) end
+
+    static = [strategy: Cluster.Strategy.Epmd, config: [hosts: [:a@h]], connect: {:erlang, :send, [self()]}]
+    Application.put_env(:foundation, :libcluster_topologies, app: static)
+    on_exit(fn -> Application.delete_env(:foundation, :libcluster_topologies) end)
+    start_supervised!(Topologies)
+    assert_receive :a@h
+  end
+end
