@@ -24,3 +24,10 @@ if(TARGET weft-foundation-port)
   endforeach()
   set_tests_properties(foundation_cluster_full PROPERTIES LABELS "full;once")
 endif()
+
+find_program(WEFT_DIALYZER dialyzer)
+if(WEFT_DIALYZER)
+  add_test(NAME foundation_dialyzer COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/dialyze" "${CMAKE_CURRENT_BINARY_DIR}")
+  set_tests_properties(foundation_dialyzer PROPERTIES TIMEOUT 600 LABELS "full;once" ENVIRONMENT "${foundation_env}"
+                       RESOURCE_LOCK foundation_build)
+endif()

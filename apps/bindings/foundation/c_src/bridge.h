@@ -16,21 +16,21 @@
 /* Returned by an operation whose callback will reply. */
 #define PENDING 1
 
-struct request {
+struct port_request {
 	void *id; /* a number, in the form that callbacks take */
 	uint64_t deadline_ns;
 	const char *arg[ARGS_MAX];
 	size_t len_bytes[ARGS_MAX];
 };
 
-struct operation {
+struct port_operation {
 	const char *name;
-	const char *arguments;                     /* for each: s for text, b for any bytes */
-	int (*run)(const struct request *request); /* returns 0, PENDING or an error */
+	const char *arguments;                          /* for each: s for text, b for any bytes */
+	int (*run)(const struct port_request *request); /* returns 0, PENDING or an error */
 };
 
 /* Each ends with an empty entry. */
-extern const struct operation store_operations[], registry_operations[], messaging_operations[];
+extern const struct port_operation store_operations[], registry_operations[], messaging_operations[];
 
 extern struct weft_control *bridge_control;
 extern struct weft_control_opts bridge_opts;
@@ -41,10 +41,10 @@ void reply(void *id, const char *kind, const char *fields, ...);
 void reply_status(int status, void *id);
 
 /* Ends a handle. Returns as an operation does, for the request that closes it. */
-typedef int handle_close_fn(void *object, const struct request *request);
+typedef int handle_close_fn(void *object, const struct port_request *request);
 
 /* Keeps object until the operation "close" names the id of this request. */
-void handle_add(const struct request *request, void *object, handle_close_fn *close);
+void handle_add(const struct port_request *request, void *object, handle_close_fn *close);
 /* The place of an object that lives as long as the program. It holds NULL at first. */
 void **cached(const char *kind, const char *name);
 /* Exits if an allocation has failed. */

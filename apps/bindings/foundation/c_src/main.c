@@ -16,7 +16,7 @@
 #define CONNECT_TIMEOUT_NS UINT64_C(10000000000)
 #define HEADER_STRINGS 3
 
-struct slot {
+struct named_object {
 	char *key;
 	void *object;
 	handle_close_fn *close;
@@ -40,23 +40,23 @@ void *allocated(void *memory)
 
 static int compare_entries(const void *a, const void *b)
 {
-	return strcmp(((const struct slot *)a)->key, ((const struct slot *)b)->key);
+	return strcmp(((const struct named_object *)a)->key, ((const struct named_object *)b)->key);
 }
 
-static void free_entry(struct slot *entry)
+static void free_entry(struct named_object *entry)
 {
 	free(entry->key);
 	free(entry);
 }
 
 /* Adds the entry if there is none. */
-static struct slot *find_entry(const char *kind, const char *name)
+static struct named_object *find_entry(const char *kind, const char *name)
 {
-	struct slot *fresh = allocated(calloc(1, sizeof *fresh)), *found;
+	struct named_object *fresh = allocated(calloc(1, sizeof *fresh)), *found;
 
 	if (asprintf(&fresh->key, "%s %s", kind, name) < 0)
 		allocated(NULL);
-	found = *(struct slot **)allocated(tsearch(fresh, &entries, compare_entries));
+	found = *(struct named_object **)allocated(tsearch(fresh, &entries, compare_entries));
 	if (found != fresh)
 		free_entry(fresh);
 	return found;
@@ -67,9 +67,9 @@ void **cached(const char *kind, const char *name)
 	return &find_entry(kind, name)->object;
 }
 
-void handle_add(const struct request *request, void *object, handle_close_fn *close)
+void handle_add(const struct port_request *request, void *object, handle_close_fn *close)
 {
-	struct slot *entry;
+	struct named_object *entry;
 	char id[24];
 
 	snprintf(id, sizeof id, "%ju", (uintmax_t)(uintptr_t)request->id);
@@ -78,9 +78,9 @@ void handle_add(const struct request *request, void *object, handle_close_fn *cl
 	entry->close = close;
 }
 
-static int close_handle(const struct request *request)
+static int close_handle(const struct port_request *request)
 {
-	struct slot *entry = find_entry("handle", request->arg[0]);
+	struct named_object *entry = find_entry("handle", request->arg[0]);
 	int rc = entry->close ? entry->close(entry->object, request) : 0;
 
 	tdelete(entry, &entries, compare_entries);
@@ -88,13 +88,13 @@ static int close_handle(const struct request *request)
 	return rc;
 }
 
-static const struct operation *find_operation(const char *name)
+static const struct port_operation *find_operation(const char *name)
 {
-	static const struct operation own[] = {{"close", "s", close_handle}, {0}};
-	const struct operation *tables[] = {own, store_operations, registry_operations, messaging_operations};
+	static const struct port_operation own[] = {{"close", "s", close_handle}, {0}};
+	const struct port_operation *tables[] = {own, store_operations, registry_operations, messaging_operations};
 
 	for (size_t i = 0; i < sizeof tables / sizeof *tables; i++)
-		for (const struct operation *operation = tables[i]; operation->name; operation++)
+		for (const struct port_operation *operation = tables[i]; operation->name; operation++)
 			if (strcmp(operation->name, name) == 0)
 				return operation;
 	return NULL;
@@ -120,10 +120,10 @@ static uint64_t to_deadline(uint64_t wall_ms)
 	return weft_clock_now(weft_clock_real()) + (wall_ms > now_ms ? wall_ms - now_ms : 0) * 1000000;
 }
 
-static int run_frame(const char *frame, size_t len_bytes, struct request *request)
+static int run_frame(const char *frame, size_t len_bytes, struct port_request *request)
 {
 	const char *header[HEADER_STRINGS];
-	const struct operation *operation;
+	const struct port_operation *operation;
 	size_t count = 0;
 
 	for (size_t at = 0, len; at < len_bytes; at += len + 5, count++) {
@@ -156,7 +156,7 @@ static int run_frame(const char *frame, size_t len_bytes, struct request *reques
 /* Returns whether a whole request had arrived. */
 static bool run_next(void)
 {
-	struct request request = {0};
+	struct port_request request = {0};
 	size_t available = input_end - input_start, len_bytes;
 	char *frame;
 	int rc;

@@ -20,7 +20,7 @@ static int open_events(void)
 }
 
 /* type, correlation id, data */
-static int emit_event(const struct request *r)
+static int emit_event(const struct port_request *r)
 {
 	struct weft_event event = {.type = r->arg[0],
 				   .correlation = r->arg[1],
@@ -37,7 +37,7 @@ static void reply_event(void *id, const char *kind, const struct weft_event *eve
 }
 
 /* types, correlation id or "", earliest time */
-static int query_events(const struct request *r)
+static int query_events(const struct port_request *r)
 {
 	struct weft_event_filter filter = {.size = sizeof filter,
 					   .types = r->arg[0],
@@ -67,7 +67,7 @@ static void on_gap(const char *host, uint64_t from_ns, uint64_t to_ns, void *id)
 	reply(id, "event", "suu", host, from_ns, to_ns);
 }
 
-static int close_subscription(void *object, const struct request *r)
+static int close_subscription(void *object, const struct port_request *r)
 {
 	struct weft_event_subscription *subscription = object;
 
@@ -77,7 +77,7 @@ static int close_subscription(void *object, const struct request *r)
 }
 
 /* types, earliest time. It reads the stores from their start, so that nothing is missed while it connects to the hosts. */
-static int subscribe_to_events(const struct request *r)
+static int subscribe_to_events(const struct port_request *r)
 {
 	struct weft_event_filter filter = {.size = sizeof filter,
 					   .types = r->arg[0],
@@ -109,7 +109,7 @@ static int open_topics(void)
 }
 
 /* topic, data */
-static int publish(const struct request *r)
+static int publish(const struct port_request *r)
 {
 	void **slot = cached("publisher", r->arg[0]);
 	struct weft_publisher *publisher = *slot;
@@ -136,7 +136,7 @@ static void on_message(const struct weft_topic_message *message, void *id)
 		reply(id, "event", "b", message->data, message->len_bytes);
 }
 
-static int close_subscriber(void *object, const struct request *r)
+static int close_subscriber(void *object, const struct port_request *r)
 {
 	struct weft_subscriber *subscriber = object;
 
@@ -146,7 +146,7 @@ static int close_subscriber(void *object, const struct request *r)
 }
 
 /* pattern, "block" | "drop" */
-static int subscribe_to_topic(const struct request *r)
+static int subscribe_to_topic(const struct port_request *r)
 {
 	struct weft_subscriber_opts opts;
 	struct weft_subscriber *subscriber;
@@ -163,7 +163,7 @@ static int subscribe_to_topic(const struct request *r)
 }
 
 /* name, value. A name that ends in "_total" is a counter. */
-static int set_metric(const struct request *r)
+static int set_metric(const struct port_request *r)
 {
 	void **slot = cached("metric", r->arg[0]);
 	struct weft_metric *metric = *slot;
@@ -183,7 +183,7 @@ static int set_metric(const struct request *r)
 	return 0;
 }
 
-const struct operation messaging_operations[] = {
+const struct port_operation messaging_operations[] = {
 	{"emit", "ssb", emit_event},
 	{"query_events", "sss", query_events},
 	{"watch_events", "ss", subscribe_to_events},

@@ -26,7 +26,7 @@ static void on_unique_event(enum weft_registration_event event, const struct wef
 		reply_status(weft_set_error(WEFT_EEXPIRED, "the name was lost with its session"), id);
 }
 
-static int unregister(void *name, const struct request *r)
+static int unregister(void *name, const struct port_request *r)
 {
 	int rc = weft_registry_unregister_async(bridge_control, name, r->deadline_ns, on_registry_done, r->id);
 
@@ -35,7 +35,7 @@ static int unregister(void *name, const struct request *r)
 }
 
 /* name, "unique" | "shared", endpoint, capabilities, weight */
-static int register_name(const struct request *r)
+static int register_name(const struct port_request *r)
 {
 	struct weft_register_opts opts;
 	int rc;
@@ -62,7 +62,7 @@ static int on_instance(const struct weft_instance *instance, void *id)
 }
 
 /* scope */
-static int list_instances(const struct request *r)
+static int list_instances(const struct port_request *r)
 {
 	struct weft_filter filter = {.tolerated = WEFT_ANY_CONDITION};
 
@@ -81,7 +81,7 @@ static void on_registry_event(enum weft_registry_event event, const struct weft_
 		reply_instance(id, "event", "removed", instance);
 }
 
-static int close_watch(void *object, const struct request *r)
+static int close_watch(void *object, const struct port_request *r)
 {
 	struct weft_registry_watch *watch = object;
 
@@ -91,7 +91,7 @@ static int close_watch(void *object, const struct request *r)
 }
 
 /* scope */
-static int watch_instances(const struct request *r)
+static int watch_instances(const struct port_request *r)
 {
 	struct weft_registry_watch *watch;
 	int rc = weft_registry_watch(bridge_control, r->arg[0], on_registry_event, r->id, &watch);
@@ -108,7 +108,7 @@ static void on_lock(struct weft_lock *lock, int status, void *id)
 	reply_status(status, id);
 }
 
-static int close_lock(void *object, const struct request *r)
+static int close_lock(void *object, const struct port_request *r)
 {
 	struct weft_lock *lock = object;
 
@@ -117,7 +117,7 @@ static int close_lock(void *object, const struct request *r)
 }
 
 /* name, "lock" | "try" | "elect", endpoint, permits, doubt time in milliseconds */
-static int acquire(const struct request *r)
+static int acquire(const struct port_request *r)
 {
 	struct weft_lock_opts opts;
 	struct weft_lock *lock;
@@ -140,7 +140,7 @@ static int acquire(const struct request *r)
 }
 
 /* name */
-static int find_leader(const struct request *r)
+static int find_leader(const struct port_request *r)
 {
 	struct weft_instance leader;
 
@@ -148,7 +148,7 @@ static int find_leader(const struct request *r)
 }
 
 /* name, count */
-static int wait_at_barrier(const struct request *r)
+static int wait_at_barrier(const struct port_request *r)
 {
 	uint64_t round;
 	int rc = weft_barrier_wait(bridge_control, r->arg[0], (unsigned int)strtoul(r->arg[1], NULL, 10),
@@ -159,12 +159,12 @@ static int wait_at_barrier(const struct request *r)
 	return rc;
 }
 
-static int sync_member(const struct request *r)
+static int sync_member(const struct port_request *r)
 {
 	return weft_control_sync_async(bridge_control, r->deadline_ns, reply_status, r->id) ?: PENDING;
 }
 
-const struct operation registry_operations[] = {
+const struct port_operation registry_operations[] = {
 	{"register", "sssss", register_name},
 	{"instances", "s", list_instances},
 	{"watch_instances", "s", watch_instances},

@@ -17,7 +17,7 @@ static void on_committed(int status, const struct weft_config_result *result, vo
 }
 
 /* namespace, path, "yaml" | "bytes" | "delete", value, the revision that the path must have or "" */
-static int config_put(const struct request *r)
+static int config_put(const struct port_request *r)
 {
 	struct weft_config_compare compare = {.path = r->arg[1], .revision = strtoull(r->arg[4], NULL, 10)};
 	struct weft_config_op op = {.path = r->arg[1]};
@@ -50,7 +50,7 @@ static void on_listed(int status, uint64_t as_of, void *id)
 }
 
 /* namespace, prefix */
-static int config_list(const struct request *r)
+static int config_list(const struct port_request *r)
 {
 	struct weft_config_range range = {.ns = r->arg[0], .prefix = r->arg[1], .how = WEFT_CONFIG_LINEARIZABLE};
 
@@ -71,7 +71,7 @@ static void on_change(int status, const struct weft_config_change *change, void 
 		on_initial_entry(&change->entry, id);
 }
 
-static int close_config_watch(void *object, const struct request *r)
+static int close_config_watch(void *object, const struct port_request *r)
 {
 	struct weft_config_watch *watch = object;
 
@@ -81,7 +81,7 @@ static int close_config_watch(void *object, const struct request *r)
 }
 
 /* namespace, prefix. Reports the current entries, then each change. */
-static int config_watch(const struct request *r)
+static int config_watch(const struct port_request *r)
 {
 	struct weft_config_range range = {.ns = r->arg[0], .prefix = r->arg[1], .how = WEFT_CONFIG_STALE};
 	struct weft_config_watch *watch;
@@ -95,7 +95,7 @@ static int config_watch(const struct request *r)
 	return rc;
 }
 
-static int state_get(struct weft_state *state, const struct request *r)
+static int state_get(struct weft_state *state, const struct port_request *r)
 {
 	struct weft_state_list *list;
 	int rc = weft_state_get(state, r->arg[1], WEFT_STATE_LATEST, r->deadline_ns, &list);
@@ -109,7 +109,7 @@ static int state_get(struct weft_state *state, const struct request *r)
 }
 
 /* "set" | "add" | "increment" | "remove" | "get", name, key or "", value */
-static int state_call(const struct request *r)
+static int state_call(const struct port_request *r)
 {
 	static struct weft_state *state;
 	const char *action = r->arg[0], *name = r->arg[1], *key = *r->arg[2] ? r->arg[2] : NULL;
@@ -128,7 +128,7 @@ static int state_call(const struct request *r)
 	return state_get(state, r);
 }
 
-static int raft_status(const struct request *r)
+static int raft_status(const struct port_request *r)
 {
 	struct weft_raft_status *status;
 	int rc = weft_raft_status(bridge_control, r->deadline_ns, &status);
@@ -153,13 +153,13 @@ static int reply_json(void *id, const char *text, size_t len_bytes)
 }
 
 /* JSON text. Erlang/OTP has no JSON parser before version 27. */
-static int parse_json(const struct request *r)
+static int parse_json(const struct port_request *r)
 {
 	return reply_json(r->id, r->arg[0], r->len_bytes[0]);
 }
 
 /* JSON request */
-static int overlay_query(const struct request *r)
+static int overlay_query(const struct port_request *r)
 {
 	char *text = NULL;
 	int rc = weft_members_query(bridge_control, r->arg[0], r->deadline_ns, &text);
@@ -170,7 +170,7 @@ static int overlay_query(const struct request *r)
 	return rc;
 }
 
-const struct operation store_operations[] = {
+const struct port_operation store_operations[] = {
 	{"config_put", "sssbs", config_put},   {"config_list", "ss", config_list},
 	{"config_watch", "ss", config_watch},  {"state", "sssb", state_call},
 	{"raft_status", "", raft_status},      {"parse_json", "b", parse_json},
