@@ -108,6 +108,8 @@ static void update_link(struct weft__membership *m, struct weft__member_peer *pe
 		uint64_t sample_ns = now_of(m) - beat->time_ns;
 
 		peer->rtt_ns = peer->rtt_ns ? (3 * peer->rtt_ns + sample_ns) / 4 : sample_ns;
+		if (!peer->min_rtt_ns || sample_ns < peer->min_rtt_ns)
+			peer->min_rtt_ns = sample_ns;
 	}
 }
 

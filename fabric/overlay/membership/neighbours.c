@@ -27,6 +27,11 @@ static void request(struct weft__membership *m, struct weft__member_peer *peer, 
 		weft__heartbeat_ping(m, peer);
 }
 
+void weft__neighbours_request(struct weft__membership *m, struct weft__member_peer *peer, enum weft__link_request kind)
+{
+	request(m, peer, kind);
+}
+
 bool weft__neighbours_may_grant(const struct weft__membership *m, const struct weft__member_peer *peer,
 				enum weft__link_request request)
 {
@@ -96,7 +101,7 @@ static void choose_allowed(struct weft__membership *m)
 }
 
 /* The member table is the passive view. A current neighbour is a candidate only if its link is about to go. */
-static struct weft__member_peer *random_candidate(struct weft__membership *m)
+struct weft__member_peer *weft__neighbours_candidate(struct weft__membership *m)
 {
 	const struct weft__directory *directory = m->directory;
 	uint32_t start = random_below(m, directory->ring_count);
@@ -123,7 +128,7 @@ static void choose_random(struct weft__membership *m)
 	for (unsigned int i = 0; i < m->peer_count; i++) {
 		struct weft__member_peer *peer = m->peers[i];
 
-		if (peer->request != LINK_OPTIONAL || links == RANDOM_LINKS)
+		if (peer->request != LINK_OPTIONAL || peer->is_chosen || links == RANDOM_LINKS)
 			continue;
 		if (peer->silent_rounds && !peer->is_neighbour) {
 			m->unanswered += m->unanswered < RANDOM_BATCH_MAX;
@@ -139,7 +144,7 @@ static void choose_random(struct weft__membership *m)
 	}
 	batch = RANDOM_LINKS - links + m->unanswered;
 	for (; open < batch && open < RANDOM_BATCH_MAX && m->attempts < batch + RANDOM_RETRIES; open++, m->attempts++) {
-		struct weft__member_peer *peer = random_candidate(m);
+		struct weft__member_peer *peer = weft__neighbours_candidate(m);
 
 		if (!peer)
 			return;
@@ -185,10 +190,12 @@ void weft__neighbours_update(struct weft__membership *m)
 		m->peers[i]->is_chosen = m->peers[i]->is_monitored = false;
 	if (!weft__topology_is_restricted(&m->topology))
 		choose_successors(m);
-	if (kind == TOPOLOGY_HYPARVIEW)
+	if (kind == TOPOLOGY_HYPARVIEW) {
+		weft__proximity_choose(m);
 		choose_random(m);
-	else
+	} else {
 		choose_allowed(m);
+	}
 	retire_others(m);
 }
 
@@ -200,6 +207,7 @@ void weft__neighbours_round(struct weft__membership *m)
 	if (m->is_graph_stale && weft__topology_is_restricted(&m->topology))
 		weft__switch_report_unreachable(m);
 	m->is_graph_stale = false;
+	weft__proximity_round(m);
 }
 
 bool weft__membership_may_link(const struct weft__membership *m, uint64_t id)

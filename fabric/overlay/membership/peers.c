@@ -85,8 +85,9 @@ void weft__peers_reset(struct weft__membership *m, struct weft__member_peer *pee
 
 static bool has_role(const struct weft__membership *m, const struct weft__member_peer *peer)
 {
-	return is_live(entry_at(m, peer->slot)) && (peer->is_neighbour || peer->request || peer->is_monitored ||
-						    peer->is_behind || now_of(m) < peer->linger_ns);
+	return is_live(entry_at(m, peer->slot)) &&
+	       (peer->is_neighbour || peer->request || peer->is_monitored || peer->id == m->proximity.candidate ||
+		peer->is_behind || now_of(m) < peer->linger_ns);
 }
 
 void weft__member_peers_prune(struct weft__membership *m)

@@ -72,6 +72,7 @@ struct weft__member_peer {
 	unsigned int suspect_rounds;
 	unsigned int backoff; /* suspicions that it has refuted while it was silent */
 	uint64_t awaited_ns, ping_ns, exchange_ns, rtt_ns;
+	uint64_t min_rtt_ns; /* free of handshakes and queueing; 0: unknown */
 
 	bool is_target; /* of gossip */
 	bool is_behind; /* the last batch did not hold all pending records */
@@ -88,6 +89,14 @@ struct weft__member_contact {
 	bool is_seed, has_joined;
 	unsigned int attempts;
 	uint64_t retry_ns;
+};
+
+/* The search for a nearer neighbour. */
+struct weft__proximity {
+	uint64_t candidate; /* the member that is being measured; 0: none */
+	bool is_requested;  /* it is nearer, and has been asked for a link */
+	unsigned int pings, rounds;
+	unsigned int failures; /* candidates in a row that did not become neighbours */
 };
 
 struct weft__membership {
@@ -123,6 +132,7 @@ struct weft__membership {
 	uint64_t switched_ns;
 	uint64_t loading_until_ns;         /* a joiner picks no random neighbours while its table arrives */
 	unsigned int attempts, unanswered; /* recent random link requests, and those that timed out */
+	struct weft__proximity proximity;
 	bool is_stale, is_graph_stale, is_settled;
 	uint64_t update_ns, updated_ns; /* of neighbours and gossip: the next, and the last */
 
@@ -257,6 +267,15 @@ void weft__neighbours_update(struct weft__membership *m);
 void weft__neighbours_round(struct weft__membership *m);
 bool weft__neighbours_may_grant(const struct weft__membership *m, const struct weft__member_peer *peer,
 				enum weft__link_request request);
+
+void weft__neighbours_request(struct weft__membership *m, struct weft__member_peer *peer, enum weft__link_request kind);
+/* NULL: there is none. */
+struct weft__member_peer *weft__neighbours_candidate(struct weft__membership *m);
+
+/* proximity.c */
+void weft__proximity_round(struct weft__membership *m);
+/* Keeps the request to a nearer member open, and drops the farthest link once that is accepted. */
+void weft__proximity_choose(struct weft__membership *m);
 
 /* switch.c */
 uint64_t weft__switch_hub(const struct weft__membership *m, const struct weft__topology *topology);

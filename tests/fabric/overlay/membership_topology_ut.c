@@ -180,6 +180,48 @@ static void a_switch_repairs_a_split_by_a_topology(void)
 	}
 }
 
+#define ZONES 3
+
+static void form_zones(unsigned int hosts)
+{
+	cluster_open(hosts, "hyparview", seed);
+	for (unsigned int i = 0; i < hosts; i++)
+		for (unsigned int j = 0; j < i; j++)
+			if (i % ZONES != j % ZONES)
+				CU_ASSERT_EQUAL(weft_overlay_sim_set_latency(cluster.sim, i, j, 4 * MS), 0);
+	for (unsigned int i = 0; i < hosts; i++)
+		cluster_start(i, 0);
+	CU_ASSERT(cluster_reaches(cluster_is_stable, 20 * SECOND));
+}
+
+static unsigned int count_links_between_zones(void)
+{
+	unsigned int count = 0;
+
+	for (unsigned int i = 0; i < cluster.hosts; i++)
+		for (unsigned int j = 0; j < i; j++)
+			count += i % ZONES != j % ZONES && cluster_are_neighbours(i, j);
+	return count;
+}
+
+static void near_neighbours_are_preferred_and_survive_the_loss_of_a_zone(void)
+{
+	form_zones(48);
+	cluster_clear_events();
+	for (unsigned int i = 0; i < 300; i++) {
+		cluster_run(100 * MS);
+		CU_ASSERT_EQUAL(cluster_largest_component(), cluster.hosts);
+	}
+	CU_ASSERT_EQUAL(cluster_events(WEFT_OVERLAY_UNRESPONSIVE), 0);
+	/* Two thirds of the ring's links cross zones; with random neighbours there would be about 96. */
+	CU_ASSERT(count_links_between_zones() >= ZONES && count_links_between_zones() <= 60);
+	for (unsigned int i = 0; i < cluster.hosts; i += ZONES)
+		weft_overlay_sim_kill(cluster.sim, i);
+	CU_ASSERT(cluster_reaches(cluster_is_stable, 30 * SECOND));
+	CU_ASSERT_EQUAL(cluster_largest_component(), 32);
+	cluster_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -192,6 +234,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(members_that_static_omits_link_to_the_first_live_one),
 		SUITE_CASE(a_switch_that_would_split_the_cluster_is_refused),
 		SUITE_CASE(a_switch_repairs_a_split_by_a_topology),
+		SUITE_CASE(near_neighbours_are_preferred_and_survive_the_loss_of_a_zone),
 	};
 
 	seed = suite_seed();
