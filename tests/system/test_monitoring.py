@@ -205,6 +205,19 @@ def test_hostile_text_stays_text_in_the_page_and_the_terminal(cluster, browser):
     assert any(line.startswith("MEMBER") for line in screen)
 
 
+@pytest.mark.full
+def test_the_page_shows_advice_and_the_progress_of_a_rollout(cluster, browser):
+    h1 = cluster.hosts[0]
+    for path, value in (("adaptive/rollout", "off"), ("adaptive/interval_ms", 200), ("rollout/key", "shop/batch"),
+                        ("rollout/state", "{phase: canary, step: 1, steps: [5, 20]}")):
+        h1.run("weft", "config", "set", "-n", "weft", path, value)
+    browser.get(h1.url)
+    eventually(lambda: texts(browser, "#rollout") == ["shop/batch: canary on 20 % of the hosts"], "the progress")
+    eventually(lambda: any("packet loss: " in text for text in texts(browser, "#advice td")), "the lossy link")
+    h1.run("weft", "config", "delete", "-n", "weft", "adaptive/interval_ms")
+    finish_page(browser, "advice")
+
+
 def test_the_server_only_reads(cluster):
     url = cluster.hosts[0].url
     assert get(f"{url}/healthz")[0] == 200
@@ -280,7 +293,10 @@ def generate_view(count):
 
 def test_with_256_members_the_trouble_is_labelled_and_lost_contact_is_shown(browser, scratch):
     shutil.copytree(SOURCE / "apps/weftd/page", scratch, dirs_exist_ok=True)
-    (scratch / "overview.json").write_text(json.dumps(generate_view(256)))
+    evidence = [{"metric": "loss", "unit": "ratio", "value": 0.079, "baseline": 0.001}, None]
+    decisions = [{"time_ms": 0, "policy": policy, "outcome": "advised", "summary": HOSTILE, "evidence": evidence}
+                 for policy in ("health", "anomaly", "rollout")]
+    (scratch / "overview.json").write_text(json.dumps({**generate_view(256), "decisions": decisions}))
 
     def handler(*arguments):
         return http.server.SimpleHTTPRequestHandler(*arguments, directory=scratch)
@@ -292,6 +308,9 @@ def test_with_256_members_the_trouble_is_labelled_and_lost_contact_is_shown(brow
         assert set(texts(browser, "#topology text")) == {"host141", "host23", "host77"}
         assert set(texts(browser, "#matrix text")) == {"host141", "host23", "host77"}
         assert texts(browser, "#members td")[0] == "host77"
+        for table in ("#advice", "#anomalies", "#rollouts"):
+            assert texts(browser, f"{table} td")[-3:] == ["advised", HOSTILE, "loss: 7.9 % against 0.1 %"]
+        assert texts(browser, "main img") == []
         type_in = "filter.value = arguments[0]; filter.dispatchEvent(new Event('input'))"  # faster than send_keys
         browser.execute_script(type_in, "rack3")
         assert len(texts(browser, "#members tr")) == 1 + 32

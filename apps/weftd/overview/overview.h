@@ -46,7 +46,7 @@ void overview_fini(struct overview *overview);
 
 /* ---- shared by its parts and `weft top` ---- */
 
-/* Adds events and errors. */
+/* Adds events, errors, decisions and the roll-out. */
 void overview_add_events(struct overview *overview, json_t *view);
 /* The registry forgets a service with its last instance. This adds those that died lately to services, which is by name. */
 void overview_add_lost_services(const struct overview *overview, const json_t *view, json_t *services);

@@ -1,16 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The overview's latest events, errors and lost services.
+ * The overview's latest events, errors, decisions and lost services.
  */
 #include "overview.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <weft/config.h>
 
 /* Each query asks every member, so they are rare; but not so rare that the idle links to those close in between. */
 #define INTERVAL_NS UINT64_C(3000000000)
 #define EVENTS_MAX 50
 #define ERRORS_MAX 200
 #define SERVICE_EVENTS_MAX 200
+#define DECISION_EVENTS_MAX 500
+#define DECISIONS_MAX 100
+#define VALUE_MAX_BYTES (1u << 20)
 #define LOST_AGE_MS 600000
 
 static json_t *event_row(const struct weft_event *event)
@@ -77,6 +83,30 @@ static json_t *list_lost(const struct weft_event_list *list)
 	return rows;
 }
 
+/* The latest decision for each policy, action and subject. */
+static json_t *list_decisions(const struct weft_event_list *list)
+{
+	static const char *const fields[] = {"policy", "outcome", "action", "subject", "summary", "reason"};
+	json_t *rows = json_object();
+	char key[512];
+
+	for (const struct weft_event *event = list->events; event < list->events + list->count; event++) {
+		json_t *data = json_loadb(event->data, event->len_bytes, 0, NULL);
+		json_t *evidence = json_object_get(data, "evidence");
+		json_t *row = json_pack("{sI ss so}", "time_ms", (json_int_t)(event->time_ns / 1000000), "host",
+					event->host, "evidence",
+					json_is_array(evidence) ? json_incref(evidence) : json_array());
+
+		for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
+			json_object_set_new(row, fields[i], json_string(row_text(data, fields[i])));
+		snprintf(key, sizeof key, "%s %s %s", row_text(data, "policy"), row_text(data, "action"),
+			 row_text(data, "subject"));
+		json_object_set_new(rows, key, row);
+		json_decref(data);
+	}
+	return rows_sorted(rows, by_time, DECISIONS_MAX);
+}
+
 static int read_latest(struct overview *overview, const char *table, const char *types, size_t limit,
 		       json_t *(*to_rows)(const struct weft_event_list *list))
 {
@@ -92,6 +122,42 @@ static int read_latest(struct overview *overview, const char *table, const char 
 	return 0;
 }
 
+/* The value is WEFT_VALUE_NONE if it cannot be read, and keeps buffer. */
+static struct weft_value read_key(struct weft_control *control, const char *path, char *buffer)
+{
+	struct weft_config_entry entry;
+	int rc = weft_config_get(control, "weft", path, WEFT_CONFIG_STALE, buffer, VALUE_MAX_BYTES, &entry);
+
+	return rc == 0 ? entry.value : (struct weft_value){0};
+}
+
+static json_t *string_json(struct weft_value value)
+{
+	return value.type == WEFT_VALUE_STRING ? text_json(value.string, value.len_bytes) : json_string("");
+}
+
+/* The progress of the latest roll-out. NULL: there has been none. */
+static json_t *read_rollout(struct weft_control *control)
+{
+	char *buffer = malloc(VALUE_MAX_BYTES);
+	struct weft_value state = buffer ? read_key(control, "rollout/state", buffer) : (struct weft_value){0};
+	json_t *rollout = NULL;
+
+	if (state.type == WEFT_VALUE_MAP) {
+		struct weft_value steps = weft_value_find(&state, "steps"), step = weft_value_find(&state, "step");
+		struct weft_value percent = {0};
+
+		if (step.type == WEFT_VALUE_INTEGER && (size_t)step.integer < weft_value_count(&steps))
+			percent = weft_value_at(&steps, (size_t)step.integer);
+		rollout = json_pack("{so so sI}", "phase", string_json(weft_value_find(&state, "phase")), "reason",
+				    string_json(weft_value_find(&state, "reason")), "percent",
+				    (json_int_t)(percent.type == WEFT_VALUE_INTEGER ? percent.integer : 0));
+		json_object_set_new(rollout, "key", string_json(read_key(control, "rollout/key", buffer)));
+	}
+	free(buffer);
+	return rollout;
+}
+
 static void refresh(struct overview *overview)
 {
 	int rc = overview->events ? 0 : weft_events_open(overview->control, &overview->events);
@@ -105,9 +171,12 @@ static void refresh(struct overview *overview)
 				 list_events);
 	if (rc == 0)
 		rc = read_latest(overview, "lost", "weft.service.*", SERVICE_EVENTS_MAX, list_lost);
+	if (rc == 0)
+		rc = read_latest(overview, "decisions", "weft.adaptive.*", DECISION_EVENTS_MAX, list_decisions);
 	if (rc < 0)
 		json_object_set_new(overview->recent, "events_failure",
 				    text_json(weft_last_error(), strlen(weft_last_error())));
+	json_object_set_new(overview->recent, "rollout", read_rollout(overview->control));
 	overview->events_due_ns = weft_clock_now(weft_clock_real()) + INTERVAL_NS;
 }
 

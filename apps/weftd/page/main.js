@@ -14,7 +14,11 @@ const RATES = [
 ];
 // A column is its title, its field, and the format of a number.
 const FLOW = [["Host", "host"], ["Node", "node"], ["Sent", "sent_per_s", rate], ["Received", "received_per_s", rate]];
+const DECISION = [["Outcome", "outcome"], ["Summary", "summary"], ["Evidence", "evidence"]];
 const TABLES = {
+  advice: [["Time", "time"], ["Policy", "policy"], ...DECISION],
+  anomalies: [["Time", "time"], ...DECISION],
+  rollouts: [["Time", "time"], ...DECISION],
   links: [["From", "host"], ["To", "name"], ["Loss", "loss", percent], ["Round trip", "rtt_ns", duration],
           ["Sent", "bytes_per_s", throughput]],
   services: [["Service", "name"], ["Instances", "instances", count], ["Available", "available", count],
@@ -33,7 +37,8 @@ const TABLES = {
            ["Count", "count", count]],
   events: [["Time", "time"], ["Host", "host"], ["Type", "type"], ["Data", "data"]],
 };
-const GOVERNED = ["services", "errors", "events"];
+const GOVERNED = ["services", "errors", "events", "advice", "anomalies", "rollouts"];
+const TABLE_OF_POLICY = new Map([["anomaly", "anomalies"], ["limit", "anomalies"], ["rollout", "rollouts"]]);
 
 const byId = id => document.getElementById(id);
 const plural = (number, noun) => `${number} ${noun}${number === 1 ? "" : "s"}`;
@@ -53,11 +58,43 @@ function table(columns, rows) {
           ...shown.length > ROWS_MAX ? [note(`${shown.length - ROWS_MAX} more: use the filter.`)] : []];
 }
 
+function quantity(value, unit) {
+  const format = new Map([["ratio", percent], ["bytes", size], ["s", seconds => duration(seconds * 1e9)]]).get(unit);
+  if (format && (value > 0 || value === 0 && unit !== "s"))
+    return format(value);
+  return `${+value.toPrecision(4)} ${typeof unit === "string" ? unit : ""}`.trim();
+}
+
+function describeEvidence({metric, unit, value, baseline}) {
+  return `${metric}: ${quantity(value, unit)}${Number.isFinite(baseline) ? ` against ${quantity(baseline, unit)}` : ""}`;
+}
+
+function decisionTables(view) {
+  const tables = {advice: [], anomalies: [], rollouts: []};
+  for (const decision of view.decisions ?? []) {
+    const id = TABLE_OF_POLICY.get(decision.policy) ?? "advice";
+    const isOpenAnomaly = id === "anomalies" && decision.outcome === "advised";
+    tables[id].push({
+      ...decision, time: clock(decision.time_ms),
+      level: isOpenAnomaly || decision.outcome === "failed" ? "warning" : undefined,
+      summary: [decision.summary, decision.reason].filter(Boolean).join(": "),
+      evidence: decision.evidence.filter(one => typeof one?.metric === "string" && Number.isFinite(one.value))
+        .map(describeEvidence).join("; "),
+    });
+  }
+  return tables;
+}
+
+function describeRollout({key, phase, percent: share}) {
+  return `${key || "latest"}: ${phase}${phase === "canary" ? ` on ${share} % of the hosts` : ""}`;
+}
+
 function drawTables(view) {
   const timed = rows => rows.map(row => ({...row, time: clock(row.time_ms)}));
   const cache = view.members.filter(member => member.cache_budget_bytes).map(member => ({...member, level: undefined}))
     .sort((a, b) => b.cache_bytes - a.cache_bytes);
-  const rows = {...view, cache, errors: timed(view.errors), events: timed(view.events)};
+  const rows = {...view, ...decisionTables(view), cache, errors: timed(view.errors), events: timed(view.events)};
+  byId("rollout").textContent = view.rollout ? describeRollout(view.rollout) : "";
   for (const [id, columns] of Object.entries(TABLES))
     byId(id).replaceChildren(...view.restricted && GOVERNED.includes(id)
       ? [note("Hidden, because this member has access rules. Use weft top.")] : table(columns, rows[id]));
