@@ -61,3 +61,7 @@ endif()
 
 add_subdirectory(peers)
 add_subdirectory(control)
+
+add_executable(zones zones.c)
+target_include_directories(zones PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+target_link_libraries(zones PRIVATE weft::weft)
