@@ -70,6 +70,15 @@ def test_configuration_is_read_and_written_by_the_rules(host):
     denied(host, "write config:*", "config", "compact", 1)
 
 
+def test_a_rollout_needs_write_access_to_all_namespaces(host):
+    start(host, RULES.replace("config:shop*", "config:weft"), "--founders", 1)
+    host.run(*NOBODY, "config", "set", "-n", "weft", "adaptive/health", "off")
+    for path in "rollout/key", "/rollout/to":
+        denied(host, "write config:*", "config", "set", "-n", "weft", path, "secret/key")
+    reload(host, RULES.replace("config:shop*", '"config:*"'))
+    host.run(*NOBODY, "config", "set", "-n", "weft", "rollout/key", "secret/key")
+
+
 def test_revoking_a_lease_needs_write_access_to_its_keys(host, program):
     start(host, RULES, "--founders", 1)
     for namespace, is_allowed in ("shared", False), ("shop", True):

@@ -62,6 +62,15 @@ bool weft__guest_sees(const struct guest *guest, struct key key)
 	return !guest->view || is_visible(key, guest->view);
 }
 
+/* A rollout changes what programs read, and in the end the key itself, in any namespace. */
+static bool is_rollout(const char *ns, const Pb__Operation *op)
+{
+	static const char folder[] = "rollout/";
+
+	return op->what == PB__OPERATION__WHAT__PUT && strcmp(ns, "weft") == 0 &&
+	       strncmp(op->path + (*op->path == '/'), folder, sizeof folder - 1) == 0;
+}
+
 static int ask_transaction(const struct front *front, struct weft_access_request request, const Pb__Transaction *txn)
 {
 	int rc = 0;
@@ -76,6 +85,13 @@ static int ask_transaction(const struct front *front, struct weft_access_request
 				       ? op->path
 				       : NULL;
 		rc = ask(front, request);
+		if (rc == 0 && is_rollout(txn->ns, op)) {
+			struct weft_access_request all = request;
+
+			all.name = "*";
+			all.path = NULL;
+			rc = ask(front, all);
+		}
 	}
 	request.is_write = false;
 	for (size_t i = 0; rc == 0 && i < txn->n_compares; i++) {
