@@ -16,7 +16,8 @@ defmodule Foundation.Application do
       Infrastructure.CircuitBreaker,
       {DynamicSupervisor, name: Foundation.BEAM.Processes},
       {Task.Supervisor, name: Foundation.TaskSupervisor},
-      Foundation.Cluster.Supervisor
+      Foundation.Cluster.Supervisor,
+      Foundation.Cluster.Topologies
     ]
 
     # The services have a public stop/0, so a burst of restarts is no sign of a crash loop.

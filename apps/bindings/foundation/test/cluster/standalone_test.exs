@@ -54,8 +54,19 @@ defmodule Foundation.Cluster.StandaloneTest do
 
     static = [strategy: Cluster.Strategy.Epmd, config: [hosts: [:a@h]], connect: {:erlang, :send, [self()]}]
     Application.put_env(:foundation, :libcluster_topologies, app: static)
-    on_exit(fn -> Application.delete_env(:foundation, :libcluster_topologies) end)
-    start_supervised!(Topologies)
+    Application.put_env(:foundation, :cluster, false)
+
+    on_exit(fn ->
+      Enum.each([:libcluster_topologies, :cluster], &Application.delete_env(:foundation, &1))
+      restart()
+    end)
+
+    restart()
     assert_receive :a@h
+  end
+
+  defp restart do
+    :ok = Foundation.shutdown()
+    :ok = Foundation.initialize()
   end
 end

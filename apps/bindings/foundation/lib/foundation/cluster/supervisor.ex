@@ -15,7 +15,7 @@ defmodule Foundation.Cluster.Supervisor do
       Cluster.create_id()
       names = [Cluster.Bridge | Foundation.BEAM.Channels.bridges()]
       bridges = for name <- names, do: Supervisor.child_spec({Cluster.Bridge, name}, id: name)
-      users = [Cluster.Config, Cluster.Telemetry, Cluster.Topologies]
+      users = [Cluster.Config, Cluster.Telemetry]
       Supervisor.init([Cluster.Counters | bridges] ++ users, strategy: :rest_for_one)
     end
   end
