@@ -9,7 +9,8 @@
 
 main([Carrier, Milliseconds]) ->
     Time = list_to_integer(Milliseconds),
-    connect(),
+    connect(600),
+    spawn(fun() -> monitor_node(?SERVER, true), receive {nodedown, _} -> fail("lost the connection to the server") end end),
     Echo = spawn(?SERVER, fun echo/0),
     Ping = fun(Data) -> Echo ! {self(), Data}, receive Data -> ok end end,
     _ = round_trips(Ping, Time div 5, 0),
@@ -24,8 +25,13 @@ main([Carrier, Milliseconds]) ->
     report(beside_bulk_p99_us, percentile(round_trips(Small, Time, 1), 99)),
     halt().
 
-connect() ->
-    net_kernel:connect_node(?SERVER) orelse begin timer:sleep(50), connect() end.
+connect(0) -> fail("cannot connect to the server");
+connect(Tries) -> net_kernel:connect_node(?SERVER) orelse begin timer:sleep(50), connect(Tries - 1) end.
+
+-spec fail(string()) -> no_return().
+fail(Text) ->
+    io:format(standard_error, "weft_bench: ~s~n", [Text]),
+    halt(2).
 
 report(Name, Value) -> io:format("~s ~.2f~n", [Name, float(Value)]).
 
@@ -88,5 +94,5 @@ open(Priority, Node) ->
     Sender.
 
 answer(Sender) ->
-    receive {weft, _, _, Data} -> byte_size(Data) =< 64 andalso weft:send(Sender, Data) end,
+    receive {weft, _, _, Data} -> byte_size(Data) > 64 orelse weft:send(Sender, Data) =:= ok orelse fail("cannot answer") end,
     answer(Sender).

@@ -7,7 +7,9 @@
 module_test_() ->
     {setup, fun() -> ok = weft:start(#{name => "me"}) end, fun(_) -> weft:stop() end,
      [{spawn, {timeout, 120, Test}}
-      || Test <- [fun sizes/0, fun back_pressure/0, fun owner_exit/0, fun misuse/0, fun topics/0, fun cache/0, fun stop/0]]}.
+      || Test <- [fun sizes/0, fun back_pressure/0, fun owner_exit/0, fun misuse/0, fun topics/0,
+                  fun large_topic_message/0, fun waiting_send_sleeps/0, fun many_senders/0, fun cache/0,
+                  fun stop/0]]}.
 
 peer_name_test() ->
     ?assertEqual(<<"a.host.example">>, weft:peer_name('a@host.example')),
@@ -81,6 +83,43 @@ topics() ->
     ?assertEqual(9, receive {weft_missed, Latest, _, Count} -> Count end),
     ?assert(lists:last(Messages) =:= receive {weft_topic, Latest, _, Last} -> Last end),
     ?assertMatch({error, {einval, _}}, weft:open_publisher("two words")).
+
+%% It is left for a poll on a dirty scheduler, and must keep its place. As on a busy machine, every poll of the second node is
+%% allowed to sleep; it must accept the publisher's connection all the same.
+large_topic_message() ->
+    {ok, {Node, _, _}} = weft_nif:open_node(<<"large">>, undefined, undefined, undefined, undefined),
+    {ok, Subscriber} = weft_nif:subscribe(Node, <<"large">>, 0, 0),
+    ok = weft_nif:set_active(Subscriber, -1),
+    ok = weft:stop(),
+    ok = weft:start(#{name => "me"}),
+    {ok, Publisher} = weft:open_publisher("large"),
+    Poll = fun() -> [Data || {topic, _, _, Data} <- element(2, weft_nif:poll(Node, 1))] end,
+    until(fun() -> Poll() =:= [] andalso weft:subscribers(Publisher) =:= 1 end),
+    Messages = [<<"before">>, binary:copy(<<1>>, 2 bsl 20), <<"after">>],
+    spawn_link(fun() -> [ok = weft:publish(Publisher, Message) || Message <- Messages] end),
+    put(received, []),
+    until(fun() -> put(received, get(received) ++ Poll()), length(get(received)) >= 3 end),
+    ?assert(Messages =:= get(received)),
+    weft_nif:close_node(Node).
+
+waiting_send_sleeps() ->
+    {ok, Channel} = weft:open_channel("waiting", #{}),
+    {ok, Sender} = weft:open_sender(Channel, "nobody", #{wait_for_peer => true}),
+    erlang:trace_pattern({weft_nif, poll, 2}, true, [call_count]),
+    ?assertMatch({error, {etimedout, _}}, weft:send(Sender, "x", 200)),
+    {call_count, Polls} = erlang:trace_info({weft_nif, poll, 2}, call_count),
+    erlang:trace_pattern({weft_nif, poll, 2}, false, [call_count]),
+    ?assertMatch(Few when Few < 5000, Polls).
+
+%% Each sender has a whole window of credit when the channel turns passive.
+many_senders() ->
+    {Channel, First} = loopback("many", #{active => 12}),
+    Senders = [First | [element(2, weft:open_sender(Channel, "me", #{})) || _ <- lists:seq(2, 12)]],
+    [begin ok = weft:send(Sender, "x"), next(Channel) end || Sender <- Senders],
+    Fill = fun Fill(Sender) -> case weft:send(Sender, "y", 5) of ok -> 1 + Fill(Sender); {error, {etimedout, _}} -> 0 end end,
+    Sent = lists:sum(lists:map(Fill, Senders)),
+    ok = weft:set_active(Channel, true),
+    [?assertEqual(<<"y">>, next(Channel)) || _ <- lists:seq(1, Sent)].
 
 cache() ->
     ?assertMatch({error, {econnrefused, _}}, weft:cache_get("model", #{})),

@@ -6,8 +6,9 @@
 
 /* Longer messages are gathered in a loan, which saves a copy. */
 #define GATHER_BYTES 4096
-/* A passive channel holds each sender's window in the worker's 2048 loans. */
 #define WINDOW_MESSAGES 256
+/* A channel that turns passive must hold every sender's window in the worker's 2048 loans, or links are closed. */
+#define COUNTED_WINDOW_MESSAGES 16
 /* Copying this much counts as 1% of a process's time slice. */
 #define BYTES_PER_PERCENT 4096
 /* One poll may copy a sender's whole window, and urgent messages wait for that. */
@@ -17,7 +18,7 @@ static void charge_copy(ErlNifEnv *env, size_t len_bytes)
 {
 	size_t percent = 1 + len_bytes / BYTES_PER_PERCENT;
 
-	if (enif_thread_type() == ERL_NIF_THR_NORMAL_SCHEDULER)
+	if (!nif_is_dirty())
 		enif_consume_timeslice(env, percent < 100 ? (int)percent : 100);
 }
 
@@ -45,7 +46,7 @@ void nif_channel_resume(struct nif_handle *handle)
 	weft_channel_handle(handle->channel, on_message, handle);
 }
 
-/* open_channel(Node, Name, Priority, MaxMessageBytes): it delivers nothing before set_active. */
+/* open_channel(Node, Name, Priority, MaxMessageBytes, Credit): it delivers nothing before set_active. */
 NIF(open_channel)
 {
 	struct weft_channel_opts opts;
@@ -54,13 +55,14 @@ NIF(open_channel)
 	unsigned int priority;
 	ERL_NIF_TERM result;
 	const char *name;
-	int rc;
+	int rc, credit;
 
 	weft_channel_opts_init(&opts, sizeof opts);
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &name) ||
-	    !name || !enif_get_uint(env, argv[2], &priority) || !enif_get_ulong(env, argv[3], &opts.max_message_bytes))
+	    !name || !enif_get_uint(env, argv[2], &priority) ||
+	    !enif_get_ulong(env, argv[3], &opts.max_message_bytes) || !enif_get_int(env, argv[4], &credit))
 		return enif_make_badarg(env);
-	opts.window_messages = WINDOW_MESSAGES;
+	opts.window_messages = credit < 0 ? WINDOW_MESSAGES : COUNTED_WINDOW_MESSAGES;
 	opts.priority = (enum weft_priority)priority;
 	if (priority == WEFT_PRIORITY_BULK)
 		opts.window_bytes = BULK_WINDOW_BYTES;
@@ -173,7 +175,7 @@ NIF(send)
 	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle) ||
 	    !enif_get_uint64(env, argv[1], &tag) || len == SIZE_MAX)
 		return enif_make_badarg(env);
-	if (len > NIF_LARGE_BYTES && enif_thread_type() == ERL_NIF_THR_NORMAL_SCHEDULER)
+	if (len > NIF_LARGE_BYTES && !nif_is_dirty())
 		return enif_schedule_nif(env, "send", NIF_DIRTY, nif_send, argc, argv);
 	rc = nif_enter(handle->node);
 	if (rc == 0) {

@@ -40,9 +40,11 @@ struct nif_handle {
 	struct weft_sender *sender;
 	struct weft_publisher *publisher;
 	struct weft_subscriber *subscriber;
+	const struct weft_topic_message *pending; /* too long for a normal scheduler: the next poll copies it */
+
 	long credit;  /* messages left to deliver; negative: no limit */
 	bool blocked; /* a send met back-pressure, and no event has come since */
-	bool large;   /* it may receive more than NIF_LARGE_BYTES at once */
+	bool large;   /* its next message may exceed NIF_LARGE_BYTES */
 };
 
 #define NIF_ATOMS(X) X(ok) X(error) X(again) X(undefined) X(poll) X(message) X(topic) X(missed) X(passive) X(closed)
@@ -69,6 +71,7 @@ bool nif_get_text(ErlNifEnv *env, ERL_NIF_TERM term, const char **out);
 
 /* ---- node.c ---- */
 
+bool nif_is_dirty(void);
 /* Makes the caller the worker's owner. -WEFT_EAGAIN (never on a dirty scheduler), -WEFT_ECLOSED. */
 int nif_enter(struct nif_node *node);
 /* Ends that, and wakes the server if it sleeps: the worker may have work now. */
@@ -94,11 +97,11 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 	X(poll, 2, 0)                   \
 	X(set_active, 2, NIF_DIRTY)     \
 	X(close, 1, NIF_DIRTY)          \
-	X(open_channel, 4, NIF_DIRTY)   \
+	X(open_channel, 5, NIF_DIRTY)   \
 	X(open_sender, 3, NIF_DIRTY)    \
 	X(send, 3, 0)                   \
 	X(open_publisher, 2, NIF_DIRTY) \
-	X(subscribe, 5, NIF_DIRTY)      \
+	X(subscribe, 4, NIF_DIRTY)      \
 	X(subscribers, 1, NIF_DIRTY)    \
 	X(cache_open, 3, NIF_DIRTY)     \
 	X(cache_put, 5, NIF_DIRTY)      \

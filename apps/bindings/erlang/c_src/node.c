@@ -9,7 +9,7 @@
 /* A few microseconds: longer than an empty poll or a small send on another scheduler. */
 #define LOCK_TRIES 256
 
-static bool is_dirty(void)
+bool nif_is_dirty(void)
 {
 	return enif_thread_type() != ERL_NIF_THR_NORMAL_SCHEDULER;
 }
@@ -19,7 +19,7 @@ int nif_enter(struct nif_node *node)
 	for (int tries = 0; pthread_mutex_trylock(&node->lock) != 0; tries++) {
 		if (tries < LOCK_TRIES)
 			continue;
-		if (!is_dirty())
+		if (!nif_is_dirty())
 			return -WEFT_EAGAIN;
 		pthread_mutex_lock(&node->lock);
 		break;
@@ -38,10 +38,12 @@ int nif_enter(struct nif_node *node)
 void nif_leave(ErlNifEnv *env, struct nif_node *node)
 {
 	bool was_armed = node->armed;
+	ErlNifPid self;
 
 	node->armed = false;
 	pthread_mutex_unlock(&node->lock);
-	if (was_armed)
+	/* The server polls after its own calls anyway. Waking itself, it would spin for as long as a send waits. */
+	if (was_armed && enif_compare_pids(enif_self(env, &self), &node->server) != 0)
 		enif_send(env, &node->server, NULL, ATOM(poll));
 }
 
@@ -181,16 +183,19 @@ NIF(poll)
 	ERL_NIF_TERM outcome, events;
 	struct nif_node *node;
 	int may_sleep;
+	bool worked;
 
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !enif_get_int(env, argv[1], &may_sleep))
 		return enif_make_badarg(env);
-	if (atomic_load_explicit(&node->large_handles, memory_order_relaxed) && !is_dirty())
+	if (atomic_load_explicit(&node->large_handles, memory_order_relaxed) && !nif_is_dirty())
 		return enif_schedule_nif(env, "poll", NIF_DIRTY, nif_poll, argc, argv);
 	if (nif_enter(node))
 		return enif_make_tuple2(env, ATOM(ok), enif_make_list(env, 0));
 	node->env = env;
 	node->events = enif_make_list(env, 0);
-	node->armed = may_sleep && weft_worker_arm(node->worker);
+	/* Arming does not serve descriptors, so poll first even if the server may sleep. */
+	worked = weft_worker_poll(node->worker) > 0;
+	node->armed = !worked && may_sleep && weft_worker_arm(node->worker);
 	if (node->armed) {
 		uint64_t now_ns = weft_worker_renew_now(node->worker), next_ns = weft_worker_next_ns(node->worker);
 		uint64_t wait_ms = next_ns > now_ns ? (next_ns - now_ns) / 1000000 : 0;
@@ -198,7 +203,7 @@ NIF(poll)
 		outcome = enif_make_uint64(env, wait_ms < 1000 ? wait_ms : 1000);
 		enif_select(env, node->fd, ERL_NIF_SELECT_READ, node, NULL, ATOM(undefined));
 	} else {
-		outcome = may_sleep || weft_worker_poll(node->worker) ? ATOM(ok) : ATOM(again);
+		outcome = worked || may_sleep ? ATOM(ok) : ATOM(again);
 	}
 	enif_make_reverse_list(env, node->events, &events);
 	node->env = NULL;

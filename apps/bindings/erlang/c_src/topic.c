@@ -5,11 +5,19 @@
 #define MESSAGES_PER_POLL 32
 #define LINGER_NS UINT64_C(30000000000)
 
+static void set_pending(struct nif_handle *handle, const struct weft_topic_message *message)
+{
+	handle->node->large_handles -= handle->large;
+	handle->pending = message;
+	handle->large = message != NULL;
+	handle->node->large_handles += handle->large;
+}
+
 /* Turns the subscriber's next message into an event. Returns its length, or SIZE_MAX if there is none. */
 static size_t deliver(struct nif_handle *handle)
 {
-	const struct weft_topic_message *message;
-	int rc = weft_subscriber_next(handle->subscriber, 0, &message);
+	const struct weft_topic_message *message = handle->pending;
+	int rc = message ? 0 : weft_subscriber_next(handle->subscriber, 0, &message);
 	ErlNifEnv *env = handle->node->env;
 	ERL_NIF_TERM term, content;
 
@@ -21,6 +29,12 @@ static size_t deliver(struct nif_handle *handle)
 			      enif_make_tuple3(env, ATOM(closed), term, nif_reason(env, rc, weft_last_error())));
 		return SIZE_MAX;
 	}
+	if (message->len_bytes > NIF_LARGE_BYTES && !nif_is_dirty()) {
+		set_pending(handle, message);
+		return message->len_bytes;
+	}
+	if (handle->pending)
+		set_pending(handle, NULL);
 	if (!message->missed)
 		content = nif_binary(env, message->data, message->len_bytes);
 	else if (message->missed == WEFT_TOPIC_MISSED_UNKNOWN)
@@ -112,7 +126,7 @@ NIF(open_publisher)
 	return result;
 }
 
-/* subscribe(Node, Pattern, Policy, History, MaxMessageBytes): it delivers nothing before set_active. */
+/* subscribe(Node, Pattern, Policy, History): it delivers nothing before set_active. */
 NIF(subscribe)
 {
 	struct weft_subscriber_opts opts;
@@ -121,20 +135,17 @@ NIF(subscribe)
 	ERL_NIF_TERM result;
 	unsigned int policy;
 	const char *pattern;
-	size_t max_bytes;
 	int rc;
 
 	weft_subscriber_opts_init(&opts, sizeof opts);
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &pattern) ||
-	    !pattern || !enif_get_uint(env, argv[2], &policy) || !enif_get_uint(env, argv[3], &opts.history) ||
-	    !enif_get_ulong(env, argv[4], &max_bytes))
+	    !pattern || !enif_get_uint(env, argv[2], &policy) || !enif_get_uint(env, argv[3], &opts.history))
 		return enif_make_badarg(env);
 	opts.policy = (enum weft_topic_policy)policy;
 	rc = nif_enter(node);
 	if (rc)
 		return nif_status(env, rc);
 	handle = nif_handle_new(node, NIF_SUBSCRIBER);
-	handle->large = max_bytes > NIF_LARGE_BYTES;
 	rc = open_session(node);
 	if (rc == 0)
 		rc = weft_subscriber_open(node->topics, pattern, &opts, &handle->subscriber);

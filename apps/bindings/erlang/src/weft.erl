@@ -71,7 +71,8 @@ set_active(Handle, Active) -> weft_nif:set_active(Handle, credit(Active)).
 open_channel(Name, Options) ->
     check(Options, [priority, max_message_bytes, active]),
     Priority = map_get(maps:get(priority, Options, normal), #{urgent => 0, high => 1, normal => 2, bulk => 3}),
-    open_receiver(fun(Node) -> weft_nif:open_channel(Node, iolist_to_binary(Name), Priority, max_bytes(Options)) end,
+    MaxBytes = maps:get(max_message_bytes, Options, ?MAX_MESSAGE_BYTES),
+    open_receiver(fun(Node, Credit) -> weft_nif:open_channel(Node, iolist_to_binary(Name), Priority, MaxBytes, Credit) end,
                   Options).
 
 %% @doc Opens a sender to the channel of the same name at a weft node or an Erlang node. It connects in the background.
@@ -108,14 +109,13 @@ publish(Publisher, Data, Timeout) -> send(Publisher, Data, Timeout).
 -spec subscribers(publisher()) -> non_neg_integer().
 subscribers(Publisher) -> weft_nif:subscribers(Publisher).
 
--spec subscribe(iodata(), #{policy => block | drop_oldest | latest, history => non_neg_integer(), active => active(),
-                            max_message_bytes => pos_integer()}) -> {ok, subscriber()} | error().
+-spec subscribe(iodata(), #{policy => block | drop_oldest | latest, history => non_neg_integer(), active => active()}) ->
+          {ok, subscriber()} | error().
 subscribe(Pattern, Options) ->
-    check(Options, [policy, history, active, max_message_bytes]),
+    check(Options, [policy, history, active]),
     Policy = map_get(maps:get(policy, Options, block), #{block => 0, drop_oldest => 1, latest => 2}),
     History = maps:get(history, Options, 0),
-    open_receiver(fun(Node) -> weft_nif:subscribe(Node, iolist_to_binary(Pattern), Policy, History, max_bytes(Options)) end,
-                  Options).
+    open_receiver(fun(Node, _) -> weft_nif:subscribe(Node, iolist_to_binary(Pattern), Policy, History) end, Options).
 
 %% @doc Stores a copy in this host's cache, and returns its id in hexadecimal.
 -spec cache_put(iodata(), #{name | cluster | member => iodata(), pin => boolean(), timeout => timeout()}) ->
@@ -158,7 +158,7 @@ connect_cache({_, Cluster, Member} = Key, Timeout) ->
 
 open_receiver(Open, Options) ->
     Credit = credit(maps:get(active, Options, true)),
-    case weft_node:call({open, Open}) of
+    case weft_node:call({open, fun(Node) -> Open(Node, Credit) end}) of
         {ok, Handle} ->
             _ = weft_nif:set_active(Handle, Credit),
             {ok, Handle};
@@ -176,8 +176,6 @@ text(Key, Options) when is_map_key(Key, Options) -> iolist_to_binary(map_get(Key
 text(_, _) -> undefined.
 
 flag(Key, Options) -> map_get(maps:get(Key, Options, false), #{false => 0, true => 1}).
-
-max_bytes(Options) -> maps:get(max_message_bytes, Options, ?MAX_MESSAGE_BYTES).
 
 credit(true) -> -1;
 credit(Count) when is_integer(Count), Count >= 0, Count < 1 bsl 31 -> Count.

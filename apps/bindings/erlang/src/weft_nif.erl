@@ -2,8 +2,8 @@
 %% @private The functions of c_src/, which describes them.
 -module(weft_nif).
 
--export([load/0, open_node/5, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/4, open_sender/3,
-         send/3, open_publisher/2, subscribe/5, subscribers/1, cache_open/3, cache_put/5, cache_get/3]).
+-export([load/0, open_node/5, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/5, open_sender/3,
+         send/3, open_publisher/2, subscribe/4, subscribers/1, cache_open/3, cache_put/5, cache_get/3]).
 -export_type([event/0, text/0]).
 
 -type text() :: binary() | undefined.
@@ -44,8 +44,8 @@ set_active(_Handle, _Credit) -> ?NIF.
 -spec close(reference()) -> ok.
 close(_Handle) -> ?NIF.
 
--spec open_channel(reference(), binary(), 0..3, pos_integer()) -> result(reference()).
-open_channel(_Node, _Name, _Priority, _MaxMessageBytes) -> ?NIF.
+-spec open_channel(reference(), binary(), 0..3, pos_integer(), integer()) -> result(reference()).
+open_channel(_Node, _Name, _Priority, _MaxMessageBytes, _Credit) -> ?NIF.
 
 -spec open_sender(reference(), binary(), 0 | 1) -> result(reference()).
 open_sender(_Channel, _Peer, _WaitForPeer) -> ?NIF.
@@ -56,8 +56,8 @@ send(_Handle, _Tag, _Pieces) -> ?NIF.
 -spec open_publisher(reference(), binary()) -> result(reference()).
 open_publisher(_Node, _Topic) -> ?NIF.
 
--spec subscribe(reference(), binary(), 0..2, non_neg_integer(), pos_integer()) -> result(reference()).
-subscribe(_Node, _Pattern, _Policy, _History, _MaxMessageBytes) -> ?NIF.
+-spec subscribe(reference(), binary(), 0..2, non_neg_integer()) -> result(reference()).
+subscribe(_Node, _Pattern, _Policy, _History) -> ?NIF.
 
 -spec subscribers(reference()) -> non_neg_integer().
 subscribers(_Publisher) -> ?NIF.

@@ -157,16 +157,17 @@ handle_info(_TimeoutOrSelect, State) ->
 
 handle_continue(poll, #state{node = Node, last_work_us = Last} = State) ->
     Now = now_us(),
-    {Outcome, Events} = weft_nif:poll(Node, if Now - Last > ?SPIN_US -> 1; true -> 0 end),
-    Next = lists:foldl(fun event/2, State, Events),
+    %% A send disarms the worker, so the last retry comes before the poll that arms it.
+    {MaySleep, Retried} = if Now - Last > ?SPIN_US -> {1, retry(State)}; true -> {0, State} end,
+    {Outcome, Events} = weft_nif:poll(Node, MaySleep),
+    Next = lists:foldl(fun event/2, Retried, Events),
     case Outcome of
         ok ->
             spin(retry(Next#state{last_work_us = Now}));
         again ->
             spin(Next);
         SleepMs ->
-            #state{waiting = Waiting} = Retried = retry(Next),
-            {noreply, Retried, if map_size(Waiting) > 0 -> min(SleepMs, ?RETRY_MS); true -> SleepMs end}
+            {noreply, Next, if map_size(Next#state.waiting) > 0 -> min(SleepMs, ?RETRY_MS); true -> SleepMs end}
     end.
 
 spin(State) ->
