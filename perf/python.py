@@ -74,8 +74,8 @@ def main() -> int:
     numpy.frombuffer(loan.data, numpy.uint8)[:] = 7
     first, *later = times_us(hand_over, 21)
     print(f"1 GiB array, until the receiver confirms its last byte: first {first:.0f} us, "
-          f"then median {statistics.median(later):.0f} us (target 1000 us)")
-    return int(ratio < 3 or statistics.median(later) >= 1000)
+          f"then median {statistics.median(later):.0f} us (target 1000 us for both)")
+    return int(ratio < 3 or max(first, statistics.median(later)) >= 1000)
 
 
 if __name__ == "__main__":

@@ -2,11 +2,13 @@
 #include "events.h"
 
 #include <pthread.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define SMALL_REPLY_BYTES 128
+/* So many small messages are queued as copies. Any others keep their loans, which holds their senders back. */
+#define COPIES_MAX 1024
+#define COPY_MAX_BYTES 4096
 
 struct py_loop {
 	struct weft_work_item interrupt;
@@ -14,6 +16,8 @@ struct py_loop {
 	pthread_mutex_t mutex; /* orders py_interrupt and py_loop_detach */
 	struct weft_worker *worker;
 	struct py_event *head, **tail;
+	struct py_event *spare; /* reports that not even an error could be queued */
+	unsigned int copies;
 };
 
 static _Thread_local struct py_loop *current;
@@ -30,6 +34,11 @@ struct py_loop *py_loop_new(struct weft_worker *worker)
 
 	if (loop == NULL)
 		return NULL;
+	loop->spare = calloc(1, sizeof *loop->spare);
+	if (loop->spare == NULL) {
+		free(loop);
+		return NULL;
+	}
 	loop->interrupt.run = on_interrupt;
 	pthread_mutex_init(&loop->mutex, NULL);
 	loop->worker = worker;
@@ -49,6 +58,7 @@ void py_loop_free(struct py_loop *loop)
 {
 	while (loop->head != NULL)
 		free(py_next(loop));
+	free(loop->spare);
 	free(loop);
 }
 
@@ -75,8 +85,10 @@ uint64_t py_now(void)
 bool py_turn(struct py_loop *loop, uint64_t timeout_ns, bool until_work)
 {
 	uint64_t deadline_ns = timeout_ns == WEFT_NEVER ? WEFT_NEVER : py_now() + timeout_ns;
-	bool worked = false;
+	bool worked = loop->head != NULL; /* some calls, such as weft_flush, run the worker too */
 
+	if (worked && until_work)
+		deadline_ns = 0;
 	loop->interrupts = 0;
 	do {
 		unsigned int done = weft_worker_turn(loop->worker, deadline_ns);
@@ -104,65 +116,107 @@ void py_event_free(struct py_event *event)
 		weft_call_reply(event->call, -WEFT_ECANCELED, NULL, 0);
 	if (event->loan != NULL)
 		weft_loan_release(event->loan);
+	current->copies -= event->is_copy;
 	free(event);
 }
 
-/* Queues an event with room for len_bytes of data. */
-static struct py_event *push(void *user, int status, const char *text, size_t len_bytes)
+static void enqueue(struct py_event *event)
 {
-	const char *source = status < 0 ? weft_last_error() : text;
-	size_t text_bytes = strlen(source) + 1;
-	struct py_event *event = malloc(sizeof *event + len_bytes + text_bytes);
-
-	if (event == NULL) {
-		/* A callback cannot fail, and going on would lose a reliable message. */
-		fputs("weft: out of memory while receiving\n", stderr);
-		abort();
-	}
-	*event = (struct py_event){.handler = (uintptr_t)user, .status = status, .len_bytes = len_bytes};
-	event->data = (char *)(event + 1);
-	event->text = memcpy(event->data + len_bytes, source, text_bytes);
 	*current->tail = event;
 	current->tail = &event->next;
+}
+
+static struct py_event *try_push(void *user, int status, uint64_t number, const char *text, size_t len_bytes)
+{
+	size_t text_bytes = strlen(text) + 1;
+	struct py_event *event = malloc(sizeof *event + len_bytes + text_bytes);
+
+	if (event == NULL)
+		return NULL;
+	*event = (struct py_event){.handler = (uintptr_t)user,
+				   .status = status,
+				   .number = number,
+				   .len_bytes = len_bytes};
+	event->data = (char *)(event + 1);
+	event->text = memcpy(event->data + len_bytes, text, text_bytes);
+	enqueue(event);
+	return event;
+}
+
+/* Queues an event with room for len_bytes of data. Without memory it queues an error instead, and returns NULL. */
+static struct py_event *push(void *user, int status, uint64_t number, const char *text, size_t len_bytes)
+{
+	struct py_event *event = try_push(user, status, number, status < 0 ? weft_last_error() : text, len_bytes);
+
+	if (event == NULL &&
+	    try_push(user, -WEFT_ENOMEM, 0, "received data was dropped for lack of memory", 0) == NULL &&
+	    current->spare != NULL) {
+		enqueue(current->spare);
+		current->spare = NULL;
+	}
+	return event;
+}
+
+static struct py_event *push_copy(void *user, const struct weft_rx *rx)
+{
+	struct py_event *event = push(user, 0, 0, rx->peer, rx->len_bytes);
+
+	if (event != NULL && rx->len_bytes > 0)
+		memcpy(event->data, rx->data, rx->len_bytes);
+	return event;
+}
+
+static struct py_event *push_message(void *user, struct weft_rx *rx)
+{
+	struct weft_loan *loan;
+	struct py_event *event;
+
+	if ((current->copies < COPIES_MAX && rx->len_bytes <= COPY_MAX_BYTES) || weft_rx_keep(rx, &loan) < 0) {
+		event = push_copy(user, rx);
+		if (event != NULL) {
+			event->is_copy = true;
+			current->copies++;
+		}
+		return event;
+	}
+	event = push(user, 0, 0, rx->peer, 0);
+	if (event == NULL) {
+		weft_loan_release(loan);
+		return NULL;
+	}
+	event->data = weft_loan_data(loan);
+	event->len_bytes = rx->len_bytes;
+	event->loan = loan;
 	return event;
 }
 
 void py_on_message(struct weft_rx *rx, void *user)
 {
 	struct weft_call *call = NULL;
-	struct weft_loan *loan = NULL;
 	struct py_event *event;
 
 	if (rx->is_request && weft_rx_defer(rx, &call) < 0) {
 		weft_reply_error(rx, -WEFT_EBUSY);
 		return;
 	}
-	if (weft_rx_keep(rx, &loan) == 0) {
-		event = push(user, 0, rx->peer, 0);
-		event->data = weft_loan_data(loan);
-		event->len_bytes = rx->len_bytes;
-		event->loan = loan;
-	} else {
-		event = push(user, 0, rx->peer, rx->len_bytes);
-		if (rx->len_bytes > 0)
-			memcpy(event->data, rx->data, rx->len_bytes);
-	}
-	event->call = call;
+	event = push_message(user, rx);
+	if (event != NULL)
+		event->call = call;
+	else if (call != NULL)
+		weft_call_reply(call, -WEFT_ENOMEM, NULL, 0);
 }
 
 static void on_reply(struct weft_rx *reply, int status, void *user)
 {
 	const struct weft_error_info *error = weft_request_error();
-	struct py_event *event;
 
 	if (status < 0) {
-		weft_set_error(-status, "the request failed: %s", error ? error->message : weft_error_text(status));
-		push(user, status, "", 0);
-		return;
+		weft_set_error(-status, "the request failed: %s",
+			       error && error->message ? error->message : weft_error_text(status));
+		push(user, status, 0, "", 0);
+	} else {
+		push_copy(user, reply);
 	}
-	event = push(user, 0, "", reply->len_bytes);
-	if (reply->len_bytes > 0)
-		memcpy(event->data, reply->data, reply->len_bytes);
 }
 
 int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, uintptr_t handler, struct weft_op **op)
@@ -192,44 +246,43 @@ int py_reply(struct py_loop *loop, struct py_event *event, int status, const voi
 
 void py_on_done(int status, void *user)
 {
-	push(user, status, "", 0);
+	push(user, status, 0, "", 0);
 }
 
 void py_on_lock(struct weft_lock *lock, int status, void *user)
 {
-	push(user, status, "", 0)->number = weft_lock_token(lock);
+	push(user, status, weft_lock_token(lock), "", 0);
 }
 
 void py_on_registered(int status, const struct weft_instance *instance, void *user)
 {
-	push(user, status, "", 0)->number = instance != NULL ? instance->token : 0;
+	push(user, status, instance != NULL ? instance->token : 0, "", 0);
 }
 
 void py_on_commit(int status, const struct weft_config_result *result, void *user)
 {
-	push(user, status, "", 0)->number = status == 0 ? result->revision : 0;
+	push(user, status, status == 0 ? result->revision : 0, "", 0);
 }
 
 int py_on_entry(const struct weft_config_entry *entry, void *user)
 {
 	size_t len_bytes = entry->value.type == WEFT_VALUE_NONE ? 0 : weft_value_encode(&entry->value, NULL, 0);
-	struct py_event *event = push(user, 0, entry->path, len_bytes);
+	struct py_event *event = push(user, 0, entry->revision, entry->path, len_bytes);
 
-	if (len_bytes > 0)
+	if (event != NULL && len_bytes > 0)
 		weft_value_encode(&entry->value, event->data, len_bytes);
-	event->number = entry->revision;
 	return 0;
 }
 
 void py_on_list_end(int status, uint64_t as_of, void *user)
 {
-	push(user, status < 0 ? status : 1, "", 0)->number = as_of;
+	push(user, status < 0 ? status : 1, as_of, "", 0);
 }
 
 void py_on_change(int status, const struct weft_config_change *change, void *user)
 {
 	if (status < 0)
-		push(user, status, "", 0);
+		push(user, status, 0, "", 0);
 	else
 		py_on_entry(&change->entry, user);
 }

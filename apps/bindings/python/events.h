@@ -14,14 +14,15 @@
 
 struct py_event {
 	struct py_event *next;
-	uintptr_t handler;
-	int status;      /* negative: text says why. 1: the end of a listing */
-	uint64_t number; /* a revision or a token */
-	char *text;      /* a peer, a path or an error */
+	uintptr_t handler; /* 0: an event was lost for lack of memory */
+	int status;        /* negative: text says why. 1: the end of a listing */
+	uint64_t number;   /* a revision or a token */
+	char *text;        /* a peer, a path or an error */
 	char *data;
 	size_t len_bytes;
 	struct weft_loan *loan; /* holds data, and with it the sender's window */
 	struct weft_call *call; /* of a request that is not answered yet */
+	bool is_copy;           /* of a message, which has returned its sender's credit */
 };
 
 struct py_loop;

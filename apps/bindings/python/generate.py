@@ -42,7 +42,7 @@ enum weft_config_test { WEFT_CONFIG_IF_REVISION, ... };
 enum weft_config_action { WEFT_CONFIG_SET, WEFT_CONFIG_DELETE, ... };
 struct weft_node_opts { const char *name, *listen, *peers; unsigned int worker_count; size_t memory_max_bytes; ...; };
 struct weft_channel_opts { enum weft_delivery delivery; enum weft_priority priority;
-                           size_t max_message_bytes, window_bytes; ...; };
+                           size_t max_message_bytes, window_bytes; unsigned int window_messages; ...; };
 struct weft_sender_opts { bool wait_for_peer; ...; };
 struct weft_subscriber_opts { enum weft_topic_policy policy; unsigned int history; ...; };
 struct weft_topic_message { const char *topic; const void *data; size_t len_bytes; uint64_t sequence, missed; ...; };

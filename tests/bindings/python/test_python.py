@@ -113,6 +113,48 @@ def test_a_receiver_that_is_behind_holds_up_the_sender(pair):
     assert [int(bytes(receiver.receive(**WAIT))) for _ in range(count)] == list(range(count))
 
 
+def test_several_senders_are_held_up_and_leave_loans_for_the_receiver(pair):
+    _, _, b, receiver = pair
+    senders = [weft.Node().channel("c") for _ in range(4)]
+    for sender in senders:
+        sender.send("b", b"", **WAIT)
+        with pytest.raises(weft.Timeout):
+            for _ in range(5000):
+                sender.send("b", b"", timeout=0.1)
+    assert len(b.loan(8, **WAIT).data) == 8
+
+
+def test_a_client_may_have_more_unanswered_requests_than_its_window(pair):
+    _, client, _, server = pair
+
+    async def main():
+        calls = asyncio.gather(*(client.request_async("b", bytes(5000), **WAIT) for _ in range(80)))
+        for request in [await server.receive_async(**WAIT) for _ in range(80)]:
+            await request.reply_async(b"done")
+        assert await calls == [b"done"] * 80
+    asyncio.run(main())
+
+
+def test_a_reply_that_does_not_fit_in_memory_raises(python):
+    with open_node("b") as node, ThreadPoolExecutor(1) as pool:
+        server = node.channel("c", max_message_bytes=80 << 20)
+        pool.submit(lambda: [request.reply(bytes(int(bytes(request)))) for request in server])
+        client = python("""import resource, weft
+c = weft.Node().channel("c", max_message_bytes=80 << 20)
+c.request("b", b"1")
+used = int(open("/proc/self/status").read().split("VmData:")[1].split()[0]) << 10
+resource.setrlimit(resource.RLIMIT_DATA, (used + (32 << 20), resource.RLIM_INFINITY))
+try:
+    c.request("b", b"%d" % (80 << 20))
+except weft.Error as failure:
+    print(failure.name, len(c.request("b", b"2")))
+""")
+        try:
+            assert (client.wait(), client.stdout) == (0, "WEFT_ENOMEM 2\n")
+        finally:
+            server.close()
+
+
 def test_a_restarted_peer_is_reached_again(pair):
     _, sender, b, receiver = pair
     sender.send("b", b"one", **WAIT)

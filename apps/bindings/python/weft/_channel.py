@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 from ._base import AGAIN, NULL, Buffer, Resource, check, closed, decode, encode, error, ffi, lib, options, view
-from ._loop import Handle, Loop, Operation, awaitable, blocking
+from ._loop import Handle, Loop, Operation, awaitable, blocking, take
 
 COPY_MAX_BYTES = 64 << 10  # longer messages are read in place
 _OP = ffi.typeof("struct weft_op **")
@@ -67,6 +67,9 @@ class Message(Handle):
             self._data = _loan_view(self._loop, loan, size).toreadonly()
         else:
             self._data = ffi.unpack(event.data, size)
+            if event.loan:  # a request that waits for its reply must not use up the window
+                lib.weft_loan_release(event.loan)
+                event.loan = NULL
         if self.is_request:
             self._event = event
             self._key = key = object()
@@ -196,6 +199,8 @@ class Channel(Handle):
         while not self._queue:
             self._check_open()
             yield self._queue
+        if self._queue[0].status:
+            take(self._queue)  # raises
         return Message(self, self._queue.popleft())
 
     send, send_async = blocking(_send), awaitable(_send)

@@ -51,7 +51,7 @@ class Loop:
         self.queues: dict[int, Events] = {}
         self.closers: dict[object, Callable[[], object]] = {}  # run in reverse order when the node closes
         self.loans = 0  # that have views, and keep the node's memory
-        self.closing = self.forked = False
+        self.closing = self.forked = self._out_of_memory = False
         self._lock = threading.Lock()
         self._turning = False
         self._contenders: set[int] = set()
@@ -78,7 +78,7 @@ class Loop:
             with self._lock:
                 self._contenders.discard(thread)
                 if self.closing:
-                    raise closed("node")
+                    raise MemoryError("the node ran out of memory") if self._out_of_memory else closed("node")
                 lib.py_enter(self.native)
                 while self._deferred:
                     self._deferred.popleft()()
@@ -114,6 +114,9 @@ class Loop:
         while event := lib.py_next(self.native):
             queue = self.queues.get(event.handler)
             if queue is None:
+                if not event.handler:  # a call might wait for ever for the event that was lost
+                    self._out_of_memory = True
+                    self.close(wait=False)
                 lib.py_event_free(event)
             else:
                 queue.append(event)

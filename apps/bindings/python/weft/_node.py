@@ -7,6 +7,9 @@ from ._channel import Channel, Loan
 from ._loop import Handle, Loop, Operation, awaitable, blocking
 from ._topic import Publisher, Subscriber
 
+# A sender that is held back occupies its window in the worker's 2048 loans. Without a free loan none can be held back.
+WINDOW_MESSAGES = 64
+
 
 class Node(Handle):
     """Opens a node, by default with a unique name. The options are those of weft_node_opts."""
@@ -38,6 +41,7 @@ class Node(Handle):
         """Opens a channel. Both ends open it under the same name."""
         # A loop still holds the previous message while it waits for the next, so the window needs room for several.
         opts = options("channel", max_message_bytes=max_message_bytes, window_bytes=max(4 * max_message_bytes, 4 << 20),
+                       window_messages=WINDOW_MESSAGES,
                        delivery=choice("WEFT_", delivery, "reliable best_effort latest"),
                        priority=choice("WEFT_PRIORITY_", priority, "urgent high normal bulk"))
         return self._loop.call(Channel, self, name, opts)
