@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The health policy and `weft advise`, with real members and real packet loss."""
 import json
+import signal
 import subprocess
 
 import pytest
@@ -111,3 +112,28 @@ def test_a_stored_action_of_version_1_is_undone_when_the_policy_is_off(host):
     eventually(lambda: {("drain", "h0", "reverted"), ("reroute", "h0 to h1", "reverted")} <= decisions(host))
     eventually(lambda: not draining(host))
     assert member.stop() == 0
+
+
+@pytest.mark.full
+def test_a_drained_instance_that_returns_after_losing_its_session_is_restored(host):
+    options = "--founders", 1, "--grace", "3s", "--data-dir", host.directory / "data"
+    member = host.weftd(*options)
+    host.await_cluster()
+    configure(host, "interval_ms", 50)
+    instance = host.start("weft", "registry", "register", "shop/web", "--", "sleep", "infinity")
+    eventually(lambda: ask(host, "registry", "ls"))
+    host.run("weft", "registry", "drain", "shop/web")
+    instance.expect("draining")
+    one = ask(host, "registry", "ls")[0]
+    instance.popen.send_signal(signal.SIGSTOP)
+    assert member.stop() == 0
+    host.weftd(*options)
+    host.await_cluster()
+    eventually(lambda: ask(host, "registry", "ls") == [], "the session ends")
+
+    configure(host, "health-actions", json.dumps(json.dumps(
+        {"version": 1, "hosts": ["h0"], "links": [], "instances": {f"shop/web h0 {one['pid']} {one['peer']}": True}})))
+    eventually(lambda: "true" not in host.run("weft", "config", "get", "-n", "weft", "adaptive/health-actions").stdout)
+    instance.popen.send_signal(signal.SIGCONT)
+    instance.expect("regained")
+    eventually(lambda: [one["state"] for one in ask(host, "registry", "ls")] == ["available"], "it is restored")

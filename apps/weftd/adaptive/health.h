@@ -20,6 +20,7 @@ int health_measure(struct heal *heal, const struct policy_context *context, size
 /*
  * The actions in force are stored, so that a later leader can undo them. The value is a string of JSON:
  *     {"version": 1, "hosts": [NAME], "links": [[NAME, NAME]], "instances": {KEY: true}, "former_leader": NAME}
+ * An instance that is absent from the registry has, in place of true, the Unix time since when.
  */
 #define HEALTH_RECORD_PATH POLICY_PREFIX "health-actions"
 

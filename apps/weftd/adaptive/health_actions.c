@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <weft/raft.h>
 #include <weft/registry.h>
 
@@ -14,6 +15,7 @@
 #define RECORD_MAX_BYTES (512u << 10)
 #define DRAINED_MAX 500
 #define INSTANCE_KEY_BYTES 400
+#define ABSENT_MAX_S 86400
 
 int health_record_load(struct health_record *record)
 {
@@ -107,6 +109,22 @@ static json_t *choose_instances(const struct drain_plan *plan)
 	return wanted;
 }
 
+/* An instance that loses its session leaves the registry, and later registers again as draining: it must still be restored. */
+static void keep_absent(const struct drain_plan *plan, json_t *wanted)
+{
+	json_int_t now_s = time(NULL);
+	const char *key;
+	json_t *value;
+
+	json_object_foreach((json_t *)plan->recorded, key, value) {
+		json_int_t since_s = json_is_integer(value) ? json_integer_value(value) : now_s;
+
+		if (!json_object_get(plan->candidates, key) && since_s > now_s - ABSENT_MAX_S &&
+		    json_object_size(wanted) < DRAINED_MAX)
+			json_object_set_new(wanted, key, json_integer(since_s));
+	}
+}
+
 static int drain_instances(struct weft_control *control, const struct drain_plan *plan, const json_t *wanted)
 {
 	json_t *candidate;
@@ -136,6 +154,7 @@ static int apply_to_instances(struct health_record *record, struct heal *heal)
 			 : -WEFT_EUNREACHABLE;
 	json_t *wanted = choose_instances(&plan), *both = json_copy(wanted);
 
+	keep_absent(&plan, wanted);
 	json_object_update(both, json_object_get(record->json, "instances"));
 	if (rc == 0)
 		rc = update_record(record, json_pack("{sO}", "instances", both));
