@@ -3,9 +3,11 @@
  * One value of the configuration, from the member's memory. It is copied first and checked then.
  */
 #include "client/client.h"
+#include "client/control_private.h"
 #include "client/staged.h"
 #include "config/key.h"
 
+#include <stdatomic.h>
 #include <stdlib.h>
 
 #define NUMBER_MAX_BYTES 9 /* encoded */
@@ -13,6 +15,8 @@
 
 struct key_lookup {
 	const char *member;
+	uint64_t unstaged_revision;
+	bool is_canary;
 	struct key key;
 	void *buffer;
 	size_t size_bytes;
@@ -28,7 +32,9 @@ static int look(struct view_read *read, void *user)
 	lookup->as_of = read->revision;
 	if (!weft__view_find(read, lookup->key, &lookup->item))
 		return -WEFT_ENOENT;
-	weft__config_stage(read, lookup->member, lookup->key, &lookup->item);
+	lookup->is_canary = read->revision != lookup->unstaged_revision && weft__config_is_canary(read, lookup->member);
+	if (lookup->is_canary)
+		weft__config_stage(read, lookup->member, lookup->key, &lookup->item);
 	if (lookup->item.len_bytes > lookup->size_bytes)
 		return -WEFT_ETRUNCATED;
 	memcpy(lookup->buffer, lookup->item.value, lookup->item.len_bytes);
@@ -48,9 +54,12 @@ static inline int get(struct weft_control *control, struct key_lookup *lookup, e
 	int rc;
 
 	lookup->member = weft__client_first_member(control);
+	lookup->unstaged_revision = atomic_load_explicit(&control->views.unstaged_revision, memory_order_relaxed);
 	rc = weft__client_read(control, how != WEFT_CONFIG_LOCAL, look, lookup);
 	if (rc < 0)
 		return rc;
+	if (lookup->as_of != lookup->unstaged_revision && !lookup->is_canary && *lookup->member)
+		atomic_store_explicit(&control->views.unstaged_revision, lookup->as_of, memory_order_relaxed);
 	if (lookup->numbers_only && needs_buffer(lookup->buffer, item->len_bytes))
 		return -WEFT_ETRUNCATED;
 	if (weft_value_decode(lookup->buffer, item->len_bytes, &out->value) < 0)

@@ -81,8 +81,10 @@ void weft__line_close(struct weft_control *control, bool for_good);
 
 struct views {
 	_Alignas(WEFT_CACHE_LINE) struct view *_Atomic view;
-	_Atomic bool attended;   /* it is the view of the member that the connection has */
-	_Atomic uint64_t floor;  /* the highest revision that anybody has seen through the connection */
+	_Atomic bool attended;  /* it is the view of the member that the connection has */
+	_Atomic uint64_t floor; /* the highest revision that anybody has seen through the connection */
+	/* One at which this host is no canary, which saves local reads a lookup. Relaxed: that stays true of the revision. */
+	_Atomic uint64_t unstaged_revision;
 	struct view *next;       /* of a new member that has yet to reach the floor */
 	uint64_t first_revision; /* of the first view, when it came */
 	bool has_first, has_unmapper;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Every local read passes here, so the usual case is one failed lookup. The view may change meanwhile: nothing is decoded.
+ * The view may change during these lookups, so nothing is decoded.
  */
 #include "client/staged.h"
 
@@ -18,7 +18,7 @@ static bool is_target(struct view_read *read, struct key key)
 	       memcmp((const char *)target.value + 1, key.data + 1, key.len_bytes - 1) == 0;
 }
 
-static bool is_canary(struct view_read *read, const char *member)
+bool weft__config_is_canary(struct view_read *read, const char *member)
 {
 	char room[sizeof FOLDER "hosts/" + WEFT_NAME_MAX];
 	const char *end = stpcpy(stpcpy(room, FOLDER "hosts/"), member);
@@ -31,7 +31,7 @@ bool weft__config_stage(struct view_read *read, const char *member, struct key k
 {
 	struct view_item from, to;
 
-	if (!is_target(read, key) || *key.data != KEY_CONFIG || !is_canary(read, member))
+	if (!is_target(read, key) || *key.data != KEY_CONFIG || !weft__config_is_canary(read, member))
 		return false;
 	/* Services run commands, so fewer users may change them than may start a rollout. */
 	if (key_has_prefix(key, LITERAL("c" WEFT_SERVICE_NAMESPACE "/")))

@@ -9,6 +9,9 @@
 
 #define STAGED_VALUE_MAX_BYTES 16384u /* encoded */
 
+/* Whether a rollout stages a value on that member. */
+bool weft__config_is_canary(struct view_read *read, const char *member);
+
 /*
  * If `key`, whose encoded value is item->value, has a staged value on that member, points item->value and item->len_bytes at it
  * and returns true.
