@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Rollouts on real members, each with a program that knows nothing of them (apps/examples/canary.c)."""
 import json
+import re
 
 import pytest
 
@@ -105,6 +106,27 @@ def test_reads_abort_missing_metrics_and_tuning(network, canary):
     best = outcome(config(hosts[0], "tune", "batch", "1", "64", "--trials", "6", *FAST))["to"]
     assert abs(best - 20) <= 2
     eventually(lambda: all(seen(host)[-1] == best for host in hosts))
+
+
+@pytest.mark.full
+def test_counters_histograms_leases_and_the_mode_off(network, program):
+    hosts = start_cluster(network, program("rollout_worker"), 3)
+    for name, reason in ("canary_batch", "60 on 1 of 3 hosts, where 10 "), ("canary_errors_total", ".* where 0 "):
+        done = config(hosts[0], "rollout", "-n", "demo", "batch", "60", "--minimize", name, "--hold", "3s", "--json",
+                      check=False)
+        assert re.match(f"{name} was {reason}", outcome(done)["reason"])
+        eventually(lambda: all(seen(host)[-1] == 10 for host in hosts))
+
+    config(hosts[0], "rollout", "batch", "11", *WATCH, "--hold", "24h", "--detach")
+    config(hosts[0], "set", "-n", "weft", "adaptive/rollout", "off")
+    eventually(lambda: status(hosts[0])["reason"] == "the rollout policy is off")
+    eventually(lambda: status(hosts[0])["phase"] == "reverted")
+    config(hosts[0], "set", "-n", "weft", "adaptive/rollout", "advise")
+
+    config(hosts[0], "rollout", "batch", "11", *WATCH, "--hold", "5s", "--detach")
+    config(hosts[0], "set", "-n", "demo", "batch", "10", "--ttl", "1h")
+    eventually(lambda: status(hosts[0])["phase"] == "reverted")
+    assert outcome(config(hosts[0], "get", "-n", "demo", "batch", "--json"))["lease"]
 
 
 @pytest.mark.full

@@ -34,7 +34,7 @@ struct adaptive_inputs {
 };
 
 struct adaptive_slot {
-	bool is_open, keeps_control;
+	bool is_open, keeps_control, is_off;
 	void *state;
 	uint64_t term, next_ns, interval_ns, watched_revision;
 };
@@ -172,6 +172,9 @@ static uint64_t step_policy(size_t index, const struct adaptive_inputs *inputs)
 		close_policy(index);
 	if (!is_wanted)
 		return WEFT_NEVER;
+	if (tick.context.mode == POLICY_OFF && !slot->is_off)
+		slot->next_ns = 0; /* it undoes its actions now: its next tick may be hours away */
+	slot->is_off = tick.context.mode == POLICY_OFF;
 	if (tick.context.now_ns < slot->next_ns && slot->interval_ns == tick.interval_ns &&
 	    (!slot->is_open || slot->watched_revision == inputs->of[index].watched_revision))
 		return slot->next_ns;

@@ -219,21 +219,28 @@ static int save(struct rollout_driver *driver)
 	return rc;
 }
 
-static bool key_has(struct rollout_driver *driver, const struct weft_value *value)
+/* -WEFT_ECONFLICT: the key does not have that value, or has a lease, which setting it would remove. revision may be NULL. */
+static int check_key(struct rollout_driver *driver, const struct weft_value *value, uint64_t *revision)
 {
 	struct weft_config_entry entry;
+	int rc = adaptive_config_get(driver->ns, driver->path, driver->buffer, sizeof driver->buffer, &entry);
 
-	return adaptive_config_get(driver->ns, driver->path, driver->buffer, sizeof driver->buffer, &entry) == 0 &&
-	       weft_value_equal(&entry.value, value);
+	if (rc == -WEFT_ECLOSED)
+		return rc;
+	if (rc < 0 || entry.lease || !weft_value_equal(&entry.value, value))
+		return -WEFT_ECONFLICT;
+	if (revision)
+		*revision = entry.revision;
+	return 0;
 }
 
 /* Sets the key if it still has its old value. Setting it to that value again makes its watchers see what is staged now. */
 static int set_key(struct rollout_driver *driver, struct weft_value value, unsigned int flags)
 {
-	struct weft_config_compare old = {WEFT_CONFIG_IF_VALUE, driver->path, .value = driver->from.value};
+	struct weft_config_compare old = {.path = driver->path};
 	struct weft_config_op op = set_op(driver->path, value);
 
-	return commit(driver->ns, old, &op, 1, flags);
+	return check_key(driver, &driver->from.value, &old.revision) ?: commit(driver->ns, old, &op, 1, flags);
 }
 
 /* ---- the policy ---- */
@@ -250,7 +257,7 @@ static bool finish(struct rollout_driver *driver)
 	bool is_promoting = rollout->phase == ROLLOUT_PROMOTING;
 	int rc = 0;
 
-	if (is_promoting && !key_has(driver, &driver->to.value))
+	if (is_promoting && check_key(driver, &driver->to.value, NULL) < 0)
 		rc = set_key(driver, driver->to.value, 0);
 	else if (!is_promoting && rollout->host_count > 1)
 		rc = set_key(driver, driver->from.value, 0);
@@ -273,7 +280,7 @@ static bool advance(struct rollout_driver *driver, struct adaptive_tick *tick)
 		weft__rollout_revert(rollout, "the rollout policy is off");
 		return true;
 	}
-	if (!key_has(driver, &driver->from.value)) {
+	if (check_key(driver, &driver->from.value, NULL) == -WEFT_ECONFLICT) {
 		weft__rollout_revert(rollout, "the key was changed directly");
 		return true;
 	}
