@@ -38,8 +38,7 @@ struct adaptive_policy {
 	void (*close)(void *state); /* optional */
 };
 
-/* Weak: a policy that is not linked in is left out. */
-#define ADAPTIVE_DECLARE(name, purpose) extern const struct adaptive_policy name##_policy __attribute__((weak));
+#define ADAPTIVE_DECLARE(name, purpose) extern const struct adaptive_policy name##_policy;
 POLICIES(ADAPTIVE_DECLARE)
 
 /* Records a decision of the running policy as an event, and logs it. A policy_decision_fn; user is not used. */

@@ -238,7 +238,7 @@ static void *run(void *argument)
 
 		/* A policy may block, so the next one gets fresh inputs. */
 		for (size_t i = 0; i < POLICY_COUNT && take_inputs(&inputs, false); i++) {
-			uint64_t due_ns = table[i].policy ? step_policy(i, &inputs) : WEFT_NEVER;
+			uint64_t due_ns = step_policy(i, &inputs);
 
 			next_ns = MIN(next_ns, due_ns);
 			keeps_control |= host.slots[i].keeps_control;
@@ -291,7 +291,7 @@ static void read_config(struct adaptive_inputs *inputs)
 		if (!weft__policy_mode_parse(entry.value.type == WEFT_VALUE_STRING ? entry.value.string : NULL, &mode))
 			reject(table[i].mode_path, entry.revision, "off, advise or act");
 		inputs->of[i].mode = mode;
-		if (table[i].policy && table[i].policy->watched_path)
+		if (table[i].policy->watched_path)
 			inputs->of[i].watched_revision = read_key(table[i].policy->watched_path).revision;
 	}
 	host.warned_revision = host.revision;
@@ -333,7 +333,7 @@ int adaptive_open(const struct setup *setup, struct weft_member *member, struct 
 	for (size_t i = 0; i < POLICY_COUNT; i++) {
 		struct query_kind kind;
 
-		if (!table[i].policy || !table[i].policy->query)
+		if (!table[i].policy->query)
 			continue;
 		kind = *table[i].policy->query;
 		kind.user = kind.user ?: (void *)setup->node.name;
