@@ -192,6 +192,15 @@ def test_a_loan_is_not_copied_and_outlives_both_nodes(pair):
     assert child.exitcode == 7 and read.sum() == 7 * read.size + 1
 
 
+def test_a_closed_node_gives_up_its_name_with_its_last_view():
+    with open_node("a") as node:
+        loan = node.loan(8, **WAIT)
+    with pytest.raises(weft.Error):
+        weft.Node("a")
+    loan.close()
+    open_node("a").close()
+
+
 def test_misuse_raises(pair):
     a, channel, b, other = pair
     for failure, call in [

@@ -210,7 +210,7 @@ class Loop:
             lib.py_enter(self.native)
             while self._deferred:
                 self._deferred.popleft()()
-            if self.closing and not self._closed.is_set():
+            if self.closing and not (self._closed.is_set() and self.loans):
                 self.turn(0)
             elif self._sleepers:
                 self.turn(RETRY_NS)
