@@ -21,12 +21,17 @@ FORMATS = {
     "german excel": "sep=;\nBericht;\n\nZeit;Größe\n13.03.2024 14:05;1.234,5\n13.03.2024 14:10;-2\nSumme;1.232,5\n"
                     .encode("cp1252"),
     "french excel": "Date;Heure;Valeur\n13/03/2024;14:05:00;1\u202f234,5\n13/03/2024;14:10:00;\u22122\n;;\n",
-    "american excel": 'When,Host,Load\n3/13/24 2:05 PM,"a, ""b""","1,234.5"\n3/13/24 2:10 PM,a,-2\n',
+    "american excel": 'When,Note,Load\n3/13/24 2:05 PM,"a, ""b""","1,234.5"\n3/13/24 2:10 PM,a,-2\n',
     "grafana": '"Time","cpu"\n1710338700000,1234.5 ms\n1710338800000,\n1710338900000,NaN\n1710339000000,-2 ms\n',
     "prometheus": "1710338700.000 1234.5\n1710339000.000 -2\n",
     "cloudwatch": "Id,m1\nStatusCode,Complete\nMessages,\n"
                   "Label,CPU\n2024/03/13 14:05:00,1234.5\n2024/03/13 14:10:00,-2",
     "month names": 'n|time|value\n1|Wed, 13 Mar 2024 14:05:00 GMT|1234.5\n2|March 13, 2024 9:10 am -0500|-2\n',
+    "influxdb": "#group,false,true\n#datatype,long,dateTime:RFC3339\n#default,,\n,table,_start,_time,_value\n"
+                ",0,2024-03-13T00:00:00Z,2024-03-13T14:05:00Z,1234.5\n,0,2024-03-13T00:00:00Z,2024-03-13T14:10:00Z,-2",
+    "rrdtool": "   load\n\n1710338700: 1.2345000000e+03\n1710339000: -2.0000000000e+00\n1710339300: -nan\n",
+    "date command": "Wed Mar 13 14:05:00 UTC 2024,1234.5\nWed Mar 13 02:10:00 PM UTC 2024,-2\n",
+    "access log": "13/Mar/2024:14:05:00 +0000,1234.5\n13/Mar/2024:15:10:00 +0100,-2\n",
     "joined files": PLAIN + PLAIN,
 }
 AMBIGUOUS = [
@@ -34,7 +39,8 @@ AMBIGUOUS = [
     ("t;v\n2024-03-13;1,234\n", "--decimal=comma", "forecast", [{"time": "2024-03-13T01:00:00Z", "value": 1.234}]),
     ("time,rx,tx\n2024-03-13,1,2\n", "--column=tx", "column", "tx"),
     ("time,v\n45364.5,1\n", "--time-unit=excel", "end", "2024-03-13T12:00:00Z"),
-    ("t,host,v\n2024-03-13,a,1\n2024-03-13,b,2\n", "--average-duplicates", "duplicates", 1),
+    ("t,id,v\n2024-03-13,a,1\n2024-03-13,b,2\n", "--average-duplicates", "duplicates", 1),
+    ("t,Host,v\n2024-03-13 14:05:00,a,1\n2024-03-13 14:05:03,b,2\n", "--average-duplicates", "count", 2),
 ]
 
 
@@ -79,6 +85,7 @@ def test_anomalies_forecast_limit_and_plots(tmp_path):
     assert analyze(data).stdout.count(b"!") >= 2
     ramp = "".join(f"{START + 60 * i},{i}\n" for i in range(60))
     assert json.loads(analyze(ramp, "--json", "--limit=120").stdout)["limit"]["reached"] == "2024-03-13T16:05:00Z"
+    assert b"already reached the limit of 30" in analyze(ramp, "--limit=30").stdout
 
 
 def test_weftd_reports_an_anomaly_and_a_filling_quota(host, scratch):

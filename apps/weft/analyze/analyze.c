@@ -300,7 +300,9 @@ static void print_report(const struct series_analysis *analysis, const json_t *r
 		puts(" (the last value: the series is too short for more)");
 	else
 		printf(" (recent forecasts were off by %.3g on average)\n", analysis->error);
-	if (text_of(limit, "reached"))
+	if (limit && series->samples[series->count - 1].value >= analysis->limit)
+		printf("The series has already reached the limit of %g.\n", analysis->limit);
+	else if (text_of(limit, "reached"))
 		printf("The limit of %g is reached at %s.\n", analysis->limit, text_of(limit, "reached"));
 	else if (limit)
 		printf("No steady trend reaches the limit of %g soon%s.\n", analysis->limit,

@@ -131,12 +131,32 @@ static bool date(const char **at, enum date_order order, struct tm *out)
 	return named < 2 && out->tm_year >= 0 && out->tm_mon >= 0 && out->tm_mon < 12;
 }
 
+/* As date(1) and ctime(3) write it, with the year last. */
+static bool ctime_date(const char *text, double *time_s)
+{
+	static const char *const formats[] = {"%a %b %d %T %Y", "%a %b %d %T UTC %Y", "%a %b %d %I:%M:%S %p UTC %Y"};
+
+	for (size_t i = 0; isalpha((unsigned char)*text) && i < sizeof formats / sizeof *formats; i++) {
+		struct tm time = {0};
+		const char *end = strptime(text, formats[i], &time);
+		int day = time.tm_mday;
+
+		if (end && !*end && time.tm_year >= 0) {
+			*time_s = (double)timegm(&time);
+			return time.tm_mday == day;
+		}
+	}
+	return false;
+}
+
 bool cell_date(const char *text, enum date_order order, double *time_s)
 {
 	double day_s, within_s = 0, offset_s;
 	struct tm day;
 	int day_of_month;
 
+	if (ctime_date(text, time_s))
+		return true;
 	if (order == DATE_DETECT)
 		return cell_date(text, DATE_DMY, time_s) || cell_date(text, DATE_MDY, time_s) ||
 		       cell_date(text, DATE_YMD, time_s);
@@ -144,7 +164,7 @@ bool cell_date(const char *text, enum date_order order, double *time_s)
 		return false;
 	day_of_month = day.tm_mday;
 	day_s = (double)timegm(&day);
-	text += strspn(text, ".,Tt_@ ");
+	text += strspn(text, ".,:Tt_@ ");
 	if (day.tm_mday != day_of_month || (isdigit((unsigned char)*text) && !time_of_day(&text, &within_s)) ||
 	    !zone(text, &offset_s))
 		return false;

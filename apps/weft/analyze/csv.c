@@ -85,11 +85,17 @@ static size_t find_column(const struct csv_reader *reader, const struct csv_row 
 	return !*end && number >= 1 && number <= reader->columns ? number - 1 : NONE;
 }
 
-/* The first column of dates; else the one called time; else the first of Unix times; else the first. */
+/*
+ * InfluxDB's _time, which follows its annotations and the query's range; else the first column of dates; else the one
+ * called time; else the first of Unix times; else the first.
+ */
 static size_t detect_time_column(const struct csv_reader *reader)
 {
-	size_t rows = (size_t)fmin((double)(reader->end - reader->first), DETECTION_ROWS), most = rows / 4, best = NONE;
+	size_t rows = (size_t)fmin((double)(reader->end - reader->first), DETECTION_ROWS), most = rows / 4;
+	size_t best = find_column(reader, reader->first, reader->first + (size_t)fmin((double)rows - 1, 4), "_time");
 
+	if (best != NONE)
+		return best;
 	for (size_t i = 0; i < reader->columns; i++) {
 		size_t dates = count_cells(reader, i, is_date);
 
@@ -167,6 +173,8 @@ static int find_value_column(struct csv_reader *reader)
 	char list[160] = "";
 
 	reader->value_column = find_column(reader, reader->header, reader->header, name ?: "value");
+	if (!name && reader->value_column == NONE)
+		reader->value_column = find_column(reader, reader->header, reader->header, "_value");
 	if (reader->value_column != NONE && reader->value_column != reader->time_column)
 		return 0;
 	for (size_t i = 0; i < reader->columns; i++) {
@@ -184,6 +192,27 @@ static int find_value_column(struct csv_reader *reader)
 		return refuse("no column besides the times has numbers");
 	if (found > 1)
 		return refuse("several columns have numbers: choose one with --column, by name or number: %s", list);
+	return 0;
+}
+
+/* Several hosts seldom sample at the same instant, so repeated times alone do not reveal a file with several series. */
+static int check_one_series(const struct csv_reader *reader)
+{
+	static const char *const labels[] = {"host",   "hostname", "instance", "node",
+					     "server", "series",   "metric",   "_field"};
+
+	for (size_t i = 0; i < sizeof labels / sizeof *labels; i++) {
+		size_t column = find_column(reader, reader->header, reader->header, labels[i]);
+		const char *first = cell(reader->first, column);
+
+		if (column == NONE || column == reader->value_column || !*first)
+			continue;
+		for (const struct csv_row *row = reader->first; row < reader->end; row++)
+			if (*cell(row, column) && strcmp(cell(row, column), first) != 0 && is_data(reader, row))
+				return refuse("line %zu has another %s, \"%s\", so the file holds several series: "
+					      "export one, or give --average-duplicates to merge them",
+					      row->line, labels[i], printable(cell(row, column)));
+	}
 	return 0;
 }
 
@@ -276,7 +305,8 @@ static int read_time(struct csv_reader *reader, const struct csv_row *row, doubl
 	if (reader->has_dates && cell_date(text, reader->options.date_order, time_s))
 		return 0;
 	if (reader->has_dates ||
-	    !(cell_number(text, '.', &number, suffix) || cell_number(text, ',', &number, suffix)) || *suffix)
+	    !(cell_number(text, '.', &number, suffix) || cell_number(text, ',', &number, suffix)) ||
+	    (*suffix && strcmp(suffix, ":") != 0)) /* rrdtool ends its times with a colon */
 		return refuse(
 			"line %zu: \"%s\" is not a time like the others: write it as 2024-03-01T14:05:00+01:00, or "
 			"see --date-order",
@@ -369,6 +399,8 @@ static int read_table(const struct csv_table *table, const struct csv_options *o
 				    .separator = table->separator};
 	int rc = find_data(&reader, series) ?: find_value_column(&reader);
 
+	if (rc == 0 && !options->averages_duplicates)
+		rc = check_one_series(&reader);
 	if (rc == 0 && reader.has_dates && !options->date_order)
 		rc = detect_date_order(&reader);
 	if (rc == 0 && !options->decimal)
