@@ -2,6 +2,7 @@
 """Rollouts on real members, each with a program that knows nothing of them (apps/examples/canary.c)."""
 import json
 import re
+import signal
 
 import pytest
 
@@ -65,6 +66,7 @@ def test_bad_changes_are_reverted_and_a_good_one_survives_its_leader(network, ca
     assert config(hosts[0], "rollout", "status", check=False).returncode == 3
     assert config(hosts[0], "rollout", "nothing", "1", *FAST, check=False).returncode == 3
     assert config(hosts[0], "rollout", "batch", "1", check=False).returncode == 2
+    assert "has the type" in config(hosts[0], "rollout", "batch", "64M", *FAST, check=False).stderr
     assert_reverted_on_one_host(hosts)
     eventually(lambda: "canary_cost was 1700" in "".join(host.daemon.stderr for host in hosts))
 
@@ -132,3 +134,21 @@ def test_counters_histograms_leases_and_the_mode_off(network, program):
 @pytest.mark.full
 def test_a_harmful_change_reaches_less_than_a_quarter_of_16_members(network, canary):
     assert_reverted_on_one_host(start_cluster(network, canary, 16))
+
+
+def test_ctrl_c_leaves_the_rollout_running_and_advise_names_wrong_modes(host):
+    host.weftd("--founders", 1)
+    host.await_cluster()
+    config(host, "set", "-n", "demo", "batch", "10")
+    command = host.start("weft", "config", "rollout", "batch", "11", *WATCH, "--hold=1h", "--steps=10%,50%,100%",
+                         "--tolerance=5%")
+    command.expect("baseline")
+    assert command.stop(signal.SIGINT) == -signal.SIGINT
+    eventually(lambda: "the rollout continues" in command.stderr)
+    assert [status(host)[field] for field in ("phase", "steps", "tolerance")] == ["baseline", [10, 50], 0.05]
+
+    for key, value in ("health", "on"), ("helth", "act"), ("scale", "act"):
+        config(host, "set", "-n", "weft", f"adaptive/{key}", value)
+    done = host.run("weft", "advise")
+    assert "health=advise" in done.stdout and "scale=act" in done.stdout
+    assert "adaptive/health is ignored" in done.stderr and "adaptive/helth is ignored" in done.stderr

@@ -18,10 +18,8 @@ struct advise_command {
 	const char *policy;
 };
 
-#define ROW(name, purpose) {#name, POLICY_PREFIX #name},
-static const struct {
-	const char *name, *mode_path;
-} policies[] = {POLICIES(ROW)};
+#define NAME(name, purpose) #name,
+static const char *const policies[] = {POLICIES(NAME)};
 #define POLICY_COUNT (sizeof policies / sizeof *policies)
 
 static error_t parse(int key, char *arg, struct argp_state *state)
@@ -38,7 +36,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		usage_error("unexpected argument '%s'", arg);
 	} else {
 		for (size_t i = 0; i < POLICY_COUNT; i++)
-			if (strcmp(arg, policies[i].name) == 0)
+			if (strcmp(arg, policies[i]) == 0)
 				command->policy = arg;
 		if (!command->policy)
 			usage_error("no policy is named '%s'; `weft advise` lists them", arg);
@@ -46,21 +44,34 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	return 0;
 }
 
+/* The store accepts any key and value, so this is where an operator learns of a typo. */
+static int on_key(const struct weft_config_entry *entry, void *modes)
+{
+	const char *name = entry->path + strlen(POLICY_PREFIX);
+	enum policy_mode mode;
+	bool is_policy = json_object_get(modes, name) != NULL;
+	bool is_mode = entry->value.type == WEFT_VALUE_STRING && weft__policy_mode_parse(entry->value.string, &mode);
+
+	if (is_policy && is_mode)
+		json_object_set_new(modes, name, json_string(weft__policy_mode_name(mode)));
+	else if (is_policy || is_mode)
+		fprintf(stderr, "weft advise: the key %s is ignored: %s\n", entry->path,
+			is_policy ? "set it to off, advise or act" : "no policy has that name");
+	return 0;
+}
+
 /* Returns the exit status. Stale reads, because advice is most wanted when there is no leader. */
 static int read_modes(struct cluster cluster, json_t *modes)
 {
+	struct weft_config_range range = {POLICY_NAMESPACE, POLICY_PREFIX, .how = WEFT_CONFIG_STALE};
 	int status = cluster_connect(&cluster);
 
-	for (size_t i = 0; status == 0 && i < POLICY_COUNT; i++) {
-		enum policy_mode mode = POLICY_ADVISE;
-		struct weft_config_entry entry;
-		char buffer[16];
-
-		if (weft_config_get(cluster.control, POLICY_NAMESPACE, policies[i].mode_path, WEFT_CONFIG_STALE, buffer,
-				    sizeof buffer, &entry) == 0 &&
-		    entry.value.type == WEFT_VALUE_STRING)
-			weft__policy_mode_parse(entry.value.string, &mode);
-		json_object_set_new(modes, policies[i].name, json_string(weft__policy_mode_name(mode)));
+	for (size_t i = 0; i < POLICY_COUNT; i++)
+		json_object_set_new(modes, policies[i], json_string(weft__policy_mode_name(POLICY_ADVISE)));
+	if (status == 0 &&
+	    weft_config_list(cluster.control, &range, cluster_deadline(&cluster), on_key, modes, NULL) < 0) {
+		fprintf(stderr, "weft advise: cannot read the modes: %s\n", weft_last_error());
+		json_object_clear(modes);
 	}
 	cluster_disconnect(&cluster);
 	return status;

@@ -7,8 +7,10 @@
 #include "config/config.h"
 
 #include <math.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <weft/os.h>
 #include <weft/service.h>
 
@@ -24,12 +26,12 @@ static uint64_t stored_revision;
 
 /* ---- options ---- */
 
-static double parse_number(const char *what, const char *text, double low, double high)
+static double parse_number(const char *what, const char *text, const char *unit, double low, double high)
 {
 	char *end;
 	double number = strtod(text, &end);
 
-	if (end == text || *end || !(number >= low && number <= high))
+	if (end == text || (*end && strcmp(end, unit) != 0) || !(number >= low && number <= high))
 		usage_error("%s: '%.40s' is not a number from %g to %g", what, text, low, high);
 	return number;
 }
@@ -55,6 +57,9 @@ static void parse_steps(const char *text)
 	plan.step_count = 0;
 	do {
 		percent = strtoul(text, &end, 10);
+		end += *end == '%';
+		if (percent == 100 && !*end && last) /* promotion is always the last step */
+			return;
 		if (percent <= last || percent > 99 || (*end && *end != ',') || plan.step_count == ROLLOUT_STEPS_MAX)
 			usage_error("--steps: give up to %d rising percentages below 100, as in 5,20,50",
 				    ROLLOUT_STEPS_MAX);
@@ -72,9 +77,9 @@ static bool on_option(int key, const char *arg)
 	else if (key == 'l')
 		plan.hold_ms = (int64_t)(parse_duration("--hold", arg) / 1000000);
 	else if (key == 'T')
-		plan.tolerance = parse_number("--tolerance", arg, 0, 10000) / 100;
+		plan.tolerance = parse_number("--tolerance", arg, "%", 0, 10000) / 100;
 	else if (key == 'N')
-		plan.search.trials_max = (unsigned int)parse_number("--trials", arg, 2, TUNE_TRIALS_MAX);
+		plan.search.trials_max = (unsigned int)parse_number("--trials", arg, "", 2, TUNE_TRIALS_MAX);
 	else if (key == 'D')
 		is_detached = true;
 	else
@@ -155,6 +160,7 @@ static void print_status(const struct config *config)
 						       value_json(stored_from), "to", value_json(stored_to), "canaries",
 						       names));
 		print_json_line(json);
+		fflush(stdout);
 		return;
 	}
 	printf("%-9s  ", weft__rollout_phase_name(stored.phase));
@@ -221,6 +227,15 @@ static int prepare(struct config *config, struct weft_config_entry **from)
 	return rc ?: check_value(config, (*from)->value);
 }
 
+static void on_interrupt(int number)
+{
+	static const char note[] =
+		"\nweft config: the rollout continues; to revert it, run weft config rollout abort\n";
+
+	(void)!write(STDERR_FILENO, note, sizeof note - 1);
+	raise(number);
+}
+
 static int start(struct config *config, const struct weft_config_entry *from, struct weft_value to)
 {
 	char key[1100];
@@ -234,7 +249,12 @@ static int start(struct config *config, const struct weft_config_entry *from, st
 	snprintf(key, sizeof key, "%s/%s", config->ns, from->path + (*from->path == '/'));
 	ops[1].value = weft_value_string(key);
 	plan.id = (int64_t)from->as_of;
-	rc = save(config, &plan, ops, sizeof ops / sizeof *ops) ?: follow(config, plan.id);
+	rc = save(config, &plan, ops, sizeof ops / sizeof *ops);
+	if (rc < 0)
+		return rc;
+	if (signal(SIGINT, SIG_IGN) != SIG_IGN) /* as it is in a background job */
+		sigaction(SIGINT, &(struct sigaction){.sa_handler = on_interrupt, .sa_flags = (int)SA_RESETHAND}, NULL);
+	rc = follow(config, plan.id);
 	if (rc == 0 && !is_detached && stored.phase == ROLLOUT_REVERTED)
 		return weft_set_error(WEFT_ECANCELED, "the change of %s was reverted", key);
 	return rc;
@@ -267,6 +287,20 @@ static bool check_rollout(const struct config *config)
 	return true;
 }
 
+/* Programs commonly ignore a value of the wrong type. Their metrics would stay healthy, and the typo would reach every host. */
+static int check_type(const struct config *config, const struct weft_value *from, struct weft_value *to)
+{
+	if (from->type == WEFT_VALUE_FLOAT && to->type == WEFT_VALUE_INTEGER)
+		*to = weft_value_float((double)to->integer);
+	if (from->type == to->type)
+		return 0;
+	return weft_set_error(
+		WEFT_EINVAL,
+		"%s has the type %s, but the new value has the type %s: correct it, or change the type with "
+		"weft config set",
+		config->words[0], weft_value_type_name(from->type), weft_value_type_name(to->type));
+}
+
 static int run_rollout(struct config *config)
 {
 	struct weft_config_entry *from = NULL;
@@ -282,7 +316,8 @@ static int run_rollout(struct config *config)
 		return rc;
 	}
 	rc = prepare(config, &from) ?: config_read_value(config, config->words[1], &to);
-	rc = rc ?: check_value(config, *to) ?: start(config, from, *to);
+	if (rc == 0 && from && to)
+		rc = check_type(config, &from->value, to) ?: check_value(config, *to) ?: start(config, from, *to);
 	weft_value_free(&to);
 	free(from);
 	return rc;
@@ -307,8 +342,8 @@ int config_rollout(int argc, char **argv)
 
 static bool check_tune(const struct config *config)
 {
-	plan.search.low = parse_number("LOW", config->words[1], -TUNE_BOUND_MAX, TUNE_BOUND_MAX);
-	plan.search.high = parse_number("HIGH", config->words[2], -TUNE_BOUND_MAX, TUNE_BOUND_MAX);
+	plan.search.low = parse_number("LOW", config->words[1], "", -TUNE_BOUND_MAX, TUNE_BOUND_MAX);
+	plan.search.high = parse_number("HIGH", config->words[2], "", -TUNE_BOUND_MAX, TUNE_BOUND_MAX);
 	plan.search.trials_max = plan.search.trials_max ?: 8;
 	if (plan.search.low >= plan.search.high)
 		usage_error("LOW must be less than HIGH");
