@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # SPDX-License-Identifier: Apache-2.0
-# The scene of apps/quickstart that sends a file between two network namespaces. It is sourced, not run.
+# The scenes of apps/quickstart that need two network namespaces. It is sourced, not run.
 # shellcheck disable=SC2034,SC2154 # it shares its variables with apps/quickstart
 
 # The largest file of at most 100 MB.
@@ -110,3 +110,33 @@ scene_network()
 	headline "weft selftest checks the network between them"
 	selftest "${addresses[1]}"
 }
+
+# reports_cost COUNT: so many hosts have the metric of the example canary.
+reports_cost()
+{
+	[ "$("${near[@]}" "$weft" stats --all-hosts --by host canary_cost 2>/dev/null | grep -cE 'near|far')" = "$1" ]
+}
+
+# A harmful setting reaches one host and is reverted. Each host needs a network namespace, which keeps their metrics apart.
+scene_rollout()
+(
+	local near=() far=() weftd=("$build/apps/weftd/weftd" --cluster rollout --key-file "$scratch/key")
+	headline "a harmful change is tried on one host, and reverted"
+	trap 'exec 2>/dev/null; kill -KILL $(jobs -p) || true; wait' EXIT
+	unset WEFT_RUNTIME_DIR
+	rm -rf "$meeting/near" "$meeting/far"
+	make_hosts >/dev/null || { echo "left out: no network namespaces can be made here"; return; }
+	export WEFT_CLUSTER=rollout
+	"${near[@]}" "${weftd[@]}" --name near --listen udp:10.0.0.1:7000 --founders 1 2>"$scratch/rollout-near.log" &
+	"${far[@]}" "${weftd[@]}" --name far --listen udp:10.0.0.2:7000 --discovery "static udp:10.0.0.1:7000" \
+		2>"$scratch/rollout-far.log" &
+	await "a member" "${near[@]}" "$weft" config set -n demo batch 10 >/dev/null 2>&1
+	await "the second member" "${far[@]}" "$weft" config get -n demo batch >/dev/null 2>&1
+	"${near[@]}" "$build/apps/examples/canary" >/dev/null &
+	"${far[@]}" "$build/apps/examples/canary" >/dev/null &
+	await "their metrics" reports_cost 2
+	echo "\$ weft config rollout -n demo batch 60 --minimize canary_cost --hold 1s"
+	"${near[@]}" "$weft" config rollout -n demo batch 60 --minimize canary_cost --hold 1s --timeout 30s 2>&1 || (($? == 1))
+	printf '\n$ weft advise\n'
+	"${near[@]}" "$weft" advise
+)
