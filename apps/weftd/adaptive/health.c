@@ -88,9 +88,9 @@ static void review_leadership(struct health_state *state)
 	if (!is_drained && state->recovered_rounds < TRANSFER_ROUNDS)
 		return;
 	health_move_leadership(&state->record, state->heal, state->self, !is_drained, &decision);
-	if (is_drained)
+	if (is_drained && own->bad_rounds) /* a new leader has not counted any */
 		weft__policy_add_evidence(&decision, "time degraded", "rounds", own->bad_rounds, NAN);
-	else
+	else if (!is_drained)
 		weft__policy_add_evidence(&decision, "time since recovery", "rounds", state->recovered_rounds, NAN);
 	if (decision.outcome != POLICY_WITHHELD || !state->is_transfer_withheld)
 		adaptive_emit(&decision, NULL);

@@ -183,7 +183,7 @@ static void announce(const struct rollout_driver *driver)
 	bool is_reverted = rollout->phase == ROLLOUT_REVERTED;
 
 	if (is_reverted)
-		weft__policy_decide(&decision, action, key, "the staged change of %.200s is undone on all hosts", key);
+		weft__policy_decide(&decision, action, key, "The staged change of %.200s is undone on all hosts", key);
 	else if (rollout->phase == ROLLOUT_COMPLETED)
 		weft__policy_decide(&decision, action, key, "%.200s has its new value on all hosts", key);
 	else
