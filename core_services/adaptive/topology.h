@@ -8,19 +8,20 @@
 
 #include "policy.h"
 
-#include <weft/node.h>
+#include <stddef.h>
 
 #define TOPOLOGY_DEFAULT "hyparview"
 #define TOPOLOGY_MEMBERS_MIN 8 /* in a smaller cluster, HyParView is almost a mesh */
 #define TOPOLOGY_MEMBERS_MAX 256
 #define TOPOLOGY_BROADCASTS_MIN 5 /* per second; with fewer, it stays with HyParView */
 #define TOPOLOGY_SERVERS 3
-#define TOPOLOGY_TEXT_BYTES (sizeof "client-server:" + (size_t)TOPOLOGY_SERVERS * (WEFT_NAME_MAX + 1))
+#define TOPOLOGY_NAME_MAX 64
+#define TOPOLOGY_TEXT_BYTES (sizeof "client-server:" + (size_t)TOPOLOGY_SERVERS * (TOPOLOGY_NAME_MAX + 1))
 #define TOPOLOGY_WINDOW 6 /* rounds that confirm a finding, let a switch settle, or measure it */
 #define TOPOLOGY_BACKOFF_ROUNDS 360
 
 struct topology_reply {
-	char name[WEFT_NAME_MAX + 1];
+	char name[TOPOLOGY_NAME_MAX + 1];
 	double received_per_s; /* broadcasts of other members */
 };
 

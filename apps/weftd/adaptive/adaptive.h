@@ -6,9 +6,9 @@
 #ifndef WEFTD_ADAPTIVE_H
 #define WEFTD_ADAPTIVE_H
 
-#include "../query.h"
-#include "../setup.h"
 #include "adaptive/policy.h"
+#include "query.h"
+#include "setup.h"
 
 #include <weft/config.h>
 #include <weft/metrics_reader.h>

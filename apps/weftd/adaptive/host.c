@@ -4,7 +4,7 @@
  */
 #include "host.h"
 
-#include "../events.h"
+#include "events.h"
 
 #include <string.h>
 #include <sys/param.h>

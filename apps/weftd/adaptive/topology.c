@@ -15,6 +15,8 @@
 #define OWNER_PATH POLICY_PREFIX "topology-choice" /* changed with the topology's key, if this policy sets that */
 #define IDLE_SENT_PER_S 50                         /* above the rate of heartbeats */
 
+_Static_assert(TOPOLOGY_NAME_MAX == WEFT_NAME_MAX, "a reply holds the name of a member");
+
 /* Little-endian. A broadcast is a probe, and a routed message its reply. */
 struct probe_message {
 	uint64_t sent_ns;            /* on the leader's clock */
