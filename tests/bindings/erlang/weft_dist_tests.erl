@@ -19,6 +19,7 @@ one_host_test_() ->
           ?CASE(?assertEqual(pang, run(A, fun() -> net_adm:ping(nobody@one) end))),
           ?CASE(run(A, fun() -> wrong_cookie(b@one) end)),
           ?CASE(dynamic_name()),
+          ?CASE(send_then_stop(A, a@one)),
           ?CASE(kill_and_restart(A, B, b@one))]
      end}.
 
@@ -34,7 +35,8 @@ two_hosts_test_() ->
      fun({A, B}) ->
          [?CASE(run(A, fun() -> Test('b@127.0.0.3') end))
           || Test <- [fun rpc_and_large_terms/1, fun order/1, fun channel/1, fun reconnect/1]]
-         ++ [?CASE(restart_before_timeout(B, 'b@127.0.0.3', Env("127.0.0.3"), 'a@127.0.0.2'))]
+         ++ [?CASE(wrong_key(Env("127.0.0.4"), 'a@127.0.0.2')),
+             ?CASE(restart_before_timeout(B, 'b@127.0.0.3', Env("127.0.0.3"), 'a@127.0.0.2'))]
      end}.
 
 rpc_and_large_terms(Node) ->
@@ -104,12 +106,33 @@ dynamic_name() ->
                                  "-eval 'net_kernel:connect_node(a@one), "
                                  "io:format(\"~w\", [rpc:call(a@one, erlang, node, [])]), halt().'")).
 
+send_then_stop(Peer, Node) ->
+    Receiver = run(Peer, fun() -> spawn(fun() -> receive last -> ok end end) end),
+    Sender = start(c@one, []),
+    unlink(Sender),
+    run(Peer, fun() -> register(receiver, Receiver) end),
+    peer:cast(Sender, erlang, apply, [fun() -> pong = net_adm:ping(Node), {receiver, Node} ! last, init:stop() end, []]),
+    until(fun() -> not run(Peer, fun() -> is_process_alive(Receiver) end) end).
+
 wrong_cookie(Node) ->
     erlang:disconnect_node(Node),
     erlang:set_cookie(Node, wrong),
     ?assertEqual(pang, net_adm:ping(Node)),
     erlang:set_cookie(Node, test),
     until(fun() -> net_adm:ping(Node) =:= pong end).
+
+wrong_key(Env, Node) ->
+    ok = file:write_file("wrong.key", binary:encode_hex(rand:bytes(32))),
+    ok = file:change_mode("wrong.key", 8#600),
+    Peer = start('c@127.0.0.4', [{"WEFT_KEY_FILE", "wrong.key"} | Env]),
+    Logged = run(Peer, fun() ->
+                           Self = self(),
+                           logger:add_primary_filter(test, {fun(Event, _) -> Self ! Event, stop end, []}),
+                           pang = net_adm:ping(Node),
+                           receive #{level := error, msg := {Format, Args}} -> io_lib:format(Format, Args) end
+                       end),
+    ?assertNotEqual(nomatch, string:find(Logged, "permission denied")),
+    peer:stop(Peer).
 
 kill_and_restart(A, B, Node) ->
     Watcher = run(A, fun() -> spawn(fun() -> monitor_node(Node, true), receive {nodedown, Node} -> ok end end) end),

@@ -70,7 +70,7 @@ set_active(Handle, Active) -> weft_nif:set_active(Handle, credit(Active)).
           {ok, channel()} | error().
 open_channel(Name, Options) ->
     check(Options, [priority, max_message_bytes, active]),
-    Priority = map_get(maps:get(priority, Options, normal), #{urgent => 0, high => 1, normal => 2, bulk => 3}),
+    Priority = choice(priority, Options, normal, #{urgent => 0, high => 1, normal => 2, bulk => 3}),
     MaxBytes = maps:get(max_message_bytes, Options, ?MAX_MESSAGE_BYTES),
     open_receiver(fun(Node, Credit) -> weft_nif:open_channel(Node, iolist_to_binary(Name), Priority, MaxBytes, Credit) end,
                   Options).
@@ -78,8 +78,7 @@ open_channel(Name, Options) ->
 %% @doc Opens a sender to the channel of the same name at a weft node or an Erlang node. It connects in the background.
 -spec open_sender(channel(), node() | iodata(), #{wait_for_peer => boolean()}) -> {ok, sender()} | error().
 open_sender(Channel, Node, Options) when is_atom(Node) ->
-    [_, Host] = string:split(atom_to_list(Node), "@"),
-    case weft_node:call({locate, peer_name(Node), Host}) of
+    case locate(Node) of
         ok -> open_sender(Channel, peer_name(Node), Options);
         Error -> Error
     end;
@@ -113,7 +112,7 @@ subscribers(Publisher) -> weft_nif:subscribers(Publisher).
           {ok, subscriber()} | error().
 subscribe(Pattern, Options) ->
     check(Options, [policy, history, active]),
-    Policy = map_get(maps:get(policy, Options, block), #{block => 0, drop_oldest => 1, latest => 2}),
+    Policy = choice(policy, Options, block, #{block => 0, drop_oldest => 1, latest => 2}),
     History = maps:get(history, Options, 0),
     open_receiver(fun(Node, _) -> weft_nif:subscribe(Node, iolist_to_binary(Pattern), Policy, History) end, Options).
 
@@ -130,6 +129,12 @@ cache_put(Data, Options) ->
 cache_get(IdOrName, Options) ->
     check(Options, [cluster, member, timeout]),
     with_cache(fun(Cache, Timeout) -> weft_nif:cache_get(Cache, iolist_to_binary(IdOrName), Timeout) end, Options).
+
+locate(Node) ->
+    case string:split(atom_to_list(Node), "@") of
+        [_, Host] -> weft_node:call({locate, peer_name(Node), Host});
+        [_WeftName] -> ok
+    end.
 
 with_cache(Use, Options) ->
     Timeout = maps:get(timeout, Options, ?CACHE_TIMEOUT),
@@ -175,10 +180,17 @@ check(Options, Known) ->
 text(Key, Options) when is_map_key(Key, Options) -> iolist_to_binary(map_get(Key, Options));
 text(_, _) -> undefined.
 
-flag(Key, Options) -> map_get(maps:get(Key, Options, false), #{false => 0, true => 1}).
+flag(Key, Options) -> choice(Key, Options, false, #{false => 0, true => 1}).
+
+choice(Key, Options, Default, Choices) ->
+    case maps:get(Key, Options, Default) of
+        Value when is_map_key(Value, Choices) -> map_get(Value, Choices);
+        Value -> error({bad_option, {Key, Value}})
+    end.
 
 credit(true) -> -1;
-credit(Count) when is_integer(Count), Count >= 0, Count < 1 bsl 31 -> Count.
+credit(Count) when is_integer(Count), Count >= 0, Count < 1 bsl 31 -> Count;
+credit(Other) -> error({bad_option, {active, Other}}).
 
 name_char($@) -> $.;
 name_char(Char) when Char >= $a, Char =< $z; Char >= $A, Char =< $Z; Char >= $0, Char =< $9; Char == $.; Char == $_ -> Char;

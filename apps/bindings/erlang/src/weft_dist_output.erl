@@ -69,6 +69,10 @@ own_sender(Controller, Channel, Peer, Id) ->
             Controller ! {sender, Sender},
             receive
                 {'DOWN', Monitor, _, _, _} -> weft_node:send(Sender, ?TAG(Id, ?CLOSE), [], ?CLOSE_TIMEOUT_MS);
+                {weft_error, _, {eacces, _}} ->
+                    logger:error("weft: cannot connect to ~ts: permission denied; check the credentials of both nodes",
+                                 [Peer]),
+                    exit(Controller, connection_closed);
                 _PeerLostOrNodeStopped -> exit(Controller, connection_closed)
             end;
         {error, {_, Text}} ->
