@@ -120,13 +120,12 @@ reports_cost()
 # A harmful setting reaches one host and is reverted. Each host needs a network namespace, which keeps their metrics apart.
 scene_rollout()
 (
-	local near=() far=() weftd=("$build/apps/weftd/weftd" --cluster rollout --key-file "$scratch/key")
+	local near=() far=() weftd=("$build/apps/weftd/weftd" --key-file "$scratch/key")
 	headline "a harmful change is tried on one host, and reverted"
 	trap 'exec 2>/dev/null; kill -KILL $(jobs -p) || true; wait' EXIT
 	unset WEFT_RUNTIME_DIR
 	rm -rf "$meeting/near" "$meeting/far"
 	make_hosts >/dev/null || { echo "left out: no network namespaces can be made here"; return; }
-	export WEFT_CLUSTER=rollout
 	"${near[@]}" "${weftd[@]}" --name near --listen udp:10.0.0.1:7000 --founders 1 2>"$scratch/rollout-near.log" &
 	"${far[@]}" "${weftd[@]}" --name far --listen udp:10.0.0.2:7000 --discovery "static udp:10.0.0.1:7000" \
 		2>"$scratch/rollout-far.log" &
