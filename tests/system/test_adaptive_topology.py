@@ -7,6 +7,8 @@ import pytest
 
 from harness import eventually
 
+pytestmark = pytest.mark.full
+
 PUBLISHER = """import subprocess, time
 pub = subprocess.Popen(['weft', 'pub', 'load'], stdin=subprocess.PIPE, bufsize=0)
 while pub.stdin.write(b'x\\n'): time.sleep(0.004)"""
@@ -24,7 +26,6 @@ def decisions(host, outcome):
     return [one for one in ask(host, "advise", "--all", "topology").get("decisions", []) if one["outcome"] == outcome]
 
 
-@pytest.mark.full
 def test_broadcasts_lead_to_a_mesh_unless_the_operator_has_chosen(network):
     hosts = [network.host() for _ in range(9)]  # a topic is broadcast once eight hosts subscribe
     first = hosts[0]
