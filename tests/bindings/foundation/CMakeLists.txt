@@ -28,6 +28,6 @@ endif()
 find_program(WEFT_DIALYZER dialyzer)
 if(WEFT_DIALYZER)
   add_test(NAME foundation_dialyzer COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/dialyze" "${CMAKE_CURRENT_BINARY_DIR}")
-  set_tests_properties(foundation_dialyzer PROPERTIES TIMEOUT 600 LABELS "full;once" ENVIRONMENT "${foundation_env}"
+  set_tests_properties(foundation_dialyzer PROPERTIES TIMEOUT 600 LABELS "apps;once" ENVIRONMENT "${foundation_env}"
                        RESOURCE_LOCK foundation_build)
 endif()
