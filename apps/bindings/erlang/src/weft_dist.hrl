@@ -4,6 +4,7 @@
 -define(CHANNEL, <<"erlang.dist">>).
 -define(MAX_MESSAGE_BYTES, (1 bsl 20)).
 
+-define(ACCEPT, 0).
 -define(CONNECT, 1).
 -define(DATA, 2).
 -define(CLOSE, 3).

@@ -58,6 +58,9 @@ message(Peer, Tag, Data, #state{channel = Channel, acceptor = Acceptor, connecti
         {?CLOSE, #{Key := #connection{controller = Controller}}} ->
             exit(Controller, connection_closed),
             State;
+        {?ACCEPT, #{Key := #connection{controller = Controller}}} ->
+            Controller ! accepted,
+            State;
         {?CONNECT, _} when not is_map_key(Key, Connections) ->
             request({add, Key, weft_dist_output:accept(Channel, Key, Acceptor)}, State);
         _ ->

@@ -10,6 +10,7 @@
 %% Packets are batched until a message has this size.
 -define(BATCH_BYTES, 32768).
 -define(CLOSE_TIMEOUT_MS, 5000).
+-define(CONNECT_RETRY_MS, 100).
 -define(SPAWN, [{priority, max}]).
 
 %% Starts a controller that is linked to the caller.
@@ -20,7 +21,7 @@ connect(Channel, Node) ->
     spawn_opt(fun() ->
                   gen_server:cast(weft_node, {dist, {add, Key, self()}}),
                   Sender = open(Channel, Node, Id),
-                  write(Sender, ?TAG(Id, ?CONNECT), []),
+                  await_accept(Sender, Id),
                   handshake(Sender, Key)
               end, [link | ?SPAWN]).
 
@@ -30,6 +31,7 @@ accept(Channel, {Peer, Id} = Key, Acceptor) ->
     spawn_opt(fun() ->
                   Sender = open(Channel, Peer, Id),
                   true = is_pid(Acceptor) andalso is_process_alive(Acceptor) orelse exit(connection_closed),
+                  write(Sender, ?TAG(Id, ?ACCEPT), []),
                   Acceptor ! {connection, self()},
                   handshake(Sender, Key)
               end, ?SPAWN).
@@ -78,6 +80,11 @@ own_sender(Controller, Channel, Peer, Id) ->
         {error, {_, Text}} ->
             logger:error("weft: cannot connect to ~ts: ~ts", [Peer, Text])
     end.
+
+%% After a restart, the peer's first answer may take its link to this node's previous incarnation, and be lost with it.
+await_accept(Sender, Id) ->
+    write(Sender, ?TAG(Id, ?CONNECT), []),
+    receive accepted -> ok after ?CONNECT_RETRY_MS -> await_accept(Sender, Id) end.
 
 handshake(Sender, {_, Id} = Key) ->
     receive
