@@ -135,17 +135,6 @@ int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_addres
 	return 0;
 }
 
-void weft__ud_route_close(struct weft_net_route **out)
-{
-	struct ud_route *route = weft__ud_route_of(*out);
-
-	if (route->ask)
-		route->ask->route = NULL;
-	let_go(weft__ud_port_of(route->base.port), route->peer);
-	free(route);
-	*out = NULL;
-}
-
 /* ---- what waits ---- */
 
 /* A leaf has one more only as long as more are left than it has. NULL: none. */
@@ -215,6 +204,23 @@ static bool send_held(struct ud_port *port, struct ud_ask *ask, const struct ud_
 		put_first_held(port, ask);
 	}
 	return true;
+}
+
+void weft__ud_route_close(struct weft_net_route **out)
+{
+	struct ud_route *route = weft__ud_route_of(*out);
+	struct ud_port *port = weft__ud_port_of(route->base.port);
+
+	/* The port may close before a refresh is answered, so the last packets go to the peer as it is known. */
+	if (route->ask && route->peer) {
+		(void)send_held(port, route->ask, route->peer);
+		weft__ud_ring(port);
+	}
+	if (route->ask)
+		route->ask->route = NULL;
+	let_go(port, route->peer);
+	free(route);
+	*out = NULL;
 }
 
 /* ---- answers ---- */

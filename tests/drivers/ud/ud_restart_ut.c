@@ -175,11 +175,40 @@ static void a_repair_that_fails_slowly_is_tried_again_much_later(void)
 	weft_clock_virtual_close(&end.clock);
 }
 
+/* A path refreshes its route after a stall, and its CLOSE may be the next packet. */
+static void a_route_that_closes_during_a_refresh_sends_its_last_packet(void)
+{
+	static const unsigned char bytes[64];
+	struct weft_net_tx packet = {.piece_count = 1, .pieces = {{.data = bytes, .len_bytes = sizeof bytes}}};
+	struct end sender = {0}, receiver = {0};
+	struct weft_net_address address;
+	struct weft_net_rx received;
+
+	driver = weft_net_driver_find("ud");
+	CU_ASSERT_PTR_NOT_NULL_FATAL(driver);
+	CU_ASSERT_TRUE_FATAL(open_end(&receiver, "10.77.0.1:0", OTHER_CPU) &&
+			     open_end(&sender, "10.77.0.2:0", OTHER_CPU));
+	driver->address(receiver.net, &address);
+	CU_ASSERT_EQUAL_FATAL(driver->route_open(sender.port, &address, &packet.route), 0);
+	CU_ASSERT_EQUAL(sender.port->tx(sender.port, &packet, 1), 1);
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL((weft_worker_poll(sender.worker), weft_worker_poll(receiver.worker),
+					     sender.port->reap(sender.port)),
+					    receiver.port->rx(receiver.port, &received, 1)));
+	driver->route_refresh(packet.route);
+	CU_ASSERT_EQUAL(sender.port->tx(sender.port, &packet, 1), 1);
+	driver->route_close(&packet.route);
+	close_end(&sender);
+	CU_ASSERT_TRUE(
+		PATIENCE_UNTIL(weft_worker_poll(receiver.worker), receiver.port->rx(receiver.port, &received, 1)));
+	close_end(&receiver);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_port_is_opened_again_while_packets_come),
 		SUITE_CASE(a_repair_that_fails_slowly_is_tried_again_much_later),
+		SUITE_CASE(a_route_that_closes_during_a_refresh_sends_its_last_packet),
 	};
 
 	return suite_main("ud restart", cases, SUITE_COUNT(cases), argc, argv);
