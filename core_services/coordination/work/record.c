@@ -86,8 +86,9 @@ bool weft__task_capable(const char *have, const char *need)
 		len = strcspn(need, ",");
 		while (len && (strcspn(at, ",") != len || memcmp(at, need, len) != 0)) {
 			at = strchr(at, ',');
-			if (!at++)
+			if (!at)
 				return false;
+			at++;
 		}
 	}
 	return true;
