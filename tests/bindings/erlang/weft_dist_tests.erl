@@ -19,7 +19,9 @@ one_host_test_() ->
           ?CASE(?assertEqual(pang, run(A, fun() -> net_adm:ping(nobody@one) end))),
           ?CASE(run(A, fun() -> wrong_cookie(b@one) end)),
           ?CASE(dynamic_name()),
-          ?CASE(send_then_stop(A, a@one)),
+          ?CASE(send_then_exit(A, a@one, c@one, [], fun send_and_stop/1)),
+          ?CASE(send_then_exit(A, a@one, d@one, [], fun queue_and_halt/1)),
+          ?CASE(ticks()),
           ?CASE(kill_and_restart(A, B, b@one))]
      end}.
 
@@ -36,6 +38,7 @@ two_hosts_test_() ->
          [?CASE(run(A, fun() -> Test('b@127.0.0.3') end))
           || Test <- [fun rpc_and_large_terms/1, fun order/1, fun channel/1, fun reconnect/1]]
          ++ [?CASE(wrong_key(Env("127.0.0.4"), 'a@127.0.0.2')),
+             ?CASE(send_then_exit(A, 'a@127.0.0.2', 'd@127.0.0.5', Env("127.0.0.5"), fun queue_and_halt/1)),
              ?CASE(restart_before_timeout(B, 'b@127.0.0.3', Env("127.0.0.3"), 'a@127.0.0.2'))]
      end}.
 
@@ -106,13 +109,40 @@ dynamic_name() ->
                                  "-eval 'net_kernel:connect_node(a@one), "
                                  "io:format(\"~w\", [rpc:call(a@one, erlang, node, [])]), halt().'")).
 
-send_then_stop(Peer, Node) ->
-    Receiver = run(Peer, fun() -> spawn(fun() -> receive last -> ok end end) end),
-    Sender = start(c@one, []),
+send_then_exit(Peer, Node, SenderNode, Env, Exit) ->
+    Receiver = run(Peer, fun() -> spawn(fun() -> receive _ -> ok end end) end),
+    Sender = start(SenderNode, Env),
     unlink(Sender),
-    run(Peer, fun() -> register(receiver, Receiver) end),
-    peer:cast(Sender, erlang, apply, [fun() -> pong = net_adm:ping(Node), {receiver, Node} ! last, init:stop() end, []]),
+    peer:cast(Sender, erlang, apply, [fun() -> pong = net_adm:ping(Node), Exit(Receiver) end, []]),
     until(fun() -> not run(Peer, fun() -> is_process_alive(Receiver) end) end).
+
+send_and_stop(Receiver) ->
+    Receiver ! last,
+    init:stop().
+
+%% With weft_node suspended, only the exit can send what the port has taken.
+queue_and_halt(Receiver) ->
+    erlang:suspend_process(whereis(weft_node)),
+    {ok, Packets} = net_kernel:node_info(node(Receiver), out),
+    [Receiver ! N || N <- lists:seq(1, 100)],
+    until(fun() -> {ok, Now} = net_kernel:node_info(node(Receiver), out), Now >= Packets + 100 end),
+    halt().
+
+%% An idle connection carries ticks, and ends when they stop.
+ticks() ->
+    [A, B] = [start(Node, [{"ERL_FLAGS", "-kernel net_ticktime 4"}]) || Node <- [e@one, f@one]],
+    Os = run(B, fun os:getpid/0),
+    run(A, fun() ->
+               pong = net_adm:ping(f@one),
+               ok = global:sync(),
+               {ok, Packets} = net_kernel:node_info(f@one, in),
+               until(fun() -> {ok, Now} = net_kernel:node_info(f@one, in), Now >= Packets + 2 end),
+               net_kernel:monitor_nodes(true, [nodedown_reason]),
+               os:cmd("kill -STOP " ++ Os),
+               ?assertEqual([{nodedown_reason, net_tick_timeout}], receive {nodedown, f@one, Why} -> Why end)
+           end),
+    os:cmd("kill -CONT " ++ Os),
+    lists:foreach(fun peer:stop/1, [A, B]).
 
 wrong_cookie(Node) ->
     erlang:disconnect_node(Node),

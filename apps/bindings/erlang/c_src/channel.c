@@ -76,16 +76,23 @@ NIF(open_channel)
 	return result;
 }
 
+void nif_report_closed(struct nif_handle *handle, int cause)
+{
+	ErlNifEnv *env = handle->node->env;
+
+	if (env)
+		nif_add_event(handle->node, enif_make_tuple3(env, ATOM(closed), enif_make_resource(env, handle),
+							     nif_reason(env, cause, weft_error_text(cause))));
+}
+
 static void on_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
 {
 	struct nif_handle *handle = user;
-	ErlNifEnv *env = handle->node->env;
 
 	(void)sender;
 	handle->blocked = false;
-	if (env && (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED))
-		nif_add_event(handle->node, enif_make_tuple3(env, ATOM(closed), enif_make_resource(env, handle),
-							     nif_reason(env, cause, weft_error_text(cause))));
+	if (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED)
+		nif_report_closed(handle, cause);
 }
 
 /* open_sender(Channel, Peer, WaitForPeer) */
@@ -144,7 +151,8 @@ static int send_pieces(ErlNifEnv *env, struct nif_handle *handle, ERL_NIF_TERM p
 
 	if (!is_sender && handle->kind != NIF_PUBLISHER)
 		return weft_set_error_static(WEFT_ECLOSED, "this is no open sender or publisher");
-	if (handle->blocked)
+	/* The end of a connection follows what its port has queued. */
+	if (handle->blocked || (handle->stream && nif_stream_send(handle) != NIF_DRAINED))
 		return -WEFT_EAGAIN;
 	if (len <= sizeof small) {
 		gather(env, pieces, small);

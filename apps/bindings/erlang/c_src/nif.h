@@ -21,7 +21,8 @@ struct nif_node {
 	struct weft_worker *worker; /* NULL once closed */
 	struct weft_topics *topics; /* opened on first use */
 	struct weft_poller topic_poller;
-	struct weft_list handles, subscribers; /* each open handle is on one of them, which holds a reference */
+	struct weft_list handles, subscribers,
+		streams; /* each open handle is on one of them, which holds a reference */
 	ErlNifPid server;
 	int fd; /* a duplicate of the worker's, because enif_select decides when it is closed */
 	bool armed;
@@ -32,12 +33,16 @@ struct nif_node {
 
 enum nif_kind { NIF_CLOSED, NIF_CHANNEL, NIF_SENDER, NIF_PUBLISHER, NIF_SUBSCRIBER };
 
+/* Of sending what ports have queued. For several streams, the greatest. */
+enum nif_progress { NIF_DRAINED, NIF_BLOCKED, NIF_MORE };
+
 struct nif_handle {
 	struct weft_list link;
 	struct nif_node *node; /* holds a reference */
 	enum nif_kind kind;
 	struct weft_channel *channel; /* of a sender too */
 	struct weft_sender *sender;
+	struct nif_stream *stream; /* of a distribution connection's sender */
 	struct weft_publisher *publisher;
 	struct weft_subscriber *subscriber;
 	const struct weft_topic_message *pending; /* too long for a normal scheduler: the next poll copies it */
@@ -47,7 +52,8 @@ struct nif_handle {
 	bool large;   /* its next message may exceed NIF_LARGE_BYTES */
 };
 
-#define NIF_ATOMS(X) X(ok) X(error) X(again) X(undefined) X(poll) X(message) X(topic) X(missed) X(passive) X(closed)
+#define NIF_ATOMS(X) \
+	X(ok) X(error) X(again) X(undefined) X(poll) X(message) X(topic) X(missed) X(passive) X(closed) X(resume)
 #define NIF_ATOM_FIELD(name) ERL_NIF_TERM is_##name;
 extern struct nif_atoms {
 	NIF_ATOMS(NIF_ATOM_FIELD)
@@ -72,6 +78,8 @@ bool nif_get_text(ErlNifEnv *env, ERL_NIF_TERM term, const char **out);
 /* ---- node.c ---- */
 
 bool nif_is_dirty(void);
+/* For a caller that holds the lock. False if the node is closed. */
+bool nif_take_worker(struct nif_node *node);
 /* Makes the caller the worker's owner. -WEFT_EAGAIN (never on a dirty scheduler), -WEFT_ECLOSED. */
 int nif_enter(struct nif_node *node);
 /* Ends that, and wakes the server if it sleeps: the worker may have work now. */
@@ -82,8 +90,17 @@ bool nif_use_credit(struct nif_handle *handle);
 struct nif_handle *nif_handle_new(struct nif_node *node, enum nif_kind kind);
 /* Takes a new handle: lists it and returns {ok, Handle} if rc is 0, else the error. */
 ERL_NIF_TERM nif_handle_result(ErlNifEnv *env, struct nif_handle *handle, int rc);
+void nif_forget_handles(struct nif_node *node);
+/* Sends one batch of each stream. */
+enum nif_progress nif_send_streams(struct nif_node *node);
 
-/* ---- channel.c, cache.c ---- */
+/* ---- channel.c, stream.c, shutdown.c, cache.c ---- */
+
+void nif_report_closed(struct nif_handle *handle, int cause);
+/* Sends one batch. */
+enum nif_progress nif_stream_send(struct nif_handle *handle);
+void nif_stream_free(struct nif_stream *stream);
+void nif_close_at_exit(struct nif_node *node);
 
 void nif_channel_resume(struct nif_handle *handle);
 void nif_blob_free(ErlNifEnv *env, void *object);
@@ -100,6 +117,7 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 	X(open_channel, 5, NIF_DIRTY)   \
 	X(open_sender, 3, NIF_DIRTY)    \
 	X(send, 3, 0)                   \
+	X(open_stream, 2, NIF_DIRTY)    \
 	X(open_publisher, 2, NIF_DIRTY) \
 	X(subscribe, 4, NIF_DIRTY)      \
 	X(subscribers, 1, NIF_DIRTY)    \

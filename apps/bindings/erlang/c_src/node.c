@@ -14,6 +14,17 @@ bool nif_is_dirty(void)
 	return enif_thread_type() != ERL_NIF_THR_NORMAL_SCHEDULER;
 }
 
+bool nif_take_worker(struct nif_node *node)
+{
+	if (!node->worker)
+		return false;
+	if (!weft_worker_is_owner(node->worker))
+		weft_worker_take(node->worker);
+	if (node->armed)
+		weft_worker_disarm(node->worker);
+	return true;
+}
+
 int nif_enter(struct nif_node *node)
 {
 	for (int tries = 0; pthread_mutex_trylock(&node->lock) != 0; tries++) {
@@ -24,15 +35,10 @@ int nif_enter(struct nif_node *node)
 		pthread_mutex_lock(&node->lock);
 		break;
 	}
-	if (!node->worker) {
-		pthread_mutex_unlock(&node->lock);
-		return weft_set_error_static(WEFT_ECLOSED, "the weft node has stopped");
-	}
-	if (!weft_worker_is_owner(node->worker))
-		weft_worker_take(node->worker);
-	if (node->armed)
-		weft_worker_disarm(node->worker);
-	return 0;
+	if (nif_take_worker(node))
+		return 0;
+	pthread_mutex_unlock(&node->lock);
+	return weft_set_error_static(WEFT_ECLOSED, "the weft node has stopped");
 }
 
 void nif_leave(ErlNifEnv *env, struct nif_node *node)
@@ -92,6 +98,27 @@ static void forget(struct nif_handle *handle)
 	enif_release_resource(handle);
 }
 
+void nif_forget_handles(struct nif_node *node)
+{
+	struct weft_list *link;
+
+	while ((link = weft_list_pop_front(&node->handles)) || (link = weft_list_pop_front(&node->subscribers)) ||
+	       (link = weft_list_pop_front(&node->streams)))
+		forget(WEFT_CONTAINER_OF(link, struct nif_handle, link));
+}
+
+enum nif_progress nif_send_streams(struct nif_node *node)
+{
+	enum nif_progress most = NIF_DRAINED;
+
+	WEFT_LIST_FOR_EACH(at, &node->streams) {
+		enum nif_progress progress = nif_stream_send(WEFT_CONTAINER_OF(at, struct nif_handle, link));
+
+		most = progress > most ? progress : most;
+	}
+	return most;
+}
+
 /* open_node(Name, Listen, Peers, Security, KeyFile) -> {ok, {Node, Name, Address}} */
 NIF(open_node)
 {
@@ -124,37 +151,17 @@ NIF(open_node)
 	pthread_mutex_init(&node->lock, NULL);
 	weft_list_init(&node->handles);
 	weft_list_init(&node->subscribers);
+	weft_list_init(&node->streams);
 	enif_self(env, &node->server);
 	weft_worker_take(node->worker);
 	term = enif_make_resource(env, node);
 	enif_release_resource(node);
 	if (weft_node_address(opened, 0, address, sizeof address) != 0)
 		address[0] = 0;
+	nif_close_at_exit(node);
 	return nif_result(env, 0,
 			  enif_make_tuple3(env, term, nif_string(env, weft_node_name(opened)),
 					   nif_string(env, address)));
-}
-
-NIF(close_node)
-{
-	struct nif_node *node;
-	struct weft_list *link;
-
-	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node))
-		return enif_make_badarg(env);
-	if (nif_enter(node))
-		return ATOM(ok);
-	if (node->topics) {
-		weft_worker_remove_poller(node->worker, &node->topic_poller);
-		weft_topics_close(&node->topics);
-	}
-	enif_select(env, node->fd, ERL_NIF_SELECT_STOP, node, NULL, ATOM(undefined));
-	weft_node_close(&node->node);
-	node->worker = NULL;
-	while ((link = weft_list_pop_front(&node->handles)) || (link = weft_list_pop_front(&node->subscribers)))
-		forget(WEFT_CONTAINER_OF(link, struct nif_handle, link));
-	pthread_mutex_unlock(&node->lock);
-	return ATOM(ok);
 }
 
 NIF(set_peer)
@@ -195,6 +202,7 @@ NIF(poll)
 	node->events = enif_make_list(env, 0);
 	/* Arming does not serve descriptors, so poll first even if the server may sleep. */
 	worked = weft_worker_poll(node->worker) > 0;
+	worked |= nif_send_streams(node) == NIF_MORE;
 	node->armed = !worked && may_sleep && weft_worker_arm(node->worker);
 	if (node->armed) {
 		uint64_t now_ns = weft_worker_renew_now(node->worker), next_ns = weft_worker_next_ns(node->worker);

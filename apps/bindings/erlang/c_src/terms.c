@@ -77,8 +77,12 @@ static void close_fd(ErlNifEnv *env, void *object, ErlNifEvent fd, int is_direct
 
 static void free_handle(ErlNifEnv *env, void *object)
 {
+	struct nif_handle *handle = object;
+
 	(void)env;
-	enif_release_resource(((struct nif_handle *)object)->node);
+	if (handle->stream)
+		nif_stream_free(handle->stream);
+	enif_release_resource(handle->node);
 }
 
 static int load(ErlNifEnv *env, void **private, ERL_NIF_TERM info)

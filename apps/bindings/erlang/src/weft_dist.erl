@@ -92,7 +92,7 @@ handshake_data(Kernel, ThisNode, Controller, SetupTime) ->
              f_recv = fun weft_dist_output:recv/3,
              f_setopts_pre_nodeup = fun(_) -> ok end,
              f_setopts_post_nodeup = fun(_) -> ok end,
-             f_getll = fun(_) -> {ok, Controller} end,
+             f_getll = fun weft_dist_output:port/1,
              f_address = fun(_, Node) -> peer_address(Node) end,
              f_handshake_complete = fun weft_dist_output:activate/3,
              mf_tick = fun weft_dist_output:tick/1}.

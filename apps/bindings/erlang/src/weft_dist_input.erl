@@ -1,20 +1,23 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @private The receiving half of all distribution connections. It runs inside weft_node, which is their input handler, so a
-%% packet goes from the poll straight into the runtime.
+%% @private The receiving half of all distribution connections. It runs inside weft_node, which owns their ports, so a
+%% packet goes from the poll straight through the port into the runtime.
 -module(weft_dist_input).
 
--export([open/1, channel/1, request/2, message/4]).
+-export([open/1, channel/1, open_port/3, resume/2, request/2, message/4]).
 -export_type([state/0]).
 
 -include("weft_dist.hrl").
 
 -record(connection, {controller :: pid(),
-                     handle :: erlang:dist_handle() | undefined, % once the handshake is complete
-                     reader :: pid() | undefined,                % waits for a packet of the handshake
+                     sender :: reference() | undefined,
+                     port :: port() | undefined,
+                     active = false :: boolean(), % the runtime has taken the port over
+                     reader :: pid() | undefined, % waits for a packet of the handshake
                      buffer = <<>> :: binary()}).
 -record(state, {channel :: reference(),
                 acceptor :: pid() | undefined,
-                connections = #{} :: #{key() => #connection{}}}).
+                connections = #{} :: #{key() => #connection{}},
+                ports = #{} :: #{Sender :: reference() => port()}}).
 
 -type key() :: {Peer :: binary(), Id :: non_neg_integer()}.
 -opaque state() :: #state{}.
@@ -32,8 +35,24 @@ open(Node) ->
 -spec channel(state()) -> reference().
 channel(#state{channel = Channel}) -> Channel.
 
--spec request({accept, pid()} | {add | read, key(), pid()} | {activate, key(), erlang:dist_handle()} | {remove, key()},
-              state()) -> state().
+-spec open_port(key(), reference(), state()) -> {{ok, port()} | closed, state()}.
+open_port({_, Id} = Key, Sender, #state{connections = Connections, ports = Ports} = State) ->
+    case is_map_key(Key, Connections) andalso weft_nif:open_port(Sender, ?TAG(Id, ?DATA)) of
+        {ok, Port} ->
+            unlink(Port),
+            {{ok, Port}, update(Key, fun(Connection) -> Connection#connection{sender = Sender, port = Port} end,
+                                State#state{ports = Ports#{Sender => Port}})};
+        _ ->
+            {closed, State}
+    end.
+
+%% Tells a busy port that its queue has room again.
+-spec resume(reference(), state()) -> ok.
+resume(Sender, #state{ports = Ports}) ->
+    _ = [catch port_control(Port, 0, []) || #{Sender := Port} <- [Ports]],
+    ok.
+
+-spec request({accept, pid()} | {add | read, key(), pid()} | {activate | remove, key()}, state()) -> state().
 request({accept, Acceptor}, State) ->
     State#state{acceptor = Acceptor};
 request({add, Key, Controller}, #state{connections = Connections} = State) ->
@@ -41,10 +60,16 @@ request({add, Key, Controller}, #state{connections = Connections} = State) ->
     State#state{connections = Connections#{Key => #connection{controller = Controller}}};
 request({read, Key, Reader}, State) ->
     update(Key, fun(Connection) -> Connection#connection{reader = Reader} end, State);
-request({activate, Key, Handle}, State) ->
-    update(Key, fun(Connection) -> Connection#connection{handle = Handle} end, State);
-request({remove, Key}, #state{connections = Connections} = State) ->
-    State#state{connections = maps:remove(Key, Connections)}.
+request({activate, Key}, State) ->
+    update(Key, fun(Connection) -> Connection#connection{active = true} end, State);
+request({remove, Key}, #state{connections = Connections, ports = Ports} = State) ->
+    case maps:take(Key, Connections) of
+        {#connection{sender = Sender, port = Port}, Left} ->
+            _ = is_port(Port) andalso exit(Port, connection_closed),
+            State#state{connections = Left, ports = maps:remove(Sender, Ports)};
+        error ->
+            State
+    end.
 
 -spec message(binary(), non_neg_integer(), binary(), state()) -> state().
 message(Peer, Tag, Data, #state{channel = Channel, acceptor = Acceptor, connections = Connections} = State) ->
@@ -73,25 +98,21 @@ update(Key, Change, #state{connections = Connections} = State) ->
         #{} -> State
     end.
 
-deliver(#connection{handle = undefined, reader = Reader, buffer = <<Size:32, Packet:Size/binary, Rest/binary>>} = Connection)
+deliver(#connection{active = false, reader = Reader, buffer = <<Size:32, Packet:Size/binary, Rest/binary>>} = Connection)
   when is_pid(Reader) ->
     Reader ! {packet, Connection#connection.controller, Packet},
     Connection#connection{reader = undefined, buffer = Rest};
-deliver(#connection{handle = undefined} = Connection) ->
+deliver(#connection{active = false} = Connection) ->
     Connection;
-deliver(#connection{handle = Handle, buffer = Buffer} = Connection) ->
-    try
-        Connection#connection{buffer = put_packets(Handle, Buffer)}
-    catch
-        error:_ -> % the runtime has dropped the connection
-            exit(Connection#connection.controller, connection_closed),
-            Connection#connection{buffer = <<>>}
+deliver(#connection{port = Port, buffer = Buffer} = Connection) ->
+    case whole_packets(Buffer, 0) of
+        0 ->
+            Connection;
+        Bytes ->
+            {Packets, Rest} = split_binary(Buffer, Bytes),
+            _ = (catch port_command(Port, Packets, [force])), % a closed port takes its controller with it
+            Connection#connection{buffer = case Rest of <<>> -> <<>>; _ -> Rest end}
     end.
 
-put_packets(Handle, <<Size:32, Packet:Size/binary, Rest/binary>>) ->
-    erlang:dist_ctrl_put_data(Handle, Packet),
-    put_packets(Handle, Rest);
-put_packets(_, <<>>) ->
-    <<>>;
-put_packets(_, Rest) ->
-    Rest.
+whole_packets(<<Size:32, _:Size/binary, Rest/binary>>, Bytes) -> whole_packets(Rest, Bytes + 4 + Size);
+whole_packets(_, Bytes) -> Bytes.

@@ -1,14 +1,12 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @private The distribution controller of one connection: the process that sends. While it waits for room, the runtime's
-%% buffer fills up to dist_buf_busy_limit and then suspends the processes that send to that node.
+%% @private The process that controls one distribution connection. It sends the handshake and the ticks; all other packets go from
+%% the runtime to the connection's port (c_src/stream.c).
 -module(weft_dist_output).
 
--export([connect/2, accept/3, send/2, recv/3, activate/3, tick/1]).
+-export([connect/2, accept/3, send/2, recv/3, port/1, activate/3, tick/1]).
 
 -include("weft_dist.hrl").
 
-%% Packets are batched until a message has this size.
--define(BATCH_BYTES, 32768).
 -define(CLOSE_TIMEOUT_MS, 5000).
 -define(CONNECT_RETRY_MS, 100).
 -define(SPAWN, [{priority, max}]).
@@ -46,13 +44,21 @@ recv(Controller, _Length, Timeout) ->
     Controller ! {read, self()},
     receive {packet, Controller, Packet} -> {ok, binary_to_list(Packet)} after Timeout -> {error, timeout} end.
 
+%% Called after the last packet of the handshake.
+-spec port(pid()) -> {ok, port()}.
+port(Controller) ->
+    Controller ! {open_port, self()},
+    receive {port, Controller, Port} -> {ok, Port} end.
+
 -spec activate(pid(), node(), erlang:dist_handle()) -> ok.
-activate(Controller, _Node, Handle) ->
-    Controller ! {activate, Handle},
+activate(Controller, _Node, _Handle) ->
+    Controller ! activate,
     ok.
 
 -spec tick(pid()) -> ok.
-tick(Controller) -> send(Controller, []).
+tick(Controller) ->
+    Controller ! tick,
+    ok.
 
 %% A second process owns the sender, so that the peer is told however the controller ends.
 open(Channel, Peer, Id) ->
@@ -94,37 +100,20 @@ handshake(Sender, {_, Id} = Key) ->
         {read, Reader} ->
             gen_server:cast(weft_node, {dist, {read, Key, Reader}}),
             handshake(Sender, Key);
-        {activate, Handle} ->
-            erlang:dist_ctrl_input_handler(Handle, whereis(weft_node)),
-            gen_server:cast(weft_node, {dist, {activate, Key, Handle}}),
-            _ = erlang:dist_ctrl_set_opt(Handle, get_size, true),
-            drain(Sender, ?TAG(Id, ?DATA), Handle, [], 0)
+        {open_port, From} ->
+            Port = case weft_node:call({dist_port, Key, Sender}) of {ok, Opened} -> Opened; _ -> exit(connection_closed) end,
+            try link(Port) catch error:noproc -> exit(connection_closed) end,
+            From ! {port, self(), Port},
+            connected(Port, Key)
     end.
 
-drain(Sender, Tag, Handle, Batch, Bytes) when Bytes >= ?BATCH_BYTES ->
-    write_batch(Sender, Tag, Batch, Bytes),
-    drain(Sender, Tag, Handle, [], 0);
-drain(Sender, Tag, Handle, Batch, Bytes) ->
-    case erlang:dist_ctrl_get_data(Handle) of
-        {Size, Packet} ->
-            drain(Sender, Tag, Handle, [Batch, <<Size:32>> | Packet], Bytes + 4 + Size);
-        none ->
-            write_batch(Sender, Tag, Batch, Bytes),
-            erlang:dist_ctrl_get_data_notification(Handle),
-            receive
-                dist_data -> drain(Sender, Tag, Handle, [], 0);
-                {send, []} -> drain(Sender, Tag, Handle, [<<0:32>>], 4)
-            end
-    end.
-
-write_batch(_, _, _, 0) ->
-    ok;
-write_batch(Sender, Tag, Batch, Bytes) when Bytes =< ?MAX_MESSAGE_BYTES ->
-    write(Sender, Tag, Batch);
-write_batch(Sender, Tag, Batch, Bytes) ->
-    {First, Rest} = split_binary(iolist_to_binary(Batch), ?MAX_MESSAGE_BYTES),
-    write(Sender, Tag, First),
-    write_batch(Sender, Tag, Rest, Bytes - ?MAX_MESSAGE_BYTES).
+connected(Port, Key) ->
+    receive
+        {open_port, From} -> From ! {port, self(), Port};
+        activate -> gen_server:cast(weft_node, {dist, {activate, Key}});
+        tick -> try port_command(Port, [], [force]) catch error:badarg -> exit(connection_closed) end
+    end,
+    connected(Port, Key).
 
 write(Sender, Tag, Data) ->
     case weft_node:send(Sender, Tag, Data, infinity) of

@@ -3,15 +3,17 @@
 -module(weft_nif).
 
 -export([load/0, open_node/5, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/5, open_sender/3,
-         send/3, open_publisher/2, subscribe/4, subscribers/1, cache_open/3, cache_put/5, cache_get/3]).
+         send/3, open_port/2, open_stream/2, open_publisher/2, subscribe/4, subscribers/1, cache_open/3, cache_put/5,
+         cache_get/3]).
 -export_type([event/0, text/0]).
+-compile({no_auto_import, [open_port/2]}).
 
 -type text() :: binary() | undefined.
 -type result(Value) :: {ok, Value} | weft:error().
 -type event() :: {message, reference(), Peer :: binary(), Tag :: non_neg_integer(), binary()}
                | {topic, reference(), Topic :: binary(), binary()}
                | {missed, reference(), Topic :: binary(), pos_integer() | undefined}
-               | {passive, reference()}
+               | {passive | resume, reference()}
                | {closed, reference(), weft:reason()}.
 
 -define(NIF, erlang:nif_error(not_loaded)).
@@ -19,12 +21,26 @@
 %% Not an on_load function: in a release, distribution starts before those run.
 -spec load() -> ok | weft:error().
 load() ->
-    Path = filename:join([filename:dirname(filename:dirname(code:which(?MODULE))), "priv", "weft_nif"]),
-    case erlang:load_nif(Path, 0) of
+    case erlang:load_nif(filename:join(priv_dir(), "weft_nif"), 0) of
         ok -> ok;
         {error, {reload, _}} -> ok;
         {error, {_, Text}} -> {error, {enodev, unicode:characters_to_binary(Text)}}
     end.
+
+%% A port that sends its packets through Sender. Only weft_node may call this.
+-spec open_port(reference(), non_neg_integer()) -> result(port()).
+open_port(Sender, Tag) ->
+    _ = erl_ddll:load_driver(priv_dir(), "weft_nif"), % refused once the first port has made the driver permanent
+    case open_stream(Sender, Tag) of
+        ok ->
+            try {ok, erlang:open_port({spawn_driver, "weft_nif"}, [binary])}
+            catch error:Reason -> {error, {enodev, atom_to_binary(Reason)}}
+            end;
+        Error ->
+            Error
+    end.
+
+priv_dir() -> filename:join(filename:dirname(filename:dirname(code:which(?MODULE))), "priv").
 
 -spec open_node(text(), text(), text(), text(), text()) -> result({reference(), binary(), binary()}).
 open_node(_Name, _Listen, _Peers, _Security, _KeyFile) -> ?NIF.
@@ -52,6 +68,9 @@ open_sender(_Channel, _Peer, _WaitForPeer) -> ?NIF.
 
 -spec send(reference(), non_neg_integer(), [binary()]) -> ok | again | weft:error().
 send(_Handle, _Tag, _Pieces) -> ?NIF.
+
+-spec open_stream(reference(), non_neg_integer()) -> ok | weft:error().
+open_stream(_Sender, _Tag) -> ?NIF.
 
 -spec open_publisher(reference(), binary()) -> result(reference()).
 open_publisher(_Node, _Topic) -> ?NIF.

@@ -124,6 +124,9 @@ request({locate, Name, Host}, _, #state{node = Node, address = Address, known_pe
         _ ->
             {ok, State}
     end;
+request({dist_port, Key, Sender}, _, #state{dist = Dist} = State) when Dist =/= undefined ->
+    {Result, Next} = weft_dist_input:open_port(Key, Sender, Dist),
+    {Result, State#state{dist = Next}};
 request({dist_channel, _} = Request, Caller, #state{dist = undefined} = State) ->
     case weft_dist_input:open(State#state.node) of
         {ok, Dist} -> request(Request, Caller, State#state{dist = Dist});
@@ -182,6 +185,9 @@ event({message, Channel, Peer, Tag, Data}, #state{dist = Dist} = State) ->
         Channel -> State#state{dist = weft_dist_input:message(Peer, Tag, Data, Dist)};
         _ -> notify(Channel, {weft, Channel, Peer, Data}, State)
     end;
+event({resume, Sender}, #state{dist = Dist} = State) when Dist =/= undefined ->
+    weft_dist_input:resume(Sender, Dist),
+    State;
 event({topic, Handle, Topic, Data}, State) -> notify(Handle, {weft_topic, Handle, Topic, Data}, State);
 event({missed, Handle, Topic, Count}, State) -> notify(Handle, {weft_missed, Handle, Topic, Count}, State);
 event({passive, Handle}, State) -> notify(Handle, {weft_passive, Handle}, State);
