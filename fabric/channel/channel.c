@@ -248,6 +248,7 @@ static void apply(struct weft__endpoint *endpoint, const struct callback_change 
 {
 	endpoint->settings[set->what] = set->number;
 	put(&endpoint->calls, set);
+	endpoint->handler_only = false;
 	if (set->what == WEFT__SET_ON_PEER)
 		weft__peers_watch(endpoint);
 	if (set->what == WEFT__SET_HANDLER)

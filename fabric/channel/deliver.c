@@ -185,6 +185,7 @@ void weft__deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const struct 
 
 	/* Messages that waited while the channel had no handler come first. */
 	weft__endpoint_run_unexpected(endpoint, UINT32_MAX);
+	endpoint->handler_only = weft__endpoint_is_handler_only(endpoint);
 	promised = !endpoint->calls.handler;
 	if (promised)
 		weft__promise_used(lane);
@@ -316,6 +317,7 @@ int weft_recv_post(struct weft_worker *worker, struct weft_channel *channel, voi
 	op->as.posted.by_hook = false;
 	op->as.posted.filler = NULL;
 	op->as.posted.loan = find_unexpected(endpoint, op);
+	endpoint->handler_only = false;
 	if (!op->as.posted.loan)
 		weft_list_push_back(&endpoint->posted, &op->link);
 	else if (weft__is_large(op->as.posted.loan->len_bytes))

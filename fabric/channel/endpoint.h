@@ -45,6 +45,8 @@ struct weft__endpoint {
 	bool here;                              /* the worker knows it */
 	struct weft_work_item arrival, leaving; /* each posted once, by the threads that open and close the channel */
 	struct weft__calls calls;
+	/* Caches weft__endpoint_is_handler_only for the receive path. Cleared by a new setting or a posted receive. */
+	bool handler_only;
 	uint64_t settings[WEFT__SETTINGS]; /* number of the last one of each */
 	struct weft_list notes;            /* peer events that are due */
 	bool posts;                        /* the application posts receives */
@@ -57,6 +59,13 @@ struct weft__endpoint {
 		uint32_t send_queue, receive_queue, blocked;
 	} sampled; /* node/metrics.c sums the lanes here, over several calls */
 };
+
+/* Whether the next message can go straight to the handler. */
+static inline bool weft__endpoint_is_handler_only(const struct weft__endpoint *endpoint)
+{
+	return endpoint->calls.handler && !endpoint->calls.place && weft_list_empty(&endpoint->posted) &&
+	       weft_list_empty(&endpoint->unexpected);
+}
 
 struct weft__endpoint *weft__endpoint_named(struct weft__context *context, const char *name);
 

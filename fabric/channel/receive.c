@@ -74,8 +74,8 @@ static inline void deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const
 	struct weft__endpoint *endpoint = lane->endpoint;
 
 	rx->reserved[WEFT__RX_STATE] = 0;
-	if (WEFT_LIKELY(endpoint->calls.handler && !endpoint->calls.place && weft_list_empty(&endpoint->posted) &&
-			weft_list_empty(&endpoint->unexpected)))
+	WEFT_DASSERT(!endpoint->handler_only || weft__endpoint_is_handler_only(endpoint));
+	if (WEFT_LIKELY(endpoint->handler_only))
 		endpoint->calls.handler(rx, endpoint->calls.handler_user);
 	else
 		weft__deliver(lane, rx, frame);
