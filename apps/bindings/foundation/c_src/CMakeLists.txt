@@ -3,7 +3,7 @@
 if(NOT TARGET weft::coordination OR NOT TARGET weft::telemetry)
   return()
 endif()
-add_executable(weft-foundation-port main.c messaging.c registry.c reply.c store.c)
+add_executable(weft-foundation-port main.c messaging.c registry.c reply.c request.c store.c)
 target_link_libraries(weft-foundation-port PRIVATE weft::weft weft::control weft::coordination weft::telemetry)
 set_target_properties(weft-foundation-port PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 install(TARGETS weft-foundation-port RUNTIME DESTINATION "${CMAKE_INSTALL_BINDIR}")

@@ -18,7 +18,9 @@
 
 struct port_request {
 	void *id; /* a number, in the form that callbacks take */
+	const char *operation;
 	uint64_t deadline_ns;
+	size_t arg_count;
 	const char *arg[ARGS_MAX];
 	size_t len_bytes[ARGS_MAX];
 };
@@ -34,6 +36,11 @@ extern const struct port_operation store_operations[], registry_operations[], me
 
 extern struct weft_control *bridge_control;
 extern struct weft_control_opts bridge_opts;
+
+/* The 4-byte length at the start of a frame or a string. */
+size_t read_length(const char *bytes);
+/* The request borrows from the frame. -WEFT_EPROTO. */
+int request_parse(const char *frame, size_t len_bytes, struct port_request *request);
 
 /* Fields: s a string, b a pointer and a size_t, u a uint64_t, i an int64_t, v a pointer to a weft_value. */
 void reply(void *id, const char *kind, const char *fields, ...);

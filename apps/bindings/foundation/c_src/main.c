@@ -9,12 +9,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
-#include <time.h>
 #include <unistd.h>
 
 #define READ_BYTES 65536
 #define CONNECT_TIMEOUT_NS UINT64_C(10000000000)
-#define HEADER_STRINGS 3
 
 struct named_object {
 	char *key;
@@ -100,53 +98,14 @@ static const struct port_operation *find_operation(const char *name)
 	return NULL;
 }
 
-static size_t read_length(const char *bytes)
+static int run_request(const struct port_request *request)
 {
-	const unsigned char *b = (const unsigned char *)bytes;
+	const struct port_operation *operation = find_operation(request->operation);
 
-	return (size_t)b[0] << 24 | (size_t)b[1] << 16 | (size_t)b[2] << 8 | b[3];
-}
-
-/* The deadline is absolute so that the time spent behind other requests counts. */
-static uint64_t to_deadline(uint64_t wall_ms)
-{
-	struct timespec now;
-	uint64_t now_ms;
-
-	if (!wall_ms)
-		return WEFT_NEVER;
-	clock_gettime(CLOCK_REALTIME, &now);
-	now_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-	return weft_clock_now(weft_clock_real()) + (wall_ms > now_ms ? wall_ms - now_ms : 0) * 1000000;
-}
-
-static int run_frame(const char *frame, size_t len_bytes, struct port_request *request)
-{
-	const char *header[HEADER_STRINGS];
-	const struct port_operation *operation;
-	size_t count = 0;
-
-	for (size_t at = 0, len; at < len_bytes; at += len + 5, count++) {
-		len = len_bytes - at < 5 ? SIZE_MAX : read_length(frame + at);
-		if (len == SIZE_MAX || len > len_bytes - at - 5 || frame[at + 4 + len] ||
-		    count == HEADER_STRINGS + ARGS_MAX)
-			return weft_set_error(WEFT_EPROTO, "a request to the port program is malformed");
-		if (count < HEADER_STRINGS) {
-			header[count] = frame + at + 4;
-		} else {
-			request->arg[count - HEADER_STRINGS] = frame + at + 4;
-			request->len_bytes[count - HEADER_STRINGS] = len;
-		}
-	}
-	if (count < HEADER_STRINGS)
-		return weft_set_error(WEFT_EPROTO, "a request to the port program has no header");
-	request->id = (void *)(uintptr_t)strtoull(header[0], NULL, 10); /* NOLINT(performance-no-int-to-ptr) */
-	request->deadline_ns = to_deadline(strtoull(header[2], NULL, 10));
-	operation = find_operation(header[1]);
-	if (!operation || strlen(operation->arguments) != count - HEADER_STRINGS)
+	if (!operation || strlen(operation->arguments) != request->arg_count)
 		return weft_set_error(WEFT_EVERSION, "weft-foundation-port does not know \"%s\": upgrade weft",
-				      header[1]);
-	for (size_t i = 0; i < count - HEADER_STRINGS; i++)
+				      request->operation);
+	for (size_t i = 0; i < request->arg_count; i++)
 		if (operation->arguments[i] == 's' && memchr(request->arg[i], 0, request->len_bytes[i]))
 			return weft_set_error(WEFT_EINVAL, "the text \"%s\" is followed by a zero byte",
 					      request->arg[i]);
@@ -166,7 +125,7 @@ static bool run_next(void)
 	/* A copy, because more input may move the buffer while the operation waits. */
 	frame = memcpy(allocated(malloc(len_bytes + 1)), input + input_start + 4, len_bytes);
 	input_start += 4 + len_bytes;
-	rc = run_frame(frame, len_bytes, &request);
+	rc = request_parse(frame, len_bytes, &request) ?: run_request(&request);
 	if (rc != PENDING)
 		reply_status(rc, request.id);
 	free(frame);
