@@ -141,7 +141,8 @@ static int try_send(struct weft_state_watch *call)
 	rc = weft_request(state->sender, call->request, call->len_bytes, call->deadline_ns, on_reply, call, &call->op);
 	if (rc < 0 && rc != -WEFT_EAGAIN)
 		weft_sender_close(&state->sender);
-	return rc == -WEFT_EPEERRESET ? -WEFT_EAGAIN : rc; /* weftd has restarted, and nothing was sent */
+	/* weftd has died or exited, and nothing was sent. */
+	return rc == -WEFT_EPEERRESET || rc == -WEFT_ECLOSED ? -WEFT_EAGAIN : rc;
 }
 
 /* The callback comes last, because it may close the watch. */
