@@ -54,6 +54,8 @@ typedef int handle_close_fn(void *object, const struct port_request *request);
 void handle_add(const struct port_request *request, void *object, handle_close_fn *close);
 /* The place of an object that lives as long as the program. It holds NULL at first. */
 void **cached(const char *kind, const char *name);
+/* Waits a limited time until what was published is delivered. */
+int close_topics(void);
 /* Exits if an allocation has failed. */
 void *allocated(void *memory);
 

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <unistd.h>
+#include <weft/random.h>
 
 #define READ_BYTES 65536
 #define CONNECT_TIMEOUT_NS UINT64_C(10000000000)
@@ -26,6 +27,7 @@ struct weft_control_opts bridge_opts;
 static void *entries;
 static char *input;
 static size_t input_start, input_end, input_size;
+static bool is_idle, is_port_closed;
 
 void *allocated(void *memory)
 {
@@ -132,7 +134,7 @@ static bool run_next(void)
 	return true;
 }
 
-/* Also runs while an operation waits, so the program, and all that it holds, ends with its port. */
+/* Also runs while an operation waits. If the port closes then, the program exits at once, to release all that it holds. */
 static void on_input(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
 	ssize_t got;
@@ -152,6 +154,8 @@ static void on_input(struct weft_fd_watch *watch, uint32_t events, void *user)
 	if (got > 0)
 		input_end += (size_t)got;
 	else if (got == 0 || (errno != EINTR && errno != EAGAIN))
+		is_port_closed = true;
+	if (is_port_closed && !is_idle)
 		_exit(0);
 }
 
@@ -174,6 +178,29 @@ static void on_control_event(struct weft_control *control, enum weft_control_eve
 		give_up(weft_set_error(WEFT_EUNREACHABLE, "the cluster was founded anew: try again"));
 }
 
+/* A connection's default node has too little memory for a topic's history of large messages. */
+static int open_node(struct weft_node **out)
+{
+	const char *listen = getenv("WEFT_LISTEN");
+	struct weft_node_opts opts;
+	char name[WEFT_NAME_MAX + 1];
+	uint64_t random;
+	int rc = weft_random_system(&random);
+
+	if (rc < 0)
+		return rc;
+	snprintf(name, sizeof name, "foundation-%d-%08x", (int)getpid(), (unsigned int)random);
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.name = name;
+	opts.role = WEFT_NODE_LEAF;
+	opts.worker_count = 0;
+	opts.idle = WEFT_IDLE_YIELD;
+	/* The networks that the environment names are for the BEAM's own node. */
+	opts.listen = listen && strcmp(listen, "none") == 0 ? "none" : "auto";
+	opts.peers = opts.share = "none";
+	return weft_node_open(&opts, out);
+}
+
 int main(int argc, char **argv)
 {
 	static struct weft_fd_watch watch = {.fd = STDIN_FILENO, .events = EPOLLIN, .ready = on_input};
@@ -184,16 +211,28 @@ int main(int argc, char **argv)
 		return 2;
 	}
 	signal(SIGINT, SIG_IGN); /* Ctrl-C is for the BEAM */
+	signal(SIGPIPE, SIG_IGN);
 	weft_control_opts_init(&bridge_opts, sizeof bridge_opts);
 	bridge_opts.cluster = *argv[1] ? argv[1] : NULL;
 	bridge_opts.member = *argv[2] ? argv[2] : NULL;
 	bridge_opts.on_event = on_control_event;
-	rc = weft_control_open(&bridge_opts, weft_clock_now(weft_clock_real()) + CONNECT_TIMEOUT_NS, &bridge_control);
+	rc = open_node(&bridge_opts.node);
+	if (rc == 0)
+		rc = weft_control_open(&bridge_opts, weft_clock_now(weft_clock_real()) + CONNECT_TIMEOUT_NS,
+				       &bridge_control);
 	if (rc == 0)
 		rc = weft_worker_add_fd(weft_control_worker(bridge_control), &watch);
 	if (rc < 0)
 		give_up(rc);
-	for (;;)
-		if (!run_next())
-			weft_worker_turn(weft_control_worker(bridge_control), WEFT_NEVER);
+	while (!is_port_closed) {
+		is_idle = true;
+		weft_worker_turn(weft_control_worker(bridge_control), WEFT_NEVER);
+		is_idle = false;
+		while (!is_port_closed && run_next())
+			continue;
+	}
+	weft_worker_remove_fd(weft_control_worker(bridge_control), &watch);
+	if (close_topics() < 0)
+		fprintf(stderr, "weft-foundation-port: channel messages may be lost: %s\n", weft_last_error());
+	_exit(0);
 }

@@ -9,6 +9,7 @@
 #include <weft/topic.h>
 
 #define PUBLISH_RETRY_NS 1000000
+#define LINGER_NS UINT64_C(5000000000)
 #define EVENT_QUERY_LIMIT 1000
 
 static struct weft_events *events;
@@ -105,7 +106,13 @@ static int open_topics(void)
 	weft_topics_opts_init(&opts, sizeof opts);
 	opts.cluster = bridge_opts.cluster;
 	opts.member = bridge_opts.member;
+	opts.linger_ns = LINGER_NS;
 	return weft_topics_open(weft_control_node(bridge_control), weft_control_worker(bridge_control), &opts, &topics);
+}
+
+int close_topics(void)
+{
+	return weft_topics_close(&topics);
 }
 
 /* topic, data */

@@ -2,6 +2,7 @@
 /* Writes replies in Erlang's external term format. */
 #include "bridge.h"
 
+#include <errno.h>
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -126,7 +127,8 @@ void reply(void *id, const char *kind, const char *fields, ...)
 	if (fclose(out) != 0)
 		_exit(1);
 	put_big_endian(stdout, len_bytes, 4);
-	if (fwrite(frame, 1, len_bytes, stdout) != len_bytes || fflush(stdout) != 0)
+	/* A broken pipe means that the port is closed, which the end of the input reports too. */
+	if ((fwrite(frame, 1, len_bytes, stdout) != len_bytes || fflush(stdout) != 0) && errno != EPIPE)
 		_exit(1);
 	free(frame);
 }
