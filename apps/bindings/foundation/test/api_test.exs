@@ -22,7 +22,7 @@ defmodule Foundation.ApiTest do
     "ErrorContext" => "new/2,3 child_context/3,4 add_breadcrumb/3,4 add_metadata/2 with_context/2 enhance_error/2
       add_context/2,3 get_current_context/0 format_breadcrumbs/1 get_operation_duration/1",
     "ServiceRegistry" => "register/3 lookup/2 unregister/2 list_services/1 via_tuple/2 health_check/2,3
-      wait_for_service/2,3 get_service_info/1 cleanup_test_namespace/1",
+      wait_for_service/2,3 get_service_info/1 cleanup_test_namespace/1 get_all_services/1 stats/0",
     "ProcessRegistry" => "register/3 lookup/2 unregister/2 list_services/1 get_all_services/1 registered?/2
       count_services/1 via_tuple/2 child_spec/1 cleanup_test_namespace/1 stats/0",
     "Utils" => "generate_id/0 generate_correlation_id/0 monotonic_timestamp/0 wall_timestamp/0 truncate_if_large/1,2

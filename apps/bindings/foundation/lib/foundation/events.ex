@@ -22,6 +22,7 @@ defmodule Foundation.Events do
 
   defdelegate emit_distributed(type, data, opts \\ []), to: Cluster.Events
   defdelegate subscribe_cluster_wide(types), to: Cluster.Events
+  defdelegate unsubscribe_cluster_wide(types), to: Cluster.Events
 
   @doc """
   Creates a valid event, without storing it. Options set `:event_id`, `:timestamp`, `:wall_time`, `:node`, `:pid`,

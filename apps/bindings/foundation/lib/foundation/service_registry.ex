@@ -8,10 +8,13 @@ defmodule Foundation.ServiceRegistry do
 
   defdelegate unregister(namespace, service), to: ProcessRegistry
   defdelegate list_services(namespace), to: ProcessRegistry
+  defdelegate get_all_services(namespace), to: ProcessRegistry
+  defdelegate stats, to: ProcessRegistry
   defdelegate via_tuple(namespace, service), to: ProcessRegistry
   defdelegate cleanup_test_namespace(ref), to: ProcessRegistry
 
   defdelegate register_mesh_service(name, pid, opts \\ []), to: Cluster.ServiceMesh
+  defdelegate unregister_mesh_service(name, pid), to: Cluster.ServiceMesh
   defdelegate discover_services(criteria \\ []), to: Cluster.ServiceMesh
   defdelegate route_to_best_instance(name, context \\ []), to: Cluster.ServiceMesh
 
