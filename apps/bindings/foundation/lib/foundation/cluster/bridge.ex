@@ -18,9 +18,6 @@ defmodule Foundation.Cluster.Bridge do
   @type result :: {:ok, [list()]} | Cluster.error()
   @type argument :: iodata() | atom() | integer()
 
-  @spec start_link(atom()) :: GenServer.on_start()
-  def start_link(name), do: GenServer.start_link(__MODULE__, [], name: name)
-
   @doc "Returns the rows of an operation. Options: `:timeout`, `:bridge`, and `:dedicated` for a port of its own."
   @spec call(atom(), [argument()], keyword()) :: result()
   def call(op, args, opts \\ []) do

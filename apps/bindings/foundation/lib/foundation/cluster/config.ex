@@ -100,10 +100,6 @@ defmodule Foundation.Cluster.Config do
 
   defp key(path), do: Enum.join(["config" | path], "/")
 
-  @doc false
-  @spec start_link(term()) :: GenServer.on_start()
-  def start_link(_arg), do: GenServer.start_link(__MODULE__, [], name: __MODULE__)
-
   # It keeps the cluster's values, to apply them again when the configuration service restarts.
   @impl true
   def init([]) do

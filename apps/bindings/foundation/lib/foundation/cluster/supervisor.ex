@@ -13,10 +13,12 @@ defmodule Foundation.Cluster.Supervisor do
       :ignore
     else
       Cluster.create_id()
-      names = [Cluster.Bridge | Foundation.BEAM.Channels.bridges()]
-      bridges = for name <- names, do: Supervisor.child_spec({Cluster.Bridge, name}, id: name)
-      users = [Cluster.Config, Cluster.Telemetry]
+      bridges = for name <- [Cluster.Bridge | Foundation.BEAM.Channels.bridges()], do: server(Cluster.Bridge, name)
+      users = for module <- [Cluster.Config, Cluster.Telemetry], do: server(module, module)
       Supervisor.init([Cluster.Counters | bridges] ++ users, strategy: :rest_for_one)
     end
   end
+
+  defp server(module, name),
+    do: %{id: name, start: {GenServer, :start_link, [module, [], [name: name]]}, modules: [module]}
 end

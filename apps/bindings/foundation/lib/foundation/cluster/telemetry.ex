@@ -182,10 +182,6 @@ defmodule Foundation.Cluster.Telemetry do
   def export(:all), do: export([[]])
   def export(prefixes), do: GenServer.cast(__MODULE__, {:export, prefixes})
 
-  @doc false
-  @spec start_link(term()) :: GenServer.on_start()
-  def start_link(_arg), do: GenServer.start_link(__MODULE__, [], name: __MODULE__)
-
   @impl true
   def init([]) do
     server = self()
