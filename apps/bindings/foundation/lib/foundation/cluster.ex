@@ -26,13 +26,25 @@ defmodule Foundation.Cluster do
     limit_exceeded: 8009
   ]
 
-  @doc "The setting `:cluster` as a keyword list, or `nil` if it does not ask to join."
+  # The valid values of options.
+  @options [
+    health_status: [:healthy, :unhealthy, :draining, :any],
+    timeout: 0..0xFFFFFFFF,
+    doubt: 10..0xFFFFFFFF,
+    permits: 1..1024,
+    weight: 1..65_535,
+    if_revision: 0..0xFFFFFFFFFFFFFFFF,
+    window: 0..0xFFFFFFFFFFFFFFFF
+  ]
+
+  @doc "The setting `:cluster` as a keyword list, or `nil` if it does not ask to join. Raises if it is invalid."
   @spec settings() :: keyword() | nil
   def settings do
     case Application.get_env(:foundation, :cluster) do
       true -> []
-      settings when is_list(settings) -> settings
-      _ -> nil
+      off when off in [nil, false] -> nil
+      settings when is_list(settings) -> Keyword.validate!(settings, [:name, :member, :program])
+      other -> raise ArgumentError, "the setting :cluster must be a boolean or a keyword list, got #{inspect(other)}"
     end
   end
 
@@ -63,6 +75,16 @@ defmodule Foundation.Cluster do
   defp error_type(code) when code in ~w(EACCES EPERM), do: :access_denied
   defp error_type(code) when code in ~w(EMSGSIZE EQUOTA ENOSPC), do: :limit_exceeded
   defp error_type(_code), do: :cluster_unavailable
+
+  @doc false
+  @spec check_options(keyword()) :: :ok | error()
+  def check_options(opts) do
+    each(Keyword.take(opts, Keyword.keys(@options)) -- [timeout: :infinity], fn {key, value} ->
+      if value in @options[key],
+        do: :ok,
+        else: error(:invalid_argument, "#{key} must be in #{inspect(@options[key])}, got #{inspect(value)}")
+    end)
+  end
 
   @doc false
   @spec registry_name(String.t(), name()) :: String.t()

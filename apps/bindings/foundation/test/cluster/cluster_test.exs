@@ -22,15 +22,45 @@ defmodule Foundation.ClusterTest do
       eventually(fn -> match?({:ok, _}, File.rm_rf(directory)) end)
     end)
 
-    eventually(fn -> match?({:ok, [%{state: "alive"}, %{state: "alive"}, %{state: "alive"}]}, Discovery.members()) end)
+    await_members()
     %{peer: start_peer("b"), directory: directory}
   end
 
-  # The shell kills weftd when its port closes, so that none outlives the test.
+  # The shell sends weftd each signal named on its input. It kills weftd when its port closes, so none outlives the test.
   defp start_weftd(name, directory) do
     args = ~w(--name #{name} --founders 3 --data-dir #{directory}/#{name} --discovery) ++ ["static a b c"]
-    script = ~s(weftd "$@" 2>>#{directory}/log & read -r _; kill -9 $!; wait; echo 2>&-)
+
+    script = """
+    weftd "$@" 2>>#{directory}/log &
+    while read -r signal; do
+      kill -$signal $!
+      case $signal in TERM | KILL) wait; echo; exit; esac
+      echo
+    done
+    kill -KILL $!
+    """
+
     Port.open({:spawn_executable, "/bin/sh"}, [:binary, args: ["-c", script, "sh" | args]])
+  end
+
+  defp signal_weftd(name, signal) do
+    send_signal = fn %{^name => port} ->
+      Port.command(port, signal <> "\n")
+      receive do: ({^port, {:data, _}} -> :ok)
+    end
+
+    Agent.get(:members, send_signal, :infinity)
+  end
+
+  defp restart_weftd(name, signal, directory) do
+    signal_weftd(name, signal)
+    Agent.update(:members, &%{&1 | name => start_weftd(name, directory)}, :infinity)
+    eventually(fn -> match?({:ok, %{operational: true, quorum: true}}, Coordination.cluster_status()) end)
+    await_members()
+  end
+
+  defp await_members do
+    eventually(fn -> match?({:ok, [%{state: "alive"}, %{state: "alive"}, %{state: "alive"}]}, Discovery.members()) end)
   end
 
   defp start_peer(member) do
@@ -90,6 +120,7 @@ defmodule Foundation.ClusterTest do
     assert on(peer, "Events.emit_distributed(:order_paid, :known_only_to_the_peer)") == :ok
     assert_receive {:cluster_event_gap, "b"}
     assert_raise ArgumentError, fn -> String.to_existing_atom("known_only_to_the_peer") end
+    assert Events.unsubscribe_cluster_wide([:order_paid]) == :ok
   end
 
   test "metrics are combined over BEAMs", %{peer: peer} do
@@ -195,24 +226,13 @@ defmodule Foundation.ClusterTest do
 
   test "the topology is switched, but not to unknown servers" do
     assert failure(Distribution.switch_topology(:client_server, servers: ["z"])) == :not_found
-    assert Distribution.switch_topology(:full_mesh) == :ok
+    assert Distribution.switch_topology(:full_mesh, timeout: :infinity) == :ok
     assert Distribution.current_topology() == {:ok, :full_mesh}
   end
 
   test "services and settings survive a restart of weftd and of the port program", %{directory: directory} = context do
     assert Discovery.register_service(:survivor, self(), @patient) == :ok
-
-    Agent.update(
-      :members,
-      fn members ->
-        port = members["a"]
-        Port.command(port, "\n")
-        receive do: ({^port, {:data, _}} -> %{members | "a" => start_weftd("a", directory)})
-      end,
-      :infinity
-    )
-
-    eventually(fn -> match?({:ok, %{operational: true, quorum: true}}, Coordination.cluster_status()) end)
+    restart_weftd("a", "KILL", directory)
     assert {:ok, _token} = Coordination.acquire_lock(:fragile, @patient)
     for port <- :sys.get_state(Foundation.Cluster.Bridge).ports, do: Process.exit(port, :kill)
     assert_receive {:lock_lost, :fragile, _error}
@@ -221,6 +241,48 @@ defmodule Foundation.ClusterTest do
     test = self()
     eventually(fn -> match?({:ok, [%{pid: ^test}]}, Discovery.discover_services(service_type: :survivor)) end)
     eventually(fn -> match?({:ok, [_, _, _]}, Discovery.members()) end)
+  end
+
+  test "replicated state is writable after weftd has exited in order and returned", %{directory: directory} do
+    assert State.increment(:restarts) == :ok
+    restart_weftd("a", "TERM", directory)
+    assert State.increment(:restarts) == :ok
+  end
+
+  test "messages sent just before a BEAM exits arrive" do
+    peer = start_peer("c")
+    assert Channels.subscribe(:coordination) == :ok
+
+    eventually(fn ->
+      on(peer, "Channels.broadcast(:coordination, :ready)")
+      receive do: ({:channel_message, :coordination, :ready, _} -> true), after: (50 -> false)
+    end)
+
+    # Together they exceed a publisher's history of 16 MiB.
+    burst = "for n <- 1..24, do: :ok = Channels.broadcast(:coordination, {n, <<0::8_000_000>>}, timeout: 60_000)"
+    :peer.cast(peer, Code, :eval_string, ["alias Foundation.BEAM.Channels; #{burst}; System.halt()"])
+    for n <- 1..24, do: assert_receive({:channel_message, :coordination, {^n, _}, _})
+  end
+
+  test "an empty name matches nothing" do
+    assert ProcessRegistry.register_global(:someone, self()) == :ok
+    assert ServiceRegistry.register_mesh_service(:something, self(), [capabilities: :one] ++ @patient) == :ok
+    assert failure(ProcessRegistry.lookup_global("")) == :not_found
+    assert failure(ServiceRegistry.route_to_best_instance("")) == :not_found
+    assert failure(ServiceRegistry.route_to_best_instance(nil)) == :not_found
+  end
+
+  @tag cluster: :full
+  test "a call times out while a paused weftd blocks an earlier one" do
+    signal_weftd("a", "STOP")
+    blocked = Task.async(fn -> Events.emit_distributed(:paused, 1, timeout: :infinity) end)
+    eventually(fn -> Enum.any?(:sys.get_state(Foundation.Cluster.Bridge).requests, &(elem(&1, 1).op == :emit)) end)
+    result = Coordination.acquire_lock(:paused, timeout: 10)
+    signal_weftd("a", "CONT")
+    assert failure(result) == :timeout
+    assert Task.await(blocked, :infinity) == :ok
+    await_members()
+    assert {:ok, _token} = Coordination.acquire_lock(:paused, @patient)
   end
 
   @tag cluster: :full

@@ -2,7 +2,7 @@
 defmodule Foundation.Cluster.StandaloneTest do
   use ExUnit.Case
   alias Foundation.Cluster.{Term, Topologies}
-  alias Foundation.Distributed.Context
+  alias Foundation.Distributed.{Consensus, Context, Coordination}
 
   test "without weft, a cluster-wide call says what is missing" do
     Application.put_env(:foundation, :cluster, program: "/nonexistent/weft-foundation-port")
@@ -19,6 +19,38 @@ defmodule Foundation.Cluster.StandaloneTest do
         ] do
       assert {:error, %{error_type: :cluster_unavailable, message: message}} = result
       assert message =~ "install weft"
+    end
+  end
+
+  test "an option out of range is named in the error" do
+    for {option, result} <- [
+          timeout: Consensus.get_value(:key, timeout: -1),
+          timeout: Foundation.BEAM.Distribution.switch_topology(:full_mesh, timeout: "1s"),
+          timeout: Foundation.Telemetry.get_cluster_metrics(timeout: -1),
+          if_revision: Consensus.propose(:key, 1, if_revision: :latest),
+          permits: Coordination.acquire_lock(:lock, permits: 1.5),
+          doubt: Coordination.campaign(:election, doubt: -1),
+          weight: Foundation.ServiceRegistry.register_mesh_service(:web, self(), weight: 0),
+          health_status: Foundation.ServiceRegistry.discover_services(health_status: :up),
+          window: Foundation.Telemetry.detect_performance_anomalies(window: :hour)
+        ] do
+      assert {:error, %{error_type: :invalid_argument, message: message}} = result
+      assert message =~ "#{option} must be"
+    end
+  end
+
+  test "a wrong :cluster setting stops the application from starting" do
+    on_exit(fn ->
+      Application.delete_env(:foundation, :cluster)
+      restart()
+    end)
+
+    :ok = Foundation.shutdown()
+
+    for setting <- [:kubernetes, [membr: "a"]] do
+      Application.put_env(:foundation, :cluster, setting)
+      assert {:error, error} = Foundation.initialize()
+      assert inspect(error.context.reason) =~ "ArgumentError"
     end
   end
 

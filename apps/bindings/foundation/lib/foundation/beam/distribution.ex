@@ -19,7 +19,7 @@ defmodule Foundation.BEAM.Distribution do
   @spec switch_topology(topology(), keyword() | map()) :: :ok | Cluster.error()
   def switch_topology(topology, opts \\ []) do
     timeout = opts[:timeout] || 30_000
-    deadline = System.monotonic_time(:millisecond) + timeout
+    deadline = if is_integer(timeout), do: System.monotonic_time(:millisecond) + timeout, else: :infinity
 
     with {:ok, text} <- setting(topology, Enum.map(List.wrap(opts[:servers]), &to_string/1)),
          :ok <- Bridge.run(:config_put, ["weft", "overlay/topology", :yaml, ~s("#{text}"), ""], timeout: timeout),
@@ -65,7 +65,7 @@ defmodule Foundation.BEAM.Distribution do
         pending == [] ->
           :ok
 
-        System.monotonic_time(:millisecond) > deadline ->
+        deadline != :infinity and System.monotonic_time(:millisecond) > deadline ->
           Cluster.error(:timeout, "the topology is stored, but these have not switched: #{Enum.join(pending, ", ")}")
 
         true ->

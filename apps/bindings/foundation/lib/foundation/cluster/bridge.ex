@@ -13,6 +13,7 @@ defmodule Foundation.Cluster.Bridge do
   @program "weft-foundation-port"
   @timeout 5_000
   @retry_ms 1_000
+  @grace_ms 250
   @names_per_port 1_000
 
   @type result :: {:ok, [list()]} | Cluster.error()
@@ -51,12 +52,14 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   defp submit(op, args, opts, fields) do
-    # Encoding here makes a bad argument raise in the caller.
-    encode = if is_function(args), do: fn -> encode(args.()) end, else: constant(encode(args))
-    deadline = deadline(Keyword.get(opts, :timeout, @timeout))
-    defaults = %{op: op, args: encode, owner: self(), dedicated: opts[:dedicated], from: nil, rows: [], port: nil}
-    defaults = Map.merge(defaults, %{handle: false, key: nil, name: nil, reopen: false, passive: false})
-    request(opts, {:submit, Map.merge(defaults, fields), deadline})
+    with :ok <- Cluster.check_options(opts) do
+      # Encoding here makes a bad argument raise in the caller.
+      encode = if is_function(args), do: fn -> encode(args.()) end, else: constant(encode(args))
+      defaults = %{op: op, args: encode, owner: self(), dedicated: opts[:dedicated], from: nil, rows: [], port: nil}
+      defaults = Map.merge(defaults, %{handle: false, key: nil, name: nil, reopen: false, passive: false})
+      deadline = deadline(Keyword.get(opts, :timeout, @timeout))
+      request(opts, {:submit, defaults |> Map.merge(fields) |> Map.put(:deadline, deadline)})
+    end
   end
 
   defp constant(value), do: fn -> value end
@@ -68,7 +71,7 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   defp deadline(:infinity), do: 0
-  defp deadline(ms) when ms in 0..4_294_967_295, do: System.os_time(:millisecond) + ms
+  defp deadline(ms), do: System.os_time(:millisecond) + ms
 
   defp encode(strings) do
     for string <- strings do
@@ -87,7 +90,7 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   @impl true
-  def handle_call({:submit, request, deadline}, from, state) do
+  def handle_call({:submit, request}, from, state) do
     case request.key && find(state, request.key) do
       {id, %{from: nil}} ->
         {:reply, {:ok, id, []}, state}
@@ -101,7 +104,7 @@ defmodule Foundation.Cluster.Bridge do
 
       nil ->
         {id, state} = state |> activate() |> add(%{request | from: from})
-        {:noreply, start(state, id, deadline)}
+        {:noreply, start(state, id, request.deadline)}
     end
   end
 
@@ -130,6 +133,7 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   def handle_info(:retry, state) do
+    state = expire(state)
     used = MapSet.new(state.requests, fn {_id, request} -> request.port end)
     idle = state.ports |> Enum.drop(1) |> Enum.reject(&(&1 in used))
     Enum.each(idle, &close_port/1)
@@ -150,6 +154,16 @@ defmodule Foundation.Cluster.Bridge do
     state = put_in(state.requests[id], %{request | from: nil, rows: []})
     # A reply shows that weftd is there, so from now on it is worth retrying.
     if request.handle, do: %{state | active: true}, else: remove(%{state | active: true}, id, nil)
+  end
+
+  # The port program cannot time a request out while it connects, or while an earlier operation blocks it.
+  defp expire(state) do
+    cutoff = deadline(-@grace_ms)
+
+    for {id, %{from: from, deadline: deadline}} when from != nil and deadline in 1..cutoff <- state.requests,
+        reduce: state do
+      state -> fail(state, id, Cluster.error(:timeout, "weftd has not answered in time: see `weft status`"))
+    end
   end
 
   defp find(state, key), do: Enum.find(state.requests, fn {_id, request} -> request.key == key end)
@@ -202,7 +216,7 @@ defmodule Foundation.Cluster.Bridge do
 
   defp open_port do
     settings = Cluster.settings() || []
-    program = settings[:program] || System.get_env("WEFT_FOUNDATION_PORT") || @program
+    program = to_string(settings[:program] || System.get_env("WEFT_FOUNDATION_PORT") || @program)
     args = [to_string(settings[:name]), to_string(settings[:member])]
 
     case System.find_executable(program) do
@@ -252,8 +266,9 @@ defmodule Foundation.Cluster.Bridge do
 
   defp release(state, id, %{handle: true, port: port} = request, closer) do
     close = %{request | handle: false, key: nil, name: nil, reopen: false, from: closer, rows: []}
-    {close_id, state} = add(state, Map.delete(close, :on_lost))
-    send(port, {self(), {:command, encode([close_id, :close, deadline(@timeout), id])}})
+    deadline = deadline(@timeout)
+    {close_id, state} = add(state, Map.delete(%{close | deadline: deadline}, :on_lost))
+    send(port, {self(), {:command, encode([close_id, :close, deadline, id])}})
     state
   end
 

@@ -29,9 +29,11 @@ defmodule Foundation.Cluster.ProcessRegistry do
   @doc "The owner, as a destination for `Foundation.BEAM.Channels`."
   @spec lookup_instance(Cluster.name()) :: {:ok, Instance.t()} | Cluster.error()
   def lookup_instance(name) do
+    text = to_string(name)
+
     case Instance.list(Cluster.registry_name("processes", name)) do
-      {:ok, [instance | _]} -> {:ok, instance}
-      {:ok, []} -> Cluster.error(:not_found, "no process has the name #{name}")
+      {:ok, [%{name: ^text} = instance | _]} -> {:ok, instance}
+      {:ok, _others} -> Cluster.error(:not_found, "no process has the name #{name}")
       error -> error
     end
   end

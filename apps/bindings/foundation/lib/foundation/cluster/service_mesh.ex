@@ -8,14 +8,15 @@ defmodule Foundation.Cluster.ServiceMesh do
   @doc """
   Registers a local process as an instance until it exits. It is registered again after an outage.
 
-  The options are `:capabilities`, `:weight` (1 to 65535, default 100) and `:timeout`.
+  The options are `:capabilities`, `:weight` (1 to 65535, default 100) and `:timeout`. To change them,
+  call `unregister_mesh_service/2` first: registering a process twice has no effect.
   """
   @spec register_mesh_service(Cluster.name(), pid(), keyword()) :: :ok | Cluster.error()
   def register_mesh_service(service, pid, opts \\ []) when is_pid(pid) do
     name = Cluster.registry_name("services", service)
-    capabilities = opts |> Keyword.get(:capabilities, []) |> Enum.join(",")
+    capabilities = opts[:capabilities] |> List.wrap() |> Enum.join(",")
     args = [name, :shared, Instance.endpoint(pid), capabilities, Keyword.get(opts, :weight, 100)]
-    handle = [owner: pid, name: name, key: {name, pid}, reopen: true] ++ Keyword.take(opts, [:timeout])
+    handle = [owner: pid, name: name, key: {name, pid}, reopen: true] ++ Keyword.take(opts, [:timeout, :weight])
     with {:ok, _} <- Bridge.open(:register, args, handle), do: :ok
   end
 
@@ -32,7 +33,7 @@ defmodule Foundation.Cluster.ServiceMesh do
   """
   @spec route_to_best_instance(Cluster.name(), Discovery.criteria()) :: {:ok, Instance.t()} | Cluster.error()
   def route_to_best_instance(service, context \\ []) do
-    criteria = context |> Map.new() |> Map.merge(%{service_type: service, health_status: :healthy})
+    criteria = context |> Map.new() |> Map.merge(%{service_type: "#{service}", health_status: :healthy})
 
     case discover_services(criteria) do
       {:ok, []} -> Cluster.error(:not_found, "the service #{service} has no healthy instance that fits")

@@ -150,10 +150,10 @@ defmodule Foundation.Cluster.Telemetry do
   """
   @spec detect_performance_anomalies(keyword()) :: {:ok, %{anomalies: [map()], missing: [String.t()]}} | Cluster.error()
   def detect_performance_anomalies(opts \\ []) do
-    since = max(System.os_time(:nanosecond) - Keyword.get(opts, :window, 3_600_000) * 1_000_000, 0)
-    args = ["weft.adaptive.anomaly,weft.adaptive.limit", "", since]
-
-    with {:ok, rows} <- Bridge.call(:query_events, args, [dedicated: true] ++ Keyword.take(opts, [:timeout])) do
+    with :ok <- Cluster.check_options(opts),
+         since = max(System.os_time(:nanosecond) - Keyword.get(opts, :window, 3_600_000) * 1_000_000, 0),
+         args = ["weft.adaptive.anomaly,weft.adaptive.limit", "", since],
+         {:ok, rows} <- Bridge.call(:query_events, args, [dedicated: true] ++ Keyword.take(opts, [:timeout])) do
       reports =
         for [_type, _host, time, json] <- rows,
             {:ok, [[%{} = report]]} <- [Bridge.call(:parse_json, [json])],

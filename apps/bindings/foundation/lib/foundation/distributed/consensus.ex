@@ -34,7 +34,7 @@ defmodule Foundation.Distributed.Consensus do
   def propose(key, value, opts \\ []) do
     with {:ok, binary} <- Term.encode(value),
          args = [@namespace, "values/#{key}", :bytes, binary, opts[:if_revision] || ""],
-         {:ok, [[revision]]} <- Bridge.call(:config_put, args, Keyword.take(opts, [:timeout])) do
+         {:ok, [[revision]]} <- Bridge.call(:config_put, args, Keyword.take(opts, [:timeout, :if_revision])) do
       {:ok, revision}
     end
   end

@@ -76,7 +76,7 @@ defmodule Foundation.Distributed.Coordination do
     args = [full, mode, Instance.endpoint(owner), opts[:permits] || 1, opts[:doubt] || 2_000]
     handle = [name: full, key: {full, owner}, on_lost: &send(owner, {lost, name, &1})]
 
-    case Bridge.open(:acquire, args, handle ++ Keyword.take(opts, [:timeout])) do
+    case Bridge.open(:acquire, args, handle ++ Keyword.take(opts, [:timeout, :permits, :doubt])) do
       {:ok, [[token]]} -> {:ok, token}
       {:ok, []} -> Cluster.error(:conflict, "this process already holds #{name}")
       error -> error

@@ -19,7 +19,10 @@ defmodule Foundation.Distributed.Discovery do
   @spec discover_services(criteria()) :: {:ok, [Instance.t()]} | Cluster.error()
   def discover_services(criteria \\ []) do
     criteria = normalize(criteria, :healthy)
-    with {:ok, instances} <- Instance.list(scope(criteria)), do: {:ok, Enum.filter(instances, &matches?(&1, criteria))}
+
+    with :ok <- Cluster.check_options(health_status: criteria.health_status),
+         {:ok, instances} <- Instance.list(scope(criteria)),
+         do: {:ok, Enum.filter(instances, &matches?(&1, criteria))}
   end
 
   @doc """
@@ -60,7 +63,7 @@ defmodule Foundation.Distributed.Discovery do
     capabilities = List.wrap(criteria[:capability]) ++ List.wrap(criteria[:capabilities])
 
     %{
-      service_type: criteria[:service_type],
+      service_type: criteria[:service_type] && to_string(criteria[:service_type]),
       capabilities: Enum.map(capabilities, &to_string/1),
       nodes: criteria[:nodes] && List.wrap(criteria[:nodes]),
       health_status: criteria[:health_status] || health
@@ -70,7 +73,8 @@ defmodule Foundation.Distributed.Discovery do
   defp scope(criteria), do: Cluster.registry_name("services", criteria.service_type || "")
 
   defp matches?(instance, criteria) do
-    Enum.all?(criteria.capabilities, &(&1 in instance.capabilities)) and
+    criteria.service_type in [nil, instance.name] and
+      Enum.all?(criteria.capabilities, &(&1 in instance.capabilities)) and
       criteria.health_status in [:any, instance.health_status] and
       (criteria.nodes == nil or instance.node in criteria.nodes)
   end
