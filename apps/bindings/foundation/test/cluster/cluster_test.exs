@@ -85,6 +85,16 @@ defmodule Foundation.ClusterTest do
     elem(:peer.call(peer, Code, :eval_string, [aliases <> code], 120_000), 0)
   end
 
+  # Returns once the subscription has reached the peer's host.
+  defp subscribe_to(peer, channel) do
+    assert Channels.subscribe(channel) == :ok
+
+    eventually(fn ->
+      on(peer, "Channels.broadcast(:#{channel}, :ready)")
+      receive do: ({:channel_message, ^channel, :ready, _} -> true), after: (50 -> false)
+    end)
+  end
+
   defp restart_application(cluster) do
     ExUnit.CaptureLog.capture_log(fn -> Application.stop(:foundation) end)
     Application.put_env(:foundation, :cluster, cluster)
@@ -249,19 +259,24 @@ defmodule Foundation.ClusterTest do
     assert State.increment(:restarts) == :ok
   end
 
-  test "messages sent just before a BEAM exits arrive" do
-    peer = start_peer("c")
-    assert Channels.subscribe(:coordination) == :ok
-
-    eventually(fn ->
-      on(peer, "Channels.broadcast(:coordination, :ready)")
-      receive do: ({:channel_message, :coordination, :ready, _} -> true), after: (50 -> false)
-    end)
-
-    # Together they exceed a publisher's history of 16 MiB.
-    burst = "for n <- 1..24, do: :ok = Channels.broadcast(:coordination, {n, <<0::8_000_000>>}, timeout: 60_000)"
-    :peer.cast(peer, Code, :eval_string, ["alias Foundation.BEAM.Channels; #{burst}; System.halt()"])
+  test "a burst larger than a publisher's history arrives", %{peer: peer} do
+    subscribe_to(peer, :coordination)
+    on(peer, "for n <- 1..24, do: :ok = Channels.broadcast(:coordination, {n, <<0::8_000_000>>}, timeout: 60_000)")
     for n <- 1..24, do: assert_receive({:channel_message, :coordination, {^n, _}, _})
+  end
+
+  @tag cluster: :full
+  test "messages that are still queued when their BEAM exits arrive" do
+    sender = start_peer("c")
+    subscribe_to(sender, :events)
+    monitor = Process.monitor(sender)
+    signal_weftd("c", "STOP")
+    on(sender, "for n <- 1..100, do: :ok = Channels.broadcast(:events, {n, <<0::800_000>>})")
+    :peer.cast(sender, System, :halt, [])
+    assert_receive {:DOWN, ^monitor, :process, _, _}
+    signal_weftd("c", "CONT")
+    for n <- 1..100, do: assert_receive({:channel_message, :events, {^n, _}, _})
+    await_members()
   end
 
   test "an empty name matches nothing" do
