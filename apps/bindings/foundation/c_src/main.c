@@ -9,12 +9,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
-#include <time.h>
 #include <unistd.h>
+#include <weft/random.h>
 
 #define READ_BYTES 65536
 #define CONNECT_TIMEOUT_NS UINT64_C(10000000000)
-#define HEADER_STRINGS 3
 
 struct named_object {
 	char *key;
@@ -28,6 +27,7 @@ struct weft_control_opts bridge_opts;
 static void *entries;
 static char *input;
 static size_t input_start, input_end, input_size;
+static bool is_idle, is_port_closed;
 
 void *allocated(void *memory)
 {
@@ -100,53 +100,14 @@ static const struct port_operation *find_operation(const char *name)
 	return NULL;
 }
 
-static size_t read_length(const char *bytes)
+static int run_request(const struct port_request *request)
 {
-	const unsigned char *b = (const unsigned char *)bytes;
+	const struct port_operation *operation = find_operation(request->operation);
 
-	return (size_t)b[0] << 24 | (size_t)b[1] << 16 | (size_t)b[2] << 8 | b[3];
-}
-
-/* The deadline is absolute so that the time spent behind other requests counts. */
-static uint64_t to_deadline(uint64_t wall_ms)
-{
-	struct timespec now;
-	uint64_t now_ms;
-
-	if (!wall_ms)
-		return WEFT_NEVER;
-	clock_gettime(CLOCK_REALTIME, &now);
-	now_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-	return weft_clock_now(weft_clock_real()) + (wall_ms > now_ms ? wall_ms - now_ms : 0) * 1000000;
-}
-
-static int run_frame(const char *frame, size_t len_bytes, struct port_request *request)
-{
-	const char *header[HEADER_STRINGS];
-	const struct port_operation *operation;
-	size_t count = 0;
-
-	for (size_t at = 0, len; at < len_bytes; at += len + 5, count++) {
-		len = len_bytes - at < 5 ? SIZE_MAX : read_length(frame + at);
-		if (len == SIZE_MAX || len > len_bytes - at - 5 || frame[at + 4 + len] ||
-		    count == HEADER_STRINGS + ARGS_MAX)
-			return weft_set_error(WEFT_EPROTO, "a request to the port program is malformed");
-		if (count < HEADER_STRINGS) {
-			header[count] = frame + at + 4;
-		} else {
-			request->arg[count - HEADER_STRINGS] = frame + at + 4;
-			request->len_bytes[count - HEADER_STRINGS] = len;
-		}
-	}
-	if (count < HEADER_STRINGS)
-		return weft_set_error(WEFT_EPROTO, "a request to the port program has no header");
-	request->id = (void *)(uintptr_t)strtoull(header[0], NULL, 10); /* NOLINT(performance-no-int-to-ptr) */
-	request->deadline_ns = to_deadline(strtoull(header[2], NULL, 10));
-	operation = find_operation(header[1]);
-	if (!operation || strlen(operation->arguments) != count - HEADER_STRINGS)
+	if (!operation || strlen(operation->arguments) != request->arg_count)
 		return weft_set_error(WEFT_EVERSION, "weft-foundation-port does not know \"%s\": upgrade weft",
-				      header[1]);
-	for (size_t i = 0; i < count - HEADER_STRINGS; i++)
+				      request->operation);
+	for (size_t i = 0; i < request->arg_count; i++)
 		if (operation->arguments[i] == 's' && memchr(request->arg[i], 0, request->len_bytes[i]))
 			return weft_set_error(WEFT_EINVAL, "the text \"%s\" is followed by a zero byte",
 					      request->arg[i]);
@@ -166,14 +127,14 @@ static bool run_next(void)
 	/* A copy, because more input may move the buffer while the operation waits. */
 	frame = memcpy(allocated(malloc(len_bytes + 1)), input + input_start + 4, len_bytes);
 	input_start += 4 + len_bytes;
-	rc = run_frame(frame, len_bytes, &request);
+	rc = request_parse(frame, len_bytes, &request) ?: run_request(&request);
 	if (rc != PENDING)
 		reply_status(rc, request.id);
 	free(frame);
 	return true;
 }
 
-/* Also runs while an operation waits, so the program, and all that it holds, ends with its port. */
+/* Also runs while an operation waits. If the port closes then, the program exits at once, to release all that it holds. */
 static void on_input(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
 	ssize_t got;
@@ -193,6 +154,8 @@ static void on_input(struct weft_fd_watch *watch, uint32_t events, void *user)
 	if (got > 0)
 		input_end += (size_t)got;
 	else if (got == 0 || (errno != EINTR && errno != EAGAIN))
+		is_port_closed = true;
+	if (is_port_closed && !is_idle)
 		_exit(0);
 }
 
@@ -215,6 +178,29 @@ static void on_control_event(struct weft_control *control, enum weft_control_eve
 		give_up(weft_set_error(WEFT_EUNREACHABLE, "the cluster was founded anew: try again"));
 }
 
+/* A connection's default node has too little memory for a topic's history of large messages. */
+static int open_node(struct weft_node **out)
+{
+	const char *listen = getenv("WEFT_LISTEN");
+	struct weft_node_opts opts;
+	char name[WEFT_NAME_MAX + 1];
+	uint64_t random;
+	int rc = weft_random_system(&random);
+
+	if (rc < 0)
+		return rc;
+	snprintf(name, sizeof name, "foundation-%d-%08x", (int)getpid(), (unsigned int)random);
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.name = name;
+	opts.role = WEFT_NODE_LEAF;
+	opts.worker_count = 0;
+	opts.idle = WEFT_IDLE_YIELD;
+	/* The networks that the environment names are for the BEAM's own node. */
+	opts.listen = listen && strcmp(listen, "none") == 0 ? "none" : "auto";
+	opts.peers = opts.share = "none";
+	return weft_node_open(&opts, out);
+}
+
 int main(int argc, char **argv)
 {
 	static struct weft_fd_watch watch = {.fd = STDIN_FILENO, .events = EPOLLIN, .ready = on_input};
@@ -225,16 +211,28 @@ int main(int argc, char **argv)
 		return 2;
 	}
 	signal(SIGINT, SIG_IGN); /* Ctrl-C is for the BEAM */
+	signal(SIGPIPE, SIG_IGN);
 	weft_control_opts_init(&bridge_opts, sizeof bridge_opts);
 	bridge_opts.cluster = *argv[1] ? argv[1] : NULL;
 	bridge_opts.member = *argv[2] ? argv[2] : NULL;
 	bridge_opts.on_event = on_control_event;
-	rc = weft_control_open(&bridge_opts, weft_clock_now(weft_clock_real()) + CONNECT_TIMEOUT_NS, &bridge_control);
+	rc = open_node(&bridge_opts.node);
+	if (rc == 0)
+		rc = weft_control_open(&bridge_opts, weft_clock_now(weft_clock_real()) + CONNECT_TIMEOUT_NS,
+				       &bridge_control);
 	if (rc == 0)
 		rc = weft_worker_add_fd(weft_control_worker(bridge_control), &watch);
 	if (rc < 0)
 		give_up(rc);
-	for (;;)
-		if (!run_next())
-			weft_worker_turn(weft_control_worker(bridge_control), WEFT_NEVER);
+	while (!is_port_closed) {
+		is_idle = true;
+		weft_worker_turn(weft_control_worker(bridge_control), WEFT_NEVER);
+		is_idle = false;
+		while (!is_port_closed && run_next())
+			continue;
+	}
+	weft_worker_remove_fd(weft_control_worker(bridge_control), &watch);
+	if (close_topics() < 0)
+		fprintf(stderr, "weft-foundation-port: channel messages may be lost: %s\n", weft_last_error());
+	_exit(0);
 }
