@@ -154,7 +154,10 @@ def test_bad_input_is_refused(member):
     assert "32 KiB" in work(member, "submit", "-", input="x" * 32769, check=False).stderr
     assert not status(member)["tasks"]
     work(member, "submit", "--lines", input="x" * 32768 + "\r\n")
-    assert "cannot run ./missing" in work(member, "serve", "--", "./missing", check=False).stderr
+    for missing in "./missing", "weft-missing":
+        assert f"cannot run {missing}" in work(member, "serve", "--", missing, check=False).stderr
+    assert status(member)["tasks"][0]["attempts"] == 0
+    assert "cannot run /" in work(member, "serve", "--", "/", check=False).stderr  # only exec finds this out
     assert status(member)["tasks"][0]["attempts"] == 1
 
 

@@ -6,6 +6,7 @@
 
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -139,11 +140,32 @@ static void on_signal(struct weft_fd_watch *watch, uint32_t events, void *user)
 	}
 }
 
+/* Searches as execvp does, and sets errno. */
+static bool is_executable(const char *name)
+{
+	const char *directory = strchr(name, '/') ? "" : getenv("PATH") ?: "/bin:/usr/bin";
+	char path[PATH_MAX];
+
+	for (;; directory++) {
+		int len = (int)strcspn(directory, ":");
+
+		snprintf(path, sizeof path, "%.*s%s%s", len, directory, len ? "/" : "", name);
+		if (access(path, X_OK) == 0)
+			return true;
+		directory += len;
+		if (!*directory)
+			return false;
+	}
+}
+
 static int serve(struct task_runner *runner, struct weft_worker *worker)
 {
 	struct work_command *command = runner->command;
-	int rc = weft_task_queue_serve(command->queue, &command->serve, cluster_deadline(&command->cluster));
+	int rc;
 
+	if (!is_executable(command->arguments[0])) /* so that a typo costs no task an attempt */
+		return weft_set_error(WEFT_EIO, "cannot run %s: %m", command->arguments[0]);
+	rc = weft_task_queue_serve(command->queue, &command->serve, cluster_deadline(&command->cluster));
 	if (rc < 0)
 		return rc;
 	fprintf(stderr, "weft work serve: serving %s as %s\n", command->name, weft_node_name(command->cluster.node));
