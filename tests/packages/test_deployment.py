@@ -84,6 +84,21 @@ def systems(network, scratch):
             system.close()
 
 
+def check_supervision(client, host):
+    """The packaged unit runs a service without privileges, and stops it when it stops itself."""
+    host.run("echo 'user: weft-service' >/etc/weft/supervisor.yaml; systemctl enable --now weft-supervisor")
+    command = "[/bin/sh, -c, 'id -un; grep CapEff /proc/self/status; exec sleep 1000']"
+    client.run(f'echo "{{name: demo, children: [{{name: who, command: {command}}}]}}" >/tmp/demo.yaml')
+    client.run("sudo -u weft weft service apply --timeout 60s /tmp/demo.yaml")
+    eventually(lambda: re.search(r"weft-service\n.*CapEff:\s*0+\n", client.run("sudo -u weft weft service logs demo || :")),
+               "the service's output")
+    running = "grep -lx sleep /proc/[0-9]*/comm 2>/dev/null || :"
+    eventually(lambda: host.run(running), "the service runs")
+    host.run("systemctl stop weft-supervisor")
+    assert not host.run(running)
+    assert host.run("systemctl show --value --property Result weft-supervisor") == "success\n"
+
+
 def test_three_empty_hosts_become_a_cluster(systems):
     h1, h2, h3 = systems.values()
     commands = list(guide())
@@ -96,6 +111,8 @@ def test_three_empty_hosts_become_a_cluster(systems):
             else:
                 system.run(command)
     assert h1.run("sudo -u weft who-call who 4").count("answered") == 4
+
+    check_supervision(h1, h2)
 
     # After a power failure, the first host boots without waiting for the others.
     for system in systems.values():
