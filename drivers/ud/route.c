@@ -206,16 +206,27 @@ static bool send_held(struct ud_port *port, struct ud_ask *ask, const struct ud_
 	return true;
 }
 
+/* The port may close before a refresh is answered. The originals still wait, in case the peer has changed. */
+static void send_copies(struct ud_port *port, struct ud_ask *ask, const struct ud_peer *peer)
+{
+	WEFT_LIST_FOR_EACH(at, &ask->held) {
+		struct ud_held *held = WEFT_CONTAINER_OF(at, struct ud_held, link);
+		struct weft_net_piece piece = {held->data, held->len_bytes, NULL};
+		uint32_t number = weft__ud_number(peer, held->data);
+
+		if (number && held->len_bytes <= peer->payload_max)
+			(void)weft__ud_lay_out(port, peer, number, &piece, 1);
+	}
+	weft__ud_ring(port);
+}
+
 void weft__ud_route_close(struct weft_net_route **out)
 {
 	struct ud_route *route = weft__ud_route_of(*out);
 	struct ud_port *port = weft__ud_port_of(route->base.port);
 
-	/* The port may close before a refresh is answered, so the last packets go to the peer as it is known. */
-	if (route->ask && route->peer) {
-		(void)send_held(port, route->ask, route->peer);
-		weft__ud_ring(port);
-	}
+	if (route->ask && route->peer)
+		send_copies(port, route->ask, route->peer);
 	if (route->ask)
 		route->ask->route = NULL;
 	let_go(port, route->peer);
