@@ -22,6 +22,8 @@ one_host_test_() ->
           ?CASE(send_then_exit(A, a@one, c@one, [], fun send_and_stop/1)),
           ?CASE(send_then_exit(A, a@one, d@one, [], fun queue_and_halt/1)),
           ?CASE(ticks()),
+          ?CASE(stop_with_stalled_peer()),
+          ?CASE(killed_server(a@one)),
           ?CASE(kill_and_restart(A, B, b@one))]
      end}.
 
@@ -143,6 +145,34 @@ ticks() ->
            end),
     os:cmd("kill -CONT " ++ Os),
     lists:foreach(fun peer:stop/1, [A, B]).
+
+stop_with_stalled_peer() ->
+    [A, B] = [start(Node, [{"WEFT_LINGER", "100ms"}]) || Node <- [h@one, i@one]],
+    Os = run(B, fun os:getpid/0),
+    ?assertEqual(ok, run(A, fun() ->
+                                pong = net_adm:ping(i@one),
+                                os:cmd("kill -STOP " ++ Os),
+                                Sender = spawn(fun Flood() -> {nobody, i@one} ! <<0:80000>>, Flood() end),
+                                until(fun() -> process_info(Sender, status) =:= {status, suspended} end),
+                                timer:sleep(100),
+                                exit(Sender, kill),
+                                weft:stop()
+                            end)),
+    os:cmd("kill -CONT " ++ Os),
+    lists:foreach(fun peer:stop/1, [A, B]).
+
+%% The next server opens the node under the same name, which the old node must have given up.
+killed_server(Node) ->
+    Peer = start(g@one, []),
+    run(Peer, fun() ->
+                  [begin
+                       until(fun() -> net_adm:ping(Node) =:= pong end),
+                       monitor_node(Node, true),
+                       exit(whereis(weft_node), kill),
+                       receive {nodedown, Node} -> ok end
+                   end || _ <- lists:seq(1, 3)]
+              end),
+    peer:stop(Peer).
 
 wrong_cookie(Node) ->
     erlang:disconnect_node(Node),

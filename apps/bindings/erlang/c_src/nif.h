@@ -33,7 +33,7 @@ struct nif_node {
 
 enum nif_kind { NIF_CLOSED, NIF_CHANNEL, NIF_SENDER, NIF_PUBLISHER, NIF_SUBSCRIBER };
 
-/* Of sending what ports have queued. For several streams, the greatest. */
+/* The result of sending what ports have queued. Several streams report their greatest. */
 enum nif_progress { NIF_DRAINED, NIF_BLOCKED, NIF_MORE };
 
 struct nif_handle {
@@ -100,6 +100,8 @@ void nif_report_closed(struct nif_handle *handle, int cause);
 /* Sends one batch. */
 enum nif_progress nif_stream_send(struct nif_handle *handle);
 void nif_stream_free(struct nif_stream *stream);
+/* Frees the name of the previous node, which may still be closing, or whose server may have been killed. */
+void nif_close_previous(ErlNifEnv *env);
 void nif_close_at_exit(struct nif_node *node);
 
 void nif_channel_resume(struct nif_handle *handle);

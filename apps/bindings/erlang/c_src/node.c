@@ -137,6 +137,7 @@ NIF(open_node)
 	opts.worker_count = 0;
 	opts.idle = WEFT_IDLE_BLOCK; /* weft_node does the spinning; this mode arms without membarrier */
 	opts.links_max = 1024;
+	nif_close_previous(env);
 	rc = weft_node_open(&opts, &opened);
 	if (rc)
 		return nif_status(env, rc);

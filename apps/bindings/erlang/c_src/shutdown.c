@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 #include <time.h>
+#include <unistd.h>
 
 /* How long queued packets wait for a peer that takes none. */
 #define STALL_NS 5000000000ull
@@ -12,6 +13,7 @@
 
 static pthread_mutex_t latest_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct nif_node *latest; /* holds a reference */
+static pid_t vm_pid;
 
 static void drain_and_close(struct nif_node *node)
 {
@@ -35,19 +37,35 @@ static void drain_and_close(struct nif_node *node)
 	node->worker = NULL;
 }
 
+/* The caller holds latest_lock, so that an exit waits for this. */
+static void close_if_open(ErlNifEnv *env, struct nif_node *node)
+{
+	if (nif_enter(node))
+		return;
+	enif_select(env, node->fd, ERL_NIF_SELECT_STOP, node, NULL, ATOM(undefined));
+	drain_and_close(node);
+	nif_forget_handles(node);
+	pthread_mutex_unlock(&node->lock);
+}
+
 NIF(close_node)
 {
 	struct nif_node *node;
 
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node))
 		return enif_make_badarg(env);
-	if (nif_enter(node))
-		return ATOM(ok);
-	enif_select(env, node->fd, ERL_NIF_SELECT_STOP, node, NULL, ATOM(undefined));
-	drain_and_close(node);
-	nif_forget_handles(node);
-	pthread_mutex_unlock(&node->lock);
+	pthread_mutex_lock(&latest_lock);
+	close_if_open(env, node);
+	pthread_mutex_unlock(&latest_lock);
 	return ATOM(ok);
+}
+
+void nif_close_previous(ErlNifEnv *env)
+{
+	pthread_mutex_lock(&latest_lock);
+	if (latest && !enif_is_process_alive(env, &latest->server))
+		close_if_open(env, latest);
+	pthread_mutex_unlock(&latest_lock);
 }
 
 /* Keeps both locks: other schedulers still run. */
@@ -55,9 +73,11 @@ static void close_at_exit(void)
 {
 	struct timespec deadline;
 
+	if (getpid() != vm_pid) /* a child that another NIF has forked */
+		return;
+	pthread_mutex_lock(&latest_lock);
 	clock_gettime(CLOCK_REALTIME, &deadline);
 	deadline.tv_sec += EXIT_LOCK_TIMEOUT_S;
-	pthread_mutex_lock(&latest_lock);
 	if (pthread_mutex_timedlock(&latest->lock, &deadline) == 0 && nif_take_worker(latest))
 		drain_and_close(latest);
 }
@@ -66,10 +86,12 @@ void nif_close_at_exit(struct nif_node *node)
 {
 	enif_keep_resource(node);
 	pthread_mutex_lock(&latest_lock);
-	if (latest)
+	if (latest) {
 		enif_release_resource(latest);
-	else
+	} else {
+		vm_pid = getpid();
 		atexit(close_at_exit);
+	}
 	latest = node;
 	pthread_mutex_unlock(&latest_lock);
 }

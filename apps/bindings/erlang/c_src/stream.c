@@ -25,13 +25,13 @@ struct nif_stream {
 	pthread_mutex_t lock; /* guards queued; the worker's owner holds it only to swap the buffers */
 	struct buffer queued;
 
-	/* The worker's owner's: */
+	/* Used only by the worker's owner: */
 	struct buffer sending;
 	size_t sent_bytes, batch_end;
 	uint64_t tag;
 	bool failed; /* once a batch is lost, no later one may follow */
 
-	/* The port's: */
+	/* Used only by the port: */
 	ErlDrvPort port;
 	ErlDrvTermData poll_atom;
 	bool overflowed;
@@ -132,6 +132,7 @@ enum nif_progress nif_stream_send(struct nif_handle *handle)
 		stream->sent_bytes += len;
 	} else if (rc == -WEFT_EAGAIN) {
 		handle->blocked = true;
+		return NIF_BLOCKED;
 	} else {
 		stream->failed = true;
 		nif_report_closed(handle, rc);
@@ -213,7 +214,9 @@ static void on_output(ErlDrvData data, ErlIOVec *vector)
 static ErlDrvSSizeT on_control(ErlDrvData data, unsigned int command, char *request, ErlDrvSizeT request_bytes,
 			       char **reply, ErlDrvSizeT reply_bytes)
 {
-	(void)command, (void)request, (void)request_bytes, (void)reply, (void)reply_bytes;
+	(void)request, (void)request_bytes, (void)reply, (void)reply_bytes;
+	if (command != 0) /* a monitoring tool that takes the port for a socket */
+		return -1;
 	set_busy_port(((struct nif_handle *)data)->stream->port, 0);
 	return 0;
 }

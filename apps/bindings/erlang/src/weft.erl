@@ -38,7 +38,7 @@ start(Options) ->
 
 %% @doc Waits until accepted messages have reached their peers, and closes the node with all handles.
 -spec stop() -> ok.
-stop() -> weft_node:stop().
+stop() -> weft_node:stop(infinity).
 
 %% @doc The name by which peers reach this VM.
 -spec name() -> binary() | error().

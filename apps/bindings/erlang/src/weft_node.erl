@@ -4,7 +4,7 @@
 -module(weft_node).
 -behaviour(gen_server).
 
--export([start/1, stop/0, call/1, close/1, send/4]).
+-export([start/1, stop/1, call/1, close/1, send/4]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, handle_continue/2, terminate/2]).
 
 %% How long it polls after the last work before it sleeps.
@@ -30,9 +30,10 @@ start(Options) ->
         {error, Crash} -> error(Crash)
     end.
 
--spec stop() -> ok.
-stop() ->
-    try gen_server:stop(?MODULE) catch exit:noproc -> ok end.
+%% After the timeout the node goes on closing, and the next one waits for it.
+-spec stop(timeout()) -> ok.
+stop(Timeout) ->
+    try gen_server:stop(?MODULE, normal, Timeout) catch exit:Reason when Reason =:= noproc; Reason =:= timeout -> ok end.
 
 %% Opens the node first if need be.
 -spec call(term()) -> term().
@@ -178,6 +179,7 @@ spin(State) ->
     {noreply, State, 0}.
 
 terminate(_, State) ->
+    unregister(?MODULE),
     weft_nif:close_node(State#state.node).
 
 event({message, Channel, Peer, Tag, Data}, #state{dist = Dist} = State) ->
