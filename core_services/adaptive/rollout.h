@@ -12,6 +12,7 @@
 #include <weft/value.h>
 
 /* In POLICY_NAMESPACE. Readers find a staged value by the last four (client/staged.c). */
+#define ROLLOUT_FOLDER "rollout/"
 #define ROLLOUT_STATE "rollout/state"
 #define ROLLOUT_KEY "rollout/key"
 #define ROLLOUT_FROM "rollout/from"

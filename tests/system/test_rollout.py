@@ -111,6 +111,23 @@ def test_reads_abort_missing_metrics_and_tuning(network, canary):
 
 
 @pytest.mark.full
+def test_deleting_the_state_reverts_the_rollout(network, canary):
+    hosts = start_cluster(network, canary, 3)
+
+    def reverts():
+        decisions = json.loads(hosts[0].run("weft", "advise", "rollout", "--all", "--json").stdout)["decisions"]
+        return sum(one.get("reason") == "rollout/state was deleted" for one in decisions)
+
+    for count, target in enumerate([["rollout/state"], ["--recursive", "rollout"]], 1):
+        command = hosts[0].start("weft", "config", "rollout", "batch", "11", *WATCH, "--hold", "2s")
+        eventually(lambda: any(seen(host)[-1] == 11 for host in hosts))
+        config(hosts[0], "delete", "-n", "weft", *target)
+        assert command.wait() == 3
+        eventually(lambda: all(seen(host)[-1] == 10 for host in hosts) and reverts() == count)
+        assert "rollout" not in config(hosts[0], "ls", "-n", "weft").stdout
+
+
+@pytest.mark.full
 def test_counters_histograms_leases_and_the_mode_off(network, program):
     hosts = start_cluster(network, program("rollout_worker"), 3)
     for name, reason in ("canary_batch", "60 on 1 of 3 hosts, where 10 "), ("canary_errors_total", ".* where 0 "):

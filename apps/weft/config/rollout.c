@@ -118,7 +118,7 @@ static int on_entry(const struct weft_config_entry *entry, void *user)
 
 static int load(struct config *config)
 {
-	struct weft_config_range range = {POLICY_NAMESPACE, "rollout/", .how = WEFT_CONFIG_LINEARIZABLE};
+	struct weft_config_range range = {POLICY_NAMESPACE, ROLLOUT_FOLDER, .how = WEFT_CONFIG_LINEARIZABLE};
 	int rc;
 
 	stored_revision = 0;

@@ -125,14 +125,14 @@ static int load_target(struct rollout_driver *driver)
 					      &driver->to);
 }
 
-/* Whether there is a rollout in progress. */
-static bool load(struct rollout_driver *driver)
+/* 0: a rollout is in progress. -WEFT_ENOENT: there is no state. */
+static int load(struct rollout_driver *driver)
 {
 	struct weft_config_entry state;
 	int rc = adaptive_config_get(POLICY_NAMESPACE, ROLLOUT_STATE, driver->buffer, sizeof driver->buffer, &state);
 
 	if (rc < 0)
-		return false;
+		return rc;
 	if (state.revision != driver->revision) {
 		driver->revision = state.revision;
 		driver->is_applied = false;
@@ -142,7 +142,7 @@ static bool load(struct rollout_driver *driver)
 		if (rc < 0)
 			weft_log(WEFT_LOG_WARN, "adaptive", "the rollout is ignored: %s", weft_last_error());
 	}
-	return driver->is_valid && driver->rollout.phase < ROLLOUT_COMPLETED;
+	return driver->is_valid && driver->rollout.phase < ROLLOUT_COMPLETED ? 0 : -WEFT_ECANCELED;
 }
 
 static int commit(const char *ns, struct weft_config_compare compare, const struct weft_config_op *ops, size_t count,
@@ -305,14 +305,43 @@ static bool check_staged(struct rollout_driver *driver)
 	return rc == 0 || is_refusal(rc);
 }
 
+/*
+ * Reverts a rollout whose state was deleted, since readers find a staged value by the other keys alone. The keys that name the
+ * target go last, so that the next tick or leader can finish after an error.
+ */
+static void clean_up(struct rollout_driver *driver)
+{
+	const struct weft_config_compare absent = {.path = ROLLOUT_STATE, .revision = 0};
+	const struct weft_config_op delete_hosts = {.action = WEFT_CONFIG_DELETE_PREFIX, .path = ROLLOUT_HOSTS},
+				    delete_all = {.action = WEFT_CONFIG_DELETE_PREFIX, .path = ROLLOUT_FOLDER};
+	bool was_running = driver->is_valid && driver->rollout.phase < ROLLOUT_COMPLETED; /* so the target is loaded */
+	int rc;
+
+	if ((!was_running && load_target(driver) < 0) || commit(POLICY_NAMESPACE, absent, &delete_hosts, 1, 0) < 0)
+		return;
+	rc = set_key(driver, driver->from.value, 0);
+	if (rc < 0 && !is_refusal(rc))
+		return;
+	driver->is_valid = false;
+	(void)commit(POLICY_NAMESPACE, absent, &delete_all, 1, 0);
+	if (!was_running || rc == -WEFT_ECONFLICT) /* the key was promoted, or changed directly */
+		return;
+	weft__rollout_revert(&driver->rollout, ROLLOUT_STATE " was deleted");
+	driver->rollout.phase = ROLLOUT_REVERTED;
+	announce(driver);
+}
+
 static void tick_rollout(void *state, struct adaptive_tick *tick)
 {
 	struct rollout_driver *driver = state;
 	enum rollout_phase phase;
+	int rc = load(driver);
 
-	if (!load(driver)) {
+	if (rc < 0) {
 		weft_metrics_close(&driver->previous);
 		driver->decision.evidence_count = 0;
+		if (rc == -WEFT_ENOENT && tick->context.has_quorum)
+			clean_up(driver);
 		return;
 	}
 	tick->next_ns = tick->context.now_ns + RETRY_NS;
