@@ -49,7 +49,8 @@ enum anomaly_change weft__limit_add(struct limit_watch *watch, double time_s, do
 									  fmin(spans_s[i], time_s - watch->first_s)));
 	}
 	watch->time_s = time_s;
-	if (isfinite(watch->remaining_s) || used >= NEARLY_FULL * limit) {
+	if (isfinite(watch->remaining_s) ||
+	    used >= (watch->nearly_full > 0 ? watch->nearly_full : NEARLY_FULL) * limit) {
 		watch->is_warning = true;
 		watch->safe_samples = 0;
 	} else if (was_warning && ++watch->safe_samples == END_SAMPLES) {

@@ -15,10 +15,11 @@ struct limit_line {
 	double weight, time_s, used, time_time, time_used, used_used;
 };
 
-/* Starts zeroed. Callers may read the first two fields. */
+/* Starts zeroed. Callers may read the first two fields, and set the third. */
 struct limit_watch {
 	bool is_warning;
 	double remaining_s; /* until the limit is reached; INFINITY: no line reaches it */
+	double nearly_full; /* the share of the limit that causes a warning without a trend; 0: 0.95 */
 	double first_s, time_s;
 	unsigned int safe_samples;
 	struct limit_line lines[LIMIT_LINES];

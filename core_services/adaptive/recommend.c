@@ -29,16 +29,17 @@ static bool budget_limits_cache(const double *inputs, struct policy_decision *de
 	return miss_ratio > 0.2;
 }
 
+/* A pool also misses while it grows, and one that is exhausted may still have unused fragments. */
 static bool memory_limits_pool(const double *inputs, struct policy_decision *decision)
 {
 	weft__policy_add_evidence(decision, "pool misses per second", "", inputs[0], NAN);
-	weft__policy_add_evidence(decision, "weft_pool_used_bytes", "bytes", inputs[1], inputs[2]);
-	return inputs[0] >= 10 && inputs[1] > 0.9 * inputs[2];
+	weft__policy_add_evidence(decision, "weft_pool_size_bytes", "bytes", inputs[1], inputs[2]);
+	return inputs[0] >= 10 && inputs[1] >= 0.75 * inputs[2];
 }
 
 static bool metrics_overflow(const double *inputs, struct policy_decision *decision)
 {
-	weft__policy_add_evidence(decision, "overflows per second", "", inputs[0], NAN);
+	weft__policy_add_evidence(decision, "weft_metrics_overflows_total", "", inputs[0], NAN);
 	return true;
 }
 
@@ -48,22 +49,26 @@ const struct recommend_rule weft__recommend_rules[] = {
 	 {"weft_link_backpressure_total", "weft_path_min_rtt_seconds", "weft_link_sent_messages_total",
 	  "weft_link_sent_bytes_total", "weft_path_lost_packets_total", "weft_path_sent_packets_total"},
 	 window_limits_link,
-	 "senders wait for credit on a long link that loses little; raise the channel's window_messages to 4096"},
+	 "senders wait for credit on a long link that loses little; raise the channel's window_messages to 4096",
+	 false},
 	{"cache_budget",
 	 "node",
 	 {"weft_cache_evictions_total", "weft_cache_misses_total", "weft_cache_hits_total", "weft_cache_budget_bytes"},
 	 budget_limits_cache,
-	 "the cache evicts blobs and misses often; raise weftd's cache_budget"},
+	 "the cache evicts blobs and misses often; raise weftd's cache_budget",
+	 false},
 	{"memory_max_bytes",
 	 "node,worker",
-	 {"weft_pool_misses_total", "weft_pool_used_bytes", "weft_pool_size_bytes"},
+	 {"weft_pool_misses_total", "weft_pool_size_bytes", "weft_pool_limit_bytes"},
 	 memory_limits_pool,
-	 "the buffer pool stays full; raise the node's memory_max_bytes, or release messages sooner"},
+	 "the buffer pool stays full; raise the node's memory_max_bytes, or release messages sooner",
+	 false},
 	{"WEFT_METRICS_MAX",
-	 "program",
+	 "",
 	 {"weft_metrics_overflows_total"},
 	 metrics_overflow,
-	 "new links, channels or topics get no metrics; raise WEFT_METRICS_MAX"},
+	 "a program has links, channels or topics without metrics; raise its WEFT_METRICS_MAX",
+	 true},
 };
 
 /* NULL if it is new and there is no room. */

@@ -21,6 +21,7 @@ struct recommend_rule {
 	/* Whether the setting is a limit; then it adds the evidence. A missing input is NAN. */
 	bool (*applies)(const double *inputs, struct policy_decision *decision);
 	const char *advice;
+	bool uses_totals; /* counters are given as they are, because one increase has a lasting effect */
 };
 
 extern const struct recommend_rule weft__recommend_rules[RECOMMEND_RULE_COUNT];

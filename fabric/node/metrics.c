@@ -82,6 +82,14 @@ static void sample_channels(struct weft__context *context)
 	}
 }
 
+/* Once a segment has been refused, the node has less room left than that segment's size. */
+static size_t pool_limit_bytes(const struct weft__context *context, size_t pool_bytes)
+{
+	size_t max_bytes = context->node->opts.memory_max_bytes, refused_bytes = context->memory.refused_bytes;
+
+	return refused_bytes < max_bytes - pool_bytes ? pool_bytes + refused_bytes : max_bytes;
+}
+
 static void sample_worker(struct weft__context *context)
 {
 	const struct weft_node_stats *stats = &context->stats;
@@ -105,6 +113,7 @@ static void sample_worker(struct weft__context *context)
 		.pool_bytes = pool.total_bytes,
 		.pool_used_bytes = pool.total_bytes - pool.free_bytes,
 		.pool_misses = pool.misses,
+		.pool_limit_bytes = pool_limit_bytes(context, pool.total_bytes),
 	};
 	for (unsigned int i = 0; i < context->port_count; i++)
 		if (context->node->rails[i].datagrams)

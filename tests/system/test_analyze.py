@@ -86,6 +86,8 @@ def test_anomalies_forecast_limit_and_plots(tmp_path):
     ramp = "".join(f"{START + 60 * i},{i}\n" for i in range(60))
     assert json.loads(analyze(ramp, "--json", "--limit=120").stdout)["limit"]["reached"] == "2024-03-13T16:05:00Z"
     assert b"already reached the limit of 30" in analyze(ramp, "--limit=30").stdout
+    weekly = "".join(f"{START + week * 7 * 86400},{week}\n" for week in range(30))
+    assert b"is reached at 2024-12-18T14:0" in analyze(weekly, "--limit=40").stdout
 
 
 def test_weftd_reports_an_anomaly_and_a_filling_quota(host, scratch):
@@ -116,6 +118,6 @@ def test_weftd_reports_an_anomaly_and_a_filling_quota(host, scratch):
 
     used = int(anomaly["evidence"][0]["value"])
     host.run("weft", "config", "limits", "--quota", used)
-    eventually(lambda: any("the storage quota" in event["summary"] for event in events("limit")), "a warning")
+    eventually(lambda: any("The storage quota" in event["summary"] for event in events("limit")), "a warning")
     host.run("weft", "config", "limits", "--quota", "1G")
     eventually(lambda: events("limit")[-1]["outcome"] == "resolved", "the warning ends")

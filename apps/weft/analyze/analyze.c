@@ -12,6 +12,7 @@
 
 #define FILE_BYTES_MAX (256 << 20)
 #define HOUR_S 3600
+#define DAY_S 86400
 
 enum {
 	KEY_JSON = 0x200,
@@ -169,12 +170,15 @@ static int analyze(struct series_analysis *analysis)
 	const struct csv_series *series = &analysis->series;
 	struct anomaly_detector detector;
 	struct forecast forecast;
+	double stretch;
 
 	analysis->results = calloc(series->count, sizeof *analysis->results);
 	if (!analysis->results)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the results");
 	analysis->interval_s = usual_interval(series);
 	analysis->horizon_s = fmax(analysis->horizon_s > 0 ? analysis->horizon_s : HOUR_S, analysis->interval_s);
+	/* The longest trend line has too few samples unless they are at most a day apart. */
+	stretch = fmax(1, analysis->interval_s / DAY_S);
 	weft__anomaly_init(&detector, fmax(HOUR_S, analysis->interval_s));
 	weft__forecast_init(&forecast, analysis->horizon_s);
 	for (size_t i = 0; i < series->count; i++) {
@@ -183,8 +187,9 @@ static int analyze(struct series_analysis *analysis)
 		weft__anomaly_add(&detector, at->time_s, at->value, analysis->threshold, &analysis->results[i].anomaly);
 		weft__forecast_add(&forecast, at->time_s, at->value);
 		analysis->results[i].forecast = weft__forecast_predict(&forecast, analysis->horizon_s);
-		weft__limit_add(&analysis->limit_watch, at->time_s, at->value, analysis->limit);
+		weft__limit_add(&analysis->limit_watch, at->time_s / stretch, at->value, analysis->limit);
 	}
+	analysis->limit_watch.remaining_s *= stretch;
 	analysis->error = forecast.error;
 	analysis->forecast_count = (size_t)fmin(round(analysis->horizon_s / analysis->interval_s), FORECAST_POINTS_MAX);
 	for (size_t i = 0; i < analysis->forecast_count; i++) {

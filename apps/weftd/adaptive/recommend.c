@@ -36,6 +36,7 @@ static const struct weft_series *find_series(struct weft_metrics *metrics, const
 	return NULL;
 }
 
+/* A gauge's highest value, or a counter's rate; without previous, its total. */
 static double read_input(struct weft_metrics *now, struct weft_metrics *previous, const char *name,
 			 const struct weft_series *like, double elapsed_s)
 {
@@ -43,6 +44,8 @@ static double read_input(struct weft_metrics *now, struct weft_metrics *previous
 
 	if (series && series->type == WEFT_METRIC_GAUGE)
 		return series->max;
+	if (series && !previous)
+		return series->value;
 	before = series ? find_series(previous, name, like) : NULL;
 	return before && series->value >= before->value ? (series->value - before->value) / elapsed_s : NAN;
 }
@@ -61,7 +64,8 @@ static void run_rule(struct settings_watch *watch, size_t index, struct weft_met
 		if (series->value == 0 || strcmp(series->name, rule->metrics[0]) != 0)
 			continue;
 		for (size_t m = 0; m < RECOMMEND_INPUTS_MAX && rule->metrics[m] && (!m || inputs[0] > 0); m++)
-			inputs[m] = read_input(now, watch->previous[index], rule->metrics[m], series, elapsed_s);
+			inputs[m] = read_input(now, rule->uses_totals ? NULL : watch->previous[index], rule->metrics[m],
+					       series, elapsed_s);
 		snprintf(subject, sizeof subject, "%s", tick->self);
 		for (unsigned int l = 0; l < series->label_count; l++)
 			snprintf(subject + strlen(subject), sizeof subject - strlen(subject), " %s=%s",

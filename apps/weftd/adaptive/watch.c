@@ -43,11 +43,13 @@ struct watch {
 
 static const struct {
 	const char *used, *limit, *what;
+	double nearly_full; /* as in struct limit_watch */
 } limits[] = {
-	{"weft_store_used_bytes", "weft_store_quota_bytes", "the storage quota"},
-	{"weft_pool_used_bytes", "weft_pool_size_bytes", "a buffer pool"},
+	{"weft_store_used_bytes", "weft_store_quota_bytes", "The storage quota", 0},
+	/* Fragmentation can exhaust a pool while an eighth of it is free. */
+	{"weft_pool_used_bytes", "weft_pool_limit_bytes", "A buffer pool", 0.85},
 	/* A full cache is normal: it evicts. It fails only when nothing can be evicted. */
-	{"weft_cache_pinned_bytes", "weft_cache_budget_bytes", "the cache"},
+	{"weft_cache_pinned_bytes", "weft_cache_budget_bytes", "The cache", 0},
 };
 
 static void report_problem(struct watch *watch, const char *problem)
@@ -252,9 +254,10 @@ static void tick_anomaly(void *state, struct adaptive_tick *tick)
 	sweep(state, ABSENT_TICKS_MAX);
 }
 
-static void check_limit(struct watch *watch, const char *key, const char *what, double now_s, double used, double limit)
+/* watched may be NULL. */
+static void check_limit(struct watch *watch, struct watched *watched, const char *what, double now_s, double used,
+			double limit)
 {
-	struct watched *watched = find(watch, key);
 	struct policy_decision decision;
 	char text[KEY_BYTES], when[64] = "";
 	double remaining_s;
@@ -300,17 +303,25 @@ static void tick_limit(void *state, struct adaptive_tick *tick)
 	struct weft_metrics *metrics = collect(state, "weft_store_*_bytes,weft_pool_*_bytes,weft_cache_*_bytes");
 	const char *directory = tick->setup->member.data_dir;
 	double now_s = (double)tick->context.now_ns / 1e9;
-	char key[KEY_BYTES];
+	char key[KEY_BYTES], what[128];
 	struct statvfs disk;
 
 	for (size_t i = 0; metrics && i < weft_metrics_count(metrics); i++) {
 		const struct weft_series *series = weft_metrics_at(metrics, i);
+		const char *node = weft_series_label(series, "node");
+		bool is_own = !*node || strcmp(node, tick->self) == 0;
+		struct watched *watched;
 
 		for (size_t l = 0; l < sizeof limits / sizeof *limits; l++) {
 			if (strcmp(series->name, limits[l].used) != 0)
 				continue;
 			format_key(series, key);
-			check_limit(state, key, limits[l].what, now_s, series->value,
+			watched = find(state, key);
+			if (watched)
+				watched->limit.nearly_full = limits[l].nearly_full;
+			snprintf(what, sizeof what, "%s%s%s", limits[l].what, is_own ? "" : " of node ",
+				 is_own ? "" : node);
+			check_limit(state, watched, what, now_s, series->value,
 				    value_with_labels(metrics, limits[l].limit, series));
 		}
 	}
@@ -318,7 +329,7 @@ static void tick_limit(void *state, struct adaptive_tick *tick)
 	if (directory && statvfs(directory, &disk) == 0) {
 		double used = (double)(disk.f_blocks - disk.f_bfree) * (double)disk.f_frsize;
 
-		check_limit(state, "disk", "the data directory's disk", now_s, used,
+		check_limit(state, find(state, "disk"), "The data directory's disk", now_s, used,
 			    used + (double)disk.f_bavail * (double)disk.f_frsize);
 	}
 	sweep(state, ABSENT_TICKS_MAX);

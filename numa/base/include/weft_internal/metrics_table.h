@@ -35,7 +35,9 @@
 	X(WORKER, rx_dropped, "weft_net_dropped_packets_total", "rx_error", "") \
 	X(WORKER, invalid, "weft_net_dropped_packets_total", "invalid", "") \
 	X(WORKER, duplicates, "weft_net_dropped_packets_total", "duplicate", "") \
-	X(WORKER, refused, "weft_net_dropped_packets_total", "no_buffer", "")
+	X(WORKER, refused, "weft_net_dropped_packets_total", "no_buffer", "") \
+	X(WORKER, pool_limit_bytes, "weft_pool_limit_bytes", "", \
+	  "Upper bound on the size to which the pool can grow.")
 
 /* Counted in place; the queues are sampled. */
 #define WEFT__CHANNEL_METRICS(X) \
