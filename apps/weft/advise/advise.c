@@ -83,7 +83,7 @@ static json_t *select_decisions(const struct advise_command *command)
 	json_t *latest = json_object(), *decisions = json_array(), *item;
 	const char *name;
 	char key[512];
-	size_t i;
+	size_t i, unresolved = 0;
 
 	json_array_foreach(command->records.items, i, item) {
 		if (command->policy && strcmp(text_field(item, "policy"), command->policy) != 0)
@@ -96,11 +96,16 @@ static json_t *select_decisions(const struct advise_command *command)
 	}
 	json_object_foreach(latest, name, item) {
 		uint64_t time_ns = (uint64_t)integer_field(item, "time_ns"), now_ns = command->records.now_ns;
+		const char *outcome = command->lists_all ? "" : text_field(item, "outcome");
 
-		if (time_ns >= now_ns || now_ns - time_ns <= command->since_ns ||
-		    (!command->lists_all && strcmp(text_field(item, "outcome"), "applied") == 0))
+		if (time_ns >= now_ns || now_ns - time_ns <= command->since_ns || strcmp(outcome, "applied") == 0)
 			json_array_append(decisions, item);
+		else
+			unresolved += *outcome && strcmp(outcome, "resolved") != 0 && strcmp(outcome, "reverted") != 0;
 	}
+	if (unresolved) /* a finding is reported once, however long it lasts */
+		fprintf(stderr, "weft advise: older findings that are not resolved: %zu; raise --since to list them\n",
+			unresolved);
 	json_decref(latest);
 	return decisions;
 }
@@ -169,7 +174,7 @@ static void show(const struct advise_command *command, json_t *modes)
 		printf("%s%s=%s", separator, name, json_string_value(item));
 		separator = " ";
 	}
-	puts(json_array_size(decisions) ? "" : "\n\nThere is no advice.");
+	puts(json_array_size(decisions) ? "" : "\n\nThere is no recent advice.");
 	json_array_foreach(decisions, i, item)
 		print_decision(item);
 	json_decref(decisions);
