@@ -132,6 +132,17 @@ weft_fuzzer(cache_transfer fabric)
 target_link_libraries(cache_transfer_fuzz PRIVATE weft_test_cache)
 weft_fuzzer(rollout core_services)
 target_link_libraries(rollout_fuzz PRIVATE weft_adaptive)
+set(weftd "${PROJECT_SOURCE_DIR}/apps/weftd")
+weft_fuzzer(scale_rule core_services SOURCES "${weftd}/adaptive/scale_rule.c")
+weft_fuzzer(topology_probe base SOURCES "${weftd}/adaptive/topology.c"
+            "${PROJECT_SOURCE_DIR}/fabric/overlay/membership/topology.c" "${PROJECT_SOURCE_DIR}/fabric/overlay/names.c")
+target_link_libraries(topology_probe_fuzz PRIVATE weft_test_services)
+foreach(name scale_rule topology_probe)
+  target_include_directories(${name}_fuzz PRIVATE "${weftd}" "${weftd}/adaptive" "${PROJECT_SOURCE_DIR}/fabric"
+                             $<TARGET_PROPERTY:weft_control,INTERFACE_INCLUDE_DIRECTORIES>
+                             $<TARGET_PROPERTY:weft::weft,INTERFACE_INCLUDE_DIRECTORIES>)
+  target_link_libraries(${name}_fuzz PRIVATE weft_adaptive PkgConfig::JANSSON)
+endforeach()
 weft_fuzzer(cache_protocol fabric)
 target_link_libraries(cache_protocol_fuzz PRIVATE weft_test_cache)
 if(TARGET weft_fi)
