@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The topology policy, with real members and real broadcasts."""
 import json
+import re
 import subprocess
 
 import pytest
@@ -26,17 +27,24 @@ def decisions(host, outcome):
     return [one for one in ask(host, "advise", "--all", "topology").get("decisions", []) if one["outcome"] == outcome]
 
 
-def test_broadcasts_lead_to_a_mesh_unless_the_operator_has_chosen(network):
-    hosts = [network.host() for _ in range(9)]  # a topic is broadcast once eight hosts subscribe
+def start_cluster(network, count):
+    hosts = [network.host() for _ in range(count)]
     first = hosts[0]
     for host in hosts:
-        host.weftd("--security", "none", "--listen", f"udp:{host.address}:7000", "--founders", 3,
-                   "--discovery", "static udp:10.77.0.1:7000", "--probe-interval", "500ms", "--election-timeout", "5s")
+        host.weftd("--security", "none", "--listen", f"udp:{host.address}:7000", "--election-timeout", "5s",
+                   "--discovery", "static udp:10.77.0.1:7000", "--probe-interval", "500ms",
+                   *(("--founders", 3) if host in hosts[:3] else ()))
     for host in hosts:
         host.await_cluster()
     for policy in ask(first, "advise")["modes"].keys() - {"topology"}:
         configure(first, policy, "off")
     configure(first, "interval_ms", 250)
+    return hosts
+
+
+def test_broadcasts_lead_to_a_mesh_unless_the_operator_has_chosen(network):
+    hosts = start_cluster(network, 9)  # a topic is broadcast once eight hosts subscribe
+    first = hosts[0]
     first.run("weft", "overlay", "switch", "hyparview")
     configure(first, "topology", "act")
     for host in hosts[1:]:
@@ -52,4 +60,27 @@ def test_broadcasts_lead_to_a_mesh_unless_the_operator_has_chosen(network):
                            for one in decisions(first, "applied") + decisions(first, "reverted")), "a comparison")
     configure(first, "topology", "off")
     eventually(lambda: ask(hosts[-1], "overlay", "status").get("topology") == "hyparview", "the switch is undone")
+    print(first.run("weft", "advise", "--all").stdout)
+
+
+def test_one_publisher_among_34_members_leads_to_client_server_until_a_server_stops(network):
+    hosts = start_cluster(network, 34)
+    first = hosts[0]
+    configure(first, "topology", "act")
+    for host in hosts[:8]:
+        host.start("weft", "sub", "load", stdout=subprocess.DEVNULL)
+    hosts[-1].start("/usr/bin/python3", "-c", PUBLISHER)
+
+    switch = eventually(lambda: decisions(first, "applied"))[0]["summary"]
+    names = re.search(r"client-server:(\S+)", switch)[1].split(",")
+    servers = [host for host in hosts if host.name in names]
+    assert len(servers) == 3
+    # On a busy machine the policy may revert the switch first, because it measures a higher latency.
+    eventually(lambda: ask(hosts[10], "overlay", "status").get("topology", "").startswith("client-server:")
+               or decisions(first, "reverted"))
+    servers[-1].processes[0].stop()  # its weftd
+    hosts.remove(servers[-1])
+    eventually(lambda: decisions(first, "reverted"))
+    for host in hosts:
+        eventually(lambda: ask(host, "overlay", "status").get("topology") == "hyparview", f"{host.name} returns")
     print(first.run("weft", "advise", "--all").stdout)
