@@ -51,7 +51,7 @@ def gaussian(value: Any, window: int) -> Any:
     return abs(value - mean) / np.sqrt(((squares[end] - squares[start]) / count - mean ** 2).clip(1e-12))
 
 
-def peaks(group: list[Series], scores: list[Any]) -> tuple[Any, Any]:
+def peaks(group: list[Series], scores: list[Any], radius: int = ALARM_RADIUS) -> tuple[Any, Any]:
     """The highest score in each window, and the scores of the false alarms, highest first."""
     in_windows, outside = [], []
     for series, original in zip(group, scores):
@@ -64,7 +64,7 @@ def peaks(group: list[Series], scores: list[Any]) -> tuple[Any, Any]:
         for _ in range(int(max(FALSE_ALARMS_PER_SERIES) * len(group)) + 1):
             at = score.argmax()
             outside.append(score[at])
-            score[max(0, at - ALARM_RADIUS):at + ALARM_RADIUS + 1] = 0
+            score[max(0, at - radius):at + radius + 1] = 0
     return np.array(in_windows), np.sort(outside)[::-1]
 
 
@@ -97,6 +97,22 @@ def report(title: str, group: list[Series]) -> None:
           f"best {np.nanmin(ratios):.2f}, worst {np.nanmax(ratios):.2f}")
 
 
+def report_sensitivity(group: list[Series]) -> None:
+    """The comparison under other rules for counting, which can change the winner."""
+    def found(parts: list[list[Series]], radius: int, window: int | None) -> int:
+        total = 0
+        for part in parts:  # each has its own threshold
+            scores = [gaussian(one.value, window) if window else one.score for one in part]
+            windows, alarms = peaks(part, scores, radius)
+            total += int((windows > alarms[len(part)]).sum())
+        return total
+
+    print("\nall, with one false alarm per series\nthresholds  alarm radius  found  by the best Gaussian")
+    for parts, radius in ([group], ALARM_RADIUS), ([group], 288), ([group], 0), ([[s] for s in group], ALARM_RADIUS):
+        best = max(found(parts, radius, window) for window in GAUSSIAN_WINDOWS)
+        print(f"{len(parts):10}  {radius:12}  {found(parts, radius, None):5}  {best:20}")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("build", type=Path)
@@ -109,6 +125,7 @@ def main() -> None:
     if not args.tuning:
         report("held-out half", group[1::2])
         report("all", group)
+        report_sensitivity(group)
 
 
 if __name__ == "__main__":
