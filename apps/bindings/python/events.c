@@ -225,6 +225,13 @@ int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, u
 	return weft_request(sender, data, len_bytes, WEFT_NEVER, on_reply, (void *)handler, op);
 }
 
+int py_route_request(struct weft_route *route, const void *data, size_t len_bytes, uintptr_t handler,
+		     struct weft_op **op)
+{
+	/* NOLINTNEXTLINE(performance-no-int-to-ptr): an id, never dereferenced */
+	return weft_route_request(route, data, len_bytes, WEFT_NEVER, on_reply, (void *)handler, op);
+}
+
 int py_reply(struct py_loop *loop, struct py_event *event, int status, const void *data, size_t len_bytes)
 {
 	struct weft_call *call = event->call;
@@ -264,6 +271,11 @@ void py_on_commit(int status, const struct weft_config_result *result, void *use
 	push(user, status, status == 0 ? result->revision : 0, "", 0);
 }
 
+void py_on_granted(int status, const struct weft_config_result *result, void *user)
+{
+	push(user, status, status == 0 ? result->lease : 0, "", 0);
+}
+
 int py_on_entry(const struct weft_config_entry *entry, void *user)
 {
 	size_t len_bytes = entry->value.type == WEFT_VALUE_NONE ? 0 : weft_value_encode(&entry->value, NULL, 0);
@@ -285,4 +297,19 @@ void py_on_change(int status, const struct weft_config_change *change, void *use
 		push(user, status, 0, "", 0);
 	else
 		py_on_entry(&change->entry, user);
+}
+
+void py_on_registry(enum weft_registry_event kind, const struct weft_instance *instance, uint64_t revision, void *user)
+{
+	struct py_event *event = push(user, (int)kind, revision, "", instance != NULL ? sizeof *instance : 0);
+
+	if (event != NULL && instance != NULL)
+		memcpy(event->data, instance, sizeof *instance);
+}
+
+void py_on_control(struct weft_control *control, enum weft_control_event event, void *user)
+{
+	(void)control;
+	if (event == WEFT_CONTROL_OTHER_CLUSTER)
+		*(bool *)user = true;
 }

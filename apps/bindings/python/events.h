@@ -10,13 +10,13 @@
 
 #include <weft/config.h>
 #include <weft/lock.h>
-#include <weft/request.h>
+#include <weft/route.h>
 
 struct py_event {
 	struct py_event *next;
 	uintptr_t handler; /* 0: an event was lost for lack of memory */
-	int status;        /* negative: text says why. 1: the end of a listing */
-	uint64_t number;   /* a revision or a token */
+	int status;        /* negative: text says why. 1: the end of a listing. Or a weft_registry_event */
+	uint64_t number;   /* a revision, a token or a lease */
 	char *text;        /* a peer, a path or an error */
 	char *data;
 	size_t len_bytes;
@@ -42,6 +42,8 @@ struct py_event *py_next(struct py_loop *loop);
 void py_event_free(struct py_event *event);
 
 int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, uintptr_t handler, struct weft_op **op);
+int py_route_request(struct weft_route *route, const void *data, size_t len_bytes, uintptr_t handler,
+		     struct weft_op **op);
 /* After -WEFT_EAGAIN the event still has its call, and the reply can be repeated. */
 int py_reply(struct py_loop *loop, struct py_event *event, int status, const void *data, size_t len_bytes);
 /* The time of weft_clock_real. Needs no lock. */
@@ -54,8 +56,12 @@ void py_on_done(int status, void *user);
 void py_on_lock(struct weft_lock *lock, int status, void *user);
 void py_on_registered(int status, const struct weft_instance *instance, void *user);
 void py_on_commit(int status, const struct weft_config_result *result, void *user);
+void py_on_granted(int status, const struct weft_config_result *result, void *user);
 int py_on_entry(const struct weft_config_entry *entry, void *user);
 void py_on_list_end(int status, uint64_t as_of, void *user);
 void py_on_change(int status, const struct weft_config_change *change, void *user);
+void py_on_registry(enum weft_registry_event kind, const struct weft_instance *instance, uint64_t revision, void *user);
+/* Queues nothing: `user` is a bool, which is set when another cluster has replaced the connection's. */
+void py_on_control(struct weft_control *control, enum weft_control_event event, void *user);
 
 #endif

@@ -20,15 +20,19 @@ FUNCTIONS = {
     "fabric/include/weft/job.h": "job_(open|close|rank|size|send|recv|sendrecv|barrier|broadcast|allgather|allreduce)",
     "core_services/include/weft/value.h": "value_(integer|float|boolean|string|bytes|list|map|free|count|at|key|"
                                           "decode)",
-    "core_services/include/weft/control.h": "control_(opts_init|open|close|sync_async)",
-    "core_services/include/weft/config.h": "config_(fetch|commit_async|list_async|watch|watch_close)",
+    "core_services/include/weft/control.h": "control_(opts_init|open|open_async|close|member|sync_async)",
+    "core_services/include/weft/config.h": "config_(fetch|commit_async|list_async|watch|watch_close|keeper_close) "
+                                           "config_lease_(grant_async|revoke_async|keep)",
     "core_services/include/weft/registry.h": "register_opts_init "
-                                             "registry_(register_async|unregister_async|lookup|tokens|get)",
+                                             "registry_(register_async|unregister_async|lookup|tokens|get) "
+                                             "registry_(watch|watch_close)",
+    "core_services/include/weft/route.h": "route_(open|close|pick)",
     "core_services/include/weft/lock.h": "lock_(opts_init|acquire_async|check|close)",
 }
 TYPES = """
 static const int WEFT_EAGAIN, WEFT_EBUSY, WEFT_ECLOSED, WEFT_EFORK, WEFT_EINVAL, WEFT_ENOENT, WEFT_ETIMEDOUT;
-static const int WEFT_EPEERRESET, WEFT_ECONNREFUSED, WEFT_INSTANCES_MAX, WEFT_BLOB_ID_TEXT_BYTES;
+static const int WEFT_EPEERRESET, WEFT_ECONNREFUSED, WEFT_ESTALE, WEFT_EUNREACHABLE;
+static const int WEFT_INSTANCES_MAX, WEFT_BLOB_ID_TEXT_BYTES;
 enum weft_delivery { WEFT_RELIABLE, WEFT_BEST_EFFORT, WEFT_LATEST, ... };
 enum weft_priority { WEFT_PRIORITY_URGENT, WEFT_PRIORITY_HIGH, WEFT_PRIORITY_NORMAL, WEFT_PRIORITY_BULK, ... };
 enum weft_topic_policy { WEFT_TOPIC_BLOCK, WEFT_TOPIC_DROP_OLDEST, WEFT_TOPIC_LATEST, ... };
@@ -38,8 +42,11 @@ enum weft_job_op { WEFT_JOB_SUM, WEFT_JOB_PRODUCT, WEFT_JOB_MIN, WEFT_JOB_MAX, .
 enum weft_value_type { WEFT_VALUE_INTEGER, WEFT_VALUE_FLOAT, WEFT_VALUE_BOOLEAN, WEFT_VALUE_STRING, WEFT_VALUE_BYTES,
                        WEFT_VALUE_LIST, WEFT_VALUE_MAP, ... };
 enum weft_config_read { WEFT_CONFIG_LOCAL, ... };
-enum weft_config_test { WEFT_CONFIG_IF_REVISION, ... };
-enum weft_config_action { WEFT_CONFIG_SET, WEFT_CONFIG_DELETE, ... };
+enum weft_config_test { WEFT_CONFIG_IF_REVISION, WEFT_CONFIG_IF_VALUE, ... };
+enum weft_config_action { WEFT_CONFIG_SET, WEFT_CONFIG_DELETE, WEFT_CONFIG_DELETE_PREFIX, ... };
+enum weft_control_event { WEFT_CONTROL_OTHER_CLUSTER, ... };
+enum weft_registry_event { WEFT_REGISTRY_ADDED, WEFT_REGISTRY_CHANGED, WEFT_REGISTRY_REMOVED, WEFT_REGISTRY_EXPIRED,
+                           WEFT_REGISTRY_SYNCED, WEFT_REGISTRY_RESET, ... };
 struct weft_node_opts { const char *name, *listen, *peers; unsigned int worker_count; size_t memory_max_bytes; ...; };
 struct weft_channel_opts { enum weft_delivery delivery; enum weft_priority priority;
                            size_t max_message_bytes, window_bytes; unsigned int window_messages; ...; };
@@ -54,16 +61,19 @@ struct weft_job_status { unsigned int rank; size_t len_bytes; ...; };
 struct weft_value { enum weft_value_type type; size_t len_bytes; int64_t integer; double real; bool boolean;
                     const void *bytes; ...; };
 struct weft_field { const char *key; struct weft_value value; ...; };
-struct weft_control_opts { struct weft_node *node; ...; };
+struct weft_control_opts { struct weft_node *node; void *user;
+                           void (*on_event)(struct weft_control *, enum weft_control_event, void *); ...; };
 struct weft_config_entry { struct weft_value value; uint64_t revision; ...; };
 struct weft_config_range { const char *ns, *prefix; ...; };
-struct weft_config_compare { enum weft_config_test test; const char *path; uint64_t revision; ...; };
-struct weft_config_op { enum weft_config_action action; const char *path; struct weft_value value; ...; };
+struct weft_config_compare { enum weft_config_test test; const char *path; uint64_t revision;
+                             struct weft_value value; ...; };
+struct weft_config_op { enum weft_config_action action; const char *path; struct weft_value value;
+                        uint64_t lease; ...; };
 struct weft_config_txn { const char *ns; const struct weft_config_compare *compares; size_t compare_count;
                          const struct weft_config_op *ops; size_t op_count; ...; };
 struct weft_register_opts { bool unique; const char *endpoint, *tags; ...; };
-struct weft_instance { uint64_t token; uint32_t pid; char name[...], peer[...], addresses[...], endpoint[...],
-                       tags[...]; ...; };
+struct weft_instance { uint64_t token; uint32_t pid, conditions; char name[...], peer[...], addresses[...],
+                       endpoint[...], tags[...]; ...; };
 struct weft_lock_opts { unsigned int permits; bool no_wait; void *user; ...; };
 void free(void *);
 """

@@ -55,14 +55,34 @@ def python(scratch):
         process.kill()
 
 
+class Daemon:
+    def __init__(self, directory):
+        self.directory = directory
+        self.start()
+
+    def start(self, data="data"):
+        self.process = Process(["weftd", "--name", "m", "--founders", "1", "--data-dir", self.directory / data], ENV,
+                               self.directory / "m")
+        eventually(lambda: subprocess.run(["weft", "config", "ls", "--timeout", "1s"], env=ENV).returncode == 0)
+
+
 @pytest.fixture(scope="module")
 def weftd(tmp_path_factory):
-    directory = tmp_path_factory.mktemp("weftd")
-    process = Process(["weftd", "--name", "m", "--founders", "1", "--data-dir", directory / "data"], ENV,
-                      directory / "m")
-    eventually(lambda: subprocess.run(["weft", "config", "ls", "--timeout", "1s"], env=ENV).returncode == 0)
-    yield
-    process.kill()
+    daemon = Daemon(tmp_path_factory.mktemp("weftd"))
+    yield daemon
+    daemon.process.kill()
+
+
+def error_of(call, *arguments, **keywords):
+    """The name of the error that the call raises, or None."""
+    try:
+        call(*arguments, **keywords)
+    except weft.Error as failure:
+        return failure.name
+
+
+def values(cluster, namespace):
+    return {entry.path: entry.value for entry in cluster.entries(namespace, **WAIT)}
 
 
 def echo(channel):
@@ -306,6 +326,145 @@ def test_configuration_and_registry(weftd):
         assert cluster.instances("workers") == []
     with pytest.raises(weft.ClosedError):
         watch.receive()
+
+
+def test_a_registered_name_is_waited_for_and_fails_over(weftd, pair):
+    a, client, b, first = pair
+
+    async def answer(server, call):
+        await (await server.receive_async(**WAIT)).reply_async(b"pong")
+        assert await call == b"pong"
+
+    async def main():
+        cancelled, early = (asyncio.create_task(client.request_async("@echo", b"", **WAIT)) for _ in range(2))
+        await asyncio.sleep(0)
+        cancelled.cancel()
+        await cluster.register_async("echo", **WAIT)
+        await answer(first, early)
+        with a.loan(1 << 20, **WAIT) as loan:
+            await client.send_async("@echo", loan, **WAIT)
+        assert len(first.receive(**WAIT).data) == 1 << 20
+        b.close()
+        eventually(lambda: error_of(client.send, "@echo", b"", timeout=0) == "WEFT_ETIMEDOUT")
+        with weft.Cluster() as other:
+            second = other.node.channel("c")
+            other.register("echo", **WAIT)
+            await answer(second, asyncio.create_task(client.request_async("@echo", b"", **WAIT)))
+            for close in lambda: client.disconnect("@echo"), client.close:
+                pending = asyncio.create_task(client.request_async("@echo", b"", **WAIT))
+                with await second.receive_async(**WAIT):
+                    close()
+                    with pytest.raises(weft.ClosedError):
+                        await pending
+
+    assert error_of(client.send, "@not a name", b"") == error_of(client.request, "@", b"") == "WEFT_EINVAL"
+    with weft.Cluster(b) as cluster:
+        asyncio.run(main())
+
+
+def test_a_transaction_changes_all_or_nothing(weftd):
+    with weft.Cluster() as cluster:
+        first = cluster.commit("bank", if_revision={"a": 0}, set={"a": 10, "b": [0], "old/x": 1, "old/y": 2}, **WAIT)
+        assert {entry.revision for entry in cluster.entries("bank", **WAIT)} == {first}
+        before = values(cluster, "bank")
+        change = {"set": {"a": 7, "old/z": 3}, "delete": ["b"], "delete_prefix": "old/", **WAIT}
+        for compare in {"if_revision": {"a": first, "b": 0}}, {"if_value": {"a": 10, "b": [1]}}:
+            assert error_of(cluster.commit, "bank", **compare, **change) == "WEFT_ECONFLICT"
+        for wrong in {"delete": "ab"}, {"set": [("a", 1)]}, {"set": {"a": None}}, {"if_revision": {"a": "1"}}:
+            with pytest.raises(TypeError):
+                cluster.commit("bank", **wrong)
+        assert values(cluster, "bank") == before
+        asyncio.run(cluster.commit_async("bank", if_revision={"a": first}, if_value={"b": [0]}, **change))
+        assert values(cluster, "bank") == {"a": 7, "old/z": 3}
+
+
+def test_closing_a_lease_deletes_its_keys(weftd):
+    async def main():
+        async with await cluster.lease_async(600, **WAIT) as lease:
+            await cluster.commit_async("leased", set={"a": 1, "b": 2}, lease=lease.id, **WAIT)
+
+    with weft.Cluster() as cluster:
+        with cluster.lease(600, **WAIT) as lease:
+            cluster.set("leased", "a", 1, lease=lease, **WAIT)
+            lease.check()
+        eventually(lambda: not values(cluster, "leased"))
+        asyncio.run(main())
+        eventually(lambda: not values(cluster, "leased"))
+        assert error_of(lease.check) == error_of(cluster.set, "leased", "a", 1, lease=lease) == "WEFT_ECLOSED"
+        assert error_of(cluster.set, "leased", "a", 1, lease=lease.id, **WAIT) == "WEFT_EEXPIRED"
+        with pytest.raises(ValueError):
+            cluster.lease(0)
+        lease = cluster.lease(600, **WAIT)
+    assert error_of(lease.revoke) == "WEFT_ECLOSED"
+    lease.close()
+
+
+@pytest.mark.full
+def test_a_lease_is_renewed_until_its_holder_stops(weftd, python):
+    holder = python("""import sys, time, weft
+cluster = weft.Cluster()
+lease = cluster.lease(4)
+cluster.set("holder", "alive", True, lease=lease)
+time.sleep(5)
+lease.check()
+print("renewed")
+while True:
+    try:
+        time.sleep(0.02)
+        lease.check()
+    except weft.Error as failure:
+        print(failure.name)
+""")
+    holder.expect("renewed")
+    with weft.Cluster() as cluster:
+        watch = cluster.watch("holder")
+        assert values(cluster, "holder") == {"alive": True}
+        os.kill(holder.pid, signal.SIGSTOP)
+        assert watch.receive(**WAIT).value is None
+    os.kill(holder.pid, signal.SIGCONT)
+    holder.expect("WEFT_EEXPIRED")
+
+
+def test_a_registry_watch_reports_instances_and_their_changes(weftd):
+    with weft.Cluster() as cluster, weft.Cluster() as other:
+        token = cluster.register("shop/web", **WAIT)
+        watch = cluster.watch_registry("shop/")
+        added = watch.receive(**WAIT)
+        assert (added.kind, added.instance.name, added.instance.token) == ("added", "shop/web", token)
+        assert added.available and asyncio.run(watch.receive_async(**WAIT))[:2] == ("synced", None)
+        other.register("elsewhere", **WAIT)
+        subprocess.run(["weft", "registry", "drain", "shop/web"], env=ENV, check=True, **WAIT)
+        cluster.unregister("shop/web", **WAIT)
+        other.register("shop/db", **WAIT)
+        other.close()
+        assert [(event.kind, event.instance.name, event.available) for _, event in zip(range(4), watch)] == [
+            ("changed", "shop/web", False), ("removed", "shop/web", False), ("added", "shop/db", True),
+            ("expired", "shop/db", False)]
+        assert error_of(cluster.watch_registry, "not a name") == "WEFT_EINVAL"
+        threading.Timer(0.05, cluster.close).start()
+        assert error_of(watch.receive, **WAIT) == "WEFT_ECLOSED"
+
+
+def test_names_leases_and_watches_survive_a_restart_of_weftd_but_not_a_new_cluster(weftd, pair):
+    _, client, b, server = pair
+    with weft.Cluster(b) as cluster:
+        watch, lease = cluster.watch_registry("late"), cluster.lease(600, **WAIT)
+        assert watch.receive(**WAIT).kind == "synced"
+        cluster.set("restart", "key", 1, lease=lease, **WAIT)
+        weftd.process.kill()
+        with pytest.raises(weft.Timeout, match="no weftd answers"):
+            client.send("@late", b"", timeout=0.05)
+        weftd.start()
+        eventually(lambda: not error_of(cluster.register, "late", **WAIT))
+        assert watch.receive(**WAIT).kind == "added"
+        client.send("@late", b"hello", **WAIT)
+        assert server.receive(**WAIT).data == b"hello" and values(cluster, "restart") == {"key": 1}
+        lease.check()
+
+        weftd.process.kill()
+        weftd.start("new")
+        for call in lambda: watch.receive(**WAIT), lambda: client.send("@late", b"", **WAIT), lease.check:
+            eventually(lambda: error_of(call) == "WEFT_EUNREACHABLE")
 
 
 def test_a_lock_passes_to_the_next(weftd):

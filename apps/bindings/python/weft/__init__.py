@@ -3,12 +3,12 @@
 from ._base import ClosedError, Error, ForkError, NotFoundError, Timeout
 from ._cache import BlobWriter, Cache
 from ._channel import Channel, Loan, Message
-from ._cluster import Cluster, Entry, Instance, Lock, Watch
+from ._cluster import Cluster, Entry, Instance, Lease, Lock, RegistryEvent, RegistryWatch, Watch
 from ._job import Job
 from ._node import Node
 from ._topic import Publisher, Subscriber, TopicMessage
 from ._value import Value
 
 __all__ = ["BlobWriter", "Cache", "Channel", "ClosedError", "Cluster", "Entry", "Error", "ForkError", "Instance", "Job",
-           "Loan", "Lock", "Message", "Node", "NotFoundError", "Publisher", "Subscriber", "Timeout", "TopicMessage",
-           "Value", "Watch"]
+           "Lease", "Loan", "Lock", "Message", "Node", "NotFoundError", "Publisher", "RegistryEvent", "RegistryWatch",
+           "Subscriber", "Timeout", "TopicMessage", "Value", "Watch"]

@@ -4,13 +4,16 @@ import functools
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
-from ._base import AGAIN, NULL, Buffer, Resource, check, closed, decode, encode, error, ffi, lib, options, view
+from ._base import AGAIN, NULL, Buffer, Resource, Timeout, check, closed, decode, encode, error, ffi, lib, options, view
+from ._control import Routes
 from ._loop import Handle, Loop, Operation, awaitable, blocking, take
 
 COPY_MAX_BYTES = 64 << 10  # longer messages are read in place
 _OP = ffi.typeof("struct weft_op **")
 # Nothing was sent, because the peer is behind or away.
 _RETRY = AGAIN, -lib.WEFT_ECLOSED, -lib.WEFT_EPEERRESET, -lib.WEFT_ECONNREFUSED
+# Or because the name has no instance, or the cluster no leader.
+_RETRY_ROUTE = *_RETRY, -lib.WEFT_ENOENT, -lib.WEFT_ESTALE
 
 
 def _loan_view(loop: Loop, loan: Any, size: int) -> memoryview:
@@ -107,25 +110,29 @@ class Message(Handle):
 
 
 class Channel(Handle):
-    """From Node.channel(). A peer is "NODE" or "NODE/WORKER"; calls wait for one that is not running."""
+    """From Node.channel(). A peer is "NODE", "NODE/WORKER", or "@NAME" for an instance of a registered name.
+
+    Calls wait for a peer that is not running.
+    """
 
     def __init__(self, node: Handle, name: str, opts: Any) -> None:
         self._node = node
         self._loop = loop = node._loop
         self._channel = channel = ffi.new("struct weft_channel **")
         self._senders: dict[str, Any] = {}
+        self._routes = routes = Routes(loop, channel)
         check(lib.weft_channel_open(loop.node[0], encode(name), opts, channel))
         handler, self._queue = loop.listen()
         lib.weft_channel_handle(channel[0], ffi.addressof(lib, "py_on_message"), ffi.cast("void *", handler))
 
         def close() -> None:
             loop.forget(handler)
+            routes.close()
             lib.weft_channel_close(channel)
         self._own(close)
 
     def _sender(self, peer: str) -> Any:
-        """The sender to a peer, or None while there is no room for one."""
-        self._check_open()
+        """The sender to a node, or None while there is no room for one."""
         if (sender := self._senders.get(peer)) is None:
             out = ffi.new("struct weft_sender **")
             status = lib.weft_sender_open(self._loop.worker, self._channel[0], encode(peer),
@@ -136,10 +143,25 @@ class Channel(Handle):
             sender = self._senders[peer] = out[0]
         return sender
 
+    def _route(self, peer: str) -> Any:
+        """The route to a registered name, or None if the peer is a node."""
+        self._check_open()
+        return self._routes.get(peer) if isinstance(peer, str) and peer.startswith("@") else None
+
+    def _wait_to_retry(self, peer: str, route: Any, status: int) -> Operation[None]:
+        if status not in (_RETRY_ROUTE if route else _RETRY):
+            check(status)
+        cause = f": {self._routes.explain(peer)}" if route else ""
+        try:
+            yield None
+        except Timeout as failure:
+            raise Timeout(failure.errno, f"{failure.strerror}{cause}") from None
+
     def disconnect(self, peer: str) -> None:
         """Frees the connection to a peer that is no longer needed. Requests to it fail with ClosedError."""
         def close() -> None:
             self._check_open()
+            self._routes.disconnect(peer)
             if sender := self._senders.pop(peer, None):
                 lib.weft_sender_close(ffi.new("struct weft_sender **", sender))
         self._loop.call(close)
@@ -150,13 +172,16 @@ class Channel(Handle):
             raise ValueError("the loan belongs to another node")
         raw = data if type(data) is bytes or isinstance(data, Loan) else ffi.from_buffer(data)
         while True:
-            if sender := self._sender(peer):
+            if route := self._route(peer):
+                picked = ffi.new("struct weft_sender **")
+                status, sender = lib.weft_route_pick(route, picked, NULL), picked[0]
+            else:
+                status, sender = AGAIN, self._sender(peer)
+            if sender:
                 status = raw._send(sender) if isinstance(raw, Loan) else lib.weft_send(sender, raw, len(raw))
                 if status == 0:
                     return
-                if status not in _RETRY:
-                    check(status)
-            yield None
+            yield from self._wait_to_retry(peer, route, status)
 
     def _request(self, peer: str, data: Buffer, *, timeout: float | None = None) -> Operation[bytes]:
         """Sends a request and returns its reply. After a timeout it may still have been carried out."""
@@ -173,12 +198,14 @@ class Channel(Handle):
         key = self._key
         try:
             while True:
-                if sender := self._sender(peer):
-                    if (status := lib.py_request(sender, raw, len(raw), handler, op)) == 0:
-                        break
-                    if status not in _RETRY:
-                        check(status)
-                yield None
+                status = AGAIN
+                if route := self._route(peer):
+                    status = lib.py_route_request(route, raw, len(raw), handler, op)
+                elif sender := self._sender(peer):
+                    status = lib.py_request(sender, raw, len(raw), handler, op)
+                if status == 0:
+                    break
+                yield from self._wait_to_retry(peer, route, status)
             while not queue:
                 yield queue
         except BaseException:

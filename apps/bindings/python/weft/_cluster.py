@@ -1,13 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Configuration, registry and locks, through the weftd of this host."""
+import contextlib
 import functools
-from collections.abc import Callable
-from typing import Any, NamedTuple
+import threading
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from typing import Any, Literal, NamedTuple, Self, get_args
 
-from ._base import AGAIN, NEVER, NULL, check, deadline, decode, encode, ffi, lib, optional, options
+from ._base import AGAIN, NEVER, NULL, Error, check, deadline, decode, encode, error, ffi, lib, optional, options
+from ._control import Connection
 from ._loop import Events, Handle, Operation, T, awaitable, blocking, take
 from ._node import Node
 from ._value import Value, from_c, from_encoding, to_c
+
+REVOKE_WAIT_S = 1.0  # how long closing a lease waits for weftd
 
 
 class Entry(NamedTuple):
@@ -28,6 +33,18 @@ class Instance(NamedTuple):
     token: int
 
 
+_Kind = Literal["added", "changed", "removed", "expired", "synced", "reset"]
+_KINDS: dict[int, _Kind] = {getattr(lib, f"WEFT_REGISTRY_{kind.upper()}"): kind for kind in get_args(_Kind)}
+
+
+class RegistryEvent(NamedTuple):
+    """instance is None for "synced" and "reset". It is not available if gone, draining, unhealthy or overloaded."""
+    kind: _Kind
+    instance: Instance | None
+    available: bool
+    revision: int
+
+
 def _instance(found: Any) -> Instance:
     return Instance(decode(found.name), decode(found.peer), decode(found.addresses), decode(found.endpoint),
                     decode(found.tags), found.pid, found.token)
@@ -38,9 +55,10 @@ def _callback(name: str) -> Any:
 
 
 class _Child(Handle):
-    """A lock or a watch: it gets events, and ends with its connection at the latest."""
+    """A lock, a lease or a watch: it gets events, and ends with its connection at the latest."""
 
-    def __init__(self, cluster: "Cluster", kind: str, start: Callable[[Any, Any], int]) -> None:
+    def __init__(self, cluster: "Cluster", kind: str, start: Callable[[Any, Any], Any],
+                 on_close: Callable[[], object] = lambda: None) -> None:
         self._cluster = cluster
         self._loop = loop = cluster._loop
         self._pointer = pointer = ffi.new(f"struct weft_{kind} **")
@@ -51,6 +69,7 @@ class _Child(Handle):
             children.discard(key)
             if pointer[0]:
                 getattr(lib, f"weft_{kind}_close")(pointer)
+            on_close()
             loop.forget(handler)
 
         self._key, loop.closers[key] = key, close
@@ -81,6 +100,61 @@ class Lock(_Child):
             super().__del__()
 
 
+class Lease(_Child):
+    """From Cluster.lease(). It is renewed in the background until it is closed."""
+    id = 0  # other processes can pass this number as `lease`
+
+    def __init__(self, cluster: "Cluster", number: int) -> None:
+        control, revoked = cluster._connection(), threading.Event()
+        self._revoked, self._status, self._cause = revoked, 0, ""
+        super().__init__(
+            cluster, "config_keeper",
+            lambda user, out: lib.weft_config_lease_keep(control, number, _callback("done"), user, out),
+            lambda: revoked.is_set() or lib.weft_config_lease_revoke_async(control, number, NEVER, NULL, NULL))
+
+    def check(self) -> None:
+        """Raises WEFT_EEXPIRED if the lease has ended, and Timeout while it may have because renewals fail."""
+        def run() -> None:
+            self._loop.turn(0)
+            self._check_open()
+            while self._queue:
+                event = self._queue.popleft()
+                self._status, self._cause = event.status, decode(event.text)
+                lib.py_event_free(event)
+            if self._status:
+                raise error(self._status, self._cause)
+        self._loop.call(run)
+
+    def _revoke(self, *, timeout: float | None = None) -> Operation[None]:
+        """Closes the lease and waits until its keys are deleted."""
+        self._check_open()
+        try:
+            yield from self._cluster._call(lib.weft_config_lease_revoke_async, "commit", timeout, self.id)
+            self._revoked.set()
+        finally:
+            self._loop.later(self._closer())
+
+    revoke, revoke_async = blocking(_revoke), awaitable(_revoke)
+
+    def close(self) -> None:
+        """Revokes the lease. If weftd does not answer within a second, that goes on in the background."""
+        with contextlib.suppress(Error):
+            self.revoke(timeout=REVOKE_WAIT_S)
+        super().close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        with contextlib.suppress(Error):
+            await self.revoke_async(timeout=REVOKE_WAIT_S)
+
+    def __del__(self) -> None:
+        """A lease that is held is never revoked by the garbage collector."""
+        if not self.id:
+            super().__del__()
+
+
 class Watch(_Child):
     """From Cluster.watch()."""
 
@@ -91,6 +165,41 @@ class Watch(_Child):
 
     receive, receive_async = blocking(_receive), awaitable(_receive)
 
+    def __iter__(self) -> Iterator[Entry]:
+        while True:
+            yield self.receive()
+
+    async def __aiter__(self) -> AsyncIterator[Entry]:
+        while True:
+            yield await self.receive_async()
+
+
+class RegistryWatch(_Child):
+    """From Cluster.watch_registry()."""
+
+    def _receive(self, *, timeout: float | None = None) -> Operation[RegistryEvent]:
+        """Waits for the next event."""
+        while not self._queue:
+            self._check_open()
+            self._cluster._control.check_cluster("Cluster")
+            yield None
+        number, revision, _, data = take(self._queue)
+        kind = _KINDS[number]
+        if not data:
+            return RegistryEvent(kind, None, False, revision)
+        found = ffi.from_buffer("struct weft_instance *", data)
+        return RegistryEvent(kind, _instance(found), kind in ("added", "changed") and not found.conditions, revision)
+
+    receive, receive_async = blocking(_receive), awaitable(_receive)
+
+    def __iter__(self) -> Iterator[RegistryEvent]:
+        while True:
+            yield self.receive()
+
+    async def __aiter__(self) -> AsyncIterator[RegistryEvent]:
+        while True:
+            yield await self.receive_async()
+
 
 class Cluster(Handle):
     """Connects to the weftd of this host. Registered names lead to `node`; by default it opens one of its own."""
@@ -98,23 +207,23 @@ class Cluster(Handle):
     def __init__(self, node: Node | None = None, *, timeout: float = 5) -> None:
         self.node = Node() if node is None else node
         self._loop = loop = self.node._loop
-        self._control = control = ffi.new("struct weft_control **")
+        self._control = control = Connection(loop)
         children: set[object] = set()
         self._children = children
 
         def close() -> None:
             while children:
                 loop.closers.pop(children.pop())()
-            lib.weft_control_close(control)
+            control.close()
 
         def connect() -> None:
-            check(lib.weft_control_open(options("control", node=loop.node[0]), deadline(timeout), control))
+            check(lib.weft_control_open(control.opts, deadline(timeout), control.pointer))
             self._own(close)
         loop.call(connect)
 
     def _connection(self) -> Any:
         self._check_open()
-        return self._control[0]
+        return self._control.pointer[0]
 
     def _events(self, start: Callable[[Any], Any], finish: Callable[[Events], Operation[T]]) -> Operation[T]:
         handler, queue = self._loop.listen()
@@ -153,31 +262,64 @@ class Cluster(Handle):
                 return Entry(path, from_c(entry.value), entry.revision)
         return self._loop.call(read)
 
-    def _commit(self, namespace: str, path: str, change: dict[str, Any], if_revision: int | None,
-                timeout: float | None) -> Operation[int]:
-        c_namespace, c_path = encode(namespace), encode(path)
-        op = ffi.new("struct weft_config_op *", {"path": c_path, **change})
-        compare = ffi.new("struct weft_config_compare *",
-                          {"test": lib.WEFT_CONFIG_IF_REVISION, "path": c_path, "revision": if_revision or 0})
-        txn = ffi.new("struct weft_config_txn *", {"ns": c_namespace, "ops": op, "op_count": 1, "compares": compare,
-                                                   "compare_count": if_revision is not None})
+    def _commit(self, namespace: str, *, if_revision: Mapping[str, int] = {}, if_value: Mapping[str, Value] = {},
+                delete_prefix: str | None = None, delete: Iterable[str] = (), set: Mapping[str, Value] = {},
+                lease: Lease | int | None = None, timeout: float | None = None) -> Operation[int]:
+        """A transaction: deletes and then sets paths atomically, and returns the revision.
+
+        Raises WEFT_ECONFLICT and changes nothing unless the paths have the given revisions (0: absent) and values.
+        The paths that it sets are deleted when the lease ends.
+        """
+        if isinstance(delete, str) or not all(isinstance(paths, Mapping) for paths in (if_revision, if_value, set)):
+            raise TypeError("if_revision, if_value and set take a dict, and delete takes a list of paths")
+        if isinstance(lease, Lease):
+            lease._check_open()
+            lease = lease.id
+        keep: list[Any] = []
+
+        def text(value: str) -> Any:
+            keep.append(encode(value))
+            return keep[-1]
+
+        compares = [{"test": lib.WEFT_CONFIG_IF_REVISION, "path": text(path), "revision": revision}
+                    for path, revision in if_revision.items()]
+        compares += [{"test": lib.WEFT_CONFIG_IF_VALUE, "path": text(path), "value": to_c(value, keep)}
+                     for path, value in if_value.items()]
+        ops = [] if delete_prefix is None else [{"action": lib.WEFT_CONFIG_DELETE_PREFIX, "path": text(delete_prefix)}]
+        ops += [{"action": lib.WEFT_CONFIG_DELETE, "path": text(path)} for path in delete]
+        ops += [{"action": lib.WEFT_CONFIG_SET, "path": text(path), "value": to_c(value, keep),
+                 "lease": 0 if lease is None else lease} for path, value in set.items()]
+        fields = {"ns": text(namespace), "compares": ffi.new("struct weft_config_compare[]", compares),
+                  "compare_count": len(compares), "ops": ffi.new("struct weft_config_op[]", ops), "op_count": len(ops)}
+        txn = ffi.new("struct weft_config_txn *", fields)
         revision: int = yield from self._call(lib.weft_config_commit_async, "commit", timeout, txn)
         return revision
 
     def _set(self, namespace: str, path: str, value: Value, *, if_revision: int | None = None,
-             timeout: float | None = None) -> Operation[int]:
+             lease: Lease | int | None = None, timeout: float | None = None) -> Operation[int]:
         """Sets a value and returns the revision. With if_revision (0: absent) it is a compare-and-swap."""
-        keep: list[Any] = []
-        change = {"action": lib.WEFT_CONFIG_SET, "value": to_c(value, keep)}
-        revision: int = yield from self._commit(namespace, path, change, if_revision, timeout)
-        return revision
+        return self._commit(namespace, if_revision={} if if_revision is None else {path: if_revision},
+                            set={path: value}, lease=lease, timeout=timeout)
 
     def _delete(self, namespace: str, path: str, *, if_revision: int | None = None,
                 timeout: float | None = None) -> Operation[int]:
         """Deletes a value, if there is one, and returns the revision."""
-        change = {"action": lib.WEFT_CONFIG_DELETE}
-        revision: int = yield from self._commit(namespace, path, change, if_revision, timeout)
-        return revision
+        return self._commit(namespace, if_revision={} if if_revision is None else {path: if_revision}, delete=[path],
+                            timeout=timeout)
+
+    def _lease(self, ttl: float, *, timeout: float | None = None) -> Operation[Lease]:
+        """Gets a lease and keeps renewing it. It ends when it is closed, or ttl seconds after its last renewal."""
+        if not ttl > 0:
+            raise ValueError("ttl is a positive number of seconds")
+        number = yield from self._call(lib.weft_config_lease_grant_async, "granted", timeout, int(ttl * 1e9))
+        lease = Lease(self, number)
+        try:
+            yield from lease._next()  # the first renewal
+        except BaseException:
+            self._loop.later(lease._closer())
+            raise
+        lease.id = number
+        return lease
 
     def _entries(self, namespace: str, prefix: str = "", *, timeout: float | None = None) -> Operation[list[Entry]]:
         """All values whose path begins with prefix, at one revision."""
@@ -237,6 +379,11 @@ class Cluster(Handle):
             return found
         return self._loop.call(read)
 
+    def watch_registry(self, scope: str | None = None) -> RegistryWatch:
+        """Reports the instances of a name, of "NAMESPACE/" or of all names as "added", then "synced", then changes."""
+        return self._loop.call(RegistryWatch, self, "registry_watch", lambda user, out: lib.weft_registry_watch(
+            self._connection(), optional(scope), _callback("registry"), user, out))
+
     def _lock(self, name: str, *, permits: int = 1, wait: bool = True, timeout: float | None = None) -> Operation[Lock]:
         """Acquires a cluster-wide lock, or one permit of a semaphore. After an error the request is withdrawn."""
         def start(user: Any, out: Any) -> int:
@@ -255,6 +402,8 @@ class Cluster(Handle):
     sync, sync_async = blocking(_sync), awaitable(_sync)
     set, set_async = blocking(_set), awaitable(_set)
     delete, delete_async = blocking(_delete), awaitable(_delete)
+    commit, commit_async = blocking(_commit), awaitable(_commit)
+    lease, lease_async = blocking(_lease), awaitable(_lease)
     entries, entries_async = blocking(_entries), awaitable(_entries)
     register, register_async = blocking(_register), awaitable(_register)
     unregister, unregister_async = blocking(_unregister), awaitable(_unregister)

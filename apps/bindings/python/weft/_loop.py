@@ -166,7 +166,7 @@ class Loop:
             alarm.acquire()
             while (result := self.call(self._step, operation, turn_ns, wake)) is _WAITING:
                 turn_ns = 0
-                while not alarm.acquire(timeout=_remaining(end, timeout)):
+                while not alarm.acquire(timeout=_remaining(operation, end, timeout)):
                     pass
             return result
         except BaseException:
@@ -185,7 +185,7 @@ class Loop:
 
         try:
             while (result := self.call(self._step, operation, 0, wake)) is _WAITING:
-                timer = event_loop.call_later(_remaining(end, timeout), alarm.set)
+                timer = event_loop.call_later(_remaining(operation, end, timeout), alarm.set)
                 try:
                     await alarm.wait()
                 finally:
@@ -248,10 +248,14 @@ class Loop:
             _inside.discard(threading.get_ident())
 
 
-def _remaining(end: float | None, timeout: float | None) -> float:
+def _remaining(operation: Operation[Any], end: float | None, timeout: float | None) -> float:
     left = 3600 if end is None else min(end - time.monotonic(), 3600)
     if not left > 0:
-        raise Timeout(lib.WEFT_ETIMEDOUT, f"timed out after {timeout} s")
+        try:  # the operation may add what it was waiting for
+            operation.throw(Timeout(lib.WEFT_ETIMEDOUT, f"timed out after {timeout} s"))
+        except Timeout as failure:
+            text = failure.strerror
+        raise Timeout(lib.WEFT_ETIMEDOUT, text)  # a new one, whose traceback does not hold the operation's buffers
     return left
 
 
