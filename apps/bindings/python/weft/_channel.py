@@ -181,7 +181,7 @@ class Channel(Handle):
                 status = raw._send(sender) if isinstance(raw, Loan) else lib.weft_send(sender, raw, len(raw))
                 if status == 0:
                     return
-            yield from self._wait_to_retry(peer, route, status)
+            yield from self._wait_to_retry(peer, None if sender else route, status)
 
     def _request(self, peer: str, data: Buffer, *, timeout: float | None = None) -> Operation[bytes]:
         """Sends a request and returns its reply. After a timeout it may still have been carried out."""

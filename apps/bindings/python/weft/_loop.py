@@ -10,6 +10,7 @@ import contextlib
 import functools
 import itertools
 import os
+import re
 import threading
 import time
 import weakref
@@ -280,7 +281,7 @@ class Handle(Resource):
 
     def _check_open(self) -> None:
         if self._key not in self._loop.closers:
-            raise closed(type(self).__name__.lower())
+            raise closed(re.sub(r"\B(?=[A-Z])", " ", type(self).__name__).lower())
 
     def _closer(self) -> Callable[[], None]:
         loop, key = self._loop, self._key
