@@ -10,6 +10,7 @@ import contextlib
 import functools
 import itertools
 import os
+import re
 import threading
 import time
 import weakref
@@ -166,7 +167,7 @@ class Loop:
             alarm.acquire()
             while (result := self.call(self._step, operation, turn_ns, wake)) is _WAITING:
                 turn_ns = 0
-                while not alarm.acquire(timeout=_remaining(end, timeout)):
+                while not alarm.acquire(timeout=_remaining(operation, end, timeout)):
                     pass
             return result
         except BaseException:
@@ -185,7 +186,7 @@ class Loop:
 
         try:
             while (result := self.call(self._step, operation, 0, wake)) is _WAITING:
-                timer = event_loop.call_later(_remaining(end, timeout), alarm.set)
+                timer = event_loop.call_later(_remaining(operation, end, timeout), alarm.set)
                 try:
                     await alarm.wait()
                 finally:
@@ -248,10 +249,14 @@ class Loop:
             _inside.discard(threading.get_ident())
 
 
-def _remaining(end: float | None, timeout: float | None) -> float:
+def _remaining(operation: Operation[Any], end: float | None, timeout: float | None) -> float:
     left = 3600 if end is None else min(end - time.monotonic(), 3600)
     if not left > 0:
-        raise Timeout(lib.WEFT_ETIMEDOUT, f"timed out after {timeout} s")
+        try:  # the operation may add what it was waiting for
+            operation.throw(Timeout(lib.WEFT_ETIMEDOUT, f"timed out after {timeout} s"))
+        except Timeout as failure:
+            text = failure.strerror
+        raise Timeout(lib.WEFT_ETIMEDOUT, text)  # a new one, whose traceback does not hold the operation's buffers
     return left
 
 
@@ -276,7 +281,7 @@ class Handle(Resource):
 
     def _check_open(self) -> None:
         if self._key not in self._loop.closers:
-            raise closed(type(self).__name__.lower())
+            raise closed(re.sub(r"\B(?=[A-Z])", " ", type(self).__name__).lower())
 
     def _closer(self) -> Callable[[], None]:
         loop, key = self._loop, self._key
