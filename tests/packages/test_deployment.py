@@ -90,8 +90,8 @@ def check_supervision(client, host):
     command = "[/bin/sh, -c, 'id -un; grep CapEff /proc/self/status; exec sleep 1000']"
     client.run(f'echo "{{name: demo, children: [{{name: who, command: {command}}}]}}" >/tmp/demo.yaml')
     client.run("sudo -u weft weft service apply --timeout 60s /tmp/demo.yaml")
-    eventually(lambda: re.search(r"weft-service\n.*CapEff:\s*0+\n", client.run("sudo -u weft weft service logs demo || :")),
-               "the service's output")
+    logs = "sudo -u weft weft service logs demo || :"
+    eventually(lambda: re.search(r"weft-service\n.*CapEff:\s*0+\n", client.run(logs)), "the service's output")
     running = "grep -lx sleep /proc/[0-9]*/comm 2>/dev/null || :"
     eventually(lambda: host.run(running), "the service runs")
     host.run("systemctl stop weft-supervisor")
