@@ -76,7 +76,7 @@ include(CMakePackageConfigHelpers)
 set(WEFT_CMAKE_DIR "${CMAKE_INSTALL_LIBDIR}/cmake/weft")
 configure_package_config_file("${PROJECT_SOURCE_DIR}/.cmake/weft-config.cmake.in" weft-config.cmake
                               INSTALL_DESTINATION "${WEFT_CMAKE_DIR}")
-write_basic_package_version_file(weft-config-version.cmake COMPATIBILITY SameMinorVersion)
+write_basic_package_version_file(weft-config-version.cmake COMPATIBILITY SameMajorVersion)
 configure_file("${PROJECT_SOURCE_DIR}/.cmake/weft.pc.in" weft.pc @ONLY)
 
 install(TARGETS weft EXPORT weft-targets LIBRARY DESTINATION "${CMAKE_INSTALL_LIBDIR}")
