@@ -138,6 +138,12 @@ class Network:
         host.run("ip", "-batch", "-", input=f"addr add {host.address}/24 dev eth0\nlink set eth0 up\n")
         return host
 
+    def block(self, *pairs):
+        """Drops all frames between the hosts of each pair, and no others."""
+        rules = [f'iifname "{a.name}" oifname "{b.name}" drop' for pair in pairs for a, b in (pair, pair[::-1])]
+        chain = "\n".join(["type filter hook forward priority 0", *rules])
+        self.switch.run("nft", "-f", "-", input=f"flush ruleset\ntable bridge cut {{\nchain cut {{\n{chain}\n}}\n}}\n")
+
     def close(self):
         for host in [*self.hosts, *filter(None, [self.switch])]:
             host.close()

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster import Cluster
 from harness import SOURCE, Host, Network, compile_c
 
 
@@ -31,6 +32,12 @@ def network(scratch):
     made = Network(scratch)
     yield made
     made.close()
+
+
+@pytest.fixture
+def cluster(network):
+    """cluster.up(3) starts weftd on three hosts; see cluster.py."""
+    return Cluster(network)
 
 
 @pytest.fixture(scope="session")
