@@ -13,7 +13,7 @@ import threading
 import time
 from pathlib import Path
 
-from processes import Group, expect, wait_until
+from runner import Group, expect, wait_until
 
 MIB = 1 << 20
 NAMESPACE_BYTES = 16 * MIB

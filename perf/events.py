@@ -12,7 +12,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from processes import Group, Process, expect
+from runner import Group, Process, expect
 
 
 def figure(process: Process, word: str) -> int:

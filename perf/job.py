@@ -14,7 +14,7 @@ import sys
 import time
 from pathlib import Path
 
-from processes import Group
+from runner import Group
 
 COLLECTIVE_COUNT = 200_000
 MPIRUN = "mpirun.openmpi", "--allow-run-as-root", "--oversubscribe"

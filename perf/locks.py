@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from pathlib import Path
 
-from processes import Group, Process, expect, wait_until
+from runner import Group, Process, expect, wait_until
 
 CONTENDERS = 1, 16
 DATA, HEADERS, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 4, 6, 8  # HTTP/2 frame types

@@ -12,7 +12,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from processes import Group, expect
+from runner import Group, expect
 
 FIGURES = ("8 B latency", "us"), ("64 B message rate", "M/s"), ("1 MiB bandwidth", "GB/s")
 Settings = dict[str, str]

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from processes import FIRST_PORT, Group, Process, expect, wait_until
+from runner import FIRST_PORT, Group, Process, expect, wait_until
 
 HERE = Path(__file__).resolve().parent
 ROUNDS = 3

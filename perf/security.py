@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import instructions
-from processes import Group, expect
+from runner import Group, expect
 
 PARTS = "udp", "dpdk", "throughput", "first", "instructions"
 MODES = {"none": {"WEFT_SECURITY": "none"}, "key": {"WEFT_KEY_FILE": "key"}, "tls": {"WEFT_TLS_DIR": "bench"}}

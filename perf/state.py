@@ -14,7 +14,7 @@ import sys
 import time
 from pathlib import Path
 
-from processes import FIRST_PORT, Group, expect
+from runner import FIRST_PORT, Group, expect
 
 TARGET_SECONDS = 2
 

@@ -9,7 +9,7 @@ import statistics
 import time
 from pathlib import Path
 
-from processes import Group, Process, expect, wait_until
+from runner import Group, Process, expect, wait_until
 
 HOSTS = 5
 RESTART_TARGET_MS = 100

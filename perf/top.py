@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from overlay import HERE, Result
-from processes import FIRST_PORT, Group, expect
+from runner import FIRST_PORT, Group, expect
 
 PAGE_PORT = 6999
 REPORTS = 30

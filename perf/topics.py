@@ -13,7 +13,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from processes import Group, Process, expect
+from runner import Group, Process, expect
 
 LATENCY_COUNT = 2000
 LATENCY_GAP_US = 500

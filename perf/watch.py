@@ -6,7 +6,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from processes import Group, Process, expect, wait_until
+from runner import Group, Process, expect, wait_until
 
 INTERVAL_MS = 50
 SECONDS = 4

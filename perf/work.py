@@ -12,7 +12,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from processes import Group, expect
+from runner import Group, expect
 
 
 def run(group: Group, kind: str, count: int) -> int:

@@ -1,0 +1,161 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The rows of the benchmark, and how each is measured."""
+import contextlib
+import math
+import os
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
+
+from runner import FOUNDERS, SWITCH, Group, address_of
+
+from . import systems
+from .meter import Collapse, Meter, Reading
+from .programs import Programs
+from .systems import Job
+
+MIB = 1 << 20
+HOGS = 4
+LINK_MBIT = 200
+
+System = Callable[[Group, Programs, Job], None]
+
+
+@dataclass(frozen=True)
+class Method:
+    programs: Programs
+    seconds: float  # of one sample
+    samples: int
+    limit_seconds: float
+    pause_ms: int
+
+
+@dataclass
+class Run:
+    """One system's part in one round."""
+    rates: list[float] = field(default_factory=list)  # operations per second
+    costs: list[Reading] = field(default_factory=list)
+    counts_copies: bool = False
+    collapse: str | None = None
+
+
+@contextlib.contextmanager
+def hosts(method: Method) -> Iterator[Group]:
+    """New ones for every run, so that no run inherits another's trouble."""
+    cpus = os.sched_getaffinity(0)
+    try:
+        with Group(method.programs.build) as group:
+            group.add_hosts(FOUNDERS)
+            yield group
+    finally:
+        os.sched_setaffinity(0, cpus)
+
+
+def run_alone(method: Method, system: System, job: Job, counts_copies: bool = True) -> Run:
+    with hosts(method) as group:
+        meter = Meter(group, method.limit_seconds)
+        counts_copies &= system is not systems.nats  # Go does not call the C library
+        if counts_copies:
+            group.env["LD_PRELOAD"] = str(method.programs.copy_counter())
+        if job.load == "one-core":
+            os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
+        system(group, method.programs, job)
+        for _ in range(HOGS if job.load == "hogs" else 0):
+            group.start("sh", "-c", "while :; do :; done", env={"LD_PRELOAD": ""})
+        try:
+            samples = meter.sample(method.seconds, method.samples)
+        except Collapse as collapse:
+            return Run(collapse=str(collapse))
+        total = meter.read()
+        if job.server and total.network_bytes < total.operations * job.size_bytes:
+            raise RuntimeError("the payload did not cross the network")
+        return Run([sample.rate() for sample in samples], samples, counts_copies)
+
+
+def in_turn(method: Method, row: "Row") -> tuple[Run, Run]:
+    return run_alone(method, row.system, row.job), run_alone(method, row.peer, row.job)
+
+
+def briefly(method: Method, row: "Row") -> tuple[Run, Run]:
+    """For many short rounds: the distance between virtual CPUs changes within seconds."""
+    method = replace(method, seconds=method.seconds / 2, samples=1)
+    return run_alone(method, row.system, row.job, False), run_alone(method, row.peer, row.job, False)
+
+
+def around_pause(method: Method, row: "Row") -> tuple[Run, Run]:
+    with hosts(method) as group:
+        meter, before = Meter(group, method.limit_seconds), Run()
+        row.system(group, method.programs, row.job)
+        try:
+            before.rates = [sample.rate() for sample in meter.sample(method.seconds, method.samples)]
+            return Run([meter.rate_after_pause(method.pause_ms)]), before
+        except Collapse as collapse:
+            return Run(collapse=str(collapse)), before
+
+
+def competing(method: Method, row: "Row") -> tuple[Run, Run]:
+    with hosts(method) as group:
+        # Bridged packets stay charged to their socket, which would let the senders see the queue. Routed ones do not.
+        group.ip(SWITCH, f"addr add {address_of(SWITCH)}/24 dev br0")
+        group.run("sysctl", "net.ipv4.ip_forward=1", "net.ipv4.conf.all.send_redirects=0",
+                  "net.ipv4.conf.br0.send_redirects=0", host=SWITCH)
+        group.ip(0, f"route add {address_of(1)} via {address_of(SWITCH)}")
+        group.limit_rate(SWITCH, "port1", LINK_MBIT)
+        meters = []
+        try:
+            for system in row.peer, row.system:
+                meters.append(Meter(group, method.limit_seconds))
+                system(group, method.programs, row.job)
+                meters[-1].read_after(2 * method.seconds)
+            before = [meter.read() for meter in meters]
+            meters[-1].read_after(4 * method.seconds * method.samples)
+        except Collapse as collapse:
+            if len(meters) == 1:
+                raise RuntimeError(f"{row.beside}: {collapse}") from collapse
+            return Run(collapse=str(collapse)), Run()
+        theirs, ours = (Run([meter.read().since(start).rate()]) for meter, start in zip(meters, before))
+        return ours, theirs
+
+
+@dataclass(frozen=True)
+class Row:
+    name: str
+    job: Job
+    system: System
+    peer: System
+    beside: str
+    measure: Callable[[Method, "Row"], tuple[Run, Run]] = in_turn
+    target: tuple[float, float] | None = None  # the lowest and highest ratio
+    rounds: int = 1
+
+    @property
+    def is_share(self) -> bool:
+        """The ratio is weft's part of the sum, and not a multiple of the peer's figure."""
+        return self.measure is competing
+
+
+def target_rows() -> Iterator[Row]:
+    stream = Job("stream", MIB, "udp")
+    for name, system in ("udp", systems.weft_direct), ("shared", systems.weft_shared):
+        yield Row(f"target/idle-network/{name}", Job("request", 64, "local"), system, systems.weft_alone,
+                  "no network", briefly, (0, 1.1), rounds=7)
+    for load, least in ("idle", 1.5), ("hogs", 1), ("one-core", 1):
+        yield Row(f"target/stream/{load}", replace(stream, load=load), systems.weft_direct, systems.tls,
+                  "TLS over TCP", target=(least, math.inf))
+    yield Row("target/pause", stream, systems.weft_direct, systems.weft_direct, "before the pause", around_pause,
+              (0.7, math.inf))
+    for congestion in "cubic", "bbr":
+        yield Row(f"target/fairness/{congestion}", replace(stream, congestion=congestion), systems.weft_direct,
+                  systems.tls, f"TCP {congestion.upper()}", competing, (0.35, 0.65))
+
+
+def cluster_rows(blob_bytes: int) -> Iterator[Row]:
+    for name, role, size_bytes, system, peer, beside in (
+            ("stream", "stream", MIB, systems.weft, systems.tls, "TLS over TCP"),
+            ("request", "request", 64, systems.weft, systems.tls, "TLS over TCP"),
+            ("topic", "topic", 64, systems.weft, systems.nats, "nats-server"),
+            ("fetch", "fetch", blob_bytes, systems.weft, systems.tls, "TLS over TCP, SHA-256"),
+            ("mpi-latency", "request", 8, systems.weft_mpi, systems.open_mpi, "Open MPI, unencrypted"),
+            ("mpi-stream", "stream", MIB, systems.weft_mpi, systems.open_mpi, "Open MPI, unencrypted")):
+        for network in "udp", "dpdk", "local":
+            for load in "idle", "hogs":
+                yield Row(f"{name}/{network}/{load}", Job(role, size_bytes, network, load), system, peer, beside)

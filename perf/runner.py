@@ -1,0 +1,267 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What the Python benchmarks share: options, isolation, processes, hosts, and weftd with the shipped settings."""
+import argparse
+import contextlib
+import json
+import os
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+SOURCE = Path(__file__).resolve().parents[1]
+FIRST_PORT = 7000
+FOUNDERS = 3
+SWITCH = 253  # the host that connects the others
+TIMEOUT_SECONDS = 120
+FAILURES = OSError, RuntimeError, subprocess.SubprocessError
+# For many members on one machine. By default all would pin their control threads to the same CPU, and poll there.
+UNPINNED = "--control-cores", ",".join(map(str, os.sched_getaffinity(0))), "--control-idle", "block"
+
+Env = Mapping[str, str]
+
+
+def make_parser(description: str | None, rounds: int = 0, positional_build: bool = False) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(description=description, epilog="Exit status: 0 all targets are met, "
+                                     "1 one is missed, 2 something was not measured.")
+    parser.add_argument("--build", type=Path, default=SOURCE / "build/release",
+                        help="the build to measure (default: build/release)")
+    if positional_build:
+        parser.add_argument("build", nargs="?", default=argparse.SUPPRESS, help="the same as --build")
+    if rounds:
+        parser.add_argument("--rounds", type=int, default=rounds, help=f"repetitions (default: {rounds})")
+    return parser
+
+
+def run_benchmark(parser: argparse.ArgumentParser, measure: Callable[[argparse.Namespace], bool]) -> int:
+    """Calls measure, which says whether its targets are met, in private namespaces that no process outlives."""
+    arguments = parser.parse_args()
+    arguments.build = Path(arguments.build).resolve()
+    if not (arguments.build / "libweft.so").exists():
+        parser.error(f"{arguments.build} has no libweft.so: build it, or name another directory with --build")
+    if getattr(arguments, "rounds", 1) < 1:
+        parser.error("--rounds must be at least 1")
+    if not os.environ.pop("WEFT_PERF_ISOLATED", ""):
+        user = ["--map-root-user"] if os.geteuid() else []
+        os.execvpe("unshare", ["unshare", *user, "--net", "--pid", "--kill-child", "--mount-proc", sys.executable,
+                               "-B", *sys.argv], {**os.environ, "WEFT_PERF_ISOLATED": "1"})
+    os.environ["PATH"] += ":/usr/sbin"
+    for each in signal.SIGINT, signal.SIGTERM:
+        signal.signal(each, lambda number, _: sys.exit(128 + number))  # so that groups remove their files
+    try:
+        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        return 0 if measure(arguments) else 1
+    except FAILURES as error:
+        print(f"{parser.prog}: not measured: {error}", file=sys.stderr)
+        return 2
+
+
+def show(title: str, unit: str, samples: Mapping[str, Sequence[float]]) -> list[float]:
+    """Prints each system's median, range and ratio to the first. Returns the medians."""
+    print(title)
+    medians = [statistics.median(values) for values in samples.values()]
+    for (label, values), median in zip(samples.items(), medians):
+        print(f"  {label:24} {median:9.3f} {unit:4} ({min(values):.3f} to {max(values):.3f})"
+              f"  {median / medians[0]:5.2f}x", flush=True)
+    return medians
+
+
+def compare(title: str, unit: str, rounds: int, systems: Mapping[str, Callable[[], float]]) -> list[float]:
+    """Runs the systems in turns, and shows them."""
+    results = [[measure() for measure in systems.values()] for _ in range(rounds)]
+    return show(title, unit, dict(zip(systems, zip(*results))))
+
+
+def wait_until(condition: Callable[[], object], what: str, seconds: float = TIMEOUT_SECONDS) -> None:
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"gave up waiting until {what}")
+        time.sleep(0.01)
+
+
+class Process:
+    """Both output streams go to one file, and standard input is a pipe."""
+
+    def __init__(self, command: list[str], env: dict[str, str], log: Path) -> None:
+        self.log = log
+        with log.open("w") as output:
+            self.popen = subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stdout=output, stderr=output,
+                                          start_new_session=True, bufsize=0)
+
+    def write(self, text: str) -> None:
+        assert self.popen.stdin
+        self.popen.stdin.write(text.encode())
+
+    def output(self) -> str:
+        return self.log.read_text(errors="replace")
+
+    def has_printed(self, text: str, count: int = 1) -> bool:
+        has_ended = self.popen.poll() is not None
+        if self.output().count(text) >= count:
+            return True
+        if has_ended:
+            raise RuntimeError(f"{self.popen.args!r} ended: {self.output()[-500:]}")
+        return False
+
+    def wait(self) -> None:
+        if self.popen.wait(TIMEOUT_SECONDS) != 0:
+            raise RuntimeError(f"{self.popen.args!r} failed: {self.output()[-500:]}")
+
+    def figure(self, word: str) -> int:
+        """The number that it has printed after this word."""
+        return int(self.output().split(f"{word} ")[1].split()[0])
+
+    def kill(self) -> None:
+        if self.popen.poll() is None:
+            os.killpg(self.popen.pid, signal.SIGKILL)
+            self.popen.wait()
+
+    def memory_mib(self) -> float:
+        """Resident memory, with shared libraries and huge pages counted in full."""
+        lines = Path(f"/proc/{self.popen.pid}/status").read_text().splitlines()
+        return sum(int(line.split()[1]) for line in lines if line.startswith(("VmRSS", "HugetlbPages"))) / 1024
+
+
+def expect(processes: Iterable[Process], text: str, count: int = 1, seconds: float = TIMEOUT_SECONDS) -> None:
+    for process in processes:
+        wait_until(lambda: process.has_printed(text, count), f"{process.popen.args!r} prints {text!r}", seconds)
+
+
+def address_of(host: int) -> str:
+    """Of a host that add_hosts has made."""
+    return f"10.0.0.{host + 1}"
+
+
+class Group:
+    """Processes that are killed together, and a directory for their files.
+
+    Hosts are numbered from 0. They share the loopback interface and differ in their runtime directories, unless
+    add_hosts gives each a network namespace.
+    """
+
+    def __init__(self, build: Path) -> None:
+        self.build = build
+        self._directory = tempfile.TemporaryDirectory(prefix="weft-")
+        self.directory = Path(self._directory.name)
+        self.processes: list[Process] = []
+        self.namespaces: dict[int, int] = {}  # for each host, the pid that keeps its namespaces
+        self.env = {key: value for key, value in os.environ.items() if not key.startswith("WEFT_")}
+        self.env["PATH"] = f"{build}/apps/weft:{build}/apps/weftd:{os.environ['PATH']}"
+        self.env["TMPDIR"] = self.env["XDG_CONFIG_HOME"] = str(self.directory)
+
+    def __enter__(self) -> "Group":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        for pid in self.pids_on_hosts():  # MPI ranks leave their launcher's process group
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        for process in self.processes:
+            process.kill()
+        self._directory.cleanup()
+
+    def _on(self, host: int | None, command: Iterable[object], env: Env | None) -> tuple[list[str], dict[str, str]]:
+        words, variables = [str(word) for word in command], {**self.env, **(env or {})}
+        if host is not None and self.namespaces:
+            words = ["nsenter", f"--target={self.namespaces[host]}", "--net", "--uts", *words]
+        elif host is not None:
+            variables["WEFT_RUNTIME_DIR"] = f"{self.directory}/run{host}"
+            os.makedirs(variables["WEFT_RUNTIME_DIR"], mode=0o700, exist_ok=True)
+        return words, variables
+
+    def start(self, *command: object, host: int | None = None, env: Env | None = None) -> Process:
+        self.processes.append(Process(*self._on(host, command, env), self.directory / f"{len(self.processes)}.log"))
+        return self.processes[-1]
+
+    def run(self, *command: object, host: int | None = None, env: Env | None = None, stdin: str = "") -> str:
+        """Returns the standard output of a command that must succeed."""
+        words, variables = self._on(host, command, env)
+        done = subprocess.run(words, env=variables, input=stdin, capture_output=True, text=True,
+                              timeout=5 * TIMEOUT_SECONDS)
+        if done.returncode != 0:
+            raise RuntimeError(f"{' '.join(map(str, command))} failed: {done.stderr.strip()}")
+        return done.stdout
+
+    def weft(self, host: int, *arguments: str) -> Any:
+        return json.loads(self.run("weft", *arguments, "--json", "--timeout", "60s", host=host))
+
+    def ip(self, host: int, *commands: str) -> None:
+        self.run("ip", "-batch", "-", host=host, stdin="\n".join(commands))
+
+    def add_hosts(self, count: int) -> None:
+        """Host N's eth0, with MTU 1500, leads to portN of the bridge br0 on the host SWITCH."""
+        holders = {host: self.start("unshare", "--net", "--uts", "sh", "-c",
+                                    f"hostname h{host} && echo ready && exec sleep infinity")
+                   for host in (SWITCH, *range(count))}
+        expect(holders.values(), "ready")
+        self.namespaces = {host: holder.popen.pid for host, holder in holders.items()}
+        self.ip(SWITCH, "link add br0 up type bridge",
+                *(f"link add port{host} up master br0 type veth peer name eth0 netns {self.namespaces[host]}"
+                  for host in range(count)))
+        for host in range(count):
+            self.ip(host, "link set lo up", f"addr add {address_of(host)}/24 dev eth0", "link set eth0 up")
+
+    def limit_rate(self, host: int, device: str, mbit_per_second: int) -> None:
+        self.run("tc", "qdisc", "add", "dev", device, "root", "tbf", "rate", f"{mbit_per_second}mbit",
+                 "burst", "128k", "latency", "20ms", host=host)
+
+    def pids_on_hosts(self) -> list[int]:
+        """The processes in the namespaces that add_hosts has made."""
+        found = {}
+        for pid in filter(str.isdigit, os.listdir("/proc")):
+            with contextlib.suppress(OSError):
+                found[int(pid)] = os.readlink(f"/proc/{pid}/ns/net")
+        ours = {found.get(pid) for pid in self.namespaces.values()}
+        return [pid for pid, namespace in found.items() if namespace in ours]
+
+    def mpirun(self) -> list[str]:
+        """Open MPI's launcher for host 0. It starts remote ranks on host 1."""
+        agent = self.directory / "agent"  # in place of ssh
+        agent.write_text(f'#!/bin/sh\nshift\nexec {" ".join(self._on(1, [], None)[0])} sh -c "$*"\n')
+        agent.chmod(0o755)
+        return ["mpirun.openmpi", "--allow-run-as-root", "--mca", "plm_rsh_agent", str(agent), "--mca", "rtc", "^hwloc"]
+
+    def key_file(self) -> Path:
+        path = self.directory / "cluster.key"
+        if not path.exists():
+            path.touch(mode=0o600)
+            path.write_text(self.run("weft", "pki", "key"))
+        return path
+
+    def member_address(self, host: int, driver: str = "udp") -> str:
+        if driver == "dpdk":
+            return f"dpdk:10.0.1.{host + 1}:{FIRST_PORT}"  # which the kernel must not use
+        return f"udp:{address_of(host)}:{FIRST_PORT}" if self.namespaces else f"udp:127.0.0.1:{FIRST_PORT + host}"
+
+    def start_member(self, host: int, *options: object, founders: int = FOUNDERS, driver: str = "udp") -> Process:
+        """Starts weftd with the shipped weftd.yaml, and this host's name, addresses and paths."""
+        seeds = " ".join(self.member_address(seed, driver) for seed in range(founders))
+        device = ["--dpdk-device", "net_af_packet0,iface=eth0"] if driver == "dpdk" else []
+        return self.start("weftd", "--config", SOURCE / "apps/weftd/weftd.yaml", "--name", f"m{host}",
+                          "--share", self.member_address(host, driver), "--key-file", self.key_file(),
+                          "--discovery", f"static {seeds}", "--founders", founders if host < founders else 0,
+                          "--data-dir", self.directory / f"data{host}", *device, *options, host=host)
+
+    def start_cluster(self, count: int, *options: object, batch: int = 0, driver: str = "udp") -> list[Process]:
+        """Starts members m0, m1 and so on, at once or in batches, and waits until all serve."""
+        members: list[Process] = []
+        for host in range(count):
+            if batch and host % batch == 0:
+                expect(members[-batch:], "weftd is serving")
+            members.append(self.start_member(host, *options, founders=FOUNDERS if count >= FOUNDERS else 1,
+                                             driver=driver))
+        expect(members, "weftd is serving")
+        return members
+
+    def await_members(self, hosts: list[int]) -> None:
+        """Waits until each of these hosts has exactly these as live members."""
+        def alive(host: int) -> set[str]:
+            return {member["name"] for member in self.weft(host, "members")["members"] if member["state"] == "alive"}
+        for host in hosts:
+            wait_until(lambda: alive(host) == {f"m{other}" for other in hosts}, f"m{host} knows who is alive")
