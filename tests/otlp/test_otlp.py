@@ -8,7 +8,7 @@ import os
 import pytest
 
 import collector
-from test_tracing import ALL, NASTY, TIERS
+from tracing_helpers import ALL, NASTY, TIERS
 
 
 def parse(line):

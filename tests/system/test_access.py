@@ -6,13 +6,11 @@ import signal
 
 import pytest
 
+from access_helpers import NOBODY, USER
 from harness import eventually
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
 
-USER = 65534
-NOBODY = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", "--inh-caps=+dac_override",
-          "--ambient-caps=+dac_override", "env", "WEFT_ALLOWED_UIDS=0", "weft")
 RULES = f"""rules:
   - users: [{USER}]
     read: [config:shared, registry:shared, "topic:prices.>", cache:models/*]

@@ -6,53 +6,12 @@ import subprocess
 
 import pytest
 
+from access_helpers import NOBODY, USER
+from cluster import all_alive, await_states, states, write_secret
 from harness import eventually
-from test_access import NOBODY, USER
 
 RELOADED = "reloaded the credentials"
-
-
-def replace(path, text):
-    new = path.with_suffix(".new")
-    new.touch(0o600)
-    new.write_text(text)
-    new.rename(path)
-
-
-class Cluster:
-    """Hosts that share their NICs. The first is the only voter unless a test says otherwise."""
-
-    def __init__(self, network, mode, count):
-        self.hosts = [network.host() for _ in range(count)]
-        self.first, self.directory, self.mode = self.hosts[0], network.directory, mode
-        key = self.pki("key")
-        self.pki("init", "ca")
-        for host in self.hosts:
-            replace(self.directory / f"{host.name}.key", key)
-            self.pki("issue", host.name, "--member", "--ca", "ca", "--out", host.name)
-
-    def pki(self, *arguments):
-        return self.first.run("weft", "pki", *arguments).stdout
-
-    def start(self, host, *options, mode=None):
-        mode = mode or self.mode
-        role = ("--founders", 1, "--voters", 1) if host is self.first else ()
-        credentials = {"key": ("--key-file", f"{host.name}.key"), "tls": ("--tls-dir", host.name)}.get(mode[:3], ())
-        host.daemon = host.weftd("--security", mode, *credentials, *role, "--share", f"udp:{host.address}:7000",
-                                 "--discovery", f"static udp:{self.first.address}:7000", "--probe-interval", "1s",
-                                 *options)
-
-    def start_all(self, *roles):
-        for host, role in zip(self.hosts, ("voter", *roles)):
-            self.start(host, "--role", role)
-            host.await_cluster()
-        eventually(lambda: len(self.alive()) == len(roles) + 1, "the overlay")
-        return self.hosts
-
-    def alive(self):
-        listing = self.first.run("weft", "members", "--json", check=False).stdout
-        members = json.loads(listing)["members"] if listing else []
-        return [member["name"] for member in members if member["state"] == "alive"]
+PATIENT = "--probe-interval", "1s"
 
 
 class Load:
@@ -86,12 +45,14 @@ class Load:
 
 
 @pytest.mark.parametrize("mode", ["key", *(pytest.param(mode, marks=pytest.mark.full) for mode in ("none", "tls"))])
-def test_a_capture_shows_payloads_only_without_security(network, program, mode):
-    cluster = Cluster(network, mode, 3)
-    file = network.directory / "capture"
+def test_a_capture_shows_payloads_only_without_security(cluster, network, program, mode):
+    first, learner, mirror = cluster.create(3, *PATIENT, voters=1, mirrors=1, security=mode)
+    file = cluster.directory / "capture"
     capture = network.switch.start("dumpcap", "-q", "-i", "h1", "-i", "h2", "-i", "h3", "-w", file)
     capture.expect("File:")
-    first, learner, mirror = cluster.start_all("learner", "mirror")
+    for host in cluster.hosts:
+        cluster.start(host)
+    cluster.await_ready()
     mirror.run("weft", "config", "set", "key", "config-payload")
     assert learner.run("weft", "config", "get", "key").stdout == "config-payload\n"
     subscriber = learner.start("weft", "sub", "-n", 1, "topic-name")
@@ -109,46 +70,46 @@ def test_a_capture_shows_payloads_only_without_security(network, program, mode):
 
 
 @pytest.mark.parametrize("mode", [pytest.param("key", marks=pytest.mark.full), "tls"])
-def test_only_members_can_join(network, mode):
-    cluster = Cluster(network, mode, 3)
-    first, plain, other = cluster.start_all()
-    cluster.start(plain, mode="none")
-    replace(network.directory / "other.key", cluster.pki("key"))
+def test_only_members_can_join(cluster, mode):
+    first, = cluster.up(1, voters=1, security=mode)
+    plain, other = cluster.add(security="none"), cluster.add()
+    cluster.start(plain)
+    write_secret(cluster.directory / "other.key", cluster.pki("key"))
     cluster.pki("init", "other-ca")
     cluster.pki("issue", other.name, "--member", "--ca", "other-ca", "--out", "other")
     cluster.start(other, *(("--key-file", "other.key") if mode == "key" else ("--tls-dir", "other")))
     for host in plain, other:
-        first.daemon.expect(host.address)
-        assert "is serving" not in host.daemon.stderr
+        first.member.expect(host.address)
+        assert "is serving" not in host.member.stderr
 
-    replace(network.directory / "app.key", cluster.pki("key", "--application", "h1.key"))
-    cluster.pki("issue", "app", "--ca", "ca", "--out", "app")
+    if mode == "key":
+        write_secret(cluster.directory / "app.key", cluster.pki("key", "--application", "h1.key"))
+    else:
+        cluster.pki("issue", "app", "--ca", "ca", "--out", "app")
     credentials = ("--key-file", "app.key") if mode == "key" else ("--tls-dir", "app")
     refused = other.run("weftd", "--dry-run", "--name", "app", *credentials, check=False)
     assert refused.returncode == 2 and "member" in refused.stderr
-    assert cluster.alive() == ["h1"]
+    assert states(first) == {"h1": "alive"}
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
-def test_an_allowed_user_can_serve_but_cannot_join(network, program):
-    cluster = Cluster(network, "key", 2)
-    first, second = cluster.hosts
+def test_an_allowed_user_can_serve_but_cannot_join(cluster, program):
+    first, second = cluster.create(2, *PATIENT, voters=1)
     cluster.start(first, "--allowed-uids", USER)
     cluster.start(second, "--role", "client")
     second.await_cluster()
     first.start(*NOBODY[:-1], program("service"), "serve", "nobody", "control")
     second.start(program("service"), "call", 1, "polled").expect("nobody got 1")
     impostor = first.start(*NOBODY[:-1], "weftd", "--name", "h9", "--discovery", "static h1")
-    first.daemon.expect(f"denied user {USER}: joining as member h9")
+    first.member.expect(f"denied user {USER}: joining as member h9")
     assert "is serving" not in impostor.stderr
     assert "h9" not in first.run("weft", "raft", "status").stdout
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
 @pytest.mark.parametrize("mode", [pytest.param("none", marks=pytest.mark.full), "key"])
-def test_an_allowed_user_with_the_name_of_a_member_gets_its_messages_only_without_security(network, program, mode):
-    cluster = Cluster(network, mode, 2)
-    first, second = cluster.hosts
+def test_an_allowed_user_with_the_name_of_a_member_gets_its_messages_only_without_security(cluster, program, mode):
+    first, second = cluster.create(2, *PATIENT, voters=1, security=mode)
     impostor = second.start(*NOBODY[:-1], program("member_name"), "h1")
     impostor.expect("listening")
     cluster.start(first)
@@ -161,8 +122,8 @@ def test_an_allowed_user_with_the_name_of_a_member_gets_its_messages_only_withou
 
 
 @pytest.mark.full
-def test_a_registered_command_needs_credentials_of_its_own(network, program):
-    near, far = Cluster(network, "key", 2).start_all("client")
+def test_a_registered_command_needs_credentials_of_its_own(cluster, program):
+    near, far = cluster.up(2, *PATIENT, voters=1)
     command = program("service"), "answer", "it", "polled", "it"
     register = "weft", "registry", "register", "who", "--peer", "it", "--", *command
     assert "WEFT_KEY_FILE" in far.run(*register, check=False).stderr
@@ -183,51 +144,48 @@ def check_rotation(cluster, load, service):
     load.check()
     load.near.start(service, "call", 7, "control").expect("far got 7")
     for host in cluster.hosts:
-        assert "lost its link" not in host.daemon.stderr
+        assert "lost its link" not in host.member.stderr
 
 
 @pytest.mark.full
-def test_a_key_rotates_under_load(network, program):
-    cluster = Cluster(network, "key", 2)
-    far, near = cluster.start_all("learner")
+def test_a_key_rotates_under_load(cluster, program):
+    far, near = cluster.up(2, *PATIENT, voters=1)
     load = Load(near, far, program("service"))
-    old, new = (network.directory / "h1.key").read_text(), cluster.pki("key")
+    old, new = (cluster.directory / "h1.key").read_text(), cluster.pki("key")
     for keys in new + old, new:
-        rotate(load, lambda host: replace(network.directory / f"{host.name}.key", keys))
+        rotate(load, lambda host: write_secret(cluster.directory / f"{host.name}.key", keys))
     check_rotation(cluster, load, program("service"))
 
 
 @pytest.mark.full
-def test_certificates_and_their_ca_rotate_under_load(network, program):
-    cluster = Cluster(network, "tls", 2)
-    far, near = cluster.start_all("learner")
+def test_certificates_and_their_ca_rotate_under_load(cluster, program):
+    far, near = cluster.up(2, *PATIENT, voters=1, security="tls")
     load = Load(near, far, program("service"))
     cluster.pki("init", "new-ca")
-    old, new = ((network.directory / ca / "ca.crt").read_text() for ca in ("ca", "new-ca"))
+    old, new = ((cluster.directory / ca / "ca.crt").read_text() for ca in ("ca", "new-ca"))
 
     def reissue(host):
         cluster.pki("issue", host.name, "--member", "--ca", "new-ca", "--out", f"new-{host.name}")
         for name in "tls.key", "tls.crt":
-            (network.directory / f"new-{host.name}" / name).rename(network.directory / host.name / name)
+            (cluster.directory / f"new-{host.name}" / name).rename(cluster.directory / host.name / name)
 
     rotate(load, lambda host: cluster.pki("issue", host.name, "--member", "--ca", "ca", "--out", host.name))
-    rotate(load, lambda host: replace(network.directory / host.name / "ca.crt", old + new))
+    rotate(load, lambda host: write_secret(cluster.directory / host.name / "ca.crt", old + new))
     rotate(load, reissue)
-    rotate(load, lambda host: replace(network.directory / host.name / "ca.crt", new))
+    rotate(load, lambda host: write_secret(cluster.directory / host.name / "ca.crt", new))
     check_rotation(cluster, load, program("service"))
 
 
 @pytest.mark.full
-def test_a_revoked_member_and_its_programs_are_cut_off(network, program):
-    cluster = Cluster(network, "tls", 3)
-    first, second, revoked = cluster.start_all("learner", "learner")
+def test_a_revoked_member_and_its_programs_are_cut_off(cluster, program):
+    first, second, revoked = cluster.up(3, *PATIENT, voters=1, security="tls")
     load = Load(second, first, program("service"))
     caller = revoked.start(program("service"), "call", 1, "polled")
     caller.expect("far got 1")
     cluster.pki("revoke", "h3/tls.crt", "--ca", "ca")
     for host in first, second:
-        replace(network.directory / host.name / "ca.crl", (network.directory / "ca/ca.crl").read_text())
-    load.until(lambda: "h3" not in cluster.alive() and "revoked" in first.daemon.stderr, "h3 is cut off")
+        write_secret(cluster.directory / host.name / "ca.crl", (cluster.directory / "ca/ca.crl").read_text())
+    load.until(lambda: states(first).get("h3") != "alive" and "revoked" in first.member.stderr, "h3 is cut off")
     load.until(lambda: not caller.stdout.endswith("far got 1\n"), "its program is cut off")
     first.run("weft", "config", "set", "later", 1)
     assert revoked.run("weft", "config", "get", "later", "--read", "stale", check=False).returncode != 0
@@ -235,26 +193,19 @@ def test_a_revoked_member_and_its_programs_are_cut_off(network, program):
 
 
 @pytest.mark.full
-def test_a_running_cluster_moves_from_none_to_tls(network):
-    cluster = Cluster(network, "tls", 3)
-
-    def start(host, mode):
-        cluster.start(host, "--data-dir", f"{host.name}-data", "--founders", 3, "--voters", 3, "--discovery",
-                      "static " + " ".join(f"udp:{each.address}:7000" for each in cluster.hosts), mode=mode)
-
-    for host in cluster.hosts:
-        start(host, "none")
+def test_a_running_cluster_moves_from_none_to_tls(cluster):
+    cluster.up(3, *PATIENT, security="none")
     for mode in "tls,allow-plaintext", "tls":
         for host in cluster.hosts:
             for each in cluster.hosts:
                 each.await_cluster()
-            assert host.daemon.stop() == 0
+            assert host.member.stop() == 0
             other = next(each for each in cluster.hosts if each is not host)
             other.run("weft", "config", "set", "--timeout", "60s", "step", f"{host.name} {mode}")
-            start(host, mode)
+            cluster.start(host, security=mode)
             host.await_cluster()
             assert f"{host.name} {mode}" in host.run("weft", "config", "get", "step").stdout
-    eventually(lambda: len(cluster.alive()) == 3, "the overlay")
+    await_states(cluster.hosts, all_alive(cluster.hosts))
 
 
 @pytest.mark.parametrize("options, complaint", [
@@ -284,7 +235,7 @@ def test_a_member_needs_a_certificate_for_its_name(host):
 
 def test_doctor_tells_a_refused_handshake_from_silence(host):
     for name in "ours", "theirs":
-        replace(host.directory / name, host.run("weft", "pki", "key").stdout)
+        write_secret(host.directory / name, host.run("weft", "pki", "key").stdout)
     host.start("weft", "recv", "inbox", "--listen", "udp:127.0.0.1:7000", "--key-file", "theirs").expect("listens")
     for to in "udp:127.0.0.1:7000", "udp:127.0.0.1:7000+udp:127.0.0.1:7000":
         done = host.run("weft", "doctor", "--json", "--to", to, "--key-file", "ours", check=False)

@@ -10,6 +10,7 @@ from harness import eventually
 
 pytestmark = pytest.mark.full
 
+PATIENT = "--election-timeout", "5s", "--probe-interval", "500ms"
 PUBLISHER = """import subprocess, time
 pub = subprocess.Popen(['weft', 'pub', 'load'], stdin=subprocess.PIPE, bufsize=0)
 while pub.stdin.write(b'x\\n'): time.sleep(0.004)"""
@@ -27,24 +28,16 @@ def decisions(host, outcome):
     return [one for one in ask(host, "advise", "--all", "topology").get("decisions", []) if one["outcome"] == outcome]
 
 
-def start_cluster(network, count):
-    hosts = [network.host() for _ in range(count)]
-    first = hosts[0]
-    for host in hosts:
-        host.weftd("--security", "none", "--listen", f"udp:{host.address}:7000", "--election-timeout", "5s",
-                   "--discovery", "static udp:10.77.0.1:7000", "--probe-interval", "500ms",
-                   *(("--founders", 3) if host in hosts[:3] else ()))
-    for host in hosts:
-        host.await_cluster()
+def enable_only_the_topology_policy(first):
     for policy in ask(first, "advise")["modes"].keys() - {"topology"}:
         configure(first, policy, "off")
     configure(first, "interval_ms", 250)
-    return hosts
 
 
-def test_broadcasts_lead_to_a_mesh_unless_the_operator_has_chosen(network):
-    hosts = start_cluster(network, 9)  # a topic is broadcast once eight hosts subscribe
+def test_broadcasts_lead_to_a_mesh_unless_the_operator_has_chosen(cluster):
+    hosts = cluster.up(9, *PATIENT)  # a topic is broadcast once eight hosts subscribe
     first = hosts[0]
+    enable_only_the_topology_policy(first)
     first.run("weft", "overlay", "switch", "hyparview")
     configure(first, "topology", "act")
     for host in hosts[1:]:
@@ -63,9 +56,10 @@ def test_broadcasts_lead_to_a_mesh_unless_the_operator_has_chosen(network):
     print(first.run("weft", "advise", "--all").stdout)
 
 
-def test_one_publisher_among_34_members_leads_to_client_server_until_a_server_stops(network):
-    hosts = start_cluster(network, 34)
+def test_one_publisher_among_34_members_leads_to_client_server_until_a_server_stops(cluster):
+    hosts = cluster.up(34, *PATIENT)
     first = hosts[0]
+    enable_only_the_topology_policy(first)
     configure(first, "topology", "act")
     for host in hosts[:8]:
         host.start("weft", "sub", "load", stdout=subprocess.DEVNULL)
@@ -78,7 +72,7 @@ def test_one_publisher_among_34_members_leads_to_client_server_until_a_server_st
     # On a busy machine the policy may revert the switch first, because it measures a higher latency.
     eventually(lambda: ask(hosts[10], "overlay", "status").get("topology", "").startswith("client-server:")
                or decisions(first, "reverted"))
-    servers[-1].processes[0].stop()  # its weftd
+    servers[-1].member.stop()
     hosts.remove(servers[-1])
     eventually(lambda: decisions(first, "reverted"))
     for host in hosts:

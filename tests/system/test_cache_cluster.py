@@ -8,27 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from harness import BUILD, eventually
-from test_overlay import NETWORKS, UDP, address, all_alive, ask, await_states, start
+from cluster import NEEDS_DPDK, NETWORKS, all_alive, ask, await_states
+from harness import eventually
 
 MIB = 1 << 20
+PATIENT = "--probe-interval", "1s"
 NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "WEFT_ALLOWED_UIDS=0")
-
-
-def start_cluster(network, count, *options, kind=UDP, special=None, env=None):
-    """The first host is the only voter. `special` has more options by host name, and `env` is for the last host."""
-    setting, driver = kind
-    hosts = [network.host() for _ in range(count)]
-    for host in hosts:
-        if driver == "dpdk":
-            host.env.update(WEFT_DPDK_DEVICE="net_af_packet0,iface=eth0", WEFT_DPDK_HUGE_PAGES="no",
-                            WEFT_MODULE_PATH=str(BUILD))
-        host.options = ("--security", "none", setting, address(host, driver), "--data-dir", host.name, "--voters", 1,
-                        "--discovery", f"static {address(hosts[0], driver)}", "--founders", int(host is hosts[0]),
-                        "--probe-interval", "1s", *options, *(special or {}).get(host.name, ()))
-        host.member = host.weftd(*host.options, env=env if host is hosts[-1] else None)
-    await_states(hosts, all_alive(hosts))
-    return hosts
 
 
 def cache(host, *arguments, **options):
@@ -59,8 +44,8 @@ def limit(host, rate):
 
 
 @pytest.mark.parametrize("kind", NETWORKS)
-def test_real_files_are_fetched_with_one_copy_on_each_side(network, scratch, kind):
-    source, target = start_cluster(network, 2, kind=kind)
+def test_real_files_are_fetched_with_one_copy_on_each_side(cluster, scratch, kind):
+    source, target = cluster.up(2, *PATIENT, voters=1, **kind)
     files = sorted({path.resolve() for path in Path("/usr/lib").glob("*/lib[cm]*.so.*") if path.exists()},
                    key=lambda path: path.stat().st_size)
     files = [path for path in files if path.stat().st_size < 8 * MIB]
@@ -76,8 +61,8 @@ def test_real_files_are_fetched_with_one_copy_on_each_side(network, scratch, kin
     assert source.member.stop() == 0
 
 
-def test_many_gets_cause_one_fetch_from_several_sources(network, scratch):
-    *sources, target = start_cluster(network, 3)
+def test_many_gets_cause_one_fetch_from_several_sources(cluster, scratch):
+    *sources, target = cluster.up(3, *PATIENT, voters=1)
     eventually(lambda: len(ask(target, "overlay", "status").get("neighbours", ())) == 2)
     path = random_file(scratch, 12 * MIB)
     for source in sources:
@@ -90,9 +75,9 @@ def test_many_gets_cause_one_fetch_from_several_sources(network, scratch):
     assert all(counter(source, "served_bytes") > 0 for source in sources)
 
 
-def test_a_search_passes_through_members_without_the_blob_or_a_cache(network, scratch):
-    first, _, _, last = start_cluster(network, 4, "--topology", "static:h1+h2,h2+h3,h3+h4",
-                                      special={"h2": ("--cache", "off"), "h4": ("--cache-budget", "8MiB")})
+def test_a_search_passes_through_members_without_the_blob_or_a_cache(cluster, scratch):
+    first, _, _, last = cluster.up(4, *PATIENT, "--topology", "static:h1+h2,h2+h3,h3+h4", voters=1,
+                                   host_options={"h2": ("--cache", "off"), "h4": ("--cache-budget", "8MiB")})
     path = random_file(scratch, 100000)
     assert_gets(last, put(first, path), path)
     assert "4 of 4 members" in cache(last, "get", "ab" * 32, check=False).stderr
@@ -102,12 +87,15 @@ def test_a_search_passes_through_members_without_the_blob_or_a_cache(network, sc
 
 
 @pytest.mark.parametrize("fault, kind", [
-    ("corrupt", UDP), *(pytest.param(fault, UDP, marks=pytest.mark.full) for fault in ("killed", "stopped")),
-    pytest.param("killed", ("--listen", "dpdk"), marks=NETWORKS[2].marks)])
-def test_a_fetch_resumes_elsewhere_when_its_source_fails(network, scratch, program, fault, kind):
+    ("corrupt", {}), *(pytest.param(fault, {}, marks=pytest.mark.full) for fault in ("killed", "stopped")),
+    pytest.param("killed", {"driver": "dpdk"}, marks=NEEDS_DPDK)])
+def test_a_fetch_resumes_elsewhere_when_its_source_fails(cluster, network, scratch, program, fault, kind):
     preload = {"LD_PRELOAD": str(program("corrupt_chunks", "-shared", "-fPIC")),
                "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-    target, spare, source = start_cluster(network, 3, kind=kind, env=preload)
+    target, spare, source = cluster.create(3, *PATIENT, voters=1, **kind)
+    for host in cluster.hosts:
+        cluster.start(host, env=preload if host is source else None)
+    cluster.await_ready()
     path = random_file(scratch, 32 * MIB)
     blob = put(source, path)
     network.switch.run("tc", "qdisc", "add", "dev", target.name, "root", "tbf", "rate", "20mbit", "burst", "128k",
@@ -131,8 +119,8 @@ def test_a_fetch_resumes_elsewhere_when_its_source_fails(network, scratch, progr
 
 
 @pytest.mark.full
-def test_a_get_outlasts_a_restart_of_its_own_holder(network, scratch):
-    source, target = start_cluster(network, 2)
+def test_a_get_outlasts_a_restart_of_its_own_holder(cluster, scratch):
+    source, target = cluster.up(2, *PATIENT, voters=1)
     path = random_file(scratch, 16 * MIB)
     blob = put(source, path)
     limit(source, "20mbit")
@@ -141,7 +129,7 @@ def test_a_get_outlasts_a_restart_of_its_own_holder(network, scratch):
     target.member.kill()
     source.run("tc", "qdisc", "del", "dev", "eth0", "root")
     source.member.popen.send_signal(signal.SIGSTOP)  # so that the get precedes the join
-    start(target)
+    cluster.start(target)
     eventually(lambda: ask(target, "cache", "stat").get("clients") == 2)
     source.member.popen.send_signal(signal.SIGCONT)
     assert reader.wait() == 0, reader.stderr
@@ -149,27 +137,27 @@ def test_a_get_outlasts_a_restart_of_its_own_holder(network, scratch):
 
 
 @pytest.mark.full
-def test_a_member_that_stays_alone_reports_a_miss(network):
-    host, = start_cluster(network, 1)
+def test_a_member_that_stays_alone_reports_a_miss(cluster):
+    host, = cluster.up(1, *PATIENT, voters=1)
     assert cache(host, "get", "ab" * 32, check=False).returncode == 3
 
 
 @pytest.mark.full
-def test_a_restarted_holder_serves_what_its_clients_still_hold(network, scratch):
-    target, source = start_cluster(network, 2)
+def test_a_restarted_holder_serves_what_its_clients_still_hold(cluster, scratch):
+    target, source = cluster.up(2, *PATIENT, voters=1)
     path = random_file(scratch, 3 * MIB)
     blob = put(source, path)
     source.start("weft", "cache", "run", blob, "--", "sh", "-c", "echo mapped; sleep 600").expect("mapped")
     source.member.kill()
-    start(source)
+    cluster.start(source)
     eventually(lambda: ask(source, "cache", "stat").get("recovered") == 1)
     eventually(lambda: cache(target, "get", blob, "-o", "copy", check=False).returncode == 0)
     assert (scratch / "copy").read_bytes() == path.read_bytes()
 
 
 @pytest.mark.full
-def test_ending_either_side_of_a_fetch_frees_its_memory(network, scratch):
-    source, target = start_cluster(network, 2)
+def test_ending_either_side_of_a_fetch_frees_its_memory(cluster, scratch):
+    source, target = cluster.up(2, *PATIENT, voters=1)
     blob = put(source, random_file(scratch, 64 * MIB))
     limit(source, "40mbit")
 
@@ -184,7 +172,7 @@ def test_ending_either_side_of_a_fetch_frees_its_memory(network, scratch):
     reader = start_fetch()
     assert target.member.stop() == 0
     reader.kill()
-    start(target)
+    cluster.start(target)
     await_states([source, target], all_alive([source, target]))
     reader = start_fetch()
     assert source.member.stop() == 0
@@ -193,10 +181,10 @@ def test_ending_either_side_of_a_fetch_frees_its_memory(network, scratch):
     assert counter(target, "blobs") == 0
 
 
-def test_permissions_travel_with_a_blob(network, scratch):
+def test_permissions_travel_with_a_blob(cluster, scratch):
     if Path("/proc/self/uid_map").read_text().split()[2] == "1":
         pytest.skip("needs a second user")
-    source, target = start_cluster(network, 2, "--allowed-uids", 65534)
+    source, target = cluster.up(2, *PATIENT, "--allowed-uids", 65534, voters=1)
     private, shared = put(source, random_file(scratch, 1000)), put(source, random_file(scratch, 2000), "--shared")
 
     def may_read(blob):
@@ -227,10 +215,10 @@ def test_a_member_that_another_user_runs_on_the_host_exchanges_no_blobs(host, sc
         assert cache(host, "get", blob, "--member", target, "-o", "copy", check=False).returncode != 0
 
 
-def test_a_copy_is_shared_only_by_the_user_who_shared_it(network, scratch):
+def test_a_copy_is_shared_only_by_the_user_who_shared_it(cluster, scratch):
     if Path("/proc/self/uid_map").read_text().split()[2] == "1":
         pytest.skip("needs a second user")
-    source, target = start_cluster(network, 2, "--allowed-uids", 65534)
+    source, target = cluster.up(2, *PATIENT, "--allowed-uids", 65534, voters=1)
     path = random_file(scratch, 1000)
     blob = put(source, path)
     source.run(*NOBODY, "weft", "cache", "put", "--shared", input=path.read_bytes(), text=False)
@@ -239,8 +227,8 @@ def test_a_copy_is_shared_only_by_the_user_who_shared_it(network, scratch):
     assert target.run(*NOBODY, "weft", "cache", "get", blob, check=False, text=False).returncode != 0
 
 
-def test_a_broadcast_sends_one_copy_per_host_and_names_the_host_that_is_full(network, scratch):
-    origin, *others = start_cluster(network, 6, special={"h4": ("--cache-budget", "20MiB")})
+def test_a_broadcast_sends_one_copy_per_host_and_names_the_host_that_is_full(cluster, scratch):
+    origin, *others = cluster.up(6, *PATIENT, host_options={"h4": ("--cache-budget", "20MiB")}, voters=1)
     path = random_file(scratch, 16 * MIB)
     blob = put(origin, path)
     cache(origin, "broadcast", blob, "--pin")
@@ -266,8 +254,8 @@ def test_a_broadcast_sends_one_copy_per_host_and_names_the_host_that_is_full(net
 
 
 @pytest.mark.full
-def test_a_broadcast_on_slow_links_suspects_nobody_and_survives_a_killed_host(network, scratch):
-    hosts = origin, *others = start_cluster(network, 6)
+def test_a_broadcast_on_slow_links_suspects_nobody_and_survives_a_killed_host(cluster, scratch):
+    hosts = origin, *others = cluster.up(6, *PATIENT, voters=1)
     for host in hosts:
         limit(host, "40mbit")
 
@@ -291,8 +279,8 @@ def test_a_broadcast_on_slow_links_suspects_nobody_and_survives_a_killed_host(ne
         assert_gets(host, blob, path, "--local")
 
 
-def test_names_are_cluster_wide_also_on_a_mirror(network, scratch):
-    voter, mirror = start_cluster(network, 2, special={"h2": ("--role", "mirror")})
+def test_names_are_cluster_wide_also_on_a_mirror(cluster, scratch):
+    voter, mirror = cluster.up(2, *PATIENT, mirrors=1, voters=1)
     old, new = random_file(scratch, 1000), random_file(scratch, 2000)
     first = put(voter, old, "--name", "models//current")
     assert_gets(mirror, "models//current", old)

@@ -18,18 +18,6 @@ def member(host):
     return host
 
 
-def start_cluster(network, *zones):
-    hosts = [network.host() for _ in zones]
-    for host, zone in zip(hosts, zones):
-        host.options = ("--founders", len(hosts), "--security", "none", "--share", f"udp:{host.address}:7000",
-                        "--discovery", "static " + " ".join(f"udp:{h.address}:7000" for h in hosts),
-                        "--zone", zone, "--data-dir", f"data-{host.name}")
-        host.daemon = host.weftd(*host.options)
-    for host in hosts:
-        host.await_cluster()
-    return hosts
-
-
 def await_queue(host, name, count):
     eventually(lambda: host.run("weft", "registry", "ls", name, check=False).stdout.count(f"default/{name}") == count,
                f"{count} instances of {name}")
@@ -102,8 +90,8 @@ def test_a_barrier_opens_in_rounds_and_does_not_count_the_dead(member):
     assert member.run("weft", "barrier", "stage", "--count", 3, "--timeout", "100ms", check=False).returncode == 5
 
 
-def test_an_election_prefers_a_zone_and_a_group_spans_hosts(network):
-    east, west = start_cluster(network, "east", "west")
+def test_an_election_prefers_a_zone_and_a_group_spans_hosts(cluster):
+    east, west = cluster.up(2, host_options={"h1": ("--zone", "east"), "h2": ("--zone", "west")})
     candidates = []
     for host in west, west, east:
         candidates.append(host.start("weft", "elect", "boss", "-z", "east", "-e", f"c{len(candidates)}", *PATIENT,
@@ -128,8 +116,8 @@ def test_an_election_prefers_a_zone_and_a_group_spans_hosts(network):
 
 
 @pytest.mark.full
-def test_lock_histories_under_faults(network, scratch, program):
-    hosts = start_cluster(network, "a", "b", "c")
+def test_lock_histories_under_faults(cluster, network, scratch, program):
+    hosts = cluster.up(3)
     contenders, history = {}, scratch / "history"
     history.touch()
 
@@ -165,15 +153,13 @@ def test_lock_histories_under_faults(network, scratch, program):
                      check=False)
             holder.popen.send_signal(signal.SIGCONT)
         elif fault == "restart weftd":
-            host.daemon.kill()
-            host.daemon = host.weftd(*host.options)
-            host.await_cluster()
+            cluster.restart(host, how=signal.SIGKILL)
         elif fault == "stop weftd":
             losses = holder.stderr.count("lost:")
-            host.daemon.popen.send_signal(signal.SIGSTOP)
+            host.member.popen.send_signal(signal.SIGSTOP)
             await_grants(1)
             eventually(lambda: holder.stderr.count("lost:") > losses, "the holder learns of its loss")
-            host.daemon.popen.send_signal(signal.SIGCONT)
+            host.member.popen.send_signal(signal.SIGCONT)
             host.await_cluster()
         else:
             losses = holder.stderr.count("lost:")

@@ -46,19 +46,8 @@ def tail(host, *arguments):
 
 def start(host, *options):
     host.options = options or host.options
-    host.daemon = host.weftd(*host.options)
-    host.daemon.expect("is serving")
-
-
-def start_cluster(network, count, *options):
-    hosts = [network.host() for _ in range(count)]
-    for host in hosts:
-        host.options = ("--founders", count, "--security", "none", "--listen", f"udp:{host.address}:7000",
-                        "--discovery", "static " + " ".join(f"udp:{h.address}:7000" for h in hosts), *options)
-        host.daemon = host.weftd(*host.options)
-    for host in hosts:
-        eventually(lambda: host.run("weft", "members", check=False).stdout.count("alive") == count, "the overlay")
-    return hosts
+    host.member = host.weftd(*host.options)
+    host.member.expect("is serving")
 
 
 def test_queries_select_by_type_time_and_correlation(host):
@@ -143,16 +132,16 @@ def test_events_on_disk_survive_restarts(host):
     start(host, "--founders", 1, "--event-dir", "events")
     emit(host, "job", "--lines", input="a\nb\n")
     assert field(tail(host, "job", "--count", 1)) == ["a"]
-    assert host.daemon.stop() == 0
+    assert host.member.stop() == 0
     start(host)
     emit(host, "job", "c")
     assert field(tail(host, "job", "--count", 2)) == ["b", "c"]
     emit(host, "job", "d")
-    host.daemon.stop(signal.SIGKILL)
+    host.member.stop(signal.SIGKILL)
     with (host.directory / "events/application.log").open("ab") as log:
         log.write(b"a torn write")
     start(host)
-    host.daemon.expect("damaged events are cut off")
+    host.member.expect("damaged events are cut off")
     emit(host, "job", "e")
     assert field(query(host, "job")) == list("abcde")
     assert field(tail(host, "job", "--count", 2)) == [None, "d", "e"]  # a gap: what was not flushed may be lost
@@ -164,18 +153,18 @@ def test_a_full_disk_holds_up_nobody(host, program):
     host.run("mount", "--mkdir", "-t", "tmpfs", "-o", "size=256k", "none", disk)
     start(host, "--founders", 1, "--event-dir", disk)
     assert "only in memory" in host.run(program("event_user"), "job", 300, 4000, check=False).stderr
-    host.daemon.expect("cannot write events")
+    host.member.expect("cannot write events")
     assert len(query(host, "job")) == 300
     host.run("mount", "-o", "remount,size=16m", disk)
-    host.daemon.expect(f"writes events to {disk} again")
+    host.member.expect(f"writes events to {disk} again")
     emit(host, "job")
-    host.daemon.stop(signal.SIGKILL)
+    host.member.stop(signal.SIGKILL)
     start(host)
     assert len(query(host, "job")) == 301
 
 
-def test_a_cluster_has_one_stream_of_events(network, program):
-    hosts = start_cluster(network, 3)
+def test_a_cluster_has_one_stream_of_events(cluster, program):
+    hosts = cluster.up(3)
     follower = hosts[0].start("weft", "events", "tail", "--json", "--from-start", "load,weft.member.died")
     for host in hosts:
         host.run(program("event_user"), "load", 2000, 16)
@@ -196,7 +185,7 @@ def test_a_cluster_has_one_stream_of_events(network, program):
     rules = {"many": {"type": "login.failed", "count": 3, "within": "1h", "per": "correlation", "emit": "alarm.many"},
              "undo": {"type": "paid", "followed_by": "refunded", "within": "1h", "emit": "alarm.undo"}}
     hosts[1].run("weft", "config", "set", "-n", "weft", "events/rules", json.dumps(rules), *TIMEOUT)
-    eventually(lambda: any("applies 2 event rules" in host.daemon.stderr for host in hosts), "the rules")
+    eventually(lambda: any("applies 2 event rules" in host.member.stderr for host in hosts), "the rules")
 
     def raise_alarms(user):
         last = [emit(host, "login.failed", "-c", user) for host in hosts][-1]
@@ -220,24 +209,24 @@ def test_a_cluster_has_one_stream_of_events(network, program):
     service.kill()
     eventually(lambda: query(hosts[0], "weft.service.lost", "-c", "shop/till"), "its end")
 
-    hosts[2].daemon.stop(signal.SIGKILL)
+    hosts[2].member.stop(signal.SIGKILL)
     eventually(lambda: "h3" in field(parse(follower.stdout)[6000:], "correlation"), "the death")
     done = hosts[0].run("weft", "events", "query", "step", *TIMEOUT, check=False)
     assert done.returncode == 6 and "host h3 is missing" in done.stderr and "root" in done.stdout
-    start(hosts[2])
+    cluster.start(hosts[2]).expect("is serving")
     emit(hosts[2], "load", "back")
     follower.expect("back")
     assert [event["host"] for event in parse(follower.stdout) if event.get("gap")] == ["h3"]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
-def test_access_rules_cover_emitting_and_reading(network, program):
+def test_access_rules_cover_emitting_and_reading(cluster, network, program):
     (network.directory / "rules").write_text(f"""rules:
       - {{users: [{USER}], read: ["event:public.*"], write: ["event:mine"]}}
       - {{certificates: [h1], write: ["config:*", "event:*"]}}
       - {{certificates: [h2], write: ["event:public.*", "event:mine"]}}
     """)
-    first, second = start_cluster(network, 2, "--rules", "rules", "--allowed-uids", USER)
+    first, second = cluster.up(2, "--rules", "rules", "--allowed-uids", USER, security="tls")
     for host, kind in (first, "secret"), (first, "public.one"), (second, "public.two"):
         emit(host, kind)
     first.run(*AS_USER, "weft", "events", "emit", "mine", *TIMEOUT)
@@ -252,27 +241,25 @@ def test_access_rules_cover_emitting_and_reading(network, program):
 
 
 @pytest.mark.full
-def test_failovers_and_returns_are_events(network):
-    hosts = network.host(), network.host()
-    for host, role in zip(hosts, (("--founders", 1), ("--role", "client"))):
+def test_failovers_and_returns_are_events(cluster):
+    hosts = cluster.create(2, voters=1)
+    for host in hosts:
         standby = host.address.replace("10.77.", "10.78.")
         host.run("ip", "address", "add", f"{standby}/24", "dev", "eth0")
-        start(host, *role, "--security", "none", "--listen", "udp:0.0.0.0:7000",
-              "--advertise", f"udp:{host.address}:7000+udp:{standby}:7000",
-              "--discovery", f"static udp:{hosts[0].address}:7000")
+        cluster.start(host, "--share", "udp:0.0.0.0:7000", "--advertise", f"udp:{host.address}:7000+udp:{standby}:7000")
 
     def await_event(kind, readers=hosts[:1]):
         eventually(lambda: any(query(host, kind, "--host", host.name) for host in readers), kind)
-    eventually(lambda: hosts[0].run("weft", "members").stdout.count("alive") == 2, "the overlay")
+    cluster.await_ready()
     for host in hosts:
         host.run("nft", "add table ip cut; add chain ip cut in { type filter hook input priority 0; }; "
                  "add rule ip cut in ip daddr 10.77.0.0/24 drop")
     await_event("weft.link.failover", hosts)
     for host in hosts:
         host.run("nft", "flush ruleset")
-    hosts[1].daemon.popen.send_signal(signal.SIGSTOP)
+    hosts[1].member.popen.send_signal(signal.SIGSTOP)
     await_event("weft.member.died")
-    hosts[1].daemon.popen.send_signal(signal.SIGCONT)
+    hosts[1].member.popen.send_signal(signal.SIGCONT)
     await_event("weft.member.recovered")
-    hosts[1].daemon.stop()
+    hosts[1].member.stop()
     await_event("weft.member.left")

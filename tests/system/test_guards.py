@@ -10,22 +10,12 @@ from harness import BUILD, eventually
 EXAMPLES = BUILD / "apps/examples"
 
 
-def two_hosts(network):
-    first, second = network.host(), network.host()
-    first.weftd("--security", "none", "--founders", 1, "--voters", 1, "--share", f"udp:{first.address}:7000")
-    second.weftd("--security", "none", "--role", "client", "--discovery", f"static udp:{first.address}:7000",
-                 "--share", f"udp:{second.address}:7000")
-    first.await_cluster()
-    second.await_cluster()
-    return first, second
-
-
 def expect_shares(processes, shares):
     eventually(lambda: [int((p.stdout.split() or [-1])[-1]) for p in processes] == shares, f"the shares {shares}")
 
 
-def test_a_shared_limit_follows_demand_and_deaths(network, program):
-    first, second = two_hosts(network)
+def test_a_shared_limit_follows_demand_and_deaths(cluster, program):
+    first, second = cluster.up(2, voters=1)
     a = first.start(program("limit_user"), "api", 600, "busy")
     expect_shares([a], [600])
     b = second.start(program("limit_user"), "api", 600, "busy")
@@ -37,8 +27,8 @@ def test_a_shared_limit_follows_demand_and_deaths(network, program):
 
 
 @pytest.mark.full
-def test_a_host_that_is_cut_off_gives_up_its_share(network, program):
-    first, second = two_hosts(network)
+def test_a_host_that_is_cut_off_gives_up_its_share(cluster, network, program):
+    first, second = cluster.up(2, voters=1)
     users = [host.start(program("limit_user"), "api", 600, "busy") for host in (first, second)]
     expect_shares(users, [300, 300])
     network.switch.run("ip", "link", "set", second.name, "nomaster")

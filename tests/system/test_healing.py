@@ -32,20 +32,6 @@ def drop(network, *matches):
                        f"type filter hook forward priority 0\n{rules}}}\n}}\n")
 
 
-def start_cluster(network):
-    hosts = [network.host() for _ in range(3)]
-    for host in hosts:
-        host.weftd("--security", "none", "--listen", f"udp:{host.address}:7000", "--founders", 3,
-                   "--discovery", "static udp:10.77.0.1:7000", "--probe-interval", "1s", "--election-timeout", "3s",
-                   "--heartbeat", "50ms")
-    for host in hosts:
-        host.await_cluster()
-    configure(hosts[0], "interval_ms", 100)
-    for policy in ask(hosts[0], "advise")["modes"].keys() - {"health"}:
-        configure(hosts[0], policy, "off")
-    return hosts
-
-
 def start_traffic(hosts):
     for host in hosts:
         host.start("weft", "sub", "load", stdout=subprocess.DEVNULL)
@@ -60,8 +46,11 @@ def register(host, name):
 
 
 @pytest.mark.full
-def test_a_lossy_leader_and_a_lossy_link_are_relieved_and_restored(network):
-    h1, h2, h3 = hosts = start_cluster(network)
+def test_a_lossy_leader_and_a_lossy_link_are_relieved_and_restored(cluster, network):
+    h1, h2, h3 = hosts = cluster.up(3, "--probe-interval", "1s", "--election-timeout", "3s", "--heartbeat", "50ms")
+    configure(h1, "interval_ms", 100)
+    for policy in ask(h1, "advise")["modes"].keys() - {"health"}:
+        configure(h1, policy, "off")
     start_traffic(hosts)
     for host, name in (h1, "shop/web"), (h2, "shop/web"), (h1, "shop/only"), (h1, "shop/old"):
         register(host, name)

@@ -5,169 +5,143 @@ import signal
 
 import pytest
 
+from cluster import address, status, succeed
 from harness import eventually
 
-VOTERS = "v1", "v2", "v3"
+# A newcomer becomes a mirror once there are three members.
+OPTIONS = "--grace", "10m", "--mirror-threshold", 3, "--log", "info"
 
 
-class Cluster:
-    """Members on one host. A newcomer becomes a mirror once there are three."""
-
-    def __init__(self, host, *options, grace="10m"):
-        self.host, self.options = host, ("--grace", grace, "--mirror-threshold", 3, "--log", "info", *options)
-        self.members = {}
-        for name in VOTERS:
-            self.start(name, "--founders", 3, "--data-dir", name, seeds=" ".join(VOTERS))
-        eventually(lambda: self.status("v1")["failure_tolerance"] == 1, "three voters")
-
-    def start(self, name, *options, seeds="v1 v2 v3"):
-        self.members[name] = self.host.start("weftd", "--name", name, "--discovery", f"static {seeds}", *self.options,
-                                             *options)
-
-    def add_chain(self):
-        """The mirrors `upper` and `lower`. They share a zone without voters, so the first feeds the second."""
-        for name, seeds in ("upper", "v1 v2 v3"), ("lower", "upper"):
-            self.start(name, "--zone", "far", seeds=seeds)
-            self.weft(name, "config", "ls")
-
-    def attempt(self, member, *command):
-        return self.host.run("weft", *command, "--member", member, check=False)
-
-    def weft(self, member, *command):
-        """Repeats a command until it succeeds, since an election may interrupt it, and returns its output."""
-        def succeed():
-            done = self.attempt(member, *command)
-            return done.returncode == 0 and done
-        return eventually(succeed, f"{command} on {member}").stdout
-
-    def status(self, member):
-        return json.loads(self.weft(member, "status", "--json"))
-
-    def health_of_mirrors(self, member):
-        return {mirror["name"]: mirror["health"] for mirror in self.status(member)["mirrors"]}
-
-    def register(self, member, name):
-        """Returns the token."""
-        self.weft(member, "config", "ls")
-        self.host.start("weft", "registry", "register", "--member", member, name, "--", "sleep", "infinity")
-        return self.token(member, name)
-
-    def token(self, member, name):
-        return json.loads(self.weft(member, "registry", "wait", "--json", name))["token"]
-
-    def check_reads_and_writes(self, writer, reader, value):
-        self.weft(writer, "config", "set", "x", value)
-        assert self.weft(reader, "config", "get", "x") == f"{value}\n"
+def join_far(cluster, parent=None):
+    """A diskless mirror in a zone without voters, where one mirror feeds the next."""
+    seed = ("--discovery", f"static {address(parent)}") if parent else ()
+    return cluster.join("--zone", "far", *seed, data_dir=False)
 
 
-def test_a_mirror_serves_like_a_member(host):
-    cluster = Cluster(host)
-    cluster.add_chain()
-    watch = host.start("weft", "config", "watch", "--member", "lower", "--from", 1, "--count", 4, "")
-    cluster.check_reads_and_writes("lower", "v2", 1)
-    cluster.check_reads_and_writes("v3", "lower", 2)
-    cluster.weft("lower", "config", "set", "--ttl", "1s", "brief", 3)
+def join_chain(cluster):
+    upper = join_far(cluster)
+    return upper, join_far(cluster, upper)
+
+
+def health_of_mirrors(host):
+    return {mirror["name"]: mirror["health"] for mirror in status(host)["mirrors"]}
+
+
+def token_of(host, name):
+    return json.loads(succeed(host, "registry", "wait", "--json", name))["token"]
+
+
+def register(host, name):
+    """Returns the token."""
+    host.start("weft", "registry", "register", name, "--", "sleep", "infinity")
+    return token_of(host, name)
+
+
+def check_reads_and_writes(writer, reader, value):
+    succeed(writer, "config", "set", "x", value)
+    assert succeed(reader, "config", "get", "x") == f"{value}\n"
+
+
+def test_a_mirror_serves_like_a_member(cluster):
+    v1, v2, v3 = cluster.up(3, *OPTIONS)
+    upper, lower = join_chain(cluster)
+    watch = lower.start("weft", "config", "watch", "--from", 1, "--count", 4, "")
+    check_reads_and_writes(lower, v2, 1)
+    check_reads_and_writes(v3, lower, 2)
+    succeed(lower, "config", "set", "--ttl", "1s", "brief", 3)
     assert watch.wait() == 0 and watch.stdout.count("brief") == 2
-    assert cluster.register("lower", "service") == cluster.token("v1", "service")
+    assert register(lower, "service") == token_of(v1, "service")
 
-    eventually(lambda: cluster.health_of_mirrors("lower") == {"lower": "well", "upper": "well"})
-    status = cluster.status("lower")
-    assert status["is_mirror"] and [member["name"] for member in status["members"]] == list(VOTERS)
-    eventually(lambda: "mirrors   2 of 2 are well" in cluster.weft("v2", "status"))
-    cluster.weft("lower", "raft", "transfer", "v3")
-    assert "is a mirror" in cluster.attempt("lower", "raft", "snapshot").stderr
-    eventually(lambda: "is a mirror" in cluster.attempt("v1", "raft", "remove", "lower").stderr)
-
-
-def test_a_mirror_outlives_its_parent_and_the_leader(host):
-    cluster = Cluster(host)
-    cluster.add_chain()
-    token = cluster.register("lower", "service")
-    cluster.members["upper"].kill()
-    cluster.check_reads_and_writes("lower", "v1", 1)
-    leader = eventually(lambda: cluster.status("lower")["leader"])
-    cluster.members[leader].kill()
-    cluster.check_reads_and_writes("lower", "lower", 2)
-    assert cluster.token("lower", "service") == token
+    eventually(lambda: health_of_mirrors(lower) == {lower.name: "well", upper.name: "well"})
+    seen = status(lower)
+    assert seen["is_mirror"] and [member["name"] for member in seen["members"]] == ["h1", "h2", "h3"]
+    eventually(lambda: "mirrors   2 of 2 are well" in succeed(v2, "status"))
+    succeed(lower, "raft", "transfer", v3.name)
+    assert "is a mirror" in lower.run("weft", "raft", "snapshot", check=False).stderr
+    eventually(lambda: "is a mirror" in v1.run("weft", "raft", "remove", lower.name, check=False).stderr)
 
 
-@pytest.mark.parametrize("options", [(), ("--data-dir", "m")], ids=["diskless", "with a directory"])
-def test_a_restarted_mirror_keeps_its_registrations(host, options):
-    cluster = Cluster(host)
-    cluster.start("m", *options)
-    token = cluster.register("m", "service")
-    cluster.members["m"].kill()
-    cluster.start("m", *options)
-    cluster.check_reads_and_writes("v1", "m", 1)
-    assert cluster.status("m")["is_mirror"] and cluster.token("m", "service") == token
+def test_a_mirror_outlives_its_parent_and_the_leader(cluster):
+    v1, _, _ = cluster.up(3, *OPTIONS)
+    upper, lower = join_chain(cluster)
+    token = register(lower, "service")
+    cluster.kill(upper)
+    check_reads_and_writes(lower, v1, 1)
+    cluster.kill(cluster.leader())
+    check_reads_and_writes(lower, lower, 2)
+    assert token_of(lower, "service") == token
 
 
-def test_a_late_mirror_gets_a_snapshot_from_another_mirror(host):
-    cluster = Cluster(host)
-    cluster.start("upper", "--zone", "far")
+@pytest.mark.parametrize("data_dir", [False, True], ids=["diskless", "with a directory"])
+def test_a_restarted_mirror_keeps_its_registrations(cluster, data_dir):
+    v1, _, _ = cluster.up(3, *OPTIONS)
+    mirror = cluster.join(data_dir=data_dir)
+    token = register(mirror, "service")
+    cluster.restart(mirror, how=signal.SIGKILL)
+    check_reads_and_writes(v1, mirror, 1)
+    assert status(mirror)["is_mirror"] and token_of(mirror, "service") == token
+
+
+def test_a_late_mirror_gets_a_snapshot_from_another_mirror(cluster, scratch):
+    v1, _, _ = cluster.up(3, *OPTIONS)
+    upper = join_far(cluster)
     for number in range(12):  # more than a mirror's ring holds
-        (host.directory / "value").write_text(f"{number:02}" * 250_000)
-        cluster.weft("upper", "config", "set", "--string", "--file", "value", f"key{number}")
-    cluster.start("lower", "--zone", "far", seeds="upper")
-    assert cluster.weft("lower", "config", "ls") == cluster.weft("v1", "config", "ls")
-    assert "has loaded a snapshot" in cluster.members["lower"].stderr or cluster.status("lower")["parent"] != "upper"
-    cluster.check_reads_and_writes("v1", "lower", 1)
+        (scratch / "value").write_text(f"{number:02}" * 250_000)
+        succeed(upper, "config", "set", "--string", "--file", "value", f"key{number}")
+    lower = join_far(cluster, upper)
+    assert succeed(lower, "config", "ls") == succeed(v1, "config", "ls")
+    assert "has loaded a snapshot" in lower.member.stderr or status(lower)["parent"] != upper.name
+    check_reads_and_writes(v1, lower, 1)
 
 
-def test_a_mirror_replaces_a_dead_voter(host):
-    cluster = Cluster(host, "--replace-after", "1s")
-    cluster.start("spare", "--data-dir", "spare")
-    token = cluster.register("spare", "service")
-    cluster.members["v3"].kill()
-    eventually(lambda: {"name": "spare", "role": "voter"}.items() <= cluster.status("v1")["members"][0].items())
-    eventually(lambda: cluster.status("spare")["failure_tolerance"] == 1)
-    cluster.members["v2"].kill()
-    cluster.check_reads_and_writes("spare", "v1", 1)
-    cluster.members["spare"].kill()
-    cluster.start("spare", "--data-dir", "spare")
-    assert cluster.token("spare", "service") == token and not cluster.status("spare")["is_mirror"]
+def test_a_mirror_replaces_a_dead_voter(cluster):
+    v1, v2, v3 = cluster.up(3, *OPTIONS, "--replace-after", "1s")
+    spare = cluster.join()
+    token = register(spare, "service")
+    cluster.kill(v3)
+    eventually(lambda: (spare.name, "voter") in [(each["name"], each["role"]) for each in status(v1)["members"]])
+    eventually(lambda: status(spare)["failure_tolerance"] == 1)
+    cluster.kill(v2)
+    check_reads_and_writes(spare, v1, 1)
+    cluster.restart(spare, how=signal.SIGKILL)
+    assert token_of(spare, "service") == token and not status(spare)["is_mirror"]
 
 
 @pytest.mark.full
-def test_a_member_changes_between_raft_and_mirror(host):
-    cluster = Cluster(host)
-    cluster.start("m", "--data-dir", "m", "--role", "learner")
-    token = cluster.register("m", "service")
-    assert not cluster.status("m")["is_mirror"]
-    cluster.members["m"].stop()
-    cluster.start("m", "--data-dir", "m", "--role", "mirror")
-    eventually(lambda: cluster.health_of_mirrors("v1") == {"m": "well"})
-    cluster.check_reads_and_writes("m", "v1", 1)
-    cluster.weft("m", "raft", "add", "--role", "learner", "m")
-    eventually(lambda: not cluster.status("m")["is_mirror"])
-    cluster.check_reads_and_writes("v1", "m", 2)
-    cluster.weft("m", "raft", "snapshot")
-    assert cluster.token("m", "service") == token
+def test_a_member_changes_between_raft_and_mirror(cluster):
+    v1, _, _ = cluster.up(3, *OPTIONS)
+    host = cluster.join("--role", "learner")
+    token = register(host, "service")
+    assert not status(host)["is_mirror"]
+    cluster.restart(host, "--role", "mirror")
+    eventually(lambda: health_of_mirrors(v1) == {host.name: "well"})
+    check_reads_and_writes(host, v1, 1)
+    succeed(host, "raft", "add", "--role", "learner", host.name)
+    eventually(lambda: not status(host)["is_mirror"])
+    check_reads_and_writes(v1, host, 2)
+    succeed(host, "raft", "snapshot")
+    assert token_of(host, "service") == token
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
-def test_only_the_sessions_of_a_lost_mirror_end(host, how):
-    cluster = Cluster(host, grace="3s")
-    cluster.add_chain()
-    cluster.register("upper", "lost")
-    token = cluster.register("lower", "kept")
-    cluster.members["upper"].popen.send_signal(how)
-    eventually(lambda: cluster.weft("lower", "registry", "ls", "--count", "lost") == "0\n")
-    assert cluster.token("lower", "kept") == token
-    assert cluster.status("v1")["state"] == "degraded" and cluster.health_of_mirrors("v1")["upper"] == "silent"
+def test_only_the_sessions_of_a_lost_mirror_end(cluster, how):
+    v1, _, _ = cluster.up(3, *OPTIONS, "--grace", "3s")
+    upper, lower = join_chain(cluster)
+    register(upper, "lost")
+    token = register(lower, "kept")
+    upper.member.popen.send_signal(how)
+    eventually(lambda: succeed(lower, "registry", "ls", "--count", "lost") == "0\n")
+    assert token_of(lower, "kept") == token
+    assert status(v1)["state"] == "degraded" and health_of_mirrors(v1)[upper.name] == "silent"
     if how == signal.SIGSTOP:
-        cluster.members["upper"].popen.send_signal(signal.SIGCONT)
-        cluster.check_reads_and_writes("lower", "upper", 1)
+        upper.member.popen.send_signal(signal.SIGCONT)
+        check_reads_and_writes(lower, upper, 1)
 
 
 @pytest.mark.full
-def test_a_partitioned_mirror_is_stale_before_its_unique_name_is_free(network):
-    voter, mirror = network.host(), network.host()
-    for host, role in (voter, ("--founders", 1, "--voters", 1)), (mirror, ("--role", "mirror")):
-        host.weftd("--security", "none", "--listen", f"udp:{host.address}:7000", "--discovery",
-                   f"static udp:{voter.address}:7000", *role)
-        host.await_cluster()
+def test_a_partitioned_mirror_is_stale_before_its_unique_name_is_free(cluster, network):
+    voter, mirror = cluster.up(2, voters=1, mirrors=1)
     voter.run("weft", "config", "set", "x", 1)
     owner = mirror.start("weft", "registry", "register", "--unique", "boss", "--", "sleep", "infinity")
     voter.run("weft", "registry", "wait", "--timeout", "60s", "boss")

@@ -28,6 +28,7 @@ import pytest
 from selenium import webdriver
 from selenium.webdriver.chrome.service import Service
 
+from cluster import Cluster
 from harness import BUILD, SOURCE, Network, eventually
 
 PORT = 9470
@@ -68,7 +69,7 @@ def start_trouble(network):
     h1.start("sh", "-c", "weft send --wait archive </dev/zero")
     h1.start("weft", "registry", "register", "shop/web", "--", "sleep", "infinity")
     h3.start("weft", "registry", "register", "shop/db", "--peer", "absent", "--probe", "ping",
-             "--", "sleep", "infinity")
+             "--", "sleep", "infinity", env={"WEFT_KEY_FILE": "h3.key"})
 
 
 @pytest.fixture(scope="module")
@@ -76,12 +77,11 @@ def cluster():
     """Three members in trouble. The tests' own namespace is on their bridge."""
     with tempfile.TemporaryDirectory(prefix="weft-") as directory:
         network = Network(Path(directory))
+        members = Cluster(network)
         try:
-            for host in [network.host() for _ in range(3)]:
+            for host in members.create(3, "--probe-interval", "1s"):
                 host.url = f"http://{host.address}:{PORT}"
-                host.member = host.weftd("--security", "none", "--listen", f"udp:{host.address}:7000", "--founders", 3,
-                                         "--discovery", "static udp:10.77.0.1:7000", "--data-dir", host.name,
-                                         "--http", f"{host.address}:{PORT}", "--probe-interval", "1s")
+                members.start(host, "--http", f"{host.address}:{PORT},allow-plaintext")
             network.switch.run("ip", "link", "add", "tests", "up", "master", "br0", "type", "veth",
                                "peer", "name", "eth0", "netns", os.getpid())
             subprocess.run(["ip", "-batch", "-"], input=b"addr add 10.77.0.254/24 dev eth0\nlink set eth0 up\n",

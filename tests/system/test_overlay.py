@@ -8,60 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import BUILD, eventually
-
-HAS_DPDK = (BUILD / "libweft-dpdk.so").exists()
-NEEDS_DPDK = [pytest.mark.full, pytest.mark.skipif(not HAS_DPDK, reason="built without DPDK")]
-# The setting that opens the network, and its driver.
-UDP = ("--listen", "udp")
-OTHER_NETWORKS = [pytest.param(("--share", "udp"), id="shared-udp", marks=pytest.mark.full),
-                  pytest.param(("--listen", "dpdk"), id="dpdk", marks=NEEDS_DPDK),
-                  pytest.param(("--share", "dpdk"), id="shared-dpdk", marks=NEEDS_DPDK)]
-NETWORKS = [pytest.param(UDP, id="udp"), *OTHER_NETWORKS]
-FULL_NETWORKS = [pytest.param(UDP, id="udp", marks=pytest.mark.full), *OTHER_NETWORKS]
-
-
-def address(host, driver):
-    """DPDK needs an address that the kernel does not have."""
-    return f"{driver}:{host.address.replace('10.77.', '10.79.') if driver == 'dpdk' else host.address}:7000"
-
-
-def start(host, *options):
-    host.member = host.weftd(*host.options, *options)
-
-
-def start_cluster(network, count, kind=UDP):
-    """The first host is the only voter, and the only seed."""
-    setting, driver = kind
-    hosts = [network.host() for _ in range(count)]
-    for host in hosts:
-        if driver == "dpdk":
-            host.env.update(WEFT_DPDK_DEVICE="net_af_packet0,iface=eth0", WEFT_DPDK_HUGE_PAGES="no",
-                            WEFT_MODULE_PATH=str(BUILD))
-        host.options = ("--security", "none", setting, address(host, driver), "--data-dir", host.name, "--voters", 1,
-                        "--discovery", f"static {address(hosts[0], driver)}", "--founders", int(host is hosts[0]))
-        start(host)
-    await_states(hosts, all_alive(hosts))
-    return hosts
-
-
-def ask(host, *command):
-    """The command's JSON, or {} if it fails."""
-    done = host.run("weft", *command, "--json", check=False)
-    return json.loads(done.stdout) if done.returncode == 0 else {}
-
-
-def states(host, *options):
-    return {member["name"]: member["state"] for member in ask(host, "members", *options).get("members", [])}
-
-
-def all_alive(hosts):
-    return {host.name: "alive" for host in hosts}
-
-
-def await_states(hosts, expected):
-    for host in hosts:
-        eventually(lambda: states(host) == expected, f"{host.name} sees {expected}")
+from cluster import NETWORKS, all_alive, ask, await_states, states
+from harness import eventually
 
 
 def events(watcher):
@@ -81,26 +29,19 @@ def watch(host):
     return watcher
 
 
-def block(network, *pairs):
-    """Drops all frames between the hosts of each pair, and no others."""
-    rules = [f'iifname "{a.name}" oifname "{b.name}" drop' for pair in pairs for a, b in (pair, pair[::-1])]
-    chain = "\n".join(["type filter hook forward priority 0", *rules])
-    network.switch.run("nft", "-f", "-", input=f"flush ruleset\ntable bridge cut {{\nchain cut {{\n{chain}\n}}\n}}\n")
-
-
 def links(host):
     return {(link["from"], link["to"]) for link in ask(host, "overlay", "graph").get("links", [])}
 
 
 @pytest.mark.parametrize("kind", NETWORKS)
-def test_members_join_leave_die_and_restart(network, kind):
-    hosts = first, second, third = start_cluster(network, 3, kind)
+def test_members_join_leave_die_and_restart(cluster, kind):
+    hosts = first, second, third = cluster.up(3, voters=1, **kind)
     watcher = watch(second)
     assert [member["name"] for member in events(watcher)[0]["members"]] == ["h1", "h2", "h3"]
 
     assert third.member.stop() == 0
     await_change(watcher, "h3", "left", "shut-down")
-    start(third)
+    cluster.start(third)
     await_change(watcher, "h3", "alive", "restarted")
     await_states(hosts, all_alive(hosts))
 
@@ -114,15 +55,16 @@ def test_members_join_leave_die_and_restart(network, kind):
 
     second.member.kill()
     watcher.expect("unavailable")
-    start(second)
+    cluster.start(second)
     eventually(lambda: [event["event"] for event in events(watcher)].count("snapshot") >= 2)
     eventually(lambda: states(second).get("h3") == "alive")
     assert watcher.stop() == 0
 
 
-@pytest.mark.parametrize("kind", FULL_NETWORKS)
-def test_a_stopped_or_partitioned_member_is_dead_until_it_is_back(network, kind):
-    hosts = first, second, third, fourth = start_cluster(network, 4, kind)
+@pytest.mark.full
+@pytest.mark.parametrize("kind", NETWORKS)
+def test_a_stopped_or_partitioned_member_is_dead_until_it_is_back(cluster, network, kind):
+    hosts = first, second, third, fourth = cluster.up(4, voters=1, **kind)
     watcher = watch(first)
     second.member.popen.send_signal(signal.SIGSTOP)
     await_change(watcher, "h2", "dead", "timed-out")
@@ -130,26 +72,27 @@ def test_a_stopped_or_partitioned_member_is_dead_until_it_is_back(network, kind)
     await_change(watcher, "h2", "alive", "recovered")
     await_states(hosts, all_alive(hosts))
 
-    block(network, *[(near, far) for near in (first, second) for far in (third, fourth)])
+    network.block(*[(near, far) for near in (first, second) for far in (third, fourth)])
     await_states([first, second], {**all_alive(hosts), "h3": "dead", "h4": "dead"})
     await_states([third, fourth], {**all_alive(hosts), "h1": "dead", "h2": "dead"})
-    block(network)
+    network.block()
     await_states(hosts, all_alive(hosts))
 
 
-@pytest.mark.parametrize("kind", FULL_NETWORKS)
-def test_a_filtered_link_is_bypassed_by_a_relay(network, kind):
-    hosts = _, second, third = start_cluster(network, 3, kind)
-    block(network, (second, third))
+@pytest.mark.full
+@pytest.mark.parametrize("kind", NETWORKS)
+def test_a_filtered_link_is_bypassed_by_a_relay(cluster, network, kind):
+    hosts = _, second, third = cluster.up(3, voters=1, **kind)
+    network.block((second, third))
     eventually(lambda: ask(second, "ping", "h3").get("route") == ["h2", "h1", "h3"])
     await_states(hosts, all_alive(hosts))
-    block(network)
+    network.block()
     eventually(lambda: ask(second, "ping", "h3").get("route") == ["h2", "h3"])
 
 
 @pytest.mark.parametrize("kind", NETWORKS)
-def test_a_switch_reaches_all_members_and_survives_their_restart(network, kind):
-    hosts = first, second, third = start_cluster(network, 3, kind)
+def test_a_switch_reaches_all_members_and_survives_their_restart(cluster, kind):
+    hosts = first, second, third = cluster.up(3, voters=1, **kind)
     assert first.run("weft", "overlay", "switch", "ring", check=False).returncode == 2
     assert first.run("weft", "overlay", "switch", "client-server:h9", check=False).returncode == 3
     switched = eventually(lambda: ask(third, "overlay", "switch", "client-server:h2"))
@@ -160,7 +103,7 @@ def test_a_switch_reaches_all_members_and_survives_their_restart(network, kind):
     for host in hosts:
         host.member.kill()
     for host in hosts:
-        start(host)
+        cluster.start(host)
     await_states(hosts, all_alive(hosts))
     for host in hosts:
         eventually(lambda: ask(host, "overlay", "status").get("version") == switched["version"])
@@ -169,9 +112,10 @@ def test_a_switch_reaches_all_members_and_survives_their_restart(network, kind):
     eventually(lambda: len(links(first)) == 3)
 
 
-@pytest.mark.parametrize("kind", FULL_NETWORKS)
-def test_topics_carry_small_and_large_messages_between_hosts(network, kind):
-    first, *others = start_cluster(network, 3, kind)
+@pytest.mark.full
+@pytest.mark.parametrize("kind", NETWORKS)
+def test_topics_carry_small_and_large_messages_between_hosts(cluster, kind):
+    first, *others = cluster.up(3, voters=1, **kind)
     lines = "".join(f"{number}\n" for number in range(1000))
     large = random.Random(1).randbytes(2_000_000).hex()
     for topic, data, sub_options, pub_options in (("small", lines, ("--count", 1000), ()),
@@ -184,8 +128,8 @@ def test_topics_carry_small_and_large_messages_between_hosts(network, kind):
 
 
 @pytest.mark.full
-def test_a_switch_repairs_a_topology_that_cut_all_links(network):
-    hosts = first, _, third = start_cluster(network, 3)
+def test_a_switch_repairs_a_topology_that_cut_all_links(cluster):
+    hosts = first, _, third = cluster.up(3, voters=1)
     first.run("weft", "config", "set", "--namespace", "weft", "overlay/topology", "ring", "--timeout", "1m")
     third.member.expect("the configured topology is ignored")
     first.run("weft", "config", "set", "--namespace", "weft", "overlay/topology", "client-server:h9", "--timeout", "1m")

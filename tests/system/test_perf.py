@@ -10,27 +10,7 @@ from pathlib import Path
 import pytest
 
 from harness import eventually
-from test_overlay import start_cluster
-
-BRIEF = ("--cores", "none", "--duration", "20ms")
-PATIENT = {"WEFT_PEER_TIMEOUT": "30s", "WEFT_CONNECT_TIMEOUT": "30s"}
-PLAIN = ("--security", "none")
-
-
-def perf(host, *options, **keywords):
-    return host.run("weft", "perf", *BRIEF, *options, **{"env": PATIENT, **keywords})
-
-
-def measure(host, *options):
-    return json.loads(perf(host, "--json", *options).stdout)
-
-
-def serve(host, *options, port=7000, env=PATIENT):
-    listen = f"udp:{host.address or '127.0.0.1'}:{port}"
-    server = host.start("weft", "perf", "serve", "--cores", "none", "--listen", listen, *options, env=env)
-    server.expect("serving on")
-    server.to = ("--to", eventually(lambda: re.search(r"serving on (\S+)\n", server.stderr))[1])
-    return server
+from perf_helpers import BRIEF, PATIENT, PLAIN, measure, perf, serve
 
 
 def child_of(process):
@@ -92,8 +72,8 @@ def test_servers_with_one_name_send_to_each_other(network):
 
 
 @pytest.mark.full
-def test_topics_and_cache_go_through_the_cluster(network):
-    first, second = start_cluster(network, 2)
+def test_topics_and_cache_go_through_the_cluster(cluster):
+    first, second = cluster.up(2, voters=1)
     server = serve(second, *PLAIN, port=7100)
     for test in "topic", "cache":
         result = measure(first, test, "--pattern", "both", *server.to, *PLAIN)

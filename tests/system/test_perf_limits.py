@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from test_perf import BRIEF, PATIENT, PLAIN, measure, serve
+from perf_helpers import BRIEF, PATIENT, PLAIN, measure, serve
 
 
 @pytest.mark.full

@@ -21,20 +21,13 @@ def config(host, *words, **options):
     return host.run("weft", "config", *words, "--timeout", "30s", **options)
 
 
-def start_cluster(network, canary, count):
-    hosts = [network.host() for _ in range(count)]
-    seeds = "static " + " ".join(f"udp:{host.address}:7000" for host in hosts[:3])
-    for host in hosts:
-        host.daemon = host.weftd("--security", "none", "--listen", f"udp:{host.address}:7000", "--discovery", seeds,
-                                 *(("--founders", 3) if host in hosts[:3] else ()))
-    for host in hosts:
-        host.await_cluster()
+def start_canaries(hosts, canary):
     config(hosts[0], "set", "-n", "demo", "batch", "10")
     for host in hosts:
         host.program = host.start(canary)
     for host in hosts:
         host.program.expect("batch 10")
-    eventually(lambda: len(metric(hosts[0], "canary_cost")) == count, "all hosts report")
+    eventually(lambda: len(metric(hosts[0], "canary_cost")) == len(hosts), "all hosts report")
     return hosts
 
 
@@ -61,14 +54,14 @@ def assert_reverted_on_one_host(hosts):
     eventually(lambda: sum(60 in seen(host) for host in hosts) == 1 and all(seen(host)[-1] == 10 for host in hosts))
 
 
-def test_bad_changes_are_reverted_and_a_good_one_survives_its_leader(network, canary):
-    hosts = start_cluster(network, canary, 3)
+def test_bad_changes_are_reverted_and_a_good_one_survives_its_leader(cluster, canary):
+    hosts = start_canaries(cluster.up(3), canary)
     assert config(hosts[0], "rollout", "status", check=False).returncode == 3
     assert config(hosts[0], "rollout", "nothing", "1", *FAST, check=False).returncode == 3
     assert config(hosts[0], "rollout", "batch", "1", check=False).returncode == 2
     assert "has the type" in config(hosts[0], "rollout", "batch", "64M", *FAST, check=False).stderr
     assert_reverted_on_one_host(hosts)
-    eventually(lambda: "canary_cost was 1700" in "".join(host.daemon.stderr for host in hosts))
+    eventually(lambda: "canary_cost was 1700" in "".join(host.member.stderr for host in hosts))
 
     config(hosts[0], "rollout", "batch", "20", *WATCH, "--hold", "3s", "--detach")
     eventually(lambda: any(seen(host)[-1] == 20 for host in hosts))
@@ -80,7 +73,7 @@ def test_bad_changes_are_reverted_and_a_good_one_survives_its_leader(network, ca
         return leaders
     eventually(find_leader)
     leader = leaders[0]
-    leader.daemon.kill()
+    leader.member.kill()
     others = [host for host in hosts if host is not leader]
     eventually(lambda: status(others[0])["phase"] in ("completed", "reverted"), timeout=120)
     # After a chance election, the leader that was killed may be the canary.
@@ -90,8 +83,8 @@ def test_bad_changes_are_reverted_and_a_good_one_survives_its_leader(network, ca
 
 
 @pytest.mark.full
-def test_reads_abort_missing_metrics_and_tuning(network, canary):
-    hosts = start_cluster(network, canary, 3)
+def test_reads_abort_missing_metrics_and_tuning(cluster, canary):
+    hosts = start_canaries(cluster.up(3), canary)
     config(hosts[0], "rollout", "batch", "11", *WATCH, "--hold", "4s", "--detach")
     eventually(lambda: any(seen(host)[-1] == 11 for host in hosts))
     chosen = next(host for host in hosts if seen(host)[-1] == 11)
@@ -111,8 +104,8 @@ def test_reads_abort_missing_metrics_and_tuning(network, canary):
 
 
 @pytest.mark.full
-def test_deleting_the_state_reverts_the_rollout(network, canary):
-    hosts = start_cluster(network, canary, 3)
+def test_deleting_the_state_reverts_the_rollout(cluster, canary):
+    hosts = start_canaries(cluster.up(3), canary)
 
     def reverts():
         decisions = json.loads(hosts[0].run("weft", "advise", "rollout", "--all", "--json").stdout)["decisions"]
@@ -128,8 +121,8 @@ def test_deleting_the_state_reverts_the_rollout(network, canary):
 
 
 @pytest.mark.full
-def test_counters_histograms_leases_and_the_mode_off(network, program):
-    hosts = start_cluster(network, program("rollout_worker"), 3)
+def test_counters_histograms_leases_and_the_mode_off(cluster, program):
+    hosts = start_canaries(cluster.up(3), program("rollout_worker"))
     for name, reason in ("canary_batch", "60 on 1 of 3 hosts, where 10 "), ("canary_errors_total", ".* where 0 "):
         done = config(hosts[0], "rollout", "-n", "demo", "batch", "60", "--minimize", name, "--hold", "3s", "--json",
                       check=False)
@@ -149,8 +142,8 @@ def test_counters_histograms_leases_and_the_mode_off(network, program):
 
 
 @pytest.mark.full
-def test_a_harmful_change_reaches_less_than_a_quarter_of_16_members(network, canary):
-    assert_reverted_on_one_host(start_cluster(network, canary, 16))
+def test_a_harmful_change_reaches_less_than_a_quarter_of_16_members(cluster, canary):
+    assert_reverted_on_one_host(start_canaries(cluster.up(16), canary))
 
 
 def test_ctrl_c_leaves_the_rollout_running_and_advise_names_wrong_modes(host):

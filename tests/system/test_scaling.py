@@ -8,7 +8,7 @@ import time
 import pytest
 
 from harness import BUILD, SOURCE, eventually
-from test_supervision import NOBODY, SLEEP, apply, running, supervise
+from supervision_helpers import NOBODY, SLEEP, apply, running, supervise
 
 EXAMPLES = BUILD / "apps/examples"
 

@@ -13,22 +13,6 @@ NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--inh-
           "--ambient-caps=+dac_override")
 
 
-def share(host):
-    return "--share", f"udp:{host.address}:7000"
-
-
-def start_cluster(network, *options_of_hosts):
-    """One host for each function, which gives that host's network options. The first is the only voter."""
-    hosts = [network.host() for _ in options_of_hosts]
-    seed = f"static udp:{hosts[0].address}:7000"
-    for host, options in zip(hosts, options_of_hosts):
-        role = ("--founders", 1, "--voters", 1) if host is hosts[0] else ("--role", "client", "--discovery", seed)
-        host.member = host.weftd("--security", "none", *role, *options(host))
-    for host in hosts:
-        host.await_cluster()
-    return hosts
-
-
 def instances(host):
     return json.loads(host.run("weft", "registry", "ls", "--json").stdout)
 
@@ -38,11 +22,9 @@ def service(program):
     return program("service")
 
 
-def test_every_kind_of_node_uses_the_shared_network_without_settings(network, service):
-    def named_wildcard(host):
-        return "--share", "lan=udp:0.0.0.0:7000", "--advertise", f"udp:{host.address}:7000"
-
-    near, far = start_cluster(network, share, named_wildcard)
+def test_every_kind_of_node_uses_the_shared_network_without_settings(cluster, service):
+    near, = cluster.up(1, voters=1)
+    far = cluster.join("--role", "client", "--share", "lan=udp:0.0.0.0:7000", "--advertise", "udp:10.77.0.2:7000")
     styles = "polled", "workers", "control"
     for style in styles:
         far.start(service, "serve", style, style)
@@ -53,11 +35,9 @@ def test_every_kind_of_node_uses_the_shared_network_without_settings(network, se
         caller.kill()
 
 
-def test_a_caller_that_cannot_use_the_network_is_told_why(network, service):
-    def listen_only(host):
-        return "--listen", f"udp:{host.address}:7000"
-
-    first, second, unshared = start_cluster(network, share, share, listen_only)
+def test_a_caller_that_cannot_use_the_network_is_told_why(cluster, service):
+    first, second = cluster.up(2, voters=1)
+    unshared = cluster.join("--role", "client", mode="listen", data_dir=False)
     first.start(service, "serve", "one", "polled")
     callers = [
         (second.start(service, "call", 1, "polled", "-", "none"), "WEFT_LISTEN) set, to none"),
@@ -68,14 +48,12 @@ def test_a_caller_that_cannot_use_the_network_is_told_why(network, service):
         eventually(lambda: cause in caller.stdout and cause in caller.stderr, f"the error and the log say {cause}")
         assert "one got" not in caller.stdout
 
-    unshared.member.stop()
-    unshared.weftd("--security", "none", "--role", "client", "--discovery", f"static udp:{first.address}:7000",
-                   *share(unshared))
+    cluster.restart(unshared, mode="share")
     callers[2][0].expect("one got 1")
 
 
-def test_nodes_with_equal_names_are_told_apart(network, service):
-    near, far = start_cluster(network, share, share)
+def test_nodes_with_equal_names_are_told_apart(cluster, service):
+    near, far = cluster.up(2, voters=1)
     caller = near.start(*CONTAINER, service, "call", 1, "polled")
     caller.expect("has no instance")  # it has the name PROGRAM-1 now
     for host, answer in (near, "a"), (far, "b"), (far, "c"):
@@ -96,8 +74,10 @@ def test_nodes_with_equal_names_are_told_apart(network, service):
     caller.expect('peer lonely cause it is not found on this host, and listens on no network: its member "h2"')
 
 
-def test_registered_commands_with_equal_names_use_the_shared_network(network, service, scratch):
-    near, far = start_cluster(network, share, share)
+def test_registered_commands_with_equal_names_use_the_shared_network(cluster, service, scratch):
+    near, far = cluster.up(2, voters=1)
+    for host in near, far:  # a registered command needs credentials of its own
+        host.env["WEFT_KEY_FILE"] = f"{host.name}.key"
     register = "weft", "registry", "register", "who", "--peer", "same", "--", "sh", "-c"
     # The local node starts last: until then its name must not lead to the remote one.
     near.start(*register, f"echo started; until [ -e go ]; do sleep .02; done; exec {service} answer near polled same"
@@ -123,21 +103,18 @@ def test_allowed_uids_applies_to_programs_and_commands(host, service):
 
 
 @pytest.mark.parametrize("change", ["port", pytest.param("advertise", marks=pytest.mark.full)])
-def test_a_service_follows_its_member_to_another_address(network, service, change):
+def test_a_service_follows_its_member_to_another_address(cluster, service, change):
     def start_far(port):
-        options = ("--share", f"udp:{far.address}:{port}")
-        if change == "advertise":
-            options = ("--share", f"udp:0.0.0.0:{port}", "--advertise", f"udp:{far.address}:{port}")
-        return far.weftd("--security", "none", "--role", "client", "--data-dir", "far", *options,
-                         "--discovery", f"static udp:{near.address}:7000")
+        wildcard = "--share", f"udp:0.0.0.0:{port}", "--advertise", f"udp:{far.address}:{port}"
+        cluster.start(far, *(wildcard if change == "advertise" else ()), port=port)
 
-    near, = start_cluster(network, lambda host: (*share(host), "--grace", "1m"))
-    far = network.host()
-    member = start_far(7000)
+    near, = cluster.up(1, "--grace", "1m", voters=1)
+    far = cluster.add("--role", "client")
+    start_far(7000)
     far.await_cluster()
     far.start(service, "serve", "far", "polled")
     near.start(service, "call", 1, "polled").expect("far got 1")
-    member.stop()
+    cluster.stop(far)
     start_far(7001)
     eventually(lambda: f"{far.address}:7001" in json.dumps(instances(near)), "the new address is registered")
     near.start(service, "call", 1, "polled").expect("far got 1")

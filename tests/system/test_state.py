@@ -18,18 +18,8 @@ def await_output(hosts, expected, *arguments):
         eventually(lambda: state(host, "get", *arguments, check=False).stdout == expected, f"{expected} on {host.name}")
 
 
-def test_both_sides_of_a_partition_write_and_then_converge(network):
-    hosts = a, b, c = [network.host() for _ in range(3)]
-
-    def start(host):
-        host.daemon = host.weftd("--founders", 3, "--security", "none", "--listen", f"udp:{host.address}:7000",
-                                 "--data-dir", host.name,
-                                 "--discovery", "static " + " ".join(f"udp:{h.address}:7000" for h in hosts))
-
-    for host in hosts:
-        start(host)
-    for host in hosts:
-        host.daemon.expect("is serving")
+def test_both_sides_of_a_partition_write_and_then_converge(cluster, network):
+    hosts = a, b, c = cluster.up(3)
     watch = c.start("weft", "state", "watch", "limits")
     state(a, "set", "limits", "rate", 100)
     for element in "x", "y":
@@ -44,7 +34,7 @@ def test_both_sides_of_a_partition_write_and_then_converge(network):
     state(c, "add", "drained", "x")
     state(b, "incr", "visits", "--by", 5)
     state(c, "incr", "visits", "--by=-2")
-    a.daemon.expect("member h3 is dead")
+    a.member.expect("member h3 is dead")
     assert state(c, "get", "visits").stdout == "-2\n"
     network.switch.run("ip", "link", "set", c.name, "master", "br0")
 
@@ -56,9 +46,9 @@ def test_both_sides_of_a_partition_write_and_then_converge(network):
     eventually(lambda: '"key":"rate"' in a.run("weft", "events", "query", "weft.state.conflict", check=False).stdout)
     eventually(lambda: a.run("weft", "stats", "state_conflicts").stdout.split()[1:2] == ["1"], "the metric")
 
-    c.daemon.stop(signal.SIGKILL)
+    c.member.stop(signal.SIGKILL)
     state(b, "set", "limits", "rate", 75)
-    start(c)
+    cluster.start(c)
     watch.expect("rate\t75\n\n")
     await_output(hosts, "drained\tx\nlimits\trate\t75\nvisits\t3\n", "--rule", "all")
 

@@ -8,43 +8,9 @@ from pathlib import Path
 import pytest
 
 from harness import BUILD, SOURCE, eventually
+from supervision_helpers import NOBODY, SLEEP, WAIT, apply, instances, running, service, shell, supervise
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
-
-WAIT = ("--timeout", "60s")
-NOBODY = 65534
-SLEEP = ["/bin/sleep", "600"]
-
-
-def service(host, *arguments, **options):
-    return host.run("weft", "service", *arguments, *WAIT, **options)
-
-
-def apply(host, *children, **group):
-    service(host, "apply", "-", input=json.dumps({"name": "s", "children": children, **group}))
-
-
-def shell(name, script, **keys):
-    return {"name": name, "command": ["/bin/sh", "-c", script], **keys}
-
-
-def instances(host):
-    rows = map(json.loads, service(host, "ls", "--json").stdout.splitlines())
-    return {f"{row['process']}.{row['instance']}": row for row in rows}
-
-
-def running(host, count, condition=lambda rows: True):
-    def check():
-        rows = instances(host)
-        return [row["state"] for row in rows.values()] == ["running"] * count and condition(rows) and rows
-    return eventually(check, f"{count} instances run")
-
-
-def supervise(host, grace="60s", prefix=(), **settings):
-    path = host.directory / f"{host.name}.yaml"
-    path.write_text(json.dumps({"user": NOBODY, "grace": grace, **settings}))
-    host.supervisor = host.start(*prefix, "weft", "service", "supervise", path, *WAIT)
-    host.supervisor.expect("supervisor.ready")
 
 
 @pytest.fixture
@@ -178,12 +144,8 @@ def test_stored_records_of_version_1_are_taken_over(single):
 
 
 @pytest.mark.full
-def test_a_singleton_never_runs_twice(network, scratch):
-    hosts = [network.host() for _ in range(3)]
-    seeds = " ".join(f"udp:{host.address}:7000" for host in hosts)
-    for host in hosts:
-        host.member = host.weftd("--founders", 3, "--security", "none", "--listen", f"udp:{host.address}:7000",
-                                 "--discovery", f"static {seeds}")
+def test_a_singleton_never_runs_twice(cluster, network, scratch):
+    hosts = cluster.up(3)
     for host in hosts:
         supervise(host, grace="4s")
     # The lock is held by a grandchild too, which only a kill of the whole process group ends.

@@ -4,8 +4,8 @@ import os
 import re
 import signal
 
+from cluster import ask, states
 from harness import eventually
-from test_overlay import ask, states
 
 
 def test_a_topology_that_cuts_off_live_members_is_refused(host):

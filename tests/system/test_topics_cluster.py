@@ -7,8 +7,8 @@ import signal
 
 import pytest
 
+from cluster import all_alive, ask, await_states, states
 from harness import eventually
-from test_overlay import all_alive, ask, await_states, block, start, start_cluster, states
 from topic_helpers import account, numbers, publish, subscribe
 
 
@@ -20,8 +20,8 @@ def sent_bytes(host):
     return int(host.run("cat", "/proc/net/dev").stdout.split("eth0:")[1].split()[8])
 
 
-def test_a_publisher_that_exits_at_once_reaches_all_hosts_with_one_copy_each(network, scratch):
-    first, second, third = start_cluster(network, 3)
+def test_a_publisher_that_exits_at_once_reaches_all_hosts_with_one_copy_each(cluster, scratch):
+    first, second, third = cluster.up(3, voters=1)
     places = [(first, "block"), (second, "block"), (second, "block"), (third, "drop-oldest")]
     subscribers = [subscribe(host, "n.*", "--policy", policy, "--count", 1000) for host, policy in places]
     await_subscribers(first, "n.1", 4)
@@ -41,8 +41,8 @@ def test_a_publisher_that_exits_at_once_reaches_all_hosts_with_one_copy_each(net
 
 @pytest.mark.parametrize("rate, size", [("10mbit", 3_000_000),
                                         pytest.param("2mbit", 1_500_000, marks=pytest.mark.full)])
-def test_one_copy_of_a_large_message_crosses_a_slow_link(network, rate, size):
-    first, second = start_cluster(network, 2)
+def test_one_copy_of_a_large_message_crosses_a_slow_link(cluster, rate, size):
+    first, second = cluster.up(2, voters=1)
     first.run(*f"tc qdisc add dev eth0 root tbf rate {rate} burst 32k limit 8m".split())
     data = random.Random(1).randbytes(size // 2).hex()
     subscriber = subscribe(second, "large", "--raw", "--count", 1)
@@ -54,8 +54,8 @@ def test_one_copy_of_a_large_message_crosses_a_slow_link(network, rate, size):
 
 
 @pytest.mark.parametrize("ending", ["kill", "stop"])
-def test_a_publisher_fails_if_weftd_goes_with_messages_unacknowledged(network, ending):
-    first, second = start_cluster(network, 2)
+def test_a_publisher_fails_if_weftd_goes_with_messages_unacknowledged(cluster, ending):
+    first, second = cluster.up(2, voters=1)
     blocking, dropping = subscribe(second, "blocks"), subscribe(second, "drops", "--policy", "latest")
     local = subscribe(first, "*")
     publishers = {topic: publish(first, topic, "--wait", 2) for topic in ("blocks", "drops")}
@@ -75,15 +75,15 @@ def test_a_publisher_fails_if_weftd_goes_with_messages_unacknowledged(network, e
         subscriber.popen.send_signal(signal.SIGCONT)
 
 
-def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(network):
-    first, second = hosts = start_cluster(network, 2)
+def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(cluster):
+    first, second = hosts = cluster.up(2, voters=1)
     subscriber, publisher = subscribe(second, "t", "--json"), publish(first, "t", "--wait", 1)
     for number, host in enumerate(hosts):
         publisher.send(200 * number + 1, 200 * number + 100)
         subscriber.expect(f'"{200 * number + 100}"')
         host.member.kill()
         publisher.send(200 * number + 101, 200 * number + 200)
-        start(host)
+        cluster.start(host)
         subscriber.expect(f'"{200 * number + 200}"')
     assert list(account(subscriber).values()) == [(400, 0)] and "weftd has gone" in publisher.stderr
 
@@ -91,7 +91,7 @@ def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(netwo
     second.member.stop()
     publisher.send(401, 10400)
     local.expect('"10400"')
-    start(second)
+    cluster.start(second)
     subscriber.expect('"10400"')
     assert list(account(subscriber).values()) == [(400 + 4096, 5904)]
 
@@ -106,16 +106,16 @@ def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(netwo
 
 
 @pytest.mark.full
-def test_a_partition_is_repaired_from_the_history(network):
-    first, second = hosts = start_cluster(network, 2)
+def test_a_partition_is_repaired_from_the_history(cluster, network):
+    first, second = hosts = cluster.up(2, voters=1)
     subscriber, publisher = subscribe(second, "t", "--json", "--count", 200), publish(first, "t", "--wait", 1)
     publisher.send(1, 100)
     subscriber.expect('"100"')
-    block(network, hosts)
+    network.block(hosts)
     publisher.send(101, 200)
     subscriber.expect('"missed":null')
     eventually(lambda: states(first).get("h2") == "dead")
-    block(network)
+    network.block()
     await_states(hosts, all_alive(hosts))
     assert subscriber.wait() == 0 and list(account(subscriber).values()) == [(200, 0)]
 

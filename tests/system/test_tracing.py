@@ -1,19 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """The export of spans, `weft trace` and `weft errors`."""
 import json
-import os
 import re
 
 import pytest
 
 import collector
-from harness import BUILD, eventually
-from test_overlay import ask, start_cluster
+from cluster import ask
+from harness import eventually
+from tracing_helpers import ALL, NASTY, TIERS
 
-TIERS = BUILD / "apps/examples/tiers"
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
-ALL = {"WEFT_TRACE_SAMPLE": "1"}
-NASTY = os.fsdecode(b'"<b>\\\n\x1b[2J\xc2\x9b\xc3\xa9\xff')
 NASTY_IN_JSON = '"<b>\\\n\x1b[2J\x9b\xe9\ufffd'
 NASTY_ON_SCREEN = '"<b>\\\\x0a\\x1b[2J\\u009b\xe9\ufffd'
 
@@ -76,11 +73,10 @@ def test_spans_that_go_nowhere_are_reported(host, program, env, complaint):
     assert done.returncode == 1 and complaint in done.stderr
 
 
-def test_traces_and_errors_cross_three_hosts(network, program):
-    front, middle, back = hosts = start_cluster(network, 3, ("--share", "udp"))
+def test_traces_and_errors_cross_three_hosts(cluster, program):
+    front, middle, back = hosts = cluster.up(3, voters=1)
     for host, service in zip(hosts, ["shop", "orders", "stock"]):
-        host.env.update(WEFT_SECURITY="none", WEFT_SERVICE_NAME=service, WEFT_TRACE_SAMPLE="0")
-        host.await_cluster()
+        host.env.update(WEFT_SERVICE_NAME=service, WEFT_TRACE_SAMPLE="0")
     back.start(TIERS, "serve", "stock")
     middle.start(TIERS, "serve", "orders", "stock")
 

@@ -190,21 +190,9 @@ def test_the_example(member):
     eventually(lambda: all(f"{n} squared is {n * n}\n" in worker.stdout for n in range(1, 21)))
 
 
-def start_cluster(network):
-    hosts = [network.host() for _ in range(3)]
-    for host in hosts:
-        host.options = ("--founders", 3, "--security", "none", "--share", f"udp:{host.address}:7000",
-                        "--data-dir", f"{host.name}-data",
-                        "--discovery", "static " + " ".join(f"udp:{h.address}:7000" for h in hosts))
-        host.daemon = host.weftd(*host.options)
-    for host in hosts:
-        host.await_cluster()
-    return hosts
-
-
 @pytest.mark.full
-def test_tasks_prefer_the_host_that_caches_their_input(network):
-    hosts = start_cluster(network)
+def test_tasks_prefer_the_host_that_caches_their_input(cluster):
+    hosts = cluster.up(3)
     for host in hosts:
         serve(host, host.name, "--lease", "60s")
     blob = hosts[2].run("weft", "cache", "put", "-", *TIMEOUT, input="model").stdout.split()[0]
@@ -217,8 +205,8 @@ def test_tasks_prefer_the_host_that_caches_their_input(network):
 
 
 @pytest.mark.full
-def test_no_acknowledged_task_is_lost_to_kills_stops_and_partitions(network):
-    hosts = start_cluster(network)
+def test_no_acknowledged_task_is_lost_to_kills_stops_and_partitions(cluster, network):
+    hosts = cluster.up(3)
     submitters = []
 
     def start_worker(host):
@@ -243,35 +231,30 @@ def test_no_acknowledged_task_is_lost_to_kills_stops_and_partitions(network):
         assert [submitter.wait() for submitter in others] == [0, 0]
         await_done(acknowledged(others))
 
-    def leader():
-        name = eventually(lambda: json.loads(hosts[0].run("weft", "raft", "status", "--json", *TIMEOUT,
-                                                          check=False).stdout or "{}").get("leader"))
-        return next(host for host in hosts if host.name == name)
-
     for host in hosts:
         start_worker(host)
 
-    victim = leader()
+    victim = cluster.leader()
     submit_everywhere()
     network.switch.run("ip", "link", "set", victim.name, "nomaster")
     await_majority_without(victim)
     network.switch.run("ip", "link", "set", victim.name, "master", "br0")
 
-    victim = leader()
+    victim = cluster.leader()
     submit_everywhere()
-    for process in victim.daemon, victim.worker:
+    for process in victim.member, victim.worker:
         process.popen.send_signal(signal.SIGSTOP)
     await_majority_without(victim)
-    for process in victim.daemon, victim.worker:
+    for process in victim.member, victim.worker:
         process.popen.send_signal(signal.SIGCONT)
 
     submit_everywhere()
     for host in hosts:
-        host.daemon.kill()
+        host.member.kill()
     for host in hosts[1:]:  # the first worker has to recover by itself
         host.worker.kill()
     for host in hosts:
-        host.daemon = host.weftd(*host.options)
+        cluster.start(host)
     for submitter in submitters:
         submitter.wait()
     await_done(acknowledged(submitters))

@@ -1,0 +1,9 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What the tests of tracing share."""
+import os
+
+from harness import BUILD
+
+TIERS = BUILD / "apps/examples/tiers"
+ALL = {"WEFT_TRACE_SAMPLE": "1"}
+NASTY = os.fsdecode(b'"<b>\\\n\x1b[2J\xc2\x9b\xc3\xa9\xff')
