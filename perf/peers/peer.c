@@ -85,6 +85,17 @@ static uint64_t sync_receive(struct driver *d)
 	return value;
 }
 
+/* As `weft perf rpc` does, each reply makes room for the next request. */
+static void keep_in_flight(struct driver *d, uint64_t count)
+{
+	write_send(d, d->run.window, 0);
+	for (uint64_t i = 0; i < count; i++) {
+		receive_read(d, 1);
+		if (i + d->run.window < count)
+			write_send(d, 1, i);
+	}
+}
+
 /* rounds of a window each; spans, unless NULL, gets the time of each. Returns ns; ends with both sides in step. */
 static double send_rounds(struct driver *d, uint64_t rounds, uint32_t *spans)
 {
@@ -98,12 +109,16 @@ static double send_rounds(struct driver *d, uint64_t rounds, uint32_t *spans)
 	start = weft_clock_ticks();
 	if (spans)
 		floor_timing_start(&timing, spans);
-	for (uint64_t i = 0; i < rounds; i++) {
-		write_send(d, window, i);
-		if (answered)
-			receive_read(d, window);
-		if (spans)
-			floor_timing_mark(&timing);
+	if (answered && window > 1) {
+		keep_in_flight(d, rounds * window);
+	} else {
+		for (uint64_t i = 0; i < rounds; i++) {
+			write_send(d, window, i);
+			if (answered)
+				receive_read(d, window);
+			if (spans)
+				floor_timing_mark(&timing);
+		}
 	}
 	if (!answered)
 		sync_receive(d);
@@ -114,15 +129,15 @@ static double send_rounds(struct driver *d, uint64_t rounds, uint32_t *spans)
 static void receive_rounds(struct driver *d)
 {
 	bool answered = answers(d);
-	unsigned int window = d->run.window;
+	unsigned int batch = answered ? 1 : d->run.window;
 	uint64_t rounds;
 
 	while ((rounds = sync_receive(d))) {
 		sync_send(d, rounds);
-		for (uint64_t i = 0; i < rounds; i++) {
-			receive_read(d, window);
+		for (uint64_t i = 0; i < rounds * d->run.window; i += batch) {
+			receive_read(d, batch);
 			if (answered)
-				write_send(d, window, i);
+				write_send(d, 1, i);
 		}
 		if (!answered)
 			sync_send(d, d->sink);
