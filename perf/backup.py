@@ -9,25 +9,26 @@ import os
 import shutil
 import statistics
 import subprocess
+import sys
 import threading
 import time
 from pathlib import Path
 
-from runner import Group, expect, wait_until
+from runner import Group, make_parser, run_benchmark, wait_until
 
 MIB = 1 << 20
 NAMESPACE_BYTES = 16 * MIB
 TARGET_RATIO = 3
 
 
-def measure(group: Group, *command: object) -> tuple[float, float]:
+def timed(group: Group, *command: object) -> tuple[float, float]:
     """Returns the seconds and the peak resident MiB."""
     os.sync()
     start = time.perf_counter()
     done = subprocess.run(["time", "-f", "%M", *map(str, command)], env=group.env, capture_output=True, text=True)
     seconds = time.perf_counter() - start
     if done.returncode != 0:
-        raise SystemExit(f"{command} failed: {done.stderr}")
+        raise RuntimeError(f"{command} failed: {done.stderr}")
     return seconds, int(done.stderr.split()[-1]) / 1024
 
 
@@ -50,37 +51,28 @@ def backup_under_load(group: Group, file: Path) -> tuple[float, float]:
     writer = threading.Thread(target=write)
     writer.start()
     try:
-        return measure(group, "weft", "backup", file)
+        return timed(group, "weft", "backup", file)
     finally:
         done.set()
         writer.join()
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("build", type=Path)
-    parser.add_argument("--mebibytes", type=int, default=1024, help="the size of the state")
-    parser.add_argument("--value-bytes", type=int, default=1000)
-    parser.add_argument("--members", type=int, choices=(1, 3), default=3)
-    parser.add_argument("--rounds", type=int, default=3)
-    arguments = parser.parse_args()
+def measure(arguments: argparse.Namespace) -> None:
     results: dict[str, list[tuple[float, float]]] = {"cp and sync": [], "backup": [], "restore": []}
-    with Group(arguments.build.resolve()) as group:
+    with Group(arguments.build) as group:
         file, copy, restored = (group.directory / name for name in ("backup", "copy", "restored"))
         group.env["WEFT_RUNTIME_DIR"] = str(group.directory / "run0")
-        names = [f"m{number}" for number in range(arguments.members)]
-        expect([group.start("weftd", "--name", name, "--founders", len(names), "--data-dir", group.directory / name,
-                            "--discovery", "static " + " ".join(names)) for name in names], "weftd is serving")
+        group.start_cluster(arguments.members)
         fill(group, arguments.mebibytes * MIB, arguments.value_bytes)
-        wait_until(lambda: not list(group.directory.glob("m*/*.draft")), "no member writes a snapshot")
+        wait_until(lambda: not list(group.directory.glob("data*/*.draft")), "no member writes a snapshot")
         term = group.weft(0, "raft", "status")["term"]
         for _ in range(arguments.rounds):
             file.unlink(missing_ok=True)
             results["backup"].append(backup_under_load(group, file))
             script = f"cp --reflink=never {file} {copy} && sync {copy}"
-            results["cp and sync"].append(measure(group, "sh", "-c", script))
+            results["cp and sync"].append(timed(group, "sh", "-c", script))
             copy.unlink()
-            results["restore"].append(measure(group, "weft", "restore", file, "--data-dir", restored, "--name", "new"))
+            results["restore"].append(timed(group, "weft", "restore", file, "--data-dir", restored, "--name", "new"))
             shutil.rmtree(restored)
         print(f"backup of {file.stat().st_size / MIB:.0f} MiB; target: at most {TARGET_RATIO} x cp and sync")
         print(f"elections: {group.weft(0, 'raft', 'status')['term'] - term}")
@@ -91,5 +83,13 @@ def main() -> None:
               f"{statistics.median(times) / baseline:5.2f} x {max(memory for _, memory in rounds):6.1f} MiB")
 
 
+def main() -> int:
+    parser = make_parser(__doc__, rounds=3, positional_build=True)
+    parser.add_argument("--mebibytes", type=int, default=1024, help="the size of the state")
+    parser.add_argument("--value-bytes", type=int, default=1000)
+    parser.add_argument("--members", type=int, choices=(1, 3), default=3)
+    return run_benchmark(parser, measure)
+
+
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -8,10 +8,13 @@ import os
 import random
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
+
+from runner import make_parser, run_benchmark
 
 MIB = 1 << 20
 READERS = 16
@@ -36,7 +39,7 @@ def server(socket: Path, pattern: str, *command: object) -> Iterator[int]:
         try:
             while not list(socket.glob(pattern)):
                 if process.poll() is not None:
-                    raise SystemExit(f"{command[0]} has exited")
+                    raise RuntimeError(f"{command[0]} has exited")
                 time.sleep(0.05)
             time.sleep(0.2)
             yield process.pid
@@ -132,15 +135,10 @@ class Benchmark:
         row("hit ratio of LRU (simulated)", [100 * lru_hits / len(trace)], "%")
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("build", type=Path, help="a release build directory")
-    parser.add_argument("--mebibytes", type=int, default=1024, help="the size of the large blob")
-    parser.add_argument("--rounds", type=int, default=5)
-    arguments = parser.parse_args()
+def measure(arguments: argparse.Namespace) -> None:
     with tempfile.TemporaryDirectory(prefix="weft-") as directory:
         os.environ["WEFT_RUNTIME_DIR"] = directory
-        benchmark = Benchmark(arguments.build.resolve(), Path(directory), arguments.mebibytes, arguments.rounds)
+        benchmark = Benchmark(arguments.build, Path(directory), arguments.mebibytes, arguments.rounds)
         with benchmark.holder(5 * arguments.mebibytes * MIB) as holder:
             benchmark.gets()
             benchmark.put()
@@ -148,5 +146,11 @@ def main() -> None:
         benchmark.hit_ratio()
 
 
+def main() -> int:
+    parser = make_parser(__doc__, rounds=5, positional_build=True)
+    parser.add_argument("--mebibytes", type=int, default=1024, help="the size of the large blob")
+    return run_benchmark(parser, measure)
+
+
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

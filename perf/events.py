@@ -3,20 +3,12 @@
 """Measures events with 64 bytes of data, from the first emit until a subscriber has the last, without a gap.
 
 Three weftd share the loopback interface of a private network namespace.
-Exit status: 0 all targets met, 1 one is missed.
 """
-import argparse
-import os
 import statistics
-import subprocess
 import sys
 from pathlib import Path
 
-from runner import Group, Process, expect
-
-
-def figure(process: Process, word: str) -> int:
-    return int(process.output().split(f"{word} ")[1].split()[0])
+from runner import Group, expect, make_parser, run_benchmark
 
 
 def run(group: Group, emitters: list[int], subscribers: list[int], count: int, batch: int) -> float:
@@ -26,9 +18,8 @@ def run(group: Group, emitters: list[int], subscribers: list[int], count: int, b
     expect(readers, "ready")
     writers = [group.start(driver, "emit", count, batch, host=host) for host in emitters]
     for process in writers + readers:
-        if process.popen.wait(120) != 0:
-            raise RuntimeError(f"{process.popen.args!r}: {process.output()}")
-    return total * 1e3 / (max(figure(p, "end") for p in writers + readers) - min(figure(p, "start") for p in writers))
+        process.wait()
+    return total * 1e3 / (max(p.figure("end") for p in writers + readers) - min(p.figure("start") for p in writers))
 
 
 def measure(build: Path, rounds: int) -> bool:
@@ -48,17 +39,8 @@ def measure(build: Path, rounds: int) -> bool:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--build", type=Path, default=Path(__file__).resolve().parents[1] / "build/release",
-                        help="a release build (default: build/release)")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
-    arguments = parser.parse_args()
-    if not arguments.isolated:
-        os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.executable, "-B", *sys.argv, "--isolated"])
-    os.environ["PATH"] += ":/usr/sbin"
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    return 0 if measure(arguments.build.resolve(), arguments.rounds) else 1
+    parser = make_parser(__doc__, rounds=5)
+    return run_benchmark(parser, lambda args: measure(args.build, args.rounds))
 
 
 if __name__ == "__main__":

@@ -2,19 +2,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measures native jobs on one host beside Open MPI: collectives of two ranks, and the start of many.
 
-The same program runs on both, in turns. Exit status: 0 all targets met, 1 one is missed.
+The same program runs on both, in turns.
 """
-import argparse
 import json
-import os
 import re
-import statistics
 import subprocess
 import sys
 import time
 from pathlib import Path
 
-from runner import Group
+from runner import Group, make_parser, run_benchmark, show
 
 COLLECTIVE_COUNT = 200_000
 MPIRUN = "mpirun.openmpi", "--allow-run-as-root", "--oversubscribe"
@@ -44,16 +41,10 @@ def compare(group: Group, ranks: int, count: int, rounds: int) -> Results:
     return results
 
 
-def show(title: str, results: Results, key: str, unit: str) -> dict[str, float]:
+def show_figure(title: str, results: Results, key: str, unit: str) -> dict[str, float]:
     """Prints one figure of each system, and returns the medians."""
-    print(title)
-    medians = {}
-    for name, runs in results.items():
-        values = [result[key] for result in runs]
-        medians[name] = statistics.median(values)
-        print(f"  {name:20} {medians[name]:8.1f} {unit:3}  ({min(values):.1f} to {max(values):.1f})"
-              f"  {medians[name] / medians[OPEN_MPI]:5.2f}x", flush=True)
-    return medians
+    samples = {name: [result[key] for result in runs] for name, runs in results.items()}
+    return dict(zip(results, show(title, unit, samples)))
 
 
 def measure(build: Path, ranks: int, rounds: int) -> bool:
@@ -61,28 +52,19 @@ def measure(build: Path, ranks: int, rounds: int) -> bool:
         subprocess.run(["mpicc.openmpi", "-O3", "-DUSE_MPI", "-o", group.directory / "job-mpi",
                         Path(__file__).with_name("job_driver.c")], check=True)
         pair = compare(group, 2, COLLECTIVE_COUNT, rounds)
-        barrier = show("Barrier, 2 ranks (target: at most 0.8x)", pair, "barrier_ns", "ns")
-        allreduce = show("Allreduce of 8 bytes, 2 ranks (target: at most 0.8x)", pair, "allreduce_ns", "ns")
+        barrier = show_figure("Barrier, 2 ranks (target: at most 0.8x)", pair, "barrier_ns", "ns")
+        allreduce = show_figure("Allreduce of 8 bytes, 2 ranks (target: at most 0.8x)", pair, "allreduce_ns", "ns")
         many = compare(group, ranks, 1, rounds)
-        start = show(f"Launch to the first barrier, {ranks} ranks (target: at most 1x)", many, "start_ms", "ms")
-        memory = show("Memory per rank at that point (target: at most 16 MiB)", many, "memory_mib", "MiB")
+        start = show_figure(f"Launch to the first barrier, {ranks} ranks (target: at most 1x)", many, "start_ms", "ms")
+        memory = show_figure("Memory per rank at that point (target: at most 16 MiB)", many, "memory_mib", "MiB")
     return (barrier[WEFT] <= 0.8 * barrier[OPEN_MPI] and allreduce[WEFT] <= 0.8 * allreduce[OPEN_MPI]
             and start[WEFT] <= start[OPEN_MPI] and memory[WEFT] <= 16)
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--build", type=Path, default=Path(__file__).resolve().parents[1] / "build/release",
-                        help="a release build (default: build/release)")
+    parser = make_parser(__doc__, rounds=5)
     parser.add_argument("--ranks", type=int, default=64, help="how many to start (default: 64)")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
-    arguments = parser.parse_args()
-    if not arguments.isolated:
-        os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.executable, "-B", *sys.argv, "--isolated"])
-    os.environ["PATH"] += ":/usr/sbin"
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    return 0 if measure(arguments.build.resolve(), arguments.ranks, arguments.rounds) else 1
+    return run_benchmark(parser, lambda args: measure(args.build, args.ranks, args.rounds))
 
 
 if __name__ == "__main__":

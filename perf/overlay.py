@@ -3,7 +3,7 @@
 """Measures the overlay and the mirrors against their targets, beside Erlang distribution and Serf.
 
 Real members talk over udp on the loopback interface of a private network namespace. All measurements together take
-about 20 minutes and 8 GiB. Exit status: 0 all targets met, 1 one is missed, 2 one was not measured.
+about 20 minutes and 8 GiB.
 """
 import argparse
 import json
@@ -17,9 +17,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from runner import FIRST_PORT, Group, Process, expect, wait_until
+from runner import FAILURES, FIRST_PORT, UNPINNED, Group, Process, expect, make_parser, run_benchmark, wait_until
 
-HERE = Path(__file__).resolve().parent
 ROUNDS = 3
 # The counterpart of mesh_member.c. Erlang connects each node to all the others by itself.
 ERLANG_MEMBER = """net_kernel:monitor_nodes(true), io:format("ready~n"),
@@ -167,9 +166,7 @@ def switch(build: Path) -> Iterator[Result]:
 def scale(build: Path) -> Iterator[Result]:
     with Group(build) as group:
         start_time = time.monotonic()
-        # As `weft up` starts them. By default all would pin their Raft threads to the same CPU, and poll there.
-        cpus = ",".join(map(str, os.sched_getaffinity(0)))
-        members = group.start_cluster(256, "--control-cores", cpus, "--control-idle", "block", batch=16)
+        members = group.start_cluster(256, *UNPINNED, batch=16)
         yield Result("256 weftd, started 16 at a time, all serve", time.monotonic() - start_time, "s")
         group.await_members(list(range(256)))
         victims = {0, *random.Random(1).sample(range(3, 256), 25)}  # of the three voters, only one may go
@@ -201,29 +198,29 @@ def simulation(build: Path) -> Iterator[Result]:
     yield Result("  slowest heal", partitions["slowest_heal_seconds"], "s", at_most=5)
 
 
-def main() -> int:
-    known = {each.__name__: each for each in (formation, start, death, switch, scale, load, simulation)}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="MEASUREMENT", help=f"of {', '.join(known)} (default: all)")
-    parser.add_argument("--build", type=Path, default=HERE.parent / "build/release",
-                        help="a release build (default: build/release)")
-    parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
-    arguments = parser.parse_args()
-    if unknown := set(arguments.names) - known.keys():
-        parser.error(f"no such measurement: {', '.join(unknown)}")
-    if not arguments.in_namespace:
-        os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.executable, "-B", *sys.argv, "--in-namespace"])
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    status = 0
-    for name in arguments.names or known:
+MEASUREMENTS = {each.__name__: each for each in (formation, start, death, switch, scale, load, simulation)}
+
+
+def measure(arguments: argparse.Namespace) -> bool:
+    is_met, failures = True, []
+    for name in arguments.names or MEASUREMENTS:
         try:
-            for result in known[name](arguments.build.resolve()):
+            for result in MEASUREMENTS[name](arguments.build):
                 print(result, flush=True)
-                status = max(status, result.is_missed())
-        except (OSError, RuntimeError, subprocess.CalledProcessError) as error:
-            print(f"{name}: not measured: {error}", flush=True)
-            status = 2
-    return status
+                is_met &= not result.is_missed()
+        except FAILURES as error:
+            failures.append(f"{name}: {error}")
+    if failures:
+        raise RuntimeError("\n".join(failures))
+    return is_met
+
+
+def main() -> int:
+    parser = make_parser(__doc__)
+    parser.add_argument("names", nargs="*", metavar="MEASUREMENT", help=f"of {', '.join(MEASUREMENTS)} (default: all)")
+    if unknown := set(parser.parse_args().names) - MEASUREMENTS.keys():
+        parser.error(f"no such measurement: {', '.join(unknown)}")
+    return run_benchmark(parser, measure)
 
 
 if __name__ == "__main__":

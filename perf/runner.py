@@ -27,8 +27,8 @@ Env = Mapping[str, str]
 
 
 def make_parser(description: str | None, rounds: int = 0, positional_build: bool = False) -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(description=description, epilog="Exit status: 0 all targets are met, "
-                                     "1 one is missed, 2 something was not measured.")
+    parser = argparse.ArgumentParser(description=description, epilog="Exit status: 0 measured, "
+                                     "1 a target that it checks is missed, 2 something was not measured.")
     parser.add_argument("--build", type=Path, default=SOURCE / "build/release",
                         help="the build to measure (default: build/release)")
     if positional_build:
@@ -38,8 +38,8 @@ def make_parser(description: str | None, rounds: int = 0, positional_build: bool
     return parser
 
 
-def run_benchmark(parser: argparse.ArgumentParser, measure: Callable[[argparse.Namespace], bool]) -> int:
-    """Calls measure, which says whether its targets are met, in private namespaces that no process outlives."""
+def run_benchmark(parser: argparse.ArgumentParser, measure: Callable[[argparse.Namespace], bool | None]) -> int:
+    """Calls measure in private namespaces that no process outlives. If it checks targets, it returns the verdict."""
     arguments = parser.parse_args()
     arguments.build = Path(arguments.build).resolve()
     if not (arguments.build / "libweft.so").exists():
@@ -55,7 +55,7 @@ def run_benchmark(parser: argparse.ArgumentParser, measure: Callable[[argparse.N
         signal.signal(each, lambda number, _: sys.exit(128 + number))  # so that groups remove their files
     try:
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-        return 0 if measure(arguments) else 1
+        return 1 if measure(arguments) is False else 0
     except FAILURES as error:
         print(f"{parser.prog}: not measured: {error}", file=sys.stderr)
         return 2
@@ -138,6 +138,10 @@ def address_of(host: int) -> str:
     return f"10.0.0.{host + 1}"
 
 
+def mac_of(host: int) -> str:
+    return f"02:00:00:00:00:{host + 1:02x}"
+
+
 class Group:
     """Processes that are killed together, and a directory for their files.
 
@@ -202,10 +206,12 @@ class Group:
         expect(holders.values(), "ready")
         self.namespaces = {host: holder.popen.pid for host, holder in holders.items()}
         self.ip(SWITCH, "link add br0 up type bridge",
-                *(f"link add port{host} up master br0 type veth peer name eth0 netns {self.namespaces[host]}"
-                  for host in range(count)))
+                *(f"link add port{host} up master br0 type veth peer name eth0 address {mac_of(host)} "
+                  f"netns {self.namespaces[host]}" for host in range(count)))
+        # Static, because all namespaces share the kernel's limit of 1024 learned neighbours.
+        neighbours = [f"neigh add {address_of(host)} lladdr {mac_of(host)} dev eth0" for host in range(count)]
         for host in range(count):
-            self.ip(host, "link set lo up", f"addr add {address_of(host)}/24 dev eth0", "link set eth0 up")
+            self.ip(host, "link set lo up", f"addr add {address_of(host)}/24 dev eth0", "link set eth0 up", *neighbours)
 
     def limit_rate(self, host: int, device: str, mbit_per_second: int) -> None:
         self.run("tc", "qdisc", "add", "dev", device, "root", "tbf", "rate", f"{mbit_per_second}mbit",

@@ -2,32 +2,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measures what encryption costs: beside `security none`, and beside TLS 1.3 over TCP by OpenSSL.
 
-Both ends share the loopback interface of a private network namespace, on cores 0 and 1. Exit status: 0 all targets
-met, 1 one is missed.
+Both ends share the loopback interface of a private network namespace, on cores 0 and 1.
 """
-import argparse
 import json
 import os
 import statistics
-import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import instructions
-from runner import Group, expect
+from runner import Group, compare, expect, make_parser, run_benchmark
 
 PARTS = "udp", "dpdk", "throughput", "first", "instructions"
 MODES = {"none": {"WEFT_SECURITY": "none"}, "key": {"WEFT_KEY_FILE": "key"}, "tls": {"WEFT_TLS_DIR": "bench"}}
-
-
-def run(group: Group, *command: object, **env: str) -> str:
-    done = subprocess.run([str(word) for word in command], env={**group.env, **env}, capture_output=True, text=True,
-                          timeout=120)
-    if done.returncode != 0:
-        raise RuntimeError(f"{command} failed: {done.stderr.strip()}")
-    return done.stdout
 
 
 def perf(group: Group, mode: str, network: str, *test: object) -> Any:
@@ -39,22 +28,11 @@ def perf(group: Group, mode: str, network: str, *test: object) -> Any:
         client["WEFT_DPDK_DEVICE"] = server["WEFT_DPDK_DEVICE"].replace("role=server", "role=client")
         client["WEFT_LISTEN"] = "dpdk:10.9.0.2:7000"
     command = "weft", "perf", *test, "--cores", "0,1", "--spin"
-    process = group.start("env", *(f"{name}={value}" for name, value in server.items()), *command, "--listen", address)
+    process = group.start(*command, "--listen", address, env=server)
     expect([process], "listens on")
-    result = json.loads(run(group, *command, "--json", "--duration", "0.5", "--to", address, **client))
+    result = json.loads(group.run(*command, "--json", "--duration", "0.5", "--to", address, env=client))
     process.kill()
     return result
-
-
-def compare(title: str, unit: str, rounds: int, systems: dict[str, Callable[[], float]]) -> list[float]:
-    """Runs the systems in turns, prints them, and gives their medians."""
-    print(title)
-    medians = []
-    for label, values in zip(systems, zip(*([measure() for measure in systems.values()] for _ in range(rounds)))):
-        medians.append(statistics.median(values))
-        print(f"  {label:16} {medians[-1]:8.2f} {unit:4}  ({min(values):.2f} to {max(values):.2f})"
-              f"  {medians[-1] / medians[0]:5.2f}x", flush=True)
-    return medians
 
 
 def round_trips(group: Group, network: str, target: str, rounds: int) -> list[float]:
@@ -69,8 +47,8 @@ def throughput(group: Group, mtu: int, rounds: int) -> bool:
         return lambda: float(perf(group, mode, "udp", "bw", "--size", 1 << 20)["bytes_per_second"]) / 1e9
 
     def over_tcp() -> float:
-        return float(run(group, group.build / "perf/security-driver", "tls", "bench")) / 1e9
-    run(group, "ip", "link", "set", "lo", "mtu", mtu)
+        return float(group.run(group.build / "perf/security-driver", "tls", "bench")) / 1e9
+    group.run("ip", "link", "set", "lo", "mtu", mtu)
     none, key, tcp = compare(f"1 MiB over udp, MTU {mtu} (targets: at least 0.75x, and at least TLS over TCP)", "GB/s",
                              rounds, {"none": of("none"), "key": of("key"), "TLS over TCP": over_tcp})
     return key >= 0.75 * none and key >= tcp
@@ -79,7 +57,7 @@ def throughput(group: Group, mtu: int, rounds: int) -> bool:
 def first_message(group: Group, rounds: int) -> bool:
     def of(mode: str) -> Callable[[], float]:
         command = group.build / "perf/security-driver", "first"
-        return lambda: statistics.median(map(int, run(group, *command, **MODES[mode]).split())) / 1e6
+        return lambda: statistics.median(map(int, group.run(*command, env=MODES[mode]).split())) / 1e6
     return max(compare("First message to a new peer (target: at most 3 ms)", "ms", rounds,
                        {mode: of(mode) for mode in MODES})) <= 3
 
@@ -101,9 +79,9 @@ def measure(build: Path, parts: list[str], rounds: int, baseline: Path | None) -
     with Group(build) as group:
         os.chdir(group.directory)
         os.umask(0o077)
-        Path("key").write_text(run(group, "weft", "pki", "key"))
-        run(group, "weft", "pki", "init", "ca")
-        run(group, "weft", "pki", "issue", "bench", "--ca", "ca", "--out", "bench")
+        Path("key").write_text(group.run("weft", "pki", "key"))
+        group.run("weft", "pki", "init", "ca")
+        group.run("weft", "pki", "issue", "bench", "--ca", "ca", "--out", "bench")
         if "udp" in parts:
             none, key = round_trips(group, "udp", "at most 1.1x", rounds)
             met.append(key <= 1.1 * none)
@@ -120,21 +98,12 @@ def measure(build: Path, parts: list[str], rounds: int, baseline: Path | None) -
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--build", type=Path, default=Path(__file__).resolve().parents[1] / "build/release",
-                        help="a release build (default: build/release)")
+    parser = make_parser(__doc__, rounds=5)
     parser.add_argument("--baseline", type=Path,
                         help="the build to compare instruction counts with (default: perf/instructions.json)")
     parser.add_argument("--only", action="append", choices=PARTS, help="measure only this; may be repeated")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
-    arguments = parser.parse_args()
-    if not arguments.isolated:
-        os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.executable, "-B", *sys.argv, "--isolated"])
-    os.environ["PATH"] += ":/usr/sbin"
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    baseline = arguments.baseline and arguments.baseline.resolve()
-    return 0 if measure(arguments.build.resolve(), arguments.only or list(PARTS), arguments.rounds, baseline) else 1
+    return run_benchmark(parser, lambda args: measure(args.build, args.only or list(PARTS), args.rounds,
+                                                      args.baseline and args.baseline.resolve()))
 
 
 if __name__ == "__main__":

@@ -6,10 +6,10 @@ import json
 import os
 import signal
 import statistics
+import sys
 import time
-from pathlib import Path
 
-from runner import Group, Process, expect, wait_until
+from runner import Group, Process, expect, make_parser, run_benchmark, wait_until
 
 HOSTS = 5
 RESTART_TARGET_MS = 100
@@ -37,14 +37,9 @@ class Singleton:
         return int(pid), int(host[1:]), float(seconds)
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("build", type=Path)
-    parser.add_argument("--kills", type=int, default=30)
-    parser.add_argument("--grace", type=int, default=5, help="seconds")
-    args = parser.parse_args()
-    with Group(args.build.resolve()) as group:
-        members = group.start_cluster(HOSTS, "--security", "none")
+def measure(args: argparse.Namespace) -> None:
+    with Group(args.build) as group:
+        members = group.start_cluster(HOSTS)
         settings = group.directory / "supervisor.yaml"
         settings.write_text(f"user: nobody\ngrace: {args.grace}s\n")
         supervisors: list[Process] = [group.start("weft", "service", "supervise", settings, host=host)
@@ -72,5 +67,12 @@ def main() -> None:
               f"target {args.grace + FAILOVER_MARGIN_SECONDS} s")
 
 
+def main() -> int:
+    parser = make_parser(__doc__, positional_build=True)
+    parser.add_argument("--kills", type=int, default=30)
+    parser.add_argument("--grace", type=int, default=5, help="seconds")
+    return run_benchmark(parser, measure)
+
+
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

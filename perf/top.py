@@ -3,19 +3,17 @@
 """Measures how often `weft top` refreshes in a large cluster.
 
 Real members talk over udp on the loopback interface of a private network namespace. 256 of them need 6 GiB.
-Exit status: 0 the targets are met, 1 one is missed, 2 it was not measured.
 """
 import argparse
 import json
-import os
 import statistics
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from overlay import HERE, Result
-from runner import FIRST_PORT, Group, expect
+from overlay import Result
+from runner import UNPINNED, Group, expect, make_parser, run_benchmark
 
 PAGE_PORT = 6999
 REPORTS = 30
@@ -37,23 +35,17 @@ with webdriver.Chrome(service=webdriver.chrome.service.Service(shutil.which("chr
 def refresh(group: Group, interval: str) -> tuple[list[float], int]:
     """Gives the seconds between reports, and how many reports lack a member."""
     top = group.start("weft", "top", "--json", "--count", REPORTS + 1, "--interval", interval, host=0)
-    if top.popen.wait() != 0:
-        raise RuntimeError(top.output()[-500:])
+    top.wait()
     reports = [json.loads(line) for line in top.output().splitlines() if line.startswith("{")]
     gaps = [(later["time_ms"] - earlier["time_ms"]) / 1000 for earlier, later in zip(reports, reports[1:])]
     return gaps, sum(any("sent_per_s" not in member for member in report["members"]) for report in reports[1:])
 
 
-def measure(build: Path, count: int, probe_interval: str, screenshot: Path | None) -> Iterator[Result]:
+def results(build: Path, count: int, probe_interval: str, screenshot: Path | None) -> Iterator[Result]:
     with Group(build) as group:
-        cpus = ",".join(map(str, os.sched_getaffinity(0)))
-        options = ("--control-cores", cpus, "--control-idle", "block", "--probe-interval", probe_interval)
+        options = *UNPINNED, "--probe-interval", probe_interval
         group.start_cluster(count - 1, *options, batch=16)
-        (group.directory / f"run{count - 1}").mkdir(mode=0o700)
-        last = group.start("weftd", "--name", f"m{count - 1}", "--listen", f"udp:127.0.0.1:{FIRST_PORT + count - 1}",
-                           "--discovery", f"static udp:127.0.0.1:{FIRST_PORT}", "--http", PAGE_PORT, *options,
-                           host=count - 1)
-        expect([last], "weftd is serving")
+        expect([group.start_member(count - 1, "--http", PAGE_PORT, *options)], "weftd is serving")
         group.await_members(list(range(count)))
         gaps, incomplete = refresh(group, "1s")
         # The 10 ms allow for the timer.
@@ -67,34 +59,24 @@ def measure(build: Path, count: int, probe_interval: str, screenshot: Path | Non
             subprocess.run([sys.executable, "-c", SCREENSHOT, f"http://127.0.0.1:{PAGE_PORT}/", screenshot], check=True)
 
 
+def measure(arguments: argparse.Namespace) -> bool:
+    is_met = True
+    for result in results(arguments.build, arguments.members, arguments.probe_interval, arguments.screenshot):
+        print(result, flush=True)
+        is_met &= not result.is_missed()
+    return is_met
+
+
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = make_parser(__doc__)
     parser.add_argument("--members", type=int, default=256, help="at least 4 (default: 256)")
     parser.add_argument("--probe-interval", default="100ms", metavar="TIME",
                         help="weftd's setting; a longer one lets a small machine run more members (default: 100ms)")
     parser.add_argument("--screenshot", type=Path, metavar="PNG",
                         help="also save a picture of the page; needs chromium-driver and python3-selenium")
-    parser.add_argument("--build", type=Path, default=HERE.parent / "build/release",
-                        help="a release build (default: build/release)")
-    parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
-    arguments = parser.parse_args()
-    if arguments.members < 4:
+    if parser.parse_args().members < 4:
         parser.error("--members must be at least 4")
-    if not arguments.in_namespace:
-        # With a PID namespace, no member outlives a benchmark that is killed.
-        os.execvp("unshare", ["unshare", "--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc",
-                              sys.executable, "-B", *sys.argv, "--in-namespace"])
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    is_missed = False
-    try:
-        for result in measure(arguments.build.resolve(), arguments.members, arguments.probe_interval,
-                              arguments.screenshot):
-            print(result, flush=True)
-            is_missed |= result.is_missed()
-    except (OSError, RuntimeError, subprocess.CalledProcessError) as error:
-        print(f"not measured: {error}")
-        return 2
-    return is_missed
+    return run_benchmark(parser, measure)
 
 
 if __name__ == "__main__":

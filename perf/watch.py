@@ -2,11 +2,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """The CPU time and memory that weftd needs to watch 1,000 series. It samples 20 times a second, to finish quickly."""
 import argparse
-import subprocess
+import sys
 import time
 from pathlib import Path
 
-from runner import Group, Process, expect, wait_until
+from runner import Group, Process, make_parser, run_benchmark, wait_until
 
 INTERVAL_MS = 50
 SECONDS = 4
@@ -23,15 +23,12 @@ def cpu_seconds(member: Process) -> float:
     return (total() - before) / 1e9
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("build", type=Path)
-    with Group(parser.parse_args().build.resolve()) as group:
-        def weft(*arguments: str) -> str:
-            return subprocess.check_output(["weft", *arguments], env=group.env, text=True)
-        member = group.start("weftd", "--name", "m0", "--founders", 1)
-        group.start(group.build / "perf/watch-driver")
-        expect([member], "weftd is serving")
+def measure(arguments: argparse.Namespace) -> None:
+    with Group(arguments.build) as group:
+        def weft(*words: str) -> str:
+            return group.run("weft", *words, host=0)
+        member, = group.start_cluster(1)
+        group.start(group.build / "perf/watch-driver", host=0)
         wait_until(lambda: "bench_99" in weft("stats", "--json"), "the series exist")
         for key, value in ("anomaly", "off"), ("anomaly_metrics", "bench_*"), ("interval_ms", INTERVAL_MS):
             weft("config", "set", "-n", "weft", f"adaptive/{key}", str(value))
@@ -43,5 +40,10 @@ def main() -> None:
             print(f"sampled every {interval} s: {100 * per_round / interval:.3f} % of a core")
 
 
+def main() -> int:
+    parser = make_parser(__doc__, positional_build=True)
+    return run_benchmark(parser, measure)
+
+
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -3,23 +3,18 @@
 """Measures how many empty tasks a work queue completes per second, with one submitter and one worker on one host.
 
 Three weftd with disks share the loopback interface of a private network namespace.
-Exit status: 0 the target is met, 1 it is missed.
 """
-import argparse
-import os
 import statistics
-import subprocess
 import sys
 from pathlib import Path
 
-from runner import Group, expect
+from runner import Group, expect, make_parser, run_benchmark
 
 
 def run(group: Group, kind: str, count: int) -> int:
     submitter = group.start(group.build / "perf/work-driver", kind, count, host=0)
-    if submitter.popen.wait(120) != 0:
-        raise RuntimeError(f"{submitter.popen.args!r}: {submitter.output()}")
-    return int(submitter.output().split("rate ")[1].split()[0])
+    submitter.wait()
+    return submitter.figure("rate")
 
 
 def measure(build: Path, rounds: int) -> bool:
@@ -36,17 +31,8 @@ def measure(build: Path, rounds: int) -> bool:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--build", type=Path, default=Path(__file__).resolve().parents[1] / "build/release",
-                        help="a release build (default: build/release)")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
-    arguments = parser.parse_args()
-    if not arguments.isolated:
-        os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.executable, "-B", *sys.argv, "--isolated"])
-    os.environ["PATH"] += ":/usr/sbin"
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    return 0 if measure(arguments.build.resolve(), arguments.rounds) else 1
+    parser = make_parser(__doc__, rounds=5)
+    return run_benchmark(parser, lambda args: measure(args.build, args.rounds))
 
 
 if __name__ == "__main__":

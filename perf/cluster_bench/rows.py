@@ -96,8 +96,8 @@ def competing(method: Method, row: "Row") -> tuple[Run, Run]:
     with hosts(method) as group:
         # Bridged packets stay charged to their socket, which would let the senders see the queue. Routed ones do not.
         group.ip(SWITCH, f"addr add {address_of(SWITCH)}/24 dev br0")
-        group.run("sysctl", "net.ipv4.ip_forward=1", "net.ipv4.conf.all.send_redirects=0",
-                  "net.ipv4.conf.br0.send_redirects=0", host=SWITCH)
+        group.run("sh", "-ec", "cd /proc/sys/net/ipv4; echo 1 >ip_forward; echo 0 | tee conf/*/send_redirects",
+                  host=SWITCH)
         group.ip(0, f"route add {address_of(1)} via {address_of(SWITCH)}")
         group.limit_rate(SWITCH, "port1", LINK_MBIT)
         meters = []
