@@ -8,7 +8,7 @@
 
 static struct wfi_av *av_of(void *fid)
 {
-	return container_of(fid, struct wfi_av, fid);
+	return WEFT_CONTAINER_OF(fid, struct wfi_av, fid);
 }
 
 static bool holds(const struct wfi_av *av, fi_addr_t addr)
@@ -163,7 +163,7 @@ int wfi_av_open(struct fid_domain *domain, struct fi_av_attr *attr, struct fid_a
 	if (attr->type == FI_AV_UNSPEC)
 		attr->type = FI_AV_TABLE;
 	av->fid = (struct fid_av){{FI_CLASS_AV, context, &fid_ops}, &ops};
-	av->domain = container_of(domain, struct wfi_domain, fid);
+	av->domain = WEFT_CONTAINER_OF(domain, struct wfi_domain, fid);
 	wfi_domain_count(av->domain, 1);
 	*out = &av->fid;
 	return 0;

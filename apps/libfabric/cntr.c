@@ -11,7 +11,7 @@ struct wfi_threshold {
 
 static struct wfi_cntr *cntr_of(void *fid)
 {
-	return container_of(fid, struct wfi_cntr, fid);
+	return WEFT_CONTAINER_OF(fid, struct wfi_cntr, fid);
 }
 
 void wfi_cntr_count(struct wfi_cntr *cntr, int error)
@@ -144,7 +144,7 @@ int wfi_cntr_open(struct fid_domain *domain, struct fi_cntr_attr *attr, struct f
 	cntr = calloc(1, sizeof *cntr);
 	if (!cntr)
 		return -FI_ENOMEM;
-	rc = wfi_wait_open(&cntr->wait, container_of(domain, struct wfi_domain, fid),
+	rc = wfi_wait_open(&cntr->wait, WEFT_CONTAINER_OF(domain, struct wfi_domain, fid),
 			   attr ? attr->wait_obj : FI_WAIT_NONE);
 	if (rc < 0) {
 		free(cntr);

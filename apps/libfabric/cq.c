@@ -10,7 +10,7 @@
 
 static struct wfi_cq *cq_of(void *fid)
 {
-	return container_of(fid, struct wfi_cq, fid);
+	return WEFT_CONTAINER_OF(fid, struct wfi_cq, fid);
 }
 
 static struct wfi_completion *at(const struct wfi_cq *cq, size_t position)
@@ -86,7 +86,8 @@ static ssize_t read_entries(struct fid_cq *fid, void *buf, size_t count)
 static ssize_t readerr(struct fid_cq *fid, struct fi_cq_err_entry *buf, uint64_t flags)
 {
 	struct wfi_cq *cq = cq_of(fid);
-	bool has_size = FI_VERSION_GE(cq->wait.domain->fabric->fid.api_version, FI_VERSION(1, 5));
+	uint32_t version = cq->wait.domain->fabric->fid.api_version;
+	bool has_size = FI_VERSION_GE(version, FI_VERSION(1, 5));
 	ssize_t rc = -FI_EAGAIN;
 
 	(void)flags;
@@ -101,6 +102,10 @@ static ssize_t readerr(struct fid_cq *fid, struct fi_cq_err_entry *buf, uint64_t
 			buf->err_data = NULL;
 		if (has_size)
 			buf->err_data_size = 0;
+		/* src_addr follows from API 1.20 on, whichever headers this was built with. */
+		if (FI_VERSION_GE(version, FI_VERSION(1, 20)))
+			memcpy((char *)buf + offsetof(struct fi_cq_err_entry, err_data_size) + sizeof(size_t),
+			       &completion->source, sizeof(fi_addr_t));
 		rc = 1;
 	}
 	wfi_leave(cq->wait.domain);
@@ -201,7 +206,7 @@ int wfi_cq_open(struct fid_domain *domain, struct fi_cq_attr *attr, struct fid_c
 	cq = calloc(1, sizeof *cq);
 	if (!cq)
 		return -FI_ENOMEM;
-	rc = wfi_wait_open(&cq->wait, container_of(domain, struct wfi_domain, fid), attr->wait_obj);
+	rc = wfi_wait_open(&cq->wait, WEFT_CONTAINER_OF(domain, struct wfi_domain, fid), attr->wait_obj);
 	if (rc < 0) {
 		free(cq);
 		return rc;

@@ -8,7 +8,7 @@
 
 static struct wfi_ep *ep_of(struct fid *fid)
 {
-	return container_of(fid, struct wfi_ep, fid.fid);
+	return WEFT_CONTAINER_OF(fid, struct wfi_ep, fid.fid);
 }
 
 static int bind_cq(struct wfi_ep *ep, struct wfi_cq *cq, uint64_t flags)
@@ -71,11 +71,11 @@ static int bind_ep(struct fid *fid, struct fid *other, uint64_t flags)
 	if (ep->enabled)
 		rc = -FI_EOPBADSTATE;
 	else if (other->fclass == FI_CLASS_CQ)
-		rc = bind_cq(ep, container_of(other, struct wfi_cq, fid.fid), flags);
+		rc = bind_cq(ep, WEFT_CONTAINER_OF(other, struct wfi_cq, fid.fid), flags);
 	else if (other->fclass == FI_CLASS_CNTR)
-		rc = bind_cntr(ep, container_of(other, struct wfi_cntr, fid.fid), flags);
+		rc = bind_cntr(ep, WEFT_CONTAINER_OF(other, struct wfi_cntr, fid.fid), flags);
 	else if (other->fclass == FI_CLASS_AV)
-		rc = bind_av(ep, container_of(other, struct wfi_av, fid.fid));
+		rc = bind_av(ep, WEFT_CONTAINER_OF(other, struct wfi_av, fid.fid));
 	else
 		rc = other->fclass == FI_CLASS_EQ ? 0 : -FI_EINVAL;
 	wfi_leave(ep->domain);
@@ -259,7 +259,7 @@ int wfi_ep_open(struct fid_domain *domain, struct fi_info *info, struct fid_ep *
 				  &wfi_tagged_ops,
 				  &wfi_atomic_ops,
 				  &collective_ops};
-	ep->domain = container_of(domain, struct wfi_domain, fid);
+	ep->domain = WEFT_CONTAINER_OF(domain, struct wfi_domain, fid);
 	ep->caps = wfi_implied_caps(info->caps);
 	ep->tx.op_flags = info->tx_attr ? info->tx_attr->op_flags & WFI_TX_FLAGS : 0;
 	ep->rx.op_flags = info->rx_attr ? info->rx_attr->op_flags & WFI_RX_FLAGS : 0;

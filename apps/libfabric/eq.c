@@ -25,7 +25,7 @@ struct wfi_event {
 
 static struct wfi_eq *eq_of(void *fid)
 {
-	return container_of(fid, struct wfi_eq, fid);
+	return WEFT_CONTAINER_OF(fid, struct wfi_eq, fid);
 }
 
 static ssize_t read_event(struct fid_eq *fid, uint32_t *type, void *buf, size_t len, uint64_t flags)
@@ -141,7 +141,7 @@ int wfi_eq_open(struct fid_fabric *fabric, struct fi_eq_attr *attr, struct fid_e
 		return -FI_ENOMEM;
 	}
 	eq->fid = (struct fid_eq){{FI_CLASS_EQ, context, &fid_ops}, &ops};
-	eq->fabric = container_of(fabric, struct wfi_fabric, fid);
+	eq->fabric = WEFT_CONTAINER_OF(fabric, struct wfi_fabric, fid);
 	eq->wait = (struct wfi_wait){.kind = attr->wait_obj == FI_WAIT_UNSPEC ? FI_WAIT_FD : attr->wait_obj, .fd = fd};
 	pthread_mutex_init(&eq->lock, NULL);
 	weft_list_init(&eq->events);

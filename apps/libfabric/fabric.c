@@ -60,7 +60,7 @@ void wfi_domain_count(struct wfi_domain *domain, int change)
 
 static int domain_close(struct fid *fid)
 {
-	struct wfi_domain *domain = container_of(fid, struct wfi_domain, fid.fid);
+	struct wfi_domain *domain = WEFT_CONTAINER_OF(fid, struct wfi_domain, fid.fid);
 
 	if (domain->users)
 		return -FI_EBUSY;
@@ -74,7 +74,7 @@ static int domain_close(struct fid *fid)
 static int domain_bind(struct fid *fid, struct fid *other, uint64_t flags)
 {
 	(void)fid;
-	return other->fclass != FI_CLASS_EQ ? -FI_EINVAL : flags & FI_REG_MR ? -FI_ENOSYS : 0;
+	return other->fclass != FI_CLASS_EQ ? -FI_EINVAL : flags & WFI_REG_MR ? -FI_ENOSYS : 0;
 }
 
 static struct fi_ops domain_fid_ops = WFI_FID_OPS(domain_close, domain_bind, WFI_ENOSYS);
@@ -104,9 +104,9 @@ static int domain_open(struct fid_fabric *fabric, struct fi_info *info, struct f
 	if (!domain)
 		return -FI_ENOMEM;
 	domain->fid = (struct fid_domain){{FI_CLASS_DOMAIN, context, &domain_fid_ops}, &domain_ops, &wfi_mr_ops};
-	domain->fabric = container_of(fabric, struct wfi_fabric, fid);
+	domain->fabric = WEFT_CONTAINER_OF(fabric, struct wfi_fabric, fid);
 	domain->mr_mode = info->domain_attr->mr_mode;
-	if (domain->mr_mode == FI_MR_BASIC)
+	if (domain->mr_mode == WFI_MR_BASIC)
 		domain->mr_mode = FI_MR_VIRT_ADDR | FI_MR_PROV_KEY;
 	weft_list_init(&domain->endpoints);
 	rc = wfi_progress_start(domain, info->domain_attr);
@@ -123,7 +123,7 @@ static int domain_open(struct fid_fabric *fabric, struct fi_info *info, struct f
 
 static int fabric_close(struct fid *fid)
 {
-	struct wfi_fabric *fabric = container_of(fid, struct wfi_fabric, fid.fid);
+	struct wfi_fabric *fabric = WEFT_CONTAINER_OF(fid, struct wfi_fabric, fid.fid);
 
 	if (atomic_load_explicit(&fabric->users, memory_order_relaxed))
 		return -FI_EBUSY;
@@ -174,7 +174,6 @@ static int fabric_open(struct fi_fabric_attr *attr, struct fid_fabric **out, voi
 
 struct fi_provider wfi_provider = {
 	.version = FI_VERSION(WFI_MAJOR, WFI_MINOR),
-	.fi_version = FI_VERSION(FI_MAJOR_VERSION, FI_MINOR_VERSION),
 	.name = "weft",
 	.getinfo = wfi_getinfo,
 	.fabric = fabric_open,
@@ -187,6 +186,8 @@ struct fi_provider *fi_prov_ini(void)
 	const char *log = getenv("WEFT_LOG");
 	enum weft_log_level level;
 
+	/* libfabric skips a provider that is older than the API asked for. All that 1.18 to 2.x add is optional. */
+	wfi_provider.fi_version = MIN(fi_version(), FI_VERSION(2, UINT16_MAX));
 	/* Only the log says why a link ran out of memory or descriptors, so errors are always printed. */
 	if (!log || weft_log_level_parse(log, &level) < 0)
 		level = WEFT_LOG_ERROR;

@@ -30,7 +30,7 @@ static const struct fi_tx_attr tx_attr = {
 static const struct fi_rx_attr rx_attr = {.msg_order = ORDER, .size = WFI_QUEUE_SIZE, .iov_limit = WFI_IOV_MAX};
 static const struct fi_ep_attr ep_attr = {
 	.type = FI_EP_RDM,
-	.protocol = FI_PROV_SPECIFIC | 0x776566,
+	.protocol = WFI_PROV_SPECIFIC | 0x776566,
 	.protocol_version = 1,
 	.max_msg_size = WFI_MESSAGE_MAX,
 	.max_order_raw_size = WFI_MESSAGE_MAX,
@@ -133,7 +133,7 @@ static void narrow_domain(struct fi_domain_attr *attr, const struct fi_domain_at
 	attr->data_progress = want->data_progress ?: attr->data_progress;
 	attr->resource_mgmt = want->resource_mgmt ?: attr->resource_mgmt;
 	attr->av_type = want->av_type;
-	if (want->mr_mode == FI_MR_BASIC || want->mr_mode == FI_MR_SCALABLE)
+	if (want->mr_mode == WFI_MR_BASIC || want->mr_mode == WFI_MR_SCALABLE)
 		attr->mr_mode = want->mr_mode;
 }
 
@@ -176,7 +176,7 @@ int wfi_getinfo(uint32_t version, const char *node, const char *service, uint64_
 		return -FI_ENODATA;
 	domain.name = "weft";
 	if (FI_VERSION_LT(version, FI_VERSION(1, 5)))
-		domain.mr_mode = FI_MR_SCALABLE;
+		domain.mr_mode = WFI_MR_SCALABLE;
 	if (hints) {
 		narrow(&info, hints);
 		info.src_addr = hints->src_addr;

@@ -36,7 +36,7 @@ int wfi_mr_resolve(struct wfi_domain *domain, const struct wfi_header *header, u
 
 static int close_mr(struct fid *fid)
 {
-	struct wfi_mr *mr = container_of(fid, struct wfi_mr, fid.fid);
+	struct wfi_mr *mr = WEFT_CONTAINER_OF(fid, struct wfi_mr, fid.fid);
 
 	wfi_enter(mr->domain);
 	if (mr->access & REMOTE)
@@ -51,8 +51,8 @@ static int close_mr(struct fid *fid)
 
 static int bind_mr(struct fid *fid, struct fid *other, uint64_t flags)
 {
-	struct wfi_mr *mr = container_of(fid, struct wfi_mr, fid.fid);
-	struct wfi_cntr *cntr = container_of(other, struct wfi_cntr, fid.fid);
+	struct wfi_mr *mr = WEFT_CONTAINER_OF(fid, struct wfi_mr, fid.fid);
+	struct wfi_cntr *cntr = WEFT_CONTAINER_OF(other, struct wfi_cntr, fid.fid);
 
 	if (other->fclass == FI_CLASS_EP) /* regions belong to all endpoints of the domain anyway */
 		return 0;
@@ -78,7 +78,7 @@ static struct fi_ops fid_ops = WFI_FID_OPS(close_mr, bind_mr, control);
 static int reg(struct fid *fid, const void *buf, size_t len, uint64_t access, uint64_t offset, uint64_t key,
 	       uint64_t flags, struct fid_mr **out, void *context)
 {
-	struct wfi_domain *domain = container_of(fid, struct wfi_domain, fid.fid);
+	struct wfi_domain *domain = WEFT_CONTAINER_OF(fid, struct wfi_domain, fid.fid);
 	struct wfi_mr *mr, **slot;
 	bool is_taken;
 

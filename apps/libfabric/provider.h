@@ -32,6 +32,15 @@
 /* With FI_INJECT, marks the fi_inject calls, whose success is never reported to a completion queue. */
 #define WFI_SILENT ((uint64_t)1 << 60)
 
+/* Part of libfabric's ABI, although the headers of version 2 deprecate or omit them. */
+#define WFI_MR_BASIC 1
+#define WFI_MR_SCALABLE 2
+#define WFI_REG_MR ((uint64_t)1 << 59)
+#define WFI_PROV_SPECIFIC (1u << 31)
+
+/* Tables of calls grow with libfabric's versions, and it checks the newer slots for NULL. */
+#pragma GCC diagnostic ignored "-Wmissing-field-initializers"
+
 extern struct fi_provider wfi_provider;
 /* For failures. libfabric's log is off by default, and an application gets only an error number. */
 #define WFI_WARN(...) weft_log_print("weft-fi: " __VA_ARGS__)
@@ -354,7 +363,7 @@ int wfi_query_atomic(struct fid_domain *domain, enum fi_datatype datatype, enum 
 
 static inline struct wfi_ep *wfi_ep_of(struct fid_ep *fid)
 {
-	return container_of(fid, struct wfi_ep, fid);
+	return WEFT_CONTAINER_OF(fid, struct wfi_ep, fid);
 }
 
 static inline struct wfi_op *wfi_op_of(struct weft_list *link)

@@ -50,7 +50,7 @@ static void getinfo_grants_only_what_is_asked_for_and_works(void)
 	REFUSES(addr_format, FI_SOCKADDR_IN);
 	REFUSES(tx_attr->msg_order, FI_ORDER_WAR);
 	REFUSES(tx_attr->op_flags, FI_COMMIT_COMPLETE);
-	REFUSES(rx_attr->comp_order, FI_ORDER_STRICT);
+	REFUSES(rx_attr->comp_order, FI_ORDER_SAS);
 	REFUSES(ep_attr->rx_ctx_cnt, FI_SHARED_CONTEXT);
 	REFUSES(domain_attr->name, strdup("other"));
 }

@@ -104,7 +104,7 @@ void rma_uses_virtual_addresses_in_basic_mode(void)
 	struct fi_info *hints = make_hints();
 	struct fid_mr *mr;
 
-	hints->domain_attr->mr_mode = FI_MR_BASIC;
+	hints->domain_attr->mr_mode = 1; /* FI_MR_BASIC, which libfabric 2 deprecates */
 	open_sides(hints, 0);
 	mr = expose(in, 100, REMOTE, 0);
 	POST(fi_write(a.ep, out, 10, NULL, PEER, (uintptr_t)in + 3, fi_mr_key(mr), NULL));
@@ -147,7 +147,7 @@ void atomics_compute_what_the_manual_says(void)
 
 	open_sides(make_hints(), 0);
 	mr = expose(in, 100, REMOTE, KEY);
-	for (enum fi_op op = 0; op < FI_ATOMIC_OP_LAST; op++) {
+	for (enum fi_op op = 0; op <= FI_MSWAP; op++) {
 		CHECK(int8_t, FI_INT8, op, 6, -3, 5, results[op]);
 		CHECK(int64_t, FI_INT64, op, 6, -3, 5, results[op]);
 		if (op != FI_BOR && op != FI_BAND && op != FI_BXOR && op != FI_MSWAP)
