@@ -2,6 +2,7 @@
 /*
  * Endpoint addresses, and the choice of the networks that an endpoint listens on.
  */
+#include "../../fabric/job/network.h"
 #include "provider.h"
 
 #include <arpa/inet.h>
@@ -17,6 +18,7 @@
 
 _Static_assert(sizeof(struct wfi_address) == FI_NAME_MAX, "no padding, and no longer than applications expect");
 
+enum { DRIVER_UDP = 1, DRIVER_DPDK, DRIVER_UD, DRIVER_VERBS, DRIVER_MEMBER };
 static const char *const drivers[] = {NULL, "udp", "dpdk", "ud", "verbs", "member"};
 #define DRIVER_COUNT (sizeof drivers / sizeof *drivers)
 
@@ -26,6 +28,41 @@ static uint16_t driver_of(const char *name, size_t len)
 		if (strlen(drivers[i]) == len && !memcmp(drivers[i], name, len))
 			return (uint16_t)i;
 	return 0;
+}
+
+/* Reads a list of drivers into the networks of address. Returns how many there are, or an error. */
+static int read_drivers(const char *list, struct wfi_address *address)
+{
+	int count = 0;
+
+	if (!strcmp(list, "shm"))
+		return 0;
+	for (const char *at = list;; at++) {
+		size_t len = strcspn(at, ",");
+		uint16_t driver = driver_of(at, len);
+
+		if (count == WFI_NETWORKS_MAX || !driver)
+			return weft_set_error(
+				WEFT_EINVAL,
+				"FI_WEFT_NETWORK is \"%.64s\": use shm, or one or two of udp, verbs, ud, dpdk and member",
+				list);
+		/* Only one process can own a DPDK port, so ranks go through the host's shared NIC. */
+		address->networks[count++].driver = driver == DRIVER_DPDK ? DRIVER_MEMBER : driver;
+		at += len;
+		if (!*at)
+			return count;
+	}
+}
+
+static bool uses_rdma(void)
+{
+	struct wfi_address address = {0};
+	int count = read_drivers(wfi_param("network") ?: "shm", &address);
+
+	for (int i = 0; i < count; i++)
+		if (address.networks[i].driver == DRIVER_UD || address.networks[i].driver == DRIVER_VERBS)
+			return true;
+	return false;
 }
 
 bool wfi_address_is_valid(const struct wfi_address *address)
@@ -101,25 +138,28 @@ static bool lookup(const char *host, int flags, struct in6_addr *out)
 }
 
 /*
- * Finds the address of the interface FI_WEFT_IFACE, or else of the first one that is up, preferring IPv4 and taking loopback last.
- * With `wanted`, tells instead whether any interface has that address.
+ * Finds the address of the interface FI_WEFT_IFACE, or else of the one that a native job would choose, or else of loopback.
+ * With `wanted`, tells instead whether any interface has that address. A client on this host must make the same choice for a
+ * fixed port, wherever it runs.
  */
-static bool find_interface(const struct in6_addr *wanted, struct in6_addr *out)
+static bool find_interface(const struct in6_addr *wanted, bool has_fixed_port, struct in6_addr *out)
 {
 	const char *name = wanted ? NULL : wfi_param("iface");
+	bool needs_rdma = uses_rdma();
 	struct ifaddrs *list;
-	int best = 0;
+	uint64_t best = 0;
 
 	if (getifaddrs(&list) < 0)
 		return false;
 	for (const struct ifaddrs *at = list; at; at = at->ifa_next) {
 		struct in6_addr ip;
-		int score;
+		uint64_t score;
 
 		if (!(at->ifa_flags & IFF_UP) || !ip_of(at->ifa_addr, &ip) ||
 		    (name && strcmp(name, at->ifa_name) != 0) || (wanted && !IN6_ARE_ADDR_EQUAL(wanted, &ip)))
 			continue;
-		score = 1 + 4 * !is_loopback(&ip) + 2 * !!(at->ifa_flags & IFF_RUNNING) + IN6_IS_ADDR_V4MAPPED(&ip);
+		score = at->ifa_flags & IFF_LOOPBACK ? 1u + IN6_IS_ADDR_V4MAPPED(&ip)
+						     : weft__job_interface_score(at, needs_rdma, !has_fixed_port);
 		if (score > best) {
 			best = score;
 			*out = ip;
@@ -129,11 +169,11 @@ static bool find_interface(const struct in6_addr *wanted, struct in6_addr *out)
 	return best > 0;
 }
 
-static int default_ip(struct in6_addr *out)
+static int default_ip(bool has_fixed_port, struct in6_addr *out)
 {
 	const char *name = wfi_param("iface");
 
-	if (find_interface(NULL, out))
+	if (find_interface(NULL, has_fixed_port, out))
 		return 0;
 	return weft_set_error(WEFT_ENODEV, "interface %s is not up or has no address: check FI_WEFT_IFACE",
 			      name ? name : "lo");
@@ -160,25 +200,18 @@ void wfi_address_networks(const struct wfi_address *address, char text[WFI_ADDRE
 
 /* ---- from settings to addresses ---- */
 
-/* Reads a list of drivers into the networks of address. Returns how many there are, or an error. */
-static int read_drivers(const char *list, struct wfi_address *address)
+static const char *network_list(void)
 {
-	int count = 0;
+	bool has_security = wfi_is_set("WEFT_SECURITY") || wfi_is_set("WEFT_KEY_FILE") || wfi_is_set("WEFT_TLS_DIR");
 
-	if (!strcmp(list, "shm"))
-		return 0;
-	for (const char *at = list;; at++) {
-		size_t len = strcspn(at, ",");
+	return wfi_param("network") ?: has_security ? "udp" : "shm";
+}
 
-		if (count == WFI_NETWORKS_MAX || !(address->networks[count++].driver = driver_of(at, len)))
-			return weft_set_error(
-				WEFT_EINVAL,
-				"FI_WEFT_NETWORK is \"%.64s\": use shm, or one or two of udp, verbs, ud and member",
-				list);
-		at += len;
-		if (!*at)
-			return count;
-	}
+bool wfi_has_network(void)
+{
+	const char *listen = getenv("WEFT_LISTEN");
+
+	return listen && *listen ? strcmp(listen, "none") != 0 : strcmp(network_list(), "shm") != 0;
 }
 
 int wfi_address_resolve(const char *node, const char *service, uint64_t flags, struct wfi_address *out)
@@ -200,8 +233,8 @@ int wfi_address_resolve(const char *node, const char *service, uint64_t flags, s
 	if (is_any(&named.ip) || is_loopback(&named.ip)) {
 		address.host = this_host();
 		if (port)
-			find_interface(NULL, &named.ip);
-	} else if (flags & FI_SOURCE || find_interface(&network->ip, &named.ip)) {
+			find_interface(NULL, true, &named.ip);
+	} else if (flags & FI_SOURCE || find_interface(&network->ip, true, &named.ip)) {
 		address.host = this_host();
 	}
 	/* Both sides derive the node's name from host and port, so a client needs nothing else to find a server. */
@@ -212,23 +245,19 @@ int wfi_address_resolve(const char *node, const char *service, uint64_t flags, s
 	return 0;
 }
 
-int wfi_address_listen(const struct wfi_address *source, bool is_protected, char text[WFI_ADDRESS_TEXT])
+int wfi_address_listen(const struct wfi_address *source, char text[WFI_ADDRESS_TEXT])
 {
-	const char *list = wfi_param("network");
 	struct wfi_address chosen = {0};
 	struct in6_addr ip = source->networks[0].ip;
-	int count = read_drivers(list ? list : is_protected ? "udp" : "shm", &chosen);
-	int rc = count > 0 && is_any(&ip) ? default_ip(&ip) : count;
+	int count = read_drivers(network_list(), &chosen);
+	int rc = count > 0 && is_any(&ip) ? default_ip(source->networks[0].port, &ip) : count;
 
 	snprintf(text, WFI_ADDRESS_TEXT, "%s", count ? "" : "none");
 	for (int i = 0; rc >= 0 && i < count; i++) {
 		struct wfi_network network = {chosen.networks[i].driver, i ? 0 : source->networks[0].port, ip};
 
-		if (!strcmp(drivers[network.driver], "member"))
+		if (network.driver == DRIVER_MEMBER)
 			snprintf(text + strlen(text), WFI_ADDRESS_TEXT - strlen(text), "%smember:", i ? "," : "");
-		else if (!strcmp(drivers[network.driver], "dpdk"))
-			rc = weft_set_error(WEFT_EINVAL, "dpdk needs an address for each process: set WEFT_LISTEN "
-							 "instead of FI_WEFT_NETWORK, or share the NIC and use member");
 		else
 			append(text, ",", &network);
 	}
@@ -251,7 +280,7 @@ static int read_network(char *text, struct wfi_network *out)
 	if (*host && !lookup(host, AI_NUMERICHOST, &out->ip))
 		return weft_set_error(WEFT_EINVAL, "the provider cannot publish the address %s: use a global one",
 				      host);
-	return is_any(&out->ip) ? default_ip(&out->ip) : 0;
+	return is_any(&out->ip) ? default_ip(false, &out->ip) : 0;
 }
 
 int wfi_address_publish(struct wfi_address *address, const struct weft_node *node)

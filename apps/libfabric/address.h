@@ -24,11 +24,13 @@ struct wfi_address {
 	struct wfi_network networks[WFI_NETWORKS_MAX];
 };
 
+/* Whether the settings let an endpoint reach other hosts. */
+bool wfi_has_network(void);
 bool wfi_address_is_valid(const struct wfi_address *address);
 /* Resolves the node and service of fi_getinfo; either may be NULL. 0 or -FI_ENODATA. */
 int wfi_address_resolve(const char *node, const char *service, uint64_t flags, struct wfi_address *out);
 /* The `listen` option of a node at this source address. 0, or an error with weft's last error set. */
-int wfi_address_listen(const struct wfi_address *source, bool is_protected, char text[WFI_ADDRESS_TEXT]);
+int wfi_address_listen(const struct wfi_address *source, char text[WFI_ADDRESS_TEXT]);
 /* Completes a source address with where its node listens. Errors as above. */
 int wfi_address_publish(struct wfi_address *address, const struct weft_node *node);
 /* "udp:10.0.0.1:7000+...", as weft_node_set_peer takes it; empty without a network. */

@@ -30,6 +30,8 @@ void wfi_on_atomic(struct wfi_peer *peer, const struct wfi_message *message)
 	for (unsigned int i = 0; !error && writes && i < header->range_count; at += iov[i++].iov_len)
 		wfi_atomic_apply(header->datatype, header->operation, iov[i].iov_base, message->payload + at,
 				 message->payload + compare_at + at, iov[i].iov_len);
+	if (!error && peer->ep->has_recursive_locks && header->range_count)
+		wfi_ompi_track_lock(peer, message, iov->iov_base, before);
 	if (!error)
 		wfi_report_access(peer, header, FI_ATOMIC | (writes ? FI_REMOTE_WRITE : FI_REMOTE_READ), regions);
 	wfi_acknowledge(peer, header->id, error, before, !error && fetches ? header->len : 0);

@@ -5,6 +5,7 @@
 #include "provider.h"
 
 #include <stdio.h>
+#include <weft/random.h>
 
 ssize_t wfi_enosys(void)
 {
@@ -23,6 +24,13 @@ bool wfi_param_bool(const char *name, bool otherwise)
 	int value;
 
 	return fi_param_get(&wfi_provider, name, &value) == 0 ? value : otherwise;
+}
+
+bool wfi_is_set(const char *variable)
+{
+	const char *value = getenv(variable);
+
+	return value && *value;
 }
 
 int wfi_error_of(int weft_error)
@@ -109,7 +117,7 @@ static int domain_open(struct fid_fabric *fabric, struct fi_info *info, struct f
 	if (domain->mr_mode == WFI_MR_BASIC)
 		domain->mr_mode = FI_MR_VIRT_ADDR | FI_MR_PROV_KEY;
 	weft_list_init(&domain->endpoints);
-	rc = wfi_progress_start(domain, info->domain_attr);
+	rc = weft_random_system(&domain->last_serial) < 0 ? -FI_EIO : wfi_progress_start(domain, info->domain_attr);
 	if (rc < 0) {
 		free(domain);
 		return rc;
@@ -194,14 +202,18 @@ struct fi_provider *fi_prov_ini(void)
 	if (!weft_log_enabled(WEFT_LOG_ERROR))
 		weft_log_set_sink(weft_log_to_stderr, level, NULL);
 	fi_param_define(&wfi_provider, "network", FI_PARAM_STRING,
-			"Networks between hosts: one or two of udp, verbs, ud and member, or shm for none "
+			"Networks between hosts: one or two of udp, verbs, ud, dpdk and member, or shm for none "
 			"(default: udp if security is configured, else shm)");
 	fi_param_define(&wfi_provider, "iface", FI_PARAM_STRING,
-			"The interface to listen on (default: the first that is up)");
+			"The interface to listen on (default: the fastest NIC)");
 	fi_param_define(&wfi_provider, "shm", FI_PARAM_BOOL, "Use shared memory within a host (default: yes)");
 	fi_param_define(&wfi_provider, "single_copy", FI_PARAM_BOOL,
 			"Read large messages from their sender with process_vm_readv (default: yes)");
 	fi_param_define(&wfi_provider, "stats", FI_PARAM_BOOL,
 			"Print an endpoint's counters to standard error when it closes (default: no)");
+	fi_param_define(&wfi_provider, "ompi_btl", FI_PARAM_BOOL,
+			"Adapt completions and errors to Open MPI's btl/ofi (default: no)");
+	fi_param_define(&wfi_provider, "ompi_recursive_locks", FI_PARAM_BOOL,
+			"Avoid the deadlock in dynamic windows of Open MPI before 4.1.5 (default: no)");
 	return &wfi_provider;
 }

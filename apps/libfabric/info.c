@@ -182,6 +182,11 @@ int wfi_getinfo(uint32_t version, const char *node, const char *service, uint64_
 		info.src_addr = hints->src_addr;
 		info.dest_addr = hints->dest_addr;
 	}
+	/* Not a reason to refuse the hints: MPI asks for this capability even on one host. */
+	if (!wfi_has_network()) {
+		info.caps &= ~FI_REMOTE_COMM;
+		domain.caps &= ~FI_REMOTE_COMM;
+	}
 	tx.caps = info.caps & TX_CAPS;
 	rx.caps = info.caps & RX_CAPS;
 	if (node || service) {

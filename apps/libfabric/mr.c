@@ -43,6 +43,7 @@ static int close_mr(struct fid *fid)
 		*find(mr->domain, mr->fid.key) = mr->next;
 	if (mr->cntr)
 		mr->cntr->wait.users--;
+	explicit_bzero(&mr->serial, sizeof mr->serial);
 	mr->domain->users--;
 	wfi_leave(mr->domain);
 	free(mr);
@@ -100,6 +101,7 @@ static int reg(struct fid *fid, const void *buf, size_t len, uint64_t access, ui
 		.access = access,
 	};
 	wfi_enter(domain);
+	mr->serial = ++domain->last_serial;
 	slot = find(domain, key);
 	is_taken = access & REMOTE && *slot;
 	if (access & REMOTE && !is_taken)

@@ -8,17 +8,27 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/epoll.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
 #include <weft/random.h>
 
+#define DESCRIPTORS 65536
 #define SECOND 1000000000ull
 /* Ranks of a large job start, swap and stop for longer than weft's own defaults allow. */
 #define TIMEOUT_NS (30 * SECOND)
 
-static bool is_set(const char *variable)
+static void prepare_process(const struct wfi_ep *ep)
 {
-	const char *value = getenv(variable);
+	struct rlimit files;
 
-	return value && *value;
+	/* A link on this host takes four descriptors, and the usual soft limit is 1,024. */
+	if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < MIN(files.rlim_max, DESCRIPTORS)) {
+		files.rlim_cur = MIN(files.rlim_max, DESCRIPTORS);
+		setrlimit(RLIMIT_NOFILE, &files);
+	}
+	/* Yama lets only ancestors read a process, and ranks are siblings. The call fails where there is no Yama. */
+	if (ep->use_shm && ep->use_single_copy)
+		prctl(PR_SET_PTRACER, PR_SET_PTRACER_ANY, 0, 0, 0);
 }
 
 /* Open MPI does not speak PMI-1. Under such a launcher it silently makes each rank a job of its own, a "singleton". */
@@ -40,6 +50,7 @@ static int open_node(struct wfi_ep *ep)
 	struct weft_node_opts opts;
 	int rc = ep->address.id ? 0 : weft_random_system(&ep->address.id);
 
+	prepare_process(ep);
 	weft_node_opts_init(&opts, sizeof opts);
 	wfi_name_of_id(ep->address.id, name);
 	opts.name = name;
@@ -47,12 +58,10 @@ static int open_node(struct wfi_ep *ep)
 	opts.link_idle_ns = 0;
 	opts.links_max = 1 << 16;
 	opts.peers_elsewhere = true;
-	opts.peer_timeout_ns = is_set("WEFT_PEER_TIMEOUT") ? 0 : TIMEOUT_NS;
-	opts.connect_timeout_ns = is_set("WEFT_CONNECT_TIMEOUT") ? 0 : TIMEOUT_NS;
-	if (rc == 0 && !is_set("WEFT_LISTEN")) {
-		rc = wfi_address_listen(&ep->address,
-					is_set("WEFT_SECURITY") || is_set("WEFT_KEY_FILE") || is_set("WEFT_TLS_DIR"),
-					listen);
+	opts.peer_timeout_ns = wfi_is_set("WEFT_PEER_TIMEOUT") ? 0 : TIMEOUT_NS;
+	opts.connect_timeout_ns = wfi_is_set("WEFT_CONNECT_TIMEOUT") ? 0 : TIMEOUT_NS;
+	if (rc == 0 && !wfi_is_set("WEFT_LISTEN")) {
+		rc = wfi_address_listen(&ep->address, listen);
 		opts.listen = listen;
 	}
 	return rc < 0 ? rc : weft_node_open(&opts, &ep->node);
@@ -93,7 +102,7 @@ static void print_stats(struct wfi_ep *ep)
 {
 	char networks[WFI_ADDRESS_TEXT];
 	struct weft_node_stats stats;
-	unsigned int peers[2] = {0};
+	unsigned int peers[2] = {ep->freed_peers[0], ep->freed_peers[1]};
 
 	for (size_t i = 0; i < WFI_BUCKETS; i++)
 		for (const struct wfi_peer *peer = ep->by_id[i]; peer; peer = peer->next)

@@ -88,7 +88,6 @@ struct wfi_op *wfi_op_get(struct wfi_ep *ep, const struct iovec *iov, size_t cou
 	if (WEFT_UNLIKELY(weft_list_empty(&ep->free_ops)) && !grow(ep))
 		return NULL;
 	op = wfi_op_of(weft_list_pop_front(&ep->free_ops));
-	op->peer = NULL;
 	op->parent = NULL;
 	op->context = NULL;
 	op->flags = op->kind = 0;
@@ -117,6 +116,7 @@ void wfi_op_put(struct wfi_ep *ep, struct wfi_op *op)
 		free(op->copy);
 	if (op->outstanding)
 		op->peer->outstanding--;
+	op->peer = NULL;
 	op->copy = NULL;
 	op->waiting = op->outstanding = false;
 	op->id += GENERATION;
@@ -130,6 +130,14 @@ struct wfi_op *wfi_op_find(struct wfi_peer *peer, uint64_t id)
 	struct wfi_op *op = index < peer->ep->op_count ? &peer->ep->ops[index / BLOCK][index % BLOCK] : NULL;
 
 	return op && op->id == id && op->waiting && op->peer == peer ? op : NULL;
+}
+
+bool wfi_ops_refer_to(const struct wfi_peer *peer)
+{
+	for (size_t i = 0; i < peer->ep->op_count; i++)
+		if (peer->ep->ops[i / BLOCK][i % BLOCK].peer == peer)
+			return true;
+	return false;
 }
 
 void wfi_ops_free(struct wfi_ep *ep)
@@ -153,6 +161,8 @@ void wfi_report_transmit(struct wfi_ep *ep, void *context, uint64_t kind, uint64
 	bool is_wanted = !(flags & WFI_SILENT) && (flags | ep->tx.always) & FI_COMPLETION;
 	struct wfi_completion *completion;
 
+	if (WEFT_UNLIKELY(error) && flags & WFI_SILENT) /* an injected write or atomic has no context of its own */
+		context = ep->fid.fid.context;
 	if ((error || is_wanted) && ep->tx.cq && (completion = wfi_cq_add(ep->tx.cq)))
 		*completion = (struct wfi_completion){{context, kind, 0, NULL, 0, 0}, FI_ADDR_NOTAVAIL, 0, error};
 	wfi_cntr_count(ep->counters[kind & FI_SEND ? WFI_SENT : kind & FI_READ ? WFI_READS : WFI_WRITES], error);

@@ -5,13 +5,22 @@
  */
 #include "provider.h"
 
+/* Where the peer is linked, or would be. */
+static struct wfi_peer **slot_of(struct wfi_ep *ep, uint64_t id)
+{
+	struct wfi_peer **slot = &ep->by_id[(id >> 1) % WFI_BUCKETS];
+
+	while (*slot && (*slot)->id != id)
+		slot = &(*slot)->next;
+	return slot;
+}
+
 static struct wfi_peer *peer_with_id(struct wfi_ep *ep, uint64_t id)
 {
-	struct wfi_peer **bucket = &ep->by_id[(id >> 1) % WFI_BUCKETS], *peer;
+	struct wfi_peer **slot = slot_of(ep, id), *peer;
 
-	for (peer = *bucket; peer; peer = peer->next)
-		if (peer->id == id)
-			return peer;
+	if (*slot)
+		return *slot;
 	peer = id ? calloc(1, sizeof *peer) : NULL;
 	if (!peer)
 		return NULL;
@@ -24,9 +33,32 @@ static struct wfi_peer *peer_with_id(struct wfi_ep *ep, uint64_t id)
 	weft_list_init(&peer->in_backlog);
 	weft_list_init(&peer->unexpected[0]);
 	weft_list_init(&peer->unexpected[1]);
-	peer->next = *bucket;
-	*bucket = peer;
+	weft_list_init(&peer->in_paused);
+	*slot = peer;
 	return peer;
+}
+
+/* Frees a peer that has left the address vector and has no link. A live peer keeps its link, since it may still send. */
+static void free_if_unused(struct wfi_peer *peer)
+{
+	struct wfi_ep *ep = peer->ep;
+	char name[WEFT_NAME_MAX];
+
+	if (!peer->removed || ep->closing || peer->sender || peer->sends_to_us || wfi_ops_refer_to(peer))
+		return;
+	for (size_t i = 0; i < ep->by_addr_count; i++)
+		if (ep->by_addr[i] == peer) /* its address was inserted twice */
+			return;
+	for (size_t i = 0; i < WFI_BUCKETS; i++)
+		if (ep->by_incarnation[i] == peer)
+			ep->by_incarnation[i] = NULL;
+	wfi_name_of_id(peer->id, name);
+	if (peer->remote)
+		weft_node_set_peer(ep->node, name, NULL);
+	ep->freed_peers[peer->remote] += peer->incarnation != 0;
+	weft_list_remove(&peer->in_paused);
+	*slot_of(ep, peer->id) = peer->next;
+	free(peer);
 }
 
 void wfi_peers_free(struct wfi_ep *ep)
@@ -48,6 +80,7 @@ static void locate(struct wfi_peer *peer, const struct wfi_address *address)
 	char name[WEFT_NAME_MAX], networks[WFI_ADDRESS_TEXT];
 	int rc;
 
+	peer->removed = false;
 	peer->remote = peer->id != ep->address.id && (address->host != ep->address.host || !ep->use_shm);
 	if (!peer->remote)
 		return;
@@ -109,35 +142,60 @@ fi_addr_t wfi_peer_source(struct wfi_peer *peer)
 /* Removing and inserting an address is how an application tries a failed peer again. */
 void wfi_peer_forget(struct wfi_ep *ep, fi_addr_t addr)
 {
-	if (addr >= ep->by_addr_count || !ep->by_addr[addr])
+	struct wfi_peer *peer = *slot_of(ep, ep->av->table[addr].id);
+
+	if (addr < ep->by_addr_count)
+		ep->by_addr[addr] = NULL;
+	if (!peer)
 		return;
-	ep->by_addr[addr]->error = 0;
-	ep->by_addr[addr]->died = false;
-	ep->by_addr[addr] = NULL;
+	peer->error = 0;
+	peer->died = false;
+	peer->removed = true;
+	free_if_unused(peer);
 }
 
 /* ---- connecting and failing ---- */
 
+static void warn_of_failure(const struct wfi_peer *peer, int cause)
+{
+	char name[WEFT_NAME_MAX], theirs[WFI_ADDRESS_TEXT] = "", ours[WFI_ADDRESS_TEXT];
+	const struct wfi_av *av = peer->ep->av;
+	bool was_reached = peer->connected || peer->incarnation;
+
+	wfi_name_of_id(peer->id, name);
+	wfi_address_networks(&peer->ep->address, ours);
+	for (size_t i = 0; peer->remote && i < av->count; i++)
+		if (av->table[i].id == peer->id)
+			wfi_address_networks(&av->table[i], theirs);
+	if (was_reached || !*theirs || cause == -WEFT_EACCES)
+		WFI_WARN("%s %s%s%s: %s", was_reached ? "lost" : "cannot reach", name, *theirs ? " at " : "", theirs,
+			 weft_error_text(cause));
+	else
+		WFI_WARN("cannot reach %s at %s from %s: %s. Check the firewall, and %s", name, theirs, ours,
+			 weft_error_text(cause),
+			 wfi_is_set("WEFT_LISTEN") ? "WEFT_LISTEN"
+						   : "the interface: FI_WEFT_IFACE, or weft mpi-env --iface");
+}
+
 void wfi_peer_fail(struct wfi_peer *peer, int cause)
 {
 	struct wfi_ep *ep = peer->ep;
-	char name[WEFT_NAME_MAX];
 
 	if (ep->node_closing)
 		return;
 	/* Many programs exit without closing their endpoint, which on one host is no news unless it ends an operation. */
 	if (cause != -WEFT_ECLOSED && !peer->error && !ep->closing &&
-	    (peer->remote || (peer->sender && !peer->connected) || peer->queued || peer->outstanding)) {
-		wfi_name_of_id(peer->id, name);
-		WFI_WARN("%s %s: %s", peer->connected || peer->incarnation ? "lost" : "cannot reach", name,
-			 weft_error_text(cause));
-	}
+	    (peer->remote || (peer->sender && !peer->connected) || peer->queued || peer->outstanding ||
+	     ep->is_ompi_btl))
+		warn_of_failure(peer, cause);
 	peer->error = peer->error ?: wfi_error_of(cause);
 	peer->died |= cause != -WEFT_ECLOSED;
 	peer->connected = false;
 	peer->pid = 0;
 	peer->queued = 0;
 	peer->write_error = 0;
+	peer->paused_us = false;
+	weft_list_remove(&peer->in_paused);
 	weft_sender_close(&peer->sender);
 	weft_list_remove(&peer->in_backlog);
 	while (!weft_list_empty(&peer->waiting))
@@ -156,8 +214,10 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 	(void)sender;
 	if (event == WEFT_SENDER_READY)
 		peer->connected = true;
-	else if (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED)
-		wfi_peer_fail(peer, cause ?: -WEFT_ECLOSED);
+	if (event != WEFT_SENDER_LOST && event != WEFT_SENDER_FAILED)
+		return;
+	wfi_peer_fail(peer, cause ?: -WEFT_ECLOSED);
+	free_if_unused(peer);
 }
 
 int wfi_peer_connect(struct wfi_peer *peer)
@@ -189,10 +249,14 @@ void wfi_on_peer(enum weft_peer_event event, const struct weft_peer *who, void *
 	if (!peer)
 		return;
 	if (event != WEFT_PEER_CAME) {
-		if (peer->incarnation == who->incarnation)
-			wfi_peer_fail(peer, who->cause ?: -WEFT_ECLOSED);
+		if (peer->incarnation != who->incarnation)
+			return;
+		peer->sends_to_us = false;
+		wfi_peer_fail(peer, who->cause ?: -WEFT_ECLOSED);
+		free_if_unused(peer);
 		return;
 	}
+	peer->sends_to_us = true;
 	peer->incarnation = who->incarnation;
 	peer->error = 0;
 	peer->died = false;
@@ -209,6 +273,12 @@ static bool dispatch(struct wfi_peer *peer, const struct wfi_message *message)
 		return wfi_on_cts(peer, message);
 	case WFI_ACK:
 		return wfi_on_ack(peer, message);
+	case WFI_LOCATION:
+		return wfi_on_location(peer, message);
+	case WFI_PAUSE:
+	case WFI_RESUME:
+		peer->paused_us = message->header.type == WFI_PAUSE;
+		return true;
 	case WFI_WRITE:
 		wfi_on_write(peer, message);
 		return true;

@@ -59,7 +59,7 @@ static void disarm(struct wfi_domain *domain)
 	domain->armed = false;
 }
 
-static bool poll_endpoints(struct wfi_domain *domain)
+static bool poll_endpoints(struct wfi_domain *domain, bool by_application)
 {
 	bool busy = false;
 
@@ -67,6 +67,9 @@ static bool poll_endpoints(struct wfi_domain *domain)
 		struct wfi_ep *ep = ep_at(link);
 
 		busy |= weft_worker_poll(ep->worker) > 0;
+		ep->unpolled_bytes = 0;
+		if (!weft_list_empty(&ep->paused))
+			wfi_flow_poll(ep, by_application);
 		if (!weft_list_empty(&ep->backlog))
 			busy |= wfi_transmit_backlog(ep);
 		if (!weft_list_empty(&ep->copies)) {
@@ -131,7 +134,7 @@ void wfi_progress(struct wfi_domain *domain)
 {
 	atomic_store_explicit(&domain->polls, atomic_load_explicit(&domain->polls, memory_order_relaxed) + 1,
 			      memory_order_relaxed);
-	poll_endpoints(domain);
+	poll_endpoints(domain, true);
 }
 
 void wfi_wake(struct wfi_domain *domain)
@@ -188,7 +191,7 @@ static int serve(struct wfi_domain *domain)
 	take_workers(domain);
 	disarm(domain);
 	/* Arming interrupts the other processes of the host, so it is not worth it in the middle of a transfer. */
-	while (!poll_endpoints(domain)) {
+	while (!poll_endpoints(domain, false)) {
 		if (atomic_load_explicit(&domain->contenders, memory_order_relaxed))
 			return 0;
 		if (!domain->was_busy || now_ns() - start_ns > SPIN_NS)
@@ -287,6 +290,12 @@ void wfi_progress_stop(struct wfi_domain *domain)
 
 /* ---- wait objects ---- */
 
+static void set_armed(struct wfi_wait *wait, bool armed)
+{
+	wait->domain->armed_waits += (unsigned int)(armed - wait->armed);
+	wait->armed = armed;
+}
+
 int wfi_wait_open(struct wfi_wait *wait, struct wfi_domain *domain, enum fi_wait_obj kind)
 {
 	*wait = (struct wfi_wait){.domain = domain, .kind = kind, .fd = -1};
@@ -308,7 +317,10 @@ int wfi_wait_close(struct wfi_wait *wait)
 		return -FI_EBUSY;
 	if (wait->fd >= 0)
 		close(wait->fd);
-	wfi_domain_count(wait->domain, -1);
+	wfi_enter(wait->domain);
+	set_armed(wait, false);
+	wait->domain->users--;
+	wfi_leave(wait->domain);
 	return 0;
 }
 
@@ -336,7 +348,7 @@ int wfi_wait_try(struct wfi_wait *wait, bool (*is_ready)(void *), void *argument
 	wfi_enter(wait->domain);
 	wfi_progress(wait->domain);
 	ready = is_ready(argument);
-	wait->armed = !ready;
+	set_armed(wait, !ready);
 	wfi_leave(wait->domain);
 	if (ready)
 		return -FI_EAGAIN;
@@ -347,7 +359,7 @@ int wfi_wait_try(struct wfi_wait *wait, bool (*is_ready)(void *), void *argument
 void wfi_wait_notify(struct wfi_wait *wait)
 {
 	if (WEFT_UNLIKELY(wait->armed)) {
-		wait->armed = false;
+		set_armed(wait, false);
 		eventfd_write(wait->fd, 1);
 	}
 	if (WEFT_UNLIKELY(wait->domain->sleepers))

@@ -25,6 +25,8 @@
 #define WFI_PLACED_CHUNK (256u << 10) /* between hosts: weft puts such a chunk into place from its packets */
 #define WFI_QUEUE_SIZE 4096           /* operations that may wait for credit from one peer */
 #define WFI_BUCKETS 1024
+#define WFI_EAGER_LOCAL (16u << 10) /* above this, one copy by the kernel beats two through shared memory */
+#define WFI_HELD_LOCKS 16
 
 #define WFI_ACKED_LEVELS (FI_TRANSMIT_COMPLETE | FI_DELIVERY_COMPLETE | FI_MATCH_COMPLETE)
 #define WFI_TX_FLAGS (FI_COMPLETION | FI_INJECT | FI_INJECT_COMPLETE | WFI_ACKED_LEVELS)
@@ -65,6 +67,7 @@ struct wfi_domain {
 	int mr_mode;
 	struct weft_list endpoints;
 	struct wfi_mr *regions[WFI_BUCKETS];
+	uint64_t last_serial; /* of a region; starts at random */
 
 	/* progress.c */
 	bool serialized;                 /* FI_THREAD_DOMAIN: the application's calls need no lock */
@@ -75,6 +78,7 @@ struct wfi_domain {
 	_Atomic uint64_t polls;          /* by the application */
 	_Atomic uint32_t events;         /* a futex that changes with each completion while there are sleepers */
 	unsigned int sleepers;           /* application threads in a blocking call */
+	unsigned int armed_waits;        /* wait objects that the application may be sleeping on */
 	_Atomic unsigned int contenders; /* application threads that wait for the lock */
 	bool armed, was_busy, stop;      /* under the lock */
 	int period_ms, wake_fd, epoll_fd;
@@ -133,6 +137,7 @@ struct wfi_mr {
 	size_t len_bytes;
 	uint64_t start; /* the address by which peers name the first byte */
 	uint64_t access;
+	uint64_t serial; /* erased on closing, which a peer that reads the region directly checks for */
 	struct wfi_cntr *cntr;
 };
 
@@ -141,7 +146,8 @@ enum wfi_queue { WFI_RESPONSES, WFI_REQUESTS, WFI_BULK, WFI_QUEUE_COUNT };
 
 struct wfi_peer {
 	struct weft_sender *sender; /* opened at first use */
-	bool connected, remote;
+	bool connected, sends_to_us, remote;
+	bool removed;             /* from the address vector */
 	bool died;                /* rather than closed its endpoint */
 	int error;                /* why it is gone */
 	int write_error;          /* of the write that is arriving */
@@ -158,6 +164,15 @@ struct wfi_peer {
 	struct weft_list in_backlog;
 	/* Its share of the endpoint's lists, so that a directed receive need not search other peers' messages. */
 	struct weft_list unexpected[2];
+
+	/* flow.c */
+	bool paused_us;
+	unsigned int idle_polls; /* since the application last received one of its unexpected messages */
+	size_t unexpected_bytes;
+	size_t allowance_bytes; /* beyond its share, because the application waited for a later message */
+	struct weft_list in_paused;
+
+	const void *held_locks[WFI_HELD_LOCKS]; /* open_mpi.c; the newest first */
 };
 
 /* A transmit, a receive, an unexpected message, or the response to a peer's request. */
@@ -180,7 +195,8 @@ struct wfi_op {
 	struct iovec iov[WFI_IOV_MAX];
 	struct wfi_header header; /* to send; of a receive, the message that it matched */
 	unsigned char small[64];
-	struct weft_list in_peer; /* of an unexpected message */
+	struct weft_list in_peer;   /* of an unexpected message */
+	struct fi_rma_iov location; /* of a single-copy read; `tag` has the serial number of the region */
 };
 
 enum wfi_counter { WFI_SENT, WFI_RECEIVED, WFI_READS, WFI_WRITES, WFI_REMOTE_READS, WFI_REMOTE_WRITES, WFI_COUNTERS };
@@ -206,13 +222,18 @@ struct wfi_ep {
 	size_t by_addr_count;
 	struct weft_list posted[2], unexpected[2]; /* [1]: tagged */
 	struct weft_list backlog;                  /* peers with something queued */
-	struct weft_list copies;                   /* receives that read their sender's memory */
+	struct weft_list copies;                   /* receives and reads that copy from their peer's memory */
+	struct weft_list paused;                   /* peers that were told to pause */
+	size_t unexpected_bytes;
+	size_t unpolled_bytes; /* sent eagerly since the last poll */
 	struct weft_list free_ops, in_domain;
 	struct wfi_op **ops;
 	size_t op_count;
 	size_t min_multi_recv;
 	bool use_shm, use_single_copy;
+	bool is_ompi_btl, has_recursive_locks; /* open_mpi.c */
 	uint64_t single_copy_bytes;
+	unsigned int freed_peers[2]; /* for the counters; [1]: remote */
 	struct weft_node *node;
 	struct weft_channel *channel;
 	struct wfi_address address;
@@ -225,6 +246,7 @@ struct wfi_ep {
 /* The value of FI_WEFT_<NAME>, or NULL if it is unset or empty. */
 const char *wfi_param(const char *name);
 bool wfi_param_bool(const char *name, bool otherwise);
+bool wfi_is_set(const char *variable);
 /* The positive FI_E... code for a negative one of weft. */
 int wfi_error_of(int weft_error);
 const char *wfi_strerror(int error, char *buf, size_t len);
@@ -296,6 +318,7 @@ struct wfi_op *wfi_op_find(struct wfi_peer *peer, uint64_t id);
 /* Reports the end of any operation to the application, and frees it. */
 void wfi_op_finish(struct wfi_ep *ep, struct wfi_op *op, int error);
 void wfi_report_transmit(struct wfi_ep *ep, void *context, uint64_t kind, uint64_t flags, int error);
+bool wfi_ops_refer_to(const struct wfi_peer *peer);
 void wfi_ops_free(struct wfi_ep *ep);
 
 /* ---- peer.c ---- */
@@ -323,6 +346,8 @@ void wfi_transmit(struct wfi_peer *peer, struct wfi_op *op, enum wfi_queue queue
 /* As wfi_transmit for a call of the application, whose payload it copies for FI_INJECT. */
 int wfi_request(struct wfi_peer *peer, struct wfi_op *op, uint64_t kind, uint64_t flags, void *context);
 void wfi_acknowledge(struct wfi_peer *peer, uint64_t id, int error, const void *result, size_t len_bytes);
+/* Sends a header that has no payload and gets no answer. */
+void wfi_notify(struct wfi_peer *peer, const struct wfi_header *header);
 /* Returns whether anything was sent. */
 bool wfi_transmit_backlog(struct wfi_ep *ep);
 ssize_t wfi_send(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t kind, uint64_t flags);
@@ -334,6 +359,20 @@ bool wfi_on_data(struct wfi_peer *peer, const struct wfi_message *message);
 bool wfi_place_data(struct wfi_peer *peer, const struct wfi_header *header, size_t len_bytes,
 		    struct weft_placement *out);
 
+/* ---- flow.c ---- */
+
+/* Count an unexpected message as it is stored and freed. */
+void wfi_flow_store(struct wfi_peer *peer, const struct wfi_header *header);
+void wfi_flow_release(struct wfi_peer *peer, const struct wfi_header *header);
+/* Resumes the paused peers that may send again. */
+void wfi_flow_poll(struct wfi_ep *ep, bool by_application);
+
+/* ---- open_mpi.c ---- */
+
+void wfi_ompi_configure(struct wfi_ep *ep);
+/* Sees an atomic operation that has been applied to target, and may change the value that it fetched. */
+void wfi_ompi_track_lock(struct wfi_peer *peer, const struct wfi_message *message, const void *target, void *fetched);
+
 /* ---- receive.c ---- */
 
 ssize_t wfi_receive(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t kind, uint64_t flags);
@@ -341,7 +380,7 @@ void wfi_on_send(struct wfi_peer *peer, const struct wfi_message *message);
 void wfi_receive_finish(struct wfi_ep *ep, struct wfi_op *op, int error);
 int wfi_receive_cancel(struct wfi_ep *ep, void *context);
 void wfi_receives_fail(struct wfi_peer *peer);
-/* Does a bounded part of the oldest single-copy receive. */
+/* Does a bounded part of the oldest single-copy receive or read. */
 void wfi_copy_step(struct wfi_ep *ep);
 
 /* ---- msg.c, rma.c, atomic.c ---- */
@@ -352,6 +391,8 @@ extern struct fi_ops_rma wfi_rma_ops;
 extern struct fi_ops_atomic wfi_atomic_ops;
 void wfi_on_write(struct wfi_peer *peer, const struct wfi_message *message);
 void wfi_on_read(struct wfi_peer *peer, const struct wfi_message *message);
+/* False if no read expects it. */
+bool wfi_on_location(struct wfi_peer *peer, const struct wfi_message *message);
 void wfi_on_atomic(struct wfi_peer *peer, const struct wfi_message *message);
 /* As wfi_mr_resolve, if the endpoint has the capability for this access. */
 int wfi_check_access(struct wfi_ep *ep, const struct wfi_header *header, uint64_t access, struct iovec *iov,

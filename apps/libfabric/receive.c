@@ -68,6 +68,10 @@ static void finish_copy(struct wfi_ep *ep, struct wfi_op *op)
 {
 	struct wfi_peer *peer = op->peer;
 
+	if (op->kind & FI_READ) {
+		wfi_op_finish(ep, op, 0);
+		return;
+	}
 	weft_list_remove(&op->link);
 	wfi_acknowledge(peer, op->header.id, 0, NULL, 0);
 	finish(ep, op, &op->header, 0);
@@ -79,27 +83,28 @@ static struct iovec remote_iov(uint64_t address, size_t len_bytes)
 }
 
 /*
- * Reads the next bytes, and then the send's id. If that has changed, the sender has given up or closed its endpoint, and its
- * buffer may hold anything.
+ * Reads the next bytes, and then the send's id or the region's serial number. If that has changed, the peer has given up or
+ * closed it, and its buffer may hold anything.
  */
-static bool read_sender(const struct wfi_op *op, size_t len_bytes)
+static bool read_peer(const struct wfi_op *op, size_t len_bytes)
 {
+	const struct fi_rma_iov *ranges = op->kind & FI_READ ? &op->location : op->header.ranges;
 	struct iovec source[WFI_IOV_MAX], from[WFI_IOV_MAX + 1], to[WFI_IOV_MAX + 1];
 	unsigned int from_count, to_count = wfi_slice(op->iov, op->iov_count, op->done_bytes, len_bytes, to);
 	uint64_t id = 0;
 	ssize_t copied;
 
 	for (unsigned int i = 0; i < op->header.range_count; i++)
-		source[i] = remote_iov(op->header.ranges[i].addr, op->header.ranges[i].len);
+		source[i] = remote_iov(ranges[i].addr, ranges[i].len);
 	from_count = wfi_slice(source, op->header.range_count, op->done_bytes, len_bytes, from);
-	from[from_count++] = remote_iov(op->header.ranges->key, sizeof id);
+	from[from_count++] = remote_iov(ranges->key, sizeof id);
 	to[to_count++] = (struct iovec){&id, sizeof id};
 	copied = process_vm_readv(op->peer->pid, to, to_count, from, from_count, 0);
 	if (copied < 0 && errno != ESRCH)
 		FI_WARN(&wfi_provider, FI_LOG_EP_DATA,
 			"cannot read the memory of process %d: %s. Its large messages take two copies\n", op->peer->pid,
 			fi_strerror(errno));
-	return (size_t)copied == len_bytes + sizeof id && id == op->header.id;
+	return (size_t)copied == len_bytes + sizeof id && id == (op->kind & FI_READ ? op->tag : op->header.id);
 }
 
 void wfi_copy_step(struct wfi_ep *ep)
@@ -107,7 +112,7 @@ void wfi_copy_step(struct wfi_ep *ep)
 	struct wfi_op *op = wfi_op_of(ep->copies.next);
 	size_t len_bytes = MIN(op->len_bytes - op->done_bytes, COPY_STEP);
 
-	if (!op->peer->pid || !read_sender(op, len_bytes)) {
+	if (!op->peer->pid || !read_peer(op, len_bytes)) {
 		op->peer->pid = 0;
 		op->done_bytes = 0;
 		wfi_transmit(op->peer, op, WFI_RESPONSES);
@@ -196,11 +201,13 @@ static bool keep_unexpected(struct wfi_peer *peer, const struct wfi_message *mes
 		memcpy(op->copy, message->payload, message->payload_bytes);
 	weft_list_push_back(&peer->ep->unexpected[message->header.flags & WFI_TAGGED], &op->link);
 	weft_list_push_back(&peer->unexpected[message->header.flags & WFI_TAGGED], &op->in_peer);
+	wfi_flow_store(peer, &message->header);
 	return true;
 }
 
 static void free_unexpected(struct wfi_ep *ep, struct wfi_op *message)
 {
+	wfi_flow_release(message->peer, &message->header);
 	weft_list_remove(&message->in_peer);
 	wfi_op_put(ep, message);
 }
@@ -359,13 +366,13 @@ void wfi_receives_fail(struct wfi_peer *peer)
 
 	WEFT_LIST_FOR_EACH(link, &ep->copies)
 		if (wfi_op_of(link)->peer == peer)
-			wfi_receive_finish(ep, wfi_op_of(link), peer->error);
+			wfi_op_finish(ep, wfi_op_of(link), peer->error);
 	for (unsigned int tagged = 0; tagged < 2; tagged++) {
 		WEFT_LIST_FOR_EACH(link, &ep->unexpected[tagged])
 			if (wfi_op_of(link)->peer == peer && wfi_op_of(link)->header.type == WFI_RTS)
 				wfi_op_of(link)->error = peer->error;
 		WEFT_LIST_FOR_EACH(link, &ep->posted[tagged])
-			if (wfi_op_of(link)->peer == peer && peer->died)
+			if (peer->died && (wfi_op_of(link)->peer == peer || (ep->is_ompi_btl && !peer->removed)))
 				abandon(ep, wfi_op_of(link), peer->error);
 	}
 }

@@ -54,14 +54,32 @@ void wfi_on_write(struct wfi_peer *peer, const struct wfi_message *message)
 	wfi_acknowledge(peer, header->id, error, NULL, 0);
 }
 
+/* Lets a peer on this host copy the data itself, unless a counter has to know when it is done. */
+static bool offer_location(struct wfi_peer *peer, const struct wfi_header *read, const struct iovec *iov,
+			   struct wfi_mr **regions)
+{
+	struct wfi_header answer = {.type = WFI_LOCATION, .range_count = 1, .id = read->id, .len = read->len};
+
+	if (!(read->flags & WFI_EXTENDED) || read->range_count != 1 || !peer->pid ||
+	    peer->ep->counters[WFI_REMOTE_READS])
+		return false;
+	answer.data = regions[0]->serial;
+	answer.ranges[0] = (struct fi_rma_iov){(uintptr_t)iov->iov_base, iov->iov_len, (uintptr_t)&regions[0]->serial};
+	wfi_notify(peer, &answer);
+	return true;
+}
+
 void wfi_on_read(struct wfi_peer *peer, const struct wfi_message *message)
 {
 	const struct wfi_header *header = &message->header;
 	struct wfi_mr *regions[WFI_IOV_MAX];
 	struct iovec iov[WFI_IOV_MAX];
 	int error = wfi_check_access(peer->ep, header, FI_REMOTE_READ, iov, regions);
-	struct wfi_op *op = error || !header->len ? NULL : wfi_op_get(peer->ep, iov, header->range_count);
+	struct wfi_op *op;
 
+	if (!error && offer_location(peer, header, iov, regions))
+		return;
+	op = error || !header->len ? NULL : wfi_op_get(peer->ep, iov, header->range_count);
 	if (!op) {
 		if (!error && !header->len)
 			wfi_report_access(peer, header, FI_RMA | FI_REMOTE_READ, regions);
@@ -76,6 +94,22 @@ void wfi_on_read(struct wfi_peer *peer, const struct wfi_message *message)
 }
 
 /* ---- the initiator ---- */
+
+bool wfi_on_location(struct wfi_peer *peer, const struct wfi_message *message)
+{
+	struct wfi_op *op = wfi_op_find(peer, message->header.id);
+
+	if (!op || op->header.type != WFI_READ || !(op->header.flags & WFI_EXTENDED) ||
+	    message->header.len != op->len_bytes)
+		return false;
+	op->header.flags = 0; /* if the copy fails, the read is sent again */
+	op->location = message->header.ranges[0];
+	op->tag = message->header.data;
+	op->waiting = false;
+	weft_list_remove(&op->link);
+	weft_list_push_back(&peer->ep->copies, &op->link);
+	return true;
+}
 
 static int post(struct wfi_ep *ep, const struct fi_msg_rma *msg, uint64_t direction, uint64_t flags)
 {
@@ -106,6 +140,8 @@ static int post(struct wfi_ep *ep, const struct fi_msg_rma *msg, uint64_t direct
 	op = wfi_op_get(ep, msg->msg_iov, msg->iov_count);
 	if (!op)
 		return -FI_ENOMEM;
+	if (direction == FI_READ && peer->pid && header.range_count == 1 && header.len > WFI_EAGER_LOCAL)
+		header.flags = WFI_EXTENDED;
 	op->header = header;
 	return wfi_request(peer, op, FI_RMA | direction, flags, msg->context);
 }

@@ -4,8 +4,8 @@
  */
 #include "provider.h"
 
-#define EAGER_LOCAL (16u << 10) /* above this, one copy by the kernel beats two through shared memory */
-#define STACK_BYTES 240         /* what fits into a shared-memory ring */
+#define POLL_BYTES (1u << 20) /* of the receiver's memory, after which a sender looks for WFI_PAUSE */
+#define STACK_BYTES 240       /* what fits into a shared-memory ring */
 
 /* ---- one weft message; errors are weft's ---- */
 
@@ -106,7 +106,7 @@ static void after_sending(struct wfi_peer *peer, struct wfi_op *op)
 	uint8_t type = op->header.type;
 
 	peer->queued--;
-	if (type == WFI_ACK || ((type == WFI_SEND || type == WFI_DATA) && !(op->header.flags & WFI_WANTS_ACK))) {
+	if (!op->kind || ((type == WFI_SEND || type == WFI_DATA) && !(op->header.flags & WFI_WANTS_ACK))) {
 		wfi_op_finish(peer->ep, op, 0);
 		return;
 	}
@@ -119,13 +119,18 @@ static void after_sending(struct wfi_peer *peer, struct wfi_op *op)
 	weft_list_push_back(&peer->waiting, &op->link);
 }
 
+static bool is_held_back(const struct wfi_peer *peer, const struct wfi_op *request)
+{
+	return (request->flags & FI_FENCE && peer->outstanding) ||
+	       (peer->paused_us && request->header.type == WFI_SEND && !peer->ep->closing);
+}
+
 static struct wfi_op *next_in_line(struct wfi_peer *peer)
 {
 	for (unsigned int i = 0; i < WFI_QUEUE_COUNT; i++) {
 		struct wfi_op *op = wfi_op_of(peer->queues[i].next);
 
-		if (!weft_list_empty(&peer->queues[i]) &&
-		    !(i == WFI_REQUESTS && op->flags & FI_FENCE && peer->outstanding))
+		if (!weft_list_empty(&peer->queues[i]) && !(i == WFI_REQUESTS && is_held_back(peer, op)))
 			return op;
 	}
 	return NULL;
@@ -195,6 +200,18 @@ void wfi_acknowledge(struct wfi_peer *peer, uint64_t id, int error, const void *
 	wfi_transmit(peer, op, WFI_RESPONSES);
 }
 
+void wfi_notify(struct wfi_peer *peer, const struct wfi_header *header)
+{
+	struct wfi_op *op = wfi_op_get(peer->ep, NULL, 0);
+
+	if (!op) {
+		wfi_peer_fail(peer, -WEFT_ENOMEM);
+		return;
+	}
+	op->header = *header;
+	wfi_transmit(peer, op, WFI_RESPONSES);
+}
+
 /* ---- the application's requests ---- */
 
 int wfi_transmit_begin(struct wfi_ep *ep, fi_addr_t addr, uint64_t flags, size_t len_bytes, struct wfi_peer **out)
@@ -215,6 +232,8 @@ int wfi_transmit_begin(struct wfi_ep *ep, fi_addr_t addr, uint64_t flags, size_t
 	if (WEFT_LIKELY(peer->connected && peer->queued < WFI_QUEUE_SIZE))
 		return 0;
 	rc = wfi_peer_connect(peer);
+	if (ep->is_ompi_btl)
+		return flags & WFI_SILENT ? -FI_EAGAIN : 0;
 	/* An inject has no context to report a failed connection with, so it waits for the outcome. */
 	if (rc == 0 && (peer->queued >= WFI_QUEUE_SIZE || flags & WFI_SILENT))
 		rc = -FI_EAGAIN;
@@ -266,11 +285,31 @@ static __attribute__((noinline)) int queue_send(struct wfi_peer *peer, const str
 	return wfi_request(peer, op, kind, flags, msg->context);
 }
 
+/* Sends an eager message of one buffer if nothing has to go before it. Errors are weft's. */
+static int send_now(struct wfi_peer *peer, const struct fi_msg_tagged *msg, unsigned int wire_flags)
+{
+	uint64_t data = wire_flags & WFI_HAS_DATA ? msg->data : 0;
+	const struct iovec *iov = msg->msg_iov;
+
+	if (WEFT_UNLIKELY(!peer->connected || peer->paused_us || !weft_list_empty(&peer->queues[WFI_REQUESTS])))
+		return -WEFT_EAGAIN;
+	if (WEFT_LIKELY(wfi_data_is_short(data)))
+		return send_short(peer, wfi_immediate(WFI_SEND, wire_flags, data), msg->tag, iov->iov_base,
+				  iov->iov_len);
+	return send_long(peer,
+			 &(struct wfi_header){.type = WFI_SEND,
+					      .flags = (uint8_t)wire_flags,
+					      .tag = msg->tag,
+					      .data = data,
+					      .len = iov->iov_len},
+			 iov, 1, 0, iov->iov_len);
+}
+
 static int post_send(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t kind, uint64_t flags)
 {
 	ssize_t len_bytes = wfi_iov_bytes(msg->msg_iov, msg->iov_count);
-	unsigned int wire_flags = (kind & FI_TAGGED ? WFI_TAGGED : 0) | (flags & FI_REMOTE_CQ_DATA ? WFI_HAS_DATA : 0);
-	uint64_t data = flags & FI_REMOTE_CQ_DATA ? msg->data : 0;
+	unsigned int wire_flags = WFI_EXTENDED | (kind & FI_TAGGED ? WFI_TAGGED : 0) |
+				  (flags & FI_REMOTE_CQ_DATA ? WFI_HAS_DATA : 0);
 	struct wfi_peer *peer;
 	bool is_eager;
 	int rc;
@@ -280,16 +319,15 @@ static int post_send(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_
 	rc = wfi_transmit_begin(ep, msg->addr, flags, (size_t)len_bytes, &peer);
 	if (rc < 0)
 		return rc;
-	is_eager = len_bytes <= (peer->remote ? WFI_CHUNK : EAGER_LOCAL);
-	if (WEFT_LIKELY(is_eager && peer->connected && weft_list_empty(&peer->queues[WFI_REQUESTS]) &&
-			msg->iov_count == 1 && !(flags & (WFI_ACKED_LEVELS | FI_FENCE)) && wfi_data_is_short(data))) {
-		rc = send_short(peer, wfi_immediate(WFI_SEND, wire_flags, data), msg->tag, msg->msg_iov->iov_base,
-				(size_t)len_bytes);
+	is_eager = len_bytes <= (peer->remote ? WFI_CHUNK : WFI_EAGER_LOCAL);
+	ep->unpolled_bytes += sizeof(struct wfi_op) + (is_eager ? (size_t)len_bytes : 0);
+	if (WEFT_LIKELY(is_eager && msg->iov_count == 1 && !(flags & (WFI_ACKED_LEVELS | FI_FENCE)))) {
+		rc = send_now(peer, msg, wire_flags);
 		if (WEFT_LIKELY(rc == 0)) {
 			wfi_report_transmit(ep, msg->context, kind, flags, 0);
 			return 0;
 		}
-		if (flags & WFI_SILENT) { /* pushes back on a sender that never reads its completion queue */
+		if (flags & WFI_SILENT) { /* never queued: it has no context to report a later failure with */
 			wfi_progress(ep->domain);
 			return -wfi_error_of(rc);
 		}
@@ -303,6 +341,8 @@ ssize_t wfi_send(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t ki
 
 	wfi_enter(ep->domain);
 	rc = post_send(ep, msg, kind | FI_SEND, flags);
+	if (WEFT_UNLIKELY(ep->unpolled_bytes > POLL_BYTES))
+		wfi_progress(ep->domain);
 	wfi_leave(ep->domain);
 	return rc;
 }

@@ -50,6 +50,11 @@ static bool is_valid(const struct wfi_header *header, size_t payload_bytes)
 		return !payload_bytes && ranges_add_up(header);
 	case WFI_ATOMIC:
 		return atomic_is_valid(header, payload_bytes);
+	case WFI_PAUSE:
+	case WFI_RESUME:
+		return !payload_bytes;
+	case WFI_LOCATION:
+		return !payload_bytes && header->range_count == 1 && ranges_add_up(header);
 	default:
 		return false;
 	}

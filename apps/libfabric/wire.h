@@ -25,13 +25,18 @@ enum wfi_type {
 	WFI_WRITE, /* the bytes at offset `tag` of a write to `ranges` */
 	WFI_READ,  /* answered by WFI_DATA */
 	WFI_ATOMIC, /* the payload has the operands, then the values to compare with */
+	WFI_PAUSE,  /* hold back eager messages; only to a peer that has set WFI_EXTENDED */
+	WFI_RESUME,
+	WFI_LOCATION, /* read `id` may copy `ranges` from the target's memory while the word at `key` there is `data` */
 };
 
 enum wfi_flag {
 	WFI_TAGGED = 1 << 0,
 	WFI_HAS_DATA = 1 << 1, /* `data` is remote CQ data */
 	WFI_WANTS_ACK = 1 << 2,
-	WFI_FETCH = 1 << 3,
+	WFI_FETCH = 1 << 3, /* of an atomic */
+	/* Of a send: its sender obeys WFI_PAUSE. Of a read: WFI_LOCATION may answer it. Version 0.1 ignores the flag. */
+	WFI_EXTENDED = 1 << 3,
 };
 
 struct wfi_header {

@@ -72,8 +72,7 @@ static bool has_default_route(const char *interface)
 	return found;
 }
 
-/* Higher is better, and 0 is unusable. */
-static uint64_t score(const struct ifaddrs *entry, bool needs_rdma)
+uint64_t weft__job_interface_score(const struct ifaddrs *entry, bool needs_rdma, bool prefers_near)
 {
 	const char *name = entry->ifa_name;
 	const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)entry->ifa_addr;
@@ -95,7 +94,7 @@ static uint64_t score(const struct ifaddrs *entry, bool needs_rdma)
 	result = result << 1 | (needs_rdma && has_entry(name, "device/infiniband"));
 	result = result << 1 | is_hardware;
 	result = result << 32 | (mbits > 0 && mbits < INT32_MAX ? (uint64_t)mbits : 0);
-	result = result << 1 | is_near(name);
+	result = result << 1 | (prefers_near && is_near(name));
 	result = result << 1 | has_default_route(name);
 	return result << 1 | is_v4;
 }
@@ -122,7 +121,7 @@ static int choose_interface(const char *driver, const char *wanted, char *addres
 		return weft_set_error(WEFT_ENODEV, "cannot list the network interfaces: %m; set WEFT_LISTEN");
 	for (const struct ifaddrs *entry = all; entry; entry = entry->ifa_next) {
 		bool allowed = wanted ? strcmp(entry->ifa_name, wanted) == 0 : !(entry->ifa_flags & IFF_LOOPBACK);
-		uint64_t points = allowed ? score(entry, strcmp(driver, "udp") != 0) : 0;
+		uint64_t points = allowed ? weft__job_interface_score(entry, strcmp(driver, "udp") != 0, true) : 0;
 
 		if (points > best) {
 			best = points;

@@ -24,7 +24,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	rx.len_bytes = len_bytes - skipped;
 	if (!wfi_decode(&rx, &message))
 		return 0;
-	WEFT_ASSERT(header->type >= WFI_SEND && header->type <= WFI_ATOMIC && header->range_count <= WFI_IOV_MAX);
+	WEFT_ASSERT(header->type >= WFI_SEND && header->type <= WFI_LOCATION && header->range_count <= WFI_IOV_MAX);
 	WEFT_ASSERT(message.payload >= data && message.payload + message.payload_bytes == data + len_bytes);
 	WEFT_ASSERT(header->type != WFI_SEND || header->len == message.payload_bytes);
 	WEFT_ASSERT(header->type != WFI_WRITE || header->tag + message.payload_bytes <= header->len);

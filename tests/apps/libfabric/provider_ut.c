@@ -38,7 +38,7 @@ static void getinfo_grants_only_what_is_asked_for_and_works(void)
 	hints->mode = FI_CONTEXT;
 	hints->domain_attr->mr_mode = FI_MR_LOCAL | FI_MR_VIRT_ADDR | FI_MR_PROV_KEY;
 	MUST(fi_getinfo(API, NULL, NULL, 0, hints, &info));
-	CU_ASSERT(info->caps == (FI_TAGGED | FI_SEND | FI_LOCAL_COMM | FI_REMOTE_COMM) && !info->next);
+	CU_ASSERT(info->caps == (FI_TAGGED | FI_SEND | FI_LOCAL_COMM) && !info->next); /* no network is set */
 	CU_ASSERT(!info->mode && !info->domain_attr->mr_mode && info->src_addr && !info->dest_addr);
 	CU_ASSERT(info->ep_attr->max_msg_size > UINT32_MAX && info->domain_attr->threading == FI_THREAD_DOMAIN);
 	fi_freeinfo(info);

@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Workarounds for Open MPI's btl/ofi and osc/rdma, which `weft mpi-env` turns on. On an endpoint of btl/ofi:
+ * - A send completes once its buffer is free. btl/ofi needs delivery completion only for RMA, but asks for it on the whole
+ *   endpoint, which would make each MPI_Send wait for a round trip.
+ * - Sends are always queued and fail through the completion queue, since btl/ofi retries a refused one for ever.
+ * - A peer's death fails the posted receives. They name no source, and nothing else would end the job.
+ */
+#include "provider.h"
+
+#define EXCLUSIVE ((uint64_t)1 << 63) /* in a reader-writer lock of osc/rdma; the low bits count readers */
+
+void wfi_ompi_configure(struct wfi_ep *ep)
+{
+	/* Other users of libfabric inherit the same environment. */
+	if ((ep->caps & (FI_RMA | FI_ATOMIC | FI_TAGGED)) != (FI_RMA | FI_ATOMIC) ||
+	    ep->tx.op_flags != FI_DELIVERY_COMPLETE)
+		return;
+	ep->is_ompi_btl = wfi_param_bool("ompi_btl", false);
+	ep->has_recursive_locks = wfi_param_bool("ompi_recursive_locks", false);
+	if (ep->is_ompi_btl)
+		ep->tx.op_flags = 0; /* RMA and atomics complete on delivery regardless */
+}
+
+/*
+ * Before 4.1.5, osc/rdma locks the regions of a dynamic window for writing and then again for reading, which deadlocks. Hiding
+ * a peer's own write lock from its fetch-and-add makes the lock recursive. The program's data is not affected: with
+ * osc_rdma_acc_use_amo=0 it is never the target of a fetch-and-add.
+ */
+void wfi_ompi_track_lock(struct wfi_peer *peer, const struct wfi_message *message, const void *target, void *fetched)
+{
+	const struct wfi_header *header = &message->header;
+	const void **held = peer->held_locks;
+	uint64_t before = EXCLUSIVE, after;
+	size_t at = 0;
+
+	if (header->len != sizeof after || header->range_count != 1)
+		return;
+	memcpy(&after, target, sizeof after);
+	if (header->flags & WFI_FETCH)
+		memcpy(&before, fetched, sizeof before);
+	while (at < WFI_HELD_LOCKS - 1 && held[at] != target)
+		at++;
+	if (header->operation == FI_CSWAP && !before && after == EXCLUSIVE) {
+		memmove(held + 1, held, at * sizeof *held);
+		held[0] = target;
+	} else if (held[at] == target && !(after & EXCLUSIVE)) {
+		memmove(held + at, held + at + 1, (WFI_HELD_LOCKS - 1 - at) * sizeof *held);
+		held[WFI_HELD_LOCKS - 1] = NULL;
+	} else if (held[at] == target && header->operation == FI_SUM && after == before + 1) {
+		before &= ~EXCLUSIVE;
+		memcpy(fetched, &before, sizeof before);
+	}
+}
