@@ -128,7 +128,7 @@ _weft_options()
 	members) echo "--watch --cluster= --member= --timeout= --json --help" ;;
 	analyze) echo "--horizon= --limit= --threshold= --svg= --json --samples --column= --time-column= --separator= --decimal= --date-order= --time-unit= --average-duplicates --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
-	mpi-env) echo "--network= --iface= --security= --key-file= --tls-dir= --rma --stats --mpirun --json --help" ;;
+	mpi-env) echo "--mpi= --pml= --network= --iface= --security= --key-file= --tls-dir= --rma --stats --mpirun --json --help" ;;
 	overlay-switch) echo "--force --cluster= --member= --timeout= --json --help" ;;
 	overlay-graph) echo "--dot --cluster= --member= --timeout= --json --help" ;;
 	status | overlay-status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
@@ -212,7 +212,9 @@ _weft_value()
 	cache-broadcast--to) words=$(_weft_nodes) ;;
 	cache-serve--budget | cache-serve--share) words="256M 1G 16G" ;;
 	up--members | up-m) words="1 3 5 7" ;;
-	mpi-env--network) words="udp verbs ud member shm" ;;
+	mpi-env--mpi) words="openmpi mpich" ;;
+	mpi-env--pml) words="ob1 cm" ;;
+	mpi-env--network) words="udp verbs ud dpdk member shm" ;;
 	mpi-env--iface) words=$(ls /sys/class/net) ;;
 	errors--since | errors-s | advise--since | advise-s) words="10m 1h 24h" ;;
 	analyze--horizon) words="1h 6h 24h" ;;

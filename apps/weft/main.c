@@ -51,7 +51,7 @@ static const struct command commands[] = {
 	{"restore", "found a new cluster from a backup", command_restore},
 	{"sim", "simulate an overlay of up to 16,384 hosts", command_sim},
 	{"pki", "make shared keys and certificates", command_pki},
-	{"mpi-env", "print the variables that make Open MPI use weft", command_mpi_env},
+	{"mpi-env", "print the variables that make MPI programs use weft", command_mpi_env},
 };
 #define COMMAND_COUNT (sizeof commands / sizeof *commands)
 #define COMMANDS_MAX 64

@@ -52,7 +52,7 @@ def test_one_host_copies_large_messages_once(host, scenes):
     seen = counters(done.stderr)
     assert done.stdout.count("done") == 2
     assert seen["single_copy_bytes"] == 8 << 20 and seen["network_peers"] == 0
-    assert seen["shm_peers"] == 4  # messages and RMA have an endpoint each
+    assert seen["shm_peers"] == 2
 
 
 def test_a_rank_that_computes_keeps_its_encrypted_link(network, scenes):
@@ -66,8 +66,15 @@ def test_a_rank_that_computes_keeps_its_encrypted_link(network, scenes):
 
 
 def test_a_killed_rank_fails_the_receive_that_waits_for_it(host, scenes):
-    job = host.start(*mpirun([host, host], scenes, "death", options=["--enable-recovery"]), env=settings(host))
+    job = host.start(*mpirun([host, host], scenes, "death", options=["--enable-recovery"]),
+                     env=settings(host, "--pml=cm"))
     job.expect("done")
+
+
+def test_a_killed_rank_ends_the_rank_that_waits_for_it(host, scenes):
+    job = host.start(*mpirun([host, host], scenes, "death", options=["--enable-recovery"]), env=settings(host))
+    job.expect("weft-fi: lost")
+    job.expect("BTL OFI will now abort")
 
 
 def test_ranks_without_a_network_are_told_the_fix(network, scenes):

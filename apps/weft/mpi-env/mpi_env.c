@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `weft mpi-env`: the variables that make Open MPI use the libfabric provider.
+ * `weft mpi-env`: the variables that make Open MPI or MPICH use the libfabric provider.
  */
 #include "common/cluster.h"
 #include "common/command.h"
+#include "implementation.h"
 #include "secure/files.h"
 
 #include <dlfcn.h>
@@ -15,11 +16,22 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { OPTION_NETWORK = 256, OPTION_IFACE, OPTION_SECURITY, OPTION_RMA, OPTION_STATS, OPTION_MPIRUN, OPTION_AS_JSON };
+enum {
+	OPTION_NETWORK = 256,
+	OPTION_IFACE,
+	OPTION_SECURITY,
+	OPTION_RMA,
+	OPTION_STATS,
+	OPTION_MPIRUN,
+	OPTION_AS_JSON,
+	OPTION_MPI,
+	OPTION_PML
+};
 
 struct mpi_env {
-	const char *network, *iface, *security;
+	const char *network, *iface, *security, *choice, *pml;
 	bool rma, stats, mpirun, json;
+	struct mpi_implementation mpi;
 };
 
 static const char *variable(const char *name)
@@ -31,7 +43,7 @@ static const char *variable(const char *name)
 
 static bool is_network(const char *name, size_t len)
 {
-	static const char *const names[] = {"udp", "verbs", "ud", "member"};
+	static const char *const names[] = {"udp", "verbs", "ud", "dpdk", "member"};
 
 	for (size_t i = 0; i < sizeof names / sizeof *names; i++)
 		if (strlen(names[i]) == len && !memcmp(names[i], name, len))
@@ -45,9 +57,7 @@ static void check_networks(const char *list)
 
 	if (strcmp(list, "shm") != 0 &&
 	    !(is_network(list, len) && (!list[len] || is_network(list + len + 1, strlen(list + len + 1)))))
-		usage_error("the network is '%s': use shm, or one or two of udp, verbs, ud and member. "
-			    "For dpdk, set WEFT_LISTEN for each rank",
-			    list);
+		usage_error("the network is '%s': use shm, or one or two of udp, verbs, ud, dpdk and member", list);
 }
 
 static error_t parse(int key, char *arg, struct argp_state *state)
@@ -63,6 +73,14 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		return 0;
 	case OPTION_SECURITY:
 		env->security = arg;
+		return 0;
+	case OPTION_MPI:
+		env->choice = arg;
+		return 0;
+	case OPTION_PML:
+		if (strcmp(arg, "ob1") != 0 && strcmp(arg, "cm") != 0)
+			usage_error("--pml is '%s': use ob1 or cm", arg);
+		env->pml = arg;
 		return 0;
 	case OPTION_RMA:
 		env->rma = true;
@@ -101,6 +119,22 @@ static int set_path(json_t *variables, const char *name, const char *path)
 	return set(variables, name, absolute);
 }
 
+/* Puts a directory first in a search path of the environment, unless it is first already. */
+static int prepend(json_t *variables, const char *name, const char *directory)
+{
+	const char *others = variable(name);
+	char *joined;
+	int rc;
+
+	if (!others || (strcspn(others, ":") == strlen(directory) && !strncmp(others, directory, strlen(directory))))
+		return set(variables, name, others ?: directory);
+	if (asprintf(&joined, "%s:%s", directory, others) < 0)
+		return weft_set_error(WEFT_ENOMEM, "out of memory");
+	rc = set(variables, name, joined);
+	free(joined);
+	return rc;
+}
+
 static int set_provider_path(json_t *variables)
 {
 	char library[PATH_MAX] = "", path[PATH_MAX + 32];
@@ -112,7 +146,7 @@ static int set_provider_path(json_t *variables)
 	if (access(path, R_OK) < 0)
 		return weft_set_error(WEFT_ENOENT, "%s: %s: install libfabric-dev and build weft again", path,
 				      strerror(errno));
-	return set(variables, "FI_PROVIDER_PATH", dirname(path));
+	return prepend(variables, "FI_PROVIDER_PATH", dirname(path));
 }
 
 /* The file appears complete or not at all, and of jobs that start at once the first one's key stays. */
@@ -191,24 +225,72 @@ static int set_security(json_t *variables, const struct mpi_env *env)
 	return rc ?: set_path(variables, "WEFT_TLS_DIR", opts.tls_dir);
 }
 
-static int collect(json_t *variables, const struct mpi_env *env)
+static void note(const char *text)
 {
-	/* With these, Open MPI fails instead of falling back to its own transports. */
-	static const char *const open_mpi[][2] = {
-		{"OMPI_MCA_pml", "cm"},
+	fprintf(stderr, "weft mpi-env: %s\n", text);
+}
+
+/* Open MPI gets no transport of its own, so it fails instead of falling back. */
+static int set_open_mpi(json_t *variables, const struct mpi_env *env)
+{
+	bool cm = env->pml && !strcmp(env->pml, "cm");
+	/* osc/pt2pt deadlocks over btl/ofi and refuses MPI_THREAD_MULTIPLE, and version 5 lacks it. */
+	bool pt2pt = cm && !env->rma && env->mpi.release < MPI_RELEASE(5, 0, 0);
+	const char *const settings[][2] = {
+		{"OMPI_MCA_pml", cm ? "cm" : "ob1"},
 		{"OMPI_MCA_mtl", "ofi"},
 		{"OMPI_MCA_mtl_ofi_provider_include", "weft"},
+		{"OMPI_MCA_btl", pt2pt ? "self" : "self,ofi"},
+		{"OMPI_MCA_btl_ofi_provider_include", "weft"},
+		{"OMPI_MCA_btl_ofi_mode", cm ? "0" : "2"}, /* RMA only, or messages too */
+		/* Non-contiguous data travels in fragments of 4 KiB, by default only three for each MPI_Test. */
+		{"OMPI_MCA_pml_ob1_send_pipeline_depth", "128"},
+		{"OMPI_MCA_btl_ofi_rd_num", "128"},
+		{"OMPI_MCA_btl_ofi_num_cq_read", "128"}, /* the size of btl/ofi's array: never more */
+		{"OMPI_MCA_osc", pt2pt ? "sm,pt2pt" : "sm,rdma"},
+		{"OMPI_MCA_osc_rdma_btls", "ofi"},
+		/* btl/ofi aborts on the atomic operations that it lacks, so accumulate under a lock. */
+		{"OMPI_MCA_osc_rdma_acc_use_amo", "0"},
+		/* The path for few elements returns garbage from MPI_Get_accumulate with a derived datatype. */
+		{"OMPI_MCA_osc_rdma_network_max_amo", "0"},
+		{"FI_WEFT_OMPI_BTL", "1"},
+		{"FI_WEFT_OMPI_RECURSIVE_LOCKS", env->mpi.release < MPI_RELEASE(4, 1, 5) ? "1" : "0"},
 	};
+	int rc = 0;
+
+	for (size_t i = 0; i < sizeof settings / sizeof *settings; i++)
+		rc = rc ?: set(variables, settings[i][0], settings[i][1]);
+	return rc;
+}
+
+static int set_mpich(json_t *variables, const struct mpi_env *env)
+{
+	return set(variables, "FI_PROVIDER", "weft") ?: set(variables, "MPIR_CVAR_CH4_NETMOD", "ofi") ?:
+		set(variables, "MPIR_CVAR_NOLOCAL", strcmp(env->network, "shm") ? "0" : "1");
+}
+
+/* Says what the user might not expect of the settings. */
+static void explain(const struct mpi_env *env)
+{
+	if (env->mpi.family == MPI_NOT_FOUND)
+		note("no mpirun is on PATH, so these settings are for Open MPI; for MPICH, give --mpi=mpich");
+	else if (env->mpi.family == MPI_MPICH)
+		note(strcmp(env->network, "shm")
+			     ? "MPICH uses weft between hosts, and its own shared memory within a host"
+			     : "to use weft within a host, MPICH treats each rank as a host, so ranks cannot share a window's memory");
+	else if (!env->pml)
+		note("using the slower pml ob1, because Open MPI's pml cm delivers wrong data with some datatypes");
+	if (env->mpi.family == MPI_OPEN_MPI && env->mpi.release < MPI_RELEASE(4, 1, 5) &&
+	    strcmp(env->network, "shm") != 0)
+		note("with Open MPI before 4.1.5, an MPI window on three or more hosts needs the same number of ranks on each");
+}
+
+static int collect(json_t *variables, const struct mpi_env *env)
+{
 	int rc = set_provider_path(variables);
 
-	for (size_t i = 0; i < sizeof open_mpi / sizeof *open_mpi; i++)
-		rc = rc ?: set(variables, open_mpi[i][0], open_mpi[i][1]);
-	/* Debian disables pt2pt, without which windows cannot span hosts. */
-	rc = rc ?: set(variables, "OMPI_MCA_osc", env->rma ? "sm,rdma" : "sm,rdma,pt2pt");
-	rc = rc ?: set(variables, "OMPI_MCA_btl", env->rma ? "self,ofi" : "self,vader");
-	/* osc/rdma would announce that the job aborts, although pt2pt then takes a window that spans hosts. */
-	rc = rc ?: set(variables, "OMPI_MCA_bml_r2_show_unreach_errors", env->rma ? NULL : "0");
-	rc = rc ?: set(variables, "OMPI_MCA_btl_ofi_provider_include", env->rma ? "weft" : NULL);
+	rc = rc ?: env->mpi.family == MPI_MPICH ? set_mpich(variables, env) : set_open_mpi(variables, env);
+	rc = rc ?: set(variables, "WEFT_MEMBER", variable("WEFT_MEMBER"));
 	rc = rc ?: set(variables, "FI_WEFT_NETWORK", env->network);
 	rc = rc ?: set(variables, "FI_WEFT_IFACE", env->iface);
 	rc = rc ?: set(variables, "FI_WEFT_STATS", env->stats ? "1" : NULL);
@@ -230,11 +312,14 @@ static void print_word(const char *value)
 int command_mpi_env(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
+		{"mpi", OPTION_MPI, "MPI", 0, "openmpi[-VERSION], mpich, or a launcher to examine (default: mpirun)",
+		 0},
+		{"pml", OPTION_PML, "NAME", 0, "Open MPI's messaging layer: ob1 (default), or cm, which has bugs", 0},
 		{"network", OPTION_NETWORK, "LIST", 0,
-		 "between hosts: udp (default), verbs, ud, member; or shm for none", 0},
-		{"iface", OPTION_IFACE, "NAME", 0, "the interface to listen on (default: the first that is up)", 0},
+		 "between hosts: udp (default), verbs, ud; dpdk or member for the shared NIC; shm for none", 0},
+		{"iface", OPTION_IFACE, "NAME", 0, "the interface to listen on (default: the fastest NIC)", 0},
 		{"security", OPTION_SECURITY, "MODE", 0, "key (default), tls or none", 0},
-		{"rma", OPTION_RMA, NULL, 0, "use RMA and atomics for MPI windows, on a second endpoint", 0},
+		{"rma", OPTION_RMA, NULL, 0, "use RMA for MPI windows with --pml=cm too", 0},
 		{"stats", OPTION_STATS, NULL, 0, "make each rank print its counters when it ends", 0},
 		{"mpirun", OPTION_MPIRUN, NULL, 0, "print options for mpirun instead of shell commands", 0},
 		{"json", OPTION_AS_JSON, NULL, 0, "print JSON", 0},
@@ -242,7 +327,7 @@ int command_mpi_env(int argc, char **argv)
 	};
 	static const struct argp argp = {
 		options, parse,
-		.doc = "Prints the variables that make Open MPI use weft: eval \"$(weft mpi-env)\""
+		.doc = "Prints the variables that make MPI programs use weft: eval \"$(weft mpi-env)\""
 		       "\vExit status: 0 success; 2 usage error; 1 other."};
 	struct mpi_env env = {.network = variable("FI_WEFT_NETWORK") ?: "udp",
 			      .iface = variable("FI_WEFT_IFACE"),
@@ -254,17 +339,22 @@ int command_mpi_env(int argc, char **argv)
 	check_networks(env.network);
 	if (env.json && env.mpirun)
 		usage_error("--json and --mpirun exclude each other");
+	if (mpi_identify(env.choice, &env.mpi) < 0)
+		return command_fail();
+	if (env.pml && env.mpi.family == MPI_MPICH)
+		usage_error("--pml applies only to Open MPI");
 	variables = json_object();
 	if (collect(variables, &env) < 0) {
 		json_decref(variables);
 		return command_fail();
 	}
+	explain(&env);
 	if (env.json) {
 		print_json_line(variables);
 		return flush_output(0);
 	}
 	json_object_foreach(variables, name, value) {
-		printf("%s %s=", env.mpirun ? "-x" : "export", name);
+		printf("%s %s=", !env.mpirun ? "export" : env.mpi.family == MPI_MPICH ? "-genv" : "-x", name);
 		print_word(json_string_value(value));
 		putchar('\n');
 	}

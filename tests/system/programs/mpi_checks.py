@@ -1,12 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """An mpi4py program for two or more ranks. It checks every byte that it receives, and prints "passed"."""
+import os
 import random
 from array import array
 
-import mpi4py
-
-mpi4py.rc.thread_level = "serialized"  # Open MPI's windows over messages refuse MPI_THREAD_MULTIPLE
-from mpi4py import MPI  # noqa: E402
+from mpi4py import MPI
 
 world = MPI.COMM_WORLD
 rank, size = world.rank, world.size
@@ -74,7 +72,8 @@ def a_receive_can_be_cancelled():
 
 
 def a_short_buffer_is_an_error():
-    for length in 100, 1 << 20:
+    # pml ob1 checks the length only of an eager message, over any transport with RDMA.
+    for length in (100, 1 << 20) if os.environ["OMPI_MCA_pml"] == "cm" else (100,):
         send = world.Isend(bytes(length), right, 2)
         try:
             world.Recv(bytearray(10), left, 2)
