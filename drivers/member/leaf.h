@@ -39,6 +39,7 @@ struct leaf_port {
 	uint32_t route_room, route_count, free_count;
 	/* What was handed up by the last rx. Copies: the member could change what it lends while it is read. */
 	unsigned char (*bytes)[MEMBER_TAKES_BYTES];
+	uint16_t relay_delay_us; /* of the last of them */
 	struct weft_net_stats stats;
 };
 

@@ -218,10 +218,16 @@ static int address_read(const char *text, struct weft_net_address *out)
 	return 0;
 }
 
+static uint64_t relay_delay_ns(struct weft_net_port *port)
+{
+	return leaf_port_of(port)->relay_delay_us * UINT64_C(1000);
+}
+
 const struct weft_net_driver weft__member_driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "member",
-	.caps = WEFT_NET_WAKES | WEFT_NET_ECN | WEFT_NET_CHECKSUM | WEFT_NET_SINGLE,
+	.caps = WEFT_NET_WAKES | WEFT_NET_ECN | WEFT_NET_CHECKSUM | WEFT_NET_SINGLE | WEFT_NET_SHORT_BURSTS |
+		WEFT_NET_RELAYED,
 	/* Between those of the networks that it may be: two processes more have to have their turns. */
 	.timing = {.granularity_ns = 500000,
 		   .ack_delay_ns = 100000,
@@ -244,4 +250,5 @@ const struct weft_net_driver weft__member_driver = {
 	.route_from = weft__leaf_route_from,
 	.is_host = weft__ip_address_is_host,
 	.route_refresh = weft__leaf_route_refresh,
+	.relay_delay_ns = relay_delay_ns,
 };

@@ -114,6 +114,7 @@ static bool take_frame(struct leaf_port *port, const struct weft_rx_frame *frame
 
 	switch (meta.kind) {
 	case MEMBER_PACKET:
+		port->relay_delay_us = meta.delay_us;
 		taken = frame->loan_data ? take(port, frame->loan_data, frame->loan_len_bytes, meta.ecn, to, packet)
 					 : take(port, frame->data, frame->len_bytes, meta.ecn, to, packet);
 		break;

@@ -68,7 +68,8 @@ struct member_meta {
 		uint16_t route;
 		uint16_t room_bytes;
 	};
-	uint16_t reserved;
+	uint16_t
+		delay_us; /* of a packet to a leaf: how long it may have waited for the member; saturates; 0: unknown */
 };
 _Static_assert(sizeof(struct member_meta) == 8, "fits the frame's meta");
 

@@ -55,7 +55,9 @@ struct weft_switch {
 	struct weft_port *port; /* at which all lines end */
 	struct weft_poller poller, timed;
 	uint64_t opened_ns;
-	uint64_t knocks_ns; /* when this span of time began, and which hosts have knocked in it */
+	uint64_t drained_ns; /* the last poll that left nothing in the network */
+	uint16_t delay_us;   /* since then, for the burst at hand */
+	uint64_t knocks_ns;  /* when this span of time began, and which hosts have knocked in it */
 	unsigned int knock_count;
 	struct weft_net_address knocked[SWITCH_KNOCKS_MAX];
 	struct weft_timer grace; /* the runner's */

@@ -5,6 +5,7 @@
 #include "member/switch_private.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 #include <weft/errors.h>
 #include <weft/log.h>
 
@@ -39,7 +40,7 @@ void weft__switch_hand_over(struct weft_switch *sw, struct switch_line *line, co
 	struct member_ends ends = {packet->from, packet->to};
 	struct weft_net_piece pieces[] = {{.data = &ends, .len_bytes = sizeof ends},
 					  {.data = packet->data, .len_bytes = packet->len_bytes}};
-	struct member_meta meta = {.kind = MEMBER_PACKET, .ecn = packet->ecn};
+	struct member_meta meta = {.kind = MEMBER_PACKET, .ecn = packet->ecn, .delay_us = sw->delay_us};
 	int rc;
 
 	rc = packet->len_bytes <= MEMBER_TAKES_BYTES ? weft__member_put(line->path, sw->opts.pool, meta, pieces, 2)
@@ -78,6 +79,11 @@ static unsigned int from_network(struct weft_switch *sw)
 	unsigned int count = sw->card->rx(sw->card, packets, MEMBER_BURST);
 	size_t wants_bytes;
 
+	if (count)
+		sw->delay_us = (uint16_t)MIN((weft_worker_renew_now(sw->opts.worker) - sw->drained_ns) / 1000,
+					     UINT16_MAX);
+	if (count < (sw->opts.driver->caps & WEFT_NET_SHORT_BURSTS ? 1 : MIN(sw->card->max_burst, MEMBER_BURST)))
+		sw->drained_ns = weft_worker_now(sw->opts.worker);
 	for (unsigned int i = 0; i < count; i++)
 		dispatch(sw, &packets[i]);
 	wants_bytes = count ? weft_pool_wants(sw->opts.pool) : 0;

@@ -46,11 +46,20 @@ static void *add_control(struct msghdr *message, int level, int type, const void
 	return memcpy(CMSG_DATA(control), data, len);
 }
 
+/* Adjacent pieces are merged: the kernel copies one long iovec much faster than many short ones. */
 static void add_pieces(struct msghdr *message, const struct weft_net_tx *packet)
 {
-	for (unsigned int i = 0; i < packet->piece_count; i++)
-		message->msg_iov[message->msg_iovlen++] = (struct iovec){(void *)packet->pieces[i].data,
-									 packet->pieces[i].len_bytes};
+	for (unsigned int i = 0; i < packet->piece_count; i++) {
+		const struct weft_net_piece *piece = &packet->pieces[i];
+		struct iovec *next = &message->msg_iov[message->msg_iovlen];
+
+		if (message->msg_iovlen && (char *)next[-1].iov_base + next[-1].iov_len == piece->data) {
+			next[-1].iov_len += piece->len_bytes;
+		} else {
+			*next = (struct iovec){(void *)piece->data, piece->len_bytes};
+			message->msg_iovlen++;
+		}
+	}
 }
 
 /* How many packets from the first on make one message; at least one. */

@@ -145,7 +145,7 @@ static int put_loan(struct verbs_path *path, enum weft_class class_, const struc
 
 static void note_urgent(struct verbs_path *path, enum weft_class class_, unsigned int flags)
 {
-	if (class_ == WEFT_CLASS_EXPRESS && !(flags & WEFT_TX_CONTROL))
+	if (class_ == WEFT_CLASS_EXPRESS && !(flags & (WEFT_TX_CONTROL | WEFT_TX_NO_THROTTLE)))
 		path->short_reads = VERBS_SHORT_READS;
 }
 

@@ -219,7 +219,8 @@ static int send_reporting(struct weft_sender *sender, struct weft__tx_lane *lane
 			  const struct weft_send_opts *how)
 {
 	unsigned int meta_flags = how->has_header ? WEFT__HAS_HEADER : 0;
-	unsigned int tx_flags = how->flags & WEFT_MORE ? WEFT_TX_MORE : 0;
+	unsigned int tx_flags = (how->flags & WEFT_MORE ? WEFT_TX_MORE : 0) |
+				(how->flags & WEFT_NO_THROTTLE ? WEFT_TX_NO_THROTTLE : 0);
 	struct weft_op *op = NULL;
 	unsigned char head[WEFT__HEAD_MAX];
 	uint32_t head_len = weft__head_make(head, how->has_header, how->tag, how->immediate);

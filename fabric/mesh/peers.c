@@ -123,8 +123,9 @@ static void fail_to_connect(struct mesh_peer *peer, int error)
 static bool transmit(struct mesh_queue *queue, const void *data, size_t len_bytes)
 {
 	struct mesh_peer *peer = queue->peer;
+	static const struct weft_send_opts control = {.size = sizeof control, .flags = WEFT_NO_THROTTLE};
 	int rc = queue == &peer->queues[OVERLAY_DATA] ? weft_send_more(queue->sender, data, len_bytes)
-						      : weft_send(queue->sender, data, len_bytes);
+						      : weft_send_with(queue->sender, data, len_bytes, &control);
 
 	if (rc == 0)
 		queue->progress_ns = now_of(peer->mesh);

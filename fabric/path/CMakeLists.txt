@@ -8,5 +8,6 @@ target_sources(weft_fabric PRIVATE
                transmit/split.c transmit/transmit.c transmit/unit.c
                receive/ack.c receive/direct.c receive/incoming.c receive/ranges.c receive/reassembly.c receive/receive.c
                receive/reorder.c
-               recovery/mtu.c recovery/recovery.c recovery/sent.c
-               congestion/budget.c congestion/congestion.c congestion/cubic.c congestion/grants.c congestion/yield.c)
+               recovery/mtu.c recovery/recovery.c recovery/rtt.c recovery/sent.c
+               congestion/budget.c congestion/congestion.c congestion/cubic.c congestion/grants.c
+               congestion/queue.c congestion/yield.c)

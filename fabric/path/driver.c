@@ -41,6 +41,11 @@ void weft__path_describe(struct weft_port *base, struct weft__path_stats *out)
 	*out = weft__port_of(base)->path_stats;
 }
 
+bool weft__path_is_low_latency(struct weft_port *port)
+{
+	return weft__port_is_low_latency(weft__port_of(port));
+}
+
 static int share(struct weft_path *path, uint32_t segment_id)
 {
 	(void)path;

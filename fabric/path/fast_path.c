@@ -63,6 +63,7 @@ static void note_arrival(struct weft__path *path)
 		weft__recovery_time_from(&path->recovery, path->recovery.next_number);
 	}
 	path->lifecycle.last_rx_ns = path->ack.largest_ns = weft_worker_now(port->worker);
+	path->ack.host_delay = port->rx.host_delay;
 	if (WEFT_LIKELY(!path->ack.pending++))
 		path->ack.due_ns = path->lifecycle.last_rx_ns + path->recovery.timing.ack_delay_ns;
 }

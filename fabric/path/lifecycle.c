@@ -74,6 +74,7 @@ int weft__path_begin(struct weft__path_port *port, struct weft__path *path)
 	weft_timer_init(&path->lifecycle.timer, on_timer, path);
 	weft__recovery_init(&path->recovery, &port->net->driver->timing, port->device->congestion,
 			    path->route->payload_max, &weft__unit_events, path);
+	path->recovery.queue.phase_ns = weft__queue_phase_ns(weft_worker_clock(port->worker));
 	weft__mtu_init(&path->recovery.mtu, least ? least : WEFT__PAYLOAD_LEAST);
 	path->lifecycle.last_rx_ns = path->lifecycle.last_tx_ns = path->lifecycle.waiting_since_ns = weft_worker_now(
 		port->worker);

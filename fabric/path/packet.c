@@ -167,6 +167,11 @@ void weft__plain_ack_write(unsigned char *to, uint64_t first, uint64_t last, uin
 	put64(to + 24, 0);
 }
 
+void weft__ack_set_host_delay(unsigned char *frame, uint8_t code)
+{
+	frame[1] = code;
+}
+
 /* largest, packets of the first range before it; then for each further one the gap and the packets, so that ranges come
  * out in order whatever is read */
 uint32_t weft__ack_write(unsigned char *to, uint32_t room_bytes, const struct weft__ack *ack)
@@ -198,6 +203,7 @@ static int ack_read(const unsigned char *from, uint32_t room_bytes, uint32_t cou
 	if (count < 1 || count > WEFT__ACK_RANGES_MAX || room_bytes < WEFT__ACK_MIN + 8 * (count - 1))
 		return -WEFT_EPROTO;
 	ack->has_ecn = from[0] >> KIND_BITS;
+	ack->host_delay = from[1];
 	ack->delay_ns = get32(from + 4) * MICROSECOND_NS;
 	ack->ce_count = get64(from + 24);
 	ack->range_count = count;
@@ -224,10 +230,12 @@ bool weft__plain_ack_read(const unsigned char *frame, uint32_t left_bytes, struc
 {
 	uint64_t last, length;
 
-	if (left_bytes < WEFT__ACK_MIN || (get32(frame) & ~ECN_BIT) != (WEFT__FRAME_ACK | 1u << 16))
+	if (left_bytes < WEFT__ACK_MIN ||
+	    (get32(frame) & ~(ECN_BIT | WEFT__HOST_DELAY_MAX << 8)) != (WEFT__FRAME_ACK | 1u << 16))
 		return false;
 	last = get64(frame + 8);
 	length = get64(frame + 16);
+	ack->host_delay = frame[1];
 	ack->delay_ns = get32(frame + 4) * MICROSECOND_NS;
 	ack->has_ecn = frame[0] & ECN_BIT;
 	ack->ce_count = get64(frame + 24);

@@ -136,6 +136,8 @@ void weft__padded_ping_write(unsigned char *to, uint32_t padding_bytes);
 void weft__plain_ack_write(unsigned char *to, uint64_t first, uint64_t last, uint64_t delay_ns);
 /* Writes as many ranges as fit into room_bytes (at least WEFT__ACK_MIN), newest first; returns its length. */
 uint32_t weft__ack_write(unsigned char *to, uint32_t room_bytes, const struct weft__ack *ack);
+/* Completes an ACK frame that either of them wrote. */
+void weft__ack_set_host_delay(unsigned char *frame, uint8_t code);
 
 /* Reads a frame if it is an acknowledgement of one range, which has WEFT__ACK_MIN bytes; false: it is something else, or nothing. */
 bool weft__plain_ack_read(const unsigned char *frame, uint32_t left_bytes, struct weft__ack *ack);

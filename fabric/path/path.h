@@ -50,6 +50,11 @@ bool weft__is_reset(const void *packet, uint32_t len_bytes);
 /* Whether something has come that the next rx goes on with: nothing would wake a worker for it. */
 bool weft__path_has_unread(struct weft_port *port);
 
+/* Packets sent and received so far. Chunks and ACKs deliver no frame, so only this shows that a transfer is moving. */
+uint64_t weft__path_packet_count(struct weft_port *port);
+/* Whether the port has recently sent urgent messages. */
+bool weft__path_is_low_latency(struct weft_port *port);
+
 /* What a port's engine has counted. */
 void weft__path_describe(struct weft_port *port, struct weft__path_stats *out);
 

@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/errors.h>
 
 static void init_lists(struct weft__path_port *port)
@@ -50,9 +51,10 @@ static int make_tables(struct weft__path_port *port)
 	port->reorder.table = weft__table_new(WEFT__PORT_HELD, sizeof *port->reorder.table);
 	port->fragments = weft__table_new(1, sizeof *port->fragments);
 	port->tx.headers = weft__table_new(WEFT__TX_BURST, sizeof *port->tx.headers);
-	if (!port->slots || !port->slots_taken || !port->outgoing.completions || !port->units.table ||
-	    !port->outgoing.table || !port->incoming.table || !port->reassembly.windows || !port->shares.sources ||
-	    !port->reorder.table || !index_init(port, &port->reorder.index) ||
+	port->tx.staging = weft__table_new(1, WEFT__STAGING_BYTES);
+	if (!port->tx.staging || !port->slots || !port->slots_taken || !port->outgoing.completions ||
+	    !port->units.table || !port->outgoing.table || !port->incoming.table || !port->reassembly.windows ||
+	    !port->shares.sources || !port->reorder.table || !index_init(port, &port->reorder.index) ||
 	    !index_init(port, &port->incoming.index) || !index_init(port, &port->reset.peer_ids) || !port->fragments ||
 	    !port->tx.headers || (port->device->opts.security && !weft__port_secure_init(port)))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a network's port");
@@ -152,6 +154,7 @@ static void tables_free(struct weft__path_port *port)
 	index_free(&port->reset.peer_ids);
 	weft__table_free(port->fragments, 1, sizeof *port->fragments);
 	weft__table_free(port->tx.headers, WEFT__TX_BURST, sizeof *port->tx.headers);
+	weft__table_free(port->tx.staging, 1, WEFT__STAGING_BYTES);
 	weft__port_secure_fini(port);
 	free(port);
 }
@@ -227,6 +230,9 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 		return rc;
 	}
 	port->base.inline_max = inline_max(port->net);
+	port->rx.full_count = device->driver->caps & WEFT_NET_SHORT_BURSTS
+				      ? 1
+				      : (uint8_t)MIN(port->net->max_burst, WEFT__NET_BURST);
 	poll_by_timer(port);
 	weft__port_start_work(port);
 	*out = &port->base;

@@ -25,6 +25,17 @@ void weft__checksum_write(struct weft_net_tx *packet)
 	memcpy(header + TAG_AT, &crc, sizeof crc);
 }
 
+unsigned char *weft__packet_gather(struct weft_net_tx *packet, unsigned char *to)
+{
+	uint32_t len_bytes = 0;
+
+	for (unsigned int i = 0; i < packet->piece_count; len_bytes += packet->pieces[i++].len_bytes)
+		memcpy(to + len_bytes, packet->pieces[i].data, packet->pieces[i].len_bytes);
+	packet->pieces[0] = (struct weft_net_piece){.data = to, .len_bytes = len_bytes};
+	packet->piece_count = 1;
+	return to + weft__frame_padded(len_bytes);
+}
+
 bool weft__checksum_is_valid(const struct weft_net_rx *packet)
 {
 	const unsigned char *bytes = packet->data;

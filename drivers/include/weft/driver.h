@@ -125,6 +125,7 @@ enum weft_tx_flags {
 	WEFT_TX_MORE = 1 << 0, /* may hold frames back until a later tx without it, or flush */
 	WEFT_TX_CONTROL =
 		1 << 1, /* no message of an application's: in whichever class, bulk is not slowed for more of them */
+	WEFT_TX_NO_THROTTLE = 1 << 2, /* a message like any other, but bulk is not slowed for it either */
 };
 
 struct weft_port {

@@ -50,6 +50,9 @@ enum weft_net_caps {
 	WEFT_NET_KNOCKS = 1 << 7,    /* packets for port 0 wake the runner, also where others wake nobody */
 	WEFT_NET_OWNS =
 		1 << 8, /* has a device for itself, whose addresses the kernel does not know: each must be named */
+	WEFT_NET_CONTIGUOUS = 1 << 9,    /* sends a burst faster if its packets lie back to back, each in one piece */
+	WEFT_NET_SHORT_BURSTS = 1 << 10, /* rx may return fewer packets than are waiting, though never none */
+	WEFT_NET_RELAYED = 1 << 11,      /* another thread of this host forwards its packets; it has relay_delay_ns */
 };
 
 /* The resolved way to one remote address; drivers put theirs behind it. */
@@ -225,6 +228,8 @@ struct weft_net_driver {
 	/* The peer does not answer, and may have restarted: what the driver knows of its queues is checked again. Never blocks.
 	 * NULL: it knows nothing of them. Thread: the port's owner. */
 	void (*route_refresh)(struct weft_net_route *route);
+	/* With WEFT_NET_RELAYED: how long the packets of the last rx may have waited for the relay. Thread: the port's owner. */
+	uint64_t (*relay_delay_ns)(struct weft_net_port *port);
 };
 
 /* A net driver by name: a built-in one; "fault+NAME"; or the one in libweft-NAME.so, which is looked for as weft_driver_find

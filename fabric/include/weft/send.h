@@ -113,6 +113,8 @@ enum weft_send_flags {
 	WEFT_MORE = 1 << 0,
 	WEFT_INJECT = 1 << 1,    /* in the ring at return, or -WEFT_EMSGSIZE beyond weft_inject_max */
 	WEFT_ZERO_COPY = 1 << 2, /* -WEFT_EDEGRADED instead of a copy: only weft_send_loan of an own loan makes none */
+	/* weft_send_with on an urgent or high channel: overtake bulk traffic, but do not slow it down. For heartbeats */
+	WEFT_NO_THROTTLE = 1 << 3,
 };
 
 struct weft_send_opts {

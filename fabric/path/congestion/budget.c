@@ -49,7 +49,7 @@ static uint64_t above(uint64_t bytes, uint64_t floor_bytes)
 /* Estimates the queue from the queueing delay and the last round's arrival rate. */
 static bool was_long(const struct weft__path_port *port, const struct weft__path *path)
 {
-	return (double)path->recovery.waited_ns * (double)port->budget.span_bytes >
+	return (double)path->recovery.queue.latest_ns * (double)port->budget.span_bytes >
 	       (double)WAITING_BYTES * (double)port->budget.span_ns;
 }
 

@@ -74,6 +74,7 @@ static __attribute__((noinline)) bool process(struct weft__path *path, const str
 	uint32_t bytes_in_flight = path->yield.bytes_in_flight;
 
 	path->recovery.unseen_ns = port->rx.unseen_ns;
+	path->recovery.rx_wait_ns = port->rx.wait_ns;
 	path->recovery.is_low_latency = weft__port_is_low_latency(port);
 	if (weft__recovery_acknowledged(&path->recovery, path->lifecycle.last_rx_ns, ack) < 0) {
 		weft__path_violation(path, "an acknowledgement of what was never sent");

@@ -17,6 +17,7 @@ struct weft__path_ack {
 	uint64_t due_ns;              /* when an ACK-only packet is sent, unless another packet carries the ACK first */
 	uint64_t largest_ns;          /* when the largest packet number arrived */
 	uint64_t ce_count;            /* packets with an ECN-CE mark */
+	uint8_t host_delay;           /* of the largest packet number (recovery/rtt.h) */
 	bool immediate;               /* the next flush sends the ACK */
 	struct weft__ranges received;
 };

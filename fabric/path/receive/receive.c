@@ -7,6 +7,7 @@
 
 #include "path/fragment.h"
 #include "path/receive/deliver.h"
+#include "path/recovery/rtt.h"
 
 #include <string.h>
 #include <weft/errors.h>
@@ -197,8 +198,10 @@ static void packet_end(struct weft__path_port *port, struct weft__path *path, co
 		return;
 	}
 	in_order = !path->ack.received.count || port->rx.packet_number == path->ack.received.at[0].last + 1;
-	if (!path->ack.received.count || port->rx.packet_number > path->ack.received.at[0].last)
+	if (!path->ack.received.count || port->rx.packet_number > path->ack.received.at[0].last) {
 		path->ack.largest_ns = now_ns;
+		path->ack.host_delay = port->rx.host_delay;
+	}
 	(void)weft__ranges_add(&path->ack.received, port->rx.packet_number);
 	path->ack.ce_count += packet->ecn == WEFT_ECN_CE;
 	weft__budget_on_packet(path, packet->len_bytes, packet->ecn == WEFT_ECN_CE);
@@ -378,20 +381,34 @@ static inline __attribute__((always_inline)) void poll_net(struct weft__path_por
 		weft__fast_path_timestamp(port);
 	weft__ack_process_deferred(port); /* it is older than what this poll brings */
 	note_unseen(port, port->rx.polled_ns);
+	if (port->rx.is_drained)
+		port->rx.drained_ns = port->rx.polled_ns;
 	port->rx.polled_ns = weft_worker_now(port->worker);
 	port->rx.clock_is_new = false;
 	port->rx.packet_at = 0;
 	port->rx.packet_count = port->net->rx(port->net, port->rx.packets, WEFT__NET_BURST);
+	port->rx.is_drained = port->rx.packet_count < port->rx.full_count;
 	if (port->rx.packet_count && WEFT_UNLIKELY(port->secure.buffers))
 		weft__decrypt_burst(port);
 }
 
 __attribute__((noinline)) void weft__port_time_arrival(struct weft__path_port *port)
 {
-	(void)weft_worker_renew_now(port->worker);
+	/* Whatever a poll returns has arrived since the net was last drained. That needs no timestamps from the NIC. */
+	port->rx.wait_ns = weft_worker_renew_now(port->worker) - port->rx.drained_ns;
+	if (port->net->driver->caps & WEFT_NET_RELAYED)
+		port->rx.wait_ns += port->net->driver->relay_delay_ns(port->net);
+	port->rx.host_delay = weft__host_delay_encode(port->rx.wait_ns);
 	note_unseen(port, port->rx.polled_ns - port->rx.unseen_ns);
 	port->rx.clock_is_new = true;
 	port->base.flush_due = true; /* the end of the turn, after which the clock is no longer new */
+}
+
+uint64_t weft__path_packet_count(struct weft_port *base)
+{
+	const struct weft__path_port *port = weft__port_of(base);
+
+	return port->path_stats.rx_packets + port->path_stats.tx_packets;
 }
 
 bool weft__path_has_unread(struct weft_port *port)

@@ -21,6 +21,8 @@ struct weft__path_rx {
 struct weft__port_rx {
 	uint64_t polled_ns;             /* when the net was last polled */
 	uint64_t unseen_ns;             /* the time between the last two polls */
+	uint64_t drained_ns;            /* the last poll that left nothing in the net */
+	uint64_t wait_ns;               /* an upper bound on how long the last timed burst waited in this host */
 	uint64_t awake_ns;              /* the end of the last local stall; a peer's silence counts from then */
 	struct weft__path *ready_path;  /* has deliverable messages on ready_stream; may be NULL */
 	struct weft__path *packet_path; /* of the packet being read; NULL: none is */
@@ -28,6 +30,9 @@ struct weft__port_rx {
 	unsigned int packet_count, packet_at;
 	uint32_t frame_at; /* offset in the packet at packet_at */
 	uint8_t ready_stream;
+	uint8_t host_delay;          /* wait_ns, encoded for ACKs */
+	uint8_t full_count;          /* a poll that returns fewer packets has drained the net */
+	bool is_drained;             /* by the last poll */
 	bool packet_refused;         /* a frame found no space, so the packet is not acknowledged */
 	bool ack_eliciting, ack_now; /* of that packet */
 	bool delivered;              /* the layer above may read the burst until the next rx */

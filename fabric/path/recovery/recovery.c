@@ -5,26 +5,20 @@
  */
 #include "path/recovery/recovery.h"
 
+#include "path/recovery/rtt.h"
+
 #include <weft/assert.h>
 #include <weft/errors.h>
 
 #define REORDER_FIRST 3u /* packets */
 #define REORDER_LIMIT 64u
 #define PROBE_MAX_NS UINT64_C(1000000000)
-#define CHANCE_QUEUED 8u      /* queued packets below which a loss counts as random, */
-#define CHANCE_SHARE 3277u    /* and the loss rate, of 65536, up to which it does */
-#define SHARE_OF 256u         /* packets over which the loss rate is averaged */
-#define STANDING_BYTES 32768u /* so few of a path's own bytes in a queue are no congestion */
-#define COLLAPSE_PROBES 3u    /* PTOs without progress, for persistent congestion */
-/*
- * Routes can get longer. A min_rtt that was not confirmed for this time and this many round trips is measured again,
- * from a few samples, with so few packets in flight that they build no queue.
- */
-#define ANEW_NS UINT64_C(10000000000)
-#define ANEW_TRIPS 512u
-#define ANEW_TOLD_BY 4u
-#define ANEW_PACKETS 4u
-#define RECOUNT_MAX 16u /* packets in flight, up to which a debug build recounts them on every ACK */
+#define CHANCE_QUEUED 8u   /* queued packets below which a loss counts as random, */
+#define CHANCE_SHARE 3277u /* and the loss rate, of 65536, up to which it does */
+#define SHARE_OF 256u      /* packets over which the loss rate is averaged */
+#define COLLAPSE_PROBES 3u /* PTOs without progress, for persistent congestion */
+#define DRAIN_PACKETS 4u   /* in flight, so few that they build no queue */
+#define RECOUNT_MAX 16u    /* packets in flight, up to which a debug build recounts them on every ACK */
 #define NEVER UINT64_MAX
 
 void weft__recovery_init(struct weft__recovery *recovery, const struct weft_net_timing *timing,
@@ -85,66 +79,9 @@ static uint64_t min_of(uint64_t a, uint64_t b)
 	return a < b ? a : b;
 }
 
-/* Whether the shortest round trip is still as short. */
-static void look_for_shortest(struct weft__recovery *recovery, uint64_t now_ns, uint64_t number, uint64_t rtt_ns)
-{
-	uint64_t shortest_ns = recovery->min_rtt_ns;
-
-	if (rtt_ns <= shortest_ns + shortest_ns / 8) {
-		recovery->anew.found_ns = now_ns;
-		recovery->anew.left = 0;
-	} else if (recovery->anew.left && number >= recovery->anew.from_number) {
-		recovery->anew.rtt_ns = min_of(recovery->anew.rtt_ns, rtt_ns);
-		if (--recovery->anew.left)
-			return;
-		recovery->min_rtt_ns = recovery->anew.rtt_ns;
-		recovery->anew.found_ns = now_ns;
-	} else if (!recovery->anew.left &&
-		   now_ns - recovery->anew.found_ns > max_of(ANEW_NS, ANEW_TRIPS * recovery->smoothed_rtt_ns)) {
-		recovery->anew.from_number = recovery->next_number;
-		recovery->anew.left = ANEW_TOLD_BY;
-		recovery->anew.rtt_ns = NEVER;
-	}
-}
-
-static void measured(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__sent *sent,
-		     uint64_t ack_delay_ns)
-{
-	uint64_t rtt_ns = now_ns - sent->sent_ns, smoothed_ns = recovery->smoothed_rtt_ns, difference_ns, quick_ns;
-
-	recovery->latest_rtt_ns = rtt_ns;
-	recovery->min_rtt_ns = min_of(recovery->min_rtt_ns, rtt_ns);
-	if (recovery->measured_ns == NEVER) {
-		recovery->measured_ns = recovery->anew.found_ns = now_ns;
-		recovery->smoothed_rtt_ns = recovery->least_rtt_ns = rtt_ns;
-		recovery->rtt_variance_ns = rtt_ns / 2;
-		return;
-	}
-	ack_delay_ns = min_of(ack_delay_ns, recovery->timing.ack_delay_ns);
-	/* Neither the ACK delay nor the time between our polls is queueing. */
-	quick_ns = rtt_ns - min_of(rtt_ns - recovery->min_rtt_ns, ack_delay_ns + recovery->unseen_ns);
-	recovery->least_rtt_ns = min_of(quick_ns, recovery->least_rtt_ns + recovery->least_rtt_ns / 8 + 1);
-	if (rtt_ns - recovery->min_rtt_ns >= ack_delay_ns)
-		rtt_ns -= ack_delay_ns;
-	recovery->waited_ns = rtt_ns - recovery->min_rtt_ns;
-	recovery->waited_at_ns = now_ns;
-	difference_ns = max_of(smoothed_ns, rtt_ns) - min_of(smoothed_ns, rtt_ns);
-	recovery->rtt_variance_ns = (3 * recovery->rtt_variance_ns + difference_ns) / 4;
-	recovery->smoothed_rtt_ns = (7 * smoothed_ns + rtt_ns) / 8;
-	look_for_shortest(recovery, now_ns, sent->number, quick_ns);
-}
-
-static uint64_t first_probe_ns(const struct weft__recovery *recovery)
-{
-	uint64_t slack_ns = max_of(4 * recovery->rtt_variance_ns, recovery->timing.granularity_ns);
-
-	return max_of(recovery->smoothed_rtt_ns + slack_ns + recovery->timing.ack_delay_ns,
-		      recovery->timing.probe_floor_ns);
-}
-
 uint64_t weft__recovery_probe_ns(const struct weft__recovery *recovery)
 {
-	uint64_t probe_ns = first_probe_ns(recovery);
+	uint64_t probe_ns = weft__rtt_probe_ns(recovery);
 
 	for (unsigned int i = 0; i < recovery->probes && probe_ns < PROBE_MAX_NS; i++)
 		probe_ns *= 2;
@@ -185,19 +122,6 @@ static uint64_t queued_bytes(const struct weft__recovery *recovery)
 	if (rtt_ns <= recovery->min_rtt_ns)
 		return 0;
 	return (uint64_t)((double)recovery->bytes_in_flight * (double)(rtt_ns - recovery->min_rtt_ns) / (double)rtt_ns);
-}
-
-/*
- * Whether there is a standing queue: longer than min_rtt, and than the workers' jitter. It replaces an ECN mark where
- * buffers are deep and nothing marks. Without urgent traffic it may be longer, which keeps the receiver busy.
- */
-static bool has_standing_queue(const struct weft__recovery *recovery)
-{
-	uint64_t waits_ns = recovery->least_rtt_ns - recovery->min_rtt_ns;
-	uint64_t may_wait_ns = recovery->timing.granularity_ns / (recovery->is_low_latency ? 8 : 1);
-
-	return recovery->measured_ns != NEVER && recovery->least_rtt_ns > 2 * recovery->min_rtt_ns &&
-	       waits_ns > may_wait_ns && queued_bytes(recovery) > STANDING_BYTES;
 }
 
 /*
@@ -273,7 +197,7 @@ static bool is_collapse(struct weft__recovery *recovery, uint64_t sent_ns)
 			recovery->lost_since_ns = sent_ns;
 		return false;
 	}
-	return sent_ns - recovery->lost_since_ns > COLLAPSE_PROBES * first_probe_ns(recovery);
+	return sent_ns - recovery->lost_since_ns > COLLAPSE_PROBES * weft__rtt_probe_ns(recovery);
 }
 
 /* They go in order, so what is lost is the oldest. */
@@ -322,8 +246,8 @@ static uint32_t room_within(struct weft__recovery *recovery, uint64_t more_bytes
 {
 	uint64_t window = recovery->congestion.at.window_bytes;
 
-	if (recovery->anew.left)
-		window = min_of(window, (uint64_t)ANEW_PACKETS * recovery->congestion.packet_bytes);
+	if (recovery->anew.left || recovery->queue.drain_from)
+		window = min_of(window, (uint64_t)DRAIN_PACKETS * recovery->congestion.packet_bytes);
 	window += more_bytes;
 	if (window <= recovery->bytes_in_flight || !weft__sent_reserve(&recovery->sent, WEFT__RECOVERY_BURST))
 		return 0;
@@ -431,14 +355,8 @@ static void measure(struct weft__recovery *recovery, uint64_t now_ns, const stru
 	if (at == queue->tail)
 		return;
 	sent = weft__sent_at(queue, at);
-	/* A poll gap longer than the PTO is a local stall, and says nothing about the network. */
-	if (recovery->unseen_ns > weft__recovery_probe_ns(recovery)) {
-		recovery->anew.left = 0; /* min_rtt is measured again later */
-		recovery->anew.found_ns = now_ns;
-		return;
-	}
 	if (sent->number == ack->ranges[0].last && sent->state != WEFT__SENT_ACKED && sent->sent_ns <= now_ns)
-		measured(recovery, now_ns, sent, ack->delay_ns);
+		weft__rtt_sample(recovery, now_ns, sent, ack);
 }
 
 int weft__recovery_acknowledged(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__ack *ack)
@@ -464,9 +382,10 @@ int weft__recovery_acknowledged(struct weft__recovery *recovery, uint64_t now_ns
 	marked = summary.any && ack->has_ecn && ack->ce_count > recovery->ce_count;
 	if (marked)
 		recovery->ce_count = ack->ce_count;
-	if (marked || (summary.any && has_standing_queue(recovery))) {
+	if (marked || (summary.any && weft__queue_is_standing(recovery))) {
 		congested(recovery, now_ns, summary.sent_ns);
 		recovery->congested_marked = true;
+		recovery->queue.catch_ups = marked ? 0 : WEFT__QUEUE_CATCH_UPS;
 	}
 	detect_losses(recovery, now_ns, false);
 	WEFT_DASSERT(recovery->packets_in_flight > RECOUNT_MAX || flight_adds_up(recovery));

@@ -11,6 +11,7 @@
 #define RECOVERY_H
 
 #include "path/congestion/congestion.h"
+#include "path/congestion/queue.h"
 #include "path/recovery/mtu.h"
 #include "path/recovery/sent.h"
 
@@ -22,6 +23,7 @@
 /* Packets that may be sent after one call of weft__recovery_room; more if there are free slots. */
 #define WEFT__RECOVERY_BURST 16u
 #define WEFT__URGENT_BYTES 16384u
+#define WEFT__HOST_DELAY_MAX 127u /* stands for any longer delay too */
 
 /* A decoded ACK frame, newest range first. Only its syntax has been checked. */
 struct weft__ack {
@@ -32,6 +34,7 @@ struct weft__ack {
 	} ranges[WEFT__ACK_RANGES_MAX];
 	uint64_t ce_count; /* packets marked by routers so far; with has_ecn */
 	bool has_ecn;
+	uint8_t host_delay; /* how long the largest packet may have waited to be read (rtt.h) */
 };
 
 /* They must not call recovery. */
@@ -63,12 +66,14 @@ struct weft__recovery {
 		unsigned int left;    /* the samples still needed (0: not measuring), */
 		uint64_t rtt_ns;      /* the shortest of them */
 	} anew;
-	uint64_t timed_from;        /* earlier packets give no RTT sample */
-	uint64_t unseen_ns;         /* set by the caller: how long an ACK may have waited for a poll */
-	bool is_low_latency;        /* set by the caller: the port has urgent traffic */
-	uint64_t waited_ns;         /* the latest queueing delay: RTT less min_rtt and the ACK delay, */
-	uint64_t waited_at_ns;      /* and when that was measured */
-	uint64_t measured_ns;       /* when a round trip was measured first; UINT64_MAX: never */
+	struct weft__queue_estimate queue;
+	uint64_t rx_wait_ns;   /* set by the caller: how long an ACK may have waited in this host, backlog included */
+	uint64_t timed_from;   /* earlier packets give no RTT sample */
+	uint64_t unseen_ns;    /* set by the caller: how long an ACK may have waited for a poll */
+	bool is_low_latency;   /* set by the caller: the port has urgent traffic */
+	uint64_t waited_ns;    /* the latest queueing delay: RTT less min_rtt and the ACK delay, */
+	uint64_t waited_at_ns; /* and when that was measured */
+	uint64_t measured_ns;  /* when a round trip was measured first; UINT64_MAX: never */
 	uint64_t last_eliciting_ns; /* the last ack-eliciting packet, or the last PTO */
 	unsigned int probes;        /* pto_count of RFC 9002 */
 	unsigned int reorder_max;   /* packets: the threshold, which grows when a loss was undone */
@@ -106,7 +111,8 @@ static inline uint32_t weft__recovery_free_slots(const struct weft__recovery *re
 static inline bool weft__recovery_has_room(const struct weft__recovery *recovery, uint32_t len_bytes)
 {
 	return (uint64_t)recovery->bytes_in_flight + len_bytes <= recovery->congestion.at.window_bytes &&
-	       !recovery->anew.left && weft__recovery_free_slots(recovery) >= WEFT__RECOVERY_BURST;
+	       !recovery->anew.left && !recovery->queue.drain_from &&
+	       weft__recovery_free_slots(recovery) >= WEFT__RECOVERY_BURST;
 }
 /* As weft__recovery_room, for what is urgent and small, which need not wait for others to arrive: WEFT__URGENT_BYTES beyond the window. */
 uint32_t weft__recovery_urgent_room(struct weft__recovery *recovery);

@@ -16,7 +16,6 @@
 
 /* Packets lie back to back, so only the start of each is ever touched. */
 struct weft__secure_buffers {
-	_Alignas(8) unsigned char tx[WEFT__TX_BURST * PACKET_MAX];
 	_Alignas(8) unsigned char rx[WEFT__NET_BURST * PACKET_MAX];
 };
 
@@ -72,7 +71,7 @@ __attribute__((noinline)) unsigned int weft__encrypt_tx(struct weft__path *path,
 							unsigned int count)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	unsigned char *to = port->secure.buffers->tx;
+	unsigned char *to = port->tx.staging;
 	struct weft_net_tx sealed[WEFT__TX_BURST];
 
 	WEFT_DASSERT(count && count <= WEFT__TX_BURST);

@@ -21,13 +21,15 @@ static bool has_room(struct weft__path *path, uint32_t burst_bytes)
 static bool is_held_back(const struct weft__path *path, uint64_t now_ns, uint32_t burst_bytes)
 {
 	return weft__yield_window(&path->yield, &path->recovery, now_ns) != UINT32_MAX ||
-	       weft__pace_after(path, now_ns, burst_bytes) > now_ns;
+	       path->tx.pace_at_ns > now_ns ||
+	       weft__pace_after(path, now_ns, burst_bytes) > now_ns + weft__pace_ahead_ns(path);
 }
 
 static void build(const struct weft__outgoing *outgoing, uint32_t chunk_bytes, struct weft_net_tx *burst)
 {
 	struct weft__path *path = outgoing->path;
 	const char *bytes = outgoing->buf->data + outgoing->offset_bytes;
+	unsigned char *staging = weft__path_port(path)->tx.staging;
 	uint64_t at = outgoing->sent_bytes;
 
 	for (unsigned int i = 0; i < WEFT__TX_BURST; i++, at += chunk_bytes) {
@@ -47,7 +49,7 @@ static void build(const struct weft__outgoing *outgoing, uint32_t chunk_bytes, s
 		tx->pieces[1] = (struct weft_net_piece){.data = bytes + at,
 							.len_bytes = chunk_bytes,
 							.buf = outgoing->buf};
-		weft__packet_seal(path, tx);
+		weft__burst_seal(path, tx, &staging);
 	}
 }
 

@@ -77,10 +77,35 @@ static inline void weft__port_renew_clock(struct weft__path_port *port)
 	port->rx.clock_is_new = false;
 }
 
+/*
+ * Seals a packet of a burst. For a net that wants one buffer, it is first copied to *staging, which advances; the checksum then
+ * reads it from the cache. Encryption makes that copy by itself.
+ */
+static inline void weft__burst_seal(struct weft__path *path, struct weft_net_tx *packet, unsigned char **staging)
+{
+	if (!path->keys && path->route->port->driver->caps & WEFT_NET_CONTIGUOUS)
+		*staging = weft__packet_gather(packet, *staging);
+	weft__packet_seal(path, packet);
+}
+
+/* Once the pacer lets a burst begin, the burst may run this far ahead: single packets cost as much as a full one. */
+static inline uint64_t weft__pace_ahead_ns(const struct weft__path *path)
+{
+	return path->recovery.is_low_latency ? 0 : path->recovery.timing.granularity_ns / 2;
+}
+
+/* Without the host delay, since a host that polls rarely has to send its window in one go. */
+static inline uint64_t weft__pace_rtt_ns(const struct weft__recovery *recovery)
+{
+	if (recovery->is_low_latency || recovery->min_rtt_ns == UINT64_MAX)
+		return recovery->smoothed_rtt_ns;
+	return recovery->min_rtt_ns + recovery->queue.smoothed_ns;
+}
+
 /* The pacer's next deadline, if len_bytes are sent now. */
 static inline uint64_t weft__pace_after(const struct weft__path *path, uint64_t now_ns, uint32_t len_bytes)
 {
-	uint64_t rate = weft__congestion_pace(&path->recovery.congestion, path->recovery.smoothed_rtt_ns);
+	uint64_t rate = weft__congestion_pace(&path->recovery.congestion, weft__pace_rtt_ns(&path->recovery));
 	uint64_t slack_ns = path->recovery.timing.granularity_ns, at_ns = path->tx.pace_at_ns;
 
 	if (!rate)

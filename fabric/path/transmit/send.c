@@ -71,7 +71,7 @@ static void note_urgent(struct weft__path *path, enum weft_class class_, unsigne
 {
 	struct weft__path_port *port = weft__path_port(path);
 
-	if (class_ != WEFT_CLASS_EXPRESS || flags & WEFT_TX_CONTROL)
+	if (class_ != WEFT_CLASS_EXPRESS || flags & (WEFT_TX_CONTROL | WEFT_TX_NO_THROTTLE))
 		return;
 	port->tx.urgent_ns = weft_worker_now(port->worker);
 	weft__yield_to(&path->yield, &path->recovery, port->tx.urgent_ns);

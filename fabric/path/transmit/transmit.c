@@ -54,11 +54,14 @@ static __attribute__((noinline)) uint32_t write_ranges(struct weft__path *path, 
 uint32_t weft__path_write_ack(struct weft__path *path, unsigned char *to, uint32_t used_bytes)
 {
 	uint64_t delay_ns = weft_worker_now(weft__path_port(path)->worker) - path->ack.largest_ns;
+	uint32_t len_bytes = WEFT__ACK_MIN;
 
 	if (WEFT_UNLIKELY(path->ack.received.count != 1 || path->ack.ce_count))
-		return write_ranges(path, to, used_bytes, delay_ns);
-	weft__plain_ack_write(to, path->ack.received.at[0].first, path->ack.received.at[0].last, delay_ns);
-	return WEFT__ACK_MIN;
+		len_bytes = write_ranges(path, to, used_bytes, delay_ns);
+	else
+		weft__plain_ack_write(to, path->ack.received.at[0].first, path->ack.received.at[0].last, delay_ns);
+	weft__ack_set_host_delay(to, path->ack.host_delay);
+	return len_bytes;
 }
 
 /* The i-th packet of a burst, for a unit, or for nothing but an acknowledgement; returns its length. To be sealed. */
@@ -126,7 +129,8 @@ static bool needs_ack_now(const struct weft__unit *unit, uint32_t room, uint32_t
 
 	path->tx.bytes_since_ack_now += len_bytes;
 	is_full = room < path->route->payload_max &&
-		  path->tx.bytes_since_ack_now >= path->recovery.congestion.at.window_bytes / 4;
+		  (path->tx.bytes_since_ack_now >= path->recovery.congestion.at.window_bytes / 4 ||
+		   path->recovery.queue.drain_from);
 	is_little = unit->queue == WEFT_CLASS_NORMAL &&
 		    path->tx.bytes_since_ack_now >= weft__path_yield_window(path) / 4;
 	if (!is_full && !is_little)
@@ -138,10 +142,12 @@ static bool needs_ack_now(const struct weft__unit *unit, uint32_t room, uint32_t
 static void seal_all(struct weft__path *path, struct weft_net_tx *burst, struct weft__unit *const *units,
 		     unsigned int count)
 {
+	unsigned char *staging = weft__path_port(path)->tx.staging;
+
 	for (unsigned int i = 0; i < count; i++) {
 		if (i + 1 < count && units[i + 1]->chunk_len_bytes)
 			weft__chunk_fetch(burst[i + 1].pieces[1].data, units[i + 1]->chunk_len_bytes);
-		weft__packet_seal(path, &burst[i]);
+		weft__burst_seal(path, &burst[i], &staging);
 	}
 }
 
@@ -206,22 +212,23 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 	struct weft__path_port *port = weft__path_port(path);
 	unsigned int count = 0;
 	uint32_t room, burst_bytes = 0, normal_bytes = path->yield.bytes_in_flight;
-	uint64_t now_ns;
+	uint64_t now_ns, paced_ns;
 
 	if (!weft__scheduler_has_work(path))
 		return 0;
 	weft__port_renew_clock(port); /* before the pace is looked at, so that its timer goes by the same time */
 	now_ns = weft_worker_now(port->worker);
+	paced_ns = is_paced(path, now_ns) ? now_ns : now_ns + weft__pace_ahead_ns(path);
 	room = flight_room(path, weft__recovery_room(&path->recovery), 0);
 	while (*may_bytes > 0 && count < WEFT__TX_BURST && count < weft__recovery_free_slots(&path->recovery) &&
-	       weft__scheduler_has_work(path) && (!is_paced(path, now_ns) || weft__scheduler_has_urgent(path))) {
+	       weft__scheduler_has_work(path) && (!is_paced(path, paced_ns) || weft__scheduler_has_urgent(path))) {
 		struct weft__unit *unit = weft__scheduler_next(path);
 
 		for (; unit; unit = weft__scheduler_bypass(unit, now_ns)) {
 			if (is_too_long(unit))
 				weft__unit_split(unit);
 			if (fits(path, unit, room, burst_bytes) && !yields(unit, normal_bytes) &&
-			    (!is_paced(path, now_ns) || is_urgent(unit)))
+			    (!is_paced(path, paced_ns) || is_urgent(unit)))
 				break;
 			weft__scheduler_requeue(unit);
 		}
@@ -235,7 +242,7 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 		if (needs_ack_now(unit, room, lens[count]) || path->tx.wants_ack_now)
 			weft__packet_set_ack_now(port->tx.headers[count]);
 		path->tx.wants_ack_now = false;
-		if (!is_paced(path, now_ns)) /* urgent packets pass the pacer, and do not delay the others */
+		if (!is_paced(path, paced_ns)) /* urgent packets pass the pacer, and do not delay the others */
 			pace(path, now_ns, lens[count]);
 		*may_bytes -= (int32_t)lens[count];
 		count++;

@@ -10,6 +10,9 @@
 
 #include <weft/list.h>
 
+/* Packets lie back to back, so only the start is ever touched. */
+#define WEFT__STAGING_BYTES ((size_t)WEFT__TX_BURST * 65536)
+
 struct weft__path;
 
 struct weft__path_tx {
@@ -22,7 +25,8 @@ struct weft__port_tx {
 	struct weft_list dirty; /* paths with something to send, round robin */
 	unsigned char (
 		*headers)[WEFT__PACKET_HEADER + WEFT__ACK_MAX + WEFT__LITTLE_BYTES]; /* of the burst being sent */
-	uint64_t urgent_ns; /* when the last urgent message was sent */
+	unsigned char *staging; /* that burst, once it is encrypted or gathered */
+	uint64_t urgent_ns;     /* when the last urgent message was sent */
 };
 
 /* Sends what may be sent. True: the rest waits for an ACK or a timer. */

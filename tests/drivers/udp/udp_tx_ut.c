@@ -24,6 +24,7 @@ static struct {
 	bool cuts_nothing;  /* messages that are to be cut get EIO */
 	int mtu;            /* what is said of any way; 0: the truth */
 	unsigned int calls, messages;
+	size_t iovecs;          /* of the last message */
 	unsigned int mtu_asked; /* so often */
 } kernel;
 
@@ -43,9 +44,10 @@ int __wrap_sendmmsg(int fd, struct mmsghdr *messages, unsigned int count, int fl
 	}
 	kernel.after -= kernel.after > 0;
 	errno = EIO;
-	if (kernel.cuts_nothing && messages[0].msg_hdr.msg_iovlen > 1)
+	if (kernel.cuts_nothing && messages[0].msg_hdr.msg_iov[0].iov_len > LEN)
 		return -1;
 	count = kernel.most && kernel.most < count ? kernel.most : count;
+	kernel.iovecs = messages[count - 1].msg_hdr.msg_iovlen;
 	sent = __real_sendmmsg(fd, messages, count, flags);
 	kernel.messages += sent > 0 ? (unsigned int)sent : 0;
 	return sent;
@@ -104,6 +106,7 @@ static void packets_of_one_length_cross_the_kernel_together(void)
 	CU_ASSERT_EQUAL(send_burst(), BURST);
 	CU_ASSERT_EQUAL(kernel.calls, 1);
 	CU_ASSERT_EQUAL(kernel.messages, BURST / 10);
+	CU_ASSERT_EQUAL(kernel.iovecs, 1);
 	CU_ASSERT_EQUAL(node_stats(here).syscalls, 1);
 	close_both(0);
 }

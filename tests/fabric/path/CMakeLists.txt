@@ -59,7 +59,7 @@ endfunction()
 weft_simulated_tests(sequential alone_ut lossy_ut mtu_ut pace_ut path_run_ut reset_ut short_packets_ut)
 
 # Figures in virtual time, which are the same however it was compiled.
-weft_simulated_tests("once;simulation" idle_paths_ut incast_ut long_path_ut urgent_ut)
+weft_simulated_tests("once;simulation" busy_host_ut idle_paths_ut incast_ut long_path_ut urgent_ut)
 set_tests_properties(incast_ut PROPERTIES COST 25)
 
 # What strangers may do who keep to no rule.

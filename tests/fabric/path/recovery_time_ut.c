@@ -216,7 +216,8 @@ static void a_way_that_became_longer_is_no_queue_for_ever(void)
 	sender_begin();
 	fill_the_way(100 * US, 2 * MS);
 	fill_the_way(20 * MS, 2000 * MS);
-	CU_ASSERT_TRUE(sender_window() < 65536); /* so it seems */
+	CU_ASSERT_TRUE(sender.recovery.congested > 0); /* so it seems */
+	CU_ASSERT_TRUE(sender_window() >= 65536);      /* draining did not shorten it */
 	fill_the_way(20 * MS, 20000 * MS);
 	CU_ASSERT_TRUE(sender_window() >= 65536);
 	CU_ASSERT_EQUAL(sender.recovery.min_rtt_ns, 20 * MS);
@@ -230,7 +231,7 @@ static void a_round_trip_of_no_time_does_not_hide_queues(void)
 	sender_ack(sender.recovery.next_number - 1);
 	CU_ASSERT_EQUAL(sender.recovery.min_rtt_ns, 0);
 	fill_the_way(10 * MS, 3000 * MS);
-	CU_ASSERT_TRUE(sender_window() < 65536);
+	CU_ASSERT_TRUE(sender.recovery.congested > 0);
 }
 
 static void a_round_trip_in_which_nobody_looked_measures_nothing(void)

@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A path that backs off for any queue starves beside TCP. So it drains its own packets now and then, like BBR's ProbeRTT, and may
+ * queue about as much as remains. All paths drain at the same moments, or they would take each other for cross traffic.
+ */
+#include "path/congestion/queue.h"
+
+#include "path/recovery/recovery.h"
+
+#include <sys/param.h>
+#include <time.h>
+
+#define STANDING_BYTES 32768u /* so few of a path's own bytes in a queue are not congestion */
+#define PERIOD_MIN_NS (UINT64_C(1) << 26)
+#define PERIOD_RTTS 16u /* a drain costs about one */
+
+/* Without urgent traffic the queue may be longer, which keeps the receiver busy. */
+static uint64_t tolerated_ns(const struct weft__recovery *recovery)
+{
+	uint64_t granularity_ns = recovery->timing.granularity_ns;
+
+	if (recovery->is_low_latency)
+		return MAX(recovery->min_rtt_ns, granularity_ns / 8);
+	return MAX(granularity_ns, recovery->min_rtt_ns + 2 * recovery->queue.cross_ns);
+}
+
+bool weft__queue_is_standing(const struct weft__recovery *recovery)
+{
+	double delay_ns = (double)recovery->queue.least_ns;
+
+	return recovery->bytes_in_flight > STANDING_BYTES && recovery->queue.least_ns > tolerated_ns(recovery) &&
+	       recovery->bytes_in_flight * delay_ns / (delay_ns + (double)recovery->min_rtt_ns) > STANDING_BYTES;
+}
+
+uint64_t weft__queue_phase_ns(const struct weft_clock *clock)
+{
+	struct timespec day;
+
+	if (weft_clock_is_virtual(clock) || clock_gettime(CLOCK_REALTIME, &day) < 0)
+		return 0;
+	return (uint64_t)day.tv_sec * 1000000000u + (uint64_t)day.tv_nsec - weft_clock_now(clock);
+}
+
+/* Periods are powers of two, so those of paths with different RTTs begin together. */
+static bool has_period_begun(struct weft__recovery *recovery, uint64_t now_ns)
+{
+	struct weft__queue_estimate *queue = &recovery->queue;
+	uint64_t period_ns = PERIOD_MIN_NS, gap_ns = now_ns - queue->checked_ns;
+
+	while (period_ns / PERIOD_RTTS < recovery->smoothed_rtt_ns)
+		period_ns *= 2;
+	queue->checked_ns = now_ns;
+	return gap_ns < period_ns / 2 && ((now_ns + queue->phase_ns) & (period_ns - 1)) < gap_ns;
+}
+
+/*
+ * The host delay stays in the sample: hosts sleep during a drain, so its bound would hide the queue. A path that has backed off
+ * for a queue of which it has less than a third doubles its window.
+ */
+static void end_drain(struct weft__recovery *recovery)
+{
+	struct weft__queue_estimate *queue = &recovery->queue;
+	struct weft__congestion_point *at = &recovery->congestion.at;
+	uint64_t left_ns = recovery->latest_rtt_ns - recovery->min_rtt_ns;
+	uint64_t before_ns = recovery->smoothed_rtt_ns - MIN(recovery->smoothed_rtt_ns, recovery->min_rtt_ns);
+
+	/* One sample may have met a stall, or another path's last burst, so the previous one has to support it. */
+	queue->cross_ns = MIN(left_ns, queue->left_ns + queue->left_ns / 2);
+	queue->left_ns = left_ns > recovery->timing.granularity_ns ? left_ns : 0;
+	if (queue->catch_ups && queue->cross_ns > before_ns / 3 * 2) {
+		at->slow_start_until_bytes = MAX(at->slow_start_until_bytes, 2 * at->window_bytes);
+		at->epoch_ns = 0;
+	}
+	queue->catch_ups -= queue->catch_ups > 0;
+	queue->drain_from = 0;
+}
+
+static __attribute__((noinline)) void track_cross_traffic(struct weft__recovery *recovery, uint64_t now_ns,
+							  uint64_t number)
+{
+	struct weft__queue_estimate *queue = &recovery->queue;
+
+	if (queue->drain_from) {
+		if (number >= queue->drain_from)
+			end_drain(recovery);
+	} else if (has_period_begun(recovery, now_ns) && !recovery->is_low_latency) {
+		queue->drain_from = recovery->next_number;
+	}
+}
+
+void weft__queue_sample(struct weft__recovery *recovery, uint64_t now_ns, uint64_t number, uint64_t rtt_ns,
+			uint64_t host_ns)
+{
+	struct weft__queue_estimate *queue = &recovery->queue;
+	uint64_t excess_ns = rtt_ns - recovery->min_rtt_ns;
+
+	queue->latest_ns = excess_ns - MIN(excess_ns, host_ns);
+	queue->least_ns = MIN(queue->latest_ns, queue->least_ns + (recovery->min_rtt_ns + queue->least_ns) / 8 + 1);
+	if (queue->catch_ups || queue->cross_ns || queue->drain_from)
+		track_cross_traffic(recovery, now_ns, number);
+	queue->smoothed_ns = (7 * queue->smoothed_ns + queue->latest_ns) / 8;
+}

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Detects a standing queue in the network from RTT samples, which replaces an ECN mark where buffers are deep and nothing marks
+ * (decision 0028). Time that packets wait in a host does not count, and neither does the queue that other flows keep.
+ */
+#ifndef PATH_QUEUE_H
+#define PATH_QUEUE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <weft/clock.h>
+
+#define WEFT__QUEUE_CATCH_UPS 6u /* after backing off for a standing queue */
+
+struct weft__recovery;
+
+/* All zeros at first. Delays are what an RTT exceeds the minimum by, less the host delay. */
+struct weft__queue_estimate {
+	uint64_t latest_ns, smoothed_ns;
+	uint64_t least_ns;      /* the recent minimum */
+	uint64_t cross_ns;      /* the part that other flows cause */
+	uint64_t left_ns;       /* what remained when the path last drained its own packets */
+	uint64_t checked_ns;    /* the last sample that could have started a drain */
+	uint64_t phase_ns;      /* set by the caller: added to the time, it gives a clock that hosts share */
+	uint64_t drain_from;    /* the packet number whose sample ends the drain; 0: not draining */
+	unsigned int catch_ups; /* drains that may still double the window */
+};
+
+/* For phase_ns: the time of day less this clock. A wrong time of day costs only queueing delay. */
+uint64_t weft__queue_phase_ns(const struct weft_clock *clock);
+/* Packet `number` had this RTT, of which at most host_ns was spent waiting in hosts. */
+void weft__queue_sample(struct weft__recovery *recovery, uint64_t now_ns, uint64_t number, uint64_t rtt_ns,
+			uint64_t host_ns);
+bool weft__queue_is_standing(const struct weft__recovery *recovery);
+
+#endif

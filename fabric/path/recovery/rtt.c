@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * RFC 9002, section 5, with a minimum RTT that expires and a limit on what a pause of either host can add.
+ */
+#include "path/recovery/rtt.h"
+
+#include <sys/param.h>
+
+/*
+ * Routes can get longer. A min_rtt that was not confirmed for this time and this many round trips is measured again,
+ * from a few samples, with so few packets in flight that they build no queue.
+ */
+#define ANEW_NS UINT64_C(10000000000)
+#define ANEW_TRIPS 512u
+#define ANEW_TOLD_BY 4u
+#define NEVER UINT64_MAX
+
+/* Whether the shortest round trip is still as short. */
+static void look_for_shortest(struct weft__recovery *recovery, uint64_t now_ns, uint64_t number, uint64_t rtt_ns)
+{
+	uint64_t shortest_ns = recovery->min_rtt_ns;
+
+	if (rtt_ns <= shortest_ns + shortest_ns / 8) {
+		recovery->anew.found_ns = now_ns;
+		recovery->anew.left = 0;
+	} else if (recovery->anew.left && number >= recovery->anew.from_number) {
+		recovery->anew.rtt_ns = MIN(recovery->anew.rtt_ns, rtt_ns);
+		if (--recovery->anew.left)
+			return;
+		recovery->min_rtt_ns = recovery->anew.rtt_ns;
+		recovery->anew.found_ns = now_ns;
+	} else if (!recovery->anew.left &&
+		   now_ns - recovery->anew.found_ns > MAX(ANEW_NS, ANEW_TRIPS * recovery->smoothed_rtt_ns)) {
+		recovery->anew.from_number = recovery->next_number;
+		recovery->anew.left = ANEW_TOLD_BY;
+		recovery->anew.rtt_ns = NEVER;
+	}
+}
+
+static void smooth(struct weft__recovery *recovery, uint64_t rtt_ns)
+{
+	uint64_t smoothed_ns = recovery->smoothed_rtt_ns;
+	uint64_t difference_ns = MAX(smoothed_ns, rtt_ns) - MIN(smoothed_ns, rtt_ns);
+
+	recovery->rtt_variance_ns = (3 * recovery->rtt_variance_ns + difference_ns) / 4;
+	recovery->smoothed_rtt_ns = (7 * smoothed_ns + rtt_ns) / 8;
+}
+
+static void measured(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__sent *sent,
+		     uint64_t ack_delay_ns, uint64_t host_ns)
+{
+	uint64_t rtt_ns = now_ns - sent->sent_ns, quick_ns;
+
+	recovery->latest_rtt_ns = rtt_ns;
+	recovery->min_rtt_ns = MIN(recovery->min_rtt_ns, rtt_ns);
+	if (recovery->measured_ns == NEVER) {
+		recovery->measured_ns = recovery->anew.found_ns = now_ns;
+		recovery->smoothed_rtt_ns = recovery->least_rtt_ns = rtt_ns;
+		recovery->rtt_variance_ns = rtt_ns / 2;
+		return;
+	}
+	weft__queue_sample(recovery, now_ns, sent->number, rtt_ns, host_ns);
+	ack_delay_ns = MIN(ack_delay_ns, recovery->timing.ack_delay_ns);
+	/* Neither the ACK delay nor the time between our polls is queueing. */
+	quick_ns = rtt_ns - MIN(rtt_ns - recovery->min_rtt_ns, ack_delay_ns + recovery->unseen_ns);
+	recovery->least_rtt_ns = MIN(quick_ns, recovery->least_rtt_ns + recovery->least_rtt_ns / 8 + 1);
+	if (rtt_ns - recovery->min_rtt_ns >= ack_delay_ns)
+		rtt_ns -= ack_delay_ns;
+	recovery->waited_ns = rtt_ns - recovery->min_rtt_ns;
+	recovery->waited_at_ns = now_ns;
+	smooth(recovery, rtt_ns);
+	look_for_shortest(recovery, now_ns, sent->number, recovery->min_rtt_ns + recovery->queue.latest_ns);
+}
+
+uint64_t weft__rtt_probe_ns(const struct weft__recovery *recovery)
+{
+	uint64_t slack_ns = MAX(4 * recovery->rtt_variance_ns, recovery->timing.granularity_ns);
+
+	return MAX(recovery->smoothed_rtt_ns + slack_ns + recovery->timing.ack_delay_ns,
+		   recovery->timing.probe_floor_ns);
+}
+
+/* Whether a host, or a silence of several PTOs, accounts for this long RTT. */
+static bool is_pause(const struct weft__recovery *recovery, uint64_t rtt_ns, uint64_t host_ns)
+{
+	return (host_ns > rtt_ns / 2 || recovery->probes > 1) && recovery->measured_ns != NEVER &&
+	       rtt_ns > 2 * weft__rtt_probe_ns(recovery);
+}
+
+void weft__rtt_sample(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__sent *sent,
+		      const struct weft__ack *ack)
+{
+	uint64_t rtt_ns = now_ns - sent->sent_ns;
+	uint64_t host_ns = MAX(recovery->rx_wait_ns, recovery->unseen_ns) + ack->delay_ns +
+			   weft__host_delay_decode(ack->host_delay);
+
+	if (recovery->unseen_ns > weft__recovery_probe_ns(recovery)) {
+		/* A local stall says nothing about the network, so measurements in progress are put off. */
+		recovery->anew.left = 0;
+		recovery->anew.found_ns = now_ns;
+		recovery->queue.drain_from = 0;
+	} else if (is_pause(recovery, rtt_ns, host_ns)) {
+		/* One bounded sample for the whole flight: the PTO still adapts to a peer that is always this slow. */
+		smooth(recovery, 2 * weft__rtt_probe_ns(recovery));
+		recovery->timed_from = recovery->next_number;
+	} else {
+		measured(recovery, now_ns, sent, ack->delay_ns, host_ns);
+	}
+}
