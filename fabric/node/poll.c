@@ -17,7 +17,7 @@
 /* What one turn copies of staged sends, so that urgent messages wait for at most so much; less while messages come in. */
 #define CALM_BUDGET_BYTES ((size_t)64 * 1024)
 #define LIVELY_BUDGET_BYTES ((size_t)2 * 1024)
-#define NETWORKED_BUDGET_BYTES ((size_t)8 * 1024) /* lively too, but each turn costs more */
+#define NETWORKED_BUDGET_BYTES ((size_t)8 * 1024) /* beside urgent messages; each turn costs more */
 #define CALM_TURNS 256
 
 static void reap_port(struct weft__context *context, struct weft_port *port)
@@ -34,11 +34,13 @@ static void reap_port(struct weft__context *context, struct weft_port *port)
 }
 
 /* Whoever looks for acknowledgements may find more: returns at how many ports. */
-static unsigned int reap_lent(struct weft__context *context)
+static unsigned int reap_lent(struct weft__context *context, bool with_networks)
 {
 	unsigned int count = 0;
 
 	for (unsigned int i = 0; i < context->port_count; i++) {
+		if (!with_networks && context->node->rails[i].datagrams)
+			continue;
 		reap_port(context, context->ports[i]);
 		count += context->node->rails[i].datagrams && weft__path_has_unread(context->ports[i]);
 	}
@@ -46,12 +48,12 @@ static unsigned int reap_lent(struct weft__context *context)
 }
 
 /* The rare parts of a turn. */
-static __attribute__((noinline)) unsigned int poll_seldom(struct weft__context *context)
+static __attribute__((noinline)) unsigned int poll_seldom(struct weft__context *context, bool with_networks)
 {
 	unsigned int count = 0;
 
 	if (context->ops.lent_count)
-		count += reap_lent(context);
+		count += reap_lent(context, with_networks);
 	if (!weft_list_empty(&context->ops.finished))
 		count += weft__ops_run_finished(context, CALLBACKS_A_TURN);
 	if (!weft_list_empty(&weft__channels(context)->senders.events))
@@ -69,7 +71,12 @@ static size_t copy_budget(struct weft__context *context)
 {
 	if (weft__worker_of(context)->calm_turns >= CALM_TURNS)
 		return CALM_BUDGET_BYTES;
-	return context->has_networks ? NETWORKED_BUDGET_BYTES : LIVELY_BUDGET_BYTES;
+	if (!context->has_networks || weft__worker_of(context)->cadence.is_network_idle)
+		return LIVELY_BUDGET_BYTES;
+	for (unsigned int i = 0; i < context->port_count; i++)
+		if (context->node->rails[i].datagrams && weft__path_is_low_latency(context->ports[i]))
+			return NETWORKED_BUDGET_BYTES;
+	return CALM_BUDGET_BYTES;
 }
 
 static inline __attribute__((always_inline)) unsigned int receive_from(struct weft__context *context,
@@ -97,51 +104,131 @@ static inline __attribute__((always_inline)) unsigned int receive_from(struct we
 	return count;
 }
 
-static __attribute__((noinline)) unsigned int receive_from_networks(struct weft__context *context)
+static __attribute__((noinline)) unsigned int receive_from_network(struct weft__context *context, unsigned int rail)
 {
+	unsigned int count = receive_from(context, context->ports[rail]);
+
+	return count + (context->node->rails[rail].datagrams && weft__receive_offer(context, context->ports[rail]));
+}
+
+static __attribute__((noinline)) unsigned int send_and_copy(struct weft__context *context, bool is_lively)
+{
+	struct weft__worker *worker = weft__worker_of(context);
 	unsigned int count = 0;
 
+	worker->calm_turns = is_lively ? 0 : worker->calm_turns + (worker->calm_turns < CALM_TURNS);
+	if (!weft_list_empty(&weft__channels(context)->placing))
+		count += weft__placing_run(context, copy_budget(context));
+	return count + weft__links_flush(context, copy_budget(context));
+}
+
+/* What follows receiving `count` frames. Sets *has_copied if a large message has advanced. */
+static inline __attribute__((always_inline)) unsigned int finish_turn(struct weft__context *context, unsigned int count,
+								      bool with_networks, bool *has_copied)
+{
+	struct weft__channels *channels = weft__channels(context);
+	struct weft__links *links = weft__links(context);
+	struct weft_port *own = context->ports[0];
+
+	if (WEFT_UNLIKELY(context->ops.lent_count | links->table.reap_due | channels->endpoints.is_due |
+			  !weft_list_empty(&context->ops.finished) | !weft_list_empty(&channels->senders.events) |
+			  (links->promises.feed_left > 0)))
+		count += poll_seldom(context, with_networks);
+	if (WEFT_UNLIKELY(!weft_list_empty(&links->busy) || !weft_list_empty(&channels->placing))) {
+		*has_copied = send_and_copy(context, count);
+		count += *has_copied;
+	}
+	if (own->flush_due)
+		own->flush(own);
+	return count + (links->promises.feed_left > 0); /* then there is work for the next turn */
+}
+
+/* Returns whether packets have moved since the last turn. */
+static inline bool flush_networks(struct weft__context *context)
+{
+	struct weft__worker *worker = weft__worker_of(context);
+	uint64_t packet_count = 0;
+
+	for (unsigned int i = 1; i < context->port_count; i++) {
+		if (context->ports[i]->flush_due)
+			context->ports[i]->flush(context->ports[i]);
+		if (context->node->rails[i].datagrams)
+			packet_count += weft__path_packet_count(context->ports[i]);
+	}
+	if (packet_count == worker->packet_count)
+		return false;
+	worker->packet_count = packet_count;
+	worker->cadence.has_network_traffic = true;
+	worker->cadence.is_network_idle = false;
+	return true;
+}
+
+/* A verbs port is always polled: that makes no system call, and its reads progress without a frame to show for it. */
+static inline __attribute__((always_inline)) unsigned int turn(struct weft__context *context, bool with_networks)
+{
+	unsigned int count = receive_from(context, context->ports[0]);
+	bool has_copied;
+
+	if (count)
+		weft__worker_of(context)->cadence.has_local_traffic = true;
+	if (WEFT_UNLIKELY(context->node->rails[0].datagrams)) /* in a simulation */
+		count += weft__receive_offer(context, context->ports[0]);
 	for (unsigned int i = 1; i < context->port_count; i++)
-		count += receive_from(context, context->ports[i]);
-	for (unsigned int i = 0; i < context->port_count; i++) /* in a simulation the first is a network */
-		count += context->node->rails[i].datagrams && weft__receive_offer(context, context->ports[i]);
+		if (with_networks || !context->node->rails[i].datagrams)
+			count += receive_from_network(context, i);
+	count = finish_turn(context, count, with_networks, &has_copied);
+	return flush_networks(context) && !count ? 1 : count;
+}
+
+static inline bool is_update_due(const struct weft__worker *worker)
+{
+	return weft_clock_ticks() - worker->cadence_ticks > worker->cadence_step_ticks;
+}
+
+/* Polls a network that the last turn has left out, and lets a caller that polls rarely catch up. */
+static __attribute__((noinline)) unsigned int update_cadence(struct weft__context *context, unsigned int done,
+							     bool has_skipped_networks)
+{
+	struct weft__worker *worker = weft__worker_of(context);
+	uint64_t until_ns = weft__cadence_update(&worker->cadence, weft_worker_renew_now(context->worker));
+	unsigned int count = done;
+
+	while (has_skipped_networks || (done && worker->cadence.updated_ns < until_ns)) {
+		has_skipped_networks = false;
+		done = turn(context, true);
+		count += done;
+		if (until_ns)
+			worker->cadence.updated_ns = weft_worker_renew_now(context->worker);
+	}
+	worker->cadence_ticks = weft_clock_ticks();
 	return count;
 }
 
-static __attribute__((noinline)) void flush_networks(struct weft__context *context)
+static __attribute__((noinline)) unsigned int poll_with_networks(struct weft__context *context)
 {
-	for (unsigned int i = 1; i < context->port_count; i++)
-		if (context->ports[i]->flush_due)
-			context->ports[i]->flush(context->ports[i]);
+	struct weft__worker *worker = weft__worker_of(context);
+	bool is_network_idle = worker->cadence.is_network_idle;
+	unsigned int count = turn(context, !is_network_idle);
+
+	/* The caller of a busy turn may have a reply to send, which should not wait for the clock. */
+	worker->has_skipped_clock = count && !worker->has_skipped_clock && !worker->cadence.rare_score;
+	if (!worker->has_skipped_clock && WEFT_UNLIKELY(is_update_due(worker)))
+		return update_cadence(context, count, is_network_idle);
+	return count;
 }
 
 static unsigned int context_poll(void *user)
 {
 	struct weft__context *context = user;
-	struct weft__channels *channels = weft__channels(context);
-	struct weft__links *links = weft__links(context);
-	struct weft_port *own = context->ports[0];
-	unsigned int count = receive_from(context, own);
+	bool has_copied = false;
+	unsigned int count;
 
 	if (WEFT_UNLIKELY(context->has_networks))
-		count += receive_from_networks(context);
-	if (WEFT_UNLIKELY(context->ops.lent_count | links->table.reap_due | channels->endpoints.is_due |
-			  !weft_list_empty(&context->ops.finished) | !weft_list_empty(&channels->senders.events) |
-			  (links->promises.feed_left > 0)))
-		count += poll_seldom(context);
-	if (WEFT_UNLIKELY(!weft_list_empty(&links->busy) || !weft_list_empty(&channels->placing))) {
-		struct weft__worker *worker = weft__worker_of(context);
-
-		worker->calm_turns = count ? 0 : worker->calm_turns + (worker->calm_turns < CALM_TURNS);
-		if (!weft_list_empty(&channels->placing))
-			count += weft__placing_run(context, copy_budget(context));
-		count += weft__links_flush(context, copy_budget(context));
-	}
-	if (own->flush_due)
-		own->flush(own);
-	if (WEFT_UNLIKELY(context->has_networks))
-		flush_networks(context);
-	return count + (links->promises.feed_left > 0); /* then there is work for the next turn */
+		return poll_with_networks(context);
+	count = finish_turn(context, receive_from(context, context->ports[0]), true, &has_copied);
+	if (WEFT_UNLIKELY(has_copied) && is_update_due(weft__worker_of(context)))
+		return update_cadence(context, count, false);
+	return count;
 }
 
 static void context_arm(void *user)
@@ -150,6 +237,8 @@ static void context_arm(void *user)
 
 	for (unsigned int i = 0; i < context->port_count; i++)
 		context->ports[i]->driver->arm(context->ports[i], true);
+	/* The turns before and after a sleep poll everything, and the sleep is not a gap between calls. */
+	weft__worker_of(context)->cadence = (struct weft__cadence){0};
 }
 
 static void context_disarm(void *user)
@@ -162,6 +251,11 @@ static void context_disarm(void *user)
 
 struct weft_poller weft__context_poller(struct weft__context *context)
 {
+	bool is_virtual = weft_clock_is_virtual(weft_worker_clock(context->worker));
+
+	weft__worker_of(context)->cadence_step_ticks = is_virtual ? UINT64_MAX
+								  : (uint64_t)(WEFT__CADENCE_NS /
+									       weft_clock_ticks_to_ns(1));
 	return (struct weft_poller){.poll = context_poll,
 				    .arm = context_arm,
 				    .disarm = context_disarm,

@@ -6,13 +6,19 @@
 #define NODE_WORKER_H
 
 #include "channel/channels.h"
+#include "node/cadence.h"
 
 struct weft__worker {
 	struct weft__channels channels;
 	struct weft_poller poller;
-	unsigned int calm_turns; /* since something came in, up to a limit */
-	_Atomic bool owned;      /* its own thread has taken the worker */
-	uint64_t room_asked_ns;  /* the runner's: when it last asked the worker to close an idle link */
+	struct weft__cadence cadence;
+	uint64_t cadence_ticks,
+		cadence_step_ticks; /* its last update, and WEFT__CADENCE_NS; the step is UINT64_MAX in a simulation */
+	uint64_t packet_count;      /* of all networks, at the end of the last turn */
+	bool has_skipped_clock;     /* in the last turn */
+	unsigned int calm_turns;    /* since something came in, up to a limit */
+	_Atomic bool owned;         /* its own thread has taken the worker */
+	uint64_t room_asked_ns;     /* the runner's: when it last asked the worker to close an idle link */
 	struct weft_work_item adopt_port;
 	struct weft_sampler sampler;
 	struct weft__worker_metrics *metrics;

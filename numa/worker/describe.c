@@ -31,8 +31,12 @@ uint64_t weft_worker_now(const struct weft_worker *worker)
 
 uint64_t weft_worker_renew_now(struct weft_worker *worker)
 {
+	uint64_t before_ns = worker->now_ns;
+
 	WEFT_DASSERT(weft_worker_is_owner(worker));
 	worker->now_ns = weft_clock_now(worker->clock);
+	if (WEFT_UNLIKELY(worker->now_ns - before_ns > WEFT__SLOW_TICK_NS))
+		worker->countdown = 0;
 	return worker->now_ns;
 }
 

@@ -111,8 +111,12 @@ bool weft__idle_shares_core(struct weft_worker *worker)
 
 static void yield(struct weft_worker *worker)
 {
+	uint64_t began_ns = weft_clock_now(worker->clock);
+
 	weft__count(&worker->counters.yields, 1);
 	sched_yield();
+	refresh(worker);
+	weft__linger_note_yield(&worker->idle.linger, began_ns, worker->now_ns);
 	/* Others may have had the core for long: the next turn looks at the time. */
 	worker->countdown = 0;
 }
@@ -182,13 +186,19 @@ static uint64_t spin_span_ns(const struct weft_worker *worker)
 	return worker->armless != 0 ? WEFT__ARMLESS_SLEEP_NS : worker->idle.spin_ns;
 }
 
+/* A yield gives a thread that computes its whole time slice, whereas a sleeper preempts it when work comes. */
+static bool yields_are_slow(const struct weft_worker *worker)
+{
+	return worker->armless == 0 && worker->now_ns < worker->idle.linger.paused_until_ns;
+}
+
 /* The spin of the adaptive strategy, one turn of it. */
 static void spin_or_sleep(struct weft_worker *worker, uint64_t deadline_ns)
 {
 	struct weft__idle *idle = &worker->idle;
 
 	/* Nothing since the last sleep, not even the turn after it: nobody needs to be asked anything. */
-	if (idle->vain_sleeps) {
+	if (idle->vain_sleeps || yields_are_slow(worker)) {
 		sleep_until(worker, deadline_ns);
 		return;
 	}
@@ -229,8 +239,6 @@ static void linger_or_sleep(struct weft_worker *worker, uint64_t deadline_ns)
 	/* Lazy descriptors count on the sleeps that this replaces. */
 	worker->fetch_ns = earlier(worker->fetch_ns, began_ns + WEFT__FETCH_NS);
 	yield(worker);
-	refresh(worker);
-	weft__linger_note_yield(&idle->linger, began_ns, worker->now_ns);
 }
 
 static void idle_turn(struct weft_worker *worker, uint64_t deadline_ns)

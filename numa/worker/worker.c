@@ -143,7 +143,7 @@ static __attribute__((noinline)) unsigned int tick(struct weft_worker *worker)
 	if (!worker->claimed)
 		weft__owner_claim(worker);
 	worker->countdown = worker->is_virtual ? 0 : WEFT__TURNS_PER_TICK - 1;
-	worker->now_ns = weft_clock_now(worker->clock);
+	(void)weft_worker_renew_now(worker);
 	atomic_store_explicit(&worker->counters.turns, worker->turn_count, memory_order_relaxed);
 	weft__sampling_tick(worker);
 	done = 0;

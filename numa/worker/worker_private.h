@@ -18,6 +18,8 @@
 /* The clock is read, and timers are looked at, once in so many turns; fds as seldom as this when there is traffic. */
 #define WEFT__ARMLESS_SLEEP_NS 1000000u /* a poller that cannot wake is polled this often */
 #define WEFT__TURNS_PER_TICK 32u
+#define WEFT__SLOW_TICK_NS \
+	1000000u /* after so long a gap the next turn is a tick too, so that rare polls serve timers */
 #define WEFT__FETCH_NS 50000u
 #define WEFT__LAZY_FETCH_NS 10000000u
 #define WEFT__FETCH_MAX 32
