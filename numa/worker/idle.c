@@ -17,6 +17,8 @@
 
 #define SPIN_MIN_NS 20000u
 #define SPIN_MAX_NS 1000000u
+#define TRIAL_SPIN_NS 50000u /* long enough for a sleeping peer to wake up and answer */
+#define SPIN_BACKOFF_MAX 64u
 #define GAP_MAX_NS 2000000u
 #define QUIET_TURNS 2000u
 #define ANSWER_TURNS 40u
@@ -70,6 +72,10 @@ void weft__idle_busy(struct weft_worker *worker)
 	}
 	if (idle->strategy == WEFT_IDLE_LINGER)
 		weft__linger_note_gap(&idle->linger, worker->now_ns - idle->since_ns);
+	if (WEFT_UNLIKELY(idle->is_trying_spin)) {
+		idle->is_trying_spin = false;
+		idle->spin_backoff /= 2;
+	}
 	idle->turns = 0;
 	idle->vain_sleeps = 0;
 }
@@ -186,10 +192,29 @@ static uint64_t spin_span_ns(const struct weft_worker *worker)
 	return worker->armless != 0 ? WEFT__ARMLESS_SLEEP_NS : worker->idle.spin_ns;
 }
 
-/* A yield gives a thread that computes its whole time slice, whereas a sleeper preempts it when work comes. */
-static bool yields_are_slow(const struct weft_worker *worker)
+/*
+ * A yield would give a thread that computes its whole time slice, whereas a sleeper preempts it when work comes. A peer on another
+ * core is still best awaited by spinning, so that is tried, with exponential backoff.
+ */
+static void wait_without_yielding(struct weft_worker *worker, uint64_t deadline_ns)
 {
-	return worker->armless == 0 && worker->now_ns < worker->idle.linger.paused_until_ns;
+	struct weft__idle *idle = &worker->idle;
+	uint64_t idle_ns = worker->now_ns - idle->since_ns;
+
+	if (!idle->spins_to_skip && idle_ns < TRIAL_SPIN_NS) {
+		idle->is_trying_spin = true;
+		pause_core();
+		return;
+	}
+	if (idle->is_trying_spin)
+		idle->spins_to_skip = idle->spin_backoff = (unsigned int)clamp(UINT64_C(4) * idle->spin_backoff, 1,
+									       SPIN_BACKOFF_MAX);
+	else if (idle->spins_to_skip)
+		idle->spins_to_skip--;
+	idle->is_trying_spin = false;
+	if (worker->armless != 0 && idle_ns < spin_span_ns(worker)) /* only a timer can wake it */
+		deadline_ns = earlier(deadline_ns, worker->now_ns + SPIN_MIN_NS);
+	sleep_until(worker, deadline_ns);
 }
 
 /* The spin of the adaptive strategy, one turn of it. */
@@ -198,12 +223,16 @@ static void spin_or_sleep(struct weft_worker *worker, uint64_t deadline_ns)
 	struct weft__idle *idle = &worker->idle;
 
 	/* Nothing since the last sleep, not even the turn after it: nobody needs to be asked anything. */
-	if (idle->vain_sleeps || yields_are_slow(worker)) {
+	if (idle->vain_sleeps) {
 		sleep_until(worker, deadline_ns);
 		return;
 	}
 	if (worker->now_ns - idle->looked_ns >= LOOK_NS)
 		look_at_switches(worker);
+	if (worker->now_ns < idle->linger.paused_until_ns) { /* yields have been slow */
+		wait_without_yielding(worker, deadline_ns);
+		return;
+	}
 	if (worker->now_ns - idle->since_ns < spin_span_ns(worker)) {
 		if (idle->oversubscribed)
 			yield(worker);
