@@ -64,6 +64,7 @@ static int open_node(struct wfi_ep *ep)
 		rc = wfi_address_listen(&ep->address, listen);
 		opts.listen = listen;
 	}
+	ep->shares_nic = rc == 0 && strstr(opts.listen ?: getenv("WEFT_LISTEN") ?: "", "member:");
 	return rc < 0 ? rc : weft_node_open(&opts, &ep->node);
 }
 

@@ -76,6 +76,8 @@ static bool poll_endpoints(struct wfi_domain *domain, bool by_application)
 			wfi_copy_step(ep);
 			busy = true;
 		}
+		if (ep->shares_nic && by_application)
+			busy |= wfi_contention_wait(ep, busy);
 	}
 	return busy;
 }

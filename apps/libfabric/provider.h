@@ -207,10 +207,18 @@ struct wfi_direction {
 	uint64_t always; /* FI_COMPLETION, unless completions are selective */
 };
 
+struct wfi_contention {
+	unsigned int empty_polls; /* in a row */
+	long preemptions;         /* of the polling thread, at checked_ns */
+	uint64_t loop_ns, checked_ns, until_ns;
+};
+
 struct wfi_ep {
 	struct fid_ep fid;
 	struct wfi_domain *domain;
 	struct weft_worker *worker;
+	bool shares_nic;
+	struct wfi_contention contention;
 	uint64_t caps;
 	bool enabled;
 	bool closing;      /* nothing is reported or received any more */
@@ -255,6 +263,11 @@ int wfi_getinfo(uint32_t version, const char *node, const char *service, uint64_
 uint64_t wfi_implied_caps(uint64_t caps);
 /* Counts an object of the domain, which cannot be closed while it has any. */
 void wfi_domain_count(struct wfi_domain *domain, int change);
+
+/* ---- contention.c ---- */
+
+/* Call it after each poll by the application. It may wait briefly for work, and returns whether it did any. */
+bool wfi_contention_wait(struct wfi_ep *ep, bool was_busy);
 
 /* ---- progress.c ---- */
 
