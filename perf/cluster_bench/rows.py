@@ -56,6 +56,10 @@ def run_alone(method: Method, system: System, job: Job, counts_copies: bool = Tr
         counts_copies &= system is not systems.nats  # Go does not call the C library
         if counts_copies:
             group.env["LD_PRELOAD"] = str(method.programs.copy_counter())
+        if job.network == "dpdk":  # af_packet has no segmentation offload, so the peer gets none either
+            for host in range(FOUNDERS):
+                group.ip(host, "link set eth0 gso_max_segs 1",  # which stalls BBR
+                         *(f"route add {address_of(to)} dev eth0 congctl cubic" for to in range(FOUNDERS)))
         if job.load == "one-core":
             os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
         system(group, method.programs, job)
@@ -107,7 +111,7 @@ def competing(method: Method, row: "Row") -> tuple[Run, Run]:
                 system(group, method.programs, row.job)
                 meters[-1].read_after(2 * method.seconds)
             before = [meter.read() for meter in meters]
-            meters[-1].read_after(4 * method.seconds * method.samples)
+            meters[-1].read_after(12 * method.seconds * method.samples)  # CUBIC has a loss every 2 s or so
         except Collapse as collapse:
             if len(meters) == 1:
                 raise RuntimeError(f"{row.beside}: {collapse}") from collapse
