@@ -142,7 +142,8 @@ void weft__cipher_init(void)
 {
 	aes_gcm = EVP_CIPHER_fetch(NULL, "AES-256-GCM", NULL);
 #ifdef WEFT_HAVE_IPSEC_MB
-	ipsec_mb_init();
+	if (!EVP_default_properties_is_fips_enabled(NULL)) /* libipsec-mb would bypass the FIPS module */
+		ipsec_mb_init();
 #endif
 }
 

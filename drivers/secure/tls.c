@@ -95,12 +95,14 @@ static int on_certificates(X509_STORE_CTX *context, void *unused)
 
 SSL_CTX *weft__tls_context(void)
 {
+	/* FIPS mode has no X25519. Other hosts accept P-256 too, so that they can talk to such a peer. */
+	const char *groups = EVP_default_properties_is_fips_enabled(NULL) ? "P-256" : "X25519:P-256";
 	SSL_CTX *context = SSL_CTX_new(TLS_method());
 
 	if (!context || !SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION) ||
 	    !SSL_CTX_set_max_proto_version(context, TLS1_3_VERSION) ||
 	    !SSL_CTX_set_ciphersuites(context, "TLS_AES_256_GCM_SHA384") ||
-	    !SSL_CTX_set1_groups_list(context, "X25519") || !SSL_CTX_set_num_tickets(context, 0)) {
+	    !SSL_CTX_set1_groups_list(context, groups) || !SSL_CTX_set_num_tickets(context, 0)) {
 		SSL_CTX_free(context);
 		return NULL;
 	}

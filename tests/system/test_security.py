@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Keys and certificates between real processes. tests/fabric/path/encryption_ut.c has the packet-level cases."""
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -73,6 +74,29 @@ def test_a_stream_crosses_dpdk(network):
     env = {"WEFT_DPDK_DEVICE": "net_af_packet0,iface=eth0", "WEFT_DPDK_HUGE_PAGES": "no", "WEFT_KEY_FILE": "key"}
     address = "dpdk:10.79.0.2:7000"
     stream(near, far, address, address, (), (), {**env, "WEFT_LISTEN": "dpdk:10.79.0.1:7000"}, env)
+
+
+@pytest.fixture
+def fips(host, program, scratch):
+    """The variables for FIPS mode. Without OpenSSL's FIPS provider, weft is only told that the mode is on."""
+    module = next(Path("/usr/lib").glob("*/ossl-modules/fips.so"), None)
+    if not module:
+        return {"LD_PRELOAD": str(program("claim_fips", "-shared", "-fPIC"))}
+    host.run("openssl", "fipsinstall", "-module", module, "-section_name", "fips", "-out", "fips.cnf")
+    settings = scratch / "fips.cnf"
+    settings.write_text("openssl_conf=main\n[main]\nalg_section=evp\nproviders=list\n[evp]\nfips_mode=yes\n"
+                        "[list]\nfips=fips\nbase=base\n[base]\nactivate=1\n" + settings.read_text())
+    return {"OPENSSL_CONF": str(settings)}
+
+
+@pytest.mark.parametrize("mode", ["key", "tls"])
+def test_hosts_in_fips_mode_talk_to_each_other_and_to_others(host, fips, mode):
+    write_key(host, "key")
+    for name in "client", "inbox":
+        issue(host, name, name)
+    options = [("--key-file", "key") if mode == "key" else ("--tls-dir", name) for name in ("client", "inbox")]
+    for sender, receiver in (fips, fips), (fips, {}), ({}, fips):  # the last takes a HelloRetryRequest
+        stream(host, host, ADDRESS, ADDRESS, *options, sender, receiver)
 
 
 def test_both_sides_say_why_a_handshake_fails(host):
