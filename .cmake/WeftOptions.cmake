@@ -4,19 +4,23 @@
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
 
-# Warnings differ by compiler and optimisation level. They stop only the two build types that weft is developed in.
-set(werror_default OFF)
+include(CheckSymbolExists)
+include(CheckCSourceCompiles)
+check_c_source_compiles("#include <features.h>\nint main(void) { return sizeof(char[__GLIBC_PREREQ(2, 34) ? 1 : -1]); }"
+                        WEFT_HAVE_GLIBC_2_34)
+if(NOT WEFT_HAVE_GLIBC_2_34)
+  unset(WEFT_HAVE_GLIBC_2_34 CACHE)
+  message(FATAL_ERROR "weft needs glibc 2.34 or newer, as in RHEL 9, Ubuntu 22.04 or Debian 12.")
+endif()
+
 set(control_plane_default AUTO)
 if(PROJECT_IS_TOP_LEVEL)
   option(BUILD_TESTING "Build tests and benchmarks" ON)
   set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
   set(control_plane_default ON)
-  if(CMAKE_BUILD_TYPE MATCHES "^(Debug|Release)$")
-    set(werror_default ON)
-  endif()
 endif()
 
-option(WEFT_WERROR "Treat warnings as errors" ${werror_default})
+option(WEFT_WERROR "Treat warnings as errors, for contributors and CI" OFF)
 option(WEFT_LTO "Optimise libweft.so and programs at link time, in Release builds" ON)
 option(WEFT_FUZZ "Build the fuzzers with libFuzzer (clang only)" OFF)
 set(WEFT_SANITIZE "" CACHE STRING "Sanitizers for the whole build: address,undefined or thread")
@@ -27,15 +31,16 @@ set(WEFT_CACHE AUTO CACHE STRING
     "Build libweft-cache without the control plane, which always includes it: ON, OFF, or AUTO (if libcrypto is installed)")
 set_property(CACHE WEFT_CACHE PROPERTY STRINGS ON OFF AUTO)
 
-# Lists in OUT the Debian packages that the control plane needs and that are not installed.
+# Lists in OUT the Debian packages that the control plane needs and that are missing or too old.
 function(weft_missing_control_packages out)
-  set(modules libprotobuf-c liburing yaml-0.1 jansson libcrypto)
+  set(modules libprotobuf-c>=1.3.3 liburing>=0.7 yaml-0.1>=0.2.2 jansson>=2.13 libcrypto>=3.0)
   set(packages libprotobuf-c-dev liburing-dev libyaml-dev libjansson-dev libssl-dev)
   set(missing "")
   foreach(module package IN ZIP_LISTS modules packages)
     pkg_check_modules(WEFT_${package} QUIET ${module})
     if(NOT WEFT_${package}_FOUND)
-      list(APPEND missing ${package})
+      string(REGEX REPLACE ".*>=" "" version ${module})
+      list(APPEND missing "${package} (>= ${version})")
     endif()
   endforeach()
   find_program(PROTOC_C protoc-c)
@@ -61,13 +66,13 @@ endif()
 
 set(WEFT_CACHE_ACTIVE ${WEFT_CONTROL_PLANE_ACTIVE}) # weft and weftd need it
 if(WEFT_CACHE AND NOT WEFT_CACHE_ACTIVE)
-  pkg_check_modules(WEFT_libssl-dev QUIET libcrypto)
+  pkg_check_modules(WEFT_libssl-dev QUIET libcrypto>=3.0)
   if(WEFT_libssl-dev_FOUND)
     set(WEFT_CACHE_ACTIVE ON)
   elseif(WEFT_CACHE STREQUAL "AUTO")
     message(STATUS "weft: building without libweft-cache. For it, install: libssl-dev")
   else()
-    message(FATAL_ERROR "libweft-cache needs libcrypto (Debian: libssl-dev). Install it, or use -DWEFT_CACHE=OFF.")
+    message(FATAL_ERROR "libweft-cache needs libcrypto 3.0 (Debian: libssl-dev). Install it, or use -DWEFT_CACHE=OFF.")
   endif()
 endif()
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 add_subdirectory(base)
 
-pkg_check_modules(HWLOC REQUIRED IMPORTED_TARGET GLOBAL hwloc)
+pkg_check_modules(HWLOC REQUIRED IMPORTED_TARGET GLOBAL hwloc>=2.4)
 find_library(NUMA_LIBRARY numa REQUIRED)
 
 weft_layer(weft_numa USES weft_base

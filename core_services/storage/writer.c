@@ -13,19 +13,41 @@ static void do_without_ring(struct writer *writer, int error)
 	weft_log(WEFT_LOG_WARN, "storage", "no io_uring, a thread writes the log: %s", strerror(error));
 }
 
+/* IOSQE_ASYNC came in Linux 5.6, as did probing. Older kernels would fail the write itself. */
+static bool has_async_flag(struct io_uring *ring)
+{
+	struct io_uring_probe probe = {0};
+
+	return io_uring_register_probe(ring, &probe, 0) == 0;
+}
+
+/* Otherwise the ring's threads run on the workers' cores. */
+static void pin_threads(struct io_uring *ring)
+{
+#ifdef WEFT_LACKS_IOWQ_AFF
+	(void)ring;
+#else
+	cpu_set_t cpus;
+
+	if (sched_getaffinity(0, sizeof cpus, &cpus) == 0)
+		io_uring_register_iowq_aff(ring, sizeof cpus, &cpus);
+#endif
+}
+
 void weft__writer_open(struct writer *writer, struct jobs *jobs)
 {
 	int rc = io_uring_queue_init(2, &writer->ring, 0);
-	cpu_set_t cpus;
 
 	writer->jobs = jobs;
 	writer->has_ring = rc == 0;
+	if (rc == 0 && !has_async_flag(&writer->ring))
+		rc = -EOPNOTSUPP;
 	if (rc == 0)
 		rc = io_uring_register_eventfd(&writer->ring, jobs->event_fd);
 	if (rc < 0)
 		do_without_ring(writer, -rc);
-	else if (sched_getaffinity(0, sizeof cpus, &cpus) == 0) /* or the ring's threads run on the workers' cores */
-		io_uring_register_iowq_aff(&writer->ring, sizeof cpus, &cpus);
+	else
+		pin_threads(&writer->ring);
 }
 
 void weft__writer_close(struct writer *writer)
@@ -56,7 +78,8 @@ static void submit(struct writer *writer, bool at_once)
 		struct io_uring_sqe *request = io_uring_get_sqe(&writer->ring);
 		int rc;
 
-		io_uring_prep_writev2(request, writer->file->fd, &writer->bytes, 1, writer->offset_bytes, RWF_DSYNC);
+		io_uring_prep_writev(request, writer->file->fd, &writer->bytes, 1, writer->offset_bytes);
+		request->rw_flags = RWF_DSYNC;
 		io_uring_sqe_set_flags(request, at_once ? 0 : IOSQE_ASYNC);
 		rc = io_uring_submit(&writer->ring);
 		if (rc == 1)

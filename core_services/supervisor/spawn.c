@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "supervisor/spawn.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -82,6 +83,30 @@ static void require(bool ok, const char *what, const char *object)
 	_exit(127);
 }
 
+/* CLOSE_RANGE_CLOEXEC came in Linux 5.11. The fallback avoids opendir, which allocates, because this runs after a fork. */
+static bool close_others_on_exec(void)
+{
+	_Alignas(struct dirent64) char entries[4096];
+	ssize_t len;
+	int directory;
+
+	if (close_range(STDERR_FILENO + 1, ~0u, CLOSE_RANGE_CLOEXEC) == 0)
+		return true;
+	directory = open("/proc/self/fd", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (directory < 0)
+		return false;
+	while ((len = getdents64(directory, entries, sizeof entries)) > 0)
+		for (ssize_t at = 0; at < len;) {
+			const struct dirent64 *entry = (const void *)(entries + at);
+			int fd = (int)strtol(entry->d_name, NULL, 10);
+
+			if (fd > STDERR_FILENO && fcntl(fd, F_SETFD, FD_CLOEXEC) < 0)
+				return false;
+			at += entry->d_reclen;
+		}
+	return len == 0;
+}
+
 static bool drop_privileges(const struct account *account)
 {
 	struct __user_cap_header_struct header = {_LINUX_CAPABILITY_VERSION_3, 0};
@@ -112,8 +137,7 @@ static __attribute__((noreturn)) void run_child(const struct spawn_spec *launch,
 	sigset_t none;
 
 	require(dup2(output_fd, STDOUT_FILENO) >= 0 && dup2(output_fd, STDERR_FILENO) >= 0 &&
-			dup2(open("/dev/null", O_RDONLY), STDIN_FILENO) >= 0 &&
-			close_range(3, ~0u, CLOSE_RANGE_CLOEXEC) == 0,
+			dup2(open("/dev/null", O_RDONLY), STDIN_FILENO) >= 0 && close_others_on_exec(),
 		"set up descriptors", "");
 	require(drop_privileges(launch->account), "switch to user ", launch->account->name);
 	require(setsid() >= 0 && arm_lifeline(lifeline), "create a process group", "");

@@ -9,7 +9,7 @@ target_link_libraries(weft_telemetry_objects PRIVATE weft_control weft_fabric we
                       Threads::Threads m)
 
 # Only libcurl's headers are needed: the library is loaded when spans go to a collector.
-pkg_check_modules(TELEMETRY_CURL QUIET libcurl)
+pkg_check_modules(TELEMETRY_CURL QUIET libcurl>=7.66)
 if(TELEMETRY_CURL_FOUND)
   target_compile_definitions(weft_telemetry_objects PRIVATE WEFT_HAVE_CURL)
   target_include_directories(weft_telemetry_objects SYSTEM PRIVATE ${TELEMETRY_CURL_INCLUDE_DIRS})

@@ -14,9 +14,9 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/file.h>
-#include <sys/pidfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
@@ -351,7 +351,7 @@ int shm_rendezvous_pidfd(int fd, const struct weft_peer_identity *peer)
 	}
 	if (peer->pid <= 0 || weft_under_valgrind())
 		return -1;
-	pid_fd = pidfd_open((pid_t)peer->pid, 0);
+	pid_fd = (int)syscall(SYS_pidfd_open, (pid_t)peer->pid, 0);
 	/* Still connected after that: the number was not somebody else's by then. */
 	if (pid_fd >= 0 && poll(&socket_end, 1, 0) > 0 && socket_end.revents & POLLHUP) {
 		close(pid_fd);

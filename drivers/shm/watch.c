@@ -25,6 +25,19 @@
 #include <weft/log.h>
 #include <weft/os.h>
 
+/* Headers from before Linux 5.16 lack these, but the kernel that runs the program may have the call. */
+#ifndef SYS_futex_waitv
+#define SYS_futex_waitv 449
+#endif
+#ifndef FUTEX_WAITV_MAX
+#define FUTEX_WAITV_MAX 128
+#define FUTEX_32 2
+struct futex_waitv {
+	uint64_t val, uaddr;
+	uint32_t flags, reserved;
+};
+#endif
+
 #define WATCH_PATHS (FUTEX_WAITV_MAX - 1u) /* and the word that wakes the thread for us */
 #define WATCH_STACK_BYTES ((size_t)256 << 10)
 #define WATCH_RETRY_NS 10000000

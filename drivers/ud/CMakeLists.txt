@@ -5,9 +5,9 @@ add_library(weft_ud_pure OBJECT wire.c)
 target_include_directories(weft_ud_pure PUBLIC "${PROJECT_SOURCE_DIR}/drivers"
                            $<TARGET_PROPERTY:weft_drivers,INTERFACE_INCLUDE_DIRECTORIES>)
 
-pkg_check_modules(IBVERBS IMPORTED_TARGET GLOBAL libibverbs)
+pkg_check_modules(IBVERBS IMPORTED_TARGET GLOBAL libibverbs>=1.11)
 if(NOT IBVERBS_FOUND)
-  message(STATUS "libibverbs is not here, so the driver ud is left out: install libibverbs-dev for it")
+  message(STATUS "rdma-core 32 or newer is not here, so the driver ud is left out: install libibverbs-dev for it")
   return()
 endif()
 

@@ -5,9 +5,9 @@ add_library(weft_verbs_pure OBJECT wire.c)
 target_include_directories(weft_verbs_pure PUBLIC "${PROJECT_SOURCE_DIR}/drivers"
                            $<TARGET_PROPERTY:weft_drivers,INTERFACE_INCLUDE_DIRECTORIES>)
 
-pkg_check_modules(VERBS IMPORTED_TARGET GLOBAL libibverbs librdmacm)
+pkg_check_modules(VERBS IMPORTED_TARGET GLOBAL libibverbs>=1.11 librdmacm>=1.2)
 if(NOT VERBS_FOUND)
-  message(STATUS "libibverbs or librdmacm is not here, so the driver verbs is left out: install libibverbs-dev and "
+  message(STATUS "rdma-core 32 or newer is not here, so the driver verbs is left out: install libibverbs-dev and "
                  "librdmacm-dev for it")
   return()
 endif()

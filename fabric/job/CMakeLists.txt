@@ -7,10 +7,10 @@ target_sources(weft_job_objects PUBLIC FILE_SET public_headers TYPE HEADERS BASE
 target_include_directories(weft_job_objects PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 target_link_libraries(weft_job_objects PUBLIC weft_fabric weft_drivers weft_numa weft_base)
 
-pkg_check_modules(PMIX QUIET pmix)
+pkg_check_modules(PMIX QUIET pmix>=3.2)
 if(PMIX_FOUND)
   target_include_directories(weft_job_objects SYSTEM PRIVATE ${PMIX_INCLUDE_DIRS})
   target_compile_definitions(weft_job_objects PRIVATE WEFT_HAVE_PMIX)
 else()
-  message(STATUS "weft: building libweft-job without PMIx. For it, install: libpmix-dev")
+  message(STATUS "weft: building libweft-job without PMIx. For it, install: libpmix-dev (>= 3.2)")
 endif()

@@ -13,8 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/pidfd.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 #include <weft/hash.h>
@@ -287,7 +287,7 @@ pid_t weft__topic_domain_peer(const struct topic_domain *domain, int fd, uint32_
 bool weft__topic_domain_is_alive(int fd, pid_t pid)
 {
 	/* The socket alone does not tell: a forked child may keep it open. */
-	int pid_fd = weft_under_valgrind() ? -1 : pidfd_open(pid, 0);
+	int pid_fd = weft_under_valgrind() ? -1 : (int)syscall(SYS_pidfd_open, pid, 0);
 	struct pollfd fds[] = {{.fd = pid_fd, .events = POLLIN}, {.fd = fd, .events = POLLRDHUP}};
 	bool is_alive = fd >= 0 && (kill(pid, 0) == 0 || errno != ESRCH) && poll(fds, 2, 0) == 0;
 

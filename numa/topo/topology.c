@@ -45,11 +45,8 @@ static int set_source(hwloc_topology_t hwloc, const struct weft_topology_opts *o
 
 static int load(hwloc_topology_t hwloc, const struct weft_topology_opts *opts)
 {
-	/*
-	 * All CPUs are wanted, also those that we may not use, so that an error can tell the two apart. Without
-	 * DONT_CHANGE_BINDING hwloc's x86 back end visits every CPU with the calling thread.
-	 */
-	unsigned long flags = HWLOC_TOPOLOGY_FLAG_INCLUDE_DISALLOWED | HWLOC_TOPOLOGY_FLAG_DONT_CHANGE_BINDING;
+	/* All CPUs are wanted, also those that we may not use, so that an error can tell the two apart. */
+	unsigned long flags = HWLOC_TOPOLOGY_FLAG_INCLUDE_DISALLOWED;
 	bool devices = opts->devices || opts->xml_path;
 	int err = set_source(hwloc, opts);
 
@@ -59,8 +56,16 @@ static int load(hwloc_topology_t hwloc, const struct weft_topology_opts *opts)
 					   devices ? HWLOC_TYPE_FILTER_KEEP_IMPORTANT : HWLOC_TYPE_FILTER_KEEP_NONE);
 	/* Linux's own files say the same; this plugin adds names for which it parses a list of 36,000 lines. */
 	hwloc_topology_set_components(hwloc, HWLOC_TOPOLOGY_COMPONENTS_FLAG_BLACKLIST, "pci");
+	/* Otherwise the x86 back end visits every CPU with the calling thread. */
+#if HWLOC_API_VERSION >= 0x00020500
+	flags |= HWLOC_TOPOLOGY_FLAG_DONT_CHANGE_BINDING;
+#else
+	hwloc_topology_set_components(hwloc, HWLOC_TOPOLOGY_COMPONENTS_FLAG_BLACKLIST, "x86");
+#endif
+#if HWLOC_API_VERSION >= 0x00020800
 	if (!devices)
 		flags |= HWLOC_TOPOLOGY_FLAG_NO_CPUKINDS | HWLOC_TOPOLOGY_FLAG_NO_MEMATTRS;
+#endif
 	if (hwloc_topology_set_flags(hwloc, flags) == 0 && hwloc_topology_load(hwloc) == 0)
 		return 0;
 	if (errno == ENOMEM)

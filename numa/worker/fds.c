@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -142,8 +143,8 @@ unsigned int weft__fds_poll(struct weft_worker *worker)
 static int wait_precisely(struct weft_worker *worker, uint64_t span_ns)
 {
 	struct timespec span = {(time_t)(span_ns / 1000000000u), (long)(span_ns % 1000000000u)};
-	int count = epoll_pwait2(worker->epoll_fd, worker->fetched, WEFT__FETCH_MAX,
-				 span_ns == WEFT_NEVER ? NULL : &span, NULL);
+	int count = (int)syscall(SYS_epoll_pwait2, worker->epoll_fd, worker->fetched, WEFT__FETCH_MAX,
+				 span_ns == WEFT_NEVER ? NULL : &span, NULL, (size_t)0);
 
 	if (count < 0 && errno != EINTR && !atomic_exchange_explicit(&lacks_pwait2, true, memory_order_relaxed))
 		weft_log(WEFT_LOG_WARN, "system", "no epoll_pwait2, sleeps are rounded up to milliseconds: %m");

@@ -1,12 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 # Builds the package in this folder's build directory, for PYTHONPATH. pip installs it (wheel_backend.py); CMake does not.
 find_program(WEFT_PYTHON python3 HINTS /usr/bin DOC "The interpreter that the Python binding is built for")
-execute_process(COMMAND "${WEFT_PYTHON}" -c "import cffi, sysconfig; print(sysconfig.get_path('include'), end='')"
+execute_process(COMMAND "${WEFT_PYTHON}" -c
+                        "import cffi, sys, sysconfig; sys.version_info >= (3, 11) and print(sysconfig.get_path('include'), end='')"
                 OUTPUT_VARIABLE python_include ERROR_QUIET)
 if(WEFT_SANITIZE OR WEFT_FUZZ OR CMAKE_CROSSCOMPILING)
   return()
-elseif(NOT EXISTS "${python_include}/Python.h")
-  message(STATUS "weft: building without the Python binding. For it, install: python3-dev python3-cffi")
+endif()
+# A compiler with its own sysroot, such as conda's, cannot use the system's headers.
+set(CMAKE_REQUIRED_INCLUDES "${python_include}")
+check_symbol_exists(PY_VERSION_HEX Python.h WEFT_HAVE_PYTHON_H)
+if(NOT python_include OR NOT WEFT_HAVE_PYTHON_H)
+  unset(WEFT_HAVE_PYTHON_H CACHE)
+  message(STATUS "weft: building without the Python binding. For it, install: python3-dev (>= 3.11) python3-cffi")
   return()
 endif()
 

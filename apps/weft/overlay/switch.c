@@ -74,11 +74,20 @@ static int check_names(const char *name, const json_t *members, json_t *live)
 					      "there is no member \"%.*s\": if it will join later, use --force",
 					      (int)len, name);
 		if (strcmp(state, "alive") == 0 || strcmp(state, "suspect") == 0)
-			json_object_setn_new(live, name, len, json_false());
+			json_object_set_new(live, text_field(member, "name"), json_false());
 	}
 	if (!json_object_size(live))
 		return weft_set_error(WEFT_ENOENT, "the topology names no live member: to switch anyway, use --force");
 	return 0;
+}
+
+/* Returns an iterator, or NULL. jansson 2.13 cannot look up a key by its length. */
+static void *find_key(json_t *object, const char *key, size_t len)
+{
+	for (void *at = json_object_iter(object); at; at = json_object_iter_next(object, at))
+		if (strncmp(json_object_iter_key(at), key, len) == 0 && !json_object_iter_key(at)[len])
+			return at;
+	return NULL;
 }
 
 /* Marks the live members that are one link away from a marked one. Returns whether there were any. */
@@ -87,15 +96,13 @@ static bool mark_neighbours(const char *name, json_t *live)
 	bool has_marked = false;
 
 	for (size_t len = 0; next_name(&name, &len);) {
-		const char *from = name;
-		size_t from_len = len;
-		const json_t *a = json_object_getn(live, from, from_len);
-		const json_t *b = next_name(&name, &len) ? json_object_getn(live, name, len) : NULL;
+		void *a = find_key(live, name, len);
+		void *b = next_name(&name, &len) ? find_key(live, name, len) : NULL;
 
-		if (!a || !b || json_is_true(a) == json_is_true(b))
+		if (!a || !b || json_equal(json_object_iter_value(a), json_object_iter_value(b)))
 			continue;
-		json_object_setn_new(live, from, from_len, json_true());
-		json_object_setn_new(live, name, len, json_true());
+		json_object_iter_set_new(live, a, json_true());
+		json_object_iter_set_new(live, b, json_true());
 		has_marked = true;
 	}
 	return has_marked;

@@ -49,7 +49,7 @@ open_port({_, Id} = Key, Sender, #state{connections = Connections, ports = Ports
 %% Tells a busy port that its queue has room again.
 -spec resume(reference(), state()) -> ok.
 resume(Sender, #state{ports = Ports}) ->
-    _ = [catch port_control(Port, 0, []) || #{Sender := Port} <- [Ports]],
+    _ = [try port_control(Port, 0, []) catch error:_ -> closed end || #{Sender := Port} <- [Ports]],
     ok.
 
 -spec request({accept, pid()} | {add | read, key(), pid()} | {activate | remove, key()}, state()) -> state().
@@ -110,7 +110,8 @@ deliver(#connection{port = Port, buffer = Buffer} = Connection) ->
             Connection;
         Bytes ->
             {Packets, Rest} = split_binary(Buffer, Bytes),
-            _ = (catch port_command(Port, Packets, [force])), % a closed port takes its controller with it
+            %% A closed port takes its controller with it.
+            _ = try port_command(Port, Packets, [force]) catch error:_ -> closed end,
             Connection#connection{buffer = case Rest of <<>> -> <<>>; _ -> Rest end}
     end.
 
