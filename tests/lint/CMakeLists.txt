@@ -2,15 +2,23 @@
 # Rules on the sources, and on what comes out of the build. Labelled once: they are the same for every compiler.
 function(weft_once name label)
   add_test(NAME ${name} COMMAND ${ARGN} WORKING_DIRECTORY "${PROJECT_SOURCE_DIR}")
-  set_tests_properties(${name} PROPERTIES TIMEOUT 300 LABELS "once;${label}")
+  set_tests_properties(${name} PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "once;${label}")
 endfunction()
 
-weft_once(lint_rules_refuse_bad_samples lint tests/lint/run --self-test)
+# The rules whose findings depend on a tool's version.
+set(versioned_rules flake8 header_alone layout manuals mypy scripts spelling)
+set(versioned_tools flake8 gcc,clang clang-format groff mypy shellcheck codespell)
+foreach(rule tool IN ZIP_LISTS versioned_rules versioned_tools)
+  set(guard_${rule} tests/lint/expected-version ${tool})
+endforeach()
+list(JOIN versioned_tools "," all_tools)
+
+weft_once(lint_rules_refuse_bad_samples lint tests/lint/expected-version ${all_tools} tests/lint/run --self-test)
 file(GLOB rules RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}/rules" CONFIGURE_DEPENDS rules/*)
 foreach(rule ${rules})
-  weft_once(lint_${rule} lint tests/lint/run ${rule})
+  weft_once(lint_${rule} lint ${guard_${rule}} tests/lint/run ${rule})
 endforeach()
-weft_once(lint_tidy lint tests/lint/tidy ${PROJECT_BINARY_DIR})
+weft_once(lint_tidy lint tests/lint/expected-version clang-tidy tests/lint/tidy ${PROJECT_BINARY_DIR})
 weft_once(lint_exported_symbols lint tests/lint/symbols $<TARGET_FILE:weft>)
 if(WEFT_LTO_ACTIVE AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   # gcc says nothing where it leaves that out, and all works, more slowly. Then the library names each of its sources.

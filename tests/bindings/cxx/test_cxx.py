@@ -7,7 +7,8 @@ from harness import BUILD, SOURCE
 
 def compile_cxx(source, output, *flags):
     includes = [*SOURCE.glob("*/include"), SOURCE / "numa/base/include", SOURCE / "apps/bindings/cxx/include"]
-    subprocess.run(["c++", "-std=c++17", "-Wall", "-Wextra", "-Wpedantic", "-Wshadow", "-Werror", *flags,
+    werror = ["-Werror"] * ("WEFT_WERROR:BOOL=ON" in (BUILD / "CMakeCache.txt").read_text())
+    subprocess.run(["c++", "-std=c++17", "-Wall", "-Wextra", "-Wpedantic", "-Wshadow", *werror, *flags,
                     *(f"-I{path}" for path in includes), "-o", output, SOURCE / source, f"-L{BUILD}",
                     f"-Wl,-rpath,{BUILD}", "-lweft-cache", "-lweft-control", "-lweft"], check=True)
     return output

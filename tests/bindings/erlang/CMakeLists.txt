@@ -15,5 +15,6 @@ add_test(NAME erlang
                   halt(case eunit:test([weft_tests, weft_dist_tests], [verbose]) of ok -> 0; _ -> 1 end).")
 set_tests_properties(erlang PROPERTIES TIMEOUT 600 LABELS "apps;once" SKIP_RETURN_CODE 77 ENVIRONMENT "${environment}")
 
-add_test(NAME erlang_dialyzer COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/dialyze" weft.plt "${libraries}/weft/ebin")
-set_tests_properties(erlang_dialyzer PROPERTIES TIMEOUT 600 LABELS "apps;once")
+add_test(NAME erlang_dialyzer COMMAND "${PROJECT_SOURCE_DIR}/tests/lint/expected-version" erl
+         "${CMAKE_CURRENT_SOURCE_DIR}/dialyze" weft.plt "${libraries}/weft/ebin")
+set_tests_properties(erlang_dialyzer PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 600 LABELS "apps;once")

@@ -9,8 +9,12 @@ endif()
 set(foundation_env MIX_ENV=test "MIX_BUILD_ROOT=${CMAKE_CURRENT_BINARY_DIR}/_build"
                    "MIX_HOME=${CMAKE_CURRENT_BINARY_DIR}/mix" LC_ALL=C.UTF-8
                    "ERL_FLAGS=+sbwt none +sbwtdcpu none +sbwtdio none")
+set(tasks test)
+if(WEFT_WERROR)
+  set(tasks do format --check-formatted + compile --warnings-as-errors + test --warnings-as-errors)
+endif()
 add_test(NAME foundation
-         COMMAND "${WEFT_MIX}" do format --check-formatted + compile --warnings-as-errors + test --warnings-as-errors
+         COMMAND "${WEFT_MIX}" ${tasks}
          WORKING_DIRECTORY "${PROJECT_SOURCE_DIR}/apps/bindings/foundation")
 set_tests_properties(foundation PROPERTIES TIMEOUT 600 LABELS "apps;once" ENVIRONMENT "${foundation_env}"
                      RESOURCE_LOCK foundation_build)
@@ -27,7 +31,8 @@ endif()
 
 find_program(WEFT_DIALYZER dialyzer)
 if(WEFT_DIALYZER)
-  add_test(NAME foundation_dialyzer COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/dialyze" "${CMAKE_CURRENT_BINARY_DIR}")
+  add_test(NAME foundation_dialyzer COMMAND "${PROJECT_SOURCE_DIR}/tests/lint/expected-version" erl,elixir
+           "${CMAKE_CURRENT_SOURCE_DIR}/dialyze" "${CMAKE_CURRENT_BINARY_DIR}")
   set_tests_properties(foundation_dialyzer PROPERTIES TIMEOUT 600 LABELS "apps;once" ENVIRONMENT "${foundation_env}"
-                       RESOURCE_LOCK foundation_build)
+                       RESOURCE_LOCK foundation_build SKIP_RETURN_CODE 77)
 endif()
