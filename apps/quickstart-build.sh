@@ -1,0 +1,52 @@
+# SPDX-License-Identifier: Apache-2.0
+# Sourced by quickstart: installs what it may, and builds what the installed packages allow.
+# shellcheck shell=bash disable=SC2034,SC2154 # the variables are quickstart's
+
+suggest_conda()
+{
+	echo "Without root, conda can provide the tools and libraries (see docs/platforms.md):"
+	echo "    conda env create -f apps/packaging/environment.yml && conda activate weft"
+}
+
+require_build_tools()
+{
+	local missing=()
+	command -v "${CC:-cc}" >/dev/null || command -v gcc >/dev/null || missing+=("a C compiler")
+	command -v ninja >/dev/null || command -v make >/dev/null || missing+=("ninja or make")
+	{ echo "cmake version 3.25" && { cmake --version 2>/dev/null || echo; } | sed -n 1p; } | sort -VC || missing+=("CMake 3.25")
+	pkg-config --atleast-version=2.4 hwloc 2>/dev/null || missing+=("pkg-config and hwloc 2.4")
+	((${#missing[@]})) || return 0
+	printf 'apps/quickstart: nothing can be built without %s\n' "${missing[@]}" >&2
+	suggest_conda >&2
+	exit 1
+}
+
+prepare()
+{
+	local options
+	! $built || return 0
+	headline "weft: preparing"
+	if [ -e "${CONDA_PREFIX:-/nonexistent}/bin/protoc-c" ] && [ -n "${CMAKE_ARGS:-}" ]; then
+		echo "using the conda environment $CONDA_PREFIX"
+		build=build/conda # CMake cannot change an existing build's compiler
+	elif ! .ci/install-packages build; then
+		echo "going on with the packages that are installed"
+	fi
+	require_build_tools
+	read -ra options <<<"${CMAKE_ARGS:-}"
+	command -v ninja >/dev/null || { build+=-make && options+=(-G "Unix Makefiles"); }
+	weft=$build/apps/weft/weft
+	mkdir -p "$build"
+	echo "building in $build, which takes a few minutes the first time: $build/build.log"
+	# A build with tests stays one; a fresh one needs no test packages.
+	[ -e "$build/build.ninja" ] || options+=(-DBUILD_TESTING=OFF -DWEFT_CONTROL_PLANE=AUTO)
+	# Every time, to find packages that were installed since.
+	quietly "$build/configure.log" cmake --preset release -B "$build" "${options[@]}"
+	sed -n '/^-- perf:/d; /^-- .*install[: ]/s/^-- //p' "$build/configure.log"
+	quietly "$build/build.log" cmake --build "$build" --parallel "${CMAKE_BUILD_PARALLEL_LEVEL:-$(nproc)}"
+	echo "built $build"
+	! [ -x "$weft" ] || return 0
+	echo "$build/libweft.so is ready to use. The commands and the demo need the packages named above."
+	suggest_conda
+	exit 0
+}
