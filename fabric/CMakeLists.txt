@@ -6,7 +6,7 @@ target_sources(weft_fabric PRIVATE
                wire/control.c
                context/address_table.c context/connecting.c context/context.c context/memory.c context/node_core.c
                context/op.c
-               link/connect.c link/failback.c link/failover.c link/flush.c link/idle.c link/link.c link/numbers.c
+               link/connect.c link/failback.c link/failover.c link/failover_timeout.c link/flush.c link/idle.c link/link.c link/numbers.c
                link/path_switch.c link/pending.c link/promise.c link/replay.c link/resume.c link/retain.c link/rx.c
                link/standby_probe.c link/state.c link/table.c link/tx.c
                channel/arriving.c channel/cancel.c channel/channel.c channel/channels.c channel/deferred.c

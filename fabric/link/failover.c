@@ -18,9 +18,6 @@
 #include <string.h>
 #include <weft/log.h>
 
-/* Until an unreachable peer is given up; sooner if it may have closed the link as idle. */
-#define FAILOVER_TIMEOUT_NS UINT64_C(10000000000)
-#define IDLE_FAILOVER_TIMEOUT_NS UINT64_C(1000000000)
 #define RETRY_FIRST_NS UINT64_C(1000000)
 #define RETRY_MAX_NS UINT64_C(100000000)
 #define FAILBACK_FIRST_NS UINT64_C(250000000)
@@ -139,12 +136,14 @@ static void on_timeout(struct weft_timer *timer, void *user)
 	struct weft__link *link = user;
 
 	(void)timer;
+	if (weft__failover_timeout_tick(link))
+		return;
 	if (link->failover->was_idle && link->state == WEFT__LINK_FAILOVER) {
 		rest(link);
 		return;
 	}
 	weft_log(WEFT_LOG_WARN, "link", "peer %s not reached again within_ms %llu action its senders are lost",
-		 link->peer, (unsigned long long)(FAILOVER_TIMEOUT_NS / 1000000));
+		 link->peer, (unsigned long long)(link->failover->waited_ns / 1000000));
 	link->context->stats.peers_lost++;
 	weft__link_end(link, -WEFT_EPEERRESET);
 }
@@ -218,9 +217,7 @@ bool weft__failover_leave_path(struct weft__link *link)
 		return false;
 	}
 	if (!weft_timer_is_set(&failover->timeout)) /* one timeout covers all attempts */
-		weft__failover_set_timer(link, &failover->timeout,
-					 failover->was_idle && !failover->is_initiator ? IDLE_FAILOVER_TIMEOUT_NS
-										       : FAILOVER_TIMEOUT_NS);
+		weft__failover_timeout_start(link);
 	return true;
 }
 
@@ -260,6 +257,7 @@ bool weft__failover_path_down(struct weft__link *link, const struct weft_path *p
 		return true;
 	}
 	failover->was_idle = link->idle.state != WEFT__AWAKE;
+	failover->peer_died = reason == WEFT_DOWN_DIED;
 	if (weft_worker_now(link->context->worker) - failover->resumed_ns > STABLE_NS)
 		failover->failback_ns = FAILBACK_FIRST_NS;
 	weft_log(WEFT_LOG_WARN, "link", "peer %s path broken driver %s action %s", link->peer, path->port->driver->name,
@@ -300,8 +298,9 @@ void weft__failover_take_path(struct weft__link *link, struct weft_path *path)
 	weft_timer_cancel(link->context->worker, &failover->retry);
 	if (failover->was_idle && !failover->is_initiator) { /* it was only broken */
 		failover->was_idle = false;
-		weft__failover_set_timer(link, &failover->timeout, FAILOVER_TIMEOUT_NS);
+		weft__failover_timeout_start(link);
 	}
+	failover->resume_ticks = 0;
 	weft__resume_begin(link);
 }
 
@@ -451,7 +450,7 @@ void weft__failover_complete(struct weft__link *link)
 	struct weft__failover *failover = link->failover;
 
 	failover->resumed_ns = weft_worker_now(link->context->worker);
-	failover->was_idle = false;
+	failover->was_idle = failover->peer_died = false;
 	weft_log(WEFT_LOG_INFO, "link", "peer %s goes on driver %s", link->peer, link->path->port->driver->name);
 	if (failover->is_initiator && failover->current > failover->best)
 		weft_log(WEFT_LOG_WARN, "fallback",

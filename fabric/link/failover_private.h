@@ -40,6 +40,11 @@ struct weft__failover {
 	struct weft_timer timeout; /* gives the peer up */
 	struct weft_timer retry;   /* the next attempt to fail over or back */
 
+	/* failover_timeout.c */
+	uint64_t waited_ns;    /* the part of this failover that counts against its limit */
+	uint32_t resume_ticks; /* on the current path */
+	bool peer_died;        /* as far as the last path could tell */
+
 	/* resume.c: the exchange of lane lists on the new path */
 	bool is_resuming;
 	bool list_sent, list_received, list_acked;
@@ -77,6 +82,12 @@ void weft__failover_complete(struct weft__link *link);
 /* Tries the better candidates after a while. */
 void weft__failback_schedule(struct weft__link *link);
 void weft__failover_set_timer(struct weft__link *link, struct weft_timer *timer, uint64_t wait_ns);
+
+/* ---- failover_timeout.c ---- */
+
+void weft__failover_timeout_start(struct weft__link *link);
+/* When the timeout timer fires: sets it again, or returns false if the time is up. */
+bool weft__failover_timeout_tick(struct weft__link *link);
 
 /* ---- resume.c ---- */
 

@@ -25,6 +25,7 @@
 
 #define BOTH_CLASSES ((1 << WEFT_CLASS_COUNT) - 1)
 #define PATIENCE_NS UINT64_C(1000000000)
+#define READ_NS (PATIENCE_NS / 10) /* the last part of it, which a stall of this worker does not use up */
 #define LOOK_MIN_NS UINT64_C(1000000)
 #define LOOK_MAX_NS UINT64_C(30000000000)
 
@@ -81,9 +82,9 @@ static void tell(struct weft__link *link, enum weft__kind what, unsigned int cla
 static void stop_sending(struct weft__link *link, enum weft__idle_state state)
 {
 	link->idle.state = (uint8_t)state;
-	link->idle.wake_wanted = false;
+	link->idle.wake_wanted = link->idle.is_extended = false;
 	weft_timer_set(link->context->worker, &link->idle.timeout,
-		       weft_worker_now(link->context->worker) + PATIENCE_NS);
+		       weft_worker_now(link->context->worker) + PATIENCE_NS - READ_NS);
 	weft__senders_park(link);
 }
 
@@ -314,10 +315,16 @@ bool weft__idle_say_close(struct weft_path *path, uint32_t round)
 void weft__idle_overdue(struct weft_timer *timer, void *user)
 {
 	struct weft__link *link = user;
+	uint64_t now_ns = weft_worker_now(link->context->worker);
 
-	(void)timer;
 	if (link->state != WEFT__LINK_UP || link->idle.state == WEFT__AWAKE)
 		return;
+	/* After a stall, timers run before the peer's answer is read, and messages may follow that answer. */
+	if (!link->idle.is_extended) {
+		link->idle.is_extended = true;
+		weft_timer_set(link->context->worker, timer, now_ns + READ_NS);
+		return;
+	}
 	if (link->idle.state == WEFT__IDLE_ASKED || link->idle.state == WEFT__IDLE_DUE) {
 		go_on(link);
 		tell(link, WEFT__IDLE_OFF, 1u << WEFT_CLASS_EXPRESS, link->idle.round);

@@ -67,6 +67,7 @@ struct weft__link_idle {
 	uint8_t agreed_classes;      /* in which its consent to ours has */
 	uint8_t tx_kind, tx_classes; /* the frame to send, and in which classes */
 	bool wake_wanted;            /* something wants to send */
+	bool is_extended;            /* the timeout is in its last part */
 	uint32_t round, tx_round;
 	uint32_t peer_round, peer_canceled_round;
 	struct weft_timer timeout;    /* while we wait for the peer */
