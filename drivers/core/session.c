@@ -17,6 +17,7 @@
 #define CLIENT_LABEL "EXPORTER-weft client"
 #define SERVER_LABEL "EXPORTER-weft server"
 #define BINDING_LABEL "EXPORTER-weft binding"
+#define KEEPALIVE_LABEL "EXPORTER-weft keepalive"
 
 /* No packet has this nonce: its last eight bytes are a packet number, and the highest one is invalid. */
 static const uint8_t hello_nonce[WEFT__SECURE_NONCE_BYTES] = {0,    0,    0,    0,    0xff, 0xff,
@@ -90,6 +91,8 @@ static enum weft__refusal finish(struct weft__session *session)
 	if (module->tls_cipher(tls, CLIENT_LABEL, NULL, 0, session->is_server ? &session->rx : &session->tx) < 0 ||
 	    module->tls_cipher(tls, SERVER_LABEL, NULL, 0, session->is_server ? &session->tx : &session->rx) < 0 ||
 	    module->tls_export(tls, BINDING_LABEL, NULL, 0, session->binding, sizeof session->binding) < 0 ||
+	    module->tls_export(tls, KEEPALIVE_LABEL, NULL, 0, session->keepalive_key, sizeof session->keepalive_key) <
+		    0 ||
 	    module->tls_identity(tls, &session->identity) < 0)
 		return WEFT__REFUSAL_PROTOCOL;
 	session->auth.method = session->identity->certificate ? WEFT_AUTH_CERTIFICATE : WEFT_AUTH_KEY;

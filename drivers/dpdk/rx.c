@@ -48,6 +48,13 @@ static void pack(struct rte_mbuf *mbuf, const struct weft_net_rx *packet)
 	weft__dpdk_meta_of(mbuf)->ecn = packet->ecn;
 }
 
+/* The pool is sized for two full rings. More stalled workers must not take the buffers that keepalives need to arrive. */
+static bool is_over_share(const struct dpdk_net *net, const struct rte_ring *ring)
+{
+	return rte_ring_count(ring) >= DPDK_RING_PACKETS / 4 &&
+	       rte_mempool_avail_count(net->device.pool) < DPDK_RING_PACKETS / 2;
+}
+
 /* Gives it to the port that it names. */
 static __attribute__((noinline)) void hand_over(struct dpdk_port *port, struct rte_mbuf *mbuf,
 						const struct weft_net_rx *packet)
@@ -63,7 +70,7 @@ static __attribute__((noinline)) void hand_over(struct dpdk_port *port, struct r
 	/* acquire: pairs with the release of port_open, after which there is a ring. */
 	if (index < WEFT_NET_PORTS_MAX && atomic_load_explicit(&net->open[index], memory_order_acquire))
 		ring = atomic_load_explicit(&net->rings[index], memory_order_relaxed);
-	if (!ring || rte_ring_enqueue(ring, mbuf) != 0)
+	if (!ring || is_over_share(net, ring) || rte_ring_enqueue(ring, mbuf) != 0)
 		drop(port, mbuf);
 	else if (!index)
 		weft__dpdk_door_knock(net);

@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: Apache-2.0
-target_sources(weft_drivers PRIVATE address.c written.c)
+target_sources(weft_drivers PRIVATE address.c port_probe.c written.c)

@@ -124,7 +124,7 @@ static bool is_loopback(const struct weft_net_address *address)
 static const struct weft_net_driver driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "ud",
-	.caps = WEFT_NET_WAKES | WEFT_NET_CHECKSUM | WEFT_NET_TAKES_ALL,
+	.caps = WEFT_NET_WAKES | WEFT_NET_CHECKSUM | WEFT_NET_TAKES_ALL | WEFT_NET_UDP_SOCKET,
 	.timing = {.granularity_ns = 100000, .ack_delay_ns = 50000, .probe_floor_ns = 1000000, .first_rtt_ns = 1000000},
 	.open = net_open,
 	.close = net_close,

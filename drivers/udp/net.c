@@ -196,7 +196,7 @@ const struct weft_net_driver weft__udp_driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "udp",
 	.caps = WEFT_NET_WAKES | WEFT_NET_ECN | WEFT_NET_CHECKSUM | WEFT_NET_TAKES_ALL | WEFT_NET_CONTIGUOUS |
-		WEFT_NET_SHORT_BURSTS,
+		WEFT_NET_SHORT_BURSTS | WEFT_NET_UDP_SOCKET,
 	.timing = {.granularity_ns = 1000000,
 		   .ack_delay_ns = 500000,
 		   .probe_floor_ns = 5000000,

@@ -87,6 +87,7 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 	opts.allowed_uid_count = node->core.opts.allowed_uid_count;
 	opts.connections_max = node->core.opts.connections_max;
 	opts.peer_timeout_ns = node->core.opts.peer_timeout_ns;
+	opts.stall_timeout_ns = node->core.opts.stall_timeout_ns;
 	opts.connect_timeout_ns = node->core.opts.connect_timeout_ns;
 	opts.trusts_peers = trust && strcmp(trust, "job") == 0;
 	opts.events = &weft__rail_events;

@@ -36,6 +36,9 @@ int weft__timeouts_resolve(struct weft_node_opts *opts, bool use_environment)
 			 use_environment);
 
 	if (rc == 0)
+		rc = resolve(&opts->stall_timeout_ns, TIMEOUT_MIN_NS, "stall_timeout_ns", "WEFT_STALL_TIMEOUT",
+			     use_environment);
+	if (rc == 0)
 		rc = resolve(&opts->connect_timeout_ns, TIMEOUT_MIN_NS, "connect_timeout_ns", "WEFT_CONNECT_TIMEOUT",
 			     use_environment);
 	if (rc == 0)

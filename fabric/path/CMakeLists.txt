@@ -3,6 +3,7 @@ target_sources(weft_fabric PRIVATE
                device.c driver.c fast_path.c fragment.c lifecycle.c metrics.c packet.c port.c seal.c shares.c
                handshake/accepted.c handshake/connect.c handshake/handshake.c handshake/hello.c handshake/listener.c
                handshake/reset.c
+               keepalive/message.c keepalive/monitor.c keepalive/responder.c
                secure/encrypt.c secure/renew.c secure/tls.c secure/tls_client.c secure/tls_server.c
                transmit/burst.c transmit/control_frames.c transmit/outgoing.c transmit/scheduler.c transmit/send.c
                transmit/split.c transmit/transmit.c transmit/unit.c

@@ -5,6 +5,7 @@
 #include "path/device.h"
 
 #include "path/handshake/accepted.h"
+#include "path/table.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +13,7 @@
 #include <weft/hash.h>
 #include <weft/random.h>
 
+#define PATH_BUCKETS 512u /* one page: lookups are rare */
 #define CLOSE_NS UINT64_C(300000000)
 #define CLOSE_TOGETHER_NS UINT64_C(1000000000)
 
@@ -90,6 +92,8 @@ static void on_notice(struct weft_work_item *item, unsigned int events)
 		weft__resets_apply(port);
 	if (events & WEFT__PORT_VERDICTS)
 		weft__paths_apply_verdicts(port);
+	if (events & WEFT__PORT_HEARTBEAT)
+		atomic_fetch_add_explicit(&port->keepalive.heartbeat, 1, memory_order_relaxed);
 }
 
 void weft__ports_notify(struct weft__path_device *device, enum weft__port_event event)
@@ -202,6 +206,7 @@ void weft__path_device_close(struct weft_device **out)
 	pthread_mutex_destroy(&device->lock);
 	free((char *)(uintptr_t)device->opts.name);
 	weft__accepted_free(device->accepted);
+	weft__table_free(device->paths.buckets, PATH_BUCKETS, sizeof *device->paths.buckets);
 	free(device);
 }
 
@@ -237,7 +242,10 @@ int weft__path_device_open(const struct weft_device_opts *opts, struct weft_devi
 		if (rc == 0)
 			rc = draw_key(opts, &device->id_key[i]);
 	}
-	if (rc == 0 && !(device->accepted = weft__accepted_new(device->cookie_key)))
+	weft_hash_table_init_fixed(&device->paths, weft__table_new(PATH_BUCKETS, sizeof *device->paths.buckets),
+				   PATH_BUCKETS);
+	device->accepted = weft__accepted_new(device->cookie_key);
+	if (rc == 0 && (!device->accepted || !device->paths.buckets))
 		rc = weft_set_error(WEFT_ENOMEM, "no memory for a network");
 	if (rc == 0)
 		rc = open_net(device);

@@ -18,9 +18,10 @@
 /* Events of the work items that the runner posts to a port. */
 enum weft__port_event {
 	WEFT__PORT_NETWORK_DOWN = 1 << 0,
-	WEFT__PORT_RESETS = 1 << 1,   /* stateless resets have arrived */
-	WEFT__PORT_CLOSING = 1 << 2,  /* the item only frees what it holds */
-	WEFT__PORT_VERDICTS = 1 << 3, /* some paths' keys have one */
+	WEFT__PORT_RESETS = 1 << 1,    /* stateless resets have arrived */
+	WEFT__PORT_CLOSING = 1 << 2,   /* the item only frees what it holds */
+	WEFT__PORT_VERDICTS = 1 << 3,  /* some paths' keys have one */
+	WEFT__PORT_HEARTBEAT = 1 << 4, /* the runner checks whether the worker is polled */
 };
 
 struct weft__accepted_table;
@@ -39,9 +40,10 @@ struct weft__path_device {
 	struct weft__accepted_table *accepted;
 	bool mtu_logged;      /* that a route's MTU is too small for the handshake */
 	bool version_logged;  /* that a peer has another version */
-	pthread_mutex_t lock; /* for closing_ns, ports, their takes_notices, and resets */
+	pthread_mutex_t lock; /* for closing_ns, ports, their takes_notices, paths, and resets */
 	uint64_t closing_ns;  /* the start of the period that closing ports share */
 	struct weft__path_port *ports[WEFT_NET_PORTS_MAX];
+	struct weft_hash_table paths; /* of all ports, by id: for keepalives */
 	struct weft__resets resets;
 	struct weft__reset_limit reset_limit; /* the runner's */
 	struct weft__device_secure secure;
@@ -82,6 +84,11 @@ void weft__port_stop_work(struct weft__path_port *port);
 static inline uint64_t weft__device_now(const struct weft__path_device *device)
 {
 	return weft_clock_now(weft_worker_clock(device->opts.runner));
+}
+
+static inline uint64_t weft__path_timeout_ns(const struct weft__path *path)
+{
+	return weft__path_port(path)->device->opts.peer_timeout_ns ?: WEFT__PEER_TIMEOUT_NS;
 }
 
 /* The steering number that packets for the port begin with. The port's owner may change it. */

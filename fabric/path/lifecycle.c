@@ -11,9 +11,7 @@
 #include <stdlib.h>
 #include <weft/errors.h>
 
-/* The default timeout for a peer that owes an ACK, and the probes that it must have missed. */
-#define DEAD_NS UINT64_C(3000000000)
-#define DEAD_PROBES 2u
+#define DEAD_PROBES 2u /* that a peer must have missed before it times out */
 #define IDLE_PING_NS UINT64_C(1000000000)
 /* A closing path drains its data for at most this long, and then sends CLOSE at most this often. */
 #define LINGER_NS UINT64_C(1000000000)
@@ -27,15 +25,10 @@ static uint64_t now_of(const struct weft__path *path)
 	return weft_worker_now(weft__path_port(path)->worker);
 }
 
-static uint64_t dead_ns(const struct weft__path *path)
-{
-	return weft__path_port(path)->device->opts.peer_timeout_ns ?: DEAD_NS;
-}
-
 /* Three pings fit into the timeout, so that a short one also holds for an idle path. */
 static uint64_t ping_ns(const struct weft__path *path)
 {
-	return dead_ns(path) < 3 * IDLE_PING_NS ? dead_ns(path) / 3 : IDLE_PING_NS;
+	return weft__path_timeout_ns(path) < 3 * IDLE_PING_NS ? weft__path_timeout_ns(path) / 3 : IDLE_PING_NS;
 }
 
 static uint64_t later_of(uint64_t a, uint64_t b)
@@ -72,6 +65,7 @@ int weft__path_begin(struct weft__path_port *port, struct weft__path *path)
 		return rc;
 	weft_net_route_from(path->route, &path->own);
 	weft_timer_init(&path->lifecycle.timer, on_timer, path);
+	weft__keepalive_init(path);
 	weft__recovery_init(&path->recovery, &port->net->driver->timing, port->device->congestion,
 			    path->route->payload_max, &weft__unit_events, path);
 	path->recovery.queue.phase_ns = weft__queue_phase_ns(weft_worker_clock(port->worker));
@@ -97,6 +91,8 @@ static void stop(struct weft__path *path)
 	struct weft__path_port *port = weft__path_port(path);
 
 	weft_timer_cancel(port->worker, &path->lifecycle.timer);
+	weft_timer_cancel(port->worker, &path->keepalive.timer);
+	weft__keepalive_unregister(path);
 	weft_list_remove(&path->in_dirty);
 	weft__recovery_drop(&path->recovery);
 	weft__units_drop(path);
@@ -332,9 +328,9 @@ static bool is_dead(const struct weft__path *path, uint64_t now_ns, bool probe_i
 
 	/* Each packet postpones the probe, so a busy sender sends few; its packets elicit ACKs too. */
 	if (path->recovery.packets_in_flight > DEAD_PROBES &&
-	    weft__path_port(path)->rx.polled_ns > since_ns + dead_ns(path))
+	    weft__path_port(path)->rx.polled_ns > since_ns + weft__path_timeout_ns(path))
 		return true;
-	return probe_is_due && path->recovery.probes >= DEAD_PROBES && now_ns - since_ns > dead_ns(path);
+	return probe_is_due && path->recovery.probes >= DEAD_PROBES && now_ns - since_ns > weft__path_timeout_ns(path);
 }
 
 /*
@@ -347,7 +343,7 @@ static bool stays_stuck(struct weft__path *path)
 		path->lifecycle.unsent_pings = 0;
 	else
 		path->lifecycle.unsent_pings++;
-	return path->lifecycle.unsent_pings * ping_ns(path) >= dead_ns(path);
+	return path->lifecycle.unsent_pings * ping_ns(path) >= weft__path_timeout_ns(path);
 }
 
 static void abort_path(struct weft__path *path, enum weft_down_reason reason)
@@ -402,7 +398,7 @@ static void refresh_route(struct weft__path *path, uint64_t now_ns)
 		driver->route_refresh(path->route);
 }
 
-static void give_up(struct weft__path *path)
+void weft__path_give_up(struct weft__path *path, enum weft_down_reason reason)
 {
 	char text[WEFT_NET_TEXT_MAX];
 
@@ -410,7 +406,7 @@ static void give_up(struct weft__path *path)
 	weft_log(WEFT_LOG_INFO, "path",
 		 "peer at %s does not answer since_ms %llu probes %u action the path is given up", text,
 		 (unsigned long long)(now_of(path) - path->lifecycle.last_rx_ns) / 1000000, path->recovery.probes);
-	abort_path(path, WEFT_DOWN_BROKEN);
+	abort_path(path, reason);
 }
 
 static void keep_alive(struct weft__path *path)
@@ -474,8 +470,9 @@ static void on_timer(struct weft_timer *timer, void *user)
 	is_due = now_ns >= weft__recovery_deadline(&path->recovery);
 	if (is_due && weft__recovery_due(&path->recovery, now_ns, looked_ns) == WEFT__DUE_PROBE)
 		weft__path_probe(path);
-	if (is_dead(path, now_ns, is_due)) {
-		give_up(path);
+	weft__keepalive_check(path);
+	if (is_dead(path, now_ns, is_due) && !weft__keepalive_defers_timeout(path)) {
+		weft__path_give_up(path, WEFT_DOWN_BROKEN);
 		return;
 	}
 	if (now_ns >= path->recovery.mtu.due_ns)
@@ -490,7 +487,7 @@ static void on_timer(struct weft_timer *timer, void *user)
 			return;
 		}
 		if (stays_stuck(path)) {
-			give_up(path);
+			weft__path_give_up(path, WEFT_DOWN_BROKEN);
 			return;
 		}
 		keep_alive(path);

@@ -39,6 +39,8 @@ struct weft__port_lifecycle {
 int weft__path_begin(struct weft__path_port *port, struct weft__path *path);
 /* Stops all traffic. The next rx reports path_down. */
 void weft__path_end(struct weft__path *path, enum weft_down_reason reason);
+/* Logs that the peer does not answer, and ends the path. Frees one that is closing. */
+void weft__path_give_up(struct weft__path *path, enum weft_down_reason reason);
 /* Handles a CLOSE frame. May free the path. */
 void weft__path_closed_by_peer(struct weft__path *path);
 void weft__path_violation(struct weft__path *path, const char *what);

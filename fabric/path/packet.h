@@ -22,6 +22,7 @@
 #define WEFT__PACKET_HEADER 24u
 #define WEFT__SEAL_COUNT_AT 4u
 #define WEFT__FRAME_ALIGN 8u
+#define WEFT__STEERS_PER_NODE 128u
 
 enum weft__form {
 	WEFT__FORM_PATH,    /* frames of an established path */
@@ -29,7 +30,7 @@ enum weft__form {
 	WEFT__FORM_COOKIE,  /* repeat the request with this cookie, to validate the address */
 	WEFT__FORM_ACCEPT,
 	WEFT__FORM_REFUSE,
-	WEFT__FORM_RESET,    /* stateless reset: that packet's path is unknown here */
+	WEFT__FORM_RESET,    /* stateless reset: that packet's path is unknown here. With a body: a keepalive */
 	WEFT__FORM_FRAGMENT, /* part of a packet of a path */
 	WEFT__FORM_TLS,      /* part of a TLS handshake */
 	WEFT__FORM_COUNT,
@@ -41,10 +42,11 @@ enum weft__feature {
 	WEFT__FEATURE_LONG_PATHS = 1 << 1, /* as many large messages as a long path has in flight (outgoing.c) */
 	WEFT__FEATURE_KEY = 1 << 2,        /* its security mode; neither: none */
 	WEFT__FEATURE_CERTIFICATES = 1 << 3,
-	WEFT__FEATURE_RENEWAL = 1 << 4, /* this handshake makes no path (secure/renew.c) */
+	WEFT__FEATURE_RENEWAL = 1 << 4,   /* this handshake makes no path (secure/renew.c) */
+	WEFT__FEATURE_KEEPALIVE = 1 << 5, /* its runner replies to keepalive requests */
 };
 #define WEFT__FEATURE_MODES (WEFT__FEATURE_KEY | WEFT__FEATURE_CERTIFICATES)
-#define WEFT__FEATURES (WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS)
+#define WEFT__FEATURES (WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS | WEFT__FEATURE_KEEPALIVE)
 
 struct weft__packet_header {
 	uint16_t steer;
@@ -89,6 +91,12 @@ struct weft__frame {
 	uint64_t offset_bytes; /* of the chunk; of GRANT: up to here; of ALLOW: so many */
 	const unsigned char *data;
 };
+
+/* The steer of the runner of the node with this port. It is 0 unless the node is behind a shared NIC. */
+static inline uint16_t weft__runner_steer(uint16_t steer)
+{
+	return (uint16_t)(steer - steer % WEFT__STEERS_PER_NODE);
+}
 
 static inline uint32_t weft__frame_padded(uint32_t len_bytes)
 {

@@ -15,6 +15,7 @@
 #include "path/fast_path.h"
 #include "path/handshake/handshake.h"
 #include "path/handshake/reset.h"
+#include "path/keepalive/keepalive.h"
 #include "path/lifecycle.h"
 #include "path/path.h"
 #include "path/receive/ack.h"
@@ -65,6 +66,7 @@ struct weft__path {
 	struct weft__path_incoming incoming;
 	struct weft__path_reassembly reassembly;
 	struct weft__path_handshake handshake;
+	struct weft__path_keepalive keepalive;
 	uint64_t retransmits, ack_only_packets;
 	struct weft_net_address to, own; /* the peer's, and the local one that it uses; own may be empty */
 };
@@ -102,6 +104,7 @@ struct weft__path_port {
 	struct weft_work_item notice; /* for enum weft__port_event */
 	bool takes_notices;           /* under the device's lock */
 	unsigned int index;
+	struct weft__port_keepalive keepalive;
 };
 
 static inline struct weft__path *weft__path_of(struct weft_path *path)

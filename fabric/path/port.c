@@ -284,6 +284,7 @@ void weft__path_port_close(struct weft_port **out)
 	for (unsigned int table = 0; table < WEFT__TABLES; table++)
 		WEFT_DASSERT(!port->shares.used[table]);
 	WEFT_DASSERT(!port->budget.expected_bytes && !port->reassembly.waiting_count && !port->units.spare);
+	weft__port_prober_close(&port->keepalive.prober);
 	device->driver->port_close(&port->net);
 	pthread_mutex_lock(&device->lock);
 	device->ports[port->index] = NULL;

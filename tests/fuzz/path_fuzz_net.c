@@ -47,6 +47,8 @@ static void hear_greeting(const unsigned char *packet, uint32_t len_bytes, unsig
 
 static void check_packet(const unsigned char *packet, uint32_t len_bytes, unsigned int peer)
 {
+	const struct weft_net_rx rx = {.data = packet, .len_bytes = len_bytes};
+	struct weft__keepalive keepalive;
 	struct weft__packet_header head;
 	struct weft__frame frame;
 	struct weft__ack ack;
@@ -55,6 +57,9 @@ static void check_packet(const unsigned char *packet, uint32_t len_bytes, unsign
 
 	WEFT_ASSERT(weft__packet_header_read(packet, len_bytes, &head) == 0 && weft__stateless_open(packet, len_bytes));
 	if (weft__is_reset(packet, len_bytes) || head.form == WEFT__FORM_FRAGMENT)
+		return;
+	if (weft__keepalive_read(&rx, WEFT__KEEPALIVE_REQUEST, &keepalive) ||
+	    weft__keepalive_read(&rx, WEFT__KEEPALIVE_REPLY, &keepalive))
 		return;
 	if (head.form != WEFT__FORM_PATH) {
 		hear_greeting(packet, len_bytes, peer);

@@ -94,6 +94,17 @@ static void check_tls(unsigned char *packet, uint32_t len_bytes)
 		    memcmp(again.piece.data, read.piece.data, read.piece.len_bytes) == 0);
 }
 
+/* After check_tls, which has made the checksum valid. */
+static void check_keepalive(const unsigned char *packet, uint32_t len_bytes)
+{
+	const struct weft_net_rx rx = {.data = packet, .len_bytes = len_bytes};
+	struct weft__keepalive read;
+	int kinds = weft__keepalive_read(&rx, WEFT__KEEPALIVE_REQUEST, &read);
+
+	kinds += weft__keepalive_read(&rx, WEFT__KEEPALIVE_REPLY, &read);
+	WEFT_ASSERT(kinds + weft__is_reset(packet, len_bytes) <= 1);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	unsigned char *packet = malloc(len_bytes ? len_bytes : 1); /* of its exact length: reading beyond is seen */
@@ -122,6 +133,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 		check_reset(packet, (uint32_t)len_bytes);
 		check_fragment(packet, (uint32_t)len_bytes);
 		check_tls(packet, (uint32_t)len_bytes);
+		check_keepalive(packet, (uint32_t)len_bytes);
 	}
 	free(packet);
 	return 0;

@@ -75,6 +75,10 @@ if(TARGET weft_ud AND TARGET weft_verbs)
   target_link_libraries(closing PRIVATE weft::weft)
   weft_guest_test(rdma_closing -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:closing>
                   -w "${CMAKE_CURRENT_SOURCE_DIR}/closing_check" --each "${module} closing_check")
+  add_executable(stalling ../system/programs/stalling.c)
+  target_link_libraries(stalling PRIVATE weft::weft)
+  weft_guest_test(rdma_stall -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:stalling>
+                  -w "${CMAKE_CURRENT_SOURCE_DIR}/stall_check" --each "${module} stall_check")
   if(TARGET weftd)
     weft_guest_test(rdma_cache -n 1 -m 1024 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:weftd>
                     -w $<TARGET_FILE:weft_cli> -w "${CMAKE_CURRENT_SOURCE_DIR}/cache_check" --each "${module} cache_check")

@@ -24,7 +24,7 @@ def test_a_longer_timeout_outlasts_a_stopped_peer(host):
     assert receiver.stdout == "first\nsecond\n"
 
 
-@pytest.mark.parametrize("variable", ["WEFT_PEER_TIMEOUT", "WEFT_CONNECT_TIMEOUT"])
+@pytest.mark.parametrize("variable", ["WEFT_PEER_TIMEOUT", "WEFT_CONNECT_TIMEOUT", "WEFT_STALL_TIMEOUT"])
 @pytest.mark.parametrize("value", ["soon", "1ms"])
 def test_a_bad_timeout_names_its_variable(host, variable, value):
     done = host.run("weft", "recv", "inbox", env={variable: value}, check=False)

@@ -243,6 +243,7 @@ struct weft_device_opts {
 	bool trusts_peers;            /* verbs: they may read whole segments, not only what they are lent */
 	uint64_t peer_timeout_ns, connect_timeout_ns; /* see weft_node_opts; 0: the driver's default */
 	struct weft__security *security; /* the node's credentials, for drivers with `auth`; kept. NULL: plain text */
+	uint64_t stall_timeout_ns;       /* see weft_node_opts; 0: none */
 };
 
 /* So much memory of one node a peer maps over a path, and no more: whoever lends from more is ended. */

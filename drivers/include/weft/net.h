@@ -53,6 +53,7 @@ enum weft_net_caps {
 	WEFT_NET_CONTIGUOUS = 1 << 9,    /* sends a burst faster if its packets lie back to back, each in one piece */
 	WEFT_NET_SHORT_BURSTS = 1 << 10, /* rx may return fewer packets than are waiting, though never none */
 	WEFT_NET_RELAYED = 1 << 11,      /* another thread of this host forwards its packets; it has relay_delay_ns */
+	WEFT_NET_UDP_SOCKET = 1 << 12,   /* its address is that of a kernel UDP socket, which closes with the process */
 };
 
 /* The resolved way to one remote address; drivers put theirs behind it. */

@@ -44,7 +44,8 @@ struct weft__session {
 	unsigned int generation; /* of the credentials that accepted the identity */
 	struct weft_auth auth;
 	unsigned char binding[WEFT__SESSION_BINDING_BYTES]; /* a secret of both ends that names the session */
-	char node[WEFT__SESSION_NODE_MAX + 1];              /* the peer's name, once its hello was admitted */
+	uint64_t keepalive_key[2];             /* for SipHash, little-endian; never changes, and workers read it */
+	char node[WEFT__SESSION_NODE_MAX + 1]; /* the peer's name, once its hello was admitted */
 };
 
 /* When the next warning may be logged, by a hash of host and reason. Zero-initialised. */

@@ -122,8 +122,8 @@ struct weft_node_opts {
 	 * may have that name. Default false */
 	bool peers_elsewhere;
 	/* How long a peer over udp, dpdk, ud or member may stay silent before it counts as dead. Raise it on the nodes that talk
-	 * to a process that stops in a debugger or computes without turning its worker. At least 100 ms, or WEFT_NEVER.
-	 * Default (0): $WEFT_PEER_TIMEOUT, else 3 s */
+	 * to a process that stops in a debugger. A running process answers even while its worker is not polled. At least 100 ms,
+	 * or WEFT_NEVER. Default (0): $WEFT_PEER_TIMEOUT, else 3 s */
 	uint64_t peer_timeout_ns;
 	/* How long a handshake waits for the peer, for each of its addresses. At least 100 ms, or WEFT_NEVER. Default (0):
 	 * $WEFT_CONNECT_TIMEOUT, else 2 s (verbs: 4 s, and 8 s on a software device) */
@@ -139,6 +139,9 @@ struct weft_node_opts {
 	 * machine, its senders reach users other than root and its own only with peer_id and without addresses. Default false */
 	bool members_only;
 	size_t initial_memory_bytes; /* as in weft_attach_opts, for the runner and the planned workers */
+	/* Gives up on a peer over udp, dpdk, ud or member whose process runs, but whose worker has been silent for this long and
+	 * for the peer timeout. At least 100 ms, or WEFT_NEVER. Default (0): $WEFT_STALL_TIMEOUT, else never */
+	uint64_t stall_timeout_ns;
 };
 
 /* Fills in the defaults. Thread: any. */

@@ -73,6 +73,13 @@ static uint64_t hash_of(const struct weft__path_device *device, const struct wef
 	return weft_hash_table_hash(&device->accepted->index, bytes, sizeof bytes);
 }
 
+/* While there is plenty of space, a reply outlasts its cookie: after an outage, the connector may repeat its request much later. */
+static bool is_kept(const struct weft__path_device *device, const struct weft__accepted *accepted, uint64_t now_ns)
+{
+	return now_ns <
+	       accepted->until_ns + (device->accepted->index.count < SLOTS / 4 ? device->opts.connect_timeout_ns : 0);
+}
+
 const struct weft__handshake *weft__accepted_find(const struct weft__path_device *device,
 						  const struct weft__handshake *request,
 						  const struct weft_net_address *from)
@@ -82,19 +89,21 @@ const struct weft__handshake *weft__accepted_find(const struct weft__path_device
 	WEFT_HASH_FOR_EACH(at, &device->accepted->index, hash_of(device, request, from)) {
 		const struct weft__accepted *accepted = WEFT_CONTAINER_OF(at, struct weft__accepted, in_index);
 
-		if (accepted->until_ns > now_ns && accepted->incarnation == request->incarnation &&
+		if (is_kept(device, accepted, now_ns) && accepted->incarnation == request->incarnation &&
 		    accepted->from_path == request->from_path && memcmp(&accepted->from, from, sizeof *from) == 0)
 			return &accepted->answer;
 	}
 	return NULL;
 }
 
-static void forget_old(struct weft__accepted_table *table, uint64_t now_ns)
+static void forget_old(struct weft__path_device *device, uint64_t now_ns)
 {
+	struct weft__accepted_table *table = device->accepted;
+
 	WEFT_LIST_FOR_EACH(at, &table->by_age) {
 		struct weft__accepted *accepted = WEFT_CONTAINER_OF(at, struct weft__accepted, by_age);
 
-		if (accepted->until_ns > now_ns)
+		if (is_kept(device, accepted, now_ns))
 			return;
 		weft_hash_table_remove(&table->index, &accepted->in_index);
 		weft_list_remove(&accepted->by_age);
@@ -108,7 +117,7 @@ bool weft__accepted_has_space(struct weft__path_device *device, const struct wef
 	struct weft__accepted_table *table = device->accepted;
 	unsigned int has;
 
-	forget_old(table, weft__device_now(device));
+	forget_old(device, weft__device_now(device));
 	has = table->entries->has[weft__source_index(device, from)];
 	return has ? has < SLOTS - table->index.count : table->index.count < SLOTS;
 }

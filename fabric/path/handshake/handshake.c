@@ -75,6 +75,7 @@ struct weft__path *weft__path_new(struct weft__path_device *device, struct weft_
 
 void weft__path_discard(struct weft__path *path)
 {
+	weft__keepalive_unregister(path);
 	weft__device_slot_free(path);
 	weft__keys_release(path);
 	free(path->handshake.hello);
@@ -88,4 +89,5 @@ void weft__path_set_peer(struct weft__path *path, const struct weft__handshake *
 	path->peer_features = handshake->features & WEFT__FEATURES;
 	path->base.peer.incarnation = handshake->incarnation;
 	*path->handshake.hello = handshake->hello;
+	weft__keepalive_register(path);
 }

@@ -199,7 +199,8 @@ unsigned int weft__listener_poll(void *user)
 
 		if (rc < 0 && rc != -WEFT_EVERSION) {
 			/* A packet of a path comes here if it is for a port that we do not have. */
-			if (!weft__reset_received(device, &packets[i]))
+			if (!weft__reset_received(device, &packets[i]) &&
+			    !weft__keepalive_on_request(device, &packets[i]))
 				weft__reset_send(device->listener, &device->reset_limit, weft__device_now(device),
 						 &packets[i]);
 			continue;

@@ -32,14 +32,28 @@ uint32_t weft__reset_write(const void *packet, uint32_t len_bytes, void *reset)
 	return WEFT__PACKET_HEADER;
 }
 
+void weft__stateless_send(struct weft_net_port *net, const struct weft_net_address *to,
+			  const struct weft_net_address *own, const void *packet, uint32_t len_bytes)
+{
+	struct weft_net_tx tx = {.pieces = {{.data = packet, .len_bytes = len_bytes}}, .piece_count = 1};
+	int rc;
+
+	net->answers = true;
+	rc = net->driver->route_open(net, to, &tx.route);
+	net->answers = false;
+	if (rc < 0)
+		return; /* the sender's next packet gets another chance */
+	weft_net_route_from(tx.route, own);
+	(void)net->tx(net, &tx, 1);
+	net->driver->route_close(&tx.route);
+}
+
 void weft__reset_send(struct weft_net_port *net, struct weft__reset_limit *limit, uint64_t now_ns,
 		      const struct weft_net_rx *packet)
 {
 	unsigned char reset[WEFT__PACKET_HEADER];
-	struct weft_net_tx tx = {.pieces = {{.data = reset, .len_bytes = sizeof reset}}, .piece_count = 1};
 	struct weft__packet_header header;
 	uint64_t *next_ns;
-	int rc;
 
 	if (!weft__any_header_read(packet->data, packet->len_bytes, &header))
 		return;
@@ -47,14 +61,7 @@ void weft__reset_send(struct weft_net_port *net, struct weft__reset_limit *limit
 	if (now_ns < *next_ns || !weft__reset_write(packet->data, packet->len_bytes, reset))
 		return;
 	*next_ns = now_ns + INTERVAL_NS;
-	net->answers = true;
-	rc = net->driver->route_open(net, &packet->from, &tx.route);
-	net->answers = false;
-	if (rc < 0)
-		return; /* the sender's next packet gets another chance */
-	weft_net_route_from(tx.route, &packet->to);
-	(void)net->tx(net, &tx, 1);
-	net->driver->route_close(&tx.route);
+	weft__stateless_send(net, &packet->from, &packet->to, reset, sizeof reset);
 }
 
 static bool is_unknown(const struct weft__path_port *port, uint64_t id)
@@ -72,6 +79,8 @@ __attribute__((noinline, cold)) void weft__packet_reject(struct weft__path_port 
 {
 	struct weft__packet_header header;
 
+	if (weft__keepalive_on_reply(port, packet))
+		return;
 	port->path_stats.bad_packets++;
 	if (weft__any_header_read(packet->data, packet->len_bytes, &header) && is_unknown(port, header.path))
 		weft__reset_send(port->net, &port->reset.limit, weft_worker_now(port->worker), packet);
@@ -160,6 +169,7 @@ void weft__resets_apply(struct weft__path_port *port)
 			if (path->reset.received_ns || !applies_to(&reset, path))
 				continue;
 			if (path->keys) {
+				path->keepalive.refused_ns = now_ns;
 				weft__keys_on_reset(path);
 				continue;
 			}

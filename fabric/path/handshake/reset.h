@@ -39,10 +39,16 @@ struct weft__resets {
 	uint64_t count;
 };
 
+/* Sends one reply, without keeping a route. Thread: the net port's owner. */
+void weft__stateless_send(struct weft_net_port *net, const struct weft_net_address *to,
+			  const struct weft_net_address *own, const void *packet, uint32_t len_bytes);
 /* Answers a packet for an unknown path, unless it is damaged or the rate limit is reached. Thread: the net port's owner. */
 void weft__reset_send(struct weft_net_port *net, struct weft__reset_limit *limit, uint64_t now_ns,
 		      const struct weft_net_rx *packet);
-/* Counts a packet that a worker cannot use, and resets its path if that is unknown or has ended. Thread: the port's. */
+/*
+ * Takes a packet without usable frames. Unless it is a keepalive reply, it is counted, and its path is reset if that is unknown
+ * or has ended. Thread: the port's.
+ */
 void weft__packet_reject(struct weft__path_port *port, const struct weft_net_rx *packet);
 /* Passes a reset on to the workers; false: the packet is not one. Thread: runner. */
 bool weft__reset_received(struct weft__path_device *device, const struct weft_net_rx *packet);

@@ -3,6 +3,7 @@
 #include "encrypted_nodes.h"
 
 struct encryption_test test;
+void (*adjust_opts)(struct weft_node_opts *opts);
 
 static int (*sim_port_open)(struct weft_net *, const struct weft_net_port_opts *, struct weft_net_port **);
 static unsigned int (*sim_tx)(struct weft_net_port *, const struct weft_net_tx *, unsigned int);
@@ -104,6 +105,8 @@ void end_open(struct end *end, const char *name, const char *keys, const char *l
 	opts.key_file = end->key_file;
 	opts.listen = listen;
 	opts.links_max = 1024;
+	if (adjust_opts)
+		adjust_opts(&opts);
 	OK(weft_simulation_node_open(test.simulation, &opts, &end->node));
 	OK(weft_channel_open(end->node, "test", NULL, &end->channel));
 	weft_channel_handle(end->channel, on_message, NULL);

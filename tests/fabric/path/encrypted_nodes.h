@@ -48,6 +48,8 @@ struct encryption_test {
 	struct weft_auth auth;
 };
 extern struct encryption_test test;
+/* Changes the options of the nodes that are opened from now on; may be NULL. */
+extern void (*adjust_opts)(struct weft_node_opts *opts);
 
 void inject(const struct packet *packet);
 bool is_to(const struct packet *packet, const char *host);

@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Keepalive packets (docs/wire.md). The header has no form left, so they are resets with a body. The path's ciphers belong to
+ * its worker, so they have a MAC with a key of its own.
+ */
+#include "path/path_private.h"
+
+#include <endian.h>
+#include <string.h>
+#include <weft/hash.h>
+
+struct body {
+	uint64_t kind, mac;
+};
+_Static_assert(WEFT__PACKET_HEADER + sizeof(struct body) == WEFT__KEEPALIVE_BYTES, "no padding");
+
+/* It covers the sender's role, so that a packet cannot be reflected. */
+static uint64_t mac_of(const struct weft__path *path, uint64_t kind, uint64_t number, bool is_ours)
+{
+	const struct weft__session *session = path->keys ? path->keys->session : NULL;
+
+	if (!session)
+		return 0;
+
+	const uint64_t key[] = {le64toh(session->keepalive_key[0]), le64toh(session->keepalive_key[1])};
+	const uint64_t words[] = {htole64(number), htole64(kind), htole64(session->is_server == is_ours)};
+
+	return weft_siphash(key, words, sizeof words);
+}
+
+void weft__keepalive_write(const struct weft__path *path, enum weft__keepalive_kind kind, uint64_t number,
+			   unsigned char *to)
+{
+	struct weft__packet_header header = {.steer = path->peer_steer,
+					     .form = WEFT__FORM_RESET,
+					     .path = path->peer_id,
+					     .number = number};
+	struct body body = {htole64(kind), htole64(mac_of(path, kind, number, true))};
+
+	if (kind == WEFT__KEEPALIVE_REQUEST)
+		header.steer = weft__runner_steer(path->peer_steer);
+	weft__packet_header_write(&header, to);
+	memcpy(to + WEFT__PACKET_HEADER, &body, sizeof body);
+	weft__stateless_seal(to, WEFT__KEEPALIVE_BYTES);
+}
+
+bool weft__keepalive_read(const struct weft_net_rx *packet, enum weft__keepalive_kind kind, struct weft__keepalive *out)
+{
+	struct weft__packet_header header;
+	struct body body;
+
+	if (packet->len_bytes != WEFT__KEEPALIVE_BYTES ||
+	    weft__packet_header_read(packet->data, packet->len_bytes, &header) < 0 || header.form != WEFT__FORM_RESET ||
+	    !weft__checksum_is_valid(packet))
+		return false;
+	memcpy(&body, (const unsigned char *)packet->data + WEFT__PACKET_HEADER, sizeof body);
+	if (le64toh(body.kind) != kind)
+		return false;
+	*out = (struct weft__keepalive){.path = header.path,
+					.number = header.number,
+					.mac = le64toh(body.mac),
+					.kind = kind};
+	return true;
+}
+
+bool weft__keepalive_is_authentic(const struct weft__path *path, const struct weft__keepalive *message)
+{
+	return message->mac == mac_of(path, message->kind, message->number, false);
+}

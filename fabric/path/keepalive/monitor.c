@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A worker's watch over a silent peer. It has a timer of its own, so that a path whose peer answers pays nothing.
+ */
+#include "path/device.h"
+#include "path/receive/deliver.h"
+
+#include <sys/param.h>
+
+#define ROUNDS_PER_TIMEOUT 16u /* enough to outlast heavy loss */
+#define QUIET_ROUNDS 4u        /* of silence before the first request */
+#define MIN_ROUNDS 3u          /* the runner needs two requests to see a stall, and its reply takes time */
+#define SLOW_INTERVAL_NS UINT64_C(1000000000) /* once the silence is longer than the default timeout */
+#define REFUSALS_PER_ROUND 64u
+
+static uint64_t now_of(const struct weft__path *path)
+{
+	return weft_worker_now(weft__path_port(path)->worker);
+}
+
+static uint64_t interval_ns(const struct weft__path *path)
+{
+	return MIN(weft__path_timeout_ns(path), WEFT__PEER_TIMEOUT_NS) / ROUNDS_PER_TIMEOUT;
+}
+
+static uint64_t worker_silent_since(const struct weft__path *path)
+{
+	return MAX(path->lifecycle.last_rx_ns, path->lifecycle.waiting_since_ns);
+}
+
+static uint64_t process_silent_since(const struct weft__path *path)
+{
+	return MAX(worker_silent_since(path), path->keepalive.reply_ns);
+}
+
+static bool awaits_ack(const struct weft__path *path)
+{
+	return path->state == WEFT__PATH_UP && path->recovery.packets_in_flight;
+}
+
+static bool has_responder(const struct weft__path *path)
+{
+	return path->peer_features & WEFT__FEATURE_KEEPALIVE;
+}
+
+static bool is_past_stall_timeout(const struct weft__path *path)
+{
+	uint64_t timeout_ns = weft__path_port(path)->device->opts.stall_timeout_ns;
+
+	return timeout_ns && now_of(path) > worker_silent_since(path) + timeout_ns;
+}
+
+bool weft__keepalive_defers_timeout(const struct weft__path *path)
+{
+	const struct weft__path_keepalive *keepalive = &path->keepalive;
+	uint64_t since_ns = process_silent_since(path);
+
+	if (!awaits_ack(path) || !has_responder(path) || is_past_stall_timeout(path))
+		return false;
+	return keepalive->silent_since_ns != since_ns || keepalive->rounds < MIN_ROUNDS ||
+	       now_of(path) <= since_ns + weft__path_timeout_ns(path);
+}
+
+static void send_request(struct weft__path *path)
+{
+	struct weft_net_port *net = weft__path_port(path)->net;
+	unsigned char request[WEFT__KEEPALIVE_BYTES];
+	struct weft_net_tx tx = {.route = path->route,
+				 .pieces = {{.data = request, .len_bytes = sizeof request}},
+				 .piece_count = 1};
+
+	weft__keepalive_write(path, WEFT__KEEPALIVE_REQUEST, ++path->keepalive.sent, request);
+	(void)net->tx(net, &tx, 1);
+}
+
+bool weft__keepalive_on_reply(struct weft__path_port *port, const struct weft_net_rx *packet)
+{
+	struct weft__keepalive reply;
+	struct weft__path *path;
+
+	if (!weft__keepalive_read(packet, WEFT__KEEPALIVE_REPLY, &reply))
+		return false;
+	path = weft__path_by_id(port, reply.path);
+	if (!path || !weft__keepalive_is_authentic(path, &reply))
+		return false;
+	/* Only a request sent since the last reply counts, so that old replies cannot keep a dead peer alive. */
+	if (reply.number > path->keepalive.answered && reply.number <= path->keepalive.sent) {
+		path->keepalive.answered = path->keepalive.sent;
+		path->keepalive.reply_ns = now_of(path);
+	}
+	return true;
+}
+
+/* Asks the peer's kernel whether the process has exited. A shared NIC's port is no sign of that: its clients outlive it. */
+static void probe_port(struct weft__path *path)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	struct weft__port_probe probe;
+
+	if (!(port->net->driver->caps & WEFT_NET_UDP_SOCKET) || weft__runner_steer(path->peer_steer))
+		return;
+	for (unsigned int i = 0;
+	     i < REFUSALS_PER_ROUND && weft__port_probe_next_refused(&port->keepalive.prober, &probe); i++) {
+		struct weft__path *refused = weft__path_by_id(port, probe.id);
+
+		if (refused && probe.sent_ns <= now_of(path))
+			refused->keepalive.refused_ns = probe.sent_ns;
+	}
+	probe = (struct weft__port_probe){.id = path->id, .sent_ns = now_of(path)};
+	weft__port_probe_send(&port->keepalive.prober, &path->to, &probe);
+}
+
+/* A refusal can be forged, so it only cuts a long timeout to the default, within which a running peer answers. */
+static bool has_exited(const struct weft__path_keepalive *keepalive)
+{
+	return keepalive->refused_ns > keepalive->silent_since_ns && keepalive->waited_ns > WEFT__PEER_TIMEOUT_NS;
+}
+
+static void start_waiting(struct weft__path *path)
+{
+	struct weft__path_keepalive *keepalive = &path->keepalive;
+
+	keepalive->silent_since_ns = process_silent_since(path);
+	keepalive->waited_ns = QUIET_ROUNDS * interval_ns(path);
+	keepalive->rounds = 0;
+	weft_timer_set(weft__path_port(path)->worker, &keepalive->timer,
+		       keepalive->silent_since_ns + keepalive->waited_ns);
+}
+
+static void on_timer(struct weft_timer *timer, void *user)
+{
+	struct weft__path *path = user;
+	struct weft__path_keepalive *keepalive = &path->keepalive;
+	uint64_t wait_ns = keepalive->waited_ns > WEFT__PEER_TIMEOUT_NS ? SLOW_INTERVAL_NS : interval_ns(path);
+
+	if (!awaits_ack(path) || worker_silent_since(path) > keepalive->silent_since_ns)
+		return;
+	if (keepalive->reply_ns > keepalive->silent_since_ns) {
+		start_waiting(path);
+		return;
+	}
+	if (weft__path_timeout_ns(path) > WEFT__PEER_TIMEOUT_NS)
+		probe_port(path);
+	if (has_exited(keepalive)) {
+		weft__path_give_up(path, WEFT_DOWN_DIED);
+		return;
+	}
+	/* The path's timer starts over after each stall of ours, so a worker that is rarely polled relies on this. */
+	if (has_responder(path) && keepalive->waited_ns > weft__path_timeout_ns(path)) {
+		weft__path_give_up(path, WEFT_DOWN_BROKEN);
+		return;
+	}
+	if (has_responder(path))
+		send_request(path);
+	keepalive->rounds++;
+	keepalive->waited_ns += wait_ns;
+	weft_timer_set(weft__path_port(path)->worker, timer, now_of(path) + wait_ns);
+}
+
+void weft__keepalive_init(struct weft__path *path)
+{
+	weft_timer_init(&path->keepalive.timer, on_timer, path);
+}
+
+void weft__keepalive_check(struct weft__path *path)
+{
+	if (awaits_ack(path) && !weft_timer_is_set(&path->keepalive.timer) &&
+	    now_of(path) >= worker_silent_since(path) + interval_ns(path))
+		start_waiting(path);
+}
