@@ -14,8 +14,8 @@
 
 #define DESCRIPTORS 65536
 #define SECOND 1000000000ull
-/* Ranks of a large job start, swap and stop for longer than weft's own defaults allow. */
-#define TIMEOUT_NS (30 * SECOND)
+/* Outlasts a rank that is stopped, or a network that is out, for a minute. */
+#define TIMEOUT_NS (75 * SECOND)
 
 static void prepare_process(const struct wfi_ep *ep)
 {

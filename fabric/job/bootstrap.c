@@ -23,8 +23,8 @@
 #define WORD_DIGITS ((size_t)16)
 #define SECRET_WORDS (1 + WEFT_KEY_BYTES / 8)
 #define ADDRESSES_MAX 4
-#define CONNECT_TIMEOUT_NS UINT64_C(10000000000) /* all ranks handshake at once, on busy hosts */
-#define LINGER_NS UINT64_C(3000000000)           /* only the final barrier's messages can be pending */
+#define TIMEOUT_NS UINT64_C(75000000000) /* outlasts a stop or an outage of a minute, also at first contact */
+#define LINGER_NS UINT64_C(3000000000)   /* short, so that a failed job ends soon */
 
 struct bootstrap {
 	struct weft_job *job;
@@ -196,9 +196,13 @@ static int open_node(struct bootstrap *bootstrap, const struct weft_job_opts *op
 	/* A node gives another host at most half of its links. */
 	node.links_max += node.links_max < UINT32_MAX / 2 ? 2 * job->size : 0;
 	if (!node.connect_timeout_ns && !weft__job_getenv("WEFT_CONNECT_TIMEOUT"))
-		node.connect_timeout_ns = CONNECT_TIMEOUT_NS;
-	if (!node.linger_ns && !weft__job_getenv("WEFT_LINGER"))
+		node.connect_timeout_ns = TIMEOUT_NS;
+	if (!node.peer_timeout_ns && !weft__job_getenv("WEFT_PEER_TIMEOUT"))
+		node.peer_timeout_ns = TIMEOUT_NS;
+	if (!node.linger_ns && !weft__job_getenv("WEFT_LINGER")) {
 		node.linger_ns = LINGER_NS;
+		job->final_flush_ns = TIMEOUT_NS;
+	}
 	rc = weft_node_open(&node, &job->node);
 	if (rc < 0)
 		return rc;

@@ -107,6 +107,19 @@ static int finish(struct weft_job *job)
 	return weft__job_final_barrier(job);
 }
 
+/* A rank that is stopped or cut off may still need our last message. */
+static void flush_final_barrier(struct weft_job *job)
+{
+	uint64_t deadline_ns = weft_worker_renew_now(job->worker) + job->final_flush_ns;
+
+	job->state = JOB_CLOSED;
+	weft_timer_cancel(job->worker, &job->notify_timer);
+	/* It returns early for each rank that has left with something unacknowledged. */
+	for (unsigned int i = 0; i < job->size && weft_worker_now(job->worker) < deadline_ns; i++)
+		if (weft_flush(job->worker, deadline_ns, NULL, 0) == 0)
+			return;
+}
+
 int weft_job_close(struct weft_job **job)
 {
 	struct weft_error_scope scope;
@@ -123,6 +136,8 @@ int weft_job_close(struct weft_job **job)
 	weft_error_scope_begin(&scope);
 	if ((*job)->launcher.ops->finalize)
 		(*job)->launcher.ops->finalize(&(*job)->launcher);
+	if (rc == 0)
+		flush_final_barrier(*job);
 	destroy(*job);
 	weft_error_scope_end(&scope, 0);
 	*job = NULL;

@@ -49,8 +49,9 @@ struct weft_job {
 	unsigned int *order;    /* the rank at each position */
 	unsigned int rank, size;
 	enum job_state state;
-	uint64_t deadline_ns; /* for all waiting; WEFT_NEVER once the job has started */
-	uint64_t check_ns;    /* when a waiting call next looks at whether it waits in vain */
+	uint64_t final_flush_ns; /* for the final barrier's messages to arrive; 0: the user has set the linger time */
+	uint64_t deadline_ns;    /* for all waiting; WEFT_NEVER once the job has started */
+	uint64_t check_ns;       /* when a waiting call next looks at whether it waits in vain */
 	struct job_tree tree;
 	struct job_progress progress;
 

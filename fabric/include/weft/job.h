@@ -74,7 +74,7 @@ WEFT_API unsigned int weft_job_failed_rank(const struct weft_job *job);
 
 /*
  * The rank's node, for weft_channel_open, and its worker. Both calls, and weft_job_sender_open, pause the background thread: the
- * application now has the worker, and must turn it or call the job within the peer timeout. Handlers also run inside the job's
+ * application now has the worker, and messages move only while it turns it or calls the job. Handlers also run inside the job's
  * calls that wait, and must not make such calls. Borrowed until close. Thread: owner.
  */
 WEFT_API struct weft_node *weft_job_node(struct weft_job *job);

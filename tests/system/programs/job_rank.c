@@ -286,6 +286,19 @@ static void send_marker(unsigned int unused)
 	must(weft_job_broadcast(job, 0, marker, sizeof marker));
 }
 
+/* Once the file "go" exists, each rank sends to all others. */
+static void await_go(unsigned int unused)
+{
+	(void)unused;
+	puts("ready");
+	while (access("go", F_OK) != 0)
+		usleep(10000);
+	for (unsigned int i = 1; i < size; i++)
+		must(weft_job_send(job, (rank + i) % size, 0, NULL, 0));
+	for (unsigned int i = 1; i < size; i++)
+		must(weft_job_recv(job, (rank + i) % size, 0, NULL, 0, NULL));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct {
@@ -300,6 +313,7 @@ int main(int argc, char **argv)
 			 {"skip-send", skip_send},
 			 {"anyone", wait_for_anyone},
 			 {"compute", compute},
+			 {"await-go", await_go},
 			 {"skip-broadcast", skip_broadcast},
 			 {"marker", send_marker}};
 	size_t i = 0;

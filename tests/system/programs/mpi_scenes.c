@@ -93,6 +93,9 @@ int main(int argc, char **argv)
 			windows();
 		else if (!strcmp(argv[i], "ready"))
 			dprintf(STDOUT_FILENO, "ready\n");
+		else if (!strcmp(argv[i], "await-go"))
+			while (access("go", F_OK) != 0)
+				usleep(10000);
 		else if (!strcmp(argv[i], "death"))
 			death();
 		else if (!strncmp(argv[i], "compute=", 8))
