@@ -3,7 +3,8 @@
  * Workarounds for Open MPI's btl/ofi and osc/rdma, which `weft mpi-env` turns on. On an endpoint of btl/ofi:
  * - A send completes once its buffer is free. btl/ofi needs delivery completion only for RMA, but asks for it on the whole
  *   endpoint, which would make each MPI_Send wait for a round trip.
- * - Sends are always queued and fail through the completion queue, since btl/ofi retries a refused one for ever.
+ * - Sends are always queued and fail through the completion queue. Open MPI retries a refused one for ever, and out of order,
+ *   which hangs once its 16-bit sequence numbers wrap.
  * - A peer's death fails the posted receives. They name no source, and nothing else would end the job.
  */
 #include "provider.h"
@@ -14,12 +15,12 @@ void wfi_ompi_configure(struct wfi_ep *ep)
 {
 	/* Other users of libfabric inherit the same environment. */
 	if ((ep->caps & (FI_RMA | FI_ATOMIC | FI_TAGGED)) != (FI_RMA | FI_ATOMIC) ||
-	    ep->tx.op_flags != FI_DELIVERY_COMPLETE)
+	    !(ep->tx.op_flags & FI_DELIVERY_COMPLETE))
 		return;
 	ep->is_ompi_btl = wfi_param_bool("ompi_btl", false);
 	ep->has_recursive_locks = wfi_param_bool("ompi_recursive_locks", false);
 	if (ep->is_ompi_btl)
-		ep->tx.op_flags = 0; /* RMA and atomics complete on delivery regardless */
+		ep->tx.op_flags &= ~FI_DELIVERY_COMPLETE; /* RMA and atomics complete on delivery regardless */
 }
 
 /*
