@@ -4,3 +4,8 @@ file(GLOB files CONFIGURE_DEPENDS test_*.py)
 foreach(file ${files})
   weft_pytest("${file}")
 endforeach()
+
+# Apart from the test, whose namespace has no route to a package server.
+add_test(NAME install_mpi COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/install-mpi" "${PROJECT_BINARY_DIR}")
+set_tests_properties(install_mpi PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 LABELS "system;once;full" FIXTURES_SETUP conda_mpi)
+set_tests_properties(test_mpi_differential_full PROPERTIES FIXTURES_REQUIRED conda_mpi)

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from harness import SOURCE
+from harness import BUILD, SOURCE
 
 
 @pytest.fixture(scope="session")
@@ -84,6 +84,51 @@ def test_ranks_without_a_network_are_told_the_fix(network, scenes):
 
 
 @pytest.mark.full
+def test_a_flood_takes_bounded_memory_while_a_rank_computes(network, scenes):
+    hosts = network.host(), network.host()
+    assert hosts[0].run(*mpirun(hosts, scenes, "flood"), env=settings(hosts[0]), timeout=240).stdout.count("done") == 2
+
+
+@pytest.mark.full
+def test_ranks_raise_their_descriptor_limit(host, scenes):
+    done = host.run(*mpirun([host, host], "prlimit", "--nofile=1024:4096", scenes, "limit"), env=settings(host))
+    assert done.stdout.count("descriptors 4096") == 2
+
+
+@pytest.mark.full
+def test_ranks_pass_over_an_interface_that_reaches_no_other_host(network, scenes):
+    hosts = network.host(), network.host()
+    for number, host in enumerate(hosts):
+        host.run("mount", "-t", "tmpfs", "none", "/sys/class/net")  # it describes the real machine's NICs
+        # An interface's addresses are listed in the order of its index, so the usable one must be the newest.
+        host.run("ip", "-batch", "-", input=f"""addr flush dev eth0
+            addr add 192.168.{number}.1/24 dev eth0
+            link add eth1 up type bridge
+            link set eth0 master eth1
+            addr add {host.address}/24 dev eth1
+            route add default dev eth1
+            route add blackhole 192.168.0.0/16
+            """)
+    command = mpirun(hosts, scenes, 1, options=["--mca", "oob_tcp_if_include", "eth1"])
+    assert "listen udp:10.77.0.2:" in hosts[0].run(*command, env=settings(hosts[0])).stderr
+    done = hosts[0].run(*command, env={**settings(hosts[0], "--iface=eth0"), "WEFT_CONNECT_TIMEOUT": "1s"}, check=False)
+    assert done.returncode != 0 and "at udp:192.168.1.1:" in done.stderr and "FI_WEFT_IFACE" in done.stderr
+
+
+@pytest.mark.full
+@pytest.mark.skipif(not (BUILD / "libweft-dpdk.so").exists(), reason="built without DPDK")
+def test_ranks_reach_dpdk_through_the_shared_nic(network, scenes):
+    hosts = network.host(), network.host()
+    env = settings(hosts[0], "--network=dpdk")
+    for number, host in enumerate(hosts, 1):
+        host.start("weft", "share", "--key-file", env["WEFT_KEY_FILE"], f"dpdk:10.79.0.{number}:7000",
+                   env={"WEFT_DPDK_DEVICE": "net_af_packet0,iface=eth0", "WEFT_DPDK_HUGE_PAGES": "no"}).expect(":7000")
+    done = hosts[0].run(*mpirun(hosts, scenes, 1, 1 << 17, "windows"), env=env)
+    assert done.stdout.count("done") == 2 and ":10.79.0.2:7000" in done.stderr
+    assert counters(done.stderr)["received_bytes"] >= 1 << 20
+
+
+@pytest.mark.full
 def test_a_rank_with_another_key_is_refused(network, scenes):
     hosts = network.host(), network.host()
     other = hosts[0].directory / "other.key"
@@ -135,8 +180,23 @@ def test_mpi_env_can_change_the_security_of_an_earlier_call(host):
     assert "export WEFT_SECURITY=none\n" in mpi_env(host, "--security=none", env=earlier).stdout
 
 
+def test_mpi_env_keeps_other_providers(host):
+    first = json.loads(mpi_env(host, "--json", "--mpi=mpich", env={"FI_PROVIDER_PATH": "/opt/other"}).stdout)
+    assert first["FI_PROVIDER_PATH"] == f"{BUILD}/libfabric:/opt/other" and first["FI_PROVIDER"] == "weft"
+    assert json.loads(mpi_env(host, "--json", "--mpi=mpich", env=first).stdout) == first
+
+
+def test_mpi_env_says_when_it_finds_no_mpi(host):
+    done = host.run("env", "PATH=", BUILD / "apps/weft/weft", "mpi-env", "--network=shm")
+    assert "no mpirun" in done.stderr and "OMPI_MCA_pml=ob1" in done.stdout
+
+
 @pytest.mark.parametrize("options, env, status, words", [
     (["--network=tcp"], {}, 2, "udp, verbs"),
+    (["--mpi=mpirun.mpich"], {}, 1, "ch4:ucx"),
+    (["--mpi=openmpi-3.1"], {}, 1, "too old"),
+    (["--mpi=true"], {}, 1, "neither Open MPI nor MPICH"),
+    (["--mpi=missing"], {}, 1, "missing"),
     (["--network=verbs"], {}, 2, "allow-unencrypted-verbs"),
     ([], {"WEFT_KEY_FILE": "missing.key"}, 1, "missing.key"),
 ])

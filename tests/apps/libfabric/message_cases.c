@@ -326,3 +326,54 @@ void a_closed_peer_ends_pending_messages(void)
 	CU_ASSERT(fi_inject(b.ep, out, 1, PEER) == -FI_ESHUTDOWN);
 	close_sides();
 }
+
+void a_flood_of_messages_pauses_until_a_later_one_is_wanted(void)
+{
+	const uint64_t count = 4000; /* 64 MB */
+
+	for (int sleeps = 0; sleeps < 2; sleeps++) {
+		uint64_t sent = 0;
+
+		open_sides(make_hints(), FI_SELECTIVE_COMPLETION);
+		catch_up();
+		for (uint64_t i = 0; i < count; i++)
+			MUST(fi_tsenddata(a.ep, out, 16000, NULL, i, PEER, 1, NULL));
+		while (fi_cntr_wait(a.sent, sent + 1, 200) == 0) /* only b's progress thread receives */
+			sent = fi_cntr_read(a.sent);
+		CU_ASSERT(sent < count * 3 / 4);
+		if (sleeps) {
+			MUST(fi_tsend(a.ep, out, 1, NULL, PEER, 2, NULL));
+			MUST(fi_trecv(b.ep, in, 1, NULL, PEER, 2, 0, NULL));
+			MUST(fi_cntr_wait(b.received, 2, 60000));
+		}
+		catch_up();
+		for (uint64_t i = 0; i < count; i++)
+			CU_ASSERT_FATAL(probe(1, FI_PEEK | FI_DISCARD, NULL, 0).data == i);
+		close_sides();
+	}
+}
+
+/* The peer is freed when it has both closed and been removed, in either order, unless a message refers to it. */
+void a_removed_peer_leaves_its_messages(void)
+{
+	for (int variant = 0; variant < 4; variant++) {
+		bool removes_first = variant & 1, has_message = variant & 2;
+
+		open_sides(make_hints(), 0);
+		catch_up();
+		if (has_message)
+			POST(fi_inject(a.ep, out, 10, PEER));
+		POST(fi_tsend(b.ep, out, LARGE, NULL, PEER, 1, out));
+		catch_up();
+		if (removes_first)
+			MUST(fi_av_remove(b.av, &(fi_addr_t){PEER}, 1, 0));
+		close_side(&a);
+		expect(&b, out, FI_ESHUTDOWN);
+		if (!removes_first)
+			MUST(fi_av_remove(b.av, &(fi_addr_t){PEER}, 1, 0));
+		CU_ASSERT(fi_inject(b.ep, out, 1, PEER) == -FI_EINVAL);
+		MUST(fi_recv(b.ep, in, LARGE, NULL, FI_ADDR_UNSPEC, in));
+		CU_ASSERT(has_message ? expect(&b, in, 0).len == 10 : is_quiet(&b));
+		close_sides();
+	}
+}

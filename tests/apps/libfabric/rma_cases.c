@@ -186,3 +186,39 @@ void atomics_cover_vectors_and_know_their_limits(void)
 	CU_ASSERT(!memcmp(in, out, 1000) && !in[1000] && !memcmp(in + 5000, out + 1000, 3096));
 	finish(mr);
 }
+
+/* On one host, the initiator then copies from the target's memory. */
+void rma_reads_without_a_counter_at_the_target(void)
+{
+	char name[FI_NAME_MAX];
+	struct fid_ep *target;
+	struct fid_mr *mr;
+	fi_addr_t addr;
+
+	open_sides(make_hints(), 0);
+	MUST(fi_endpoint(b.domain, b.info, &target, NULL));
+	MUST(fi_ep_bind(target, &b.av->fid, 0));
+	MUST(fi_ep_bind(target, &b.cq->fid, FI_TRANSMIT | FI_RECV));
+	MUST(fi_enable(target));
+	MUST(fi_getname(&target->fid, name, &(size_t){sizeof name}));
+	CU_ASSERT_FATAL(fi_av_insert(a.av, name, 1, &addr, 0, NULL) == 1);
+	MUST(fi_mr_reg(b.domain, out, LARGE, FI_REMOTE_READ, 0, 1, 0, &mr, NULL));
+	for (size_t offset = 0; offset < 3; offset++) {
+		POST(fi_read(a.ep, in, LARGE - offset, NULL, addr, offset, 1, in));
+		expect(&a, in, 0);
+		CU_ASSERT(!memcmp(in, out + offset, LARGE - offset));
+	}
+	POST(fi_read(a.ep, in, LARGE, NULL, addr, 1, 1, in));
+	expect(&a, in, FI_EACCES);
+
+	/* A region that closes during a read yields its old bytes, or an error. */
+	POST(fi_read(a.ep, in, LARGE, NULL, addr, 0, 1, in));
+	fi_cq_read(b.cq, NULL, 0);
+	MUST(fi_close(&mr->fid));
+	memset(out, 0, LARGE);
+	while (is_quiet(&a))
+		progress();
+	CU_ASSERT(fi_cq_read(a.cq, NULL, 0) == -FI_EAVAIL || !memchr(in, 0, LARGE));
+	MUST(fi_close(&target->fid));
+	close_sides();
+}

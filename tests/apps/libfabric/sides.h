@@ -53,26 +53,29 @@ bool is_quiet(struct side *side);
 /* Returns when b has seen all that a has sent. */
 void catch_up(void);
 
-#define MESSAGE_CASES(X)                                \
-	X(messages_of_all_sizes_arrive_expected_or_not) \
-	X(messages_match_by_tag_and_source_in_order)    \
-	X(messages_are_gathered_and_scattered)          \
-	X(a_long_message_is_truncated)                  \
-	X(messages_are_peeked_claimed_and_discarded)    \
-	X(messages_share_a_multi_receive_buffer)        \
-	X(injected_messages_count_but_do_not_complete)  \
-	X(unexpected_messages_never_block_a_later_one)  \
-	X(a_message_completes_at_the_level_asked_for)   \
-	X(messages_survive_a_close_that_follows_them)   \
-	X(injected_messages_outlive_their_endpoint)     \
-	X(an_abandoned_message_is_not_received)         \
+#define MESSAGE_CASES(X)                                          \
+	X(messages_of_all_sizes_arrive_expected_or_not)           \
+	X(messages_match_by_tag_and_source_in_order)              \
+	X(messages_are_gathered_and_scattered)                    \
+	X(a_long_message_is_truncated)                            \
+	X(messages_are_peeked_claimed_and_discarded)              \
+	X(messages_share_a_multi_receive_buffer)                  \
+	X(injected_messages_count_but_do_not_complete)            \
+	X(unexpected_messages_never_block_a_later_one)            \
+	X(a_flood_of_messages_pauses_until_a_later_one_is_wanted) \
+	X(a_removed_peer_leaves_its_messages)                     \
+	X(a_message_completes_at_the_level_asked_for)             \
+	X(messages_survive_a_close_that_follows_them)             \
+	X(injected_messages_outlive_their_endpoint)               \
+	X(an_abandoned_message_is_not_received)                   \
 	X(a_closed_peer_ends_pending_messages)
-#define RMA_CASES(X)                                \
-	X(rma_writes_and_reads_in_order)            \
-	X(rma_spans_several_regions)                \
-	X(rma_outside_a_region_is_refused)          \
-	X(rma_uses_virtual_addresses_in_basic_mode) \
-	X(atomics_compute_what_the_manual_says)     \
+#define RMA_CASES(X)                                 \
+	X(rma_writes_and_reads_in_order)             \
+	X(rma_reads_without_a_counter_at_the_target) \
+	X(rma_spans_several_regions)                 \
+	X(rma_outside_a_region_is_refused)           \
+	X(rma_uses_virtual_addresses_in_basic_mode)  \
+	X(atomics_compute_what_the_manual_says)      \
 	X(atomics_cover_vectors_and_know_their_limits)
 #define DECLARE(name) void name(void);
 MESSAGE_CASES(DECLARE)

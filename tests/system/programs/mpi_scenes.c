@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #define WORLD MPI_COMM_WORLD
@@ -66,6 +67,42 @@ static void windows(void)
 	MPI_Win_free(&window);
 }
 
+static long peak_mib(void)
+{
+	struct rusage usage;
+
+	getrusage(RUSAGE_SELF, &usage);
+	return usage.ru_maxrss >> 10;
+}
+
+/* Rank 0 sends 150 MiB in eager messages, while rank 1 stays out of MPI until its memory stops growing. */
+static void flood(void)
+{
+	static int words[1000];
+	long before = peak_mib();
+
+	MPI_Barrier(WORLD);
+	for (long last = 0; rank == 1 && last != peak_mib(); sleep(1))
+		last = peak_mib();
+	CHECK(peak_mib() - before < 80);
+	for (int i = 0; i < 40000; i++) {
+		words[0] = rank ? -1 : i;
+		if (rank == 0)
+			MPI_Send(words, 1000, MPI_INT, 1, 0, WORLD);
+		else
+			MPI_Recv(words, 1000, MPI_INT, 0, 0, WORLD, MPI_STATUS_IGNORE);
+		CHECK(words[0] == i);
+	}
+}
+
+static void print_descriptor_limit(void)
+{
+	struct rlimit files;
+
+	getrlimit(RLIMIT_NOFILE, &files);
+	dprintf(STDOUT_FILENO, "descriptors %lu\n", (unsigned long)files.rlim_cur);
+}
+
 /* Rank 0 waits for a rank that dies, and outlives the launcher's attempt to end the job. */
 static void death(void)
 {
@@ -96,6 +133,10 @@ int main(int argc, char **argv)
 		else if (!strcmp(argv[i], "await-go"))
 			while (access("go", F_OK) != 0)
 				usleep(10000);
+		else if (!strcmp(argv[i], "flood"))
+			flood();
+		else if (!strcmp(argv[i], "limit"))
+			print_descriptor_limit();
 		else if (!strcmp(argv[i], "death"))
 			death();
 		else if (!strncmp(argv[i], "compute=", 8))

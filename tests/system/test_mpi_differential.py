@@ -1,0 +1,92 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A seeded MPI program gives the same results with `weft mpi-env` as over the MPI's own transport."""
+import os
+import shlex
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness import BUILD, SOURCE, Host
+from test_libfabric import counters, mpi_env
+
+SEED = os.environ.get("WEFT_TEST_SEED", "1")
+RANKS = 4
+FULL = pytest.mark.full
+POLITE = {"MPIR_CVAR_ENABLE_HEAVY_YIELD": "1", "MPIR_CVAR_POLLS_BEFORE_YIELD": "1"}  # MPICH sleeps while it waits
+
+
+class Stack:
+    """An installed MPI, and the program compiled for it."""
+
+    def __init__(self, name, directory):
+        self.is_mpich = name == "mpich"
+        tools, suffix = (Path("/usr/bin"), ".openmpi") if name == "debian" else (BUILD / "mpi" / name / "bin", "")
+        self.launcher, self.program = tools / f"mpirun{suffix}", directory / "mpi_mixed"
+        if not self.launcher.exists():
+            pytest.skip(f"{self.launcher} is missing: see tests/system/install-mpi")
+        subprocess.run([tools / f"mpicc{suffix}", "-O1", "-pthread", "-rdynamic", "-o", self.program,
+                        SOURCE / "tests/system/programs/mpi_mixed.c"],
+                       env={**os.environ, "OMPI_CC": "cc", "MPICH_CC": "cc"}, check=True)
+        # Where the ranks run makes no difference to the results.
+        host = Host("stock", directory)
+        try:
+            # Open MPI's own transport needs these too: it gets MPI_MAX and MPI_Get_accumulate wrong without them.
+            fixes = ["--mca", "osc_rdma_acc_use_amo", "0", "--mca", "osc_rdma_network_max_amo", "0"]
+            done = self.run([host], [] if self.is_mpich else fixes, "threads")
+        finally:
+            host.close()
+        assert "weft-fi" not in done.stderr and "thread 1" in done.stdout
+        self.expected = done.stdout.splitlines()
+
+    def run(self, hosts, options, *arguments):
+        if not self.is_mpich:
+            options = [*options, "--allow-run-as-root", "--oversubscribe", "--bind-to", "none",
+                       "--mca", "mpi_yield_when_idle", "1", "--mca", "rtc", "^hwloc"]
+        if len(hosts) > 1:
+            agent = hosts[0].directory / "agent"  # like ssh, it does not pass the environment on
+            cases = " ".join(f"{host.address}) pid={host.pid};;" for host in hosts)
+            agent.write_text(f'#!/bin/sh\ncase $1 in {cases} esac\nshift\n'
+                             'exec env -i PATH="$PATH" HOME="$HOME" TMPDIR="$TMPDIR" '
+                             'nsenter --target $pid --net --uts sh -c "$*"\n')
+            agent.chmod(0o755)
+            slots = ",".join(f"{host.address}:{len(range(i, RANKS, len(hosts)))}" for i, host in enumerate(hosts))
+            options = [*options, *(["-launcher", "rsh", "-launcher-exec", agent, "-iface", "eth0", "-hosts", slots]
+                                   if self.is_mpich else ["--mca", "plm_rsh_agent", agent, "-H", slots])]
+        job = hosts[0].start(self.launcher, *options, "-n", RANKS, self.program, SEED, *arguments,
+                             env={**POLITE, "TMPDIR": str(hosts[0].directory), "HOME": str(hosts[0].directory)})
+        assert job.popen.wait(240) == 0
+        return job
+
+    def run_over_weft(self, hosts, options, *arguments):
+        printed = mpi_env(hosts[0], "--mpi", self.launcher, "--mpirun", "--stats", *options).stdout
+        return self.run(hosts, shlex.split(printed), *arguments)
+
+    def compare(self, hosts, *options, threads=True):
+        """Returns weft's counters."""
+        done = self.run_over_weft(hosts, options, *["threads"] * threads)
+        assert done.stdout.splitlines() == [line for line in self.expected if threads or "thread" not in line]
+        seen = counters(done.stderr)
+        assert seen["received_bytes"] + seen["single_copy_bytes"] > 2 << 20
+        return seen
+
+
+@pytest.fixture(scope="module",
+                params=["debian", pytest.param("openmpi", marks=FULL), pytest.param("mpich", marks=FULL)])
+def stack(request, tmp_path_factory):
+    return Stack(request.param, tmp_path_factory.mktemp(request.param))
+
+
+def test_one_host(stack, host):
+    seen = stack.compare([host], *["--network=shm"] * stack.is_mpich, threads=False)
+    assert seen["shm_peers"] >= RANKS * (RANKS - 1) and seen["network_peers"] == 0
+
+
+def test_two_hosts(stack, network):
+    assert stack.compare([network.host(), network.host()])["network_peers"] >= 8
+
+
+@FULL
+def test_a_burst_of_sends_arrives_in_order_without_an_acknowledgement_each(stack, network):
+    done = stack.run_over_weft([network.host(), network.host()], [], "burst")
+    assert 100_000 <= counters(done.stderr)["sent_messages"] < 110_000
