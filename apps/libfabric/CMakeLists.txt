@@ -7,6 +7,7 @@ if(NOT LIBFABRIC_FOUND)
 endif()
 file(GLOB sources CONFIGURE_DEPENDS *.c)
 add_library(weft_fi MODULE ${sources} "${PROJECT_SOURCE_DIR}/fabric/job/network.c")
+set_source_files_properties(address.c PROPERTIES COMPILE_OPTIONS "-include${PROJECT_SOURCE_DIR}/fabric/job/network.h")
 target_link_libraries(weft_fi PRIVATE weft::weft PkgConfig::LIBFABRIC)
 target_compile_definitions(weft_fi PRIVATE WFI_MAJOR=${PROJECT_VERSION_MAJOR} WFI_MINOR=${PROJECT_VERSION_MINOR})
 # libfabric unloads its providers at exit, when a progress thread may still run.

@@ -2,7 +2,6 @@
 /*
  * Endpoint addresses, and the choice of the networks that an endpoint listens on.
  */
-#include "../../fabric/job/network.h"
 #include "provider.h"
 
 #include <arpa/inet.h>
@@ -101,6 +100,10 @@ static uint64_t this_host(void)
 }
 
 /* ---- IP addresses ---- */
+
+/* From fabric/job/network.h. Declared here so that the provider compiles against installed headers; CMake checks that they agree. */
+/* NOLINTNEXTLINE(readability-redundant-declaration) */
+uint64_t weft__job_interface_score(const struct ifaddrs *entry, bool needs_rdma, bool prefers_near);
 
 static bool ip_of(const struct sockaddr *from, struct in6_addr *out)
 {

@@ -89,6 +89,8 @@ int wfi_node_open(struct wfi_ep *ep)
 	if (rc < 0) {
 		WFI_WARN("cannot open an endpoint: %s", weft_last_error());
 		weft_node_close(&ep->node);
+		if (ep->is_ompi_btl) /* Open MPI would carry on without a transport */
+			_exit(EXIT_FAILURE);
 		return -wfi_error_of(rc);
 	}
 	for (unsigned int i = 0; (degraded = weft_node_degraded(ep->node, i)); i++)
