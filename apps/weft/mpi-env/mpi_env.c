@@ -253,6 +253,7 @@ static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 		{"OMPI_MCA_osc_rdma_acc_use_amo", "0"},
 		/* The path for few elements returns garbage from MPI_Get_accumulate with a derived datatype. */
 		{"OMPI_MCA_osc_rdma_network_max_amo", "0"},
+		{"FI_PROVIDER", variable("FI_PROVIDER") ? "weft" : NULL}, /* a site's filter would hide weft */
 		{"FI_WEFT_OMPI_BTL", "1"},
 		{"FI_WEFT_OMPI_RECURSIVE_LOCKS", env->mpi.release < MPI_RELEASE(4, 1, 5) ? "1" : "0"},
 	};
