@@ -87,7 +87,7 @@ static json_t *settings(void)
 		"WEFT_LISTEN",       "WEFT_TRUST",           "WEFT_CONGESTION",    "WEFT_REQUIRE",
 		"WEFT_PEER_TIMEOUT", "WEFT_CONNECT_TIMEOUT", "WEFT_VERBS_DEVICE",  "WEFT_RDMA_TRAFFIC_CLASS",
 		"WEFT_DPDK_QUEUES",  "WEFT_DPDK_MTU",        "WEFT_DPDK_VLAN",     "WEFT_DPDK_HUGE_PAGES",
-		"WEFT_SECURITY",     "WEFT_FAULT",           "WEFT_DPDK_SEGMENTS",
+		"WEFT_SECURITY",     "WEFT_FAULT",           "WEFT_DPDK_SEGMENTS", "WEFT_STALL_TIMEOUT",
 	};
 	const char *device = secure_getenv("WEFT_DPDK_DEVICE");
 	json_t *all = json_object();
