@@ -62,7 +62,7 @@ static void stay_busy(struct weft_worker *worker)
 			weft_worker_poll(local);
 			weft_worker_poll(worker);
 		}
-		if (!has_reported && received == TURNS && socket_polls && socket_polls < TURNS / 4)
+		if (!has_reported && received == TURNS && socket_polls && socket_polls < TURNS * 3 / 4)
 			has_reported = dprintf(STDOUT_FILENO, "socket left out\n") > 0;
 	}
 }
