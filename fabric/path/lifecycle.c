@@ -411,7 +411,10 @@ void weft__path_give_up(struct weft__path *path, enum weft_down_reason reason)
 
 static void keep_alive(struct weft__path *path)
 {
-	(void)weft__path_ping(path);
+	if (path->recovery.packets_in_flight > DEAD_PROBES) /* enough for is_dead; more would pile up during a stall */
+		(void)weft__path_ping_once(path);
+	else
+		(void)weft__path_ping(path);
 	path->lifecycle.last_tx_ns = now_of(path);
 	weft__recovery_rest(&path->recovery);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A PING goes into a unit, and is retransmitted. CLOSE frames and MTU probes get a packet of their own, and are not.
+ * A PING goes into a unit, and is retransmitted. CLOSE frames, MTU probes and the probes of a long silence get a packet
+ * of their own, and are not.
  */
 #include "path/transmit/control_frames.h"
 
@@ -65,6 +66,15 @@ void weft__path_send_close(struct weft__path *path, uint32_t reason)
 	tx.pieces[0].len_bytes += ack_bytes;
 	weft__plain_write(to + ack_bytes, WEFT__FRAME_CLOSE, reason);
 	(void)send_once(path, &tx);
+}
+
+bool weft__path_ping_once(struct weft__path *path)
+{
+	struct weft_net_tx tx;
+
+	weft__plain_write(begin_once(path, &tx), WEFT__FRAME_PING, 0);
+	weft__packet_set_ack_now(weft__path_port(path)->tx.headers[0]);
+	return send_once(path, &tx);
 }
 
 /* A padded PING. Its loss counts neither for recovery nor for congestion control. */

@@ -13,6 +13,8 @@ struct weft__path;
 void weft__path_send_close(struct weft__path *path, uint32_t reason);
 /* Queues a PING frame; false: no slot or no memory now. */
 bool weft__path_ping(struct weft__path *path);
+/* Sends a PING that needs no memory and does not count as in flight. Returns whether it went out. */
+bool weft__path_ping_once(struct weft__path *path);
 /* Queues a PING that is acknowledged immediately, for an RTT sample. */
 void weft__path_request_ack(struct weft__path *path);
 /* The MTU discovery timer has expired. */

@@ -10,6 +10,8 @@
 
 #include <string.h>
 
+#define TRACKED_PROBES 12u /* consecutive probes that count as in flight */
+
 void weft__path_dirty(struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
@@ -342,10 +344,17 @@ static struct weft__unit *take_for_probe(struct weft__path *path)
 void weft__path_probe(struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	struct weft__unit *unit = take_for_probe(path);
+	struct weft__unit *unit;
 	struct weft_net_tx tx;
 	uint32_t len_bytes;
 
+	/* A peer may stall for hours, and must not use up the port's units. Any ACK exposes the losses. */
+	if (path->recovery.probes > TRACKED_PROBES) {
+		port->path_stats.probes += weft__path_ping_once(path);
+		path->lifecycle.last_tx_ns = weft_worker_now(port->worker);
+		return;
+	}
+	unit = take_for_probe(path);
 	if (!unit)
 		return;
 	if (is_too_long(unit))

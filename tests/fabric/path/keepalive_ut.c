@@ -138,6 +138,42 @@ static void overlapping_stalls_lose_nothing_with_any_timeout(void)
 	}
 }
 
+/* The port's other peers need them. */
+static void a_long_stall_does_not_use_up_units(void)
+{
+	static const size_t sizes[] = {0, 100, 100000};
+
+	for (unsigned int i = 0; i < SUITE_COUNT(sizes); i++) {
+		unsigned int units;
+
+		start((struct setup){0});
+		carry(100000, 50);
+		offer(sizes[i], sizes[i] ? 200 : 0);
+		stall(WORKER_B, MINUTE);
+		units = path_of(&test.a)->units.count;
+		while (weft_clock_now(test.clock) < 30 * MINUTE) {
+			weft_clock_virtual_set(test.clock, weft_clock_now(test.clock) + 100 * MS);
+			poll_all_but(WORKER_B);
+		}
+		CU_ASSERT(path_of(&test.a)->units.count <= units);
+		finish_without_loss();
+	}
+}
+
+static void data_that_a_long_outage_lost_is_retransmitted(void)
+{
+	for (size_t len_bytes = 100; len_bytes <= 100000; len_bytes *= 1000) {
+		start((struct setup){.peer_ns = 75 * SECOND});
+		cut("b", true);
+		offer(len_bytes, 20);
+		pass(MINUTE);
+		cut("b", false);
+		pass(2 * SECOND);
+		CU_ASSERT_EQUAL(test.got, test.sent);
+		finish_without_loss();
+	}
+}
+
 static void a_peer_that_answers_gets_no_keepalives(void)
 {
 	start((struct setup){0});
@@ -299,6 +335,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_stalled_sender_or_receiver_keeps_its_link),
 		SUITE_CASE(overlapping_stalls_lose_nothing_with_any_timeout),
+		SUITE_CASE(a_long_stall_does_not_use_up_units),
+		SUITE_CASE(data_that_a_long_outage_lost_is_retransmitted),
 		SUITE_CASE(a_peer_that_answers_gets_no_keepalives),
 		SUITE_CASE(a_stalled_peer_that_dies_is_noticed_within_the_timeout),
 		SUITE_CASE(a_rarely_polled_worker_notices_a_dead_peer),
