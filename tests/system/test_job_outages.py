@@ -10,8 +10,9 @@ import pytest
 from test_job import outputs, start_step
 from test_libfabric import mpirun, scenes, settings  # noqa: F401 (scenes is a fixture)
 
+pytestmark = pytest.mark.full
 
-@pytest.mark.full
+
 def test_jobs_survive_a_stopped_rank_and_an_outage(network, program, scenes):  # noqa: F811
     a, b, cut_off = network.host(), network.host(), network.host()
     ranks, launchers = [], []
