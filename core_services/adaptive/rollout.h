@@ -14,6 +14,7 @@
 /* In POLICY_NAMESPACE. Readers find a staged value by the last four (client/staged.c). */
 #define ROLLOUT_FOLDER "rollout/"
 #define ROLLOUT_STATE "rollout/state"
+#define ROLLOUT_REWRITTEN "rollout/rewritten" /* the revision at which a leader last rewrote the key */
 #define ROLLOUT_KEY "rollout/key"
 #define ROLLOUT_FROM "rollout/from"
 #define ROLLOUT_TO "rollout/to"

@@ -162,3 +162,14 @@ def test_ctrl_c_leaves_the_rollout_running_and_advise_names_wrong_modes(host):
     done = host.run("weft", "advise")
     assert "health=advise" in done.stdout and "scale=act" in done.stdout
     assert "adaptive/health is ignored" in done.stderr and "adaptive/helth is ignored" in done.stderr
+
+
+def test_setting_the_old_value_ends_a_rollout(network, canary):
+    hosts = start_cluster(network, canary, 3)
+    for hold, has_begun in ("1h", lambda: True), ("3s", lambda: any(seen(host)[-1] == 20 for host in hosts)):
+        config(hosts[0], "rollout", "batch", "20", *WATCH, "--hold", hold, "--detach")
+        eventually(has_begun)
+        config(hosts[0], "set", "-n", "demo", "batch", "10")
+        eventually(lambda: status(hosts[0])["phase"] == "reverted")
+        assert status(hosts[0])["reason"] == "the key was changed directly"
+        eventually(lambda: all(seen(host)[-1] == 10 for host in hosts))

@@ -7,10 +7,12 @@
 
 #include "adaptive.h"
 
+#include <errno.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/log.h>
 #include <weft/service.h>
 
@@ -27,7 +29,7 @@ struct rollout_driver {
 	struct rollout_sample sample;
 	struct policy_decision decision; /* only its evidence, of the last stage */
 	struct weft_metrics *previous;
-	uint64_t previous_ns;
+	uint64_t previous_ns, sample_due_ns;
 	char key[1100], ns[1100];
 	const char *path; /* in key */
 	struct weft_config_entry from, to;
@@ -136,6 +138,7 @@ static int load(struct rollout_driver *driver)
 	if (state.revision != driver->revision) {
 		driver->revision = state.revision;
 		driver->is_applied = false;
+		driver->sample_due_ns = 0;
 		memset(&driver->stage, 0, sizeof driver->stage);
 		rc = weft__rollout_decode(&state.value, &driver->rollout) ?: load_target(driver);
 		driver->is_valid = rc == 0;
@@ -234,13 +237,67 @@ static int check_key(struct rollout_driver *driver, const struct weft_value *val
 	return 0;
 }
 
-/* Sets the key if it still has its old value. Setting it to that value again makes its watchers see what is staged now. */
+struct author_search {
+	uint64_t revision;
+	bool is_weftd;
+};
+
+static void note_author(const struct weft_member_change *change, void *user)
+{
+	struct author_search *search = user;
+
+	if (change->revision == search->revision && change->program)
+		search->is_weftd = strcmp(change->program, program_invocation_short_name) == 0;
+}
+
+static int find_author(struct weft_member *member, void *user)
+{
+	const struct author_search *search = user;
+
+	weft_member_changes(member, search->revision - 1, note_author, user);
+	return search->is_weftd ? 0 : -WEFT_ECONFLICT;
+}
+
+/*
+ * -WEFT_ECONFLICT: the key has been written directly since the rollout was planned, with whatever value. The last write tells,
+ * because a leader rewrites the key only by compare-and-swap after this check. The history may be compacted, so the verdict is
+ * stored.
+ */
+static int check_unchanged(struct rollout_driver *driver, uint64_t *revision)
+{
+	const struct weft_config_compare same_state = {.path = ROLLOUT_STATE, .revision = driver->revision};
+	struct weft_config_entry known;
+	struct weft_config_op op;
+	int rc = check_key(driver, &driver->from.value, revision);
+
+	if (rc < 0 || *revision <= (uint64_t)driver->rollout.id)
+		return rc;
+	op = set_op(ROLLOUT_REWRITTEN, weft_value_integer((int64_t)*revision));
+	rc = adaptive_config_get(POLICY_NAMESPACE, op.path, driver->buffer, sizeof driver->buffer, &known);
+	if (rc == 0 && weft_value_equal(&known.value, &op.value))
+		return 0;
+	rc = adaptive_call_member(find_author, &(struct author_search){.revision = *revision});
+	if (rc == 0)
+		(void)commit(POLICY_NAMESPACE, same_state, &op, 1, 0); /* or at the next check */
+	return rc;
+}
+
+/* Sets the key unless it was written directly. Setting it to its old value makes its watchers see what is staged now. */
 static int set_key(struct rollout_driver *driver, struct weft_value value, unsigned int flags)
 {
 	struct weft_config_compare old = {.path = driver->path};
 	struct weft_config_op op = set_op(driver->path, value);
 
-	return check_key(driver, &driver->from.value, &old.revision) ?: commit(driver->ns, old, &op, 1, flags);
+	return check_unchanged(driver, &old.revision) ?: commit(driver->ns, old, &op, 1, flags);
+}
+
+/* Takes the canaries' watchers back to the old value. They need this after a direct write of that value, too. */
+static int restore_key(struct rollout_driver *driver)
+{
+	struct weft_config_compare old = {.path = driver->path};
+	struct weft_config_op op = set_op(driver->path, driver->from.value);
+
+	return check_key(driver, &op.value, &old.revision) ?: commit(driver->ns, old, &op, 1, 0);
 }
 
 /* ---- the policy ---- */
@@ -260,7 +317,7 @@ static bool finish(struct rollout_driver *driver)
 	if (is_promoting && check_key(driver, &driver->to.value, NULL) < 0)
 		rc = set_key(driver, driver->to.value, 0);
 	else if (!is_promoting && rollout->host_count > 1)
-		rc = set_key(driver, driver->from.value, 0);
+		rc = restore_key(driver);
 	if (rc < 0 && !is_refusal(rc))
 		return false;
 	if (rc < 0 && is_promoting)
@@ -273,6 +330,7 @@ static bool finish(struct rollout_driver *driver)
 static bool advance(struct rollout_driver *driver, struct adaptive_tick *tick)
 {
 	struct rollout *rollout = &driver->rollout;
+	bool is_sample_due = tick->context.now_ns >= driver->sample_due_ns;
 
 	if (rollout->phase >= ROLLOUT_PROMOTING)
 		return finish(driver);
@@ -280,13 +338,20 @@ static bool advance(struct rollout_driver *driver, struct adaptive_tick *tick)
 		weft__rollout_revert(rollout, "the rollout policy is off");
 		return true;
 	}
-	if (check_key(driver, &driver->from.value, NULL) == -WEFT_ECONFLICT) {
+	if (check_unchanged(driver, &(uint64_t){0}) == -WEFT_ECONFLICT) {
 		weft__rollout_revert(rollout, "the key was changed directly");
 		return true;
 	}
-	if (!driver->is_applied)
+	/* Samples may be hours apart, so it ticks in between to notice a direct write. */
+	if (is_sample_due)
+		driver->sample_due_ns = tick->context.now_ns + (uint64_t)rollout->hold_ms * 1000000 / ROLLOUT_SAMPLES;
+	tick->next_ns = MIN(tick->next_ns, driver->sample_due_ns);
+	if (!is_sample_due)
+		return false;
+	if (!driver->is_applied) {
 		driver->is_applied = rollout->phase == ROLLOUT_BASELINE || set_key(driver, driver->from.value, 0) == 0;
-	tick->next_ns = tick->context.now_ns + (uint64_t)rollout->hold_ms * 1000000 / ROLLOUT_SAMPLES;
+		(void)check_unchanged(driver, &(uint64_t){0}); /* while the history surely has that write */
+	}
 	take_sample(driver, tick);
 	if (!driver->is_applied) /* watchers still have the old value, so the sample says nothing of the new one */
 		driver->sample.host_count = 0;
@@ -319,7 +384,7 @@ static void clean_up(struct rollout_driver *driver)
 
 	if ((!was_running && load_target(driver) < 0) || commit(POLICY_NAMESPACE, absent, &delete_hosts, 1, 0) < 0)
 		return;
-	rc = set_key(driver, driver->from.value, 0);
+	rc = restore_key(driver);
 	if (rc < 0 && !is_refusal(rc))
 		return;
 	driver->is_valid = false;
