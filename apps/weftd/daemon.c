@@ -18,6 +18,7 @@
 #include <weft/log.h>
 
 #define REPORT_AGAIN_NS UINT64_C(50000000)
+#define READY_AGAIN_NS UINT64_C(1000000000)
 #define STACK_MIN_KIB 128ul
 #define QUIET_NS UINT64_C(60000000000)
 
@@ -71,6 +72,11 @@ static int prepare_process(void)
 
 /* ---- what it does beside the member ---- */
 
+static const char *status_text(const struct daemon *daemon)
+{
+	return daemon->phase == WEFT_MEMBER_SERVING && daemon->starting ? daemon->starting : phase_texts[daemon->phase];
+}
+
 /* All that there is to say, each time: so it does not matter which one was lost. */
 static void report(struct weft_timer *timer, void *user)
 {
@@ -81,8 +87,8 @@ static void report(struct weft_timer *timer, void *user)
 
 	if (daemon->phase >= WEFT_MEMBER_DRAINING)
 		state = "STOPPING=1\n";
-	if (!notify(&daemon->notifier, "%s%sSTATUS=%s%s\n", state, again_ns ? "WATCHDOG=1\n" : "",
-		    phase_texts[daemon->phase], daemon->remark))
+	if (!notify(&daemon->notifier, "%s%sSTATUS=%s%s\n", state, again_ns ? "WATCHDOG=1\n" : "", status_text(daemon),
+		    daemon->remark))
 		again_ns = REPORT_AGAIN_NS;
 	if (again_ns)
 		weft_timer_set(worker, timer, weft_worker_renew_now(worker) + again_ns);
@@ -93,20 +99,43 @@ static void on_ready_timeout(struct weft_timer *timer, void *user)
 {
 	struct daemon *daemon = user;
 
-	(void)timer;
+	if (daemon->phase == WEFT_MEMBER_SERVING && !daemon->is_ready) { /* they are up, and it is catching up */
+		weft_timer_set(weft_member_worker(daemon->member), timer, timer->deadline_ns + READY_AGAIN_NS);
+		return;
+	}
 	daemon->is_ready = true;
 	report(&daemon->report, daemon);
+}
+
+static void publish_readiness(struct daemon *daemon)
+{
+	bool is_ready = daemon->phase == WEFT_MEMBER_SERVING && !daemon->starting;
+
+	daemon->is_ready |= is_ready;
+	http_set_status(daemon->http, is_ready, status_text(daemon));
+	report(&daemon->report, daemon);
+}
+
+static void follow_services(struct daemon *daemon)
+{
+	const char *reason = overlay_unready_reason(daemon->overlay, daemon->phase == WEFT_MEMBER_SERVING);
+
+	if (reason == daemon->starting)
+		return;
+	daemon->starting = reason;
+	weft_member_set_starting(daemon->member, reason);
+	publish_readiness(daemon);
+	if (!reason)
+		weft_log(WEFT_LOG_INFO, "weftd", "is ready");
 }
 
 static void enter_phase(struct daemon *daemon)
 {
 	daemon->phase = weft_member_phase(daemon->member);
-	daemon->is_ready |= daemon->phase == WEFT_MEMBER_SERVING;
 	weft_log(WEFT_LOG_INFO, "weftd", "is %s", phase_texts[daemon->phase]);
 	weft_discovery_want(daemon->discovery, daemon->phase < WEFT_MEMBER_SERVING);
 	overlay_update(daemon->overlay);
-	http_set_phase(daemon->http, daemon->phase, phase_texts[daemon->phase]);
-	report(&daemon->report, daemon);
+	publish_readiness(daemon);
 }
 
 static void reload(struct daemon *daemon)
@@ -153,11 +182,14 @@ static int serve(struct daemon *daemon)
 	weft_timer_init(&daemon->ready_timeout, on_ready_timeout, daemon);
 	if (ready->text)
 		weft_timer_set(worker, &daemon->ready_timeout, weft_worker_renew_now(worker) + ready->number);
+	follow_services(daemon);
 	enter_phase(daemon);
 	while (daemon->phase < WEFT_MEMBER_DRAINED) {
 		weft_worker_turn(worker, WEFT_NEVER);
 		if (weft_member_phase(daemon->member) != daemon->phase)
 			enter_phase(daemon);
+		if (daemon->starting)
+			follow_services(daemon);
 	}
 	weft_timer_cancel(worker, &daemon->report);
 	weft_timer_cancel(worker, &daemon->ready_timeout);

@@ -26,7 +26,8 @@ struct daemon {
 	struct weft_timer report; /* to the service manager */
 	struct weft_timer ready_timeout;
 	enum weft_member_phase phase;
-	bool is_ready;           /* it has served, or ready_timeout has passed */
+	const char *starting;    /* why the services on the overlay are not ready, or NULL */
+	bool is_ready;           /* it has been ready, or ready_timeout has passed */
 	const char *remark;      /* on the last reload, for the status */
 	uint64_t quiet_until_ns; /* about seeds that are refused */
 };

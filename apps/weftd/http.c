@@ -187,12 +187,12 @@ int http_open(const struct setup *setup, struct weft_member *member, struct http
 	return fd < 0 ? fd : weft_set_error(WEFT_ENOMEM, "the HTTP server cannot start: check ulimit -n and ulimit -u");
 }
 
-void http_set_phase(struct http *http, enum weft_member_phase phase, const char *text)
+void http_set_status(struct http *http, bool is_ready, const char *text)
 {
 	if (!http)
 		return;
 	atomic_store_explicit(&http->phase_text, text, memory_order_relaxed);
-	atomic_store_explicit(&http->is_ready, phase == WEFT_MEMBER_SERVING, memory_order_relaxed);
+	atomic_store_explicit(&http->is_ready, is_ready, memory_order_relaxed);
 }
 
 void http_close(struct http **http)

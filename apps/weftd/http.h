@@ -13,7 +13,7 @@ struct http;
 /* Keeps setup and member. */
 int http_open(const struct setup *setup, struct weft_member *member, struct http **out);
 /* The member has entered a phase, which text describes. Keeps text. */
-void http_set_phase(struct http *http, enum weft_member_phase phase, const char *text);
+void http_set_status(struct http *http, bool is_ready, const char *text);
 void http_close(struct http **http);
 
 #endif

@@ -12,10 +12,10 @@ int http_open(const struct setup *setup, struct weft_member *member, struct http
 	return settings_blame(setup->settings, SETTING_HTTP, -WEFT_ENOSYS);
 }
 
-void http_set_phase(struct http *http, enum weft_member_phase phase, const char *text)
+void http_set_status(struct http *http, bool is_ready, const char *text)
 {
 	(void)http;
-	(void)phase;
+	(void)is_ready;
 	(void)text;
 }
 

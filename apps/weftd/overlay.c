@@ -8,7 +8,7 @@
 #include "cache.h"
 #include "events.h"
 #include "metrics_query.h"
-#include "overlay_api.h"
+#include "readiness.h"
 #include "summary_query.h"
 
 #include <semaphore.h>
@@ -62,6 +62,7 @@ struct overlay {
 	struct weft_random random;
 	struct daemon_cache cache;
 	struct host_summary summary;
+	struct readiness readiness;
 };
 
 /* ---- on the overlay's thread ---- */
@@ -242,7 +243,8 @@ static int attach(struct overlay *overlay)
 					      .link_idle_ns = LINK_IDLE_NS,
 					      .initial_memory_bytes = 1 << 20};
 	const struct weft_state_service_opts state = {sizeof state, overlay->setup->member.authorize, events_emit,
-						      overlay->setup->member.authorize_user};
+						      overlay->setup->member.authorize_user,
+						      overlay->setup->member.data_dir};
 	int rc = cores_bind_overlay(overlay->cores, overlay->setup);
 
 	summary_query_add(overlay->queries, &overlay->summary, weft_node_name(overlay->node));
@@ -284,7 +286,9 @@ static void *run(void *argument)
 	sem_post(&overlay->started);
 	if (rc < 0)
 		return NULL;
+	readiness_start(&overlay->readiness, overlay->api, overlay->state);
 	weft_worker_run(overlay->worker);
+	readiness_hand_over(&overlay->readiness);
 	leave(overlay);
 	close_mesh(overlay);
 	queries_close(&overlay->queries);
@@ -323,7 +327,7 @@ static void list_peer(const char *name, const char *address, bool has_overlay, v
 
 static void update_peers(struct overlay *overlay)
 {
-	uint64_t hash = 0;
+	uint64_t hash = 1; /* so that an empty list is passed on too */
 	json_t *peers;
 
 	weft_member_peers(overlay->member, hash_peer, &hash);
@@ -403,6 +407,11 @@ void overlay_reauthorize(struct overlay *overlay)
 {
 	if (overlay && !overlay->is_leaving)
 		weft_work_post(overlay->worker, &overlay->reauthorize, 1);
+}
+
+const char *overlay_unready_reason(struct overlay *overlay, bool is_serving)
+{
+	return overlay ? readiness_reason(&overlay->readiness, is_serving) : NULL;
 }
 
 void overlay_leave(struct overlay *overlay)

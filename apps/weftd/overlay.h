@@ -19,6 +19,8 @@ void overlay_seed(struct overlay *overlay, const char *seed);
 void overlay_reauthorize(struct overlay *overlay);
 /* Passes on what has changed in the member, without waiting for the next poll. */
 void overlay_update(struct overlay *overlay);
+/* As readiness_reason. */
+const char *overlay_unready_reason(struct overlay *overlay, bool is_serving);
 /* Begins to leave gracefully. */
 void overlay_leave(struct overlay *overlay);
 /* Leaves, and waits for the thread. */

@@ -19,6 +19,7 @@ struct full_status {
 	struct weft_raft_status status;
 	struct weft_raft_storage storage;
 	struct weft_raft_mirrors mirrors;
+	bool is_ready;
 	struct weft_raft_member members[]; /* then the mirrors, a pointer to each one's parent, and those names */
 };
 
@@ -29,9 +30,10 @@ const char *weft_raft_health_name(enum weft_raft_health health)
 		[WEFT_RAFT_DISK_FULL] = "disk full", [WEFT_RAFT_DISK_FAILING] = "disk failing",
 		[WEFT_RAFT_DRAINING] = "draining",   [WEFT_RAFT_LAGGING] = "lagging",
 		[WEFT_RAFT_RESTORING] = "restoring", [WEFT_RAFT_SILENT] = "silent",
+		[WEFT_RAFT_UNKNOWN] = "unknown",     [WEFT_RAFT_STARTING] = "starting",
 	};
 
-	return (unsigned int)health < WEFT_RAFT_UNKNOWN ? names[health] : "unknown";
+	return (unsigned int)health <= WEFT_RAFT_STARTING ? names[health] : "unknown";
 }
 
 /* These texts end on terminals. */
@@ -49,7 +51,7 @@ static void take_member(const Pb__MemberStatus *member, struct weft_raft_member 
 		.role = member->role && member->role < WEFT_MEMBER_CLIENT ? member->role : WEFT_MEMBER_CLIENT,
 		.priority = member->priority,
 		.durable = member->durable,
-		.health = member->health < WEFT_RAFT_UNKNOWN ? member->health : WEFT_RAFT_UNKNOWN,
+		.health = member->health <= WEFT_RAFT_STARTING ? member->health : WEFT_RAFT_UNKNOWN,
 		.match_index = member->match_index,
 		.silent_ns = member->silent_ns,
 		.snapshot_sent_bytes = member->snapshot_sent_bytes,
@@ -111,6 +113,7 @@ static int take_status(const Pb__AdminAnswer *answer, struct weft_raft_status **
 		.quota_full = own->quota_full,
 	};
 	copy_text(full->storage.disk_error, sizeof full->storage.disk_error, own->disk_error);
+	full->is_ready = own->phase == WEFT_MEMBER_SERVING && !own->is_starting;
 	status = &full->status;
 	*status = (struct weft_raft_status){
 		.group = own->group,
@@ -208,6 +211,11 @@ int weft_raft_status(struct weft_control *control, uint64_t deadline_ns, struct 
 
 	admin.lists_mirrors = true;
 	return reach(control, &admin, deadline_ns, out);
+}
+
+bool weft_raft_status_is_ready(const struct weft_raft_status *status)
+{
+	return ((const struct full_status *)status)->is_ready;
 }
 
 const struct weft_raft_storage *weft_raft_status_storage(const struct weft_raft_status *status)

@@ -169,7 +169,7 @@ bool weft__roles_lack_voters(const struct cluster_roster *roster)
 
 static bool is_eligible(const struct cluster_roster *roster, const struct raft_member *member)
 {
-	if (roster->level_may_rise && weft__level_of(member) < FEATURE_LEVEL)
+	if (roster->level_may_rise && weft__level_of(member) < FEATURE_LEVEL_MIRRORS)
 		return false;
 	return is_working(roster, member) && !progress_of(roster, member)->trouble &&
 	       weft__roles_may_vote(roster, member);

@@ -29,7 +29,8 @@ enum role { ROLE_AUTO, ROLE_VOTER, ROLE_LEARNER, ROLE_CLIENT };
 #define ROLE_LEVEL_1_MASK (ROLE_LEVEL_MASK | ROLE_MIRROR | ROLE_ZONE_MASK)
 
 #define FEATURE_LEVEL_MIRRORS 1u /* and the overlay */
-#define FEATURE_LEVEL FEATURE_LEVEL_MIRRORS
+#define FEATURE_LEVEL_RESERVE 2u /* commands that may exceed the quota */
+#define FEATURE_LEVEL FEATURE_LEVEL_RESERVE
 
 struct cluster_roster {
 	const struct raft_membership *membership;

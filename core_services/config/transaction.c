@@ -159,7 +159,7 @@ static int transact(struct state_command *command, const Pb__Transaction *transa
 		rc = operate(command, transaction->ns, transaction->operations[i]);
 	if (!rc)
 		rc = weft__config_check_rules(store, transaction->ns, transaction->force, &command->work);
-	if (!rc)
+	if (!rc && !command->uses_reserve)
 		rc = weft__store_check_quota(store);
 	if (rc)
 		return rc;

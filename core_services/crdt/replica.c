@@ -11,6 +11,8 @@
 #define INTERVAL_MIN_NS (50 * CRDT_MS) /* doubles while nothing is amiss, as in Trickle (RFC 6206) */
 #define INTERVAL_MAX_NS (1000 * CRDT_MS)
 #define PULL_TIMEOUT_NS (1000 * CRDT_MS)
+#define SYNC_TIMEOUT_MIN_NS (250 * CRDT_MS) /* doubles with each retransmit, for slow links */
+#define SYNC_TIMEOUT_MAX_NS (8000 * CRDT_MS)
 #define COMPACT_NS (3600000 * CRDT_MS)
 #define CLOCK_AHEAD_MAX_NS (60000 * CRDT_MS) /* so that one wrong clock does not spread */
 #define SEQ_MAX (UINT64_C(1) << 62)
@@ -41,6 +43,16 @@ static void flush_delta(struct crdt_replica *replica)
 	replica->delta_bytes = 0;
 }
 
+static int join(struct crdt_replica *replica, const struct crdt_record *record)
+{
+	uint64_t changes = replica->store.changes;
+	int rc = weft__crdt_join(&replica->store, record);
+
+	if (replica->store.changes != changes && replica->on_change)
+		replica->on_change(record, replica->user);
+	return rc;
+}
+
 int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 {
 	const struct crdt_origin *own = weft__crdt_origin(&replica->store, replica->id);
@@ -53,27 +65,26 @@ int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 		record->last = last ? last->last + 1 : 1;
 		record->dot = (struct crdt_dot){replica->id, record->last};
 	}
-	rc = weft__crdt_join(&replica->store, record);
+	rc = join(replica, record);
 	while (rc == 0 && !append(&replica->delta, &replica->delta_bytes, record, record->size))
 		flush_delta(replica);
 	return rc;
 }
 
-/* False: a record is malformed. */
-static bool join_all(struct crdt_replica *replica, size_t body_bytes)
+int weft__crdt_merge(struct crdt_replica *replica, const char *records, size_t len_bytes)
 {
 	const struct crdt_record *record;
 
-	for (size_t at = 0; at < body_bytes; at += record->size) {
-		record = weft__crdt_decode(replica->in.body + at, body_bytes - at);
+	for (size_t at = 0; at < len_bytes; at += record->size) {
+		record = weft__crdt_decode(records + at, len_bytes - at);
 		if (!record || !record->dot.seq || record->dot.seq > record->last || record->last > SEQ_MAX)
-			return false;
+			return -WEFT_EPROTO;
 		if (record->time_ns <= replica->time.wall_ns + CLOCK_AHEAD_MAX_NS)
 			replica->clock_ns = MAX(replica->clock_ns, record->time_ns);
-		(void)weft__crdt_join(&replica->store,
-				      record); /* without memory the digests differ, and it is pulled again */
+		if (join(replica, record) < 0)
+			return -WEFT_ENOMEM;
 	}
-	return true;
+	return 0;
 }
 
 /* ---- anti-entropy ---- */
@@ -114,7 +125,7 @@ static void send_pull(struct crdt_replica *replica, uint64_t to)
 		append(&replica->out, &body_bytes, &summary, sizeof summary);
 	}
 	replica->pull.deadline_ns = replica->time.now_ns + PULL_TIMEOUT_NS;
-	replica->out.header = (struct crdt_header){.tag = ++replica->pull.tag, .cursor = replica->pull.cursor};
+	replica->out.header = (struct crdt_header){.tag = replica->pull.tag, .cursor = replica->pull.cursor};
 	transmit(replica, to, &replica->out, CRDT_PULL, body_bytes);
 }
 
@@ -154,13 +165,46 @@ static int compare_summaries(const void *a, const void *b)
 	return (x > y) - (x < y);
 }
 
+static bool is_syncing(const struct crdt_replica *replica, enum crdt_direction direction)
+{
+	return replica->sync.peer && !replica->sync.is_done && replica->sync.direction == direction;
+}
+
+static void note_progress(struct crdt_replica *replica, bool is_done)
+{
+	replica->sync.is_done = is_done;
+	replica->sync.progress_ns = replica->time.now_ns;
+	replica->sync.retry_ns = replica->time.now_ns + replica->sync.timeout_ns;
+}
+
+/* A pull that continues the last page acknowledges it. After any other, that page is sent again. */
+static struct crdt_cursor resume_hand_over(struct crdt_replica *replica, const struct crdt_cursor *asked)
+{
+	if (memcmp(asked, &replica->sync.served, sizeof *asked) == 0) {
+		replica->sync.acked = *asked;
+		note_progress(replica, false);
+	}
+	return replica->sync.acked;
+}
+
+/* So that the last records are acknowledged too, an empty page follows them. */
+static void note_handed_over(struct crdt_replica *replica, struct crdt_cursor *next, size_t body_bytes)
+{
+	if (next->phase == CRDT_DONE && body_bytes)
+		*next = (struct crdt_cursor){CRDT_REMOVALS, {UINT64_MAX, SEQ_MAX + 1}};
+	replica->sync.is_done = next->phase == CRDT_DONE;
+	replica->sync.served = *next;
+}
+
 static void on_pull(struct crdt_replica *replica, uint64_t from, size_t summary_count)
 {
 	struct crdt_cursor *cursor = &replica->out.header.cursor;
 	size_t body_bytes = 0;
-	bool has_room = true;
+	bool has_room = true, is_hand_over = is_syncing(replica, CRDT_HAND_OVER) && from == replica->sync.peer;
 
 	replica->out.header = replica->in.header;
+	if (is_hand_over)
+		*cursor = resume_hand_over(replica, cursor);
 	while (has_room && cursor->phase < CRDT_DONE) {
 		for (size_t i = 0; has_room && i < replica->store.origins.count; i++) {
 			const struct crdt_origin *origin = replica->store.origins.at[i];
@@ -178,6 +222,8 @@ static void on_pull(struct crdt_replica *replica, uint64_t from, size_t summary_
 		if (has_room)
 			*cursor = (struct crdt_cursor){.phase = cursor->phase + 1};
 	}
+	if (is_hand_over)
+		note_handed_over(replica, cursor, body_bytes);
 	transmit(replica, from, &replica->out, CRDT_PAGE, body_bytes);
 }
 
@@ -190,6 +236,9 @@ static void on_page(struct crdt_replica *replica, uint64_t from, bool has_change
 		weft__crdt_expedite(replica);
 	if (header->tag != replica->pull.tag || !replica->pull.deadline_ns)
 		return;
+	if (is_syncing(replica, CRDT_CATCH_UP))
+		note_progress(replica, header->cursor.phase >= CRDT_DONE);
+	replica->pull.tag++;
 	replica->pull.deadline_ns = 0;
 	replica->pull.cursor = header->cursor.phase < CRDT_DONE ? header->cursor : (struct crdt_cursor){0};
 	if (header->cursor.phase < CRDT_DONE)
@@ -198,7 +247,7 @@ static void on_page(struct crdt_replica *replica, uint64_t from, bool has_change
 
 static void on_digest(struct crdt_replica *replica, uint64_t from)
 {
-	bool is_pulling = replica->time.now_ns < replica->pull.deadline_ns;
+	bool is_pulling = replica->time.now_ns < replica->pull.deadline_ns || is_syncing(replica, CRDT_CATCH_UP);
 
 	if (replica->in.header.tag != digest(replica)) {
 		if (replica->in.header.kind == CRDT_DIGEST)
@@ -222,7 +271,8 @@ void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void 
 	if (len_bytes >= sizeof *header && len_bytes <= sizeof replica->in)
 		memcpy(&replica->in, data, len_bytes);
 	if (header->version != CRDT_VERSION || header->kind > CRDT_PAGE ||
-	    ((header->kind == CRDT_DELTA || header->kind == CRDT_PAGE) && !join_all(replica, body_bytes)))
+	    ((header->kind == CRDT_DELTA || header->kind == CRDT_PAGE) &&
+	     weft__crdt_merge(replica, replica->in.body, body_bytes) < 0))
 		replica->rejected++;
 	else if (header->kind == CRDT_PAGE)
 		on_page(replica, from, replica->store.changes != changes);
@@ -258,11 +308,42 @@ static void run_round(struct crdt_replica *replica)
 	send_digest(replica, CRDT_NEIGHBOURS, CRDT_DIGEST);
 }
 
+void weft__crdt_sync(struct crdt_replica *replica, uint64_t peer, enum crdt_direction direction)
+{
+	replica->sync = (struct crdt_sync){peer, direction, .progress_ns = replica->time.now_ns};
+	if (is_syncing(replica, CRDT_CATCH_UP)) {
+		replica->pull.tag++;
+		replica->pull.cursor = (struct crdt_cursor){0};
+	}
+}
+
+static uint64_t tick_sync(struct crdt_replica *replica)
+{
+	struct crdt_sync *sync = &replica->sync;
+
+	if (!sync->peer || sync->is_done)
+		return WEFT_NEVER;
+	if (replica->time.now_ns < sync->retry_ns)
+		return sync->retry_ns;
+	if (sync->direction == CRDT_CATCH_UP) {
+		sync->timeout_ns = MIN(MAX(2 * sync->timeout_ns, SYNC_TIMEOUT_MIN_NS), SYNC_TIMEOUT_MAX_NS);
+		send_pull(replica, sync->peer);
+	} else { /* a wrong digest makes the peer pull even if it lacks nothing */
+		sync->timeout_ns = SYNC_TIMEOUT_MIN_NS;
+		replica->out.header = (struct crdt_header){.tag = ~digest(replica)};
+		transmit(replica, sync->peer, &replica->out, CRDT_DIGEST_REPLY, 0);
+	}
+	return sync->retry_ns = replica->time.now_ns + sync->timeout_ns;
+}
+
 uint64_t weft__crdt_tick(struct crdt_replica *replica)
 {
+	uint64_t sync_ns;
+
 	flush_delta(replica);
+	sync_ns = tick_sync(replica);
 	/* A cluster that has no replicated data sends nothing. */
 	if (replica->store.origins.count && replica->time.now_ns >= replica->round_ns)
 		run_round(replica);
-	return replica->store.origins.count ? replica->round_ns : WEFT_NEVER;
+	return replica->store.origins.count ? MIN(replica->round_ns, sync_ns) : sync_ns;
 }

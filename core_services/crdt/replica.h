@@ -54,12 +54,24 @@ struct crdt_time {
 	uint64_t wall_ns; /* since 1970 */
 };
 
+enum crdt_direction { CRDT_CATCH_UP, CRDT_HAND_OVER };
+
+/* A complete transfer from or to one peer. It uses the messages of anti-entropy, so the peer needs no state for it. */
+struct crdt_sync {
+	uint64_t peer; /* 0: none */
+	enum crdt_direction direction;
+	bool is_done;
+	struct crdt_cursor acked, served; /* the start and end of the last page that was handed over */
+	uint64_t progress_ns, retry_ns, timeout_ns;
+};
+
 /* Zero it and set the first group. */
 struct crdt_replica {
 	uint64_t id; /* random, never used again */
 	const char *host;
 	void (*send)(uint64_t to, const void *data, size_t len_bytes, void *user); /* must not call back */
 	void (*on_conflict)(const struct weft_state_item *item, void *user);       /* with a write of this replica */
+	void (*on_change)(const struct crdt_record *record, void *user);           /* after it is joined; may be NULL */
 	void *user;
 
 	struct crdt_time time; /* the owner sets it before each call */
@@ -73,6 +85,7 @@ struct crdt_replica {
 		uint64_t tag, deadline_ns;
 		struct crdt_cursor cursor;
 	} pull;
+	struct crdt_sync sync;
 	size_t delta_bytes;
 	struct crdt_message delta, in, out;
 };
@@ -86,12 +99,16 @@ void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void 
 void weft__crdt_expedite(struct crdt_replica *replica);
 /* Joins a local change and queues it for the peers. Sets its time, and an entry's dot. -WEFT_ENOMEM. */
 int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record);
+/* Joins untrusted, aligned records. -WEFT_EPROTO (without a last error), -WEFT_ENOMEM. */
+int weft__crdt_merge(struct crdt_replica *replica, const char *records, size_t len_bytes);
+/* Replaces the sync; peer 0 ends it. Once sync.is_done, the receiving side has all that the other has now. */
+void weft__crdt_sync(struct crdt_replica *replica, uint64_t peer, enum crdt_direction direction);
 
 /* ---- types.c ---- */
 
 typedef void crdt_item_fn(const struct weft_state_item *item, void *user);
 
-/* Sets, adds or increments, by the item's type. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_EQUOTA, -WEFT_ENOMEM. */
+/* Sets, adds or increments, by the item's type. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_EQUOTA, -WEFT_ERANGE, -WEFT_ENOMEM. */
 int weft__crdt_write(struct crdt_replica *replica, const struct weft_state_item *item);
 /* key "" removes the object. -WEFT_ENOENT. */
 int weft__crdt_remove(struct crdt_replica *replica, const char *name, const char *key);

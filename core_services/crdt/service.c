@@ -2,8 +2,9 @@
 /*
  * Runs a replica on the overlay, and serves the programs of its host.
  */
+#include "crdt/disk.h"
+#include "crdt/neighbours.h"
 #include "crdt/protocol.h"
-#include "crdt/replica.h"
 
 #include <jansson.h>
 #include <stdio.h>
@@ -16,15 +17,15 @@
 #include <weft/request.h>
 #include <weft/state_service.h>
 
-#define FANOUT 8 /* the most neighbours that get a digest in one round */
+#define ABSENT_WAIT_NS (5000 * CRDT_MS) /* for a host to return and take the only copy */
 #define WAKE_DELAY_NS (2 * CRDT_MS)
 #define WAIT_MAX_NS (2000 * CRDT_MS) /* so that watches notice a stalled weftd, and dead ones are forgotten */
 
 _Static_assert(CRDT_MESSAGE_MAX <= WEFT_OVERLAY_MESSAGE_MAX, "a message must fit into the overlay's");
 
 static const char *const metric_names[] = {
-	"weft_state_entries",   "weft_state_size_bytes",    "weft_state_replicas",
-	"weft_state_conflicts", "weft_state_repairs_total", "weft_state_rejected_total",
+	"weft_state_entries",       "weft_state_size_bytes",     "weft_state_replicas",     "weft_state_conflicts",
+	"weft_state_repairs_total", "weft_state_rejected_total", "weft_state_disk_failing",
 };
 #define METRIC_COUNT (sizeof metric_names / sizeof *metric_names)
 
@@ -34,7 +35,10 @@ struct weft_state_service {
 	struct weft_channel *channel;
 	struct weft_mesh *mesh;
 	struct weft_timer tick, wake;
-	struct weft_list waiters;
+	struct weft_list waiters, writers;
+	struct crdt_disk *disk; /* NULL without a data directory */
+	struct crdt_neighbours neighbours;
+	uint64_t stopping_ns; /* when the hand-over began or last had a neighbour; 0: it has not begun */
 	uint64_t announced_changes;
 	struct weft_random random;
 	struct weft_metric *metrics[METRIC_COUNT];
@@ -47,6 +51,18 @@ struct state_waiter {
 	struct weft_call *call;
 	uint64_t version, deadline_ns;
 	char pattern[WEFT_STATE_NAME_MAX + 1];
+};
+
+/* A change whose reply waits for the disk. */
+struct state_writer {
+	struct weft_list link;
+	struct weft_call *call;
+	uint64_t changes;
+};
+
+struct state_status_reply {
+	struct state_reply header;
+	char text[WEFT_ERROR_BYTES];
 };
 
 /* Gives the replica, with the time set, and has it ticked after this turn's other work, which then shares one delta. */
@@ -72,9 +88,13 @@ static void on_tick(struct weft_timer *timer, void *user)
 	struct weft_state_service *service = user;
 	struct crdt_replica *replica = enter(service);
 	uint64_t next_ns = weft__crdt_tick(replica);
-	const uint64_t values[METRIC_COUNT] = {
-		replica->store.entries.count, replica->store.bytes, replica->store.origins.count,
-		replica->conflicts,           replica->repairs,     replica->rejected};
+	const uint64_t values[METRIC_COUNT] = {replica->store.entries.count,
+					       replica->store.bytes,
+					       replica->store.origins.count,
+					       replica->conflicts,
+					       replica->repairs,
+					       replica->rejected,
+					       service->disk && weft__crdt_disk_is_failing(service->disk)};
 
 	weft_timer_cancel(service->worker, timer);
 	if (next_ns != WEFT_NEVER)
@@ -107,7 +127,7 @@ static void on_conflict(const struct weft_state_item *item, void *user)
 
 struct neighbour_sample {
 	struct weft_random *random;
-	uint64_t ids[FANOUT], count;
+	uint64_t ids[CRDT_FANOUT], count;
 };
 
 static void sample_neighbour(const struct weft_overlay_member *member, void *user)
@@ -117,9 +137,9 @@ static void sample_neighbour(const struct weft_overlay_member *member, void *use
 
 	if (!member->is_neighbour)
 		return;
-	if (++sample->count > FANOUT)
+	if (++sample->count > CRDT_FANOUT)
 		slot = weft_random_below(sample->random, sample->count);
-	if (slot < FANOUT)
+	if (slot < CRDT_FANOUT)
 		sample->ids[slot] = member->id;
 }
 
@@ -137,7 +157,7 @@ static void send_message(uint64_t to, const void *data, size_t len_bytes, void *
 	}
 	if (to == CRDT_NEIGHBOURS)
 		weft_mesh_members(service->mesh, sample_neighbour, &sample);
-	for (size_t i = 0; i < MIN(sample.count, FANOUT); i++)
+	for (size_t i = 0; i < MIN(sample.count, CRDT_FANOUT); i++)
 		(void)weft_mesh_send(service->mesh, sample.ids[i], WEFT_STATE_MESH_SERVICE, data, len_bytes);
 }
 
@@ -173,7 +193,91 @@ int weft_state_service_attach(struct weft_state_service *service, struct weft_me
 	return rc;
 }
 
+int weft_state_service_catch_up(struct weft_state_service *service)
+{
+	if (weft__crdt_neighbours_step(&service->neighbours, enter(service), service->mesh))
+		return -WEFT_EAGAIN;
+	return service->neighbours.synced_count ? 0 : weft_set_error(WEFT_EUNREACHABLE, "no other host answers");
+}
+
+int weft_state_service_hand_over(struct weft_state_service *service)
+{
+	struct crdt_neighbours *neighbours = &service->neighbours;
+	struct crdt_replica *replica = enter(service);
+	bool is_durable = service->disk && !weft__crdt_disk_is_failing(service->disk);
+
+	if (!service->stopping_ns) {
+		service->stopping_ns = replica->time.now_ns;
+		*neighbours = (struct crdt_neighbours){.direction = CRDT_HAND_OVER};
+	}
+	if (!replica->store.origins.count)
+		return 0;
+	if (weft__crdt_neighbours_step(neighbours, replica, service->mesh)) {
+		service->stopping_ns = replica->time.now_ns;
+		return -WEFT_EAGAIN;
+	}
+	if (neighbours->synced_count || is_durable)
+		return 0;
+	if (neighbours->has_absent && replica->time.now_ns < service->stopping_ns + ABSENT_WAIT_NS)
+		return -WEFT_EAGAIN;
+	return weft_set_error(WEFT_EUNREACHABLE, "it is not on disk, and no other host answers");
+}
+
 /* ---- programs ---- */
+
+static size_t encode_status(int status, struct state_status_reply *reply)
+{
+	reply->header = (struct state_reply){.status = status};
+	snprintf(reply->text, sizeof reply->text, "%s", status < 0 ? weft_last_error() : "");
+	return sizeof reply->header + strlen(reply->text);
+}
+
+static void on_change(const struct crdt_record *record, void *user)
+{
+	struct weft_state_service *service = user;
+
+	if (service->disk)
+		weft__crdt_disk_add(service->disk, record);
+}
+
+static void on_disk_progress(void *user)
+{
+	struct weft_state_service *service = user;
+	struct state_status_reply reply;
+
+	WEFT_LIST_FOR_EACH(at, &service->writers) {
+		struct state_writer *writer = WEFT_CONTAINER_OF(at, struct state_writer, link);
+		int rc = weft__crdt_disk_status(service->disk, writer->changes);
+
+		if (rc == -WEFT_EAGAIN)
+			return;
+		(void)weft_call_reply(writer->call, 0, &reply, encode_status(rc, &reply)); /* or it times out */
+		weft_list_remove(at);
+		free(writer);
+	}
+}
+
+static int acknowledge(struct weft_state_service *service, struct weft_rx *rx)
+{
+	uint64_t changes = service->replica.store.changes;
+	int rc = service->disk ? weft__crdt_disk_status(service->disk, changes) : 0;
+
+	if (rc == -WEFT_EAGAIN) {
+		struct state_writer *writer = malloc(sizeof *writer);
+
+		if (writer && weft_rx_defer(rx, &writer->call) == 0) {
+			writer->changes = changes;
+			weft_list_push_back(&service->writers, &writer->link);
+			return 0;
+		}
+		free(writer);
+		weft__crdt_disk_flush(service->disk); /* the reply cannot wait, so the worker must */
+		rc = weft__crdt_disk_status(service->disk, changes);
+	}
+	if (rc == 0) /* a failure must not make the program repeat the change */
+		(void)weft_reply(rx, &(struct state_reply){0}, sizeof(struct state_reply));
+	return rc;
+}
 
 static void finish_waiter(struct state_waiter *waiter)
 {
@@ -295,27 +399,20 @@ static int serve(struct weft_state_service *service, struct weft_rx *rx)
 							     .is_write = request->operation != STATE_GET});
 	if (rc < 0 || request->operation == STATE_GET)
 		return rc ?: get(service, rx, uid, item.name);
+	if (service->stopping_ns) /* the program retries, and reaches the next weftd */
+		return weft_set_error(WEFT_EAGAIN, "weftd is stopping");
 	rc = request->operation == STATE_WRITE ? weft__crdt_write(enter(service), &item)
 					       : weft__crdt_remove(enter(service), item.name, item.key);
-	if (rc == 0) /* a failure must not make the program repeat the change */
-		(void)weft_reply(rx, &(struct state_reply){0}, sizeof(struct state_reply));
-	return rc;
+	return rc ?: acknowledge(service, rx);
 }
 
 static void on_request(struct weft_rx *rx, void *user)
 {
 	int rc = rx->is_request ? serve(user, rx) : 0;
+	struct state_status_reply reply;
 
-	if (rc < 0) {
-		struct {
-			struct state_reply header;
-			char text[WEFT_ERROR_BYTES];
-		} reply = {.header.status = rc};
-
-		snprintf(reply.text, sizeof reply.text, "%s", weft_last_error());
-		if (weft_reply(rx, &reply, sizeof reply.header + strlen(reply.text)) < 0)
-			(void)weft_reply_error(rx, rc);
-	}
+	if (rc < 0 && weft_reply(rx, &reply, encode_status(rc, &reply)) < 0)
+		(void)weft_reply_error(rx, rc);
 }
 
 int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
@@ -333,8 +430,10 @@ int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
 	service->replica.host = weft_node_name(node);
 	service->replica.send = send_message;
 	service->replica.on_conflict = on_conflict;
+	service->replica.on_change = on_change;
 	service->replica.user = service;
 	weft_list_init(&service->waiters);
+	weft_list_init(&service->writers);
 	weft_timer_init(&service->tick, on_tick, service);
 	weft_timer_init(&service->wake, on_wake, service);
 	rc = weft_opts_take(&service->opts, sizeof service->opts, opts, "weft_state_service_opts");
@@ -343,6 +442,9 @@ int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
 		metric.name = metric_names[i];
 		rc = weft_metric_open(&metric, &service->metrics[i]);
 	}
+	if (rc == 0 && service->opts.data_dir)
+		rc = weft__crdt_disk_open(service->opts.data_dir, enter(service), worker, on_disk_progress,
+					  &service->disk);
 	if (rc < 0) {
 		weft_state_service_close(&service);
 		return rc;
@@ -360,6 +462,7 @@ void weft_state_service_close(struct weft_state_service **service_ptr)
 	if (!service)
 		return;
 	weft_state_service_attach(service, NULL);
+	weft__crdt_disk_close(&service->disk);
 	WEFT_LIST_FOR_EACH(at, &service->waiters)
 		finish_waiter(WEFT_CONTAINER_OF(at, struct state_waiter, link));
 	if (service->channel) {

@@ -89,10 +89,10 @@ static const struct crdt_record *best_base(const struct crdt_store *store, struc
 }
 
 /* The sum of the epochs before end_epoch. */
-static int64_t counter_sum(const struct crdt_store *store, struct entry_span span, uint64_t end_epoch)
+static __int128 counter_sum(const struct crdt_store *store, struct entry_span span, uint64_t end_epoch)
 {
 	const struct crdt_record *base = best_base(store, span), *newer = NULL;
-	uint64_t sum = base ? (uint64_t)base->amount : 0;
+	__int128 sum = base ? base->amount : 0;
 
 	for (size_t i = span.end; i-- > span.first;) {
 		const struct crdt_record *entry = entry_at(store, i);
@@ -101,10 +101,16 @@ static int64_t counter_sum(const struct crdt_store *store, struct entry_span spa
 			continue;
 		/* The removal of a replica's earlier total may still be missing. */
 		if (!newer || newer->dot.replica != entry->dot.replica || newer->epoch != entry->epoch)
-			sum += (uint64_t)entry->amount;
+			sum += entry->amount;
 		newer = entry;
 	}
-	return (int64_t)sum;
+	return sum;
+}
+
+/* Concurrent increments that each fit can add up to more. */
+static int64_t saturate(__int128 sum)
+{
+	return (int64_t)MAX(MIN(sum, INT64_MAX), INT64_MIN);
 }
 
 static bool is_own_total(const struct crdt_replica *replica, const struct crdt_record *entry, uint64_t epoch)
@@ -112,15 +118,22 @@ static bool is_own_total(const struct crdt_replica *replica, const struct crdt_r
 	return entry->dot.replica == replica->id && !entry->value_bytes && entry->epoch == epoch;
 }
 
-static void continue_total(const struct crdt_replica *replica, struct entry_span span, struct crdt_record *total)
+static int continue_total(const struct crdt_replica *replica, struct entry_span span, struct crdt_record *total)
 {
 	const struct crdt_record *base = best_base(&replica->store, span);
+	__int128 sum = counter_sum(&replica->store, span, UINT64_MAX) + total->amount;
+	bool overflows = total->amount > 0 ? sum > INT64_MAX : total->amount < 0 && sum < INT64_MIN;
 
 	total->epoch = MAX(MAX(replica->clock_ns, replica->time.wall_ns) / CRDT_RETENTION_NS, base ? base->epoch : 0);
 	for (size_t i = span.first; i < span.end; i++)
 		if (is_own_total(replica, entry_at(&replica->store, i), total->epoch))
-			total->amount = (int64_t)((uint64_t)total->amount +
-						  (uint64_t)entry_at(&replica->store, i)->amount);
+			overflows |= __builtin_add_overflow(total->amount, entry_at(&replica->store, i)->amount,
+							    &total->amount);
+	if (overflows)
+		return weft_set_error(WEFT_ERANGE,
+				      "%s: the counter, or this host's share of it, would overflow 64 bits",
+				      total->text);
+	return 0;
 }
 
 static void compact_counter(struct crdt_replica *replica, struct entry_span span, uint64_t end_epoch)
@@ -128,18 +141,15 @@ static void compact_counter(struct crdt_replica *replica, struct entry_span span
 	const struct crdt_store *store = &replica->store;
 	const struct crdt_record *base = best_base(store, span);
 	union crdt_record_buffer folded;
+	__int128 sum = counter_sum(store, span, end_epoch);
 	bool has_old = false;
 
 	for (size_t i = span.first; i < span.end; i++)
 		has_old |= !entry_at(store, i)->value_bytes && entry_at(store, i)->epoch < end_epoch;
-	if (has_old && (!base || base->epoch < end_epoch)) {
-		const struct weft_state_item item = {entry_at(store, span.first)->text,
-						     "",
-						     BASE,
-						     strlen(BASE),
-						     counter_sum(store, span, end_epoch),
-						     replica->host,
-						     .type = WEFT_STATE_COUNTER};
+	if (has_old && sum == saturate(sum) && (!base || base->epoch < end_epoch)) {
+		const struct weft_state_item item = {
+			entry_at(store, span.first)->text, "", BASE, strlen(BASE), (int64_t)sum, replica->host,
+			.type = WEFT_STATE_COUNTER};
 
 		if (weft__crdt_encode(&item, &folded) < 0)
 			return;
@@ -214,10 +224,10 @@ int weft__crdt_write(struct crdt_replica *replica, const struct weft_state_item 
 
 	item.host = replica->host;
 	rc = check_write(store, &item) ?: weft__crdt_encode(&item, &buffer);
+	if (rc == 0 && item.type == WEFT_STATE_COUNTER)
+		rc = continue_total(replica, span, record);
 	if (rc != 0)
 		return rc;
-	if (item.type == WEFT_STATE_COUNTER)
-		continue_total(replica, span, record);
 	for (size_t i = span.first; i < span.end; i++)
 		old_bytes += entry_at(store, i)->size;
 	if ((!old_bytes && store->entries.count >= CRDT_ENTRIES_MAX) ||
@@ -317,7 +327,7 @@ static struct weft_state_item item_of(const struct crdt_store *store, struct ent
 
 	item.conflicts = 0;
 	if (item.type == WEFT_STATE_COUNTER) {
-		item.count = counter_sum(store, span, UINT64_MAX);
+		item.count = saturate(counter_sum(store, span, UINT64_MAX));
 		item.value = "";
 		item.len_bytes = 0;
 	}

@@ -108,6 +108,8 @@ void weft__mirror_close(struct mirror **mirror);
 /* Becomes a mirror whose state has the entries up to applied_index. If it is one already, only takes the membership. Copies. */
 void weft__mirror_start(struct mirror *mirror, const struct raft_membership *membership, uint64_t applied_index,
 			uint64_t now_ns);
+/* While that is set, a mirror reports itself as lagging at best. */
+void weft__mirror_set_unready(struct mirror *mirror, bool is_unready);
 /* Becomes a root again. */
 void weft__mirror_stop(struct mirror *mirror);
 

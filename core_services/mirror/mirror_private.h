@@ -94,7 +94,7 @@ struct mirror {
 	struct scratch scratch;
 	uint8_t *out;
 	uint64_t now_ns;
-	bool is_mirror;
+	bool is_mirror, is_unready;
 
 	/* From Raft on a root, from the parent on a mirror. */
 	const struct raft_log *log;

@@ -197,11 +197,16 @@ size_t weft__mirror_collect_acked(struct mirror *mirror, struct mirror_child *ch
 	return count;
 }
 
+void weft__mirror_set_unready(struct mirror *mirror, bool is_unready)
+{
+	mirror->is_unready = is_unready;
+}
+
 static enum mirror_state own_state(const struct mirror *mirror)
 {
 	if (mirror->loaded_bytes || !mirror->was_current)
 		return MIRROR_RESTORING;
-	return mirror->now_ns < mirror_current_until(mirror) ? MIRROR_CURRENT : MIRROR_LAGGING;
+	return mirror->now_ns < mirror_current_until(mirror) && !mirror->is_unready ? MIRROR_CURRENT : MIRROR_LAGGING;
 }
 
 /* After a change of route or state the record is urgent: the leader may know nothing of this mirror yet. */

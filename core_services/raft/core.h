@@ -61,6 +61,7 @@ struct raft_peer {
 
 	bool heard;
 	uint8_t trouble;
+	bool is_starting;
 	uint64_t heard_ns;
 	uint64_t missed_beats, fit_beats; /* in a row */
 
@@ -140,6 +141,7 @@ struct raft {
 	uint64_t timeout_beats; /* election_ns, in heartbeats */
 	bool started, changed, quiet;
 	uint8_t trouble;
+	bool is_starting;
 
 	enum raft_state state;
 	uint64_t term, voted_for, leader;

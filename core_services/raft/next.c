@@ -7,7 +7,7 @@ static struct raft_head head_for(const struct raft *raft, uint8_t type, uint64_t
 	return (struct raft_head){
 		.version = RAFT_MESSAGE_VERSION,
 		.type = type,
-		.trouble = raft->trouble,
+		.trouble = raft->is_starting ? RAFT_STARTING : raft->trouble,
 		.group = raft->opts.group,
 		.from = raft->opts.id,
 		.to = to,

@@ -2,6 +2,8 @@
 /* Commands on their way into the leader's log. Who proposes sees them applied, or proposes them again. */
 #include "raft/core.h"
 
+#include <stdlib.h>
+
 static bool has_room(const struct raft *raft)
 {
 	uint64_t done_index = MIN(raft->commit_index, raft->disk.durable_index);
@@ -10,6 +12,18 @@ static bool has_room(const struct raft *raft)
 		return weft__raft_log_bytes_after(&raft->proposals, raft->forwarded_index) < raft->opts.flight_bytes;
 	return !raft->leading.transferee &&
 	       weft__raft_log_bytes_after(&raft->log, done_index) < raft->opts.backlog_bytes;
+}
+
+static int append_command(struct raft *raft, struct raft_entry *head, const void *data)
+{
+	size_t len_bytes = head->len_bytes;
+	void *amended = raft->opts.amend ? raft->opts.amend(data, &len_bytes, raft->opts.user) : NULL;
+	int rc;
+
+	head->len_bytes = len_bytes;
+	rc = weft__raft_append(raft, head, amended ?: data);
+	free(amended);
+	return rc;
 }
 
 int weft__raft_propose(struct raft *raft, const void *data, size_t len_bytes)
@@ -24,7 +38,7 @@ int weft__raft_propose(struct raft *raft, const void *data, size_t len_bytes)
 		return -WEFT_EAGAIN;
 	weft__raft_wake(raft);
 	if (raft->state == RAFT_LEADER)
-		return weft__raft_append(raft, &head, data);
+		return append_command(raft, &head, data);
 	return weft__raft_log_append(&raft->proposals, &head, data);
 }
 

@@ -17,6 +17,9 @@
 struct raft;
 struct raft_log;
 
+/* A value of RAFT_TROUBLE that is only reported to the leader. Unlike the others, it has no effect on who leads. */
+#define RAFT_STARTING 0x80
+
 struct raft_opts {
 	uint64_t id;
 	uint64_t group; /* in each message; those of other groups are refused */
@@ -33,6 +36,8 @@ struct raft_opts {
 	size_t recovery_bytes; /* the same, while somebody gets a snapshot or catches up from one */
 	/* Asked by a leader for each command that is forwarded to it: one with an error stays out of the log. May be NULL. */
 	int (*check)(const void *command, size_t len_bytes, void *user);
+	/* Lets a leader replace a command before it is appended. Gives the replacement, or NULL for none. May be NULL. */
+	void *(*amend)(const void *command, size_t *len_bytes, void *user);
 	void *user;
 };
 
@@ -151,6 +156,7 @@ struct raft_progress {
 	bool stalled;   /* it takes no entries until its disk has, or its snapshot gets no further than it has been */
 	bool in_snapshot;
 	uint8_t trouble;
+	bool is_starting;
 };
 
 void weft__raft_status(const struct raft *raft, struct raft_status *out);

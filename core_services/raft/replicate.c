@@ -73,12 +73,14 @@ int weft__raft_on_append_reply(struct raft *raft, struct raft_peer *peer, const 
 	if (MAX(head->index, head->held_index) > raft->log.last_index || head->round > raft->leading.round ||
 	    rejects != (head->index > head->held_index))
 		return -WEFT_EPROTO;
-	if (rejects || !weft__raft_answers(raft, peer) || peer->trouble != head->trouble)
+	if (rejects || !weft__raft_answers(raft, peer) ||
+	    (peer->is_starting ? RAFT_STARTING : peer->trouble) != head->trouble)
 		weft__raft_wake(raft);
 	peer->heard = true;
 	peer->heard_ns = raft->now_ns;
 	peer->missed_beats = 0;
-	peer->trouble = head->trouble;
+	peer->is_starting = head->trouble == RAFT_STARTING;
+	peer->trouble = peer->is_starting ? 0 : head->trouble;
 	peer->full = head->flags & RAFT_FLAG_FULL;
 	peer->round = MAX(peer->round, head->round);
 	if (rejects)

@@ -55,11 +55,13 @@ bool weft__raft_progress(const struct raft *raft, uint64_t id, struct raft_progr
 		.stalled = is_stalled(raft, peer),
 		.in_snapshot = peer->mode == RAFT_MODE_SNAPSHOT,
 		.trouble = peer->trouble,
+		.is_starting = peer->is_starting,
 	};
 	if (peer == raft->self) {
 		out->match_index = raft->disk.durable_index;
 		out->heard_ns = raft->now_ns;
 		out->trouble = raft->trouble;
+		out->is_starting = raft->is_starting;
 	}
 	return true;
 }

@@ -153,9 +153,10 @@ static void peer_up(struct raft *raft, uint64_t id)
 
 static void set_trouble(struct raft *raft, uint8_t trouble)
 {
-	if (trouble == raft->trouble)
+	if (trouble == (raft->is_starting ? RAFT_STARTING : raft->trouble))
 		return;
-	raft->trouble = trouble;
+	raft->is_starting = trouble == RAFT_STARTING;
+	raft->trouble = raft->is_starting ? 0 : trouble;
 	if (raft->state == RAFT_LEADER)
 		weft__raft_consider_handover(raft);
 	else

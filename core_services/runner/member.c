@@ -153,6 +153,12 @@ void weft_member_reauthorize(struct weft_member *member)
 	weft__front_reauthorize(member->replica.front);
 }
 
+void weft_member_set_starting(struct weft_member *member, const char *reason)
+{
+	member->replica.starting = reason;
+	weft__review_soon(&member->replica);
+}
+
 void weft_member_drain(struct weft_member *member)
 {
 	struct replica *replica = &member->replica;

@@ -196,6 +196,7 @@ int weft__replica_take_opts(struct replica *replica, const struct weft_member_op
 
 	weft__raft_opts_init(&replica->raft_opts);
 	replica->raft_opts.check = weft__requests_check;
+	replica->raft_opts.amend = weft__reserve_amend;
 	replica->raft_opts.user = replica;
 	set_times(&replica->raft_opts, &replica->opts);
 	return 0;

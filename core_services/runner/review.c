@@ -113,6 +113,9 @@ static void tell_trouble(struct replica *replica)
 	uint8_t trouble = replica->drain_end_ns ? WEFT_RAFT_DRAINING
 						: of_disk[weft__storage_status(replica->storage)->health];
 
+	weft__mirror_set_unready(replica->mirroring.protocol, replica->starting || replica->drain_end_ns);
+	if (!trouble && replica->starting)
+		trouble = RAFT_STARTING;
 	if (trouble != replica->trouble)
 		weft__replica_step(replica, &(struct raft_event){RAFT_TROUBLE, .number = trouble});
 	replica->trouble = trouble;

@@ -105,10 +105,15 @@ struct replica {
 	uint64_t doubt_ticket; /* of the read that it waits for, having stood still; or 0 */
 	uint64_t drain_end_ns;
 	uint64_t refused;
-	uint8_t trouble; /* weft_raft_health */
+	uint8_t trouble; /* weft_raft_health, or RAFT_STARTING */
 	bool current, drained, failed;
 	bool has_refused_newer;
 	bool quota_is_full; /* as last logged */
+	struct {
+		uint64_t base_bytes;  /* where it begins */
+		uint64_t quota_bytes; /* for which that was chosen */
+	} reserve;
+	const char *starting; /* see weft_member_set_starting */
 };
 
 struct weft_member {
@@ -165,6 +170,10 @@ void weft__requests_applied(struct replica *replica, const struct pending_reques
 /* What has been proposed may be lost. */
 void weft__requests_repeat(struct replica *replica);
 void weft__requests_review(struct replica *replica, uint64_t now_ns);
+
+/* reserve.c */
+/* For raft_opts.amend, with the replica. */
+void *weft__reserve_amend(const void *command, size_t *len_bytes, void *user);
 
 /* snapshots.c */
 void weft__snapshots_act(struct replica *replica, const struct raft_action *action);

@@ -18,6 +18,8 @@ static enum weft_raft_health health_of(const struct raft_progress *progress)
 		return WEFT_RAFT_SILENT;
 	if (progress->trouble)
 		return progress->trouble <= WEFT_RAFT_DRAINING ? progress->trouble : WEFT_RAFT_UNKNOWN;
+	if (progress->is_starting && !progress->in_snapshot)
+		return WEFT_RAFT_STARTING;
 	return progress->in_snapshot ? WEFT_RAFT_RESTORING : progress->caught_up ? WEFT_RAFT_WELL : WEFT_RAFT_LAGGING;
 }
 
@@ -44,7 +46,7 @@ static void describe(const struct replica *replica, const struct raft_member *me
 		out->silent_ns = progress.answers ? 0 : weft_worker_now(replica->worker) - progress.heard_ns;
 		out->snapshot_sent_bytes = progress.in_snapshot ? progress.snapshot_sent_bytes : 0;
 	} else if (member->id == replica->self.id) {
-		out->health = replica->trouble;
+		out->health = replica->trouble == RAFT_STARTING ? WEFT_RAFT_STARTING : replica->trouble;
 		out->match_index = replica->status.durable_index;
 	} else {
 		out->health = peer && !peer->outlets[PEER_RAFT].ready ? WEFT_RAFT_SILENT : WEFT_RAFT_UNKNOWN;
@@ -116,6 +118,8 @@ static const char *why_not_serving(const struct replica *replica, char text[WHY_
 	const char *missing = weft__joining_missing_founder(replica);
 	unsigned int heard = 0;
 
+	if (replica->current && replica->starting)
+		return replica->starting;
 	if (replica->current || replica->joining.hindrance[0])
 		return replica->joining.hindrance;
 	if (replica->mirroring.is_mirror)
@@ -159,6 +163,7 @@ void weft__status_own(struct replica *replica, Pb__AdminAnswer *answer)
 	if (replica->mirroring.is_mirror)
 		weft__mirroring_status(replica, &mirror);
 	pb__own_status__init(own);
+	own->is_starting = replica->starting != NULL;
 	own->is_mirror = mirror.is_mirror;
 	own->parent = (char *)mirror.parent;
 	own->cluster = (char *)replica->opts.cluster;

@@ -19,7 +19,7 @@ int weft__command_check(const Pb__Command *command)
 {
 	const struct command_handler *handler = weft__command_handler(command);
 
-	if (command->version > COMMAND_VERSION || command->base.n_unknown_fields)
+	if (command->version > COMMAND_VERSION || command->uses_reserve || command->base.n_unknown_fields)
 		return weft_set_error(WEFT_EVERSION,
 				      "the member does not know this command: upgrade the members first");
 	if (handler && handler->origin == COMMAND_FROM_MEMBER)
@@ -61,7 +61,7 @@ static int conclude(struct state_command *command, int rc, struct answer *answer
 {
 	Pb__Result *result = command->result;
 
-	if (!rc)
+	if (!rc && !command->uses_reserve)
 		rc = weft__store_check_quota(command->store);
 	if (!rc)
 		rc = weft__command_commit(command);
@@ -156,7 +156,7 @@ int weft__state_check(struct state *state, const void *data, size_t len_bytes)
 	const Pb__Command *message = NULL;
 	int rc = unpack(&command, data, len_bytes, &message);
 
-	return message && message->version > COMMAND_VERSION ? -WEFT_EVERSION : rc;
+	return message && (message->version > COMMAND_VERSION || message->uses_reserve) ? -WEFT_EVERSION : rc;
 }
 
 static struct state_result tell(struct scratch *scratch, struct answer *answer)
@@ -193,9 +193,10 @@ int weft__state_apply(struct state *state, uint64_t index, const void *data, siz
 	if (rc)
 		return rc;
 	outcome = state->no_result;
+	command.uses_reserve = message && message->uses_reserve && message->version == COMMAND_VERSION_RESERVE;
 	if (!message)
 		rc = conclude(&command, weft_set_error(WEFT_EPROTO, "the bytes are no command"), &answer);
-	else if (message->version > COMMAND_VERSION)
+	else if (message->version > COMMAND_VERSION && !command.uses_reserve)
 		rc = weft_set_error(WEFT_EVERSION,
 				    "entry %" PRIu64 " is a command of version %u, not %u: upgrade this member", index,
 				    message->version, COMMAND_VERSION);

@@ -11,6 +11,7 @@
 #include "wire/scratch.h"
 
 #define COMMAND_VERSION 0u
+#define COMMAND_VERSION_RESERVE 1u           /* valid only in the log, and with uses_reserve */
 #define COMMAND_RESULT_MAX_BYTES (64u << 10) /* packed */
 
 /*
@@ -24,7 +25,7 @@ struct state_command {
 	uint64_t member, wall_ns;      /* of struct command_head */
 	uint64_t now_ns;
 	enum change_cause cause;
-	bool is_dry_run;
+	bool is_dry_run, uses_reserve;
 	struct work work;
 	Pb__Result *result;      /* what it points to must last until the command's end, */
 	struct scratch *scratch; /* as what is taken from here does: COMMAND_RESULT_MAX_BYTES are left at least */

@@ -2,7 +2,7 @@
 /*
  * Messages from other replicas, each after a length of two bytes. Whatever a replica accepts, it can read, change and pass on.
  */
-#include "crdt/replica.h"
+#include "crdt/file.h"
 #include "fuzz.h"
 
 #include <stdlib.h>
@@ -36,6 +36,21 @@ static void check_item(const struct weft_state_item *item, void *user)
 		abort();
 }
 
+static void load_as_file(const uint8_t *data, size_t len_bytes)
+{
+	char *aligned = malloc(len_bytes + 1);
+	struct crdt_frame frame = {0};
+	size_t valid_bytes;
+
+	if (aligned && len_bytes)
+		(void)weft__crdt_file_load(&replica, memcpy(aligned, data, len_bytes), len_bytes, &valid_bytes);
+	free(aligned);
+	weft__crdt_frame_add_store(&frame, &replica.store);
+	weft__crdt_frame_seal(&frame);
+	(void)weft__crdt_file_load(&replica, frame.data, frame.len_bytes, &valid_bytes);
+	free(frame.data);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	const struct crdt_header pull = {.version = CRDT_VERSION, .kind = CRDT_PULL};
@@ -53,6 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 		weft__crdt_write(&replica, &(struct weft_state_item){"r", "", "1", 1, .type = WEFT_STATE_REGISTER});
 		weft__crdt_tick(&replica);
 	}
+	load_as_file(data, len_bytes);
 	weft__crdt_compact(&replica);
 	for (enum weft_state_rule rule = 0; rule <= WEFT_STATE_MAX; rule++)
 		weft__crdt_read(&replica.store, "*", rule, check_item, NULL);

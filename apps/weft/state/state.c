@@ -78,6 +78,8 @@ static void print_item(const struct state_cli *command, const struct weft_state_
 	if (item->conflicts && command->rule == WEFT_STATE_ALL)
 		printf("\t(written on %s)", item->host);
 	putchar('\n');
+	if (item->count == INT64_MAX || item->count == INT64_MIN)
+		fprintf(stderr, "weft state: %s is at the limit of a counter, and may have overflowed\n", item->name);
 	if (item->conflicts && command->rule != WEFT_STATE_ALL) {
 		fflush(stdout);
 		fprintf(stderr, "weft state: conflict: %s%s", item->name, *item->key ? " " : "");

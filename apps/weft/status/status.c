@@ -13,6 +13,7 @@ static const char *const phases[] = {"joining", "seeking", "serving", "draining"
 
 struct verdict {
 	unsigned int voters, working, unwell;
+	unsigned int starting; /* of the working voters */
 	const char *word;
 	int exit_status;
 };
@@ -26,10 +27,13 @@ static struct verdict judge(const struct weft_raft_status *status)
 
 		verdict.voters += member->role == WEFT_MEMBER_VOTER;
 		verdict.working += member->role == WEFT_MEMBER_VOTER &&
-				   (member->health <= WEFT_RAFT_DISK_SLOW || member->health == WEFT_RAFT_LAGGING);
+				   (member->health <= WEFT_RAFT_DISK_SLOW || member->health == WEFT_RAFT_LAGGING ||
+				    member->health == WEFT_RAFT_STARTING);
+		verdict.starting += member->role == WEFT_MEMBER_VOTER && member->health == WEFT_RAFT_STARTING;
 		verdict.unwell += member->health != WEFT_RAFT_WELL;
 	}
 	verdict.unwell += weft_raft_status_storage(status)->quota_full + weft_raft_status_mirrors(status)->unwell;
+	verdict.unwell += !weft_raft_status_is_ready(status); /* the leader may not know yet */
 	if (status->phase == WEFT_MEMBER_SERVING && status->leader[0] && 2 * verdict.working > verdict.voters) {
 		verdict.word = verdict.unwell || verdict.voters % 2 == 0 ? "degraded" : "healthy";
 		verdict.exit_status = 0;
@@ -40,7 +44,9 @@ static struct verdict judge(const struct weft_raft_status *status)
 /* How many more voters may fail. */
 static unsigned int tolerance(const struct verdict *verdict)
 {
-	return verdict->exit_status ? 0 : verdict->working - (verdict->voters / 2 + 1);
+	unsigned int ready = verdict->working - verdict->starting, majority = verdict->voters / 2 + 1;
+
+	return verdict->exit_status || ready < majority ? 0 : ready - majority;
 }
 
 static json_t *member_json(const struct weft_raft_member *member)
@@ -107,6 +113,7 @@ static void print_json(const struct weft_raft_status *status, const struct verdi
 		json_object_set_new(json, figures[i].name, json_integer((json_int_t)figures[i].value));
 	for (unsigned int i = 0; i < status->member_count; i++)
 		json_array_append_new(members, member_json(&status->members[i]));
+	json_object_set_new(json, "ready", json_boolean(weft_raft_status_is_ready(status)));
 	add_storage_json(json, weft_raft_status_storage(status));
 	json_object_set_new(json, "members", members);
 	add_mirrors_json(json, weft_raft_status_mirrors(status));

@@ -142,6 +142,11 @@ WEFT_API int weft_member_seed(struct weft_member *member, const char *seed);
 WEFT_API int weft_member_set_policy(struct weft_member *member, const struct weft_member_policy *policy);
 /* Call it when the answers of `authorize` change. Other users' processes reconnect, and keep their sessions. Thread: owner. */
 WEFT_API void weft_member_reauthorize(struct weft_member *member);
+/*
+ * Says why the program's other services are not ready, or with NULL that they are. Until then the member works as usual, but its
+ * health is WEFT_RAFT_STARTING. Keeps reason. Thread: owner.
+ */
+WEFT_API void weft_member_set_starting(struct weft_member *member, const char *reason);
 /* Hands leadership over, finishes what it has taken, and is WEFT_MEMBER_DRAINED, within drain_timeout_ns. Thread: owner. */
 WEFT_API void weft_member_drain(struct weft_member *member);
 

@@ -24,7 +24,8 @@ enum weft_raft_health {
 	WEFT_RAFT_LAGGING,
 	WEFT_RAFT_RESTORING, /* it is being sent a snapshot */
 	WEFT_RAFT_SILENT,
-	WEFT_RAFT_UNKNOWN, /* only a leader knows, and none has answered */
+	WEFT_RAFT_UNKNOWN,  /* only a leader knows, and none has answered */
+	WEFT_RAFT_STARTING, /* it takes part in Raft, but another of its services is still catching up */
 };
 
 struct weft_raft_member {
@@ -64,6 +65,10 @@ struct weft_raft_status {
 WEFT_API int weft_raft_status(struct weft_control *control, uint64_t deadline_ns, struct weft_raft_status **out);
 /* Takes it, and sets *status to NULL. Thread: any. */
 WEFT_API void weft_raft_status_free(struct weft_raft_status **status);
+
+/* Whether the connection's member serves, and all its services have caught up. Borrows a status that weft_raft_status gave.
+ * Thread: any. */
+WEFT_API bool weft_raft_status_is_ready(const struct weft_raft_status *status);
 
 /* How the store and the disk of the connection's member are. Only the library makes one: fields may be added at its end. */
 struct weft_raft_storage {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Replicated data: registers, maps, sets and counters (CRDTs) that every host can change at any time, even in a partition. Each
- * weftd holds a full copy in memory, and the copies converge. In libweft-coordination.so. See docs/replicated-data.md.
+ * weftd holds a full copy, and the copies converge. In libweft-coordination.so. See docs/replicated-data.md.
  *
  * A handle lives on the worker of its connection (weft/control.h), whose thread is its owner. A call with a deadline turns that
  * worker until the local weftd has answered, and must not be made inside a callback. Deadlines are on weft_clock_real. Such a
@@ -11,6 +11,7 @@
  *   -WEFT_EACCES        the access rules do not allow it
  *   -WEFT_EMSGSIZE      the value or the result is too large
  *   -WEFT_EQUOTA        the store is full
+ *   -WEFT_EIO           the change was made, but weftd cannot write it to its disk
  *   -WEFT_ECONNREFUSED  that weftd holds no replicated data
  *   -WEFT_ETIMEDOUT, -WEFT_EPEERRESET   the change may have been made
  *   -WEFT_ENOMEM, -WEFT_EFORK
@@ -74,7 +75,8 @@ WEFT_API int weft_state_set(struct weft_state *state, const char *name, const ch
 			    size_t len_bytes, uint64_t deadline_ns);
 /* Adds an element to a set. Thread: owner. */
 WEFT_API int weft_state_add(struct weft_state *state, const char *name, const char *element, uint64_t deadline_ns);
-/* Adds to a counter, which starts at 0 and wraps around. amount may be negative. Thread: owner. */
+/* Adds to a counter, which starts at 0. amount may be negative. If concurrent changes overflow it, it reads as INT64_MAX or
+ * INT64_MIN. -WEFT_ERANGE: it, or this host's share of it, would overflow. Thread: owner. */
 WEFT_API int weft_state_increment(struct weft_state *state, const char *name, int64_t amount, uint64_t deadline_ns);
 /* Removes a map's key or a set's element, or the whole object if key is NULL. Concurrent changes survive. -WEFT_ENOENT: this
  * host does not have it. Thread: owner. */

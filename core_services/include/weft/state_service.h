@@ -20,11 +20,13 @@ struct weft_state_service_opts {
 	weft_authorize_fn *authorize; /* asked about WEFT_RESOURCE_STATE; default: all is allowed */
 	void (*on_event)(const struct weft_event *event, void *user); /* borrows event; may be NULL */
 	void *user;                                                   /* kept, for both */
+	const char *data_dir; /* the member's, in which it keeps a file; default: it is only in memory */
 };
 
 /*
- * Starts an empty replica, and serves programs on worker, which is attached to the member's node as WEFT_MEMBERS_WORKER. opts may
- * be NULL. Copies. Gives. -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOSPC. Thread: owner of worker.
+ * Starts a replica, and serves programs on worker, which is attached to the member's node as WEFT_MEMBERS_WORKER. opts may
+ * be NULL. Copies. Gives. -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOSPC, -WEFT_EIO, -WEFT_EVERSION (of the file).
+ * Thread: owner of worker.
  */
 WEFT_API int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
 				     const struct weft_state_service_opts *opts, struct weft_state_service **out);
@@ -32,6 +34,17 @@ WEFT_API int weft_state_service_open(struct weft_node *node, struct weft_worker 
 WEFT_API void weft_state_service_close(struct weft_state_service **service);
 /* Keeps mesh, which is on the same worker; pass NULL before closing that. -WEFT_EEXIST. Thread: owner. */
 WEFT_API int weft_state_service_attach(struct weft_state_service *service, struct weft_mesh *mesh);
+
+/*
+ * Fetches what its neighbours in the mesh have. Call it between turns while it returns -WEFT_EAGAIN. -WEFT_EUNREACHABLE: it has no
+ * neighbour that answers; call it again if one is expected. Thread: owner.
+ */
+WEFT_API int weft_state_service_catch_up(struct weft_state_service *service);
+/*
+ * Takes no more changes from programs, and passes on what its neighbours lack. Call it between turns while it returns
+ * -WEFT_EAGAIN, before leaving the mesh. -WEFT_EUNREACHABLE: neither a neighbour nor the disk has taken the data. Thread: owner.
+ */
+WEFT_API int weft_state_service_hand_over(struct weft_state_service *service);
 
 WEFT_END_DECLS
 

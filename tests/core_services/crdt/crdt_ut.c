@@ -2,7 +2,7 @@
 /*
  * Replicas on a simulated network that loses, repeats and reorders messages, under a virtual clock.
  */
-#include "crdt/replica.h"
+#include "crdt/file.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -442,6 +442,81 @@ static void bad_writes_and_writes_beyond_the_limit_change_nothing(void)
 	put(0, WEFT_STATE_MAP, "map", "0", value + 1);
 }
 
+static void a_counter_refuses_to_overflow_and_saturates_after_a_merge(void)
+{
+	struct weft_state_item item = {"counter", "", .count = 1, .type = WEFT_STATE_COUNTER};
+
+	reset(suite_seed());
+	increment(0, INT64_MAX);
+	increment(1, 5);
+	CU_ASSERT_EQUAL(weft__crdt_write(at(0), &item), -WEFT_ERANGE);
+	for (int week = 0; week < 4; week++, net.now_ns += CRDT_RETENTION_NS) /* folding must not wrap it either */
+		run(300);
+	CU_ASSERT_STRING_EQUAL(show(2, "counter", WEFT_STATE_ALL), "9223372036854775807");
+	CU_ASSERT_EQUAL(weft__crdt_write(at(2), &item), -WEFT_ERANGE);
+	increment(2, -INT64_MAX);
+	CU_ASSERT_STRING_EQUAL(show(2, "counter", WEFT_STATE_ALL), "5");
+	item.count = -2; /* the sum would fit, but not this host's share */
+	CU_ASSERT_EQUAL(weft__crdt_write(at(2), &item), -WEFT_ERANGE);
+}
+
+/* Hosts 0 and 2 are no neighbours, so only the sync connects them. */
+static void a_finished_sync_has_transferred_everything_despite_loss_and_writes(void)
+{
+	static char value[20000];
+
+	memset(value, 'v', sizeof value - 1);
+	for (uint64_t seed = suite_seed(), end = seed + 60; seed != end; seed++) {
+		unsigned int active = seed % 2 ? 0 : 2;
+		struct crdt_store before = {0};
+		uint64_t changes;
+
+		reset(seed);
+		net.side[0] = 1;
+		for (unsigned int i = draw(30); i > 0; i--) {
+			put(0, WEFT_STATE_MAP, "large", (char[]){(char)('a' + draw(26)), 0}, value);
+			change_at_random(0);
+		}
+		run(5);
+		join_store(&before, &replicas[0].store);
+		net.side[2] = 1;
+		net.fault_percent = draw(30);
+		weft__crdt_sync(at(active), 3 - active, active ? CRDT_CATCH_UP : CRDT_HAND_OVER);
+		for (int i = 0; i < 20000 && !replicas[active].sync.is_done; i++) {
+			increment(2 - active, 1);
+			run(1);
+		}
+		CU_ASSERT_TRUE(replicas[active].sync.is_done);
+		changes = replicas[2].store.changes;
+		join_store(&replicas[2].store, &before);
+		CU_ASSERT_EQUAL(replicas[2].store.changes, changes);
+		weft__crdt_store_fini(&before);
+	}
+}
+
+static void a_snapshot_loads_whole_or_not_at_all(void)
+{
+	struct crdt_frame frame = {0};
+	size_t valid_bytes;
+
+	reset(suite_seed());
+	for (int i = 0; i < 200; i++, run(1))
+		change_at_random(draw(HOSTS));
+	weft__crdt_frame_add_store(&frame, &replicas[0].store);
+	weft__crdt_frame_seal(&frame);
+	restart(1);
+	for (size_t i = 1; i < frame.len_bytes; i++) {
+		CU_ASSERT_EQUAL(weft__crdt_file_load(at(1), frame.data, i, &valid_bytes), -WEFT_EPROTO);
+		frame.data[i] ^= 1;
+		CU_ASSERT_EQUAL(weft__crdt_file_load(at(1), frame.data, frame.len_bytes, &valid_bytes), -WEFT_EPROTO);
+		frame.data[i] ^= 1;
+	}
+	CU_ASSERT_EQUAL(replicas[1].store.changes, 0);
+	CU_ASSERT_EQUAL(weft__crdt_file_load(at(1), frame.data, frame.len_bytes, &valid_bytes), 0);
+	CU_ASSERT_EQUAL(fingerprint(&replicas[1].store), fingerprint(&replicas[0].store));
+	free(frame.data);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -454,6 +529,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(metadata_of_departed_replicas_is_reclaimed_and_counts_stay),
 		SUITE_CASE(a_removal_outlives_the_hosts_that_saw_it),
 		SUITE_CASE(bad_writes_and_writes_beyond_the_limit_change_nothing),
+		SUITE_CASE(a_counter_refuses_to_overflow_and_saturates_after_a_merge),
+		SUITE_CASE(a_finished_sync_has_transferred_everything_despite_loss_and_writes),
+		SUITE_CASE(a_snapshot_loads_whole_or_not_at_all),
 	};
 
 	return suite_main("crdt", cases, SUITE_COUNT(cases), argc, argv);

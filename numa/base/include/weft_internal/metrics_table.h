@@ -170,6 +170,8 @@
 	  "Registers and keys that have concurrent values.") \
 	X(DAEMON, state_repairs, "weft_state_repairs_total", "", \
 	  "Anti-entropy messages that brought missing changes.") \
+	X(DAEMON, state_disk_failing, "weft_state_disk_failing", "", \
+	  "1 while replicated data cannot be written to disk.") \
 	X(DAEMON, state_rejected, "weft_state_rejected_total", "", \
 	  "Malformed messages from other replicas.")
 

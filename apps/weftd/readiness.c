@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "readiness.h"
+
+#include <stdatomic.h>
+#include <weft/log.h>
+
+#define POLL_NS UINT64_C(5000000)
+#define IDLE_POLL_NS UINT64_C(50000000)
+#define ALONE_NS UINT64_C(10000000000) /* a single voter can serve while all other hosts are down */
+
+enum { JOINING, CATCHING_UP, READY };
+
+static bool expects_neighbour(const struct overlay_api *api)
+{
+	const char *name;
+	json_t *member;
+
+	if (!api->mesh || !api->raft_members)
+		return true;
+	json_object_foreach(api->raft_members, name, member)
+		if (json_is_true(json_object_get(member, "has_overlay")) &&
+		    weft_mesh_link_error(api->mesh, weft_overlay_id(name)) != -WEFT_ENOENT)
+			return true;
+	return false;
+}
+
+static void poll_services(struct weft_timer *timer, void *user)
+{
+	struct readiness *readiness = user;
+	struct weft_worker *worker = readiness->api->worker;
+	uint64_t now_ns = weft_worker_now(worker);
+	bool is_serving = atomic_load_explicit(&readiness->is_serving, memory_order_relaxed);
+	int rc = weft_state_service_catch_up(readiness->state), stage = rc == -WEFT_EAGAIN ? CATCHING_UP : JOINING;
+
+	if (!is_serving || stage == CATCHING_UP) {
+		readiness->alone_since_ns = now_ns;
+	} else if (rc == 0 || !expects_neighbour(readiness->api)) {
+		stage = READY;
+	} else if (now_ns > readiness->alone_since_ns + ALONE_NS) {
+		weft_log(WEFT_LOG_WARN, "weftd", "replicated data may be out of date: no other host answers");
+		stage = READY;
+	}
+	atomic_store_explicit(&readiness->stage, stage, memory_order_relaxed);
+	if (stage != READY)
+		weft_timer_set(worker, timer, now_ns + (stage == CATCHING_UP ? POLL_NS : IDLE_POLL_NS));
+}
+
+void readiness_start(struct readiness *readiness, const struct overlay_api *api, struct weft_state_service *state)
+{
+	readiness->api = api;
+	readiness->state = state;
+	readiness->alone_since_ns = weft_worker_renew_now(api->worker);
+	weft_timer_init(&readiness->timer, poll_services, readiness);
+	weft_timer_set(api->worker, &readiness->timer, 0);
+}
+
+const char *readiness_reason(struct readiness *readiness, bool is_serving)
+{
+	static const char *const reasons[] = {"joining the overlay", "catching up on replicated data", NULL};
+
+	atomic_store_explicit(&readiness->is_serving, is_serving, memory_order_relaxed);
+	return reasons[atomic_load_explicit(&readiness->stage, memory_order_relaxed)];
+}
+
+void readiness_hand_over(struct readiness *readiness)
+{
+	struct weft_worker *worker = readiness->api->worker;
+	int rc;
+
+	weft_timer_cancel(worker, &readiness->timer);
+	while ((rc = weft_state_service_hand_over(readiness->state)) == -WEFT_EAGAIN)
+		for (uint64_t end_ns = weft_worker_now(worker) + POLL_NS; weft_worker_renew_now(worker) < end_ns;)
+			weft_worker_turn(worker, end_ns);
+	if (rc < 0)
+		weft_log(WEFT_LOG_WARN, "weftd", "replicated data that only this host has is lost: %s",
+			 weft_last_error());
+}

@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A replica as a file: a sequence of frames, each a struct stamp and the records that its checksum covers. Loading joins them,
+ * so a snapshot and the changes that are appended to it need no different formats.
+ */
+#ifndef WEFT_CRDT_FILE_H
+#define WEFT_CRDT_FILE_H
+
+#include "crdt/replica.h"
+
+#define CRDT_FILE_MAGIC 0x44524657u /* "WFRD" */
+
+/* All zero is empty. */
+struct crdt_frame {
+	char *data; /* for free(3) */
+	size_t len_bytes, size_bytes;
+	bool is_incomplete; /* for lack of memory */
+};
+
+void weft__crdt_frame_add(struct crdt_frame *frame, const struct crdt_record *record);
+void weft__crdt_frame_add_store(struct crdt_frame *frame, const struct crdt_store *store);
+void weft__crdt_frame_seal(struct crdt_frame *frame);
+/* Joins the frames in untrusted, aligned bytes up to the first bad one, and sets *valid_bytes even after an error.
+ * -WEFT_EPROTO, -WEFT_EVERSION (both without a last error), -WEFT_ENOMEM. */
+int weft__crdt_file_load(struct crdt_replica *replica, const char *data, size_t len_bytes, size_t *valid_bytes);
+
+#endif

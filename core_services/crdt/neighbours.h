@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Syncs a replica with its neighbours in the overlay, one after the other. One would not do: it may be starting or stopping too.
+ */
+#ifndef WEFT_CRDT_NEIGHBOURS_H
+#define WEFT_CRDT_NEIGHBOURS_H
+
+#include "crdt/replica.h"
+
+#include <weft/mesh.h>
+
+#define CRDT_FANOUT 8 /* the most neighbours that are synced with, or get a digest in one round */
+
+/* Zero it, and set the direction. */
+struct crdt_neighbours {
+	enum crdt_direction direction;
+	unsigned int tried_count, synced_count;
+	uint64_t tried[CRDT_FANOUT], current; /* boot ids */
+	bool has_absent;                      /* a member that may return is dead, or not yet a neighbour */
+};
+
+/* Starts the next sync if the last has ended. False: no neighbour is left for now. */
+bool weft__crdt_neighbours_step(struct crdt_neighbours *neighbours, struct crdt_replica *replica,
+				const struct weft_mesh *mesh);
+
+#endif

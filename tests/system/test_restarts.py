@@ -1,0 +1,125 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Restarts lose no replicated data: readiness, the hand-over, and the file in the data directory."""
+import socket
+import struct
+
+import pytest
+
+from cluster import ask, status
+from harness import SOURCE, eventually
+
+KEYS = 20
+GOLDEN = bytes.fromhex((SOURCE / "tests/system/replicated-data-v1.hex").read_text())
+GOLDEN_ITEMS = "drained\tb\nlimits\trate\t200\nmode\ton\nvisits\t5\n"
+
+
+def state(host, *arguments, **options):
+    return host.run("weft", "state", *arguments, "--timeout", "60s", **options)
+
+
+def fill(host, letter="x"):
+    for key in range(KEYS):
+        state(host, "set", "map", key, letter * 30000)
+
+
+def count(host):
+    return len(state(host, "get", "map", check=False).stdout.splitlines())
+
+
+def throttle(host, rate):
+    host.run("tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", rate, "burst", "32k", "latency", "50ms")
+
+
+def start_alone(host):
+    member = host.weftd("--founders", 1, "--data-dir", "data")
+    member.expect("is ready")
+    return member
+
+
+def readyz(host):
+    request = r"exec 3<>/dev/tcp/127.0.0.1/9470 && printf 'GET /readyz HTTP/1.0\r\n\r\n' >&3 && cat <&3"
+    return " 200 " in host.run("bash", "-c", request, check=False).stdout
+
+
+@pytest.mark.parametrize("index", [2, pytest.param(3, marks=pytest.mark.full)], ids=["voter", "mirror"])
+def test_whatever_first_says_ready_the_data_is_there(cluster, scratch, index):
+    *others, last = cluster.up(index + 1, mirrors=index - 2)
+    cluster.stop(last)
+    fill(others[0])
+    for host in others:
+        eventually(lambda: count(host) == KEYS)
+        throttle(host, "3mbit")
+    eventually(lambda: status(others[0])["state"] == "degraded")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as manager:
+        def notified():
+            try:
+                return b"READY=1" in manager.recv(999, socket.MSG_PEEK) or not manager.recv(999) or notified()
+            except BlockingIOError:
+                return False
+        manager.bind(str(scratch / "notify"))
+        cluster.start(last, "--http", "127.0.0.1:9470", env={"NOTIFY_SOCKET": str(scratch / "notify")})
+        signs = (notified, lambda: readyz(last), lambda: ask(last, "status").get("ready"),
+                 lambda: ask(others[0], "status").get("state") == "healthy")
+        eventually(lambda: any(sign() for sign in signs))
+        assert count(last) == KEYS
+        for sign in signs:
+            eventually(sign)
+
+
+@pytest.mark.full
+def test_a_stopping_member_hands_over_what_only_it_has(cluster):
+    staying, leaving = cluster.up(2, voters=1, data_dir=False)
+    throttle(leaving, "1mbit")
+    fill(leaving)
+    cluster.stop(leaving)
+    assert count(staying) == KEYS
+
+
+def test_acknowledged_changes_survive_a_kill_and_the_file_is_compacted(host, scratch):
+    member = start_alone(host)
+    for letter in "abcde":
+        fill(host, letter)
+    state(host, "rm", "map", 0)
+    state(host, "incr", "visits", "--by", 2**63 - 1)
+    before = state(host, "get").stdout
+    member.kill()
+    assert (scratch / "data/replicated-data").stat().st_size < 4 * KEYS * 30000
+    start_alone(host)
+    assert state(host, "get").stdout == before
+    assert "would overflow" in state(host, "incr", "visits", check=False).stderr
+
+
+@pytest.mark.parametrize("tail", [b"", GOLDEN[:40]], ids=["whole", "torn"])
+def test_a_file_of_version_1_loads(host, scratch, tail):
+    (scratch / "data").mkdir(0o700)
+    (scratch / "data/replicated-data").write_bytes(GOLDEN + tail)
+    member = start_alone(host)
+    assert ("torn or damaged" in member.stderr) == (scratch / "data/replicated-data.damaged").exists() == bool(tail)
+    state(host, "set", "zone", "east")
+    member.kill()
+    assert "damaged" not in start_alone(host).stderr
+    assert state(host, "get").stdout == GOLDEN_ITEMS + "zone\teast\n"
+
+
+def test_a_newer_file_is_refused(host, scratch):
+    rest, crc = struct.pack("<II", 2, 16), 0xffffffff
+    for byte in rest:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (crc & 1) * 0x82f63b78
+    (scratch / "data").mkdir(0o700)
+    (scratch / "data/replicated-data").write_bytes(b"WFRD" + struct.pack("<I", crc ^ 0xffffffff) + rest)
+    member = host.weftd("--founders", 1, "--data-dir", "data")
+    assert member.wait() == 1 and "newer format" in member.stderr
+
+
+def test_a_failed_write_is_reported_and_retried(host, scratch):
+    member = start_alone(host)
+    (scratch / "data/replicated-data.new").mkdir()
+    assert "is not on disk" in state(host, "set", "mode", "on", check=False).stderr
+    eventually(lambda: host.run("weft", "stats", "state_disk_failing").stdout.split()[1:2] == ["1"])
+    (scratch / "data/replicated-data.new").rmdir()
+    member.expect("on disk again")
+    member.kill()
+    start_alone(host)
+    assert state(host, "get", "mode").stdout == "on\n"
