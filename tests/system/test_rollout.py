@@ -164,8 +164,8 @@ def test_ctrl_c_leaves_the_rollout_running_and_advise_names_wrong_modes(host):
     assert "adaptive/health is ignored" in done.stderr and "adaptive/helth is ignored" in done.stderr
 
 
-def test_setting_the_old_value_ends_a_rollout(network, canary):
-    hosts = start_cluster(network, canary, 3)
+def test_setting_the_old_value_ends_a_rollout(cluster, canary):
+    hosts = start_canaries(cluster.up(3), canary)
     for hold, has_begun in ("1h", lambda: True), ("3s", lambda: any(seen(host)[-1] == 20 for host in hosts)):
         config(hosts[0], "rollout", "batch", "20", *WATCH, "--hold", hold, "--detach")
         eventually(has_begun)
