@@ -233,6 +233,17 @@ static void constructors_fail_cleanly_without_memory(void)
 	parties_end();
 }
 
+static void use_up_the_reserve(struct weft_control *control)
+{
+	static const char filler[60000];
+	int rc = 0;
+
+	for (char path[] = "a"; rc == 0 && *path <= 'z'; ++*path)
+		rc = weft_config_set(control, "weft", path, weft_value_bytes(filler, sizeof filler), patience_end_ns(),
+				     NULL);
+	CU_ASSERT_EQUAL(rc, -WEFT_EQUOTA);
+}
+
 static void a_change_that_is_refused_is_given_up_and_load_is_still_reported(void)
 {
 	struct weft_instance now;
@@ -242,6 +253,7 @@ static void a_change_that_is_refused_is_given_up_and_load_is_still_reported(void
 	a = party_open(0);
 	party_register(a, "it");
 	CU_ASSERT_EQUAL(weft_config_set_limits(a->control, 1, 0, patience_end_ns()), 0);
+	use_up_the_reserve(a->control);
 	a->opts.tags = "more-than-there-is-room-for-in-a-store-whose-quota-is-a-single-byte";
 	CU_ASSERT_EQUAL(weft_registry_register(a->control, "it", &a->opts, patience_end_ns(), NULL), -WEFT_EQUOTA);
 	CU_ASSERT_EQUAL(weft_registry_report_load(a->control, "it", 7), 0);
