@@ -60,8 +60,23 @@ static int check_interface(const struct dpdk_net *net, unsigned long wanted, con
 	if_indextoname(info->if_index, name);
 	return weft_set_error(
 		WEFT_EINVAL,
-		"dpdk device \"%.120s\" carries %u bytes, not the %lu of WEFT_DPDK_MTU: ip link set %s mtu %lu",
+		"dpdk device \"%.120s\" carries %u bytes, but needs %lu (see WEFT_DPDK_MTU): ip link set %s mtu %lu",
 		net->spec.device, has, wanted, name, wanted);
+}
+
+/*
+ * mlx5 applies the port's MTU to the kernel's interface, so the port must get the MTU that the interface has. Before DPDK 22.11.11,
+ * 23.11.6 and 24.11.4, rte_eth_dev_get_mtu reports 1500 instead.
+ */
+static int keep_kernel_mtu(struct dpdk_net *net, unsigned long wanted, const struct rte_eth_dev_info *info)
+{
+	struct dpdk_device *device = &net->device;
+	unsigned int kernel_mtu = info->if_index ? weft__interface_mtu(info->if_index) : 0;
+
+	/* The interface is unknown if it is in another network namespace. */
+	device->port_mtu = (uint16_t)(kernel_mtu ?: RTE_MAX(wanted, (unsigned long)device->mtu));
+	device->mtu = (uint16_t)(wanted ?: RTE_MIN((unsigned int)device->port_mtu, MTU_MOST));
+	return check_interface(net, wanted ?: MTU_LEAST, info);
 }
 
 static int choose_mtu(struct dpdk_net *net, const struct rte_eth_dev_info *info)
@@ -75,14 +90,13 @@ static int choose_mtu(struct dpdk_net *net, const struct rte_eth_dev_info *info)
 	rc = rte_eth_dev_get_mtu(device->id, &device->mtu);
 	if (rc < 0 || device->mtu < MTU_LEAST)
 		device->mtu = RTE_ETHER_MTU;
+	if (device->isolated)
+		return keep_kernel_mtu(net, wanted, info);
 	device->port_mtu = device->mtu;
 	if (!wanted || wanted == device->mtu)
 		return 0;
-	device->mtu = (uint16_t)wanted;
-	/* mlx5 would change the MTU of the kernel's interface. */
-	if (!device->isolated)
-		device->port_mtu = device->mtu;
-	if (device->jumbo || device->isolated)
+	device->port_mtu = device->mtu = (uint16_t)wanted;
+	if (device->jumbo)
 		return check_interface(net, wanted, info);
 	if (wanted > info->max_mtu)
 		return weft_set_error(WEFT_EINVAL,

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/assert.h>
 #include <weft/errors.h>
 
 #define POOL_CACHE 256u
@@ -53,6 +54,7 @@ static uint16_t room_of(const struct dpdk_device *device)
 {
 	uint32_t room = RTE_PKTMBUF_HEADROOM + device->port_mtu + FRAME_ETHER_BYTES + 4 + SHIFT_MAX;
 
+	WEFT_ASSERT(device->mtu <= device->port_mtu); /* senders fill buffers without a check */
 	if (room < RTE_MBUF_DEFAULT_BUF_SIZE + SHIFT_MAX)
 		room = RTE_MBUF_DEFAULT_BUF_SIZE + SHIFT_MAX;
 	/* af_packet wants room for as much as it could receive. */

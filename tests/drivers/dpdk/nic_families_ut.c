@@ -152,22 +152,36 @@ static void the_kernel_keeps_its_traffic_on_mlx5(void)
 	close_both();
 }
 
+static void set_kernel_mtu(int mtu)
+{
+	struct ifreq request = {.ifr_mtu = mtu};
+
+	CU_ASSERT_TRUE_FATAL(nic_ask_kernel(0, SIOCSIFMTU, &request) && nic_ask_kernel(1, SIOCSIFMTU, &request));
+}
+
 static void the_kernel_keeps_its_mtu_on_mlx5(void)
 {
-	struct ifreq request = {.ifr_mtu = 9000};
+	static const struct {
+		const char *setting;
+		int kernel_mtu;
+		uint32_t payload_bytes;
+	} cases[] = {{"1500", 9000, 1472}, {"9000", 9000, 8968}, {"", 9000, 8968}, {"", 9978, 9184}, {"", 1404, 1376}};
 
 	use("mlx5", "dpdk4", 0);
 	setenv("WEFT_DPDK_MTU", "4000", 1);
 	CU_ASSERT_TRUE(is_refused("ip link set eth1 mtu 4000"));
-	CU_ASSERT_TRUE_FATAL(nic_ask_kernel(0, SIOCSIFMTU, &request) && nic_ask_kernel(1, SIOCSIFMTU, &request));
-	setenv("WEFT_DPDK_MTU", "1500", 1);
-	open_both();
-	CU_ASSERT_EQUAL(route->payload_max, 1472);
-	CU_ASSERT_TRUE(arrives(1, 1472));
-	CU_ASSERT_TRUE(nic_ask_kernel(0, SIOCGIFMTU, &request) && request.ifr_mtu == 9000);
-	close_both();
-	request.ifr_mtu = 1500;
-	CU_ASSERT_TRUE(nic_ask_kernel(0, SIOCSIFMTU, &request) && nic_ask_kernel(1, SIOCSIFMTU, &request));
+	for (size_t i = 0; i < RTE_DIM(cases); i++) {
+		struct ifreq request = {.ifr_mtu = 0};
+
+		set_kernel_mtu(cases[i].kernel_mtu);
+		setenv("WEFT_DPDK_MTU", cases[i].setting, 1);
+		open_both();
+		CU_ASSERT_EQUAL(route->payload_max, cases[i].payload_bytes);
+		CU_ASSERT_TRUE(arrives(1, cases[i].payload_bytes));
+		CU_ASSERT_TRUE(nic_ask_kernel(0, SIOCGIFMTU, &request) && request.ifr_mtu == cases[i].kernel_mtu);
+		close_both();
+	}
+	set_kernel_mtu(1500);
 }
 
 static void a_virtual_function_gets_the_queues_that_it_accepts(void)

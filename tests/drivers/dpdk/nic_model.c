@@ -148,7 +148,8 @@ static void apply_mtu(struct nic *nic, uint16_t mtu)
 
 WEFT_API int rte_eth_dev_get_mtu(uint16_t port_id, uint16_t *mtu)
 {
-	*mtu = nic_of(port_id)->mtu;
+	/* Before DPDK 22.11.11, mlx5 does not report the MTU of the kernel's interface. */
+	*mtu = nic_family->bifurcated ? RTE_ETHER_MTU : nic_of(port_id)->mtu;
 	return 0;
 }
 
