@@ -104,7 +104,8 @@ int weft__ud_device_open(struct ud_net *net)
 		rc = weft__verbs_check_wanted();
 	if (rc < 0)
 		return rc;
-	net->traffic_class = traffic_class < 0 ? 0 : (uint8_t)traffic_class;
+	/* The ECN bits belong to the address handle, so they cannot vary by packet as WEFT_NET_ECN requires. */
+	net->traffic_class = traffic_class < 0 ? WEFT_ECN_ECT0 : (uint8_t)traffic_class;
 	errno = 0;
 	all = ibv_get_device_list(&count);
 	if (!all && errno == ENOMEM)

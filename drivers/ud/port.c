@@ -4,6 +4,7 @@
  */
 #include "ud/ud.h"
 #include "verbs/error.h"
+#include "verbs/resources.h"
 #include "verbs/software.h"
 
 #include <fcntl.h>
@@ -81,7 +82,7 @@ static int make_queue_pair(struct ud_port *port)
 						.max_recv_wr = port->rx_count + 1, /* and the mark */
 						.max_send_sge = 1,
 						.max_recv_sge = 1}};
-	struct ibv_qp *qp = ibv_create_qp(port->net->domain, &opts);
+	struct ibv_qp *qp = weft__verbs_create_qp(port->net->domain, &opts, 0);
 
 	if (!qp)
 		return weft__verbs_error("no queue pair for a worker");
@@ -138,7 +139,7 @@ static int make_memory(struct ud_port *port)
 	rc = weft_segment_open(&opts, &port->memory);
 	if (rc < 0)
 		return rc;
-	port->region = ibv_reg_mr(port->net->domain, port->memory.base, port->memory.len_bytes, IBV_ACCESS_LOCAL_WRITE);
+	port->region = weft__verbs_register(port->net->domain, &port->memory, 0);
 	if (!port->region)
 		return weft__verbs_error("memory for packets cannot be registered");
 	port->rx_slots = (unsigned char *)port->memory.base + port->stride_bytes;

@@ -38,6 +38,11 @@ static bool is_of_version(const unsigned char *head, uint8_t version)
 	return version == 4 ? head[HEAD_V4] == 0x45 : head[0] >> 4 == 6;
 }
 
+static uint8_t ecn_of(const unsigned char *header, uint8_t version)
+{
+	return (version == 4 ? header[HEAD_V4 + 1] : header[1] >> 4) & WEFT_ECN_CE;
+}
+
 /* False: it is none for us. */
 static bool take(struct ud_port *port, const struct ibv_wc *done, struct weft_net_rx *packet)
 {
@@ -53,6 +58,7 @@ static bool take(struct ud_port *port, const struct ibv_wc *done, struct weft_ne
 	memset(packet, 0, sizeof *packet);
 	packet->data = data;
 	packet->len_bytes = done->byte_len - UD_HEAD;
+	packet->ecn = ecn_of(slot, version);
 	weft__ip_address_join(version, slot + (version == 4 ? FROM_V4 : FROM_V6), (uint16_t)ntohl(done->imm_data),
 			      &packet->from);
 	port->stats.rx_packets++;

@@ -5,6 +5,7 @@
  * Nothing that is registered can be reached by peers; windows (lend.c) open parts of it for reading. Only where peers
  * are trusted, segments can be read by their own keys.
  */
+#include "verbs/resources.h"
 #include "verbs/verbs.h"
 
 #include <errno.h>
@@ -30,8 +31,7 @@ int weft__verbs_slots_open(struct verbs_device *device, struct verbs_slots *slot
 	if (!slots->slots)
 		rc = weft_set_error(WEFT_ENOMEM, "no memory for packets");
 	else
-		slots->region = ibv_reg_mr(device->domain, slots->memory.base, slots->memory.len_bytes,
-					   IBV_ACCESS_LOCAL_WRITE);
+		slots->region = weft__verbs_register(device->domain, &slots->memory, 0);
 	if (rc == 0 && !slots->region)
 		rc = weft__verbs_error("memory for packets cannot be registered");
 	if (rc < 0) {
@@ -94,7 +94,7 @@ static void register_one(struct verbs_device *device, uint32_t segment_id)
 	if (atomic_load_explicit(&device->regions[segment_id], memory_order_relaxed))
 		return;
 	if (segment)
-		region = ibv_reg_mr(device->domain, segment->base, segment->len_bytes, IBV_ACCESS_LOCAL_WRITE | access);
+		region = weft__verbs_register(device->domain, segment, access);
 	if (!region) {
 		weft__verbs_error("a segment cannot be registered");
 		weft_log(WEFT_LOG_ERROR, "verbs", "segment %u refused why %s", segment_id, weft_last_error());

@@ -3,6 +3,7 @@
  * The queue pair of a path: made, joined with the peer's, and buried; on the runner.
  */
 #include "verbs/renew.h"
+#include "verbs/resources.h"
 #include "verbs/verbs.h"
 
 #include <string.h>
@@ -36,7 +37,6 @@ int weft__verbs_check_room(const struct verbs_port *port)
 
 int weft__verbs_path_make(struct verbs_path *path)
 {
-	static const uint32_t copied_bytes[] = {220, 128, 64, 32, 16};
 	struct ibv_qp_init_attr opts = {.send_cq = path->port->cq,
 					.recv_cq = path->port->cq,
 					.srq = path->port->srq,
@@ -51,10 +51,7 @@ int weft__verbs_path_make(struct verbs_path *path)
 		rc = weft__verbs_receives_promise(path->port);
 	if (rc < 0)
 		return rc;
-	for (unsigned int i = 0; !path->qp && i < sizeof copied_bytes / sizeof *copied_bytes; i++) {
-		opts.cap.max_inline_data = copied_bytes[i];
-		path->qp = ibv_create_qp(path->device->domain, &opts);
-	}
+	path->qp = weft__verbs_create_qp(path->device->domain, &opts, VERBS_FRAME_BYTES);
 	if (!path->qp) {
 		path->port->promises--;
 		return weft__verbs_error("no queue pair");

@@ -67,7 +67,8 @@ static void awaited_packets_arrive_like_any_others(void)
 		packet.pieces[0] = (struct weft_net_piece){node_packet(bytes, lens[i], 2, i), lens[i], NULL};
 		CU_ASSERT_EQUAL(here->port->tx(here->port, &packet, 1), 1);
 		CU_ASSERT_TRUE(NODES_UNTIL(there->got == i + 1));
-		CU_ASSERT_TRUE(there->last == i && there->last_len_bytes == lens[i] && there->last_ecn == packet.ecn);
+		CU_ASSERT_TRUE(there->last == i && there->last_len_bytes == lens[i]);
+		CU_ASSERT_TRUE(there->last_ecn == packet.ecn || !(node_driver->caps & WEFT_NET_ECN));
 		if (i == 13) {
 			node_driver->route_close(&way);
 			way = node_route(here, &far);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A queue pair starts anew while another processor takes in packets for it, and after an error. Run in a guest with RDMA devices.
+ * A queue pair starts anew while another processor takes in packets for it, and after an error; and ECN.
+ * Run in a guest with RDMA devices.
  */
 #include "patience.h"
 #include "suite.h"
@@ -12,6 +13,7 @@
 #include <pthread.h>
 #include <sched.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <weft/assert.h>
 #include <weft/net.h>
 
@@ -203,12 +205,47 @@ static void a_route_that_closes_during_a_refresh_sends_its_last_packet(void)
 	close_end(&receiver);
 }
 
+static uint8_t received_ecn(void)
+{
+	static const unsigned char bytes[64];
+	struct weft_net_tx packet = {.piece_count = 1, .pieces = {{.data = bytes, .len_bytes = sizeof bytes}}};
+	struct end sender = {0}, receiver = {0};
+	struct weft_net_rx received = {0};
+	struct weft_net_address address;
+
+	CU_ASSERT_TRUE_FATAL(open_end(&receiver, "10.77.0.1:0", OTHER_CPU) &&
+			     open_end(&sender, "10.77.0.2:0", OTHER_CPU));
+	driver->address(receiver.net, &address);
+	CU_ASSERT_EQUAL_FATAL(driver->route_open(sender.port, &address, &packet.route), 0);
+	CU_ASSERT_EQUAL(sender.port->tx(sender.port, &packet, 1), 1);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL((weft_worker_poll(sender.worker), weft_worker_poll(receiver.worker),
+				       sender.port->reap(sender.port)),
+				      receiver.port->rx(receiver.port, &received, 1)));
+	driver->route_close(&packet.route);
+	close_end(&sender);
+	close_end(&receiver);
+	return received.ecn;
+}
+
+static void packets_are_ecn_capable_and_marks_are_seen(void)
+{
+	driver = weft_net_driver_find("ud");
+	CU_ASSERT_PTR_NOT_NULL_FATAL(driver);
+	CU_ASSERT_EQUAL(received_ecn(), WEFT_ECN_ECT0);
+	setenv("WEFT_RDMA_TRAFFIC_CLASS", "107", 1); /* DSCP 26, as a congested switch marks it */
+	CU_ASSERT_EQUAL(received_ecn(), WEFT_ECN_CE);
+	setenv("WEFT_RDMA_TRAFFIC_CLASS", "104", 1);
+	CU_ASSERT_EQUAL(received_ecn(), WEFT_ECN_NONE);
+	unsetenv("WEFT_RDMA_TRAFFIC_CLASS");
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_port_is_opened_again_while_packets_come),
 		SUITE_CASE(a_repair_that_fails_slowly_is_tried_again_much_later),
 		SUITE_CASE(a_route_that_closes_during_a_refresh_sends_its_last_packet),
+		SUITE_CASE(packets_are_ecn_capable_and_marks_are_seen),
 	};
 
 	return suite_main("ud restart", cases, SUITE_COUNT(cases), argc, argv);

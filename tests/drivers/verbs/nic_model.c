@@ -3,6 +3,8 @@
  * A library for LD_PRELOAD that makes Soft-RoCE refuse what a family of real NICs refuses. WEFT_TEST_NIC names the family. The
  * constraints come from Linux's drivers/infiniband/hw and rdma-core's providers. The vendor stays Soft-RoCE's, so that weft keeps
  * its workarounds for that device.
+ *
+ * All models also refuse what is only slow on a real NIC: strictly ordered memory, and small datagrams that are not inline.
  */
 #include <dlfcn.h>
 #include <errno.h>
@@ -16,6 +18,7 @@
 #define EXPORT __attribute__((visibility("default")))
 #define REAL(name) ((__typeof__(&(name)))real_function(#name))
 #define QP_NUMBERS (1u << 20) /* of Soft-RoCE */
+#define SMALL_BYTES 96u       /* every family can send so many inline */
 
 struct model {
 	const char *name;
@@ -71,6 +74,8 @@ static struct ibv_mw *refuse_window(struct ibv_pd *domain, enum ibv_mw_type type
 
 static bool is_allowed(const struct ibv_send_wr *request)
 {
+	if (request->opcode == IBV_WR_SEND_WITH_IMM && request->sg_list->length <= SMALL_BYTES)
+		return request->send_flags & IBV_SEND_INLINE;
 	if (request->opcode == IBV_WR_BIND_MW)
 		return !model->no_windows &&
 		       !(model->binds_by_old_key && request->bind_mw.rkey == request->bind_mw.mw->rkey);
@@ -121,6 +126,16 @@ EXPORT int ibv_query_device(struct ibv_context *context, struct ibv_device_attr 
 	if (model->cq_max)
 		device_attr->max_cqe = (1 << 22) - 1;
 	return rc;
+}
+
+/* libibverbs implements ibv_reg_mr with this. */
+EXPORT struct ibv_mr *ibv_reg_mr_iova2(struct ibv_pd *pd, void *addr, size_t length, uint64_t iova, unsigned int access)
+{
+	if (!(access & IBV_ACCESS_RELAXED_ORDERING)) {
+		errno = EINVAL;
+		return NULL;
+	}
+	return REAL(ibv_reg_mr_iova2)(pd, addr, length, iova, access);
 }
 
 EXPORT struct ibv_cq *ibv_create_cq(struct ibv_context *context, int cqe, void *cq_context,
