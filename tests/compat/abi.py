@@ -15,7 +15,6 @@ import tempfile
 from pathlib import Path
 from xml.etree import ElementTree
 
-LIBRARIES = ("libweft.so", "libweft-control.so", "libweft-discovery.so")
 COMPOUNDS = {"class-decl": "struct", "union-decl": "union", "enum-decl": "enum"}
 PROBE = "abi_probe_"
 
@@ -108,7 +107,8 @@ def describe(include_dir, libraries):
 
 
 def describe_installed(include_dir, lib_dir):
-    return describe(include_dir, [lib_dir / name for name in LIBRARIES])
+    """Covers every library that programs link. Modules, which libweft loads itself, have no version suffix."""
+    return describe(include_dir, sorted(lib_dir.glob("libweft*.so.?")))
 
 
 def can_grow(old, struct):

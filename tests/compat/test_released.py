@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the released version together with this one.
+"""Runs each release together with this version.
 
-It is built from the git history. To use one that is installed already, set WEFT_RELEASED_PREFIX.
+They are built from the git history. To use one that is installed already, set WEFT_RELEASED_PREFIX_<commit>.
 """
 import json
 import os
@@ -13,10 +13,15 @@ from pathlib import Path
 import pytest
 
 from builds import CACHE, build, install, lib_dir, run
+from cluster import all_alive, await_states, status, succeed
 from harness import BUILD, SOURCE, compile_c, eventually
+from traffic import Traffic
 
 pytestmark = pytest.mark.full
-COMMIT = "f32ea8db"
+FIRST, *LATER = RELEASES = "f32ea8db", "af97b3da"
+# The first release has no security, mirrors, overlay or tracing.
+ONLY_FIRST = pytest.mark.parametrize("commit", [FIRST], indirect=True)
+ONLY_LATER = pytest.mark.parametrize("commit", LATER, indirect=True)
 PAIRS = [("old", "new"), ("new", "old"), ("old on new libraries", "old")]
 
 
@@ -29,28 +34,33 @@ class Version:
     caller: tuple
 
 
+@pytest.fixture(scope="module", params=RELEASES)
+def commit(request):
+    return request.param
+
+
 @pytest.fixture(scope="module")
-def old_source():
-    source = CACHE / COMMIT / "source"
+def old_source(commit):
+    source = CACHE / commit / "source"
     if not source.exists():
         git = "git", "-c", f"safe.directory={SOURCE}", "-C", SOURCE
-        if subprocess.run([*git, "cat-file", "-e", COMMIT]).returncode != 0:
-            pytest.skip(f"commit {COMMIT} is not here: use a git clone with its full history")
+        if subprocess.run([*git, "cat-file", "-e", commit]).returncode != 0:
+            pytest.skip(f"commit {commit} is not here: use a git clone with its full history")
         draft = source.with_suffix(".draft")
         draft.mkdir(parents=True, exist_ok=True)
-        run(*git, "archive", "--output", source.with_suffix(".tar"), COMMIT)
+        run(*git, "archive", "--output", source.with_suffix(".tar"), commit)
         run("tar", "--extract", "--file", source.with_suffix(".tar"), "--directory", draft)
         draft.rename(source)
     return source
 
 
 @pytest.fixture(scope="module")
-def old_prefix(old_source):
-    if "WEFT_RELEASED_PREFIX" in os.environ:
-        return Path(os.environ["WEFT_RELEASED_PREFIX"])
-    directory = build(old_source, CACHE / COMMIT / "build", "-DBUILD_TESTING=OFF", "-DWEFT_WERROR=OFF",
+def old_prefix(commit, old_source):
+    if installed := os.environ.get(f"WEFT_RELEASED_PREFIX_{commit}"):
+        return Path(installed)
+    directory = build(old_source, CACHE / commit / "build", "-DBUILD_TESTING=OFF", "-DWEFT_WERROR=OFF",
                       "-DCMAKE_C_FLAGS=-O0 -DNDEBUG")
-    return install(directory, CACHE / COMMIT / "prefix")
+    return install(directory, CACHE / commit / "prefix")
 
 
 @pytest.fixture(scope="module")
@@ -58,8 +68,8 @@ def compile_old(old_prefix, tmp_path_factory):
     """Builds a program against the released headers and libraries."""
     def compile_program(compiler, name, *sources):
         output, libdir = tmp_path_factory.mktemp("old") / name, lib_dir(old_prefix)
-        run(compiler, f"-I{old_prefix}/include", *sources, "-o", output, f"-L{libdir}",
-            f"-Wl,--enable-new-dtags,-rpath,{libdir}", "-lweft-control", "-lweft")
+        run(compiler, f"-I{old_prefix}/include", *sources, "-o", output,
+            f"-Wl,--enable-new-dtags,-rpath,{libdir}", "-Wl,--no-as-needed", *libdir.glob("libweft*.so.0"))
         return output
     return compile_program
 
@@ -128,165 +138,149 @@ def test_a_service_is_called_by_name(member, serving, calling, versions, host):
     host.start(*versions[calling].caller, "greeter").expect("answered")
 
 
-class Cluster:
-    """Three members with data directories, each of either version."""
+@pytest.fixture
+def hosts(cluster, commit):
+    """Three founders, not yet started."""
+    return cluster.create(3, "--grace", "10m", security="none" if commit == FIRST else "key")
 
-    def __init__(self, network, versions):
-        self.versions = versions
-        self.hosts = [network.host() for _ in range(3)]
-        self.members = {}
+
+def start_all(cluster, version):
+    for host in cluster.founders:
+        cluster.start(host, weftd=version.weftd)
+    cluster.await_voters()
+
+
+class Values:
+    """Configuration that commands of both versions write and read."""
+
+    def __init__(self, cluster, versions):
+        self.cluster, self.versions = cluster, versions
         self.written = {}
-
-    def start(self, host, version):
-        seeds = " ".join(f"udp:{other.address}:7000" for other in self.hosts)
-        self.members[host] = host.start(
-            *self.versions[version].weftd, "--name", host.name, "--data-dir", host.name, "--founders", "3",
-            "--share", f"udp:{host.address}:7000", "--security", "none", "--discovery", f"static {seeds}",
-            "--worker-idle", "block", "--grace", "10m")
-
-    def succeed(self, host, *command, version="new"):
-        """Repeats a command until it succeeds, since an election may interrupt it, and returns its output."""
-        def attempt():
-            done = host.run(*self.versions[version].weft, *command, check=False)
-            return done.returncode == 0 and done
-        return eventually(attempt, f"{version} {command} on {host.name}").stdout
-
-    def status(self, host):
-        return json.loads(self.succeed(host, "status", "--json"))
-
-    def await_health(self):
-        for host in self.hosts:
-            eventually(lambda: self.status(host)["failure_tolerance"] == 1, f"three voters, as {host.name} sees it")
 
     def write(self, host, version, len_bytes=10):
         key = f"key{len(self.written)}"
         self.written[key] = key.ljust(len_bytes, "x")
         (host.directory / "value").write_text(self.written[key])
-        self.succeed(host, "config", "set", "--string", "--file", "value", key, version=version)
+        succeed(host, "config", "set", "--string", "--file", "value", key, weft=self.versions[version].weft)
 
     def check(self):
         """Under each leader, commands of both versions write through each member; then all members have all values."""
-        self.await_health()
-        for leader in self.hosts:
-            self.succeed(leader, "raft", "transfer", leader.name)
-            for host in self.hosts:
+        hosts = self.cluster.founders
+        self.cluster.await_voters()
+        for leader in hosts:
+            succeed(leader, "raft", "transfer", leader.name)
+            for host in hosts:
                 self.write(host, "old")
                 self.write(host, "new")
             self.write(leader, "new", 500_000)
-        for host in self.hosts:
+        for host in hosts:
             for version in "old", "new":
-                lines = self.succeed(host, "config", "ls", "--json", version=version).splitlines()
+                lines = succeed(host, "config", "ls", "--json", weft=self.versions[version].weft).splitlines()
                 values = {entry["path"]: entry["value"] for entry in map(json.loads, lines)}
                 assert sorted(key for key in values if values[key] == self.written[key]) == sorted(self.written)
 
 
-def test_a_rolling_upgrade_keeps_values_and_registrations(versions, network):
-    cluster = Cluster(network, versions)
-    first = cluster.hosts[0]
-    for host in cluster.hosts:
-        cluster.start(host, "old")
-    cluster.check()
-    group = cluster.status(first)["group"]
+def test_a_rolling_upgrade_keeps_values_and_registrations(versions, cluster, hosts):
+    first, values = hosts[0], Values(cluster, versions)
+    start_all(cluster, versions["old"])
+    values.check()
+    group = status(first)["group"]
     holder = first.start(*versions["old"].weft, "registry", "register", "held", "--", "sleep", "infinity")
-    token = json.loads(cluster.succeed(first, "registry", "wait", "--json", "held"))["token"]
+    token = json.loads(succeed(first, "registry", "wait", "--json", "held"))["token"]
 
-    for host in cluster.hosts:
-        assert cluster.members[host].stop() == 0
-        cluster.start(host, "new")
-        cluster.check()
-        assert cluster.status(host)["group"] == group
-        assert json.loads(cluster.succeed(host, "registry", "wait", "--json", "held"))["token"] == token
+    for host in hosts:
+        cluster.restart(host, weftd=versions["new"].weftd)
+        values.check()
+        assert status(host)["group"] == group
+        assert json.loads(succeed(host, "registry", "wait", "--json", "held"))["token"] == token
     assert holder.popen.poll() is None
 
 
+@ONLY_LATER
+@pytest.mark.parametrize("security, programs", [("key", ["old"] * 4),
+                                                ("tls", ["new", "old on new libraries", "new", "old"])],
+                         ids=["old programs", "mixed programs"])
+def test_a_rolling_upgrade_under_topic_cache_and_lock_traffic(security, programs, versions, cluster):
+    *voters, mirror = hosts = cluster.up(4, "--grace", "10m", mirrors=1, security=security, weftd=versions["old"].weftd)
+    traffic = Traffic({host: versions[version].weft for host, version in zip(hosts, programs)})
+    traffic.await_progress()
+    for host in voters[0], mirror, *voters[1:]:
+        cluster.restart(host, weftd=versions["new"].weftd)
+        cluster.await_ready()
+        for leader in voters[0], voters[-1]:  # an upgraded leader, and the last released one
+            succeed(leader, "raft", "transfer", leader.name)
+            traffic.await_progress()
+    traffic.stop_and_check()
+
+
 @pytest.mark.parametrize("founding, joining", [("old", "new"), ("new", "old")])
-def test_a_member_joins_by_a_snapshot_of_the_other_version(founding, joining, versions, network):
-    cluster = Cluster(network, versions)
-    *others, last = cluster.hosts
-    for host in cluster.hosts:
-        cluster.start(host, founding)
-    cluster.await_health()
-    assert cluster.members[last].stop() == 0
+def test_a_member_joins_by_a_snapshot_of_the_other_version(founding, joining, versions, cluster, hosts):
+    *others, last = hosts
+    values = Values(cluster, versions)
+    start_all(cluster, versions[founding])
+    cluster.stop(last)
     for _ in range(3):
-        cluster.write(others[0], founding, 500_000)
+        values.write(others[0], founding, 500_000)
     for host in others:
-        cluster.succeed(host, "config", "get", "key2")
-        cluster.succeed(host, "raft", "snapshot")
+        succeed(host, "config", "get", "key2")
+        succeed(host, "raft", "snapshot")
     for host in others:  # a running member keeps recent entries in memory, and would send those
-        assert cluster.members[host].stop() == 0
-        cluster.start(host, founding)
-    cluster.start(last, joining)
-    eventually(lambda: json.loads(cluster.succeed(last, "raft", "status", "--json"))["snapshot_index"] > 0,
+        cluster.restart(host)
+    cluster.start(last, weftd=versions[joining].weftd)
+    eventually(lambda: json.loads(succeed(last, "raft", "status", "--json"))["snapshot_index"] > 0,
                "a snapshot arrives")
-    cluster.check()
+    values.check()
 
 
-def start_mirror(cluster, host, version="new"):
-    role = ("--role", "mirror") if version == "new" else ()
-    seeds = " ".join(f"udp:{other.address}:7000" for other in cluster.hosts)
-    return host.start(*cluster.versions[version].weftd, "--name", host.name, "--listen", f"udp:{host.address}:7000",
-                      "--security", "none", "--discovery", f"static {seeds}", *role)
+@ONLY_FIRST
+def test_a_mirror_is_a_client_until_all_voters_are_upgraded(versions, cluster, hosts):
+    values = Values(cluster, versions)
+    start_all(cluster, versions["old"])
+    mirror = cluster.join("--role", "mirror", data_dir=False)
+    mirror.member.expect("serves as a client until all voters support mirrors")
+    for host in hosts:
+        assert not status(mirror)["is_mirror"]
+        cluster.restart(host, weftd=versions["new"].weftd)
+        cluster.await_voters()
+        values.write(mirror, "old")
+    eventually(lambda: status(mirror)["is_mirror"], "it becomes a mirror")
+    values.write(mirror, "old")
+    succeed(mirror, "status", weft=versions["old"].weft)
+    values.check()
 
 
-def test_a_mirror_is_a_client_until_all_voters_are_upgraded(versions, network):
-    cluster = Cluster(network, versions)
-    for host in cluster.hosts:
-        cluster.start(host, "old")
-    cluster.await_health()
-    mirror = network.host()
-    start_mirror(cluster, mirror).expect("serves as a client until all voters support mirrors")
-    for host in cluster.hosts:
-        assert not cluster.status(mirror)["is_mirror"]
-        assert cluster.members[host].stop() == 0
-        cluster.start(host, "new")
-        cluster.await_health()
-        cluster.write(mirror, "old")
-    eventually(lambda: cluster.status(mirror)["is_mirror"], "it becomes a mirror")
-    cluster.write(mirror, "old")
-    cluster.succeed(mirror, "status", version="old")
-    cluster.check()
+@ONLY_FIRST
+def test_a_cluster_with_mirrors_takes_released_members_and_can_be_downgraded(versions, cluster, hosts):
+    values = Values(cluster, versions)
+    start_all(cluster, versions["new"])
+    mirror = cluster.join("--role", "mirror", data_dir=False)
+    eventually(lambda: status(mirror)["is_mirror"], "it becomes a mirror")
+    values.write(cluster.join(weftd=versions["old"].weftd, mode="listen", data_dir=False), "old")
+    values.write(mirror, "new")
+    for host in hosts:
+        cluster.restart(host, weftd=versions["old"].weftd)
+        cluster.await_voters()
+    eventually(lambda: not status(mirror)["is_mirror"], "it joins Raft's list")
+    values.write(mirror, "new")
+    values.check()
 
 
-def test_a_cluster_with_mirrors_takes_released_members_and_can_be_downgraded(versions, network):
-    cluster = Cluster(network, versions)
-    for host in cluster.hosts:
-        cluster.start(host, "new")
-    cluster.await_health()
-    mirror, released = network.host(), network.host()
-    start_mirror(cluster, mirror)
-    eventually(lambda: cluster.status(mirror)["is_mirror"], "it becomes a mirror")
-    start_mirror(cluster, released, "old")
-    cluster.write(released, "old")
-    cluster.write(mirror, "new")
-    for host in cluster.hosts:
-        assert cluster.members[host].stop() == 0
-        cluster.start(host, "old")
-        cluster.await_health()
-    eventually(lambda: not cluster.status(mirror)["is_mirror"], "it joins Raft's list")
-    cluster.write(mirror, "new")
-    cluster.check()
-
-
-def test_a_released_member_stays_outside_the_overlay_until_it_is_upgraded(versions, network):
-    def states():
-        table = json.loads(cluster.succeed(new, "members", "--json"))["members"]
-        return {member["name"]: member["state"] for member in table}
-
-    cluster = Cluster(network, versions)
-    old, new, _ = cluster.hosts
-    for host in cluster.hosts:
-        cluster.start(host, "old" if host is old else "new")
-    eventually(lambda: states() == {"h1": "no-overlay", "h2": "alive", "h3": "alive"})
-    assert "2 members switched" in cluster.succeed(new, "overlay", "switch", "mesh")
+@ONLY_FIRST
+def test_a_released_member_stays_outside_the_overlay_until_it_is_upgraded(versions, cluster, hosts):
+    old, new, _ = hosts
+    for host in hosts:
+        cluster.start(host, weftd=versions["old" if host is old else "new"].weftd)
+    await_states([new], {**all_alive(hosts), old.name: "no-overlay"})
+    assert "2 members switched" in succeed(new, "overlay", "switch", "mesh")
     assert "runs no overlay" in old.run("weft", "members", check=False).stderr
-    assert "mesh" not in cluster.members[old].stderr
+    assert "mesh" not in old.member.stderr
 
-    assert cluster.members[old].stop() == 0
-    cluster.start(old, "new")
-    eventually(lambda: states() == {"h1": "alive", "h2": "alive", "h3": "alive"})
-    eventually(lambda: json.loads(cluster.succeed(old, "overlay", "status", "--json"))["topology"] == "mesh")
+    cluster.restart(old, weftd=versions["new"].weftd)
+    await_states([new], all_alive(hosts))
+    eventually(lambda: json.loads(succeed(old, "overlay", "status", "--json"))["topology"] == "mesh")
 
 
+@ONLY_FIRST
 def test_requests_with_trace_context_and_structured_errors_cross_versions(versions, host):
     host.weftd("--founders", "1")
     host.await_cluster()
