@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from harness import BUILD, eventually
+from job_helpers import outputs, slurm_variables, start_step
 
 RUN = ("weft", "run", "--no-label", "--grace", "100s", "-n")
 OPEN_MPI = ("mpirun.openmpi", "--allow-run-as-root", "--oversubscribe", "-n")
@@ -22,23 +23,6 @@ def described(text):
     """What the ranks of the scenario `describe` printed, in rank order."""
     ranks = [dict(word.split("=") for word in line.split()) for line in text.splitlines() if line.startswith("rank=")]
     return sorted(ranks, key=lambda rank: int(rank["rank"].split("/")[0]))
-
-
-def slurm_variables(rank, size, directory):
-    return {"SLURM_JOB_ID": "7", "SLURM_STEP_ID": "0", "SLURM_PROCID": str(rank), "SLURM_STEP_NUM_TASKS": str(size),
-            "WEFT_JOB_DIR": str(directory)}
-
-
-def start_step(hosts, *command, env=None):
-    """Starts one rank on each of hosts, as srun --mpi=none does."""
-    return [host.start(*command, env={**slurm_variables(rank, len(hosts), host.directory), **(env or {})})
-            for rank, host in enumerate(hosts)]
-
-
-def outputs(ranks):
-    for rank in ranks:
-        rank.wait()
-    return [rank.stdout for rank in ranks]
 
 
 # ---- one host ----

@@ -7,13 +7,13 @@ import time
 
 import pytest
 
-from test_job import outputs, start_step
-from test_libfabric import mpirun, scenes, settings  # noqa: F401 (scenes is a fixture)
+from job_helpers import outputs, start_step
+from mpi_helpers import mpirun, scenes_fixture, settings  # noqa: F401
 
 pytestmark = pytest.mark.full
 
 
-def test_jobs_survive_a_stopped_rank_and_an_outage(network, program, scenes):  # noqa: F811
+def test_jobs_survive_a_stopped_rank_and_an_outage(network, program, scenes):
     a, b, cut_off = network.host(), network.host(), network.host()
     ranks, launchers = [], []
     for step, other in enumerate([b, cut_off]):

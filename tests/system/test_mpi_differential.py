@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from harness import BUILD, SOURCE, Host
-from test_libfabric import counters, mpi_env
+from mpi_helpers import counters, mpi_env
 
 SEED = os.environ.get("WEFT_TEST_SEED", "1")
 RANKS = 4

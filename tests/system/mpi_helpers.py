@@ -1,0 +1,44 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Runs Open MPI programs over weft."""
+import json
+import subprocess
+
+import pytest
+
+from harness import SOURCE
+
+
+@pytest.fixture(scope="session", name="scenes")
+def scenes_fixture(tmp_path_factory):
+    output = tmp_path_factory.mktemp("mpi") / "mpi_scenes"
+    subprocess.run(["mpicc.openmpi", "-O1", "-o", output, SOURCE / "tests/system/programs/mpi_scenes.c"], check=True)
+    return output
+
+
+def mpi_env(host, *options, env=None, **keywords):
+    return host.run("weft", "mpi-env", *options, env={"XDG_CONFIG_HOME": str(host.directory), **(env or {})},
+                    **keywords)
+
+
+def settings(host, *options):
+    return {**json.loads(mpi_env(host, "--json", "--stats", *options).stdout), "TMPDIR": str(host.directory)}
+
+
+def mpirun(hosts, *command, options=()):
+    """The command line for a rank on each of two hosts, which may be the same."""
+    start = ["mpirun.openmpi", "--allow-run-as-root", "--oversubscribe", "--bind-to", "none",
+             "--mca", "mpi_yield_when_idle", "1", *options]
+    if hosts[0] is hosts[1]:
+        return [*start, "-n", "2", *command]
+    agent = hosts[0].directory / "agent"  # in place of ssh
+    agent.write_text(f'#!/bin/sh\nshift\nexec nsenter --target {hosts[1].pid} --net --uts sh -c "$*"\n')
+    agent.chmod(0o755)
+    return [*start, "--mca", "plm_rsh_agent", agent, "--mca", "rtc", "^hwloc",
+            "-H", ",".join(host.address for host in hosts), *command]
+
+
+def counters(stderr):
+    """Each counter, summed over the ranks."""
+    lines = [line.split()[5:] for line in stderr.splitlines() if line.startswith("weft-fi: node")]
+    assert lines, f"weft was not used: {stderr}"
+    return {name: sum(int(words[2 * index + 1]) for words in lines) for index, name in enumerate(lines[0][::2])}
