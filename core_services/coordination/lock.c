@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/clock.h>
 #include <weft/lock.h>
 #include <weft/log.h>
@@ -24,7 +25,8 @@
 #define RECHECK_NS (250 * MILLISECOND_NS) /* a stopped predecessor wakes nobody */
 #define FLUSH_TURNS 4                     /* the registration's timer, the connection's poller, and two to spare */
 #define CHECKS_PER_DOUBT 8
-#define DOUBT_MARGIN_NS (3000 * MILLISECOND_NS) /* a member takes about 2 s to notice a partition */
+#define DOUBT_MARGIN_NS (3000 * MILLISECOND_NS) /* the leader allows for grace less this, or for the default */
+#define DOUBT_DEFAULT_NS (2000 * MILLISECOND_NS)
 #define ELECTION "weft.election"
 #define WHOLE_NAME UINT64_MAX
 #define FIELD_SIZE(field) sizeof(((struct weft_instance *)0)->field)
@@ -58,7 +60,7 @@ static const struct weft_filter everyone = {.tolerated = WEFT_ANY_CONDITION};
 
 void weft_lock_opts_init(struct weft_lock_opts *opts, size_t size)
 {
-	const struct weft_lock_opts defaults = {.permits = 1, .doubt_ns = 2000 * MILLISECOND_NS};
+	const struct weft_lock_opts defaults = {.permits = 1, .doubt_ns = DOUBT_DEFAULT_NS};
 
 	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
@@ -234,13 +236,13 @@ static int advance(struct weft_lock *lock, bool is_late)
 	return watch(lock, position == permits && permits > 1 ? WHOLE_NAME : tokens[position - 1]);
 }
 
-static void grant(struct weft_lock *lock)
+static void grant(struct weft_lock *lock, uint64_t confirmed_ns)
 {
 	if (strcmp(lock->kind, ELECTION) == 0 || (lock->watch && lock->opts.permits > 1))
 		(void)weft_registry_report_load(lock->control, lock->name, 1); /* it is registered */
 	weft_registry_watch_close(&lock->watch);
 	lock->state = LOCK_HELD;
-	lock->confirmed_ns = now_ns();
+	lock->confirmed_ns = confirmed_ns;
 	step_in(lock, lock->opts.doubt_ns / CHECKS_PER_DOUBT);
 	weft__coordination_count(COUNTER_LOCK_GRANTS, 1);
 	weft__coordination_count(COUNTER_LOCK_WAIT_NS, lock->confirmed_ns - lock->start_ns);
@@ -256,7 +258,7 @@ static void step_waiting(struct weft_lock *lock)
 	uint64_t delay_ns = is_transient ? RETRY_NS : RECHECK_NS;
 
 	if (rc == 1)
-		grant(lock);
+		grant(lock, now);
 	else if (is_transient && !left_ns)
 		fail(lock,
 		     weft_set_error(WEFT_ETIMEDOUT,
@@ -292,15 +294,16 @@ int weft_lock_check(struct weft_lock *lock)
 static void step_held(struct weft_lock *lock)
 {
 	int rc = weft_lock_check(lock);
+	uint64_t doubt_ns = lock->opts.doubt_ns, left_ns = doubt_ns - MIN(doubt_ns, now_ns() - lock->confirmed_ns);
 
 	if (rc == -WEFT_EEXPIRED)
 		fail(lock, rc);
-	else if (rc < 0 && now_ns() - lock->confirmed_ns >= lock->opts.doubt_ns)
+	else if (rc < 0 && !left_ns)
 		fail(lock, weft_set_error(WEFT_ESTALE,
 					  "%s could not be confirmed in time, so it was given up: see `weft status`",
 					  lock->name));
 	else
-		step_in(lock, lock->opts.doubt_ns / CHECKS_PER_DOUBT);
+		step_in(lock, MIN(left_ns, doubt_ns / CHECKS_PER_DOUBT));
 }
 
 static void on_step(struct weft_timer *timer, void *user)
@@ -353,7 +356,7 @@ static void check_doubt_time(const struct weft_lock *lock)
 	static atomic_flag has_warned = ATOMIC_FLAG_INIT; /* guards no other data, so relaxed */
 	uint64_t grace_ns = weft_control_grace_ns(lock->control), doubt_ns = lock->opts.doubt_ns;
 
-	if (grace_ns && (doubt_ns > grace_ns || grace_ns - doubt_ns < DOUBT_MARGIN_NS) &&
+	if (grace_ns && doubt_ns > DOUBT_DEFAULT_NS && (doubt_ns > grace_ns || grace_ns - doubt_ns < DOUBT_MARGIN_NS) &&
 	    !atomic_flag_test_and_set_explicit(&has_warned, memory_order_relaxed))
 		weft_log(
 			WEFT_LOG_WARN, "lock",

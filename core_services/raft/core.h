@@ -67,6 +67,7 @@ struct raft_peer {
 
 	uint64_t round;               /* the last that it has echoed */
 	uint64_t read_id, read_round; /* of its read that waits; read_round 0: none does */
+	uint64_t read_ns;             /* when the last one was confirmed */
 };
 
 /* When that write is durable, the log is up to there. */
@@ -123,6 +124,7 @@ struct raft_reads {
 	uint64_t wanted, number; /* the last that came, and the last of the batch */
 	uint64_t id, round, index;
 	uint64_t retry_ns;
+	bool is_quiet; /* only a renewal waits */
 };
 
 /* A snapshot that comes; snapshot.index 0: none does. */
@@ -290,6 +292,7 @@ bool weft__raft_next_forward(struct raft *raft, struct raft_action *action);
 /* read.c */
 void weft__raft_retry_reads(struct raft *raft);
 void weft__raft_widen_round(struct raft *raft);
+void weft__raft_want_read(struct raft *raft, uint64_t number, bool is_renewal);
 void weft__raft_on_read(struct raft *raft, struct raft_peer *peer, const struct raft_head *head);
 void weft__raft_on_read_reply(struct raft *raft, const struct raft_head *head);
 bool weft__raft_next_read(struct raft *raft, struct raft_action *action);

@@ -31,7 +31,7 @@ enum raft_message_type {
 
 enum raft_message_flag {
 	RAFT_FLAG_ASK = 1,     /* answer at once, not when something has become durable */
-	RAFT_FLAG_QUIET = 2,   /* the next heartbeat comes in quiet_ms */
+	RAFT_FLAG_QUIET = 2,   /* the next heartbeat comes in quiet_ms; on a read: it does not wake the group */
 	RAFT_FLAG_REJECT = 4,  /* it did not fit onto what is here */
 	RAFT_FLAG_FULL = 8,    /* too much waits for the disk: send no more */
 	RAFT_FLAG_FAILED = 16, /* the snapshot could not be stored */

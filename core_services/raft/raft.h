@@ -50,6 +50,7 @@ enum raft_event_type {
 	 * -WEFT_EUNREACHABLE (no leader is known), -WEFT_EMSGSIZE */
 	RAFT_PROPOSE,
 	RAFT_READ,    /* number: higher than the last. RAFT_READABLE follows, however many leaders it takes */
+	RAFT_RENEW,   /* the same, but a quiet group stays quiet */
 	RAFT_WRITTEN, /* number: the writes up to it are durable */
 	/* Of the leader (else -WEFT_EPERM); -WEFT_EBUSY while another change or none of its own entries is committed. */
 	RAFT_SET_MEMBER,    /* member: added, or changed. -WEFT_ENOSPC */
@@ -150,6 +151,7 @@ struct raft_status {
 struct raft_progress {
 	uint64_t match_index;
 	uint64_t heard_ns; /* its last answer; before the first, when this one came to lead or the member was added */
+	uint64_t read_ns;  /* when this leader last confirmed a read of it, or 0 */
 	uint64_t snapshot_sent_bytes;
 	bool answers;   /* it has answered of late */
 	bool caught_up; /* it has all that there was an election timeout ago (section 4.2.1) */

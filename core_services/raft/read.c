@@ -65,9 +65,20 @@ void weft__raft_widen_round(struct raft *raft)
 		raft->peers[i].ask |= raft->peers[i].round < raft->leading.round;
 }
 
+void weft__raft_want_read(struct raft *raft, uint64_t number, bool is_renewal)
+{
+	struct raft_reads *reads = &raft->reads;
+
+	if (reads->is_quiet && !is_renewal) /* it may have to wait behind a renewal that a dead leader never answers */
+		weft__raft_wake(raft);
+	reads->is_quiet = is_renewal && reads->phase == RAFT_READS_IDLE && reads->wanted == reads->number;
+	reads->wanted = MAX(reads->wanted, number);
+}
+
 void weft__raft_on_read(struct raft *raft, struct raft_peer *peer, const struct raft_head *head)
 {
-	weft__raft_wake(raft);
+	if (!(head->flags & RAFT_FLAG_QUIET))
+		weft__raft_wake(raft);
 	if (peer->read_round && peer->read_id == head->read_id)
 		return;
 	peer->read_id = head->read_id;
@@ -83,8 +94,11 @@ bool weft__raft_next_read_reply(struct raft *raft, struct raft_peer *peer, struc
 	head = weft__raft_send(raft, action, RAFT_MSG_READ_REPLY, peer->id);
 	head->read_id = peer->read_id;
 	head->commit_index = raft->commit_index;
+	/* A lease must not run out behind uncommitted entries on a slow link. */
+	action->overtakes = peer->held_index >= raft->commit_index && peer->held_index + 1 < peer->next_index;
 	peer->told_index = weft__raft_commit_for(raft, peer);
 	peer->read_round = 0;
+	peer->read_ns = raft->now_ns;
 	return true;
 }
 
@@ -114,6 +128,7 @@ void weft__raft_retry_reads(struct raft *raft)
 bool weft__raft_next_read(struct raft *raft, struct raft_action *action)
 {
 	struct raft_reads *reads = &raft->reads;
+	struct raft_head *head;
 
 	if (!raft->leader)
 		return false;
@@ -124,13 +139,17 @@ bool weft__raft_next_read(struct raft *raft, struct raft_action *action)
 		return false;
 	}
 	reads->phase = RAFT_READS_ASKED;
-	weft__raft_wake(raft);
+	if (!reads->is_quiet)
+		weft__raft_wake(raft);
 	if (raft->state == RAFT_LEADER) {
 		reads->round = begin_round(raft, raft->opts.id);
 		return false;
 	}
-	reads->retry_ns = raft->now_ns + raft->opts.heartbeat_ns;
-	weft__raft_send(raft, action, RAFT_MSG_READ, raft->leader)->read_id = reads->id;
+	/* Nobody waits for a renewal, so its retries need not add to the queue of a slow link. */
+	reads->retry_ns = raft->now_ns + (reads->is_quiet ? raft->opts.election_ns : raft->opts.heartbeat_ns);
+	head = weft__raft_send(raft, action, RAFT_MSG_READ, raft->leader);
+	head->read_id = reads->id;
+	head->flags = reads->is_quiet ? RAFT_FLAG_QUIET : 0;
 	return true;
 }
 

@@ -49,6 +49,7 @@ bool weft__raft_progress(const struct raft *raft, uint64_t id, struct raft_progr
 	*out = (struct raft_progress){
 		.match_index = peer->match_index,
 		.heard_ns = peer->heard_ns,
+		.read_ns = peer->read_ns,
 		.snapshot_sent_bytes = peer->mode == RAFT_MODE_SNAPSHOT ? peer->sending.sent_bytes : 0,
 		.answers = weft__raft_answers(raft, peer),
 		.caught_up = peer->match_index >= raft->leading.goal_index && peer->mode != RAFT_MODE_SNAPSHOT,

@@ -10,7 +10,8 @@ static int from_leader(struct raft *raft, const struct raft_message *message)
 		return -WEFT_EPROTO;
 	if (head->type == RAFT_MSG_APPEND && weft__raft_contradicts(raft, message))
 		return -WEFT_ECONFLICT;
-	weft__raft_hear_leader(raft, head);
+	if (!(head->type == RAFT_MSG_READ_REPLY && raft->quiet && raft->reads.is_quiet))
+		weft__raft_hear_leader(raft, head);
 	switch (head->type) {
 	case RAFT_MSG_APPEND:
 		return weft__raft_on_append(raft, message);
@@ -174,7 +175,8 @@ static int handle(struct raft *raft, const struct raft_event *event)
 	case RAFT_PROPOSE:
 		return weft__raft_propose(raft, event->data, event->len_bytes);
 	case RAFT_READ:
-		raft->reads.wanted = MAX(raft->reads.wanted, event->number);
+	case RAFT_RENEW:
+		weft__raft_want_read(raft, event->number, event->type == RAFT_RENEW);
 		return 0;
 	case RAFT_WRITTEN:
 		return weft__raft_on_written(raft, event->number);

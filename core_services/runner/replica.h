@@ -20,6 +20,8 @@ typedef void replica_done_fn(int status, const void *data, size_t len_bytes, voi
  */
 int weft__replica_propose(struct replica *replica, const void *command, size_t len_bytes, replica_done_fn *done,
 			  void *user);
+/* Appends a packed Command of at most 64 bytes if this member leads; it never goes to another leader. Not in a callback. */
+void weft__replica_append(struct replica *replica, const void *command, size_t len_bytes);
 /* done comes when the state has all that was committed anywhere before this call. Errors as above. */
 int weft__replica_barrier(struct replica *replica, replica_done_fn *done, void *user);
 /* Carries out a packed Admin of wire/admin.proto, which nobody has checked; done gets its packed answer. Errors as above. */
@@ -44,5 +46,9 @@ bool weft__replica_is_current(const struct replica *replica);
  * holds for a mirror.
  */
 bool weft__replica_misses(const struct replica *replica, uint64_t id, const char *name);
+/* Whether the lock holders of a member, which have been missed since then, must have stopped by their own clocks. */
+bool weft__replica_is_fenced(const struct replica *replica, uint64_t id, const char *name, uint64_t since_ns);
+/* Readers must not trust this member's state beyond that time, on the worker's clock. */
+uint64_t weft__replica_lease_end_ns(const struct replica *replica);
 
 #endif

@@ -6,6 +6,7 @@
 
 #include <string.h>
 #include <sys/param.h>
+#include <weft/assert.h>
 
 #define REPEAT_NS (700 * RUNNER_MS)
 #define REPEATED_MAX_BYTES 4096u   /* so little is sent again without knowing that it was lost */
@@ -51,6 +52,22 @@ int weft__replica_propose(struct replica *replica, const void *command, size_t l
 	if (data && len_bytes)
 		memcpy(data + sizeof(struct command_head), command, len_bytes);
 	return rc;
+}
+
+void weft__replica_append(struct replica *replica, const void *command, size_t len_bytes)
+{
+	struct {
+		struct command_head head;
+		char command[64];
+	} entry = {.head = {replica->self.id, 0, weft_worker_now(replica->worker) + replica->wall_offset_ns}};
+	struct raft_event event = {RAFT_PROPOSE, .data = &entry, .len_bytes = sizeof entry.head + len_bytes};
+	struct raft_status status;
+
+	WEFT_ASSERT(len_bytes <= sizeof entry.command);
+	memcpy(entry.command, command, len_bytes);
+	weft__raft_status(replica->raft, &status);
+	if (status.state == RAFT_LEADER)
+		weft__replica_step(replica, &event);
 }
 
 int weft__replica_barrier(struct replica *replica, replica_done_fn *done, void *user)
@@ -162,12 +179,14 @@ void weft__requests_feed(struct replica *replica)
 		return;
 	feed_proposals(replica, weft_worker_now(replica->worker));
 	feed_reads(replica, weft_worker_now(replica->worker));
+	weft__member_lease_renew(replica, weft_worker_now(replica->worker));
 }
 
 void weft__requests_readable(struct replica *replica, uint64_t ticket)
 {
 	struct pending_request *errand;
 
+	weft__member_lease_acked(replica, ticket);
 	if (ticket >= replica->doubt_ticket)
 		replica->doubt_ticket = 0;
 	while ((errand = weft__pending_first(&replica->pending, PENDING_READS)) && errand->ticket <= ticket)
@@ -235,7 +254,8 @@ void weft__requests_review(struct replica *replica, uint64_t now_ns)
 	while ((errand = weft__pending_first(pending, PENDING_PASSED_ON)) && now_ns > errand->since_ns + passed_on_ns)
 		weft__admin_run(replica, errand, false);
 	/* A leader's own log loses nothing. */
-	if (!weft__replica_leads(replica) && replica->current && now_ns > replica->proposed_ns + REPEAT_NS)
+	if (!weft__replica_leads(replica) && (replica->current || replica->lease.flush_ns) &&
+	    now_ns > replica->proposed_ns + REPEAT_NS)
 		repeat_or_probe(replica, now_ns);
 }
 

@@ -60,6 +60,14 @@ static bool keeps_up(struct replica *replica, uint64_t now_ns)
 	return replica->current && in_time;
 }
 
+static const char *why_not_current(const struct replica *replica)
+{
+	if (!replica->status.leader)
+		return "hears no leader";
+	return replica->status_ns < weft__replica_lease_end_ns(replica) ? "is behind its leader"
+									: "cannot renew its lease";
+}
+
 void weft__review_status(struct replica *replica, uint64_t now_ns)
 {
 	const struct raft_status before = replica->status, *status = &replica->status;
@@ -76,7 +84,7 @@ void weft__review_status(struct replica *replica, uint64_t now_ns)
 	replica->status_ns = weft_worker_now(replica->worker);
 	has_lease = replica->mirroring.is_mirror && weft__mirroring_review(replica);
 	replica->current = (replica->mirroring.is_mirror ? has_lease : keeps_up(replica, now_ns)) &&
-			   !replica->doubt_ticket;
+			   !replica->doubt_ticket && weft__member_lease_holds(replica, replica->status_ns);
 	has_new_leader = status->leader && (status->leader != before.leader || status->term != before.term);
 	if (has_new_leader) {
 		weft_log(WEFT_LOG_INFO, "member", "%s: the leader of term %" PRIu64 " is %s", replica->self.name,
@@ -85,7 +93,7 @@ void weft__review_status(struct replica *replica, uint64_t now_ns)
 	}
 	if (was_current && !replica->current && !replica->doubt_ticket)
 		weft_log(WEFT_LOG_WARN, "member", "%s %s: it refuses all but stale reads; see `weft raft status`",
-			 replica->self.name, status->leader ? "is behind its leader" : "hears no leader");
+			 replica->self.name, why_not_current(replica));
 	else if (!was_current && replica->current)
 		weft_log(WEFT_LOG_INFO, "member", "%s serves, from entry %" PRIu64, replica->self.name,
 			 status->applied_index);

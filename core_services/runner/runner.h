@@ -61,6 +61,13 @@ struct mirroring {
 	uint64_t since_ns, deadline_ns, route_changes;
 };
 
+struct member_lease {
+	uint64_t ticket, sent_ns; /* of the latest renewal; ticket 0: it is acknowledged */
+	uint64_t end_ns;
+	uint64_t served_ns; /* when the member last could serve */
+	uint64_t flush_ns;  /* the same, if the write that follows a gap succeeds; 0: none is under way */
+};
+
 struct replica {
 	struct weft_member_opts opts;
 	struct weft_node_opts node_opts;
@@ -79,6 +86,7 @@ struct replica {
 	struct joining joining;
 	struct snapshots snapshots;
 	struct mirroring mirroring;
+	struct member_lease lease;
 	struct weft_list chunks; /* that are being read */
 	size_t chunks_bytes;
 	struct scratch scratch;
@@ -174,6 +182,14 @@ void weft__requests_review(struct replica *replica, uint64_t now_ns);
 /* reserve.c */
 /* For raft_opts.amend, with the replica. */
 void *weft__reserve_amend(const void *command, size_t *len_bytes, void *user);
+
+/* lease.c */
+/* Sends a renewal if one is due. */
+void weft__member_lease_renew(struct replica *replica, uint64_t now_ns);
+/* Reads up to that ticket have completed. */
+void weft__member_lease_acked(struct replica *replica, uint64_t ticket);
+/* Whether a member that is otherwise current may serve. */
+bool weft__member_lease_holds(struct replica *replica, uint64_t now_ns);
 
 /* snapshots.c */
 void weft__snapshots_act(struct replica *replica, const struct raft_action *action);

@@ -3,10 +3,12 @@
  * What ends by time: sessions that nobody answers for, and leases. Time only decides what is proposed. The command names the
  * attachment or renewal that it has seen, so one that comes too late does nothing.
  */
+#include "registry/record.h"
 #include "runner/front/front_private.h"
 #include "state/lease.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #define SESSIONS_A_TICK 512
 #define LEASES_A_TURN 64
@@ -15,7 +17,7 @@
 struct orphan {
 	struct weft_list link;
 	uint64_t session, attachment;
-	uint64_t due_ns;
+	uint64_t since_ns, due_ns;
 };
 
 static bool is_orphaned(const struct front *front, const struct session *session)
@@ -42,6 +44,45 @@ static struct orphan *take_note(struct sweep *sweep, uint64_t session)
 	return NULL;
 }
 
+/* Whether it owns a unique name, or holds or awaits a lock. */
+static bool is_exclusive(const struct front *front, const struct session *session)
+{
+	const struct store *store = weft__state_store(front_state(front));
+	struct weft_instance instance;
+
+	for (const struct version *owned = weft__store_next_owned(store, session->id, KEY_EMPTY); owned;
+	     owned = weft__store_next_owned(store, session->id, version_key(owned)))
+		if (weft__record_decode(version_value(owned), owned->value_bytes, &instance) &&
+		    (instance.unique || strstr(instance.capabilities, "weft.lock,") ||
+		     strstr(instance.capabilities, "weft.election")))
+			return true;
+	return false;
+}
+
+static bool may_expire(const struct front *front, const struct session *session, const struct orphan *orphan)
+{
+	return weft__replica_is_fenced(front->replica, session->member, session->member_name,
+				       MAX(orphan->since_ns, front->leads_since_ns)) ||
+	       !is_exclusive(front, session);
+}
+
+/* A verdict on another member must not be forwarded to the next leader, which may have renewed that member's lease. */
+static void expire_session(struct front *front, const struct session *session)
+{
+	Pb__SessionClose closing = PB__SESSION_CLOSE__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	uint8_t packed[64];
+
+	closing.session = session->id;
+	closing.attachment = session->attachment;
+	command.what_case = PB__COMMAND__WHAT_CLOSE;
+	command.close = &closing;
+	if (session->member == weft__replica_id(front->replica))
+		(void)weft__front_propose(front, &command, NULL, NULL);
+	else
+		weft__replica_append(front->replica, packed, pb__command__pack(&command, packed));
+}
+
 static void visit(struct front *front, const struct session *session, uint64_t now_ns)
 {
 	struct orphan *orphan = take_note(&front->sweep, session->id);
@@ -54,13 +95,15 @@ static void visit(struct front *front, const struct session *session, uint64_t n
 		orphan = malloc(sizeof *orphan);
 		if (!orphan)
 			return;
-		*orphan = (struct orphan){.session = session->id, .attachment = session->attachment};
+		*orphan = (struct orphan){.session = session->id,
+					  .attachment = session->attachment,
+					  .since_ns = now_ns};
 		if (__builtin_add_overflow(now_ns, front->opts->grace_ns, &orphan->due_ns))
 			orphan->due_ns = WEFT_NEVER;
 	}
 	weft_list_push_back(&front->sweep.orphans, &orphan->link);
-	if (now_ns >= orphan->due_ns) {
-		weft__front_close_session(front, session->id, session->attachment, NULL, NULL);
+	if (now_ns >= orphan->due_ns && may_expire(front, session, orphan)) {
+		expire_session(front, session);
 		orphan->due_ns = now_ns + REPEAT_NS;
 	}
 }

@@ -6,6 +6,7 @@
 #include "state/lease.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 #include <time.h>
 #include <weft/assert.h>
 #include <weft/log.h>
@@ -36,10 +37,13 @@ void weft__front_complain(struct front *front, const struct ucred *who, const ch
 static void vouch(struct front *front)
 {
 	struct timespec now;
-	uint64_t until_ns = 0;
+	uint64_t until_ns = 0, end_ns = weft__replica_lease_end_ns(front->replica);
 
-	if (weft__replica_is_current(front->replica) && clock_gettime(CLOCK_MONOTONIC, &now) == 0)
-		until_ns = (uint64_t)now.tv_sec * 1000 * FRONT_MS + (uint64_t)now.tv_nsec + VOUCH_NS;
+	/* The readers' clock is read first, so that a pause here cannot extend the time. */
+	if (clock_gettime(CLOCK_MONOTONIC, &now) == 0 && weft__replica_is_current(front->replica) &&
+	    weft_worker_renew_now(front->worker) < end_ns)
+		until_ns = (uint64_t)now.tv_sec * 1000 * FRONT_MS + (uint64_t)now.tv_nsec +
+			   MIN(VOUCH_NS, end_ns - weft_worker_now(front->worker));
 	weft__state_vouch(front_state(front), until_ns);
 	front->valid_until_ns = until_ns;
 	weft__user_views_vouch(front);

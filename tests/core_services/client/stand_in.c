@@ -97,6 +97,23 @@ bool weft__replica_misses(const struct replica *replica, uint64_t id, const char
 	return id != replica->id && replica->misses_others;
 }
 
+bool weft__replica_is_fenced(const struct replica *replica, uint64_t id, const char *name, uint64_t since_ns)
+{
+	(void)replica, (void)id, (void)name, (void)since_ns;
+	return true;
+}
+
+uint64_t weft__replica_lease_end_ns(const struct replica *replica)
+{
+	(void)replica;
+	return WEFT_NEVER;
+}
+
+void weft__replica_append(struct replica *replica, const void *command, size_t len_bytes)
+{
+	(void)weft__replica_propose(replica, command, len_bytes, NULL, NULL);
+}
+
 static void carry_out(struct replica *replica, struct asked *asked)
 {
 	enum { LOST, ANSWER_LOST, TWICE, WELL };

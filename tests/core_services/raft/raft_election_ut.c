@@ -117,6 +117,26 @@ static void a_request_anywhere_replaces_a_quiet_leader_that_has_stopped(void)
 	}
 }
 
+static void renewals_leave_a_group_quiet_and_need_both_directions(void)
+{
+	struct raft_progress progress;
+
+	group_reset();
+	group.opts.quiet_ns = 1000 * MS;
+	group_start(5, 3);
+	fall_quiet();
+	for (unsigned int id = 1; id <= 5; id++) {
+		STEP(id, RAFT_RENEW, .number = 1);
+		group_run(0);
+		CU_ASSERT(group.members[id].readable == 1 && group_status(id).quiet && group_status(1).quiet);
+	}
+	CU_ASSERT(weft__raft_progress(group.members[1].raft, 2, &progress) && progress.read_ns == group.now_ns);
+	group.cut[2][1] = true;
+	STEP(2, RAFT_RENEW, .number = 2);
+	group_run(10 * TIMEOUT);
+	CU_ASSERT(group_status(2).leader == 1 && group.members[2].readable == 1);
+}
+
 static void time_in_which_nobody_ran_elects_nobody(void)
 {
 	start(3, 3);
@@ -263,6 +283,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(two_that_stand_at_once_do_not_split_the_vote),
 		SUITE_CASE(an_idle_group_has_one_heartbeat_a_second),
 		SUITE_CASE(a_request_anywhere_replaces_a_quiet_leader_that_has_stopped),
+		SUITE_CASE(renewals_leave_a_group_quiet_and_need_both_directions),
 		SUITE_CASE(time_in_which_nobody_ran_elects_nobody),
 		SUITE_CASE(disks_slower_than_the_timeout_still_elect),
 		SUITE_CASE(a_transfer_takes_no_time_and_loses_no_command),
