@@ -56,11 +56,11 @@ static void count(const struct process *process, enum supervisor_metric metric, 
 static int start_child(struct process *process, struct watched_child *watched, const struct weft_value *command,
 		       weft_fd_fn *on_exit_of)
 {
-	int rc = weft__child_start(&process->launch, command, process->output_write_fd, &watched->child);
+	int rc = weft__spawn(&process->launch, command, process->output_write_fd, &watched->child);
 
 	if (rc < 0)
 		return rc;
-	watched->exit = (struct weft_fd_watch){.fd = watched->child.pidfd,
+	watched->exit = (struct weft_fd_watch){.fd = watched->child.fd,
 					       .events = EPOLLIN,
 					       .ready = on_exit_of,
 					       .user = process};
@@ -278,7 +278,8 @@ static int launch(struct process *process, const struct model_slot *slot)
 	process->launch = (struct spawn_spec){.account = &process->supervisor->account,
 					      .directory = text_field(process->definition, "directory"),
 					      .cores = process->node.cores,
-					      .numa_node = process->node.numa_node};
+					      .numa_node = process->node.numa_node,
+					      .stop_timeout_ns = process->node.stop_timeout_ns};
 	if (!*process->launch.directory)
 		process->launch.directory = "/";
 	if (process->node.numa_node >= 0 && weft_cpuset_is_empty(&process->node.cores))

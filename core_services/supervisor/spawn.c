@@ -17,7 +17,6 @@
 #include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
-#include <sys/wait.h>
 #include <unistd.h>
 #include <weft/errors.h>
 #include <weft/parse.h>
@@ -120,27 +119,22 @@ static bool drop_privileges(const struct account *account)
 	return syscall(SYS_capset, &header, none) == 0 && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0;
 }
 
-/* Only the supervisor keeps the pipe open. Whichever end closes first, the kernel signals the owner of the other. */
-static bool arm_lifeline(const int lifeline[2])
-{
-	for (int i = 0; i < 2; i++)
-		if (fcntl(lifeline[i], F_SETOWN, -getpid()) < 0 || fcntl(lifeline[i], F_SETSIG, SIGKILL) < 0 ||
-		    fcntl(lifeline[i], F_SETFL, O_ASYNC) < 0)
-			return false;
-	return true;
-}
+struct spawning {
+	const struct spawn_spec *launch;
+	int output_fd;
+};
 
-static __attribute__((noreturn)) void run_child(const struct spawn_spec *launch, char **argv, int output_fd,
-						const int lifeline[2])
+static bool set_up(void *user)
 {
+	const struct spawning *spawning = user;
+	const struct spawn_spec *launch = spawning->launch;
+	int output_fd = spawning->output_fd;
 	unsigned long nodes[2] = {launch->numa_node < 0 ? 0 : 1ul << launch->numa_node};
-	sigset_t none;
 
 	require(dup2(output_fd, STDOUT_FILENO) >= 0 && dup2(output_fd, STDERR_FILENO) >= 0 &&
 			dup2(open("/dev/null", O_RDONLY), STDIN_FILENO) >= 0 && close_others_on_exec(),
 		"set up descriptors", "");
 	require(drop_privileges(launch->account), "switch to user ", launch->account->name);
-	require(setsid() >= 0 && arm_lifeline(lifeline), "create a process group", "");
 	require(weft_cpuset_is_empty(&launch->cores) ||
 			syscall(SYS_sched_setaffinity, 0, sizeof launch->cores.words, launch->cores.words) == 0,
 		"bind to the cores", "");
@@ -149,53 +143,30 @@ static __attribute__((noreturn)) void run_child(const struct spawn_spec *launch,
 	require(chdir(launch->directory) == 0, "enter ", launch->directory);
 	for (int number = 1; number < NSIG; number++)
 		signal(number, SIG_DFL);
-	sigemptyset(&none);
-	sigprocmask(SIG_SETMASK, &none, NULL);
-	execve(argv[0], argv, launch->env);
-	require(false, "run ", argv[0]);
-	__builtin_unreachable();
+	return true;
 }
 
-int weft__child_start(const struct spawn_spec *launch, const struct weft_value *command, int output_fd,
-		      struct child *out)
+static void execute(char **argv, void *user)
+{
+	execve(argv[0], argv, ((const struct spawning *)user)->launch->env);
+	require(false, "run ", argv[0]);
+}
+
+int weft__spawn(const struct spawn_spec *launch, const struct weft_value *command, int output_fd, struct child *out)
 {
 	char *argv[1024 + 1] = {0}; /* the schema's limit */
-	struct child child = {.pidfd = -1};
-	int error;
+	struct spawning spawning = {launch, output_fd};
+	struct child_spec spec = {.argv = argv,
+				  .group = CHILD_SESSION_LEADER,
+				  .setup = set_up,
+				  .exec = execute,
+				  .user = &spawning,
+				  .linger_ns = launch->stop_timeout_ns,
+				  .is_embedded = true};
 
 	for (size_t i = 0; i < weft_value_count(command); i++)
 		argv[i] = (char *)(uintptr_t)weft_value_at(command, i).string;
-	if (pipe2(child.lifeline, O_CLOEXEC) < 0)
-		return weft_set_error(weft_error_from_errno(errno), "pipe: %m");
-	child.pid = fork();
-	if (child.pid == 0)
-		run_child(launch, argv, output_fd, child.lifeline);
-	if (child.pid > 0 && (child.pidfd = (int)syscall(SYS_pidfd_open, child.pid, 0)) >= 0) {
-		*out = child;
-		return 0;
-	}
-	error = errno;
-	weft__child_reap(&child);
-	return weft_set_error(weft_error_from_errno(error), "cannot create a process: %s", strerror(error));
-}
-
-void weft__child_signal(const struct child *child, int number)
-{
-	if (child->pid > 0 && kill(-child->pid, number) < 0) /* it has yet to create its group */
-		kill(child->pid, number);
-}
-
-int weft__child_reap(struct child *child)
-{
-	int status = 0;
-
-	weft__child_signal(child, SIGKILL);
-	while (child->pid > 0 && waitpid(child->pid, &status, 0) < 0 && errno == EINTR)
-		continue;
-	close(child->lifeline[0]);
-	close(child->lifeline[1]);
-	if (child->pidfd >= 0)
-		close(child->pidfd);
-	child->pid = 0;
-	return status;
+	if (!weft__child_start(&spec, out))
+		return weft_set_error(weft_error_from_errno(errno), "cannot create a process: %m");
+	return 0;
 }

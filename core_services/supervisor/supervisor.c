@@ -3,7 +3,7 @@
  * The supervisor's main loop. It renews the lease and loads the model with blocking calls; all else happens in callbacks.
  *
  * Times count from when a renewal was sent, which is before the cluster starts to count. At 80% of the grace time the supervisor
- * kills its processes. If it has stalled, a kernel timer kills it at 90%, and their process groups die with it (spawn.h).
+ * kills its processes. If it has stalled, a kernel timer kills it at 90%, and they die with it (launcher/child.h).
  */
 #include "supervisor/supervisor.h"
 

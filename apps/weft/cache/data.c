@@ -3,16 +3,15 @@
  * The subcommands that move data: put, get, run and broadcast.
  */
 #include "cache/cache.h"
+#include "launcher/child.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <signal.h>
-#include <spawn.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #define WRITE_BYTES ((size_t)4 << 20)
@@ -182,27 +181,30 @@ static char *substitute(const char *argument, const char *path)
 }
 
 /* Passes signals on, except those from the terminal, which the command gets anyway. */
-static int supervise(pid_t child, const sigset_t *signals)
+static int supervise(struct child *child, const sigset_t *signals)
 {
-	for (;;) {
+	while (!weft__child_has_ended(child)) {
 		siginfo_t info;
-		int status;
 
-		if (sigwaitinfo(signals, &info) < 0)
-			continue;
-		if (info.si_signo != SIGCHLD && info.si_code != SI_KERNEL)
-			kill(child, info.si_signo);
-		if (waitpid(child, &status, WNOHANG) == child)
-			return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+		if (sigwaitinfo(signals, &info) > 0 && info.si_signo != SIGCHLD && info.si_code != SI_KERNEL)
+			weft__child_signal_command(child, info.si_signo);
 	}
+	return weft__child_exit_status(weft__child_reap(child));
+}
+
+/* execvp would hand a blob that is no program to the shell. */
+static void execute(char **argv, void *user)
+{
+	(void)user;
+	(strchr(argv[0], '/') ? execv : execvp)(argv[0], argv);
 }
 
 static int spawn_and_wait(char **command, const char *blob_path)
 {
 	static const int forwarded[] = {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
-	posix_spawnattr_t attributes;
 	sigset_t signals, before;
-	pid_t child;
+	struct child_spec spec = {.argv = command, .mask = &before, .group = CHILD_CALLERS_GROUP, .exec = execute};
+	struct child child = {0};
 	int error;
 
 	sigemptyset(&signals);
@@ -210,13 +212,11 @@ static int spawn_and_wait(char **command, const char *blob_path)
 		sigaddset(&signals, forwarded[i]);
 	(void)signal(SIGCHLD, SIG_DFL);
 	pthread_sigmask(SIG_BLOCK, &signals, &before);
-	posix_spawnattr_init(&attributes);
-	posix_spawnattr_setsigmask(&attributes, &before);
-	posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
-	error = posix_spawnp(&child, command[0], NULL, &attributes, command, environ);
-	posix_spawnattr_destroy(&attributes);
+	error = weft__child_start(&spec, &child) ? child.exec_error : errno;
 	if (!error)
-		return supervise(child, &signals);
+		return supervise(&child, &signals);
+	if (child.pid)
+		weft__child_reap(&child);
 	errno = error;
 	if (strcmp(command[0], blob_path) != 0)
 		fail_on(command[0]);

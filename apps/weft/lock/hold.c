@@ -16,7 +16,7 @@ struct holder {
 	struct hold_args *args;
 	struct weft_worker *worker;
 	struct weft_lock *lock;
-	struct process_group job;
+	struct foreground_job job;
 	bool is_confirmed; /* at least once, which arms the guard */
 };
 
@@ -69,9 +69,10 @@ static void on_signal(struct weft_fd_watch *watch, uint32_t events, void *user)
 static void confirm(struct weft_timer *timer, void *user)
 {
 	struct holder *holder = user;
+	uint64_t now_ns = weft__child_now_ns(); /* first, in case the process is paused after the check */
 
 	if (weft_lock_check(holder->lock) == 0) {
-		job_reassure(&holder->job);
+		job_set_deadline(&holder->job, now_ns + holder->args->opts.doubt_ns);
 		holder->is_confirmed = true;
 	}
 	weft_timer_set(holder->worker, timer,
@@ -105,10 +106,10 @@ static int supervise(struct holder *holder)
 
 	if (rc < 0)
 		return rc;
-	while (holder->job.command && weft_lock_token(holder->lock))
+	while (holder->job.child.pid && weft_lock_token(holder->lock))
 		weft_worker_turn(holder->worker, WEFT_NEVER);
 	weft_worker_remove_fd(holder->worker, &signals);
-	if (holder->job.command || holder->job.timed_out)
+	if (holder->job.child.pid || holder->job.child.timed_out)
 		return weft_set_error(
 			WEFT_ECONFLICT,
 			"%s was lost or could not be confirmed, so the command was killed: see `weft status`",
@@ -141,10 +142,8 @@ static int acquire_and_run(struct holder *holder)
 int hold_and_run(struct hold_args *args)
 {
 	struct holder holder = {.args = args};
-	int status, rc = job_open(&holder.job, args->opts.doubt_ns);
+	int status, rc = 0;
 
-	if (rc < 0)
-		return command_fail();
 	start_log(args->is_election ? "weft elect" : "weft lock");
 	status = cluster_connect(&args->cluster);
 	if (status == 0)

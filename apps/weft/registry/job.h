@@ -1,33 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A command that does not outlive us, nor do its children. They are in the process group of a guard, which kills the group when
- * this process ends, or when it has been reassured once and then no more: so that also works while this process is stopped.
- * A group that the command makes for itself is killed too; one that a child of it makes is not.
+ * The foreground command of `weft lock`, `weft elect` and `weft registry register`: it gets the terminal and our signals.
  */
 #ifndef JOB_H
 #define JOB_H
 
-#include <stdbool.h>
-#include <stdint.h>
-#include <sys/types.h>
+#include "launcher/child.h"
 
-struct process_group {
-	pid_t guard, command; /* 0: there is none, or it has been waited for */
-	int guard_fd;
-	int signal_fd; /* when it can be read, call job_attend */
-	bool has_terminal;
-	int status;     /* of the command, as a shell gives it */
-	bool timed_out; /* the guard has struck for want of reassurance */
+/* All zero to begin with. */
+struct foreground_job {
+	struct child child;
+	uint64_t deadline_ns; /* 0: none */
+	int signal_fd;        /* when it can be read, call job_attend */
+	bool is_open, has_terminal;
+	int status; /* of the command, as a shell gives it */
 };
 
-/* Before there are threads, or descriptors that the guard must not keep. */
-int job_open(struct process_group *job, uint64_t patience_ns);
 /* From now on signals are the command's. */
-int job_start(struct process_group *job, char **argv);
-void job_reassure(struct process_group *job);
+int job_start(struct foreground_job *job, char **argv);
+/* As weft__child_set_deadline, but also before the start. */
+void job_set_deadline(struct foreground_job *job, uint64_t deadline_ns);
 /* Passes signals on, and notices the command's end. */
-void job_attend(struct process_group *job);
-/* Kills what is left, and waits for the command. */
-void job_close(struct process_group *job);
+void job_attend(struct foreground_job *job);
+/* Kills what is left, and waits for it. */
+void job_close(struct foreground_job *job);
 
 #endif

@@ -17,7 +17,7 @@
 
 struct wrapper {
 	struct registry_args *args;
-	struct process_group job;
+	struct foreground_job job;
 	struct weft_instance instance;
 	bool lost;
 };
@@ -41,13 +41,18 @@ static void on_signal(struct weft_fd_watch *watch, uint32_t events, void *user)
 	job_attend(user);
 }
 
-static bool is_confirmed(const struct wrapper *wrapper)
+/* If the name is still ours, the command may run for another doubt time. */
+static bool extend(struct wrapper *wrapper)
 {
 	struct weft_filter any = {.tolerated = WEFT_ANY_CONDITION};
+	uint64_t now_ns = weft__child_now_ns(); /* first, in case the process is paused after the lookup */
 	struct weft_instance owner;
 
-	return weft_registry_lookup(wrapper->args->cluster.control, wrapper->instance.name, &any, &owner) == 0 &&
-	       owner.token == wrapper->instance.token;
+	if (weft_registry_lookup(wrapper->args->cluster.control, wrapper->instance.name, &any, &owner) < 0 ||
+	    owner.token != wrapper->instance.token)
+		return false;
+	job_set_deadline(&wrapper->job, now_ns + wrapper->args->doubt_ns);
+	return true;
 }
 
 static void confirm(struct weft_timer *timer, void *user)
@@ -55,8 +60,7 @@ static void confirm(struct weft_timer *timer, void *user)
 	struct wrapper *wrapper = user;
 	struct weft_worker *worker = weft_control_worker(wrapper->args->cluster.control);
 
-	if (is_confirmed(wrapper))
-		job_reassure(&wrapper->job);
+	extend(wrapper);
 	weft_timer_set(worker, timer, weft_worker_now(worker) + wrapper->args->doubt_ns / CONFIRMATIONS);
 }
 
@@ -66,7 +70,7 @@ static int confirm_first(struct wrapper *wrapper)
 	struct cluster *cluster = &wrapper->args->cluster;
 	uint64_t deadline_ns = cluster_deadline(cluster);
 
-	while (!is_confirmed(wrapper)) {
+	while (!extend(wrapper)) {
 		int rc = weft_control_sync(cluster->control, deadline_ns);
 
 		if (rc < 0)
@@ -75,7 +79,6 @@ static int confirm_first(struct wrapper *wrapper)
 			return weft_set_error(WEFT_ECONFLICT, "%s is lost before the command has started",
 					      wrapper->instance.name);
 	}
-	job_reassure(&wrapper->job);
 	return 0;
 }
 
@@ -94,15 +97,15 @@ static int supervise(struct wrapper *wrapper)
 	weft_timer_init(&timer, confirm, wrapper);
 	if (wrapper->instance.unique)
 		confirm(&timer, wrapper);
-	while (wrapper->job.command && !wrapper->lost && !wrapper->args->other_cluster)
+	while (wrapper->job.child.pid && !wrapper->lost && !wrapper->args->other_cluster)
 		weft_worker_turn(worker, WEFT_NEVER);
 	weft_timer_cancel(worker, &timer);
 	weft_worker_remove_fd(worker, &signals);
-	if (wrapper->job.timed_out)
+	if (wrapper->job.child.timed_out)
 		return weft_set_error(WEFT_ESTALE,
 				      "%s could not be confirmed in time, so the command was killed: see `weft status`",
 				      wrapper->instance.name);
-	if (wrapper->job.command)
+	if (wrapper->job.child.pid)
 		return weft_set_error(WEFT_ECONFLICT, "%s is lost, since %s, so the command was killed",
 				      wrapper->instance.name,
 				      wrapper->args->other_cluster ? "the cluster was founded anew"
@@ -169,10 +172,8 @@ static int register_and_run(struct wrapper *wrapper)
 int registry_register(struct registry_args *args)
 {
 	struct wrapper wrapper = {.args = args};
-	int status, rc = job_open(&wrapper.job, args->doubt_ns);
+	int status, rc = 0;
 
-	if (rc < 0)
-		return command_fail();
 	status = cluster_connect(&args->cluster);
 	if (status == 0)
 		rc = register_and_run(&wrapper);

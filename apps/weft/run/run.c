@@ -111,10 +111,10 @@ static int open_signals(struct launch *run)
 
 static int start_ranks(struct launch *run)
 {
-	int status = start_guard(run);
+	int status = 0;
 	char cpus[256];
 
-	/* The launcher needs three descriptors for each rank. */
+	/* The launcher needs five descriptors for each rank. */
 	getrlimit(RLIMIT_NOFILE, &run->inherited_files);
 	setrlimit(RLIMIT_NOFILE, &(struct rlimit){run->inherited_files.rlim_max, run->inherited_files.rlim_max});
 	for (unsigned int i = 0; !status && i < run->size; i++) {
@@ -122,7 +122,7 @@ static int start_ranks(struct launch *run)
 
 		status = start_rank(run, i);
 		if (!status && run->verbose)
-			fprintf(stderr, "weft run: rank %u pid %d cpus %s\n", i, (int)rank->pid,
+			fprintf(stderr, "weft run: rank %u pid %d cpus %s\n", i, (int)rank->process.pid,
 				weft_cpuset_is_empty(&rank->cpus) ? "any"
 								  : weft_cpuset_format(&rank->cpus, cpus, sizeof cpus));
 	}

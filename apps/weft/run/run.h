@@ -5,6 +5,7 @@
 #ifndef RUN_H
 #define RUN_H
 
+#include "launcher/child.h"
 #include "run/pmi_server.h"
 
 #include <signal.h>
@@ -22,7 +23,7 @@ struct partial_line {
 };
 
 struct rank {
-	pid_t pid; /* 0 once it has ended */
+	struct child process;
 	int wait_status;
 	int fds[RANK_FDS]; /* -1 once closed */
 	struct partial_line lines[RANK_PMI];
@@ -48,7 +49,6 @@ struct launch {
 
 	struct rank *ranks;
 	unsigned int running;
-	pid_t group; /* the ranks' process group, which the guard leads */
 	struct pmi_server pmi;
 	struct pending_output output;
 	sigset_t inherited_mask;
@@ -63,8 +63,7 @@ struct launch {
 /* binding.c: the CPUs of each rank, and the default size. Gives run->ranks. A weft error. */
 int plan_ranks(struct launch *run);
 
-/* spawn.c. The first two print why they failed, and return an exit status. */
-int start_guard(struct launch *run);
+/* spawn.c. The first prints why it failed, and returns an exit status. */
 int start_rank(struct launch *run, unsigned int index);
 void signal_ranks(const struct launch *run, int signal);
 /* Kills and reaps all descendants that are left, also those that have left the process group. */

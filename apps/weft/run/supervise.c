@@ -47,23 +47,21 @@ static void fail(struct launch *run, unsigned int index, const char *why, int st
 
 static void reap(struct launch *run)
 {
-	int status;
+	for (unsigned int i = 0; i < run->size; i++) {
+		int status;
 
-	for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;)
-		for (unsigned int i = 0; i < run->size; i++) {
-			if (run->ranks[i].pid != pid)
-				continue;
-			run->ranks[i].pid = 0;
-			/* Once the launcher has signalled the ranks, their statuses no longer show what failed first. */
-			if (run->first_failed < 0 || run->term_ns != WEFT_NEVER)
-				run->ranks[i].wait_status = status;
-			if (status && run->first_failed < 0) {
-				run->first_failed = (int)i;
-				end_job(run, run->grace_ns / REPORT_SHARE);
-			}
-			if (--run->running == 0)
-				kill_descendants(run);
+		if (!weft__child_has_ended(&run->ranks[i].process))
+			continue;
+		status = weft__child_reap(&run->ranks[i].process);
+		/* Once the launcher has signalled the ranks, their statuses no longer show what failed first. */
+		if (run->first_failed < 0 || run->term_ns != WEFT_NEVER)
+			run->ranks[i].wait_status = status;
+		if (status && run->first_failed < 0) {
+			run->first_failed = (int)i;
+			end_job(run, run->grace_ns / REPORT_SHARE);
 		}
+		run->running--;
+	}
 }
 
 static void handle_signal(struct launch *run, int signal)
@@ -114,7 +112,7 @@ static void serve_pmi(struct launch *run, unsigned int index)
 static void check_progress(struct launch *run)
 {
 	for (unsigned int i = 0; run->pmi.barrier_count && i < run->size; i++)
-		if (!run->ranks[i].pid && !run->pmi.clients[i].in_barrier)
+		if (!run->ranks[i].process.pid && !run->pmi.clients[i].in_barrier)
 			fail(run, i, "exited without joining the job, while other ranks wait for it", 1);
 	if (now_ns() >= run->term_ns) {
 		run->term_ns = WEFT_NEVER;
@@ -191,7 +189,7 @@ static int report_exit(const struct launch *run)
 	else if (!run->interrupted && WTERMSIG(status) != SIGPIPE)
 		fprintf(stderr, "weft run: rank %d was killed by signal %d (%s)\n", index, WTERMSIG(status),
 			strsignal(WTERMSIG(status)));
-	return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+	return weft__child_exit_status(status);
 }
 
 int supervise(struct launch *run, int signal_fd)

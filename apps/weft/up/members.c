@@ -11,7 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
@@ -29,7 +28,7 @@ static int refused(const char *what)
 struct up_member *up_member_of(struct up *up, pid_t pid)
 {
 	for (unsigned int i = 0; pid && i < up->count; i++)
-		if (up->members[i].pid == pid)
+		if (up->members[i].process.pid == pid)
 			return &up->members[i];
 	return NULL;
 }
@@ -129,29 +128,20 @@ static void become_member(const struct up *up, const struct up_member *member)
 	exec_weftd((char **)argv);
 }
 
-/* It has a session of its own, since Ctrl-C and our SIGTERM together would end it without draining; and it dies with us. */
-static int start_member(const struct up *up, struct up_member *member)
+static void exec_next_member(char **argv, void *user)
 {
-	pid_t parent = getpid(), pid = fork();
-	sigset_t none;
+	const struct up *up = user;
 
-	if (pid < 0)
-		return refused("a process");
-	if (pid > 0) {
-		member->pid = pid;
-		return 0;
-	}
-	setsid();
-	sigemptyset(&none);
-	sigprocmask(SIG_SETMASK, &none, NULL);
-	if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent)
-		become_member(up, member);
-	_exit(127);
+	(void)argv;
+	become_member(up, &up->members[up->started - 1]);
 }
 
+/* It has a session of its own, since Ctrl-C and our SIGTERM together would end it without draining. */
 int up_start_next(struct up *up)
 {
-	return start_member(up, &up->members[up->started++]);
+	struct child_spec spec = {.group = CHILD_SESSION_LEADER, .exec = exec_next_member, .user = up};
+
+	return weft__child_start(&spec, &up->members[up->started++].process) ? 0 : refused("a process");
 }
 
 int up_prepare(struct up *up)

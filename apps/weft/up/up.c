@@ -74,8 +74,8 @@ static void print_up_json(const struct up *up, unsigned int took_ms)
 	json_t *members = json_array();
 
 	for (unsigned int i = 0; i < up->count; i++)
-		json_array_append_new(members,
-				      json_pack("{ss si}", "name", up->members[i].name, "pid", up->members[i].pid));
+		json_array_append_new(members, json_pack("{ss si}", "name", up->members[i].name, "pid",
+							 up->members[i].process.pid));
 	print_json_line(json_pack("{ss ss si so}", "event", "up", "cluster", up->cluster, "took_ms", took_ms, "members",
 				  members));
 }
@@ -84,7 +84,7 @@ static void print_up(const struct up *up, unsigned int took_ms)
 {
 	printf("Cluster %s is up after %u ms, in %s:\n", up->cluster, took_ms, up->data_dir ? up->data_dir : "memory");
 	for (unsigned int i = 0; i < up->count; i++)
-		printf("  %s  pid %d\n", up->members[i].name, up->members[i].pid);
+		printf("  %s  pid %d\n", up->members[i].name, up->members[i].process.pid);
 	puts("\nTry, in another terminal:");
 	if (strcmp(up->cluster, "weft") != 0)
 		printf("  export WEFT_CLUSTER=%s\n", up->cluster);
@@ -95,7 +95,7 @@ static void print_up(const struct up *up, unsigned int took_ms)
 	     "  weft config set greeting hello\n"
 	     "  weft config get greeting");
 	if (up->count >= 3)
-		printf("  kill -9 %d    # the others go on\n", up->members[0].pid);
+		printf("  kill -9 %d    # the others go on\n", up->members[0].process.pid);
 	puts("\nCtrl-C ends it.");
 }
 
@@ -124,18 +124,17 @@ static unsigned int count_running(const struct up *up, bool ready_only)
 	unsigned int count = 0;
 
 	for (unsigned int i = 0; i < up->count; i++)
-		count += up->members[i].pid && (up->members[i].is_ready || !ready_only);
+		count += up->members[i].process.pid && (up->members[i].is_ready || !ready_only);
 	return count;
 }
 
 /* In good order; the second time at once. */
 static void end_members(struct run *run)
 {
-	for (unsigned int i = 0; i < run->up.count; i++)
-		if (run->up.members[i].pid) {
-			kill(run->up.members[i].pid, run->ends ? SIGKILL : SIGTERM);
-			kill(run->up.members[i].pid, SIGCONT);
-		}
+	for (unsigned int i = 0; i < run->up.count; i++) {
+		weft__child_signal_command(&run->up.members[i].process, run->ends ? SIGKILL : SIGTERM);
+		weft__child_signal_command(&run->up.members[i].process, SIGCONT);
+	}
 	run->ends = true;
 }
 
@@ -147,7 +146,6 @@ static void give_up(struct run *run)
 
 static void member_ended(struct run *run, struct up_member *member, int status)
 {
-	member->pid = 0;
 	if (run->ends)
 		return;
 	if (run->is_up)
@@ -162,14 +160,12 @@ static void member_ended(struct run *run, struct up_member *member, int status)
 static void take_signal(struct run *run, int fd)
 {
 	struct signalfd_siginfo info;
-	struct up_member *member;
-	int status;
 
 	if (read(fd, &info, sizeof info) == sizeof info && info.ssi_signo != SIGCHLD)
 		end_members(run);
-	for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;)
-		if ((member = up_member_of(&run->up, pid)))
-			member_ended(run, member, status);
+	for (struct up_member *member = run->up.members; member < run->up.members + run->up.count; member++)
+		if (weft__child_has_ended(&member->process))
+			member_ended(run, member, weft__child_reap(&member->process));
 }
 
 static int open_signals(void)

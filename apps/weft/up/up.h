@@ -5,7 +5,8 @@
 #ifndef UP_H
 #define UP_H
 
-#include <sys/types.h>
+#include "launcher/child.h"
+
 #include <weft/node.h>
 
 #define UP_MEMBERS_MAX 256u
@@ -14,7 +15,7 @@
 
 struct up_member {
 	char name[WEFT_NAME_MAX + 1];
-	pid_t pid; /* 0: it does not run */
+	struct child process;
 	bool is_ready;
 };
 

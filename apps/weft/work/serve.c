@@ -2,6 +2,7 @@
 /*
  * `weft work serve`: runs a command for each task.
  */
+#include "launcher/child.h"
 #include "work/work.h"
 
 #include <fcntl.h>
@@ -12,7 +13,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
-#include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/signalfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -20,6 +21,8 @@
 
 #define SLOTS_MAX 1024
 #define CACHE_TIMEOUT_NS 100000000
+
+static struct rlimit inherited_files;
 
 struct task_runner {
 	struct work_command *command;
@@ -29,7 +32,7 @@ struct task_runner {
 	unsigned int stops; /* signals that asked for it */
 	int start_errno;    /* of a command that could not be started */
 	struct {
-		pid_t pid;
+		struct child process;
 		const struct weft_task *task;
 	} children[SLOTS_MAX];
 };
@@ -57,52 +60,43 @@ static bool has_input(const char *input, void *user)
 	       weft_cache_list(runner->cache, &name.id, ignore_blob, NULL, deadline_ns) == 0;
 }
 
-/* In the child. Returns only if it fails. */
-static void execute(const struct task_runner *runner, const struct weft_task *task, pid_t parent)
+static bool pass_task(void *user)
 {
+	const struct weft_task *task = user;
 	int input = memfd_create("task", MFD_CLOEXEC);
 	char id[17], attempt[12];
 
+	setrlimit(RLIMIT_NOFILE, &inherited_files);
 	snprintf(id, sizeof id, "%016" PRIx64, task->id);
 	snprintf(attempt, sizeof attempt, "%u", task->attempts);
-	if (input < 0 || pwrite(input, task->data, task->len_bytes, 0) != (ssize_t)task->len_bytes ||
-	    dup2(input, STDIN_FILENO) < 0 || setenv("WEFT_TASK_ID", id, 1) < 0 ||
-	    setenv("WEFT_TASK_ATTEMPT", attempt, 1) < 0 || setenv("WEFT_TASK_INPUT", task->input, 1) < 0)
-		return;
-	setpgid(0, 0); /* so that Ctrl-C reaches only the worker */
-	if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != parent)
-		return;
-	sigprocmask(SIG_SETMASK, &runner->mask, NULL);
-	execvp(runner->command->arguments[0], runner->command->arguments);
+	return input >= 0 && pwrite(input, task->data, task->len_bytes, 0) == (ssize_t)task->len_bytes &&
+	       dup2(input, STDIN_FILENO) >= 0 && setenv("WEFT_TASK_ID", id, 1) == 0 &&
+	       setenv("WEFT_TASK_ATTEMPT", attempt, 1) == 0 && setenv("WEFT_TASK_INPUT", task->input, 1) == 0;
 }
 
 static void on_task(const struct weft_task *task, void *user)
 {
 	struct task_runner *runner = user;
-	pid_t parent = getpid(), pid = -1;
-	int errors[2] = {-1, -1}, error;
+	struct child_spec spec = {.argv = runner->command->arguments,
+				  .mask = &runner->mask,
+				  .setup = pass_task,
+				  .user = (void *)task};
+	struct child process = {0};
+	int error = weft__child_start(&spec, &process) ? process.exec_error : errno;
 	size_t slot = 0;
 
-	if (pipe2(errors, O_CLOEXEC) == 0)
-		pid = fork();
-	if (pid == 0) {
-		execute(runner, task, parent);
-		error = errno;
-		_exit(write(errors[1], &error, sizeof error) < 0 ? 126 : 127);
-	}
-	error = pid < 0 ? errno : 0;
-	close(errors[1]);
-	if (pid < 0 || read(errors[0], &error, sizeof error) > 0) {
+	if (error) {
+		if (process.pid)
+			weft__child_reap(&process);
 		runner->start_errno = error; /* stop, rather than use up the attempts of every task */
 		weft_task_queue_drain(runner->command->queue, 0);
 		weft_task_fail(task, "the worker cannot start its command");
-	} else {
-		while (runner->children[slot].pid)
-			slot++;
-		runner->children[slot].pid = pid;
-		runner->children[slot].task = task;
+		return;
 	}
-	close(errors[0]);
+	while (runner->children[slot].process.pid)
+		slot++;
+	runner->children[slot].process = process;
+	runner->children[slot].task = task;
 }
 
 static void finish(const struct weft_task *task, int status)
@@ -123,20 +117,17 @@ static void on_signal(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
 	struct task_runner *runner = user;
 	struct signalfd_siginfo info;
-	int status;
 
 	(void)events;
 	while (read(watch->fd, &info, sizeof info) == sizeof info)
 		runner->stops += info.ssi_signo != SIGCHLD;
 	for (size_t slot = 0; slot < SLOTS_MAX; slot++) {
-		pid_t pid = runner->children[slot].pid;
+		struct child *process = &runner->children[slot].process;
 
-		if (pid && runner->stops > 1)
-			kill(-pid, SIGKILL);
-		if (pid && waitpid(pid, &status, WNOHANG) == pid) {
-			runner->children[slot].pid = 0;
-			finish(runner->children[slot].task, status);
-		}
+		if (runner->stops > 1)
+			weft__child_signal(process, SIGKILL);
+		if (weft__child_has_ended(process))
+			finish(runner->children[slot].task, weft__child_reap(process));
 	}
 }
 
@@ -188,6 +179,8 @@ int work_serve(struct work_command *command)
 	int rc;
 
 	start_log("weft work serve");
+	getrlimit(RLIMIT_NOFILE, &inherited_files); /* each slot needs two descriptors */
+	setrlimit(RLIMIT_NOFILE, &(struct rlimit){inherited_files.rlim_max, inherited_files.rlim_max});
 	runner.command = command;
 	command->serve.on_task = on_task;
 	command->serve.has_input = has_input;
