@@ -89,6 +89,8 @@ static int decode_slot(const char *name, const struct weft_config_entry *entry, 
 				    .pid = number_field(map, "pid"),
 				    .restarts = number_field(map, "restarts"),
 				    .delay_ns = number_field(map, "delay_ns"),
+				    .failures = number_field(map, "failures"),
+				    .tried = number_field(map, "tried"),
 				    .revision = entry->revision,
 				    .seen_ns = now_ns};
 	snprintf(slot->host, sizeof slot->host, "%s", text_field(map, "host"));
@@ -246,7 +248,9 @@ int weft__slot_encode(const struct model_slot *slot, struct weft_value **out)
 				      {"epoch", weft_value_integer((int64_t)slot->epoch)},
 				      {"pid", weft_value_integer((int64_t)slot->pid)},
 				      {"restarts", weft_value_integer((int64_t)slot->restarts)},
-				      {"delay_ns", weft_value_integer((int64_t)slot->delay_ns)}};
+				      {"delay_ns", weft_value_integer((int64_t)slot->delay_ns)},
+				      {"failures", weft_value_integer((int64_t)slot->failures)},
+				      {"tried", weft_value_integer((int64_t)slot->tried)}};
 
 	return weft_value_map(fields, sizeof fields / sizeof *fields, out);
 }

@@ -31,6 +31,8 @@ struct model_slot {
 	char host[HOST_NAME_BYTES];
 	enum slot_state state;
 	uint64_t token, epoch, pid, restarts, delay_ns;
+	uint64_t failures; /* in a row, on this host */
+	uint64_t tried;    /* the hosts that it has left after failures: a bit for each, by position modulo 64 */
 	uint64_t revision, seen_ns; /* not stored */
 };
 

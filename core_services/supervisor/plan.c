@@ -7,6 +7,8 @@
 #include <sys/param.h>
 #include <weft/errors.h>
 
+#define FAILURES_PER_HOST 3
+
 struct plan_step {
 	struct planner *planner;
 	struct model *model;
@@ -20,6 +22,74 @@ struct service_progress {
 	uint64_t ready;    /* a bit for each process with a running instance */
 	uint64_t outdated; /* and with one that has yet to stop; bit 0 for processes that are no longer in the tree */
 };
+
+/* ---- choosing a host ---- */
+
+static struct model_host *live_host(const struct model *model, const struct instance_name *name)
+{
+	const struct model_slot *slot = weft__model_slot(model, name);
+
+	return slot ? weft__slot_host(model, slot) : NULL;
+}
+
+/* The fewest instances of this process, then the fewest of all, then the first by name. */
+static struct model_host *best_host(const struct model *model, const struct tree_node *process, uint64_t excluded)
+{
+	struct model_host *best = NULL;
+
+	for (size_t i = 0; i < model->hosts.count; i++) {
+		struct model_host *host = model->hosts.entries[i].item;
+
+		if ((!best || host->siblings < best->siblings ||
+		     (host->siblings == best->siblings && host->load < best->load)) &&
+		    !(excluded >> i % 64 & 1) && weft__host_fits(host, process))
+			best = host;
+	}
+	return best;
+}
+
+static void count_siblings(const struct model *model, const struct tree *tree, const struct tree_node *process)
+{
+	for (size_t i = 0; i < model->hosts.count; i++)
+		((struct model_host *)model->hosts.entries[i].item)->siblings = 0;
+	for (int i = 0; i < process->count; i++) {
+		struct instance_name name = weft__instance_name(tree, process, i, NULL);
+		struct model_host *host = live_host(model, &name);
+
+		if (host)
+			host->siblings++;
+	}
+}
+
+/* A whole period of running shows that the host is not at fault. */
+static void forget_old_failures(const struct plan_step *step, struct model_slot *slot, const struct tree_node *process)
+{
+	const struct tree *tree = weft__model_service(step->model, slot->name.service);
+
+	if (slot->state == SLOT_RUNNING &&
+	    step->planner->now_ns >= slot->seen_ns + tree->nodes[process->parent].period_ns)
+		slot->failures = slot->tried = 0;
+}
+
+/* Counts a failure, and returns where the instance runs next. Each host is tried once before the group gives up. */
+static const struct model_host *host_after_failure(const struct plan_step *step, struct model_slot *slot,
+						   const struct tree *tree, const struct tree_node *process)
+{
+	const struct tree_node *group = &tree->nodes[process->parent];
+	const struct model_table *hosts = &step->model->hosts;
+	const struct model_host *next;
+
+	if (process->count == COUNT_PER_HOST || !group->max_restarts ||
+	    (++slot->failures < FAILURES_PER_HOST && !weft__tree_is_at_limit(group, step->planner->wall_ns)))
+		return step->self;
+	for (size_t i = 0; i < hosts->count; i++)
+		slot->tried |= (uint64_t)(hosts->entries[i].item == step->self) << i % 64;
+	count_siblings(step->model, tree, process);
+	next = best_host(step->model, process, slot->tried);
+	if (next)
+		slot->failures = 0;
+	return next ?: step->self;
+}
 
 /* ---- the transaction ---- */
 
@@ -58,16 +128,21 @@ static void delete_slot(struct plan_step *step, const struct model_slot *slot)
 			  NULL);
 }
 
-static void write_slot(struct plan_step *step, struct model_slot slot)
+static void assign_slot(struct plan_step *step, struct model_slot slot, const struct model_host *host)
 {
 	char path[MODEL_PATH_BYTES];
 	struct weft_value *value;
 
-	memcpy(slot.host, step->self->name, sizeof slot.host);
-	slot.token = step->self->token;
+	memcpy(slot.host, host->name, sizeof slot.host);
+	slot.token = host->token;
 	if (has_room(step) && (step->error = weft__slot_encode(&slot, &value)) == 0)
 		add_write(step->batch, expect(step->batch, "", weft__slot_path(&slot.name, path), slot.revision),
 			  value);
+}
+
+static void write_slot(struct plan_step *step, struct model_slot slot)
+{
+	assign_slot(step, slot, step->self);
 }
 
 /* Records a failure in both slot and tree. A transaction has room for one tree. */
@@ -77,6 +152,7 @@ static void write_failure(struct plan_step *step, struct model_slot slot, bool i
 	unsigned int index = (unsigned int)weft__tree_find(tree, slot.name.process);
 	struct weft_value *value;
 	struct restart restart;
+	const struct model_host *host;
 
 	if (!has_room(step) || step->batch->has_service)
 		return;
@@ -86,13 +162,15 @@ static void write_failure(struct plan_step *step, struct model_slot slot, bool i
 		return;
 	}
 	*copy = *tree;
+	host = is_lost ? step->self : host_after_failure(step, &slot, tree, &tree->nodes[index]);
+	is_lost |= host != step->self; /* a move does not count towards the limit either */
 	restart = weft__tree_fail(copy, index, is_lost, step->planner->wall_ns);
 	slot.state = restart.first <= index && index < restart.end ? SLOT_WAITING : SLOT_BACKOFF;
 	slot.epoch = copy->nodes[index].epoch;
 	slot.delay_ns = restart.delay_ns;
 	slot.pid = 0;
 	slot.restarts++;
-	write_slot(step, slot);
+	assign_slot(step, slot, host);
 	if (!step->error && (!is_lost || restart.first < restart.end) &&
 	    (step->error = weft__tree_encode(copy, &value)) == 0) {
 		add_write(step->batch, expect(step->batch, SERVICES_PREFIX, slot.name.service, tree->revision), value);
@@ -201,6 +279,8 @@ static void plan_local(struct plan_step *step, struct model_slot slot, struct se
 	struct local_task *task = find_task(planner, &slot.name);
 	bool is_current = process && process->epoch == slot.epoch;
 
+	if (process)
+		forget_old_failures(step, &slot, process);
 	if (!task && is_current && slot.state == SLOT_STARTING && !slot.pid) {
 		planner->start(planner, &slot, process);
 		task = find_task(planner, &slot.name);
@@ -304,54 +384,22 @@ static void claim(struct plan_step *step, const struct instance_name *name, cons
 	write_slot(step, slot);
 }
 
-static struct model_host *live_host(const struct model *model, const struct instance_name *name)
-{
-	const struct model_slot *slot = weft__model_slot(model, name);
-
-	return slot ? weft__slot_host(model, slot) : NULL;
-}
-
-/* The fewest instances of this process, then the fewest of all, then the first by name. */
-static struct model_host *best_host(const struct model *model, const struct tree_node *process)
-{
-	struct model_host *best = NULL;
-
-	for (size_t i = 0; i < model->hosts.count; i++) {
-		struct model_host *host = model->hosts.entries[i].item;
-
-		if ((!best || host->siblings < best->siblings ||
-		     (host->siblings == best->siblings && host->load < best->load)) &&
-		    weft__host_fits(host, process))
-			best = host;
-	}
-	return best;
-}
-
 static void place(struct plan_step *step, const struct tree *tree, const struct tree_node *process)
 {
 	const struct model *model = step->model;
 	struct instance_name name = weft__instance_name(tree, process, 0, step->self);
-	bool is_placed[WEFT_SERVICE_COUNT_MAX];
 	int count = process->count;
 	struct model_host *host;
 
 	if (count == COUNT_PER_HOST && weft__host_fits(step->self, process) && !live_host(model, &name))
 		claim(step, &name, process);
-	for (size_t i = 0; i < model->hosts.count; i++)
-		((struct model_host *)model->hosts.entries[i].item)->siblings = 0;
+	count_siblings(model, tree, process);
 	for (int i = 0; i < count; i++) {
 		name = weft__instance_name(tree, process, i, NULL);
-		host = live_host(model, &name);
-		is_placed[i] = host != NULL;
-		if (host)
-			host->siblings++;
-	}
-	for (int i = 0; i < count; i++) {
-		if (is_placed[i] || !(host = best_host(model, process)))
+		if (live_host(model, &name) || !(host = best_host(model, process, 0)))
 			continue;
 		host->siblings++;
 		host->load++;
-		name = weft__instance_name(tree, process, i, NULL);
 		if (host == step->self)
 			claim(step, &name, process);
 	}

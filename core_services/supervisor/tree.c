@@ -63,6 +63,13 @@ static bool count_restart(struct tree_node *group, uint64_t wall_ns)
 	return true;
 }
 
+bool weft__tree_is_at_limit(const struct tree_node *group, uint64_t wall_ns)
+{
+	struct tree_node copy = *group;
+
+	return !count_restart(&copy, wall_ns);
+}
+
 /* The first restart in a period is immediate. */
 static uint64_t backoff_of(const struct tree_node *group)
 {

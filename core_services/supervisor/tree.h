@@ -67,6 +67,8 @@ int weft__tree_find(const struct tree *tree, const char *name);
 void weft__tree_restart(struct tree *tree, unsigned int first, unsigned int end);
 /* Sets the epochs of a parsed tree that replaces old, which may be NULL. */
 void weft__tree_inherit(struct tree *tree, const struct tree *old);
+/* Whether one more failure would take the group past its restart limit. */
+bool weft__tree_is_at_limit(const struct tree_node *group, uint64_t wall_ns);
 /* Applies the strategies to the failure of an instance. One that was lost with its host does not count towards the limit. */
 struct restart weft__tree_fail(struct tree *tree, unsigned int process, bool is_lost, uint64_t wall_ns);
 

@@ -175,3 +175,13 @@ def test_a_singleton_never_runs_twice(cluster, network, scratch):
 
     fail_over(lambda host: (host.supervisor.kill(), host.member.kill()))
     assert not (scratch / "twice").exists() and tokens() == sorted(set(tokens()))
+
+
+def test_a_process_that_fails_on_one_host_moves_to_another(cluster):
+    first, second = cluster.up(2, voters=1)
+    for host in first, second:
+        supervise(host)
+    apply(first, shell("picky", f"[ $WEFT_SERVICE_HOST = {second.name} ] && exec sleep 600"), max_restarts=1)
+    running(first, 1, lambda rows: rows["picky.0"]["host"] == second.name)
+    apply(first, shell("broken", "exit 1"), max_restarts=1)
+    eventually(lambda: [row["state"] for row in instances(first).values()] == ["failed"])

@@ -39,7 +39,7 @@ static struct simulated {
 	struct plan_batch batch;
 	size_t read_count;
 	uint64_t awaited, token;
-	bool is_cut_off;
+	bool is_cut_off, breaks_web;
 } hosts[HOSTS];
 
 static struct tree *make_tree(int outer, int inner, int limit)
@@ -180,6 +180,8 @@ static void start(struct planner *planner, const struct model_slot *slot, const 
 	CU_ASSERT(count_live(NULL, slot->name.process, slot->name.id) == 0);
 	CU_ASSERT(strcmp(process->name, "db") != 0 || planner->host[1] < '2');
 	*task = (struct local_task){.name = slot->name, .epoch = slot->epoch, .pid = (int)slot->revision};
+	task->has_exited = WEFT_CONTAINER_OF(planner, struct simulated, planner)->breaks_web &&
+			   !strcmp(process->name, "web");
 	weft_list_push_back(&planner->tasks, &task->link);
 }
 
@@ -259,6 +261,17 @@ static void settle(void)
 	} while (change_count != before);
 }
 
+static void break_web_on_two_hosts(struct tree *tree)
+{
+	hosts[0].breaks_web = hosts[2].breaks_web = true;
+	tree->revision = revision;
+	weft__tree_restart(tree, 0, tree->node_count);
+	store_tree(tree);
+	settle();
+	CU_ASSERT(count_live(&hosts[1], "web", NULL) + count_live(&hosts[3], "web", NULL) == 8);
+	hosts[0].breaks_web = hosts[2].breaks_web = false;
+}
+
 static void simulate(int outer, int inner)
 {
 	struct tree *tree = make_tree(outer, inner, 100);
@@ -275,6 +288,7 @@ static void simulate(int outer, int inner)
 	settle();
 	for (int i = 0; i < HOSTS; i++)
 		CU_ASSERT(count_live(&hosts[i], "web", NULL) == 2);
+	break_web_on_two_hosts(tree);
 	run(400, true);
 	settle();
 	CU_ASSERT(count_live(NULL, "db", NULL) == 1 && count_live(NULL, "cache", NULL) == 1);
