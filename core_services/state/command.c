@@ -2,6 +2,7 @@
 /*
  * From an entry's bytes to its result: unpack, see whether the session has had it, carry it out as one transaction, keep the answer.
  */
+#include "state/jump.h"
 #include "state/service.h"
 #include "state/state_private.h"
 
@@ -176,6 +177,15 @@ static struct state_result tell(struct scratch *scratch, struct answer *answer)
 	return (struct state_result){answer->packed, answer->len_bytes};
 }
 
+/* A fixed step runs ahead of the clock, and so of later restores. It is only for a clock that is plainly wrong. */
+static int jump_revision(struct store *store, uint64_t floor)
+{
+	bool is_plausible = floor > store->revision && floor > UINT64_C(1) << 50 && floor < UINT64_C(1) << 53;
+
+	store->gap_end = store->revision = is_plausible ? floor : store->revision + (UINT64_C(1) << 32);
+	return 0;
+}
+
 int weft__state_apply(struct state *state, uint64_t index, const void *data, size_t len_bytes, uint64_t now_ns,
 		      struct state_result *result)
 {
@@ -196,6 +206,8 @@ int weft__state_apply(struct state *state, uint64_t index, const void *data, siz
 	command.uses_reserve = message && message->uses_reserve && message->version == COMMAND_VERSION_RESERVE;
 	if (!message)
 		rc = conclude(&command, weft_set_error(WEFT_EPROTO, "the bytes are no command"), &answer);
+	else if (message->version == COMMAND_VERSION_JUMP && message->revision_floor)
+		rc = conclude(&command, jump_revision(command.store, message->revision_floor), &answer);
 	else if (message->version > COMMAND_VERSION && !command.uses_reserve)
 		rc = weft_set_error(WEFT_EVERSION,
 				    "entry %" PRIu64 " is a command of version %u, not %u: upgrade this member", index,

@@ -50,13 +50,15 @@ static int load_state(struct state *state, struct snapshot_bytes body)
 
 	if (!take(&body, &saved, sizeof saved) || saved.magic != SNAPSHOT_MAGIC)
 		return damaged(state, "beginning");
-	if (saved.format != SNAPSHOT_FORMAT)
+	if (saved.format != SNAPSHOT_FORMAT && saved.format != SNAPSHOT_FORMAT_GAPS)
 		return weft_set_error(WEFT_EVERSION,
-				      "the snapshot's state has format %" PRIu64 ", not %u: upgrade this member",
-				      saved.format, SNAPSHOT_FORMAT);
+				      "the snapshot's state has format %" PRIu64
+				      ", and the newest known is %u: upgrade this member",
+				      saved.format, SNAPSHOT_FORMAT_GAPS);
 	if (saved.revision > COUNTER_MAX || saved.compacted > saved.revision || saved.last_id > COUNTER_MAX ||
 	    saved.quota_bytes > STORE_QUOTA_MAX_BYTES || saved.history_bytes > STORE_HISTORY_MAX_BYTES)
 		return damaged(state, "beginning");
+	state->store.gap_end = saved.format == SNAPSHOT_FORMAT_GAPS ? saved.revision : 0;
 	state->last_id = saved.last_id;
 	state->store.revision = state->store.compacted = saved.compacted;
 	state->store.usage.quota_bytes = saved.quota_bytes;
@@ -156,7 +158,8 @@ static bool comes_next(const struct store *store, const struct saved_version *sa
 
 	if (!change)
 		return !latest && saved->created && saved->revision <= store->compacted;
-	return saved->revision > store->compacted && saved->revision - store->revision <= 1 &&
+	return saved->revision > store->compacted && saved->revision >= store->revision &&
+	       saved->revision <= (store->gap_end ?: store->revision + 1) &&
 	       (!latest || latest->revision < saved->revision) && (saved->created || version_is_live(latest));
 }
 
@@ -277,6 +280,8 @@ int weft__state_load_end(struct state *state, uint64_t now_ns)
 {
 	const struct loader *loader = state->loader;
 
+	if (state->store.gap_end)
+		state->store.revision = state->store.gap_end;
 	if (!loader || loader->phase != ENDED || loader->len_bytes || loader->revision != state->store.revision)
 		return damaged(state, "end");
 	weft__loader_free(state);

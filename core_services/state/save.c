@@ -227,7 +227,7 @@ int weft__state_save_begin(struct state *state)
 	}
 	saver->begun = (struct saved_state){
 		.magic = SNAPSHOT_MAGIC,
-		.format = SNAPSHOT_FORMAT,
+		.format = store->gap_end > store->compacted ? SNAPSHOT_FORMAT_GAPS : SNAPSHOT_FORMAT,
 		.revision = store->revision,
 		.compacted = store->compacted,
 		.last_id = state->last_id,

@@ -9,6 +9,7 @@
 
 #define SNAPSHOT_MAGIC UINT64_C(0x7461747374666577) /* "weftstat" */
 #define SNAPSHOT_FORMAT 1u
+#define SNAPSHOT_FORMAT_GAPS 2u /* the same, but its history may skip revisions */
 
 enum saved_type {
 	SAVED_STATE = 1, /* the first */

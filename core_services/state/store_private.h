@@ -57,6 +57,7 @@ struct owner {
 
 struct store {
 	uint64_t revision, compacted;
+	uint64_t gap_end; /* revisions up to this one may have been skipped */
 	struct trie trie;
 	struct index index;
 	struct history history;

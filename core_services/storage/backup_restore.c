@@ -3,6 +3,7 @@
  * Makes a data directory from a backup: its state as the snapshot of entry 1, with one member. The identity is written last,
  * so no member starts from a partial restore.
  */
+#include "state/jump.h"
 #include "state/session.h"
 #include "state/state.h"
 #include "storage/backup_file.h"
@@ -143,13 +144,24 @@ static int end_session(struct restore *restore, const struct session *session, u
 	return weft__storage_write(restore->storage, &write);
 }
 
+static int store_jump(struct restore *restore)
+{
+	struct jump_entry entry = weft__jump_entry(1);
+	struct raft_write write = {.number = 2,
+				   .term = 1,
+				   .commit_index = 2,
+				   .entries = {2, 1, &entry, weft__raft_entry_size(entry.header.len_bytes)}};
+
+	return weft__storage_write(restore->storage, &write);
+}
+
 static int store_log(struct restore *restore)
 {
 	const struct raft_write first = {.number = 1, .term = 1, .commit_index = 1, .snapshot_index = 1};
-	int rc = weft__storage_write(restore->storage, &first);
+	int rc = weft__storage_write(restore->storage, &first) ?: store_jump(restore);
 	const struct session *session = weft__session_next(restore->state, 0);
 
-	for (uint64_t index = 2; rc == 0 && session; session = weft__session_next(restore->state, session->id))
+	for (uint64_t index = 3; rc == 0 && session; session = weft__session_next(restore->state, session->id))
 		rc = end_session(restore, session, index++);
 	return rc ?: weft__wal_flush(&restore->storage->wal);
 }

@@ -3,6 +3,7 @@
  * A new group from one member's directory. New group, new term and new membership are one record of the log, so no crash
  * leaves a member that is its own majority in the old group.
  */
+#include "state/jump.h"
 #include "storage/storage_private.h"
 #include "storage/summary.h"
 
@@ -45,15 +46,16 @@ static int begin_group(struct storage *storage, const struct summary *summary, u
 {
 	struct {
 		struct raft_entry head;
-		char payload[RAFT_MEMBERSHIP_MAX_BYTES];
+		char payload[RAFT_MEMBERSHIP_MAX_BYTES + 8 + sizeof(struct jump_entry)];
 	} entry = {.head = {.term = summary->term + 1, .type = RAFT_ENTRY_MEMBERSHIP}};
 	struct raft_write write = {
 		.number = 1,
 		.term = entry.head.term,
 		.voted_for = storage->identity.id,
-		.commit_index = summary->last_index + 1,
-		.entries = {.first_index = summary->last_index + 1, .count = 1, .data = &entry},
+		.commit_index = summary->last_index + 2,
+		.entries = {.first_index = summary->last_index + 1, .count = 2, .data = &entry},
 	};
+	struct jump_entry jump = weft__jump_entry(entry.head.term);
 	struct raft_membership membership;
 	int rc = weft__summary_membership(summary, &membership);
 
@@ -62,6 +64,8 @@ static int begin_group(struct storage *storage, const struct summary *summary, u
 	keep_only(&membership, &storage->identity);
 	entry.head.len_bytes = (uint32_t)weft__raft_membership_encode(&membership, entry.payload);
 	write.entries.len_bytes = weft__raft_entry_size(entry.head.len_bytes);
+	memcpy((char *)&entry + write.entries.len_bytes, &jump, sizeof jump);
+	write.entries.len_bytes += weft__raft_entry_size(jump.header.len_bytes);
 	storage->wal.batches.state.recovered_group = group;
 	rc = weft__storage_write(storage, &write);
 	if (rc == 0)

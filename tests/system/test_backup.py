@@ -181,3 +181,32 @@ def test_a_backup_needs_the_right_to_read_everything(host, scratch):
     assert as_user(1, "backup", "file").returncode == 0
     listed = as_user(3, "config", "namespaces").stdout
     assert "shop" in listed and "secret" not in listed
+
+
+def test_fencing_tokens_rise_through_restores_and_a_recovery(host):
+    tokens = []
+
+    def serve(directory, *options):
+        member = host.weftd("--data-dir", directory, *options)
+        host.run("weft", "config", "set", "key", directory, *WAIT)
+        host.run("weft", "backup", f"{directory}.backup", *WAIT)
+        tokens.extend(weft_lock() for _ in range(2))
+        assert member.stop() == 0
+
+    def weft_lock():
+        return int(host.run("weft", "lock", "job", "-d", "1m", *WAIT, "--", "printenv", "WEFT_LOCK_TOKEN").stdout)
+
+    serve("a", "--founders", 1)
+    for source, directory in "ab", "ac", "bd":
+        host.run("weft", "restore", f"{source}.backup", "--data-dir", directory, "--name", host.name)
+        serve(directory)
+    host.run("weft", "raft", "recover", "--yes", "a")
+    serve("a")
+    assert tokens == sorted(set(tokens))
+
+
+def test_the_golden_backup_of_a_restored_cluster_keeps_its_history(host):
+    host.run("weft", "restore", GOLDEN / "1-with-gap", "--data-dir", "data", "--cluster", "weft", "--name", host.name)
+    host.weftd("--data-dir", "data")
+    before, after = sorted(change["revision"] for change in weft(host, "config", "history", *WAIT))
+    assert before == 1 and after > 1 << 32 and "key: after" in export(host)

@@ -81,7 +81,7 @@ static void one_that_is_shorter_longer_or_newer_is_refused(void)
 	for (size_t len_bytes = 0; len_bytes < image.len_bytes + 10; len_bytes++)
 		if (len_bytes != image.len_bytes && (len_bytes % 13 == 0 || len_bytes + 40 > image.len_bytes))
 			CU_ASSERT(image_load((struct image){image.data, len_bytes}, 100, &state) == -WEFT_EPROTO);
-	image.data[16]++;
+	image.data[16] += 2;
 	CU_ASSERT(image_load(image, 100, &state) == -WEFT_EVERSION);
 }
 

@@ -215,7 +215,7 @@ static void is_recovered_wholly_or_not_at_all(const char *path, uint64_t promise
 	MUST(weft_storage_inspect(path, &report) == 0 && !report->damage[0]);
 	MUST(report->recovered == (report->group != story_identity.group));
 	MUST(report->member_count == (report->recovered ? 1 : 3));
-	MUST(report->last_index == story.last_index + report->recovered && report->term >= promised);
+	MUST(report->last_index == story.last_index + (report->recovered ? 2 : 0) && report->term >= promised);
 	weft_storage_report_free(&report);
 }
 

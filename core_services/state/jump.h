@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The command with which a restored or recovered cluster skips the revisions, and so the fencing tokens, that its predecessors
+ * may have given out. It jumps to the time in microseconds, which also orders two restores of one backup.
+ */
+#ifndef WEFT_STATE_JUMP_H
+#define WEFT_STATE_JUMP_H
+
+#include "raft/entry.h"
+#include "state/state.h"
+
+#define COMMAND_VERSION_JUMP 2 /* members that do not know it must stop, not diverge */
+
+struct jump_entry {
+	struct raft_entry header;
+	struct command_head proposer;
+	uint8_t command[16];
+};
+
+struct jump_entry weft__jump_entry(uint64_t term);
+
+#endif
