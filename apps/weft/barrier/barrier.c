@@ -57,7 +57,11 @@ int command_barrier(int argc, char **argv)
 	parse_arguments(&argp, argc, argv, &args);
 	if (!args.count || args.count > WEFT_INSTANCES_MAX)
 		usage_error("it needs a --count from 1 to %u", WEFT_INSTANCES_MAX);
-	status = cluster_connect(&args.cluster) ?: cluster_status(wait_at_barrier(&args));
+	status = cluster_connect(&args.cluster);
+	if (status == 0) {
+		cluster_monitor(&args.cluster);
+		status = cluster_status(wait_at_barrier(&args));
+	}
 	cluster_disconnect(&args.cluster);
 	return status;
 }

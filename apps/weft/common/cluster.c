@@ -57,6 +57,15 @@ uint64_t cluster_deadline(const struct cluster *cluster)
 	return weft_clock_now(weft_clock_real()) + (cluster->timeout_ns ? cluster->timeout_ns : TIMEOUT_DEFAULT_NS);
 }
 
+static void on_event(struct weft_control *control, enum weft_control_event event, void *user)
+{
+	struct cluster *cluster = user;
+
+	cluster->is_replaced |= event == WEFT_CONTROL_OTHER_CLUSTER;
+	if (cluster->on_event)
+		cluster->on_event(control, event, user);
+}
+
 int cluster_connect(struct cluster *cluster)
 {
 	struct weft_control_opts opts;
@@ -67,7 +76,7 @@ int cluster_connect(struct cluster *cluster)
 		opts.cluster = cluster->name;
 	opts.member = cluster->member;
 	opts.wait_for_member = true; /* it may be restarting */
-	opts.on_event = cluster->on_event;
+	opts.on_event = on_event;
 	opts.user = cluster;
 	rc = weft_control_open(&opts, cluster_deadline(cluster), &cluster->control);
 	if (rc == 0)
@@ -77,6 +86,9 @@ int cluster_connect(struct cluster *cluster)
 
 void cluster_disconnect(struct cluster *cluster)
 {
+	if (cluster->is_monitored)
+		weft_timer_cancel(weft_control_worker(cluster->control), &cluster->outage_timer);
+	cluster->is_monitored = false;
 	if (cluster->control)
 		weft_control_close(&cluster->control);
 	cluster->node = NULL;

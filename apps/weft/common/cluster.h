@@ -34,12 +34,22 @@ struct cluster {
 	weft_control_event_fn *on_event; /* may be set before connecting; its user is this */
 	struct weft_node *node;
 	struct weft_control *control;
+	bool stops_itself; /* when the cluster is replaced, however long that takes */
+	/* Of common/outage.c. */
+	struct weft_timer outage_timer;
+	unsigned int failed_checks, replaced_checks;
+	bool is_monitored, is_replaced;
 };
 
 /* For the default of a command's parser: 0, or ARGP_ERR_UNKNOWN. */
 error_t cluster_option(struct cluster *cluster, int key, const char *arg);
 /* Opens node and control. Returns 0, or the exit status, having said why. */
 int cluster_connect(struct cluster *cluster);
+/*
+ * For a connected command that may run for long. Reports outages and their end on standard error. If the cluster is replaced and
+ * the command has not ended a moment later, says so and exits with STATUS_UNAVAILABLE.
+ */
+void cluster_monitor(struct cluster *cluster);
 /* Also of one that is not connected. */
 void cluster_disconnect(struct cluster *cluster);
 /* For a call that begins now. */

@@ -150,6 +150,7 @@ static int watch(struct config *config)
 
 	if (rc < 0)
 		return rc;
+	cluster_monitor(&config->cluster);
 	stream_catch_signals();
 	while (!watching.ended && !stream_interrupted && fflush(stdout) == 0 && !ferror(stdout))
 		weft_worker_turn(weft_control_worker(control), weft_clock_now(weft_clock_real()) + SIGNAL_LOOK_NS);

@@ -176,6 +176,7 @@ static void print_status(const struct config *config)
 /* Prints each stage until the end. It waits out elections, as the rollout does. */
 static int follow(struct config *config, int64_t id)
 {
+	cluster_monitor(&config->cluster);
 	for (uint64_t shown = 0;;) {
 		uint64_t until_ns = weft_clock_now(weft_clock_real()) + POLL_NS;
 		int rc = load(config);

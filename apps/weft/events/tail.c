@@ -109,6 +109,7 @@ int events_tail(struct events_command *command)
 	uint64_t save_ns = 0;
 	char *cursor = NULL;
 
+	cluster_monitor(&command->cluster);
 	stream_catch_signals();
 	tail.error = command->cursor_file ? load_cursor(command->cursor_file, &cursor) : 0;
 	opts.cursor = cursor ?: command->from_start || command->filter.since_ns ? "0" : NULL;

@@ -146,8 +146,10 @@ int hold_and_run(struct hold_args *args)
 
 	start_log(args->is_election ? "weft elect" : "weft lock");
 	status = cluster_connect(&args->cluster);
-	if (status == 0)
+	if (status == 0) {
+		cluster_monitor(&args->cluster);
 		rc = acquire_and_run(&holder);
+	}
 	job_close(&holder.job);
 	if (status != 0)
 		return status;

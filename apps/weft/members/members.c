@@ -124,6 +124,7 @@ static int watch(struct members *members)
 
 	if (rc < 0)
 		return rc;
+	cluster_monitor(&members->cluster);
 	stream_catch_signals();
 	while (!stream_interrupted && !ferror(stdout))
 		overlay_pause(&members->cluster, FLUSH_NS);

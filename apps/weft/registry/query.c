@@ -61,6 +61,7 @@ int registry_wait(struct registry_args *args)
 	struct weft_instance instance;
 	int rc = catch_up(args);
 
+	cluster_monitor(&args->cluster);
 	if (rc == 0)
 		rc = weft_registry_wait(args->cluster.control, args->name, &args->filter, deadline_ns, &instance);
 	if (rc == 0)
@@ -98,6 +99,7 @@ int registry_watch(struct registry_args *args)
 	struct watching watching = {.args = args};
 	int rc = weft_registry_watch(args->cluster.control, args->name, print_event, &watching, &watching.watch);
 
+	cluster_monitor(&args->cluster);
 	while (watching.watch && !args->other_cluster)
 		weft_worker_turn(weft_control_worker(args->cluster.control), WEFT_NEVER);
 	weft_registry_watch_close(&watching.watch);

@@ -148,6 +148,8 @@ static int register_and_run(struct wrapper *wrapper)
 	if (is_shared && weft_control_shared_network_is_secure(args->cluster.control) && !has_security_settings())
 		return weft_set_error(WEFT_EACCES, "the shared network is encrypted, and weftd cannot give the command "
 						   "credentials: set WEFT_KEY_FILE or WEFT_TLS_DIR");
+	if (args->registration.standby || !args->registration.unique)
+		cluster_monitor(&args->cluster);
 	args->registration.on_event = on_registration;
 	args->registration.user = wrapper;
 	if (is_shared)

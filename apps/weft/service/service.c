@@ -238,6 +238,8 @@ static int logs(struct service_args *args, uint64_t deadline_ns)
 		return rc;
 	rc = args->follow ? weft_events_subscribe(events, &opts, &subscription)
 			  : weft_events_query(events, &filter, deadline_ns, &found);
+	if (args->follow)
+		cluster_monitor(&args->cluster);
 	while (rc == 0 && args->follow && !ferror(stdout))
 		weft_worker_turn(weft_control_worker(args->cluster.control), WEFT_NEVER);
 	for (size_t i = 0; found && i < found->count; i++)
@@ -262,6 +264,8 @@ static int run_logs(int argc, char **argv)
 static int supervise(struct service_args *args, uint64_t deadline_ns)
 {
 	(void)deadline_ns;
+	args->cluster.stops_itself = true;
+	cluster_monitor(&args->cluster);
 	return weft_supervisor_run(args->cluster.control, &args->file, args->stop_fd);
 }
 

@@ -147,6 +147,7 @@ static int watch(struct state_cli *command, uint64_t deadline_ns)
 				       &command->watch);
 
 	(void)deadline_ns;
+	cluster_monitor(&command->cluster);
 	stream_catch_signals();
 	while (command->watch && !stream_interrupted && fflush(stdout) == 0 && !ferror(stdout))
 		weft_worker_turn(worker, weft_worker_now(worker) + TURN_NS);

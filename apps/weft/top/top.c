@@ -85,6 +85,8 @@ static void run(struct top *top)
 	bool is_live = isatty(STDOUT_FILENO) && !top->cluster.json && !top->count;
 	uint64_t next_ns = now_ns();
 
+	if (top->cluster.control)
+		cluster_monitor(&top->cluster);
 	stream_catch_signals();
 	if (is_live) {
 		fputs("\033[H\033[2J", stdout);

@@ -156,6 +156,7 @@ static int serve(struct task_runner *runner, struct weft_worker *worker)
 
 	if (!is_executable(command->arguments[0])) /* so that a typo costs no task an attempt */
 		return weft_set_error(WEFT_EIO, "cannot run %s: %m", command->arguments[0]);
+	cluster_monitor(&command->cluster);
 	rc = weft_task_queue_serve(command->queue, &command->serve, cluster_deadline(&command->cluster));
 	if (rc < 0)
 		return rc;

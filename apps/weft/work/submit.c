@@ -86,6 +86,7 @@ int work_submit(struct work_command *command)
 	char error[WEFT_ERROR_BYTES];
 	int rc, flushed;
 
+	cluster_monitor(&command->cluster);
 	rc = command->reads_lines || strcmp(data, "-") == 0 ? submit_input(command)
 							    : submit(command, data, strlen(data));
 	/* Also after an error, so that the ids of the tasks before it are printed. */

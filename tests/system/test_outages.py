@@ -1,0 +1,43 @@
+# SPDX-License-Identifier: Apache-2.0
+"""No long-running command waits in silence for its cluster (docs/cluster.md)."""
+import subprocess
+from pathlib import Path
+
+from harness import eventually
+
+COMMANDS = ["config watch", "registry watch name", "registry wait absent", "registry register name -- sleep 600",
+            "state watch key", "members --watch", "events tail", "service logs s --follow", "work serve jobs -- true",
+            "work submit other --lines", "work submit idle --fast x", "top", "barrier stage --count 2",
+            *["lock job --doubt 5m -- sleep 600", "elect boss --doubt 5m -- sleep 600"] * 2]
+
+
+def test_commands_report_an_outage_resume_and_exit_when_the_cluster_is_replaced(host):
+    def weftd(directory):
+        return host.weftd("--founders", 1, "--grace", "10m", "--data-dir", directory)
+
+    def start(line):
+        own, dashes, command = line.partition(" -- ")
+        return host.start("weft", *f"{own} --timeout 5m{dashes}{command}".split(), stdin=subprocess.PIPE)
+
+    member = weftd("old")
+    host.await_cluster()
+    commands = [start(line) for line in COMMANDS]
+    subscriber = host.start("weft", "sub", "news", "--verbose")
+    subscriber.expect("subscribed")
+    for command in commands:
+        eventually(lambda: "view" in Path(f"/proc/{command.pid}/maps").read_text(), "a connection")
+    eventually(lambda: host.run("weft", "registry", "ls").stdout.count("default/") == 6, "all registrations")
+    member.kill()
+    subscriber.expect("weftd has gone")
+    for command in commands:
+        command.expect("waiting for the cluster")
+    member = weftd("old")
+    for command in commands:
+        command.expect("available again")
+    member.kill()
+    weftd("new")
+    for command in commands:
+        assert command.wait() in (1, 4, 5)
+        assert any(word in command.stderr.splitlines()[-1] for word in ("replaced", "founded anew", "was lost"))
+    host.run("weft", "pub", "news", "--wait", 1, "--timeout", "1m", input="resumed\n")
+    subscriber.expect("resumed")
