@@ -19,7 +19,6 @@
 
 #define REPORT_AGAIN_NS UINT64_C(50000000)
 #define READY_AGAIN_NS UINT64_C(1000000000)
-#define STACK_MIN_KIB 128ul
 #define QUIET_NS UINT64_C(60000000000)
 
 static const char *const phase_texts[] = {
@@ -48,11 +47,8 @@ static void on_signal(int number)
 static int prepare_process(void)
 {
 	struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
-	struct rlimit files, stack;
+	struct rlimit files;
 
-	if (getrlimit(RLIMIT_STACK, &stack) == 0 && stack.rlim_cur < STACK_MIN_KIB * 1024)
-		return weft_set_error(WEFT_ENOMEM, "a member needs %lu KiB of stack (RLIMIT_STACK): raise ulimit -s",
-				      STACK_MIN_KIB);
 	signals.fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	if (signals.fd < 0)
 		return weft_set_error(weft_error_from_errno(errno), "no descriptor for signals: eventfd: %m");

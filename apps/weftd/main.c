@@ -11,8 +11,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <weft/nearest.h>
 #include <weft/version.h>
+
+#define STACK_MIN_KIB 128ul
 
 #define STATUS_USAGE 2 /* also for settings that are wrong: starting again will not help */
 #define FIRST_SETTING 256
@@ -122,6 +125,17 @@ static int refuse(void)
 	return STATUS_USAGE;
 }
 
+/* Before the settings are read, which takes much of it. */
+static int check_stack(void)
+{
+	struct rlimit stack;
+
+	if (getrlimit(RLIMIT_STACK, &stack) == 0 && stack.rlim_cur < STACK_MIN_KIB * 1024)
+		return weft_set_error(WEFT_ENOMEM, "a member needs %lu KiB of stack (RLIMIT_STACK): raise ulimit -s",
+				      STACK_MIN_KIB);
+	return 0;
+}
+
 static int act(const struct arguments *arguments)
 {
 	const struct origins *origins = &arguments->origins;
@@ -163,6 +177,8 @@ int main(int argc, char **argv)
 		print_help();
 	else if (arguments.action == 'V')
 		printf("weftd %s\n", weft_version());
+	else if (!arguments.action && check_stack() < 0)
+		status = weft_fail("weftd");
 	else
 		status = act(&arguments);
 	if (fflush(stdout) == 0 && !ferror(stdout))
