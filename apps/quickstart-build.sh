@@ -26,7 +26,7 @@ prepare()
 	local options
 	! $built || return 0
 	headline "weft: preparing"
-	if [ -e "${CONDA_PREFIX:-/nonexistent}/bin/protoc-c" ] && [ -n "${CMAKE_ARGS:-}" ]; then
+	if [ -e "${CONDA_PREFIX:-/nonexistent}/bin/protoc-gen-c" ] && [ -n "${CMAKE_ARGS:-}" ]; then
 		echo "using the conda environment $CONDA_PREFIX"
 		build=build/conda # CMake cannot change an existing build's compiler
 	elif ! .ci/install-packages build; then

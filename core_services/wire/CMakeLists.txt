@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 # The control plane's messages: NAME.proto is included as "wire/NAME.pb-c.h".
-find_program(PROTOC_C protoc-c REQUIRED)
+set(plugin "")
+if(PROTOC_C MATCHES "protoc$")
+  set(plugin "--plugin=${PROTOC_GEN_C}")
+endif()
 file(GLOB protos CONFIGURE_DEPENDS *.proto)
 set(generated "${PROJECT_BINARY_DIR}/generated")
 file(MAKE_DIRECTORY "${generated}")
@@ -10,7 +13,7 @@ foreach(proto ${protos})
   list(APPEND sources "${generated}/wire/${name}.pb-c.c" "${generated}/wire/${name}.pb-c.h")
 endforeach()
 add_custom_command(OUTPUT ${sources} DEPENDS ${protos}
-                   COMMAND ${PROTOC_C} "-I${PROJECT_SOURCE_DIR}/core_services" "--c_out=${generated}" ${protos})
+                   COMMAND ${PROTOC_C} ${plugin} "-I${PROJECT_SOURCE_DIR}/core_services" "--c_out=${generated}" ${protos})
 add_library(weft_messages STATIC ${sources})
 target_include_directories(weft_messages SYSTEM PUBLIC "${generated}")
 target_link_libraries(weft_messages PUBLIC PkgConfig::CONTROL)
