@@ -72,15 +72,17 @@ def a_receive_can_be_cancelled():
 
 
 def a_short_buffer_is_an_error():
-    # pml ob1 checks the length only of an eager message, over any transport with RDMA.
-    for length in (100, 1 << 20) if os.environ["OMPI_MCA_pml"] == "cm" else (100,):
-        send = world.Isend(bytes(length), right, 2)
+    # With RDMA, pml ob1 stores the whole message before it reports the error, over Open MPI's own transports too.
+    overruns = os.environ["OMPI_MCA_pml"] == "ob1" and os.environ.get("OMPI_MCA_pml_ob1_max_rdma_per_request") != "0"
+    for length in 100, 1 << 20:
+        send, memory = world.Isend(b"x" * length, right, 2), bytearray(length)
         try:
-            world.Recv(bytearray(10), left, 2)
+            world.Recv(memoryview(memory)[:10], left, 2)
         except MPI.Exception as error:
             assert error.error_class == MPI.ERR_TRUNCATE
         else:
             raise AssertionError(f"{length} bytes fit into 10")
+        assert not any(memory[10:]) or (overruns and length > 4096)
         send.Wait()
 
 
