@@ -215,5 +215,7 @@ struct fi_provider *fi_prov_ini(void)
 			"Adapt completions and errors to Open MPI's btl/ofi (default: no)");
 	fi_param_define(&wfi_provider, "ompi_recursive_locks", FI_PARAM_BOOL,
 			"Avoid the deadlock in dynamic windows of Open MPI before 4.1.5 (default: no)");
+	fi_param_define(&wfi_provider, "ompi_uneven_windows", FI_PARAM_BOOL,
+			"Correct windows over unevenly spread ranks in Open MPI before 4.1.5 (default: no)");
 	return &wfi_provider;
 }

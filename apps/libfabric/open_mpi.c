@@ -9,16 +9,37 @@
  */
 #include "provider.h"
 
+#include <link.h>
+
 #define EXCLUSIVE ((uint64_t)1 << 63) /* in a reader-writer lock of osc/rdma; the low bits count readers */
+
+static int match_library(struct dl_phdr_info *library, size_t size, void *argument)
+{
+	const char **name = argument;
+
+	(void)size;
+	if (!strstr(library->dlpi_name, *name))
+		return 0;
+	*name = library->dlpi_name;
+	return 1;
+}
+
+/* The path of a loaded library that contains name, or NULL. */
+static const char *loaded_library(const char *name)
+{
+	return dl_iterate_phdr(match_library, &name) ? name : NULL;
+}
 
 void wfi_ompi_configure(struct wfi_ep *ep)
 {
 	/* Other users of libfabric inherit the same environment. */
 	if ((ep->caps & (FI_RMA | FI_ATOMIC | FI_TAGGED)) != (FI_RMA | FI_ATOMIC) ||
-	    !(ep->tx.op_flags & FI_DELIVERY_COMPLETE))
+	    !(ep->tx.op_flags & FI_DELIVERY_COMPLETE) || !loaded_library("open-pal"))
 		return;
 	ep->is_ompi_btl = wfi_param_bool("ompi_btl", false);
 	ep->has_recursive_locks = wfi_param_bool("ompi_recursive_locks", false);
+	if (wfi_param_bool("ompi_uneven_windows", false))
+		wfi_ompi_fix_windows(loaded_library("/mca_btl_ofi.so"));
 	if (ep->is_ompi_btl)
 		ep->tx.op_flags &= ~FI_DELIVERY_COMPLETE; /* RMA and atomics complete on delivery regardless */
 }

@@ -6,7 +6,7 @@ import stat
 
 import pytest
 
-from harness import BUILD
+from harness import BUILD, SOURCE, compile_c
 from mpi_helpers import counters, mpi_env, mpirun, scenes_fixture, settings  # noqa: F401
 
 
@@ -27,6 +27,14 @@ def test_a_rank_that_computes_keeps_its_encrypted_link(network, scenes):
     seen = counters(done.stderr)
     assert done.stdout.count("done") == 2
     assert seen["received_bytes"] >= 8 << 20 and seen["network_peers"] == 2 and seen["single_copy_bytes"] == 0
+
+
+def test_a_window_may_have_different_displacement_units(network, scenes):
+    hosts = network.host(), network.host()
+    env = settings(hosts[0])
+    if env["FI_WEFT_OMPI_UNEVEN_WINDOWS"] == "0":
+        pytest.skip("the workaround is for Open MPI before 4.1.5")
+    assert hosts[0].run(*mpirun(hosts, scenes, "units"), env=env).stdout.count("done") == 2
 
 
 def test_a_killed_rank_fails_the_receive_that_waits_for_it(host, scenes):
@@ -125,7 +133,24 @@ def test_a_message_beyond_2_gib(host, scenes, path):
     words = (1 << 28) + 1000
     done = host.run(*mpirun([host, host], scenes, words), env={**settings(host), **path}, timeout=240)
     assert done.stdout.count("done") == 2
-    assert counters(done.stderr)["received_bytes" if path else "single_copy_bytes"] >= 8 * words
+    seen = counters(done.stderr)
+    assert seen["received_bytes"] + seen["single_copy_bytes"] >= 8 * words
+    # Open MPI reads 8 MiB at a time, and the remainder is too short for a single copy.
+    assert seen["single_copy_bytes"] == (0 if path else 2 << 30)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("options, env", [(["--pml=cm", "--rma"], {}),
+                                          ([], {"OMPI_MCA_pml_ob1_max_rdma_per_request": "0"})], ids=["cm", "no-rdma"])
+def test_settings_that_protect_a_short_receive_buffer(host, options, env):
+    command = mpirun([host, host], "/usr/bin/python3", "-m", "mpi4py", SOURCE / "tests/system/programs/mpi_checks.py")
+    assert host.run(*command, env={**settings(host, *options), **env}).stdout == "passed\n"
+
+
+def test_a_native_program_gets_an_error_under_the_settings_for_open_mpi(host):
+    program = compile_c(SOURCE / "tests/system/programs/fi_endpoint.c", host.directory / "fi_endpoint", "-lfabric")
+    done = host.run(program, env=settings(host, "--iface=missing"))
+    assert done.stdout == "refused\n" and "FI_WEFT_IFACE" in done.stderr
 
 
 def test_mpi_env_creates_one_private_key(host):

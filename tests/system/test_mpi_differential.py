@@ -87,6 +87,11 @@ def test_two_hosts(stack, network):
 
 
 @FULL
+def test_three_hosts_with_unequal_numbers_of_ranks(stack, network):
+    assert stack.compare([network.host() for _ in range(3)], threads=False)["network_peers"] >= 10
+
+
+@FULL
 def test_a_burst_of_sends_arrives_in_order_without_an_acknowledgement_each(stack, network):
     done = stack.run_over_weft([network.host(), network.host()], [], "burst")
     assert 100_000 <= counters(done.stderr)["sent_messages"] < 110_000

@@ -256,6 +256,7 @@ static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 		{"FI_PROVIDER", variable("FI_PROVIDER") ? "weft" : NULL}, /* a site's filter would hide weft */
 		{"FI_WEFT_OMPI_BTL", "1"},
 		{"FI_WEFT_OMPI_RECURSIVE_LOCKS", env->mpi.release < MPI_RELEASE(4, 1, 5) ? "1" : "0"},
+		{"FI_WEFT_OMPI_UNEVEN_WINDOWS", env->mpi.release < MPI_RELEASE(4, 1, 5) ? "1" : "0"},
 	};
 	int rc = 0;
 
@@ -281,9 +282,6 @@ static void explain(const struct mpi_env *env)
 			     : "to use weft within a host, MPICH treats each rank as a host, so ranks cannot share a window's memory");
 	else if (!env->pml)
 		note("using the slower pml ob1, because Open MPI's pml cm delivers wrong data with some datatypes");
-	if (env->mpi.family == MPI_OPEN_MPI && env->mpi.release < MPI_RELEASE(4, 1, 5) &&
-	    strcmp(env->network, "shm") != 0)
-		note("with Open MPI before 4.1.5, an MPI window on three or more hosts needs the same number of ranks on each");
 }
 
 static int collect(json_t *variables, const struct mpi_env *env)
