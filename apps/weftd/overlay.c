@@ -25,6 +25,7 @@
 
 #define POLL_NS UINT64_C(100000000)
 #define ADMISSION_WAIT_NS UINT64_C(5000000000)
+#define RESTART_WAIT_NS UINT64_C(2000000000) /* for a member to learn that it was removed while it was down */
 #define LEAVE_TIMEOUT_NS UINT64_C(2000000000)
 #define LEAVE_POLL_NS UINT64_C(5000000)
 #define LINK_IDLE_NS UINT64_C(5000000000)
@@ -155,6 +156,8 @@ static void apply_group(struct overlay *overlay, json_t *group)
 	struct weft_mesh_opts opts;
 
 	close_mesh(overlay);
+	if (!json_integer_value(group))
+		return;
 	weft_mesh_opts_init(&opts, sizeof opts);
 	opts.cluster = setup->member.cluster;
 	opts.cluster_id = (uint64_t)json_integer_value(group);
@@ -379,7 +382,7 @@ void overlay_update(struct overlay *overlay)
 	weft_timer_set(runner, &overlay->poll, (weft_worker_now(runner) / POLL_NS + 1) * POLL_NS);
 	events_observe(overlay->member, weft_node_name(overlay->node));
 	adaptive_update();
-	group = weft_member_group(overlay->member);
+	group = weft_member_is_removed(overlay->member) ? 0 : weft_member_group(overlay->member);
 	if (may_start(overlay, weft_worker_now(runner)) && group != overlay->group &&
 	    post(overlay, apply_group, json_integer((json_int_t)group))) {
 		overlay->group = group;
@@ -451,6 +454,7 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 				    .stop.run = stop,
 				    .reauthorize.run = authorize_topics,
 				    .seeds = json_object()};
+	overlay->start_ns = weft_worker_renew_now(weft_member_worker(member)) + RESTART_WAIT_NS;
 	sem_init(&overlay->started, 0, 0);
 	weft_timer_init(&overlay->poll, on_poll, overlay);
 	weft_timer_init(&overlay->seed_timer, try_next_seed, overlay);

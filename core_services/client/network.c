@@ -6,6 +6,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <weft/log.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #define POLL_NS CLIENT_MS
 #define RETRY_NS (2000 * CLIENT_MS)
@@ -154,12 +157,39 @@ static void import_credentials(struct weft_control *control, const void *credent
 	}
 }
 
+static void import_file(struct weft_control *control, int fd)
+{
+	struct stat file;
+	void *data = fstat(fd, &file) < 0 ? MAP_FAILED : mmap(NULL, (size_t)file.st_size, PROT_READ, MAP_PRIVATE, fd, 0);
+
+	close(fd);
+	if (data == MAP_FAILED) {
+		import_credentials(control, "", 1); /* which reports the failure */
+		return;
+	}
+	import_credentials(control, data, (size_t)file.st_size);
+	munmap(data, (size_t)file.st_size);
+}
+
+static void withdraw_credentials(struct weft_control *control)
+{
+	weft_node_withdraw_credentials(control->node);
+	if (control->network.has_credentials)
+		return;
+	import_credentials(control, "", 1); /* a node with its own goes on, and any other stops waiting */
+}
+
 bool weft__network_receive(struct weft_control *control, int fd)
 {
-	uint8_t *credentials = control->line->wants_credentials ? malloc(DOOR_CREDENTIALS_MAX_BYTES) : NULL;
-	ssize_t len = credentials ? recv(fd, credentials, DOOR_CREDENTIALS_MAX_BYTES, MSG_DONTWAIT) : 0;
+	char *credentials = control->line->wants_credentials ? malloc(DOOR_CREDENTIALS_MAX_BYTES) : NULL;
+	int file = -1;
+	ssize_t len = credentials ? weft__door_receive(fd, credentials, DOOR_CREDENTIALS_MAX_BYTES, &file) : 0;
 
-	if (len > 0) {
+	if (file >= 0) {
+		import_file(control, file);
+	} else if (len == 1 && *credentials == *DOOR_CREDENTIALS_WITHDRAWN) {
+		withdraw_credentials(control);
+	} else if (len > 0) {
 		import_credentials(control, credentials, (size_t)len);
 		explicit_bzero(credentials, (size_t)len);
 	}

@@ -117,19 +117,8 @@ static void decline(struct offer *offer)
 static bool receive(struct weft_control *control, struct offer *offer)
 {
 	uint8_t data[DOOR_WELCOME_MAX_BYTES];
-	union {
-		char bytes[CMSG_SPACE(sizeof(int))];
-		struct cmsghdr head;
-	} rights = {{0}};
-	struct iovec piece = {data, sizeof data};
-	struct msghdr message = {.msg_iov = &piece,
-				 .msg_iovlen = 1,
-				 .msg_control = rights.bytes,
-				 .msg_controllen = CMSG_LEN(sizeof(int))}; /* no room for a second */
-	ssize_t got = recvmsg(offer->door_fd, &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+	ssize_t got = weft__door_receive(offer->door_fd, data, sizeof data, &offer->view_fd);
 
-	if (rights.head.cmsg_len == CMSG_LEN(sizeof(int)) && rights.head.cmsg_type == SCM_RIGHTS)
-		memcpy(&offer->view_fd, CMSG_DATA(&rights.head), sizeof(int));
 	if (got <= 0 || !weft__search_consider(control, data, (size_t)got, offer))
 		return false;
 	return offer->view_fd >= 0 ||

@@ -18,6 +18,11 @@ uint64_t weft_member_group(const struct weft_member *member)
 	return weft__replica_group(&member->replica);
 }
 
+bool weft_member_is_removed(const struct weft_member *member)
+{
+	return weft__replica_is_removed(&member->replica);
+}
+
 void weft_member_peers(const struct weft_member *member, weft_member_peer_fn *visit, void *user)
 {
 	const struct raft_membership *membership = weft__replica_membership(&member->replica);

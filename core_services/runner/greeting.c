@@ -113,6 +113,9 @@ static void greet(struct replica *replica, struct peer *peer, const Pb__Greeting
 		greeting.is_duplicate = namesake && namesake->is_duplicate;
 	else
 		greeting.is_duplicate = replica->joining.is_duplicate && !replica->joining.was_admitted;
+	if (peer->hindrance && strcmp(peer->hindrance, RUNNER_REMOVED) == 0 &&
+	    weft__raft_membership_find(weft__raft_membership(replica->raft), peer->said.id))
+		peer->hindrance = NULL; /* it has been added again */
 	if (!namesake && peer->hindrance && weft__replica_leads(replica))
 		greeting.hindrance = (char *)peer->hindrance;
 	greeting.contacts = contacts.each;
@@ -290,6 +293,7 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 			"another member is named %s: give this one another name, or end the other and `weft raft remove` it",
 			replica->self.name);
 	}
+	replica->joining.is_removed |= !replica->current && replica->joining.was_admitted && strcmp(greeting->hindrance, RUNNER_REMOVED) == 0;
 	if (greeting->hindrance[0] && !replica->current)
 		weft__joining_hindered(replica, "it %s", greeting->hindrance);
 	if (!greeting->is_answer)

@@ -36,6 +36,11 @@ bool weft__joining_is_over(const struct replica *replica)
 	return weft__roles_match(record, &wanted);
 }
 
+bool weft__replica_is_removed(const struct replica *replica)
+{
+	return replica->joining.is_removed;
+}
+
 void weft__joining_hurry(struct replica *replica)
 {
 	replica->joining.greet_ns = 0;
@@ -134,6 +139,7 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	struct joining *joining = &replica->joining;
 	bool heard_all, is_over = weft__joining_is_over(replica);
 
+	joining->is_removed &= !replica->current;
 	if (is_over || now_ns > joining->hindered_ns + HINDERED_NS)
 		joining->hindrance[0] = 0;
 	if (is_over) {

@@ -40,7 +40,7 @@ static bool consider(struct peer *peer, const struct cluster_roster *roster, str
 		return false;
 	}
 	if (peer->was_admitted && !weft__raft_membership_find(roster->membership, peer->said.id)) {
-		change->why = "was removed from the cluster: `weft raft add` lets it in again";
+		change->why = RUNNER_REMOVED;
 	} else if (weft__roles_admit(roster, &peer->said, change)) {
 		peer->hindrance = NULL;
 		return true;

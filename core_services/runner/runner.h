@@ -25,6 +25,8 @@
 #define RUNNER_VERSION_LEAST 1
 #define RUNNER_MS UINT64_C(1000000)
 #define RUNNER_APPLIES_NS (2000 * RUNNER_MS) /* one wants to be let in for so long after its last greeting */
+/* A removed member recognises this text from a leader of any version, so it must not change. */
+#define RUNNER_REMOVED "was removed from the cluster: `weft raft add` lets it in again"
 
 struct joining {
 	struct seeds seeds;
@@ -35,6 +37,7 @@ struct joining {
 	uint64_t greet_ns;   /* when all are greeted next */
 	uint64_t pause_ns;
 	bool was_admitted;
+	bool is_removed; /* a leader has said so, and it has not served since */
 	bool is_duplicate;     /* it has been told so, and tells each later leader */
 	uint64_t duplicate_id; /* of the last member that greeted under this one's name */
 	char hindrance[256];

@@ -126,6 +126,44 @@ int weft__door_socket(int *out)
 	return 0;
 }
 
+union fd_control {
+	char bytes[CMSG_SPACE(sizeof(int))];
+	struct cmsghdr head;
+};
+
+bool weft__door_send(int fd, const void *data, size_t len_bytes, int passed_fd)
+{
+	union fd_control rights = {{0}};
+	struct iovec piece = {(void *)data, len_bytes};
+	struct msghdr message = {.msg_iov = &piece, .msg_iovlen = 1};
+
+	if (passed_fd >= 0) {
+		rights.head.cmsg_len = CMSG_LEN(sizeof passed_fd);
+		rights.head.cmsg_level = SOL_SOCKET;
+		rights.head.cmsg_type = SCM_RIGHTS;
+		memcpy(CMSG_DATA(&rights.head), &passed_fd, sizeof passed_fd);
+		message.msg_control = rights.bytes;
+		message.msg_controllen = sizeof rights.bytes;
+	}
+	return sendmsg(fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL) > 0;
+}
+
+ssize_t weft__door_receive(int fd, void *data, size_t size_bytes, int *passed_fd)
+{
+	union fd_control rights = {{0}};
+	struct iovec piece = {data, size_bytes};
+	struct msghdr message = {.msg_iov = &piece,
+				 .msg_iovlen = 1,
+				 .msg_control = rights.bytes,
+				 .msg_controllen = CMSG_LEN(sizeof(int))}; /* no room for a second */
+	ssize_t got = recvmsg(fd, &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+
+	*passed_fd = -1;
+	if (rights.head.cmsg_len == CMSG_LEN(sizeof(int)) && rights.head.cmsg_type == SCM_RIGHTS)
+		memcpy(passed_fd, CMSG_DATA(&rights.head), sizeof(int));
+	return got;
+}
+
 bool weft__door_trusts(const struct doors *doors, int fd, struct ucred *who)
 {
 	socklen_t len = sizeof *who;

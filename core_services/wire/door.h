@@ -14,7 +14,8 @@
 #define DOOR_VERSION 1u /* of all that a process and a member say to each other */
 #define DOOR_SLOTS 32u
 #define DOOR_WELCOME_MAX_BYTES 512u
-#define DOOR_CREDENTIALS_MAX_BYTES (192u << 10) /* fits a socket's default buffer */
+#define DOOR_CREDENTIALS_MAX_BYTES (192u << 10) /* fits a socket's default buffer; more goes in a memfd */
+#define DOOR_CREDENTIALS_WITHDRAWN "W" /* one byte in their place */
 #define DOOR_ADVERTISE_MAX 200u                 /* so that a Welcome fits */
 #define SHARED_ADDRESS "member:"                /* how an address on a shared network begins */
 
@@ -42,6 +43,9 @@ unsigned int weft__doors_count(const struct doors *doors);
 socklen_t weft__door_address(const struct doors *doors, unsigned int index, struct sockaddr_un *out);
 /* A socket for either side, which never waits. -WEFT_EMFILE, -WEFT_ENOMEM. */
 int weft__door_socket(int *out);
+/* One packet, with a descriptor unless passed_fd is -1. Neither waits. The second returns as recv does, and gives *passed_fd or -1. */
+bool weft__door_send(int fd, const void *data, size_t len_bytes, int passed_fd);
+ssize_t weft__door_receive(int fd, void *data, size_t size_bytes, int *passed_fd);
 /* Who is at the other end, and whether that user is trusted. */
 bool weft__door_trusts(const struct doors *doors, int fd, struct ucred *who);
 

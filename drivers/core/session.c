@@ -54,6 +54,7 @@ struct weft__session *weft__session_open(struct weft__security *security, bool i
 		return NULL;
 	session->security = security;
 	session->is_server = is_server;
+	session->reloads = atomic_load_explicit(&security->reloads, memory_order_relaxed);
 	session->generation = atomic_load_explicit(&security->generation, memory_order_relaxed);
 	if (security->module->tls_open(security->credentials, &opts, &session->tls) == 0 &&
 	    (is_server || !weft__session_feed(session, NULL, 0)))
@@ -80,6 +81,14 @@ void weft__session_close(struct weft__session *session)
 static enum weft__refusal malformed(const char *what)
 {
 	weft_set_error_static(WEFT_EPROTO, what);
+	return WEFT__REFUSAL_PROTOCOL;
+}
+
+static enum weft__refusal check_withdrawn(const struct weft__security *security)
+{
+	if (!atomic_load_explicit(&security->is_withdrawn, memory_order_relaxed))
+		return WEFT__REFUSAL_NONE;
+	weft_set_error_static(WEFT_EACCES, "weftd has withdrawn our credentials; its log says why");
 	return WEFT__REFUSAL_PROTOCOL;
 }
 
@@ -127,7 +136,7 @@ enum weft__refusal weft__session_feed(struct weft__session *session, const void 
 		session->out = out;
 		session->out_bytes = (uint32_t)total_bytes;
 	}
-	return rc == 1 ? finish(session) : WEFT__REFUSAL_NONE;
+	return rc == 1 ? check_withdrawn(session->security) ?: finish(session) : WEFT__REFUSAL_NONE;
 }
 
 /* ---- hellos ---- */
@@ -160,9 +169,9 @@ enum weft__refusal weft__session_check_name(const struct weft__session *session,
 	const struct weft__secure *module = session->security->module;
 	char prefix[sizeof session->node], *suffix;
 
-	/* Processes that share a certificate call themselves NAME_SUFFIX. No host name has an underscore. */
+	/* Processes that share a certificate call themselves NAME_NUMBER. */
 	suffix = strrchr(strcpy(prefix, node), '_');
-	if (suffix && suffix > prefix) {
+	if (suffix && suffix > prefix && suffix[1] && !suffix[1 + strspn(suffix + 1, "0123456789")]) {
 		*suffix = 0;
 		if (!module->check_name(session->identity, prefix))
 			return WEFT__REFUSAL_NONE;
@@ -188,9 +197,33 @@ enum weft__refusal weft__session_recheck(struct weft__session *session)
 	unsigned int generation = atomic_load_explicit(&security->generation, memory_order_relaxed);
 
 	if (session->generation == generation)
-		return WEFT__REFUSAL_NONE;
+		return check_withdrawn(security);
 	session->generation = generation;
 	return security->module->recheck(security->credentials, session->identity);
+}
+
+bool weft__session_needs_handshake(const struct weft__session *session)
+{
+	return session->security->certificates &&
+	       session->reloads != atomic_load_explicit(&session->security->reloads, memory_order_relaxed);
+}
+
+void weft__session_take_identity(struct weft__session *session, struct weft__session *from)
+{
+	struct weft__identity *old = session->identity;
+
+	session->identity = from->identity;
+	session->generation = from->generation;
+	session->reloads = from->reloads;
+	from->identity = old;
+}
+
+/* Any other refusal is a mistake in a rotation, which must not cut a running link. */
+bool weft__session_on_refusal(struct weft__session *session, const struct weft__session *repeated)
+{
+	if (repeated)
+		session->reloads = repeated->reloads;
+	return repeated && repeated->is_revoked;
 }
 
 /* ---- errors ---- */

@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include <weft/errors.h>
 #include <weft/log.h>
+#include <weft/problem.h>
 
 struct weft__credentials {
 	char path[PATH_MAX];                  /* absolute; empty if there are no files */
@@ -18,6 +19,8 @@ struct weft__credentials {
 	bool directory, member;
 	pthread_mutex_t update_lock; /* held for a whole reload, which handshakes must not wait for */
 	char logged_error[WEFT_ERROR_BYTES];
+	bool reports_problems;
+	struct weft_metric *expiry; /* only a member has it: the gauges of two nodes in a process would add up */
 	pthread_mutex_t lock; /* of `current` */
 	struct weft__snapshot *current;
 };
@@ -78,15 +81,12 @@ static int read_first(struct weft__credentials *credentials, const struct weft__
 	return read_files(credentials, out);
 }
 
-/* As peers will check it, who also accept NAME_SUFFIX. */
+/* Rules go by a member's name, so it gets no suffix. */
 static enum weft__refusal check_own_name(const char *name, const struct weft__snapshot *snapshot)
 {
 	struct weft__peer self = {.identity = snapshot->own, .chain = snapshot->chain};
-	char prefix[WEFT__SECURE_NAME_MAX + 1], *suffix = strrchr(strcpy(prefix, name), '_');
 
-	if (suffix)
-		*suffix = '\0';
-	return weft__check_name(&self.identity, prefix) ? weft__check_name(&self.identity, name) : WEFT__REFUSAL_NONE;
+	return weft__check_name(&self.identity, name);
 }
 
 static int open_snapshot(const struct weft__credentials *credentials, struct weft__credentials_text *source,
@@ -104,6 +104,19 @@ static int error_of(enum weft__refusal refusal)
 	if (refusal == WEFT__REFUSAL_EXPIRED || refusal == WEFT__REFUSAL_NOT_YET_VALID)
 		return -WEFT_EEXPIRED;
 	return refusal ? -WEFT_EACCES : 0;
+}
+
+static void report_problems(struct weft__credentials *credentials)
+{
+	if (!credentials->reports_problems)
+		return;
+	if (credentials->directory)
+		weft__certificate_report(credentials->current, credentials->path, credentials->member ? &credentials->expiry : NULL);
+	if (credentials->logged_error[0])
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "credentials", credentials->path, WEFT_NEVER,
+				   "cannot be reloaded: %s", credentials->logged_error);
+	else
+		weft_problem_clear("credentials", credentials->path);
 }
 
 int weft__credentials_open(const struct weft__credentials_opts *opts, struct weft__credentials **out)
@@ -138,6 +151,8 @@ int weft__credentials_open(const struct weft__credentials_opts *opts, struct wef
 		weft_log(WEFT_LOG_WARN, "security",
 			 "a core dump may contain keys: the program used OpenSSL before weft did action "
 			 "preload libweft-secure.so");
+	credentials->reports_problems = credentials->path[0] && !opts->strict;
+	report_problems(credentials);
 	*out = credentials;
 	return 0;
 }
@@ -146,6 +161,12 @@ void weft__credentials_close(struct weft__credentials *credentials)
 {
 	if (!credentials)
 		return;
+	if (credentials->reports_problems) {
+		weft_problem_clear("credentials", credentials->path);
+		weft_problem_clear("certificate", credentials->path);
+		weft_problem_clear("CRL", credentials->path);
+	}
+	weft_metric_close(&credentials->expiry);
 	weft__snapshot_release(credentials->current);
 	pthread_mutex_destroy(&credentials->lock);
 	pthread_mutex_destroy(&credentials->update_lock);
@@ -216,6 +237,7 @@ static int update(struct weft__credentials *credentials, const void *delegated, 
 		snprintf(credentials->logged_error, sizeof credentials->logged_error, "%s", weft_last_error());
 		weft_log(WEFT_LOG_WARN, "security", "keeping the old credentials: %s", credentials->logged_error);
 	}
+	report_problems(credentials);
 	pthread_mutex_unlock(&credentials->update_lock);
 	return result;
 }

@@ -99,14 +99,14 @@ static bool write_part(BIO *pem, const struct weft__snapshot *snapshot, enum wef
 		for (int i = 0; done && i < sk_X509_num(snapshot->chain); i++)
 			done = PEM_write_bio_X509(pem, sk_X509_value(snapshot->chain, i));
 	}
+	for (int i = 0; done && part == WEFT__PART_CRL && i < sk_X509_CRL_num(snapshot->crls); i++)
+		done = PEM_write_bio_X509_CRL(pem, sk_X509_CRL_value(snapshot->crls, i));
 	X509_STORE_lock(snapshot->store); /* a lookup sorts the objects */
 	for (int i = 0; done && i < sk_X509_OBJECT_num(trusted); i++) {
 		const X509_OBJECT *object = sk_X509_OBJECT_value(trusted, i);
 
 		if (part == WEFT__PART_CA && X509_OBJECT_get0_X509(object))
 			done = PEM_write_bio_X509(pem, X509_OBJECT_get0_X509(object));
-		if (part == WEFT__PART_CRL && X509_OBJECT_get0_X509_CRL(object))
-			done = PEM_write_bio_X509_CRL(pem, X509_OBJECT_get0_X509_CRL(object));
 	}
 	X509_STORE_unlock(snapshot->store);
 	return done;

@@ -11,6 +11,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
 
 #define FILE_MAX_BYTES (16 << 20)
 
@@ -22,6 +24,46 @@ static int cannot_read(const char *path)
 		return weft_set_error(WEFT_ENOENT, "no such file, and the name looks like a key; put the key into a "
 						   "file, and give that file's path");
 	return weft_set_error(weft_error_from_errno(errno), "cannot read %s: %s", path, strerror(errno));
+}
+
+/* CAs publish their CRLs as DER. Replaces *text by the PEM if it is exactly one DER sequence; the PEM reader checks the rest. */
+static bool convert_der_crl(char **text, size_t len)
+{
+	const unsigned char *der = (const unsigned char *)*text, *content = der;
+	char *pem = NULL;
+	long content_len;
+	int tag, class;
+	BIO *bio;
+
+	if (ASN1_get_object(&content, &content_len, &tag, &class, (long)len) != V_ASN1_CONSTRUCTED ||
+	    tag != V_ASN1_SEQUENCE || content + content_len != der + len) {
+		ERR_clear_error();
+		return false;
+	}
+	bio = BIO_new(BIO_s_mem());
+	if (bio && PEM_write_bio(bio, PEM_STRING_X509_CRL, "", der, (long)len) > 0)
+		pem = weft__secret_alloc(BIO_ctrl_pending(bio) + 1);
+	if (pem) {
+		BIO_read(bio, pem, BIO_pending(bio));
+		weft__secret_free(*text);
+		*text = pem;
+	}
+	BIO_free(bio);
+	return pem;
+}
+
+/* The layouts of Kubernetes and of Docker. */
+static const char *const names[WEFT__PARTS][2] = {
+	[WEFT__PART_CA] = {"ca.crt", "ca.pem"},
+	[WEFT__PART_CERT] = {"tls.crt", "cert.pem"},
+	[WEFT__PART_KEY] = {"tls.key", "key.pem"},
+	[WEFT__PART_CRL] = {"ca.crl", "crl.pem"},
+};
+
+static bool is_crl(const char *path)
+{
+	return strcmp(basename(path), names[WEFT__PART_CRL][0]) == 0 ||
+	       strcmp(basename(path), names[WEFT__PART_CRL][1]) == 0;
 }
 
 static int read_open_file(int fd, const char *path, char **out)
@@ -43,7 +85,7 @@ static int read_open_file(int fd, const char *path, char **out)
 		len += (size_t)got;
 	if (got < 0)
 		result = cannot_read(path);
-	else if (strlen(text) != len)
+	else if (!(is_crl(path) && convert_der_crl(&text, len)) && strlen(text) != len)
 		result = weft_set_error(WEFT_EINVAL, "%s is not a text file; convert DER to PEM, and UTF-16 to UTF-8",
 					path);
 	if (result < 0) {
@@ -71,13 +113,6 @@ int weft__file_read(const char *path, char **out)
 
 bool weft__file_of_part(const char *directory, enum weft__part part, char out[PATH_MAX])
 {
-	/* The layouts of Kubernetes and of Docker. */
-	static const char *const names[WEFT__PARTS][2] = {
-		[WEFT__PART_CA] = {"ca.crt", "ca.pem"},
-		[WEFT__PART_CERT] = {"tls.crt", "cert.pem"},
-		[WEFT__PART_KEY] = {"tls.key", "key.pem"},
-		[WEFT__PART_CRL] = {"ca.crl", "crl.pem"},
-	};
 	struct stat status;
 
 	for (unsigned int i = 0; i < 2; i++) {

@@ -11,7 +11,7 @@
 
 enum weft__part { WEFT__PART_KEYS, WEFT__PART_CA, WEFT__PART_CERT, WEFT__PART_KEY, WEFT__PART_CRL, WEFT__PARTS };
 
-/* The text of a regular file, in secret memory. */
+/* The text of a regular file, in secret memory. A TLS directory's CRL may be DER, and is given as PEM. */
 int weft__file_read(const char *path, char **out);
 /* The path of a part (not WEFT__PART_KEYS) in a TLS directory. False: there is no such file; `out` has its usual name. */
 bool weft__file_of_part(const char *directory, enum weft__part part, char out[PATH_MAX]);
@@ -45,6 +45,7 @@ int weft__hkdf(const uint8_t *secret, const char *label, uint8_t *out, size_t le
 /* ---- x509.c ---- */
 
 #define WEFT__MEMBER_OU "weft-member"
+#define WEFT__DAY_S 86400L
 
 /* Sets the error message to "WHAT: OpenSSL's reason", and returns -code. */
 int weft__openssl_error(int code, const char *what);
@@ -56,6 +57,12 @@ int weft__pem_private_key(const char *text, const char *origin, EVP_PKEY **out);
 
 /* The name and role in a certificate that is not a proxy. */
 void weft__certificate_identity(const X509 *certificate, struct weft__identity *out);
+/* Borrows its issuer, or NULL. Of several, as after a CA's renewal, the one that lasts longest. */
+X509 *weft__issuer_in(const STACK_OF(X509) * all, X509 *certificate);
+/* NULL is now. */
+long weft__seconds_between(const ASN1_TIME *from, const ASN1_TIME *to);
+/* Whether it is overdue for renewal, or has expired. */
+bool weft__certificate_expires_soon(const X509 *certificate);
 /* "2030-01-31 12:00:00 UTC", in `out`. */
 const char *weft__time_text(const ASN1_TIME *time, char out[32]);
 

@@ -8,6 +8,7 @@
 
 #include <openssl/ssl.h>
 #include <stdatomic.h>
+#include <weft/metrics.h>
 
 /* Credentials as text, in secret memory. A part that is missing is NULL. */
 struct weft__credentials_text {
@@ -27,6 +28,8 @@ struct weft__snapshot {
 	STACK_OF(X509) * chain;      /* ours, the leaf first */
 	EVP_PKEY *private_key;
 	X509_STORE *store;
+	STACK_OF(X509_CRL) * crls;
+	X509 *first_to_expire; /* of our certificate and the CAs above it */
 };
 
 /* An identity with its evidence. */
@@ -61,6 +64,11 @@ int weft__credentials_reload(struct weft__credentials *credentials);
 int weft__credentials_replace(struct weft__credentials *credentials, const void *delegated, size_t len);
 void weft__credentials_identity(struct weft__credentials *credentials, struct weft__identity *out);
 void weft__credentials_key_hint(struct weft__credentials *credentials, uint8_t out[WEFT__SECURE_KEY_ID_BYTES]);
+
+/* ---- problems.c ---- */
+
+/* Raises or clears the problems of the certificate and the CRLs in a TLS directory. expiry, if not NULL, holds its gauge. */
+void weft__certificate_report(const struct weft__snapshot *snapshot, const char *directory, struct weft_metric **expiry);
 
 /* ---- delegate.c ---- */
 

@@ -48,14 +48,6 @@ static int load_keys(struct weft__snapshot *snapshot)
 	return 0;
 }
 
-static bool has_issuer_in(const STACK_OF(X509) * all, X509 *certificate)
-{
-	for (int i = 0; i < sk_X509_num(all); i++)
-		if (X509_check_issued(sk_X509_value(all, i), certificate) == X509_V_OK)
-			return true;
-	return false;
-}
-
 static int load_cas(struct weft__snapshot *snapshot)
 {
 	unsigned long flags = X509_V_FLAG_ALLOW_PROXY_CERTS;
@@ -67,7 +59,7 @@ static int load_cas(struct weft__snapshot *snapshot)
 		if (!X509_STORE_add_cert(snapshot->store, sk_X509_value(all, i)))
 			result = weft__openssl_error(WEFT_ENOMEM, snapshot->source.origin[WEFT__PART_CA]);
 		/* An intermediate CA can be trusted without its root. Otherwise chains go on to the root, and its CRL. */
-		if (!has_issuer_in(all, sk_X509_value(all, i)))
+		if (!weft__issuer_in(all, sk_X509_value(all, i)))
 			flags |= X509_V_FLAG_PARTIAL_CHAIN;
 	}
 	sk_X509_pop_free(all, X509_free);
@@ -77,17 +69,58 @@ static int load_cas(struct weft__snapshot *snapshot)
 	return result;
 }
 
-static int load_crls(struct weft__snapshot *snapshot)
+/* A CRL with a bad signature would revoke nothing, unnoticed. Those of unknown CAs are checked when they list a peer. */
+static bool is_forged(X509_CRL *crl, const STACK_OF(X509) * cas)
 {
-	STACK_OF(X509_CRL) *all = NULL;
-	int result = weft__pem_crls(snapshot->source.text[WEFT__PART_CRL], snapshot->source.origin[WEFT__PART_CRL],
-				    &all);
+	AUTHORITY_KEYID *key_id = X509_CRL_get_ext_d2i(crl, NID_authority_key_identifier, NULL, NULL);
+	bool has_issuer = false, is_signed = false;
 
-	for (int i = 0; result == 0 && i < sk_X509_CRL_num(all); i++)
-		if (!X509_STORE_add_crl(snapshot->store, sk_X509_CRL_value(all, i)))
-			result = weft__openssl_error(WEFT_ENOMEM, snapshot->source.origin[WEFT__PART_CRL]);
-	sk_X509_CRL_pop_free(all, X509_CRL_free);
-	X509_STORE_set_flags(snapshot->store, X509_V_FLAG_CRL_CHECK | X509_V_FLAG_CRL_CHECK_ALL);
+	for (int i = 0; !is_signed && i < sk_X509_num(cas); i++) {
+		X509 *ca = sk_X509_value(cas, i);
+
+		if (X509_NAME_cmp(X509_CRL_get_issuer(crl), X509_get_subject_name(ca)) != 0 ||
+		    X509_check_akid(ca, key_id) != X509_V_OK)
+			continue;
+		has_issuer = true;
+		is_signed = X509_CRL_verify(crl, X509_get0_pubkey(ca)) == 1;
+	}
+	AUTHORITY_KEYID_free(key_id);
+	return has_issuer && !is_signed;
+}
+
+static int load_crls(struct weft__snapshot *snapshot, const STACK_OF(X509) * cas)
+{
+	const char *origin = snapshot->source.origin[WEFT__PART_CRL];
+	int result = weft__pem_crls(snapshot->source.text[WEFT__PART_CRL], origin, &snapshot->crls);
+
+	for (int i = 0; result == 0 && i < sk_X509_CRL_num(snapshot->crls); i++)
+		if (is_forged(sk_X509_CRL_value(snapshot->crls, i), cas))
+			result = weft_set_error(WEFT_EINVAL, "%s: CRL %d is not signed by its CA; copy it again", origin, i + 1);
+	return result;
+}
+
+/* Only our own chain: a site's bundle may hold CAs that no longer matter. A tie goes to the CA, since a renewal cannot outlast it. */
+static X509 *first_to_expire(X509 *own, const STACK_OF(X509) * cas)
+{
+	X509 *first = own, *at = own;
+
+	for (int i = 0; i < sk_X509_num(cas) && (at = weft__issuer_in(cas, at)); i++)
+		if (ASN1_TIME_compare(X509_get0_notAfter(at), X509_get0_notAfter(first)) <= 0)
+			first = at;
+	return first;
+}
+
+static int load_validity(struct weft__snapshot *snapshot)
+{
+	STACK_OF(X509) *cas = X509_STORE_get1_all_certs(snapshot->store);
+	int result = 0;
+
+	if (!cas || !X509_add_certs(cas, snapshot->chain, X509_ADD_FLAG_UP_REF))
+		result = weft__openssl_error(WEFT_ENOMEM, snapshot->source.origin[WEFT__PART_CA]);
+	snapshot->first_to_expire = first_to_expire(sk_X509_value(snapshot->chain, 0), cas);
+	if (result == 0 && snapshot->source.text[WEFT__PART_CRL])
+		result = load_crls(snapshot, cas);
+	sk_X509_pop_free(cas, X509_free);
 	return result;
 }
 
@@ -125,8 +158,6 @@ static int load_own_certificate(struct weft__snapshot *snapshot)
 
 static int load(struct weft__snapshot *snapshot)
 {
-	int result;
-
 	ERR_clear_error();
 	snapshot->context = weft__tls_context();
 	snapshot->store = X509_STORE_new();
@@ -134,10 +165,7 @@ static int load(struct weft__snapshot *snapshot)
 		return weft__openssl_error(WEFT_ENOTSUP, "cannot set up TLS 1.3");
 	if (snapshot->source.text[WEFT__PART_KEYS])
 		return load_keys(snapshot);
-	result = load_cas(snapshot);
-	if (result == 0 && snapshot->source.text[WEFT__PART_CRL])
-		result = load_crls(snapshot);
-	return result < 0 ? result : load_own_certificate(snapshot);
+	return load_cas(snapshot) ?: load_own_certificate(snapshot) ?: load_validity(snapshot);
 }
 
 int weft__snapshot_open(struct weft__credentials_text *source, bool member, struct weft__snapshot **out)
@@ -172,6 +200,7 @@ void weft__snapshot_release(struct weft__snapshot *snapshot)
 		return;
 	SSL_CTX_free(snapshot->context);
 	X509_STORE_free(snapshot->store);
+	sk_X509_CRL_pop_free(snapshot->crls, X509_CRL_free);
 	EVP_PKEY_free(snapshot->private_key);
 	sk_X509_pop_free(snapshot->chain, X509_free);
 	weft__secret_free(snapshot->keys);

@@ -102,13 +102,34 @@ void weft__chain_identity(const STACK_OF(X509) * chain, struct weft__identity *o
 	out->member = out->member && !is_proxy(sk_X509_value(chain, 0));
 }
 
-/* A CA need not have a CRL, and an outdated CRL still revokes: a late update must not stop the cluster. */
-static int tolerate_crl_age(int ok, X509_STORE_CTX *context)
+/*
+ * Every CRL of the issuer counts, whatever its age or scope. OpenSSL's own check picks one, and refuses all peers if that names a
+ * distribution point that their certificates lack, as step-ca's does. issuer is NULL if it is above the trusted CA.
+ */
+static bool is_revoked(const struct weft__snapshot *snapshot, X509 *certificate, const X509 *issuer)
 {
-	int error = X509_STORE_CTX_get_error(context);
+	for (int i = 0; i < sk_X509_CRL_num(snapshot->crls); i++) {
+		X509_CRL *crl = sk_X509_CRL_value(snapshot->crls, i);
 
-	return ok || error == X509_V_ERR_UNABLE_TO_GET_CRL || error == X509_V_ERR_CRL_HAS_EXPIRED ||
-	       error == X509_V_ERR_CRL_NOT_YET_VALID;
+		if (X509_CRL_get0_by_cert(crl, NULL, certificate) == 1 &&
+		    (!issuer || X509_CRL_verify(crl, X509_get0_pubkey(issuer)) == 1))
+			return true;
+	}
+	return false;
+}
+
+static bool passes_crls(const struct weft__snapshot *snapshot, X509_STORE_CTX *context)
+{
+	const STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(context);
+
+	for (int i = 0; i < sk_X509_num(chain); i++) {
+		if (!is_revoked(snapshot, sk_X509_value(chain, i), sk_X509_value(chain, i + 1)))
+			continue;
+		X509_STORE_CTX_set_current_cert(context, sk_X509_value(chain, i));
+		X509_STORE_CTX_set_error(context, X509_V_ERR_CERT_REVOKED);
+		return false;
+	}
+	return true;
 }
 
 static enum weft__refusal refuse_chain(const struct weft__snapshot *snapshot, X509_STORE_CTX *context, X509 *leaf)
@@ -158,8 +179,7 @@ static enum weft__refusal verify_chain(const struct weft__snapshot *snapshot, st
 		X509_STORE_CTX_free(context);
 		return weft__refuse(WEFT__REFUSAL_PROTOCOL, "no memory to verify a certificate");
 	}
-	X509_STORE_CTX_set_verify_cb(context, tolerate_crl_age);
-	if (X509_verify_cert(context) <= 0)
+	if (X509_verify_cert(context) <= 0 || !passes_crls(snapshot, context))
 		refusal = refuse_chain(snapshot, context, leaf);
 	else
 		weft__chain_identity(X509_STORE_CTX_get0_chain(context), &peer->identity);

@@ -140,6 +140,37 @@ void weft__certificate_identity(const X509 *certificate, struct weft__identity *
 	}
 }
 
+long weft__seconds_between(const ASN1_TIME *from, const ASN1_TIME *to)
+{
+	int days = 0, seconds = 0;
+
+	ASN1_TIME_diff(&days, &seconds, from, to);
+	return days * WEFT__DAY_S + seconds;
+}
+
+/* Short-lived certificates are usually renewed when a third of their time is left. */
+bool weft__certificate_expires_soon(const X509 *certificate)
+{
+	const ASN1_TIME *end = X509_get0_notAfter(certificate);
+	long left = weft__seconds_between(NULL, end);
+
+	return left < 30 * WEFT__DAY_S && left < weft__seconds_between(X509_get0_notBefore(certificate), end) / 4;
+}
+
+X509 *weft__issuer_in(const STACK_OF(X509) * all, X509 *certificate)
+{
+	X509 *best = NULL;
+
+	for (int i = 0; i < sk_X509_num(all); i++) {
+		X509 *one = sk_X509_value(all, i);
+
+		if (X509_check_issued(one, certificate) == X509_V_OK &&
+		    (!best || weft__seconds_between(X509_get0_notAfter(best), X509_get0_notAfter(one)) > 0))
+			best = one;
+	}
+	return best;
+}
+
 const char *weft__time_text(const ASN1_TIME *time, char out[32])
 {
 	struct tm parts;

@@ -36,10 +36,12 @@ static void peer_text(const struct verbs_path *path, char text[WEFT_NET_TEXT_MAX
 	weft__ip_address_write(&address, text);
 }
 
-static void log_refusal(struct verbs_path *path, unsigned int refusal)
+static void note_refusal(struct verbs_path *path, unsigned int refusal)
 {
 	char text[WEFT_NET_TEXT_MAX];
 
+	if (path->auth.session)
+		path->auth.session->is_revoked = refusal == WEFT__REFUSAL_REVOKED;
 	peer_text(path, text);
 	weft__refusal_log(&path->device->refusal_log, weft__verbs_now(path->device), text, refusal);
 }
@@ -67,7 +69,7 @@ static void send_message(struct verbs_path *path, struct verbs_auth message)
 /* The connecting side ends the connection, once both know why. */
 static void refuse(struct verbs_path *path, enum weft__refusal refusal)
 {
-	log_refusal(path, refusal);
+	note_refusal(path, refusal);
 	path->auth.is_refused = true;
 	send_message(path, (struct verbs_auth){.refusal = (uint8_t)refusal});
 }
@@ -79,7 +81,7 @@ static void on_refusal(struct verbs_path *path, const struct verbs_auth *message
 			refuse_mode(path, message->mode);
 		else
 			weft__refused_by_peer(path->device->opts.security, message->refusal);
-		log_refusal(path, message->refusal);
+		note_refusal(path, message->refusal);
 	}
 	path->auth.is_refused = true;
 	if (path->asks)
@@ -224,7 +226,7 @@ bool weft__verbs_auth_admit(struct verbs_path *path)
 	enum weft__refusal refusal = path->auth.is_refused ? WEFT__REFUSAL_PROTOCOL : check_hello(path);
 
 	if (refusal && path->asks) {
-		log_refusal(path, refusal);
+		note_refusal(path, refusal);
 		weft__verbs_fail(path, -WEFT_EACCES, "the security handshake failed");
 	} else if (refusal) {
 		refuse(path, refusal);

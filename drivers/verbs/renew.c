@@ -35,11 +35,7 @@ static bool is_same_peer(const struct weft__session *old, const struct weft__ses
 
 static void take_identity(struct verbs_path *path, struct weft__session *from)
 {
-	struct weft__identity *old = path->auth.session->identity;
-
-	path->auth.session->identity = from->identity;
-	path->auth.session->generation = from->generation;
-	from->identity = old;
+	weft__session_take_identity(path->auth.session, from);
 	path->auth.untrusted_ns = 0;
 }
 
@@ -103,7 +99,7 @@ void weft__verbs_renewal_end(struct verbs_path *renewal, int error)
 			take_identity(path, renewal->auth.session);
 			weft_timer_set(device->opts.runner, &device->recheck,
 				       weft__verbs_now(device)); /* the next one */
-		} else if (error == -WEFT_EACCES && path->auth.untrusted_ns) {
+		} else if (error == -WEFT_EACCES && (path->auth.untrusted_ns || weft__session_on_refusal(path->auth.session, renewal->auth.session))) {
 			close_untrusted(path);
 		}
 	}
@@ -147,7 +143,7 @@ void weft__verbs_recheck(struct weft_timer *timer, void *user)
 			continue;
 		if (weft__session_recheck(path->auth.session) && !path->auth.untrusted_ns)
 			path->auth.untrusted_ns = now_ns + UNTRUSTED_NS;
-		if (now_ns < path->auth.untrusted_ns) {
+		if (path->auth.untrusted_ns ? now_ns < path->auth.untrusted_ns : weft__session_needs_handshake(path->auth.session)) {
 			renew(path);
 		} else if (path->auth.untrusted_ns) {
 			weft_set_error_static(WEFT_EACCES,

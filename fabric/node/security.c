@@ -238,6 +238,7 @@ static int import(struct weft_node *node, const unsigned char *from, size_t len_
 	if (security->credentials) {
 		rc = security->module->credentials_replace(security->credentials, source.delegated,
 							   source.delegated_len);
+		atomic_fetch_add_explicit(&security->reloads, rc > 0, memory_order_relaxed);
 		atomic_fetch_add_explicit(&security->generation, 1, memory_order_relaxed);
 	} else if (node->core.rail_count > 1 || node->join.state == WEFT__JOIN_RUNNING) {
 		rc = weft_set_error(WEFT_EEXIST,
@@ -248,6 +249,7 @@ static int import(struct weft_node *node, const unsigned char *from, size_t len_
 	}
 	if (rc < 0)
 		return rc;
+	atomic_store_explicit(&security->is_withdrawn, false, memory_order_relaxed);
 	security->allow_plaintext = from[1] & EXPORT_PLAINTEXT;
 	security->allow_verbs = from[1] & EXPORT_VERBS;
 	return 0;
@@ -262,10 +264,18 @@ int weft_node_import_credentials(struct weft_node *node, const void *credentials
 		return rc;
 	if (node->security.is_set)
 		return weft_set_error(WEFT_EEXIST, "node \"%s\" has security settings of its own", node->core.name);
-	if (len_bytes <= EXPORT_HEADER || from[0] != EXPORT_VERSION)
+	if (len_bytes <= EXPORT_HEADER)
+		return weft_set_error(WEFT_EINVAL, "the credentials are empty; if they are from weftd, its log says why");
+	if (from[0] != EXPORT_VERSION)
 		return weft_set_error(WEFT_EINVAL, "the credentials are damaged, or from another version of weft");
 	pthread_mutex_lock(&node->core.lock);
 	rc = import(node, from, len_bytes);
 	pthread_mutex_unlock(&node->core.lock);
 	return rc;
+}
+
+void weft_node_withdraw_credentials(struct weft_node *node)
+{
+	if (!node->security.is_set)
+		atomic_store_explicit(&node->security.shared.is_withdrawn, true, memory_order_relaxed);
 }

@@ -10,8 +10,6 @@
 #include <weft/errors.h>
 #include <weft/node.h>
 
-#define WARNING_DAYS 30
-#define DAY_S 86400L
 #define CHAIN_MAX 16
 
 static bool failed(struct finding *out, int result)
@@ -78,36 +76,12 @@ static int read_part(enum weft__part part, STACK_OF(X509) * *certificates, STACK
 	return result;
 }
 
-static long seconds_between(const ASN1_TIME *from, const ASN1_TIME *to)
-{
-	int days = 0, seconds = 0;
-
-	ASN1_TIME_diff(&days, &seconds, from, to); /* NULL is now */
-	return days * DAY_S + seconds;
-}
-
-/* Of several, as after a CA's renewal, the one that lasts longest. */
-static X509 *issuer_in(const STACK_OF(X509) * all, X509 *certificate)
-{
-	X509 *best = NULL;
-
-	for (int i = 0; i < sk_X509_num(all); i++) {
-		X509 *one = sk_X509_value(all, i);
-
-		if (X509_check_issued(one, certificate) == X509_V_OK &&
-		    (!best || seconds_between(X509_get0_notAfter(best), X509_get0_notAfter(one)) > 0))
-			best = one;
-	}
-	return best;
-}
-
 static void check_dates(X509 *certificate, bool own, struct finding *out)
 {
 	const ASN1_TIME *start = X509_get0_notBefore(certificate), *end = X509_get0_notAfter(certificate);
-	long left = seconds_between(NULL, end);
-	/* Short-lived certificates are usually renewed when a third of their time is left. */
-	bool soon = left < WARNING_DAYS * DAY_S && left < seconds_between(start, end) / 4;
-	bool early = seconds_between(NULL, start) > 0;
+	long left = weft__seconds_between(NULL, end);
+	bool soon = weft__certificate_expires_soon(certificate);
+	bool early = weft__seconds_between(NULL, start) > 0;
 	struct weft__identity identity;
 	char when[32];
 
@@ -146,7 +120,7 @@ static void check_revocation(X509 *certificate, const STACK_OF(X509_CRL) * crls,
 			measured(out, "; revoked");
 			fix(out, "get a new certificate (weft pki issue)");
 			worsen(out, SEVERITY_FAIL);
-		} else if (next && seconds_between(NULL, next) < 0 && out->severity == SEVERITY_OK) {
+		} else if (next && weft__seconds_between(NULL, next) < 0 && out->severity == SEVERITY_OK) {
 			measured(out, "; the CRL is outdated since %s", weft__time_text(next, when));
 			fix(out, "copy the CA's current CRL to ca.crl");
 			worsen(out, SEVERITY_WARN);
@@ -162,10 +136,10 @@ static void check_chain(const STACK_OF(X509) * chain, const STACK_OF(X509) * cas
 	bool trusted = false;
 
 	for (unsigned int depth = 0; at && depth < CHAIN_MAX; depth++) {
-		X509 *issuer = issuer_in(cas, at);
+		X509 *issuer = weft__issuer_in(cas, at);
 
 		trusted = trusted || issuer;
-		issuer = issuer ? issuer : issuer_in(chain, at);
+		issuer = issuer ? issuer : weft__issuer_in(chain, at);
 		check_dates(at, depth == 0, out);
 		check_revocation(at, crls, out);
 		at = issuer && X509_cmp(issuer, at) != 0 ? issuer : NULL;

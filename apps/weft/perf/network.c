@@ -16,6 +16,7 @@
 #include <unistd.h>
 #include <weft/driver.h>
 #include <weft/net.h>
+#include <weft/crc32c.h>
 
 #define LOOK_NS UINT64_C(100000000)
 #define TURNS 256u /* between two looks at the clock */
@@ -110,9 +111,8 @@ void perf_network_name(char out[64], const char *name)
 {
 	if (!*certificate_name || strcmp(certificate_name, name) == 0)
 		snprintf(out, 64, "%s", name);
-	else if (snprintf(out, 64, "%s_%s", certificate_name, name) >= 64)
-		usage_error("the certificate's name leaves no room for the node name \"%s_%s\": use a shorter one",
-			    certificate_name, name);
+	else if (snprintf(out, 64, "%s_%u", certificate_name, weft_crc32c(0, name, strlen(name))) >= 64)
+		usage_error("the certificate's name \"%s\" leaves no room for a number after it: use a shorter one", certificate_name);
 }
 
 /* Also that of one side, by its address. */

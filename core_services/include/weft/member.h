@@ -101,6 +101,8 @@ WEFT_API const char *weft_member_address(const struct weft_member *member);
 WEFT_API struct weft_node *weft_member_node(struct weft_member *member);
 /* The id that tells its cluster from others of the same name; 0 until it has joined. Thread: owner. */
 WEFT_API uint64_t weft_member_group(const struct weft_member *member);
+/* Whether it has learned that it was removed from the cluster, and has not been added again. Thread: owner. */
+WEFT_API bool weft_member_is_removed(const struct weft_member *member);
 
 /* address is "" for a member that has no network. has_overlay: it has announced a version with the overlay and mirrors. */
 typedef void weft_member_peer_fn(const char *name, const char *address, bool has_overlay, void *user);

@@ -22,25 +22,10 @@
 static bool say(struct front *front, int fd, Pb__Welcome *welcome, int view_fd)
 {
 	uint8_t packed[DOOR_WELCOME_MAX_BYTES];
-	union {
-		char bytes[CMSG_SPACE(sizeof view_fd)];
-		struct cmsghdr head;
-	} rights = {{0}};
-	struct iovec piece = {.iov_base = packed};
-	struct msghdr message = {.msg_iov = &piece, .msg_iovlen = 1};
 
 	welcome->version = DOOR_VERSION;
 	welcome->member = (char *)weft_node_name(front->node);
-	piece.iov_len = pb__welcome__pack(welcome, packed);
-	if (view_fd >= 0) {
-		rights.head.cmsg_len = CMSG_LEN(sizeof view_fd);
-		rights.head.cmsg_level = SOL_SOCKET;
-		rights.head.cmsg_type = SCM_RIGHTS;
-		memcpy(CMSG_DATA(&rights.head), &view_fd, sizeof view_fd);
-		message.msg_control = rights.bytes;
-		message.msg_controllen = sizeof rights.bytes;
-	}
-	return sendmsg(fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL) > 0;
+	return weft__door_send(fd, packed, pb__welcome__pack(welcome, packed), view_fd);
 }
 
 static int check(const struct front *front, int fd, struct ucred *who)

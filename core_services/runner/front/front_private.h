@@ -110,6 +110,7 @@ struct front {
 	uint64_t socket_inode, file_check_ns; /* with a runtime directory */
 	uint64_t complained_ns;
 	bool has_credentials;
+	uint64_t credentials_due_ns;
 
 	struct weft_list guests, stirred, user_views;
 	uint64_t valid_until_ns; /* of all views */

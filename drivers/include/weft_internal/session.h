@@ -23,11 +23,12 @@ struct weft__security {
 	struct weft__credentials *credentials;
 	bool certificates;                         /* else shared keys */
 	_Atomic bool allow_plaintext, allow_verbs; /* an import may change them */
+	_Atomic bool is_withdrawn; /* imported credentials are void, so no peer is accepted */
 	/* Copies the node's name out of a hello; false: it is malformed. */
 	bool (*node_of)(const struct weft_hello *hello, char name[WEFT__SESSION_NODE_MAX + 1]);
 	_Atomic unsigned int
 		generation;             /* changes when peers must be checked again. Relaxed: the module has its lock */
-	_Atomic unsigned int reloads;   /* how often the files have changed; relaxed too */
+	_Atomic unsigned int reloads;   /* how often the credentials have changed; relaxed too */
 	uint64_t reload_ns, recheck_ns; /* when those are due */
 };
 
@@ -37,6 +38,8 @@ struct weft__session {
 	bool is_server;
 	unsigned char *out; /* our stream so far */
 	uint32_t out_bytes, in_bytes;
+	unsigned int reloads; /* of our credentials, when the last handshake with the peer began */
+	bool is_revoked; /* the handshake failed because either side's certificate is */
 
 	/* Once it is done: */
 	struct weft__cipher *tx, *rx;
@@ -84,6 +87,15 @@ enum weft__refusal weft__session_admit(struct weft__session *session, const stru
 bool weft__session_is_stale(const struct weft__session *session);
 /* Checks the identity against the current credentials, if the session is stale. A refusal is returned only once. */
 enum weft__refusal weft__session_recheck(struct weft__session *session);
+/*
+ * Whether our certificate or CRLs have changed since the last handshake, which must then be repeated: either side may have renewed
+ * its certificate meanwhile, and a CRL would list only the new one.
+ */
+bool weft__session_needs_handshake(const struct weft__session *session);
+/* After a repeated handshake: swaps the peer's identity for the one in `from`. */
+void weft__session_take_identity(struct weft__session *session, struct weft__session *from);
+/* A repeated handshake was refused; repeated may be NULL. Returns whether that ends a session whose identity is still accepted. */
+bool weft__session_on_refusal(struct weft__session *session, const struct weft__session *repeated);
 
 /* The refusal for a peer that has another mode ("none", "key" or "tls"). security may be NULL. */
 enum weft__refusal weft__refuse_mode(const struct weft__security *security, const char *peer_mode);

@@ -256,6 +256,8 @@ WEFT_API int weft_node_export_credentials(struct weft_node *node, void *buffer, 
  * -WEFT_EINVAL, -WEFT_ENODEV (no module). Thread: any.
  */
 WEFT_API int weft_node_import_credentials(struct weft_node *node, const void *credentials, size_t len_bytes);
+/* Voids imported credentials until the next import: their links end within seconds, and no new ones open. Thread: any. */
+WEFT_API void weft_node_withdraw_credentials(struct weft_node *node);
 
 /* The switch of the network that the node shares, for its figures (weft/switch.h); NULL: it shares none. Borrowed until close.
  * Thread: any. */

@@ -86,11 +86,7 @@ bool weft__is_same_peer(const struct weft__session *old, const struct weft__sess
 
 static void take_identity(struct weft__path_keys *keys, struct weft__session *from)
 {
-	struct weft__identity *old = keys->session->identity;
-
-	keys->session->identity = from->identity;
-	keys->session->generation = from->generation;
-	from->identity = old;
+	weft__session_take_identity(keys->session, from);
 	keys->untrusted_ns = 0;
 }
 
@@ -141,7 +137,7 @@ void weft__renewal_end(struct weft__path_device *device, struct weft__path_keys 
 	const char *node = keys->session->node;
 
 	keys->is_renewing = false;
-	if (error == -WEFT_EACCES && keys->untrusted_ns)
+	if (error == -WEFT_EACCES && (keys->untrusted_ns || weft__session_on_refusal(keys->session, session)))
 		end_path(device, keys, WEFT__VERDICT_UNTRUSTED);
 	/* Whoever controls the network can divert the query to another node, which would not know the path either. */
 	if (error || answer->len_bytes != 1 + strlen(node) || memcmp(answer->bytes + 1, node, strlen(node)) != 0)
@@ -166,7 +162,7 @@ static void check(struct weft__path_device *device, struct weft__path_keys *keys
 		weft_set_error_static(WEFT_EACCES,
 				      "its credentials are no longer accepted, and it has shown no others");
 		end_path(device, keys, WEFT__VERDICT_UNTRUSTED);
-	} else if ((keys->untrusted_ns || was_reset) && !keys->is_renewing) {
+	} else if ((keys->untrusted_ns || was_reset || weft__session_needs_handshake(keys->session)) && !keys->is_renewing) {
 		keys->is_renewing = weft__connect_renew(device, keys); /* else the next check or reset tries again */
 	}
 }

@@ -8,6 +8,8 @@
 
 static void fail(struct weft__connect_attempt *attempt, unsigned int refusal)
 {
+	if (attempt->session)
+		attempt->session->is_revoked = refusal == WEFT__REFUSAL_REVOKED;
 	weft__tls_log_refusal(attempt->device, &attempt->route->to, refusal);
 	weft__attempt_end(attempt, -WEFT_EACCES, "the security handshake failed");
 }

@@ -204,7 +204,11 @@
 	X(OTHER, group_misses, "weft_group_missed_messages_total", "", \
 	  "Times that a send to a whole group missed a member.") \
 	X(OTHER, monitor_failures, "weft_monitor_failures_total", "", \
-	  "Monitored instances that ended without unregistering.")
+	  "Monitored instances that ended without unregistering.") \
+	X(OTHER, problem, "weft_problem", "", \
+	  "1 for each state that needs an operator, by kind, subject, level and text.") \
+	X(OTHER, certificate_expiry, "weft_certificate_expiry_time_seconds", "", \
+	  "When the certificate in a directory, or a CA above it, expires, in Unix time.")
 
 /* Exact. */
 #define WEFT__GUARD_METRICS(X) \
