@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-target_sources(weft_core_services PRIVATE backup.c raft.c)
+target_sources(weft_core_services PRIVATE authorize.c backup.c raft.c)
 target_sources(weft_core_services PRIVATE folder.c import.c namespaces.c)
 target_sources(weft_core_services PRIVATE calls.c control.c errors.c line.c requests.c scan.c search.c session.c turn.c
                views.c watch.c config_change.c config_get.c config_keeper.c config_range.c staged.c)

@@ -48,7 +48,7 @@ static void on_renewed(int status, const Pb__Result *result, const struct client
 	uint64_t now_ns = weft_worker_renew_now(keeper->worker);
 	bool was_held = weft_timer_is_set(&keeper->doubt);
 
-	if (status == -WEFT_EEXPIRED && result && !result->no_session) {
+	if (status == -WEFT_EACCES || (status == -WEFT_EEXPIRED && result && !result->no_session)) {
 		give_up(keeper, status);
 		return;
 	}

@@ -117,6 +117,7 @@ int weft_control_open_async(const struct weft_control_opts *given, struct weft_c
 	strcpy(control->wanted, opts->member ? opts->member : "");
 	control->inbox.max_bytes = control->outbox.max_bytes = BOX_MAX_BYTES;
 	weft_list_init(&control->observers);
+	weft_list_init(&control->verdicts);
 	weft_list_init(&control->registrations);
 	weft__calls_init(&control->calls);
 	weft__watches_init(&control->watches);
@@ -184,6 +185,7 @@ void weft_control_close(struct weft_control **control_ptr)
 
 		observer->on_close(observer);
 	}
+	weft__verdicts_close(control);
 	weft__watches_close(control);
 	weft__search_stop(control);
 	weft__network_close(control);

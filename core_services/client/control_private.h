@@ -28,7 +28,7 @@ struct offer {
 	unsigned int door_index;
 	unsigned int rank; /* 0: there is no offer; then one that is shunned, is not current, one that is, the leader */
 	uint64_t group;
-	bool is_filtered;
+	bool is_filtered, has_rules;
 	char member[WEFT_NAME_MAX + 1], channel[WEFT_NAME_MAX + 1], zone[CLIENT_ZONE_MAX + 1];
 	uint64_t grace_ns;
 	struct network_offer network;
@@ -222,6 +222,8 @@ struct weft_control {
 	struct weft_timer tick;
 	bool stirred, tick_due, ticks_fast, in_turn, closing;
 	bool connected;
+	bool has_rules; /* its member has access rules */
+	struct weft_list verdicts; /* of those rules */
 	bool is_downloading; /* a backup, whose next chunk is to come while this one is written */
 	bool stranded;       /* for good: another cluster has taken the place of its own */
 	uint64_t group;
@@ -243,6 +245,9 @@ void weft__control_stop(struct weft_control *control);
 /* Handles what is in the inbox. -WEFT_EPROTO, -WEFT_ENOMEM. */
 int weft__control_take_frames(struct weft_control *control);
 void weft__control_tell(struct weft_control *control, enum weft_control_event event);
+
+/* authorize.c. After the calls have ended. */
+void weft__verdicts_close(struct weft_control *control);
 
 /* errors.c */
 /* Sets the sentence for a status that has come without one, and returns the status. */

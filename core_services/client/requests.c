@@ -187,3 +187,44 @@ int weft_config_describe(struct weft_control *control, uint64_t deadline_ns, str
 	};
 	return 0;
 }
+
+/* On the heap, because `each` may make calls of its own. */
+static int read_leases(struct weft_control *control, uint64_t after, uint64_t deadline_ns, Pb__Leases **out)
+{
+	Pb__Leases query = PB__LEASES__INIT;
+	uint8_t request[16];
+	size_t len_bytes = 0;
+	void *packed = NULL;
+	int rc;
+
+	query.after = after;
+	rc = ask(control, FRAME_LEASES, request, pb__leases__pack(&query, request), deadline_ns,
+		 &(struct question){.answer = &packed, .answer_bytes = &len_bytes});
+	if (rc < 0)
+		return rc;
+	*out = pb__leases__unpack(NULL, len_bytes, packed);
+	free(packed);
+	return *out ? 0 : weft__control_explain(control, -WEFT_EPROTO);
+}
+
+int weft_config_leases(struct weft_control *control, uint64_t deadline_ns, weft_config_lease_fn *each, void *user)
+{
+	uint64_t after = 0;
+	int rc = weft_control_sync(control, deadline_ns);
+
+	do {
+		Pb__Leases *page = NULL;
+
+		rc = rc ?: read_leases(control, after, deadline_ns, &page);
+		if (!page)
+			return rc;
+		for (size_t i = 0; rc == 0 && i < page->n_leases; i++) {
+			const Pb__Lease *at = page->leases[i];
+
+			rc = each(&(struct weft_config_lease){at->id, at->ttl_ns, at->left_ns, at->uid, at->member, at->key}, user);
+		}
+		after = page->after;
+		pb__leases__free_unpacked(page, NULL);
+	} while (after);
+	return rc;
+}

@@ -97,6 +97,7 @@ bool weft__search_consider(struct weft_control *control, const uint8_t *data, si
 	out->group = welcome->group;
 	out->grace_ns = welcome->grace_ns;
 	out->network.needs_credentials = *welcome->secure_network;
+	out->has_rules = welcome->has_rules;
 	out->is_filtered = welcome->is_filtered;
 	out->rank = welcome->current ? RANK_CURRENT : RANK_STALE;
 	if (*control->wanted || (welcome->current && welcome->leads))

@@ -93,6 +93,7 @@ static void go_to(struct weft_control *control, const struct offer *offer)
 	}
 	snprintf(control->trouble, sizeof control->trouble, "member \"%s\" does not answer", offer->member);
 	control->group = offer->group;
+	control->has_rules = offer->has_rules;
 	atomic_store_explicit(&control->is_filtered, offer->is_filtered, memory_order_relaxed);
 	weft__network_offered(control, offer->member, &offer->network);
 	/* One that has not joined has nothing to read, and may join any group. It sends us away when it does. */

@@ -148,6 +148,14 @@ static bool is_outdated(const struct cluster_roster *roster, const struct raft_m
 	return weft__level_of(member) < roster->level_needed;
 }
 
+/* An operator may give it a vote all the same. */
+static bool is_limited(const struct cluster_roster *roster, const struct raft_member *member)
+{
+	const struct raft_member *record = weft__raft_membership_find(roster->membership, member->id);
+
+	return record && roster->is_limited[record - roster->membership->members] && !(record->flags & ROLE_GIVEN_MASK);
+}
+
 bool weft__roles_may_vote(const struct cluster_roster *roster, const struct raft_member *member)
 {
 	const struct raft_member *leader = weft__raft_membership_find(roster->membership, roster->leader);
@@ -155,7 +163,7 @@ bool weft__roles_may_vote(const struct cluster_roster *roster, const struct raft
 	/* A vote without a disk would take durability from a cluster that has it. */
 	if (member->flags & ROLE_DISKLESS && !(leader && leader->flags & ROLE_DISKLESS))
 		return false;
-	return weft__role_of(member) <= ROLE_VOTER && !is_outdated(roster, member);
+	return weft__role_of(member) <= ROLE_VOTER && !is_outdated(roster, member) && !is_limited(roster, member);
 }
 
 bool weft__roles_lack_voters(const struct cluster_roster *roster)
@@ -180,7 +188,7 @@ static unsigned int rank(const struct cluster_roster *roster, const struct raft_
 {
 	if (weft__role_of(member) > ROLE_VOTER)
 		return 0;
-	if (is_long_dead(roster, member) || is_outdated(roster, member))
+	if (is_long_dead(roster, member) || is_outdated(roster, member) || is_limited(roster, member))
 		return 1;
 	return 2 + ((weft__role_of(member) == ROLE_VOTER) << 10 | is_working(roster, member) << 9 |
 		    member->priority << 1 | (member->id == roster->leader));
@@ -211,7 +219,7 @@ static bool wants_promotion(const struct cluster_roster *roster, const struct ce
 {
 	unsigned int living = census->voters - census->dead;
 
-	if (weft__role_of(census->worst) > ROLE_VOTER || is_outdated(roster, census->worst))
+	if (weft__role_of(census->worst) > ROLE_VOTER || is_outdated(roster, census->worst) || is_limited(roster, census->worst))
 		return census->voters <= roster->voters_wanted;
 	if (weft__role_of(census->best) == ROLE_VOTER)
 		return living < ROLES_VOTERS_MAX + (weft__role_of(census->worst) == ROLE_AUTO ? 1u : 0u);
@@ -228,6 +236,8 @@ static const char *why_demote(const struct cluster_roster *roster, const struct 
 		return "is long dead, and loses its vote";
 	if (too_many && is_outdated(roster, census->worst))
 		return "runs a version without mirrors, and loses its vote";
+	if (too_many && is_limited(roster, census->worst))
+		return "is limited by the access rules, and loses its vote";
 	return too_many && weft__role_of(census->worst) == ROLE_AUTO ? "becomes a learner: there are voters enough"
 								     : NULL;
 }

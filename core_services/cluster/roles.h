@@ -35,6 +35,7 @@ enum role { ROLE_AUTO, ROLE_VOTER, ROLE_LEARNER, ROLE_CLIENT };
 struct cluster_roster {
 	const struct raft_membership *membership;
 	struct raft_progress progress[RAFT_MEMBERS_MAX]; /* in its order */
+	bool is_limited[RAFT_MEMBERS_MAX]; /* by access rules, which nobody would apply to it if it led */
 	uint64_t leader, now_ns;
 	unsigned int voters_wanted;
 	unsigned int level_needed; /* by a voter, for the features that are in use */
@@ -68,7 +69,7 @@ bool weft__roles_can_spare(const struct cluster_roster *roster, const struct raf
 
 /* The next step for one who wants to be a member as `said`. false: none is needed, or, with out->why, none is possible. */
 bool weft__roles_admit(const struct cluster_roster *roster, const struct raft_member *said, struct roles_change *out);
-/* Whether its role, disk and version allow a vote. */
+/* Whether its role, disk, version and, if it is in the membership, its grants allow a vote. */
 bool weft__roles_may_vote(const struct cluster_roster *roster, const struct raft_member *member);
 /* Whether too few members that may vote are left, so that a mirror should join them. */
 bool weft__roles_lack_voters(const struct cluster_roster *roster);

@@ -16,6 +16,7 @@
 #include <weft/random.h>
 #include <weft/request.h>
 #include <weft/state_service.h>
+#include <weft_internal/grants.h>
 
 #define ABSENT_WAIT_NS (5000 * CRDT_MS) /* for a host to return and take the only copy */
 #define WAKE_DELAY_NS (2 * CRDT_MS)
@@ -320,8 +321,9 @@ static int add_waiter(struct weft_state_service *service, struct weft_rx *rx, co
 
 static int authorize(const struct weft_state_service *service, struct weft_access_request request)
 {
-	request.resource = WEFT_RESOURCE_STATE;
-	return service->opts.authorize ? service->opts.authorize(&request, service->opts.user) : 0;
+	static const struct weft__grant grants[] = {WEFT__STATE_GRANTS(WEFT__GRANT_ROW)};
+
+	return weft__grant_check(WEFT__GRANT_OF(grants, service->request.header.operation), request, service->opts.authorize, service->opts.user);
 }
 
 struct state_reader {
@@ -395,8 +397,7 @@ static int serve(struct weft_state_service *service, struct weft_rx *rx)
 	if (request->operation == STATE_GET && strchr(item.name, '*'))
 		return get(service, rx, uid, item.name);
 	rc = authorize(service, (struct weft_access_request){.uid = uid,
-							     .name = item.name,
-							     .is_write = request->operation != STATE_GET});
+							     .name = item.name});
 	if (rc < 0 || request->operation == STATE_GET)
 		return rc ?: get(service, rx, uid, item.name);
 	if (service->stopping_ns) /* the program retries, and reaches the next weftd */

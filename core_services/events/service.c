@@ -9,6 +9,7 @@
 #include <weft/hash.h>
 #include <weft/opts.h>
 #include <weft/random.h>
+#include <weft_internal/grants.h>
 
 #define READ_DELAY_NS UINT64_C(100000) /* these let a burst share a page, and a write */
 #define WRITE_DELAY_NS (10 * EVENTS_MS)
@@ -21,6 +22,13 @@ void weft__event_service_wake(struct weft_event_service *service, struct weft_ti
 		weft_timer_set(service->worker, timer, deadline_ns);
 }
 
+int weft__event_service_authorize(const struct weft_event_service *service, enum events_kind kind, struct weft_access_request request)
+{
+	static const struct weft__grant grants[] = {WEFT__EVENT_GRANTS(WEFT__GRANT_ROW)};
+
+	return weft__grant_check(WEFT__GRANT_OF(grants, kind), request, service->opts.authorize, service->opts.authorize_user);
+}
+
 bool weft__event_service_allows(const char *type, void *user)
 {
 	struct event_subject *subject = user;
@@ -30,9 +38,8 @@ bool weft__event_service_allows(const char *type, void *user)
 		return true;
 	if (strcmp(type, subject->type) != 0) {
 		stpcpy(subject->type, type);
-		subject->request.resource = WEFT_RESOURCE_EVENT;
 		subject->request.name = type;
-		subject->is_allowed = opts->authorize(&subject->request, opts->authorize_user) == 0;
+		subject->is_allowed = weft__event_service_authorize(subject->service, subject->kind, subject->request) == 0;
 	}
 	return subject->is_allowed;
 }
@@ -64,7 +71,7 @@ int weft_event_service_emit(struct weft_event_service *service, const struct wef
 
 static int store_batch(struct weft_event_service *service, const struct weft_rx *rx, uint32_t uid)
 {
-	struct event_subject subject = {.service = service, .request = {.uid = uid, .is_write = true}};
+	struct event_subject subject = {.service = service, .kind = EVENTS_EMIT, .request = {.uid = uid}};
 	const struct event_record *record;
 	uint64_t now_ns;
 

@@ -52,11 +52,13 @@ struct weft_event_service {
 /* Someone whose requests are subject to the access rules. It remembers the last answer. */
 struct event_subject {
 	const struct weft_event_service *service;
+	enum events_kind kind;
 	struct weft_access_request request;
 	char type[WEFT_EVENT_TYPE_MAX + 1];
 	bool is_allowed;
 };
 
+int weft__event_service_authorize(const struct weft_event_service *service, enum events_kind kind, struct weft_access_request request);
 /* Its user is a struct event_subject. Sets the last error, unless request.is_filter. */
 event_visible_fn weft__event_service_allows;
 void weft__event_service_wake(struct weft_event_service *service, struct weft_timer *timer, uint64_t delay_ns);

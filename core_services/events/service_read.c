@@ -23,7 +23,7 @@ struct pending_read {
 
 static struct event_subject subject_of(const struct weft_event_service *service, const struct pending_read *pending)
 {
-	return (struct event_subject){.service = service,
+	return (struct event_subject){.service = service, .kind = EVENTS_READ,
 				      .request = {.member = pending->call ? NULL : pending->origin,
 						  .uid = pending->uid,
 						  .is_filter = true}};
@@ -130,12 +130,11 @@ static bool allows_types(const struct weft_event_service *service, const char *t
 		size_t len = strcspn(at, "*,");
 		char name[WEFT_EVENT_TYPE_MAX + 2];
 		struct weft_access_request request = {.uid = uid,
-						      .resource = WEFT_RESOURCE_EVENT,
-						      .name = name,
+						      						      .name = name,
 						      .is_prefix = at[len] == '*'};
 
 		snprintf(name, sizeof name, "%.*s", (int)len, at);
-		if (*at != '!' && service->opts.authorize(&request, service->opts.authorize_user) < 0)
+		if (*at != '!' && weft__event_service_authorize(service, EVENTS_READ, request) < 0)
 			return false;
 		at += len + request.is_prefix;
 	}

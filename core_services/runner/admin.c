@@ -219,12 +219,19 @@ void weft__admin_receive(struct replica *replica, struct peer *peer, Pb__PeerMes
 	Pb__PeerMessage reply = PB__PEER_MESSAGE__INIT;
 	Pb__AdminAnswer answer;
 
-	if (message->admin && message->relay) {
+	reply.ticket = message->ticket;
+	reply.answer = &answer;
+	if (message->admin && !*message->admin->origin)
+		message->admin->origin = peer->name;
+	if (message->admin && weft__front_authorize_admin(replica->front, message->admin->origin, message->admin->what) < 0) {
+		pb__admin_answer__init(&answer);
+		answer.error = WEFT_EACCES;
+		answer.sentence = (char *)weft_last_error();
+		weft__post_talk(replica, peer, &reply);
+	} else if (message->admin && message->relay) {
 		relay_admin(replica, peer, message);
 	} else if (message->admin) {
 		carry_out(replica, message->admin, &answer);
-		reply.ticket = message->ticket;
-		reply.answer = &answer;
 		weft__post_talk(replica, peer, &reply);
 	} else if (message->answer && errand && errand->queue == PENDING_PASSED_ON) {
 		end(replica, errand, message->answer);

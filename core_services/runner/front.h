@@ -36,5 +36,9 @@ void weft__front_cancel_backup(struct front *front, const char *why);
 void weft__front_reauthorize(struct front *front);
 /* Whether the leader may accept the payload that another member proposes. front may be NULL. -WEFT_EACCES, -WEFT_ESTALE. */
 int weft__front_authorize_forwarded(struct front *front, const void *data, size_t len_bytes);
+/* Whether that member may ask for an Admin of that kind. -WEFT_EACCES. */
+int weft__front_authorize_admin(const struct front *front, const char *member, unsigned int what);
+/* Whether the access rules keep that member from administering the cluster. front may be NULL. */
+bool weft__front_limits_member(const struct front *front, const char *member);
 
 #endif

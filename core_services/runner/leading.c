@@ -7,6 +7,12 @@
 #include <inttypes.h>
 #include <string.h>
 
+/* If the rules limit the leader too, they may limit every host, and some must vote. */
+static bool is_limited(const struct replica *replica, const char *name)
+{
+	return weft__front_limits_member(replica->front, name) && !weft__front_limits_member(replica->front, replica->self.name);
+}
+
 void weft__leading_roster(const struct replica *replica, struct cluster_roster *out)
 {
 	out->membership = weft__raft_membership(replica->raft);
@@ -16,6 +22,8 @@ void weft__leading_roster(const struct replica *replica, struct cluster_roster *
 	out->level_needed = weft__mirror_count(replica->mirroring.protocol) ? FEATURE_LEVEL_MIRRORS : 0;
 	out->level_may_rise = !weft__mirror_knows_all(replica->mirroring.protocol, out->now_ns);
 	out->replace_ns = replica->opts.policy.replace_ns;
+	for (unsigned int i = 0; i < RAFT_MEMBERS_MAX; i++)
+		out->is_limited[i] = i < out->membership->count && is_limited(replica, out->membership->members[i].name);
 	for (unsigned int i = 0; i < out->membership->count; i++)
 		if (!weft__raft_progress(replica->raft, out->membership->members[i].id, &out->progress[i]))
 			out->progress[i] = (struct raft_progress){.heard_ns = out->now_ns};
@@ -77,7 +85,7 @@ static bool recruit_mirror(const struct replica *replica, const struct cluster_r
 		return false;
 	for (unsigned int i = 0; (record = weft__mirror_record(replica->mirroring.protocol, i)); i++)
 		if (record->state == MIRROR_CURRENT && !mirror_record_is_silent(record, roster->now_ns) &&
-		    weft__roles_may_vote(roster, &record->member) &&
+		    weft__roles_may_vote(roster, &record->member) && !is_limited(replica, record->member.name) &&
 		    !weft__roles_named(roster->membership, record->member.name) &&
 		    (!best || record->member.priority > best->member.priority))
 			best = record;

@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <weft/errors.h>
+#include <string.h>
 
 static bool earlier(const struct kept_lease *a, const struct kept_lease *b)
 {
@@ -42,6 +43,41 @@ static void sift(struct state *state, struct kept_lease *kept, size_t place)
 const struct lease *weft__lease_find(const struct state *state, uint64_t id)
 {
 	return weft__table_find(&state->leases, id);
+}
+
+const struct lease *weft__lease_next(const struct state *state, uint64_t after)
+{
+	return weft__table_next(&state->leases, after);
+}
+
+size_t weft__lease_count(const struct state *state)
+{
+	return state->leases.count;
+}
+
+static size_t *count_of(const struct state *state, uint32_t uid)
+{
+	return weft__table_find(&state->lease_counts, (uint64_t)uid + 1);
+}
+
+size_t weft__lease_count_of(const struct state *state, uint32_t uid)
+{
+	return count_of(state, uid) ? *count_of(state, uid) : 0;
+}
+
+static int count_up(struct state *state, uint32_t uid)
+{
+	size_t *count = count_of(state, uid);
+
+	if (!count) {
+		count = weft__state_allocate(sizeof *count);
+		if (!count || weft__table_add(&state->lease_counts, (uint64_t)uid + 1, count)) {
+			free(count);
+			return -WEFT_ENOMEM;
+		}
+	}
+	++*count;
+	return 0;
 }
 
 const struct lease *weft__lease_first(const struct state *state)
@@ -87,7 +123,7 @@ int weft__lease_add(struct state *state, const struct lease *lease)
 	kept->lease = *lease;
 	kept->saved = state->snapshots;
 	sift(state, kept, count);
-	return weft__table_add(&state->store.owners, lease->id, &kept->owner);
+	return count_up(state, lease->uid) ?: weft__table_add(&state->store.owners, lease->id, &kept->owner);
 }
 
 int weft__lease_grant(struct state_command *command, uint64_t ttl_ns)
@@ -100,6 +136,8 @@ int weft__lease_grant(struct state_command *command, uint64_t ttl_ns)
 	if (command->state->leases.count >= LEASES_MAX)
 		return weft_set_error(WEFT_EQUOTA, "the cluster has its %u leases: let keys share them", LEASES_MAX);
 	lease.id = ++command->state->last_id;
+	lease.uid = command->session->author->uid;
+	stpcpy(lease.member, command->session->member_name);
 	command->result->id = lease.id;
 	command->result->ttl_ns = ttl_ns;
 	return weft__lease_add(command->state, &lease);
@@ -138,6 +176,7 @@ int weft__lease_revoke(struct state_command *command, uint64_t id)
 	rc = weft__owner_end(command, id, CHANGE_LEASE_ENDED);
 	if (rc)
 		return rc;
+	--*count_of(state, kept->lease.uid);
 	weft__table_remove(&state->leases, id);
 	if (kept->place != state->leases.count)
 		sift(state, state->deadlines[state->leases.count], kept->place);
@@ -158,6 +197,9 @@ void weft__leases_free(struct state *state)
 {
 	for (size_t i = 0; i < state->leases.count; i++)
 		free(state->leases.rows[i].thing);
+	for (size_t i = 0; i < state->lease_counts.count; i++)
+		free(state->lease_counts.rows[i].thing);
+	free(state->lease_counts.rows);
 	free(state->leases.rows);
 	free(state->deadlines);
 }

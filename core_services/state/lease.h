@@ -6,7 +6,7 @@
 #ifndef WEFT_STATE_LEASE_H
 #define WEFT_STATE_LEASE_H
 
-#include <stdint.h>
+#include "state/store.h"
 
 #define LEASES_MAX 65536u
 #define LEASE_TTL_MIN_NS UINT64_C(1000000)
@@ -19,10 +19,18 @@ struct lease {
 	uint64_t ttl_ns;
 	uint64_t renewals;
 	uint64_t deadline_ns; /* this member's own */
+	/* Who took it. A snapshot from an older member does not say, so members may differ, and no command may depend on these. */
+	uint32_t uid;
+	char member[AUTHOR_NAME_MAX + 1]; /* "": unknown */
 };
 
 /* NULL: there is none. */
 const struct lease *weft__lease_find(const struct state *state, uint64_t id);
+/* The one with the lowest id above `after`. */
+const struct lease *weft__lease_next(const struct state *state, uint64_t after);
+size_t weft__lease_count(const struct state *state);
+/* Those whose holder is unknown count as root's. */
+size_t weft__lease_count_of(const struct state *state, uint32_t uid);
 /* The error for an id that has none. */
 int weft__lease_missing(uint64_t id);
 /* The one with the earliest deadline. */

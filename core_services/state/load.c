@@ -130,11 +130,18 @@ static int load_answer(struct state *state, struct snapshot_bytes body)
 static int load_lease(struct state *state, struct snapshot_bytes body)
 {
 	struct saved_lease saved;
+	struct author holder = {0};
+	struct lease lease;
 
 	if (!take(&body, &saved, sizeof saved) || !is_new_owner(state, saved.id) || saved.ttl_ns > LEASE_TTL_MAX_NS ||
 	    state->leases.count >= LEASES_MAX)
 		return damaged(state, "lease");
-	return weft__lease_add(state, &(struct lease){saved.id, saved.ttl_ns, saved.renewals, 0});
+	if (take(&body, &holder.uid, sizeof holder.uid) && body.len_bytes <= AUTHOR_NAME_MAX)
+		take(&body, holder.member, body.len_bytes);
+	weft__author_clean(&holder);
+	lease = (struct lease){saved.id, saved.ttl_ns, saved.renewals, .uid = holder.uid};
+	stpcpy(lease.member, holder.member);
+	return weft__lease_add(state, &lease);
 }
 
 static bool is_sound(const struct state *state, const struct saved_version *saved, struct key key,

@@ -108,13 +108,16 @@ int weft__save_session(struct state *state, struct kept_session *kept)
 int weft__save_lease(struct state *state, struct kept_lease *kept)
 {
 	struct saved_lease saved = {kept->lease.id, kept->lease.ttl_ns, kept->lease.renewals};
+	size_t name_bytes = strlen(kept->lease.member), uid_bytes = name_bytes ? sizeof kept->lease.uid : 0;
 
 	if (!state->saver || kept->saved == state->snapshots)
 		return 0;
-	if (reserve(state->saver, RECORD_BYTES(sizeof saved)))
+	if (reserve(state->saver, RECORD_BYTES(sizeof saved + uid_bytes + name_bytes)))
 		return -WEFT_ENOMEM;
 	kept->saved = state->snapshots;
-	record(state->saver, SAVED_LEASE, &saved, sizeof saved, 0);
+	record(state->saver, SAVED_LEASE, &saved, sizeof saved, uid_bytes + name_bytes);
+	append(state->saver, &kept->lease.uid, uid_bytes);
+	append(state->saver, kept->lease.member, name_bytes);
 	return 0;
 }
 

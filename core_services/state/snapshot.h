@@ -47,6 +47,7 @@ struct saved_answer {
 	uint64_t session, sequence, revision, changes;
 };
 
+/* If its holder is known, a 32-bit user id and the member's name follow. Older readers skip them. */
 struct saved_lease {
 	uint64_t id, ttl_ns, renewals;
 };

@@ -30,6 +30,7 @@ struct kept_lease {
 struct state {
 	uint64_t last_id; /* of a session or lease */
 	struct table sessions, nonces, leases;
+	struct table lease_counts; /* a size_t by user id + 1 */
 	uint64_t sessions_generation;
 	size_t results_bytes;          /* that the sessions keep packed */
 	struct kept_lease **deadlines; /* a binary heap of all leases */

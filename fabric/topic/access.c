@@ -5,13 +5,17 @@
 #include "topic/protocol.h"
 
 #include <stdio.h>
+#include <weft_internal/grants.h>
 
-static bool allows(const struct topic_core *core, const struct topic_peer *peer, struct weft_access_request request)
+enum topic_access { TOPIC_ACCESS_PUBLISH, TOPIC_ACCESS_SUBSCRIBE };
+
+static const struct weft__grant grants[] = {WEFT__TOPIC_GRANTS(WEFT__GRANT_ROW)};
+
+static bool allows(const struct topic_core *core, const struct topic_peer *peer, enum topic_access type, struct weft_access_request request)
 {
 	request.member = peer->member;
 	request.uid = peer->uid;
-	request.resource = WEFT_RESOURCE_TOPIC;
-	return !core->authorize || core->authorize(&request, core->authorize_user) == 0;
+	return weft__grant_check(WEFT__GRANT_OF(grants, type), request, core->authorize, core->authorize_user) == 0;
 }
 
 /* If it is lost, the peer's next offer brings another. */
@@ -25,12 +29,12 @@ static void send_denial(struct topic_core *core, struct topic_peer *peer, uint64
 
 bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer *peer, const char *topic)
 {
-	return allows(core, peer, (struct weft_access_request){.name = topic, .is_filter = true});
+	return allows(core, peer, TOPIC_ACCESS_SUBSCRIBE, (struct weft_access_request){.name = topic, .is_filter = true});
 }
 
 bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic)
 {
-	if (allows(core, peer, (struct weft_access_request){.name = topic, .is_write = true}))
+	if (allows(core, peer, TOPIC_ACCESS_PUBLISH, (struct weft_access_request){.name = topic}))
 		return true;
 	send_denial(core, peer, id, topic);
 	return false;
@@ -44,7 +48,7 @@ void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer,
 	if (!core->authorize || peer->member) /* another host's patterns are those of all its users */
 		return;
 	snprintf(prefix, sizeof prefix, "%.*s", (int)len, pattern);
-	if (!allows(core, peer, (struct weft_access_request){.name = prefix, .is_prefix = pattern[len] != 0}))
+	if (!allows(core, peer, TOPIC_ACCESS_SUBSCRIBE, (struct weft_access_request){.name = prefix, .is_prefix = pattern[len] != 0}))
 		send_denial(core, peer, 0, pattern);
 }
 

@@ -39,6 +39,7 @@ static const struct argp_option options[] = {
 	{"tolerance", 'T', "PERCENT", 0, "how much worse a metric may get (default: 10)", 0},
 	{"trials", 'N', "N", 0, "how many values to try at most (default: 8)", 0},
 	{"detach", 'D', NULL, 0, "exit once it has started", 0},
+	{"user", 'U', "UID", 0, "the leases that this user took", 0},
 	CLUSTER_OPTIONS,
 };
 #define OPTION_COUNT (sizeof options / sizeof *options)
@@ -143,6 +144,10 @@ static error_t on_option(int key, char *arg, struct argp_state *state)
 	case 'u':
 		config->folder = arg;
 		return 0;
+	case 'U':
+		config->uid = parse_unsigned("--user", arg);
+		config->has_uid = true;
+		return 0;
 	case 'S':
 		config->schema = arg;
 		return 0;
@@ -206,6 +211,8 @@ int command_config(int argc, char **argv)
 		{"schema", "print or set a namespace's schema", config_schema},
 		{"compact", "discard old history", config_compact},
 		{"limits", "show or set the quota and the history size", config_limits},
+		{"leases", "list the leases and who took them", config_leases},
+		{"revoke", "end a lease, or all of a user's, and delete their paths", config_revoke},
 		{"show", "show the settings of weftd, and where each comes from", config_show},
 	};
 

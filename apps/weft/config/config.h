@@ -22,8 +22,8 @@ struct config {
 	enum weft_config_read how;
 	enum weft_value_type verbatim; /* values are strings, or bytes, as they stand; WEFT_VALUE_NONE: YAML */
 	unsigned int flags;
-	uint64_t revision, count, ttl_ns, quota_bytes, history_bytes;
-	bool has_revision, raw, recursive, prune, remove, history, batch;
+	uint64_t revision, count, ttl_ns, quota_bytes, history_bytes, uid;
+	bool has_revision, has_uid, raw, recursive, prune, remove, history, batch;
 };
 
 struct config_verb {
@@ -56,6 +56,8 @@ int config_validate(int argc, char **argv);
 int config_schema(int argc, char **argv);
 int config_compact(int argc, char **argv);
 int config_limits(int argc, char **argv);
+int config_leases(int argc, char **argv);
+int config_revoke(int argc, char **argv);
 int config_show(int argc, char **argv);
 int config_rollout(int argc, char **argv);
 int config_tune(int argc, char **argv);

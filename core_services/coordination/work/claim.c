@@ -38,7 +38,7 @@ static void drop_lease(struct task_server *server)
 
 static void on_lease_status(int status, void *user)
 {
-	if (status == -WEFT_EEXPIRED)
+	if (status == -WEFT_EEXPIRED || status == -WEFT_EACCES)
 		drop_lease(user);
 }
 

@@ -94,8 +94,9 @@ static void pump(struct task_submitter *submitter, unsigned int skips_max)
 {
 	struct weft_worker *worker = submitter->queue->worker;
 	uint64_t now_ns = weft_worker_now(worker);
+	int rc = weft_list_empty(&submitter->waiting) ? 0 : weft__task_authorize(submitter->queue, NULL);
 
-	while (skips_max && !weft_list_empty(&submitter->waiting)) {
+	while (rc == 0 && skips_max && !weft_list_empty(&submitter->waiting)) {
 		struct weft_list *link = submitter->waiting.next;
 		enum offer result = offer(WEFT_CONTAINER_OF(link, struct submission, link), now_ns);
 
@@ -116,6 +117,14 @@ static void on_tick(struct weft_timer *timer, void *user)
 	struct task_submitter *submitter = user;
 
 	(void)timer;
+	/* Only here, so that on_done is never called from inside a submission. */
+	for (unsigned int left = submitter->pending; left && !weft_list_empty(&submitter->waiting); left--) {
+		int rc = weft__task_authorize(submitter->queue, NULL);
+
+		if (rc == 0 || rc == -WEFT_EAGAIN)
+			break;
+		weft__task_submission_end(WEFT_CONTAINER_OF(weft_list_pop_front(&submitter->waiting), struct submission, link), rc);
+	}
 	pump(submitter, submitter->pending);
 }
 
@@ -208,6 +217,9 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 	target->outstanding--;
 	if (status == 0 && reply->len_bytes >= TASK_REPLY_BYTES) {
 		take_reply(submission, reply->data, reply->len_bytes);
+	} else if (status == -WEFT_EACCES) {
+		weft__task_submission_end(submission, weft_set_error(WEFT_EACCES,
+			"a worker has refused the task: the rules of its host must grant write on config:%s", submitter->queue->ns));
 	} else {
 		char reason[WEFT_TASK_TEXT_MAX];
 

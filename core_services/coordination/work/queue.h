@@ -27,6 +27,8 @@ struct task_paths {
 	char task[32], claim[32], dead[32];
 };
 
+enum task_request { TASK_REQUEST_RUN };
+
 /* A worker's reply to a fast task: one of these, its slots (2 bytes, little-endian), and a text. */
 enum task_outcome {
 	TASK_ACKED,
@@ -138,5 +140,8 @@ void weft__task_server_stop(struct task_server *server);
 void weft__task_server_free(struct task_server *server);
 /* claim.c: there may be a task to claim. */
 void weft__task_server_wake(struct task_server *server);
+
+/* access.c. Whether the sender of a fast task, or for NULL this process, may submit it. Returns as weft_control_authorize. */
+int weft__task_authorize(const struct weft_task_queue *queue, const struct weft_rx *rx);
 
 #endif

@@ -91,12 +91,13 @@ static void on_request(struct weft_rx *rx, void *user)
 		return;
 	if (rx->len_bytes <= sizeof server->request) /* copied, because the sender can still write a lent message */
 		rc = weft__task_decode(memcpy(server->request, rx->data, rx->len_bytes), rx->len_bytes, &record);
-	if (rc < 0) {
+	rc = rc ?: weft__task_authorize(server->queue, rx);
+	if (rc < 0 && rc != -WEFT_EAGAIN) {
 		weft_reply_error(rx, rc);
 	} else if (!weft__task_capable(server->capabilities, record.task.capabilities) ||
 		   (record.needs_input && !task_has_input(server, &record.task))) {
 		weft_reply(rx, reply, make_reply(server, TASK_DECLINED, server->capabilities));
-	} else if (!server->is_accepting || server->busy == server->opts.slots || weft_rx_defer(rx, &call) < 0) {
+	} else if (rc < 0 || !server->is_accepting || server->busy == server->opts.slots || weft_rx_defer(rx, &call) < 0) {
 		weft_reply(rx, reply, make_reply(server, TASK_BUSY, ""));
 	} else {
 		struct task_slot *slot = weft__task_slot_take(server);

@@ -248,13 +248,31 @@ WEFT_API int weft_config_lease_revoke(struct weft_control *control, uint64_t lea
 WEFT_API int weft_config_lease_revoke_async(struct weft_control *control, uint64_t lease, uint64_t deadline_ns,
 					    weft_config_done_fn *done, void *user);
 
+/* Only the library makes one: fields may be added at its end. */
+struct weft_config_lease {
+	uint64_t id, ttl_ns;
+	uint64_t left_ns;   /* by this member's clock */
+	uint32_t uid;       /* that took it; UINT32_MAX if an older member has not recorded that */
+	const char *member; /* where it was taken, or "" */
+	const char *key;    /* the first of its keys, as "NAMESPACE/PATH", or "" */
+};
+
+/* Borrows lease. Anything but 0 ends the listing, which returns it. */
+typedef int weft_config_lease_fn(const struct weft_config_lease *lease, void *user);
+
+/*
+ * Hands `each` the leases, oldest first; under access rules only the user's own, unless it may read all namespaces.
+ * -WEFT_EVERSION: the member is too old. Thread: owner.
+ */
+WEFT_API int weft_config_leases(struct weft_control *control, uint64_t deadline_ns, weft_config_lease_fn *each, void *user);
+
 struct weft_config_keeper;
 
 /*
  * Renews a lease now, and after each third of its time. on_status, which may be NULL, hears when its standing changes: 0, it is
  * held; -WEFT_ETIMEDOUT, no renewal got through in time, so it may have ended; -WEFT_EEXPIRED, it has; -WEFT_EUNREACHABLE, its
- * cluster has. Until the first 0 do not take it for held: if no renewal ever gets through, nothing is said.
- * Gives. Thread: owner.
+ * cluster has; -WEFT_EACCES, the access rules forbid renewing it. Until the first 0 do not take it for held: if no renewal
+ * ever gets through, nothing is said. Gives. Thread: owner.
  */
 WEFT_API int weft_config_lease_keep(struct weft_control *control, uint64_t lease, weft_control_done_fn *on_status,
 				    void *user, struct weft_config_keeper **out);

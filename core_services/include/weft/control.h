@@ -30,6 +30,7 @@
 #define WEFT_CONTROL_H
 
 #include <weft/node.h>
+#include <weft/access.h>
 
 WEFT_BEGIN_DECLS
 
@@ -96,6 +97,14 @@ WEFT_API uint64_t weft_control_grace_ns(const struct weft_control *control);
 WEFT_API const char *weft_control_shared_network(const struct weft_control *control);
 /* Whether that network's traffic is encrypted, so that a node needs credentials for it. Thread: owner. */
 WEFT_API bool weft_control_shared_network_is_secure(const struct weft_control *control);
+
+/*
+ * What the member's access rules say about a request that does not pass through it, such as one on a direct link. Uses the
+ * request's member, uid (or WEFT_ACCESS_SELF), resource, name and is_write. It never waits and needs no leader: an answer is kept,
+ * and refreshed when it is used after a second. Returns 0, at once if there are no rules; -WEFT_EACCES; -WEFT_EAGAIN (the member
+ * is being asked: turn the worker and call again); -WEFT_EINVAL, -WEFT_ENOMEM. Borrows. Thread: owner.
+ */
+WEFT_API int weft_control_authorize(struct weft_control *control, const struct weft_access_request *request);
 
 typedef void weft_control_done_fn(int status, void *user);
 

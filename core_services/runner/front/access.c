@@ -4,6 +4,7 @@
  */
 #include "registry/name.h"
 #include "runner/front/front_private.h"
+#include "state/lease.h"
 #include "state/session.h"
 #include "wire/admin.pb-c.h"
 
@@ -12,15 +13,30 @@
 #include <string.h>
 #include <unistd.h>
 #include <weft/service.h>
+#include <weft_internal/grants.h>
 
 #define USER_VIEW(at) WEFT_CONTAINER_OF(at, struct user_view, link)
+#define KEY_ROW(path, grant) {path, WEFT__GRANT_##grant},
 
-static int ask(const struct front *front, struct weft_access_request request)
+static const struct weft__grant frame_grants[] = {WEFT__FRAME_GRANTS(WEFT__GRANT_ROW)};
+static const struct weft__grant command_grants[] = {WEFT__COMMAND_GRANTS(WEFT__GRANT_ROW)};
+static const struct weft__grant admin_grants[] = {WEFT__ADMIN_GRANTS(WEFT__GRANT_ROW)};
+static const struct {
+	const char *path; /* a folder if it ends in a slash */
+	struct weft__grant grant;
+} key_grants[] = {WEFT__KEY_GRANTS(KEY_ROW)};
+
+static bool is_operator(uint32_t uid)
+{
+	return !uid || uid == geteuid();
+}
+
+static int ask(const struct front *front, struct weft__grant grant, struct weft_access_request request)
 {
 	if (front->opts->authorize)
-		return front->opts->authorize(&request, front->opts->authorize_user);
+		return weft__grant_check(grant, request, front->opts->authorize, front->opts->authorize_user);
 	/* Whoever writes there runs commands on other hosts. */
-	if (request.is_write && request.resource == WEFT_RESOURCE_CONFIG && request.uid && request.uid != geteuid() &&
+	if (grant.is_write && grant.resource == WEFT_RESOURCE_CONFIG && request.name && !is_operator(request.uid) &&
 	    strcmp(request.name, WEFT_SERVICE_NAMESPACE) == 0)
 		return weft_set_error(WEFT_EACCES,
 				      "user %u may not change services: an access rule must grant write on "
@@ -29,8 +45,13 @@ static int ask(const struct front *front, struct weft_access_request request)
 	return 0;
 }
 
+static struct weft_access_request request_of(const struct guest *guest)
+{
+	return (struct weft_access_request){.uid = guest->who.uid};
+}
+
 /* A prefix that spans namespaces passes: what it finds is filtered. */
-static int ask_key(const struct front *front, struct weft_access_request request, struct key key)
+static int ask_key(const struct front *front, struct weft__grant grant, struct weft_access_request request, struct key key)
 {
 	struct key prefix = key_namespace_prefix(key);
 	bool is_registry = prefix.len_bytes && *prefix.data == KEY_REGISTRY;
@@ -40,21 +61,31 @@ static int ask_key(const struct front *front, struct weft_access_request request
 	if (prefix.len_bytes <= skip)
 		return 0;
 	snprintf(ns, sizeof ns, "%.*s", (int)(prefix.len_bytes - skip - 1), prefix.data + skip);
-	request.resource = is_registry ? WEFT_RESOURCE_REGISTRY : WEFT_RESOURCE_CONFIG;
+	grant.resource = is_registry ? WEFT_RESOURCE_REGISTRY : WEFT_RESOURCE_CONFIG;
 	request.name = ns;
-	return ask(front, request);
+	return ask(front, grant, request);
 }
 
-int weft__guest_authorize_read(const struct guest *guest, struct key prefix)
+bool weft__frame_has_grant(unsigned int kind)
 {
-	return guest->view ? ask_key(guest->front, (struct weft_access_request){.uid = guest->who.uid}, prefix) : 0;
+	return WEFT__GRANT_OF(frame_grants, kind).scope != WEFT__SCOPE_DENIED;
+}
+
+int weft__guest_authorize_read(const struct guest *guest, enum frame_kind kind, struct key prefix)
+{
+	return guest->view ? ask_key(guest->front, frame_grants[kind], request_of(guest), prefix) : 0;
+}
+
+bool weft__guest_may(const struct guest *guest, enum frame_kind kind)
+{
+	return !guest->view || ask(guest->front, frame_grants[kind], (struct weft_access_request){.uid = guest->who.uid, .is_filter = true}) == 0;
 }
 
 static bool is_visible(struct key key, void *user)
 {
 	const struct user_view *view = user;
 
-	return ask_key(view->front, (struct weft_access_request){.uid = view->uid, .is_filter = true}, key) == 0;
+	return ask_key(view->front, frame_grants[FRAME_SCAN], (struct weft_access_request){.uid = view->uid, .is_filter = true}, key) == 0;
 }
 
 bool weft__guest_sees(const struct guest *guest, struct key key)
@@ -62,101 +93,141 @@ bool weft__guest_sees(const struct guest *guest, struct key key)
 	return !guest->view || is_visible(key, guest->view);
 }
 
-/* A rollout changes what programs read, and in the end the key itself, in any namespace. */
-static bool is_rollout(const char *ns, const Pb__Operation *op)
+static bool changes(const Pb__Operation *op, const char *target)
 {
-	static const char folder[] = "rollout/";
+	const char *path = op->path + (*op->path == '/');
+	size_t len = strlen(target);
 
-	return op->what == PB__OPERATION__WHAT__PUT && strcmp(ns, "weft") == 0 &&
-	       strncmp(op->path + (*op->path == '/'), folder, sizeof folder - 1) == 0;
+	if (op->what == PB__OPERATION__WHAT__DELETE_PREFIX && strncmp(target, path, strlen(path)) == 0)
+		return true;
+	return strncmp(path, target, len) == 0 && (!path[len] || target[len - 1] == '/');
 }
 
-static int ask_transaction(const struct front *front, struct weft_access_request request, const Pb__Transaction *txn)
+static int ask_transaction(const struct front *front, struct weft__grant grant, struct weft_access_request request, const Pb__Transaction *txn)
 {
+	size_t key_count = strcmp(txn->ns, "weft") == 0 ? sizeof key_grants / sizeof *key_grants : 0;
 	int rc = 0;
 
 	request.name = txn->ns;
 	if (!txn->n_operations && !txn->n_compares)
-		return ask(front, request);
+		return ask(front, grant, request);
 	for (size_t i = 0; rc == 0 && i < txn->n_operations; i++) {
 		const Pb__Operation *op = txn->operations[i];
 
 		request.path = op->what == PB__OPERATION__WHAT__PUT || op->what == PB__OPERATION__WHAT__DELETE
 				       ? op->path
 				       : NULL;
-		rc = ask(front, request);
-		if (rc == 0 && is_rollout(txn->ns, op)) {
-			struct weft_access_request all = request;
-
-			all.name = "*";
-			all.path = NULL;
-			rc = ask(front, all);
-		}
+		rc = ask(front, grant, request);
+		for (size_t j = 0; rc == 0 && j < key_count; j++)
+			if (changes(op, key_grants[j].path))
+				rc = ask(front, key_grants[j].grant, request);
 	}
-	request.is_write = false;
+	grant.is_write = false;
 	for (size_t i = 0; rc == 0 && i < txn->n_compares; i++) {
 		request.path = txn->compares[i]->what == PB__COMPARE__WHAT__UNCHANGED ? NULL : txn->compares[i]->path;
-		rc = ask(front, request);
+		rc = ask(front, grant, request);
 	}
 	return rc;
 }
 
-/* A lease decides how long its keys live. */
-static int ask_lease(const struct front *front, struct weft_access_request request, uint64_t lease)
+/*
+ * A lease decides how long its keys live. Its holder may always renew it, or another user could stop that by attaching a key.
+ * A user may take a lease on one host and use it on another, so the leader judges a host by the keys alone.
+ */
+static int ask_lease(const struct front *front, struct weft_access_request request, uint64_t id, bool renews)
 {
+	const struct lease *lease = weft__lease_find(front_state(front), id);
 	const struct version *owned;
 	struct key after = KEY_EMPTY;
+	bool is_known = lease && *lease->member;
+	bool is_own = is_known && (request.member ? strcmp(lease->member, request.member) == 0 : lease->uid == request.uid);
 	int rc = 0;
 
-	while (rc == 0 && (owned = weft__store_next_owned(front_store(front), lease, after)))
-		rc = ask_key(front, request, after = version_key(owned));
+	if (renews && is_own)
+		return 0;
+	while (rc == 0 && (owned = weft__store_next_owned(front_store(front), id, after)))
+		rc = ask_key(front, (struct weft__grant)WEFT__GRANT_WRITE(CONFIG, NAMED), request, after = version_key(owned));
+	if (!after.len_bytes && is_known && !is_own && !request.member)
+		return ask(front, (struct weft__grant)WEFT__GRANT_WRITE(CONFIG, ALL), request);
 	return rc;
 }
 
 static int ask_command(const struct front *front, struct weft_access_request request, const Pb__Command *command)
 {
+	struct weft__grant grant = WEFT__GRANT_OF(command_grants, command->what_case);
 	struct name name;
 
-	request.is_write = true;
-	switch (front->opts->authorize || (request.uid && request.uid != geteuid()) ? command->what_case
-										    : PB__COMMAND__WHAT__NOT_SET) {
+	if (!front->opts->authorize && is_operator(request.uid))
+		return 0;
+	switch (command->what_case) {
 	case PB__COMMAND__WHAT_TRANSACTION:
-		return ask_transaction(front, request, command->transaction);
+		return ask_transaction(front, grant, request, command->transaction);
 	case PB__COMMAND__WHAT_REGISTRY: /* the state refuses a name that is not valid */
 		return weft__name_parse(&name, command->registry->name) < 0
 			       ? 0
-			       : ask_key(front, request, name_roster_key(&name));
+			       : ask_key(front, grant, request, name_roster_key(&name));
+	case PB__COMMAND__WHAT_RENEW:
+		return ask(front, grant, request) ?: ask_lease(front, request, command->renew, true);
 	case PB__COMMAND__WHAT_REVOKE:
-		return ask_lease(front, request, command->revoke);
-	case PB__COMMAND__WHAT_LIMITS:
-	case PB__COMMAND__WHAT_COMPACT:
-		request.name = "*";
-		return ask(front, request);
+		return ask(front, grant, request) ?: ask_lease(front, request, command->revoke, false);
 	default:
-		return 0;
+		return ask(front, grant, request);
 	}
 }
 
 int weft__guest_authorize_command(const struct guest *guest, const Pb__Command *command)
 {
-	return ask_command(guest->front, (struct weft_access_request){.uid = guest->who.uid}, command);
+	return ask_command(guest->front, request_of(guest), command);
 }
 
 int weft__guest_authorize_admin(const struct guest *guest, const uint8_t *body, size_t len_bytes)
 {
 	const Pb__Admin *admin = pb__admin__unpack(weft__scratch_reset(&guest->front->scratch), len_bytes, body);
 
-	if (admin && admin->what == PB__ADMIN__WHAT__STATUS)
-		return 0;
-	return ask(guest->front, (struct weft_access_request){.uid = guest->who.uid, .name = "*", .is_write = true});
+	if (admin && *admin->origin)
+		return weft_set_error(WEFT_EACCES, "only a member may name the origin of a request");
+	return ask(guest->front, admin ? WEFT__GRANT_OF(admin_grants, admin->what) : (struct weft__grant){0}, request_of(guest));
+}
+
+int weft__front_authorize_admin(const struct front *front, const char *member, unsigned int what)
+{
+	return ask(front, WEFT__GRANT_OF(admin_grants, what), (struct weft_access_request){.member = member});
+}
+
+bool weft__front_limits_member(const struct front *front, const char *member)
+{
+	return front && ask(front, admin_grants[PB__ADMIN__WHAT__ADD], (struct weft_access_request){.member = member, .is_filter = true}) < 0;
 }
 
 int weft__guest_authorize_backup(const struct guest *guest)
 {
-	struct weft_access_request config = {.uid = guest->who.uid, .resource = WEFT_RESOURCE_CONFIG, .name = "*"};
-	struct weft_access_request registry = {.uid = guest->who.uid, .resource = WEFT_RESOURCE_REGISTRY, .name = "*"};
+	struct weft__grant config = frame_grants[FRAME_BACKUP], registry = config;
 
-	return guest->view ? ask(guest->front, config) ?: ask(guest->front, registry) : 0;
+	registry.resource = WEFT_RESOURCE_REGISTRY;
+	return guest->view ? ask(guest->front, config, request_of(guest)) ?: ask(guest->front, registry, request_of(guest)) : 0;
+}
+
+int weft__guest_query_rules(struct guest *guest, const struct frame *frame, const uint8_t *body)
+{
+	const Pb__Authorize *query = pb__authorize__unpack(weft__scratch_reset(&guest->front->scratch), frame->len_bytes, body);
+	struct weft_access_request request;
+	struct weft__grant grant = {0};
+
+	if (!query)
+		return -WEFT_EPROTO;
+	if (query->resource <= WEFT_RESOURCE_STATE)
+		grant = (struct weft__grant){WEFT__SCOPE_NAMED, query->resource, query->is_write};
+	request = (struct weft_access_request){*query->member ? query->member : NULL, query->uid, .name = query->name};
+	if (request.uid == WEFT_ACCESS_SELF)
+		request.uid = guest->who.uid;
+	/* Other users must not write denials into the log in somebody else's name. */
+	request.is_filter = guest->view && (request.member || request.uid != guest->who.uid);
+	weft_set_error_static(WEFT_EACCES, "the access rules do not grant it");
+	if (ask(guest->front, grant, request) < 0)
+		guest_deny(guest, FRAME_ANSWER, frame->number);
+	else
+		guest_say(guest, FRAME_ANSWER, 0, frame->number);
+	return 0;
 }
 
 int weft__front_authorize_forwarded(struct front *front, const void *data, size_t len_bytes)
@@ -173,6 +244,9 @@ int weft__front_authorize_forwarded(struct front *front, const void *data, size_
 	session = weft__session_find(front_state(front), command->session);
 	if (!session) /* it has ended, and the state will say so; or a new leader has yet to apply its start */
 		return weft__replica_is_current(front->replica) ? 0 : -WEFT_ESTALE;
+	if (command->what_case == PB__COMMAND__WHAT_GRANT && weft__front_limits_member(front, session->member_name) &&
+	    weft__front_check_lease_limit(front, session->author->uid, 0) < 0)
+		return -WEFT_EACCES;
 	return ask_command(front, (struct weft_access_request){.member = session->member_name}, command);
 }
 

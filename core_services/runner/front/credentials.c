@@ -49,7 +49,7 @@ static void send_to_guests(struct front *front, const void *credentials, size_t 
 	WEFT_LIST_FOR_EACH(at, &front->guests) {
 		struct guest *guest = WEFT_CONTAINER_OF(at, struct guest, link);
 
-		if (weft__replica_is_removed(front->replica))
+		if (weft__replica_is_removed(front->replica) || !weft__guest_may(guest, FRAME_CREDENTIALS))
 			send_once(guest, DOOR_CREDENTIALS_WITHDRAWN, 1, 1, &file);
 		else
 			send_once(guest, credentials, len_bytes, hash, &file);

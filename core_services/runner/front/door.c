@@ -83,6 +83,7 @@ static void let_in(struct front *front, int fd)
 	welcome.leads = weft__replica_leads(front->replica);
 	welcome.current = weft__replica_is_current(front->replica);
 	offer_network(front, &welcome, address);
+	welcome.has_rules = front->opts->authorize != NULL;
 	welcome.is_filtered = guest->view != NULL;
 	if (!say(front, fd, &welcome,
 		 guest->view ? weft__filtered_view_fd(guest->view->filtered) : weft__state_view_fd(front_state(front))))

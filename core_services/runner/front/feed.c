@@ -95,7 +95,7 @@ int weft__feed_watch(struct guest *guest, struct key prefix, uint64_t from_revis
 
 	if (prefix.len_bytes > KEY_MAX_BYTES)
 		return -WEFT_EPROTO;
-	if (weft__guest_authorize_read(guest, prefix) < 0) {
+	if (weft__guest_authorize_read(guest, FRAME_WATCH, prefix) < 0) {
 		guest_deny(guest, FRAME_WATCHING, 0);
 		return 0;
 	}

@@ -172,10 +172,15 @@ static inline void guest_deny(struct guest *guest, enum frame_kind kind, uint64_
 }
 
 /* access.c. The first four return 0 or -WEFT_EACCES. */
-int weft__guest_authorize_read(const struct guest *guest, struct key prefix);
+int weft__guest_authorize_read(const struct guest *guest, enum frame_kind kind, struct key prefix);
 int weft__guest_authorize_command(const struct guest *guest, const Pb__Command *command);
 int weft__guest_authorize_admin(const struct guest *guest, const uint8_t *body, size_t len_bytes);
 int weft__guest_authorize_backup(const struct guest *guest);
+bool weft__frame_has_grant(unsigned int kind);
+/* For a kind of frame that names nothing. A denial is not logged. */
+bool weft__guest_may(const struct guest *guest, enum frame_kind kind);
+/* Handles FRAME_AUTHORIZE. */
+int weft__guest_query_rules(struct guest *guest, const struct frame *frame, const uint8_t *body);
 bool weft__guest_sees(const struct guest *guest, struct key key);
 /* Takes and drops a reference; *view may be NULL. */
 int weft__user_view_get(struct front *front, uint32_t uid, struct user_view **out);
@@ -222,6 +227,11 @@ void weft__ticket_end(struct front_ticket *ticket);
 
 /* requests.c. This, and all that handle a frame, return 0, or -WEFT_EPROTO for one that no client sends. */
 int weft__guest_handle(struct guest *guest, const struct frame *frame, const uint8_t *body);
+
+/* leases.c */
+/* Whether a user who is subject to the rules may have another lease, beside `pending` that are not applied yet. -WEFT_EQUOTA. */
+int weft__front_check_lease_limit(const struct front *front, uint32_t uid, unsigned int pending);
+int weft__guest_list_leases(struct guest *guest, const struct frame *frame, const uint8_t *body);
 
 /* pages.c */
 int weft__guest_scan(struct guest *guest, const struct frame *frame, const uint8_t *body);

@@ -142,7 +142,7 @@ int weft__guest_scan(struct guest *guest, const struct frame *frame, const uint8
 
 	if (!scan || !page || !is_key(scan->prefix) || !is_key(scan->after))
 		return -WEFT_EPROTO;
-	rc = weft__guest_authorize_read(guest, key_of(scan->prefix)) ?: fill(guest, scan, page);
+	rc = weft__guest_authorize_read(guest, FRAME_SCAN, key_of(scan->prefix)) ?: fill(guest, scan, page);
 	if (rc == -WEFT_EACCES)
 		guest_deny(guest, FRAME_ANSWER, frame->number);
 	else if (rc < 0)

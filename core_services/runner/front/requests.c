@@ -51,6 +51,8 @@ static int admit_command(struct guest *guest, const uint8_t *body, size_t len_by
 		return weft_set_error(WEFT_EACCES, "only root and the user of member \"%s\" may do that",
 				      weft_node_name(guest->front->node));
 	rc = weft__command_check(command) ?: weft__guest_authorize_command(guest, command);
+	if (rc == 0 && command->what_case == PB__COMMAND__WHAT_GRANT && guest->view)
+		rc = weft__front_check_lease_limit(guest->front, guest->who.uid, guest->tickets.count - 1);
 	if (rc == 0 && command->what_case == PB__COMMAND__WHAT_REGISTRY &&
 	    command->registry->what == PB__REGISTRY_COMMAND__WHAT__REGISTER)
 		weft__guest_close_dead_rival(guest, command->registry->name);
@@ -63,13 +65,28 @@ static int ask_replica(struct front_ticket *ticket, const struct frame *frame, c
 	int rc;
 
 	if (frame->kind == FRAME_BARRIER)
-		return weft__guest_authorize_read(ticket->guest, (struct key){(const char *)body, frame->len_bytes})
+		return weft__guest_authorize_read(ticket->guest, FRAME_BARRIER, (struct key){(const char *)body, frame->len_bytes})
 			       ?: weft__replica_barrier(replica, on_barrier, ticket);
 	if (frame->kind == FRAME_ADMIN)
 		return weft__guest_authorize_admin(ticket->guest, body, frame->len_bytes)
 			       ?: weft__replica_admin(replica, body, frame->len_bytes, pass_on, ticket);
 	rc = admit_command(ticket->guest, body, frame->len_bytes);
 	return rc < 0 ? rc : weft__replica_propose(replica, body, frame->len_bytes, pass_on, ticket);
+}
+
+static void refuse(struct front_ticket *ticket, int status)
+{
+	Pb__Result result = PB__RESULT__INIT;
+
+	if (status != -WEFT_EQUOTA) {
+		pass_on(status, weft_last_error(), status == -WEFT_EACCES ? strlen(weft_last_error()) : 0, ticket);
+		return;
+	}
+	/* As a command's result, because only that can say which quota. */
+	result.code = WEFT_EQUOTA;
+	result.sentence = (char *)weft_last_error();
+	answer_with(ticket->guest, ticket->number, &result.base);
+	weft__ticket_end(ticket);
 }
 
 static void call(struct guest *guest, const struct frame *frame, const uint8_t *body)
@@ -80,7 +97,7 @@ static void call(struct guest *guest, const struct frame *frame, const uint8_t *
 	if (!ticket)
 		guest_say(guest, FRAME_ANSWER, -WEFT_EBUSY, frame->number);
 	else if ((rc = ask_replica(ticket, frame, body)) < 0)
-		pass_on(rc, weft_last_error(), rc == -WEFT_EACCES ? strlen(weft_last_error()) : 0, ticket);
+		refuse(ticket, rc);
 }
 
 static void tell_usage(struct guest *guest, uint64_t number)
@@ -103,7 +120,7 @@ int weft__guest_handle(struct guest *guest, const struct frame *frame, const uin
 {
 	struct key prefix = {(const char *)body, frame->len_bytes};
 
-	switch (frame->kind) {
+	switch (weft__frame_has_grant(frame->kind) ? frame->kind : 0) {
 	case FRAME_COMMAND:
 	case FRAME_BARRIER:
 	case FRAME_ADMIN:
@@ -116,6 +133,10 @@ int weft__guest_handle(struct guest *guest, const struct frame *frame, const uin
 		return weft__guest_scan(guest, frame, body);
 	case FRAME_BACKUP:
 		return weft__guest_backup(guest, frame, body);
+	case FRAME_LEASES:
+		return weft__guest_list_leases(guest, frame, body);
+	case FRAME_AUTHORIZE:
+		return weft__guest_query_rules(guest, frame, body);
 	case FRAME_CLAIM:
 		return weft__guest_claim(guest, frame, body);
 	case FRAME_CREDENTIALS:

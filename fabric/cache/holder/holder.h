@@ -205,6 +205,10 @@ cache_handler_fn weft__handle_list, weft__handle_stats, weft__handle_name_list;
 cache_handler_fn weft__handle_name_get, weft__handle_name_set, weft__handle_name_watch;
 /* Whether the client, which may have gone, may use the name as its request would. -WEFT_EACCES. */
 int weft__name_authorize(const struct cache_request *request, const char *name);
+/* The same for a new request, unless it is about names. */
+int weft__cache_request_authorize(const struct cache_request *request);
+/* An id gives access to a shared blob, so only a user who may resolve every name is shown those of other users. */
+bool weft__cache_may_list_all(const struct cache_request *request);
 /* Whether an earlier offer of the request's blob is being verified. */
 bool weft__offer_is_pending(const struct cache_request *request);
 

@@ -11,20 +11,6 @@
 
 enum { STEP_START, STEP_READ, STEP_WRITTEN };
 
-int weft__name_authorize(const struct cache_request *request, const char *name)
-{
-	const struct weft_cache_holder *holder = request->holder;
-	struct weft_access_request access = {.resource = WEFT_RESOURCE_CACHE,
-					     .name = name,
-					     .is_write = request->header.type == CACHE_NAME_SET,
-					     .is_filter = request->header.type == CACHE_NAME_LIST};
-
-	if (!holder->authorize || !request->client)
-		return 0;
-	access.uid = request->client->user->uid;
-	return holder->authorize(&access, holder->authorize_user);
-}
-
 static int read_name(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;

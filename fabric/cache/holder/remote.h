@@ -101,4 +101,7 @@ const struct cache_ref *weft__partial_ref(const struct cache_partial *partial);
 /* Required in every case. Discards an incomplete blob; a complete one can be evicted from now on. No callback follows. */
 void weft__partial_close(struct cache_partial *partial);
 
+/* Whether the access rules let that member broadcast to this host, or else fetch from it. 0 or -WEFT_EACCES. */
+int weft__holder_authorize_member(const struct weft_cache_holder *holder, const char *member, bool is_broadcast);
+
 #endif

@@ -107,6 +107,8 @@ void weft__cache_request_start(struct cache_client *client, struct cache_request
 			weft_set_error(WEFT_EBUSY, "a connection to the cache may have %d calls and writers",
 				       REQUESTS_MAX),
 			&request->error);
+	else if (weft__cache_request_authorize(request) < 0)
+		request->status = weft__cache_error_save(-WEFT_EACCES, &request->error);
 	run(&request->task);
 }
 

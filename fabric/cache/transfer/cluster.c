@@ -168,6 +168,13 @@ bool weft__transfer_trusts(const struct weft_rx *rx)
 	return weft_rx_uid(rx, &uid) == 0 && (uid == UINT32_MAX || uid == 0 || uid == geteuid());
 }
 
+/* A broadcast goes by its origin's grant, and its receivers pass it on to each other. */
+static bool may_fetch(const struct weft_cache_cluster *cluster, const struct weft_rx *rx, const struct weft__transfer_message *request)
+{
+	return weft__transfer_trusts(rx) && (!cluster->holder || request->flags & TRANSFER_EXPECTED ||
+	       weft__holder_authorize_member(cluster->holder, rx->peer, false) == 0);
+}
+
 /* A channel belongs to the whole node, so a peer can address any of its workers. */
 static void on_control_message(struct weft_rx *rx, void *user)
 {
@@ -180,7 +187,7 @@ static void on_control_message(struct weft_rx *rx, void *user)
 	    (message.type == TRANSFER_REQUEST && message.members[0] != weft_overlay_id(rx->peer)))
 		count_malformed(cluster);
 	else if (message.type == TRANSFER_REQUEST)
-		weft__serve_on_request(cluster, &message, weft__transfer_trusts(rx));
+		weft__serve_on_request(cluster, &message, may_fetch(cluster, rx, &message));
 	else
 		weft__receive_on_reply(cluster, &message);
 	weft__transfer_wake(cluster);

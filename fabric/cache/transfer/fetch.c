@@ -74,10 +74,13 @@ static int take_push(struct weft_cache_cluster *cluster, uint64_t origin, const 
 		     uint32_t *piece_count)
 {
 	struct cache_fetch *fetch;
+	char name[WEFT_NAME_MAX + 1];
 	int rc;
 
 	if (!cluster->holder)
 		return -WEFT_ENOTSUP;
+	if (weft__holder_authorize_member(cluster->holder, weft__transfer_name(cluster, origin, name), true) < 0)
+		return -WEFT_EACCES;
 	if (is_readable(cluster, &push->id, push->uid))
 		return push->flags & TRANSFER_PIN ? weft__holder_pin(cluster->holder, &push->id, push->uid, true) : 0;
 	rc = weft__fetch_open(cluster, &push->id, push->uid, &fetch);

@@ -19,6 +19,8 @@ enum weft_resource {
 	WEFT_RESOURCE_STATE, /* the name of a replicated object */
 };
 
+#define WEFT_ACCESS_SELF UINT32_MAX /* as the uid for weft_control_authorize: the calling process */
+
 /* Borrowed for the call. Later versions may append fields. */
 struct weft_access_request {
 	const char *member; /* the member that the request comes from, or NULL for a process of this host */
