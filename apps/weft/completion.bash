@@ -37,7 +37,7 @@ _weft_core_pairs()
 _weft_verbs()
 {
 	case $1 in
-	config) echo "get ls namespaces set cas delete txn rollout tune watch history import export validate schema compact limits show" ;;
+	config) echo "get ls namespaces set cas delete txn rollout tune watch history import export validate schema compact limits leases revoke show" ;;
 	cache) echo "put get run ls stat rm pin name watch broadcast serve" ;;
 	registry) echo "ls lookup wait watch register drain" ;;
 	state) echo "get set add incr rm watch" ;;
@@ -69,8 +69,9 @@ _weft_config_options()
 	validate) echo "--schema=" ;;
 	schema) echo "--read= --remove --history --dry-run" ;;
 	limits) echo "--quota= --keep=" ;;
+	leases | revoke) echo "--user=" ;;
 	esac
-	[[ $1 == compact || $1 == limits || $1 == namespaces ]] || echo "--namespace="
+	[[ $1 == compact || $1 == limits || $1 == leases || $1 == revoke || $1 == namespaces ]] || echo "--namespace="
 	echo "--cluster= --member= --timeout= --json --help"
 }
 

@@ -7,6 +7,7 @@
 
 #include <string.h>
 #include <weft/config.h>
+#include <stdio.h>
 
 struct weft_node *weft_member_node(struct weft_member *member)
 {
@@ -59,6 +60,23 @@ int weft_member_config_get(const struct weft_member *member, const char *ns, con
 					  .lease = version->owner,
 					  .as_of = weft__state_revision(state)};
 	return weft_value_decode(buffer, version->value_bytes, &out->value);
+}
+
+static struct key config_key_of(const char *text, char room[KEY_MAX_BYTES + 1])
+{
+	snprintf(room, KEY_MAX_BYTES + 1, "%c%s", KEY_CONFIG, text);
+	return (struct key){room, strlen(room)};
+}
+
+int weft_member_config_next(const struct weft_member *member, const char *prefix, const char *after, char *out, size_t size_bytes)
+{
+	char rooms[2][KEY_MAX_BYTES + 1];
+	const struct version *next = weft__store_next(weft__state_store(member->replica.state), config_key_of(prefix, rooms[0]), *after ? config_key_of(after, rooms[1]) : KEY_EMPTY);
+
+	if (!next)
+		return weft_set_error_static(WEFT_ENOENT, "no further key has that prefix");
+	snprintf(out, size_bytes, "%s", version_key(next).data + 1);
+	return 0;
 }
 
 uint64_t weft_member_leader_term(const struct weft_member *member)

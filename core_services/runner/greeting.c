@@ -6,6 +6,7 @@
 #include "runner/runner.h"
 
 #include <string.h>
+#include <weft/problem.h>
 
 #define CONTACTS_MAX 16
 #define HOLD_NS (3000 * RUNNER_MS)
@@ -183,6 +184,7 @@ static void turn_away(struct replica *replica, struct peer *peer, const Pb__Gree
 		weft__joining_hindered(replica, "%s %s", peer->name, misfit);
 	else if (peer->misfit != misfit)
 		weft_log(WEFT_LOG_WARN, "member", "%s refuses %s, which %s", replica->self.name, peer->name, misfit);
+weft_problem_raise(WEFT_PROBLEM_WARNING, "peer", peer->name, WEFT_PROBLEM_RECENT_NS, "%s", misfit);
 	peer->misfit = misfit;
 	greeting.is_answer = true;
 	message.greeting = &greeting;

@@ -32,5 +32,6 @@ bool weft__replica_sample(void *user)
 
 	weft__metric_group_set(replica->metrics, names, (struct weft_label){"node", replica->self.name}, &values,
 			       sizeof values);
+	weft__replica_check_problems(replica);
 	return false;
 }

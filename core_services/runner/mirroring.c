@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <string.h>
 #include <sys/param.h>
+#include <weft/problem.h>
 
 #define UNCONFIRMED_NS (2000 * RUNNER_MS) /* without a lease for so long, a mirror contacts its seeds again */
 
@@ -130,6 +131,7 @@ static void duplicate(void *user, const struct raft_member *member)
 	(void)user;
 	weft_log(WEFT_LOG_WARN, "member", "two mirrors are named %s: rename the one at %s", member->name,
 		 member->address[0] ? member->address : "an unknown address");
+weft_problem_raise(WEFT_PROBLEM_WARNING, "peer", member->name, WEFT_PROBLEM_RECENT_NS, "has the name of another member: rename one of them");
 }
 
 static void table_full(void *user, const char *name)
@@ -138,6 +140,7 @@ static void table_full(void *user, const char *name)
 	weft_log(WEFT_LOG_WARN, "member",
 		 "too many mirrors: the limit is %d, so the sessions of %s and later ones will end; stop some",
 		 MIRRORS_MAX, name);
+weft_problem_raise(WEFT_PROBLEM_CRITICAL, "Raft", "mirrors", WEFT_PROBLEM_RECENT_NS, "exceed the limit of %d: stop some", MIRRORS_MAX);
 }
 
 int weft__mirroring_open(struct replica *replica)

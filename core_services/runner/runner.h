@@ -15,6 +15,7 @@
 #include "runner/pending.h"
 #include "runner/seeds.h"
 #include "storage/storage.h"
+#include "view/key.h"
 #include "wire/peer.pb-c.h"
 #include "wire/scratch.h"
 
@@ -71,6 +72,15 @@ struct member_lease {
 	uint64_t flush_ns;  /* the same, if the write that follows a gap succeeds; 0: none is under way */
 };
 
+struct member_problems {
+	uint64_t due_ns;
+	uint64_t current_ns;      /* when it last served */
+	uint64_t voters_ns, term; /* when, in that term, their number was last right */
+	char after[KEY_MAX_BYTES]; /* the scan of the registry has come this far */
+	size_t after_bytes;
+	unsigned int parts, last_parts; /* of this scan and of the one before */
+};
+
 struct replica {
 	struct weft_member_opts opts;
 	struct weft_node_opts node_opts;
@@ -94,6 +104,7 @@ struct replica {
 	size_t chunks_bytes;
 	struct scratch scratch;
 
+	struct member_problems problems;
 	struct weft_sampler sampler;
 	struct weft_metric *metrics[sizeof(struct weft__raft_metrics) / sizeof(uint64_t)];
 
@@ -133,6 +144,9 @@ struct weft_member {
 
 /* metrics.c */
 bool weft__replica_sample(void *user);
+
+/* problems.c */
+void weft__replica_check_problems(struct replica *replica);
 
 /* opts.c */
 int weft__policy_check(const struct weft_member_policy *policy);

@@ -252,7 +252,7 @@ def promql(cluster, expression):
 def test_prometheus_scrapes_the_cluster_and_the_rules_and_panels_find_the_trouble(cluster):
     pages = [get(f"{host.url}/metrics")[1] for host in cluster.hosts]
     subprocess.run(["promtool", "check", "metrics"], input=pages[0].encode(), check=True)
-    known = set(re.findall(r"weft_\w+", "".join(pages)))
+    known = set(re.findall(r"weft_\w+", "".join(pages))) | {"weft_problem"}  # which has no series until one is raised
     subprocess.run(["promtool", "check", "rules", MONITORING / "alerts.yaml"], check=True)
     for name in ("alerts.yaml", "dashboard.json"):
         assert set(re.findall(r"weft_\w+", (MONITORING / name).read_text())) <= known

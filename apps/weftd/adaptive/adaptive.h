@@ -43,6 +43,8 @@ POLICIES(ADAPTIVE_DECLARE)
 
 /* Records a decision of the running policy as an event, and logs it. A policy_decision_fn; user is not used. */
 void adaptive_emit(const struct policy_decision *decision, void *user);
+/* Shows a failure of the running policy as a problem for a few minutes, so repeat it while it lasts. "" ends it. */
+void adaptive_report(const char *target, const char *failure);
 
 /* This member's metrics, or the whole cluster's with the label "host"; match is as in weft_metrics_query. Gives. */
 int adaptive_local_metrics(const char *match, struct weft_metrics **out);
@@ -65,5 +67,8 @@ uint64_t adaptive_deadline(void);
 /* Run fn, which must be brief, on the member's or the overlay's thread. Return its result and last error, or -WEFT_ECLOSED. */
 int adaptive_call_member(int (*fn)(struct weft_member *member, void *user), void *user);
 int adaptive_call_mesh(int (*fn)(struct weft_mesh *mesh, void *user), void *user);
+
+/* workloads.c: no policy, but it shares their thread on the leader. Returns when to call it again. */
+uint64_t workloads_check(void);
 
 #endif

@@ -70,6 +70,7 @@ static void on_event(const struct weft_event *event, void *user)
 
 static void log_problem(struct cascade_watch *watch)
 {
+	adaptive_report("errors", weft_last_error());
 	if (!watch->has_logged)
 		weft_log(WEFT_LOG_WARN, "adaptive", "errors and spans are not followed: %s", weft_last_error());
 	watch->has_logged = true;

@@ -9,6 +9,8 @@
 #include <string.h>
 #include <sys/param.h>
 #include <weft/os.h>
+#include <weft/problem.h>
+#include <stdio.h>
 
 #define MS_NS UINT64_C(1000000)
 #define SECOND_NS (1000 * MS_NS)
@@ -78,6 +80,17 @@ uint64_t adaptive_deadline(void)
 	return now_ns() + ADAPTIVE_TIMEOUT_NS;
 }
 
+void adaptive_report(const char *target, const char *failure)
+{
+	char subject[256];
+
+	snprintf(subject, sizeof subject, "%s for %.200s", table[host.running].name, target);
+	if (*failure)
+weft_problem_raise(WEFT_PROBLEM_WARNING, "policy", subject, WEFT_PROBLEM_RECENT_NS + host.slots[host.running].interval_ns, "has failed: %s", failure);
+else
+weft_problem_clear("policy", subject);
+}
+
 void adaptive_emit(const struct policy_decision *decision, void *user)
 {
 	const char *outcome = weft__policy_outcome_name(decision->outcome), *name = table[host.running].name;
@@ -94,6 +107,10 @@ void adaptive_emit(const struct policy_decision *decision, void *user)
 				decision->action, "subject", events_text(decision->subject), "summary",
 				events_text(decision->summary), "reason",
 				*decision->reason ? events_text(decision->reason) : NULL, "evidence", evidence));
+	if (decision->outcome == POLICY_FAILED)
+		adaptive_report(decision->subject, decision->reason);
+	else if (decision->outcome == POLICY_APPLIED || decision->outcome == POLICY_RESOLVED)
+		adaptive_report(decision->subject, "");
 	weft_log(WEFT_LOG_INFO, "adaptive", "%s %s: %s%s%s", name, outcome, decision->summary,
 		 *decision->reason ? ": " : "", decision->reason);
 }
@@ -184,6 +201,7 @@ static uint64_t step_policy(size_t index, const struct adaptive_inputs *inputs)
 		policy->tick(slot->state, &tick);
 	} else if (policy->open && policy->open(&tick, &slot->state) < 0) {
 		weft_log(WEFT_LOG_WARN, "adaptive", "policy %s cannot start: %s", table[index].name, weft_last_error());
+weft_problem_raise(WEFT_PROBLEM_WARNING, "policy", table[index].name, 2 * tick.interval_ns, "cannot start: %s", weft_last_error());
 	} else {
 		slot->is_open = true;
 		if (inputs->of[index].watched_revision)
@@ -230,6 +248,7 @@ static bool take_inputs(struct adaptive_inputs *out, bool is_new_round)
 static void *run(void *argument)
 {
 	struct adaptive_inputs inputs;
+	uint64_t check_ns = 0;
 
 	pthread_setname_np(pthread_self(), "weft-adaptive");
 	while (take_inputs(&inputs, true)) {
@@ -243,6 +262,10 @@ static void *run(void *argument)
 			next_ns = MIN(next_ns, due_ns);
 			keeps_control |= host.slots[i].keeps_control;
 		}
+		if (inputs.leader_term && now_ns() >= check_ns)
+			check_ns = workloads_check();
+		if (inputs.leader_term)
+			next_ns = MIN(next_ns, check_ns);
 		if (!keeps_control && now_ns() >= host.control_used_ns + CONTROL_IDLE_NS)
 			close_control();
 		sleep_until(host.control ? MIN(next_ns, now_ns() + CONTROL_IDLE_NS) : next_ns);
@@ -268,8 +291,14 @@ static struct weft_config_entry read_key(const char *path)
 	return entry;
 }
 
-static void reject(const char *path, uint64_t revision, const char *expected)
+/* A key that does not exist has revision 0. */
+static void report_key(const char *path, uint64_t revision, bool is_valid, const char *expected)
 {
+	if (is_valid || !revision) {
+		weft_problem_clear("key", path);
+		return;
+	}
+weft_problem_raise(WEFT_PROBLEM_WARNING, "key", path, WEFT_NEVER, "is ignored: set it to %s", expected);
 	if (revision > host.warned_revision)
 		weft_log(WEFT_LOG_WARN, "adaptive", "the key %s is ignored: set it to %s", path, expected);
 }
@@ -277,19 +306,16 @@ static void reject(const char *path, uint64_t revision, const char *expected)
 static void read_config(struct adaptive_inputs *inputs)
 {
 	struct weft_config_entry entry = read_key(INTERVAL_PATH);
+	bool is_valid = entry.value.type == WEFT_VALUE_INTEGER && entry.value.integer >= INTERVAL_MIN_MS && entry.value.integer <= INTERVAL_MAX_MS;
 
-	inputs->interval_ns = INTERVAL_DEFAULT_MS * MS_NS;
-	if (entry.value.type == WEFT_VALUE_INTEGER && entry.value.integer >= INTERVAL_MIN_MS &&
-	    entry.value.integer <= INTERVAL_MAX_MS)
-		inputs->interval_ns = (uint64_t)entry.value.integer * MS_NS;
-	else
-		reject(INTERVAL_PATH, entry.revision, "an integer from 50 to 3600000");
+	inputs->interval_ns = (is_valid ? (uint64_t)entry.value.integer : INTERVAL_DEFAULT_MS) * MS_NS;
+	report_key(INTERVAL_PATH, entry.revision, is_valid, "an integer from 50 to 3600000");
 	for (size_t i = 0; i < POLICY_COUNT; i++) {
 		enum policy_mode mode = POLICY_ADVISE;
 
 		entry = read_key(table[i].mode_path);
-		if (!weft__policy_mode_parse(entry.value.type == WEFT_VALUE_STRING ? entry.value.string : NULL, &mode))
-			reject(table[i].mode_path, entry.revision, "off, advise or act");
+		is_valid = weft__policy_mode_parse(entry.value.type == WEFT_VALUE_STRING ? entry.value.string : NULL, &mode);
+report_key(table[i].mode_path, entry.revision, is_valid, "off, advise or act");
 		inputs->of[i].mode = mode;
 		if (table[i].policy->watched_path)
 			inputs->of[i].watched_revision = read_key(table[i].policy->watched_path).revision;

@@ -145,6 +145,7 @@ static int load(struct rollout_driver *driver)
 		if (rc < 0)
 			weft_log(WEFT_LOG_WARN, "adaptive", "the rollout is ignored: %s", weft_last_error());
 	}
+	adaptive_report(ROLLOUT_STATE, driver->is_valid ? "" : "its keys are invalid");
 	return driver->is_valid && driver->rollout.phase < ROLLOUT_COMPLETED ? 0 : -WEFT_ECANCELED;
 }
 

@@ -46,6 +46,8 @@ static void report_problem(struct scaled_process *process, const char *problem)
 {
 	struct policy_decision decision;
 
+	if (*problem)
+		adaptive_report(process->name, problem);
 	if (strncmp(process->problem, problem, sizeof process->problem - 1) == 0)
 		return;
 	snprintf(process->problem, sizeof process->problem, "%s", problem);

@@ -56,6 +56,7 @@ static void report_problem(struct watch *watch, const char *problem)
 {
 	if (!watch->has_logged)
 		weft_log(WEFT_LOG_WARN, "adaptive", "some metrics are not watched as configured: %s", problem);
+	adaptive_report("metrics", problem);
 	watch->has_logged = watch->has_problem = true;
 }
 

@@ -9,6 +9,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "weftd on {{ $labels.instance }} does not answer"
+      - alert: WeftProblem
+        expr: max by (job, instance, kind, subject, level) (weft_problem) == 1
+        for: 1m
+        labels: {severity: "{{ $labels.level }}"}
+        annotations:
+          summary: "{{ $labels.kind }} {{ $labels.subject }} on {{ $labels.instance }} needs attention; weft top says why"
       - alert: WeftNoLeader
         expr: weft_raft_has_leader == 0
         for: 1m

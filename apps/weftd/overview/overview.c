@@ -126,6 +126,7 @@ static void add_summary(json_t *view, json_t *members, const json_t *summary)
 	json_object_set_new(view, "links", join_links(json_object_get(summary, "links"), members));
 	json_array_extend(json_object_get(view, "channels"), json_object_get(summary, "channels"));
 	json_array_extend(json_object_get(view, "topics"), json_object_get(summary, "topics"));
+	json_object_set(view, "raised", json_object_get(summary, "problems"));
 }
 
 /* ---- the cluster ---- */

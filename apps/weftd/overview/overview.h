@@ -20,7 +20,7 @@ struct host_summary {
 	json_t *counters, *tables; /* of the last sample */
 };
 
-/* Gives the tables hosts, links, channels and topics. Rates are since the previous call. NULL: see the last error. */
+/* Gives the tables hosts, links, channels, topics and problems. Rates are since the previous call. NULL: see the last error. */
 json_t *summary_take(struct host_summary *summary);
 /* Marks the links to overlay neighbours in a summary of host alone. neighbours has their round trips by name. */
 void summary_add_neighbours(json_t *own, const char *host, const json_t *neighbours);

@@ -13,7 +13,7 @@
 #define DECAY_SECONDS 10.0
 #define KEY_BYTES ((WEFT_METRIC_LABELS_MAX + 4) * (WEFT_METRIC_TEXT_MAX + 1))
 
-enum summary_table { HOSTS, LINKS, CHANNELS, TOPICS, TABLE_COUNT };
+enum summary_table { HOSTS, LINKS, CHANNELS, TOPICS, PROBLEMS, TABLE_COUNT };
 
 enum summary_method {
 	SUM,
@@ -87,6 +87,11 @@ static double flow_rank(const json_t *flow)
 	       row_number(flow, "received_per_s");
 }
 
+static double problem_rank(const json_t *problem)
+{
+	return json_is_true(json_object_get(problem, "critical"));
+}
+
 static const struct {
 	const char *name, *label; /* the label that names a row */
 	double (*rank)(const json_t *row);
@@ -96,6 +101,7 @@ static const struct {
 	[LINKS] = {"links", "peer", link_rank, 4096},
 	[CHANNELS] = {"channels", "channel", flow_rank, 200},
 	[TOPICS] = {"topics", "topic", flow_rank, 200},
+	[PROBLEMS] = {"problems", "subject", problem_rank, 200},
 };
 
 struct summary_sample {
@@ -158,11 +164,26 @@ static void add_to_row(struct summary_sample *sample, const struct summary_colum
 		row_add(row, column->field, round(column->method == RECENT ? recent : -recent));
 }
 
+/* Processes that have the same problem share a row. */
+static void add_problem(struct summary_sample *sample, const struct weft_series *series)
+{
+	const char *kind = weft_series_label(series, "kind"), *subject = weft_series_label(series, "subject");
+	const char *text = weft_series_label(series, "text");
+	char key[KEY_BYTES];
+
+	snprintf(key, sizeof key, "%s %s", kind, subject);
+	json_object_set_new_nocheck(sample->rows[PROBLEMS], key,
+		json_pack("{ss so so so sb}", "host", sample->summary->host, "kind", text_json(kind, strlen(kind)), "name", text_json(subject, strlen(subject)),
+			"text", text_json(text, strlen(text)), "critical", strcmp(weft_series_label(series, "level"), "critical") == 0));
+}
+
 static void add_series(struct summary_sample *sample, const struct weft_series *series)
 {
 	char key[KEY_BYTES];
 	size_t len = 0;
 
+	if (strcmp(series->name, "weft_problem") == 0)
+		add_problem(sample, series);
 	if (strcmp(weft_series_label(series, "reason"), "superseded") == 0)
 		return; /* that is what a latest-value channel is for */
 	for (const struct summary_column *column = columns; column < columns + sizeof columns / sizeof *columns;
@@ -200,7 +221,7 @@ static int take_sample(struct host_summary *summary, double seconds)
 {
 	const struct weft_metrics_query query = {
 		.size = sizeof query,
-		.match = "weft_channel_*,weft_link_*,weft_path_*,weft_topic_*,weft_cache_*,weft_worker_busy_*"};
+		.match = "weft_channel_*,weft_link_*,weft_path_*,weft_topic_*,weft_cache_*,weft_worker_busy_*,weft_problem"};
 	struct summary_sample sample = {.summary = summary, .seconds = seconds};
 	struct weft_metrics *metrics = NULL;
 	int rc = weft_metrics_open(&metrics);
@@ -217,7 +238,7 @@ static int take_sample(struct host_summary *summary, double seconds)
 	for (size_t i = 0; i < weft_metrics_count(metrics); i++)
 		add_series(&sample, weft_metrics_at(metrics, i));
 	weft_metrics_close(&metrics);
-	for (enum summary_table table = LINKS; table < TABLE_COUNT; table++)
+	for (enum summary_table table = LINKS; table <= TOPICS; table++)
 		remove_idle(sample.rows[table]);
 	if (!json_object_size(sample.rows[HOSTS]))
 		json_object_set_new(sample.rows[HOSTS], "", json_pack("{ss}", "name", summary->host));

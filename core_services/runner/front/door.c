@@ -12,6 +12,7 @@
 #include <unistd.h>
 #include <weft/driver.h>
 #include <weft/log.h>
+#include <weft/problem.h>
 
 #define GUESTS_OF_A_PROCESS_MAX 128u
 #define ACCEPTS_A_TURN 8
@@ -240,6 +241,7 @@ void weft__front_restore_socket(struct front *front, uint64_t now_ns)
 		return;
 	}
 	weft_log(WEFT_LOG_ERROR, "member", "no process can connect until a restart: %s", weft_last_error());
+weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "socket", WEFT_NEVER, "is gone, so no process can connect: restart weftd");
 	close(fd);
 	front->door.fd = -1;
 }

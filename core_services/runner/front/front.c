@@ -10,6 +10,7 @@
 #include <time.h>
 #include <weft/assert.h>
 #include <weft/log.h>
+#include <weft/problem.h>
 
 #define SCRATCH_BYTES (8u << 20)
 #define TICK_NS (100 * FRONT_MS)
@@ -32,6 +33,7 @@ void weft__front_complain(struct front *front, const struct ucred *who, const ch
 		return;
 	front->complained_ns = now_ns;
 	weft_log(WEFT_LOG_WARN, "front", "turned away pid %d uid %u: %s", who->pid, who->uid, why);
+weft_problem_raise(WEFT_PROBLEM_WARNING, "weftd", "admission", WEFT_PROBLEM_RECENT_NS, "has turned away user %u: %s", who->uid, why);
 }
 
 static void vouch(struct front *front)

@@ -4,6 +4,10 @@
  */
 #include "holder/holder.h"
 
+#include <weft/problem.h>
+
+#define PROBLEM_HOLD_NS UINT64_C(2000000000)
+
 bool weft__holder_sample(void *user)
 {
 	static const char *const names[] = {WEFT__CACHE_METRICS(WEFT__METRIC_NAME)};
@@ -25,5 +29,8 @@ bool weft__holder_sample(void *user)
 
 	weft__metric_group_set(holder->metrics, names, (struct weft_label){"node", holder->member}, &values,
 			       sizeof values);
+if (stats->pinned_bytes > stats->budget_bytes / 10 * 9)
+weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "budget", PROBLEM_HOLD_NS, "is over 90 %% pinned: unpin blobs, or raise it");
+	weft_problems_expire();
 	return false;
 }

@@ -5,6 +5,7 @@
 #include "overlay/membership/state.h"
 
 #include <weft/log.h>
+#include <weft/problem.h>
 
 #define SWEEP_NS (10 * OVERLAY_SECOND)
 #define TOMBSTONE_SWEEPS 60
@@ -215,8 +216,11 @@ static bool has_room(struct weft__membership *m)
 		       WEFT_OVERLAY_MEMBERS_MAX;
 
 	if (is_full && !m->is_full)
-		weft_log(WEFT_LOG_WARN, "overlay", "the member table is full at %d entries; new members are ignored",
+		{
+weft_log(WEFT_LOG_WARN, "overlay", "the member table is full at %d entries; new members are ignored",
 			 WEFT_OVERLAY_MEMBERS_MAX);
+weft_problem_raise(WEFT_PROBLEM_CRITICAL, "overlay", "table", WEFT_PROBLEM_RECENT_NS, "is full, so new members are ignored");
+}
 	m->is_full = is_full;
 	return !is_full;
 }
@@ -254,6 +258,7 @@ static bool loses_name(struct weft__membership *m, uint64_t rival_boot_id)
 		return false;
 	weft_log(WEFT_LOG_ERROR, "overlay", "another live member is called %s; restart this one under its own name",
 		 profile_of(m, &self)->name);
+weft_problem_raise(WEFT_PROBLEM_CRITICAL, "overlay", "name", WEFT_NEVER, "is taken by another member: restart this one under its own");
 	m->is_superseded = true;
 	self.reason = WEFT_OVERLAY_RESTARTED;
 	store(m, m->self, self);

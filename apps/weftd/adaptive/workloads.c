@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Finds supervised services and work queues that need an operator. The leader does it, because the trouble may be that no
+ * supervisor or worker runs. A cluster that has neither pays for two lookups.
+ */
+#include "adaptive.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <weft/problem.h>
+#include <weft/registry.h>
+#include <weft/service.h>
+
+#define PERIOD_NS UINT64_C(2000000000)
+#define HOLD_NS (5 * PERIOD_NS / 2)
+#define SETTLE_ROUNDS 4 /* so that a deployment or a failover is no problem */
+#define QUEUE_PREFIX "work."
+#define NAME_BYTES 160
+
+struct key_search {
+	const char *prefix, *after;
+	char key[NAME_BYTES];
+};
+
+/* For how many rounds each subject has been waiting, as of this round and of the last. */
+static json_t *waiting, *waited;
+
+static int search_member(struct weft_member *member, void *user)
+{
+	struct key_search *search = user;
+
+	return weft_member_config_next(member, search->prefix, search->after, search->key, sizeof search->key);
+}
+
+static bool has_keys(const char *ns, const char *folder)
+{
+	char prefix[2 * NAME_BYTES];
+
+	snprintf(prefix, sizeof prefix, "%s/%s", ns, folder);
+	return adaptive_call_member(search_member, &(struct key_search){.prefix = prefix, .after = ""}) == 0;
+}
+
+static bool has_waited_long(const char *subject)
+{
+	json_int_t rounds = json_integer_value(json_object_get(waited, subject)) + 1;
+
+	json_object_set_new(waiting, subject, json_integer(rounds));
+	return rounds > SETTLE_ROUNDS;
+}
+
+static void check_instance(const struct weft_service_instance *instance, void *user)
+{
+	const char *state = instance->state;
+	char subject[NAME_BYTES];
+
+	(void)user;
+	snprintf(subject, sizeof subject, "%s/%s", instance->service, instance->process);
+	if (strcmp(state, "failed") == 0)
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "service", instance->service, HOLD_NS,
+				   "has failed at its restart limit: fix it, and run `weft service restart`");
+	else if (strcmp(state, "running") != 0 && strcmp(state, "none") != 0 && !json_object_get(waiting, subject) && has_waited_long(subject))
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "process", subject, HOLD_NS, "%s",
+				   strcmp(state, "unplaced") == 0 ? "is unplaced: no supervisor's host fits it" : "has an instance that is not running: see `weft service ls`");
+}
+
+static bool lacks_workers(const char *ns)
+{
+	const struct weft_filter any = {.tolerated = WEFT_ANY_CONDITION};
+	struct weft_control *control = adaptive_control(false);
+	struct weft_instance worker;
+	char name[2 * NAME_BYTES];
+
+	snprintf(name, sizeof name, "%s/workers", ns);
+	return control && weft_registry_lookup(control, name, &any, &worker) == -WEFT_ENOENT;
+}
+
+static void check_queue(const char *ns)
+{
+	const char *name = ns + strlen(QUEUE_PREFIX);
+
+	if (has_keys(ns, "tasks/") && lacks_workers(ns) && has_waited_long(ns))
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "queue", name, HOLD_NS, "has tasks, but no worker");
+	else if (has_keys(ns, "dead/"))
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "queue", name, HOLD_NS, "has dead letters: see `weft work status`");
+}
+
+uint64_t workloads_check(void)
+{
+	char after[2 * NAME_BYTES] = "";
+	struct key_search queues = {.prefix = QUEUE_PREFIX, .after = after};
+	struct weft_control *control = has_keys(WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control(false) : NULL;
+
+	json_decref(waited);
+	waited = waiting;
+	waiting = json_object();
+	if (control) /* if this fails, the cluster has a problem of its own */
+		(void)weft_service_list(control, NULL, adaptive_deadline(), check_instance, NULL);
+	while (adaptive_call_member(search_member, &queues) == 0) {
+		queues.key[strcspn(queues.key, "/")] = '\0';
+		check_queue(queues.key);
+		snprintf(after, sizeof after, "%s/\xff", queues.key); /* UTF-8 has no such byte */
+	}
+	return weft_clock_now(weft_clock_real()) + PERIOD_NS;
+}
