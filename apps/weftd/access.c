@@ -48,7 +48,10 @@ static int deny(struct access *access, const struct weft_access_request *request
 	else
 		snprintf(who, sizeof who, "user %u", request->uid);
 	snprintf(what, sizeof what, "%s %s%s%s", request->is_write ? "write" : "read",
-		 rules_resource_prefix(request->resource), request->name, !request->is_prefix ? "" : *request->name ? ">" : "<any>");
+		 rules_resource_prefix(request->resource), request->name,
+		 !request->is_prefix ? ""
+		 : *request->name    ? ">"
+				     : "<any>");
 	for (char *at = what; *at; at++) /* the requester has chosen the name */
 		if ((unsigned char)*at < ' ')
 			*at = '?';

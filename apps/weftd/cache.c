@@ -48,11 +48,11 @@ void cache_attach(struct daemon_cache *cache, struct weft_mesh *mesh)
 {
 	weft_cache_cluster_close(&cache->cluster);
 	if (mesh && weft_cache_cluster_open(cache->node, cache->worker, WEFT_MEMBERS_WORKER, mesh, cache->holder,
-					    &cache->cluster) < 0)
-		{
-weft_log(WEFT_LOG_ERROR, "cache", "no transfers between hosts until a restart: %s", weft_last_error());
-weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "cache transfers", WEFT_NEVER, "failed to start: %s; restart weftd", weft_last_error());
-}
+					    &cache->cluster) < 0) {
+		weft_log(WEFT_LOG_ERROR, "cache", "no transfers between hosts until a restart: %s", weft_last_error());
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "cache transfers", WEFT_NEVER,
+				   "failed to start: %s; restart weftd", weft_last_error());
+	}
 }
 
 void cache_close(struct daemon_cache *cache)

@@ -55,7 +55,8 @@ static void apply_rules(const struct queued_event *queued)
 
 	if (weft_event_service_set_rules(service, has_rules ? &rules : NULL) < 0) {
 		weft_log(WEFT_LOG_ERROR, "events", "the event rules are ignored: %s", weft_last_error());
-weft_problem_raise(WEFT_PROBLEM_WARNING, "events", "rules", WEFT_NEVER, "are ignored: %s", weft_last_error());
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "events", "rules", WEFT_NEVER, "are ignored: %s",
+				   weft_last_error());
 	} else if (has_rules) {
 		weft_log(WEFT_LOG_INFO, "events", "applies %zu event rules", weft_value_count(&rules));
 	}
@@ -256,8 +257,9 @@ static void record_instance(const struct weft_member_change *change)
 		type = events->added;
 	else if (change->is_deleted)
 		type = change->member ? events->removed : events->lost;
-if (type == events->lost && !*events->kind)
-weft_problem_raise(WEFT_PROBLEM_WARNING, "instance", instance->peer, WEFT_PROBLEM_RECENT_NS, "has ended on %s without unregistering", instance->member);
+	if (type == events->lost && !*events->kind)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "instance", instance->peer, WEFT_PROBLEM_RECENT_NS,
+				   "has ended on %s without unregistering", instance->member);
 	if (type)
 		events_record(type, instance->name,
 			      json_pack("{ss ss so* sI sb}", "name", instance->name, "member", instance->member,
@@ -302,12 +304,12 @@ static void update_rules(const struct weft_member *member)
 	if (entry.revision == observed.rules_revision ||
 	    !post(NULL, "", buffer, rc < 0 ? 0 : weft_value_encode(&entry.value, NULL, 0)))
 		return;
-weft_problem_clear("key", RULES_PATH);
-	if (rc == -WEFT_ETRUNCATED)
-		{
-weft_log(WEFT_LOG_ERROR, "events", "the event rules are ignored: %s", "they exceed 64 KiB");
-weft_problem_raise(WEFT_PROBLEM_WARNING, "key", RULES_PATH, WEFT_NEVER, "is ignored: it exceeds 64 KiB");
-}
+	weft_problem_clear("key", RULES_PATH);
+	if (rc == -WEFT_ETRUNCATED) {
+		weft_log(WEFT_LOG_ERROR, "events", "the event rules are ignored: %s", "they exceed 64 KiB");
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "key", RULES_PATH, WEFT_NEVER,
+				   "is ignored: it exceeds 64 KiB");
+	}
 	observed.rules_revision = entry.revision;
 }
 

@@ -19,10 +19,10 @@
 #include <weft/hash.h>
 #include <weft/log.h>
 #include <weft/os.h>
+#include <weft/problem.h>
 #include <weft/random.h>
 #include <weft/state_service.h>
 #include <weft/topic.h>
-#include <weft/problem.h>
 
 #define POLL_NS UINT64_C(100000000)
 #define ADMISSION_WAIT_NS UINT64_C(5000000000)
@@ -146,11 +146,11 @@ static void open_bridge(struct overlay *overlay)
 	opts.runtime_dir = setup->node.runtime_dir;
 	opts.allowed_uids = setup->node.allowed_uids;
 	opts.allowed_uid_count = setup->node.allowed_uid_count;
-	if (weft_topic_bridge_open(overlay->node, overlay->worker, overlay->mesh, &opts, &overlay->bridge) < 0)
-		{
-weft_log(WEFT_LOG_ERROR, "overlay", "topics stay on this host until a restart: %s", weft_last_error());
-weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "topics", WEFT_NEVER, "failed to start: %s; restart weftd", weft_last_error());
-}
+	if (weft_topic_bridge_open(overlay->node, overlay->worker, overlay->mesh, &opts, &overlay->bridge) < 0) {
+		weft_log(WEFT_LOG_ERROR, "overlay", "topics stay on this host until a restart: %s", weft_last_error());
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "topics", WEFT_NEVER,
+				   "failed to start: %s; restart weftd", weft_last_error());
+	}
 	authorize_topics(&overlay->reauthorize, 0);
 }
 
@@ -172,7 +172,8 @@ static void apply_group(struct overlay *overlay, json_t *group)
 	opts.probe_interval_ns = setup->probe_interval_ns;
 	if (weft_mesh_open(overlay->node, overlay->worker, &opts, &overlay->mesh) < 0) {
 		weft_log(WEFT_LOG_ERROR, "overlay", "no overlay until a restart: %s", weft_last_error());
-weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "overlay", WEFT_NEVER, "failed to start: %s; restart weftd", weft_last_error());
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "overlay", WEFT_NEVER,
+				   "failed to start: %s; restart weftd", weft_last_error());
 		return;
 	}
 	overlay_api_attach(overlay->api, overlay->mesh);
@@ -208,7 +209,7 @@ static void apply_peers(struct overlay *overlay, json_t *peers)
 static void warn_of_topology(const char *why)
 {
 	weft_log(WEFT_LOG_WARN, "overlay", "the configured topology is ignored: %s; run weft overlay switch", why);
-weft_problem_raise(WEFT_PROBLEM_WARNING, "key", WEFT_TOPOLOGY_PATH, WEFT_NEVER, "is ignored: %s", why);
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "key", WEFT_TOPOLOGY_PATH, WEFT_NEVER, "is ignored: %s", why);
 }
 
 static void apply_topology(struct overlay *overlay, json_t *change)
@@ -358,8 +359,9 @@ static void update_topology(struct overlay *overlay)
 
 	if (rc == -WEFT_ETRUNCATED) /* its revision is unknown, and it is to be reported once */
 		entry = (struct weft_config_entry){.revision = UINT64_MAX};
-if (rc == -WEFT_ENOENT ? overlay->topology_revision != 0 : rc == 0 && entry.revision != overlay->topology_revision)
-weft_problem_clear("key", WEFT_TOPOLOGY_PATH);
+	if (rc == -WEFT_ENOENT ? overlay->topology_revision != 0
+			       : rc == 0 && entry.revision != overlay->topology_revision)
+		weft_problem_clear("key", WEFT_TOPOLOGY_PATH);
 	if ((rc < 0 && rc != -WEFT_ETRUNCATED) || entry.revision == overlay->topology_revision)
 		return;
 	if (entry.value.type != WEFT_VALUE_STRING)

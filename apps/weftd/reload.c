@@ -61,7 +61,8 @@ static unsigned int take_over(struct settings *in_force, struct settings *new)
 		if (!setting_table[id].reloads) {
 			weft_log(WEFT_LOG_WARN, "weftd", "needs a restart: %s from %s to %s", key, shown(&old),
 				 shown(&new->of[id]));
-weft_problem_raise(WEFT_PROBLEM_WARNING, "setting", key, WEFT_NEVER, "has changed, and needs a restart");
+			weft_problem_raise(WEFT_PROBLEM_WARNING, "setting", key, WEFT_NEVER,
+					   "has changed, and needs a restart");
 			waiting++;
 			continue;
 		}
@@ -107,9 +108,10 @@ const char *daemon_reload(struct daemon *daemon)
 	if (check_file(daemon->origins->file, daemon->setup->settings) < 0 || setup_init(&new, daemon->origins) < 0 ||
 	    apply(daemon, &new) < 0) {
 		weft_log(WEFT_LOG_ERROR, "weftd", "not reloaded, all stays as it is: %s", weft_last_error());
-weft_problem_raise(WEFT_PROBLEM_WARNING, "setting", "files", WEFT_NEVER, "were not reloaded: %s", weft_last_error());
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "setting", "files", WEFT_NEVER, "were not reloaded: %s",
+				   weft_last_error());
 	} else {
-weft_problem_clear("setting", NULL);
+		weft_problem_clear("setting", NULL);
 		remark = take_over(daemon->setup->settings, new.settings) ? "; settings wait for a restart" : "";
 		weft_log(WEFT_LOG_INFO, "weftd", "reloaded");
 	}

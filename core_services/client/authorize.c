@@ -34,7 +34,8 @@ static void on_answer(const struct call_reply *answer, const struct client_then 
 }
 
 /* Drops the outdated ones that it passes. */
-static struct access_verdict *find_or_add(struct weft_control *control, const uint8_t *query, size_t len_bytes, uint64_t now_ns)
+static struct access_verdict *find_or_add(struct weft_control *control, const uint8_t *query, size_t len_bytes,
+					  uint64_t now_ns)
 {
 	struct access_verdict *verdict;
 
@@ -89,7 +90,8 @@ int weft_control_authorize(struct weft_control *control, const struct weft_acces
 	verdict = find_or_add(control, packed, pb__authorize__pack(&query, packed), now_ns);
 	if (!verdict)
 		return weft_set_error(WEFT_ENOMEM, "no memory to check the access rules");
-	if (!verdict->is_pending && (!verdict->answered_ns || now_ns > verdict->answered_ns + REFRESH_NS) && (rc = refresh(control, verdict)) < 0)
+	if (!verdict->is_pending && (!verdict->answered_ns || now_ns > verdict->answered_ns + REFRESH_NS) &&
+	    (rc = refresh(control, verdict)) < 0)
 		return rc;
 	if (!verdict->answered_ns)
 		return weft_set_error_static(WEFT_EAGAIN, "the member has yet to check its access rules");

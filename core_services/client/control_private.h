@@ -222,10 +222,10 @@ struct weft_control {
 	struct weft_timer tick;
 	bool stirred, tick_due, ticks_fast, in_turn, closing;
 	bool connected;
-	bool has_rules; /* its member has access rules */
+	bool has_rules;            /* its member has access rules */
 	struct weft_list verdicts; /* of those rules */
-	bool is_downloading; /* a backup, whose next chunk is to come while this one is written */
-	bool stranded;       /* for good: another cluster has taken the place of its own */
+	bool is_downloading;       /* a backup, whose next chunk is to come while this one is written */
+	bool stranded;             /* for good: another cluster has taken the place of its own */
 	uint64_t group;
 	struct weft_list observers, registrations;
 	unsigned int registration_count;

@@ -5,10 +5,10 @@
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <weft/log.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <weft/log.h>
 #include <weft/problem.h>
 
 #define POLL_NS CLIENT_MS
@@ -57,8 +57,9 @@ static void note_failure(struct weft_control *control, int error)
 		set_timer(control, RETRY_NS);
 	if (strncmp(network->why_not, weft_last_error(), sizeof network->why_not - 1) == 0)
 		return;
-if (!is_choice)
-weft_problem_raise(WEFT_PROBLEM_WARNING, "node", weft_node_name(control->node), WEFT_NEVER, "cannot use the shared network: %s", weft_last_error());
+	if (!is_choice)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "node", weft_node_name(control->node), WEFT_NEVER,
+				   "cannot use the shared network: %s", weft_last_error());
 	snprintf(network->why_not, sizeof network->why_not, "%s", weft_last_error());
 	weft_log(is_choice ? WEFT_LOG_DEBUG : WEFT_LOG_WARN, "registry",
 		 "node %s cannot use the shared network cause %s action its services and routes stay on this host",
@@ -80,8 +81,8 @@ static void try_to_join(struct weft_timer *timer, void *user)
 		find_addresses(control);
 	else
 		note_failure(control, rc);
-if (rc == 0)
-weft_problem_clear("node", weft_node_name(control->node));
+	if (rc == 0)
+		weft_problem_clear("node", weft_node_name(control->node));
 	network->is_joined = rc == 0;
 	network->is_settled = true;
 	weft__registrations_network_changed(control);
@@ -94,7 +95,7 @@ void weft__network_init(struct weft_control *control)
 
 void weft__network_close(struct weft_control *control)
 {
-weft_problem_clear("node", weft_node_name(control->node));
+	weft_problem_clear("node", weft_node_name(control->node));
 	weft_timer_cancel(control->worker, &control->network.timer);
 }
 
@@ -104,16 +105,16 @@ static void warn_if_renamed(const struct weft_control *control, const char *memb
 	const struct network *network = &control->network;
 	bool used_the_offer = network->is_joined && strcmp(network->joined, network->offer.name) == 0;
 
-if (network->is_joined && strcmp(network->joined, offered) == 0)
-weft_problem_clear("node", weft_node_name(control->node));
-	if (used_the_offer && strcmp(network->joined, offered) != 0 && strcmp(network->member, member) == 0)
-		{
-weft_log(WEFT_LOG_WARN, "registry",
+	if (network->is_joined && strcmp(network->joined, offered) == 0)
+		weft_problem_clear("node", weft_node_name(control->node));
+	if (used_the_offer && strcmp(network->joined, offered) != 0 && strcmp(network->member, member) == 0) {
+		weft_log(WEFT_LOG_WARN, "registry",
 			 "node %s may be cut off from other hosts cause it uses the shared network \"%s\", and member "
 			 "%s now offers %s action share that network again, or restart this process",
 			 weft_node_name(control->node), network->joined, member, *offered ? offered : "none");
-weft_problem_raise(WEFT_PROBLEM_WARNING, "node", weft_node_name(control->node), WEFT_NEVER, "uses a network that is no longer shared: restart it");
-}
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "node", weft_node_name(control->node), WEFT_NEVER,
+				   "uses a network that is no longer shared: restart it");
+	}
 }
 
 void weft__network_offered(struct weft_control *control, const char *member, const struct network_offer *offer)
@@ -171,7 +172,8 @@ static void import_credentials(struct weft_control *control, const void *credent
 static void import_file(struct weft_control *control, int fd)
 {
 	struct stat file;
-	void *data = fstat(fd, &file) < 0 ? MAP_FAILED : mmap(NULL, (size_t)file.st_size, PROT_READ, MAP_PRIVATE, fd, 0);
+	void *data = fstat(fd, &file) < 0 ? MAP_FAILED
+					  : mmap(NULL, (size_t)file.st_size, PROT_READ, MAP_PRIVATE, fd, 0);
 
 	close(fd);
 	if (data == MAP_FAILED) {

@@ -221,7 +221,9 @@ int weft_config_leases(struct weft_control *control, uint64_t deadline_ns, weft_
 		for (size_t i = 0; rc == 0 && i < page->n_leases; i++) {
 			const Pb__Lease *at = page->leases[i];
 
-			rc = each(&(struct weft_config_lease){at->id, at->ttl_ns, at->left_ns, at->uid, at->member, at->key}, user);
+			rc = each(&(struct weft_config_lease){at->id, at->ttl_ns, at->left_ns, at->uid, at->member,
+							      at->key},
+				  user);
 		}
 		after = page->after;
 		pb__leases__free_unpacked(page, NULL);

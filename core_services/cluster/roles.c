@@ -219,7 +219,8 @@ static bool wants_promotion(const struct cluster_roster *roster, const struct ce
 {
 	unsigned int living = census->voters - census->dead;
 
-	if (weft__role_of(census->worst) > ROLE_VOTER || is_outdated(roster, census->worst) || is_limited(roster, census->worst))
+	if (weft__role_of(census->worst) > ROLE_VOTER || is_outdated(roster, census->worst) ||
+	    is_limited(roster, census->worst))
 		return census->voters <= roster->voters_wanted;
 	if (weft__role_of(census->best) == ROLE_VOTER)
 		return living < ROLES_VOTERS_MAX + (weft__role_of(census->worst) == ROLE_AUTO ? 1u : 0u);

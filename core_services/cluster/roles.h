@@ -35,7 +35,7 @@ enum role { ROLE_AUTO, ROLE_VOTER, ROLE_LEARNER, ROLE_CLIENT };
 struct cluster_roster {
 	const struct raft_membership *membership;
 	struct raft_progress progress[RAFT_MEMBERS_MAX]; /* in its order */
-	bool is_limited[RAFT_MEMBERS_MAX]; /* by access rules, which nobody would apply to it if it led */
+	bool is_limited[RAFT_MEMBERS_MAX];               /* by access rules, which nobody would apply to it if it led */
 	uint64_t leader, now_ns;
 	unsigned int voters_wanted;
 	unsigned int level_needed; /* by a voter, for the features that are in use */

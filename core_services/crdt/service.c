@@ -13,11 +13,11 @@
 #include <time.h>
 #include <weft/metrics.h>
 #include <weft/opts.h>
+#include <weft/problem.h>
 #include <weft/random.h>
 #include <weft/request.h>
 #include <weft/state_service.h>
 #include <weft_internal/grants.h>
-#include <weft/problem.h>
 
 #define ABSENT_WAIT_NS (5000 * CRDT_MS) /* for a host to return and take the only copy */
 #define WAKE_DELAY_NS (2 * CRDT_MS)
@@ -89,12 +89,14 @@ static void wake_by(struct weft_state_service *service, uint64_t deadline_ns)
 static void report_usage(struct weft_state_service *service)
 {
 	const struct crdt_store *store = &service->replica.store;
-	bool is_almost_full = store->entries.count > (size_t)CRDT_ENTRIES_MAX / 10 * 9 || store->bytes > (size_t)CRDT_BYTES_MAX / 10 * 9;
+	bool is_almost_full = store->entries.count > (size_t)CRDT_ENTRIES_MAX / 10 * 9 ||
+			      store->bytes > (size_t)CRDT_BYTES_MAX / 10 * 9;
 
 	if (is_almost_full && !service->is_almost_full)
-weft_problem_raise(WEFT_PROBLEM_WARNING, "state", "entries", WEFT_NEVER, "use over 90 %% of their limit: remove some");
-else if (!is_almost_full && service->is_almost_full)
-weft_problem_clear("state", "entries");
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "state", "entries", WEFT_NEVER,
+				   "use over 90 %% of their limit: remove some");
+	else if (!is_almost_full && service->is_almost_full)
+		weft_problem_clear("state", "entries");
 	service->is_almost_full = is_almost_full;
 }
 
@@ -338,7 +340,8 @@ static int authorize(const struct weft_state_service *service, struct weft_acces
 {
 	static const struct weft__grant grants[] = {WEFT__STATE_GRANTS(WEFT__GRANT_ROW)};
 
-	return weft__grant_check(WEFT__GRANT_OF(grants, service->request.header.operation), request, service->opts.authorize, service->opts.user);
+	return weft__grant_check(WEFT__GRANT_OF(grants, service->request.header.operation), request,
+				 service->opts.authorize, service->opts.user);
 }
 
 struct state_reader {
@@ -411,8 +414,7 @@ static int serve(struct weft_state_service *service, struct weft_rx *rx)
 	item = weft__crdt_item(entry);
 	if (request->operation == STATE_GET && strchr(item.name, '*'))
 		return get(service, rx, uid, item.name);
-	rc = authorize(service, (struct weft_access_request){.uid = uid,
-							     .name = item.name});
+	rc = authorize(service, (struct weft_access_request){.uid = uid, .name = item.name});
 	if (rc < 0 || request->operation == STATE_GET)
 		return rc ?: get(service, rx, uid, item.name);
 	if (service->stopping_ns) /* the program retries, and reaches the next weftd */

@@ -48,9 +48,10 @@ static void tell_failure(const struct weft__seed_source *source, const char *wha
 	if (error == -WEFT_ECANCELED)
 		return;
 	if (failures)
-weft_problem_raise(WEFT_PROBLEM_WARNING, "discovery", source->targets[0], WEFT_PROBLEM_RECENT_NS, "fails (%s): %s", what, weft_error_text(error));
-		weft_log(failures ? WEFT_LOG_DEBUG : WEFT_LOG_WARN, "discovery", "%s source %s %s why %s", what,
-			 source->kind->name, source->targets[0], weft_last_error());
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "discovery", source->targets[0], WEFT_PROBLEM_RECENT_NS,
+				   "fails (%s): %s", what, weft_error_text(error));
+	weft_log(failures ? WEFT_LOG_DEBUG : WEFT_LOG_WARN, "discovery", "%s source %s %s why %s", what,
+		 source->kind->name, source->targets[0], weft_last_error());
 }
 
 static void announce(struct weft__finder *finder, struct weft__seed_source *source, struct weft__standing *standing)
@@ -63,7 +64,7 @@ static void announce(struct weft__finder *finder, struct weft__seed_source *sour
 		again_ns = weft__chain_backoff_ns(&finder->chain, standing->announce_failures++);
 	} else if (standing->announce_failures || !standing->announce_ns) {
 		weft_log(WEFT_LOG_INFO, "discovery", "announced source %s %s", source->kind->name, source->targets[0]);
-weft_problem_clear("discovery", source->targets[0]);
+		weft_problem_clear("discovery", source->targets[0]);
 		standing->announce_failures = 0;
 	}
 	standing->announce_ns = now_ns() + again_ns;
@@ -79,7 +80,7 @@ static void ask(struct weft__finder *finder, struct weft__seed_source *source, s
 	} else if (standing->ask_failures || standing->seed_count != seeds->count) {
 		weft_log(WEFT_LOG_INFO, "discovery", "answer source %s %s seeds %u", source->kind->name,
 			 source->targets[0], seeds->count);
-weft_problem_clear("discovery", source->targets[0]);
+		weft_problem_clear("discovery", source->targets[0]);
 		standing->ask_failures = 0;
 		standing->seed_count = seeds->count;
 	}

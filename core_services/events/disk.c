@@ -167,10 +167,11 @@ static void set_error(struct event_disk *disk, int error)
 		weft_log(WEFT_LOG_WARN, "events", "cannot write events to %s: %s", disk->dir, strerror(error));
 	else if (!error && disk->error)
 		weft_log(WEFT_LOG_INFO, "events", "writes events to %s again", disk->dir);
-if (error)
-weft_problem_raise(WEFT_PROBLEM_WARNING, "events", disk->dir, WEFT_NEVER, "cannot be written: %s", strerror(error));
-else if (disk->error)
-weft_problem_clear("events", disk->dir);
+	if (error)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "events", disk->dir, WEFT_NEVER, "cannot be written: %s",
+				   strerror(error));
+	else if (disk->error)
+		weft_problem_clear("events", disk->dir);
 	disk->error = error;
 }
 

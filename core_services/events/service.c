@@ -22,11 +22,13 @@ void weft__event_service_wake(struct weft_event_service *service, struct weft_ti
 		weft_timer_set(service->worker, timer, deadline_ns);
 }
 
-int weft__event_service_authorize(const struct weft_event_service *service, enum events_kind kind, struct weft_access_request request)
+int weft__event_service_authorize(const struct weft_event_service *service, enum events_kind kind,
+				  struct weft_access_request request)
 {
 	static const struct weft__grant grants[] = {WEFT__EVENT_GRANTS(WEFT__GRANT_ROW)};
 
-	return weft__grant_check(WEFT__GRANT_OF(grants, kind), request, service->opts.authorize, service->opts.authorize_user);
+	return weft__grant_check(WEFT__GRANT_OF(grants, kind), request, service->opts.authorize,
+				 service->opts.authorize_user);
 }
 
 bool weft__event_service_allows(const char *type, void *user)
@@ -39,7 +41,8 @@ bool weft__event_service_allows(const char *type, void *user)
 	if (strcmp(type, subject->type) != 0) {
 		stpcpy(subject->type, type);
 		subject->request.name = type;
-		subject->is_allowed = weft__event_service_authorize(subject->service, subject->kind, subject->request) == 0;
+		subject->is_allowed = weft__event_service_authorize(subject->service, subject->kind,
+								    subject->request) == 0;
 	}
 	return subject->is_allowed;
 }

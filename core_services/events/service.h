@@ -58,7 +58,8 @@ struct event_subject {
 	bool is_allowed;
 };
 
-int weft__event_service_authorize(const struct weft_event_service *service, enum events_kind kind, struct weft_access_request request);
+int weft__event_service_authorize(const struct weft_event_service *service, enum events_kind kind,
+				  struct weft_access_request request);
 /* Its user is a struct event_subject. Sets the last error, unless request.is_filter. */
 event_visible_fn weft__event_service_allows;
 void weft__event_service_wake(struct weft_event_service *service, struct weft_timer *timer, uint64_t delay_ns);

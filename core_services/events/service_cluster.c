@@ -131,11 +131,11 @@ static void on_gap(const char *host, uint64_t from_ns, uint64_t to_ns, void *use
 static void on_status(const char *host, int status, void *user)
 {
 	(void)user;
-	if (!host && status == -WEFT_EACCES)
-		{
-weft_log(WEFT_LOG_WARN, "events", "the event rules cannot run: %s", weft_last_error());
-weft_problem_raise(WEFT_PROBLEM_WARNING, "events", "rules", WEFT_NEVER, "cannot run: %s", weft_last_error());
-}
+	if (!host && status == -WEFT_EACCES) {
+		weft_log(WEFT_LOG_WARN, "events", "the event rules cannot run: %s", weft_last_error());
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "events", "rules", WEFT_NEVER, "cannot run: %s",
+				   weft_last_error());
+	}
 }
 
 int weft_event_service_set_rules(struct weft_event_service *service, const struct weft_value *rules)
@@ -150,7 +150,7 @@ int weft_event_service_set_rules(struct weft_event_service *service, const struc
 	struct weft_event_subscription *subscription;
 	int rc;
 
-weft_problem_clear("events", "rules");
+	weft_problem_clear("events", "rules");
 	weft_events_close(&service->rule_reader);
 	weft__event_rules_close(&service->rules);
 	rc = rules ? weft__event_rules_open(rules, &service->rules) : 0;

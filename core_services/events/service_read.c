@@ -23,7 +23,8 @@ struct pending_read {
 
 static struct event_subject subject_of(const struct weft_event_service *service, const struct pending_read *pending)
 {
-	return (struct event_subject){.service = service, .kind = EVENTS_READ,
+	return (struct event_subject){.service = service,
+				      .kind = EVENTS_READ,
 				      .request = {.member = pending->call ? NULL : pending->origin,
 						  .uid = pending->uid,
 						  .is_filter = true}};
@@ -129,9 +130,7 @@ static bool allows_types(const struct weft_event_service *service, const char *t
 	for (const char *at = *types ? types : "*"; service->opts.authorize && *at; at += *at == ',') {
 		size_t len = strcspn(at, "*,");
 		char name[WEFT_EVENT_TYPE_MAX + 2];
-		struct weft_access_request request = {.uid = uid,
-						      						      .name = name,
-						      .is_prefix = at[len] == '*'};
+		struct weft_access_request request = {.uid = uid, .name = name, .is_prefix = at[len] == '*'};
 
 		snprintf(name, sizeof name, "%.*s", (int)len, at);
 		if (*at != '!' && weft__event_service_authorize(service, EVENTS_READ, request) < 0)

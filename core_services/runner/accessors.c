@@ -5,9 +5,9 @@
 #include "runner/runner.h"
 #include "state/store.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <weft/config.h>
-#include <stdio.h>
 
 struct weft_node *weft_member_node(struct weft_member *member)
 {
@@ -68,10 +68,13 @@ static struct key config_key_of(const char *text, char room[KEY_MAX_BYTES + 1])
 	return (struct key){room, strlen(room)};
 }
 
-int weft_member_config_next(const struct weft_member *member, const char *prefix, const char *after, char *out, size_t size_bytes)
+int weft_member_config_next(const struct weft_member *member, const char *prefix, const char *after, char *out,
+			    size_t size_bytes)
 {
 	char rooms[2][KEY_MAX_BYTES + 1];
-	const struct version *next = weft__store_next(weft__state_store(member->replica.state), config_key_of(prefix, rooms[0]), *after ? config_key_of(after, rooms[1]) : KEY_EMPTY);
+	const struct version *next = weft__store_next(weft__state_store(member->replica.state),
+						      config_key_of(prefix, rooms[0]),
+						      *after ? config_key_of(after, rooms[1]) : KEY_EMPTY);
 
 	if (!next)
 		return weft_set_error_static(WEFT_ENOENT, "no further key has that prefix");

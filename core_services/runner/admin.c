@@ -223,7 +223,8 @@ void weft__admin_receive(struct replica *replica, struct peer *peer, Pb__PeerMes
 	reply.answer = &answer;
 	if (message->admin && !*message->admin->origin)
 		message->admin->origin = peer->name;
-	if (message->admin && weft__front_authorize_admin(replica->front, message->admin->origin, message->admin->what) < 0) {
+	if (message->admin &&
+	    weft__front_authorize_admin(replica->front, message->admin->origin, message->admin->what) < 0) {
 		pb__admin_answer__init(&answer);
 		answer.error = WEFT_EACCES;
 		answer.sentence = (char *)weft_last_error();

@@ -184,7 +184,7 @@ static void turn_away(struct replica *replica, struct peer *peer, const Pb__Gree
 		weft__joining_hindered(replica, "%s %s", peer->name, misfit);
 	else if (peer->misfit != misfit)
 		weft_log(WEFT_LOG_WARN, "member", "%s refuses %s, which %s", replica->self.name, peer->name, misfit);
-weft_problem_raise(WEFT_PROBLEM_WARNING, "peer", peer->name, WEFT_PROBLEM_RECENT_NS, "%s", misfit);
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "peer", peer->name, WEFT_PROBLEM_RECENT_NS, "%s", misfit);
 	peer->misfit = misfit;
 	greeting.is_answer = true;
 	message.greeting = &greeting;
@@ -295,7 +295,8 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 			"another member is named %s: give this one another name, or end the other and `weft raft remove` it",
 			replica->self.name);
 	}
-	replica->joining.is_removed |= !replica->current && replica->joining.was_admitted && strcmp(greeting->hindrance, RUNNER_REMOVED) == 0;
+	replica->joining.is_removed |= !replica->current && replica->joining.was_admitted &&
+				       strcmp(greeting->hindrance, RUNNER_REMOVED) == 0;
 	if (greeting->hindrance[0] && !replica->current)
 		weft__joining_hindered(replica, "it %s", greeting->hindrance);
 	if (!greeting->is_answer)

@@ -10,7 +10,8 @@
 /* If the rules limit the leader too, they may limit every host, and some must vote. */
 static bool is_limited(const struct replica *replica, const char *name)
 {
-	return weft__front_limits_member(replica->front, name) && !weft__front_limits_member(replica->front, replica->self.name);
+	return weft__front_limits_member(replica->front, name) &&
+	       !weft__front_limits_member(replica->front, replica->self.name);
 }
 
 void weft__leading_roster(const struct replica *replica, struct cluster_roster *out)
@@ -23,7 +24,8 @@ void weft__leading_roster(const struct replica *replica, struct cluster_roster *
 	out->level_may_rise = !weft__mirror_knows_all(replica->mirroring.protocol, out->now_ns);
 	out->replace_ns = replica->opts.policy.replace_ns;
 	for (unsigned int i = 0; i < RAFT_MEMBERS_MAX; i++)
-		out->is_limited[i] = i < out->membership->count && is_limited(replica, out->membership->members[i].name);
+		out->is_limited[i] = i < out->membership->count &&
+				     is_limited(replica, out->membership->members[i].name);
 	for (unsigned int i = 0; i < out->membership->count; i++)
 		if (!weft__raft_progress(replica->raft, out->membership->members[i].id, &out->progress[i]))
 			out->progress[i] = (struct raft_progress){.heard_ns = out->now_ns};

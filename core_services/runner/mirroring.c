@@ -131,7 +131,8 @@ static void duplicate(void *user, const struct raft_member *member)
 	(void)user;
 	weft_log(WEFT_LOG_WARN, "member", "two mirrors are named %s: rename the one at %s", member->name,
 		 member->address[0] ? member->address : "an unknown address");
-weft_problem_raise(WEFT_PROBLEM_WARNING, "peer", member->name, WEFT_PROBLEM_RECENT_NS, "has the name of another member: rename one of them");
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "peer", member->name, WEFT_PROBLEM_RECENT_NS,
+			   "has the name of another member: rename one of them");
 }
 
 static void table_full(void *user, const char *name)
@@ -140,7 +141,8 @@ static void table_full(void *user, const char *name)
 	weft_log(WEFT_LOG_WARN, "member",
 		 "too many mirrors: the limit is %d, so the sessions of %s and later ones will end; stop some",
 		 MIRRORS_MAX, name);
-weft_problem_raise(WEFT_PROBLEM_CRITICAL, "Raft", "mirrors", WEFT_PROBLEM_RECENT_NS, "exceed the limit of %d: stop some", MIRRORS_MAX);
+	weft_problem_raise(WEFT_PROBLEM_CRITICAL, "Raft", "mirrors", WEFT_PROBLEM_RECENT_NS,
+			   "exceed the limit of %d: stop some", MIRRORS_MAX);
 }
 
 int weft__mirroring_open(struct replica *replica)

@@ -90,7 +90,8 @@ const struct namesake *weft__namesakes_hear(struct replica *replica, struct peer
 		weft_log(WEFT_LOG_WARN, "member",
 			 "%s refuses a second %s (%016" PRIx64 ", address %s): give that one another name",
 			 replica->self.name, peer->name, greeting->id, *greeting->address ? greeting->address : "none");
-weft_problem_raise(WEFT_PROBLEM_WARNING, "peer", peer->name, WEFT_PROBLEM_RECENT_NS, "has the name of another member: rename one of them");
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "peer", peer->name, WEFT_PROBLEM_RECENT_NS,
+				   "has the name of another member: rename one of them");
 	}
 	/* Or what is meant for the member would go there as soon as its own link breaks. */
 	weft__peer_shun(peer, namesake->is_duplicate);

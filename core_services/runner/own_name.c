@@ -65,12 +65,12 @@ void weft__own_name_heard(struct replica *replica, const Pb__Greeting *greeting)
 {
 	if (!replica->current)
 		report(replica, greeting->address);
-	else if (replica->joining.duplicate_id != greeting->id)
-		{
-weft_log(WEFT_LOG_WARN, "member",
+	else if (replica->joining.duplicate_id != greeting->id) {
+		weft_log(WEFT_LOG_WARN, "member",
 			 "%s refuses a second %s (%016" PRIx64 ", address %s): give that one another name",
 			 replica->self.name, replica->self.name, greeting->id, greeting->address);
-weft_problem_raise(WEFT_PROBLEM_WARNING, "peer", replica->self.name, WEFT_PROBLEM_RECENT_NS, "has the name of another member: rename one of them");
-}
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "peer", replica->self.name, WEFT_PROBLEM_RECENT_NS,
+				   "has the name of another member: rename one of them");
+	}
 	replica->joining.duplicate_id = greeting->id;
 }

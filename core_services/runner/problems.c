@@ -29,7 +29,8 @@ static void check_self(struct replica *replica, uint64_t now_ns)
 	else if (*disk_error)
 		CRITICAL("member", name, "cannot write to its disk: %s", disk_error);
 	else if (now_ns > replica->problems.current_ns + SETTLE_NS)
-		CRITICAL("member", name, "is not serving: %s", *replica->joining.hindrance ? replica->joining.hindrance : "see `weft status`");
+		CRITICAL("member", name, "is not serving: %s",
+			 *replica->joining.hindrance ? replica->joining.hindrance : "see `weft status`");
 	else if (replica->snapshots.error)
 		WARN("member", name, "cannot store a snapshot: %s", weft_error_text(replica->snapshots.error));
 	else if (replica->has_refused_newer)
@@ -52,7 +53,8 @@ static void check_store(const struct replica *replica)
 	if (weft__store_is_full(store))
 		CRITICAL("cluster", replica->opts.cluster, "has used up its storage quota");
 	else if (usage.used_bytes > usage.quota_bytes / 10 * 9)
-		WARN("cluster", replica->opts.cluster, "uses over 90 %% of its storage quota: see `weft config limits`");
+		WARN("cluster", replica->opts.cluster,
+		     "uses over 90 %% of its storage quota: see `weft config limits`");
 	if (weft__lease_count(replica->state) > (size_t)LEASES_MAX / 5 * 4)
 		WARN("store", "leases", "are over 80 %% used: see `weft config leases`");
 }
@@ -69,11 +71,13 @@ static void check_voters(struct replica *replica, uint64_t now_ns)
 		voters += member->voter;
 		limited += roster.is_limited[i] && !member->voter && weft__role_of(member) <= ROLE_VOTER;
 		if (!roster.progress[i].answers && now_ns > roster.progress[i].heard_ns + SETTLE_NS)
-			WARN("member", member->name, "does not answer the leader: restart it, or `weft raft remove` it");
+			WARN("member", member->name,
+			     "does not answer the leader: restart it, or `weft raft remove` it");
 		if (member->voter && roster.is_limited[i] && !(member->flags & ROLE_GIVEN_MASK))
 			WARN("voter", member->name, "is limited by the access rules, but can become the leader");
 	}
-	if ((voters % 2 && (!limited || voters >= roster.voters_wanted)) || replica->problems.term != replica->status.term)
+	if ((voters % 2 && (!limited || voters >= roster.voters_wanted)) ||
+	    replica->problems.term != replica->status.term)
 		replica->problems.voters_ns = now_ns;
 	replica->problems.term = replica->status.term;
 	if (now_ns > replica->problems.voters_ns + SETTLE_NS)
@@ -88,7 +92,8 @@ static void check_instances(struct replica *replica)
 	struct key after = {scan->after, scan->after_bytes};
 
 	for (int i = 0; i < INSTANCES_PER_CHECK; i++) {
-		const struct version *record = weft__store_next(weft__state_store(replica->state), RECORDS_PREFIX, after);
+		const struct version *record = weft__store_next(weft__state_store(replica->state), RECORDS_PREFIX,
+								after);
 		struct weft_instance instance;
 
 		if (!record) {
@@ -97,9 +102,12 @@ static void check_instances(struct replica *replica)
 			return;
 		}
 		after = version_key(record);
-		if (weft__record_decode(version_value(record), record->value_bytes, &instance) && instance.conditions & (WEFT_UNHEALTHY | WEFT_OVERLOADED))
-			weft_problem_raise(WEFT_PROBLEM_WARNING, "instance", instance.peer, HOLD_NS * (1 + scan->last_parts),
-				"is %s on %s", instance.conditions & WEFT_UNHEALTHY ? "unhealthy" : "overloaded", instance.member);
+		if (weft__record_decode(version_value(record), record->value_bytes, &instance) &&
+		    instance.conditions & (WEFT_UNHEALTHY | WEFT_OVERLOADED))
+			weft_problem_raise(WEFT_PROBLEM_WARNING, "instance", instance.peer,
+					   HOLD_NS * (1 + scan->last_parts), "is %s on %s",
+					   instance.conditions & WEFT_UNHEALTHY ? "unhealthy" : "overloaded",
+					   instance.member);
 	}
 	memcpy(scan->after, after.data, scan->after_bytes = after.len_bytes);
 	scan->parts++;

@@ -38,7 +38,7 @@ struct joining {
 	uint64_t greet_ns;   /* when all are greeted next */
 	uint64_t pause_ns;
 	bool was_admitted;
-	bool is_removed; /* a leader has said so, and it has not served since */
+	bool is_removed;       /* a leader has said so, and it has not served since */
 	bool is_duplicate;     /* it has been told so, and tells each later leader */
 	uint64_t duplicate_id; /* of the last member that greeted under this one's name */
 	char hindrance[256];
@@ -74,8 +74,8 @@ struct member_lease {
 
 struct member_problems {
 	uint64_t due_ns;
-	uint64_t current_ns;      /* when it last served */
-	uint64_t voters_ns, term; /* when, in that term, their number was last right */
+	uint64_t current_ns;       /* when it last served */
+	uint64_t voters_ns, term;  /* when, in that term, their number was last right */
 	char after[KEY_MAX_BYTES]; /* the scan of the registry has come this far */
 	size_t after_bytes;
 	unsigned int parts, last_parts; /* of this scan and of the one before */

@@ -6,8 +6,8 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <weft/errors.h>
 #include <string.h>
+#include <weft/errors.h>
 
 static bool earlier(const struct kept_lease *a, const struct kept_lease *b)
 {

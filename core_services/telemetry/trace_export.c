@@ -14,8 +14,8 @@
 #include <time.h>
 #include <weft/log.h>
 #include <weft/opts.h>
-#include <weft/ring.h>
 #include <weft/problem.h>
+#include <weft/ring.h>
 
 #define MS UINT64_C(1000000)
 #define QUEUE_SPANS 4096
@@ -99,10 +99,11 @@ static void account(struct trace_destination *to, int rc, size_t count)
 	if (rc < 0 && !to->is_failing)
 		weft_log(WEFT_LOG_WARN, "trace", "export to %s fails, so spans or errors are dropped: %s", to->name,
 			 weft_last_error());
-if (rc < 0)
-weft_problem_raise(WEFT_PROBLEM_WARNING, "tracing", to->name, WEFT_NEVER, "cannot be exported to: %s", weft_error_text(rc));
-else if (to->is_failing)
-weft_problem_clear("tracing", to->name);
+	if (rc < 0)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "tracing", to->name, WEFT_NEVER, "cannot be exported to: %s",
+				   weft_error_text(rc));
+	else if (to->is_failing)
+		weft_problem_clear("tracing", to->name);
 	to->is_failing = rc < 0;
 	if (rc == 0)
 		return;

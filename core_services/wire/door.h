@@ -15,7 +15,7 @@
 #define DOOR_SLOTS 32u
 #define DOOR_WELCOME_MAX_BYTES 512u
 #define DOOR_CREDENTIALS_MAX_BYTES (192u << 10) /* fits a socket's default buffer; more goes in a memfd */
-#define DOOR_CREDENTIALS_WITHDRAWN "W" /* one byte in their place */
+#define DOOR_CREDENTIALS_WITHDRAWN "W"          /* one byte in their place */
 #define DOOR_ADVERTISE_MAX 200u                 /* so that a Welcome fits */
 #define SHARED_ADDRESS "member:"                /* how an address on a shared network begins */
 

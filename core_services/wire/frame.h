@@ -24,7 +24,7 @@ enum frame_kind {
 	FRAME_USAGE,       /* nothing; Usage */
 	FRAME_BACKUP,      /* Backup; a block of a snapshot, which is empty at the end */
 	FRAME_LEASES = 12, /* Leases, with only `after`; Leases */
-	FRAME_AUTHORIZE, /* Authorize; nothing */
+	FRAME_AUTHORIZE,   /* Authorize; nothing */
 
 	FRAME_CLAIM = 16, /* Claim, one at a time */
 	FRAME_WATCH,   /* a prefix; number: the first revision. The stream of changes goes back there if it is beyond */

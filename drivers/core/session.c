@@ -88,7 +88,9 @@ static enum weft__refusal check_withdrawn(const struct weft__security *security)
 {
 	if (!atomic_load_explicit(&security->is_withdrawn, memory_order_relaxed))
 		return WEFT__REFUSAL_NONE;
-	weft_set_error_static(WEFT_EACCES, "weftd has withdrawn our credentials: the host was removed, or the user has no registry grant");
+	weft_set_error_static(
+		WEFT_EACCES,
+		"weftd has withdrawn our credentials: the host was removed, or the user has no registry grant");
 	return WEFT__REFUSAL_PROTOCOL;
 }
 

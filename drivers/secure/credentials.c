@@ -21,7 +21,7 @@ struct weft__credentials {
 	char logged_error[WEFT_ERROR_BYTES];
 	bool reports_problems;
 	struct weft_metric *expiry; /* only a member has it: the gauges of two nodes in a process would add up */
-	pthread_mutex_t lock; /* of `current` */
+	pthread_mutex_t lock;       /* of `current` */
 	struct weft__snapshot *current;
 };
 
@@ -111,7 +111,8 @@ static void report_problems(struct weft__credentials *credentials)
 	if (!credentials->reports_problems)
 		return;
 	if (credentials->directory)
-		weft__certificate_report(credentials->current, credentials->path, credentials->member ? &credentials->expiry : NULL);
+		weft__certificate_report(credentials->current, credentials->path,
+					 credentials->member ? &credentials->expiry : NULL);
 	if (credentials->logged_error[0])
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "credentials", credentials->path, WEFT_NEVER,
 				   "cannot be reloaded: %s", credentials->logged_error);

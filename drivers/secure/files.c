@@ -6,13 +6,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/errors.h>
-#include <openssl/err.h>
-#include <openssl/pem.h>
 
 #define FILE_MAX_BYTES (16 << 20)
 

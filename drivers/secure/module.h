@@ -68,7 +68,8 @@ void weft__credentials_key_hint(struct weft__credentials *credentials, uint8_t o
 /* ---- problems.c ---- */
 
 /* Raises or clears the problems of the certificate and the CRLs in a TLS directory. expiry, if not NULL, holds its gauge. */
-void weft__certificate_report(const struct weft__snapshot *snapshot, const char *directory, struct weft_metric **expiry);
+void weft__certificate_report(const struct weft__snapshot *snapshot, const char *directory,
+			      struct weft_metric **expiry);
 
 /* ---- delegate.c ---- */
 

@@ -95,7 +95,8 @@ static int load_crls(struct weft__snapshot *snapshot, const STACK_OF(X509) * cas
 
 	for (int i = 0; result == 0 && i < sk_X509_CRL_num(snapshot->crls); i++)
 		if (is_forged(sk_X509_CRL_value(snapshot->crls, i), cas))
-			result = weft_set_error(WEFT_EINVAL, "%s: CRL %d is not signed by its CA; copy it again", origin, i + 1);
+			result = weft_set_error(WEFT_EINVAL, "%s: CRL %d is not signed by its CA; copy it again",
+						origin, i + 1);
 	return result;
 }
 

@@ -99,7 +99,9 @@ void weft__verbs_renewal_end(struct verbs_path *renewal, int error)
 			take_identity(path, renewal->auth.session);
 			weft_timer_set(device->opts.runner, &device->recheck,
 				       weft__verbs_now(device)); /* the next one */
-		} else if (error == -WEFT_EACCES && (path->auth.untrusted_ns || weft__session_on_refusal(path->auth.session, renewal->auth.session))) {
+		} else if (error == -WEFT_EACCES &&
+			   (path->auth.untrusted_ns ||
+			    weft__session_on_refusal(path->auth.session, renewal->auth.session))) {
 			close_untrusted(path);
 		}
 	}
@@ -143,7 +145,8 @@ void weft__verbs_recheck(struct weft_timer *timer, void *user)
 			continue;
 		if (weft__session_recheck(path->auth.session) && !path->auth.untrusted_ns)
 			path->auth.untrusted_ns = now_ns + UNTRUSTED_NS;
-		if (path->auth.untrusted_ns ? now_ns < path->auth.untrusted_ns : weft__session_needs_handshake(path->auth.session)) {
+		if (path->auth.untrusted_ns ? now_ns < path->auth.untrusted_ns
+					    : weft__session_needs_handshake(path->auth.session)) {
 			renew(path);
 		} else if (path->auth.untrusted_ns) {
 			weft_set_error_static(WEFT_EACCES,

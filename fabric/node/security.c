@@ -265,7 +265,9 @@ int weft_node_import_credentials(struct weft_node *node, const void *credentials
 	if (node->security.is_set)
 		return weft_set_error(WEFT_EEXIST, "node \"%s\" has security settings of its own", node->core.name);
 	if (len_bytes <= EXPORT_HEADER)
-		return weft_set_error(WEFT_EINVAL, "the credentials are empty; weftd gives none on a removed host, or without a registry grant");
+		return weft_set_error(
+			WEFT_EINVAL,
+			"the credentials are empty; weftd gives none on a removed host, or without a registry grant");
 	if (from[0] != EXPORT_VERSION)
 		return weft_set_error(WEFT_EINVAL, "the credentials are damaged, or from another version of weft");
 	pthread_mutex_lock(&node->core.lock);

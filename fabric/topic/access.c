@@ -11,7 +11,8 @@ enum topic_access { TOPIC_ACCESS_PUBLISH, TOPIC_ACCESS_SUBSCRIBE };
 
 static const struct weft__grant grants[] = {WEFT__TOPIC_GRANTS(WEFT__GRANT_ROW)};
 
-static bool allows(const struct topic_core *core, const struct topic_peer *peer, enum topic_access type, struct weft_access_request request)
+static bool allows(const struct topic_core *core, const struct topic_peer *peer, enum topic_access type,
+		   struct weft_access_request request)
 {
 	request.member = peer->member;
 	request.uid = peer->uid;
@@ -29,7 +30,8 @@ static void send_denial(struct topic_core *core, struct topic_peer *peer, uint64
 
 bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer *peer, const char *topic)
 {
-	return allows(core, peer, TOPIC_ACCESS_SUBSCRIBE, (struct weft_access_request){.name = topic, .is_filter = true});
+	return allows(core, peer, TOPIC_ACCESS_SUBSCRIBE,
+		      (struct weft_access_request){.name = topic, .is_filter = true});
 }
 
 bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic)
@@ -48,7 +50,8 @@ void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer,
 	if (!core->authorize || peer->member) /* another host's patterns are those of all its users */
 		return;
 	snprintf(prefix, sizeof prefix, "%.*s", (int)len, pattern);
-	if (!allows(core, peer, TOPIC_ACCESS_SUBSCRIBE, (struct weft_access_request){.name = prefix, .is_prefix = pattern[len] != 0}))
+	if (!allows(core, peer, TOPIC_ACCESS_SUBSCRIBE,
+		    (struct weft_access_request){.name = prefix, .is_prefix = pattern[len] != 0}))
 		send_denial(core, peer, 0, pattern);
 }
 

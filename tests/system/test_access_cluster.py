@@ -226,7 +226,7 @@ def test_a_member_needs_a_certificate_for_its_name(host):
     for action in ("--dry-run",), ():
         done = host.run("weftd", *action, "--name", "h9", "--tls-dir", "h0", check=False)
         assert done.returncode == 2 and 'node "h9" has a certificate for "h0"' in done.stderr
-    host.run("weftd", "--dry-run", "--name", "H0_second", "--tls-dir", "h0")
+    host.run("weftd", "--dry-run", "--name", "H0", "--tls-dir", "h0")
     daemon = host.weftd("--founders", 1, "--tls-dir", "h0", "--listen", "udp:127.0.0.1:7000")
     daemon.expect("is serving")
     host.run("weft", "pki", "issue", "--member", "h9", "--out", "h0")

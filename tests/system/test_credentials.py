@@ -238,7 +238,7 @@ def test_bad_files_leave_the_old_credentials_in_use():
                 ("tls.key", Path("a/tls.key").read_text(), "is not the key of"), ("tls.key", encrypted, "passphrase"),
                 ("tls.crt", Path("b/tls.crt").read_text()[:300], "damaged or incomplete"),
                 ("ca.crt", "", "no certificate"), ("ca.crt", Path("foreign/ca.crt").read_text(), "unknown CA"),
-                ("ca.crl", "", "no CRL"), ("ca.crl", "0\0", "convert DER to PEM"), ("tls.crt", None, "cannot read")):
+                ("ca.crl", "", "no CRL"), ("ca.crt", "0\0", "convert DER to PEM"), ("tls.crt", None, "cannot read")):
             path = Path("b", name)
             good = path.read_text()
             path.unlink()

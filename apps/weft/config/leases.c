@@ -19,9 +19,11 @@ static int print_lease(const struct weft_config_lease *lease, void *user)
 	if (!is_selected(config, lease))
 		return 0;
 	if (config->cluster.json) {
-		print_json_line(json_pack("{sI sI sI so? ss? ss?}", "lease", (json_int_t)lease->id, "ttl_ns", (json_int_t)lease->ttl_ns,
-			"left_ns", (json_int_t)lease->left_ns, "uid", *lease->member ? json_integer(lease->uid) : NULL,
-			"member", *lease->member ? lease->member : NULL, "key", *lease->key ? lease->key : NULL));
+		print_json_line(json_pack("{sI sI sI so? ss? ss?}", "lease", (json_int_t)lease->id, "ttl_ns",
+					  (json_int_t)lease->ttl_ns, "left_ns", (json_int_t)lease->left_ns, "uid",
+					  *lease->member ? json_integer(lease->uid) : NULL, "member",
+					  *lease->member ? lease->member : NULL, "key",
+					  *lease->key ? lease->key : NULL));
 		return 0;
 	}
 	if (*lease->member)
@@ -83,7 +85,8 @@ static int revoke_selected(const struct weft_config_lease *lease, void *user)
 
 	if (!is_selected(revocation->config, lease))
 		return 0;
-	rc = weft_config_lease_revoke_async(cluster->control, lease->id, cluster_deadline(cluster), on_revoked, revocation);
+	rc = weft_config_lease_revoke_async(cluster->control, lease->id, cluster_deadline(cluster), on_revoked,
+					    revocation);
 	revocation->pending += rc == 0;
 	return rc ?: wait_for(revocation, REVOKES_MAX);
 }
@@ -102,8 +105,9 @@ static int revoke_leases(struct config *config)
 	struct revocation revocation = {.config = config, .revoked = !config->has_uid};
 	struct cluster *cluster = &config->cluster;
 	int rc = config->has_uid
-		? weft_config_leases(cluster->control, cluster_deadline(cluster), revoke_selected, &revocation)
-		: weft_config_lease_revoke(cluster->control, parse_unsigned("LEASE", config->words[0]), cluster_deadline(cluster));
+			 ? weft_config_leases(cluster->control, cluster_deadline(cluster), revoke_selected, &revocation)
+			 : weft_config_lease_revoke(cluster->control, parse_unsigned("LEASE", config->words[0]),
+						    cluster_deadline(cluster));
 
 	rc = wait_for(&revocation, 0) ?: rc;
 	if (rc == 0 && cluster->json)

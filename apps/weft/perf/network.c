@@ -14,9 +14,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/crc32c.h>
 #include <weft/driver.h>
 #include <weft/net.h>
-#include <weft/crc32c.h>
 
 #define LOOK_NS UINT64_C(100000000)
 #define TURNS 256u /* between two looks at the clock */
@@ -112,7 +112,8 @@ void perf_network_name(char out[64], const char *name)
 	if (!*certificate_name || strcmp(certificate_name, name) == 0)
 		snprintf(out, 64, "%s", name);
 	else if (snprintf(out, 64, "%s_%u", certificate_name, weft_crc32c(0, name, strlen(name))) >= 64)
-		usage_error("the certificate's name \"%s\" leaves no room for a number after it: use a shorter one", certificate_name);
+		usage_error("the certificate's name \"%s\" leaves no room for a number after it: use a shorter one",
+			    certificate_name);
 }
 
 /* Also that of one side, by its address. */

@@ -6,11 +6,11 @@
 
 #include "events.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
 #include <weft/os.h>
 #include <weft/problem.h>
-#include <stdio.h>
 
 #define MS_NS UINT64_C(1000000)
 #define SECOND_NS (1000 * MS_NS)
@@ -86,9 +86,11 @@ void adaptive_report(const char *target, const char *failure)
 
 	snprintf(subject, sizeof subject, "%s for %.200s", table[host.running].name, target);
 	if (*failure)
-weft_problem_raise(WEFT_PROBLEM_WARNING, "policy", subject, WEFT_PROBLEM_RECENT_NS + host.slots[host.running].interval_ns, "has failed: %s", failure);
-else
-weft_problem_clear("policy", subject);
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "policy", subject,
+				   WEFT_PROBLEM_RECENT_NS + host.slots[host.running].interval_ns, "has failed: %s",
+				   failure);
+	else
+		weft_problem_clear("policy", subject);
 }
 
 void adaptive_emit(const struct policy_decision *decision, void *user)
@@ -201,7 +203,8 @@ static uint64_t step_policy(size_t index, const struct adaptive_inputs *inputs)
 		policy->tick(slot->state, &tick);
 	} else if (policy->open && policy->open(&tick, &slot->state) < 0) {
 		weft_log(WEFT_LOG_WARN, "adaptive", "policy %s cannot start: %s", table[index].name, weft_last_error());
-weft_problem_raise(WEFT_PROBLEM_WARNING, "policy", table[index].name, 2 * tick.interval_ns, "cannot start: %s", weft_last_error());
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "policy", table[index].name, 2 * tick.interval_ns,
+				   "cannot start: %s", weft_last_error());
 	} else {
 		slot->is_open = true;
 		if (inputs->of[index].watched_revision)
@@ -298,7 +301,7 @@ static void report_key(const char *path, uint64_t revision, bool is_valid, const
 		weft_problem_clear("key", path);
 		return;
 	}
-weft_problem_raise(WEFT_PROBLEM_WARNING, "key", path, WEFT_NEVER, "is ignored: set it to %s", expected);
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "key", path, WEFT_NEVER, "is ignored: set it to %s", expected);
 	if (revision > host.warned_revision)
 		weft_log(WEFT_LOG_WARN, "adaptive", "the key %s is ignored: set it to %s", path, expected);
 }
@@ -306,7 +309,8 @@ weft_problem_raise(WEFT_PROBLEM_WARNING, "key", path, WEFT_NEVER, "is ignored: s
 static void read_config(struct adaptive_inputs *inputs)
 {
 	struct weft_config_entry entry = read_key(INTERVAL_PATH);
-	bool is_valid = entry.value.type == WEFT_VALUE_INTEGER && entry.value.integer >= INTERVAL_MIN_MS && entry.value.integer <= INTERVAL_MAX_MS;
+	bool is_valid = entry.value.type == WEFT_VALUE_INTEGER && entry.value.integer >= INTERVAL_MIN_MS &&
+			entry.value.integer <= INTERVAL_MAX_MS;
 
 	inputs->interval_ns = (is_valid ? (uint64_t)entry.value.integer : INTERVAL_DEFAULT_MS) * MS_NS;
 	report_key(INTERVAL_PATH, entry.revision, is_valid, "an integer from 50 to 3600000");
@@ -314,8 +318,9 @@ static void read_config(struct adaptive_inputs *inputs)
 		enum policy_mode mode = POLICY_ADVISE;
 
 		entry = read_key(table[i].mode_path);
-		is_valid = weft__policy_mode_parse(entry.value.type == WEFT_VALUE_STRING ? entry.value.string : NULL, &mode);
-report_key(table[i].mode_path, entry.revision, is_valid, "off, advise or act");
+		is_valid = weft__policy_mode_parse(entry.value.type == WEFT_VALUE_STRING ? entry.value.string : NULL,
+						   &mode);
+		report_key(table[i].mode_path, entry.revision, is_valid, "off, advise or act");
 		inputs->of[i].mode = mode;
 		if (table[i].policy->watched_path)
 			inputs->of[i].watched_revision = read_key(table[i].policy->watched_path).revision;

@@ -58,9 +58,12 @@ static void check_instance(const struct weft_service_instance *instance, void *u
 	if (strcmp(state, "failed") == 0)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "service", instance->service, HOLD_NS,
 				   "has failed at its restart limit: fix it, and run `weft service restart`");
-	else if (strcmp(state, "running") != 0 && strcmp(state, "none") != 0 && !json_object_get(waiting, subject) && has_waited_long(subject))
+	else if (strcmp(state, "running") != 0 && strcmp(state, "none") != 0 && !json_object_get(waiting, subject) &&
+		 has_waited_long(subject))
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "process", subject, HOLD_NS, "%s",
-				   strcmp(state, "unplaced") == 0 ? "is unplaced: no supervisor's host fits it" : "has an instance that is not running: see `weft service ls`");
+				   strcmp(state, "unplaced") == 0
+					   ? "is unplaced: no supervisor's host fits it"
+					   : "has an instance that is not running: see `weft service ls`");
 }
 
 static bool lacks_workers(const char *ns)
@@ -81,14 +84,16 @@ static void check_queue(const char *ns)
 	if (has_keys(ns, "tasks/") && lacks_workers(ns) && has_waited_long(ns))
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "queue", name, HOLD_NS, "has tasks, but no worker");
 	else if (has_keys(ns, "dead/"))
-		weft_problem_raise(WEFT_PROBLEM_WARNING, "queue", name, HOLD_NS, "has dead letters: see `weft work status`");
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "queue", name, HOLD_NS,
+				   "has dead letters: see `weft work status`");
 }
 
 uint64_t workloads_check(void)
 {
 	char after[2 * NAME_BYTES] = "";
 	struct key_search queues = {.prefix = QUEUE_PREFIX, .after = after};
-	struct weft_control *control = has_keys(WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control(false) : NULL;
+	struct weft_control *control = has_keys(WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control(false)
+											: NULL;
 
 	json_decref(waited);
 	waited = waiting;

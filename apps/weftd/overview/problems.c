@@ -113,7 +113,8 @@ static void check_error(json_t *view, json_t *error)
 /* One that a process has raised (weft/problem.h). The checks above have the first word on their own subjects. */
 static void check_raised(json_t *view, json_t *raised)
 {
-	const char *kind = row_text(raised, "kind"), *subject = row_text(raised, "name"), *host = row_text(raised, "host");
+	const char *kind = row_text(raised, "kind"), *subject = row_text(raised, "name"),
+		   *host = row_text(raised, "host");
 	json_t *problems = json_object_get(view, "problems"), *known;
 	bool is_critical = json_is_true(json_object_get(raised, "critical"));
 	size_t i;
@@ -121,7 +122,8 @@ static void check_raised(json_t *view, json_t *raised)
 	if (strcmp(kind, "instance") == 0 && strcmp(row_text(view, "scope"), "cluster") == 0)
 		return; /* check_service says it by name, to those who may read the registry */
 	json_array_foreach(problems, i, known)
-		if (!json_object_get(known, "host") && strcmp(row_text(known, "kind"), kind) == 0 && strcmp(row_text(known, "subject"), subject) == 0 &&
+		if (!json_object_get(known, "host") && strcmp(row_text(known, "kind"), kind) == 0 &&
+		    strcmp(row_text(known, "subject"), subject) == 0 &&
 		    (!is_critical || strcmp(row_text(known, "level"), "critical") == 0))
 			return;
 	overview_report(view, NULL, is_critical, kind, subject, "%s (from %s)", row_text(raised, "text"), host);
@@ -147,7 +149,8 @@ void overview_diagnose(json_t *view)
 		const char *table;
 		void (*check)(json_t *view, json_t *row);
 	} checks[] = {{"members", check_member},   {"links", check_link},   {"services", check_service},
-		      {"channels", check_channel}, {"topics", check_topic}, {"errors", check_error}, {"raised", check_raised}};
+		      {"channels", check_channel}, {"topics", check_topic}, {"errors", check_error},
+		      {"raised", check_raised}};
 	json_t *row;
 	size_t i;
 

@@ -173,8 +173,11 @@ static void add_problem(struct summary_sample *sample, const struct weft_series 
 
 	snprintf(key, sizeof key, "%s %s", kind, subject);
 	json_object_set_new_nocheck(sample->rows[PROBLEMS], key,
-		json_pack("{ss so so so sb}", "host", sample->summary->host, "kind", text_json(kind, strlen(kind)), "name", text_json(subject, strlen(subject)),
-			"text", text_json(text, strlen(text)), "critical", strcmp(weft_series_label(series, "level"), "critical") == 0));
+				    json_pack("{ss so so so sb}", "host", sample->summary->host, "kind",
+					      text_json(kind, strlen(kind)), "name",
+					      text_json(subject, strlen(subject)), "text",
+					      text_json(text, strlen(text)), "critical",
+					      strcmp(weft_series_label(series, "level"), "critical") == 0));
 }
 
 static void add_series(struct summary_sample *sample, const struct weft_series *series)
@@ -221,7 +224,8 @@ static int take_sample(struct host_summary *summary, double seconds)
 {
 	const struct weft_metrics_query query = {
 		.size = sizeof query,
-		.match = "weft_channel_*,weft_link_*,weft_path_*,weft_topic_*,weft_cache_*,weft_worker_busy_*,weft_problem"};
+		.match =
+			"weft_channel_*,weft_link_*,weft_path_*,weft_topic_*,weft_cache_*,weft_worker_busy_*,weft_problem"};
 	struct summary_sample sample = {.summary = summary, .seconds = seconds};
 	struct weft_metrics *metrics = NULL;
 	int rc = weft_metrics_open(&metrics);

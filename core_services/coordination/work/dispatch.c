@@ -123,7 +123,9 @@ static void on_tick(struct weft_timer *timer, void *user)
 
 		if (rc == 0 || rc == -WEFT_EAGAIN)
 			break;
-		weft__task_submission_end(WEFT_CONTAINER_OF(weft_list_pop_front(&submitter->waiting), struct submission, link), rc);
+		weft__task_submission_end(WEFT_CONTAINER_OF(weft_list_pop_front(&submitter->waiting), struct submission,
+							    link),
+					  rc);
 	}
 	pump(submitter, submitter->pending);
 }
@@ -218,8 +220,12 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 	if (status == 0 && reply->len_bytes >= TASK_REPLY_BYTES) {
 		take_reply(submission, reply->data, reply->len_bytes);
 	} else if (status == -WEFT_EACCES) {
-		weft__task_submission_end(submission, weft_set_error(WEFT_EACCES,
-			"a worker has refused the task: the rules of its host must grant write on config:%s", submitter->queue->ns));
+		weft__task_submission_end(
+			submission,
+			weft_set_error(
+				WEFT_EACCES,
+				"a worker has refused the task: the rules of its host must grant write on config:%s",
+				submitter->queue->ns));
 	} else {
 		char reason[WEFT_TASK_TEXT_MAX];
 

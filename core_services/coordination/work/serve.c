@@ -97,7 +97,8 @@ static void on_request(struct weft_rx *rx, void *user)
 	} else if (!weft__task_capable(server->capabilities, record.task.capabilities) ||
 		   (record.needs_input && !task_has_input(server, &record.task))) {
 		weft_reply(rx, reply, make_reply(server, TASK_DECLINED, server->capabilities));
-	} else if (rc < 0 || !server->is_accepting || server->busy == server->opts.slots || weft_rx_defer(rx, &call) < 0) {
+	} else if (rc < 0 || !server->is_accepting || server->busy == server->opts.slots ||
+		   weft_rx_defer(rx, &call) < 0) {
 		weft_reply(rx, reply, make_reply(server, TASK_BUSY, ""));
 	} else {
 		struct task_slot *slot = weft__task_slot_take(server);

@@ -264,7 +264,8 @@ typedef int weft_config_lease_fn(const struct weft_config_lease *lease, void *us
  * Hands `each` the leases, oldest first; under access rules only the user's own, unless it may read all namespaces.
  * -WEFT_EVERSION: the member is too old. Thread: owner.
  */
-WEFT_API int weft_config_leases(struct weft_control *control, uint64_t deadline_ns, weft_config_lease_fn *each, void *user);
+WEFT_API int weft_config_leases(struct weft_control *control, uint64_t deadline_ns, weft_config_lease_fn *each,
+				void *user);
 
 struct weft_config_keeper;
 

@@ -29,8 +29,8 @@
 #ifndef WEFT_CONTROL_H
 #define WEFT_CONTROL_H
 
-#include <weft/node.h>
 #include <weft/access.h>
+#include <weft/node.h>
 
 WEFT_BEGIN_DECLS
 

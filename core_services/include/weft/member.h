@@ -118,7 +118,8 @@ WEFT_API int weft_member_config_get(const struct weft_member *member, const char
  * Finds the first "NAMESPACE/PATH" in that copy which begins with prefix and sorts behind `after`. Copies as much of it as fits.
  * -WEFT_ENOENT. Thread: owner.
  */
-WEFT_API int weft_member_config_next(const struct weft_member *member, const char *prefix, const char *after, char *out, size_t size_bytes);
+WEFT_API int weft_member_config_next(const struct weft_member *member, const char *prefix, const char *after, char *out,
+				     size_t size_bytes);
 /* The term in which it leads, or 0 if it does not lead. Thread: owner. */
 WEFT_API uint64_t weft_member_leader_term(const struct weft_member *member);
 

@@ -51,7 +51,8 @@ static struct weft_access_request request_of(const struct guest *guest)
 }
 
 /* A prefix that spans namespaces passes: what it finds is filtered. */
-static int ask_key(const struct front *front, struct weft__grant grant, struct weft_access_request request, struct key key)
+static int ask_key(const struct front *front, struct weft__grant grant, struct weft_access_request request,
+		   struct key key)
 {
 	struct key prefix = key_namespace_prefix(key);
 	bool is_registry = prefix.len_bytes && *prefix.data == KEY_REGISTRY;
@@ -78,14 +79,16 @@ int weft__guest_authorize_read(const struct guest *guest, enum frame_kind kind, 
 
 bool weft__guest_may(const struct guest *guest, enum frame_kind kind)
 {
-	return !guest->view || ask(guest->front, frame_grants[kind], (struct weft_access_request){.uid = guest->who.uid, .is_filter = true}) == 0;
+	return !guest->view || ask(guest->front, frame_grants[kind],
+				   (struct weft_access_request){.uid = guest->who.uid, .is_filter = true}) == 0;
 }
 
 static bool is_visible(struct key key, void *user)
 {
 	const struct user_view *view = user;
 
-	return ask_key(view->front, frame_grants[FRAME_SCAN], (struct weft_access_request){.uid = view->uid, .is_filter = true}, key) == 0;
+	return ask_key(view->front, frame_grants[FRAME_SCAN],
+		       (struct weft_access_request){.uid = view->uid, .is_filter = true}, key) == 0;
 }
 
 bool weft__guest_sees(const struct guest *guest, struct key key)
@@ -103,7 +106,8 @@ static bool changes(const Pb__Operation *op, const char *target)
 	return strncmp(path, target, len) == 0 && (!path[len] || target[len - 1] == '/');
 }
 
-static int ask_transaction(const struct front *front, struct weft__grant grant, struct weft_access_request request, const Pb__Transaction *txn)
+static int ask_transaction(const struct front *front, struct weft__grant grant, struct weft_access_request request,
+			   const Pb__Transaction *txn)
 {
 	size_t key_count = strcmp(txn->ns, "weft") == 0 ? sizeof key_grants / sizeof *key_grants : 0;
 	int rc = 0;
@@ -140,13 +144,15 @@ static int ask_lease(const struct front *front, struct weft_access_request reque
 	const struct version *owned;
 	struct key after = KEY_EMPTY;
 	bool is_known = lease && *lease->member;
-	bool is_own = is_known && (request.member ? strcmp(lease->member, request.member) == 0 : lease->uid == request.uid);
+	bool is_own = is_known &&
+		      (request.member ? strcmp(lease->member, request.member) == 0 : lease->uid == request.uid);
 	int rc = 0;
 
 	if (renews && is_own)
 		return 0;
 	while (rc == 0 && (owned = weft__store_next_owned(front_store(front), id, after)))
-		rc = ask_key(front, (struct weft__grant)WEFT__GRANT_WRITE(CONFIG, NAMED), request, after = version_key(owned));
+		rc = ask_key(front, (struct weft__grant)WEFT__GRANT_WRITE(CONFIG, NAMED), request,
+			     after = version_key(owned));
 	if (!after.len_bytes && is_known && !is_own && !request.member)
 		return ask(front, (struct weft__grant)WEFT__GRANT_WRITE(CONFIG, ALL), request);
 	return rc;
@@ -186,7 +192,8 @@ int weft__guest_authorize_admin(const struct guest *guest, const uint8_t *body, 
 
 	if (admin && *admin->origin)
 		return weft_set_error(WEFT_EACCES, "only a member may name the origin of a request");
-	return ask(guest->front, admin ? WEFT__GRANT_OF(admin_grants, admin->what) : (struct weft__grant){0}, request_of(guest));
+	return ask(guest->front, admin ? WEFT__GRANT_OF(admin_grants, admin->what) : (struct weft__grant){0},
+		   request_of(guest));
 }
 
 int weft__front_authorize_admin(const struct front *front, const char *member, unsigned int what)
@@ -196,7 +203,8 @@ int weft__front_authorize_admin(const struct front *front, const char *member, u
 
 bool weft__front_limits_member(const struct front *front, const char *member)
 {
-	return front && ask(front, admin_grants[PB__ADMIN__WHAT__ADD], (struct weft_access_request){.member = member, .is_filter = true}) < 0;
+	return front && ask(front, admin_grants[PB__ADMIN__WHAT__ADD],
+			    (struct weft_access_request){.member = member, .is_filter = true}) < 0;
 }
 
 int weft__guest_authorize_backup(const struct guest *guest)
@@ -204,12 +212,15 @@ int weft__guest_authorize_backup(const struct guest *guest)
 	struct weft__grant config = frame_grants[FRAME_BACKUP], registry = config;
 
 	registry.resource = WEFT_RESOURCE_REGISTRY;
-	return guest->view ? ask(guest->front, config, request_of(guest)) ?: ask(guest->front, registry, request_of(guest)) : 0;
+	return guest->view
+		       ? ask(guest->front, config, request_of(guest)) ?: ask(guest->front, registry, request_of(guest))
+		       : 0;
 }
 
 int weft__guest_query_rules(struct guest *guest, const struct frame *frame, const uint8_t *body)
 {
-	const Pb__Authorize *query = pb__authorize__unpack(weft__scratch_reset(&guest->front->scratch), frame->len_bytes, body);
+	const Pb__Authorize *query = pb__authorize__unpack(weft__scratch_reset(&guest->front->scratch),
+							   frame->len_bytes, body);
 	struct weft_access_request request;
 	struct weft__grant grant = {0};
 

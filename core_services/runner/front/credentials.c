@@ -5,11 +5,11 @@
  */
 #include "runner/front/front_private.h"
 
-#include <stdlib.h>
-#include <weft/hash.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
+#include <weft/hash.h>
 
 #define CHECK_NS (500 * FRONT_MS)
 

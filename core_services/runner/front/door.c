@@ -241,7 +241,8 @@ void weft__front_restore_socket(struct front *front, uint64_t now_ns)
 		return;
 	}
 	weft_log(WEFT_LOG_ERROR, "member", "no process can connect until a restart: %s", weft_last_error());
-weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "socket", WEFT_NEVER, "is gone, so no process can connect: restart weftd");
+	weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "socket", WEFT_NEVER,
+			   "is gone, so no process can connect: restart weftd");
 	close(fd);
 	front->door.fd = -1;
 }

@@ -33,7 +33,8 @@ void weft__front_complain(struct front *front, const struct ucred *who, const ch
 		return;
 	front->complained_ns = now_ns;
 	weft_log(WEFT_LOG_WARN, "front", "turned away pid %d uid %u: %s", who->pid, who->uid, why);
-weft_problem_raise(WEFT_PROBLEM_WARNING, "weftd", "admission", WEFT_PROBLEM_RECENT_NS, "has turned away user %u: %s", who->uid, why);
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "weftd", "admission", WEFT_PROBLEM_RECENT_NS,
+			   "has turned away user %u: %s", who->uid, why);
 }
 
 static void vouch(struct front *front)

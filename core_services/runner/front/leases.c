@@ -17,14 +17,16 @@ int weft__front_check_lease_limit(const struct front *front, uint32_t uid, unsig
 	char user[16];
 
 	if (weft__lease_count(front_state(front)) + pending >= LEASES_MAX - RESERVED_LEASES)
-		return weft_set_error(WEFT_EQUOTA, "the cluster's last %u leases are reserved: see `weft config leases`",
+		return weft_set_error(WEFT_EQUOTA,
+				      "the cluster's last %u leases are reserved: see `weft config leases`",
 				      RESERVED_LEASES);
 	if (weft__lease_count_of(front_state(front), uid) + pending < USER_LEASES_MAX)
 		return 0;
 	snprintf(user, sizeof user, "%u", uid);
 	weft_problem_raise(WEFT_PROBLEM_WARNING, "user", user, WEFT_PROBLEM_RECENT_NS,
 			   "has reached the limit of %u leases: see `weft config leases`", USER_LEASES_MAX);
-	return weft_set_error(WEFT_EQUOTA, "user %u may have %u leases: let keys share them, or see `weft config leases`", uid,
+	return weft_set_error(WEFT_EQUOTA,
+			      "user %u may have %u leases: let keys share them, or see `weft config leases`", uid,
 			      USER_LEASES_MAX);
 }
 
@@ -46,7 +48,8 @@ static Pb__Lease *describe(const struct guest *guest, const struct lease *lease,
 
 int weft__guest_list_leases(struct guest *guest, const struct frame *frame, const uint8_t *body)
 {
-	const Pb__Leases *query = pb__leases__unpack(weft__scratch_reset(&guest->front->scratch), frame->len_bytes, body);
+	const Pb__Leases *query = pb__leases__unpack(weft__scratch_reset(&guest->front->scratch), frame->len_bytes,
+						     body);
 	bool sees_all = weft__guest_may(guest, FRAME_LEASES);
 	Pb__Lease leases[PAGE_LEASES], *pointers[PAGE_LEASES];
 	Pb__Leases page = PB__LEASES__INIT;
@@ -64,6 +67,7 @@ int weft__guest_list_leases(struct guest *guest, const struct frame *frame, cons
 		if (sees_all || lease->uid == guest->who.uid)
 			pointers[page.n_leases++] = describe(guest, lease, &leases[i]);
 	}
-	weft__frames_put_message(&guest->outbox, (struct frame){.kind = FRAME_ANSWER, .number = frame->number}, &page.base);
+	weft__frames_put_message(&guest->outbox, (struct frame){.kind = FRAME_ANSWER, .number = frame->number},
+				 &page.base);
 	return 0;
 }

@@ -11,8 +11,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <weft/log.h>
-#include <weft/request.h>
 #include <weft/problem.h>
+#include <weft/request.h>
 
 #define MILLISECOND_NS UINT64_C(1000000)
 
@@ -271,14 +271,14 @@ void weft__probe_ensure(struct probes *probes, struct key key, const struct weft
 	probe = probes->by_key.count < PROBES_MAX ? calloc(1, sizeof *probe) : NULL;
 	if (!probe || weft__name_parse(&probe->name, instance->name) < 0 ||
 	    weft__prefixes_add(&probes->by_key, key, &probe->by_key) < 0) {
-		if (!probes->crowded)
-			{
-weft_log(WEFT_LOG_ERROR, "registry",
+		if (!probes->crowded) {
+			weft_log(WEFT_LOG_ERROR, "registry",
 				 "name %s token %" PRIu64
 				 " is not probed cause no room beside %zu others action probe fewer on this machine",
 				 instance->name, instance->token, probes->by_key.count);
-weft_problem_raise(WEFT_PROBLEM_WARNING, "registry", "probes", WEFT_PROBLEM_RECENT_NS, "are at their limit, so some instances are not probed");
-}
+			weft_problem_raise(WEFT_PROBLEM_WARNING, "registry", "probes", WEFT_PROBLEM_RECENT_NS,
+					   "are at their limit, so some instances are not probed");
+		}
 		probes->crowded = true;
 		free(probe);
 		return;

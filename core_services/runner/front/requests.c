@@ -65,7 +65,8 @@ static int ask_replica(struct front_ticket *ticket, const struct frame *frame, c
 	int rc;
 
 	if (frame->kind == FRAME_BARRIER)
-		return weft__guest_authorize_read(ticket->guest, FRAME_BARRIER, (struct key){(const char *)body, frame->len_bytes})
+		return weft__guest_authorize_read(ticket->guest, FRAME_BARRIER,
+						  (struct key){(const char *)body, frame->len_bytes})
 			       ?: weft__replica_barrier(replica, on_barrier, ticket);
 	if (frame->kind == FRAME_ADMIN)
 		return weft__guest_authorize_admin(ticket->guest, body, frame->len_bytes)

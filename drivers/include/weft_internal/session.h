@@ -23,7 +23,7 @@ struct weft__security {
 	struct weft__credentials *credentials;
 	bool certificates;                         /* else shared keys */
 	_Atomic bool allow_plaintext, allow_verbs; /* an import may change them */
-	_Atomic bool is_withdrawn; /* imported credentials are void, so no peer is accepted */
+	_Atomic bool is_withdrawn;                 /* imported credentials are void, so no peer is accepted */
 	/* Copies the node's name out of a hello; false: it is malformed. */
 	bool (*node_of)(const struct weft_hello *hello, char name[WEFT__SESSION_NODE_MAX + 1]);
 	_Atomic unsigned int
@@ -39,7 +39,7 @@ struct weft__session {
 	unsigned char *out; /* our stream so far */
 	uint32_t out_bytes, in_bytes;
 	unsigned int reloads; /* of our credentials, when the last handshake with the peer began */
-	bool is_revoked; /* the handshake failed because either side's certificate is */
+	bool is_revoked;      /* the handshake failed because either side's certificate is */
 
 	/* Once it is done: */
 	struct weft__cipher *tx, *rx;

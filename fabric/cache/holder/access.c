@@ -31,11 +31,13 @@ int weft__name_authorize(const struct cache_request *request, const char *name)
 
 bool weft__cache_may_list_all(const struct cache_request *request)
 {
-	return check(request, (struct weft__grant)WEFT__GRANT_READ(CACHE, ALL), (struct weft_access_request){.is_filter = true}) == 0;
+	return check(request, (struct weft__grant)WEFT__GRANT_READ(CACHE, ALL),
+		     (struct weft_access_request){.is_filter = true}) == 0;
 }
 
 int weft__holder_authorize_member(const struct weft_cache_holder *holder, const char *member, bool is_broadcast)
 {
 	return weft__grant_check(grants[is_broadcast ? CACHE_BROADCAST : CACHE_GET],
-				 (struct weft_access_request){.member = member}, holder->authorize, holder->authorize_user);
+				 (struct weft_access_request){.member = member}, holder->authorize,
+				 holder->authorize_user);
 }

@@ -68,8 +68,9 @@ static int full(const struct demand *demand)
 		}
 		(void)fclose(text);
 	}
-if (!demand->over_share)
-weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "memory", WEFT_PROBLEM_RECENT_NS, "had no room for a blob: release or unpin some");
+	if (!demand->over_share)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "memory", WEFT_PROBLEM_RECENT_NS,
+				   "had no room for a blob: release or unpin some");
 	return weft_set_error(demand->over_share ? WEFT_EQUOTA : WEFT_ENOSPC,
 			      "no room for %.1f MiB in %s of %.1f MiB%s; release or unpin blobs, or raise the limit",
 			      mebibytes(demand->size_bytes),

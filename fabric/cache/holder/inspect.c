@@ -41,7 +41,8 @@ static bool is_visible(const struct cache_request *request, const struct cache_b
 {
 	uint32_t uid = request->client->user->uid;
 
-	return weft__holder_is_admin(request->holder, uid) || weft__blob_owner(blob, uid) || (weft__blob_is_shared(blob) && weft__cache_may_list_all(request));
+	return weft__holder_is_admin(request->holder, uid) || weft__blob_owner(blob, uid) ||
+	       (weft__blob_is_shared(blob) && weft__cache_may_list_all(request));
 }
 
 static int append_blob(struct cache_request *request, const struct cache_blob *blob)

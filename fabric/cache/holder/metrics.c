@@ -29,8 +29,9 @@ bool weft__holder_sample(void *user)
 
 	weft__metric_group_set(holder->metrics, names, (struct weft_label){"node", holder->member}, &values,
 			       sizeof values);
-if (stats->pinned_bytes > stats->budget_bytes / 10 * 9)
-weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "budget", PROBLEM_HOLD_NS, "is over 90 %% pinned: unpin blobs, or raise it");
+	if (stats->pinned_bytes > stats->budget_bytes / 10 * 9)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "budget", PROBLEM_HOLD_NS,
+				   "is over 90 %% pinned: unpin blobs, or raise it");
 	weft_problems_expire();
 	return false;
 }

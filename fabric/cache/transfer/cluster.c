@@ -169,10 +169,11 @@ bool weft__transfer_trusts(const struct weft_rx *rx)
 }
 
 /* A broadcast goes by its origin's grant, and its receivers pass it on to each other. */
-static bool may_fetch(const struct weft_cache_cluster *cluster, const struct weft_rx *rx, const struct weft__transfer_message *request)
+static bool may_fetch(const struct weft_cache_cluster *cluster, const struct weft_rx *rx,
+		      const struct weft__transfer_message *request)
 {
 	return weft__transfer_trusts(rx) && (!cluster->holder || request->flags & TRANSFER_EXPECTED ||
-	       weft__holder_authorize_member(cluster->holder, rx->peer, false) == 0);
+					     weft__holder_authorize_member(cluster->holder, rx->peer, false) == 0);
 }
 
 /* A channel belongs to the whole node, so a peer can address any of its workers. */

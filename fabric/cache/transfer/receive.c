@@ -20,13 +20,13 @@ static void reject(struct cache_fetch *fetch, struct weft__slot *slot)
 {
 	char id[WEFT_BLOB_ID_TEXT_BYTES], name[WEFT_NAME_MAX + 1];
 
-	if (slot->source->failures < SCHEDULER_ATTEMPTS)
-		{
-weft_log(WEFT_LOG_WARN, "cache", "corrupt data from member %s blob %s",
+	if (slot->source->failures < SCHEDULER_ATTEMPTS) {
+		weft_log(WEFT_LOG_WARN, "cache", "corrupt data from member %s blob %s",
 			 weft__transfer_name(fetch->cluster, slot->source->member, name),
 			 weft_blob_id_format(&fetch->id, id));
-weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "transfers", WEFT_PROBLEM_RECENT_NS, "have brought corrupt data: weftd's log names the member");
-}
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "transfers", WEFT_PROBLEM_RECENT_NS,
+				   "have brought corrupt data: weftd's log names the member");
+	}
 	fetch->failed_member = slot->source->member;
 	fetch->failure = -WEFT_EPROTO;
 	weft__scheduler_verified(&fetch->scheduler, slot, false);

@@ -122,7 +122,8 @@ struct weft__grant {
 /* clang-format on */
 
 /* The row for any number, in an array of WEFT__GRANT_ROW. */
-#define WEFT__GRANT_OF(rows, type) ((size_t)(type) < sizeof(rows) / sizeof *(rows) ? (rows)[type] : (struct weft__grant){0})
+#define WEFT__GRANT_OF(rows, type) \
+	((size_t)(type) < sizeof(rows) / sizeof *(rows) ? (rows)[type] : (struct weft__grant){0})
 
 /* request says who asks, and for WEFT__SCOPE_NAMED the name. authorize is NULL if there are no rules. Returns as it does. */
 static inline int weft__grant_check(struct weft__grant grant, struct weft_access_request request,

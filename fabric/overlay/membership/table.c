@@ -215,12 +215,12 @@ static bool has_room(struct weft__membership *m)
 			       m->hidden_count >=
 		       WEFT_OVERLAY_MEMBERS_MAX;
 
-	if (is_full && !m->is_full)
-		{
-weft_log(WEFT_LOG_WARN, "overlay", "the member table is full at %d entries; new members are ignored",
+	if (is_full && !m->is_full) {
+		weft_log(WEFT_LOG_WARN, "overlay", "the member table is full at %d entries; new members are ignored",
 			 WEFT_OVERLAY_MEMBERS_MAX);
-weft_problem_raise(WEFT_PROBLEM_CRITICAL, "overlay", "table", WEFT_PROBLEM_RECENT_NS, "is full, so new members are ignored");
-}
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "overlay", "table", WEFT_PROBLEM_RECENT_NS,
+				   "is full, so new members are ignored");
+	}
 	m->is_full = is_full;
 	return !is_full;
 }
@@ -258,7 +258,8 @@ static bool loses_name(struct weft__membership *m, uint64_t rival_boot_id)
 		return false;
 	weft_log(WEFT_LOG_ERROR, "overlay", "another live member is called %s; restart this one under its own name",
 		 profile_of(m, &self)->name);
-weft_problem_raise(WEFT_PROBLEM_CRITICAL, "overlay", "name", WEFT_NEVER, "is taken by another member: restart this one under its own");
+	weft_problem_raise(WEFT_PROBLEM_CRITICAL, "overlay", "name", WEFT_NEVER,
+			   "is taken by another member: restart this one under its own");
 	m->is_superseded = true;
 	self.reason = WEFT_OVERLAY_RESTARTED;
 	store(m, m->self, self);

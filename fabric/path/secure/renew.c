@@ -162,7 +162,8 @@ static void check(struct weft__path_device *device, struct weft__path_keys *keys
 		weft_set_error_static(WEFT_EACCES,
 				      "its credentials are no longer accepted, and it has shown no others");
 		end_path(device, keys, WEFT__VERDICT_UNTRUSTED);
-	} else if ((keys->untrusted_ns || was_reset || weft__session_needs_handshake(keys->session)) && !keys->is_renewing) {
+	} else if ((keys->untrusted_ns || was_reset || weft__session_needs_handshake(keys->session)) &&
+		   !keys->is_renewing) {
 		keys->is_renewing = weft__connect_renew(device, keys); /* else the next check or reset tries again */
 	}
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * revoke_lease LEASE: ends a lease, which no command does.
+ * revoke_lease LEASE: ends a lease.
  */
 #include <stdlib.h>
 #include <weft/config.h>

@@ -1,0 +1,155 @@
+# SPDX-License-Identifier: Apache-2.0
+"""With access rules, every type of request needs a grant (docs/access.md)."""
+import json
+import os
+import re
+import signal
+
+import pytest
+
+from cluster import status, succeed
+from harness import SOURCE, eventually
+from test_access import NOBODY, USER
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
+EVERYTHING = ["config:*", "registry:*", "topic:>", "cache:*", "event:*", "state:*"]
+# For each part of the table: the file that declares its request types, the text around them, and what one looks like.
+TYPES = {
+    "FRAME": ("core_services/wire/frame.h", r"enum frame_kind \{(.*?)FRAME_ANSWER =", r"FRAME_\w+"),
+    "COMMAND": ("core_services/wire/command.proto", r"oneof what \{(.*?)\}", r"(\w+) ="),
+    "ADMIN": ("core_services/wire/admin.proto", r"enum What \{(.*?)\}", r"(\w+) ="),
+    "CACHE": ("fabric/cache/common/protocol.h", r"CACHE_KEEP,(.*?)CACHE_TYPE_COUNT", r"CACHE_\w+"),
+    "TOPIC": ("fabric/topic/access.c", r"enum topic_access \{(.*?)\}", r"TOPIC_\w+"),
+    "EVENT": ("core_services/events/protocol.h", r"enum events_kind \{(.*?)\}", r"EVENTS_(?!PAGE)\w+"),
+    "STATE": ("core_services/crdt/protocol.h", r"enum state_operation \{(.*?)\}", r"STATE_\w+"),
+    "TASK": ("core_services/coordination/work/queue.h", r"enum task_request \{(.*?)\}", r"TASK_\w+"),
+    "OVERLAY": ("apps/weftd/overlay_api.c", r"operations\[\] = (.*?);", r'"\w+"'),
+}
+
+
+@pytest.mark.parametrize("part", TYPES)
+def test_every_request_type_has_a_row(part):
+    file, block, item = TYPES[part]
+    source = re.sub(r"/\*.*?\*/|//[^\n]*", "", (SOURCE / file).read_text(), flags=re.S)
+    types = {name.upper() for name in re.findall(item, re.search(block, source, re.S)[1])}
+    table = (SOURCE / "fabric/include/weft_internal/grants.h").read_text().split(f"WEFT__{part}_GRANTS(X)")[1]
+    rows = dict(re.findall(r"X\((?:PB__\w+WHAT_+)?(\S+), +(\w+)", table.split("\n\n")[0]))
+    assert types and types == {name.upper() for name in rows}
+    assert part != "OVERLAY" or set(rows.values()) == {"OPEN"}
+
+
+def write_rules(directory, *rules):
+    (directory / "rules").write_text(json.dumps({"rules": rules}))
+
+
+def grant(host, **grants):
+    count = host.member.stderr.count("changed the access rules")
+    write_rules(host.directory, {"users": [USER], **grants})
+    host.member.popen.send_signal(signal.SIGHUP)
+    eventually(lambda: host.member.stderr.count("changed the access rules") > count, "the new rules")
+
+
+def denied(host, why, *command, **options):
+    done = host.run(*command, check=False, **options)
+    assert done.returncode != 0 and why in done.stderr, done
+
+
+def leases(host, *weft):
+    return [json.loads(line) for line in host.run(*weft, "config", "leases", "--json").stdout.splitlines()]
+
+
+@pytest.fixture
+def single(cluster):
+    write_rules(cluster.directory)
+    return cluster.up(1, "--rules", "rules", "--allowed-uids", USER, voters=1)[0]
+
+
+@needs_root
+def test_leases_need_a_grant_and_are_limited_listed_and_revoked_by_user(cluster, single, program):
+    tool = *NOBODY[:-1], program("leases")
+    single.run("weft", "config", "set", "-n", "secret", "key", 1, "--ttl", "1h")
+    roots, = leases(single, "weft")
+    assert (roots["uid"], roots["member"], roots["key"]) == (0, "h1", "secret/key")
+    done = single.run(*tool, "take")
+    assert done.stdout == "0\n" and "may not write config:<any>" in done.stderr
+
+    grant(single, write=["config:shop"])
+    denied(single, "write config:secret", *tool, "renew", roots["lease"])
+    single.run("weft", "config", "delete", "-n", "secret", "key")
+    denied(single, "write config:*", *NOBODY, "config", "revoke", roots["lease"])
+    assert single.run(*tool, "take").stdout == "8192\n"
+    single.run("weft", "raft", "snapshot")
+    cluster.restart(single)
+    denied(single, "may have 8192 leases", *NOBODY, "config", "set", "-n", "shop", "key", 1, "--ttl", "1h")
+    own = leases(single, *NOBODY)
+    assert [lease["uid"] for lease in own] == [USER] * 8192
+    single.run(*tool, "renew", own[0]["lease"])
+
+    assert single.run("weft", "config", "revoke", "--user", USER, "--timeout", "60s").stdout == "revoked 8192 leases\n"
+    single.run("weft", "config", "revoke", roots["lease"])
+    single.run(*NOBODY, "config", "set", "-n", "shop", "key", 1, "--ttl", "1h")
+    assert [lease["key"] for lease in leases(single, "weft")] == ["shop/key"]
+
+
+@needs_root
+def test_blobs_need_a_cache_grant(single):
+    blob = single.run("weft", "cache", "put", "--shared", "-", input="data").stdout.strip()
+    for verb in ("get", blob), ("ls",):
+        denied(single, "read cache:<any>", *NOBODY, "cache", *verb)
+    grant(single, read=["cache:models/*"])
+    assert single.run(*NOBODY, "cache", "get", blob).stdout == "data"
+    assert blob not in single.run(*NOBODY, "cache", "ls", "--json").stdout
+    for verb in "pin", "broadcast", "rm":
+        denied(single, "write cache:<any>", *NOBODY, "cache", verb, blob)
+    for size in 1, 1 << 20:
+        denied(single, "write cache:<any>", *NOBODY, "cache", "put", "-", input="x" * size)
+    grant(single, read=["cache:*"], write=["cache:mine"])
+    assert blob in single.run(*NOBODY, "cache", "ls", "--json").stdout
+    single.run(*NOBODY, "cache", "put", "--pin", "-", input="x" * (1 << 20))
+
+
+@needs_root
+def test_event_rules_need_write_on_all_events(single):
+    grant(single, write=["config:weft", "event:mine.*"])
+    changes = ("set", "/events/rules", "{}"), ("delete", "events/rules"), ("delete", "--recursive", "events")
+    for change in changes:
+        denied(single, "write event:*", *NOBODY, "config", *change, "-n", "weft")
+    grant(single, write=["config:weft", "event:*"])
+    single.run(*NOBODY, "config", *changes[0], "-n", "weft")
+
+
+@needs_root
+def test_fast_tasks_need_write_on_their_queue(single):
+    worker = single.start("weft", "work", "serve", "jobs", "--", "cat", env={"WEFT_ALLOWED_UIDS": str(USER)})
+    submit = *NOBODY, "work", "submit", "jobs", "--fast", "--timeout", "60s"
+    grant(single, read=["registry:*", "config:*"])
+    denied(single, "may not write config:work.jobs", *submit, "denied")
+    grant(single, read=["registry:*"], write=["config:work.jobs"])
+    single.run(*submit, "granted")
+    assert worker.stdout == "granted"
+
+
+@pytest.mark.parametrize("role", ["voter", pytest.param("mirror", marks=pytest.mark.full)])
+def test_other_hosts_contain_a_limited_host_that_has_no_rules(cluster, role):
+    write_rules(cluster.directory, {"certificates": ["h1", "h3"], "write": EVERYTHING})
+    first, = cluster.up(1, voters=1, security="tls", host_options={"h1": ("--rules", "rules")})
+    limited, trusted = cluster.join("--role", role), cluster.join("--role", "mirror")
+    cluster.await_ready()
+    for change in ("add", "h2", "--role", "voter"), ("transfer",), ("remove", "h1"):
+        denied(limited, "certificate h2 may not write config:*", "weft", "raft", *change, "--timeout", "60s")
+
+    worker = first.start("weft", "work", "serve", "jobs", "--", "cat")
+    submit = "weft", "work", "submit", "jobs", "--fast", "--timeout", "60s"
+    denied(limited, "write on config:work.jobs", *submit, "denied")
+    trusted.run(*submit, "granted")
+    assert worker.stdout == "granted"
+
+    blob = limited.run("weft", "cache", "put", "-", input="data").stdout.strip()
+    denied(limited, "h1", "weft", "cache", "broadcast", blob)
+    first.member.expect("denied certificate h2: write cache:<any>")
+    blob = first.run("weft", "cache", "put", "-", input="secret").stdout.strip()
+    assert limited.run("weft", "cache", "get", blob, check=False).stdout == ""
+    first.member.expect("denied certificate h2: read cache:<any>")
+
+    assert [member["name"] for member in status(first)["members"] if member["role"] == "voter"] == ["h1"]
+    succeed(trusted, "raft", "add", "h2", "--role", "voter")

@@ -1,0 +1,110 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Revoked and removed hosts are cut off (docs/access.md)."""
+import pytest
+
+from cluster import states, succeed
+from harness import eventually
+
+RELOADED = "reloaded the credentials"
+# step-ca's CRLs name a distribution point that its certificates lack.
+CA_CONFIG = """[ca]
+default_ca=it
+[it]
+database=index
+certificate=ca/ca.crt
+private_key=ca/ca.key
+default_md=sha256
+default_crl_days=1
+unique_subject=no
+[scoped]
+authorityKeyIdentifier=keyid
+issuingDistributionPoint=critical,@point
+[point]
+fullname=URI:https://ca.example/1.0/crl
+onlyuser=TRUE
+"""
+
+
+def openssl_crl(host, *revoked, form="DER", options=("-crlexts", "scoped")):
+    """A CRL with those hosts' certificates among 10,000 others."""
+    (host.directory / "ca.cnf").write_text(CA_CONFIG)
+    (host.directory / "index").write_text("".join(
+        f"R\t400101000000Z\t200101000000Z,keyCompromise\t{2 ** 126 + i:X}\tunknown\t/CN=old\n" for i in range(10000)))
+    for name in revoked:
+        host.run("openssl", "ca", "-config", "ca.cnf", "-revoke", f"{name}/tls.crt")
+    host.run("openssl", "ca", "-config", "ca.cnf", "-gencrl", *options, "-out", "crl.pem")
+    host.run("openssl", "crl", "-in", "crl.pem", "-outform", form, "-out", "crl.out")
+    return (host.directory / "crl.out").read_bytes()
+
+
+def install_crl(host, crl):
+    (host.directory / "new").write_bytes(crl)
+    (host.directory / "new").rename(host.directory / host.name / "ca.crl")
+
+
+def start_calls(server, client, service):
+    server.start(service, "serve", "far", "control")
+    caller = client.start(service, "call", 1, "polled", env={"VERBOSE": "1"})
+    caller.expect("far got 1")
+    return caller
+
+
+def test_a_large_crl_cuts_off_a_host_whose_links_predate_its_certificate(cluster, program):
+    first, second, revoked = cluster.up(3, "--grace", "10m", voters=1, security="tls")
+    caller = start_calls(first, revoked, program("service"))
+    cluster.pki("issue", "h3", "--member", "--ca", "ca", "--out", "h3")
+    caller.expect(RELOADED)
+    crl = openssl_crl(first, "h3")
+    for host in first, second:
+        install_crl(host, crl)
+    first.member.expect("peer h3 is no longer trusted")
+    eventually(lambda: states(first).get("h3") == "dead", "h3 is cut off")
+    eventually(lambda: "revoked" in caller.stderr, "its program is cut off")
+    second.start(program("service"), "call", 1, "polled").expect("far got 1")
+
+
+@pytest.mark.full
+def test_every_crl_in_a_file_counts_and_a_damaged_one_is_an_error(cluster):
+    host, = cluster.up(1, voters=1, security="tls")
+    dry_run = "weftd", "--dry-run", "--name", "h1", "--tls-dir", "h1"
+    listed, unlisted = (openssl_crl(host, *names, form="PEM", options=()) for names in (["h1"], []))
+    der = openssl_crl(host)
+    for crl in unlisted, der:
+        install_crl(host, crl)
+        host.run(*dry_run)
+    for crl, why in ((listed + unlisted, "is revoked"), (unlisted + listed, "is revoked"), (der[:-9], "ca.crl"),
+                     (der[:-1] + bytes([der[-1] ^ 1]), "not signed by its CA")):
+        install_crl(host, crl)
+        done = host.run(*dry_run, check=False)
+        assert done.returncode != 0 and why in done.stderr
+
+
+@pytest.mark.full
+def test_a_removed_host_loses_all_services_until_it_is_added_again(cluster, program):
+    first, removed = cluster.up(2, voters=1)
+    caller = start_calls(first, removed, program("service"))
+    succeed(first, "raft", "remove", "h2")
+    eventually(lambda: states(first).get("h2") in ("dead", "left"), "h2 is out of the overlay")
+    caller.expect("withdrawn our credentials")
+    first.run("weft", "state", "set", "inside", 1)
+    cluster.stop(removed)
+    cluster.start(removed).expect("was removed from the cluster")
+    eventually(lambda: "was removed" in removed.run("weft", "top", "--local", "-n", 1).stdout, "the problem")
+    assert removed.run("weft", "state", "get", "inside", "--timeout", "1s", check=False).returncode != 0
+
+    succeed(first, "raft", "add", "h2")
+    succeed(removed, "state", "get", "inside")
+    eventually(lambda: caller.stdout.endswith("far got 1\n"), "its program is back")
+
+
+def test_a_certificate_covers_only_a_numeric_suffix_and_none_for_a_member(network):
+    host, sender = network.host(), network.host()
+    host.run("weft", "pki", "init")
+    host.run("weft", "pki", "issue", "--member", "db")
+    for port, (name, is_covered) in enumerate((("db_12", True), ("db_x", False), ("db_", False)), 7000):
+        done = host.run("weftd", "--dry-run", "--name", name, "--tls-dir", "db", check=False)
+        assert done.returncode == 2 and "wrong name" in done.stderr
+        address = f"udp:{host.address}:{port}"
+        host.start("weft", "recv", name, "--listen", address, "--tls-dir", "db").expect("listens")
+        done = sender.run("weft", "send", name, "--to", address, "--tls-dir", "db", input="x", check=False)
+        assert (done.returncode == 0) == is_covered and ("wrong name" in done.stderr) != is_covered, done
