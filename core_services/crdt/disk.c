@@ -15,6 +15,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 #include <weft/log.h>
+#include <weft/problem.h>
 
 #define FILE_NAME "replicated-data"
 #define DAMAGED_NAME FILE_NAME ".damaged"
@@ -82,6 +83,11 @@ static void on_written(struct job *job, int rc)
 {
 	struct crdt_disk *disk = WEFT_CONTAINER_OF(job, struct crdt_disk, job);
 
+	if (rc < 0)
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "state", "file", WEFT_NEVER, "cannot be written: %s",
+				   job->why);
+	else if (*disk->error)
+		weft_problem_clear("state", "file");
 	if (rc < 0 && !*disk->error)
 		weft_log(WEFT_LOG_ERROR, "state", "replicated data is only in memory: %s", job->why);
 	else if (rc == 0 && *disk->error)

@@ -87,7 +87,7 @@ def test_the_trouble_of_each_service_is_shown_until_it_is_fixed(cluster):
     (cluster.directory / "moved").rename(key_file)
     rules.write_text("rules: []")
     second.member.popen.send_signal(signal.SIGHUP)
-    second.run("weft", "cache", "unpin", blob)
+    second.run("weft", "cache", "pin", "--undo", blob)
     first.run("weft", "config", "delete", "-n", "work.broken", "--recursive", "dead")
     first.start("weft", "work", "serve", "idle", "--", "true")
     for name in "crashing", "homeless":

@@ -80,6 +80,12 @@ bool weft__replica_has_peer(const struct replica *replica, const char *name)
 	return false;
 }
 
+bool weft__replica_is_removed(const struct replica *replica)
+{
+	(void)replica;
+	return false;
+}
+
 bool weft__replica_leads(const struct replica *replica)
 {
 	return replica->leads;

@@ -31,10 +31,10 @@ static int tell_story(struct subject *s)
 	return rc;
 }
 
-static struct image golden(void)
+static struct image read_image(const char *path)
 {
 	static uint8_t data[4096];
-	FILE *file = fopen(GOLDEN "/format-1", "rb");
+	FILE *file = fopen(path, "rb");
 	struct image image = {data, 0};
 
 	CU_ASSERT_FATAL(file != NULL);
@@ -43,12 +43,17 @@ static struct image golden(void)
 	return image;
 }
 
+static struct image golden(void)
+{
+	return read_image(GOLDEN "/format-1");
+}
+
 static void format_1_is_written(void)
 {
 	struct subject s = subject_open(false);
 
 	CU_ASSERT(!tell_story(&s));
-	CU_ASSERT(image_shows(golden(), s.state));
+	CU_ASSERT(image_shows(read_image(GOLDEN "/format-1-lease-holder"), s.state));
 	subject_close(&s);
 }
 
