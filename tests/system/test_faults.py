@@ -1,0 +1,51 @@
+# SPDX-License-Identifier: Apache-2.0
+"""All workloads at once on a real cluster, under combined faults (docs/fault-injection.md)."""
+import itertools
+import os
+import shutil
+import time
+
+import pytest
+
+from faults.nemesis import Nemesis, schedule
+from faults.workloads import WORKLOADS, Lock, settled
+
+
+def await_progress(workloads):
+    before = {workload: workload.progress() for workload in workloads}
+    return settled(lambda: (f"{workload.name} is stuck at {counts}" for workload, counts in before.items()
+                            if any(old == new for old, new in zip(counts, workload.progress()))))
+
+
+@pytest.fixture
+def kept_logs(scratch):
+    yield
+    if target := os.environ.get("WEFT_FAULTS_LOGS"):
+        shutil.copytree(scratch, target, ignore=shutil.ignore_patterns("*-data"), dirs_exist_ok=True)
+
+
+@pytest.mark.parametrize("seconds", [60, pytest.param(600, marks=pytest.mark.full)], ids=["short", "long"])
+def test_guarantees_hold_under_faults(cluster, program, kept_logs, seconds):
+    seed = int(os.environ.get("WEFT_TEST_SEED", str(seconds)), 0)
+    chosen = os.environ.get("WEFT_FAULTS", "").split()
+    print(f"WEFT_TEST_SEED={seed}")
+    client = program("history_client")
+    cluster.up(5, mirrors=2, security="tls")
+    workloads = [kind(cluster, client) for kind in WORKLOADS]
+    for workload in workloads:
+        workload.start()
+    assert not await_progress(workloads)
+
+    nemesis = Nemesis(cluster, seed, {one.name: one.holder for one in workloads if isinstance(one, Lock)})
+    rounds = itertools.cycle(chosen) if chosen else schedule(seed)
+    end = time.monotonic() + float(os.environ.get("WEFT_FAULTS_SECONDS", seconds))
+    while time.monotonic() < end:
+        nemesis.run(next(rounds))
+    for host in cluster.hosts:
+        nemesis.await_healthy(host)
+
+    violations = await_progress(workloads)
+    for workload in workloads:
+        print(f"{workload.name}: {sum(workload.progress())} successes")
+        violations += (f"{workload.name}: {text}" for text in itertools.islice(workload.check(), 10))
+    assert not violations, "\n".join([f"with WEFT_TEST_SEED={seed}", *violations])
