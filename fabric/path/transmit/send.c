@@ -66,12 +66,17 @@ static void send_soon(struct weft__path *path, unsigned int flags)
 		send_now(path);
 }
 
+/* On a slow link, even the smallest standing queue can make a failure detector suspect the host. */
+#define HEARTBEAT_DELAY_MAX_NS UINT64_C(50000000)
+
 /* Bulk yields to what an application has called urgent. */
 static void note_urgent(struct weft__path *path, enum weft_class class_, unsigned int flags)
 {
 	struct weft__path_port *port = weft__path_port(path);
 
-	if (class_ != WEFT_CLASS_EXPRESS || flags & (WEFT_TX_CONTROL | WEFT_TX_NO_THROTTLE))
+	if (class_ != WEFT_CLASS_EXPRESS || flags & WEFT_TX_CONTROL)
+		return;
+	if (flags & WEFT_TX_NO_THROTTLE && path->recovery.queue.smoothed_ns < HEARTBEAT_DELAY_MAX_NS)
 		return;
 	port->tx.urgent_ns = weft_worker_now(port->worker);
 	weft__yield_to(&path->yield, &path->recovery, port->tx.urgent_ns);

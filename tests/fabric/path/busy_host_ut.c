@@ -179,6 +179,18 @@ static void heartbeats_do_not_throttle_bulk(void)
 	}
 }
 
+static void heartbeats_throttle_bulk_that_delays_them_on_a_slow_link(void)
+{
+	open_world(1, SLOW_BITS / 100, 0);
+	run_for(2000 * MS, 200 * US);
+	world.sending_count = 0;
+	while (send_one(0, WEFT_CLASS_EXPRESS, WEFT_TX_NO_THROTTLE) < 0)
+		run_for(MS, 200 * US);
+	run_for(500 * MS, 200 * US);
+	CU_ASSERT_TRUE(path_of(0)->yield.window_bytes > 0);
+	close_world();
+}
+
 static void the_reported_host_delay_is_a_close_upper_bound(void)
 {
 	for (uint64_t delay_ns = 0; delay_ns < 10000 * MS; delay_ns += delay_ns / 50 + 100) {
@@ -198,6 +210,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_flow_that_fills_the_buffer_gets_only_its_share),
 		SUITE_CASE(paths_do_not_take_each_other_for_cross_traffic),
 		SUITE_CASE(heartbeats_do_not_throttle_bulk),
+		SUITE_CASE(heartbeats_throttle_bulk_that_delays_them_on_a_slow_link),
 		SUITE_CASE(the_reported_host_delay_is_a_close_upper_bound),
 	};
 
