@@ -6,6 +6,7 @@
 
 #include <cstring>
 #include <weft/metrics_reader.h>
+#include <weft/problem.h>
 #include <weft/worker.h>
 
 static bool sample(void *gauge)
@@ -54,6 +55,18 @@ static void call_snapshots()
 	weft_metrics_close(&second);
 }
 
+static void call_problems()
+{
+	auto raise = [] { return weft_problem_raise(WEFT_PROBLEM_WARNING, "queue", "jobs", WEFT_NEVER, "is stuck"); };
+
+	REQUIRE(raise());
+	weft_problems_expire();
+	REQUIRE(!raise());
+	weft_problem_clear("queue", "jobs");
+	REQUIRE(raise());
+	weft_problem_clear("queue", nullptr);
+}
+
 void call_metrics()
 {
 	struct weft_metric *gauge, *histogram;
@@ -73,4 +86,5 @@ void call_metrics()
 	call_snapshots();
 	weft_metric_close(&gauge);
 	weft_metric_close(&histogram);
+	call_problems();
 }
