@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-weft_unit_test(secure_ut base LABELS sequential)
+weft_unit_test(secure_ut numa LABELS sequential)
 target_link_libraries(secure_ut PRIVATE weft_secure_objects weft_secure_files)
 
 # For tests/system/test_credentials.py. The module finds in the program what it has of the library.
