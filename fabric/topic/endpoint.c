@@ -211,8 +211,8 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 	if (!connection || event == WEFT_PEER_CAME || !connection->has_sent ||
 	    !topic_is_user_of(&connection->peer, peer->uid))
 		return;
-	/* If only the link broke, the senders reconnect. */
-	if (peer->cause && weft__topic_domain_is_alive(connection->watch.fd, connection->pid)) {
+	/* If only the link broke, the senders reconnect. A closed sender may be that for our previous session. */
+	if (weft__topic_domain_is_alive(connection->watch.fd, connection->pid)) {
 		connection->has_sent = false;
 		weft__topic_peer_resync(&endpoint->core, &connection->peer);
 		return;
