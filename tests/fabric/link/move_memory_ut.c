@@ -181,6 +181,7 @@ static void sending_again_takes_no_memory(void)
 
 	taken_count = 0;
 	moving_init(&both);
+	both.opts.stall_timeout_ns = UINT64_C(3000000000);
 	both.opts.memory_max_bytes = (size_t)16 << 20;
 	both.channel_opts.window_bytes = (size_t)1 << 30;
 	both.channel_opts.window_messages = 1 << 20;

@@ -128,7 +128,9 @@ static void who_was_found_by_a_network_is_not_looked_for_on_this_machine(void)
 {
 	struct weft_node *other;
 
+	setenv("WEFT_STALL_TIMEOUT", "3s", 1);
 	open_with_two_addresses("fail=connect");
+	unsetenv("WEFT_STALL_TIMEOUT");
 	other = open_one(weft_node_name(both.far_node), "", NULL, NULL, NULL);
 	/* Far stands still until near gives up the path. */
 	while (!moving_send_one(&both, 10))
