@@ -333,7 +333,7 @@ static void a_tracestate_is_checked_truncated_and_never_mixed_up(void)
 		CU_ASSERT_EQUAL(weft_tracestate_parse(bad[i], &context), -WEFT_EINVAL);
 	CU_ASSERT_STRING_EQUAL(state_of(&context), "a@b= 1,c=2");
 	(void)snprintf(text, sizeof text, "a=%0256d,b=%0256d,c=3", 1, 2);
-	for (int i = 0; i < 8000; i++) /* once around the ring */
+	for (int i = 0; i < 8000; i++) /* several times around the ring */
 		OK(weft_tracestate_parse(text, &other));
 	(void)snprintf(text, sizeof text, "a=%0256d,c=3", 1);
 	CU_ASSERT_STRING_EQUAL(state_of(&other), text);
