@@ -5,9 +5,12 @@
 #include "channel/sender.h"
 #include "link/pending.h"
 #include "node/node_private.h"
+#include "node/open_nodes.h"
 #include "node/worker.h"
+#include "path/keepalive/keepalive.h"
 
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include <weft/simulation.h>
 
@@ -15,6 +18,13 @@
 #define SLEEP_MAX_NS UINT64_C(1000000)
 #define CATCH_UP_TURNS 64
 #define LINGER_NS UINT64_C(30000000000)
+
+/* A wait for the messages of some workers. */
+struct drain {
+	struct weft__context *const *contexts; /* some may be NULL */
+	unsigned int count;
+	uint64_t start_ns, deadline_ns;
+};
 
 static uint64_t now_of(const struct weft__context *context)
 {
@@ -37,27 +47,51 @@ static void catch_up(struct weft__context *context)
 		;
 }
 
-/* Turns the workers until nothing is pending on any. Those that are done still serve the others, which may send to them. */
-static void drain(struct weft__context *const *contexts, unsigned int count, uint64_t deadline_ns)
+/* A peer that this thread polls cannot acknowledge anything meanwhile, but its keepalives would prolong the wait. */
+static bool is_deadlocked(const struct weft__link *link, uint64_t waited_ns)
+{
+	return waited_ns > (link->context->node->opts.peer_timeout_ns ?: WEFT__PEER_TIMEOUT_NS) && link->path &&
+	       weft__link_ends_with_acks(link) && weft__thread_owns_peer(link);
+}
+
+/* The first link that is worth waiting for, or NULL. */
+static const struct weft__link *find_waiting(const struct drain *drain)
+{
+	for (unsigned int i = 0; i < drain->count; i++) {
+		if (!drain->contexts[i])
+			continue;
+		WEFT_LIST_FOR_EACH(at, &weft__links(drain->contexts[i])->table.all) {
+			const struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_context);
+
+			if (weft__link_pending_bytes(link) &&
+			    !is_deadlocked(link, now_of(link->context) - drain->start_ns))
+				return link;
+		}
+	}
+	return NULL;
+}
+
+/*
+ * Turns the workers until nothing is pending on any. Those that are done still serve the others, which may send to them.
+ * False: the deadline came first.
+ */
+static bool run_drain(const struct drain *drain)
 {
 	for (;;) {
-		struct weft__context *waiting = NULL;
+		const struct weft__link *waiting;
 		unsigned int done = 0;
 		uint64_t now_ns;
 
-		for (unsigned int i = 0; i < count; i++)
-			done += contexts[i] ? weft_worker_poll(contexts[i]->worker) : 0;
-		for (unsigned int i = 0; i < count && !waiting; i++)
-			if (contexts[i] && first_pending(contexts[i]))
-				waiting = contexts[i];
+		for (unsigned int i = 0; i < drain->count; i++)
+			done += drain->contexts[i] ? weft_worker_poll(drain->contexts[i]->worker) : 0;
+		waiting = find_waiting(drain);
 		if (!waiting)
-			return;
-		now_ns = now_of(waiting);
-		if (now_ns >= deadline_ns)
-			return;
+			return true;
+		now_ns = now_of(waiting->context);
+		if (now_ns >= drain->deadline_ns)
+			return false;
 		if (!done)
-			weft_worker_turn(waiting->worker,
-					 deadline_ns - now_ns < SLEEP_MAX_NS ? deadline_ns : now_ns + SLEEP_MAX_NS);
+			weft_worker_turn(waiting->context->worker, MIN(drain->deadline_ns, now_ns + SLEEP_MAX_NS));
 	}
 }
 
@@ -86,13 +120,14 @@ static void give_up_pending(struct weft__context *context)
 void weft__contexts_linger(struct weft_node *node, struct weft__context *const *contexts, unsigned int count)
 {
 	uint64_t start_ns = weft_clock_now(weft_worker_clock(node->core.runner)), linger_ns = node->core.opts.linger_ns;
+	struct drain drain = {contexts, count, start_ns, start_ns + (linger_ns ? linger_ns : LINGER_NS)};
 
 	for (unsigned int i = 0; i < count; i++)
 		if (contexts[i]) {
 			catch_up(contexts[i]);
 			weft__context_stop_accepting(contexts[i]);
 		}
-	drain(contexts, count, start_ns + (linger_ns ? linger_ns : LINGER_NS));
+	(void)run_drain(&drain);
 	if (linger_ns == 1) /* the program has chosen to drop what is pending */
 		return;
 	for (unsigned int i = 0; i < count; i++)
@@ -105,6 +140,7 @@ void weft__contexts_linger(struct weft_node *node, struct weft__context *const *
 struct flush {
 	struct weft__context *context;
 	struct weft_flush_result result;
+	bool is_deadlocked; /* whatever is still pending is for workers of this thread */
 };
 
 static bool is_flushed(void *context)
@@ -135,6 +171,12 @@ static int conclude(void *argument)
 				      "up to %llu bytes may not have arrived, the first of them at \"%s\": %s",
 				      (unsigned long long)flush->result.lost_bytes, loss->peer,
 				      weft_error_text(loss->cause));
+	if (pending && flush->is_deadlocked)
+		return weft_set_error(
+			WEFT_ETIMEDOUT,
+			"\"%s\" cannot acknowledge messages while its own thread flushes: poll its worker, "
+			"then flush again",
+			pending->peer);
 	if (pending)
 		return weft_set_error(WEFT_ETIMEDOUT,
 				      "up to %llu bytes have not arrived yet, among them some for \"%s\": flush again",
@@ -172,7 +214,7 @@ static int flush_context(struct flush *flush, uint64_t deadline_ns)
 		weft_simulation_run(node->core.simulation, deadline_ns, is_flushed, context);
 	} else {
 		catch_up(context);
-		drain(&context, 1, deadline_ns);
+		flush->is_deadlocked = run_drain(&(struct drain){&context, 1, now_of(context), deadline_ns});
 	}
 	return conclude(flush);
 }

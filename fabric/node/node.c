@@ -7,6 +7,7 @@
 #include "link/idle.h"
 #include "link/table.h"
 #include "node/node_private.h"
+#include "node/open_nodes.h"
 #include "node/share.h"
 #include "node/worker.h"
 
@@ -216,6 +217,8 @@ static int start(struct weft_node *node)
 		rc = start_workers(node);
 	if (rc == 0 && node->shared)
 		rc = weft__share_tell(node);
+	if (rc == 0)
+		weft__open_nodes_add(node);
 	return rc;
 }
 
@@ -227,6 +230,7 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 	if (!node)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a node");
 	node->stop_fd = -1;
+	weft_list_init(&node->in_process);
 	weft__node_core_init(&node->core);
 	node->core.simulation = simulation;
 	if (simulation)
@@ -286,6 +290,7 @@ static void stop_workers(struct weft_node *node)
 
 static void close_node(struct weft_node *node)
 {
+	weft__open_nodes_remove(node);
 	if (node->core.simulation)
 		weft__simulated_leave(node);
 	stop_workers(node);

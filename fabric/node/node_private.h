@@ -21,7 +21,8 @@ struct weft__thread {
 
 struct weft_node {
 	struct weft__node_core core;
-	char *cores, *runtime_dir; /* what core.opts points to */
+	struct weft_list in_process; /* see open_nodes.h */
+	char *cores, *runtime_dir;   /* what core.opts points to */
 	uint32_t *allowed_uids;
 	bool binds; /* memory may be bound to NUMA nodes */
 	struct weft__thread runner_thread;

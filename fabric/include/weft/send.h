@@ -188,7 +188,8 @@ struct weft_flush_result {
  * it was consumed, send with WEFT_DELIVERED. The worker is turned meanwhile, so callbacks come.
  * Returns 0; -WEFT_ETIMEDOUT if something is pending; or, once, why something was lost: -WEFT_EPEERRESET (the peer died or cannot
  * be reached), -WEFT_ECLOSED (it left, or a channel or sender was closed), or why no link could be made. -WEFT_EINVAL inside a
- * callback. Writes size bytes of result in each case; pass sizeof *result, or NULL and 0.
+ * callback. Writes size bytes of result in each case; pass sizeof *result, or NULL and 0. On a datagram network it waits only
+ * for the peer timeout if the calling thread also polls the peer's worker.
  * Thread: owner; for one of the node's own workers, any thread that runs no worker.
  */
 WEFT_API int weft_flush(struct weft_worker *worker, uint64_t deadline_ns, struct weft_flush_result *result,

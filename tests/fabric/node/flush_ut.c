@@ -354,6 +354,49 @@ static void a_flush_waits_for_a_link_that_connects_and_a_close_not_for_a_peer_th
 	CU_ASSERT_TRUE(seen.got == 1 && seen.warnings == 1);
 }
 
+/* ---- two nodes that one thread polls ---- */
+
+static struct weft_channel *open_on_udp(const char *name, struct weft_node **node)
+{
+	struct weft_channel *channel = NULL;
+	struct weft_node_opts opts;
+
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.name = name;
+	opts.worker_count = 0;
+	opts.listen = "udp:127.0.0.1:0";
+	opts.peers_elsewhere = true;
+	opts.linger_ns = WEFT_NEVER;
+	opts.connect_timeout_ns = WEFT_NEVER;
+	OK(weft_node_open(&opts, node));
+	OK(weft_channel_open(*node, "test", NULL, &channel));
+	weft_channel_handle(channel, on_message, NULL);
+	return channel;
+}
+
+static void a_thread_does_not_wait_for_ever_for_a_peer_that_it_polls(void)
+{
+	struct weft_node *a = NULL, *b = NULL;
+	struct weft_channel *channel = open_on_udp(NULL, &a);
+	struct weft_worker *worker = weft_node_worker(a, 0);
+	struct weft_sender *sender = NULL;
+	char address[128];
+
+	memset(&seen, 0, sizeof seen);
+	(void)open_on_udp(NULL, &b);
+	CU_ASSERT_FATAL(weft_node_address(b, 0, address, sizeof address) >= 0);
+	OK(weft_node_set_peer(a, weft_node_name(b), address));
+	OK(weft_sender_open(worker, channel, weft_node_name(b), NULL, &sender));
+	while (weft_sender_wait(sender, weft_worker_renew_now(worker) + MS) == -WEFT_ETIMEDOUT)
+		weft_worker_poll(weft_node_worker(b, 0));
+	OK(weft_send(sender, data, 5));
+	CU_ASSERT_EQUAL(weft_flush(worker, WEFT_NEVER, NULL, 0), -WEFT_ETIMEDOUT);
+	CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "its own thread flushes"));
+	weft_node_close(&a);
+	CU_ASSERT_EQUAL(seen.warnings, 1);
+	weft_node_close(&b);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -369,6 +412,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(when_the_linger_time_is_over_callbacks_and_the_log_tell),
 		SUITE_CASE(callbacks_that_keep_sending_do_not_hold_up_a_close),
 		SUITE_CASE(a_flush_waits_for_a_link_that_connects_and_a_close_not_for_a_peer_that_is_absent),
+		SUITE_CASE(a_thread_does_not_wait_for_ever_for_a_peer_that_it_polls),
 	};
 
 	weft_log_set_sink(on_log, WEFT_LOG_WARN, NULL);
