@@ -25,6 +25,10 @@ def start_pair(network, program, net, keys, pause, *how, **settings):
         for host in hosts:
             host.start("weft", "share", f"udp:{host.address}:7000", env=env).expect(host.address)
         listen = ["member:"] * 2
+    elif net == "member to udp":
+        hosts[1].start("weft", "share", f"udp:{hosts[1].address}:7000", env=env).expect(hosts[1].address)
+        listen = [f"udp:{hosts[0].address}:7000", "member:"]
+        addresses = [f"member:{hosts[0].address}:7000"]
     receiver = hosts[0].start(program("stalling"), "receive", pause, env={**env, "WEFT_LISTEN": listen[0]})
     receiver.expect("ready")
     sender = hosts[1].start(program("stalling"), "send", pause, *how,
@@ -49,7 +53,8 @@ def test_the_stall_timeout_gives_up_on_a_hung_handler(network, program):
     assert sender.wait() == 1
 
 
-@pytest.mark.parametrize("net", ["udp", pytest.param("member", marks=pytest.mark.full)])
+@pytest.mark.parametrize("net", ["udp", pytest.param("member", marks=pytest.mark.full),
+                                 pytest.param("member to udp", marks=pytest.mark.full)])
 def test_a_killed_peer_is_noticed_despite_a_long_timeout(network, program, net):
     receiver, sender = start_pair(network, program, net, True, 3600, WEFT_PEER_TIMEOUT="1h")
     receiver.stop(signal.SIGKILL)

@@ -97,7 +97,8 @@ static void probe_port(struct weft__path *path)
 	struct weft__path_port *port = weft__path_port(path);
 	struct weft__port_probe probe;
 
-	if (!(port->net->driver->caps & WEFT_NET_UDP_SOCKET) || weft__runner_steer(path->peer_steer))
+	if (!(port->net->driver->caps & (WEFT_NET_UDP_SOCKET | WEFT_NET_RELAYED)) ||
+	    weft__runner_steer(path->peer_steer))
 		return;
 	for (unsigned int i = 0;
 	     i < REFUSALS_PER_ROUND && weft__port_probe_next_refused(&port->keepalive.prober, &probe); i++) {
