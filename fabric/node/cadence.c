@@ -11,6 +11,9 @@
 #define CATCH_UP_MAX_NS 2000000u
 #define SCORE_LONG_GAP 3u
 #define SCORE_RARE 8u
+#define CONNECT_GAP_MIN_NS 50000000u
+#define CONNECT_GAP_DIVISOR 50u /* a peer that does not answer costs the caller 2 % of its time */
+#define CONNECT_WAIT_MAX_NS 20000000u
 
 uint64_t weft__cadence_update(struct weft__cadence *cadence, uint64_t now_ns)
 {
@@ -29,4 +32,11 @@ uint64_t weft__cadence_update(struct weft__cadence *cadence, uint64_t now_ns)
 	}
 	cadence->rare_score = MIN(cadence->rare_score + SCORE_LONG_GAP, SCORE_RARE);
 	return cadence->rare_score == SCORE_RARE ? now_ns + MIN(gap_ns, CATCH_UP_MAX_NS) : 0;
+}
+
+uint64_t weft__cadence_connect_wait_ns(const struct weft__cadence *cadence, uint64_t now_ns)
+{
+	if (!cadence->updated_ns || now_ns < cadence->updated_ns + CONNECT_GAP_MIN_NS)
+		return 0;
+	return MIN((now_ns - cadence->updated_ns) / CONNECT_GAP_DIVISOR, CONNECT_WAIT_MAX_NS);
 }

@@ -23,5 +23,7 @@ struct weft__cadence {
 
 /* Returns until when the current call may repeat turns that make progress; 0: it has one turn. */
 uint64_t weft__cadence_update(struct weft__cadence *cadence, uint64_t now_ns);
+/* How long the current call may wait for a sender to connect; 0: not at all. Call it before the update. */
+uint64_t weft__cadence_connect_wait_ns(const struct weft__cadence *cadence, uint64_t now_ns);
 
 #endif

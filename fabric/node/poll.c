@@ -11,6 +11,7 @@
 #include "node/worker.h"
 #include "path/path.h"
 
+#include <sched.h>
 #include <weft/assert.h>
 
 #define CALLBACKS_A_TURN 32
@@ -185,12 +186,51 @@ static inline bool is_update_due(const struct weft__worker *worker)
 	return weft_clock_ticks() - worker->cadence_ticks > worker->cadence_step_ticks;
 }
 
+/* Whether a sender waits for a handshake or its first credit, and not for a peer or channel that is known to be missing. */
+static bool is_sender_connecting(struct weft__context *context)
+{
+	WEFT_LIST_FOR_EACH(at, &weft__links(context)->table.all) {
+		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_context);
+
+		if (link->state == WEFT__LINK_RETRYING || link->state == WEFT__LINK_DORMANT)
+			continue;
+		WEFT_LIST_FOR_EACH(entry, &link->users.senders) {
+			struct weft_sender *sender = WEFT_CONTAINER_OF(entry, struct weft_sender, in_link);
+
+			if (sender->status == -WEFT_EAGAIN && !sender->lanes[0].no_channel)
+				return true;
+		}
+	}
+	return false;
+}
+
+/* Otherwise each step of a connect would wait for the next call. These are whole turns, as the runner reports by work items. */
+static unsigned int await_connects(struct weft__context *context, uint64_t until_ns)
+{
+	struct weft__worker *worker = weft__worker_of(context);
+	unsigned int count = 0, rare_score = worker->cadence.rare_score;
+
+	worker->is_awaiting_connects = true;
+	while (is_sender_connecting(context) && weft_worker_renew_now(context->worker) < until_ns) {
+		unsigned int done = weft_worker_poll(context->worker);
+
+		if (!done)
+			sched_yield(); /* the runner may need this core */
+		count += done;
+	}
+	worker->is_awaiting_connects = false;
+	worker->cadence.rare_score = rare_score; /* those turns were not the caller's */
+	return count;
+}
+
 /* Polls a network that the last turn has left out, and lets a caller that polls rarely catch up. */
 static __attribute__((noinline)) unsigned int update_cadence(struct weft__context *context, unsigned int done,
 							     bool has_skipped_networks)
 {
 	struct weft__worker *worker = weft__worker_of(context);
-	uint64_t until_ns = weft__cadence_update(&worker->cadence, weft_worker_renew_now(context->worker));
+	uint64_t now_ns = weft_worker_renew_now(context->worker);
+	uint64_t connect_wait_ns = weft__cadence_connect_wait_ns(&worker->cadence, now_ns);
+	uint64_t until_ns = weft__cadence_update(&worker->cadence, now_ns);
 	unsigned int count = done;
 
 	while (has_skipped_networks || (done && worker->cadence.updated_ns < until_ns)) {
@@ -200,6 +240,8 @@ static __attribute__((noinline)) unsigned int update_cadence(struct weft__contex
 		if (until_ns)
 			worker->cadence.updated_ns = weft_worker_renew_now(context->worker);
 	}
+	if (connect_wait_ns && context->has_networks && !worker->is_awaiting_connects)
+		count += await_connects(context, now_ns + connect_wait_ns);
 	worker->cadence_ticks = weft_clock_ticks();
 	return count;
 }
@@ -237,7 +279,7 @@ static void context_arm(void *user)
 
 	for (unsigned int i = 0; i < context->port_count; i++)
 		context->ports[i]->driver->arm(context->ports[i], true);
-	/* The turns before and after a sleep poll everything, and the sleep is not a gap between calls. */
+	/* The turns before and after a sleep poll everything. */
 	weft__worker_of(context)->cadence = (struct weft__cadence){0};
 }
 
@@ -247,6 +289,8 @@ static void context_disarm(void *user)
 
 	for (unsigned int i = 0; i < context->port_count; i++)
 		context->ports[i]->driver->arm(context->ports[i], false);
+	/* The sleep is not a gap between calls. */
+	weft__worker_of(context)->cadence.updated_ns = weft_clock_now(weft_worker_clock(context->worker));
 }
 
 struct weft_poller weft__context_poller(struct weft__context *context)

@@ -16,6 +16,7 @@ struct weft__worker {
 		cadence_step_ticks; /* its last update, and WEFT__CADENCE_NS; the step is UINT64_MAX in a simulation */
 	uint64_t packet_count;      /* of all networks, at the end of the last turn */
 	bool has_skipped_clock;     /* in the last turn */
+	bool is_awaiting_connects;  /* the current turn is nested in one that waits */
 	unsigned int calm_turns;    /* since something came in, up to a limit */
 	_Atomic bool owned;         /* its own thread has taken the worker */
 	uint64_t room_asked_ns;     /* the runner's: when it last asked the worker to close an idle link */

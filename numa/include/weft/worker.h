@@ -57,7 +57,8 @@ WEFT_API int weft_worker_open(const struct weft_worker_opts *opts, struct weft_w
  * otherwise. Sets *worker to NULL. Thread: owner, or any when it is not running. */
 WEFT_API void weft_worker_close(struct weft_worker **worker);
 
-/* One turn. Returns how much was done: 0 means idle. Never sleeps. Thread: owner. */
+/* One turn. Returns how much was done: 0 means idle. Never sleeps, but after a long gap between calls a node's worker
+ * may keep polling for up to 20 ms. Thread: owner. */
 WEFT_API unsigned int weft_worker_poll(struct weft_worker *worker);
 /* One turn, then, if it found nothing, what the idle strategy says (which may sleep until deadline_ns at most). Thread: owner. */
 WEFT_API unsigned int weft_worker_turn(struct weft_worker *worker, uint64_t deadline_ns);

@@ -56,12 +56,24 @@ static void a_descheduled_poller_keeps_its_short_turns(void)
 		CU_ASSERT_EQUAL(update_after(&cadence, i % 10 ? WEFT__CADENCE_NS : 10 * MS), 0);
 }
 
+static void a_call_waits_for_connects_in_proportion_to_its_gap(void)
+{
+	struct weft__cadence cadence = {0};
+
+	CU_ASSERT_EQUAL(weft__cadence_connect_wait_ns(&cadence, 5000 * MS), 0); /* the first call has no gap */
+	(void)update_after(&cadence, MS);
+	CU_ASSERT_EQUAL(weft__cadence_connect_wait_ns(&cadence, 11 * MS), 0);
+	CU_ASSERT_EQUAL(weft__cadence_connect_wait_ns(&cadence, 101 * MS), 2 * MS);
+	CU_ASSERT_EQUAL(weft__cadence_connect_wait_ns(&cadence, 5000 * MS), 20 * MS);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_network_is_left_out_only_while_all_traffic_is_local),
 		SUITE_CASE(a_rare_caller_catches_up_for_a_bounded_time),
 		SUITE_CASE(a_descheduled_poller_keeps_its_short_turns),
+		SUITE_CASE(a_call_waits_for_connects_in_proportion_to_its_gap),
 	};
 
 	return suite_main("node cadence", cases, SUITE_COUNT(cases), argc, argv);

@@ -2,6 +2,8 @@
 /*
  * polling flood PEER: sends small messages for ever.
  * polling rare: polls every 5 ms, until one call has delivered many bursts.
+ * polling connect PEER: polls twice, a second apart, and exits with 0 if its sender is then ready.
+ * polling serve: keeps polling.
  * polling busy: keeps shared memory busy until the idle socket is left out of most turns, and on until a message comes over it.
  */
 #include <stdio.h>
@@ -67,11 +69,23 @@ static void stay_busy(struct weft_worker *worker)
 	}
 }
 
+static int connect_in_two_polls(struct weft_worker *worker, const struct weft_sender *sender)
+{
+	weft_worker_poll(worker);
+	sleep(1);
+	weft_worker_poll(worker);
+	return weft_sender_status(sender) != 0;
+}
+
 int main(int argc, char **argv)
 {
 	struct weft_sender *sender = NULL;
 	struct weft_worker *worker = open_node(argv[1], NULL, argc > 2 ? argv[2] : NULL, &sender);
 
+	if (strcmp(argv[1], "connect") == 0)
+		return connect_in_two_polls(worker, sender);
+	while (strcmp(argv[1], "serve") == 0)
+		weft_worker_turn(worker, WEFT_NEVER);
 	if (sender)
 		for (;;)
 			if (weft_send_more(sender, "x", 1) < 0)
