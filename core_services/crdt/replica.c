@@ -333,6 +333,7 @@ static void run_round(struct crdt_replica *replica)
 	if (replica->scanned_changes != store->changes && replica->time.now_ns >= replica->pull.deadline_ns) {
 		replica->scanned_changes = store->changes;
 		weft__crdt_scan_conflicts(replica);
+		replica->overflows = weft__crdt_count_overflows(store);
 	}
 	send_digest(replica, CRDT_NEIGHBOURS, CRDT_DIGEST);
 }

@@ -4,6 +4,7 @@
  */
 #include "crdt/disk.h"
 #include "crdt/neighbours.h"
+#include "crdt/problems.h"
 #include "crdt/protocol.h"
 
 #include <jansson.h>
@@ -13,7 +14,6 @@
 #include <time.h>
 #include <weft/metrics.h>
 #include <weft/opts.h>
-#include <weft/problem.h>
 #include <weft/random.h>
 #include <weft/request.h>
 #include <weft/state_service.h>
@@ -35,7 +35,7 @@ struct weft_state_service {
 	struct weft_state_service_opts opts;
 	struct weft_worker *worker;
 	struct weft_channel *channel;
-	bool is_almost_full;
+	struct crdt_problems problems;
 	struct weft_mesh *mesh;
 	struct weft_timer tick, wake;
 	struct weft_list waiters, writers;
@@ -86,20 +86,6 @@ static void wake_by(struct weft_state_service *service, uint64_t deadline_ns)
 		weft_timer_set(service->worker, &service->wake, deadline_ns);
 }
 
-static void report_usage(struct weft_state_service *service)
-{
-	const struct crdt_store *store = &service->replica.store;
-	bool is_almost_full = store->entries.count > (size_t)CRDT_ENTRIES_MAX / 10 * 9 ||
-			      store->bytes > (size_t)CRDT_BYTES_MAX / 10 * 9;
-
-	if (is_almost_full && !service->is_almost_full)
-		weft_problem_raise(WEFT_PROBLEM_WARNING, "state", "entries", WEFT_NEVER,
-				   "use over 90 %% of their limit: remove some");
-	else if (!is_almost_full && service->is_almost_full)
-		weft_problem_clear("state", "entries");
-	service->is_almost_full = is_almost_full;
-}
-
 static void on_tick(struct weft_timer *timer, void *user)
 {
 	struct weft_state_service *service = user;
@@ -118,7 +104,7 @@ static void on_tick(struct weft_timer *timer, void *user)
 		weft_timer_set(service->worker, timer, next_ns);
 	for (size_t i = 0; i < METRIC_COUNT; i++)
 		weft_metric_set(service->metrics[i], (int64_t)values[i]);
-	report_usage(service);
+	weft__crdt_problems_update(&service->problems, replica);
 	if (service->announced_changes != replica->store.changes && !weft_list_empty(&service->waiters))
 		wake_by(service, replica->time.now_ns + WAKE_DELAY_NS);
 	service->announced_changes = replica->store.changes;

@@ -4,8 +4,9 @@
  * concurrent writes stay side by side and survive a concurrent removal. A register is a map with the one key "", and a set is a
  * map without values.
  *
- * A counter has a running total for each replica and epoch, which lasts CRDT_RETENTION_NS. Totals that are two epochs old are
- * folded into a base entry that stands for all epochs before its own. Only the best base counts, so any replicas may fold at once.
+ * A counter has a running total for each replica and epoch, which lasts CRDT_RETENTION_NS. Totals can be folded into a base entry
+ * that stands for all epochs before its own. Only the best base counts, so any replicas may fold at once. But a base hides
+ * increments that arrive later, and no replica can know that none is on its way. So it folds only when room runs out.
  */
 #include "crdt/replica.h"
 
@@ -136,17 +137,40 @@ static int continue_total(const struct crdt_replica *replica, struct entry_span 
 	return 0;
 }
 
-static void compact_counter(struct crdt_replica *replica, struct entry_span span, uint64_t end_epoch)
+static bool lacks_room(const struct crdt_store *store, struct entry_span counter)
+{
+	return counter.end - counter.first > CRDT_SHARES_MAX ||
+	       store->entries.count > (size_t)CRDT_ENTRIES_MAX / 4 * 3 || store->bytes > (size_t)CRDT_BYTES_MAX / 4 * 3;
+}
+
+/* A fold removes what it has added up, so what else the base hides was unknown to it. An equal base is the same fold. */
+static bool is_late(const struct crdt_record *entry, const struct crdt_record *base)
+{
+	if (entry->value_bytes)
+		return entry->epoch != base->epoch || entry->amount != base->amount;
+	return entry->epoch < base->epoch;
+}
+
+/* Folds the oldest epoch if it must, and if that is before last_epoch. */
+static void compact_counter(struct crdt_replica *replica, struct entry_span span, uint64_t last_epoch)
 {
 	const struct crdt_store *store = &replica->store;
 	const struct crdt_record *base = best_base(store, span);
 	union crdt_record_buffer folded;
-	__int128 sum = counter_sum(store, span, end_epoch);
-	bool has_old = false;
+	uint64_t oldest_epoch = last_epoch, end_epoch;
+	__int128 sum;
 
-	for (size_t i = span.first; i < span.end; i++)
-		has_old |= !entry_at(store, i)->value_bytes && entry_at(store, i)->epoch < end_epoch;
-	if (has_old && sum == saturate(sum) && (!base || base->epoch < end_epoch)) {
+	for (size_t i = span.first; i < span.end; i++) {
+		const struct crdt_record *entry = entry_at(store, i);
+
+		if (base && is_late(entry, base))
+			stpcpy(replica->late_counter, entry->text);
+		else if (!entry->value_bytes)
+			oldest_epoch = MIN(oldest_epoch, entry->epoch);
+	}
+	end_epoch = oldest_epoch + 1;
+	sum = counter_sum(store, span, end_epoch);
+	if (oldest_epoch < last_epoch && lacks_room(store, span) && sum == saturate(sum)) {
 		const struct weft_state_item item = {
 			entry_at(store, span.first)->text, "", BASE, strlen(BASE), (int64_t)sum, replica->host,
 			.type = WEFT_STATE_COUNTER};
@@ -169,15 +193,33 @@ static void compact_counter(struct crdt_replica *replica, struct entry_span span
 
 void weft__crdt_compact(struct crdt_replica *replica)
 {
-	uint64_t end_epoch = MAX(replica->time.wall_ns / CRDT_RETENTION_NS, 1) - 1;
+	uint64_t last_epoch = MAX(replica->time.wall_ns / CRDT_RETENTION_NS, 1) - 1;
 
 	for (size_t end = replica->store.entries.count; end > 0;) {
 		struct entry_span span = key_at(&replica->store, end - 1);
 
 		if (entry_at(&replica->store, span.first)->type == WEFT_STATE_COUNTER)
-			compact_counter(replica, span, end_epoch);
+			compact_counter(replica, span, last_epoch);
 		end = span.first;
 	}
+}
+
+size_t weft__crdt_count_overflows(const struct crdt_store *store)
+{
+	size_t count = 0;
+
+	for (size_t i = 0; i < store->entries.count; i++) {
+		struct entry_span span;
+		__int128 sum;
+
+		if (entry_at(store, i)->type != WEFT_STATE_COUNTER)
+			continue;
+		span = key_at(store, i);
+		sum = counter_sum(store, span, UINT64_MAX);
+		count += sum != saturate(sum);
+		i = span.end - 1;
+	}
+	return count;
 }
 
 /* ---- writing ---- */

@@ -53,6 +53,19 @@ def test_both_sides_of_a_partition_write_and_then_converge(cluster, network):
     await_output(hosts, "drained\tx\nlimits\trate\t75\nvisits\t3\n", "--rule", "all")
 
 
+def test_a_counter_that_overflows_in_a_merge_is_reported(cluster, network):
+    a, b = cluster.up(2, voters=1)
+    network.switch.run("ip", "link", "set", b.name, "nomaster")
+    for host in a, b:
+        state(host, "incr", "visits", "--by", 2**62)
+    network.switch.run("ip", "link", "set", b.name, "master", "br0")
+    await_output([a], f"{2**63 - 1}\n", "visits")
+    assert "may have overflowed" in state(a, "get", "visits", "--json").stderr
+    eventually(lambda: "has overflowed" in a.run("weft", "stats", "problem").stdout, "the problem")
+    state(a, "incr", "visits", "--by=-2")
+    eventually(lambda: "has overflowed" not in a.run("weft", "stats", "problem").stdout, "the end of the problem")
+
+
 def test_rules_errors_and_the_example(host, scratch):
     (scratch / "rules.yaml").write_text("rules: [{users: [65534], read: [state:public], write: ['state:mine/*']}]")
     host.weftd("--founders", 1, "--allowed-uids", 65534, "--rules", "rules.yaml").expect("is serving")

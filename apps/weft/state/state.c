@@ -59,8 +59,6 @@ static void print_item(const struct state_cli *command, const struct weft_state_
 	if (item->conflicts && command->rule == WEFT_STATE_ALL)
 		printf("\t(written on %s)", item->host);
 	putchar('\n');
-	if (item->count == INT64_MAX || item->count == INT64_MIN)
-		fprintf(stderr, "weft state: %s is at the limit of a counter, and may have overflowed\n", item->name);
 	if (item->conflicts && command->rule != WEFT_STATE_ALL) {
 		fflush(stdout);
 		fprintf(stderr, "weft state: conflict: %s%s", item->name, *item->key ? " " : "");
@@ -84,6 +82,9 @@ static size_t print_list(const struct state_cli *command, const struct weft_stat
 			json_array_append_new(items, item_json(item));
 		else
 			print_item(command, item);
+		if (item->count == INT64_MAX || item->count == INT64_MIN)
+			fprintf(stderr, "weft state: %s is at the limit of a counter, and may have overflowed\n",
+				item->name);
 	}
 	if (command->cluster.json)
 		print_json_line(json_pack("{sO}", "items", items));

@@ -5,3 +5,5 @@ target_include_directories(weft_test_crdt PUBLIC "$<TARGET_PROPERTY:weft,INTERFA
 target_link_libraries(weft_test_crdt PUBLIC weft_test_services)
 weft_unit_test(crdt_ut core_services LABELS sequential)
 target_link_libraries(crdt_ut PRIVATE weft_test_crdt)
+weft_unit_test(crdt_counter_ut core_services LABELS sequential)
+target_link_libraries(crdt_counter_ut PRIVATE weft_test_crdt)

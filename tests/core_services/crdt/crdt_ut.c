@@ -3,96 +3,16 @@
  * Replicas on a simulated network that loses, repeats and reorders messages, under a virtual clock.
  */
 #include "crdt/file.h"
-#include "network.h"
+#include "replicas.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <weft/hash.h>
 #include <weft/random.h>
 
 #define KEYS 4
-
-/* Everything that a store holds, and not by the hash that the replicas use. */
-static uint64_t fingerprint(const struct crdt_store *store)
-{
-	uint64_t hash = 0;
-
-	for (size_t i = 0; i < store->entries.count; i++) {
-		const struct crdt_record *entry = store->entries.at[i];
-
-		hash = weft_hash_u64(hash) + weft_hash_bytes(entry, offsetof(struct crdt_record, conflicts)) +
-		       weft_hash_bytes(entry->text, entry->size - sizeof *entry);
-	}
-	for (size_t i = 0; i < store->origins.count; i++) {
-		const struct crdt_origin *origin = store->origins.at[i];
-
-		for (size_t j = 0; j < origin->seen.count; j++)
-			hash = weft_hash_u64(hash + origin->replica) +
-			       weft_hash_bytes(origin->seen.at[j], sizeof(struct crdt_range));
-	}
-	return hash;
-}
-
-static bool have_converged(void)
-{
-	for (unsigned int i = 1; i < HOSTS; i++)
-		if (fingerprint(&replicas[i].store) != fingerprint(&replicas[0].store))
-			return false;
-	return true;
-}
-
-static void heal(void)
-{
-	memset(net.side, 0, sizeof net.side);
-	for (unsigned int i = 0; i < 1000 && !have_converged(); i++)
-		run(10);
-	CU_ASSERT_TRUE_FATAL(have_converged());
-}
-
-static void partition(void)
-{
-	net.side[0] = net.side[1] = 1;
-}
-
-static int try_write(unsigned int host, enum weft_state_type type, const char *name, const char *key, const char *value)
-{
-	return weft__crdt_write(at(host), &(struct weft_state_item){name, key, value, strlen(value), .type = type});
-}
-
-static void put(unsigned int host, enum weft_state_type type, const char *name, const char *key, const char *value)
-{
-	CU_ASSERT_EQUAL_FATAL(try_write(host, type, name, key, value), 0);
-}
-
-static void increment(unsigned int host, int64_t amount)
-{
-	const struct weft_state_item item = {"counter", "", .count = amount, .type = WEFT_STATE_COUNTER};
-
-	CU_ASSERT_EQUAL_FATAL(weft__crdt_write(at(host), &item), 0);
-}
-
-static void print_item(const struct weft_state_item *item, void *stream)
-{
-	if (item->type == WEFT_STATE_COUNTER)
-		fprintf(stream, "%" PRId64, item->count);
-	else
-		fprintf(stream, "%s=%s%.*s ", item->key, (const char *)item->value, (int)item->conflicts, "!!!!!");
-}
-
-/* Each item as "key=value ", with a ! for each conflict. */
-static const char *show(unsigned int host, const char *pattern, enum weft_state_rule rule)
-{
-	static char text[256];
-	FILE *stream = fmemopen(text, sizeof text, "w");
-
-	text[0] = '\0';
-	weft__crdt_read(&replicas[host].store, pattern, rule, print_item, stream);
-	fclose(stream);
-	return text;
-}
 
 /* Returns what it adds to the counter. */
 static int64_t change_at_random(unsigned int host)
@@ -274,34 +194,6 @@ static void a_new_host_catches_up_in_pages_and_fetches_each_entry_once(void)
 	heal();
 }
 
-static void the_shares_of_departed_replicas_are_folded_and_counts_stay(void)
-{
-	reset(suite_seed());
-	for (unsigned int day = 0; day < 120; day++) {
-		unsigned int host = day % HOSTS;
-
-		restart(host);
-		run(150);
-		increment(host, 2);
-		increment(draw(HOSTS), 1);
-		put(host, WEFT_STATE_REGISTER, "register", "", "x");
-		run(150);
-		if (day % 10 < 5) /* so that both sides fold */
-			partition();
-		net.now_ns += DAY_NS;
-		run(150);
-		memset(net.side, 0, sizeof net.side);
-		run(300);
-		CU_ASSERT_EQUAL_FATAL(strtoll(show(draw(HOSTS), "counter", WEFT_STATE_ALL), NULL, 10), 3LL * (day + 1));
-	}
-	for (int week = 0; week < 4; week++) {
-		net.now_ns += CRDT_RETENTION_NS;
-		run(300);
-	}
-	CU_ASSERT_STRING_EQUAL(show(0, "counter", WEFT_STATE_ALL), "360");
-	CU_ASSERT_EQUAL(replicas[0].store.entries.count, 2);
-}
-
 static void only_the_oldest_expired_origins_are_forgotten(void)
 {
 	reset(suite_seed());
@@ -353,24 +245,6 @@ static void bad_writes_and_writes_beyond_the_limit_change_nothing(void)
 	CU_ASSERT_EQUAL(rc, -WEFT_EQUOTA);
 	CU_ASSERT(replicas[0].store.bytes <= CRDT_BYTES_MAX);
 	put(0, WEFT_STATE_MAP, "map", "0", value + 1);
-}
-
-static void a_counter_refuses_to_overflow_and_saturates_after_a_merge(void)
-{
-	struct weft_state_item item = {"counter", "", .count = 1, .type = WEFT_STATE_COUNTER};
-
-	reset(suite_seed());
-	increment(0, INT64_MAX);
-	increment(1, 5);
-	CU_ASSERT_EQUAL(weft__crdt_write(at(0), &item), -WEFT_ERANGE);
-	for (int week = 0; week < 4; week++, net.now_ns += CRDT_RETENTION_NS) /* folding must not wrap it either */
-		run(300);
-	CU_ASSERT_STRING_EQUAL(show(2, "counter", WEFT_STATE_ALL), "9223372036854775807");
-	CU_ASSERT_EQUAL(weft__crdt_write(at(2), &item), -WEFT_ERANGE);
-	increment(2, -INT64_MAX);
-	CU_ASSERT_STRING_EQUAL(show(2, "counter", WEFT_STATE_ALL), "5");
-	item.count = -2; /* the sum would fit, but not this host's share */
-	CU_ASSERT_EQUAL(weft__crdt_write(at(2), &item), -WEFT_ERANGE);
 }
 
 /* Hosts 0 and 2 are no neighbours, so only the sync connects them. */
@@ -439,11 +313,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(an_add_wins_over_a_concurrent_removal_only),
 		SUITE_CASE(the_clock_follows_what_it_has_seen_but_not_a_far_future),
 		SUITE_CASE(a_new_host_catches_up_in_pages_and_fetches_each_entry_once),
-		SUITE_CASE(the_shares_of_departed_replicas_are_folded_and_counts_stay),
 		SUITE_CASE(only_the_oldest_expired_origins_are_forgotten),
 		SUITE_CASE(a_removal_outlives_the_hosts_that_saw_it),
 		SUITE_CASE(bad_writes_and_writes_beyond_the_limit_change_nothing),
-		SUITE_CASE(a_counter_refuses_to_overflow_and_saturates_after_a_merge),
 		SUITE_CASE(a_finished_sync_has_transferred_everything_despite_loss_and_writes),
 		SUITE_CASE(a_snapshot_loads_whole_or_not_at_all),
 	};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The simulated network and the replicas of crdt_ut.c.
+ * The simulated network and the replicas of these tests.
  */
 #ifndef TESTS_CRDT_NETWORK_H
 #define TESTS_CRDT_NETWORK_H

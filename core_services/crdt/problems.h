@@ -1,0 +1,17 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Shows the states of a replica that need an operator. Everyone can read problems, so they name no object.
+ */
+#ifndef WEFT_CRDT_PROBLEMS_H
+#define WEFT_CRDT_PROBLEMS_H
+
+#include "crdt/replica.h"
+
+/* What is raised now. Zero it. */
+struct crdt_problems {
+	bool is_almost_full, has_overflow;
+};
+
+void weft__crdt_problems_update(struct crdt_problems *raised, struct crdt_replica *replica);
+
+#endif
