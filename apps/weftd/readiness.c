@@ -3,6 +3,7 @@
 
 #include "events.h"
 
+#include <limits.h>
 #include <stdatomic.h>
 #include <weft/log.h>
 #include <weft/problem.h>
@@ -14,18 +15,19 @@
 
 enum { JOINING, CATCHING_UP, LEARNING_INTEREST, READY };
 
-static bool expects_neighbour(const struct overlay_api *api)
+static unsigned int count_peers(const struct overlay_api *api)
 {
+	unsigned int count = 0;
 	const char *name;
 	json_t *member;
 
 	if (!api->mesh || !api->raft_members)
-		return true;
+		return UINT_MAX;
 	json_object_foreach(api->raft_members, name, member)
 		if (json_is_true(json_object_get(member, "has_overlay")) &&
 		    weft_mesh_link_error(api->mesh, weft_overlay_id(name)) != -WEFT_ENOENT)
-			return true;
-	return false;
+			count++;
+	return count;
 }
 
 static void poll_services(struct weft_timer *timer, void *user)
@@ -35,18 +37,20 @@ static void poll_services(struct weft_timer *timer, void *user)
 	uint64_t now_ns = weft_worker_now(worker);
 	bool is_serving = atomic_load_explicit(&readiness->is_serving, memory_order_relaxed);
 	bool lacks_interest = *readiness->bridge && weft_topic_bridge_catch_up(*readiness->bridge) < 0;
-	int rc = weft_state_service_catch_up(readiness->state), stage = rc == -WEFT_EAGAIN ? CATCHING_UP : JOINING;
+	int rc = weft_state_service_catch_up(readiness->state, is_serving ? count_peers(readiness->api) : UINT_MAX);
+	int stage = rc == -WEFT_EAGAIN ? CATCHING_UP : JOINING;
 
 	if (!is_serving || stage == CATCHING_UP) {
 		readiness->alone_since_ns = now_ns;
 	} else if (lacks_interest) {
 		stage = LEARNING_INTEREST;
-	} else if (rc == 0 || !expects_neighbour(readiness->api)) {
+	} else if (rc == 0) {
 		stage = READY;
 	} else if (now_ns > readiness->alone_since_ns + ALONE_NS) {
 		weft_log(WEFT_LOG_WARN, "weftd", "replicated data may be out of date: no other host answers");
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "state", "copy", WEFT_PROBLEM_RECENT_NS,
 				   "may be out of date: no other host answered when weftd started");
+		(void)weft_state_service_catch_up(readiness->state, 0);
 		stage = READY;
 	}
 	atomic_store_explicit(&readiness->stage, stage, memory_order_relaxed);

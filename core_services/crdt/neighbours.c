@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "crdt/neighbours.h"
 
+#include <sys/param.h>
+
 #define STALL_NS (20000 * CRDT_MS)
 #define OPTIONAL_STALL_NS (3000 * CRDT_MS) /* once one sync has succeeded */
+#define STARTING_WAIT_NS (3000 * CRDT_MS)  /* for a neighbour that is not starting too */
 
 struct neighbour_search {
 	struct crdt_neighbours *neighbours;
@@ -39,7 +42,8 @@ bool weft__crdt_neighbours_step(struct crdt_neighbours *neighbours, struct crdt_
 	if (neighbours->current &&
 	    (replica->sync.is_done || replica->time.now_ns > replica->sync.progress_ns + stall_ns)) {
 		neighbours->tried[neighbours->tried_count++] = neighbours->current;
-		neighbours->synced_count += replica->sync.is_done;
+		neighbours->synced_count += replica->sync.is_done && !replica->sync.is_partial;
+		neighbours->partial_count += replica->sync.is_done && replica->sync.is_partial;
 	}
 	neighbours->has_absent = false;
 	if (mesh && neighbours->tried_count < CRDT_FANOUT)
@@ -49,4 +53,27 @@ bool weft__crdt_neighbours_step(struct crdt_neighbours *neighbours, struct crdt_
 		weft__crdt_sync(replica, search.next, neighbours->direction);
 	}
 	return replica->sync.peer != 0;
+}
+
+/* When a whole cluster starts, no host has caught up, so having pulled from all the others must do. */
+static int catch_up_status(const struct crdt_neighbours *neighbours, uint64_t now_ns, unsigned int peer_count)
+{
+	if (neighbours->synced_count || neighbours->partial_count >= MIN(peer_count, CRDT_FANOUT))
+		return 0;
+	if (!neighbours->partial_count)
+		return weft_set_error(WEFT_EUNREACHABLE, "no other host answers");
+	return now_ns < neighbours->pulling_ns + STARTING_WAIT_NS ? -WEFT_EAGAIN : 0;
+}
+
+int weft__crdt_catch_up(struct crdt_neighbours *neighbours, struct crdt_replica *replica, const struct weft_mesh *mesh,
+			unsigned int peer_count)
+{
+	int rc = -WEFT_EAGAIN;
+
+	if (weft__crdt_neighbours_step(neighbours, replica, mesh))
+		neighbours->pulling_ns = replica->time.now_ns;
+	else
+		rc = catch_up_status(neighbours, replica->time.now_ns, peer_count);
+	replica->is_starting = rc < 0 && !neighbours->synced_count;
+	return rc;
 }

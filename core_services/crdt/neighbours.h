@@ -15,12 +15,17 @@
 struct crdt_neighbours {
 	enum crdt_direction direction;
 	unsigned int tried_count, synced_count;
+	unsigned int partial_count;           /* finished syncs that are not in synced_count: see struct crdt_sync */
 	uint64_t tried[CRDT_FANOUT], current; /* boot ids */
+	uint64_t pulling_ns;                  /* when the catch-up last had a neighbour */
 	bool has_absent;                      /* a member that may return is dead, or not yet a neighbour */
 };
 
 /* Starts the next sync if the last has ended. False: no neighbour is left for now. */
 bool weft__crdt_neighbours_step(struct crdt_neighbours *neighbours, struct crdt_replica *replica,
 				const struct weft_mesh *mesh);
+/* Steps a catch-up, and sets replica->is_starting. Returns as weft_state_service_catch_up does. */
+int weft__crdt_catch_up(struct crdt_neighbours *neighbours, struct crdt_replica *replica, const struct weft_mesh *mesh,
+			unsigned int peer_count);
 
 #endif

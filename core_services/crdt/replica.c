@@ -16,8 +16,15 @@
 #define COMPACT_NS (3600000 * CRDT_MS)
 #define CLOCK_AHEAD_MAX_NS (60000 * CRDT_MS) /* so that one wrong clock does not spread */
 #define SUMMARIES_MAX ((CRDT_MESSAGE_MAX - sizeof(struct crdt_header)) / sizeof(struct crdt_summary))
-#define TAG_WANTS_EXPIRED (UINT64_C(1) << 63) /* in a pull; older peers just echo it */
 #define SEQ_MAX (UINT64_C(1) << 62)
+
+/* Flags in the tag of a pull, which older peers just echo. */
+#define TAG_WANTS_EXPIRED (UINT64_C(1) << 63)
+#define TAG_IS_DISCARDING (UINT64_C(1) << 62)
+#define TAG_WANTS_STATUS (UINT64_C(1) << 61)
+/* In a page, and only after TAG_WANTS_STATUS: an older peer needs its tag back unchanged. */
+#define TAG_IS_STARTING (UINT64_C(1) << 60)
+#define TAG_FLAGS (TAG_WANTS_EXPIRED | TAG_IS_DISCARDING | TAG_WANTS_STATUS | TAG_IS_STARTING)
 
 static void transmit(struct crdt_replica *replica, uint64_t to, struct crdt_message *message, enum crdt_kind kind,
 		     size_t body_bytes)
@@ -134,6 +141,7 @@ static void send_pull(struct crdt_replica *replica, uint64_t to)
 	replica->out.header = (struct crdt_header){.tag = replica->pull.tag, .cursor = replica->pull.cursor};
 	if (!replica->has_caught_up || replica->store.origins.count <= SUMMARIES_MAX)
 		replica->out.header.tag |= TAG_WANTS_EXPIRED;
+	replica->out.header.tag |= TAG_WANTS_STATUS | (replica->is_discarding ? TAG_IS_DISCARDING : 0);
 	transmit(replica, to, &replica->out, CRDT_PULL, body_bytes);
 }
 
@@ -212,8 +220,12 @@ static void on_pull(struct crdt_replica *replica, uint64_t from, size_t summary_
 	bool has_room = true, is_hand_over = is_syncing(replica, CRDT_HAND_OVER) && from == replica->sync.peer;
 
 	replica->out.header = replica->in.header;
-	if (is_hand_over)
+	if (replica->is_starting && replica->in.header.tag & TAG_WANTS_STATUS)
+		replica->out.header.tag |= TAG_IS_STARTING;
+	if (is_hand_over) {
+		replica->sync.is_partial |= (replica->in.header.tag & TAG_IS_DISCARDING) != 0;
 		*cursor = resume_hand_over(replica, cursor);
+	}
 	while (has_room && cursor->phase < CRDT_DONE) {
 		for (size_t i = 0; has_room && i < replica->store.origins.count; i++) {
 			const struct crdt_origin *origin = replica->store.origins.at[i];
@@ -244,10 +256,12 @@ static void on_page(struct crdt_replica *replica, uint64_t from, bool has_change
 	replica->repairs += has_changed;
 	if (has_changed) /* the neighbours may lack it too */
 		weft__crdt_expedite(replica);
-	if ((header->tag & ~TAG_WANTS_EXPIRED) != replica->pull.tag || !replica->pull.deadline_ns)
+	if ((header->tag & ~TAG_FLAGS) != replica->pull.tag || !replica->pull.deadline_ns)
 		return;
-	if (is_syncing(replica, CRDT_CATCH_UP))
+	if (is_syncing(replica, CRDT_CATCH_UP)) {
+		replica->sync.is_partial |= (header->tag & TAG_IS_STARTING) != 0;
 		note_progress(replica, header->cursor.phase >= CRDT_DONE);
+	}
 	replica->pull.tag++;
 	replica->pull.deadline_ns = 0;
 	replica->pull.cursor = header->cursor.phase < CRDT_DONE ? header->cursor : (struct crdt_cursor){0};

@@ -64,6 +64,7 @@ struct crdt_sync {
 	uint64_t peer; /* 0: none */
 	enum crdt_direction direction;
 	bool is_done;
+	bool is_partial;                  /* the source was starting, or the destination is about to lose its data */
 	struct crdt_cursor acked, served; /* the start and end of the last page that was handed over */
 	uint64_t progress_ns, retry_ns, timeout_ns;
 };
@@ -78,6 +79,8 @@ struct crdt_replica {
 	void *user;
 
 	struct crdt_time time; /* the owner sets it before each call */
+	bool is_starting;      /* the owner sets these too: it may lack data that the cluster has */
+	bool is_discarding;    /* it is stopping, and has no disk */
 
 	struct crdt_store store;
 	uint64_t clock_ns;                          /* the hybrid logical clock */

@@ -68,6 +68,11 @@ struct state_status_reply {
 	char text[WEFT_ERROR_BYTES];
 };
 
+static bool is_durable(const struct weft_state_service *service)
+{
+	return service->disk && !weft__crdt_disk_is_failing(service->disk);
+}
+
 /* Gives the replica, with the time set, and has it ticked after this turn's other work, which then shares one delta. */
 static struct crdt_replica *enter(struct weft_state_service *service)
 {
@@ -76,6 +81,7 @@ static struct crdt_replica *enter(struct weft_state_service *service)
 	clock_gettime(CLOCK_REALTIME, &wall);
 	service->replica.time = (struct crdt_time){weft_worker_now(service->worker),
 						   (uint64_t)wall.tv_sec * 1000 * CRDT_MS + (uint64_t)wall.tv_nsec};
+	service->replica.is_discarding = service->stopping_ns && !is_durable(service);
 	weft_timer_set(service->worker, &service->tick, 0);
 	return &service->replica;
 }
@@ -197,18 +203,15 @@ int weft_state_service_attach(struct weft_state_service *service, struct weft_me
 	return rc;
 }
 
-int weft_state_service_catch_up(struct weft_state_service *service)
+int weft_state_service_catch_up(struct weft_state_service *service, unsigned int peer_count)
 {
-	if (weft__crdt_neighbours_step(&service->neighbours, enter(service), service->mesh))
-		return -WEFT_EAGAIN;
-	return service->neighbours.synced_count ? 0 : weft_set_error(WEFT_EUNREACHABLE, "no other host answers");
+	return weft__crdt_catch_up(&service->neighbours, enter(service), service->mesh, peer_count);
 }
 
 int weft_state_service_hand_over(struct weft_state_service *service)
 {
 	struct crdt_neighbours *neighbours = &service->neighbours;
 	struct crdt_replica *replica = enter(service);
-	bool is_durable = service->disk && !weft__crdt_disk_is_failing(service->disk);
 
 	if (!service->stopping_ns) {
 		service->stopping_ns = replica->time.now_ns;
@@ -220,11 +223,11 @@ int weft_state_service_hand_over(struct weft_state_service *service)
 		service->stopping_ns = replica->time.now_ns;
 		return -WEFT_EAGAIN;
 	}
-	if (neighbours->synced_count || is_durable)
+	if (neighbours->synced_count || is_durable(service))
 		return 0;
 	if (neighbours->has_absent && replica->time.now_ns < service->stopping_ns + ABSENT_WAIT_NS)
 		return -WEFT_EAGAIN;
-	return weft_set_error(WEFT_EUNREACHABLE, "it is not on disk, and no other host answers");
+	return weft_set_error(WEFT_EUNREACHABLE, "it is not on disk, and no host that will keep it answers");
 }
 
 /* ---- programs ---- */

@@ -78,6 +78,24 @@ def test_a_stopping_member_hands_over_what_only_it_has(cluster):
     assert count(staying) == KEYS
 
 
+@pytest.mark.full
+def test_a_hand_over_to_a_stopping_member_without_a_disk_does_not_count(cluster):
+    hosts = cluster.up(2, voters=1, data_dir=False)
+    for host in hosts:
+        throttle(host, "200kbit")
+    for host, letter in zip(hosts, "xy"):
+        fill(host, letter)
+    for host in hosts:
+        host.member.popen.terminate()
+    for host in hosts:
+        eventually(lambda: ask(host, "status").get("ready") is False, "a member that serves during its hand-over")
+    for host in hosts:
+        throttle(host, "10mbit")
+    for host in hosts:
+        assert host.member.wait() == 0
+        assert "only this host has is lost" in host.member.stderr
+
+
 def test_a_ready_member_has_subscriptions_and_cache_names(cluster, scratch):
     other, restarted = cluster.up(2, voters=1)
     (scratch / "blob").write_text("content")

@@ -36,13 +36,15 @@ WEFT_API void weft_state_service_close(struct weft_state_service **service);
 WEFT_API int weft_state_service_attach(struct weft_state_service *service, struct weft_mesh *mesh);
 
 /*
- * Fetches what its neighbours in the mesh have. Call it between turns while it returns -WEFT_EAGAIN. -WEFT_EUNREACHABLE: it has no
- * neighbour that answers; call it again if one is expected. Thread: owner.
+ * Fetches what its neighbours in the mesh have. Call it between turns while it returns -WEFT_EAGAIN. peer_count is the number of
+ * other members that run a replica, or UINT_MAX if unknown: if all that answer are starting too, it waits 3 s for the rest.
+ * -WEFT_EUNREACHABLE: no neighbour answers; call it again, with peer_count 0 to give up. Thread: owner.
  */
-WEFT_API int weft_state_service_catch_up(struct weft_state_service *service);
+WEFT_API int weft_state_service_catch_up(struct weft_state_service *service, unsigned int peer_count);
 /*
  * Takes no more changes from programs, and passes on what its neighbours lack. Call it between turns while it returns
- * -WEFT_EAGAIN, before leaving the mesh. -WEFT_EUNREACHABLE: neither a neighbour nor the disk has taken the data. Thread: owner.
+ * -WEFT_EAGAIN, before leaving the mesh. -WEFT_EUNREACHABLE: neither the disk nor a neighbour that will keep it has the data.
+ * Thread: owner.
  */
 WEFT_API int weft_state_service_hand_over(struct weft_state_service *service);
 

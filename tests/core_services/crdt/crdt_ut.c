@@ -281,6 +281,37 @@ static void a_finished_sync_has_transferred_everything_despite_loss_and_writes(v
 	}
 }
 
+static bool sync_is_partial(enum crdt_direction direction)
+{
+	weft__crdt_sync(at(0), 2, direction);
+	run(100);
+	CU_ASSERT_TRUE(replicas[0].sync.is_done);
+	return replicas[0].sync.is_partial;
+}
+
+static void a_sync_from_a_starting_peer_or_to_a_discarding_one_is_partial(void)
+{
+	reset(suite_seed());
+	increment(0, 1);
+	for (unsigned int flags = 0; flags < 4; flags++) {
+		replicas[1].is_starting = flags & 1;
+		replicas[1].is_discarding = flags & 2;
+		CU_ASSERT_EQUAL(sync_is_partial(CRDT_CATCH_UP), replicas[1].is_starting);
+		CU_ASSERT_EQUAL(sync_is_partial(CRDT_HAND_OVER), replicas[1].is_discarding);
+	}
+}
+
+static void a_pull_of_version_0_1_gets_its_tag_back_unchanged(void)
+{
+	const struct crdt_header pull = {CRDT_VERSION, CRDT_PULL, .tag = 7};
+
+	reset(suite_seed());
+	replicas[0].is_starting = replicas[0].is_discarding = true;
+	weft__crdt_receive(at(0), 2, &pull, sizeof pull);
+	CU_ASSERT_EQUAL(replicas[0].out.header.kind, CRDT_PAGE);
+	CU_ASSERT_EQUAL(replicas[0].out.header.tag, pull.tag);
+}
+
 static void a_snapshot_loads_whole_or_not_at_all(void)
 {
 	struct crdt_frame frame = {0};
@@ -317,6 +348,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_removal_outlives_the_hosts_that_saw_it),
 		SUITE_CASE(bad_writes_and_writes_beyond_the_limit_change_nothing),
 		SUITE_CASE(a_finished_sync_has_transferred_everything_despite_loss_and_writes),
+		SUITE_CASE(a_sync_from_a_starting_peer_or_to_a_discarding_one_is_partial),
+		SUITE_CASE(a_pull_of_version_0_1_gets_its_tag_back_unchanged),
 		SUITE_CASE(a_snapshot_loads_whole_or_not_at_all),
 	};
 
