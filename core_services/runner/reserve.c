@@ -19,17 +19,20 @@
 #define COMMAND_MAX_BYTES ((size_t)256 << 10) /* a claim rewrites its task */
 #define WORK_NAMESPACES "work."
 
-static bool is_available(struct replica *replica)
+static uint64_t reserve_bytes(struct store_usage usage)
 {
-	struct store_usage usage = weft__store_usage(weft__state_store(replica->state));
+	return MAX(usage.quota_bytes / RESERVE_SHARE, RESERVE_MIN_BYTES);
+}
+
+static bool is_available(struct replica *replica, struct store_usage usage)
+{
 	uint64_t base_bytes = MAX(usage.quota_bytes, usage.used_bytes); /* the quota may be set below the usage */
 
 	if (replica->reserve.quota_bytes != usage.quota_bytes || base_bytes < replica->reserve.base_bytes)
 		replica->reserve.base_bytes = base_bytes;
 	replica->reserve.quota_bytes = usage.quota_bytes;
 	return usage.used_bytes + UNAPPLIED_BYTES > usage.quota_bytes &&
-	       usage.used_bytes <
-		       replica->reserve.base_bytes + MAX(usage.quota_bytes / RESERVE_SHARE, RESERVE_MIN_BYTES);
+	       usage.used_bytes < replica->reserve.base_bytes + reserve_bytes(usage);
 }
 
 /* An older member would stop at a marked command. */
@@ -47,15 +50,28 @@ static bool is_supported(const struct replica *replica)
 	return true;
 }
 
-static bool is_entitled(const Pb__Command *command)
+static bool has_prefix(const char *text, const char *prefix)
+{
+	return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/* Other registrations get only half of the reserve, so that they cannot keep workers and supervisors from starting. */
+static bool is_essential(const Pb__RegistryCommand *command)
+{
+	return command->what != PB__REGISTRY_COMMAND__WHAT__REGISTER || has_prefix(command->name, WORK_NAMESPACES) ||
+	       has_prefix(command->name, WEFT_SERVICE_NAMESPACE "/");
+}
+
+static bool is_entitled(const Pb__Command *command, bool is_half_free)
 {
 	const Pb__Transaction *txn = command->transaction;
 
 	if (command->what_case != PB__COMMAND__WHAT_TRANSACTION)
-		return command->what_case == PB__COMMAND__WHAT_REGISTRY;
+		return command->what_case == PB__COMMAND__WHAT_REGISTRY &&
+		       (is_half_free || is_essential(command->registry));
 	if (strcmp(txn->ns, WEFT_TOPOLOGY_NAMESPACE) == 0 || strcmp(txn->ns, WEFT_SERVICE_NAMESPACE) == 0)
 		return true;
-	if (strncmp(txn->ns, WORK_NAMESPACES, strlen(WORK_NAMESPACES)) != 0)
+	if (!has_prefix(txn->ns, WORK_NAMESPACES))
 		return false;
 	/* A claim has a lease, and a result or a requeue deletes a key. A submission does neither. */
 	for (size_t i = 0; i < txn->n_operations; i++)
@@ -67,15 +83,19 @@ static bool is_entitled(const Pb__Command *command)
 void *weft__reserve_amend(const void *command, size_t *len_bytes, void *user)
 {
 	const size_t head_bytes = sizeof(struct command_head);
+	struct replica *replica = user;
+	struct store_usage usage = weft__store_usage(weft__state_store(replica->state));
 	Pb__Command mark = PB__COMMAND__INIT, *message;
 	uint8_t *amended = NULL;
+	bool is_half_free;
 
-	if (!is_available(user) || *len_bytes < head_bytes || *len_bytes > COMMAND_MAX_BYTES)
+	if (!is_available(replica, usage) || *len_bytes < head_bytes || *len_bytes > COMMAND_MAX_BYTES)
 		return NULL;
+	is_half_free = usage.used_bytes < replica->reserve.base_bytes + reserve_bytes(usage) / 2;
 	mark.version = COMMAND_VERSION_RESERVE;
 	mark.uses_reserve = true;
 	message = pb__command__unpack(NULL, *len_bytes - head_bytes, (const uint8_t *)command + head_bytes);
-	if (message && is_entitled(message) && is_supported(user))
+	if (message && is_entitled(message, is_half_free) && is_supported(replica))
 		amended = malloc(*len_bytes + pb__command__get_packed_size(&mark));
 	pb__command__free_unpacked(message, NULL);
 	if (amended) /* concatenated protobuf messages merge */

@@ -233,9 +233,10 @@ static void constructors_fail_cleanly_without_memory(void)
 	parties_end();
 }
 
+static const char filler[60000];
+
 static void use_up_the_reserve(struct weft_control *control)
 {
-	static const char filler[60000];
 	int rc = 0;
 
 	for (char path[] = "a"; rc == 0 && *path <= 'z'; ++*path)
@@ -261,6 +262,25 @@ static void a_change_that_is_refused_is_given_up_and_load_is_still_reported(void
 	parties_end();
 }
 
+static void only_workers_and_supervisors_register_in_the_second_half_of_the_reserve(void)
+{
+	struct weft_control *control;
+
+	parties_begin();
+	control = party_open(0)->control;
+	CU_ASSERT_EQUAL(weft_config_set_limits(control, 1, 0, patience_end_ns()), 0);
+	CU_ASSERT_EQUAL(weft_registry_register(control, "first", NULL, patience_end_ns(), NULL), 0);
+	for (char path[] = "a"; *path < 'a' + 10; ++*path)
+		CU_ASSERT_EQUAL(weft_config_set(control, "weft", path, weft_value_bytes(filler, sizeof filler),
+						patience_end_ns(), NULL),
+				0);
+	CU_ASSERT_EQUAL(weft_registry_register(control, "second", NULL, patience_end_ns(), NULL), -WEFT_EQUOTA);
+	CU_ASSERT_EQUAL(weft_registry_register(control, "work.jobs/workers", NULL, patience_end_ns(), NULL), 0);
+	CU_ASSERT_EQUAL(weft_registry_register(control, "weft.services/supervisor", NULL, patience_end_ns(), NULL), 0);
+	CU_ASSERT_EQUAL(weft_registry_unregister(control, "first", patience_end_ns()), 0);
+	parties_end();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -272,6 +292,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(each_call_ends_once_and_one_that_fails_leaves_nothing),
 		SUITE_CASE(constructors_fail_cleanly_without_memory),
 		SUITE_CASE(a_change_that_is_refused_is_given_up_and_load_is_still_reported),
+		SUITE_CASE(only_workers_and_supervisors_register_in_the_second_half_of_the_reserve),
 	};
 
 	return parties_main("registry_calls", cases, SUITE_COUNT(cases), argc, argv);
