@@ -52,7 +52,6 @@ static int append(struct job *job)
 
 	if (frame->is_incomplete)
 		return weft__storage_no_memory();
-	weft__crdt_frame_seal(frame);
 	return weft__file_write(&disk->file, frame->data, frame->len_bytes, disk->file_bytes)
 		       ?: weft__file_sync(&disk->file);
 }
@@ -118,8 +117,10 @@ static void start_write(struct weft_timer *timer, void *user)
 	if (is_snapshot) {
 		clear(&disk->queued);
 		weft__crdt_frame_add_store(&disk->queued, store);
-		disk->limit_bytes = 2 * disk->queued.len_bytes + SLACK_BYTES;
 	}
+	weft__crdt_frame_seal(&disk->queued, is_snapshot ? 0 : disk->file_bytes);
+	if (is_snapshot)
+		disk->limit_bytes = 2 * disk->queued.len_bytes + SLACK_BYTES;
 	disk->writing = disk->queued;
 	disk->queued = (struct crdt_frame){0};
 	disk->writing_changes = store->changes;
@@ -186,14 +187,14 @@ static int load(struct crdt_disk *disk)
 	disk->durable_changes = disk->replica->store.changes;
 	if (rc != -WEFT_EPROTO)
 		return rc == -WEFT_EVERSION ? weft__file_bad_head(&disk->file, rc) : rc;
-	/* Any prefix is a valid replica, so there is no need to refuse to start. */
+	/* Any subset of the records is a valid replica, so there is no need to refuse to start. */
 	weft_problem_raise(WEFT_PROBLEM_WARNING, "state", DAMAGED_NAME, WEFT_PROBLEM_RECENT_NS,
 			   "was set aside: changes that only this host had may be lost");
 	unlinkat(disk->dir.fd, DAMAGED_NAME, 0);
 	rc = linkat(disk->dir.fd, FILE_NAME, disk->dir.fd, DAMAGED_NAME, 0);
 	weft_log(WEFT_LOG_WARN, "state",
-		 "%s/" FILE_NAME " is torn or damaged after %zu of %" PRIu64
-		 " bytes; only other hosts can supply the rest%s",
+		 "%s/" FILE_NAME " is torn or damaged: loaded %zu of %" PRIu64
+		 " bytes, and only other hosts can supply the rest%s",
 		 disk->dir.path, valid_bytes, len_bytes, rc == 0 ? ". It is kept as " DAMAGED_NAME : "");
 	return 0;
 }

@@ -5,22 +5,33 @@
 
 #include <stdlib.h>
 
-void weft__crdt_frame_add(struct crdt_frame *frame, const struct crdt_record *record)
+_Static_assert(CRDT_RECORD_MAX + 2 * sizeof(struct stamp) <= CRDT_BLOCK_BYTES, "any record fits into a block");
+
+/* Returns the new bytes, or NULL. */
+static char *extend(struct crdt_frame *frame, size_t more_bytes)
 {
-	size_t at = frame->len_bytes ?: sizeof(struct stamp), end = at + record->size;
+	size_t end = frame->len_bytes + more_bytes;
 
 	if (end > frame->size_bytes) {
 		char *data = realloc(frame->data, 2 * end);
 
 		if (!data) {
 			frame->is_incomplete = true;
-			return;
+			return NULL;
 		}
 		frame->data = data;
 		frame->size_bytes = 2 * end;
 	}
-	memcpy(frame->data + at, record, record->size);
 	frame->len_bytes = end;
+	return frame->data + end - more_bytes;
+}
+
+void weft__crdt_frame_add(struct crdt_frame *frame, const struct crdt_record *record)
+{
+	char *to = extend(frame, record->size);
+
+	if (to)
+		memcpy(to, record, record->size);
 }
 
 void weft__crdt_frame_add_store(struct crdt_frame *frame, const struct crdt_store *store)
@@ -40,22 +51,74 @@ void weft__crdt_frame_add_store(struct crdt_frame *frame, const struct crdt_stor
 	}
 }
 
-void weft__crdt_frame_seal(struct crdt_frame *frame)
+static size_t rest_of_block(uint64_t offset)
 {
-	if (frame->len_bytes)
-		weft__stamp_set(frame->data, CRDT_FILE_MAGIC, frame->len_bytes);
+	return CRDT_BLOCK_BYTES - offset % CRDT_BLOCK_BYTES;
+}
+
+/* The bytes of the records that fit into a frame, and leave room for the stamp of the next. */
+static size_t fitting_bytes(const char *records, size_t len_bytes, size_t room_bytes)
+{
+	size_t at = 0;
+
+	while (at < len_bytes) {
+		const struct crdt_record *record = (const void *)(records + at);
+
+		if (at + record->size + 2 * sizeof(struct stamp) > room_bytes)
+			break;
+		at += record->size;
+	}
+	return at;
+}
+
+void weft__crdt_frame_seal(struct crdt_frame *frame, uint64_t offset)
+{
+	struct crdt_frame records = *frame;
+
+	*frame = (struct crdt_frame){.is_incomplete = records.is_incomplete};
+	for (size_t at = 0; at < records.len_bytes;) {
+		size_t room_bytes = rest_of_block(offset + frame->len_bytes);
+		size_t body_bytes = fitting_bytes(records.data + at, records.len_bytes - at, room_bytes);
+		size_t frame_bytes = body_bytes ? sizeof(struct stamp) + body_bytes : room_bytes;
+		char *to = extend(frame, frame_bytes);
+
+		if (!to)
+			break;
+		if (body_bytes)
+			memcpy(to + sizeof(struct stamp), records.data + at, body_bytes);
+		else
+			memset(to, 0, frame_bytes);
+		weft__stamp_set(to, body_bytes ? CRDT_FILE_MAGIC : CRDT_PADDING_MAGIC, frame_bytes);
+		at += body_bytes;
+	}
+	free(records.data);
+}
+
+static int load_frame(struct crdt_replica *replica, const struct stamp *stamp, size_t len_bytes)
+{
+	int rc = weft__stamp_check(stamp, len_bytes, CRDT_PADDING_MAGIC, sizeof *stamp);
+
+	if (rc == 0)
+		return stamp->head_bytes % 8 ? -WEFT_EPROTO : 0; /* the next frame must be aligned */
+	rc = weft__stamp_check(stamp, len_bytes, CRDT_FILE_MAGIC, sizeof *stamp);
+	return rc ?: weft__crdt_merge(replica, (const char *)(stamp + 1), stamp->head_bytes - sizeof *stamp);
 }
 
 int weft__crdt_file_load(struct crdt_replica *replica, const char *data, size_t len_bytes, size_t *valid_bytes)
 {
-	for (*valid_bytes = 0; *valid_bytes < len_bytes;) {
-		const struct stamp *stamp = (const void *)(data + *valid_bytes);
-		int rc = weft__stamp_check(stamp, len_bytes - *valid_bytes, CRDT_FILE_MAGIC, sizeof *stamp);
+	*valid_bytes = 0;
+	for (size_t at = 0; at < len_bytes;) {
+		const struct stamp *stamp = (const void *)(data + at);
+		int rc = load_frame(replica, stamp, len_bytes - at);
 
-		rc = rc ?: weft__crdt_merge(replica, (const char *)(stamp + 1), stamp->head_bytes - sizeof *stamp);
+		if (rc == -WEFT_EPROTO) {
+			at += rest_of_block(at);
+			continue;
+		}
 		if (rc < 0)
 			return rc;
+		at += stamp->head_bytes;
 		*valid_bytes += stamp->head_bytes;
 	}
-	return 0;
+	return *valid_bytes < len_bytes ? -WEFT_EPROTO : 0;
 }

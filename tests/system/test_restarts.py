@@ -152,14 +152,26 @@ def test_a_file_of_version_1_loads(host, scratch, tail):
     assert state(host, "get").stdout == GOLDEN_ITEMS + "zone\teast\n"
 
 
-def test_a_newer_file_is_refused(host, scratch):
-    rest, crc = struct.pack("<II", 2, 16), 0xffffffff
+def frame(magic: bytes, version: int, body: bytes = b"") -> bytes:
+    rest, crc = struct.pack("<II", version, 16 + len(body)) + body, 0xffffffff
     for byte in rest:
         crc ^= byte
         for _ in range(8):
             crc = crc >> 1 ^ (crc & 1) * 0x82f63b78
+    return magic + struct.pack("<I", crc ^ 0xffffffff) + rest
+
+
+@pytest.mark.parametrize("magic", [b"WFRP", b"junk"], ids=["padding", "damage"])
+def test_loading_continues_at_the_next_block(host, scratch, magic):
     (scratch / "data").mkdir(0o700)
-    (scratch / "data/replicated-data").write_bytes(b"WFRD" + struct.pack("<I", crc ^ 0xffffffff) + rest)
+    (scratch / "data/replicated-data").write_bytes(frame(magic, 1, bytes(65536 - 16)) + GOLDEN)
+    assert ("torn or damaged" in start_alone(host).stderr) == (magic == b"junk")
+    assert state(host, "get").stdout == GOLDEN_ITEMS
+
+
+def test_a_newer_file_is_refused(host, scratch):
+    (scratch / "data").mkdir(0o700)
+    (scratch / "data/replicated-data").write_bytes(frame(b"WFRD", 2))
     member = host.weftd("--founders", 1, "--data-dir", "data")
     assert member.wait() == 1 and "newer format" in member.stderr
 

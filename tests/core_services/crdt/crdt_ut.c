@@ -312,7 +312,7 @@ static void a_pull_of_version_0_1_gets_its_tag_back_unchanged(void)
 	CU_ASSERT_EQUAL(replicas[0].out.header.tag, pull.tag);
 }
 
-static void a_snapshot_loads_whole_or_not_at_all(void)
+static void a_frame_loads_whole_or_not_at_all(void)
 {
 	struct crdt_frame frame = {0};
 	size_t valid_bytes;
@@ -321,7 +321,7 @@ static void a_snapshot_loads_whole_or_not_at_all(void)
 	for (int i = 0; i < 200; i++, run(1))
 		change_at_random(draw(HOSTS));
 	weft__crdt_frame_add_store(&frame, &replicas[0].store);
-	weft__crdt_frame_seal(&frame);
+	weft__crdt_frame_seal(&frame, 0);
 	restart(1);
 	for (size_t i = 1; i < frame.len_bytes; i++) {
 		CU_ASSERT_EQUAL(weft__crdt_file_load(at(1), frame.data, i, &valid_bytes), -WEFT_EPROTO);
@@ -333,6 +333,59 @@ static void a_snapshot_loads_whole_or_not_at_all(void)
 	CU_ASSERT_EQUAL(weft__crdt_file_load(at(1), frame.data, frame.len_bytes, &valid_bytes), 0);
 	CU_ASSERT_EQUAL(fingerprint(&replicas[1].store), fingerprint(&replicas[0].store));
 	free(frame.data);
+}
+
+/* 100 entries, written as a snapshot and appends. Their values hold frames that would remove them all. */
+static size_t write_file_with_frames_as_values(char *file)
+{
+	static char value[WEFT_STATE_VALUE_MAX];
+	struct crdt_frame frame = {0};
+	size_t len_bytes = 0;
+
+	weft__crdt_frame_add(&frame,
+			     &(struct crdt_record){{replicas[0].id, 1}, 100, .size = sizeof(struct crdt_record)});
+	weft__crdt_frame_seal(&frame, 0);
+	for (size_t i = 0; i + frame.len_bytes <= sizeof value; i += frame.len_bytes + 1) /* at every alignment */
+		memcpy(value + i, frame.data, frame.len_bytes);
+	frame.len_bytes = 0;
+	for (size_t i = 0; i < 100; i++) {
+		const struct weft_state_item item = {"map", (char[]){(char)(i + 1), 0}, value, draw(sizeof value),
+						     .type = WEFT_STATE_MAP};
+
+		CU_ASSERT_EQUAL_FATAL(weft__crdt_write(at(0), &item), 0);
+		weft__crdt_frame_add(&frame, replicas[0].store.entries.at[i]);
+		if (i >= 49) {
+			weft__crdt_frame_seal(&frame, len_bytes);
+			memcpy(file + len_bytes, frame.data, frame.len_bytes);
+			len_bytes += frame.len_bytes;
+			frame.len_bytes = 0;
+		}
+	}
+	free(frame.data);
+	return len_bytes;
+}
+
+static void damage_costs_one_block_at_most_and_no_value_passes_for_a_frame(void)
+{
+	static _Alignas(8) char file[100 * CRDT_BLOCK_BYTES];
+	size_t len_bytes, valid_bytes;
+
+	reset(suite_seed());
+	len_bytes = write_file_with_frames_as_values(file);
+	CU_ASSERT_EQUAL(weft__crdt_file_load(at(1), file, len_bytes, &valid_bytes), 0);
+	CU_ASSERT_EQUAL(fingerprint(&replicas[1].store), fingerprint(&replicas[0].store));
+	for (size_t i = 0; i < 50; i++) {
+		size_t bad = i < 16 ? i : draw(len_bytes);
+
+		restart(1);
+		file[bad] ^= 1;
+		CU_ASSERT_EQUAL(weft__crdt_file_load(at(1), file, len_bytes, &valid_bytes), -WEFT_EPROTO);
+		file[bad] ^= 1;
+		CU_ASSERT(valid_bytes + CRDT_BLOCK_BYTES >= len_bytes);
+		CU_ASSERT(replicas[1].store.bytes + CRDT_BLOCK_BYTES >= replicas[0].store.bytes);
+	}
+	heal();
+	CU_ASSERT_EQUAL(replicas[1].store.entries.count, 100);
 }
 
 int main(int argc, char **argv)
@@ -350,7 +403,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_finished_sync_has_transferred_everything_despite_loss_and_writes),
 		SUITE_CASE(a_sync_from_a_starting_peer_or_to_a_discarding_one_is_partial),
 		SUITE_CASE(a_pull_of_version_0_1_gets_its_tag_back_unchanged),
-		SUITE_CASE(a_snapshot_loads_whole_or_not_at_all),
+		SUITE_CASE(a_frame_loads_whole_or_not_at_all),
+		SUITE_CASE(damage_costs_one_block_at_most_and_no_value_passes_for_a_frame),
 	};
 
 	return suite_main("crdt", cases, SUITE_COUNT(cases), argc, argv);
