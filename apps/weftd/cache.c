@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cache.h"
 
+#include <stdlib.h>
 #include <weft/log.h>
 #include <weft/members.h>
 #include <weft/problem.h>
 
 #define JOIN_TIMEOUT_NS UINT64_C(5000000000)
+#define HAND_OVER_POLL_NS UINT64_C(5000000)
 
 int cache_open(struct daemon_cache *cache, const struct setup *setup, struct weft_node *node,
 	       struct weft_worker *worker)
@@ -53,6 +55,23 @@ void cache_attach(struct daemon_cache *cache, struct weft_mesh *mesh)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "cache transfers", WEFT_NEVER,
 				   "failed to start: %s; restart weftd", weft_last_error());
 	}
+}
+
+void cache_hand_over(struct daemon_cache *cache)
+{
+	struct weft_blob_id *named;
+	size_t count;
+	int rc = 0;
+
+	if (!cache->cluster || !weft_cache_cluster_drain(cache->cluster))
+		return;
+	if (cache_names_list_ids(cache->names, &named, &count) < 0)
+		weft_log(WEFT_LOG_WARN, "cache", "named blobs may be lost: %s", weft_last_error());
+	while (cache->cluster && (rc = weft_cache_cluster_hand_over(cache->cluster, named, count)) == -WEFT_EAGAIN)
+		weft_worker_turn(cache->worker, weft_worker_renew_now(cache->worker) + HAND_OVER_POLL_NS);
+	if (rc < 0)
+		weft_log(WEFT_LOG_WARN, "cache", "blobs that only this host has are lost: %s", weft_last_error());
+	free(named);
 }
 
 void cache_close(struct daemon_cache *cache)

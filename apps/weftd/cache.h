@@ -22,6 +22,8 @@ int cache_open(struct daemon_cache *cache, const struct setup *setup, struct wef
 	       struct weft_worker *worker);
 /* Reaches other hosts through this mesh; NULL before it is closed. */
 void cache_attach(struct daemon_cache *cache, struct weft_mesh *mesh);
+/* Turns the worker until other hosts have its pinned and named blobs. */
+void cache_hand_over(struct daemon_cache *cache);
 void cache_close(struct daemon_cache *cache);
 
 #endif

@@ -15,6 +15,7 @@
 
 #define NAMESPACE "weft.cache"
 #define TIMEOUT_NS UINT64_C(10000000000)
+#define LOCAL_TIMEOUT_NS UINT64_C(2000000000)
 
 struct cache_names {
 	const struct setup *setup;
@@ -41,7 +42,8 @@ struct name_job {
 	struct weft_list link;
 	struct cache_names *names;
 	enum { JOB_GET, JOB_SET, JOB_DELETE, JOB_LIST, JOB_CHANGED } kind;
-	struct weft_cache_name_call *call;
+	struct weft_cache_name_call *call; /* NULL for weftd's own listing */
+	bool is_done;                      /* that has come back */
 	struct named_blob entry;
 	uint64_t if_version;
 	weft_cache_name_fn *visit;
@@ -79,6 +81,9 @@ static void deliver(struct weft_work_item *item, unsigned int events)
 	struct name_job *job = WEFT_CONTAINER_OF(item, struct name_job, item);
 
 	(void)events;
+	job->is_done = true;
+	if (job->kind == JOB_LIST && !job->call)
+		return;
 	if (job->status < 0)
 		weft_set_error(-job->status, "%s", job->error);
 	for (size_t i = 0; job->status == 0 && i < job->listed_count; i++)
@@ -209,10 +214,12 @@ static void on_change(int status, const struct weft_config_change *change, void 
 
 static void run_job(struct weft_work_item *item, unsigned int events)
 {
-	static const struct weft_config_range all = {NAMESPACE, "", 0, WEFT_CONFIG_LINEARIZABLE};
 	struct name_job *job = WEFT_CONTAINER_OF(item, struct name_job, item);
+	const struct weft_config_range all = {NAMESPACE, "", 0,
+					      job->call ? WEFT_CONFIG_LINEARIZABLE : WEFT_CONFIG_STALE};
 	struct cache_names *names = job->names;
-	uint64_t deadline_ns = weft_worker_renew_now(weft_control_worker(names->control)) + TIMEOUT_NS;
+	uint64_t deadline_ns = weft_worker_renew_now(weft_control_worker(names->control)) +
+			       (job->call ? TIMEOUT_NS : LOCAL_TIMEOUT_NS);
 	int rc = names->watch ? 0
 			      : weft_config_watch(names->control, NAMESPACE, "", 0, on_change, names, &names->watch);
 
@@ -292,6 +299,20 @@ static void on_all_changed(struct weft_work_item *item, unsigned int events)
 	weft_cache_holder_name_changed(*WEFT_CONTAINER_OF(item, struct cache_names, all_changed)->holder, NULL);
 }
 
+static void enqueue(struct cache_names *names, struct name_job *job)
+{
+	job->names = names;
+	job->item.run = run_job;
+	weft_list_push_back(&names->waiting, &job->link);
+	if (names->state == THREAD_NONE) {
+		if (weft_thread_start(run, names, 0, &names->thread) == 0)
+			names->state = THREAD_STARTING;
+		else
+			snprintf(names->start_error, sizeof names->start_error, "%s", weft_last_error());
+	}
+	dispatch(names);
+}
+
 static void submit(struct cache_names *names, const char *name, const struct name_job *wanted)
 {
 	struct name_job *job = malloc(sizeof *job);
@@ -301,17 +322,24 @@ static void submit(struct cache_names *names, const char *name, const struct nam
 		return;
 	}
 	*job = *wanted;
-	job->names = names;
-	job->item.run = run_job;
 	snprintf(job->entry.name, sizeof job->entry.name, "%s", name);
-	weft_list_push_back(&names->waiting, &job->link);
-	if (names->state == THREAD_NONE) {
-		if (weft_thread_start(run, names, 0, &names->thread) == 0)
-			names->state = THREAD_STARTING;
-		else
-			snprintf(names->start_error, sizeof names->start_error, "%s", weft_last_error());
-	}
-	dispatch(names);
+	enqueue(names, job);
+}
+
+int cache_names_list_ids(struct cache_names *names, struct weft_blob_id **ids, size_t *count)
+{
+	struct name_job job = {.kind = JOB_LIST};
+
+	enqueue(names, &job);
+	while (!job.is_done)
+		weft_worker_turn(names->worker, WEFT_NEVER);
+	*ids = calloc(job.listed_count + 1, sizeof **ids);
+	for (*count = 0; *ids && *count < job.listed_count; ++*count)
+		(*ids)[*count] = job.listed[*count].value.id;
+	free(job.listed);
+	if (job.status < 0)
+		return weft_set_error(-job.status, "%s", job.error);
+	return *ids ? 0 : weft_set_error(WEFT_ENOMEM, "no memory to list names");
 }
 
 static void get_name(void *user, const char *name, struct weft_cache_name_call *call)

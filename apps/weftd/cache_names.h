@@ -20,6 +20,9 @@ int cache_names_open(const struct setup *setup, struct weft_worker *worker, stru
 /* Before the holder is closed, with no turn of the worker in between. */
 void cache_names_close(struct cache_names **names);
 
+/* The blobs that have a name in this member's copy, for free(3). Turns the worker, and needs no majority. */
+int cache_names_list_ids(struct cache_names *names, struct weft_blob_id **ids, size_t *count);
+
 /* Whether a configuration key stores a cache name, and which. */
 bool cache_name_of_key(const char *ns, const char *path, char name[WEFT_CACHE_NAME_MAX + 1]);
 

@@ -252,7 +252,7 @@ static void *run(void *argument)
 		return NULL;
 	readiness_start(&overlay->readiness, overlay->api, overlay->state, &overlay->bridge);
 	weft_worker_run(overlay->worker);
-	readiness_hand_over(&overlay->readiness);
+	readiness_hand_over(&overlay->readiness, &overlay->cache);
 	leave(overlay);
 	close_mesh(overlay);
 	queries_close(&overlay->queries);

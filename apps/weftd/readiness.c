@@ -98,7 +98,7 @@ static void await_subscribers(const struct readiness *readiness)
 	}
 }
 
-void readiness_hand_over(struct readiness *readiness)
+void readiness_hand_over(struct readiness *readiness, struct daemon_cache *cache)
 {
 	struct weft_worker *worker = readiness->api->worker;
 	int rc;
@@ -109,6 +109,7 @@ void readiness_hand_over(struct readiness *readiness)
 	if (rc < 0)
 		weft_log(WEFT_LOG_WARN, "weftd", "replicated data that only this host has is lost: %s",
 			 weft_last_error());
+	cache_hand_over(cache);
 	await_subscribers(readiness);
 	atomic_store_explicit(&readiness->has_handed_over, true, memory_order_relaxed);
 }

@@ -6,6 +6,7 @@
 #ifndef WEFTD_READINESS_H
 #define WEFTD_READINESS_H
 
+#include "cache.h"
 #include "overlay_api.h"
 
 #include <weft/state_service.h>
@@ -29,7 +30,7 @@ void readiness_start(struct readiness *readiness, const struct overlay_api *api,
 /* Why it is not ready, as a static string; NULL once it is. On the runner, after each turn. */
 const char *readiness_reason(struct readiness *readiness, bool is_serving);
 /* Turns the worker until other hosts have what only this one has. */
-void readiness_hand_over(struct readiness *readiness);
+void readiness_hand_over(struct readiness *readiness, struct daemon_cache *cache);
 bool readiness_has_handed_over(const struct readiness *readiness);
 
 #endif

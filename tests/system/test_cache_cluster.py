@@ -298,3 +298,26 @@ def test_names_are_cluster_wide_also_on_a_mirror(cluster, scratch):
     cache(voter, "rm", "models//current")
     assert cache(mirror, "get", "models//current", check=False).returncode != 0
     assert [host.member.stop() for host in (mirror, voter)] == [0, 0]
+
+
+def test_a_stopping_member_hands_over_pinned_and_named_blobs(cluster, scratch):
+    staying, leaving = cluster.up(2, *PATIENT, voters=1)
+    pinned, named, copied, plain = (random_file(scratch, size) for size in (3 * MIB, 1000, 2000, 3000))
+    ids = [put(leaving, path, "--pin") for path in (pinned, copied)]
+    put(staying, copied)
+    put(leaving, named, "--name", "model")
+    put(leaving, plain)
+    assert leaving.member.stop() == 0 and "are lost" not in leaving.member.stderr
+    assert (counter(staying, "blobs"), counter(staying, "fetched_bytes")) == (3, 3 * MIB + 1000)
+    assert sorted(blob["id"] for blob in json.loads(cache(staying, "ls", "--json").stdout) if blob["pinned"]) == sorted(ids)
+    assert_gets(staying, ids[0], pinned)
+    assert_gets(staying, "model", named)
+    assert staying.member.stop() == 0 and "no other host took 3 of 3" in staying.member.stderr
+
+
+def test_a_hand_over_of_blobs_skips_a_member_without_room(cluster, scratch):
+    leaving, _, roomy = cluster.up(3, *PATIENT, voters=1, host_options={"h2": ("--cache-budget", "4M")})
+    for size in 5 * MIB, 6 * MIB:
+        put(leaving, random_file(scratch, size), "--pin")
+    assert leaving.member.stop() == 0 and "are lost" not in leaving.member.stderr
+    assert counter(roomy, "blobs") == 2

@@ -139,3 +139,20 @@ int weft__handle_stats(struct cache_request *request)
 	weft__cache_request_reply(request, &stats, sizeof stats, -1);
 	return CACHE_REPLIED;
 }
+
+size_t weft__holder_owners(const struct weft_cache_holder *holder, cache_owner_fn *visit, void *user)
+{
+	const struct s3fifo_queue *queues[] = {&holder->fifo.main, &holder->fifo.small};
+	size_t count = 0;
+
+	for (size_t queue = 0; queue < 2; queue++) {
+		WEFT_LIST_FOR_EACH(at, &queues[queue]->entries) {
+			const struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, entry.link);
+
+			for (unsigned int i = 0; visit && i < blob->owner_count; i++)
+				visit(&blob->id, blob->owners[i].user->uid, blob->owners[i].pinned, user);
+			count += blob->owner_count;
+		}
+	}
+	return count;
+}

@@ -72,6 +72,10 @@ void weft__holder_release(struct cache_ref *ref);
 /* As weft_cache_pin by that user. */
 int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned);
 
+typedef void cache_owner_fn(const struct weft_blob_id *id, uint32_t uid, bool is_pinned, void *user);
+/* Visits each owner of each blob, and returns their number. visit may be NULL, and must not call the holder. */
+size_t weft__holder_owners(const struct weft_cache_holder *holder, cache_owner_fn *visit, void *user);
+
 /* ---- writing ---- */
 
 /* A blob that is filled chunk by chunk. Clients see nothing of it until all chunks are verified. */

@@ -143,6 +143,12 @@ static void count_malformed(struct weft_cache_cluster *cluster)
 		weft_log(WEFT_LOG_WARN, "cache", "malformed messages from other members: %" PRIu64, cluster->malformed);
 }
 
+static void on_report(struct weft_cache_cluster *cluster, uint64_t from, const struct weft__transfer_message *report)
+{
+	weft__cache_broadcast_on_report(cluster, from, report);
+	weft__hand_over_on_report(cluster, from, report);
+}
+
 static void on_overlay_message(const struct weft_overlay_message *received, void *user)
 {
 	struct weft_cache_cluster *cluster = user;
@@ -155,7 +161,7 @@ static void on_overlay_message(const struct weft_overlay_message *received, void
 	else if (message.type == TRANSFER_PUSH)
 		weft__fetch_on_push(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_REPORT)
-		weft__cache_broadcast_on_report(cluster, received->origin, &message);
+		on_report(cluster, received->origin, &message);
 	else
 		weft__search_on_answer(cluster, received->origin, &message);
 	weft__transfer_wake(cluster);
@@ -299,6 +305,7 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 	weft__cache_broadcast_close(cluster);
 	weft__fetch_close(cluster);
 	weft__search_close(cluster);
+	weft__hand_over_close(cluster);
 	weft_mesh_serve(cluster->mesh, WEFT_CACHE_MESH_SERVICE, NULL);
 	if (cluster->holder)
 		weft__holder_set_remote(cluster->holder, NULL, NULL);

@@ -77,7 +77,7 @@ static int take_push(struct weft_cache_cluster *cluster, uint64_t origin, const 
 	char name[WEFT_NAME_MAX + 1];
 	int rc;
 
-	if (!cluster->holder)
+	if (!cluster->holder || cluster->is_draining) /* a broadcast to all skips it */
 		return -WEFT_ENOTSUP;
 	if (weft__holder_authorize_member(cluster->holder, weft__transfer_name(cluster, origin, name), true) < 0)
 		return -WEFT_EACCES;
@@ -125,7 +125,9 @@ void weft__fetch_end(struct cache_fetch *fetch, int status)
 		else /* another user may have other sources */
 			weft__fetch_for_client(cluster, request);
 	}
-	if (status == 0 && fetch->push.pin)
+	if (cluster->is_draining)
+		report.status = -WEFT_ENOTSUP;
+	else if (status == 0 && fetch->push.pin)
 		report.status = weft__holder_pin(cluster->holder, &fetch->id, fetch->uid, true);
 	if (fetch->push.origin)
 		weft__transfer_send(cluster, fetch->push.origin, &report);

@@ -144,8 +144,10 @@ void weft__search_on_answer(struct weft_cache_cluster *cluster, uint64_t from,
 	}
 	if (holders.member_count && search->parent)
 		weft__transfer_send(cluster, search->parent, &holders);
-	else if (holders.member_count)
+	if (holders.member_count && !search->parent) {
 		weft__fetch_found(cluster, &search->id, search->tag, holders.members, holders.member_count);
+		weft__hand_over_searched(cluster, search->tag, holders.members[0]);
+	}
 }
 
 void weft__search_member_lost(struct weft_cache_cluster *cluster, uint64_t member)
@@ -175,6 +177,8 @@ void weft__search_step(struct weft_cache_cluster *cluster)
 									     .number = search->reached});
 		else
 			weft__fetch_searched(cluster, &search->id, search->tag, search->reached);
+		if (!search->parent)
+			weft__hand_over_searched(cluster, search->tag, 0);
 		drop(cluster, search);
 	}
 }

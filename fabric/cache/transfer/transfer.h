@@ -38,6 +38,9 @@ struct weft_cache_cluster {
 
 	uint64_t recent_queries[TRANSFER_RECENT_QUERIES];
 	unsigned int query_count;
+
+	bool is_draining;                  /* it refuses pushes */
+	struct cache_hand_over *hand_over; /* NULL until that starts */
 };
 
 /* ---- cluster.c ---- */
@@ -111,5 +114,13 @@ void weft__cache_broadcast_on_report(struct weft_cache_cluster *cluster, uint64_
 void weft__cache_broadcast_member_lost(struct weft_cache_cluster *cluster, uint64_t member);
 void weft__cache_broadcast_step(struct weft_cache_cluster *cluster);
 void weft__cache_broadcast_close(struct weft_cache_cluster *cluster);
+
+/* ---- hand_over.c ---- */
+
+/* A search has found that holder, or has ended if it is 0. */
+void weft__hand_over_searched(struct weft_cache_cluster *cluster, uint64_t tag, uint64_t holder);
+void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from,
+			       const struct weft__transfer_message *report);
+void weft__hand_over_close(struct weft_cache_cluster *cluster);
 
 #endif

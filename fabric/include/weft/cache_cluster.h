@@ -29,6 +29,16 @@ WEFT_API int weft_cache_cluster_open(struct weft_node *node, struct weft_worker 
  */
 WEFT_API void weft_cache_cluster_close(struct weft_cache_cluster **cluster);
 
+/* Refuses broadcasts and hand-overs of other members from now on. Returns whether it has any blob. Thread: the worker's owner. */
+WEFT_API bool weft_cache_cluster_drain(struct weft_cache_cluster *cluster);
+/*
+ * Drains, and makes sure that another member has each blob that is pinned here or listed in named. Call it between turns, at
+ * least every 100 ms, while it returns -WEFT_EAGAIN, which is 30 s at most. The first call selects the blobs. Borrows named.
+ * -WEFT_EUNREACHABLE: no member took some of them. -WEFT_ENOMEM. Thread: the worker's owner.
+ */
+WEFT_API int weft_cache_cluster_hand_over(struct weft_cache_cluster *cluster, const struct weft_blob_id *named,
+					  size_t named_count);
+
 WEFT_END_DECLS
 
 #endif

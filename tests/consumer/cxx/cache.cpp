@@ -127,6 +127,8 @@ void call_cache()
 	while (!is_done)
 		weft_worker_turn(worker, weft_worker_renew_now(worker) + 10000000);
 	client.join();
+	weft_cache_cluster_drain(cluster);
+	REQUIRE(weft_cache_cluster_hand_over(cluster, nullptr, 0) != -WEFT_EAGAIN); // it is alone
 	weft_cache_cluster_close(&cluster);
 	weft_cache_holder_close(&holder);
 	weft_mesh_close(&mesh);
