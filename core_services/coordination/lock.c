@@ -9,14 +9,12 @@
 #include "coordination/counters.h"
 
 #include <inttypes.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <weft/clock.h>
 #include <weft/lock.h>
-#include <weft/log.h>
 #include <weft/opts.h>
 
 #define MILLISECOND_NS UINT64_C(1000000)
@@ -25,7 +23,6 @@
 #define RECHECK_NS (250 * MILLISECOND_NS) /* a stopped predecessor wakes nobody */
 #define FLUSH_TURNS 4                     /* the registration's timer, the connection's poller, and two to spare */
 #define CHECKS_PER_DOUBT 8
-#define DOUBT_MARGIN_NS (3000 * MILLISECOND_NS) /* the leader allows for grace less this, or for the default */
 #define DOUBT_DEFAULT_NS (2000 * MILLISECOND_NS)
 #define ELECTION "weft.election"
 #define WHOLE_NAME UINT64_MAX
@@ -144,6 +141,7 @@ static int enqueue(struct weft_lock *lock)
 	opts.capabilities = lock->kind;
 	opts.tags = lock->preferred_zone;
 	opts.load_interval_ns = RETRY_NS;
+	opts.probe_timeout_ns = lock->opts.doubt_ns; /* for the leader; see runner/front/exclusive.c */
 	opts.on_event = on_registration;
 	opts.user = lock;
 	rc = weft_registry_register_async(lock->control, lock->name, &opts, lock->deadline_ns, on_registered, lock);
@@ -350,20 +348,6 @@ static int configure(struct weft_lock *lock, const char *name, const struct weft
 	return 0;
 }
 
-/* Only a warning: with fencing tokens a long doubt time is a valid choice. */
-static void check_doubt_time(const struct weft_lock *lock)
-{
-	static atomic_flag has_warned = ATOMIC_FLAG_INIT; /* guards no other data, so relaxed */
-	uint64_t grace_ns = weft_control_grace_ns(lock->control), doubt_ns = lock->opts.doubt_ns;
-
-	if (grace_ns && doubt_ns > DOUBT_DEFAULT_NS && (doubt_ns > grace_ns || grace_ns - doubt_ns < DOUBT_MARGIN_NS) &&
-	    !atomic_flag_test_and_set_explicit(&has_warned, memory_order_relaxed))
-		weft_log(
-			WEFT_LOG_WARN, "lock",
-			"%s can have two holders in a partition: keep the doubt time (%g s) 3 s below weftd's grace (%g s)",
-			lock->name, (double)doubt_ns / 1e9, (double)grace_ns / 1e9);
-}
-
 static int request(struct weft_control *control, const char *name, const struct weft_lock_opts *opts, bool is_election,
 		   uint64_t deadline_ns, weft_lock_fn *done, struct weft_lock **out)
 {
@@ -380,10 +364,8 @@ static int request(struct weft_control *control, const char *name, const struct 
 	weft_timer_init(&lock->step, on_step, lock);
 	weft__coordination_counters_open();
 	rc = configure(lock, name, opts, is_election);
-	if (rc == 0) {
-		check_doubt_time(lock);
+	if (rc == 0)
 		rc = enqueue(lock);
-	}
 	if (rc < 0)
 		free(lock);
 	else

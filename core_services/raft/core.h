@@ -117,6 +117,8 @@ struct raft_leading {
 	bool owes_timeout_now;
 	bool bulk; /* its appends have RAFT_FLAG_BULK */
 	uint64_t next_snapshot_beat;
+	uint64_t longest_used_ns; /* when a lease may last have been based on reads.longest_ms */
+	uint64_t forgotten_ns;    /* see weft__raft_forgotten_renewal_ns */
 };
 
 /* One batch of this member's reads is under way at a time; those that come meanwhile are the next. */
@@ -127,6 +129,7 @@ struct raft_reads {
 	uint64_t retry_ns;
 	bool is_quiet;        /* only a renewal waits */
 	uint32_t election_ms; /* the voters' shortest timeout, as of the last confirmed read; 0: unknown */
+	uint32_t longest_ms;  /* the longest that a running lease may be based on, as the leader tells */
 };
 
 /* A snapshot that comes; snapshot.index 0: none does. */

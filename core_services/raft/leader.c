@@ -22,6 +22,7 @@ void weft__raft_become_leader(struct raft *raft)
 		.widen_ns = RAFT_NEVER,
 		.goal_index = first_index,
 		.next_goal_index = first_index,
+		.longest_used_ns = raft->now_ns,
 	};
 	weft__raft_reset_peers(raft);
 	/* Most have what we have, and are spared the round trip of a probe. */

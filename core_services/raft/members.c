@@ -52,6 +52,9 @@ static void make_peers(struct raft *raft)
 	raft->voter_count = raft->peer_count;
 	add_peers(raft, false, known, known_count);
 	raft->self = weft__raft_peer(raft, raft->opts.id);
+	for (unsigned int i = 0; i < known_count; i++) /* a lease outlasts its member's removal */
+		if (known[i].read_ns > raft->leading.forgotten_ns && !weft__raft_peer(raft, known[i].id))
+			raft->leading.forgotten_ns = known[i].read_ns;
 }
 
 void weft__raft_reset_peers(struct raft *raft)

@@ -44,7 +44,10 @@ struct raft_head {
 		uint32_t count, quiet_ms, membership_bytes, election_ms;
 	};
 	uint64_t group, from, to, term;
-	uint64_t index, log_term;
+	union {
+		uint64_t index, longest_election_ms;
+	};
+	uint64_t log_term;
 	union {
 		uint64_t commit_index, held_index, offset_bytes;
 	};

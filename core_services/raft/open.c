@@ -10,7 +10,7 @@ void weft__raft_opts_init(struct raft_opts *opts)
 {
 	*opts = (struct raft_opts){
 		.heartbeat_ns = 50 * RAFT_MS,
-		.election_ns = 300 * RAFT_MS,
+		.election_ns = RAFT_DEFAULT_ELECTION_MS * RAFT_MS,
 		.quiet_ns = 1000 * RAFT_MS,
 		.batch_bytes = 64u << 10,
 		.flight_bytes = 4u << 20,
@@ -61,6 +61,7 @@ int weft__raft_open(const struct raft_opts *opts, const struct raft_snapshot *sn
 		return weft_set_error(WEFT_ENOMEM, "raft: no memory for a member");
 	raft->opts = *opts;
 	raft->timeout_beats = opts->election_ns / opts->heartbeat_ns;
+	raft->reads.longest_ms = (uint32_t)(opts->past_election_ns / RAFT_MS);
 	weft_random_seed(&raft->random, opts->seed);
 	raft->log.block_bytes = raft->proposals.block_bytes = BATCHES_IN_BLOCK * opts->batch_bytes;
 	raft->receiving.chunks.block_bytes = BATCHES_IN_BLOCK * opts->chunk_bytes;

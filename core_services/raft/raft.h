@@ -20,18 +20,22 @@ struct raft_log;
 /* A value of RAFT_TROUBLE that is only reported to the leader. Unlike the others, it has no effect on who leads. */
 #define RAFT_STARTING 0x80
 
+#define RAFT_DEFAULT_ELECTION_MS 300u
+#define RAFT_ELECTION_MAX_MS 60000u
+
 struct raft_opts {
 	uint64_t id;
 	uint64_t group; /* in each message; those of other groups are refused */
 	uint64_t seed;  /* another one at each start */
 	uint64_t heartbeat_ns;
-	uint64_t election_ns;  /* timeouts are drawn from one to two of these */
-	uint64_t quiet_ns;     /* between heartbeats of a group that has nothing to do; 0: it is never quiet */
-	size_t batch_bytes;    /* of entries in a message, unless it has only one */
-	size_t flight_bytes;   /* of entries, or of a snapshot, sent to one member and not acknowledged */
-	size_t bulk_bytes;     /* of both, for all members together, beyond which timeouts are longer */
-	size_t chunk_bytes;    /* of a snapshot in a message */
-	size_t backlog_bytes;  /* of entries not committed, or not durable here, beyond which no more are taken */
+	uint64_t election_ns;      /* timeouts are drawn from one to two of these */
+	uint64_t past_election_ns; /* weft__raft_longest_election_ns before the restart, or 0 */
+	uint64_t quiet_ns;         /* between heartbeats of a group that has nothing to do; 0: it is never quiet */
+	size_t batch_bytes;        /* of entries in a message, unless it has only one */
+	size_t flight_bytes;       /* of entries, or of a snapshot, sent to one member and not acknowledged */
+	size_t bulk_bytes;         /* of both, for all members together, beyond which timeouts are longer */
+	size_t chunk_bytes;        /* of a snapshot in a message */
+	size_t backlog_bytes;      /* of entries not committed, or not durable here, beyond which no more are taken */
 	size_t retain_bytes;   /* of applied entries kept in memory for those that lag; who lags more gets a snapshot */
 	size_t recovery_bytes; /* the same, while somebody gets a snapshot or catches up from one */
 	/* Asked by a leader for each command that is forwarded to it: one with an error stays out of the log. May be NULL. */
@@ -170,6 +174,10 @@ const struct raft_membership *weft__raft_membership(const struct raft *raft);
 const struct raft_log *weft__raft_entries(const struct raft *raft);
 /* The shortest election timeout of this member and the voters, as of its last confirmed read. */
 uint64_t weft__raft_shortest_election_ns(const struct raft *raft);
+/* The longest that a running lease may be based on; at least this member's, and the default. */
+uint64_t weft__raft_longest_election_ns(const struct raft *raft);
+/* Of a leader: the latest renewal that neither its members' progress nor the longest timeout accounts for. */
+uint64_t weft__raft_forgotten_renewal_ns(const struct raft *raft);
 /* Drops the entries up to index from memory, so that members that lack them get a snapshot. False: not yet applied and durable. */
 bool weft__raft_drop_entries(struct raft *raft, uint64_t index);
 /* Index, term and membership for a snapshot of what has been applied. */

@@ -7,6 +7,7 @@
 #include "raft/core.h"
 
 #define WIDEN_NS RAFT_MS
+#define LEASE_REST_NS (5000 * RAFT_MS) /* with two election timeouts, longer than any member or mirror serves */
 
 static bool is_witness(const struct raft *raft, const struct raft_peer *peer, uint64_t reader, uint64_t round)
 {
@@ -80,18 +81,45 @@ static uint32_t own_election_ms(const struct raft *raft)
 	return (uint32_t)(raft->opts.election_ns / RAFT_MS);
 }
 
-/* On the leader. For a voter that it has not heard yet, what the last leader said still holds. */
+/* On the leader. For a voter that it has not heard yet, what the last leader said still holds, or else the default. */
 static uint32_t shortest_election_ms(const struct raft *raft)
 {
 	uint32_t shortest_ms = own_election_ms(raft);
 
 	for (const struct raft_peer *peer = raft->peers; peer < raft->peers + raft->voter_count; peer++) {
-		uint32_t its_ms = peer->election_ms ?: raft->reads.election_ms;
+		uint32_t its_ms = peer->election_ms ?: raft->reads.election_ms ?: RAFT_DEFAULT_ELECTION_MS;
 
-		if (peer != raft->self && its_ms)
+		if (peer != raft->self)
 			shortest_ms = MIN(shortest_ms, its_ms);
 	}
 	return shortest_ms;
+}
+
+/* On the leader: the timeout for a lease that it grants now. A longer one is remembered until its leases have ended. */
+static uint32_t grant_election_ms(struct raft *raft)
+{
+	uint32_t shortest_ms = shortest_election_ms(raft);
+	struct raft_leading *leading = &raft->leading;
+
+	if (shortest_ms < raft->reads.longest_ms) {
+		if (raft->now_ns < leading->longest_used_ns + 2 * RAFT_MS * raft->reads.longest_ms + LEASE_REST_NS)
+			return shortest_ms;
+		if (raft->reads.longest_ms * RAFT_MS > MAX(raft->opts.election_ns, RAFT_DEFAULT_ELECTION_MS * RAFT_MS))
+			leading->forgotten_ns = raft->now_ns; /* their holders may still be in doubt */
+	}
+	leading->longest_used_ns = raft->now_ns;
+	raft->reads.longest_ms = shortest_ms;
+	return shortest_ms;
+}
+
+uint64_t weft__raft_longest_election_ns(const struct raft *raft)
+{
+	return MAX(raft->opts.election_ns, MAX(raft->reads.longest_ms, RAFT_DEFAULT_ELECTION_MS) * RAFT_MS);
+}
+
+uint64_t weft__raft_forgotten_renewal_ns(const struct raft *raft)
+{
+	return raft->leading.forgotten_ns;
 }
 
 uint64_t weft__raft_shortest_election_ns(const struct raft *raft)
@@ -119,7 +147,8 @@ bool weft__raft_next_read_reply(struct raft *raft, struct raft_peer *peer, struc
 		return false;
 	head = weft__raft_send(raft, action, RAFT_MSG_READ_REPLY, peer->id);
 	head->read_id = peer->read_id;
-	head->election_ms = shortest_election_ms(raft);
+	head->election_ms = grant_election_ms(raft);
+	head->longest_election_ms = raft->reads.longest_ms > RAFT_DEFAULT_ELECTION_MS ? raft->reads.longest_ms : 0;
 	head->commit_index = raft->commit_index;
 	/* A lease must not run out behind uncommitted entries on a slow link. */
 	action->overtakes = peer->held_index >= raft->commit_index && peer->held_index + 1 < peer->next_index;
@@ -142,8 +171,10 @@ void weft__raft_on_read_reply(struct raft *raft, const struct raft_head *head)
 	struct raft_reads *reads = &raft->reads;
 
 	weft__raft_learn_commit(raft, head->commit_index);
-	if ((reads->phase == RAFT_READS_DUE || reads->phase == RAFT_READS_ASKED) && head->read_id == reads->id)
+	if ((reads->phase == RAFT_READS_DUE || reads->phase == RAFT_READS_ASKED) && head->read_id == reads->id) {
 		confirm(reads, head->commit_index, head->election_ms);
+		reads->longest_ms = (uint32_t)MIN(head->longest_election_ms, RAFT_ELECTION_MAX_MS);
+	}
 }
 
 void weft__raft_retry_reads(struct raft *raft)
@@ -188,7 +219,7 @@ bool weft__raft_next_readable(struct raft *raft, struct raft_action *action)
 
 	if (reads->phase == RAFT_READS_ASKED && raft->state == RAFT_LEADER &&
 	    is_confirmed(raft, raft->opts.id, reads->round))
-		confirm(reads, raft->commit_index, shortest_election_ms(raft));
+		confirm(reads, raft->commit_index, grant_election_ms(raft));
 	if (reads->phase != RAFT_READS_CONFIRMED || raft->applied_index < reads->index)
 		return false;
 	reads->phase = RAFT_READS_IDLE;

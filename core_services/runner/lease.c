@@ -12,7 +12,7 @@
 #define RENEW_NS (450 * RUNNER_MS)         /* with every second review */
 #define RENEWALS_NS (1000 * RUNNER_MS)     /* two of them */
 #define DOUBT_NS (2000 * RUNNER_MS)        /* a holder's default, which is safe with any grace */
-#define DOUBT_MARGIN_NS (3000 * RUNNER_MS) /* so is a doubt time this far below the grace (weft/lock.h) */
+#define DOUBT_MARGIN_NS (3000 * RUNNER_MS) /* so is a doubt time this far below the grace */
 #define STOP_NS (400 * RUNNER_MS)          /* for a holder to stop */
 #define DRIFT_DIVISOR 500                  /* clock rates differ by at most 0.2% */
 
@@ -50,6 +50,7 @@ void weft__member_lease_acked(struct replica *replica, uint64_t ticket)
 	/* Any voter may lead next, and waits by its own timeout. */
 	lease->end_ns = lease->sent_ns + lease_ns(replica, weft__raft_shortest_election_ns(replica->raft));
 	replica->stirred = true; /* the next one may be due already */
+	weft__lease_file_update(replica, weft__raft_longest_election_ns(replica->raft));
 }
 
 static bool has_sessions(const struct replica *replica)
@@ -98,16 +99,23 @@ bool weft__member_lease_holds(struct replica *replica, uint64_t now_ns)
 	return false;
 }
 
-bool weft__replica_is_fenced(const struct replica *replica, uint64_t id, const char *name, uint64_t since_ns,
-			     uint64_t now_ns)
+static uint64_t leader_wait_ns(const struct replica *replica, uint64_t doubt_ns)
 {
-	uint64_t grace_ns = MIN(replica->opts.grace_ns, WEFT_NEVER / 2);
-	uint64_t doubt_ns = MAX(grace_ns, DOUBT_NS + DOUBT_MARGIN_NS) - DOUBT_MARGIN_NS;
-	uint64_t wait_ns = lease_ns(replica, replica->raft_opts.election_ns) + doubt_ns + STOP_NS;
+	/* Programs of version 0.1.0 do not declare their doubt time, and were told to keep it below the grace. */
+	uint64_t undeclared_ns = MAX(replica->opts.grace_ns, DOUBT_NS + DOUBT_MARGIN_NS) - DOUBT_MARGIN_NS;
+	uint64_t wait_ns = MIN(MAX(doubt_ns, undeclared_ns), WEFT_NEVER / 2) + STOP_NS +
+			   lease_ns(replica, weft__raft_longest_election_ns(replica->raft));
+
+	return wait_ns + wait_ns / DRIFT_DIVISOR;
+}
+
+bool weft__replica_is_fenced(const struct replica *replica, uint64_t id, const char *name, uint64_t doubt_ns,
+			     uint64_t since_ns, uint64_t now_ns)
+{
+	uint64_t wait_ns = leader_wait_ns(replica, doubt_ns);
 	struct raft_progress progress;
 
-	wait_ns += wait_ns / DRIFT_DIVISOR;
-	if (now_ns < since_ns + wait_ns)
+	if (now_ns < MAX(since_ns, weft__raft_forgotten_renewal_ns(replica->raft)) + wait_ns)
 		return false;
 	if (id == replica->self.id)
 		return true;

@@ -13,7 +13,6 @@
 #define CLUSTER_MAX_BYTES 32
 #define ZONE_MAX_BYTES 32
 #define HEARTBEAT_MAX_MS 1000u /* that of a quiet group, which all other time limits allow for */
-#define ELECTION_MAX_MS 60000u
 #define TIMEOUT_MAX_MS 3600000u
 #define OVERLAY_LINKS_MAX 512 /* for a worker that weftd attaches to the node */
 #define HEARTBEATS_PER_TIMEOUT 6u
@@ -70,7 +69,7 @@ static int check_times(const struct weft_member_opts *opts)
 {
 	uint64_t election_ns = opts->election_timeout_ns, heartbeat_ns = opts->heartbeat_ns;
 
-	if ((election_ns && check_time("election_timeout", election_ns, 3, ELECTION_MAX_MS) < 0) ||
+	if ((election_ns && check_time("election_timeout", election_ns, 3, RAFT_ELECTION_MAX_MS) < 0) ||
 	    (heartbeat_ns && check_time("heartbeat", heartbeat_ns, 1, HEARTBEAT_MAX_MS) < 0) ||
 	    check_time("request_timeout", opts->request_timeout_ns, 1, TIMEOUT_MAX_MS) < 0 ||
 	    check_time("drain_timeout", opts->drain_timeout_ns, 1, TIMEOUT_MAX_MS) < 0)

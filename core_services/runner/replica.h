@@ -51,8 +51,8 @@ bool weft__replica_is_current(const struct replica *replica);
  */
 bool weft__replica_misses(const struct replica *replica, uint64_t id, const char *name);
 /* Whether the lock holders of a member, which have been missed since then, must have stopped by their own clocks. */
-bool weft__replica_is_fenced(const struct replica *replica, uint64_t id, const char *name, uint64_t since_ns,
-			     uint64_t now_ns);
+bool weft__replica_is_fenced(const struct replica *replica, uint64_t id, const char *name, uint64_t doubt_ns,
+			     uint64_t since_ns, uint64_t now_ns);
 /* Readers must not trust this member's state beyond that time, on the worker's clock. */
 uint64_t weft__replica_lease_end_ns(const struct replica *replica);
 

@@ -103,6 +103,7 @@ int weft__replica_restore(struct replica *replica)
 
 	if (rc < 0)
 		return rc;
+	weft__lease_file_load(replica);
 	snapshot = weft__storage_snapshot(replica->storage);
 	rc = take_identity(replica);
 	if (rc == 0)

@@ -68,8 +68,9 @@ struct mirroring {
 struct member_lease {
 	uint64_t ticket, sent_ns; /* of the latest renewal; ticket 0: it is acknowledged */
 	uint64_t end_ns;
-	uint64_t served_ns; /* when the member last could serve */
-	uint64_t flush_ns;  /* the same, if the write that follows a gap succeeds; 0: none is under way */
+	uint64_t saved_election_ns; /* what the data directory says */
+	uint64_t served_ns;         /* when the member last could serve */
+	uint64_t flush_ns;          /* the same, if the write that follows a gap succeeds; 0: none is under way */
 };
 
 struct revision_gap {
@@ -221,6 +222,12 @@ void weft__member_lease_renew(struct replica *replica, uint64_t now_ns);
 void weft__member_lease_acked(struct replica *replica, uint64_t ticket);
 /* Whether a member that is otherwise current may serve. */
 bool weft__member_lease_holds(struct replica *replica, uint64_t now_ns);
+
+/* lease_file.c */
+/* Before Raft is opened: sets its past_election_ns. */
+void weft__lease_file_load(struct replica *replica);
+/* Waits for the disk if the timeout differs from the saved one. */
+void weft__lease_file_update(struct replica *replica, uint64_t election_ns);
 
 /* snapshots.c */
 void weft__snapshots_act(struct replica *replica, const struct raft_action *action);

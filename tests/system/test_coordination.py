@@ -40,8 +40,7 @@ def test_library_calls(member, program):
 def test_a_killed_holder_passes_the_lock_on(member):
     first = member.start("weft", "lock", "job", *PATIENT, *HOLD)
     first.expect("holds")
-    assert "two holders" in first.stderr
-    assert member.run("weft", "lock", "other", "--", "true").stderr == ""
+    assert first.stderr == ""
     second = member.start("weft", "lock", "job", *PATIENT, *HOLD)
     await_queue(member, "job", 2)
     refused = member.run("weft", "lock", "job", "--no-wait", "--timeout", "60s", "--", "true", check=False)

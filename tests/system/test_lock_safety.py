@@ -2,9 +2,11 @@
 """A holder that is cut off stops before the next one starts (docs/lock-safety.md)."""
 import pytest
 
-from harness import eventually
+from cluster import succeed
+from harness import SOURCE, eventually
 
 HOLDERS = {"lock": ("lock",), "election": ("elect",), "name": ("registry", "register", "--unique", "--standby")}
+HOLD = "sh", "-c", "echo holds; sleep 600"
 
 
 def drop_packets(source, destination):
@@ -16,18 +18,19 @@ def full(*values):
     return pytest.param(*values, marks=pytest.mark.full)
 
 
-@pytest.mark.parametrize("role, direction, options", [
-    ("follower", "out", "--grace 1s"),
-    full("follower", "out", "--election-timeout 1s"),
-    full("leader", "in", "--grace 1s"),
-    full("mirror", "out", "--grace 1s")])
-def test_a_one_way_partition_never_gives_two_holders(cluster, role, direction, options):
+@pytest.mark.parametrize("role, direction, options, doubt", [
+    ("follower", "out", "--grace 1s", "2s"),
+    full("follower", "out", "--grace 1s", "12s"),
+    full("follower", "out", "--election-timeout 1s", "2s"),
+    full("leader", "in", "--grace 1s", "2s"),
+    full("mirror", "out", "--grace 1s", "2s")])
+def test_a_one_way_partition_never_gives_two_holders(cluster, role, direction, options, doubt):
     mirrors = int(role == "mirror")
     hosts = cluster.up(3 + mirrors, *options.split(), mirrors=mirrors)
     leader = cluster.leader()
     victim = leader if role == "leader" else [host for host in hosts if host is not leader][-1]
     others = [host for host in hosts if host is not victim]
-    first = [victim.start("weft", *words, name, "--", "flock", name, "sh", "-c", "echo holds; sleep 600")
+    first = [victim.start("weft", *words, name, "--doubt", doubt, "--", "flock", name, *HOLD)
              for name, words in HOLDERS.items()]
     for holder in first:
         holder.expect("holds")
@@ -42,3 +45,49 @@ def test_a_one_way_partition_never_gives_two_holders(cluster, role, direction, o
     for host in hosts:
         host.run("ip", "neigh", "flush", "dev", "eth0", "nud", "permanent")
     eventually(lambda: victim.run("weft", "lock", "lock", "--", "true", check=False).returncode == 0, "the lock again")
+
+
+@pytest.mark.full
+def test_a_name_waits_for_its_owners_doubt_time_but_not_for_a_waiters(cluster):
+    leader, victim = cluster.up(2, "--grace", "1s", voters=1)
+    owner = victim.start("weft", *HOLDERS["name"], "name", "--doubt", "10m", "--", *HOLD)
+    for holder in owner, victim.start("weft", "lock", "job", "--", *HOLD):
+        holder.expect("holds")
+    victim.start("weft", "lock", "job", "--doubt", "10m", "--", *HOLD)
+    eventually(lambda: succeed(leader, "registry", "ls", "job").count("default/job") == 2, "the waiter")
+    cluster.network.block((leader, victim))
+    leader.run("weft", "lock", "job", "--", "true")
+    assert leader.run("weft", "registry", "register", "--unique", "name", "--", "true", check=False).returncode == 4
+    cluster.network.block()
+    succeed(victim, "registry", "lookup", "name")
+    assert owner.popen.poll() is None
+
+
+@pytest.mark.full
+def test_an_owner_that_learns_of_its_loss_stops_before_its_doubt_time(cluster):
+    leader, victim = cluster.up(2, "--grace", "1s", voters=1)
+    # Like a program of version 0.1.0, it seems to have the default doubt time: the first tag counts.
+    owner = victim.start("weft", *HOLDERS["name"], "name", "--tags", "weft.doubt=2000", "--doubt", "10m", "--", *HOLD)
+    owner.expect("holds")
+    cluster.network.block((leader, victim))
+    eventually(lambda: "default/name" not in succeed(leader, "registry", "ls"), "the expiry")
+    cluster.network.block()
+    assert owner.wait() == 4 and "default/name is lost" in owner.stderr
+
+
+def test_a_long_election_timeout_is_remembered_across_a_restart(host):
+    golden, file = (SOURCE / "tests/system/lease-v1.txt").read_text(), host.directory / "data/lease"
+
+    def run_member(*options):
+        member = host.weftd("--founders", 1, "--data-dir", "data", *options)
+        host.await_cluster()
+        assert member.stop() == 0
+        return member.stderr
+
+    run_member()
+    assert not file.exists()
+    run_member("--election-timeout", "1500ms")
+    assert file.read_text() == golden
+    assert "cannot be read" not in run_member() and file.read_text() == golden
+    file.write_text(golden.replace("lease 1 ", "lease 2 "))
+    assert "lease cannot be read" in run_member()

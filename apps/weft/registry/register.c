@@ -19,6 +19,7 @@ struct wrapper {
 	struct registry_args *args;
 	struct foreground_job job;
 	struct weft_instance instance;
+	char tags[512]; /* more than an instance holds, so the registry refuses what is truncated here */
 	bool lost;
 };
 
@@ -137,6 +138,19 @@ static int export_network(const struct wrapper *wrapper)
 	       (!has_security_settings() && setenv("WEFT_SECURITY", "none", 0));
 }
 
+/* Every leader allows for the default doubt time. A longer one has to be declared. */
+static void declare_doubt_time(struct wrapper *wrapper)
+{
+	struct weft_register_opts *opts = &wrapper->args->registration;
+	const char *given = opts->tags ?: "";
+
+	if (!opts->unique || wrapper->args->doubt_ns <= DOUBT_DEFAULT_NS)
+		return;
+	snprintf(wrapper->tags, sizeof wrapper->tags, "%s%s" WEFT_DOUBT_TAG "%" PRIu64, given, *given ? "," : "",
+		 wrapper->args->doubt_ns / 1000000);
+	opts->tags = wrapper->tags;
+}
+
 static int register_and_run(struct wrapper *wrapper)
 {
 	struct registry_args *args = wrapper->args;
@@ -152,6 +166,7 @@ static int register_and_run(struct wrapper *wrapper)
 		cluster_monitor(&args->cluster);
 	args->registration.on_event = on_registration;
 	args->registration.user = wrapper;
+	declare_doubt_time(wrapper);
 	if (is_shared)
 		args->registration.addresses = "member:";
 	rc = weft_registry_register(args->cluster.control, args->name, &args->registration,

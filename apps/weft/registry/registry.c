@@ -8,7 +8,6 @@
 #include <string.h>
 #include <weft/parse.h>
 
-#define DOUBT_DEFAULT_NS UINT64_C(2000000000)
 #define DOUBT_MIN_NS UINT64_C(200000000)
 
 static const struct argp_option options[] = {

@@ -9,6 +9,8 @@
 
 #include <weft/registry.h>
 
+#define DOUBT_DEFAULT_NS UINT64_C(2000000000)
+
 struct registry_args {
 	struct cluster cluster;
 	const char *name;

@@ -22,8 +22,8 @@ struct weft_lock_opts {
 	size_t size;
 	unsigned int permits; /* holders at a time, the same for all contenders: 1 (default) to WEFT_INSTANCES_MAX */
 	bool no_wait;         /* fail with -WEFT_EEXIST instead of waiting for a holder */
-	/* A holder gives up when its member has not confirmed the lock for this long. At least 10 ms; default 2 s. Keep it 3 s
-	 * below the cluster's grace, so that it gives up before the lock passes on */
+	/* A holder gives up when its member has not confirmed the lock for this long. At least 10 ms; default 2 s. If its
+	 * host fails, the lock passes on only after this time and 3 s more, or after the cluster's grace if that is longer */
 	uint64_t doubt_ns;
 	const char *endpoint; /* for others to read, as in weft_register_opts */
 	/* Elections only: a candidate in another zone lets those in this zone go first. It never deposes a leader */

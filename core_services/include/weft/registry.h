@@ -29,6 +29,10 @@ enum weft_registration_event {
 
 typedef void weft_registration_fn(enum weft_registration_event event, const struct weft_instance *instance, void *user);
 
+/* Followed by milliseconds, a tag of a unique name whose owner may act for that long after it last saw its token. If its host
+ * fails, the name passes on only after that time. */
+#define WEFT_DOUBT_TAG "weft.doubt="
+
 /* Texts are printable ASCII, at most 255 bytes. */
 struct weft_register_opts {
 	size_t size;

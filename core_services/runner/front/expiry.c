@@ -3,7 +3,7 @@
  * What ends by time: sessions that nobody answers for, and leases. Time only decides what is proposed. The command names the
  * attachment or renewal that it has seen, so one that comes too late does nothing.
  */
-#include "registry/record.h"
+#include "runner/front/exclusive.h"
 #include "runner/front/front_private.h"
 #include "state/lease.h"
 
@@ -44,26 +44,13 @@ static struct orphan *take_note(struct sweep *sweep, uint64_t session)
 	return NULL;
 }
 
-/* Whether it owns a unique name, or holds or awaits a lock. */
-static bool is_exclusive(const struct front *front, const struct session *session)
-{
-	const struct store *store = weft__state_store(front_state(front));
-	struct weft_instance instance;
-
-	for (const struct version *owned = weft__store_next_owned(store, session->id, KEY_EMPTY); owned;
-	     owned = weft__store_next_owned(store, session->id, version_key(owned)))
-		if (weft__record_decode(version_value(owned), owned->value_bytes, &instance) &&
-		    (instance.unique || strstr(instance.capabilities, "weft.lock,") ||
-		     strstr(instance.capabilities, "weft.election")))
-			return true;
-	return false;
-}
-
 static bool may_expire(const struct front *front, const struct session *session, const struct orphan *orphan)
 {
-	return weft__replica_is_fenced(front->replica, session->member, session->member_name,
-				       MAX(orphan->since_ns, front->leads_since_ns), weft_worker_now(front->worker)) ||
-	       !is_exclusive(front, session);
+	uint64_t doubt_ns;
+
+	return !weft__session_is_exclusive(front_store(front), session->id, &doubt_ns) ||
+	       weft__replica_is_fenced(front->replica, session->member, session->member_name, doubt_ns,
+				       MAX(orphan->since_ns, front->leads_since_ns), weft_worker_now(front->worker));
 }
 
 /* A verdict on another member must not be forwarded to the next leader, which may have renewed that member's lease. */

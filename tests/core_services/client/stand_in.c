@@ -103,10 +103,10 @@ bool weft__replica_misses(const struct replica *replica, uint64_t id, const char
 	return id != replica->id && replica->misses_others;
 }
 
-bool weft__replica_is_fenced(const struct replica *replica, uint64_t id, const char *name, uint64_t since_ns,
-			     uint64_t now_ns)
+bool weft__replica_is_fenced(const struct replica *replica, uint64_t id, const char *name, uint64_t doubt_ns,
+			     uint64_t since_ns, uint64_t now_ns)
 {
-	(void)replica, (void)id, (void)name, (void)since_ns, (void)now_ns;
+	(void)replica, (void)id, (void)name, (void)doubt_ns, (void)since_ns, (void)now_ns;
 	return true;
 }
 
