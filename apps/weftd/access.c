@@ -99,6 +99,10 @@ int access_authorize_state(const struct weft_access_request *request, void *user
 	bool has_rules, follows_leader;
 	int rc = 0;
 
+	/* The change would spread as soon as the host has a new certificate. */
+	if (request->is_write && weft_node_is_revoked(access->node))
+		return weft_set_error(WEFT_EACCES, "the certificate of member %s is revoked: issue a new one",
+				      access->member);
 	pthread_mutex_lock(&access->lock);
 	has_rules = access->rules;
 	follows_leader = !rules_have_certificates(access->rules);

@@ -8,6 +8,7 @@
 #include "rules.h"
 
 #include <pthread.h>
+#include <weft/node.h>
 
 struct access {
 	const char *member; /* this one's name */
@@ -18,6 +19,7 @@ struct access {
 	bool awaits_leader_rules;
 	uint64_t logged_until_ns; /* each line moves it on */
 	unsigned int unlogged;
+	struct weft_node *node; /* the overlay's thread sets and uses it */
 };
 
 /* Keeps member, and takes rules. */

@@ -211,6 +211,7 @@ static int attach(struct overlay *overlay)
 						      overlay->setup->member.data_dir};
 	int rc = cores_bind_overlay(overlay->cores, overlay->setup);
 
+	((struct access *)state.user)->node = overlay->node;
 	summary_query_add(overlay->queries, &overlay->summary, weft_node_name(overlay->node));
 	if (rc == 0)
 		rc = weft_attach_with(overlay->node, WEFT_MEMBERS_WORKER, &opts, &overlay->worker);

@@ -115,11 +115,29 @@ int overlay_api_open(struct weft_node *node, struct weft_worker *worker, struct 
 	return 0;
 }
 
+_Static_assert(CRLS_MESH_SERVICE == OVERLAY_API_SERVICE, "one callback receives both");
+
+static void on_message(const struct weft_overlay_message *message, void *user)
+{
+	struct overlay_api *api = user;
+
+	if (!crls_on_message(&api->crls, message))
+		survey_on_message(message, api);
+}
+
+static void on_member(const struct weft_overlay_member *member, void *user)
+{
+	struct overlay_api *api = user;
+
+	crls_on_member(&api->crls, member);
+	feed_on_member(member, api);
+}
+
 void overlay_api_attach(struct overlay_api *api, struct weft_mesh *mesh)
 {
 	const struct weft_mesh_service service = {.size = sizeof service,
-						  .on_message = survey_on_message,
-						  .on_member = feed_on_member,
+						  .on_message = on_message,
+						  .on_member = on_member,
 						  .on_route = survey_on_route,
 						  .user = api};
 
@@ -128,9 +146,12 @@ void overlay_api_attach(struct overlay_api *api, struct weft_mesh *mesh)
 	overlay_api_finish_all(&api->pings, -WEFT_ECLOSED);
 	survey_expire(&api->survey.expiry, api);
 	feed_reset(api);
+	crls_detach(&api->crls);
 	api->mesh = mesh;
-	if (mesh)
-		(void)weft_mesh_serve(mesh, OVERLAY_API_SERVICE, &service); /* free in a new mesh */
+	if (!mesh)
+		return;
+	(void)weft_mesh_serve(mesh, OVERLAY_API_SERVICE, &service); /* free in a new mesh */
+	crls_attach(&api->crls, api->node, api->worker, mesh);
 }
 
 void overlay_api_set_raft_members(struct overlay_api *api, json_t *members)

@@ -6,6 +6,7 @@
 #ifndef WEFTD_OVERLAY_API_H
 #define WEFTD_OVERLAY_API_H
 
+#include "crls.h"
 #include "query.h"
 
 #include <weft/members.h>
@@ -43,6 +44,7 @@ struct overlay_api {
 		json_t *reports; /* by name */
 		struct weft_timer expiry;
 	} survey;
+	struct crls crls;
 };
 
 /* A request that is answered later. */

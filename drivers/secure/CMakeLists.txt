@@ -12,7 +12,7 @@ target_include_directories(weft_secure_files PUBLIC "${PROJECT_SOURCE_DIR}/drive
                            $<TARGET_PROPERTY:weft_drivers,INTERFACE_INCLUDE_DIRECTORIES>)
 target_link_libraries(weft_secure_files PUBLIC PkgConfig::WEFT_OPENSSL Threads::Threads)
 
-add_library(weft_secure_objects OBJECT cipher.c credentials.c delegate.c module.c problems.c snapshot.c tls.c verify.c)
+add_library(weft_secure_objects OBJECT cipher.c credentials.c crls.c delegate.c module.c problems.c snapshot.c tls.c verify.c)
 target_link_libraries(weft_secure_objects PUBLIC weft_secure_files)
 find_library(WEFT_IPSEC_MB IPSec_MB)
 find_path(WEFT_IPSEC_MB_INCLUDE intel-ipsec-mb.h)

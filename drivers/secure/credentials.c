@@ -5,6 +5,7 @@
  */
 #include "secure/module.h"
 
+#include <openssl/err.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,6 +19,7 @@ struct weft__credentials {
 	char name[WEFT__SECURE_NAME_MAX + 1]; /* empty: not checked */
 	bool directory, member;
 	pthread_mutex_t update_lock; /* held for a whole reload, which handshakes must not wait for */
+	STACK_OF(X509_CRL) * imported;
 	char logged_error[WEFT_ERROR_BYTES];
 	bool reports_problems;
 	struct weft_metric *expiry; /* only a member has it: the gauges of two nodes in a process would add up */
@@ -92,8 +94,10 @@ static enum weft__refusal check_own_name(const char *name, const struct weft__sn
 static int open_snapshot(const struct weft__credentials *credentials, struct weft__credentials_text *source,
 			 struct weft__snapshot **out)
 {
-	int result = weft__snapshot_open(source, credentials->member, out);
+	int result;
 
+	source->imported = credentials->imported;
+	result = weft__snapshot_open(source, credentials->member, out);
 	if (result == 0 && credentials->name[0] && !(*out)->own_refusal)
 		(*out)->own_refusal = check_own_name(credentials->name, *out);
 	return result;
@@ -169,6 +173,7 @@ void weft__credentials_close(struct weft__credentials *credentials)
 	}
 	weft_metric_close(&credentials->expiry);
 	weft__snapshot_release(credentials->current);
+	sk_X509_CRL_pop_free(credentials->imported, X509_CRL_free);
 	pthread_mutex_destroy(&credentials->lock);
 	pthread_mutex_destroy(&credentials->update_lock);
 	free(credentials);
@@ -196,11 +201,8 @@ static int install(struct weft__credentials *credentials, struct weft__credentia
 {
 	struct weft__snapshot *old = credentials->current, *fresh;
 	enum weft__refusal refusal;
-	int result;
+	int result = open_snapshot(credentials, source, &fresh);
 
-	if (same_text(source, &old->source))
-		return 0;
-	result = open_snapshot(credentials, source, &fresh);
 	if (result < 0)
 		return result;
 	/* A CRL counts even if it revokes us; and a defect that the old files had too is no reason to keep them. */
@@ -228,7 +230,7 @@ static int update(struct weft__credentials *credentials, const void *delegated, 
 	pthread_mutex_lock(&credentials->update_lock);
 	weft__secret_begin();
 	result = delegated ? weft__delegated_read(delegated, len, &source) : read_files(credentials, &source);
-	if (result == 0)
+	if (result == 0 && !same_text(&source, &credentials->current->source))
 		result = install(credentials, &source);
 	weft__credentials_text_clear(&source);
 	weft__secret_end(0);
@@ -255,7 +257,66 @@ int weft__credentials_replace(struct weft__credentials *credentials, const void 
 	return update(credentials, delegated, len);
 }
 
+/* From the text in use, because the files may be damaged at the moment. */
+static int reinstall(struct weft__credentials *credentials)
+{
+	const struct weft__credentials_text *current = &credentials->current->source;
+	struct weft__credentials_text source = {0};
+	int result = 0;
+
+	memcpy(source.origin, current->origin, sizeof source.origin);
+	for (unsigned int part = 0; part < WEFT__PARTS && result == 0; part++) {
+		size_t bytes = current->text[part] ? strlen(current->text[part]) + 1 : 0;
+
+		if (bytes && (source.text[part] = weft__secret_alloc(bytes)))
+			memcpy(source.text[part], current->text[part], bytes);
+		else if (bytes)
+			result = -WEFT_ENOMEM;
+	}
+	if (result == 0)
+		result = install(credentials, &source);
+	weft__credentials_text_clear(&source);
+	return result;
+}
+
+int weft__credentials_import_crls(struct weft__credentials *credentials, const char *text)
+{
+	STACK_OF(X509_CRL) *offered = NULL;
+	int result = weft__pem_crls(text, "a peer's CRLs", &offered);
+	bool has_news = false;
+
+	pthread_mutex_lock(&credentials->update_lock);
+	weft__secret_begin();
+	credentials->imported = credentials->imported ?: sk_X509_CRL_new_null();
+	for (int i = 0; result == 0 && i < sk_X509_CRL_num(offered); i++) {
+		X509_CRL *crl = sk_X509_CRL_value(offered, i);
+
+		if (!weft__crl_is_news(credentials->current, crl))
+			continue;
+		has_news = true;
+		if (!weft__crl_merge(credentials->current, credentials->imported, crl))
+			result = weft_set_error(WEFT_ENOMEM, "no memory for a CRL");
+	}
+	ERR_clear_error();
+	if (result == 0 && has_news)
+		result = reinstall(credentials);
+	weft__secret_end(0);
+	report_problems(credentials);
+	pthread_mutex_unlock(&credentials->update_lock);
+	sk_X509_CRL_pop_free(offered, X509_CRL_free);
+	return result;
+}
+
 /* ---- who we are ---- */
+
+bool weft__credentials_are_revoked(struct weft__credentials *credentials)
+{
+	struct weft__snapshot *snapshot = weft__credentials_snapshot(credentials);
+	bool is_revoked = snapshot->own_refusal == WEFT__REFUSAL_REVOKED;
+
+	weft__snapshot_release(snapshot);
+	return is_revoked;
+}
 
 void weft__credentials_identity(struct weft__credentials *credentials, struct weft__identity *out)
 {

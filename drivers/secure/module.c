@@ -58,6 +58,9 @@ static const struct weft__secure table = {
 	.cipher_backend = weft__cipher_backend,
 	.seal = weft__cipher_seal,
 	.open = weft__cipher_unseal,
+	.crls_export = weft__crls_export,
+	.crls_import = weft__credentials_import_crls,
+	.is_revoked = weft__credentials_are_revoked,
 };
 
 extern WEFT_API const struct weft__secure_module weft_secure_module;

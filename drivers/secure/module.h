@@ -13,7 +13,8 @@
 /* Credentials as text, in secret memory. A part that is missing is NULL. */
 struct weft__credentials_text {
 	char *text[WEFT__PARTS];
-	char origin[WEFT__PARTS][256]; /* for messages */
+	char origin[WEFT__PARTS][256];       /* for messages */
+	const STACK_OF(X509_CRL) * imported; /* borrowed while a snapshot is opened; may be NULL */
 };
 
 /* One version of the credentials. It never changes once in use; a handshake keeps the one that it began with. */
@@ -28,7 +29,9 @@ struct weft__snapshot {
 	STACK_OF(X509) * chain;      /* ours, the leaf first */
 	EVP_PKEY *private_key;
 	X509_STORE *store;
-	STACK_OF(X509_CRL) * crls;
+	STACK_OF(X509_CRL) * crls; /* the file's, then the imported ones that are newer */
+	int file_crl_count;
+	STACK_OF(X509) * cas;  /* the trusted ones, and our chain */
 	X509 *first_to_expire; /* of our certificate and the CAs above it */
 };
 
@@ -64,6 +67,16 @@ int weft__credentials_reload(struct weft__credentials *credentials);
 int weft__credentials_replace(struct weft__credentials *credentials, const void *delegated, size_t len);
 void weft__credentials_identity(struct weft__credentials *credentials, struct weft__identity *out);
 void weft__credentials_key_hint(struct weft__credentials *credentials, uint8_t out[WEFT__SECURE_KEY_ID_BYTES]);
+int weft__credentials_import_crls(struct weft__credentials *credentials, const char *text);
+bool weft__credentials_are_revoked(struct weft__credentials *credentials);
+
+/* ---- crls.c ---- */
+
+/* Whether a CA that the snapshot knows has signed the CRL, and it is newer than the snapshot's with the same scope. */
+bool weft__crl_is_news(const struct weft__snapshot *snapshot, X509_CRL *crl);
+/* Keeps the newest CRL of each scope in `all`, with a reference. False: no memory. */
+bool weft__crl_merge(const struct weft__snapshot *snapshot, STACK_OF(X509_CRL) * all, X509_CRL *crl);
+int weft__crls_export(struct weft__credentials *credentials, struct iovec *out);
 
 /* ---- problems.c ---- */
 

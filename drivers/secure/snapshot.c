@@ -100,6 +100,23 @@ static int load_crls(struct weft__snapshot *snapshot, const STACK_OF(X509) * cas
 	return result;
 }
 
+static int add_imported_crls(struct weft__snapshot *snapshot)
+{
+	const STACK_OF(X509_CRL) *imported = snapshot->source.imported;
+
+	snapshot->source.imported = NULL;
+	snapshot->crls = snapshot->crls ?: sk_X509_CRL_new_null();
+	snapshot->file_crl_count = sk_X509_CRL_num(snapshot->crls);
+	for (int i = 0; i < sk_X509_CRL_num(imported); i++) {
+		X509_CRL *crl = sk_X509_CRL_value(imported, i);
+
+		if (weft__crl_is_news(snapshot, crl) &&
+		    !(sk_X509_CRL_push(snapshot->crls, crl) && X509_CRL_up_ref(crl)))
+			return weft_set_error(WEFT_ENOMEM, "no memory for a CRL");
+	}
+	return 0;
+}
+
 /* Only our own chain: a site's bundle may hold CAs that no longer matter. A tie goes to the CA, since a renewal cannot outlast it. */
 static X509 *first_to_expire(X509 *own, const STACK_OF(X509) * cas)
 {
@@ -113,7 +130,7 @@ static X509 *first_to_expire(X509 *own, const STACK_OF(X509) * cas)
 
 static int load_validity(struct weft__snapshot *snapshot)
 {
-	STACK_OF(X509) *cas = X509_STORE_get1_all_certs(snapshot->store);
+	STACK_OF(X509) *cas = snapshot->cas = X509_STORE_get1_all_certs(snapshot->store);
 	int result = 0;
 
 	if (!cas || !X509_add_certs(cas, snapshot->chain, X509_ADD_FLAG_UP_REF))
@@ -121,8 +138,7 @@ static int load_validity(struct weft__snapshot *snapshot)
 	snapshot->first_to_expire = first_to_expire(sk_X509_value(snapshot->chain, 0), cas);
 	if (result == 0 && snapshot->source.text[WEFT__PART_CRL])
 		result = load_crls(snapshot, cas);
-	sk_X509_pop_free(cas, X509_free);
-	return result;
+	return result ?: add_imported_crls(snapshot);
 }
 
 static int load_own_certificate(struct weft__snapshot *snapshot)
@@ -201,6 +217,7 @@ void weft__snapshot_release(struct weft__snapshot *snapshot)
 		return;
 	SSL_CTX_free(snapshot->context);
 	X509_STORE_free(snapshot->store);
+	sk_X509_pop_free(snapshot->cas, X509_free);
 	sk_X509_CRL_pop_free(snapshot->crls, X509_CRL_free);
 	EVP_PKEY_free(snapshot->private_key);
 	sk_X509_pop_free(snapshot->chain, X509_free);

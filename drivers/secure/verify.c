@@ -150,7 +150,9 @@ static enum weft__refusal refuse_chain(const struct weft__snapshot *snapshot, X5
 				    weft__time_text(X509_get0_notBefore(culprit), when));
 	case X509_V_ERR_CERT_REVOKED:
 		return weft__refuse(WEFT__REFUSAL_REVOKED, "certificate %s is revoked by %s", subject,
-				    snapshot->source.origin[WEFT__PART_CRL]);
+				    sk_X509_CRL_num(snapshot->crls) > snapshot->file_crl_count
+					    ? "the cluster's CRLs"
+					    : snapshot->source.origin[WEFT__PART_CRL]);
 	case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
 	case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
 	case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:

@@ -140,6 +140,8 @@ weft_fuzzer(scale_rule core_services SOURCES "${weftd}/adaptive/scale_rule.c")
 weft_fuzzer(topology_probe base SOURCES "${weftd}/adaptive/topology.c"
             "${PROJECT_SOURCE_DIR}/fabric/overlay/membership/topology.c" "${PROJECT_SOURCE_DIR}/fabric/overlay/names.c")
 target_link_libraries(topology_probe_fuzz PRIVATE weft_test_services)
+weft_fuzzer(crl_exchange base SOURCES "${weftd}/crls.c")
+target_include_directories(crl_exchange_fuzz PRIVATE "${weftd}" $<TARGET_PROPERTY:weft::weft,INTERFACE_INCLUDE_DIRECTORIES>)
 foreach(name scale_rule topology_probe)
   target_include_directories(${name}_fuzz PRIVATE "${weftd}" "${weftd}/adaptive" "${PROJECT_SOURCE_DIR}/fabric"
                              $<TARGET_PROPERTY:weft_control,INTERFACE_INCLUDE_DIRECTORIES>

@@ -210,3 +210,13 @@ def test_the_golden_backup_of_a_restored_cluster_keeps_its_history(host):
     host.weftd("--data-dir", "data")
     before, after = sorted(change["revision"] for change in weft(host, "config", "history", *WAIT))
     assert before == 1 and after > 1 << 32 and "key: after" in export(host)
+
+
+def test_root_on_a_limited_host_needs_the_grants_of_a_backup(cluster):
+    rules = [{"certificates": ["h1"], "write": ["config:*", "registry:*"]},
+             {"certificates": ["h2"], "read": ["config:*"]}]
+    (cluster.directory / "rules").write_text(json.dumps({"rules": rules}))
+    trusted, limited = cluster.up(2, "--rules", "rules", voters=1, security="tls")
+    refused = limited.run("weft", "backup", "limited.backup", *WAIT, check=False)
+    assert refused.returncode != 0 and "certificate h2 may not read registry:*" in refused.stderr
+    trusted.run("weft", "backup", "trusted.backup", *WAIT)

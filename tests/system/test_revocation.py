@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Revoked and removed hosts are cut off (docs/access.md)."""
+import base64
+
 import pytest
 
 from cluster import states, succeed
@@ -61,6 +63,44 @@ def test_a_large_crl_cuts_off_a_host_whose_links_predate_its_certificate(cluster
     eventually(lambda: states(first).get("h3") == "dead", "h3 is cut off")
     eventually(lambda: "revoked" in caller.stderr, "its program is cut off")
     second.start(program("service"), "call", 1, "polled").expect("far got 1")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_a_crl_on_one_host_reaches_the_others_and_stops_the_revoked_hosts_writes(cluster, role):
+    hosts = cluster.up(3, security="tls")
+    first, second, revoked = hosts
+    succeed(first, "raft", "transfer", "h3" if role == "leader" else "h2")
+    install_crl(first, openssl_crl(first, "h3"))
+    second.member.expect("is revoked by the cluster's CRLs")
+    succeed(first, "config", "set", "key", 1)
+    eventually(lambda: "is revoked" in revoked.run("weft", "state", "set", "early", 1, check=False).stderr,
+               "a refused write")
+    assert revoked.run("weft", "state", "set", "refused", 1, check=False).returncode != 0
+
+    cluster.restart(second)
+    second.member.expect(RELOADED)
+    cluster.pki("issue", "h3", "--member", "--ca", "ca", "--out", "h3")
+    succeed(revoked, "state", "set", "renewed", 1)
+    succeed(first, "state", "get", "renewed")
+    assert first.run("weft", "state", "get", "refused", check=False).returncode != 0
+
+
+def test_a_node_imports_only_newer_crls_that_its_ca_has_signed(host, program):
+    def import_crls(*texts):
+        return host.run(program("import_crls"), *texts, env={"WEFT_TLS_DIR": "db"}).stdout
+
+    for ca in "ca", "other":
+        host.run("weft", "pki", "init", ca)
+    host.run("weft", "pki", "issue", "db", "--ca", "ca", "--out", "db")
+    old = (host.directory / "db/ca.crl").read_text()
+    host.run("weft", "pki", "revoke", "db", "--ca", "ca")
+    new, foreign = ((host.directory / ca / "ca.crl").read_text() for ca in ("ca", "other"))
+    der = base64.b64decode("".join(new.splitlines()[1:-1]))
+    altered = base64.encodebytes(der[:-1] + bytes([der[-1] ^ 1])).decode()
+    assert import_crls(f"-----BEGIN X509 CRL-----\n{altered}-----END X509 CRL-----\n", foreign) == old + "valid\n"
+    assert import_crls(new[:100]) == "refused\n" + old + "valid\n"
+    assert import_crls(new, old, new) == old + new + "revoked\n"
 
 
 @pytest.mark.full

@@ -229,9 +229,7 @@ int weft__guest_authorize_backup(const struct guest *guest)
 	struct weft__grant config = frame_grants[FRAME_BACKUP], registry = config;
 
 	registry.resource = WEFT_RESOURCE_REGISTRY;
-	return guest->view
-		       ? ask(guest->front, config, request_of(guest)) ?: ask(guest->front, registry, request_of(guest))
-		       : 0;
+	return ask(guest->front, config, request_of(guest)) ?: ask(guest->front, registry, request_of(guest));
 }
 
 int weft__guest_query_rules(struct guest *guest, const struct frame *frame, const uint8_t *body)

@@ -156,6 +156,15 @@ struct weft__secure {
 	/* Data path. `len` includes the tag; `out` may be `sealed`. False: not authentic, and `out` must not be used. */
 	bool (*open)(struct weft__cipher *cipher, const uint8_t nonce[WEFT__SECURE_NONCE_BYTES], const void *header,
 		     size_t header_len, const void *sealed, size_t len, void *out);
+
+	/* ---- revocation ---- */
+
+	/* Gives the CRLs in force as PEM, possibly none. Release out->iov_base with free. */
+	int (*crls_export)(struct weft__credentials *credentials, struct iovec *out);
+	/* Adds those CRLs in the PEM text that a trusted CA has signed, and that are newer than ours. Returns 1 if there were any. */
+	int (*crls_import)(struct weft__credentials *credentials, const char *text);
+	/* Whether one of them lists our own certificate. */
+	bool (*is_revoked)(struct weft__credentials *credentials);
 };
 
 /* What the module exports as weft_secure_module. */

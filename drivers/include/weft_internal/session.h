@@ -27,8 +27,11 @@ struct weft__security {
 	/* Copies the node's name out of a hello; false: it is malformed. */
 	bool (*node_of)(const struct weft_hello *hello, char name[WEFT__SESSION_NODE_MAX + 1]);
 	_Atomic unsigned int
-		generation;             /* changes when peers must be checked again. Relaxed: the module has its lock */
-	_Atomic unsigned int reloads;   /* how often the credentials have changed; relaxed too */
+		generation;           /* changes when peers must be checked again. Relaxed: the module has its lock */
+	_Atomic unsigned int reloads; /* how often the credentials have changed; relaxed too */
+	/* When a peer that we called last said that our certificate is revoked, and `reloads` then. Relaxed: they only advise. */
+	_Atomic uint64_t revoked_ns;
+	_Atomic unsigned int revoked_reloads;
 	uint64_t reload_ns, recheck_ns; /* when those are due */
 };
 

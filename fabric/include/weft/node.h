@@ -259,6 +259,20 @@ WEFT_API int weft_node_import_credentials(struct weft_node *node, const void *cr
 /* Voids imported credentials until the next import: their links end within seconds, and no new ones open. Thread: any. */
 WEFT_API void weft_node_withdraw_credentials(struct weft_node *node);
 
+/*
+ * Gives the certificate revocation lists (CRLs) in force as PEM text, which may be empty; free it. *version is 0, or what the last
+ * call has set: then -WEFT_EAGAIN says that nothing has changed. -WEFT_ENOENT (the node has no certificate), -WEFT_ENOMEM.
+ * Thread: any.
+ */
+WEFT_API int weft_node_export_crls(struct weft_node *node, uint64_t *version, char **out);
+/*
+ * Applies those CRLs in the PEM text that a CA of the node has signed, and that are newer than its own, until the node is closed.
+ * Ignores the others. Borrows. -WEFT_EINVAL, -WEFT_ENOENT (the node has no certificate), -WEFT_ENOMEM. Thread: any.
+ */
+WEFT_API int weft_node_import_crls(struct weft_node *node, const char *text);
+/* Whether its own CRLs list the node's certificate, or a peer has refused it as revoked in the last 30 s. Thread: any. */
+WEFT_API bool weft_node_is_revoked(struct weft_node *node);
+
 /* The switch of the network that the node shares, for its figures (weft/switch.h); NULL: it shares none. Borrowed until close.
  * Thread: any. */
 WEFT_API struct weft_switch *weft_node_switch(struct weft_node *node);

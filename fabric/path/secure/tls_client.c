@@ -4,6 +4,8 @@
  */
 #include "path/handshake/attempt.h"
 
+#include <stdatomic.h>
+#include <weft/clock.h>
 #include <weft/errors.h>
 
 static void fail(struct weft__connect_attempt *attempt, unsigned int refusal)
@@ -12,6 +14,12 @@ static void fail(struct weft__connect_attempt *attempt, unsigned int refusal)
 		attempt->session->is_revoked = refusal == WEFT__REFUSAL_REVOKED;
 	weft__tls_log_refusal(attempt->device, &attempt->route->to, refusal);
 	weft__attempt_end(attempt, -WEFT_EACCES, "the security handshake failed");
+}
+
+static void note_revocation(const struct weft__session *session)
+{
+	atomic_store_explicit(&session->security->revoked_reloads, session->reloads, memory_order_relaxed);
+	atomic_store_explicit(&session->security->revoked_ns, weft_clock_now(weft_clock_real()), memory_order_relaxed);
 }
 
 /* Tells the listener too, once, so that it can log why. */
@@ -133,5 +141,7 @@ void weft__tls_client_on_refusal(struct weft__connect_attempt *attempt, const st
 		weft__tls_refuse_mode(attempt->device, refusal->features);
 	else
 		weft__refused_by_peer(attempt->device->opts.security, reason);
+	if (reason == WEFT__REFUSAL_REVOKED && attempt->session)
+		note_revocation(attempt->session);
 	fail(attempt, reason);
 }
