@@ -34,6 +34,8 @@ void weft__front_cancel_backup(struct front *front, const char *why);
 
 /* As weft_member_reauthorize. */
 void weft__front_reauthorize(struct front *front);
+/* As weft_member_vouchers. */
+void weft__front_vouchers(const struct front *front, weft_member_voucher_fn *visit, void *user);
 /* Whether the leader may accept the payload that another member proposes. front may be NULL. -WEFT_EACCES, -WEFT_ESTALE. */
 int weft__front_authorize_forwarded(struct front *front, const void *data, size_t len_bytes);
 /* Whether that member may ask for an Admin of that kind. -WEFT_EACCES. */

@@ -153,6 +153,11 @@ void weft_member_reauthorize(struct weft_member *member)
 	weft__front_reauthorize(member->replica.front);
 }
 
+void weft_member_vouchers(const struct weft_member *member, weft_member_voucher_fn *visit, void *user)
+{
+	weft__front_vouchers(member->replica.front, visit, user);
+}
+
 void weft_member_set_starting(struct weft_member *member, const char *reason)
 {
 	member->replica.starting = reason;

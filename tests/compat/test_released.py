@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from access_helpers import NOBODY, USER
 from builds import CACHE, build, install, lib_dir, run
 from cluster import all_alive, await_states, status, succeed
 from harness import BUILD, SOURCE, compile_c, eventually
@@ -212,6 +213,20 @@ def test_a_rolling_upgrade_under_topic_cache_and_lock_traffic(security, programs
             succeed(leader, "raft", "transfer", leader.name)
             traffic.await_progress()
     traffic.stop_and_check()
+
+
+@ONLY_LATER
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
+def test_an_old_submitter_of_fast_tasks_needs_only_its_grant(versions, cluster):
+    (cluster.directory / "rules").write_text(json.dumps(
+        {"rules": [{"users": [USER], "read": ["registry:*", "config:*"], "write": ["config:work.granted"]}]}))
+    first, second = cluster.up(2, "--rules", "rules", "--allowed-uids", USER, voters=1)
+    for queue in "granted", "denied":
+        worker = first.start("weft", "work", "serve", queue, "--", "cat")
+        succeed(second, "config", "get", "-n", f"work.{queue}", "submit-token")
+        done = second.run(*NOBODY[:-1], *versions["old"].weft, "work", "submit", queue, "--fast", "--timeout", "30s",
+                          "task", check=False)
+        assert (done.returncode == 0, worker.stdout) == ((True, "task") if queue == "granted" else (False, "")), done
 
 
 @pytest.mark.parametrize("founding, joining", [("old", "new"), ("new", "old")])

@@ -143,7 +143,7 @@ def test_a_fast_task_from_another_host_needs_the_token_that_only_writers_see(clu
         assert "visible" in listing and "submit-token" not in listing
     assert second.run(*NOBODY, "config", "get", *key, check=False).stdout == ""
     raw_task = *NOBODY[:-1], program("raw_task")
-    for guess in (), ("",), ("0123456789abcdef",):
+    for guess in ("",), ("0123456789abcdef",):
         assert "need a submit token" in second.run(*raw_task, *guess).stdout
 
     grant(second, read=["registry:*"], write=["config:work.jobs"])
@@ -153,9 +153,31 @@ def test_a_fast_task_from_another_host_needs_the_token_that_only_writers_see(clu
         second.run("weft", "config", "delete", *key)
     eventually(lambda: succeed(second, "config", "get", *key) != token, "a new token", timeout=30 + PATIENCE)
     second.run(*submit, "two ")
+    assert "need a submit token" in second.run(*raw_task, "").stdout
     grant(first, users=["*"], write=["config:work.jobs"])
-    eventually(lambda: second.run(*raw_task).stdout == "0 \n", "a grant for everyone needs no token")
+    eventually(lambda: second.run(*raw_task, "").stdout == "0 \n", "a grant for everyone needs no valid token")
     assert worker.stdout == "one two raw"
+
+
+@needs_root
+@pytest.mark.full
+def test_weftd_vouches_for_a_submitter_without_tokens_only_while_it_has_a_grant(cluster, program):
+    write_rules(cluster.directory, {"users": [USER], "read": ["registry:*", "config:*"]})
+    first, second = cluster.up(2, "--rules", "rules", "--allowed-uids", USER, voters=1)
+    worker = first.start("weft", "work", "serve", "jobs", "--", "cat")
+    succeed(second, "config", "get", "-n", "work.jobs", "submit-token")
+    raw_task = *NOBODY[:-1], program("raw_task")
+    assert "need a submit token" in second.run(*raw_task).stdout
+
+    grant(second, read=["registry:*"], write=["config:work.jobs"])
+    assert second.run(*raw_task).stdout == "0 \n"
+    eventually(lambda: "submitters/" not in succeed(first, "config", "ls", "-n", "work.jobs"), "the voucher is gone")
+
+    grant(second, read=["registry:*", "config:*"])
+    assert "need a submit token" in second.run(*raw_task).stdout
+    assert "submitters/" in second.run("weft", "config", "history", "-n", "work.jobs").stdout
+    assert "submitters/" not in second.run(*NOBODY, "config", "history", "-n", "work.jobs").stdout
+    assert worker.stdout == "raw"
 
 
 @pytest.mark.parametrize("role", ["voter", pytest.param("mirror", marks=pytest.mark.full)])

@@ -71,7 +71,11 @@ int adaptive_call_mesh(int (*fn)(struct weft_mesh *mesh, void *user), void *user
 /* workloads.c: no policy, but it shares their thread on the leader. Returns when to call it again. */
 uint64_t workloads_check(const struct setup *setup);
 
-/* access.c, likewise. */
+/* vouchers.c, on every member. The hash changes with the submitters; it is taken on the runner. Returns when to call it again. */
+uint64_t vouchers_hash(const struct weft_member *member);
+uint64_t vouchers_update(uint64_t hash, uint64_t now_ns);
+
+/* access.c, on the leader. */
 void adaptive_publish_access(const struct setup *setup);
 /* Sets a key of access_keys.h if it differs; NULL deletes it. A failure is a problem. */
 void adaptive_publish(const struct setup *setup, const char *path, const char *text);

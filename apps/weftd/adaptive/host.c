@@ -29,7 +29,7 @@ static const struct {
 
 /* What the runner passes on. It has no padding, so that memcmp compares it. */
 struct adaptive_inputs {
-	uint64_t leader_term, has_quorum, interval_ns;
+	uint64_t leader_term, has_quorum, interval_ns, vouchers_hash;
 	struct {
 		uint64_t mode, watched_revision;
 	} of[POLICY_COUNT];
@@ -260,7 +260,7 @@ static void *run(void *argument)
 
 	pthread_setname_np(pthread_self(), "weft-adaptive");
 	while (take_inputs(&inputs, true)) {
-		uint64_t next_ns = WEFT_NEVER;
+		uint64_t next_ns = vouchers_update(inputs.vouchers_hash, now_ns());
 		bool keeps_control = false;
 
 		/* A policy may block, so the next one gets fresh inputs. */
@@ -354,6 +354,7 @@ void adaptive_update(void)
 
 	inputs.leader_term = weft_member_leader_term(host.member);
 	inputs.has_quorum = weft_member_phase(host.member) == WEFT_MEMBER_SERVING;
+	inputs.vouchers_hash = vouchers_hash(host.member);
 	if (revision != host.revision || !inputs.interval_ns) {
 		host.revision = revision;
 		read_config(&inputs);

@@ -1,17 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Applies the access rules to fast tasks, which weftd never sees. A worker cannot tell the users of another host apart, so those
- * prove their grant with a bearer token: a key that weftd shows only to users who may write to the queue.
+ * prove their grant with a bearer token: a key that weftd shows only to users who may write to the queue. A submitter of
+ * version 0.1.0 cannot, so its weftd vouches for it with a key that names its node's incarnation.
  */
 #include "coordination/work/serve.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 #include <weft/driver.h>
 #include <weft/random.h>
 #include <weft_internal/grants.h>
 
 #define CHECK_NS (1000 * TASK_MS)
-#define ROTATE_NS (30000 * TASK_MS) /* from a token's first use, so that an idle queue writes nothing */
+#define VOUCHER_WAIT_NS (5000 * TASK_MS) /* its first task may overtake a submitter's voucher */
+#define ROTATE_NS (30000 * TASK_MS)      /* from a token's first use, so that an idle queue writes nothing */
 
 static int ask_member(const struct weft_access_request *request, void *control)
 {
@@ -71,8 +75,44 @@ static bool accept_token(struct task_server *server, const void *token)
 	return true;
 }
 
-int weft__task_authorize_sender(struct task_server *server, const struct weft_rx *rx, const void *token)
+static struct old_submitter *old_submitter_of(struct task_server *server, uint64_t incarnation, uint64_t now_ns)
 {
+	struct old_submitter *all = server->old_submitters, *oldest = all;
+
+	for (struct old_submitter *at = all; at < all + OLD_SUBMITTERS_MAX; at++) {
+		if (at->since_ns && at->incarnation == incarnation)
+			return at;
+		if (at->since_ns < oldest->since_ns)
+			oldest = at;
+	}
+	*oldest = (struct old_submitter){incarnation, now_ns, false};
+	return oldest;
+}
+
+/* 0, TASK_NEEDS_TOKEN, or -WEFT_EAGAIN while a voucher may be on its way. */
+static int check_voucher(struct task_server *server, uint64_t incarnation)
+{
+	struct weft_task_queue *queue = server->queue;
+	uint64_t now_ns = weft_worker_now(queue->worker);
+	struct old_submitter *submitter = old_submitter_of(server, incarnation, now_ns);
+	struct weft_config_entry entry;
+	char path[64], buffer[64];
+
+	if (submitter->is_vouched && now_ns < submitter->since_ns + CHECK_NS)
+		return 0;
+	snprintf(path, sizeof path, WEFT__TASK_VOUCHER_FOLDER "%016" PRIx64, incarnation);
+	if (weft_config_get(queue->control, queue->ns, path, WEFT_CONFIG_STALE, buffer, sizeof buffer, &entry) == 0) {
+		*submitter = (struct old_submitter){incarnation, now_ns, true};
+		return 0;
+	}
+	if (submitter->is_vouched) /* its weftd may be restarting */
+		*submitter = (struct old_submitter){incarnation, now_ns, false};
+	return now_ns < submitter->since_ns + VOUCHER_WAIT_NS ? -WEFT_EAGAIN : TASK_NEEDS_TOKEN;
+}
+
+int weft__task_authorize_sender(struct task_server *server, const struct weft_rx *rx, const struct task_record *record)
+{
+	const void *token = record->token;
 	struct weft_auth auth;
 	int rc = weft_rx_auth(rx, &auth, sizeof auth);
 
@@ -87,7 +127,9 @@ int weft__task_authorize_sender(struct task_server *server, const struct weft_rx
 	rc = authorize(server->queue, NULL, WEFT__UID_ANONYMOUS);
 	if (rc == -WEFT_EACCES && !server->token.is_needed) /* the rules have changed */
 		weft_timer_set(server->queue->worker, &server->token.timer, 0);
-	return rc == -WEFT_EACCES ? TASK_NEEDS_TOKEN : rc;
+	if (rc != -WEFT_EACCES)
+		return rc;
+	return token || record->knows_tokens ? TASK_NEEDS_TOKEN : check_voucher(server, rx->peer_incarnation);
 }
 
 static void on_token_written(int status, const struct weft_config_result *result, void *user)

@@ -48,6 +48,7 @@ static bool send_to(struct submission *submission, struct task_target *target, s
 	record.task.attempts++;
 	record.needs_input = submission->local_until_ns;
 	record.token = target->needs_token ? queue->token : NULL;
+	record.knows_tokens = true;
 	if (weft_request_more(sender, queue->scratch, weft__task_encode(&record, queue->scratch), deadline_ns, on_reply,
 			      submission, NULL) < 0)
 		return false;

@@ -4,7 +4,7 @@
 #include <endian.h>
 #include <string.h>
 
-enum { FLAG_FAST = 1, FLAG_NEEDS_INPUT = 2, FLAG_TOKEN = 4 };
+enum { FLAG_FAST = 1, FLAG_NEEDS_INPUT = 2, FLAG_TOKEN = 4, FLAG_KNOWS_TOKENS = 8 };
 
 /* Little-endian. An optional token, three strings and the data follow. */
 struct header {
@@ -27,7 +27,8 @@ size_t weft__task_encode(const struct task_record *record, uint8_t *out)
 	const struct weft_task *task = &record->task;
 	struct header header = {.version = TASK_VERSION,
 				.flags = (task->fast ? FLAG_FAST : 0) | (record->needs_input ? FLAG_NEEDS_INPUT : 0) |
-					 (record->token ? FLAG_TOKEN : 0),
+					 (record->token ? FLAG_TOKEN : 0) |
+					 (record->knows_tokens ? FLAG_KNOWS_TOKENS : 0),
 				.attempts = htole16((uint16_t)task->attempts),
 				.attempts_max = htole16(record->attempts_max),
 				.id = htole64(task->id),
@@ -87,7 +88,8 @@ int weft__task_decode(const void *data, size_t len_bytes, struct task_record *ou
 				    le32toh(header.retry_delay_ms),
 				    le32toh(header.locality_wait_ms),
 				    header.flags & FLAG_NEEDS_INPUT,
-				    token};
+				    token,
+				    header.flags & FLAG_KNOWS_TOKENS};
 	return 0;
 }
 

@@ -18,6 +18,7 @@ struct task_record {
 	uint32_t retry_delay_ms, locality_wait_ms;
 	bool needs_input;  /* on the wire: a worker that lacks the input declines */
 	const void *token; /* on the wire: the queue's submit token, or NULL */
+	bool knows_tokens; /* on the wire: the submitter sends one when asked */
 };
 
 /* Returns the length, which is at most TASK_RECORD_MAX; out may be NULL. */

@@ -91,13 +91,13 @@ static void on_request(struct weft_rx *rx, void *user)
 		return;
 	if (rx->len_bytes <= sizeof server->request) /* copied, because the sender can still write a lent message */
 		rc = weft__task_decode(memcpy(server->request, rx->data, rx->len_bytes), rx->len_bytes, &record);
-	rc = rc ?: weft__task_authorize_sender(server, rx, record.token);
+	rc = rc ?: weft__task_authorize_sender(server, rx, &record);
 	if (rc < 0 && rc != -WEFT_EAGAIN) {
 		weft_reply_error(rx, rc);
 	} else if (rc == TASK_NEEDS_TOKEN) {
 		weft_reply(rx, reply,
 			   make_reply(server, TASK_NEEDS_TOKEN,
-				      "the access rules need a submit token: upgrade the submitter"));
+				      "the access rules need a submit token, or a voucher from the submitter's weftd"));
 	} else if (!weft__task_capable(server->capabilities, record.task.capabilities) ||
 		   (record.needs_input && !task_has_input(server, &record.task))) {
 		weft_reply(rx, reply, make_reply(server, TASK_DECLINED, server->capabilities));

@@ -19,6 +19,14 @@ struct task_slot {
 	char error[WEFT_TASK_TEXT_MAX + 1];
 };
 
+#define OLD_SUBMITTERS_MAX 32 /* that are remembered */
+
+struct old_submitter {
+	uint64_t incarnation;
+	uint64_t since_ns; /* when its voucher was last seen, or else its first task */
+	bool is_vouched;
+};
+
 struct task_server {
 	struct weft_task_queue *queue;
 	struct weft_task_serve_opts opts;
@@ -37,6 +45,7 @@ struct task_server {
 		uint64_t used_revision, first_use_ns;
 		bool is_needed, is_writing;
 	} token;
+	struct old_submitter old_submitters[OLD_SUBMITTERS_MAX];
 	uint8_t request[TASK_RECORD_MAX];
 	struct task_slot slots[];
 };
@@ -52,7 +61,7 @@ void weft__task_slot_free(struct task_slot *slot);
 void weft__task_slot_run(struct task_slot *slot, const struct weft_task *task);
 /* access.c */
 /* Whether the sender of a fast task may submit it. Returns as weft_control_authorize, or TASK_NEEDS_TOKEN. */
-int weft__task_authorize_sender(struct task_server *server, const struct weft_rx *rx, const void *token);
+int weft__task_authorize_sender(struct task_server *server, const struct weft_rx *rx, const struct task_record *record);
 /* Creates and rotates the queue's token, if the rules call for one. */
 void weft__task_maintain_token(struct weft_timer *timer, void *server);
 /* claim.c */

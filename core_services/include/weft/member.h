@@ -156,6 +156,12 @@ WEFT_API int weft_member_seed(struct weft_member *member, const char *seed);
 WEFT_API int weft_member_set_policy(struct weft_member *member, const struct weft_member_policy *policy);
 /* Call it when the answers of `authorize` change. Other users' processes reconnect, and keep their sessions. Thread: owner. */
 WEFT_API void weft_member_reauthorize(struct weft_member *member);
+typedef void weft_member_voucher_fn(const char *ns, const char *path, void *user);
+/*
+ * Calls visit for each configuration key that should exist to vouch for a local process: one that may submit fast tasks to a queue,
+ * but is too old to prove that to the workers. There are none without `authorize`. The strings are borrowed. Thread: owner.
+ */
+WEFT_API void weft_member_vouchers(const struct weft_member *member, weft_member_voucher_fn *visit, void *user);
 /*
  * Says why the program's other services are not ready, or with NULL that they are. Until then the member works as usual, but its
  * health is WEFT_RAFT_STARTING. Keeps reason. Thread: owner.

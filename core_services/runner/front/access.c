@@ -88,13 +88,20 @@ bool weft__guest_may(const struct guest *guest, enum frame_kind kind)
 				   (struct weft_access_request){.uid = guest->who.uid, .is_filter = true}) == 0;
 }
 
+static bool is_path(struct key path, const char *pattern)
+{
+	size_t len = strlen(pattern);
+
+	return (pattern[len - 1] == '/' ? path.len_bytes >= len : path.len_bytes == len) &&
+	       memcmp(path.data, pattern, len) == 0;
+}
+
 static struct weft__grant read_grant_of(struct key key)
 {
 	size_t ns_bytes = key_namespace_prefix(key).len_bytes;
 
 	for (size_t i = 0; ns_bytes && *key.data == KEY_CONFIG && i < sizeof secret_grants / sizeof *secret_grants; i++)
-		if (key.len_bytes - ns_bytes == strlen(secret_grants[i].path) &&
-		    memcmp(key.data + ns_bytes, secret_grants[i].path, key.len_bytes - ns_bytes) == 0 &&
+		if (is_path((struct key){key.data + ns_bytes, key.len_bytes - ns_bytes}, secret_grants[i].path) &&
 		    strncmp(key.data + 1, secret_grants[i].ns, strlen(secret_grants[i].ns)) == 0)
 			return secret_grants[i].grant;
 	return frame_grants[FRAME_SCAN];
@@ -232,6 +239,12 @@ int weft__guest_authorize_backup(const struct guest *guest)
 	return ask(guest->front, config, request_of(guest)) ?: ask(guest->front, registry, request_of(guest));
 }
 
+bool weft__guest_may_submit(const struct guest *guest, const char *ns)
+{
+	return ask(guest->front, (struct weft__grant)WEFT__GRANT_WRITE(CONFIG, NAMED),
+		   (struct weft_access_request){.uid = guest->who.uid, .name = ns, .is_filter = true}) == 0;
+}
+
 int weft__guest_query_rules(struct guest *guest, const struct frame *frame, const uint8_t *body)
 {
 	const Pb__Authorize *query = pb__authorize__unpack(weft__scratch_reset(&guest->front->scratch),
@@ -241,6 +254,7 @@ int weft__guest_query_rules(struct guest *guest, const struct frame *frame, cons
 
 	if (!query)
 		return -WEFT_EPROTO;
+	guest->checks_rules = true;
 	if (query->resource <= WEFT_RESOURCE_STATE)
 		grant = (struct weft__grant){WEFT__SCOPE_NAMED, query->resource, query->is_write};
 	request = (struct weft_access_request){*query->member ? query->member : NULL, query->uid, .name = query->name};

@@ -4,9 +4,13 @@
  * however many of its watches want it. A new change is matched once against the prefixes of all guests, so it costs nothing
  * for those whom it does not concern.
  */
+#include "registry/name.h"
 #include "runner/front/front_private.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <weft_internal/grants.h>
 
 #define INTERESTS_OF_A_GUEST_MAX 16384u
 #define INTERESTS_MAX 131072u
@@ -20,7 +24,33 @@ struct interest {
 	struct weft_list link;
 	struct prefix_entry in_guest, in_front;
 	uint64_t watches;
+	struct weft_list in_workers;
+	char queue_ns[]; /* empty unless the prefix is that of a queue's workers */
 };
+
+static struct key queue_namespace_of(struct key prefix)
+{
+	static const char first[] = "riwork.", last[] = "/workers ";
+
+	if (prefix.len_bytes < strlen(first) + strlen(last) || memcmp(prefix.data, first, strlen(first)) != 0 ||
+	    memcmp(prefix.data + prefix.len_bytes - strlen(last), last, strlen(last)) != 0)
+		return KEY_EMPTY;
+	return (struct key){prefix.data + RECORDS_PREFIX.len_bytes,
+			    prefix.len_bytes - RECORDS_PREFIX.len_bytes - strlen(last)};
+}
+
+void weft__front_vouchers(const struct front *front, weft_member_voucher_fn *visit, void *user)
+{
+	WEFT_LIST_FOR_EACH(at, &front->worker_interests) {
+		const struct interest *interest = WEFT_CONTAINER_OF(at, struct interest, in_workers);
+		char path[64];
+
+		if (interest->guest->checks_rules || !weft__guest_may_submit(interest->guest, interest->queue_ns))
+			continue;
+		snprintf(path, sizeof path, WEFT__TASK_VOUCHER_FOLDER "%016" PRIx64, interest->guest->incarnation);
+		visit(interest->queue_ns, path, user);
+	}
+}
 
 static struct interest *find(struct guest *guest, struct key prefix)
 {
@@ -36,6 +66,8 @@ static void forget(struct interest *interest)
 	weft__prefixes_remove(&guest->feed.prefixes, &interest->in_guest);
 	weft__prefixes_remove(&guest->front->interests, &interest->in_front);
 	weft_list_remove(&interest->link);
+	if (*interest->queue_ns)
+		weft_list_remove(&interest->in_workers);
 	guest->front->interest_count--;
 	free(interest);
 }
@@ -44,6 +76,7 @@ static int take_interest(struct guest *guest, struct key prefix)
 {
 	struct interest *interest = find(guest, prefix);
 	struct front *front = guest->front;
+	struct key queue_ns = front->opts->authorize ? queue_namespace_of(prefix) : KEY_EMPTY;
 
 	if (interest) {
 		interest->watches++;
@@ -51,11 +84,14 @@ static int take_interest(struct guest *guest, struct key prefix)
 	}
 	if (guest->feed.prefixes.count == INTERESTS_OF_A_GUEST_MAX || front->interest_count == INTERESTS_MAX)
 		return -WEFT_EQUOTA;
-	interest = malloc(sizeof *interest);
+	interest = malloc(sizeof *interest + queue_ns.len_bytes + 1);
 	if (!interest)
 		return -WEFT_ENOMEM;
 	*interest = (struct interest){.guest = guest, .watches = 1};
 	weft_list_push_back(&guest->feed.interests, &interest->link);
+	snprintf(interest->queue_ns, queue_ns.len_bytes + 1, "%.*s", (int)queue_ns.len_bytes, queue_ns.data);
+	if (*interest->queue_ns)
+		weft_list_push_back(&front->worker_interests, &interest->in_workers);
 	if (!front->interest_count++) /* nothing was matched while nobody watched */
 		front->cursor = weft__history_seek(front_store(front), weft__store_revision(front_store(front)) + 1);
 	if (weft__prefixes_add(&guest->feed.prefixes, prefix, &interest->in_guest) == 0 &&

@@ -113,6 +113,7 @@ static void start(struct front *front)
 	weft_list_init(&front->guests);
 	weft_list_init(&front->stirred);
 	weft_list_init(&front->user_views);
+	weft_list_init(&front->worker_interests);
 	weft_list_init(&front->sweep.orphans);
 	weft_timer_init(&front->tick, tick, front);
 	weft_timer_init(&front->memory_wait, stir_all, front);

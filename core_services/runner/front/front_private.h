@@ -59,6 +59,8 @@ struct guest {
 	bool is_lingering; /* it has died, but its session is still held */
 	struct ucred who;
 	struct user_view *view; /* NULL: it may read everything */
+	uint64_t incarnation;   /* of its node */
+	bool checks_rules;      /* it has sent FRAME_AUTHORIZE, which version 0.1.0 lacks */
 	bool wants_credentials;
 	uint64_t credentials_hash; /* of those that it was last sent */
 	struct weft_fd_watch door;
@@ -121,7 +123,8 @@ struct front {
 	struct front_ticket *free_tickets;
 	uint64_t group; /* as the guests were told */
 
-	struct prefixes interests; /* of all guests */
+	struct weft_list worker_interests; /* those in the workers of a queue */
+	struct prefixes interests;         /* of all guests */
 	size_t interest_count;
 	uint64_t cursor; /* the number of the first change that has not been matched against them */
 	bool unmatched;  /* there may be one */
@@ -178,6 +181,8 @@ int weft__guest_authorize_read(const struct guest *guest, enum frame_kind kind, 
 int weft__guest_authorize_command(const struct guest *guest, const Pb__Command *command);
 int weft__guest_authorize_admin(const struct guest *guest, const uint8_t *body, size_t len_bytes);
 int weft__guest_authorize_backup(const struct guest *guest);
+/* Whether it may submit tasks to the queue with that namespace. */
+bool weft__guest_may_submit(const struct guest *guest, const char *ns);
 bool weft__frame_has_grant(unsigned int kind);
 /* For a kind of frame that names nothing. A denial is not logged. */
 bool weft__guest_may(const struct guest *guest, enum frame_kind kind);

@@ -69,6 +69,7 @@ static void on_chunk(struct weft_rx *rx, void *user)
 		leave(guest, NULL);
 	} else {
 		guest->kept_count++;
+		guest->incarnation = rx->peer_incarnation;
 		weft__frames_append(&guest->inbox, rx->data, rx->len_bytes);
 		guest_stir(guest);
 	}

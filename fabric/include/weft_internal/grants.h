@@ -9,7 +9,8 @@
 #include <weft/access.h>
 
 #define WEFT__TASK_TOKEN_PATH "submit-token"
-#define WEFT__UID_ANONYMOUS (UINT32_MAX - 1) /* a user of another host: only rules for "*" apply */
+#define WEFT__TASK_VOUCHER_FOLDER "submitters/" /* then a node's incarnation, as 16 hexadecimal digits */
+#define WEFT__UID_ANONYMOUS (UINT32_MAX - 1)    /* a user of another host: only rules for "*" apply */
 
 enum weft__grant_scope {
 	WEFT__SCOPE_DENIED,
@@ -61,10 +62,11 @@ struct weft__grant {
 	X("rollout/",     WRITE(CONFIG, ALL)) \
 	X("events/rules", WRITE(EVENT, ALL))
 
-/* Reading these keys needs more than read on their namespace. A namespace that ends in a dot is a prefix. */
+/* Reading these keys needs more than read on their namespace. A final dot or, in a path, slash makes a prefix. */
 #define WEFT__SECRET_GRANTS(X) \
-	X("work.", WEFT__TASK_TOKEN_PATH, WRITE(CONFIG, NAMED)) \
-	X("weft/", "access/aliases",      READ(CONFIG, ALL))
+	X("work.", WEFT__TASK_TOKEN_PATH,     WRITE(CONFIG, NAMED)) \
+	X("work.", WEFT__TASK_VOUCHER_FOLDER, WRITE(CONFIG, NAMED)) \
+	X("weft/", "access/aliases",          READ(CONFIG, ALL))
 
 /* Checked by each member up to the leader. */
 #define WEFT__ADMIN_GRANTS(X) \
