@@ -166,7 +166,7 @@ _weft_options()
 	barrier) echo "--count= --cluster= --member= --timeout= --json --help" ;;
 	run) echo "--ranks= --bind= --grace= --no-label --verbose --help" ;;
 	backup) echo "--output= --stale --cluster= --member= --timeout= --json --help" ;;
-	restore) echo "--data-dir= --name= --cluster= --verify --json --help" ;;
+	restore) echo "--data-dir= --name= --cluster= --min-revision= --verify --json --help" ;;
 	raft-inspect) echo "--json --help" ;;
 	raft-recover) echo "--yes --json --help" ;;
 	*) echo "--help --version" ;;

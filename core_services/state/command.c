@@ -180,7 +180,7 @@ static struct state_result tell(struct scratch *scratch, struct answer *answer)
 /* A fixed step runs ahead of the clock, and so of later restores. It is only for a clock that is plainly wrong. */
 static int jump_revision(struct store *store, uint64_t floor)
 {
-	bool is_plausible = floor > store->revision && floor > UINT64_C(1) << 50 && floor < UINT64_C(1) << 53;
+	bool is_plausible = floor > store->revision && floor > JUMP_FLOOR_MIN && floor < JUMP_FLOOR_MAX;
 
 	store->gap_end = store->revision = is_plausible ? floor : store->revision + (UINT64_C(1) << 32);
 	return 0;

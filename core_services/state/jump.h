@@ -10,6 +10,9 @@
 #include "state/state.h"
 
 #define COMMAND_VERSION_JUMP 2 /* members that do not know it must stop, not diverge */
+/* A floor counts only between these. */
+#define JUMP_FLOOR_MIN (UINT64_C(1) << 50)
+#define JUMP_FLOOR_MAX (UINT64_C(1) << 53)
 
 struct jump_entry {
 	struct raft_entry header;
@@ -17,7 +20,8 @@ struct jump_entry {
 	uint8_t command[16];
 };
 
-struct jump_entry weft__jump_entry(uint64_t term);
+/* min_revision is 0, or a floor below JUMP_FLOOR_MAX that holds whatever the clock says. */
+struct jump_entry weft__jump_entry(uint64_t term, uint64_t min_revision);
 /* The last revision that the history skips; 0 if it skips none. */
 uint64_t weft__jump_gap_end(const struct state *state);
 

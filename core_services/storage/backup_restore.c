@@ -29,6 +29,7 @@ struct restore {
 	struct storage_identity identity;
 	struct storage *storage;
 	struct state *state; /* loaded only up to the first keys, for its sessions */
+	uint64_t min_revision;
 };
 
 static int copy_name(char *to, const char *what, const char *name, size_t max)
@@ -146,7 +147,7 @@ static int end_session(struct restore *restore, const struct session *session, u
 
 static int store_jump(struct restore *restore)
 {
-	struct jump_entry entry = weft__jump_entry(1);
+	struct jump_entry entry = weft__jump_entry(1, restore->min_revision);
 	struct raft_write write = {.number = 2,
 				   .term = 1,
 				   .commit_index = 2,
@@ -203,10 +204,19 @@ static int restore_into(struct restore *restore, const char *path)
 
 int weft_storage_restore(int fd, const char *dir, const char *name, const char *cluster, struct weft_backup_info *out)
 {
-	struct restore restore = {.file.fd = fd};
-	struct storage_identity *identity = &restore.identity;
-	int rc = copy_name(identity->name, "member", name, RAFT_NAME_MAX) ?: weft__backup_read_header(&restore.file);
+	return weft_storage_restore_above(fd, dir, name, cluster, 0, out);
+}
 
+int weft_storage_restore_above(int fd, const char *dir, const char *name, const char *cluster, uint64_t min_revision,
+			       struct weft_backup_info *out)
+{
+	struct restore restore = {.file.fd = fd, .min_revision = min_revision};
+	struct storage_identity *identity = &restore.identity;
+	int rc;
+
+	if (min_revision >= JUMP_FLOOR_MAX)
+		return weft_set_error_static(WEFT_EINVAL, "the minimum revision must be below 2^53");
+	rc = copy_name(identity->name, "member", name, RAFT_NAME_MAX) ?: weft__backup_read_header(&restore.file);
 	rc = rc ?: copy_name(identity->cluster, "cluster", cluster ?: restore.file.info.cluster, CLUSTER_NAME_MAX);
 	rc = rc ?: draw_id(&identity->id) ?: draw_id(&identity->group);
 	rc = rc ?: restore_into(&restore, dir);

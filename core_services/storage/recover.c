@@ -55,7 +55,7 @@ static int begin_group(struct storage *storage, const struct summary *summary, u
 		.commit_index = summary->last_index + 2,
 		.entries = {.first_index = summary->last_index + 1, .count = 2, .data = &entry},
 	};
-	struct jump_entry jump = weft__jump_entry(entry.head.term);
+	struct jump_entry jump = weft__jump_entry(entry.head.term, 0);
 	struct raft_membership membership;
 	int rc = weft__summary_membership(summary, &membership);
 

@@ -5,6 +5,7 @@ import os
 import signal
 import struct
 import subprocess
+import time
 
 import pytest
 
@@ -203,6 +204,18 @@ def test_fencing_tokens_rise_through_restores_and_a_recovery(host):
     host.run("weft", "raft", "recover", "--yes", "a")
     serve("a")
     assert tokens == sorted(set(tokens))
+
+
+def test_a_minimum_revision_overrides_a_clock_that_is_behind(host):
+    restore = "weft", "restore", GOLDEN / "1", "--cluster", "weft", "--name", host.name, "--min-revision"
+    refused = host.run(*restore, 1 << 53, "--data-dir", "data", check=False)
+    assert refused.returncode != 0 and "below 2^53" in refused.stderr and not (host.directory / "data").exists()
+    for directory, minimum, floor in ("ahead", 1 << 52, 1 << 52), ("behind", 5, time.time_ns() // 1000):
+        host.run(*restore, minimum, "--data-dir", directory)
+        member = host.weftd("--data-dir", directory)
+        token = host.run("weft", "lock", "job", "-d", "1m", *WAIT, "--", "printenv", "WEFT_LOCK_TOKEN").stdout
+        assert int(token) > floor
+        assert member.stop() == 0
 
 
 def test_the_golden_backup_of_a_restored_cluster_keeps_its_history(host):

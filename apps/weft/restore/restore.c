@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `weft restore FILE`. */
 #include "backup/backup.h"
+#include "common/cluster.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -13,6 +14,7 @@
 
 struct restore_command {
 	const char *file, *dir, *name, *cluster;
+	uint64_t min_revision;
 	bool verify, json;
 };
 
@@ -23,6 +25,8 @@ static const struct argp_option options[] = {
 	{"data-dir", 'd', "DIR", 0, "the first member's data directory, which must be new or empty", 0},
 	{"name", 'n', "NAME", 0, "the first member's name", 0},
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the new cluster's name (default: the one in the backup)", 0},
+	{"min-revision", 'r', "N", 0, "make new revisions and fencing tokens higher than N, whatever the clock says",
+	 0},
 	{"verify", 'v', NULL, 0, "only check the file and describe it", 0},
 	{"json", OPTION_JSON, NULL, 0, "print JSON", 0},
 	{0},
@@ -38,6 +42,8 @@ static error_t on_option(int key, char *arg, struct argp_state *state)
 		restore->name = arg;
 	else if (key == OPTION_CLUSTER)
 		restore->cluster = arg;
+	else if (key == 'r')
+		restore->min_revision = parse_unsigned("--min-revision", arg);
 	else if (key == 'v')
 		restore->verify = true;
 	else if (key == OPTION_JSON)
@@ -81,7 +87,7 @@ static int restore_from(int fd, const struct restore_command *restore, struct we
 	for (size_t i = 0; empty_fd >= 0 && i < sizeof signals / sizeof *signals; i++)
 		if (signal(signals[i], end_input) == SIG_IGN) /* as under nohup */
 			signal(signals[i], SIG_IGN);
-	rc = weft_storage_restore(fd, restore->dir, restore->name, restore->cluster, info);
+	rc = weft_storage_restore_above(fd, restore->dir, restore->name, restore->cluster, restore->min_revision, info);
 	if (rc < 0 && caught_signal) {
 		fprintf(stderr, "weft restore: interrupted; nothing was restored\n");
 		signal(caught_signal, SIG_DFL);
@@ -115,8 +121,9 @@ int command_restore(int argc, char **argv)
 	parse_arguments(&argp, argc, argv, &restore);
 	if (!restore.verify && !(restore.dir && restore.name))
 		usage_error("give --data-dir and --name of the new cluster's first member, or --verify");
-	if (restore.verify && (restore.dir || restore.name || restore.cluster))
-		usage_error("--verify restores nothing, so it takes no --data-dir, --name or --cluster");
+	if (restore.verify && (restore.dir || restore.name || restore.cluster || restore.min_revision))
+		usage_error(
+			"--verify restores nothing, so it takes no --data-dir, --name, --cluster or --min-revision");
 	if (strcmp(restore.file, "-") == 0 && isatty(STDIN_FILENO))
 		usage_error("a backup is binary: redirect standard input, or name a file");
 	if (run(&restore, &info) < 0)

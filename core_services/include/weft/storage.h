@@ -83,6 +83,9 @@ WEFT_API int weft_storage_verify_backup(int fd, struct weft_backup_info *out);
  */
 WEFT_API int weft_storage_restore(int fd, const char *dir, const char *name, const char *cluster,
 				  struct weft_backup_info *out);
+/* The same, but new revisions, and so fencing tokens, exceed min_revision whatever the clock says. -WEFT_EINVAL from 2^53 on. */
+WEFT_API int weft_storage_restore_above(int fd, const char *dir, const char *name, const char *cluster,
+					uint64_t min_revision, struct weft_backup_info *out);
 
 WEFT_END_DECLS
 
