@@ -6,6 +6,7 @@
  * it: the runner closes the windows and stops the queue pair, the worker takes what is complete, the runner destroys the queue
  * pair, and only then says that the buffers which any of them could reach are ours alone.
  */
+#include "verbs/receives.h"
 #include "verbs/verbs.h"
 
 #include <stdlib.h>
@@ -172,6 +173,9 @@ static void run_on_worker(struct weft_work_item *item, unsigned int what)
 	}
 	if (what & VERBS_TELL_BURIED) {
 		buried(path);
+		/* A late flush must not be taken for a lost receive request. */
+		if (port->device->is_software && !port->closing)
+			weft__verbs_harvest_all(port);
 	} else if (what & VERBS_TELL_DRAIN) {
 		weft__verbs_harvest_all(port);
 		weft_work_post(path->device->opts.runner, &path->to_runner, VERBS_TELL_DRAINED);
@@ -333,6 +337,8 @@ void weft__verbs_look(struct weft_timer *timer, void *user)
 		path->looked_posted = path->posted;
 	}
 	weft__verbs_ring(port);
+	if (port->device->is_software)
+		weft__verbs_receives_recover(port);
 	if (!weft_list_empty(&port->paths))
 		weft_timer_set(port->worker, timer, weft_worker_now(port->worker) + LOOK_NS);
 }

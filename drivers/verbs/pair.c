@@ -2,6 +2,7 @@
 /*
  * The queue pair of a path: made, joined with the peer's, and buried; on the runner.
  */
+#include "verbs/receives.h"
 #include "verbs/renew.h"
 #include "verbs/resources.h"
 #include "verbs/verbs.h"

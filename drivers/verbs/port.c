@@ -2,6 +2,7 @@
 /*
  * Ports: what one worker has of a device.
  */
+#include "verbs/receives.h"
 #include "verbs/verbs.h"
 
 #include <fcntl.h>

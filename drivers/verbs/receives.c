@@ -3,7 +3,7 @@
  * What a port's device receives into: a queue that all of its paths share. It has room for all that peers may send before it is
  * read, and for their words without content, which nobody keeps. So whoever is not read takes nothing from the others.
  */
-#include "verbs/verbs.h"
+#include "verbs/receives.h"
 
 #include <weft/errors.h>
 
@@ -80,6 +80,7 @@ void weft__verbs_refill(struct verbs_port *port)
 		while (count < VERBS_BURST && (first = weft_list_pop_front(&port->unfilled))) {
 			struct verbs_slot *slot = WEFT_CONTAINER_OF(first, struct verbs_slot, link);
 
+			slot->sequence = ++port->receives_posted;
 			pieces[count] = (struct ibv_sge){(uintptr_t)slot->data, VERBS_PACKET_BYTES,
 							 port->rx[slot->index / VERBS_RX_SLOTS].region->lkey};
 			requests[count] = (struct ibv_recv_wr){.wr_id = VERBS_RECEIVED | slot->index,
@@ -92,6 +93,33 @@ void weft__verbs_refill(struct verbs_port *port)
 		/* There is room for all that there are. */
 		(void)ibv_post_srq_recv(port->srq, requests, &bad);
 	}
+}
+
+/*
+ * Newer kernels' Soft-RoCE does not flush the receive request of a queue pair that fails in mid-message. It consumes requests in
+ * order, so one that is older than the last completion of every live queue pair is lost.
+ */
+void weft__verbs_receives_recover(struct verbs_port *port)
+{
+	uint64_t oldest = UINT64_MAX;
+
+	WEFT_LIST_FOR_EACH(at, &port->paths) {
+		const struct verbs_path *path = WEFT_CONTAINER_OF(at, struct verbs_path, in_port);
+
+		if (!path->buried && path->last_receive < oldest)
+			oldest = path->last_receive;
+	}
+	if (oldest == UINT64_MAX)
+		return;
+	for (unsigned int i = 0; i < port->rx_taken * VERBS_RX_SLOTS; i++) {
+		struct verbs_slot *slot = weft__verbs_receive_slot(port, (uint16_t)i);
+
+		if (slot->sequence && slot->sequence < oldest) {
+			slot->sequence = 0;
+			weft__verbs_slot_empty(port, slot);
+		}
+	}
+	weft__verbs_refill(port);
 }
 
 void weft__verbs_slot_put(struct verbs_port *port, struct verbs_slot *slot)

@@ -3,6 +3,7 @@
  * Work requests, and what comes of them. Several go out with one ring of the doorbell, and one in sixteen tells when it is
  * complete, which says the same of all before it on its queue pair; those with memory that waits for it tell always.
  */
+#include "verbs/receives.h"
 #include "verbs/verbs.h"
 
 #include <string.h>
@@ -231,6 +232,12 @@ static void on_received(struct verbs_port *port, const struct ibv_wc *done)
 	struct verbs_path *path = weft__verbs_path_find(port, done->qp_num);
 	const char *wrong = NULL;
 
+	/* Only a peer that sends before the handshake has ended can complete a request that was taken for lost. */
+	if (WEFT_UNLIKELY(!slot->sequence))
+		return;
+	if (path)
+		path->last_receive = slot->sequence;
+	slot->sequence = 0;
 	slot->refs = 0;
 	slot->queue_pair = done->qp_num;
 	slot->len_bytes = done->byte_len;

@@ -3,6 +3,7 @@
  * Receiving: frames are handed up where they lie, in the order of their stream. A loan that is still being read holds up what
  * comes behind it in the same stream, and nothing else.
  */
+#include "verbs/receives.h"
 #include "verbs/verbs.h"
 
 #include <weft/assert.h>

@@ -2,6 +2,7 @@
 /*
  * Sending: frames that are ready together share a packet.
  */
+#include "verbs/receives.h"
 #include "verbs/verbs.h"
 
 #include <string.h>

@@ -58,6 +58,7 @@ struct verbs_path;
 struct verbs_slot {
 	struct weft_list link;
 	unsigned char *data;
+	uint64_t sequence; /* of its receive request; 0: none is posted */
 	uint32_t len_bytes;
 	uint32_t queue_pair; /* whose packet it was */
 	uint16_t refs;       /* frames in it that are looked at, and one while it is read */
@@ -183,6 +184,7 @@ struct verbs_path {
 	struct weft_list in_port, in_news, in_lively, in_owing, in_starved;
 	struct weft_hash_node by_queue_pair; /* its hash is qp_number */
 	struct weft_list arrived;            /* slots to be read */
+	uint64_t last_receive;               /* the sequence of its last completed receive request */
 	uint32_t arrived_at;                 /* so far the first of them was */
 	unsigned int unread;                 /* packets that cost the peer a credit, and were not given back */
 	unsigned int owed;                   /* credits that it is to be told of */
@@ -260,6 +262,7 @@ struct verbs_port {
 	struct ibv_cq *cq;
 	int completions; /* that it has room for, beside those of all that is under way */
 	struct ibv_srq *srq;
+	uint64_t receives_posted;
 	struct verbs_slots rx[VERBS_RX_PIECES], tx;
 	_Atomic unsigned int rx_made;  /* the runner makes them, */
 	unsigned int rx_taken;         /* and the worker takes them, */
@@ -433,24 +436,6 @@ void weft__verbs_ring(struct verbs_port *port);
 void weft__verbs_harvest(struct verbs_port *port);
 void weft__verbs_harvest_all(struct verbs_port *port);
 struct verbs_path *weft__verbs_path_find(struct verbs_port *port, uint32_t queue_pair);
-
-/* ---- receives.c: what is received into ---- */
-/* One more piece of them. -WEFT_ENOSPC, -WEFT_ENOMEM. Thread: runner, or init. */
-int weft__verbs_receives_make(struct verbs_port *port);
-/* For one more path; whoever buries it takes one from port->promises. -WEFT_ENOSPC, -WEFT_ENOMEM. Thread: runner. */
-int weft__verbs_receives_promise(struct verbs_port *port);
-/* Takes over what the runner has made. Thread: worker, as all that follow. */
-void weft__verbs_receives_take(struct verbs_port *port);
-static inline struct verbs_slot *weft__verbs_receive_slot(struct verbs_port *port, uint16_t index)
-{
-	return &port->rx[index / VERBS_RX_SLOTS].slots[index % VERBS_RX_SLOTS];
-}
-/* Nobody looks at it any more. */
-void weft__verbs_slot_empty(struct verbs_port *port, struct verbs_slot *slot);
-/* One reader of the slot less. */
-void weft__verbs_slot_put(struct verbs_port *port, struct verbs_slot *slot);
-/* Gives slots back to the device. */
-void weft__verbs_refill(struct verbs_port *port);
 
 /* ---- tx.c ---- */
 int weft__verbs_send(struct weft_path *path, enum weft_class class_, uint64_t meta, const void *data,

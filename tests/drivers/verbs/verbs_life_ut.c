@@ -96,15 +96,19 @@ static bool has_receives(struct side_end *from, unsigned int count)
 
 static void a_path_that_ends_in_mid_message_costs_no_receive(void)
 {
+	struct verbs_port *port;
+
 	open_both();
+	port = weft__verbs_port_of(here->port);
 	for (unsigned int i = 0; i < ROUNDS; i++) {
 		side_join(there, here);
 		send_half(there->path);
 		CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(here->downs == i + 1 && there->downs == i + 1));
 	}
-	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(weft_list_empty(&weft__verbs_port_of(here->port)->paths)));
+	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(weft_list_empty(&port->paths)));
 	side_join(there, here);
-	CU_ASSERT_TRUE(has_receives(there, VERBS_RX_SLOTS - weft__verbs_port_of(here->port)->unfilled_count));
+	weft__verbs_look(&port->look, port); /* the periodic check, without waiting for its timer */
+	CU_ASSERT_TRUE(has_receives(there, VERBS_RX_SLOTS - port->unfilled_count));
 	close_both();
 }
 
