@@ -4,7 +4,8 @@ add_library(weftd_settings STATIC rules.c settings.c settings_file.c settings_ht
 target_include_directories(weftd_settings INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}")
 target_link_libraries(weftd_settings PRIVATE weft::weft weft::control)
 
-add_executable(weftd main.c access.c access_keys.c cache.c cache_names.c cores.c crls.c daemon.c dry_run.c events.c metrics_query.c notify.c
+add_executable(weftd main.c access.c access_keys.c cache.c cache_names.c config_event.c cores.c crls.c daemon.c dry_run.c
+               events.c metrics_query.c notify.c
                overlay.c overlay_api.c overlay_feed.c overlay_query.c overlay_survey.c query.c query_io.c reload.c setup.c
                overlay_seeds.c readiness.c watch.c)
 set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "events.h"
 
+#include "config_event.h"
+
 #include <jansson.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -12,17 +14,18 @@
 #include <weft/instance.h>
 #include <weft/problem.h>
 
-#define QUEUED_MAX 16384
+#define QUEUED_MAX_BYTES (16u << 20)
+#define BATCH_BYTES (48u << 10)
 #define RULES_NAMESPACE "weft"
 #define RULES_PATH "events/rules"
 
-/* An event, or with type NULL the encoded rules, on the way to the overlay's thread. */
+/* Events of one type, or with type NULL the encoded rules, on the way to the overlay's thread. */
 struct queued_event {
 	struct weft_list link;
 	const char *type;
 	char correlation[WEFT_EVENT_CORRELATION_MAX + 1];
 	size_t len_bytes;
-	char data[];
+	char data[]; /* of each event, with a zero byte */
 };
 
 static struct weft_event_service *service;
@@ -34,7 +37,7 @@ static struct {
 	pthread_mutex_t lock;
 	struct weft_worker *worker; /* NULL: there is no service */
 	struct weft_list list;
-	size_t count, dropped;
+	size_t len_bytes, dropped;
 	struct weft_work_item item;
 } queue = {PTHREAD_MUTEX_INITIALIZER, .list = {&queue.list, &queue.list}, .item.run = drain};
 
@@ -62,6 +65,17 @@ static void apply_rules(const struct queued_event *queued)
 	}
 }
 
+static void emit_all(const struct queued_event *queued)
+{
+	struct weft_event event = {.type = queued->type, .correlation = queued->correlation};
+
+	for (size_t at = 0; at < queued->len_bytes; at += event.len_bytes + 1) {
+		event.data = queued->data + at;
+		event.len_bytes = strlen(queued->data + at);
+		weft_event_service_emit(service, &event);
+	}
+}
+
 static void drain(struct weft_work_item *item, unsigned int events)
 {
 	struct queued_event *queued;
@@ -74,17 +88,15 @@ static void drain(struct weft_work_item *item, unsigned int events)
 
 		pthread_mutex_lock(&queue.lock);
 		link = weft_list_pop_front(&queue.list);
-		queue.count -= link != NULL;
+		queued = link ? WEFT_CONTAINER_OF(link, struct queued_event, link) : NULL;
+		queue.len_bytes -= queued ? sizeof *queued + queued->len_bytes : 0;
 		dropped = link ? 0 : queue.dropped;
 		queue.dropped -= dropped;
 		pthread_mutex_unlock(&queue.lock);
-		queued = link ? WEFT_CONTAINER_OF(link, struct queued_event, link) : NULL;
 		if (queued && service && !queued->type)
 			apply_rules(queued);
 		else if (queued && service)
-			weft_event_service_emit(service,
-						&(struct weft_event){queued->type, queued->correlation, queued->data,
-								     .len_bytes = queued->len_bytes});
+			emit_all(queued);
 		free(queued);
 	} while (queued);
 	if (dropped)
@@ -145,7 +157,7 @@ void events_close(void)
 
 /* ---- on any thread ---- */
 
-static bool post(const char *type, const char *correlation, const void *data, size_t len_bytes)
+static bool post(const char *type, const char *correlation, const void *data, size_t len_bytes, size_t count)
 {
 	struct queued_event *queued = malloc(sizeof *queued + len_bytes);
 	bool is_queued;
@@ -157,13 +169,13 @@ static bool post(const char *type, const char *correlation, const void *data, si
 		memcpy(queued->data, data, len_bytes);
 	}
 	pthread_mutex_lock(&queue.lock);
-	is_queued = queued && queue.worker && queue.count < QUEUED_MAX;
+	is_queued = queued && queue.worker && queue.len_bytes < QUEUED_MAX_BYTES;
 	if (is_queued) {
 		weft_list_push_back(&queue.list, &queued->link);
-		queue.count++;
+		queue.len_bytes += sizeof *queued + len_bytes;
 		weft_work_post(queue.worker, &queue.item, 1);
 	} else if (queue.worker) {
-		queue.dropped++;
+		queue.dropped += count;
 	}
 	pthread_mutex_unlock(&queue.lock);
 	if (!is_queued)
@@ -175,7 +187,7 @@ void events_record(const char *type, const char *correlation, json_t *data)
 {
 	char *text = json_dumps(data, JSON_COMPACT);
 
-	post(type, correlation, text ?: "{}", strlen(text ?: "{}"));
+	post(type, correlation, text ?: "{}", strlen(text ?: "{}") + 1, 1);
 	free(text);
 	json_decref(data);
 }
@@ -213,20 +225,34 @@ void events_set_log_level(enum weft_log_level level)
 	weft_log_set_sink(log_sink, level > WEFT_LOG_WARN ? level : WEFT_LOG_WARN, NULL);
 }
 
+/* Configuration changes travel in batches: a wake-up of the overlay's thread for each would cost more than the change. */
 struct change_summary {
 	const char *self;
-	uint64_t revision; /* of data */
-	json_t *data;      /* one event for all keys of a transaction */
-	json_int_t count;
+	uint64_t revision;  /* of the transaction whose event is begun: there is one for all its keys */
+	uint64_t key_count; /* 0: none is begun */
+	size_t event_count;
+	char *end;
+	char batch[BATCH_BYTES + CONFIG_EVENT_MAX_BYTES];
 };
+
+static void post_batch(struct change_summary *summary)
+{
+	if (summary->event_count)
+		post("weft.config.changed", "", summary->batch, (size_t)(summary->end - summary->batch),
+		     summary->event_count);
+	summary->event_count = 0;
+	summary->end = summary->batch;
+}
 
 static void finish_transaction(struct change_summary *summary)
 {
-	if (!summary->data)
+	if (!summary->key_count)
 		return;
-	json_object_set_new(summary->data, "key_count", json_integer(summary->count));
-	events_record("weft.config.changed", "", summary->data);
-	summary->data = NULL;
+	summary->end = config_event_end(summary->end, summary->key_count);
+	summary->key_count = 0;
+	summary->event_count++;
+	if (summary->end >= summary->batch + BATCH_BYTES)
+		post_batch(summary);
 }
 
 struct instance_events {
@@ -282,16 +308,12 @@ static void on_change(const struct weft_member_change *change, void *user)
 	if (change->revision != summary->revision)
 		finish_transaction(summary);
 	if (change->instance) {
+		if (!summary->key_count) /* events stay in the order of their revisions */
+			post_batch(summary);
 		record_instance(change);
-	} else if (summary->data) {
-		summary->count++;
-	} else {
+	} else if (summary->key_count++ == 0) {
 		summary->revision = change->revision;
-		summary->count = 1;
-		summary->data = json_pack("{sI so* sb so* so*}", "revision", (json_int_t)change->revision, "key",
-					  events_text(change->key), "deleted", change->is_deleted, "program",
-					  events_text(change->program), "uid",
-					  change->member ? json_integer(change->uid) : NULL);
+		summary->end = config_event_begin(summary->end, change);
 	}
 }
 
@@ -307,7 +329,7 @@ static void update_rules(const struct weft_member *member)
 	if (rc == -WEFT_ETRUNCATED)
 		entry.revision = UINT64_MAX;
 	if (entry.revision == observed.rules_revision ||
-	    !post(NULL, "", buffer, rc < 0 ? 0 : weft_value_encode(&entry.value, NULL, 0)))
+	    !post(NULL, "", buffer, rc < 0 ? 0 : weft_value_encode(&entry.value, NULL, 0), 1))
 		return;
 	weft_problem_clear("key", RULES_PATH);
 	if (rc == -WEFT_ETRUNCATED) {
@@ -320,9 +342,11 @@ static void update_rules(const struct weft_member *member)
 
 void events_observe(const struct weft_member *member, const char *name)
 {
-	struct change_summary summary = {.self = name};
+	static struct change_summary summary;
 	uint64_t previous_term = observed.term;
 
+	summary.self = name;
+	summary.end = summary.batch;
 	observed.term = weft_member_leader_term(member);
 	update_rules(member);
 	if (observed.term && observed.term != previous_term)
@@ -332,6 +356,7 @@ void events_observe(const struct weft_member *member, const char *name)
 	observed.revision = weft_member_changes(member, observed.revision, observed.has_served ? on_change : NULL,
 						&summary);
 	finish_transaction(&summary);
+	post_batch(&summary);
 	if (!observed.has_served && weft_member_phase(member) == WEFT_MEMBER_SERVING) {
 		observed.has_served = true;
 		events_record("weft.member.started", name, json_pack("{ss}", "member", name));

@@ -96,3 +96,7 @@ target_link_libraries(query_ut PRIVATE PkgConfig::JANSSON)
 weft_unit_test(churn_ut none)
 target_sources(churn_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd/churn.c")
 target_link_libraries(churn_ut PRIVATE weftd_overview)
+
+weft_unit_test(config_event_ut none)
+target_sources(config_event_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd/config_event.c")
+target_link_libraries(config_event_ut PRIVATE weftd_overview)
