@@ -14,7 +14,7 @@ function(erlang_test name carrier labels script)
   set_tests_properties(${name} PROPERTIES TIMEOUT 600 LABELS "${labels};once" SKIP_RETURN_CODE 77
                        ENVIRONMENT "${environment};CARRIER=${carrier}")
 endfunction()
-erlang_test(erlang weft apps run weft_tests weft_dist_tests)
+erlang_test(erlang weft apps run weft_tests weft_port_mapper_tests weft_dist_tests)
 erlang_test(erlang_cluster weft "apps;full" run weft_cluster_tests)
 erlang_test(erlang_tcp inet_tcp "apps;full" run weft_dist_tests weft_cluster_tests)
 erlang_test(erlang_release weft "apps;full" release "${PROJECT_BINARY_DIR}")

@@ -51,7 +51,8 @@ shell(A, Env) ->
     until(fun() -> lists:sort(run(A, fun() -> nodes(connected) end)) =:= [?B, ?C] end).
 
 found_without_listen(A) ->
-    Peer = start('e@127.0.0.6', [{"WEFT_SECURITY", "none"}, {"ERL_ZFLAGS", "-hidden"}]),
+    Peer = start('e@127.0.0.6', [{"WEFT_SECURITY", "none"},
+                                 {"ERL_ZFLAGS", "-hidden -kernel inet_dist_use_interface any"}]),
     ?assertEqual(pong, run(A, fun() -> net_adm:ping('e@127.0.0.6') end)),
     peer:stop(Peer).
 

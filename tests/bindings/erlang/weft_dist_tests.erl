@@ -17,6 +17,7 @@ one_host_test_() ->
           ?WEFT_CASE(run(A, fun() -> channel(b@localhost) end)),
           ?CASE(run(A, fun() -> reconnect(b@localhost) end)),
           ?CASE(run(A, fun() -> back_pressure(b@localhost) end)),
+          ?WEFT_CASE(run(A, fun() -> send_buffer(b@localhost) end)),
           ?CASE(?assertEqual(pang, run(A, fun() -> net_adm:ping(nobody@localhost) end))),
           ?CASE(run(A, fun() -> wrong_cookie(b@localhost) end)),
           ?CASE(simultaneous([{s@localhost, []}, {t@localhost, []}])),
@@ -24,6 +25,9 @@ one_host_test_() ->
           ?CASE(send_then_exit(A, a@localhost, c@localhost, [], fun send_and_stop/1)),
           ?WEFT_CASE(send_then_exit(A, a@localhost, d@localhost, [], fun queue_and_halt/1)),
           ?CASE(ticks()),
+          ?WEFT_CASE(listening([key_file("own.key")], true)),
+          ?WEFT_CASE(listening([{"WEFT_SECURITY", "none"}], false)),
+          ?WEFT_CASE(listening([key_file("own.key"), {"ERL_ZFLAGS", "-kernel inet_dist_use_interface {192,0,2,1}"}], false)),
           ?WEFT_CASE(stop_with_stalled_peer()),
           ?WEFT_CASE(killed_server(a@localhost)),
           ?CASE(kill_and_restart(A, B, b@localhost))]
@@ -71,6 +75,36 @@ socket_calls(Node) ->
     ?assertEqual({ok, [{keepalive, true}]}, net_kernel:getopts(Node, [keepalive])),
     ?assertMatch({error, {badopts, _}}, net_kernel:setopts(Node, [{packet, 2}])).
 
+%% A stopped peer takes far less than this, so the sender finishes only if the port queues the rest.
+send_buffer(Node) ->
+    Os = erpc:call(Node, os, getpid, []),
+    Block = binary:copy(<<0>>, 1 bsl 16),
+    Flood = fun() ->
+                os:cmd("kill -STOP " ++ Os),
+                {_, Monitor} = spawn_monitor(fun() -> [{nobody, Node} ! Block || _ <- lists:seq(1, 400)] end),
+                receive {'DOWN', Monitor, _, _, normal} -> os:cmd("kill -CONT " ++ Os) end,
+                ?assertEqual({ok, [{sndbuf, 1 bsl 26}]}, net_kernel:getopts(Node, [sndbuf])),
+                pong = net_adm:ping(Node)
+            end,
+    ?assertMatch({error, {badopts, _}}, net_kernel:setopts(Node, [{sndbuf, -1}])),
+    ok = net_kernel:setopts(Node, [{sndbuf, 1 bsl 26}]),
+    Flood(),
+    ok = net_kernel:setopts(new, [{sndbuf, 1 bsl 26}]),
+    true = disconnect_node(Node),
+    until(fun() -> net_adm:ping(Node) =:= pong end),
+    Flood().
+
+%% Only credentials, or an address that the user names, open a port.
+listening(Env, Expected) ->
+    Peer = start(l@localhost, Env),
+    ?assertEqual(Expected, run(Peer, fun() -> weft_node:call(has_network) end)),
+    peer:stop(Peer).
+
+key_file(Name) ->
+    ok = file:write_file(Name, binary:encode_hex(rand:bytes(32))),
+    ok = file:change_mode(Name, 8#600),
+    {"WEFT_KEY_FILE", Name}.
+
 %% One side answers `nok' and closes, and the other must read that before it sees the close.
 %% global is off, because it can hang after rapid reconnects over either carrier.
 simultaneous(Nodes) ->
@@ -86,7 +120,7 @@ simultaneous(Nodes) ->
           || {Peer, Node} <- Pairs],
          ?assertEqual([true, true], [receive {connected, Result} -> Result end || _ <- Pairs]),
          [pong = run(Peer, fun() -> net_adm:ping(Node) end) || {Peer, Node} <- Pairs]
-     end || _ <- lists:seq(1, 15)],
+     end || _ <- lists:seq(1, list_to_integer(os:getenv("JOINS", "15")))],
     lists:foreach(fun peer:stop/1, [A, B]).
 
 bad_lookups(Ip, Name) ->
@@ -228,9 +262,7 @@ wrong_cookie(Node) ->
     until(fun() -> net_adm:ping(Node) =:= pong end).
 
 wrong_key(Env, Node) ->
-    ok = file:write_file("wrong.key", binary:encode_hex(rand:bytes(32))),
-    ok = file:change_mode("wrong.key", 8#600),
-    Peer = start('c@127.0.0.4', [{"WEFT_KEY_FILE", "wrong.key"} | Env]),
+    Peer = start('c@127.0.0.4', [key_file("wrong.key") | Env]),
     Logged = run(Peer, fun() ->
                            Self = self(),
                            logger:add_primary_filter(test, {fun(Event, _) -> Self ! Event, stop end, []}),

@@ -10,8 +10,8 @@
 #include <erl_driver.h>
 #include <string.h>
 
-/* With this much queued the port is busy, and the runtime buffers up to dist_buf_busy_limit and then suspends senders. */
-#define BUSY_BYTES ((size_t)256 << 10)
+/* Commands of port_control/3, as in weft_dist.hrl. */
+enum { PORT_RESUME, PORT_SET_LIMIT };
 
 /* The part of the inet driver's control protocol that inet:getstat/2 uses. */
 enum { INET_REPLY_OK = 1, INET_MAGIC = 0x03f1a300, INET_GETSTAT = INET_MAGIC + 11 };
@@ -25,6 +25,7 @@ struct traffic {
 struct nif_stream {
 	pthread_mutex_t lock; /* guards queued; the worker's owner holds it only to swap the buffers */
 	struct nif_queue queued;
+	bool is_busy; /* guarded too: the port waits for a `resume` event */
 	atomic_size_t sent_bytes;
 
 	/* Used only by the worker's owner: */
@@ -37,6 +38,8 @@ struct nif_stream {
 	ErlDrvTermData poll_atom;
 	struct traffic in, out;
 	size_t queued_bytes; /* ever */
+	/* With this much queued the port is busy: the runtime buffers up to dist_buf_busy_limit, then suspends senders. */
+	size_t limit_bytes;
 	bool overflowed;
 };
 
@@ -92,14 +95,17 @@ static bool swap_buffers(struct nif_handle *handle)
 	struct nif_stream *stream = handle->stream;
 	struct nif_queue *sending = &stream->sending, spare;
 	ErlNifEnv *env = handle->node->env;
+	bool was_busy;
 
 	if (pthread_mutex_trylock(&stream->lock) != 0)
 		return false;
 	spare = *sending;
 	*sending = stream->queued;
 	stream->queued = spare;
+	was_busy = stream->is_busy;
+	stream->is_busy = false;
 	pthread_mutex_unlock(&stream->lock);
-	if (env && sending->len_bytes >= BUSY_BYTES)
+	if (env && was_busy)
 		nif_add_event(handle->node, enif_make_tuple2(env, ATOM(resume), enif_make_resource(env, handle)));
 	return true;
 }
@@ -176,19 +182,21 @@ static void count_packet(struct traffic *traffic, size_t payload_bytes)
 static void queue_packet(struct nif_stream *stream, ErlIOVec *packet)
 {
 	ErlDrvTermData wake[] = {ERL_DRV_ATOM, stream->poll_atom};
-	size_t before, after, limit;
+	size_t before, after;
+	bool is_busy;
 
 	count_packet(&stream->out, packet->size);
 	pthread_mutex_lock(&stream->lock);
 	before = stream->queued.len_bytes;
 	stream->overflowed = stream->overflowed || !nif_queue_add(&stream->queued, packet);
 	after = stream->queued.len_bytes;
-	limit = stream->queued.awaits_fragment ? 2 * BUSY_BYTES : BUSY_BYTES;
+	is_busy = after >= (stream->queued.awaits_fragment ? 2 : 1) * stream->limit_bytes;
+	stream->is_busy |= is_busy;
 	stream->queued_bytes += after - before;
 	pthread_mutex_unlock(&stream->lock);
 	if (before == 0)
 		erl_drv_output_term(driver_mk_port(stream->port), wake, 2);
-	if (after >= limit)
+	if (is_busy)
 		set_busy_port(stream->port, 1);
 	if (stream->overflowed)
 		driver_failure_atom(stream->port, "enomem");
@@ -257,16 +265,20 @@ static ErlDrvSSizeT get_statistics(struct nif_stream *stream, const char *codes,
 	return at - *reply;
 }
 
-/* Command 0 is weft_node's answer to a `resume` event. */
 static ErlDrvSSizeT on_control(ErlDrvData data, unsigned int command, char *request, ErlDrvSizeT request_bytes,
 			       char **reply, ErlDrvSizeT reply_bytes)
 {
+	struct nif_stream *stream = ((struct nif_handle *)data)->stream;
+
 	(void)reply_bytes;
 	if (command == INET_GETSTAT)
-		return get_statistics(((struct nif_handle *)data)->stream, request, request_bytes, reply);
-	if (command != 0) /* a monitoring tool that takes the port for a socket */
+		return get_statistics(stream, request, request_bytes, reply);
+	if (command == PORT_RESUME)
+		set_busy_port(stream->port, 0);
+	else if (command == PORT_SET_LIMIT && request_bytes == NIF_LENGTH_BYTES)
+		stream->limit_bytes = length_at(request);
+	else /* a monitoring tool that takes the port for a socket */
 		return -1;
-	set_busy_port(((struct nif_handle *)data)->stream->port, 0);
 	return 0;
 }
 

@@ -57,7 +57,8 @@ accept_connection(Acceptor, Controller, ThisNode, Allowed, SetupTime) ->
     spawn_handshake(fun() ->
                         receive {Acceptor, controller} -> ok end,
                         try link(Controller) catch error:noproc -> exit(connection_closed) end,
-                        Data = handshake_data(Kernel, ThisNode, Controller, dist_util:start_timer(SetupTime)),
+                        Timer = dist_util:start_timer(SetupTime),
+                        Data = handshake_data(Kernel, ThisNode, Controller, Timer, inet_dist_listen_options),
                         dist_util:handshake_other_started(Data#hs_data{allowed = Allowed})
                     end).
 
@@ -68,7 +69,7 @@ setup(Node, Type, ThisNode, _LongOrShortNames, SetupTime) ->
                         Timer = dist_util:start_timer(SetupTime),
                         {ok, Channel} = weft_node:call({dist_channel, undefined}),
                         {Controller, SpansHosts} = weft_dist_output:connect(Channel, Node),
-                        Data = handshake_data(Kernel, ThisNode, Controller, Timer),
+                        Data = handshake_data(Kernel, ThisNode, Controller, Timer, inet_dist_connect_options),
                         dist_util:handshake_we_started(Data#hs_data{other_node = Node, other_version = 6,
                                                                     request_type = visibility(Node, Type, SpansHosts)})
                     end).
@@ -89,16 +90,17 @@ visibility(Node, Type, SpansHosts) ->
             Type
     end.
 
-%% There is no socket to tune, so options are only kept for getopts/2. Both run in the connection's own process.
--spec setopts(listener() | pid(), list()) -> ok | {error, {badopts, list()}}.
-setopts(_, Options) ->
-    case [Option || {Key, _} = Option <- Options, lists:member(Key, [active, deliver, packet])] of
-        [] -> _ = [put({?MODULE, Key}, Value) || {Key, Value} <- Options], ok;
-        Bad -> {error, {badopts, Bad}}
-    end.
+%% net_kernel itself keeps the options of the listener, for new connections.
+-spec setopts(listener() | pid(), list()) -> ok | {error, term()}.
+setopts(Controller, Options) when is_pid(Controller) -> weft_dist_options:set(port(Controller), Options);
+setopts(_Listener, Options) -> weft_dist_options:check(Options).
 
 -spec getopts(listener() | pid(), list()) -> {ok, [{atom(), term()}]}.
-getopts(_, Keys) -> {ok, [{Key, Value} || Key <- Keys, Value <- [get({?MODULE, Key})], Value =/= undefined]}.
+getopts(_, Keys) -> weft_dist_options:get(Keys).
+
+port(Controller) ->
+    {ok, Port} = weft_dist_output:port(Controller),
+    Port.
 
 %% @private
 -spec host(node()) -> string().
@@ -117,7 +119,7 @@ close(shared) -> ok.
 
 spawn_handshake(Run) -> spawn_opt(Run, [link, {priority, max}]).
 
-handshake_data(Kernel, ThisNode, Controller, Timer) ->
+handshake_data(Kernel, ThisNode, Controller, Timer, Parameter) ->
     #hs_data{kernel_pid = Kernel,
              this_node = ThisNode,
              socket = Controller,
@@ -125,8 +127,8 @@ handshake_data(Kernel, ThisNode, Controller, Timer) ->
              this_flags = 0,
              f_send = fun weft_dist_output:send/2,
              f_recv = fun weft_dist_output:recv/3,
-             f_setopts_pre_nodeup = fun(_) -> ok end,
-             f_setopts_post_nodeup = fun(Socket) -> setopts(Socket, [{nodelay, true}]) end,
+             f_setopts_pre_nodeup = fun(_) -> weft_dist_options:init(port(Controller), Parameter) end,
+             f_setopts_post_nodeup = fun(_) -> ok end,
              f_getll = fun weft_dist_output:port/1,
              f_address = fun(_, Node) -> peer_address(Node) end,
              f_handshake_complete = fun weft_dist_output:activate/3,

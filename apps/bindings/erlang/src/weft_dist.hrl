@@ -11,3 +11,7 @@
 -define(DATA, 2).
 -define(CLOSE, 3).
 -define(TAG(Id, Kind), ((Id) bsl 2 bor (Kind))).
+
+%% Commands of a connection's port, as in c_src/stream.c.
+-define(PORT_RESUME, 0).
+-define(PORT_SET_LIMIT, 1).

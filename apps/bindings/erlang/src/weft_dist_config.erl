@@ -11,13 +11,16 @@ is_carrier() ->
         error -> false
     end.
 
-%% What to listen on, in order of preference. Nodes of a host often inherit the same WEFT_LISTEN.
+%% What to listen on, in order of preference. Nodes of a host often inherit the same WEFT_LISTEN. A final `undefined' is
+%% the fallback of a node that has not asked for a network.
 -spec listen(#{atom() => weft_nif:text()}) -> [weft_nif:text(), ...].
 listen(Options) ->
     Given = maps:get(listen, Options, undefined),
-    HasSecurity = lists:any(fun is_set/1, ["WEFT_KEY_FILE", "WEFT_TLS_DIR", "WEFT_SECURITY"]),
+    %% Without credentials, only an address that the user has named is exposed.
+    MayListen = is_set("WEFT_KEY_FILE") orelse is_set("WEFT_TLS_DIR")
+        orelse is_set("WEFT_SECURITY") andalso application:get_env(kernel, inet_dist_use_interface) =/= undefined,
     case is_carrier() andalso Given =:= undefined andalso unicode:characters_to_binary(os:getenv("WEFT_LISTEN", "")) of
-        <<>> when HasSecurity -> other_ports(["udp:", interface(), ":0"]);
+        <<>> when MayListen -> other_ports(["udp:", interface(), ":0"]) ++ [undefined];
         <<_, _/binary>> = Listen -> [Listen | other_ports(Listen)];
         _ -> [Given]
     end.

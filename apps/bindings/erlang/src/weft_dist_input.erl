@@ -50,7 +50,7 @@ open_port({_, Id} = Key, Sender, #state{connections = Connections, ports = Ports
 %% Tells a busy port that its queue has room again.
 -spec resume(reference(), state()) -> ok.
 resume(Sender, #state{ports = Ports}) ->
-    _ = [try port_control(Port, 0, []) catch error:_ -> closed end || #{Sender := Port} <- [Ports]],
+    _ = [try port_control(Port, ?PORT_RESUME, []) catch error:_ -> closed end || #{Sender := Port} <- [Ports]],
     ok.
 
 -spec request({accept, pid()} | {add | read, key(), pid()} | {activate | close | remove, key()}, state()) -> state().

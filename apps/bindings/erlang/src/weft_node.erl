@@ -96,8 +96,15 @@ init(Options) ->
 
 open_first(Open, [Listen | Others]) ->
     case Open(Listen) of
-        {error, {eaddrinuse, _}} when Others =/= [] -> open_first(Open, Others);
-        Result -> Result
+        {error, {eaddrinuse, _}} when hd(Others) =/= undefined ->
+            open_first(Open, Others);
+        {error, {_, Text}} = Error ->
+            case lists:member(undefined, Others) andalso Open(undefined) of
+                {ok, _} = Opened -> logger:warning("weft: this node reaches only its own host: ~ts", [Text]), Opened;
+                _ -> Error
+            end;
+        Result ->
+            Result
     end.
 
 opened({error, Reason}, _, _) ->

@@ -4,7 +4,7 @@
 %% Answers are not authenticated; the handshake that follows is.
 -module(weft_port_mapper).
 
--export([start/2, lookup/2, split/1]).
+-export([start/2, lookup/2, split/1, answer/2, parse_answer/2]).
 
 -define(PORT, 4369).
 -define(VERSION, 1).
@@ -63,8 +63,7 @@ listen([Ip | Others]) ->
 serve() ->
     receive
         {udp, Socket, Ip, From, Query} ->
-            _ = [gen_udp:send(Socket, Ip, From, <<?VERSION, Id:64, (local_port(Name, 2)):16>>)
-                 || <<?VERSION, Id:64, Name/binary>> <- [Query], byte_size(Name) >= 2, byte_size(Name) =< 64],
+            _ = [gen_udp:send(Socket, Ip, From, Answer) || {ok, Answer} <- [answer(Query, fun read_sockets/0)]],
             timer:sleep(1), % so that a flood cannot starve other processes
             _ = inet:setopts(Socket, [{active, once}]),
             serve();
@@ -75,16 +74,33 @@ serve() ->
             ok
     end.
 
+read_sockets() -> case prim_file:read_file("/proc/net/unix") of {ok, Text} -> Text; _ -> <<>> end.
+
+%% An answer is never longer than its query, so it cannot amplify an attack.
+-spec answer(binary(), ReadSockets :: fun(() -> binary())) -> {ok, binary()} | error.
+answer(<<?VERSION, Id:64, Name/binary>>, ReadSockets) when byte_size(Name) >= 2, byte_size(Name) =< 64 ->
+    Port = case binary:match(Name, <<"/">>) of nomatch -> local_port(Name, ReadSockets, 2); _ -> 0 end,
+    {ok, <<?VERSION, Id:64, Port:16>>};
+answer(_, _) ->
+    error.
+
 %% A read can miss an entry while the table changes.
-local_port(_, 0) ->
+local_port(_, _, 0) ->
     0;
-local_port(Name, Tries) ->
-    Table = case prim_file:read_file("/proc/net/unix") of {ok, Text} -> Text; _ -> <<>> end,
-    try
-        [_, Rest] = binary:split(Table, <<" @", ?PREFIX, Name/binary, "/">>),
-        binary_to_integer(hd(binary:split(Rest, <<"/">>)))
-    catch
-        error:_ -> local_port(Name, Tries - 1)
+local_port(Name, ReadSockets, Tries) ->
+    [_ | Entries] = binary:split(ReadSockets(), <<" @", ?PREFIX, Name/binary, "/">>, [global]),
+    case [Port || Entry <- Entries, {match, [Digits]} <- [re:run(Entry, "^([0-9]{1,5})/", [{capture, [1], binary}])],
+                  Port <- [binary_to_integer(Digits)], Port < 1 bsl 16] of
+        [Port | _] -> Port;
+        [] -> local_port(Name, ReadSockets, Tries - 1)
+    end.
+
+-spec parse_answer(binary(), non_neg_integer()) -> inet:port_number() | absent | error.
+parse_answer(Answer, Id) ->
+    case Answer of
+        <<?VERSION, Id:64, 0:16>> -> absent;
+        <<?VERSION, Id:64, Port:16>> -> Port;
+        _ -> error
     end.
 
 %% Returns the node's address on the network of Own. If its host names no port, as with older releases or behind a firewall,
@@ -113,12 +129,12 @@ query(_, _, _, []) ->
     silent;
 query(Name, Ip, Options, [WaitMs | Waits]) ->
     {Id, _} = rand:uniform_s(1 bsl 56, rand:seed_s(exsss)),
-    case exchange(Ip, <<?VERSION, Id:64, Name/binary>>, Options, WaitMs) of
-        {ok, {_, _, <<?VERSION, Id:64, 0:16>>}} -> absent;
-        {ok, {_, _, <<?VERSION, Id:64, Port:16>>}} -> Port;
-        {error, econnrefused} -> absent;
-        _ -> query(Name, Ip, Options, Waits)
-    end.
+    Outcome = case exchange(Ip, <<?VERSION, Id:64, Name/binary>>, Options, WaitMs) of
+                  {ok, {_, _, Answer}} -> parse_answer(Answer, Id);
+                  {error, econnrefused} -> absent;
+                  _ -> error
+              end,
+    case Outcome of error -> query(Name, Ip, Options, Waits); _ -> Outcome end.
 
 exchange(Ip, Query, Options, WaitMs) ->
     case gen_udp:open(0, Options) of
