@@ -173,6 +173,26 @@ int weft_topics_drain(struct weft_topics *topics, uint64_t deadline_ns)
 	return topic_leave(topics, rc);
 }
 
+uint64_t weft_topics_pending(struct weft_topics *topics)
+{
+	uint64_t count = 0;
+
+	topic_enter(topics);
+	WEFT_LIST_FOR_EACH(at, &topics->endpoint.core.streams) {
+		struct topic_stream *stream = TOPIC_STREAM(at);
+
+		if (stream->zone != TOPIC_ZONE_NONE)
+			continue;
+		WEFT_LIST_FOR_EACH(link, &stream->readers) {
+			const struct topic_reader *reader = TOPIC_READER(link);
+
+			count += stream->next - topic_min(topic_max(reader->acked, reader->start), stream->next);
+		}
+	}
+	topic_leave(topics, 0);
+	return count;
+}
+
 int weft_topics_close(struct weft_topics **topics_ptr)
 {
 	struct weft_topics *topics = *topics_ptr;

@@ -9,13 +9,14 @@ SOURCE = Path(__file__).resolve().parents[3]
 # Whole declarations of these functions are taken from the headers.
 FUNCTIONS = {
     "numa/base/include/weft/errors.h": "last_error error_name error_text",
+    "numa/base/include/weft/parse.h": "parse_duration",
     "numa/include/weft/os.h": "memory_(retain|release)",
     "fabric/include/weft/node.h": "node_(opts_init|open|close|worker|name|set_peer)",
     "fabric/include/weft/channel.h": "channel_(opts_init|open|close|handle)",
     "fabric/include/weft/send.h": "sender_(opts_init|open|close) send send_loan flush op_cancel "
                                   "loan_(get|data|share|release)",
-    "fabric/include/weft/topic.h": "topics_(opts_init|open|drain|close) publish publisher_(open|close|subscribers) "
-                                   "subscriber_(opts_init|open|close|next)",
+    "fabric/include/weft/topic.h": "topics_(opts_init|open|drain|pending|close) publish "
+                                   "publisher_(open|close|subscribers) subscriber_(opts_init|open|close|next)",
     "fabric/include/weft/cache.h": "blob_(id_format|id_parse|release|writer_[a-z]+) "
                                    "cache_(open|close|put|put_opts_init|reserve|get|pin|remove|name_get|name_set)",
     "fabric/include/weft/job.h": "job_(open|close|rank|size|send|recv|sendrecv|barrier|broadcast|allgather|allreduce)",

@@ -71,6 +71,11 @@ WEFT_API int weft_topics_close(struct weft_topics **topics);
  * first. -WEFT_ETIMEDOUT, -WEFT_EINVAL inside a callback. Thread: session.
  */
 WEFT_API int weft_topics_drain(struct weft_topics *topics, uint64_t deadline_ns);
+/*
+ * How many messages of the session's publishers are unacknowledged, summed over the sessions that get them. While it falls, a
+ * drain is making progress. Thread: session.
+ */
+WEFT_API uint64_t weft_topics_pending(struct weft_topics *topics);
 
 /* ---- publishing ---- */
 

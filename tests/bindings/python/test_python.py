@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -282,6 +283,18 @@ def test_exit_gives_up_on_a_stalled_subscriber_and_says_so(python):
                          "p.wait_for_subscribers(); p.publish(b'late')")
         assert process.wait() == 0 and "have not taken all messages" in process.stderr
         assert subscriber.receive(**WAIT).data == b"late"
+
+
+def test_exit_waits_for_a_slow_subscriber_while_it_makes_progress(python):
+    with weft.Node() as node, node.subscribe("n") as subscriber:
+        process = python("import os, weft\nos.environ['WEFT_LINGER'] = '3s'\n"
+                         "weft._loop.LINGER_S, weft._node.STALL_S = 0, 0.1\n"
+                         "p = weft.Node().publisher('n'); p.wait_for_subscribers()\n"
+                         "for i in range(40): p.publish(bytes([i]))")
+        for i in range(40):
+            assert subscriber.receive(**WAIT).data == bytes([i])
+            time.sleep(0.1)
+        assert (process.wait(), process.stderr) == (0, "")
 
 
 def test_timeouts_hold_while_weftd_is_stopped(pair, weftd):

@@ -59,7 +59,7 @@ void call_topics()
 	REQUIRE(std::string(message->topic).size() <= WEFT_TOPIC_NAME_MAX);
 	REQUIRE(weft_publisher_close(&publisher) == 0);
 	weft_subscriber_close(&subscriber);
-	REQUIRE(weft_topics_drain(topics, WEFT_NEVER) == 0);
+	REQUIRE(weft_topics_drain(topics, WEFT_NEVER) == 0 && weft_topics_pending(topics) == 0);
 	REQUIRE(weft_topics_close(&topics) == 0);
 	call_bridge(&opts);
 }

@@ -21,7 +21,7 @@ new_simple_queue: Any = importlib.import_module("_queue").SimpleQueue  # gevent 
 
 Buffer = Any  # any contiguous object with the buffer protocol, which has no type before Python 3.12
 NEVER = 2**64 - 1
-LINGER_S = 30  # the longest wait for another process at exit
+LINGER_S = 30  # the longest wait for a stalled process at exit
 NULL = ffi.NULL
 AGAIN: int = -lib.WEFT_EAGAIN
 

@@ -21,7 +21,7 @@ from queue import Empty, SimpleQueue
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from ._base import (LINGER_S, NEVER, Error, Resource, Timeout, check_threads, close_at_exit, closed, deadline, decode,
-                    error, ffi, forked, lib, new_simple_queue, view)
+                    encode, error, ffi, forked, lib, new_simple_queue, view)
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -59,6 +59,7 @@ class Loop:
         self.published: set[str] = set()
         self.blocking_patterns: dict[object, str] = {}  # of open subscribers with the policy "block"
         self.closing = self.replaced = self.connecting = self.forked = self._out_of_memory = self._evicting = False
+        self.progress_time = 0.0  # when subscribers last took a message during the close
         self._retained: dict[Any, Any] = {}
         self._dropped: SimpleQueue[Any] = new_simple_queue()  # loans whose views went after the close
         self._lock = threading.RLock()  # which knows its owner, so call() can release it unconditionally
@@ -312,14 +313,30 @@ class Loop:
                 lib.weft_memory_release(retained)
 
 
+def _linger_s() -> float:
+    """WEFT_LINGER, if that is longer than the default."""
+    text, ns = os.environ.get("WEFT_LINGER"), ffi.new("uint64_t *")
+    if text:
+        lib.weft_parse_duration(encode(text), 10**9, 0, NEVER, ns)
+    return max(LINGER_S, int(ns[0]) / 1e9)
+
+
 def _close_loops() -> None:
-    """Closes all nodes at once, since one may wait for another's subscriber."""
-    closing, end = loops.copy(), time.monotonic() + LINGER_S
+    """Closes all nodes at once, since one may wait for another's subscriber. Waits as long as they make progress."""
+    closing, start, linger = loops.copy(), time.monotonic(), _linger_s()
+
+    def finishes(loop: Loop) -> bool:
+        while (left := max(start, loop.progress_time) + linger - time.monotonic()) > 0:
+            if loop.wait_closed(min(left, 3600)):
+                break
+        return loop.wait_closed(0)
+
     for loop in closing:
         loop.close(wait=False)
-    if late := [loop.name for loop in closing if not loop.wait_closed(max(end - time.monotonic(), 0))]:
-        warnings.warn(f"weft: exiting after {LINGER_S} s although peers or subscribers have not taken all messages of "
-                      f"{', '.join(late)}; Node.close() waits for subscribers without limit", RuntimeWarning)
+    if late := [loop.name for loop in closing if not finishes(loop)]:
+        warnings.warn(f"weft: exiting after {linger:g} s without progress, although peers or subscribers have not "
+                      f"taken all messages of {', '.join(late)}; raise WEFT_LINGER, or call Node.close()",
+                      RuntimeWarning)
 
 
 def _remaining(operation: Operation[Any], end: float | None, timeout: float | None) -> float:

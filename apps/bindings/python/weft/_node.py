@@ -41,10 +41,14 @@ def _open(opts: Any, name: str | None, listens: bool) -> Any:
 
 
 def _close_topics(loop: Loop, topics: Any) -> None:
+    least = lib.weft_topics_pending(topics[0])
     while lib.weft_topics_drain(topics[0], deadline(STALL_S)) == -lib.WEFT_ETIMEDOUT:
+        if (pending := lib.weft_topics_pending(topics[0])) < least:
+            least, loop.progress_time = pending, time.monotonic()
         if loop.replaced:  # not a warning, which a filter could turn into an exception in the middle of the close
             print(f"weft: node {loop.name} is replaced before its subscribers have taken all messages", file=sys.stderr)
             break
+    loop.progress_time = time.monotonic()
     lib.weft_topics_close(topics)
 
 
