@@ -234,6 +234,15 @@ int weft_sender_status(const struct weft_sender *sender)
 	return sender->status;
 }
 
+void weft_sender_abort_peer(struct weft_sender *sender)
+{
+	if (weft__node_forked(sender->context->node))
+		return;
+	WEFT__ASSERT_OWNER(sender->context);
+	if (sender->link)
+		weft__link_abort_peer(sender->link);
+}
+
 const char *weft_sender_stranger(const struct weft_sender *sender)
 {
 	return *sender->stranger ? sender->stranger : NULL;

@@ -17,12 +17,13 @@ static uint64_t limit_ns(const struct weft__link *link)
 {
 	const struct weft_node_opts *opts = &link->context->node->opts;
 	const struct weft__failover *failover = link->failover;
+	uint64_t peer_timeout_ns = __atomic_load_n(&opts->peer_timeout_ns, __ATOMIC_RELAXED);
 
 	if (failover->was_idle && !failover->is_initiator) /* the peer has probably closed the link */
 		return TICK_NS;
 	if (failover->peer_died)
 		return DEFAULT_LIMIT_NS;
-	return MAX(DEFAULT_LIMIT_NS, opts->peer_timeout_ns + MAX(SEARCH_NS, HANDSHAKES * opts->connect_timeout_ns));
+	return MAX(DEFAULT_LIMIT_NS, peer_timeout_ns + MAX(SEARCH_NS, HANDSHAKES * opts->connect_timeout_ns));
 }
 
 void weft__failover_timeout_start(struct weft__link *link)

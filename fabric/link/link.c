@@ -347,6 +347,25 @@ bool weft__link_can_fail_over(const struct weft_path *path)
 	return link && (link->failover || link->held_for);
 }
 
+static bool is_established(const struct weft__link *link)
+{
+	return link->state == WEFT__LINK_UP || link->state == WEFT__LINK_FAILOVER;
+}
+
+void weft__link_abort_peer(struct weft__link *link)
+{
+	uint64_t incarnation = link->peer_incarnation;
+
+	if (!is_established(link))
+		return;
+	WEFT__FOR_EACH_LINK(other, link->context, link->peer) {
+		if (is_established(other) && other->peer_incarnation == incarnation) {
+			link->context->stats.peers_lost++;
+			weft__link_end(other, -WEFT_EPEERRESET);
+		}
+	}
+}
+
 void weft__link_violation(struct weft__link *link, const char *what)
 {
 	link->context->stats.violations++;

@@ -175,6 +175,8 @@ void weft__link_connect_failed(void *port_user, void *request, int error, const 
 void weft__link_path_down(void *port_user, struct weft_path *path, enum weft_down_reason reason);
 /* Whether the link on this path would survive its loss. */
 bool weft__link_can_fail_over(const struct weft_path *path);
+/* Ends the link, and the others to the same process, as if that had died. */
+void weft__link_abort_peer(struct weft__link *link);
 /* Whether the path's peer has the user and the credentials that the link's peer had, if it had a peer. */
 bool weft__link_same_user(const struct weft__link *link, const struct weft_path *path);
 /* Records what the peer of the link's new path has proved. False: no memory. */

@@ -4,6 +4,9 @@
  */
 #include "node/timeouts.h"
 
+#include "node/node_private.h"
+#include "path/path.h"
+
 #include <stdlib.h>
 #include <weft/parse.h>
 
@@ -43,4 +46,21 @@ int weft__timeouts_resolve(struct weft_node_opts *opts, bool use_environment)
 	if (rc == 0)
 		rc = resolve(&opts->linger_ns, 0, "linger_ns", "WEFT_LINGER", use_environment);
 	return rc;
+}
+
+int weft_node_set_peer_timeout(struct weft_node *node, uint64_t timeout_ns)
+{
+	int rc = weft__node_fork_check(&node->core);
+
+	if (rc < 0)
+		return rc;
+	if (timeout_ns < TIMEOUT_MIN_NS)
+		return weft_set_error(WEFT_EINVAL, "the minimum peer timeout is 100 ms, and the unit is nanoseconds");
+	if (timeout_ns > TIMEOUT_MAX_NS)
+		timeout_ns = TIMEOUT_MAX_NS;
+	__atomic_store_n(&node->core.opts.peer_timeout_ns, timeout_ns, __ATOMIC_RELAXED);
+	for (unsigned int i = 0; i < node->core.rail_count; i++)
+		if (node->core.rails[i].datagrams)
+			weft__path_set_peer_timeout(node->core.rails[i].device, timeout_ns);
+	return 0;
 }

@@ -88,7 +88,9 @@ static inline uint64_t weft__device_now(const struct weft__path_device *device)
 
 static inline uint64_t weft__path_timeout_ns(const struct weft__path *path)
 {
-	return weft__path_port(path)->device->opts.peer_timeout_ns ?: WEFT__PEER_TIMEOUT_NS;
+	const struct weft_device_opts *opts = &weft__path_port(path)->device->opts;
+
+	return __atomic_load_n(&opts->peer_timeout_ns, __ATOMIC_RELAXED) ?: WEFT__PEER_TIMEOUT_NS;
 }
 
 /* The steering number that packets for the port begin with. The port's owner may change it. */

@@ -69,6 +69,13 @@ const char *weft__path_degraded(const struct weft_device *base, unsigned int i)
 	return device->driver->degraded ? device->driver->degraded(device->net, i) : NULL;
 }
 
+void weft__path_set_peer_timeout(struct weft_device *base, uint64_t timeout_ns)
+{
+	struct weft__path_device *device = (struct weft__path_device *)(void *)base;
+
+	__atomic_store_n(&device->opts.peer_timeout_ns, timeout_ns, __ATOMIC_RELAXED);
+}
+
 static const struct weft_auth *auth(const struct weft_path *base)
 {
 	const struct weft__path_keys *keys = WEFT_CONTAINER_OF(base, const struct weft__path, base)->keys;

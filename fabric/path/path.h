@@ -65,5 +65,7 @@ void weft__path_port_sample(struct weft_port *port, struct weft__worker_metrics 
 
 /* The i-th thing that a device's net could not have; NULL past the end. Borrowed until close. Thread: runner, or init. */
 const char *weft__path_degraded(const struct weft_device *device, unsigned int i);
+/* Thread: any. */
+void weft__path_set_peer_timeout(struct weft_device *device, uint64_t timeout_ns);
 
 #endif

@@ -226,6 +226,9 @@ WEFT_API int weft_node_address(const struct weft_node *node, unsigned int index,
  * -WEFT_ENODEV (no address is left), -WEFT_EACCES (see "security"), -WEFT_EINVAL, -WEFT_ENOMEM. Thread: any.
  */
 WEFT_API int weft_node_set_peer(struct weft_node *node, const char *name, const char *addresses);
+/* Changes peer_timeout_ns, also for existing links. -WEFT_EINVAL: below 100 ms. Thread: any, but not while
+ * weft_node_join_network runs. */
+WEFT_API int weft_node_set_peer_timeout(struct weft_node *node, uint64_t timeout_ns);
 
 /*
  * Makes a running node listen on the network that this machine shares as `name`, or as $WEFT_MEMBER if that is set; NULL says

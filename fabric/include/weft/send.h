@@ -75,6 +75,10 @@ WEFT_API int weft_sender_open(struct weft_worker *worker, struct weft_channel *c
  * them. Pending operations end with -WEFT_ECLOSED (see weft_done_fn), in the turns to come. Sets *sender to NULL.
  * Also inside its own callbacks. Thread: owner. */
 WEFT_API void weft_sender_close(struct weft_sender **sender);
+/* For a caller that knows that the peer's process has exited: ends the worker's links to it as the peer timeout would. Their
+ * senders get WEFT_SENDER_LOST with -WEFT_EPEERRESET, possibly before this returns. Does nothing if the sender has no
+ * connection. Thread: owner, not inside a callback. */
+WEFT_API void weft_sender_abort_peer(struct weft_sender *sender);
 /*
  * Turns the worker until the sender is ready: for programs whose next line needs it. 0, -WEFT_ETIMEDOUT (with
  * deadline_ns on the worker's clock), or why it failed. -WEFT_EINVAL inside a callback. Thread: owner.

@@ -117,6 +117,15 @@ static bool has_exited(const struct weft__path_keepalive *keepalive)
 	return keepalive->refused_ns > keepalive->silent_since_ns && keepalive->waited_ns > WEFT__PEER_TIMEOUT_NS;
 }
 
+/* A long peer timeout does not delay a failover: the link then waits out the rest of it, trying each address. */
+static bool should_fail_over(const struct weft__path *path)
+{
+	const struct weft_device_opts *opts = &weft__path_port(path)->device->opts;
+
+	return path->keepalive.waited_ns > WEFT__PEER_TIMEOUT_NS && opts->has_other_way &&
+	       opts->has_other_way(&path->base);
+}
+
 static void start_waiting(struct weft__path *path)
 {
 	struct weft__path_keepalive *keepalive = &path->keepalive;
@@ -147,7 +156,7 @@ static void on_timer(struct weft_timer *timer, void *user)
 		return;
 	}
 	/* The path's timer starts over after each stall of ours, so a worker that is rarely polled relies on this. */
-	if (has_responder(path) && keepalive->waited_ns > weft__path_timeout_ns(path)) {
+	if ((has_responder(path) && keepalive->waited_ns > weft__path_timeout_ns(path)) || should_fail_over(path)) {
 		weft__path_give_up(path, WEFT_DOWN_BROKEN);
 		return;
 	}

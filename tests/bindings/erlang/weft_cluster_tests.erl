@@ -22,6 +22,7 @@ cluster_test_() ->
           ?CASE(found_without_listen(A)),
           ?CASE(stopped_peer(A, B)),
           ?CASE(busy_peer(A)),
+          ?CASE(killed_without_icmp()),
           ?CASE(first_node_of_host_exits(A, B, C))]
      end}.
 
@@ -77,6 +78,22 @@ busy_peer(A) ->
                Pid ! stop
            end),
     peer:stop(Peer).
+
+%% Hosts limit the rate of ICMP, so it cannot be relied on. Here another socket takes the port. With this tick time, a node
+%% that missed the exit would not notice it before the test's timeout.
+killed_without_icmp() ->
+    Peer = start('k@127.0.0.7', [{"ERL_ZFLAGS", "-hidden"} | host("127.0.0.7")]),
+    Watcher = start('w@127.0.0.8', [{"ERL_ZFLAGS", "-hidden -kernel net_ticktime 1000"} | host("127.0.0.8")]),
+    ?assertEqual(pong, run(Peer, fun() -> net_adm:ping('w@127.0.0.8') end)),
+    HasRead = fun(Port) ->
+                  erlang:port_info(Port, name) =:= {name, "tcp_inet"} andalso inet:peername(Port) =:= {ok, {{127, 0, 0, 7}, 7000}}
+                      andalso inet:getstat(Port, [recv_cnt]) =:= {ok, [{recv_cnt, 1}]}
+              end,
+    until(fun() -> not weft_test_nodes:is_weft() orelse run(Watcher, fun() -> lists:any(HasRead, erlang:ports()) end) end),
+    kill(Peer),
+    until(fun() -> element(1, gen_udp:open(7000, [{ip, {127, 0, 0, 7}}, {active, false}])) =:= ok end),
+    until(fun() -> run(Watcher, fun() -> nodes(connected) end) =:= [] end),
+    peer:stop(Watcher).
 
 %% C is still found, and then comes back on another port.
 first_node_of_host_exits(A, B, C) ->

@@ -150,6 +150,7 @@ void open_sender()
 	opts.on_event = on_event;
 	opts.user = &sender;
 	REQUIRE(weft_sender_open(near.worker, near.channel, weft_node_name(far.node), &opts, &sender) == 0);
+	weft_sender_abort_peer(sender); // does nothing yet
 	REQUIRE(weft_sender_wait(sender, 0) == -WEFT_ETIMEDOUT);
 	REQUIRE(until([] { return weft_sender_status(sender) == 0 && readies == 1 && peers == 1; }));
 	REQUIRE(weft_sender_wait(sender, WEFT_NEVER) == 0 && weft_inject_max(sender) > 0);
@@ -242,6 +243,7 @@ void look_at_the_node()
 	REQUIRE(stats.sent_messages > 0 && stats.links == 1);
 	REQUIRE(!weft_node_degraded(near.node, 1000) && !weft_node_degraded_require(near.node, 1000));
 	REQUIRE(weft_node_set_peer(near.node, "nobody", nullptr) == 0);
+	REQUIRE(weft_node_set_peer_timeout(near.node, 1) == -WEFT_EINVAL);
 	REQUIRE(weft_node_address(near.node, 1000, text, sizeof text) == -WEFT_ENOENT);
 	REQUIRE(!weft_node_switch(near.node));
 	size_t len_bytes;

@@ -274,6 +274,21 @@ static void a_link_resumes_by_another_host_and_comes_back(void)
 	with_seeds(move_and_back, "b=sim:b2");
 }
 
+static void move_with_a_long_timeout(void)
+{
+	OK(weft_node_set_peer_timeout(world.a, 90 * SECOND) | weft_node_set_peer_timeout(world.b, 90 * SECOND));
+	move_and_back();
+	cut("b", true); /* both addresses are silent now */
+	run(80 * SECOND, NULL);
+	cut("b2", false);
+	CU_ASSERT((stream(all_has_come) || run(20 * SECOND, all_has_come)) && !world.lost);
+}
+
+static void a_long_peer_timeout_does_not_delay_a_failover(void)
+{
+	with_seeds(move_with_a_long_timeout, "b=sim:b2");
+}
+
 static void restart(void)
 {
 	uint64_t incarnation = weft_node_incarnation(world.b);
@@ -432,6 +447,18 @@ static void a_peer_that_returns_within_the_peer_timeout_gets_everything(void)
 	world_close();
 }
 
+static void the_peer_timeout_can_be_raised_or_cut_short(void)
+{
+	world_open(1, NULL);
+	OK(weft_node_set_peer_timeout(world.a, 60 * SECOND));
+	cut("b", true);
+	CU_ASSERT(!run(50 * SECOND, NULL) && !world.lost);
+	weft_sender_abort_peer(world.sender);
+	run(MS, NULL);
+	CU_ASSERT_EQUAL(world.lost, 1);
+	world_close();
+}
+
 static void a_handshake_fails_after_the_connect_timeout(void)
 {
 	struct weft_channel *channel;
@@ -455,6 +482,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(messages_and_requests_outlive_loss_and_a_short_partition),
 		SUITE_CASE(a_long_partition_ends_requests_and_the_peer_is_found_when_it_heals),
+		SUITE_CASE(a_long_peer_timeout_does_not_delay_a_failover),
+		SUITE_CASE(the_peer_timeout_can_be_raised_or_cut_short),
 		SUITE_CASE(a_silent_peer_is_given_up_in_time_though_it_is_sent_heartbeats),
 		SUITE_CASE(a_silent_peer_is_dead_after_the_peer_timeout_and_no_sooner),
 		SUITE_CASE(a_peer_that_returns_within_the_peer_timeout_gets_everything),

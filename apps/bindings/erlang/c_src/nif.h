@@ -37,7 +37,8 @@ struct nif_node {
 	ErlNifPid server;
 	int fd; /* a duplicate of the worker's, because enif_select decides when it is closed */
 	bool armed;
-	bool is_filling; /* a bulk send has more slices to copy */
+	bool is_filling;                /* a bulk send has more slices to copy */
+	unsigned int polls_until_abort; /* of the links to peers that have exited; 0: there are none */
 	struct nif_incoming incoming;
 	atomic_uint large_handles; /* a hint that is read without the lock */
 	ErlNifEnv *env;            /* set while the worker is polled */
@@ -66,6 +67,7 @@ struct nif_handle {
 	long credit;  /* messages left to deliver; negative: no limit */
 	bool blocked; /* a send met back-pressure, and no event has come since */
 	bool large;   /* its next message may exceed NIF_LARGE_BYTES */
+	bool peer_exited;
 };
 
 #define NIF_ATOMS(X) \
@@ -139,23 +141,25 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 
 /* The functions of weft_nif: X(name, arity, scheduler). */
 #define NIF_DIRTY ERL_NIF_DIRTY_JOB_IO_BOUND
-#define NIF_FUNCTIONS(X)                \
-	X(open_node, 6, NIF_DIRTY)      \
-	X(close_node, 1, NIF_DIRTY)     \
-	X(set_peer, 3, NIF_DIRTY)       \
-	X(poll, 2, 0)                   \
-	X(set_active, 2, NIF_DIRTY)     \
-	X(close, 1, NIF_DIRTY)          \
-	X(open_channel, 5, NIF_DIRTY)   \
-	X(open_sender, 3, NIF_DIRTY)    \
-	X(send, 3, 0)                   \
-	X(cancel_send, 1, NIF_DIRTY)    \
-	X(open_stream, 2, NIF_DIRTY)    \
-	X(open_publisher, 2, NIF_DIRTY) \
-	X(subscribe, 4, NIF_DIRTY)      \
-	X(subscribers, 1, NIF_DIRTY)    \
-	X(cache_open, 3, NIF_DIRTY)     \
-	X(cache_put, 5, NIF_DIRTY)      \
+#define NIF_FUNCTIONS(X)                  \
+	X(open_node, 6, NIF_DIRTY)        \
+	X(close_node, 1, NIF_DIRTY)       \
+	X(set_peer, 3, NIF_DIRTY)         \
+	X(set_peer_timeout, 2, NIF_DIRTY) \
+	X(abort_peer, 1, NIF_DIRTY)       \
+	X(poll, 2, 0)                     \
+	X(set_active, 2, NIF_DIRTY)       \
+	X(close, 1, NIF_DIRTY)            \
+	X(open_channel, 5, NIF_DIRTY)     \
+	X(open_sender, 3, NIF_DIRTY)      \
+	X(send, 3, 0)                     \
+	X(cancel_send, 1, NIF_DIRTY)      \
+	X(open_stream, 2, NIF_DIRTY)      \
+	X(open_publisher, 2, NIF_DIRTY)   \
+	X(subscribe, 4, NIF_DIRTY)        \
+	X(subscribers, 1, NIF_DIRTY)      \
+	X(cache_open, 3, NIF_DIRTY)       \
+	X(cache_put, 5, NIF_DIRTY)        \
 	X(cache_get, 3, NIF_DIRTY)
 #define NIF(name) ERL_NIF_TERM nif_##name(ErlNifEnv *env, int argc __attribute__((unused)), const ERL_NIF_TERM argv[])
 #define NIF_DECLARE(name, arity, scheduler) NIF(name);

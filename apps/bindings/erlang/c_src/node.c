@@ -9,6 +9,8 @@
 /* A few microseconds: longer than an empty poll or a small send on another scheduler. */
 #define LOCK_TRIES 256
 #define BATCHES_PER_POLL 2
+/* A busy worker never runs out of work, so this many polls count as having read all that has arrived. */
+#define DRAIN_POLLS 256
 
 bool nif_is_dirty(void)
 {
@@ -187,6 +189,49 @@ NIF(set_peer)
 	return nif_status(env, rc);
 }
 
+/* set_peer_timeout(Node, Milliseconds) */
+NIF(set_peer_timeout)
+{
+	struct nif_node *node;
+	ErlNifUInt64 ms;
+	int rc;
+
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !enif_get_uint64(env, argv[1], &ms))
+		return enif_make_badarg(env);
+	rc = nif_enter(node);
+	if (rc == 0) {
+		rc = weft_node_set_peer_timeout(node->node, ms * 1000000);
+		nif_leave(env, node);
+	}
+	return nif_status(env, rc);
+}
+
+/* abort_peer(Sender), of a port whose peer has exited. The next polls read what that had sent, and then end its links. */
+NIF(abort_peer)
+{
+	struct nif_handle *handle;
+
+	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle))
+		return enif_make_badarg(env);
+	if (nif_enter(handle->node))
+		return ATOM(ok);
+	handle->peer_exited = true;
+	handle->node->polls_until_abort = DRAIN_POLLS;
+	nif_leave(env, handle->node);
+	return ATOM(ok);
+}
+
+static void abort_exited_peers(struct nif_node *node)
+{
+	node->polls_until_abort = 0;
+	WEFT_LIST_FOR_EACH(link, &node->streams) {
+		struct nif_handle *handle = WEFT_CONTAINER_OF(link, struct nif_handle, link);
+
+		if (handle->kind == NIF_SENDER && handle->peer_exited)
+			weft_sender_abort_peer(handle->sender);
+	}
+}
+
 /*
  * poll(Node, MaySleep) -> {Outcome, Events}. Outcome is `ok` (there was work), `again` (there was none), or the milliseconds for
  * which the server may sleep: a message wakes it earlier.
@@ -211,6 +256,10 @@ NIF(poll)
 	worked |= weft_worker_poll(node->worker) > 0;
 	worked |= nif_bulk_receive(node, NIF_SLICE_BYTES) || node->is_filling;
 	node->is_filling = false;
+	if (node->polls_until_abort && (!worked || --node->polls_until_abort == 0)) {
+		abort_exited_peers(node);
+		worked = true;
+	}
 	node->armed = !worked && may_sleep && weft_worker_arm(node->worker);
 	if (node->armed) {
 		uint64_t now_ns = weft_worker_renew_now(node->worker), next_ns = weft_worker_next_ns(node->worker);

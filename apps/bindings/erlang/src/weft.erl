@@ -75,10 +75,11 @@ open_channel(Name, Options) ->
     open_receiver(fun(Node, Credit) -> weft_nif:open_channel(Node, iolist_to_binary(Name), Priority, MaxBytes, Credit) end,
                   Options).
 
-%% @doc Opens a sender to the channel of the same name at a weft node or an Erlang node. It connects in the background.
+%% @doc Opens a sender to the channel of the same name at a weft node or an Erlang node. It connects in the background,
+%% but the caller waits while an Erlang node on another host is looked up.
 -spec open_sender(channel(), node() | iodata(), #{wait_for_peer => boolean()}) -> {ok, sender()} | error().
 open_sender(Channel, Node, Options) when is_atom(Node) ->
-    case weft_node:locate(Node) of
+    case weft_node:locate_cached(Node) of
         {ok, _} -> open_sender(Channel, peer_name(Node), Options);
         Error -> Error
     end;

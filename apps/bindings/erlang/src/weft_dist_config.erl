@@ -2,7 +2,7 @@
 %% @private Derives the settings of a node that carries distribution from OTP's own.
 -module(weft_dist_config).
 
--export([is_carrier/0, listen/1, peer_timeout_ms/0, tick_limit_ms/0]).
+-export([is_carrier/0, listen/1, peer_timeout_ms/0, tick_limit_ms/0, current_tick_limit_ms/0]).
 
 -spec is_carrier() -> boolean().
 is_carrier() ->
@@ -48,10 +48,14 @@ peer_timeout_ms() ->
 
 %% By this time OTP has given up on a silent node, which takes it up to 1.25 tick times.
 -spec tick_limit_ms() -> pos_integer().
-tick_limit_ms() ->
-    case application:get_env(kernel, net_ticktime) of
-        {ok, Seconds} when is_integer(Seconds), Seconds > 60 -> 1500 * Seconds;
-        _ -> 1500 * 60
-    end.
+tick_limit_ms() -> tick_limit_ms(application:get_env(kernel, net_ticktime, 60)).
+
+%% The same after net_kernel:set_net_ticktime/1. This calls net_kernel.
+-spec current_tick_limit_ms() -> pos_integer().
+current_tick_limit_ms() -> tick_limit_ms(try net_kernel:get_net_ticktime() catch exit:_ -> ignored end).
+
+tick_limit_ms({ongoing_change_to, Seconds}) -> tick_limit_ms(Seconds);
+tick_limit_ms(Seconds) when is_integer(Seconds), Seconds > 60 -> 1500 * Seconds;
+tick_limit_ms(_) -> 1500 * 60.
 
 is_set(Variable) -> os:getenv(Variable, "") =/= "".

@@ -79,8 +79,8 @@ port(Controller) ->
     receive {port, Controller, Port} -> {ok, Port} end.
 
 -spec activate(pid(), node(), erlang:dist_handle()) -> ok.
-activate(Controller, _Node, _Handle) ->
-    Controller ! activate,
+activate(Controller, Node, _Handle) ->
+    Controller ! {activate, Node},
     ok.
 
 -spec tick(pid()) -> ok.
@@ -145,16 +145,18 @@ handshake(Sender, {_, Id} = Key) ->
             Port = case weft_node:call({dist_port, Key, Sender}) of {ok, Opened} -> Opened; _ -> exit(connection_closed) end,
             try link(Port) catch error:noproc -> exit(connection_closed) end,
             From ! {port, self(), Port},
-            connected(Port, Key)
+            connected(Port, Sender, Key)
     end.
 
-connected(Port, Key) ->
+connected(Port, Sender, Key) ->
     receive
         {open_port, From} -> From ! {port, self(), Port};
-        activate -> gen_server:cast(weft_node, {dist, {activate, Key}});
+        {activate, Node} ->
+            gen_server:cast(weft_node, {dist, {activate, Key}}),
+            weft_dist_exit:watch(Node, Sender);
         tick -> try port_command(Port, [], [force]) catch error:badarg -> exit(connection_closed) end
     end,
-    connected(Port, Key).
+    connected(Port, Sender, Key).
 
 %% A failure shows as a close, once what the peer sent has been read.
 write(Sender, Tag, Data) ->

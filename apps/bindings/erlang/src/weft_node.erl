@@ -4,18 +4,21 @@
 -module(weft_node).
 -behaviour(gen_server).
 
--export([start/1, stop/1, call/1, close/1, send/4, locate/1]).
+-export([start/1, stop/1, call/1, close/1, send/4, locate/1, locate_cached/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, handle_continue/2, terminate/2]).
 
 %% How long it polls after the last work before it sleeps.
 -define(SPIN_US, 50).
 %% How often waiting sends are retried when nothing else happens.
 -define(RETRY_MS, 2).
+-define(SILENT_CACHE_US, 60000000).
+-define(TICK_TIME_CHECK_MS, 10000).
 
 -record(state, {node :: reference(),
                 name :: binary(),
                 address :: binary(),
                 known_peers :: [binary()], % those whose addresses the user gave
+                silent = #{} :: #{binary() => ExpiresUs :: integer()}, % peers whose hosts did not answer a lookup
                 owners = #{} :: #{reference() => {pid(), Monitor :: reference()}},
                 waiting = #{} :: #{reference() => [{gen_server:from(), non_neg_integer(), [binary()], integer() | infinity}]},
                 dist :: weft_dist_input:state() | undefined,
@@ -68,10 +71,15 @@ locate(Node) ->
     case lists:member($@, atom_to_list(Node)) andalso call({default_address, Name, Host}) of
         {ok, Default} ->
             {Outcome, Address} = weft_port_mapper:lookup({Name, Host}, Default),
-            case call({located, Name, Address}) of ok -> {ok, Outcome}; Error -> Error end;
+            case call({located, Name, Address, Outcome}) of ok -> {ok, Outcome}; Error -> Error end;
         false -> {ok, known};
         Error -> Error
     end.
+
+%% Does not wait again for a host that has just failed to answer.
+-spec locate_cached(node()) -> {ok, known | found | absent | silent} | weft:error().
+locate_cached(Node) ->
+    case call({is_silent, weft:peer_name(Node)}) of true -> {ok, silent}; _ -> locate(Node) end.
 
 call_running(Request) ->
     try gen_server:call(?MODULE, Request, infinity) of
@@ -115,6 +123,9 @@ opened({ok, {Node, Name, Address}}, Peers, Preferred) ->
     Server = self(),
     Pacer = spawn(fun() -> pace(Server, monitor(process, Server), Node) end),
     _ = weft_dist_config:is_carrier() andalso weft_port_mapper:start(Name, Address),
+    _ = weft_dist_config:is_carrier() andalso weft_dist_exit:listen(Name, Address),
+    _ = [spawn(fun() -> follow_tick_time(monitor(process, Server), Node, Ms) end)
+         || Ms <- [weft_dist_config:peer_timeout_ms()], Ms > 0],
     Known = [string:trim(hd(string:split(Entry, "="))) || Entry <- string:split(Peers, ",", all)],
     {ok, #state{node = Node, name = Name, address = Address, known_peers = Known, last_work_us = now_us(),
                 default_address = default_address(Preferred, Address), pacer = Pacer}, {continue, poll}}.
@@ -126,6 +137,16 @@ default_address(Listen, Address) ->
     case weft_port_mapper:split(First) of
         {_, _, Port} when Port =/= <<"0">> -> First;
         _ -> Address
+    end.
+
+%% net_kernel does not announce a new tick time. It calls the server, so another process has to ask it.
+follow_tick_time(Monitor, Node, TimeoutMs) ->
+    receive
+        {'DOWN', Monitor, _, _, _} -> ok
+    after ?TICK_TIME_CHECK_MS ->
+        Ms = max(TimeoutMs, weft_dist_config:current_tick_limit_ms()),
+        _ = Ms > TimeoutMs andalso weft_nif:set_peer_timeout(Node, Ms),
+        follow_tick_time(Monitor, Node, Ms)
     end.
 
 %% At normal priority, the pacer answers once the processes ahead of it have run. It also frees the name of a killed server.
@@ -162,8 +183,14 @@ request(has_network, _, State) ->
 request({default_address, Name, Host}, _, #state{default_address = Address, known_peers = Known} = State) ->
     IsKnown = Host =:= weft_dist:host(node()) orelse lists:member(Name, Known),
     {not IsKnown andalso weft_port_mapper:split(Address) =/= error andalso {ok, Address}, State};
-request({located, Name, Address}, _, State) ->
-    {weft_nif:set_peer(State#state.node, Name, Address), State};
+request({located, Name, Address, Outcome}, _, #state{node = Node, silent = Silent} = State) ->
+    Now = now_us(),
+    Expiry = case Outcome of silent -> Now + ?SILENT_CACHE_US; _ -> Now end,
+    Unexpired = maps:filter(fun(_, Until) -> Until > Now end, Silent#{Name => Expiry}),
+    {weft_nif:set_peer(Node, Name, Address), State#state{silent = Unexpired}};
+request({is_silent, Name}, _, #state{silent = Silent} = State) ->
+    Now = now_us(),
+    {maps:get(Name, Silent, Now) > Now, State};
 request({dist_port, Key, Sender}, _, #state{dist = Dist} = State) when Dist =/= undefined ->
     {Result, Next} = weft_dist_input:open_port(Key, Sender, Dist),
     {Result, State#state{dist = Next}};
@@ -182,6 +209,9 @@ handle_cast({forget, Handle}, #state{owners = Owners} = State) ->
     {noreply, State#state{owners = maps:remove(Handle, Owners)}, {continue, poll}};
 handle_cast({dist, Request}, #state{dist = Dist} = State) when Dist =/= undefined ->
     {noreply, State#state{dist = weft_dist_input:request(Request, Dist)}, {continue, poll}};
+handle_cast({abort_peer, Sender}, State) ->
+    ok = weft_nif:abort_peer(Sender),
+    {noreply, State, {continue, poll}};
 handle_cast(_, State) ->
     {noreply, State, {continue, poll}}.
 

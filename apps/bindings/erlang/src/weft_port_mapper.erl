@@ -4,7 +4,7 @@
 %% Answers are not authenticated; the handshake that follows is.
 -module(weft_port_mapper).
 
--export([start/2, lookup/2, split/1, answer/2, parse_answer/2]).
+-export([start/2, lookup/2, find/2, split/1, bind_addresses/1, answer/2, parse_answer/2]).
 
 -define(PORT, 4369).
 -define(VERSION, 1).
@@ -43,15 +43,19 @@ start(Name, Address) ->
 init(Owner, Name, Host, Port) ->
     _ = monitor(process, Owner),
     Entry = iolist_to_binary([0, ?PREFIX, Name, $/, Port, $/, integer_to_list(rand:uniform(1 bsl 32))]),
-    Ips = case inet:parse_address(binary_to_list(Host) -- "[]") of
-              {ok, Ip} -> [Ip];
-              _ -> [{0, 0, 0, 0, 0, 0, 0, 0}, {0, 0, 0, 0}]
-          end,
-    Opened = [gen_udp:open(0, [local, {ifaddr, {local, Entry}}, {active, false}]), listen(Ips)],
+    Opened = [gen_udp:open(0, [local, {ifaddr, {local, Entry}}, {active, false}]), listen(bind_addresses(Host))],
     _ = [logger:warning("weft: cannot answer lookups on UDP port ~b: ~w; other hosts may need WEFT_PEERS to find ~ts",
                         [?PORT, Reason, Name]) || {error, Reason} <- Opened],
     Owner ! {self(), ready},
     serve().
+
+%% The IP addresses to try for a socket next to the node's own.
+-spec bind_addresses(binary()) -> [inet:ip_address(), ...].
+bind_addresses(Host) ->
+    case inet:parse_address(binary_to_list(Host) -- "[]") of
+        {ok, Ip} -> [Ip];
+        _ -> [{0, 0, 0, 0, 0, 0, 0, 0}, {0, 0, 0, 0}]
+    end.
 
 listen([Ip | Others]) ->
     Options = [binary, {ip, Ip}, {reuseaddr, true}, ?SO_REUSEPORT, {active, once}, {recbuf, 1 bsl 18}],
@@ -110,10 +114,13 @@ lookup({Name, Host}, Own) ->
     {Network, _, OwnPort} = split(Own),
     Bracketed = case lists:member($:, Host) of true -> [$[, Host, $]]; false -> Host end,
     Address = fun(Port) -> iolist_to_binary([Network, $:, Bracketed, $:, Port]) end,
-    case if ?IS_MAPPED(Network) -> ask(Name, Host, [{inet, ?IP_RECVERR}, {inet6, ?IPV6_RECVERR}]); true -> silent end of
-        Port when is_integer(Port) -> {found, Address(integer_to_list(Port))};
+    case if ?IS_MAPPED(Network) -> find(Name, Host); true -> silent end of
+        {ok, {_, Port}} -> {found, Address(integer_to_list(Port))};
         Outcome -> {Outcome, Address(OwnPort)}
     end.
+
+-spec find(binary(), string()) -> {ok, {inet:ip_address(), inet:port_number()}} | absent | silent.
+find(Name, Host) -> ask(Name, Host, [{inet, ?IP_RECVERR}, {inet6, ?IPV6_RECVERR}]).
 
 ask(_, _, []) ->
     absent;
@@ -134,7 +141,11 @@ query(Name, Ip, Options, [WaitMs | Waits]) ->
                   {error, econnrefused} -> absent;
                   _ -> error
               end,
-    case Outcome of error -> query(Name, Ip, Options, Waits); _ -> Outcome end.
+    case Outcome of
+        error -> query(Name, Ip, Options, Waits);
+        absent -> absent;
+        Port -> {ok, {Ip, Port}}
+    end.
 
 exchange(Ip, Query, Options, WaitMs) ->
     case gen_udp:open(0, Options) of
