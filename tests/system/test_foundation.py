@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from access_helpers import NOBODY, USER
 from harness import BUILD, SOURCE
 
 pytestmark = [pytest.mark.full, pytest.mark.skipif(not shutil.which("mix"), reason="needs Elixir")]
@@ -28,7 +29,20 @@ def elixir(tmp_path_factory):
            "WEFT_FOUNDATION_PORT": str(BUILD / "apps/bindings/foundation/c_src/weft-foundation-port")}
     subprocess.run(["mix", "compile"], cwd=SOURCE / "apps/bindings/foundation", env=os.environ | env, check=True)
     command = ["env", *map("=".join, env.items()), "elixir", "-pa", root / "lib/foundation/ebin"]
-    return lambda host, script, *options: host.start(*command, *options, "-e", PRELUDE + script)
+    return lambda host, script, *options, user=(): host.start(*user, *command, *options, "-e", PRELUDE + script)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
+def test_adaptive_config_warns_and_goes_on_without_access_to_policies(host, elixir):
+    rules = host.directory / "rules.yaml"
+    rules.write_text(f'rules: [{{users: [{USER}], write: [config:foundation, "registry:*", "topic:>"]}}]')
+    host.weftd("--rules", rules, "--allowed-uids", USER, "--founders", 1)
+    host.await_cluster()
+    beam = elixir(host, """
+        :ok = Config.enable_adaptive_config([:auto_optimize, :predict_needs] ++ patient)
+        Logger.flush()""", user=NOBODY[:-1])
+    assert beam.wait() == 0, beam.stderr
+    assert "without :auto_optimize" in beam.stdout and "without :predict_needs" in beam.stdout
 
 
 def test_coordination_overtakes_data_on_a_slow_link(cluster, elixir):

@@ -105,18 +105,25 @@ static void on_reply(struct weft_rx *rx, int status, void *id)
 	reply_status(status, id);
 }
 
-/* registry name, data. libweft sends a large one as a loan. */
+/*
+ * registry name, data. libweft sends a large one as a loan. The row is the answer, or "unconnected" and the reason if there is no
+ * link yet.
+ */
 static int send_request(const struct port_request *r)
 {
+	struct weft_sender *sender;
 	struct weft_route *route;
 	int rc = look_up(r->arg[0]) ?: authorize(NULL, WEFT_ACCESS_SELF) ?: find_route(r->arg[0], &route);
 
 	if (rc)
 		return rc;
 	rc = weft_route_request(route, r->arg[1], r->len_bytes[1], r->deadline_ns, on_reply, r->id, NULL);
-	if (rc == -WEFT_ENOENT || rc == -WEFT_EAGAIN)
-		return weft_set_error(WEFT_EAGAIN, "%s is behind, or no shared network leads to it", r->arg[0]);
-	return rc ?: PENDING;
+	if (rc != -WEFT_ENOENT && rc != -WEFT_EAGAIN)
+		return rc ?: PENDING;
+	if (weft_route_pick(route, &sender, NULL) == 0)
+		return weft_set_error(WEFT_EAGAIN, "%s is behind, so nothing was sent", r->arg[0]);
+	reply(r->id, "row", "ss", "unconnected", weft_last_error());
+	return 0;
 }
 
 /* ---- serving ---- */

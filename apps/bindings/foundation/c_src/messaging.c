@@ -2,6 +2,7 @@
 /* Operations on events, topics and metrics. */
 #include "bridge.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/events.h>
@@ -16,6 +17,7 @@ static struct weft_events *events;
 static struct weft_topics *topics;
 static struct weft_publisher **publishers;
 static size_t publisher_count;
+static bool lingers_forever;
 
 static int open_events(void)
 {
@@ -125,12 +127,28 @@ static int open_topics(const char *topic)
 	opts.cluster = bridge_opts.cluster;
 	opts.member = bridge_opts.member;
 	/* Each channel has a port program of its own. The one for metrics also holds locks, and so must not stay. */
-	opts.linger_ns = starts_with(topic, "foundation.metrics.") ? LINGER_NS : WEFT_NEVER;
+	lingers_forever = !starts_with(topic, "foundation.metrics.");
+	opts.linger_ns = lingers_forever ? WEFT_NEVER : LINGER_NS;
 	return weft_topics_open(weft_control_node(bridge_control), weft_control_worker(bridge_control), &opts, &topics);
+}
+
+/* The BEAM's standard error may be a pipe, whose reader would wait for as long as this program does. */
+static void release_stderr(struct weft_timer *timer, void *user)
+{
+	(void)timer;
+	(void)user;
+	fputs("weft-foundation-port: a channel's subscriber is behind; delivery continues in the background\n", stderr);
+	(void)!freopen("/dev/null", "w", stderr);
 }
 
 int close_topics(void)
 {
+	static struct weft_timer timer;
+	struct weft_worker *worker = weft_control_worker(bridge_control);
+
+	weft_timer_init(&timer, release_stderr, NULL);
+	if (lingers_forever)
+		weft_timer_set(worker, &timer, weft_clock_now(weft_clock_real()) + LINGER_NS);
 	return weft_topics_close(&topics);
 }
 

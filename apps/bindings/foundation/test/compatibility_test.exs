@@ -143,6 +143,13 @@ defmodule Foundation.CompatibilityTest do
     assert {:ok, %{coordinator: %{status: :dead}, workers: []}} = Processes.ecosystem_info(system)
   end
 
+  test "a coordinator can shut its own ecosystem down" do
+    {:ok, system} = Processes.spawn_ecosystem(%{coordinator: Member, workers: {Member, count: 2}})
+    owner = Process.monitor(system.owner)
+    Agent.cast(system.coordinator, fn _ -> Processes.shutdown_ecosystem(system) end)
+    for monitor <- [owner | system.monitors], do: assert_receive({:DOWN, ^monitor, _, _, _})
+  end
+
   test "errors, events and utilities" do
     assert %{stacktrace: [%{module: A, line: 3}, ":b"], subcategory: :runtime, recovery_actions: [_, _, _]} =
              Error.new(:internal_error, nil, stacktrace: [{A, :f, 1, [line: 3]}, :b])

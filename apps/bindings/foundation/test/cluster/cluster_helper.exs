@@ -81,6 +81,19 @@ defmodule Foundation.ClusterSupport do
     {:ok, _} = Application.ensure_all_started(:foundation)
   end
 
+  # Runs `fun` while the port programs of one of a peer's bridges are stopped.
+  def with_stopped_ports(peer, bridge, fun) do
+    pids = on(peer, "for port <- :sys.get_state(#{inspect(bridge)}).ports, do: elem(Port.info(port, :os_pid), 1)")
+    signal = &({_, 0} = System.cmd("sh", ["-c", "kill -#{&1} #{Enum.join(pids, " ")}"]))
+    signal.("STOP")
+
+    try do
+      fun.()
+    after
+      signal.("CONT")
+    end
+  end
+
   def weft(args), do: System.cmd("weft", args, stderr_to_stdout: true)
   def idle_process, do: spawn(fn -> Process.sleep(:infinity) end)
 

@@ -206,6 +206,35 @@ defmodule Foundation.ClusterTest do
     await_members()
   end
 
+  @tag cluster: :full
+  test "a stopped subscriber gets its messages later, and does not keep the sender's standard error open" do
+    receiver = start_peer("c")
+
+    on(receiver, """
+    Process.register(spawn(fn -> Channels.subscribe(:data); Process.sleep(:infinity) end), :sink)
+    """)
+
+    script = """
+    Application.put_env(:foundation, :cluster, member: "c")
+    {:ok, _} = Application.ensure_all_started(:foundation)
+    Enum.find(IO.stream(), fn line -> Foundation.BEAM.Channels.broadcast(:data, line) && line == "last\\n" end)
+    """
+
+    paths = Enum.flat_map(elixir_paths(), &["-pa", to_string(&1)])
+    options = [:eof, :stderr_to_stdout, args: paths ++ ["-e", script]]
+    sender = Port.open({:spawn_executable, System.find_executable("elixir")}, options)
+    mailbox = "for {_, :data, line, _} <- elem(Process.info(Process.whereis(:sink), :messages), 1), do: line"
+    eventually(fn -> Port.command(sender, "ready\n") && on(receiver, mailbox) != [] end)
+
+    with_stopped_ports(receiver, Module.concat(Foundation.Cluster.Bridge, :data), fn ->
+      Port.command(sender, "last\n")
+      assert_receive {^sender, :eof}
+    end)
+
+    eventually(fn -> "last\n" in on(receiver, mailbox) end)
+    :peer.stop(receiver)
+  end
+
   test "an empty name matches nothing" do
     assert ProcessRegistry.register_global(:someone, self()) == :ok
     assert ServiceRegistry.register_mesh_service(:something, self(), [capabilities: :one] ++ @patient) == :ok
@@ -282,6 +311,46 @@ defmodule Foundation.ClusterTest do
     assert failure(Config.set_cluster_wide([:dev, :debug_mod], true)) == :config_update_forbidden
   end
 
+  test "a setting that is deleted while the port program is down goes too" do
+    for key <- [:kept, :gone], do: :ok = Config.set_cluster_wide([:shop, key], 1, @wait)
+    bridge = Foundation.Cluster.Bridge
+    ports = :sys.get_state(bridge).ports
+    :sys.suspend(bridge)
+    Enum.each(ports, &Process.exit(&1, :kill))
+    deleted = weft(~w(config delete -n foundation config/shop/gone --timeout 60s))
+    :sys.resume(bridge)
+    assert {_, 0} = deleted
+    eventually(fn -> failure(Config.get([:shop, :gone])) == :config_path_not_found end)
+    assert Config.get([:shop, :kept]) == {:ok, 1}
+  end
+
+  @tag cluster: :full
+  test "a send without a link or with a full one returns, even with an infinite timeout" do
+    receiver = start_peer("c")
+
+    on(
+      receiver,
+      "pid = spawn(Process, :sleep, [:infinity]); Messages.listen(pid); Discovery.register_service(:jam, pid)"
+    )
+
+    Consensus.start_cluster()
+    {:ok, target} = ServiceRegistry.route_to_best_instance(:jam)
+    post = &failure(Messages.send_with_backpressure(target, <<0::8000>>, &1))
+    stopped = &with_stopped_ports(receiver, Foundation.Cluster.Inbox.Bridge, &1)
+    stopped.(fn -> assert post.(timeout: :infinity) == :cluster_unavailable end)
+    assert post.(@wait) == :ok
+
+    stopped.(fn ->
+      # Requests that wait for their answers fill the link.
+      test = self()
+      for _ <- 1..5000, do: spawn(fn -> send(test, {:sent, post.(timeout: :infinity)}) end)
+      assert_receive {:sent, :backpressure}
+      assert post.(timeout: :infinity, strategy: {:redirect, idle_process()}) == :ok
+    end)
+
+    :peer.stop(receiver)
+  end
+
   test "only a listener gets messages, and its mailbox is bounded", %{peer: peer} do
     [slow, other] = [idle_process(), idle_process()]
     for {name, pid} <- [slow: slow, other: other], do: :ok = ProcessRegistry.register_global(name, pid)
@@ -335,8 +404,12 @@ defmodule Foundation.ClusterTest do
 
   test "a singleton restarts in place, and moves on request or when its supervisor stops", %{peer: peer} do
     child = %{id: Counter, start: {Agent, :start_link, [Map, :new, [], [name: :counter]]}}
-    start_supervised!({Supervision, name: :shop, children: [child], doubt: 60_000})
+    supervisor = start_supervised!({Supervision, name: :shop, children: [child], doubt: 60_000})
     first = eventually(fn -> Process.whereis(:counter) end)
+    [{Counter, singleton, _, _}] = Supervisor.which_children(supervisor)
+    send(singleton, :stray)
+    assert is_pid(:sys.get_state(singleton).supervisor)
+    assert Process.whereis(:counter) == first
     spec = inspect({Supervision, name: :shop, children: [child], doubt: 60_000})
     assert {:ok, _} = on(peer, "Supervisor.start_child(Foundation.Supervisor, #{spec})")
     Process.exit(first, :kill)

@@ -44,6 +44,32 @@ defmodule Foundation.Cluster.StandaloneTest do
     assert ExUnit.CaptureLog.capture_log(fn -> Consensus.start_cluster(nodes: [], timeout: -1) end) =~ ":nodes"
   end
 
+  test "a routing criterion or a libcluster key that has no effect is logged" do
+    route = fn -> Foundation.ServiceRegistry.route_to_best_instance(:web, health_status: :draining) end
+    Application.put_env(:foundation, :cluster, program: "/nonexistent/weft-foundation-port")
+    on_exit(fn -> Application.delete_env(:foundation, :cluster) end)
+    assert ExUnit.CaptureLog.capture_log(route) =~ "option :health_status"
+
+    for {strategy, config} <- [
+          {Cluster.Strategy.Epmd, [hosts: []]},
+          {Cluster.Strategy.DNSPoll, [query: "app.example", node_basename: "app", resolver: fn _ -> [] end]}
+        ] do
+      log = fn config ->
+        ExUnit.CaptureLog.capture_log(fn -> Topologies.nodes(strategy: strategy, config: config) end)
+      end
+
+      refute log.([polling_interval: 1] ++ config) =~ "does not support"
+      assert log.([prune: true] ++ config) =~ "option :prune"
+    end
+  end
+
+  test "a node that does not run the application gets no work" do
+    on_exit(&restart/0)
+    assert Foundation.BEAM.Schedulers.balance_work_across_schedulers([1], &(-&1)) == {:ok, [-1]}
+    :ok = Foundation.shutdown()
+    assert {:error, %{error_type: :not_found}} = Foundation.BEAM.Schedulers.balance_work_across_schedulers([1], &(-&1))
+  end
+
   test "a wrong :cluster setting stops the application from starting" do
     on_exit(fn ->
       Application.delete_env(:foundation, :cluster)

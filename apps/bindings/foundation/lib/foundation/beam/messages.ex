@@ -6,6 +6,9 @@ defmodule Foundation.BEAM.Messages do
   A process in another BEAM must have called `listen/1`. It is reached over a direct weft channel, without Erlang
   distribution; on one host, large messages are lent in shared memory. Nothing is delivered twice. After the errors
   `:timeout` and `:cluster_unavailable`, the message may have been delivered.
+
+  With any strategy, a call first waits for the link to the other BEAM. If there is none within `:timeout`, or within
+  5 s if that is `:infinity`, the error is `:cluster_unavailable`.
   """
   alias Foundation.Cluster
   alias Foundation.Cluster.{Bridge, Inbox, Instance, Term}
@@ -13,6 +16,8 @@ defmodule Foundation.BEAM.Messages do
   @type destination :: pid() | Instance.t() | {:service | :global, Cluster.name()}
 
   @retry_max_ms 50
+  @connect_ms 5_000
+  @busy_link_ms 1_000
 
   @doc "Lets other BEAMs send to a local process, until it exits."
   @spec listen(pid()) :: :ok | Cluster.error()
@@ -29,7 +34,8 @@ defmodule Foundation.BEAM.Messages do
 
   @doc """
   Like `send_optimized/3`, with a `:strategy` for a full mailbox: `:drop` (the default) returns `:backpressure` at once,
-  `:queue` waits, and `{:redirect, destination}` tries another receiver.
+  `:queue` waits, and `{:redirect, destination}` tries another receiver. If the link to the receiver's BEAM is full,
+  `:drop` and `:redirect` give it 1 s to clear.
   """
   @spec send_with_backpressure(destination(), term(), keyword()) :: :ok | Cluster.error()
   def send_with_backpressure(destination, message, opts \\ []) do
@@ -53,20 +59,36 @@ defmodule Foundation.BEAM.Messages do
   defp request(destination, action, strategy, opts) do
     with :ok <- Cluster.check_options(opts, [:timeout, :max_queue]), {:ok, target} <- resolve(destination) do
       deadline = Cluster.deadline(Keyword.get(opts, :timeout, 5_000))
-      retry(&attempt(target, action, Keyword.get(opts, :max_queue, 1_000), &1), strategy, deadline, 1)
+      attempt = fn -> attempt(target, action, Keyword.get(opts, :max_queue, 1_000), Cluster.time_left(deadline)) end
+      result(with_strategy(strategy, fn -> when_connected(attempt, deadline) end, deadline))
     end
   end
 
-  defp retry(attempt, strategy, deadline, pause) do
-    outcome = attempt.(Cluster.time_left(deadline))
-    refused? = (outcome == :full and strategy == :queue) or match?({:error, %{error_type: :backpressure}}, outcome)
+  defp with_strategy(:queue, attempt, deadline), do: retry(attempt, &(&1 == :full or link_busy?(&1)), deadline)
+
+  # A link that is allocating buffers, or reopening after idling, refuses in the same way as a full one.
+  defp with_strategy(:drop, attempt, deadline) do
+    outcome = attempt.()
+
+    if link_busy?(outcome),
+      do: retry(attempt, &link_busy?/1, min(deadline, Cluster.deadline(@busy_link_ms))),
+      else: outcome
+  end
+
+  defp when_connected(attempt, :infinity), do: when_connected(attempt, Cluster.deadline(@connect_ms))
+  defp when_connected(attempt, deadline), do: retry(attempt, &match?({:unconnected, _}, &1), deadline)
+
+  defp link_busy?(outcome), do: match?({:error, %{error_type: :backpressure}}, outcome)
+
+  defp retry(attempt, retry?, deadline, pause \\ 1) do
+    outcome = attempt.()
 
     # An attempt right at the deadline would turn a certain refusal into an uncertain timeout.
-    if refused? and Cluster.time_left(deadline) > 2 * pause do
+    if retry?.(outcome) and Cluster.time_left(deadline) > 2 * pause do
       Process.sleep(pause)
-      retry(attempt, strategy, deadline, min(2 * pause, @retry_max_ms))
+      retry(attempt, retry?, deadline, min(2 * pause, @retry_max_ms))
     else
-      result(outcome)
+      outcome
     end
   end
 
@@ -75,8 +97,12 @@ defmodule Foundation.BEAM.Messages do
   defp attempt({beam, address}, action, max_queue, timeout) do
     with {:ok, binary} <- Term.encode({address, action, max_queue, timeout}),
          {:ok, [[answer]]} <- exchange([Inbox.name(beam), binary], bridge: Inbox.Bridge, timeout: timeout),
-         {:ok, outcome} <- Term.decode(answer),
-         do: outcome
+         {:ok, outcome} <- Term.decode(answer) do
+      outcome
+    else
+      {:ok, [["unconnected", reason]]} -> {:unconnected, reason}
+      failure -> failure
+    end
   end
 
   # This host may not have heard yet that the other BEAM listens.
@@ -88,6 +114,7 @@ defmodule Foundation.BEAM.Messages do
   end
 
   defp result({tag, _} = result) when tag in [:ok, :error], do: result
+  defp result({:unconnected, reason}), do: Cluster.error(:cluster_unavailable, "nothing was sent: #{reason}")
   defp result(:full), do: Cluster.error(:backpressure, "the receiver's mailbox is full, so nothing was sent")
   defp result(:noproc), do: Cluster.error(:not_found, "the receiver has exited, or has not called Messages.listen/1")
   defp result(:timeout), do: Cluster.error(:timeout, "the server has not replied in time")

@@ -53,6 +53,16 @@ defmodule Foundation.BEAM.Processes do
   @doc "Sends each member the message `:shutdown`, and kills those that are left after 500 ms."
   @spec shutdown_ecosystem(ecosystem) :: :ok
   def shutdown_ecosystem(ecosystem) do
+    # In a process of its own, because the caller may be a member, or linked to one.
+    {_pid, monitor} = spawn_monitor(fn -> stop_members(ecosystem) end)
+
+    receive do
+      {:DOWN, ^monitor, :process, _pid, :normal} -> :ok
+      {:DOWN, ^monitor, :process, _pid, reason} -> exit(reason)
+    end
+  end
+
+  defp stop_members(ecosystem) do
     pids = members(ecosystem)
     # Otherwise it would restart the coordinator.
     :sys.suspend(ecosystem.owner)

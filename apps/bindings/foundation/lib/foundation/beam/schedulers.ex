@@ -45,7 +45,7 @@ defmodule Foundation.BEAM.Schedulers do
   @doc """
   Like `Enum.map/2`, in parallel, in the caller's `Foundation.Distributed.Context`. Each node gets a share of the items
   by its schedulers and their load. `:nodes` defaults to this node and those connected to it, of which the ones
-  without Foundation are left out. Code travels only over Erlang distribution, so this needs no weftd.
+  that do not run Foundation are left out. Code travels only over Erlang distribution, so this needs no weftd.
 
   The caller exits if `fun` fails, or takes longer than `:timeout` (default `:infinity`) for an item.
   """
@@ -66,12 +66,18 @@ defmodule Foundation.BEAM.Schedulers do
   end
 
   defp loads(nodes) do
-    case for {node, {:ok, load}} <- Enum.zip(nodes, :erpc.multicall(nodes, __MODULE__, :load, [], 5_000)),
-             do: {node, load} do
+    replies = :erpc.multicall(nodes, __MODULE__, :load_if_started, [], 5_000)
+
+    case for {node, {:ok, %{} = load}} <- Enum.zip(nodes, replies), do: {node, load} do
       [] -> Cluster.error(:not_found, "none of the nodes #{inspect(nodes)} has reported its load")
       loads -> {:ok, loads}
     end
   end
+
+  # A node can have the code without running the application, and then cannot take work.
+  @doc false
+  @spec load_if_started() :: load() | nil
+  def load_if_started, do: if(Process.whereis(Foundation.TaskSupervisor), do: load())
 
   # An item goes where it would finish first, given that it shares a scheduler with the present load.
   defp place(item, counts, loads) do

@@ -37,13 +37,13 @@ defmodule Foundation.Cluster.Bridge do
 
     * `:owner`, by default the caller, and `:key`, under which `close/2` finds it. Opening a key twice has no effect.
     * `:name`, the registry name that it holds.
-    * `:on_event` and `:on_lost`, which run in the bridge and must not block.
+    * `:on_open`, `:on_event` and `:on_lost`, which run in the bridge and must not block.
     * `:reopen`: open it again when it is lost. `args` may be a function, which is then called again.
     * `:passive`: return at once, and open it whenever the bridge is connected.
   """
   @spec open(atom(), [argument()] | (() -> [argument()]), keyword()) :: result()
   def open(op, args, opts) do
-    handle = opts |> Keyword.take([:owner, :key, :name, :on_event, :on_lost, :reopen, :passive]) |> Map.new()
+    handle = opts |> Keyword.take([:owner, :key, :name, :on_open, :on_event, :on_lost, :reopen, :passive]) |> Map.new()
     with {:ok, _id, rows} <- submit(op, args, opts, Map.put(handle, :handle, true)), do: {:ok, rows}
   end
 
@@ -161,6 +161,7 @@ defmodule Foundation.Cluster.Bridge do
 
   defp dispatch(state, id, request, _port, :ok, []) do
     if request.from, do: GenServer.reply(request.from, {:ok, id, Enum.reverse(request.rows)})
+    if request.handle and request[:on_open] != nil, do: request.on_open.()
     state = put_in(state.requests[id], %{request | from: nil, rows: []})
     # A reply shows that weftd is there, so from now on it is worth retrying.
     if request.handle, do: %{state | active: true}, else: remove(%{state | active: true}, id, nil)

@@ -71,6 +71,8 @@ defmodule Foundation.Cluster.Config do
     * `:predict_needs`, which has weftd watch the metrics for anomalies.
     * `:detect_conflicts`, which logs a warning and counts `[:foundation, :config, :conflicts]` when a local update or
       reset overrides a value of the cluster.
+
+  The first two need write access to `config:weft`. Without it they are skipped with a warning.
   """
   @spec enable_adaptive_config([atom() | {atom(), term()}]) :: :ok | Cluster.error()
   def enable_adaptive_config(opts \\ []) do
@@ -80,9 +82,15 @@ defmodule Foundation.Cluster.Config do
 
     with :ok <- Cluster.each(ConfigServer.updatable_paths(), &store_if_absent(&1, opts)),
          :ok <- Cluster.Telemetry.export(:all),
-         :ok <- Cluster.each(features, &enable/1) do
+         :ok <- Cluster.each(features, &enable_if_allowed/1) do
       if Keyword.delete(opts, :timeout) == [], do: :ok, else: Rollout.tune(target[:tune], target[:range], plan)
     end
+  end
+
+  # Programs that ask for these features must keep running under rules that deny them `config:weft`.
+  defp enable_if_allowed(feature) do
+    with {:error, %{error_type: :access_denied, message: message}} <- enable(feature),
+         do: Logger.warning("Foundation goes on without #{inspect(feature)}: #{message}")
   end
 
   defp enable(:predict_needs), do: Cluster.Telemetry.enable_predictive_monitoring()
@@ -115,7 +123,8 @@ defmodule Foundation.Cluster.Config do
     server = self()
     on_event = fn [key, value, revision] -> send(server, {:changed, key, value, revision}) end
     on_lost = fn _error -> send(server, :lost) end
-    opts = [passive: true, reopen: true, on_event: on_event, on_lost: on_lost]
+    on_open = fn -> send(server, :opened) end
+    opts = [passive: true, reopen: true, on_open: on_open, on_event: on_event, on_lost: on_lost]
     {:ok, []} = Bridge.open(:config_watch, [@namespace, "config/"], opts)
     {:ok, %{values: %{}, waiting: [], detect_conflicts: false}, {:continue, :monitor}}
   end
@@ -155,6 +164,11 @@ defmodule Foundation.Cluster.Config do
   # The next watch may be of a new cluster, whose revisions start again.
   def handle_info(:lost, state) do
     {:noreply, %{state | values: Map.new(state.values, fn {key, {value, _revision}} -> {key, {value, 0}} end)}}
+  end
+
+  # A watch reports all present keys before it is open, so those still at revision 0 are gone.
+  def handle_info(:opened, state) do
+    {:noreply, %{state | values: Map.reject(state.values, &match?({_key, {_value, 0}}, &1))}}
   end
 
   def handle_info({:config_notification, change}, state) do

@@ -29,11 +29,13 @@ defmodule Foundation.Cluster.ServiceMesh do
   defdelegate discover_services(criteria \\ []), to: Discovery
 
   @doc """
-  Picks a healthy instance. `context` has criteria as for `discover_services/1`, and a `:strategy`: `:round_robin`
-  (the default), `:weighted`, or `:nearest`, which prefers instances in this BEAM.
+  Picks a healthy instance. `context` may have `:capability`, `:capabilities` and `:nodes` as for
+  `discover_services/1`, and a `:strategy`: `:round_robin` (the default), `:weighted`, or `:nearest`, which prefers
+  instances in this BEAM. Any other key is logged as unsupported.
   """
   @spec route_to_best_instance(Cluster.name(), Discovery.criteria()) :: {:ok, Instance.t()} | Cluster.error()
   def route_to_best_instance(service, context \\ []) do
+    context = Cluster.take_options(context, [:capability, :capabilities, :nodes, :strategy])
     criteria = context |> Map.new() |> Map.merge(%{service_type: "#{service}", health_status: :healthy})
 
     case discover_services(Map.delete(criteria, :strategy)) do

@@ -34,6 +34,12 @@ defmodule Foundation.Cluster.Singleton do
     {:noreply, %{state | failure: text}}
   end
 
+  # This pid is published as the lock's endpoint, so anyone may send to it.
+  def handle_info(message, state) do
+    Logger.warning("Foundation's supervisor of #{state.spec.id} ignores the message #{inspect(message)}")
+    {:noreply, state}
+  end
+
   @impl true
   def terminate(_reason, state), do: state.supervisor && stop(state.supervisor)
 

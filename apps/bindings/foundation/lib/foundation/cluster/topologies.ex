@@ -6,7 +6,8 @@ defmodule Foundation.Cluster.Topologies do
       config :foundation, libcluster_topologies: [app: [strategy: Cluster.Strategy.Epmd, config: [hosts: [:a@h1]]]]
 
   The strategies are `Epmd` (`:hosts`), `DNSPoll` (`:query`, `:node_basename`) and `Kubernetes.DNS` (`:service`,
-  `:application_name`). Each takes `:polling_interval` (5000 ms), and the last two a `:resolver`.
+  `:application_name`). Each takes `:polling_interval` (5000 ms), and the last two a `:resolver`. Any other key is
+  logged as unsupported.
   """
   use Supervisor
   require Logger
@@ -31,7 +32,11 @@ defmodule Foundation.Cluster.Topologies do
   @spec nodes(keyword()) :: [node()]
   def nodes(topology), do: source(topology[:strategy], topology[:config] || []).()
 
-  defp source(Cluster.Strategy.Epmd, config), do: fn -> Keyword.get(config, :hosts, []) end
+  defp source(Cluster.Strategy.Epmd, config) do
+    config = Foundation.Cluster.take_options(config, [:hosts, :polling_interval])
+    fn -> Keyword.get(config, :hosts, []) end
+  end
+
   defp source(Cluster.Strategy.DNSPoll, config), do: dns(config, :query, :node_basename)
   defp source(Cluster.Strategy.Kubernetes.DNS, config), do: dns(config, :service, :application_name)
 
@@ -40,6 +45,7 @@ defmodule Foundation.Cluster.Topologies do
   end
 
   defp dns(config, query_key, basename_key) do
+    config = Foundation.Cluster.take_options(config, [query_key, basename_key, :resolver, :polling_interval])
     query = config |> Keyword.fetch!(query_key) |> to_charlist()
     basename = Keyword.fetch!(config, basename_key)
     resolver = Keyword.get(config, :resolver, &:inet.getaddrs(&1, :inet))
