@@ -277,6 +277,19 @@ def test_a_rerun_cell_does_not_wait_for_its_own_unread_subscriber(python):
     assert process.wait() == 0 and "node w is replaced" in process.stderr
 
 
+def test_a_rerun_cell_replaces_a_node_that_was_garbage_collected(python):
+    code = """import gc, weft
+weft._node.STALL_S = 0.1
+reader = weft.Node(); subscriber = reader.subscribe('n')
+def publish():
+    p = weft.Node('w').publisher('n'); p.wait_for_subscribers(); p.publish(b'unread')
+for _ in 1, 2:
+    exec('publish(); gc.collect(); assert not weft._node._named.get("w")')
+"""
+    process = python(code)
+    assert process.wait() == 0 and "node w is replaced" in process.stderr
+
+
 def test_exit_gives_up_on_a_stalled_subscriber_and_says_so(python):
     with weft.Node() as node, node.subscribe("n") as subscriber:
         process = python("import weft\nweft._loop.LINGER_S = 0.2\np = weft.Node().publisher('n')\n"

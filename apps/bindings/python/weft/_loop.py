@@ -59,6 +59,7 @@ class Loop:
         self.published: set[str] = set()
         self.blocking_patterns: dict[object, str] = {}  # of open subscribers with the policy "block"
         self.closing = self.replaced = self.connecting = self.forked = self._out_of_memory = self._evicting = False
+        self.cell_code: Callable[[], object] | None = None  # a weak reference to the top-level code that opened it
         self.progress_time = 0.0  # when subscribers last took a message during the close
         self._retained: dict[Any, Any] = {}
         self._dropped: SimpleQueue[Any] = new_simple_queue()  # loans whose views went after the close

@@ -25,7 +25,7 @@ def _current_cell() -> FrameType | None:
     return frame
 
 
-def _open(opts: Any, name: str | None, listens: bool) -> Any:
+def _open(opts: Any, name: str | None, listens: bool, cell: FrameType | None) -> Any:
     """Takes the name or address from nodes of this process that are closed but still have it."""
     node, end = ffi.new("struct weft_node **"), time.monotonic() + LINGER_S
     while True:
@@ -35,6 +35,8 @@ def _open(opts: Any, name: str | None, listens: bool) -> Any:
             check(status)
             return node
         for loop in closing:
+            if cell and loop.name == name and loop.cell_code and loop.cell_code() is not cell.f_code:
+                loop.replaced = True  # an earlier cell's node, which may have been garbage-collected
             loop.evict()
         while loops.issuperset(closing) and time.monotonic() <= end:
             time.sleep(0.001)
@@ -70,7 +72,8 @@ class Node(Handle):
             old._loop.replaced = True
             old._loop.close(wait=False)
         self._topics = ffi.new("struct weft_topics **")
-        self._loop = Loop(_open(opts, name, bool(listen or os.environ.get("WEFT_LISTEN"))))
+        self._loop = Loop(_open(opts, name, bool(listen or os.environ.get("WEFT_LISTEN")), cell))
+        self._loop.cell_code = weakref.ref(cell.f_code) if cell else None
         self.name = self._loop.name
         _named[self.name] = self
 
