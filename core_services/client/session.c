@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <weft/os.h>
 #include <weft/random.h>
 
 #define FIELD_MAX_BYTES 11
@@ -13,11 +14,17 @@
 /* Of Command. */
 enum { FIELD_SESSION = 1, FIELD_SEQUENCE, FIELD_UNANSWERED };
 
+/* Returns the end at which the member's socket will be queued, or -1. */
+static int open_hold_pair(int ends[2])
+{
+	return socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) < 0 ? -1 : ends[1];
+}
+
 int weft_control_hold_session(struct weft_control *control, int *fd)
 {
 	if (!control->is_held && control->session.nonce)
 		return weft_set_error(WEFT_EINVAL, "the session is open already: hold it before the first change");
-	if (!control->is_held && socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, control->hold) < 0)
+	if (!control->is_held && WEFT_CLOSE_ON_FORK(open_hold_pair(control->hold)) < 0)
 		return weft_set_error(weft_error_from_errno(errno), "cannot hold the session: socketpair: %m");
 	control->is_held = true;
 	*fd = control->hold[1];

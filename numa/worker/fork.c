@@ -16,9 +16,12 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static int highest_fd = -1; /* ever marked; under the lock */
 static int done[2];         /* a pipe that the child closes last; under the lock */
 static _Thread_local bool child_inherits;
+static _Thread_local int cancel_state;
 
+/* open, accept4 and close are cancellation points, and a thread that is canceled under the lock would never release it. */
 void weft_close_on_fork_begin(void)
 {
+	pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
 	pthread_mutex_lock(&lock);
 }
 
@@ -29,13 +32,14 @@ int weft_close_on_fork_end(int fd)
 	if (fd >= 0 && fcntl(fd, F_SETSIG, MARK) == 0 && fd > highest_fd)
 		highest_fd = fd;
 	pthread_mutex_unlock(&lock);
+	pthread_setcancelstate(cancel_state, NULL);
 	errno = saved;
 	return fd;
 }
 
 static void before_fork(void)
 {
-	pthread_mutex_lock(&lock);
+	weft_close_on_fork_begin();
 	if (highest_fd < 0 || child_inherits || pipe2(done, O_CLOEXEC) < 0)
 		done[0] = done[1] = -1;
 }
@@ -49,11 +53,12 @@ static void in_parent(void)
 	if (end.fd >= 0)
 		close(done[1]);
 	pthread_mutex_unlock(&lock);
-	if (end.fd < 0)
-		return;
-	for (int ms = 0; ms < CHILD_WAIT_MS && poll(&end, 1, 1) <= 0; ms++)
-		continue;
-	close(end.fd);
+	if (end.fd >= 0) {
+		for (int ms = 0; ms < CHILD_WAIT_MS && poll(&end, 1, 1) <= 0; ms++)
+			continue;
+		close(end.fd);
+	}
+	pthread_setcancelstate(cancel_state, NULL);
 	errno = saved;
 }
 
@@ -69,6 +74,7 @@ static void in_child(void)
 	}
 	highest_fd = -1;
 	pthread_mutex_unlock(&lock);
+	pthread_setcancelstate(cancel_state, NULL);
 }
 
 /* The handler that is registered first locks last, so descriptors may be opened under any other lock. */

@@ -33,6 +33,20 @@ def token(process):
     return int(process.stdout.split()[1])
 
 
+def test_only_an_inheriting_child_keeps_a_held_session(member, program):
+    def is_registered():
+        return "demo/held" in member.run("weft", "registry", "ls").stdout
+
+    assert member.start(program("held_session"), "fork").wait() == 0
+    eventually(lambda: not is_registered(), "the name goes with the parent")
+    parent = member.start(program("held_session"), "inherit")
+    assert parent.wait() == 0
+    member.run("weft", "config", "set", "later", "1")
+    assert is_registered()
+    parent.kill()
+    eventually(lambda: not is_registered(), "the name goes with the child")
+
+
 def test_library_calls(member, program):
     member.run(program("lock_user"), "api")
 

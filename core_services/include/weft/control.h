@@ -94,8 +94,8 @@ WEFT_API const char *weft_control_member(const struct weft_control *control);
 WEFT_API uint64_t weft_control_grace_ns(const struct weft_control *control);
 /*
  * Lends a descriptor, for a child that cleans up if this process is killed: the session, with its locks and names, then lasts until
- * all copies are closed. Call it before the first change or registration. The descriptor is close-on-exec, and must not be read.
- * -WEFT_EINVAL (too late), -WEFT_EMFILE. Thread: owner.
+ * all copies are closed. Call it before the first change or registration. The descriptor must not be read. It is close-on-exec and
+ * close-on-fork: start that child with weft_fork_inheriting or posix_spawn. -WEFT_EINVAL (too late), -WEFT_EMFILE. Thread: owner.
  */
 WEFT_API int weft_control_hold_session(struct weft_control *control, int *fd);
 /* The name of the network that registrations and routes use: $WEFT_MEMBER, else the first that its member shares. NULL if that

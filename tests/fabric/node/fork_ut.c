@@ -6,10 +6,12 @@
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include <weft/os.h>
 
 static void count(struct weft_rx *rx, void *user)
 {
@@ -113,10 +115,32 @@ static void a_child_is_told_and_the_parent_notices_nothing(void)
 	pair_close(&pair);
 }
 
+static void *open_while_canceled(void *fd)
+{
+	pthread_cancel(pthread_self());
+	*(int *)fd = WEFT_CLOSE_ON_FORK(open("/dev/null", O_RDONLY | O_CLOEXEC));
+	pthread_testcancel();
+	return NULL;
+}
+
+static void a_thread_is_canceled_only_after_it_has_marked_its_descriptor(void)
+{
+	pthread_t thread;
+	void *result;
+	int fd = -1;
+
+	CU_ASSERT_EQUAL_FATAL(pthread_create(&thread, NULL, open_while_canceled, &fd), 0);
+	CU_ASSERT_EQUAL(pthread_join(thread, &result), 0);
+	CU_ASSERT_PTR_EQUAL(result, PTHREAD_CANCELED);
+	CU_ASSERT_EQUAL_FATAL(close(fd), 0);
+	CU_ASSERT_EQUAL(close(WEFT_CLOSE_ON_FORK(open("/dev/null", O_RDONLY | O_CLOEXEC))), 0);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_child_is_told_and_the_parent_notices_nothing),
+		SUITE_CASE(a_thread_is_canceled_only_after_it_has_marked_its_descriptor),
 	};
 
 	return suite_main("fork", cases, SUITE_COUNT(cases), argc, argv);
