@@ -164,6 +164,14 @@ def test_ctrl_c_leaves_the_rollout_running_and_advise_names_wrong_modes(host):
     assert "adaptive/health is ignored" in done.stderr and "adaptive/helth is ignored" in done.stderr
 
 
+def test_the_c_api_checks_its_arguments_and_starts_and_aborts_rollouts(host, program):
+    host.weftd("--founders", 1)
+    host.await_cluster()
+    config(host, "set", "-n", "demo", "batch", "10")
+    host.run(program("rollout_calls"))
+    assert status(host)["reason"] == "it was aborted"
+
+
 def test_setting_the_old_value_ends_a_rollout(cluster, canary):
     hosts = start_canaries(cluster.up(3), canary)
     for hold, has_begun in ("1h", lambda: True), ("3s", lambda: any(seen(host)[-1] == 20 for host in hosts)):
