@@ -295,8 +295,11 @@ def test_a_cable_that_loses_packets_to_and_from_all_peers_is_one_alert(scratch):
             for name, step in ("sent_packets", 1000), ("lost_packets", lost), ("spurious_losses", 0):
                 series[f"weft_path_{name}_total{labels}"] = f"0+{step}x20"
             series[f"weft_path_info{labels}"] = "1+0x20"
-    summary = "Packet loss: 20% from h1 to h2, 15% from h2 to h1, 10% from h2 to h3, 5% from h3 to h2"
-    alert = {"exp_labels": {"job": "weft", "severity": "warning"}, "exp_annotations": {"summary": summary}}
+            if (a, b) == (2, 1):  # it becomes the worst pair after the alert has begun
+                series[f"weft_path_lost_packets_total{labels}"] = "0+150x6 1200+300x13"
+    summary = "Packet loss: 30% from h2 to h1, 20% from h1 to h2, 10% from h2 to h3, 5% from h3 to h2"
+    labels = {"job": "weft", "severity": "warning", "instance": "i1", "peer": "h2", "peer_ip": "[fd00::2]"}
+    alert = {"exp_labels": labels, "exp_annotations": {"summary": summary}}
     (scratch / "test.yaml").write_text(json.dumps({"rule_files": [f"{MONITORING}/alerts.yaml"], "tests": [{
         "interval": "30s", "input_series": [{"series": key, "values": value} for key, value in series.items()],
         "alert_rule_test": [{"eval_time": "6m", "alertname": "WeftPacketLoss", "exp_alerts": [alert]}]}]}))

@@ -65,10 +65,17 @@ groups:
           max by (job, member, peer_ip) (label_replace(label_replace(weft_path_info{peer=~".+/mesh"},
             "member", "$1", "peer", "(.+)/mesh"), "peer_ip", "$1", "address", "(.*?)(:[^:]*)?"))
       # One for the cluster, because a bad cable shows in both directions and at every peer of its host.
+      # It stays with the pair that was worst when it began, because new labels would make a new alert.
       - alert: WeftPacketLoss
-        expr: max by (job) (weft:path_loss:ratio2m)
+        expr: >
+          (weft:path_loss:ratio2m and on (job, instance, peer_ip) ALERTS{alertname="WeftPacketLoss"})
+          or on (job) topk by (job) (1, weft:path_loss:ratio2m)
         for: 2m
-        labels: {severity: warning}
+        labels:
+          severity: warning
+          peer: >-
+            {{ with printf "weft:member_address:info{job=%q, peer_ip=%q}" $labels.job $labels.peer_ip | query }}
+            {{- sortByLabel "member" . | first | label "member" }}{{ else }}{{ $labels.peer_ip }}{{ end }}
         annotations:
           summary: >-
             Packet loss:
