@@ -8,11 +8,11 @@ target_include_directories(weft_telemetry_objects PRIVATE .. ../include)
 target_link_libraries(weft_telemetry_objects PRIVATE weft_control weft_fabric weft_drivers weft_numa weft_base PkgConfig::TELEMETRY
                       Threads::Threads m)
 
-# Only libcurl's headers are needed: the library is loaded when spans go to a collector.
-pkg_check_modules(TELEMETRY_CURL QUIET libcurl>=7.66)
+# Only the headers are needed: the libraries are loaded when spans go to a collector.
+pkg_check_modules(TELEMETRY_CURL QUIET libcurl>=7.66 zlib)
 if(TELEMETRY_CURL_FOUND)
   target_compile_definitions(weft_telemetry_objects PRIVATE WEFT_HAVE_CURL)
   target_include_directories(weft_telemetry_objects SYSTEM PRIVATE ${TELEMETRY_CURL_INCLUDE_DIRS})
 else()
-  message(STATUS "Spans cannot be exported over HTTP. For that, install libcurl: libcurl4-openssl-dev")
+  message(STATUS "Spans cannot be exported over HTTP. For that, install libcurl and zlib: libcurl4-openssl-dev zlib1g-dev")
 endif()

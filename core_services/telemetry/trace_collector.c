@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * OTLP/HTTP requests. libcurl is loaded only for them, because it brings dozens of libraries with it.
+ * OTLP/HTTP requests. libcurl and zlib are loaded only for them, because libcurl brings dozens of libraries with it.
  */
 #include "telemetry/trace_export.h"
 
@@ -11,17 +11,19 @@
 #include <sys/param.h>
 #include <weft/errors.h>
 #include <weft/log.h>
-#include <weft/parse.h>
 #include <weft/version.h>
 
 #ifdef WEFT_HAVE_CURL
 
 #define CURL_DISABLE_TYPECHECK
 #include <curl/curl.h>
+#include <zlib.h>
 
 #define TIMEOUT_MS 10000
 #define RETRY_AFTER_MAX_S 300
 #define REDIRECTS_MAX 5
+#define GZIP_WINDOW_BITS (MAX_WBITS + 16) /* 16 selects the gzip header */
+#define GZIP_MEMORY_LEVEL 8
 #define RESOLVER_STACK_BYTES ((size_t)256 << 10)
 #define LOAD(library, name) ((__typeof__(name) *)dlsym(library, #name))
 
@@ -30,6 +32,8 @@ static struct {
 	__typeof__(curl_easy_perform) *perform;
 	__typeof__(curl_easy_getinfo) *get;
 	CURL *easy;
+	void *zlib; /* NULL: no compression */
+	uint64_t timeout_ms;
 	struct curl_slist *headers;
 	char url[8192], error[CURL_ERROR_SIZE], response[65536];
 	size_t response_bytes;
@@ -91,6 +95,8 @@ static void set_headers(__typeof__(curl_slist_append) *append)
 	char line[16384];
 
 	http.headers = append(append(NULL, "Content-Type: application/json"), "Expect:");
+	if (http.zlib)
+		http.headers = append(http.headers, "Content-Encoding: gzip");
 	json_object_foreach(pairs, key, value) {
 		if (snprintf(line, sizeof line, "%s: %s", key, json_string_value(value)) < (int)sizeof line &&
 		    !strpbrk(line, "\r\n"))
@@ -109,7 +115,6 @@ static void set_headers(__typeof__(curl_slist_append) *append)
 
 int weft__trace_collector_open(const char *url)
 {
-	uint64_t ms = TIMEOUT_MS;
 	int rc = set_url(url);
 	void *library = rc == 0 ? dlopen("libcurl.so.4", RTLD_NOW | RTLD_NODELETE) : NULL;
 
@@ -125,8 +130,10 @@ int weft__trace_collector_open(const char *url)
 		http.easy = LOAD(library, curl_easy_init)();
 	if (!http.easy || http.set(http.easy, CURLOPT_PROXY, "") != CURLE_OK)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a connection to the collector");
-	if (weft__otel_is("OTLP_COMPRESSION", "gzip"))
-		weft_log(WEFT_LOG_WARN, "trace", "gzip is not supported, so spans are sent uncompressed");
+	http.zlib = weft__otel_is("OTLP_COMPRESSION", "gzip") ? dlopen("libz.so.1", RTLD_NOW | RTLD_NODELETE) : NULL;
+	if (!http.zlib && weft__otel_text("OTLP_COMPRESSION") && !weft__otel_is("OTLP_COMPRESSION", "none"))
+		weft_log(WEFT_LOG_WARN, "trace",
+			 "spans are sent uncompressed: only gzip is supported, and it needs zlib");
 	LOAD(library, curl_slist_free_all)(http.headers);
 	set_headers(LOAD(library, curl_slist_append));
 	if (weft__otel_text("OTLP_CERTIFICATE")) {
@@ -135,10 +142,7 @@ int weft__trace_collector_open(const char *url)
 	}
 	http.set(http.easy, CURLOPT_SSLCERT, weft__otel_text("OTLP_CLIENT_CERTIFICATE"));
 	http.set(http.easy, CURLOPT_SSLKEY, weft__otel_text("OTLP_CLIENT_KEY"));
-	if (weft__otel_text("OTLP_TIMEOUT") &&
-	    weft_parse_number(weft__otel_text("OTLP_TIMEOUT"), 0, INT32_MAX, &ms) < 0)
-		weft_log(WEFT_LOG_WARN, "trace", "the OTLP timeout is ignored: expected milliseconds");
-	http.set(http.easy, CURLOPT_TIMEOUT_MS, (long)ms);
+	http.timeout_ms = weft__otel_number("OTLP_TIMEOUT", 0, INT32_MAX, TIMEOUT_MS);
 	http.set(http.easy, CURLOPT_ACCEPT_ENCODING, "gzip");
 	http.set(http.easy, CURLOPT_RESOLVER_START_FUNCTION, before_resolver);
 	http.set(http.easy, CURLOPT_NOSIGNAL, 1L);
@@ -185,13 +189,41 @@ static int post(struct trace_batch *batch)
 	return weft__otlp_response(batch, status, http.response, http.response_bytes);
 }
 
+/* Takes text. NULL: no memory. */
+static char *gzip(char *text, size_t *len_bytes)
+{
+	z_stream stream = {.next_in = (Bytef *)text, .avail_in = (uInt)*len_bytes};
+	char *out = NULL;
+
+	if (LOAD(http.zlib, deflateInit2_)(&stream, Z_BEST_SPEED, Z_DEFLATED, GZIP_WINDOW_BITS, GZIP_MEMORY_LEVEL,
+					   Z_DEFAULT_STRATEGY, ZLIB_VERSION, sizeof stream) == Z_OK) {
+		/* With that much room, one call always finishes. */
+		stream.avail_out = (uInt)LOAD(http.zlib, deflateBound)(&stream, *len_bytes);
+		out = malloc(stream.avail_out);
+		stream.next_out = (Bytef *)out;
+		if (out)
+			LOAD(http.zlib, deflate)(&stream, Z_FINISH);
+		*len_bytes = stream.total_out;
+		LOAD(http.zlib, deflateEnd)(&stream);
+	}
+	free(text);
+	return out;
+}
+
 int weft__trace_collector_send(struct trace_batch *batch)
 {
+	uint64_t left_ms = (batch->timeout_ns + 999999) / 1000000;
 	char *body = weft__otlp_text(batch);
+	size_t len_bytes = body ? strlen(body) : 0;
 	int rc;
 
+	if (body && http.zlib)
+		body = gzip(body, &len_bytes);
 	if (!body)
-		return -WEFT_ENOMEM;
+		return weft_set_error(WEFT_ENOMEM, "no memory for a request to the collector");
+	/* 0 means no limit, for both. */
+	http.set(http.easy, CURLOPT_TIMEOUT_MS, (long)MIN(left_ms ?: http.timeout_ms, http.timeout_ms ?: left_ms));
+	http.set(http.easy, CURLOPT_POSTFIELDSIZE, (long)len_bytes);
 	http.set(http.easy, CURLOPT_POSTFIELDS, body);
 	rc = post(batch);
 	free(body);
@@ -203,8 +235,9 @@ int weft__trace_collector_send(struct trace_batch *batch)
 int weft__trace_collector_open(const char *url)
 {
 	(void)url;
-	return weft_set_error(WEFT_ENOTSUP,
-			      "this build has no OTLP/HTTP: build with libcurl's headers, or export to a file");
+	return weft_set_error(
+		WEFT_ENOTSUP,
+		"this build has no OTLP/HTTP: build with the headers of libcurl and zlib, or export to a file");
 }
 
 int weft__trace_collector_send(struct trace_batch *batch)

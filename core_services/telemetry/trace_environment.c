@@ -5,6 +5,7 @@
 #include "telemetry/trace_export.h"
 
 #include <ctype.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
@@ -33,6 +34,16 @@ const char *weft__otel_text(const char *name)
 bool weft__otel_is(const char *name, const char *value)
 {
 	return strcasecmp(weft__otel_text(name) ?: "", value) == 0;
+}
+
+uint64_t weft__otel_number(const char *name, uint64_t min, uint64_t max, uint64_t otherwise)
+{
+	const char *text = weft__otel_text(name);
+
+	if (text && weft_parse_number(text, min, max, &otherwise) < 0)
+		weft_log(WEFT_LOG_WARN, "trace", "OTEL_%s%s is ignored: expected a number from %" PRIu64 " to %" PRIu64,
+			 strncmp(name, "OTLP_", 5) == 0 ? "EXPORTER_" : "", name, min, max);
+	return otherwise;
 }
 
 static int add_pair(void *pairs, char *key)

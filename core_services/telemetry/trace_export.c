@@ -22,6 +22,8 @@
 
 #define MS UINT64_C(1000000)
 #define QUEUE_SPANS 4096
+#define QUEUE_SPANS_MAX (1 << 20)
+#define COLLECTOR_BATCH_SPANS 512
 #define QUEUE_ERRORS 1024
 #define IDLE_NS (100 * MS)
 #define BUSY_NS (5 * MS)
@@ -33,14 +35,18 @@
 struct trace_destination {
 	const char *name, *label;
 	int (*send)(struct trace_batch *batch);
+	size_t queue_spans, batch_spans;
+	uint64_t delay_ns;   /* how long a batch waits to fill up */
+	uint64_t timeout_ns; /* for a batch and its retries, or 0 */
 	struct weft_mpsc *spans;
 	_Atomic bool is_running;
 	_Atomic uint64_t overflows; /* that the thread has not reported yet */
 	/* The thread's own. */
 	struct weft_span *batch;
+	size_t batch_count;
 	struct weft_metric *metric;
 	bool is_failing, is_needed;
-	uint64_t retry_at_ns, overflow_until_ns;
+	uint64_t send_at_ns, retry_at_ns, overflow_until_ns;
 	/* Under the lock. */
 	uint64_t dropped; /* since the last flush */
 	uint64_t flushed; /* the last flush that it has completed */
@@ -157,6 +163,8 @@ static void account(struct trace_destination *to, int rc, size_t count)
 
 static int send_with_retries(struct trace_destination *to, struct trace_batch *batch)
 {
+	const uint64_t deadline_ns = to->timeout_ns ? MAX(now_ns(), to->retry_at_ns) + to->timeout_ns : WEFT_NEVER;
+
 	for (uint64_t backoff_ns = BACKOFF_FIRST_NS;; backoff_ns *= 2) {
 		uint64_t random = 0, delay_ns;
 		int rc;
@@ -166,14 +174,16 @@ static int send_with_retries(struct trace_destination *to, struct trace_batch *b
 		for (; now_ns() < to->retry_at_ns; account_overflows(to))
 			nanosleep(&(struct timespec){.tv_nsec = IDLE_NS / 4}, NULL);
 		*batch = (struct trace_batch){.spans = batch->spans, .count = batch->count};
+		if (to->timeout_ns)
+			batch->timeout_ns = deadline_ns - MIN(now_ns(), deadline_ns - 1);
 		rc = to->send(batch);
 		if (rc != -WEFT_EAGAIN)
 			return rc;
 		to->retry_at_ns = now_ns() + batch->retry_after_ns; /* holds for the next batch too */
-		if (backoff_ns > BACKOFF_LAST_NS)
-			return rc;
 		(void)weft_random_system(&random);
 		delay_ns = backoff_ns * 3 / 4 + random % (backoff_ns / 2);
+		if (backoff_ns > BACKOFF_LAST_NS || MAX(to->retry_at_ns, now_ns() + delay_ns) >= deadline_ns)
+			return rc;
 		/* A busy collector is waited for. An absent one gets one more attempt in a flush, so that exits are quick. */
 		if (to == &destinations[TO_COLLECTOR] && !batch->is_unreachable)
 			to->retry_at_ns = now_ns() + MAX(delay_ns, batch->retry_after_ns);
@@ -182,15 +192,19 @@ static int send_with_retries(struct trace_destination *to, struct trace_batch *b
 	}
 }
 
-static size_t send_spans(struct trace_destination *to)
+static size_t send_spans(struct trace_destination *to, bool is_flush)
 {
-	struct trace_batch batch = {.spans = to->batch};
+	struct trace_batch batch = {.spans = to->batch, .count = to->batch_count};
 	int rc;
 
-	while (batch.count < TRACE_BATCH_MAX && weft_mpsc_pop(to->spans, &batch.spans[batch.count]))
-		batch.count++;
 	if (!batch.count)
+		to->send_at_ns = now_ns() + to->delay_ns;
+	while (batch.count < to->batch_spans && weft_mpsc_pop(to->spans, &batch.spans[batch.count]))
+		batch.count++;
+	to->batch_count = batch.count;
+	if (!batch.count || (batch.count < to->batch_spans && !is_flush && now_ns() < to->send_at_ns))
 		return 0;
+	to->batch_count = 0;
 	rc = send_with_retries(to, &batch);
 	/* Spans need no weftd if they have somewhere else to go. */
 	if (to == &destinations[TO_WEFTD])
@@ -233,12 +247,13 @@ static void *run(void *argument)
 		uint64_t flush = pause_for(to, was_busy ? BUSY_NS : IDLE_NS);
 
 		was_busy = false;
-		for (size_t i = 0; i < QUEUE_SPANS / TRACE_BATCH_MAX; i++) {
+		/* Enough rounds for a full queue and the batch that was waiting, so that a flush covers both. */
+		for (size_t i = 0; i < to->queue_spans / to->batch_spans + 2; i++) {
 			size_t count = to == &destinations[TO_WEFTD] ? send_errors(to) : 0;
 
-			count += send_spans(to);
+			count += send_spans(to, flush != to->flushed);
 			was_busy |= count > 0;
-			if (count < TRACE_BATCH_MAX)
+			if (count < to->batch_spans)
 				break;
 		}
 		account_overflows(to);
@@ -279,6 +294,23 @@ static int check_fork(void)
 	return is_forked ? weft_set_error(WEFT_EFORK, "a forked child has no threads to export spans and errors") : 0;
 }
 
+static void set_batching(struct trace_destination *to)
+{
+	uint64_t wanted;
+
+	to->queue_spans = QUEUE_SPANS;
+	to->batch_spans = TRACE_BATCH_MAX;
+	if (to != &destinations[TO_COLLECTOR])
+		return;
+	wanted = weft__otel_number("BSP_MAX_QUEUE_SIZE", 1, QUEUE_SPANS_MAX, QUEUE_SPANS);
+	for (to->queue_spans = 2; to->queue_spans < wanted;)
+		to->queue_spans *= 2;
+	to->batch_spans = weft__otel_number("BSP_MAX_EXPORT_BATCH_SIZE", 1, QUEUE_SPANS_MAX, COLLECTOR_BATCH_SPANS);
+	to->batch_spans = MIN(to->batch_spans, wanted);
+	to->delay_ns = weft__otel_number("BSP_SCHEDULE_DELAY", 0, INT32_MAX, 0) * MS;
+	to->timeout_ns = weft__otel_number("BSP_EXPORT_TIMEOUT", 0, INT32_MAX, 0) * MS;
+}
+
 /* Under the lock. */
 static int start_thread(struct trace_destination *to)
 {
@@ -287,9 +319,11 @@ static int start_thread(struct trace_destination *to)
 
 	if (is_running(to))
 		return 0;
-	if ((!to->spans && weft_mpsc_open(QUEUE_SPANS, sizeof(struct weft_span), &to->spans) < 0) ||
+	if (!to->spans)
+		set_batching(to);
+	if ((!to->spans && weft_mpsc_open(to->queue_spans, sizeof(struct weft_span), &to->spans) < 0) ||
 	    (!errors && weft_mpsc_open(QUEUE_ERRORS, sizeof(struct weft__error_report), &errors) < 0) ||
-	    (!to->batch && !(to->batch = calloc(TRACE_BATCH_MAX, sizeof *to->batch))))
+	    (!to->batch && !(to->batch = calloc(to->batch_spans, sizeof *to->batch))))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the queue to %s", to->name);
 	rc = weft_thread_start(run, to, 0, NULL);
 	if (rc < 0)

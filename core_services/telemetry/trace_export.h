@@ -20,6 +20,7 @@ struct weft__error_report {
 struct trace_batch {
 	struct weft_span *spans;
 	size_t count;
+	uint64_t timeout_ns; /* what is left of OTEL_BSP_EXPORT_TIMEOUT, or 0 */
 	/* A send that fails may set these. */
 	size_t accepted;
 	uint64_t retry_after_ns;
@@ -43,6 +44,8 @@ int weft__otlp_response(struct trace_batch *batch, long status, const char *body
 /* NULL if it is not set or empty. */
 const char *weft__otel_text(const char *name);
 bool weft__otel_is(const char *name, const char *value);
+/* otherwise: if it is not set, or not from min to max, which is logged. */
+uint64_t weft__otel_number(const char *name, uint64_t min, uint64_t max, uint64_t otherwise);
 /* Gives an object for "KEY=VALUE,...", whose values are percent-encoded. NULL: it is malformed. */
 json_t *weft__otel_pairs(const char *text);
 bool weft__otel_wants_collector(void);

@@ -5,6 +5,7 @@ It prints each request that it accepts as a line, and logs all to requests.jsonl
 then repeats the last. Each is JSON: a status, or [status, body, headers]. With 0 it never answers, and with -1 it
 disconnects. If tls/ca.crt exists, it speaks TLS and wants that certificate from clients too.
 """
+import gzip
 import json
 import os
 import ssl
@@ -22,6 +23,8 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
+        if self.headers["Content-Encoding"] == "gzip":
+            body = gzip.decompress(body)
         response = self.script.pop(0) if len(self.script) > 1 else self.script[0]
         status, answer, headers = response if isinstance(response, list) else (response, {}, {})
         with open("requests.jsonl", "a") as log:

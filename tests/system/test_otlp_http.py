@@ -91,6 +91,30 @@ def test_headers_and_resource_over_mutual_tls(host, export, scratch):
     assert (resource["service.name"], resource["zone"]) == ("shop", "a,b")
 
 
+@pytest.mark.parametrize("compression, encoding", [("gzip", "gzip"), ("none", None), ("zstd", None)])
+def test_compression(host, export, compression, encoding):
+    server = collector.start(host, 200)
+    done = export({f"{OTLP}COMPRESSION": compression}, 600)
+    assert done.returncode == 0 and len(spans_of(server.stdout)) == 600
+    assert ("uncompressed" in done.stderr) == (compression == "zstd")
+    assert {request.get("Content-Encoding") for request in collector.requests(host)} == {encoding}
+
+
+def test_the_variables_size_the_queue_and_the_batches(host, export):
+    server = collector.start(host, 200)
+    done = export({"OTEL_BSP_MAX_QUEUE_SIZE": "5001", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE": "2000",
+                   "OTEL_BSP_SCHEDULE_DELAY": "3600000", "OTEL_BSP_EXPORT_TIMEOUT": "soon"}, 5001)
+    assert done.returncode == 0 and "OTEL_BSP_EXPORT_TIMEOUT is ignored" in done.stderr
+    assert [len(spans_of(line)) for line in server.stdout.splitlines()] == [2000, 2000, 1001]
+
+
+@pytest.mark.parametrize("response", [0, [503, {}, {"Retry-After": "300"}]])
+def test_the_export_timeout_ends_a_request_and_its_retries(host, export, response):
+    collector.start(host, response)
+    done = export({"OTEL_BSP_EXPORT_TIMEOUT": "200", f"{OTLP}TIMEOUT": "0"})
+    assert "1 spans or errors have not reached the collector" in done.stderr
+
+
 def test_a_full_queue_shows_in_the_log_the_metrics_and_the_problems(host, program):
     collector.start(host, [503, {}, {"Retry-After": "Fri, 31 Dec 2100 23:59:59 GMT"}])
     process = host.start(program("spans"), "flush", 5000, "many", env=ENV)

@@ -3,7 +3,7 @@
  * Exports spans (weft/trace.h) and reports errors (weft/error_info.h). In libweft-telemetry.so. See docs/tracing.md.
  *
  * Spans go to a file and to a collector if those are configured, and to this host's weftd if one runs. Each destination has a
- * thread and a queue of 4096 spans, and what does not fit is dropped, so none can slow the program or another destination.
+ * thread and a queue (4096 spans by default), and what does not fit is dropped, so none can slow the program or another destination.
  * exit(3) flushes for up to 3 s. A forked child exports nothing: these calls fail there with -WEFT_EFORK.
  * OpenTelemetry's OTEL_ variables apply where neither an option nor a WEFT_ variable is set.
  */
