@@ -43,8 +43,11 @@ struct weft_mesh {
 
 	uint8_t inbound[OVERLAY_FRAME_MAX], outbound[OVERLAY_FRAME_MAX];
 	uint8_t traced[WEFT_OVERLAY_MESSAGE_MAX];
-	struct weft_trace_context tracestates[MESH_TRACESTATES]; /* that await their message, by origin */
-	uint64_t tracestate_sent;                                /* identifies the one whose message was refused */
+	struct mesh_tracestate {
+		struct weft_trace_context context;
+		uint64_t missed;         /* reported with the tracestate, but meant for its message */
+	} tracestates[MESH_TRACESTATES]; /* that await their message, by origin */
+	uint64_t tracestate_sent;        /* identifies the one whose message was refused */
 };
 
 /* Before and after each input to the overlay: they set its time, and the timer. */

@@ -82,21 +82,23 @@ static bool unwrap(struct weft_overlay_message *message, struct weft_trace_conte
 void weft__mesh_receive_traced(struct weft_mesh *mesh, struct weft_overlay_message message,
 			       weft_overlay_message_fn *deliver)
 {
-	struct weft_trace_context parent = {0}, outer, *ahead = &mesh->tracestates[message.origin % MESH_TRACESTATES];
+	struct mesh_tracestate *ahead = &mesh->tracestates[message.origin % MESH_TRACESTATES];
+	struct weft_trace_context parent = {0}, outer;
 	struct weft_span span;
 
 	if (!unwrap(&message, &parent)) {
 		if (message.service == STATE_SERVICE) {
-			*ahead = parent;
-			weft__tracestate_append(ahead, message.data, message.len_bytes);
+			*ahead = (struct mesh_tracestate){parent, message.missed};
+			weft__tracestate_append(&ahead->context, message.data, message.len_bytes);
 		} else {
 			mesh->overlay.context.stats.malformed++;
 		}
 		return;
 	}
-	if (memcmp(ahead->trace_id, parent.trace_id, sizeof parent.trace_id) == 0) {
-		memcpy(parent.reserved, ahead->reserved, sizeof parent.reserved);
-		*ahead = (struct weft_trace_context){0};
+	if (memcmp(ahead->context.trace_id, parent.trace_id, sizeof parent.trace_id) == 0) {
+		memcpy(parent.reserved, ahead->context.reserved, sizeof parent.reserved);
+		message.missed += ahead->missed;
+		*ahead = (struct mesh_tracestate){0};
 	}
 	weft__span_begin(&span, &parent, WEFT_SPAN_CONSUMER, "receive", "overlay", name_of(mesh, message.origin));
 	weft_trace_current(&outer);
