@@ -109,7 +109,7 @@ json_t *table_new(const char *headings)
 	return table;
 }
 
-void table_row(json_t *table, const char *format, ...)
+__attribute__((format(printf, 1, 0))) static json_t *format_row(const char *format, va_list all)
 {
 	char *prefix = strdupa(format), *end = prefix, *text;
 	json_t *row = json_array();
@@ -118,7 +118,7 @@ void table_row(json_t *table, const char *format, ...)
 	for (int start = 0, len; strsep(&end, "\t"); start = len + 1) {
 		va_list args;
 
-		va_start(args, format);
+		va_copy(args, all);
 		len = vasprintf(&text, prefix, args);
 		va_end(args);
 		need_memory(len >= 0 && json_array_append_new(row, json_string_nocheck(text + start)) == 0);
@@ -126,7 +126,16 @@ void table_row(json_t *table, const char *format, ...)
 		if (end)
 			end[-1] = '\t';
 	}
-	need_memory(json_array_append_new(table, row) == 0);
+	return row;
+}
+
+void table_row(json_t *table, const char *format, ...)
+{
+	va_list args;
+
+	va_start(args, format);
+	need_memory(json_array_append_new(table, format_row(format, args)) == 0);
+	va_end(args);
 }
 
 static size_t print_cell(FILE *stream, const json_t *value, bool is_heading)
@@ -147,32 +156,52 @@ static size_t print_cell(FILE *stream, const json_t *value, bool is_heading)
 	return width ?: print_escaped(stream, text, strlen(text), ESCAPE_TEXT);
 }
 
+void print_cells(const int *widths, const json_t *row, bool is_heading)
+{
+	const json_t *cell;
+	int gap = 0;
+	size_t i;
+
+	json_array_foreach(row, i, cell) {
+		int padding = MAX(abs(widths[i]) - (int)print_cell(NULL, cell, is_heading), 0);
+
+		printf("%*s", gap + (widths[i] > 0) * padding, "");
+		print_cell(stdout, cell, is_heading);
+		gap = 2 + (widths[i] < 0) * padding;
+	}
+	putchar('\n');
+}
+
+void print_columns(const int *widths, const char *format, ...)
+{
+	va_list args;
+	json_t *row;
+
+	va_start(args, format);
+	row = format_row(format, args);
+	va_end(args);
+	print_cells(widths, row, false);
+	json_decref(row);
+}
+
 void table_print(json_t *table, size_t min_rows)
 {
 	const json_t *headings = json_array_get(table, 0), *row, *cell;
-	size_t widths[COLUMNS_MAX] = {0}, i, j;
+	int widths[COLUMNS_MAX] = {0};
+	size_t i, j;
 
 	json_array_foreach(table, i, row) {
 		assert(json_array_size(row) == json_array_size(headings) && json_array_size(row) <= COLUMNS_MAX);
 		json_array_foreach(row, j, cell) {
 			size_t width = print_cell(NULL, cell, i == 0);
 
-			widths[j] = MAX(widths[j], MIN(width, WIDTH_MAX));
+			widths[j] = MAX(widths[j], (int)MIN(width, WIDTH_MAX));
 		}
 	}
-	for (i = 0; json_array_size(table) > min_rows && (row = json_array_get(table, i)); i++) {
-		int gap = 0;
-
-		json_array_foreach(row, j, cell) {
-			int padding = (int)widths[j] - (int)print_cell(NULL, cell, i == 0);
-			bool is_right = *json_string_value(json_array_get(headings, j)) == '>';
-
-			printf("%*s", gap + is_right * MAX(padding, 0), "");
-			print_cell(stdout, cell, i == 0);
-			gap = 2 + !is_right * MAX(padding, 0);
-		}
-		putchar('\n');
-	}
+	json_array_foreach(headings, j, cell)
+		widths[j] *= *json_string_value(cell) == '>' ? 1 : -1;
+	for (i = 0; json_array_size(table) > min_rows && (row = json_array_get(table, i)); i++)
+		print_cells(widths, row, i == 0);
 	json_decref(table);
 }
 

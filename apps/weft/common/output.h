@@ -6,6 +6,7 @@
 #define COMMON_OUTPUT_H
 
 #include <jansson.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 
@@ -56,6 +57,9 @@ json_t *table_new(const char *headings);
 void table_row(json_t *table, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Takes the table, and prints it escaped and aligned if it has at least min_rows rows besides the headings. */
 void table_print(json_t *table, size_t min_rows);
+/* For rows that print as they come: one for each cell in widths, negative to align to the left. format is as for table_row. */
+void print_columns(const int *widths, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void print_cells(const int *widths, const json_t *row, bool is_heading);
 /* Takes the object, and prints a line for each field. */
 void print_object(json_t *object);
 

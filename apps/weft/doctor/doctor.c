@@ -4,6 +4,7 @@
  * Bad usage is 2 as well, with one line on standard error and no report.
  */
 #include "common/command.h"
+#include "common/output.h"
 #include "doctor/checks.h"
 #include "doctor/nics.h"
 
@@ -92,7 +93,7 @@ static void report(struct doctor *doctor, const char *name, const struct finding
 							"needed", found->needed, "fix", found->fix));
 	if (doctor->json)
 		return;
-	printf("%-4s  %-22s  %s\n", severity_names[found->severity], name, found->measured);
+	print_columns((int[]){-4, -22, 0}, "%s\t%s\t%s", severity_names[found->severity], name, found->measured);
 	if (found->severity != SEVERITY_OK)
 		printf("      needed: %s\n      fix: %s\n", found->needed, found->fix);
 }

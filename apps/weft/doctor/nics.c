@@ -241,17 +241,18 @@ void nics_print(const json_t *nics)
 
 	json_array_foreach(nics, i, nic) {
 		const json_t *numa = json_object_get(nic, "numa_node");
+		char node[32] = "";
 
-		printf("nic   %-22s  %s, driver %s", text_of(nic, "pci", text_of(nic, "rdma_device", "")),
-		       text_of(nic, "interface", "no interface"), text_of(nic, "driver", "none"));
 		if (json_is_integer(numa))
-			printf(", NUMA node %d", (int)json_integer_value(numa));
-		putchar('\n');
+			snprintf(node, sizeof node, ", NUMA node %d", (int)json_integer_value(numa));
+		print_columns((int[]){-4, -22, 0}, "nic\t%s\t%s, driver %s%s",
+			      text_of(nic, "pci", text_field(nic, "rdma_device")),
+			      text_of(nic, "interface", "no interface"), text_of(nic, "driver", "none"), node);
 		json_object_foreach(json_object_get(nic, "networks"), network, entry) {
 			const char *setting = text_of(entry, "setting", ""), *note = text_of(entry, "note", "");
 
-			printf("      %-5s  %-7s  %s%s%s\n", network, text_of(entry, "works", ""), setting,
-			       *setting && *note ? "; " : "", note);
+			print_columns((int[]){-11, -7, 0}, "      %s\t%s\t%s%s%s", network, text_of(entry, "works", ""),
+				      setting, *setting && *note ? "; " : "", note);
 		}
 	}
 }

@@ -5,6 +5,7 @@
 #include "info/leaves.h"
 
 #include "common/command.h"
+#include "common/output.h"
 #include "common/stream.h"
 
 #include <jansson.h>
@@ -158,6 +159,8 @@ static void print_table(const struct leaf_watch *watching)
 {
 	const struct weft_switch_stats *now = &watching->now.all.stats, *before = &watching->before.all.stats;
 	unsigned int count = watching->now.all.leaf_count;
+	json_t *table = table_new(
+		"NAME\t>PID\t>SENT/s\t>MB/s\t>DROPPED/s\t>RECEIVED/s\t>MB/s\t>DROPPED/s\t>HOLDS\t>PORTS\t>ROUTES");
 	struct row rows[WEFT_SWITCH_LEAVES_MAX];
 
 	for (unsigned int i = 0; i < count; i++)
@@ -171,14 +174,14 @@ static void print_table(const struct leaf_watch *watching)
 		       rate(watching, now->net.tx_packets, before->net.tx_packets),
 		       rate(watching, now->net.rx_packets, before->net.rx_packets),
 		       rate(watching, now->net.tx_full, before->net.tx_full));
-	printf("\n%-24s %8s %9s %7s %9s %10s %7s %9s %5s %5s %6s\n", "NAME", "PID", "SENT/s", "MB/s", "DROPPED/s",
-	       "RECEIVED/s", "MB/s", "DROPPED/s", "HOLDS", "PORTS", "ROUTES");
+	putchar('\n');
 	for (const struct row *row = rows; row < rows + count; row++)
-		printf("%-24.24s %8lld %9.0f %7.1f %9.0f %10.0f %7.1f %9.0f %4.0f%% %5u %6u\n", row->leaf->name,
-		       (long long)row->leaf->pid, row->sent, row->sent_bytes / 1e6, row->sent_dropped, row->received,
-		       row->received_bytes / 1e6, row->received_dropped,
-		       100.0 * (double)row->leaf->lent_bytes / (double)now->leaf_quota_bytes, row->leaf->ports,
-		       row->leaf->routes);
+		table_row(table, "%s\t%lld\t%.0f\t%.1f\t%.0f\t%.0f\t%.1f\t%.0f\t%.0f%%\t%u\t%u", row->leaf->name,
+			  (long long)row->leaf->pid, row->sent, row->sent_bytes / 1e6, row->sent_dropped, row->received,
+			  row->received_bytes / 1e6, row->received_dropped,
+			  100.0 * (double)row->leaf->lent_bytes / (double)now->leaf_quota_bytes, row->leaf->ports,
+			  row->leaf->routes);
+	table_print(table, 0);
 }
 
 /* ---- asking ---- */

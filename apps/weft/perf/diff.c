@@ -230,18 +230,22 @@ static json_t *compare(const json_t *points_a, const json_t *points_b)
 	return diff;
 }
 
+static const int widths[] = {-30, 9, 9, 8, 7, 0};
+
 static void print_figure(const json_t *figure)
 {
 	double a = json_number_value(json_object_get(figure, "a")), b = json_number_value(json_object_get(figure, "b"));
 	double range = fmax(json_number_value(json_object_get(figure, "range_a")),
 			    json_number_value(json_object_get(figure, "range_b")));
-	char name[64], text_a[PERF_TEXT], text_b[PERF_TEXT];
+	char name[64], text_a[PERF_TEXT], text_b[PERF_TEXT], change[32] = "", spread[32] = "";
 	enum perf_unit unit = perf_unit_of(perf_printable(text_field(figure, "name"), name, sizeof name));
 
-	printf("  %-28s %10s %10s", name, perf_format(unit, a, text_a), perf_format(unit, b, text_b));
-	if (a != 0)
-		printf(" %+7.1f %% %6.1f %%", 100 * (b - a) / fabs(a), 100 * range / fabs(a));
-	printf("%*s%s\n", a != 0 ? 2 : 21, "", text_field(figure, "verdict"));
+	if (a != 0) {
+		snprintf(change, sizeof change, "%+.1f %%", 100 * (b - a) / fabs(a));
+		snprintf(spread, sizeof spread, "%.1f %%", 100 * range / fabs(a));
+	}
+	print_columns(widths, "  %s\t%s\t%s\t%s\t%s\t%s", name, perf_format(unit, a, text_a),
+		      perf_format(unit, b, text_b), change, spread, text_field(figure, "verdict"));
 }
 
 static void print_diff(const json_t *diff)
@@ -258,8 +262,7 @@ static void print_diff(const json_t *diff)
 	}
 	json_array_foreach(json_object_get(diff, "figures"), i, value) {
 		if (strcmp(point, text_field(value, "point")) != 0)
-			printf("%-30s %10s %10s %9s %8s\n", point = text_field(value, "point"), "A", "B", "change",
-			       "spread");
+			print_columns(widths, "%s\tA\tB\tchange\tspread", point = text_field(value, "point"));
 		print_figure(value);
 		better += strcmp(text_field(value, "verdict"), "better") == 0;
 		worse += strcmp(text_field(value, "verdict"), "worse") == 0;

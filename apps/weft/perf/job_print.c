@@ -4,8 +4,11 @@
  */
 #include "perf/job.h"
 
-#include <jansson.h>
+#include "common/output.h"
+
 #include <stdio.h>
+
+static const int widths[] = {-26, 9, 9, 9};
 
 static void append(json_t *object, const char *array, const char *key, json_t *value, const struct perf_figures *pair)
 {
@@ -47,11 +50,11 @@ static void print_summary(const char *name, const struct perf_summary *summary)
 {
 	if (!summary->count)
 		return;
-	printf("  %-24s %10s %10s %10s\n", name, "best", "median", "worst");
-	printf("    %-22s %10.2f %10.2f %10.2f\n", "round trip, us", summary->best.round_trip_ns / 1e3,
-	       summary->median.round_trip_ns / 1e3, summary->worst.round_trip_ns / 1e3);
-	printf("    %-22s %10.1f %10.1f %10.1f\n", "bandwidth, MB/s", summary->best.bytes_per_second / 1e6,
-	       summary->median.bytes_per_second / 1e6, summary->worst.bytes_per_second / 1e6);
+	print_columns(widths, "  %s\tbest\tmedian\tworst", name);
+	print_columns(widths, "    round trip, us\t%.2f\t%.2f\t%.2f", summary->best.round_trip_ns / 1e3,
+		      summary->median.round_trip_ns / 1e3, summary->worst.round_trip_ns / 1e3);
+	print_columns(widths, "    bandwidth, MB/s\t%.1f\t%.1f\t%.1f", summary->best.bytes_per_second / 1e6,
+		      summary->median.bytes_per_second / 1e6, summary->worst.bytes_per_second / 1e6);
 }
 
 static void print_figures(const struct perf_figures *pair, const struct perf_summary *summary)
@@ -102,9 +105,9 @@ void perf_job_print(const struct perf_job_report *report)
 	print_summary("links within a host", &report->within_hosts);
 	print_summary("links between hosts", &report->between_hosts);
 	puts("  all ranks");
-	printf("    %-22s %10.2f\n", "barrier, us", report->barrier_ns / 1e3);
-	printf("    %-22s %10.2f\n", "allreduce, us", report->allreduce_ns / 1e3);
-	printf("    %-22s %10.2f\n", "all-to-all, us", report->all_to_all_ns / 1e3);
-	printf("    %-22s %10.1f\n", "all-to-all, MB/s", report->all_to_all_bytes_per_second / 1e6);
+	print_columns(widths, "    barrier, us\t%.2f", report->barrier_ns / 1e3);
+	print_columns(widths, "    allreduce, us\t%.2f", report->allreduce_ns / 1e3);
+	print_columns(widths, "    all-to-all, us\t%.2f", report->all_to_all_ns / 1e3);
+	print_columns(widths, "    all-to-all, MB/s\t%.1f", report->all_to_all_bytes_per_second / 1e6);
 	print_slow(report);
 }

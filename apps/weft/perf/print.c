@@ -4,6 +4,7 @@
  */
 #include "perf/perf.h"
 
+#include "common/output.h"
 #include "floor.h"
 #include "perf/traffic.h"
 #include "timing.h"
@@ -89,12 +90,16 @@ void perf_print_json(const json_t *json)
 	putchar('\n');
 }
 
+static const int widths[] = {-18, 7, 7, 7, 7, 9};
+
 static void print_row(const char *name, const struct weft_histogram *ns)
 {
-	printf("  %-16s %8llu %8llu %8llu %8llu %10llu\n", name, (unsigned long long)weft_histogram_percentile(ns, 50),
-	       (unsigned long long)weft_histogram_percentile(ns, 90),
-	       (unsigned long long)weft_histogram_percentile(ns, 99),
-	       (unsigned long long)weft_histogram_percentile(ns, 99.9), (unsigned long long)weft_histogram_max(ns));
+	print_columns(widths, "  %s\t%llu\t%llu\t%llu\t%llu\t%llu", name,
+		      (unsigned long long)weft_histogram_percentile(ns, 50),
+		      (unsigned long long)weft_histogram_percentile(ns, 90),
+		      (unsigned long long)weft_histogram_percentile(ns, 99),
+		      (unsigned long long)weft_histogram_percentile(ns, 99.9),
+		      (unsigned long long)weft_histogram_max(ns));
 }
 
 /* "first_message_ns" as "first message". */
@@ -114,7 +119,7 @@ static void print_distributions(const struct perf *perf)
 
 	if (!has_round_trips && !perf->result.distribution_count)
 		return;
-	printf("  %-16s      p50      p90      p99    p99.9        max\n", has_round_trips ? "round trip/ns" : "ns");
+	print_columns(widths, "  %s\tp50\tp90\tp99\tp99.9\tmax", has_round_trips ? "round trip/ns" : "ns");
 	if (has_round_trips) {
 		print_row("weft", perf->result.latency_ns);
 		if (perf->floor_ns)
@@ -127,9 +132,10 @@ static void print_distributions(const struct perf *perf)
 static void print_rate(const char *name, double per_second, double bytes_per_second)
 {
 	if (per_second >= 1e5)
-		printf("  %-16s %.3f million a second, %.1f MB/s\n", name, per_second / 1e6, bytes_per_second / 1e6);
+		print_columns(widths, "  %s\t%.3f million a second, %.1f MB/s", name, per_second / 1e6,
+			      bytes_per_second / 1e6);
 	else
-		printf("  %-16s %.0f a second, %.1f MB/s\n", name, per_second, bytes_per_second / 1e6);
+		print_columns(widths, "  %s\t%.0f a second, %.1f MB/s", name, per_second, bytes_per_second / 1e6);
 }
 
 void perf_print_text(const struct perf *perf)
@@ -159,5 +165,5 @@ void perf_print_text(const struct perf *perf)
 	if (perf->floor_rate.messages)
 		print_rate("floor", perf->floor_rate.messages_per_second, perf->floor_rate.bytes_per_second);
 	if (perf->floor_timed_out)
-		printf("  %-16s timed out, because the cores are busy\n", "floor");
+		print_columns(widths, "  floor\ttimed out, because the cores are busy");
 }

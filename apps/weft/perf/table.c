@@ -41,6 +41,8 @@ static void print_title(const json_t *first, const struct perf_opts *opts)
 /* The first result chooses the columns. Without a row, prints their headings. */
 static void print_line(const json_t *first, const json_t *row)
 {
+	int widths[sizeof perf_columns / sizeof *perf_columns];
+	json_t *cells = json_array();
 	char text[PERF_TEXT];
 
 	for (const struct perf_column *column = perf_columns; column->name; column++) {
@@ -50,9 +52,11 @@ static void print_line(const json_t *first, const json_t *row)
 		if (!json_object_get(first, column->name))
 			continue;
 		perf_format(perf_unit_of(column->name), json_number_value(value), text);
-		printf(" %*s", width > 9 ? width + 1 : 9, !row ? column->heading : value ? text : "-");
+		widths[json_array_size(cells)] = width > 9 ? width : 9;
+		json_array_append_new(cells, json_string(!row ? column->heading : value ? text : ""));
 	}
-	putchar('\n');
+	print_cells(widths, cells, false);
+	json_decref(cells);
 }
 
 void perf_table_row(const json_t *results, const struct perf_opts *opts)

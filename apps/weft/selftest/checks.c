@@ -2,6 +2,7 @@
 /*
  * The checks of `weft selftest --to`. Each address gets a node of its own, so that no other can stand in for it.
  */
+#include "common/output.h"
 #include "common/progress.h"
 #include "selftest/selftest.h"
 
@@ -311,7 +312,7 @@ static enum selftest_result run_check(struct test *test, const char *name, check
 	json_object_set_new(test->entry, "result", json_string(selftest_result_name(result)));
 	detail = json_string_value(json_object_get(test->entry, "detail"));
 	if (!test->client->opts->json) {
-		printf("%-4s  %-10s  %s\n", selftest_result_name(result), name, detail ? detail : "");
+		print_columns((int[]){-4, -10, 0}, "%s\t%s\t%s", selftest_result_name(result), name, detail ?: "");
 		fflush(stdout);
 	}
 	json_array_append_new(checks, test->entry);

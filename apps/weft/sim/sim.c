@@ -5,6 +5,7 @@
 #include "sim/sim.h"
 
 #include "common/command.h"
+#include "common/output.h"
 #include "common/progress.h"
 
 #include <errno.h>
@@ -118,7 +119,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 }
 
 /* "slowest_heal_seconds" becomes "slowest heal   1.2 s". */
-static void print_result(const char *key, const json_t *value)
+static void add_line(json_t *lines, const char *key, json_t *value)
 {
 	static const char *const units[][2] = {{"_seconds", " s"}, {"_percent", " %"}, {"_per_second", " per second"}};
 	const char *unit = "";
@@ -132,14 +133,11 @@ static void print_result(const char *key, const json_t *value)
 		}
 	for (char *at = label; (at = strchr(at, '_'));)
 		*at = ' ';
-	if (json_is_string(value))
-		printf("%-24s %s\n", label, json_string_value(value));
-	else if (json_is_integer(value))
-		printf("%-24s %" JSON_INTEGER_FORMAT "\n", label, json_integer_value(value));
-	else if (json_is_real(value))
-		printf("%-24s %.6g%s\n", label, json_real_value(value), unit);
+	if (json_is_real(value))
+		json_object_set_new(lines, label, json_sprintf("%.6g%s", json_real_value(value), unit));
 	else
-		printf("%-24s not measured\n", label);
+		json_object_set_new(lines, label,
+				    json_is_null(value) ? json_string("not measured") : json_incref(value));
 }
 
 static void report(const struct sim_command *command)
@@ -157,8 +155,11 @@ static void report(const struct sim_command *command)
 		json_dumpf(all, stdout, JSON_REAL_PRECISION(8));
 		putchar('\n');
 	} else {
+		json_t *lines = json_object();
+
 		json_object_foreach(all, key, value)
-			print_result(key, value);
+			add_line(lines, key, value);
+		print_object(lines);
 	}
 	json_decref(all);
 }
