@@ -198,10 +198,13 @@ static int find_value_column(struct csv_reader *reader)
 /* Several hosts seldom sample at the same instant, so repeated times alone do not reveal a file with several series. */
 static int check_one_series(const struct csv_reader *reader)
 {
-	static const char *const labels[] = {"host",   "hostname", "instance", "node",
-					     "server", "series",   "metric",   "_field"};
+	const char *const labels[] = {"host",       "hostname",
+				      "# hostname", "instance",
+				      "node",       "server",
+				      "series",     "metric",
+				      "_field",     sadf_device_column(reader->header)};
 
-	for (size_t i = 0; i < sizeof labels / sizeof *labels; i++) {
+	for (size_t i = 0; i < sizeof labels / sizeof *labels && labels[i]; i++) {
 		size_t column = find_column(reader, reader->header, reader->header, labels[i]);
 		const char *first = cell(reader->first, column);
 
@@ -459,7 +462,7 @@ int csv_read(const void *data, size_t len_bytes, const struct csv_options *optio
 {
 	struct csv_series series = {0};
 	struct csv_table table;
-	int rc = csv_table_read(data, len_bytes, options->separator, &table) ?: read_table(&table, options, &series);
+	int rc = csv_table_read(data, len_bytes, options->separator, &table) ?: sadf_select_report(&table, options->column) ?: read_table(&table, options, &series);
 
 	csv_table_free(&table);
 	if (rc < 0)

@@ -55,6 +55,16 @@ struct csv_table {
 int csv_table_read(const void *data, size_t len_bytes, char separator, struct csv_table *table);
 void csv_table_free(struct csv_table *table);
 
+/* ---- sadf.c ---- */
+
+/* A reboot or a comment, which may come before the header. */
+bool sadf_is_note(const struct csv_row *row);
+bool sadf_is_header(const struct csv_row *row);
+/* The name of the column that tells CPUs or devices apart, or NULL. */
+const char *sadf_device_column(const struct csv_row *header);
+/* Keeps only the report that has the column, or else the first. Leaves other tables alone. -WEFT_EINVAL. */
+int sadf_select_report(struct csv_table *table, const char *column);
+
 /* ---- cell.c ---- */
 
 /* A date with an optional time and zone. DATE_DETECT accepts any order, and so only tells whether it is a date. */

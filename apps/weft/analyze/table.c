@@ -105,13 +105,6 @@ static char split_cell(char **next, char separator, size_t *line, char **cell)
 	return is_quoted ? (char)'"' : end;
 }
 
-/* sadf reports a reboot or a comment in a row of its own, which may come before the header. */
-static bool is_sadf_note(const struct csv_row *row)
-{
-	return row->count > 3 && strcmp(row->cells[1], "-1") == 0 &&
-	       (strncmp(row->cells[3], "LINUX-RESTART", 13) == 0 || strncmp(row->cells[3], "COM ", 4) == 0);
-}
-
 static int split(const char *text, size_t len_bytes, char separator, struct csv_table *table)
 {
 	size_t lines = 1, separators = 0, line = 1;
@@ -137,7 +130,8 @@ static int split(const char *text, size_t len_bytes, char separator, struct csv_
 		} while (end == separator);
 		if (end == '"')
 			return weft_set_error(WEFT_EINVAL, "line %zu: a quote is not closed", row.line);
-		if (row.count > 0 && !is_sadf_note(&row) && (row.cells[0][0] != '#' || table->count == 0))
+		if (row.count > 0 && !sadf_is_note(&row) &&
+		    (row.cells[0][0] != '#' || table->count == 0 || sadf_is_header(&row)))
 			table->rows[table->count++] = row;
 	}
 	return 0;
