@@ -93,6 +93,19 @@ def test_scaled_units(cells, unit, values):
         assert result["unit"] == unit and [sample["value"] for sample in result["samples"]] == pytest.approx(values)
 
 
+def test_one_report_and_one_device_of_sadf():
+    def report(columns, *rows):
+        return f"# hostname;interval;timestamp;{columns}\n" + "".join(
+            f"h;300;2024-03-13 14:{minute}:00 UTC;{row}\n" for minute in (10, 15) for row in rows)
+
+    data = report("CPU;%user", "-1;7") + report("IFACE;rxpck/s", "eth0;5")
+    for column, value in (("%user", 7), ("rxpck/s", 5)):
+        samples = json.loads(analyze(data, "--samples", f"--column={column}").stdout)["samples"]
+        assert [sample["value"] for sample in samples] == [value, value]
+    refused = analyze(report("IFACE;rxpck/s", "lo;0", "eth0;5"), "--column=rxpck/s")
+    assert refused.returncode == 1 and b"IFACE" in refused.stderr
+
+
 def test_a_limit_takes_a_unit():
     assert json.loads(analyze(FORMATS["grafana"], "--json", "--limit=2s").stdout)["limit"]["value"] == 2000
     assert analyze(FORMATS["grafana"], "--limit=2GiB").returncode == 2

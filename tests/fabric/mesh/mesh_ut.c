@@ -355,6 +355,41 @@ static void trace_context_crosses_relays_and_broadcasts(void)
 	close_world();
 }
 
+static void add_missed(const struct weft_overlay_message *message, void *missed)
+{
+	*(uint64_t *)missed += message->missed;
+}
+
+static void cut_off_h1(bool is_cut)
+{
+	OK(weft_sim_cut(weft_simulation_network(world.simulation), "h0", "h1", is_cut));
+	OK(weft_sim_cut(weft_simulation_network(world.simulation), "h1", "h0", is_cut));
+}
+
+static void a_loss_before_a_tracestate_is_reported(void)
+{
+	uint64_t missed = 0;
+	const struct weft_mesh_service service = {.size = sizeof service, .on_message = add_missed, .user = &missed};
+	struct weft_trace_context context;
+
+	open_world(2, "h0");
+	OK(weft_mesh_serve(world.hosts[1].mesh, SERVICE + 1, &service));
+	OK(weft_mesh_broadcast(world.hosts[0].mesh, SERVICE + 1, "first", 5));
+	run(SECOND);
+	cut_off_h1(true);
+	OK(weft_mesh_broadcast(world.hosts[0].mesh, SERVICE + 1, "lost", 4));
+	run(28 * SECOND);
+	OK(weft_traceparent_parse("00-11111111111111111111111111111111-2222222222222222-01", &context));
+	OK(weft_tracestate_parse("a=1", &context));
+	weft_trace_set_current(&context);
+	OK(weft_mesh_broadcast(world.hosts[0].mesh, SERVICE + 1, "traced", 6));
+	weft_trace_set_current(NULL);
+	run(10 * SECOND); /* until only the lost one has left the history */
+	cut_off_h1(false);
+	WITHIN(20 * SECOND, missed == 1);
+	close_world();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -363,6 +398,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(full_queues_push_back_and_lose_no_broadcast),
 		SUITE_CASE(messages_are_relayed_around_a_cut_link),
 		SUITE_CASE(trace_context_crosses_relays_and_broadcasts),
+		SUITE_CASE(a_loss_before_a_tracestate_is_reported),
 		SUITE_CASE(links_that_are_not_used_are_closed),
 		SUITE_CASE(a_member_replies_on_the_link_that_it_was_reached_by),
 		SUITE_CASE(a_seed_without_an_overlay_is_rarely_tried),
