@@ -14,6 +14,7 @@
 
 #define SHORT_LIFE_S 600
 #define MEMORY_S 7200
+#define PATTERNS_MAX 32 /* names with random letters never share a pattern, so further ones get "*" */
 
 struct scrape {
 	double now_s;
@@ -44,20 +45,28 @@ static void merge_label(struct scrape *scrape, char *series, const char *label, 
 {
 	char *at = strstr(series, label), text[WEFT_METRIC_TEXT_MAX + 1], pattern[sizeof text];
 	json_t *value;
+	bool is_merged;
 
 	if (!at || !strchr("{,", at[-1]) || sscanf(at += strlen(label), "%255[^\"/,}]", text) != 1)
 		return;
 	make_pattern(text, pattern);
+	is_merged = json_object_get(scrape->patterns, pattern);
+	if (!is_merged && json_object_size(scrape->patterns) >= PATTERNS_MAX) {
+		strcpy(pattern, "*");
+		is_merged = true;
+	}
 	value = row_find(scrape->values, text);
 	if (!json_object_size(value))
 		json_object_update_new(value, json_pack("{sf ss si}", "lasts_at", scrape->now_s + SHORT_LIFE_S,
-							"pattern", pattern, "merged",
-							json_object_get(scrape->patterns, pattern) != NULL));
+							"pattern", pattern, "merged", is_merged));
 	row_raise(value, "seen", scrape->now_s);
 	if (is_member) /* its links open and close, but it stays */
 		json_object_del(value, "lasts_at");
-	if (row_number(value, "merged") > 0 && scrape->now_s < row_number(value, "lasts_at"))
-		memmove(mempcpy(at, pattern, strlen(pattern)), at + strlen(text), strlen(at) - strlen(text) + 1);
+	if (row_number(value, "merged") > 0 && scrape->now_s < row_number(value, "lasts_at")) {
+		const char *kept = row_text(value, "pattern");
+
+		memmove(mempcpy(at, kept, strlen(kept)), at + strlen(text), strlen(at) - strlen(text) + 1);
+	}
 }
 
 static void add_to_total(struct scrape *scrape, const char *own, const char *merged, double value)
@@ -79,10 +88,12 @@ static void add_to_total(struct scrape *scrape, const char *own, const char *mer
 static void put_sample(struct scrape *scrape, char *line, FILE *out)
 {
 	char *value = strrchr(line, ' '), *merged = strndupa(line, (size_t)(value - line));
+	bool is_internal = strncmp(line, "weft_", 5) == 0;
 
 	*value++ = '\0';
-	merge_label(scrape, merged, "pid=\"", false);
-	if (strncmp(line, "weft_", 5) == 0) {
+	if (is_internal || !scrape->is_gauge) /* a program's gauge may be a ratio or a version, which has no sum */
+		merge_label(scrape, merged, "pid=\"", false);
+	if (is_internal) {
 		merge_label(scrape, merged, "node=\"", false);
 		merge_label(scrape, merged, "peer=\"", strstr(line, "/mesh\""));
 		merge_label(scrape, merged, "address=\"", strstr(line, "/mesh\""));

@@ -7,6 +7,7 @@
 
 #include <CUnit/Basic.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <string.h>
 
 #define COUNTER "# TYPE weft_a_total counter\n"
@@ -55,11 +56,39 @@ static void ports_and_pids_are_merged_and_times_are_not_summed(void)
 	json_decref(state);
 }
 
+static void a_programs_gauges_are_not_merged(void)
+{
+	json_t *state = json_object();
+
+	CU_ASSERT(gives(state, 1, HISTOGRAM JOB("1", 1), NULL));
+	CU_ASSERT(gives(state, 2, "", NULL));
+	CU_ASSERT(
+		gives(state, 3, "# TYPE hit_ratio gauge\nhit_ratio{pid=\"2\"} 0.8\nhit_ratio{pid=\"3\"} 0.8\n", NULL));
+	json_decref(state);
+}
+
+static void names_without_numbers_are_bounded_too(void)
+{
+	json_t *state = json_object();
+	int own_series = 0;
+	char text[128];
+
+	for (int i = 0; i < 200; i++) {
+		(void)snprintf(text, sizeof text, COUNTER PEER("job-%c%c/w", 1), 'g' + i / 20, 'g' + i % 20);
+		own_series += gives(state, i + 1, text, NULL);
+	}
+	CU_ASSERT_EQUAL(own_series, 33);
+	CU_ASSERT(gives(state, 201, COUNTER PEER("h9/mesh", 1), COUNTER PEER("h9/mesh", 1) PEER("*/w", 167)));
+	json_decref(state);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(merged_counters_never_decrease_and_lasting_peers_get_their_own),
 		SUITE_CASE(ports_and_pids_are_merged_and_times_are_not_summed),
+		SUITE_CASE(a_programs_gauges_are_not_merged),
+		SUITE_CASE(names_without_numbers_are_bounded_too),
 	};
 
 	return suite_main("churn", cases, SUITE_COUNT(cases), argc, argv);
