@@ -73,7 +73,7 @@ int flush_output(int status);
 /* Set by parse_arguments; 0 where not given. The end of duration_ns interrupts a command that uses stream_catch_signals. */
 extern struct common_options {
 	uint64_t duration_ns, since_ns;
-	bool is_local, is_all_hosts;
+	bool is_following, is_local, is_all_hosts;
 } common_options;
 
 /* In both, command is "weft NAME [VERB]". */

@@ -28,7 +28,7 @@ static const struct common_use {
 } uses[] = {
 	{"cache get", "a", NULL},       {"cache run", "a", NULL},
 	{"cache name", "f", "watch"},   {"cache watch", "fd", NULL},
-	{"config ls", "f", "watch"},    {"config history", "fs", "watch"},
+	{"config ls", "f", "watch"},    {"config history", "fds", NULL},
 	{"config watch", "fd", NULL},   {"events query", "fla", "tail"},
 	{"events tail", "fdla", NULL},  {"registry ls", "f", "watch"},
 	{"registry watch", "fd", NULL}, {"state get", "f", "watch"},
@@ -92,6 +92,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	common_options.is_all_hosts |= option->name && strcmp(option->name, "all-hosts") == 0;
 	if (common_options.is_local && common_options.is_all_hosts)
 		usage_error("give --local or --all-hosts, not both");
+	common_options.is_following |= key == KEY_FOLLOW;
 	if (key == KEY_DURATION)
 		common_options.duration_ns = parse_duration("--duration", arg);
 	if (key == KEY_SINCE)

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <time.h>
+#include <unistd.h>
 
 #define SECOND_NS 1000000000
 #define COLUMNS_MAX 16
@@ -56,13 +57,15 @@ static size_t printable_bytes(const unsigned char *at, size_t left_bytes)
 
 size_t print_escaped(FILE *stream, const void *data, size_t len_bytes, enum escaping how)
 {
+	bool keeps_binary = how == ESCAPE_HEX && stream && !isatty(fileno(stream));
 	size_t width = 0;
 
 	for (size_t i = 0, len; i < len_bytes; i += MAX(len, 1)) {
 		const unsigned char *at = (const unsigned char *)data + i;
 		char text[8] = "";
+		bool is_kept = (how == ESCAPE_LINES && (*at == '\t' || *at == '\n')) || (keeps_binary && *at >= 0x80);
 
-		len = how == ESCAPE_LINES && (*at == '\t' || *at == '\n') ? 1 : printable_bytes(at, len_bytes - i);
+		len = is_kept ? 1 : printable_bytes(at, len_bytes - i);
 		if (how >= ESCAPE_C && (*at == '\\' || *at == (how == ESCAPE_C ? '\n' : '"')))
 			snprintf(text, sizeof text, "\\%c", *at == '\n' ? 'n' : *at);
 		else if (!len || (how == ESCAPE_HEX && *at == '\\'))

@@ -33,7 +33,7 @@ void set_bytes(json_t *object, const char *key, const char *hex_key, const void 
 enum escaping {
 	ESCAPE_TEXT,
 	ESCAPE_LINES,  /* keeps tabs and newlines */
-	ESCAPE_HEX,    /* reversible: a backslash is \x5c */
+	ESCAPE_HEX,    /* reversible: a backslash is \x5c; bytes from 0x80 are escaped only on a terminal */
 	ESCAPE_C,      /* reversible: \\ and \n */
 	ESCAPE_QUOTED, /* reversible: \\ and \" */
 };

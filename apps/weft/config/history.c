@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 #include <string.h>
+#include <sys/param.h>
 
 #define SIGNAL_LOOK_NS UINT64_C(200000000)
 
@@ -55,36 +56,23 @@ static int on_past(const struct weft_config_change *change, void *config)
 	return 0;
 }
 
-int config_print_history(struct config *config, const char *prefix)
+static int print_history(struct config *config, const char *prefix, uint64_t *as_of)
 {
 	struct weft_config_range range = config_range(config);
 
 	range.prefix = prefix;
 	hold_output();
 	return weft_config_history(config->cluster.control, &range, cluster_deadline(&config->cluster), on_past, config,
-				   NULL);
+				   as_of);
 }
 
-static int history(struct config *config)
+int config_print_history(struct config *config, const char *prefix)
 {
-	return config_print_history(config, config_range(config).prefix);
-}
-
-int config_history(int argc, char **argv)
-{
-	static const struct config_verb verb = {
-		.usage = "[PREFIX]",
-		.doc = "Shows who has changed the paths that begin with PREFIX, and when, as far back as the history goes.",
-		.options = "nRF",
-		.words_max = 1,
-		.run = history,
-	};
-
-	return config_run(&verb, argc, argv);
+	return print_history(config, prefix, NULL);
 }
 
 static struct {
-	bool ended, lost;
+	bool started, ended, lost;
 	int error;
 	char why[512];
 	uint64_t seen;
@@ -101,6 +89,8 @@ static void end_watching(int error, const char *why)
 static void on_event(struct weft_control *control, enum weft_control_event event, void *user)
 {
 	(void)user;
+	if (!watching.started)
+		return;
 	if (event == WEFT_CONTROL_LOST) {
 		fprintf(stderr, "weft config watch: waiting for a member: %s\n", weft_last_error());
 		watching.lost = true;
@@ -122,7 +112,7 @@ static void on_change(int status, const struct weft_config_change *change, void 
 		end_watching(status, weft_last_error());
 		return;
 	}
-	print_change(config, change, false);
+	print_change(config, change, config->history);
 	watching.ended = ++watching.seen == config->count;
 }
 
@@ -135,6 +125,7 @@ static int watch(struct config *config)
 
 	if (rc < 0)
 		return rc;
+	watching.started = true;
 	cluster_monitor(&config->cluster);
 	stream_catch_signals();
 	while (!watching.ended && !stream_interrupted && fflush(stdout) == 0 && !ferror(stdout))
@@ -151,6 +142,32 @@ int config_watch(int argc, char **argv)
 		.options = "nFc",
 		.words_max = 1,
 		.run = watch,
+		.on_event = on_event,
+	};
+
+	return config_run(&verb, argc, argv);
+}
+
+static int history(struct config *config)
+{
+	uint64_t as_of = 0;
+	int rc = print_history(config, config_range(config).prefix, &as_of);
+
+	if (rc < 0 || !common_options.is_following)
+		return rc;
+	config->revision = MAX(config->revision, as_of + 1);
+	config->history = true;
+	return watch(config);
+}
+
+int config_history(int argc, char **argv)
+{
+	static const struct config_verb verb = {
+		.usage = "[PREFIX]",
+		.doc = "Shows who has changed the paths that begin with PREFIX, and when, as far back as the history goes.",
+		.options = "nRF",
+		.words_max = 1,
+		.run = history,
 		.on_event = on_event,
 	};
 
