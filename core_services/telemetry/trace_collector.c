@@ -17,7 +17,9 @@
 
 #define CURL_DISABLE_TYPECHECK
 #include <curl/curl.h>
+#ifdef WEFT_HAVE_ZLIB
 #include <zlib.h>
+#endif
 
 #define TIMEOUT_MS 10000
 #define RETRY_AFTER_MAX_S 300
@@ -32,7 +34,8 @@ static struct {
 	__typeof__(curl_easy_perform) *perform;
 	__typeof__(curl_easy_getinfo) *get;
 	CURL *easy;
-	void *zlib; /* NULL: no compression */
+	bool is_other_server; /* than the one that the OTEL_ variables describe */
+	void *zlib;           /* NULL: no compression */
 	uint64_t timeout_ms;
 	struct curl_slist *headers;
 	char url[8192], error[CURL_ERROR_SIZE], response[65536];
@@ -70,10 +73,23 @@ static int before_resolver(void *resolver, void *reserved, void *user)
 	return pthread_attr_destroy(&attributes);
 }
 
+static bool is_same_origin(const char *url)
+{
+	size_t len = (size_t)(strchrnul(http.url + strlen("https://"), '/') - http.url);
+
+	return strncmp(url, http.url, len) == 0 && (!url[len] || url[len] == '/');
+}
+
+/* Another server must not get the credentials, nor be checked against the CA. */
+static const char *server_setting(const char *name)
+{
+	return http.is_other_server ? NULL : weft__otel_text(name);
+}
+
 static int set_url(const char *url)
 {
 	const char *whole = url ?: weft__otel_text("EXPORTER_OTLP_TRACES_ENDPOINT");
-	const char *base = whole ?: weft__otel_text("OTLP_ENDPOINT") ?: "http://localhost:4318";
+	const char *otel_url = weft__otel_text("OTLP_ENDPOINT"), *base = whole ?: otel_url ?: "http://localhost:4318";
 	const char *path = whole ? "" : base[strlen(base) - 1] == '/' ? "v1/traces" : "/v1/traces";
 
 	if (!url && weft__otel_is("OTLP_PROTOCOL", "grpc"))
@@ -83,13 +99,14 @@ static int set_url(const char *url)
 	    snprintf(http.url, sizeof http.url, "%s%s", base, path) >= (int)sizeof http.url)
 		return weft_set_error(WEFT_EINVAL,
 				      "the endpoint for spans must be a URL such as http://HOST:4318/v1/traces");
+	http.is_other_server = otel_url && !is_same_origin(otel_url);
 	return 0;
 }
 
 /* Headers hold credentials, so no message quotes them. */
 static void set_headers(__typeof__(curl_slist_append) *append)
 {
-	json_t *pairs = weft__otel_pairs(weft__otel_text("OTLP_HEADERS")), *value;
+	json_t *pairs = weft__otel_pairs(server_setting("OTLP_HEADERS")), *value;
 	bool is_valid = pairs;
 	const char *key;
 	char line[16384];
@@ -98,7 +115,12 @@ static void set_headers(__typeof__(curl_slist_append) *append)
 	if (http.zlib)
 		http.headers = append(http.headers, "Content-Encoding: gzip");
 	json_object_foreach(pairs, key, value) {
-		if (snprintf(line, sizeof line, "%s: %s", key, json_string_value(value)) < (int)sizeof line &&
+		const char *text = json_string_value(value);
+
+		if (strcasecmp(key, "Content-Type") == 0 || strcasecmp(key, "Content-Encoding") == 0)
+			continue;
+		/* libcurl takes "KEY:" as an order to remove the header. */
+		if (snprintf(line, sizeof line, "%s%s%s", key, *text ? ": " : ";", text) < (int)sizeof line &&
 		    !strpbrk(line, "\r\n"))
 			http.headers = append(http.headers, line);
 		else
@@ -117,6 +139,7 @@ int weft__trace_collector_open(const char *url)
 {
 	int rc = set_url(url);
 	void *library = rc == 0 ? dlopen("libcurl.so.4", RTLD_NOW | RTLD_NODELETE) : NULL;
+	const char *compression;
 
 	if (!library)
 		return rc
@@ -130,18 +153,21 @@ int weft__trace_collector_open(const char *url)
 		http.easy = LOAD(library, curl_easy_init)();
 	if (!http.easy || http.set(http.easy, CURLOPT_PROXY, "") != CURLE_OK)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a connection to the collector");
-	http.zlib = weft__otel_is("OTLP_COMPRESSION", "gzip") ? dlopen("libz.so.1", RTLD_NOW | RTLD_NODELETE) : NULL;
-	if (!http.zlib && weft__otel_text("OTLP_COMPRESSION") && !weft__otel_is("OTLP_COMPRESSION", "none"))
+	compression = server_setting("OTLP_COMPRESSION") ?: "none";
+#ifdef WEFT_HAVE_ZLIB
+	http.zlib = strcasecmp(compression, "gzip") == 0 ? dlopen("libz.so.1", RTLD_NOW | RTLD_NODELETE) : NULL;
+#endif
+	if (!http.zlib && strcasecmp(compression, "none") != 0)
 		weft_log(WEFT_LOG_WARN, "trace",
 			 "spans are sent uncompressed: only gzip is supported, and it needs zlib");
 	LOAD(library, curl_slist_free_all)(http.headers);
 	set_headers(LOAD(library, curl_slist_append));
-	if (weft__otel_text("OTLP_CERTIFICATE")) {
-		http.set(http.easy, CURLOPT_CAINFO, weft__otel_text("OTLP_CERTIFICATE"));
+	if (server_setting("OTLP_CERTIFICATE")) {
+		http.set(http.easy, CURLOPT_CAINFO, server_setting("OTLP_CERTIFICATE"));
 		http.set(http.easy, CURLOPT_CAPATH, NULL);
 	}
-	http.set(http.easy, CURLOPT_SSLCERT, weft__otel_text("OTLP_CLIENT_CERTIFICATE"));
-	http.set(http.easy, CURLOPT_SSLKEY, weft__otel_text("OTLP_CLIENT_KEY"));
+	http.set(http.easy, CURLOPT_SSLCERT, server_setting("OTLP_CLIENT_CERTIFICATE"));
+	http.set(http.easy, CURLOPT_SSLKEY, server_setting("OTLP_CLIENT_KEY"));
 	http.timeout_ms = weft__otel_number("OTLP_TIMEOUT", 0, INT32_MAX, TIMEOUT_MS);
 	http.set(http.easy, CURLOPT_ACCEPT_ENCODING, "gzip");
 	http.set(http.easy, CURLOPT_RESOLVER_START_FUNCTION, before_resolver);
@@ -163,7 +189,6 @@ static int transfer_error(struct trace_batch *batch, CURLcode result)
 /* Follows redirects only on the same server, because libcurl would pass the headers on to any other. */
 static int post(struct trace_batch *batch)
 {
-	size_t origin = (size_t)(strchrnul(http.url + strlen("https://"), '/') - http.url);
 	curl_off_t wait_s = 0;
 	char *url = http.url;
 	long status = 0;
@@ -171,8 +196,7 @@ static int post(struct trace_batch *batch)
 	for (int redirects = 0; url; redirects++) {
 		CURLcode result;
 
-		if (redirects > REDIRECTS_MAX || status == 303 || strncmp(url, http.url, origin) != 0 ||
-		    (url[origin] && url[origin] != '/'))
+		if (redirects > REDIRECTS_MAX || status == 303 || !is_same_origin(url))
 			return weft_set_error(WEFT_EIO,
 					      "HTTP status %ld redirects to another server, or not to a collector: "
 					      "correct the endpoint",
@@ -189,6 +213,7 @@ static int post(struct trace_batch *batch)
 	return weft__otlp_response(batch, status, http.response, http.response_bytes);
 }
 
+#ifdef WEFT_HAVE_ZLIB
 /* Takes text. NULL: no memory. */
 static char *gzip(char *text, size_t *len_bytes)
 {
@@ -209,6 +234,7 @@ static char *gzip(char *text, size_t *len_bytes)
 	free(text);
 	return out;
 }
+#endif
 
 int weft__trace_collector_send(struct trace_batch *batch)
 {
@@ -217,8 +243,10 @@ int weft__trace_collector_send(struct trace_batch *batch)
 	size_t len_bytes = body ? strlen(body) : 0;
 	int rc;
 
+#ifdef WEFT_HAVE_ZLIB
 	if (body && http.zlib)
 		body = gzip(body, &len_bytes);
+#endif
 	if (!body)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a request to the collector");
 	/* 0 means no limit, for both. */
@@ -235,9 +263,8 @@ int weft__trace_collector_send(struct trace_batch *batch)
 int weft__trace_collector_open(const char *url)
 {
 	(void)url;
-	return weft_set_error(
-		WEFT_ENOTSUP,
-		"this build has no OTLP/HTTP: build with the headers of libcurl and zlib, or export to a file");
+	return weft_set_error(WEFT_ENOTSUP,
+			      "this build has no OTLP/HTTP: build with libcurl's headers, or export to a file");
 }
 
 int weft__trace_collector_send(struct trace_batch *batch)

@@ -6,6 +6,7 @@
 
 #include <ctype.h>
 #include <inttypes.h>
+#include <locale.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
@@ -84,23 +85,27 @@ bool weft__otel_wants_collector(void)
 	       (exporters ? strcasestr(exporters, "otlp") : weft__otel_text("OTLP_ENDPOINT"));
 }
 
-/* Negative if it is invalid. By jansson, because strtod would want the locale's decimal point. */
+/* Negative if it is invalid. The program's locale may have a decimal comma. */
 static double parse_ratio(const char *text)
 {
-	json_t *number = json_loads(text, JSON_DECODE_ANY, NULL);
-	double ratio = json_is_number(number) ? json_number_value(number) : -1;
+	locale_t locale = newlocale(LC_ALL_MASK, "C", NULL);
+	double ratio;
+	char *end;
 
-	json_decref(number);
-	return ratio <= 1 ? ratio : -1;
+	if (!locale)
+		return -1;
+	ratio = strtod_l(text, &end, locale);
+	freelocale(locale);
+	return end > text && !end[strspn(end, " \t\r\n")] && ratio <= 1 ? ratio : -1;
 }
 
-static double sampler_ratio(void)
+static double sampler_ratio(bool has_destination)
 {
 	const char *sampler = weft__otel_text("TRACES_SAMPLER") ?: "";
 	const char *root = strncasecmp(sampler, "parentbased_", 12) == 0 ? sampler + 12 : sampler;
 	double ratio = parse_ratio(weft__otel_text("TRACES_SAMPLER_ARG") ?: "1");
 
-	if (weft__otel_is("SDK_DISABLED", "true"))
+	if (!has_destination && weft__otel_is("SDK_DISABLED", "true"))
 		return -1;
 	if (strcasecmp(root, "always_off") == 0)
 		return root == sampler ? -1 : 0;
@@ -114,13 +119,13 @@ static double sampler_ratio(void)
 	return DEFAULT_RATIO;
 }
 
-int weft__trace_find_ratio(double *ratio)
+int weft__trace_find_ratio(double *ratio, bool has_destination)
 {
 	const char *text = variable("", "WEFT_TRACE_SAMPLE");
 
 	if (!(*ratio < 0))
 		return *ratio <= 1 ? 0 : weft_set_error(WEFT_EINVAL, "sample_ratio %g: it must be from 0 to 1", *ratio);
-	*ratio = text ? parse_ratio(text) : sampler_ratio();
+	*ratio = text ? parse_ratio(text) : sampler_ratio(has_destination);
 	if (text && *ratio < 0)
 		return weft_set_error(WEFT_EINVAL, "WEFT_TRACE_SAMPLE must be a number from 0 to 1, such as 0.01");
 	return 0;

@@ -88,11 +88,10 @@ static int finish(int rc)
 
 int weft__trace_events_send(struct trace_batch *from)
 {
-	const struct weft_span *spans = from->spans;
 	int rc = connect_to_weftd();
 
-	for (size_t i = 0; rc == 0 && i < from->count; i++)
-		rc = add(WEFT_EVENT_SPAN, &spans[i].context, spans[i].start_ns, weft__span_json(&spans[i]));
+	for (const struct queued_span *at = from->spans; rc == 0 && at < from->spans + from->count; at++)
+		rc = add(WEFT_EVENT_SPAN, &at->span.context, at->span.start_ns, weft__span_json(&at->span));
 	return finish(rc);
 }
 

@@ -42,7 +42,7 @@ struct trace_destination {
 	_Atomic bool is_running;
 	_Atomic uint64_t overflows; /* that the thread has not reported yet */
 	/* The thread's own. */
-	struct weft_span *batch;
+	struct queued_span *batch;
 	size_t batch_count;
 	struct weft_metric *metric;
 	bool is_failing, is_needed;
@@ -80,8 +80,18 @@ static bool has_otlp(void)
 
 static void on_span(const struct weft_span *span)
 {
+	static const struct weft_trace_context none;
+	struct queued_span queued = {.span = *span};
+
+	if (memcmp(span->context.reserved, none.reserved, sizeof none.reserved) != 0 && has_otlp()) {
+		struct weft_error_scope scope; /* the span may be ending with an error that the caller will read */
+
+		weft_error_scope_begin(&scope);
+		(void)weft_tracestate_format(&span->context, queued.tracestate);
+		weft_error_scope_end(&scope, 0);
+	}
 	for (struct trace_destination *to = destinations; to < destinations + DESTINATIONS; to++)
-		if (is_running(to) && !weft_mpsc_push(to->spans, span))
+		if (is_running(to) && !weft_mpsc_push(to->spans, &queued))
 			atomic_fetch_add_explicit(&to->overflows, 1, memory_order_relaxed);
 }
 
@@ -314,6 +324,7 @@ static void set_batching(struct trace_destination *to)
 /* Under the lock. */
 static int start_thread(struct trace_destination *to)
 {
+	size_t span_bytes = to == &destinations[TO_WEFTD] ? sizeof(struct weft_span) : sizeof(struct queued_span);
 	static bool has_hooks;
 	int rc;
 
@@ -321,7 +332,7 @@ static int start_thread(struct trace_destination *to)
 		return 0;
 	if (!to->spans)
 		set_batching(to);
-	if ((!to->spans && weft_mpsc_open(to->queue_spans, sizeof(struct weft_span), &to->spans) < 0) ||
+	if ((!to->spans && weft_mpsc_open(to->queue_spans, span_bytes, &to->spans) < 0) ||
 	    (!errors && weft_mpsc_open(QUEUE_ERRORS, sizeof(struct weft__error_report), &errors) < 0) ||
 	    (!to->batch && !(to->batch = calloc(to->batch_spans, sizeof *to->batch))))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the queue to %s", to->name);
@@ -365,7 +376,7 @@ static int start(struct weft_trace_export_opts *opts)
 	const char *endpoint = option_or_environment(opts->endpoint, "WEFT_TRACE_ENDPOINT");
 	bool is_otel = !endpoint && weft__otel_wants_collector();
 	int rc = is_started ? weft_set_error(WEFT_EEXIST, "the export of spans has been started already")
-			    : weft__trace_find_ratio(&opts->sample_ratio);
+			    : weft__trace_find_ratio(&opts->sample_ratio, file || endpoint);
 
 	if (rc == 0 && endpoint)
 		rc = weft__trace_collector_open(endpoint);

@@ -7,6 +7,7 @@
 
 #include <jansson.h>
 #include <weft/trace_export.h>
+#include <weft/tracestate.h>
 
 #define TRACE_BATCH_MAX 128
 #define TRACE_ID_TEXT_BYTES 33
@@ -17,8 +18,14 @@ struct weft__error_report {
 	struct weft_trace_context trace;
 };
 
+/* The tracestate is copied, because a context's own may be overwritten while the span waits. weftd's queue holds only span. */
+struct queued_span {
+	struct weft_span span;
+	char tracestate[WEFT_TRACESTATE_BYTES];
+};
+
 struct trace_batch {
-	struct weft_span *spans;
+	struct queued_span *spans;
 	size_t count;
 	uint64_t timeout_ns; /* what is left of OTEL_BSP_EXPORT_TIMEOUT, or 0 */
 	/* A send that fails may set these. */
@@ -49,8 +56,11 @@ uint64_t weft__otel_number(const char *name, uint64_t min, uint64_t max, uint64_
 /* Gives an object for "KEY=VALUE,...", whose values are percent-encoded. NULL: it is malformed. */
 json_t *weft__otel_pairs(const char *text);
 bool weft__otel_wants_collector(void);
-/* Checks *ratio, or takes it from the environment if it is negative. It stays so if recording is turned off. */
-int weft__trace_find_ratio(double *ratio);
+/*
+ * Checks *ratio, or takes it from the environment if it is negative. It stays so if recording is turned off.
+ * has_destination: an option or WEFT_ variable names one, which overrides OTEL_SDK_DISABLED.
+ */
+int weft__trace_find_ratio(double *ratio, bool has_destination);
 
 /* ---- trace_events.c ---- */
 

@@ -13,7 +13,6 @@
 #include <weft/errors.h>
 #include <weft/hash.h>
 #include <weft/log.h>
-#include <weft/tracestate.h>
 #include <weft/version.h>
 
 #define OTLP_STATUS_ERROR 2
@@ -118,19 +117,17 @@ static json_t *key_values(json_t *object)
 	return array;
 }
 
-static json_t *otlp_span(const struct weft_span *span)
+static json_t *otlp_span(const struct weft_span *span, const char *tracestate)
 {
 	json_t *attributes = attributes_of(span);
 	json_t *message = json_object_get(attributes, "error.message") ?: json_object_get(attributes, "error.type");
 	json_t *status = span->status ? json_pack("{si sO*}", "code", OTLP_STATUS_ERROR, "message", message)
 				      : json_object();
-	char state[WEFT_TRACESTATE_BYTES];
 
 	return json_pack("{so ss* so so so si so so so so}", "traceId", hex(span->context.trace_id, 16), "traceState",
-			 weft_tracestate_format(&span->context, state) == 0 ? state : NULL, "spanId",
-			 hex(span->context.span_id, 8), "parentSpanId", parent_id(span), "name",
-			 weft__json_text(span->name), "kind", (int)span->kind, "startTimeUnixNano",
-			 json_sprintf("%" PRIu64, span->start_ns), "endTimeUnixNano",
+			 *tracestate ? tracestate : NULL, "spanId", hex(span->context.span_id, 8), "parentSpanId",
+			 parent_id(span), "name", weft__json_text(span->name), "kind", (int)span->kind,
+			 "startTimeUnixNano", json_sprintf("%" PRIu64, span->start_ns), "endTimeUnixNano",
 			 json_sprintf("%" PRIu64, span->end_ns), "attributes", key_values(attributes), "status",
 			 status);
 }
@@ -152,7 +149,7 @@ char *weft__otlp_text(const struct trace_batch *batch)
 	char host[HOST_NAME_MAX + 1] = "", *text;
 
 	for (size_t i = 0; i < batch->count; i++)
-		json_array_append_new(array, otlp_span(&batch->spans[i]));
+		json_array_append_new(array, otlp_span(&batch->spans[i].span, batch->spans[i].tracestate));
 	gethostname(host, sizeof host - 1);
 	resource = json_pack("{so so si}", "service.name", weft__json_text(weft_service_name()), "host.name",
 			     weft__json_text(host), "process.pid", (int)getpid());

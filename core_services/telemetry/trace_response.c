@@ -14,7 +14,8 @@
 int weft__otlp_response(struct trace_batch *batch, long status, const char *body, size_t len_bytes)
 {
 	static char last_warning[MESSAGE_BYTES];
-	json_t *response = json_loadb(body, len_bytes, 0, NULL), *partial = json_object_get(response, "partialSuccess");
+	json_t *response = json_loadb(body, len_bytes, JSON_ALLOW_NUL, NULL);
+	json_t *partial = json_object_get(response, "partialSuccess");
 	json_t *count = json_object_get(partial, "rejectedSpans");
 	json_t *text = status / 100 == 2 ? json_object_get(partial, "errorMessage")
 					 : json_object_get(response, "message");
@@ -33,7 +34,7 @@ int weft__otlp_response(struct trace_batch *batch, long status, const char *body
 		return weft_set_error(status == 429 || (status >= 502 && status <= 504) ? WEFT_EAGAIN : WEFT_EIO,
 				      "the collector answers with HTTP status %ld%s", status, message);
 	if (is_foreign)
-		return weft_set_error(WEFT_EPROTO, "the response is not OTLP JSON: check the endpoint");
+		return weft_set_error(WEFT_EPROTO, "the response is not OTLP JSON, or is too long: check the endpoint");
 	if (rejected >= 1) {
 		batch->accepted = rejected < (double)batch->count ? batch->count - (size_t)rejected : 0;
 		return weft_set_error(WEFT_EIO, "the collector rejects spans%s", message);

@@ -25,7 +25,7 @@ def partial(rejected, message):
 
 def test_final_responses_are_reported_and_not_retried(host, export):
     cases = [
-        (partial("1", "over\x1b quota"), 1, "over? quota"), (partial(99, "too old"), 1, "too old"),
+        (partial("1", "over\x1b quota"), 1, "over? quota"), (partial(99, "too old\0"), 1, "too old"),
         (partial("0", "deprecated"), 0, "warns: deprecated"), ([204, "", {}], 0, ""),
         ([200, {"partialSuccess": {}, "later": 1}, {}], 0, ""), ([200, "<html>Log in", {}], 1, "not OTLP"),
         ([400, {"message": "bad span"}, {}], 1, "400: bad span"), (413, 1, "413"),
@@ -71,6 +71,24 @@ def test_the_variables_choose_the_endpoint(host, export):
     done = export({f"{OTLP}PROTOCOL": "grpc"})
     assert "ended" in done.stdout and "gRPC is not supported" in done.stderr
     assert [request["path"] for request in collector.requests(host)] == ["/base/v1/traces", "/", "/own", "/v1/traces"]
+
+
+def test_settings_for_another_sdk_do_not_affect_wefts_endpoint(host, export):
+    collector.start(host, 200)
+    env = {"WEFT_TRACE_ENDPOINT": f"{BASE}/own", f"{OTLP}HEADERS": "key=secret,empty=,content-type=text/plain",
+           f"{OTLP}COMPRESSION": "gzip", "OTEL_SDK_DISABLED": "true", "OTEL_TRACES_SAMPLER": "traceidratio",
+           "OTEL_TRACES_SAMPLER_ARG": "1."}
+    for endpoint in (BASE, f"{BASE}0"):
+        assert not export({**env, f"{OTLP}ENDPOINT": endpoint}).stderr
+    same, other = collector.requests(host)
+    assert (same["key"], same["empty"]) == ("secret", "") and "content-type" not in same
+    assert not {"key", "Content-Encoding"} & set(other)
+
+
+def test_a_queued_span_keeps_its_tracestate(host, export):
+    server = collector.start(host, 200)
+    export({"TRACEPARENT": f"00-{'1' * 32}-{'2' * 16}-01", "TRACESTATE": "a=1", "OTEL_BSP_SCHEDULE_DELAY": "3600000"})
+    assert [span.get("traceState") for span in spans_of(server.stdout)] == ["a=1"]
 
 
 def test_headers_and_resource_over_mutual_tls(host, export, scratch):

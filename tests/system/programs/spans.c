@@ -37,6 +37,9 @@ static void end_spans(long count, const char *text)
 		weft_span_attribute(&span, text, text);
 		weft_span_end(&span, -WEFT_EBUSY);
 	}
+	/* As on a busy server, later requests overwrite the tracestate before the spans are exported. */
+	for (int i = 0; getenv("TRACESTATE") && i < 100000; i++)
+		check(weft_tracestate_parse("later=1", &span.context));
 	/* A child must neither export its parent's spans again nor wait for threads that it lacks. */
 	if (fork() == 0)
 		exit(0);
