@@ -83,7 +83,8 @@ def test_follow_and_duration(cluster, scratch):
     host.run("weft", "config", "set", "later", "1")
     follower.expect("later = 1")
     assert follower.stdout.count("k = new") == 1 and follower.stdout.count(" uid ") == 2
-    host.run("sh", "-c", r"""weft state set raw "$(printf '\351')" && [ "$(weft state get raw)" = "$(printf '\351')" ]""")
+    host.run("sh", "-c",
+             r"""weft state set raw "$(printf '\351')" && [ "$(weft state get raw)" = "$(printf '\351')" ]""")
     commands = *changes, "config ls", "registry ls", "members", "service logs k", "sub k", "top"
     followers = [host.start("weft", *command.split(), "--follow", "--duration", "200ms") for command in commands]
     assert [follower.wait() for follower in followers] == [0] * len(commands)
