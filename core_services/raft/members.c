@@ -43,7 +43,7 @@ static void add_peers(struct raft *raft, bool voters, const struct raft_peer *kn
 
 static void make_peers(struct raft *raft)
 {
-	struct raft_peer known[RAFT_MEMBERS_MAX];
+	struct raft_peer known[RAFT_MEMBERS_MAX] = {0};
 	unsigned int known_count = raft->peer_count;
 
 	memcpy(known, raft->peers, known_count * sizeof(*known));
