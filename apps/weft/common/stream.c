@@ -17,8 +17,6 @@
 /* The receiver confirms the end of a stream. What is pending at close is of one that failed or was interrupted. */
 #define LINGER_NS UINT64_C(300000000)
 
-#define UDP_PEER_TIMEOUT_NS UINT64_C(75000000000) /* as in jobs: outlasts a stop or an outage of a minute */
-
 #define LOOK_NS UINT64_C(100000000) /* between two looks at whether a signal has come */
 
 volatile sig_atomic_t stream_interrupted;
@@ -59,20 +57,9 @@ int stream_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 	return stream_interrupted ? -WEFT_EINTR : rc;
 }
 
-/* Only then is a long timeout harmless: the peer's kernel reports a killed process, and there is no failover to delay. */
-static bool has_single_udp_address(const struct weft_node_opts *opts)
-{
-	const char *list = opts->name ? opts->listen ?: secure_getenv("WEFT_LISTEN")
-				      : opts->peers ?: secure_getenv("WEFT_PEERS");
-	const char *equals = list ? strchr(list, '=') : NULL;
-
-	return list && !strpbrk(list, ",+") && strncmp(equals ? equals + 1 : list, "udp:", 4) == 0;
-}
-
 int stream_open(const char *name, const struct stream_networks *networks, struct weft_node **node,
 		struct weft_channel **channel)
 {
-	const char *peer_timeout = secure_getenv("WEFT_PEER_TIMEOUT");
 	struct weft_channel_opts channel_opts;
 	struct weft_node_opts opts;
 	int rc;
@@ -89,8 +76,6 @@ int stream_open(const char *name, const struct stream_networks *networks, struct
 		opts.driver = networks->driver;
 		opts.listen = opts.peers = "none";
 	}
-	if (!(peer_timeout && *peer_timeout) && has_single_udp_address(&opts))
-		opts.peer_timeout_ns = UDP_PEER_TIMEOUT_NS;
 	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
 	channel_opts.max_message_bytes = STREAM_PIECE_BYTES;
 	channel_opts.window_bytes = STREAM_WINDOW_BYTES;
