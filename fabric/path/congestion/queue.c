@@ -55,19 +55,20 @@ static bool has_period_begun(struct weft__recovery *recovery, uint64_t now_ns)
 
 /*
  * The host delay stays in the sample: hosts sleep during a drain, so its bound would hide the queue. A path that has backed off
- * for a queue of which it has less than a third doubles its window.
+ * doubles its window if it has less than a third of the link. Its share is the part of the RTT that the drain has removed; min_rtt
+ * cannot tell, as a latecomer has never seen the queue empty.
  */
 static void end_drain(struct weft__recovery *recovery)
 {
 	struct weft__queue_estimate *queue = &recovery->queue;
 	struct weft__congestion_point *at = &recovery->congestion.at;
 	uint64_t left_ns = recovery->latest_rtt_ns - recovery->min_rtt_ns;
-	uint64_t before_ns = recovery->smoothed_rtt_ns - MIN(recovery->smoothed_rtt_ns, recovery->min_rtt_ns);
 
 	/* One sample may have met a stall, or another path's last burst, so the previous one has to support it. */
 	queue->cross_ns = MIN(left_ns, queue->left_ns + queue->left_ns / 2);
 	queue->left_ns = left_ns > recovery->timing.granularity_ns ? left_ns : 0;
-	if (queue->catch_ups && queue->cross_ns > before_ns / 3 * 2) {
+	if (queue->catch_ups && queue->cross_ns &&
+	    recovery->min_rtt_ns + queue->cross_ns > recovery->smoothed_rtt_ns / 3 * 2) {
 		at->slow_start_until_bytes = MAX(at->slow_start_until_bytes, 2 * at->window_bytes);
 		at->epoch_ns = 0;
 	}

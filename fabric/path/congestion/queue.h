@@ -10,7 +10,7 @@
 #include <stdint.h>
 #include <weft/clock.h>
 
-#define WEFT__QUEUE_CATCH_UPS 6u /* after backing off for a standing queue */
+#define WEFT__QUEUE_CATCH_UPS 6u /* after the first loss, and after backing off for a standing queue */
 
 struct weft__recovery;
 

@@ -143,7 +143,8 @@ static void congested(struct weft__recovery *recovery, uint64_t now_ns, uint64_t
 	congestion->control->congested(congestion, now_ns, sent_ns);
 	if (congestion->at.recovery_start_ns == start_ns)
 		return;
-	recovery->congested++;
+	if (!recovery->congested++) /* a buffer that other flows keep full ends slow start too early */
+		recovery->queue.catch_ups = WEFT__QUEUE_CATCH_UPS;
 	recovery->congested_lost = 0;
 	recovery->congested_marked = false;
 }

@@ -24,7 +24,7 @@ static struct {
 	unsigned int flow_count, sending_count;
 	uint64_t bytes[FLOWS_MAX]; /* received in the last run */
 	uint64_t sink_period_ns;   /* the sink polls only in the first tenth of it; 0: always */
-	bool has_rival;            /* flow 0 ignores delay, like TCP's CUBIC */
+	bool has_rival;            /* flow 0 ignores delay and never drains, like TCP's CUBIC */
 } world;
 
 static struct weft__path *path_of(unsigned int flow)
@@ -55,7 +55,7 @@ static void run_for(uint64_t span_ns, uint64_t step_ns)
 			while (send_one(i, WEFT_CLASS_NORMAL, WEFT_TX_MORE) == 0)
 				;
 		if (world.has_rival)
-			path_of(0)->recovery.queue.least_ns = 0;
+			path_of(0)->recovery.queue = (struct weft__queue_estimate){0};
 		if (world.sink_period_ns)
 			world.sink.stopped = at_ns % world.sink_period_ns > world.sink_period_ns / 10;
 		sides_turn();
@@ -150,6 +150,25 @@ static void a_flow_that_fills_the_buffer_gets_only_its_share(void)
 	}
 }
 
+static void a_latecomer_to_a_full_buffer_catches_up(void)
+{
+	double share;
+
+	open_world(2, SLOW_BITS, 500000);
+	world.has_rival = true;
+	world.sending_count = 1;
+	run_for(3000 * MS, 40 * US);
+	/* As if it had connected only now. */
+	path_of(1)->recovery.min_rtt_ns = path_of(1)->recovery.measured_ns = UINT64_MAX;
+	path_of(1)->recovery.smoothed_rtt_ns = path_of(0)->recovery.smoothed_rtt_ns;
+	world.sending_count = 2;
+	run_for(2000 * MS, 40 * US);
+	run_for(3000 * MS, 40 * US);
+	share = link_share(world.bytes[1], SLOW_BITS, 3000 * MS);
+	CU_ASSERT_TRUE(share > 0.33 && share < 0.62);
+	close_world();
+}
+
 static void paths_do_not_take_each_other_for_cross_traffic(void)
 {
 	uint64_t queued_bytes;
@@ -208,6 +227,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_receiver_that_polls_rarely_is_not_a_queue),
 		SUITE_CASE(a_pause_leaves_the_rtt_and_the_throughput_alone),
 		SUITE_CASE(a_flow_that_fills_the_buffer_gets_only_its_share),
+		SUITE_CASE(a_latecomer_to_a_full_buffer_catches_up),
 		SUITE_CASE(paths_do_not_take_each_other_for_cross_traffic),
 		SUITE_CASE(heartbeats_do_not_throttle_bulk),
 		SUITE_CASE(heartbeats_throttle_bulk_that_delays_them_on_a_slow_link),
