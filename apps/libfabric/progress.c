@@ -13,10 +13,10 @@
 #include <linux/futex.h>
 #include <linux/membarrier.h>
 #include <poll.h>
-#include <signal.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/syscall.h>
+#include <weft/os.h>
 
 #define MS UINT64_C(1000000)
 #define SPIN_NS 50000 /* before a blocking call sleeps */
@@ -248,7 +248,6 @@ static void *run(void *argument)
 
 int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *attr)
 {
-	sigset_t all, before;
 	int error;
 
 	domain->serialized = attr->threading == FI_THREAD_DOMAIN &&
@@ -264,10 +263,7 @@ int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *a
 		error = errno;
 		goto close_wake;
 	}
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	error = pthread_create(&domain->thread, NULL, run, domain);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	error = wfi_error_of(weft_thread_start(run, domain, 0, &domain->thread));
 	if (!error) {
 		pthread_setname_np(domain->thread, "weft-progress");
 		return 0;

@@ -4,11 +4,11 @@
  */
 #include "client/simple.h"
 
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/opts.h>
+#include <weft/os.h>
 #include <weft/parse.h>
 
 #define MS_NS UINT64_C(1000000)
@@ -205,15 +205,11 @@ static void watch_forks(void)
 static int start_thread(struct weft_simple *simple)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
-	sigset_t all, before;
 	int error;
 
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	error = pthread_create(&simple->thread, NULL, serve, simple);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	error = weft_thread_start(serve, simple, 0, &simple->thread);
 	if (error)
-		return weft_set_error(WEFT_ENOMEM, "cannot start the handle's thread: %s", strerror(error));
+		return error;
 	pthread_setname_np(simple->thread, "weft-simple");
 	pthread_once(&once, watch_forks);
 	pthread_mutex_lock(&handles_lock);

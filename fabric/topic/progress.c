@@ -7,9 +7,9 @@
 
 #include <errno.h>
 #include <poll.h>
-#include <signal.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
+#include <weft/os.h>
 
 #define PAUSE_MS 1              /* without a call, before the thread takes over */
 #define POLL_NS UINT64_C(50000) /* calls that need not wait still turn the worker this often */
@@ -92,7 +92,6 @@ static void *run(void *argument)
 int weft__topic_progress_start(struct weft_topics *topics)
 {
 	struct topic_progress *progress = &topics->progress;
-	sigset_t all, before;
 	int error;
 
 	progress->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -101,14 +100,11 @@ int weft__topic_progress_start(struct weft_topics *topics)
 	pthread_mutex_init(&progress->lock, NULL);
 	progress->owner = pthread_self();
 	atomic_init(&progress->calls, 1);
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	error = pthread_create(&progress->thread, NULL, run, topics);
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	error = weft_thread_start(run, topics, 0, &progress->thread);
 	if (error) {
 		close(progress->wake_fd);
 		pthread_mutex_destroy(&progress->lock);
-		return weft_set_error(WEFT_ENOMEM, "topics: no thread: %s", strerror(error));
+		return error;
 	}
 	pthread_setname_np(progress->thread, "weft-topics");
 	return 0;

@@ -103,6 +103,7 @@ def test_thread_local_storage_larger_than_any_stack(host, program, app):
     large = program("embedded", f"-DTLS_BYTES={9 * MIB}")
     server = serve(host, large)
     host.run(large, "ask")
+    host.run(large, "blocking")
     usual = descriptors(server)
     for _ in range(6):
         host.run(app, "ask")

@@ -7,6 +7,7 @@
  *	hoard BYTES  takes loans of BYTES and keeps them, until that fails
  *	control      writes a value to the cluster and reads it back
  *	await        waits for the service "late"
+ *	blocking     opens and closes the blocking interfaces, which start threads
  *
  * $UNPRIVILEGED: gives up root first, to whom some limits do not apply. $LOCK_MEMORY: calls mlockall.
  * $WAIT_FOR_PEER: keeps trying to connect, for 4 s.
@@ -20,6 +21,8 @@
 #include <weft/config.h>
 #include <weft/log.h>
 #include <weft/registry.h>
+#include <weft/simple.h>
+#include <weft/topic.h>
 #include <weft/weft.h>
 
 #ifdef TLS_BYTES
@@ -158,6 +161,19 @@ static int run_control(bool awaits)
 	return rc;
 }
 
+static int run_blocking(void)
+{
+	struct weft_simple *simple;
+	struct weft_topics *topics;
+	int rc = weft_simple_open(NULL, "length", &simple);
+
+	if (rc == 0)
+		rc = weft_simple_close(&simple);
+	if (rc == 0)
+		rc = weft_topics_open(NULL, NULL, NULL, &topics);
+	return rc < 0 ? rc : weft_topics_close(&topics);
+}
+
 int main(int argc, char **argv)
 {
 	int rc;
@@ -170,6 +186,8 @@ int main(int argc, char **argv)
 	weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_WARN, NULL);
 	if (strcmp(argv[1], "control") == 0 || strcmp(argv[1], "await") == 0)
 		rc = run_control(strcmp(argv[1], "await") == 0);
+	else if (strcmp(argv[1], "blocking") == 0)
+		rc = run_blocking();
 	else
 		rc = run_node(argv[1], argc > 2 ? strtoul(argv[2], NULL, 10) : 1);
 	if (rc < 0)

@@ -1,0 +1,1 @@
+error = pthread_create(&thread, NULL, run, NULL);
