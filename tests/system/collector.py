@@ -40,8 +40,10 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(status)
         for header in headers.items():
             self.send_header(*header)
+        payload = (answer if isinstance(answer, str) else json.dumps(answer)).encode()
+        self.send_header("Content-Length", len(payload))  # TLS ends without close_notify, which looks like a cut
         self.end_headers()
-        self.wfile.write((answer if isinstance(answer, str) else json.dumps(answer)).encode())
+        self.wfile.write(payload)
 
 
 def start(host, *responses):
