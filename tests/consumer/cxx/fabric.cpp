@@ -248,6 +248,10 @@ void look_at_the_node()
 	REQUIRE(!weft_node_switch(near.node));
 	size_t len_bytes;
 	REQUIRE(weft_security_check(nullptr) == 0 && weft_node_import_credentials(near.node, "?", 1) < 0);
+	uint64_t crl_version = 0;
+	char *crls = nullptr;
+	REQUIRE(weft_node_export_crls(near.node, &crl_version, &crls) == -WEFT_ENOENT);
+	REQUIRE(weft_node_import_crls(near.node, "") == -WEFT_ENOENT && !weft_node_is_revoked(near.node));
 	weft_node_withdraw_credentials(near.node);
 	REQUIRE(weft_node_export_credentials(near.node, text, sizeof text, &len_bytes) == -WEFT_ENOENT);
 	REQUIRE(weft_require_name(WEFT_REQUIRE_SLEEP) == std::string("sleep") && weft_version()[0]);
