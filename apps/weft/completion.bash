@@ -108,7 +108,7 @@ _weft_options()
 {
 	case $1 in
 	*-watch | events-query | events-tail | cache-name | config-ls | config-history | registry-ls | state-get | sub | top) echo --follow ;;&
-	*-watch | events-tail | service-logs | members | ping | sub | top) echo --duration= ;;&
+	*-watch | config-history | events-tail | service-logs | members | ping | sub | top) echo --duration= ;;&
 	config-history | service-logs | trace) echo --since= ;;&
 	events-query | events-tail | service-logs | errors | trace) echo --local --all-hosts ;;
 	cache-get | cache-run | top) echo --all-hosts ;;
