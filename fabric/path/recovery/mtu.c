@@ -7,13 +7,15 @@
 #include "path/limits.h"
 #include "path/recovery/recovery.h"
 
-#define ROUNDS 2u              /* of losses, for a doubt */
-#define TRIES 3u               /* MAX_PROBES */
-#define LAST_TRIES 16u         /* of the minimum length: random loss must not end a path */
-#define SHORT_BYTES 256u       /* the loss of such a packet says nothing of the MTU */
-#define STEP_BYTES 32u         /* nearer than that to the longest that passes it is not worth a search */
-#define WORD_BYTES 8u          /* packets that arrive together lie aligned */
-#define RAISE_NS 600000000000u /* PMTU_RAISE_TIMER */
+#define ROUNDS 2u               /* of losses, for a doubt */
+#define TRIES 3u                /* MAX_PROBES */
+#define LAST_TRIES 16u          /* of the minimum length: random loss must not end a path */
+#define SHORT_BYTES 256u        /* the loss of such a packet says nothing of the MTU */
+#define STEP_BYTES 32u          /* nearer than that to the longest that passes it is not worth a search */
+#define WORD_BYTES 8u           /* packets that arrive together lie aligned */
+#define RAISE_NS 600000000000u  /* PMTU_RAISE_TIMER */
+#define RECHECK_NS 10000000000u /* the first time: a full queue also drops long packets and passes short ones */
+#define LAST_GAP_NS 200000000u  /* between the last tries, so that one spell of congestion cannot drop them all */
 #define NONE UINT64_MAX
 
 void weft__mtu_init(struct weft__mtu *mtu, uint32_t least_bytes)
@@ -58,7 +60,8 @@ static void settle(struct weft__mtu *mtu, uint64_t now_ns)
 	bool is_open = mtu->most_bytes == UINT16_MAX;
 
 	mtu->state = is_open ? WEFT__MTU_OPEN : WEFT__MTU_SETTLED;
-	mtu->due_ns = is_open ? NONE : now_ns + RAISE_NS;
+	mtu->due_ns = is_open ? NONE : now_ns + (mtu->has_settled ? RAISE_NS : RECHECK_NS);
+	mtu->has_settled = !is_open;
 	mtu->probe_number = NONE;
 	mtu->probe_bytes = 0;
 	mtu->tries = mtu->rounds = 0;
@@ -120,5 +123,5 @@ uint32_t weft__mtu_due(struct weft__mtu *mtu, uint64_t now_ns, uint64_t largest_
 void weft__mtu_probed(struct weft__mtu *mtu, uint64_t number, uint64_t again_ns)
 {
 	mtu->probe_number = number;
-	mtu->due_ns = again_ns;
+	mtu->due_ns = again_ns + (mtu->tries >= TRIES ? LAST_GAP_NS : 0);
 }

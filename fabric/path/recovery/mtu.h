@@ -32,6 +32,7 @@ struct weft__mtu {
 	uint8_t tries;         /* of this length, that have failed */
 	uint8_t state;         /* enum weft__mtu_state */
 	bool unproven;         /* SEARCHING: no probe of most_bytes has arrived yet */
+	bool has_settled;      /* the last search found a narrow route */
 	bool below_min;        /* not even packets of WEFT__PAYLOAD_MIN arrive */
 	bool needs_fragments;  /* the caller's: a message does not fit, and the peer cannot reassemble it */
 	bool told;             /* the caller's: somebody knows that this path is narrow */

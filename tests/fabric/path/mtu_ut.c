@@ -230,6 +230,23 @@ static void a_way_that_was_mended_is_used_again(void)
 	part();
 }
 
+/* A full queue that is limited in bytes still has room for short packets. */
+static void a_spell_of_congestion_is_not_a_narrow_route(void)
+{
+	uint64_t wide;
+
+	meet();
+	wide = packets_for(160);
+	set_way(FULL, 200, 0);
+	send(16);
+	wait_ns(SECOND_NS);
+	set_way(FULL, 0, 0);
+	CU_ASSERT_TRUE_FATAL(all_come());
+	wait_ns(12 * SECOND_NS);
+	CU_ASSERT_TRUE(packets_for(160) < wide + wide / 4);
+	part();
+}
+
 static void packets_stay_long_whatever_else_is_lost(void)
 {
 	uint64_t without, with;
@@ -337,6 +354,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_way_may_become_narrow_while_much_is_under_way),
 		SUITE_CASE(a_route_may_become_shorter_while_much_waits),
 		SUITE_CASE(a_way_that_was_mended_is_used_again),
+		SUITE_CASE(a_spell_of_congestion_is_not_a_narrow_route),
 		SUITE_CASE(packets_stay_long_whatever_else_is_lost),
 		SUITE_CASE(every_size_arrives_down_to_the_minimum_mtu),
 		SUITE_CASE(the_mtu_may_fall_to_the_minimum_while_much_is_under_way),
