@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "crdt/problems.h"
 
-#include <weft/log.h>
 #include <weft/problem.h>
 
 static void update(bool *is_raised, bool holds, const char *subject, const char *text)
@@ -13,7 +12,7 @@ static void update(bool *is_raised, bool holds, const char *subject, const char 
 	*is_raised = holds;
 }
 
-void weft__crdt_problems_update(struct crdt_problems *raised, struct crdt_replica *replica)
+void weft__crdt_problems_update(struct crdt_problems *raised, const struct crdt_replica *replica)
 {
 	const struct crdt_store *store = &replica->store;
 
@@ -22,11 +21,4 @@ void weft__crdt_problems_update(struct crdt_problems *raised, struct crdt_replic
 		       store->bytes > (size_t)CRDT_BYTES_MAX / 10 * 9,
 	       "entries", "use over 90 % of their limit: remove some");
 	update(&raised->has_overflow, replica->overflows > 0, "counter", "has overflowed: `weft state get` names it");
-	if (!*replica->late_counter)
-		return;
-	weft_log(WEFT_LOG_WARN, "state", "the counter %s may lack increments that arrived over 7 days late",
-		 replica->late_counter);
-	weft_problem_raise(WEFT_PROBLEM_WARNING, "state", "increments", WEFT_PROBLEM_RECENT_NS,
-			   "arrived too late to count: weftd's log names the counter");
-	*replica->late_counter = '\0';
 }

@@ -12,6 +12,6 @@ struct crdt_problems {
 	bool is_almost_full, has_overflow;
 };
 
-void weft__crdt_problems_update(struct crdt_problems *raised, struct crdt_replica *replica);
+void weft__crdt_problems_update(struct crdt_problems *raised, const struct crdt_replica *replica);
 
 #endif

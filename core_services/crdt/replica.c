@@ -13,7 +13,6 @@
 #define PULL_TIMEOUT_NS (1000 * CRDT_MS)
 #define SYNC_TIMEOUT_MIN_NS (250 * CRDT_MS) /* doubles with each retransmit, for slow links */
 #define SYNC_TIMEOUT_MAX_NS (8000 * CRDT_MS)
-#define COMPACT_NS (3600000 * CRDT_MS)
 #define CLOCK_AHEAD_MAX_NS (60000 * CRDT_MS) /* so that one wrong clock does not spread */
 #define SUMMARIES_MAX ((CRDT_MESSAGE_MAX - sizeof(struct crdt_header)) / sizeof(struct crdt_summary))
 #define SEQ_MAX (UINT64_C(1) << 62)
@@ -280,10 +279,6 @@ static void on_digest(struct crdt_replica *replica, uint64_t from)
 			send_digest(replica, from, CRDT_DIGEST_REPLY);
 		if (!is_pulling) /* or a new host would fetch everything from each neighbour */
 			send_pull(replica, from);
-	} else if (!is_pulling && replica->compact_ns && replica->time.now_ns >= replica->compact_ns) {
-		/* Only when in sync, and not soon after the start: a sum must not miss an old entry. */
-		replica->compact_ns = replica->time.now_ns + COMPACT_NS;
-		weft__crdt_compact(replica);
 	}
 }
 
@@ -341,7 +336,6 @@ static void run_round(struct crdt_replica *replica)
 
 	replica->interval_ns = MIN(MAX(2 * replica->interval_ns, INTERVAL_MIN_NS), INTERVAL_MAX_NS);
 	replica->round_ns = replica->time.now_ns + replica->interval_ns;
-	replica->compact_ns = replica->compact_ns ?: replica->time.now_ns + COMPACT_NS;
 	if (store->origins.count > CRDT_EXPIRED_MAX)
 		limit_expired(replica);
 	if (replica->scanned_changes != store->changes && replica->time.now_ns >= replica->pull.deadline_ns) {

@@ -10,10 +10,8 @@
 #define CRDT_MESSAGE_MAX 61440
 #define CRDT_ENTRIES_MAX 65536 /* these two stop local writes; a merge may exceed them */
 #define CRDT_BYTES_MAX (8u << 20)
-#define CRDT_RETENTION_NS \
-	(CRDT_MS * 1000 * 3600 * 24 * 7) /* an epoch of counters, and the age at which origins expire */
-#define CRDT_EXPIRED_MAX 65536           /* origins that are kept only to remember their removals */
-#define CRDT_SHARES_MAX 4096             /* entries of one counter, above which the oldest are folded */
+#define CRDT_RETENTION_NS (CRDT_MS * 1000 * 3600 * 24 * 7) /* the age at which origins expire */
+#define CRDT_EXPIRED_MAX 65536                             /* origins that are kept only to remember their removals */
 
 /* Destinations, beside the id of a peer. */
 #define CRDT_EVERYONE 0
@@ -83,12 +81,11 @@ struct crdt_replica {
 	bool is_discarding;    /* it is stopping, and has no disk */
 
 	struct crdt_store store;
-	uint64_t clock_ns;                          /* the hybrid logical clock */
-	uint64_t round_ns, interval_ns;             /* of digests */
-	uint64_t scanned_changes, compact_ns;       /* when conflicts were counted, and counters are compacted */
-	uint64_t conflicts, repairs, rejected;      /* for metrics */
-	size_t overflows;                           /* counters whose sum is out of range */
-	char late_counter[WEFT_STATE_NAME_MAX + 1]; /* one that has dropped increments; the owner clears it */
+	uint64_t clock_ns;                     /* the hybrid logical clock */
+	uint64_t round_ns, interval_ns;        /* of digests */
+	uint64_t scanned_changes;              /* when conflicts were counted */
+	uint64_t conflicts, repairs, rejected; /* for metrics */
+	size_t overflows;                      /* counters whose sum is out of range */
 	struct {
 		uint64_t tag, deadline_ns;
 		struct crdt_cursor cursor;
@@ -128,7 +125,5 @@ uint64_t weft__crdt_version(const struct crdt_store *store, const char *pattern)
 /* Updates replica->conflicts, and calls on_conflict for new ones. */
 void weft__crdt_scan_conflicts(struct crdt_replica *replica);
 size_t weft__crdt_count_overflows(const struct crdt_store *store);
-/* Folds the oldest entries of the counters that lack room. */
-void weft__crdt_compact(struct crdt_replica *replica);
 
 #endif

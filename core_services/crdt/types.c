@@ -4,9 +4,9 @@
  * concurrent writes stay side by side and survive a concurrent removal. A register is a map with the one key "", and a set is a
  * map without values.
  *
- * A counter has a running total for each replica and epoch, which lasts CRDT_RETENTION_NS. Totals can be folded into a base entry
- * that stands for all epochs before its own. Only the best base counts, so any replicas may fold at once. But a base hides
- * increments that arrive later, and no replica can know that none is on its way. So it folds only when room runs out.
+ * A counter has a running total for each replica. Totals are never merged: no replica can know that a later one is not on its way.
+ * Version 0.1.0 starts a total in each weekly epoch, and folds old ones into a base entry, which has a value and stands for all
+ * epochs before its own. Only the best base counts.
  */
 #include "crdt/replica.h"
 
@@ -14,7 +14,7 @@
 #include <sys/param.h>
 #include <weft/hash.h>
 
-#define BASE "base" /* the value of a counter's base entry; a total has none */
+#define PERMANENT_EPOCH (UINT64_MAX - 1) /* version 0.1.0 counts it, but never folds it */
 
 /* Adjacent entries of the store. */
 struct entry_span {
@@ -89,8 +89,7 @@ static const struct crdt_record *best_base(const struct crdt_store *store, struc
 	return best;
 }
 
-/* The sum of the epochs before end_epoch. */
-static __int128 counter_sum(const struct crdt_store *store, struct entry_span span, uint64_t end_epoch)
+static __int128 counter_sum(const struct crdt_store *store, struct entry_span span)
 {
 	const struct crdt_record *base = best_base(store, span), *newer = NULL;
 	__int128 sum = base ? base->amount : 0;
@@ -98,7 +97,7 @@ static __int128 counter_sum(const struct crdt_store *store, struct entry_span sp
 	for (size_t i = span.end; i-- > span.first;) {
 		const struct crdt_record *entry = entry_at(store, i);
 
-		if (entry->value_bytes || (base && entry->epoch < base->epoch) || entry->epoch >= end_epoch)
+		if (entry->value_bytes || (base && entry->epoch < base->epoch))
 			continue;
 		/* The removal of a replica's earlier total may still be missing. */
 		if (!newer || newer->dot.replica != entry->dot.replica || newer->epoch != entry->epoch)
@@ -114,20 +113,14 @@ static int64_t saturate(__int128 sum)
 	return (int64_t)MAX(MIN(sum, INT64_MAX), INT64_MIN);
 }
 
-static bool is_own_total(const struct crdt_replica *replica, const struct crdt_record *entry, uint64_t epoch)
-{
-	return entry->dot.replica == replica->id && !entry->value_bytes && entry->epoch == epoch;
-}
-
 static int continue_total(const struct crdt_replica *replica, struct entry_span span, struct crdt_record *total)
 {
-	const struct crdt_record *base = best_base(&replica->store, span);
-	__int128 sum = counter_sum(&replica->store, span, UINT64_MAX) + total->amount;
+	__int128 sum = counter_sum(&replica->store, span) + total->amount;
 	bool overflows = total->amount > 0 ? sum > INT64_MAX : total->amount < 0 && sum < INT64_MIN;
 
-	total->epoch = MAX(MAX(replica->clock_ns, replica->time.wall_ns) / CRDT_RETENTION_NS, base ? base->epoch : 0);
+	total->epoch = PERMANENT_EPOCH;
 	for (size_t i = span.first; i < span.end; i++)
-		if (is_own_total(replica, entry_at(&replica->store, i), total->epoch))
+		if (entry_at(&replica->store, i)->dot.replica == replica->id)
 			overflows |= __builtin_add_overflow(total->amount, entry_at(&replica->store, i)->amount,
 							    &total->amount);
 	if (overflows)
@@ -135,73 +128,6 @@ static int continue_total(const struct crdt_replica *replica, struct entry_span 
 				      "%s: the counter, or this host's share of it, would overflow 64 bits",
 				      total->text);
 	return 0;
-}
-
-static bool lacks_room(const struct crdt_store *store, struct entry_span counter)
-{
-	return counter.end - counter.first > CRDT_SHARES_MAX ||
-	       store->entries.count > (size_t)CRDT_ENTRIES_MAX / 4 * 3 || store->bytes > (size_t)CRDT_BYTES_MAX / 4 * 3;
-}
-
-/* A fold removes what it has added up, so what else the base hides was unknown to it. An equal base is the same fold. */
-static bool is_late(const struct crdt_record *entry, const struct crdt_record *base)
-{
-	if (entry->value_bytes)
-		return entry->epoch != base->epoch || entry->amount != base->amount;
-	return entry->epoch < base->epoch;
-}
-
-/* Folds the oldest epoch if it must, and if that is before last_epoch. */
-static void compact_counter(struct crdt_replica *replica, struct entry_span span, uint64_t last_epoch)
-{
-	const struct crdt_store *store = &replica->store;
-	const struct crdt_record *base = best_base(store, span);
-	union crdt_record_buffer folded;
-	uint64_t oldest_epoch = last_epoch, end_epoch;
-	__int128 sum;
-
-	for (size_t i = span.first; i < span.end; i++) {
-		const struct crdt_record *entry = entry_at(store, i);
-
-		if (base && is_late(entry, base))
-			stpcpy(replica->late_counter, entry->text);
-		else if (!entry->value_bytes)
-			oldest_epoch = MIN(oldest_epoch, entry->epoch);
-	}
-	end_epoch = oldest_epoch + 1;
-	sum = counter_sum(store, span, end_epoch);
-	if (oldest_epoch < last_epoch && lacks_room(store, span) && sum == saturate(sum)) {
-		const struct weft_state_item item = {
-			entry_at(store, span.first)->text, "", BASE, strlen(BASE), (int64_t)sum, replica->host,
-			.type = WEFT_STATE_COUNTER};
-
-		if (weft__crdt_encode(&item, &folded) < 0)
-			return;
-		folded.record.epoch = end_epoch;
-		if (weft__crdt_commit(replica, &folded.record) < 0)
-			return;
-		span = find(store, item.name, WEFT_STATE_COUNTER, "");
-		base = best_base(store, span);
-	}
-	for (size_t i = span.end; base && i-- > span.first;) {
-		const struct crdt_record *entry = entry_at(store, i);
-
-		if (entry != base && (entry->value_bytes || entry->epoch < base->epoch))
-			remove_at(replica, i);
-	}
-}
-
-void weft__crdt_compact(struct crdt_replica *replica)
-{
-	uint64_t last_epoch = MAX(replica->time.wall_ns / CRDT_RETENTION_NS, 1) - 1;
-
-	for (size_t end = replica->store.entries.count; end > 0;) {
-		struct entry_span span = key_at(&replica->store, end - 1);
-
-		if (entry_at(&replica->store, span.first)->type == WEFT_STATE_COUNTER)
-			compact_counter(replica, span, last_epoch);
-		end = span.first;
-	}
 }
 
 size_t weft__crdt_count_overflows(const struct crdt_store *store)
@@ -215,7 +141,7 @@ size_t weft__crdt_count_overflows(const struct crdt_store *store)
 		if (entry_at(store, i)->type != WEFT_STATE_COUNTER)
 			continue;
 		span = key_at(store, i);
-		sum = counter_sum(store, span, UINT64_MAX);
+		sum = counter_sum(store, span);
 		count += sum != saturate(sum);
 		i = span.end - 1;
 	}
@@ -251,7 +177,7 @@ static bool replaces(const struct crdt_replica *replica, const struct crdt_recor
 {
 	if (old->dot.replica == record->dot.replica && old->dot.seq == record->dot.seq)
 		return false;
-	return record->type != WEFT_STATE_COUNTER || is_own_total(replica, old, record->epoch);
+	return record->type != WEFT_STATE_COUNTER || old->dot.replica == replica->id;
 }
 
 int weft__crdt_write(struct crdt_replica *replica, const struct weft_state_item *given)
@@ -271,7 +197,8 @@ int weft__crdt_write(struct crdt_replica *replica, const struct weft_state_item 
 	if (rc != 0)
 		return rc;
 	for (size_t i = span.first; i < span.end; i++)
-		old_bytes += entry_at(store, i)->size;
+		if (replaces(replica, record, entry_at(store, i)))
+			old_bytes += entry_at(store, i)->size;
 	if ((!old_bytes && store->entries.count >= CRDT_ENTRIES_MAX) ||
 	    (record->size > old_bytes && store->bytes + record->size - old_bytes > CRDT_BYTES_MAX))
 		return weft_set_error(WEFT_EQUOTA,
@@ -369,7 +296,7 @@ static struct weft_state_item item_of(const struct crdt_store *store, struct ent
 
 	item.conflicts = 0;
 	if (item.type == WEFT_STATE_COUNTER) {
-		item.count = saturate(counter_sum(store, span, UINT64_MAX));
+		item.count = saturate(counter_sum(store, span));
 		item.value = "";
 		item.len_bytes = 0;
 	}

@@ -69,7 +69,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 		weft__crdt_tick(&replica);
 	}
 	load_as_file(data, len_bytes);
-	weft__crdt_compact(&replica);
 	for (enum weft_state_rule rule = 0; rule <= WEFT_STATE_MAX; rule++)
 		weft__crdt_read(&replica.store, "*", rule, check_item, NULL);
 	weft__crdt_receive(&replica, 2, &pull, sizeof pull);
