@@ -3,7 +3,6 @@
 
 #include "events.h"
 
-#include <limits.h>
 #include <stdatomic.h>
 #include <weft/log.h>
 #include <weft/problem.h>
@@ -12,22 +11,25 @@
 #define IDLE_POLL_NS UINT64_C(50000000)
 #define ALONE_NS UINT64_C(10000000000)      /* a single voter can serve while all other hosts are down */
 #define SUBSCRIBERS_NS UINT64_C(5000000000) /* one may be stopped, or never catch up */
+#define PEERS_MAX 128                       /* members of Raft */
 
 enum { JOINING, CATCHING_UP, LEARNING_INTEREST, READY };
 
-static unsigned int count_peers(const struct overlay_api *api)
+static int catch_up(const struct readiness *readiness, bool is_serving)
 {
-	unsigned int count = 0;
+	const struct overlay_api *api = readiness->api;
+	uint64_t peers[PEERS_MAX] = {0};
+	size_t count = 0;
 	const char *name;
 	json_t *member;
 
-	if (!api->mesh || !api->raft_members)
-		return UINT_MAX;
+	if (!is_serving || !api->mesh || !api->raft_members)
+		return weft_state_service_catch_up(readiness->state, NULL, 0);
 	json_object_foreach(api->raft_members, name, member)
-		if (json_is_true(json_object_get(member, "has_overlay")) &&
+		if (count < PEERS_MAX && json_is_true(json_object_get(member, "has_overlay")) &&
 		    weft_mesh_link_error(api->mesh, weft_overlay_id(name)) != -WEFT_ENOENT)
-			count++;
-	return count;
+			peers[count++] = weft_overlay_id(name);
+	return weft_state_service_catch_up(readiness->state, peers, count);
 }
 
 static void poll_services(struct weft_timer *timer, void *user)
@@ -37,7 +39,7 @@ static void poll_services(struct weft_timer *timer, void *user)
 	uint64_t now_ns = weft_worker_now(worker);
 	bool is_serving = atomic_load_explicit(&readiness->is_serving, memory_order_relaxed);
 	bool lacks_interest = *readiness->bridge && weft_topic_bridge_catch_up(*readiness->bridge) < 0;
-	int rc = weft_state_service_catch_up(readiness->state, is_serving ? count_peers(readiness->api) : UINT_MAX);
+	int rc = catch_up(readiness, is_serving);
 	int stage = rc == -WEFT_EAGAIN ? CATCHING_UP : JOINING;
 
 	if (!is_serving || stage == CATCHING_UP) {
@@ -50,7 +52,7 @@ static void poll_services(struct weft_timer *timer, void *user)
 		weft_log(WEFT_LOG_WARN, "weftd", "replicated data may be out of date: no other host answers");
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "state", "copy", WEFT_PROBLEM_RECENT_NS,
 				   "may be out of date: no other host answered when weftd started");
-		(void)weft_state_service_catch_up(readiness->state, 0);
+		(void)weft_state_service_catch_up(readiness->state, (uint64_t[]){0}, 0);
 		stage = READY;
 	}
 	atomic_store_explicit(&readiness->stage, stage, memory_order_relaxed);

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <weft/log.h>
 #include <weft/problem.h>
@@ -45,6 +46,16 @@ struct crdt_disk {
 
 /* ---- on the thread ---- */
 
+/* Writes to a deleted or replaced file succeed, but a restart would not find them. */
+static int check_in_place(const struct file *file)
+{
+	struct stat opened, named;
+
+	if (fstat(file->fd, &opened) < 0 || fstatat(file->dir->fd, file->name, &named, 0) < 0)
+		return weft__file_failed(file, "found", errno);
+	return opened.st_ino == named.st_ino ? 0 : weft__file_failed(file, "found", ESTALE);
+}
+
 static int append(struct job *job)
 {
 	struct crdt_disk *disk = WEFT_CONTAINER_OF(job, struct crdt_disk, job);
@@ -53,7 +64,7 @@ static int append(struct job *job)
 	if (frame->is_incomplete)
 		return weft__storage_no_memory();
 	return weft__file_write(&disk->file, frame->data, frame->len_bytes, disk->file_bytes)
-		       ?: weft__file_sync(&disk->file);
+		       ?: weft__file_sync(&disk->file) ?: check_in_place(&disk->file);
 }
 
 static int replace(struct job *job)
@@ -229,6 +240,9 @@ void weft__crdt_disk_close(struct crdt_disk **disk_ptr)
 	if (!disk)
 		return;
 	if (disk->is_watching) {
+		await_write(disk);
+		if (disk->durable_changes && check_in_place(&disk->file) < 0)
+			disk->durable_changes = disk->limit_bytes = 0;
 		weft__crdt_disk_flush(disk);
 		weft_worker_remove_fd(disk->worker, &disk->completions);
 	}

@@ -38,15 +38,18 @@ bool weft__crdt_neighbours_step(struct crdt_neighbours *neighbours, struct crdt_
 {
 	struct neighbour_search search = {neighbours, .self = weft_overlay_id(replica->host)};
 	uint64_t stall_ns = neighbours->synced_count ? OPTIONAL_STALL_NS : STALL_NS;
+	unsigned int limit;
 
 	if (neighbours->current &&
 	    (replica->sync.is_done || replica->time.now_ns > replica->sync.progress_ns + stall_ns)) {
 		neighbours->tried[neighbours->tried_count++] = neighbours->current;
 		neighbours->synced_count += replica->sync.is_done && !replica->sync.is_partial;
-		neighbours->partial_count += replica->sync.is_done && replica->sync.is_partial;
+		if (replica->sync.is_done && replica->sync.is_partial)
+			neighbours->partial[neighbours->partial_count++] = replica->sync.peer;
 	}
 	neighbours->has_absent = false;
-	if (mesh && neighbours->tried_count < CRDT_FANOUT)
+	limit = CRDT_FANOUT + (neighbours->synced_count ? 0 : neighbours->partial_count);
+	if (mesh && neighbours->tried_count < MIN(limit, CRDT_TRIED_MAX))
 		weft_mesh_members(mesh, consider, &search);
 	if (!search.has_current) {
 		neighbours->current = search.next_boot_id;
@@ -55,10 +58,23 @@ bool weft__crdt_neighbours_step(struct crdt_neighbours *neighbours, struct crdt_
 	return replica->sync.peer != 0;
 }
 
-/* When a whole cluster starts, no host has caught up, so having pulled from all the others must do. */
-static int catch_up_status(const struct crdt_neighbours *neighbours, uint64_t now_ns, unsigned int peer_count)
+static bool has_pulled_from(const struct crdt_neighbours *neighbours, const uint64_t *peers, size_t peer_count)
 {
-	if (neighbours->synced_count || neighbours->partial_count >= MIN(peer_count, CRDT_FANOUT))
+	for (size_t i = 0; i < peer_count; i++) {
+		bool is_found = false;
+
+		for (unsigned int j = 0; j < neighbours->partial_count; j++)
+			is_found |= neighbours->partial[j] == peers[i];
+		if (!is_found)
+			return false;
+	}
+	return true;
+}
+
+/* When a whole cluster starts, no host has caught up, so having pulled from all the others must do. */
+static int catch_up_status(const struct crdt_neighbours *neighbours, uint64_t now_ns, bool has_all_peers)
+{
+	if (neighbours->synced_count || has_all_peers)
 		return 0;
 	if (!neighbours->partial_count)
 		return weft_set_error(WEFT_EUNREACHABLE, "no other host answers");
@@ -66,14 +82,15 @@ static int catch_up_status(const struct crdt_neighbours *neighbours, uint64_t no
 }
 
 int weft__crdt_catch_up(struct crdt_neighbours *neighbours, struct crdt_replica *replica, const struct weft_mesh *mesh,
-			unsigned int peer_count)
+			const uint64_t *peers, size_t peer_count)
 {
 	int rc = -WEFT_EAGAIN;
 
 	if (weft__crdt_neighbours_step(neighbours, replica, mesh))
 		neighbours->pulling_ns = replica->time.now_ns;
 	else
-		rc = catch_up_status(neighbours, replica->time.now_ns, peer_count);
+		rc = catch_up_status(neighbours, replica->time.now_ns,
+				     peers && has_pulled_from(neighbours, peers, peer_count));
 	replica->is_starting = rc < 0 && !neighbours->synced_count;
 	return rc;
 }

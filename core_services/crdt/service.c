@@ -203,9 +203,9 @@ int weft_state_service_attach(struct weft_state_service *service, struct weft_me
 	return rc;
 }
 
-int weft_state_service_catch_up(struct weft_state_service *service, unsigned int peer_count)
+int weft_state_service_catch_up(struct weft_state_service *service, const uint64_t *peers, size_t peer_count)
 {
-	return weft__crdt_catch_up(&service->neighbours, enter(service), service->mesh, peer_count);
+	return weft__crdt_catch_up(&service->neighbours, enter(service), service->mesh, peers, peer_count);
 }
 
 int weft_state_service_hand_over(struct weft_state_service *service)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Restarts lose no replicated data: readiness, the hand-over, and the file in the data directory."""
+import signal
 import socket
 import struct
 
@@ -80,20 +81,14 @@ def test_a_stopping_member_hands_over_what_only_it_has(cluster):
 
 @pytest.mark.full
 def test_a_hand_over_to_a_stopping_member_without_a_disk_does_not_count(cluster):
-    hosts = cluster.up(2, voters=1, data_dir=False)
-    for host in hosts:
-        throttle(host, "200kbit")
-    for host, letter in zip(hosts, "xy"):
-        fill(host, letter)
-    for host in hosts:
-        host.member.popen.terminate()
-    for host in hosts:
-        eventually(lambda: ask(host, "status").get("ready") is False, "a member that serves during its hand-over")
-    for host in hosts:
-        throttle(host, "10mbit")
-    for host in hosts:
-        assert host.member.wait() == 0
-        assert "only this host has is lost" in host.member.stderr
+    last, first = cluster.up(2, voters=1, data_dir=False)
+    state(last, "set", "mode", "on")
+    first.run("weft", "cache", "put", "--pin", "-", "--timeout", "60s", input="x" * (48 << 20))
+    throttle(first, "20mbit")  # so that it is slow to stop
+    first.member.popen.terminate()
+    eventually(lambda: ask(last, "cache", "stat").get("fetched_bytes"), "the hand-over of the blob")
+    assert last.member.stop() == 0 and "only this host has is lost" in last.member.stderr
+    assert first.member.wait() == 0
 
 
 def test_a_ready_member_has_subscriptions_and_cache_names(cluster, scratch):
@@ -184,5 +179,18 @@ def test_a_failed_write_is_reported_and_retried(host, scratch):
     (scratch / "data/replicated-data.new").rmdir()
     member.expect("on disk again")
     member.kill()
+    start_alone(host)
+    assert state(host, "get", "mode").stdout == "on\n"
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_deleted_file_is_written_again(host, scratch, is_killed):
+    member = start_alone(host)
+    state(host, "set", "mode", "on")
+    (scratch / "data/replicated-data").unlink()
+    if is_killed:
+        assert "is not on disk" in state(host, "set", "zone", "east", check=False).stderr
+        member.expect("on disk again")
+    member.stop(signal.SIGKILL if is_killed else signal.SIGTERM)
     start_alone(host)
     assert state(host, "get", "mode").stdout == "on\n"

@@ -36,11 +36,11 @@ WEFT_API void weft_state_service_close(struct weft_state_service **service);
 WEFT_API int weft_state_service_attach(struct weft_state_service *service, struct weft_mesh *mesh);
 
 /*
- * Fetches what its neighbours in the mesh have. Call it between turns while it returns -WEFT_EAGAIN. peer_count is the number of
- * other members that run a replica, or UINT_MAX if unknown: if all that answer are starting too, it waits 3 s for the rest.
- * -WEFT_EUNREACHABLE: no neighbour answers; call it again, with peer_count 0 to give up. Thread: owner.
+ * Fetches what its neighbours in the mesh have. Call it between turns while it returns -WEFT_EAGAIN. Borrows peers, the overlay
+ * ids of the members to expect, or NULL if unknown: if all that answer are starting too, it waits 3 s for the rest.
+ * -WEFT_EUNREACHABLE: no neighbour answers; call it again, with an empty list to give up. Thread: owner.
  */
-WEFT_API int weft_state_service_catch_up(struct weft_state_service *service, unsigned int peer_count);
+WEFT_API int weft_state_service_catch_up(struct weft_state_service *service, const uint64_t *peers, size_t peer_count);
 /*
  * Takes no more changes from programs, and passes on what its neighbours lack. Call it between turns while it returns
  * -WEFT_EAGAIN, before leaving the mesh. -WEFT_EUNREACHABLE: neither the disk nor a neighbour that will keep it has the data.

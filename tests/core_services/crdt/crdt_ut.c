@@ -335,6 +335,24 @@ static void a_frame_loads_whole_or_not_at_all(void)
 	free(frame.data);
 }
 
+/* The last 64 bytes of a block, and the frame that did not fit into them. */
+static void padding_of_version_1_is_read_and_written(void)
+{
+	FILE *file = fopen(GOLDEN_DIR "/padding-1", "re");
+	_Alignas(8) char golden[256];
+	size_t len_bytes = file ? fread(golden, 1, sizeof golden, file) : 0, valid_bytes;
+	struct crdt_frame frame = {0};
+
+	CU_ASSERT_FATAL(file && fclose(file) == 0);
+	reset(suite_seed());
+	CU_ASSERT_EQUAL(weft__crdt_file_load(at(0), golden, len_bytes, &valid_bytes), 0);
+	CU_ASSERT_STRING_EQUAL(show(0, "visits", WEFT_STATE_ALL), "5");
+	weft__crdt_frame_add_store(&frame, &replicas[0].store);
+	weft__crdt_frame_seal(&frame, CRDT_BLOCK_BYTES - 64);
+	CU_ASSERT(frame.len_bytes == len_bytes && memcmp(frame.data, golden, len_bytes) == 0);
+	free(frame.data);
+}
+
 /* 100 entries, written as a snapshot and appends. Their values hold frames that would remove them all. */
 static size_t write_file_with_frames_as_values(char *file)
 {
@@ -404,6 +422,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_sync_from_a_starting_peer_or_to_a_discarding_one_is_partial),
 		SUITE_CASE(a_pull_of_version_0_1_gets_its_tag_back_unchanged),
 		SUITE_CASE(a_frame_loads_whole_or_not_at_all),
+		SUITE_CASE(padding_of_version_1_is_read_and_written),
 		SUITE_CASE(damage_costs_one_block_at_most_and_no_value_passes_for_a_frame),
 	};
 

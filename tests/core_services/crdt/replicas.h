@@ -59,7 +59,8 @@ static int try_write(unsigned int host, enum weft_state_type type, const char *n
 	return weft__crdt_write(at(host), &(struct weft_state_item){name, key, value, strlen(value), .type = type});
 }
 
-static void put(unsigned int host, enum weft_state_type type, const char *name, const char *key, const char *value)
+static inline void put(unsigned int host, enum weft_state_type type, const char *name, const char *key,
+		       const char *value)
 {
 	CU_ASSERT_EQUAL_FATAL(try_write(host, type, name, key, value), 0);
 }
