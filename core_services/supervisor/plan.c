@@ -62,12 +62,16 @@ static void count_siblings(const struct model *model, const struct tree *tree, c
 }
 
 /* A whole period of running shows that the host is not at fault. */
+static bool has_run_a_period(const struct plan_step *step, const struct model_slot *slot, const struct tree_node *group)
+{
+	return slot->state == SLOT_RUNNING && step->planner->now_ns >= slot->seen_ns + group->period_ns;
+}
+
 static void forget_old_failures(const struct plan_step *step, struct model_slot *slot, const struct tree_node *process)
 {
 	const struct tree *tree = weft__model_service(step->model, slot->name.service);
 
-	if (slot->state == SLOT_RUNNING &&
-	    step->planner->now_ns >= slot->seen_ns + tree->nodes[process->parent].period_ns)
+	if (has_run_a_period(step, slot, &tree->nodes[process->parent]))
 		slot->failures = slot->tried = 0;
 }
 
@@ -89,6 +93,27 @@ static const struct model_host *host_after_failure(const struct plan_step *step,
 	if (next)
 		slot->failures = 0;
 	return next ?: step->self;
+}
+
+/* Counts a failure of a per-host instance, which cannot move. True if it keeps failing while another host's runs well. */
+static bool fails_only_here(const struct plan_step *step, struct model_slot *slot, const struct tree *tree,
+			    const struct tree_node *process)
+{
+	const struct tree_node *group = &tree->nodes[process->parent];
+	const struct model *model = step->model;
+
+	if (process->count != COUNT_PER_HOST || group->strategy != ONE_FOR_ONE || !group->max_restarts ||
+	    (++slot->failures < FAILURES_PER_HOST && !weft__tree_is_at_limit(group, step->planner->wall_ns)))
+		return false;
+	for (size_t i = 0; i < model->hosts.count; i++) {
+		struct instance_name name = weft__instance_name(tree, process, 0, model->hosts.entries[i].item);
+		const struct model_slot *other = weft__model_slot(model, &name);
+
+		if (other && model->hosts.entries[i].item != step->self &&
+		    (!other->failures || has_run_a_period(step, other, group)))
+			return true;
+	}
+	return false;
 }
 
 /* ---- the transaction ---- */
@@ -153,6 +178,7 @@ static void write_failure(struct plan_step *step, struct model_slot slot, bool i
 	struct weft_value *value;
 	struct restart restart;
 	const struct model_host *host;
+	bool is_local;
 
 	if (!has_room(step) || step->batch->has_service)
 		return;
@@ -163,11 +189,12 @@ static void write_failure(struct plan_step *step, struct model_slot slot, bool i
 	}
 	*copy = *tree;
 	host = is_lost ? step->self : host_after_failure(step, &slot, tree, &tree->nodes[index]);
-	is_lost |= host != step->self; /* a move does not count towards the limit either */
+	is_local = !is_lost && fails_only_here(step, &slot, tree, &tree->nodes[index]);
+	is_lost |= is_local || host != step->self; /* these do not count towards the limit either */
 	restart = weft__tree_fail(copy, index, is_lost, step->planner->wall_ns);
 	slot.state = restart.first <= index && index < restart.end ? SLOT_WAITING : SLOT_BACKOFF;
 	slot.epoch = copy->nodes[index].epoch;
-	slot.delay_ns = restart.delay_ns;
+	slot.delay_ns = is_local ? tree->nodes[tree->nodes[index].parent].max_backoff_ns : restart.delay_ns;
 	slot.pid = 0;
 	slot.restarts++;
 	assign_slot(step, slot, host);

@@ -185,3 +185,16 @@ def test_a_process_that_fails_on_one_host_moves_to_another(cluster):
     running(first, 1, lambda rows: rows["picky.0"]["host"] == second.name)
     apply(first, shell("broken", "exit 1"), max_restarts=1)
     eventually(lambda: [row["state"] for row in instances(first).values()] == ["failed"])
+
+
+def test_a_per_host_process_that_fails_on_one_host_keeps_running_on_the_other(cluster):
+    first, second = cluster.up(2, voters=1)
+    script = f"[ $WEFT_SERVICE_HOST = {second.name} ] && exec sleep 600"
+    supervise(second)
+    apply(first, shell("picky", script, count="per-host"), max_restarts=1, max_backoff="100ms")
+    before = running(first, 1)["picky.@h2"]
+    supervise(first)
+    eventually(lambda: instances(first)["picky.@h1"]["restarts"] > 4)
+    assert instances(first)["picky.@h2"] == before
+    apply(first, shell("broken", "exit 1", count="per-host"), max_restarts=1, max_backoff="100ms")
+    eventually(lambda: {row["state"] for row in instances(first).values()} == {"failed"})
