@@ -315,6 +315,18 @@ def test_a_stopping_member_hands_over_pinned_and_named_blobs(cluster, scratch):
     assert staying.member.stop() == 0 and "no other host took 3 of 3" in staying.member.stderr
 
 
+@pytest.mark.full
+def test_a_hand_over_of_blobs_outlasts_a_pause_and_a_slow_link(cluster, scratch):
+    leaving, staying = cluster.up(2, voters=1)
+    put(leaving, random_file(scratch, 16 * MIB), "--pin")
+    leaving.run(*"tc qdisc add dev eth0 root tbf rate 4mbit burst 64k latency 100ms".split())
+    leaving.member.popen.terminate()
+    eventually(lambda: counter(staying, "fetched_bytes"))
+    staying.run("sh", "-c", "kill -STOP $0; sleep 6; kill -CONT $0", staying.member.pid)
+    assert leaving.member.wait() == 0 and "are lost" not in leaving.member.stderr
+    assert counter(staying, "blobs") == 1
+
+
 def test_a_hand_over_of_blobs_skips_a_member_without_room(cluster, scratch):
     leaving, _, roomy = cluster.up(3, *PATIENT, voters=1, host_options={"h2": ("--cache-budget", "4M")})
     for size in 5 * MIB, 6 * MIB:

@@ -7,10 +7,11 @@
 
 #include <stdlib.h>
 
-#define WINDOW 32 /* blobs at a time */
-#define TIMEOUT_NS (30000 * TRANSFER_MS)
+#define WINDOW 32                        /* blobs at a time */
+#define TIMEOUT_NS (30000 * TRANSFER_MS) /* without progress */
 #define PUSH_INTERVAL_NS (1000 * TRANSFER_MS)
 #define UNANSWERED_MAX 3
+#define UNANSWERED_ALIVE_MAX 15 /* on a slow link, a push queues behind chunks */
 
 struct outgoing_blob {
 	struct weft_blob_id id;
@@ -24,6 +25,8 @@ struct blob_push {
 	uint64_t member;                  /* 0 while it searches */
 	uint64_t retransmit_ns;
 	size_t tried_count;
+	bool should_retry;    /* a member of this round may yet take it */
+	uint32_t piece_count; /* up to the last that was requested */
 	unsigned int unanswered;
 };
 
@@ -79,8 +82,10 @@ static int start(struct weft_cache_cluster *cluster, const struct weft_blob_id *
 
 static void push_to(struct weft_cache_cluster *cluster, struct blob_push *push, uint64_t member)
 {
-	*push = (struct blob_push){push->blob, weft__transfer_unique(cluster), member,
-				   .tried_count = push->tried_count};
+	if (!push->member)
+		push->tag = weft__transfer_unique(cluster);
+	push->member = member;
+	push->retransmit_ns = push->unanswered = 0;
 }
 
 /* Each blob begins at another member, to spread them. */
@@ -89,11 +94,34 @@ static void try_next_member(struct weft_cache_cluster *cluster, struct blob_push
 	const struct cache_hand_over *hand_over = cluster->hand_over;
 	size_t first = (size_t)(push->blob - hand_over->blobs);
 
+	if (push->tried_count == hand_over->members.count && push->should_retry) {
+		push->tried_count = 0;
+		push->should_retry = false;
+	}
 	if (push->tried_count == hand_over->members.count)
 		push->blob = NULL;
 	else
 		push_to(cluster, push,
 			hand_over->members.ids[(first + push->tried_count++) % hand_over->members.count]);
+}
+
+static void copy_state(const struct weft_overlay_member *member, void *user)
+{
+	*(unsigned int *)user = member->state;
+}
+
+static unsigned int state_of(const struct weft_cache_cluster *cluster, uint64_t member)
+{
+	unsigned int state = WEFT_OVERLAY_LEFT;
+
+	weft_mesh_find(cluster->mesh, member, copy_state, &state);
+	return state;
+}
+
+static void skip_unreachable(struct weft_cache_cluster *cluster, struct blob_push *push)
+{
+	push->should_retry |= state_of(cluster, push->member) != WEFT_OVERLAY_LEFT;
+	try_next_member(cluster, push);
 }
 
 static struct blob_push *find(const struct weft_cache_cluster *cluster, uint64_t tag, uint64_t member)
@@ -117,6 +145,21 @@ void weft__hand_over_searched(struct weft_cache_cluster *cluster, uint64_t tag, 
 		try_next_member(cluster, push);
 }
 
+void weft__hand_over_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request)
+{
+	for (size_t i = 0; cluster->hand_over && i < WINDOW; i++) {
+		struct blob_push *push = &cluster->hand_over->pushes[i];
+
+		if (!push->blob || push->member != request->members[0] || compare_ids(&push->blob->id, &request->id))
+			continue;
+		push->unanswered = 0;
+		if (request->number >= push->piece_count) {
+			push->piece_count = request->number + 1;
+			cluster->hand_over->deadline_ns = weft_worker_now(cluster->worker) + TIMEOUT_NS;
+		}
+	}
+}
+
 void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from,
 			       const struct weft__transfer_message *report)
 {
@@ -126,10 +169,13 @@ void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from
 		return;
 	if (report->status == -WEFT_EAGAIN) {
 		push->unanswered = 0;
+	} else if (report->status == -WEFT_EUNREACHABLE) {
+		skip_unreachable(cluster, push);
 	} else if (report->status < 0) {
 		try_next_member(cluster, push);
 	} else {
 		cluster->hand_over->confirmed_count++;
+		cluster->hand_over->deadline_ns = weft_worker_now(cluster->worker) + TIMEOUT_NS;
 		push->blob = NULL;
 	}
 }
@@ -150,10 +196,11 @@ static void send_push(struct weft_cache_cluster *cluster, struct blob_push *push
 						       .uid = push->blob->uid,
 						       .tag = push->tag,
 						       .id = push->blob->id};
+	bool is_alive = state_of(cluster, push->member) == WEFT_OVERLAY_ALIVE;
 
 	push->retransmit_ns = weft_worker_now(cluster->worker) + PUSH_INTERVAL_NS;
-	if (++push->unanswered > UNANSWERED_MAX)
-		try_next_member(cluster, push);
+	if (++push->unanswered > (is_alive ? UNANSWERED_ALIVE_MAX : UNANSWERED_MAX))
+		skip_unreachable(cluster, push);
 	else
 		weft__transfer_send(cluster, push->member, &message);
 }

@@ -63,6 +63,8 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 		request->blob = NULL;
 	weft_list_push_back(&cluster->queued, &request->link);
 	cluster->queued_count++;
+	if (request->blob)
+		weft__hand_over_on_request(cluster, message);
 }
 
 static void release(struct piece_request *request)

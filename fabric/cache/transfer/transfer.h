@@ -119,6 +119,8 @@ void weft__cache_broadcast_close(struct weft_cache_cluster *cluster);
 
 /* A search has found that holder, or has ended if it is 0. */
 void weft__hand_over_searched(struct weft_cache_cluster *cluster, uint64_t tag, uint64_t holder);
+/* A request for a further piece is progress. */
+void weft__hand_over_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request);
 void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from,
 			       const struct weft__transfer_message *report);
 void weft__hand_over_close(struct weft_cache_cluster *cluster);

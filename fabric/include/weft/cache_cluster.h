@@ -33,8 +33,8 @@ WEFT_API void weft_cache_cluster_close(struct weft_cache_cluster **cluster);
 WEFT_API bool weft_cache_cluster_drain(struct weft_cache_cluster *cluster);
 /*
  * Drains, and makes sure that another member has each blob that is pinned here or listed in named. Call it between turns, at
- * least every 100 ms, while it returns -WEFT_EAGAIN, which is 30 s at most. The first call selects the blobs. Borrows named.
- * -WEFT_EUNREACHABLE: no member took some of them. -WEFT_ENOMEM. Thread: the worker's owner.
+ * least every 100 ms, while it returns -WEFT_EAGAIN; it gives up after 30 s without progress. The first call selects the blobs.
+ * Borrows named. -WEFT_EUNREACHABLE: no member took some of them. -WEFT_ENOMEM. Thread: the worker's owner.
  */
 WEFT_API int weft_cache_cluster_hand_over(struct weft_cache_cluster *cluster, const struct weft_blob_id *named,
 					  size_t named_count);
