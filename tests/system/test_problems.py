@@ -11,6 +11,7 @@ import pytest
 from access_helpers import NOBODY, USER
 from cluster import ask
 from harness import SOURCE, eventually
+from supervision_helpers import apply, shell, supervise
 
 
 def problems(host, may_miss=False):
@@ -103,6 +104,32 @@ def test_the_trouble_of_each_service_is_shown_until_it_is_fixed(cluster):
     for name in "crashing", "homeless":
         first.run("weft", "service", "rm", name)
     gone(second, *keys)
+
+
+def test_a_worker_that_is_stopped_is_not_reported_as_lost(cluster):
+    host, = cluster.up(1, voters=1)
+    worker = host.start("weft", "work", "serve", "jobs", "--timeout", "60s", "--", "true")
+    worker.expect("serving")
+    assert worker.stop() == 0
+    host.start("weft", "events", "tail", "weft.service.*", "--from-start").expect("weft.service.removed")
+
+
+@pytest.mark.full
+def test_a_slow_crash_loop_and_a_task_that_no_worker_takes_are_shown(cluster):
+    host, = cluster.up(1, voters=1)
+    for queue, command in ("render", "true"), ("busy", "sleep 600"):
+        host.start("weft", "work", "serve", queue, "--slots", 1, "--", *command.split()).expect("serving")
+    host.run("weft", "work", "submit", "busy", "task")
+    eventually(lambda: ask(host, "work", "status", "busy").get("running"))
+    for queue in ["busy"] * 5 + ["render"]:
+        host.run("weft", "work", "submit", queue, "task", "--capabilities", "gpu")
+    supervise(host)
+    apply(host, shell("loop", "sleep 1"), period="500ms")
+    rows = shown(host, ("queue", "render"), ("process", "s/loop"))
+    assert "no worker takes" in rows["queue", "render"]["text"] and ("queue", "busy") not in rows
+    assert "keeps restarting" in rows["process", "s/loop"]["text"]
+    host.start("weft", "work", "serve", "render", "--capabilities", "gpu", "--", "true")
+    gone(host, ("queue", "render"))
 
 
 @pytest.mark.full

@@ -18,9 +18,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 #include <weft/cache.h>
+#include <weft/registry.h>
 
 #define SLOTS_MAX 1024
 #define CACHE_TIMEOUT_NS 100000000
+#define UNREGISTER_TIMEOUT_NS 3000000000
 
 static struct rlimit inherited_files;
 
@@ -149,6 +151,16 @@ static bool is_executable(const char *name)
 	}
 }
 
+/* Closing the queue does not wait for this, and an exit without it is reported as a crash. */
+static void unregister(const struct work_command *command)
+{
+	char name[80];
+
+	snprintf(name, sizeof name, "work.%s/workers", command->name);
+	(void)weft_registry_unregister(command->cluster.control, name,
+				       weft_clock_now(weft_clock_real()) + UNREGISTER_TIMEOUT_NS);
+}
+
 static int serve(struct task_runner *runner, struct weft_worker *worker)
 {
 	struct work_command *command = runner->command;
@@ -166,6 +178,8 @@ static int serve(struct task_runner *runner, struct weft_worker *worker)
 	while (runner->stops < 2 && weft_task_queue_drain(command->queue, 0) < 0)
 		weft_worker_turn(worker, WEFT_NEVER);
 	rc = weft_task_queue_drain(command->queue, cluster_deadline(&command->cluster));
+	if (rc == 0)
+		unregister(command);
 	if (runner->start_errno)
 		return weft_set_error(WEFT_EIO, "cannot run %s: %s", command->arguments[0],
 				      strerror(runner->start_errno));
