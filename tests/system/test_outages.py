@@ -3,6 +3,9 @@
 import subprocess
 from pathlib import Path
 
+import pytest
+
+from cluster import ask
 from harness import eventually
 
 COMMANDS = ["config watch", "registry watch name", "registry wait absent", "registry register name -- sleep 600",
@@ -51,3 +54,20 @@ def test_a_cache_watch_reports_an_outage(cluster, scratch):
     watch.expect(blob)
     cluster.kill(host)
     watch.expect("waiting for the cache")
+
+
+@pytest.mark.full
+def test_a_submission_outlasts_the_end_of_its_session(cluster, network):
+    leader, remote = cluster.up(2, voters=1)
+    submitter = remote.start("weft", "work", "submit", "jobs", "--lines", stdin=subprocess.PIPE, bufsize=0)
+    submitter.popen.stdin.write(b"before\n")
+    eventually(lambda: submitter.stdout)
+    remote.start("weft", "registry", "register", "witness", "--timeout", "60s", "--", "sleep", 600)
+    eventually(lambda: "witness" in leader.run("weft", "registry", "ls").stdout)
+    network.block((leader, remote))
+    submitter.popen.stdin.write(b"during\n")
+    eventually(lambda: "witness" not in leader.run("weft", "registry", "ls", check=False).stdout, "expired sessions")
+    network.block()
+    eventually(lambda: ask(leader, "work", "status", "jobs").get("waiting") == 2)
+    submitter.popen.stdin.close()
+    assert submitter.wait() == 0

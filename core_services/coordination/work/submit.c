@@ -61,6 +61,8 @@ void weft__task_submission_end(struct submission *submission, int status)
 		opts->on_done(submission->copy.record.task.id, status, opts->user);
 }
 
+static int store(struct weft_task_queue *queue, struct submission *submission);
+
 static void on_stored(int status, const struct weft_config_result *result, void *user)
 {
 	struct submission *submission = user;
@@ -69,6 +71,9 @@ static void on_stored(int status, const struct weft_config_result *result, void 
 	if (!weft__task_release(queue))
 		return;
 	queue->submitter->storing--;
+	/* The outcome went with the session. Storing it again is safe, because a task may run twice. */
+	if (status == -WEFT_EEXPIRED && store(queue, submission) == 0)
+		return;
 	/* Count it at once: the watch may lag, and the queue would seem to have room. */
 	if (status == 0 && queue->backlog.watch && queue->backlog.revision < result->revision) {
 		struct task_paths paths = task_paths_of(submission->copy.record.task.id);
@@ -77,7 +82,7 @@ static void on_stored(int status, const struct weft_config_result *result, void 
 
 		weft__task_backlog_apply(queue, &entry);
 	}
-	weft__task_submission_end(submission, status);
+	weft__task_submission_end(submission, status == -WEFT_ECONFLICT ? 0 : status); /* an earlier try stored it */
 }
 
 static int store(struct weft_task_queue *queue, struct submission *submission)
