@@ -309,6 +309,20 @@ def test_requests_with_trace_context_and_structured_errors_cross_versions(versio
 
 
 @ONLY_LATER
+def test_a_released_host_keeps_a_counter_and_a_blob_across_a_restart(versions, cluster):
+    old, = cluster.up(1, voters=1, weftd=versions["old"].weftd)
+    new = cluster.join(weftd=versions["new"].weftd, data_dir=False)
+    cluster.await_ready()
+    for host, amount in [(old, 1), (new, 10)] * 2:
+        host.run("weft", "state", "incr", "visits", "--by", amount, "--timeout", "60s")
+    blob = new.run("weft", "cache", "put", "--pin", "-", "--timeout", "60s", input="content").stdout.strip()
+    cluster.stop(new)
+    cluster.start(new).expect("is ready")
+    assert [succeed(host, "state", "get", "visits") for host in (old, new)] == ["22\n"] * 2
+    assert succeed(new, "cache", "get", blob) == "content"
+
+
+@ONLY_LATER
 def test_a_released_host_submits_fast_tasks_under_rules_until_it_is_removed(versions, cluster):
     (cluster.directory / "rules").write_text("rules: []")
     new, = cluster.up(1, "--rules", "rules", voters=1)
