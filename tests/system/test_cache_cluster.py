@@ -309,7 +309,8 @@ def test_a_stopping_member_hands_over_pinned_and_named_blobs(cluster, scratch):
     put(leaving, plain)
     assert leaving.member.stop() == 0 and "are lost" not in leaving.member.stderr
     assert (counter(staying, "blobs"), counter(staying, "fetched_bytes")) == (3, 3 * MIB + 1000)
-    assert sorted(blob["id"] for blob in json.loads(cache(staying, "ls", "--json").stdout) if blob["pinned"]) == sorted(ids)
+    blobs = json.loads(cache(staying, "ls", "--json").stdout)
+    assert sorted(blob["id"] for blob in blobs if blob["pinned"]) == sorted(ids)
     assert_gets(staying, ids[0], pinned)
     assert_gets(staying, "model", named)
     assert staying.member.stop() == 0 and "no other host took 3 of 3" in staying.member.stderr
