@@ -50,13 +50,15 @@ def test_a_one_way_partition_never_gives_two_holders(cluster, role, direction, o
 @pytest.mark.full
 def test_a_name_waits_for_its_owners_doubt_time_but_not_for_a_waiters(cluster):
     leader, victim = cluster.up(2, "--grace", "1s", voters=1)
-    owner = victim.start("weft", *HOLDERS["name"], "name", "--doubt", "10m", "--", *HOLD)
-    for holder in owner, victim.start("weft", "lock", "job", "--", *HOLD):
+    owner = victim.start("weft", *HOLDERS["name"], "name", "--tags", "weft.doubt=1", "--doubt", "10m", "--", *HOLD)
+    other = victim.start("weft", *HOLDERS["name"], "other", "--tags", "my.weft.doubt=600000,weft.doubt=-1", "--", *HOLD)
+    for holder in owner, other, victim.start("weft", "lock", "job", "--", *HOLD):
         holder.expect("holds")
     victim.start("weft", "lock", "job", "--doubt", "10m", "--", *HOLD)
     eventually(lambda: succeed(leader, "registry", "ls", "job").count("default/job") == 2, "the waiter")
     cluster.network.block((leader, victim))
     leader.run("weft", "lock", "job", "--", "true")
+    leader.run("weft", *HOLDERS["name"], "other", "--", "true")
     assert leader.run("weft", "registry", "register", "--unique", "name", "--", "true", check=False).returncode == 4
     cluster.network.block()
     succeed(victim, "registry", "lookup", "name")
@@ -65,13 +67,12 @@ def test_a_name_waits_for_its_owners_doubt_time_but_not_for_a_waiters(cluster):
 
 @pytest.mark.full
 def test_an_owner_that_learns_of_its_loss_stops_before_its_doubt_time(cluster):
-    leader, victim = cluster.up(2, "--grace", "1s", voters=1)
-    # Like a program of version 0.1.0, it seems to have the default doubt time: the first tag counts.
-    owner = victim.start("weft", *HOLDERS["name"], "name", "--tags", "weft.doubt=2000", "--doubt", "10m", "--", *HOLD)
+    host, = cluster.up(1, voters=1)
+    owner = host.start("weft", *HOLDERS["name"], "name", "--doubt", "10m", "--", *HOLD)
     owner.expect("holds")
-    cluster.network.block((leader, victim))
-    eventually(lambda: "default/name" not in succeed(leader, "registry", "ls"), "the expiry")
-    cluster.network.block()
+    host.run("weft", "backup", "backup")
+    host.run("weft", "restore", "backup", "--name", host.name, "--data-dir", "restored")
+    cluster.restart(host, "--data-dir", "restored")
     assert owner.wait() == 4 and "default/name is lost" in owner.stderr
 
 

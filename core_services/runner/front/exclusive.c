@@ -42,12 +42,24 @@ static bool is_waiting(const struct store *store, const struct weft_instance *in
 	return false;
 }
 
+/* The longest counts: tags copied from another instance must not override what the owner adds. */
+static uint64_t tagged_doubt_ms(const char *tags)
+{
+	uint64_t longest_ms = 0;
+
+	for (const char *tag = tags; (tag = strstr(tag, WEFT_DOUBT_TAG)); tag++) {
+		const char *number = tag + strlen(WEFT_DOUBT_TAG);
+
+		if ((tag == tags || tag[-1] == ',') && *number != '-')
+			longest_ms = MAX(longest_ms, strtoull(number, NULL, 10));
+	}
+	return longest_ms;
+}
+
 static uint64_t doubt_ms_of(const struct store *store, const struct weft_instance *instance)
 {
-	const char *tag = strstr(instance->tags, WEFT_DOUBT_TAG);
-
 	if (instance->unique)
-		return tag ? strtoull(tag + strlen(WEFT_DOUBT_TAG), NULL, 10) : 0;
+		return tagged_doubt_ms(instance->tags);
 	return is_waiting(store, instance, permits_of(instance)) ? 0 : instance->probe_timeout_ms;
 }
 
