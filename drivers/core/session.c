@@ -2,6 +2,7 @@
 /*
  * Security sessions. The verbs module compiles this file too, so it uses only what libweft exports.
  */
+#include <endian.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,6 +19,7 @@
 #define SERVER_LABEL "EXPORTER-weft server"
 #define BINDING_LABEL "EXPORTER-weft binding"
 #define KEEPALIVE_LABEL "EXPORTER-weft keepalive"
+#define REVOKED_LABEL "EXPORTER-weft revoked"
 
 /* No packet has this nonce: its last eight bytes are a packet number, and the highest one is invalid. */
 static const uint8_t hello_nonce[WEFT__SECURE_NONCE_BYTES] = {0,    0,    0,    0,    0xff, 0xff,
@@ -116,6 +118,16 @@ static enum weft__refusal finish(struct weft__session *session)
 	return WEFT__REFUSAL_NONE;
 }
 
+/* The exporter depends on nothing after the server's Finished (RFC 8446, 7.1), so a refused client shares it too. */
+static void export_revocation_proof(struct weft__session *session)
+{
+	uint64_t proof;
+
+	if (session->security->certificates &&
+	    session->security->module->tls_export(session->tls, REVOKED_LABEL, NULL, 0, &proof, sizeof proof) == 0)
+		session->revocation_proof = le64toh(proof);
+}
+
 enum weft__refusal weft__session_feed(struct weft__session *session, const void *data, size_t len_bytes)
 {
 	struct iovec flight = {0};
@@ -124,6 +136,8 @@ enum weft__refusal weft__session_feed(struct weft__session *session, const void 
 	if (weft__session_is_done(session) || session->in_bytes + len_bytes > WEFT__SESSION_STREAM_MAX)
 		return malformed("the peer's handshake is too long");
 	rc = session->security->module->tls_step(session->tls, data, len_bytes, &flight);
+	if (session->is_server ? rc == -WEFT__REFUSAL_REVOKED : rc == 1)
+		export_revocation_proof(session);
 	if (rc < 0)
 		return (enum weft__refusal)(-rc);
 	session->in_bytes += (uint32_t)len_bytes;

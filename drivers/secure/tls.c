@@ -248,7 +248,7 @@ enum weft__refusal weft__tls_self_test(struct weft__snapshot *snapshot)
 int weft__tls_export(struct weft__tls *tls, const char *label, const void *context, size_t context_len, void *out,
 		     size_t len)
 {
-	WEFT_ASSERT(tls->done);
+	WEFT_ASSERT(tls->done || (!tls->peer.server && tls->refusal == WEFT__REFUSAL_REVOKED));
 	weft__secret_begin();
 	if (SSL_export_keying_material(tls->ssl, out, len, label, strlen(label), context, context_len, 1) <= 0)
 		return weft__secret_end(weft__openssl_error(WEFT_ENOMEM, "cannot export keys from TLS"));

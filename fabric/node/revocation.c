@@ -8,8 +8,7 @@
 #include <stdatomic.h>
 #include <weft/clock.h>
 
-#define REFUSAL_VALID_NS \
-	UINT64_C(30000000000) /* a refusal is not authenticated, so it lasts only while it is repeated */
+#define REFUSAL_VALID_NS UINT64_C(30000000000) /* not for ever, since a later CRL may lift a hold */
 
 static int check(struct weft_node *node)
 {

@@ -118,7 +118,10 @@ struct weft__secure {
 	 * weft__refusal, with the error message set. It sends no TLS alerts: tell the peer the refusal instead.
 	 */
 	int (*tls_step)(struct weft__tls *tls, const void *data, size_t len, struct iovec *flight);
-	/* The remaining three need a finished handshake. The RFC 8446 exporter; what it gives is the caller's to protect. */
+	/*
+	 * The remaining three need a finished handshake. The RFC 8446 exporter; what it gives is the caller's to protect. It also
+	 * works on a server that has refused a revoked client.
+	 */
 	int (*tls_export)(struct weft__tls *tls, const char *label, const void *context, size_t context_len, void *out,
 			  size_t len);
 	/* A cipher with exported keys. Both sides get the same for the same label and context: use a label per direction. */

@@ -29,7 +29,7 @@ struct weft__security {
 	_Atomic unsigned int
 		generation;           /* changes when peers must be checked again. Relaxed: the module has its lock */
 	_Atomic unsigned int reloads; /* how often the credentials have changed; relaxed too */
-	/* When a peer that we called last said that our certificate is revoked, and `reloads` then. Relaxed: they only advise. */
+	/* When a peer that we called last proved that our certificate is revoked, and `reloads` then. Relaxed: they only advise. */
 	_Atomic uint64_t revoked_ns;
 	_Atomic unsigned int revoked_reloads;
 	uint64_t reload_ns, recheck_ns; /* when those are due */
@@ -41,8 +41,9 @@ struct weft__session {
 	bool is_server;
 	unsigned char *out; /* our stream so far */
 	uint32_t out_bytes, in_bytes;
-	unsigned int reloads; /* of our credentials, when the last handshake with the peer began */
-	bool is_revoked;      /* the handshake failed because either side's certificate is */
+	unsigned int reloads;      /* of our credentials, when the last handshake with the peer began */
+	bool is_revoked;           /* the handshake failed because either side's certificate is */
+	uint64_t revocation_proof; /* a secret of both ends, which a server reveals if the client is revoked; 0: none */
 
 	/* Once it is done: */
 	struct weft__cipher *tx, *rx;

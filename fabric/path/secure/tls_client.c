@@ -16,8 +16,11 @@ static void fail(struct weft__connect_attempt *attempt, unsigned int refusal)
 	weft__attempt_end(attempt, -WEFT_EACCES, "the security handshake failed");
 }
 
-static void note_revocation(const struct weft__session *session)
+/* Anyone on the network can send a refusal, but only the authenticated listener has the proof. */
+static void note_revocation(const struct weft__session *session, uint64_t proof)
 {
+	if (!proof || proof != session->revocation_proof)
+		return;
 	atomic_store_explicit(&session->security->revoked_reloads, session->reloads, memory_order_relaxed);
 	atomic_store_explicit(&session->security->revoked_ns, weft_clock_now(weft_clock_real()), memory_order_relaxed);
 }
@@ -142,6 +145,6 @@ void weft__tls_client_on_refusal(struct weft__connect_attempt *attempt, const st
 	else
 		weft__refused_by_peer(attempt->device->opts.security, reason);
 	if (reason == WEFT__REFUSAL_REVOKED && attempt->session)
-		note_revocation(attempt->session);
+		note_revocation(attempt->session, refusal->incarnation);
 	fail(attempt, reason);
 }

@@ -93,10 +93,11 @@ static struct half_open *find_or_begin(struct weft__path_device *device, const s
 }
 
 static void refuse(struct weft__path_device *device, const struct weft__handshake *request,
-		   const struct weft_net_rx *packet, enum weft__refusal refusal)
+		   const struct weft_net_rx *packet, enum weft__refusal refusal, uint64_t proof)
 {
 	struct weft__handshake reply = {.form = WEFT__FORM_REFUSE,
 					.to_path = request->from_path,
+					.incarnation = proof,
 					.features = weft__device_mode(device),
 					.code = WEFT_EACCES,
 					.hello = {1, {(unsigned char)refusal}}};
@@ -166,7 +167,7 @@ static void on_piece(struct weft__path_device *device, const struct weft__handsh
 	if (!refusal)
 		refusal = complete(device, entry, *request, packet);
 	if (refusal)
-		refuse(device, request, packet, refusal);
+		refuse(device, request, packet, refusal, entry->session->revocation_proof);
 	drop(device, entry);
 }
 
@@ -184,6 +185,6 @@ bool weft__tls_server_on_request(struct weft__path_device *device, const struct 
 	if (request->form == WEFT__FORM_TLS && security && mode == weft__device_mode(device))
 		on_piece(device, request, packet);
 	else
-		refuse(device, request, packet, weft__tls_refuse_mode(device, mode));
+		refuse(device, request, packet, weft__tls_refuse_mode(device, mode), 0);
 	return true;
 }
