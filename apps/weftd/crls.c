@@ -95,6 +95,8 @@ static void request_chunk(struct crls *crls)
 
 static void on_offer(struct crls *crls, uint64_t member, const struct crl_header *header)
 {
+	if (member == crls->fetch.member && header->hash != crls->fetch.of.hash)
+		end_fetch(crls); /* it no longer has that text */
 	if (header->hash == crls->own.hash || !header->total_bytes || header->total_bytes > TEXT_MAX_BYTES ||
 	    (crls->fetch.of.text && weft_worker_now(crls->worker) < crls->fetch.progress_ns + STALL_NS))
 		return;
