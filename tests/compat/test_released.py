@@ -237,6 +237,7 @@ def test_a_member_joins_by_a_snapshot_of_the_other_version(founding, joining, ve
     cluster.stop(last)
     for _ in range(3):
         values.write(others[0], founding, 500_000)
+    succeed(others[0], "config", "set", "-n", "leased", "key", 1, "--ttl", "1h")  # only new members store its holder
     for host in others:
         succeed(host, "config", "get", "key2")
         succeed(host, "raft", "snapshot")
@@ -245,6 +246,7 @@ def test_a_member_joins_by_a_snapshot_of_the_other_version(founding, joining, ve
     cluster.start(last, weftd=versions[joining].weftd)
     eventually(lambda: json.loads(succeed(last, "raft", "status", "--json"))["snapshot_index"] > 0,
                "a snapshot arrives")
+    assert succeed(last, "config", "get", "-n", "leased", "key") == "1\n"
     values.check()
 
 
