@@ -92,24 +92,19 @@ int access_authorize(const struct weft_access_request *given, void *user)
 	return rc;
 }
 
-/* Other hosts cannot refuse a change once it is made, so a host without certificate rules applies the leader's. */
-int access_authorize_state(const struct weft_access_request *request, void *user)
+int access_authorize_local(const struct weft_access_request *request, void *user)
 {
 	struct access *access = user;
-	bool has_rules, follows_leader;
+	bool has_rules;
 	int rc = 0;
 
-	/* The change would spread as soon as the host has a new certificate. */
-	if (request->is_write && weft_node_is_revoked(access->node))
-		return weft_set_error(WEFT_EACCES, "the certificate of member %s is revoked: issue a new one",
-				      access->member);
 	pthread_mutex_lock(&access->lock);
 	has_rules = access->rules;
-	follows_leader = !rules_have_certificates(access->rules);
-	if (follows_leader && access->leader_rules &&
-	    !rules_allow_certificate(access->leader_rules, access->member, request))
+	if (access->exclusion && request->is_write) /* the change would be lost, or spread after a readmission */
+		rc = weft_set_error(WEFT_EACCES, "member %s %s", access->member, access->exclusion);
+	else if (access->leader_rules && !rules_allow_certificate(access->leader_rules, access->member, request))
 		rc = deny(access, request, access->member, NULL);
-	else if (follows_leader && access->awaits_leader_rules && request->is_write)
+	else if (access->awaits_leader_rules && request->is_write)
 		rc = weft_set_error(WEFT_EAGAIN, "weftd is starting");
 	pthread_mutex_unlock(&access->lock);
 	return rc == 0 && has_rules ? access_authorize(request, access) : rc;

@@ -8,18 +8,17 @@
 #include "rules.h"
 
 #include <pthread.h>
-#include <weft/node.h>
 
 struct access {
 	const char *member; /* this one's name */
 	uint32_t own_uid;
 	pthread_mutex_t lock; /* for the rest */
 	struct weft_value *rules;
-	struct weft_value *leader_rules; /* its certificate rules, or NULL */
+	struct weft_value *leader_rules; /* its certificate rules; NULL if this host has its own, or leads */
 	bool awaits_leader_rules;
+	const char *exclusion;    /* why the other hosts shut this one out, or NULL */
 	uint64_t logged_until_ns; /* each line moves it on */
 	unsigned int unlogged;
-	struct weft_node *node; /* the overlay's thread sets and uses it */
 };
 
 /* Keeps member, and takes rules. */
@@ -29,7 +28,10 @@ void access_fini(struct access *access);
 bool access_replace(struct access *access, struct weft_value **rules);
 /* Its user is the struct access. Logs what it denies. */
 weft_authorize_fn access_authorize;
-/* The same for replicated data, with or without rules. -WEFT_EAGAIN: the leader's rules are not known yet. */
-weft_authorize_fn access_authorize_state;
+/*
+ * The same, with or without rules, for what no other host can check: replicated data and backups. -WEFT_EAGAIN: the leader's rules
+ * are not known yet.
+ */
+weft_authorize_fn access_authorize_local;
 
 #endif

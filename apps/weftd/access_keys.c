@@ -9,6 +9,9 @@
 #define REMOVED_PREFIX ACCESS_NAMESPACE "/" ACCESS_REMOVED_FOLDER
 #define KEY_BYTES 2048                     /* holds any key, or the search would not advance */
 #define RULES_WAIT_NS UINT64_C(3000000000) /* no longer, since replicated data must work without a leader */
+#define PROBLEM_NS UINT64_C(2000000000)
+#define REVOKED "is revoked: issue a new certificate"
+#define REMOVED "was removed from the cluster: see `weft raft add`"
 
 static struct {
 	pthread_mutex_t lock;
@@ -33,7 +36,10 @@ static void load_rules(const struct weft_member *member, struct access *access, 
 	static uint64_t revision;
 	struct weft_config_entry entry = {0};
 	struct weft_value *rules = NULL;
-	int rc = weft_member_config_get(member, ACCESS_NAMESPACE, ACCESS_RULES_PATH, buffer, sizeof buffer, &entry);
+	bool follows_leader = !rules_have_certificates(access->rules) && !weft_member_leader_term(member);
+	int rc = !follows_leader ? -WEFT_ENOENT
+				 : weft_member_config_get(member, ACCESS_NAMESPACE, ACCESS_RULES_PATH, buffer,
+							  sizeof buffer, &entry);
 	bool has_changed = entry.revision != revision;
 
 	revision = entry.revision;
@@ -47,7 +53,7 @@ static void load_rules(const struct weft_member *member, struct access *access, 
 		has_changed = false;
 	}
 	pthread_mutex_lock(&access->lock);
-	access->awaits_leader_rules = is_waiting;
+	access->awaits_leader_rules = is_waiting && !rules_have_certificates(access->rules);
 	if (has_changed) {
 		weft_value_free(&access->leader_rules);
 		access->leader_rules = rules;
@@ -110,6 +116,21 @@ static void load_removed(const struct weft_member *member, const char *self)
 	pthread_mutex_unlock(&excluded.lock);
 }
 
+static void check_self(struct weft_member *member, struct access *access)
+{
+	const struct weft_access_request all = {.resource = WEFT_RESOURCE_CONFIG, .name = "*", .is_write = true};
+	bool is_revoked = weft_node_is_revoked(weft_member_node(member));
+
+	if (is_revoked)
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "host", access->member, PROBLEM_NS, REVOKED);
+	else if (access->leader_rules && !rules_allow_certificate(access->leader_rules, access->member, &all))
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "host", access->member, PROBLEM_NS,
+				   "lacks the certificate rules that limit it: copy the leader's");
+	pthread_mutex_lock(&access->lock);
+	access->exclusion = is_revoked ? REVOKED : weft_member_is_removed(member) ? REMOVED : NULL;
+	pthread_mutex_unlock(&access->lock);
+}
+
 void access_keys_follow(struct weft_member *member, const struct setup *setup)
 {
 	static uint64_t wait_end_ns;
@@ -120,4 +141,5 @@ void access_keys_follow(struct weft_member *member, const struct setup *setup)
 	wait_end_ns = wait_end_ns ?: now_ns + RULES_WAIT_NS;
 	load_rules(member, setup->member.authorize_user, now_ns < wait_end_ns);
 	load_removed(member, setup->node.name);
+	check_self(member, setup->member.authorize_user);
 }

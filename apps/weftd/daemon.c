@@ -4,6 +4,7 @@
  */
 #include "daemon.h"
 
+#include "access_keys.h"
 #include "watch.h"
 
 #include <errno.h>
@@ -268,6 +269,14 @@ static void introduce(const struct daemon *daemon, const struct cores *cores)
 			 "no discovery: it waits to be found; founders 1 would begin a cluster");
 }
 
+static int authorize_backup(const struct weft_access_request *request, void *access)
+{
+	struct daemon *daemon = WEFT_CONTAINER_OF(access, struct daemon, access);
+
+	access_keys_follow(daemon->member, daemon->setup); /* without an overlay, nothing else does */
+	return access_authorize_local(request, access);
+}
+
 int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores)
 {
 	struct daemon daemon = {.origins = origins, .setup = setup, .remark = ""};
@@ -275,6 +284,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 
 	setup->member.authorize = setup->rules ? access_authorize : NULL;
 	setup->member.authorize_user = &daemon.access;
+	setup->member.authorize_backup = authorize_backup;
 	access_init(&daemon.access, setup->node.name, &setup->rules);
 	if (rc == 0)
 		rc = prepare_process();

@@ -68,6 +68,7 @@ int metrics_query_add(struct queries *queries, const char *name)
 	queries_add_kind(queries, &(struct query_kind){.name = "metrics",
 						       .answer = answer,
 						       .merge = merge,
+						       .is_open = true,
 						       .is_slow = true,
 						       .user = (void *)name});
 	return 0;

@@ -206,12 +206,11 @@ static int attach(struct overlay *overlay)
 					      .idle = place ? place->idle : overlay->setup->node.idle,
 					      .link_idle_ns = LINK_IDLE_NS,
 					      .initial_memory_bytes = 1 << 20};
-	const struct weft_state_service_opts state = {sizeof state, access_authorize_state, events_emit,
+	const struct weft_state_service_opts state = {sizeof state, access_authorize_local, events_emit,
 						      overlay->setup->member.authorize_user,
 						      overlay->setup->member.data_dir};
 	int rc = cores_bind_overlay(overlay->cores, overlay->setup);
 
-	((struct access *)state.user)->node = overlay->node;
 	summary_query_add(overlay->queries, &overlay->summary, weft_node_name(overlay->node));
 	if (rc == 0)
 		rc = weft_attach_with(overlay->node, WEFT_MEMBERS_WORKER, &opts, &overlay->worker);

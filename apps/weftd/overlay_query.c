@@ -49,10 +49,8 @@ static int start(struct overlay_api *api, const struct weft_rx *rx, json_t *requ
 	json_t *copy = json_deep_copy(request);
 	int rc = !kind ? -WEFT_EINVAL : query && copy ? 0 : -WEFT_ENOMEM;
 
-	if (rc == 0 && kind->admit)
-		rc = kind->admit(rx, json_object_get(copy, "request"), kind->user);
 	if (rc == 0)
-		rc = query_start(api->queries, copy, on_done, query);
+		rc = kind->is_open ? query_start(api->queries, copy, on_done, query) : -WEFT_EACCES;
 	json_decref(copy);
 	if (rc != 0) {
 		free(query);

@@ -28,8 +28,7 @@ struct query_kind {
 	json_t *(*answer)(const json_t *request, void *user);
 	/* Gives the merger of an array of two or more answers, each of which may be merged already. It may change them. */
 	json_t *(*merge)(const json_t *request, json_t *answers, void *user);
-	/* Optional: checks, and may change, a local program's request before it spreads. 0 or an error for the program. */
-	int (*admit)(const struct weft_rx *rx, json_t *request, void *user);
+	bool is_open; /* to every local program, and not only to members; see grants.h */
 	bool is_slow; /* answer and, as a rule, merge run on a background thread, so that they delay no probe */
 	/* Optional, with is_slow: runs first, on the overlay's thread, and gives what answer gets in place of request. */
 	json_t *(*prepare)(const struct weft_mesh *mesh);

@@ -38,6 +38,7 @@ void summary_query_add(struct queries *queries, struct host_summary *summary, co
 	queries_add_kind(queries, &(struct query_kind){.name = SUMMARY_QUERY_KIND,
 						       .answer = answer,
 						       .merge = merge,
+						       .is_open = true,
 						       .is_slow = true,
 						       .prepare = list_neighbours,
 						       .user = summary});

@@ -27,15 +27,27 @@ TYPES = {
 }
 
 
+def rows_of(part):
+    table = (SOURCE / "fabric/include/weft_internal/grants.h").read_text().split(f"WEFT__{part}_GRANTS(X)")[1]
+    return dict(re.findall(r"X\((?:PB__\w+WHAT_+)?(\S+), +(\w+)", table.split("\n\n")[0]))
+
+
 @pytest.mark.parametrize("part", TYPES)
 def test_every_request_type_has_a_row(part):
     file, block, item = TYPES[part]
     source = re.sub(r"/\*.*?\*/|//[^\n]*", "", (SOURCE / file).read_text(), flags=re.S)
     types = {name.upper() for name in re.findall(item, re.search(block, source, re.S)[1])}
-    table = (SOURCE / "fabric/include/weft_internal/grants.h").read_text().split(f"WEFT__{part}_GRANTS(X)")[1]
-    rows = dict(re.findall(r"X\((?:PB__\w+WHAT_+)?(\S+), +(\w+)", table.split("\n\n")[0]))
+    rows = rows_of(part)
     assert types and types == {name.upper() for name in rows}
     assert part != "OVERLAY" or set(rows.values()) == {"OPEN"}
+
+
+def test_every_kind_of_query_has_a_row():
+    source = "".join(file.read_text() for file in (SOURCE / "apps/weftd").rglob("*.[ch]"))
+    macros = dict(re.findall(r'#define (\w+) ("\w+")', source))
+    kinds = re.findall(r"struct query_kind(?:\)| \w+ = )\{\s*(?:\.name = )?([^,]+)([^}]*)", source)
+    assert kinds and rows_of("QUERY") == {macros.get(name, name): "OPEN" if ".is_open" in fields else "MEMBERS_ONLY"
+                                          for name, fields in kinds}
 
 
 def write_rules(directory, *rules):
@@ -190,6 +202,10 @@ def test_other_hosts_contain_a_limited_host_that_has_no_rules(cluster, role):
     cluster.await_ready()
     for change in ("add", "h2", "--role", "voter"), ("transfer",), ("remove", "h1"):
         denied(limited, "certificate h2 may not write config:*", "weft", "raft", *change, "--timeout", "60s")
+
+    denied(limited, "the rules of the leader must grant it", "weft", "backup", "limited.backup")
+    trusted.run("weft", "backup", "trusted.backup")
+    eventually(lambda: "h2 lacks the certificate rules" in succeed(first, "top", "-n", 1), "the problem")
 
     worker = first.start("weft", "work", "serve", "jobs", "--", "cat")
     submit = "weft", "work", "submit", "jobs", "--fast", "--timeout", "60s"

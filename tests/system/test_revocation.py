@@ -5,7 +5,7 @@ import base64
 import pytest
 
 from cluster import states, succeed
-from harness import eventually
+from harness import BUILD, eventually
 
 RELOADED = "reloaded the credentials"
 # step-ca's CRLs name a distribution point that its certificates lack.
@@ -77,6 +77,7 @@ def test_a_crl_on_one_host_reaches_the_others_and_stops_the_revoked_hosts_writes
     eventually(lambda: "is revoked" in revoked.run("weft", "state", "set", "early", 1, check=False).stderr,
                "a refused write")
     assert revoked.run("weft", "state", "set", "refused", 1, check=False).returncode != 0
+    eventually(lambda: "h3 is revoked" in revoked.run("weft", "top", "--local", "-n", 1).stdout, "the problem")
 
     cluster.restart(second)
     second.member.expect(RELOADED)
@@ -84,6 +85,12 @@ def test_a_crl_on_one_host_reaches_the_others_and_stops_the_revoked_hosts_writes
     succeed(revoked, "state", "set", "renewed", 1)
     succeed(first, "state", "get", "renewed")
     assert first.run("weft", "state", "get", "refused", check=False).returncode != 0
+
+
+def test_a_node_believes_only_an_authentic_refusal(host):
+    for command in ("init",), ("issue", "caller"), ("revoke", "caller"), ("issue", "listener"):
+        host.run("weft", "pki", *command)
+    host.run(BUILD / "tests/fabric/path/refusal_probe", env={"WEFT_MODULE_PATH": str(BUILD)})
 
 
 def test_a_node_imports_only_newer_crls_that_its_ca_has_signed(host, program):
@@ -126,6 +133,8 @@ def test_a_removed_host_loses_all_services_until_it_is_added_again(cluster, prog
     succeed(first, "raft", "remove", "h2")
     eventually(lambda: states(first).get("h2") in ("dead", "left"), "h2 is out of the overlay")
     caller.expect("withdrawn our credentials")
+    eventually(lambda: "was removed" in removed.run("weft", "state", "set", "outside", 1, check=False).stderr,
+               "a refused write")
     first.run("weft", "state", "set", "inside", 1)
     cluster.stop(removed)
     cluster.start(removed).expect("was removed from the cluster")

@@ -149,16 +149,7 @@ static json_t *merge(const json_t *request, json_t *answers, void *user)
 	return merged;
 }
 
-/* Each answer ages the history, so programs must not ask. */
-static int refuse(const struct weft_rx *rx, json_t *request, void *user)
-{
-	(void)rx;
-	(void)request;
-	(void)user;
-	return -WEFT_EACCES;
-}
-
-const struct query_kind health_query = {"health", answer, merge, refuse, .is_slow = true};
+const struct query_kind health_query = {"health", answer, merge, .is_slow = true};
 
 /* ---- on the leader ---- */
 

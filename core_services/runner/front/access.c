@@ -233,10 +233,13 @@ bool weft__front_limits_member(const struct front *front, const char *member)
 
 int weft__guest_authorize_backup(const struct guest *guest)
 {
+	const struct weft_member_opts *opts = guest->front->opts;
+	weft_authorize_fn *authorize = opts->authorize_backup ?: opts->authorize;
 	struct weft__grant config = frame_grants[FRAME_BACKUP], registry = config;
 
 	registry.resource = WEFT_RESOURCE_REGISTRY;
-	return ask(guest->front, config, request_of(guest)) ?: ask(guest->front, registry, request_of(guest));
+	return weft__grant_check(config, request_of(guest), authorize, opts->authorize_user)
+		       ?: weft__grant_check(registry, request_of(guest), authorize, opts->authorize_user);
 }
 
 bool weft__guest_may_submit(const struct guest *guest, const char *ns)

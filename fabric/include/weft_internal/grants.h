@@ -123,7 +123,13 @@ struct weft__grant {
 	X("status",  OPEN) \
 	X("survey",  OPEN) \
 	X("ping",    OPEN) \
-	X("query",   OPEN)
+	X("query",   OPEN) /* and the row of its kind */
+
+/* Cluster-wide queries. A kind that is not open is denied to programs, even without rules. */
+#define WEFT__QUERY_GRANTS(X) \
+	X("metrics", OPEN) \
+	X("summary", OPEN) \
+	X("health",  MEMBERS_ONLY) /* each answer ages the history */
 
 #define WEFT__GRANT_OPEN {.scope = WEFT__SCOPE_OPEN}
 #define WEFT__GRANT_MEMBERS_ONLY {.scope = WEFT__SCOPE_DENIED}
