@@ -25,6 +25,8 @@ struct floor_opts {
 	uint64_t iterations; /* counted ones; 0 = each test's own default */
 	uint64_t warmup;     /* run before and not counted; 0 = a tenth of iterations */
 	uint64_t timeout_ns; /* the whole test is killed after this; default 10 s */
+	/* Ring, rate and handover tests count for at most this long, after at most a tenth of it as warm-up; 0 = no limit */
+	uint64_t duration_ns;
 };
 void floor_opts_init(struct floor_opts *opts, size_t size);
 

@@ -2,6 +2,7 @@
 /*
  * How fast one core copies memory, and how fast two pass buffers on that one fills and the other reads, without a copy.
  */
+#include "limit.h"
 #include "pair_private.h"
 
 #include <weft/clock.h>
@@ -17,8 +18,7 @@
 struct copy_benchmark {
 	_Alignas(FLOOR_LINE) _Atomic uint64_t filled; /* buffers handed over; written by the sender */
 	_Alignas(FLOOR_LINE) _Atomic uint64_t taken;  /* buffers read; written by the receiver */
-	_Alignas(FLOOR_LINE) uint64_t iterations;
-	uint64_t warmup;
+	struct floor_limit limit;
 	size_t bytes;
 	unsigned int buffers;
 	uint64_t start_ticks, end_ticks;
@@ -34,7 +34,7 @@ static uint64_t *buffer_at(struct copy_benchmark *copy, uint64_t index)
 static void copier(void *shared)
 {
 	struct copy_benchmark *copy = shared;
-	uint64_t total = copy->warmup + copy->iterations;
+	uint64_t total = floor_limit_total(&copy->limit);
 
 	memset(buffer_at(copy, 0), 1, copy->bytes);
 	copy->start_ticks = weft_clock_ticks();
@@ -42,7 +42,7 @@ static void copier(void *shared)
 		memcpy(buffer_at(copy, 1), buffer_at(copy, 0), copy->bytes);
 		/* The copy has to happen each time. */
 		__asm__ volatile("" ::: "memory");
-		if (i + 1 == copy->warmup)
+		if (i + 1 == floor_limit_warmup(&copy->limit))
 			copy->start_ticks = weft_clock_ticks();
 	}
 	copy->end_ticks = weft_clock_ticks();
@@ -51,12 +51,13 @@ static void copier(void *shared)
 static void filler(void *shared)
 {
 	struct copy_benchmark *copy = shared;
-	uint64_t total = copy->warmup + copy->iterations;
 	size_t words = copy->bytes / sizeof(uint64_t);
 
-	for (uint64_t i = 0; i < total; i++) {
+	for (uint64_t i = 0; i < floor_limit_total(&copy->limit); i++) {
 		uint64_t *buffer = buffer_at(copy, i);
 
+		if (copy->limit.duration_ticks && i % copy->buffers == 0)
+			floor_limit_check(&copy->limit, i, weft_clock_ticks());
 		/* Pairs with the release in reader. */
 		while (i - atomic_load_explicit(&copy->taken, memory_order_acquire) >= copy->buffers)
 			;
@@ -70,10 +71,10 @@ static void filler(void *shared)
 static void reader(void *shared)
 {
 	struct copy_benchmark *copy = shared;
-	uint64_t sum = 0, total = copy->warmup + copy->iterations;
+	uint64_t sum = 0;
 	size_t words = copy->bytes / sizeof(uint64_t);
 
-	for (uint64_t i = 0; i < total; i++) {
+	for (uint64_t i = 0; i < floor_limit_total(&copy->limit); i++) {
 		const uint64_t *buffer = buffer_at(copy, i);
 
 		/* Pairs with the release in filler. */
@@ -83,7 +84,7 @@ static void reader(void *shared)
 			sum += buffer[w];
 		/* Pairs with the acquire in filler. */
 		atomic_store_explicit(&copy->taken, i + 1, memory_order_release);
-		if (i + 1 == copy->warmup)
+		if (i + 1 == floor_limit_warmup(&copy->limit))
 			copy->start_ticks = weft_clock_ticks();
 	}
 	copy->end_ticks = weft_clock_ticks();
@@ -94,14 +95,14 @@ static uint64_t sum_expected(const struct copy_benchmark *copy)
 {
 	uint64_t sum = 0, words = copy->bytes / sizeof(uint64_t);
 
-	for (uint64_t i = 0; i < copy->warmup + copy->iterations; i++)
+	for (uint64_t i = 0; i < floor_limit_total(&copy->limit); i++)
 		sum += words * i + words * (words - 1) / 2;
 	return sum;
 }
 
 static void rate_of(const struct copy_benchmark *copy, struct floor_rate *out)
 {
-	out->messages = copy->iterations;
+	out->messages = floor_limit_counted(&copy->limit);
 	out->seconds = weft_clock_ticks_to_ns(copy->end_ticks - copy->start_ticks) / 1e9;
 	out->messages_per_second = (double)out->messages / out->seconds;
 	out->bytes_per_second = out->messages_per_second * (double)copy->bytes;
@@ -118,8 +119,7 @@ static int copy_run(const struct floor_opts *opts, size_t bytes, unsigned int bu
 	if (err)
 		return err;
 	copy = shared;
-	copy->iterations = opts->iterations;
-	copy->warmup = opts->warmup ? opts->warmup : 1;
+	floor_limit_init(&copy->limit, opts);
 	copy->bytes = bytes;
 	copy->buffers = buffers;
 	err = floor__pair_run(opts, alone ? copier : filler, alone ? NULL : reader, shared);

@@ -3,6 +3,7 @@
  * One way through a ring of one-line slots, as fast as it goes: with a shared tail published every so many messages, or
  * with a sequence number in each slot. The consumer gives room back each quarter of the ring.
  */
+#include "limit.h"
 #include "pair_private.h"
 
 #include <weft/clock.h>
@@ -33,8 +34,7 @@ struct marked {
 struct ring {
 	_Alignas(FLOOR_LINE) _Atomic uint64_t tail; /* written by the producer */
 	_Alignas(FLOOR_LINE) _Atomic uint64_t head; /* written by the consumer */
-	_Alignas(FLOOR_LINE) uint64_t messages;
-	uint64_t warmup;
+	struct floor_limit limit;
 	unsigned int burst;
 	_Alignas(FLOOR_LINE) uint64_t start_ticks; /* the consumer's, as the last of the warm-up arrives */
 	uint64_t end_ticks, sum;
@@ -60,14 +60,24 @@ static inline void give_room(struct ring *ring, uint64_t taken)
 		atomic_store_explicit(&ring->head, taken, memory_order_release);
 }
 
+/* Once per lap, so that reading the clock does not lower the rate. */
+static inline void check_time(struct ring *ring, uint64_t sequence, uint64_t *total)
+{
+	if (sequence % SLOTS)
+		return;
+	floor_limit_check(&ring->limit, sequence, weft_clock_ticks());
+	*total = floor_limit_total(&ring->limit);
+}
+
 static void tail_sender(void *shared)
 {
 	struct ring *ring = shared;
-	uint64_t head = 0, total = ring->warmup + ring->messages, burst = ring->burst, left = burst;
+	uint64_t head = 0, total = floor_limit_total(&ring->limit), burst = ring->burst, left = burst;
 
 	for (uint64_t i = 0; i < total; i++) {
 		uint64_t *words = ring->lines[i % SLOTS].words;
 
+		check_time(ring, i, &total);
 		if (i - head >= SLOTS) {
 			/* Full: what is written has to be seen, or both would wait. Pairs with tail_receiver. */
 			atomic_store_explicit(&ring->tail, i, memory_order_release);
@@ -89,9 +99,9 @@ static void tail_sender(void *shared)
 static void tail_receiver(void *shared)
 {
 	struct ring *ring = shared;
-	uint64_t tail = 0, sum = 0, warmup = ring->warmup, total = warmup + ring->messages;
+	uint64_t tail = 0, sum = 0;
 
-	for (uint64_t i = 0; i < total; i++) {
+	for (uint64_t i = 0; i < floor_limit_total(&ring->limit); i++) {
 		const uint64_t *words = ring->lines[i % SLOTS].words;
 
 		/* Pairs with the releases in tail_sender. */
@@ -100,7 +110,7 @@ static void tail_receiver(void *shared)
 		for (unsigned int w = 0; w < WORDS; w++)
 			sum += words[w];
 		give_room(ring, i + 1);
-		if (i + 1 == warmup)
+		if (i + 1 == floor_limit_warmup(&ring->limit))
 			ring->start_ticks = weft_clock_ticks();
 	}
 	ring->end_ticks = weft_clock_ticks();
@@ -110,11 +120,12 @@ static void tail_receiver(void *shared)
 static void marked_sender(void *shared)
 {
 	struct ring *ring = shared;
-	uint64_t head = 0, total = ring->warmup + ring->messages;
+	uint64_t head = 0, total = floor_limit_total(&ring->limit);
 
 	for (uint64_t i = 0; i < total; i++) {
 		struct marked *slot = &ring->marked[i % SLOTS];
 
+		check_time(ring, i, &total);
 		wait_room(ring, i, &head);
 		for (unsigned int w = 0; w < WORDS - 1; w++)
 			slot->words[w] = i + w;
@@ -126,9 +137,9 @@ static void marked_sender(void *shared)
 static void marked_receiver(void *shared)
 {
 	struct ring *ring = shared;
-	uint64_t sum = 0, warmup = ring->warmup, total = warmup + ring->messages;
+	uint64_t sum = 0;
 
-	for (uint64_t i = 0; i < total; i++) {
+	for (uint64_t i = 0; i < floor_limit_total(&ring->limit); i++) {
 		struct marked *slot = &ring->marked[i % SLOTS];
 
 		/* Pairs with the release in marked_sender. */
@@ -137,7 +148,7 @@ static void marked_receiver(void *shared)
 		for (unsigned int w = 0; w < WORDS - 1; w++)
 			sum += slot->words[w];
 		give_room(ring, i + 1);
-		if (i + 1 == warmup)
+		if (i + 1 == floor_limit_warmup(&ring->limit))
 			ring->start_ticks = weft_clock_ticks();
 	}
 	ring->end_ticks = weft_clock_ticks();
@@ -168,15 +179,14 @@ int floor_rate(const struct floor_opts *opts, unsigned int burst, struct floor_r
 	if ((err = floor__shared_map(sizeof *ring, &shared)))
 		return err;
 	ring = shared;
-	ring->messages = checked.iterations;
-	ring->warmup = checked.warmup ? checked.warmup : 1;
+	floor_limit_init(&ring->limit, &checked);
 	ring->burst = burst;
 	err = floor__pair_run(&checked, burst ? tail_sender : marked_sender, burst ? tail_receiver : marked_receiver,
 			      shared);
-	if (!err && ring->sum != sum_expected(ring->warmup + ring->messages, words))
+	if (!err && ring->sum != sum_expected(floor_limit_total(&ring->limit), words))
 		err = weft_set_error(WEFT_EIO, "the floor's ring read other bytes than were written");
 	if (!err) {
-		out->messages = ring->messages;
+		out->messages = floor_limit_counted(&ring->limit);
 		out->seconds = weft_clock_ticks_to_ns(ring->end_ticks - ring->start_ticks) / 1e9;
 		out->messages_per_second = (double)out->messages / out->seconds;
 		out->bytes_per_second = out->messages_per_second * (double)(words * sizeof(uint64_t));

@@ -5,6 +5,7 @@
  * A ring slot is as many lines as the message needs: the sequence number first, the payload behind it. The producer
  * writes the payload and then the sequence number with release; the consumer spins on that number alone.
  */
+#include "limit.h"
 #include "pair_private.h"
 #include "timing.h"
 
@@ -21,8 +22,7 @@ struct ring_benchmark_slot {
 };
 
 struct pingpong {
-	uint64_t rounds; /* warm-up and counted */
-	uint64_t warmup;
+	struct floor_limit limit;
 	size_t words;  /* payload, in 8 bytes */
 	size_t stride; /* of a slot, in bytes */
 	uint64_t sum;  /* of what the sender read; makes the reads real, and is checked */
@@ -62,16 +62,17 @@ static void ring_sender(void *shared)
 	struct pingpong *p = shared;
 	struct floor_timing timing;
 	size_t words = p->words, stride = p->stride;
-	uint64_t sum = 0, warmup = p->warmup, rounds = p->rounds;
+	uint64_t sum = 0;
 
 	/* A page that is touched for the first time in this process would count as a slow round trip, one in 1024. */
 	memset(p->spans, 1, p->span_count * sizeof *p->spans);
 	floor_timing_start(&timing, p->spans);
-	for (uint64_t i = 1; i <= rounds; i++) {
+	for (uint64_t i = 1; i <= floor_limit_total(&p->limit); i++) {
+		floor_limit_check(&p->limit, i - 1, timing.last);
 		slot_send(slot_at(p->there, stride, i), words, i);
 		sum += slot_receive(slot_at(p->back, stride, i), words, i);
 		floor_timing_mark(&timing);
-		if (i == warmup)
+		if (i == floor_limit_warmup(&p->limit))
 			floor_timing_start(&timing, p->spans);
 	}
 	p->sum = sum;
@@ -81,13 +82,13 @@ static void ring_receiver(void *shared)
 {
 	struct pingpong *p = shared;
 	size_t words = p->words, stride = p->stride;
-	uint64_t sum = 0, expected = 0, rounds = p->rounds;
+	uint64_t sum = 0, expected = 0;
 
-	for (uint64_t i = 1; i <= rounds; i++) {
+	for (uint64_t i = 1; i <= floor_limit_total(&p->limit); i++) {
 		sum += slot_receive(slot_at(p->there, stride, i), words, i);
 		slot_send(slot_at(p->back, stride, i), words, i);
 	}
-	for (uint64_t i = 1; i <= rounds; i++)
+	for (uint64_t i = 1; i <= floor_limit_total(&p->limit); i++)
 		expected += words * i + words * (words - 1) / 2;
 	/* The receiver's own sum is checked here, the sender's by the parent. */
 	p->sum_expected = sum == expected ? expected : ~expected;
@@ -108,7 +109,8 @@ static int pingpong_run(const struct floor_opts *opts, size_t payload_bytes, str
 	if (err)
 		return err;
 	p = shared;
-	*p = (struct pingpong){.rounds = opts->iterations + opts->warmup, .warmup = opts->warmup, .stride = stride};
+	*p = (struct pingpong){.stride = stride};
+	floor_limit_init(&p->limit, opts);
 	p->words = payload_bytes / sizeof(uint64_t);
 	p->there = (unsigned char *)shared + 4096;
 	p->back = p->there + ring_bytes;
@@ -118,7 +120,7 @@ static int pingpong_run(const struct floor_opts *opts, size_t payload_bytes, str
 	if (!err && p->sum != p->sum_expected)
 		err = weft_set_error(WEFT_EIO, "the floor's ping-pong read other bytes than were written");
 	if (!err)
-		err = floor_timing_finish(p->spans, opts->iterations, histogram, out);
+		err = floor_timing_finish(p->spans, floor_limit_counted(&p->limit), histogram, out);
 	floor__shared_unmap(shared, bytes);
 	return err;
 }

@@ -35,6 +35,9 @@ set_tests_properties(registry_test PROPERTIES TIMEOUT 300 LABELS "apps;once" ENV
 
 weft_unit_test(floor_fork_ut base SOURCES "${PROJECT_SOURCE_DIR}/apps/floor/fork.c" LABELS once)
 target_include_directories(floor_fork_ut PRIVATE $<TARGET_PROPERTY:weft_floor,INTERFACE_INCLUDE_DIRECTORIES>)
+file(GLOB floor_sources "${PROJECT_SOURCE_DIR}/apps/floor/*.c")
+weft_unit_test(floor_limit_ut numa SOURCES ${floor_sources} LABELS once)
+target_include_directories(floor_limit_ut PRIVATE $<TARGET_PROPERTY:weft_floor,INTERFACE_INCLUDE_DIRECTORIES>)
 
 # The daemon.
 add_executable(notified notified.c)

@@ -12,12 +12,14 @@
 #define BURST_MAX 256u
 #define MOVED_BYTES ((size_t)1 << 30)
 #define FEW_BYTES ((size_t)16 << 20)
+#define DURATION_NS UINT64_C(1000000000)
 
 static void floor_opts_of(const struct perf *perf, struct floor_opts *out)
 {
 	floor_opts_init(out, sizeof *out);
 	out->sender_core = perf->opts.core_client;
 	out->receiver_core = perf->opts.core_server;
+	out->duration_ns = DURATION_NS;
 }
 
 static bool on_two_cores(const struct perf *perf)
