@@ -60,10 +60,12 @@ static struct put_off *make(struct weft__put_offs *offs, const void *port, const
 	return put_off;
 }
 
-void weft__put_offs_init(struct weft__put_offs *offs, const char *driver, struct weft_worker *runner)
+void weft__put_offs_init(struct weft__put_offs *offs, const char *driver, struct weft_worker *runner,
+			 uint64_t connect_timeout_ns)
 {
 	offs->driver = driver;
 	offs->runner = runner;
+	offs->limit_ns = connect_timeout_ns > WEFT__PUT_OFF_NS ? connect_timeout_ns : WEFT__PUT_OFF_NS;
 	weft_list_init(&offs->peers);
 }
 
@@ -84,14 +86,14 @@ int weft__put_off(struct weft__put_offs *offs, const void *port, const char *to,
 	if (!put_off)
 		return error;
 	put_off->last_ns = now_ns;
-	if (now_ns - put_off->since_ns < WEFT__PUT_OFF_NS)
+	if (now_ns - put_off->since_ns < offs->limit_ns)
 		return error;
 	if (!put_off->said)
 		weft_log(
 			WEFT_LOG_WARN, offs->driver,
 			"node %s puts us off error %s seconds %u action whoever does not wait for it is told: find out "
 			"what it does",
-			to, weft_error_name(error), (unsigned int)(WEFT__PUT_OFF_NS / 1000000000));
+			to, weft_error_name(error), (unsigned int)(offs->limit_ns / 1000000000));
 	put_off->said = true;
 	return -WEFT_ETIMEDOUT;
 }

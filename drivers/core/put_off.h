@@ -18,13 +18,15 @@
 struct weft__put_offs {
 	const char *driver; /* for people */
 	struct weft_worker *runner;
+	uint64_t limit_ns; /* the connect timeout, but at least WEFT__PUT_OFF_NS */
 	struct weft_list peers;
 };
 
-void weft__put_offs_init(struct weft__put_offs *offs, const char *driver, struct weft_worker *runner);
+void weft__put_offs_init(struct weft__put_offs *offs, const char *driver, struct weft_worker *runner,
+			 uint64_t connect_timeout_ns);
 /*
  * What a connect to that peer has come to (0: a path), as its worker is to be told: -WEFT_ETIMEDOUT when the peer has said
- * nothing but "not now" (-WEFT_EBUSY, -WEFT_EAGAIN) for WEFT__PUT_OFF_NS, else as it is.
+ * nothing but "not now" (-WEFT_EBUSY, -WEFT_EAGAIN) for limit_ns, else as it is.
  */
 int weft__put_off(struct weft__put_offs *offs, const void *port, const char *to, int error);
 /* Forgets what was said to a port, or to all (NULL). */

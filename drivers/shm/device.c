@@ -55,7 +55,7 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 	device->listen_fd = -1;
 	device->enough_said_to = -1;
 	weft_list_init(&device->attaches);
-	weft__put_offs_init(&device->put_offs, "shm", opts->runner);
+	weft__put_offs_init(&device->put_offs, "shm", opts->runner, opts->connect_timeout_ns);
 	weft_list_init(&device->ports);
 	weft_list_init(&device->paths);
 	shm_watch_init(device);

@@ -139,7 +139,7 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 	device->opts = *opts;
 	if (!device->opts.stream_of)
 		device->opts.stream_of = by_class;
-	weft__put_offs_init(&device->put_offs, "verbs", opts->runner);
+	weft__put_offs_init(&device->put_offs, "verbs", opts->runner, opts->connect_timeout_ns);
 	weft_timer_init(&device->recheck, weft__verbs_recheck, device);
 	weft_list_init(&device->ports);
 	weft_list_init(&device->paths);

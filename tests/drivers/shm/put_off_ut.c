@@ -133,6 +133,21 @@ static void who_does_not_even_listen_is_given_up_as_well(void)
 	two_sides_close();
 }
 
+static void a_longer_connect_timeout_extends_the_limit(void)
+{
+	struct weft__put_offs offs;
+
+	two_sides_open("puts us off");
+	weft__put_offs_init(&offs, "shm", near.runner, 3 * WEFT__PUT_OFF_NS);
+	for (unsigned int i = 0; i < 3 * STEPS; i++) {
+		CU_ASSERT_EQUAL(weft__put_off(&offs, here, far.name, -WEFT_EBUSY), -WEFT_EBUSY);
+		pass_ns(STEP_NS);
+	}
+	CU_ASSERT_EQUAL(weft__put_off(&offs, here, far.name, -WEFT_EBUSY), -WEFT_ETIMEDOUT);
+	weft__put_offs_drop(&offs, NULL);
+	two_sides_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -141,6 +156,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(who_lets_us_in_meanwhile_may_say_it_as_long_again),
 		SUITE_CASE(who_was_not_asked_for_long_may_say_it_as_long_again),
 		SUITE_CASE(who_does_not_even_listen_is_given_up_as_well),
+		SUITE_CASE(a_longer_connect_timeout_extends_the_limit),
 	};
 
 	return suite_main("shm put off", cases, SUITE_COUNT(cases), argc, argv);
