@@ -71,7 +71,12 @@ static void fix_windows(void)
 
 static void prepare_process(void)
 {
-	mpi_finalized = dlsym(dlopen(loaded_library("/libmpi.so"), RTLD_LAZY), "PMPI_Finalized");
+	void *libmpi = dlopen(loaded_library("/libmpi.so"), RTLD_LAZY);
+
+	if (libmpi) {
+		mpi_finalized = dlsym(libmpi, "PMPI_Finalized");
+		wfi_ompi_fix_spawn(libmpi);
+	}
 	fix_windows();
 }
 

@@ -18,6 +18,7 @@
 
 #define SPLIT_TYPE "ompi_comm_split_type"
 #define CREATE_SEGMENT "opal_shmem_segment_create"
+#define PLUGIN "/mca_osc_rdma" /* within libmpi, a redirection would affect other components too */
 #define OMPI_ERROR (-1)
 
 /* The layouts of ompi_osc_base_component_t and opal_class_t in Open MPI 4.1 and 5.0. */
@@ -161,12 +162,11 @@ static bool relocate(const struct link_map *map, Elf64_Sxword table_tag, Elf64_S
 }
 /* NOLINTEND(performance-no-int-to-ptr) */
 
-static bool redirect(void *library, const char *name, void *replacement)
+bool wfi_ompi_redirect(void *library, const char *file, const char *name, void *replacement)
 {
 	struct link_map *map;
 
-	/* Within libmpi, this would also redirect the calls of other components. */
-	return dlinfo(library, RTLD_DI_LINKMAP, &map) == 0 && strstr(map->l_name, "/mca_osc_rdma") &&
+	return dlinfo(library, RTLD_DI_LINKMAP, &map) == 0 && strstr(map->l_name, file) &&
 	       (relocate(map, DT_JMPREL, DT_PLTRELSZ, name, replacement) ||
 		relocate(map, DT_RELA, DT_RELASZ, name, replacement));
 }
@@ -176,10 +176,11 @@ bool wfi_ompi_fix_segment_names(void *library)
 	const struct osc_component *osc = dlsym(library, "mca_osc_rdma_component");
 
 	mpi.create_segment = dlsym(library, CREATE_SEGMENT);
-	return osc && (osc->major > 4 || (mpi.create_segment && redirect(library, CREATE_SEGMENT, create_segment)));
+	return osc && (osc->major > 4 ||
+		       (mpi.create_segment && wfi_ompi_redirect(library, PLUGIN, CREATE_SEGMENT, create_segment)));
 }
 
 bool wfi_ompi_fix_uneven_windows(void *library)
 {
-	return find_mpi(library) && redirect(library, SPLIT_TYPE, split_by_host);
+	return find_mpi(library) && wfi_ompi_redirect(library, PLUGIN, SPLIT_TYPE, split_by_host);
 }

@@ -103,8 +103,10 @@ def test_windows_that_need_workarounds(stack, network, count):
 
 
 @FULL
-def test_a_spawned_process_reaches_its_parents(stack, host):
-    assert stack.run_over_weft([host], [], "mpi_scenes", "spawn").stdout.count("done") == RANKS + 1
+def test_a_spawned_process_uses_weft(stack, host):
+    done = stack.run_over_weft([host], [], "mpi_scenes", "spawn")
+    assert done.stderr.count("weft-fi: node") == RANKS + 1
+    assert done.stdout.count("done") == RANKS + 1
 
 
 @FULL
