@@ -13,19 +13,26 @@
 #include <weft/random.h>
 
 #define DESCRIPTORS 65536
+#define HANDSHAKE_DESCRIPTORS 4
+#define LOCAL_RANKS 256
 #define SECOND 1000000000ull
 /* Outlasts a rank that is stopped, or a network that is out, for a minute. */
 #define TIMEOUT_NS (75 * SECOND)
 
-static void prepare_process(const struct wfi_ep *ep)
+static void prepare_process(struct wfi_ep *ep)
 {
-	struct rlimit files;
+	struct rlimit files = {0};
 
 	/* A link on this host takes four descriptors, and the usual soft limit is 1,024. */
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < MIN(files.rlim_max, DESCRIPTORS)) {
 		files.rlim_cur = MIN(files.rlim_max, DESCRIPTORS);
 		setrlimit(RLIMIT_NOFILE, &files);
 	}
+	/*
+	 * That limit also applies to the descriptors in flight between all processes of a user. If requests use it up, nobody can
+	 * answer them, so the ranks of a large host together take only half.
+	 */
+	ep->handshakes.limit = (unsigned int)MAX(files.rlim_cur / 2 / LOCAL_RANKS / HANDSHAKE_DESCRIPTORS, 2);
 	/* Yama lets only ancestors read a process, and ranks are siblings. The call fails where there is no Yama. */
 	if (ep->use_shm && ep->use_single_copy)
 		prctl(PR_SET_PTRACER, PR_SET_PTRACER_ANY, 0, 0, 0);

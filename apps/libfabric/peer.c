@@ -6,6 +6,7 @@
 #include "provider.h"
 
 #define FINALIZE_GRACE_NS UINT64_C(30000000000)
+#define HANDSHAKE_STALL_NS UINT64_C(1000000000)
 
 /* Where the peer is linked, or would be. */
 static struct wfi_peer **slot_of(struct wfi_ep *ep, uint64_t id)
@@ -158,6 +159,23 @@ void wfi_peer_forget(struct wfi_ep *ep, fi_addr_t addr)
 
 /* ---- connecting and failing ---- */
 
+static void set_in_handshake(struct wfi_peer *peer, bool in_handshake)
+{
+	struct wfi_ep *ep = peer->ep;
+
+	ep->handshakes.count += (unsigned int)(in_handshake - peer->in_handshake);
+	peer->in_handshake = in_handshake;
+	if (in_handshake)
+		ep->handshakes.last_start_ns = weft_worker_now(ep->worker);
+}
+
+/* The limit yields after a while, so that stopped peers do not block the others. */
+static bool may_start_handshake(const struct wfi_ep *ep)
+{
+	return ep->handshakes.count < ep->handshakes.limit ||
+	       weft_worker_now(ep->worker) - ep->handshakes.last_start_ns >= HANDSHAKE_STALL_NS;
+}
+
 static void warn_of_failure(const struct wfi_peer *peer, int cause)
 {
 	char name[WEFT_NAME_MAX], theirs[WFI_ADDRESS_TEXT] = "", ours[WFI_ADDRESS_TEXT];
@@ -229,6 +247,7 @@ void wfi_peer_fail(struct wfi_peer *peer, int cause)
 	peer->error = peer->error ?: wfi_error_of(cause);
 	peer->died |= cause != -WEFT_ECLOSED;
 	peer->connected = false;
+	set_in_handshake(peer, false);
 	peer->pid = 0;
 	peer->queued = 0;
 	peer->write_error = 0;
@@ -250,8 +269,10 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 	struct wfi_peer *peer = user;
 
 	(void)sender;
-	if (event == WEFT_SENDER_READY)
+	if (event == WEFT_SENDER_READY) {
 		peer->connected = true;
+		set_in_handshake(peer, false);
+	}
 	if (event != WEFT_SENDER_LOST && event != WEFT_SENDER_FAILED)
 		return;
 	wfi_peer_fail(peer, cause ?: -WEFT_ECLOSED);
@@ -260,17 +281,21 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 
 int wfi_peer_connect(struct wfi_peer *peer)
 {
+	bool needs_handshake = !peer->remote && !peer->sends_to_us;
 	struct weft_sender_opts opts;
 	char name[WEFT_NAME_MAX];
 	int rc;
 
 	if (peer->sender || peer->error)
 		return -peer->error;
+	if (needs_handshake && !may_start_handshake(peer->ep))
+		return 0; /* each poll of the backlog tries again */
 	weft_sender_opts_init(&opts, sizeof opts);
 	opts.on_event = on_sender_event;
 	opts.user = peer;
 	wfi_name_of_id(peer->id, name);
 	rc = weft_sender_open(peer->ep->worker, peer->ep->channel, name, &opts, &peer->sender);
+	set_in_handshake(peer, needs_handshake && rc == 0 && !peer->connected);
 	if (rc == 0 || rc == -WEFT_EAGAIN)
 		return rc;
 	wfi_peer_fail(peer, rc);

@@ -147,6 +147,7 @@ enum wfi_queue { WFI_RESPONSES, WFI_REQUESTS, WFI_BULK, WFI_QUEUE_COUNT };
 struct wfi_peer {
 	struct weft_sender *sender; /* opened at first use */
 	bool connected, sends_to_us, remote;
+	bool in_handshake;        /* counted in the endpoint's handshakes */
 	bool removed;             /* from the address vector */
 	bool died;                /* rather than closed its endpoint */
 	int error;                /* why it is gone */
@@ -245,6 +246,10 @@ struct wfi_ep {
 		uint64_t peer_id;
 		int cause;
 	} deferred_loss; /* the first during MPI_Finalize */
+	struct {
+		unsigned int count, limit;
+		uint64_t last_start_ns;
+	} handshakes; /* begun with peers on this host */
 	uint64_t single_copy_bytes;
 	unsigned int freed_peers[2]; /* for the counters; [1]: remote */
 	struct weft_node *node;

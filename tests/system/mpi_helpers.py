@@ -31,11 +31,11 @@ def host_list(hosts, ranks):
 
 
 def mpirun(hosts, *command, options=()):
-    """The command line for a rank on each of two hosts, which may be the same."""
+    """The command line for a rank on each of two hosts, or for several ranks on the same one."""
     start = ["mpirun.openmpi", "--allow-run-as-root", "--oversubscribe", "--bind-to", "none",
              "--mca", "mpi_yield_when_idle", "1", *options]
     if hosts[0] is hosts[1]:
-        return [*start, "-n", "2", *command]
+        return [*start, "-n", len(hosts), *command]
     agent = hosts[0].directory / "agent"  # in place of ssh
     agent.write_text(f'#!/bin/sh\nshift\nexec nsenter --target {hosts[1].pid} --net --uts sh -c "$*"\n')
     agent.chmod(0o755)

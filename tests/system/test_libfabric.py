@@ -60,6 +60,21 @@ def test_ranks_raise_their_descriptor_limit(host, scenes):
 
 
 @pytest.mark.full
+def test_many_ranks_of_an_ordinary_user_connect_at_once(host, scenes):
+    """An eighth of 256 ranks, with an eighth of Linux's default limits."""
+    # These capabilities lift the limit on descriptors in flight.
+    limited = "prlimit", "--nofile=128:512", "setpriv", "--bounding-set=-sys_resource,-sys_admin"
+    options = host.run(*limited, "weft", "mpi-env", "--network=shm", "--mpirun", "--stats").stdout.split()
+    done = host.run(*limited, *mpirun([host] * 32, scenes, "all-to-all", options=options),
+                    env={"TMPDIR": str(host.directory)}, timeout=240)
+    assert done.stdout.count("done") == 32 and counters(done.stderr)["shm_peers"] == 32 * 31
+
+
+def test_mpi_env_does_not_make_the_launcher_exceed_a_low_hard_limit(host):
+    assert "sys_limits" not in host.run("prlimit", "--nofile=1024", "weft", "mpi-env", "--network=shm").stdout
+
+
+@pytest.mark.full
 def test_ranks_pass_over_an_interface_that_reaches_no_other_host(network, scenes):
     hosts = network.host(), network.host()
     for number, host in enumerate(hosts):

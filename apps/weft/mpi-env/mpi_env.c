@@ -12,9 +12,15 @@
 #include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/random.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+#define OPAL_LIMITS "OMPI_MCA_opal_set_max_sys_limits"
+#define PRTE_LIMITS "PRTE_MCA_prte_set_max_sys_limits" /* the launcher of Open MPI 5 */
+#define LOCAL_RANKS_MAX 1024
 
 enum {
 	OPTION_NETWORK = 256,
@@ -230,6 +236,19 @@ static void note(const char *text)
 	fprintf(stderr, "weft mpi-env: %s\n", text);
 }
 
+/*
+ * mpirun takes four descriptors for each local rank, so 256 ranks exceed the usual soft limit. Once it is told to raise that, it
+ * insists on ten for each, which a low hard limit may not allow.
+ */
+static const char *launcher_limits(const char *name)
+{
+	struct rlimit files;
+	bool helps = getrlimit(RLIMIT_NOFILE, &files) == 0 &&
+		     files.rlim_max / 10 >= MIN(files.rlim_cur / 4, LOCAL_RANKS_MAX);
+
+	return variable(name) ?: helps ? "openfiles:max" : NULL;
+}
+
 /* Open MPI gets no transport of its own, so it fails instead of falling back. */
 static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 {
@@ -256,6 +275,8 @@ static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 		{"OMPI_MCA_osc_rdma_acc_use_amo", "0"},
 		/* The path for few elements returns garbage from MPI_Get_accumulate with a derived datatype. */
 		{"OMPI_MCA_osc_rdma_network_max_amo", "0"},
+		{OPAL_LIMITS, launcher_limits(OPAL_LIMITS)},
+		{PRTE_LIMITS, launcher_limits(PRTE_LIMITS)},
 		{"FI_PROVIDER", variable("FI_PROVIDER") ? "weft" : NULL}, /* a site's filter would hide weft */
 		{"FI_WEFT_OMPI_BTL", "1"},
 		{"FI_WEFT_OMPI_RECURSIVE_LOCKS", env->mpi.release < MPI_RELEASE(4, 1, 5) ? "1" : "0"},
@@ -311,6 +332,19 @@ static void print_word(const char *value)
 	putchar('\'');
 }
 
+/* Settings of Open MPI's launcher itself, which -x does not reach. */
+static void print_launcher_options(const struct mpi_env *env)
+{
+	bool prte = env->mpi.release >= MPI_RELEASE(5, 0, 0);
+	const char *limits = launcher_limits(prte ? PRTE_LIMITS : OPAL_LIMITS);
+
+	if (limits) {
+		fputs(prte ? "--prtemca prte_set_max_sys_limits " : "--mca opal_set_max_sys_limits ", stdout);
+		print_word(limits);
+		putchar('\n');
+	}
+}
+
 int command_mpi_env(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
@@ -355,9 +389,8 @@ int command_mpi_env(int argc, char **argv)
 		print_json_line(variables);
 		return flush_output(0);
 	}
-	/* Otherwise -x does not reach the processes of MPI_Comm_spawn. */
-	if (env.mpirun && env.mpi.family == MPI_OPEN_MPI && env.mpi.release >= MPI_RELEASE(5, 0, 0))
-		puts("--prtemca rmaps_default_inherit 1");
+	if (env.mpirun && env.mpi.family != MPI_MPICH)
+		print_launcher_options(&env);
 	json_object_foreach(variables, name, value) {
 		printf("%s %s=", !env.mpirun ? "export" : env.mpi.family == MPI_MPICH ? "-genv" : "-x", name);
 		print_word(json_string_value(value));

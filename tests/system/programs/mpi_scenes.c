@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What two MPI ranks do in test_libfabric.py. Each prints "done" if all was right.
+ * What MPI ranks do in test_libfabric.py. Each prints "done" if all was right.
  */
 #include <mpi.h>
 #include <signal.h>
@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #define WORLD MPI_COMM_WORLD
+#define RANKS_MAX 1024
 #define CHECK(condition)                                                   \
 	do {                                                               \
 		if (!(condition)) {                                        \
@@ -80,6 +81,24 @@ static void spawn(char *program)
 	MPI_Comm_disconnect(&others);
 }
 
+/* Every rank connects to every other at once. */
+static void all_to_all(void)
+{
+	static MPI_Request requests[RANKS_MAX];
+	int size, word;
+
+	MPI_Comm_size(WORLD, &size);
+	CHECK(size <= RANKS_MAX);
+	for (int i = 0; i < size; i++)
+		MPI_Isend(&rank, 1, MPI_INT, i, 0, WORLD, requests + i);
+	for (int i = 0; i < size; i++) {
+		MPI_Recv(&word, 1, MPI_INT, i, 0, WORLD, MPI_STATUS_IGNORE);
+		CHECK(word == i);
+	}
+	for (int i = 0; i < size; i++)
+		MPI_Wait(requests + i, MPI_STATUS_IGNORE);
+}
+
 static long peak_mib(void)
 {
 	struct rusage usage;
@@ -143,6 +162,8 @@ int main(int argc, char **argv)
 			windows();
 		else if (!strcmp(argv[i], "spawn"))
 			spawn(argv[0]);
+		else if (!strcmp(argv[i], "all-to-all"))
+			all_to_all();
 		else if (!strcmp(argv[i], "ready"))
 			dprintf(STDOUT_FILENO, "ready\n");
 		else if (!strcmp(argv[i], "await-go"))
