@@ -2,6 +2,7 @@
 /*
  * Endpoints: opening, binding, options and closing.
  */
+#include "mpich.h"
 #include "provider.h"
 
 #include <rdma/fi_collective.h>
@@ -275,6 +276,7 @@ int wfi_ep_open(struct fid_domain *domain, struct fi_info *info, struct fid_ep *
 	weft_list_init(&ep->paused);
 	weft_list_init(&ep->free_ops);
 	wfi_ompi_configure(ep);
+	wfi_mpich_configure();
 	wfi_domain_count(ep->domain, 1);
 	wfi_address_resolve(NULL, NULL, FI_SOURCE, &any);
 	rc = info->src_addr ? setname(&ep->fid.fid, info->src_addr, info->src_addrlen)

@@ -18,8 +18,6 @@ bool wfi_ompi_fix_uneven_windows(void *library);
 
 /* Does nothing in version 4, which does not need it. */
 void wfi_ompi_fix_spawn(void *libmpi);
-/* Redirects a library's calls of a function, if the library's path contains `file`. */
-bool wfi_ompi_redirect(void *library, const char *file, const char *name, void *replacement);
 
 /* The program may have its own copy of a variable, which is then the live one. */
 static inline void *wfi_ompi_variable(void *library, const char *name)

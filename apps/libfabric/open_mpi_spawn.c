@@ -5,6 +5,7 @@
  */
 #include "open_mpi.h"
 #include "provider.h"
+#include "redirect.h"
 
 #define PMIX_ERROR (-1)
 
@@ -63,5 +64,5 @@ void wfi_ompi_fix_spawn(void *libmpi)
 {
 	original = dlsym(libmpi, "PMIx_Spawn");
 	if (original)
-		wfi_ompi_redirect(libmpi, "/libmpi.so", "PMIx_Spawn", spawn);
+		wfi_redirect(libmpi, "/libmpi.so", "PMIx_Spawn", spawn);
 }

@@ -10,11 +10,10 @@
  */
 #include "open_mpi.h"
 #include "provider.h"
+#include "redirect.h"
 
 #include <limits.h>
-#include <link.h>
 #include <stdio.h>
-#include <sys/mman.h>
 
 #define SPLIT_TYPE "ompi_comm_split_type"
 #define CREATE_SEGMENT "opal_shmem_segment_create"
@@ -130,57 +129,16 @@ static bool find_mpi(void *component)
 	       (mpi.sum = wfi_ompi_variable(component, "ompi_mpi_op_sum"));
 }
 
-/* NOLINTBEGIN(performance-no-int-to-ptr): ELF stores addresses as integers */
-static uintptr_t dynamic_entry(const struct link_map *map, Elf64_Sxword tag)
-{
-	for (const Elf64_Dyn *at = map->l_ld; at->d_tag != DT_NULL; at++)
-		if (at->d_tag == tag)
-			return at->d_un.d_val;
-	return 0;
-}
-
-/* Replaces the function in the component's global offset table, if this table of relocations has it. */
-static bool relocate(const struct link_map *map, Elf64_Sxword table_tag, Elf64_Sxword size_tag, const char *name,
-		     void *replacement)
-{
-	const Elf64_Rela *relocations = (void *)dynamic_entry(map, table_tag);
-	const Elf64_Sym *symbols = (void *)dynamic_entry(map, DT_SYMTAB);
-	const char *names = (void *)dynamic_entry(map, DT_STRTAB);
-	size_t count = relocations && symbols && names ? dynamic_entry(map, size_tag) / sizeof *relocations : 0;
-
-	for (size_t i = 0; i < count; i++) {
-		uintptr_t slot = map->l_addr + relocations[i].r_offset;
-
-		if (strcmp(names + symbols[ELF64_R_SYM(relocations[i].r_info)].st_name, name) != 0)
-			continue;
-		if (mprotect((void *)(slot - slot % (uintptr_t)getpagesize()), 1, PROT_READ | PROT_WRITE) < 0)
-			return false;
-		*(uintptr_t *)slot = (uintptr_t)replacement;
-		return true;
-	}
-	return false;
-}
-/* NOLINTEND(performance-no-int-to-ptr) */
-
-bool wfi_ompi_redirect(void *library, const char *file, const char *name, void *replacement)
-{
-	struct link_map *map;
-
-	return dlinfo(library, RTLD_DI_LINKMAP, &map) == 0 && strstr(map->l_name, file) &&
-	       (relocate(map, DT_JMPREL, DT_PLTRELSZ, name, replacement) ||
-		relocate(map, DT_RELA, DT_RELASZ, name, replacement));
-}
-
 bool wfi_ompi_fix_segment_names(void *library)
 {
 	const struct osc_component *osc = dlsym(library, "mca_osc_rdma_component");
 
 	mpi.create_segment = dlsym(library, CREATE_SEGMENT);
 	return osc && (osc->major > 4 ||
-		       (mpi.create_segment && wfi_ompi_redirect(library, PLUGIN, CREATE_SEGMENT, create_segment)));
+		       (mpi.create_segment && wfi_redirect(library, PLUGIN, CREATE_SEGMENT, create_segment)));
 }
 
 bool wfi_ompi_fix_uneven_windows(void *library)
 {
-	return find_mpi(library) && wfi_ompi_redirect(library, PLUGIN, SPLIT_TYPE, split_by_host);
+	return find_mpi(library) && wfi_redirect(library, PLUGIN, SPLIT_TYPE, split_by_host);
 }

@@ -70,6 +70,11 @@ def test_many_ranks_of_an_ordinary_user_connect_at_once(host, scenes):
     assert done.stdout.count("done") == 32 and counters(done.stderr)["shm_peers"] == 32 * 31
 
 
+def test_mpi_env_raises_the_descriptor_limit_for_mpich(host):
+    script = 'eval "$(weft mpi-env --mpi=mpich --network=shm)"; ulimit -n'
+    assert host.run("prlimit", "--nofile=1024:2048", "sh", "-c", script).stdout == "2048\n"
+
+
 def test_mpi_env_does_not_make_the_launcher_exceed_a_low_hard_limit(host):
     assert "sys_limits" not in host.run("prlimit", "--nofile=1024", "weft", "mpi-env", "--network=shm").stdout
 

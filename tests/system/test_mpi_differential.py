@@ -110,6 +110,12 @@ def test_a_spawned_process_uses_weft(stack, host):
 
 
 @FULL
+def test_distributed_graphs_have_the_right_neighbours(stack, network):
+    done = stack.run_over_weft([network.host(), network.host()], [], "mpi_scenes", "graphs")
+    assert done.stdout.count("done") == RANKS
+
+
+@FULL
 def test_a_burst_of_sends_arrives_in_order_without_an_acknowledgement_each(stack, network):
     done = stack.run_over_weft([network.host(), network.host()], [], "mpi_mixed", SEED, "burst")
     assert 100_000 <= counters(done.stderr)["sent_messages"] < 110_000

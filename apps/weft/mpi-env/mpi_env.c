@@ -292,6 +292,7 @@ static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 static int set_mpich(json_t *variables, const struct mpi_env *env)
 {
 	return set(variables, "FI_PROVIDER", "weft") ?: set(variables, "MPIR_CVAR_CH4_NETMOD", "ofi") ?:
+		set(variables, "FI_WEFT_MPICH_GRAPHS", "1") ?:
 		set(variables, "MPIR_CVAR_NOLOCAL", strcmp(env->network, "shm") ? "0" : "1");
 }
 
@@ -345,6 +346,16 @@ static void print_launcher_options(const struct mpi_env *env)
 	}
 }
 
+/* MPICH's launcher takes as many descriptors as Open MPI's, but cannot raise its own limit. */
+static void print_ulimit(void)
+{
+	const rlim_t wanted = (rlim_t)4 * LOCAL_RANKS_MAX;
+	struct rlimit files;
+
+	if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < MIN(files.rlim_max, wanted))
+		printf("ulimit -S -n %lu\n", (unsigned long)MIN(files.rlim_max, wanted));
+}
+
 int command_mpi_env(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
@@ -391,6 +402,8 @@ int command_mpi_env(int argc, char **argv)
 	}
 	if (env.mpirun && env.mpi.family != MPI_MPICH)
 		print_launcher_options(&env);
+	if (!env.mpirun && env.mpi.family == MPI_MPICH)
+		print_ulimit();
 	json_object_foreach(variables, name, value) {
 		printf("%s %s=", !env.mpirun ? "export" : env.mpi.family == MPI_MPICH ? "-genv" : "-x", name);
 		print_word(json_string_value(value));

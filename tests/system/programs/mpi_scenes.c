@@ -99,6 +99,27 @@ static void all_to_all(void)
 		MPI_Wait(requests + i, MPI_STATUS_IGNORE);
 }
 
+/* Each rank declares one edge to itself and two to the rank opposite, so that the library's messages differ in length. */
+static void graphs(void)
+{
+	int size, opposite, in, out, weighted, sources[3], weights[3];
+	MPI_Comm graph;
+
+	MPI_Comm_size(WORLD, &size);
+	opposite = (rank + size / 2) % size;
+	for (int i = 0; i < 20; i++) {
+		MPI_Dist_graph_create(WORLD, 1, &rank, &(int){3}, (int[]){opposite, rank, opposite},
+				      i % 2 ? (int[]){5, 7, 5} : MPI_UNWEIGHTED, MPI_INFO_NULL, 0, &graph);
+		MPI_Dist_graph_neighbors_count(graph, &in, &out, &weighted);
+		CHECK(in == 3 && out == 3 && weighted == i % 2);
+		MPI_Dist_graph_neighbors(graph, 3, sources, weights, 3, (int[3]){0}, (int[3]){0});
+		CHECK(sources[0] + sources[1] + sources[2] == rank + 2 * opposite);
+		for (int k = 0; weighted && k < 3; k++)
+			CHECK(weights[k] == (sources[k] == rank ? 7 : 5));
+		MPI_Comm_free(&graph);
+	}
+}
+
 static long peak_mib(void)
 {
 	struct rusage usage;
@@ -164,6 +185,8 @@ int main(int argc, char **argv)
 			spawn(argv[0]);
 		else if (!strcmp(argv[i], "all-to-all"))
 			all_to_all();
+		else if (!strcmp(argv[i], "graphs"))
+			graphs();
 		else if (!strcmp(argv[i], "ready"))
 			dprintf(STDOUT_FILENO, "ready\n");
 		else if (!strcmp(argv[i], "await-go"))
