@@ -275,6 +275,7 @@ static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 		{"OMPI_MCA_osc_rdma_acc_use_amo", "0"},
 		/* The path for few elements returns garbage from MPI_Get_accumulate with a derived datatype. */
 		{"OMPI_MCA_osc_rdma_network_max_amo", "0"},
+		{"OMPI_MCA_topo", "basic"}, /* treematch can hang in MPI_Dist_graph_create */
 		{OPAL_LIMITS, launcher_limits(OPAL_LIMITS)},
 		{PRTE_LIMITS, launcher_limits(PRTE_LIMITS)},
 		{"FI_PROVIDER", variable("FI_PROVIDER") ? "weft" : NULL}, /* a site's filter would hide weft */
