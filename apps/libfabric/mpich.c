@@ -10,7 +10,6 @@
 
 #include <dlfcn.h>
 #include <limits.h>
-#include <link.h>
 
 /* From MPICH's ABI, in which handles are integers. */
 #define MPI_INT 0x4c000405
@@ -88,22 +87,7 @@ static bool find_mpich(void *library)
 
 static void fix_graphs(void)
 {
-	void *global = dlsym(RTLD_DEFAULT, "MPI_Dist_graph_create");
-	struct link_map *map = NULL;
-
-	dlinfo(dlopen(NULL, RTLD_LAZY), RTLD_DI_LINKMAP, &map);
-	for (; map; map = map->l_next) {
-		void *library = dlopen(*map->l_name ? map->l_name : NULL, RTLD_LAZY | RTLD_NOLOAD);
-
-		if (!library)
-			continue;
-		if (mpi.create || find_mpich(library)) {
-			wfi_redirect(library, "", "PMPI_Dist_graph_create", create_graph);
-			if (!global || global == (void *)mpi.create) /* else a profiler has it, and calls PMPI */
-				wfi_redirect(library, "", "MPI_Dist_graph_create", create_graph);
-		}
-		dlclose(library);
-	}
+	wfi_redirect_mpi("PMPI_Dist_graph_create", find_mpich, create_graph);
 }
 
 void wfi_mpich_configure(void)

@@ -9,6 +9,7 @@
  */
 #include "open_mpi.h"
 #include "provider.h"
+#include "redirect.h"
 
 #include <limits.h>
 #include <link.h>
@@ -69,6 +70,33 @@ static void fix_windows(void)
 		warn_of_bug("a window on three or more hosts needs the same number of ranks on each");
 }
 
+static struct {
+	int (*create)(void *comm, int count, const int *sources, const int *degrees, const int *destinations,
+		      const int *weights, void *info, int reorder, void **out);
+	int (*split)(void *comm, int color, int key, void **out);
+	int (*release)(void **comm);
+} graph;
+
+static bool find_graph_calls(void *library)
+{
+	return (graph.create = dlsym(library, "PMPI_Dist_graph_create")) &&
+	       (graph.split = dlsym(library, "PMPI_Comm_split")) && (graph.release = dlsym(library, "PMPI_Comm_free"));
+}
+
+/* MPI_Dist_graph_create hangs when the tags of its edges meet those of a nonblocking collective, so give it its own communicator. */
+static int create_graph(void *comm, int count, const int *sources, const int *degrees, const int *destinations,
+			const int *weights, void *info, int reorder, void **out)
+{
+	void *copy;
+	int error = graph.split(comm, 0, 0, &copy);
+
+	if (error)
+		return error;
+	error = graph.create(copy, count, sources, degrees, destinations, weights, info, reorder, out);
+	graph.release(&copy);
+	return error;
+}
+
 static void prepare_process(void)
 {
 	void *libmpi = dlopen(loaded_library("/libmpi.so"), RTLD_LAZY);
@@ -78,6 +106,7 @@ static void prepare_process(void)
 		wfi_ompi_fix_spawn(libmpi);
 	}
 	fix_windows();
+	wfi_redirect_mpi("PMPI_Dist_graph_create", find_graph_calls, create_graph);
 }
 
 bool wfi_ompi_is_finalizing(const struct wfi_ep *ep)

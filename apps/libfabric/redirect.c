@@ -51,3 +51,23 @@ bool wfi_redirect(void *library, const char *file, const char *name, void *repla
 	       (relocate(map, DT_JMPREL, DT_PLTRELSZ, name, replacement) ||
 		relocate(map, DT_RELA, DT_RELASZ, name, replacement));
 }
+
+void wfi_redirect_mpi(const char *name, bool (*find)(void *library), void *replacement)
+{
+	bool is_profiled = dlsym(RTLD_DEFAULT, name + 1) != dlsym(RTLD_DEFAULT, name), found = false;
+	struct link_map *map = NULL;
+
+	dlinfo(dlopen(NULL, RTLD_LAZY), RTLD_DI_LINKMAP, &map);
+	for (; map; map = map->l_next) {
+		void *library = dlopen(*map->l_name ? map->l_name : NULL, RTLD_LAZY | RTLD_NOLOAD);
+
+		if (!library)
+			continue;
+		found = found || find(library);
+		if (found)
+			wfi_redirect(library, "", name, replacement);
+		if (found && !is_profiled)
+			wfi_redirect(library, "", name + 1, replacement);
+		dlclose(library);
+	}
+}

@@ -11,7 +11,8 @@ from harness import SOURCE
 @pytest.fixture(scope="session", name="scenes")
 def scenes_fixture(tmp_path_factory):
     output = tmp_path_factory.mktemp("mpi") / "mpi_scenes"
-    subprocess.run(["mpicc.openmpi", "-O1", "-o", output, SOURCE / "tests/system/programs/mpi_scenes.c"], check=True)
+    subprocess.run(["mpicc.openmpi", "-O1", "-rdynamic", "-o", output, SOURCE / "tests/system/programs/mpi_scenes.c"],
+                   check=True)
     return output
 
 

@@ -3,6 +3,7 @@
  * What MPI ranks do in test_libfabric.py. Each prints "done" if all was right.
  */
 #include <mpi.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -22,6 +23,12 @@
 	} while (0)
 
 static int rank;
+
+/* Open MPI calls this while it waits. With more ranks than cores, a real yield would starve those that have work. */
+int sched_yield(void)
+{
+	return usleep(200);
+}
 
 /* Rank 0 sends count words, which rank 1 probes for and checks. */
 static void transfer(int count)
