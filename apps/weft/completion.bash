@@ -134,7 +134,7 @@ _weft_options()
 	errors) echo "--since= --cluster= --member= --timeout= --json --help" ;;
 	advise) echo "--all --since= --cluster= --member= --timeout= --json --help" ;;
 	top) echo "--local --show-internal --interval= --count= --cluster= --member= --timeout= --json --help" ;;
-	members) echo "--follow --cluster= --member= --timeout= --json --help" ;;
+	members) echo "--follow --watch --cluster= --member= --timeout= --json --help" ;;
 	analyze) echo "--horizon= --limit= --threshold= --output= --json --samples --column= --time-column= --separator= --decimal= --date-order= --time-unit= --average-duplicates --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
 	mpi-env) echo "--mpi= --pml= --network= --iface= --security= --key-file= --tls-dir= --rma --stats --mpirun --json --help" ;;

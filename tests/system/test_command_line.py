@@ -85,8 +85,10 @@ def test_follow_and_duration(cluster, scratch):
     assert follower.stdout.count("k = new") == 1 and follower.stdout.count(" uid ") == 2
     host.run("sh", "-c",
              r"""weft state set raw "$(printf '\351')" && [ "$(weft state get raw)" = "$(printf '\351')" ]""")
+    for option in "-f", "-w", "--watch":
+        host.start("weft", "members", "--json", option).expect("snapshot")
     commands = *changes, "config ls", "registry ls", "members", "service logs k", "sub k", "top"
-    followers = [host.start("weft", *command.split(), "--follow", "--duration", "200ms") for command in commands]
+    followers = [host.start("weft", *command.split(), "-f", "--duration", "200ms") for command in commands]
     assert [follower.wait() for follower in followers] == [0] * len(commands)
     assert re.search(rf"{blob} +[1-9]\d* +\d+  k\n", host.run("weft", "cache", "ls", "--names").stdout)
     host.run("weft", "backup", "--output", "saved")

@@ -28,10 +28,8 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		command->since_ns = parse_time("--since", arg);
 	} else if (key == 'a') {
 		command->lists_all = true;
-	} else if (key != ARGP_KEY_ARG) {
+	} else if (key != ARGP_KEY_ARG || command->policy) {
 		return cluster_option(&command->records.cluster, key, arg);
-	} else if (command->policy) {
-		usage_error("unexpected argument '%s'", arg);
 	} else {
 		for (size_t i = 0; i < POLICY_COUNT; i++)
 			if (strcmp(arg, policies[i]) == 0)

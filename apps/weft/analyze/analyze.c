@@ -9,6 +9,7 @@
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/config_yaml.h>
 
 #define FILE_BYTES_MAX (256 << 20)
 #define HOUR_S 3600
@@ -123,30 +124,11 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 
 static int read_file(struct analyze_command *command)
 {
-	FILE *file = strcmp(command->file, "-") == 0 ? stdin : fopen(command->file, "rbe");
-	size_t len_bytes = 0, size_bytes = 0;
-	char *data = NULL;
-	int rc = 0;
+	struct weft_yaml file = {0};
+	int rc = read_whole_file(command->file, FILE_BYTES_MAX, &file);
 
-	if (!file)
-		return weft_set_error(WEFT_EINVAL, "cannot open %s: %s", command->file, strerror(errno));
-	while (rc == 0 && len_bytes == size_bytes) {
-		char *larger;
-
-		size_bytes = size_bytes ? 2 * size_bytes : 65536;
-		larger = size_bytes <= FILE_BYTES_MAX ? realloc(data, size_bytes) : NULL;
-		if (!larger) {
-			rc = weft_set_error(WEFT_ENOMEM, "%s is too large: the limit is 256 MiB", command->file);
-			break;
-		}
-		data = larger;
-		len_bytes += fread(data + len_bytes, 1, size_bytes - len_bytes, file);
-		if (ferror(file))
-			rc = weft_set_error(WEFT_EINVAL, "cannot read %s: %s", command->file, strerror(errno));
-	}
-	fclose(file);
-	rc = rc ?: csv_read(data, len_bytes, &command->csv, &command->analysis.series);
-	free(data);
+	rc = rc ?: csv_read(file.text, file.len_bytes, &command->csv, &command->analysis.series);
+	free((char *)file.text);
 	return rc;
 }
 

@@ -7,14 +7,7 @@
 #include <string.h>
 #include <weft/parse.h>
 
-static uint64_t parse_bytes(const char *option, const char *text)
-{
-	uint64_t size_bytes;
-
-	if (weft_parse_size(text, UINT64_C(4) << 20, UINT64_MAX, &size_bytes) < 0)
-		usage_error("%s: %s", option, weft_last_error());
-	return size_bytes;
-}
+#define BUDGET_MIN_BYTES (4 << 20)
 
 static int parse_node(const char *text)
 {
@@ -67,10 +60,10 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 		in->numa_node = parse_node(arg);
 		return 0;
 	case OPTION_BUDGET:
-		in->budget_bytes = parse_bytes("--budget", arg);
+		in->budget_bytes = parse_bytes("--budget", arg, BUDGET_MIN_BYTES, UINT64_MAX);
 		return 0;
 	case OPTION_SHARE:
-		in->share_bytes = parse_bytes("--share", arg);
+		in->share_bytes = parse_bytes("--share", arg, BUDGET_MIN_BYTES, UINT64_MAX);
 		return 0;
 	case ARGP_KEY_ARGS:
 		in->arguments = state->argv + state->next;

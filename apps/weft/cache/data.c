@@ -20,8 +20,7 @@
 
 static int fail_on(const char *what)
 {
-	weft_set_error(weft_error_from_errno(errno), "%s: %m", what);
-	return command_fail();
+	return command_error("%s: %m", what);
 }
 
 /* Finds a bad name or version before the put evicts or pins anything. Setting the name checks again, atomically. */

@@ -8,29 +8,8 @@
 #include <string.h>
 #include <weft/clock.h>
 #include <weft/errors.h>
-#include <weft/parse.h>
 
 #define TIMEOUT_DEFAULT_NS UINT64_C(5000000000)
-#define SECOND_NS UINT64_C(1000000000)
-#define DURATION_MAX_NS (1000000000 * SECOND_NS) /* thirty years: a deadline cannot overflow */
-
-uint64_t parse_duration(const char *what, const char *text)
-{
-	uint64_t duration_ns;
-
-	if (weft_parse_duration(text, SECOND_NS, 1, DURATION_MAX_NS, &duration_ns) < 0)
-		usage_error("%s: %s", what, weft_last_error());
-	return duration_ns;
-}
-
-uint64_t parse_unsigned(const char *what, const char *text)
-{
-	uint64_t number;
-
-	if (weft_parse_number(text, 0, UINT64_MAX, &number) < 0)
-		usage_error("%s: %s", what, weft_last_error());
-	return number;
-}
 
 error_t cluster_option(struct cluster *cluster, int key, const char *arg)
 {
@@ -50,6 +29,11 @@ error_t cluster_option(struct cluster *cluster, int key, const char *arg)
 	default:
 		return ARGP_ERR_UNKNOWN;
 	}
+}
+
+error_t cluster_parser(int key, char *arg, struct argp_state *state)
+{
+	return cluster_option(state->input, key, arg);
 }
 
 uint64_t cluster_deadline(const struct cluster *cluster)
@@ -119,16 +103,4 @@ int cluster_status(int error)
 	default:
 		return 1;
 	}
-}
-
-void print_json_line(json_t *json)
-{
-	if (!json) {
-		weft_set_error(WEFT_ENOMEM,
-			       "the answer cannot be encoded as JSON: no memory, or a text in it is not UTF-8");
-		exit(flush_output(command_fail()));
-	}
-	json_dumpf(json, stdout, JSON_COMPACT | JSON_ENCODE_ANY | JSON_ENSURE_ASCII);
-	putchar('\n');
-	json_decref(json);
 }

@@ -44,6 +44,8 @@ struct cluster {
 
 /* For the default of a command's parser: 0, or ARGP_ERR_UNKNOWN. */
 error_t cluster_option(struct cluster *cluster, int key, const char *arg);
+/* The parser of a command that has only CLUSTER_OPTIONS; its input is the cluster. */
+error_t cluster_parser(int key, char *arg, struct argp_state *state);
 /* Opens node and control. Returns 0, or the exit status, having said why. */
 int cluster_connect(struct cluster *cluster);
 /*
@@ -59,11 +61,5 @@ const char *cluster_scope(const struct cluster *cluster);
 uint64_t cluster_deadline(const struct cluster *cluster);
 /* The exit status for what a call has returned; unless that is 0, prints the last error. */
 int cluster_status(int error);
-
-/* Seconds, or a number with ms, s, m or h, in nanoseconds; a whole number. What is none is a usage error that names `what`. */
-uint64_t parse_duration(const char *what, const char *text);
-uint64_t parse_unsigned(const char *what, const char *text);
-/* As one line. Takes it. */
-void print_json_line(json_t *json);
 
 #endif

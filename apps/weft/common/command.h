@@ -63,6 +63,8 @@ void parse_arguments(const struct argp *argp, int argc, char **argv, void *input
 void usage_error(const char *format, ...) __attribute__((noreturn, format(printf, 1, 2)));
 /* Prints the last error, in the same form. Gives exit status 1. */
 int command_fail(void);
+/* The same for a new message, with the arguments of printf. */
+#define command_error(...) (weft_set_error(WEFT_EIO, __VA_ARGS__), command_fail())
 /* What was printed may still be on its way to a full disk: a command's exit status, or 1, having said why. */
 int flush_output(int status);
 
@@ -82,8 +84,20 @@ void common_options_add(struct argp *argp, const char *command);
 const char *follow_verb(const char *command, char **argv);
 /* When a --duration that begins now ends, or WEFT_NEVER. */
 uint64_t duration_deadline(void);
-/* A duration ago or an RFC 3339 time, in nanoseconds since 1970. Anything else is a usage error that names `what`. */
+
+/* Values of options, as in weft/parse.h. A bad one is a usage error that names `what`. A duration without a unit is in seconds. */
+uint64_t parse_number(const char *what, const char *text, uint64_t min, uint64_t max);
+uint64_t parse_bytes(const char *what, const char *text, uint64_t min, uint64_t max);
+uint64_t parse_duration_in(const char *what, const char *text, uint64_t min_ns, uint64_t max_ns);
+#define parse_unsigned(what, text) parse_number(what, text, 0, UINT64_MAX)
+/* Up to thirty years, so that a deadline cannot overflow. */
+#define parse_duration(what, text) parse_duration_in(what, text, 1, UINT64_C(1000000000000000000))
+/* A duration ago or an RFC 3339 time, in nanoseconds since 1970. */
 uint64_t parse_time(const char *what, const char *text);
+
+struct weft_yaml;
+/* "-" is standard input. Gives out->text, to be freed. */
+int read_whole_file(const char *file, size_t max_bytes, struct weft_yaml *out);
 
 /* From now on the log goes to standard error: as much as WEFT_LOG says, else errors and fall-backs. Keeps speaker. */
 void start_log(const char *speaker);

@@ -10,12 +10,12 @@
 #include <weft/parse.h>
 
 #define SECOND_NS 1000000000
-#define OPTIONS_MAX 32
+#define OPTIONS_MAX 48
 
-enum { KEY_FOLLOW = 0x4000, KEY_DURATION, KEY_SINCE, KEY_LOCAL, KEY_ALL_HOSTS };
+enum { KEY_DURATION = 0x4000, KEY_SINCE, KEY_LOCAL, KEY_ALL_HOSTS };
 
 static const struct argp_option shared[] = {
-	{"follow", KEY_FOLLOW, NULL, OPTION_EXACT, "print changes as they happen", 0},
+	{"follow", 'f', NULL, OPTION_EXACT, "print changes as they happen", 0},
 	{"duration", KEY_DURATION, "TIME", OPTION_EXACT, "stop following after this long", 0},
 	{"since", KEY_SINCE, "WHEN", OPTION_EXACT, SINCE_HELP, 0},
 	{"local", KEY_LOCAL, NULL, OPTION_EXACT, "this host only", 0},
@@ -34,7 +34,7 @@ static const struct common_use {
 	{"registry watch", "fd", NULL}, {"state get", "f", "watch"},
 	{"state watch", "fd", NULL},    {"service logs", "dsla", NULL},
 	{"errors", "la", NULL},         {"trace", "sla", NULL},
-	{"members", "d", NULL},         {"ping", "d", NULL},
+	{"members", "fd", NULL},        {"ping", "d", NULL},
 	{"stats", "l", NULL},           {"sub", "fd", NULL},
 	{"top", "fda", NULL},
 };
@@ -56,9 +56,36 @@ const char *follow_verb(const char *command, char **argv)
 	const struct common_use *use = find_use(command);
 
 	for (; use && *argv && strcmp(*argv, "--") != 0; argv++)
-		if (strcmp(*argv, "--follow") == 0)
+		if (strcmp(*argv, "--follow") == 0 || strcmp(*argv, "-f") == 0)
 			return use->follow_verb;
 	return NULL;
+}
+
+uint64_t parse_number(const char *what, const char *text, uint64_t min, uint64_t max)
+{
+	uint64_t value;
+
+	if (weft_parse_number(text, min, max, &value) < 0)
+		usage_error("%s: %s", what, weft_last_error());
+	return value;
+}
+
+uint64_t parse_bytes(const char *what, const char *text, uint64_t min, uint64_t max)
+{
+	uint64_t value;
+
+	if (weft_parse_size(text, min, max, &value) < 0)
+		usage_error("%s: %s", what, weft_last_error());
+	return value;
+}
+
+uint64_t parse_duration_in(const char *what, const char *text, uint64_t min_ns, uint64_t max_ns)
+{
+	uint64_t value;
+
+	if (weft_parse_duration(text, SECOND_NS, min_ns, max_ns, &value) < 0)
+		usage_error("%s: %s", what, weft_last_error());
+	return value;
 }
 
 uint64_t parse_time(const char *what, const char *text)
@@ -85,19 +112,28 @@ uint64_t parse_time(const char *what, const char *text)
 static error_t parse(int key, char *arg, struct argp_state *state)
 {
 	const struct argp_option *option = merged;
+	const char *name;
+	error_t rc;
 
 	while (option->name && (!key || option->key != key)) /* by name, since the command may have its own key */
 		option++;
-	common_options.is_local |= option->name && strcmp(option->name, "local") == 0;
-	common_options.is_all_hosts |= option->name && strcmp(option->name, "all-hosts") == 0;
+	name = option->name ?: "";
+	if (strcmp(name, "follow") == 0 || strcmp(name, "watch") == 0) {
+		common_options.is_following = true;
+		return 0;
+	}
+	common_options.is_local |= strcmp(name, "local") == 0;
+	common_options.is_all_hosts |= strcmp(name, "all-hosts") == 0;
 	if (common_options.is_local && common_options.is_all_hosts)
 		usage_error("give --local or --all-hosts, not both");
-	common_options.is_following |= key == KEY_FOLLOW;
 	if (key == KEY_DURATION)
 		common_options.duration_ns = parse_duration("--duration", arg);
 	if (key == KEY_SINCE)
 		common_options.since_ns = parse_time("--since", arg);
-	return key >= KEY_FOLLOW && key <= KEY_ALL_HOSTS ? 0 : command_parser(key, arg, state);
+	rc = key >= KEY_DURATION && key <= KEY_ALL_HOSTS ? 0 : command_parser(key, arg, state);
+	if (rc == ARGP_ERR_UNKNOWN && key == ARGP_KEY_ARGS)
+		usage_error("unexpected argument '%.40s'", state->argv[state->next]);
+	return rc;
 }
 
 void common_options_add(struct argp *argp, const char *command)
@@ -105,12 +141,10 @@ void common_options_add(struct argp *argp, const char *command)
 	const struct common_use *use = find_use(command);
 	size_t count = 0;
 
-	if (!use)
-		return;
-	for (size_t i = 0; i < sizeof shared / sizeof *shared; i++)
+	for (size_t i = 0; use && i < sizeof shared / sizeof *shared; i++)
 		if (strchr(use->initials, shared[i].name[0]))
 			merged[count++] = shared[i];
-	for (const struct argp_option *own = argp->options; own->name; own++) {
+	for (const struct argp_option *own = argp->options; own && own->name; own++) {
 		assert(count + 1 < OPTIONS_MAX);
 		merged[count++] = *own;
 	}

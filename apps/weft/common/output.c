@@ -17,10 +17,18 @@
 
 static void need_memory(bool has_it)
 {
-	if (has_it)
-		return;
-	weft_set_error(WEFT_ENOMEM, "no memory for the output");
-	exit(command_fail());
+	if (!has_it)
+		exit(command_error("no memory for the output"));
+}
+
+void dump_json(json_t *json, size_t flags)
+{
+	if (!json)
+		exit(flush_output(command_error(
+			"the answer cannot be encoded as JSON: no memory, or a text in it is not UTF-8")));
+	json_dumpf(json, stdout, flags);
+	putchar('\n');
+	json_decref(json);
 }
 
 void set_bytes(json_t *object, const char *key, const char *hex_key, const void *data, size_t len_bytes)
@@ -79,6 +87,17 @@ size_t print_escaped(FILE *stream, const void *data, size_t len_bytes, enum esca
 	return width;
 }
 
+const char *to_ascii(const char *text, char *out, size_t size_bytes)
+{
+	size_t len = 0;
+
+	for (; *text && len + 1 < size_bytes; text++)
+		if ((*text & 0xc0) != 0x80)
+			out[len++] = (char)(*text >= ' ' && *text <= '~' ? *text : '?');
+	out[len] = 0;
+	return out;
+}
+
 void print_field(const char *label, const char *text)
 {
 	fputs(label, stdout);
@@ -100,6 +119,17 @@ const char *format_time(int64_t time_s, uint64_t plus_ns, int decimals, char tex
 
 	snprintf(text + len, TIME_TEXT_BYTES - len, ".%09u", (unsigned int)(plus_ns % SECOND_NS));
 	strcpy(text + len + (decimals ? decimals + 1 : 0), "Z");
+	return text;
+}
+
+const char *format_size(uint64_t size_bytes, char text[SIZE_TEXT_BYTES])
+{
+	static const char *const units[] = {"", " KiB", " MiB", " GiB", " TiB"};
+	unsigned int unit = 0;
+
+	for (; unit < 4 && size_bytes >= 1024 && (size_bytes % 1024 == 0 || unit < 2); unit++)
+		size_bytes /= 1024;
+	snprintf(text, SIZE_TEXT_BYTES, "%llu%s", (unsigned long long)size_bytes, units[unit]);
 	return text;
 }
 
@@ -159,7 +189,7 @@ static size_t print_cell(FILE *stream, const json_t *value, bool is_heading)
 	return width ?: print_escaped(stream, text, strlen(text), ESCAPE_TEXT);
 }
 
-void print_cells(const int *widths, const json_t *row, bool is_heading)
+void print_cells(FILE *stream, const int *widths, const json_t *row, bool is_heading)
 {
 	const json_t *cell;
 	int gap = 0;
@@ -168,11 +198,11 @@ void print_cells(const int *widths, const json_t *row, bool is_heading)
 	json_array_foreach(row, i, cell) {
 		int padding = MAX(abs(widths[i]) - (int)print_cell(NULL, cell, is_heading), 0);
 
-		printf("%*s", gap + (widths[i] > 0) * padding, "");
-		print_cell(stdout, cell, is_heading);
+		fprintf(stream, "%*s", gap + (widths[i] > 0) * padding, "");
+		print_cell(stream, cell, is_heading);
 		gap = 2 + (widths[i] < 0) * padding;
 	}
-	putchar('\n');
+	fputc('\n', stream);
 }
 
 void print_columns(const int *widths, const char *format, ...)
@@ -183,11 +213,11 @@ void print_columns(const int *widths, const char *format, ...)
 	va_start(args, format);
 	row = format_row(format, args);
 	va_end(args);
-	print_cells(widths, row, false);
+	print_cells(stdout, widths, row, false);
 	json_decref(row);
 }
 
-void table_print(json_t *table, size_t min_rows)
+void table_write(FILE *stream, json_t *table, size_t min_rows)
 {
 	const json_t *headings = json_array_get(table, 0), *row, *cell;
 	int widths[COLUMNS_MAX] = {0};
@@ -204,7 +234,7 @@ void table_print(json_t *table, size_t min_rows)
 	json_array_foreach(headings, j, cell)
 		widths[j] *= *json_string_value(cell) == '>' ? 1 : -1;
 	for (i = 0; json_array_size(table) > min_rows && (row = json_array_get(table, i)); i++)
-		print_cells(widths, row, i == 0);
+		print_cells(stream, widths, row, i == 0);
 	json_decref(table);
 }
 

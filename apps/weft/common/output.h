@@ -26,6 +26,14 @@ static inline double real_field(const json_t *object, const char *key)
 	return json_number_value(json_object_get(object, key));
 }
 
+static inline bool flag_field(const json_t *object, const char *key)
+{
+	return json_is_true(json_object_get(object, key));
+}
+
+/* Takes json, and prints it with jansson's flags and a newline. NULL ends the command. */
+void dump_json(json_t *json, size_t flags);
+#define print_json_line(json) dump_json(json, JSON_COMPACT | JSON_ENCODE_ANY | JSON_ENSURE_ASCII)
 /* JSON strings are UTF-8, so other bytes go under hex_key, in hexadecimal. */
 void set_bytes(json_t *object, const char *key, const char *hex_key, const void *data, size_t len_bytes);
 
@@ -40,8 +48,14 @@ enum escaping {
 
 /* Returns the number of characters. With stream NULL it only counts them. */
 size_t print_escaped(FILE *stream, const void *data, size_t len_bytes, enum escaping how);
+/* Where a byte must be one column: each character but printable ASCII becomes '?'. Returns out, which may be text. */
+const char *to_ascii(const char *text, char *out, size_t size_bytes);
 /* Prints label as it is, and text escaped. */
 void print_field(const char *label, const char *text);
+
+#define SIZE_TEXT_BYTES 32
+/* As "48 KiB", rounded down. Units above MiB are used only where they are exact. Returns text. */
+const char *format_size(uint64_t size_bytes, char text[SIZE_TEXT_BYTES]);
 
 #define TIME_TEXT_BYTES 40
 uint64_t wall_now_ns(void);
@@ -56,10 +70,11 @@ json_t *table_new(const char *headings);
 /* Tabs in format, but not in the arguments, separate the cells. An empty cell prints as "-". */
 void table_row(json_t *table, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Takes the table, and prints it escaped and aligned if it has at least min_rows rows besides the headings. */
-void table_print(json_t *table, size_t min_rows);
+void table_write(FILE *stream, json_t *table, size_t min_rows);
+#define table_print(table, min_rows) table_write(stdout, table, min_rows)
 /* For rows that print as they come: one for each cell in widths, negative to align to the left. format is as for table_row. */
 void print_columns(const int *widths, const char *format, ...) __attribute__((format(printf, 2, 3)));
-void print_cells(const int *widths, const json_t *row, bool is_heading);
+void print_cells(FILE *stream, const int *widths, const json_t *row, bool is_heading);
 /* Takes the object, and prints a line for each field. */
 void print_object(json_t *object);
 

@@ -6,7 +6,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <weft/parse.h>
 
 static const struct argp_option options[] = {
 	{"namespace", 'n', "NAME", 0, "the namespace (default: $WEFT_NAMESPACE, else default)", 0},
@@ -53,24 +52,6 @@ static enum weft_config_read parse_how(const char *text)
 	if (strcmp(text, "stale") == 0)
 		return WEFT_CONFIG_STALE;
 	usage_error("--read: '%.40s' is not linearizable, local or stale", text);
-}
-
-static uint64_t parse_positive(const char *what, const char *text)
-{
-	uint64_t number = parse_unsigned(what, text);
-
-	if (!number)
-		usage_error("%s: must be 1 or more", what);
-	return number;
-}
-
-static uint64_t parse_size(const char *what, const char *text)
-{
-	uint64_t size_bytes;
-
-	if (weft_parse_size(text, 1, INT64_MAX, &size_bytes) < 0)
-		usage_error("%s: %s", what, weft_last_error());
-	return size_bytes;
 }
 
 static error_t on_switch(struct config *config, int key, const char *arg)
@@ -126,7 +107,7 @@ static error_t on_option(int key, char *arg, struct argp_state *state)
 		return 0;
 	case 'a':
 	case 'F':
-		config->revision = parse_positive(key == 'a' ? "--at" : "--from", arg);
+		config->revision = parse_number(key == 'a' ? "--at" : "--from", arg, 1, UINT64_MAX);
 		return 0;
 	case 'r':
 		config->revision = parse_unsigned("--revision", arg);
@@ -139,7 +120,7 @@ static error_t on_option(int key, char *arg, struct argp_state *state)
 		config->ttl_ns = parse_duration("--ttl", arg);
 		return 0;
 	case 'c':
-		config->count = parse_positive("--count", arg);
+		config->count = parse_number("--count", arg, 1, UINT64_MAX);
 		return 0;
 	case 'u':
 		config->folder = arg;
@@ -152,10 +133,10 @@ static error_t on_option(int key, char *arg, struct argp_state *state)
 		config->schema = arg;
 		return 0;
 	case 'q':
-		config->quota_bytes = parse_size("--quota", arg);
+		config->quota_bytes = parse_bytes("--quota", arg, 1, INT64_MAX);
 		return 0;
 	case 'k':
-		config->history_bytes = parse_size("--keep", arg);
+		config->history_bytes = parse_bytes("--keep", arg, 1, INT64_MAX);
 		return 0;
 	case ARGP_KEY_ARG:
 		if (config->word_count == config->verb->words_max)

@@ -6,51 +6,10 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-
-/* Returns an errno value. */
-static int copy_stream(FILE *from, FILE *to)
-{
-	struct stat status;
-	char piece[4096];
-
-	if (fstat(fileno(from), &status) == 0 && S_ISREG(status.st_mode) && status.st_size > WEFT_VALUE_BYTES_MAX)
-		return EFBIG;
-	for (size_t len, total = 0; (len = fread(piece, 1, sizeof piece, from)); total += len) {
-		if (total >= WEFT_VALUE_BYTES_MAX)
-			return EFBIG;
-		if (fwrite(piece, 1, len, to) != len)
-			return ENOMEM;
-	}
-	return ferror(from) ? errno : 0;
-}
 
 int config_read_file(const char *file, struct weft_yaml *out)
 {
-	FILE *from, *to;
-	char *text = NULL;
-	size_t len = 0;
-	int error;
-
-	if (!file)
-		return 0;
-	from = strcmp(file, "-") == 0 ? stdin : fopen(file, "re");
-	to = from ? open_memstream(&text, &len) : NULL;
-	error = to ? copy_stream(from, to) : errno;
-	if (to && fclose(to) != 0)
-		error = ENOMEM;
-	if (from == stdin)
-		file = "standard input";
-	else if (from)
-		fclose(from);
-	if (error) {
-		free(text);
-		/* Never WEFT_ENOENT, whose exit status says that the cluster has no such path. */
-		return weft_set_error(WEFT_EIO, "%s cannot be read: %s", file,
-				      error == EFBIG ? "it is larger than the limit of 1 GiB" : strerror(error));
-	}
-	*out = (struct weft_yaml){.text = text, .len_bytes = len, .name = file};
-	return 0;
+	return file ? read_whole_file(file, WEFT_VALUE_BYTES_MAX, out) : 0;
 }
 
 void config_free_file(struct weft_yaml *file)

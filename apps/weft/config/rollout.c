@@ -23,7 +23,7 @@ static bool is_detached;
 
 /* ---- options ---- */
 
-static double parse_number(const char *what, const char *text, const char *unit, double low, double high)
+static double parse_real(const char *what, const char *text, const char *unit, double low, double high)
 {
 	char *end;
 	double number = strtod(text, &end);
@@ -71,9 +71,9 @@ static bool on_option(int key, const char *arg)
 	else if (key == 'l')
 		plan.hold_ns = parse_duration("--hold", arg);
 	else if (key == 'T')
-		plan.tolerance = parse_number("--tolerance", arg, "%", 0, 10000) / 100;
+		plan.tolerance = parse_real("--tolerance", arg, "%", 0, 10000) / 100;
 	else if (key == 'N')
-		plan.trials = (unsigned int)parse_number("--trials", arg, "", 2, TUNE_TRIALS_MAX);
+		plan.trials = (unsigned int)parse_real("--trials", arg, "", 2, TUNE_TRIALS_MAX);
 	else if (key == 'D')
 		is_detached = true;
 	else
@@ -216,8 +216,8 @@ int config_rollout(int argc, char **argv)
 
 static bool check_tune(const struct config *config)
 {
-	tune_low = parse_number("LOW", config->words[1], "", -TUNE_BOUND_MAX, TUNE_BOUND_MAX);
-	tune_high = parse_number("HIGH", config->words[2], "", -TUNE_BOUND_MAX, TUNE_BOUND_MAX);
+	tune_low = parse_real("LOW", config->words[1], "", -TUNE_BOUND_MAX, TUNE_BOUND_MAX);
+	tune_high = parse_real("HIGH", config->words[2], "", -TUNE_BOUND_MAX, TUNE_BOUND_MAX);
 	if (tune_low >= tune_high)
 		usage_error("LOW must be less than HIGH");
 	return check_plan(config);

@@ -138,24 +138,17 @@ static void finish(const struct doctor *doctor)
 	all = json_pack("{s:s,s:i,s:i,s:i,s:O}", "worst", severity_names[worst(doctor)], "ok", (int)count[SEVERITY_OK],
 			"warn", (int)count[SEVERITY_WARN], "fail", (int)count[SEVERITY_FAIL], "checks", doctor->report);
 	json_object_set_new(all, "nics", nics);
-	json_dumpf(all, stdout, JSON_INDENT(2));
-	putchar('\n');
-	json_decref(all);
+	dump_json(all, JSON_INDENT(2));
 }
 
 int command_doctor(int argc, char **argv)
 {
 	static const struct argp argp = {
-		options,
-		parse,
-		NULL,
-		"Finds host settings that reduce performance or cause failures, and shows how to fix them.\v"
-		"For another host (--root with --xml or --synthetic) it only reads files and runs no probes.\n"
-		"Exit status: 0 no problems, 1 something reduces performance, 2 something will fail "
-		"(or a usage error, without a report).",
-		NULL,
-		NULL,
-		NULL};
+		options, parse,
+		.doc = "Finds host settings that reduce performance or cause failures, and shows how to fix them.\v"
+		       "For another host (--root with --xml or --synthetic) it only reads files and runs no probes.\n"
+		       "Exit status: 0 no problems, 1 something reduces performance, 2 something will fail "
+		       "(or a usage error, without a report)."};
 	struct doctor doctor = {.json = false};
 	int status;
 

@@ -21,10 +21,8 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 
 	if (key == 's')
 		common_options.since_ns = parse_time("--since", arg);
-	else if (key != ARGP_KEY_ARG)
+	else if (key != ARGP_KEY_ARG || command->fingerprint)
 		return cluster_option(&command->records.cluster, key, arg);
-	else if (command->fingerprint)
-		usage_error("unexpected argument '%s'", arg);
 	else if (strspn(arg, "0123456789abcdef") != 16 || arg[16])
 		usage_error("a fingerprint is 16 lower-case hex digits");
 	else

@@ -2,7 +2,6 @@
 #include "events/events.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 
@@ -10,7 +9,6 @@
 
 static void print_json(const struct weft_event *event)
 {
-	char *text;
 	json_t *json = json_pack("{so ss ss sI ss so}", "id", json_sprintf("%016" PRIx64, event->id), "type",
 				 event->type, "time", TIME_TEXT(event->time_ns, 6), "time_ns",
 				 (json_int_t)event->time_ns, "host", event->host, "parent",
@@ -19,14 +17,7 @@ static void print_json(const struct weft_event *event)
 	set_bytes(json, "source", "source_hex", event->source, strlen(event->source));
 	set_bytes(json, "correlation", "correlation_hex", event->correlation, strlen(event->correlation));
 	set_bytes(json, "data", "data_hex", event->data, event->len_bytes);
-	text = json_dumps(json, JSON_COMPACT | JSON_ENSURE_ASCII);
-	json_decref(json);
-	if (!text) {
-		weft_set_error(WEFT_ENOMEM, "no memory to print an event");
-		exit(command_fail());
-	}
-	puts(text);
-	free(text);
+	print_json_line(json);
 }
 
 void event_print(const struct weft_event *event, bool as_json, size_t depth)

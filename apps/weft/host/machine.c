@@ -14,7 +14,6 @@
 #include <weft/driver.h>
 #include <weft/errors.h>
 #include <weft/net.h>
-#include <weft/parse.h>
 
 void machine_init(struct machine *machine)
 {
@@ -24,20 +23,11 @@ void machine_init(struct machine *machine)
 	machine->topology_opts.devices = true;
 }
 
-static unsigned int parse_workers(const char *text)
-{
-	uint64_t workers;
-
-	if (weft_parse_number(text, 0, WEFT_CPU_MAX, &workers) < 0)
-		usage_error("--workers: %s", weft_last_error());
-	return (unsigned int)workers;
-}
-
 error_t machine_option(struct machine *machine, int key, char *arg)
 {
 	switch (key) {
 	case 'w':
-		machine->plan_opts.workers = parse_workers(arg);
+		machine->plan_opts.workers = (unsigned int)parse_number("--workers", arg, 0, WEFT_CPU_MAX);
 		return 0;
 	case 'c':
 		machine->cores = arg;
@@ -64,8 +54,6 @@ error_t machine_option(struct machine *machine, int key, char *arg)
 	case MACHINE_KEY_SECURITY:
 		machine->security = arg;
 		return 0;
-	case ARGP_KEY_ARG:
-		usage_error("unexpected argument '%.40s'", arg);
 	default:
 		return ARGP_ERR_UNKNOWN;
 	}

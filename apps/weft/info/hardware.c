@@ -38,7 +38,7 @@ static void print_machine(const json_t *all)
 {
 	printf("machine   packages %lld  numa %lld  cores %lld  cpus %lld", integer_field(all, "packages"),
 	       integer_field(all, "numa_nodes"), integer_field(all, "cores"), integer_field(all, "cpus"));
-	if (info_has(all, "kernel"))
+	if (json_object_get(all, "kernel"))
 		printf("  kernel %s", text_field(all, "kernel"));
 	putchar('\n');
 }
@@ -115,14 +115,14 @@ static void print_numa(const json_t *all)
 
 	json_array_foreach(json_object_get(all, "numa"), i, numa) {
 		printf("numa %-4lld cpus %s", integer_field(numa, "node"), text_field(numa, "cpus"));
-		if (info_has(numa, "total_bytes"))
+		if (json_object_get(numa, "total_bytes"))
 			printf("  memory %lld MiB", integer_field(numa, "total_bytes") >> 20);
-		if (info_has(numa, "free_bytes"))
+		if (json_object_get(numa, "free_bytes"))
 			printf("  free %lld MiB", integer_field(numa, "free_bytes") >> 20);
 		json_array_foreach(json_object_get(numa, "huge_pages"), j, pool)
 			printf("  %s pages %lld of %lld free", info_size(pool, "size_bytes"),
 			       integer_field(pool, "free"), integer_field(pool, "total"));
-		if (info_has(numa, "data_segment_pages"))
+		if (json_object_get(numa, "data_segment_pages"))
 			printf("  segments %s", text_field(numa, "data_segment_pages"));
 		if (strcmp(text_field(numa, "control_segment_pages"), text_field(numa, "data_segment_pages")) != 0)
 			printf(" (small ones %s)", text_field(numa, "control_segment_pages"));

@@ -45,45 +45,12 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	}
 }
 
-bool info_flag(const json_t *object, const char *key)
+const char *info_text(const json_t *value, bool is_size, char text[SIZE_TEXT_BYTES])
 {
-	return json_is_true(json_object_get(object, key));
-}
-
-bool info_has(const json_t *object, const char *key)
-{
-	return json_object_get(object, key) != NULL;
-}
-
-static const char *with_unit(const json_t *object, const char *key, bool bytes)
-{
-	static const char *const units[] = {"", " KiB", " MiB", " GiB", " TiB"};
-	static char texts[8][32];
-	static unsigned int next;
-	const json_t *value = json_object_get(object, key);
-	long long number = json_integer_value(value);
-	char *text = texts[next++ % 8];
-	unsigned int unit = 0;
-
 	if (!value || json_is_null(value))
 		return value ? "unlimited" : "?";
-	/* Sizes that are no whole number of a larger unit are memory in use: MiB is exact enough. */
-	while (bytes && unit < 4 && number >= 1024 && (number % 1024 == 0 || unit < 2)) {
-		number /= 1024;
-		unit++;
-	}
-	snprintf(text, sizeof texts[0], "%lld%s", number, units[unit]);
-	return text;
-}
-
-const char *info_size(const json_t *object, const char *key)
-{
-	return with_unit(object, key, true);
-}
-
-const char *info_count(const json_t *object, const char *key)
-{
-	return with_unit(object, key, false);
+	snprintf(text, SIZE_TEXT_BYTES, "%lld", json_integer_value(value));
+	return is_size ? format_size((uint64_t)json_integer_value(value), text) : text;
 }
 
 json_t *info_cpus(const struct weft_cpuset *set)
@@ -115,16 +82,11 @@ static void print(const struct info_section *section, const json_t *all)
 int command_info(int argc, char **argv)
 {
 	static const struct argp argp = {
-		options,
-		parse,
-		NULL,
-		"Shows the host, the resources that weft may use, the core plan, and what is degraded and "
-		"why.\v"
-		"For another host it shows only what --xml, --synthetic and --root provide, and runs no probes.\n"
-		"Exit status: 0 success, 1 the host cannot be inspected, 2 usage error.",
-		NULL,
-		NULL,
-		NULL};
+		options, parse,
+		.doc = "Shows the host, the resources that weft may use, the core plan, and what is degraded and "
+		       "why.\v"
+		       "For another host it shows only what --xml, --synthetic and --root provide, and runs no probes.\n"
+		       "Exit status: 0 success, 1 the host cannot be inspected, 2 usage error."};
 	struct info info = {.json = false};
 	json_t *all;
 	int status;
@@ -141,8 +103,7 @@ int command_info(int argc, char **argv)
 		find(weft_sections, &info.machine, all);
 	}
 	if (status == 0 && info.json) {
-		json_dumpf(all, stdout, JSON_INDENT(2) | JSON_REAL_PRECISION(9));
-		putchar('\n');
+		dump_json(json_incref(all), JSON_INDENT(2) | JSON_REAL_PRECISION(9));
 	} else if (status == 0) {
 		print(hardware_sections, all);
 		print(system_sections, all);

@@ -18,16 +18,11 @@ struct info_section {
 
 extern const struct info_section hardware_sections[], system_sections[], weft_sections[]; /* end with NULLs */
 
-/* ---- reading the object back; a missing key is false ---- */
-bool info_flag(const json_t *object, const char *key);
-bool info_has(const json_t *object, const char *key);
-/* "8 MiB", "48 KiB", "1 GiB": the largest unit that leaves a whole number; "unlimited" for null, "?" without the key.
- * Each call has a buffer of its own among eight. */
-const char *info_size(const json_t *object, const char *key);
-/* The same for a plain number. */
-const char *info_count(const json_t *object, const char *key);
+/* "unlimited" for null, "?" without the key. The macros' results last until the end of the enclosing block. */
+const char *info_text(const json_t *value, bool is_size, char text[SIZE_TEXT_BYTES]);
+#define info_size(object, key) info_text(json_object_get(object, key), true, (char[SIZE_TEXT_BYTES]){0})
+#define info_count(object, key) info_text(json_object_get(object, key), false, (char[SIZE_TEXT_BYTES]){0})
 
-/* ---- putting into it ---- */
 json_t *info_cpus(const struct weft_cpuset *set);
 /* Sets a number, null for no limit, or nothing when it is not known. */
 void info_put(json_t *object, const char *key, uint64_t value);

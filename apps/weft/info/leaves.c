@@ -107,9 +107,7 @@ static void print_json(const struct leaf_table *now)
 	put(all, figures, sizeof figures / sizeof *figures);
 	for (unsigned int i = 0; i < now->all.leaf_count; i++)
 		json_array_append_new(leaves, leaf_json(&now->leaves[i]));
-	json_dumpf(all, stdout, JSON_COMPACT);
-	putchar('\n');
-	json_decref(all);
+	dump_json(all, JSON_COMPACT);
 }
 
 /* ---- for people: what there was since the last answer, each second ---- */

@@ -65,8 +65,9 @@ static void print_memory(const json_t *all)
 	printf("memory    total %lld MiB  available %lld MiB  swap %s  transparent huge pages %s (shared memory %s)\n",
 	       total >> 20, integer_field(memory, "available_bytes") >> 20,
 	       integer_field(memory, "swap_total_bytes") ? info_size(memory, "swap_total_bytes") : "none",
-	       info_has(memory, "transparent_huge_pages") ? text_field(memory, "transparent_huge_pages") : "none",
-	       info_has(memory, "shmem_huge_pages") ? text_field(memory, "shmem_huge_pages") : "none");
+	       json_object_get(memory, "transparent_huge_pages") ? text_field(memory, "transparent_huge_pages")
+								 : "none",
+	       json_object_get(memory, "shmem_huge_pages") ? text_field(memory, "shmem_huge_pages") : "none");
 	if (in_nodes_bytes < total / 10 * 9)
 		printf("          the NUMA nodes have only %lld MiB of it at the moment: the kernel, or its host, adds "
 		       "the rest when "
@@ -111,15 +112,13 @@ static void print_clock(const json_t *all)
 {
 	const json_t *clock = json_object_get(all, "clock");
 
-	if (!info_has(clock, "source"))
+	if (!json_object_get(clock, "source"))
 		return;
 	printf("clock     %s  step %.1f ns  read %.1f ns", text_field(clock, "source"),
-	       json_real_value(json_object_get(clock, "resolution_ns")),
-	       json_real_value(json_object_get(clock, "read_ns")));
-	if (info_has(clock, "error_ppm"))
+	       real_field(clock, "resolution_ns"), real_field(clock, "read_ns"));
+	if (json_object_get(clock, "error_ppm"))
 		printf("  %.3f MHz, %+.1f ppm from the kernel's over %lld ms",
-		       json_real_value(json_object_get(clock, "ticks_per_second")) / 1e6,
-		       json_real_value(json_object_get(clock, "error_ppm")),
+		       real_field(clock, "ticks_per_second") / 1e6, real_field(clock, "error_ppm"),
 		       integer_field(clock, "error_over_ns") / 1000000);
 	else
 		printf("  not the counter: %s", text_field(clock, "reason"));
@@ -214,8 +213,8 @@ static void print_facilities(const json_t *all)
 	const json_t *has = json_object_get(all, "facilities");
 
 	if (has)
-		printf("offers    memfd %s  pidfd %s  membarrier %s\n", info_flag(has, "memfd") ? "yes" : "no",
-		       info_flag(has, "pidfd") ? "yes" : "no", info_flag(has, "membarrier") ? "yes" : "no");
+		printf("offers    memfd %s  pidfd %s  membarrier %s\n", flag_field(has, "memfd") ? "yes" : "no",
+		       flag_field(has, "pidfd") ? "yes" : "no", flag_field(has, "membarrier") ? "yes" : "no");
 }
 
 const struct info_section system_sections[] = {

@@ -65,10 +65,10 @@ static void print_drivers(const json_t *all)
 
 	json_array_foreach(json_object_get(all, "drivers"), i, driver)
 		printf("driver    %s  %s, %s, %s%s  copies: %s\n", text_field(driver, "name"),
-		       info_flag(driver, "reliable") ? "reliable" : "datagrams",
-		       info_flag(driver, "lends") ? "lends" : "copies",
-		       info_flag(driver, "wakes") ? "wakes sleepers" : "is polled by timer",
-		       info_flag(driver, "local") ? ", this machine only" : "", text_field(driver, "copies"));
+		       flag_field(driver, "reliable") ? "reliable" : "datagrams",
+		       flag_field(driver, "lends") ? "lends" : "copies",
+		       flag_field(driver, "wakes") ? "wakes sleepers" : "is polled by timer",
+		       flag_field(driver, "local") ? ", this machine only" : "", text_field(driver, "copies"));
 	json_array_foreach(json_object_get(all, "missing_drivers"), i, driver)
 		printf("driver    %s  is not available: %s\n", text_field(driver, "name"), text_field(driver, "why"));
 }
@@ -179,9 +179,9 @@ static void print_plan(const json_t *all)
 		printf("plan      %s %lld  cpu %lld  core %lld  numa %lld%s\n", text_field(entry, "role"),
 		       integer_field(entry, "index"), integer_field(entry, "cpu"), integer_field(entry, "core"),
 		       integer_field(entry, "numa"),
-		       info_flag(entry, "shares_cpu")    ? "  shares its cpu"
-		       : info_flag(entry, "shares_core") ? "  shares its core"
-							 : "");
+		       flag_field(entry, "shares_cpu")    ? "  shares its cpu"
+		       : flag_field(entry, "shares_core") ? "  shares its core"
+							  : "");
 }
 
 /* ---- degraded ---- */

@@ -12,21 +12,8 @@
 
 struct members {
 	struct cluster cluster;
-	bool watch;
 	json_t *snapshot; /* while it arrives */
 };
-
-static error_t parse(int key, char *arg, struct argp_state *state)
-{
-	struct members *members = state->input;
-
-	if (key == ARGP_KEY_ARG)
-		usage_error("unexpected argument '%s'", arg);
-	if (key != 'w')
-		return cluster_option(&members->cluster, key, arg);
-	members->watch = true;
-	return 0;
-}
 
 static void print_table(const json_t *members)
 {
@@ -126,24 +113,23 @@ static int list(const struct cluster *cluster)
 int command_members(int argc, char **argv)
 {
 	static const struct argp_option options[] = {
-		{"follow", 'w', NULL, OPTION_EXACT, "then print each change with its reason, until SIGINT or SIGTERM",
-		 0},
-		{"watch", 0, NULL, OPTION_ALIAS, NULL, 0},
+		{"watch", 'w', NULL, 0, "the same as --follow", 0},
 		CLUSTER_OPTIONS,
 		{0},
 	};
 	static const struct argp argp = {
-		options, parse,
+		options, cluster_parser,
 		.doc = "Lists the members of the overlay, as the local weftd sees them. It needs no leader.\v"
 		       "Exit status: 0 success; 5 no weftd with an overlay answers; 2 usage error; 1 other."};
 	struct members members = {0};
 	int status;
 
-	parse_arguments(&argp, argc, argv, &members);
+	parse_arguments(&argp, argc, argv, &members.cluster);
 	status = cluster_connect(&members.cluster);
 	if (!status)
-		status = cluster_status(members.watch || common_options.duration_ns ? watch(&members)
-										    : list(&members.cluster));
+		status = cluster_status(common_options.is_following || common_options.duration_ns
+						? watch(&members)
+						: list(&members.cluster));
 	cluster_disconnect(&members.cluster);
 	return status;
 }

@@ -100,8 +100,6 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	case OPTION_AS_JSON:
 		env->json = true;
 		return 0;
-	case ARGP_KEY_ARG:
-		usage_error("unexpected argument '%s'", arg);
 	default:
 		return ARGP_ERR_UNKNOWN;
 	}

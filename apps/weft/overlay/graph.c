@@ -18,8 +18,6 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 {
 	struct graph *graph = state->input;
 
-	if (key == ARGP_KEY_ARG)
-		usage_error("unexpected argument '%s'", arg);
 	if (key != 'd')
 		return cluster_option(&graph->cluster, key, arg);
 	graph->dot = true;

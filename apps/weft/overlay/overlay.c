@@ -65,7 +65,7 @@ static void print_status(json_t *status)
 
 	printf("member    %s\ntopology  %s, version %" JSON_INTEGER_FORMAT ", %s\nmembers   ",
 	       text_field(status, "member"), text_field(status, "topology"), integer_field(status, "version"),
-	       json_is_true(json_object_get(status, "settled")) ? "settled" : "not settled");
+	       flag_field(status, "settled") ? "settled" : "not settled");
 	json_object_foreach(json_object_get(status, "members"), key, value) {
 		printf("%s%" JSON_INTEGER_FORMAT " %s", separator, json_integer_value(value), key);
 		separator = ", ";
@@ -83,17 +83,10 @@ static const struct argp_option options[] = {
 	{0},
 };
 
-static error_t parse_status(int key, char *arg, struct argp_state *state)
-{
-	if (key == ARGP_KEY_ARG)
-		usage_error("unexpected argument '%s'", arg);
-	return cluster_option(state->input, key, arg);
-}
-
 static int overlay_status(int argc, char **argv)
 {
 	static const struct argp argp = {
-		options, parse_status,
+		options, cluster_parser,
 		.doc = "Shows the topology, neighbours and counters of the local weftd. It needs no leader.\v"
 		       "Exit status: 0 success; 5 no weftd with an overlay answers; 2 usage error; 1 other."};
 	struct cluster cluster = {0};

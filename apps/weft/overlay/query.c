@@ -46,10 +46,8 @@ json_t *sorted_by_name(const json_t *array)
 	size_t count = json_array_size(array), *order = calloc(count + 1, sizeof *order);
 	json_t *sorted = json_array();
 
-	if (!order || !sorted) {
-		weft_set_error(WEFT_ENOMEM, "no memory to sort %zu members", count);
-		exit(command_fail());
-	}
+	if (!order || !sorted)
+		exit(command_error("no memory to sort %zu members", count));
 	for (size_t i = 0; i < count; i++)
 		order[i] = i;
 	qsort_r(order, count, sizeof *order, compare_names, (void *)array);

@@ -174,8 +174,7 @@ static int count_switched(struct topology_switch *change, json_t *survey)
 	json_object_foreach(json_object_get(survey, "reports"), name, report) {
 		if (integer_field(report, "version") > change->version)
 			return weft_set_error(WEFT_ECONFLICT, "another switch has replaced this one");
-		if (integer_field(report, "version") == change->version &&
-		    json_is_true(json_object_get(report, "settled")))
+		if (integer_field(report, "version") == change->version && flag_field(report, "settled"))
 			change->switched++;
 		else
 			json_array_append_new(change->pending, json_string(name));

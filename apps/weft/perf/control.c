@@ -43,7 +43,7 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 	if (status == 0 && !json_is_object(server->reply))
 		server->status = -WEFT_EPROTO;
 	else if (json_object_get(server->reply, "error"))
-		server->status = json_is_true(json_object_get(server->reply, "busy")) ? -WEFT_EBUSY : -WEFT_EIO;
+		server->status = flag_field(server->reply, "busy") ? -WEFT_EBUSY : -WEFT_EIO;
 }
 
 static void request(struct perf_control *control, struct perf_connection *server, const json_t *command,
@@ -72,7 +72,7 @@ static int explain(const struct perf_connection *server)
 
 	if (server->status == 0)
 		return 0;
-	if (*perf_printable(text_field(server->reply, "error"), reason, sizeof reason))
+	if (*to_ascii(text_field(server->reply, "error"), reason, sizeof reason))
 		return weft_set_error(-server->status, "the server at %s: %s", where, reason);
 	return weft_set_error(-server->status, "the server at %s has left or died, or cannot be reached: %s", where,
 			      weft_error_text(server->status));
@@ -217,7 +217,7 @@ void perf_control_close(struct perf_side *side, int status)
 
 	if (!control)
 		return;
-	perf_printable(weft_last_error(), error, sizeof error);
+	to_ascii(weft_last_error(), error, sizeof error);
 	send_end(control, status < 0 ? error : NULL);
 	weft_channel_close(&control->channel);
 	while (is_pending(control)) /* the callbacks refer to control */

@@ -45,7 +45,7 @@ static int add_object(json_t *results, json_t *object, const char *path)
 
 	if (!sweep)
 		return add_result(results, object, path);
-	if (json_number_value(json_object_get(object, "version")) != PERF_SWEEP_VERSION)
+	if (real_field(object, "version") != PERF_SWEEP_VERSION)
 		return weft_set_error(WEFT_EVERSION, "%s: \"version\" is not the number %d: is it from a newer weft?",
 				      path, PERF_SWEEP_VERSION);
 	for (size_t i = 0; i < json_array_size(sweep) && rc == 0; i++)
@@ -182,8 +182,7 @@ static json_t *label_of(const json_t *point)
 	double offered = perf_median(point, "offered_per_second");
 	char test[32], size[PERF_TEXT], rate[PERF_TEXT];
 
-	return json_sprintf("%s, %s%s%s",
-			    perf_printable(text_field(json_array_get(point, 0), "test"), test, sizeof test),
+	return json_sprintf("%s, %s%s%s", to_ascii(text_field(json_array_get(point, 0), "test"), test, sizeof test),
 			    perf_format(PERF_BYTES, perf_median(point, "size_bytes"), size), offered ? ", at " : "",
 			    offered ? perf_format(PERF_PER_SECOND, offered, rate) : "");
 }
@@ -234,11 +233,10 @@ static const int widths[] = {-30, 9, 9, 8, 7, 0};
 
 static void print_figure(const json_t *figure)
 {
-	double a = json_number_value(json_object_get(figure, "a")), b = json_number_value(json_object_get(figure, "b"));
-	double range = fmax(json_number_value(json_object_get(figure, "range_a")),
-			    json_number_value(json_object_get(figure, "range_b")));
+	double a = real_field(figure, "a"), b = real_field(figure, "b");
+	double range = fmax(real_field(figure, "range_a"), real_field(figure, "range_b"));
 	char name[64], text_a[PERF_TEXT], text_b[PERF_TEXT], change[32] = "", spread[32] = "";
-	enum perf_unit unit = perf_unit_of(perf_printable(text_field(figure, "name"), name, sizeof name));
+	enum perf_unit unit = perf_unit_of(to_ascii(text_field(figure, "name"), name, sizeof name));
 
 	if (a != 0) {
 		snprintf(change, sizeof change, "%+.1f %%", 100 * (b - a) / fabs(a));
@@ -257,8 +255,7 @@ static void print_diff(const json_t *diff)
 
 	json_object_foreach(json_object_get(diff, "settings"), name, value) {
 		printf("%s differs: ", name);
-		json_dumpf(value, stdout, 0);
-		putchar('\n');
+		dump_json(json_incref(value), 0);
 	}
 	json_array_foreach(json_object_get(diff, "figures"), i, value) {
 		if (strcmp(point, text_field(value, "point")) != 0)
@@ -285,8 +282,10 @@ int perf_diff(const char *path_a, const char *path_b, bool json)
 		diff = compare(a, b);
 	if (rc == 0 && !json_array_size(json_object_get(diff, "figures")))
 		rc = weft_set_error(WEFT_EINVAL, "%s and %s have no test, size and rate in common", path_a, path_b);
-	if (rc == 0)
-		(json ? perf_print_json : print_diff)(diff);
+	if (rc == 0 && json)
+		dump_json(json_incref(diff), JSON_INDENT(2));
+	else if (rc == 0)
+		print_diff(diff);
 	json_decref(diff);
 	json_decref(a);
 	json_decref(b);

@@ -76,7 +76,7 @@ json_t *perf_flatten(const json_t *result)
 
 static bool has_same(const json_t *a, const json_t *b, const char *name)
 {
-	return json_number_value(json_object_get(a, name)) == json_number_value(json_object_get(b, name));
+	return real_field(a, name) == real_field(b, name);
 }
 
 json_t *perf_point_find(const json_t *points, const json_t *flat)
@@ -185,10 +185,10 @@ void perf_knee_print(FILE *file, const json_t *knee)
 
 	perf_format(PERF_BYTES, (double)perf_json_count(knee, "size_bytes"), size);
 	perf_format(PERF_PER_SECOND, (double)perf_json_count(knee, "offered_per_second"), rate);
-	perf_format(PERF_NS, json_number_value(json_object_get(knee, "median_ns")), latency);
+	perf_format(PERF_NS, real_field(knee, "median_ns"), latency);
 	if (!perf_json_count(knee, "offered_per_second"))
 		fprintf(file, "%s: the knee is below the lowest rate; try lower ones\n", size);
-	else if (json_is_true(json_object_get(knee, "saturated")))
+	else if (flag_field(knee, "saturated"))
 		fprintf(file, "%s: the knee is at %s, with a median round trip of %s\n", size, rate, latency);
 	else
 		fprintf(file, "%s: no knee up to %s; try higher rates\n", size, rate);

@@ -64,7 +64,7 @@ static void add_text(json_t *host, const char *name, const char *text)
 	char printable[256];
 
 	if (*text)
-		json_object_set_new(host, name, json_string(perf_printable(text, printable, sizeof printable)));
+		json_object_set_new(host, name, json_string(to_ascii(text, printable, sizeof printable)));
 }
 
 static void add_processor(json_t *host, int core)

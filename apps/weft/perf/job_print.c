@@ -41,9 +41,7 @@ static void print_json(const struct perf_job_report *report)
 	}
 	for (const struct perf_figures *pair = report->pairs; pair < report->pairs + report->pair_count; pair++)
 		append(object, "pairs", "ranks", json_pack("[i, i]", (int)pair->a, (int)pair->b), pair);
-	json_dumpf(object, stdout, JSON_INDENT(2) | JSON_REAL_PRECISION(6));
-	putchar('\n');
-	json_decref(object);
+	dump_json(object, JSON_INDENT(2) | JSON_REAL_PRECISION(6));
 }
 
 static void print_summary(const char *name, const struct perf_summary *summary)

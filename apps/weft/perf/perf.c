@@ -93,24 +93,6 @@ static const struct argp_option options[] = {
 	{0},
 };
 
-static double seconds(const char *text)
-{
-	uint64_t duration_ns;
-
-	if (weft_parse_duration(text, SECOND_NS, SECOND_NS / 100, 3600 * SECOND_NS, &duration_ns) < 0)
-		usage_error("--duration: %s", weft_last_error());
-	return (double)duration_ns / SECOND_NS;
-}
-
-static unsigned int whole(const char *option, const char *text, unsigned int max)
-{
-	uint64_t number;
-
-	if (weft_parse_number(text, 1, max, &number) < 0)
-		usage_error("%s: %s", option, weft_last_error());
-	return (unsigned int)number;
-}
-
 struct perf_cores {
 	unsigned int count;
 	uint64_t numbers[2];
@@ -205,13 +187,13 @@ static error_t parse_traffic(int key, char *arg, struct perf_arguments *argument
 	if (key == 'r')
 		perf_list_rates(&arguments->sweep.rates, arg);
 	else if (key == KEY_WORKERS)
-		opts->workers = whole("--workers", arg, PERF_WORKERS_MAX);
+		opts->workers = (unsigned int)parse_number("--workers", arg, 1, PERF_WORKERS_MAX);
 	else if (key == KEY_STREAMS)
-		opts->streams = whole("--streams", arg, PERF_STREAMS_MAX);
+		opts->streams = (unsigned int)parse_number("--streams", arg, 1, PERF_STREAMS_MAX);
 	else if (key == KEY_PATTERN)
 		opts->pattern = pattern(arg);
 	else if (key == KEY_PROCESSES)
-		opts->processes = whole("--processes", arg, PERF_PROCESSES_MAX);
+		opts->processes = (unsigned int)parse_number("--processes", arg, 1, PERF_PROCESSES_MAX);
 	else
 		return ARGP_ERR_UNKNOWN;
 	if (opts->processes == 1)
@@ -231,15 +213,16 @@ static error_t parse_test(int key, char *arg, struct perf_arguments *arguments)
 		perf->has_len = true;
 		return 0;
 	case 'w':
-		perf->opts.window = whole("--window", arg, PERF_WINDOW_MAX);
+		perf->opts.window = (unsigned int)parse_number("--window", arg, 1, PERF_WINDOW_MAX);
 		perf->has_window = true;
 		return 0;
 	case 'n':
-		perf->opts.count = whole("--count", arg, 1000000000);
+		perf->opts.count = (unsigned int)parse_number("--count", arg, 1, 1000000000);
 		perf->has_count = true;
 		return 0;
 	case 'd':
-		perf->opts.seconds = seconds(arg);
+		perf->opts.seconds = (double)parse_duration_in("--duration", arg, SECOND_NS / 100, 3600 * SECOND_NS) /
+				     1e9;
 		return 0;
 	case 'D':
 		perf_network_driver(&perf->opts, arg);
@@ -256,7 +239,7 @@ static error_t parse_test(int key, char *arg, struct perf_arguments *arguments)
 		perf->opts.touch = false;
 		return 0;
 	case KEY_REPEAT:
-		arguments->sweep.repeat = whole("--repeat", arg, PERF_REPEAT_MAX);
+		arguments->sweep.repeat = (unsigned int)parse_number("--repeat", arg, 1, PERF_REPEAT_MAX);
 		return 0;
 	case KEY_CSV:
 		arguments->sweep.csv = true;
@@ -470,22 +453,17 @@ static int measure(struct perf_arguments *arguments)
 int command_perf(int argc, char **argv)
 {
 	static const struct argp argp = {
-		options,
-		parse,
-		"TEST\nserve --listen ADDRESS\ndiff A.json B.json",
-		"Measures weft between processes, against the hardware baseline.\v"
-		"Tests: lat (round-trip time), rate (messages per second), bw (throughput with loans), rpc (requests), "
-		"loan (hand-over of a filled loan), fanout (one loan to many readers), wake (idle cost and wake-up latency), "
-		"idle (a busy link beside idle ones), open (a node, and the first message to a new peer), "
-		"mix (small urgent messages beside a bulk stream), pairs (several pairs on two cores), "
-		"death (a killed peer with loans out), soak (messages of all sizes on many lanes, each checked), "
-		"move (failover to a peer's next address), "
-		"job (under a launcher, where it is the default: all ranks of a job, with slow hosts and links pointed out), "
-		"topic (publish and subscribe), cache (blobs from a put to a get in another process).\n\n"
-		"Instead of a test: serve (stay up and serve any test), diff (what changed between two results).",
-		NULL,
-		NULL,
-		NULL};
+		options, parse, "TEST\nserve --listen ADDRESS\ndiff A.json B.json",
+		.doc = "Measures weft between processes, against the hardware baseline.\v"
+		       "Tests: lat (round-trip time), rate (messages per second), bw (throughput with loans), rpc (requests), "
+		       "loan (hand-over of a filled loan), fanout (one loan to many readers), wake (idle cost and wake-up latency), "
+		       "idle (a busy link beside idle ones), open (a node, and the first message to a new peer), "
+		       "mix (small urgent messages beside a bulk stream), pairs (several pairs on two cores), "
+		       "death (a killed peer with loans out), soak (messages of all sizes on many lanes, each checked), "
+		       "move (failover to a peer's next address), "
+		       "job (under a launcher, where it is the default: all ranks of a job, with slow hosts and links pointed out), "
+		       "topic (publish and subscribe), cache (blobs from a put to a get in another process).\n\n"
+		       "Instead of a test: serve (stay up and serve any test), diff (what changed between two results)."};
 	struct perf_arguments arguments = {.perf.opts = {.seconds = 2, .touch = true, .idle = WEFT_IDLE_ADAPTIVE},
 					   .sweep.repeat = 1};
 

@@ -186,7 +186,6 @@ int perf_job_main(const struct perf_opts *opts);
 /* ---- print.c ---- */
 /* Gives. */
 json_t *perf_to_json(const struct perf *perf);
-void perf_print_json(const json_t *json);
 void perf_print_text(const struct perf *perf);
 
 /* ---- result.c ---- */

@@ -84,12 +84,6 @@ json_t *perf_to_json(const struct perf *perf)
 	return report;
 }
 
-void perf_print_json(const json_t *json)
-{
-	json_dumpf(json, stdout, JSON_INDENT(2));
-	putchar('\n');
-}
-
 static const int widths[] = {-18, 7, 7, 7, 7, 9};
 
 static void print_row(const char *name, const struct weft_histogram *ns)

@@ -37,16 +37,6 @@ uint64_t perf_json_count(const json_t *object, const char *name)
 	return value > 0 ? (uint64_t)value : 0;
 }
 
-const char *perf_printable(const char *text, char *out, size_t size_bytes)
-{
-	size_t len = 0;
-
-	for (; text[len] && len + 1 < size_bytes; len++)
-		out[len] = (char)(text[len] >= ' ' && text[len] <= '~' ? text[len] : '?');
-	out[len] = 0;
-	return out;
-}
-
 json_t *perf_plan_encode(const char *test, const struct perf_opts *opts, unsigned int rank)
 {
 	json_t *plan = json_pack("{s:s, s:i, s:s, s:I, s:i, s:i, s:I, s:b, s:b}", "command", "start", "version",
@@ -88,8 +78,8 @@ int perf_plan_decode(const json_t *plan, const char **test, struct perf_opts *op
 	opts->window = (unsigned int)field(plan, "window", 0, PERF_WINDOW_MAX, &invalid);
 	opts->count = (unsigned int)field(plan, "count", 0, 1000000000, &invalid);
 	opts->seconds = (double)field(plan, "duration_ns", 10 * PERF_MS, 3600000 * PERF_MS, &invalid) / 1e9;
-	opts->touch = json_is_true(json_object_get(plan, "touched"));
-	if (json_is_true(json_object_get(plan, "spin")))
+	opts->touch = flag_field(plan, "touched");
+	if (flag_field(plan, "spin"))
 		opts->idle = WEFT_IDLE_SPIN;
 	opts->traffic = json_object_get(plan, "pattern") != NULL;
 	if (opts->traffic) {

@@ -38,7 +38,5 @@ int perf_histogram_decode(const json_t *pairs, struct weft_histogram *into);
 
 /* A field's value; 0 or "" if it is missing or of another type. */
 uint64_t perf_json_count(const json_t *object, const char *name);
-/* Copies a peer's text with "?" for all but printable ASCII. Returns out. */
-const char *perf_printable(const char *text, char *out, size_t size_bytes);
 
 #endif

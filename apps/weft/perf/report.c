@@ -176,7 +176,7 @@ static void write_charts(FILE *file, const json_t *points, const json_t *knee)
 		json_t *point;
 		size_t i;
 
-		if (json_is_true(json_object_get(knee, "saturated")))
+		if (flag_field(knee, "saturated"))
 			plot.marker_x = (double)perf_json_count(knee, "offered_per_second");
 		for (unsigned int line = 0; line < PERF_PLOT_LINES && chart->lines[line].name; line++) {
 			plot.lines[line].label = chart->lines[line].heading;
@@ -242,7 +242,7 @@ void perf_report_write(FILE *file, const json_t *sweep)
 		"<!DOCTYPE html>\n<html lang='en'><meta charset='utf-8'><meta name='viewport' content='width=device-width'>\n"
 		"<title>weft perf %s</title><style>%s</style>\n<h1>weft perf %s</h1>\n<p>Started %s. Runs: %zu.%s</p>\n",
 		test, style, test, text_field(sweep, "started"), json_array_size(results),
-		json_is_true(json_object_get(sweep, "complete")) ? "" : " <b>The sweep ended early.</b>");
+		flag_field(sweep, "complete") ? "" : " <b>The sweep ended early.</b>");
 	for (size_t i = 0; i < json_array_size(hosts); i++)
 		warn_of_noise(file, json_array_get(hosts, i));
 	for (size_t i = 0; i < json_array_size(knees); i++) {

@@ -46,8 +46,7 @@ static void fail(struct perf_session *session, const char *prefix, const char *r
 	char text[400];
 
 	if (!*session->error && !session->has_ended)
-		snprintf(session->error, sizeof session->error, "%s%s", prefix,
-			 perf_printable(reason, text, sizeof text));
+		snprintf(session->error, sizeof session->error, "%s%s", prefix, to_ascii(reason, text, sizeof text));
 }
 
 static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
@@ -97,7 +96,7 @@ static void answer(struct perf_session *session, int status, json_t *reply)
 	if (status < 0) {
 		fail(session, "", weft_last_error());
 		json_decref(reply);
-		reply = json_pack("{s:s}", "error", perf_printable(weft_last_error(), error, sizeof error));
+		reply = json_pack("{s:s}", "error", to_ascii(weft_last_error(), error, sizeof error));
 	}
 	text = reply ? json_dumps(reply, JSON_COMPACT) : NULL;
 	weft_call_reply(session->call, 0, text ?: "{}", strlen(text ?: "{}"));
@@ -296,11 +295,8 @@ int perf_serve(const struct perf_opts *given)
 	while (!stream_interrupted) {
 		int status = listener == MAP_FAILED ? -1 : run_child(&opts);
 
-		if (status < 0) {
-			weft_set_error(weft_error_from_errno(errno), "cannot start a server process: %s",
-				       strerror(errno));
-			return command_fail();
-		}
+		if (status < 0)
+			return command_error("cannot start a server process: %s", strerror(errno));
 		if (stream_interrupted)
 			break;
 		if (WIFSIGNALED(status))

@@ -77,10 +77,8 @@ static int measure_in_child(struct perf *perf, const struct perf_sweep *sweep, j
 	pid_t child;
 
 	fflush(NULL);
-	if (pipe2(fds, O_CLOEXEC) < 0 || (child = floor_fork()) < 0) {
-		weft_set_error(weft_error_from_errno(errno), "cannot start a measurement: %s", strerror(errno));
-		return command_fail();
-	}
+	if (pipe2(fds, O_CLOEXEC) < 0 || (child = floor_fork()) < 0)
+		return command_error("cannot start a measurement: %s", strerror(errno));
 	if (child == 0) {
 		json_t *result = measure_here(perf, sweep);
 
@@ -100,8 +98,7 @@ static int measure_in_child(struct perf *perf, const struct perf_sweep *sweep, j
 		return 0;
 	if (WIFEXITED(status) && WEXITSTATUS(status))
 		return WEXITSTATUS(status);
-	weft_set_error(WEFT_EIO, "a measurement ended without a result: %s", strsignal(WTERMSIG(status)));
-	return command_fail();
+	return command_error("a measurement ended without a result: %s", strsignal(WTERMSIG(status)));
 }
 
 static void copy_baseline(json_t *from, json_t *to)
@@ -146,22 +143,22 @@ static int measure_all(struct perf *perf, const struct perf_sweep *sweep, json_t
 	return 0;
 }
 
-static void print(const struct perf *perf, const struct perf_sweep *sweep, const json_t *document)
+static void print(const struct perf *perf, const struct perf_sweep *sweep, json_t *document)
 {
 	const json_t *results = json_object_get(document, "results"), *knees = json_object_get(document, "knees");
 
 	if (sweep->csv)
 		perf_csv_print(results);
 	else if (perf->opts.json)
-		perf_print_json(perf_sweep_is_wanted(sweep) ? document : json_array_get(results, 0));
+		dump_json(json_incref(perf_sweep_is_wanted(sweep) ? document : json_array_get(results, 0)),
+			  JSON_INDENT(2));
 	for (size_t i = 0; i < json_array_size(knees) && prints_text(perf, sweep); i++)
 		perf_knee_print(stdout, json_array_get(knees, i));
 }
 
 static int report_failed(const char *path)
 {
-	weft_set_error(weft_error_from_errno(errno), "cannot write the report %s: %s", path, strerror(errno));
-	return command_fail();
+	return command_error("cannot write the report %s: %s", path, strerror(errno));
 }
 
 static int write_report(const char *path, const json_t *document)

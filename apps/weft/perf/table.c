@@ -55,7 +55,7 @@ static void print_line(const json_t *first, const json_t *row)
 		widths[json_array_size(cells)] = width > 9 ? width : 9;
 		json_array_append_new(cells, json_string(!row ? column->heading : value ? text : ""));
 	}
-	print_cells(widths, cells, false);
+	print_cells(stdout, widths, cells, false);
 	json_decref(cells);
 }
 

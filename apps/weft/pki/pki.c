@@ -24,8 +24,6 @@ enum { OPTION_CA = 256, OPTION_MEMBER, OPTION_DAYS, OPTION_APPLICATION };
 static error_t parse(int key, char *arg, struct argp_state *state)
 {
 	struct pki *pki = state->input;
-	char *end;
-	long days;
 
 	switch (key) {
 	case OPTION_CA:
@@ -41,10 +39,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		pki->member = true;
 		return 0;
 	case OPTION_DAYS:
-		days = strtol(arg, &end, 10);
-		if (*end || days < 1 || days > DAYS_MAX)
-			usage_error("--days '%s': expected a number from 1 to %d", arg, DAYS_MAX);
-		pki->days = (int)days;
+		pki->days = (int)parse_number("--days", arg, 1, DAYS_MAX);
 		return 0;
 	case ARGP_KEY_ARG:
 		if (state->arg_num > 0 || !pki->argument_name)

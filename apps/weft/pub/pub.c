@@ -44,9 +44,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 
 	switch (key) {
 	case 'w':
-		pub->subscribers = parse_unsigned("--subscribers", arg);
-		if (pub->subscribers > UINT_MAX)
-			usage_error("--subscribers: at most %u", UINT_MAX);
+		pub->subscribers = parse_number("--subscribers", arg, 0, UINT_MAX);
 		return 0;
 	case OPTION_WHOLE:
 		pub->is_whole = true;

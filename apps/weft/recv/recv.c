@@ -243,13 +243,8 @@ static int run(struct receiving *receiving)
 int command_recv(int argc, char **argv)
 {
 	static const struct argp argp = {
-		options,
-		parse,
-		"NAME > OUTPUT",
-		"Receives the stream of one `weft send NAME` and writes it to standard output.",
-		NULL,
-		NULL,
-		NULL};
+		options, parse, "NAME > OUTPUT",
+		.doc = "Receives the stream of one `weft send NAME` and writes it to standard output."};
 	struct receiving receiving = {0};
 	char error[512] = "";
 	int rc;

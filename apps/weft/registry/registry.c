@@ -50,15 +50,6 @@ static enum weft_pick parse_pick(const char *text)
 	usage_error("--pick: '%.40s' is not oldest, weighted, least-loaded or nearest", text);
 }
 
-static uint64_t parse_up_to(const char *what, const char *text, uint64_t max)
-{
-	uint64_t number = parse_unsigned(what, text);
-
-	if (!number || number > max)
-		usage_error("%s: %.40s is too %s", what, text, number ? "much" : "little");
-	return number;
-}
-
 static int append_label(void *arg, char *label)
 {
 	char *list = arg, *end = list + strlen(list);
@@ -105,7 +96,7 @@ static error_t parse_register_option(struct registry_args *args, int key, const 
 		opts->addresses = arg;
 		return 0;
 	case 'w':
-		opts->weight = (uint32_t)parse_up_to("--weight", arg, UINT16_MAX);
+		opts->weight = (uint32_t)parse_number("--weight", arg, 1, UINT16_MAX);
 		return 0;
 	case 'P':
 		opts->probe = arg;
@@ -146,10 +137,10 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 		args->pick = parse_pick(arg);
 		return 0;
 	case 'E':
-		args->events = parse_up_to("--events", arg, UINT64_MAX);
+		args->events = parse_number("--events", arg, 1, UINT64_MAX);
 		return 0;
 	case 'T':
-		args->token = parse_up_to("--token", arg, UINT64_MAX);
+		args->token = parse_number("--token", arg, 1, UINT64_MAX);
 		return 0;
 	case 'U':
 		args->undo = true;

@@ -9,7 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/signalfd.h>
-#include <weft/parse.h>
 
 #define RANKS_MAX 4096
 #define SECOND_NS UINT64_C(1000000000)
@@ -29,13 +28,10 @@ static const struct argp_option options[] = {
 static error_t parse_option(int key, char *text, struct argp_state *state)
 {
 	struct launch *run = state->input;
-	uint64_t number;
 
 	switch (key) {
 	case 'n':
-		if (weft_parse_number(text, 1, RANKS_MAX, &number) < 0)
-			usage_error("--ranks: %s", weft_last_error());
-		run->size = (unsigned int)number;
+		run->size = (unsigned int)parse_number("--ranks", text, 1, RANKS_MAX);
 		return 0;
 	case 'b':
 		if (strcmp(text, "core") != 0 && strcmp(text, "cpu") != 0 && strcmp(text, "numa") != 0 &&
@@ -44,8 +40,7 @@ static error_t parse_option(int key, char *text, struct argp_state *state)
 		run->bind = text;
 		return 0;
 	case 'g':
-		if (weft_parse_duration(text, SECOND_NS, 0, 86400 * SECOND_NS, &run->grace_ns) < 0)
-			usage_error("--grace: %s", weft_last_error());
+		run->grace_ns = parse_duration_in("--grace", text, 0, 86400 * SECOND_NS);
 		return 0;
 	case OPTION_NO_LABEL:
 		run->label = false;

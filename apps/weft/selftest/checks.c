@@ -65,14 +65,13 @@ static double figure(struct test *test, const char *name, double value)
 
 static struct counters read_counters(const json_t *metrics)
 {
-	double spurious = json_number_value(json_object_get(metrics, "weft_path_spurious_losses_total"));
+	double spurious = real_field(metrics, "weft_path_spurious_losses_total");
 
-	return (struct counters){
-		.is_sampled = json_object_get(metrics, "weft_path_info") != NULL,
-		.sent = json_number_value(json_object_get(metrics, "weft_path_sent_packets_total")),
-		.lost = json_number_value(json_object_get(metrics, "weft_path_lost_packets_total")) - spurious,
-		.mtu_bytes = json_number_value(json_object_get(metrics, "weft_path_mtu_bytes")),
-		.route_mtu_bytes = json_number_value(json_object_get(metrics, "weft_path_route_mtu_bytes"))};
+	return (struct counters){.is_sampled = json_object_get(metrics, "weft_path_info") != NULL,
+				 .sent = real_field(metrics, "weft_path_sent_packets_total"),
+				 .lost = real_field(metrics, "weft_path_lost_packets_total") - spurious,
+				 .mtu_bytes = real_field(metrics, "weft_path_mtu_bytes"),
+				 .route_mtu_bytes = real_field(metrics, "weft_path_route_mtu_bytes")};
 }
 
 static int fetch_counters(struct test *test)

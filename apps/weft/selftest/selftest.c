@@ -13,7 +13,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <weft/parse.h>
 
 #define REPORT_VERSION 1
 #define SECOND_NS UINT64_C(1000000000)
@@ -48,12 +47,10 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		opts->report = arg;
 		return 0;
 	case 'm':
-		if (weft_parse_size(arg, 64, SELFTEST_MESSAGE_MAX, &opts->size_max_bytes) < 0)
-			usage_error("--max-size: %s", weft_last_error());
+		opts->size_max_bytes = parse_bytes("--max-size", arg, 64, SELFTEST_MESSAGE_MAX);
 		return 0;
 	case 'd':
-		if (weft_parse_duration(arg, SECOND_NS, SECOND_NS / 1000, 3600 * SECOND_NS, &opts->duration_ns) < 0)
-			usage_error("--duration: %s", weft_last_error());
+		opts->duration_ns = parse_duration_in("--duration", arg, SECOND_NS / 1000, 3600 * SECOND_NS);
 		return 0;
 	case 's':
 		opts->security = arg;
@@ -125,8 +122,7 @@ static int run_client(const struct selftest_opts *opts, FILE *file)
 	if (!is_written)
 		fprintf(stderr, "weft selftest: cannot write %s: %s\n", opts->report, strerror(errno));
 	if (opts->json) {
-		json_dumpf(report, stdout, JSON_INDENT(2) | JSON_REAL_PRECISION(6));
-		putchar('\n');
+		dump_json(json_incref(report), JSON_INDENT(2) | JSON_REAL_PRECISION(6));
 	} else if (is_written) {
 		printf("result: %s; the report is in %s\n", selftest_result_name(worst), opts->report);
 	}

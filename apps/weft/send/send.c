@@ -393,13 +393,8 @@ static int run(struct sending *sending)
 
 int command_send(int argc, char **argv)
 {
-	static const struct argp argp = {options,
-					 parse,
-					 "NAME < INPUT",
-					 "Streams standard input to the process that runs `weft recv NAME`.",
-					 NULL,
-					 NULL,
-					 NULL};
+	static const struct argp argp = {options, parse, "NAME < INPUT",
+					 .doc = "Streams standard input to the process that runs `weft recv NAME`."};
 	struct sending sending = {0};
 	int rc;
 

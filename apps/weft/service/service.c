@@ -21,10 +21,11 @@ struct service_args {
 	const char *words[3];
 	unsigned int count, min, max;
 	bool check, follow, has_rows;
-	struct weft_yaml file;
 	json_t *table;
 	int stop_fd;
 };
+
+static struct weft_yaml file; /* kept until the process ends */
 
 static const struct argp_option options[] = {CLUSTER_OPTIONS, {0}};
 static const struct argp_option options_apply[] = {
@@ -44,11 +45,7 @@ static error_t on_option(int key, char *arg, struct argp_state *state)
 
 	if (key == 'c')
 		args->check = true;
-	else if (key == 'f')
-		args->follow = true;
-	else if (key == ARGP_KEY_ARG && args->count == args->max)
-		usage_error("unexpected argument '%.40s'; see --help", arg);
-	else if (key == ARGP_KEY_ARG)
+	else if (key == ARGP_KEY_ARG && args->count < args->max)
 		args->words[args->count++] = arg;
 	else if (key == ARGP_KEY_END && args->count < args->min)
 		usage_error("an argument is missing; see --help");
@@ -74,26 +71,9 @@ static int call(struct service_args *args, int (*action)(struct service_args *ar
 	return status;
 }
 
-static int read_file(struct service_args *args)
-{
-	static char text[WEFT_SERVICE_FILE_MAX + 1];
-	const char *name = args->words[0];
-	FILE *stream = strcmp(name, "-") == 0 ? stdin : fopen(name, "re");
-	int rc = 0;
-
-	args->file = (struct weft_yaml){text, stream ? fread(text, 1, sizeof text, stream) : 0, name};
-	if (!stream || ferror(stream))
-		rc = weft_set_error(WEFT_EIO, "%s cannot be read: %s", name, strerror(errno));
-	else if (args->file.len_bytes == sizeof text)
-		rc = weft_set_error(WEFT_EMSGSIZE, "%s is longer than %d bytes", name, WEFT_SERVICE_FILE_MAX);
-	if (stream && stream != stdin)
-		fclose(stream);
-	return rc;
-}
-
 static int apply(struct service_args *args, uint64_t deadline_ns)
 {
-	return weft_service_apply(args->cluster.control, &args->file, deadline_ns);
+	return weft_service_apply(args->cluster.control, &file, deadline_ns);
 }
 
 static int run_apply(int argc, char **argv)
@@ -102,7 +82,7 @@ static int run_apply(int argc, char **argv)
 
 	parse(&args, options_apply, "FILE", "Creates or updates the service that FILE describes (- is standard input).",
 	      argc, argv);
-	if (read_file(&args) < 0 || weft_service_validate(&args.file) < 0)
+	if (read_whole_file(args.words[0], WEFT_SERVICE_FILE_MAX, &file) < 0 || weft_service_validate(&file) < 0)
 		return command_fail();
 	return args.check ? 0 : call(&args, apply);
 }
@@ -264,7 +244,7 @@ static int run_logs(int argc, char **argv)
 
 	parse(&args, options_logs, "SERVICE [PROCESS]", "Prints the recent output of a service from all hosts.", argc,
 	      argv);
-	args.follow |= common_options.duration_ns > 0;
+	args.follow = common_options.is_following || common_options.duration_ns > 0;
 	return call(&args, logs);
 }
 
@@ -273,7 +253,7 @@ static int supervise(struct service_args *args, uint64_t deadline_ns)
 	(void)deadline_ns;
 	args->cluster.stops_itself = true;
 	cluster_monitor(&args->cluster);
-	return weft_supervisor_run(args->cluster.control, &args->file, args->stop_fd);
+	return weft_supervisor_run(args->cluster.control, &file, args->stop_fd);
 }
 
 static int run_supervise(int argc, char **argv)
@@ -284,7 +264,7 @@ static int run_supervise(int argc, char **argv)
 
 	parse(&args, options, "SETTINGS", "Runs this host's share of the services, until SIGTERM or SIGINT.", argc,
 	      argv);
-	if (read_file(&args) < 0)
+	if (read_whole_file(args.words[0], WEFT_SERVICE_FILE_MAX, &file) < 0)
 		return command_fail();
 	if (!getenv("WEFT_LOG"))
 		weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_INFO, NULL);

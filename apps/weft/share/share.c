@@ -98,15 +98,10 @@ static int run(struct sharing *sharing)
 int command_share(int argc, char **argv)
 {
 	static const struct argp argp = {
-		options,
-		parse,
-		"ADDRESS",
-		"Lets the other processes on this host use the network at ADDRESS, such as udp:10.0.0.1:7000, until SIGINT or "
-		"SIGTERM: they listen on member: and send to member:HOST:PORT.\v"
-		"`weft info --live` shows their traffic. If this command is killed and restarted at once, they resume.",
-		NULL,
-		NULL,
-		NULL};
+		options, parse, "ADDRESS",
+		.doc = "Lets the other processes on this host use the network at ADDRESS, such as udp:10.0.0.1:7000, until SIGINT or "
+		       "SIGTERM: they listen on member: and send to member:HOST:PORT.\v"
+		       "`weft info --live` shows their traffic. If this command is killed and restarted at once, they resume."};
 	struct sharing sharing = {0};
 
 	weft_node_opts_init(&sharing.opts, sizeof sharing.opts);

@@ -11,7 +11,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
-#include <weft/parse.h>
 
 #define MESH_HOSTS_MAX 1024 /* a full mesh has hosts^2 links */
 
@@ -43,24 +42,6 @@ struct sim_command {
 	const char *svg;
 	bool json;
 };
-
-static uint64_t number(const char *option, const char *text, uint64_t min, uint64_t max)
-{
-	uint64_t value;
-
-	if (weft_parse_number(text, min, max, &value) < 0)
-		usage_error("--%s: %s", option, weft_last_error());
-	return value;
-}
-
-static uint64_t duration(const char *option, const char *text, uint64_t min_ns, uint64_t max_ns)
-{
-	uint64_t value_ns;
-
-	if (weft_parse_duration(text, SIM_SECOND_NS, min_ns, max_ns, &value_ns) < 0)
-		usage_error("--%s: %s", option, weft_last_error());
-	return value_ns;
-}
 
 static const char *topology(const char *option, const char *text)
 {
@@ -94,16 +75,16 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 
 	/* clang-format off */
 	switch (key) {
-	case 'n':            settings->opts.hosts = (unsigned int)number("hosts", arg, SIM_ORIGINS + 1, WEFT_OVERLAY_MEMBERS_MAX); break;
-	case 's':            settings->opts.seed = number("seed", arg, 0, INT64_MAX); break;
+	case 'n':            settings->opts.hosts = (unsigned int)parse_number("--hosts", arg, SIM_ORIGINS + 1, WEFT_OVERLAY_MEMBERS_MAX); break;
+	case 's':            settings->opts.seed = parse_number("--seed", arg, 0, INT64_MAX); break;
 	case 't':            settings->opts.topology = topology("topology", arg); break;
-	case 'd':            settings->duration_ns = duration("duration", arg, SIM_SECOND_NS, 86400 * SIM_SECOND_NS); break;
+	case 'd':            settings->duration_ns = parse_duration_in("--duration", arg, SIM_SECOND_NS, 86400 * SIM_SECOND_NS); break;
 	case KEY_TO:         settings->switch_to = topology("to", arg); break;
-	case KEY_PERCENT:    settings->percent = (unsigned int)number("percent", arg, 1, 99); break;
-	case KEY_PARTITIONS: settings->partitions = (unsigned int)number("partitions", arg, 1, 1000); break;
-	case KEY_RATE:       settings->rate = (unsigned int)number("rate", arg, 1, 10000); break;
-	case KEY_LATENCY:    settings->opts.latency_ns = duration("latency", arg, 1000, SIM_SECOND_NS); break;
-	case KEY_PROBE:      settings->opts.probe_interval_ns = duration("probe-interval", arg, SIM_STEP_NS, 60 * SIM_SECOND_NS); break;
+	case KEY_PERCENT:    settings->percent = (unsigned int)parse_number("--percent", arg, 1, 99); break;
+	case KEY_PARTITIONS: settings->partitions = (unsigned int)parse_number("--partitions", arg, 1, 1000); break;
+	case KEY_RATE:       settings->rate = (unsigned int)parse_number("--rate", arg, 1, 10000); break;
+	case KEY_LATENCY:    settings->opts.latency_ns = parse_duration_in("--latency", arg, 1000, SIM_SECOND_NS); break;
+	case KEY_PROBE:      settings->opts.probe_interval_ns = parse_duration_in("--probe-interval", arg, SIM_STEP_NS, 60 * SIM_SECOND_NS); break;
 	case 'o':            command->svg = arg; break;
 	case KEY_JSON:       command->json = true; break;
 	case ARGP_KEY_END:   apply_defaults(settings, command->scenario); break;
@@ -152,8 +133,7 @@ static void report(const struct sim_command *command)
 	json_object_update(all, run->results);
 	json_object_set_new(all, "trace", json_sprintf("%016" PRIx64, weft_overlay_sim_trace(run->sim)));
 	if (command->json) {
-		json_dumpf(all, stdout, JSON_REAL_PRECISION(8));
-		putchar('\n');
+		dump_json(json_incref(all), JSON_REAL_PRECISION(8));
 	} else {
 		json_t *lines = json_object();
 
@@ -183,10 +163,8 @@ int command_sim(int argc, char **argv)
 	opts->hosts = 100;
 	opts->seed = 1;
 	parse_arguments(&argp, argc, argv, &command);
-	if (command.svg && !(svg = fopen(command.svg, "w"))) {
-		weft_set_error(weft_error_from_errno(errno), "%s cannot be written: %m", command.svg);
-		return command_fail();
-	}
+	if (command.svg && !(svg = fopen(command.svg, "w")))
+		return command_error("%s cannot be written: %m", command.svg);
 	sim_open(&command.run);
 	sim_perform(&command.run, command.scenario);
 	progress_clear();

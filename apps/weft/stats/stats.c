@@ -141,8 +141,7 @@ static int print(const struct stats *stats, struct weft_metrics *metrics, json_t
 
 	if (stats->cluster.json) {
 		json_object_set_new(result, "series", stats_series_json(metrics));
-		json_dumpf(result, stdout, JSON_COMPACT | JSON_ENSURE_ASCII | JSON_REAL_PRECISION(15));
-		putchar('\n');
+		dump_json(json_incref(result), JSON_COMPACT | JSON_ENSURE_ASCII | JSON_REAL_PRECISION(15));
 		return 0;
 	}
 	warn_of_missing(result);

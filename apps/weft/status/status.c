@@ -208,13 +208,6 @@ static void print_text(const struct weft_raft_status *status, const struct verdi
 		print_members(status, in_full);
 }
 
-static error_t parse(int key, char *arg, struct argp_state *state)
-{
-	if (key == ARGP_KEY_ARG)
-		usage_error("unexpected argument '%s'", arg);
-	return cluster_option(state->input, key, arg);
-}
-
 static int show(int argc, char **argv, bool in_full, const char *help)
 {
 	static const struct argp_option options[] = {CLUSTER_OPTIONS, {0}};
@@ -223,7 +216,7 @@ static int show(int argc, char **argv, bool in_full, const char *help)
 	struct verdict verdict;
 	int exit_status;
 
-	parse_arguments(&(struct argp){options, parse, .doc = help}, argc, argv, &cluster);
+	parse_arguments(&(struct argp){options, cluster_parser, .doc = help}, argc, argv, &cluster);
 	exit_status = cluster_connect(&cluster);
 	if (!exit_status)
 		exit_status = cluster_status(weft_raft_status(cluster.control, cluster_deadline(&cluster), &status));

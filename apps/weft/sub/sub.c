@@ -37,15 +37,6 @@ static const struct argp_option options[] = {
 	{0},
 };
 
-static unsigned int parse_queue_length(const char *what, const char *text)
-{
-	uint64_t number = parse_unsigned(what, text);
-
-	if (number > WEFT_TOPIC_HISTORY_MAX)
-		usage_error("%s: at most %d", what, WEFT_TOPIC_HISTORY_MAX);
-	return (unsigned int)number;
-}
-
 static enum weft_topic_policy parse_policy(const char *text)
 {
 	static const char *const names[] = {
@@ -69,11 +60,11 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		sub->opts.policy = parse_policy(arg);
 		return 0;
 	case OPTION_DEPTH:
-		sub->opts.depth = parse_queue_length("--depth", arg);
+		sub->opts.depth = (unsigned int)parse_number("--depth", arg, 0, WEFT_TOPIC_HISTORY_MAX);
 		sub->has_depth = true;
 		return 0;
 	case OPTION_HISTORY:
-		sub->opts.history = parse_queue_length("--history", arg);
+		sub->opts.history = (unsigned int)parse_number("--history", arg, 0, WEFT_TOPIC_HISTORY_MAX);
 		return 0;
 	case OPTION_RAW:
 		sub->is_raw = true;

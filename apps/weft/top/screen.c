@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "top/screen.h"
 
+#include "common/command.h"
 #include "common/output.h"
 #include "overview/overview.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 
@@ -56,17 +58,6 @@ static const struct top_table tables[] = {
 };
 /* clang-format on */
 
-/* Other programs choose the names, so all but printable ASCII becomes '?', one for each character. */
-static void sanitize(char *text)
-{
-	char *to = text;
-
-	for (const unsigned char *from = (unsigned char *)text; *from; from++)
-		if ((*from & 0xc0) != 0x80)
-			*to++ = (char)(*from >= ' ' && *from < 0x7f ? *from : '?');
-	*to = 0;
-}
-
 static void put_line(const struct screen *screen, const char *level, char *line)
 {
 	const char *style = strcmp(level, "critical") == 0  ? "\033[1;31m"
@@ -75,7 +66,7 @@ static void put_line(const struct screen *screen, const char *level, char *line)
 			    : strcmp(level, "title") == 0   ? "\033[1m"
 							    : "";
 
-	sanitize(line);
+	to_ascii(line, line, LINE_BYTES);
 	printf("%s%.*s%s%s\n", screen->has_colour ? style : "", (int)MIN(screen->width, LINE_BYTES), line,
 	       screen->has_colour ? "\033[m" : "", screen->is_terminal ? "\033[K" : "");
 }
@@ -92,8 +83,7 @@ static void format_cell(const json_t *row, const struct top_column *column, char
 	if (!json_object_get(row, column->field) || (column->unit == AS_DURATION && value == 0)) {
 		strcpy(cell, "-");
 	} else if (column->unit == AS_TEXT) {
-		snprintf(cell, CELL_BYTES, "%s", row_text(row, column->field));
-		sanitize(cell);
+		to_ascii(row_text(row, column->field), cell, column[1].title ? NAME_WIDTH_MAX + 1 : CELL_BYTES);
 	} else if (column->unit == AS_TIME) {
 		strcpy(cell, TIME_OF_DAY_TEXT((uint64_t)MAX(value, 0) * 1000000));
 	} else {
@@ -101,26 +91,6 @@ static void format_cell(const json_t *row, const struct top_column *column, char
 			value /= 1000;
 		snprintf(cell, CELL_BYTES, "%.*f%s", value > 0 && value < 9.95 && value != (int)value, value, *suffix);
 	}
-}
-
-/* row NULL: the titles. */
-static void put_row(const struct screen *screen, const struct top_table *table, const int *widths, const json_t *row)
-{
-	char line[COLUMNS_MAX * (CELL_BYTES + 2)], cell[CELL_BYTES];
-	size_t len = 0;
-
-	for (const struct top_column *column = table->columns; column->title; column++, widths++) {
-		bool is_left = column->unit <= AS_TIME, is_free = is_left && !column[1].title;
-
-		if (row)
-			format_cell(row, column, cell);
-		len += (size_t)snprintf(line + len, sizeof line - len, "%s%*.*s", len ? "  " : "",
-					is_free   ? 0
-					: is_left ? -*widths
-						  : *widths,
-					is_free ? CELL_BYTES : *widths, row ? cell : column->title);
-	}
-	put_line(screen, row ? row_text(row, "level") : "title", line);
 }
 
 static double trouble_rank(const json_t *row)
@@ -132,22 +102,32 @@ static void put_table(const struct screen *screen, const struct top_table *table
 {
 	json_t *rows = strcmp(table->name, "members") == 0 ? rows_sorted(json_copy((json_t *)all), trouble_rank, limit)
 							   : json_copy((json_t *)all);
-	int widths[COLUMNS_MAX] = {0};
-	char cell[CELL_BYTES];
+	json_t *cells = json_array();
+	char cell[CELL_BYTES], *text = NULL, *rest;
+	size_t len;
+	FILE *stream = open_memstream(&text, &len);
 
-	for (size_t i = 0; table->columns[i].title; i++) {
-		widths[i] = (int)strlen(table->columns[i].title);
-		for (size_t j = 0; j < limit; j++) {
-			format_cell(json_array_get(rows, j), &table->columns[i], cell);
-			widths[i] = MAX(widths[i], (int)MIN(strlen(cell), NAME_WIDTH_MAX));
+	for (size_t j = 0; j <= limit; j++) {
+		json_array_append_new(cells, json_array());
+		for (const struct top_column *column = table->columns; column->title; column++) {
+			if (j)
+				format_cell(json_array_get(rows, j - 1), column, cell);
+			else
+				snprintf(cell, sizeof cell, "%s%s", column->unit > AS_TIME ? ">" : "", column->title);
+			json_array_append_new(json_array_get(cells, j), json_string(cell));
 		}
 	}
+	if (!stream)
+		exit(command_error("no memory for the output"));
+	table_write(stream, cells, 0);
+	fclose(stream);
 	/* The line between tables says what is left out. */
 	snprintf(cell, sizeof cell, "-- %zu of %zu %s --", limit, json_array_size(all), table->name);
 	put_line(screen, "", limit < json_array_size(all) ? cell : strcpy(cell, ""));
-	put_row(screen, table, widths, NULL);
-	for (size_t j = 0; j < limit; j++)
-		put_row(screen, table, widths, json_array_get(rows, j));
+	rest = text;
+	for (size_t j = 0; rest && j <= limit; j++)
+		put_line(screen, j ? row_text(json_array_get(rows, j - 1), "level") : "title", strsep(&rest, "\n"));
+	free(text);
 	json_decref(rows);
 }
 
@@ -156,9 +136,9 @@ static size_t put_status(const struct screen *screen, const json_t *view)
 {
 	const json_t *problems = json_object_get(view, "problems"), *members = json_object_get(view, "members");
 	size_t count = json_array_size(problems), shown = MIN(count, screen->height / 3);
-	char line[LINE_BYTES], time[CELL_BYTES];
+	const char *time = TIME_OF_DAY_TEXT(integer_field(view, "time_ms") * 1000000);
+	char line[LINE_BYTES];
 
-	format_cell(view, &(struct top_column){"", "time_ms", AS_TIME}, time);
 	if (strcmp(row_text(view, "scope"), "host") == 0)
 		snprintf(line, sizeof line, "%s  host %s only", time, row_text(view, "member"));
 	else if (!*row_text(view, "member"))

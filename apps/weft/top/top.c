@@ -28,8 +28,6 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 {
 	struct top *top = state->input;
 
-	if (key == ARGP_KEY_ARG)
-		usage_error("unexpected argument '%s'", arg);
 	if (key == 'l')
 		top->is_local = true;
 	else if (key == 'I')

@@ -24,10 +24,8 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	struct trace_command *command = state->input;
 	struct weft_trace_context context;
 
-	if (key != ARGP_KEY_ARG)
+	if (key != ARGP_KEY_ARG || *command->id)
 		return cluster_option(&command->records.cluster, key, arg);
-	if (*command->id)
-		usage_error("unexpected argument '%s'", arg);
 	if (weft_traceparent_parse(arg, &context) == 0)
 		arg = strchr(arg, '-') + 1;
 	else if (strspn(arg, "0123456789abcdef") != ID_DIGITS || arg[ID_DIGITS])

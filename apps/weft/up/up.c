@@ -30,14 +30,10 @@ static const struct argp_option options[] = {
 static error_t parse(int key, char *arg, struct argp_state *state)
 {
 	struct up *up = state->input;
-	uint64_t count;
 
 	switch (key) {
 	case 'm':
-		count = parse_unsigned("--members", arg);
-		if (!count || count > UP_MEMBERS_MAX)
-			usage_error("--members: there are 1 to %u, not %.40s", UP_MEMBERS_MAX, arg);
-		up->count = (unsigned int)count;
+		up->count = (unsigned int)parse_number("--members", arg, 1, UP_MEMBERS_MAX);
 		return 0;
 	case 'd':
 		up->data_dir = arg;

@@ -7,7 +7,6 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-#include <weft/parse.h>
 
 enum {
 	OPTION_CAPABILITIES = 0x100,
@@ -30,15 +29,6 @@ static unsigned int parse_count(const char *what, const char *text)
 	return count < UINT_MAX ? (unsigned int)count : UINT_MAX; /* the library checks the range */
 }
 
-static uint64_t parse_delay(const char *what, const char *text)
-{
-	uint64_t delay_ns;
-
-	if (weft_parse_duration(text, 1000000000, 0, INT64_MAX, &delay_ns) < 0)
-		usage_error("%s: %s", what, weft_last_error());
-	return delay_ns;
-}
-
 static error_t parse(int key, char *arg, struct argp_state *state)
 {
 	struct work_command *command = state->input;
@@ -56,9 +46,9 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	} else if (key == OPTION_ATTEMPTS) {
 		command->opts.attempts_max = parse_count("--attempts", arg);
 	} else if (key == OPTION_RETRY_DELAY) {
-		command->opts.retry_delay_ns = parse_delay("--retry-delay", arg);
+		command->opts.retry_delay_ns = parse_duration_in("--retry-delay", arg, 0, INT64_MAX);
 	} else if (key == OPTION_LOCALITY_WAIT) {
-		command->opts.locality_wait_ns = parse_delay("--locality-wait", arg);
+		command->opts.locality_wait_ns = parse_duration_in("--locality-wait", arg, 0, INT64_MAX);
 	} else if (key == OPTION_TASK_TIMEOUT) {
 		command->opts.timeout_ns = parse_duration("--task-timeout", arg);
 	} else if (key == OPTION_SLOTS) {
