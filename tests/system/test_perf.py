@@ -116,15 +116,28 @@ def test_a_sweep_gives_csv_and_a_report(host, scratch):
     assert not re.search("src=|href=|url\\(|nan|inf\\b", page)
 
 
-@pytest.mark.parametrize("rivals", [0, 2])
-def test_a_report_warns_of_a_noisy_host(host, scratch, rivals):
-    cpu = min(os.sched_getaffinity(0))
-    for _ in range(rivals):
-        host.start("taskset", "-c", cpu, "sh", "-c", "echo spinning; while :; do :; done").expect("spinning")
-    done = host.run("taskset", "-c", cpu, "weft", "perf", "lat", "--duration", "200ms", "--json", "--output", "r.html")
-    noisy = sum(each["noise_percent"] > 2 for each in json.loads(done.stdout)["hosts"])
-    assert noisy or not rivals
-    assert (scratch / "r.html").read_text().split("<h2>")[0].count("Host h0 was too noisy") == noisy
+def test_every_report_warns_of_a_noisy_host(host, scratch):
+    pin = "taskset", "-c", min(os.sched_getaffinity(0))
+    for _ in range(2):
+        host.start(*pin, "sh", "-c", "echo spinning; while :; do :; done").expect("spinning")
+
+    def weft(*words):
+        return host.run(*pin, "weft", *words, "--duration", "20ms", env=PATIENT)
+    warning = "Warning: host h0 was too noisy"
+    rpc = "perf", "rpc", "--cores", "none"
+    for words in rpc, (*rpc, "--repeat", 2, "-o", "r.html"), ("run", "-n", 2, "--no-label", "weft", "perf", "job"):
+        text = weft(*words).stdout
+        assert text.startswith(warning) and text.count(warning) == 1
+    assert "host h0 was too noisy" in (scratch / "r.html").read_text().split("<h2>")[0]
+    done = weft(*rpc, "--csv")
+    assert done.stderr.startswith(warning) and "nois" not in done.stdout
+    (scratch / "a").write_text(weft(*rpc, "--json").stdout)
+    assert host.run("weft", "perf", "diff", "a", "a").stdout.startswith(warning)
+
+
+def test_only_a_host_above_the_threshold_is_noisy(host):
+    sweep = measure(host, "rpc", "--output", "r.html")
+    assert list(sweep["noisy_hosts"]) == [each["host"] for each in sweep["hosts"] if each["noise_percent"] > 10]
 
 
 def test_either_side_tells_the_other_why_it_fails(host):

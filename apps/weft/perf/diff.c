@@ -18,6 +18,8 @@ static const char *const settings[] = {"pattern", "processes", "workers", "strea
 				       "window",  "count",     "spin",    "touched", "duration_ns", "state_before"};
 #define GENERATOR_SETTINGS 4 /* the first ones */
 
+static json_t *noisy_hosts; /* of both files */
+
 static int add_result(json_t *results, json_t *result, const char *path)
 {
 	const char *name;
@@ -43,6 +45,7 @@ static int add_object(json_t *results, json_t *object, const char *path)
 	const json_t *sweep = json_object_get(object, "results");
 	int rc = 0;
 
+	json_object_update(noisy_hosts, json_object_get(object, "noisy_hosts"));
 	if (!sweep)
 		return add_result(results, object, path);
 	if (real_field(object, "version") != PERF_SWEEP_VERSION)
@@ -212,7 +215,9 @@ static void compare_point(const json_t *point_a, const json_t *point_b, json_t *
 
 static json_t *compare(const json_t *points_a, const json_t *points_b)
 {
-	json_t *diff = json_pack("{s:{}, s:[], s:[]}", "settings", "figures", "unmatched"), *point;
+	json_t *diff = json_pack("{s:O, s:{}, s:[], s:[]}", "noisy_hosts", noisy_hosts, "settings", "figures",
+				 "unmatched"),
+	       *point;
 	size_t i;
 
 	json_array_foreach(points_a, i, point) {
@@ -253,6 +258,7 @@ static void print_diff(const json_t *diff)
 	json_t *value;
 	size_t i;
 
+	perf_noise_warn(stdout, noisy_hosts);
 	json_object_foreach(json_object_get(diff, "settings"), name, value) {
 		printf("%s differs: ", name);
 		dump_json(json_incref(value), 0);
@@ -276,8 +282,10 @@ static void print_diff(const json_t *diff)
 int perf_diff(const char *path_a, const char *path_b, bool json)
 {
 	json_t *a = NULL, *b = NULL, *diff = NULL;
-	int rc = read_points(path_a, &a) ?: read_points(path_b, &b);
+	int rc;
 
+	noisy_hosts = json_object();
+	rc = read_points(path_a, &a) ?: read_points(path_b, &b);
 	if (rc == 0)
 		diff = compare(a, b);
 	if (rc == 0 && !json_array_size(json_object_get(diff, "figures")))

@@ -16,8 +16,11 @@
 #include <time.h>
 #include <weft/topology.h>
 
-#define INTERRUPTION_NS 2000 /* a longer gap between two readings of the clock is one */
-#define NOISE_MAX_NS (500 * PERF_MS)
+#define INTERRUPTION_NS 2000        /* a longer gap between two readings of the clock is one */
+#define NOISE_MIN_NS (20 * PERF_MS) /* several time slices of the scheduler */
+#define NOISE_MAX_NS (150 * PERF_MS)
+#define NOISE_SAMPLES 3
+#define NOISY_PERCENT 10
 #define COPIES 100
 #define COPY_BYTES ((size_t)1 << 20)
 
@@ -118,11 +121,20 @@ static void add_interfaces(json_t *host)
 	add_text(host, "interfaces", all);
 }
 
+/* The server's own workers may spin on the core, which is not noise. */
+static double other_threads_cpu_ns(void)
+{
+	struct timespec own;
+
+	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &own);
+	return (double)perf_cpu_ns(0) - (double)own.tv_sec * 1e9 - (double)own.tv_nsec;
+}
+
 /* Reads the clock in a loop: whatever else gets the core leaves a gap. */
 static void add_noise(json_t *host, uint64_t duration_ns)
 {
 	uint64_t start_ns = perf_now(), last_ns = start_ns, lost_ns = 0, longest_ns = 0, count = 0;
-	double elapsed_ns;
+	double elapsed_ns, own_ns = other_threads_cpu_ns();
 
 	while (last_ns - start_ns < duration_ns) {
 		uint64_t gap_ns = perf_now() - last_ns;
@@ -135,9 +147,40 @@ static void add_noise(json_t *host, uint64_t duration_ns)
 		}
 	}
 	elapsed_ns = (double)(last_ns - start_ns);
-	json_object_update_new(host, json_pack("{s:f, s:f, s:I}", "noise_percent", 100 * (double)lost_ns / elapsed_ns,
+	own_ns = other_threads_cpu_ns() - own_ns;
+	json_object_update_new(host, json_pack("{s:f, s:f, s:I}", "noise_percent",
+					       100 * MAX((double)lost_ns - own_ns, 0) / elapsed_ns,
 					       "interruptions_per_second", (double)count * 1e9 / elapsed_ns,
 					       "longest_interruption_ns", (json_int_t)longest_ns));
+}
+
+json_t *perf_noise(int core, double seconds)
+{
+	json_t *noise = json_object();
+
+	floor_pin(core);
+	/* An idle host has bursts too, so noise counts only if it lasts. */
+	for (int i = 0; i < NOISE_SAMPLES && (!i || real_field(noise, "noise_percent") > NOISY_PERCENT); i++)
+		add_noise(noise, MAX(NOISE_MIN_NS, MIN((uint64_t)(seconds * 1e9 / 4), NOISE_MAX_NS)));
+	if (core >= 0)
+		perf_unpin();
+	return noise;
+}
+
+void perf_noise_note(json_t *noisy, const char *host, double percent)
+{
+	if (percent > MAX(NOISY_PERCENT, real_field(noisy, host)))
+		json_object_set_new(noisy, host, json_real(percent));
+}
+
+void perf_noise_warn(FILE *file, json_t *noisy)
+{
+	const char *host;
+	json_t *percent;
+
+	json_object_foreach(noisy, host, percent)
+		fprintf(file, "Warning: host %s" PERF_NOISE_WARNING, to_ascii(host, (char[80]){0}, 80),
+			json_number_value(percent));
 }
 
 /* The fastest of many copies, so that noise does not count twice. */
@@ -177,7 +220,7 @@ json_t *perf_host_describe(int core, double seconds)
 	add_interfaces(host);
 	floor_pin(core);
 	add_copy_rate(host);
-	add_noise(host, MIN((uint64_t)(seconds * 1e9 / 4), NOISE_MAX_NS));
+	json_object_update_new(host, perf_noise(core, seconds));
 	perf_unpin();
 	return host;
 }

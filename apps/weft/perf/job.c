@@ -5,6 +5,7 @@
 #include "perf/job.h"
 
 #include "common/command.h"
+#include "common/output.h"
 #include "common/progress.h"
 
 #include <math.h>
@@ -136,18 +137,22 @@ static int measure_pairs(struct job_run *run, unsigned int rounds, uint64_t dura
 	return rc;
 }
 
-static int gather_pairs(struct job_run *run, unsigned int rounds)
+static int gather_pairs(struct job_run *run, unsigned int rounds, json_t *noisy)
 {
 	struct weft_job_status status;
 
 	if (run->rank)
 		return weft_job_send(run->job, 0, TAG_RESULT, run->pairs, run->pair_count * sizeof *run->pairs);
+	perf_noise_note(noisy, weft_job_host_name(run->job, 0), run->pairs->noise_percent);
 	for (unsigned int rank = 1; rank < run->size; rank++) {
 		int rc = weft_job_recv(run->job, rank, TAG_RESULT, run->pairs + run->pair_count,
 				       rounds * sizeof *run->pairs, &status);
 
 		if (rc < 0)
 			return rc;
+		if (status.len_bytes)
+			perf_noise_note(noisy, weft_job_host_name(run->job, rank),
+					run->pairs[run->pair_count].noise_percent);
 		run->pair_count += status.len_bytes / sizeof *run->pairs;
 	}
 	return 0;
@@ -243,6 +248,7 @@ static int measure(struct job_run *run, const struct perf_opts *opts, struct per
 	unsigned int rounds = opts->count < round_count(run->size) ? opts->count : round_count(run->size);
 	uint64_t duration_ns = (uint64_t)(opts->seconds * 1e9);
 	int rc = weft_histogram_open(&run->round_trips_ns);
+	json_t *noise;
 
 	run->out = malloc(run->len_bytes + PERF_JOB_SMALL_BYTES);
 	run->in = malloc(run->len_bytes + PERF_JOB_SMALL_BYTES);
@@ -250,10 +256,14 @@ static int measure(struct job_run *run, const struct perf_opts *opts, struct per
 	if (rc < 0 || !run->out || !run->in || !run->pairs)
 		return weft_set_error(WEFT_ENOMEM, "no memory for messages of %zu bytes; lower --size", run->len_bytes);
 	memset(run->out, 1, run->len_bytes + PERF_JOB_SMALL_BYTES); /* or all of it is the kernel's zero page */
+	noise = perf_noise(-1, opts->seconds);
+	run->pairs->noise_percent = (uint8_t)real_field(noise, "noise_percent");
+	json_decref(noise);
+	report->noisy_hosts = json_object();
 	rc = measure_pairs(run, rounds, duration_ns / 2);
 	if (rc == 0)
 		rc = measure_collectives(run, duration_ns / 2, report);
-	return rc < 0 ? rc : gather_pairs(run, rounds);
+	return rc < 0 ? rc : gather_pairs(run, rounds, report->noisy_hosts);
 }
 
 static int open_job(const struct perf_opts *opts, struct weft_job **job)
@@ -295,6 +305,7 @@ int perf_job_main(const struct perf_opts *opts)
 	if (weft_job_close(&run.job) < 0 && !status)
 		status = command_fail();
 	weft_histogram_close(&run.round_trips_ns);
+	json_decref(report.noisy_hosts);
 	free(report.host_names);
 	free(report.hosts);
 	free(report.links);

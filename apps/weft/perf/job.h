@@ -16,6 +16,7 @@ struct perf_figures {
 	unsigned int a, b;
 	double round_trip_ns, bytes_per_second;
 	bool is_slow;
+	uint8_t noise_percent; /* in a rank's first pair; older ranks send 0 */
 };
 
 struct perf_summary {
@@ -31,6 +32,7 @@ struct perf_job_report {
 	struct perf_figures *pairs, *links, *hosts;
 	size_t pair_count, link_count;
 	const char **host_names;
+	json_t *noisy_hosts;
 	struct perf_summary within_hosts, between_hosts;
 };
 

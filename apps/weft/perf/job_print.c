@@ -20,13 +20,13 @@ static void append(json_t *object, const char *array, const char *key, json_t *v
 static void print_json(const struct perf_job_report *report)
 {
 	const char **names = report->host_names;
-	json_t *object = json_pack("{s:s, s:s, s:i, s:I, s:f, s:f, s:f, s:f, s:[], s:[], s:[], s:[], s:[]}", "test",
-				   "job", "launcher", weft_job_launcher(report->job), "ranks",
-				   (int)weft_job_size(report->job), "size_bytes", (json_int_t)report->opts->len_bytes,
-				   "barrier_ns", report->barrier_ns, "allreduce_ns", report->allreduce_ns,
-				   "all_to_all_ns", report->all_to_all_ns, "all_to_all_bytes_per_second",
-				   report->all_to_all_bytes_per_second, "hosts", "slow_hosts", "slow_links", "links",
-				   "pairs");
+	json_t *object = json_pack("{s:O, s:s, s:s, s:i, s:I, s:f, s:f, s:f, s:f, s:[], s:[], s:[], s:[], s:[]}",
+				   "noisy_hosts", report->noisy_hosts, "test", "job", "launcher",
+				   weft_job_launcher(report->job), "ranks", (int)weft_job_size(report->job),
+				   "size_bytes", (json_int_t)report->opts->len_bytes, "barrier_ns", report->barrier_ns,
+				   "allreduce_ns", report->allreduce_ns, "all_to_all_ns", report->all_to_all_ns,
+				   "all_to_all_bytes_per_second", report->all_to_all_bytes_per_second, "hosts",
+				   "slow_hosts", "slow_links", "links", "pairs");
 
 	for (unsigned int host = 0; host < weft_job_host_count(report->job); host++) {
 		json_array_append_new(json_object_get(object, "hosts"), json_string(names[host]));
@@ -97,6 +97,7 @@ void perf_job_print(const struct perf_job_report *report)
 		print_json(report);
 		return;
 	}
+	perf_noise_warn(stdout, report->noisy_hosts);
 	printf("weft perf job: %u ranks on %u host%s, %zu pair%s, messages of %d and %zu bytes\n",
 	       weft_job_size(report->job), hosts, hosts == 1 ? "" : "s", report->pair_count,
 	       report->pair_count == 1 ? "" : "s", PERF_JOB_SMALL_BYTES, report->opts->len_bytes);

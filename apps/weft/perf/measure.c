@@ -29,6 +29,18 @@ static int run(struct perf *perf)
 			 : perf_pair(&perf->opts, test->serve, test->measure, &perf->result);
 }
 
+/* With both sides on this host, the noisier core counts. */
+static json_t *describe_host(const struct perf_opts *opts)
+{
+	json_t *host = perf_host_describe(opts->core_client, opts->seconds);
+	json_t *other = opts->to_count || opts->core_server < 0 ? NULL : perf_noise(opts->core_server, opts->seconds);
+
+	if (real_field(other, "noise_percent") > real_field(host, "noise_percent"))
+		json_object_update(host, other);
+	json_decref(other);
+	return host;
+}
+
 int perf_measure(struct perf *perf)
 {
 	const struct perf_opts *opts = &perf->opts;
@@ -38,8 +50,7 @@ int perf_measure(struct perf *perf)
 		return rc;
 	say_until_when(perf);
 	if (opts->describe_hosts)
-		json_object_set_new(perf->result.details, "hosts",
-				    json_pack("[o]", perf_host_describe(opts->core_client, opts->seconds)));
+		json_object_set_new(perf->result.details, "hosts", json_pack("[o]", describe_host(opts)));
 	perf->line_before_ns = floor_placement(opts->core_client, opts->core_server);
 	if (!perf->skips_baseline)
 		perf_baseline_measure(perf);

@@ -12,6 +12,7 @@
 
 #include <jansson.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <sys/types.h>
 #include <weft/histogram.h>
 #include <weft/weft.h>
@@ -174,6 +175,14 @@ void perf_unpin(void);
 uint64_t perf_cpu_ns(pid_t pid);
 /* The hardware, and the noise on a core (-1: any) during a part of `seconds`. Gives. */
 json_t *perf_host_describe(int core, double seconds);
+/* Only the noise. Gives. */
+json_t *perf_noise(int core, double seconds);
+/* noisy is the "noisy_hosts" of a report: the share of time that each has lost. A quiet host is not added. */
+void perf_noise_note(json_t *noisy, const char *host, double percent);
+void perf_noise_warn(FILE *file, json_t *noisy);
+#define PERF_NOISE_WARNING                                                                     \
+	" was too noisy to trust these results: a spinning thread lost %.0f %% of its time.\n" \
+	"Stop other programs or choose idle cores, and run `weft doctor`.\n"
 
 /* ---- baseline.c ---- */
 /* Measures the floor that belongs to the test, if the machine lets it. */

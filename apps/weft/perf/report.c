@@ -8,8 +8,7 @@
 #include <math.h>
 #include <string.h>
 
-#define TAIL_MAX 1e5    /* where the maximum is drawn on an axis of percentiles */
-#define NOISY_PERCENT 2 /* of the time, as for steal time in `weft doctor` */
+#define TAIL_MAX 1e5 /* where the maximum is drawn on an axis of percentiles */
 
 static const char style[] =
 	"body{font:15px/1.45 system-ui,sans-serif;color:#222;background:#fff;max-width:1140px;margin:2em auto;padding:0 1em}"
@@ -75,12 +74,17 @@ static const struct perf_column hardware[] = {
 };
 
 /* Strings may come from a server. */
+static void write_text(FILE *file, const char *at)
+{
+	for (; at && *at; at++)
+		fprintf(file, strchr("<>&'\"", *at) ? "&#%d;" : "%c", *at);
+}
+
 static void write_value(FILE *file, const char *name, const json_t *value)
 {
 	char text[PERF_TEXT];
 
-	for (const char *at = json_string_value(value); at && *at; at++)
-		fprintf(file, strchr("<>&'\"", *at) ? "&#%d;" : "%c", *at);
+	write_text(file, json_string_value(value));
 	if (json_is_number(value))
 		fputs(perf_format(perf_unit_of(name), json_number_value(value), text), file);
 	if (json_is_boolean(value))
@@ -219,32 +223,23 @@ static void write_distributions(FILE *file, const json_t *result)
 	perf_plot_write(file, "Latency distribution of the first run", &plot);
 }
 
-static void warn_of_noise(FILE *file, const json_t *host)
-{
-	if (real_field(host, "noise_percent") <= NOISY_PERCENT)
-		return;
-	fputs("<p class='warning'><b>Host ", file);
-	write_value(file, "host", json_object_get(host, "host"));
-	fprintf(file,
-		" was too noisy to trust these results.</b> A spinning thread lost %.1f %% of its time. "
-		"Stop other programs or choose idle cores with --cores, and see <code>weft doctor</code>.</p>\n",
-		real_field(host, "noise_percent"));
-}
-
 void perf_report_write(FILE *file, const json_t *sweep)
 {
 	const json_t *results = json_object_get(sweep, "results"), *knees = json_object_get(sweep, "knees");
 	const json_t *hosts = json_object_get(sweep, "hosts");
-	const char *test = text_field(sweep, "test");
-	json_t *points = perf_points(results);
+	const char *test = text_field(sweep, "test"), *host;
+	json_t *points = perf_points(results), *percent;
 
 	fprintf(file,
 		"<!DOCTYPE html>\n<html lang='en'><meta charset='utf-8'><meta name='viewport' content='width=device-width'>\n"
 		"<title>weft perf %s</title><style>%s</style>\n<h1>weft perf %s</h1>\n<p>Started %s. Runs: %zu.%s</p>\n",
 		test, style, test, text_field(sweep, "started"), json_array_size(results),
 		flag_field(sweep, "complete") ? "" : " <b>The sweep ended early.</b>");
-	for (size_t i = 0; i < json_array_size(hosts); i++)
-		warn_of_noise(file, json_array_get(hosts, i));
+	json_object_foreach(json_object_get(sweep, "noisy_hosts"), host, percent) {
+		fputs("<p class='warning'><b>Warning:</b> host ", file);
+		write_text(file, host);
+		fprintf(file, PERF_NOISE_WARNING, json_number_value(percent));
+	}
 	for (size_t i = 0; i < json_array_size(knees); i++) {
 		fputs("<p>", file);
 		perf_knee_print(file, json_array_get(knees, i));

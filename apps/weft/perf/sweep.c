@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 static volatile sig_atomic_t measuring_child, caught_signal;
+static json_t *noisy_hosts; /* of the measurements so far */
 
 bool perf_sweep_is_wanted(const struct perf_sweep *sweep)
 {
@@ -32,6 +33,20 @@ static bool prints_table(const struct perf *perf, const struct perf_sweep *sweep
 	return prints_text(perf, sweep) && perf->test->sweeps && (perf->opts.traffic || perf_sweep_is_wanted(sweep));
 }
 
+/* Adds to noisy_hosts, and warns of those that are new, unless file is NULL. */
+static void note_noise(const json_t *result, FILE *file)
+{
+	json_t *added = json_object(), *host;
+	size_t i;
+
+	json_array_foreach(json_object_get(result, "hosts"), i, host)
+		if (!json_object_get(noisy_hosts, text_field(host, "host")))
+			perf_noise_note(added, text_field(host, "host"), real_field(host, "noise_percent"));
+	if (file)
+		perf_noise_warn(file, added);
+	json_object_update_new(noisy_hosts, added);
+}
+
 /* Gives the result; NULL after a failure, which it has reported. */
 static json_t *measure_here(struct perf *perf, const struct perf_sweep *sweep)
 {
@@ -41,6 +56,7 @@ static json_t *measure_here(struct perf *perf, const struct perf_sweep *sweep)
 		command_fail();
 	else
 		result = perf_to_json(perf);
+	note_noise(result, perf->opts.json ? NULL : sweep->csv ? stderr : stdout);
 	if (result && prints_text(perf, sweep) && !prints_table(perf, sweep))
 		perf_print_text(perf);
 	perf_measure_end(perf);
@@ -122,8 +138,7 @@ static int measure_all(struct perf *perf, const struct perf_sweep *sweep, json_t
 
 		perf->opts.len_bytes = sweep->sizes.values[i % points / sweep->rates.count];
 		perf->opts.rate = sweep->rates.values[i % sweep->rates.count];
-		perf->opts.describe_hosts = i == 0 &&
-					    (sweep->report || (perf->opts.json && perf_sweep_is_wanted(sweep)));
+		perf->opts.describe_hosts = i == 0 || i + 1 == points * sweep->repeat;
 		perf->skips_baseline = i % sweep->rates.count != 0;
 		if (perf_sweep_is_wanted(sweep))
 			status = measure_in_child(perf, sweep, &result);
@@ -131,7 +146,8 @@ static int measure_all(struct perf *perf, const struct perf_sweep *sweep, json_t
 			status = !(result = measure_here(perf, sweep));
 		if (status)
 			return status;
-		if (perf->opts.describe_hosts)
+		note_noise(result, NULL); /* a child has changed only its own copy */
+		if (i == 0)
 			json_object_set(document, "hosts", json_object_get(result, "hosts"));
 		json_object_del(result, "hosts");
 		if (perf->skips_baseline)
@@ -146,14 +162,16 @@ static int measure_all(struct perf *perf, const struct perf_sweep *sweep, json_t
 static void print(const struct perf *perf, const struct perf_sweep *sweep, json_t *document)
 {
 	const json_t *results = json_object_get(document, "results"), *knees = json_object_get(document, "knees");
+	json_t *json = json_pack("{sO}", "noisy_hosts", noisy_hosts);
 
+	json_object_update(json, perf_sweep_is_wanted(sweep) ? document : json_array_get(results, 0));
 	if (sweep->csv)
 		perf_csv_print(results);
 	else if (perf->opts.json)
-		dump_json(json_incref(perf_sweep_is_wanted(sweep) ? document : json_array_get(results, 0)),
-			  JSON_INDENT(2));
+		dump_json(json_incref(json), JSON_INDENT(2));
 	for (size_t i = 0; i < json_array_size(knees) && prints_text(perf, sweep); i++)
 		perf_knee_print(stdout, json_array_get(knees, i));
+	json_decref(json);
 }
 
 static int report_failed(const char *path)
@@ -203,8 +221,9 @@ int perf_sweep_run(struct perf *perf, const struct perf_sweep *sweep)
 	if (sweep->report && !can_write(sweep->report))
 		return report_failed(sweep->report);
 	warn_of_shared_cpus(&perf->opts);
-	document = json_pack("{s:i, s:s, s:s, s:[]}", "version", PERF_SWEEP_VERSION, "test", perf->test->name,
-			     "started", TIME_TEXT(wall_now_ns(), 0), "results");
+	noisy_hosts = json_object();
+	document = json_pack("{s:o, s:i, s:s, s:s, s:[]}", "noisy_hosts", noisy_hosts, "version", PERF_SWEEP_VERSION,
+			     "test", perf->test->name, "started", TIME_TEXT(wall_now_ns(), 0), "results");
 	status = measure_all(perf, sweep, document);
 	points = perf_points(json_object_get(document, "results"));
 	json_object_set_new(document, "complete", json_boolean(status == 0));
