@@ -115,6 +115,7 @@ def browser():
     for flag in flags.split() + ["no-sandbox"] * (os.geteuid() == 0):
         options.add_argument(f"--{flag}")
     with webdriver.Chrome(service=Service(shutil.which("chromedriver")), options=options) as driver:
+        driver.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": "Asia/Tokyo"})
         yield driver
 
 
@@ -183,6 +184,13 @@ def test_a_service_whose_last_instance_died_stays_a_problem(cluster):
 
 def test_top_does_not_call_a_host_healthy_if_it_sees_nothing(host):
     assert problems(top(host, "--local")) == {("monitoring", "metrics")}
+
+
+def test_a_warning_event_reads_as_its_message(host):
+    host.weftd("--founders", 1)
+    host.await_cluster()
+    host.run("weft", "config", "set", "-n", "weft", "events/rules", "5")
+    eventually(lambda: any(event["details"].startswith("the event rules are ignored") for event in top(host)["events"]))
 
 
 def read_screen(host, rows, columns):
@@ -364,6 +372,7 @@ def test_with_256_members_the_trouble_is_labelled_and_lost_contact_is_shown(brow
         assert set(texts(browser, "#matrix text")) == {"host141", "host23", "host77"}
         assert texts(browser, "#problems .warning") == ["CRLcais old (from a, b, c, d, e and 2 more)"]
         assert texts(browser, "#members td")[0] == "host77"
+        assert texts(browser, "#advice td")[0] == "00:00:00Z"
         for table in ("#advice", "#anomalies", "#rollouts"):
             assert texts(browser, f"{table} td")[-3:] == ["advised", HOSTILE, "loss: 7.9 % against 0.1 %"]
         assert texts(browser, "main img") == []

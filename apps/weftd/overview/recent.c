@@ -19,11 +19,12 @@
 #define VALUE_MAX_BYTES (1u << 20)
 #define LOST_AGE_MS 600000
 
-/* Gives a JSON object as its summary if it has one, else as "key: value, ...". Other data stays as it is. */
+/* Gives a JSON object as its summary or log message, else as "key: value, ...". Other data stays as it is. */
 static json_t *describe(const struct weft_event *event)
 {
 	json_t *data = json_loadb(event->data, event->len_bytes, 0, NULL), *value;
-	const char *key, *summary = row_text(data, "summary");
+	bool is_log = strcmp(event->type, "weft.warning") == 0 || strcmp(event->type, "weft.link.failover") == 0;
+	const char *key, *summary = row_text(data, is_log ? "message" : "summary");
 	char text[512];
 	size_t len = (size_t)snprintf(text, sizeof text, "%s", summary);
 

@@ -29,4 +29,4 @@ export const size = value => scaled(value, 1024, [" B", " KiB", " MiB", " GiB", 
 export const throughput = value => scaled(value, 1000, [" B/s", " kB/s", " MB/s", " GB/s"]);
 export const duration = ns => scaled(ns || undefined, 1000, [" ns", " µs", " ms", " s"]);
 export const percent = share => scaled(share && 100 * share, 1, [" %"]);
-export const clock = ms => new Date(ms).toLocaleTimeString("en-GB");
+export const clock = ms => `${new Date(ms).toLocaleTimeString("en-GB", {timeZone: "UTC"})}Z`;
