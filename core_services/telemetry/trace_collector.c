@@ -24,6 +24,7 @@
 #define TIMEOUT_MS 10000
 #define RETRY_AFTER_MAX_S 300
 #define REDIRECTS_MAX 5
+#define RESPONSE_MAX_BYTES (4 << 20)
 #define GZIP_WINDOW_BITS (MAX_WBITS + 16) /* 16 selects the gzip header */
 #define GZIP_MEMORY_LEVEL 8
 #define RESOLVER_STACK_BYTES ((size_t)256 << 10)
@@ -38,17 +39,22 @@ static struct {
 	void *zlib;           /* NULL: no compression */
 	uint64_t timeout_ms;
 	struct curl_slist *headers;
-	char url[8192], error[CURL_ERROR_SIZE], response[65536];
+	char url[8192], error[CURL_ERROR_SIZE], *response;
 	size_t response_bytes;
 } http;
 
+/* Anything but len_bytes ends the transfer with CURLE_WRITE_ERROR. */
 static size_t keep_response(const char *data, size_t one, size_t len_bytes, void *user)
 {
-	size_t kept_bytes = MIN(len_bytes, sizeof http.response - http.response_bytes);
+	size_t total_bytes = http.response_bytes + len_bytes;
+	char *larger = total_bytes <= RESPONSE_MAX_BYTES ? realloc(http.response, total_bytes + 1) : NULL;
 
 	(void)one, (void)user;
-	memcpy(http.response + http.response_bytes, data, kept_bytes);
-	http.response_bytes += kept_bytes;
+	if (!larger)
+		return 0;
+	memcpy(larger + http.response_bytes, data, len_bytes);
+	http.response = larger;
+	http.response_bytes = total_bytes;
 	return len_bytes;
 }
 
@@ -182,6 +188,8 @@ static int transfer_error(struct trace_batch *batch, CURLcode result)
 	bool is_permanent = result == CURLE_PEER_FAILED_VERIFICATION || result == CURLE_SSL_CACERT_BADFILE ||
 			    result == CURLE_SSL_CERTPROBLEM || result == CURLE_URL_MALFORMAT;
 
+	if (result == CURLE_WRITE_ERROR)
+		return weft_set_error(WEFT_EMSGSIZE, "the response is too long to read, so the spans may be lost");
 	batch->is_unreachable = result != CURLE_GOT_NOTHING;
 	return weft_set_error(is_permanent ? WEFT_EIO : WEFT_EAGAIN, "%s", http.error);
 }
@@ -210,7 +218,7 @@ static int post(struct trace_batch *batch)
 	}
 	http.get(http.easy, CURLINFO_RETRY_AFTER, &wait_s);
 	batch->retry_after_ns = (uint64_t)MAX(0, MIN(wait_s, RETRY_AFTER_MAX_S)) * 1000000000;
-	return weft__otlp_response(batch, status, http.response, http.response_bytes);
+	return weft__otlp_response(batch, status, http.response ?: "", http.response_bytes);
 }
 
 #ifdef WEFT_HAVE_ZLIB

@@ -12,6 +12,7 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 #include <weft/parse.h>
+#include <weft/sampler.h>
 
 #define DEFAULT_RATIO 0.01
 
@@ -108,10 +109,13 @@ static double sampler_ratio(bool has_destination)
 	if (!has_destination && weft__otel_is("SDK_DISABLED", "true"))
 		return -1;
 	if (strcasecmp(root, "always_off") == 0)
-		return root == sampler ? -1 : 0;
-	if (strcasecmp(root, "always_on") == 0)
-		return 1;
-	if (strcasecmp(root, "traceidratio") == 0 && ratio >= 0)
+		ratio = 0;
+	else if (strcasecmp(root, "always_on") == 0)
+		ratio = 1;
+	else if (strcasecmp(root, "traceidratio") != 0)
+		ratio = -1;
+	weft_sampler_ignore_parent(ratio >= 0 && root == sampler);
+	if (ratio >= 0)
 		return ratio;
 	if (*sampler)
 		weft_log(WEFT_LOG_WARN, "trace",

@@ -34,7 +34,7 @@ int weft__otlp_response(struct trace_batch *batch, long status, const char *body
 		return weft_set_error(status == 429 || (status >= 502 && status <= 504) ? WEFT_EAGAIN : WEFT_EIO,
 				      "the collector answers with HTTP status %ld%s", status, message);
 	if (is_foreign)
-		return weft_set_error(WEFT_EPROTO, "the response is not OTLP JSON, or is too long: check the endpoint");
+		return weft_set_error(WEFT_EPROTO, "the response is not OTLP JSON: check the endpoint");
 	if (rejected >= 1) {
 		batch->accepted = rejected < (double)batch->count ? batch->count - (size_t)rejected : 0;
 		return weft_set_error(WEFT_EIO, "the collector rejects spans%s", message);

@@ -156,14 +156,24 @@ static void give_back(struct weft_call *call)
 		forget(context, caller);
 }
 
+static void finish_span(struct weft_call *call, int status)
+{
+	struct weft_trace_context context;
+
+	if (!call->span)
+		return;
+	weft_call_trace(call, &context); /* which restores the tracestate */
+	call->span->context = context;
+	weft__span_finish(call->span, status);
+}
+
 int weft_call_reply(struct weft_call *call, int status, const void *data, size_t len_bytes)
 {
 	struct weft__reply_to to = {call->to, call->request_id, call->lane, call->class_};
 	int32_t code = status;
 
 	WEFT__ASSERT_OWNER(call->context);
-	if (call->span)
-		weft__span_finish(call->span, status);
+	finish_span(call, status);
 	give_back(call);
 	if (!to.link)
 		return weft_set_error_static(WEFT_EPEERRESET, "the peer that asked is gone");
@@ -182,8 +192,7 @@ int weft_call_reply_error_info(struct weft_call *call, const struct weft_error_i
 	rc = to.link ? weft__reply_error_info(&to, error) : -WEFT_EPEERRESET;
 	if (rc < 0) /* the call ends either way, and a bare code is better than no answer */
 		return weft_call_reply(call, error->code < 0 ? error->code : -WEFT_EINVAL, NULL, 0) ?: rc;
-	if (call->span)
-		weft__span_finish(call->span, error->code);
+	finish_span(call, error->code);
 	give_back(call);
 	return 0;
 }

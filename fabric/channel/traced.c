@@ -20,7 +20,16 @@ struct weft__pending_span {
 	struct weft_span span;
 	weft_reply_fn *on_reply;
 	void *user;
+	size_t state_bytes;
+	uint8_t state[WEFT_TRACESTATE_BYTES]; /* later requests may overwrite the context's own tracestate */
 };
+
+static void restore_state(const struct weft__pending_span *pending, struct weft_trace_context *context)
+{
+	memset(context->reserved, 0, sizeof context->reserved);
+	if (pending->state_bytes)
+		weft__tracestate_append(context, pending->state, pending->state_bytes);
+}
 
 /* Allocated for the worker's first trace. False without memory: the request then goes on untraced. */
 static bool have_spans(struct weft__context *context)
@@ -48,6 +57,8 @@ static void on_traced_reply(struct weft_rx *reply, int status, void *user)
 
 	if (error)
 		weft_span_attribute(&pending->span, "error.message", error->message);
+	restore_state(pending, &pending->span.context);
+	memcpy(pending->span.parent.reserved, pending->span.context.reserved, sizeof outer.reserved);
 	weft__span_finish(&pending->span, status);
 	weft_trace_current(&outer);
 	weft_trace_set_current(&pending->span.parent);
@@ -114,6 +125,7 @@ int weft__request_traced(struct weft_sender *sender, const void *data, size_t le
 		return 0;
 	pending = &weft__channels(context)->traces.pending[op - context->ops.table];
 	memcpy(&pending->span, &span, span.start_ns ? sizeof span : offsetof(struct weft_span, end_ns));
+	pending->state_bytes = weft__tracestate_load(&span.context, pending->state);
 	pending->on_reply = on_reply;
 	pending->user = user;
 	op->as.request.on_reply = on_traced_reply;
@@ -180,11 +192,14 @@ void weft__serve_deferred(struct weft_call *call)
 {
 	struct weft__channels *channels = weft__channels(call->context);
 	const struct weft_span *span = channels->traces.serving;
+	struct weft__pending_span *pending;
 
 	call->is_unsampled = (span ? span->context : weft__trace_thread.current).state == WEFT_TRACE_UNSAMPLED;
 	if (!span || span->context.state != WEFT_TRACE_VALID || !have_spans(call->context))
 		return;
-	call->span = &channels->traces.pending[WEFT__OPS + (call - channels->calls.table)].span;
+	pending = &channels->traces.pending[WEFT__OPS + (call - channels->calls.table)];
+	pending->state_bytes = weft__tracestate_load(&span->context, pending->state);
+	call->span = &pending->span;
 	*call->span = *span;
 	channels->traces.serving = NULL;
 }
@@ -192,6 +207,8 @@ void weft__serve_deferred(struct weft_call *call)
 void weft_call_trace(const struct weft_call *call, struct weft_trace_context *out)
 {
 	*out = (struct weft_trace_context){.state = call->is_unsampled ? WEFT_TRACE_UNSAMPLED : WEFT_TRACE_NONE};
-	if (call->span)
-		*out = call->span->context;
+	if (!call->span)
+		return;
+	*out = call->span->context;
+	restore_state((const struct weft__pending_span *)call->span, out);
 }

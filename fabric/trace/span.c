@@ -4,15 +4,18 @@
  */
 #include "trace/trace.h"
 
+#include <endian.h>
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <weft/errors.h>
+#include <weft/sampler.h>
 
 _Thread_local struct weft__trace_thread weft__trace_thread;
 struct weft__trace_process weft__trace_process;
+static _Atomic bool ignores_parent;
 
 static void turn_on(void)
 {
@@ -63,6 +66,11 @@ int weft_trace_record(double sample_ratio, weft_span_fn *on_span)
 	return 0;
 }
 
+void weft_sampler_ignore_parent(bool ignore)
+{
+	atomic_store_explicit(&ignores_parent, ignore, memory_order_relaxed);
+}
+
 const char *weft_service_name(void)
 {
 	const char *name = secure_getenv("WEFT_SERVICE_NAME");
@@ -104,26 +112,35 @@ static bool derive(struct weft_trace_context *context)
 	uint64_t threshold = atomic_load_explicit(&weft__trace_process.threshold, memory_order_relaxed);
 	struct weft__trace_thread *thread = weft__trace_this_thread();
 	bool is_root = context->state == WEFT_TRACE_NONE;
+	bool by_id = atomic_load_explicit(&ignores_parent, memory_order_relaxed);
+	bool is_sampled = context->flags & WEFT_TRACE_SAMPLED;
+	uint64_t low; /* half of the trace id, which OpenTelemetry's SDKs compare with the ratio */
 
-	if (is_root ? !threshold : context->state != WEFT_TRACE_VALID || !(context->flags & WEFT_TRACE_SAMPLED))
+	if (by_id) {
+		memcpy(&low, context->trace_id + 8, sizeof low);
+		is_sampled = threshold && be64toh(low) <= threshold;
+	}
+	if (is_root ? !threshold
+		    : context->state != WEFT_TRACE_VALID || !(is_sampled || context->flags & WEFT_TRACE_SAMPLED))
 		return false;
 	if (!atomic_load_explicit(&weft__trace_process.on_span, memory_order_relaxed))
 		return false;
 	if (!thread->draw)
 		seed(thread);
 	if (is_root) {
-		bool is_sampled = thread->draw < threshold;
-
+		is_sampled = thread->draw < threshold;
 		thread->draw += TRACE_DRAW_STEP;
 		*context = (struct weft_trace_context){.state = is_sampled ? WEFT_TRACE_VALID : WEFT_TRACE_UNSAMPLED};
 		if (!is_sampled)
 			return false;
-		context->flags = WEFT_TRACE_SAMPLED;
 		random_id(thread, context->trace_id);
-		random_id(thread, context->trace_id + 8);
+		/* By id, the children must reach the same decision. */
+		low = htobe64(weft_random_below(&thread->random, by_id ? threshold : UINT64_MAX));
+		memcpy(context->trace_id + 8, &low, sizeof low);
 	}
-	random_id(thread, context->span_id);
-	return true;
+	context->flags = (uint8_t)((context->flags & ~WEFT_TRACE_SAMPLED) | is_sampled);
+	random_id(thread, context->span_id); /* W3C allows the flag to change only with the id */
+	return is_sampled;
 }
 
 /* Copies what fits before end, with a terminating zero. Returns the address of that. */

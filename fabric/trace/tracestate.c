@@ -8,6 +8,8 @@
 #include <string.h>
 #include <weft/errors.h>
 #include <weft/hash.h>
+#include <weft/log.h>
+#include <weft/problem.h>
 
 #define RING_WORDS (1u << 16) /* counts against the data limit of every program that links weft */
 #define WORDS(bytes) (((bytes) + 7) / 8)
@@ -27,6 +29,20 @@ static uint64_t checksum(const struct weft_trace_context *context, uint32_t at, 
 	return weft_siphash(key, bytes, len_bytes) ^ at;
 }
 
+/* Reports only at powers of two, because that takes a lock. */
+static void count_loss(void)
+{
+	static _Atomic size_t losses;
+	size_t count = atomic_fetch_add_explicit(&losses, 1, memory_order_relaxed) + 1;
+
+	if (count & (count - 1))
+		return;
+	weft_log(WEFT_LOG_WARN, "trace", "a context was held for so long that it lost its tracestate (%zu so far)",
+		 count);
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "tracing", "tracestate", WEFT_PROBLEM_RECENT_NS,
+			   "was lost, because a context was held for too long");
+}
+
 size_t weft__tracestate_load(const struct weft_trace_context *context, void *out)
 {
 	uint64_t words[1 + WORDS(WEFT_TRACESTATE_BYTES)];
@@ -39,8 +55,10 @@ size_t weft__tracestate_load(const struct weft_trace_context *context, void *out
 		return 0;
 	for (size_t i = 0; i <= WORDS((size_t)len_bytes); i++)
 		words[i] = atomic_load_explicit(&ring[(at + i) % RING_WORDS], memory_order_relaxed);
-	if (words[0] != checksum(context, at, words + 1, len_bytes))
+	if (words[0] != checksum(context, at, words + 1, len_bytes)) {
+		count_loss();
 		return 0;
+	}
 	memcpy(out, words + 1, len_bytes);
 	return len_bytes;
 }

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An OTLP/HTTP collector on this host's loopback: collector.py RESPONSE...
+"""An OTLP/HTTP collector on this host's loopback, which answers as responses.json lists.
 
 It prints each request that it accepts as a line, and logs all to requests.jsonl. It gives the responses in turn and
 then repeats the last. Each is JSON: a status, or [status, body, headers]. With 0 it never answers, and with -1 it
@@ -47,7 +47,8 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def start(host, *responses):
-    collector = host.start(sys.executable, __file__, *map(json.dumps, responses))
+    (host.directory / "responses.json").write_text(json.dumps(responses))
+    collector = host.start(sys.executable, __file__)
     collector.expect("listening")
     return collector
 
@@ -57,7 +58,8 @@ def requests(host):
 
 
 if __name__ == "__main__":
-    Handler.script = [json.loads(response) for response in sys.argv[1:]]
+    with open("responses.json") as script:
+        Handler.script = json.load(script)
     with HTTPServer(("127.0.0.1", PORT), Handler) as server:
         if os.path.exists("tls/ca.crt"):
             tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile="tls/ca.crt")

@@ -85,6 +85,22 @@ def test_settings_for_another_sdk_do_not_affect_wefts_endpoint(host, export):
     assert not {"key", "Content-Encoding"} & set(other)
 
 
+def test_only_parent_based_samplers_follow_the_parent(export, scratch):
+    for sampler, digit, flag, count in (("always_on", "f", 0, 1), ("parentbased_always_on", 1, 0, 0),
+                                        ("always_off", 1, 1, 0), ("parentbased_always_off", 1, 1, 1),
+                                        ("traceidratio", 7, 0, 1), ("traceidratio", 8, 1, 0)):
+        (scratch / "spans").write_text("")
+        export({"OTEL_TRACES_SAMPLER": sampler, "OTEL_TRACES_SAMPLER_ARG": ".5", "OTEL_TRACES_EXPORTER": "none",
+                "WEFT_TRACE_FILE": "spans", "TRACEPARENT": f"00-{str(digit) * 32}-{'2' * 16}-0{flag}"})
+        assert len(spans_of((scratch / "spans").read_text())) == count, sampler
+
+
+def test_a_long_response_is_read_up_to_a_limit(host, export):
+    collector.start(host, partial("0", "x" * 100_000), partial("0", "x" * (4 << 20)))
+    assert export().returncode == 0
+    assert "the response is too long" in export().stderr and len(collector.requests(host)) == 2
+
+
 def test_a_queued_span_keeps_its_tracestate(host, export):
     server = collector.start(host, 200)
     export({"TRACEPARENT": f"00-{'1' * 32}-{'2' * 16}-01", "TRACESTATE": "a=1", "OTEL_BSP_SCHEDULE_DELAY": "3600000"})

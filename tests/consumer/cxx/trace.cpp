@@ -5,6 +5,7 @@
 #include "every_function.h"
 
 #include <cstring>
+#include <weft/sampler.h>
 #include <weft/tracestate.h>
 #include <weft/weft.h>
 
@@ -67,6 +68,7 @@ void call_trace()
 	struct weft_span span;
 
 	REQUIRE(weft_trace_record(1, [](const struct weft_span *) {}) == 0);
+	weft_sampler_ignore_parent(false);
 	weft_span_start(&span, "consumer");
 	weft_span_attribute(&span, "language", "c++");
 	weft_trace_current(&context);

@@ -12,6 +12,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/log.h>
+#include <weft/sampler.h>
 #include <weft/tracestate.h>
 
 #define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
@@ -322,6 +324,12 @@ static const char *state_of(const struct weft_trace_context *context)
 	return weft_tracestate_format(context, text) == 0 ? text : "none";
 }
 
+static void keep_line(enum weft_log_level level, const char *component, const char *line, void *text)
+{
+	(void)level, (void)component;
+	(void)snprintf(text, 256, "%s", line);
+}
+
 static void a_tracestate_is_checked_truncated_and_never_mixed_up(void)
 {
 	static const char *const bad[] = {"A=1", "a", "a= ", "=1", "_a=1", "a=b=c", "a=1\r\nb: 2", "a =1"};
@@ -337,7 +345,53 @@ static void a_tracestate_is_checked_truncated_and_never_mixed_up(void)
 		OK(weft_tracestate_parse(text, &other));
 	(void)snprintf(text, sizeof text, "a=%0256d,c=3", 1);
 	CU_ASSERT_STRING_EQUAL(state_of(&other), text);
+	weft_log_set_sink(keep_line, WEFT_LOG_WARN, text);
 	CU_ASSERT_STRING_EQUAL(state_of(&context), "none");
+	weft_log_set_sink(NULL, WEFT_LOG_WARN, NULL);
+	CU_ASSERT(strstr(text, "lost its tracestate") != NULL);
+}
+
+static void a_deferred_request_and_its_reply_keep_their_tracestate(void)
+{
+	struct weft_trace_context context = parsed(PARENT);
+
+	OK(weft_tracestate_parse("a=1", &context));
+	begin(0, keep_span);
+	seen.defers = true;
+	send_request(&context, 8);
+	CU_ASSERT_FATAL(PAIR_UNTIL(&pair, seen.call != NULL));
+	for (int i = 0; i < 40000; i++)
+		OK(weft_tracestate_parse("later=1", &context));
+	weft_call_trace(seen.call, &context);
+	CU_ASSERT_STRING_EQUAL(state_of(&context), "a=1");
+	OK(weft_call_reply(seen.call, 0, "", 0));
+	CU_ASSERT_FATAL(PAIR_UNTIL(&pair, seen.replies == 1));
+	CU_ASSERT_STRING_EQUAL(state_of(&seen.in_reply), "a=1");
+	for (int i = 0; i < 2; i++)
+		CU_ASSERT_STRING_EQUAL(state_of(&seen.spans[i].context), "a=1");
+	end();
+}
+
+static void sampling_by_id_keeps_traces_whole_and_passes_its_decision_on(void)
+{
+	struct weft_trace_context parent = parsed(PARENT);
+	struct weft_span root, child;
+
+	begin(0.5, keep_span);
+	weft_sampler_ignore_parent(true);
+	for (int i = 0; i < 100; i++) {
+		weft_span_start(&root, "root");
+		weft_span_start(&child, "child");
+		weft_span_end(&child, 0);
+		weft_span_end(&root, 0);
+		CU_ASSERT_EQUAL(seen.span_count % 2, 0);
+	}
+	CU_ASSERT(seen.span_count > 80 && seen.span_count < 120);
+	ask(&parent, 8); /* its id is above the ratio */
+	CU_ASSERT(seen.in_handler.state == WEFT_TRACE_VALID && !seen.in_handler.flags);
+	CU_ASSERT(memcmp(seen.in_handler.span_id, parent.span_id, sizeof parent.span_id) != 0);
+	weft_sampler_ignore_parent(false);
+	end();
 }
 
 static void a_tracestate_goes_with_its_request_to_peers_that_read_it(void)
@@ -363,6 +417,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_traceparent_is_read_and_written_as_the_standard_says),
 		SUITE_CASE(a_tracestate_is_checked_truncated_and_never_mixed_up),
+		SUITE_CASE(a_deferred_request_and_its_reply_keep_their_tracestate),
+		SUITE_CASE(sampling_by_id_keeps_traces_whole_and_passes_its_decision_on),
 		SUITE_CASE(a_tracestate_goes_with_its_request_to_peers_that_read_it),
 		SUITE_CASE(without_a_recorder_the_context_is_passed_on_unchanged),
 		SUITE_CASE(small_and_lent_requests_have_a_span_at_each_end),
