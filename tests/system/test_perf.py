@@ -18,13 +18,10 @@ def child_of(process):
     return int(eventually(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text).split()[0])
 
 
-def await_worker(server):
-    """Waits until a test has started a worker thread in the server."""
-    def has_worker():
-        return "perf-worker" in {task.read_text().strip() for task in Path(f"/proc/{child}/task").glob("*/comm")}
-    child = child_of(server)
-    eventually(has_worker)
-    return child
+def await_worker(client):
+    """Waits for its worker thread, which starts once the server has accepted the test. Until then a client retries."""
+    tasks = Path(f"/proc/{client.popen.pid}/task")
+    eventually(lambda: "perf-worker" in {task.read_text().strip() for task in tasks.glob("*/comm")})
 
 
 def test_one_server_serves_one_test_after_another(host):
@@ -155,12 +152,12 @@ def test_either_side_tells_the_other_why_it_fails(host):
 def test_the_server_outlives_a_killed_process(host, victim):
     server = serve(host, env={})
     client = host.start("weft", "perf", "rate", *BRIEF, "--rate", 100, "--duration", "10m", *server.to)
-    child = await_worker(server)
+    await_worker(client)
     if victim == "client":
         client.stop(signal.SIGKILL)
         server.expect("failed: the client died")
     else:
-        host.run("kill", "-KILL", child)
+        host.run("kill", "-KILL", child_of(server))
         server.expect("the server process was killed")
         assert client.wait() == 1 and "udp:127.0.0.1:7000" in client.stderr
     assert measure(host, "rate", *server.to)["per_second"] > 0
@@ -172,7 +169,7 @@ def test_a_second_client_is_refused_and_disturbs_nothing(network):
     server = serve(first, *PLAIN)
     client = second.start("weft", "perf", "rpc", *BRIEF, "--rate", 10, "--duration", "10m", *server.to, *PLAIN,
                           env=PATIENT)
-    await_worker(server)
+    await_worker(client)
     assert "busy with another test" in perf(third, "lat", *server.to, *PLAIN, check=False).stderr
     assert client.popen.poll() is None and "failed" not in server.stderr
 
