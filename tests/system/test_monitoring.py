@@ -186,11 +186,12 @@ def test_top_does_not_call_a_host_healthy_if_it_sees_nothing(host):
     assert problems(top(host, "--local")) == {("monitoring", "metrics")}
 
 
-def test_a_warning_event_reads_as_its_message(host):
+def test_a_warning_event_reads_as_a_sentence(host):
     host.weftd("--founders", 1)
     host.await_cluster()
-    host.run("weft", "config", "set", "-n", "weft", "events/rules", "5")
-    eventually(lambda: any(event["details"].startswith("the event rules are ignored") for event in top(host)["events"]))
+    host.start("weft", "registry", "register", "db", "--peer", "absent", "--probe", "ping", "--", "sleep", "infinity")
+    sentence = r"default/db .* fails its probe on channel ping: [a-z ]+; it is not picked until one passes"
+    eventually(lambda: any(re.fullmatch(sentence, event["details"]) for event in top(host)["events"]))
 
 
 def read_screen(host, rows, columns):

@@ -19,6 +19,20 @@
 #define VALUE_MAX_BYTES (1u << 20)
 #define LOST_AGE_MS 600000
 
+/* Turns the log's "WHAT cause WHY action RESULT" into "WHAT: WHY; RESULT". */
+static void punctuate(char *line)
+{
+	static const char *const marks[][2] = {{" cause ", ": "}, {" why ", ": "}, {" action ", "; "}};
+
+	for (size_t i = 0; i < sizeof marks / sizeof *marks; i++) {
+		char *at = strstr(line, marks[i][0]);
+		size_t len = strlen(marks[i][0]);
+
+		if (at)
+			memmove(mempcpy(at, marks[i][1], 2), at + len, strlen(at + len) + 1);
+	}
+}
+
 /* Gives a JSON object as its summary or log message, else as "key: value, ...". Other data stays as it is. */
 static json_t *describe(const struct weft_event *event)
 {
@@ -28,6 +42,8 @@ static json_t *describe(const struct weft_event *event)
 	char text[512];
 	size_t len = (size_t)snprintf(text, sizeof text, "%s", summary);
 
+	if (is_log)
+		punctuate(text);
 	json_object_foreach(*summary ? NULL : data, key, value) {
 		char *json = json_dumps(value, JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
 		const char *shown = json_string_value(value) ?: json;

@@ -166,8 +166,8 @@ static void judge(struct probe *probe, int status)
 	probe->failures = status == 0 ? 0 : probe->failures + 1;
 	if (probe->failures == instance.probe_failures)
 		weft_log(WEFT_LOG_WARN, "registry",
-			 "name %s token %" PRIu64
-			 " peer %s fails its probe on channel %s cause %s action it is not picked until one passes",
+			 "%s (token %" PRIu64
+			 ", peer %s) fails its probe on channel %s cause %s action it is not picked until one passes",
 			 instance.name, probe->token, instance.peer, instance.probe, weft_error_text(status));
 	if (instance.conditions & WEFT_UNHEALTHY ? status == 0 : probe->failures >= instance.probe_failures)
 		propose(probe, status == 0);
