@@ -27,10 +27,19 @@ struct stored_rollout {
 struct rollout_request {
 	struct weft_control *control;
 	const char *ns, *path;
-	uint64_t deadline_ns;
+	uint64_t deadline_ns, timeout_ns;
 	const struct weft_value *value; /* NULL: search from low to high */
 	double low, high;
 };
+
+static uint64_t next_deadline(const struct rollout_request *request)
+{
+	uint64_t now_ns = weft_clock_now(weft_worker_clock(weft_control_worker(request->control)));
+	uint64_t left_ns = request->deadline_ns > now_ns ? request->deadline_ns - now_ns : 0;
+
+	return request->timeout_ns && request->timeout_ns < left_ns ? now_ns + request->timeout_ns
+								    : request->deadline_ns;
+}
 
 /* ---- the stored rollout ---- */
 
@@ -140,23 +149,30 @@ void weft_rollout_status_free(struct weft_rollout_status **status)
 	*status = NULL;
 }
 
-int weft_rollout_abort(struct weft_control *control, uint64_t deadline_ns, uint64_t *id)
+int weft_rollout_abort(struct weft_control *control, const struct weft_rollout_opts *opts, uint64_t deadline_ns,
+		       uint64_t *id)
 {
 	struct weft_config_op ops[] = {{0}, {.action = WEFT_CONFIG_DELETE_PREFIX, .path = ROLLOUT_HOSTS}};
-	struct stored_rollout *stored = calloc(1, sizeof *stored);
-	int rc;
+	struct rollout_request request = {control, .deadline_ns = deadline_ns};
+	struct stored_rollout *stored;
+	struct weft_rollout_opts full;
+	int rc = WEFT_OPTS_TAKE(weft_rollout_opts, &full, opts);
 
+	if (rc < 0)
+		return rc;
+	request.timeout_ns = full.request_timeout_ns;
+	stored = calloc(1, sizeof *stored);
 	if (!stored)
 		return weft_set_error(WEFT_ENOMEM, "no memory to abort a rollout");
 	do {
-		rc = load(control, deadline_ns, stored);
+		rc = load(control, next_deadline(&request), stored);
 		if (rc == 0 && stored->rollout.phase >= ROLLOUT_PROMOTING)
 			rc = weft_set_error(WEFT_ECONFLICT, "there is nothing to abort: the rollout of %s is %s",
 					    stored->status.key, stored->status.phase);
 		if (rc < 0)
 			break;
 		weft__rollout_revert(&stored->rollout, "it was aborted");
-		rc = save(control, stored, ops, sizeof ops / sizeof *ops, deadline_ns);
+		rc = save(control, stored, ops, sizeof ops / sizeof *ops, next_deadline(&request));
 	} while (rc == -WEFT_ECONFLICT);
 	if (rc == 0 && id)
 		*id = stored->status.id;
@@ -211,7 +227,7 @@ static int check_value(const struct rollout_request *request, struct weft_value 
 	if (weft_value_encode(&value, NULL, 0) > ROLLOUT_VALUE_MAX_BYTES)
 		return weft_set_error(WEFT_EMSGSIZE, "a rollout takes values of at most %u bytes",
 				      ROLLOUT_VALUE_MAX_BYTES);
-	return weft_config_commit(request->control, &txn, request->deadline_ns, NULL);
+	return weft_config_commit(request->control, &txn, next_deadline(request), NULL);
 }
 
 /* Programs commonly ignore a value of the wrong type. Their metrics would stay healthy, and the typo would reach every host. */
@@ -271,7 +287,7 @@ static int store_plan(const struct rollout_request *request, const struct weft_r
 	snprintf(key, sizeof key, "%s/%s", request->ns, from->path + (*from->path == '/'));
 	ops[1].value = weft_value_string(key);
 	stored->rollout.id = (int64_t)from->as_of;
-	return rc ?: save(request->control, stored, ops, sizeof ops / sizeof *ops, request->deadline_ns);
+	return rc ?: save(request->control, stored, ops, sizeof ops / sizeof *ops, next_deadline(request));
 }
 
 static int start(struct rollout_request request, const struct weft_rollout_opts *opts, uint64_t *id)
@@ -283,6 +299,7 @@ static int start(struct rollout_request request, const struct weft_rollout_opts 
 
 	if (rc < 0)
 		return rc;
+	request.timeout_ns = full.request_timeout_ns;
 	if (!request.ns || !request.path)
 		return weft_set_error(WEFT_EINVAL, "a rollout needs a namespace and a path");
 	if (strcmp(request.ns, WEFT_SERVICE_NAMESPACE) == 0 || strcmp(request.ns, POLICY_NAMESPACE) == 0)
@@ -291,14 +308,14 @@ static int start(struct rollout_request request, const struct weft_rollout_opts 
 	stored = calloc(1, sizeof *stored);
 	if (!stored)
 		return weft_set_error(WEFT_ENOMEM, "no memory to plan a rollout");
-	rc = load(request.control, request.deadline_ns, stored);
+	rc = load(request.control, next_deadline(&request), stored);
 	if (rc == 0 && !stored->status.is_finished)
 		rc = weft_set_error(WEFT_ECONFLICT,
 				    "a rollout of %s is in progress: wait, or run weft config rollout abort",
 				    stored->status.key);
 	else if (rc == 0 || rc == -WEFT_ENOENT)
 		rc = weft_config_fetch(request.control, request.ns, request.path, WEFT_CONFIG_LINEARIZABLE,
-				       request.deadline_ns, &from)
+				       next_deadline(&request), &from)
 			     ?: store_plan(&request, &full, from, stored);
 	if (rc == 0 && id)
 		*id = (uint64_t)stored->rollout.id;

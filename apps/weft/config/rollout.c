@@ -157,6 +157,15 @@ static void on_interrupt(int number)
 	raise(number);
 }
 
+/* --timeout limits each request, as in the other commands. */
+static const struct weft_rollout_opts *plan_with_timeout(const struct config *config)
+{
+	uint64_t now_ns = weft_clock_now(weft_clock_real());
+
+	plan.request_timeout_ns = cluster_deadline(&config->cluster) - now_ns;
+	return &plan;
+}
+
 static int follow_new(struct config *config, uint64_t id)
 {
 	if (signal(SIGINT, SIG_IGN) != SIG_IGN) /* as it is in a background job */
@@ -176,22 +185,24 @@ static bool check_rollout(const struct config *config)
 static int run_rollout(struct config *config)
 {
 	struct weft_control *control = config->cluster.control;
-	uint64_t deadline_ns = cluster_deadline(&config->cluster), id = 0;
+	uint64_t id = 0;
 	struct weft_rollout_status *status = NULL;
 	struct weft_value *to = NULL;
 	int rc;
 
 	if (config->word_count == 1 && strcmp(config->words[0], "abort") == 0)
-		return weft_rollout_abort(control, deadline_ns, &id) ?: follow(config, id, true);
+		return weft_rollout_abort(control, plan_with_timeout(config), WEFT_NEVER, &id)
+			       ?: follow(config, id, true);
 	if (config->word_count == 1) {
-		rc = weft_rollout_get(control, deadline_ns, &status);
+		rc = weft_rollout_get(control, cluster_deadline(&config->cluster), &status);
 		if (rc == 0)
 			print_status(config, status);
 		weft_rollout_status_free(&status);
 		return rc;
 	}
 	rc = config_read_value(config, config->words[1], &to)
-		     ?: weft_rollout_start(control, config->ns, config->words[0], to, &plan, deadline_ns, &id);
+		     ?: weft_rollout_start(control, config->ns, config->words[0], to, plan_with_timeout(config),
+					   WEFT_NEVER, &id);
 	weft_value_free(&to);
 	return rc ?: follow_new(config, id);
 }
@@ -226,8 +237,8 @@ static bool check_tune(const struct config *config)
 static int run_tune(struct config *config)
 {
 	uint64_t id;
-	int rc = weft_rollout_tune(config->cluster.control, config->ns, config->words[0], tune_low, tune_high, &plan,
-				   cluster_deadline(&config->cluster), &id);
+	int rc = weft_rollout_tune(config->cluster.control, config->ns, config->words[0], tune_low, tune_high,
+				   plan_with_timeout(config), WEFT_NEVER, &id);
 
 	return rc ?: follow_new(config, id);
 }

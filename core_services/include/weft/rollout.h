@@ -30,6 +30,8 @@ struct weft_rollout_opts {
 	unsigned int trials; /* values that tuning tries, 2 to 32; default 8 */
 	uint64_t hold_ns;    /* how long a stage is measured, 500 ms to 24 h; default 1 minute */
 	double tolerance;    /* how much worse a metric may get, as a fraction up to 100; default 0.1 */
+	/* A call makes several requests to the store. This limits each, within the call's deadline; default 0: no limit */
+	uint64_t request_timeout_ns;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -46,8 +48,12 @@ WEFT_API int weft_rollout_start(struct weft_control *control, const char *ns, co
 /* Starts a search for a number's best value from low to high, which is then rolled out. Otherwise as above. Thread: owner. */
 WEFT_API int weft_rollout_tune(struct weft_control *control, const char *ns, const char *path, double low, double high,
 			       const struct weft_rollout_opts *opts, uint64_t deadline_ns, uint64_t *id);
-/* Has the current rollout reverted; id may be NULL. -WEFT_ENOENT, -WEFT_ECONFLICT (its result is decided). Thread: owner. */
-WEFT_API int weft_rollout_abort(struct weft_control *control, uint64_t deadline_ns, uint64_t *id);
+/*
+ * Has the current rollout reverted. Of opts, it uses only request_timeout_ns; opts and id may be NULL. -WEFT_ENOENT,
+ * -WEFT_ECONFLICT (its result is decided). Thread: owner.
+ */
+WEFT_API int weft_rollout_abort(struct weft_control *control, const struct weft_rollout_opts *opts,
+				uint64_t deadline_ns, uint64_t *id);
 
 /* Read-only. Fields may be added at the end. */
 struct weft_rollout_status {

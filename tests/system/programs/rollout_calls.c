@@ -2,6 +2,7 @@
 /*
  * rollout_calls: checks weft/rollout.h against a cluster that has had no rollout, and where demo/batch is 10.
  */
+#include <dlfcn.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,7 +16,8 @@
 
 static struct weft_control *control;
 static struct weft_rollout_opts valid;
-static uint64_t deadline_ns;
+static uint64_t deadline_ns, last_deadline_ns;
+static unsigned int renewed_deadlines;
 
 static void require(bool holds, int line)
 {
@@ -84,7 +86,7 @@ static void abort_and_wait(uint64_t id)
 	struct weft_rollout_status *status = NULL;
 	uint64_t aborted = 0;
 
-	REQUIRE(weft_rollout_abort(control, deadline_ns, &aborted) == 0 && aborted == id);
+	REQUIRE(weft_rollout_abort(control, NULL, deadline_ns, &aborted) == 0 && aborted == id);
 	do {
 		weft_rollout_status_free(&status);
 		usleep(10000);
@@ -92,7 +94,7 @@ static void abort_and_wait(uint64_t id)
 	} while (!status->is_finished);
 	REQUIRE(status->id == id && status->is_reverted && strcmp(status->reason, "it was aborted") == 0);
 	weft_rollout_status_free(&status);
-	REQUIRE(weft_rollout_abort(control, deadline_ns, NULL) == -WEFT_ECONFLICT);
+	REQUIRE(weft_rollout_abort(control, NULL, deadline_ns, NULL) == -WEFT_ECONFLICT);
 }
 
 static void check_start_and_abort(void)
@@ -114,6 +116,32 @@ static void check_start_and_abort(void)
 	abort_and_wait(second);
 }
 
+/* Intercepts the library's requests, to see their deadlines. */
+int weft_config_commit(struct weft_control *to, const struct weft_config_txn *txn, uint64_t until_ns,
+		       struct weft_config_result *result)
+{
+	__typeof__(weft_config_commit) *commit = dlsym(RTLD_NEXT, "weft_config_commit");
+
+	renewed_deadlines += until_ns > last_deadline_ns;
+	last_deadline_ns = until_ns;
+	return commit(to, txn, until_ns, result);
+}
+
+static void check_request_timeout(void)
+{
+	struct weft_rollout_opts opts = valid;
+	uint64_t id = 0;
+
+	opts.request_timeout_ns = 120 * SECOND_NS;
+	renewed_deadlines = 0;
+	REQUIRE(weft_rollout_tune(control, "demo", "batch", 1, 64, &opts, WEFT_NEVER, &id) == 0);
+	REQUIRE(renewed_deadlines == 4); /* three values are checked, and the plan is stored */
+	abort_and_wait(id);
+	REQUIRE(weft_rollout_tune(control, "demo", "batch", 1, 64, &opts, deadline_ns, &id) == 0);
+	REQUIRE(last_deadline_ns == deadline_ns);
+	abort_and_wait(id);
+}
+
 int main(void)
 {
 	struct weft_rollout_status *status;
@@ -126,8 +154,9 @@ int main(void)
 	check_bad_arguments();
 	check_bad_options();
 	REQUIRE(weft_rollout_get(control, deadline_ns, &status) == -WEFT_ENOENT);
-	REQUIRE(weft_rollout_abort(control, deadline_ns, NULL) == -WEFT_ENOENT);
+	REQUIRE(weft_rollout_abort(control, NULL, deadline_ns, NULL) == -WEFT_ENOENT);
 	check_start_and_abort();
+	check_request_timeout();
 	weft_control_close(&control);
 	return 0;
 }

@@ -84,7 +84,7 @@ static int get_status(const struct port_request *r)
 
 static int abort_rollout(const struct port_request *r)
 {
-	return weft_rollout_abort(bridge_control, r->deadline_ns, NULL);
+	return weft_rollout_abort(bridge_control, NULL, r->deadline_ns, NULL);
 }
 
 const struct port_operation rollout_operations[] = {
