@@ -7,17 +7,20 @@
 #include <string.h>
 #include <weft/events.h>
 #include <weft/metrics.h>
+#include <weft/parse.h>
 #include <weft/topic.h>
 #include <weft/value.h>
 
 #define LINGER_NS UINT64_C(5000000000)
+#define STALL_NS UINT64_C(30000000000)
+#define PROGRESS_CHECK_NS 100000000
 #define EVENT_QUERY_LIMIT 1000
 
 static struct weft_events *events;
 static struct weft_topics *topics;
 static struct weft_publisher **publishers;
 static size_t publisher_count;
-static bool lingers_forever;
+static bool is_channel;
 
 static int open_events(void)
 {
@@ -127,29 +130,55 @@ static int open_topics(const char *topic)
 	opts.cluster = bridge_opts.cluster;
 	opts.member = bridge_opts.member;
 	/* Each channel has a port program of its own. The one for metrics also holds locks, and so must not stay. */
-	lingers_forever = !starts_with(topic, "foundation.metrics.");
-	opts.linger_ns = lingers_forever ? WEFT_NEVER : LINGER_NS;
+	is_channel = !starts_with(topic, "foundation.metrics.");
+	opts.linger_ns = is_channel ? PROGRESS_CHECK_NS : LINGER_NS;
 	return weft_topics_open(weft_control_node(bridge_control), weft_control_worker(bridge_control), &opts, &topics);
 }
 
 /* The BEAM's standard error may be a pipe, whose reader would wait for as long as this program does. */
-static void release_stderr(struct weft_timer *timer, void *user)
+static void release_stderr(uint64_t stall_ns)
 {
-	(void)timer;
-	(void)user;
-	fputs("weft-foundation-port: a channel's subscriber is behind; delivery continues in the background\n", stderr);
+	fprintf(stderr,
+		"weft-foundation-port: a channel's subscriber is behind; delivery continues in the background, "
+		"and is given up after %g s without progress (WEFT_LINGER)\n",
+		(double)stall_ns / 1e9);
 	(void)!freopen("/dev/null", "w", stderr);
+}
+
+/* Waits for as long as the subscribers make progress. */
+static int drain_channel(void)
+{
+	uint64_t start_ns = weft_clock_now(weft_clock_real()), now_ns = start_ns, progress_ns = start_ns;
+	uint64_t stall_ns = STALL_NS, previous = weft_topics_pending(topics);
+	const char *linger = getenv("WEFT_LINGER");
+	bool has_stderr = true;
+	int rc = 0;
+
+	if (linger && *linger) /* the node has checked it */
+		(void)weft_parse_duration(linger, 1000000000, 0, WEFT_NEVER, &stall_ns);
+	for (size_t i = 0; i < publisher_count; i++)
+		rc = weft_publisher_close(&publishers[i]) ?: rc;
+	while (now_ns - progress_ns < stall_ns &&
+	       weft_topics_drain(topics, now_ns + PROGRESS_CHECK_NS) == -WEFT_ETIMEDOUT) {
+		uint64_t pending = weft_topics_pending(topics);
+
+		now_ns = weft_clock_now(weft_clock_real());
+		if (pending < previous)
+			progress_ns = now_ns;
+		previous = pending;
+		if (has_stderr && now_ns - start_ns >= LINGER_NS) {
+			release_stderr(stall_ns);
+			has_stderr = false;
+		}
+	}
+	return rc;
 }
 
 int close_topics(void)
 {
-	static struct weft_timer timer;
-	struct weft_worker *worker = weft_control_worker(bridge_control);
+	int rc = topics && is_channel ? drain_channel() : 0;
 
-	weft_timer_init(&timer, release_stderr, NULL);
-	if (lingers_forever)
-		weft_timer_set(worker, &timer, weft_clock_now(weft_clock_real()) + LINGER_NS);
-	return weft_topics_close(&topics);
+	return weft_topics_close(&topics) ?: rc;
 }
 
 static int open_publisher(const char *topic, struct weft_publisher **out)

@@ -208,6 +208,18 @@ defmodule Foundation.ClusterTest do
 
   @tag cluster: :full
   test "a stopped subscriber gets its messages later, and does not keep the sender's standard error open" do
+    exit_with_stopped_subscriber([], fn _output, mailbox -> "last\n" in mailbox end)
+  end
+
+  @tag cluster: :full
+  test "the port program gives up on a stopped subscriber, and both sides are told" do
+    exit_with_stopped_subscriber([{~c"WEFT_LINGER", ~c"100ms"}], fn output, mailbox ->
+      assert output =~ "messages may be lost"
+      "last\n" in mailbox or :gap in mailbox
+    end)
+  end
+
+  defp exit_with_stopped_subscriber(env, done?) do
     receiver = start_peer("c")
 
     on(receiver, """
@@ -221,9 +233,14 @@ defmodule Foundation.ClusterTest do
     """
 
     paths = Enum.flat_map(elixir_paths(), &["-pa", to_string(&1)])
-    options = [:eof, :stderr_to_stdout, args: paths ++ ["-e", script]]
+    options = [:eof, :binary, :stderr_to_stdout, env: env, args: paths ++ ["-e", script]]
     sender = Port.open({:spawn_executable, System.find_executable("elixir")}, options)
-    mailbox = "for {_, :data, line, _} <- elem(Process.info(Process.whereis(:sink), :messages), 1), do: line"
+
+    mailbox = """
+    {:messages, messages} = Process.info(Process.whereis(:sink), :messages)
+    Enum.map(messages, fn {_, :data, line, _} -> line; {:channel_gap, :data} -> :gap end)
+    """
+
     eventually(fn -> Port.command(sender, "ready\n") && on(receiver, mailbox) != [] end)
 
     with_stopped_ports(receiver, Module.concat(Foundation.Cluster.Bridge, :data), fn ->
@@ -231,7 +248,8 @@ defmodule Foundation.ClusterTest do
       assert_receive {^sender, :eof}
     end)
 
-    eventually(fn -> "last\n" in on(receiver, mailbox) end)
+    output = for {^sender, {:data, text}} <- elem(Process.info(self(), :messages), 1), into: "", do: text
+    eventually(fn -> done?.(output, on(receiver, mailbox)) end)
     :peer.stop(receiver)
   end
 
