@@ -19,6 +19,12 @@ erlang_test(erlang_cluster weft "apps;full" run weft_cluster_tests)
 erlang_test(erlang_tcp inet_tcp "apps;full" run weft_dist_tests weft_cluster_tests)
 erlang_test(erlang_release weft "apps;full" release "${PROJECT_BINARY_DIR}")
 
+file(MAKE_DIRECTORY "${CMAKE_CURRENT_BINARY_DIR}/erlang_otp29")
+add_test(NAME erlang_otp29 WORKING_DIRECTORY "${CMAKE_CURRENT_BINARY_DIR}/erlang_otp29"
+         COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/with-otp" 29 "${PROJECT_BINARY_DIR}"
+                 weft_tests weft_port_mapper_tests weft_dist_tests weft_cluster_tests)
+set_tests_properties(erlang_otp29 PROPERTIES TIMEOUT 900 LABELS "apps;full;once" SKIP_RETURN_CODE 77 ENVIRONMENT "${environment}")
+
 add_test(NAME erlang_dialyzer COMMAND "${PROJECT_SOURCE_DIR}/tests/lint/expected-version" erl
          "${CMAKE_CURRENT_SOURCE_DIR}/dialyze" weft.plt "${libraries}/weft/ebin")
 set_tests_properties(erlang_dialyzer PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 600 LABELS "apps;once")

@@ -86,8 +86,7 @@ killed_without_icmp() ->
     Watcher = start('w@127.0.0.8', [{"ERL_ZFLAGS", "-hidden -kernel net_ticktime 1000"} | host("127.0.0.8")]),
     ?assertEqual(pong, run(Peer, fun() -> net_adm:ping('w@127.0.0.8') end)),
     HasRead = fun(Port) ->
-                  erlang:port_info(Port, name) =:= {name, "tcp_inet"} andalso inet:peername(Port) =:= {ok, {{127, 0, 0, 7}, 7000}}
-                      andalso inet:getstat(Port, [recv_cnt]) =:= {ok, [{recv_cnt, 1}]}
+                  erlang:port_info(Port, name) =:= {name, "tcp_inet"} andalso inet:getstat(Port, [recv_oct]) =:= {ok, [{recv_oct, 1}]}
               end,
     until(fun() -> not weft_test_nodes:is_weft() orelse run(Watcher, fun() -> lists:any(HasRead, erlang:ports()) end) end),
     kill(Peer),

@@ -35,7 +35,8 @@ struct nif_node {
 	struct weft_list handles, subscribers,
 		streams; /* each open handle is on one of them, which holds a reference */
 	ErlNifPid server;
-	int fd; /* a duplicate of the worker's, because enif_select decides when it is closed */
+	int fd;          /* a duplicate of the worker's, because enif_select decides when it is closed */
+	int listener_fd; /* a duplicate of weft_dist_exit's, or -1 */
 	bool armed;
 	bool is_filling;                /* a bulk send has more slices to copy */
 	unsigned int polls_until_abort; /* of the links to peers that have exited; 0: there are none */
@@ -147,6 +148,7 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 	X(set_peer, 3, NIF_DIRTY)         \
 	X(set_peer_timeout, 2, NIF_DIRTY) \
 	X(abort_peer, 1, NIF_DIRTY)       \
+	X(hold_listener, 2, NIF_DIRTY)    \
 	X(poll, 2, 0)                     \
 	X(set_active, 2, NIF_DIRTY)       \
 	X(close, 1, NIF_DIRTY)            \

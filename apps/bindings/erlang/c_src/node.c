@@ -155,7 +155,7 @@ NIF(open_node)
 		return nif_status(env, weft_set_error(rc, "cannot duplicate the worker's descriptor"));
 	}
 	node = enif_alloc_resource(nif_node_type, sizeof *node);
-	*node = (struct nif_node){.node = opened, .worker = weft_node_worker(opened, 0), .fd = fd};
+	*node = (struct nif_node){.node = opened, .worker = weft_node_worker(opened, 0), .fd = fd, .listener_fd = -1};
 	pthread_mutex_init(&node->lock, NULL);
 	weft_list_init(&node->handles);
 	weft_list_init(&node->subscribers);

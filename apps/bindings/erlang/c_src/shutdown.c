@@ -2,9 +2,12 @@
 /* Closes the node without losing what was sent, on request or when the VM exits. */
 #include "nif.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
+#include <weft/random.h>
 
 /* How long queued packets wait for a peer that takes none. */
 #define STALL_NS 5000000000ull
@@ -35,6 +38,30 @@ static void drain_and_close(struct nif_node *node)
 	}
 	weft_node_close(&node->node);
 	node->worker = NULL;
+	if (node->listener_fd >= 0)
+		close(node->listener_fd);
+}
+
+/*
+ * hold_listener(Node, Fd) -> {ok, RandomToken}. Peers stop reading once this socket refuses them, and a halting VM closes its
+ * own descriptor before the node has drained.
+ */
+NIF(hold_listener)
+{
+	struct nif_node *node;
+	uint64_t token[2];
+	int rc, fd;
+
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !enif_get_int(env, argv[1], &fd))
+		return enif_make_badarg(env);
+	rc = weft_random_system(&token[0]) ?: weft_random_system(&token[1]) ?: nif_enter(node);
+	if (rc)
+		return nif_status(env, rc);
+	node->listener_fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+	if (node->listener_fd < 0)
+		rc = weft_set_error(weft_error_from_errno(errno), "cannot duplicate the listener's descriptor");
+	nif_leave(env, node);
+	return nif_result(env, rc, nif_binary(env, token, sizeof token));
 }
 
 /* The caller holds latest_lock, so that an exit waits for this. */

@@ -5,6 +5,7 @@
 -define(MAX_MESSAGE_BYTES, (1 bsl 20)).
 
 -define(SPANS_HOSTS, 1). % as the first byte of an ACCEPT: the node has visible peers on other hosts
+-define(EXIT_LISTENER, 2). % as that of a further ACCEPT, from each side after the handshake: the rest is for weft_dist_exit
 
 -define(ACCEPT, 0).
 -define(CONNECT, 1).

@@ -2,7 +2,7 @@
 %% @private Derives the settings of a node that carries distribution from OTP's own.
 -module(weft_dist_config).
 
--export([is_carrier/0, listen/1, peer_timeout_ms/0, tick_limit_ms/0, current_tick_limit_ms/0]).
+-export([is_carrier/0, listen/1, ports/0, peer_timeout_ms/0, tick_limit_ms/0, current_tick_limit_ms/0]).
 
 -spec is_carrier() -> boolean().
 is_carrier() ->
@@ -25,11 +25,14 @@ listen(Options) ->
         _ -> [Given]
     end.
 
-other_ports(Listen) ->
+%% The ports that the kernel parameters allow; 0 is any.
+-spec ports() -> [inet:port_number()].
+ports() ->
     Min = application:get_env(kernel, inet_dist_listen_min, 0),
-    Max = max(Min, application:get_env(kernel, inet_dist_listen_max, Min)),
-    [re:replace(Listen, ":[0-9]+(?=\\s*(,|$))", [$: | integer_to_list(Port)], [global, {return, binary}])
-     || Port <- lists:seq(Min, Max)] ++ [re:replace(Listen, ":[0-9]+$", ":0", [{return, binary}]) || Min > 0, only_connects()].
+    lists:seq(Min, max(Min, application:get_env(kernel, inet_dist_listen_max, Min))) ++ [0 || Min > 0, only_connects()].
+
+other_ports(Listen) ->
+    [re:replace(Listen, ":[0-9]+(?=\\s*(,|$))", [$: | integer_to_list(Port)], [global, {return, binary}]) || Port <- ports()].
 
 only_connects() -> init:get_argument(dist_listen) =:= {ok, [["false"]]} orelse init:get_argument(remsh) =/= error.
 

@@ -2,120 +2,118 @@
 %% @private Detects at once that a node on another host was killed, through an idle TCP connection that its kernel closes.
 %% Timeouts and rate-limited ICMP tell each peer at a different time. If the node is back by then, global takes the late
 %% reports for a partition, and disconnects the new node.
+%%
+%% A node gives its port and a random token to each peer that has passed the handshake. The peer connects and sends the token,
+%% and the answer is one byte.
 -module(weft_dist_exit).
 
--export([listen/2, watch/2]).
+-export([listen/2, watch/3]).
 
--define(OPTIONS, [binary, {packet, 1}, {active, false}, {keepalive, true}]).
--define(TIMEOUT_MS, 10000).
--define(RETRY_MS, 10).
--define(TRIES, 5).
+-define(OPTIONS, [{inet_backend, inet}, binary, {active, false}, {keepalive, true}]).
+-define(TOKEN_BYTES, 16).
+-define(RIGHT_TOKEN, 1).
+-define(WRONG_TOKEN, 0).
+-define(ACCEPTORS, 8). % limits the sockets that have not sent the token
+-define(TOKEN_TIMEOUT_MS, 2000).
+-define(CONNECT_TIMEOUT_MS, 10000).
+-define(RETRY_MIN_MS, 5).
+-define(RETRY_MAX_MS, 60000).
 
-%% Listens on the TCP port with the number of the node's UDP port, if it is free, for as long as the caller lives.
--spec listen(binary(), binary()) -> ok.
-listen(Name, Address) ->
+%% Listens until the weft node has closed. Returns what peers pass to watch/3, which is empty if there is no listener.
+-spec listen(reference(), binary()) -> binary().
+listen(Node, Address) ->
     case weft_port_mapper:split(Address) of
-        {Network, Host, Port} when Network =:= <<"udp">>; Network =:= <<"ud">>; Network =:= <<"verbs">> ->
-            {Id, _} = rand:uniform_s(1 bsl 56, rand:seed_s(exsss)),
-            listen(weft_port_mapper:bind_addresses(Host), binary_to_integer(Port), <<Id:64, Name/binary>>);
+        {Network, Host, _} when Network =:= <<"udp">>; Network =:= <<"ud">>; Network =:= <<"verbs">> ->
+            listen_first(Node, [{Ip, Port} || Ip <- weft_port_mapper:bind_addresses(Host), Port <- weft_dist_config:ports()]);
         _ ->
-            ok
+            <<>>
     end.
 
-listen([], _, _) ->
-    ok;
-listen([Ip | Others], Port, Greeting) ->
+listen_first(_, []) ->
+    <<>>;
+listen_first(Node, [{Ip, Wanted} | Others]) ->
     DualStack = [{ipv6_v6only, false} || tuple_size(Ip) =:= 8],
-    case gen_tcp:listen(Port, [{ip, Ip}, {reuseaddr, true}, {backlog, 1024} | DualStack] ++ ?OPTIONS) of
-        {ok, Listener} ->
-            _ = spawn_opt(fun() -> accept(Listener, Greeting, #{}) end, [{priority, max}]),
-            ok;
-        {error, _} ->
-            listen(Others, Port, Greeting)
+    case gen_tcp:listen(Wanted, ?OPTIONS ++ [{ip, Ip}, {reuseaddr, true}, {backlog, 1024} | DualStack]) of
+        {ok, Listener} -> start_acceptors(Node, Listener);
+        {error, _} -> listen_first(Node, Others)
     end.
 
-%% Anyone may connect, so the number of sockets is limited by that of the node's peers.
-accept(Listener, Greeting, Sockets) ->
-    Result = gen_tcp:accept(Listener, ?TIMEOUT_MS),
-    Open = close_ended(Sockets),
-    timer:sleep(1), % so that a flood cannot starve other processes
-    case Result of
+start_acceptors(Node, Listener) ->
+    {{ok, Port}, {ok, Fd}} = {inet:port(Listener), inet:getfd(Listener)},
+    case weft_nif:hold_listener(Node, Fd) of
+        {ok, <<Token:?TOKEN_BYTES/binary>>} ->
+            _ = [start_acceptor(Listener, Token) || _ <- lists:seq(1, ?ACCEPTORS)],
+            <<Port:16, Token/binary>>;
+        {error, _} ->
+            gen_tcp:close(Listener),
+            <<>>
+    end.
+
+start_acceptor(Listener, Token) -> spawn(fun() -> accept(Listener, Token) end).
+
+accept(Listener, Token) ->
+    case gen_tcp:accept(Listener) of
         {ok, Socket} ->
-            case map_size(Open) < 16 + 2 * length(nodes(connected)) andalso gen_tcp:send(Socket, Greeting) of
-                ok ->
-                    _ = inet:setopts(Socket, [{active, once}]),
-                    accept(Listener, Greeting, Open#{Socket => true});
-                _ ->
-                    gen_tcp:close(Socket),
-                    accept(Listener, Greeting, Open)
+            Received = gen_tcp:recv(Socket, ?TOKEN_BYTES, ?TOKEN_TIMEOUT_MS),
+            _ = start_acceptor(Listener, Token),
+            case Received of
+                {ok, Token} -> _ = gen_tcp:send(Socket, [?RIGHT_TOKEN]), gen_tcp:recv(Socket, 1);
+                {ok, _} -> gen_tcp:send(Socket, [?WRONG_TOKEN]);
+                {error, _} -> ok
             end;
         {error, Reason} when Reason =:= closed; Reason =:= einval ->
             ok;
-        {error, _} ->
-            accept(Listener, Greeting, Open)
+        {error, _OutOfDescriptors} ->
+            timer:sleep(?TOKEN_TIMEOUT_MS),
+            accept(Listener, Token)
     end.
 
-%% A watcher sends nothing, so any event ends its connection.
-close_ended(Sockets) ->
-    receive
-        Event when is_map_key(element(2, Event), Sockets) ->
-            gen_tcp:close(element(2, Event)),
-            close_ended(maps:remove(element(2, Event), Sockets));
-        _ ->
-            close_ended(Sockets)
-    after 0 -> Sockets
-    end.
-
-%% Watches Node for as long as the caller lives, and ends the links of Sender when it has exited.
--spec watch(node(), reference()) -> ok.
-watch(Node, Sender) ->
-    Controller = self(),
-    _ = weft_dist:host(Node) =/= weft_dist:host(node()) andalso
+%% Watches Node in a process that is linked to the caller, and ends the links of Sender when it has exited.
+-spec watch(node(), binary(), reference()) -> ok.
+watch(Node, <<Port:16, Token:?TOKEN_BYTES/binary, _/binary>>, Sender) ->
+    Host = weft_dist:host(Node),
+    _ = Host =/= weft_dist:host(node()) andalso
         spawn_opt(fun() ->
-                      Monitor = monitor(process, Controller),
-                      has_exited(Node, Monitor) andalso gen_server:cast(weft_node, {abort_peer, Sender})
-                  end, [{priority, max}]),
+                      await_exit(first_contact(Host, [inet, inet6], Port, Token, ?RETRY_MIN_MS), Port, Token, ?RETRY_MIN_MS),
+                      gen_server:cast(weft_node, {abort_peer, Sender})
+                  end, [link, {priority, max}]),
+    ok;
+watch(_, _, _) ->
     ok.
 
-has_exited(Node, Monitor) ->
-    Name = weft:peer_name(Node),
-    case weft_port_mapper:find(Name, weft_dist:host(Node)) of
-        {ok, Address} ->
-            case connect(Address) of
-                {ok, Socket, <<_:64, Name/binary>> = Greeting} -> await_close(Socket, Address, Greeting, Monitor);
-                _ -> false
-            end;
-        _ ->
-            false
+%% Until the node has answered at an address, a refusal there may come from a firewall or another host.
+first_contact(Host, [Family, Other], Port, Token, WaitMs) ->
+    case [Ip || {ok, Ip} <- [inet:getaddr(Host, Family)], await_close(Ip, Port, Token) =:= closed] of
+        [Ip] -> Ip;
+        [] -> first_contact(Host, [Other, Family], Port, Token, back_off(WaitMs))
     end.
 
-await_close(Socket, Address, Greeting, Monitor) ->
-    _ = inet:setopts(Socket, [{active, once}]),
-    receive
-        {'DOWN', Monitor, _, _, _} -> false;
-        {tcp_closed, Socket} -> confirm(Address, Greeting, Monitor, ?TRIES);
-        {tcp, Socket, _} -> false
+%% A close alone proves nothing: firewalls end idle connections, and a halting VM does so before it has sent its last messages.
+await_exit(Ip, Port, Token, WaitMs) ->
+    NextMs = back_off(WaitMs),
+    case await_close(Ip, Port, Token) of
+        refused -> ok;
+        closed -> await_exit(Ip, Port, Token, ?RETRY_MIN_MS);
+        unanswered -> await_exit(Ip, Port, Token, NextMs)
     end.
 
-%% A firewall may close an idle connection too. An exiting process may still accept one.
-confirm(_, _, _, 0) ->
-    false;
-confirm(Address, Greeting, Monitor, Tries) ->
-    timer:sleep(?RETRY_MS),
-    case connect(Address) of
-        {ok, Socket, Greeting} -> await_close(Socket, Address, Greeting, Monitor);
-        {ok, _, _OtherProcess} -> true;
-        {error, econnrefused} -> true;
-        {error, _} -> confirm(Address, Greeting, Monitor, Tries - 1)
-    end.
+back_off(WaitMs) ->
+    timer:sleep(WaitMs),
+    min(2 * WaitMs, ?RETRY_MAX_MS).
 
-connect({Ip, Port}) ->
-    case gen_tcp:connect(Ip, Port, ?OPTIONS, ?TIMEOUT_MS) of
+await_close(Ip, Port, Token) ->
+    case gen_tcp:connect(Ip, Port, ?OPTIONS, ?CONNECT_TIMEOUT_MS) of
         {ok, Socket} ->
-            case gen_tcp:recv(Socket, 0, ?TIMEOUT_MS) of
-                {ok, Greeting} -> {ok, Socket, Greeting};
-                Error -> gen_tcp:close(Socket), Error
-            end;
-        Error ->
-            Error
+            _ = gen_tcp:send(Socket, Token),
+            Outcome = case gen_tcp:recv(Socket, 1) of
+                          {ok, <<?RIGHT_TOKEN>>} -> _ = gen_tcp:recv(Socket, 1), closed;
+                          {ok, <<?WRONG_TOKEN>>} -> refused;
+                          _ -> unanswered
+                      end,
+            gen_tcp:close(Socket),
+            Outcome;
+        {error, econnrefused} ->
+            refused;
+        {error, _} ->
+            unanswered
     end.

@@ -142,21 +142,29 @@ handshake(Sender, {_, Id} = Key) ->
             gen_server:cast(weft_node, {dist, {read, Key, Reader}}),
             handshake(Sender, Key);
         {open_port, From} ->
+            _ = [write(Sender, ?TAG(Id, ?ACCEPT), [?EXIT_LISTENER, Listener])
+                 || <<_, _/binary>> = Listener <- [weft_node:call(exit_listener)]],
             Port = case weft_node:call({dist_port, Key, Sender}) of {ok, Opened} -> Opened; _ -> exit(connection_closed) end,
             try link(Port) catch error:noproc -> exit(connection_closed) end,
             From ! {port, self(), Port},
-            connected(Port, Sender, Key)
+            connected(Port, Sender, Key, undefined)
     end.
 
-connected(Port, Sender, Key) ->
+connected(Port, Sender, Key, Node) ->
     receive
-        {open_port, From} -> From ! {port, self(), Port};
-        {activate, Node} ->
+        {open_port, From} ->
+            From ! {port, self(), Port},
+            connected(Port, Sender, Key, Node);
+        {activate, Peer} ->
             gen_server:cast(weft_node, {dist, {activate, Key}}),
-            weft_dist_exit:watch(Node, Sender);
-        tick -> try port_command(Port, [], [force]) catch error:badarg -> exit(connection_closed) end
-    end,
-    connected(Port, Sender, Key).
+            connected(Port, Sender, Key, Peer);
+        {accepted, <<?EXIT_LISTENER, Listener/binary>>} when Node =/= undefined ->
+            weft_dist_exit:watch(Node, Listener, Sender),
+            connected(Port, Sender, Key, Node);
+        tick ->
+            try port_command(Port, [], [force]) catch error:badarg -> exit(connection_closed) end,
+            connected(Port, Sender, Key, Node)
+    end.
 
 %% A failure shows as a close, once what the peer sent has been read.
 write(Sender, Tag, Data) ->

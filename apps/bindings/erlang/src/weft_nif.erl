@@ -4,7 +4,7 @@
 
 -export([load/0, open_node/6, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/5, open_sender/3,
          send/3, open_port/2, open_stream/2, open_publisher/2, subscribe/4, subscribers/1, cache_open/3, cache_put/5,
-         cache_get/3, cancel_send/1, set_peer_timeout/2, abort_peer/1]).
+         cache_get/3, cancel_send/1, set_peer_timeout/2, abort_peer/1, hold_listener/2]).
 -export_type([event/0, text/0]).
 -compile({no_auto_import, [open_port/2]}).
 
@@ -56,6 +56,9 @@ set_peer_timeout(_Node, _Ms) -> ?NIF.
 
 -spec abort_peer(reference()) -> ok.
 abort_peer(_Sender) -> ?NIF.
+
+-spec hold_listener(reference(), integer()) -> result(binary()).
+hold_listener(_Node, _Fd) -> ?NIF.
 
 -spec poll(reference(), 0 | 1) -> {ok | again | non_neg_integer(), [event()]}.
 poll(_Node, _MaySleep) -> ?NIF.

@@ -23,6 +23,7 @@
                 waiting = #{} :: #{reference() => [{gen_server:from(), non_neg_integer(), [binary()], integer() | infinity}]},
                 dist :: weft_dist_input:state() | undefined,
                 default_address :: binary(), % has the port at which a node is expected if its host names none
+                exit_listener :: binary() | false,
                 pacer :: pid(),
                 pacing = false :: boolean(), % the pacer has yet to answer
                 last_work_us :: integer()}).
@@ -123,12 +124,13 @@ opened({ok, {Node, Name, Address}}, Peers, Preferred) ->
     Server = self(),
     Pacer = spawn(fun() -> pace(Server, monitor(process, Server), Node) end),
     _ = weft_dist_config:is_carrier() andalso weft_port_mapper:start(Name, Address),
-    _ = weft_dist_config:is_carrier() andalso weft_dist_exit:listen(Name, Address),
+    ExitListener = weft_dist_config:is_carrier() andalso weft_dist_exit:listen(Node, Address),
     _ = [spawn(fun() -> follow_tick_time(monitor(process, Server), Node, Ms) end)
          || Ms <- [weft_dist_config:peer_timeout_ms()], Ms > 0],
     Known = [string:trim(hd(string:split(Entry, "="))) || Entry <- string:split(Peers, ",", all)],
     {ok, #state{node = Node, name = Name, address = Address, known_peers = Known, last_work_us = now_us(),
-                default_address = default_address(Preferred, Address), pacer = Pacer}, {continue, poll}}.
+                default_address = default_address(Preferred, Address), pacer = Pacer, exit_listener = ExitListener},
+     {continue, poll}}.
 
 default_address(undefined, Address) ->
     Address;
@@ -178,6 +180,8 @@ request({set_peer, Name, Addresses}, _, #state{node = Node, known_peers = Known}
         ok -> {ok, State#state{known_peers = lists:usort([Name | Known])}};
         Error -> {Error, State}
     end;
+request(exit_listener, _, State) ->
+    {State#state.exit_listener, State};
 request(has_network, _, State) ->
     {State#state.address =/= <<>>, State};
 request({default_address, Name, Host}, _, #state{default_address = Address, known_peers = Known} = State) ->

@@ -4,7 +4,7 @@
 %% Answers are not authenticated; the handshake that follows is.
 -module(weft_port_mapper).
 
--export([start/2, lookup/2, find/2, split/1, bind_addresses/1, answer/2, parse_answer/2]).
+-export([start/2, lookup/2, split/1, bind_addresses/1, answer/2, parse_answer/2]).
 
 -define(PORT, 4369).
 -define(VERSION, 1).

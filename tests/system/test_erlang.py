@@ -1,0 +1,172 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Erlang distribution between hosts, under network faults. What does not need weft also runs over the TCP carrier."""
+import os
+import re
+import signal
+import subprocess
+
+import pytest
+
+from harness import BUILD, eventually
+
+LIBRARIES = BUILD / "apps/bindings/erlang"
+pytestmark = [pytest.mark.full, pytest.mark.skipif(not (LIBRARIES / "weft/ebin").exists(), reason="needs Erlang")]
+both_carriers = pytest.mark.parametrize("carrier", ["weft", "inet_tcp"])
+
+EVALUATE = """
+    (fun Loop(Bindings) ->
+        {ok, Expressions, _} = io:parse_erl_exprs(''),
+        {value, Value, Next} = erl_eval:exprs(Expressions, Bindings),
+        io:format("~n=> ~w~n", [Value]),
+        Loop(Next)
+    end)([])"""
+EXIT_PORT = 9100
+FIXED_PORT = "-kernel", "inet_dist_listen_min", EXIT_PORT
+
+
+class Node:
+    """Evaluates expressions in its process `main`."""
+
+    def __init__(self, host, name, carrier, flags, env):
+        self.name = f"'{name}@{host.address}'"
+        self.process = host.start("erl", "-noshell", "-proto_dist", carrier, "-name", f"{name}@{host.address}",
+                                  *(["-no_epmd"] if carrier == "weft" else ["-start_epmd", "false"]), *flags,
+                                  "-eval", EVALUATE, env=env, stdin=subprocess.PIPE, bufsize=0)
+        self.count = 0
+        self.begin("register(main, self())")
+
+    def begin(self, code):
+        self.process.popen.stdin.write(f"{code}.\n".encode())
+        self.count += 1
+
+    def __call__(self, code):
+        self.begin(code)
+        return eventually(lambda: re.findall("^=> (.*)\n", self.process.stdout, re.M)[self.count - 1:], code)[0]
+
+    def connect(self, other):
+        other("ok")
+        assert self(f"net_adm:ping({other.name})") == "pong"
+
+    def await_watching(self, count):
+        """Waits until that many peers have answered on their TCP ports."""
+        eventually(lambda: self("""length([P || P <- erlang:ports(), erlang:port_info(P, name) =:= {name, "tcp_inet"},
+                                           inet:getstat(P, [recv_oct]) =:= {ok, [{recv_oct, 1}]}])""") == str(count))
+
+
+@pytest.fixture
+def carrier():
+    return "weft"
+
+
+@pytest.fixture
+def erl(scratch, carrier):
+    """A function that starts a node with a key and default settings."""
+    key = scratch / "key"
+    key.touch(0o600)
+    key.write_text(os.urandom(32).hex())
+    common = {"HOME": str(scratch), "ERL_LIBS": str(LIBRARIES), "WEFT_KEY_FILE": str(key),
+              "ERL_FLAGS": "-setcookie test +sbwt none +sbwtdcpu none +sbwtdio none"}
+
+    def start(host, name, *flags, **env):
+        if carrier != "weft" and not host.processes:
+            host.start("epmd")
+            eventually(lambda: host.run("epmd", "-names", check=False).returncode == 0)
+        return Node(host, name, carrier, flags, common | env)
+    return start
+
+
+def drop_input(host, match):
+    chain = f"type filter hook input priority 0\n{match} drop" if match else ""
+    host.run("nft", "-f", "-", input=f"flush ruleset\ntable inet cut {{\nchain cut {{\n{chain}\n}}\n}}\n")
+
+
+def send(sender, receiver, count):
+    sender.begin(f"[{{main, {receiver.name}}} ! <<N:8000>> || N <- lists:seq(1, {count})], ok")
+
+
+def check_received(receiver, count):
+    """A nodedown from monitor_node fails it too."""
+    assert receiver(f"lists:search(fun(N) -> receive M -> M =/= <<N:8000>> end end, lists:seq(1, {count}))") == "false"
+
+
+def connected_pair(a, b):
+    a.connect(b)
+    a(f"global:sync(), monitor_node({b.name}, true)")
+    b(f"global:sync(), monitor_node({a.name}, true)")
+    return a, b
+
+
+def test_a_connection_fails_over_between_two_networks(network, erl):
+    first, second = network.host(), network.host()
+    first.run(*"ip link add eth1 type veth peer name eth1 netns".split(), second.pid)
+    for number, host in enumerate([first, second], 1):
+        host.run("ip", "-batch", "-", input=f"addr add 10.78.0.{number}/24 dev eth1\nlink set eth1 up\n")
+    peers = ",".join(f"n.10.77.0.{n}=udp:10.77.0.{n}:7000+udp:10.78.0.{n}:7000" for n in (1, 2))
+    a, b = connected_pair(*(erl(host, "n", WEFT_LISTEN="udp:0.0.0.0:7000", WEFT_PEERS=peers) for host in network.hosts))
+    for device in "eth0", "eth1":
+        drop_input(second, f"iifname {device}")
+        send(a, b, 3000)
+        send(b, a, 3000)
+        check_received(a, 3000)
+        check_received(b, 3000)
+
+
+@both_carriers
+def test_a_connection_survives_a_one_way_cut(network, erl):
+    a, b = connected_pair(erl(network.host(), "a"), erl(network.host(), "b"))
+    drop_input(network.hosts[1], "iifname eth0")
+    send(a, b, 100)
+    send(b, a, 100)
+    a("timer:sleep(5000)")  # longer than weft's usual peer timeout
+    drop_input(network.hosts[1], None)
+    check_received(a, 100)
+    check_received(b, 100)
+
+
+@pytest.mark.parametrize("how", ["halt()", "init:stop()"])
+def test_the_last_messages_cross_a_slow_link(network, erl, how):
+    a, b = connected_pair(erl(network.host(), "a"), erl(network.host(), "b"))
+    b.await_watching(1)
+    network.hosts[0].run(*"tc qdisc add dev eth0 root tbf rate 500kbit burst 16k limit 32k".split())
+    send(a, b, 240)
+    eventually(lambda: a("inet:getstat(element(2, hd(erlang:system_info(dist_ctrl))), [send_cnt])"
+                         " >= {ok, [{send_cnt, 240}]}") == "true")
+    a.begin(how)
+    check_received(b, 240)
+    assert b("receive {nodedown, Node} -> Node end") == a.name
+
+
+@both_carriers
+def test_the_nodes_of_a_host_are_killed_and_rejoin(network, erl, carrier):
+    first, second = network.host(), network.host()
+    drop_input(first, "ip protocol icmp")
+    survivors = connected_pair(*(erl(first, name, "-kernel", "net_ticktime", 1000) for name in "ab"))
+    for _ in range(2):
+        victims = [erl(second, name) for name in "cd"]
+        for node in victims:
+            node.connect(survivors[0])
+        eventually(lambda: all(node("length(nodes())") == "3" for node in [*survivors, *victims]))
+        for node in survivors if carrier == "weft" else []:
+            node.await_watching(2)
+        for node in victims:
+            node.process.stop(signal.SIGKILL)
+        eventually(lambda: all(node("length(nodes())") == "1" for node in survivors))
+
+
+def test_the_tcp_port_drops_clients_without_the_token(network, erl):
+    a, b = erl(network.host(), "a", *FIXED_PORT), erl(network.host(), "b")
+    a("ok")
+    b(f"""Sockets = [begin
+                         {{ok, S}} = gen_tcp:connect("10.77.0.1", {EXIT_PORT}, [{{active, false}}]),
+                         ok = gen_tcp:send(S, binary:copy(<<"x">>, Bytes)),
+                         S
+                     end || Bytes <- [16 | lists:seq(0, 15)]]""")
+    b.connect(a)
+    assert b("gen_tcp:recv(hd(Sockets), 0)") == "{ok,[0]}"
+    assert b("lists:usort([gen_tcp:recv(S, 0) || S <- Sockets])") == "[{error,closed}]"
+    b("lists:foreach(fun gen_tcp:close/1, Sockets)")
+    b.await_watching(1)
+
+
+def test_a_program_may_use_the_tcp_port_with_its_nodes_number(network, erl):
+    assert erl(network.host(), "a", WEFT_LISTEN="udp:10.77.0.1:7000")("element(1, gen_tcp:listen(7000, []))") == "ok"
