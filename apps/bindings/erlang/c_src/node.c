@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sched.h>
 #include <string.h>
 
 /* A few microseconds: longer than an empty poll or a small send on another scheduler. */
@@ -233,17 +234,16 @@ static void abort_exited_peers(struct nif_node *node)
 }
 
 /*
- * poll(Node, MaySleep) -> {Outcome, Events}. Outcome is `ok` (there was work), `again` (there was none), or the milliseconds for
- * which the server may sleep: a message wakes it earlier.
+ * poll(Node, IfIdle) -> {Outcome, Events}. Outcome is `ok` (there was work), `again` (there was none), or the milliseconds for
+ * which the server may sleep: a message wakes it earlier. IfIdle is `again`, `yield` (the CPU) or `sleep`.
  */
 NIF(poll)
 {
 	ERL_NIF_TERM outcome, events;
 	struct nif_node *node;
-	int may_sleep;
-	bool worked;
+	bool worked, may_sleep = enif_is_identical(argv[1], ATOM(sleep));
 
-	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !enif_get_int(env, argv[1], &may_sleep))
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node))
 		return enif_make_badarg(env);
 	if (atomic_load_explicit(&node->large_handles, memory_order_relaxed) && !nif_is_dirty())
 		return enif_schedule_nif(env, "poll", NIF_DIRTY, nif_poll, argc, argv);
@@ -273,6 +273,8 @@ NIF(poll)
 	enif_make_reverse_list(env, node->events, &events);
 	node->env = NULL;
 	pthread_mutex_unlock(&node->lock);
+	if (!worked && enif_is_identical(argv[1], ATOM(yield)))
+		sched_yield();
 	return enif_make_tuple2(env, outcome, events);
 }
 

@@ -60,8 +60,8 @@ abort_peer(_Sender) -> ?NIF.
 -spec hold_listener(reference(), integer()) -> result(binary()).
 hold_listener(_Node, _Fd) -> ?NIF.
 
--spec poll(reference(), 0 | 1) -> {ok | again | non_neg_integer(), [event()]}.
-poll(_Node, _MaySleep) -> ?NIF.
+-spec poll(reference(), again | yield | sleep) -> {ok | again | non_neg_integer(), [event()]}.
+poll(_Node, _IfIdle) -> ?NIF.
 
 -spec set_active(reference(), integer()) -> ok | weft:error().
 set_active(_Handle, _Credit) -> ?NIF.

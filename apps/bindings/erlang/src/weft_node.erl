@@ -7,8 +7,10 @@
 -export([start/1, stop/1, call/1, close/1, send/4, locate/1, locate_cached/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, handle_continue/2, terminate/2]).
 
-%% How long it polls after the last work before it sleeps.
+%% How long it polls after the last work before it sleeps. Waking up can take longer than the short time, so two nodes that
+%% have slept once would sleep between all their messages. It takes the long time whenever that would have avoided a sleep.
 -define(SPIN_US, 50).
+-define(LONG_SPIN_US, 500).
 %% How often waiting sends are retried when nothing else happens.
 -define(RETRY_MS, 2).
 -define(SILENT_CACHE_US, 60000000).
@@ -26,6 +28,7 @@
                 exit_listener :: binary() | false,
                 pacer :: pid(),
                 pacing = false :: boolean(), % the pacer has yet to answer
+                spin_us = ?SPIN_US :: pos_integer(),
                 last_work_us :: integer()}).
 
 -spec start(#{atom() => weft_nif:text()}) -> ok | weft:error().
@@ -225,26 +228,42 @@ handle_info({{owner_down, Handle}, _, _, _, _}, State) ->
 handle_info({{dist, Request}, _, _, _, _}, State) ->
     handle_cast({dist, Request}, State);
 handle_info(poll, State) ->
-    handle_continue(poll, State#state{last_work_us = now_us()});
+    handle_continue(poll, worked(now_us(), State));
 handle_info(paced, State) ->
     handle_continue(poll, State#state{pacing = false});
 handle_info(_TimeoutOrSelect, State) ->
     handle_continue(poll, State).
 
-handle_continue(poll, #state{node = Node, last_work_us = Last} = State) ->
+handle_continue(poll, #state{node = Node, last_work_us = Last, spin_us = SpinUs} = State) ->
     Now = now_us(),
     %% A send disarms the worker, so the last retry comes before the poll that arms it.
-    {MaySleep, Retried} = if Now - Last > ?SPIN_US -> {1, retry(State)}; true -> {0, State} end,
-    {Outcome, Events} = weft_nif:poll(Node, MaySleep),
+    {IfIdle, Retried} = if
+                            Now - Last > SpinUs -> {sleep, retry(State)};
+                            Now - Last > ?SPIN_US -> {yield_if_alone(), State};
+                            true -> {again, State}
+                        end,
+    {Outcome, Events} = weft_nif:poll(Node, IfIdle),
     Next = lists:foldl(fun event/2, Retried, Events),
     case Outcome of
         ok ->
-            spin(retry(Next#state{last_work_us = Now}));
+            spin(retry(worked(Now, Next)));
         _ when Outcome =:= again; Outcome =:= 0 ->
             spin(Next);
         SleepMs ->
             {noreply, Next, if map_size(Next#state.waiting) > 0 -> min(SleepMs, ?RETRY_MS); true -> SleepMs end}
     end.
+
+%% The peer may be waiting for this CPU.
+yield_if_alone() -> case erlang:statistics(total_run_queue_lengths) of 0 -> yield; _ -> again end.
+
+%% Idle time counts from the end of the work, which may itself have taken longer than the spin.
+worked(StartUs, #state{last_work_us = Last} = State) ->
+    SpinUs = if
+                 StartUs - Last > ?LONG_SPIN_US -> ?SPIN_US;
+                 StartUs - Last > ?SPIN_US -> ?LONG_SPIN_US;
+                 true -> State#state.spin_us
+             end,
+    State#state{last_work_us = now_us(), spin_us = SpinUs}.
 
 %% Yielding at this priority would starve other processes, and at theirs it would queue behind all of them. So they get one
 %% turn each or a millisecond, whichever is shorter.
