@@ -13,6 +13,9 @@
 #define BYTES_PER_PERCENT 4096
 /* One poll may copy a sender's whole window, and urgent messages wait for that. */
 #define BULK_WINDOW_BYTES ((size_t)1 << 20)
+/* As much as a network path has in flight. More would only cycle through more buffers. */
+#define DIST_WINDOW_BYTES ((size_t)2 << 20)
+#define DIST_CHANNEL "erlang.dist" /* as in weft_dist.hrl */
 
 static void charge_copy(ErlNifEnv *env, size_t len_bytes)
 {
@@ -74,6 +77,8 @@ NIF(open_channel)
 	opts.priority = (enum weft_priority)priority;
 	if (priority == WEFT_PRIORITY_BULK)
 		opts.window_bytes = BULK_WINDOW_BYTES;
+	else if (strcmp(name, DIST_CHANNEL) == 0)
+		opts.window_bytes = DIST_WINDOW_BYTES;
 	rc = nif_enter(node);
 	if (rc)
 		return nif_status(env, rc);

@@ -10,6 +10,7 @@
 /* A few microseconds: longer than an empty poll or a small send on another scheduler. */
 #define LOCK_TRIES 256
 #define BATCHES_PER_POLL 2
+#define TURNS_PER_POLL 8
 /* A busy worker never runs out of work, so this many polls count as having read all that has arrived. */
 #define DRAIN_POLLS 256
 
@@ -233,6 +234,17 @@ static void abort_exited_peers(struct nif_node *node)
 	}
 }
 
+/* A turn moves one burst of packets. Returning to Erlang costs as much, so it waits until there is something to deliver. */
+static bool poll_worker(struct nif_node *node)
+{
+	int turns = 0;
+
+	while (weft_worker_poll(node->worker) > 0)
+		if (++turns == TURNS_PER_POLL || !enif_is_empty_list(node->env, node->events))
+			break;
+	return turns > 0;
+}
+
 /*
  * poll(Node, IfIdle) -> {Outcome, Events}. Outcome is `ok` (there was work), `again` (there was none), or the milliseconds for
  * which the server may sleep: a message wakes it earlier. IfIdle is `again`, `yield` (the CPU) or `sleep`.
@@ -253,7 +265,7 @@ NIF(poll)
 	node->events = enif_make_list(env, 0);
 	/* Arming does not serve descriptors, so poll first even if the server may sleep. */
 	worked = nif_send_streams(node) == NIF_MORE; /* first, because the poll transmits */
-	worked |= weft_worker_poll(node->worker) > 0;
+	worked |= poll_worker(node);
 	worked |= nif_bulk_receive(node, NIF_SLICE_BYTES) || node->is_filling;
 	node->is_filling = false;
 	if (node->polls_until_abort && (!worked || --node->polls_until_abort == 0)) {
