@@ -7,7 +7,7 @@
 
 bool nif_is_sliced(const struct nif_handle *handle, size_t len_bytes)
 {
-	return handle->bulk && len_bytes > NIF_SLICE_BYTES && len_bytes <= NIF_LARGE_BYTES;
+	return handle->bulk && len_bytes > 2 * NIF_SLICE_BYTES && len_bytes <= NIF_LARGE_BYTES;
 }
 
 bool nif_bulk_keep(struct nif_handle *channel, struct weft_rx *rx)

@@ -14,7 +14,7 @@
 
 /* Longer messages are copied on a dirty scheduler. */
 #define NIF_LARGE_BYTES ((size_t)1 << 20)
-#define NIF_SLICE_BYTES ((size_t)64 << 10)
+#define NIF_SLICE_BYTES ((size_t)32 << 10)
 
 /* The bulk message that is being copied into a binary. */
 struct nif_incoming {

@@ -7,9 +7,9 @@
 
 -include("weft_dist.hrl").
 
-%% The first two add up to the limit of the port's queue. weft never delays a packet and always probes its peer, which suits
-%% either value of the others.
--define(DEFAULTS, #{sndbuf => 248 bsl 10, high_watermark => 8 bsl 10, nodelay => true, delay_send => false, keepalive => true}).
+%% The first two add up to the limit of the port's queue, which holds two large batches. weft never delays a packet and always
+%% probes its peer, which suits either value of the others.
+-define(DEFAULTS, #{sndbuf => 376 bsl 10, high_watermark => 8 bsl 10, nodelay => true, delay_send => false, keepalive => true}).
 
 %% Parameter is the kernel parameter that has the options of new connections.
 -spec init(port(), inet_dist_listen_options | inet_dist_connect_options) -> ok.
