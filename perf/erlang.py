@@ -1,8 +1,9 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
-"""Measures Erlang distribution over weft beside the default TCP carrier, on one host and between two.
+"""Compares Erlang distribution over weft with the TCP carrier, on one host and between two, and counts failed joins.
 
-The hosts are network namespaces, and neither carrier encrypts. It needs the build target weft_erlang.
+The hosts are network namespaces, and neither carrier encrypts while it is timed.
+It needs the build target weft_erlang.
 """
 import argparse
 import os
@@ -49,18 +50,34 @@ def compare(group: Group, server_host: int, args: argparse.Namespace) -> bool:
     return not missed
 
 
+def join(group: Group, count: int) -> bool:
+    """New nodes join three members on two hosts, with a key."""
+    erl = ["erl", "-noinput", "-setcookie", "bench", "-pa", group.directory, "-proto_dist", "weft", "-no_epmd",
+           "-kernel", "logger_level", "none", "+sbwt", "none"]
+    env = {"WEFT_KEY_FILE": str(group.key_file())}
+    members = {f"{name}@{address_of(host)}": host for name, host in zip("abc", (0, 1, 1))}
+    for node, host in members.items():
+        group.start(*erl, "-name", node, host=host, env=env)
+    output = group.run(*erl, "-run", "weft_bench", "joins", address_of(1), count, *members, host=1, env=env)
+    failed = float(output.split()[-1])
+    print(f"{failed:.0f} of {count} joins failed (target: none)")
+    return not failed
+
+
 def measure(args: argparse.Namespace) -> bool:
     with Group(args.build) as group:
         group.env["ERL_LIBS"] = str(args.build / "apps/bindings/erlang")
         group.run("erlc", "-o", group.directory, SOURCE / "perf/erlang/weft_bench.erl")
         group.add_hosts(2)
-        return all([compare(group, server_host, args) for server_host in (0, 1)])
+        met = [compare(group, server_host, args) for server_host in (0, 1) if args.repeat]
+        return (not args.joins or join(group, args.joins)) and all(met)
 
 
 def main() -> int:
     parser = make_parser(__doc__, positional_build=True)
     parser.add_argument("--ms", type=int, default=800, help="the length of each measurement")
-    parser.add_argument("--repeat", type=int, default=3, help="report the median of this many runs")
+    parser.add_argument("--repeat", type=int, default=3, help="report the median of this many runs; 0 skips them")
+    parser.add_argument("--joins", type=int, default=1000, help="how many nodes join a cluster")
     return run_benchmark(parser, measure)
 
 

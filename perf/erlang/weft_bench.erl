@@ -2,7 +2,7 @@
 %% The measurements of perf/erlang.py. The node `client` prints one line of "name value" for each.
 -module(weft_bench).
 
--export([main/1]).
+-export([main/1, joins/1]).
 
 -define(SERVER, persistent_term:get(server)).
 -define(BULK_BURST, 4). % messages of 1 MiB
@@ -25,6 +25,30 @@ main([Carrier, Server, Milliseconds]) ->
     spawn(Bulk),
     report(beside_bulk_p99_us, percentile(round_trips(Small, Time, 1), 99)),
     halt().
+
+%% Each join pings one member under a new name, and global connects it to the others from both sides at once.
+joins([Host, Count | Names]) ->
+    Members = lists:map(fun erlang:list_to_atom/1, Names),
+    Start = fun(N) -> {ok, _} = net_kernel:start([list_to_atom(lists:concat([j, N, "@", Host])), longnames]) end,
+    Start(0),
+    [begin persistent_term:put(server, Member), connect(600) end || Member <- Members],
+    [true = erpc:call(A, net_kernel, connect_node, [B]) || A <- Members, B <- Members],
+    Failed = [N || N <- lists:seq(1, list_to_integer(Count)),
+                   begin
+                       ok = net_kernel:stop(),
+                       Start(N),
+                       Seed = lists:nth(N rem length(Members) + 1, Members),
+                       {_, Monitor} = spawn_monitor(fun() -> exit(join(Seed, Members)) end),
+                       receive {'DOWN', Monitor, _, _, Joined} -> Joined =/= true end
+                   end],
+    report(failed_joins, length(Failed)),
+    halt().
+
+join(Seed, Members) ->
+    ok = net_kernel:monitor_nodes(true),
+    IsUp = fun(Node) -> receive {nodeup, Node} -> true; {nodedown, _} -> false after 30000 -> false end end,
+    net_adm:ping(Seed) =:= pong andalso lists:all(IsUp, Members)
+        andalso erpc:multicall(Members, erlang, node, [], 30000) =:= [{ok, Node} || Node <- Members].
 
 connect(0) -> fail("cannot connect to the server");
 connect(Tries) -> net_kernel:connect_node(?SERVER) orelse begin timer:sleep(50), connect(Tries - 1) end.
