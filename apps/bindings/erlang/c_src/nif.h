@@ -71,11 +71,11 @@ struct nif_handle {
 	bool peer_exited;
 };
 
-#define NIF_ATOMS(X)                                                                                                \
-	X(ok)                                                                                                       \
-	X(error)                                                                                                    \
-	X(again) X(more) X(undefined) X(poll) X(message) X(topic) X(missed) X(passive) X(closed) X(resume) X(yield) \
-		X(sleep)
+#define NIF_ATOMS(X) \
+	X(ok)        \
+	X(error)     \
+	X(again)     \
+	X(more) X(undefined) X(poll) X(message) X(topic) X(missed) X(passive) X(closed) X(resume) X(yield) X(sleep)
 #define NIF_ATOM_FIELD(name) ERL_NIF_TERM is_##name;
 extern struct nif_atoms {
 	NIF_ATOMS(NIF_ATOM_FIELD)
