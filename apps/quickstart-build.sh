@@ -4,7 +4,7 @@
 
 suggest_conda()
 {
-	echo "Without root, conda can provide the tools and libraries (see docs/platforms.md):"
+	echo "Without root, conda can provide the tools and libraries (see docs/operate/platforms.md):"
 	echo "    conda env create -f apps/packaging/environment.yml && conda activate weft"
 }
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Benchmarks; docs/performance.md shows what comes of them.
+# Benchmarks; docs/reference/performance.md shows what comes of them.
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 add_executable(weft_floor_probe floor_probe.c)
 set_target_properties(weft_floor_probe PROPERTIES OUTPUT_NAME floor-probe)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Has the cluster keep two processes running, and waits until they do. Needs a supervisor (docs/supervision.md).
+ * Has the cluster keep two processes running, and waits until they do. Needs a supervisor (docs/operate/supervision.md).
  * `weft service rm sleepers` stops them.
  */
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What endpoints send each other; docs/libfabric.md describes the protocol. Fields are little-endian.
+ * What endpoints send each other; docs/guide/libfabric.md describes the protocol. Fields are little-endian.
  *
  * The short form fits into weft's own header: `tag`, and type, flags and 56 bits of `data` in the immediate value. The long
  * form has no weft header, and starts with a struct wfi_header that ends after the ranges in use.

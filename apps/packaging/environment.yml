@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# A conda environment in which weft builds without root; see docs/platforms.md.
+# A conda environment in which weft builds without root; see docs/operate/platforms.md.
 name: weft
 channels:
   - conda-forge

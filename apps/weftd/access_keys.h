@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The keys through which the leader tells all hosts whom to limit (docs/access.md). adaptive/access.c writes them.
+ * The keys through which the leader tells all hosts whom to limit (docs/operate/access.md). adaptive/access.c writes them.
  */
 #ifndef WEFTD_ACCESS_KEYS_H
 #define WEFTD_ACCESS_KEYS_H

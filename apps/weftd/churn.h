@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps Prometheus's series bounded while short-lived processes come and go. See docs/monitoring.md. */
+/* Keeps Prometheus's series bounded while short-lived processes come and go. See docs/observe/monitoring.md. */
 #ifndef WEFTD_CHURN_H
 #define WEFTD_CHURN_H
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Access rules (docs/access.md): parsing and matching, with no I/O and no state. They are a list of maps, kept as they are parsed.
+ * Access rules (docs/operate/access.md): parsing and matching, with no I/O and no state. They are a list of maps, kept as they are parsed.
  */
 #ifndef WEFTD_RULES_H
 #define WEFTD_RULES_H

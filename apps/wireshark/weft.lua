@@ -1,6 +1,6 @@
 -- SPDX-License-Identifier: Apache-2.0
 --
--- A dissector for Wireshark and tshark of weft's packets over UDP, which stand in docs/wire.md. The parts are in the folder
+-- A dissector for Wireshark and tshark of weft's packets over UDP, which stand in docs/internals/wire.md. The parts are in the folder
 -- weft beside this file. Nothing of a packet is read before it is known to be there.
 --
 --     tshark -X lua_script:weft.lua -r FILE

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Streaming anomaly detection for one series, in constant memory (docs/anomalies.md).
+ * Streaming anomaly detection for one series, in constant memory (docs/observe/anomalies.md).
  *
  * Four control charts run side by side: the value (Shewhart 1931), two moving averages of it (EWMA, Roberts 1959), and a moving
  * average of the forecast's error (Alwan and Roberts 1988). Metrics are far from Gaussian, so a chart's limits are distribution-free:

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Streaming forecasts of one series, in constant memory (docs/anomalies.md).
+ * Streaming forecasts of one series, in constant memory (docs/observe/anomalies.md).
  *
  * Several exponential smoothing models run side by side: without a season, with a trend (Holt 1957), and with an hourly,
  * daily or weekly season (Winters 1960). The forecast is their mean, weighted by each model's recent error at the horizon

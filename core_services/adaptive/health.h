@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds hosts and links that are much worse than their peers, in one round of measurements (docs/adaptive.md).
+ * Finds hosts and links that are much worse than their peers, in one round of measurements (docs/observe/adaptive.md).
  */
 #ifndef WEFT_ADAPTIVE_HEALTH_H
 #define WEFT_ADAPTIVE_HEALTH_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Predicts when a resource will be used up (docs/anomalies.md). Straight lines are fitted to its use over the last minutes, hours
+ * Predicts when a resource will be used up (docs/observe/anomalies.md). Straight lines are fitted to its use over the last minutes, hours
  * and days by discounted least squares (Brown 1963). Only a line that fits well is extended, and only by a few times its length.
  */
 #ifndef ADAPTIVE_LIMIT_H

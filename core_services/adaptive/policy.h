@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What all policies share: modes, decisions with their evidence, and the guard that every action passes (docs/adaptive.md).
+ * What all policies share: modes, decisions with their evidence, and the guard that every action passes (docs/observe/adaptive.md).
  */
 #ifndef WEFT_ADAPTIVE_POLICY_H
 #define WEFT_ADAPTIVE_POLICY_H

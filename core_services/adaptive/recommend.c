@@ -5,7 +5,7 @@
 #include <string.h>
 
 #define DEFAULT_WINDOW_MESSAGES 1024
-#define PATH_IN_FLIGHT_BYTES (2 << 20) /* docs/path.md; no window lifts this limit */
+#define PATH_IN_FLIGHT_BYTES (2 << 20) /* docs/internals/path.md; no window lifts this limit */
 
 /* By Little's law, a sender that its window limits has about one window in flight per round trip. */
 static bool window_limits_link(const double *inputs, struct policy_decision *decision)

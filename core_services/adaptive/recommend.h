@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Rules that recommend weft's own settings from its metrics (docs/rollouts.md). They only ever advise.
+ * Rules that recommend weft's own settings from its metrics (docs/observe/rollouts.md). They only ever advise.
  */
 #ifndef WEFT_ADAPTIVE_RECOMMEND_H
 #define WEFT_ADAPTIVE_RECOMMEND_H

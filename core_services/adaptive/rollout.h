@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A staged change of one configuration key, as a pure state machine (docs/rollouts.md). It measures a baseline, optionally searches
+ * A staged change of one configuration key, as a pure state machine (docs/observe/rollouts.md). It measures a baseline, optionally searches
  * for a value, and then compares a growing set of canary hosts with the others. It has no clock: it counts samples.
  */
 #ifndef WEFT_ADAPTIVE_ROLLOUT_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A rollout as a configuration value (docs/rollouts.md). Anyone who may write the namespace can store anything there.
+ * A rollout as a configuration value (docs/observe/rollouts.md). Anyone who may write the namespace can store anything there.
  */
 #include "rollout.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The value that a rollout stages on some hosts in place of the stored one (docs/rollouts.md).
+ * The value that a rollout stages on some hosts in place of the stored one (docs/observe/rollouts.md).
  */
 #ifndef WEFT_CLIENT_STAGED_H
 #define WEFT_CLIENT_STAGED_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Rules that turn patterns of events into new events (docs/events.md). A pure state machine. It goes by the events' own times, so
+ * Rules that turn patterns of events into new events (docs/observe/events.md). A pure state machine. It goes by the events' own times, so
  * the order in which they arrive from different hosts does not matter.
  */
 #ifndef WEFT_EVENTS_RULES_H

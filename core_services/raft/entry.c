@@ -22,8 +22,8 @@ struct member_head {
 };
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "layouts are little-endian");
-_Static_assert(sizeof(struct raft_entry) == 16, "docs/raft.md");
-_Static_assert(sizeof(struct membership_head) == 16 && sizeof(struct member_head) == 16, "docs/raft.md");
+_Static_assert(sizeof(struct raft_entry) == 16, "docs/internals/raft.md");
+_Static_assert(sizeof(struct membership_head) == 16 && sizeof(struct member_head) == 16, "docs/internals/raft.md");
 _Static_assert(RAFT_ADDRESS_MAX == UINT8_MAX, "no address on the wire is too long");
 
 bool weft__raft_entries_valid(const struct raft_entries *entries)

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <weft/errors.h>
 
-_Static_assert(sizeof(struct raft_head) == 72 && offsetof(struct raft_head, index) == 40, "docs/raft.md");
+_Static_assert(sizeof(struct raft_head) == 72 && offsetof(struct raft_head, index) == 40, "docs/internals/raft.md");
 _Static_assert(sizeof(struct raft_head) + RAFT_MEMBERSHIP_MAX_BYTES + RAFT_ENTRY_MAX_BYTES <= RAFT_MESSAGE_MAX_BYTES,
 	       "the longest chunk fits");
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What members say to each other: one head for all types, and for three of them a body. docs/raft.md says what each field
+ * What members say to each other: one head for all types, and for three of them a body. docs/internals/raft.md says what each field
  * means in each type.
  */
 #ifndef WEFT_RAFT_MESSAGE_H

@@ -105,7 +105,7 @@ struct raft_action {
 	struct raft_write write;
 };
 
-/* The numbers of docs/raft.md; id, group and seed are left 0. */
+/* The numbers of docs/internals/raft.md; id, group and seed are left 0. */
 void weft__raft_opts_init(struct raft_opts *opts);
 /* With the member's snapshot, or NULL. Gives. -WEFT_ENOMEM, -WEFT_EINVAL. */
 int weft__raft_open(const struct raft_opts *opts, const struct raft_snapshot *snapshot, struct raft **out);

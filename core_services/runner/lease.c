@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A member's lease: how long it may confirm locks, and how long the leader waits before it passes them on. A renewal is a
- * linearizable read, and counts from when it was sent. docs/lock-safety.md has the argument.
+ * linearizable read, and counts from when it was sent. docs/internals/lock-safety.md has the argument.
  */
 #include "runner/runner.h"
 #include "state/session.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The bytes of a snapshot (docs/state.md): records, little-endian and not aligned. The storage has the checksums.
+ * The bytes of a snapshot (docs/internals/state.md): records, little-endian and not aligned. The storage has the checksums.
  */
 #ifndef WEFT_STATE_SNAPSHOT_H
 #define WEFT_STATE_SNAPSHOT_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The files of a data directory, byte by byte (little-endian). docs/storage.md says the same in words.
+ * The files of a data directory, byte by byte (little-endian). docs/internals/storage.md says the same in words.
  */
 #ifndef WEFT_STORAGE_FORMAT_H
 #define WEFT_STORAGE_FORMAT_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A schema is a tree of rules. A rule is a map of keywords, which are those of JSON Schema (docs/schema.md).
+ * A schema is a tree of rules. A rule is a map of keywords, which are those of JSON Schema (docs/guide/schema.md).
  */
 #ifndef WEFT_VALUE_RULE_H
 #define WEFT_VALUE_RULE_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The schema of a namespace (docs/schema.md), which is a value and is read where it lies. Pure: nothing is allocated, and the
+ * The schema of a namespace (docs/guide/schema.md), which is a value and is read where it lies. Pure: nothing is allocated, and the
  * same arguments give the same result and the same sentence (weft_last_error) on each member.
  *
  * A valid namespace stays valid if a transaction passes, for each path that it changes,

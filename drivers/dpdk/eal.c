@@ -252,7 +252,7 @@ static void *run(void *user)
 
 static int refuse_start(const struct start *start)
 {
-	const char *advice = start->extra[0] ? "check WEFT_DPDK_EAL_ARGS" : "see \"dpdk\" in docs/networks.md";
+	const char *advice = start->extra[0] ? "check WEFT_DPDK_EAL_ARGS" : "see \"dpdk\" in docs/operate/networks.md";
 
 	if (strstr(weft__dpdk_complaint(), "physical addresses are not available"))
 		advice = "without an IOMMU it needs 32 free huge pages and CAP_SYS_ADMIN";

@@ -91,6 +91,6 @@ int weft__interface_is_free(const char *device)
 	return weft_set_error(
 		WEFT_EBUSY,
 		"dpdk device \"%.120s\" would take all packets of %s from the kernel, which has the address %s "
-		"there: it needs an interface of its own, see \"af_xdp\" in docs/networks.md",
+		"there: it needs an interface of its own, see \"af_xdp\" in docs/operate/networks.md",
 		device, name, address);
 }

@@ -149,7 +149,7 @@ static int say_unknown(const char *name)
 	if (near)
 		return weft_set_error(WEFT_EINVAL, "faults: unknown key \"%s\"; the nearest known one is \"%s\"", name,
 				      near);
-	return weft_set_error(WEFT_EINVAL, "faults: unknown key \"%s\"; docs/fault.md has a table of them", name);
+	return weft_set_error(WEFT_EINVAL, "faults: unknown key \"%s\"; docs/guide/fault.md has a table of them", name);
 }
 
 /* One "key=value", which is changed. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What shall go wrong, as a text says: "seed=7,again=0.05,cut=1000". The keys are explained in docs/fault.md.
+ * What shall go wrong, as a text says: "seed=7,again=0.05,cut=1000". The keys are explained in docs/guide/fault.md.
  */
 #ifndef SPEC_H
 #define SPEC_H

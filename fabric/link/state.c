@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The link's state machine. docs/architecture.md has the diagram.
+ * The link's state machine. docs/internals/architecture.md has the diagram.
  */
 #include "link/link.h"
 #include "link/links.h"

@@ -17,7 +17,8 @@ struct fragment_header {
 	uint32_t zero;
 };
 
-_Static_assert(WEFT__PACKET_HEADER + sizeof(struct fragment_header) == WEFT__FRAGMENT_HEADER, "as in docs/wire.md");
+_Static_assert(WEFT__PACKET_HEADER + sizeof(struct fragment_header) == WEFT__FRAGMENT_HEADER,
+	       "as in docs/internals/wire.md");
 _Static_assert(WEFT__PACKET_HEADER + WEFT__ACK_MAX + WEFT__MESSAGE_HEADER + WEFT__INLINE_MAX <= WEFT__FRAGMENTED_MAX,
 	       "any packet of one small message can be fragmented");
 _Static_assert((WEFT__ALWAYS_FITS - WEFT__FRAGMENT_HEADER) * FRAGMENTS_MAX >= WEFT__FRAGMENTED_MAX, "on any path");

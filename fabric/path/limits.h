@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Limits of a path and a port (docs/path.md).
+ * Limits of a path and a port (docs/internals/path.md).
  */
 #ifndef LIMITS_H
 #define LIMITS_H

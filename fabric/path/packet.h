@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The packet format (docs/wire.md). Numbers are little-endian but for the steering bytes.
+ * The packet format (docs/internals/wire.md). Numbers are little-endian but for the steering bytes.
  *
  *   0  steer 2     index of the port that receives it, network order: drivers read nothing else
  *   2  form 1      version in the upper four bits, enum weft__form in the lower

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Drivers of datagrams as drivers: over a net driver (weft/net.h) the same frames, loans and events as over shared
- * memory, with loss recovery, congestion control and grants in between (docs/path.md).
+ * memory, with loss recovery, congestion control and grants in between (docs/internals/path.md).
  */
 #ifndef PATH_PATH_H
 #define PATH_PATH_H

@@ -34,7 +34,7 @@
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 
-/* A frame starts with the stream's id, a sequence number of 56 bits and its type. docs/topics.md has the layouts. */
+/* A frame starts with the stream's id, a sequence number of 56 bits and its type. docs/guide/topics.md has the layouts. */
 enum topic_frame_type {
 	TOPIC_BATCH = 1,
 	TOPIC_FRAGMENT,

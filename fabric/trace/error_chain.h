@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A structured error with its causes, to bytes and back. docs/wire.md has the layout.
+ * A structured error with its causes, to bytes and back. docs/internals/wire.md has the layout.
  */
 #ifndef WEFT_TRACE_ERROR_CHAIN_H
 #define WEFT_TRACE_ERROR_CHAIN_H

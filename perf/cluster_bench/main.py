@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measures weft with the shipped settings, beside TLS over TCP, nats-server and Open MPI doing the same work.
 
-It prints Markdown, and takes about five minutes. docs/cluster-benchmark.md describes the method.
+It prints Markdown, and takes about five minutes. docs/reference/cluster-benchmark.md describes the method.
 """
 import argparse
 import fnmatch

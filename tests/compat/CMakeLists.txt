@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The promises of docs/compatibility.md.
+# The promises of docs/reference/compatibility.md.
 foreach(file test_abi.py test_build.py test_build_types.py test_data_dir.py test_released.py test_stored_files.py)
   weft_pytest(${file})
 endforeach()

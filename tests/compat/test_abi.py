@@ -62,7 +62,8 @@ def test_the_libraries_keep_the_released_interface(tmp_path):
     assert descriptions
     for description in descriptions:
         found = abi.incompatibilities(abi.load(description), current)
-        assert not found, "\n".join([f"incompatible with {description.name}, see docs/compatibility.md:", *found])
+        assert not found, "\n".join([f"incompatible with {description.name}, see docs/reference/compatibility.md:",
+                                     *found])
 
 
 @pytest.mark.parametrize("change", ALLOWED)

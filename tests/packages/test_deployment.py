@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The commands of docs/deploy.md, on three fresh Debian systems that boot systemd. `prepare` makes their root."""
+"""Runs docs/operate/deploy.md on three fresh Debian systems that boot systemd. `prepare` makes their root."""
 import os
 import re
 import subprocess
@@ -15,7 +15,7 @@ ROOT = BUILD / "tests/packages/debs/root"
 
 def guide():
     """Yields each command as (host or "all", command, expected lines), with the test network's addresses."""
-    text = (SOURCE / "docs/deploy.md").read_text().replace("10.0.0.", "10.77.0.")
+    text = (SOURCE / "docs/operate/deploy.md").read_text().replace("10.0.0.", "10.77.0.")
     pattern = r"^    (all|h\d)# (.*<<END\n(?s:.*?)^    END\n|.*\n)((?:    (?!\w+# ).*\n)*)"
     for where, command, output in re.findall(pattern, text, re.MULTILINE):
         yield where, re.sub(r"^    ", "", command, flags=re.MULTILINE), [line.strip() for line in output.splitlines()]
@@ -102,7 +102,8 @@ def check_supervision(client, host):
 def test_three_empty_hosts_become_a_cluster(systems):
     h1, h2, h3 = systems.values()
     commands = list(guide())
-    assert len(commands) == len(re.findall(r"^    \w+# ", (SOURCE / "docs/deploy.md").read_text(), re.MULTILINE))
+    page = (SOURCE / "docs/operate/deploy.md").read_text()
+    assert len(commands) == len(re.findall(r"^    \w+# ", page, re.MULTILINE))
     for where, command, expected in commands:
         for system in systems.values() if where == "all" else [systems[where]]:
             if expected or "who-call who" in command:  # a reader would repeat it while the cluster settles

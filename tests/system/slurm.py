@@ -43,8 +43,8 @@ def require(*programs):
 
 
 def documented_script(name):
-    """The batch script in docs/hpc.md that has this job name."""
-    blocks = re.findall(r"^```sh\n(.*?)^```$", (SOURCE / "docs/hpc.md").read_text(), re.DOTALL | re.MULTILINE)
+    """The batch script in docs/guide/hpc.md that has this job name."""
+    blocks = re.findall(r"^```sh\n(.*?)^```$", (SOURCE / "docs/guide/hpc.md").read_text(), re.DOTALL | re.MULTILINE)
     script, = (block for block in blocks if f"#SBATCH --job-name={name} " in block)
     return script
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Access rules (docs/access.md), by local user and by member."""
+"""Access rules (docs/operate/access.md), by local user and by member."""
 import json
 import os
 import signal

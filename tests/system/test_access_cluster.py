@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Clusters with credentials (docs/access.md): who can join, what the wire shows, rotation and migration."""
+"""Clusters with credentials (docs/operate/access.md): who can join, what the wire shows, rotation and migration."""
 import json
 import os
 import subprocess

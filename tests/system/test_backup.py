@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`weft backup` and `weft restore` (docs/backup.md)."""
+"""`weft backup` and `weft restore` (docs/operate/backup.md)."""
 import json
 import os
 import signal

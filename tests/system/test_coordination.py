@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Locks, elections, barriers, groups and monitors (docs/coordination.md)."""
+"""Locks, elections, barriers, groups and monitors (docs/guide/coordination.md)."""
 import json
 import re
 import signal

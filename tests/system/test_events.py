@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Events (docs/events.md), through `weft events` and the library."""
+"""Events (docs/observe/events.md), through `weft events` and the library."""
 import json
 import os
 import signal

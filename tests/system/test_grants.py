@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""With access rules, every type of request needs a grant (docs/access.md)."""
+"""With access rules, every type of request needs a grant (docs/operate/access.md)."""
 import json
 import os
 import re

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A holder that is cut off stops before the next one starts (docs/lock-safety.md)."""
+"""A holder that is cut off stops before the next one starts (docs/internals/lock-safety.md)."""
 import pytest
 
 from cluster import succeed

@@ -162,7 +162,7 @@ def test_limits_and_wrong_settings_are_explained(host, program, variable, value,
 
 
 def test_the_documented_list_is_the_table(host):
-    assert host.run("weft", "stats", "--list").stdout in (SOURCE / "docs/metrics.md").read_text()
+    assert host.run("weft", "stats", "--list").stdout in (SOURCE / "docs/observe/metrics.md").read_text()
 
 
 @pytest.mark.skipif(not Path("/usr/include/sys/sdt.h").exists() and not list(Path("/usr/include").glob("*/sys/sdt.h")),
@@ -170,5 +170,5 @@ def test_the_documented_list_is_the_table(host):
 def test_the_library_has_the_documented_probes(host):
     notes = host.run("readelf", "--notes", BUILD / "libweft.so").stdout
     probes = {line.split()[1] for line in notes.splitlines() if line.strip().startswith("Name: ")}
-    section = (SOURCE / "docs/metrics.md").read_text().split("## USDT probes")[1].split("\n## ")[0]
+    section = (SOURCE / "docs/observe/metrics.md").read_text().split("## USDT probes")[1].split("\n## ")[0]
     assert probes == {line.split("`")[1] for line in section.splitlines() if line.startswith("| `")}

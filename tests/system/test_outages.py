@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""No long-running command waits in silence for its cluster (docs/cluster.md)."""
+"""No long-running command waits in silence for its cluster (docs/operate/cluster.md)."""
 import subprocess
 from pathlib import Path
 

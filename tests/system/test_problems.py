@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""States that need an operator show in `weft top`, on the page and in a metric with an alert (docs/monitoring.md)."""
+"""States that need an operator show in `weft top`, on the page and as an alert (docs/observe/monitoring.md)."""
 import json
 import os
 import signal

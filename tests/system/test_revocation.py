@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Revoked and removed hosts are cut off (docs/access.md)."""
+"""Revoked and removed hosts are cut off (docs/operate/access.md)."""
 import base64
 
 import pytest

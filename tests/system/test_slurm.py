@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Native jobs and `weft perf job` under a real Slurm, and the scripts of docs/hpc.md that need no MPI."""
+"""Native jobs and `weft perf job` under a real Slurm, and the scripts of docs/guide/hpc.md that need no MPI."""
 import itertools
 import json
 import os

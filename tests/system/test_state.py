@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Replicated data (docs/replicated-data.md), through `weft state` and the example."""
+"""Replicated data (docs/guide/replicated-data.md), through `weft state` and the example."""
 import json
 import signal
 

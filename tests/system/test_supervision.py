@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`weft service` with real members, supervisors and processes (docs/supervision.md)."""
+"""`weft service` with real members, supervisors and processes (docs/operate/supervision.md)."""
 import json
 import os
 import signal

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Work queues (docs/work.md), through `weft work`."""
+"""Work queues (docs/guide/work.md), through `weft work`."""
 import base64
 import json
 import signal

@@ -13,7 +13,7 @@ import zipfile
 from pathlib import Path
 
 SOURCE = Path(__file__).resolve().parents[3]
-HELP = "weft could not be built; see the messages above. docs/python.md lists the packages that it needs."
+HELP = "weft could not be built; see the messages above. docs/bindings/python.md lists the packages that it needs."
 
 
 def cmake(*arguments: str | Path) -> None:

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads a time series from CSV as spreadsheets and monitoring tools write it (docs/anomalies.md). No I/O.
+ * Reads a time series from CSV as spreadsheets and monitoring tools write it (docs/observe/anomalies.md). No I/O.
  */
 #ifndef ANALYZE_CSV_H
 #define ANALYZE_CSV_H

@@ -101,7 +101,7 @@ static void check_dates(X509 *certificate, bool own, struct finding *out)
 		fix(out, "check this host's clock");
 	else if (soon)
 		fix(out, own ? "renew the certificate (weft pki issue); nodes need no restart"
-			     : "move to a new CA; see docs/security.md");
+			     : "move to a new CA; see docs/operate/security.md");
 	if (early || soon)
 		worsen(out, early || left <= 0 ? SEVERITY_FAIL : SEVERITY_WARN);
 }
@@ -161,7 +161,7 @@ static void check_usable(struct finding *out)
 	if (weft_security_check(&opts) == 0)
 		return;
 	measured(out, "; %s", weft_last_error());
-	fix(out, "get a new key and certificate; docs/security.md lists the requirements");
+	fix(out, "get a new key and certificate; docs/operate/security.md lists the requirements");
 	worsen(out, SEVERITY_FAIL);
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The NICs of a host, and which of weft's drivers work on each (docs/nics.md). Only sysfs is read.
+ * The NICs of a host, and which of weft's drivers work on each (docs/operate/nics.md). Only sysfs is read.
  */
 #ifndef DOCTOR_NICS_H
 #define DOCTOR_NICS_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The policies "anomaly" and "limit": each member watches its own metrics (docs/anomalies.md). They only report.
+ * The policies "anomaly" and "limit": each member watches its own metrics (docs/observe/anomalies.md). They only report.
  */
 #include "adaptive.h"
 #include "adaptive/limit.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What counts as a problem. docs/monitoring.md lists the thresholds.
+ * What counts as a problem. docs/observe/monitoring.md lists the thresholds.
  */
 #include "overview.h"
 

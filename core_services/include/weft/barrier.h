@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Cluster-wide barriers (docs/coordination.md). In libweft-coordination.so. The rules and errors of weft/control.h apply.
+ * Cluster-wide barriers (docs/guide/coordination.md). In libweft-coordination.so. The rules and errors of weft/control.h apply.
  */
 #ifndef WEFT_BARRIER_H
 #define WEFT_BARRIER_H

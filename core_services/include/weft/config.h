@@ -92,7 +92,7 @@ enum weft_config_action {
 	WEFT_CONFIG_SET,
 	WEFT_CONFIG_DELETE, /* no error if there is nothing */
 	WEFT_CONFIG_DELETE_PREFIX,
-	WEFT_CONFIG_SET_SCHEMA, /* `value` is the namespace's schema (docs/schema.md); WEFT_VALUE_NONE: it has none */
+	WEFT_CONFIG_SET_SCHEMA, /* `value` is the namespace's schema (docs/guide/schema.md); WEFT_VALUE_NONE: it has none */
 };
 
 struct weft_config_op {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Discovery: where the other members of a cluster may be. In libweft-discovery.so, which loads libcurl only for sources that use HTTP.
- * Sources are written as words, with commas or line breaks between them (docs/discovery.md):
+ * Sources are written as words, with commas or line breaks between them (docs/operate/discovery.md):
  *
  *   static SEED...                                   as weft_member_seed takes them
  *   dns NAME [server=ADDRESS:PORT] [net=NET]         SRV records; for NAME:PORT, A and AAAA records

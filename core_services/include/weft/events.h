@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Events: records of things that happened. Each host's weftd stores those of its own programs, and any host can read them all.
- * It needs no Raft leader. In libweft-telemetry.so. See docs/events.md.
+ * It needs no Raft leader. In libweft-telemetry.so. See docs/observe/events.md.
  *
  * A handle lives on the worker of its connection (weft/control.h), whose thread is its owner. A call with a deadline turns that
  * worker while it waits, and fails with -WEFT_EINVAL inside a callback. Deadlines are on weft_clock_real. Such a call may end

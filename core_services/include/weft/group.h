@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Process groups and monitors (docs/coordination.md). In libweft-coordination.so.
+ * Process groups and monitors (docs/guide/coordination.md). In libweft-coordination.so.
  *
  * A group is a shared registry name (weft/registry.h), and a member is known by its token. weft_registry_list lists the members,
  * and a monitor reports those that come and go. The rules and errors of weft/control.h apply. Close groups and monitors before

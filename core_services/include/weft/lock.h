@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Cluster-wide locks, semaphores and leader election (docs/coordination.md). In libweft-coordination.so.
+ * Cluster-wide locks, semaphores and leader election (docs/guide/coordination.md). In libweft-coordination.so.
  *
  * A lock has a registry name (weft/registry.h) that nothing else uses, and is granted in the order of the requests. It is released
  * when its connection or process ends. The rules and errors of weft/control.h apply. Keep turning the connection's worker while

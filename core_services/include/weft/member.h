@@ -23,7 +23,7 @@ enum weft_member_role {
 	WEFT_MEMBER_VOTER,   /* counts for majorities, and may lead */
 	WEFT_MEMBER_LEARNER, /* has all that voters have, and no say */
 	WEFT_MEMBER_CLIENT,  /* only serves its machine: needs no disk, and is never made a voter */
-	WEFT_MEMBER_MIRROR,  /* the same, but outside Raft's list, and fed by another member (docs/mirrors.md) */
+	WEFT_MEMBER_MIRROR, /* the same, but outside Raft's list, and fed by another member (docs/operate/mirrors.md) */
 };
 
 /* "auto", "voter", "learner", "client", "mirror", or "?". Gives a static string. Thread: any. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads the metrics of this host's processes into a snapshot, which can be merged, sent and printed (docs/metrics.md).
+ * Reads the metrics of this host's processes into a snapshot, which can be merged, sent and printed (docs/observe/metrics.md).
  * In libweft-telemetry.so.
  *
  * A snapshot is a set of series, each identified by its name and labels. Whatever is added to it is merged with the series

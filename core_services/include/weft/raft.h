@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The group of members that agree, for those who run it: how it is, who leads, who belongs to it. In libweft-control.so.
- * The protocol is Raft (Ongaro 2014); docs/cluster.md says what happens by itself.
+ * The protocol is Raft (Ongaro 2014); docs/operate/cluster.md says what happens by itself.
  *
  * Each call turns the connection's worker until it is done or deadline_ns, on the real clock, has passed: so not inside a
  * callback. After -WEFT_ETIMEDOUT a change may still come about; asking again does no harm.

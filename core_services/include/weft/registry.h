@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The registry: which processes of the cluster stand for which names, and how they are (docs/registry.md). In libweft-control.so.
+ * The registry: which processes of the cluster stand for which names, and how they are (docs/guide/registry.md). In libweft-control.so.
  * The rules and errors of weft/control.h hold for each call with a deadline; weft/route.h sends to a name.
  *
  * A name is "NAMESPACE/NAME", or "NAME" in the namespace "default"; each part is 1 to 64 of [A-Za-z0-9._-], else -WEFT_EINVAL. A

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Rollouts: a configuration key gets a new value on a growing share of hosts, and is reverted if their metrics get worse
- * (docs/rollouts.md). In libweft-coordination.so.
+ * (docs/observe/rollouts.md). In libweft-coordination.so.
  *
  * The calls only store a plan or read its state. The leader carries it out, so it outlives the caller. A cluster runs one rollout
  * at a time. The rules and errors of weft/control.h hold for each call with a deadline.
@@ -64,7 +64,7 @@ struct weft_rollout_status {
 	const char *reason; /* why it is reverted, or "" */
 	bool is_finished, is_reverted;
 	const struct weft_value *from, *to;
-	const struct weft_value *state; /* the map rollout/state, which docs/rollouts.md describes */
+	const struct weft_value *state; /* the map rollout/state, which docs/observe/rollouts.md describes */
 	const char *const *hosts;       /* that take part, canaries first */
 	unsigned int host_count, canary_count;
 };

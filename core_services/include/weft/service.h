@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Services: trees of processes that the cluster keeps running (docs/supervision.md). In libweft-coordination.so.
+ * Services: trees of processes that the cluster keeps running (docs/operate/supervision.md). In libweft-coordination.so.
  *
  * The rules and errors of weft/control.h hold for each call with a deadline. A change returns once it is committed, and the hosts'
  * supervisors carry it out afterwards. It fails with -WEFT_EACCES unless the caller is root or weftd's user, or an access rule

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Blocking send, receive, request and reply, from any thread (docs/simple.md). In libweft-control.so.
+ * Blocking send, receive, request and reply, from any thread (docs/bindings/simple.md). In libweft-control.so.
  *
  * A handle is a node with one ordinary reliable channel, and a background thread that runs it. Nothing is added to messages, so
  * it talks to any program that opens a channel of the same name. A call that waits does not block other threads' calls.

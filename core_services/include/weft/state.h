@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Replicated data: registers, maps, sets and counters (CRDTs) that every host can change at any time, even in a partition. Each
- * weftd holds a full copy, and the copies converge. In libweft-coordination.so. See docs/replicated-data.md.
+ * weftd holds a full copy, and the copies converge. In libweft-coordination.so. See docs/guide/replicated-data.md.
  *
  * A handle lives on the worker of its connection (weft/control.h), whose thread is its owner. A call with a deadline turns that
  * worker until the local weftd has answered, and must not be made inside a callback. Deadlines are on weft_clock_real. Such a

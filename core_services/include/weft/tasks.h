@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Work queues: tasks go to workers anywhere in the cluster, and run at least once (docs/work.md). In libweft-coordination.so.
+ * Work queues: tasks go to workers anywhere in the cluster, and run at least once (docs/guide/work.md). In libweft-coordination.so.
  *
  * A durable task is kept in the cluster's store until a worker acknowledges it. A fast task is kept by its submitter, and sent
  * straight to a worker. One handle can submit and serve both kinds.

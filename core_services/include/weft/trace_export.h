@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Exports spans (weft/trace.h) and reports errors (weft/error_info.h). In libweft-telemetry.so. See docs/tracing.md.
+ * Exports spans (weft/trace.h) and reports errors (weft/error_info.h). In libweft-telemetry.so. See docs/observe/tracing.md.
  *
  * Spans go to a file and to a collector if those are configured, and to this host's weftd if one runs. Each destination has a
  * thread and a queue (4096 spans by default), and what does not fit is dropped, so none can slow the program or another destination.

@@ -96,7 +96,7 @@ WEFT_API int weft_value_decode(const void *data, size_t len_bytes, struct weft_v
 
 /*
  * Reads one YAML document, or JSON: from a text, which errors call `name` (NULL: they tell no place), or from a file. With a
- * schema (docs/schema.md), which may be NULL, the value must fit it. An error tells file, line and key, and for an unknown key
+ * schema (docs/guide/schema.md), which may be NULL, the value must fit it. An error tells file, line and key, and for an unknown key
  * the nearest known one.
  *
  * Scalars are typed by the core schema of YAML 1.2, so `no` and `on` are strings; bytes are `!!binary`. An empty document is an

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Addresses as people write them: "NET:HOST:PORT", where HOST is an IPv4 address, an IPv6 address in brackets or a host name.
- * These functions only check the text. A node looks names up by itself (docs/discovery.md).
+ * These functions only check the text. A node looks names up by itself (docs/operate/discovery.md).
  */
 #ifndef WEFT_ADDRESS_H
 #define WEFT_ADDRESS_H

@@ -220,7 +220,7 @@ struct weft_device_opts {
 	unsigned int allowed_uid_count;
 	const struct weft_device_events *events; /* kept */
 	void *user;
-	/* what shall go wrong, for a driver "fault+NAME" (docs/fault.md); copied. NULL: nothing */
+	/* what shall go wrong, for a driver "fault+NAME" (docs/guide/fault.md); copied. NULL: nothing */
 	const char *faults;
 	const struct weft_driver *driver; /* set by weft_device_open */
 	/*

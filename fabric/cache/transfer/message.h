@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the caches of a cluster send each other, besides chunks. docs/cache-transfer.md has the layout.
+ * What the caches of a cluster send each other, besides chunks. docs/internals/cache-transfer.md has the layout.
  */
 #ifndef WEFT_CACHE_TRANSFER_MESSAGE_H
 #define WEFT_CACHE_TRANSFER_MESSAGE_H

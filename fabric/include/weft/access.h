@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Authorization, for programs that run a member, a topic bridge or a cache holder themselves. Each of them can ask a function
- * of yours before it serves a request. weftd's function applies its rules file (docs/access.md).
+ * of yours before it serves a request. weftd's function applies its rules file (docs/operate/access.md).
  */
 #ifndef WEFT_ACCESS_H
 #define WEFT_ACCESS_H

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Connects a holder to those of the other members of an overlay, for fetches and broadcasts. weftd does this; so can a program
- * that runs its own holder and mesh. Link with -lweft-cache. See docs/cache-transfer.md.
+ * that runs its own holder and mesh. Link with -lweft-cache. See docs/internals/cache-transfer.md.
  */
 #ifndef WEFT_CACHE_CLUSTER_H
 #define WEFT_CACHE_CLUSTER_H

@@ -87,7 +87,8 @@ struct weft_node_opts {
 	void *user;
 	const char *driver; /* "shm", one in a module (weft/driver.h), or "fault+NAME", which is driver NAME on a bad
 			     * day; default $WEFT_DRIVER, else "shm". Borrowed until weft_node_open returns */
-	const char *faults; /* for "fault+NAME": what goes wrong, such as "seed=7,again=0.05,cut=1000" (docs/fault.md);
+	const char *
+		faults; /* for "fault+NAME": what goes wrong, such as "seed=7,again=0.05,cut=1000" (docs/guide/fault.md);
 				   * default $WEFT_FAULT, else nothing. Borrowed until weft_node_open returns */
 	const char *listen; /* networks besides this machine on which peers reach the node: "NET:ADDRESS,..." such as
 			     * "udp:10.0.0.1:7000" or "udp:node1:7000"; default $WEFT_LISTEN, else "auto": none until
@@ -95,7 +96,7 @@ struct weft_node_opts {
 	const char *peers;  /* where peers are that are not on this machine: "NAME=NET:ADDRESS+NET:ADDRESS,...", up to 4
 			     * addresses each, in the order in which they are tried; default $WEFT_PEERS, else none.
 			     * "" or "none": none, whatever that says. Borrowed until weft_node_open returns */
-	/* How traffic on networks is protected (docs/security.md): "key" (a shared key), "tls" (certificates) or "none". The first
+	/* How traffic on networks is protected (docs/operate/security.md): "key" (a shared key), "tls" (certificates) or "none". The first
 	 * two may be followed by ",allow-plaintext" (peers without keys are served too, for a migration) and by
 	 * ",allow-unencrypted-verbs" (verbs authenticates peers but encrypts nothing). Default $WEFT_SECURITY, else the mode whose
 	 * key or directory is set; without any, addresses beyond this machine give -WEFT_EACCES. Borrowed until weft_node_open
@@ -239,7 +240,7 @@ WEFT_API int weft_node_set_peer_timeout(struct weft_node *node, uint64_t timeout
  */
 WEFT_API int weft_node_join_network(struct weft_node *node, const char *name);
 
-/* ---- security: see docs/security.md ---- */
+/* ---- security: see docs/operate/security.md ---- */
 
 /*
  * Checks the security options and reads the credentials, without opening a node. The errors of weft_node_open, and for a

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Publish and subscribe. On one host it needs no daemon; in a cluster, weftd carries messages to the other hosts. A subscriber
- * gets each publisher's messages once and in order, and is told of those it missed. See docs/topics.md.
+ * gets each publisher's messages once and in order, and is told of those it missed. See docs/guide/topics.md.
  *
  * A topic is 1 to WEFT_TOPIC_NAME_MAX bytes: tokens separated by dots, without spaces or control characters. In a pattern the
  * token "*" matches one token, and a final ">" one or more.

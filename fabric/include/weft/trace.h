@@ -2,7 +2,7 @@
 /*
  * Trace context and spans. Each thread has a current context. Requests, published messages and overlay messages carry it, and it
  * is current in their callbacks at the other end. weft records a span at each end if the trace is sampled.
- * weft/trace_export.h turns recording on; without that, a process only passes the context on. See docs/tracing.md.
+ * weft/trace_export.h turns recording on; without that, a process only passes the context on. See docs/observe/tracing.md.
  */
 #ifndef WEFT_TRACE_H
 #define WEFT_TRACE_H

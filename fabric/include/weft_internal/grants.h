@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The grant that each type of request needs under access rules (docs/access.md); not installed. Each service expands its rows into
+ * The grant that each type of request needs under access rules (docs/operate/access.md); not installed. Each service expands its rows into
  * an array by type. A type without a row is denied, and fails tests/system/test_grants.py.
  */
 #ifndef WEFT_INTERNAL_GRANTS_H

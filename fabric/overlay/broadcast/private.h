@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The state of the broadcast protocol, which docs/broadcast.md describes.
+ * The state of the broadcast protocol, which docs/internals/broadcast.md describes.
  *
  * Each origin has a stream and a tree of its own. A member takes a stream from one neighbour, its parent, and pushes it to
  * its children (tree.c); these are Plumtree's eager links. All neighbours hear how far it has got, and choose their parents

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The state that the parts of membership share. Timeouts count rounds, which are probe intervals in which this member ran
- * on time, so a member that gets no CPU times nobody out. docs/membership.md explains the protocol.
+ * on time, so a member that gets no CPU times nobody out. docs/internals/membership.md explains the protocol.
  */
 #ifndef WEFT_OVERLAY_MEMBERSHIP_STATE_H
 #define WEFT_OVERLAY_MEMBERSHIP_STATE_H

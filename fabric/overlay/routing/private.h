@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The state of the router, which docs/broadcast.md describes.
+ * The state of the router, which docs/internals/broadcast.md describes.
  *
  * Every frame carries its whole path, so relays keep no routes (forward.c). The source chooses the path (discovery.c) and
  * retransmits until the target acknowledges (transfer.c).

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Handshake messages, and their encoding (docs/wire.md).
+ * Handshake messages, and their encoding (docs/internals/wire.md).
  */
 #ifndef PATH_HELLO_H
 #define PATH_HELLO_H

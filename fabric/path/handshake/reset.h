@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Stateless resets (docs/wire.md): the answer to a packet for a path that its receiver does not know.
+ * Stateless resets (docs/internals/wire.md): the answer to a packet for a path that its receiver does not know.
  */
 #ifndef PATH_RESET_H
 #define PATH_RESET_H

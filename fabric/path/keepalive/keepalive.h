@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Keepalives tell a stalled peer from a dead one (docs/path.md). A worker that misses an ACK sends requests to the peer's
+ * Keepalives tell a stalled peer from a dead one (docs/internals/path.md). A worker that misses an ACK sends requests to the peer's
  * runner, which replies while that peer's worker is not polled. A reply only postpones the peer timeout: it acknowledges
  * nothing and the layers above never see it, so it cannot extend a lease.
  */

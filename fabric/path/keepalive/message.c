@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Keepalive packets (docs/wire.md). The header has no form left, so they are resets with a body. The path's ciphers belong to
+ * Keepalive packets (docs/internals/wire.md). The header has no form left, so they are resets with a body. The path's ciphers belong to
  * its worker, so they have a MAC with a key of its own.
  */
 #include "path/path_private.h"

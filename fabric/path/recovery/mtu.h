@@ -2,7 +2,7 @@
 /*
  * How long packets may be on one path: what its route says, until it turns out that the long ones do not arrive and nobody says
  * so. Then the longest that do are searched for, after RFC 8899. Time comes in as an argument; nothing here sends anything.
- * docs/path.md says where it differs from the RFC.
+ * docs/internals/path.md says where it differs from the RFC.
  *
  *   OPEN       nothing is wrong. Costs nothing, and nothing is sent
  *   DOUBTED    some long ones were lost and none arrived: probes of the full length tell

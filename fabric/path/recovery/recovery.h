@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Loss detection and congestion control of one path, after RFC 9002. Time is an argument, and nothing here sends.
- * docs/path.md lists the differences from the RFC.
+ * docs/internals/path.md lists the differences from the RFC.
  *
  * Packet numbers start at 0 and are never reused: a lost packet's unit, which is opaque here, goes into a new packet.
  * Each packet is reported exactly once, as acked or lost. A lost one may be reported as undone much later, so a unit

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * AES-256-GCM for the packets of a path (docs/wire.md). The header is the associated data. Packets are encrypted into a staging
+ * AES-256-GCM for the packets of a path (docs/internals/wire.md). The header is the associated data. Packets are encrypted into a staging
  * buffer, because their pieces may be lent or retransmitted, and decrypted into another, so that nothing unverified reaches
  * the application's memory. Replays are dropped with all other duplicates, by packet number.
  */

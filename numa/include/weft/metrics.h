@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Application metrics: counters, gauges and histograms with labels (docs/metrics.md).
+ * Application metrics: counters, gauges and histograms with labels (docs/observe/metrics.md).
  *
  * The values are in shared memory, where `weft stats` and weftd read them without this process's help. No node is needed.
  * A handle has one writer, so an update takes no lock and no atomic read-modify-write. Threads that update the same series

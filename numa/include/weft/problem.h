@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Problems: states that need an operator (docs/monitoring.md).
+ * Problems: states that need an operator (docs/observe/monitoring.md).
  *
  * A problem is a series of the gauge weft_problem, so it shows in `weft top`, on weftd's page and in Prometheus, and ends with
  * its process at the latest. Its kind and subject identify it. These calls take a lock, so keep them off the data path. None

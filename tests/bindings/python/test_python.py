@@ -629,7 +629,7 @@ assert (total[0], job.allgather(word)) == (3, b"1x")
 
 
 def test_the_first_program_of_the_manual(python):
-    server, client = re.findall(r"```python\n(.*?)```", (SOURCE / "docs/python.md").read_text(), re.S)[:2]
+    server, client = re.findall(r"```python\n(.*?)```", (SOURCE / "docs/bindings/python.md").read_text(), re.S)[:2]
     python(server)
     with weft.Node() as node:
         node.channel("greet").send("greeter", b"not a request", **WAIT)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * golden/ has one message of each type of version 1, in hexadecimal words of 8 bytes. They were written from docs/raft.md, and
+ * golden/ has one message of each type of version 1, in hexadecimal words of 8 bytes. They were written from docs/internals/raft.md, and
  * never change: a later version must still read them.
  */
 #include "group.h"

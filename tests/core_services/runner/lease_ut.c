@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The argument of docs/lock-safety.md, on real Raft under a virtual clock, with seeded timeouts and faults.
+ * The argument of docs/internals/lock-safety.md, on real Raft under a virtual clock, with seeded timeouts and faults.
  */
 #include "group.h"
 #include "raft/core.h"

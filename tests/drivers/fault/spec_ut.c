@@ -93,7 +93,7 @@ static void an_unknown_key_names_the_nearest(void)
 	CU_ASSERT_TRUE(refused("fail=konnect", "\"konnect\" is not an operation; the nearest is \"connect\""));
 	CU_ASSERT_TRUE(refused("fail=nothing", "\"nothing\" is not an operation; there are device_open"));
 	CU_ASSERT_TRUE(refused("Seed=1", "unknown key"));
-	CU_ASSERT_TRUE(refused("bogus=1", "unknown key \"bogus\"; docs/fault.md"));
+	CU_ASSERT_TRUE(refused("bogus=1", "unknown key \"bogus\"; docs/guide/fault.md"));
 	CU_ASSERT_TRUE(refused(" seed=1", "unknown key"));
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The packets in golden/ were made from docs/wire.md, not by this code. They are what other machines run: if one does not fit
+ * The packets in golden/ were made from docs/internals/wire.md, not by this code. They are what other machines run: if one does not fit
  * any more, the version has to change.
  */
 #include "path/device.h"

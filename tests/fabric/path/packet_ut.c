@@ -10,7 +10,7 @@
 
 static void a_packet_stands_as_the_page_says(void)
 {
-	/* docs/wire.md, version 2. A change of these bytes is a change of the version. */
+	/* docs/internals/wire.md, version 2. A change of these bytes is a change of the version. */
 	static const unsigned char golden[] = {
 		0x00, 0x03, 0x20, 0x00, 0x00, 0x00, 0x00, 0x00, /* head, tag */
 		0xf0, 0xde, 0xbc, 0x9a, 0x78, 0x56, 0x34, 0x12, /* path */
@@ -197,7 +197,7 @@ static void a_greeting_is_read_as_it_was_written(void)
 
 static void what_stands_in_all_versions_of_a_knock_is_read(void)
 {
-	/* docs/wire.md, "In every version". A change of what is read of these bytes parts the versions for good. */
+	/* docs/internals/wire.md, "In every version". A change of what is read of these bytes parts the versions for good. */
 	unsigned char packet[WEFT__CONNECT_BYTES] = {
 		0x00, 0x00, 0xf1, 0x07, 0x00, 0x00, 0x00, 0x00, /* version 15, a key's epoch */
 		0x01, 0x02, 0x03, 0x04, 0x05, 0x06, 0x07, 0x08, /* whatever */

@@ -104,7 +104,7 @@ class Nemesis:
         switch.run("ip", "link", "set", host.name, "up")
 
     def rolling_restart(self, first: Host, wipes: bool = False) -> Iterator[None]:
-        """As in docs/deploy.md: one host at a time, and the next as soon as `weft status` says healthy."""
+        """As in docs/operate/deploy.md: one host at a time, and the next as soon as `weft status` says healthy."""
         self.await_healthy(first)
         for host in self.draw.sample(self.hosts, len(self.hosts)):
             self.cluster.stop(host)

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @doc Channels, topics and the cache. See docs/erlang.md.
+%% @doc Channels, topics and the cache. See docs/bindings/erlang.md.
 %%
 %% A handle belongs to the process that opened it: that process gets its messages, and the handle closes when it exits. Any
 %% process may use it. A bad argument raises an exception in the caller.

@@ -13,7 +13,7 @@ defmodule Foundation.ServicesTest do
   defp ids({:ok, events}), do: Enum.map(events, & &1.event_id)
 
   test "the first program of the manual runs" do
-    manual = File.read!(Path.expand("../../../../docs/foundation.md", __DIR__))
+    manual = File.read!(Path.expand("../../../../docs/bindings/foundation.md", __DIR__))
     [_, program] = Regex.run(~r/```elixir\n(alias .*?)```/s, manual)
     assert ExUnit.CaptureIO.capture_io(fn -> Code.eval_string(program) end) == "debug mode: true\norder 7\norders: 1\n"
   end

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""weft for Python: channels, requests, topics, cache, configuration, registry, locks and jobs. See docs/python.md."""
+"""weft for Python: channels, requests, topics, cache, configuration, registry, locks and jobs.
+
+See docs/bindings/python.md.
+"""
 from ._base import ClosedError, Error, ForkError, NotFoundError, Timeout
 from ._cache import BlobWriter, Cache
 from ._channel import Channel, Loan, Message

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * USDT probes (docs/metrics.md); not installed. A probe is one nop until a tracer attaches.
+ * USDT probes (docs/observe/metrics.md); not installed. A probe is one nop until a tracer attaches.
  */
 #ifndef WEFT_INTERNAL_PROBE_H
 #define WEFT_INTERNAL_PROBE_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * weft for C++17 (docs/cxx.md). Handles own their object, can be moved but not copied, and keep their parent open, so they may be
+ * weft for C++17 (docs/bindings/cxx.md). Handles own their object, can be moved but not copied, and keep their parent open, so they may be
  * destroyed in any order. Errors are returned as a Result. get() gives the C object, whose header documents the details.
  *
  * A Node and all that is opened on it belong to one thread, and callbacks run inside its run(), turn() and waits. Do not destroy

@@ -2,7 +2,7 @@
 defmodule Foundation.Cluster.Rollout do
   @moduledoc """
   Changes a cluster-wide setting on a growing share of hosts, and reverts it if their metrics get worse
-  (docs/rollouts.md). Each BEAM must export its metrics, as `Foundation.Config.enable_adaptive_config/1` has it do.
+  (docs/observe/rollouts.md). Each BEAM must export its metrics, as `Foundation.Config.enable_adaptive_config/1` has it do.
 
   The options are `:minimize` and `:maximize` (a metric's name in weft; one to four in all), `:steps` (percentages),
   `:hold` (ms), `:tolerance` (percent) and `:timeout`. The calls return once the plan is stored.
