@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #define WINDOW 32                        /* blobs at a time */
+#define RESTARTS_MAX 8u                  /* of a blob's transfer that still count as progress, so that a stop ends */
 #define TIMEOUT_NS (30000 * TRANSFER_MS) /* without progress */
 #define PUSH_INTERVAL_NS (1000 * TRANSFER_MS)
 #define UNANSWERED_MAX 3
@@ -27,7 +28,7 @@ struct blob_push {
 	size_t tried_count;
 	bool should_retry;    /* a member of this round may yet take it */
 	uint32_t piece_count; /* up to the last that was requested */
-	unsigned int unanswered;
+	unsigned int unanswered, restart_count;
 };
 
 struct cache_hand_over {
@@ -84,6 +85,8 @@ static void push_to(struct weft_cache_cluster *cluster, struct blob_push *push, 
 {
 	if (!push->member)
 		push->tag = weft__transfer_unique(cluster);
+	if (push->piece_count && push->restart_count++ < RESTARTS_MAX)
+		push->piece_count = 0;
 	push->member = member;
 	push->retransmit_ns = push->unanswered = 0;
 }
