@@ -109,7 +109,7 @@ static bool fails_only_here(const struct plan_step *step, struct model_slot *slo
 		struct instance_name name = weft__instance_name(tree, process, 0, model->hosts.entries[i].item);
 		const struct model_slot *other = weft__model_slot(model, &name);
 
-		if (other && model->hosts.entries[i].item != step->self &&
+		if (other && model->hosts.entries[i].item != step->self && other->state >= SLOT_STARTING &&
 		    (!other->failures || has_run_a_period(step, other, group)))
 			return true;
 	}
