@@ -105,7 +105,7 @@ class Host:
 
     def await_cluster(self):
         """Waits until this host's member serves reads."""
-        eventually(lambda: self.run("weft", "config", "ls", "--timeout", "1s", check=False).returncode == 0,
+        eventually(lambda: self.run("weft", "config", "ls", "--timeout", "5s", check=False).returncode == 0,
                    f"a cluster on {self.name}")
 
     def close(self):

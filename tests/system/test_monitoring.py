@@ -137,9 +137,6 @@ def finish_page(browser, name):
 
 
 def test_the_page_shows_the_lossy_link_the_blocked_channel_and_the_failing_service(cluster, browser):
-    for kind, data in (("weft.error", {"fingerprint": "2", "service": "web", "message": "cannot take the order"}),
-                       ("order.shipped", {"order": 17, "to": "Oslo"})):
-        cluster.hosts[0].run("weft", "events", "emit", kind, json.dumps(data))
     browser.get(cluster.hosts[0].url)
     expected = {"h2 → h3", "weft.stream on h1", "shop/db"}
     eventually(lambda: expected <= set(texts(browser, "#problems b")), "the page names the problems")
@@ -153,6 +150,10 @@ def test_the_page_shows_the_lossy_link_the_blocked_channel_and_the_failing_servi
     for is_listed in True, False:
         browser.execute_script("internal.click()")
         assert ("weft.mesh.control" in texts(browser, "#channels td")) == is_listed
+    # Only now, because the page shows only recent errors.
+    for kind, data in (("weft.error", {"fingerprint": "2", "service": "web", "message": "cannot take the order"}),
+                       ("order.shipped", {"order": 17, "to": "Oslo"})):
+        cluster.hosts[0].run("weft", "events", "emit", kind, json.dumps(data))
     eventually(lambda: texts(browser, "#services .warning td:first-child") == ["shop/web"], "the service with errors")
     eventually(lambda: "order: 17, to: Oslo" in texts(browser, "#events td"), "the event")
     finish_page(browser, "3")
