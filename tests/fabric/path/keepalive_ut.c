@@ -309,7 +309,7 @@ static void a_failover_outlasts_a_new_path_that_goes_silent(void)
 	start((struct setup){.peer_ns = MINUTE, .standby = true});
 	test.tap = drop_data;
 	offer(100, 10);
-	pass(MINUTE + 30 * SECOND);
+	pass(MINUTE - 5 * SECOND);
 	cut("b2", true);
 	test.tap = NULL;
 	finish_without_loss();
@@ -327,7 +327,7 @@ static void a_failover_waits_for_a_stalled_acceptor(void)
 static void a_failover_gives_up_on_a_dead_host(void)
 {
 	start((struct setup){.peer_ns = 20 * SECOND, .standby = true});
-	finish_with_loss_between(PROCESS_B, 47 * SECOND, 50 * SECOND);
+	finish_with_loss_between(PROCESS_B, 30 * SECOND, 33 * SECOND); /* 3 s to start, the timeout, and 7 s */
 }
 
 int main(int argc, char **argv)
