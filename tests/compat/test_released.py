@@ -372,3 +372,27 @@ def test_an_old_member_joins_after_a_revision_jump(how, role, commit, versions, 
     assert json.loads(succeed(old, "config", "set", "key", 1, "--json"))["revision"] > 1 << 32
     cluster.restart(first)
     cluster.restart(old)
+
+
+@ONLY_LATER
+@pytest.mark.parametrize("host_count", [1, 2])
+@pytest.mark.parametrize("server, client", [("old", "new"), ("new", "old")])
+def test_erlang_nodes_call_each_other(commit, old_prefix, network, host_count, server, client):
+    libraries = {"old": CACHE / commit / "build/apps/bindings/erlang", "new": BUILD / "apps/bindings/erlang"}
+    if not all((path / "weft/ebin").exists() for path in libraries.values()):
+        pytest.skip("needs the Erlang binding of both versions")
+    hosts = [network.host() for _ in range(host_count)]
+
+    def start(host, version, code):
+        env = {"ERL_LIBS": str(libraries[version]), "HOME": str(host.directory)}
+        if host_count > 1:
+            env.update(WEFT_LISTEN=f"udp:{host.address}:7000", WEFT_SECURITY="none")
+        return host.start("erl", "-noinput", "-proto_dist", "weft", "-no_epmd", "-setcookie", "test", "+sbwt", "none",
+                          "-name", f"{version}@{host.address}", "-eval", code, env=env)
+
+    start(hosts[0], server, 'io:format("ready~n")').expect("ready")
+    caller = start(hosts[-1], client, f"""
+        [Data = rpc:call('{server}@{hosts[0].address}', binary, copy, [Data])
+         || Size <- [0, 64, 65536, 10000000], Data <- [rand:bytes(Size)]],
+        halt()""")
+    assert caller.wait() == 0
