@@ -144,6 +144,7 @@ int weft__mirror_on_snapshot(struct mirror *mirror, const Pb__MirrorMessage *mes
 		return -WEFT_EPROTO;
 	if (message->data.len) {
 		mirror->loaded_bytes += message->data.len;
+		mirror->loaded_ns = mirror->now_ns;
 		return calls->load(mirror->opts.user, message->offset_bytes, message->data.data, message->data.len) < 0
 			       ? -WEFT_EPROTO
 			       : 0;

@@ -112,6 +112,7 @@ struct mirror {
 	uint64_t route_changes, route_changed_ns;
 	uint64_t received_bytes, acked_bytes;
 	uint64_t loaded_bytes; /* 0: no snapshot is being loaded */
+	uint64_t loaded_ns;    /* when its last piece arrived */
 	bool ack_due, was_current;
 	struct raft_log ring, proposals;
 	uint64_t forwarded_index;

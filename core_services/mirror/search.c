@@ -12,6 +12,7 @@
 #define OVERDUE_NS (600 * MIRROR_MS)
 #define OVERDUE_PER_LEVEL_NS (200 * MIRROR_MS)
 #define UNACKED_NS (1500 * MIRROR_MS) /* the same for reports that the leader has not acknowledged */
+#define LOAD_STALL_NS (10000 * MIRROR_MS)
 #define REPLY_TIMEOUT_NS (300 * MIRROR_MS)
 #define PAUSE_MIN_NS (4 * MIRROR_MS)
 #define DOUBLINGS_MAX 7u
@@ -110,6 +111,11 @@ uint64_t weft__mirror_poll_search(struct mirror *mirror)
 	struct mirror_search *search = &mirror->search;
 	const struct raft_member *root;
 
+	/* Another parent would start the snapshot again, and on a slow link the snapshot itself makes leases late. */
+	if (mirror->loaded_bytes && mirror->now_ns < mirror->loaded_ns + LOAD_STALL_NS) {
+		weft__mirror_detach(mirror, &search->candidate);
+		return mirror->loaded_ns + LOAD_STALL_NS;
+	}
 	if (mirror->parent.attachment && mirror->now_ns + margin_ns < mirror->latest.end_ns &&
 	    mirror->now_ns < unacked_ns) {
 		weft__mirror_detach(mirror, &search->candidate);

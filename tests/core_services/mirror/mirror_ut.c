@@ -250,6 +250,21 @@ static void only_a_mirror_that_is_far_behind_gets_a_snapshot(void)
 	tree_close();
 }
 
+static void a_long_snapshot_arrives_although_leases_are_late(void)
+{
+	struct tree_host *host;
+
+	tree_open(5, 3, 4, NULL);
+	for (unsigned int i = 0; i < 1000; i++)
+		tree_commit(i);
+	tree.snapshot_pieces = 400;
+	tree.delay_max_ns = 800 * MS;
+	host = tree_add_mirror(NULL);
+	tree_run(120000 * MS);
+	CU_ASSERT_EQUAL(host->snapshots_loaded, 1);
+	tree_close();
+}
+
 static void a_zone_is_fed_from_within_or_by_one_link(void)
 {
 	unsigned int crossings[3] = {0};
@@ -417,6 +432,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(an_election_does_not_disturb_a_deep_tree),
 		SUITE_CASE(a_long_election_timeout_delays_the_absence_of_a_mirror),
 		SUITE_CASE(only_a_mirror_that_is_far_behind_gets_a_snapshot),
+		SUITE_CASE(a_long_snapshot_arrives_although_leases_are_late),
 		SUITE_CASE(a_zone_is_fed_from_within_or_by_one_link),
 		SUITE_CASE(a_leader_without_mirror_support_grants_no_lease),
 		SUITE_CASE(a_restarted_mirror_replaces_its_record),

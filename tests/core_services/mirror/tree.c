@@ -127,7 +127,7 @@ static size_t on_save_next(void *user, void *out, size_t size_bytes)
 
 	WEFT_ASSERT(host->saved_pieces && size_bytes >= sizeof host->saving);
 	memcpy(out, &host->saving, sizeof host->saving);
-	return host->saved_pieces++ <= SNAPSHOT_PIECES ? sizeof host->saving : 0;
+	return host->saved_pieces++ <= tree.snapshot_pieces ? sizeof host->saving : 0;
 }
 
 static void on_save_end(void *user)
@@ -227,6 +227,7 @@ void tree_open(uint64_t seed, unsigned int root_count, unsigned int fanout, cons
 	weft_random_seed(&tree.random, seed);
 	weft_list_init(&tree.in_flight);
 	tree.now_ns = 1000 * MIRROR_MS;
+	tree.snapshot_pieces = SNAPSHOT_PIECES;
 	tree.delay_max_ns = 10 * MIRROR_MS;
 	tree.root_count = root_count;
 	tree.fanout = fanout;

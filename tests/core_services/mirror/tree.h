@@ -36,7 +36,7 @@ struct tree_host {
 struct tree_world {
 	struct weft_random random;
 	uint64_t now_ns, delay_max_ns;
-	unsigned int root_count, count, fanout;
+	unsigned int root_count, count, fanout, snapshot_pieces;
 	struct tree_host hosts[TREE_HOSTS_MAX];
 	struct tree_host *leader; /* NULL: an election is under way */
 	uint64_t term;
