@@ -37,7 +37,11 @@ join(Name, Seed) ->
     {ok, _} = net_kernel:start([Name, longnames]),
     ok = net_kernel:monitor_nodes(true),
     ?assertEqual(pong, net_adm:ping(Seed)),
-    [receive {nodeup, Node} -> ok; {nodedown, Lost} -> error({Name, lost, Lost}) end || Node <- [?A, ?B, ?C]],
+    [receive
+         {nodeup, Node} -> ok;
+         {nodedown, Lost} -> error({Name, lost, Lost})
+     after 60000 -> error({Name, missing, Node, sys:get_state(global_name_server)})
+     end || Node <- [?A, ?B, ?C]],
     ?assertEqual([{ok, ?A}, {ok, ?B}, {ok, ?C}], erpc:multicall([?A, ?B, ?C], erlang, node, [])),
     ok = net_kernel:stop().
 
