@@ -4,6 +4,8 @@
  */
 #include "topic/endpoint.h"
 
+#include "topic/connection.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <sys/epoll.h>
@@ -13,31 +15,6 @@
 #define CHANNEL "weft.topic"
 #define HELLO_MAGIC UINT32_C(0x31706f74) /* "top1" */
 #define LISTEN_RETRY_NS UINT64_C(500000000)
-
-/* Another session. Two that start together connect twice; both connections stay, and either one's end is the session's. */
-struct connection {
-	struct topic_peer peer;
-	struct topic_endpoint *endpoint;
-	struct weft_list link;
-	struct weft_hash_node by_incarnation;
-	struct weft_fd_watch watch; /* fd -1: it has hung up, and its last frames are still to come */
-	struct connection *first;   /* after its hello: the connection that stands for its session */
-	struct weft_sender *sender;
-	uint64_t node_id;
-	pid_t pid;
-	bool is_awaited, has_sent, has_failed;
-	bool may_refuse; /* it may be the weftd of another user, which hangs up before its hello */
-	char name[2 * WEFT_NAME_MAX + 2];
-};
-
-#define CONNECTION(at) WEFT_CONTAINER_OF(at, struct connection, link)
-
-static struct connection *find(const struct topic_endpoint *endpoint, uint64_t incarnation)
-{
-	struct weft_hash_node *node = weft_hash_table_first(&endpoint->peers, incarnation);
-
-	return node ? WEFT_CONTAINER_OF(node, struct connection, by_incarnation) : NULL;
-}
 
 static void discovered(struct connection *connection)
 {
@@ -203,21 +180,10 @@ static void on_frame(struct weft_rx *rx, void *user)
 	weft__topic_receive_loan(topic_endpoint_core(endpoint), &connection->peer, rx->tag, rx->immediate, loan);
 }
 
-static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
+static void drain_and_close(struct topic_endpoint *endpoint, struct connection *connection)
 {
-	struct topic_endpoint *endpoint = user;
-	struct connection *connection = peer->worker == endpoint->worker ? find(endpoint, peer->incarnation) : NULL;
 	ssize_t len;
 
-	if (!connection || event == WEFT_PEER_CAME || !connection->has_sent ||
-	    !topic_is_user_of(&connection->peer, peer->uid))
-		return;
-	/* If only the link broke, the senders reconnect. A closed sender may be that for our previous session. */
-	if (weft__topic_domain_is_alive(connection->watch.fd, connection->pid)) {
-		connection->has_sent = false;
-		weft__topic_peer_resync(&endpoint->core, &connection->peer);
-		return;
-	}
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
 		while (CONNECTION(at)->first == connection && CONNECTION(at)->watch.fd >= 0 &&
 		       (len = weft__topic_domain_read(CONNECTION(at)->watch.fd, endpoint->input,
@@ -225,6 +191,23 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 			weft__topic_receive(topic_endpoint_core(endpoint), &connection->peer, endpoint->input,
 					    (size_t)len);
 	connection_close(connection);
+}
+
+static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
+{
+	struct topic_endpoint *endpoint = user;
+	struct connection *connection = peer->worker == endpoint->worker ? find(endpoint, peer->incarnation) : NULL;
+
+	if (!connection || event == WEFT_PEER_CAME || !connection->has_sent ||
+	    !topic_is_user_of(&connection->peer, peer->uid))
+		return;
+	/* If only the link broke, the senders reconnect. A closed sender may be that for our previous session. */
+	if (is_alive(connection)) {
+		connection->has_sent = false;
+		weft__topic_peer_resync(&endpoint->core, &connection->peer);
+		return;
+	}
+	drain_and_close(endpoint, connection);
 }
 
 /* ---- the sockets ---- */
@@ -242,12 +225,13 @@ static bool receive_hello(struct connection *connection, struct weft__decoder *i
 		return false;
 	if (first && first->peer.uid != connection->peer.uid) /* it would get the other's rights */
 		return false;
-	if (first && first->watch.fd >= 0) {
+	/* A new session's hello may be read before the hang-up of the previous one. */
+	if (first && first->watch.fd >= 0 && (is_alive(first) || !is_alive(connection))) {
 		connection->first = first;
 		return true;
 	}
 	if (first) /* it has opened a new session on the same node */
-		connection_close(first);
+		drain_and_close(endpoint, first);
 	connection->first = connection;
 	weft_hash_table_insert(&endpoint->peers, &connection->by_incarnation, incarnation);
 	weft__topic_peer_add(&endpoint->core, &connection->peer);

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * An endpoint's connections to the other sessions of its host. Private to endpoint.c.
+ */
+#ifndef TOPIC_CONNECTION_H
+#define TOPIC_CONNECTION_H
+
+#include "topic/endpoint.h"
+
+/* Another session. Two that start together connect twice; both connections stay, and either one's end is the session's. */
+struct connection {
+	struct topic_peer peer;
+	struct topic_endpoint *endpoint;
+	struct weft_list link;
+	struct weft_hash_node by_incarnation;
+	struct weft_fd_watch watch; /* fd -1: it has hung up, and its last frames are still to come */
+	struct connection *first;   /* after its hello: the connection that stands for its session */
+	struct weft_sender *sender;
+	uint64_t node_id;
+	pid_t pid;
+	bool is_awaited, has_sent, has_failed;
+	bool may_refuse; /* it may be the weftd of another user, which hangs up before its hello */
+	char name[2 * WEFT_NAME_MAX + 2];
+};
+
+#define CONNECTION(at) WEFT_CONTAINER_OF(at, struct connection, link)
+
+static inline struct connection *find(const struct topic_endpoint *endpoint, uint64_t incarnation)
+{
+	struct weft_hash_node *node = weft_hash_table_first(&endpoint->peers, incarnation);
+
+	return node ? WEFT_CONTAINER_OF(node, struct connection, by_incarnation) : NULL;
+}
+
+static inline bool is_alive(const struct connection *connection)
+{
+	return weft__topic_domain_is_alive(connection->watch.fd, connection->pid);
+}
+
+#endif
