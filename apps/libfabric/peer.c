@@ -6,7 +6,8 @@
 #include "provider.h"
 
 #define FINALIZE_GRACE_NS UINT64_C(30000000000)
-#define HANDSHAKE_STALL_NS UINT64_C(1000000000)
+#define HANDSHAKE_STALL_NS UINT64_C(2000000000)
+#define HANDSHAKE_DOUBLINGS 3u
 
 /* Where the peer is linked, or would be. */
 static struct wfi_peer **slot_of(struct wfi_ep *ep, uint64_t id)
@@ -163,17 +164,23 @@ static void set_in_handshake(struct wfi_peer *peer, bool in_handshake)
 {
 	struct wfi_ep *ep = peer->ep;
 
+	if (in_handshake == peer->in_handshake)
+		return;
 	ep->handshakes.count += (unsigned int)(in_handshake - peer->in_handshake);
+	ep->handshakes.last_change_ns = weft_worker_now(ep->worker);
 	peer->in_handshake = in_handshake;
-	if (in_handshake)
-		ep->handshakes.last_start_ns = weft_worker_now(ep->worker);
 }
 
-/* The limit yields after a while, so that stopped peers do not block the others. */
+/*
+ * The limit yields after a while, so that stopped peers do not block the others. It backs off exponentially, because an
+ * overloaded host looks the same, and more handshakes would only use up the descriptors that the answers need.
+ */
 static bool may_start_handshake(const struct wfi_ep *ep)
 {
-	return ep->handshakes.count < ep->handshakes.limit ||
-	       weft_worker_now(ep->worker) - ep->handshakes.last_start_ns >= HANDSHAKE_STALL_NS;
+	unsigned int count = ep->handshakes.count, limit = ep->handshakes.limit;
+
+	return count < limit || weft_worker_now(ep->worker) - ep->handshakes.last_change_ns >=
+					HANDSHAKE_STALL_NS << MIN(count - limit, HANDSHAKE_DOUBLINGS);
 }
 
 static void warn_of_failure(const struct wfi_peer *peer, int cause)

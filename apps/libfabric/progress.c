@@ -185,6 +185,15 @@ static void take_over(struct wfi_domain *domain)
 		atomic_store_explicit(&domain->background, false, memory_order_relaxed);
 }
 
+/* How soon the backlog needs another poll. The end of a handshake wakes the worker, so those that wait for one need few. */
+static uint64_t backlog_period_ns(struct wfi_ep *ep)
+{
+	WEFT_LIST_FOR_EACH(link, &ep->backlog)
+		if (WEFT_CONTAINER_OF(link, struct wfi_peer, in_backlog)->connected)
+			return MS;
+	return weft_list_empty(&ep->backlog) ? 1000 * MS : 250 * MS;
+}
+
 /* Polls the workers, and returns for how many milliseconds they can do without. */
 static int serve(struct wfi_domain *domain)
 {
@@ -209,7 +218,8 @@ idle:
 
 		if (!weft_worker_arm(ep->worker))
 			return 0;
-		next_ns = MIN(next_ns, weft_list_empty(&ep->backlog) ? weft_worker_next_ns(ep->worker) : start_ns + MS);
+		next_ns = MIN(next_ns, weft_worker_next_ns(ep->worker));
+		next_ns = MIN(next_ns, start_ns + backlog_period_ns(ep));
 	}
 	at_ns = now_ns();
 	return next_ns > at_ns ? (int)((next_ns - at_ns + MS - 1) / MS) : 0;

@@ -248,7 +248,7 @@ struct wfi_ep {
 	} deferred_loss; /* the first during MPI_Finalize */
 	struct {
 		unsigned int count, limit;
-		uint64_t last_start_ns;
+		uint64_t last_change_ns;
 	} handshakes; /* begun with peers on this host */
 	uint64_t single_copy_bytes;
 	unsigned int freed_peers[2]; /* for the counters; [1]: remote */

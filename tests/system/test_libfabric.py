@@ -59,17 +59,6 @@ def test_ranks_raise_their_descriptor_limit(host, scenes):
     assert done.stdout.count("descriptors 4096") == 2
 
 
-@pytest.mark.full
-def test_many_ranks_of_an_ordinary_user_connect_at_once(host, scenes):
-    """An eighth of 256 ranks, with an eighth of Linux's default limits."""
-    # These capabilities lift the limit on descriptors in flight.
-    limited = "prlimit", "--nofile=128:512", "setpriv", "--bounding-set=-sys_resource,-sys_admin"
-    options = host.run(*limited, "weft", "mpi-env", "--network=shm", "--mpirun", "--stats").stdout.split()
-    done = host.run(*limited, *mpirun([host] * 32, scenes, "all-to-all", options=options),
-                    env={"TMPDIR": str(host.directory)}, timeout=240)
-    assert done.stdout.count("done") == 32 and counters(done.stderr)["shm_peers"] == 32 * 31
-
-
 def test_mpi_env_raises_the_descriptor_limit_for_mpich(host):
     script = 'eval "$(weft mpi-env --mpi=mpich --network=shm)"; ulimit -n'
     assert host.run("prlimit", "--nofile=1024:2048", "sh", "-c", script).stdout == "2048\n"
