@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+import time
 
 import pytest
 
@@ -10,6 +11,7 @@ from cluster import status
 from harness import eventually
 
 MB = 1000000
+IDLE_BYTES_PER_SECOND = 50000  # three members send about 30 kB of heartbeats and probes
 
 
 def leader_first(cluster, *options):
@@ -51,11 +53,13 @@ def test_a_value_written_through_a_follower_is_sent_once(cluster, scratch):
 def test_large_values_cause_no_election(cluster, scratch, rate, count, writer):
     hosts = leader_first(cluster)
     term = status(hosts[0])["term"]
+    start = time.monotonic()
     for host in hosts:
         limit(host, rate)
     write(hosts[writer], scratch, count, MB)
     assert status(hosts[0])["term"] == term
-    assert sum(map(sent_bytes, hosts)) < 1.4 * (2 + writer) * count * MB
+    sent = sum(map(sent_bytes, hosts)) - IDLE_BYTES_PER_SECOND * (time.monotonic() - start)
+    assert sent < 1.3 * (2 + writer) * count * MB
 
 
 @pytest.mark.full
