@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Counts how often one service's bursts of failures are followed by those of a service that depends on it, and warns the
- * latter (docs/observe/cascades.md). Pure, and of constant size.
+ * latter (docs/observe/adaptive.md). Pure, and of constant size.
  */
 #ifndef WEFT_ADAPTIVE_CASCADE_H
 #define WEFT_ADAPTIVE_CASCADE_H

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Whole Raft groups under faults (docs/internals/raft-simulation.md).
+# Whole Raft groups under faults (docs/internals/testing.md).
 add_library(weft_test_linearizable STATIC linearizable.c)
 target_include_directories(weft_test_linearizable INTERFACE .)
 target_link_libraries(weft_test_linearizable PRIVATE weft_base)

@@ -11,7 +11,7 @@
 #define SEEDS_FOR_A_MISTAKE 2000
 #define SEEDS_THAT_REACH_ALL 200
 
-static const char usage[] = "Runs Raft groups through faults, and checks them (docs/internals/raft-simulation.md).\n"
+static const char usage[] = "Runs Raft groups through faults, and checks them (docs/internals/testing.md).\n"
 			    "  --seed N        the first seed (1)\n"
 			    "  --seeds N       how many (1)\n"
 			    "  --members N     1 to 7, or 0 for any of them (5)\n"

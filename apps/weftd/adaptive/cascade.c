@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The policy "cascade": the leader follows all hosts' errors and spans (docs/observe/cascades.md). It only warns.
+ * The policy "cascade": the leader follows all hosts' errors and spans (docs/observe/adaptive.md). It only warns.
  */
 #include "adaptive/cascade.h"
 #include "adaptive.h"
