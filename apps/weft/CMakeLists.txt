@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The `weft` command. It sees public headers only, and shares the readers of keys and certificates with drivers/secure.
+# The `weft` command. It sees the public headers and weft_internal, and no private ones.
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 # A folder for each command; common/ and host/ hold what several share.
 file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c)

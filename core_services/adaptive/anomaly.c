@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "anomaly.h"
-
 #include <math.h>
+#include <weft_internal/adaptive/anomaly.h>
 
 #define DAY_S 86400
 #define DELAY_SAMPLES 12

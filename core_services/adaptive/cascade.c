@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cascade.h"
-
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
+#include <weft_internal/adaptive/cascade.h>
 
 #define BURST_FAILURES 10 /* a burst has this many more than BURST_FACTOR times the usual number */
 #define BURST_FACTOR 3

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "forecast.h"
-
 #include <assert.h>
 #include <math.h>
+#include <weft_internal/adaptive/forecast.h>
 
 #define TIME_MAX_S 1e15
 #define TREND_MODEL (FORECAST_MODELS - 1)

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "heal.h"
-
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
+#include <weft_internal/adaptive/heal.h>
 
 #define ACTION_BURST 3
 #define ACTION_ROUNDS 30

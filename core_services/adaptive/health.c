@@ -3,11 +3,10 @@
  * Peer comparison: a value is an outlier if it is above its threshold and a multiple of the median. What all hosts suffer alike is
  * therefore nobody's fault.
  */
-#include "health.h"
-
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft_internal/adaptive/health.h>
 
 #define PEERS_MIN 3
 #define DEGRADED_FACTOR 3.0

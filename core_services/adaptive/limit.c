@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "limit.h"
-
 #include <math.h>
+#include <weft_internal/adaptive/limit.h>
 
 #define SAMPLES_MIN 8
 #define FIT_MIN 0.85    /* R squared; a single step reaches 0.75 at most */

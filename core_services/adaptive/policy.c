@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "policy.h"
-
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <weft_internal/adaptive/policy.h>
 
 const char *weft__policy_mode_name(enum policy_mode mode)
 {

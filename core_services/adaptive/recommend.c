@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "recommend.h"
-
 #include <math.h>
 #include <string.h>
+#include <weft_internal/adaptive/recommend.h>
 
 #define DEFAULT_WINDOW_MESSAGES 1024
 #define PATH_IN_FLIGHT_BYTES (2 << 20) /* docs/internals/path.md; no window lifts this limit */

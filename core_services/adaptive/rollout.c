@@ -3,13 +3,12 @@
  * Canaries are judged by difference in differences: they are expected at their own baseline, plus what the other hosts have
  * changed since theirs. A one-sided t-test of the samples then asks whether they are worse than that by more than the tolerance.
  */
-#include "rollout.h"
-
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <weft_internal/adaptive/rollout.h>
 
 #define WARM_UP_ROUNDS 2 /* are ignored, while programs pick up a value */
 #define SAMPLES_MIN 3

@@ -2,14 +2,13 @@
 /*
  * A rollout as a configuration value (docs/observe/rollouts.md). Anyone who may write the namespace can store anything there.
  */
-#include "rollout.h"
-
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
 #include <weft/errors.h>
+#include <weft_internal/adaptive/rollout.h>
 
 #define FIELD_COUNT(fields) (sizeof(fields) / sizeof *(fields))
 

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "scale.h"
-
 #include <assert.h>
 #include <math.h>
 #include <sys/param.h>
+#include <weft_internal/adaptive/scale.h>
 
 #define BURST 5
 #define ROUNDS_PER_ACTION 3

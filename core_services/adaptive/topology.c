@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "topology.h"
-
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft_internal/adaptive/topology.h>
 
 /* Each limit for staying in a topology is looser than the one for entering it. */
 #define MESH_ENTER_MEMBERS 32

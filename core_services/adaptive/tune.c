@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "tune.h"
-
 #include <math.h>
 #include <stddef.h>
+#include <weft_internal/adaptive/tune.h>
 
 #define GOLDEN 0.6180339887498949
 #define NARROWINGS_MAX 100 /* enough for any range */

@@ -2,8 +2,6 @@
 /*
  * Checks and stores the plan of a rollout, and reads its state.
  */
-#include "adaptive/rollout.h"
-
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,6 +9,7 @@
 #include <weft/opts.h>
 #include <weft/rollout.h>
 #include <weft/service.h>
+#include <weft_internal/adaptive/rollout.h>
 
 #define NS_PER_MS UINT64_C(1000000)
 

@@ -1,6 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "launcher/child.h"
-
 #include "launcher/descendants.h"
 #include "launcher/guard.h"
 
@@ -14,6 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 #include <weft/os.h>
+#include <weft_internal/child.h>
 
 uint64_t weft__child_now_ns(void)
 {

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "launcher/descendants.h"
 
-#include "launcher/child.h"
-
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -16,6 +14,7 @@
 #include <sys/syscall.h>
 #include <sys/xattr.h>
 #include <unistd.h>
+#include <weft_internal/child.h>
 
 #define TABLE_BYTES ((size_t)1 << 20)
 #define REMOVE_TIMEOUT_MS 1000

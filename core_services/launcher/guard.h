@@ -3,7 +3,7 @@
 #ifndef WEFT_LAUNCHER_GUARD_H
 #define WEFT_LAUNCHER_GUARD_H
 
-#include "launcher/child.h"
+#include <weft_internal/child.h>
 
 struct guard_request {
 	uint64_t deadline_ns; /* 0: unchanged */

@@ -5,10 +5,10 @@
 #ifndef SUPERVISOR_SPAWN_H
 #define SUPERVISOR_SPAWN_H
 
-#include "launcher/child.h"
 #include "supervisor/tree.h"
 
 #include <sys/types.h>
+#include <weft_internal/child.h>
 
 #define ACCOUNT_GROUPS_MAX 256
 

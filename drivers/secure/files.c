@@ -1,9 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds and reads the files of credentials, without stdio, whose buffers would keep copies. */
-#include "secure/files.h"
-
-#include "secure/memory.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <openssl/err.h>
@@ -13,6 +9,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <weft_internal/secure_files.h>
+#include <weft_internal/secure_memory.h>
 
 #define FILE_MAX_BYTES (16 << 20)
 

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Key files. A line is 64 hexadecimal digits, then optionally `member` (the default) or `application`; # starts a comment. */
-#include "secure/files.h"
-#include "secure/memory.h"
-
 #include <openssl/core_names.h>
 #include <openssl/kdf.h>
 #include <string.h>
 #include <weft/errors.h>
+#include <weft_internal/secure_files.h>
+#include <weft_internal/secure_memory.h>
 
 #define BLANKS " \t\r"
 #define DIGITS ((size_t)2 * WEFT__SECURE_KEY_BYTES)

@@ -3,14 +3,13 @@
  * An allocator over MADV_DONTDUMP mappings. OpenSSL's own secure heap is not enough: it has a fixed size, and holds
  * neither pre-shared keys nor key schedules.
  */
-#include "secure/memory.h"
-
 #include <openssl/crypto.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <weft/errors.h>
+#include <weft_internal/secure_memory.h>
 
 #define ALIGNMENT 64
 #define CLASSES 10 /* blocks of ALIGNMENT << class; a larger one is a mapping of its own */

@@ -3,12 +3,11 @@
 #ifndef SECURE_MODULE_H
 #define SECURE_MODULE_H
 
-#include "secure/files.h"
-#include "secure/memory.h"
-
 #include <openssl/ssl.h>
 #include <stdatomic.h>
 #include <weft/metrics.h>
+#include <weft_internal/secure_files.h>
+#include <weft_internal/secure_memory.h>
 
 /* Credentials as text, in secret memory. A part that is missing is NULL. */
 struct weft__credentials_text {

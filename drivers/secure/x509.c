@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads PEM, and makes certificates. */
-#include "secure/files.h"
-
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 #include <string.h>
 #include <weft/errors.h>
+#include <weft_internal/secure_files.h>
 
 int weft__openssl_error(int code, const char *what)
 {

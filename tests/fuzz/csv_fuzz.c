@@ -2,13 +2,13 @@
 /*
  * Any file is refused with a sentence, or gives samples in order that the detector accepts and scores. The first byte chooses options.
  */
-#include "adaptive/limit.h"
 #include "analyze/csv.h"
 #include "fuzz.h"
 
 #include <math.h>
 #include <stdlib.h>
 #include <weft/errors.h>
+#include <weft_internal/adaptive/limit.h>
 
 static void analyze(const struct csv_series *series)
 {

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The stored state of a rollout, as YAML. Whatever is accepted can be run, stored and read again. */
-#include "adaptive/rollout.h"
-
 #include <stdlib.h>
 #include <string.h>
+#include <weft_internal/adaptive/rollout.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

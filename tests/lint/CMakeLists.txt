@@ -48,6 +48,6 @@ weft_private_include(weft_drivers weft/pool.h mem/pool_private.h)
 weft_private_include(weft_fabric weft/driver.h shm/shm.h)
 weft_private_include(weft_core_services weft/node.h node/node_private.h)
 weft_private_include(weftd weft/value.h value/encoding.h)
-weft_private_include(weft_cli weft/weft.h node/node_private.h)
+weft_private_include(weft_cli weft/weft.h shm/shm.h)
 
 weft_once(consumer consumer tests/consumer/run ${PROJECT_BINARY_DIR})

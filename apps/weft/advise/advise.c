@@ -2,12 +2,12 @@
 /*
  * `weft advise`: the policies' decisions, in plain words.
  */
-#include "adaptive/policy.h"
 #include "trace/records.h"
 
 #include <math.h>
 #include <string.h>
 #include <weft/config.h>
+#include <weft_internal/adaptive/policy.h>
 
 struct advise_command {
 	struct records records;

@@ -5,11 +5,11 @@
 #ifndef ANALYZE_ANALYSIS_H
 #define ANALYZE_ANALYSIS_H
 
-#include "adaptive/limit.h"
 #include "common/output.h"
 #include "csv.h"
 
 #include <stdio.h>
+#include <weft_internal/adaptive/limit.h>
 
 #define FORECAST_POINTS_MAX 48
 

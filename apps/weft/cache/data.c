@@ -3,7 +3,6 @@
  * The subcommands that move data: put, get, run and broadcast.
  */
 #include "cache/cache.h"
-#include "launcher/child.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -13,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft_internal/child.h>
 
 #define WRITE_BYTES ((size_t)4 << 20)
 #define STATUS_CANNOT_RUN 126

@@ -2,8 +2,6 @@
 /*
  * `weft config rollout` and `tune`. They only store a plan and show its progress; the leader carries it out.
  */
-#include "adaptive/rollout.h"
-
 #include "config/config.h"
 
 #include <signal.h>
@@ -13,6 +11,7 @@
 #include <weft/os.h>
 #include <weft/rollout.h>
 #include <weft/service.h>
+#include <weft_internal/adaptive/rollout.h>
 
 #define POLL_NS 200000000
 

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks of the files in WEFT_KEY_FILE and WEFT_TLS_DIR. */
 #include "doctor/checks.h"
-#include "secure/files.h"
-#include "secure/memory.h"
 
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <weft/errors.h>
 #include <weft/node.h>
+#include <weft_internal/secure_files.h>
+#include <weft_internal/secure_memory.h>
 
 #define CHAIN_MAX 16
 

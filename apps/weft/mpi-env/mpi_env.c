@@ -5,7 +5,6 @@
 #include "common/cluster.h"
 #include "common/command.h"
 #include "implementation.h"
-#include "secure/files.h"
 
 #include <dlfcn.h>
 #include <errno.h>
@@ -17,6 +16,7 @@
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <weft_internal/secure_files.h>
 
 #define OPAL_LIMITS "OMPI_MCA_opal_set_max_sys_limits"
 #define PRTE_LIMITS "PRTE_MCA_prte_set_max_sys_limits" /* the launcher of Open MPI 5 */

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A certificate authority in a directory: ca.key, ca.crt and ca.crl. The CRL is its only state. */
 #include "pki/pki.h"
-#include "secure/files.h"
-#include "secure/memory.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -15,6 +13,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <weft_internal/secure_files.h>
+#include <weft_internal/secure_memory.h>
 
 #define CLOCK_SKEW_S 3600 /* certificates start this much earlier */
 

@@ -3,8 +3,6 @@
 #include "pki/pki.h"
 
 #include "common/command.h"
-#include "secure/files.h"
-#include "secure/memory.h"
 
 #include <errno.h>
 #include <openssl/rand.h>
@@ -14,6 +12,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <weft_internal/secure_files.h>
+#include <weft_internal/secure_memory.h>
 
 #define DEFAULT_CA "weft-ca"
 #define DAYS_MAX 36500

@@ -5,7 +5,7 @@
 #ifndef JOB_H
 #define JOB_H
 
-#include "launcher/child.h"
+#include <weft_internal/child.h>
 
 /* All zero to begin with. */
 struct foreground_job {

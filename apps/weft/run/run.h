@@ -5,7 +5,6 @@
 #ifndef RUN_H
 #define RUN_H
 
-#include "launcher/child.h"
 #include "run/pmi_server.h"
 
 #include <signal.h>
@@ -13,6 +12,7 @@
 #include <stdio.h>
 #include <sys/resource.h>
 #include <weft/cpuset.h>
+#include <weft_internal/child.h>
 
 /* A rank's descriptors. The first two are also the indexes of its output streams. */
 enum { RANK_STDOUT, RANK_STDERR, RANK_PMI, RANK_FDS };

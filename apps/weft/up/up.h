@@ -5,9 +5,8 @@
 #ifndef UP_H
 #define UP_H
 
-#include "launcher/child.h"
-
 #include <weft/node.h>
+#include <weft_internal/child.h>
 
 #define UP_MEMBERS_MAX 256u
 #define UP_OPTIONS_MAX 64

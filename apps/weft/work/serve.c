@@ -2,7 +2,6 @@
 /*
  * `weft work serve`: runs a command for each task.
  */
-#include "launcher/child.h"
 #include "work/work.h"
 
 #include <fcntl.h>
@@ -19,6 +18,7 @@
 #include <unistd.h>
 #include <weft/cache.h>
 #include <weft/registry.h>
+#include <weft_internal/child.h>
 
 #define SLOTS_MAX 1024
 #define CACHE_TIMEOUT_NS 100000000

@@ -2,7 +2,6 @@
 /*
  * The policy "cascade": the leader follows all hosts' errors and spans (docs/observe/adaptive.md). It only warns.
  */
-#include "adaptive/cascade.h"
 #include "adaptive.h"
 
 #include <stdlib.h>
@@ -10,6 +9,7 @@
 #include <weft/errors.h>
 #include <weft/events.h>
 #include <weft/log.h>
+#include <weft_internal/adaptive/cascade.h>
 
 #define EVENTS_PER_ROUND 20000 /* of each type; more are not parsed */
 #define CHAIN_MAX 16

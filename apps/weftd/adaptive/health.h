@@ -6,7 +6,8 @@
 #define WEFTD_ADAPTIVE_HEALTH_H
 
 #include "adaptive.h"
-#include "adaptive/heal.h"
+
+#include <weft_internal/adaptive/heal.h>
 
 /* ---- health_query.c ---- */
 

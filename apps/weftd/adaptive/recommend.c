@@ -2,14 +2,13 @@
 /*
  * Each member runs the rules for weft's own settings on the metrics of its host.
  */
-#include "adaptive/recommend.h"
-
 #include "adaptive.h"
 
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft_internal/adaptive/recommend.h>
 
 #define MATCH "weft_link_*,weft_path_*,weft_cache_*,weft_pool_*,weft_metrics_overflows_total"
 

@@ -3,8 +3,6 @@
  * The leader carries out the rollout that the store describes. Each step is a compare-and-swap of that state, so neither an abort
  * nor a new leader is overwritten; what follows from a state can be repeated.
  */
-#include "adaptive/rollout.h"
-
 #include "adaptive.h"
 
 #include <errno.h>
@@ -15,6 +13,7 @@
 #include <sys/param.h>
 #include <weft/log.h>
 #include <weft/service.h>
+#include <weft_internal/adaptive/rollout.h>
 
 #define RETRY_NS UINT64_C(500000000)
 

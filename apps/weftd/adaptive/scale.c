@@ -2,7 +2,6 @@
 /*
  * The policy "scale": the leader reads the rules, measures each one's load, and sets its count (docs/observe/scaling.md).
  */
-#include "adaptive/scale.h"
 #include "adaptive.h"
 #include "scale_rule.h"
 
@@ -12,6 +11,7 @@
 #include <string.h>
 #include <weft/errors.h>
 #include <weft/service.h>
+#include <weft_internal/adaptive/scale.h>
 
 /* Beside the services, so that only those who may change a service can have it scaled. */
 #define RULES_PATH "autoscale"

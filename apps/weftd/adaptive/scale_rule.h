@@ -5,9 +5,8 @@
 #ifndef WEFTD_SCALE_RULE_H
 #define WEFTD_SCALE_RULE_H
 
-#include "adaptive/scale.h"
-
 #include <weft/value.h>
+#include <weft_internal/adaptive/scale.h>
 
 struct scale_config {
 	struct scale_rule rule;

@@ -2,14 +2,13 @@
 /*
  * The topology policy. The leader broadcasts a probe in each round, times the replies, and stores the topology that it chooses.
  */
-#include "adaptive/topology.h"
-
 #include "adaptive.h"
 
 #include <endian.h>
 #include <stdio.h>
 #include <string.h>
 #include <weft/members.h>
+#include <weft_internal/adaptive/topology.h>
 
 #define PROBE_MESH_SERVICE 6
 #define OWNER_PATH POLICY_PREFIX "topology-choice" /* changed with the topology's key, if this policy sets that */

@@ -3,7 +3,6 @@
  * The policies "anomaly" and "limit": each member watches its own metrics (docs/observe/anomalies.md). They only report.
  */
 #include "adaptive.h"
-#include "adaptive/limit.h"
 
 #include <math.h>
 #include <stdio.h>
@@ -12,6 +11,7 @@
 #include <sys/statvfs.h>
 #include <weft/errors.h>
 #include <weft/log.h>
+#include <weft_internal/adaptive/limit.h>
 
 #define SERIES_MAX 4096
 #define ABSENT_TICKS_MAX 30 /* a series that is absent for longer is forgotten */

@@ -2,11 +2,11 @@
 /*
  * Forecasts, anomaly detection and limit warnings on generated series.
  */
-#include "adaptive/limit.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
 #include <math.h>
+#include <weft_internal/adaptive/limit.h>
 
 #define HOUR_S 3600
 #define DAY_S 86400

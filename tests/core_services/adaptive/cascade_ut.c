@@ -2,13 +2,13 @@
 /*
  * Learning which failures follow which, in virtual rounds.
  */
-#include "adaptive/cascade.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
 #include <stdio.h>
 #include <string.h>
 #include <weft/random.h>
+#include <weft_internal/adaptive/cascade.h>
 
 static struct cascade cascade;
 static struct policy_decision warning;

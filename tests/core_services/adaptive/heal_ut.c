@@ -2,7 +2,6 @@
 /*
  * Peer comparison and healing in a simulated cluster, in rounds of ten virtual seconds.
  */
-#include "adaptive/heal.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -10,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <weft/random.h>
+#include <weft_internal/adaptive/heal.h>
 
 #define HOSTS 8
 #define ROUND_S 10

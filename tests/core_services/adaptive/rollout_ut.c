@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Rollouts, tuning and recommendations, on simulated hosts that differ from each other, under noise and a changing load. */
-#include "adaptive/recommend.h"
-#include "adaptive/rollout.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -10,6 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
+#include <weft_internal/adaptive/recommend.h>
+#include <weft_internal/adaptive/rollout.h>
 
 #define HOSTS 16
 #define SEEDS 200

@@ -2,7 +2,6 @@
 /*
  * Predictive scaling under a virtual clock, beside a threshold autoscaler.
  */
-#include "adaptive/scale.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -11,6 +10,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <weft/random.h>
+#include <weft_internal/adaptive/scale.h>
 
 #define ROUND_S 30
 #define ROUND_NS (ROUND_S * UINT64_C(1000000000))

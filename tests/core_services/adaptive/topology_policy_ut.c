@@ -2,13 +2,13 @@
 /*
  * The choice of a topology for a modelled cluster, with seeded noise.
  */
-#include "adaptive/topology.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
 #include <stdio.h>
 #include <string.h>
 #include <weft/random.h>
+#include <weft_internal/adaptive/topology.h>
 
 #define ROUND_NS UINT64_C(10000000000)
 

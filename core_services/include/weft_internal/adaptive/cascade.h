@@ -6,7 +6,7 @@
 #ifndef WEFT_ADAPTIVE_CASCADE_H
 #define WEFT_ADAPTIVE_CASCADE_H
 
-#include "policy.h"
+#include <weft_internal/adaptive/policy.h>
 
 #define CASCADE_SERVICES 256
 #define CASCADE_NAME_BYTES 128 /* longer names are cut */

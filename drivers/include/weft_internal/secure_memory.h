@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Memory for secrets, which core dumps leave out. */
-#ifndef SECURE_MEMORY_H
-#define SECURE_MEMORY_H
+#ifndef WEFT_INTERNAL_SECURE_MEMORY_H
+#define WEFT_INTERNAL_SECURE_MEMORY_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -6,10 +6,9 @@
 #ifndef WEFT_ADAPTIVE_ROLLOUT_H
 #define WEFT_ADAPTIVE_ROLLOUT_H
 
-#include "policy.h"
-#include "tune.h"
-
 #include <weft/value.h>
+#include <weft_internal/adaptive/policy.h>
+#include <weft_internal/adaptive/tune.h>
 
 /* In POLICY_NAMESPACE. Readers find a staged value by the last four (client/staged.c). */
 #define ROLLOUT_FOLDER "rollout/"

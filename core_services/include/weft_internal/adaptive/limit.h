@@ -6,7 +6,7 @@
 #ifndef ADAPTIVE_LIMIT_H
 #define ADAPTIVE_LIMIT_H
 
-#include "anomaly.h"
+#include <weft_internal/adaptive/anomaly.h>
 
 #define LIMIT_LINES 4
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The files of credentials, and their contents: shared keys and PEM. The module and the `weft` command share this. */
-#ifndef SECURE_FILES_H
-#define SECURE_FILES_H
+#ifndef WEFT_INTERNAL_SECURE_FILES_H
+#define WEFT_INTERNAL_SECURE_FILES_H
 
 #include <limits.h>
 #include <openssl/x509.h>

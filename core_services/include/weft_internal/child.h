@@ -3,8 +3,8 @@
  * Runs a command and owns all its descendants (docs/operate/child-processes.md). The command's parent is a guard process, which kills
  * them when the command exits, the caller dies or a deadline passes. SIGCHLD must not be ignored.
  */
-#ifndef WEFT_LAUNCHER_CHILD_H
-#define WEFT_LAUNCHER_CHILD_H
+#ifndef WEFT_INTERNAL_CHILD_H
+#define WEFT_INTERNAL_CHILD_H
 
 #include <signal.h>
 #include <stdbool.h>

@@ -5,7 +5,7 @@
 #ifndef WEFT_ADAPTIVE_RECOMMEND_H
 #define WEFT_ADAPTIVE_RECOMMEND_H
 
-#include "policy.h"
+#include <weft_internal/adaptive/policy.h>
 
 #define RECOMMEND_RULE_COUNT 4
 #define RECOMMEND_INPUTS_MAX 6

@@ -6,9 +6,8 @@
 #ifndef WEFT_ADAPTIVE_TOPOLOGY_H
 #define WEFT_ADAPTIVE_TOPOLOGY_H
 
-#include "policy.h"
-
 #include <stddef.h>
+#include <weft_internal/adaptive/policy.h>
 
 #define TOPOLOGY_DEFAULT "hyparview"
 #define TOPOLOGY_MEMBERS_MIN 8 /* in a smaller cluster, HyParView is almost a mesh */

@@ -5,8 +5,8 @@
 #ifndef WEFT_ADAPTIVE_HEAL_H
 #define WEFT_ADAPTIVE_HEAL_H
 
-#include "health.h"
-#include "policy.h"
+#include <weft_internal/adaptive/health.h>
+#include <weft_internal/adaptive/policy.h>
 
 #define HEAL_CASES_MAX 64
 #define HEAL_LINKS_MAX 8 /* avoided at once */

@@ -5,8 +5,8 @@
 #ifndef WEFT_ADAPTIVE_SCALE_H
 #define WEFT_ADAPTIVE_SCALE_H
 
-#include "forecast.h"
-#include "policy.h"
+#include <weft_internal/adaptive/forecast.h>
+#include <weft_internal/adaptive/policy.h>
 
 struct scale_rule {
 	const char *name, *metric;

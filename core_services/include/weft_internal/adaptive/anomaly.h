@@ -9,7 +9,7 @@
 #ifndef ADAPTIVE_ANOMALY_H
 #define ADAPTIVE_ANOMALY_H
 
-#include "forecast.h"
+#include <weft_internal/adaptive/forecast.h>
 
 #define ANOMALY_THRESHOLD 0.2 /* the default */
 #define ANOMALY_WARM_UP 100   /* samples before a chart gives scores */
