@@ -6,6 +6,6 @@ file(GLOB headers RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}/include/weft" CONFIGURE_
 weft_layer(weft_core_services USES weft_fabric weft_drivers weft_numa weft_base HEADERS ${headers})
 target_link_libraries(weft_core_services PRIVATE weft_messages PkgConfig::CONTROL m)
 foreach(part wire raft storage value view state config registry guard services cluster mirror client runner discovery telemetry
-             launcher coordination adaptive)
+             launcher coordination adaptive daemon)
   add_subdirectory(${part})
 endforeach()

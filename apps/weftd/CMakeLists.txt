@@ -1,29 +1,20 @@
 # SPDX-License-Identifier: Apache-2.0
-# The daemon. It sees public headers only. Its settings are a library, since `weft config show` reads them too.
+# The daemon. It sees the public headers and weft_internal. Its settings are a library, since `weft config show` reads them too.
 add_library(weftd_settings STATIC rules.c settings.c settings_file.c settings_http.c settings_table.c)
 target_include_directories(weftd_settings INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}")
 target_link_libraries(weftd_settings PRIVATE weft::weft weft::control)
 
-add_executable(weftd main.c access.c access_keys.c cache.c cache_names.c config_event.c cores.c crls.c daemon.c dry_run.c
-               events.c metrics_query.c notify.c
-               overlay.c overlay_api.c overlay_feed.c overlay_query.c overlay_survey.c query.c query_io.c reload.c setup.c
-               overlay_seeds.c readiness.c watch.c)
+add_executable(weftd main.c access.c access_keys.c cache.c config_event.c cores.c daemon.c dry_run.c events.c notify.c overlay.c
+               overlay_seeds.c readiness.c reload.c setup.c watch.c)
 set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 target_link_libraries(weftd PRIVATE weftd_settings weft::weft weft::cache weft::control weft::discovery weft::telemetry
-                      weft::coordination PkgConfig::JANSSON)
+                      weft::coordination weft_daemon PkgConfig::JANSSON)
 
 # The policies.
 file(GLOB policies CONFIGURE_DEPENDS adaptive/*.c)
 target_sources(weftd PRIVATE ${policies})
 target_link_libraries(weftd PRIVATE weft_adaptive)
-
-# What `weft top` and the page show.
-add_library(weftd_overview STATIC overview/overview.c overview/problems.c overview/recent.c overview/rows.c overview/summary.c)
-target_include_directories(weftd_overview INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}")
-target_link_libraries(weftd_overview PUBLIC weft::weft weft::control weft::telemetry PkgConfig::JANSSON m)
-target_sources(weftd PRIVATE summary_query.c)
-target_link_libraries(weftd PRIVATE weftd_overview)
 
 pkg_check_modules(MICROHTTPD IMPORTED_TARGET libmicrohttpd>=0.9.71)
 if(MICROHTTPD_FOUND)

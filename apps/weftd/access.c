@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "access.h"
 
-#include "cache_names.h"
-
 #include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
 #include <weft/clock.h>
 #include <weft/log.h>
+#include <weft_internal/cache_names.h>
 
 #define LOG_INTERVAL_NS UINT64_C(1000000000)
 #define LOG_BURST 20

@@ -19,7 +19,7 @@ int cache_open(struct daemon_cache *cache, const struct setup *setup, struct wef
 	*cache = (struct daemon_cache){.node = node, .worker = worker};
 	if (!of[SETTING_CACHE].number)
 		return 0;
-	rc = cache_names_open(setup, worker, &cache->holder, &cache->names);
+	rc = cache_names_open(&setup->control, worker, &cache->holder, &cache->names);
 	if (rc < 0)
 		return rc;
 	weft_cache_holder_opts_init(&opts, sizeof opts);

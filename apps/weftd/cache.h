@@ -5,9 +5,10 @@
 #ifndef WEFTD_CACHE_H
 #define WEFTD_CACHE_H
 
-#include "cache_names.h"
+#include "setup.h"
 
 #include <weft/cache_cluster.h>
+#include <weft_internal/cache_names.h>
 
 struct daemon_cache {
 	struct weft_node *node;

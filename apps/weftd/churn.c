@@ -5,12 +5,11 @@
  */
 #include "churn.h"
 
-#include "overview/overview.h"
-
 #include <ctype.h>
 #include <fnmatch.h>
 #include <math.h>
 #include <string.h>
+#include <weft_internal/overview.h>
 
 #define SHORT_LIFE_S 600
 #define MEMORY_S 7200

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http_overview.h"
 
-#include "overview/overview.h"
-
 #include <stdlib.h>
 #include <string.h>
 #include <weft/os.h>
+#include <weft_internal/overview.h>
 
 #define SECOND_NS UINT64_C(1000000000)
 #define STEP_NS (SECOND_NS / 20)
@@ -137,10 +136,7 @@ int http_overview_open(const struct setup *setup, struct http_overview **out)
 		.has_overlay = setup->has_overlay,
 		.lock = PTHREAD_MUTEX_INITIALIZER,
 		.wake = PTHREAD_COND_INITIALIZER};
-	weft_control_opts_init(&collector->control_opts, sizeof collector->control_opts);
-	collector->control_opts.cluster = setup->member.cluster;
-	collector->control_opts.member = setup->node.name;
-	collector->control_opts.runtime_dir = setup->node.runtime_dir;
+	collector->control_opts = setup->control;
 	rc = weft_thread_start(run, collector, 0, &collector->thread);
 	if (rc < 0)
 		free(collector);

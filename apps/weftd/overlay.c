@@ -8,10 +8,8 @@
 #include "adaptive/host.h"
 #include "cache.h"
 #include "events.h"
-#include "metrics_query.h"
 #include "overlay_seeds.h"
 #include "readiness.h"
-#include "summary_query.h"
 
 #include <semaphore.h>
 #include <stdio.h>
@@ -24,6 +22,8 @@
 #include <weft/problem.h>
 #include <weft/state_service.h>
 #include <weft/topic.h>
+#include <weft_internal/overlay_api.h>
+#include <weft_internal/overview.h>
 
 #define POLL_NS UINT64_C(100000000)
 #define ADMISSION_WAIT_NS UINT64_C(5000000000)
@@ -55,6 +55,7 @@ struct overlay {
 
 	/* The thread's. */
 	struct weft_mesh *mesh;
+	json_t *raft_members;
 	struct overlay_api *api;
 	struct weft_topic_bridge *bridge;
 	struct weft_state_service *state;
@@ -149,7 +150,8 @@ static void apply_peers(struct overlay *overlay, json_t *peers)
 	const char *name;
 	json_t *peer;
 
-	overlay_api_set_raft_members(overlay->api, peers);
+	json_decref(overlay->raft_members);
+	overlay->raft_members = json_incref(peers);
 	json_object_foreach(peers, name, peer) {
 		const char *addresses = json_string_value(json_object_get(peer, "addresses"));
 		char seed[WEFT_NAME_MAX + 258];
@@ -219,7 +221,8 @@ static int attach(struct overlay *overlay)
 	if (rc == 0)
 		rc = weft_state_service_open(overlay->node, overlay->worker, &state, &overlay->state);
 	if (rc == 0)
-		rc = overlay_api_open(overlay->node, overlay->worker, overlay->queries, &overlay->api);
+		rc = overlay_api_open(overlay->node, overlay->worker, overlay->queries, &overlay->raft_members,
+				      &overlay->api);
 	if (rc == 0 && (rc = cache_open(&overlay->cache, overlay->setup, overlay->node, overlay->worker)) < 0)
 		overlay_api_close(&overlay->api);
 	if (rc < 0) {
@@ -250,7 +253,9 @@ static void *run(void *argument)
 	sem_post(&overlay->started);
 	if (rc < 0)
 		return NULL;
-	readiness_start(&overlay->readiness, overlay->api, overlay->state, &overlay->bridge);
+	overlay->readiness.mesh = &overlay->mesh;
+	overlay->readiness.raft_members = &overlay->raft_members;
+	readiness_start(&overlay->readiness, overlay->worker, overlay->state, &overlay->bridge);
 	weft_worker_run(overlay->worker);
 	readiness_hand_over(&overlay->readiness, &overlay->cache);
 	leave(overlay);
@@ -402,6 +407,7 @@ static void free_overlay(struct overlay *overlay)
 {
 	adaptive_close();
 	queries_close(&overlay->queries);
+	json_decref(overlay->raft_members);
 	summary_fini(&overlay->summary);
 	overlay_seeds_fini(&overlay->seeds);
 	sem_destroy(&overlay->started);

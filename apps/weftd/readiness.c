@@ -17,17 +17,16 @@ enum { JOINING, CATCHING_UP, LEARNING_INTEREST, READY };
 
 static int catch_up(const struct readiness *readiness, bool is_serving)
 {
-	const struct overlay_api *api = readiness->api;
 	uint64_t peers[PEERS_MAX] = {0};
 	size_t count = 0;
 	const char *name;
 	json_t *member;
 
-	if (!is_serving || !api->mesh || !api->raft_members)
+	if (!is_serving || !*readiness->mesh || !*readiness->raft_members)
 		return weft_state_service_catch_up(readiness->state, NULL, 0);
-	json_object_foreach(api->raft_members, name, member)
+	json_object_foreach(*readiness->raft_members, name, member)
 		if (count < PEERS_MAX && json_is_true(json_object_get(member, "has_overlay")) &&
-		    weft_mesh_link_error(api->mesh, weft_overlay_id(name)) != -WEFT_ENOENT)
+		    weft_mesh_link_error(*readiness->mesh, weft_overlay_id(name)) != -WEFT_ENOENT)
 			peers[count++] = weft_overlay_id(name);
 	return weft_state_service_catch_up(readiness->state, peers, count);
 }
@@ -35,7 +34,7 @@ static int catch_up(const struct readiness *readiness, bool is_serving)
 static void poll_services(struct weft_timer *timer, void *user)
 {
 	struct readiness *readiness = user;
-	struct weft_worker *worker = readiness->api->worker;
+	struct weft_worker *worker = readiness->worker;
 	uint64_t now_ns = weft_worker_now(worker);
 	bool is_serving = atomic_load_explicit(&readiness->is_serving, memory_order_relaxed);
 	bool lacks_interest = *readiness->bridge && weft_topic_bridge_catch_up(*readiness->bridge) < 0;
@@ -60,15 +59,15 @@ static void poll_services(struct weft_timer *timer, void *user)
 		weft_timer_set(worker, timer, now_ns + (stage == JOINING ? IDLE_POLL_NS : POLL_NS));
 }
 
-void readiness_start(struct readiness *readiness, const struct overlay_api *api, struct weft_state_service *state,
+void readiness_start(struct readiness *readiness, struct weft_worker *worker, struct weft_state_service *state,
 		     struct weft_topic_bridge *const *bridge)
 {
 	readiness->bridge = bridge;
-	readiness->api = api;
+	readiness->worker = worker;
 	readiness->state = state;
-	readiness->alone_since_ns = weft_worker_renew_now(api->worker);
+	readiness->alone_since_ns = weft_worker_renew_now(worker);
 	weft_timer_init(&readiness->timer, poll_services, readiness);
-	weft_timer_set(api->worker, &readiness->timer, 0);
+	weft_timer_set(worker, &readiness->timer, 0);
 }
 
 const char *readiness_reason(struct readiness *readiness, bool is_serving)
@@ -88,7 +87,7 @@ static void run_briefly(struct weft_worker *worker)
 
 static void await_subscribers(const struct readiness *readiness)
 {
-	struct weft_worker *worker = readiness->api->worker;
+	struct weft_worker *worker = readiness->worker;
 	uint64_t end_ns = weft_worker_renew_now(worker) + SUBSCRIBERS_NS;
 
 	while ((*readiness->bridge && weft_topic_bridge_hand_over(*readiness->bridge) < 0) || events_hand_over() < 0) {
@@ -102,7 +101,7 @@ static void await_subscribers(const struct readiness *readiness)
 
 void readiness_hand_over(struct readiness *readiness, struct daemon_cache *cache)
 {
-	struct weft_worker *worker = readiness->api->worker;
+	struct weft_worker *worker = readiness->worker;
 	int rc;
 
 	weft_timer_cancel(worker, &readiness->timer);

@@ -7,14 +7,16 @@
 #define WEFTD_READINESS_H
 
 #include "cache.h"
-#include "overlay_api.h"
 
+#include <jansson.h>
 #include <weft/state_service.h>
 #include <weft/topic.h>
 
 /* All zero is not ready. */
 struct readiness {
-	const struct overlay_api *api;
+	struct weft_worker *worker;
+	struct weft_mesh *const *mesh;
+	json_t *const *raft_members;
 	struct weft_state_service *state;
 	struct weft_topic_bridge *const *bridge; /* which is NULL without a mesh */
 	struct weft_timer timer;
@@ -25,7 +27,7 @@ struct readiness {
 };
 
 /* Keeps its arguments. */
-void readiness_start(struct readiness *readiness, const struct overlay_api *api, struct weft_state_service *state,
+void readiness_start(struct readiness *readiness, struct weft_worker *worker, struct weft_state_service *state,
 		     struct weft_topic_bridge *const *bridge);
 /* Why it is not ready, as a static string; NULL once it is. On the runner, after each turn. */
 const char *readiness_reason(struct readiness *readiness, bool is_serving);

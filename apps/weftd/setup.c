@@ -403,6 +403,14 @@ static int fill_overlay(struct setup *setup)
 	return 0;
 }
 
+static void fill_control(struct setup *setup)
+{
+	weft_control_opts_init(&setup->control, sizeof setup->control);
+	setup->control.cluster = setup->member.cluster;
+	setup->control.member = setup->node.name;
+	setup->control.runtime_dir = setup->node.runtime_dir;
+}
+
 int setup_init(struct setup *setup, const struct origins *origins)
 {
 	int rc;
@@ -423,6 +431,8 @@ int setup_init(struct setup *setup, const struct origins *origins)
 		rc = settings_read_rules(setup->settings, &setup->rules);
 	if (rc < 0)
 		setup_fini(setup);
+	else
+		fill_control(setup);
 	return rc;
 }
 

@@ -8,6 +8,7 @@
 #include "settings.h"
 
 #include <weft/address.h>
+#include <weft/control.h>
 #include <weft/member.h>
 
 #define WORKERS_MAX 16
@@ -31,7 +32,8 @@ struct setup {
 	struct settings *settings;
 	struct weft_member_opts member;
 	struct weft_node_opts node;
-	struct weft_value *rules; /* NULL: there are none, or the daemon has taken them */
+	struct weft_control_opts control; /* for a connection to this member */
+	struct weft_value *rules;         /* NULL: there are none, or the daemon has taken them */
 	struct share shares[WORKERS_MAX];
 	char devices[WORKERS_MAX][ITEM_BYTES];
 	unsigned int share_count, device_count;

@@ -90,16 +90,12 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
 endif()
 add_subdirectory(libfabric)
 
-weft_unit_test(query_ut fabric LABELS sequential SOURCES "${PROJECT_SOURCE_DIR}/apps/weftd/query.c"
-               "${PROJECT_SOURCE_DIR}/apps/weftd/query_io.c")
-pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
-target_include_directories(query_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd")
-target_link_libraries(query_ut PRIVATE PkgConfig::JANSSON)
-
 weft_unit_test(churn_ut none)
 target_sources(churn_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd/churn.c")
-target_link_libraries(churn_ut PRIVATE weftd_overview)
+target_include_directories(churn_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd")
+target_link_libraries(churn_ut PRIVATE weft_daemon)
 
 weft_unit_test(config_event_ut none)
 target_sources(config_event_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd/config_event.c")
-target_link_libraries(config_event_ut PRIVATE weftd_overview)
+target_include_directories(config_event_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd")
+target_link_libraries(config_event_ut PRIVATE weft_daemon)

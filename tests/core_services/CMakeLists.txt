@@ -13,5 +13,6 @@ foreach(part raft storage value view state config registry guard cluster mirror 
 endforeach()
 
 add_subdirectory(adaptive)
+add_subdirectory(daemon)
 add_subdirectory(supervisor)
 weft_unit_test(opts_ut core_services)

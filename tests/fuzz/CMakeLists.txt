@@ -53,9 +53,8 @@ pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 weft_fuzzer(pmi_server base SOURCES "${PROJECT_SOURCE_DIR}/apps/weft/run/pmi_server.c")
 target_include_directories(pmi_server_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/apps/weft")
 target_link_libraries(pmi_server_fuzz PRIVATE PkgConfig::JANSSON)
-weft_fuzzer(query base SOURCES "${PROJECT_SOURCE_DIR}/apps/weftd/query.c")
-target_include_directories(query_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd" "${PROJECT_SOURCE_DIR}/numa/include"
-                           "${PROJECT_SOURCE_DIR}/drivers/include" "${PROJECT_SOURCE_DIR}/fabric/include")
+weft_fuzzer(query base SOURCES "${PROJECT_SOURCE_DIR}/core_services/daemon/query/query.c")
+target_include_directories(query_fuzz PRIVATE "$<TARGET_PROPERTY:weft_daemon,INCLUDE_DIRECTORIES>")
 target_link_libraries(query_fuzz PRIVATE PkgConfig::JANSSON)
 weft_fuzzer(perf_protocol numa SOURCES "${PROJECT_SOURCE_DIR}/apps/weft/perf/protocol.c")
 target_include_directories(perf_protocol_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/apps/weft" "${PROJECT_SOURCE_DIR}/apps/floor"
@@ -140,8 +139,8 @@ weft_fuzzer(scale_rule core_services SOURCES "${weftd}/adaptive/scale_rule.c")
 weft_fuzzer(topology_probe base SOURCES "${weftd}/adaptive/topology.c"
             "${PROJECT_SOURCE_DIR}/fabric/overlay/membership/topology.c" "${PROJECT_SOURCE_DIR}/fabric/overlay/names.c")
 target_link_libraries(topology_probe_fuzz PRIVATE weft_test_services)
-weft_fuzzer(crl_exchange base SOURCES "${weftd}/crls.c")
-target_include_directories(crl_exchange_fuzz PRIVATE "${weftd}" $<TARGET_PROPERTY:weft::weft,INTERFACE_INCLUDE_DIRECTORIES>)
+weft_fuzzer(crl_exchange base SOURCES "${PROJECT_SOURCE_DIR}/core_services/daemon/members/crls.c")
+target_include_directories(crl_exchange_fuzz PRIVATE "$<TARGET_PROPERTY:weft_daemon,INCLUDE_DIRECTORIES>")
 foreach(name scale_rule topology_probe)
   target_include_directories(${name}_fuzz PRIVATE "${weftd}" "${weftd}/adaptive" "${PROJECT_SOURCE_DIR}/fabric"
                              $<TARGET_PROPERTY:weft_control,INTERFACE_INCLUDE_DIRECTORIES>

@@ -5,7 +5,7 @@
  *
  * The input is records: flags, a message type, total and offset in bytes, a length, and a chunk of that length.
  */
-#include "crls.h"
+#include "daemon/members/crls.h"
 #include "fuzz.h"
 
 #include <endian.h>

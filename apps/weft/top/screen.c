@@ -3,12 +3,12 @@
 
 #include "common/command.h"
 #include "common/output.h"
-#include "overview/overview.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <weft_internal/overview.h>
 
 #define CELL_BYTES 160
 #define LINE_BYTES 1024

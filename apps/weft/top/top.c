@@ -4,7 +4,6 @@
  */
 #include "common/stream.h"
 #include "overlay/query.h"
-#include "overview/overview.h"
 #include "top/screen.h"
 
 #include <stdlib.h>
@@ -13,6 +12,7 @@
 #include <sys/utsname.h>
 #include <time.h>
 #include <unistd.h>
+#include <weft_internal/overview.h>
 
 #define SECOND_NS UINT64_C(1000000000)
 

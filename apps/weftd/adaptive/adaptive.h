@@ -6,12 +6,12 @@
 #ifndef WEFTD_ADAPTIVE_H
 #define WEFTD_ADAPTIVE_H
 
-#include "query.h"
 #include "setup.h"
 
 #include <weft/config.h>
 #include <weft/metrics_reader.h>
 #include <weft_internal/adaptive/policy.h>
+#include <weft_internal/query.h>
 
 #define ADAPTIVE_TIMEOUT_NS UINT64_C(2000000000) /* for a query, or a call on the control connection */
 

@@ -138,13 +138,8 @@ int adaptive_local_metrics(const char *match, struct weft_metrics **out)
 struct weft_control *adaptive_control(bool keep)
 {
 	struct weft_control *control = host.control;
-	struct weft_control_opts opts;
 
-	weft_control_opts_init(&opts, sizeof opts);
-	opts.cluster = host.setup->member.cluster;
-	opts.member = host.setup->node.name;
-	opts.runtime_dir = host.setup->node.runtime_dir;
-	if (!control && weft_control_open(&opts, adaptive_deadline(), &control) < 0)
+	if (!control && weft_control_open(&host.setup->control, adaptive_deadline(), &control) < 0)
 		return NULL;
 	pthread_mutex_lock(&host.lock);
 	host.control = control;

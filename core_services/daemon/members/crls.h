@@ -3,8 +3,8 @@
  * Spreads certificate revocation lists over the overlay. Raft would not do: the revoked host may lead, and the member that has
  * the CRL then cannot reach it. All of it belongs to the overlay's thread.
  */
-#ifndef WEFTD_CRLS_H
-#define WEFTD_CRLS_H
+#ifndef WEFT_DAEMON_CRLS_H
+#define WEFT_DAEMON_CRLS_H
 
 #include <weft/mesh.h>
 

@@ -2,13 +2,13 @@
 /*
  * weftd's cluster-wide query, on simulated nodes. An answer is a list of the names of the members that it covers.
  */
-#include "query.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
 #include <string.h>
 #include <weft/simulation.h>
+#include <weft_internal/query.h>
 
 #define MS UINT64_C(1000000)
 #define SECOND (1000 * MS)

@@ -3,11 +3,12 @@
  * The tree of a query. A member that is asked on behalf of others divides them into groups, and asks the first of each group on
  * behalf of the rest. If that one does not acknowledge, the rest is divided again, so a silent member hides nobody else.
  */
-#include "query_private.h"
+#include "daemon/query/query_private.h"
 
 #include <endian.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/assert.h>
 
 #define FANOUT_MAX 16
 #define TIMEOUT_DEFAULT_NS INT64_C(2000000000)
@@ -73,6 +74,7 @@ static bool ask(struct query *query, const json_t *ids, size_t first, size_t end
 	uint64_t now_ns = weft_worker_now(queries->worker), left_ns = query->deadline_ns - now_ns;
 	struct query_branch *branch = now_ns < query->deadline_ns ? malloc(sizeof *branch) : NULL;
 
+	WEFT_ASSERT(first < end && end <= json_array_size(ids));
 	if (!branch)
 		return false;
 	*branch = (struct query_branch){.member = id_at(ids, first),
@@ -141,6 +143,7 @@ static void finish(struct query *query)
 	struct queries *queries = query->queries;
 	json_t *answer, *result;
 
+	WEFT_ASSERT(queries->running_count > 0 && queries->mesh);
 	lose_branches(query);
 	if (query->awaits_self)
 		json_array_append_new(query->missing, id_json(queries->self));
@@ -167,6 +170,7 @@ void query_end_all(struct queries *queries)
 {
 	while (!weft_list_empty(&queries->running))
 		finish(WEFT_CONTAINER_OF(queries->running.next, struct query, link));
+	WEFT_ASSERT(queries->running_count == 0);
 }
 
 static bool is_complete(const struct query *query)
@@ -272,6 +276,7 @@ static int create(struct queries *queries, json_t *json, struct query **out)
 
 static void run(struct query *query, const json_t *below)
 {
+	WEFT_ASSERT(query->fanout >= 1 && query->fanout <= FANOUT_MAX);
 	spread(query, below, query->fanout);
 	schedule(query);
 	query_ask_self(query->queries, query->kind, query->request, query->tag);

@@ -9,8 +9,8 @@
  *     {"answer": ANY or null, "answered": COUNT, "missing": [NAME, ...]}
  * Only "op" and "kind" are required. "local" asks this member alone.
  */
-#ifndef WEFTD_QUERY_H
-#define WEFTD_QUERY_H
+#ifndef WEFT_INTERNAL_QUERY_H
+#define WEFT_INTERNAL_QUERY_H
 
 #include <jansson.h>
 #include <weft/mesh.h>
@@ -54,5 +54,16 @@ void queries_close(struct queries **queries);
  * -WEFT_ESTALE (no mesh), -WEFT_EBUSY (too many in progress), -WEFT_ENOMEM.
  */
 int query_start(struct queries *queries, json_t *query, query_done_fn *done, void *user);
+
+/*
+ * Adds the kind "metrics", and the daemon's own metric, which stays until the process ends. Keeps name. The request may have
+ * "match", "by" and "without", as in struct weft_metrics_query. The answer is a string, for weft_metrics_decode; each series has
+ * the label "host" unless that is dropped.
+ */
+int metrics_query_add(struct queries *queries, const char *name);
+
+struct host_summary;
+/* Adds the kind behind `weft top` and the page. Keeps summary, which is to be finished after the queries have closed. */
+void summary_query_add(struct queries *queries, struct host_summary *summary, const char *member);
 
 #endif

@@ -2,11 +2,10 @@
 /*
  * A host's summary. Each host works out its own rates, so that no viewer needs its raw counters or a common clock.
  */
-#include "overview.h"
-
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
+#include <weft_internal/overview.h>
 
 #define INTERVAL_MIN_SECONDS 0.5 /* a second viewer gets the same sample */
 #define INTERVAL_MAX_SECONDS 60  /* an older sample says nothing about now */

@@ -2,11 +2,12 @@
 /*
  * The member table and its changes. All readers share one ring of changes, and one that falls behind it gets a snapshot.
  */
-#include "overlay_api.h"
+#include "daemon/members/api.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/assert.h>
 #include <weft/hash.h>
 #include <weft/log.h>
 
@@ -105,6 +106,7 @@ static json_t *snapshot(const struct overlay_api *api)
 {
 	json_t *members = json_array();
 
+	WEFT_ASSERT(api->mesh);
 	weft_mesh_members(api->mesh, append_member, members);
 	return members;
 }
@@ -156,7 +158,7 @@ int feed_members(struct overlay_api *api, struct weft_rx *rx, json_t *request, j
 
 	(void)rx;
 	(void)request;
-	json_object_foreach(api->raft_members, name, raft)
+	json_object_foreach(*api->raft_members, name, raft)
 		add_raft_member(api, members, name, raft);
 	*reply = json_pack("{ss so}", "member", weft_node_name(api->node), "members", members);
 	return 0;

@@ -2,8 +2,6 @@
 /*
  * Collects the overview. Each source is read on its own, because some will fail just when the overview is needed.
  */
-#include "overview.h"
-
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,6 +11,7 @@
 #include <weft/raft.h>
 #include <weft/registry.h>
 #include <weft/switch.h>
+#include <weft_internal/overview.h>
 
 #define LOCAL_TIMEOUT_NS UINT64_C(2000000000) /* for what the local member answers by itself */
 #define SERVICES_MAX 1000

@@ -3,8 +3,8 @@
  * What `weft top` and weftd's page show, as one JSON object; weft-top(1) lists its fields. Each host turns its counters into a
  * summary, a cluster-wide query merges those, and the overview adds the control plane and names the problems.
  */
-#ifndef WEFTD_OVERVIEW_H
-#define WEFTD_OVERVIEW_H
+#ifndef WEFT_INTERNAL_OVERVIEW_H
+#define WEFT_INTERNAL_OVERVIEW_H
 
 #include <jansson.h>
 #include <weft/events.h>

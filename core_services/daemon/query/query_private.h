@@ -2,12 +2,11 @@
 /*
  * What the parts of the cluster-wide query share.
  */
-#ifndef WEFTD_QUERY_PRIVATE_H
-#define WEFTD_QUERY_PRIVATE_H
-
-#include "query.h"
+#ifndef WEFT_DAEMON_QUERY_PRIVATE_H
+#define WEFT_DAEMON_QUERY_PRIVATE_H
 
 #include <pthread.h>
+#include <weft_internal/query.h>
 
 #define QUERY_KINDS_MAX 12
 #define QUERIES_MAX 256 /* in progress on one member */
@@ -49,7 +48,7 @@ void query_on_message(const struct weft_overlay_message *message, void *user);
 void query_on_own_answer(struct queries *queries, uint64_t tag, json_t *answer);
 void query_end_all(struct queries *queries);
 
-/* query_io.c */
+/* io.c */
 /* Takes body, which may be NULL. A reply is sent in fragments. False: the member will not get it. */
 bool query_send(struct queries *queries, uint64_t member, enum query_message type, uint64_t tag, json_t *body);
 /* query_on_own_answer follows, at once or from a later turn. */

@@ -2,11 +2,10 @@
 /*
  * Answers and merges cluster-wide queries for metrics.
  */
-#include "metrics_query.h"
-
 #include <stdlib.h>
 #include <time.h>
 #include <weft/metrics_reader.h>
+#include <weft_internal/query.h>
 
 /* Takes the snapshot. NULL after an error. */
 static json_t *to_answer(struct weft_metrics *metrics, int error)

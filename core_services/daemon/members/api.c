@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "overlay_api.h"
+#include "daemon/members/api.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/assert.h>
 
 #define REQUEST_MAX_BYTES 4096
 
@@ -32,6 +33,7 @@ void overlay_api_finish(struct deferred *deferred, int status, json_t *reply)
 {
 	char *text = json_dumps(reply, JSON_COMPACT);
 
+	WEFT_ASSERT(status <= 0);
 	/* A requester that gets no reply times out. */
 	(void)weft_call_reply(deferred->call, status, text ?: "{}", status ? 0 : strlen(text ?: "{}"));
 	weft_list_remove(&deferred->link);
@@ -86,7 +88,7 @@ static void on_request(struct weft_rx *rx, void *user)
 }
 
 int overlay_api_open(struct weft_node *node, struct weft_worker *worker, struct queries *queries,
-		     struct overlay_api **out)
+		     json_t *const *raft_members, struct overlay_api **out)
 {
 	struct overlay_api *api = calloc(1, sizeof *api);
 	struct weft_channel_opts opts;
@@ -106,6 +108,7 @@ int overlay_api_open(struct weft_node *node, struct weft_worker *worker, struct 
 	api->worker = worker;
 	weft_list_init(&api->feed.readers);
 	api->queries = queries;
+	api->raft_members = raft_members;
 	weft_list_init(&api->program_queries);
 	weft_list_init(&api->pings);
 	weft_timer_init(&api->feed.timer, feed_wake_readers, api);
@@ -141,6 +144,7 @@ void overlay_api_attach(struct overlay_api *api, struct weft_mesh *mesh)
 						  .on_route = survey_on_route,
 						  .user = api};
 
+	WEFT_ASSERT(weft_worker_is_owner(api->worker) && !(mesh && api->mesh));
 	queries_attach(api->queries, api->worker, mesh, weft_node_name(api->node));
 	program_query_forget_all(api);
 	overlay_api_finish_all(&api->pings, -WEFT_ECLOSED);
@@ -154,16 +158,11 @@ void overlay_api_attach(struct overlay_api *api, struct weft_mesh *mesh)
 	crls_attach(&api->crls, api->node, api->worker, mesh);
 }
 
-void overlay_api_set_raft_members(struct overlay_api *api, json_t *members)
-{
-	json_decref(api->raft_members);
-	api->raft_members = json_incref(members);
-}
-
 void overlay_api_close(struct overlay_api **api)
 {
+	WEFT_ASSERT(!(*api)->mesh && weft_list_empty(&(*api)->feed.readers));
+	WEFT_ASSERT(weft_list_empty(&(*api)->pings) && weft_list_empty(&(*api)->program_queries));
 	weft_channel_close(&(*api)->channel);
-	json_decref((*api)->raft_members);
 	free(*api);
 	*api = NULL;
 }

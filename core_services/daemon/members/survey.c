@@ -3,7 +3,7 @@
  * How the overlay is: here, on the route to one member, and on all members. A survey is a broadcast that each member answers
  * with a report. The command repeats its request until the reports say what it waits for.
  */
-#include "overlay_api.h"
+#include "daemon/members/api.h"
 
 #include <stdlib.h>
 #include <string.h>

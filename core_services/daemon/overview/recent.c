@@ -2,12 +2,11 @@
 /*
  * The overview's latest events, errors, decisions and lost services.
  */
-#include "overview.h"
-
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/config.h>
+#include <weft_internal/overview.h>
 
 /* Each query asks every member, so they are rare; but not so rare that the idle links to those close in between. */
 #define INTERVAL_NS UINT64_C(3000000000)

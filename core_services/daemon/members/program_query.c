@@ -3,10 +3,11 @@
  * Queries of local programs. A deferred reply cannot be repeated when memory for it is still being mapped, so the program gets
  * -WEFT_EAGAIN, on which it repeats its request, until it has the result.
  */
-#include "overlay_api.h"
+#include "daemon/members/api.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/assert.h>
 
 #define RESULT_KEPT_NS UINT64_C(1000000000)
 
@@ -36,6 +37,7 @@ static void on_done(json_t *result, void *user)
 	struct program_query *query = user;
 	struct weft_worker *worker = query->api->worker;
 
+	WEFT_ASSERT(!query->is_done);
 	query->is_done = true;
 	query->result = json_dumps(result, JSON_COMPACT);
 	weft_timer_set(worker, &query->expiry, weft_worker_renew_now(worker) + RESULT_KEPT_NS);
@@ -88,6 +90,7 @@ void program_query_forget_all(struct overlay_api *api)
 	WEFT_LIST_FOR_EACH(at, &api->program_queries) {
 		struct program_query *query = WEFT_CONTAINER_OF(at, struct program_query, link);
 
+		WEFT_ASSERT(query->is_done); /* or on_done would still come */
 		forget(&query->expiry, query);
 	}
 }

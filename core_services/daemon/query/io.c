@@ -2,7 +2,7 @@
 /*
  * What queries run on: the mesh, with a queue for what its window has no room for, and a thread for slow answers.
  */
-#include "query_private.h"
+#include "daemon/query/query_private.h"
 
 #include <endian.h>
 #include <stdlib.h>
@@ -33,6 +33,7 @@ struct query_job {
 
 static void free_outgoing(struct queries *queries, struct query_outgoing *out)
 {
+	WEFT_ASSERT(out->sent_bytes <= out->len_bytes && out->len_bytes <= queries->outbox_bytes);
 	queries->outbox_bytes -= out->len_bytes;
 	weft_list_remove(&out->link);
 	free(out->text);
@@ -132,6 +133,7 @@ static void end_jobs(struct queries *queries, struct weft_list *jobs)
 	WEFT_LIST_FOR_EACH(at, jobs) {
 		struct query_job *job = WEFT_CONTAINER_OF(at, struct query_job, link);
 
+		WEFT_ASSERT(queries->background.job_count > 0);
 		query_on_own_answer(queries, job->tag, job->answer);
 		queries->background.job_count--;
 		json_decref(job->request);
@@ -219,7 +221,8 @@ int queries_open(struct queries **out)
 
 void queries_add_kind(struct queries *queries, const struct query_kind *kind)
 {
-	WEFT_ASSERT(queries->kind_count < QUERY_KINDS_MAX);
+	WEFT_ASSERT(queries->kind_count < QUERY_KINDS_MAX && !queries->worker);
+	WEFT_ASSERT(!queries_find_kind(queries, kind->name));
 	queries->kinds[queries->kind_count++] = *kind;
 }
 
@@ -266,6 +269,7 @@ void queries_close(struct queries **queries_ptr)
 		weft_work_cancel(queries->worker, &queries->background.collect);
 	end_jobs(queries, &queries->background.waiting);
 	end_jobs(queries, &queries->background.finished);
+	WEFT_ASSERT(queries->background.job_count == 0 && queries->outbox_bytes == 0);
 	free(queries);
 	*queries_ptr = NULL;
 }

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What programs and commands ask the overlay of their weftd (weft/members.h). Requests and replies are JSON.
- * All of it belongs to the overlay's thread.
+ * What the parts of weft_internal/overlay_api.h share.
  */
-#ifndef WEFTD_OVERLAY_API_H
-#define WEFTD_OVERLAY_API_H
+#ifndef WEFT_DAEMON_MEMBERS_API_H
+#define WEFT_DAEMON_MEMBERS_API_H
 
-#include "crls.h"
-#include "query.h"
+#include "daemon/members/crls.h"
 
 #include <weft/members.h>
 #include <weft/mesh.h>
 #include <weft/request.h>
+#include <weft_internal/overlay_api.h>
+#include <weft_internal/query.h>
 
 #define OVERLAY_API_SERVICE 0
 #define FEED_CHANGES_MAX 1024
@@ -22,7 +22,7 @@ struct overlay_api {
 	struct weft_worker *worker;
 	struct weft_channel *channel;
 	struct weft_mesh *mesh; /* NULL until the member has joined a cluster */
-	json_t *raft_members;   /* by name: addresses, has_overlay */
+	json_t *const *raft_members;
 
 	struct {
 		json_int_t epoch;    /* tells its sequence numbers from those of an earlier mesh */
@@ -54,13 +54,6 @@ struct deferred {
 	uint64_t cookie;
 };
 
-int overlay_api_open(struct weft_node *node, struct weft_worker *worker, struct queries *queries,
-		     struct overlay_api **out);
-/* Serves requests from this mesh; NULL before it is closed. */
-void overlay_api_attach(struct overlay_api *api, struct weft_mesh *mesh);
-void overlay_api_set_raft_members(struct overlay_api *api, json_t *members);
-void overlay_api_close(struct overlay_api **api);
-
 /* Returns REPLY_LATER or an error. */
 int overlay_api_defer(struct weft_rx *rx, struct weft_list *list, uint64_t cookie);
 /* Takes both. The reply must be small: a large one can fail for lack of memory, and is not retried. */
@@ -69,18 +62,18 @@ void overlay_api_finish_all(struct weft_list *list, int status);
 
 typedef int operation_fn(struct overlay_api *api, struct weft_rx *rx, json_t *request, json_t **reply);
 
-/* overlay_feed.c */
+/* feed.c */
 operation_fn feed_watch, feed_members;
 weft_overlay_member_fn feed_on_member;
 weft_timer_fn feed_wake_readers;
 void feed_reset(struct overlay_api *api);
 
-/* overlay_query.c */
+/* program_query.c */
 operation_fn program_query_poll;
 /* After the queries have ended. */
 void program_query_forget_all(struct overlay_api *api);
 
-/* overlay_survey.c */
+/* survey.c */
 operation_fn survey_status, survey_cluster, survey_ping;
 weft_overlay_message_fn survey_on_message;
 weft_overlay_route_fn survey_on_route;

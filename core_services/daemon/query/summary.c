@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "summary_query.h"
+#include <weft_internal/overview.h>
+#include <weft_internal/query.h>
 
 static void add_neighbour(const struct weft_overlay_member *member, void *neighbours)
 {

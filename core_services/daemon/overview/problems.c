@@ -2,11 +2,10 @@
 /*
  * What counts as a problem. docs/observe/monitoring.md lists the thresholds.
  */
-#include "overview.h"
-
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <weft_internal/overview.h>
 
 #define LOST_MIN 5 /* packets: a healthy link can lose a few while it opens */
 #define LOSS_WARNING 0.01

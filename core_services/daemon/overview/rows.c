@@ -2,10 +2,9 @@
 /*
  * Tables whose rows are JSON objects.
  */
-#include "overview.h"
-
 #include <stdlib.h>
 #include <string.h>
+#include <weft_internal/overview.h>
 
 #define TEXT_MAX_BYTES 300
 

@@ -3,22 +3,22 @@
  * Names go through an ordinary control connection to this member, so they work alike on voters and mirrors. A connection needs a
  * node and a thread, which start with the first use of a name. Jobs travel to that thread and back as work items.
  */
-#include "cache_names.h"
-
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/assert.h>
 #include <weft/config.h>
 #include <weft/os.h>
+#include <weft_internal/cache_names.h>
 
 #define NAMESPACE "weft.cache"
 #define TIMEOUT_NS UINT64_C(10000000000)
 #define LOCAL_TIMEOUT_NS UINT64_C(2000000000)
 
 struct cache_names {
-	const struct setup *setup;
+	struct weft_control_opts member;
 	struct weft_worker *worker;
 	struct weft_cache_holder **holder;
 	pthread_t thread;
@@ -244,18 +244,13 @@ static void stop(struct weft_work_item *item, unsigned int events)
 static void *run(void *argument)
 {
 	struct cache_names *names = argument;
-	struct weft_control_opts opts;
 	cpu_set_t cpus;
 	int rc;
 
 	pthread_setname_np(pthread_self(), "weft-names");
 	if (sched_getaffinity(getpid(), sizeof cpus, &cpus) == 0) /* the control cores, not the worker's */
 		sched_setaffinity(0, sizeof cpus, &cpus);
-	weft_control_opts_init(&opts, sizeof opts);
-	opts.cluster = names->setup->member.cluster;
-	opts.member = names->setup->node.name;
-	opts.runtime_dir = names->setup->node.runtime_dir;
-	rc = weft_control_open_async(&opts, &names->control);
+	rc = weft_control_open_async(&names->member, &names->control);
 	if (rc < 0)
 		snprintf(names->start_error, sizeof names->start_error, "%s", weft_last_error());
 	weft_work_post(names->worker, &names->started, 1);
@@ -364,14 +359,14 @@ static void list_names(void *user, weft_cache_name_fn *visit, void *visit_user, 
 
 const struct weft_cache_name_backend cache_names_backend = {sizeof cache_names_backend, get_name, set_name, list_names};
 
-int cache_names_open(const struct setup *setup, struct weft_worker *worker, struct weft_cache_holder **holder,
-		     struct cache_names **out)
+int cache_names_open(const struct weft_control_opts *member, struct weft_worker *worker,
+		     struct weft_cache_holder **holder, struct cache_names **out)
 {
 	struct cache_names *names = *out = malloc(sizeof *names);
 
 	if (!names)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the cache's names");
-	*names = (struct cache_names){.setup = setup,
+	*names = (struct cache_names){.member = *member,
 				      .worker = worker,
 				      .holder = holder,
 				      .started.run = on_started,
@@ -391,6 +386,7 @@ void cache_names_close(struct cache_names **handle)
 		return;
 	while (names->state == THREAD_STARTING)
 		weft_worker_turn(names->worker, WEFT_NEVER);
+	WEFT_ASSERT(weft_list_empty(&names->waiting));
 	if (names->state == THREAD_RUNNING) {
 		weft_work_post(weft_control_worker(names->control), &names->stop, 1);
 		pthread_join(names->thread, NULL);

@@ -3,7 +3,7 @@
  * A member offers the hash of its CRLs to its neighbours, often after a change. One that does not know the hash fetches the text, a chunk
  * per round trip. Lost messages need no handling: a stalled fetch gives way to the next offer.
  */
-#include "crls.h"
+#include "daemon/members/crls.h"
 
 #include <endian.h>
 #include <stdlib.h>
