@@ -4,17 +4,13 @@ add_library(weftd_settings STATIC rules.c settings.c settings_file.c settings_ht
 target_include_directories(weftd_settings INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}")
 target_link_libraries(weftd_settings PRIVATE weft::weft weft::control)
 
-add_executable(weftd main.c access.c access_keys.c cache.c config_event.c cores.c daemon.c dry_run.c events.c notify.c overlay.c
-               overlay_seeds.c readiness.c reload.c setup.c watch.c)
+file(GLOB services CONFIGURE_DEPENDS services/*/*.c)
+add_executable(weftd main.c access.c cores.c daemon.c dry_run.c notify.c overlay.c overlay_seeds.c reload.c service_table.c setup.c
+               watch.c ${services})
 set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 target_link_libraries(weftd PRIVATE weftd_settings weft::weft weft::cache weft::control weft::discovery weft::telemetry
-                      weft::coordination weft_daemon PkgConfig::JANSSON)
-
-# The policies.
-file(GLOB policies CONFIGURE_DEPENDS adaptive/*.c)
-target_sources(weftd PRIVATE ${policies})
-target_link_libraries(weftd PRIVATE weft_adaptive)
+                      weft::coordination weft_adaptive weft_daemon PkgConfig::JANSSON)
 
 pkg_check_modules(MICROHTTPD IMPORTED_TARGET libmicrohttpd>=0.9.71)
 if(MICROHTTPD_FOUND)

@@ -4,7 +4,7 @@
  */
 #include "daemon.h"
 
-#include "access_keys.h"
+#include "services/access/access_keys.h"
 #include "watch.h"
 
 #include <errno.h>

@@ -7,10 +7,10 @@
 
 #include "access.h"
 #include "cores.h"
-#include "events.h"
 #include "http.h"
 #include "notify.h"
 #include "overlay.h"
+#include "services/events/events.h"
 
 #include <weft/discovery.h>
 

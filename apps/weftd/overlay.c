@@ -4,12 +4,8 @@
  */
 #include "overlay.h"
 
-#include "access_keys.h"
-#include "adaptive/host.h"
-#include "cache.h"
-#include "events.h"
 #include "overlay_seeds.h"
-#include "readiness.h"
+#include "service_table.h"
 
 #include <semaphore.h>
 #include <stdio.h>
@@ -18,12 +14,9 @@
 #include <weft/config.h>
 #include <weft/hash.h>
 #include <weft/log.h>
+#include <weft/members.h>
 #include <weft/os.h>
 #include <weft/problem.h>
-#include <weft/state_service.h>
-#include <weft/topic.h>
-#include <weft_internal/overlay_api.h>
-#include <weft_internal/overview.h>
 
 #define POLL_NS UINT64_C(100000000)
 #define ADMISSION_WAIT_NS UINT64_C(5000000000)
@@ -33,84 +26,48 @@
 #define LINK_IDLE_NS UINT64_C(5000000000)
 
 struct overlay {
+	struct service_context context;
+
 	/* Constant while the thread runs. */
-	const struct setup *setup;
 	const struct cores *cores;
-	struct weft_node *node;
-	struct weft_worker *worker;
 	const char *address, *topology;
-	struct queries *queries;
+	struct service_table *services;
 	pthread_t thread;
 	sem_t started;
 	int start_error;
 	char start_message[512];
 
 	/* The runner's: what it has passed on. */
-	struct weft_member *member;
 	struct weft_timer poll;
-	struct weft_work_item stop, reauthorize;
+	struct weft_work_item stop, reload;
 	uint64_t group, peers_hash, topology_revision;
 	uint64_t start_ns; /* from when it runs even if the member does not serve */
 	bool is_leaving;
 
 	/* The thread's. */
-	struct weft_mesh *mesh;
-	json_t *raft_members;
-	struct overlay_api *api;
-	struct weft_topic_bridge *bridge;
-	struct weft_state_service *state;
 	struct overlay_seeds seeds;
-	struct daemon_cache cache;
-	struct host_summary summary;
-	struct readiness readiness;
 };
 
 /* ---- on the overlay's thread ---- */
 
 static void close_mesh(struct overlay *overlay)
 {
-	overlay_seeds_attach(&overlay->seeds, overlay->worker, NULL);
-	weft_topic_bridge_close(&overlay->bridge);
-	cache_attach(&overlay->cache, NULL);
-	weft_state_service_attach(overlay->state, NULL);
-	events_attach(NULL);
-	access_keys_attach(overlay->worker, NULL);
-	adaptive_attach_mesh(NULL, NULL, NULL);
-	overlay_api_attach(overlay->api, NULL);
-	weft_mesh_close(&overlay->mesh);
+	if (!overlay->context.mesh)
+		return;
+	overlay_seeds_attach(&overlay->seeds, overlay->context.worker, NULL);
+	service_table_detach(overlay->services);
+	weft_mesh_close(&overlay->context.mesh);
 }
 
-static void authorize_topics(struct weft_work_item *item, unsigned int events)
+static void reload(struct weft_work_item *item, unsigned int events)
 {
-	struct overlay *overlay = WEFT_CONTAINER_OF(item, struct overlay, reauthorize);
-	const struct weft_member_opts *member = &overlay->setup->member;
-
 	(void)events;
-	if (overlay->bridge)
-		weft_topic_bridge_authorize(overlay->bridge, member->authorize, member->authorize_user);
-}
-
-static void open_bridge(struct overlay *overlay)
-{
-	const struct setup *setup = overlay->setup;
-	struct weft_topics_opts opts;
-
-	weft_topics_opts_init(&opts, sizeof opts);
-	opts.cluster = setup->member.cluster;
-	opts.runtime_dir = setup->node.runtime_dir;
-	opts.allowed_uids = setup->node.allowed_uids;
-	opts.allowed_uid_count = setup->node.allowed_uid_count;
-	if (weft_topic_bridge_open(overlay->node, overlay->worker, overlay->mesh, &opts, &overlay->bridge) < 0) {
-		weft_log(WEFT_LOG_ERROR, "overlay", "topics stay on this host until a restart: %s", weft_last_error());
-		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "topics", WEFT_NEVER,
-				   "failed to start: %s; restart weftd", weft_last_error());
-	}
-	authorize_topics(&overlay->reauthorize, 0);
+	service_table_reload(WEFT_CONTAINER_OF(item, struct overlay, reload)->services);
 }
 
 static void apply_group(struct overlay *overlay, json_t *group)
 {
-	const struct setup *setup = overlay->setup;
+	const struct setup *setup = overlay->context.setup;
 	struct weft_mesh_opts opts;
 
 	close_mesh(overlay);
@@ -124,20 +81,14 @@ static void apply_group(struct overlay *overlay, json_t *group)
 	opts.zone = setup->member.zone;
 	opts.topology = overlay->topology;
 	opts.probe_interval_ns = setup->probe_interval_ns;
-	if (weft_mesh_open(overlay->node, overlay->worker, &opts, &overlay->mesh) < 0) {
+	if (weft_mesh_open(overlay->context.node, overlay->context.worker, &opts, &overlay->context.mesh) < 0) {
 		weft_log(WEFT_LOG_ERROR, "overlay", "no overlay until a restart: %s", weft_last_error());
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "overlay", WEFT_NEVER,
 				   "failed to start: %s; restart weftd", weft_last_error());
 		return;
 	}
-	access_keys_attach(overlay->worker, overlay->mesh);
-	overlay_api_attach(overlay->api, overlay->mesh);
-	open_bridge(overlay);
-	overlay_seeds_attach(&overlay->seeds, overlay->worker, overlay->mesh);
-	cache_attach(&overlay->cache, overlay->mesh);
-	events_attach(overlay->mesh);
-	adaptive_attach_mesh(overlay->worker, overlay->mesh, overlay->queries);
-	(void)weft_state_service_attach(overlay->state, overlay->mesh); /* its number is free in a new mesh */
+	service_table_attach(overlay->services);
+	overlay_seeds_attach(&overlay->seeds, overlay->context.worker, overlay->context.mesh);
 }
 
 static void apply_seed(struct overlay *overlay, json_t *seed)
@@ -150,8 +101,8 @@ static void apply_peers(struct overlay *overlay, json_t *peers)
 	const char *name;
 	json_t *peer;
 
-	json_decref(overlay->raft_members);
-	overlay->raft_members = json_incref(peers);
+	json_decref(overlay->context.raft_members);
+	overlay->context.raft_members = json_incref(peers);
 	json_object_foreach(peers, name, peer) {
 		const char *addresses = json_string_value(json_object_get(peer, "addresses"));
 		char seed[WEFT_NAME_MAX + 258];
@@ -173,7 +124,7 @@ static void apply_topology(struct overlay *overlay, json_t *change)
 	const char *topology = json_string_value(json_object_get(change, "topology"));
 	uint64_t revision = (uint64_t)json_integer_value(json_object_get(change, "revision"));
 
-	if (overlay->mesh && weft_mesh_switch(overlay->mesh, topology, revision) < 0)
+	if (overlay->context.mesh && weft_mesh_switch(overlay->context.mesh, topology, revision) < 0)
 		warn_of_topology(weft_last_error());
 }
 
@@ -198,50 +149,37 @@ static void run_update(struct weft_work_item *item, unsigned int events)
 static void stop(struct weft_work_item *item, unsigned int events)
 {
 	(void)events;
-	weft_worker_stop(WEFT_CONTAINER_OF(item, struct overlay, stop)->worker);
+	weft_worker_stop(WEFT_CONTAINER_OF(item, struct overlay, stop)->context.worker);
 }
 
 static int attach(struct overlay *overlay)
 {
 	const struct weft_plan_entry *place = overlay->cores->overlay;
 	const struct weft_attach_opts opts = {.size = sizeof opts,
-					      .idle = place ? place->idle : overlay->setup->node.idle,
+					      .idle = place ? place->idle : overlay->context.setup->node.idle,
 					      .link_idle_ns = LINK_IDLE_NS,
 					      .initial_memory_bytes = 1 << 20};
-	const struct weft_state_service_opts state = {sizeof state, access_authorize_local, events_emit,
-						      overlay->setup->member.authorize_user,
-						      overlay->setup->member.data_dir};
-	int rc = cores_bind_overlay(overlay->cores, overlay->setup);
+	int rc = cores_bind_overlay(overlay->cores, overlay->context.setup);
 
-	summary_query_add(overlay->queries, &overlay->summary, weft_node_name(overlay->node));
 	if (rc == 0)
-		rc = weft_attach_with(overlay->node, WEFT_MEMBERS_WORKER, &opts, &overlay->worker);
+		rc = weft_attach_with(overlay->context.node, WEFT_MEMBERS_WORKER, &opts, &overlay->context.worker);
 	if (rc == 0)
-		rc = events_open(overlay->setup, overlay->node, overlay->worker);
-	if (rc == 0)
-		rc = weft_state_service_open(overlay->node, overlay->worker, &state, &overlay->state);
-	if (rc == 0)
-		rc = overlay_api_open(overlay->node, overlay->worker, overlay->queries, &overlay->raft_members,
-				      &overlay->api);
-	if (rc == 0 && (rc = cache_open(&overlay->cache, overlay->setup, overlay->node, overlay->worker)) < 0)
-		overlay_api_close(&overlay->api);
+		rc = service_table_open(overlay->services);
 	if (rc < 0) {
 		snprintf(overlay->start_message, sizeof overlay->start_message, "%s", weft_last_error());
-		weft_state_service_close(&overlay->state);
-		events_close();
-		weft_detach(overlay->node, &overlay->worker);
+		service_table_close(overlay->services);
+		weft_detach(overlay->context.node, &overlay->context.worker);
 	}
 	return rc;
 }
 
 static void leave(struct overlay *overlay)
 {
-	uint64_t deadline_ns = weft_worker_renew_now(overlay->worker) + LEAVE_TIMEOUT_NS;
+	uint64_t deadline_ns = weft_worker_renew_now(overlay->context.worker) + LEAVE_TIMEOUT_NS;
 
-	weft_topic_bridge_close(&overlay->bridge);
-	while (overlay->mesh && weft_mesh_leave(overlay->mesh) == -WEFT_EAGAIN &&
-	       weft_worker_now(overlay->worker) < deadline_ns)
-		weft_worker_turn(overlay->worker, weft_worker_now(overlay->worker) + LEAVE_POLL_NS);
+	while (overlay->context.mesh && weft_mesh_leave(overlay->context.mesh) == -WEFT_EAGAIN &&
+	       weft_worker_now(overlay->context.worker) < deadline_ns)
+		weft_worker_turn(overlay->context.worker, weft_worker_now(overlay->context.worker) + LEAVE_POLL_NS);
 }
 
 static void *run(void *argument)
@@ -253,18 +191,11 @@ static void *run(void *argument)
 	sem_post(&overlay->started);
 	if (rc < 0)
 		return NULL;
-	overlay->readiness.mesh = &overlay->mesh;
-	overlay->readiness.raft_members = &overlay->raft_members;
-	readiness_start(&overlay->readiness, overlay->worker, overlay->state, &overlay->bridge);
-	weft_worker_run(overlay->worker);
-	readiness_hand_over(&overlay->readiness, &overlay->cache);
+	weft_worker_run(overlay->context.worker);
+	service_table_hand_over(overlay->services);
 	leave(overlay);
 	close_mesh(overlay);
-	queries_close(&overlay->queries);
-	weft_state_service_close(&overlay->state);
-	events_close();
-	cache_close(&overlay->cache);
-	overlay_api_close(&overlay->api);
+	service_table_close(overlay->services);
 	return NULL;
 }
 
@@ -280,7 +211,7 @@ static bool post(struct overlay *overlay, void (*apply)(struct overlay *, json_t
 		return false;
 	}
 	*update = (struct overlay_update){{.run = run_update}, overlay, apply, argument};
-	weft_work_post(overlay->worker, &update->item, 1);
+	weft_work_post(overlay->context.worker, &update->item, 1);
 	return true;
 }
 
@@ -299,11 +230,11 @@ static void update_peers(struct overlay *overlay)
 	uint64_t hash = 1; /* so that an empty list is passed on too */
 	json_t *peers;
 
-	weft_member_peers(overlay->member, hash_peer, &hash);
+	weft_member_peers(overlay->context.member, hash_peer, &hash);
 	if (hash == overlay->peers_hash)
 		return;
 	peers = json_object();
-	weft_member_peers(overlay->member, list_peer, peers);
+	weft_member_peers(overlay->context.member, list_peer, peers);
 	if (post(overlay, apply_peers, peers))
 		overlay->peers_hash = hash;
 }
@@ -313,7 +244,7 @@ static void update_topology(struct overlay *overlay)
 {
 	static char buffer[WEFT_OVERLAY_TOPOLOGY_MAX + 8];
 	struct weft_config_entry entry;
-	int rc = weft_member_config_get(overlay->member, WEFT_TOPOLOGY_NAMESPACE, WEFT_TOPOLOGY_PATH, buffer,
+	int rc = weft_member_config_get(overlay->context.member, WEFT_TOPOLOGY_NAMESPACE, WEFT_TOPOLOGY_PATH, buffer,
 					sizeof buffer, &entry);
 
 	if (rc == -WEFT_ETRUNCATED) /* its revision is unknown, and it is to be reported once */
@@ -334,9 +265,9 @@ static void update_topology(struct overlay *overlay)
 /* A new member is admitted first. Hosts that start together would otherwise compete with their own admission for CPU. */
 static bool may_start(struct overlay *overlay, uint64_t now_ns)
 {
-	if (!weft_member_group(overlay->member))
+	if (!weft_member_group(overlay->context.member))
 		overlay->start_ns = now_ns + ADMISSION_WAIT_NS;
-	return now_ns >= overlay->start_ns || weft_member_phase(overlay->member) == WEFT_MEMBER_SERVING;
+	return now_ns >= overlay->start_ns || weft_member_phase(overlay->context.member) == WEFT_MEMBER_SERVING;
 }
 
 void overlay_update(struct overlay *overlay)
@@ -346,13 +277,11 @@ void overlay_update(struct overlay *overlay)
 
 	if (!overlay || overlay->is_leaving)
 		return;
-	runner = weft_member_worker(overlay->member);
+	runner = weft_member_worker(overlay->context.member);
 	/* Aligned, to share a wake-up with the member's own timer. */
 	weft_timer_set(runner, &overlay->poll, (weft_worker_now(runner) / POLL_NS + 1) * POLL_NS);
-	events_observe(overlay->member, weft_node_name(overlay->node));
-	adaptive_update();
-	access_keys_follow(overlay->member, overlay->setup);
-	group = weft_member_is_removed(overlay->member) ? 0 : weft_member_group(overlay->member);
+	service_table_update(overlay->services);
+	group = weft_member_is_removed(overlay->context.member) ? 0 : weft_member_group(overlay->context.member);
 	if (may_start(overlay, weft_worker_now(runner)) && group != overlay->group &&
 	    post(overlay, apply_group, json_integer((json_int_t)group))) {
 		overlay->group = group;
@@ -376,39 +305,36 @@ void overlay_seed(struct overlay *overlay, const char *seed)
 		post(overlay, apply_seed, json_string(seed)); /* or when discovery repeats it */
 }
 
-void overlay_reauthorize(struct overlay *overlay)
+void overlay_reload(struct overlay *overlay)
 {
 	if (overlay && !overlay->is_leaving)
-		weft_work_post(overlay->worker, &overlay->reauthorize, 1);
+		weft_work_post(overlay->context.worker, &overlay->reload, 1);
 }
 
 const char *overlay_unready_reason(struct overlay *overlay, bool is_serving)
 {
-	return overlay ? readiness_reason(&overlay->readiness, is_serving) : NULL;
+	return overlay ? service_table_unready_reason(overlay->services, is_serving) : NULL;
 }
 
 bool overlay_has_handed_over(const struct overlay *overlay)
 {
-	return !overlay || readiness_has_handed_over(&overlay->readiness);
+	return !overlay || service_table_has_handed_over(overlay->services);
 }
 
 void overlay_leave(struct overlay *overlay)
 {
 	if (!overlay || overlay->is_leaving)
 		return;
-	events_observe(overlay->member, weft_node_name(overlay->node));
 	overlay->is_leaving = true;
-	adaptive_stop();
-	weft_timer_cancel(weft_member_worker(overlay->member), &overlay->poll);
-	weft_work_post(overlay->worker, &overlay->stop, 1);
+	service_table_stop(overlay->services);
+	weft_timer_cancel(weft_member_worker(overlay->context.member), &overlay->poll);
+	weft_work_post(overlay->context.worker, &overlay->stop, 1);
 }
 
 static void free_overlay(struct overlay *overlay)
 {
-	adaptive_close();
-	queries_close(&overlay->queries);
-	json_decref(overlay->raft_members);
-	summary_fini(&overlay->summary);
+	service_table_fini(&overlay->services);
+	json_decref(overlay->context.raft_members);
 	overlay_seeds_fini(&overlay->seeds);
 	sem_destroy(&overlay->started);
 	free(overlay);
@@ -421,22 +347,17 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 
 	if (!overlay)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the overlay");
-	*overlay = (struct overlay){.setup = setup,
+	*overlay = (struct overlay){.context = {.setup = setup, .node = weft_member_node(member), .member = member},
 				    .cores = cores,
-				    .node = weft_member_node(member),
 				    .address = weft_member_address(member),
 				    .topology = setup->settings->of[SETTING_TOPOLOGY].text,
-				    .member = member,
 				    .stop.run = stop,
-				    .reauthorize.run = authorize_topics};
+				    .reload.run = reload};
 	overlay->start_ns = weft_worker_renew_now(weft_member_worker(member)) + RESTART_WAIT_NS;
-	access_keys_follow(member, setup);
 	sem_init(&overlay->started, 0, 0);
 	weft_timer_init(&overlay->poll, on_poll, overlay);
-	overlay_seeds_init(&overlay->seeds, weft_node_incarnation(overlay->node));
-	rc = queries_open(&overlay->queries) ?: metrics_query_add(overlay->queries, weft_node_name(overlay->node));
-	if (rc == 0)
-		rc = adaptive_open(setup, member, overlay->queries);
+	overlay_seeds_init(&overlay->seeds, weft_node_incarnation(overlay->context.node));
+	rc = service_table_init(&overlay->context, &overlay->services);
 	if (rc == 0)
 		rc = weft_thread_start(run, overlay, 0, &overlay->thread);
 	while (rc == 0 && sem_wait(&overlay->started) < 0)
@@ -459,7 +380,7 @@ void overlay_close(struct overlay **overlay)
 		return;
 	overlay_leave(*overlay);
 	pthread_join((*overlay)->thread, NULL);
-	weft_detach((*overlay)->node, &(*overlay)->worker);
+	weft_detach((*overlay)->context.node, &(*overlay)->context.worker);
 	free_overlay(*overlay);
 	*overlay = NULL;
 }

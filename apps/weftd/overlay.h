@@ -16,10 +16,10 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 /* Copies. */
 void overlay_seed(struct overlay *overlay, const char *seed);
 /* The access rules have changed. */
-void overlay_reauthorize(struct overlay *overlay);
+void overlay_reload(struct overlay *overlay);
 /* Passes on what has changed in the member, without waiting for the next poll. */
 void overlay_update(struct overlay *overlay);
-/* As readiness_reason. */
+/* As service_table_unready_reason. */
 const char *overlay_unready_reason(struct overlay *overlay, bool is_serving);
 /* Begins to leave gracefully. */
 void overlay_leave(struct overlay *overlay);

@@ -26,7 +26,7 @@ static void apply_rules(struct daemon *daemon, struct setup *new)
 	    !access_replace(&daemon->access, &new->rules))
 		return;
 	weft_member_reauthorize(daemon->member);
-	overlay_reauthorize(daemon->overlay);
+	overlay_reload(daemon->overlay);
 	weft_log(WEFT_LOG_INFO, "weftd", "changed the access rules");
 }
 

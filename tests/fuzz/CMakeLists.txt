@@ -135,14 +135,14 @@ target_link_libraries(cache_transfer_fuzz PRIVATE weft_test_cache)
 weft_fuzzer(rollout core_services)
 target_link_libraries(rollout_fuzz PRIVATE weft_adaptive)
 set(weftd "${PROJECT_SOURCE_DIR}/apps/weftd")
-weft_fuzzer(scale_rule core_services SOURCES "${weftd}/adaptive/scale_rule.c")
-weft_fuzzer(topology_probe base SOURCES "${weftd}/adaptive/topology.c"
+weft_fuzzer(scale_rule core_services SOURCES "${weftd}/services/adaptive/scale_rule.c")
+weft_fuzzer(topology_probe base SOURCES "${weftd}/services/adaptive/topology.c"
             "${PROJECT_SOURCE_DIR}/fabric/overlay/membership/topology.c" "${PROJECT_SOURCE_DIR}/fabric/overlay/names.c")
 target_link_libraries(topology_probe_fuzz PRIVATE weft_test_services)
 weft_fuzzer(crl_exchange base SOURCES "${PROJECT_SOURCE_DIR}/core_services/daemon/members/crls.c")
 target_include_directories(crl_exchange_fuzz PRIVATE "$<TARGET_PROPERTY:weft_daemon,INCLUDE_DIRECTORIES>")
 foreach(name scale_rule topology_probe)
-  target_include_directories(${name}_fuzz PRIVATE "${weftd}" "${weftd}/adaptive" "${PROJECT_SOURCE_DIR}/fabric"
+  target_include_directories(${name}_fuzz PRIVATE "${weftd}" "${weftd}/services/adaptive" "${PROJECT_SOURCE_DIR}/fabric"
                              $<TARGET_PROPERTY:weft_control,INTERFACE_INCLUDE_DIRECTORIES>
                              $<TARGET_PROPERTY:weft::weft,INTERFACE_INCLUDE_DIRECTORIES>)
   target_link_libraries(${name}_fuzz PRIVATE weft_adaptive PkgConfig::JANSSON)

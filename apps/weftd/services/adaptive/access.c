@@ -2,8 +2,8 @@
 /*
  * The leader keeps the keys of access_keys.h up to date. A cluster without rules or removed hosts has none.
  */
-#include "access_keys.h"
 #include "adaptive.h"
+#include "services/access/access_keys.h"
 
 #include <stdio.h>
 #include <stdlib.h>

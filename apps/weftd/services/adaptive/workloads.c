@@ -3,8 +3,8 @@
  * Finds supervised services and work queues that need an operator. The leader does it, because the trouble may be that no
  * supervisor or worker runs. A cluster that has neither pays for two lookups.
  */
-#include "access_keys.h"
 #include "adaptive.h"
+#include "services/access/access_keys.h"
 
 #include <stdio.h>
 #include <stdlib.h>

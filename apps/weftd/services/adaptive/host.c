@@ -4,7 +4,8 @@
  */
 #include "host.h"
 
-#include "events.h"
+#include "service.h"
+#include "services/events/events.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -342,9 +343,10 @@ static void publish(const struct adaptive_inputs *inputs, bool is_stopping)
 	pthread_mutex_unlock(&host.lock);
 }
 
-void adaptive_update(void)
+/* Passes on changes of modes, leadership and quorum. */
+static void adaptive_update(struct weftd_service *service)
 {
-	uint64_t revision = weft_member_changes(host.member, 0, NULL, NULL);
+	uint64_t revision = weft_member_changes(service->context->member, 0, NULL, NULL);
 	struct adaptive_inputs inputs = host.inputs;
 
 	inputs.leader_term = weft_member_leader_term(host.member);
@@ -358,40 +360,59 @@ void adaptive_update(void)
 		publish(&inputs, host.is_stopping);
 }
 
-int adaptive_open(const struct setup *setup, struct weft_member *member, struct queries *queries)
+static int adaptive_init(struct weftd_service *service)
 {
-	int rc;
+	const struct service_context *context = service->context;
 
-	host.setup = setup;
-	host.member = member;
+	host.setup = context->setup;
+	host.member = context->member;
 	for (size_t i = 0; i < POLICY_COUNT; i++) {
 		struct query_kind kind;
 
 		if (!table[i].policy->query)
 			continue;
 		kind = *table[i].policy->query;
-		kind.user = kind.user ?: (void *)setup->node.name;
-		queries_add_kind(queries, &kind);
+		kind.user = kind.user ?: (void *)host.setup->node.name;
+		queries_add_kind(context->queries, &kind);
 	}
-	adaptive_attach_member(member);
-	adaptive_update();
-	rc = weft_thread_start(run, NULL, 0, &host.thread);
-	if (rc < 0)
-		host.member = NULL;
-	return rc;
+	adaptive_attach_member(host.member);
+	adaptive_update(service);
+	return weft_thread_start(run, NULL, 0, &host.thread);
 }
 
-void adaptive_stop(void)
+/* No tick starts after it. */
+static void adaptive_stop(struct weftd_service *service)
 {
+	(void)service;
 	publish(&host.inputs, true);
 	adaptive_attach_member(NULL);
 }
 
-void adaptive_close(void)
+static void adaptive_fini(struct weftd_service *service)
 {
-	if (!host.member)
-		return;
-	adaptive_stop();
+	adaptive_stop(service);
 	pthread_join(host.thread, NULL);
-	host.member = NULL;
 }
+
+/* ---- on the overlay's thread ---- */
+
+static int adaptive_attach(struct weftd_service *service)
+{
+	adaptive_attach_mesh(service->context->worker, service->context->mesh, service->context->queries);
+	return 0;
+}
+
+static void adaptive_detach(struct weftd_service *service)
+{
+	(void)service;
+	adaptive_attach_mesh(NULL, NULL, NULL);
+}
+
+const struct service_ops adaptive_service = {
+	.init = adaptive_init,
+	.attach = adaptive_attach,
+	.update = adaptive_update,
+	.stop = adaptive_stop,
+	.detach = adaptive_detach,
+	.fini = adaptive_fini,
+};

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "access_keys.h"
 
+#include "service.h"
+
 #include <stdlib.h>
 #include <string.h>
 #include <weft/config.h>
@@ -80,7 +82,7 @@ static void exclude(struct weft_work_item *item, unsigned int events)
 
 static struct weft_work_item exclusion = {.run = exclude};
 
-void access_keys_attach(struct weft_worker *worker, struct weft_mesh *mesh)
+static void set_mesh(struct weft_worker *worker, struct weft_mesh *mesh)
 {
 	pthread_mutex_lock(&excluded.lock);
 	weft_work_cancel(worker, &exclusion);
@@ -143,3 +145,33 @@ void access_keys_follow(struct weft_member *member, const struct setup *setup)
 	load_removed(member, setup->node.name);
 	check_self(member, setup->member.authorize_user);
 }
+
+static void update_access(struct weftd_service *service)
+{
+	access_keys_follow(service->context->member, service->context->setup);
+}
+
+static int init_access(struct weftd_service *service)
+{
+	update_access(service);
+	return 0;
+}
+
+/* Keeps the removed hosts out of the mesh. */
+static int attach_access(struct weftd_service *service)
+{
+	set_mesh(service->context->worker, service->context->mesh);
+	return 0;
+}
+
+static void detach_access(struct weftd_service *service)
+{
+	set_mesh(service->context->worker, NULL);
+}
+
+const struct service_ops access_service = {
+	.init = init_access,
+	.attach = attach_access,
+	.update = update_access,
+	.detach = detach_access,
+};

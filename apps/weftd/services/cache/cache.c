@@ -1,22 +1,36 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cache.h"
+/*
+ * The holder of this host's cache, and its transfers between hosts.
+ */
+#include "service.h"
 
 #include <stdlib.h>
+#include <weft/cache_cluster.h>
 #include <weft/log.h>
 #include <weft/members.h>
-#include <weft/problem.h>
+#include <weft_internal/cache_names.h>
 
 #define JOIN_TIMEOUT_NS UINT64_C(5000000000)
 #define HAND_OVER_POLL_NS UINT64_C(5000000)
 
-int cache_open(struct daemon_cache *cache, const struct setup *setup, struct weft_node *node,
-	       struct weft_worker *worker)
+struct daemon_cache {
+	struct weft_node *node;
+	struct weft_worker *worker;
+	struct cache_names *names;
+	struct weft_cache_holder *holder; /* NULL: the cache is off */
+	struct weft_cache_cluster *cluster;
+};
+
+static int cache_open(struct weftd_service *service)
 {
+	const struct setup *setup = service->context->setup;
+	struct weft_worker *worker = service->context->worker;
+	struct daemon_cache *cache = service->state;
 	const struct setting *of = setup->settings->of;
 	struct weft_cache_holder_opts opts;
 	int rc;
 
-	*cache = (struct daemon_cache){.node = node, .worker = worker};
+	*cache = (struct daemon_cache){.node = service->context->node, .worker = worker};
 	if (!of[SETTING_CACHE].number)
 		return 0;
 	rc = cache_names_open(&setup->control, worker, &cache->holder, &cache->names);
@@ -46,25 +60,23 @@ int cache_open(struct daemon_cache *cache, const struct setup *setup, struct wef
 	return 0;
 }
 
-void cache_attach(struct daemon_cache *cache, struct weft_mesh *mesh)
+static int cache_attach(struct weftd_service *service)
 {
-	weft_cache_cluster_close(&cache->cluster);
-	if (mesh && weft_cache_cluster_open(cache->node, cache->worker, WEFT_MEMBERS_WORKER, mesh, cache->holder,
-					    &cache->cluster) < 0) {
-		weft_log(WEFT_LOG_ERROR, "cache", "no transfers between hosts until a restart: %s", weft_last_error());
-		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "cache transfers", WEFT_NEVER,
-				   "failed to start: %s; restart weftd", weft_last_error());
-	}
+	struct daemon_cache *cache = service->state;
+
+	return weft_cache_cluster_open(cache->node, cache->worker, WEFT_MEMBERS_WORKER, service->context->mesh,
+				       cache->holder, &cache->cluster);
 }
 
-void cache_hand_over(struct daemon_cache *cache)
+static bool cache_hand_over(struct weftd_service *service)
 {
+	struct daemon_cache *cache = service->state;
 	struct weft_blob_id *named;
 	size_t count;
 	int rc = 0;
 
 	if (!cache->cluster || !weft_cache_cluster_drain(cache->cluster))
-		return;
+		return true;
 	if (cache_names_list_ids(cache->names, &named, &count) < 0)
 		weft_log(WEFT_LOG_WARN, "cache", "named blobs may be lost: %s", weft_last_error());
 	while (cache->cluster && (rc = weft_cache_cluster_hand_over(cache->cluster, named, count)) == -WEFT_EAGAIN)
@@ -72,10 +84,30 @@ void cache_hand_over(struct daemon_cache *cache)
 	if (rc < 0)
 		weft_log(WEFT_LOG_WARN, "cache", "blobs that only this host has are lost: %s", weft_last_error());
 	free(named);
+	return true;
 }
 
-void cache_close(struct daemon_cache *cache)
+static void cache_detach(struct weftd_service *service)
 {
+	struct daemon_cache *cache = service->state;
+
+	weft_cache_cluster_close(&cache->cluster);
+}
+
+static void cache_close(struct weftd_service *service)
+{
+	struct daemon_cache *cache = service->state;
+
 	cache_names_close(&cache->names);
 	weft_cache_holder_close(&cache->holder);
 }
+
+const struct service_ops cache_service = {
+	.state_bytes = sizeof(struct daemon_cache),
+	.open = cache_open,
+	.attach = cache_attach,
+	.attach_failure = {"cache", "no transfers between hosts", "cache transfers"},
+	.hand_over = cache_hand_over,
+	.detach = cache_detach,
+	.close = cache_close,
+};

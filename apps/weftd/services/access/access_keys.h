@@ -10,7 +10,6 @@
 
 #include <jansson.h>
 #include <weft/member.h>
-#include <weft/mesh.h>
 
 #define ACCESS_NAMESPACE "weft"
 #define ACCESS_RULES_PATH "access/certificates" /* the text of a rules file */
@@ -22,7 +21,5 @@
 json_t *access_keys_removed(const struct weft_member *member);
 /* Applies changes of the keys. Call it regularly, from before the services start. Thread: the runner. */
 void access_keys_follow(struct weft_member *member, const struct setup *setup);
-/* Keeps the removed hosts out of mesh, which is NULL before it is closed. Thread: the overlay's. */
-void access_keys_attach(struct weft_worker *worker, struct weft_mesh *mesh);
 
 #endif

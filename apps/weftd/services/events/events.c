@@ -2,6 +2,7 @@
 #include "events.h"
 
 #include "config_event.h"
+#include "service.h"
 
 #include <jansson.h>
 #include <pthread.h>
@@ -28,7 +29,7 @@ struct queued_event {
 	char data[]; /* of each event, with a zero byte */
 };
 
-static struct weft_event_service *service;
+static struct weft_event_service *store;
 static _Atomic enum weft_log_level printed_level; /* guards no other data, so relaxed */
 
 static void drain(struct weft_work_item *item, unsigned int events);
@@ -56,7 +57,7 @@ static void apply_rules(const struct queued_event *queued)
 	struct weft_value rules;
 	bool has_rules = weft_value_decode(queued->data, queued->len_bytes, &rules) == 0;
 
-	if (weft_event_service_set_rules(service, has_rules ? &rules : NULL) < 0) {
+	if (weft_event_service_set_rules(store, has_rules ? &rules : NULL) < 0) {
 		weft_log(WEFT_LOG_ERROR, "events", "the event rules are ignored: %s", weft_last_error());
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "events", "rules", WEFT_NEVER, "are ignored: %s",
 				   weft_last_error());
@@ -72,7 +73,7 @@ static void emit_all(const struct queued_event *queued)
 	for (size_t at = 0; at < queued->len_bytes; at += event.len_bytes + 1) {
 		event.data = queued->data + at;
 		event.len_bytes = strlen(queued->data + at);
-		weft_event_service_emit(service, &event);
+		weft_event_service_emit(store, &event);
 	}
 }
 
@@ -93,9 +94,9 @@ static void drain(struct weft_work_item *item, unsigned int events)
 		dropped = link ? 0 : queue.dropped;
 		queue.dropped -= dropped;
 		pthread_mutex_unlock(&queue.lock);
-		if (queued && service && !queued->type)
+		if (queued && store && !queued->type)
 			apply_rules(queued);
-		else if (queued && service)
+		else if (queued && store)
 			emit_all(queued);
 		free(queued);
 	} while (queued);
@@ -113,8 +114,18 @@ static void set_worker(struct weft_worker *worker)
 	pthread_mutex_unlock(&queue.lock);
 }
 
-int events_open(const struct setup *setup, struct weft_node *node, struct weft_worker *worker)
+static void events_close(struct weftd_service *service)
 {
+	(void)service;
+	set_worker(NULL);
+	drain(&queue.item, 0);
+	weft_event_service_close(&store);
+}
+
+static int events_open(struct weftd_service *service)
+{
+	const struct service_context *context = service->context;
+	const struct setup *setup = context->setup;
 	const struct setting *of = setup->settings->of;
 	const struct weft_event_service_opts opts = {.size = sizeof opts,
 						     .memory_bytes = of[SETTING_EVENT_MEMORY].number,
@@ -123,36 +134,37 @@ int events_open(const struct setup *setup, struct weft_node *node, struct weft_w
 						     .authorize_user = setup->member.authorize_user};
 	int rc;
 
-	set_worker(worker);
-	rc = weft_event_service_open(node, worker, &opts, &service);
+	set_worker(context->worker);
+	rc = weft_event_service_open(context->node, context->worker, &opts, &store);
 	if (rc == 0)
 		return 0;
-	events_close();
+	events_close(service);
 	return settings_blame(setup->settings,
 			      opts.dir && rc != -WEFT_ENOMEM ? SETTING_EVENT_DIR : SETTING_EVENT_MEMORY, rc);
 }
 
-void events_attach(struct weft_mesh *mesh)
+static int events_attach(struct weftd_service *service)
 {
-	(void)weft_event_service_attach(service, mesh); /* its number is free in a new mesh */
+	(void)weft_event_service_attach(store, service->context->mesh); /* its number is free in a new mesh */
+	return 0;
 }
 
-int events_hand_over(void)
+static void events_detach(struct weftd_service *service)
 {
-	return weft_event_service_hand_over(service);
+	(void)service;
+	(void)weft_event_service_attach(store, NULL);
+}
+
+static bool events_hand_over(struct weftd_service *service)
+{
+	(void)service;
+	return weft_event_service_hand_over(store) == 0;
 }
 
 void events_emit(const struct weft_event *event, void *user)
 {
 	(void)user;
-	weft_event_service_emit(service, event);
-}
-
-void events_close(void)
-{
-	set_worker(NULL);
-	drain(&queue.item, 0);
-	weft_event_service_close(&service);
+	weft_event_service_emit(store, event);
 }
 
 /* ---- on any thread ---- */
@@ -340,8 +352,11 @@ static void update_rules(const struct weft_member *member)
 	observed.rules_revision = entry.revision;
 }
 
-void events_observe(const struct weft_member *member, const char *name)
+/* Records what has happened in the member since the last call. */
+static void events_observe(struct weftd_service *service)
 {
+	const struct weft_member *member = service->context->member;
+	const char *name = weft_node_name(service->context->node);
 	static struct change_summary summary;
 	uint64_t previous_term = observed.term;
 
@@ -362,3 +377,14 @@ void events_observe(const struct weft_member *member, const char *name)
 		events_record("weft.member.started", name, json_pack("{ss}", "member", name));
 	}
 }
+
+const struct service_ops events_service = {
+	.open = events_open,
+	.attach = events_attach,
+	.update = events_observe,
+	.stop = events_observe,
+	.hand_over = events_hand_over,
+	.waits_for_subscribers = true,
+	.detach = events_detach,
+	.close = events_close,
+};

@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What a service of weftd implements (docs/internals/services.md). service_table.c lists the services.
+ */
+#ifndef WEFTD_SERVICE_H
+#define WEFTD_SERVICE_H
+
+#include "setup.h"
+
+#include <jansson.h>
+#include <weft/mesh.h>
+
+/* What catch_up returns while it can only wait for the member or for other hosts. Any other reason is shown instead. */
+extern const char service_joining[];
+
+/* What all services share. */
+struct service_context {
+	const struct setup *setup; /* a reload changes its settings: after open, read them only on the runner */
+	struct weft_node *node;
+	struct weft_member *member; /* the runner's */
+	struct queries *queries;    /* add kinds in init */
+
+	/* The overlay thread's. */
+	struct weft_worker *worker;
+	struct weft_mesh *mesh; /* from attach to detach */
+	json_t *raft_members;   /* "addresses" and "has_overlay" by name; NULL until they are known */
+};
+
+struct weftd_service {
+	struct service_context *context;
+	void *state; /* state_bytes, zeroed at first */
+};
+
+/* Each callback may be NULL. init, update, stop and fini run on the runner, and the others on the overlay's thread. */
+struct service_ops {
+	size_t state_bytes;
+
+	/* Before the overlay's thread starts. After an error weftd exits, without calling this service's fini. */
+	int (*init)(struct weftd_service *service);
+	/* Starts to serve this host. After an error weftd exits, without calling this service's close. */
+	int (*open)(struct weftd_service *service);
+	/* The member has joined a cluster, and there is a mesh. After an error weftd reports attach_failure and goes on. */
+	int (*attach)(struct weftd_service *service);
+	struct {
+		const char *component, *consequence; /* for the log */
+		const char *subject;                 /* of the problem */
+	} attach_failure;
+	/* Why weftd is not ready yet, as a static string, or NULL. Called until all services return NULL at once. */
+	const char *(*catch_up)(struct weftd_service *service, bool is_member_serving);
+
+	/* Every 100 ms, and when the member's phase changes. */
+	void (*update)(struct weftd_service *service);
+	/* A reload has changed the access rules. */
+	void (*reload)(struct weftd_service *service);
+
+	/* weftd begins to stop, and no update follows. */
+	void (*stop)(struct weftd_service *service);
+	/* Passes on what only this host has, and may turn the worker. Called between turns until it returns true. */
+	bool (*hand_over)(struct weftd_service *service);
+	bool waits_for_subscribers; /* in hand_over; all such services share one time limit */
+	/* All have handed over, and the mesh is about to tell the other hosts that it leaves. */
+	void (*leave)(struct weftd_service *service);
+	/* The mesh is about to close: weftd stops, or the member has left its cluster. Also follows a failed attach. */
+	void (*detach)(struct weftd_service *service);
+	void (*close)(struct weftd_service *service);
+	/* After the overlay's thread has ended. */
+	void (*fini)(struct weftd_service *service);
+};
+
+#endif

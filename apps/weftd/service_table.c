@@ -1,0 +1,212 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "service_table.h"
+
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <weft/assert.h>
+#include <weft/log.h>
+#include <weft/problem.h>
+
+/* They start in this order and stop in reverse, so each may use those before it. */
+#define SERVICES(X) \
+	X(access)   \
+	X(events)   \
+	X(queries)  \
+	X(members)  \
+	X(topics)   \
+	X(cache)    \
+	X(state)    \
+	X(adaptive)
+
+#define POLL_NS UINT64_C(5000000)
+#define JOINING_POLL_NS UINT64_C(50000000)
+#define SUBSCRIBERS_NS UINT64_C(5000000000) /* one may be stopped, or never catch up */
+
+#define DECLARE(name) extern const struct service_ops name##_service;
+#define ROW(name) &name##_service,
+SERVICES(DECLARE)
+static const struct service_ops *const ops[] = {SERVICES(ROW)};
+#define SERVICE_COUNT (sizeof ops / sizeof(void *))
+
+const char service_joining[] = "joining the overlay";
+
+struct service_table {
+	struct service_context *context;
+	struct weftd_service services[SERVICE_COUNT];
+	size_t init_count, open_count;
+	struct weft_timer readiness;
+
+	/* Between the two threads. They guard no other data, so relaxed. */
+	const char *_Atomic unready_reason;
+	_Atomic bool is_member_serving, has_handed_over;
+};
+
+#define CALL(table, index, callback) (ops[index]->callback ? ops[index]->callback(&(table)->services[index]) : (void)0)
+
+/* ---- on the overlay's thread ---- */
+
+static void poll_readiness(struct weft_timer *timer, void *user)
+{
+	struct service_table *table = user;
+	struct weft_worker *worker = table->context->worker;
+	bool is_serving = atomic_load_explicit(&table->is_member_serving, memory_order_relaxed);
+	const char *reason = is_serving ? NULL : service_joining;
+
+	for (size_t i = 0; i < SERVICE_COUNT; i++) {
+		const char *own = ops[i]->catch_up ? ops[i]->catch_up(&table->services[i], is_serving) : NULL;
+
+		if (own && (own != service_joining || !reason))
+			reason = own;
+	}
+	atomic_store_explicit(&table->unready_reason, reason, memory_order_relaxed);
+	if (reason)
+		weft_timer_set(worker, timer,
+			       weft_worker_now(worker) + (reason == service_joining ? JOINING_POLL_NS : POLL_NS));
+}
+
+int service_table_open(struct service_table *table)
+{
+	WEFT_ASSERT(table->init_count == SERVICE_COUNT && table->open_count == 0);
+	for (size_t i = 0; i < SERVICE_COUNT; table->open_count = ++i) {
+		int rc = ops[i]->open ? ops[i]->open(&table->services[i]) : 0;
+
+		if (rc < 0)
+			return rc;
+	}
+	weft_timer_set(table->context->worker, &table->readiness, 0);
+	return 0;
+}
+
+void service_table_attach(struct service_table *table)
+{
+	WEFT_ASSERT(table->open_count == SERVICE_COUNT && table->context->mesh);
+	for (size_t i = 0; i < SERVICE_COUNT; i++) {
+		if (!ops[i]->attach || ops[i]->attach(&table->services[i]) == 0)
+			continue;
+		WEFT_ASSERT(ops[i]->attach_failure.subject);
+		weft_log(WEFT_LOG_ERROR, ops[i]->attach_failure.component, "%s until a restart: %s",
+			 ops[i]->attach_failure.consequence, weft_last_error());
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", ops[i]->attach_failure.subject, WEFT_NEVER,
+				   "failed to start: %s; restart weftd", weft_last_error());
+	}
+}
+
+void service_table_reload(struct service_table *table)
+{
+	for (size_t i = 0; i < table->open_count; i++)
+		CALL(table, i, reload);
+}
+
+/* False: the deadline has come. */
+static bool await_hand_over(struct service_table *table, size_t index, uint64_t deadline_ns)
+{
+	struct weft_worker *worker = table->context->worker;
+
+	while (ops[index]->hand_over && !ops[index]->hand_over(&table->services[index])) {
+		if (weft_worker_now(worker) >= deadline_ns)
+			return false;
+		for (uint64_t end_ns = weft_worker_now(worker) + POLL_NS; weft_worker_renew_now(worker) < end_ns;)
+			weft_worker_turn(worker, end_ns);
+	}
+	return true;
+}
+
+void service_table_hand_over(struct service_table *table)
+{
+	struct weft_worker *worker = table->context->worker;
+	uint64_t deadline_ns = 0;
+	bool is_complete = true;
+
+	weft_timer_cancel(worker, &table->readiness);
+	for (size_t i = SERVICE_COUNT; i-- > 0;) {
+		if (ops[i]->waits_for_subscribers && !deadline_ns)
+			deadline_ns = weft_worker_renew_now(worker) + SUBSCRIBERS_NS;
+		is_complete &= await_hand_over(table, i, ops[i]->waits_for_subscribers ? deadline_ns : WEFT_NEVER);
+	}
+	if (!is_complete)
+		weft_log(WEFT_LOG_WARN, "weftd", "slow subscribers may miss the last messages or events");
+	atomic_store_explicit(&table->has_handed_over, true, memory_order_relaxed);
+	for (size_t i = SERVICE_COUNT; i-- > 0;)
+		CALL(table, i, leave);
+}
+
+void service_table_detach(struct service_table *table)
+{
+	WEFT_ASSERT(table->context->mesh);
+	for (size_t i = SERVICE_COUNT; i-- > 0;)
+		CALL(table, i, detach);
+}
+
+void service_table_close(struct service_table *table)
+{
+	WEFT_ASSERT(!table->context->mesh && !weft_timer_is_set(&table->readiness));
+	while (table->open_count) {
+		size_t i = --table->open_count;
+
+		CALL(table, i, close);
+	}
+}
+
+/* ---- on the runner ---- */
+
+int service_table_init(struct service_context *context, struct service_table **out)
+{
+	struct service_table *table = *out = calloc(1, sizeof *table);
+
+	if (!table)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the services");
+	table->context = context;
+	atomic_init(&table->unready_reason, service_joining);
+	weft_timer_init(&table->readiness, poll_readiness, table);
+	for (size_t i = 0; i < SERVICE_COUNT; table->init_count = ++i) {
+		struct weftd_service *service = &table->services[i];
+		int rc;
+
+		service->context = context;
+		if (ops[i]->state_bytes && !(service->state = calloc(1, ops[i]->state_bytes)))
+			return weft_set_error(WEFT_ENOMEM, "no memory for the services");
+		rc = ops[i]->init ? ops[i]->init(service) : 0;
+		if (rc < 0)
+			return rc;
+	}
+	return 0;
+}
+
+void service_table_update(struct service_table *table)
+{
+	for (size_t i = 0; i < SERVICE_COUNT; i++)
+		CALL(table, i, update);
+}
+
+void service_table_stop(struct service_table *table)
+{
+	for (size_t i = SERVICE_COUNT; i-- > 0;)
+		CALL(table, i, stop);
+}
+
+void service_table_fini(struct service_table **table_ptr)
+{
+	struct service_table *table = *table_ptr;
+
+	if (!table)
+		return;
+	WEFT_ASSERT(table->open_count == 0);
+	for (size_t i = SERVICE_COUNT; i-- > 0;) {
+		if (i < table->init_count)
+			CALL(table, i, fini);
+		free(table->services[i].state);
+	}
+	free(table);
+	*table_ptr = NULL;
+}
+
+const char *service_table_unready_reason(struct service_table *table, bool is_member_serving)
+{
+	atomic_store_explicit(&table->is_member_serving, is_member_serving, memory_order_relaxed);
+	return atomic_load_explicit(&table->unready_reason, memory_order_relaxed);
+}
+
+bool service_table_has_handed_over(const struct service_table *table)
+{
+	return atomic_load_explicit(&table->has_handed_over, memory_order_relaxed);
+}

@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The bridge that carries topics between hosts.
+ */
+#include "service.h"
+
+#include <weft/topic.h>
+
+struct daemon_topics {
+	struct weft_topic_bridge *bridge; /* NULL without a mesh */
+};
+
+static void authorize_topics(struct weftd_service *service)
+{
+	const struct weft_member_opts *member = &service->context->setup->member;
+	struct daemon_topics *topics = service->state;
+
+	if (topics->bridge)
+		weft_topic_bridge_authorize(topics->bridge, member->authorize, member->authorize_user);
+}
+
+static int open_bridge(struct weftd_service *service)
+{
+	const struct service_context *context = service->context;
+	const struct setup *setup = context->setup;
+	struct daemon_topics *topics = service->state;
+	struct weft_topics_opts opts;
+	int rc;
+
+	weft_topics_opts_init(&opts, sizeof opts);
+	opts.cluster = setup->member.cluster;
+	opts.runtime_dir = setup->node.runtime_dir;
+	opts.allowed_uids = setup->node.allowed_uids;
+	opts.allowed_uid_count = setup->node.allowed_uid_count;
+	rc = weft_topic_bridge_open(context->node, context->worker, context->mesh, &opts, &topics->bridge);
+	authorize_topics(service);
+	return rc;
+}
+
+static const char *catch_up_topics(struct weftd_service *service, bool is_member_serving)
+{
+	struct daemon_topics *topics = service->state;
+	bool lacks_interest = topics->bridge && weft_topic_bridge_catch_up(topics->bridge) < 0;
+
+	return is_member_serving && lacks_interest ? "catching up on topic subscriptions" : NULL;
+}
+
+static bool hand_over_topics(struct weftd_service *service)
+{
+	struct daemon_topics *topics = service->state;
+
+	return !topics->bridge || weft_topic_bridge_hand_over(topics->bridge) == 0;
+}
+
+static void close_bridge(struct weftd_service *service)
+{
+	struct daemon_topics *topics = service->state;
+
+	weft_topic_bridge_close(&topics->bridge);
+}
+
+const struct service_ops topics_service = {
+	.state_bytes = sizeof(struct daemon_topics),
+	.attach = open_bridge,
+	.attach_failure = {"overlay", "topics stay on this host", "topics"},
+	.catch_up = catch_up_topics,
+	.reload = authorize_topics,
+	.hand_over = hand_over_topics,
+	.waits_for_subscribers = true,
+	.leave = close_bridge,
+	.detach = close_bridge,
+};
