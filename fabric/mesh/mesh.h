@@ -11,10 +11,11 @@
 #include <weft/receive.h>
 #include <weft/trace.h>
 #include <weft_internal/hash_table.h>
+#include <weft_internal/mesh_services.h>
 #include <weft_internal/metrics.h>
 
 #define MESH_ADDRESSES_MAX 255
-#define MESH_TRACE_SERVICE 7
+#define MESH_SERVICE_SLOTS (WEFT_OVERLAY_SERVICES + WEFT__MESH_EXTENDED_COUNT)
 #define MESH_TRACESTATES 256
 
 struct weft_mesh {
@@ -24,7 +25,7 @@ struct weft_mesh {
 	uint32_t uid; /* of this process */
 	char worker_name[WEFT_NAME_MAX + 1];
 	struct weft_channel *channels[OVERLAY_CLASS_COUNT];
-	struct weft_mesh_service services[WEFT_OVERLAY_SERVICES];
+	struct weft_mesh_service services[MESH_SERVICE_SLOTS];
 	unsigned int callback_depth;
 	const struct weft_rx *rx; /* the frame that the overlay is handling, or NULL */
 
@@ -42,7 +43,7 @@ struct weft_mesh {
 	struct weft__overlay_metrics *metrics; /* NULL until it is sampled */
 
 	uint8_t inbound[OVERLAY_FRAME_MAX], outbound[OVERLAY_FRAME_MAX];
-	uint8_t traced[WEFT_OVERLAY_MESSAGE_MAX];
+	uint8_t traced[WEFT_OVERLAY_MESSAGE_MAX]; /* or a message of an extended service, with its prefix */
 	struct mesh_tracestate {
 		struct weft_trace_context context;
 		uint64_t missed;         /* reported with the tracestate, but meant for its message */
@@ -79,7 +80,7 @@ void weft__mesh_seeds_close(struct weft_mesh *mesh);
 /* Sends a message with its trace context, if it has one. to NULL: broadcasts it. */
 int weft__mesh_send(struct weft_mesh *mesh, const uint64_t *to, unsigned int service, const void *data,
 		    size_t len_bytes);
-/* Hands the content of a message of MESH_TRACE_SERVICE to deliver, within its context and span. */
+/* Hands the content of a message of WEFT__MESH_TRACE to deliver, within its context and span. */
 void weft__mesh_receive_traced(struct weft_mesh *mesh, struct weft_overlay_message message,
 			       weft_overlay_message_fn *deliver);
 weft_overlay_message_fn weft__mesh_on_relay;

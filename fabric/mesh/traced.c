@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A traced message travels as one of MESH_TRACE_SERVICE: its context, its own service's number, then its data. That
+ * A traced message travels as one of WEFT__MESH_TRACE: its context, its own service's number, then its data. That
  * format cannot grow, so a tracestate goes ahead as the data of STATE_SERVICE, which older members discard.
  */
 #include "mesh/mesh.h"
@@ -10,7 +10,6 @@
 
 #define STATE_SERVICE 0
 #define PREFIX_BYTES (TRACE_CONTEXT_BYTES + 1)
-#define FIRST_APPLICATION_SERVICE 8
 
 static const char *name_of(const struct weft_mesh *mesh, uint64_t id)
 {
@@ -36,7 +35,7 @@ static int send_state(struct weft_mesh *mesh, const uint64_t *to, const struct w
 	if (!len_bytes || id == mesh->tracestate_sent)
 		return 0;
 	mesh->traced[TRACE_CONTEXT_BYTES] = STATE_SERVICE;
-	rc = transmit(mesh, to, MESH_TRACE_SERVICE, mesh->traced, PREFIX_BYTES + len_bytes);
+	rc = transmit(mesh, to, WEFT__MESH_TRACE, mesh->traced, PREFIX_BYTES + len_bytes);
 	mesh->tracestate_sent = rc == 0 ? id : 0;
 	return rc;
 }
@@ -47,7 +46,7 @@ int weft__mesh_send(struct weft_mesh *mesh, const uint64_t *to, unsigned int ser
 	struct weft_span span;
 	int rc;
 
-	if (!weft__trace_is_on() || service < FIRST_APPLICATION_SERVICE ||
+	if (!weft__trace_is_on() || service < WEFT__MESH_FIRST_APPLICATION ||
 	    len_bytes > sizeof mesh->traced - PREFIX_BYTES || weft__trace_skip())
 		return transmit(mesh, to, service, data, len_bytes);
 	weft__span_begin(&span, NULL, WEFT_SPAN_PRODUCER, to ? "send" : "broadcast", "overlay",
@@ -59,7 +58,7 @@ int weft__mesh_send(struct weft_mesh *mesh, const uint64_t *to, unsigned int ser
 	mesh->traced[TRACE_CONTEXT_BYTES] = (uint8_t)service;
 	if (len_bytes)
 		memcpy(mesh->traced + PREFIX_BYTES, data, len_bytes);
-	rc = rc ?: transmit(mesh, to, MESH_TRACE_SERVICE, mesh->traced, PREFIX_BYTES + len_bytes);
+	rc = rc ?: transmit(mesh, to, WEFT__MESH_TRACE, mesh->traced, PREFIX_BYTES + len_bytes);
 	if (rc == -WEFT_EAGAIN)
 		return rc;
 	mesh->tracestate_sent = 0;
@@ -76,7 +75,7 @@ static bool unwrap(struct weft_overlay_message *message, struct weft_trace_conte
 	message->service = bytes[TRACE_CONTEXT_BYTES];
 	message->data = bytes + PREFIX_BYTES;
 	message->len_bytes -= PREFIX_BYTES;
-	return message->service >= FIRST_APPLICATION_SERVICE && message->service < WEFT_OVERLAY_SERVICES;
+	return message->service >= WEFT__MESH_FIRST_APPLICATION && message->service < WEFT_OVERLAY_SERVICES;
 }
 
 void weft__mesh_receive_traced(struct weft_mesh *mesh, struct weft_overlay_message message,
@@ -114,7 +113,7 @@ void weft__mesh_on_relay(const struct weft_overlay_message *message, void *user)
 	struct weft_trace_context parent;
 	struct weft_span span;
 
-	if (message->service != MESH_TRACE_SERVICE || !unwrap(&inner, &parent))
+	if (message->service != WEFT__MESH_TRACE || !unwrap(&inner, &parent))
 		return;
 	weft__span_begin(&span, &parent, WEFT_SPAN_INTERNAL, "relay", "overlay", name_of(user, message->origin));
 	weft__span_finish(&span, 0);

@@ -9,8 +9,9 @@
 #include <stdio.h>
 #include <weft/mesh.h>
 #include <weft/opts.h>
+#include <weft_internal/mesh_services.h>
 
-#define MESH_SERVICE 2
+#define MESH_SERVICE WEFT__MESH_TOPICS
 #define QUERIED_NEIGHBOURS 3
 #define QUERY_ALL_NS UINT64_C(500000000)
 #define QUERY_TIMEOUT_NS UINT64_C(3000000000) /* a host of version 0.1.0 without subscribers never replies */

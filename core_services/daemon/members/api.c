@@ -118,8 +118,6 @@ int overlay_api_open(struct weft_node *node, struct weft_worker *worker, struct 
 	return 0;
 }
 
-_Static_assert(CRLS_MESH_SERVICE == OVERLAY_API_SERVICE, "one callback receives both");
-
 static void on_message(const struct weft_overlay_message *message, void *user)
 {
 	struct overlay_api *api = user;
@@ -154,7 +152,7 @@ void overlay_api_attach(struct overlay_api *api, struct weft_mesh *mesh)
 	api->mesh = mesh;
 	if (!mesh)
 		return;
-	(void)weft_mesh_serve(mesh, OVERLAY_API_SERVICE, &service); /* free in a new mesh */
+	(void)weft_mesh_serve(mesh, WEFT__MESH_MEMBERS, &service); /* free in a new mesh */
 	crls_attach(&api->crls, api->node, api->worker, mesh);
 }
 

@@ -10,10 +10,10 @@
 #include <weft/members.h>
 #include <weft/mesh.h>
 #include <weft/request.h>
+#include <weft_internal/mesh_services.h>
 #include <weft_internal/overlay_api.h>
 #include <weft_internal/query.h>
 
-#define OVERLAY_API_SERVICE 0
 #define FEED_CHANGES_MAX 1024
 #define REPLY_LATER 1 /* beside 0 and errors, as the result of an operation */
 

@@ -36,7 +36,7 @@ static void send_message(struct crls *crls, uint64_t member, enum crl_message_ty
 	memcpy(message, &header, sizeof header);
 	if (chunk_bytes)
 		memcpy(message + sizeof header, of->text + offset_bytes, chunk_bytes);
-	(void)weft_mesh_send(crls->mesh, member, CRLS_MESH_SERVICE, message, sizeof header + chunk_bytes);
+	(void)weft_mesh_send(crls->mesh, member, WEFT__MESH_MEMBERS, message, sizeof header + chunk_bytes);
 }
 
 static void offer(const struct weft_overlay_member *member, void *user)

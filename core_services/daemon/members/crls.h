@@ -7,9 +7,8 @@
 #define WEFT_DAEMON_CRLS_H
 
 #include <weft/mesh.h>
+#include <weft_internal/mesh_services.h>
 
-#define CRLS_MESH_SERVICE \
-	0 /* shared with the survey, which ignores what is not JSON; all of weft's numbers are taken */
 #define CRLS_SEEN_MAX 16
 
 struct crl_text {

@@ -91,7 +91,7 @@ void survey_on_route(const struct weft_overlay_route *route, void *user)
 int survey_ping(struct overlay_api *api, struct weft_rx *rx, json_t *request, json_t **reply)
 {
 	const char *name = json_string_value(json_object_get(request, "member"));
-	int rc = name ? weft_mesh_ping(api->mesh, weft_overlay_id(name), OVERLAY_API_SERVICE, ++api->last_cookie)
+	int rc = name ? weft_mesh_ping(api->mesh, weft_overlay_id(name), WEFT__MESH_MEMBERS, ++api->last_cookie)
 		      : -WEFT_EINVAL;
 
 	if (rc != -WEFT_EUNREACHABLE)
@@ -122,9 +122,9 @@ static int send_json(const struct overlay_api *api, uint64_t member, json_t *mes
 	int rc = -WEFT_ENOMEM;
 
 	if (text && member)
-		rc = weft_mesh_send(api->mesh, member, OVERLAY_API_SERVICE, text, strlen(text));
+		rc = weft_mesh_send(api->mesh, member, WEFT__MESH_MEMBERS, text, strlen(text));
 	else if (text)
-		rc = weft_mesh_broadcast(api->mesh, OVERLAY_API_SERVICE, text, strlen(text));
+		rc = weft_mesh_broadcast(api->mesh, WEFT__MESH_MEMBERS, text, strlen(text));
 	json_decref(message);
 	free(text);
 	return rc;

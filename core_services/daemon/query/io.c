@@ -53,7 +53,7 @@ static int send_fragment(const struct queries *queries, struct query_outgoing *o
 	memcpy(message + 1, &tag, sizeof tag);
 	memcpy(message + 9, &offset, sizeof offset);
 	memcpy(message + QUERY_HEADER_BYTES, out->text + out->sent_bytes, len_bytes);
-	rc = weft_mesh_send(queries->mesh, out->member, QUERY_MESH_SERVICE, message, QUERY_HEADER_BYTES + len_bytes);
+	rc = weft_mesh_send(queries->mesh, out->member, WEFT__MESH_QUERIES, message, QUERY_HEADER_BYTES + len_bytes);
 	if (rc == 0)
 		out->sent_bytes += len_bytes;
 	return rc;
@@ -250,7 +250,7 @@ void queries_attach(struct queries *queries, struct weft_worker *worker, struct 
 	if (!queries->worker) /* once: the background thread reads it */
 		queries->worker = worker;
 	queries->self = weft_overlay_id(name);
-	(void)weft_mesh_serve(mesh, QUERY_MESH_SERVICE, &service); /* free in a new mesh */
+	(void)weft_mesh_serve(mesh, WEFT__MESH_QUERIES, &service); /* free in a new mesh */
 }
 
 void queries_close(struct queries **queries_ptr)

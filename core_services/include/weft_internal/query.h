@@ -15,8 +15,8 @@
 #include <jansson.h>
 #include <weft/mesh.h>
 #include <weft/receive.h>
+#include <weft_internal/mesh_services.h>
 
-#define QUERY_MESH_SERVICE 1
 #define QUERY_ANSWER_MAX_BYTES (12u << 20) /* as JSON; the members behind a larger answer count as missing */
 
 struct queries;

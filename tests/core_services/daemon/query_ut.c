@@ -174,7 +174,7 @@ static void a_silent_member_is_the_only_one_missing(void)
 	for (unsigned int i = 1; i < HOST_COUNT; i++) {
 		struct host *host = &world.hosts[i];
 
-		OK(weft_mesh_serve(host->mesh, QUERY_MESH_SERVICE, NULL));
+		OK(weft_mesh_serve(host->mesh, WEFT__MESH_QUERIES, NULL));
 		OK(start("{\"kind\": \"names\", \"timeout_ns\": 200000000}"));
 		expect_result(1U << i);
 		queries_attach(host->queries, host->worker, host->mesh, host->name);

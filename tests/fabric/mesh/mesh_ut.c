@@ -11,6 +11,7 @@
 #include <weft/simulation.h>
 #include <weft/trace.h>
 #include <weft/tracestate.h>
+#include <weft_internal/mesh_services.h>
 
 #define MS UINT64_C(1000000)
 #define SECOND (1000 * MS)
@@ -290,6 +291,54 @@ static void a_seed_without_an_overlay_is_rarely_tried(void)
 	close_world();
 }
 
+struct inbox {
+	unsigned int count, service;
+	size_t len_bytes;
+	char first;
+};
+
+static void keep_message(const struct weft_overlay_message *message, void *user)
+{
+	struct inbox *inbox = user;
+
+	*inbox = (struct inbox){inbox->count + 1, message->service, message->len_bytes, *(const char *)message->data};
+}
+
+static void serve_inbox(unsigned int host, unsigned int number, struct inbox *inbox)
+{
+	const struct weft_mesh_service service = {.size = sizeof service, .on_message = keep_message, .user = inbox};
+
+	OK(weft_mesh_serve(world.hosts[host].mesh, number, &service));
+}
+
+static void extended_services_reach_only_members_that_have_them(void)
+{
+	static const char data[WEFT__MESH_EXTENDED_MESSAGE_MAX + 1] = "x";
+	const unsigned int number = WEFT__MESH_FIRST_EXTENDED + WEFT__MESH_EXTENDED_COUNT - 1;
+	struct inbox extended = {0}, carrier = {0}, other = {0};
+	struct weft_overlay_stats stats;
+	struct weft_mesh *mesh;
+
+	open_world(3, "h0");
+	WITHIN(10 * SECOND, all_see(3));
+	mesh = world.hosts[0].mesh;
+	serve_inbox(1, number, &extended);
+	serve_inbox(1, number - 1, &other);
+	serve_inbox(2, WEFT__MESH_MEMBERS, &carrier);
+	OK(weft_mesh_send(mesh, weft_overlay_id("h1"), number, data, sizeof data - 1));
+	WITHIN(SECOND, extended.count == 1);
+	CU_ASSERT_TRUE(extended.service == number && extended.len_bytes == sizeof data - 1 && extended.first == 'x');
+	OK(weft_mesh_broadcast(mesh, number, "y", 1));
+	OK(weft_mesh_broadcast(mesh, WEFT__MESH_MEMBERS, "{}", 2));
+	WITHIN(SECOND, extended.count == 2 && carrier.first == '{');
+	CU_ASSERT_TRUE(extended.first == 'y' && carrier.count == 1 && other.count == 0);
+	weft_mesh_stats(world.hosts[2].mesh, &stats, sizeof stats);
+	CU_ASSERT_EQUAL(stats.malformed, 0);
+	CU_ASSERT_EQUAL(weft_mesh_broadcast(mesh, number, data, sizeof data), -WEFT_EMSGSIZE);
+	CU_ASSERT_EQUAL(weft_mesh_broadcast(mesh, number + 1, "", 0), -WEFT_EINVAL);
+	close_world();
+}
+
 static void wrong_calls_are_refused(void)
 {
 	static const char *const seeds[] = {"", "=udp:10.0.0.1:1", "a b", "a=nonsense", "nonsense:1"};
@@ -402,6 +451,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(links_that_are_not_used_are_closed),
 		SUITE_CASE(a_member_replies_on_the_link_that_it_was_reached_by),
 		SUITE_CASE(a_seed_without_an_overlay_is_rarely_tried),
+		SUITE_CASE(extended_services_reach_only_members_that_have_them),
 		SUITE_CASE(wrong_calls_are_refused),
 	};
 

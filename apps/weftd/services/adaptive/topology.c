@@ -9,8 +9,8 @@
 #include <string.h>
 #include <weft/members.h>
 #include <weft_internal/adaptive/topology.h>
+#include <weft_internal/mesh_services.h>
 
-#define PROBE_MESH_SERVICE 6
 #define OWNER_PATH POLICY_PREFIX "topology-choice" /* changed with the topology's key, if this policy sets that */
 #define IDLE_SENT_PER_S 50                         /* above the rate of heartbeats */
 
@@ -89,7 +89,7 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 		probe.probes++;
 		body.received_per_1000s = htole64((uint64_t)(take_received_rate() * 1000));
 		/* If it fails, the leader counts this member as missing. */
-		(void)weft_mesh_send(probe.mesh, message->origin, PROBE_MESH_SERVICE, &body, sizeof body);
+		(void)weft_mesh_send(probe.mesh, message->origin, WEFT__MESH_TOPOLOGY_PROBE, &body, sizeof body);
 	} else if (le64toh(body.sent_ns) == probe.sent_ns) {
 		weft_mesh_find(probe.mesh, message->origin, on_reply, &body);
 	}
@@ -101,7 +101,8 @@ static int attach(struct weft_mesh *mesh, void *user)
 
 	(void)user;
 	probe.mesh = mesh;
-	if (weft_mesh_serve(mesh, PROBE_MESH_SERVICE, &service) == 0) /* the mesh is new, and so are its counters */
+	if (weft_mesh_serve(mesh, WEFT__MESH_TOPOLOGY_PROBE, &service) ==
+	    0) /* the mesh is new, and so are its counters */
 		probe.probes = probe.received = probe.received_ns = probe.sent_messages = 0;
 	return 0;
 }
@@ -138,7 +139,8 @@ static int run_round(struct weft_mesh *mesh, void *user)
 	probe.sent_messages = stats.sent_messages;
 	if (member_count <= TOPOLOGY_MEMBERS_MAX && tick->context.mode != POLICY_OFF &&
 	    (strcmp(probe.current, TOPOLOGY_DEFAULT) == 0 ? is_useful : is_own))
-		(void)weft_mesh_broadcast(mesh, PROBE_MESH_SERVICE, &body, sizeof body); /* or the sample is empty */
+		(void)weft_mesh_broadcast(mesh, WEFT__MESH_TOPOLOGY_PROBE, &body,
+					  sizeof body); /* or the sample is empty */
 	return 0;
 }
 

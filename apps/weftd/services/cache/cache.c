@@ -9,6 +9,9 @@
 #include <weft/log.h>
 #include <weft/members.h>
 #include <weft_internal/cache_names.h>
+#include <weft_internal/mesh_services.h>
+
+_Static_assert(WEFT_CACHE_MESH_SERVICE == WEFT__MESH_CACHE, "the public number is the listed one");
 
 #define JOIN_TIMEOUT_NS UINT64_C(5000000000)
 #define HAND_OVER_POLL_NS UINT64_C(5000000)

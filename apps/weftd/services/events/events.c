@@ -14,6 +14,9 @@
 #include <weft/event_service.h>
 #include <weft/instance.h>
 #include <weft/problem.h>
+#include <weft_internal/mesh_services.h>
+
+_Static_assert(WEFT_EVENT_MESH_SERVICE == WEFT__MESH_EVENTS, "the public number is the listed one");
 
 #define QUEUED_MAX_BYTES (16u << 20)
 #define BATCH_BYTES (48u << 10)

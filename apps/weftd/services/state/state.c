@@ -8,6 +8,9 @@
 
 #include <weft/problem.h>
 #include <weft/state_service.h>
+#include <weft_internal/mesh_services.h>
+
+_Static_assert(WEFT_STATE_MESH_SERVICE == WEFT__MESH_STATE, "the public number is the listed one");
 
 #define ALONE_NS UINT64_C(10000000000) /* a single voter can serve while all other hosts are down */
 #define PEERS_MAX 128                  /* members of Raft */
