@@ -3,7 +3,7 @@
 # functions of the libraries below it, and so compiles in the file handling that replicated data shares with the Raft log.
 file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c ../crdt/*.c ../supervisor/*.c)
 add_library(weft_coordination_objects OBJECT ${sources} ../storage/directory.c ../storage/file.c ../storage/format.c
-            ../storage/jobs.c ../adaptive/rollout_codec.c)
+            ../storage/jobs.c ../adaptive/rollout_codec.c ../client/daemon_client.c)
 target_include_directories(weft_coordination_objects PRIVATE .. ../include)
 target_link_libraries(weft_coordination_objects PRIVATE weft_telemetry weft_control weft_fabric weft_drivers weft_numa weft_base
                       PkgConfig::TELEMETRY Threads::Threads m)

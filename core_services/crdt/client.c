@@ -6,28 +6,24 @@
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <weft/members.h>
-#include <weft/request.h>
 
 #define RETRY_NS CRDT_MS
 #define RECONNECT_NS (100 * CRDT_MS)
 #define WATCH_TIMEOUT_NS (10000 * CRDT_MS)
 
+const struct daemon_channel_spec weft__crdt_channel = {.name = "weft.state", .max_message_bytes = STATE_REPLY_MAX};
+
 struct weft_state {
-	struct weft_control *control;
-	struct weft_worker *worker;
-	struct weft_channel *channel;
-	struct weft_sender *sender;
-	bool has_no_channel; /* weftd has not opened it */
+	struct daemon_client daemon;
 	struct weft_list calls;
 };
 
 /* Also a single call, which has no on_change. */
 struct weft_state_watch {
 	struct weft_list link;
-	struct weft_state *state; /* NULL: closed, and freed when the request in flight ends */
+	struct weft_state *state;
 	struct weft_timer timer;
-	struct weft_op *op;
+	struct daemon_call *in_flight;
 	uint64_t deadline_ns;
 	int status; /* -WEFT_EAGAIN until the request has ended */
 	int reported;
@@ -81,7 +77,7 @@ static int decode_reply(struct weft_state_watch *call, const struct weft_rx *rx)
 
 static int explain(const struct weft_state *state, int status)
 {
-	if (status == -WEFT_ENOENT || (status == -WEFT_ETIMEDOUT && state->has_no_channel))
+	if (status == -WEFT_ENOENT || (status == -WEFT_ETIMEDOUT && state->daemon.has_no_channel))
 		return weft_set_error(
 			WEFT_ECONNREFUSED,
 			"weftd holds no replicated data: its setting overlay is off, or it needs an upgrade");
@@ -91,7 +87,7 @@ static int explain(const struct weft_state *state, int status)
 
 static void finish(struct weft_state_watch *call, int status)
 {
-	struct weft_worker *worker = call->state->worker;
+	struct weft_worker *worker = call->state->daemon.worker;
 
 	call->status = status;
 	if (status < 0)
@@ -103,44 +99,22 @@ static void on_reply(struct weft_rx *rx, int status, void *user)
 {
 	struct weft_state_watch *call = user;
 
-	call->op = NULL;
-	if (!call->state) {
-		free(call);
-		return;
-	}
 	if (status == -WEFT_EAGAIN && call->on_change)
-		call->deadline_ns = weft_worker_now(call->state->worker) + WATCH_TIMEOUT_NS;
+		call->deadline_ns = weft_worker_now(call->state->daemon.worker) + WATCH_TIMEOUT_NS;
 	finish(call, status < 0 ? explain(call->state, status) : decode_reply(call, rx));
-}
-
-static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
-{
-	(void)sender;
-	(void)cause;
-	((struct weft_state *)user)->has_no_channel = event == WEFT_SENDER_WAITING;
 }
 
 static int try_send(struct weft_state_watch *call)
 {
 	struct weft_state *state = call->state;
-	const struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_sender_event, .user = state};
-	const char *member = weft_control_member(state->control);
-	char peer[WEFT_NAME_MAX + sizeof "/" WEFT_MEMBERS_WORKER];
 	int rc;
 
-	if (weft_worker_now(state->worker) >= call->deadline_ns)
+	if (weft_worker_now(state->daemon.worker) >= call->deadline_ns)
 		return -WEFT_ETIMEDOUT;
-	if (!state->sender && !member)
-		return -WEFT_EAGAIN;
-	if (!state->sender) {
-		snprintf(peer, sizeof peer, "%s/" WEFT_MEMBERS_WORKER, member);
-		rc = weft_sender_open(state->worker, state->channel, peer, &opts, &state->sender);
-		if (rc < 0) /* a channel that another thread has opened takes a turn to arrive */
-			return rc == -WEFT_EINVAL ? -WEFT_EAGAIN : rc;
-	}
-	rc = weft_request(state->sender, call->request, call->len_bytes, call->deadline_ns, on_reply, call, &call->op);
+	rc = weft__daemon_call(&state->daemon, call->request, call->len_bytes, call->deadline_ns, on_reply, call,
+			       &call->in_flight);
 	if (rc < 0 && rc != -WEFT_EAGAIN)
-		weft_sender_close(&state->sender);
+		weft_sender_close(&state->daemon.sender);
 	/* weftd has died or exited, and nothing was sent. */
 	return rc == -WEFT_EPEERRESET || rc == -WEFT_ECLOSED ? -WEFT_EAGAIN : rc;
 }
@@ -150,13 +124,13 @@ static void deliver(struct weft_state_watch *watch)
 {
 	struct weft_state_list *list = watch->list;
 	int status = watch->status, reported = watch->reported;
-	uint64_t next_ns = weft_worker_now(watch->state->worker) + (status < 0 ? RECONNECT_NS : 0);
+	uint64_t next_ns = weft_worker_now(watch->state->daemon.worker) + (status < 0 ? RECONNECT_NS : 0);
 
 	watch->list = NULL;
 	watch->status = -WEFT_EAGAIN;
 	watch->reported = status;
 	watch->deadline_ns = next_ns + WATCH_TIMEOUT_NS;
-	weft_timer_set(watch->state->worker, &watch->timer, next_ns);
+	weft_timer_set(watch->state->daemon.worker, &watch->timer, next_ns);
 	if (status < 0) {
 		watch->request->known = 0;
 		weft_set_error(status, "%s", watch->error);
@@ -192,11 +166,12 @@ static struct weft_state_watch *start(struct weft_state *state, enum state_opera
 	item.key = item.key ?: "";
 	item.host = "";
 	item.type = item.type ?: WEFT_STATE_REGISTER;
-	if (weft_worker_forked(state->worker))
+	if (weft_worker_forked(state->daemon.worker))
 		*rc = weft_set_error(WEFT_EFORK, "%s: the handle belongs to the parent process", item.name);
 	else if (rule > WEFT_STATE_MAX)
 		*rc = weft_set_error(WEFT_EINVAL, "%s: %u is not a weft_state_rule", item.name, (unsigned int)rule);
-	else if (weft_worker_is_owner(state->worker) || (*rc = weft_worker_check_owner(state->worker, item.name)) == 0)
+	else if (weft_worker_is_owner(state->daemon.worker) ||
+		 (*rc = weft_worker_check_owner(state->daemon.worker, item.name)) == 0)
 		*rc = weft__crdt_encode(&item, &buffer);
 	if (*rc != 0)
 		return NULL;
@@ -223,18 +198,18 @@ static int run(struct weft_state *state, enum state_operation operation, enum we
 
 	if (!call)
 		return rc;
-	if (weft_worker_in_callback(state->worker)) {
+	if (weft_worker_in_callback(state->daemon.worker)) {
 		weft_state_watch_close(&call);
 		return weft_set_error(WEFT_EINVAL, "%s: a call cannot wait inside a callback", item.name);
 	}
 	call->deadline_ns = deadline_ns;
 	/* A program that has not turned its worker must still learn that weftd has restarted. */
-	for (int i = 0; i < 4 && weft_worker_poll(state->worker); i++)
+	for (int i = 0; i < 4 && weft_worker_poll(state->daemon.worker); i++)
 		continue;
-	weft_worker_renew_now(state->worker);
+	weft_worker_renew_now(state->daemon.worker);
 	on_timer(&call->timer, call);
 	while (call->status == -WEFT_EAGAIN)
-		weft_worker_turn(state->worker, WEFT_NEVER);
+		weft_worker_turn(state->daemon.worker, WEFT_NEVER);
 	rc = call->status < 0 ? weft_set_error(call->status, "%s", call->error) : 0;
 	if (rc == 0 && out) {
 		*out = call->list;
@@ -298,8 +273,8 @@ int weft_state_watch_open(struct weft_state *state, const char *pattern, enum we
 		return rc;
 	watch->on_change = on_change;
 	watch->user = user;
-	watch->deadline_ns = weft_worker_renew_now(state->worker) + WATCH_TIMEOUT_NS;
-	weft_timer_set(state->worker, &watch->timer, 0);
+	watch->deadline_ns = weft_worker_renew_now(state->daemon.worker) + WATCH_TIMEOUT_NS;
+	weft_timer_set(state->daemon.worker, &watch->timer, 0);
 	*out = watch;
 	return 0;
 }
@@ -309,16 +284,13 @@ void weft_state_watch_close(struct weft_state_watch **watch_ptr)
 	struct weft_state_watch *watch = *watch_ptr;
 
 	*watch_ptr = NULL;
-	if (!watch || weft_worker_forked(watch->state->worker))
+	if (!watch || weft_worker_forked(watch->state->daemon.worker))
 		return;
 	weft_list_remove(&watch->link);
-	weft_timer_cancel(watch->state->worker, &watch->timer);
+	weft_timer_cancel(watch->state->daemon.worker, &watch->timer);
 	free(watch->list);
-	watch->state = NULL;
-	if (watch->op)
-		weft_op_cancel(watch->op);
-	else
-		free(watch);
+	weft__daemon_cancel(&watch->in_flight);
+	free(watch);
 }
 
 int weft_state_open(struct weft_control *control, struct weft_state **out)
@@ -328,13 +300,14 @@ int weft_state_open(struct weft_control *control, struct weft_state **out)
 
 	if (!state)
 		return weft_set_error(WEFT_ENOMEM, "no memory for replicated data");
-	rc = weft__crdt_channel_get(weft_control_node(control), &state->channel);
+	state->daemon = (struct daemon_client){.node = weft_control_node(control),
+					       .worker = weft_control_worker(control),
+					       .control = control};
+	rc = weft__daemon_client_open(&state->daemon, &weft__crdt_channel);
 	if (rc < 0) {
 		free(state);
 		return rc;
 	}
-	state->control = control;
-	state->worker = weft_control_worker(control);
 	weft_list_init(&state->calls);
 	*out = state;
 	return 0;
@@ -342,12 +315,11 @@ int weft_state_open(struct weft_control *control, struct weft_state **out)
 
 void weft_state_close(struct weft_state **state)
 {
-	if (*state && !weft_worker_forked((*state)->worker)) {
+	if (*state && !weft_worker_forked((*state)->daemon.worker)) {
 		WEFT_LIST_FOR_EACH(at, &(*state)->calls)
 			weft_state_watch_close(
 				&(struct weft_state_watch *){WEFT_CONTAINER_OF(at, struct weft_state_watch, link)});
-		weft_sender_close(&(*state)->sender);
-		weft__crdt_channel_put((*state)->channel);
+		weft__daemon_client_close(&(*state)->daemon);
 		free(*state);
 	}
 	*state = NULL;

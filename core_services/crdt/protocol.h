@@ -7,7 +7,7 @@
 
 #include "crdt/record.h"
 
-#include <weft/channel.h>
+#include <weft_internal/daemon_client.h>
 
 #define STATE_REPLY_MAX (16u << 20)
 
@@ -31,8 +31,6 @@ struct state_reply {
 	uint64_t version;
 };
 
-/* A node can open a channel only once, so its handles share it. */
-int weft__crdt_channel_get(struct weft_node *node, struct weft_channel **out);
-void weft__crdt_channel_put(struct weft_channel *channel);
+extern const struct daemon_channel_spec weft__crdt_channel;
 
 #endif

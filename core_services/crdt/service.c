@@ -444,7 +444,7 @@ int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
 	weft_timer_init(&service->tick, on_tick, service);
 	weft_timer_init(&service->wake, on_wake, service);
 	rc = weft_opts_take(&service->opts, sizeof service->opts, opts, "weft_state_service_opts");
-	rc = rc ?: weft_random_system(&service->replica.id) ?: weft__crdt_channel_get(node, &service->channel);
+	rc = rc ?: weft_random_system(&service->replica.id) ?: weft__daemon_channel_get(node, &weft__crdt_channel, &service->channel);
 	for (size_t i = 0; rc == 0 && i < METRIC_COUNT; i++) {
 		metric.name = metric_names[i];
 		rc = weft_metric_open(&metric, &service->metrics[i]);
@@ -474,7 +474,7 @@ void weft_state_service_close(struct weft_state_service **service_ptr)
 		finish_waiter(WEFT_CONTAINER_OF(at, struct state_waiter, link));
 	if (service->channel) {
 		weft_channel_handle(service->channel, NULL, NULL);
-		weft__crdt_channel_put(service->channel);
+		weft__daemon_channel_put(service->channel);
 	}
 	weft_timer_cancel(service->worker, &service->tick);
 	weft_timer_cancel(service->worker, &service->wake);

@@ -4,15 +4,26 @@
  */
 #include "events/client.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
 #include <weft/hash.h>
-#include <weft/members.h>
 #include <weft/random.h>
 
 #define RECONNECT_NS (50 * EVENTS_MS)
 #define RECORD_OVERHEAD_BYTES 48 /* as documented; a record needs less */
+
+static void on_sender_event(struct daemon_client *daemon, enum weft_sender_event event, int cause)
+{
+	struct weft_events *events = WEFT_CONTAINER_OF(daemon, struct weft_events, daemon);
+
+	events->error = cause;
+	if (event != WEFT_SENDER_LOST && event != WEFT_SENDER_FAILED)
+		return;
+	events->has_lost |= events->is_unconfirmed;
+	events->is_unconfirmed = false;
+	events->connect_ns = weft_worker_now(events->daemon.worker) + RECONNECT_NS;
+	weft_sender_close(&events->daemon.sender);
+}
 
 int weft__events_open(struct weft_node *node, struct weft_worker *worker, struct weft_control *control,
 		      struct weft_events **out)
@@ -22,15 +33,14 @@ int weft__events_open(struct weft_node *node, struct weft_worker *worker, struct
 
 	if (!events)
 		return weft_set_error(WEFT_ENOMEM, "no memory for events");
-	rc = weft_random_system(&events->cookie) ?: weft__events_channel_get(node, &events->channel);
+	events->daemon =
+		(struct daemon_client){.node = node, .worker = worker, .control = control, .on_event = on_sender_event};
+	rc = weft_random_system(&events->cookie) ?: weft__daemon_client_open(&events->daemon, &weft__events_channel);
 	if (rc < 0) {
 		free(events);
 		return rc;
 	}
 	events->next_id = events->cookie;
-	events->control = control;
-	events->node = node;
-	events->worker = worker;
 	weft_list_init(&events->subscriptions);
 	*out = events;
 	return 0;
@@ -45,30 +55,14 @@ void weft_events_close(struct weft_events **events)
 {
 	if (!*events)
 		return;
-	if (!weft_worker_forked((*events)->worker)) {
+	if (!weft_worker_forked((*events)->daemon.worker)) {
 		WEFT_LIST_FOR_EACH(at, &(*events)->subscriptions)
 			weft_event_subscription_close(&(struct weft_event_subscription *){
 				WEFT_CONTAINER_OF(at, struct weft_event_subscription, link)});
-		weft_sender_close(&(*events)->sender);
-		weft__events_channel_put((*events)->channel);
+		weft__daemon_client_close(&(*events)->daemon);
 		free(*events);
 	}
 	*events = NULL;
-}
-
-static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
-{
-	struct weft_events *events = user;
-
-	(void)sender;
-	events->has_no_channel = event == WEFT_SENDER_WAITING;
-	events->error = cause;
-	if (event != WEFT_SENDER_LOST && event != WEFT_SENDER_FAILED)
-		return;
-	events->has_lost |= events->is_unconfirmed;
-	events->is_unconfirmed = false;
-	events->connect_ns = weft_worker_now(events->worker) + RECONNECT_NS;
-	weft_sender_close(&events->sender);
 }
 
 int weft__events_explain(const struct weft_events *events, int status)
@@ -77,7 +71,7 @@ int weft__events_explain(const struct weft_events *events, int status)
 		return weft_set_error(
 			status,
 			"the access rules do not allow reading these types of events: ask for a read grant on event:TYPE");
-	if (events->error == -WEFT_ENOENT || (events->has_no_channel && status == -WEFT_ETIMEDOUT))
+	if (events->error == -WEFT_ENOENT || (events->daemon.has_no_channel && status == -WEFT_ETIMEDOUT))
 		return weft_set_error(WEFT_ECONNREFUSED,
 				      "weftd stores no events: its setting overlay is off, or it needs an upgrade");
 	if (status == -WEFT_ETIMEDOUT)
@@ -88,95 +82,44 @@ int weft__events_explain(const struct weft_events *events, int status)
 /* 0: there is a sender, which may not be ready. */
 static int connect_sender(struct weft_events *events)
 {
-	const struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_sender_event, .user = events};
-	char peer[WEFT_NAME_MAX + sizeof "/" WEFT_MEMBERS_WORKER];
-	const char *member;
-	int rc;
+	bool is_due = events->daemon.sender || weft_worker_now(events->daemon.worker) >= events->connect_ns;
+	int rc = is_due ? weft__daemon_connect(&events->daemon) : -WEFT_EAGAIN;
 
-	if (events->sender)
-		return 0;
-	member = events->control ? weft_control_member(events->control) : weft_node_name(events->node);
-	if (!member || weft_worker_now(events->worker) < events->connect_ns)
-		return events->error == -WEFT_ENOENT ? weft__events_explain(events, events->error) : -WEFT_EAGAIN;
-	snprintf(peer, sizeof peer, "%s/" WEFT_MEMBERS_WORKER, member);
-	rc = weft_sender_open(events->worker, events->channel, peer, &opts, &events->sender);
-	return rc == -WEFT_EINVAL ? -WEFT_EAGAIN
-				  : rc; /* a channel that another thread has opened takes a turn to arrive */
+	return rc == -WEFT_EAGAIN && events->error == -WEFT_ENOENT ? weft__events_explain(events, events->error) : rc;
 }
 
 /* A sender that is lost is replaced after its event. */
 static int again_if_lost(const struct weft_events *events, int rc)
 {
-	return rc < 0 && weft_sender_status(events->sender) < 0 ? -WEFT_EAGAIN : rc;
+	return rc < 0 && weft_sender_status(events->daemon.sender) < 0 ? -WEFT_EAGAIN : rc;
 }
 
 int weft__events_check_waiting(const struct weft_events *events, const char *what)
 {
-	if (weft_worker_forked(events->worker))
+	if (weft_worker_forked(events->daemon.worker))
 		return weft_set_error(WEFT_EFORK, "%s: the handle belongs to the parent process", what);
-	if (weft_worker_in_callback(events->worker))
+	if (weft_worker_in_callback(events->daemon.worker))
 		return weft_set_error(WEFT_EINVAL, "%s cannot wait inside a callback", what);
-	return weft_worker_is_owner(events->worker) ? 0 : weft_worker_check_owner(events->worker, what);
+	return weft_worker_is_owner(events->daemon.worker) ? 0 : weft_worker_check_owner(events->daemon.worker, what);
 }
 
 /* One turn of a wait. -WEFT_EAGAIN: try again. */
 static int wait_turn(struct weft_events *events, uint64_t deadline_ns)
 {
-	uint64_t now_ns = weft_worker_renew_now(events->worker);
+	uint64_t now_ns = weft_worker_renew_now(events->daemon.worker);
 
 	if (now_ns >= deadline_ns)
 		return weft__events_explain(events, -WEFT_ETIMEDOUT);
-	weft_worker_turn(events->worker, MIN(deadline_ns, now_ns + EVENTS_MS));
+	weft_worker_turn(events->daemon.worker, MIN(deadline_ns, now_ns + EVENTS_MS));
 	return -WEFT_EAGAIN;
 }
 
-/* ---- requests ---- */
-
-struct events_call {
-	struct events_call **slot; /* NULL: cancelled */
-	struct weft_op *op;
-	weft_reply_fn *on_reply;
-	void *user;
-};
-
-static void on_call_reply(struct weft_rx *reply, int status, void *user)
-{
-	struct events_call call = *(struct events_call *)user;
-
-	free(user);
-	if (!call.slot)
-		return;
-	*call.slot = NULL;
-	call.on_reply(reply, status, call.user);
-}
-
 int weft__events_call(struct weft_events *events, const void *request, size_t len_bytes, uint64_t deadline_ns,
-		      weft_reply_fn *on_reply, void *user, struct events_call **slot)
+		      weft_reply_fn *on_reply, void *user, struct daemon_call **slot)
 {
-	struct events_call *call;
-	int rc = connect_sender(events);
-
-	if (rc < 0)
-		return rc;
-	call = malloc(sizeof *call);
-	if (!call)
-		return weft_set_error(WEFT_ENOMEM, "no memory for a request");
-	*call = (struct events_call){slot, NULL, on_reply, user};
-	rc = weft_request(events->sender, request, len_bytes, deadline_ns, on_call_reply, call, &call->op);
-	if (rc < 0)
-		free(call);
-	else
-		*slot = call;
-	return again_if_lost(events, rc);
-}
-
-void weft__events_cancel(struct events_call **slot)
-{
-	if (!*slot)
-		return;
-	(*slot)->slot = NULL;
-	weft_op_cancel((*slot)->op);
-	*slot = NULL;
+	return connect_sender(events)
+		       ?: again_if_lost(events, weft__daemon_call(&events->daemon, request, len_bytes, deadline_ns,
+								  on_reply, user, slot));
 }
 
 /* ---- emitting ---- */
@@ -217,7 +160,7 @@ static int try_emit(struct weft_events *events, const struct weft_event *batch, 
 	int rc = encode_batch(events, batch, count, now_ns, &len_bytes) ?: connect_sender(events);
 
 	if (rc == 0)
-		rc = again_if_lost(events, weft_send(events->sender, events->buffer, len_bytes));
+		rc = again_if_lost(events, weft_send(events->daemon.sender, events->buffer, len_bytes));
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? weft_set_error_static(rc, "weftd is not ready for more events") : rc;
 	events->is_unconfirmed = true;
@@ -237,7 +180,7 @@ int weft_events_emit(struct weft_events *events, const struct weft_event *batch,
 	/* A program that only emits must still learn that weftd has restarted. */
 	if (deadline_ns && now_ns - events->polled_ns > EVENTS_MS) {
 		events->polled_ns = now_ns;
-		for (int i = 0; i < 4 && weft_worker_poll(events->worker); i++)
+		for (int i = 0; i < 4 && weft_worker_poll(events->daemon.worker); i++)
 			continue;
 	}
 	/* Callbacks may emit during a turn, so each attempt encodes the batch anew. */
@@ -268,7 +211,7 @@ int weft_events_flush(struct weft_events *events, uint64_t deadline_ns)
 {
 	const struct events_header request = {EVENTS_VERSION, EVENTS_FLUSH, 0, events->cookie};
 	struct flush_result result = {-WEFT_EAGAIN, {0}};
-	struct events_call *call = NULL;
+	struct daemon_call *call = NULL;
 	int rc = weft__events_check_waiting(events, __func__) ?: -WEFT_EAGAIN;
 
 	while (rc == -WEFT_EAGAIN && !events->has_lost && (call || result.status == -WEFT_EAGAIN)) {
@@ -279,7 +222,7 @@ int weft_events_flush(struct weft_events *events, uint64_t deadline_ns)
 			rc = wait_turn(events, deadline_ns);
 	}
 	events->is_unconfirmed |= call != NULL;
-	weft__events_cancel(&call);
+	weft__daemon_cancel(&call);
 	if (rc != -WEFT_EAGAIN)
 		return rc;
 	if (events->has_lost || result.status < 0) {

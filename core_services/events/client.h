@@ -7,17 +7,10 @@
 
 #include "events/protocol.h"
 
-#include <weft/request.h>
-
 struct weft_events {
-	struct weft_control *control; /* NULL: its member is the node itself */
-	struct weft_node *node;
-	struct weft_worker *worker;
-	struct weft_channel *channel;
-	struct weft_sender *sender;
+	struct daemon_client daemon;
 	uint64_t connect_ns; /* the earliest next attempt */
 	int error;           /* why the last sender failed */
-	bool has_no_channel; /* weftd has not opened it */
 	bool is_unconfirmed; /* something was emitted on this sender since the last flush */
 	bool has_lost;       /* or on one that was lost */
 	uint64_t cookie, next_id, polled_ns;
@@ -32,13 +25,9 @@ int weft__events_check_waiting(const struct weft_events *events, const char *wha
 /* Sets the last error for an error of the local weftd, or for -WEFT_ETIMEDOUT. */
 int weft__events_explain(const struct weft_events *events, int status);
 
-/* A request in flight. */
-struct events_call;
-/* *slot is NULL again when on_reply runs. -WEFT_EAGAIN, and the errors of the connection. */
+/* As weft__daemon_call, but a lost connection is -WEFT_EAGAIN. */
 int weft__events_call(struct weft_events *events, const void *request, size_t len_bytes, uint64_t deadline_ns,
-		      weft_reply_fn *on_reply, void *user, struct events_call **slot);
-/* No callback comes. */
-void weft__events_cancel(struct events_call **slot);
+		      weft_reply_fn *on_reply, void *user, struct daemon_call **slot);
 
 /* How far a subscription has read one host. */
 struct host_reader {
@@ -51,7 +40,7 @@ struct host_reader {
 	bool is_listed, is_done;
 	int status;
 	uint64_t retry_ns, backoff_ns;
-	struct events_call *call;
+	struct daemon_call *call;
 };
 
 struct weft_event_subscription {
@@ -67,7 +56,7 @@ struct weft_event_subscription {
 	bool has_hosts;
 	uint64_t list_ns; /* when to ask for the hosts again */
 	uint64_t list_backoff_ns;
-	struct events_call *list_call;
+	struct daemon_call *list_call;
 	struct weft_timer timer;
 	int status; /* of the local weftd */
 	bool is_in_callback, is_closed;

@@ -15,8 +15,8 @@
 
 #include "events/record.h"
 
-#include <weft/channel.h>
 #include <weft/overlay.h>
+#include <weft_internal/daemon_client.h>
 
 #define EVENTS_VERSION 1
 #define EVENTS_PAGE_MAX WEFT_OVERLAY_MESSAGE_MAX
@@ -62,8 +62,6 @@ bool weft__events_read_decode(const void *data, size_t len_bytes, struct events_
 /* Checks a whole page, with its records, which must not change. */
 bool weft__events_page_is_valid(const struct events_page *page, size_t len_bytes);
 
-/* A node can open a channel only once, so its handles and its service share it. */
-int weft__events_channel_get(struct weft_node *node, struct weft_channel **out);
-void weft__events_channel_put(struct weft_channel *channel);
+extern const struct daemon_channel_spec weft__events_channel;
 
 #endif

@@ -104,7 +104,7 @@ static bool is_finished(const struct weft_event_subscription *query)
 
 static int wait_for_hosts(struct weft_event_subscription *query, uint64_t deadline_ns, struct event_results *results)
 {
-	struct weft_worker *worker = query->events->worker;
+	struct weft_worker *worker = query->events->daemon.worker;
 	bool has_answer = false;
 
 	while (!is_finished(query) && !results->error && weft_worker_renew_now(worker) < deadline_ns) {
@@ -222,7 +222,7 @@ int weft_events_query(struct weft_events *events, const struct weft_event_filter
 /* A silent host may use up half of the time, once. */
 static uint64_t halfway(const struct weft_events *events, uint64_t deadline_ns)
 {
-	uint64_t now_ns = weft_worker_renew_now(events->worker);
+	uint64_t now_ns = weft_worker_renew_now(events->daemon.worker);
 
 	return deadline_ns > now_ns ? now_ns + (deadline_ns - now_ns) / 2 : now_ns;
 }

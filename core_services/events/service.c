@@ -266,7 +266,7 @@ int weft_event_service_open(struct weft_node *node, struct weft_worker *worker,
 	weft_timer_init(&service->write_timer, on_write_timer, service);
 	weft_timer_init(&service->read_timer, weft__event_service_answer_reads, service);
 	rc = weft_opts_take(&service->opts, sizeof service->opts, opts, "weft_event_service_opts");
-	rc = rc ?: weft_random_system(&service->next_id) ?: open_store(service) ?: weft__events_channel_get(node, &service->channel);
+	rc = rc ?: weft_random_system(&service->next_id) ?: open_store(service) ?: weft__daemon_channel_get(node, &weft__events_channel, &service->channel);
 	if (rc < 0) {
 		weft_event_service_close(&service);
 		return rc;
@@ -291,7 +291,7 @@ void weft_event_service_close(struct weft_event_service **service_ptr)
 			     weft_set_error_static(WEFT_EPEERRESET, "weftd is exiting, so the events may be lost"));
 	if (service->channel) {
 		weft_channel_handle(service->channel, NULL, NULL);
-		weft__events_channel_put(service->channel);
+		weft__daemon_channel_put(service->channel);
 	}
 	weft_timer_cancel(service->worker, &service->write_timer);
 	weft__event_disk_close(&service->disk);

@@ -16,11 +16,11 @@
 static void free_subscription(struct weft_event_subscription *subscription)
 {
 	for (size_t i = 0; i < subscription->host_count; i++) {
-		weft__events_cancel(&subscription->hosts[i]->call);
+		weft__daemon_cancel(&subscription->hosts[i]->call);
 		free(subscription->hosts[i]);
 	}
-	weft__events_cancel(&subscription->list_call);
-	weft_timer_cancel(subscription->events->worker, &subscription->timer);
+	weft__daemon_cancel(&subscription->list_call);
+	weft_timer_cancel(subscription->events->daemon.worker, &subscription->timer);
 	weft_list_remove(&subscription->link);
 	free(subscription->hosts);
 	free(subscription);
@@ -30,7 +30,7 @@ void weft_event_subscription_close(struct weft_event_subscription **subscription
 {
 	if (*subscription && (*subscription)->is_in_callback)
 		(*subscription)->is_closed = true;
-	else if (*subscription && !weft_worker_forked((*subscription)->events->worker))
+	else if (*subscription && !weft_worker_forked((*subscription)->events->daemon.worker))
 		free_subscription(*subscription);
 	*subscription = NULL;
 }
@@ -45,7 +45,7 @@ static void end_callback(struct weft_event_subscription *subscription)
 static void wake_by(struct weft_event_subscription *subscription, uint64_t deadline_ns)
 {
 	if (!weft_timer_is_set(&subscription->timer) || deadline_ns < subscription->timer.deadline_ns)
-		weft_timer_set(subscription->events->worker, &subscription->timer, deadline_ns);
+		weft_timer_set(subscription->events->daemon.worker, &subscription->timer, deadline_ns);
 }
 
 /* host NULL: the local weftd. */
@@ -72,7 +72,7 @@ static uint64_t retry_time(struct weft_event_subscription *subscription, int sta
 	uint64_t retry_ns;
 
 	*backoff_ns = status == -WEFT_EAGAIN ? MIN(2 * *backoff_ns ?: BUSY_RETRY_NS, ERROR_RETRY_NS) : ERROR_RETRY_NS;
-	retry_ns = weft_worker_now(subscription->events->worker) + *backoff_ns;
+	retry_ns = weft_worker_now(subscription->events->daemon.worker) + *backoff_ns;
 	wake_by(subscription, retry_ns);
 	return retry_ns;
 }
@@ -129,7 +129,7 @@ static void read_host(struct host_reader *host)
 {
 	struct weft_event_subscription *subscription = host->subscription;
 	struct events_read *read = &subscription->read;
-	uint64_t now_ns = weft_worker_now(subscription->events->worker);
+	uint64_t now_ns = weft_worker_now(subscription->events->daemon.worker);
 	int rc;
 
 	if (host->call || host->is_done || !host->is_listed || subscription->is_closed)
@@ -209,9 +209,9 @@ static void on_hosts(struct weft_rx *reply, int status, void *user)
 		subscription->list_ns = retry_time(subscription, status, &subscription->list_backoff_ns);
 		set_status(subscription, NULL, status);
 	} else {
-		subscription->list_ns = subscription->is_query
-						? WEFT_NEVER
-						: weft_worker_now(subscription->events->worker) + LIST_INTERVAL_NS;
+		subscription->list_ns = subscription->is_query ? WEFT_NEVER
+							       : weft_worker_now(subscription->events->daemon.worker) +
+									 LIST_INTERVAL_NS;
 		subscription->list_backoff_ns = 0;
 		wake_by(subscription, 0);
 	}
@@ -222,7 +222,7 @@ static void on_timer(struct weft_timer *timer, void *user)
 {
 	static const struct events_header request = {EVENTS_VERSION, EVENTS_HOSTS, 0, 0};
 	struct weft_event_subscription *subscription = user;
-	uint64_t now_ns = weft_worker_now(subscription->events->worker);
+	uint64_t now_ns = weft_worker_now(subscription->events->daemon.worker);
 
 	(void)timer;
 	subscription->is_in_callback = true;
