@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 weft_layer(weft_drivers USES weft_numa weft_base HEADERS address.h driver.h net.h sim.h switch.h)
 add_subdirectory(core)
+add_subdirectory(local)
 add_subdirectory(shm)
 add_subdirectory(ip)
 add_subdirectory(udp)

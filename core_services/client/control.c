@@ -67,7 +67,7 @@ static int acquire(struct weft_control *control, const struct weft_control_opts 
 				  opts->allowed_uid_count);
 
 	if (rc == 0 && !opts->allowed_uids)
-		rc = weft__doors_trust_environment(&control->doors);
+		rc = weft__local_users_from_environment(&control->doors.uids, &control->doors.uid_count);
 	if (rc == 0)
 		rc = weft__scratch_open(&control->unpacked, SCRATCH_BYTES);
 	if (rc == 0)

@@ -209,14 +209,16 @@ static bool knock_at(struct weft_control *control, unsigned int index, int fd)
 static void knock_everywhere(struct weft_control *control)
 {
 	struct search *search = &control->search;
-	int fd = -1, rc = 0;
+	int fd = -1;
 
 	note(control, 0, "a member of cluster \"%s\" is there but does not answer", control->doors.cluster);
 	search->has_hope = control->line != NULL;
-	for (unsigned int i = 0; rc == 0 && i < weft__doors_count(&control->doors); i++) {
-		if (fd < 0 && (rc = weft__door_socket(&fd)) < 0)
-			note(control, rc, "%s", weft_last_error());
-		else if (knock_at(control, i, fd))
+	for (unsigned int i = 0; i < weft__doors_count(&control->doors); i++) {
+		if (fd < 0 && (fd = weft__local_socket()) < 0) {
+			note(control, fd, "%s", weft_last_error());
+			break;
+		}
+		if (knock_at(control, i, fd))
 			fd = -1;
 	}
 	if (fd >= 0)

@@ -4,75 +4,27 @@
  */
 #include "wire/door.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 #include <weft/crc32c.h>
 #include <weft/errors.h>
-#include <weft/os.h>
-#include <weft/parse.h>
-
-#define NAME_LETTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
-
-static const char *setting(const char *given, const char *variable, const char *otherwise)
-{
-	const char *text = given ? given : secure_getenv(variable);
-
-	return text && *text ? text : otherwise;
-}
 
 int weft__doors_init(struct doors *doors, const char *cluster, const char *dir, const uint32_t *allowed_uids,
 		     unsigned int allowed_uid_count)
 {
 	struct sockaddr_un address;
 
-	cluster = setting(cluster, "WEFT_CLUSTER", "weft");
-	dir = setting(dir, "WEFT_RUNTIME_DIR", "");
-	if (strlen(cluster) >= sizeof doors->cluster || cluster[strspn(cluster, NAME_LETTERS)])
+	cluster = weft__local_setting(cluster, "WEFT_CLUSTER", "weft");
+	dir = weft__local_setting(dir, "WEFT_RUNTIME_DIR", "");
+	if (!weft__local_is_name(cluster, sizeof doors->cluster - 1))
 		return weft_set_error(WEFT_EINVAL, "cluster \"%.64s\": its name is 1 to %zu of [A-Za-z0-9._-]", cluster,
 				      sizeof doors->cluster - 1);
 	if (strlen(dir) + strlen(cluster) + sizeof "/@00" > sizeof address.sun_path)
 		return weft_set_error(WEFT_EINVAL, "directory %s is too long for a socket's path", dir);
-	doors->uids = calloc((size_t)allowed_uid_count + 1, sizeof *doors->uids);
-	if (!doors->uids)
-		return weft_set_error(WEFT_ENOMEM, "no memory for a list of users");
 	strcpy(doors->cluster, cluster);
 	strcpy(doors->dir, dir);
-	doors->uids[0] = geteuid();
-	doors->uid_count = 1;
-	for (unsigned int i = 0; i < allowed_uid_count; i++)
-		if (allowed_uids[i] != doors->uids[0])
-			doors->uids[doors->uid_count++] = allowed_uids[i];
-	return 0;
-}
-
-static int trust(void *user, char *text)
-{
-	struct doors *doors = user;
-	uint32_t *uids;
-	uint64_t uid;
-
-	if (weft_parse_number(text, 0, UINT32_MAX - 1, &uid) < 0)
-		return weft_set_error(WEFT_EINVAL,
-				      "WEFT_ALLOWED_UIDS: \"%.40s\" is not the number of a user: `id -u NAME` tells it",
-				      text);
-	if (uid == doors->uids[0])
-		return 0;
-	uids = realloc(doors->uids, (doors->uid_count + 1) * sizeof *uids);
-	if (!uids)
-		return weft_set_error(WEFT_ENOMEM, "no memory for a list of users");
-	uids[doors->uid_count++] = (uint32_t)uid;
-	doors->uids = uids;
-	return 0;
-}
-
-int weft__doors_trust_environment(struct doors *doors)
-{
-	const char *text = setting(NULL, "WEFT_ALLOWED_UIDS", "");
-
-	return strcmp(text, "none") == 0 ? 0 : weft_parse_list(text, ',', trust, doors);
+	return weft__local_users(allowed_uids, allowed_uid_count, &doors->uids, &doors->uid_count);
 }
 
 void weft__doors_add_named(struct doors *doors, const char *member)
@@ -105,26 +57,9 @@ socklen_t weft__door_address(const struct doors *doors, unsigned int index, stru
 	unsigned int slots = weft__doors_slots(doors);
 	char number[12];
 	const char *slot = index % slots == DOOR_SLOTS ? doors->named_slot : number;
-	int len;
 
 	snprintf(number, sizeof number, "%u", index % slots);
-	*out = (struct sockaddr_un){.sun_family = AF_UNIX};
-	if (*doors->dir)
-		len = snprintf(out->sun_path, sizeof out->sun_path, "%s/%s@%s", doors->dir, doors->cluster, slot);
-	else
-		len = snprintf(out->sun_path + 1, sizeof out->sun_path - 1, "weft/%u/%s@%s", doors->uids[index / slots],
-			       doors->cluster, slot);
-	return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)len);
-}
-
-int weft__door_socket(int *out)
-{
-	int fd = WEFT_CLOSE_ON_FORK(socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-
-	if (fd < 0)
-		return weft_set_error(weft_error_from_errno(errno), "no Unix socket: %s", strerror(errno));
-	*out = fd;
-	return 0;
+	return weft__local_address(out, doors->dir, doors->uids[index / slots], "%s@%s", doors->cluster, slot);
 }
 
 union fd_control {
@@ -167,13 +102,5 @@ ssize_t weft__door_receive(int fd, void *data, size_t size_bytes, int *passed_fd
 
 bool weft__door_trusts(const struct doors *doors, int fd, struct ucred *who)
 {
-	socklen_t len = sizeof *who;
-
-	*who = (struct ucred){.uid = UINT32_MAX};
-	if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, who, &len) < 0)
-		return false;
-	for (unsigned int i = 0; i < doors->uid_count; i++)
-		if (who->uid == doors->uids[i])
-			return true;
-	return false;
+	return weft__local_peer(fd, doors->uids, doors->uid_count, who);
 }

@@ -7,9 +7,8 @@
 #ifndef WEFT_WIRE_DOOR_H
 #define WEFT_WIRE_DOOR_H
 
-#include <sys/socket.h>
-#include <sys/un.h>
 #include <weft/api.h>
+#include <weft_internal/local_socket.h>
 
 #define DOOR_VERSION 1u /* of all that a process and a member say to each other */
 #define DOOR_SLOTS 32u
@@ -30,8 +29,6 @@ struct doors {
 /* NULL stands for the environment's cluster and directory. Copies. -WEFT_EINVAL, -WEFT_ENOMEM. */
 int weft__doors_init(struct doors *doors, const char *cluster, const char *dir, const uint32_t *allowed_uids,
 		     unsigned int allowed_uid_count);
-/* Trusts the users in $WEFT_ALLOWED_UIDS too. -WEFT_EINVAL, -WEFT_ENOMEM. */
-int weft__doors_trust_environment(struct doors *doors);
 /* Adds the socket of that member, if its path fits. Only a process that asks for the member by name finds it there. */
 void weft__doors_add_named(struct doors *doors, const char *member);
 void weft__doors_fini(struct doors *doors);
@@ -41,8 +38,6 @@ unsigned int weft__doors_slots(const struct doors *doors);
 /* How many there are to knock at. */
 unsigned int weft__doors_count(const struct doors *doors);
 socklen_t weft__door_address(const struct doors *doors, unsigned int index, struct sockaddr_un *out);
-/* A socket for either side, which never waits. -WEFT_EMFILE, -WEFT_ENOMEM. */
-int weft__door_socket(int *out);
 /* One packet, with a descriptor unless passed_fd is -1. Neither waits. The second returns as recv does, and gives *passed_fd or -1. */
 bool weft__door_send(int fd, const void *data, size_t len_bytes, int passed_fd);
 ssize_t weft__door_receive(int fd, void *data, size_t size_bytes, int *passed_fd);

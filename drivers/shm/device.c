@@ -33,11 +33,13 @@ static void device_close(struct weft_device **out)
 
 static int copy_opts(struct shm_device *device, const struct weft_device_opts *opts)
 {
+	bool has_dir = opts->runtime_dir && *opts->runtime_dir;
+
 	device->opts = *opts;
 	device->name = opts->name ? strdup(opts->name) : NULL;
-	device->runtime_dir = opts->runtime_dir ? strdup(opts->runtime_dir) : NULL;
+	device->runtime_dir = has_dir ? strdup(opts->runtime_dir) : NULL;
 	device->allowed_uids = calloc(opts->allowed_uid_count + 1, sizeof *device->allowed_uids);
-	if ((opts->name && !device->name) || (opts->runtime_dir && !device->runtime_dir) || !device->allowed_uids)
+	if ((opts->name && !device->name) || (has_dir && !device->runtime_dir) || !device->allowed_uids)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a device");
 	if (opts->allowed_uid_count)
 		memcpy(device->allowed_uids, opts->allowed_uids, opts->allowed_uid_count * sizeof *opts->allowed_uids);

@@ -13,6 +13,7 @@
 
 #include <sched.h>
 #include <weft/driver.h>
+#include <weft_internal/local_socket.h>
 
 #define SHM_EXPRESS_SLOTS 64u
 #define SHM_HOT_FULLS 64u             /* times full, until a larger ring is asked for */
@@ -226,8 +227,7 @@ struct shm_device {
 	char *name, *runtime_dir;
 	uint32_t *allowed_uids;
 	int listen_fd;
-	char *socket_path; /* NULL: abstract */
-	uint64_t socket_inode;
+	struct weft__local_name socket_name;
 	struct weft_timer file_check;
 	bool is_file_lost;
 	struct weft_fd_watch listen_watch;

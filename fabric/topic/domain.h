@@ -6,9 +6,8 @@
 #ifndef WEFT_TOPIC_DOMAIN_H
 #define WEFT_TOPIC_DOMAIN_H
 
-#include <sys/socket.h>
-#include <sys/un.h>
 #include <weft/topic.h>
+#include <weft_internal/local_socket.h>
 
 #define TOPIC_BRIDGE_SLOT 0u
 #define TOPIC_SLOTS 257u
@@ -21,7 +20,7 @@ struct topic_domain {
 	unsigned int uid_count;
 	int fd; /* listens; -1 before weft__topic_domain_listen */
 	unsigned int slot;
-	ino_t inode;    /* of its socket file; 0: it has none */
+	struct weft__local_name name;
 	bool has_tried; /* only the first listen waits for the directory's lock; later ones run among other work */
 };
 

@@ -5,9 +5,7 @@
 #include "runner/front/front_private.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <sys/epoll.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/driver.h>
@@ -18,7 +16,6 @@
 #define GUESTS_OF_A_PROCESS_MAX 128u
 #define ACCEPTS_A_TURN 8
 #define FILE_CHECK_NS (1000 * FRONT_MS)
-#define LOCK_TRIES 3000 /* a millisecond apart */
 
 /* view_fd may be -1. */
 static bool say(struct front *front, int fd, Pb__Welcome *welcome, int view_fd)
@@ -117,57 +114,25 @@ void weft__front_door_resume(struct front *front)
 		(void)weft_worker_change_fd(front->worker, &front->door, EPOLLIN);
 }
 
-/* The file of a member that was killed. */
-static void remove_stale(const struct sockaddr_un *address, socklen_t len)
+/* Returns the socket. */
+static int take_slot(struct front *front)
 {
-	struct stat info;
-	int fd;
+	struct weft__local_name *name = &front->socket_name;
+	int lock, fd = weft__local_lock(front->doors.dir, WEFT__LOCAL_DIR_EXISTING, true, &lock) ?: -WEFT_EADDRINUSE;
 
-	if (lstat(address->sun_path, &info) < 0 || !S_ISSOCK(info.st_mode) || weft__door_socket(&fd) < 0)
-		return;
-	if (connect(fd, (const struct sockaddr *)address, len) < 0 && errno == ECONNREFUSED)
-		unlink(address->sun_path);
-	close(fd);
-}
-
-static int take_slot(struct front *front, int fd)
-{
 	weft__doors_add_named(&front->doors, weft_node_name(front->node));
-	for (unsigned int slot = 0; slot < weft__doors_slots(&front->doors); slot++) {
-		socklen_t len = weft__door_address(&front->doors, slot, &front->address);
-
-		if (*front->doors.dir)
-			remove_stale(&front->address, len);
-		if (bind(fd, (struct sockaddr *)&front->address, len) == 0 && listen(fd, FRONT_CLIENTS_MAX) == 0)
-			return 0;
-		if (errno != EADDRINUSE)
-			return weft_set_error(weft_error_from_errno(errno), "no socket for processes to come to: %s",
-					      strerror(errno));
+	for (unsigned int slot = 0; fd == -WEFT_EADDRINUSE && slot < weft__doors_slots(&front->doors); slot++) {
+		name->inode = 0;
+		name->len = weft__door_address(&front->doors, slot, &name->address);
+		fd = weft__local_listen(name, FRONT_CLIENTS_MAX);
 	}
+	weft__local_unlock(lock);
+	if (fd != -WEFT_EADDRINUSE)
+		return fd;
 	return weft_set_error(
 		WEFT_EADDRINUSE,
 		"all %u sockets for members of cluster \"%s\" on this machine are taken: end one, or use another runtime_dir",
 		DOOR_SLOTS, front->doors.cluster);
-}
-
-/* Under the directory's lock, as nodes do it: between bind and listen a socket looks stale. The node has checked the directory. */
-static int take_slot_in_dir(struct front *front, int fd)
-{
-	const char *dir = front->doors.dir;
-	int lock_fd = WEFT_CLOSE_ON_FORK(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)), tries = 0, rc;
-	struct stat info;
-
-	if (lock_fd < 0)
-		return weft_set_error(weft_error_from_errno(errno), "directory %s: %s", dir, strerror(errno));
-	while (flock(lock_fd, LOCK_EX | LOCK_NB) < 0 && ++tries < LOCK_TRIES)
-		usleep(1000);
-	if (tries < LOCK_TRIES)
-		rc = take_slot(front, fd);
-	else
-		rc = weft_set_error(WEFT_EBUSY, "directory %s is locked by a stalled process", dir);
-	front->socket_inode = rc == 0 && lstat(front->address.sun_path, &info) == 0 ? info.st_ino : 0;
-	close(lock_fd);
-	return rc;
 }
 
 static int watch_socket(struct front *front, int fd)
@@ -178,44 +143,27 @@ static int watch_socket(struct front *front, int fd)
 
 int weft__front_door_open(struct front *front)
 {
-	int fd, rc = weft__door_socket(&fd);
+	int fd = take_slot(front), rc;
 
-	if (rc < 0)
-		return rc;
-	rc = *front->doors.dir ? take_slot_in_dir(front, fd) : take_slot(front, fd);
-	if (rc == 0)
-		rc = watch_socket(front, fd);
+	if (fd < 0)
+		return fd;
+	rc = watch_socket(front, fd);
 	if (rc < 0)
 		close(fd);
 	return rc;
 }
 
-static bool has_its_file(const struct front *front)
+static void close_socket(struct front *front, const struct weft__local_name *name)
 {
-	struct stat info;
-
-	return *front->doors.dir && lstat(front->address.sun_path, &info) == 0 && info.st_ino == front->socket_inode;
-}
-
-static void close_socket(struct front *front)
-{
-	int fd;
-
 	weft_worker_remove_fd(front->worker, &front->door);
-	shutdown(front->door.fd, SHUT_RD);
-	while ((fd = WEFT_CLOSE_ON_FORK(accept4(front->door.fd, NULL, NULL, SOCK_CLOEXEC))) >= 0)
-		weft_socket_hang_up(fd);
-	close(front->door.fd);
+	weft__local_stop(name, front->door.fd);
 	front->door.fd = -1;
 }
 
 void weft__front_door_shut(struct front *front)
 {
-	if (front->door.fd < 0)
-		return;
-	if (has_its_file(front))
-		unlink(front->address.sun_path);
-	close_socket(front);
+	if (front->door.fd >= 0)
+		close_socket(front, &front->socket_name);
 }
 
 /* The node recreates the directory, and says so if it cannot. */
@@ -227,18 +175,18 @@ void weft__front_restore_socket(struct front *front, uint64_t now_ns)
 	if (!*front->doors.dir || front->door.fd < 0 || now_ns < front->file_check_ns)
 		return;
 	front->file_check_ns = now_ns + FILE_CHECK_NS;
-	if (has_its_file(front) || lstat(front->doors.dir, &dir) < 0 || dir.st_uid != geteuid() || dir.st_mode & 022 ||
-	    weft__door_socket(&fd) < 0)
+	if (!weft__local_has_lost_file(&front->socket_name) || lstat(front->doors.dir, &dir) < 0 ||
+	    dir.st_uid != geteuid() || dir.st_mode & 022)
 		return;
-	if (take_slot_in_dir(front, fd) < 0) {
+	fd = take_slot(front);
+	if (fd < 0) {
 		weft__front_complain(front, &(struct ucred){0}, weft_last_error());
-		close(fd);
 		return;
 	}
-	close_socket(front);
+	close_socket(front, NULL);
 	if (watch_socket(front, fd) == 0) {
 		weft_log(WEFT_LOG_WARN, "member", "recreated the socket %s, which had been removed",
-			 front->address.sun_path);
+			 front->socket_name.address.sun_path);
 		return;
 	}
 	weft_log(WEFT_LOG_ERROR, "member", "no process can connect until a restart: %s", weft_last_error());

@@ -144,9 +144,8 @@ int weft__front_open(struct replica *replica, struct weft_node *node, const stru
 		goto free_front;
 	rc = weft__doors_init(&front->doors, opts->cluster, opts->node->runtime_dir, opts->node->allowed_uids,
 			      opts->node->allowed_uid_count);
-	if (rc < 0)
-		goto close_scratch;
-	rc = weft__front_door_open(front);
+	if (rc == 0)
+		rc = weft__front_door_open(front);
 	if (rc < 0)
 		goto fini_doors;
 	start(front);
@@ -154,7 +153,6 @@ int weft__front_open(struct replica *replica, struct weft_node *node, const stru
 	return 0;
 fini_doors:
 	weft__doors_fini(&front->doors);
-close_scratch:
 	weft__scratch_close(&front->scratch);
 free_front:
 	free(front);

@@ -110,8 +110,8 @@ struct front {
 
 	struct doors doors;
 	struct weft_fd_watch door; /* fd is -1 while it is shut */
-	struct sockaddr_un address;
-	uint64_t socket_inode, file_check_ns; /* with a runtime directory */
+	struct weft__local_name socket_name;
+	uint64_t file_check_ns; /* with a runtime directory */
 	uint64_t complained_ns;
 	bool has_credentials;
 	uint64_t credentials_due_ns;

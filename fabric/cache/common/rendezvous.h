@@ -5,10 +5,7 @@
 #ifndef CACHE_COMMON_RENDEZVOUS_H
 #define CACHE_COMMON_RENDEZVOUS_H
 
-#include <stdbool.h>
-#include <stdint.h>
-#include <sys/socket.h>
-#include <sys/un.h>
+#include <weft_internal/local_socket.h>
 
 #define CACHE_MEMBER_BYTES 128
 

@@ -129,9 +129,7 @@ struct cache_request {
 
 struct cache_listener {
 	struct weft_fd_watch watch; /* fd is -1 while it does not listen */
-	struct sockaddr_un address;
-	socklen_t address_len;
-	ino_t inode;
+	struct weft__local_name name;
 };
 
 struct weft_cache_holder {

@@ -5,17 +5,13 @@
 #include "holder/holder.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <sys/epoll.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <weft/driver.h>
 #include <weft/os.h>
 
 #define ACCEPTS_PER_TURN 8
 #define RETRY_NS UINT64_C(1000000000)
-#define LOCK_TRIES 3000 /* a millisecond apart */
 
 static void retry_later(struct weft_cache_holder *holder)
 {
@@ -40,66 +36,24 @@ static void on_connection(struct weft_fd_watch *watch, uint32_t events, void *us
 	}
 }
 
-static ino_t inode_of(const struct cache_listener *listener)
+static int start(struct weft_cache_holder *holder, struct cache_listener *listener, bool may_wait)
 {
-	struct stat info;
+	const char *dir = holder->rendezvous.dir, *path = listener->name.address.sun_path;
+	int lock, rc,
+		fd = weft__local_lock(dir, WEFT__LOCAL_DIR_READABLE, may_wait, &lock)
+			     ?: weft__local_listen(&listener->name, SOMAXCONN);
 
-	return *listener->address.sun_path && lstat(listener->address.sun_path, &info) == 0 ? info.st_ino : 0;
-}
-
-/* Locks the directory, as nodes do: between bind and listen a socket looks like one that a killed process left behind. */
-static int bind_in_directory(const char *dir, struct cache_listener *listener, int fd, unsigned int lock_tries)
-{
-	const struct sockaddr *address = (const struct sockaddr *)&listener->address;
-	int lock_fd, probe, rc = 0;
-	struct stat info;
-
-	(void)mkdir(dir, 0755);
-	lock_fd = WEFT_CLOSE_ON_FORK(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-	if (lock_fd < 0)
-		return weft__cache_system_error(dir);
-	if (fstat(lock_fd, &info) < 0 || info.st_uid != geteuid() || info.st_mode & 022)
-		rc = weft_set_error(WEFT_EACCES, "directory %s must belong to this user and be writable by no other",
-				    dir);
-	while (rc == 0 && flock(lock_fd, LOCK_EX | LOCK_NB) < 0) {
-		if (--lock_tries == 0)
-			rc = weft_set_error(WEFT_EBUSY, "directory %s stays locked by another process", dir);
-		else
-			usleep(1000);
-	}
-	if (rc == 0) {
-		probe = WEFT_CLOSE_ON_FORK(socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-		if (probe >= 0 && connect(probe, address, listener->address_len) < 0 && errno == ECONNREFUSED)
-			unlink(listener->address.sun_path);
-		if (probe >= 0)
-			close(probe);
-		/* Users are checked by their credentials. */
-		if (bind(fd, address, listener->address_len) < 0 || chmod(listener->address.sun_path, 0666) < 0 ||
-		    listen(fd, SOMAXCONN) < 0)
-			rc = weft__cache_system_error(listener->address.sun_path);
-	}
-	close(lock_fd);
-	return rc;
-}
-
-static int start(struct weft_cache_holder *holder, struct cache_listener *listener, unsigned int lock_tries)
-{
-	int fd = WEFT_CLOSE_ON_FORK(socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)), rc = 0;
-
+	weft__local_unlock(lock);
 	if (fd < 0)
-		return weft__cache_system_error("cannot create the cache's socket");
-	if (*holder->rendezvous.dir)
-		rc = bind_in_directory(holder->rendezvous.dir, listener, fd, lock_tries);
-	else if (bind(fd, (struct sockaddr *)&listener->address, listener->address_len) < 0 ||
-		 listen(fd, SOMAXCONN) < 0)
-		rc = weft__cache_system_error("cannot listen on the cache's socket");
+		return fd;
 	listener->watch = (struct weft_fd_watch){.fd = fd, .events = EPOLLIN, .ready = on_connection, .user = holder};
 	listener->watch.lazy = true;
-	listener->inode = inode_of(listener);
-	if (rc == 0)
+	if (*dir && chmod(path, 0666) < 0) /* users are checked by their credentials */
+		rc = weft__cache_system_error(path);
+	else
 		rc = weft_worker_add_fd(holder->worker, &listener->watch);
 	if (rc < 0) {
-		close(fd);
+		weft__local_stop(&listener->name, fd);
 		listener->watch.fd = -1;
 	}
 	return rc;
@@ -107,17 +61,10 @@ static int start(struct weft_cache_holder *holder, struct cache_listener *listen
 
 static void stop(struct weft_cache_holder *holder, struct cache_listener *listener)
 {
-	int fd;
-
 	if (listener->watch.fd < 0)
 		return;
-	if (listener->inode && inode_of(listener) == listener->inode)
-		unlink(listener->address.sun_path);
 	weft_worker_remove_fd(holder->worker, &listener->watch);
-	shutdown(listener->watch.fd, SHUT_RD);
-	while ((fd = WEFT_CLOSE_ON_FORK(accept4(listener->watch.fd, NULL, NULL, SOCK_CLOEXEC))) >= 0)
-		weft_socket_hang_up(fd);
-	close(listener->watch.fd);
+	weft__local_stop(&listener->name, listener->watch.fd);
 	listener->watch.fd = -1;
 }
 
@@ -131,10 +78,10 @@ static void maintain(struct weft_timer *timer, void *user)
 	for (unsigned int i = 0; i < (*holder->rendezvous.member ? 2 : 1); i++) {
 		struct cache_listener *listener = &holder->listeners[i];
 
-		if (inode_of(listener) != listener->inode)
+		if (weft__local_has_lost_file(&listener->name))
 			stop(holder, listener);
 		if (listener->watch.fd < 0)
-			again |= start(holder, listener, 1) < 0;
+			again |= start(holder, listener, false) < 0;
 		else if (!listener->watch.events)
 			again |= weft_worker_change_fd(holder->worker, &listener->watch, EPOLLIN) < 0;
 	}
@@ -151,10 +98,10 @@ int weft__listeners_open(struct weft_cache_holder *holder)
 		struct cache_listener *listener = &holder->listeners[i];
 
 		listener->watch.fd = -1;
-		listener->address_len = weft__rendezvous_address(rendezvous, rendezvous->uids[0],
-								 i ? "" : rendezvous->member, &listener->address);
+		listener->name.len = weft__rendezvous_address(rendezvous, rendezvous->uids[0],
+							      i ? "" : rendezvous->member, &listener->name.address);
 	}
-	rc = start(holder, &holder->listeners[0], LOCK_TRIES);
+	rc = start(holder, &holder->listeners[0], true);
 	if (rc == -WEFT_EADDRINUSE)
 		return weft_set_error(WEFT_EADDRINUSE, "a cache of cluster \"%s\" already runs on this host",
 				      rendezvous->cluster);

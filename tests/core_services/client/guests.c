@@ -233,7 +233,8 @@ void a_door_that_is_silent_or_a_strangers_holds_up_nobody(void)
 	weft__front_close(&rig.member.front);
 	IS(weft_control_open(&opts, SOON, &other), -WEFT_ECONNREFUSED);
 	SAYS("weftd");
-	OK(weft__door_socket(&fd));
+	fd = weft__local_socket();
+	CU_ASSERT_FATAL(fd >= 0);
 	OK(bind(fd, (struct sockaddr *)&address, len) || listen(fd, 100));
 	IS(weft_control_open(&opts, in_ms(10), &other), -WEFT_ETIMEDOUT);
 	rig.member.leads = false; /* a leader would be taken at once */
@@ -248,7 +249,8 @@ void a_door_that_is_silent_or_a_strangers_holds_up_nobody(void)
 	OK(weft_control_open_async(&opts, &other));
 	other->doors.uids[0]++;
 	len = weft__door_address(&other->doors, 0, &address);
-	OK(weft__door_socket(&fd));
+	fd = weft__local_socket();
+	CU_ASSERT_FATAL(fd >= 0);
 	OK(bind(fd, (struct sockaddr *)&address, len) || listen(fd, 100));
 	IS(weft_control_sync(other, 0), -WEFT_ETIMEDOUT);
 	SAYS("allowed_uids");

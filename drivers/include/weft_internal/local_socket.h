@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The Unix sockets at which the processes of a host find nodes, members, topic sessions and caches; not installed. By default a
+ * socket is abstract: it ends with its process, and reaches as far as the network namespace. With a runtime directory it is a file
+ * there, which permissions guard and which can be mounted into containers. Thread: any.
+ */
+#ifndef WEFT_INTERNAL_LOCAL_SOCKET_H
+#define WEFT_INTERNAL_LOCAL_SOCKET_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/socket.h>
+#include <sys/types.h>
+#include <sys/un.h>
+
+/* ---- names and users ---- */
+
+/* given, or if that is NULL the variable; otherwise if the result is unset or empty. Borrows. */
+const char *weft__local_setting(const char *given, const char *variable, const char *otherwise);
+/* Whether text is at most max_bytes of [A-Za-z0-9._-]. */
+bool weft__local_is_name(const char *text, size_t max_bytes);
+/* DIR/NAME, or if dir is NULL or empty, the abstract weft/UID/NAME. Returns the address's length, or 0 if it does not fit. */
+socklen_t weft__local_address(struct sockaddr_un *out, const char *dir, uint32_t uid, const char *name_format, ...)
+	__attribute__((format(printf, 4, 5)));
+
+/* Gives this user and then those allowed, each once, for free(3) even after an error. allowed may be NULL. -WEFT_ENOMEM. */
+int weft__local_users(const uint32_t *allowed, unsigned int allowed_count, uint32_t **uids, unsigned int *count);
+/* Adds those in $WEFT_ALLOWED_UIDS. -WEFT_EINVAL, -WEFT_ENOMEM. */
+int weft__local_users_from_environment(uint32_t **uids, unsigned int *count);
+/* Who is at the other end, and whether that is one of these users. The uid is UINT32_MAX if it is unknown. */
+bool weft__local_peer(int fd, const uint32_t *uids, unsigned int count, struct ucred *peer);
+
+/* ---- sockets ---- */
+
+/* Returns a non-blocking packet socket that no child process inherits, or an error. */
+int weft__local_socket(void);
+
+enum weft__local_dir {
+	WEFT__LOCAL_DIR_PRIVATE, /* an absolute path that only this user can write to; it is created for this user alone */
+	WEFT__LOCAL_DIR_READABLE, /* any such path, or a link to one; it is created for all users to read */
+	WEFT__LOCAL_DIR_EXISTING, /* a node has created and checked it */
+};
+
+/*
+ * Hold the directory's lock around weft__local_listen and weft__local_remove_stale: between bind and listen, a socket looks like
+ * one that a killed process has left. Does nothing if dir is NULL or empty. If may_wait, it waits up to 3 s before -WEFT_EBUSY.
+ */
+int weft__local_lock(const char *dir, enum weft__local_dir kind, bool may_wait, int *lock);
+void weft__local_unlock(int lock);
+
+/* Set the first two fields by weft__local_address. */
+struct weft__local_name {
+	struct sockaddr_un address;
+	socklen_t len;
+	ino_t inode; /* of the file that weft__local_listen has created */
+};
+
+/* Returns a listening socket, which replaces a stale file. -WEFT_EADDRINUSE, or the system's error. */
+int weft__local_listen(struct weft__local_name *name, int backlog);
+/* Removes the socket file of a process that has ended. False: there is none, or somebody listens. */
+bool weft__local_remove_stale(const struct weft__local_name *name);
+/* Whether its file has been removed or replaced, as cleaners of /tmp and /run do. Never true of an abstract socket. */
+bool weft__local_has_lost_file(const struct weft__local_name *name);
+/* Closes a listening socket without blocking, and removes its file unless name is NULL or that is lost. */
+void weft__local_stop(const struct weft__local_name *name, int fd);
+
+#endif
