@@ -6,8 +6,8 @@ function(weft_once name label)
 endfunction()
 
 # The rules whose findings depend on a tool's version.
-set(versioned_rules flake8 header_alone layout manuals mypy scripts spelling)
-set(versioned_tools flake8 gcc,clang clang-format groff mypy shellcheck codespell)
+set(versioned_rules flake8 header_alone javascript layout lua manuals mypy scripts spelling)
+set(versioned_tools flake8 gcc,clang tsc clang-format luacheck groff mypy shellcheck codespell)
 foreach(rule tool IN ZIP_LISTS versioned_rules versioned_tools)
   set(guard_${rule} tests/lint/expected-version ${tool})
 endforeach()

@@ -39,11 +39,12 @@ static void requests_loans_and_exceptions()
 			kept = *message.keep();
 	});
 	auto moved = std::move(channel);
+	// NOLINTNEXTLINE(bugprone-use-after-move): a handle is empty after a move
 	assert(!channel && moved && sender.wait(60s));
 	assert(sender.request("ping", 60s, [&](Result<Bytes> reply) { answer = *reply; }));
 	turn_until(node, [&] { return answer == "pong"; });
 
-	assert(sender.request("throw", 60s, [&](Result<Bytes> reply) { status = reply.error().code; }));
+	assert(sender.request("throw", 60s, [&](const Result<Bytes> &reply) { status = reply.error().code; }));
 	assert(node.run().error().message == "a callback threw: on purpose");
 	turn_until(node, [&] { return status == -WEFT_ECANCELED; });
 
@@ -54,7 +55,7 @@ static void requests_loans_and_exceptions()
 	assert(!*loan && sender.send(*loan).error().code == -WEFT_EINVAL);
 	turn_until(node, [&] { return bool(kept); });
 	assert(kept.bytes() == std::string(100000, 'x'));
-	assert(sender.request("pending at close", {}, [](Result<Bytes>) {}));
+	assert(sender.request("pending at close", {}, [](const Result<Bytes> &) {}));
 }
 
 static void timers_and_topics()

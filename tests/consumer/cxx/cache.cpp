@@ -44,7 +44,8 @@ static void call_puts(struct weft_cache *cache, struct weft_blob_id *id)
 	int ends[2];
 
 	weft_cache_put_opts_init(&opts, sizeof opts);
-	REQUIRE(opts.numa_node == WEFT_CACHE_NUMA_ANY && opts.numa_node != WEFT_CACHE_NUMA_INTERLEAVE);
+	REQUIRE(opts.numa_node == WEFT_CACHE_NUMA_ANY);
+	static_assert(WEFT_CACHE_NUMA_ANY != WEFT_CACHE_NUMA_INTERLEAVE);
 	REQUIRE(weft_cache_put(cache, "hi", 2, &opts, WEFT_NEVER, id) == 0);
 	REQUIRE(weft_blob_id_compute("hi", 2, &same) == 0 && std::memcmp(id, &same, sizeof same) == 0);
 	REQUIRE(weft_blob_id_parse(weft_blob_id_format(id, text), &same) == 0);

@@ -123,6 +123,7 @@ public:
 
 	/* For this header: makes an H by a C function whose last parameter is the result. */
 	template <class H, auto Close, class Open, class... Args>
+	// NOLINTNEXTLINE(performance-unnecessary-value-param): it is moved
 	static Result<H> make(std::shared_ptr<void> parent, Open open, Args... args)
 	{
 		H handle;
@@ -280,7 +281,7 @@ public:
 		int rc = weft_request(get(), data.data(), data.size(), deadline.ns, end, pending.get(), nullptr);
 
 		if (rc == 0)
-			pending.release();
+			static_cast<void>(pending.release()); /* the callback frees it */
 		return detail::check(rc);
 	}
 };
