@@ -304,6 +304,7 @@ static int fill_node(struct setup *setup)
 
 	weft_node_opts_init(node, sizeof *node);
 	node->name = of[SETTING_NAME].text;
+	node->expects_heartbeats = true;
 	node->idle = (enum weft_idle)of[SETTING_CONTROL_IDLE].number;
 	node->memory_max_bytes = of[SETTING_MEMORY].number;
 	node->initial_memory_bytes = 1 << 20; /* most members never need more */

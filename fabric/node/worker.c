@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft_internal/idle.h>
 
 int weft__context_open_port(struct weft__context *context, unsigned int rail)
 {
@@ -89,6 +90,8 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 	rc = init_parts(context);
 	if (rc == 0)
 		rc = weft_worker_open(&opts, &context->worker);
+	if (rc == 0 && node->core.opts.expects_heartbeats)
+		weft__worker_expect_heartbeats(context->worker);
 	if (rc == 0)
 		rc = weft__context_open_pool(context, attach ? attach->initial_memory_bytes
 							     : node->core.opts.initial_memory_bytes);

@@ -14,6 +14,7 @@
 
 #include <sched.h>
 #include <sys/resource.h>
+#include <weft_internal/idle.h>
 
 #define SPIN_MIN_NS 20000u
 #define SPIN_MAX_NS 1000000u
@@ -54,6 +55,12 @@ void weft__idle_init(struct weft_worker *worker, const struct weft_worker_opts *
 	set_spin(worker, opts->spin_ns);
 }
 
+void weft__worker_expect_heartbeats(struct weft_worker *worker)
+{
+	if (worker->idle.strategy == WEFT_IDLE_ADAPTIVE || worker->idle.strategy == WEFT_IDLE_YIELD)
+		worker->idle.must_earn_spin = worker->fenced = true;
+}
+
 /* Ends a gap: work has come. */
 void weft__idle_busy(struct weft_worker *worker)
 {
@@ -72,6 +79,8 @@ void weft__idle_busy(struct weft_worker *worker)
 	}
 	if (idle->strategy == WEFT_IDLE_LINGER)
 		weft__linger_note_gap(&idle->linger, worker->now_ns - idle->since_ns);
+	else if (idle->must_earn_spin)
+		weft__linger_score(&idle->linger, worker->now_ns - idle->since_ns < GAP_MAX_NS);
 	if (WEFT_UNLIKELY(idle->is_trying_spin)) {
 		idle->is_trying_spin = false;
 		idle->spin_backoff /= 2;
@@ -305,6 +314,14 @@ void weft__idle(struct weft_worker *worker, uint64_t deadline_ns)
 
 	if (worker->is_virtual)
 		return;
+	/* One that cannot be woken would miss a whole sleep's worth of work. */
+	if (idle->must_earn_spin && !worker->armless && !weft__linger_is_earned(&idle->linger)) {
+		if (idle->turns++ == 0)
+			idle->since_ns = worker->now_ns;
+		if (worker->now_ns < deadline_ns)
+			sleep_until(worker, deadline_ns);
+		return;
+	}
 	/* The clock is asked once in so many turns: what it said before the gap would make it longer, where a turn is a call of
 	 * the system by as much as there is to spin. */
 	if (idle->turns++ < WEFT__TURNS_PER_TICK && idle->strategy != WEFT_IDLE_LINGER)

@@ -13,12 +13,22 @@
 #define RELAPSE_NS UINT64_C(10000000)
 #define PAUSE_MAX_NS UINT64_C(1000000000)
 
-void weft__linger_note_gap(struct weft__linger *linger, uint64_t gap_ns)
+void weft__linger_score(struct weft__linger *linger, bool is_gap_short)
 {
-	if (gap_ns < WEFT__LINGER_NS)
+	if (is_gap_short)
 		linger->score = MIN(linger->score + 1, SCORE_MAX);
 	else
 		linger->score -= MIN(linger->score, SCORE_LONG_GAP);
+}
+
+void weft__linger_note_gap(struct weft__linger *linger, uint64_t gap_ns)
+{
+	weft__linger_score(linger, gap_ns < WEFT__LINGER_NS);
+}
+
+bool weft__linger_is_earned(const struct weft__linger *linger)
+{
+	return linger->score >= SCORE_ON;
 }
 
 /* A thread that computes keeps a core for its whole slice, where one that is woken would take it back at once. */
@@ -34,6 +44,6 @@ void weft__linger_note_yield(struct weft__linger *linger, uint64_t began_ns, uin
 
 bool weft__linger_stays_awake(const struct weft__linger *linger, uint64_t idle_since_ns, uint64_t now_ns)
 {
-	return linger->score >= SCORE_ON && now_ns >= linger->paused_until_ns &&
+	return weft__linger_is_earned(linger) && now_ns >= linger->paused_until_ns &&
 	       now_ns - idle_since_ns < WEFT__LINGER_NS;
 }

@@ -58,6 +58,7 @@ struct weft__idle {
 	unsigned int score;       /* how much speaks for oversubscription */
 	bool was_switched;        /* between the last two looks */
 	bool oversubscribed;
+	bool must_earn_spin;
 	bool is_trying_spin;                      /* in this gap, although the core is busy */
 	unsigned int spins_to_skip, spin_backoff; /* sleeps until the next try, and between the last two */
 	struct weft__linger linger;

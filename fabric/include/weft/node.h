@@ -143,6 +143,9 @@ struct weft_node_opts {
 	/* Gives up on a peer over udp, dpdk, ud or member whose process runs, but whose worker has been silent for this long and
 	 * for the peer timeout. At least 100 ms, or WEFT_NEVER. Default (0): $WEFT_STALL_TIMEOUT, else never */
 	uint64_t stall_timeout_ns;
+	/* For a node that gets heartbeats even when nobody uses it. With WEFT_IDLE_ADAPTIVE or WEFT_IDLE_YIELD, its workers sleep at
+	 * once until work keeps coming, and run no membarrier. Default false */
+	bool expects_heartbeats;
 };
 
 /* Fills in the defaults. Thread: any. */

@@ -7,6 +7,7 @@
 
 #include <CUnit/Basic.h>
 #include <weft/worker.h>
+#include <weft_internal/idle.h>
 
 #define BACKSTOP_NS 1000000u
 
@@ -53,10 +54,54 @@ static void the_backstop_comes_less_often_while_it_finds_nothing(void)
 	weft_worker_close(&worker);
 }
 
+static uint64_t sleep_count(const struct weft_worker *worker)
+{
+	struct weft_worker_stats stats;
+
+	weft_worker_describe(worker, &stats);
+	return stats.sleeps;
+}
+
+/* Gives the worker a message, and returns whether the first empty turn after it sleeps. */
+static bool sleeps_after_work(struct weft_worker *worker, uint64_t limit_ns)
+{
+	uint64_t before = sleep_count(worker);
+
+	CU_ASSERT_EQUAL(weft_worker_post(worker, &(struct weft_message){.run = nothing}), 0);
+	CU_ASSERT_EQUAL(weft_worker_turn(worker, WEFT_NEVER), 1);
+	weft_worker_turn(worker, weft_worker_renew_now(worker) + limit_ns);
+	return sleep_count(worker) > before;
+}
+
+static void a_worker_with_heartbeats_spins_only_after_a_run_of_short_gaps(void)
+{
+	struct weft_worker_stats stats;
+	struct weft_worker *worker;
+	unsigned int gaps = 0;
+
+	CU_ASSERT_EQUAL_FATAL(weft_worker_open(NULL, &worker), 0);
+	weft__worker_expect_heartbeats(worker);
+	weft_worker_describe(worker, &stats);
+	CU_ASSERT_TRUE(stats.fenced);
+	while (gaps < 100000 && sleeps_after_work(worker, 10000))
+		gaps++;
+	CU_ASSERT_TRUE(gaps >= 32 && gaps < 100000);
+	for (unsigned int i = 0; i < 3; i++) {
+		uint64_t end_ns = weft_worker_renew_now(worker) + UINT64_C(10) * BACKSTOP_NS;
+
+		while (weft_worker_renew_now(worker) < end_ns)
+			weft_worker_turn(worker, end_ns);
+		sleeps_after_work(worker, 10000);
+	}
+	CU_ASSERT_TRUE(sleeps_after_work(worker, 10000));
+	weft_worker_close(&worker);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(the_backstop_comes_less_often_while_it_finds_nothing),
+		SUITE_CASE(a_worker_with_heartbeats_spins_only_after_a_run_of_short_gaps),
 	};
 
 	return suite_main("idle", cases, SUITE_COUNT(cases), argc, argv);
