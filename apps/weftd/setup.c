@@ -410,6 +410,7 @@ static void fill_control(struct setup *setup)
 	setup->control.cluster = setup->member.cluster;
 	setup->control.member = setup->node.name;
 	setup->control.runtime_dir = setup->node.runtime_dir;
+	setup->control.sleeps_at_once = true; /* so that it runs no membarrier */
 }
 
 int setup_init(struct setup *setup, const struct origins *origins)

@@ -63,6 +63,7 @@ struct weft_control_opts {
 	bool wait_for_member;            /* weft_control_open does not fail because no member runs yet */
 	weft_control_event_fn *on_event; /* may be NULL */
 	void *user;
+	bool sleeps_at_once; /* its own node uses WEFT_IDLE_BLOCK, which suits rare calls */
 };
 
 /* Fills in the defaults. Thread: any. */
