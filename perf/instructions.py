@@ -1,6 +1,7 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -B
 # SPDX-License-Identifier: Apache-2.0
 """Counts the instructions of a round trip with callgrind, and compares them with perf/instructions.json.
+Then it counts those of a put in weftd, and compares them with those of a weftd that runs no services.
 
 Counts don't depend on the machine's load, but they do depend on the compiler: the stored ones are those of the
 release preset with Debian 12's gcc on x86-64. Exit status: 0 within the limit, 1 above it, 2 not measured.
@@ -14,6 +15,8 @@ import sys
 import tempfile
 from pathlib import Path
 
+from runner import FAILURES, Group, expect
+
 HERE = Path(__file__).resolve().parent
 LIMIT = 1.03
 WORKLOADS = {
@@ -25,6 +28,8 @@ WORKLOADS = {
 TRACING_LIMIT = 1.05
 RUNS = [*((name, name, arguments, LIMIT) for name, arguments in WORKLOADS.items()),
         ("tracing request", "shm request", ["shm", "request", "1e-9"], TRACING_LIMIT)]
+PUTS = 10000
+PUT_LIMIT = 2.5
 
 
 def count(program: Path, arguments: list[str]) -> int:
@@ -43,11 +48,37 @@ def count(program: Path, arguments: list[str]) -> int:
     return round(min(totals) / int(done.stdout))
 
 
+def count_put(build: Path, overlay: str) -> int:
+    """Instructions of all of weftd's threads for one put, in a cluster of one member without a disk."""
+    with Group(build) as group:
+        counts = group.directory / "counts"
+        member = group.start("valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no",
+                             f"--callgrind-out-file={counts}", "weftd", "--name", "m0", "--founders", 1,
+                             "--overlay", overlay, "--control-idle", "block", "--worker-idle", "block", host=0)
+        expect([member], "weftd is ready" if overlay == "on" else "weftd is serving")
+        group.run("callgrind_control", "--instr=on", member.popen.pid)
+        group.run(build / "perf/control/control-bench", "put", "--block", "--window", 64, "--count", PUTS, host=0)
+        member.popen.terminate()
+        member.wait()
+        return sum(int(total) for total in re.findall(r"^totals: (\d+)", counts.read_text(), re.MULTILINE)) // PUTS
+
+
+def check_put(build: Path) -> bool:
+    """Whether it is above the limit."""
+    counted, bare = count_put(build, "on"), count_put(build, "off")
+    is_over = counted > bare * PUT_LIMIT
+    verdict = f"  above the limit of {PUT_LIMIT - 1:.0%}" if is_over else ""
+    print(f"\n{'':16} {'instructions':>12} {'bare':>8} {'change':>8}")
+    print(f"{'put':16} {counted:12} {bare:8} {counted / bare - 1:+8.1%}{verdict}")
+    return is_over
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("build", nargs="?", type=Path, default=HERE.parent / "build/release",
                         help="a release build (default: build/release)")
-    program = parser.parse_args().build / "perf/round-trips"
+    build = parser.parse_args().build.resolve()
+    program = build / "perf/round-trips"
     stored = json.loads((HERE / "instructions.json").read_text())
     status = 0
     print(f"{'workload':16} {'instructions':>12} {'stored':>8} {'change':>8}")
@@ -61,7 +92,11 @@ def main() -> int:
         status |= is_over
         verdict = f"  above the limit of {limit - 1:.0%}" if is_over else ""
         print(f"{label:16} {counted:12} {stored[name]:8} {counted / stored[name] - 1:+8.1%}{verdict}")
-    return status
+    try:
+        return status | check_put(build)
+    except FAILURES as error:
+        print(f"{parser.prog}: {error}", file=sys.stderr)
+        return 2
 
 
 if __name__ == "__main__":
