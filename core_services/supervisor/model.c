@@ -91,6 +91,7 @@ static int decode_slot(const char *name, const struct weft_config_entry *entry, 
 				    .delay_ns = number_field(map, "delay_ns"),
 				    .failures = number_field(map, "failures"),
 				    .tried = number_field(map, "tried"),
+				    .grace_ns = number_field(map, "grace_ns"),
 				    .revision = entry->revision,
 				    .seen_ns = now_ns};
 	snprintf(slot->host, sizeof slot->host, "%s", text_field(map, "host"));
@@ -142,6 +143,22 @@ int weft__model_update(struct model *model, const struct weft_config_entry *entr
 	return rc;
 }
 
+/* Only an expiry has no author. A revocation or a deletion says nothing about a host that is cut off. */
+void weft__model_note_stopped(struct model *model, const struct weft_config_change *change)
+{
+	const char *host = after(change->entry.path, HOSTS_PREFIX);
+	bool has_expired = change->cause == WEFT_CONFIG_LEASE_ENDED && !change->pid && !*change->member;
+	uint64_t stopped = number_field(&change->entry.value, "stopped");
+
+	for (size_t i = 0; host && i < model->slots.count; i++) {
+		struct model_slot *slot = model->slots.entries[i].item;
+
+		if ((has_expired ? slot->token < change->entry.revision : slot->token == stopped) &&
+		    strcmp(slot->host, host) == 0)
+			slot->grace_ns = 0;
+	}
+}
+
 void weft__model_clear(struct model *model)
 {
 	struct model_table *tables[] = {&model->services, &model->hosts, &model->slots};
@@ -176,6 +193,15 @@ struct model_host *weft__slot_host(const struct model *model, const struct model
 	struct model_host *host = weft__model_host(model, slot->host);
 
 	return host && host->token == slot->token ? host : NULL;
+}
+
+uint64_t weft__slot_stopped_ns(struct model_slot *slot, uint64_t now_ns)
+{
+	if (!slot->grace_ns || slot->state < SLOT_STARTING || *slot->name.id == '@')
+		return 0;
+	if (!slot->stopped_ns)
+		slot->stopped_ns = now_ns + MIN(slot->grace_ns, GRACE_MAX_NS);
+	return slot->stopped_ns;
 }
 
 static bool contains(const struct weft_value *list, struct weft_value wanted)
@@ -250,7 +276,8 @@ int weft__slot_encode(const struct model_slot *slot, struct weft_value **out)
 				      {"restarts", weft_value_integer((int64_t)slot->restarts)},
 				      {"delay_ns", weft_value_integer((int64_t)slot->delay_ns)},
 				      {"failures", weft_value_integer((int64_t)slot->failures)},
-				      {"tried", weft_value_integer((int64_t)slot->tried)}};
+				      {"tried", weft_value_integer((int64_t)slot->tried)},
+				      {"grace_ns", weft_value_integer((int64_t)slot->grace_ns)}};
 
 	return weft_value_map(fields, sizeof fields / sizeof *fields, out);
 }

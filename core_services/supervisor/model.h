@@ -5,6 +5,8 @@
  *   v1/services/SERVICE                     the tree (tree.h)
  *   v1/hosts/HOST                           what a host offers. It has the supervisor's lease; its revision is the host's token
  *   v1/instances/SERVICE/PROCESS/INSTANCE   a slot: where an instance is placed. It is live while that host has the same token
+ *
+ * A host's field `stopped` is an earlier token of the same supervisor, under which no numbered instance runs any more.
  */
 #ifndef SUPERVISOR_MODEL_H
 #define SUPERVISOR_MODEL_H
@@ -17,6 +19,7 @@
 #define SLOTS_PREFIX MODEL_PREFIX "instances/"
 #define MODEL_PATH_BYTES 256
 #define HOST_NAME_BYTES 72
+#define GRACE_MAX_NS (3600 * SECOND_NS)
 
 /* Stored as numbers. In the last two there may be a process. */
 enum slot_state { SLOT_WAITING, SLOT_BACKOFF, SLOT_STARTING, SLOT_RUNNING };
@@ -33,7 +36,8 @@ struct model_slot {
 	uint64_t token, epoch, pid, restarts, delay_ns;
 	uint64_t failures; /* in a row, on this host */
 	uint64_t tried;    /* the hosts that it has left after failures: a bit for each, by position modulo 64 */
-	uint64_t revision, seen_ns; /* not stored */
+	uint64_t grace_ns; /* of its host; 0: the process is known to have stopped, or version 0.1.0 started it */
+	uint64_t revision, seen_ns, stopped_ns; /* not stored */
 };
 
 struct model_host {
@@ -61,6 +65,8 @@ struct model {
 /* A value of type WEFT_VALUE_NONE deletes. -WEFT_ENOMEM; -WEFT_EINVAL: the record is invalid, and counts as deleted. */
 int weft__model_update(struct model *model, const struct weft_config_entry *entry, uint64_t now_ns);
 void weft__model_clear(struct model *model);
+/* Takes any change, in any order, and notes the slots whose processes it proves to have stopped. */
+void weft__model_note_stopped(struct model *model, const struct weft_config_change *change);
 
 /* NULL if there is none. */
 struct tree *weft__model_service(const struct model *model, const char *name);
@@ -72,6 +78,8 @@ const struct tree_node *weft__model_wanted(const struct model *model, const stru
 					   const struct model_host *host);
 /* The slot's host, or NULL if the slot is not live. */
 struct model_host *weft__slot_host(const struct model *model, const struct model_slot *slot);
+/* For a slot that is not live: the time by which its process has stopped. The first call starts the wait. */
+uint64_t weft__slot_stopped_ns(struct model_slot *slot, uint64_t now_ns);
 bool weft__host_fits(const struct model_host *host, const struct tree_node *process);
 
 /* Of instance `number`, or for a per-host process of the one on host. */

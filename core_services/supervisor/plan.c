@@ -160,6 +160,7 @@ static void assign_slot(struct plan_step *step, struct model_slot slot, const st
 
 	memcpy(slot.host, host->name, sizeof slot.host);
 	slot.token = host->token;
+	slot.grace_ns = step->planner->grace_ns;
 	if (has_room(step) && (step->error = weft__slot_encode(&slot, &value)) == 0)
 		add_write(step->batch, expect(step->batch, "", weft__slot_path(&slot.name, path), slot.revision),
 			  value);
@@ -390,6 +391,15 @@ static void plan_slots(struct plan_step *step)
 
 /* ---- placement ---- */
 
+static bool may_still_run(const struct plan_step *step, struct model_slot *slot)
+{
+	uint64_t stopped_ns = slot ? weft__slot_stopped_ns(slot, step->planner->now_ns) : 0;
+
+	if (stopped_ns > step->planner->now_ns)
+		step->planner->wake_ns = MIN(step->planner->wake_ns, stopped_ns);
+	return stopped_ns > step->planner->now_ns;
+}
+
 static void claim(struct plan_step *step, const struct instance_name *name, const struct tree_node *process)
 {
 	const struct model_slot *old = weft__model_slot(step->model, name);
@@ -423,7 +433,8 @@ static void place(struct plan_step *step, const struct tree *tree, const struct 
 	count_siblings(model, tree, process);
 	for (int i = 0; i < count; i++) {
 		name = weft__instance_name(tree, process, i, NULL);
-		if (live_host(model, &name) || !(host = best_host(model, process, 0)))
+		if (live_host(model, &name) || may_still_run(step, weft__model_slot(model, &name)) ||
+		    !(host = best_host(model, process, 0)))
 			continue;
 		host->siblings++;
 		host->load++;
@@ -438,12 +449,12 @@ static void collect_garbage(struct plan_step *step)
 	const struct model *model = step->model;
 
 	for (size_t i = 0; i < model->slots.count; i++) {
-		const struct model_slot *slot = model->slots.entries[i].item;
+		struct model_slot *slot = model->slots.entries[i].item;
 		const struct tree *tree = weft__model_service(model, slot->name.service);
 		const struct model_host *host = weft__model_host(model, slot->host);
 		unsigned int index = index_of(model, &slot->name);
 
-		if (weft__slot_host(model, slot))
+		if (weft__slot_host(model, slot) || may_still_run(step, slot))
 			continue;
 		if (*slot->name.id == '@'
 			    ? !host || !weft__model_wanted(model, &slot->name, host)

@@ -4,7 +4,7 @@
  * planned again.
  *
  * There is no leader. Each host computes the same placement and claims its own part by compare-and-set. A process starts only
- * once its slot says so, and a slot passes to another host only when its own host gives it up or has lost its lease.
+ * once its slot says so, and a slot passes to another host only when its own host gives it up or must have stopped it.
  */
 #ifndef SUPERVISOR_PLAN_H
 #define SUPERVISOR_PLAN_H
@@ -42,8 +42,8 @@ struct planner {
 	struct weft_list tasks;
 	char host[HOST_NAME_BYTES];
 	uint64_t token; /* 0 while the lease is in doubt: nothing is claimed or started */
-	uint64_t now_ns, wall_ns;
-	uint64_t wake_ns; /* set by a step: when a back-off ends */
+	uint64_t grace_ns, now_ns, wall_ns;
+	uint64_t wake_ns; /* set by a step: when a back-off, or the wait for another host, ends */
 	/* Adds a task, which has exited if it cannot be started. */
 	void (*start)(struct planner *planner, const struct model_slot *slot, const struct tree_node *process);
 	/* May be repeated. */

@@ -23,6 +23,7 @@
 
 #define RETRY_NS (20 * MS_NS)
 #define CALL_TIMEOUT_NS (2 * SECOND_NS)
+#define OFFER_FIELDS 4
 #define ZONE_NAME WEFT_SERVICE_NAMESPACE "/supervisor"
 
 static const char settings_schema[] = "{type: map, required: [user], properties: {user: {type: [string, integer]}, "
@@ -78,7 +79,7 @@ void weft__supervisor_report(struct supervisor *supervisor, const char *type, co
 void weft__supervisor_set_watchdog(struct supervisor *supervisor)
 {
 	bool is_needed = supervisor->leased && supervisor->planner.token; /* fenced processes already have SIGKILL */
-	uint64_t at_ns = is_needed ? supervisor->renewed_ns + supervisor->grace_ns / 10 * 9 : 0;
+	uint64_t at_ns = is_needed ? supervisor->renewed_ns + supervisor->planner.grace_ns / 10 * 9 : 0;
 	struct itimerspec when = {.it_value = {(time_t)(at_ns / SECOND_NS), (long)(at_ns % SECOND_NS)}};
 
 	timer_settime(supervisor->watchdog, TIMER_ABSTIME, &when, NULL);
@@ -86,7 +87,8 @@ void weft__supervisor_set_watchdog(struct supervisor *supervisor)
 
 static uint64_t lease_left_ns(const struct supervisor *supervisor)
 {
-	uint64_t end_ns = supervisor->renewed_ns + supervisor->grace_ns / 10 * 8, now_ns = clock_ns(CLOCK_BOOTTIME);
+	uint64_t end_ns = supervisor->renewed_ns + supervisor->planner.grace_ns / 10 * 8,
+		 now_ns = clock_ns(CLOCK_BOOTTIME);
 
 	return end_ns > now_ns ? end_ns - now_ns : 0;
 }
@@ -105,18 +107,35 @@ static void fence(struct weft_timer *timer, void *user)
 				supervisor->leased);
 }
 
+/* Replaces the host's record of that revision. stopped is a token whose processes have all ended, or 0. */
+static int write_record(struct supervisor *supervisor, uint64_t revision, uint64_t stopped,
+			struct weft_config_result *out)
+{
+	struct weft_config_compare same = {WEFT_CONFIG_IF_REVISION, supervisor->path, .revision = revision};
+	struct weft_config_op set = {WEFT_CONFIG_SET, supervisor->path, .lease = supervisor->lease};
+	struct weft_config_txn txn = {WEFT_SERVICE_NAMESPACE, &same, 1, &set, 1, 0};
+	struct weft_field fields[1 + OFFER_FIELDS] = {{"stopped", weft_value_integer((int64_t)stopped)}};
+	size_t count = weft_value_count(supervisor->offer);
+	struct weft_value *record, *offer = supervisor->offer;
+	int rc;
+
+	for (size_t i = 0; i < count; i++)
+		fields[1 + i] = (struct weft_field){weft_value_key(offer, i), weft_value_at(offer, i)};
+	rc = weft_value_map(fields, 1 + count, &record);
+	if (rc < 0)
+		return rc;
+	set.value = *record;
+	rc = weft_config_commit(supervisor->control, &txn, after(supervisor, CALL_TIMEOUT_NS), out);
+	weft_value_free(&record);
+	return rc;
+}
+
 /* A conflict means that an earlier supervisor of this host still has its lease. */
 static int join(struct supervisor *supervisor)
 {
-	char path[MODEL_PATH_BYTES];
-	struct weft_config_compare absent = {.test = WEFT_CONFIG_IF_REVISION, .path = path};
-	struct weft_config_op set = {WEFT_CONFIG_SET, path, *supervisor->offer, supervisor->lease};
-	struct weft_config_txn txn = {WEFT_SERVICE_NAMESPACE, &absent, 1, &set, 1, 0};
-	struct weft_config_result result;
-	int rc;
+	struct weft_config_result result = {0};
+	int rc = write_record(supervisor, 0, supervisor->leased ? 0 : supervisor->former_token, &result);
 
-	snprintf(path, sizeof path, HOSTS_PREFIX "%s", supervisor->planner.host);
-	rc = weft_config_commit(supervisor->control, &txn, after(supervisor, CALL_TIMEOUT_NS), &result);
 	if (rc == 0)
 		supervisor->token = result.revision;
 	else if (rc != -WEFT_ECONFLICT) /* the record may exist under this lease, so let that expire */
@@ -124,7 +143,7 @@ static int join(struct supervisor *supervisor)
 	return rc;
 }
 
-/* Its lease was revoked or its record deleted, so other hosts are taking over without waiting for the grace time. */
+/* Its lease was revoked or its record deleted, so other hosts take over after the grace time at the latest. */
 static bool is_evicted(const struct supervisor *supervisor)
 {
 	const struct model_host *self = weft__model_host(&supervisor->planner.model, supervisor->planner.host);
@@ -133,21 +152,37 @@ static bool is_evicted(const struct supervisor *supervisor)
 	       (!self || self->token != supervisor->token);
 }
 
+/* A lease outlives a deleted record, and the watch may lag. So a renewal counts only if the record was there after it. */
+static int check_record(struct supervisor *supervisor)
+{
+	struct weft_config_entry *entry = NULL;
+	int rc = weft_config_fetch(supervisor->control, WEFT_SERVICE_NAMESPACE, supervisor->path, WEFT_CONFIG_STALE,
+				   after(supervisor, CALL_TIMEOUT_NS), &entry);
+
+	if (rc == -WEFT_ENOENT || (rc == 0 && entry->revision != supervisor->token))
+		rc = -WEFT_EEXPIRED;
+	free(entry);
+	return rc;
+}
+
 static int renew(struct supervisor *supervisor)
 {
-	uint64_t sent_ns = clock_ns(CLOCK_BOOTTIME), deadline_ns = after(supervisor, supervisor->grace_ns / 2);
+	uint64_t sent_ns = clock_ns(CLOCK_BOOTTIME), deadline_ns = after(supervisor, supervisor->planner.grace_ns / 2);
 	struct weft_control *control = supervisor->control;
 	int rc;
 
 	if (is_evicted(supervisor))
 		rc = -WEFT_EEXPIRED;
 	else if (!supervisor->lease)
-		rc = weft_config_lease_grant(control, supervisor->grace_ns, deadline_ns, &supervisor->lease);
+		rc = weft_config_lease_grant(control, supervisor->planner.grace_ns, deadline_ns, &supervisor->lease);
 	else if ((rc = weft_config_lease_renew(control, supervisor->lease, deadline_ns)) == -WEFT_EEXPIRED)
 		rc = weft_config_lease_renew(control, supervisor->lease,
 					     deadline_ns); /* it may have been the session */
+	if (rc == 0 && supervisor->token)
+		rc = check_record(supervisor);
 	if (rc == -WEFT_EEXPIRED) {
 		fence(&supervisor->fence, supervisor);
+		supervisor->former_token = supervisor->token ?: supervisor->former_token;
 		supervisor->lease = supervisor->token = 0;
 	}
 	if (rc == 0 && !supervisor->token)
@@ -225,16 +260,40 @@ static int on_entry(const struct weft_config_entry *entry, void *user)
 	return 0;
 }
 
+static int note_stopped(const struct weft_config_change *change, void *model)
+{
+	weft__model_note_stopped(model, change);
+	return 0;
+}
+
 static void on_change(int status, const struct weft_config_change *change, void *user)
 {
 	struct supervisor *supervisor = user;
 
 	if (check(supervisor, status ?: on_entry(&change->entry, supervisor)) < 0) {
 		weft_config_watch_close(&supervisor->watch);
-	} else if (!change->more) {
+		return;
+	}
+	note_stopped(change, &supervisor->planner.model);
+	if (!change->more) {
 		supervisor->seen_revision = change->entry.revision;
 		weft__supervisor_wake(supervisor);
 	}
+}
+
+/* Only the history tells how a host's record has gone. If that fails, its slots wait for the grace time. */
+static void load_history(struct supervisor *supervisor)
+{
+	struct weft_config_range range = {WEFT_SERVICE_NAMESPACE, HOSTS_PREFIX, 0, WEFT_CONFIG_STALE};
+	struct model *model = &supervisor->planner.model;
+	bool is_needed = false;
+
+	for (size_t i = 0; i < model->slots.count; i++)
+		is_needed |= !weft__slot_host(model, model->slots.entries[i].item);
+	if (is_needed)
+		(void)weft_config_history(supervisor->control, &range,
+					  after(supervisor, supervisor->planner.grace_ns / 5), note_stopped, model,
+					  NULL);
 }
 
 static int load(struct supervisor *supervisor)
@@ -244,14 +303,16 @@ static int load(struct supervisor *supervisor)
 
 	weft__model_clear(&supervisor->planner.model);
 	supervisor->seen_revision = 0;
-	rc = weft_config_list(supervisor->control, &range, after(supervisor, supervisor->grace_ns / 2), on_entry,
-			      supervisor, &supervisor->seen_revision);
-	if (rc < 0)
+	rc = weft_config_list(supervisor->control, &range, after(supervisor, supervisor->planner.grace_ns / 2),
+			      on_entry, supervisor, &supervisor->seen_revision);
+	if (rc < 0) {
 		supervisor->seen_revision = 0;
+		return rc;
+	}
+	load_history(supervisor);
 	weft__supervisor_wake(supervisor);
-	return rc
-		       ?: weft_config_watch(supervisor->control, range.ns, range.prefix, supervisor->seen_revision + 1,
-					    on_change, supervisor, &supervisor->watch);
+	return weft_config_watch(supervisor->control, range.ns, range.prefix, supervisor->seen_revision + 1, on_change,
+				 supervisor, &supervisor->watch);
 }
 
 /* ---- starting and stopping ---- */
@@ -277,8 +338,8 @@ static int read_settings(struct supervisor *supervisor, const struct weft_yaml *
 	if (rc < 0)
 		return rc;
 	grace = weft_value_find(supervisor->settings, "grace");
-	rc = weft_parse_duration(grace.type ? grace.string : "5s", 0, SECOND_NS, 3600 * SECOND_NS,
-				 &supervisor->grace_ns);
+	rc = weft_parse_duration(grace.type ? grace.string : "5s", 0, SECOND_NS, GRACE_MAX_NS,
+				 &supervisor->planner.grace_ns);
 	if (rc < 0)
 		return blame(file, "grace", rc);
 	user = weft_value_find(supervisor->settings, "user");
@@ -292,7 +353,8 @@ static int read_settings(struct supervisor *supervisor, const struct weft_yaml *
 /* A registration tells the name and zone of the local member. */
 static int describe_host(struct supervisor *supervisor)
 {
-	struct weft_field fields[4] = {[3] = {"capabilities", weft_value_find(supervisor->settings, "capabilities")}};
+	struct weft_field fields[OFFER_FIELDS] = {
+		[3] = {"capabilities", weft_value_find(supervisor->settings, "capabilities")}};
 	struct weft_register_opts opts;
 	struct weft_instance self;
 	struct weft_cpuset cores;
@@ -307,6 +369,7 @@ static int describe_host(struct supervisor *supervisor)
 		return rc;
 	weft_registry_unregister(supervisor->control, ZONE_NAME, after(supervisor, CALL_TIMEOUT_NS));
 	memcpy(supervisor->planner.host, self.member, sizeof supervisor->planner.host);
+	snprintf(supervisor->path, sizeof supervisor->path, HOSTS_PREFIX "%s", self.member);
 	for (int node = 0; node < 64; node++)
 		nodes |= (uint64_t)weft__numa_node_cores(node, &cores) << node;
 	weft_cpuset_zero(&cores);
@@ -348,7 +411,7 @@ static void on_stop(struct weft_fd_watch *watch, uint32_t events, void *user)
 /* A long grace time must not delay joining, or reloading the model. */
 static uint64_t renewal_interval_ns(const struct supervisor *supervisor)
 {
-	uint64_t interval_ns = supervisor->grace_ns / 10;
+	uint64_t interval_ns = supervisor->planner.grace_ns / 10;
 
 	return supervisor->planner.token && supervisor->watch ? interval_ns : MIN(interval_ns, SECOND_NS);
 }
@@ -374,7 +437,9 @@ static void serve(struct supervisor *supervisor)
 			check(supervisor, load(supervisor));
 	}
 	weft_config_watch_close(&supervisor->watch);
-	if (supervisor->lease) /* other hosts take over at once */
+	if (supervisor->token) /* other hosts take over at once */
+		write_record(supervisor, supervisor->token, supervisor->token, NULL);
+	if (supervisor->lease)
 		weft_config_lease_revoke(supervisor->control, supervisor->lease, after(supervisor, CALL_TIMEOUT_NS));
 	weft_timer_cancel(supervisor->worker, &supervisor->step);
 	weft_timer_cancel(supervisor->worker, &supervisor->fence);

@@ -29,6 +29,7 @@ struct supervisor {
 	struct event_queue events;
 	struct weft_metric *metrics[SUPERVISOR_METRIC_COUNT];
 	struct weft_value *settings, *offer; /* offer: the host's record */
+	char path[MODEL_PATH_BYTES];         /* of that record */
 	struct account account;
 
 	struct weft_config_watch *watch;
@@ -38,7 +39,7 @@ struct supervisor {
 	uint64_t awaited_revision; /* of the last commit; no step before the model has it */
 	bool is_committing;
 
-	uint64_t grace_ns, lease, token;
+	uint64_t lease, token, former_token;
 	uint64_t renewed_ns; /* when the last successful renewal was sent, on CLOCK_BOOTTIME */
 	struct weft_timer fence;
 	timer_t watchdog;

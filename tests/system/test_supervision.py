@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster import succeed
 from harness import BUILD, SOURCE, eventually
 from supervision_helpers import NOBODY, SLEEP, WAIT, apply, instances, running, service, shell, supervise
 
@@ -175,6 +176,47 @@ def test_a_singleton_never_runs_twice(cluster, network, scratch):
 
     fail_over(lambda host: (host.supervisor.kill(), host.member.kill()))
     assert not (scratch / "twice").exists() and tokens() == sorted(set(tokens()))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("how", ["revoke", "delete"])
+def test_an_evicted_hosts_singleton_moves_only_once_it_has_stopped(cluster, scratch, how):
+    first, second = cluster.up(2, voters=1)
+    supervise(second, grace="1h")
+    apply(first, shell("one", "exec 9>lock; flock -n 9 || touch twice; sleep 600", directory=str(scratch)))
+    running(first, 1)
+    supervise(first, grace="1h")
+    second.supervisor.popen.send_signal(signal.SIGSTOP)
+    if how == "revoke":
+        lease, = (line.split()[0] for line in succeed(first, "config", "leases").splitlines() if "hosts/h2" in line)
+        succeed(first, "config", "revoke", lease)
+    else:
+        succeed(first, "config", "delete", "-n", "weft.services", "v1/hosts/h2")
+    for name in "before", "after":  # the restart of a supervisor does not end the wait
+        service(first, "apply", "-", input=json.dumps({"name": name, "children": [{"name": name, "command": SLEEP}]}))
+        eventually(lambda: instances(first)[f"{name}.0"]["state"] == "running")
+        assert instances(first)["one.0"]["state"] != "running"
+        first.supervisor.stop()
+        supervise(first, grace="1h")
+    second.supervisor.popen.send_signal(signal.SIGCONT)
+    second.supervisor.expect("supervisor.fenced")
+    running(first, 3)
+    assert not (scratch / "twice").exists()
+
+
+@pytest.mark.full
+def test_a_supervisor_that_starts_after_its_lease_has_expired_learns_that_from_the_history(host):
+    host.weftd("--founders", 1)
+    supervise(host, grace="3s")
+    apply(host, {"name": "p", "command": SLEEP})
+    running(host, 1)
+    host.supervisor.kill()
+    slot = "-n", "weft.services", "v1/instances/s/p/0"
+    eventually(lambda: "hosts/h0" not in succeed(host, "config", "leases"))
+    record = json.loads(succeed(host, "config", "get", *slot, "--json"))["value"]
+    succeed(host, "config", "set", *slot, json.dumps({**record, "grace_ns": 3600 * 10**9}))  # a wait would show
+    supervise(host)
+    running(host, 1)
 
 
 def test_a_process_that_fails_on_one_host_moves_to_another(cluster):

@@ -15,6 +15,7 @@
 #define HOSTS 4
 #define LOG_MAX 20000
 #define TICK_NS (10 * MS_NS)
+#define GRACE_NS (80 * TICK_NS)
 
 /* Nodes: 1 db, 2 front, 3 cache, 4 web, 5 agent. */
 static const char service[] = "{name: s, strategy: %s, max_restarts: %d, period: 1s, children: ["
@@ -28,6 +29,7 @@ static struct change {
 	char path[MODEL_PATH_BYTES];
 	struct weft_value *value;
 	uint64_t revision;
+	bool is_expiry;
 } changes[LOG_MAX];
 static size_t change_count;
 static uint64_t revision;
@@ -39,6 +41,7 @@ static struct simulated {
 	struct plan_batch batch;
 	size_t read_count;
 	uint64_t awaited, token;
+	uint64_t fence_ns; /* 0, or when it gives up a lease that was revoked without its knowledge */
 	bool is_cut_off, breaks_web;
 } hosts[HOSTS];
 
@@ -101,6 +104,8 @@ static void feed(struct model *model, const struct change *change, uint64_t now_
 	if (change->value)
 		entry.value = *change->value;
 	WEFT_ASSERT(weft__model_update(model, &entry, now_ns) == 0);
+	weft__model_note_stopped(model, &(struct weft_config_change){entry, .cause = WEFT_CONFIG_LEASE_ENDED,
+								     .member = change->is_expiry ? "" : "admin"});
 }
 
 static void append(const char *path, const struct weft_value *value)
@@ -157,6 +162,7 @@ static void set_lease(struct simulated *host, bool is_held)
 	snprintf(path, sizeof path, HOSTS_PREFIX "%s", host->planner.host);
 	revision++;
 	append(path, is_held ? value : NULL);
+	changes[change_count - 1].is_expiry = !is_held && !host->fence_ns;
 	host->token = is_held ? revision : 0;
 	weft_value_free(&value);
 }
@@ -204,11 +210,26 @@ static void release_all(struct planner *planner)
 		release(planner, TASK_OF(planner->tasks.next));
 }
 
+/* Returns whether the host is still unaware that its lease was revoked. */
+static bool is_unaware(struct simulated *host, bool has_faults)
+{
+	if (has_faults && host->token && !host->is_cut_off && chance(300)) {
+		host->fence_ns = host->planner.now_ns + GRACE_NS / 10 * 8;
+		set_lease(host, false);
+	}
+	if (host->fence_ns && host->planner.now_ns >= host->fence_ns) {
+		host->fence_ns = 0;
+		weft__plan_fence(&host->planner);
+	}
+	return host->fence_ns != 0;
+}
+
 static void tick(struct simulated *host, bool has_faults)
 {
 	struct planner *planner = &host->planner;
 
-	planner->wall_ns = planner->now_ns += TICK_NS;
+	if (is_unaware(host, has_faults))
+		return;
 	WEFT_LIST_FOR_EACH(at, &planner->tasks) {
 		TASK_OF(at)->is_ready |= chance(2);
 		TASK_OF(at)->has_exited |= TASK_OF(at)->is_stopping ? chance(2) : has_faults && chance(600);
@@ -246,8 +267,13 @@ static void tick(struct simulated *host, bool has_faults)
 
 static void run(unsigned int ticks, bool has_faults)
 {
-	for (unsigned int i = 0; i < ticks * HOSTS; i++)
+	for (unsigned int i = 0; i < ticks * HOSTS; i++) {
+		for (struct simulated *host = hosts; host < hosts + HOSTS; host++) {
+			host->planner.wall_ns = host->planner.now_ns += TICK_NS / HOSTS;
+			is_unaware(host, false);
+		}
 		tick(&hosts[weft_random_below(&generator, HOSTS)], has_faults);
+	}
 }
 
 /* Until nothing has been written for a while. */
@@ -257,7 +283,7 @@ static void settle(void)
 
 	do {
 		before = change_count;
-		run(120, false);
+		run(200, false);
 	} while (change_count != before);
 }
 
@@ -272,19 +298,38 @@ static void break_web_on_two_hosts(struct tree *tree)
 	hosts[0].breaks_web = hosts[2].breaks_web = false;
 }
 
-static void simulate(int outer, int inner)
+static void open_hosts(struct tree *tree)
 {
-	struct tree *tree = make_tree(outer, inner, 100);
-
 	for (int i = 0; i < HOSTS; i++) {
 		hosts[i] = (struct simulated){.planner = {.start = start, .stop = stop, .release = release}};
 		snprintf(hosts[i].planner.host, HOST_NAME_BYTES, "h%d", i);
+		hosts[i].planner.grace_ns = GRACE_NS;
 		weft_list_init(&hosts[i].planner.tasks);
 		weft__batch_clear(&hosts[i].batch);
 		set_lease(&hosts[i], true);
 	}
 	weft__tree_inherit(tree, NULL);
 	store_tree(tree);
+}
+
+static void close_hosts(struct tree *tree)
+{
+	for (int i = 0; i < HOSTS; i++) {
+		release_all(&hosts[i].planner);
+		weft__batch_clear(&hosts[i].batch);
+		weft__model_clear(&hosts[i].planner.model);
+	}
+	weft__model_clear(&truth);
+	while (change_count)
+		weft_value_free(&changes[--change_count].value);
+	weft__tree_free(tree);
+}
+
+static void simulate(int outer, int inner)
+{
+	struct tree *tree = make_tree(outer, inner, 100);
+
+	open_hosts(tree);
 	settle();
 	for (int i = 0; i < HOSTS; i++)
 		CU_ASSERT(count_live(&hosts[i], "web", NULL) == 2);
@@ -298,16 +343,9 @@ static void simulate(int outer, int inner)
 	run(50, true);
 	settle();
 	CU_ASSERT(truth.slots.count == 0);
-	for (int i = 0; i < HOSTS; i++) {
+	for (int i = 0; i < HOSTS; i++)
 		CU_ASSERT(hosts[i].planner.tasks.next == &hosts[i].planner.tasks);
-		release_all(&hosts[i].planner);
-		weft__batch_clear(&hosts[i].batch);
-		weft__model_clear(&hosts[i].planner.model);
-	}
-	weft__model_clear(&truth);
-	while (change_count)
-		weft_value_free(&changes[--change_count].value);
-	weft__tree_free(tree);
+	close_hosts(tree);
 }
 
 static void no_instance_runs_twice_and_all_run_once_faults_end(void)
@@ -317,12 +355,35 @@ static void no_instance_runs_twice_and_all_run_once_faults_end(void)
 		simulate(i % 3, i / 3);
 }
 
+static void an_instance_that_only_waits_does_not_excuse_another_hosts_failures(void)
+{
+	static const char text[] = "{name: s, max_restarts: 3, period: 1h, max_backoff: 100ms, children: ["
+				   "{name: web, command: [/x], count: per-host}]}";
+	const struct instance_name other = {"s", "web", "@h1"};
+	struct tree *tree;
+
+	weft_random_seed(&generator, suite_seed());
+	WEFT_ASSERT(weft__tree_parse(&(struct weft_yaml){text, strlen(text), "file"}, &tree) == 0);
+	open_hosts(tree);
+	while (!weft__model_slot(&truth, &other))
+		tick(&hosts[1], false);
+	CU_ASSERT(weft__model_slot(&truth, &other)->state == SLOT_WAITING);
+	hosts[0].breaks_web = true;
+	for (int i = 0; i < 1000; i++) {
+		hosts[0].planner.wall_ns = hosts[0].planner.now_ns += TICK_NS;
+		tick(&hosts[0], false);
+	}
+	CU_ASSERT(weft__model_service(&truth, "s")->has_failed);
+	close_hosts(tree);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_strategy_picks_the_children_that_restart),
 		SUITE_CASE(restarts_back_off_and_escalate_to_the_root),
 		SUITE_CASE(no_instance_runs_twice_and_all_run_once_faults_end),
+		SUITE_CASE(an_instance_that_only_waits_does_not_excuse_another_hosts_failures),
 	};
 
 	return suite_main("supervisor", cases, SUITE_COUNT(cases), argc, argv);
