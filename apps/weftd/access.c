@@ -21,7 +21,7 @@ void access_init(struct access *access, const char *member, struct weft_value **
 void access_fini(struct access *access)
 {
 	weft_value_free(&access->rules);
-	weft_value_free(&access->leader_rules);
+	weft_value_free(&access->stored_rules);
 }
 
 bool access_replace(struct access *access, struct weft_value **rules)
@@ -35,7 +35,7 @@ bool access_replace(struct access *access, struct weft_value **rules)
 	return !weft_value_equal(old, access->rules);
 }
 
-/* With the lock. certificate NULL: the user is denied. whose NULL: the rules are the leader's. */
+/* With the lock. certificate NULL: the user is denied. whose NULL: the rules are the stored ones. */
 static int deny(struct access *access, const struct weft_access_request *request, const char *certificate,
 		const char *whose)
 {
@@ -65,28 +65,49 @@ static int deny(struct access *access, const struct weft_access_request *request
 		access->unlogged++;
 	}
 	return weft_set_error(WEFT_EACCES, "%s may not %s: the rules of %s%s must grant it", who, what,
-			      whose ? "member " : "the leader", whose ?: "");
+			      whose ? "member " : "the cluster", whose ?: "");
 }
 
-int access_authorize(const struct weft_access_request *given, void *user)
+/* Other hosts see a change of a cache name as one of the configuration. */
+static struct weft_access_request translate(struct weft_access_request request, char name[WEFT_CACHE_NAME_MAX + 1])
 {
-	struct weft_access_request request = *given;
-	struct access *access = user;
-	const char *certificate = request.member ?: access->member;
-	char name[WEFT_CACHE_NAME_MAX + 1];
-	int rc = 0;
-
-	/* Other hosts see a change of a cache name as one of the configuration. */
 	if (request.path && cache_name_of_key(request.name, request.path, name)) {
 		request.resource = WEFT_RESOURCE_CACHE;
 		request.name = name;
 	}
+	return request;
+}
+
+int access_authorize(const struct weft_access_request *given, void *user)
+{
+	char name[WEFT_CACHE_NAME_MAX + 1];
+	struct weft_access_request request = translate(*given, name);
+	struct access *access = user;
+	const char *certificate = request.member ?: access->member;
+	int rc = 0;
+
 	pthread_mutex_lock(&access->lock);
 	if (!request.member && request.uid && request.uid != access->own_uid &&
 	    !rules_allow_user(access->rules, request.uid, &request))
 		rc = deny(access, &request, NULL, access->member);
 	else if (!rules_allow_certificate(access->rules, certificate, &request))
 		rc = deny(access, &request, certificate, access->member);
+	pthread_mutex_unlock(&access->lock);
+	return rc;
+}
+
+int access_authorize_stored(const struct weft_access_request *given, void *user)
+{
+	char name[WEFT_CACHE_NAME_MAX + 1];
+	struct weft_access_request request = translate(*given, name);
+	struct access *access = user;
+	const char *certificate = request.member ?: access->member;
+	int rc = 0;
+
+	pthread_mutex_lock(&access->lock);
+	if (access->stored_rules && !rules_have_certificates(access->rules) &&
+	    !rules_allow_certificate(access->stored_rules, certificate, &request))
+		rc = deny(access, &request, certificate, NULL);
 	pthread_mutex_unlock(&access->lock);
 	return rc;
 }
@@ -101,10 +122,9 @@ int access_authorize_local(const struct weft_access_request *request, void *user
 	has_rules = access->rules;
 	if (access->exclusion && request->is_write) /* the change would be lost, or spread after a readmission */
 		rc = weft_set_error(WEFT_EACCES, "member %s %s", access->member, access->exclusion);
-	else if (access->leader_rules && !rules_allow_certificate(access->leader_rules, access->member, request))
-		rc = deny(access, request, access->member, NULL);
-	else if (access->awaits_leader_rules && request->is_write)
+	else if (access->awaits_stored_rules && request->is_write)
 		rc = weft_set_error(WEFT_EAGAIN, "weftd is starting");
 	pthread_mutex_unlock(&access->lock);
+	rc = rc ?: access_authorize_stored(request, access);
 	return rc == 0 && has_rules ? access_authorize(request, access) : rc;
 }

@@ -14,8 +14,8 @@ struct access {
 	uint32_t own_uid;
 	pthread_mutex_t lock; /* for the rest */
 	struct weft_value *rules;
-	struct weft_value *leader_rules; /* its certificate rules; NULL if this host has its own, or leads */
-	bool awaits_leader_rules;
+	struct weft_value *stored_rules; /* the cluster's certificate rules, or NULL */
+	bool awaits_stored_rules;
 	const char *exclusion;    /* why the other hosts shut this one out, or NULL */
 	uint64_t logged_until_ns; /* each line moves it on */
 	unsigned int unlogged;
@@ -28,10 +28,9 @@ void access_fini(struct access *access);
 bool access_replace(struct access *access, struct weft_value **rules);
 /* Its user is the struct access. Logs what it denies. */
 weft_authorize_fn access_authorize;
-/*
- * The same, with or without rules, for what no other host can check: replicated data and backups. -WEFT_EAGAIN: the leader's rules
- * are not known yet.
- */
+/* The same for the host alone, by the stored rules. Allows everything if this host has certificate rules of its own. */
+weft_authorize_fn access_authorize_stored;
+/* Both, for what no other host can check: replicated data. -WEFT_EAGAIN: the stored rules are not known yet. */
 weft_authorize_fn access_authorize_local;
 
 #endif

@@ -269,12 +269,14 @@ static void introduce(const struct daemon *daemon, const struct cores *cores)
 			 "no discovery: it waits to be found; founders 1 would begin a cluster");
 }
 
-static int authorize_backup(const struct weft_access_request *request, void *access)
+static int authorize_host(const struct weft_access_request *request, void *access)
 {
 	struct daemon *daemon = WEFT_CONTAINER_OF(access, struct daemon, access);
 
-	access_keys_follow(daemon->member, daemon->setup); /* without an overlay, nothing else does */
-	return access_authorize_local(request, access);
+	if (rules_have_certificates(daemon->access.rules))
+		return 0;
+	access_keys_load_rules(daemon->member, access); /* they may have changed since the last poll */
+	return access_authorize_stored(request, access);
 }
 
 int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores)
@@ -284,7 +286,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 
 	setup->member.authorize = setup->rules ? access_authorize : NULL;
 	setup->member.authorize_user = &daemon.access;
-	setup->member.authorize_backup = authorize_backup;
+	setup->member.authorize_host = authorize_host;
 	access_init(&daemon.access, setup->node.name, &setup->rules);
 	if (rc == 0)
 		rc = prepare_process();

@@ -196,6 +196,38 @@ bool rules_have_certificates(const struct weft_value *rules)
 	return false;
 }
 
+static bool is_same_for_certificates(struct weft_value a, struct weft_value b)
+{
+	static const char *const keys[] = {"certificates", "read", "write"};
+
+	for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+		struct weft_value x = weft_value_find(&a, keys[i]), y = weft_value_find(&b, keys[i]);
+
+		if ((weft_value_count(&x) || weft_value_count(&y)) && !weft_value_equal(&x, &y))
+			return false;
+	}
+	return true;
+}
+
+static bool includes_certificates(const struct weft_value *rules, const struct weft_value *wanted)
+{
+	for (size_t i = 0; i < weft_value_count(wanted); i++) {
+		bool is_found = !has_certificates(weft_value_at(wanted, i));
+
+		for (size_t j = 0; !is_found && j < weft_value_count(rules); j++) /* from i, where it usually is */
+			is_found = is_same_for_certificates(weft_value_at(wanted, i),
+							    weft_value_at(rules, (i + j) % weft_value_count(rules)));
+		if (!is_found)
+			return false;
+	}
+	return true;
+}
+
+bool rules_equal_certificates(const struct weft_value *a, const struct weft_value *b)
+{
+	return includes_certificates(a, b) && includes_certificates(b, a);
+}
+
 int rules_format_certificates(const struct weft_value *rules, char **out)
 {
 	struct weft_value *chosen = calloc(weft_value_count(rules) + 1, sizeof *chosen), *list = NULL, *file = NULL;

@@ -15,6 +15,8 @@ bool rules_allow_user(const struct weft_value *rules, uint32_t uid, const struct
 bool rules_allow_certificate(const struct weft_value *rules, const char *name,
 			     const struct weft_access_request *request);
 bool rules_have_certificates(const struct weft_value *rules);
+/* Whether both have the same rules for certificates, in any order. Their users may differ. */
+bool rules_equal_certificates(const struct weft_value *a, const struct weft_value *b);
 /* A rules file with only the rules that have certificates. Gives, for free. -WEFT_ENOMEM. */
 int rules_format_certificates(const struct weft_value *rules, char **out);
 /* What a grant begins with: "config:". */

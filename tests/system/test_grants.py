@@ -204,7 +204,7 @@ def test_other_hosts_contain_a_limited_host_that_has_no_rules(cluster, role):
     for change in ("add", "h2", "--role", "voter"), ("transfer",), ("remove", "h1"):
         denied(limited, "certificate h2 may not write config:*", "weft", "raft", *change, "--timeout", "60s")
 
-    denied(limited, "the rules of the leader must grant it", "weft", "backup", "limited.backup")
+    denied(limited, "the rules of the cluster must grant it", "weft", "backup", "limited.backup")
     trusted.run("weft", "backup", "trusted.backup")
     eventually(lambda: "h2 lacks the certificate rules" in succeed(first, "top", "-n", 1), "the problem")
 
@@ -224,9 +224,34 @@ def test_other_hosts_contain_a_limited_host_that_has_no_rules(cluster, role):
     trusted.run("weft", "state", "set", "core", "kept")
     succeed(limited, "state", "get", "core")
     for change in ("set", "core", "changed"), ("rm", "core"), ("incr", "count"):
-        denied(limited, "the rules of the leader must grant it", "weft", "state", *change)
+        denied(limited, "the rules of the cluster must grant it", "weft", "state", *change)
     limited.run("weft", "state", "set", "edge", "granted")
     assert [succeed(first, "state", "get", name) for name in ("edge", "core")] == ["granted\n", "kept\n"]
 
     assert [member["name"] for member in status(first)["members"] if member["role"] == "voter"] == ["h1"]
     succeed(trusted, "raft", "add", "h2", "--role", "voter")
+
+
+@pytest.mark.full
+def test_a_leader_without_rules_applies_the_stored_ones_until_they_are_deleted(cluster):
+    trusted = {"certificates": ["h1", "h2"], "write": EVERYTHING}
+    write_rules(cluster.directory, trusted, {"certificates": ["h3"], "write": ["config:edge"]})
+    leader, = cluster.up(1, voters=1, security="tls")
+    ruled = cluster.join("--rules", "rules")
+    succeed(leader, "config", "get", "-n", "weft", "access/certificates")
+    write_rules(cluster.directory, {**trusted, "certificates": ["*"]})
+    limited = cluster.join("--rules", "rules")  # its own file allows it everything
+    cluster.await_ready()
+
+    succeed(limited, "config", "set", "-n", "edge", "key", 1)
+    assert limited.run("weft", "config", "set", "-n", "core", "key", 1, "--timeout", "2s", check=False).returncode != 0
+    leader.member.expect("denied certificate h3: write config:core")
+    denied(limited, "certificate h3 may not write config:*", "weft", "raft", "remove", "h2", "--timeout", "60s")
+    for problem in "h1 lacks the certificate rules", "h3 has other certificate rules":
+        eventually(lambda: problem in succeed(leader, "top", "-n", 1), problem)
+    assert "h2 has other" not in succeed(leader, "top", "-n", 1)
+
+    for host in ruled, limited:
+        cluster.stop(host)
+    succeed(leader, "config", "delete", "-n", "weft", "access/certificates")
+    succeed(cluster.join(), "config", "set", "-n", "core", "key", 1)

@@ -76,8 +76,9 @@ struct weft_member_opts {
 	/* Asked before a local process reads or changes anything, and on the leader before it accepts another member's change.
 	 * Root and the member's own user can always read. Default: all is allowed */
 	weft_authorize_fn *authorize;
-	void *authorize_user;                /* kept */
-	weft_authorize_fn *authorize_backup; /* asked before a backup, with the same user; default: authorize */
+	void *authorize_user; /* kept */
+	/* Asked too, with the same user, about changes and backups while the store holds certificate rules. Default: none */
+	weft_authorize_fn *authorize_host;
 };
 
 /* Fills in the defaults. Thread: any. */

@@ -36,7 +36,24 @@ static bool is_operator(uint32_t uid)
 	return !uid || uid == geteuid();
 }
 
-static int ask(const struct front *front, struct weft__grant grant, struct weft_access_request request)
+/* The stored rules bind a member that lacks its own too, or its election would lift all limits. */
+static bool has_stored_rules(const struct front *front)
+{
+	static const char key[] = "cweft/access/certificates";
+
+	_Static_assert(KEY_CONFIG == 'c', "the key is one of the configuration");
+	return front->opts->authorize_host && weft__store_get(front_store(front), (struct key){key, sizeof key - 1},
+							      weft__state_revision(front_state(front)));
+}
+
+static int ask_stored_rules(const struct front *front, struct weft__grant grant, struct weft_access_request request)
+{
+	return has_stored_rules(front)
+		       ? weft__grant_check(grant, request, front->opts->authorize_host, front->opts->authorize_user)
+		       : 0;
+}
+
+static int ask_own_rules(const struct front *front, struct weft__grant grant, struct weft_access_request request)
 {
 	if (front->opts->authorize)
 		return weft__grant_check(grant, request, front->opts->authorize, front->opts->authorize_user);
@@ -48,6 +65,11 @@ static int ask(const struct front *front, struct weft__grant grant, struct weft_
 				      "config:" WEFT_SERVICE_NAMESPACE,
 				      request.uid);
 	return 0;
+}
+
+static int ask(const struct front *front, struct weft__grant grant, struct weft_access_request request)
+{
+	return ask_own_rules(front, grant, request) ?: grant.is_write ? ask_stored_rules(front, grant, request) : 0;
 }
 
 static struct weft_access_request request_of(const struct guest *guest)
@@ -187,7 +209,7 @@ static int ask_command(const struct front *front, struct weft_access_request req
 	struct weft__grant grant = WEFT__GRANT_OF(command_grants, command->what_case);
 	struct name name;
 
-	if (!front->opts->authorize && is_operator(request.uid))
+	if (!front->opts->authorize && is_operator(request.uid) && !has_stored_rules(front))
 		return 0;
 	switch (command->what_case) {
 	case PB__COMMAND__WHAT_TRANSACTION:
@@ -233,13 +255,14 @@ bool weft__front_limits_member(const struct front *front, const char *member)
 
 int weft__guest_authorize_backup(const struct guest *guest)
 {
-	const struct weft_member_opts *opts = guest->front->opts;
-	weft_authorize_fn *authorize = opts->authorize_backup ?: opts->authorize;
-	struct weft__grant config = frame_grants[FRAME_BACKUP], registry = config;
+	struct weft__grant grant = frame_grants[FRAME_BACKUP];
+	int rc = 0;
 
-	registry.resource = WEFT_RESOURCE_REGISTRY;
-	return weft__grant_check(config, request_of(guest), authorize, opts->authorize_user)
-		       ?: weft__grant_check(registry, request_of(guest), authorize, opts->authorize_user);
+	for (grant.resource = WEFT_RESOURCE_CONFIG; rc == 0 && grant.resource <= WEFT_RESOURCE_REGISTRY;
+	     grant.resource++)
+		rc = ask_own_rules(guest->front, grant, request_of(guest))
+			     ?: ask_stored_rules(guest->front, grant, request_of(guest));
+	return rc;
 }
 
 bool weft__guest_may_submit(const struct guest *guest, const char *ns)
@@ -283,7 +306,7 @@ int weft__front_authorize_forwarded(struct front *front, const void *data, size_
 	const struct session *session;
 	const Pb__Command *command;
 
-	if (!front || !front->opts->authorize || len_bytes <= sizeof(struct command_head))
+	if (!front || len_bytes <= sizeof(struct command_head) || (!front->opts->authorize && !has_stored_rules(front)))
 		return 0;
 	command = pb__command__unpack(weft__scratch_reset(&front->scratch), len_bytes - sizeof(struct command_head),
 				      (const uint8_t *)data + sizeof(struct command_head));

@@ -32,34 +32,27 @@ json_t *access_keys_removed(const struct weft_member *member)
 	return names;
 }
 
-static void load_rules(const struct weft_member *member, struct access *access, bool is_waiting)
+void access_keys_load_rules(const struct weft_member *member, struct access *access)
 {
 	static char buffer[ACCESS_VALUE_MAX_BYTES];
 	static uint64_t revision;
 	struct weft_config_entry entry = {0};
 	struct weft_value *rules = NULL;
-	bool follows_leader = !rules_have_certificates(access->rules) && !weft_member_leader_term(member);
-	int rc = !follows_leader ? -WEFT_ENOENT
-				 : weft_member_config_get(member, ACCESS_NAMESPACE, ACCESS_RULES_PATH, buffer,
-							  sizeof buffer, &entry);
-	bool has_changed = entry.revision != revision;
+	int rc = weft_member_config_get(member, ACCESS_NAMESPACE, ACCESS_RULES_PATH, buffer, sizeof buffer, &entry);
 
+	if (entry.revision == revision)
+		return;
 	revision = entry.revision;
-	if (has_changed)
-		weft_problem_clear("key", ACCESS_RULES_PATH);
-	if (has_changed && rc == 0 &&
-	    (entry.value.type != WEFT_VALUE_STRING ||
-	     rules_parse(ACCESS_RULES_PATH, entry.value.string, entry.value.len_bytes, &rules) < 0)) {
+	weft_problem_clear("key", ACCESS_RULES_PATH);
+	if (rc == 0 && (entry.value.type != WEFT_VALUE_STRING ||
+			rules_parse(ACCESS_RULES_PATH, entry.value.string, entry.value.len_bytes, &rules) < 0)) {
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "key", ACCESS_RULES_PATH, WEFT_NEVER,
 				   "is ignored: this version cannot read the rules in it");
-		has_changed = false;
+		return;
 	}
 	pthread_mutex_lock(&access->lock);
-	access->awaits_leader_rules = is_waiting && !rules_have_certificates(access->rules);
-	if (has_changed) {
-		weft_value_free(&access->leader_rules);
-		access->leader_rules = rules;
-	}
+	weft_value_free(&access->stored_rules);
+	access->stored_rules = rules;
 	pthread_mutex_unlock(&access->lock);
 }
 
@@ -118,17 +111,20 @@ static void load_removed(const struct weft_member *member, const char *self)
 	pthread_mutex_unlock(&excluded.lock);
 }
 
-static void check_self(struct weft_member *member, struct access *access)
+static void check_self(struct weft_member *member, struct access *access, bool is_waiting)
 {
-	const struct weft_access_request all = {.resource = WEFT_RESOURCE_CONFIG, .name = "*", .is_write = true};
 	bool is_revoked = weft_node_is_revoked(weft_member_node(member));
 
 	if (is_revoked)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "host", access->member, PROBLEM_NS, REVOKED);
-	else if (access->leader_rules && !rules_allow_certificate(access->leader_rules, access->member, &all))
+	else if (access->stored_rules && !rules_have_certificates(access->rules))
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "host", access->member, PROBLEM_NS,
-				   "lacks the certificate rules that limit it: copy the leader's");
+				   "lacks the certificate rules: copy them, or delete the key " ACCESS_RULES_PATH);
+	else if (access->stored_rules && !rules_equal_certificates(access->rules, access->stored_rules))
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "host", access->member, PROBLEM_NS,
+				   "has other certificate rules than the cluster: give all hosts the same");
 	pthread_mutex_lock(&access->lock);
+	access->awaits_stored_rules = is_waiting && !rules_have_certificates(access->rules);
 	access->exclusion = is_revoked ? REVOKED : weft_member_is_removed(member) ? REMOVED : NULL;
 	pthread_mutex_unlock(&access->lock);
 }
@@ -141,9 +137,9 @@ void access_keys_follow(struct weft_member *member, const struct setup *setup)
 	if (!*setup->node.tls_dir || weft_member_phase(member) == WEFT_MEMBER_SERVING)
 		wait_end_ns = now_ns;
 	wait_end_ns = wait_end_ns ?: now_ns + RULES_WAIT_NS;
-	load_rules(member, setup->member.authorize_user, now_ns < wait_end_ns);
+	access_keys_load_rules(member, setup->member.authorize_user);
 	load_removed(member, setup->node.name);
-	check_self(member, setup->member.authorize_user);
+	check_self(member, setup->member.authorize_user, now_ns < wait_end_ns);
 }
 
 static void update_access(struct weftd_service *service)

@@ -19,7 +19,9 @@
 
 /* Gives an object whose keys are the removed hosts, or NULL. Thread: the runner. */
 json_t *access_keys_removed(const struct weft_member *member);
-/* Applies changes of the keys. Call it regularly, from before the services start. Thread: the runner. */
+/* Updates the stored rules. Thread: the runner. */
+void access_keys_load_rules(const struct weft_member *member, struct access *access);
+/* Applies changes of all the keys. Call it regularly, from before the services start. Thread: the runner. */
 void access_keys_follow(struct weft_member *member, const struct setup *setup);
 
 #endif

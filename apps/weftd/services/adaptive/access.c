@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The leader keeps the keys of access_keys.h up to date. A cluster without rules or removed hosts has none.
+ * The leader keeps the keys of access_keys.h up to date. A cluster without rules or removed hosts has none. Only an operator
+ * deletes the rules, and any member that may become the leader stores its own if there are none.
  */
 #include "adaptive.h"
 #include "services/access/access_keys.h"
@@ -23,10 +24,26 @@ void adaptive_alias(const char *name, char out[ADAPTIVE_ALIAS_BYTES])
 	snprintf(out, ADAPTIVE_ALIAS_BYTES, "#%08x", (unsigned int)weft_siphash(key, name, strlen(name)));
 }
 
+/* Such a host does not speak for the cluster. */
+static bool is_limited(const struct setup *setup)
+{
+	const struct weft_access_request all = {.name = "*", .is_write = true, .is_filter = true};
+
+	return (setup->member.authorize && access_authorize(&all, setup->member.authorize_user) < 0) ||
+	       access_authorize_stored(&all, setup->member.authorize_user) < 0;
+}
+
+bool adaptive_has_unstored_rules(const struct setup *setup)
+{
+	const struct access *access = setup->member.authorize_user;
+
+	return !access->stored_rules && rules_have_certificates(access->rules) &&
+	       setup->member.role < WEFT_MEMBER_CLIENT && !is_limited(setup);
+}
+
 void adaptive_publish(const struct setup *setup, const char *path, const char *text)
 {
 	static char buffer[ACCESS_VALUE_MAX_BYTES];
-	const struct weft_access_request all = {.name = "*", .is_write = true, .is_filter = true};
 	struct weft_value value = weft_value_string(text ?: "");
 	struct weft_config_entry entry;
 	struct weft_control *control;
@@ -34,8 +51,8 @@ void adaptive_publish(const struct setup *setup, const char *path, const char *t
 
 	if (rc == -WEFT_ECLOSED || (text ? rc == 0 && weft_value_equal(&entry.value, &value) : rc == -WEFT_ENOENT))
 		return;
-	if (setup->member.authorize && setup->member.authorize(&all, setup->member.authorize_user) < 0)
-		return; /* a limited host does not speak for the cluster */
+	if (is_limited(setup))
+		return;
 	control = adaptive_control(false);
 	if (control && (text ? weft_config_set(control, ACCESS_NAMESPACE, path, value, adaptive_deadline(), NULL)
 			     : weft_config_delete(control, ACCESS_NAMESPACE, path, adaptive_deadline(), NULL)) == 0)
@@ -46,7 +63,7 @@ void adaptive_publish(const struct setup *setup, const char *path, const char *t
 struct access_update {
 	json_t *stored, *wanted;
 	char *rules;
-	const struct access *access;
+	const struct setup *setup;
 };
 
 static void note_host(const char *name, bool is_removed, void *names)
@@ -61,15 +78,16 @@ static void note_host(const char *name, bool is_removed, void *names)
 static int collect(struct weft_member *member, void *user)
 {
 	struct access_update *keys = user;
+	struct access *access = keys->setup->member.authorize_user;
 
+	access_keys_load_rules(member, access);
 	keys->stored = access_keys_removed(member);
 	keys->wanted = json_copy(keys->stored);
-	if (!keys->wanted || !weft_member_leader_term(member))
+	if (!keys->wanted || (!weft_member_leader_term(member) && !adaptive_has_unstored_rules(keys->setup)))
 		return -WEFT_EAGAIN;
-	weft_member_hosts(member, note_host, keys->wanted);
-	return rules_have_certificates(keys->access->rules)
-		       ? rules_format_certificates(keys->access->rules, &keys->rules)
-		       : 0;
+	if (weft_member_leader_term(member))
+		weft_member_hosts(member, note_host, keys->wanted);
+	return rules_have_certificates(access->rules) ? rules_format_certificates(access->rules, &keys->rules) : 0;
 }
 
 static void publish_hosts(const struct setup *setup, json_t *names, const json_t *except, const char *text)
@@ -85,12 +103,13 @@ static void publish_hosts(const struct setup *setup, json_t *names, const json_t
 
 void adaptive_publish_access(const struct setup *setup)
 {
-	struct access_update keys = {.access = setup->member.authorize_user};
+	struct access_update keys = {.setup = setup};
 
 	if (adaptive_call_member(collect, &keys) == 0) {
 		publish_hosts(setup, keys.wanted, keys.stored, "");
 		publish_hosts(setup, keys.stored, keys.wanted, NULL);
-		adaptive_publish(setup, ACCESS_RULES_PATH, keys.rules);
+		if (keys.rules)
+			adaptive_publish(setup, ACCESS_RULES_PATH, keys.rules);
 	}
 	json_decref(keys.stored);
 	json_decref(keys.wanted);

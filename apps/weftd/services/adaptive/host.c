@@ -30,7 +30,7 @@ static const struct {
 
 /* What the runner passes on. It has no padding, so that memcmp compares it. */
 struct adaptive_inputs {
-	uint64_t leader_term, has_quorum, interval_ns, vouchers_hash;
+	uint64_t leader_term, has_quorum, has_unstored_rules, interval_ns, vouchers_hash;
 	struct {
 		uint64_t mode, watched_revision;
 	} of[POLICY_COUNT];
@@ -266,11 +266,11 @@ static void *run(void *argument)
 			next_ns = MIN(next_ns, due_ns);
 			keeps_control |= host.slots[i].keeps_control;
 		}
-		if (inputs.leader_term && now_ns() >= check_ns) {
+		if ((inputs.leader_term || inputs.has_unstored_rules) && now_ns() >= check_ns) {
 			adaptive_publish_access(host.setup);
-			check_ns = workloads_check(host.setup);
+			check_ns = inputs.leader_term ? workloads_check(host.setup) : now_ns() + SECOND_NS;
 		}
-		if (inputs.leader_term)
+		if (inputs.leader_term || inputs.has_unstored_rules)
 			next_ns = MIN(next_ns, check_ns);
 		if (!keeps_control && now_ns() >= host.control_used_ns + CONTROL_IDLE_NS)
 			close_control();
@@ -351,6 +351,7 @@ static void adaptive_update(struct weftd_service *service)
 
 	inputs.leader_term = weft_member_leader_term(host.member);
 	inputs.has_quorum = weft_member_phase(host.member) == WEFT_MEMBER_SERVING;
+	inputs.has_unstored_rules = inputs.has_quorum && adaptive_has_unstored_rules(host.setup);
 	inputs.vouchers_hash = vouchers_hash(host.member);
 	if (revision != host.revision || !inputs.interval_ns) {
 		host.revision = revision;
