@@ -87,6 +87,20 @@ def test_a_crl_on_one_host_reaches_the_others_and_stops_the_revoked_hosts_writes
     assert first.run("weft", "state", "get", "refused", check=False).returncode != 0
 
 
+@pytest.mark.full
+def test_a_revoked_mirrors_holder_stops_before_its_lock_and_services_pass_on(cluster):
+    leader, mirror = cluster.up(2, voters=1, mirrors=1, security="tls")
+    mirror.start("weft", "registry", "register", "web", "--", "sleep", "1h")
+    holder = mirror.start("weft", "lock", "job", "--", "flock", "busy", "sh", "-c", "echo holds; sleep 1h")
+    holder.expect("holds")
+    succeed(leader, "registry", "lookup", "web")
+    waiter = leader.start("weft", "lock", "job", "--", "flock", "--nonblock", "busy", "true")
+    install_crl(leader, openssl_crl(leader, "h2"))
+    assert waiter.wait() == 0
+    assert holder.wait() in (4, 5) and "the command was killed" in holder.stderr
+    eventually(lambda: "web" not in succeed(leader, "registry", "ls"), "its services are gone")
+
+
 def test_a_node_believes_only_an_authentic_refusal(host):
     for command in ("init",), ("issue", "caller"), ("revoke", "caller"), ("issue", "listener"):
         host.run("weft", "pki", *command)
