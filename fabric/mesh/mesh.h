@@ -46,9 +46,12 @@ struct weft_mesh {
 	uint8_t traced[WEFT_OVERLAY_MESSAGE_MAX]; /* or a message of an extended service, with its prefix */
 	struct mesh_tracestate {
 		struct weft_trace_context context;
-		uint64_t missed;         /* reported with the tracestate, but meant for its message */
-	} tracestates[MESH_TRACESTATES]; /* that await their message, by origin */
-	uint64_t tracestate_sent;        /* identifies the one whose message was refused */
+		uint64_t origin;
+		uint64_t missed; /* reported with the tracestate, but meant for its message */
+		bool is_broadcast;
+	} tracestates[MESH_TRACESTATES]; /* that await their message, oldest first */
+	size_t tracestate_count;
+	uint64_t tracestate_sent; /* identifies the one whose message was refused */
 };
 
 /* Before and after each input to the overlay: they set its time, and the timer. */

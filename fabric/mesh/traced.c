@@ -46,9 +46,14 @@ int weft__mesh_send(struct weft_mesh *mesh, const uint64_t *to, unsigned int ser
 	struct weft_span span;
 	int rc;
 
-	if (!weft__trace_is_on() || service < WEFT__MESH_FIRST_APPLICATION ||
-	    len_bytes > sizeof mesh->traced - PREFIX_BYTES || weft__trace_skip())
+	if (!weft__trace_is_on() || service < WEFT__MESH_FIRST_APPLICATION || weft__trace_skip())
 		return transmit(mesh, to, service, data, len_bytes);
+	if (len_bytes > sizeof mesh->traced - PREFIX_BYTES) {
+		rc = transmit(mesh, to, service, data, len_bytes);
+		if (rc == 0 && weft__tracestate_load(&weft__trace_this_thread()->current, mesh->traced))
+			weft__tracestate_count_loss(TRACESTATE_NO_ROOM);
+		return rc;
+	}
 	weft__span_begin(&span, NULL, WEFT_SPAN_PRODUCER, to ? "send" : "broadcast", "overlay",
 			 to ? name_of(mesh, *to) : NULL);
 	if (span.context.state != WEFT_TRACE_VALID)
@@ -78,27 +83,54 @@ static bool unwrap(struct weft_overlay_message *message, struct weft_trace_conte
 	return message->service >= WEFT__MESH_FIRST_APPLICATION && message->service < WEFT_OVERLAY_SERVICES;
 }
 
+static struct mesh_tracestate remove_state(struct weft_mesh *mesh, size_t index)
+{
+	struct mesh_tracestate state = mesh->tracestates[index];
+
+	memmove(&mesh->tracestates[index], &mesh->tracestates[index + 1],
+		(--mesh->tracestate_count - index) * sizeof state);
+	return state;
+}
+
+/* Each origin's broadcasts arrive in order, and so do its other messages. So each of the two has at most one waiting. */
+static struct mesh_tracestate take_state(struct weft_mesh *mesh, const struct weft_overlay_message *message)
+{
+	for (size_t i = 0; i < mesh->tracestate_count; i++)
+		if (mesh->tracestates[i].origin == message->origin &&
+		    mesh->tracestates[i].is_broadcast == message->is_broadcast)
+			return remove_state(mesh, i);
+	return (struct mesh_tracestate){0};
+}
+
+static void keep_state(struct weft_mesh *mesh, const struct weft_overlay_message *message,
+		       struct weft_trace_context context)
+{
+	if (mesh->tracestate_count == MESH_TRACESTATES) {
+		remove_state(mesh, 0);
+		weft__tracestate_count_loss(TRACESTATE_CROWDED_OUT);
+	}
+	weft__tracestate_append(&context, message->data, message->len_bytes);
+	mesh->tracestates[mesh->tracestate_count++] = (struct mesh_tracestate){context, message->origin,
+									       message->missed, message->is_broadcast};
+}
+
 void weft__mesh_receive_traced(struct weft_mesh *mesh, struct weft_overlay_message message,
 			       weft_overlay_message_fn *deliver)
 {
-	struct mesh_tracestate *ahead = &mesh->tracestates[message.origin % MESH_TRACESTATES];
+	struct mesh_tracestate ahead = take_state(mesh, &message);
 	struct weft_trace_context parent = {0}, outer;
 	struct weft_span span;
 
+	message.missed += ahead.missed;
 	if (!unwrap(&message, &parent)) {
-		if (message.service == STATE_SERVICE) {
-			*ahead = (struct mesh_tracestate){parent, message.missed};
-			weft__tracestate_append(&ahead->context, message.data, message.len_bytes);
-		} else {
+		if (message.service == STATE_SERVICE)
+			keep_state(mesh, &message, parent);
+		else
 			mesh->overlay.context.stats.malformed++;
-		}
 		return;
 	}
-	if (memcmp(ahead->context.trace_id, parent.trace_id, sizeof parent.trace_id) == 0) {
-		memcpy(parent.reserved, ahead->context.reserved, sizeof parent.reserved);
-		message.missed += ahead->missed;
-		*ahead = (struct mesh_tracestate){0};
-	}
+	if (memcmp(ahead.context.trace_id, parent.trace_id, sizeof parent.trace_id) == 0)
+		memcpy(parent.reserved, ahead.context.reserved, sizeof parent.reserved);
 	weft__span_begin(&span, &parent, WEFT_SPAN_CONSUMER, "receive", "overlay", name_of(mesh, message.origin));
 	weft_trace_current(&outer);
 	weft_trace_set_current(&span.context);

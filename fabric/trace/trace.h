@@ -75,6 +75,10 @@ bool weft__trace_decode(const uint8_t bytes[TRACE_CONTEXT_BYTES], struct weft_tr
 
 /* ---- tracestate.c: on the wire, a tracestate is its text with the terminating zero ---- */
 
+enum tracestate_loss { TRACESTATE_OVERWRITTEN, TRACESTATE_NO_ROOM, TRACESTATE_CROWDED_OUT, TRACESTATE_LOSS_COUNT };
+
+/* Logs a warning and raises a problem. */
+void weft__tracestate_count_loss(enum tracestate_loss cause);
 /* Copies up to WEFT_TRACESTATE_BYTES, and returns how many; 0: the context has none. */
 size_t weft__tracestate_load(const struct weft_trace_context *context, void *out);
 /* Adds received bytes, unless there are too many. */

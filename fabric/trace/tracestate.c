@@ -30,17 +30,21 @@ static uint64_t checksum(const struct weft_trace_context *context, uint32_t at, 
 }
 
 /* Reports only at powers of two, because that takes a lock. */
-static void count_loss(void)
+void weft__tracestate_count_loss(enum tracestate_loss cause)
 {
-	static _Atomic size_t losses;
-	size_t count = atomic_fetch_add_explicit(&losses, 1, memory_order_relaxed) + 1;
+	static const char *const reasons[TRACESTATE_LOSS_COUNT] = {
+		[TRACESTATE_OVERWRITTEN] = "a context was held for so long",
+		[TRACESTATE_NO_ROOM] = "an overlay message was so large",
+		[TRACESTATE_CROWDED_OUT] = "an overlay message was so late",
+	};
+	static _Atomic size_t losses[TRACESTATE_LOSS_COUNT];
+	size_t count = atomic_fetch_add_explicit(&losses[cause], 1, memory_order_relaxed) + 1;
 
 	if (count & (count - 1))
 		return;
-	weft_log(WEFT_LOG_WARN, "trace", "a context was held for so long that it lost its tracestate (%zu so far)",
-		 count);
+	weft_log(WEFT_LOG_WARN, "trace", "%s that it lost its tracestate (%zu so far)", reasons[cause], count);
 	weft_problem_raise(WEFT_PROBLEM_WARNING, "tracing", "tracestate", WEFT_PROBLEM_RECENT_NS,
-			   "was lost, because a context was held for too long");
+			   "was lost, because %s", reasons[cause]);
 }
 
 size_t weft__tracestate_load(const struct weft_trace_context *context, void *out)
@@ -56,7 +60,7 @@ size_t weft__tracestate_load(const struct weft_trace_context *context, void *out
 	for (size_t i = 0; i <= WORDS((size_t)len_bytes); i++)
 		words[i] = atomic_load_explicit(&ring[(at + i) % RING_WORDS], memory_order_relaxed);
 	if (words[0] != checksum(context, at, words + 1, len_bytes)) {
-		count_loss();
+		weft__tracestate_count_loss(TRACESTATE_OVERWRITTEN);
 		return 0;
 	}
 	memcpy(out, words + 1, len_bytes);

@@ -2,11 +2,14 @@
 /*
  * The mesh on whole simulated nodes: channels, links and paths are the real ones.
  */
+#include "mesh/mesh.h"
 #include "suite.h"
+#include "trace/trace.h"
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
 #include <string.h>
+#include <weft/log.h>
 #include <weft/mesh.h>
 #include <weft/simulation.h>
 #include <weft/trace.h>
@@ -17,6 +20,7 @@
 #define SECOND (1000 * MS)
 #define HOSTS_MAX 16
 #define SERVICE 9
+#define LINE_BYTES 256
 #define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
 #define WITHIN(duration_ns, condition)                                         \
 	do {                                                                   \
@@ -439,6 +443,74 @@ static void a_loss_before_a_tracestate_is_reported(void)
 	close_world();
 }
 
+static void keep_line(enum weft_log_level level, const char *component, const char *line, void *user)
+{
+	(void)level, (void)component;
+	(void)snprintf(user, LINE_BYTES, "%s", line);
+}
+
+static void keep_context(const struct weft_overlay_message *message, void *mesh)
+{
+	(void)message, (void)mesh;
+	weft_trace_current(&world.hosts[0].trace);
+}
+
+/* Each origin is two senders: of its broadcasts, and of its other messages. The data is "a=SENDER". */
+static void receive_traced(unsigned int sender, uint8_t service)
+{
+	char bytes[TRACE_CONTEXT_BYTES + 16];
+	int len = snprintf(bytes + TRACE_CONTEXT_BYTES + 1, 15, "a=%u", sender);
+	const struct weft_overlay_message message = {.origin = (uint64_t)(sender / 2 + 1) << 32,
+						     .service = MESH_TRACE_SERVICE,
+						     .is_broadcast = sender % 2,
+						     .data = bytes,
+						     .len_bytes = TRACE_CONTEXT_BYTES + 2 + (size_t)len};
+
+	memset(bytes, 1, TRACE_CONTEXT_BYTES);
+	bytes[TRACE_CONTEXT_BYTES] = (char)service;
+	weft__mesh_receive_traced(world.hosts[0].mesh, message, keep_context);
+}
+
+static void tracestates_wait_side_by_side_and_a_lost_one_is_logged(void)
+{
+	char line[LINE_BYTES] = "", state[WEFT_TRACESTATE_BYTES], expected[16];
+
+	open_world(1, "h0");
+	weft_log_set_sink(keep_line, WEFT_LOG_WARN, line);
+	for (unsigned int sender = 0; sender <= MESH_TRACESTATES; sender++) {
+		CU_ASSERT_STRING_EQUAL(line, "");
+		receive_traced(sender, 0);
+	}
+	weft_log_set_sink(NULL, WEFT_LOG_WARN, NULL);
+	CU_ASSERT(strstr(line, "so late that it lost its tracestate") != NULL);
+	for (unsigned int sender = 1; sender <= MESH_TRACESTATES; sender++) {
+		receive_traced(sender, SERVICE);
+		OK(weft_tracestate_format(&world.hosts[0].trace, state));
+		(void)snprintf(expected, sizeof expected, "a=%u", sender);
+		CU_ASSERT_STRING_EQUAL(state, expected);
+	}
+	close_world();
+}
+
+static void a_message_without_room_for_its_tracestate_is_logged(void)
+{
+	static const char data[WEFT_OVERLAY_MESSAGE_MAX];
+	struct weft_trace_context context;
+	char line[LINE_BYTES] = "";
+
+	open_world(2, "h0");
+	OK(weft_traceparent_parse("00-11111111111111111111111111111111-2222222222222222-01", &context));
+	OK(weft_tracestate_parse("a=1", &context));
+	weft_trace_set_current(&context);
+	weft_log_set_sink(keep_line, WEFT_LOG_WARN, line);
+	CU_ASSERT_EQUAL(weft_mesh_broadcast(world.hosts[0].mesh, SERVICE, data, sizeof data), 0);
+	weft_log_set_sink(NULL, WEFT_LOG_WARN, NULL);
+	weft_trace_set_current(NULL);
+	CU_ASSERT(strstr(line, "so large that it lost its tracestate") != NULL);
+	WITHIN(5 * SECOND, world.hosts[1].received == 1);
+	close_world();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -448,6 +520,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(messages_are_relayed_around_a_cut_link),
 		SUITE_CASE(trace_context_crosses_relays_and_broadcasts),
 		SUITE_CASE(a_loss_before_a_tracestate_is_reported),
+		SUITE_CASE(tracestates_wait_side_by_side_and_a_lost_one_is_logged),
+		SUITE_CASE(a_message_without_room_for_its_tracestate_is_logged),
 		SUITE_CASE(links_that_are_not_used_are_closed),
 		SUITE_CASE(a_member_replies_on_the_link_that_it_was_reached_by),
 		SUITE_CASE(a_seed_without_an_overlay_is_rarely_tried),
