@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Counters over weeks of virtual time, and at their limits.
+ * Counters over weeks of virtual time, across restarts and restores, and at their limits.
  */
+#include "crdt/file.h"
 #include "replicas.h"
 #include "suite.h"
 
@@ -66,6 +67,219 @@ static void a_full_store_refuses_a_new_share_and_loses_no_increment(void)
 	increment(1, 4422);
 }
 
+/* ---- restarts and restores ---- */
+
+#define FAULT_STEPS 400
+
+static struct crdt_frame back_up(unsigned int host)
+{
+	struct crdt_frame disk = {0};
+
+	weft__crdt_frame_add_store(&disk, &replicas[host].store);
+	weft__crdt_frame_seal(&disk, 0);
+	return disk;
+}
+
+static void load(unsigned int host, struct crdt_frame disk)
+{
+	size_t valid_bytes;
+
+	CU_ASSERT_EQUAL(weft__crdt_file_load(at(host), disk.data, disk.len_bytes, &valid_bytes), 0);
+}
+
+static void restore(unsigned int host, struct crdt_frame disk)
+{
+	restart(host);
+	load(host, disk);
+}
+
+static void restart_with_disk(unsigned int host)
+{
+	struct crdt_frame disk = back_up(host);
+
+	restore(host, disk);
+	free(disk.data);
+}
+
+static void catch_up(unsigned int host, unsigned int peer)
+{
+	weft__crdt_sync(at(host), peer + 1, CRDT_CATCH_UP);
+	run(100);
+	CU_ASSERT(replicas[host].sync.is_done && !replicas[host].sync.is_partial);
+}
+
+static int64_t count_at(unsigned int host)
+{
+	return strtoll(show(host, "counter", WEFT_STATE_ALL), NULL, 10);
+}
+
+/* counter_sum of af97b3da, for a store that holds one counter without a base. */
+static int64_t released_count_at(unsigned int host)
+{
+	const struct crdt_record *newer = NULL;
+	int64_t sum = 0;
+
+	for (size_t i = replicas[host].store.entries.count; i-- > 0;) {
+		const struct crdt_record *entry = replicas[host].store.entries.at[i];
+
+		CU_ASSERT(!entry->value_bytes && entry->epoch < UINT64_MAX);
+		if (!newer || newer->dot.replica != entry->dot.replica || newer->epoch != entry->epoch)
+			sum += entry->amount;
+		newer = entry;
+	}
+	return sum;
+}
+
+static void heal_and_expect(int64_t count)
+{
+	heal();
+	CU_ASSERT_EQUAL(count_at(2), count);
+	CU_ASSERT_EQUAL(released_count_at(2), count);
+}
+
+static void a_restored_disk_changes_no_sum(void)
+{
+	for (int restarts = 1; restarts <= 20; restarts += 19) {
+		struct crdt_frame disk;
+
+		reset(suite_seed());
+		increment(0, 100);
+		disk = back_up(0);
+		increment(0, 400);
+		for (int i = 0; i < restarts; i++) {
+			restart_with_disk(0);
+			increment(0, 1);
+		}
+		heal();
+		restore(0, disk);
+		increment(0, 1000);
+		heal_and_expect(1500 + restarts);
+		free(disk.data);
+	}
+}
+
+/* A complete catch-up does not tell a host all that it wrote: here only host 1 has some of it. */
+static void a_wiped_host_that_has_caught_up_changes_no_sum(void)
+{
+	reset(suite_seed());
+	increment(0, 1000);
+	heal();
+	partition();
+	for (int64_t amount = 100; amount; amount /= 10) {
+		restart(0);
+		catch_up(0, net.side[0] ? 1 : 4);
+		increment(0, amount);
+		restart_with_disk(0);
+		catch_up(0, net.side[0] ? 1 : 4);
+		increment(0, amount);
+		run(10);
+		net.side[0] = 0;
+	}
+	heal_and_expect(1222);
+}
+
+static void an_increment_after_a_restart_does_not_undo_a_removal(void)
+{
+	for (int has_caught_up = 0; has_caught_up < 2; has_caught_up++) {
+		reset(suite_seed());
+		increment(0, 1000);
+		heal();
+		restart_with_disk(0);
+		if (has_caught_up)
+			catch_up(0, 1);
+		CU_ASSERT_EQUAL(weft__crdt_remove(at(2), "counter", ""), 0);
+		increment(0, 1);
+		heal_and_expect(1);
+	}
+}
+
+/* What one process has added, as of its last increment. */
+struct share {
+	struct crdt_dot dot;
+	int64_t amount;
+	bool is_removed;
+};
+
+static bool holds(unsigned int host, struct crdt_dot dot)
+{
+	for (size_t i = 0; i < replicas[host].store.entries.count; i++)
+		if (memcmp(&((struct crdt_record *)replicas[host].store.entries.at[i])->dot, &dot, sizeof dot) == 0)
+			return true;
+	return false;
+}
+
+static void increment_share(unsigned int host, struct share *share)
+{
+	int64_t amount = (int64_t)draw(1000) - 300;
+	const struct crdt_origin *own;
+
+	share->amount = amount + (holds(host, share->dot) ? share->amount : 0);
+	share->is_removed = false;
+	increment(host, amount);
+	own = weft__crdt_origin(&replicas[host].store, replicas[host].id);
+	share->dot = ((struct crdt_record *)own->entries.at[own->entries.count - 1])->dot;
+}
+
+/* Another host gets its data first, so that no increment is lost with the disk. */
+static void replace_disk(unsigned int host, struct crdt_frame disk)
+{
+	struct crdt_frame old = back_up(host);
+
+	load((host + 1 + draw(HOSTS - 1)) % HOSTS, old);
+	free(old.data);
+	restore(host, disk);
+}
+
+static void run_faults(bool has_removals)
+{
+	struct share shares[HOSTS + FAULT_STEPS] = {0};
+	struct crdt_frame backups[HOSTS] = {0};
+	size_t current[HOSTS], share_count = 0;
+	int64_t sum = 0;
+
+	net.fault_percent = 20;
+	for (unsigned int host = 0; host < HOSTS; host++)
+		current[host] = share_count++;
+	for (int step = 0; step < FAULT_STEPS; step++) {
+		unsigned int host = draw(HOSTS), fault = draw(40);
+
+		if (fault < 10) {
+			restart_with_disk(host);
+			current[host] = share_count++;
+		} else if (fault < 16) {
+			replace_disk(host, draw(2) ? backups[host] : (struct crdt_frame){0});
+			current[host] = share_count++;
+		} else if (fault < 18) {
+			free(backups[host].data);
+			backups[host] = back_up(host);
+		} else if (fault < 26) {
+			net.side[host] = draw(3);
+		} else if (fault == 26 && has_removals) {
+			for (size_t i = 0; i < share_count; i++)
+				shares[i].is_removed |= holds(host, shares[i].dot);
+			(void)weft__crdt_remove(at(host), "counter", ""); /* it may have none */
+		}
+		increment_share(host, &shares[current[host]]);
+		run(draw(4));
+		CU_ASSERT_EQUAL(released_count_at(host), count_at(host));
+	}
+	for (size_t i = 0; i < share_count; i++)
+		sum += shares[i].is_removed ? 0 : shares[i].amount;
+	heal_and_expect(sum);
+	for (unsigned int host = 0; host < HOSTS; host++)
+		free(backups[host].data);
+}
+
+static void restarts_restores_partitions_and_removals_keep_the_sum(void)
+{
+	for (unsigned int i = 0; i < 4; i++) {
+		reset(suite_seed() + i);
+		run_faults(i > 0);
+	}
+}
+
+/* ---- released hosts, and limits ---- */
+
 static void write_as_version_0_1(const char *value, uint64_t epoch, int64_t amount)
 {
 	const struct weft_state_item item = {
@@ -117,6 +331,10 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(increments_count_however_late_they_arrive),
 		SUITE_CASE(a_full_store_refuses_a_new_share_and_loses_no_increment),
+		SUITE_CASE(a_restored_disk_changes_no_sum),
+		SUITE_CASE(a_wiped_host_that_has_caught_up_changes_no_sum),
+		SUITE_CASE(an_increment_after_a_restart_does_not_undo_a_removal),
+		SUITE_CASE(restarts_restores_partitions_and_removals_keep_the_sum),
 		SUITE_CASE(a_base_of_version_0_1_hides_only_the_totals_of_that_version),
 		SUITE_CASE(a_counter_refuses_to_overflow_and_saturates_after_a_merge),
 	};

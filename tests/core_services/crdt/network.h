@@ -72,10 +72,12 @@ static struct crdt_replica *at(unsigned int host)
 
 static void restart(unsigned int host)
 {
+	static const char *const names[HOSTS] = {"h0", "h1", "h2", "h3", "h4"};
+
 	weft__crdt_store_fini(&replicas[host].store);
 	memset(&replicas[host], 0, sizeof *replicas);
 	replicas[host].id = weft_random_next(&net.random);
-	replicas[host].host = "host";
+	replicas[host].host = names[host];
 	replicas[host].send = send_packet;
 	replicas[host].on_conflict = count_conflict;
 	replicas[host].user = &replicas[host];
