@@ -155,7 +155,7 @@ void weft__model_note_stopped(struct model *model, const struct weft_config_chan
 
 		if ((has_expired ? slot->token < change->entry.revision : slot->token == stopped) &&
 		    strcmp(slot->host, host) == 0)
-			slot->grace_ns = 0;
+			slot->has_stopped = true;
 	}
 }
 
@@ -195,12 +195,14 @@ struct model_host *weft__slot_host(const struct model *model, const struct model
 	return host && host->token == slot->token ? host : NULL;
 }
 
-uint64_t weft__slot_stopped_ns(struct model_slot *slot, uint64_t now_ns)
+uint64_t weft__slot_stopped_ns(struct model_slot *slot, uint64_t own_grace_ns, uint64_t now_ns)
 {
-	if (!slot->grace_ns || slot->state < SLOT_STARTING || *slot->name.id == '@')
+	uint64_t grace_ns = slot->grace_ns ?: MAX(own_grace_ns, GRACE_DEFAULT_NS);
+
+	if (slot->has_stopped || slot->state < SLOT_STARTING || *slot->name.id == '@')
 		return 0;
 	if (!slot->stopped_ns)
-		slot->stopped_ns = now_ns + MIN(slot->grace_ns, GRACE_MAX_NS);
+		slot->stopped_ns = now_ns + MIN(grace_ns, GRACE_MAX_NS);
 	return slot->stopped_ns;
 }
 

@@ -19,6 +19,7 @@
 #define SLOTS_PREFIX MODEL_PREFIX "instances/"
 #define MODEL_PATH_BYTES 256
 #define HOST_NAME_BYTES 72
+#define GRACE_DEFAULT_NS (5 * SECOND_NS)
 #define GRACE_MAX_NS (3600 * SECOND_NS)
 
 /* Stored as numbers. In the last two there may be a process. */
@@ -36,8 +37,9 @@ struct model_slot {
 	uint64_t token, epoch, pid, restarts, delay_ns;
 	uint64_t failures; /* in a row, on this host */
 	uint64_t tried;    /* the hosts that it has left after failures: a bit for each, by position modulo 64 */
-	uint64_t grace_ns; /* of its host; 0: the process is known to have stopped, or version 0.1.0 started it */
+	uint64_t grace_ns; /* of its host; 0: version 0.1.0 wrote the slot */
 	uint64_t revision, seen_ns, stopped_ns; /* not stored */
+	bool has_stopped;                       /* not stored: its process is known to have ended */
 };
 
 struct model_host {
@@ -78,8 +80,11 @@ const struct tree_node *weft__model_wanted(const struct model *model, const stru
 					   const struct model_host *host);
 /* The slot's host, or NULL if the slot is not live. */
 struct model_host *weft__slot_host(const struct model *model, const struct model_slot *slot);
-/* For a slot that is not live: the time by which its process has stopped. The first call starts the wait. */
-uint64_t weft__slot_stopped_ns(struct model_slot *slot, uint64_t now_ns);
+/*
+ * For a slot that is not live: the time by which its process has stopped. The first call starts the wait. A slot without a grace
+ * time gets the caller's, or the default if that is longer.
+ */
+uint64_t weft__slot_stopped_ns(struct model_slot *slot, uint64_t own_grace_ns, uint64_t now_ns);
 bool weft__host_fits(const struct model_host *host, const struct tree_node *process);
 
 /* Of instance `number`, or for a per-host process of the one on host. */

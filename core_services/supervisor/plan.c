@@ -393,7 +393,7 @@ static void plan_slots(struct plan_step *step)
 
 static bool may_still_run(const struct plan_step *step, struct model_slot *slot)
 {
-	uint64_t stopped_ns = slot ? weft__slot_stopped_ns(slot, step->planner->now_ns) : 0;
+	uint64_t stopped_ns = slot ? weft__slot_stopped_ns(slot, step->planner->grace_ns, step->planner->now_ns) : 0;
 
 	if (stopped_ns > step->planner->now_ns)
 		step->planner->wake_ns = MIN(step->planner->wake_ns, stopped_ns);

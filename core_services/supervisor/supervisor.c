@@ -338,8 +338,9 @@ static int read_settings(struct supervisor *supervisor, const struct weft_yaml *
 	if (rc < 0)
 		return rc;
 	grace = weft_value_find(supervisor->settings, "grace");
-	rc = weft_parse_duration(grace.type ? grace.string : "5s", 0, SECOND_NS, GRACE_MAX_NS,
-				 &supervisor->planner.grace_ns);
+	supervisor->planner.grace_ns = GRACE_DEFAULT_NS;
+	if (grace.type)
+		rc = weft_parse_duration(grace.string, 0, SECOND_NS, GRACE_MAX_NS, &supervisor->planner.grace_ns);
 	if (rc < 0)
 		return blame(file, "grace", rc);
 	user = weft_value_find(supervisor->settings, "user");

@@ -377,6 +377,29 @@ static void an_instance_that_only_waits_does_not_excuse_another_hosts_failures(v
 	close_hosts(tree);
 }
 
+static void a_slot_without_a_grace_time_is_not_taken_over_at_once(void)
+{
+	static const char text[] = "{name: s, children: [{name: db, command: [/x], zones: [z0]}]}";
+	struct tree *tree;
+
+	weft_random_seed(&generator, suite_seed());
+	WEFT_ASSERT(weft__tree_parse(&(struct weft_yaml){text, strlen(text), "file"}, &tree) == 0);
+	open_hosts(tree);
+	for (int i = 0; i < HOSTS; i++)
+		hosts[i].planner.grace_ns = 0; /* reads like a slot of version 0.1.0 */
+	settle();
+	for (struct simulated *host = hosts; host < hosts + HOSTS; host++) {
+		host->planner.grace_ns = GRACE_NS;
+		if (count_live(host, "db", NULL)) {
+			host->fence_ns = host->planner.now_ns + 4 * SECOND_NS; /* 80% of the default */
+			set_lease(host, false);
+		}
+	}
+	run(700, false);
+	CU_ASSERT(count_live(NULL, "db", NULL) == 1);
+	close_hosts(tree);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -384,6 +407,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(restarts_back_off_and_escalate_to_the_root),
 		SUITE_CASE(no_instance_runs_twice_and_all_run_once_faults_end),
 		SUITE_CASE(an_instance_that_only_waits_does_not_excuse_another_hosts_failures),
+		SUITE_CASE(a_slot_without_a_grace_time_is_not_taken_over_at_once),
 	};
 
 	return suite_main("supervisor", cases, SUITE_COUNT(cases), argc, argv);
