@@ -106,6 +106,27 @@ uint64_t weft_member_leader_term(const struct weft_member *member)
 	return member->replica.status.state == RAFT_LEADER ? member->replica.status.term : 0;
 }
 
+static const struct raft_member *find_member(const struct weft_member *member, uint64_t id)
+{
+	const struct raft_membership *membership = weft__replica_membership(&member->replica);
+
+	return membership ? weft__raft_membership_find(membership, id) : NULL;
+}
+
+const char *weft_member_leader_name(const struct weft_member *member)
+{
+	const struct raft_member *leader = find_member(member, member->replica.status.leader);
+
+	return leader ? leader->name : NULL;
+}
+
+bool weft_member_is_voter(const struct weft_member *member)
+{
+	const struct raft_member *self = find_member(member, member->replica.self.id);
+
+	return self && self->voter;
+}
+
 static void visit_change(const struct change *change, weft_member_change_fn *visit, void *user)
 {
 	const struct version *last = version_is_live(change->version) ? change->version : change->before;

@@ -255,3 +255,40 @@ def test_a_leader_without_rules_applies_the_stored_ones_until_they_are_deleted(c
         cluster.stop(host)
     succeed(leader, "config", "delete", "-n", "weft", "access/certificates")
     succeed(cluster.join(), "config", "set", "-n", "core", "key", 1)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("role, trusted", [("learner", ["h1", "h2"]), ("voter", ["h2"])])
+def test_one_hosts_rules_do_not_lock_out_the_others(cluster, role, trusted):
+    leader, = cluster.up(1, "--voters", 3, voters=1, security="tls", host_options={"h1": ("--priority", 9)})
+    write_rules(cluster.directory, {"certificates": trusted, "write": EVERYTHING})
+    ruled = cluster.join("--role", role, "--rules", "rules")
+    other = cluster.join("--role", "voter")
+    if role == "voter":
+        eventually(lambda: [member["role"] for member in status(leader)["members"]] == ["voter"] * 3, "three voters")
+    cluster.await_ready()
+    for host in ruled, other, leader:
+        succeed(host, "config", "set", "key", 1)
+
+    # Rules that suit all hosts are the first to be stored.
+    write_rules(cluster.directory, {"certificates": ["*"], "write": EVERYTHING})
+    voter = other if role == "voter" else leader
+    cluster.stop(voter)
+    cluster.start(voter, "--rules", "rules")
+    eventually(lambda: '"*"' in succeed(leader, "config", "get", "-n", "weft", "access/certificates"), "the rules")
+    assert len(succeed(leader, "config", "history", "-n", "weft", "access/certificates", "--json").splitlines()) == 1
+
+
+@needs_root
+@pytest.mark.full
+def test_without_rules_only_operators_change_the_stored_ones(cluster):
+    host, = cluster.up(1, "--allowed-uids", USER, voters=1)
+    rules = json.dumps({"rules": [{"certificates": ["*"], "write": EVERYTHING}]})
+    key = "-n", "weft", "access/certificates"
+    denied(host, "may not change the cluster's certificate rules", *NOBODY, "config", "set", *key, json.dumps(rules))
+    host.run("weft", "config", "set", *key, json.dumps(rules))
+    denied(host, "may not change the cluster's certificate rules", *NOBODY, "config", "delete", *key)
+    host.run(*NOBODY, "config", "set", "-n", "weft", "other", 1)
+    host.start(*NOBODY, "config", "rollout", *key, json.dumps(rules + " "), "--minimize", "weft_state_entries")
+    host.member.expect("a rollout cannot change the certificate rules")
+    host.run("weft", "config", "delete", *key)

@@ -130,6 +130,10 @@ WEFT_API int weft_member_config_next(const struct weft_member *member, const cha
 				     size_t size_bytes);
 /* The term in which it leads, or 0 if it does not lead. Thread: owner. */
 WEFT_API uint64_t weft_member_leader_term(const struct weft_member *member);
+/* The name of the leader that it hears, or NULL. Borrowed until the next turn. Thread: owner. */
+WEFT_API const char *weft_member_leader_name(const struct weft_member *member);
+/* Whether it is a voter now, whatever role it has asked for. Thread: owner. */
+WEFT_API bool weft_member_is_voter(const struct weft_member *member);
 
 /* A change of one configuration key or registered instance. Borrowed for the callback. Fields may be added at the end. */
 struct weft_member_change {

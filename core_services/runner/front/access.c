@@ -15,6 +15,7 @@
 #include <weft/service.h>
 #include <weft_internal/grants.h>
 
+#define STORED_RULES_PATH "access/certificates" /* in the namespace weft */
 #define USER_VIEW(at) WEFT_CONTAINER_OF(at, struct user_view, link)
 #define KEY_ROW(path, grant) {path, WEFT__GRANT_##grant},
 #define SECRET_ROW(ns, path, grant) {ns, path, WEFT__GRANT_##grant},
@@ -39,7 +40,7 @@ static bool is_operator(uint32_t uid)
 /* The stored rules bind a member that lacks its own too, or its election would lift all limits. */
 static bool has_stored_rules(const struct front *front)
 {
-	static const char key[] = "cweft/access/certificates";
+	static const char key[] = "cweft/" STORED_RULES_PATH;
 
 	_Static_assert(KEY_CONFIG == 'c', "the key is one of the configuration");
 	return front->opts->authorize_host && weft__store_get(front_store(front), (struct key){key, sizeof key - 1},
@@ -152,6 +153,18 @@ static bool changes(const Pb__Operation *op, const char *target)
 	return strncmp(path, target, len) == 0 && (!path[len] || target[len - 1] == '/');
 }
 
+/* Without rules of this host, any allowed user could otherwise lock root out, or lift the limits on other hosts. */
+static int ask_rules_change(const struct front *front, uint32_t uid, const Pb__Operation *op)
+{
+	if (front->opts->authorize || is_operator(uid) || !changes(op, STORED_RULES_PATH) ||
+	    (op->what == PB__OPERATION__WHAT__DELETE_PREFIX && !has_stored_rules(front)))
+		return 0;
+	return weft_set_error(WEFT_EACCES,
+			      "user %u may not change the cluster's certificate rules: an access rule must grant "
+			      "write on config:*",
+			      uid);
+}
+
 static int ask_transaction(const struct front *front, struct weft__grant grant, struct weft_access_request request,
 			   const Pb__Transaction *txn)
 {
@@ -167,7 +180,7 @@ static int ask_transaction(const struct front *front, struct weft__grant grant, 
 		request.path = op->what == PB__OPERATION__WHAT__PUT || op->what == PB__OPERATION__WHAT__DELETE
 				       ? op->path
 				       : NULL;
-		rc = ask(front, grant, request);
+		rc = ask(front, grant, request) ?: key_count ? ask_rules_change(front, request.uid, op) : 0;
 		for (size_t j = 0; rc == 0 && j < key_count; j++)
 			if (changes(op, key_grants[j].path))
 				rc = ask(front, key_grants[j].grant, request);

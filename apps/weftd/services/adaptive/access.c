@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The leader keeps the keys of access_keys.h up to date. A cluster without rules or removed hosts has none. Only an operator
- * deletes the rules, and any member that may become the leader stores its own if there are none.
+ * deletes the rules, and any voter stores its own if there are none.
  */
 #include "adaptive.h"
 #include "services/access/access_keys.h"
@@ -33,12 +33,17 @@ static bool is_limited(const struct setup *setup)
 	       access_authorize_stored(&all, setup->member.authorize_user) < 0;
 }
 
-bool adaptive_has_unstored_rules(const struct setup *setup)
+/* Rules that limit the leader would stop it from changing or deleting them. */
+bool adaptive_has_unstored_rules(const struct weft_member *member, const struct setup *setup)
 {
+	const struct weft_access_request all = {.resource = WEFT_RESOURCE_CONFIG, .name = "*", .is_write = true};
 	const struct access *access = setup->member.authorize_user;
+	const char *leader;
 
-	return !access->stored_rules && rules_have_certificates(access->rules) &&
-	       setup->member.role < WEFT_MEMBER_CLIENT && !is_limited(setup);
+	if (access->stored_rules || !rules_have_certificates(access->rules) || !weft_member_is_voter(member))
+		return false;
+	leader = weft_member_leader_name(member);
+	return leader && rules_allow_certificate(access->rules, leader, &all) && !is_limited(setup);
 }
 
 void adaptive_publish(const struct setup *setup, const char *path, const char *text)
@@ -83,7 +88,7 @@ static int collect(struct weft_member *member, void *user)
 	access_keys_load_rules(member, access);
 	keys->stored = access_keys_removed(member);
 	keys->wanted = json_copy(keys->stored);
-	if (!keys->wanted || (!weft_member_leader_term(member) && !adaptive_has_unstored_rules(keys->setup)))
+	if (!keys->wanted || (!weft_member_leader_term(member) && !adaptive_has_unstored_rules(member, keys->setup)))
 		return -WEFT_EAGAIN;
 	if (weft_member_leader_term(member))
 		weft_member_hosts(member, note_host, keys->wanted);

@@ -351,7 +351,7 @@ static void adaptive_update(struct weftd_service *service)
 
 	inputs.leader_term = weft_member_leader_term(host.member);
 	inputs.has_quorum = weft_member_phase(host.member) == WEFT_MEMBER_SERVING;
-	inputs.has_unstored_rules = inputs.has_quorum && adaptive_has_unstored_rules(host.setup);
+	inputs.has_unstored_rules = inputs.has_quorum && adaptive_has_unstored_rules(host.member, host.setup);
 	inputs.vouchers_hash = vouchers_hash(host.member);
 	if (revision != host.revision || !inputs.interval_ns) {
 		host.revision = revision;

@@ -4,6 +4,7 @@
  * nor a new leader is overwritten; what follows from a state can be repeated.
  */
 #include "adaptive.h"
+#include "services/access/access_keys.h"
 
 #include <errno.h>
 #include <math.h>
@@ -119,6 +120,9 @@ static int load_target(struct rollout_driver *driver)
 	snprintf(driver->ns, sizeof driver->ns, "%.*s", (int)(driver->path - 1 - driver->key), driver->key);
 	if (strcmp(driver->ns, WEFT_SERVICE_NAMESPACE) == 0)
 		return weft_set_error(WEFT_EACCES, "a rollout cannot change services");
+	if (strcmp(driver->ns, ACCESS_NAMESPACE) == 0 &&
+	    strcmp(driver->path + strspn(driver->path, "/"), ACCESS_RULES_PATH) == 0)
+		return weft_set_error(WEFT_EACCES, "a rollout cannot change the certificate rules");
 	rc = adaptive_config_get(POLICY_NAMESPACE, ROLLOUT_FROM, driver->from_buffer, sizeof driver->from_buffer,
 				 &driver->from);
 	return rc
