@@ -43,6 +43,12 @@ join(Name, Seed) ->
      after 60000 -> error({Name, missing, Node, sys:get_state(global_name_server)})
      end || Node <- [?A, ?B, ?C]],
     ?assertEqual([{ok, ?A}, {ok, ?B}, {ok, ?C}], erpc:multicall([?A, ?B, ?C], erlang, node, [])),
+    leave().
+
+%% global releases its lock by node name, so a lock that it holds while the name goes away stays set and blocks the next join.
+%% Holding that lock here keeps global from taking it, and it is released when this process exits.
+leave() ->
+    until(fun() -> global:set_lock({global, self()}, [node()], 0) end),
     ok = net_kernel:stop().
 
 %% A node without WEFT_LISTEN either reaches all members or is hidden from global.
