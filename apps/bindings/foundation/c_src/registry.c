@@ -61,11 +61,32 @@ static int on_instance(const struct weft_instance *instance, void *id)
 	return 0;
 }
 
-/* scope */
+/* Replies with the instances of one name from shared memory. Returns false if it has none, or if weftd must be asked. */
+static bool list_from_memory(const struct port_request *r, const struct weft_filter *filter)
+{
+	uint64_t tokens[WEFT_INSTANCES_MAX];
+	struct weft_instance *instances;
+	unsigned int count;
+	int rc = weft_registry_tokens(bridge_control, r->arg[0], filter, tokens, &count);
+
+	if (rc < 0 || count == 0)
+		return false;
+	instances = allocated(calloc(count, sizeof *instances));
+	for (unsigned int i = 0; rc == 0 && i < count; i++)
+		rc = weft_registry_get(bridge_control, r->arg[0], tokens[i], &instances[i]);
+	for (unsigned int i = 0; rc == 0 && i < count; i++)
+		on_instance(&instances[i], r->id);
+	free(instances);
+	return rc == 0;
+}
+
+/* scope. Each message to a name looks it up, and a round trip to weftd would hold up all other requests. */
 static int list_instances(const struct port_request *r)
 {
 	struct weft_filter filter = {.tolerated = WEFT_ANY_CONDITION};
 
+	if (list_from_memory(r, &filter))
+		return 0;
 	return weft_registry_list(bridge_control, r->arg[0], &filter, r->deadline_ns, on_instance, r->id, NULL);
 }
 

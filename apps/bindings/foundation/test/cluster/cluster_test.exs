@@ -238,7 +238,8 @@ defmodule Foundation.ClusterTest do
 
     mailbox = """
     {:messages, messages} = Process.info(Process.whereis(:sink), :messages)
-    Enum.map(messages, fn {_, :data, line, _} -> line; {:channel_gap, :data} -> :gap end)
+    # The sink may still be subscribing, and have a reply in its mailbox.
+    Enum.flat_map(messages, fn {_, :data, line, _} -> [line]; {:channel_gap, :data} -> [:gap]; _reply -> [] end)
     """
 
     eventually(fn -> Port.command(sender, "ready\n") && on(receiver, mailbox) != [] end)
@@ -367,6 +368,55 @@ defmodule Foundation.ClusterTest do
     end)
 
     :peer.stop(receiver)
+  end
+
+  @tag cluster: :full
+  test "a message to a name waits for a leader, for as long as its timeout" do
+    assert ProcessRegistry.register_global(:patient, self()) == :ok
+    for member <- ~w(b c), do: signal_weftd(member, "STOP")
+    eventually(fn -> failure(ProcessRegistry.lookup_global(:patient)) == :cluster_unavailable end)
+    sender = Task.async(fn -> Messages.send_optimized({:global, :patient}, :hello, @wait) end)
+    early = Task.yield(sender, 200)
+    for member <- ~w(b c), do: signal_weftd(member, "CONT")
+    await_members()
+    assert {early, Task.await(sender, :infinity)} == {nil, :ok}
+    assert_received :hello
+    assert failure(Messages.send_optimized(:patient, :hello)) == :invalid_argument
+  end
+
+  @tag cluster: :full
+  test "the lookup of a message's destination has the message's timeout" do
+    assert Discovery.register_service(:paused_lookup, self(), @wait) == :ok
+    ports = for port <- :sys.get_state(Foundation.Cluster.Bridge).ports, do: elem(Port.info(port, :os_pid), 1)
+    signal = &({_, 0} = System.cmd("sh", ["-c", "kill -#{&1} #{Enum.join(ports, " ")}"]))
+    signal.("STOP")
+    sender = Task.async(fn -> Messages.send_optimized({:service, :paused_lookup}, :hello, @wait) end)
+    eventually(fn -> Enum.any?(:sys.get_state(Foundation.Cluster.Bridge).requests, &(elem(&1, 1).op == :instances)) end)
+    # This later lookup has the default timeout.
+    default = ServiceRegistry.route_to_best_instance(:paused_lookup)
+    signal.("CONT")
+    assert {failure(default), Task.await(sender, :infinity)} == {:timeout, :ok}
+  end
+
+  @tag cluster: :full
+  test "the cost of a registration does not grow with their number" do
+    register = fn numbers ->
+      {_, before} = Process.info(Process.whereis(Foundation.Cluster.Bridge), :reductions)
+      owner = self()
+
+      stream =
+        Task.async_stream(numbers, &Discovery.register_service("many#{&1}", owner, @wait),
+          max_concurrency: 50,
+          timeout: :infinity
+        )
+
+      assert Enum.uniq(stream) == [ok: :ok]
+      elem(Process.info(Process.whereis(Foundation.Cluster.Bridge), :reductions), 1) - before
+    end
+
+    [first, _, last] = Enum.map([1..200, 201..1100, 1101..1300], register)
+    assert last < 4 * first
+    assert {:ok, [%{name: "many1300"}]} = Discovery.discover_services(service_type: :many1300)
   end
 
   test "only a listener gets messages, and its mailbox is bounded", %{peer: peer} do

@@ -9,7 +9,7 @@ defmodule Foundation.BEAM.Channels do
   """
   alias Foundation.Cluster
   alias Foundation.Cluster.{Bridge, Counters, Instance, ServiceMesh, Term}
-  alias Foundation.Distributed.Context
+  alias Foundation.Distributed.{Context, Discovery}
 
   @type channel :: :coordination | :data | :gossip | :events
   @type destination :: :all | node() | pid() | Instance.t() | {:service | :capability, Cluster.name()}
@@ -24,7 +24,8 @@ defmodule Foundation.BEAM.Channels do
 
   @doc """
   Sends the caller `{:channel_message, channel, message, %{node: node, context: context}}` for each message to all, to
-  its node or to itself, until it exits. `{:channel_gap, channel}` says that messages were missed or not decodable.
+  its node or to itself, until it exits. `{:channel_gap, channel}` says that a message was not decodable, or that some
+  may have been missed, as after any loss of contact with a sender.
   """
   @spec subscribe(channel()) :: :ok | Cluster.error()
   def subscribe(channel) when channel in @channels do
@@ -53,7 +54,9 @@ defmodule Foundation.BEAM.Channels do
   def send_message(channel, destination, message, opts \\ []) when channel in @channels do
     opts = [bridge: @bridges[channel]] ++ Cluster.take_options(opts, [:timeout])
 
-    with {:ok, group, address} <- resolve(destination),
+    # A short timeout limits only the wait for a receiver.
+    with {:ok, to} <- look_up(destination, timeout: max(Keyword.get(opts, :timeout, 0), 5_000)),
+         {:ok, group, address} <- resolve(to),
          {:ok, binary} <- Term.encode({"#{node()}", Context.current(), message}),
          :ok <- Bridge.run(:publish, [topic(channel, group), [<<byte_size(address)::16>>, address, binary]], opts) do
       Counters.add({channel, :messages_sent}, 1)
@@ -117,15 +120,18 @@ defmodule Foundation.BEAM.Channels do
   defp resolve(pid) when is_pid(pid), do: put_elem(resolve(node(pid)), 2, Instance.encode_pid(pid))
   defp resolve(%Instance{beam: nil, name: name}), do: Cluster.error(:not_found, "#{name} is not an Erlang process")
   defp resolve(%Instance{} = to), do: {:ok, "beam.#{to.beam}", Instance.address(to)}
-  defp resolve({:service, name}), do: with({:ok, to} <- ServiceMesh.route_to_best_instance(name), do: resolve(to))
 
-  defp resolve({:capability, capability}) do
-    case ServiceMesh.discover_services(capability: capability) do
+  defp look_up({:service, name}, opts), do: ServiceMesh.route(name, [], opts)
+
+  defp look_up({:capability, capability}, opts) do
+    case Discovery.find([capability: capability], opts) do
       {:ok, []} -> Cluster.error(:not_found, "no healthy instance has the capability #{capability}")
-      {:ok, instances} -> resolve(Enum.random(instances))
+      {:ok, instances} -> {:ok, Enum.random(instances)}
       error -> error
     end
   end
+
+  defp look_up(destination, _opts), do: {:ok, destination}
 
   defp deliver(_owner, address, _channel, [<<size::16, to::binary-size(size), _::binary>>])
        when to != "" and to != address,

@@ -7,8 +7,9 @@ defmodule Foundation.BEAM.Messages do
   distribution; on one host, large messages are lent in shared memory. Nothing is delivered twice. After the errors
   `:timeout` and `:cluster_unavailable`, the message may have been delivered.
 
-  With any strategy, a call first waits for the link to the other BEAM. If there is none within `:timeout`, or within
-  5 s if that is `:infinity`, the error is `:cluster_unavailable`.
+  With any strategy, a call first waits for the cluster to have a leader, if it must look up a name, and for the link to
+  the other BEAM. If either is missing after `:timeout`, or after 5 s if that is `:infinity`, the error is
+  `:cluster_unavailable`.
   """
   alias Foundation.Cluster
   alias Foundation.Cluster.{Bridge, Inbox, Instance, Term}
@@ -57,8 +58,10 @@ defmodule Foundation.BEAM.Messages do
   def call(destination, request, opts \\ []), do: request(destination, {:call, request}, :queue, opts)
 
   defp request(destination, action, strategy, opts) do
-    with :ok <- Cluster.check_options(opts, [:timeout, :max_queue]), {:ok, target} <- resolve(destination) do
-      deadline = Cluster.deadline(Keyword.get(opts, :timeout, 5_000))
+    with :ok <- Cluster.check_options(opts, [:timeout, :max_queue]),
+         deadline = Cluster.deadline(Keyword.get(opts, :timeout, 5_000)),
+         look_up = fn -> resolve(destination, timeout: Cluster.time_left(deadline)) end,
+         {:ok, target} <- retry(look_up, &no_leader?/1, connect_deadline(deadline)) do
       attempt = fn -> attempt(target, action, Keyword.get(opts, :max_queue, 1_000), Cluster.time_left(deadline)) end
       result(with_strategy(strategy, fn -> when_connected(attempt, deadline) end, deadline))
     end
@@ -75,8 +78,12 @@ defmodule Foundation.BEAM.Messages do
       else: outcome
   end
 
-  defp when_connected(attempt, :infinity), do: when_connected(attempt, Cluster.deadline(@connect_ms))
-  defp when_connected(attempt, deadline), do: retry(attempt, &match?({:unconnected, _}, &1), deadline)
+  defp when_connected(attempt, deadline), do: retry(attempt, &match?({:unconnected, _}, &1), connect_deadline(deadline))
+
+  defp connect_deadline(:infinity), do: Cluster.deadline(@connect_ms)
+  defp connect_deadline(deadline), do: deadline
+
+  defp no_leader?(outcome), do: match?({:error, %{context: %{weft_error: "WEFT_ESTALE"}}}, outcome)
 
   defp link_busy?(outcome), do: match?({:error, %{error_type: :backpressure}}, outcome)
 
@@ -121,10 +128,10 @@ defmodule Foundation.BEAM.Messages do
   defp result(:exit), do: Cluster.error(:canceled, "the server has exited during the call")
   defp result(_other), do: Cluster.error(:unsafe_term, "the receiver lacks an atom, or has replied with a function")
 
-  defp resolve(pid) when is_pid(pid) and node(pid) == node(), do: {:ok, pid}
+  defp resolve(pid, _opts) when is_pid(pid) and node(pid) == node(), do: {:ok, pid}
 
-  defp resolve(pid) when is_pid(pid) do
-    with {:ok, beams} <- Foundation.Distributed.Discovery.beams() do
+  defp resolve(pid, opts) when is_pid(pid) do
+    with {:ok, beams} <- Foundation.Distributed.Discovery.beams(opts) do
       case Enum.find(Enum.reverse(beams), &(&1.node == node(pid))) do
         nil -> Cluster.error(:not_found, "the node #{node(pid)} has not joined the cluster")
         %{beam: beam} -> {:ok, {beam, Instance.encode_pid(pid)}}
@@ -132,15 +139,22 @@ defmodule Foundation.BEAM.Messages do
     end
   end
 
-  defp resolve(%Instance{beam: nil, name: name}), do: Cluster.error(:not_found, "#{name} is not an Erlang process")
-  defp resolve(%Instance{pid: pid}) when node(pid) == node(), do: {:ok, pid}
-  defp resolve(%Instance{} = to), do: {:ok, {to.beam, Instance.address(to)}}
+  defp resolve(%Instance{beam: nil, name: name}, _opts),
+    do: Cluster.error(:not_found, "#{name} is not an Erlang process")
 
-  defp resolve({:service, name}) do
-    with {:ok, to} <- Cluster.ServiceMesh.route_to_best_instance(name), do: resolve(to)
+  defp resolve(%Instance{pid: pid}, _opts) when node(pid) == node(), do: {:ok, pid}
+  defp resolve(%Instance{} = to, _opts), do: {:ok, {to.beam, Instance.address(to)}}
+
+  defp resolve({:service, name}, opts) do
+    with {:ok, to} <- Cluster.ServiceMesh.route(name, [], opts), do: resolve(to, opts)
   end
 
-  defp resolve({:global, name}) do
-    with {:ok, to} <- Cluster.ProcessRegistry.lookup_instance(name), do: resolve(to)
+  defp resolve({:global, name}, opts) do
+    with {:ok, to} <- Cluster.ProcessRegistry.lookup_instance(name, opts), do: resolve(to, opts)
+  end
+
+  defp resolve(other, _opts) do
+    text = "a destination is a pid, an instance, {:service, name} or {:global, name}, got #{inspect(other)}"
+    Cluster.error(:invalid_argument, text)
   end
 end

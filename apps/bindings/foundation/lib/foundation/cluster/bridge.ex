@@ -96,7 +96,9 @@ defmodule Foundation.Cluster.Bridge do
     :timer.send_interval(@retry_ms, :retry)
     if Cluster.settings() != nil, do: send(self(), :retry)
     # ports: those that requests share, the main one first. active: whether handles without a port are retried.
-    {:ok, %{ports: [], requests: %{}, monitors: %{}, next_id: 1, active: Cluster.settings() != nil}}
+    # keys: the id of each key. names: the set of registry names that each port holds.
+    {:ok,
+     %{ports: [], requests: %{}, monitors: %{}, keys: %{}, names: %{}, next_id: 1, active: Cluster.settings() != nil}}
   end
 
   @impl true
@@ -177,13 +179,28 @@ defmodule Foundation.Cluster.Bridge do
     end
   end
 
-  defp find(state, key), do: Enum.find(state.requests, fn {_id, request} -> request.key == key end)
+  defp find(state, key), do: if(id = state.keys[key], do: {id, state.requests[id]})
 
   defp add(%{next_id: id} = state, request) do
     monitor = if request.handle or request.dedicated, do: Process.monitor(request.owner)
     monitors = if monitor, do: Map.put(state.monitors, monitor, id), else: state.monitors
     requests = Map.put(state.requests, id, Map.put(request, :monitor, monitor))
-    {id, %{state | requests: requests, monitors: monitors, next_id: id + 1}}
+    keys = if request.key, do: Map.put(state.keys, request.key, id), else: state.keys
+    {id, %{state | requests: requests, monitors: monitors, keys: keys, next_id: id + 1}}
+  end
+
+  defp assign(state, id, port) do
+    %{name: name} = request = state.requests[id]
+    names = free_name(state.names, request)
+    names = if name && port, do: Map.update(names, port, MapSet.new([name]), &MapSet.put(&1, name)), else: names
+    %{state | names: names, requests: %{state.requests | id => %{request | port: port}}}
+  end
+
+  defp free_name(names, %{port: port, name: name}) when port == nil or name == nil, do: names
+
+  defp free_name(names, %{port: port, name: name}) do
+    left = MapSet.delete(names[port], name)
+    if MapSet.size(left) == 0, do: Map.delete(names, port), else: %{names | port => left}
   end
 
   # Passive handles are opened before the first request, which may depend on them.
@@ -203,7 +220,7 @@ defmodule Foundation.Cluster.Bridge do
       {:ok, port, state} ->
         # A port that has just exited ignores a message, whereas Port.command/2 would raise.
         send(port, {self(), {:command, [encode([id, request.op, deadline]), request.args.()]}})
-        put_in(state.requests[id].port, port)
+        assign(state, id, port)
 
       error ->
         fail(state, id, error)
@@ -221,8 +238,8 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   defp can_hold?(state, port, name) do
-    names = for {_id, %{port: ^port, name: held}} when held != nil <- state.requests, do: held
-    name not in names and length(names) < @names_per_port
+    names = Map.get(state.names, port, MapSet.new())
+    not MapSet.member?(names, name) and MapSet.size(names) < @names_per_port
   end
 
   defp open_port do
@@ -244,7 +261,7 @@ defmodule Foundation.Cluster.Bridge do
   defp fail_port(state, port, error) do
     close_port(port)
     ids = for {id, %{port: ^port}} <- state.requests, do: id
-    state = Enum.reduce(ids, %{state | ports: state.ports -- [port]}, &put_in(&2.requests[&1].port, nil))
+    state = Enum.reduce(ids, %{state | ports: state.ports -- [port]}, &assign(&2, &1, nil))
     Enum.reduce(ids, state, &fail(&2, &1, error))
   end
 
@@ -254,7 +271,7 @@ defmodule Foundation.Cluster.Bridge do
 
     if request.from == nil and request.reopen do
       if request.port, do: Logger.warning("Foundation reopens #{request.op}: #{reason.message}")
-      put_in(release(state, id, request, nil).requests[id].port, nil)
+      state |> release(id, request, nil) |> assign(id, nil)
     else
       if request.from, do: GenServer.reply(request.from, error)
       remove(put_in(state.requests[id].from, nil), id, nil)
@@ -265,6 +282,7 @@ defmodule Foundation.Cluster.Bridge do
     {request, state} = pop_in(state.requests[id])
     if request.monitor, do: Process.demonitor(request.monitor, [:flush])
     if request.from, do: GenServer.reply(request.from, Cluster.error(:canceled, "its owner has exited or closed it"))
+    state = %{state | keys: Map.delete(state.keys, request.key), names: free_name(state.names, request)}
     release(%{state | monitors: Map.delete(state.monitors, request.monitor)}, id, request, closer)
   end
 

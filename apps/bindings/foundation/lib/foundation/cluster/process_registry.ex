@@ -26,12 +26,12 @@ defmodule Foundation.Cluster.ProcessRegistry do
     end
   end
 
-  @doc "The owner, as a destination for `Foundation.BEAM.Channels`."
-  @spec lookup_instance(Cluster.name()) :: {:ok, Instance.t()} | Cluster.error()
-  def lookup_instance(name) do
+  @doc "The owner, as a destination for `Foundation.BEAM.Channels`. The only option is `:timeout`."
+  @spec lookup_instance(Cluster.name(), keyword()) :: {:ok, Instance.t()} | Cluster.error()
+  def lookup_instance(name, opts \\ []) do
     text = to_string(name)
 
-    case Instance.list(Cluster.registry_name("processes", name)) do
+    case Instance.list(Cluster.registry_name("processes", name), Keyword.take(opts, [:timeout])) do
       {:ok, [%{name: ^text} = instance | _]} -> {:ok, instance}
       {:ok, _others} -> Cluster.error(:not_found, "no process has the name #{name}")
       error -> error

@@ -34,11 +34,15 @@ defmodule Foundation.Cluster.ServiceMesh do
   instances in this BEAM. Any other key is logged as unsupported.
   """
   @spec route_to_best_instance(Cluster.name(), Discovery.criteria()) :: {:ok, Instance.t()} | Cluster.error()
-  def route_to_best_instance(service, context \\ []) do
+  def route_to_best_instance(service, context \\ []), do: route(service, context, [])
+
+  @doc false
+  @spec route(Cluster.name(), Discovery.criteria(), keyword()) :: {:ok, Instance.t()} | Cluster.error()
+  def route(service, context, opts) do
     context = Cluster.take_options(context, [:capability, :capabilities, :nodes, :strategy])
     criteria = context |> Map.new() |> Map.merge(%{service_type: "#{service}", health_status: :healthy})
 
-    case discover_services(Map.delete(criteria, :strategy)) do
+    case Discovery.find(Map.delete(criteria, :strategy), opts) do
       {:ok, []} -> Cluster.error(:not_found, "the service #{service} has no healthy instance that fits")
       {:ok, instances} -> pick(Map.get(criteria, :strategy, :round_robin), service, instances)
       error -> error

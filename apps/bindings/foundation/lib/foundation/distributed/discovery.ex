@@ -17,11 +17,15 @@ defmodule Foundation.Distributed.Discovery do
 
   @doc "The matching instances, by name and age."
   @spec discover_services(criteria()) :: {:ok, [Instance.t()]} | Cluster.error()
-  def discover_services(criteria \\ []) do
+  def discover_services(criteria \\ []), do: find(criteria, [])
+
+  @doc false
+  @spec find(criteria(), keyword()) :: {:ok, [Instance.t()]} | Cluster.error()
+  def find(criteria, opts) do
     criteria = normalize(criteria, :healthy)
 
     with :ok <- Cluster.check_options(health_status: criteria.health_status),
-         {:ok, instances} <- Instance.list(scope(criteria)),
+         {:ok, instances} <- Instance.list(scope(criteria), Keyword.take(opts, [:timeout])),
          do: {:ok, Enum.filter(instances, &matches?(&1, criteria))}
   end
 
@@ -47,9 +51,12 @@ defmodule Foundation.Distributed.Discovery do
   @spec unsubscribe(criteria()) :: :ok | Cluster.error()
   def unsubscribe(criteria \\ []), do: Bridge.close({:services, self(), criteria})
 
-  @doc "The BEAMs that have joined the cluster."
-  @spec beams() :: {:ok, [Instance.t()]} | Cluster.error()
-  def beams, do: Instance.list(Cluster.registry_name("cluster", "beams"))
+  @doc "The BEAMs that have joined the cluster. The only option is `:timeout`."
+  @spec beams(keyword()) :: {:ok, [Instance.t()]} | Cluster.error()
+  def beams(opts \\ []) do
+    with :ok <- Cluster.check_options(opts, [:timeout]),
+         do: Instance.list(Cluster.registry_name("cluster", "beams"), opts)
+  end
 
   @doc "Each weftd, with its state: `\"alive\"`, `\"suspect\"`, `\"dead\"` and so on."
   @spec members() :: {:ok, [%{name: String.t(), state: String.t()}]} | Cluster.error()
