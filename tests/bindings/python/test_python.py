@@ -407,6 +407,25 @@ def test_ctrl_c_ends_a_wait_while_daemon_threads_wait_too(python):
     assert process.stop(signal.SIGINT) == -signal.SIGINT and "KeyboardInterrupt" in process.stderr
 
 
+def test_a_waiting_daemon_thread_ends_silently_at_exit(python):
+    process = python("import atexit, threading\natexit.register(lambda: thread.join())\nimport weft\n"
+                     "thread = threading.Thread(target=weft.Node().channel('c').receive, daemon=True)\nthread.start()")
+    assert (process.wait(), process.stderr) == (0, "")
+
+
+def test_close_reports_a_loss_that_no_flush_has_raised(python, capfd):
+    receiver = python("import time, weft\nc = weft.Node('doomed').channel('c')\nc.receive().reply()\ntime.sleep(600)")
+    with weft.Node("teller") as node:
+        channel = node.channel("c")
+        channel.request("doomed", b"", **WAIT)
+        receiver.popen.send_signal(signal.SIGSTOP)
+        os.waitpid(receiver.pid, os.WUNTRACED)
+        channel.send("doomed", b"unread", **WAIT)
+        threading.Timer(0.2, receiver.kill).start()
+        eventually(lambda: error_of(channel.request, "doomed", b"", timeout=2) and receiver.popen.poll())
+    assert "weft: node teller: up to" in capfd.readouterr().err
+
+
 def test_topics(pair):
     a, _, b, _ = pair
     subscribers, publisher = [a.subscribe("news.*"), b.subscribe("news.>")], a.publisher("news.today")

@@ -20,8 +20,8 @@ from collections.abc import Callable, Coroutine, Generator
 from queue import Empty, SimpleQueue
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from ._base import (LINGER_S, NEVER, Error, Resource, Timeout, check_threads, close_at_exit, closed, deadline, decode,
-                    encode, error, ffi, forked, lib, new_simple_queue, view)
+from ._base import (LINGER_S, NEVER, ClosedError, Error, Resource, Timeout, check_threads, close_at_exit, closed,
+                    deadline, decode, encode, error, ffi, forked, lib, new_simple_queue, view)
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -286,6 +286,12 @@ class Loop:
         while not self._wakeups.empty():
             self._wakeups.get()
 
+    def _report_loss(self) -> None:
+        """Prints a loss that no flush has raised. A filter could turn a warning into an exception."""
+        if lib.weft_flush(self.worker, 0, ffi.NULL, 0) not in (0, -lib.WEFT_ETIMEDOUT, -lib.WEFT_ECLOSED):
+            with contextlib.suppress(OSError, ValueError):
+                print(f"weft: node {self.name}: {decode(lib.weft_last_error())}", file=sys.stderr)
+
     def _background(self) -> None:
         _inside.add(threading.get_ident())
         try:
@@ -293,6 +299,7 @@ class Loop:
                 self._serve()
             with self._lock:
                 lib.py_enter(self.native)
+                self._report_loss()
                 self.wake(True, everybody=True)
                 while self._deferred or self.closers:
                     (self._deferred.popleft() if self._deferred else self.closers.popitem()[1])()
@@ -332,6 +339,12 @@ def _close_loops() -> None:
                 break
         return loop.wait_closed(0)
 
+    def report(failure: threading.ExceptHookArgs, hook: Any = threading.excepthook) -> None:
+        """A daemon thread that waits in a call has not failed when the exit closes its node."""
+        if not (isinstance(failure.exc_value, ClosedError) and failure.thread and failure.thread.daemon):
+            hook(failure)
+
+    threading.excepthook = report
     for loop in closing:
         loop.close(wait=False)
     if late := [loop.name for loop in closing if not finishes(loop)]:
