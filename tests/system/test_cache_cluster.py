@@ -176,9 +176,50 @@ def test_ending_either_side_of_a_fetch_frees_its_memory(cluster, scratch):
     await_states([source, target], all_alive([source, target]))
     reader = start_fetch()
     assert source.member.stop() == 0
+    cluster.start(source)
     assert reader.wait() != 0 and "from member h1" in reader.stderr
     eventually(lambda: counter(target, "reserved_bytes") == 0)
     assert counter(target, "blobs") == 0
+
+
+@pytest.mark.full
+def test_gets_and_broadcasts_wait_for_a_stalled_host_and_name_it(cluster, scratch):
+    target, source = cluster.up(2, voters=1)
+    path, small = random_file(scratch, 8 * MIB), random_file(scratch, 1000)
+    blob, other, own = put(source, path), put(source, small), put(target, random_file(scratch, 2000))
+    limit(source, "8mbit")
+    running = target.start("weft", "cache", "get", blob, "-o", "copy")
+    eventually(lambda: counter(target, "transfer_copied_bytes") > 0)
+    source.member.popen.send_signal(signal.SIGSTOP)
+    await_states([target], {"h1": "alive", "h2": "dead"})
+    late = target.start("weft", "cache", "get", other, "-o", "small")
+    broadcast = target.start("weft", "cache", "broadcast", own)
+    for command in ("get", other), ("broadcast", own):
+        impatient = cache(target, *command, "--timeout", "3s", check=False)
+        assert impatient.returncode == 5 and "h2 (unreachable)" in impatient.stderr
+    source.run("tc", "qdisc", "del", "dev", "eth0", "root")
+    source.member.popen.send_signal(signal.SIGCONT)
+    assert [command.wait() for command in (running, late, broadcast)] == [0, 0, 0]
+    assert (scratch / "copy").read_bytes() == path.read_bytes()
+    assert (scratch / "small").read_bytes() == small.read_bytes()
+    assert_gets(source, own, scratch / "random2000", "--local")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
+def test_a_broadcast_reaches_a_receiver_that_restarts(cluster, scratch, how):
+    origin, receiver = cluster.up(2, *PATIENT, voters=1)
+    path = random_file(scratch, 16 * MIB)
+    blob = put(origin, path)
+    limit(origin, "8mbit")
+    broadcast = origin.start("weft", "cache", "broadcast", blob)
+    eventually(lambda: counter(receiver, "transfer_copied_bytes") > 0)
+    (cluster.stop if how == signal.SIGTERM else cluster.kill)(receiver)
+    await_states([origin], {"h1": "alive", "h2": "left" if how == signal.SIGTERM else "dead"})
+    origin.run("tc", "qdisc", "del", "dev", "eth0", "root")
+    cluster.start(receiver)
+    assert broadcast.wait() == 0, broadcast.stderr
+    assert_gets(receiver, blob, path, "--local")
 
 
 def test_permissions_travel_with_a_blob(cluster, scratch):

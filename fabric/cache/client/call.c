@@ -122,6 +122,8 @@ static int await_reply(struct weft_cache *cache, struct cache_call *call, uint64
 			pthread_mutex_lock(&cache->lock);
 		} else if (!sleep_on(cache, call, deadline_ns)) {
 			weft__client_notify(cache, CACHE_RELEASE, call->request.tag, 0);
+			if (call->text_bytes)
+				return weft_set_error(WEFT_ETIMEDOUT, "timed out %s", call->text);
 			return weft_set_error(WEFT_ETIMEDOUT, "the cache has not answered by the deadline");
 		}
 	}
@@ -142,7 +144,7 @@ int weft__client_call_locked(struct weft_cache *cache, struct cache_call *call, 
 			rc = await_reply(cache, call, deadline_ns);
 		if (rc != -WEFT_EPEERRESET || call->replied || !call->repeatable)
 			break;
-		call->generation = 0;
+		call->generation = call->text_bytes = 0;
 	}
 	weft_list_remove(&call->link);
 	pthread_cond_destroy(&call->wake);

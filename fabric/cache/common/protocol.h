@@ -24,7 +24,7 @@ enum cache_type {
 	/* from the holder */
 	CACHE_WELCOME,  /* the first packet; status as in REPLY */
 	CACHE_REPLY,    /* status; if negative, the payload is the error */
-	CACHE_PROGRESS, /* value of size */
+	CACHE_PROGRESS, /* value of size; payload: what the request is waiting for */
 	CACHE_RECALL,   /* id, STALE: asks for a hold back. Answered by RELEASE or KEEP */
 	/* from a client, without a reply */
 	CACHE_RELEASE, /* USED */

@@ -9,6 +9,7 @@
 static int ask_remote(struct cache_request *request, void (*ask)(void *user, struct cache_remote_request *request))
 {
 	request->step++;
+	request->progress_ns = weft_worker_now(request->holder->worker) + PROGRESS_NS;
 	request->state = CACHE_IN_REMOTE;
 	request->remote = (struct cache_remote_request){.id = request->header.id,
 							.uid = request->client->user->uid,
@@ -19,19 +20,24 @@ static int ask_remote(struct cache_request *request, void (*ask)(void *user, str
 	return CACHE_PENDING;
 }
 
-void weft__remote_request_progress(struct cache_remote_request *remote, uint64_t done_bytes, uint64_t total_bytes)
+bool weft__remote_request_wants_progress(const struct cache_remote_request *remote)
+{
+	const struct cache_request *request = WEFT_CONTAINER_OF(remote, struct cache_request, remote);
+
+	return weft_worker_now(request->holder->worker) >= request->progress_ns && !request->client->output_count;
+}
+
+void weft__remote_request_progress(struct cache_remote_request *remote, uint64_t done_bytes, uint64_t total_bytes,
+				   const char *waiting)
 {
 	struct cache_request *request = WEFT_CONTAINER_OF(remote, struct cache_request, remote);
 	struct cache_header progress = {.type = CACHE_PROGRESS,
 					.tag = request->header.tag,
 					.value = done_bytes,
 					.size = total_bytes};
-	uint64_t now_ns = weft_worker_now(request->holder->worker);
 
-	if (now_ns < request->progress_ns || request->client->output_count)
-		return;
-	request->progress_ns = now_ns + PROGRESS_NS;
-	weft__connection_send(request->client, &progress, NULL, 0, -1);
+	request->progress_ns = weft_worker_now(request->holder->worker) + PROGRESS_NS;
+	weft__connection_send(request->client, &progress, waiting, strlen(waiting), -1);
 }
 
 void weft__remote_request_done(struct cache_remote_request *remote, int status, uint64_t host_count)

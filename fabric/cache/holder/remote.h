@@ -49,8 +49,13 @@ struct weft_worker *weft__holder_worker(const struct weft_cache_holder *holder);
 /* For adding to served_bytes and transfer_copied_bytes. The holder counts the rest. */
 struct weft_cache_stats *weft__holder_stats(struct weft_cache_holder *holder);
 
-/* May be called often: the holder limits what it sends. */
-void weft__remote_request_progress(struct cache_remote_request *request, uint64_t done_bytes, uint64_t total_bytes);
+#define REMOTE_WAIT_BYTES 512
+
+/* Limits the rate of reports. */
+bool weft__remote_request_wants_progress(const struct cache_remote_request *request);
+/* If the client's deadline passes, its error is "timed out " and the last `waiting`. */
+void weft__remote_request_progress(struct cache_remote_request *request, uint64_t done_bytes, uint64_t total_bytes,
+				   const char *waiting);
 /* May be called from inside fetch or broadcast. host_count is a broadcast's result. */
 void weft__remote_request_done(struct cache_remote_request *request, int status, uint64_t host_count);
 

@@ -16,6 +16,7 @@ struct broadcast_receiver {
 	int status; /* -WEFT_EAGAIN until it is known */
 	uint32_t piece_count;
 	unsigned int unanswered;
+	bool has_accepted;
 	uint64_t push_ns;
 };
 
@@ -95,12 +96,24 @@ static int select_named(const struct weft_cache_cluster *cluster, struct cache_b
 	return 0;
 }
 
+/* A member that has stopped takes part only if it is named. */
+static void select_all(const struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i < broadcast->count; i++)
+		if (weft__absence_of(cluster, broadcast->ids[i]) != ABSENCE_STOPPED)
+			broadcast->ids[kept++] = broadcast->ids[i];
+	broadcast->count = kept;
+	broadcast->includes_self = true;
+}
+
 static int choose_receivers(const struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
 {
 	struct weft__member_list members;
 	int rc = 0;
 
-	if (weft__transfer_members(cluster, false, 0, &members)) {
+	if (weft__transfer_members(cluster, MEMBERS_NOT_GONE, 0, &members)) {
 		broadcast->ids = members.ids;
 		broadcast->count = members.count;
 		broadcast->receivers = calloc(members.count + 1, sizeof *broadcast->receivers);
@@ -111,7 +124,7 @@ static int choose_receivers(const struct weft_cache_cluster *cluster, struct cac
 	if (*broadcast->request->members)
 		rc = select_named(cluster, broadcast);
 	else
-		broadcast->includes_self = true;
+		select_all(cluster, broadcast);
 	for (size_t i = 0; i < broadcast->count; i++)
 		broadcast->receivers[i].status = -WEFT_EAGAIN;
 	return rc;
@@ -182,19 +195,22 @@ void weft__cache_broadcast_on_report(struct weft_cache_cluster *cluster, uint64_
 
 		if (BROADCAST_OF(at)->tag != report->tag || !receiver || receiver->status != -WEFT_EAGAIN)
 			continue;
+		if (report->status == -WEFT_ENOTSUP && receiver->has_accepted)
+			continue; /* it is stopping, perhaps to restart */
+		receiver->has_accepted |= report->status == -WEFT_EAGAIN;
 		receiver->status = report->status;
 		receiver->piece_count = report->number;
 		receiver->unanswered = 0;
 	}
 }
 
-void weft__cache_broadcast_member_lost(struct weft_cache_cluster *cluster, uint64_t member)
+void weft__cache_broadcast_member_restarted(struct weft_cache_cluster *cluster, uint64_t member)
 {
 	WEFT_LIST_FOR_EACH(at, &cluster->broadcasts) {
 		struct broadcast_receiver *receiver = find_receiver(BROADCAST_OF(at), member);
 
-		if (receiver && receiver->status == -WEFT_EAGAIN)
-			receiver->status = -WEFT_EUNREACHABLE;
+		if (receiver) /* its copy is lost */
+			*receiver = (struct broadcast_receiver){.status = -WEFT_EAGAIN};
 	}
 }
 
@@ -216,8 +232,8 @@ _Static_assert(WEFT_OVERLAY_MEMBERS_MAX < 1 << TRANSFER_MEMBERS_MAX / 2, "a push
 
 static void conclude(const struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
 {
-	size_t done = 0, failed = 0, len = 0;
-	char list[384] = "", name[WEFT_NAME_MAX + 1];
+	struct weft__name_list failed = {0};
+	size_t done = 0;
 	int status = 0;
 
 	for (size_t i = 0; i < broadcast->count; i++) {
@@ -228,21 +244,53 @@ static void conclude(const struct weft_cache_cluster *cluster, struct cache_broa
 		if (result == 0 || (result == -WEFT_ENOTSUP && !*broadcast->request->members))
 			continue;
 		status = status ?: result;
-		if (len < sizeof list)
-			len += (size_t)snprintf(list + len, sizeof list - len, "%s%s (%s)", failed ? ", " : "",
-						weft__transfer_name(cluster, broadcast->ids[i], name),
-						weft_error_text(result));
-		failed++;
+		weft__name_list_add(&failed, cluster, broadcast->ids[i], weft_error_text(result));
 	}
-	if (failed)
-		weft_set_error(-status, "the blob reached %zu of %zu hosts; it is missing on %s%s", done, done + failed,
-			       list, len < sizeof list ? "" : "...");
+	if (failed.count)
+		weft_set_error(-status, "the blob reached %zu of %zu hosts; it is missing on %s", done,
+			       done + failed.count, failed.text);
 	finish(broadcast, status, done);
+}
+
+/* Pushes again, or gives the receiver up. */
+static void retry(struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast, size_t index)
+{
+	struct broadcast_receiver *receiver = &broadcast->receivers[index];
+	enum weft_overlay_state state = weft__transfer_state(cluster, broadcast->ids[index]);
+
+	if (weft__absence_of(cluster, broadcast->ids[index]))
+		receiver->unanswered = 0;
+	else if (state == WEFT_OVERLAY_LEFT && !*broadcast->request->members)
+		receiver->status = -WEFT_ENOTSUP;
+	else if (state == WEFT_OVERLAY_LEFT || state == WEFT_OVERLAY_DEAD)
+		receiver->status = -WEFT_EUNREACHABLE;
+	else if (++receiver->unanswered > UNANSWERED_MAX)
+		receiver->status = -WEFT_ETIMEDOUT;
+	if (receiver->status == -WEFT_EAGAIN)
+		push(cluster, broadcast, index);
+}
+
+static void report_progress(const struct weft_cache_cluster *cluster, const struct cache_broadcast *broadcast)
+{
+	uint64_t size_bytes = broadcast->blob->size_bytes, done_bytes = 0;
+	struct weft__name_list pending = {0};
+	char text[REMOTE_WAIT_BYTES];
+
+	for (size_t i = 0; i < broadcast->count; i++) {
+		const struct broadcast_receiver *receiver = &broadcast->receivers[i];
+
+		if (receiver->status == -WEFT_EAGAIN)
+			weft__name_list_add(&pending, cluster, broadcast->ids[i], NULL);
+		done_bytes += receiver->status == -WEFT_EAGAIN
+				      ? MIN(receiver->piece_count * WEFT_BLOB_CHUNK_BYTES, size_bytes)
+				      : size_bytes;
+	}
+	snprintf(text, sizeof text, "waiting for the receivers, which go on fetching: %s", pending.text);
+	weft__remote_request_progress(broadcast->request, done_bytes / MAX(broadcast->count, 1), size_bytes, text);
 }
 
 static void step(struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast, uint64_t now_ns)
 {
-	uint64_t size_bytes = broadcast->blob->size_bytes, done_bytes = 0;
 	bool is_pending = false;
 
 	for (size_t i = 0; i < broadcast->count; i++) {
@@ -250,20 +298,14 @@ static void step(struct weft_cache_cluster *cluster, struct cache_broadcast *bro
 
 		if (receiver->status == -WEFT_EAGAIN && now_ns >= receiver->push_ns) {
 			receiver->push_ns = now_ns + PUSH_INTERVAL_NS + broadcast->count * PUSH_INTERVAL_PER_HOST_NS;
-			if (++receiver->unanswered > UNANSWERED_MAX)
-				receiver->status = -WEFT_ETIMEDOUT;
-			else
-				push(cluster, broadcast, i);
+			retry(cluster, broadcast, i);
 		}
 		is_pending |= receiver->status == -WEFT_EAGAIN;
-		done_bytes += receiver->status == -WEFT_EAGAIN
-				      ? MIN(receiver->piece_count * WEFT_BLOB_CHUNK_BYTES, size_bytes)
-				      : size_bytes;
 	}
-	if (is_pending)
-		weft__remote_request_progress(broadcast->request, done_bytes / broadcast->count, size_bytes);
-	else
+	if (!is_pending)
 		conclude(cluster, broadcast);
+	else if (weft__remote_request_wants_progress(broadcast->request))
+		report_progress(cluster, broadcast);
 }
 
 void weft__cache_broadcast_step(struct weft_cache_cluster *cluster)

@@ -60,8 +60,9 @@ bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
 
 struct member_filter {
 	struct weft__member_list *list;
-	uint64_t self, except;
-	bool neighbours_only;
+	const struct weft_cache_cluster *cluster;
+	uint64_t except;
+	enum weft__member_kind kind;
 };
 
 static void list_member(const struct weft_overlay_member *member, void *user)
@@ -69,21 +70,22 @@ static void list_member(const struct weft_overlay_member *member, void *user)
 	const struct member_filter *filter = user;
 	struct weft__member_list *list = filter->list;
 
-	if (!weft__transfer_is_running(member))
+	if (weft__transfer_is_running(member))
+		list->running_count++;
+	else if (filter->kind != MEMBERS_NOT_GONE || !weft__absence_of(filter->cluster, member->id))
 		return;
-	list->running_count++;
-	if (member->id == filter->self || member->id == filter->except ||
-	    (filter->neighbours_only && !member->is_neighbour))
+	if (member->id == filter->cluster->self || member->id == filter->except ||
+	    (filter->kind == MEMBERS_NEIGHBOURS && !member->is_neighbour))
 		return;
 	if (list->ids)
 		list->ids[list->count] = member->id;
 	list->count++;
 }
 
-bool weft__transfer_members(const struct weft_cache_cluster *cluster, bool neighbours_only, uint64_t except,
+bool weft__transfer_members(const struct weft_cache_cluster *cluster, enum weft__member_kind kind, uint64_t except,
 			    struct weft__member_list *out)
 {
-	struct member_filter filter = {out, cluster->self, except, neighbours_only};
+	struct member_filter filter = {out, cluster, except, kind};
 
 	*out = (struct weft__member_list){0};
 	weft_mesh_members(cluster->mesh, list_member, &filter);
@@ -105,10 +107,24 @@ char *weft__transfer_name(const struct weft_cache_cluster *cluster, uint64_t mem
 	return name;
 }
 
-static void note_joined(const struct weft_overlay_member *member, void *user)
+static void copy_state(const struct weft_overlay_member *member, void *state)
+{
+	*(enum weft_overlay_state *)state = member->state;
+}
+
+enum weft_overlay_state weft__transfer_state(const struct weft_cache_cluster *cluster, uint64_t member)
+{
+	enum weft_overlay_state state = WEFT_OVERLAY_LEFT;
+
+	weft_mesh_find(cluster->mesh, member, copy_state, &state);
+	return state;
+}
+
+static void note_member(const struct weft_overlay_member *member, void *user)
 {
 	struct weft_cache_cluster *cluster = user;
 
+	weft__absence_update(cluster, member);
 	if (cluster->holder && member->id != cluster->self && weft__transfer_is_running(member))
 		weft__holder_joined(cluster->holder);
 }
@@ -117,13 +133,13 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 {
 	struct weft_cache_cluster *cluster = user;
 
-	note_joined(member, cluster);
+	note_member(member, cluster);
 	if (weft__transfer_is_running(member) && member->reason != WEFT_OVERLAY_RESTARTED)
 		return;
 	weft__peers_lost(cluster, member->id, -WEFT_EPEERRESET);
 	weft__search_member_lost(cluster, member->id);
-	if (!weft__transfer_is_running(member))
-		weft__cache_broadcast_member_lost(cluster, member->id);
+	if (member->reason == WEFT_OVERLAY_RESTARTED)
+		weft__cache_broadcast_member_restarted(cluster, member->id);
 	weft__transfer_wake(cluster);
 }
 
@@ -276,6 +292,7 @@ int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, 
 	weft_list_init(&cluster->searches);
 	weft_list_init(&cluster->fetches);
 	weft_list_init(&cluster->broadcasts);
+	weft_list_init(&cluster->absences);
 	weft_list_init(&cluster->arrivals);
 	weft_list_init(&cluster->queued);
 	weft_list_init(&cluster->sending);
@@ -287,7 +304,7 @@ int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, 
 	}
 	if (holder)
 		weft__holder_set_remote(holder, &ops, cluster);
-	weft_mesh_members(mesh, note_joined, cluster);
+	weft_mesh_members(mesh, note_member, cluster);
 	*out = cluster;
 	return 0;
 }
@@ -306,6 +323,7 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 	weft__fetch_close(cluster);
 	weft__search_close(cluster);
 	weft__hand_over_close(cluster);
+	weft__absence_close(cluster);
 	weft_mesh_serve(cluster->mesh, WEFT_CACHE_MESH_SERVICE, NULL);
 	if (cluster->holder)
 		weft__holder_set_remote(cluster->holder, NULL, NULL);

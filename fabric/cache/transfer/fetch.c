@@ -186,20 +186,56 @@ static int explain(const struct cache_fetch *fetch, uint32_t reached, size_t mem
 							  : weft_error_text(failure));
 }
 
+/* Any unreachable member may have the blob. One that restarts is awaited only if it had it. */
+static void list_awaited(const struct cache_fetch *fetch, struct weft__name_list *list)
+{
+	weft__absence_list_unreachable(fetch->cluster, list);
+	for (unsigned int i = 0; i < fetch->scheduler.source_count; i++) {
+		uint64_t member = fetch->scheduler.sources[i].member;
+		enum weft__absence absence = weft__absence_of(fetch->cluster, member);
+
+		if (absence == ABSENCE_STOPPED || absence == ABSENCE_RESTARTED)
+			weft__name_list_add(list, fetch->cluster, member, NULL);
+	}
+}
+
+void weft__fetch_describe(const struct cache_fetch *fetch, char text[REMOTE_WAIT_BYTES])
+{
+	struct weft__name_list list = {0};
+
+	for (unsigned int i = 0; i < fetch->scheduler.source_count; i++)
+		if (!fetch->scheduler.sources[i].has_failed)
+			weft__name_list_add(&list, fetch->cluster, fetch->scheduler.sources[i].member, NULL);
+	if (!list.count)
+		list_awaited(fetch, &list);
+	snprintf(text, REMOTE_WAIT_BYTES, "waiting for the blob%s%s", list.count ? " from " : "", list.text);
+}
+
+uint64_t weft__fetch_done_bytes(const struct cache_fetch *fetch)
+{
+	return fetch->partial ? MIN((fetch->scheduler.verified_count - 1) * WEFT_BLOB_CHUNK_BYTES,
+				    weft__partial_ref(fetch->partial)->size_bytes)
+			      : 0;
+}
+
 void weft__fetch_searched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
 			  uint32_t reached)
 {
 	struct cache_fetch *fetch = weft__fetch_find(cluster, id);
+	struct weft__name_list awaited = {0};
 	struct weft__member_list members;
 
 	if (!fetch || fetch->search.tag != tag)
 		return;
 	fetch->search.tag = 0;
 	if (fetch->search.has_found || !weft__scheduler_needs_sources(&fetch->scheduler) ||
-	    !weft__transfer_members(cluster, true, 0, &members))
+	    !weft__transfer_members(cluster, MEMBERS_NEIGHBOURS, 0, &members))
 		return;
 	free(members.ids);
-	if (reached >= members.running_count || weft_worker_now(cluster->worker) > fetch->search.give_up_ns)
+	list_awaited(fetch, &awaited);
+	if (awaited.count)
+		fetch->search.give_up_ns = weft_worker_now(cluster->worker) + SEARCH_RETRY_NS;
+	else if (reached >= members.running_count || weft_worker_now(cluster->worker) > fetch->search.give_up_ns)
 		weft__fetch_end(fetch, explain(fetch, reached, members.running_count));
 }
 
@@ -237,6 +273,22 @@ static bool request_piece(const struct weft__slot *slot, void *user)
 	return weft__peers_send(fetch->cluster, slot->source->member, &request);
 }
 
+static void report_progress(struct cache_fetch *fetch)
+{
+	char text[REMOTE_WAIT_BYTES] = "";
+
+	WEFT_LIST_FOR_EACH(at, &fetch->waiters) {
+		struct cache_remote_request *request = WEFT_CONTAINER_OF(at, struct cache_remote_request, link);
+
+		if (!weft__remote_request_wants_progress(request))
+			continue;
+		if (!*text)
+			weft__fetch_describe(fetch, text);
+		weft__remote_request_progress(request, weft__fetch_done_bytes(fetch),
+					      fetch->partial ? weft__partial_ref(fetch->partial)->size_bytes : 0, text);
+	}
+}
+
 static void drop(struct cache_fetch *fetch)
 {
 	if (fetch->partial)
@@ -264,6 +316,7 @@ void weft__fetch_step(struct weft_cache_cluster *cluster)
 		if (!fetch->search.tag && now_ns >= fetch->search.next_ns &&
 		    weft__scheduler_needs_sources(&fetch->scheduler))
 			start_search(fetch, now_ns);
+		report_progress(fetch);
 	}
 }
 

@@ -49,6 +49,9 @@ void weft__fetch_found(struct weft_cache_cluster *cluster, const struct weft_blo
 		       const uint64_t *members, unsigned int count);
 void weft__fetch_searched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
 			  uint32_t reached);
+/* Says whom it is waiting for. */
+void weft__fetch_describe(const struct cache_fetch *fetch, char text[REMOTE_WAIT_BYTES]);
+uint64_t weft__fetch_done_bytes(const struct cache_fetch *fetch);
 /* Records why a source has failed, for the error message. */
 void weft__fetch_blame(struct cache_fetch *fetch, uint64_t member, int why);
 void weft__fetch_source_lost(struct weft_cache_cluster *cluster, uint64_t member, int why);

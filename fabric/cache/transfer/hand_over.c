@@ -64,7 +64,7 @@ static int start(struct weft_cache_cluster *cluster, const struct weft_blob_id *
 	struct cache_hand_over *hand_over = cluster->hand_over = calloc(1, sizeof *hand_over);
 	struct blob_selection selection = {hand_over, calloc(named_count + 1, sizeof *named), named_count};
 
-	if (hand_over && selection.named && weft__transfer_members(cluster, false, 0, &hand_over->members))
+	if (hand_over && selection.named && weft__transfer_members(cluster, MEMBERS_RUNNING, 0, &hand_over->members))
 		hand_over->blobs = calloc(weft__holder_owners(cluster->holder, NULL, NULL) + 1,
 					  sizeof *hand_over->blobs);
 	if (!hand_over || !hand_over->blobs) {
@@ -108,22 +108,9 @@ static void try_next_member(struct weft_cache_cluster *cluster, struct blob_push
 			hand_over->members.ids[(first + push->tried_count++) % hand_over->members.count]);
 }
 
-static void copy_state(const struct weft_overlay_member *member, void *user)
-{
-	*(unsigned int *)user = member->state;
-}
-
-static unsigned int state_of(const struct weft_cache_cluster *cluster, uint64_t member)
-{
-	unsigned int state = WEFT_OVERLAY_LEFT;
-
-	weft_mesh_find(cluster->mesh, member, copy_state, &state);
-	return state;
-}
-
 static void skip_unreachable(struct weft_cache_cluster *cluster, struct blob_push *push)
 {
-	push->should_retry |= state_of(cluster, push->member) != WEFT_OVERLAY_LEFT;
+	push->should_retry |= weft__transfer_state(cluster, push->member) != WEFT_OVERLAY_LEFT;
 	try_next_member(cluster, push);
 }
 
@@ -199,7 +186,7 @@ static void send_push(struct weft_cache_cluster *cluster, struct blob_push *push
 						       .uid = push->blob->uid,
 						       .tag = push->tag,
 						       .id = push->blob->id};
-	bool is_alive = state_of(cluster, push->member) == WEFT_OVERLAY_ALIVE;
+	bool is_alive = weft__transfer_state(cluster, push->member) == WEFT_OVERLAY_ALIVE;
 
 	push->retransmit_ns = weft_worker_now(cluster->worker) + PUSH_INTERVAL_NS;
 	if (++push->unanswered > (is_alive ? UNANSWERED_ALIVE_MAX : UNANSWERED_MAX))

@@ -5,7 +5,6 @@
 #include "transfer/fetch.h"
 
 #include <stdlib.h>
-#include <sys/param.h>
 #include <weft/log.h>
 #include <weft/problem.h>
 
@@ -57,16 +56,11 @@ static void on_verified(void *user, uint64_t index, bool valid)
 {
 	struct cache_fetch *fetch = user;
 	struct weft__slot *slot = weft__scheduler_verifying(&fetch->scheduler, (uint32_t)index + 1);
-	uint64_t size_bytes = weft__partial_ref(fetch->partial)->size_bytes, done_bytes;
 
 	if (valid)
 		weft__scheduler_verified(&fetch->scheduler, slot, true);
 	else
 		reject(fetch, slot);
-	done_bytes = MIN((fetch->scheduler.verified_count - 1) * WEFT_BLOB_CHUNK_BYTES, size_bytes);
-	WEFT_LIST_FOR_EACH(at, &fetch->waiters)
-		weft__remote_request_progress(WEFT_CONTAINER_OF(at, struct cache_remote_request, link), done_bytes,
-					      size_bytes);
 	weft__transfer_wake(fetch->cluster);
 }
 

@@ -40,7 +40,8 @@ static bool forward(struct weft_cache_cluster *cluster, uint64_t parent, const s
 	struct weft__member_list neighbours;
 	struct transfer_search *search;
 
-	if (cluster->search_count == SEARCHES_MAX || !weft__transfer_members(cluster, true, parent, &neighbours))
+	if (cluster->search_count == SEARCHES_MAX ||
+	    !weft__transfer_members(cluster, MEMBERS_NEIGHBOURS, parent, &neighbours))
 		return false;
 	search = malloc(sizeof *search + neighbours.count * sizeof *search->pending);
 	if (search) {

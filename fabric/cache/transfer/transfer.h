@@ -32,6 +32,7 @@ struct weft_cache_cluster {
 	struct weft_timer tick; /* runs only while one of the lists below has entries */
 
 	struct weft_list peers, searches, fetches, broadcasts;
+	struct weft_list absences;
 	struct weft_list arrivals;        /* pieces that are being received */
 	struct weft_list queued, sending; /* other members' requests */
 	unsigned int search_count, fetch_count, queued_count, sending_count;
@@ -44,6 +45,12 @@ struct weft_cache_cluster {
 };
 
 /* ---- cluster.c ---- */
+
+enum weft__member_kind {
+	MEMBERS_RUNNING,
+	MEMBERS_NEIGHBOURS, /* that are running */
+	MEMBERS_NOT_GONE,   /* running, or absent within their grace period */
+};
 
 struct weft__member_list {
 	uint64_t *ids; /* for free() */
@@ -62,13 +69,38 @@ uint64_t weft__transfer_unique(struct weft_cache_cluster *cluster);
 /* Through the overlay. False: it was not accepted. */
 bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
 			 const struct weft__transfer_message *message);
-/* The other members that are running, but for `except`. False without memory. */
-bool weft__transfer_members(const struct weft_cache_cluster *cluster, bool neighbours_only, uint64_t except,
+/* The other members of that kind, but for `except`. False without memory. */
+bool weft__transfer_members(const struct weft_cache_cluster *cluster, enum weft__member_kind kind, uint64_t except,
 			    struct weft__member_list *out);
+/* WEFT_OVERLAY_LEFT for an unknown member. */
+enum weft_overlay_state weft__transfer_state(const struct weft_cache_cluster *cluster, uint64_t member);
 /* Whether the sender may speak for any user. Another user's process on this host may connect, but may not do that. */
 bool weft__transfer_trusts(const struct weft_rx *rx);
 /* Returns name, which is "?" for an unknown member. */
 char *weft__transfer_name(const struct weft_cache_cluster *cluster, uint64_t member, char name[WEFT_NAME_MAX + 1]);
+
+/* ---- absence.c ---- */
+
+enum weft__absence {
+	ABSENCE_NONE,        /* it is alive, or its grace period has ended */
+	ABSENCE_UNREACHABLE, /* suspect or dead: it may still have its blobs */
+	ABSENCE_STOPPED,     /* it has left, perhaps to restart */
+	ABSENCE_RESTARTED,   /* it is back, but may still be recovering blobs */
+};
+
+/* Members' names for a message. Starts zeroed. */
+struct weft__name_list {
+	char text[384];
+	size_t count;
+};
+
+void weft__absence_update(struct weft_cache_cluster *cluster, const struct weft_overlay_member *member);
+enum weft__absence weft__absence_of(const struct weft_cache_cluster *cluster, uint64_t member);
+void weft__absence_list_unreachable(const struct weft_cache_cluster *cluster, struct weft__name_list *list);
+void weft__absence_close(struct weft_cache_cluster *cluster);
+/* Appends "NAME (NOTE)". A NULL note stands for the member's absence, if any. */
+void weft__name_list_add(struct weft__name_list *list, const struct weft_cache_cluster *cluster, uint64_t member,
+			 const char *note);
 
 /* ---- peers.c ---- */
 
@@ -111,7 +143,7 @@ void weft__cache_broadcast_fetched(struct weft_cache_cluster *cluster, const str
 				   int status);
 void weft__cache_broadcast_on_report(struct weft_cache_cluster *cluster, uint64_t from,
 				     const struct weft__transfer_message *report);
-void weft__cache_broadcast_member_lost(struct weft_cache_cluster *cluster, uint64_t member);
+void weft__cache_broadcast_member_restarted(struct weft_cache_cluster *cluster, uint64_t member);
 void weft__cache_broadcast_step(struct weft_cache_cluster *cluster);
 void weft__cache_broadcast_close(struct weft_cache_cluster *cluster);
 
