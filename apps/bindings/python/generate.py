@@ -19,6 +19,7 @@ FUNCTIONS = {
                                    "publisher_(open|close|subscribers) subscriber_(opts_init|open|close|next)",
     "fabric/include/weft/cache.h": "blob_(id_format|id_parse|release|writer_[a-z]+) "
                                    "cache_(open|close|put|put_opts_init|reserve|get|pin|remove|name_get|name_set)",
+    "fabric/include/weft/cache_directory.h": "cache_(put_directory|directory_[a-z]+)",
     "fabric/include/weft/job.h": "job_(open|close|rank|size|send|recv|sendrecv|barrier|broadcast|allgather|allreduce)",
     "core_services/include/weft/value.h": "value_(integer|float|boolean|string|bytes|list|map|free|count|at|key|"
                                           "decode)",
@@ -59,6 +60,7 @@ struct weft_topic_message { const char *topic; const void *data; size_t len_byte
 struct weft_blob_id { ...; };
 struct weft_blob { const void *data; uint64_t size_bytes; ...; };
 struct weft_cache_name { struct weft_blob_id id; ...; };
+struct weft_cache_entry { const char *path; const void *data; uint64_t size_bytes; ...; };
 struct weft_cache_put_opts { bool shared, pin; ...; };
 struct weft_job_status { unsigned int rank; size_t len_bytes; ...; };
 struct weft_value { enum weft_value_type type; size_t len_bytes; int64_t integer; double real; bool boolean;

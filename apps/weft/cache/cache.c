@@ -179,9 +179,9 @@ static int invoke(const struct subcommand *subcommand, int argc, char **argv)
 }
 
 #define SUBCOMMANDS(X)                                                \
-	X(put, "store a file or standard input, and print its id")    \
-	X(get, "write a blob to standard output or a file")           \
-	X(run, "run a command with a path to a blob")                 \
+	X(put, "store a file, a directory or standard input")         \
+	X(get, "write out a blob or directory")                       \
+	X(run, "run a command with a path to a blob or directory")    \
 	X(ls, "list blobs or names")                                  \
 	X(stat, "show the cache's counters, or one blob")             \
 	X(rm, "remove blobs or names")                                \

@@ -8,7 +8,8 @@
 #include "common/cluster.h"
 #include "common/progress.h"
 
-#include <weft/cache.h>
+#include <limits.h>
+#include <weft/cache_directory.h>
 
 enum {
 	OPTION_NAME = 0x100,
@@ -78,5 +79,21 @@ json_t *cache_name_json(const char *name, const struct weft_cache_name *value);
 int cache_output_open(const char *path);
 /* Takes fd. Puts a complete file in place; otherwise removes it and keeps errno. Returns false, with errno, on failure. */
 bool cache_output_close(int fd, const char *path, bool complete);
+
+/* The size of its files. */
+uint64_t cache_tree_bytes(const struct weft_cache_directory *directory);
+/* Writes it to a path that is new or an empty directory, completely or not at all. Returns an exit status. */
+int cache_tree_copy(struct invocation *in, const struct weft_cache_directory *directory, const char *path);
+
+/* A temporary, read-only copy of a directory whose large files are links to this process's descriptors. */
+struct tree_view {
+	char path[PATH_MAX];
+	int fd;
+};
+
+/* fd_directory is /proc/PID/fd. Returns an exit status. */
+int cache_view_open(struct invocation *in, const struct weft_cache_directory *directory, const char *fd_directory,
+		    struct tree_view *view);
+void cache_view_close(struct tree_view *view);
 
 #endif

@@ -11,12 +11,23 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <weft_internal/child.h>
 
 #define WRITE_BYTES ((size_t)4 << 20)
 #define STATUS_CANNOT_RUN 126
 #define STATUS_NO_COMMAND 127
+
+static struct rlimit inherited_files; /* zero unless the limit was raised */
+
+/* Each part of a directory takes a descriptor. */
+static void raise_file_limit(void)
+{
+	if (getrlimit(RLIMIT_NOFILE, &inherited_files) == 0)
+		(void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){inherited_files.rlim_max, inherited_files.rlim_max});
+}
 
 static int fail_on(const char *what)
 {
@@ -46,6 +57,7 @@ static int run_put(struct invocation *in)
 	struct weft_cache_put_opts opts;
 	struct weft_cache_name value;
 	struct weft_blob_id id;
+	struct stat info;
 
 	if (fd < 0)
 		return fail_on(in->arguments[0]);
@@ -57,8 +69,12 @@ static int run_put(struct invocation *in)
 	opts.user = in;
 	progress_start(&in->progress, "storing", 0, fd);
 	rc = in->name ? check_name(in) : 0;
-	if (rc == 0)
+	if (rc == 0 && !is_stdin && fstat(fd, &info) == 0 && S_ISDIR(info.st_mode)) {
+		raise_file_limit();
+		rc = weft_cache_put_directory(in->cache, in->arguments[0], &opts, in->deadline_ns, &id);
+	} else if (rc == 0) {
 		rc = weft_cache_put_fd(in->cache, fd, &opts, in->deadline_ns, &id);
+	}
 	cache_end_progress(in);
 	if (!is_stdin)
 		close(fd);
@@ -89,10 +105,13 @@ static const struct argp_option put_options[] = {{"name", OPTION_NAME, "NAME", 0
 						 {"numa", OPTION_NUMA, "NODE", 0,
 						  "place it on this NUMA node, or 'interleave'", 0},
 						 CACHE_OPTIONS};
-const struct subcommand cache_put = {put_options, "[FILE]", "Store a file, or standard input, and print its id.", 0, 1,
-				     false,       run_put};
+const struct subcommand cache_put = {
+	put_options, "[FILE|DIRECTORY]", "Store a file, a directory or standard input, and print its id.", 0, 1, false,
+	run_put};
 
-static int get_blob(struct invocation *in, bool as_file, const struct weft_blob **out)
+/* Sets *directory only if the blob is one. */
+static int get_blob(struct invocation *in, bool as_file, const struct weft_blob **out,
+		    struct weft_cache_directory **directory)
 {
 	struct weft_cache_get_opts opts;
 	struct weft_blob_id id;
@@ -107,9 +126,15 @@ static int get_blob(struct invocation *in, bool as_file, const struct weft_blob 
 	opts.user = in;
 	progress_start(&in->progress, "fetching", 0, -1);
 	rc = weft_cache_get(in->cache, &id, &opts, in->deadline_ns, out);
+	if (rc == 0 && weft_blob_is_directory(*out)) {
+		raise_file_limit();
+		rc = weft_cache_directory_open(in->cache, &id, &opts, in->deadline_ns, directory);
+		if (rc < 0)
+			weft_blob_release(*out);
+	}
 	rc = cache_explain_timeout(rc, in->deadline_ns, "waiting for the blob");
 	if (rc == 0)
-		in->progress_bytes = (*out)->size_bytes;
+		in->progress_bytes = *directory ? cache_tree_bytes(*directory) : (*out)->size_bytes;
 	cache_end_progress(in);
 	return rc;
 }
@@ -130,38 +155,48 @@ static bool write_blob(struct invocation *in, const struct weft_blob *blob, int 
 	return true;
 }
 
+static int copy_blob(struct invocation *in, const struct weft_blob *blob, bool to_file)
+{
+	int fd = to_file ? cache_output_open(in->output) : STDOUT_FILENO;
+	bool written = fd >= 0 && write_blob(in, blob, fd);
+
+	if (fd >= 0 && to_file)
+		written = cache_output_close(fd, in->output, written);
+	return written ? 0 : fail_on(to_file ? in->output : "standard output");
+}
+
 static int run_get(struct invocation *in)
 {
 	bool to_file = in->output && strcmp(in->output, "-") != 0;
+	struct weft_cache_directory *directory = NULL;
 	char text[WEFT_BLOB_ID_TEXT_BYTES];
 	const struct weft_blob *blob;
-	int status = 0, fd, rc;
-	bool written;
+	int status, rc;
 
 	if (in->cluster.json && !to_file)
 		usage_error("--json needs -o FILE, because the blob would go to standard output");
-	rc = get_blob(in, false, &blob);
+	rc = get_blob(in, false, &blob, &directory);
 	if (rc < 0)
 		return cluster_status(rc);
-	fd = to_file ? cache_output_open(in->output) : STDOUT_FILENO;
-	written = fd >= 0 && write_blob(in, blob, fd);
-	if (fd >= 0 && to_file)
-		written = cache_output_close(fd, in->output, written);
-	if (!written)
-		status = fail_on(to_file ? in->output : "standard output");
-	else if (in->cluster.json)
+	if (!directory)
+		status = copy_blob(in, blob, to_file);
+	else if (to_file)
+		status = cache_tree_copy(in, directory, in->output);
+	else
+		status = command_error("%s is a directory; use -o DIRECTORY, or `weft cache run`", in->arguments[0]);
+	if (status == 0 && in->cluster.json)
 		print_json_line(json_pack("{s:s, s:I}", "id", weft_blob_id_format(&blob->id, text), "size_bytes",
-					  (json_int_t)blob->size_bytes));
+					  (json_int_t)(directory ? cache_tree_bytes(directory) : blob->size_bytes)));
+	weft_cache_directory_close(&directory);
 	weft_blob_release(blob);
 	return status;
 }
 
-static const struct argp_option get_options[] = {{"output", 'o', "FILE", 0, "write to this file", 0},
+static const struct argp_option get_options[] = {{"output", 'o', "PATH", 0, "write to this file or directory", 0},
 						 {"local", OPTION_LOCAL, NULL, 0, "do not fetch from other hosts", 0},
 						 CACHE_OPTIONS};
 const struct subcommand cache_get = {
-	get_options, "ID|NAME", "Write a blob to standard output, fetching it first if necessary.", 1, 1,
-	false,       run_get};
+	get_options, "ID|NAME", "Write out a blob or directory, fetching it first if necessary.", 1, 1, false, run_get};
 
 /* Gives a copy of the argument with each {} replaced, or NULL. */
 static char *substitute(const char *argument, const char *path)
@@ -195,6 +230,8 @@ static int supervise(struct child *child, const sigset_t *signals)
 static void execute(char **argv, void *user)
 {
 	(void)user;
+	if (inherited_files.rlim_max)
+		(void)setrlimit(RLIMIT_NOFILE, &inherited_files);
 	(strchr(argv[0], '/') ? execv : execvp)(argv[0], argv);
 }
 
@@ -224,21 +261,11 @@ static int spawn_and_wait(char **command, const char *blob_path)
 	return error == ENOENT ? STATUS_NO_COMMAND : STATUS_CANNOT_RUN;
 }
 
-/* This process stays, so that the blob counts as mapped. Its pid makes a path that also works where descriptors are closed. */
-static int run_run(struct invocation *in)
+static int run_with_path(const struct invocation *in, const char *path)
 {
-	char **command, path[64];
-	const struct weft_blob *blob;
 	int count = in->argument_count - 1, made = 0, status;
-	char self[16] = "";
-	int rc = get_blob(in, true, &blob);
+	char **command = calloc((size_t)count + 1, sizeof *command);
 
-	if (rc < 0)
-		return cluster_status(rc);
-	if (readlink("/proc/self", self, sizeof self - 1) < 0) /* not getpid: /proc may be of another pid namespace */
-		return fail_on("/proc/self");
-	snprintf(path, sizeof path, "/proc/%s/fd/%d", self, weft_blob_fd(blob));
-	command = calloc((size_t)count + 1, sizeof *command);
 	while (command && made < count && (command[made] = substitute(in->arguments[made + 1], path)))
 		made++;
 	status = command && command[0] && made == count ? spawn_and_wait(command, path)
@@ -246,6 +273,32 @@ static int run_run(struct invocation *in)
 	while (made > 0)
 		free(command[--made]);
 	free(command);
+	return status;
+}
+
+/* This process stays, so that the blob counts as mapped. Its pid makes a path that also works where descriptors are closed. */
+static int run_run(struct invocation *in)
+{
+	struct weft_cache_directory *directory = NULL;
+	char self[16] = "", descriptors[32], path[64];
+	const struct weft_blob *blob;
+	struct tree_view view;
+	int status, rc;
+
+	if (readlink("/proc/self", self, sizeof self - 1) < 0) /* not getpid: /proc may be of another pid namespace */
+		return fail_on("/proc/self");
+	snprintf(descriptors, sizeof descriptors, "/proc/%s/fd", self);
+	rc = get_blob(in, true, &blob, &directory);
+	if (rc < 0)
+		return cluster_status(rc);
+	if (!directory) {
+		snprintf(path, sizeof path, "%s/%d", descriptors, weft_blob_fd(blob));
+		status = run_with_path(in, path);
+	} else if ((status = cache_view_open(in, directory, descriptors, &view)) == 0) {
+		status = run_with_path(in, view.path);
+		cache_view_close(&view);
+	}
+	weft_cache_directory_close(&directory);
 	weft_blob_release(blob);
 	return status;
 }
@@ -254,7 +307,7 @@ static const struct argp_option run_options[] = {{"local", OPTION_LOCAL, NULL, 0
 						 CACHE_OPTIONS};
 const struct subcommand cache_run = {run_options,
 				     "ID|NAME -- COMMAND [ARGUMENT...]",
-				     "Run a command with each {} replaced by a path that it can read, mmap or execute.",
+				     "Run a command with each {} replaced by a path to the blob or directory.",
 				     2,
 				     INT_MAX,
 				     false,

@@ -47,14 +47,15 @@ static json_t *blob_json(const struct weft_blob_info *info)
 	char id[WEFT_BLOB_ID_TEXT_BYTES], numa[16];
 
 	snprintf(numa, sizeof numa, "%d", info->numa_node);
-	return json_pack("{s:s, s:I, s:I, s:b, s:b, s:I, s:b, s:I, s:s, s:I}", "id", weft_blob_id_format(&info->id, id),
-			 "size_bytes", (json_int_t)info->size_bytes, "owner", (json_int_t)info->owner, "shared",
-			 info->shared, "pinned", info->pinned, "mappings", (json_int_t)info->mappings, "packed",
-			 info->packed, "huge_bytes", (json_int_t)info->huge_bytes, "numa",
+	return json_pack("{s:s, s:I, s:I, s:b, s:b, s:I, s:b, s:I, s:s, s:I, s:b}", "id",
+			 weft_blob_id_format(&info->id, id), "size_bytes", (json_int_t)info->size_bytes, "owner",
+			 (json_int_t)info->owner, "shared", info->shared, "pinned", info->pinned, "mappings",
+			 (json_int_t)info->mappings, "packed", info->packed, "huge_bytes", (json_int_t)info->huge_bytes,
+			 "numa",
 			 info->numa_node >= 0                     ? numa
 			 : info->numa_node == WEFT_CACHE_NUMA_ANY ? "any"
 								  : "interleave",
-			 "misplaced_bytes", (json_int_t)info->misplaced_bytes);
+			 "misplaced_bytes", (json_int_t)info->misplaced_bytes, "directory", info->directory);
 }
 
 /* Takes the object. */
@@ -125,11 +126,12 @@ static void print_list(const json_t *array, bool has_names)
 			table_row(table, "%s\t%lld\t%lld\t%s", text_field(row, "id"), integer_field(row, "version"),
 				  integer_field(row, "owner"), text_field(row, "name"));
 		else
-			table_row(table, "%s\t%lld\t%lld\t%lld\t%s%s", text_field(row, "id"),
+			table_row(table, "%s\t%lld\t%lld\t%lld\t%s%s%s", text_field(row, "id"),
 				  integer_field(row, "size_bytes"), integer_field(row, "owner"),
 				  integer_field(row, "mappings"),
 				  json_is_true(json_object_get(row, "shared")) ? "shared" : "private",
-				  json_is_true(json_object_get(row, "pinned")) ? ",pinned" : "");
+				  json_is_true(json_object_get(row, "pinned")) ? ",pinned" : "",
+				  json_is_true(json_object_get(row, "directory")) ? ",directory" : "");
 	table_print(table, 0);
 }
 

@@ -83,6 +83,21 @@ void weft__client_deliver(struct cache_call *call, const struct cache_header *he
 			  size_t len_bytes, int fd);
 void weft__client_wake_calls(struct weft_cache *cache);
 
+/* put.c */
+/* As the public calls, with checked options and further flags for the request. */
+int weft__client_put(struct weft_cache *cache, const void *data, uint64_t size_bytes,
+		     const struct weft_cache_put_opts *opts, uint32_t flags, uint64_t deadline_ns,
+		     struct weft_blob_id *out);
+int weft__client_put_fd(struct weft_cache *cache, int fd, const struct weft_cache_put_opts *opts, uint32_t flags,
+			uint64_t deadline_ns, struct weft_blob_id *out);
+/* Reads until the buffer is full or the input ends. Returns the count, or an error. */
+ssize_t weft__client_read(int fd, uint8_t *buffer, size_t len_bytes, uint64_t deadline_ns);
+
+/* directory.c */
+/* Has the holder fetch the missing parts of a directory, several at a time. -WEFT_EVERSION: it predates directories. */
+int weft__client_fetch_parts(struct weft_cache *cache, const struct weft_blob_id *id,
+			     const struct weft_cache_get_opts *opts, uint64_t deadline_ns);
+
 /* table.c; all with the lock */
 void weft__table_recall(struct weft_cache *cache, const struct cache_header *recall);
 /* The holder has gone: all blobs are to be offered to the next. */

@@ -23,7 +23,7 @@ struct weft_blob_writer {
 	uint64_t tag, generation; /* of its reservation */
 	uint64_t size_bytes;
 	uint8_t *data;
-	bool copied;
+	uint32_t flags; /* beside those of opts */
 };
 
 void weft_cache_put_opts_init(struct weft_cache_put_opts *opts, size_t size)
@@ -120,7 +120,7 @@ int weft_blob_writer_seal(struct weft_blob_writer **writer_pointer, uint64_t siz
 	struct cache_call call = {.request = {.type = CACHE_SEAL,
 					      .size = size_bytes,
 					      .value = writer->tag,
-					      .flags = flags_of(&writer->opts) | (writer->copied ? CACHE_F_COPIED : 0)},
+					      .flags = flags_of(&writer->opts) | writer->flags},
 				  .generation = writer->generation};
 	int rc = weft__client_check_fork(writer->cache);
 
@@ -168,32 +168,39 @@ static size_t prepare_piece(const struct weft_blob_writer *writer, uint64_t offs
 	return len_bytes;
 }
 
-int weft_cache_put(struct weft_cache *cache, const void *data, uint64_t size_bytes,
-		   const struct weft_cache_put_opts *given, uint64_t deadline_ns, struct weft_blob_id *out)
+int weft__client_put(struct weft_cache *cache, const void *data, uint64_t size_bytes,
+		     const struct weft_cache_put_opts *opts, uint32_t flags, uint64_t deadline_ns,
+		     struct weft_blob_id *out)
 {
 	struct weft_blob_writer *writer = NULL;
-	struct weft_cache_put_opts opts;
-	int rc = WEFT_OPTS_TAKE(weft_cache_put_opts, &opts, given);
+	int rc;
 
-	if (rc == 0 && goes_into_slab(size_bytes, &opts))
-		return put_small(cache, data, size_bytes, &opts, 0, deadline_ns, out);
-	if (rc == 0)
-		rc = weft_cache_reserve(cache, size_bytes, &opts, deadline_ns, &writer);
+	if (goes_into_slab(size_bytes, opts))
+		return put_small(cache, data, size_bytes, opts, flags, deadline_ns, out);
+	rc = weft_cache_reserve(cache, size_bytes, opts, deadline_ns, &writer);
 	if (!writer)
 		return rc;
-	writer->copied = true;
+	writer->flags = flags | CACHE_F_COPIED;
 	for (uint64_t done = 0; done < size_bytes;) {
 		size_t len_bytes = prepare_piece(writer, done);
 
 		memcpy(writer->data + done, (const char *)data + done, len_bytes);
 		done += len_bytes;
-		report(&opts, done, size_bytes);
+		report(opts, done, size_bytes);
 	}
 	return weft_blob_writer_seal(&writer, size_bytes, deadline_ns, out);
 }
 
-/* Reads until the buffer is full or the input ends. Returns the count, or an error. */
-static ssize_t read_fully(int fd, uint8_t *buffer, size_t len_bytes, uint64_t deadline_ns)
+int weft_cache_put(struct weft_cache *cache, const void *data, uint64_t size_bytes,
+		   const struct weft_cache_put_opts *given, uint64_t deadline_ns, struct weft_blob_id *out)
+{
+	struct weft_cache_put_opts opts;
+	int rc = WEFT_OPTS_TAKE(weft_cache_put_opts, &opts, given);
+
+	return rc < 0 ? rc : weft__client_put(cache, data, size_bytes, &opts, 0, deadline_ns, out);
+}
+
+ssize_t weft__client_read(int fd, uint8_t *buffer, size_t len_bytes, uint64_t deadline_ns)
 {
 	size_t done = 0;
 
@@ -232,7 +239,7 @@ static int read_rest(struct weft_blob_writer *writer, int fd, uint64_t *done, ui
 		bool is_full = *done == writer->size_bytes;
 		size_t wanted = is_full ? 1 : prepare_piece(writer, *done);
 		uint8_t probe = 0;
-		ssize_t got = read_fully(fd, is_full ? &probe : writer->data + *done, wanted, deadline_ns);
+		ssize_t got = weft__client_read(fd, is_full ? &probe : writer->data + *done, wanted, deadline_ns);
 
 		if (got <= 0)
 			return (int)got;
@@ -265,14 +272,15 @@ static uint64_t expected_bytes(int fd)
 
 /* head has the first bytes of the input. */
 static int put_large(struct weft_cache *cache, int fd, const uint8_t *head, uint64_t done, uint64_t total_bytes,
-		     const struct weft_cache_put_opts *opts, uint64_t deadline_ns, struct weft_blob_id *out)
+		     const struct weft_cache_put_opts *opts, uint32_t flags, uint64_t deadline_ns,
+		     struct weft_blob_id *out)
 {
 	struct weft_blob_writer *writer = NULL;
 	int rc = weft_cache_reserve(cache, total_bytes >= done ? total_bytes : grown(done), opts, deadline_ns, &writer);
 
 	if (!writer)
 		return rc;
-	writer->copied = true;
+	writer->flags = flags | CACHE_F_COPIED;
 	memcpy(writer->data, head, done);
 	rc = read_rest(writer, fd, &done, total_bytes, deadline_ns);
 	if (rc == 0)
@@ -281,30 +289,36 @@ static int put_large(struct weft_cache *cache, int fd, const uint8_t *head, uint
 	return rc;
 }
 
-int weft_cache_put_fd(struct weft_cache *cache, int fd, const struct weft_cache_put_opts *given, uint64_t deadline_ns,
-		      struct weft_blob_id *out)
+int weft__client_put_fd(struct weft_cache *cache, int fd, const struct weft_cache_put_opts *opts, uint32_t flags,
+			uint64_t deadline_ns, struct weft_blob_id *out)
 {
 	uint64_t total_bytes = expected_bytes(fd);
-	struct weft_cache_put_opts opts;
 	uint8_t *head;
 	ssize_t got = 0;
-	int rc = WEFT_OPTS_TAKE(weft_cache_put_opts, &opts, given);
+	int rc;
 
-	if (rc < 0)
-		return rc;
 	if (fd < 0)
 		return weft_set_error(WEFT_EBADF, "cannot read the input: %d is not a descriptor", fd);
 	head = malloc(CACHE_SMALL_BYTES + 1);
 	if (!head)
 		return weft__client_no_memory();
 	if (total_bytes <= CACHE_SMALL_BYTES)
-		got = read_fully(fd, head, CACHE_SMALL_BYTES + 1, deadline_ns);
+		got = weft__client_read(fd, head, CACHE_SMALL_BYTES + 1, deadline_ns);
 	if (got < 0)
 		rc = (int)got;
-	else if (total_bytes <= CACHE_SMALL_BYTES && goes_into_slab((uint64_t)got, &opts))
-		rc = put_small(cache, head, (size_t)got, &opts, CACHE_F_COPIED, deadline_ns, out);
+	else if (total_bytes <= CACHE_SMALL_BYTES && goes_into_slab((uint64_t)got, opts))
+		rc = put_small(cache, head, (size_t)got, opts, flags | CACHE_F_COPIED, deadline_ns, out);
 	else
-		rc = put_large(cache, fd, head, (uint64_t)got, total_bytes, &opts, deadline_ns, out);
+		rc = put_large(cache, fd, head, (uint64_t)got, total_bytes, opts, flags, deadline_ns, out);
 	free(head);
 	return rc;
+}
+
+int weft_cache_put_fd(struct weft_cache *cache, int fd, const struct weft_cache_put_opts *given, uint64_t deadline_ns,
+		      struct weft_blob_id *out)
+{
+	struct weft_cache_put_opts opts;
+	int rc = WEFT_OPTS_TAKE(weft_cache_put_opts, &opts, given);
+
+	return rc < 0 ? rc : weft__client_put_fd(cache, fd, &opts, 0, deadline_ns, out);
 }

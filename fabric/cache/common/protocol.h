@@ -57,9 +57,11 @@ enum cache_flag {
 	CACHE_F_FILE = 1 << 5, /* the file contains nothing but the blob */
 	CACHE_F_ALL = 1 << 6,
 	CACHE_F_DELETE = 1 << 7,
-	CACHE_F_STALE = 1 << 8, /* removed or moved: serve no more gets from this mapping */
-	CACHE_F_BUSY = 1 << 9,  /* the application has a reference */
-	CACHE_F_USED = 1 << 10, /* got again since the last report */
+	CACHE_F_STALE = 1 << 8,      /* removed or moved: serve no more gets from this mapping */
+	CACHE_F_BUSY = 1 << 9,       /* the application has a reference */
+	CACHE_F_USED = 1 << 10,      /* got again since the last report */
+	CACHE_F_DIRECTORY = 1 << 11, /* GET: fetch its parts too. In the reply: it is a directory */
+	CACHE_F_PART = 1 << 12,      /* PUT, SEAL: it is stored for a directory */
 };
 
 struct cache_header {

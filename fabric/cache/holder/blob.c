@@ -3,6 +3,7 @@
  * The table of blobs, and who owns them. Identical content is one blob with several owners. A user becomes an owner by
  * presenting the content, or by pinning a blob that it may read; knowing the id is not enough.
  */
+#include "common/directory.h"
 #include "holder/holder.h"
 
 #include <inttypes.h>
@@ -55,22 +56,27 @@ struct cache_blob *weft__blob_find_readable(struct weft_cache_holder *holder, co
 	return NULL;
 }
 
+static bool is_pinning(const struct cache_owner *owner)
+{
+	return owner->pinned || owner->directory_pins;
+}
+
 /* Charges an owner who pins it, else the oldest owner. A slab stays with the user who filled it. */
 static void recharge(struct cache_blob *blob)
 {
 	unsigned int payer = 0;
 
-	while (blob->pins && payer + 1 < blob->owner_count && !blob->owners[payer].pinned)
+	while (blob->pins && payer + 1 < blob->owner_count && !is_pinning(&blob->owners[payer]))
 		payer++;
 	if (!blob->file->is_slab)
 		weft__file_charge(blob->file, blob->owners[payer].user, blob->file->size_bytes);
 }
 
-int weft__blob_own(struct cache_blob *blob, struct cache_owner wanted)
+static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 {
 	struct weft_cache_stats *stats = &blob->file->holder->stats;
 	struct cache_owner *owner = weft__blob_owner(blob, wanted.user->uid);
-	bool pins = wanted.pinned && !(owner && owner->pinned);
+	bool pins = is_pinning(&wanted) && !(owner && is_pinning(owner));
 
 	if (pins && wanted.user->pinned_bytes + blob->size_bytes > stats->share_bytes)
 		return weft_set_error(WEFT_EQUOTA,
@@ -84,11 +90,13 @@ int weft__blob_own(struct cache_blob *blob, struct cache_owner wanted)
 			return weft__holder_no_memory();
 		blob->owners = owners;
 		owner = &owners[blob->owner_count++];
-		*owner = (struct cache_owner){.user = wanted.user};
+		*owner = (struct cache_owner){.user = wanted.user, .is_part = true};
 	}
 	owner->shared |= wanted.shared;
+	owner->is_part &= wanted.is_part;
+	owner->pinned |= wanted.pinned;
+	owner->directory_pins += wanted.directory_pins;
 	if (pins) {
-		owner->pinned = true;
 		owner->user->pinned_bytes += blob->size_bytes;
 		stats->pinned_bytes += blob->pins++ ? 0 : blob->size_bytes;
 	}
@@ -96,18 +104,53 @@ int weft__blob_own(struct cache_blob *blob, struct cache_owner wanted)
 	return 0;
 }
 
-void weft__blob_unpin(struct cache_blob *blob, struct cache_owner *owner)
+int weft__blob_own(struct cache_blob *blob, struct cache_owner wanted)
 {
-	if (!owner->pinned)
+	const struct cache_owner *owner = weft__blob_owner(blob, wanted.user->uid);
+	bool pins_parts = wanted.pinned && !(owner && owner->pinned);
+	int rc = pins_parts ? weft__parts_pin(blob, wanted.user) : 0;
+
+	if (rc < 0)
+		return rc;
+	rc = add_owner(blob, wanted);
+	if (rc < 0 && pins_parts)
+		weft__parts_unpin(blob, wanted.user->uid);
+	return rc;
+}
+
+int weft__blob_pin_part(struct cache_blob *blob, struct cache_user *user)
+{
+	return add_owner(blob, (struct cache_owner){.user = user, .is_part = true, .directory_pins = 1});
+}
+
+static void account_unpin(struct cache_blob *blob, const struct cache_owner *owner)
+{
+	if (is_pinning(owner))
 		return;
-	owner->pinned = false;
 	owner->user->pinned_bytes -= blob->size_bytes;
 	blob->file->holder->stats.pinned_bytes -= --blob->pins ? 0 : blob->size_bytes;
 	recharge(blob);
 }
 
+void weft__blob_unpin(struct cache_blob *blob, struct cache_owner *owner)
+{
+	if (!owner->pinned)
+		return;
+	owner->pinned = false;
+	weft__parts_unpin(blob, owner->user->uid);
+	account_unpin(blob, owner);
+}
+
+void weft__blob_unpin_part(struct cache_blob *blob, struct cache_owner *owner)
+{
+	WEFT_ASSERT(owner && owner->directory_pins);
+	owner->directory_pins--;
+	account_unpin(blob, owner);
+}
+
 void weft__blob_disown(struct cache_blob *blob, struct cache_owner *owner)
 {
+	WEFT_ASSERT(!owner->directory_pins);
 	if (blob->owner_count == 1) {
 		weft__blob_remove(blob, false);
 		return;
@@ -162,6 +205,7 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 {
 	struct weft_cache_holder *holder = file->holder;
 	struct cache_blob *blob = weft__blob_find(holder, id);
+	struct directory_manifest manifest;
 	int rc;
 
 	if (blob) {
@@ -173,7 +217,9 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 		return weft__holder_no_memory();
 	blob->id = *id;
 	blob->size_bytes = size_bytes;
+	blob->is_directory = weft__directory_parse(file->data + offset, size_bytes, &manifest) == 0;
 	weft_list_init(&blob->holds);
+	weft_list_init(&blob->directory_link);
 	enter_file(blob, file, offset);
 	rc = weft__blob_own(blob, owner);
 	if (rc < 0) {
@@ -185,6 +231,8 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 	blob->entry.size_bytes = weft__slab_footprint(size_bytes);
 	weft_hash_table_insert(&holder->blobs, &blob->node, blob->entry.key);
 	weft__s3fifo_insert(&holder->fifo, &blob->entry);
+	if (blob->is_directory)
+		weft_list_push_back(&holder->directories, &blob->directory_link);
 	announce(holder, blob, true);
 	*out = blob;
 	return 0;
@@ -195,8 +243,12 @@ void weft__blob_remove(struct cache_blob *blob, bool evicted)
 {
 	struct weft_cache_holder *holder = blob->file->holder;
 
-	for (unsigned int i = 0; i < blob->owner_count; i++)
+	for (unsigned int i = 0; i < blob->owner_count; i++) {
 		weft__blob_unpin(blob, &blob->owners[i]);
+		while (blob->owners[i].directory_pins) /* only while the holder closes */
+			weft__blob_unpin_part(blob, &blob->owners[i]);
+	}
+	weft_list_remove(&blob->directory_link);
 	if (!weft_list_empty(&blob->holds))
 		holder->stats.mapped_bytes -= blob->size_bytes;
 	WEFT_LIST_FOR_EACH(at, &blob->holds) {

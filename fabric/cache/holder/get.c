@@ -14,8 +14,9 @@ static int ask_remote(struct cache_request *request, void (*ask)(void *user, str
 	request->remote = (struct cache_remote_request){.id = request->header.id,
 							.uid = request->client->user->uid,
 							.members = request->payload,
-							.pin = request->header.flags & CACHE_F_PIN};
-	weft_list_init(&request->remote.link);
+							.pin = request->header.flags & CACHE_F_PIN,
+							.is_broadcast = request->header.type == CACHE_BROADCAST,
+							.with_parts = request->header.flags & CACHE_F_DIRECTORY};
 	ask(request->holder->remote_user, &request->remote);
 	return CACHE_PENDING;
 }
@@ -62,18 +63,20 @@ int weft__handle_get(struct cache_request *request)
 	struct weft_cache_holder *holder = request->holder;
 	struct cache_blob *blob = weft__blob_find_readable(holder, &request->header.id, request->client->user->uid);
 	bool shared = blob && weft__blob_grantor(blob, request->client->user->uid)->shared;
+	bool may_fetch = !request->step && !(request->header.flags & CACHE_F_LOCAL);
+	bool is_missing = !blob || (request->header.flags & CACHE_F_DIRECTORY &&
+				    !weft__parts_are_present(blob, request->client->user->uid));
 	int rc = 0;
 
 	if (!blob && weft__offer_is_pending(request))
 		return -WEFT_EAGAIN;
-	if (!blob && !(request->header.flags & CACHE_F_LOCAL) && weft_timer_is_set(&holder->join_timer))
+	if (is_missing && may_fetch && weft_timer_is_set(&holder->join_timer))
 		return -WEFT_EAGAIN;
-	if (!blob) {
-		holder->stats.misses += !request->step;
-		if (request->step || !holder->remote || request->header.flags & CACHE_F_LOCAL)
-			return -WEFT_ENOENT;
+	holder->stats.misses += is_missing && !request->step;
+	if (is_missing && may_fetch && holder->remote)
 		return ask_remote(request, holder->remote->fetch);
-	}
+	if (!blob)
+		return -WEFT_ENOENT;
 	if (must_unpack(request, blob->file))
 		rc = weft__slab_unpack(&request->task, blob);
 	if (rc == 0)
@@ -89,7 +92,8 @@ int weft__handle_get(struct cache_request *request)
 					       .file_bytes = blob->file->size_bytes,
 					       .value = blob->file->serial,
 					       .flags = (shared ? CACHE_F_SHARED : 0) |
-							(blob->file->is_slab ? 0 : CACHE_F_FILE)};
+							(blob->file->is_slab ? 0 : CACHE_F_FILE) |
+							(blob->is_directory ? CACHE_F_DIRECTORY : 0)};
 	request->reply_fd = blob->file->fd;
 	return 0;
 }
@@ -138,6 +142,15 @@ int weft__handle_remove(struct cache_request *request)
 		return weft__blob_find_readable(request->holder, &request->header.id, uid)
 			       ? weft_set_error(WEFT_EACCES, "only a blob's owner may remove it")
 			       : -WEFT_ENOENT;
+	for (unsigned int i = 0; i < blob->owner_count; i++)
+		if ((!owner || owner == &blob->owners[i]) && blob->owners[i].directory_pins)
+			return weft_set_error(WEFT_EBUSY, "the blob is part of a pinned directory; unpin that first");
+	for (unsigned int i = 0; i < blob->owner_count; i++) {
+		if (owner && owner != &blob->owners[i])
+			continue;
+		weft__blob_unpin(blob, &blob->owners[i]);
+		weft__parts_disown(blob, blob->owners[i].user->uid);
+	}
 	weft__slab_unshare(blob->file);
 	if (owner)
 		weft__blob_disown(blob, owner);

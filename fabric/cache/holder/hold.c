@@ -157,7 +157,8 @@ int weft__ref_open(struct cache_blob *blob, struct cache_ref **out)
 				       .size_bytes = blob->size_bytes,
 				       .data = file->data + blob->offset,
 				       .digests = file->digests ? file->digests : &held->digest,
-				       .access = {blob->owners[0].user->uid, blob->owners[0].shared}};
+				       .access = {.owner = blob->owners[0].user->uid,
+						  .shared = blob->owners[0].shared}};
 	*out = &held->ref;
 	return 0;
 }
@@ -171,7 +172,7 @@ int weft__holder_acquire(struct weft_cache_holder *holder, const struct weft_blo
 	if (rc == 0) {
 		const struct cache_owner *grantor = weft__blob_grantor(blob, uid);
 
-		(*out)->access = (struct cache_access){grantor->user->uid, grantor->shared};
+		(*out)->access = (struct cache_access){.owner = grantor->user->uid, .shared = grantor->shared};
 	}
 	return rc;
 }

@@ -56,6 +56,8 @@ struct cache_file {
 struct cache_owner {
 	struct cache_user *user;
 	bool shared, pinned;
+	bool is_part;                /* owned only for directories that list it */
+	unsigned int directory_pins; /* by this user's pinned directories */
 };
 
 struct cache_blob {
@@ -67,7 +69,11 @@ struct cache_blob {
 	struct cache_file *file;
 	struct weft_list file_link, holds;
 	struct cache_owner *owners; /* at least one */
-	unsigned int owner_count, pins;
+	unsigned int owner_count;
+	unsigned int pins; /* owners who pin it, or a directory that lists it */
+	bool is_directory;
+	struct weft_list directory_link;
+	uint64_t marked_at; /* directory.c */
 };
 
 /* A client's mapping of a blob, or a cache_ref. */
@@ -141,7 +147,7 @@ struct weft_cache_holder {
 	struct weft_metric *metrics[sizeof(struct weft__cache_metrics) / sizeof(uint64_t)];
 	char member[65]; /* their label */
 	uint64_t clock, files_max, blobs_max, clients_max;
-	struct weft_list users, clients, tasks, orphans, offers, watches, recalls, sparse_slabs;
+	struct weft_list users, clients, tasks, orphans, offers, watches, recalls, sparse_slabs, directories;
 	struct weft_work_item wake;
 	struct weft_timer recall_timer, listen_timer;
 	struct weft_timer join_timer; /* set while requests for other hosts wait */
@@ -276,10 +282,20 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 /* Adds an owner, or adds to an owner's flags. */
 int weft__blob_own(struct cache_blob *blob, struct cache_owner owner);
 void weft__blob_unpin(struct cache_blob *blob, struct cache_owner *owner);
+int weft__blob_pin_part(struct cache_blob *blob, struct cache_user *user);
+void weft__blob_unpin_part(struct cache_blob *blob, struct cache_owner *owner);
 /* The blob goes with its last owner. */
 void weft__blob_disown(struct cache_blob *blob, struct cache_owner *owner);
 void weft__blob_move(struct cache_blob *blob, struct cache_file *file, uint64_t offset);
 void weft__blob_remove(struct cache_blob *blob, bool evicted);
+
+/* directory.c. A blob that is not a directory has no parts. */
+bool weft__parts_are_present(const struct cache_blob *directory, uint32_t uid);
+/* All or none. -WEFT_ENOENT, -WEFT_EQUOTA, -WEFT_ENOMEM. */
+int weft__parts_pin(const struct cache_blob *directory, struct cache_user *user);
+void weft__parts_unpin(const struct cache_blob *directory, uint32_t uid);
+/* Withdraws uid from the parts that it has no other use for. */
+void weft__parts_disown(const struct cache_blob *directory, uint32_t uid);
 
 /* hold.c */
 int weft__hold_open(struct cache_client *client, uint64_t tag, struct cache_blob *blob);

@@ -60,6 +60,7 @@ static int append_blob(struct cache_request *request, const struct cache_blob *b
 	info.shared = weft__blob_is_shared(blob);
 	info.pinned = blob->pins > 0;
 	info.packed = file->is_slab;
+	info.directory = blob->is_directory;
 	WEFT_LIST_FOR_EACH(at, &blob->holds)
 		info.mappings += WEFT_CONTAINER_OF(at, struct cache_hold, blob_link)->client != NULL;
 	return append(request, &info, sizeof info);
@@ -150,7 +151,9 @@ size_t weft__holder_owners(const struct weft_cache_holder *holder, cache_owner_f
 			const struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, entry.link);
 
 			for (unsigned int i = 0; visit && i < blob->owner_count; i++)
-				visit(&blob->id, blob->owners[i].user->uid, blob->owners[i].pinned, user);
+				visit(&(struct cache_ownership){blob->id, blob->owners[i].user->uid,
+								blob->owners[i].pinned, blob->is_directory},
+				      user);
 			count += blob->owner_count;
 		}
 	}

@@ -47,7 +47,9 @@ static void on_sealed(struct cache_job *job, int status)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 	struct cache_partial *partial = file->job_user;
-	struct cache_owner owner = {.user = file->user, .shared = partial->ref.access.shared};
+	struct cache_owner owner = {.user = file->user,
+				    .shared = partial->ref.access.shared,
+				    .is_part = partial->ref.access.is_part};
 	struct cache_blob *blob;
 
 	if (!partial->closed) {

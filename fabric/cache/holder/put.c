@@ -12,7 +12,10 @@ static struct cache_owner owner_of(const struct cache_request *request)
 {
 	uint32_t flags = request->header.flags;
 
-	return (struct cache_owner){request->client->user, flags & CACHE_F_SHARED, flags & CACHE_F_PIN};
+	return (struct cache_owner){.user = request->client->user,
+				    .shared = flags & CACHE_F_SHARED,
+				    .pinned = flags & CACHE_F_PIN,
+				    .is_part = flags & CACHE_F_PART};
 }
 
 /* Sets the reply, and the counters of a put. */

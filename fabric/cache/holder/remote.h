@@ -16,6 +16,7 @@
 struct cache_access {
 	uint32_t owner;
 	bool shared;
+	bool is_part; /* a fetched copy goes with the last directory that lists it */
 };
 
 /* ---- requests of local clients ---- */
@@ -23,11 +24,12 @@ struct cache_access {
 /* A get that missed, or a broadcast. The holder owns it; it is valid until it is done or cancelled. */
 struct cache_remote_request {
 	struct weft_blob_id id;
-	uint32_t uid;          /* who asks */
-	const char *members;   /* broadcast: names separated by commas, unchecked; "" for all */
-	bool pin;              /* broadcast */
-	struct weft_list link; /* the remote's, like user */
-	void *user;
+	uint32_t uid;        /* who asks */
+	const char *members; /* broadcast: names separated by commas, unchecked; "" for all */
+	bool pin;            /* broadcast */
+	bool is_broadcast;
+	bool with_parts; /* get: if it is a directory */
+	void *user;      /* the remote's */
 };
 
 struct cache_remote_ops {
@@ -77,7 +79,14 @@ void weft__holder_release(struct cache_ref *ref);
 /* As weft_cache_pin by that user. */
 int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned);
 
-typedef void cache_owner_fn(const struct weft_blob_id *id, uint32_t uid, bool is_pinned, void *user);
+struct cache_ownership {
+	struct weft_blob_id id;
+	uint32_t uid;
+	bool is_pinned; /* itself, not as a part of a directory */
+	bool is_directory;
+};
+
+typedef void cache_owner_fn(const struct cache_ownership *owned, void *user);
 /* Visits each owner of each blob, and returns their number. visit may be NULL, and must not call the holder. */
 size_t weft__holder_owners(const struct weft_cache_holder *holder, cache_owner_fn *visit, void *user);
 

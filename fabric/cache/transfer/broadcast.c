@@ -2,7 +2,8 @@
 /*
  * The origin of a broadcast. It tells each receiver whom to fetch from, and repeats that until the receiver reports a result.
  */
-#include "transfer/fetch.h"
+#include "transfer/retrieval.h"
+#include "transfer/scheduler.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,7 +24,8 @@ struct broadcast_receiver {
 struct cache_broadcast {
 	struct weft_list link;
 	struct cache_remote_request *request;
-	struct cache_ref *blob; /* NULL while this host fetches it */
+	struct cache_retrieval retrieval;
+	bool has_blob;
 	uint64_t tag;
 	bool includes_self;
 	size_t count;
@@ -51,8 +53,7 @@ void weft__cache_broadcast_cancel(struct cache_remote_request *request)
 {
 	struct cache_broadcast *broadcast = request->user;
 
-	if (broadcast->blob)
-		weft__holder_release(broadcast->blob);
+	weft__retrieval_close(&broadcast->retrieval);
 	weft_list_remove(&broadcast->link);
 	free(broadcast->ids);
 	free(broadcast->receivers);
@@ -130,24 +131,18 @@ static int choose_receivers(const struct weft_cache_cluster *cluster, struct cac
 	return rc;
 }
 
-/* Takes hold of the blob, or has it fetched. */
-static int acquire(struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
+static void on_retrieval(struct cache_retrieval *retrieval, int status)
 {
-	const struct cache_remote_request *request = broadcast->request;
-	struct cache_fetch *fetch;
-	struct cache_ref *blob;
-	int rc = weft__holder_acquire(cluster->holder, &request->id, request->uid, &blob);
+	struct cache_broadcast *broadcast = WEFT_CONTAINER_OF(retrieval, struct cache_broadcast, retrieval);
+	struct cache_remote_request *request = broadcast->request;
 
-	if (rc == 0) {
-		broadcast->blob = blob;
-		if (request->pin && broadcast->includes_self)
-			rc = weft__holder_pin(cluster->holder, &request->id, request->uid, true);
-	} else if (rc == -WEFT_ENOENT) {
-		rc = weft__fetch_open(cluster, &request->id, request->uid, &fetch);
-		if (rc == 0)
-			fetch->is_broadcast = true;
-	}
-	return rc;
+	if (status == 0 && request->pin && broadcast->includes_self)
+		status = weft__holder_pin(retrieval->cluster->holder, &request->id, request->uid, true);
+	broadcast->has_blob = status == 0;
+	if (status == -WEFT_EAGAIN)
+		weft__retrieval_report(retrieval, request);
+	else if (status < 0)
+		finish(broadcast, status, 0);
 }
 
 void weft__cache_broadcast_start(void *user, struct cache_remote_request *request)
@@ -164,25 +159,15 @@ void weft__cache_broadcast_start(void *user, struct cache_remote_request *reques
 	broadcast->request = request;
 	broadcast->tag = weft__transfer_unique(cluster);
 	weft_list_push_back(&cluster->broadcasts, &broadcast->link);
-	rc = choose_receivers(cluster, broadcast) ?: acquire(cluster, broadcast);
+	broadcast->retrieval = (struct cache_retrieval){.id = request->id,
+							.uid = request->uid,
+							.with_parts = true,
+							.update = on_retrieval};
+	weft__retrieval_open(cluster, &broadcast->retrieval);
+	rc = choose_receivers(cluster, broadcast);
 	if (rc < 0)
 		finish(broadcast, rc, 0);
 	weft__transfer_wake(cluster);
-}
-
-void weft__cache_broadcast_fetched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
-				   int status)
-{
-	WEFT_LIST_FOR_EACH(at, &cluster->broadcasts) {
-		struct cache_broadcast *broadcast = BROADCAST_OF(at);
-		int rc;
-
-		if (broadcast->blob || !cache_id_equal(&broadcast->request->id, id))
-			continue;
-		rc = status < 0 && broadcast->request->uid == uid ? status : acquire(cluster, broadcast);
-		if (rc < 0)
-			finish(broadcast, rc, 0);
-	}
 }
 
 /* ---- collecting results ---- */
@@ -198,7 +183,7 @@ void weft__cache_broadcast_on_report(struct weft_cache_cluster *cluster, uint64_
 		if (report->status == -WEFT_ENOTSUP && receiver->has_accepted)
 			continue; /* it is stopping, perhaps to restart */
 		receiver->has_accepted |= report->status == -WEFT_EAGAIN;
-		receiver->status = report->status;
+		receiver->status = transfer_report_status(report, BROADCAST_OF(at)->retrieval.parts);
 		receiver->piece_count = report->number;
 		receiver->unanswered = 0;
 	}
@@ -222,6 +207,8 @@ static void push(struct weft_cache_cluster *cluster, const struct cache_broadcas
 						 .tag = broadcast->tag,
 						 .id = broadcast->request->id};
 
+	if (broadcast->retrieval.parts)
+		message.flags |= TRANSFER_DIRECTORY;
 	message.number = weft__tree_ancestors(broadcast->ids, broadcast->count, index, 0, message.members);
 	message.member_count = message.number + weft__tree_ancestors(broadcast->ids, broadcast->count, index, 1,
 								     message.members + message.number);
@@ -272,7 +259,7 @@ static void retry(struct weft_cache_cluster *cluster, struct cache_broadcast *br
 
 static void report_progress(const struct weft_cache_cluster *cluster, const struct cache_broadcast *broadcast)
 {
-	uint64_t size_bytes = broadcast->blob->size_bytes, done_bytes = 0;
+	uint64_t size_bytes = broadcast->retrieval.total_bytes, done_bytes = 0;
 	struct weft__name_list pending = {0};
 	char text[REMOTE_WAIT_BYTES];
 
@@ -311,7 +298,7 @@ static void step(struct weft_cache_cluster *cluster, struct cache_broadcast *bro
 void weft__cache_broadcast_step(struct weft_cache_cluster *cluster)
 {
 	WEFT_LIST_FOR_EACH(at, &cluster->broadcasts)
-		if (BROADCAST_OF(at)->blob)
+		if (BROADCAST_OF(at)->has_blob)
 			step(cluster, BROADCAST_OF(at), weft_worker_now(cluster->worker));
 }
 

@@ -3,6 +3,7 @@
  * Connects the parts of the transfer code to the holder, the overlay and the channels.
  */
 #include "transfer/fetch.h"
+#include "transfer/retrieval.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -27,12 +28,14 @@ static void step(struct weft_work_item *item, unsigned int events)
 	(void)events;
 	weft__peers_step(cluster);
 	weft__search_step(cluster);
+	weft__retrieval_step(cluster); /* first: an ended fetch protects its blob until it is dropped */
 	weft__fetch_step(cluster);
 	weft__serve_step(cluster);
 	weft__cache_broadcast_step(cluster);
 	if (!weft_timer_is_set(&cluster->tick) &&
 	    (cluster->search_count || cluster->fetch_count || cluster->queued_count ||
-	     !weft_list_empty(&cluster->peers) || !weft_list_empty(&cluster->broadcasts)))
+	     !weft_list_empty(&cluster->peers) || !weft_list_empty(&cluster->retrievals) ||
+	     !weft_list_empty(&cluster->broadcasts)))
 		weft_timer_set(cluster->worker, &cluster->tick, weft_worker_now(cluster->worker) + TICK_NS);
 }
 
@@ -175,7 +178,7 @@ static void on_overlay_message(const struct weft_overlay_message *received, void
 	else if (message.type == TRANSFER_QUERY)
 		weft__search_on_query(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_PUSH)
-		weft__fetch_on_push(cluster, received->origin, &message);
+		weft__push_receive(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_REPORT)
 		on_report(cluster, received->origin, &message);
 	else
@@ -225,10 +228,10 @@ static int place(const struct weft_rx *rx, size_t total_len_bytes, struct weft_p
 
 static void cancel(void *cluster, struct cache_remote_request *request)
 {
-	if (request->user)
+	if (request->is_broadcast)
 		weft__cache_broadcast_cancel(request);
 	else
-		weft_list_remove(&request->link);
+		weft__cache_get_cancel(request);
 	weft__transfer_wake(cluster);
 }
 
@@ -263,7 +266,7 @@ static void close_channels(struct weft_cache_cluster *cluster)
 int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
 			    struct weft_mesh *mesh, struct weft_cache_holder *holder, struct weft_cache_cluster **out)
 {
-	static const struct cache_remote_ops ops = {.fetch = weft__fetch_for_client,
+	static const struct cache_remote_ops ops = {.fetch = weft__cache_get_start,
 						    .broadcast = weft__cache_broadcast_start,
 						    .cancel = cancel};
 	struct weft_mesh_service service = {.size = sizeof service,
@@ -293,6 +296,8 @@ int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, 
 	weft_list_init(&cluster->fetches);
 	weft_list_init(&cluster->broadcasts);
 	weft_list_init(&cluster->absences);
+	weft_list_init(&cluster->retrievals);
+	weft_list_init(&cluster->pushes);
 	weft_list_init(&cluster->arrivals);
 	weft_list_init(&cluster->queued);
 	weft_list_init(&cluster->sending);
@@ -320,6 +325,7 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 	weft__serve_close(cluster);
 	weft__receive_close(cluster);
 	weft__cache_broadcast_close(cluster);
+	weft__retrieval_abort_all(cluster);
 	weft__fetch_close(cluster);
 	weft__search_close(cluster);
 	weft__hand_over_close(cluster);

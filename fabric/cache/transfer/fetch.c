@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "transfer/fetch.h"
 
+#include "transfer/retrieval.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
@@ -45,93 +47,14 @@ int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_
 	return 0;
 }
 
-static bool is_readable(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid)
-{
-	struct cache_ref *ref;
-
-	if (weft__holder_acquire(cluster->holder, id, uid, &ref) < 0)
-		return false;
-	weft__holder_release(ref);
-	return true;
-}
-
-/* ---- who wants it ---- */
-
-void weft__fetch_for_client(void *cluster, struct cache_remote_request *request)
-{
-	struct cache_fetch *fetch;
-	int rc = weft__fetch_open(cluster, &request->id, request->uid, &fetch);
-
-	request->user = NULL;
-	if (rc < 0)
-		weft__remote_request_done(request, rc, 0);
-	else
-		weft_list_push_back(&fetch->waiters, &request->link);
-}
-
-/* The origin repeats its push until it has the result, so nothing is lost if this does not take one up. */
-static int take_push(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *push,
-		     uint32_t *piece_count)
-{
-	struct cache_fetch *fetch;
-	char name[WEFT_NAME_MAX + 1];
-	int rc;
-
-	if (!cluster->holder || cluster->is_draining) /* a broadcast to all skips it */
-		return -WEFT_ENOTSUP;
-	if (weft__holder_authorize_member(cluster->holder, weft__transfer_name(cluster, origin, name), true) < 0)
-		return -WEFT_EACCES;
-	if (is_readable(cluster, &push->id, push->uid))
-		return push->flags & TRANSFER_PIN ? weft__holder_pin(cluster->holder, &push->id, push->uid, true) : 0;
-	rc = weft__fetch_open(cluster, &push->id, push->uid, &fetch);
-	if (rc < 0)
-		return rc;
-	if (!fetch->push.origin && fetch->uid == push->uid) {
-		fetch->is_broadcast = true;
-		fetch->push.origin = origin;
-		fetch->push.tag = push->tag;
-		fetch->push.pin = push->flags & TRANSFER_PIN;
-		weft__scheduler_add_trees(&fetch->scheduler, origin, push->members, push->number, push->member_count);
-	}
-	*piece_count = fetch->scheduler.verified_count;
-	return -WEFT_EAGAIN;
-}
-
-void weft__fetch_on_push(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *push)
-{
-	struct weft__transfer_message report = {.type = TRANSFER_REPORT, .tag = push->tag};
-
-	report.status = take_push(cluster, origin, push, &report.number);
-	weft__transfer_send(cluster, origin, &report);
-}
-
 void weft__fetch_end(struct cache_fetch *fetch, int status)
 {
-	struct weft__transfer_message report = {.type = TRANSFER_REPORT, .tag = fetch->push.tag, .status = status};
-	struct weft_cache_cluster *cluster = fetch->cluster;
 	struct weft_list *at;
-	char why[1024];
 
 	fetch->has_ended = true;
-	snprintf(why, sizeof why, "%s", weft_last_error());
-	weft__cache_broadcast_fetched(cluster, &fetch->id, fetch->uid, status);
-	while ((at = weft_list_pop_front(&fetch->waiters))) {
-		struct cache_remote_request *request = WEFT_CONTAINER_OF(at, struct cache_remote_request, link);
-
-		if (request->uid == fetch->uid || status == -WEFT_ECLOSED)
-			weft__remote_request_done(request, status ? weft_set_error(-status, "%s", why) : 0, 0);
-		else if (is_readable(cluster, &request->id, request->uid))
-			weft__remote_request_done(request, 0, 0);
-		else /* another user may have other sources */
-			weft__fetch_for_client(cluster, request);
-	}
-	if (cluster->is_draining)
-		report.status = -WEFT_ENOTSUP;
-	else if (status == 0 && fetch->push.pin)
-		report.status = weft__holder_pin(cluster->holder, &fetch->id, fetch->uid, true);
-	if (fetch->push.origin)
-		weft__transfer_send(cluster, fetch->push.origin, &report);
-	weft__transfer_wake(cluster);
+	while ((at = weft_list_pop_front(&fetch->waiters)))
+		weft__retrieval_fetched(WEFT_CONTAINER_OF(at, struct fetch_waiter, link), status);
+	weft__transfer_wake(fetch->cluster);
 }
 
 /* ---- sources ---- */
@@ -273,22 +196,6 @@ static bool request_piece(const struct weft__slot *slot, void *user)
 	return weft__peers_send(fetch->cluster, slot->source->member, &request);
 }
 
-static void report_progress(struct cache_fetch *fetch)
-{
-	char text[REMOTE_WAIT_BYTES] = "";
-
-	WEFT_LIST_FOR_EACH(at, &fetch->waiters) {
-		struct cache_remote_request *request = WEFT_CONTAINER_OF(at, struct cache_remote_request, link);
-
-		if (!weft__remote_request_wants_progress(request))
-			continue;
-		if (!*text)
-			weft__fetch_describe(fetch, text);
-		weft__remote_request_progress(request, weft__fetch_done_bytes(fetch),
-					      fetch->partial ? weft__partial_ref(fetch->partial)->size_bytes : 0, text);
-	}
-}
-
 static void drop(struct cache_fetch *fetch)
 {
 	if (fetch->partial)
@@ -305,7 +212,7 @@ void weft__fetch_step(struct weft_cache_cluster *cluster)
 	WEFT_LIST_FOR_EACH(at, &cluster->fetches) {
 		struct cache_fetch *fetch = FETCH_OF(at);
 
-		if (!fetch->has_ended && !fetch->is_broadcast && weft_list_empty(&fetch->waiters))
+		if (!fetch->has_ended && weft_list_empty(&fetch->waiters))
 			weft__fetch_end(fetch, -WEFT_ECANCELED);
 		if (fetch->has_ended) {
 			if (!fetch->users)
@@ -316,15 +223,11 @@ void weft__fetch_step(struct weft_cache_cluster *cluster)
 		if (!fetch->search.tag && now_ns >= fetch->search.next_ns &&
 		    weft__scheduler_needs_sources(&fetch->scheduler))
 			start_search(fetch, now_ns);
-		report_progress(fetch);
 	}
 }
 
 void weft__fetch_close(struct weft_cache_cluster *cluster)
 {
-	WEFT_LIST_FOR_EACH(at, &cluster->fetches) {
-		if (!FETCH_OF(at)->has_ended)
-			weft__fetch_end(FETCH_OF(at), weft_set_error(WEFT_ECLOSED, "the cache is shutting down"));
+	WEFT_LIST_FOR_EACH(at, &cluster->fetches)
 		drop(FETCH_OF(at));
-	}
 }

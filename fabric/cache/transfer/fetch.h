@@ -19,12 +19,9 @@ struct cache_fetch {
 	unsigned int users;            /* sends and arrivals in the partial blob's memory, which outlast the end */
 	bool has_ended;
 
-	struct weft_list waiters; /* struct cache_remote_request */
-	bool is_broadcast;        /* it goes on without waiters */
-	struct {
-		uint64_t origin, tag;
-		bool pin;
-	} push;
+	struct weft_list waiters; /* struct fetch_waiter; it ends with the last */
+	bool has_trees;           /* of a broadcast */
+	bool is_part;             /* only directories want it */
 
 	struct {
 		uint64_t tag; /* 0: none is running */
@@ -42,9 +39,6 @@ int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_
 		     struct cache_fetch **out);
 /* Tells all who wait. An error comes with weft_last_error. */
 void weft__fetch_end(struct cache_fetch *fetch, int status);
-void weft__fetch_for_client(void *cluster, struct cache_remote_request *request);
-void weft__fetch_on_push(struct weft_cache_cluster *cluster, uint64_t origin,
-			 const struct weft__transfer_message *push);
 void weft__fetch_found(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
 		       const uint64_t *members, unsigned int count);
 void weft__fetch_searched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
@@ -56,6 +50,7 @@ uint64_t weft__fetch_done_bytes(const struct cache_fetch *fetch);
 void weft__fetch_blame(struct cache_fetch *fetch, uint64_t member, int why);
 void weft__fetch_source_lost(struct weft_cache_cluster *cluster, uint64_t member, int why);
 void weft__fetch_step(struct weft_cache_cluster *cluster);
+/* After all retrievals are closed. */
 void weft__fetch_close(struct weft_cache_cluster *cluster);
 
 /* ---- receive.c ---- */

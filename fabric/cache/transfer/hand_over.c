@@ -14,16 +14,10 @@
 #define UNANSWERED_MAX 3
 #define UNANSWERED_ALIVE_MAX 15 /* on a slow link, a push queues behind chunks */
 
-struct outgoing_blob {
-	struct weft_blob_id id;
-	uint32_t uid;
-	bool is_pinned;
-};
-
 struct blob_push {
-	const struct outgoing_blob *blob; /* NULL: the slot is free */
-	uint64_t tag;                     /* of the search, and then of the push */
-	uint64_t member;                  /* 0 while it searches */
+	const struct cache_ownership *blob; /* NULL: the slot is free */
+	uint64_t tag;                       /* of the search, and then of the push */
+	uint64_t member;                    /* 0 while it searches */
 	uint64_t retransmit_ns;
 	size_t tried_count;
 	bool should_retry;    /* a member of this round may yet take it */
@@ -33,7 +27,7 @@ struct blob_push {
 
 struct cache_hand_over {
 	struct weft__member_list members;
-	struct outgoing_blob *blobs;
+	struct cache_ownership *blobs;
 	size_t count, started_count, confirmed_count;
 	uint64_t deadline_ns;
 	struct blob_push pushes[WINDOW];
@@ -50,13 +44,14 @@ static int compare_ids(const void *a, const void *b)
 	return memcmp(a, b, sizeof(struct weft_blob_id));
 }
 
-static void select_blob(const struct weft_blob_id *id, uint32_t uid, bool is_pinned, void *user)
+static void select_blob(const struct cache_ownership *owned, void *user)
 {
 	const struct blob_selection *selection = user;
 	struct cache_hand_over *hand_over = selection->hand_over;
 
-	if (is_pinned || bsearch(id, selection->named, selection->named_count, sizeof *id, compare_ids))
-		hand_over->blobs[hand_over->count++] = (struct outgoing_blob){*id, uid, is_pinned};
+	if (owned->is_pinned ||
+	    bsearch(&owned->id, selection->named, selection->named_count, sizeof owned->id, compare_ids))
+		hand_over->blobs[hand_over->count++] = *owned;
 }
 
 static int start(struct weft_cache_cluster *cluster, const struct weft_blob_id *named, size_t named_count)
@@ -135,18 +130,26 @@ void weft__hand_over_searched(struct weft_cache_cluster *cluster, uint64_t tag, 
 		try_next_member(cluster, push);
 }
 
+static void note_progress(struct weft_cache_cluster *cluster, struct blob_push *push, uint32_t piece_count)
+{
+	push->unanswered = 0;
+	if (piece_count > push->piece_count) {
+		push->piece_count = piece_count;
+		cluster->hand_over->deadline_ns = weft_worker_now(cluster->worker) + TIMEOUT_NS;
+	}
+}
+
 void weft__hand_over_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request)
 {
 	for (size_t i = 0; cluster->hand_over && i < WINDOW; i++) {
 		struct blob_push *push = &cluster->hand_over->pushes[i];
 
-		if (!push->blob || push->member != request->members[0] || compare_ids(&push->blob->id, &request->id))
+		if (!push->blob || push->member != request->members[0])
 			continue;
-		push->unanswered = 0;
-		if (request->number >= push->piece_count) {
-			push->piece_count = request->number + 1;
-			cluster->hand_over->deadline_ns = weft_worker_now(cluster->worker) + TIMEOUT_NS;
-		}
+		if (push->blob->is_directory) /* its reports tell the progress */
+			push->unanswered = 0;
+		else if (cache_id_equal(&push->blob->id, &request->id))
+			note_progress(cluster, push, request->number + 1);
 	}
 }
 
@@ -158,10 +161,10 @@ void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from
 	if (!push)
 		return;
 	if (report->status == -WEFT_EAGAIN) {
-		push->unanswered = 0;
+		note_progress(cluster, push, push->blob->is_directory ? report->number : 0);
 	} else if (report->status == -WEFT_EUNREACHABLE) {
 		skip_unreachable(cluster, push);
-	} else if (report->status < 0) {
+	} else if (transfer_report_status(report, push->blob->is_directory) < 0) {
 		try_next_member(cluster, push);
 	} else {
 		cluster->hand_over->confirmed_count++;
@@ -170,7 +173,7 @@ void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from
 	}
 }
 
-static void start_search(struct weft_cache_cluster *cluster, struct blob_push *push, const struct outgoing_blob *blob)
+static void start_search(struct weft_cache_cluster *cluster, struct blob_push *push, const struct cache_ownership *blob)
 {
 	struct weft__transfer_message query = {.id = blob->id, .uid = blob->uid};
 
@@ -182,7 +185,8 @@ static void start_search(struct weft_cache_cluster *cluster, struct blob_push *p
 static void send_push(struct weft_cache_cluster *cluster, struct blob_push *push)
 {
 	const struct weft__transfer_message message = {.type = TRANSFER_PUSH,
-						       .flags = push->blob->is_pinned ? TRANSFER_PIN : 0,
+						       .flags = (push->blob->is_pinned ? TRANSFER_PIN : 0) |
+								(push->blob->is_directory ? TRANSFER_DIRECTORY : 0),
 						       .uid = push->blob->uid,
 						       .tag = push->tag,
 						       .id = push->blob->id};

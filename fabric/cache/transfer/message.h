@@ -27,8 +27,9 @@ enum weft__transfer_type {
 };
 
 enum weft__transfer_flags {
-	TRANSFER_PIN = 1 << 0,      /* push */
-	TRANSFER_EXPECTED = 1 << 1, /* request: it is part of a broadcast, which may reach the source a little later */
+	TRANSFER_PIN = 1 << 0,       /* push */
+	TRANSFER_EXPECTED = 1 << 1,  /* request: it is part of a broadcast, which may reach the source a little later */
+	TRANSFER_DIRECTORY = 1 << 2, /* push: with its parts. report: the receiver knows this flag */
 };
 
 struct weft__transfer_message {
@@ -47,6 +48,12 @@ struct weft__transfer_message {
 size_t weft__transfer_encode(const struct weft__transfer_message *message, uint8_t buffer[TRANSFER_MESSAGE_MAX]);
 /* False if it is malformed or of another version. */
 bool weft__transfer_decode(const void *data, size_t len_bytes, struct weft__transfer_message *out);
+
+/* A receiver that predates directories has only the manifest when it reports success. */
+static inline int transfer_report_status(const struct weft__transfer_message *report, bool is_directory)
+{
+	return report->status ?: is_directory && !(report->flags & TRANSFER_DIRECTORY) ? -WEFT_EVERSION : 0;
+}
 
 /* A manifest is this header and the blob's digests. */
 void weft__manifest_encode(const struct cache_ref *blob, uint8_t header[MANIFEST_HEADER_BYTES]);

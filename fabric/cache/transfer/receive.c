@@ -72,9 +72,11 @@ static void take_manifest(struct cache_fetch *fetch, struct weft__slot *slot, co
 	struct cache_ref blob;
 	int rc = -WEFT_EPROTO;
 
-	if (weft__manifest_decode(data, len_bytes, &blob))
+	if (weft__manifest_decode(data, len_bytes, &blob)) {
+		blob.access.is_part = fetch->is_part;
 		rc = weft__partial_open(fetch->cluster->holder, &fetch->id, blob.size_bytes, blob.digests, blob.access,
 					&ops, fetch, &fetch->partial);
+	}
 	if (rc == 0)
 		weft__scheduler_verified(&fetch->scheduler, slot, true);
 	else if (rc == -WEFT_EPROTO)

@@ -32,7 +32,7 @@ struct weft_cache_cluster {
 	struct weft_timer tick; /* runs only while one of the lists below has entries */
 
 	struct weft_list peers, searches, fetches, broadcasts;
-	struct weft_list absences;
+	struct weft_list absences, retrievals, pushes;
 	struct weft_list arrivals;        /* pieces that are being received */
 	struct weft_list queued, sending; /* other members' requests */
 	unsigned int search_count, fetch_count, queued_count, sending_count;
@@ -134,13 +134,19 @@ void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t mem
 void weft__serve_step(struct weft_cache_cluster *cluster);
 void weft__serve_close(struct weft_cache_cluster *cluster);
 
+/* ---- retrieval.c ---- */
+
+void weft__cache_get_start(void *cluster, struct cache_remote_request *request);
+void weft__cache_get_cancel(struct cache_remote_request *request);
+
+/* ---- push.c ---- */
+
+void weft__push_receive(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *push);
+
 /* ---- broadcast.c ---- */
 
 void weft__cache_broadcast_start(void *cluster, struct cache_remote_request *request);
 void weft__cache_broadcast_cancel(struct cache_remote_request *request);
-/* A fetch on this host has ended. An error comes with weft_last_error. */
-void weft__cache_broadcast_fetched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
-				   int status);
 void weft__cache_broadcast_on_report(struct weft_cache_cluster *cluster, uint64_t from,
 				     const struct weft__transfer_message *report);
 void weft__cache_broadcast_member_restarted(struct weft_cache_cluster *cluster, uint64_t member);

@@ -147,7 +147,8 @@ WEFT_API int weft_blob_fd(const struct weft_blob *blob);
 WEFT_API int weft_cache_pin(struct weft_cache *cache, const struct weft_blob_id *id, bool pinned, uint64_t deadline_ns);
 /*
  * Withdraws this user's put and pin of a blob on this host; root and the holder's user withdraw everybody's if they have none.
- * The memory is freed when no owner and no reference is left. -WEFT_ENOENT, -WEFT_EACCES. Thread: any.
+ * The memory is freed when no owner and no reference is left. -WEFT_ENOENT, -WEFT_EACCES, -WEFT_EBUSY (it is part of a
+ * pinned directory). Thread: any.
  */
 WEFT_API int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns);
 
@@ -215,7 +216,8 @@ struct weft_blob_info {
 	uint32_t owner;           /* the user whose share it counts against */
 	uint32_t mappings;        /* connections that have it mapped */
 	bool shared, pinned;
-	bool packed; /* in a slab with other small blobs */
+	bool packed;    /* in a slab with other small blobs */
+	bool directory; /* the manifest of one: see weft/cache_directory.h */
 };
 
 /* Borrows info. A result other than 0 ends the listing and is returned. */

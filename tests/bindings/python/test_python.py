@@ -225,6 +225,26 @@ def test_a_cell_can_be_rerun_while_its_node_and_views_live(listen):
         r"(?m)^(\w+)-(\w+) .*memfd", Path("/proc/self/maps").read_text())))
 
 
+def test_the_files_of_a_cached_directory_outlive_it(weftd, tmp_path):
+    tree, large = tmp_path / "tree", os.urandom(1 << 20)
+    (tree / "data").mkdir(parents=True)
+    (tree / "data/large").write_bytes(large)
+    (tree / "empty").touch()
+    (tree / "link").symlink_to("data")
+    with weft.Cache() as cache:
+        key = cache.put_directory(tree)
+        with cache.directory(key) as directory:
+            assert (len(directory), list(directory)) == (4, ["data", "data/large", "empty", "link"])
+            view = directory.get("link/large")
+            assert directory.get("empty") == b""
+            pytest.raises(IsADirectoryError, directory.get, "link")
+            pytest.raises(weft.NotFoundError, directory.get, "../tree/empty")
+        pytest.raises(weft.ClosedError, directory.get, "empty")
+        cache.remove(key)
+    del directory, cache
+    assert view == large and view.readonly
+
+
 def test_sealed_memory_cannot_be_made_writable(pair, weftd):
     _, sender, _, receiver = pair
     sender.send("b", bytes(100_000), **WAIT)

@@ -5,11 +5,14 @@
 #include "every_function.h"
 
 #include <atomic>
+#include <cstdlib>
 #include <cstring>
+#include <fstream>
 #include <string>
 #include <thread>
 #include <unistd.h>
 #include <weft/cache_cluster.h>
+#include <weft/cache_directory.h>
 
 static_assert(WEFT_CACHE_MESH_SERVICE < WEFT_OVERLAY_SERVICES);
 
@@ -70,6 +73,29 @@ static void call_names(struct weft_cache *cache, const struct weft_blob_id *id)
 	REQUIRE(weft_cache_list_names(cache, visit, nullptr, WEFT_NEVER) == 7);
 }
 
+static void call_directories(struct weft_cache *cache)
+{
+	char root[] = "/tmp/weft-cxx-XXXXXX";
+	struct weft_cache_directory *directory;
+	struct weft_cache_entry entry;
+	const struct weft_blob *blob;
+	struct weft_blob_id id;
+
+	REQUIRE(mkdtemp(root) != nullptr);
+	std::string file = std::string(root) + "/file";
+	std::ofstream(file) << "content";
+	REQUIRE(weft_cache_put_directory(cache, root, nullptr, WEFT_NEVER, &id) == 0);
+	REQUIRE(unlink(file.c_str()) == 0 && rmdir(root) == 0);
+	REQUIRE(weft_cache_get(cache, &id, nullptr, WEFT_NEVER, &blob) == 0 && weft_blob_is_directory(blob));
+	weft_blob_release(blob);
+	REQUIRE(weft_cache_directory_open(cache, &id, nullptr, WEFT_NEVER, &directory) == 0);
+	REQUIRE(weft_cache_directory_count(directory) == 1);
+	REQUIRE(weft_cache_directory_entry(directory, 1, &entry, sizeof entry) == -WEFT_ERANGE);
+	REQUIRE(weft_cache_directory_find(directory, "./file", &entry, sizeof entry) == 0);
+	REQUIRE(entry.size_bytes == 7 && std::memcmp(entry.data, "content", 7) == 0);
+	weft_cache_directory_close(&directory);
+}
+
 static void call_client(const char *cluster)
 {
 	auto visit = [](const struct weft_blob_info *info, void *) { return info->pinned ? 7 : 0; };
@@ -89,6 +115,7 @@ static void call_client(const char *cluster)
 	REQUIRE(weft_cache_open(&opts, WEFT_NEVER, &cache) == 0);
 	call_puts(cache, &id);
 	call_names(cache, &id);
+	call_directories(cache);
 	REQUIRE(weft_cache_get(cache, &id, &get_opts, WEFT_NEVER, &blob) == 0 && weft_blob_fd(blob) >= 0);
 	weft_blob_release(blob);
 	REQUIRE(weft_cache_pin(cache, &id, true, WEFT_NEVER) == 0);

@@ -6,7 +6,8 @@ target_link_libraries(weft_test_cache INTERFACE PkgConfig::CRYPTO m)
 
 weft_unit_test(s3fifo_ut fabric)
 weft_unit_test(cache_ut fabric)
-foreach(test s3fifo_ut cache_ut)
+weft_unit_test(cache_directory_ut fabric)
+foreach(test s3fifo_ut cache_ut cache_directory_ut)
   target_link_libraries(${test} PRIVATE weft_test_cache)
 endforeach()
 

@@ -4,7 +4,7 @@
 See docs/bindings/python.md.
 """
 from ._base import ClosedError, Error, ForkError, NotFoundError, Timeout
-from ._cache import BlobWriter, Cache
+from ._cache import BlobWriter, Cache, CachedDirectory
 from ._channel import Channel, Loan, Message
 from ._cluster import Cluster, Entry, Instance, Lease, Lock, RegistryEvent, RegistryWatch, Watch
 from ._job import Job
@@ -12,6 +12,6 @@ from ._node import Node
 from ._topic import Publisher, Subscriber, TopicMessage
 from ._value import Value
 
-__all__ = ["BlobWriter", "Cache", "Channel", "ClosedError", "Cluster", "Entry", "Error", "ForkError", "Instance", "Job",
-           "Lease", "Loan", "Lock", "Message", "Node", "NotFoundError", "Publisher", "RegistryEvent", "RegistryWatch",
-           "Subscriber", "Timeout", "TopicMessage", "Value", "Watch"]
+__all__ = ["BlobWriter", "Cache", "CachedDirectory", "Channel", "ClosedError", "Cluster", "Entry", "Error", "ForkError",
+           "Instance", "Job", "Lease", "Loan", "Lock", "Message", "Node", "NotFoundError", "Publisher", "RegistryEvent",
+           "RegistryWatch", "Subscriber", "Timeout", "TopicMessage", "Value", "Watch"]

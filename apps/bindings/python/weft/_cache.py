@@ -2,10 +2,11 @@
 """The shared binary cache."""
 import _thread
 import contextlib
+import errno
 import os
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from ._base import (NEVER, NULL, Buffer, check, closed, deadline, decode, encode, ffi, forked, lib, on_release, options,
@@ -43,6 +44,12 @@ class _Connection:
 def _format(blob_id: Any) -> str:
     text = ffi.new("char[]", lib.WEFT_BLOB_ID_TEXT_BYTES)
     return decode(lib.weft_blob_id_format(blob_id, text))
+
+
+def _encode_path(path: str | os.PathLike[str]) -> bytes:
+    if b"\0" in (encoded := os.fsencode(path)):
+        raise ValueError("embedded null byte")
+    return encoded
 
 
 class _Client(Threaded):
@@ -103,6 +110,57 @@ class BlobWriter(_Client):
         self._reservation = None
 
 
+class _Tree:
+    """Stays open as long as a CachedDirectory or a view refers to it."""
+
+    def __init__(self, connection: _Connection, out: Any) -> None:
+        self.directory = out[0]
+        on_release(self, lambda _: lib.weft_cache_directory_close(out), connection)
+
+
+class CachedDirectory:
+    """From Cache.directory(). Iterating gives the relative paths of its files, directories and links."""
+
+    def __init__(self, tree: _Tree) -> None:
+        self._tree: _Tree | None = tree
+
+    def _open(self) -> _Tree:
+        if (tree := self._tree) is None:
+            raise closed("cached directory")
+        return tree
+
+    def __len__(self) -> int:
+        tree = self._open()
+        return int(lib.weft_cache_directory_count(tree.directory))
+
+    def __iter__(self) -> Iterator[str]:
+        tree, entry = self._open(), ffi.new("struct weft_cache_entry *")
+        for index in range(lib.weft_cache_directory_count(tree.directory)):
+            check(lib.weft_cache_directory_entry(tree.directory, index, entry, ffi.sizeof(entry[0])))
+            yield os.fsdecode(ffi.string(entry.path))
+
+    def get(self, path: str | os.PathLike[str]) -> memoryview:
+        """A read-only view of a file, which stays valid as long as it lives. Follows links inside the tree."""
+        tree, entry = self._open(), ffi.new("struct weft_cache_entry *")
+        check(lib.weft_cache_directory_find(tree.directory, _encode_path(path), entry, ffi.sizeof(entry[0])))
+        if entry.data == NULL:
+            raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR), os.fspath(path))
+
+        def release(_: _Tree = tree) -> None:
+            """Keeps the tree open until it is called."""
+        return read_only(view(entry.data, entry.size_bytes, release, inherit=False))
+
+    def close(self) -> None:
+        """Releases the directory once no view is left."""
+        self._tree = None
+
+    def __enter__(self) -> "CachedDirectory":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
 class Cache(_Client):
     """Connects to the cache of this host. A key is a blob's id, as 64 hexadecimal digits, or a name."""
 
@@ -144,6 +202,20 @@ class Cache(_Client):
             lib.weft_blob_release(blob)
         return read_only(view(blob.data, blob.size_bytes, release, inherit=False))
 
+    def _put_directory(self, path: str | os.PathLike[str], *, shared: bool = False, pin: bool = False,
+                       timeout: float | None = None) -> str:
+        """Stores a tree with its modes and symbolic links, and returns its id."""
+        connection, out = self._open(), ffi.new("struct weft_blob_id *")
+        opts = options("cache_put", shared=shared, pin=pin)
+        check(lib.weft_cache_put_directory(connection.cache, _encode_path(path), opts, deadline(timeout), out))
+        return _format(out)
+
+    def _directory(self, key: str, *, timeout: float | None = None) -> CachedDirectory:
+        """Maps a directory, after fetching the files that only other hosts have."""
+        connection, end, out = self._open(), deadline(timeout), ffi.new("struct weft_cache_directory **")
+        check(lib.weft_cache_directory_open(connection.cache, connection.resolve(key, end), NULL, end, out))
+        return CachedDirectory(_Tree(connection, out))
+
     def _set_name(self, name: str, key: str | None, *, timeout: float | None = None) -> None:
         """Points a name to a blob, or deletes the name if key is None."""
         connection, end = self._open(), deadline(timeout)
@@ -163,6 +235,8 @@ class Cache(_Client):
     put, put_async = blocking(_put), awaitable(_put)
     reserve, reserve_async = blocking(_reserve), awaitable(_reserve)
     get, get_async = blocking(_get), awaitable(_get)
+    put_directory, put_directory_async = blocking(_put_directory), awaitable(_put_directory)
+    directory, directory_async = blocking(_directory), awaitable(_directory)
     set_name, set_name_async = blocking(_set_name), awaitable(_set_name)
     pin, pin_async = blocking(_pin), awaitable(_pin)
     remove, remove_async = blocking(_remove), awaitable(_remove)
