@@ -81,9 +81,9 @@ _weft_cache_options()
 	put) echo "--name= --if-version= --shared --pin --numa=" ;;
 	get) echo "--output= --local" ;;
 	run) echo "--local" ;;
-	ls) echo "--names" ;;
+	ls) echo "--names --pins" ;;
 	rm | name) echo "--if-version=" ;;
-	pin) echo "--undo" ;;
+	pin) echo "--undo --copies=" ;;
 	watch) echo "--count=" ;;
 	broadcast) echo "--to= --pin" ;;
 	serve) echo "--budget= --share=" ;;
@@ -215,6 +215,7 @@ _weft_value()
 	run--ranks | run-n) words="2 4 8" ;;
 	run--grace | run-g) words="1s 5s 1m" ;;
 	sim--[hsprdl]*) ;; # numbers
+	cache-pin--copies) words="all 2 3 0" ;;
 	cache-put--numa) words="0 interleave" ;;
 	cache-broadcast--to) words=$(_weft_nodes) ;;
 	cache-serve--budget | cache-serve--share) words="256M 1G 16G" ;;

@@ -5,9 +5,11 @@
 #include "cache/cache.h"
 
 #include <string.h>
+#include <sys/param.h>
 #include <weft/parse.h>
 
 #define BUDGET_MIN_BYTES (4 << 20)
+#define MAJORITY_WAIT_NS UINT64_C(1000000000)
 
 static int parse_node(const char *text)
 {
@@ -20,6 +22,17 @@ static int parse_node(const char *text)
 	return (int)node;
 }
 
+static uint32_t parse_copies(const char *text)
+{
+	uint64_t copies;
+
+	if (strcmp(text, "all") == 0)
+		return WEFT_CACHE_ALL_HOSTS;
+	if (weft_parse_number(text, 0, WEFT_CACHE_COPIES_MAX, &copies) < 0)
+		usage_error("--copies: '%.40s' is neither a number up to %d nor 'all'", text, WEFT_CACHE_COPIES_MAX);
+	return (uint32_t)copies;
+}
+
 static bool parse_flag(struct invocation *in, int key)
 {
 	bool *flag = key == OPTION_SHARED  ? &in->shared
@@ -27,6 +40,7 @@ static bool parse_flag(struct invocation *in, int key)
 		     : key == OPTION_LOCAL ? &in->local
 		     : key == OPTION_UNDO  ? &in->undo
 		     : key == OPTION_NAMES ? &in->names
+		     : key == OPTION_PINS  ? &in->pins
 					   : NULL;
 
 	if (flag)
@@ -55,6 +69,10 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 		return 0;
 	case OPTION_COUNT:
 		in->count = parse_unsigned("--count", arg);
+		return 0;
+	case OPTION_COPIES:
+		in->copies = parse_copies(arg);
+		in->has_copies = true;
 		return 0;
 	case OPTION_NUMA:
 		in->numa_node = parse_node(arg);
@@ -98,6 +116,28 @@ int cache_read_name(struct invocation *in, const char *name, struct weft_cache_n
 		"reading the name; in a cluster that needs a majority of voters: see `weft status`");
 }
 
+/* Prefers the current value, but settles for this host's copy if the cluster does not answer soon. */
+static int resolve_locally(struct invocation *in, const char *name, struct weft_blob_id *id)
+{
+	uint64_t now_ns = weft_clock_now(weft_clock_real()), deadline_ns = MAX(cache_deadline(in), now_ns);
+	struct weft_cache_name value;
+	int rc = weft_cache_name_get(in->cache, name, now_ns + MIN((deadline_ns - now_ns) / 2, MAJORITY_WAIT_NS),
+				     &value);
+
+	if (rc == -WEFT_ETIMEDOUT || rc == -WEFT_ESTALE || rc == -WEFT_EUNREACHABLE) {
+		if (cache_read_stale_name(in, name, deadline_ns, id) == 0) {
+			(void)command_error(
+				"no majority answers; using this host's copy of the name %s, which may be out of date",
+				name);
+			return 0;
+		}
+		rc = cache_read_name(in, name, &value);
+	}
+	if (rc == 0)
+		*id = value.id;
+	return rc;
+}
+
 int cache_resolve(struct invocation *in, const char *argument, struct weft_blob_id *id)
 {
 	struct weft_cache_name value;
@@ -105,6 +145,8 @@ int cache_resolve(struct invocation *in, const char *argument, struct weft_blob_
 
 	if (weft_blob_id_parse(argument, id) == 0)
 		return 0;
+	if (in->local)
+		return resolve_locally(in, argument, id);
 	rc = cache_read_name(in, argument, &value);
 	if (rc == 0)
 		*id = value.id;
@@ -174,6 +216,7 @@ static int invoke(const struct subcommand *subcommand, int argc, char **argv)
 		status = cluster_status(weft_cache_open(&opts, cache_deadline(&in), &in.cache));
 	if (status == 0)
 		status = subcommand->run(&in);
+	weft_control_close(&in.control);
 	weft_cache_close(&in.cache);
 	return status;
 }

@@ -9,6 +9,7 @@
 #include "common/progress.h"
 
 #include <limits.h>
+#include <weft/cache_cluster.h>
 #include <weft/cache_directory.h>
 
 enum {
@@ -24,6 +25,8 @@ enum {
 	OPTION_TO,
 	OPTION_BUDGET,
 	OPTION_SHARE,
+	OPTION_COPIES,
+	OPTION_PINS,
 };
 
 /* clang-format off */
@@ -44,9 +47,11 @@ struct invocation {
 	const char *name, *output, *members;
 	uint64_t if_version, count, budget_bytes, share_bytes;
 	int numa_node;
-	bool shared, pin, local, undo, names;
+	bool shared, pin, local, undo, names, pins, has_copies;
+	uint32_t copies;
 	uint64_t deadline_ns; /* for transferring data */
 	struct weft_cache *cache;
+	struct weft_control *control; /* NULL until it is needed */
 	struct progress progress;
 	uint64_t progress_bytes;
 };
@@ -74,6 +79,13 @@ int cache_resolve(struct invocation *in, const char *argument, struct weft_blob_
 weft_cache_progress_fn cache_show_progress;
 void cache_end_progress(struct invocation *in);
 json_t *cache_name_json(const char *name, const struct weft_cache_name *value);
+
+/* Reads this host's copy of a name, which needs no majority. */
+int cache_read_stale_name(struct invocation *in, const char *name, uint64_t deadline_ns, struct weft_blob_id *id);
+/* Sets a cluster-wide pin to in->copies, or removes it. */
+int cache_pin_in_cluster(struct invocation *in, const char *argument);
+/* Returns an exit status. */
+int cache_list_pins(struct invocation *in);
 
 /* Opens the process's one output file. Gives a descriptor, or -1 and errno. */
 int cache_output_open(const char *path);

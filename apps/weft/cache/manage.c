@@ -64,12 +64,18 @@ static int pin_one(struct invocation *in, const char *argument)
 
 static int run_pin(struct invocation *in)
 {
-	return for_each_argument(in, pin_one);
+	if (in->undo && in->has_copies)
+		usage_error("--undo is for this host; end a cluster-wide pin with --copies 0");
+	return for_each_argument(in, in->has_copies ? cache_pin_in_cluster : pin_one);
 }
 
-static const struct argp_option pin_options[] = {{"undo", OPTION_UNDO, NULL, 0, "unpin them", 0}, CACHE_OPTIONS};
-const struct subcommand cache_pin = {pin_options, "ID|NAME...", "Protect blobs on this host from eviction.", 1, INT_MAX,
-				     false,       run_pin};
+static const struct argp_option pin_options[] = {{"undo", OPTION_UNDO, NULL, 0, "unpin them", 0},
+						 {"copies", OPTION_COPIES, "N", 0,
+						  "pin them cluster-wide, on this many hosts or 'all'; 0 ends that", 0},
+						 CACHE_OPTIONS};
+const struct subcommand cache_pin = {
+	pin_options, "ID|NAME...", "Protect blobs from eviction, on this host or cluster-wide.", 1, INT_MAX,
+	false,       run_pin};
 
 static void print_name(const struct invocation *in, const char *name, const struct weft_cache_name *value)
 {

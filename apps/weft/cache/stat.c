@@ -135,7 +135,7 @@ static void print_list(const json_t *array, bool has_names)
 	table_print(table, 0);
 }
 
-static int run_ls(struct invocation *in)
+static int list_blobs_or_names(struct invocation *in)
 {
 	json_t *array = json_array();
 	int rc = in->names ? weft_cache_list_names(in->cache, list_name, array, cache_deadline(in))
@@ -149,6 +149,14 @@ static int run_ls(struct invocation *in)
 	return cluster_status(rc);
 }
 
+static int run_ls(struct invocation *in)
+{
+	if (in->pins && in->names)
+		usage_error("give --names or --pins, not both");
+	return in->pins ? cache_list_pins(in) : list_blobs_or_names(in);
+}
+
 static const struct argp_option ls_options[] = {{"names", OPTION_NAMES, NULL, 0, "list the names instead", 0},
+						{"pins", OPTION_PINS, NULL, 0, "list the cluster-wide pins instead", 0},
 						CACHE_OPTIONS};
 const struct subcommand cache_ls = {ls_options, NULL, "List the blobs on this host.", 0, 0, false, run_ls};

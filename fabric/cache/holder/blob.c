@@ -58,7 +58,7 @@ struct cache_blob *weft__blob_find_readable(struct weft_cache_holder *holder, co
 
 static bool is_pinning(const struct cache_owner *owner)
 {
-	return owner->pinned || owner->directory_pins;
+	return owner->pinned || owner->indirect_pins;
 }
 
 /* Charges an owner who pins it, else the oldest owner. A slab stays with the user who filled it. */
@@ -95,7 +95,7 @@ static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 	owner->shared |= wanted.shared;
 	owner->is_part &= wanted.is_part;
 	owner->pinned |= wanted.pinned;
-	owner->directory_pins += wanted.directory_pins;
+	owner->indirect_pins += wanted.indirect_pins;
 	if (pins) {
 		owner->user->pinned_bytes += blob->size_bytes;
 		stats->pinned_bytes += blob->pins++ ? 0 : blob->size_bytes;
@@ -118,9 +118,9 @@ int weft__blob_own(struct cache_blob *blob, struct cache_owner wanted)
 	return rc;
 }
 
-int weft__blob_pin_part(struct cache_blob *blob, struct cache_user *user)
+int weft__blob_pin_indirectly(struct cache_blob *blob, struct cache_user *user)
 {
-	return add_owner(blob, (struct cache_owner){.user = user, .is_part = true, .directory_pins = 1});
+	return add_owner(blob, (struct cache_owner){.user = user, .is_part = true, .indirect_pins = 1});
 }
 
 static void account_unpin(struct cache_blob *blob, const struct cache_owner *owner)
@@ -141,16 +141,16 @@ void weft__blob_unpin(struct cache_blob *blob, struct cache_owner *owner)
 	account_unpin(blob, owner);
 }
 
-void weft__blob_unpin_part(struct cache_blob *blob, struct cache_owner *owner)
+void weft__blob_unpin_indirectly(struct cache_blob *blob, struct cache_owner *owner)
 {
-	WEFT_ASSERT(owner && owner->directory_pins);
-	owner->directory_pins--;
+	WEFT_ASSERT(owner && owner->indirect_pins);
+	owner->indirect_pins--;
 	account_unpin(blob, owner);
 }
 
 void weft__blob_disown(struct cache_blob *blob, struct cache_owner *owner)
 {
-	WEFT_ASSERT(!owner->directory_pins);
+	WEFT_ASSERT(!owner->indirect_pins);
 	if (blob->owner_count == 1) {
 		weft__blob_remove(blob, false);
 		return;
@@ -245,8 +245,8 @@ void weft__blob_remove(struct cache_blob *blob, bool evicted)
 
 	for (unsigned int i = 0; i < blob->owner_count; i++) {
 		weft__blob_unpin(blob, &blob->owners[i]);
-		while (blob->owners[i].directory_pins) /* only while the holder closes */
-			weft__blob_unpin_part(blob, &blob->owners[i]);
+		while (blob->owners[i].indirect_pins) /* only while the holder closes */
+			weft__blob_unpin_indirectly(blob, &blob->owners[i]);
 	}
 	weft_list_remove(&blob->directory_link);
 	if (!weft_list_empty(&blob->holds))

@@ -43,7 +43,7 @@ static void unpin_first(struct weft_cache_holder *holder, const struct directory
 		struct cache_blob *part = find_part(holder, manifest, i, uid);
 
 		if (part) /* a closing holder removes blobs in any order */
-			weft__blob_unpin_part(part, weft__blob_owner(part, uid));
+			weft__blob_unpin_indirectly(part, weft__blob_owner(part, uid));
 	}
 }
 
@@ -57,7 +57,7 @@ int weft__parts_pin(const struct cache_blob *directory, struct cache_user *user)
 		return weft_set_error(WEFT_ENOENT, "some files of directory %s are not on this host; get it first",
 				      weft_blob_id_format(&directory->id, id));
 	for (uint32_t i = 0; i < manifest.part_count; i++) {
-		int rc = weft__blob_pin_part(find_part(holder, &manifest, i, user->uid), user);
+		int rc = weft__blob_pin_indirectly(find_part(holder, &manifest, i, user->uid), user);
 
 		if (rc < 0) {
 			unpin_first(holder, &manifest, i, user->uid);
@@ -105,7 +105,7 @@ void weft__parts_disown(const struct cache_blob *directory, uint32_t uid)
 		struct cache_blob *part = find_part(directory->file->holder, &manifest, i, uid);
 		struct cache_owner *owner = part ? weft__blob_owner(part, uid) : NULL;
 
-		if (owner && owner->is_part && !owner->directory_pins && part->marked_at != mark) {
+		if (owner && owner->is_part && !owner->indirect_pins && part->marked_at != mark) {
 			weft__slab_unshare(part->file);
 			weft__blob_disown(part, owner);
 		}

@@ -126,6 +126,43 @@ int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id
 	return 0;
 }
 
+bool weft__holder_has_whole(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	const struct cache_blob *blob = weft__blob_find(holder, id);
+
+	return blob && weft__blob_grantor(blob, uid) && weft__parts_are_present(blob, uid);
+}
+
+int weft__holder_keep(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	struct cache_blob *blob = weft__blob_find_readable(holder, id, uid);
+	struct cache_user *user = weft__holder_user(holder, uid);
+	int rc;
+
+	if (!blob)
+		return -WEFT_ENOENT;
+	rc = user ? weft__parts_pin(blob, user) : weft__holder_no_memory();
+	if (rc != 0)
+		return rc;
+	rc = weft__blob_pin_indirectly(blob, user);
+	if (rc < 0)
+		weft__parts_unpin(blob, uid);
+	else
+		weft__blob_owner(blob, uid)->cluster_pins++;
+	return rc;
+}
+
+void weft__holder_unkeep(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	struct cache_blob *blob = weft__blob_find(holder, id);
+	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
+
+	WEFT_ASSERT(owner && owner->cluster_pins);
+	owner->cluster_pins--;
+	weft__parts_unpin(blob, uid);
+	weft__blob_unpin_indirectly(blob, owner);
+}
+
 int weft__handle_pin(struct cache_request *request)
 {
 	return weft__holder_pin(request->holder, &request->header.id, request->client->user->uid,
@@ -143,8 +180,10 @@ int weft__handle_remove(struct cache_request *request)
 			       ? weft_set_error(WEFT_EACCES, "only a blob's owner may remove it")
 			       : -WEFT_ENOENT;
 	for (unsigned int i = 0; i < blob->owner_count; i++)
-		if ((!owner || owner == &blob->owners[i]) && blob->owners[i].directory_pins)
-			return weft_set_error(WEFT_EBUSY, "the blob is part of a pinned directory; unpin that first");
+		if ((!owner || owner == &blob->owners[i]) && blob->owners[i].indirect_pins)
+			return weft_set_error(
+				WEFT_EBUSY,
+				"the blob is part of a pinned directory, or pinned cluster-wide; unpin that first");
 	for (unsigned int i = 0; i < blob->owner_count; i++) {
 		if (owner && owner != &blob->owners[i])
 			continue;

@@ -56,8 +56,9 @@ struct cache_file {
 struct cache_owner {
 	struct cache_user *user;
 	bool shared, pinned;
-	bool is_part;                /* owned only for directories that list it */
-	unsigned int directory_pins; /* by this user's pinned directories */
+	bool is_part;               /* owned only for directories that list it */
+	unsigned int indirect_pins; /* by this user's pinned directories and cluster-wide pins */
+	unsigned int cluster_pins;  /* of the blob itself; they count above too */
 };
 
 struct cache_blob {
@@ -282,8 +283,8 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 /* Adds an owner, or adds to an owner's flags. */
 int weft__blob_own(struct cache_blob *blob, struct cache_owner owner);
 void weft__blob_unpin(struct cache_blob *blob, struct cache_owner *owner);
-int weft__blob_pin_part(struct cache_blob *blob, struct cache_user *user);
-void weft__blob_unpin_part(struct cache_blob *blob, struct cache_owner *owner);
+int weft__blob_pin_indirectly(struct cache_blob *blob, struct cache_user *user);
+void weft__blob_unpin_indirectly(struct cache_blob *blob, struct cache_owner *owner);
 /* The blob goes with its last owner. */
 void weft__blob_disown(struct cache_blob *blob, struct cache_owner *owner);
 void weft__blob_move(struct cache_blob *blob, struct cache_file *file, uint64_t offset);

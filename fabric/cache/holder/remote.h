@@ -79,11 +79,18 @@ void weft__holder_release(struct cache_ref *ref);
 /* As weft_cache_pin by that user. */
 int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned);
 
+/* Whether uid may read the blob and, if it is a directory, all its parts. */
+bool weft__holder_has_whole(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+/* Pins it until a matching unkeep, whatever clients unpin or remove. -WEFT_ENOENT, -WEFT_EQUOTA, -WEFT_ENOMEM. */
+int weft__holder_keep(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+void weft__holder_unkeep(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+
 struct cache_ownership {
 	struct weft_blob_id id;
 	uint32_t uid;
 	bool is_pinned; /* itself, not as a part of a directory */
 	bool is_directory;
+	bool is_kept; /* for a cluster-wide pin */
 };
 
 typedef void cache_owner_fn(const struct cache_ownership *owned, void *user);

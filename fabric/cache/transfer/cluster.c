@@ -175,6 +175,10 @@ static void on_overlay_message(const struct weft_overlay_message *received, void
 
 	if (!weft__transfer_decode(received->data, received->len_bytes, &message) || message.type > TRANSFER_REPORT)
 		count_malformed(cluster);
+	else if (message.type == TRANSFER_QUERY && message.flags & TRANSFER_KEPT)
+		weft__pins_on_query(cluster, received->origin, &message);
+	else if (message.type == TRANSFER_SEARCHED && message.flags & TRANSFER_KEPT)
+		weft__pins_on_answer(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_QUERY)
 		weft__search_on_query(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_PUSH)
@@ -298,6 +302,7 @@ int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, 
 	weft_list_init(&cluster->absences);
 	weft_list_init(&cluster->retrievals);
 	weft_list_init(&cluster->pushes);
+	weft_list_init(&cluster->pins);
 	weft_list_init(&cluster->arrivals);
 	weft_list_init(&cluster->queued);
 	weft_list_init(&cluster->sending);
@@ -325,6 +330,8 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 	weft__serve_close(cluster);
 	weft__receive_close(cluster);
 	weft__cache_broadcast_close(cluster);
+	weft__pins_close(cluster);
+	weft__audit_close(cluster);
 	weft__retrieval_abort_all(cluster);
 	weft__fetch_close(cluster);
 	weft__search_close(cluster);

@@ -49,7 +49,7 @@ static void select_blob(const struct cache_ownership *owned, void *user)
 	const struct blob_selection *selection = user;
 	struct cache_hand_over *hand_over = selection->hand_over;
 
-	if (owned->is_pinned ||
+	if (owned->is_pinned || owned->is_kept ||
 	    bsearch(&owned->id, selection->named, selection->named_count, sizeof owned->id, compare_ids))
 		hand_over->blobs[hand_over->count++] = *owned;
 }

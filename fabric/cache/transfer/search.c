@@ -97,6 +97,8 @@ static bool has_blob(struct weft_cache_cluster *cluster, const struct weft__tran
 {
 	struct cache_ref *ref;
 
+	if (cluster->holder && query->flags & TRANSFER_DIRECTORY)
+		return weft__holder_has_whole(cluster->holder, &query->id, query->uid);
 	if (!cluster->holder || weft__holder_acquire(cluster->holder, &query->id, query->uid, &ref) < 0)
 		return false;
 	weft__holder_release(ref);
@@ -178,8 +180,10 @@ void weft__search_step(struct weft_cache_cluster *cluster)
 									     .number = search->reached});
 		else
 			weft__fetch_searched(cluster, &search->id, search->tag, search->reached);
-		if (!search->parent)
+		if (!search->parent) {
 			weft__hand_over_searched(cluster, search->tag, 0);
+			weft__audit_searched(cluster, search->tag, search->holder_count, search->reached);
+		}
 		drop(cluster, search);
 	}
 }

@@ -32,7 +32,8 @@ struct weft_cache_cluster {
 	struct weft_timer tick; /* runs only while one of the lists below has entries */
 
 	struct weft_list peers, searches, fetches, broadcasts;
-	struct weft_list absences, retrievals, pushes;
+	struct weft_list absences, retrievals, pushes, pins;
+	struct cache_audit *audit;        /* NULL without names to check */
 	struct weft_list arrivals;        /* pieces that are being received */
 	struct weft_list queued, sending; /* other members' requests */
 	unsigned int search_count, fetch_count, queued_count, sending_count;
@@ -152,6 +153,22 @@ void weft__cache_broadcast_on_report(struct weft_cache_cluster *cluster, uint64_
 void weft__cache_broadcast_member_restarted(struct weft_cache_cluster *cluster, uint64_t member);
 void weft__cache_broadcast_step(struct weft_cache_cluster *cluster);
 void weft__cache_broadcast_close(struct weft_cache_cluster *cluster);
+
+/* ---- pins.c ---- */
+
+/* What problems call it. */
+void weft__pins_subject(const struct weft_cache_cluster_pin *pin, char subject[WEFT_CACHE_NAME_MAX + 1]);
+void weft__pins_on_query(struct weft_cache_cluster *cluster, uint64_t from, const struct weft__transfer_message *query);
+void weft__pins_on_answer(struct weft_cache_cluster *cluster, uint64_t from,
+			  const struct weft__transfer_message *answer);
+void weft__pins_close(struct weft_cache_cluster *cluster);
+
+/* ---- audit.c ---- */
+
+/* Takes the pins that have 0 copies. -WEFT_ENOMEM. */
+int weft__audit_set(struct weft_cache_cluster *cluster, const struct weft_cache_cluster_pin *pins, size_t count);
+void weft__audit_searched(struct weft_cache_cluster *cluster, uint64_t tag, bool is_found, uint32_t reached);
+void weft__audit_close(struct weft_cache_cluster *cluster);
 
 /* ---- hand_over.c ---- */
 

@@ -148,7 +148,7 @@ WEFT_API int weft_cache_pin(struct weft_cache *cache, const struct weft_blob_id 
 /*
  * Withdraws this user's put and pin of a blob on this host; root and the holder's user withdraw everybody's if they have none.
  * The memory is freed when no owner and no reference is left. -WEFT_ENOENT, -WEFT_EACCES, -WEFT_EBUSY (it is part of a
- * pinned directory). Thread: any.
+ * pinned directory, or pinned cluster-wide). Thread: any.
  */
 WEFT_API int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns);
 

@@ -29,6 +29,30 @@ WEFT_API int weft_cache_cluster_open(struct weft_node *node, struct weft_worker 
  */
 WEFT_API void weft_cache_cluster_close(struct weft_cache_cluster **cluster);
 
+/* Where weftd keeps names and cluster-wide pins in the configuration; see docs/internals/cache-transfer.md. */
+#define WEFT_CACHE_NAMES_NAMESPACE "weft.cache"
+#define WEFT_CACHE_PINS_NAMESPACE "weft.cache.pins"
+
+#define WEFT_CACHE_COPIES_MAX 64
+#define WEFT_CACHE_ALL_HOSTS UINT32_MAX
+
+struct weft_cache_cluster_pin {
+	char label[WEFT_CACHE_NAME_MAX + 1]; /* identifies the pin while its blob changes, and names it in problems */
+	uint64_t alias;                      /* unless 0, problems show "#" and this number instead of the label */
+	struct weft_blob_id id;
+	uint32_t uid; /* who must be able to read the blob, and whose share it counts against */
+	/* Up to WEFT_CACHE_COPIES_MAX, or WEFT_CACHE_ALL_HOSTS. 0: none is kept, but it is a problem if no host has the blob */
+	uint32_t copies;
+};
+
+/*
+ * Replaces the cluster-wide pins. This member then fetches, pins and unpins its share of the copies, and raises problems
+ * (weft/problem.h) for missing ones. Give all members the same pins, but those with 0 copies to only one. Copies. -WEFT_EINVAL,
+ * -WEFT_ENOMEM (some are not applied). Thread: the worker's owner.
+ */
+WEFT_API int weft_cache_cluster_set_pins(struct weft_cache_cluster *cluster, const struct weft_cache_cluster_pin *pins,
+					 size_t count);
+
 /* Refuses broadcasts and hand-overs of other members from now on. Returns whether it has any blob. Thread: the worker's owner. */
 WEFT_API bool weft_cache_cluster_drain(struct weft_cache_cluster *cluster);
 /*

@@ -2,6 +2,7 @@
 /*
  * The holder of this host's cache, and its transfers between hosts.
  */
+#include "cache_pins.h"
 #include "service.h"
 
 #include <stdlib.h>
@@ -66,9 +67,16 @@ static int cache_open(struct weftd_service *service)
 static int cache_attach(struct weftd_service *service)
 {
 	struct daemon_cache *cache = service->state;
+	int rc = weft_cache_cluster_open(cache->node, cache->worker, WEFT_MEMBERS_WORKER, service->context->mesh,
+					 cache->holder, &cache->cluster);
 
-	return weft_cache_cluster_open(cache->node, cache->worker, WEFT_MEMBERS_WORKER, service->context->mesh,
-				       cache->holder, &cache->cluster);
+	cache_pins_attach(cache->worker, cache->cluster);
+	return rc;
+}
+
+static void cache_update(struct weftd_service *service)
+{
+	cache_pins_follow(service->context->member, service->context->setup->member.authorize);
 }
 
 static bool cache_hand_over(struct weftd_service *service)
@@ -94,6 +102,7 @@ static void cache_detach(struct weftd_service *service)
 {
 	struct daemon_cache *cache = service->state;
 
+	cache_pins_attach(cache->worker, NULL);
 	weft_cache_cluster_close(&cache->cluster);
 }
 
@@ -110,6 +119,7 @@ const struct service_ops cache_service = {
 	.open = cache_open,
 	.attach = cache_attach,
 	.attach_failure = {"cache", "no transfers between hosts", "cache transfers"},
+	.update = cache_update,
 	.hand_over = cache_hand_over,
 	.detach = cache_detach,
 	.close = cache_close,

@@ -1,0 +1,188 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cache_pins.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <weft/config.h>
+#include <weft/problem.h>
+
+#define PINS_MAX 1024
+#define NAMES_MAX 4096
+#define KEY_BYTES 2048 /* holds any key, or the search would not advance */
+#define VALUE_BYTES 256
+#define SCAN_INTERVAL_NS UINT64_C(1000000000)
+
+struct pin_list {
+	struct weft_cache_cluster_pin *items; /* padding and the rest of each label are zero, for comparing */
+	size_t count, capacity;
+	bool is_incomplete, hides_names;
+};
+
+static struct {
+	pthread_mutex_t lock;
+	struct pin_list list; /* only the runner changes it */
+	bool is_known;
+	struct weft_worker *worker;
+	struct weft_cache_cluster *cluster;
+} shared = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+/* ---- on the overlay's thread ---- */
+
+static void apply(struct weft_work_item *item, unsigned int events)
+{
+	int rc = 0;
+
+	(void)item, (void)events;
+	pthread_mutex_lock(&shared.lock);
+	if (shared.is_known)
+		rc = weft_cache_cluster_set_pins(shared.cluster, shared.list.items, shared.list.count);
+	pthread_mutex_unlock(&shared.lock);
+	if (rc < 0)
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "cache", "pins", WEFT_NEVER, "are not all applied: %s",
+				   weft_last_error());
+	else
+		weft_problem_clear("cache", "pins");
+}
+
+static struct weft_work_item change = {.run = apply};
+
+void cache_pins_attach(struct weft_worker *worker, struct weft_cache_cluster *cluster)
+{
+	pthread_mutex_lock(&shared.lock);
+	weft_work_cancel(worker, &change);
+	shared.worker = worker;
+	shared.cluster = cluster;
+	if (cluster)
+		weft_work_post(worker, &change, 1);
+	pthread_mutex_unlock(&shared.lock);
+}
+
+/* ---- on the runner ---- */
+
+static bool read_number(const struct weft_value *map, const char *key, uint32_t *out)
+{
+	struct weft_value value = weft_value_find(map, key);
+
+	if (value.type != WEFT_VALUE_INTEGER || value.integer < 0 || value.integer > UINT32_MAX)
+		return false;
+	*out = (uint32_t)value.integer;
+	return true;
+}
+
+static bool read_name(const struct weft_member *member, const char *path, struct weft_cache_cluster_pin *pin)
+{
+	struct weft_config_entry entry;
+	char buffer[VALUE_BYTES];
+	struct weft_value id;
+
+	if (weft_member_config_get(member, WEFT_CACHE_NAMES_NAMESPACE, path, buffer, sizeof buffer, &entry) < 0)
+		return false;
+	pin->alias = pin->alias ?: entry.revision;
+	id = weft_value_find(&entry.value, "id");
+	return id.type == WEFT_VALUE_STRING && weft_blob_id_parse(id.string, &pin->id) == 0 &&
+	       read_number(&entry.value, "owner", &pin->uid);
+}
+
+/* A pin of a name that does not exist waits for that name. */
+static bool read_pin(const struct weft_member *member, const char *path, struct weft_cache_cluster_pin *pin)
+{
+	struct weft_config_entry entry;
+	char buffer[VALUE_BYTES];
+
+	if (weft_member_config_get(member, WEFT_CACHE_PINS_NAMESPACE, path, buffer, sizeof buffer, &entry) == 0) {
+		struct weft_value copies = weft_value_find(&entry.value, "copies");
+		bool is_all = copies.type == WEFT_VALUE_STRING && strcmp(copies.string, "all") == 0;
+
+		pin->copies = WEFT_CACHE_ALL_HOSTS;
+		pin->alias = entry.revision;
+		if (read_number(&entry.value, "owner", &pin->uid) &&
+		    (is_all || (read_number(&entry.value, "copies", &pin->copies) && pin->copies > 0 &&
+				pin->copies <= WEFT_CACHE_COPIES_MAX)))
+			return weft_blob_id_parse(path, &pin->id) == 0 || read_name(member, path, pin);
+	}
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "cache key", "value", WEFT_NEVER,
+			   "is not a valid pin: see `weft cache ls --pins`");
+	return false;
+}
+
+static struct weft_cache_cluster_pin *make_room(struct pin_list *list)
+{
+	if (list->count == list->capacity) {
+		struct weft_cache_cluster_pin *more = reallocarray(list->items, 2 * list->capacity + 16, sizeof *more);
+
+		list->is_incomplete |= !more;
+		if (!more)
+			return NULL;
+		list->items = more;
+		list->capacity = 2 * list->capacity + 16;
+	}
+	return memset(&list->items[list->count], 0, sizeof *list->items);
+}
+
+/* Returns false if there are more than max_count keys. */
+static bool scan(const struct weft_member *member, const char *prefix, size_t max_count,
+		 bool (*read)(const struct weft_member *, const char *, struct weft_cache_cluster_pin *),
+		 struct pin_list *list)
+{
+	char key[KEY_BYTES], after[KEY_BYTES] = "";
+	const char *path = key + strlen(prefix);
+
+	for (size_t i = 0; weft_member_config_next(member, prefix, after, key, sizeof key) == 0; i++) {
+		struct weft_cache_cluster_pin *pin = make_room(list);
+
+		if (i == max_count)
+			return false;
+		stpcpy(after, key);
+		if (!pin || strlen(path) > WEFT_CACHE_NAME_MAX || !read(member, path, pin))
+			continue;
+		for (size_t at = 0; path[at]; at++)
+			pin->label[at] = (char)(path[at] == '%' ? '/' : path[at]);
+		pin->alias = list->hides_names ? pin->alias : 0;
+		list->count++;
+	}
+	return true;
+}
+
+static void publish(struct pin_list *list)
+{
+	struct pin_list old = shared.list;
+
+	if (shared.is_known && old.hides_names == list->hides_names && old.count == list->count &&
+	    (!old.count || memcmp(old.items, list->items, old.count * sizeof *old.items) == 0))
+		return;
+	pthread_mutex_lock(&shared.lock);
+	shared.list = *list;
+	shared.is_known = true;
+	if (shared.cluster)
+		weft_work_post(shared.worker, &change, 1);
+	pthread_mutex_unlock(&shared.lock);
+	*list = old;
+}
+
+void cache_pins_follow(struct weft_member *member, bool hides_names)
+{
+	static uint64_t scanned_revision, scanned_term, next_scan_ns;
+	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
+	uint64_t revision = weft_member_changes(member, 0, NULL, NULL), term = weft_member_leader_term(member);
+	struct pin_list list = {.hides_names = hides_names};
+
+	/* Until it first serves, the member replays old states. */
+	if ((!shared.is_known && weft_member_phase(member) != WEFT_MEMBER_SERVING) || now_ns < next_scan_ns ||
+	    (shared.is_known && revision == scanned_revision && term == scanned_term &&
+	     hides_names == shared.list.hides_names))
+		return;
+	next_scan_ns = now_ns + SCAN_INTERVAL_NS;
+	weft_problem_clear("cache key", NULL);
+	if (!scan(member, WEFT_CACHE_PINS_NAMESPACE "/", PINS_MAX, read_pin, &list))
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache key", "count", WEFT_NEVER,
+				   "exceeds %d pins, and the rest are ignored", PINS_MAX);
+	if (term)
+		scan(member, WEFT_CACHE_NAMES_NAMESPACE "/", NAMES_MAX, read_name, &list);
+	if (!list.is_incomplete) {
+		publish(&list);
+		scanned_revision = revision;
+		scanned_term = term;
+	}
+	free(list.items);
+}
