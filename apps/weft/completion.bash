@@ -86,7 +86,7 @@ _weft_cache_options()
 	pin) echo "--undo --copies=" ;;
 	watch) echo "--count=" ;;
 	broadcast) echo "--to= --pin" ;;
-	serve) echo "--budget= --share=" ;;
+	serve) echo "--budget= --share= --dir=" ;;
 	esac
 	[[ $1 == serve ]] || echo "--timeout="
 	echo "--cluster= --member= --json --help"
@@ -216,6 +216,7 @@ _weft_value()
 	run--grace | run-g) words="1s 5s 1m" ;;
 	sim--[hsprdl]*) ;; # numbers
 	cache-pin--copies) words="all 2 3 0" ;;
+	cache-serve--dir) _weft_files -d "$word" ;;
 	cache-put--numa) words="0 interleave" ;;
 	cache-broadcast--to) words=$(_weft_nodes) ;;
 	cache-serve--budget | cache-serve--share) words="256M 1G 16G" ;;

@@ -320,6 +320,7 @@ static int fill_node(struct setup *setup)
 	    check_cores(setup->settings, SETTING_WORKER_CORES) < 0 ||
 	    check_directory(setup->settings, SETTING_DATA_DIR) < 0 ||
 	    check_directory(setup->settings, SETTING_EVENT_DIR) < 0 ||
+	    check_directory(setup->settings, SETTING_CACHE_DIR) < 0 ||
 	    check_directory(setup->settings, SETTING_RUNTIME_DIR) < 0 ||
 	    take_list(setup, SETTING_ALLOWED_UIDS, take_uid) < 0 ||
 	    take_list(setup, SETTING_REQUIRE, take_requirement) < 0)

@@ -37,6 +37,9 @@ discovery:
 # The shared binary cache may take half of the memory by default.
 # cache_budget: 16GiB
 
+# Without this, pinned blobs are lost when all their hosts restart at once.
+# cache_dir: /var/lib/weft/cache
+
 # Without this, the host's events are lost when weftd restarts.
 # event_dir: /var/lib/weft/events
 

@@ -59,6 +59,9 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 	case OPTION_NAME:
 		in->name = arg;
 		return 0;
+	case OPTION_DIR:
+		in->disk_dir = arg;
+		return 0;
 	case OPTION_TO:
 		if (!*arg) /* an unset shell variable must not mean all members */
 			usage_error("--to needs at least one member");

@@ -27,6 +27,7 @@ enum {
 	OPTION_SHARE,
 	OPTION_COPIES,
 	OPTION_PINS,
+	OPTION_DIR,
 };
 
 /* clang-format off */
@@ -44,7 +45,7 @@ struct invocation {
 	struct cluster cluster; /* only its options */
 	char **arguments;
 	int argument_count;
-	const char *name, *output, *members;
+	const char *name, *output, *members, *disk_dir;
 	uint64_t if_version, count, budget_bytes, share_bytes;
 	int numa_node;
 	bool shared, pin, local, undo, names, pins, has_copies;

@@ -40,6 +40,7 @@ static const struct {
 	COUNTER(put_copied_bytes),
 	COUNTER(repack_copied_bytes),
 	COUNTER(transfer_copied_bytes),
+	COUNTER(disk_bytes),
 };
 
 static json_t *blob_json(const struct weft_blob_info *info)

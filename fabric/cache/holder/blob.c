@@ -101,6 +101,8 @@ static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 		stats->pinned_bytes += blob->pins++ ? 0 : blob->size_bytes;
 	}
 	recharge(blob);
+	if (blob->pins)
+		weft__disk_changed(blob->file->holder);
 	return 0;
 }
 
@@ -125,6 +127,7 @@ int weft__blob_pin_indirectly(struct cache_blob *blob, struct cache_user *user)
 
 static void account_unpin(struct cache_blob *blob, const struct cache_owner *owner)
 {
+	weft__disk_changed(blob->file->holder);
 	if (is_pinning(owner))
 		return;
 	owner->user->pinned_bytes -= blob->size_bytes;
@@ -155,6 +158,8 @@ void weft__blob_disown(struct cache_blob *blob, struct cache_owner *owner)
 		weft__blob_remove(blob, false);
 		return;
 	}
+	if (blob->pins)
+		weft__disk_changed(blob->file->holder);
 	weft__blob_unpin(blob, owner);
 	memmove(owner, owner + 1, (size_t)(blob->owners + --blob->owner_count - owner) * sizeof *owner);
 	recharge(blob);

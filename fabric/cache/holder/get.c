@@ -70,6 +70,8 @@ int weft__handle_get(struct cache_request *request)
 
 	if (!blob && weft__offer_is_pending(request))
 		return -WEFT_EAGAIN;
+	if (is_missing && weft__holder_is_loading(holder, NULL, 0))
+		return -WEFT_EAGAIN;
 	if (is_missing && may_fetch && weft_timer_is_set(&holder->join_timer))
 		return -WEFT_EAGAIN;
 	holder->stats.misses += is_missing && !request->step;
@@ -102,7 +104,7 @@ int weft__handle_broadcast(struct cache_request *request)
 {
 	if (request->step)
 		return 0;
-	if (weft_timer_is_set(&request->holder->join_timer))
+	if (weft_timer_is_set(&request->holder->join_timer) || weft__holder_is_loading(request->holder, NULL, 0))
 		return -WEFT_EAGAIN;
 	if (!request->holder->remote)
 		return weft_set_error(WEFT_ENOTSUP,
@@ -165,6 +167,8 @@ void weft__holder_unkeep(struct weft_cache_holder *holder, const struct weft_blo
 
 int weft__handle_pin(struct cache_request *request)
 {
+	if (weft__holder_is_loading(request->holder, &request->header.id, request->client->user->uid))
+		return -WEFT_EAGAIN;
 	return weft__holder_pin(request->holder, &request->header.id, request->client->user->uid,
 				request->header.flags & CACHE_F_PIN);
 }
@@ -175,6 +179,8 @@ int weft__handle_remove(struct cache_request *request)
 	uint32_t uid = request->client->user->uid;
 	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
 
+	if (weft__holder_is_loading(request->holder, &request->header.id, uid))
+		return -WEFT_EAGAIN;
 	if (!owner && !(blob && weft__holder_is_admin(request->holder, uid)))
 		return weft__blob_find_readable(request->holder, &request->header.id, uid)
 			       ? weft_set_error(WEFT_EACCES, "only a blob's owner may remove it")

@@ -141,9 +141,9 @@ static int set_limits(struct weft_cache_holder *holder, const struct weft_cache_
 
 static int init_tables(struct weft_cache_holder *holder, const struct weft_cache_holder_opts *opts)
 {
-	struct weft_list *lists[] = {&holder->users,   &holder->clients,      &holder->tasks,
-				     &holder->orphans, &holder->offers,       &holder->watches,
-				     &holder->recalls, &holder->sparse_slabs, &holder->directories};
+	struct weft_list *lists[] = {&holder->users,       &holder->clients, &holder->tasks,   &holder->orphans,
+				     &holder->offers,      &holder->watches, &holder->recalls, &holder->sparse_slabs,
+				     &holder->directories, &holder->retained};
 	int rc = weft_random_system(&holder->blobs.key[0]);
 
 	if (rc == 0)
@@ -155,6 +155,7 @@ static int init_tables(struct weft_cache_holder *holder, const struct weft_cache
 	weft__s3fifo_init(&holder->fifo);
 	holder->wake.run = run_tasks;
 	weft_timer_init(&holder->recall_timer, weft__recalls_expire, holder);
+	weft_timer_init(&holder->retain_timer, weft__retained_release, holder);
 	holder->backend.size = sizeof holder->backend;
 	holder->backend_user = opts->names ? opts->names_user : holder;
 	if (rc == 0)
@@ -205,8 +206,12 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 	snprintf(holder->member, sizeof holder->member, "%s", opts.member ?: "");
 	holder->sampler = (struct weft_sampler){.sample = weft__holder_sample, .user = holder};
 	weft_worker_add_sampler(worker, &holder->sampler);
-	*out = holder;
-	return 0;
+	rc = opts.disk_dir ? weft__disk_open(holder, opts.disk_dir) : 0;
+	if (rc < 0)
+		weft_cache_holder_close(&holder);
+	else
+		*out = holder;
+	return rc;
 }
 
 static void remove_blobs(struct s3fifo_queue *queue)
@@ -227,10 +232,13 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	weft__listeners_close(holder);
 	WEFT_LIST_FOR_EACH(at, &holder->clients)
 		weft__connection_close(WEFT_CONTAINER_OF(at, struct cache_client, link));
+	weft__disk_stop(holder);
+	weft__retained_release(&holder->retain_timer, holder);
 	remove_blobs(&holder->fifo.small);
 	remove_blobs(&holder->fifo.main);
 	weft__background_fini(&holder->verifier); /* first: its completions submit to the other */
 	weft__background_fini(&holder->background);
+	weft__disk_close(holder);
 	WEFT_LIST_FOR_EACH(at, &holder->orphans) /* only the name backend has any left */
 		weft__cache_request_resume(WEFT_CONTAINER_OF(at, struct cache_request, client_link), 0);
 	WEFT_ASSERT(holder->stats.files == 0 && holder->stats.used_bytes == 0 && holder->stats.pinned_bytes == 0);

@@ -163,6 +163,10 @@ struct weft_cache_holder {
 	uint64_t name_version;
 	const struct cache_remote_ops *remote;
 	void *remote_user;
+	struct cache_disk *disk; /* NULL without a directory on disk */
+	struct weft_list retained;
+	struct weft_timer retain_timer;
+	bool knows_pins;
 };
 
 /* holder.c */
@@ -297,6 +301,19 @@ int weft__parts_pin(const struct cache_blob *directory, struct cache_user *user)
 void weft__parts_unpin(const struct cache_blob *directory, uint32_t uid);
 /* Withdraws uid from the parts that it has no other use for. */
 void weft__parts_disown(const struct cache_blob *directory, uint32_t uid);
+
+/* disk.c. The last three do nothing without a directory. */
+/* weft__disk_stop and weft__disk_close are due after an error too. */
+int weft__disk_open(struct weft_cache_holder *holder, const char *path);
+/* A pin, or an owner of a pinned blob, has changed. */
+void weft__disk_changed(struct weft_cache_holder *holder);
+/* Finishes saving, and ignores further changes. */
+void weft__disk_stop(struct weft_cache_holder *holder);
+/* After the holder's background threads have ended. */
+void weft__disk_close(struct weft_cache_holder *holder);
+
+/* retained.c */
+weft_timer_fn weft__retained_release;
 
 /* hold.c */
 int weft__hold_open(struct cache_client *client, uint64_t tag, struct cache_blob *blob);

@@ -85,6 +85,12 @@ bool weft__holder_has_whole(struct weft_cache_holder *holder, const struct weft_
 int weft__holder_keep(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 void weft__holder_unkeep(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 
+/* Takes over a keep, and ends it some seconds after the cluster-wide pins are known. */
+void weft__holder_retain(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+void weft__holder_pins_known(struct weft_cache_holder *holder, bool are_known);
+/* Whether it is loading its directory on disk, and that has this blob for uid. NULL stands for any blob. */
+bool weft__holder_is_loading(const struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+
 struct cache_ownership {
 	struct weft_blob_id id;
 	uint32_t uid;

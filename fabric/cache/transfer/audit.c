@@ -46,7 +46,8 @@ static void on_timer(struct weft_timer *timer, void *user)
 		audit->current = audit->names[audit->next++];
 		query.id = audit->current.id;
 		query.uid = audit->current.uid;
-		if (cluster->holder && weft__holder_has_whole(cluster->holder, &query.id, query.uid))
+		if (cluster->holder && (weft__holder_has_whole(cluster->holder, &query.id, query.uid) ||
+					weft__holder_is_loading(cluster->holder, &query.id, query.uid)))
 			weft_problem_clear(PROBLEM, audit->current.subject);
 		else
 			audit->tag = weft__search_start(cluster, &query);

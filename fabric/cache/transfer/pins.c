@@ -337,10 +337,22 @@ int weft_cache_cluster_set_pins(struct weft_cache_cluster *cluster, const struct
 		}
 	}
 	drop_all(&old);
+	if (cluster->holder)
+		weft__holder_pins_known(cluster->holder, true);
 	return rc;
 }
 
+/* The copies stay pinned, so that they also stay on disk. */
 void weft__pins_close(struct weft_cache_cluster *cluster)
 {
+	if (cluster->holder)
+		weft__holder_pins_known(cluster->holder, false);
+	WEFT_LIST_FOR_EACH(at, &cluster->pins) {
+		struct cluster_pin *pin = PIN_OF(at);
+
+		if (pin->kept.exists)
+			weft__holder_retain(cluster->holder, &pin->kept.id, pin->kept.uid);
+		pin->kept.exists = false;
+	}
 	drop_all(&cluster->pins);
 }

@@ -73,6 +73,8 @@ static int advance_waiter(struct cache_retrieval *retrieval, struct fetch_waiter
 	if (waiter->fetch)
 		return -WEFT_EAGAIN;
 	rc = weft__holder_acquire(retrieval->cluster->holder, &waiter->id, retrieval->uid, waiter->result);
+	if (rc == -WEFT_ENOENT && weft__holder_is_loading(retrieval->cluster->holder, &waiter->id, retrieval->uid))
+		return -WEFT_EAGAIN;
 	if (rc == -WEFT_ENOENT && !waiter->has_fetched)
 		return start_fetch(retrieval, waiter);
 	if (rc == 0) {

@@ -97,6 +97,8 @@ static bool has_blob(struct weft_cache_cluster *cluster, const struct weft__tran
 {
 	struct cache_ref *ref;
 
+	if (cluster->holder && weft__holder_is_loading(cluster->holder, &query->id, query->uid))
+		return true;
 	if (cluster->holder && query->flags & TRANSFER_DIRECTORY)
 		return weft__holder_has_whole(cluster->holder, &query->id, query->uid);
 	if (!cluster->holder || weft__holder_acquire(cluster->holder, &query->id, query->uid, &ref) < 0)

@@ -159,6 +159,8 @@ static int serve(struct weft_cache_cluster *cluster, struct piece_request *reque
 	if (!request->blob &&
 	    (rc = weft__holder_acquire(cluster->holder, &request->id, request->uid, &request->blob)) < 0) {
 		request->blob = NULL;
+		if (weft__holder_is_loading(cluster->holder, &request->id, request->uid))
+			return -WEFT_EAGAIN;
 		return now_ns < request->expected_until_ns ? -WEFT_EAGAIN : rc;
 	}
 	return has_room(cluster, request->member) ? send_piece(request, request->blob) : -WEFT_EAGAIN;

@@ -242,6 +242,7 @@ struct weft_cache_stats {
 	uint64_t put_copied_bytes;      /* copied by puts, once for each copy */
 	uint64_t repack_copied_bytes;   /* copied out of slabs */
 	uint64_t transfer_copied_bytes; /* copied while fetching and serving chunks */
+	uint64_t disk_bytes;            /* of pinned blobs that are safe on disk */
 };
 
 /* Writes size bytes of counters. Thread: any. */

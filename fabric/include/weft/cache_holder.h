@@ -50,18 +50,21 @@ struct weft_cache_holder_opts {
 	uint64_t join_timeout_ns;
 	weft_authorize_fn *authorize; /* asked for each use of a name; default: all are allowed */
 	void *authorize_user;         /* kept */
+	const char *disk_dir; /* keeps pinned blobs through a restart, and is created if necessary; default: none */
 };
 
 /* Fills in the defaults. Thread: any. */
 WEFT_API void weft_cache_holder_opts_init(struct weft_cache_holder_opts *opts, size_t size);
 /*
  * Starts to serve; opts may be NULL. Copies opts, keeps worker. Gives. -WEFT_EADDRINUSE (such a holder runs already),
- * -WEFT_EINVAL (also for a budget above the memory limit), -WEFT_ENOMEM. Thread: the worker's owner.
+ * -WEFT_EINVAL (also for a budget above the memory limit), -WEFT_EIO (disk_dir cannot be used), -WEFT_ENOMEM.
+ * Thread: the worker's owner.
  */
 WEFT_API int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_holder_opts *opts,
 				    struct weft_cache_holder **out);
 /*
  * Disconnects the clients, whose mappings stay valid, and sets *holder to NULL. Name calls that are not done become invalid.
+ * Waits until all pinned blobs are in disk_dir.
  * Thread: the worker's owner, outside the holder's callbacks.
  */
 WEFT_API void weft_cache_holder_close(struct weft_cache_holder **holder);

@@ -54,12 +54,17 @@ static int cache_open(struct weftd_service *service)
 		opts.join_timeout_ns = JOIN_TIMEOUT_NS;
 	opts.authorize = setup->member.authorize;
 	opts.authorize_user = setup->member.authorize_user;
+	opts.disk_dir = of[SETTING_CACHE_DIR].text;
 	opts.names = &cache_names_backend;
 	opts.names_user = cache->names;
 	rc = weft_cache_holder_open(worker, &opts, &cache->holder);
 	if (rc < 0) {
 		cache_names_close(&cache->names);
-		return settings_blame(setup->settings, rc == -WEFT_EINVAL ? SETTING_CACHE_BUDGET : SETTING_CACHE, rc);
+		return settings_blame(setup->settings,
+				      rc == -WEFT_EINVAL                 ? SETTING_CACHE_BUDGET
+				      : rc == -WEFT_EIO && opts.disk_dir ? SETTING_CACHE_DIR
+									 : SETTING_CACHE,
+				      rc);
 	}
 	return 0;
 }

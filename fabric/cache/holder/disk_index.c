@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "holder/disk_index.h"
+
+#include <stdlib.h>
+
+#define HEADING "weft cache index "
+#define VERSION "1\n"
+#define END "end\n"
+#define LINE_BYTES 96
+#define FLAGS_AT WEFT_BLOB_ID_TEXT_BYTES
+#define UID_AT (FLAGS_AT + 5)
+
+static char *format_entry(const struct disk_entry *entry, char line[LINE_BYTES])
+{
+	char id[WEFT_BLOB_ID_TEXT_BYTES];
+
+	snprintf(line, LINE_BYTES, "%s %c%c%c%c %u\n", weft_blob_id_format(&entry->id, id),
+		 entry->is_shared ? 's' : '-', entry->is_pinned ? 'p' : '-', entry->is_kept ? 'c' : '-',
+		 entry->is_part ? 'd' : '-', entry->uid);
+	return line;
+}
+
+/* Accepts only what format_entry writes. */
+static bool parse_entry(const char *line, struct disk_entry *entry)
+{
+	char id[WEFT_BLOB_ID_TEXT_BYTES], again[LINE_BYTES];
+
+	if (strlen(line) <= UID_AT)
+		return false;
+	*entry = (struct disk_entry){.uid = (uint32_t)strtoul(line + UID_AT, NULL, 10),
+				     .is_shared = line[FLAGS_AT] == 's',
+				     .is_pinned = line[FLAGS_AT + 1] == 'p',
+				     .is_kept = line[FLAGS_AT + 2] == 'c',
+				     .is_part = line[FLAGS_AT + 3] == 'd'};
+	memcpy(id, line, sizeof id - 1);
+	id[sizeof id - 1] = '\0';
+	return weft_blob_id_parse(id, &entry->id) == 0 && strcmp(format_entry(entry, again), line) == 0;
+}
+
+static int read_entries(FILE *file, struct disk_entry **entries, size_t *count)
+{
+	char line[LINE_BYTES];
+
+	for (size_t capacity = 0; fgets(line, sizeof line, file); ++*count) {
+		if (strcmp(line, END) == 0 && fgetc(file) == EOF)
+			return 0;
+		if (*count == capacity) {
+			struct disk_entry *more = reallocarray(*entries, capacity = 2 * capacity + 64, sizeof *more);
+
+			if (!more)
+				return weft_set_error(WEFT_ENOMEM, "no memory to read it");
+			*entries = more;
+		}
+		if (!parse_entry(line, &(*entries)[*count]))
+			return weft_set_error(WEFT_EPROTO, "line %zu is malformed", *count + 2);
+	}
+	return weft_set_error(WEFT_EPROTO, "it is truncated");
+}
+
+int weft__disk_index_read(FILE *file, struct disk_entry **entries, size_t *count)
+{
+	struct disk_entry *found = NULL;
+	size_t found_count = 0;
+	char line[LINE_BYTES];
+	int rc;
+
+	if (!fgets(line, sizeof line, file) || strncmp(line, HEADING, strlen(HEADING)) != 0)
+		return weft_set_error(WEFT_EPROTO, "it is not an index of weft's cache");
+	if (strcmp(line, HEADING VERSION) != 0)
+		return weft_set_error(WEFT_EVERSION, "it has another format than version 1");
+	rc = read_entries(file, &found, &found_count);
+	if (rc < 0) {
+		free(found);
+		return rc;
+	}
+	*entries = found;
+	*count = found_count;
+	return 0;
+}
+
+void weft__disk_index_write(FILE *file, const struct disk_entry *entries, size_t count)
+{
+	char line[LINE_BYTES];
+
+	(void)fputs(HEADING VERSION, file);
+	for (size_t i = 0; i < count; i++)
+		(void)fputs(format_entry(&entries[i], line), file);
+	(void)fputs(END, file);
+}

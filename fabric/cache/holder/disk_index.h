@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The index of the cache's directory on disk. docs/guide/cache.md has the format.
+ */
+#ifndef CACHE_HOLDER_DISK_INDEX_H
+#define CACHE_HOLDER_DISK_INDEX_H
+
+#include "common/id.h"
+
+#include <stdio.h>
+
+/* One owner of one blob. */
+struct disk_entry {
+	struct weft_blob_id id;
+	uint32_t uid;
+	bool is_shared, is_pinned;
+	bool is_kept; /* for a cluster-wide pin */
+	bool is_part; /* as in cache_owner */
+};
+
+/* Gives entries, for free(). -WEFT_EVERSION, -WEFT_EPROTO, -WEFT_ENOMEM. */
+int weft__disk_index_read(FILE *file, struct disk_entry **entries, size_t *count);
+/* The caller checks the stream for errors. */
+void weft__disk_index_write(FILE *file, const struct disk_entry *entries, size_t count);
+
+#endif
