@@ -8,6 +8,7 @@ import warnings
 
 import pytest
 
+from faults.cache import Cache
 from faults.nemesis import Nemesis, schedule
 from faults.workloads import WORKLOADS, Lock, Singleton, settled
 
@@ -33,8 +34,9 @@ def test_guarantees_hold_under_faults(cluster, program, kept_logs, seconds):
     if Singleton not in WORKLOADS:
         warnings.warn("the singleton workload is left out: it needs root")
     client = program("history_client")
-    cluster.up(5, mirrors=2, security="tls")
-    workloads = [kind(cluster, client) for kind in WORKLOADS]
+    cluster.up(5, mirrors=2, security="tls",
+               host_options={f"h{number}": ("--cache-dir", f"h{number}-cache") for number in range(1, 6)})
+    workloads = [kind(cluster, client) for kind in (*WORKLOADS, Cache)]
     for workload in workloads:
         workload.start()
     assert not await_progress(workloads)
