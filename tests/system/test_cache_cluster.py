@@ -75,6 +75,24 @@ def test_many_gets_cause_one_fetch_from_several_sources(cluster, scratch):
     assert all(counter(source, "served_bytes") > 0 for source in sources)
 
 
+@pytest.mark.full
+def test_only_the_changed_chunks_of_a_new_version_are_sent(cluster, scratch):
+    source, target = cluster.up(2, *PATIENT, voters=1)
+    path = random_file(scratch, 10 * MIB + 5)
+    assert_gets(target, put(source, path), path)
+    for offset, command in (3 * MIB, "get"), (10 * MIB + 5, "broadcast"):
+        before = counter(target, "transfer_copied_bytes")
+        with open(path, "r+b") as file:
+            file.seek(offset)
+            file.write(os.urandom(100))
+        blob = put(source, path)
+        if command == "broadcast":
+            cache(source, command, blob)
+        assert_gets(target, blob, path)
+        assert counter(target, "transfer_copied_bytes") - before == (MIB if command == "get" else 105)
+    assert counter(target, "reused_bytes") == 19 * MIB + 5
+
+
 def test_a_search_passes_through_members_without_the_blob_or_a_cache(cluster, scratch):
     first, _, _, last = cluster.up(4, *PATIENT, "--topology", "static:h1+h2,h2+h3,h3+h4", voters=1,
                                    host_options={"h2": ("--cache", "off"), "h4": ("--cache-budget", "8MiB")})

@@ -41,6 +41,7 @@ static const struct {
 	COUNTER(repack_copied_bytes),
 	COUNTER(transfer_copied_bytes),
 	COUNTER(disk_bytes),
+	COUNTER(reused_bytes),
 };
 
 static json_t *blob_json(const struct weft_blob_info *info)

@@ -225,6 +225,7 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 	blob->is_directory = weft__directory_parse(file->data + offset, size_bytes, &manifest) == 0;
 	weft_list_init(&blob->holds);
 	weft_list_init(&blob->directory_link);
+	weft_list_init(&blob->base_link);
 	enter_file(blob, file, offset);
 	rc = weft__blob_own(blob, owner);
 	if (rc < 0) {
@@ -238,6 +239,8 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 	weft__s3fifo_insert(&holder->fifo, &blob->entry);
 	if (blob->is_directory)
 		weft_list_push_back(&holder->directories, &blob->directory_link);
+	if (size_bytes >= CACHE_BASE_MIN_BYTES)
+		weft_list_push_back(&holder->bases, &blob->base_link);
 	announce(holder, blob, true);
 	*out = blob;
 	return 0;
@@ -254,6 +257,7 @@ void weft__blob_remove(struct cache_blob *blob, bool evicted)
 			weft__blob_unpin_indirectly(blob, &blob->owners[i]);
 	}
 	weft_list_remove(&blob->directory_link);
+	weft_list_remove(&blob->base_link);
 	if (!weft_list_empty(&blob->holds))
 		holder->stats.mapped_bytes -= blob->size_bytes;
 	WEFT_LIST_FOR_EACH(at, &blob->holds) {

@@ -141,9 +141,9 @@ static int set_limits(struct weft_cache_holder *holder, const struct weft_cache_
 
 static int init_tables(struct weft_cache_holder *holder, const struct weft_cache_holder_opts *opts)
 {
-	struct weft_list *lists[] = {&holder->users,       &holder->clients, &holder->tasks,   &holder->orphans,
-				     &holder->offers,      &holder->watches, &holder->recalls, &holder->sparse_slabs,
-				     &holder->directories, &holder->retained};
+	struct weft_list *lists[] = {&holder->users,       &holder->clients,  &holder->tasks,   &holder->orphans,
+				     &holder->offers,      &holder->watches,  &holder->recalls, &holder->sparse_slabs,
+				     &holder->directories, &holder->retained, &holder->bases};
 	int rc = weft_random_system(&holder->blobs.key[0]);
 
 	if (rc == 0)

@@ -19,6 +19,7 @@
 #include <weft_internal/metrics.h>
 
 #define CACHE_SLAB_BYTES ((size_t)1 << 20)
+#define CACHE_BASE_MIN_BYTES (4 * WEFT_BLOB_CHUNK_BYTES) /* smaller blobs share no chunks with other versions */
 
 struct cache_user {
 	struct weft_list link;
@@ -73,7 +74,7 @@ struct cache_blob {
 	unsigned int owner_count;
 	unsigned int pins; /* owners who pin it, or a directory that lists it */
 	bool is_directory;
-	struct weft_list directory_link;
+	struct weft_list directory_link, base_link;
 	uint64_t marked_at; /* directory.c */
 };
 
@@ -148,7 +149,7 @@ struct weft_cache_holder {
 	struct weft_metric *metrics[sizeof(struct weft__cache_metrics) / sizeof(uint64_t)];
 	char member[65]; /* their label */
 	uint64_t clock, files_max, blobs_max, clients_max;
-	struct weft_list users, clients, tasks, orphans, offers, watches, recalls, sparse_slabs, directories;
+	struct weft_list users, clients, tasks, orphans, offers, watches, recalls, sparse_slabs, directories, bases;
 	struct weft_work_item wake;
 	struct weft_timer recall_timer, listen_timer;
 	struct weft_timer join_timer; /* set while requests for other hosts wait */

@@ -20,7 +20,7 @@ struct partial_chunk {
 struct cache_partial {
 	struct cache_task task;
 	struct weft_cache_holder *holder;
-	struct cache_ref ref, *complete;
+	struct cache_ref ref, *complete, *base;
 	struct cache_digest *digests; /* the file's, once there is one */
 	const struct cache_partial_ops *ops;
 	void *user;
@@ -35,6 +35,8 @@ static void unref(struct cache_partial *partial)
 {
 	if (--partial->refs > 0)
 		return;
+	if (partial->base)
+		weft__holder_release(partial->base);
 	if (partial->file)
 		weft__file_unref(partial->file);
 	else
@@ -194,15 +196,61 @@ bool weft__partial_has(const struct cache_partial *partial, uint64_t index)
 	return is_in_state(partial, index, CHUNK_VALID);
 }
 
+static uint64_t count_common(const struct cache_partial *partial, const struct cache_blob *blob)
+{
+	uint64_t count = cache_chunk_count(MIN(partial->ref.size_bytes, blob->size_bytes));
+	uint64_t common = 0;
+
+	for (uint64_t i = 0; i < count; i++)
+		common += memcmp(&partial->digests[i], &blob->file->digests[i], sizeof *partial->digests) == 0;
+	return common;
+}
+
+void weft__partial_find_base(struct cache_partial *partial, uint32_t uid)
+{
+	struct cache_blob *best = NULL;
+	uint64_t most = 0;
+
+	WEFT_ASSERT(!partial->base);
+	if (partial->ref.size_bytes < CACHE_BASE_MIN_BYTES)
+		return;
+	WEFT_LIST_FOR_EACH(at, &partial->holder->bases) {
+		struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, base_link);
+		uint64_t common = weft__blob_grantor(blob, uid) ? count_common(partial, blob) : 0;
+
+		if (common > most) {
+			most = common;
+			best = blob;
+		}
+	}
+	if (best)
+		(void)weft__ref_open(best, &partial->base); /* without memory, all is fetched */
+}
+
+bool weft__partial_is_in_base(const struct cache_partial *partial, uint64_t index)
+{
+	const struct cache_ref *base = partial->base;
+
+	return base && index < cache_chunk_count(base->size_bytes) &&
+	       cache_chunk_bytes(base->size_bytes, index) == cache_chunk_bytes(partial->ref.size_bytes, index) &&
+	       memcmp(&base->digests[index], &partial->digests[index], sizeof *partial->digests) == 0;
+}
+
 static int verify_step(struct cache_job *job)
 {
 	const struct partial_chunk *chunk = WEFT_CONTAINER_OF(job, struct partial_chunk, job);
 	const struct cache_partial *partial = chunk->partial;
 	uint64_t index = (uint64_t)(chunk - partial->chunks);
+	uint64_t offset = index * WEFT_BLOB_CHUNK_BYTES;
+	size_t len_bytes = cache_chunk_bytes(partial->ref.size_bytes, index);
 	struct cache_digest digest;
-	int rc = weft__cache_digest(partial->file->writable + index * WEFT_BLOB_CHUNK_BYTES,
-				    cache_chunk_bytes(partial->ref.size_bytes, index), &digest);
+	int rc;
 
+	if (weft__partial_is_in_base(partial, index)) { /* the base is sealed, and was verified */
+		memcpy(partial->file->writable + offset, partial->base->data + offset, len_bytes);
+		return 0;
+	}
+	rc = weft__cache_digest(partial->file->writable + offset, len_bytes, &digest);
 	if (rc == 0 && memcmp(&digest, &partial->digests[index], sizeof digest) != 0)
 		rc = weft_set_error_static(WEFT_EPROTO, "a chunk does not match its digest");
 	return rc;
@@ -217,8 +265,12 @@ static void on_verified(struct cache_job *job, int status)
 
 	chunk->state = status == 0 ? CHUNK_VALID : CHUNK_MISSING;
 	partial->missing -= status == 0;
-	partial->holder->stats.hashed_bytes += len_bytes;
-	partial->holder->stats.fetched_bytes += status == 0 ? len_bytes : 0;
+	if (!weft__partial_is_in_base(partial, index))
+		partial->holder->stats.hashed_bytes += len_bytes;
+	if (status == 0 && weft__partial_is_in_base(partial, index))
+		partial->holder->stats.reused_bytes += len_bytes;
+	else if (status == 0)
+		partial->holder->stats.fetched_bytes += len_bytes;
 	if (!partial->closed)
 		partial->ops->verified(partial->user, index, status == 0);
 	seal_if_complete(partial);

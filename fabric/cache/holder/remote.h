@@ -124,6 +124,10 @@ int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_
 		       const struct cache_partial_ops *ops, void *user, struct cache_partial **out);
 /* Where to write a chunk. NULL until it is ready, and while it is being verified or is valid: do not write to it then. */
 void *weft__partial_chunk(struct cache_partial *partial, uint64_t index);
+/* After ready: takes the blob that uid may read and that has the most chunks in common, at the same positions, as the base. */
+void weft__partial_find_base(struct cache_partial *partial, uint32_t uid);
+/* Such a chunk need not be written: verifying it copies it from the base. */
+bool weft__partial_is_in_base(const struct cache_partial *partial, uint64_t index);
 /* Hashes a written chunk on a background thread; verified follows. */
 void weft__partial_verify(struct cache_partial *partial, uint64_t index);
 bool weft__partial_has(const struct cache_partial *partial, uint64_t index);

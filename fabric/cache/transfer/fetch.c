@@ -181,6 +181,24 @@ void weft__fetch_source_lost(struct weft_cache_cluster *cluster, uint64_t member
 
 /* ---- steps ---- */
 
+static bool is_in_base(const struct cache_fetch *fetch, const struct weft__slot *slot)
+{
+	return slot->piece && weft__partial_is_in_base(fetch->partial, slot->piece - 1);
+}
+
+/* To the scheduler, a chunk of the base is one that arrives at once. */
+static void reuse_chunks(struct cache_fetch *fetch, uint64_t now_ns)
+{
+	for (struct weft__slot *slot = fetch->scheduler.slots; slot < fetch->scheduler.slots + SCHEDULER_WINDOW;
+	     slot++) {
+		if (slot->state != SLOT_REQUESTED || !is_in_base(fetch, slot))
+			continue;
+		weft__scheduler_receiving(slot);
+		weft__scheduler_received(&fetch->scheduler, slot, true, now_ns);
+		weft__partial_verify(fetch->partial, slot->piece - 1);
+	}
+}
+
 static bool request_piece(const struct weft__slot *slot, void *user)
 {
 	struct cache_fetch *fetch = user;
@@ -193,7 +211,7 @@ static bool request_piece(const struct weft__slot *slot, void *user)
 						       .member_count = 1,
 						       .members = {fetch->cluster->self}};
 
-	return weft__peers_send(fetch->cluster, slot->source->member, &request);
+	return is_in_base(fetch, slot) || weft__peers_send(fetch->cluster, slot->source->member, &request);
 }
 
 static void drop(struct cache_fetch *fetch)
@@ -220,6 +238,7 @@ void weft__fetch_step(struct weft_cache_cluster *cluster)
 			continue;
 		}
 		weft__scheduler_run(&fetch->scheduler, now_ns, request_piece, fetch);
+		reuse_chunks(fetch, now_ns);
 		if (!fetch->search.tag && now_ns >= fetch->search.next_ns &&
 		    weft__scheduler_needs_sources(&fetch->scheduler))
 			start_search(fetch, now_ns);

@@ -161,7 +161,7 @@ void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from
 	if (!push)
 		return;
 	if (report->status == -WEFT_EAGAIN) {
-		note_progress(cluster, push, push->blob->is_directory ? report->number : 0);
+		note_progress(cluster, push, report->number);
 	} else if (report->status == -WEFT_EUNREACHABLE) {
 		skip_unreachable(cluster, push);
 	} else if (transfer_report_status(report, push->blob->is_directory) < 0) {

@@ -45,6 +45,8 @@ static void on_ready(void *user, int status, uint64_t chunk_count)
 {
 	struct cache_fetch *fetch = user;
 
+	if (status == 0 && fetch->scheduler.piece_count == 1)
+		weft__partial_find_base(fetch->partial, fetch->uid);
 	if (status < 0)
 		on_complete(fetch, status);
 	else

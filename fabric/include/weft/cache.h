@@ -243,6 +243,7 @@ struct weft_cache_stats {
 	uint64_t repack_copied_bytes;   /* copied out of slabs */
 	uint64_t transfer_copied_bytes; /* copied while fetching and serving chunks */
 	uint64_t disk_bytes;            /* of pinned blobs that are safe on disk */
+	uint64_t reused_bytes;          /* copied from another version on this host instead of being fetched */
 };
 
 /* Writes size bytes of counters. Thread: any. */
