@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Each example is one file that shows how few lines a thing takes.
-foreach(example audit backup blobs caller canary counter echo fanout guarded group hello leader listen metered own_loop pi pipeline publisher request service simple_client simple_server squares subscriber tagged tiers visits workers)
+foreach(example audit backup blobs caller canary counter echo fanout guarded group hello inference leader listen metered own_loop pi pipeline publisher request service simple_client simple_server squares subscriber tagged tiers visits workers)
   add_executable(example_${example} ${example}.c)
   set_target_properties(example_${example} PROPERTIES OUTPUT_NAME ${example})
   target_link_libraries(example_${example} PRIVATE weft::weft)
@@ -11,6 +11,7 @@ endforeach()
 target_link_libraries(example_workers PRIVATE Threads::Threads)
 target_link_libraries(example_audit PRIVATE weft::telemetry)
 target_link_libraries(example_blobs PRIVATE weft::cache)
+target_link_libraries(example_inference PRIVATE weft::cache weft::control Threads::Threads)
 target_link_libraries(example_guarded PRIVATE weft::coordination)
 target_link_libraries(example_squares PRIVATE weft::coordination)
 target_link_libraries(example_group PRIVATE weft::coordination)
