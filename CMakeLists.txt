@@ -22,6 +22,18 @@ if(WEFT_CONTROL_PLANE_ACTIVE)
   endif()
 endif()
 
+# What apps/quickstart builds. Without the control plane there is no demo, and it builds the default target.
+if(PROJECT_IS_TOP_LEVEL AND WEFT_CONTROL_PLANE_ACTIVE)
+  get_directory_property(example_targets DIRECTORY apps/examples BUILDSYSTEM_TARGETS)
+  add_custom_target(quickstart)
+  add_dependencies(quickstart weft_cli weftd ${example_targets})
+  foreach(module weft_dpdk weft_secure)
+    if(TARGET ${module})
+      add_dependencies(quickstart ${module})
+    endif()
+  endforeach()
+endif()
+
 if(WEFT_TESTS_ACTIVE)
   enable_testing()
   add_subdirectory(tests)

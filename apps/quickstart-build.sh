@@ -23,7 +23,7 @@ require_build_tools()
 
 prepare()
 {
-	local options
+	local options target=all
 	! $built || return 0
 	headline "weft: preparing"
 	if [ -e "${CONDA_PREFIX:-/nonexistent}/bin/protoc-gen-c" ] && [ -n "${CMAKE_ARGS:-}" ]; then
@@ -43,7 +43,9 @@ prepare()
 	# Every time, to find packages that were installed since.
 	quietly "$build/configure.log" cmake --preset release -B "$build" "${options[@]}"
 	sed -n '/^-- perf:/d; /^-- .*install[: ]/s/^-- //p' "$build/configure.log"
-	quietly "$build/build.log" cmake --build "$build" --parallel "${CMAKE_BUILD_PARALLEL_LEVEL:-$(nproc)}"
+	# The target exists only if the commands can be built.
+	$tour || ! grep -qs '/quickstart\.dir$' "$build/CMakeFiles/TargetDirectories.txt" || target=quickstart
+	quietly "$build/build.log" cmake --build "$build" --target $target --parallel "${CMAKE_BUILD_PARALLEL_LEVEL:-$(nproc)}"
 	echo "built $build"
 	! [ -x "$weft" ] || return 0
 	echo "$build/libweft.so is ready to use. The commands and the demo need the packages named above."

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # SPDX-License-Identifier: Apache-2.0
-# The scenes of apps/quickstart that need two network namespaces. It is sourced, not run.
+# The scenes of apps/quickstart --tour that need two network namespaces. It is sourced, not run.
 # shellcheck disable=SC2034,SC2154 # it shares its variables with apps/quickstart
 
 # The largest file of at most 100 MB.
@@ -36,14 +36,6 @@ make_hosts()
 	"${far[@]}" ip address add 10.0.0.2/24 dev eth0
 	"${near[@]}" ip link set eth0 up
 	"${far[@]}" ip link set eth0 up
-}
-
-# is_ready PROCESS: unshare has done all its work, the map of users too, once it has become its command.
-is_ready()
-{
-	local command
-	read -r command <"/proc/$1/comm" || exit
-	[ "$command" = sleep ]
 }
 
 # share HOST ADDRESS ROLE: a member on the host near or far, which has the network for all processes there.
@@ -91,14 +83,10 @@ selftest()
 scene_network()
 {
 	local near=() far=() file sent addresses=(udp:10.0.0.1:7000 udp:10.0.0.2:7000)
-	# Names of sockets are short, and paths to a build may not be.
-	meeting=$(realpath -- "$scratch")
-	((${#meeting} < 60)) || meeting=$(mktemp -d)
 	file=$(choose_file)
 	headline "$file, from one network namespace to another"
 	make_hosts || addresses=(udp:127.0.0.1:0 udp:127.0.0.1:7042)
 	sent=$(sha256sum <"$file" | cut -d' ' -f1)
-	(umask 077 && "$weft" pki key >"$scratch/key")
 	echo "each has a member (weft share), which has the network; weft send and weft recv are its leaves, and share a key"
 	echo "sent     $sent, $(($(stat -c %s -- "$file") / 1048576)) MiB"
 	carry "$file" "${addresses[@]}"

@@ -58,7 +58,11 @@ set_tests_properties(wireshark_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 L
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 
 # Measures, so nothing else is to run beside it.
-set_tests_properties(quickstart_test PROPERTIES RUN_SERIAL ON)
+add_test(NAME quickstart_tour_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/quickstart_tour_test")
+add_test(NAME quickstart_fallbacks_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/quickstart_test" fallbacks)
+set_tests_properties(quickstart_fallbacks_test quickstart_tour_test PROPERTIES TIMEOUT 400 SKIP_RETURN_CODE 77
+                     LABELS "apps;once;full" ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
+set_tests_properties(quickstart_test quickstart_fallbacks_test quickstart_tour_test PROPERTIES RUN_SERIAL ON)
 
 # Builds peers; measures, so nothing else is to run beside it.
 add_test(NAME compare_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/compare_test")

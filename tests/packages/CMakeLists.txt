@@ -7,7 +7,7 @@ add_test(NAME oldest_libraries COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/conda" oldes
 foreach(suite bookworm trixie)
   add_test(NAME quickstart_${suite}
            COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/fresh" ${suite} "${CMAKE_CURRENT_BINARY_DIR}/${suite}"
-                   env "CMAKE_ARGS=-DCMAKE_C_FLAGS_RELEASE=-DNDEBUG -DWEFT_LTO=OFF" apps/quickstart --data docs)
+                   env "CMAKE_ARGS=-DCMAKE_C_FLAGS_RELEASE=-DNDEBUG -DWEFT_LTO=OFF" apps/quickstart --tour --data docs)
 endforeach()
 set_tests_properties(debs aarch64 oldest_libraries quickstart_bookworm quickstart_trixie
                      PROPERTIES TIMEOUT 3600 SKIP_RETURN_CODE 77 LABELS "system;once;full")
