@@ -100,7 +100,5 @@ void weft__topic_set_authorizer(struct topic_core *core, weft_authorize_fn *auth
 		weft__topic_stream_match(core, stream);
 	}
 	/* A new version makes publishers that were denied offer their streams again. */
-	for (unsigned int zone = 0; zone < TOPIC_ZONE_NONE; zone++)
-		core->interest[zone].version += core->interest[zone].len_bytes != 0;
-	core->is_interest_due = true;
+	weft__topic_announce_again(core);
 }

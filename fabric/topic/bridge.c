@@ -92,10 +92,9 @@ static void host_down(struct host *host)
 	 * If it never took us for dead, it will not repeat its interest by itself. One that had none is not asked, or each
 	 * false death would make all members connect to it.
 	 */
-	host->peer.is_query_due |= host->peer.interest.len_bytes != 0;
+	host->peer.is_query_due |= host->peer.pattern_count != 0;
 	weft__topic_peer_remove(topic_endpoint_core(&host->bridge->endpoint), &host->peer);
 	host->is_up = false;
-	host->peer.sent_version = 0;
 }
 
 static void host_free(struct weft_hash_node *node)
@@ -120,11 +119,12 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 		weft_hash_table_remove(&bridge->hosts, &host->by_id);
 		host_free(&host->by_id);
 	} else if (is_up && !host->is_up) {
-		host->is_up = true;
 		host->boot_id = member->boot_id;
 		snprintf(host->name, sizeof host->name, "%s", member->name);
 		host->peer.member = host->name;
-		weft__topic_peer_add(&bridge->endpoint.core, &host->peer);
+		host->is_up = weft__topic_peer_add(&bridge->endpoint.core, &host->peer);
+		if (!host->is_up)
+			weft_log(WEFT_LOG_ERROR, "topic", "no memory for a member; topics do not reach it");
 	}
 }
 
@@ -239,7 +239,7 @@ static void survey_host(const struct weft_overlay_member *member, void *user)
 
 	if (!host || !host->is_up)
 		return;
-	is_known = host->peer.interest.version != 0;
+	is_known = host->peer.version != 0;
 	bridge->first_query_ns = bridge->first_query_ns ?: survey->now_ns;
 	survey->neighbours += is_sample;
 	survey->agreeing += is_sample &&

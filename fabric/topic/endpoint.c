@@ -47,7 +47,7 @@ static void on_finished(struct topic_core *core, struct topic_stream *stream)
 	WEFT_LIST_FOR_EACH(at, &WEFT_CONTAINER_OF(core, struct topic_endpoint, core)->connections) {
 		const struct connection *first = CONNECTION(at)->first;
 
-		if (CONNECTION(at)->peer.is_undiscovered && (!first || !first->peer.interest.version))
+		if (CONNECTION(at)->peer.is_undiscovered && (!first || !first->peer.version))
 			weft__topic_leave_tail(core, stream, &CONNECTION(at)->peer);
 	}
 }
@@ -232,16 +232,17 @@ static bool receive_hello(struct connection *connection, struct weft__decoder *i
 	}
 	if (first) /* it has opened a new session on the same node */
 		drain_and_close(endpoint, first);
+	if (!weft__topic_peer_add(&endpoint->core, &connection->peer))
+		return false;
 	connection->first = connection;
 	weft_hash_table_insert(&endpoint->peers, &connection->by_incarnation, incarnation);
-	weft__topic_peer_add(&endpoint->core, &connection->peer);
 	return true;
 }
 
 /* Its interest may have come over another connection than the one that we made. */
 static void note_interest(struct connection *first)
 {
-	if (first->endpoint->undiscovered_count && first->peer.interest.version)
+	if (first->endpoint->undiscovered_count && first->peer.version)
 		WEFT_LIST_FOR_EACH(at, &first->endpoint->connections)
 			if (CONNECTION(at)->first == first)
 				discovered(CONNECTION(at));

@@ -12,6 +12,7 @@
 
 #include "overlay/codec.h"
 #include "overlay/message_log.h"
+#include "topic/index.h"
 #include "topic/queue.h"
 #include "trace/trace.h"
 
@@ -29,6 +30,8 @@
 #define TOPIC_TYPE_SHIFT 56
 #define TOPIC_SEQUENCE_MAX (UINT64_C(1) << 55)
 #define TOPIC_OFFER_PRIORITY 1u /* in the flags that may end an offer */
+#define TOPIC_STATUS_QUERY 1u   /* in the flags of a status: reply with yours */
+#define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
 
 #define TOPIC_HEARTBEAT_NS UINT64_C(200000000)
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
@@ -45,6 +48,8 @@ enum topic_frame_type {
 	TOPIC_INTEREST,
 	TOPIC_DENIED,
 	TOPIC_TRACE,
+	TOPIC_STATUS,
+	TOPIC_CHANGES,
 };
 
 /* Peers of one zone reach each other directly, so a stream is forwarded only to other zones. Only a bridge has several. */
@@ -72,11 +77,34 @@ struct topic_transport {
 	topic_send_fn *send_priority;
 };
 
-/* A set of patterns. Each is a byte that says whether it blocks, and a string. */
+/* Ordered. The values are those of TOPIC_CHANGES. */
+enum topic_demand {
+	TOPIC_DEMAND_NONE,
+	TOPIC_DEMAND_DROPPING,
+	TOPIC_DEMAND_BLOCKING,
+};
+
+/* A peer or a subscription wants a pattern. */
 struct topic_interest {
-	char *patterns;
-	size_t len_bytes;
-	uint64_t version; /* 0: none yet */
+	struct weft_list in_node, in_peer;
+	struct topic_node *node;
+	struct topic_peer *peer; /* or NULL */
+	struct topic_subscription *subscription;
+	enum topic_demand demand;
+	uint64_t version; /* of the peer's last list that had it */
+};
+
+/* The peers that are told the same list of patterns. */
+struct topic_group {
+	struct weft_list link;
+	enum topic_zone zone;
+	unsigned int peers;
+	uint64_t version; /* 1: the list has always been empty */
+	size_t list_bytes;
+	unsigned int blocking;        /* patterns */
+	enum topic_demand wildcard;   /* of the ">" that replaces a list that is too long */
+	struct weft__encoder changes; /* since the previous version; failed: send the whole list */
+	uint8_t change_bytes[8192];
 };
 
 /* Part of the transport's own struct, which zeroes it and sets the first two fields. */
@@ -84,14 +112,19 @@ struct topic_peer {
 	const struct topic_transport *transport;
 	enum topic_zone zone;
 	struct weft_list link;
-	struct topic_interest interest;
-	uint64_t sent_version; /* of our interest */
+	struct topic_group *group;
+	struct weft_list interests;
+	unsigned int pattern_count;
+	uint64_t version;      /* of its interest; 0: none yet */
+	uint64_t sent_version; /* of ours */
 	const char *member;    /* the name of another host; NULL for a session */
 	uint32_t uid;          /* of a session */
 	bool is_bridge;        /* a weftd, whose end does not end the subscribers behind it */
 	bool is_undiscovered;  /* it was there before us and has not told its interest yet, so it is owed everything */
 	bool is_query_due;     /* ask for its interest */
 	bool is_reply_due;     /* it has asked for ours */
+	bool has_status;       /* it has sent one, so it is newer than version 0.1 */
+	bool is_status_due;
 	uint64_t hosts_digest; /* from its last reply; see weft__topic_hosts_digest */
 	bool has_lost_frames;  /* so offers are repeated, as they are to other hosts */
 };
@@ -99,7 +132,9 @@ struct topic_peer {
 struct topic_subscription {
 	struct weft_list link;
 	struct weft_list in_ready; /* the core's list */
-	struct weft_list ready;    /* its readers that may have something */
+	struct weft_list readers;
+	struct weft_list ready; /* those that may have something */
+	struct topic_interest interest;
 	uint64_t opened_ns;
 	unsigned int depth; /* 0: it blocks */
 	unsigned int history;
@@ -122,7 +157,7 @@ struct topic_reader {
 	bool is_blocking;
 
 	struct topic_subscription *subscription; /* or NULL, for a peer */
-	struct weft_list in_ready;
+	struct weft_list in_subscription, in_ready;
 	bool is_loss_reported;
 
 	struct topic_peer *peer;
@@ -158,7 +193,8 @@ struct topic_stream {
 	uint64_t opened_ns, ended_ns;
 	uint64_t hand_over_end; /* a stopping bridge passes on what lies below */
 	struct weft_list readers;
-	struct weft_list link, in_dirty, in_waiting, in_idle;
+	struct weft_list link, in_node, in_dirty, in_waiting, in_idle;
+	struct topic_node *node;
 	struct topic_idle *idle; /* the list that in_idle is on, or NULL */
 	struct weft_hash_node by_id;
 	enum topic_zone zone;
@@ -189,7 +225,8 @@ struct topic_core {
 	uint64_t deadline_ns;       /* when to poll, though nothing is dirty */
 	bool is_discovering;        /* not all peers are known, so publishers drop nothing */
 	bool is_bridge, is_interest_stale, is_interest_due, is_interest_blocked;
-	struct weft_list peers, subscriptions, streams;
+	struct weft_list peers, groups, subscriptions, streams;
+	struct topic_index index;
 	struct weft_list dirty, waiting; /* streams to poll now, and at the deadline */
 	/* Streams without an upstream: finished ones, to recognise duplicates, and those that a subscriber may resume. */
 	struct topic_idle {
@@ -203,7 +240,6 @@ struct topic_core {
 	bool has_undelivered; /* a stream that was published here has finished while topic_is_undelivered */
 	bool has_denied;      /* or while is_denied */
 	bool is_refusing;     /* the last offer of a new stream was refused, and that is logged */
-	struct topic_interest interest[TOPIC_ZONE_NONE]; /* ours, as told to each zone */
 	struct weft_random random;
 	/* Before a stream that was published here is freed. May be NULL. */
 	void (*on_finished)(struct topic_core *core, struct topic_stream *stream);
@@ -233,15 +269,40 @@ void weft__topic_set_authorizer(struct topic_core *core, weft_authorize_fn *auth
 
 /* ---- interest.c ---- */
 
-/* Whether a pattern matches, and whether one that matches blocks. */
-bool weft__topic_interest_matches(const struct topic_interest *interest, const char *topic, bool *is_blocking);
+struct topic_interest *weft__topic_interest_find(const struct topic_node *pattern, const struct topic_peer *peer);
+void weft__topic_interest_link(struct topic_core *core, struct topic_interest *interest, struct topic_node *pattern);
+void weft__topic_interest_unlink(struct topic_core *core, struct topic_interest *interest);
+void weft__topic_interests_clear(struct topic_core *core, struct topic_peer *peer);
 bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *peer, uint64_t version,
 				  struct weft__decoder *in);
+bool weft__topic_changes_receive(struct topic_core *core, struct topic_peer *peer, uint64_t version,
+				 struct weft__decoder *in);
+
+/* ---- announce.c ---- */
+
+/* Sets its demand, which peers hear of in the next poll. */
+void weft__topic_interest_set(struct topic_core *core, struct topic_interest *interest, enum topic_demand demand);
+/* NULL without memory. */
+struct topic_group *weft__topic_group_join(struct topic_core *core, const struct topic_peer *peer);
+void weft__topic_group_leave(struct topic_group *group);
+/* Sends whole lists under a new version. */
+void weft__topic_announce_again(struct topic_core *core);
 /* A hash of the names of the other hosts that have an interest, apart from that one. Never 0. */
 uint64_t weft__topic_hosts_digest(const struct topic_core *core, const struct topic_peer *except);
 void weft__topic_interest_poll(struct topic_core *core);
-void weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer);
+
+/* ---- match.c ---- */
+
+/* Both open and update readers: for all who want the stream, and on all streams that the pattern matches. */
+void weft__topic_stream_match(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_interest_match(struct topic_core *core, const struct topic_interest *interest);
+
+/* ---- peer.c ---- */
+
+/* False without memory. */
+bool weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer);
 void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer);
+bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in);
 /* Frames to or from it were lost: exchange all state again. */
 void weft__topic_peer_resync(struct topic_core *core, struct topic_peer *peer);
 
@@ -258,9 +319,6 @@ void weft__topic_set_discovering(struct topic_core *core, bool is_discovering);
 struct topic_stream *weft__topic_stream_find(struct topic_core *core, uint64_t id);
 /* -WEFT_ENOSPC, -WEFT_ENOMEM. */
 int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *topic, struct topic_stream **out);
-/* Gives readers to all who want it. */
-void weft__topic_stream_match(struct topic_core *core, struct topic_stream *stream);
-void weft__topic_stream_match_peer(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer);
 /* Its upstream is gone. */
 void weft__topic_stream_detach(struct topic_core *core, struct topic_stream *stream);
 /* Drops what no blocking reader needs until the queue has room. False: it stays full. */
@@ -321,8 +379,8 @@ static inline const struct weft_trace_context *topic_trace_of(const struct topic
 
 /* ---- subscription.c ---- */
 
-/* The caller zeroes it and sets pattern, depth and history. */
-void weft__topic_subscribe(struct topic_core *core, struct topic_subscription *subscription);
+/* The caller zeroes it and sets pattern, depth and history. False without memory. */
+bool weft__topic_subscribe(struct topic_core *core, struct topic_subscription *subscription);
 void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription *subscription);
 void weft__topic_subscription_match(struct topic_core *core, struct topic_subscription *subscription,
 				    struct topic_stream *stream);
@@ -408,6 +466,7 @@ static inline struct weft__encoder topic_frame(struct topic_core *core, enum top
 }
 
 #define TOPIC_READER(at) WEFT_CONTAINER_OF(at, struct topic_reader, link)
+#define TOPIC_INTEREST(at) WEFT_CONTAINER_OF(at, struct topic_interest, in_node)
 #define TOPIC_STREAM(at) WEFT_CONTAINER_OF(at, struct topic_stream, link)
 #define TOPIC_PEER(at) WEFT_CONTAINER_OF(at, struct topic_peer, link)
 #define TOPIC_SUBSCRIPTION(at) WEFT_CONTAINER_OF(at, struct topic_subscription, link)

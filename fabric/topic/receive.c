@@ -258,6 +258,10 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct we
 	case TOPIC_INTEREST:
 		peer->hosts_digest = id ?: peer->hosts_digest;
 		return weft__topic_interest_receive(core, peer, sequence, in);
+	case TOPIC_CHANGES:
+		return weft__topic_changes_receive(core, peer, sequence, in);
+	case TOPIC_STATUS:
+		return weft__topic_status_receive(core, peer, in);
 	case TOPIC_DENIED:
 		return weft__topic_denial_receive(core, peer, id, in);
 	case TOPIC_TRACE:

@@ -20,8 +20,9 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 		weft_list_init(lists[i]);
 	core->worker = worker;
 	core->deadline_ns = WEFT_NEVER;
-	core->is_interest_stale = true;
+	weft_list_init(&core->groups);
 	weft_random_seed(&core->random, seed);
+	weft__topic_index_init(&core->index, weft_random_next(&core->random));
 }
 
 struct topic_reader *weft__topic_reader_open(struct topic_stream *stream)
@@ -32,6 +33,7 @@ struct topic_reader *weft__topic_reader_open(struct topic_stream *stream)
 		return NULL;
 	reader->stream = stream;
 	reader->start = reader->cursor = topic_max(stream->next, stream->live);
+	weft_list_init(&reader->in_subscription);
 	weft_list_init(&reader->in_ready);
 	weft_list_push_back(&stream->readers, &reader->link);
 	stream->hold = 0;
@@ -51,6 +53,7 @@ void weft__topic_reader_close(struct topic_reader *reader)
 	if (reader->partial)
 		weft_loan_release(reader->partial);
 	weft_list_remove(&reader->link);
+	weft_list_remove(&reader->in_subscription);
 	weft_list_remove(&reader->in_ready);
 	free(reader);
 }
@@ -75,7 +78,10 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 				      topic, TOPIC_STREAMS_MAX);
 	stream = calloc(1, sizeof *stream + topic_bytes);
 	if (!stream || !weft_hash_table_reserve(&core->by_id, core->by_id.count + 1) ||
-	    !weft__topic_queue_reserve(&stream->queue)) {
+	    !weft__topic_queue_reserve(&stream->queue) ||
+	    !(stream->node = weft__topic_index_add(&core->index, topic))) {
+		if (stream)
+			weft__topic_queue_free(&stream->queue);
 		free(stream);
 		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", topic);
 	}
@@ -88,6 +94,7 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 	weft_list_init(&stream->in_waiting);
 	weft_list_init(&stream->in_idle);
 	weft_list_push_back(&core->streams, &stream->link);
+	weft_list_push_back(&stream->node->streams, &stream->in_node);
 	weft_hash_table_insert(&core->by_id, &stream->by_id, id);
 	*out = stream;
 	return 0;
@@ -111,6 +118,8 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 	weft__topic_queue_free(&stream->queue);
 	topic_leave_idle(stream);
 	weft_list_remove(&stream->link);
+	weft_list_remove(&stream->in_node);
+	weft__topic_index_prune(&core->index, stream->node);
 	weft_list_remove(&stream->in_dirty);
 	weft_list_remove(&stream->in_waiting);
 	weft_hash_table_remove(&core->by_id, &stream->by_id);
@@ -125,40 +134,9 @@ void weft__topic_core_fini(struct topic_core *core)
 	WEFT_LIST_FOR_EACH(at, &core->streams)
 		stream_close(core, TOPIC_STREAM(at));
 	weft_hash_table_fini(&core->by_id, NULL);
-	for (unsigned int zone = 0; zone < TOPIC_ZONE_NONE; zone++)
-		free(core->interest[zone].patterns);
-}
-
-void weft__topic_stream_match_peer(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer)
-{
-	struct topic_reader *reader = weft__topic_reader_find(stream, peer);
-	bool is_blocking = false;
-	bool is_wanted = peer->zone != stream->zone &&
-			 weft__topic_interest_matches(&peer->interest, stream->topic, &is_blocking) &&
-			 weft__topic_may_read(core, peer, stream->topic);
-
-	if (!reader) {
-		if (!is_wanted || topic_is_orphan(stream) || !(reader = weft__topic_reader_open(stream)))
-			return;
-		reader->peer = peer;
-		reader->base = UINT64_MAX;
-		reader->heard_ns = core->now_ns;
-		reader->is_offer_due = true;
-		if (peer->is_undiscovered && stream->zone == TOPIC_ZONE_NONE)
-			reader->start = reader->cursor = 1;
-	}
-	reader->is_blocking = is_blocking;
-	reader->is_closing = !is_wanted;
-	stream->hold = 0;
-	topic_touch(core, stream);
-}
-
-void weft__topic_stream_match(struct topic_core *core, struct topic_stream *stream)
-{
-	WEFT_LIST_FOR_EACH(at, &core->peers)
-		weft__topic_stream_match_peer(core, stream, TOPIC_PEER(at));
-	WEFT_LIST_FOR_EACH(at, &core->subscriptions)
-		weft__topic_subscription_match(core, TOPIC_SUBSCRIPTION(at), stream);
+	weft__topic_index_fini(&core->index);
+	WEFT_LIST_FOR_EACH(at, &core->groups)
+		free(WEFT_CONTAINER_OF(at, struct topic_group, link));
 }
 
 void weft__topic_stream_detach(struct topic_core *core, struct topic_stream *stream)

@@ -51,15 +51,18 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", pattern);
 	subscriber->topics = topics;
 	subscriber->opts = *opts;
-	subscriber->metrics = weft__metrics_open(WEFT__GROUP_SUBSCRIBER, sizeof subscriber->unused, labels,
-						 &subscriber->unused);
 	subscriber->subscription.history = opts->history;
 	if (opts->policy != WEFT_TOPIC_BLOCK)
 		subscriber->subscription.depth = opts->policy == WEFT_TOPIC_LATEST ? 1 : opts->depth;
 	memcpy(subscriber->subscription.pattern, pattern, strlen(pattern) + 1);
-	topics->subscriber_count++;
 	weft_worker_renew_now(topics->endpoint.worker);
-	weft__topic_subscribe(topic_endpoint_core(&topics->endpoint), &subscriber->subscription);
+	if (!weft__topic_subscribe(topic_endpoint_core(&topics->endpoint), &subscriber->subscription)) {
+		free(subscriber);
+		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", pattern);
+	}
+	subscriber->metrics = weft__metrics_open(WEFT__GROUP_SUBSCRIBER, sizeof subscriber->unused, labels,
+						 &subscriber->unused);
+	topics->subscriber_count++;
 	if (topics->own_node)
 		(void)weft__topic_wait(topics, ANNOUNCE_NS, is_announced, &topics->endpoint.core);
 	*out = subscriber;

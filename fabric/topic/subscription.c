@@ -9,7 +9,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 {
 	struct topic_reader *reader;
 
-	if (topic_is_orphan(stream) || !weft__topic_matches(subscription->pattern, stream->topic))
+	if (topic_is_orphan(stream))
 		return;
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		if (TOPIC_READER(at)->subscription == subscription) {
@@ -20,6 +20,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	if (!reader)
 		return;
 	reader->subscription = subscription;
+	weft_list_push_back(&subscription->readers, &reader->in_subscription);
 	reader->subscribers = 1;
 	reader->is_blocking = !subscription->depth;
 	/* One that is older than the publisher is owed everything, however late the two learn of each other. */
@@ -30,15 +31,23 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	topic_touch(core, stream);
 }
 
-void weft__topic_subscribe(struct topic_core *core, struct topic_subscription *subscription)
+bool weft__topic_subscribe(struct topic_core *core, struct topic_subscription *subscription)
 {
+	struct topic_node *node = weft__topic_index_add(&core->index, subscription->pattern);
+
+	if (!node)
+		return false;
 	subscription->opened_ns = core->now_ns;
 	weft_list_init(&subscription->in_ready);
 	weft_list_init(&subscription->ready);
 	weft_list_push_back(&core->subscriptions, &subscription->link);
-	core->is_interest_stale = true;
-	WEFT_LIST_FOR_EACH(at, &core->streams)
-		weft__topic_subscription_match(core, subscription, TOPIC_STREAM(at));
+	weft_list_init(&subscription->readers);
+	subscription->interest = (struct topic_interest){.subscription = subscription};
+	weft__topic_interest_link(core, &subscription->interest, node);
+	weft__topic_interest_set(core, &subscription->interest,
+				 subscription->depth ? TOPIC_DEMAND_DROPPING : TOPIC_DEMAND_BLOCKING);
+	weft__topic_interest_match(core, &subscription->interest);
+	return true;
 }
 
 static void release(struct topic_subscription *subscription)
@@ -50,16 +59,16 @@ static void release(struct topic_subscription *subscription)
 
 void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription *subscription)
 {
-	WEFT_LIST_FOR_EACH(in_core, &core->streams)
-		WEFT_LIST_FOR_EACH(at, &TOPIC_STREAM(in_core)->readers)
-			if (TOPIC_READER(at)->subscription == subscription) {
-				weft__topic_reader_close(TOPIC_READER(at));
-				topic_touch(core, TOPIC_STREAM(in_core));
-			}
+	WEFT_LIST_FOR_EACH(at, &subscription->readers) {
+		struct topic_reader *reader = WEFT_CONTAINER_OF(at, struct topic_reader, in_subscription);
+
+		topic_touch(core, reader->stream);
+		weft__topic_reader_close(reader);
+	}
 	release(subscription);
 	weft_list_remove(&subscription->link);
 	weft_list_remove(&subscription->in_ready);
-	core->is_interest_stale = true;
+	weft__topic_interest_unlink(core, &subscription->interest);
 }
 
 static bool has_news(const struct topic_reader *reader)

@@ -58,6 +58,7 @@ static int send_frame(struct topic_peer *peer, const void *bytes, size_t len_byt
 
 static int send_control(struct topic_peer *peer, const void *bytes, size_t len_bytes)
 {
+	net.control_bytes += len_bytes;
 	enqueue(LINK_OF(peer), bytes, len_bytes);
 	return 0;
 }
@@ -104,6 +105,10 @@ static void deliver(struct net_link *link, uint64_t count)
 		struct frame *frame = WEFT_CONTAINER_OF(at, struct frame, link);
 
 		link->queued--;
+		if (frame->len_bytes && frame->bytes[TOPIC_HEADER_BYTES - 1] == net.lost_type) {
+			free(frame);
+			continue;
+		}
 		if (back->is_up && frame->loan)
 			weft__topic_receive_loan(net.cores[link->to], &back->peer, frame->id, frame->sequence,
 						 frame->loan);
@@ -133,7 +138,7 @@ void net_set_link(unsigned int from, unsigned int to, bool is_up)
 	link->peer = (struct topic_peer){.transport = is_overlay ? &overlay : &local,
 					 .zone = is_overlay ? TOPIC_ZONE_HOSTS : TOPIC_ZONE_LOCAL,
 					 .is_query_due = is_overlay};
-	weft__topic_peer_add(net.cores[from], &link->peer);
+	WEFT_ASSERT(weft__topic_peer_add(net.cores[from], &link->peer));
 }
 
 static unsigned int host_of(unsigned int node)

@@ -34,6 +34,8 @@ struct net {
 	bool is_stopped[NET_NODES];
 	struct net_link links[NET_NODES][NET_NODES];
 	uint64_t direct_bytes, broadcast_bytes; /* sent by bridges */
+	uint64_t control_bytes;
+	enum topic_frame_type lost_type; /* no such frame arrives */
 };
 
 extern struct net net;

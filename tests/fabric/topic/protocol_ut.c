@@ -364,11 +364,56 @@ static void more_patterns_than_fit_a_frame_still_match(void)
 	}
 	publish(100);
 	step(100);
-	CU_ASSERT(net.cores[NET_APP(1)]->interest[TOPIC_ZONE_LOCAL].len_bytes == 3 && all_got_everything());
+	CU_ASSERT(net.links[NET_BRIDGE(1)][NET_APP(1)].peer.pattern_count == 1 && all_got_everything());
 	for (unsigned int i = 0; many && i < 400; i++)
 		weft__topic_unsubscribe(net.cores[NET_APP(1)], &many[i]);
 	free(many);
 	close_world();
+}
+
+static bool is_subscribed(const struct topic_stream *published_on)
+{
+	return weft__topic_stream_subscribers(published_on) == 1;
+}
+
+/* Without status frames, each peer takes the others for version 0.1 and sends whole lists. */
+static void one_more_pattern_costs_little_beside_thousands(void)
+{
+	const unsigned int count = 3000;
+	struct topic_subscription *many = calloc(count + 2, sizeof *many);
+
+	CU_ASSERT_PTR_NOT_NULL_FATAL(many);
+	for (unsigned int is_old = 0; many && is_old < 2; is_old++) {
+		struct topic_stream *streams[2];
+
+		net_open(2, seed);
+		sink_count = 0;
+		net.lost_type = is_old ? TOPIC_STATUS : 0;
+		for (unsigned int i = 0; i < count + 2; i++)
+			snprintf(many[i].pattern, sizeof many[i].pattern, "md.%u", i);
+		for (unsigned int i = 0; i < count; i++)
+			weft__topic_subscribe(net.cores[NET_APP(1)], &many[i]);
+		for (unsigned int i = 0; i < 2; i++)
+			weft__topic_publisher_open(net.cores[NET_PUBLISHER], many[count + i].pattern, &streams[i]);
+		step(50);
+		net.lost_type = is_old ? TOPIC_STATUS : TOPIC_CHANGES; /* the next change reveals the loss */
+		weft__topic_subscribe(net.cores[NET_APP(1)], &many[count]);
+		step(50);
+		CU_ASSERT(is_subscribed(streams[0]) == is_old);
+		net.lost_type = 0;
+		weft__topic_subscribe(net.cores[NET_APP(1)], &many[count + 1]);
+		step(50);
+		CU_ASSERT(is_subscribed(streams[0]) && is_subscribed(streams[1]));
+		net.control_bytes = 0;
+		weft__topic_unsubscribe(net.cores[NET_APP(1)], &many[count + 1]);
+		step(50);
+		CU_ASSERT(is_subscribed(streams[0]) && weft_list_empty(&streams[1]->readers));
+		CU_ASSERT(is_old ? net.control_bytes > (uint64_t)8 * count : net.control_bytes < 200);
+		for (unsigned int i = 0; i <= count; i++)
+			weft__topic_unsubscribe(net.cores[NET_APP(1)], &many[i]);
+		CU_ASSERT_EQUAL(net_close(), 0);
+	}
+	free(many);
 }
 
 static void thousands_of_publishers_resume_without_repeats(void)
@@ -418,6 +463,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_dead_publisher_is_reported_on_every_host),
 		SUITE_CASE(thousands_of_publishers_resume_without_repeats),
 		SUITE_CASE(more_patterns_than_fit_a_frame_still_match),
+		SUITE_CASE(one_more_pattern_costs_little_beside_thousands),
 	};
 
 	seed = suite_seed();

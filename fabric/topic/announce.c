@@ -1,0 +1,223 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tells peers which patterns we want. A peer that has the previous version gets only the changes. Any other gets the whole
+ * list, which also repairs a loss.
+ */
+#include "topic/protocol.h"
+
+#include <weft/hash.h>
+
+#define GROUP(at) WEFT_CONTAINER_OF(at, struct topic_group, link)
+#define PATTERN(at) WEFT_CONTAINER_OF(at, struct topic_node, in_patterns)
+#define SHORT_LIST_BYTES 1024u /* not worth asking a silent host whether it accepts changes */
+
+static bool is_told(const struct topic_group *group, const struct topic_interest *interest)
+{
+	return !interest->peer || interest->peer->zone != group->zone;
+}
+
+/* The highest demand for a pattern that the group is told of, without one interest. Stops looking at enough. */
+static enum topic_demand demand_for(const struct topic_group *group, const struct topic_node *pattern,
+				    const struct topic_interest *except, enum topic_demand enough)
+{
+	enum topic_demand demand = TOPIC_DEMAND_NONE;
+
+	WEFT_LIST_FOR_EACH(at, &pattern->interests) {
+		const struct topic_interest *interest = TOPIC_INTEREST(at);
+
+		if (interest != except && interest->demand > demand && is_told(group, interest))
+			demand = interest->demand;
+		if (demand >= enough)
+			break;
+	}
+	return demand;
+}
+
+static void encode_pattern(struct weft__encoder *out, unsigned int kind, const char *pattern)
+{
+	weft__encode_uint(out, kind, 1);
+	weft__encode_bytes(out, pattern, strlen(pattern) + 1);
+}
+
+static void record(struct topic_group *group, const char *pattern, enum topic_demand before, enum topic_demand after)
+{
+	size_t len_bytes = strlen(pattern) + 2;
+
+	if (before == after)
+		return;
+	group->list_bytes = group->list_bytes + (after ? len_bytes : 0) - (before ? len_bytes : 0);
+	group->blocking = group->blocking + (after == TOPIC_DEMAND_BLOCKING) - (before == TOPIC_DEMAND_BLOCKING);
+	encode_pattern(&group->changes, after, pattern);
+}
+
+void weft__topic_interest_set(struct topic_core *core, struct topic_interest *interest, enum topic_demand demand)
+{
+	enum topic_demand before = interest->demand;
+
+	if (demand == before)
+		return;
+	WEFT_LIST_FOR_EACH(at, &core->groups)
+		if (is_told(GROUP(at), interest)) {
+			enum topic_demand others = demand_for(GROUP(at), interest->node, interest,
+							      topic_max(before, demand));
+
+			record(GROUP(at), interest->node->name, topic_max(others, before), topic_max(others, demand));
+		}
+	interest->demand = demand;
+	core->is_interest_stale = true;
+}
+
+/* Starts a new version if the list has changed. One that exceeds a frame is replaced by ">", and we filter here. */
+static void commit(struct topic_core *core, struct topic_group *group)
+{
+	enum topic_demand all = group->blocking ? TOPIC_DEMAND_BLOCKING : TOPIC_DEMAND_DROPPING;
+	enum topic_demand wildcard = group->list_bytes > TOPIC_INTEREST_MAX_BYTES ? all : TOPIC_DEMAND_NONE;
+
+	if (wildcard != group->wildcard || (!wildcard && (group->changes.len_bytes || group->changes.failed))) {
+		group->version++;
+		core->is_interest_due = true;
+	}
+	group->changes.failed |= wildcard || group->wildcard;
+	group->wildcard = wildcard;
+}
+
+static void forget_changes(struct topic_group *group)
+{
+	group->changes = WEFT__ENCODER(group->change_bytes);
+}
+
+struct topic_group *weft__topic_group_join(struct topic_core *core, const struct topic_peer *peer)
+{
+	struct topic_group *group;
+
+	WEFT_LIST_FOR_EACH(at, &core->groups)
+		if (GROUP(at)->zone == peer->zone) {
+			GROUP(at)->peers++;
+			return GROUP(at);
+		}
+	group = calloc(1, sizeof *group);
+	if (!group)
+		return NULL;
+	group->zone = peer->zone;
+	group->peers = 1;
+	group->version = 1;
+	forget_changes(group);
+	WEFT_LIST_FOR_EACH(at, &core->index.patterns)
+		record(group, PATTERN(at)->name, TOPIC_DEMAND_NONE,
+		       demand_for(group, PATTERN(at), NULL, TOPIC_DEMAND_BLOCKING));
+	weft_list_push_back(&core->groups, &group->link);
+	core->is_interest_stale = true;
+	return group;
+}
+
+void weft__topic_group_leave(struct topic_group *group)
+{
+	/* A host that we have forgotten may still remember our version. */
+	if (--group->peers || group->zone == TOPIC_ZONE_HOSTS)
+		return;
+	weft_list_remove(&group->link);
+	free(group);
+}
+
+void weft__topic_announce_again(struct topic_core *core)
+{
+	WEFT_LIST_FOR_EACH(at, &core->groups) {
+		if (!GROUP(at)->list_bytes)
+			continue;
+		GROUP(at)->version += GROUP(at)->wildcard != TOPIC_DEMAND_NONE;
+		GROUP(at)->changes.failed = true;
+	}
+	core->is_interest_stale = core->is_interest_due = true;
+}
+
+uint64_t weft__topic_hosts_digest(const struct topic_core *core, const struct topic_peer *except)
+{
+	uint64_t sum = 0;
+
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (TOPIC_PEER(at) != except && TOPIC_PEER(at)->member && TOPIC_PEER(at)->pattern_count)
+			sum += weft_hash_string(TOPIC_PEER(at)->member);
+	return sum | 1;
+}
+
+static size_t list_frame(struct topic_core *core, const struct topic_peer *peer)
+{
+	const struct topic_group *group = peer->group;
+	uint64_t digest = peer->is_reply_due && peer->member ? weft__topic_hosts_digest(core, peer) : 0;
+	struct weft__encoder out = topic_frame(core, TOPIC_INTEREST, digest, group->version);
+
+	weft__encode_uint(&out, peer->is_query_due, 1);
+	if (group->wildcard) {
+		encode_pattern(&out, group->wildcard == TOPIC_DEMAND_BLOCKING, ">");
+		return out.len_bytes;
+	}
+	WEFT_LIST_FOR_EACH(at, &core->index.patterns) {
+		enum topic_demand demand = demand_for(group, PATTERN(at), NULL, TOPIC_DEMAND_BLOCKING);
+
+		if (demand)
+			encode_pattern(&out, demand == TOPIC_DEMAND_BLOCKING, PATTERN(at)->name);
+	}
+	WEFT_ASSERT(!out.failed);
+	return out.len_bytes;
+}
+
+static size_t changes_frame(struct topic_core *core, const struct topic_group *group)
+{
+	struct weft__encoder out = topic_frame(core, TOPIC_CHANGES, 0, group->version);
+
+	weft__encode_bytes(&out, group->changes.buffer, group->changes.len_bytes);
+	return out.len_bytes;
+}
+
+static bool send_status(struct topic_core *core, struct topic_peer *peer)
+{
+	struct weft__encoder out = topic_frame(core, TOPIC_STATUS, 0, peer->group->version);
+	bool is_query = !peer->has_status && peer->group->list_bytes > SHORT_LIST_BYTES;
+
+	weft__encode_uint(&out, is_query ? TOPIC_STATUS_QUERY : 0, 1);
+	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
+		return false;
+	peer->is_status_due = false;
+	return true;
+}
+
+/* False: the transport took nothing. */
+static bool announce(struct topic_core *core, struct topic_peer *peer)
+{
+	const struct topic_group *group = peer->group;
+	/* Hosts assume no interest, which keeps a cluster without subscribers silent. */
+	bool is_implied = peer->zone == TOPIC_ZONE_HOSTS && group->version == 1;
+	bool is_asked = peer->is_query_due || peer->is_reply_due;
+	bool is_due = is_asked || (peer->sent_version != group->version && !is_implied);
+	bool is_change = !is_asked && peer->has_status && peer->sent_version &&
+			 peer->sent_version + 1 == group->version && group->changes.len_bytes && !group->changes.failed;
+
+	if ((peer->is_status_due || (is_due && !is_change)) && !send_status(core, peer))
+		return false;
+	if (!is_due)
+		return true;
+	if (peer->transport->send_control(peer, core->frame,
+					  is_change ? changes_frame(core, group) : list_frame(core, peer)) < 0)
+		return false;
+	peer->sent_version = group->version;
+	peer->is_query_due = peer->is_reply_due = false;
+	return true;
+}
+
+void weft__topic_interest_poll(struct topic_core *core)
+{
+	bool is_done = true;
+
+	WEFT_LIST_FOR_EACH(at, &core->groups)
+		commit(core, GROUP(at));
+	if (core->is_interest_due) {
+		WEFT_LIST_FOR_EACH(at, &core->peers)
+			is_done &= announce(core, TOPIC_PEER(at));
+		core->is_interest_blocked = !is_done;
+	}
+	WEFT_LIST_FOR_EACH(at, &core->groups)
+		forget_changes(GROUP(at));
+	core->is_interest_stale = core->is_interest_due = false;
+	if (!is_done)
+		core->deadline_ns = topic_min(core->deadline_ns, core->now_ns + TOPIC_HEARTBEAT_NS);
+}

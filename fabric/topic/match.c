@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Gives streams their readers, when a stream or an interest comes or changes.
+ */
+#include "topic/protocol.h"
+
+struct matching {
+	struct topic_core *core;
+	struct topic_stream *stream;
+	struct topic_peer *peer;
+	struct topic_subscription *subscription;
+	enum topic_demand demand;
+};
+
+static void add_demand(struct topic_node *pattern, void *user)
+{
+	struct matching *matching = user;
+	const struct topic_interest *interest = weft__topic_interest_find(pattern, matching->peer);
+
+	if (interest && interest->demand > matching->demand)
+		matching->demand = interest->demand;
+}
+
+static enum topic_demand demand_of(struct topic_core *core, const struct topic_stream *stream, struct topic_peer *peer)
+{
+	struct matching matching = {.peer = peer};
+
+	if (peer->zone == stream->zone)
+		return TOPIC_DEMAND_NONE;
+	weft__topic_index_patterns(&core->index, stream->topic, add_demand, &matching);
+	return matching.demand && weft__topic_may_read(core, peer, stream->topic) ? matching.demand : TOPIC_DEMAND_NONE;
+}
+
+static void match_peer(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer)
+{
+	struct topic_reader *reader = weft__topic_reader_find(stream, peer);
+	enum topic_demand demand = demand_of(core, stream, peer);
+
+	if (!reader) {
+		if (!demand || topic_is_orphan(stream) || !(reader = weft__topic_reader_open(stream)))
+			return;
+		reader->peer = peer;
+		reader->base = UINT64_MAX;
+		reader->heard_ns = core->now_ns;
+		reader->is_offer_due = true;
+		if (peer->is_undiscovered && stream->zone == TOPIC_ZONE_NONE)
+			reader->start = reader->cursor = 1;
+	} else if (reader->is_blocking == (demand == TOPIC_DEMAND_BLOCKING) && reader->is_closing == !demand) {
+		return;
+	}
+	reader->is_blocking = demand == TOPIC_DEMAND_BLOCKING;
+	reader->is_closing = !demand;
+	stream->hold = 0;
+	topic_touch(core, stream);
+}
+
+static void match(const struct matching *matching)
+{
+	if (matching->peer)
+		match_peer(matching->core, matching->stream, matching->peer);
+	else
+		weft__topic_subscription_match(matching->core, matching->subscription, matching->stream);
+}
+
+static void match_interests(struct topic_node *pattern, void *user)
+{
+	struct matching *matching = user;
+
+	WEFT_LIST_FOR_EACH(at, &pattern->interests) {
+		matching->peer = TOPIC_INTEREST(at)->peer;
+		matching->subscription = TOPIC_INTEREST(at)->subscription;
+		match(matching);
+	}
+}
+
+void weft__topic_stream_match(struct topic_core *core, struct topic_stream *stream)
+{
+	weft__topic_index_patterns(&core->index, stream->topic, match_interests,
+				   &(struct matching){.core = core, .stream = stream});
+}
+
+static void match_streams(struct topic_node *topic, void *user)
+{
+	struct matching *matching = user;
+
+	WEFT_LIST_FOR_EACH(at, &topic->streams) {
+		matching->stream = WEFT_CONTAINER_OF(at, struct topic_stream, in_node);
+		match(matching);
+	}
+}
+
+void weft__topic_interest_match(struct topic_core *core, const struct topic_interest *interest)
+{
+	struct matching matching = {.core = core, .peer = interest->peer, .subscription = interest->subscription};
+
+	weft__topic_index_topics(&core->index, interest->node->name, match_streams, &matching);
+}
