@@ -11,9 +11,23 @@
 #define PATTERN(at) WEFT_CONTAINER_OF(at, struct topic_node, in_patterns)
 #define SHORT_LIST_BYTES 1024u /* not worth asking a silent host whether it accepts changes */
 
+static bool refuses(const struct topic_group *group, uint32_t uid)
+{
+	for (unsigned int i = 0; i < group->allowed_count; i++)
+		if (group->allowed_uids[i] == uid)
+			return false;
+	return group->allowed_count > 0;
+}
+
+/* If in doubt, not: a subscriber cannot take one stream from two peers. */
+bool weft__topic_forwards(const struct topic_group *a, const struct topic_group *b)
+{
+	return a->zone != b->zone || (a->uid != b->uid && (refuses(a, b->uid) || refuses(b, a->uid)));
+}
+
 static bool is_told(const struct topic_group *group, const struct topic_interest *interest)
 {
-	return !interest->peer || interest->peer->zone != group->zone;
+	return !interest->peer || weft__topic_forwards(interest->peer->group, group);
 }
 
 /* The highest demand for a pattern that the group is told of, without one interest. Stops looking at enough. */
@@ -86,19 +100,40 @@ static void forget_changes(struct topic_group *group)
 	group->changes = WEFT__ENCODER(group->change_bytes);
 }
 
-struct topic_group *weft__topic_group_join(struct topic_core *core, const struct topic_peer *peer)
+static bool is_same(const struct topic_group *a, const struct topic_group *b)
 {
-	struct topic_group *group;
+	return a->zone == b->zone && a->uid == b->uid && a->allowed_count == b->allowed_count &&
+	       memcmp(a->allowed_uids, b->allowed_uids, a->allowed_count * sizeof *a->allowed_uids) == 0;
+}
 
-	WEFT_LIST_FOR_EACH(at, &core->groups)
-		if (GROUP(at)->zone == peer->zone) {
-			GROUP(at)->peers++;
-			return GROUP(at);
-		}
-	group = calloc(1, sizeof *group);
+static struct topic_group *group_new(const struct topic_core *core, const struct topic_peer *peer)
+{
+	struct weft__decoder uids = peer->allowed_uids;
+	size_t count = core->is_bridge ? uids.left_bytes / 4 : 0;
+	struct topic_group *group = calloc(1, sizeof *group + count * sizeof *group->allowed_uids);
+
 	if (!group)
 		return NULL;
 	group->zone = peer->zone;
+	group->uid = core->is_bridge ? peer->uid : 0;
+	group->allowed_uids = (uint32_t *)(group + 1);
+	while (group->allowed_count < count)
+		group->allowed_uids[group->allowed_count++] = (uint32_t)weft__decode_uint(&uids, 4);
+	return group;
+}
+
+struct topic_group *weft__topic_group_join(struct topic_core *core, const struct topic_peer *peer)
+{
+	struct topic_group *group = group_new(core, peer);
+
+	if (!group)
+		return NULL;
+	WEFT_LIST_FOR_EACH(at, &core->groups)
+		if (is_same(GROUP(at), group)) {
+			free(group);
+			GROUP(at)->peers++;
+			return GROUP(at);
+		}
 	group->peers = 1;
 	group->version = 1;
 	forget_changes(group);

@@ -14,6 +14,7 @@
 
 #define CHANNEL "weft.topic"
 #define HELLO_MAGIC UINT32_C(0x31706f74) /* "top1" */
+#define HELLO_UIDS_MAX 8192u
 #define LISTEN_RETRY_NS UINT64_C(500000000)
 
 static void discovered(struct connection *connection)
@@ -221,6 +222,7 @@ static bool receive_hello(struct connection *connection, struct weft__decoder *i
 	connection->node_id = weft__decode_uint(in, 8);
 	connection->peer.is_bridge = weft__decode_uint(in, 1);
 	weft__decode_text(in, connection->name, sizeof connection->name);
+	connection->peer.allowed_uids = *in;
 	if (in->failed || magic != HELLO_MAGIC || !weft_hash_table_reserve(&endpoint->peers, endpoint->peers.count + 1))
 		return false;
 	if (first && first->peer.uid != connection->peer.uid) /* it would get the other's rights */
@@ -284,6 +286,8 @@ static int connection_open(struct topic_listener *listener, int fd, bool is_ours
 	weft__encode_uint(&hello, weft_node_id(endpoint->node), 8);
 	weft__encode_uint(&hello, endpoint->core.is_bridge, 1);
 	weft__encode_text(&hello, endpoint->name);
+	for (unsigned int i = 0; listener->domain.uid_count <= HELLO_UIDS_MAX && i < listener->domain.uid_count; i++)
+		weft__encode_uint(&hello, listener->domain.uids[i], 4);
 	/* One that has gone already may have left messages. */
 	if (pid < 0 || (send(fd, hello.buffer, hello.len_bytes, MSG_NOSIGNAL) < 0 && errno != EPIPE)) {
 		close(fd);

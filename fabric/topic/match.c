@@ -25,7 +25,7 @@ static enum topic_demand demand_of(struct topic_core *core, const struct topic_s
 {
 	struct matching matching = {.peer = peer};
 
-	if (peer->zone == stream->zone)
+	if (stream->upstream && !weft__topic_forwards(stream->upstream->group, peer->group))
 		return TOPIC_DEMAND_NONE;
 	weft__topic_index_patterns(&core->index, stream->topic, add_demand, &matching);
 	return matching.demand && weft__topic_may_read(core, peer, stream->topic) ? matching.demand : TOPIC_DEMAND_NONE;

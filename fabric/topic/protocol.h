@@ -52,7 +52,7 @@ enum topic_frame_type {
 	TOPIC_CHANGES,
 };
 
-/* Peers of one zone reach each other directly, so a stream is forwarded only to other zones. Only a bridge has several. */
+/* Peers of one zone reach each other directly, unless their users keep them apart. Only a bridge has several. */
 enum topic_zone {
 	TOPIC_ZONE_LOCAL,
 	TOPIC_ZONE_DEFAULT, /* of a bridge: the programs that name no member */
@@ -98,6 +98,8 @@ struct topic_interest {
 struct topic_group {
 	struct weft_list link;
 	enum topic_zone zone;
+	uint32_t uid, *allowed_uids; /* on a bridge, of its sessions */
+	unsigned int allowed_count;
 	unsigned int peers;
 	uint64_t version; /* 1: the list has always been empty */
 	size_t list_bytes;
@@ -113,6 +115,8 @@ struct topic_peer {
 	enum topic_zone zone;
 	struct weft_list link;
 	struct topic_group *group;
+	/* Read by weft__topic_peer_add: the users that a session meets, 4 bytes each. None: unknown */
+	struct weft__decoder allowed_uids;
 	struct weft_list interests;
 	unsigned int pattern_count;
 	uint64_t version;      /* of its interest; 0: none yet */
@@ -285,6 +289,8 @@ void weft__topic_interest_set(struct topic_core *core, struct topic_interest *in
 /* NULL without memory. */
 struct topic_group *weft__topic_group_join(struct topic_core *core, const struct topic_peer *peer);
 void weft__topic_group_leave(struct topic_group *group);
+/* Whether messages between their peers pass through here. */
+bool weft__topic_forwards(const struct topic_group *a, const struct topic_group *b);
 /* Sends whole lists under a new version. */
 void weft__topic_announce_again(struct topic_core *core);
 /* A hash of the names of the other hosts that have an interest, apart from that one. Never 0. */

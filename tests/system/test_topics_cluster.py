@@ -163,3 +163,20 @@ def test_programs_that_name_no_member_outlive_the_one_that_served_them(host):
         os.kill(member["pid"], signal.SIGKILL)
     publisher.send(101, 200)
     assert subscriber.wait() == 0 and list(account(subscriber).values()) == [(200, 0)]
+
+
+def test_weftd_carries_messages_between_users_that_do_not_allow_each_other(cluster):
+    host, = cluster.up(1, "--allowed-uids", "1001,1002,1003", voters=1)
+
+    def weft(uid, allowed):
+        return ("setpriv", "--reuid", uid, "--regid", uid, "--clear-groups", "env", f"WEFT_ALLOWED_UIDS={allowed}",
+                "weft")
+
+    # Through weftd, through weftd although one side allows the other, and twice directly.
+    subscribers = [host.start(*weft(uid, allowed), "sub", "-v", "--json", "--count", 10000, "t")
+                   for uid, allowed in [(1002, "0"), (1002, "0,1001"), (1003, "0,1001"), (1001, "0")]]
+    for subscriber in subscribers:
+        subscriber.expect("subscribed to")
+    host.run(*weft(1001, "0,1003"), "pub", "--wait", 4, "t", input=numbers(10000))
+    for subscriber in subscribers:
+        assert subscriber.wait() == 0 and list(account(subscriber).values()) == [(10000, 0)]
