@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * An endpoint's connections to the other sessions of its host. Private to endpoint.c.
+ * An endpoint's connections to the other sessions of its host.
  */
 #ifndef TOPIC_CONNECTION_H
 #define TOPIC_CONNECTION_H
@@ -24,6 +24,17 @@ struct connection {
 };
 
 #define CONNECTION(at) WEFT_CONTAINER_OF(at, struct connection, link)
+
+extern const struct topic_transport weft__topic_local_transport;
+
+/* ---- discovery.c ---- */
+
+/* Stops waiting for the connection. */
+void weft__topic_discovered(struct connection *connection);
+/* After each frame from a session's socket. */
+void weft__topic_discovery_note(struct connection *first);
+void weft__topic_discovery_timed_out(struct weft_timer *timer, void *user);
+void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_stream *stream);
 
 static inline struct connection *find(const struct topic_endpoint *endpoint, uint64_t incarnation)
 {

@@ -17,42 +17,6 @@
 #define HELLO_UIDS_MAX 8192u
 #define LISTEN_RETRY_NS UINT64_C(500000000)
 
-static void discovered(struct connection *connection)
-{
-	struct topic_endpoint *endpoint = connection->endpoint;
-
-	if (connection->is_awaited && --endpoint->undiscovered_count == 0) {
-		weft_timer_cancel(endpoint->worker, &endpoint->discovery_timer);
-		weft__topic_set_discovering(topic_endpoint_core(endpoint), false);
-	}
-	connection->is_awaited = false;
-}
-
-static void discovery_timed_out(struct weft_timer *timer, void *user)
-{
-	struct topic_endpoint *endpoint = user;
-
-	(void)timer;
-	WEFT_LIST_FOR_EACH(at, &endpoint->connections) {
-		if (CONNECTION(at)->is_awaited)
-			weft_log(WEFT_LOG_WARN, "fallback",
-				 "process %d does not answer; its subscribers may miss messages",
-				 (int)CONNECTION(at)->pid);
-		discovered(CONNECTION(at));
-	}
-}
-
-/* A process that was stopped all along may have subscribers, which must learn what they missed. */
-static void on_finished(struct topic_core *core, struct topic_stream *stream)
-{
-	WEFT_LIST_FOR_EACH(at, &WEFT_CONTAINER_OF(core, struct topic_endpoint, core)->connections) {
-		const struct connection *first = CONNECTION(at)->first;
-
-		if (CONNECTION(at)->peer.is_undiscovered && (!first || !first->peer.version))
-			weft__topic_leave_tail(core, stream, &CONNECTION(at)->peer);
-	}
-}
-
 static void hang_up(struct connection *connection)
 {
 	if (connection->watch.fd < 0)
@@ -67,7 +31,7 @@ static void hang_up(struct connection *connection)
 	shutdown(connection->watch.fd, SHUT_RDWR); /* a forked child may have the socket too */
 	close(connection->watch.fd);
 	connection->watch.fd = -1;
-	discovered(connection);
+	weft__topic_discovered(connection);
 }
 
 static void connection_free(struct connection *connection)
@@ -92,74 +56,7 @@ static void connection_close(struct connection *connection)
 	connection_free(connection);
 }
 
-/* ---- the transport ---- */
-
-static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
-{
-	struct connection *connection = user;
-
-	(void)sender, (void)cause;
-	if (event == WEFT_SENDER_READY || event == WEFT_SENDER_WRITABLE)
-		weft__topic_writable(&connection->endpoint->core);
-	else if (event == WEFT_SENDER_LOST) /* it reconnects by itself */
-		weft__topic_peer_resync(&connection->endpoint->core, &connection->peer);
-}
-
-static int open_sender(struct connection *connection)
-{
-	struct topic_endpoint *endpoint = connection->endpoint;
-	struct weft_sender_opts opts;
-	int rc;
-
-	if (connection->sender)
-		return 0;
-	weft_sender_opts_init(&opts, sizeof opts);
-	opts.on_event = on_sender_event;
-	opts.user = connection;
-	opts.wait_for_peer = true; /* a stopped process outlasts the handshake's timeout */
-	opts.peer_id = connection->node_id;
-	rc = weft_sender_open(endpoint->worker, endpoint->channel, connection->name, &opts, &connection->sender);
-	if (rc < 0 && rc != -WEFT_EAGAIN && !connection->has_failed) {
-		weft_log(WEFT_LOG_ERROR, "topic", "cannot send to process %d: %s", (int)connection->pid,
-			 weft_last_error());
-		connection->has_failed = true;
-	}
-	return rc;
-}
-
-static int send_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
-{
-	struct connection *connection = WEFT_CONTAINER_OF(peer, struct connection, peer);
-	int rc = open_sender(connection);
-
-	return rc < 0 ? rc : weft_send(connection->sender, frame, len_bytes);
-}
-
-static int send_loan(struct topic_peer *peer, uint64_t id, uint64_t sequence, struct weft_loan *loan)
-{
-	struct connection *connection = WEFT_CONTAINER_OF(peer, struct connection, peer);
-	struct weft_send_opts how = {.size = sizeof how, .has_header = true, .tag = id, .immediate = sequence};
-	int rc = open_sender(connection);
-
-	if (rc < 0)
-		return rc;
-	weft_loan_share(loan);
-	rc = weft_send_loan(connection->sender, loan, &how);
-	if (rc == -WEFT_EAGAIN)
-		weft_loan_release(loan);
-	return rc;
-}
-
-static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
-{
-	int fd = WEFT_CONTAINER_OF(peer, struct connection, peer)->watch.fd;
-
-	return fd < 0 || send(fd, frame, len_bytes, MSG_NOSIGNAL) >= 0 ? 0 : -WEFT_EAGAIN;
-}
-
-static const struct topic_transport transport = {.send = send_frame,
-						 .send_control = send_control,
-						 .send_loan = send_loan};
+/* ---- the channel ---- */
 
 static void on_frame(struct weft_rx *rx, void *user)
 {
@@ -241,15 +138,6 @@ static bool receive_hello(struct connection *connection, struct weft__decoder *i
 	return true;
 }
 
-/* Its interest may have come over another connection than the one that we made. */
-static void note_interest(struct connection *first)
-{
-	if (first->endpoint->undiscovered_count && first->peer.version)
-		WEFT_LIST_FOR_EACH(at, &first->endpoint->connections)
-			if (CONNECTION(at)->first == first)
-				discovered(CONNECTION(at));
-}
-
 static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
 	struct connection *connection = user;
@@ -265,7 +153,7 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 	else if (len > 0 && !receive_hello(connection, &(struct weft__decoder){endpoint->input, (size_t)len, false}))
 		len = 0;
 	if (len > 0)
-		note_interest(connection->first);
+		weft__topic_discovery_note(connection->first);
 	else if (connection->has_sent)
 		hang_up(connection); /* on_peer follows its last frame */
 	else
@@ -296,7 +184,7 @@ static int connection_open(struct topic_listener *listener, int fd, bool is_ours
 	connection = malloc(sizeof *connection);
 	if (connection)
 		*connection = (struct connection){
-			.peer = {.transport = &transport,
+			.peer = {.transport = &weft__topic_local_transport,
 				 .zone = listener->zone,
 				 .uid = uid,
 				 .is_undiscovered = is_ours},
@@ -455,10 +343,10 @@ int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node 
 								    .domain.fd = -1,
 								    .zone = (enum topic_zone)zone};
 	weft__topic_core_init(&endpoint->core, worker, seed);
-	endpoint->core.on_finished = on_finished;
+	endpoint->core.on_finished = weft__topic_discovery_on_finished;
 	weft_list_init(&endpoint->connections);
 	weft_timer_init(&endpoint->timer, on_timer, endpoint);
-	weft_timer_init(&endpoint->discovery_timer, discovery_timed_out, endpoint);
+	weft_timer_init(&endpoint->discovery_timer, weft__topic_discovery_timed_out, endpoint);
 	weft_timer_init(&endpoint->listen_timer, maintain_listeners, endpoint);
 	endpoint->poller = (struct weft_poller){poll_endpoint, do_nothing, do_nothing, endpoint, {NULL, NULL}};
 	weft_worker_add_poller(worker, &endpoint->poller);

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The frames and the state of the topic protocol, which protocol.h describes.
+ */
+#ifndef WEFT_TOPIC_TYPES_H
+#define WEFT_TOPIC_TYPES_H
+
+#include "overlay/codec.h"
+#include "overlay/message_log.h"
+#include "topic/index.h"
+#include "topic/queue.h"
+#include "trace/trace.h"
+
+#include <weft/access.h>
+#include <weft/log.h>
+#include <weft/overlay.h>
+#include <weft/random.h>
+#include <weft_internal/hash_table.h>
+
+#define TOPIC_FRAME_MAX_BYTES WEFT_OVERLAY_MESSAGE_MAX
+#define TOPIC_HEADER_BYTES 16u
+#define TOPIC_MESSAGE_MAX_BYTES ((size_t)1 << 30)
+#define TOPIC_STREAMS_MAX 16384u
+#define TOPIC_TRACE_SLOTS ((size_t)2 * TOPIC_QUEUE_ENTRIES) /* for the queue, and for messages on their way */
+#define TOPIC_TYPE_SHIFT 56
+#define TOPIC_SEQUENCE_MAX (UINT64_C(1) << 55)
+#define TOPIC_OFFER_PRIORITY 1u /* in the flags that may end an offer */
+#define TOPIC_STATUS_QUERY 1u   /* in the flags of a status: reply with yours */
+#define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
+
+#define TOPIC_HEARTBEAT_NS UINT64_C(200000000)
+#define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
+#define TOPIC_LOSSY_WINDOW_FRAMES 64u
+
+/* A frame starts with the stream's id, a sequence number of 56 bits and its type. docs/guide/topics.md has the layouts. */
+enum topic_frame_type {
+	TOPIC_BATCH = 1,
+	TOPIC_FRAGMENT,
+	TOPIC_GAP,
+	TOPIC_OFFER,
+	TOPIC_ACK,
+	TOPIC_CLOSE,
+	TOPIC_INTEREST,
+	TOPIC_DENIED,
+	TOPIC_TRACE,
+	TOPIC_STATUS,
+	TOPIC_CHANGES,
+};
+
+/* Peers of one zone reach each other directly, unless their users keep them apart. Only a bridge has several. */
+enum topic_zone {
+	TOPIC_ZONE_LOCAL,
+	TOPIC_ZONE_DEFAULT, /* of a bridge: the programs that name no member */
+	TOPIC_ZONE_HOSTS,
+	TOPIC_ZONE_NONE, /* of a stream that is published here */
+};
+
+struct topic_peer;
+
+typedef int topic_send_fn(struct topic_peer *peer, const void *frame, size_t len_bytes);
+
+/* The sends return 0 or an error; after an error they are tried again at weft__topic_writable, or after a heartbeat. */
+struct topic_transport {
+	int (*send)(struct topic_peer *peer, const void *frame, size_t len_bytes);
+	/* Needs no link, and works while the peer is stopped. Not in order with the other sends. */
+	int (*send_control)(struct topic_peer *peer, const void *frame, size_t len_bytes);
+	/* Borrows the loan. NULL: large messages go as fragments. */
+	int (*send_loan)(struct topic_peer *peer, uint64_t id, uint64_t sequence, struct weft_loan *loan);
+	/* To every peer of TOPIC_ZONE_HOSTS; NULL in other zones. */
+	int (*broadcast)(struct topic_peer *any, const void *frame, size_t len_bytes);
+	/* Overtakes the frames of send. May be NULL. */
+	topic_send_fn *send_priority;
+};
+
+/* Ordered. The values are those of TOPIC_CHANGES. */
+enum topic_demand {
+	TOPIC_DEMAND_NONE,
+	TOPIC_DEMAND_DROPPING,
+	TOPIC_DEMAND_BLOCKING,
+};
+
+/* A peer or a subscription wants a pattern. */
+struct topic_interest {
+	struct weft_list in_node, in_peer;
+	struct topic_node *node;
+	struct topic_peer *peer; /* or NULL */
+	struct topic_subscription *subscription;
+	enum topic_demand demand;
+	uint64_t version; /* of the peer's last list that had it */
+};
+
+/* The peers that are told the same list of patterns. */
+struct topic_group {
+	struct weft_list link;
+	enum topic_zone zone;
+	uint32_t uid, *allowed_uids; /* on a bridge, of its sessions */
+	unsigned int allowed_count;
+	unsigned int peers;
+	uint64_t version; /* 1: the list has always been empty */
+	size_t list_bytes;
+	unsigned int blocking;        /* patterns */
+	enum topic_demand wildcard;   /* of the ">" that replaces a list that is too long */
+	struct weft__encoder changes; /* since the previous version; failed: send the whole list */
+	uint8_t change_bytes[8192];
+};
+
+/* Part of the transport's own struct, which zeroes it and sets the first two fields. */
+struct topic_peer {
+	const struct topic_transport *transport;
+	enum topic_zone zone;
+	struct weft_list link;
+	struct topic_group *group;
+	/* Read by weft__topic_peer_add: the users that a session meets, 4 bytes each. None: unknown */
+	struct weft__decoder allowed_uids;
+	struct weft_list interests;
+	unsigned int pattern_count;
+	uint64_t version;      /* of its interest; 0: none yet */
+	uint64_t sent_version; /* of ours */
+	const char *member;    /* the name of another host; NULL for a session */
+	uint32_t uid;          /* of a session */
+	bool is_bridge;        /* a weftd, whose end does not end the subscribers behind it */
+	bool is_undiscovered;  /* it was there before us and has not told its interest yet, so it is owed everything */
+	bool is_query_due;     /* ask for its interest */
+	bool is_reply_due;     /* it has asked for ours */
+	bool has_status;       /* it has sent one, so it is newer than version 0.1 */
+	bool is_status_due;
+	uint64_t hosts_digest; /* from its last reply; see weft__topic_hosts_digest */
+	bool has_lost_frames;  /* so offers are repeated, as they are to other hosts */
+};
+
+struct topic_subscription {
+	struct weft_list link;
+	struct weft_list in_ready; /* the core's list */
+	struct weft_list readers;
+	struct weft_list ready; /* those that may have something */
+	struct topic_interest interest;
+	uint64_t opened_ns;
+	unsigned int depth; /* 0: it blocks */
+	unsigned int history;
+	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
+	/* What was taken last. It is a copy, because the queue moves on while the application reads it. */
+	struct weft_topic_message message;
+	struct weft_trace_context trace;
+	struct weft_loan *loan;
+	uint64_t topic_of; /* the stream whose name is in topic */
+	char pattern[WEFT_TOPIC_NAME_MAX + 1], topic[WEFT_TOPIC_NAME_MAX + 1];
+	_Alignas(16) uint8_t small[TOPIC_SMALL_MAX_BYTES];
+};
+
+struct topic_reader {
+	struct weft_list link;
+	struct topic_stream *stream;
+	uint64_t start;  /* the first message that it is owed; earlier ones are history */
+	uint64_t cursor; /* the next to send or take */
+	uint64_t acked;  /* it needs nothing below. The stream's end counts as one more message */
+	bool is_blocking;
+
+	struct topic_subscription *subscription; /* or NULL, for a peer */
+	struct weft_list in_subscription, in_ready;
+	bool is_loss_reported;
+
+	struct topic_peer *peer;
+	uint64_t base; /* a seek below it asks for history, not for a retransmission. UINT64_MAX: it has not answered */
+	struct weft_loan *partial; /* the message at cursor, while offset bytes of it are sent */
+	uint32_t offset;
+	uint32_t subscribers;
+	uint32_t unacked_frames; /* the window of a reader that does not block */
+	size_t unacked_bytes;
+	uint64_t heartbeat_ns, heard_ns;
+	bool is_offer_due, is_closing;
+};
+
+struct topic_position {
+	uint64_t sequence;
+	uint32_t offset;
+};
+
+struct topic_trace {
+	uint64_t sequence;
+	struct weft_trace_context context;
+};
+
+struct topic_stream {
+	struct topic_queue queue;
+	struct topic_trace *traces; /* by sequence number modulo TOPIC_TRACE_SLOTS; NULL until a message has one */
+	uint64_t id;
+	uint64_t next;  /* the sequence number to append */
+	uint64_t live;  /* where new readers start, unless next is higher */
+	uint64_t floor; /* below it, only upstream knows what there was */
+	uint64_t end;   /* after the last message; 0 while the publisher is open */
+	uint64_t hold;  /* messages from here on may not be dropped; a lower bound */
+	uint64_t opened_ns, ended_ns;
+	uint64_t hand_over_end; /* a stopping bridge passes on what lies below */
+	struct weft_list readers;
+	struct weft_list link, in_node, in_dirty, in_waiting, in_idle;
+	struct topic_node *node;
+	struct topic_idle *idle; /* the list that in_idle is on, or NULL */
+	struct weft_hash_node by_id;
+	enum topic_zone zone;
+	bool has_publisher, has_priority;
+	bool is_denied;     /* by a bridge's rules */
+	unsigned int burst; /* messages published since the last poll */
+	/* Of a stream that is published here: a bridge has gone, and its blocking subscribers may lack messages from here on. */
+	uint64_t owed;             /* 0: no */
+	uint32_t owed_subscribers; /* how many the next bridge must find again */
+
+	struct topic_peer *upstream; /* NULL: published here, or lost */
+	struct weft_loan *assembly;  /* the message at next, of which assembled bytes have come */
+	uint32_t assembled;
+	uint32_t wanted_bytes;            /* of a buffer that could not be had */
+	struct weft__message_log backlog; /* the frames that have come while it waits for that buffer */
+	struct topic_position sought;     /* by the last seek */
+	struct topic_position lagged;     /* where it stood when an offer last showed the sender ahead */
+	uint32_t unacked_frames, acked_subscribers;
+	size_t unacked_bytes;
+	uint64_t acked, ack_ns, seek_after_ns;
+	bool is_seek_due, is_stalled; /* stalled: a message was dropped for lack of room */
+	char topic[];
+};
+
+struct topic_core {
+	struct weft_worker *worker; /* for its loans only */
+	uint64_t now_ns;            /* the caller sets it before each call */
+	uint64_t deadline_ns;       /* when to poll, though nothing is dirty */
+	bool is_discovering;        /* not all peers are known, so publishers drop nothing */
+	bool is_bridge, is_interest_stale, is_interest_due, is_interest_blocked;
+	struct weft_list peers, groups, subscriptions, streams;
+	struct topic_index index;
+	struct weft_list dirty, waiting; /* streams to poll now, and at the deadline */
+	/* Streams without an upstream: finished ones, to recognise duplicates, and those that a subscriber may resume. */
+	struct topic_idle {
+		struct weft_list streams;
+		unsigned int count;
+	} finished, lost;
+	struct weft_list ready; /* subscriptions */
+	struct weft_hash_table by_id;
+	struct topic_stream *last; /* that received a frame */
+	unsigned int host_count;
+	bool has_undelivered; /* a stream that was published here has finished while topic_is_undelivered */
+	bool has_denied;      /* or while is_denied */
+	bool is_refusing;     /* the last offer of a new stream was refused, and that is logged */
+	struct weft_random random;
+	/* Before a stream that was published here is freed. May be NULL. */
+	void (*on_finished)(struct topic_core *core, struct topic_stream *stream);
+	weft_authorize_fn *authorize; /* of a bridge; may be NULL */
+	void *authorize_user;
+	uint64_t malformed;
+	uint8_t frame[TOPIC_FRAME_MAX_BYTES];
+};
+
+#endif
