@@ -67,7 +67,7 @@ const struct setting_info setting_table[SETTING_COUNT] = {
 	[SETTING_SNAPSHOT_AFTER] = {"snapshot_after", KIND_SIZE, "SIZE", "64MiB",
 		.help = "take a snapshot after this much log", .reloads = true},
 	[SETTING_GRACE] = {"grace", KIND_TIME, "TIME", "5s",
-		.help = "how long the sessions of a member's processes outlive the member"},
+		.help = "how long the sessions and subscriptions of a member's processes outlive the member"},
 	[SETTING_OVERLAY] = {"overlay", KIND_CHOICE, "off|on", "on",
 		.help = "take part in the overlay; off also turns off membership, relaying, topics between hosts, the cache, replicated data, "
 			"events, stored traces and errors, service logs, policies with their advice and rollouts, and cluster-wide metrics"},

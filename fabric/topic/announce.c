@@ -170,7 +170,8 @@ uint64_t weft__topic_hosts_digest(const struct topic_core *core, const struct to
 	uint64_t sum = 0;
 
 	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (TOPIC_PEER(at) != except && TOPIC_PEER(at)->member && TOPIC_PEER(at)->pattern_count)
+		if (TOPIC_PEER(at) != except && TOPIC_PEER(at)->member && !TOPIC_PEER(at)->is_away &&
+		    TOPIC_PEER(at)->pattern_count)
 			sum += weft_hash_string(TOPIC_PEER(at)->member);
 	return sum | 1;
 }
@@ -204,20 +205,37 @@ static size_t changes_frame(struct topic_core *core, const struct topic_group *g
 	return out.len_bytes;
 }
 
-static bool send_status(struct topic_core *core, struct topic_peer *peer)
-{
-	struct weft__encoder out = topic_frame(core, TOPIC_STATUS, 0, peer->group->version);
-	bool is_query = !peer->has_status && peer->group->list_bytes > SHORT_LIST_BYTES;
+/* What a bridge tells its sessions of the other hosts. */
+struct hosts_status {
+	uint64_t digest;
+	bool are_complete;
+};
 
-	weft__encode_uint(&out, is_query ? TOPIC_STATUS_QUERY : 0, 1);
+/* Sends it if it is due or has changed. It precedes the interest that it describes. */
+static bool send_status(struct topic_core *core, struct topic_peer *peer, const struct hosts_status *hosts, bool is_due)
+{
+	bool is_host = peer->zone == TOPIC_ZONE_HOSTS;
+	bool is_query = !peer->has_status && peer->group->list_bytes > SHORT_LIST_BYTES;
+	unsigned int flags = !core->is_incomplete && (is_host || hosts->are_complete) ? TOPIC_STATUS_COMPLETE : 0;
+	uint64_t digest = is_host ? 0 : hosts->digest;
+	struct weft__encoder out;
+
+	if (!is_due && (!peer->is_status_sent || (flags == peer->sent_flags && digest == peer->sent_digest)))
+		return true;
+	out = topic_frame(core, TOPIC_STATUS, digest, peer->group->version);
+	weft__encode_uint(&out, flags | (is_query ? TOPIC_STATUS_QUERY : 0), 1);
+	weft__encode_uint(&out, core->grace_ns, 8);
 	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
 		return false;
 	peer->is_status_due = false;
+	peer->is_status_sent = true;
+	peer->sent_flags = flags;
+	peer->sent_digest = digest;
 	return true;
 }
 
 /* False: the transport took nothing. */
-static bool announce(struct topic_core *core, struct topic_peer *peer)
+static bool announce(struct topic_core *core, struct topic_peer *peer, const struct hosts_status *hosts)
 {
 	const struct topic_group *group = peer->group;
 	/* Hosts assume no interest, which keeps a cluster without subscribers silent. */
@@ -227,7 +245,7 @@ static bool announce(struct topic_core *core, struct topic_peer *peer)
 	bool is_change = !is_asked && peer->has_status && peer->sent_version &&
 			 peer->sent_version + 1 == group->version && group->changes.len_bytes && !group->changes.failed;
 
-	if ((peer->is_status_due || (is_due && !is_change)) && !send_status(core, peer))
+	if (!send_status(core, peer, hosts, peer->is_status_due || (is_due && !is_change)))
 		return false;
 	if (!is_due)
 		return true;
@@ -246,8 +264,12 @@ void weft__topic_interest_poll(struct topic_core *core)
 	WEFT_LIST_FOR_EACH(at, &core->groups)
 		commit(core, GROUP(at));
 	if (core->is_interest_due) {
+		struct hosts_status hosts = {0};
+
+		if (core->is_bridge)
+			hosts.digest = weft__topic_interested_hosts(core, &hosts.are_complete);
 		WEFT_LIST_FOR_EACH(at, &core->peers)
-			is_done &= announce(core, TOPIC_PEER(at));
+			is_done &= TOPIC_PEER(at)->is_away || announce(core, TOPIC_PEER(at), &hosts);
 		core->is_interest_blocked = !is_done;
 	}
 	WEFT_LIST_FOR_EACH(at, &core->groups)

@@ -22,7 +22,7 @@ struct host {
 	struct weft_hash_node by_id;
 	uint64_t id, boot_id;
 	uint64_t queried_ns; /* for its interest, while catching up; 0: not yet */
-	bool is_up;          /* the protocol knows the peer */
+	bool is_added;       /* the protocol knows the peer */
 	char name[WEFT_NAME_MAX + 1];
 };
 
@@ -84,48 +84,45 @@ static struct host *find_or_add(struct weft_topic_bridge *bridge, uint64_t id)
 	return host;
 }
 
-static void host_down(struct host *host)
-{
-	if (!host->is_up)
-		return;
-	/*
-	 * If it never took us for dead, it will not repeat its interest by itself. One that had none is not asked, or each
-	 * false death would make all members connect to it.
-	 */
-	host->peer.is_query_due |= host->peer.pattern_count != 0;
-	weft__topic_peer_remove(topic_endpoint_core(&host->bridge->endpoint), &host->peer);
-	host->is_up = false;
-}
-
 static void host_free(struct weft_hash_node *node)
 {
 	struct host *host = WEFT_CONTAINER_OF(node, struct host, by_id);
 
-	host_down(host);
+	if (host->is_added)
+		weft__topic_peer_remove(topic_endpoint_core(&host->bridge->endpoint), &host->peer);
 	free(host);
+}
+
+static bool is_up(const struct host *host)
+{
+	return host && host->is_added && !host->peer.is_away;
 }
 
 static void on_member(const struct weft_overlay_member *member, void *user)
 {
 	struct weft_topic_bridge *bridge = user;
+	struct topic_core *core = topic_endpoint_core(&bridge->endpoint);
 	struct host *host = member->id == bridge->own_id ? NULL : find_or_add(bridge, member->id);
-	bool is_up = member->state == WEFT_OVERLAY_ALIVE || member->state == WEFT_OVERLAY_SUSPECT;
+	bool is_live = member->state == WEFT_OVERLAY_ALIVE || member->state == WEFT_OVERLAY_SUSPECT;
 
 	if (!host)
 		return;
-	if (!is_up || host->boot_id != member->boot_id)
-		host_down(host);
 	if (member->reason == WEFT_OVERLAY_EXPIRED) {
 		weft_hash_table_remove(&bridge->hosts, &host->by_id);
 		host_free(&host->by_id);
-	} else if (is_up && !host->is_up) {
-		host->boot_id = member->boot_id;
-		snprintf(host->name, sizeof host->name, "%s", member->name);
-		host->peer.member = host->name;
-		host->is_up = weft__topic_peer_add(&bridge->endpoint.core, &host->peer);
-		if (!host->is_up)
-			weft_log(WEFT_LOG_ERROR, "topic", "no memory for a member; topics do not reach it");
+		return;
 	}
+	if (host->is_added && (!is_live || host->boot_id != member->boot_id))
+		weft__topic_peer_suspend(core, &host->peer);
+	if (!is_live || is_up(host))
+		return;
+	snprintf(host->name, sizeof host->name, "%s", member->name);
+	host->peer.member = host->name;
+	if (host->is_added)
+		weft__topic_peer_resume(core, &host->peer, host->boot_id != member->boot_id);
+	else if (!(host->is_added = weft__topic_peer_add(core, &host->peer)))
+		weft_log(WEFT_LOG_ERROR, "topic", "no memory for a member; topics do not reach it");
+	host->boot_id = member->boot_id;
 }
 
 static void on_message(const struct weft_overlay_message *message, void *user)
@@ -136,7 +133,7 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 
 	if (!host)
 		return;
-	if (!host->is_up || host->boot_id != message->origin_boot_id) {
+	if (!is_up(host) || host->boot_id != message->origin_boot_id) {
 		host->peer.is_query_due = true; /* once the member table has caught up */
 		return;
 	}
@@ -156,7 +153,7 @@ static void on_undelivered(uint64_t member, uint64_t count, void *user)
 	struct host *host = find(bridge, member);
 
 	(void)count;
-	if (host && host->is_up)
+	if (is_up(host))
 		weft__topic_peer_resync(topic_endpoint_core(&bridge->endpoint), &host->peer);
 }
 
@@ -237,7 +234,7 @@ static void survey_host(const struct weft_overlay_member *member, void *user)
 	struct host *host = find(bridge, member->id);
 	bool is_sample = member->is_neighbour && survey->neighbours < QUERIED_NEIGHBOURS, is_known;
 
-	if (!host || !host->is_up)
+	if (!is_up(host))
 		return;
 	is_known = host->peer.version != 0;
 	bridge->first_query_ns = bridge->first_query_ns ?: survey->now_ns;
@@ -277,7 +274,7 @@ int weft_topic_bridge_hand_over(struct weft_topic_bridge *bridge)
 		WEFT_LIST_FOR_EACH(link, &stream->readers) {
 			const struct topic_reader *reader = TOPIC_READER(link);
 
-			if (!reader->is_blocking && !reader->is_closing &&
+			if (!reader->is_blocking && !reader->is_closing && !topic_is_gone(reader->peer) &&
 			    topic_max(reader->acked, reader->start) < stream->hand_over_end)
 				rc = -WEFT_EAGAIN;
 		}

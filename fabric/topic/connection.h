@@ -18,7 +18,7 @@ struct connection {
 	struct weft_sender *sender;
 	uint64_t node_id;
 	pid_t pid;
-	bool is_awaited, has_sent, has_failed;
+	bool is_awaited, is_unanswered, is_bridge_slot, has_sent, has_failed;
 	bool may_refuse; /* it may be the weftd of another user, which hangs up before its hello */
 	char name[2 * WEFT_NAME_MAX + 2];
 };
@@ -29,7 +29,7 @@ extern const struct topic_transport weft__topic_local_transport;
 
 /* ---- discovery.c ---- */
 
-/* Stops waiting for the connection. */
+/* It has told its interest, or has ended. */
 void weft__topic_discovered(struct connection *connection);
 /* After each frame from a session's socket. */
 void weft__topic_discovery_note(struct connection *first);

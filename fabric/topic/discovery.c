@@ -4,7 +4,7 @@
  */
 #include "topic/connection.h"
 
-void weft__topic_discovered(struct connection *connection)
+static void stop_waiting(struct connection *connection)
 {
 	struct topic_endpoint *endpoint = connection->endpoint;
 
@@ -15,17 +15,33 @@ void weft__topic_discovered(struct connection *connection)
 	connection->is_awaited = false;
 }
 
+void weft__topic_discovered(struct connection *connection)
+{
+	struct topic_endpoint *endpoint = connection->endpoint;
+
+	if (connection->is_unanswered && --endpoint->unanswered_count == 0) {
+		endpoint->core.is_incomplete = false;
+		endpoint->core.is_interest_due = true;
+	}
+	connection->is_unanswered = false;
+	stop_waiting(connection);
+}
+
 void weft__topic_discovery_timed_out(struct weft_timer *timer, void *user)
 {
 	struct topic_endpoint *endpoint = user;
 
-	(void)timer;
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections) {
+		if (CONNECTION(at)->is_awaited && CONNECTION(at)->is_bridge_slot &&
+		    weft_worker_now(endpoint->worker) < endpoint->bridge_deadline_ns) {
+			weft_timer_set(endpoint->worker, timer, endpoint->bridge_deadline_ns);
+			continue;
+		}
 		if (CONNECTION(at)->is_awaited)
 			weft_log(WEFT_LOG_WARN, "fallback",
 				 "process %d does not answer; its subscribers may miss messages",
 				 (int)CONNECTION(at)->pid);
-		weft__topic_discovered(CONNECTION(at));
+		stop_waiting(CONNECTION(at));
 	}
 }
 
@@ -43,7 +59,7 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 /* Its interest may have come over another connection than the one that we made. */
 void weft__topic_discovery_note(struct connection *first)
 {
-	if (first->endpoint->undiscovered_count && first->peer.version)
+	if (first->endpoint->unanswered_count && first->peer.version)
 		WEFT_LIST_FOR_EACH(at, &first->endpoint->connections)
 			if (CONNECTION(at)->first == first)
 				weft__topic_discovered(CONNECTION(at));

@@ -41,6 +41,22 @@ static void connection_free(struct connection *connection)
 	free(connection);
 }
 
+/* A session keeps the state of its bridge for the next one. */
+static void remove_peer(struct connection *connection)
+{
+	struct topic_endpoint *endpoint = connection->endpoint;
+	struct topic_core *core = &endpoint->core;
+
+	core->now_ns = weft_worker_renew_now(endpoint->worker);
+	if (!connection->peer.is_bridge || core->is_bridge || endpoint->is_closing || endpoint->absent_bridge.is_away) {
+		weft__topic_peer_remove(core, &connection->peer);
+		return;
+	}
+	hang_up(connection);
+	weft__topic_peer_move(core, &connection->peer, &endpoint->absent_bridge);
+	weft__topic_peer_suspend(core, &endpoint->absent_bridge);
+}
+
 static void connection_close(struct connection *connection)
 {
 	struct topic_endpoint *endpoint = connection->endpoint;
@@ -49,7 +65,7 @@ static void connection_close(struct connection *connection)
 		WEFT_LIST_FOR_EACH(at, &endpoint->connections)
 			if (CONNECTION(at)->first == connection && CONNECTION(at) != connection)
 				connection_free(CONNECTION(at));
-		weft__topic_peer_remove(topic_endpoint_core(endpoint), &connection->peer);
+		remove_peer(connection);
 		weft_hash_table_remove(&endpoint->peers, &connection->by_incarnation);
 		weft_sender_close(&connection->sender);
 	}
@@ -110,7 +126,31 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 
 /* ---- the sockets ---- */
 
-static bool receive_hello(struct connection *connection, struct weft__decoder *in)
+/* The hello of a new bridge may be read before the end of the previous one. */
+static struct connection *find_dead_bridge(const struct topic_endpoint *endpoint)
+{
+	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
+		if (CONNECTION(at)->first == CONNECTION(at) && CONNECTION(at)->peer.is_bridge &&
+		    !is_alive(CONNECTION(at)))
+			return CONNECTION(at);
+	return NULL;
+}
+
+static bool add_peer(struct connection *connection)
+{
+	struct topic_endpoint *endpoint = connection->endpoint;
+	struct connection *previous = connection->peer.is_bridge ? find_dead_bridge(endpoint) : NULL;
+
+	if (previous)
+		drain_and_close(endpoint, previous);
+	if (!connection->peer.is_bridge || !endpoint->absent_bridge.is_away)
+		return weft__topic_peer_add(&endpoint->core, &connection->peer);
+	weft__topic_peer_move(&endpoint->core, &endpoint->absent_bridge, &connection->peer);
+	weft__topic_peer_resume(topic_endpoint_core(endpoint), &connection->peer, true);
+	return true;
+}
+
+static bool accept_hello(struct connection *connection, struct weft__decoder *in)
 {
 	struct topic_endpoint *endpoint = connection->endpoint;
 	uint64_t magic = weft__decode_uint(in, 4), incarnation = weft__decode_uint(in, 8);
@@ -131,11 +171,25 @@ static bool receive_hello(struct connection *connection, struct weft__decoder *i
 	}
 	if (first) /* it has opened a new session on the same node */
 		drain_and_close(endpoint, first);
-	if (!weft__topic_peer_add(&endpoint->core, &connection->peer))
+	if (!add_peer(connection))
 		return false;
 	connection->first = connection;
 	weft_hash_table_insert(&endpoint->peers, &connection->by_incarnation, incarnation);
 	return true;
+}
+
+/* Works on a copy, since draining a previous connection reuses the input buffer. */
+static bool receive_hello(struct connection *connection, size_t len_bytes)
+{
+	uint8_t *copy = malloc(len_bytes);
+	bool is_accepted = false;
+
+	if (copy) {
+		memcpy(copy, connection->endpoint->input, len_bytes);
+		is_accepted = accept_hello(connection, &(struct weft__decoder){copy, len_bytes, false});
+	}
+	free(copy);
+	return is_accepted;
 }
 
 static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user)
@@ -150,7 +204,7 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 	if (len > 0 && connection->first)
 		weft__topic_receive(topic_endpoint_core(endpoint), &connection->first->peer, endpoint->input,
 				    (size_t)len);
-	else if (len > 0 && !receive_hello(connection, &(struct weft__decoder){endpoint->input, (size_t)len, false}))
+	else if (len > 0 && !receive_hello(connection, (size_t)len))
 		len = 0;
 	if (len > 0)
 		weft__topic_discovery_note(connection->first);
@@ -161,7 +215,7 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 }
 
 /* Takes fd. */
-static int connection_open(struct topic_listener *listener, int fd, bool is_ours, bool may_refuse)
+static int connection_open(struct topic_listener *listener, int fd, bool is_ours, bool is_bridge_slot)
 {
 	struct topic_endpoint *endpoint = listener->endpoint;
 	uint32_t uid = UINT32_MAX;
@@ -192,7 +246,9 @@ static int connection_open(struct topic_listener *listener, int fd, bool is_ours
 			.watch = {.fd = fd, .events = EPOLLIN, .ready = on_readable, .user = connection},
 			.pid = pid,
 			.is_awaited = is_ours && !endpoint->core.is_bridge,
-			.may_refuse = may_refuse,
+			.is_unanswered = is_ours,
+			.is_bridge_slot = is_bridge_slot,
+			.may_refuse = is_bridge_slot && listener->domain.uid_count > 1,
 		};
 	if (!connection || weft_worker_add_fd(endpoint->worker, &connection->watch) < 0) {
 		free(connection);
@@ -200,6 +256,8 @@ static int connection_open(struct topic_listener *listener, int fd, bool is_ours
 		return weft_set_error(WEFT_ENOMEM, "topics: no memory for a connection to process %d", (int)pid);
 	}
 	endpoint->undiscovered_count += connection->is_awaited;
+	endpoint->unanswered_count += is_ours;
+	endpoint->core.is_incomplete |= is_ours;
 	weft_list_push_back(&endpoint->connections, &connection->link);
 	return 0;
 }
@@ -209,7 +267,7 @@ static int on_found(int fd, unsigned int slot, void *user)
 	struct topic_listener *listener = user;
 
 	listener->has_found_bridge |= slot == TOPIC_BRIDGE_SLOT;
-	return connection_open(listener, fd, true, slot == TOPIC_BRIDGE_SLOT && listener->domain.uid_count > 1);
+	return connection_open(listener, fd, true, slot == TOPIC_BRIDGE_SLOT);
 }
 
 static void on_connection(struct weft_fd_watch *watch, uint32_t events, void *user)
@@ -270,6 +328,9 @@ int weft__topic_endpoint_join(struct topic_endpoint *endpoint, enum topic_zone z
 	int rc = weft__topic_domain_init(&endpoint->listeners[zone].domain, opts, member);
 	uint64_t now_ns = weft_worker_renew_now(endpoint->worker);
 
+	endpoint->core.grace_ns = opts->grace_ns;
+	if (opts->discovery_timeout_ns >= TOPIC_DISCOVERY_NS) /* else the program is in a hurry */
+		endpoint->bridge_deadline_ns = topic_after(now_ns, opts->grace_ns);
 	if (rc == 0)
 		rc = start_listening(&endpoint->listeners[zone]);
 	weft_timer_set(endpoint->worker, &endpoint->listen_timer, now_ns + LISTEN_RETRY_NS);
@@ -362,6 +423,8 @@ void weft__topic_endpoint_close(struct topic_endpoint *endpoint)
 	endpoint->is_closing = true;
 	while ((link = weft_list_pop_front(&endpoint->connections)))
 		connection_close(CONNECTION(link));
+	if (endpoint->absent_bridge.is_away)
+		weft__topic_peer_remove(&endpoint->core, &endpoint->absent_bridge);
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {
 		if (endpoint->listeners[zone].domain.fd >= 0)
 			weft_worker_remove_fd(endpoint->worker, &endpoint->listeners[zone].watch);

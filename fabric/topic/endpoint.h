@@ -11,6 +11,8 @@
 
 #include <weft/receive.h>
 
+#define TOPIC_DISCOVERY_NS UINT64_C(3000000000)
+
 struct topic_listener {
 	struct topic_endpoint *endpoint;
 	struct topic_domain domain;
@@ -31,6 +33,9 @@ struct topic_endpoint {
 	struct weft_list connections;
 	struct weft_hash_table peers;    /* by incarnation */
 	unsigned int undiscovered_count; /* connections that we made and that have not told their interest */
+	unsigned int unanswered_count;   /* the same, without a time limit */
+	uint64_t bridge_deadline_ns;     /* of its discovery */
+	struct topic_peer absent_bridge; /* the state of a session's bridge, while is_away */
 	/* Runs after each poll of the protocol, and while there is a subscription on core.ready. May be NULL. */
 	unsigned int (*deliver)(struct topic_endpoint *endpoint);
 	char name[2 * WEFT_NAME_MAX + 2]; /* of the worker, for senders */

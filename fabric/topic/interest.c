@@ -63,16 +63,48 @@ static struct topic_interest *find_or_add(struct topic_core *core, struct topic_
 	return interest;
 }
 
-/* Applies what the peer has said. It may free the interest. */
-static void update(struct topic_core *core, struct topic_interest *interest, enum topic_demand demand)
+/* It may free the interest. */
+static void refresh(struct topic_core *core, struct topic_interest *interest)
 {
-	struct topic_peer *peer = interest->peer;
+	const struct topic_peer *peer = interest->peer;
+	enum topic_demand demand;
 
-	peer->pattern_count = peer->pattern_count + !!demand - !!interest->demand;
+	/* Without a signal, an inherited pattern would outlast a subscriber that was found and has exited. */
+	if (!peer->is_recovering || (!topic_can_complete(peer) && interest->announced >= interest->inherited))
+		interest->inherited = TOPIC_DEMAND_NONE;
+	demand = topic_max(interest->announced, interest->inherited);
+	if (peer->is_late && (peer->is_away || !interest->announced))
+		demand = topic_min(demand, TOPIC_DEMAND_DROPPING);
+	else if (peer->is_late)
+		demand = interest->announced;
 	weft__topic_interest_set(core, interest, demand);
 	weft__topic_interest_match(core, interest);
 	if (!demand)
 		interest_free(core, interest);
+}
+
+void weft__topic_interests_refresh(struct topic_core *core, struct topic_peer *peer)
+{
+	WEFT_LIST_FOR_EACH(at, &peer->interests)
+		refresh(core, OF_PEER(at));
+}
+
+void weft__topic_interests_inherit(struct topic_peer *peer)
+{
+	WEFT_LIST_FOR_EACH(at, &peer->interests) {
+		OF_PEER(at)->inherited = topic_max(OF_PEER(at)->inherited, OF_PEER(at)->announced);
+		OF_PEER(at)->announced = TOPIC_DEMAND_NONE;
+		OF_PEER(at)->version = 0;
+	}
+	peer->pattern_count = 0;
+}
+
+/* Applies what the peer has said. It may free the interest. */
+static void update(struct topic_core *core, struct topic_interest *interest, enum topic_demand demand)
+{
+	interest->peer->pattern_count = interest->peer->pattern_count + !!demand - !!interest->announced;
+	interest->announced = demand;
+	refresh(core, interest);
 }
 
 /* A byte and a string. The text is copied, since the frame may be in the sender's memory. False at the end, and if it fails. */
@@ -126,6 +158,19 @@ static bool receive_pattern(struct topic_core *core, struct topic_peer *peer, ui
 	return true;
 }
 
+/* A host that asks may have forgotten its streams to us. It closes those that we acknowledge, and subscribers are told. */
+static void answer(struct topic_core *core, struct topic_peer *peer)
+{
+	peer->is_reply_due = core->is_interest_due = true;
+	if (peer->zone != TOPIC_ZONE_HOSTS)
+		return;
+	WEFT_LIST_FOR_EACH(at, &core->streams)
+		if (TOPIC_STREAM(at)->upstream == peer) {
+			TOPIC_STREAM(at)->ack_ns = 0;
+			topic_touch(core, TOPIC_STREAM(at));
+		}
+}
+
 bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *peer, uint64_t version,
 				  struct weft__decoder *in)
 {
@@ -136,7 +181,7 @@ bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *pe
 	if (!is_valid(*in, UINT8_MAX))
 		return false;
 	if (is_query)
-		peer->is_reply_due = core->is_interest_due = true;
+		answer(core, peer);
 	if (version <= peer->version)
 		return true;
 	while (decode_pattern(in, &blocks, pattern))
@@ -148,6 +193,7 @@ bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *pe
 			update(core, OF_PEER(at), TOPIC_DEMAND_NONE);
 	peer->version = version;
 	peer->is_undiscovered = false;
+	weft__topic_peer_review(core, peer);
 	return true;
 }
 
@@ -170,5 +216,6 @@ bool weft__topic_changes_receive(struct topic_core *core, struct topic_peer *pee
 		    !receive_pattern(core, peer, version, pattern, topic_min(demand, TOPIC_DEMAND_BLOCKING)))
 			return true;
 	peer->version = version;
+	weft__topic_peer_review(core, peer);
 	return true;
 }

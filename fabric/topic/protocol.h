@@ -36,6 +36,10 @@ struct topic_interest *weft__topic_interest_find(const struct topic_node *patter
 void weft__topic_interest_link(struct topic_core *core, struct topic_interest *interest, struct topic_node *pattern);
 void weft__topic_interest_unlink(struct topic_core *core, struct topic_interest *interest);
 void weft__topic_interests_clear(struct topic_core *core, struct topic_peer *peer);
+/* The peer has restarted. */
+void weft__topic_interests_inherit(struct topic_peer *peer);
+/* Applies the peer's state to its interests and readers. */
+void weft__topic_interests_refresh(struct topic_core *core, struct topic_peer *peer);
 bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *peer, uint64_t version,
 				  struct weft__decoder *in);
 bool weft__topic_changes_receive(struct topic_core *core, struct topic_peer *peer, uint64_t version,
@@ -67,7 +71,20 @@ void weft__topic_interest_match(struct topic_core *core, const struct topic_inte
 /* False without memory. */
 bool weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer);
 void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer);
-bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in);
+/* Hands all state to a peer that has not been added, which takes the other's place. */
+void weft__topic_peer_move(struct topic_core *core, struct topic_peer *from, struct topic_peer *to);
+/* It is unreachable. Nothing is sent to it until it is resumed. */
+void weft__topic_peer_suspend(struct topic_core *core, struct topic_peer *peer);
+void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, bool has_restarted);
+/* After its interest or status has changed. */
+void weft__topic_peer_review(struct topic_core *core, struct topic_peer *peer);
+void weft__topic_peers_poll(struct topic_core *core);
+/* Its recovering peer has found the subscribers. */
+void weft__topic_reader_release(struct topic_core *core, struct topic_reader *reader);
+bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer, uint64_t digest, uint64_t version,
+				struct weft__decoder *in);
+/* A hash of the hosts that have ever had an interest and are not gone. Never 0. */
+uint64_t weft__topic_interested_hosts(const struct topic_core *core, bool *are_complete);
 /* Frames to or from it were lost: exchange all state again. */
 void weft__topic_peer_resync(struct topic_core *core, struct topic_peer *peer);
 
@@ -91,6 +108,8 @@ bool weft__topic_stream_make_room(struct topic_core *core, struct topic_stream *
 /* The lowest acknowledgement of its readers, or of the blocking ones; UINT64_MAX if there are none. */
 uint64_t weft__topic_stream_acked(const struct topic_stream *stream, bool blocking_only);
 unsigned int weft__topic_stream_subscribers(const struct topic_stream *stream);
+/* A message that blocking subscribers may lack because they were given up, or 0. Of several such events, the latest. */
+uint64_t weft__topic_stream_owed(const struct topic_stream *stream);
 /* As weft_loan_get, but gives up history when that holds too many. */
 int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_loan **out);
 
@@ -164,6 +183,35 @@ static inline uint64_t topic_max(uint64_t a, uint64_t b)
 	return a > b ? a : b;
 }
 
+static inline uint64_t topic_after(uint64_t now_ns, uint64_t delay_ns)
+{
+	return now_ns + topic_min(delay_ns, WEFT_NEVER - now_ns);
+}
+
+/* After the newest message that is known here. next is lower while the stream is fetched again. */
+static inline uint64_t topic_head(const struct topic_stream *stream)
+{
+	return topic_max(stream->next, stream->live);
+}
+
+/* Whether its grace time has passed without its return. peer may be NULL. */
+static inline bool topic_is_gone(const struct topic_peer *peer)
+{
+	return peer && peer->is_away && peer->is_late;
+}
+
+/* Whether its acknowledgements are ignored, and the stream's end is withheld. */
+static inline bool topic_is_held(const struct topic_reader *reader)
+{
+	return reader->awaited && !reader->peer->is_late;
+}
+
+/* Whether a recovering peer can tell that it has found all subscribers. */
+static inline bool topic_can_complete(const struct topic_peer *peer)
+{
+	return peer->has_status && (peer->zone == TOPIC_ZONE_HOSTS || peer->recovered_digest);
+}
+
 static inline void topic_enlist(struct weft_list *list, struct weft_list *link)
 {
 	if (weft_list_empty(link))
@@ -199,11 +247,6 @@ static inline bool topic_has_work(const struct topic_core *core)
 static inline bool topic_is_orphan(const struct topic_stream *stream)
 {
 	return stream->zone != TOPIC_ZONE_NONE && !stream->upstream;
-}
-
-static inline bool topic_is_undelivered(const struct topic_stream *stream)
-{
-	return stream->owed && stream->owed < stream->next;
 }
 
 /* The tree costs every host a copy, so it pays only when many of them want one. */

@@ -73,13 +73,11 @@ static bool is_delivered(const void *argument)
 	return !publisher->topics->endpoint.core.is_discovering;
 }
 
-static int check_delivery(const struct topic_stream *stream)
+static int check_delivery(const struct topic_stream *stream, bool is_owed)
 {
 	if (stream->is_denied)
 		return weft_set_error(WEFT_EACCES, "publishing on \"%s\": " TOPIC_DENIED_TEXT, stream->topic);
-	if (!topic_is_undelivered(stream))
-		return 0;
-	return weft_set_error(WEFT_EUNREACHABLE, "topic \"%s\": " TOPIC_UNDELIVERED_TEXT, stream->topic);
+	return is_owed ? weft_set_error(WEFT_EUNREACHABLE, "topic \"%s\": " TOPIC_UNDELIVERED_TEXT, stream->topic) : 0;
 }
 
 static void end(struct weft_publisher *publisher)
@@ -117,9 +115,8 @@ int weft_publisher_close(struct weft_publisher **publisher_ptr)
 	if (topics->own_node && weft__topic_wait(topics, topics->linger_ns, is_delivered, publisher) < 0)
 		rc = weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages",
 				    publisher->stream->topic);
-	else if ((rc = check_delivery(publisher->stream)) < 0)
-		publisher->stream->owed = publisher->stream->is_denied =
-			0; /* so that closing the session does not report it again */
+	else if ((rc = check_delivery(publisher->stream, weft__topic_stream_owed(publisher->stream))) < 0)
+		publisher->stream->is_reported = true;
 	weft__topic_publisher_free(publisher);
 	return topic_leave(topics, rc);
 }
@@ -311,7 +308,7 @@ int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, ui
 		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": only %u of %u subscribers appeared in time",
 			       stream->topic, weft__topic_stream_subscribers(stream), count);
 	else if (rc == 0 && weft__topic_stream_subscribers(stream) < count)
-		rc = check_delivery(stream);
+		rc = check_delivery(stream, false);
 	return topic_leave(publisher->topics, rc);
 }
 
@@ -320,10 +317,26 @@ static bool is_flushed(const void *argument)
 	const struct weft_publisher *publisher = argument;
 	const struct topic_stream *stream = publisher->stream;
 
-	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		if (TOPIC_READER(at)->peer && TOPIC_READER(at)->is_blocking && TOPIC_READER(at)->acked < stream->next)
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		const struct topic_reader *reader = TOPIC_READER(at);
+
+		if (reader->peer && reader->acked < stream->next &&
+		    (reader->is_blocking || (reader->was_blocking && !reader->peer->is_late)))
 			return false;
+	}
 	return !publisher->topics->endpoint.core.is_discovering && !stream->burst;
+}
+
+/* Each loss counts once, or a host that was removed would fail all flushes. Our own weftd counts for as long as it is away. */
+static bool take_loss(struct topic_stream *stream)
+{
+	uint64_t owed = weft__topic_stream_owed(stream);
+	bool is_lost = owed > stream->reported_owed;
+
+	stream->reported_owed = owed;
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		is_lost |= TOPIC_READER(at)->owed && TOPIC_READER(at)->owed < stream->next;
+	return is_lost;
 }
 
 int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns)
@@ -335,7 +348,8 @@ int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 	if (rc == -WEFT_ETIMEDOUT)
 		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages in time",
 			       publisher->stream->topic);
-	return topic_leave(publisher->topics, rc < 0 ? rc : check_delivery(publisher->stream));
+	return topic_leave(publisher->topics,
+			   rc < 0 ? rc : check_delivery(publisher->stream, take_loss(publisher->stream)));
 }
 
 uint64_t weft_publisher_id(const struct weft_publisher *publisher)

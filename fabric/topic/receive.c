@@ -9,6 +9,7 @@
 #define ACK_MESSAGES (TOPIC_QUEUE_ENTRIES / 8)
 #define ACK_FRAMES (TOPIC_LOSSY_WINDOW_FRAMES / 2)
 #define ACK_BYTES (TOPIC_QUEUE_SMALL_BYTES / 4)
+#define END_DELAY_NS UINT64_C(500000000)
 #define BACKLOG_FRAMES 1024u             /* of a stream */
 #define BACKLOG_BYTES (16 * OVERLAY_MIB) /* of all streams */
 
@@ -130,6 +131,7 @@ static void attach(struct topic_core *core, struct topic_stream *stream, struct 
 	weft__topic_stream_seek(stream, stream->next);
 	stream->live = topic_max(stream->live, start);
 	stream->upstream = peer;
+	stream->is_unconfirmed = false;
 	stream->zone = peer->zone;
 	stream->is_seek_due = true;
 	stream->acked = 0;
@@ -158,7 +160,7 @@ static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint
 		return false;
 	if (stream && (stream->zone == TOPIC_ZONE_NONE || (end && end < topic_max(stream->next, stream->live))))
 		return false;
-	if ((!stream || stream->upstream != peer) &&
+	if ((!stream || stream->upstream != peer || stream->is_unconfirmed) &&
 	    !weft__topic_check_publisher(core, peer, id, stream ? stream->topic : topic))
 		return true;
 	if (!stream) {
@@ -173,7 +175,7 @@ static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint
 		stream->opened_ns = core->now_ns - age_ns; /* may wrap: only ages are compared */
 		stream->has_priority = in->left_bytes && weft__decode_uint(in, 1) & TOPIC_OFFER_PRIORITY;
 	}
-	if (stream->upstream != peer)
+	if (stream->upstream != peer || stream->is_unconfirmed)
 		attach(core, stream, peer, start);
 	else if (sent == UINT64_MAX || (sent > stream->next && !stream->is_stalled && !stream->wanted_bytes))
 		note_lag(stream);
@@ -189,7 +191,7 @@ static struct topic_stream *stream_from(struct topic_core *core, const struct to
 {
 	struct topic_stream *stream = weft__topic_stream_find(core, id);
 
-	if (!stream || stream->upstream != peer)
+	if (!stream || stream->upstream != peer || stream->is_unconfirmed)
 		return NULL;
 	stream->unacked_frames++;
 	stream->unacked_bytes += len_bytes;
@@ -261,7 +263,7 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct we
 	case TOPIC_CHANGES:
 		return weft__topic_changes_receive(core, peer, sequence, in);
 	case TOPIC_STATUS:
-		return weft__topic_status_receive(core, peer, in);
+		return weft__topic_status_receive(core, peer, id, sequence, in);
 	case TOPIC_DENIED:
 		return weft__topic_denial_receive(core, peer, id, in);
 	case TOPIC_TRACE:
@@ -332,13 +334,28 @@ static bool is_ack_urgent(const struct topic_stream *stream, uint64_t acked, uin
 	       (stream->unacked_bytes >= ACK_BYTES && acked != stream->acked);
 }
 
+/* A bridge may be killed with the only copy, so it briefly keeps the publisher waiting for subscribers that drop too. */
+static bool may_acknowledge_end(struct topic_core *core, struct topic_stream *stream)
+{
+	if (stream->next != stream->end)
+		return false;
+	if (!core->is_bridge || weft__topic_stream_acked(stream, false) > stream->end ||
+	    core->now_ns >= stream->ended_ns + END_DELAY_NS)
+		return true;
+	topic_wake_at(core, stream, stream->ended_ns + END_DELAY_NS);
+	return false;
+}
+
 void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream)
 {
 	uint64_t acked = topic_min(weft__topic_stream_acked(stream, true),
-				   stream->next + (stream->next == stream->end));
+				   stream->next + may_acknowledge_end(core, stream));
+	uint64_t owed = weft__topic_stream_owed(stream);
 	uint32_t subscribers = weft__topic_stream_subscribers(stream);
 	struct weft__encoder out;
 
+	if (stream->upstream->is_away || stream->is_unconfirmed)
+		return;
 	if (stream->wanted_bytes)
 		retry_assembly(core, stream);
 	if (stream->wanted_bytes)
@@ -347,7 +364,7 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 		resume(core, stream);
 	if (stream->ack_ns == WEFT_NEVER) {
 		if (acked == stream->acked && subscribers == stream->acked_subscribers && !stream->unacked_frames &&
-		    !stream->is_seek_due)
+		    !stream->is_seek_due && owed == stream->acked_owed)
 			return;
 		stream->ack_ns = core->now_ns + TOPIC_ACK_DELAY_NS;
 	}
@@ -359,12 +376,14 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 	weft__encode_uint(&out, stream->is_seek_due ? stream->next : 0, 8);
 	weft__encode_uint(&out, stream->assembled, 4);
 	weft__encode_uint(&out, subscribers, 4);
+	weft__encode_uint(&out, owed, 8);
 	if (topic_send_for(stream, stream->upstream)(stream->upstream, out.buffer, out.len_bytes) < 0) {
 		topic_wake_at(core, stream, core->now_ns + TOPIC_HEARTBEAT_NS);
 		return;
 	}
 	stream->unacked_bytes = stream->queue.small_bytes + stream->queue.loan_bytes;
 	stream->acked = acked;
+	stream->acked_owed = owed;
 	stream->acked_subscribers = subscribers;
 	stream->unacked_frames = 0;
 	stream->ack_ns = WEFT_NEVER;

@@ -10,8 +10,9 @@
 
 void weft_topics_opts_init(struct weft_topics_opts *opts, size_t size)
 {
-	const struct weft_topics_opts defaults = {.discovery_timeout_ns = UINT64_C(3000000000),
-						  .linger_ns = WEFT_NEVER};
+	const struct weft_topics_opts defaults = {.discovery_timeout_ns = TOPIC_DISCOVERY_NS,
+						  .linger_ns = WEFT_NEVER,
+						  .grace_ns = TOPIC_GRACE_NS};
 
 	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
@@ -186,7 +187,9 @@ uint64_t weft_topics_pending(struct weft_topics *topics)
 		WEFT_LIST_FOR_EACH(link, &stream->readers) {
 			const struct topic_reader *reader = TOPIC_READER(link);
 
-			count += stream->next - topic_min(topic_max(reader->acked, reader->start), stream->next);
+			if (!topic_is_gone(reader->peer))
+				count += stream->next -
+					 topic_min(topic_max(reader->acked, reader->start), stream->next);
 		}
 	}
 	topic_leave(topics, 0);

@@ -19,7 +19,8 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
 		weft_list_init(lists[i]);
 	core->worker = worker;
-	core->deadline_ns = WEFT_NEVER;
+	core->deadline_ns = core->peers_deadline_ns = WEFT_NEVER;
+	core->grace_ns = TOPIC_GRACE_NS;
 	weft_list_init(&core->groups);
 	weft_random_seed(&core->random, seed);
 	weft__topic_index_init(&core->index, weft_random_next(&core->random));
@@ -32,7 +33,7 @@ struct topic_reader *weft__topic_reader_open(struct topic_stream *stream)
 	if (!reader)
 		return NULL;
 	reader->stream = stream;
-	reader->start = reader->cursor = topic_max(stream->next, stream->live);
+	reader->start = reader->cursor = topic_head(stream);
 	weft_list_init(&reader->in_subscription);
 	weft_list_init(&reader->in_ready);
 	weft_list_push_back(&stream->readers, &reader->link);
@@ -48,8 +49,23 @@ struct topic_reader *weft__topic_reader_find(const struct topic_stream *stream, 
 	return NULL;
 }
 
+static uint64_t owed_to(const struct topic_reader *reader)
+{
+	return topic_max(reader->owed < topic_head(reader->stream) ? reader->owed : 0, reader->owed_downstream);
+}
+
+uint64_t weft__topic_stream_owed(const struct topic_stream *stream)
+{
+	uint64_t owed = stream->owed;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		owed = topic_max(owed, owed_to(TOPIC_READER(at)));
+	return owed;
+}
+
 void weft__topic_reader_close(struct topic_reader *reader)
 {
+	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));
 	if (reader->partial)
 		weft_loan_release(reader->partial);
 	weft_list_remove(&reader->link);
@@ -142,8 +158,11 @@ void weft__topic_core_fini(struct topic_core *core)
 void weft__topic_stream_detach(struct topic_core *core, struct topic_stream *stream)
 {
 	stream->upstream = NULL;
+	stream->is_unconfirmed = false;
 	stream->ended_ns = core->now_ns;
 	/* A subscriber that knows the end reports the rest as missed, and must not get it later. */
+	if (stream->next < stream->end && !core->is_bridge && weft__topic_stream_acked(stream, true) != UINT64_MAX)
+		stream->owed = stream->next;
 	weft__topic_stream_seek(stream, stream->end && !core->is_bridge ? stream->end : stream->next);
 	topic_touch(core, stream);
 }
@@ -164,7 +183,7 @@ uint64_t weft__topic_stream_acked(const struct topic_stream *stream, bool blocki
 	uint64_t acked = UINT64_MAX;
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		if (!blocking_only || TOPIC_READER(at)->is_blocking)
+		if (blocking_only ? TOPIC_READER(at)->is_blocking : !topic_is_gone(TOPIC_READER(at)->peer))
 			acked = topic_min(acked, TOPIC_READER(at)->acked);
 	return acked;
 }
@@ -173,8 +192,13 @@ unsigned int weft__topic_stream_subscribers(const struct topic_stream *stream)
 {
 	uint64_t count = 0;
 
-	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		count += TOPIC_READER(at)->is_closing ? 0 : TOPIC_READER(at)->subscribers;
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		const struct topic_reader *reader = TOPIC_READER(at);
+		bool is_known = topic_is_held(reader) && reader->awaited != TOPIC_AWAITED_UNKNOWN;
+
+		if (!reader->is_closing && !topic_is_gone(reader->peer))
+			count += is_known ? reader->awaited : reader->subscribers;
+	}
 	return (unsigned int)topic_min(count, UINT32_MAX);
 }
 
@@ -223,7 +247,10 @@ int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_
 	return rc;
 }
 
-/* A subscriber remembers a stream after its upstream has gone: to resume it, and to deliver nothing twice. */
+/*
+ * A subscriber remembers a stream after its upstream has gone: to resume it, and to deliver nothing twice. A bridge remembers
+ * one to tell a host that returns what it missed.
+ */
 static void retire(struct topic_core *core, struct topic_stream *stream)
 {
 	struct topic_idle *idle = weft_list_empty(&stream->readers) ? &core->finished : &core->lost;
@@ -250,8 +277,8 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 	if (stream->zone == TOPIC_ZONE_NONE) {
 		if (stream->has_publisher || !weft_list_empty(&stream->readers) || core->is_discovering)
 			return;
-		core->has_undelivered |= topic_is_undelivered(stream);
-		core->has_denied |= stream->is_denied;
+		core->has_undelivered |= stream->owed && !stream->is_reported;
+		core->has_denied |= stream->is_denied && !stream->is_reported;
 		if (core->on_finished)
 			core->on_finished(core, stream);
 		stream_close(core, stream);
@@ -262,10 +289,10 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		weft__topic_acknowledge(core, stream);
 	if (stream->upstream)
 		return;
-	if (!core->is_bridge)
-		retire(core, stream);
-	else if (weft_list_empty(&stream->readers))
+	if (core->is_bridge && weft_list_empty(&stream->readers))
 		stream_close(core, stream);
+	else if (!core->is_bridge || weft__topic_stream_acked(stream, false) == UINT64_MAX)
+		retire(core, stream);
 }
 
 void weft__topic_writable(struct topic_core *core)
@@ -292,6 +319,7 @@ unsigned int weft__topic_poll(struct topic_core *core)
 	if (core->now_ns >= core->deadline_ns) {
 		core->deadline_ns = WEFT_NEVER;
 		weft__topic_writable(core);
+		weft__topic_peers_poll(core);
 	}
 	if (core->is_interest_stale || core->is_interest_due)
 		weft__topic_interest_poll(core);

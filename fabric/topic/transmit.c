@@ -18,6 +18,7 @@ struct step {
 	struct weft_loan *loan;
 	uint64_t cursor;
 	uint32_t offset;
+	bool is_gap;
 };
 
 /* with_traces: ends before a message that has a trace context, which must be sent first. */
@@ -52,7 +53,7 @@ static struct step fragment(struct topic_core *core, const struct topic_reader *
 	weft__encode_bytes(&out, (const uint8_t *)weft_loan_data(loan) + offset, len_bytes);
 	if (offset + len_bytes == total_bytes)
 		return (struct step){.frame_bytes = out.len_bytes, .cursor = reader->cursor + 1};
-	return (struct step){out.len_bytes, loan, reader->cursor, (uint32_t)(offset + len_bytes)};
+	return (struct step){out.len_bytes, loan, reader->cursor, (uint32_t)(offset + len_bytes), false};
 }
 
 static struct step gap(struct topic_core *core, const struct topic_stream *stream, uint64_t from, uint64_t to)
@@ -60,7 +61,7 @@ static struct step gap(struct topic_core *core, const struct topic_stream *strea
 	struct weft__encoder out = topic_frame(core, TOPIC_GAP, stream->id, from);
 
 	weft__encode_uint(&out, to, 8);
-	return (struct step){.frame_bytes = out.len_bytes, .cursor = to};
+	return (struct step){.frame_bytes = out.len_bytes, .cursor = to, .is_gap = true};
 }
 
 static struct step next_step(struct topic_core *core, const struct topic_reader *reader)
@@ -85,6 +86,8 @@ static void advance(struct topic_reader *reader, const struct step *step)
 {
 	struct weft_loan *previous = reader->partial;
 
+	if (step->is_gap && reader->owed && reader->owed < step->cursor)
+		reader->stream->owed = topic_max(reader->stream->owed, reader->owed);
 	reader->partial = step->offset ? step->loan : NULL;
 	if (reader->partial)
 		weft_loan_share(reader->partial);
@@ -99,7 +102,7 @@ static void advance(struct topic_reader *reader, const struct step *step)
 /* A blocking reader is bounded by the queue. Others have a window, so that a stopped one fills neither ring nor memory. */
 static bool may_send(const struct topic_reader *reader)
 {
-	return reader->peer && reader->base != UINT64_MAX && !reader->is_closing &&
+	return reader->peer && !reader->peer->is_away && reader->base != UINT64_MAX && !reader->is_closing &&
 	       reader->cursor < reader->stream->next &&
 	       (reader->is_blocking || reader->stream->end ||
 		(reader->unacked_frames < TOPIC_LOSSY_WINDOW_FRAMES && reader->unacked_bytes < TOPIC_QUEUE_LOAN_BYTES));
@@ -182,7 +185,7 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 	struct weft__encoder out = topic_frame(core, TOPIC_OFFER, stream->id, start);
 
 	weft__encode_uint(&out, reader->base == UINT64_MAX ? UINT64_MAX : reader->cursor, 8);
-	weft__encode_uint(&out, stream->end, 8);
+	weft__encode_uint(&out, topic_is_held(reader) ? 0 : stream->end, 8);
 	weft__encode_uint(&out, core->now_ns - stream->opened_ns, 8);
 	weft__encode_text(&out, stream->topic);
 	if (stream->has_priority)
@@ -243,9 +246,13 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 
 	if (stream->end && reader->acked > stream->end)
 		return true;
+	if (reader->peer->is_away)
+		return reader->is_closing || (reader->peer->is_late && stream->end && stream->zone == TOPIC_ZONE_NONE);
+	if (reader->peer->is_bridge)
+		patience_ns = topic_max(patience_ns, reader->peer->grace_ns);
 	if (reader->is_closing || (is_cut_off && reader->acked >= stream->next))
 		return send_close(core, reader->peer, stream->id);
-	if (reader->is_blocking || !(topic_is_orphan(stream) || stream->next == stream->end) ||
+	if (reader->is_blocking || topic_is_held(reader) || !(topic_is_orphan(stream) || stream->next == stream->end) ||
 	    core->now_ns < topic_max(reader->heard_ns, stream->ended_ns) + patience_ns)
 		return false;
 	leave_tail(core, reader);
@@ -261,6 +268,8 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 		weft__topic_reader_close(reader);
 		return;
 	}
+	if (reader->peer->is_away)
+		return;
 	if (reader->acked >= stream->next && !stream->end && !topic_is_orphan(stream) && !reader->is_closing &&
 	    !reader->is_offer_due) {
 		reader->heartbeat_ns = 0;
@@ -291,7 +300,7 @@ void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream)
 		if (!reader->peer)
 			continue;
 		/* The end goes first: a stopped peer's ring may have no room for it after the data. */
-		if (reader->is_offer_due && !reader->is_closing)
+		if (reader->is_offer_due && !reader->is_closing && !reader->peer->is_away)
 			send_offer(core, reader);
 		while (may_send(reader) && !is_level(reader, front_cursor, front_offset) && send_step(core, reader))
 			if (++frames == FRAMES_PER_POLL) {
@@ -302,11 +311,33 @@ void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream)
 	}
 }
 
+/* Whether a recovering peer has found the subscribers that its predecessor had. */
+static bool has_found_all(const struct topic_reader *reader)
+{
+	if (reader->awaited == TOPIC_AWAITED_UNKNOWN)
+		return reader->subscribers && !topic_can_complete(reader->peer);
+	return reader->subscribers >= reader->awaited;
+}
+
+static void accept_ack(struct topic_reader *reader, uint64_t acked)
+{
+	struct topic_stream *stream = reader->stream;
+
+	if (acked > reader->acked)
+		reader->heartbeat_ns = 0;
+	reader->acked = acked;
+	reader->was_blocking &= acked < stream->next;
+	if (!reader->awaited && (acked > reader->owed || acked >= topic_head(stream)))
+		reader->owed = 0;
+	stream->hold = topic_min(stream->hold, acked);
+}
+
 bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,
 			     struct weft__decoder *in)
 {
 	uint64_t seek = weft__decode_uint(in, 8);
 	uint32_t offset = (uint32_t)weft__decode_uint(in, 4), subscribers = (uint32_t)weft__decode_uint(in, 4);
+	uint64_t owed = in->left_bytes ? weft__decode_uint(in, 8) : 0;
 	struct topic_stream *stream = weft__topic_stream_find(core, id);
 	struct topic_reader *reader = stream ? weft__topic_reader_find(stream, peer) : NULL;
 
@@ -329,20 +360,17 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 					       .offset = reader->partial && seek == reader->cursor ? offset : 0});
 	if (seek && !reader->partial)
 		reader->offset = offset;
-	if (acked > reader->acked)
-		reader->heartbeat_ns = 0;
 	stream->is_denied &= !peer->is_bridge; /* its rules have changed */
-	reader->acked = acked;
 	reader->base = topic_max(reader->base, acked);
 	reader->subscribers = subscribers;
+	reader->owed_downstream = owed;
 	reader->unacked_frames = 0;
 	reader->unacked_bytes = 0;
 	reader->heard_ns = core->now_ns;
-	/* A new bridge has found the subscribers again, and the history still has what they lack. */
-	if (peer->is_bridge && reader->is_blocking && subscribers >= stream->owed_subscribers &&
-	    stream->owed >= stream->floor)
-		stream->owed = stream->owed_subscribers = 0;
-	stream->hold = topic_min(stream->hold, acked);
+	if (reader->awaited && has_found_all(reader))
+		weft__topic_reader_release(core, reader);
+	if (!topic_is_held(reader))
+		accept_ack(reader, acked);
 	topic_touch(core, stream);
 	return true;
 }

@@ -26,13 +26,16 @@
 #define TOPIC_SEQUENCE_MAX (UINT64_C(1) << 55)
 #define TOPIC_OFFER_PRIORITY 1u /* in the flags that may end an offer */
 #define TOPIC_STATUS_QUERY 1u   /* in the flags of a status: reply with yours */
+#define TOPIC_STATUS_COMPLETE 2u
+#define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
 
 #define TOPIC_HEARTBEAT_NS UINT64_C(200000000)
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
+#define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 
-/* A frame starts with the stream's id, a sequence number of 56 bits and its type. docs/guide/topics.md has the layouts. */
+/* A frame starts with the stream's id, a sequence number of 56 bits and its type. See docs/internals/topics.md. */
 enum topic_frame_type {
 	TOPIC_BATCH = 1,
 	TOPIC_FRAGMENT,
@@ -85,8 +88,9 @@ struct topic_interest {
 	struct topic_node *node;
 	struct topic_peer *peer; /* or NULL */
 	struct topic_subscription *subscription;
-	enum topic_demand demand;
-	uint64_t version; /* of the peer's last list that had it */
+	enum topic_demand demand;               /* in force */
+	enum topic_demand announced, inherited; /* by the peer, and by its predecessors */
+	uint64_t version;                       /* of the peer's last list that had it */
 };
 
 /* The peers that are told the same list of patterns. */
@@ -108,24 +112,33 @@ struct topic_group {
 struct topic_peer {
 	const struct topic_transport *transport;
 	enum topic_zone zone;
-	struct weft_list link;
-	struct topic_group *group;
+	const char *member; /* the name of another host; NULL for a session */
+	uint32_t uid;       /* of a session */
 	/* Read by weft__topic_peer_add: the users that a session meets, 4 bytes each. None: unknown */
 	struct weft__decoder allowed_uids;
+	bool is_bridge;       /* a weftd, whose end does not end the subscribers behind it */
+	bool is_undiscovered; /* it was there before us and has not told its interest yet, so it is owed everything */
+	bool has_lost_frames; /* so offers are repeated, as they are to other hosts */
+	struct weft_list link;
+
 	struct weft_list interests;
-	unsigned int pattern_count;
-	uint64_t version;      /* of its interest; 0: none yet */
-	uint64_t sent_version; /* of ours */
-	const char *member;    /* the name of another host; NULL for a session */
-	uint32_t uid;          /* of a session */
-	bool is_bridge;        /* a weftd, whose end does not end the subscribers behind it */
-	bool is_undiscovered;  /* it was there before us and has not told its interest yet, so it is owed everything */
-	bool is_query_due;     /* ask for its interest */
-	bool is_reply_due;     /* it has asked for ours */
-	bool has_status;       /* it has sent one, so it is newer than version 0.1 */
-	bool is_status_due;
-	uint64_t hosts_digest; /* from its last reply; see weft__topic_hosts_digest */
-	bool has_lost_frames;  /* so offers are repeated, as they are to other hosts */
+	unsigned int pattern_count; /* without inherited ones */
+	uint64_t version;           /* of its interest; 0: none yet */
+	uint64_t hosts_digest;      /* from its last reply; see weft__topic_hosts_digest */
+	bool has_status;            /* it has sent one, so it is newer than version 0.1 */
+	bool is_complete;           /* its interest of status_version lacks no subscriber */
+	uint64_t status_version;
+	uint64_t digest, recovered_digest; /* weft__topic_interested_hosts of a bridge: now, and before its restart */
+
+	struct topic_group *group;
+	uint64_t sent_version, sent_digest;
+	unsigned int sent_flags;
+	bool is_query_due; /* ask for its interest */
+	bool is_reply_due; /* it has asked for ours */
+	bool is_status_due, is_status_sent;
+
+	bool is_away, is_recovering, is_late; /* see peer.c */
+	uint64_t grace_ns, deadline_ns;
 };
 
 struct topic_subscription {
@@ -168,6 +181,10 @@ struct topic_reader {
 	size_t unacked_bytes;
 	uint64_t heartbeat_ns, heard_ns;
 	bool is_offer_due, is_closing;
+	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
+	uint32_t awaited;  /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
+	uint64_t owed;     /* its blocking subscribers were given up at this message; 0: not so, or repaired */
+	uint64_t owed_downstream; /* the peer's weft__topic_stream_owed */
 };
 
 struct topic_position {
@@ -198,11 +215,11 @@ struct topic_stream {
 	struct weft_hash_node by_id;
 	enum topic_zone zone;
 	bool has_publisher, has_priority;
-	bool is_denied;     /* by a bridge's rules */
-	unsigned int burst; /* messages published since the last poll */
-	/* Of a stream that is published here: a bridge has gone, and its blocking subscribers may lack messages from here on. */
-	uint64_t owed;             /* 0: no */
-	uint32_t owed_subscribers; /* how many the next bridge must find again */
+	bool is_reported;       /* closing the publisher has failed, so closing the session need not */
+	bool is_denied;         /* by a bridge's rules */
+	unsigned int burst;     /* messages published since the last poll */
+	uint64_t owed;          /* blocking subscribers may lack this message for good; 0: none */
+	uint64_t reported_owed; /* by the last flush */
 
 	struct topic_peer *upstream; /* NULL: published here, or lost */
 	struct weft_loan *assembly;  /* the message at next, of which assembled bytes have come */
@@ -214,6 +231,8 @@ struct topic_stream {
 	uint32_t unacked_frames, acked_subscribers;
 	size_t unacked_bytes;
 	uint64_t acked, ack_ns, seek_after_ns;
+	uint64_t acked_owed;
+	bool is_unconfirmed;          /* its upstream has restarted, and has not offered it again */
 	bool is_seek_due, is_stalled; /* stalled: a message was dropped for lack of room */
 	char topic[];
 };
@@ -222,7 +241,10 @@ struct topic_core {
 	struct weft_worker *worker; /* for its loans only */
 	uint64_t now_ns;            /* the caller sets it before each call */
 	uint64_t deadline_ns;       /* when to poll, though nothing is dirty */
-	bool is_discovering;        /* not all peers are known, so publishers drop nothing */
+	uint64_t peers_deadline_ns;
+	uint64_t grace_ns;
+	bool is_incomplete;  /* a session that was there first has not told its interest */
+	bool is_discovering; /* not all peers are known, so publishers drop nothing */
 	bool is_bridge, is_interest_stale, is_interest_due, is_interest_blocked;
 	struct weft_list peers, groups, subscriptions, streams;
 	struct topic_index index;
@@ -236,7 +258,7 @@ struct topic_core {
 	struct weft_hash_table by_id;
 	struct topic_stream *last; /* that received a frame */
 	unsigned int host_count;
-	bool has_undelivered; /* a stream that was published here has finished while topic_is_undelivered */
+	bool has_undelivered; /* a stream that was published here has finished with messages owed */
 	bool has_denied;      /* or while is_denied */
 	bool is_refusing;     /* the last offer of a new stream was refused, and that is logged */
 	struct weft_random random;

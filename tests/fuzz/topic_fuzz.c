@@ -82,6 +82,11 @@ static void act(uint8_t action, struct topic_peer *peer, struct topic_stream *pu
 			weft__topic_publish(&core, published, frame, len_bytes, NULL);
 		break;
 	default:
+		if (action & 0x80) {
+			weft__topic_peer_suspend(&core, peer);
+			weft__topic_peer_resume(&core, peer, len_bytes & 1);
+			break;
+		}
 		weft__topic_peer_remove(&core, peer);
 		weft__topic_peer_add(&core, peer);
 	}
@@ -98,6 +103,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	if (!node)
 		open_node();
 	weft__topic_core_init(&core, weft_node_worker(node, 0), 1);
+	core.grace_ns = 4 * TOPIC_HEARTBEAT_NS;
 	core.is_bridge = weft__decode_uint(&in, 1) & 1;
 	for (unsigned int i = 0; i < PEERS; i++) {
 		peers[i] = (struct topic_peer){.transport = &transport, .zone = core.is_bridge ? i : TOPIC_ZONE_LOCAL};

@@ -55,7 +55,7 @@ def test_one_copy_of_a_large_message_crosses_a_slow_link(cluster, rate, size):
 
 @pytest.mark.parametrize("ending", ["kill", "stop"])
 def test_a_publisher_fails_if_weftd_goes_with_messages_unacknowledged(cluster, ending):
-    first, second = cluster.up(2, voters=1)
+    first, second = cluster.up(2, "--grace", "1s", voters=1)
     blocking, dropping = subscribe(second, "blocks"), subscribe(second, "drops", "--policy", "latest")
     local = subscribe(first, "*")
     publishers = {topic: publish(first, topic, "--wait", 2) for topic in ("blocks", "drops")}
@@ -76,7 +76,7 @@ def test_a_publisher_fails_if_weftd_goes_with_messages_unacknowledged(cluster, e
 
 
 def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(cluster):
-    first, second = hosts = cluster.up(2, voters=1)
+    first, second = hosts = cluster.up(2, "--grace", "2s", voters=1)
     subscriber, publisher = subscribe(second, "t", "--json"), publish(first, "t", "--wait", 1)
     for number, host in enumerate(hosts):
         publisher.send(200 * number + 1, 200 * number + 100)
@@ -88,7 +88,7 @@ def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(clust
     assert list(account(subscriber).values()) == [(400, 0)] and "weftd has gone" in publisher.stderr
 
     local = subscribe(first, "t", "--json")
-    second.member.stop()
+    second.member.stop()  # beyond the grace time
     publisher.send(401, 10400)
     local.expect('"10400"')
     cluster.start(second)
@@ -100,9 +100,39 @@ def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(clust
     local.expect('"14000"')
     assert publisher.popen.poll() is None and '"15000"' not in local.stdout
     subscriber.popen.send_signal(signal.SIGCONT)
-    assert publisher.wait() == 0
+    assert publisher.wait() == 1 and "may not have reached" in publisher.stderr
     subscriber.expect('"30000"')
     assert list(account(subscriber).values()) == [(30000 - 5904, 5904)]
+
+
+@pytest.mark.parametrize("place, outage", [
+    (1, "stop"), *(pytest.param(*case, marks=pytest.mark.full)
+                   for case in [(0, "stop"), (0, "kill"), (1, "kill"), (0, "pause"), (1, "pause")])])
+def test_an_outage_within_the_grace_time_loses_nothing(cluster, place, outage):
+    first, second = hosts = cluster.up(2, "--grace", "10m", voters=1)
+    subscribers = [subscribe(second, topic, "--json", "--count", count) for topic, count in [("t", 20000), ("end", 3)]]
+    local = subscribe(first, "*")
+    flood, ending = publish(first, "t", "--wait", 2), publish(first, "end", "--wait", 2)
+    for publisher, subscriber in zip((flood, ending), subscribers):
+        publisher.send(1, 1)
+        subscriber.expect('"1"')
+    away, other = hosts[place], hosts[1 - place]
+    if outage == "pause":
+        away.member.popen.send_signal(signal.SIGSTOP)
+    else:
+        getattr(cluster, outage)(away)
+    eventually(lambda: states(other).get(away.name) in ("dead", "left"))
+    flood.finish(2, 20000)
+    ending.finish(2, 3)
+    local.expect("t 4096\n")
+    local.expect("end 3\n")
+    if outage == "pause":
+        away.member.popen.send_signal(signal.SIGCONT)
+    else:
+        cluster.start(away)
+    assert [process.wait() for process in (flood, ending, *subscribers)] == [0] * 4
+    assert [list(account(subscriber).values()) for subscriber in subscribers] == [[(20000, 0)], [(3, 0)]]
+    assert not any("missed" in subscriber.stdout for subscriber in subscribers)
 
 
 @pytest.mark.full

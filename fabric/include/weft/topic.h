@@ -48,6 +48,8 @@ struct weft_topics_opts {
 	uint64_t discovery_timeout_ns;
 	/* How long closing waits for subscribers with WEFT_TOPIC_BLOCK. Default WEFT_NEVER: as long as they live */
 	uint64_t linger_ns;
+	/* How long a weftd that restarts or is unreachable may hold publishers up. A session adopts its weftd's. Default 5 s */
+	uint64_t grace_ns;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -100,8 +102,8 @@ WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, 
 				 struct weft_publisher **out);
 /*
  * In a blocking session it waits until the subscribers have all messages; on a worker these are sent in the turns to come. Sets
- * *publisher to NULL. Returns 0, -WEFT_ETIMEDOUT after linger_ns, or -WEFT_EUNREACHABLE if this host's weftd went away and
- * blocking subscribers on other hosts may lack messages. A subscriber that exits or dies is no error. Thread: session.
+ * *publisher to NULL. Returns 0, -WEFT_ETIMEDOUT after linger_ns, or -WEFT_EUNREACHABLE if blocking subscribers may lack
+ * messages because a weftd stayed away beyond grace_ns. A subscriber that exits or dies is no error. Thread: session.
  */
 WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 
@@ -125,8 +127,8 @@ WEFT_API unsigned int weft_publisher_subscribers(struct weft_publisher *publishe
 WEFT_API int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns);
 /*
  * Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages. Errors as above, and
- * -WEFT_EUNREACHABLE as weft_publisher_close. That error ends if weftd returns and finds the subscribers again while the history
- * still has what they lack. Thread: session.
+ * -WEFT_EUNREACHABLE as weft_publisher_close: once for each loss on another host, and for as long as this host's weftd is away.
+ * Thread: session.
  */
 WEFT_API int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns);
 /* The random number that names it in messages. Thread: any. */

@@ -116,10 +116,18 @@ static void deliver(struct net_link *link, uint64_t count)
 			weft__topic_receive(net.cores[link->to], &back->peer, frame->bytes, frame->len_bytes);
 		else if (frame->loan)
 			weft_loan_release(frame->loan);
+		else
+			back->peer.is_query_due |= back->peer.is_away; /* as the bridge does */
 		free(frame);
 		if (link->is_up && link->queued == LINK_FRAMES - 1)
 			weft__topic_writable(net.cores[link->from]);
 	}
+}
+
+/* The peer that stays while it is unreachable: a host to a bridge, and a bridge to its sessions. */
+static bool has_grace(const struct net_link *link)
+{
+	return link->to < NET_HOSTS_MAX;
 }
 
 void net_set_link(unsigned int from, unsigned int to, bool is_up)
@@ -130,15 +138,32 @@ void net_set_link(unsigned int from, unsigned int to, bool is_up)
 	if (link->is_up == is_up)
 		return;
 	link->is_up = is_up;
+	net.cores[from]->now_ns = weft_clock_now(net.clock);
 	if (!is_up) {
-		weft__topic_peer_remove(net.cores[from], &link->peer);
+		(has_grace(link) ? weft__topic_peer_suspend : weft__topic_peer_remove)(net.cores[from], &link->peer);
 		deliver(&net.links[to][from], UINT64_MAX);
-		return;
+	} else if (link->peer.is_away) {
+		weft__topic_peer_resume(net.cores[from], &link->peer, link->starts != net.starts[to]);
+	} else {
+		link->peer = (struct topic_peer){.transport = is_overlay ? &overlay : &local,
+						 .zone = is_overlay ? TOPIC_ZONE_HOSTS : TOPIC_ZONE_LOCAL,
+						 .member = is_overlay ? &"abcdefghijkl"[to] : NULL,
+						 .is_bridge = has_grace(link) && !is_overlay};
+		WEFT_ASSERT(weft__topic_peer_add(net.cores[from], &link->peer));
 	}
-	link->peer = (struct topic_peer){.transport = is_overlay ? &overlay : &local,
-					 .zone = is_overlay ? TOPIC_ZONE_HOSTS : TOPIC_ZONE_LOCAL,
-					 .is_query_due = is_overlay};
-	WEFT_ASSERT(weft__topic_peer_add(net.cores[from], &link->peer));
+	link->starts = is_up ? net.starts[to] : link->starts;
+}
+
+/* As the endpoint does. */
+static void update_completeness(unsigned int node)
+{
+	struct topic_core *core = net.cores[node];
+	bool is_incomplete = false;
+
+	for (unsigned int other = NET_HOSTS_MAX; core->is_bridge && other < NET_NODES; other++)
+		is_incomplete |= net.links[node][other].is_up && !net.links[node][other].peer.version;
+	core->is_interest_due |= is_incomplete != core->is_incomplete;
+	core->is_incomplete = is_incomplete;
 }
 
 static unsigned int host_of(unsigned int node)
@@ -151,6 +176,7 @@ void net_start(unsigned int node)
 	net.cores[node] = malloc(sizeof *net.cores[node]);
 	WEFT_ASSERT(net.cores[node]);
 	weft__topic_core_init(net.cores[node], weft_node_worker(net.node, 0), weft_random_next(&net.random));
+	net.starts[node]++;
 	net.cores[node]->is_bridge = node < NET_HOSTS_MAX;
 	net.cores[node]->now_ns = weft_clock_now(net.clock);
 	for (unsigned int other = 0; other < NET_NODES; other++)
@@ -168,6 +194,8 @@ void net_kill(unsigned int node)
 	for (unsigned int other = 0; other < NET_NODES; other++) {
 		net_set_link(node, other, false);
 		net_set_link(other, node, false);
+		if (net.links[node][other].peer.is_away)
+			weft__topic_peer_remove(net.cores[node], &net.links[node][other].peer);
 	}
 	WEFT_ASSERT(net.cores[node]->malformed == 0);
 	weft__topic_core_fini(net.cores[node]);
@@ -185,6 +213,7 @@ void net_step(void)
 		for (unsigned int from = 0; from < NET_NODES; from++)
 			if (net.links[from][node].queued)
 				deliver(&net.links[from][node], weft_random_below(&net.random, LINK_FRAMES));
+		update_completeness(node);
 		weft__topic_poll(net.cores[node]);
 	}
 }

@@ -19,6 +19,7 @@
 struct net_link {
 	struct topic_peer peer; /* how `from` knows `to` */
 	unsigned int from, to, queued;
+	unsigned int starts; /* of `to`, when the link last came up */
 	struct weft_list frames;
 	bool is_up;
 };
@@ -32,6 +33,7 @@ struct net {
 	double fault_rate;
 	struct topic_core *cores[NET_NODES];
 	bool is_stopped[NET_NODES];
+	unsigned int starts[NET_NODES];
 	struct net_link links[NET_NODES][NET_NODES];
 	uint64_t direct_bytes, broadcast_bytes; /* sent by bridges */
 	uint64_t control_bytes;

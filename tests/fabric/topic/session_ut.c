@@ -353,6 +353,7 @@ int main(int argc, char **argv)
 	weft_topics_opts_init(&session_opts, sizeof session_opts);
 	session_opts.cluster = cluster;
 	session_opts.linger_ns = 0; /* one thread turns all nodes, so nobody could answer */
+	session_opts.grace_ns = 1000000;
 	session_opts.discovery_timeout_ns = WEFT_NEVER;
 	return suite_main("topic sessions", cases, SUITE_COUNT(cases), argc, argv);
 }

@@ -29,6 +29,7 @@ static int open_bridge(struct weftd_service *service)
 
 	weft_topics_opts_init(&opts, sizeof opts);
 	opts.cluster = setup->member.cluster;
+	opts.grace_ns = setup->member.grace_ns;
 	opts.runtime_dir = setup->node.runtime_dir;
 	opts.allowed_uids = setup->node.allowed_uids;
 	opts.allowed_uid_count = setup->node.allowed_uid_count;
