@@ -142,6 +142,11 @@ void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const
 /* Takes the loan; NULL if the message could not be kept. */
 void weft__topic_receive_loan(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t sequence,
 			      struct weft_loan *loan);
+/* Tries again what lacked memory or room. */
+void weft__topic_receive_poll(struct topic_core *core, struct topic_stream *stream);
+
+/* ---- acknowledge.c ---- */
+
 void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream);
 
 /* ---- traces.c ---- */

@@ -6,10 +6,6 @@
 #include "topic/protocol.h"
 
 #define SEEK_INTERVAL_NS UINT64_C(20000000)
-#define ACK_MESSAGES (TOPIC_QUEUE_ENTRIES / 8)
-#define ACK_FRAMES (TOPIC_LOSSY_WINDOW_FRAMES / 2)
-#define ACK_BYTES (TOPIC_QUEUE_SMALL_BYTES / 4)
-#define END_DELAY_NS UINT64_C(500000000)
 #define BACKLOG_FRAMES 1024u             /* of a stream */
 #define BACKLOG_BYTES (16 * OVERLAY_MIB) /* of all streams */
 
@@ -134,7 +130,7 @@ static void attach(struct topic_core *core, struct topic_stream *stream, struct 
 	stream->is_unconfirmed = false;
 	stream->zone = peer->zone;
 	stream->is_seek_due = true;
-	stream->acked = 0;
+	stream->last_ack.acked = 0;
 	if (core->is_bridge || stream->next != stream->end)
 		weft__topic_stream_match(core, stream);
 }
@@ -195,6 +191,7 @@ static struct topic_stream *stream_from(struct topic_core *core, const struct to
 		return NULL;
 	stream->unacked_frames++;
 	stream->unacked_bytes += len_bytes;
+	stream->fresh_bytes += len_bytes;
 	topic_touch(core, stream);
 	return stream;
 }
@@ -327,69 +324,12 @@ static void resume(struct topic_core *core, struct topic_stream *stream)
 	stream->seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
 }
 
-static bool is_ack_urgent(const struct topic_stream *stream, uint64_t acked, uint32_t subscribers)
+void weft__topic_receive_poll(struct topic_core *core, struct topic_stream *stream)
 {
-	return stream->is_seek_due || stream->end || subscribers != stream->acked_subscribers ||
-	       acked - stream->acked >= ACK_MESSAGES || stream->unacked_frames >= ACK_FRAMES ||
-	       (stream->unacked_bytes >= ACK_BYTES && acked != stream->acked);
-}
-
-/* A bridge may be killed with the only copy, so it briefly keeps the publisher waiting for subscribers that drop too. */
-static bool may_acknowledge_end(struct topic_core *core, struct topic_stream *stream)
-{
-	if (stream->next != stream->end)
-		return false;
-	if (!core->is_bridge || weft__topic_stream_acked(stream, false) > stream->end ||
-	    core->now_ns >= stream->ended_ns + END_DELAY_NS)
-		return true;
-	topic_wake_at(core, stream, stream->ended_ns + END_DELAY_NS);
-	return false;
-}
-
-void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream)
-{
-	uint64_t acked = topic_min(weft__topic_stream_acked(stream, true),
-				   stream->next + may_acknowledge_end(core, stream));
-	uint64_t owed = weft__topic_stream_owed(stream);
-	uint32_t subscribers = weft__topic_stream_subscribers(stream);
-	struct weft__encoder out;
-
-	if (stream->upstream->is_away || stream->is_unconfirmed)
-		return;
 	if (stream->wanted_bytes)
 		retry_assembly(core, stream);
 	if (stream->wanted_bytes)
 		topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
 	else if (stream->is_stalled)
 		resume(core, stream);
-	if (stream->ack_ns == WEFT_NEVER) {
-		if (acked == stream->acked && subscribers == stream->acked_subscribers && !stream->unacked_frames &&
-		    !stream->is_seek_due && owed == stream->acked_owed)
-			return;
-		stream->ack_ns = core->now_ns + TOPIC_ACK_DELAY_NS;
-	}
-	if (core->now_ns < stream->ack_ns && !is_ack_urgent(stream, acked, subscribers)) {
-		topic_wake_at(core, stream, stream->ack_ns);
-		return;
-	}
-	out = topic_frame(core, TOPIC_ACK, stream->id, acked);
-	weft__encode_uint(&out, stream->is_seek_due ? stream->next : 0, 8);
-	weft__encode_uint(&out, stream->assembled, 4);
-	weft__encode_uint(&out, subscribers, 4);
-	weft__encode_uint(&out, owed, 8);
-	if (topic_send_for(stream, stream->upstream)(stream->upstream, out.buffer, out.len_bytes) < 0) {
-		topic_wake_at(core, stream, core->now_ns + TOPIC_HEARTBEAT_NS);
-		return;
-	}
-	stream->unacked_bytes = stream->queue.small_bytes + stream->queue.loan_bytes;
-	stream->acked = acked;
-	stream->acked_owed = owed;
-	stream->acked_subscribers = subscribers;
-	stream->unacked_frames = 0;
-	stream->ack_ns = WEFT_NEVER;
-	if (stream->is_seek_due)
-		stream->sought = position_of(stream);
-	stream->is_seek_due = false;
-	if (stream->end && acked > stream->end)
-		weft__topic_stream_detach(core, stream);
 }

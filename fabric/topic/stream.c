@@ -22,6 +22,7 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	core->deadline_ns = core->peers_deadline_ns = WEFT_NEVER;
 	core->grace_ns = TOPIC_GRACE_NS;
 	weft_list_init(&core->groups);
+	weft_list_init(&core->starved);
 	weft_random_seed(&core->random, seed);
 	weft__topic_index_init(&core->index, weft_random_next(&core->random));
 }
@@ -267,10 +268,21 @@ static void retire(struct topic_core *core, struct topic_stream *stream)
 		stream_close(core, WEFT_CONTAINER_OF(idle->streams.next, struct topic_stream, in_idle));
 }
 
+/* Streams take turns on a full link: those that got nothing into it go first when it has room again. */
+static void take_turn(struct topic_core *core, struct topic_stream *stream)
+{
+	if (!stream->was_refused && !stream->has_filled)
+		return;
+	weft_list_remove(&stream->in_waiting);
+	weft_list_push_back(stream->has_filled ? &core->waiting : &core->starved, &stream->in_waiting);
+}
+
 static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 {
 	stream->burst = 0;
+	stream->was_refused = stream->has_filled = false;
 	weft__topic_transmit(core, stream);
+	take_turn(core, stream);
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		if (TOPIC_READER(at)->subscription)
 			weft__topic_subscription_poll(core, TOPIC_READER(at));
@@ -285,8 +297,11 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		return;
 	}
 	trim(stream, weft__topic_stream_acked(stream, false));
-	if (stream->upstream)
+	if (stream->upstream && !stream->upstream->is_away && !stream->is_unconfirmed) {
+		weft__topic_receive_poll(core, stream);
 		weft__topic_acknowledge(core, stream);
+		take_turn(core, stream);
+	}
 	if (stream->upstream)
 		return;
 	if (core->is_bridge && weft_list_empty(&stream->readers))
@@ -299,6 +314,13 @@ void weft__topic_writable(struct topic_core *core)
 {
 	struct weft_list *link;
 
+	while (!weft_list_empty(&core->starved)) {
+		struct topic_stream *stream = WEFT_CONTAINER_OF(core->starved.prev, struct topic_stream, in_waiting);
+
+		weft_list_remove(&stream->in_waiting);
+		weft_list_remove(&stream->in_dirty);
+		weft_list_push_front(&core->dirty, &stream->in_dirty);
+	}
 	while ((link = weft_list_pop_front(&core->waiting)))
 		topic_touch(core, WEFT_CONTAINER_OF(link, struct topic_stream, in_waiting));
 	core->is_interest_due |= core->is_interest_blocked;

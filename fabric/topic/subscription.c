@@ -22,6 +22,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	reader->subscription = subscription;
 	weft_list_push_back(&subscription->readers, &reader->in_subscription);
 	reader->subscribers = 1;
+	reader->depth = subscription->depth;
 	reader->is_blocking = !subscription->depth;
 	/* One that is older than the publisher is owed everything, however late the two learn of each other. */
 	if (core->now_ns - subscription->opened_ns > core->now_ns - stream->opened_ns)

@@ -85,7 +85,13 @@ static struct step next_step(struct topic_core *core, const struct topic_reader 
 static void advance(struct topic_reader *reader, const struct step *step)
 {
 	struct weft_loan *previous = reader->partial;
+	size_t len_bytes = step->frame_bytes || !step->loan ? step->frame_bytes : weft_loan_len(step->loan);
 
+	if (!previous && reader->flight_bytes >= TOPIC_FLIGHT_BYTES) {
+		reader->flight = reader->cursor;
+		reader->flight_bytes = 0;
+	}
+	reader->flight_bytes += len_bytes;
 	if (step->is_gap && reader->owed && reader->owed < step->cursor)
 		reader->stream->owed = topic_max(reader->stream->owed, reader->owed);
 	reader->partial = step->offset ? step->loan : NULL;
@@ -96,22 +102,39 @@ static void advance(struct topic_reader *reader, const struct step *step)
 	reader->cursor = step->cursor;
 	reader->offset = step->offset;
 	reader->unacked_frames++;
-	reader->unacked_bytes += step->frame_bytes || !step->loan ? step->frame_bytes : weft_loan_len(step->loan);
+	reader->unacked_bytes += len_bytes;
+}
+
+/* Whether its subscribers' policy is applied here. They want the newest messages, so old ones must not queue for the link. */
+static bool is_conflated(const struct topic_reader *reader)
+{
+	return reader->depth && !reader->is_blocking && reader->peer->zone == TOPIC_ZONE_HOSTS;
 }
 
 /* A blocking reader is bounded by the queue. Others have a window, so that a stopped one fills neither ring nor memory. */
+static bool has_window(const struct topic_reader *reader)
+{
+	if (is_conflated(reader))
+		return reader->partial || reader->flight_bytes < TOPIC_FLIGHT_BYTES ||
+		       reader->received >= reader->flight;
+	return reader->is_blocking || reader->stream->end ||
+	       (reader->unacked_frames < TOPIC_LOSSY_WINDOW_FRAMES && reader->unacked_bytes < TOPIC_QUEUE_LOAN_BYTES);
+}
+
 static bool may_send(const struct topic_reader *reader)
 {
 	return reader->peer && !reader->peer->is_away && reader->base != UINT64_MAX && !reader->is_closing &&
-	       reader->cursor < reader->stream->next &&
-	       (reader->is_blocking || reader->stream->end ||
-		(reader->unacked_frames < TOPIC_LOSSY_WINDOW_FRAMES && reader->unacked_bytes < TOPIC_QUEUE_LOAN_BYTES));
+	       reader->cursor < reader->stream->next && has_window(reader);
 }
 
 /* False: the transport took nothing. */
 static bool send_step(struct topic_core *core, struct topic_reader *reader)
 {
-	struct step step = next_step(core, reader);
+	uint64_t next = reader->stream->next;
+	bool skips = reader->is_congested && is_conflated(reader) && !reader->partial &&
+		     next - reader->cursor > reader->depth;
+	struct step step = skips ? gap(core, reader->stream, reader->cursor, next - reader->depth)
+				 : next_step(core, reader);
 	struct topic_peer *peer = reader->peer;
 	topic_send_fn *send = topic_send_for(reader->stream, peer);
 	int rc = 0;
@@ -197,6 +220,8 @@ static void send_offer(struct topic_core *core, struct topic_reader *reader)
 {
 	if (topic_send_for(reader->stream, reader->peer)(reader->peer, core->frame, offer(core, reader)) == 0)
 		reader->is_offer_due = false;
+	else
+		reader->stream->was_refused = true;
 }
 
 static bool send_close(struct topic_core *core, struct topic_peer *peer, uint64_t id)
@@ -252,6 +277,8 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 		patience_ns = topic_max(patience_ns, reader->peer->grace_ns);
 	if (reader->is_closing || (is_cut_off && reader->acked >= stream->next))
 		return send_close(core, reader->peer, stream->id);
+	if (reader->peer->zone == TOPIC_ZONE_HOSTS) /* a host that is up and silent is behind a busy link */
+		return false;
 	if (reader->is_blocking || topic_is_held(reader) || !(topic_is_orphan(stream) || stream->next == stream->end) ||
 	    core->now_ns < topic_max(reader->heard_ns, stream->ended_ns) + patience_ns)
 		return false;
@@ -287,26 +314,40 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 	topic_wake_at(core, stream, reader->heartbeat_ns);
 }
 
+static void send_data(struct topic_core *core, struct topic_reader *reader, struct topic_position front)
+{
+	struct topic_stream *stream = reader->stream;
+
+	for (unsigned int frames = 0; may_send(reader); frames++) {
+		if (is_level(reader, front.sequence, front.offset))
+			return;
+		if (frames == FRAMES_PER_POLL) {
+			topic_touch(core, stream);
+			return;
+		}
+		if (!send_step(core, reader)) {
+			stream->was_refused = true;
+			stream->has_filled |= frames > 0;
+			break;
+		}
+	}
+	reader->is_congested = reader->cursor < stream->next && reader->base != UINT64_MAX && !reader->peer->is_away;
+}
+
 void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream)
 {
 	const struct topic_reader *front = core->host_count && !stream->has_priority ? broadcast(core, stream) : NULL;
-	uint64_t front_cursor = front ? front->cursor : 0;
-	uint32_t front_offset = front ? front->offset : 0;
+	const struct topic_position level = {front ? front->cursor : 0, front ? front->offset : 0};
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
 		struct topic_reader *reader = TOPIC_READER(at);
-		unsigned int frames = 0;
 
 		if (!reader->peer)
 			continue;
 		/* The end goes first: a stopped peer's ring may have no room for it after the data. */
 		if (reader->is_offer_due && !reader->is_closing && !reader->peer->is_away)
 			send_offer(core, reader);
-		while (may_send(reader) && !is_level(reader, front_cursor, front_offset) && send_step(core, reader))
-			if (++frames == FRAMES_PER_POLL) {
-				topic_touch(core, stream);
-				break;
-			}
+		send_data(core, reader, level);
 		maintain(core, reader);
 	}
 }
@@ -337,7 +378,9 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 {
 	uint64_t seek = weft__decode_uint(in, 8);
 	uint32_t offset = (uint32_t)weft__decode_uint(in, 4), subscribers = (uint32_t)weft__decode_uint(in, 4);
-	uint64_t owed = in->left_bytes ? weft__decode_uint(in, 8) : 0;
+	bool is_long = in->left_bytes; /* version 0.1 sends no more */
+	uint64_t owed = is_long ? weft__decode_uint(in, 8) : 0, received = is_long ? weft__decode_uint(in, 8) : 0;
+	unsigned int depth = is_long ? (unsigned int)weft__decode_uint(in, 2) : 0;
 	struct topic_stream *stream = weft__topic_stream_find(core, id);
 	struct topic_reader *reader = stream ? weft__topic_reader_find(stream, peer) : NULL;
 
@@ -364,6 +407,10 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->base = topic_max(reader->base, acked);
 	reader->subscribers = subscribers;
 	reader->owed_downstream = owed;
+	reader->received = received;
+	reader->depth = depth;
+	if (seek)
+		reader->flight = reader->flight_bytes = 0;
 	reader->unacked_frames = 0;
 	reader->unacked_bytes = 0;
 	reader->heard_ns = core->now_ns;

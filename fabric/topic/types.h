@@ -34,6 +34,7 @@
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
+#define TOPIC_FLIGHT_BYTES (64u << 10) /* a host that keeps only the newest messages has two flights on their way */
 
 /* A frame starts with the stream's id, a sequence number of 56 bits and its type. See docs/internals/topics.md. */
 enum topic_frame_type {
@@ -180,6 +181,10 @@ struct topic_reader {
 	uint32_t unacked_frames; /* the window of a reader that does not block */
 	size_t unacked_bytes;
 	uint64_t heartbeat_ns, heard_ns;
+	unsigned int depth;        /* it keeps only so many of the newest messages; 0: all */
+	uint64_t received, flight; /* the first message that has not arrived, and the first of the current flight */
+	size_t flight_bytes;
+	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing;
 	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
 	uint32_t awaited;  /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
@@ -190,6 +195,11 @@ struct topic_reader {
 struct topic_position {
 	uint64_t sequence;
 	uint32_t offset;
+};
+
+struct topic_ack {
+	uint64_t acked, owed;
+	uint32_t subscribers, depth;
 };
 
 struct topic_trace {
@@ -215,6 +225,8 @@ struct topic_stream {
 	struct weft_hash_node by_id;
 	enum topic_zone zone;
 	bool has_publisher, has_priority;
+	bool was_refused,
+		has_filled;     /* in this poll: a link took nothing from it; a link took its data until it was full */
 	bool is_reported;       /* closing the publisher has failed, so closing the session need not */
 	bool is_denied;         /* by a bridge's rules */
 	unsigned int burst;     /* messages published since the last poll */
@@ -228,10 +240,10 @@ struct topic_stream {
 	struct weft__message_log backlog; /* the frames that have come while it waits for that buffer */
 	struct topic_position sought;     /* by the last seek */
 	struct topic_position lagged;     /* where it stood when an offer last showed the sender ahead */
-	uint32_t unacked_frames, acked_subscribers;
-	size_t unacked_bytes;
-	uint64_t acked, ack_ns, seek_after_ns;
-	uint64_t acked_owed;
+	uint32_t unacked_frames;
+	size_t unacked_bytes, fresh_bytes; /* fresh: since the last acknowledgement */
+	struct topic_ack last_ack;
+	uint64_t ack_ns, seek_after_ns;
 	bool is_unconfirmed;          /* its upstream has restarted, and has not offered it again */
 	bool is_seek_due, is_stalled; /* stalled: a message was dropped for lack of room */
 	char topic[];
@@ -248,6 +260,7 @@ struct topic_core {
 	bool is_bridge, is_interest_stale, is_interest_due, is_interest_blocked;
 	struct weft_list peers, groups, subscriptions, streams;
 	struct topic_index index;
+	struct weft_list starved;        /* waiting streams that go first, since a full link took nothing from them */
 	struct weft_list dirty, waiting; /* streams to poll now, and at the deadline */
 	/* Streams without an upstream: finished ones, to recognise duplicates, and those that a subscriber may resume. */
 	struct topic_idle {

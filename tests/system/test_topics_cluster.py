@@ -4,6 +4,7 @@ import json
 import os
 import random
 import signal
+import subprocess
 
 import pytest
 
@@ -51,6 +52,22 @@ def test_one_copy_of_a_large_message_crosses_a_slow_link(cluster, rate, size):
     counters = ask(first, "overlay", "status")["counters"]
     # The router retransmits if the machine stalls; router_ut covers it in virtual time.
     assert size < counters["sent_bytes"] < 1.1 * size + counters["retransmitted"] * 61_440
+
+
+@pytest.mark.full
+def test_brief_publishers_reach_a_dropping_subscriber_across_a_busy_link(cluster):
+    first, second = cluster.up(2, "--probe-interval", "1s", voters=1)
+    first.run(*"tc qdisc add dev eth0 root tbf rate 8mbit burst 32k latency 50ms".split())
+    subscribe(second, "bulk", stdout=subprocess.DEVNULL)
+    subscriber = subscribe(second, "alerts", "--policy", "drop-oldest", "--count", 3)
+    await_subscribers(first, "alerts", 1)
+    before = sent_bytes(first)
+    first.start("sh", "-c", "head -c 200000000 /dev/zero | weft pub --wait 1 --whole bulk")
+    eventually(lambda: sent_bytes(first) > before + 500_000)
+    for digit in "123":
+        first.run("weft", "pub", "--whole", "alerts", input=digit * 8000)
+    assert subscriber.wait() == 0
+    assert sorted(subscriber.stdout.splitlines()) == [f"alerts {digit * 8000}" for digit in "123"]
 
 
 @pytest.mark.parametrize("ending", ["kill", "stop"])

@@ -205,13 +205,16 @@ void net_kill(unsigned int node)
 
 void net_step(void)
 {
+	net.steps++;
 	weft_simulation_run(net.simulation, weft_clock_now(net.clock) + STEP_NS, NULL, NULL);
 	for (unsigned int node = 0; node < NET_NODES; node++) {
 		if (!net.cores[node] || net.is_stopped[node])
 			continue;
 		net.cores[node]->now_ns = weft_clock_now(net.clock);
 		for (unsigned int from = 0; from < NET_NODES; from++)
-			if (net.links[from][node].queued)
+			if (net.steps_per_frame && from == NET_BRIDGE(0) && node < NET_HOSTS_MAX)
+				deliver(&net.links[from][node], net.steps % net.steps_per_frame == 0);
+			else if (net.links[from][node].queued)
 				deliver(&net.links[from][node], weft_random_below(&net.random, LINK_FRAMES));
 		update_completeness(node);
 		weft__topic_poll(net.cores[node]);
