@@ -110,8 +110,10 @@ uint64_t weft__topic_stream_acked(const struct topic_stream *stream, bool blocki
 unsigned int weft__topic_stream_subscribers(const struct topic_stream *stream);
 /* A message that blocking subscribers may lack because they were given up, or 0. Of several such events, the latest. */
 uint64_t weft__topic_stream_owed(const struct topic_stream *stream);
-/* As weft_loan_get, but gives up history when that holds too many. */
-int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_loan **out);
+/* Messages from here on may not be dropped. */
+uint64_t weft__topic_stream_hold(const struct topic_core *core, const struct topic_stream *stream);
+/* Drops the messages below sequence. */
+void weft__topic_stream_trim(struct topic_stream *stream, uint64_t sequence);
 
 struct topic_reader *weft__topic_reader_open(struct topic_stream *stream);
 struct topic_reader *weft__topic_reader_find(const struct topic_stream *stream, const struct topic_peer *peer);
@@ -120,6 +122,19 @@ void weft__topic_reader_close(struct topic_reader *reader);
 void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next);
 /* Fetches the stream again from sequence, if the queue starts later and there is an upstream. */
 void weft__topic_stream_rewind(struct topic_stream *stream, uint64_t sequence);
+
+/* ---- memory.c ---- */
+
+/* Each of these may trim or spill any queue. */
+void weft__topic_memory_poll(struct topic_core *core);
+/* The worker had no loan. */
+void weft__topic_memory_short(struct topic_core *core, size_t wanted_bytes);
+/* Errors as weft_loan_get. */
+int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_loan **out);
+/* Takes the loan, and appends it to a queue with room. */
+void weft__topic_push_loan(struct topic_core *core, struct topic_stream *stream, struct weft_loan *loan);
+/* Gives the message a loan again, if it is spilled. Errors as weft_loan_get. */
+int weft__topic_restore(struct topic_core *core, struct topic_stream *stream, uint64_t sequence);
 
 /* ---- transmit.c ---- */
 

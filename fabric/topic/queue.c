@@ -44,3 +44,43 @@ const struct topic_entry *weft__topic_queue_search(const struct topic_queue *que
 	}
 	return low < queue->count ? topic_queue_at(queue, low) : NULL;
 }
+
+void weft__topic_queue_release(struct topic_queue *queue, const struct topic_entry *entry)
+{
+	if (topic_entry_is_spilled(entry)) {
+		queue->spilled--;
+		free(entry->spilled);
+		return;
+	}
+	queue->budget->loans--;
+	queue->budget->bytes -= entry->len_bytes;
+	weft_loan_release(entry->loan);
+}
+
+void weft__topic_queue_spill(struct topic_queue *queue)
+{
+	for (uint32_t i = 0; i < queue->count && queue->spilled < queue->loans; i++) {
+		struct topic_entry *entry = topic_queue_at(queue, i);
+		void *copy;
+
+		if (!entry->loan || topic_entry_is_spilled(entry) || entry->len_bytes > TOPIC_QUEUE_LOAN_BYTES)
+			continue;
+		copy = malloc(entry->len_bytes);
+		if (!copy)
+			return;
+		memcpy(copy, weft_loan_data(entry->loan), entry->len_bytes);
+		weft__topic_queue_release(queue, entry);
+		entry->spilled = copy;
+		entry->offset = TOPIC_SPILLED;
+		queue->spilled++;
+	}
+}
+
+void weft__topic_queue_restore(struct topic_queue *queue, const struct topic_entry *entry, struct weft_loan *loan)
+{
+	memcpy(weft_loan_data(loan), entry->spilled, entry->len_bytes);
+	weft__topic_queue_release(queue, entry);
+	queue->entries[entry - queue->entries] = (struct topic_entry){entry->sequence, {loan}, 0, entry->len_bytes};
+	queue->budget->loans++;
+	queue->budget->bytes += entry->len_bytes;
+}

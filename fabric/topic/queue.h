@@ -8,11 +8,13 @@
 
 #include <string.h>
 #include <weft/assert.h>
+#include <weft/list.h>
 #include <weft/topic.h>
 
 #define TOPIC_SMALL_MAX_BYTES 4096u
 #define TOPIC_QUEUE_ENTRIES WEFT_TOPIC_HISTORY_MAX
 #define TOPIC_QUEUE_SMALL_BYTES (512u << 10)
+#define TOPIC_SPILLED UINT32_MAX
 #define TOPIC_QUEUE_LOANS 128u
 #define TOPIC_QUEUE_LOAN_BYTES ((size_t)16 << 20)
 /* Room for the message that crosses the limit, and for what is skipped at the wrap. */
@@ -20,8 +22,17 @@
 
 struct topic_entry {
 	uint64_t sequence;
-	struct weft_loan *loan; /* NULL: it is in the ring, at offset */
+	union {
+		struct weft_loan *loan; /* NULL: it is in the ring, at offset */
+		void *spilled;          /* on the heap, if offset is TOPIC_SPILLED */
+	};
 	uint32_t offset, len_bytes;
+};
+
+/* The loans that several queues hold. */
+struct topic_budget {
+	struct weft_list holders; /* streams, by their last new loan */
+	size_t loans, bytes;
 };
 
 /* Zeroed, it is empty and has no storage. */
@@ -30,7 +41,9 @@ struct topic_queue {
 	uint8_t *ring;
 	uint32_t head, count;
 	uint32_t write_offset, small_bytes, loans;
-	size_t loan_bytes;
+	size_t loan_bytes; /* these and loans include spilled messages */
+	uint32_t spilled;
+	struct topic_budget *budget; /* set before a loan is pushed */
 };
 
 /* False without memory. */
@@ -39,11 +52,22 @@ bool weft__topic_queue_reserve(struct topic_queue *queue);
 void weft__topic_queue_free(struct topic_queue *queue);
 /* Removes the messages below sequence. */
 void weft__topic_queue_trim(struct topic_queue *queue, uint64_t sequence);
+/* Replaces its loans by copies on the heap, except those above TOPIC_QUEUE_LOAN_BYTES. */
+void weft__topic_queue_spill(struct topic_queue *queue);
+/* Takes the loan, and moves a spilled message into it. */
+void weft__topic_queue_restore(struct topic_queue *queue, const struct topic_entry *entry, struct weft_loan *loan);
+/* Gives up the loan or the copy of a large message. */
+void weft__topic_queue_release(struct topic_queue *queue, const struct topic_entry *entry);
 const struct topic_entry *weft__topic_queue_search(const struct topic_queue *queue, uint64_t sequence);
 
 static inline struct topic_entry *topic_queue_at(const struct topic_queue *queue, uint32_t index)
 {
 	return &queue->entries[(queue->head + index) % TOPIC_QUEUE_ENTRIES];
+}
+
+static inline bool topic_entry_is_spilled(const struct topic_entry *entry)
+{
+	return entry->offset == TOPIC_SPILLED;
 }
 
 static inline bool topic_queue_is_full(const struct topic_queue *queue)
@@ -74,11 +98,13 @@ static inline void topic_queue_push(struct topic_queue *queue, uint64_t sequence
 	WEFT_DASSERT(!topic_queue_is_full(queue) && (loan || len_bytes <= TOPIC_SMALL_MAX_BYTES));
 	if (queue->write_offset + TOPIC_SMALL_MAX_BYTES > TOPIC_QUEUE_RING_BYTES)
 		queue->write_offset = 0;
-	*entry = (struct topic_entry){sequence, loan, queue->write_offset, (uint32_t)len_bytes};
+	*entry = (struct topic_entry){sequence, {loan}, queue->write_offset, (uint32_t)len_bytes};
 	queue->count++;
 	if (loan) {
 		queue->loans++;
 		queue->loan_bytes += len_bytes;
+		queue->budget->loans++;
+		queue->budget->bytes += len_bytes;
 	} else if (data) {
 		__asm__("" : "+r"(len_bytes)); /* if gcc knows the bound, it uses `rep movs`, which is slow to start */
 		memcpy(queue->ring + entry->offset, data, len_bytes);
@@ -94,7 +120,7 @@ static inline void topic_queue_pop(struct topic_queue *queue)
 	if (entry->loan) {
 		queue->loans--;
 		queue->loan_bytes -= entry->len_bytes;
-		weft_loan_release(entry->loan);
+		weft__topic_queue_release(queue, entry);
 	} else {
 		queue->small_bytes -= entry->len_bytes;
 	}

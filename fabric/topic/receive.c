@@ -96,7 +96,7 @@ static bool receive_fragment(struct topic_core *core, struct topic_stream *strea
 	memcpy((uint8_t *)weft_loan_data(stream->assembly) + offset, in->next, in->left_bytes);
 	stream->assembled += (uint32_t)in->left_bytes;
 	if (stream->assembled == total_bytes) {
-		topic_queue_push(&stream->queue, stream->next++, NULL, total_bytes, stream->assembly);
+		weft__topic_push_loan(core, stream, stream->assembly);
 		stream->assembly = NULL;
 		stream->assembled = 0;
 	}
@@ -283,10 +283,11 @@ void weft__topic_receive_loan(struct topic_core *core, struct topic_peer *peer, 
 	if (loan && weft_loan_len(loan) <= TOPIC_SMALL_MAX_BYTES) {
 		core->malformed++;
 	} else if (stream && !loan) {
+		weft__topic_memory_short(core, 0);
 		stream->is_stalled = true;
 		stream->seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
 	} else if (stream && !stream->assembly && accepts(core, stream, sequence)) {
-		topic_queue_push(&stream->queue, stream->next++, NULL, weft_loan_len(loan), loan);
+		weft__topic_push_loan(core, stream, loan);
 		return;
 	}
 	if (loan)

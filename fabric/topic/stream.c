@@ -6,9 +6,6 @@
 
 #define FINISHED_STREAMS_MAX 1024u
 #define STREAMS_PER_POLL 64u
-/* Beyond these, histories give way to new messages: half of a worker's loans, a quarter of a node's default memory. */
-#define HISTORY_LOANS_MAX 1024u
-#define HISTORY_LOAN_BYTES_MAX ((size_t)256 << 20)
 
 void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, uint64_t seed)
 {
@@ -22,6 +19,8 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	core->deadline_ns = core->peers_deadline_ns = WEFT_NEVER;
 	core->grace_ns = TOPIC_GRACE_NS;
 	weft_list_init(&core->groups);
+	weft_list_init(&core->published.holders);
+	weft_list_init(&core->received.holders);
 	weft_list_init(&core->starved);
 	weft_random_seed(&core->random, seed);
 	weft__topic_index_init(&core->index, weft_random_next(&core->random));
@@ -67,6 +66,8 @@ uint64_t weft__topic_stream_owed(const struct topic_stream *stream)
 void weft__topic_reader_close(struct topic_reader *reader)
 {
 	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));
+	if (reader->peer)
+		reader->peer->unacked_bytes -= reader->unacked_bytes;
 	if (reader->partial)
 		weft_loan_release(reader->partial);
 	weft_list_remove(&reader->link);
@@ -110,6 +111,7 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 	weft_list_init(&stream->in_dirty);
 	weft_list_init(&stream->in_waiting);
 	weft_list_init(&stream->in_idle);
+	weft_list_init(&stream->in_budget);
 	weft_list_push_back(&core->streams, &stream->link);
 	weft_list_push_back(&stream->node->streams, &stream->in_node);
 	weft_hash_table_insert(&core->by_id, &stream->by_id, id);
@@ -136,6 +138,7 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 	topic_leave_idle(stream);
 	weft_list_remove(&stream->link);
 	weft_list_remove(&stream->in_node);
+	weft_list_remove(&stream->in_budget);
 	weft__topic_index_prune(&core->index, stream->node);
 	weft_list_remove(&stream->in_dirty);
 	weft_list_remove(&stream->in_waiting);
@@ -203,7 +206,7 @@ unsigned int weft__topic_stream_subscribers(const struct topic_stream *stream)
 	return (unsigned int)topic_min(count, UINT32_MAX);
 }
 
-static uint64_t find_hold(const struct topic_core *core, const struct topic_stream *stream)
+uint64_t weft__topic_stream_hold(const struct topic_core *core, const struct topic_stream *stream)
 {
 	return core->is_discovering && stream->zone == TOPIC_ZONE_NONE ? 0 : weft__topic_stream_acked(stream, true);
 }
@@ -214,7 +217,7 @@ bool weft__topic_stream_make_room(struct topic_core *core, struct topic_stream *
 		uint64_t oldest = topic_queue_at(&stream->queue, 0)->sequence;
 
 		if (oldest >= stream->hold) {
-			stream->hold = find_hold(core, stream);
+			stream->hold = weft__topic_stream_hold(core, stream);
 			if (oldest >= stream->hold)
 				return false;
 		}
@@ -224,28 +227,10 @@ bool weft__topic_stream_make_room(struct topic_core *core, struct topic_stream *
 	return true;
 }
 
-static void trim(struct topic_stream *stream, uint64_t sequence)
+void weft__topic_stream_trim(struct topic_stream *stream, uint64_t sequence)
 {
 	weft__topic_queue_trim(&stream->queue, sequence);
 	stream->floor = topic_max(stream->floor, topic_min(sequence, stream->next));
-}
-
-int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_loan **out)
-{
-	int rc = weft_loan_get(core->worker, len_bytes, out);
-	size_t loans = 0, loan_bytes = len_bytes;
-
-	if (rc != -WEFT_EAGAIN)
-		return rc;
-	WEFT_LIST_FOR_EACH(at, &core->streams) {
-		loans += TOPIC_STREAM(at)->queue.loans;
-		loan_bytes += TOPIC_STREAM(at)->queue.loan_bytes;
-	}
-	if (loans > HISTORY_LOANS_MAX || loan_bytes > HISTORY_LOAN_BYTES_MAX)
-		WEFT_LIST_FOR_EACH(at, &core->streams)
-			if (TOPIC_STREAM(at)->queue.loans)
-				trim(TOPIC_STREAM(at), find_hold(core, TOPIC_STREAM(at)));
-	return rc;
 }
 
 /*
@@ -296,7 +281,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		stream_close(core, stream);
 		return;
 	}
-	trim(stream, weft__topic_stream_acked(stream, false));
+	weft__topic_stream_trim(stream, weft__topic_stream_acked(stream, false));
 	if (stream->upstream && !stream->upstream->is_away && !stream->is_unconfirmed) {
 		weft__topic_receive_poll(core, stream);
 		weft__topic_acknowledge(core, stream);
@@ -347,5 +332,6 @@ unsigned int weft__topic_poll(struct topic_core *core)
 		weft__topic_interest_poll(core);
 	for (; count < STREAMS_PER_POLL && (link = weft_list_pop_front(&core->dirty)); count++)
 		stream_poll(core, WEFT_CONTAINER_OF(link, struct topic_stream, in_dirty));
+	weft__topic_memory_poll(core);
 	return count;
 }

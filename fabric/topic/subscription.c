@@ -55,7 +55,10 @@ static void release(struct topic_subscription *subscription)
 {
 	if (subscription->loan)
 		weft_loan_release(subscription->loan);
+	if (subscription->large)
+		free(subscription->large);
 	subscription->loan = NULL;
+	subscription->large = NULL;
 }
 
 void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription *subscription)
@@ -100,7 +103,9 @@ static void hand_over(struct topic_reader *reader, const struct topic_entry *ent
 		subscription->trace = *trace;
 		subscription->message.trace = &subscription->trace;
 	}
-	if (entry->loan) {
+	if (topic_entry_is_spilled(entry)) {
+		subscription->message.data = memcpy(subscription->large, entry->spilled, entry->len_bytes);
+	} else if (entry->loan) {
 		weft_loan_share(subscription->loan = entry->loan);
 		subscription->message.data = weft_loan_data(entry->loan);
 	} else {
@@ -128,6 +133,11 @@ static bool read_next(struct topic_reader *reader)
 					       .publisher = stream->id,
 					       .sequence = reader->cursor};
 	if (entry && entry->sequence == reader->cursor) {
+		if (topic_entry_is_spilled(entry) && !(subscription->large = malloc(entry->len_bytes))) {
+			message->missed = 1;
+			reader->start = reader->cursor++;
+			return true;
+		}
 		hand_over(reader, entry);
 		return true;
 	}

@@ -4,8 +4,9 @@
  */
 #include "topic/protocol.h"
 
-#define BURST_MESSAGES 16u  /* sent one by one between polls; more are batched */
-#define FRAMES_PER_POLL 16u /* for each reader */
+#define BURST_MESSAGES 16u                   /* sent one by one between polls; more are batched */
+#define FRAMES_PER_POLL 16u                  /* for each reader */
+#define PEER_WINDOW_BYTES ((size_t)64 << 20) /* of our pool that a stopped session can pin */
 #define BATCH_MAX_BYTES 16384u
 #define FRAGMENT_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 8)
 /* How long a stream that has ended waits for a silent reader that does not block. */
@@ -19,6 +20,7 @@ struct step {
 	uint64_t cursor;
 	uint32_t offset;
 	bool is_gap;
+	bool lacks_memory; /* so there is no step yet */
 };
 
 /* with_traces: ends before a message that has a trace context, which must be sent first. */
@@ -53,7 +55,10 @@ static struct step fragment(struct topic_core *core, const struct topic_reader *
 	weft__encode_bytes(&out, (const uint8_t *)weft_loan_data(loan) + offset, len_bytes);
 	if (offset + len_bytes == total_bytes)
 		return (struct step){.frame_bytes = out.len_bytes, .cursor = reader->cursor + 1};
-	return (struct step){out.len_bytes, loan, reader->cursor, (uint32_t)(offset + len_bytes), false};
+	return (struct step){.frame_bytes = out.len_bytes,
+			     .loan = loan,
+			     .cursor = reader->cursor,
+			     .offset = (uint32_t)(offset + len_bytes)};
 }
 
 static struct step gap(struct topic_core *core, const struct topic_stream *stream, uint64_t from, uint64_t to)
@@ -66,11 +71,19 @@ static struct step gap(struct topic_core *core, const struct topic_stream *strea
 
 static struct step next_step(struct topic_core *core, const struct topic_reader *reader)
 {
-	const struct topic_stream *stream = reader->stream;
+	struct topic_stream *stream = reader->stream;
 	const struct topic_entry *entry;
+	int rc;
 
 	if (reader->partial) /* finished even if the queue has dropped it, or a slow reader would never get one whole */
 		return fragment(core, reader, reader->partial);
+	rc = stream->queue.spilled ? weft__topic_restore(core, stream, reader->cursor) : 0;
+	if (rc == -WEFT_EAGAIN) {
+		topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
+		return (struct step){.lacks_memory = true};
+	}
+	if (rc < 0)
+		return gap(core, stream, reader->cursor, reader->cursor + 1);
 	entry = topic_queue_find(&stream->queue, reader->cursor);
 	if (entry && entry->sequence == reader->cursor) {
 		if (!entry->loan)
@@ -103,6 +116,7 @@ static void advance(struct topic_reader *reader, const struct step *step)
 	reader->offset = step->offset;
 	reader->unacked_frames++;
 	reader->unacked_bytes += len_bytes;
+	reader->peer->unacked_bytes += len_bytes;
 }
 
 /* Whether its subscribers' policy is applied here. They want the newest messages, so old ones must not queue for the link. */
@@ -114,6 +128,8 @@ static bool is_conflated(const struct topic_reader *reader)
 /* A blocking reader is bounded by the queue. Others have a window, so that a stopped one fills neither ring nor memory. */
 static bool has_window(const struct topic_reader *reader)
 {
+	if (reader->peer->unacked_bytes >= PEER_WINDOW_BYTES && reader->peer->zone != TOPIC_ZONE_HOSTS)
+		return false;
 	if (is_conflated(reader))
 		return reader->partial || reader->flight_bytes < TOPIC_FLIGHT_BYTES ||
 		       reader->received >= reader->flight;
@@ -139,7 +155,7 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 	topic_send_fn *send = topic_send_for(reader->stream, peer);
 	int rc = 0;
 
-	if (reader->stream->traces && weft__topic_trace_send(reader, send) < 0)
+	if (step.lacks_memory || (reader->stream->traces && weft__topic_trace_send(reader, send) < 0))
 		return false;
 	if (!step.frame_bytes)
 		rc = peer->transport->send_loan(peer, reader->stream->id, reader->cursor, step.loan);
@@ -186,7 +202,7 @@ static struct topic_reader *broadcast(struct topic_core *core, struct topic_stre
 		uint64_t cursor = front->cursor;
 		uint32_t offset = front->offset;
 
-		if (weft__topic_trace_send(front, front->peer->transport->broadcast) < 0 ||
+		if (step.lacks_memory || weft__topic_trace_send(front, front->peer->transport->broadcast) < 0 ||
 		    front->peer->transport->broadcast(front->peer, core->frame, step.frame_bytes) < 0)
 			break;
 		WEFT_LIST_FOR_EACH(at, &stream->readers)
@@ -412,6 +428,9 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	if (seek)
 		reader->flight = reader->flight_bytes = 0;
 	reader->unacked_frames = 0;
+	if (peer->unacked_bytes >= PEER_WINDOW_BYTES)
+		weft__topic_writable(core);
+	peer->unacked_bytes -= reader->unacked_bytes;
 	reader->unacked_bytes = 0;
 	reader->heard_ns = core->now_ns;
 	if (reader->awaited && has_found_all(reader))
@@ -438,7 +457,10 @@ int weft__topic_publisher_open(struct topic_core *core, const char *topic, struc
 void weft__topic_publish(struct topic_core *core, struct topic_stream *stream, const void *data, size_t len_bytes,
 			 struct weft_loan *loan)
 {
-	topic_queue_push(&stream->queue, stream->next++, data, len_bytes, loan);
+	if (loan)
+		weft__topic_push_loan(core, stream, loan);
+	else
+		topic_queue_push(&stream->queue, stream->next++, data, len_bytes, NULL);
 	topic_touch(core, stream);
 	if (stream->burst++ >= BURST_MESSAGES)
 		return;

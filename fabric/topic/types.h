@@ -140,6 +140,7 @@ struct topic_peer {
 
 	bool is_away, is_recovering, is_late; /* see peer.c */
 	uint64_t grace_ns, deadline_ns;
+	size_t unacked_bytes; /* of all its readers */
 };
 
 struct topic_subscription {
@@ -156,6 +157,7 @@ struct topic_subscription {
 	struct weft_topic_message message;
 	struct weft_trace_context trace;
 	struct weft_loan *loan;
+	void *large;       /* a copy of a spilled message */
 	uint64_t topic_of; /* the stream whose name is in topic */
 	char pattern[WEFT_TOPIC_NAME_MAX + 1], topic[WEFT_TOPIC_NAME_MAX + 1];
 	_Alignas(16) uint8_t small[TOPIC_SMALL_MAX_BYTES];
@@ -219,7 +221,8 @@ struct topic_stream {
 	uint64_t opened_ns, ended_ns;
 	uint64_t hand_over_end; /* a stopping bridge passes on what lies below */
 	struct weft_list readers;
-	struct weft_list link, in_node, in_dirty, in_waiting, in_idle;
+	struct weft_list link, in_node, in_dirty, in_waiting, in_idle, in_budget;
+	uint64_t charged_ns; /* when it last got a loan */
 	struct topic_node *node;
 	struct topic_idle *idle; /* the list that in_idle is on, or NULL */
 	struct weft_hash_node by_id;
@@ -260,6 +263,7 @@ struct topic_core {
 	bool is_bridge, is_interest_stale, is_interest_due, is_interest_blocked;
 	struct weft_list peers, groups, subscriptions, streams;
 	struct topic_index index;
+	struct topic_budget published, received;
 	struct weft_list starved;        /* waiting streams that go first, since a full link took nothing from them */
 	struct weft_list dirty, waiting; /* streams to poll now, and at the deadline */
 	/* Streams without an upstream: finished ones, to recognise duplicates, and those that a subscriber may resume. */

@@ -70,6 +70,29 @@ def test_brief_publishers_reach_a_dropping_subscriber_across_a_busy_link(cluster
     assert sorted(subscriber.stdout.splitlines()) == [f"alerts {digit * 8000}" for digit in "123"]
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("topics, size, count", [(20, 5000, 128), (6, 1 << 20, 16)], ids=["loans", "memory"])
+def test_a_stopped_subscriber_of_many_topics_holds_up_no_other(cluster, scratch, topics, size, count):
+    first, second = cluster.up(2, "--memory", "96MiB", "--probe-interval", "1s", voters=1)
+    (scratch / "input").write_text(("x" * size + "\n") * count)
+    with (scratch / "output").open("wb") as output:
+        stopped = subscribe(second, "books.*", "--count", topics * (count + 1), stdout=output)
+    local = subscribe(first, "books.*", "--count", topics * (count + 1), stdout=subprocess.DEVNULL)
+    other = subscribe(second, "alarms", "--count", 1)
+    script = "{ echo; until [ -e go ]; do sleep 0.5; done; cat input; } | weft pub --wait 2 books.$0"
+    publishers = [first.start("sh", "-c", script, number) for number in range(topics)]
+    eventually(lambda: (scratch / "output").read_text().count("\n") == topics)
+    stopped.popen.send_signal(signal.SIGSTOP)
+    before = sent_bytes(first)
+    (scratch / "go").touch()
+    assert local.wait() == 0
+    eventually(lambda: sent_bytes(first) > before + topics * size * count)
+    first.run("weft", "pub", "--wait", 1, "alarms", input="y" * size)
+    assert other.wait() == 0
+    stopped.popen.send_signal(signal.SIGCONT)
+    assert {process.wait() for process in (stopped, *publishers)} == {0} and "missed" not in stopped.stderr
+
+
 @pytest.mark.parametrize("ending", ["kill", "stop"])
 def test_a_publisher_fails_if_weftd_goes_with_messages_unacknowledged(cluster, ending):
     first, second = cluster.up(2, "--grace", "1s", voters=1)

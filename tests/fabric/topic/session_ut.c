@@ -139,6 +139,38 @@ static void a_stalled_topic_blocks_no_other_between_the_same_processes(void)
 	close_sides();
 }
 
+/* Together they hold more messages than either worker has loans. */
+static void many_stalled_topics_block_no_other(void)
+{
+	enum { TOPICS = 20, MESSAGES = 128 };
+	static uint8_t large[5000];
+	const struct weft_topic_message *message;
+	struct weft_subscriber *stalled;
+	struct weft_publisher *fast;
+
+	open_sides();
+	OK(weft_subscriber_open(sides[1].topics, "slow", NULL, &stalled));
+	subscribe(&sides[1], "fast");
+	for (unsigned int topic = 0; topic < TOPICS; topic++) {
+		struct weft_publisher *slow = open_publisher("slow", 1);
+
+		for (unsigned int i = 1; i <= MESSAGES; i++) {
+			memset(large, (int)i, sizeof large);
+			UNTIL(weft_publish(slow, large, sizeof large) == 0);
+		}
+	}
+	fast = open_publisher("fast", 1);
+	for (unsigned int i = 0; i < 300; i++)
+		UNTIL(weft_publish(fast, large, sizeof large) == 0);
+	UNTIL(sides[1].messages == 300);
+	for (unsigned int i = 0; i < TOPICS * MESSAGES; i++) {
+		UNTIL(weft_subscriber_next(stalled, 0, &message) == 0);
+		memset(large, (int)message->sequence, sizeof large);
+		CU_ASSERT_FATAL(message->len_bytes == sizeof large && memcmp(message->data, large, sizeof large) == 0);
+	}
+	close_sides();
+}
+
 static void histories_do_not_use_up_the_workers_loans(void)
 {
 	static const char large[5000];
@@ -339,6 +371,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(one_buffer_is_lent_to_all_subscribers),
 		SUITE_CASE(a_trace_context_is_current_for_its_own_message_only),
 		SUITE_CASE(a_stalled_topic_blocks_no_other_between_the_same_processes),
+		SUITE_CASE(many_stalled_topics_block_no_other),
 		SUITE_CASE(histories_do_not_use_up_the_workers_loans),
 		SUITE_CASE(a_callback_can_close_its_subscriber_and_a_node_can_open_another_session),
 		SUITE_CASE(blocking_sessions_work_while_their_thread_is_elsewhere),

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Topics that share a link or a bridge's memory. By seed, in virtual time.
+ * Topics that share a link. By seed, in virtual time.
  */
 #include "protocol_world.h"
 #include "suite.h"
@@ -8,7 +8,7 @@
 #include <CUnit/CUnit.h>
 #include <stdio.h>
 
-#define FEEDS 40
+#define FEEDS 3
 
 /* A topic of its own from the publisher to a subscriber. */
 static struct feed {

@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * All streams share the worker's loans and the pools that their buffers come from. So that stalled streams cannot use these up,
+ * the stream that has stood still longest gives up its history and moves its other large messages to the heap.
+ */
+#include "topic/protocol.h"
+
+#define LOANS_MAX 1536u /* three quarters of a worker's */
+/* Received messages are often borrowed, and a link lends at most 1024 buffers and a quarter of the sender's memory. */
+#define RECEIVED_LOANS_MAX 768u
+#define RECEIVED_BYTES_MAX ((size_t)32 << 20)
+/* Once the worker is short, histories give way beyond these: half of its loans, a quarter of a node's default memory. */
+#define SHORT_LOANS_MAX 1024u
+#define SHORT_BYTES_MAX ((size_t)256 << 20)
+#define STALL_NS UINT64_C(100000000)
+
+#define HOLDER(at) WEFT_CONTAINER_OF(at, struct topic_stream, in_budget)
+
+static void charge(struct topic_core *core, struct topic_stream *stream)
+{
+	stream->queue.budget = stream->zone == TOPIC_ZONE_NONE ? &core->published : &core->received;
+	stream->charged_ns = core->now_ns;
+	weft_list_remove(&stream->in_budget);
+	weft_list_push_back(&stream->queue.budget->holders, &stream->in_budget);
+}
+
+static void trim_history(const struct topic_core *core, struct topic_stream *stream)
+{
+	weft__topic_stream_trim(stream, topic_min(weft__topic_stream_hold(core, stream),
+						  weft__topic_stream_acked(stream, false)));
+}
+
+static void evict(const struct topic_core *core, struct topic_stream *stream)
+{
+	trim_history(core, stream);
+	weft__topic_queue_spill(&stream->queue);
+	weft_list_remove(&stream->in_budget);
+}
+
+static void evict_stalled(const struct topic_core *core, struct topic_budget *budget, size_t limit_bytes)
+{
+	WEFT_LIST_FOR_EACH(at, &budget->holders) {
+		if (budget->bytes <= limit_bytes || core->now_ns < HOLDER(at)->charged_ns + STALL_NS)
+			return;
+		evict(core, HOLDER(at));
+	}
+}
+
+static void reclaim(struct topic_core *core)
+{
+	while (core->received.loans >= RECEIVED_LOANS_MAX && !weft_list_empty(&core->received.holders))
+		evict(core, HOLDER(core->received.holders.next));
+	while (core->published.loans + core->received.loans >= LOANS_MAX && !weft_list_empty(&core->published.holders))
+		evict(core, HOLDER(core->published.holders.next));
+}
+
+void weft__topic_memory_poll(struct topic_core *core)
+{
+	evict_stalled(core, &core->received, RECEIVED_BYTES_MAX);
+	if (core->received.bytes > RECEIVED_BYTES_MAX && !weft_list_empty(&core->received.holders))
+		core->deadline_ns = topic_min(core->deadline_ns, core->now_ns + STALL_NS);
+}
+
+void weft__topic_memory_short(struct topic_core *core, size_t wanted_bytes)
+{
+	evict_stalled(core, &core->received, 0);
+	if (core->published.loans + core->received.loans <= SHORT_LOANS_MAX &&
+	    core->published.bytes + core->received.bytes + wanted_bytes <= SHORT_BYTES_MAX)
+		return;
+	evict_stalled(core, &core->published, 0);
+	WEFT_LIST_FOR_EACH(at, &core->streams) {
+		struct topic_stream *stream = TOPIC_STREAM(at);
+
+		if (stream->queue.loans == stream->queue.spilled)
+			continue;
+		if (weft_list_empty(&stream->in_budget)) /* what is left is too large to copy */
+			weft__topic_stream_trim(stream, weft__topic_stream_hold(core, stream));
+		else
+			trim_history(core, stream);
+	}
+}
+
+int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_loan **out)
+{
+	int rc = weft_loan_get(core->worker, len_bytes, out);
+
+	if (rc == -WEFT_EAGAIN)
+		weft__topic_memory_short(core, len_bytes);
+	return rc;
+}
+
+void weft__topic_push_loan(struct topic_core *core, struct topic_stream *stream, struct weft_loan *loan)
+{
+	reclaim(core);
+	charge(core, stream);
+	topic_queue_push(&stream->queue, stream->next++, NULL, weft_loan_len(loan), loan);
+}
+
+int weft__topic_restore(struct topic_core *core, struct topic_stream *stream, uint64_t sequence)
+{
+	const struct topic_entry *entry;
+	struct weft_loan *loan;
+	int rc;
+
+	reclaim(core);
+	entry = topic_queue_find(&stream->queue, sequence);
+	if (!entry || entry->sequence != sequence || !topic_entry_is_spilled(entry))
+		return 0;
+	rc = weft__topic_loan_get(core, entry->len_bytes, &loan);
+	if (rc < 0)
+		return rc;
+	charge(core, stream);
+	weft__topic_queue_restore(&stream->queue, entry, loan);
+	return 0;
+}
