@@ -220,6 +220,7 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 	uint64_t digest = is_host ? 0 : hosts->digest;
 	struct weft__encoder out;
 
+	flags |= core->has_lost_bridge ? TOPIC_STATUS_LOST_BRIDGE : 0;
 	if (!is_due && (!peer->is_status_sent || (flags == peer->sent_flags && digest == peer->sent_digest)))
 		return true;
 	out = topic_frame(core, TOPIC_STATUS, digest, peer->group->version);

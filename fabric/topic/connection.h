@@ -18,7 +18,9 @@ struct connection {
 	struct weft_sender *sender;
 	uint64_t node_id;
 	pid_t pid;
-	bool is_awaited, is_unanswered, is_bridge_slot, has_sent, has_failed;
+	unsigned int slot; /* that we connected to; TOPIC_SLOTS: it connected to us */
+	char *snapshot;    /* of its patterns, while it has not answered */
+	bool is_awaited, is_unanswered, is_reported, has_sent, has_failed;
 	bool may_refuse; /* it may be the weftd of another user, which hangs up before its hello */
 	char name[2 * WEFT_NAME_MAX + 2];
 };
@@ -34,7 +36,18 @@ void weft__topic_discovered(struct connection *connection);
 /* After each frame from a session's socket. */
 void weft__topic_discovery_note(struct connection *first);
 void weft__topic_discovery_timed_out(struct weft_timer *timer, void *user);
+void weft__topic_discovery_probe(struct weft_timer *timer, void *user);
+bool weft__topic_discovery_holds(const struct topic_core *core, const struct topic_stream *stream);
 void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_stream *stream);
+
+/* ---- snapshot.c ---- */
+
+/* These two use the endpoint's input buffer. */
+void weft__topic_snapshot_write(struct topic_endpoint *endpoint);
+void weft__topic_snapshot_read(struct connection *connection);
+void weft__topic_snapshot_close(struct topic_endpoint *endpoint);
+/* True also if there is no snapshot. */
+bool weft__topic_snapshot_may_match(const struct connection *connection, const char *topic);
 
 static inline struct connection *find(const struct topic_endpoint *endpoint, uint64_t incarnation)
 {

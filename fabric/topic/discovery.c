@@ -27,38 +27,96 @@ void weft__topic_discovered(struct connection *connection)
 	stop_waiting(connection);
 }
 
+static void warn_of_silence(struct connection *connection)
+{
+	if (!connection->is_reported)
+		weft_log(WEFT_LOG_WARN, "fallback", "process %d does not answer; its subscribers may miss messages",
+			 (int)connection->pid);
+	connection->is_reported = true;
+}
+
+static bool may_want_any(const struct connection *connection)
+{
+	WEFT_LIST_FOR_EACH(at, &connection->endpoint->core.streams)
+		if (TOPIC_STREAM(at)->zone == TOPIC_ZONE_NONE &&
+		    weft__topic_snapshot_may_match(connection, TOPIC_STREAM(at)->topic))
+			return true;
+	return !connection->snapshot;
+}
+
 void weft__topic_discovery_timed_out(struct weft_timer *timer, void *user)
 {
 	struct topic_endpoint *endpoint = user;
 
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections) {
-		if (CONNECTION(at)->is_awaited && CONNECTION(at)->is_bridge_slot &&
+		if (!CONNECTION(at)->is_awaited)
+			continue;
+		if (CONNECTION(at)->slot == TOPIC_BRIDGE_SLOT &&
 		    weft_worker_now(endpoint->worker) < endpoint->bridge_deadline_ns) {
 			weft_timer_set(endpoint->worker, timer, endpoint->bridge_deadline_ns);
 			continue;
 		}
-		if (CONNECTION(at)->is_awaited)
-			weft_log(WEFT_LOG_WARN, "fallback",
-				 "process %d does not answer; its subscribers may miss messages",
-				 (int)CONNECTION(at)->pid);
+		if (may_want_any(CONNECTION(at)))
+			warn_of_silence(CONNECTION(at));
 		stop_waiting(CONNECTION(at));
 	}
+}
+
+void weft__topic_discovery_probe(struct weft_timer *timer, void *user)
+{
+	struct topic_endpoint *endpoint = user;
+
+	(void)timer;
+	if (!endpoint->undiscovered_count)
+		return;
+	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
+		if (CONNECTION(at)->is_awaited && CONNECTION(at)->slot != TOPIC_BRIDGE_SLOT)
+			weft__topic_snapshot_read(CONNECTION(at));
+	weft__topic_set_discovering(topic_endpoint_core(endpoint), true);
+}
+
+bool weft__topic_discovery_holds(const struct topic_core *core, const struct topic_stream *stream)
+{
+	WEFT_LIST_FOR_EACH(at, &WEFT_CONTAINER_OF(core, const struct topic_endpoint, core)->connections)
+		if (CONNECTION(at)->is_awaited && weft__topic_snapshot_may_match(CONNECTION(at), stream->topic))
+			return true;
+	return false;
+}
+
+/* A host without weftd is normal, so it takes a sign that one is missed. */
+static void warn_of_no_bridge(struct topic_endpoint *endpoint, const char *sign)
+{
+	if (!endpoint->is_bridge_accounted_for && !endpoint->core.is_bridge)
+		weft_log(WEFT_LOG_WARN, "fallback", "weftd is not running here, so topics stay on this host; %s", sign);
+	endpoint->is_bridge_accounted_for = true;
 }
 
 /* A process that was stopped all along may have subscribers, which must learn what they missed. */
 void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_stream *stream)
 {
-	WEFT_LIST_FOR_EACH(at, &WEFT_CONTAINER_OF(core, struct topic_endpoint, core)->connections) {
-		const struct connection *first = CONNECTION(at)->first;
+	struct topic_endpoint *endpoint = WEFT_CONTAINER_OF(core, struct topic_endpoint, core);
+	bool is_unread = stream->next > 1 && !stream->had_reader;
 
-		if (CONNECTION(at)->peer.is_undiscovered && (!first || !first->peer.version))
-			weft__topic_leave_tail(core, stream, &CONNECTION(at)->peer);
+	WEFT_LIST_FOR_EACH(at, &endpoint->connections) {
+		struct connection *connection = CONNECTION(at);
+
+		if (!connection->peer.is_undiscovered || (connection->first && connection->first->peer.version) ||
+		    !weft__topic_snapshot_may_match(connection, stream->topic))
+			continue;
+		warn_of_silence(connection);
+		weft__topic_leave_tail(core, stream, &connection->peer);
+		is_unread = false;
 	}
+	if (is_unread)
+		warn_of_no_bridge(endpoint, "no subscriber got the messages");
 }
 
 /* Its interest may have come over another connection than the one that we made. */
 void weft__topic_discovery_note(struct connection *first)
 {
+	first->endpoint->is_bridge_accounted_for |= first->peer.is_bridge;
+	if (first->peer.has_lost_bridge)
+		warn_of_no_bridge(first->endpoint, "other programs have seen it go");
 	if (first->endpoint->unanswered_count && first->peer.version)
 		WEFT_LIST_FOR_EACH(at, &first->endpoint->connections)
 			if (CONNECTION(at)->first == first)

@@ -15,6 +15,7 @@
 #define CHANNEL "weft.topic"
 #define HELLO_MAGIC UINT32_C(0x31706f74) /* "top1" */
 #define HELLO_UIDS_MAX 8192u
+#define PROBE_NS UINT64_C(20000000) /* before the snapshot of a silent session is read */
 #define LISTEN_RETRY_NS UINT64_C(500000000)
 
 static void hang_up(struct connection *connection)
@@ -38,6 +39,7 @@ static void connection_free(struct connection *connection)
 {
 	hang_up(connection);
 	weft_list_remove(&connection->link);
+	free(connection->snapshot);
 	free(connection);
 }
 
@@ -55,6 +57,7 @@ static void remove_peer(struct connection *connection)
 	hang_up(connection);
 	weft__topic_peer_move(core, &connection->peer, &endpoint->absent_bridge);
 	weft__topic_peer_suspend(core, &endpoint->absent_bridge);
+	core->has_lost_bridge = true;
 }
 
 static void connection_close(struct connection *connection)
@@ -145,6 +148,7 @@ static bool add_peer(struct connection *connection)
 		drain_and_close(endpoint, previous);
 	if (!connection->peer.is_bridge || !endpoint->absent_bridge.is_away)
 		return weft__topic_peer_add(&endpoint->core, &connection->peer);
+	endpoint->core.has_lost_bridge = false;
 	weft__topic_peer_move(&endpoint->core, &endpoint->absent_bridge, &connection->peer);
 	weft__topic_peer_resume(topic_endpoint_core(endpoint), &connection->peer, true);
 	return true;
@@ -214,10 +218,11 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 		connection_close(connection);
 }
 
-/* Takes fd. */
-static int connection_open(struct topic_listener *listener, int fd, bool is_ours, bool is_bridge_slot)
+/* Takes fd. slot: as in struct connection. */
+static int connection_open(struct topic_listener *listener, int fd, unsigned int slot)
 {
 	struct topic_endpoint *endpoint = listener->endpoint;
+	bool is_ours = slot < TOPIC_SLOTS;
 	uint32_t uid = UINT32_MAX;
 	pid_t pid = weft__topic_domain_peer(&listener->domain, fd, &uid);
 	struct weft__encoder hello = WEFT__ENCODER(endpoint->input);
@@ -247,8 +252,8 @@ static int connection_open(struct topic_listener *listener, int fd, bool is_ours
 			.pid = pid,
 			.is_awaited = is_ours && !endpoint->core.is_bridge,
 			.is_unanswered = is_ours,
-			.is_bridge_slot = is_bridge_slot,
-			.may_refuse = is_bridge_slot && listener->domain.uid_count > 1,
+			.slot = slot,
+			.may_refuse = slot == TOPIC_BRIDGE_SLOT && listener->domain.uid_count > 1,
 		};
 	if (!connection || weft_worker_add_fd(endpoint->worker, &connection->watch) < 0) {
 		free(connection);
@@ -266,8 +271,8 @@ static int on_found(int fd, unsigned int slot, void *user)
 {
 	struct topic_listener *listener = user;
 
-	listener->has_found_bridge |= slot == TOPIC_BRIDGE_SLOT;
-	return connection_open(listener, fd, true, slot == TOPIC_BRIDGE_SLOT);
+	listener->endpoint->is_bridge_accounted_for |= slot == TOPIC_BRIDGE_SLOT;
+	return connection_open(listener, fd, slot);
 }
 
 static void on_connection(struct weft_fd_watch *watch, uint32_t events, void *user)
@@ -278,7 +283,7 @@ static void on_connection(struct weft_fd_watch *watch, uint32_t events, void *us
 
 	(void)events;
 	if (fd >= 0) {
-		connection_open(listener, fd, false, false);
+		connection_open(listener, fd, TOPIC_SLOTS);
 	} else if (errno != EAGAIN && errno != EINTR) { /* out of descriptors: the listener would stay readable */
 		weft_worker_change_fd(endpoint->worker, watch, 0);
 		weft_timer_set(endpoint->worker, &endpoint->listen_timer,
@@ -293,6 +298,7 @@ static int start_listening(struct topic_listener *listener)
 
 	if (rc < 0)
 		return rc;
+	endpoint->core.is_interest_stale = true; /* the snapshot names the slot */
 	listener->watch = (struct weft_fd_watch){listener->domain.fd, EPOLLIN, on_connection, listener, .lazy = false};
 	rc = weft_worker_add_fd(endpoint->worker, &listener->watch);
 	if (rc == 0)
@@ -335,6 +341,8 @@ int weft__topic_endpoint_join(struct topic_endpoint *endpoint, enum topic_zone z
 		rc = start_listening(&endpoint->listeners[zone]);
 	weft_timer_set(endpoint->worker, &endpoint->listen_timer, now_ns + LISTEN_RETRY_NS);
 	endpoint->core.is_discovering = endpoint->undiscovered_count > 0;
+	if (endpoint->core.is_discovering)
+		weft_timer_set(endpoint->worker, &endpoint->probe_timer, now_ns + PROBE_NS);
 	if (endpoint->core.is_discovering && opts->discovery_timeout_ns < WEFT_NEVER - now_ns)
 		weft_timer_set(endpoint->worker, &endpoint->discovery_timer, now_ns + opts->discovery_timeout_ns);
 	return rc;
@@ -351,6 +359,8 @@ static unsigned int poll_endpoint(void *user)
 	if (!topic_has_work(core) && weft_list_empty(&core->ready) && !endpoint->is_due)
 		return 0;
 	endpoint->is_due = false;
+	if (core->is_interest_stale && !core->is_bridge)
+		weft__topic_snapshot_write(endpoint);
 	count = weft__topic_poll(topic_endpoint_core(endpoint));
 	if (endpoint->deliver)
 		count += endpoint->deliver(endpoint);
@@ -405,7 +415,10 @@ int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node 
 								    .zone = (enum topic_zone)zone};
 	weft__topic_core_init(&endpoint->core, worker, seed);
 	endpoint->core.on_finished = weft__topic_discovery_on_finished;
+	endpoint->core.is_awaited = weft__topic_discovery_holds;
+	endpoint->snapshot_fd = -1;
 	weft_list_init(&endpoint->connections);
+	weft_timer_init(&endpoint->probe_timer, weft__topic_discovery_probe, endpoint);
 	weft_timer_init(&endpoint->timer, on_timer, endpoint);
 	weft_timer_init(&endpoint->discovery_timer, weft__topic_discovery_timed_out, endpoint);
 	weft_timer_init(&endpoint->listen_timer, maintain_listeners, endpoint);
@@ -434,7 +447,9 @@ void weft__topic_endpoint_close(struct topic_endpoint *endpoint)
 	weft_hash_table_fini(&endpoint->peers, NULL);
 	weft_timer_cancel(endpoint->worker, &endpoint->timer);
 	weft_timer_cancel(endpoint->worker, &endpoint->discovery_timer);
+	weft_timer_cancel(endpoint->worker, &endpoint->probe_timer);
 	weft_timer_cancel(endpoint->worker, &endpoint->listen_timer);
+	weft__topic_snapshot_close(endpoint);
 	weft_worker_remove_poller(endpoint->worker, &endpoint->poller);
 	weft_channel_close(&endpoint->channel);
 }

@@ -18,7 +18,6 @@ struct topic_listener {
 	struct topic_domain domain;
 	struct weft_fd_watch watch;
 	enum topic_zone zone;
-	bool has_found_bridge;
 };
 
 struct topic_endpoint {
@@ -26,10 +25,12 @@ struct topic_endpoint {
 	struct weft_worker *worker;
 	struct weft_channel *channel;
 	struct weft_poller poller;
-	struct weft_timer timer, discovery_timer, listen_timer;
+	struct weft_timer timer, discovery_timer, probe_timer, listen_timer;
 	struct topic_listener listeners[TOPIC_ZONE_HOSTS];
 	bool is_due; /* the timer has fired */
 	bool is_closing;
+	bool is_bridge_accounted_for; /* it has met one, or has warned that there is none */
+	int snapshot_fd;
 	struct weft_list connections;
 	struct weft_hash_table peers;    /* by incarnation */
 	unsigned int undiscovered_count; /* connections that we made and that have not told their interest */

@@ -206,6 +206,7 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 		return false;
 	peer->has_status = true;
 	peer->is_complete = flags & TOPIC_STATUS_COMPLETE;
+	peer->has_lost_bridge = flags & TOPIC_STATUS_LOST_BRIDGE;
 	peer->status_version = version;
 	peer->digest = digest;
 	if (peer->is_bridge && !core->is_bridge)

@@ -269,6 +269,12 @@ static inline bool topic_is_orphan(const struct topic_stream *stream)
 	return stream->zone != TOPIC_ZONE_NONE && !stream->upstream;
 }
 
+/* Whether a peer that has not answered yet may want this published stream, which therefore drops nothing. */
+static inline bool topic_is_awaited(const struct topic_core *core, const struct topic_stream *stream)
+{
+	return core->is_discovering && stream->zone == TOPIC_ZONE_NONE && core->is_awaited(core, stream);
+}
+
 /* The tree costs every host a copy, so it pays only when many of them want one. */
 static inline bool topic_prefers_broadcast(const struct topic_core *core, unsigned int hosts)
 {

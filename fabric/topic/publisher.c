@@ -70,7 +70,7 @@ static bool is_delivered(const void *argument)
 	WEFT_LIST_FOR_EACH(at, &publisher->stream->readers)
 		if (TOPIC_READER(at)->peer)
 			return false;
-	return !publisher->topics->endpoint.core.is_discovering;
+	return !topic_is_awaited(&publisher->topics->endpoint.core, publisher->stream);
 }
 
 static int check_delivery(const struct topic_stream *stream, bool is_owed)
@@ -324,7 +324,7 @@ static bool is_flushed(const void *argument)
 		    (reader->is_blocking || (reader->was_blocking && !reader->peer->is_late)))
 			return false;
 	}
-	return !publisher->topics->endpoint.core.is_discovering && !stream->burst;
+	return !topic_is_awaited(&publisher->topics->endpoint.core, stream) && !stream->burst;
 }
 
 /* Each loss counts once, or a host that was removed would fail all flushes. Our own weftd counts for as long as it is away. */

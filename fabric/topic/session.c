@@ -81,8 +81,8 @@ static int open_node(const struct weft_topics_opts *given, struct weft_node **ou
 	return weft_node_open(&opts, out);
 }
 
-/* Having no weftd is normal, unless the program names one or the host has one that is out of reach. */
-static void warn_of_missing_bridge(const struct topic_domain *domain, const char *member)
+/* Having no weftd is normal, unless the program names one or the host has one that is out of reach. True: it warned. */
+static bool warn_of_missing_bridge(const struct topic_domain *domain, const char *member)
 {
 	int64_t uid = weft__topic_domain_bridge_user(domain);
 	bool is_foreign = uid >= 0;
@@ -97,6 +97,7 @@ static void warn_of_missing_bridge(const struct topic_domain *domain, const char
 		weft_log(WEFT_LOG_WARN, "fallback",
 			 "member %s is not running here, or has no overlay; messages stay on this host until it starts",
 			 member);
+	return is_foreign || (member && *member);
 }
 
 static int start(struct weft_topics *topics, struct weft_node *node, struct weft_worker *worker,
@@ -113,8 +114,9 @@ static int start(struct weft_topics *topics, struct weft_node *node, struct weft
 	weft_timer_init(&topics->retry_timer, on_retry, topics);
 	endpoint->deliver = deliver;
 	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, opts->member);
-	if (rc == 0 && !endpoint->listeners[TOPIC_ZONE_LOCAL].has_found_bridge)
-		warn_of_missing_bridge(&endpoint->listeners[TOPIC_ZONE_LOCAL].domain, opts->member);
+	if (rc == 0 && !endpoint->is_bridge_accounted_for)
+		endpoint->is_bridge_accounted_for =
+			warn_of_missing_bridge(&endpoint->listeners[TOPIC_ZONE_LOCAL].domain, opts->member);
 	if (rc == 0 && topics->own_node)
 		rc = weft__topic_progress_start(topics);
 	if (rc < 0)

@@ -32,6 +32,7 @@ struct topic_reader *weft__topic_reader_open(struct topic_stream *stream)
 
 	if (!reader)
 		return NULL;
+	stream->had_reader = true;
 	reader->stream = stream;
 	reader->start = reader->cursor = topic_head(stream);
 	weft_list_init(&reader->in_subscription);
@@ -208,7 +209,7 @@ unsigned int weft__topic_stream_subscribers(const struct topic_stream *stream)
 
 uint64_t weft__topic_stream_hold(const struct topic_core *core, const struct topic_stream *stream)
 {
-	return core->is_discovering && stream->zone == TOPIC_ZONE_NONE ? 0 : weft__topic_stream_acked(stream, true);
+	return topic_is_awaited(core, stream) ? 0 : weft__topic_stream_acked(stream, true);
 }
 
 bool weft__topic_stream_make_room(struct topic_core *core, struct topic_stream *stream)
@@ -272,7 +273,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		if (TOPIC_READER(at)->subscription)
 			weft__topic_subscription_poll(core, TOPIC_READER(at));
 	if (stream->zone == TOPIC_ZONE_NONE) {
-		if (stream->has_publisher || !weft_list_empty(&stream->readers) || core->is_discovering)
+		if (stream->has_publisher || !weft_list_empty(&stream->readers) || topic_is_awaited(core, stream))
 			return;
 		core->has_undelivered |= stream->owed && !stream->is_reported;
 		core->has_denied |= stream->is_denied && !stream->is_reported;

@@ -27,6 +27,7 @@
 #define TOPIC_OFFER_PRIORITY 1u /* in the flags that may end an offer */
 #define TOPIC_STATUS_QUERY 1u   /* in the flags of a status: reply with yours */
 #define TOPIC_STATUS_COMPLETE 2u
+#define TOPIC_STATUS_LOST_BRIDGE 4u
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
 
@@ -128,6 +129,7 @@ struct topic_peer {
 	uint64_t hosts_digest;      /* from its last reply; see weft__topic_hosts_digest */
 	bool has_status;            /* it has sent one, so it is newer than version 0.1 */
 	bool is_complete;           /* its interest of status_version lacks no subscriber */
+	bool has_lost_bridge;
 	uint64_t status_version;
 	uint64_t digest, recovered_digest; /* weft__topic_interested_hosts of a bridge: now, and before its restart */
 
@@ -227,7 +229,7 @@ struct topic_stream {
 	struct topic_idle *idle; /* the list that in_idle is on, or NULL */
 	struct weft_hash_node by_id;
 	enum topic_zone zone;
-	bool has_publisher, has_priority;
+	bool has_publisher, has_priority, had_reader;
 	bool was_refused,
 		has_filled;     /* in this poll: a link took nothing from it; a link took its data until it was full */
 	bool is_reported;       /* closing the publisher has failed, so closing the session need not */
@@ -277,8 +279,11 @@ struct topic_core {
 	unsigned int host_count;
 	bool has_undelivered; /* a stream that was published here has finished with messages owed */
 	bool has_denied;      /* or while is_denied */
-	bool is_refusing;     /* the last offer of a new stream was refused, and that is logged */
+	bool has_lost_bridge;
+	bool is_refusing; /* the last offer of a new stream was refused, and that is logged */
 	struct weft_random random;
+	/* While is_discovering: whether one of the unknown peers may want the stream. */
+	bool (*is_awaited)(const struct topic_core *core, const struct topic_stream *stream);
 	/* Before a stream that was published here is freed. May be NULL. */
 	void (*on_finished)(struct topic_core *core, struct topic_stream *stream);
 	weft_authorize_fn *authorize; /* of a bridge; may be NULL */

@@ -109,6 +109,29 @@ def test_a_subscriber_that_is_stopped_for_the_publishers_whole_life_gets_the_end
     assert received + missed == count and received >= 1000
 
 
+def test_a_stopped_process_does_not_hold_up_publishers_of_other_topics(host):
+    stopped, running = subscribe(host, "other.*"), subscribe(host, "t", "--json", "--count", 10000)
+    stopped.popen.send_signal(signal.SIGSTOP)
+    assert host.run("weft", "pub", "t", input=numbers(10000)).stderr == ""  # a wait ends with a warning
+    assert running.wait() == 0 and list(account(running).values()) == [(10000, 0)]
+    stopped.kill()
+
+
+def test_a_publisher_warns_of_a_missing_weftd_only_if_it_is_missed(host):
+    def warns():
+        return "weftd is not running" in host.run("weft", "pub", "t", input="x\n").stderr
+
+    assert warns()
+    subscriber = subscribe(host, "t")
+    assert not warns()
+    up = host.start("weft", "up", "--members", 1)
+    up.expect("is up")
+    host.run("weft", "pub", "--member", "weft-1", "--wait", 1, "t")
+    up.stop()
+    subscriber.expect("weftd has gone")
+    eventually(warns)
+
+
 @pytest.mark.full
 def test_many_sessions_that_start_together_find_each_other(host):
     subscribers = [host.start("weft", "sub", "--json", "--count", 16000, "t") for _ in range(48)]
