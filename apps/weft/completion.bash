@@ -124,7 +124,7 @@ _weft_options()
 	config-*) _weft_config_options "${1#config-}" ;;
 	share) echo "--name= --security= --key-file= --tls-dir= --cores= --spin --help" ;;
 	up) echo "--members= --data-dir= --cluster= --json --help" ;;
-	pub) echo "--subscribers= --whole --cluster= --member= --timeout= --json --help" ;;
+	pub) echo "--subscribers= --whole --block-limit= --history= --cluster= --member= --timeout= --json --help" ;;
 	sub) echo "--count= --policy= --depth= --history= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	selftest) echo "--listen= --to= --output= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;

@@ -46,11 +46,13 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		reader->awaited = peer->is_recovering && !peer->is_late ? TOPIC_AWAITED_UNKNOWN : 0;
 		if (peer->is_undiscovered && stream->zone == TOPIC_ZONE_NONE)
 			reader->start = reader->cursor = 1;
-	} else if (reader->is_blocking == (demand == TOPIC_DEMAND_BLOCKING) && reader->is_closing == !demand) {
+	} else if ((reader->is_blocking || reader->is_overrun) == (demand == TOPIC_DEMAND_BLOCKING) &&
+		   reader->is_closing == !demand) {
 		return;
 	}
 	reader->was_blocking |= reader->is_blocking && peer->is_bridge;
 	reader->is_blocking = demand == TOPIC_DEMAND_BLOCKING;
+	reader->is_overrun = reader->is_waited_for = false;
 	reader->is_closing = !demand;
 	stream->hold = 0;
 	topic_touch(core, stream);

@@ -24,15 +24,9 @@ static void charge(struct topic_core *core, struct topic_stream *stream)
 	weft_list_push_back(&stream->queue.budget->holders, &stream->in_budget);
 }
 
-static void trim_history(const struct topic_core *core, struct topic_stream *stream)
-{
-	weft__topic_stream_trim(stream, topic_min(weft__topic_stream_hold(core, stream),
-						  weft__topic_stream_acked(stream, false)));
-}
-
 static void evict(const struct topic_core *core, struct topic_stream *stream)
 {
-	trim_history(core, stream);
+	weft__topic_stream_trim_history(core, stream, UINT64_MAX);
 	weft__topic_queue_spill(&stream->queue);
 	weft_list_remove(&stream->in_budget);
 }
@@ -76,7 +70,7 @@ void weft__topic_memory_short(struct topic_core *core, size_t wanted_bytes)
 		if (weft_list_empty(&stream->in_budget)) /* what is left is too large to copy */
 			weft__topic_stream_trim(stream, weft__topic_stream_hold(core, stream));
 		else
-			trim_history(core, stream);
+			weft__topic_stream_trim_history(core, stream, UINT64_MAX);
 	}
 }
 

@@ -112,6 +112,8 @@ unsigned int weft__topic_stream_subscribers(const struct topic_stream *stream);
 uint64_t weft__topic_stream_owed(const struct topic_stream *stream);
 /* Messages from here on may not be dropped. */
 uint64_t weft__topic_stream_hold(const struct topic_core *core, const struct topic_stream *stream);
+/* Drops the messages below sequence that no reader lacks. */
+void weft__topic_stream_trim_history(const struct topic_core *core, struct topic_stream *stream, uint64_t sequence);
 /* Drops the messages below sequence. */
 void weft__topic_stream_trim(struct topic_stream *stream, uint64_t sequence);
 
@@ -122,6 +124,10 @@ void weft__topic_reader_close(struct topic_reader *reader);
 void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next);
 /* Fetches the stream again from sequence, if the queue starts later and there is an upstream. */
 void weft__topic_stream_rewind(struct topic_stream *stream, uint64_t sequence);
+
+/* ---- blocking.c ---- */
+
+void weft__topic_limit_blocking(struct topic_core *core, struct topic_stream *stream);
 
 /* ---- memory.c ---- */
 

@@ -32,6 +32,8 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 	}
 	publisher->topics = topics;
 	publisher->opts = *opts;
+	publisher->stream->block_limit_ns = opts->block_limit_ns;
+	publisher->stream->history = opts->history;
 	publisher->stream->has_priority = opts->high_priority;
 	publisher->metrics = weft__metrics_open(WEFT__GROUP_PUBLISHER, sizeof publisher->unused, labels,
 						&publisher->unused);
@@ -50,6 +52,8 @@ int weft_publisher_open(struct weft_topics *topics, const char *topic, const str
 
 	if (rc == 0)
 		rc = weft__topic_check(topic, false);
+	if (rc == 0 && full.history > WEFT_TOPIC_HISTORY_MAX && full.history != WEFT_TOPIC_HISTORY_NONE)
+		rc = weft_set_error(WEFT_EINVAL, "history %u: the limit is %d", full.history, WEFT_TOPIC_HISTORY_MAX);
 	if (rc == 0 && owns_session)
 		rc = weft_topics_open(NULL, NULL, NULL, &topics);
 	if (rc < 0)
@@ -151,6 +155,7 @@ static bool may_stop_waiting(const void *argument)
 static int back_off(struct weft_publisher *publisher)
 {
 	struct weft_topics *topics = publisher->topics;
+	uint64_t timeout_ns = publisher->opts.timeout_ns ?: WEFT_NEVER;
 	int rc;
 
 	publisher->metrics->backpressure++;
@@ -158,7 +163,9 @@ static int back_off(struct weft_publisher *publisher)
 	if (!topics->own_node)
 		return weft_set_error_static(WEFT_EAGAIN,
 					     "the topic's queue is full or memory is short: try again at on_writable");
-	rc = weft__topic_wait(topics, publisher->opts.timeout_ns ?: WEFT_NEVER, may_stop_waiting, publisher);
+	if (publisher->deadline_ns)
+		timeout_ns = weft__topic_timeout(topics, *publisher->deadline_ns);
+	rc = weft__topic_wait(topics, timeout_ns, may_stop_waiting, publisher);
 	weft_list_remove(&publisher->in_blocked);
 	if (rc == -WEFT_ETIMEDOUT)
 		return weft_set_error(WEFT_ETIMEDOUT,
@@ -254,6 +261,17 @@ int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_
 	return topic_leave(publisher->topics, publish(publisher, data, len_bytes));
 }
 
+int weft_publish_until(struct weft_publisher *publisher, const void *data, size_t len_bytes, uint64_t deadline_ns)
+{
+	int rc;
+
+	topic_enter(publisher->topics);
+	publisher->deadline_ns = &deadline_ns;
+	rc = publish(publisher, data, len_bytes);
+	publisher->deadline_ns = NULL;
+	return topic_leave(publisher->topics, rc);
+}
+
 int weft_publisher_loan(struct weft_publisher *publisher, size_t len_bytes, struct weft_loan **out)
 {
 	topic_enter(publisher->topics);
@@ -297,19 +315,31 @@ static bool has_audience(const void *argument)
 	return audience->stream->is_denied || weft__topic_stream_subscribers(audience->stream) >= audience->count;
 }
 
-int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns)
+static int await_audience(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns)
 {
 	const struct topic_stream *stream = publisher->stream;
-	int rc;
+	int rc = weft__topic_wait(publisher->topics, timeout_ns, has_audience, &(struct audience){stream, count});
 
-	topic_enter(publisher->topics);
-	rc = weft__topic_wait(publisher->topics, timeout_ns, has_audience, &(struct audience){stream, count});
 	if (rc == -WEFT_ETIMEDOUT)
 		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": only %u of %u subscribers appeared in time",
 			       stream->topic, weft__topic_stream_subscribers(stream), count);
 	else if (rc == 0 && weft__topic_stream_subscribers(stream) < count)
 		rc = check_delivery(stream, false);
-	return topic_leave(publisher->topics, rc);
+	return rc;
+}
+
+int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns)
+{
+	topic_enter(publisher->topics);
+	return topic_leave(publisher->topics, await_audience(publisher, count, timeout_ns));
+}
+
+int weft_publisher_wait_until(struct weft_publisher *publisher, unsigned int count, uint64_t deadline_ns)
+{
+	struct weft_topics *topics = publisher->topics;
+
+	topic_enter(topics);
+	return topic_leave(topics, await_audience(publisher, count, weft__topic_timeout(topics, deadline_ns)));
 }
 
 static bool is_flushed(const void *argument)
@@ -339,17 +369,26 @@ static bool take_loss(struct topic_stream *stream)
 	return is_lost;
 }
 
-int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns)
+static int flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 {
-	int rc;
+	int rc = weft__topic_wait(publisher->topics, timeout_ns, is_flushed, publisher);
 
-	topic_enter(publisher->topics);
-	rc = weft__topic_wait(publisher->topics, timeout_ns, is_flushed, publisher);
 	if (rc == -WEFT_ETIMEDOUT)
 		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages in time",
 			       publisher->stream->topic);
-	return topic_leave(publisher->topics,
-			   rc < 0 ? rc : check_delivery(publisher->stream, take_loss(publisher->stream)));
+	return rc < 0 ? rc : check_delivery(publisher->stream, take_loss(publisher->stream));
+}
+
+int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns)
+{
+	topic_enter(publisher->topics);
+	return topic_leave(publisher->topics, flush(publisher, timeout_ns));
+}
+
+int weft_publisher_flush_until(struct weft_publisher *publisher, uint64_t deadline_ns)
+{
+	topic_enter(publisher->topics);
+	return topic_leave(publisher->topics, flush(publisher, weft__topic_timeout(publisher->topics, deadline_ns)));
 }
 
 uint64_t weft_publisher_id(const struct weft_publisher *publisher)

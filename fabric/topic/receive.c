@@ -170,6 +170,7 @@ static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint
 		stream->next = stream->floor = start;
 		stream->opened_ns = core->now_ns - age_ns; /* may wrap: only ages are compared */
 		stream->has_priority = in->left_bytes && weft__decode_uint(in, 1) & TOPIC_OFFER_PRIORITY;
+		stream->block_limit_ns = weft__decode_uint(in, 8); /* 0 if it is missing */
 	}
 	if (stream->upstream != peer || stream->is_unconfirmed)
 		attach(core, stream, peer, start);

@@ -38,6 +38,13 @@ int weft__topic_wait(struct weft_topics *topics, uint64_t timeout_ns, bool (*is_
 	return -WEFT_ETIMEDOUT;
 }
 
+uint64_t weft__topic_timeout(struct weft_topics *topics, uint64_t deadline_ns)
+{
+	if (deadline_ns == WEFT_NEVER)
+		return WEFT_NEVER;
+	return deadline_ns - topic_min(deadline_ns, weft_worker_renew_now(topics->endpoint.worker));
+}
+
 static unsigned int deliver(struct topic_endpoint *endpoint)
 {
 	struct weft_topics *topics = WEFT_CONTAINER_OF(endpoint, struct weft_topics, endpoint);
@@ -164,12 +171,10 @@ static bool is_all_delivered(const void *argument)
 
 int weft_topics_drain(struct weft_topics *topics, uint64_t deadline_ns)
 {
-	uint64_t now_ns;
 	int rc;
 
 	topic_enter(topics);
-	now_ns = weft_worker_renew_now(topics->endpoint.worker);
-	rc = weft__topic_wait(topics, deadline_ns > now_ns ? deadline_ns - now_ns : 0, is_all_delivered,
+	rc = weft__topic_wait(topics, weft__topic_timeout(topics, deadline_ns), is_all_delivered,
 			      &topics->endpoint.core);
 	if (rc == -WEFT_ETIMEDOUT)
 		weft_set_error_static(WEFT_ETIMEDOUT, "topics: a publisher is open, or a subscriber lacks messages");

@@ -32,6 +32,7 @@ struct weft_topics {
 	struct weft_timer retry_timer;        /* for those that wait for memory */
 	struct weft_subscriber *delivering;   /* NULL once its callback has closed it */
 	unsigned int subscriber_count;
+	unsigned int turn; /* where weft_subscriber_next_any looks first */
 	uint64_t linger_ns;
 	struct topic_endpoint endpoint;
 };
@@ -42,6 +43,7 @@ struct weft_publisher {
 	struct weft_list link, in_blocked;
 	struct weft_publisher_opts opts;
 	bool owns_session, lacks_memory;
+	const uint64_t *deadline_ns;                     /* during weft_publish_until */
 	struct weft__publisher_metrics *metrics, unused; /* metrics points to unused if it has no record */
 };
 
@@ -79,6 +81,9 @@ static inline int topic_leave(struct weft_topics *topics, int result)
 /* Turns the worker until is_done. 0, -WEFT_ETIMEDOUT without a last error, or -WEFT_EINVAL inside a callback. */
 int weft__topic_wait(struct weft_topics *topics, uint64_t timeout_ns, bool (*is_done)(const void *argument),
 		     const void *argument);
+
+/* The time that is left. Between enter and leave. */
+uint64_t weft__topic_timeout(struct weft_topics *topics, uint64_t deadline_ns);
 
 /* ---- publisher.c, subscriber.c ---- */
 

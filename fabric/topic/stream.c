@@ -234,6 +234,19 @@ void weft__topic_stream_trim(struct topic_stream *stream, uint64_t sequence)
 	stream->floor = topic_max(stream->floor, topic_min(sequence, stream->next));
 }
 
+void weft__topic_stream_trim_history(const struct topic_core *core, struct topic_stream *stream, uint64_t sequence)
+{
+	if (!topic_is_awaited(core, stream))
+		weft__topic_stream_trim(stream, topic_min(sequence, weft__topic_stream_acked(stream, false)));
+}
+
+static void limit_history(const struct topic_core *core, struct topic_stream *stream)
+{
+	uint64_t kept = stream->history == WEFT_TOPIC_HISTORY_NONE ? 0 : stream->history;
+
+	weft__topic_stream_trim_history(core, stream, stream->next - topic_min(kept, stream->next));
+}
+
 /*
  * A subscriber remembers a stream after its upstream has gone: to resume it, and to deliver nothing twice. A bridge remembers
  * one to tell a host that returns what it missed.
@@ -267,6 +280,10 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 {
 	stream->burst = 0;
 	stream->was_refused = stream->has_filled = false;
+	if (stream->block_limit_ns)
+		weft__topic_limit_blocking(core, stream);
+	if (stream->history)
+		limit_history(core, stream);
 	weft__topic_transmit(core, stream);
 	take_turn(core, stream);
 	WEFT_LIST_FOR_EACH(at, &stream->readers)

@@ -180,29 +180,41 @@ unsigned int weft__topic_subscribers_notify(struct weft_topics *topics)
 }
 
 struct taking {
-	struct weft_subscriber *subscriber;
+	struct weft_subscriber *const *subscribers;
+	unsigned int count;
+	unsigned int *index; /* where to look first, and where something was found */
 	const struct weft_topic_message **out;
 };
 
 static bool take(const void *argument)
 {
 	const struct taking *taking = argument;
-	const struct weft_topic_message *message = take_counted(taking->subscriber);
 
-	if (message)
-		*taking->out = message;
-	return message || taking->subscriber->subscription.is_denial_due;
+	for (unsigned int left = taking->count; left; left--) {
+		struct weft_subscriber *subscriber = taking->subscribers[*taking->index];
+
+		*taking->out = take_counted(subscriber);
+		if (*taking->out || subscriber->subscription.is_denial_due)
+			return true;
+		if (++*taking->index == taking->count)
+			*taking->index = 0;
+	}
+	return false;
 }
 
-int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t timeout_ns, const struct weft_topic_message **out)
+static int next(struct weft_subscriber *const *subscribers, unsigned int count, uint64_t timeout_ns,
+		unsigned int *index, const struct weft_topic_message **out)
 {
 	const struct weft_topic_message *message = NULL;
+	struct weft_subscriber *subscriber;
 	int rc;
 
-	if (subscriber->opts.on_message)
-		return weft_set_error_static(WEFT_EINVAL, "this subscriber's messages go to its on_message");
-	topic_enter(subscriber->topics);
-	rc = weft__topic_wait(subscriber->topics, timeout_ns, take, &(struct taking){subscriber, &message});
+	for (unsigned int i = 0; i < count; i++)
+		if (subscribers[i]->opts.on_message)
+			return weft_set_error_static(WEFT_EINVAL, "this subscriber's messages go to its on_message");
+	rc = weft__topic_wait(subscribers[0]->topics, timeout_ns, take,
+			      &(struct taking){subscribers, count, index, &message});
+	subscriber = subscribers[*index];
 	if (message) {
 		if (message->trace)
 			receive_traced(subscriber);
@@ -214,5 +226,42 @@ int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t timeout_ns
 		rc = weft_set_error(WEFT_EACCES, "subscribing to \"%s\": " TOPIC_DENIED_TEXT,
 				    subscriber->subscription.pattern);
 	}
-	return topic_leave(subscriber->topics, rc);
+	return rc;
+}
+
+int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t timeout_ns, const struct weft_topic_message **out)
+{
+	topic_enter(subscriber->topics);
+	return topic_leave(subscriber->topics, next(&subscriber, 1, timeout_ns, &(unsigned int){0}, out));
+}
+
+int weft_subscriber_next_until(struct weft_subscriber *subscriber, uint64_t deadline_ns,
+			       const struct weft_topic_message **out)
+{
+	struct weft_topics *topics = subscriber->topics;
+
+	topic_enter(topics);
+	return topic_leave(topics,
+			   next(&subscriber, 1, weft__topic_timeout(topics, deadline_ns), &(unsigned int){0}, out));
+}
+
+int weft_subscriber_next_any(struct weft_subscriber *const *subscribers, unsigned int count, uint64_t deadline_ns,
+			     unsigned int *index, const struct weft_topic_message **out)
+{
+	struct weft_topics *topics = count ? subscribers[0]->topics : NULL;
+	unsigned int found;
+	int rc;
+
+	for (unsigned int i = 1; i < count; i++)
+		topics = subscribers[i]->topics == topics ? topics : NULL;
+	if (!topics)
+		return weft_set_error_static(WEFT_EINVAL, "give at least one subscriber, and all of one session");
+	topic_enter(topics);
+	found = topics->turn % count;
+	rc = next(subscribers, count, weft__topic_timeout(topics, deadline_ns), &found, out);
+	if (rc == 0 || rc == -WEFT_EACCES) {
+		*index = found;
+		topics->turn = found + 1;
+	}
+	return topic_leave(topics, rc);
 }

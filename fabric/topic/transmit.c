@@ -227,8 +227,8 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 	weft__encode_uint(&out, topic_is_held(reader) ? 0 : stream->end, 8);
 	weft__encode_uint(&out, core->now_ns - stream->opened_ns, 8);
 	weft__encode_text(&out, stream->topic);
-	if (stream->has_priority)
-		weft__encode_uint(&out, TOPIC_OFFER_PRIORITY, 1);
+	weft__encode_uint(&out, stream->has_priority ? TOPIC_OFFER_PRIORITY : 0, 1);
+	weft__encode_uint(&out, stream->block_limit_ns, 8);
 	return out.len_bytes;
 }
 

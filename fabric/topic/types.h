@@ -172,6 +172,10 @@ struct topic_reader {
 	uint64_t cursor; /* the next to send or take */
 	uint64_t acked;  /* it needs nothing below. The stream's end counts as one more message */
 	bool is_blocking;
+	bool is_overrun; /* it would block, but has exceeded the publisher's limit */
+	bool is_waited_for;
+	uint64_t waited_at, waited_ns; /* acked, and since when messages have waited there */
+	uint64_t catch_up_at;          /* where it blocks again; 0: it has not moved yet */
 
 	struct topic_subscription *subscription; /* or NULL, for a peer */
 	struct weft_list in_subscription, in_ready;
@@ -221,7 +225,9 @@ struct topic_stream {
 	uint64_t end;   /* after the last message; 0 while the publisher is open */
 	uint64_t hold;  /* messages from here on may not be dropped; a lower bound */
 	uint64_t opened_ns, ended_ns;
-	uint64_t hand_over_end; /* a stopping bridge passes on what lies below */
+	uint64_t block_limit_ns; /* 0: none */
+	uint32_t history;        /* as in weft_publisher_opts */
+	uint64_t hand_over_end;  /* a stopping bridge passes on what lies below */
 	struct weft_list readers;
 	struct weft_list link, in_node, in_dirty, in_waiting, in_idle, in_budget;
 	uint64_t charged_ns; /* when it last got a loan */

@@ -81,6 +81,24 @@ def test_the_timeout_limits_back_pressure_before_the_input_ends(host):
     assert publisher.wait() == 5 and "has not caught up" in publisher.stderr
 
 
+def test_a_publisher_limits_blocking_and_its_history(host):
+    stopped = subscribe(host, "t", "--json")
+    publisher = publish(host, "t", "--block-limit", "100ms", "--history", 2)
+    publisher.send(1, 10)
+    stopped.expect('"10"')
+
+    def history():
+        return host.run("weft", "sub", "--history", 5, "--count", 1, "t").stdout
+    eventually(lambda: history() == "9\n")
+    stopped.popen.send_signal(signal.SIGSTOP)
+    publisher.finish(11, 100000)
+    assert publisher.wait() == 0
+    stopped.popen.send_signal(signal.SIGCONT)
+    stopped.expect('"100000"')
+    (received, missed), = account(stopped).values()
+    assert received + missed == 100000 and missed > 0
+
+
 def test_stopped_subscribers_that_drop_hold_nothing_up_and_are_told_what_they_missed(host):
     subscribers = [subscribe(host, "t", "--json", "--policy", policy) for policy in ["drop-oldest", "latest"]]
     publisher = publish(host, "t", "--wait", 2)

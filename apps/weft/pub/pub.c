@@ -15,13 +15,14 @@
 #define READ_BYTES ((size_t)64 << 10)
 #define MESSAGE_MAX_BYTES ((size_t)1 << 30)
 
-enum { OPTION_WHOLE = 0x2000 };
+enum { OPTION_WHOLE = 0x2000, OPTION_BLOCK_LIMIT, OPTION_HISTORY };
 
 struct pub {
 	struct cluster cluster;
 	const char *topic;
 	uint64_t subscribers, messages;
 	bool is_whole;
+	struct weft_publisher_opts opts;
 	struct weft_publisher *publisher;
 	char *buffer; /* starts with the unfinished message */
 	size_t len_bytes, size_bytes;
@@ -31,6 +32,9 @@ static const struct argp_option options[] = {
 	{"subscribers", 'w', "N", OPTION_EXACT, "wait for N subscribers first", 0},
 	{"wait", 0, "N", OPTION_ALIAS, NULL, 0},
 	{"whole", OPTION_WHOLE, NULL, 0, "publish all of the input as one message", 0},
+	{"block-limit", OPTION_BLOCK_LIMIT, "TIME", 0, "go on without a subscriber that takes nothing for this long",
+	 0},
+	{"history", OPTION_HISTORY, "N", 0, "keep N messages for late subscribers (default: 4096)", 0},
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 1},
 	{"member", OPTION_MEMBER, "NAME", 0, "act as a program on this member's host", 1},
 	{"timeout", OPTION_TIMEOUT, "TIME", 0, "limit each wait for subscribers to appear or catch up", 1},
@@ -48,6 +52,13 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		return 0;
 	case OPTION_WHOLE:
 		pub->is_whole = true;
+		return 0;
+	case OPTION_BLOCK_LIMIT:
+		pub->opts.block_limit_ns = parse_duration("--block-limit", arg);
+		return 0;
+	case OPTION_HISTORY:
+		pub->opts.history = (uint32_t)parse_number("--history", arg, 0, WEFT_TOPIC_HISTORY_MAX)
+					    ?: WEFT_TOPIC_HISTORY_NONE;
 		return 0;
 	case ARGP_KEY_ARG:
 		if (pub->topic)
@@ -129,24 +140,23 @@ int command_pub(int argc, char **argv)
 		.doc = "Publishes each line of standard input on TOPIC, such as sensors.roof.wind, and exits when the "
 		       "subscribers have them.",
 	};
-	struct weft_publisher_opts publisher_opts;
 	struct weft_topics *topics = NULL;
 	struct weft_topics_opts opts;
 	struct pub pub = {0};
 	char id[17] = "";
 	int rc, status;
 
+	weft_publisher_opts_init(&pub.opts, sizeof pub.opts);
 	parse_arguments(&argp, argc, argv, &pub);
 	weft_topics_opts_init(&opts, sizeof opts);
 	opts.cluster = pub.cluster.name;
 	opts.member = pub.cluster.member;
 	if (pub.cluster.timeout_ns)
 		opts.linger_ns = pub.cluster.timeout_ns;
-	weft_publisher_opts_init(&publisher_opts, sizeof publisher_opts);
-	publisher_opts.timeout_ns = pub.cluster.timeout_ns;
+	pub.opts.timeout_ns = pub.cluster.timeout_ns;
 	rc = weft_topics_open(NULL, NULL, &opts, &topics);
 	if (rc == 0)
-		rc = weft_publisher_open(topics, pub.topic, &publisher_opts, &pub.publisher);
+		rc = weft_publisher_open(topics, pub.topic, &pub.opts, &pub.publisher);
 	if (rc == 0) {
 		snprintf(id, sizeof id, "%016" PRIx64, weft_publisher_id(pub.publisher));
 		rc = weft_publisher_wait(pub.publisher, (unsigned int)pub.subscribers, opts.linger_ns);

@@ -13,7 +13,8 @@
  *   on a worker   calls belong to the worker's thread and return -WEFT_EAGAIN instead of waiting. Callbacks come from the
  *                 worker's turn, and may make any call that does not wait
  *
- * "Thread: session" below stands for these rules. Timeouts are durations; WEFT_NEVER waits without limit.
+ * "Thread: session" below stands for these rules. Timeouts are durations, and deadlines are times on the worker's clock, which
+ * in a blocking session is weft_clock_real. WEFT_NEVER waits without limit.
  */
 #ifndef WEFT_TOPIC_H
 #define WEFT_TOPIC_H
@@ -26,6 +27,7 @@ WEFT_BEGIN_DECLS
 
 #define WEFT_TOPIC_NAME_MAX 255
 #define WEFT_TOPIC_HISTORY_MAX 4096          /* messages that a publisher keeps */
+#define WEFT_TOPIC_HISTORY_NONE UINT32_MAX   /* see history in weft_publisher_opts */
 #define WEFT_TOPIC_MISSED_UNKNOWN UINT64_MAX /* see missed in weft_topic_message */
 
 struct weft_mesh;
@@ -90,6 +92,13 @@ struct weft_publisher_opts {
 	uint64_t timeout_ns;
 	/* Between hosts with a direct link, its messages overtake those of other publishers */
 	bool high_priority;
+	/*
+	 * A subscriber with WEFT_TOPIC_BLOCK that takes none of its waiting messages for this long stops holding the publisher
+	 * up, until it has caught up. It is told what it misses. Default 0: no limit
+	 */
+	uint64_t block_limit_ns;
+	/* How many delivered messages it keeps for late subscribers, or WEFT_TOPIC_HISTORY_NONE. Default 0: WEFT_TOPIC_HISTORY_MAX */
+	uint32_t history;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -113,6 +122,9 @@ WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
  * subscribers is behind), -WEFT_ETIMEDOUT (after timeout_ns), -WEFT_EMSGSIZE (beyond 1 GiB), -WEFT_ENOMEM. Thread: session.
  */
 WEFT_API int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_bytes);
+/* As weft_publish, but a blocking session waits until deadline_ns instead of for timeout_ns. Thread: session. */
+WEFT_API int weft_publish_until(struct weft_publisher *publisher, const void *data, size_t len_bytes,
+				uint64_t deadline_ns);
 /* A buffer to fill through weft_loan_data. Gives; it ends by weft_publish_loan. Errors as weft_publish. Thread: session. */
 WEFT_API int weft_publisher_loan(struct weft_publisher *publisher, size_t len_bytes, struct weft_loan **out);
 /*
@@ -125,12 +137,16 @@ WEFT_API int weft_publish_loan(struct weft_publisher *publisher, struct weft_loa
 WEFT_API unsigned int weft_publisher_subscribers(struct weft_publisher *publisher);
 /* Waits until there are count of them, turning the worker. -WEFT_ETIMEDOUT, -WEFT_EINVAL inside a callback. Thread: session. */
 WEFT_API int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns);
+/* The same with a deadline. Thread: session. */
+WEFT_API int weft_publisher_wait_until(struct weft_publisher *publisher, unsigned int count, uint64_t deadline_ns);
 /*
  * Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages. Errors as above, and
  * -WEFT_EUNREACHABLE as weft_publisher_close: once for each loss on another host, and for as long as this host's weftd is away.
  * Thread: session.
  */
 WEFT_API int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns);
+/* The same with a deadline. Thread: session. */
+WEFT_API int weft_publisher_flush_until(struct weft_publisher *publisher, uint64_t deadline_ns);
 /* The random number that names it in messages. Thread: any. */
 WEFT_API uint64_t weft_publisher_id(const struct weft_publisher *publisher);
 
@@ -185,6 +201,16 @@ WEFT_API void weft_subscriber_close(struct weft_subscriber **subscriber);
  */
 WEFT_API int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t timeout_ns,
 				  const struct weft_topic_message **out);
+/* The same with a deadline. Thread: session. */
+WEFT_API int weft_subscriber_next_until(struct weft_subscriber *subscriber, uint64_t deadline_ns,
+					const struct weft_topic_message **out);
+/*
+ * The next message of any of count subscribers of one session, which take turns. It counts as a call on each of them. Writes the
+ * subscriber's position to *index, also for -WEFT_EACCES. Borrows subscribers. Errors as weft_subscriber_next; -WEFT_EINVAL also
+ * if count is 0 or the sessions differ. Thread: session.
+ */
+WEFT_API int weft_subscriber_next_any(struct weft_subscriber *const *subscribers, unsigned int count,
+				      uint64_t deadline_ns, unsigned int *index, const struct weft_topic_message **out);
 
 /* ---- between hosts ---- */
 

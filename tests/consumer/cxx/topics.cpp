@@ -41,11 +41,13 @@ void call_topics()
 	struct weft_topics_opts opts;
 	struct weft_topics *topics;
 	struct weft_loan *loan;
+	unsigned int index;
 
 	weft_topics_opts_init(&opts, sizeof opts);
 	weft_publisher_opts_init(&publisher_opts, sizeof publisher_opts);
 	weft_subscriber_opts_init(&subscriber_opts, sizeof subscriber_opts);
 	opts.cluster = cluster.c_str();
+	publisher_opts.history = WEFT_TOPIC_HISTORY_NONE;
 	subscriber_opts.history = WEFT_TOPIC_HISTORY_MAX;
 	REQUIRE(weft_topics_open(nullptr, nullptr, &opts, &topics) == 0);
 	REQUIRE(weft_subscriber_open(topics, "a.*", &subscriber_opts, &subscriber) == 0);
@@ -57,6 +59,11 @@ void call_topics()
 	REQUIRE(weft_subscriber_next(subscriber, WEFT_NEVER, &message) == 0 && message->len_bytes == 2);
 	REQUIRE(message->publisher == weft_publisher_id(publisher) && message->missed != WEFT_TOPIC_MISSED_UNKNOWN);
 	REQUIRE(std::string(message->topic).size() <= WEFT_TOPIC_NAME_MAX);
+	REQUIRE(weft_publisher_wait_until(publisher, 1, WEFT_NEVER) == 0);
+	REQUIRE(weft_publish_until(publisher, "", 0, WEFT_NEVER) == 0);
+	REQUIRE(weft_publisher_flush_until(publisher, WEFT_NEVER) == 0);
+	REQUIRE(weft_subscriber_next_until(subscriber, WEFT_NEVER, &message) == 0 && message->len_bytes == 10000);
+	REQUIRE(weft_subscriber_next_any(&subscriber, 1, WEFT_NEVER, &index, &message) == 0 && index == 0);
 	REQUIRE(weft_publisher_close(&publisher) == 0);
 	weft_subscriber_close(&subscriber);
 	REQUIRE(weft_topics_drain(topics, WEFT_NEVER) == 0 && weft_topics_pending(topics) == 0);

@@ -84,6 +84,47 @@ static void subscribers_that_drop_hold_nobody_up(void)
 	}
 }
 
+static void a_limit_overruns_only_the_subscriber_that_stands_still(void)
+{
+	for (unsigned int run = 0; run < 4; run++) {
+		struct sink *stalled;
+
+		open_world(3, run);
+		stream->block_limit_ns = 1000000000;
+		stalled = run / 2 ? &sinks[run % 2] : add_sink(run % 2, 0, 0);
+		step(20);
+		stalled->pace = 0;
+		net.is_stopped[stalled->node] = run / 2;
+		CU_ASSERT(!publish_within(WEFT_TOPIC_HISTORY_MAX + 1, 900));
+		CU_ASSERT(publish_within(20000, 2000));
+		net.is_stopped[stalled->node] = false;
+		stalled->pace = 100;
+		step(500);
+		CU_ASSERT(stalled->missed > 0 && stalled->next == published + 1);
+		stalled->missed = 0;
+		stalled->pace = 10; /* it blocks again */
+		publish(10000);
+		close_world();
+		for (unsigned int i = 0; i < sink_count; i++)
+			CU_ASSERT_EQUAL(sinks[i].missed, 0);
+	}
+}
+
+static void a_publisher_can_keep_a_shorter_history(void)
+{
+	for (unsigned int kept = 0; kept <= 10; kept += 10) {
+		open_world(2, 0);
+		stream->history = kept ?: WEFT_TOPIC_HISTORY_NONE;
+		publish(1000);
+		step(100);
+		add_sink(1, 0, 100);
+		step(100);
+		publish(1);
+		close_world();
+		CU_ASSERT(sinks[2].received == kept + 1 && !sinks[2].missed && sinks[1].received == published);
+	}
+}
+
 static void history_serves_late_subscribers_on_any_host(void)
 {
 	open_world(3, 0);
@@ -268,6 +309,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(one_copy_goes_to_each_host_or_one_to_the_tree),
 		SUITE_CASE(back_pressure_reaches_across_hosts),
 		SUITE_CASE(subscribers_that_drop_hold_nobody_up),
+		SUITE_CASE(a_limit_overruns_only_the_subscriber_that_stands_still),
+		SUITE_CASE(a_publisher_can_keep_a_shorter_history),
 		SUITE_CASE(history_serves_late_subscribers_on_any_host),
 		SUITE_CASE(short_outages_are_repaired_from_the_history),
 		SUITE_CASE(any_mix_of_faults_is_repaired_or_reported),

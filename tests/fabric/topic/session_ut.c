@@ -252,6 +252,74 @@ static void a_blocking_session_does_not_wait_for_its_own_subscriber(void)
 	weft_topics_close(&topics);
 }
 
+static uint64_t soon(void)
+{
+	return weft_clock_now(weft_clock_real()) + 2000000;
+}
+
+static bool timed_out_at(int rc, uint64_t deadline_ns)
+{
+	return rc == -WEFT_ETIMEDOUT && weft_clock_now(weft_clock_real()) >= deadline_ns;
+}
+
+static void calls_wait_until_their_deadlines(void)
+{
+	const struct weft_topic_message *message;
+	struct weft_topics *sending, *receiving;
+	struct weft_subscriber *subscriber;
+	struct weft_publisher *publisher;
+	uint64_t deadline_ns;
+
+	OK(weft_topics_open(NULL, NULL, &session_opts, &sending));
+	OK(weft_topics_open(NULL, NULL, &session_opts, &receiving));
+	OK(weft_publisher_open(sending, "t", NULL, &publisher));
+	OK(weft_subscriber_open(receiving, "t", NULL, &subscriber));
+	OK(weft_publisher_wait_until(publisher, 1, soon() + PATIENCE_NS));
+	deadline_ns = soon();
+	CU_ASSERT(timed_out_at(weft_publisher_wait_until(publisher, 2, deadline_ns), deadline_ns));
+	deadline_ns = soon();
+	CU_ASSERT(timed_out_at(weft_subscriber_next_until(subscriber, deadline_ns, &message), deadline_ns));
+	for (unsigned int i = 0; i < WEFT_TOPIC_HISTORY_MAX; i++)
+		OK(weft_publish_until(publisher, "a", 1, 0));
+	deadline_ns = soon();
+	CU_ASSERT(timed_out_at(weft_publish_until(publisher, "b", 1, deadline_ns), deadline_ns));
+	deadline_ns = soon();
+	CU_ASSERT(timed_out_at(weft_publisher_flush_until(publisher, deadline_ns), deadline_ns));
+	for (unsigned int i = 0; i < WEFT_TOPIC_HISTORY_MAX; i++)
+		OK(weft_subscriber_next_until(subscriber, soon() + PATIENCE_NS, &message));
+	OK(weft_publisher_flush_until(publisher, soon() + PATIENCE_NS));
+	OK(weft_topics_close(&receiving));
+	OK(weft_topics_close(&sending));
+}
+
+static void several_subscribers_take_turns(void)
+{
+	static const char *const names[] = {"a", "quiet", "b"};
+	const struct weft_topic_message *message;
+	struct weft_subscriber *subscribers[4];
+	unsigned int index, previous = 1;
+
+	open_sides();
+	for (unsigned int i = 0; i < 3; i++)
+		OK(weft_subscriber_open(sides[0].topics, names[i], NULL, &subscribers[i]));
+	OK(weft_subscriber_open(sides[1].topics, "c", NULL, &subscribers[3]));
+	CU_ASSERT_EQUAL(weft_subscriber_next_any(subscribers, 4, 0, &index, &message), -WEFT_EINVAL);
+	CU_ASSERT_EQUAL(weft_subscriber_next_any(subscribers, 0, 0, &index, &message), -WEFT_EINVAL);
+	for (unsigned int i = 0; i < 3; i += 2) {
+		struct weft_publisher *publisher = open_publisher(names[i], 1);
+
+		for (unsigned int j = 0; j < 5; j++)
+			OK(weft_publish(publisher, "x", 1));
+	}
+	turn();
+	for (unsigned int i = 0; i < 10; i++, previous = index) {
+		OK(weft_subscriber_next_any(subscribers, 3, soon() + PATIENCE_NS, &index, &message));
+		CU_ASSERT(index != previous && strcmp(message->topic, names[index]) == 0);
+	}
+	CU_ASSERT_EQUAL(weft_subscriber_next_any(subscribers, 3, soon(), &index, &message), -WEFT_ETIMEDOUT);
+	close_sides();
+}
+
 /* The publishers name the bridge's member and the subscriber does not, so only the bridge connects them. */
 static void losing_the_bridge_with_messages_unacknowledged_is_an_error(void)
 {
@@ -376,6 +444,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_callback_can_close_its_subscriber_and_a_node_can_open_another_session),
 		SUITE_CASE(blocking_sessions_work_while_their_thread_is_elsewhere),
 		SUITE_CASE(a_blocking_session_does_not_wait_for_its_own_subscriber),
+		SUITE_CASE(calls_wait_until_their_deadlines),
+		SUITE_CASE(several_subscribers_take_turns),
 		SUITE_CASE(losing_the_bridge_with_messages_unacknowledged_is_an_error),
 		SUITE_CASE(sessions_lose_nothing_when_their_link_breaks),
 		SUITE_CASE(frames_from_another_user_than_the_sessions_are_dropped),
