@@ -44,6 +44,7 @@ _weft_verbs()
 	events) echo "emit tail query chain" ;;
 	service) echo "apply ls scale restart logs rm supervise" ;;
 	pki) echo "key init issue revoke" ;;
+	topics) echo "ls" ;;
 	work) echo "submit serve status requeue rm" ;;
 	overlay) echo "status switch graph" ;;
 	raft) echo "status transfer add remove snapshot inspect recover" ;;
@@ -125,6 +126,7 @@ _weft_options()
 	share) echo "--name= --security= --key-file= --tls-dir= --cores= --spin --help" ;;
 	up) echo "--members= --data-dir= --cluster= --json --help" ;;
 	pub) echo "--subscribers= --whole --block-limit= --history= --cluster= --member= --timeout= --json --help" ;;
+	topics-ls) echo "--local --cluster= --member= --timeout= --json --help" ;;
 	sub) echo "--count= --policy= --depth= --history= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	selftest) echo "--listen= --to= --output= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
@@ -261,7 +263,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub share run mpi-env perf up status top advise stats members overlay ping trace errors analyze cache work config registry service lock elect barrier state events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub topics share run mpi-env perf up status top advise stats members overlay ping trace errors analyze cache work config registry service lock elect barrier state events raft backup restore sim pki help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

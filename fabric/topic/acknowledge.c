@@ -41,7 +41,8 @@ static bool has_news(const struct topic_stream *stream, const struct topic_ack *
 	const struct topic_ack *last = &stream->last_ack;
 
 	return stream->unacked_frames || stream->is_seek_due || ack->acked != last->acked || ack->owed != last->owed ||
-	       ack->subscribers != last->subscribers || ack->depth != last->depth;
+	       ack->subscribers != last->subscribers || ack->depth != last->depth ||
+	       ack->blocker.pid != last->blocker.pid || strcmp(ack->blocker.host, last->blocker.host) != 0;
 }
 
 static bool is_urgent(const struct topic_stream *stream, const struct topic_ack *ack)
@@ -64,6 +65,8 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	weft__encode_uint(&out, ack->owed, 8);
 	weft__encode_uint(&out, stream->next, 8);
 	weft__encode_uint(&out, ack->depth, 2);
+	weft__encode_uint(&out, ack->blocker.pid, 4);
+	weft__encode_text(&out, ack->blocker.host);
 	return topic_send_for(stream, stream->upstream)(stream->upstream, out.buffer, out.len_bytes);
 }
 
@@ -75,6 +78,7 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 		.owed = weft__topic_stream_owed(stream),
 		.subscribers = weft__topic_stream_subscribers(stream),
 		.depth = depth_of(stream),
+		.blocker = weft__topic_blocker(stream),
 	};
 
 	if (stream->ack_ns == WEFT_NEVER) {

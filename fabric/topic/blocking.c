@@ -5,6 +5,10 @@
  */
 #include "topic/protocol.h"
 
+#include <stdio.h>
+#include <weft/problem.h>
+
+#define PROBLEM_NS UINT64_C(1000000000)
 #define HOP_NS UINT64_C(200000000)
 
 static uint64_t limit_for(const struct topic_reader *reader)
@@ -54,4 +58,70 @@ void weft__topic_limit_blocking(struct topic_core *core, struct topic_stream *st
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		if (TOPIC_READER(at)->is_blocking || TOPIC_READER(at)->is_overrun)
 			limit_reader(core, TOPIC_READER(at));
+}
+
+struct topic_blocker weft__topic_blocker(const struct topic_stream *stream)
+{
+	const struct topic_reader *slowest = NULL;
+	struct topic_blocker blocker = {0};
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		const struct topic_reader *reader = TOPIC_READER(at);
+
+		if (reader->peer && reader->is_blocking &&
+		    reader->acked < (slowest ? slowest->acked : stream->next + !!stream->end))
+			slowest = reader;
+	}
+	if (!slowest)
+		return blocker;
+	if (!slowest->peer->member && !slowest->peer->is_bridge)
+		blocker.pid = slowest->peer->pid;
+	else if (!slowest->peer->is_away)
+		blocker = slowest->blocker;
+	if (slowest->peer->member)
+		snprintf(blocker.host, sizeof blocker.host, "%s", slowest->peer->member);
+	return blocker;
+}
+
+void weft__topic_clear_problem(struct topic_stream *stream)
+{
+	if (stream->has_problem)
+		weft_problem_clear("topic", stream->topic);
+	stream->has_problem = false;
+}
+
+static void raise_problem(struct topic_stream *stream)
+{
+	struct topic_blocker blocker = weft__topic_blocker(stream);
+	char who[32] = "a subscriber or weftd";
+
+	if (blocker.pid)
+		snprintf(who, sizeof who, "process %u", blocker.pid);
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "topic", stream->topic, WEFT_NEVER, "is blocked by %s%s%s", who,
+			   *blocker.host ? " on " : "", blocker.host);
+	stream->has_problem = true;
+}
+
+/* Heartbeats poll a stream for as long as a peer lacks messages. */
+void weft__topic_report_blocking(struct topic_core *core, struct topic_stream *stream)
+{
+	uint64_t needed = UINT64_MAX, blocked_at = 0;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (TOPIC_READER(at)->is_blocking)
+			needed = topic_min(needed, TOPIC_READER(at)->acked ?: TOPIC_READER(at)->start);
+	if (stream->metrics) {
+		stream->metrics->subscribers = weft__topic_stream_subscribers(stream);
+		stream->metrics->lag = stream->next - topic_min(needed, stream->next);
+	}
+	if (stream->end ? needed <= stream->end
+			: topic_queue_is_full(&stream->queue) && needed <= topic_queue_at(&stream->queue, 0)->sequence)
+		blocked_at = needed;
+	if (blocked_at != stream->blocked_at) {
+		stream->blocked_at = blocked_at;
+		stream->blocked_ns = core->now_ns;
+		weft__topic_clear_problem(stream);
+	} else if (blocked_at && core->now_ns >= stream->blocked_ns + PROBLEM_NS) {
+		raise_problem(stream);
+	}
 }

@@ -246,6 +246,7 @@ static int connection_open(struct topic_listener *listener, int fd, unsigned int
 			.peer = {.transport = &weft__topic_local_transport,
 				 .zone = listener->zone,
 				 .uid = uid,
+				 .pid = (uint32_t)pid,
 				 .is_undiscovered = is_ours},
 			.endpoint = endpoint,
 			.watch = {.fd = fd, .events = EPOLLIN, .ready = on_readable, .user = connection},

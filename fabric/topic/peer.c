@@ -63,6 +63,7 @@ void weft__topic_peer_move(struct topic_core *core, struct topic_peer *from, str
 	*to = *from;
 	to->transport = fresh.transport;
 	to->uid = fresh.uid;
+	to->pid = fresh.pid;
 	to->is_undiscovered = fresh.is_undiscovered;
 	weft_list_remove(&from->link);
 	weft_list_push_back(&core->peers, &to->link);

@@ -128,6 +128,10 @@ void weft__topic_stream_rewind(struct topic_stream *stream, uint64_t sequence);
 /* ---- blocking.c ---- */
 
 void weft__topic_limit_blocking(struct topic_core *core, struct topic_stream *stream);
+struct topic_blocker weft__topic_blocker(const struct topic_stream *stream);
+/* Of a published stream: updates its gauges, and the problem that names who blocks it. */
+void weft__topic_report_blocking(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_clear_problem(struct topic_stream *stream);
 
 /* ---- memory.c ---- */
 

@@ -37,6 +37,7 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 	publisher->stream->has_priority = opts->high_priority;
 	publisher->metrics = weft__metrics_open(WEFT__GROUP_PUBLISHER, sizeof publisher->unused, labels,
 						&publisher->unused);
+	publisher->stream->metrics = publisher->metrics;
 	weft_list_init(&publisher->in_blocked);
 	weft_list_push_back(&topics->publishers, &publisher->link);
 	*out = publisher;
@@ -96,6 +97,7 @@ void weft__topic_publisher_free(struct weft_publisher *publisher)
 {
 	end(publisher);
 	publisher->stream->has_publisher = false;
+	publisher->stream->metrics = NULL;
 	topic_touch(&publisher->topics->endpoint.core, publisher->stream);
 	weft_list_remove(&publisher->link);
 	weft_list_remove(&publisher->in_blocked);

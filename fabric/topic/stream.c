@@ -67,6 +67,8 @@ uint64_t weft__topic_stream_owed(const struct topic_stream *stream)
 void weft__topic_reader_close(struct topic_reader *reader)
 {
 	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));
+	if (reader->lag)
+		*reader->subscription->lag -= reader->lag;
 	if (reader->peer)
 		reader->peer->unacked_bytes -= reader->unacked_bytes;
 	if (reader->partial)
@@ -137,6 +139,7 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 	weft__topic_stream_seek(stream, stream->next);
 	weft__topic_queue_free(&stream->queue);
 	topic_leave_idle(stream);
+	weft__topic_clear_problem(stream);
 	weft_list_remove(&stream->link);
 	weft_list_remove(&stream->in_node);
 	weft_list_remove(&stream->in_budget);
@@ -290,6 +293,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		if (TOPIC_READER(at)->subscription)
 			weft__topic_subscription_poll(core, TOPIC_READER(at));
 	if (stream->zone == TOPIC_ZONE_NONE) {
+		weft__topic_report_blocking(core, stream);
 		if (stream->has_publisher || !weft_list_empty(&stream->readers) || topic_is_awaited(core, stream))
 			return;
 		core->has_undelivered |= stream->owed && !stream->is_reported;

@@ -62,6 +62,7 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 	}
 	subscriber->metrics = weft__metrics_open(WEFT__GROUP_SUBSCRIBER, sizeof subscriber->unused, labels,
 						 &subscriber->unused);
+	subscriber->subscription.lag = &subscriber->metrics->lag;
 	topics->subscriber_count++;
 	if (topics->own_node)
 		(void)weft__topic_wait(topics, ANNOUNCE_NS, is_announced, &topics->endpoint.core);

@@ -86,6 +86,12 @@ void weft__topic_subscription_poll(struct topic_core *core, struct topic_reader 
 {
 	const struct topic_stream *stream = reader->stream;
 
+	if (reader->subscription->lag) {
+		uint64_t lag = stream->next - topic_min(reader->cursor, stream->next);
+
+		*reader->subscription->lag += lag - reader->lag;
+		reader->lag = lag;
+	}
 	if (has_news(reader)) {
 		topic_enlist(&reader->subscription->ready, &reader->in_ready);
 		topic_enlist(&core->ready, &reader->subscription->in_ready);

@@ -399,7 +399,12 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	unsigned int depth = is_long ? (unsigned int)weft__decode_uint(in, 2) : 0;
 	struct topic_stream *stream = weft__topic_stream_find(core, id);
 	struct topic_reader *reader = stream ? weft__topic_reader_find(stream, peer) : NULL;
+	struct topic_blocker blocker = {0};
 
+	if (in->left_bytes) {
+		blocker.pid = (uint32_t)weft__decode_uint(in, 4);
+		weft__decode_text(in, blocker.host, sizeof blocker.host);
+	}
 	if (in->failed || seek > TOPIC_SEQUENCE_MAX)
 		return false;
 	/* Offers that were queued behind the last data make a peer that has finished ask for the stream again. */
@@ -425,6 +430,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->owed_downstream = owed;
 	reader->received = received;
 	reader->depth = depth;
+	reader->blocker = blocker;
 	if (seek)
 		reader->flight = reader->flight_bytes = 0;
 	reader->unacked_frames = 0;

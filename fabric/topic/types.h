@@ -16,6 +16,7 @@
 #include <weft/overlay.h>
 #include <weft/random.h>
 #include <weft_internal/hash_table.h>
+#include <weft_internal/metrics_table.h>
 
 #define TOPIC_FRAME_MAX_BYTES WEFT_OVERLAY_MESSAGE_MAX
 #define TOPIC_HEADER_BYTES 16u
@@ -115,7 +116,7 @@ struct topic_peer {
 	const struct topic_transport *transport;
 	enum topic_zone zone;
 	const char *member; /* the name of another host; NULL for a session */
-	uint32_t uid;       /* of a session */
+	uint32_t uid, pid;  /* of a session */
 	/* Read by weft__topic_peer_add: the users that a session meets, 4 bytes each. None: unknown */
 	struct weft__decoder allowed_uids;
 	bool is_bridge;       /* a weftd, whose end does not end the subscribers behind it */
@@ -152,6 +153,7 @@ struct topic_subscription {
 	struct weft_list ready; /* those that may have something */
 	struct topic_interest interest;
 	uint64_t opened_ns;
+	uint64_t *lag;      /* a gauge of the messages that wait; may be NULL */
 	unsigned int depth; /* 0: it blocks */
 	unsigned int history;
 	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
@@ -163,6 +165,12 @@ struct topic_subscription {
 	uint64_t topic_of; /* the stream whose name is in topic */
 	char pattern[WEFT_TOPIC_NAME_MAX + 1], topic[WEFT_TOPIC_NAME_MAX + 1];
 	_Alignas(16) uint8_t small[TOPIC_SMALL_MAX_BYTES];
+};
+
+/* The process of the slowest blocking subscriber. */
+struct topic_blocker {
+	uint32_t pid;                 /* 0: unknown */
+	char host[WEFT_NAME_MAX + 1]; /* "": this one */
 };
 
 struct topic_reader {
@@ -179,6 +187,7 @@ struct topic_reader {
 
 	struct topic_subscription *subscription; /* or NULL, for a peer */
 	struct weft_list in_subscription, in_ready;
+	uint64_t lag; /* its share of the subscription's */
 	bool is_loss_reported;
 
 	struct topic_peer *peer;
@@ -197,7 +206,8 @@ struct topic_reader {
 	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
 	uint32_t awaited;  /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
 	uint64_t owed;     /* its blocking subscribers were given up at this message; 0: not so, or repaired */
-	uint64_t owed_downstream; /* the peer's weft__topic_stream_owed */
+	struct topic_blocker blocker; /* behind a bridge or a host */
+	uint64_t owed_downstream;     /* the peer's weft__topic_stream_owed */
 };
 
 struct topic_position {
@@ -208,6 +218,7 @@ struct topic_position {
 struct topic_ack {
 	uint64_t acked, owed;
 	uint32_t subscribers, depth;
+	struct topic_blocker blocker;
 };
 
 struct topic_trace {
@@ -225,6 +236,9 @@ struct topic_stream {
 	uint64_t end;   /* after the last message; 0 while the publisher is open */
 	uint64_t hold;  /* messages from here on may not be dropped; a lower bound */
 	uint64_t opened_ns, ended_ns;
+	struct weft__publisher_metrics *metrics; /* may be NULL */
+	uint64_t blocked_at, blocked_ns;         /* the message that it waits at, and since when; 0: it does not */
+	bool has_problem;
 	uint64_t block_limit_ns; /* 0: none */
 	uint32_t history;        /* as in weft_publisher_opts */
 	uint64_t hand_over_end;  /* a stopping bridge passes on what lies below */

@@ -250,3 +250,29 @@ def test_weftd_carries_messages_between_users_that_do_not_allow_each_other(clust
     host.run(*weft(1001, "0,1003"), "pub", "--wait", 4, "t", input=numbers(10000))
     for subscriber in subscribers:
         assert subscriber.wait() == 0 and list(account(subscriber).values()) == [(10000, 0)]
+
+
+@pytest.mark.full
+def test_ls_and_top_name_the_process_that_blocks_a_topic(cluster):
+    first, second = cluster.up(2, voters=1)
+    stopped, running = subscribe(second, "feed.*"), subscribe(second, "feed.a")
+    subscribe(first, "other")
+    publisher = publish(first, "feed.a", "--wait", 2)
+    publisher.send(1, 1)
+    stopped.expect("feed.a 1")
+    stopped.popen.send_signal(signal.SIGSTOP)
+    publisher.send(2, 5000)
+    blocked = f"is blocked by process {stopped.pid} on h2"
+    eventually(lambda: blocked in second.run("weft", "topics", "ls").stdout)
+    rows = ask(second, "topics", "ls", "feed.")["topics"]
+    assert [(row["topic"], row["role"], row["host"], int(row["node"].split("-")[1])) for row in rows] == [
+        ("feed.*", "subscriber", "h2", stopped.pid), ("feed.a", "publisher", "h1", publisher.pid),
+        ("feed.a", "subscriber", "h2", running.pid)]
+    assert rows[1]["subscribers"] == 2 and rows[1]["lag"] == 4096 and rows[1]["messages_per_s"] == 0
+    eventually(lambda: blocked in second.run("weft", "top", "--json", check=False).stdout)
+    stopped.popen.send_signal(signal.SIGCONT)
+    first.start("sh", "-c", "while sleep 0.05; do echo x; done | weft pub other")
+    eventually(lambda: [row["messages_per_s"] > 0 for row in ask(first, "topics", "ls", "--local", "o")["topics"]]
+               == [True, True])
+    eventually(lambda: [(row.get("lag"), "problem" in row) for row in ask(first, "topics", "ls", "feed")["topics"]]
+               == [(0, False)] * 3)

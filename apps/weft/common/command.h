@@ -26,6 +26,7 @@ int command_send(int argc, char **argv);
 int command_recv(int argc, char **argv);
 int command_pub(int argc, char **argv);
 int command_sub(int argc, char **argv);
+int command_topics(int argc, char **argv);
 int command_registry(int argc, char **argv);
 int command_lock(int argc, char **argv);
 int command_elect(int argc, char **argv);

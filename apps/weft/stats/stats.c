@@ -2,7 +2,7 @@
 /*
  * `weft stats`: the metrics of this host, or of the cluster.
  */
-#include "overlay/query.h"
+#include "stats/ask.h"
 #include "stats/print.h"
 
 #include <stdlib.h>
@@ -67,60 +67,6 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	}
 }
 
-/* The query goes through the overlay, so it knows nothing of members outside it, such as those of version 0.1.0. */
-static int add_unasked(const struct stats *stats, json_t *missing)
-{
-	json_t *table, *member;
-	size_t i;
-	int rc = overlay_query(&stats->cluster, json_pack("{ss}", "op", "members"), &table);
-
-	if (rc < 0)
-		return rc;
-	json_array_foreach(json_object_get(table, "members"), i, member) {
-		const char *state = text_field(member, "state");
-
-		if (strcmp(state, "no-overlay") == 0 || strcmp(state, "unknown") == 0)
-			json_array_append(missing, json_object_get(member, "name"));
-	}
-	json_decref(table);
-	return 0;
-}
-
-/* Adds "answered" and "missing" to result. */
-static int ask_cluster(const struct stats *stats, const struct weft_metrics_query *query, struct weft_metrics *metrics,
-		       json_t *result)
-{
-	json_t *reply, *answer;
-	int rc = overlay_query(&stats->cluster,
-			       json_pack("{ss ss s{ss* ss* ss*}}", "op", "query", "kind", "metrics", "request", "match",
-					 query->match, "by", query->by, "without", query->by ? NULL : PROCESS_LABELS),
-			       &reply);
-
-	if (rc < 0)
-		return rc;
-	answer = json_object_get(reply, "answer");
-	if (json_is_string(answer))
-		rc = weft_metrics_decode(metrics, json_string_value(answer), json_string_length(answer));
-	else
-		rc = weft_set_error(WEFT_EIO, "weftd could not collect or merge the metrics: select fewer");
-	if (rc == 0)
-		rc = add_unasked(stats, json_object_get(reply, "missing"));
-	json_object_set_new(result, "answered", json_integer(integer_field(reply, "answered")));
-	json_object_set_new(result, "missing", sorted_by_name(json_object_get(reply, "missing")));
-	json_decref(reply);
-	return rc;
-}
-
-static void warn_of_missing(const json_t *result)
-{
-	const json_t *missing = json_object_get(result, "missing");
-	char *names = json_array_size(missing) ? json_dumps(missing, JSON_ENSURE_ASCII) : NULL;
-
-	if (names)
-		fprintf(stderr, "weft stats: these hosts did not answer and are not counted: %s\n", names);
-	free(names);
-}
-
 /* A misspelt label merges everything, which looks like an answer. */
 static int warn_of_unknown_label(void *metrics, char *label)
 {
@@ -144,7 +90,7 @@ static int print(const struct stats *stats, struct weft_metrics *metrics, json_t
 		dump_json(json_incref(result), JSON_COMPACT | JSON_ENSURE_ASCII | JSON_REAL_PRECISION(15));
 		return 0;
 	}
-	warn_of_missing(result);
+	stats_warn_of_missing("weft stats", result);
 	if (stats->by && weft_metrics_count(metrics))
 		(void)weft_parse_list(stats->by, ',', warn_of_unknown_label, metrics);
 	if (!stats->prometheus) {
@@ -163,13 +109,14 @@ static int show(const struct stats *stats)
 {
 	const struct weft_metrics_query query = {.size = sizeof query,
 						 .match = *stats->match ? stats->match : NULL,
-						 .by = stats->by};
+						 .by = stats->by,
+						 .without = stats->all_hosts && !stats->by ? PROCESS_LABELS : NULL};
 	struct weft_metrics *metrics = NULL;
 	json_t *result = json_object();
 	int rc = weft_metrics_open(&metrics);
 
 	if (rc == 0)
-		rc = stats->all_hosts ? ask_cluster(stats, &query, metrics, result)
+		rc = stats->all_hosts ? stats_ask_cluster(&stats->cluster, &query, metrics, result)
 				      : weft_metrics_collect(metrics, WEFT_METRICS_HOST, &query);
 	if (rc == 0)
 		rc = print(stats, metrics, result);

@@ -94,14 +94,18 @@
 	X(PUBLISHER, bytes, "weft_topic_published_bytes_total", "", "Payload published.") \
 	X(PUBLISHER, backpressure, "weft_topic_backpressure_total", "", \
 	  "Times that a publisher had to wait for a subscriber or for memory.") \
-	X(PUBLISHER, queue, "weft_topic_queue_messages", "", "Length of the queue at the last publish, history included.")
+	X(PUBLISHER, queue, "weft_topic_queue_messages", "", "Length of the queue at the last publish, history included.") \
+	X(PUBLISHER, subscribers, "weft_topic_subscribers", "", "Subscribers of a publisher, on all hosts.") \
+	X(PUBLISHER, lag, "weft_topic_publisher_lag_messages", "", \
+	  "Messages that the slowest blocking subscriber has not taken.")
 
 /* Counted in place. The topic is the subscriber's pattern. */
 #define WEFT__SUBSCRIBER_METRICS(X) \
 	X(SUBSCRIBER, messages, "weft_topic_received_messages_total", "", "Messages delivered to subscribers.") \
 	X(SUBSCRIBER, bytes, "weft_topic_received_bytes_total", "", "Payload delivered to subscribers.") \
 	X(SUBSCRIBER, missed, "weft_topic_missed_messages_total", "", \
-	  "Messages that subscribers missed; a gap of unknown size counts as 1.")
+	  "Messages that subscribers missed; a gap of unknown size counts as 1.") \
+	X(SUBSCRIBER, lag, "weft_topic_subscriber_lag_messages", "", "Messages that have arrived and wait to be taken.")
 
 /* Sampled. */
 #define WEFT__OVERLAY_METRICS(X) \
