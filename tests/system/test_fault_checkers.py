@@ -2,7 +2,7 @@
 """The checkers of the fault-injection suite accept good histories, and find what is wrong with bad ones."""
 import pytest
 
-from faults.checkers import Op, Tenure, counted, exclusive, linearizable, nothing_lost
+from faults.checkers import Delivery, Op, Tenure, counted, delivered_or_reported, exclusive, linearizable, nothing_lost
 
 WRITES = [Op("write", 1, 0, 1, revision=10), Op("write", 2, 2, 5, revision=20)]
 
@@ -43,3 +43,24 @@ def test_nothing_lost_and_counted():
     results = {1}, {1, 2}, {2}, {1, 3}, {1, 4}
     assert [any(nothing_lost(history, found)) for found in results] == [False, False, True, True, True]
     assert [any(counted(history, total)) for total in range(4)] == [True, False, False, True]
+
+
+ONE, TWO, THREE = (Delivery(number, str(number)) for number in (1, 2, 3))
+
+
+@pytest.mark.parametrize("deliveries, is_owed_all, violation", [
+    ([ONE, Delivery(2), TWO, THREE], True, None),
+    ([Delivery(1, missed=2), THREE], False, None),
+    ([ONE, Delivery(2)], False, None),
+    ([ONE, Delivery(2)], True, "only 1 of 3"),
+    ([Delivery(1, missed=2), THREE], True, "only 1 of 3"),
+    ([], False, "0 of 3"),
+    ([ONE, Delivery(2), TWO], False, "2 of 3"),
+    ([ONE, Delivery(2, missed=3)], False, "4 of 3"),
+    ([ONE, THREE], False, "instead of message 2"),
+    ([ONE, TWO, TWO, THREE], False, "instead of message 3"),
+    ([ONE, Delivery(2, "3"), THREE], False, "wrong data"),
+])
+def test_delivered_or_reported(deliveries, is_owed_all, violation):
+    found = "".join(delivered_or_reported(deliveries, 3, is_owed_all))
+    assert violation in found if violation else not found

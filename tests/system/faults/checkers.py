@@ -24,6 +24,13 @@ class Tenure(NamedTuple):
     token: int = 0  # 0: it has none
 
 
+class Delivery(NamedTuple):
+    """A line of `weft sub --json`. Each message holds its own sequence number."""
+    sequence: int
+    data: str | None = None  # None: a report
+    missed: int | None = None  # in a report, None: contact is lost
+
+
 def linearizable(history: list[Op]) -> Iterator[str]:
     """One register with read, write and cas. Revisions name the order to check, so no search is needed."""
     writes = {op.value: op for op in history if op.kind != "read" and op.outcome != "failed"}
@@ -72,3 +79,20 @@ def counted(history: list[Op], total: int) -> Iterator[str]:
     least, most = sum(op.outcome == "ok" for op in history), sum(op.outcome != "failed" for op in history)
     if not least <= total <= most:
         yield f"the counter is {total}, not between {least} and {most}"
+
+
+def delivered_or_reported(deliveries: Iterable[Delivery], count: int, is_owed_all: bool) -> Iterator[str]:
+    """One subscriber's view of a publisher of count messages. A blocking one is owed all if the publisher succeeded."""
+    expected, received, is_cut_off = 1, 0, False
+    for delivery in deliveries:
+        if delivery.sequence != expected:
+            yield f"{delivery} came instead of message {expected}"
+        if delivery.data not in (None, str(delivery.sequence)):
+            yield f"{delivery} has the wrong data"
+        is_cut_off = delivery.data is None and delivery.missed is None
+        received += delivery.data is not None
+        expected = delivery.sequence + (delivery.missed or 0) + (delivery.data is not None)
+    if expected > count + 1 or (expected <= count and not is_cut_off):
+        yield f"{expected - 1} of {count} messages are delivered or reported"
+    elif is_owed_all and received != count:
+        yield f"the publisher succeeded, but only {received} of {count} messages are delivered"

@@ -8,7 +8,7 @@ from typing import Callable, Iterable, Iterator
 
 from cluster import Cluster, succeed
 from faults import checkers
-from faults.checkers import Op, Tenure
+from faults.checkers import Delivery, Op, Tenure
 from harness import PATIENCE, Host
 
 
@@ -155,6 +155,47 @@ class Singleton(Lock):
         succeed(self.hosts[0], "service", "apply", service)
 
 
-WORKLOADS = [Config, Queue, State, Lock, Election]
+class Topics(Workload):
+    """Each host runs one publisher after another, each on a new topic, once all subscribers have confirmed."""
+    name = "topics"
+    COUNT = 60
+
+    def start(self) -> None:
+        places = [(host, "block") for host in self.hosts] + [(self.hosts[-1], "drop-oldest")]
+        self.subscribers = {(host.name, policy): host.start("weft", "sub", "--json", "--policy", policy, "faults.>")
+                            for host, policy in places}
+        self.stop = self.log.with_suffix(".stop")
+        script = f"""exec 9<> <(:); for ((n = 0; ; n++)); do
+            [ ! -e {self.stop} ] || exit 0
+            for ((i = 1; i <= {self.COUNT}; i++)); do echo $i; read -t 0.05 -u 9; done |
+                weft pub --wait {len(places)} faults.$0.$n
+            echo faults.$0.$n $? >>{self.log}
+        done"""
+        self.publishers = [host.start("bash", "-c", script, host.name) for host in self.hosts]
+
+    def progress(self) -> list[int]:
+        lines = self.log.read_text().splitlines()
+        return [sum(line.startswith(f"faults.{host.name}.") and line.endswith(" 0") for line in lines)
+                for host in self.hosts]
+
+    def check(self) -> Iterable[str]:
+        self.stop.touch()
+        assert all(publisher.wait() == 0 for publisher in self.publishers)
+        return settled(self.compare)
+
+    def compare(self) -> Iterator[str]:
+        statuses = dict(map(str.split, self.log.read_text().splitlines()))
+        yield from (f"{topic}: exit status {status}" for topic, status in statuses.items() if status not in ("0", "1"))
+        for (host, policy), subscriber in self.subscribers.items():
+            seen: dict[str, list[Delivery]] = {topic: [] for topic in statuses}
+            for line in map(json.loads, subscriber.stdout.split("\n")[:-1]):
+                seen[line["topic"]].append(Delivery(line["sequence"], line.get("data"), line.get("missed")))
+            for topic, deliveries in seen.items():
+                is_owed_all = policy == "block" and statuses[topic] == "0"
+                for text in checkers.delivered_or_reported(deliveries, self.COUNT, is_owed_all):
+                    yield f"{topic} at {host} ({policy}): {text}"
+
+
+WORKLOADS = [Config, Queue, State, Lock, Election, Topics]
 if os.stat("/").st_uid == 0:  # not in a user namespace, which has no second user to run services
     WORKLOADS.append(Singleton)
