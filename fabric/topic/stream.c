@@ -281,6 +281,10 @@ static void take_turn(struct topic_core *core, struct topic_stream *stream)
 
 static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 {
+	/* The end may be known long before the last message arrives, and readers get their time from then on. */
+	if (!stream->has_all && stream->next == stream->end)
+		stream->ended_ns = core->now_ns;
+	stream->has_all = stream->next == stream->end;
 	stream->burst = 0;
 	stream->was_refused = stream->has_filled = false;
 	if (stream->block_limit_ns)

@@ -250,6 +250,7 @@ struct topic_stream {
 	struct weft_hash_node by_id;
 	enum topic_zone zone;
 	bool has_publisher, has_priority, had_reader;
+	bool has_all; /* next was at the end in the last poll */
 	bool was_refused,
 		has_filled;     /* in this poll: a link took nothing from it; a link took its data until it was full */
 	bool is_reported;       /* closing the publisher has failed, so closing the session need not */

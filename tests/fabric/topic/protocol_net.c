@@ -59,6 +59,7 @@ static int send_frame(struct topic_peer *peer, const void *bytes, size_t len_byt
 static int send_control(struct topic_peer *peer, const void *bytes, size_t len_bytes)
 {
 	net.control_bytes += len_bytes;
+	LINK_OF(peer)->has_tail |= ((const uint8_t *)bytes)[TOPIC_HEADER_BYTES - 1] == TOPIC_OFFER;
 	enqueue(LINK_OF(peer), bytes, len_bytes);
 	return 0;
 }

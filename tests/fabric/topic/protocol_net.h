@@ -22,6 +22,7 @@ struct net_link {
 	unsigned int starts; /* of `to`, when the link last came up */
 	struct weft_list frames;
 	bool is_up;
+	bool has_tail; /* its sender has given a reader up, and left the end on the control path */
 };
 
 struct net {

@@ -109,8 +109,12 @@ static void a_brief_publisher_reaches_a_dropping_subscriber_across_a_busy_link(v
 	weft__topic_stream_end(net.cores[NET_PUBLISHER], brief->stream, brief->stream->next);
 	brief->stream->has_publisher = false;
 	brief->stream = NULL;
-	for (unsigned int i = 0; i < 15000 && !brief->received; i++, step(1))
+	for (unsigned int i = 0; i < 15000 && !brief->received; i++, step(1)) {
+		net.is_stopped[NET_APP(1)] = i % 100 > 10; /* it is not given up for answering a little late */
 		take_all(brief);
+		CU_ASSERT_FATAL(!net.links[NET_BRIDGE(1)][NET_APP(1)].has_tail);
+	}
+	net.is_stopped[NET_APP(1)] = false;
 	take_all(bulk);
 	CU_ASSERT(brief->received == 1 && bulk->received < bulk->sent);
 	close_feeds();
