@@ -17,6 +17,7 @@ from builds import CACHE, build, install, lib_dir, run
 from cluster import all_alive, await_states, status, succeed
 from harness import BUILD, SOURCE, compile_c, eventually
 from perf_helpers import PATIENT
+from topic_helpers import account, numbers
 from traffic import Traffic
 
 pytestmark = pytest.mark.full
@@ -213,6 +214,33 @@ def test_a_rolling_upgrade_under_topic_cache_and_lock_traffic(security, programs
             succeed(leader, "raft", "transfer", leader.name)
             traffic.await_progress()
     traffic.stop_and_check()
+
+
+@ONLY_LATER
+@pytest.mark.parametrize("daemons, programs", [(("new", "old"), ("new", "old")), (("old", "new"), ("new", "old")),
+                                               (("new", "new"), ("old", "old"))])
+def test_topics_flow_between_versions_and_across_a_restart(daemons, programs, versions, cluster):
+    first, second = hosts = cluster.create(2, "--grace", "10m", voters=1)
+    for host, version in zip(hosts, daemons):
+        cluster.start(host, weftd=versions[version].weftd)
+    cluster.await_ready()
+    subscribers = [host.start(*versions[version].weft, "sub", "--json", "--count", 10001, "t")
+                   for host in hosts for version in programs]
+    publisher = first.start(*versions[programs[0]].weft, "pub", "--wait", 4, "t", stdin=subprocess.PIPE)
+    publisher.popen.stdin.write(b"1\n")
+    publisher.popen.stdin.flush()
+    for subscriber in subscribers:
+        subscriber.expect('"1"')
+    if daemons[0] == "new":  # a released weftd keeps no subscriptions for another
+        cluster.kill(second)
+    publisher.popen.stdin.write(numbers(10001, 2).encode())
+    publisher.popen.stdin.close()
+    if daemons[0] == "new":
+        subscribers[0].expect('"4096"')
+        cluster.start(second)
+    assert publisher.wait() == 0
+    for subscriber in subscribers:
+        assert subscriber.wait() == 0 and list(account(subscriber).values()) == [(10001, 0)]
 
 
 @ONLY_LATER
