@@ -5,7 +5,10 @@ pkg_check_modules(CONTROL REQUIRED IMPORTED_TARGET GLOBAL libprotobuf-c liburing
 file(GLOB headers RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}/include/weft" CONFIGURE_DEPENDS include/weft/*.h)
 weft_layer(weft_core_services USES weft_fabric weft_drivers weft_numa weft_base HEADERS ${headers})
 target_link_libraries(weft_core_services PRIVATE weft_messages PkgConfig::CONTROL m)
-foreach(part wire raft storage value view state config registry guard services cluster mirror client runner discovery telemetry
-             launcher coordination adaptive daemon)
-  add_subdirectory(${part})
+target_include_directories(weft_core_services PRIVATE store)
+foreach(part wire raft storage value view state config registry guard services cluster mirror client runner)
+  add_subdirectory(store/${part})
+endforeach()
+foreach(part discovery telemetry launcher coordination adaptive daemon)
+  add_subdirectory(services/${part})
 endforeach()

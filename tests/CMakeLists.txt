@@ -21,7 +21,8 @@ set(WEFT_TEST_LAYERS_drivers weft_base weft_numa weft_drivers)
 set(WEFT_TEST_LAYERS_fabric weft_base weft_numa weft_drivers weft_fabric)
 # An archive, so that a test links only the parts that it uses.
 add_library(weft_test_services STATIC $<TARGET_OBJECTS:weft_core_services>)
-target_include_directories(weft_test_services INTERFACE "${PROJECT_SOURCE_DIR}/core_services"
+target_include_directories(weft_test_services INTERFACE "${PROJECT_SOURCE_DIR}/core_services/store"
+                           "${PROJECT_SOURCE_DIR}/core_services/services"
                            "${PROJECT_SOURCE_DIR}/core_services/include")
 target_link_libraries(weft_test_services INTERFACE weft_messages m)
 set(WEFT_TEST_LAYERS_core_services ${WEFT_TEST_LAYERS_fabric} weft_test_services)

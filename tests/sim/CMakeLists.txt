@@ -21,7 +21,7 @@ file(STRINGS "${table}" files REGEX "^in ")
 list(TRANSFORM files REPLACE "^in +" "")
 list(REMOVE_DUPLICATES files)
 foreach(file ${files})
-  set(source "${PROJECT_SOURCE_DIR}/core_services/${file}")
+  set(source "${PROJECT_SOURCE_DIR}/core_services/store/${file}")
   string(REPLACE "/" "_" copy "mistaken_${file}")
   add_custom_command(OUTPUT ${copy} COMMAND "${seeder}" "${table}" ${copy} "${source}"
                      DEPENDS "${seeder}" "${table}" "${source}")

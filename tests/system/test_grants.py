@@ -15,15 +15,15 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a se
 EVERYTHING = ["config:*", "registry:*", "topic:>", "cache:*", "event:*", "state:*"]
 # For each part of the table: the file that declares its request types, the text around them, and what one looks like.
 TYPES = {
-    "FRAME": ("core_services/wire/frame.h", r"enum frame_kind \{(.*?)FRAME_ANSWER =", r"FRAME_\w+"),
-    "COMMAND": ("core_services/wire/command.proto", r"oneof what \{(.*?)\}", r"(\w+) ="),
-    "ADMIN": ("core_services/wire/admin.proto", r"enum What \{(.*?)\}", r"(\w+) ="),
+    "FRAME": ("core_services/store/wire/frame.h", r"enum frame_kind \{(.*?)FRAME_ANSWER =", r"FRAME_\w+"),
+    "COMMAND": ("core_services/store/wire/command.proto", r"oneof what \{(.*?)\}", r"(\w+) ="),
+    "ADMIN": ("core_services/store/wire/admin.proto", r"enum What \{(.*?)\}", r"(\w+) ="),
     "CACHE": ("fabric/cache/common/protocol.h", r"CACHE_KEEP,(.*?)CACHE_TYPE_COUNT", r"CACHE_\w+"),
     "TOPIC": ("fabric/topic/access.c", r"enum topic_access \{(.*?)\}", r"TOPIC_\w+"),
-    "EVENT": ("core_services/events/protocol.h", r"enum events_kind \{(.*?)\}", r"EVENTS_(?!PAGE)\w+"),
-    "STATE": ("core_services/crdt/protocol.h", r"enum state_operation \{(.*?)\}", r"STATE_\w+"),
-    "TASK": ("core_services/coordination/work/queue.h", r"enum task_request \{(.*?)\}", r"TASK_\w+"),
-    "OVERLAY": ("core_services/daemon/members/api.c", r"operations\[\] = (.*?);", r'"\w+"'),
+    "EVENT": ("core_services/services/events/protocol.h", r"enum events_kind \{(.*?)\}", r"EVENTS_(?!PAGE)\w+"),
+    "STATE": ("core_services/services/crdt/protocol.h", r"enum state_operation \{(.*?)\}", r"STATE_\w+"),
+    "TASK": ("core_services/services/coordination/work/queue.h", r"enum task_request \{(.*?)\}", r"TASK_\w+"),
+    "OVERLAY": ("core_services/services/daemon/members/api.c", r"operations\[\] = (.*?);", r'"\w+"'),
 }
 
 
@@ -43,7 +43,7 @@ def test_every_request_type_has_a_row(part):
 
 
 def test_every_kind_of_query_has_a_row():
-    folders = "apps/weftd", "core_services/daemon", "core_services/include"
+    folders = "apps/weftd", "core_services/services/daemon", "core_services/include"
     source = "".join(file.read_text() for folder in folders for file in (SOURCE / folder).rglob("*.[ch]"))
     macros = dict(re.findall(r'#define (\w+) ("\w+")', source))
     kinds = re.findall(r"struct query_kind(?:\)| \w+ = )\{\s*(?:\.name = )?([^,]+)([^}]*)", source)

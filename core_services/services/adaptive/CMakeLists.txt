@@ -2,5 +2,5 @@
 # The policies as pure state machines, for weftd and weft. The library is not installed; its headers are in weft_internal/adaptive.
 file(GLOB sources CONFIGURE_DEPENDS *.c)
 add_library(weft_adaptive STATIC ${sources})
-target_include_directories(weft_adaptive PUBLIC ../include PRIVATE "$<TARGET_PROPERTY:weft_control,INTERFACE_INCLUDE_DIRECTORIES>")
+target_include_directories(weft_adaptive PUBLIC ../../include PRIVATE "$<TARGET_PROPERTY:weft_control,INTERFACE_INCLUDE_DIRECTORIES>")
 target_link_libraries(weft_adaptive PUBLIC m)

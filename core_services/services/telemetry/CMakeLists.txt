@@ -3,8 +3,8 @@
 # writes counters and passes trace context on.
 pkg_check_modules(TELEMETRY REQUIRED IMPORTED_TARGET GLOBAL jansson)
 file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c ../events/*.c)
-add_library(weft_telemetry_objects OBJECT ${sources} ../client/daemon_client.c)
-target_include_directories(weft_telemetry_objects PRIVATE .. ../include)
+add_library(weft_telemetry_objects OBJECT ${sources} ../../store/client/daemon_client.c)
+target_include_directories(weft_telemetry_objects PRIVATE .. ../../store ../../include)
 target_link_libraries(weft_telemetry_objects PRIVATE weft_control weft_fabric weft_drivers weft_numa weft_base PkgConfig::TELEMETRY
                       Threads::Threads m)
 

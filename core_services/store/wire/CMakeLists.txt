@@ -13,7 +13,7 @@ foreach(proto ${protos})
   list(APPEND sources "${generated}/wire/${name}.pb-c.c" "${generated}/wire/${name}.pb-c.h")
 endforeach()
 add_custom_command(OUTPUT ${sources} DEPENDS ${protos}
-                   COMMAND ${PROTOC_C} ${plugin} "-I${PROJECT_SOURCE_DIR}/core_services" "--c_out=${generated}" ${protos})
+                   COMMAND ${PROTOC_C} ${plugin} "-I${PROJECT_SOURCE_DIR}/core_services/store" "--c_out=${generated}" ${protos})
 add_library(weft_messages STATIC ${sources})
 target_include_directories(weft_messages SYSTEM PUBLIC "${generated}")
 target_link_libraries(weft_messages PUBLIC PkgConfig::CONTROL)

@@ -12,6 +12,6 @@ else()
   message(STATUS "weft: building without discovery through etcd, Consul and Kubernetes. "
                  "For it, install libcurl 7.66 or later: libcurl4-openssl-dev")
 endif()
-target_include_directories(weft_discovery_objects PRIVATE .. ../include)
+target_include_directories(weft_discovery_objects PRIVATE .. ../../store ../../include)
 set_property(TARGET PkgConfig::DISCOVERY APPEND PROPERTY INTERFACE_LINK_LIBRARIES resolv ${CMAKE_DL_LIBS})
 target_link_libraries(weft_discovery_objects PRIVATE weft_drivers weft_numa weft_base PkgConfig::DISCOVERY Threads::Threads)
