@@ -56,6 +56,8 @@ void weft__process_start(struct planner *planner, const struct model_slot *slot,
 void weft__process_stop(struct planner *planner, struct local_task *task, bool at_once);
 void weft__process_release(struct planner *planner, struct local_task *task);
 
+/* Sets `settings`, `account` and the grace time. An error names the line. */
+int weft__supervisor_read_settings(struct supervisor *supervisor, const struct weft_yaml *file);
 /* Plans a step soon. */
 void weft__supervisor_wake(struct supervisor *supervisor);
 /* After a change of `leased`, `renewed_ns` or the planner's token. */
