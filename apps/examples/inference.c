@@ -20,7 +20,7 @@
 
 #define TEXT_MAX 1000
 
-struct model {
+struct loaded_model {
 	struct weft_cache_directory *directory;
 	struct weft_cache_entry weights; /* read in place, from memory that the host's processes share */
 	char version[32];
@@ -30,11 +30,11 @@ static const char *name;
 static char host[65];
 static struct weft_cache *cache;
 static struct weft_publisher *results;
-static struct model *current;          /* owned by the main thread */
-static _Atomic(struct model *) loaded; /* passes from the loader to the main thread */
+static struct loaded_model *current;          /* owned by the main thread */
+static _Atomic(struct loaded_model *) loaded; /* passes from the loader to the main thread */
 static atomic_bool stopping;
 
-static void model_free(struct model *model)
+static void model_free(struct loaded_model *model)
 {
 	if (model)
 		weft_cache_directory_close(&model->directory);
@@ -42,9 +42,9 @@ static void model_free(struct model *model)
 }
 
 /* Fetches the parts that this host lacks, which can take long. */
-static int model_load(const struct weft_blob_id *id, struct model **out)
+static int model_load(const struct weft_blob_id *id, struct loaded_model **out)
 {
-	struct model *model = calloc(1, sizeof *model);
+	struct loaded_model *model = calloc(1, sizeof *model);
 	struct weft_cache_entry version;
 	int rc;
 
@@ -69,7 +69,7 @@ static int model_load(const struct weft_blob_id *id, struct model **out)
 }
 
 /* The sum of the words' weights. The hash is FNV-1a. */
-static long model_score(const struct model *model, const unsigned char *text, size_t len)
+static long model_score(const struct loaded_model *model, const unsigned char *text, size_t len)
 {
 	const int8_t *weights = model->weights.data;
 	long score = 0;
@@ -93,7 +93,7 @@ static void *follow_name(void *unused)
 
 	while (!atomic_load_explicit(&stopping, memory_order_relaxed)) {
 		struct weft_cache_name latest;
-		struct model *model = NULL;
+		struct loaded_model *model = NULL;
 		int rc = weft_cache_name_watch(cache, name, known, weft_deadline_ms(1000), &latest);
 
 		if (rc == 0 && latest.version != 0)
@@ -116,7 +116,7 @@ static void *follow_name(void *unused)
 static void answer(struct weft_rx *rx, void *unused)
 {
 	/* Pairs with the exchange in follow_name. Switching here gives each request one whole version. */
-	struct model *next = atomic_exchange_explicit(&loaded, NULL, memory_order_acquire);
+	struct loaded_model *next = atomic_exchange_explicit(&loaded, NULL, memory_order_acquire);
 	char result[TEXT_MAX + 128];
 	int len, rc;
 

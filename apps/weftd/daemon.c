@@ -276,7 +276,7 @@ static int authorize_host(const struct weft_access_request *request, void *acces
 	if (rules_have_certificates(daemon->access.rules))
 		return 0;
 	if (request->is_write && !request->member && !weft_member_leader_term(daemon->member))
-		return 0; /* the leader checks this host's changes */
+		return 0;                               /* the leader checks this host's changes */
 	access_keys_load_rules(daemon->member, access); /* they may have changed since the last poll */
 	return access_authorize_stored(request, access);
 }

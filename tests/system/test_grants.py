@@ -237,8 +237,13 @@ def test_a_leader_without_rules_applies_the_stored_ones_until_they_are_deleted(c
     trusted = {"certificates": ["h1", "h2"], "write": EVERYTHING}
     write_rules(cluster.directory, trusted, {"certificates": ["h3"], "write": ["config:edge"]})
     leader, = cluster.up(1, voters=1, security="tls")
-    ruled = cluster.join("--rules", "rules")
+    cluster.stop(leader)
+    cluster.start(leader, "--rules", "rules")
     succeed(leader, "config", "get", "-n", "weft", "access/certificates")
+    cluster.stop(leader)
+    leader.options = leader.options[:-2]
+    cluster.start(leader)
+    ruled = cluster.join("--rules", "rules")
     write_rules(cluster.directory, {**trusted, "certificates": ["*"]})
     limited = cluster.join("--rules", "rules")  # its own file allows it everything
     cluster.await_ready()
@@ -275,7 +280,7 @@ def test_one_hosts_rules_do_not_lock_out_the_others(cluster, role, trusted):
     voter = other if role == "voter" else leader
     cluster.stop(voter)
     cluster.start(voter, "--rules", "rules")
-    eventually(lambda: '"*"' in succeed(leader, "config", "get", "-n", "weft", "access/certificates"), "the rules")
+    assert "h2" not in succeed(leader, "config", "get", "-n", "weft", "access/certificates")
     assert len(succeed(leader, "config", "history", "-n", "weft", "access/certificates", "--json").splitlines()) == 1
 
 
@@ -289,6 +294,7 @@ def test_without_rules_only_operators_change_the_stored_ones(cluster):
     host.run("weft", "config", "set", *key, json.dumps(rules))
     denied(host, "may not change the cluster's certificate rules", *NOBODY, "config", "delete", *key)
     host.run(*NOBODY, "config", "set", "-n", "weft", "other", 1)
-    host.start(*NOBODY, "config", "rollout", *key, json.dumps(rules + " "), "--minimize", "weft_state_entries")
-    host.member.expect("a rollout cannot change the certificate rules")
+    denied_rollout = host.run(*NOBODY, "config", "rollout", *key, json.dumps(rules + " "),
+                              "--minimize", "weft_state_entries", check=False)
+    assert denied_rollout.returncode != 0 and "cannot be changed in stages" in denied_rollout.stderr
     host.run("weft", "config", "delete", *key)

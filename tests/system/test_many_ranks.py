@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A large host's ranks fit into Linux's default limits. These tests run alone, because they overload a small machine."""
+"""A large host's ranks fit into Linux's default limits. These tests overload a small machine, so run alone."""
 import pytest
 
 from mpi_helpers import counters, mpirun, scenes_fixture  # noqa: F401

@@ -269,7 +269,7 @@ def test_ls_and_top_name_the_process_that_blocks_a_topic(cluster):
         ("feed.*", "subscriber", "h2", stopped.pid), ("feed.a", "publisher", "h1", publisher.pid),
         ("feed.a", "subscriber", "h2", running.pid)]
     assert rows[1]["subscribers"] == 2 and rows[1]["lag"] == 4096 and rows[1]["messages_per_s"] == 0
-    eventually(lambda: blocked in second.run("weft", "top", "--json", check=False).stdout)
+    eventually(lambda: blocked in second.run("weft", "top", "--json", "-n", 1).stdout)
     stopped.popen.send_signal(signal.SIGCONT)
     first.start("sh", "-c", "while sleep 0.05; do echo x; done | weft pub other")
     eventually(lambda: [row["messages_per_s"] > 0 for row in ask(first, "topics", "ls", "--local", "o")["topics"]]

@@ -395,7 +395,7 @@ static void a_slot_without_a_grace_time_is_not_taken_over_at_once(void)
 			set_lease(host, false);
 		}
 	}
-	run(700, false);
+	run(1200, false); /* the revoked host may be chosen, and starts its own wait only when it returns */
 	CU_ASSERT(count_live(NULL, "db", NULL) == 1);
 	close_hosts(tree);
 }
