@@ -85,7 +85,7 @@ def test_a_name_or_pin_without_its_blob_is_a_problem(cluster):
     assert not shows(first, "healthy-model")
     put(second, b"content")
     eventually(lambda: not shows(first, "no host has"))
-    first.run("weft", "config", "set", "weft.cache.pins/model", "many")
+    first.run("weft", "config", "set", "-n", "weft.cache.pins", "model", "many")
     eventually(lambda: shows(first, "is not a valid pin"))
 
 
