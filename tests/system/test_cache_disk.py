@@ -111,6 +111,22 @@ def test_a_small_budget_or_an_unreadable_index_deletes_nothing(host, scratch):
 
 
 @pytest.mark.full
+def test_a_directory_outlasts_a_start_with_too_small_a_budget(host, scratch):
+    holder = serve(host)
+    (scratch / "tree").mkdir()
+    (scratch / "tree/large").write_bytes(os.urandom(6 * MIB))
+    tree = cache(host, "put", "tree", "--pin").stdout.strip()
+    assert holder.stop() == 0
+    holder = serve(host, "--budget", "4M")
+    assert not blobs(host)[tree]["pinned"]
+    assert holder.stop() == 0
+    serve(host)
+    cache(host, "get", tree, "-o", "copy")
+    host.run("diff", "-r", "tree", "copy")
+    assert blobs(host)[tree]["pinned"]
+
+
+@pytest.mark.full
 def test_a_full_disk_is_reported_and_the_save_repeated(host, scratch):
     (scratch / "disk").mkdir()
     host.run("mount", "-t", "tmpfs", "-o", "size=3m", "small", scratch / "disk")

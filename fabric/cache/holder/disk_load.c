@@ -196,8 +196,11 @@ static void report_failure(struct cache_disk *disk, const struct disk_entry *ent
 
 	weft_log(WEFT_LOG_WARN, "cache", "cannot restore %s/%s: %s", disk->path, disk_blob_name(&entry->id, name),
 		 weft_last_error());
-	if (status == -WEFT_EPROTO || status == -WEFT_ENOENT) {
+	if (status == -WEFT_ENOENT && disk->is_frozen)
+		return; /* an intact directory whose parts may load after a restart */
+	if (status == -WEFT_EPROTO)
 		(void)unlinkat(disk->fd, name, 0); /* or a save would take it for a good copy */
+	if (status == -WEFT_EPROTO || status == -WEFT_ENOENT) {
 		weft_problem_raise(WEFT_PROBLEM_WARNING, DISK_PROBLEM, "files", WEFT_PROBLEM_RECENT_NS,
 				   "were damaged or missing: the log names the blobs");
 	} else {
