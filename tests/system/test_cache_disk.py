@@ -25,8 +25,8 @@ def get(host, key, *options):
     return cache(host, "get", key, *options, text=False).stdout
 
 
-def serve(host, *options):
-    holder = host.start("weft", "cache", "serve", "--dir", host.directory / "disk", *options)
+def serve(host, *options, env=None):
+    holder = host.start("weft", "cache", "serve", "--dir", host.directory / "disk", *options, env=env)
     holder.expect("ready")
     return holder
 
@@ -124,6 +124,24 @@ def test_a_directory_outlasts_a_start_with_too_small_a_budget(host, scratch):
     cache(host, "get", tree, "-o", "copy")
     host.run("diff", "-r", "tree", "copy")
     assert blobs(host)[tree]["pinned"]
+
+
+@pytest.mark.full
+def test_a_stop_during_the_load_keeps_old_and_new_pins(host, program):
+    holder = serve(host)
+    contents = {put(host, data, "--pin"): data for data in (b"loaded", os.urandom(2 * MIB), b"not loaded")}
+    assert holder.stop() == 0
+    holder = serve(host, env={"LD_PRELOAD": str(program("stall_reads", "-shared", "-fPIC", "-U_FORTIFY_SOURCE")),
+                              "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"})
+    contents[put(host, b"new", "--pin")] = b"new"
+    eventually(lambda: ask(host, "cache", "stat").get("blobs") == 2)
+    assert holder.stop() == 0
+
+    holder = serve(host)
+    assert {key: blob["pinned"] for key, blob in blobs(host).items()} == dict.fromkeys(contents, True)
+    assert all(get(host, key) == data for key, data in contents.items())
+    cache(host, "rm", *contents)
+    assert holder.stop() == 0 and os.listdir(host.directory / "disk") == ["weft-cache.index"]
 
 
 @pytest.mark.full

@@ -58,7 +58,7 @@ void weft__disk_stop(struct weft_cache_holder *holder)
 	weft_timer_cancel(holder->worker, &disk->save_timer);
 	weft__background_fini(&disk->thread);
 	weft__disk_load_stop(disk);
-	if (disk->is_dirty && !disk->load && !disk->is_frozen)
+	if (disk->is_dirty && !disk->is_frozen)
 		weft__disk_save_now(disk);
 }
 

@@ -36,6 +36,8 @@ static inline char *disk_blob_name(const struct weft_blob_id *id, char name[DISK
 
 /* Reads the index, and starts to load its blobs. */
 int weft__disk_load_start(struct cache_disk *disk);
+/* The entries of the index while it is being loaded, and none after that. Borrowed. */
+size_t weft__disk_load_entries(const struct cache_disk *disk, const struct disk_entry **entries);
 /* After the disk's thread has ended, and before the holder's do, because freeing a file needs them. */
 void weft__disk_load_stop(struct cache_disk *disk);
 /* After all background threads have ended. */

@@ -295,6 +295,12 @@ int weft__disk_load_start(struct cache_disk *disk)
 	return 0;
 }
 
+size_t weft__disk_load_entries(const struct cache_disk *disk, const struct disk_entry **entries)
+{
+	*entries = disk->load ? disk->load->entries : NULL;
+	return disk->load ? disk->load->count : 0;
+}
+
 void weft__disk_load_stop(struct cache_disk *disk)
 {
 	if (disk->load && !disk->load->has_file_job)

@@ -23,7 +23,7 @@ struct disk_save {
 	struct cache_job job;
 	struct cache_disk *disk;
 	struct disk_entry *entries; /* the first saved_count are on disk */
-	struct cache_ref **refs;    /* one for each entry of the snapshot */
+	struct cache_ref **refs;    /* one for each entry; NULL for those of an unfinished load */
 	size_t count, next, saved_count;
 	uint64_t saved_bytes;
 	int fd; /* of the blob that is being written, or -1 */
@@ -147,7 +147,8 @@ static int save_step(struct cache_job *job)
 static void free_save(struct disk_save *save)
 {
 	for (size_t i = 0; i < save->count; i++)
-		weft__holder_release(save->refs[i]);
+		if (save->refs[i])
+			weft__holder_release(save->refs[i]);
 	if (save->fd >= 0)
 		close(save->fd);
 	save->disk->save = NULL;
@@ -206,7 +207,9 @@ static int add_owners(struct disk_save *save, struct cache_blob *blob)
 static int take_snapshot(struct cache_disk *disk)
 {
 	const struct s3fifo_queue *queues[] = {&disk->holder->fifo.main, &disk->holder->fifo.small};
-	size_t room = weft__holder_owners(disk->holder, NULL, NULL) + 1;
+	const struct disk_entry *loading;
+	size_t loading_count = weft__disk_load_entries(disk, &loading);
+	size_t room = loading_count + weft__holder_owners(disk->holder, NULL, NULL) + 1;
 	struct disk_save *save = disk->save = malloc(sizeof *save);
 	int rc = 0;
 
@@ -219,6 +222,10 @@ static int take_snapshot(struct cache_disk *disk)
 				   .fd = -1};
 	if (!save->entries || !save->refs)
 		return weft__holder_no_memory();
+	/* A stop during the load keeps the whole index, since its pins are not restored yet. */
+	for (size_t i = 0; i < loading_count; i++)
+		save->entries[i] = loading[i];
+	save->count = save->next = save->saved_count = loading_count;
 	for (size_t queue = 0; queue < 2; queue++)
 		WEFT_LIST_FOR_EACH(at, &queues[queue]->entries) {
 			struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, entry.link);
