@@ -376,6 +376,24 @@ def test_a_stopping_member_hands_over_pinned_and_named_blobs(cluster, scratch):
 
 
 @pytest.mark.full
+def test_a_push_of_version_0_1_brings_and_pins_a_whole_directory(cluster, scratch, program):
+    preload = {"LD_PRELOAD": str(program("released_pushes", "-shared", "-fPIC")),
+               "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    origin, receiver = cluster.create(2, *PATIENT, voters=1)
+    cluster.start(origin, env=preload)
+    cluster.start(receiver)
+    cluster.await_ready()
+    (scratch / "tree").mkdir()
+    random_file(scratch / "tree", 2 * MIB)
+    tree = put(origin, "tree")
+    # The report echoes the missing flag, so this origin takes the receiver for an old one.
+    assert "version" in cache(origin, "broadcast", tree, "--pin", check=False).stderr
+    assert ask(receiver, "cache", "stat", tree)["pinned"]
+    cache(receiver, "get", tree, "--local", "-o", "copy")
+    receiver.run("diff", "-r", "tree", "copy")
+
+
+@pytest.mark.full
 def test_a_hand_over_of_blobs_outlasts_a_pause_and_a_slow_link(cluster, scratch):
     leaving, staying = cluster.up(2, voters=1)
     put(leaving, random_file(scratch, 16 * MIB), "--pin")

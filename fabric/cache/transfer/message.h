@@ -29,7 +29,7 @@ enum weft__transfer_type {
 enum weft__transfer_flags {
 	TRANSFER_PIN = 1 << 0,       /* push */
 	TRANSFER_EXPECTED = 1 << 1,  /* request: it is part of a broadcast, which may reach the source a little later */
-	TRANSFER_DIRECTORY = 1 << 2, /* push, query: with its parts. report: the receiver knows this flag */
+	TRANSFER_DIRECTORY = 1 << 2, /* query: with its parts. push, report: the receiver confirms the parts too */
 	TRANSFER_KEPT = 1 << 3,      /* query: do you keep it for a cluster-wide pin? searched: `number` says */
 };
 

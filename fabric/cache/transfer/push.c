@@ -67,9 +67,10 @@ static int accept_push(struct weft_cache_cluster *cluster, uint64_t origin,
 	push = malloc(sizeof *push);
 	if (!push)
 		return -WEFT_ENOMEM;
+	/* An origin of version 0.1 does not know that a blob is a directory, so its push never says so. */
 	*push = (struct accepted_push){.retrieval = {.id = message->id,
 						     .uid = message->uid,
-						     .with_parts = message->flags & TRANSFER_DIRECTORY,
+						     .with_parts = true,
 						     .origin = origin,
 						     .push = &push->message,
 						     .update = update},
