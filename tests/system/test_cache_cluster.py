@@ -255,6 +255,28 @@ def test_permissions_travel_with_a_blob(cluster, scratch):
     assert not may_read(private)
 
 
+@pytest.mark.full
+def test_users_search_separately_and_share_a_transfer(cluster, scratch):
+    if Path("/proc/self/uid_map").read_text().split()[2] == "1":
+        pytest.skip("needs a second user")
+    target, source, stalled = hosts = cluster.up(3, "--allowed-uids", 65534, voters=1)
+    path = random_file(scratch, 1000)
+    private, shared = put(source, path), put(stalled, random_file(scratch, 3 * MIB), "--shared")
+    await_states([target], all_alive(hosts))
+    stalled.member.popen.send_signal(signal.SIGSTOP)
+    await_states([target], {"h1": "alive", "h2": "alive", "h3": "dead"})
+    refused = target.start(*NOBODY, "weft", "cache", "get", private)
+    readers = [target.start(*user, "weft", "cache", "get", shared) for user in (NOBODY, ())]
+    eventually(lambda: counter(target, "misses") == 3)
+    assert_gets(target, private, path)
+    assert refused.popen.poll() is None
+
+    stalled.member.popen.send_signal(signal.SIGCONT)
+    assert [reader.wait() for reader in readers] == [0, 0]
+    assert refused.wait() != 0 and not refused.stdout
+    assert counter(target, "transfer_copied_bytes") == 3 * MIB + 1000
+
+
 def test_a_member_that_another_user_runs_on_the_host_exchanges_no_blobs(host, scratch):
     if Path("/proc/self/uid_map").read_text().split()[2] == "1":
         pytest.skip("needs a second user")

@@ -14,10 +14,33 @@
 
 #define FETCH_OF(at) WEFT_CONTAINER_OF(at, struct cache_fetch, link)
 
-struct cache_fetch *weft__fetch_find(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id)
+static bool is_fetching(const struct cache_fetch *fetch, const struct weft_blob_id *id)
+{
+	return !fetch->has_ended && cache_id_equal(&fetch->id, id);
+}
+
+struct cache_fetch *weft__fetch_find(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id,
+				     uint32_t uid)
 {
 	WEFT_LIST_FOR_EACH(at, &cluster->fetches)
-		if (!FETCH_OF(at)->has_ended && cache_id_equal(&FETCH_OF(at)->id, id))
+		if (is_fetching(FETCH_OF(at), id) && FETCH_OF(at)->uid == uid)
+			return FETCH_OF(at);
+	return NULL;
+}
+
+static struct cache_fetch *find_with_sources(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->fetches)
+		if (is_fetching(FETCH_OF(at), id) && !weft__scheduler_needs_sources(&FETCH_OF(at)->scheduler))
+			return FETCH_OF(at);
+	return NULL;
+}
+
+static struct cache_fetch *find_searching(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id,
+					  uint64_t tag)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->fetches)
+		if (is_fetching(FETCH_OF(at), id) && FETCH_OF(at)->search.tag == tag)
 			return FETCH_OF(at);
 	return NULL;
 }
@@ -25,7 +48,7 @@ struct cache_fetch *weft__fetch_find(const struct weft_cache_cluster *cluster, c
 int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
 		     struct cache_fetch **out)
 {
-	struct cache_fetch *fetch = *out = weft__fetch_find(cluster, id);
+	struct cache_fetch *fetch = *out = find_with_sources(cluster, id) ?: weft__fetch_find(cluster, id, uid);
 
 	if (fetch)
 		return 0;
@@ -59,10 +82,25 @@ void weft__fetch_end(struct cache_fetch *fetch, int status)
 
 /* ---- sources ---- */
 
+/* Waiters other than those of uid choose a fetch again. */
+static void release_other_users(struct cache_fetch *fetch, uint32_t uid)
+{
+	WEFT_LIST_FOR_EACH(at, &fetch->waiters) {
+		struct fetch_waiter *waiter = WEFT_CONTAINER_OF(at, struct fetch_waiter, link);
+
+		if (waiter->retrieval->uid != uid) {
+			weft_list_remove(at);
+			waiter->fetch = NULL;
+			weft__transfer_wake(fetch->cluster);
+		}
+	}
+}
+
 static void start_search(struct cache_fetch *fetch, uint64_t now_ns)
 {
 	struct weft__transfer_message query = {.id = fetch->id, .uid = fetch->uid};
 
+	release_other_users(fetch, fetch->uid); /* they may have sources that this search cannot find */
 	for (unsigned int i = 0; i < fetch->scheduler.source_count; i++)
 		if (fetch->scheduler.sources[i].failures >= SCHEDULER_ATTEMPTS)
 			query.members[query.member_count++] = fetch->scheduler.sources[i].member;
@@ -78,10 +116,19 @@ _Static_assert(SCHEDULER_SOURCES_MAX <= TRANSFER_MEMBERS_MAX, "a query can exclu
 void weft__fetch_found(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
 		       const uint64_t *members, unsigned int count)
 {
-	struct cache_fetch *fetch = weft__fetch_find(cluster, id);
+	struct cache_fetch *fetch = find_searching(cluster, id, tag);
 
-	for (unsigned int i = 0; fetch && fetch->search.tag == tag && i < count; i++)
+	for (unsigned int i = 0; fetch && i < count; i++)
 		fetch->search.has_found |= weft__scheduler_add(&fetch->scheduler, members[i], SCHEDULER_ALL_STRIPES, 0);
+	if (!fetch || !fetch->search.has_found)
+		return;
+	/* Users who have found nothing yet join this fetch, so that the blob is transferred once. */
+	WEFT_LIST_FOR_EACH(at, &cluster->fetches) {
+		if (is_fetching(FETCH_OF(at), id) && !FETCH_OF(at)->scheduler.source_count) {
+			release_other_users(FETCH_OF(at), fetch->uid);
+			FETCH_OF(at)->has_ended = weft_list_empty(&FETCH_OF(at)->waiters);
+		}
+	}
 }
 
 static int explain(const struct cache_fetch *fetch, uint32_t reached, size_t member_count)
@@ -144,11 +191,11 @@ uint64_t weft__fetch_done_bytes(const struct cache_fetch *fetch)
 void weft__fetch_searched(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint64_t tag,
 			  uint32_t reached)
 {
-	struct cache_fetch *fetch = weft__fetch_find(cluster, id);
+	struct cache_fetch *fetch = find_searching(cluster, id, tag);
 	struct weft__name_list awaited = {0};
 	struct weft__member_list members;
 
-	if (!fetch || fetch->search.tag != tag)
+	if (!fetch)
 		return;
 	fetch->search.tag = 0;
 	if (fetch->search.has_found || !weft__scheduler_needs_sources(&fetch->scheduler) ||

@@ -141,11 +141,12 @@ static int send_piece(struct piece_request *request, const struct cache_ref *blo
 /* -WEFT_EAGAIN: it has to wait. */
 static int serve(struct weft_cache_cluster *cluster, struct piece_request *request, uint64_t now_ns)
 {
-	struct cache_fetch *fetch = request->blob || !request->is_broadcast ? NULL
-									    : weft__fetch_find(cluster, &request->id);
+	struct cache_fetch *fetch = request->blob || !request->is_broadcast
+					    ? NULL
+					    : weft__fetch_find(cluster, &request->id, request->uid);
 	int rc;
 
-	if (fetch && fetch->uid == request->uid) {
+	if (fetch) {
 		request->expected_until_ns = 0;
 		if (!weft__scheduler_has(&fetch->scheduler, request->piece) || !has_room(cluster, request->member))
 			return -WEFT_EAGAIN;
