@@ -2,6 +2,7 @@
 /*
  * Subscribers.
  */
+#include "topic/connection.h"
 #include "topic/session.h"
 
 #include <weft/opts.h>
@@ -60,6 +61,7 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 		free(subscriber);
 		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", pattern);
 	}
+	weft__topic_snapshot_close(&topics->endpoint); /* it lacks this pattern until the next poll writes it again */
 	subscriber->metrics = weft__metrics_open(WEFT__GROUP_SUBSCRIBER, sizeof subscriber->unused, labels,
 						 &subscriber->unused);
 	subscriber->subscription.lag = &subscriber->metrics->lag;

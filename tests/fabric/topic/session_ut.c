@@ -433,6 +433,24 @@ static void a_trace_context_is_current_for_its_own_message_only(void)
 	close_sides();
 }
 
+static void a_new_session_waits_for_a_subscriber_whose_worker_has_not_turned(void)
+{
+	struct weft_publisher *publisher;
+
+	open_sides();
+	turn(); /* writes the snapshots, without a pattern */
+	weft_topics_close(&sides[0].topics);
+	subscribe(&sides[1], "t");
+	OK(weft_topics_open(sides[0].node, weft_node_worker(sides[0].node, 0), &session_opts, &sides[0].topics));
+	OK(weft_publisher_open(sides[0].topics, "t", NULL, &publisher));
+	OK(weft_publish(publisher, "x", 1));
+	/* Turns only the publisher's worker, until well after it has looked for snapshots. */
+	CU_ASSERT_EQUAL_FATAL(weft_publisher_flush(publisher, 200000000), -WEFT_ETIMEDOUT);
+	OK(weft_publisher_close(&publisher));
+	UNTIL(sides[1].messages == 1);
+	close_sides();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -449,6 +467,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(losing_the_bridge_with_messages_unacknowledged_is_an_error),
 		SUITE_CASE(sessions_lose_nothing_when_their_link_breaks),
 		SUITE_CASE(frames_from_another_user_than_the_sessions_are_dropped),
+		SUITE_CASE(a_new_session_waits_for_a_subscriber_whose_worker_has_not_turned),
 	};
 	static char cluster[32];
 
