@@ -231,6 +231,27 @@ static void restarts_lose_nothing_without_status_frames(void)
 	}
 }
 
+static void a_reported_loss_outlasts_a_restart_of_the_bridge(void)
+{
+	open_world(2, 0);
+	publish(100);
+	step(100);
+	net_kill(NET_BRIDGE(1));
+	publish(3);
+	step(GRACE_STEPS + 100);
+	CU_ASSERT(weft__topic_stream_owed(stream) != 0);
+	net_kill(NET_BRIDGE(0));
+	net_start(NET_BRIDGE(0));
+	step(1000);
+	close_publisher();
+	await_publisher(GRACE_STEPS + 1000);
+	CU_ASSERT(has_failed() && sinks[1].received == 100);
+	net_start(NET_BRIDGE(1));
+	step(1000);
+	sinks[1].next = published + 1;
+	close_world();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -242,6 +263,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_subscriber_that_exits_during_a_restart_is_no_error),
 		SUITE_CASE(a_subscriber_that_a_new_bridge_cannot_find_fails_the_publisher),
 		SUITE_CASE(restarts_lose_nothing_without_status_frames),
+		SUITE_CASE(a_reported_loss_outlasts_a_restart_of_the_bridge),
 	};
 
 	seed = suite_seed();
