@@ -171,7 +171,7 @@ uint64_t weft__topic_hosts_digest(const struct topic_core *core, const struct to
 
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (TOPIC_PEER(at) != except && TOPIC_PEER(at)->member && !TOPIC_PEER(at)->is_away &&
-		    TOPIC_PEER(at)->pattern_count)
+		    TOPIC_PEER(at)->pattern_bytes)
 			sum += weft_hash_string(TOPIC_PEER(at)->member);
 	return sum | 1;
 }

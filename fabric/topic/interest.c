@@ -41,7 +41,7 @@ void weft__topic_interests_clear(struct topic_core *core, struct topic_peer *pee
 {
 	WEFT_LIST_FOR_EACH(at, &peer->interests)
 		interest_free(core, OF_PEER(at));
-	peer->pattern_count = 0;
+	peer->pattern_bytes = 0;
 }
 
 /* NULL without memory. */
@@ -96,13 +96,16 @@ void weft__topic_interests_inherit(struct topic_peer *peer)
 		OF_PEER(at)->announced = TOPIC_DEMAND_NONE;
 		OF_PEER(at)->version = 0;
 	}
-	peer->pattern_count = 0;
+	peer->pattern_bytes = 0;
 }
 
 /* Applies what the peer has said. It may free the interest. */
 static void update(struct topic_core *core, struct topic_interest *interest, enum topic_demand demand)
 {
-	interest->peer->pattern_count = interest->peer->pattern_count + !!demand - !!interest->announced;
+	size_t len_bytes = strlen(interest->node->name) + 2;
+
+	interest->peer->pattern_bytes += demand ? len_bytes : 0;
+	interest->peer->pattern_bytes -= interest->announced ? len_bytes : 0;
 	interest->announced = demand;
 	refresh(core, interest);
 }
@@ -207,13 +210,13 @@ bool weft__topic_changes_receive(struct topic_core *core, struct topic_peer *pee
 		return false;
 	if (version <= peer->version)
 		return true;
-	if (!peer->version || version != peer->version + 1) {
+	/* No valid list exceeds the limit between two versions, so a peer can make us keep one frame more at most. */
+	if (!peer->version || version != peer->version + 1 || peer->pattern_bytes > TOPIC_INTEREST_MAX_BYTES) {
 		ask_for_list(core, peer);
 		return true;
 	}
 	while (decode_pattern(in, &demand, pattern))
-		if (peer->pattern_count > TOPIC_INTEREST_MAX_BYTES || /* no list can be that long */
-		    !receive_pattern(core, peer, version, pattern, topic_min(demand, TOPIC_DEMAND_BLOCKING)))
+		if (!receive_pattern(core, peer, version, pattern, topic_min(demand, TOPIC_DEMAND_BLOCKING)))
 			return true;
 	peer->version = version;
 	weft__topic_peer_review(core, peer);

@@ -125,11 +125,11 @@ struct topic_peer {
 	struct weft_list link;
 
 	struct weft_list interests;
-	unsigned int pattern_count; /* without inherited ones */
-	uint64_t version;           /* of its interest; 0: none yet */
-	uint64_t hosts_digest;      /* from its last reply; see weft__topic_hosts_digest */
-	bool has_status;            /* it has sent one, so it is newer than version 0.1 */
-	bool is_complete;           /* its interest of status_version lacks no subscriber */
+	size_t pattern_bytes;  /* as a list, without inherited ones */
+	uint64_t version;      /* of its interest; 0: none yet */
+	uint64_t hosts_digest; /* from its last reply; see weft__topic_hosts_digest */
+	bool has_status;       /* it has sent one, so it is newer than version 0.1 */
+	bool is_complete;      /* its interest of status_version lacks no subscriber */
 	bool has_lost_bridge;
 	uint64_t status_version;
 	uint64_t digest, recovered_digest; /* weft__topic_interested_hosts of a bridge: now, and before its restart */
