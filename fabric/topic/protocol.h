@@ -224,6 +224,13 @@ static inline uint64_t topic_head(const struct topic_stream *stream)
 	return topic_max(stream->next, stream->live);
 }
 
+/* While too many received messages are on the heap, the streams that have some there take no more. */
+static inline bool topic_is_full(const struct topic_core *core, const struct topic_stream *stream)
+{
+	return topic_queue_is_full(&stream->queue) || (stream->queue.spilled && stream->zone != TOPIC_ZONE_NONE &&
+						       core->received.spilled_bytes > core->spill_limit_bytes);
+}
+
 /* Whether its grace time has passed without its return. peer may be NULL. */
 static inline bool topic_is_gone(const struct topic_peer *peer)
 {

@@ -49,6 +49,7 @@ void weft__topic_queue_release(struct topic_queue *queue, const struct topic_ent
 {
 	if (topic_entry_is_spilled(entry)) {
 		queue->spilled--;
+		queue->budget->spilled_bytes -= entry->len_bytes;
 		free(entry->spilled);
 		return;
 	}
@@ -73,6 +74,7 @@ void weft__topic_queue_spill(struct topic_queue *queue)
 		entry->spilled = copy;
 		entry->offset = TOPIC_SPILLED;
 		queue->spilled++;
+		queue->budget->spilled_bytes += entry->len_bytes;
 	}
 }
 

@@ -33,6 +33,7 @@ struct topic_entry {
 struct topic_budget {
 	struct weft_list holders; /* streams, by their last new loan */
 	size_t loans, bytes;
+	size_t spilled_bytes; /* on the heap; not part of bytes */
 };
 
 /* Zeroed, it is empty and has no storage. */

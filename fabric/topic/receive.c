@@ -36,7 +36,7 @@ static bool accepts(struct topic_core *core, struct topic_stream *stream, uint64
 			ask_again(core, stream);
 		return false;
 	}
-	if (topic_queue_is_full(&stream->queue) && !weft__topic_stream_make_room(core, stream)) {
+	if (topic_is_full(core, stream) && !weft__topic_stream_make_room(core, stream)) {
 		stream->is_stalled = true;
 		return false;
 	}

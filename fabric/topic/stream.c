@@ -6,6 +6,7 @@
 
 #define FINISHED_STREAMS_MAX 1024u
 #define STREAMS_PER_POLL 64u
+#define SPILL_LIMIT_BYTES ((size_t)256 << 20)
 
 void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, uint64_t seed)
 {
@@ -18,6 +19,7 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	core->worker = worker;
 	core->deadline_ns = core->peers_deadline_ns = WEFT_NEVER;
 	core->grace_ns = TOPIC_GRACE_NS;
+	core->spill_limit_bytes = SPILL_LIMIT_BYTES;
 	weft_list_init(&core->groups);
 	weft_list_init(&core->published.holders);
 	weft_list_init(&core->received.holders);
@@ -217,7 +219,7 @@ uint64_t weft__topic_stream_hold(const struct topic_core *core, const struct top
 
 bool weft__topic_stream_make_room(struct topic_core *core, struct topic_stream *stream)
 {
-	while (topic_queue_is_full(&stream->queue)) {
+	while (topic_is_full(core, stream)) {
 		uint64_t oldest = topic_queue_at(&stream->queue, 0)->sequence;
 
 		if (oldest >= stream->hold) {

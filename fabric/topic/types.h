@@ -287,6 +287,7 @@ struct topic_core {
 	struct weft_list peers, groups, subscriptions, streams;
 	struct topic_index index;
 	struct topic_budget published, received;
+	size_t spill_limit_bytes;        /* see topic_is_full */
 	struct weft_list starved;        /* waiting streams that go first, since a full link took nothing from them */
 	struct weft_list dirty, waiting; /* streams to poll now, and at the deadline */
 	/* Streams without an upstream: finished ones, to recognise duplicates, and those that a subscriber may resume. */

@@ -136,12 +136,42 @@ static void the_latest_message_does_not_queue_for_a_slow_link(void)
 	close_feeds();
 }
 
+static void a_stalled_stream_stops_growing_at_the_spill_limit(void)
+{
+	struct feed *stalled, *other;
+	struct topic_core *bridge;
+
+	open_world(2, 0);
+	stalled = add_feed(1, 0);
+	other = add_feed(1, 0);
+	bridge = net.cores[NET_BRIDGE(1)];
+	bridge->spill_limit_bytes = 50000;
+	for (unsigned int i = 0; i < 20; i++) {
+		while (!send_one(stalled, 20000))
+			step(1);
+		step(200);
+		weft__topic_memory_short(bridge, 0);
+	}
+	CU_ASSERT_EQUAL(bridge->received.spilled_bytes, 60000);
+	for (unsigned int i = 0; i < 1000; i++, step(1)) {
+		if (other->sent < 200)
+			send_one(other, 20000);
+		take_all(other);
+	}
+	CU_ASSERT_EQUAL(other->received, 200);
+	for (unsigned int i = 0; i < 2000; i++, step(1))
+		take_all(stalled);
+	CU_ASSERT(stalled->received == 20 && !bridge->received.spilled_bytes);
+	close_feeds();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(busy_streams_share_a_link_evenly),
 		SUITE_CASE(a_brief_publisher_reaches_a_dropping_subscriber_across_a_busy_link),
 		SUITE_CASE(the_latest_message_does_not_queue_for_a_slow_link),
+		SUITE_CASE(a_stalled_stream_stops_growing_at_the_spill_limit),
 	};
 
 	seed = suite_seed();
