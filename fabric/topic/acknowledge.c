@@ -52,7 +52,7 @@ static bool is_urgent(const struct topic_stream *stream, const struct topic_ack 
 	return stream->is_seek_due || stream->end || ack->subscribers != last->subscribers ||
 	       ack->acked - last->acked >= ACK_MESSAGES || stream->unacked_frames >= ACK_FRAMES ||
 	       (stream->unacked_bytes >= ACK_BYTES && ack->acked != last->acked) ||
-	       (ack->depth && stream->fresh_bytes >= TOPIC_FLIGHT_BYTES / 2);
+	       (ack->depth && stream->fresh_bytes >= TOPIC_WINDOW_BYTES / 2);
 }
 
 static int send_ack(struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack)

@@ -73,9 +73,9 @@ static void refresh(struct topic_core *core, struct topic_interest *interest)
 	if (!peer->is_recovering || (!topic_can_complete(peer) && interest->announced >= interest->inherited))
 		interest->inherited = TOPIC_DEMAND_NONE;
 	demand = topic_max(interest->announced, interest->inherited);
-	if (peer->is_late && (peer->is_away || !interest->announced))
+	if (peer->is_timed_out && (peer->is_away || !interest->announced))
 		demand = topic_min(demand, TOPIC_DEMAND_DROPPING);
-	else if (peer->is_late)
+	else if (peer->is_timed_out)
 		demand = interest->announced;
 	weft__topic_interest_set(core, interest, demand);
 	weft__topic_interest_match(core, interest);

@@ -43,7 +43,7 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		reader->base = UINT64_MAX;
 		reader->heard_ns = core->now_ns;
 		reader->is_offer_due = true;
-		reader->awaited = peer->is_recovering && !peer->is_late ? TOPIC_AWAITED_UNKNOWN : 0;
+		reader->awaited = peer->is_recovering && !peer->is_timed_out ? TOPIC_AWAITED_UNKNOWN : 0;
 		if (peer->is_undiscovered && stream->zone == TOPIC_ZONE_NONE)
 			reader->start = reader->cursor = 1;
 	} else if ((reader->is_blocking || reader->is_overrun) == (demand == TOPIC_DEMAND_BLOCKING) &&

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The life of peers. A bridge or a host that is unreachable keeps its interest and its readers, and holds publishers up for the
- * grace time. After that it is late: it holds nobody up, but its readers stay, to tell its subscribers what they missed.
+ * grace time. Then it times out: it holds nobody up, but its readers stay, to tell its subscribers what they missed.
  *
  * A bridge that has restarted knows nothing, so it would acknowledge messages for subscribers that it has not found yet. It
  * recovers: it inherits its predecessor's interest, and its acknowledgements of a stream count only once it has as many
@@ -11,7 +11,7 @@
 
 #include <weft/hash.h>
 
-#define LATE_RECOVERY_NS UINT64_C(60000000000) /* how much longer the history may still repair a slow restart */
+#define SLOW_RECOVERY_NS UINT64_C(60000000000) /* how much longer the history may still repair a slow restart */
 
 bool weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer)
 {
@@ -109,9 +109,9 @@ static void set_deadline(struct topic_core *core, struct topic_peer *peer, uint6
 /* A recovery keeps its deadline, so that a peer that crashes again and again is given up too. */
 static void start_grace(struct topic_core *core, struct topic_peer *peer)
 {
-	if (!peer->is_recovering || peer->is_late)
+	if (!peer->is_recovering || peer->is_timed_out)
 		set_deadline(core, peer, peer->grace_ns);
-	peer->is_late = false;
+	peer->is_timed_out = false;
 	core->is_interest_due = true;
 }
 
@@ -137,10 +137,10 @@ static void restart_reader(struct topic_reader *reader)
 
 void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, bool has_restarted)
 {
-	bool is_used = !weft_list_empty(&peer->interests), was_late = peer->is_late;
+	bool is_used = !weft_list_empty(&peer->interests), was_timed_out = peer->is_timed_out;
 
 	WEFT_ASSERT(peer->is_away);
-	if (was_late)
+	if (was_timed_out)
 		start_grace(core, peer);
 	peer->is_away = false;
 	peer->sent_version = 0;
@@ -157,7 +157,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 
 		if (reader && has_restarted)
 			restart_reader(reader);
-		if (reader && was_late) /* what it lacks was dropped here, so its seek must go upstream */
+		if (reader && was_timed_out) /* what it lacks was dropped here, so its seek must go upstream */
 			reader->base = UINT64_MAX;
 		if (reader)
 			reader->heard_ns = core->now_ns;
@@ -178,7 +178,7 @@ void weft__topic_reader_release(struct topic_core *core, struct topic_reader *re
 
 static void end_recovery(struct topic_core *core, struct topic_peer *peer)
 {
-	peer->is_recovering = peer->is_late = false;
+	peer->is_recovering = peer->is_timed_out = false;
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_reader *reader = weft__topic_reader_find(TOPIC_STREAM(at), peer);
 
@@ -254,7 +254,7 @@ static void expire_reader(struct topic_core *core, struct topic_reader *reader)
 static void expire(struct topic_core *core, struct topic_peer *peer)
 {
 	peer->deadline_ns = WEFT_NEVER;
-	if (peer->is_late) {
+	if (peer->is_timed_out) {
 		end_recovery(core, peer);
 		return;
 	}
@@ -267,10 +267,10 @@ static void expire(struct topic_core *core, struct topic_peer *peer)
 		if (stream->upstream == peer && (peer->is_away || stream->is_unconfirmed))
 			weft__topic_stream_detach(core, stream);
 	}
-	peer->is_late = peer->is_away || peer->is_recovering;
-	if (peer->is_late && !peer->is_away)
-		set_deadline(core, peer, LATE_RECOVERY_NS);
-	if (peer->is_late)
+	peer->is_timed_out = peer->is_away || peer->is_recovering;
+	if (peer->is_timed_out && !peer->is_away)
+		set_deadline(core, peer, SLOW_RECOVERY_NS);
+	if (peer->is_timed_out)
 		weft__topic_interests_refresh(core, peer);
 	core->is_interest_due = true;
 }

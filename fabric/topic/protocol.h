@@ -234,13 +234,13 @@ static inline bool topic_is_full(const struct topic_core *core, const struct top
 /* Whether its grace time has passed without its return. peer may be NULL. */
 static inline bool topic_is_gone(const struct topic_peer *peer)
 {
-	return peer && peer->is_away && peer->is_late;
+	return peer && peer->is_away && peer->is_timed_out;
 }
 
 /* Whether its acknowledgements are ignored, and the stream's end is withheld. */
 static inline bool topic_is_held(const struct topic_reader *reader)
 {
-	return reader->awaited && !reader->peer->is_late;
+	return reader->awaited && !reader->peer->is_timed_out;
 }
 
 /* Whether a recovering peer can tell that it has found all subscribers. */

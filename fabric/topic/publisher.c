@@ -353,7 +353,7 @@ static bool is_flushed(const void *argument)
 		const struct topic_reader *reader = TOPIC_READER(at);
 
 		if (reader->peer && reader->acked < stream->next &&
-		    (reader->is_blocking || (reader->was_blocking && !reader->peer->is_late)))
+		    (reader->is_blocking || (reader->was_blocking && !reader->peer->is_timed_out)))
 			return false;
 	}
 	return !topic_is_awaited(&publisher->topics->endpoint.core, stream) && !stream->burst;

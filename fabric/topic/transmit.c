@@ -100,11 +100,11 @@ static void advance(struct topic_reader *reader, const struct step *step)
 	struct weft_loan *previous = reader->partial;
 	size_t len_bytes = step->frame_bytes || !step->loan ? step->frame_bytes : weft_loan_len(step->loan);
 
-	if (!previous && reader->flight_bytes >= TOPIC_FLIGHT_BYTES) {
-		reader->flight = reader->cursor;
-		reader->flight_bytes = 0;
+	if (!previous && reader->window_bytes >= TOPIC_WINDOW_BYTES) {
+		reader->window = reader->cursor;
+		reader->window_bytes = 0;
 	}
-	reader->flight_bytes += len_bytes;
+	reader->window_bytes += len_bytes;
 	if (step->is_gap && reader->owed && reader->owed < step->cursor)
 		reader->stream->owed = topic_max(reader->stream->owed, reader->owed);
 	reader->partial = step->offset ? step->loan : NULL;
@@ -131,8 +131,8 @@ static bool has_window(const struct topic_reader *reader)
 	if (reader->peer->unacked_bytes >= PEER_WINDOW_BYTES && reader->peer->zone != TOPIC_ZONE_HOSTS)
 		return false;
 	if (is_conflated(reader))
-		return reader->partial || reader->flight_bytes < TOPIC_FLIGHT_BYTES ||
-		       reader->received >= reader->flight;
+		return reader->partial || reader->window_bytes < TOPIC_WINDOW_BYTES ||
+		       reader->received >= reader->window;
 	return reader->is_blocking || reader->stream->end ||
 	       (reader->unacked_frames < TOPIC_LOSSY_WINDOW_FRAMES && reader->unacked_bytes < TOPIC_QUEUE_LOAN_BYTES);
 }
@@ -288,7 +288,8 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 	if (stream->end && reader->acked > stream->end)
 		return true;
 	if (reader->peer->is_away)
-		return reader->is_closing || (reader->peer->is_late && stream->end && stream->zone == TOPIC_ZONE_NONE);
+		return reader->is_closing ||
+		       (reader->peer->is_timed_out && stream->end && stream->zone == TOPIC_ZONE_NONE);
 	if (reader->peer->is_bridge)
 		patience_ns = topic_max(patience_ns, reader->peer->grace_ns);
 	if (reader->is_closing || (is_cut_off && reader->acked >= stream->next))
@@ -432,7 +433,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->depth = depth;
 	reader->blocker = blocker;
 	if (seek)
-		reader->flight = reader->flight_bytes = 0;
+		reader->window = reader->window_bytes = 0;
 	reader->unacked_frames = 0;
 	if (peer->unacked_bytes >= PEER_WINDOW_BYTES)
 		weft__topic_writable(core);

@@ -36,7 +36,7 @@
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
-#define TOPIC_FLIGHT_BYTES (64u << 10) /* a host that keeps only the newest messages has two flights on their way */
+#define TOPIC_WINDOW_BYTES (64u << 10) /* a host that keeps only the newest messages has two windows in flight */
 
 /* A frame starts with the stream's id, a sequence number of 56 bits and its type. See docs/internals/topics.md. */
 enum topic_frame_type {
@@ -141,7 +141,7 @@ struct topic_peer {
 	bool is_reply_due; /* it has asked for ours */
 	bool is_status_due, is_status_sent;
 
-	bool is_away, is_recovering, is_late; /* see peer.c */
+	bool is_away, is_recovering, is_timed_out; /* see peer.c */
 	uint64_t grace_ns, deadline_ns;
 	size_t unacked_bytes; /* of all its readers */
 };
@@ -199,8 +199,8 @@ struct topic_reader {
 	size_t unacked_bytes;
 	uint64_t heartbeat_ns, heard_ns;
 	unsigned int depth;        /* it keeps only so many of the newest messages; 0: all */
-	uint64_t received, flight; /* the first message that has not arrived, and the first of the current flight */
-	size_t flight_bytes;
+	uint64_t received, window; /* the first message that has not arrived, and the first of the current window */
+	size_t window_bytes;
 	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing;
 	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
