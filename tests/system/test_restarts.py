@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from cluster import ask, status
+from cluster import ask, states, status
 from harness import SOURCE, eventually
 
 KEYS = 20
@@ -77,6 +77,35 @@ def test_a_stopping_member_hands_over_what_only_it_has(cluster):
     throttle(leaving, "10mbit")
     assert leaving.member.wait() == 0
     assert count(staying) == KEYS
+
+
+@pytest.mark.full
+def test_a_member_that_has_flapped_waits_to_hand_over(cluster):
+    staying, leaving = cluster.up(2, voters=1)
+
+    def is_damped():
+        return "h2 is dead reason damped" in staying.member.stderr
+
+    def flap():
+        leaving.member.popen.send_signal(signal.SIGSTOP)
+        eventually(lambda: states(staying)["h2"] == "dead")
+        leaving.member.popen.send_signal(signal.SIGCONT)
+        eventually(lambda: is_damped() or states(staying)["h2"] == "alive")
+        return is_damped()
+
+    eventually(flap, "h2 is damped")
+    state(leaving, "set", "mode", "on")
+    cluster.stop(leaving)
+    assert state(staying, "get", "mode").stdout == "on\n"
+
+
+@pytest.mark.full
+def test_a_member_that_stops_alone_says_that_its_disk_has_the_only_copy(cluster):
+    leaving, killed = cluster.up(2, voters=1)
+    cluster.kill(killed)
+    state(leaving, "set", "mode", "on")
+    cluster.stop(leaving)
+    assert "keep the data directory" in leaving.member.stderr
 
 
 @pytest.mark.full

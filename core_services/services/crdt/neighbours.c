@@ -27,6 +27,7 @@ static void consider(const struct weft_overlay_member *member, void *user)
 	search->has_current |= is_up && member->boot_id == neighbours->current;
 	if (!is_up || !member->is_neighbour) {
 		neighbours->has_absent = true;
+		neighbours->has_reachable |= is_up;
 	} else if (!search->next || member->state == WEFT_OVERLAY_ALIVE) {
 		search->next = member->id;
 		search->next_boot_id = member->boot_id;
@@ -47,7 +48,7 @@ bool weft__crdt_neighbours_step(struct crdt_neighbours *neighbours, struct crdt_
 		if (replica->sync.is_done && replica->sync.is_partial)
 			neighbours->partial[neighbours->partial_count++] = replica->sync.peer;
 	}
-	neighbours->has_absent = false;
+	neighbours->has_absent = neighbours->has_reachable = false;
 	limit = CRDT_FANOUT + (neighbours->synced_count ? 0 : neighbours->partial_count);
 	if (mesh && neighbours->tried_count < MIN(limit, CRDT_TRIED_MAX))
 		weft_mesh_members(mesh, consider, &search);

@@ -21,6 +21,7 @@ struct crdt_neighbours {
 	uint64_t tried[CRDT_TRIED_MAX], current; /* boot ids */
 	uint64_t pulling_ns;                     /* when the catch-up last had a neighbour */
 	bool has_absent;                         /* a member that may return is dead, or not yet a neighbour */
+	bool has_reachable;                      /* one of those answers probes */
 };
 
 /* Starts the next sync if the last has ended. False: no neighbour is left for now. */

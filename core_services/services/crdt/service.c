@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 #include <time.h>
+#include <weft/log.h>
 #include <weft/metrics.h>
 #include <weft/opts.h>
 #include <weft/random.h>
@@ -19,7 +20,8 @@
 #include <weft/state_service.h>
 #include <weft_internal/grants.h>
 
-#define ABSENT_WAIT_NS (5000 * CRDT_MS) /* for a host to return and take the only copy */
+#define ABSENT_WAIT_NS (5000 * CRDT_MS)  /* for a host to return and take the only copy */
+#define DAMPED_WAIT_NS (35000 * CRDT_MS) /* hosts refuse a neighbour that has flapped for up to 30 s */
 #define WAKE_DELAY_NS (2 * CRDT_MS)
 #define WAIT_MAX_NS (2000 * CRDT_MS) /* so that watches notice a stalled weftd, and dead ones are forgotten */
 
@@ -223,8 +225,17 @@ int weft_state_service_hand_over(struct weft_state_service *service)
 		service->stopping_ns = replica->time.now_ns;
 		return -WEFT_EAGAIN;
 	}
-	if (neighbours->synced_count || is_durable(service))
+	if (neighbours->synced_count)
 		return 0;
+	if (neighbours->has_reachable && !neighbours->tried_count &&
+	    replica->time.now_ns < service->stopping_ns + DAMPED_WAIT_NS)
+		return -WEFT_EAGAIN;
+	if (is_durable(service)) {
+		if (neighbours->has_absent || neighbours->tried_count)
+			weft_log(WEFT_LOG_WARN, "weftd",
+				 "no other host has confirmed the replicated data: keep the data directory");
+		return 0;
+	}
 	if (neighbours->has_absent && replica->time.now_ns < service->stopping_ns + ABSENT_WAIT_NS)
 		return -WEFT_EAGAIN;
 	return weft_set_error(WEFT_EUNREACHABLE, "it is not on disk, and no host that will keep it answers");

@@ -108,7 +108,7 @@ class Nemesis:
         self.await_healthy(first)
         for host in self.draw.sample(self.hosts, len(self.hosts)):
             self.cluster.stop(host)
-            if wipes:
+            if wipes and "keep the data directory" not in host.member.stderr:
                 (self.cluster.directory / f"{host.name}-data/replicated-data").unlink(missing_ok=True)
             self.cluster.start(host)
             self.await_healthy(host)
