@@ -173,8 +173,10 @@ static void comes_again_with_what_cannot_be_closed(struct hostile *h)
 	unsigned int count = 0;
 	int fd;
 
+	hostile_hold_victim(h); /* or it might close its copy first, and ours would be the close that waits */
 	for (unsigned int i = 0; i < 4; i++)
 		HOSTILE_EXPECT(hostile_send_lingering(hostile_connect(h), "x", 1, 1));
+	hostile_let_victim_go(h);
 	do {
 		fd = hostile_try_to_connect(h, &patience);
 		if (fd >= 0) {
