@@ -40,8 +40,6 @@ static const struct {
 	COUNTER(put_copied_bytes),
 	COUNTER(repack_copied_bytes),
 	COUNTER(transfer_copied_bytes),
-	COUNTER(disk_bytes),
-	COUNTER(reused_bytes),
 };
 
 static json_t *blob_json(const struct weft_blob_info *info)
@@ -57,7 +55,8 @@ static json_t *blob_json(const struct weft_blob_info *info)
 			 info->numa_node >= 0                     ? numa
 			 : info->numa_node == WEFT_CACHE_NUMA_ANY ? "any"
 								  : "interleave",
-			 "misplaced_bytes", (json_int_t)info->misplaced_bytes, "directory", info->directory);
+			 "misplaced_bytes", (json_int_t)info->misplaced_bytes, "directory",
+			 weft_blob_info_is_directory(info));
 }
 
 /* Takes the object. */
@@ -77,6 +76,7 @@ static int print_blob(const struct weft_blob_info *info, void *in)
 
 static int run_stat(struct invocation *in)
 {
+	struct weft_cache_storage_stats storage = {.size = sizeof storage};
 	struct weft_cache_stats stats;
 	struct weft_blob_id id;
 	json_t *object;
@@ -87,7 +87,8 @@ static int run_stat(struct invocation *in)
 		return cluster_status(rc < 0 ? rc
 					     : weft_cache_list(in->cache, &id, print_blob, in, cache_deadline(in)));
 	}
-	rc = weft_cache_describe(in->cache, cache_deadline(in), &stats, sizeof stats);
+	rc = weft_cache_describe(in->cache, cache_deadline(in), &stats, sizeof stats)
+		     ?: weft_cache_describe_storage(in->cache, cache_deadline(in), &storage);
 	if (rc < 0)
 		return cluster_status(rc);
 	object = json_object();
@@ -97,6 +98,8 @@ static int run_stat(struct invocation *in)
 		memcpy(&value, (const char *)&stats + counters[i].offset, sizeof value);
 		json_object_set_new(object, counters[i].name, json_integer((json_int_t)value));
 	}
+	json_object_set_new(object, "disk_bytes", json_integer((json_int_t)storage.disk_bytes));
+	json_object_set_new(object, "reused_bytes", json_integer((json_int_t)storage.reused_bytes));
 	print_fields(in, object);
 	return 0;
 }

@@ -5,6 +5,7 @@
 #include "client/client.h"
 
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include <weft/opts.h>
 
@@ -115,10 +116,19 @@ int weft_cache_list(struct weft_cache *cache, const struct weft_blob_id *id, wef
 	if (id)
 		call.request.id = *id;
 	rc = map_listing(cache, &call, sizeof(struct weft_blob_info), deadline_ns, &records);
-	for (uint64_t i = 0; rc == 0 && i < call.reply.value; i++)
-		rc = visit((const void *)(records + i * call.reply.size), user);
+	for (uint64_t i = 0; rc == 0 && i < call.reply.value; i++) {
+		struct cache_blob_record record = {0};
+
+		memcpy(&record, records + i * call.reply.size, MIN(call.reply.size, sizeof record));
+		rc = visit(&record.info, user);
+	}
 	weft__cache_unmap(records, call.reply.value * call.reply.size);
 	return rc;
+}
+
+bool weft_blob_info_is_directory(const struct weft_blob_info *info)
+{
+	return ((const struct cache_blob_record *)info)->is_directory;
 }
 
 int weft_cache_list_names(struct weft_cache *cache, weft_cache_name_fn *visit, void *user, uint64_t deadline_ns)
@@ -145,5 +155,20 @@ int weft_cache_describe(struct weft_cache *cache, uint64_t deadline_ns, struct w
 		return rc;
 	memset(out, 0, size);
 	memcpy(out, call.text, size < call.text_bytes ? size : call.text_bytes);
+	return 0;
+}
+
+int weft_cache_describe_storage(struct weft_cache *cache, uint64_t deadline_ns, struct weft_cache_storage_stats *out)
+{
+	struct weft_cache_storage_stats stats = {.size = out->size};
+	struct cache_stats_record record;
+	int rc = weft_cache_describe(cache, deadline_ns, (void *)&record, sizeof record);
+
+	if (rc < 0)
+		return rc;
+	stats.disk_bytes = record.disk_bytes;
+	stats.reused_bytes = record.reused_bytes;
+	memset(out, 0, stats.size);
+	memcpy(out, &stats, MIN(stats.size, sizeof stats));
 	return 0;
 }

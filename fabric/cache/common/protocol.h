@@ -39,8 +39,8 @@ enum cache_type {
 	CACHE_PIN, /* id, PIN */
 	CACHE_REMOVE,     /* id */
 	CACHE_BROADCAST,  /* id, PIN; payload: members -> value: hosts */
-	CACHE_LIST,       /* id or ALL -> a descriptor with value records of size bytes, each a weft_blob_info */
-	CACHE_STATS,      /* -> payload: weft_cache_stats */
+	CACHE_LIST,       /* id or ALL -> a descriptor with value records of size bytes, each a cache_blob_record */
+	CACHE_STATS,      /* -> payload: cache_stats_record */
 	CACHE_NAME_GET,   /* payload: the name -> id, owner; value: the version */
 	CACHE_NAME_SET,   /* as NAME_GET; id or DELETE; value: the expected version */
 	CACHE_NAME_WATCH, /* as NAME_GET; value: the known version */
@@ -97,5 +97,16 @@ void weft__cache_unmap(const uint8_t *data, uint64_t len_bytes);
 
 /* Sets the error "WHAT: errno's text" and returns its code. */
 int weft__cache_system_error(const char *what);
+
+/* Version 0.1.0 sends and reads only the first field of these two. */
+struct cache_blob_record {
+	struct weft_blob_info info;
+	uint64_t is_directory;
+};
+
+struct cache_stats_record {
+	struct weft_cache_stats stats;
+	uint64_t disk_bytes, reused_bytes;
+};
 
 #endif

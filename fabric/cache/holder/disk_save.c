@@ -162,7 +162,7 @@ static void conclude(struct cache_disk *disk, int status)
 	struct weft_worker *worker = disk->holder->worker;
 
 	if (disk->save && status != -WEFT_ECANCELED)
-		disk->holder->stats.disk_bytes = disk->save->saved_bytes;
+		disk->holder->disk_bytes = disk->save->saved_bytes;
 	if (status == 0)
 		weft_problem_clear(DISK_PROBLEM, "writes");
 	else if (status != -WEFT_ECANCELED &&

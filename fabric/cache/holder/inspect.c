@@ -48,22 +48,23 @@ static bool is_visible(const struct cache_request *request, const struct cache_b
 static int append_blob(struct cache_request *request, const struct cache_blob *blob)
 {
 	const struct cache_file *file = blob->file;
-	struct weft_blob_info info;
+	struct cache_blob_record record;
+	struct weft_blob_info *info = &record.info;
 
-	memset(&info, 0, sizeof info); /* the padding goes to the client too */
-	info.id = blob->id;
-	info.size_bytes = blob->size_bytes;
-	info.huge_bytes = file->huge_bytes;
-	info.misplaced_bytes = file->misplaced_bytes;
-	info.numa_node = file->numa_node;
-	info.owner = file->user->uid;
-	info.shared = weft__blob_is_shared(blob);
-	info.pinned = blob->pins > 0;
-	info.packed = file->is_slab;
-	info.directory = blob->is_directory;
+	memset(&record, 0, sizeof record); /* the padding goes to the client too */
+	info->id = blob->id;
+	info->size_bytes = blob->size_bytes;
+	info->huge_bytes = file->huge_bytes;
+	info->misplaced_bytes = file->misplaced_bytes;
+	info->numa_node = file->numa_node;
+	info->owner = file->user->uid;
+	info->shared = weft__blob_is_shared(blob);
+	info->pinned = blob->pins > 0;
+	info->packed = file->is_slab;
 	WEFT_LIST_FOR_EACH(at, &blob->holds)
-		info.mappings += WEFT_CONTAINER_OF(at, struct cache_hold, blob_link)->client != NULL;
-	return append(request, &info, sizeof info);
+		info->mappings += WEFT_CONTAINER_OF(at, struct cache_hold, blob_link)->client != NULL;
+	record.is_directory = blob->is_directory;
+	return append(request, &record, sizeof record);
 }
 
 static int append_queue(struct cache_request *request, const struct s3fifo_queue *queue)
@@ -133,11 +134,12 @@ int weft__handle_name_list(struct cache_request *request)
 
 int weft__handle_stats(struct cache_request *request)
 {
-	struct weft_cache_stats stats = request->holder->stats;
+	const struct weft_cache_holder *holder = request->holder;
+	struct cache_stats_record record = {holder->stats, holder->disk_bytes, holder->reused_bytes};
 
-	stats.own_bytes = request->client->user->used_bytes;
-	stats.blobs = request->holder->blobs.count;
-	weft__cache_request_reply(request, &stats, sizeof stats, -1);
+	record.stats.own_bytes = request->client->user->used_bytes;
+	record.stats.blobs = holder->blobs.count;
+	weft__cache_request_reply(request, &record, sizeof record, -1);
 	return CACHE_REPLIED;
 }
 

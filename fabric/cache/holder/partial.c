@@ -268,7 +268,7 @@ static void on_verified(struct cache_job *job, int status)
 	if (!weft__partial_is_in_base(partial, index))
 		partial->holder->stats.hashed_bytes += len_bytes;
 	if (status == 0 && weft__partial_is_in_base(partial, index))
-		partial->holder->stats.reused_bytes += len_bytes;
+		partial->holder->reused_bytes += len_bytes;
 	else if (status == 0)
 		partial->holder->stats.fetched_bytes += len_bytes;
 	if (!partial->closed)

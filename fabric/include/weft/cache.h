@@ -216,9 +216,11 @@ struct weft_blob_info {
 	uint32_t owner;           /* the user whose share it counts against */
 	uint32_t mappings;        /* connections that have it mapped */
 	bool shared, pinned;
-	bool packed;    /* in a slab with other small blobs */
-	bool directory; /* the manifest of one: see weft/cache_directory.h */
+	bool packed; /* in a slab with other small blobs */
 };
+
+/* Whether the blob is a directory's manifest. info is the pointer that a weft_blob_info_fn was given, not a copy. Thread: any. */
+WEFT_API bool weft_blob_info_is_directory(const struct weft_blob_info *info);
 
 /* Borrows info. A result other than 0 ends the listing and is returned. */
 typedef int weft_blob_info_fn(const struct weft_blob_info *info, void *user);
@@ -242,13 +244,21 @@ struct weft_cache_stats {
 	uint64_t put_copied_bytes;      /* copied by puts, once for each copy */
 	uint64_t repack_copied_bytes;   /* copied out of slabs */
 	uint64_t transfer_copied_bytes; /* copied while fetching and serving chunks */
-	uint64_t disk_bytes;            /* of pinned blobs that are safe on disk */
-	uint64_t reused_bytes;          /* copied from another version on this host instead of being fetched */
 };
 
 /* Writes size bytes of counters. Thread: any. */
 WEFT_API int weft_cache_describe(struct weft_cache *cache, uint64_t deadline_ns, struct weft_cache_stats *out,
 				 size_t size);
+
+struct weft_cache_storage_stats {
+	size_t size;           /* set it to sizeof */
+	uint64_t disk_bytes;   /* of pinned blobs that are safe on disk */
+	uint64_t reused_bytes; /* copied from another version on this host instead of being fetched */
+};
+
+/* Writes out->size bytes of further counters; 0 from a holder that lacks them. Errors as weft_cache_describe. Thread: any. */
+WEFT_API int weft_cache_describe_storage(struct weft_cache *cache, uint64_t deadline_ns,
+					 struct weft_cache_storage_stats *out);
 
 WEFT_END_DECLS
 

@@ -26,7 +26,7 @@ size_t __wrap_weft__holder_owners(const struct weft_cache_holder *holder, cache_
 {
 	(void)holder;
 	if (visit)
-		visit(&(struct weft_blob_id){0}, 0, true, user);
+		visit(&(struct cache_ownership){.is_pinned = true}, user);
 	return 1;
 }
 
@@ -36,10 +36,10 @@ uint64_t __wrap_weft__search_start(struct weft_cache_cluster *cluster, struct we
 	return 0;
 }
 
-bool __wrap_weft__transfer_members(const struct weft_cache_cluster *cluster, bool neighbours_only, uint64_t except,
-				   struct weft__member_list *out)
+bool __wrap_weft__transfer_members(const struct weft_cache_cluster *cluster, enum weft__member_kind kind,
+				   uint64_t except, struct weft__member_list *out)
 {
-	(void)cluster, (void)neighbours_only, (void)except;
+	(void)cluster, (void)kind, (void)except;
 	*out = (struct weft__member_list){calloc(MEMBERS, sizeof *out->ids), MEMBERS, MEMBERS + 1};
 	for (size_t i = 0; out->ids && i < MEMBERS; i++)
 		out->ids[i] = i + 1;
