@@ -27,7 +27,7 @@
 	} while (0)
 
 struct host {
-	char name[8];
+	char name[16];
 	struct weft_node *node;
 	struct weft_worker *worker;
 	struct weft_mesh *mesh;
