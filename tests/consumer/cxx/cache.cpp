@@ -98,7 +98,10 @@ static void call_directories(struct weft_cache *cache)
 
 static void call_client(const char *cluster)
 {
-	auto visit = [](const struct weft_blob_info *info, void *) { return info->pinned ? 7 : 0; };
+	auto visit = [](const struct weft_blob_info *info, void *) {
+		return info->pinned && !weft_blob_info_is_directory(info) ? 7 : 0;
+	};
+	struct weft_cache_storage_stats storage = {sizeof storage, 1, 1};
 	struct weft_cache_broadcast_opts broadcast_opts;
 	struct weft_cache_get_opts get_opts;
 	struct weft_cache_stats stats;
@@ -123,6 +126,8 @@ static void call_client(const char *cluster)
 	REQUIRE(weft_cache_broadcast(cache, &id, &broadcast_opts, WEFT_NEVER, nullptr) == 0);
 	REQUIRE(weft_cache_remove(cache, &id, WEFT_NEVER) == 0);
 	REQUIRE(weft_cache_describe(cache, WEFT_NEVER, &stats, sizeof stats) == 0 && stats.duplicates == 2);
+	REQUIRE(weft_cache_describe_storage(cache, WEFT_NEVER, &storage) == 0);
+	REQUIRE(storage.disk_bytes == 0 && storage.reused_bytes == 0);
 	weft_cache_close(&cache);
 }
 
