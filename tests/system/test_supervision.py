@@ -137,10 +137,13 @@ def test_the_units_capabilities_suffice_and_are_not_passed_on(host):
     assert host.supervisor.stop() == 0 and not Path(f"/proc/{pid}").exists()
 
 
-def test_stored_records_of_version_1_are_taken_over(single):
+def test_stored_records_of_version_1_are_taken_over(host):
+    host.weftd("--founders", 1, "--allowed-uids", NOBODY)
+    # These records name no grace time, so the takeover waits for this one, which must be well below PATIENCE.
+    supervise(host, grace="15s")
     golden = SOURCE / "tests/core_services/supervisor/golden-v1.yaml"
-    single.run("weft", "config", "import", "-n", "weft.services", golden)
-    rows = running(single, 2)
+    host.run("weft", "config", "import", "-n", "weft.services", golden)
+    rows = running(host, 2)
     assert rows["p.0"]["restarts"] == 8 and rows["p.1"]["restarts"] == 0
 
 
