@@ -237,7 +237,7 @@ void weft__senders_retry(struct weft_timer *timer, void *user)
 		unblock(WEFT_CONTAINER_OF(due.next, struct weft_sender, in_blocked));
 		any = true;
 	}
-	if (!any)
+	if (!any && weft_list_empty(&weft__links(context)->busy)) /* a stalled peer must not keep the worker awake */
 		context->retry.wait_ns = WEFT__RETRY_FIRST_NS;
 }
 

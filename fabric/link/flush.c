@@ -225,6 +225,7 @@ unsigned int weft__links_flush(struct weft__context *context, size_t budget_byte
 {
 	struct weft__links *links = weft__links(context);
 	size_t left_bytes = budget_bytes;
+	bool is_blocked = false;
 
 	WEFT_LIST_FOR_EACH(at, &links->busy) {
 		struct weft__link *link = WEFT_CONTAINER_OF(at, struct weft__link, in_busy);
@@ -232,8 +233,12 @@ unsigned int weft__links_flush(struct weft__context *context, size_t budget_byte
 		if (flush_link(link, &left_bytes))
 			weft_list_remove(at);
 		else
-			weft__context_retry_soon(context);
+			is_blocked = true;
 	}
+	if (left_bytes < budget_bytes)
+		context->retry.wait_ns = WEFT__RETRY_FIRST_NS;
+	if (is_blocked)
+		weft__context_retry_soon(context);
 	if (!left_bytes && !weft_list_empty(&links->busy)) /* the others come first in the next turn */
 		weft_list_push_back(&links->busy, weft_list_pop_front(&links->busy));
 	return left_bytes < budget_bytes;

@@ -13,6 +13,8 @@ foreach(name move_ut move_meets_ut move_memory_ut move_names_ut scout_ut)
   target_link_libraries(${name} PRIVATE weft_test_moving)
 endforeach()
 
+target_include_directories(staged_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+
 weft_unit_test(connecting_ut fabric)
 target_include_directories(connecting_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 

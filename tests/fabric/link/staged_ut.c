@@ -3,6 +3,7 @@
  * Proves that foreign memory in many pieces is sent as one message, and that the room for its iovecs has limits and comes
  * back, however the send ends.
  */
+#include "context/context.h"
 #include "fabric/pair.h"
 #include "suite.h"
 
@@ -122,6 +123,26 @@ static void what_is_still_being_copied_when_its_sender_is_closed_is_not_sent(voi
 	pair_close(&pair);
 }
 
+static void retries_back_off_while_the_receiver_stalls_and_not_after(void)
+{
+	struct weft_channel_opts opts;
+	const struct weft__retry *retry;
+
+	set_up();
+	pair_close(&pair);
+	weft_channel_opts_init(&opts, sizeof opts);
+	opts.window_messages = 4;
+	pair_open(&pair, &opts);
+	weft_channel_handle(pair.far_channel, check, NULL);
+	pair_connect(&pair);
+	retry = &weft__context_of(pair.near_worker)->retry;
+	for (unsigned int i = 0; i < 6; i++)
+		CU_ASSERT_EQUAL_FATAL(send_pieces(1000, NULL), 0);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(weft_worker_poll(pair.near_worker), retry->wait_ns > 100 * WEFT__RETRY_FIRST_NS));
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, got == 6 && retry->wait_ns == WEFT__RETRY_FIRST_NS));
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -129,6 +150,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_room_for_pieces_comes_back),
 		SUITE_CASE(what_is_still_being_copied_when_its_sender_is_closed_is_not_sent),
 		SUITE_CASE(without_room_for_the_pieces_it_is_back_pressure),
+		SUITE_CASE(retries_back_off_while_the_receiver_stalls_and_not_after),
 	};
 
 	return suite_main("staged", cases, SUITE_COUNT(cases), argc, argv);
