@@ -22,6 +22,7 @@ one_host_test_() ->
           ?CASE(run(A, fun() -> wrong_cookie(b@localhost) end)),
           ?CASE(simultaneous([{s@localhost, []}, {t@localhost, []}])),
           ?CASE(dynamic_name()),
+          ?CASE(rename_while_connecting()),
           ?CASE(send_then_exit(A, a@localhost, c@localhost, [], fun send_and_stop/1)),
           ?WEFT_CASE(send_then_exit(A, a@localhost, d@localhost, [], fun queue_and_halt/1)),
           ?CASE(ticks()),
@@ -186,6 +187,18 @@ back_pressure(Node) ->
     receive done -> ok end.
 
 %% A node with a dynamic name does not listen. That is how `erl -remsh` connects.
+%% Distribution stops while connections are being set up.
+rename_while_connecting() ->
+    {ok, Peer, _} = peer:start_link(weft_test_nodes:options([])),
+    Name = fun(Prefix, N) -> list_to_atom(Prefix ++ integer_to_list(N) ++ "@localhost") end,
+    Round = fun(N) ->
+                ?assertMatch({ok, _}, net_kernel:start([Name("renamed", N), shortnames])),
+                [erlang:monitor_node(Name("absent", I), true) || I <- lists:seq(1, 50)],
+                ok = net_kernel:stop()
+            end,
+    run(Peer, fun() -> lists:foreach(Round, lists:seq(1, 10)) end),
+    peer:stop(Peer).
+
 dynamic_name() ->
     ?assertEqual("a@localhost", os:cmd("erl -noshell " ++ weft_test_nodes:flags() ++ " -sname undefined@localhost "
                                  "-eval 'net_kernel:connect_node(a@localhost), "

@@ -86,7 +86,7 @@ open_sender(Channel, Node, Options) when is_atom(Node) ->
 open_sender(Channel, Peer, Options) ->
     check(Options, [wait_for_peer]),
     Wait = flag(wait_for_peer, Options),
-    weft_node:call({open, fun(_) -> weft_nif:open_sender(Channel, iolist_to_binary(Peer), Wait) end}).
+    weft_node:call_running({open, fun(_) -> weft_nif:open_sender(Channel, iolist_to_binary(Peer), Wait) end}).
 
 -spec send(sender(), iodata()) -> ok | error().
 send(Sender, Data) -> send(Sender, Data, infinity).

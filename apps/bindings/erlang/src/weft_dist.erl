@@ -65,9 +65,11 @@ accept_connection(Acceptor, Controller, ThisNode, Allowed, SetupTime) ->
 -spec setup(node(), atom(), node(), longnames | shortnames, non_neg_integer()) -> pid().
 setup(Node, Type, ThisNode, _LongOrShortNames, SetupTime) ->
     Kernel = self(),
+    %% A node that does not listen opens here. In the handshake's process, that could come after close/1.
+    Opened = weft_node:call({dist_channel, undefined}),
     spawn_handshake(fun() ->
                         Timer = dist_util:start_timer(SetupTime),
-                        {ok, Channel} = weft_node:call({dist_channel, undefined}),
+                        {ok, Channel} = Opened,
                         {Controller, SpansHosts} = weft_dist_output:connect(Channel, Node),
                         Data = handshake_data(Kernel, ThisNode, Controller, Timer, inet_dist_connect_options),
                         dist_util:handshake_we_started(Data#hs_data{other_node = Node, other_version = 6,
@@ -79,7 +81,7 @@ visibility(Node, Type, SpansHosts) ->
     IsShell = init:get_argument(remsh) =/= error,
     IsVisible = Type =/= hidden andalso init:get_argument(hidden) =:= error
         andalso init:get_argument(connect_all) =/= {ok, [["false"]]} andalso application:get_env(kernel, connect_all, true),
-    case IsVisible andalso not weft_node:call(has_network) of
+    case IsVisible andalso weft_node:call_running(has_network) =:= false of
         true when IsShell ->
             hidden;
         true when SpansHosts ->

@@ -16,7 +16,11 @@
 connect(Channel, Node) ->
     {Id, _} = rand:uniform_s(1 bsl 56, rand:seed_s(exsss)),
     Key = {weft:peer_name(Node), Id},
-    Located = case weft_node:locate(Node) of {ok, Outcome} -> Outcome; {error, {_, Text}} -> fail(Node, Text) end,
+    Located = case weft_node:locate(Node) of
+                  {ok, Outcome} -> Outcome;
+                  {error, {eclosed, _}} -> exit(connection_closed);
+                  {error, {_, Text}} -> fail(Node, Text)
+              end,
     Caller = self(),
     Controller = spawn_opt(fun() ->
                                gen_server:cast(weft_node, {dist, {add, Key, self()}}),
@@ -55,7 +59,7 @@ accept(Channel, {_, Id} = Key, Acceptor) ->
 
 spans_hosts() ->
     lists:any(fun(Node) -> weft_dist:host(Node) =/= weft_dist:host(node()) end, nodes())
-        andalso weft_node:call(has_network) =:= true.
+        andalso weft_node:call_running(has_network) =:= true.
 
 %% Waits, because the caller may exit next and take the controller with it.
 -spec send(pid(), iodata()) -> ok.
@@ -104,6 +108,8 @@ own_sender(Controller, Channel, {Peer, _} = Key) ->
         {ok, Sender} ->
             Controller ! {sender, Sender},
             watch(Controller, Monitor, Sender, Key);
+        {error, {eclosed, _}} ->
+            exit(connection_closed);
         {error, {_, Text}} ->
             fail(Peer, Text)
     end.
@@ -143,8 +149,8 @@ handshake(Sender, {_, Id} = Key) ->
             handshake(Sender, Key);
         {open_port, From} ->
             _ = [write(Sender, ?TAG(Id, ?ACCEPT), [?EXIT_LISTENER, Listener])
-                 || <<_, _/binary>> = Listener <- [weft_node:call(exit_listener)]],
-            Port = case weft_node:call({dist_port, Key, Sender}) of {ok, Opened} -> Opened; _ -> exit(connection_closed) end,
+                 || <<_, _/binary>> = Listener <- [weft_node:call_running(exit_listener)]],
+            Port = case weft_node:call_running({dist_port, Key, Sender}) of {ok, Opened} -> Opened; _ -> exit(connection_closed) end,
             try link(Port) catch error:noproc -> exit(connection_closed) end,
             From ! {port, self(), Port},
             connected(Port, Sender, Key, undefined)

@@ -4,7 +4,7 @@
 -module(weft_node).
 -behaviour(gen_server).
 
--export([start/1, stop/1, call/1, close/1, send/4, locate/1, locate_cached/1]).
+-export([start/1, stop/1, call/1, call_running/1, close/1, send/4, locate/1, locate_cached/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, handle_continue/2, terminate/2]).
 
 %% How long it polls after the last work before it sleeps. Waking up can take longer than the short time, so two nodes that
@@ -72,10 +72,10 @@ send(Handle, Tag, Data, Timeout) when Timeout =:= infinity; is_integer(Timeout),
 locate(Node) ->
     Name = weft:peer_name(Node),
     Host = weft_dist:host(Node),
-    case lists:member($@, atom_to_list(Node)) andalso call({default_address, Name, Host}) of
+    case lists:member($@, atom_to_list(Node)) andalso call_running({default_address, Name, Host}) of
         {ok, Default} ->
             {Outcome, Address} = weft_port_mapper:lookup({Name, Host}, Default),
-            case call({located, Name, Address, Outcome}) of ok -> {ok, Outcome}; Error -> Error end;
+            case call_running({located, Name, Address, Outcome}) of ok -> {ok, Outcome}; Error -> Error end;
         false -> {ok, known};
         Error -> Error
     end.
@@ -85,6 +85,8 @@ locate(Node) ->
 locate_cached(Node) ->
     case call({is_silent, weft:peer_name(Node)}) of true -> {ok, silent}; _ -> locate(Node) end.
 
+%% For work that may outlast the node. Opening it again would keep distribution from starting under another name.
+-spec call_running(term()) -> term().
 call_running(Request) ->
     try gen_server:call(?MODULE, Request, infinity) of
         {raise, Reason} -> error(Reason);
