@@ -47,8 +47,10 @@ join(Name, Seed) ->
 
 %% global releases its lock by node name, so a lock that it holds while the name goes away stays set and blocks the next join.
 %% Holding that lock here keeps global from taking it, and it is released when this process exits.
+%% Without global:disconnect(), global may report the first closed connection to the other members, who then drop both of its ends.
 leave() ->
     until(fun() -> global:set_lock({global, self()}, [node()], 0) end),
+    global:disconnect(),
     ok = net_kernel:stop().
 
 %% A node without WEFT_LISTEN either reaches all members or is hidden from global.
