@@ -26,7 +26,8 @@ if(WEFT_LTO_ACTIVE AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
 endif()
 # Seconds, about: the longest begin first, so that no core waits for them at the end.
 set_tests_properties(lint_scripts PROPERTIES COST 60)
-set_tests_properties(lint_tidy lint_manuals PROPERTIES COST 25)
+set_tests_properties(lint_manuals PROPERTIES COST 25)
+set_tests_properties(lint_tidy PROPERTIES COST 200 TIMEOUT 1200)
 
 # weft_wrong_include(LAYER RIGHT WRONG)
 function(weft_wrong_include layer right wrong)
