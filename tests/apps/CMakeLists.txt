@@ -78,6 +78,7 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
   set_tests_properties(dpdk_test dpdk_as_nobody_test three_hosts_dpdk_test PROPERTIES TIMEOUT 300 COST 20 LABELS "apps;dpdk"
     ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;ASAN_OPTIONS=detect_leaks=0")
   set_tests_properties(dpdk_as_nobody_test three_hosts_dpdk_test PROPERTIES LABELS "apps;dpdk;once")
+  set_property(TEST dpdk_as_nobody_test APPEND PROPERTY LABELS full)
   set_tests_properties(three_hosts_dpdk_test PROPERTIES SKIP_RETURN_CODE 77 COST 5)
   add_test(NAME three_hosts_xdp_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/three_hosts_test" af_xdp)
   set_tests_properties(three_hosts_xdp_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;dpdk;once"

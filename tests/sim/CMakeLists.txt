@@ -41,3 +41,4 @@ add_test(NAME raft_sim_replay COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/replay_test" 
 set_tests_properties(raft_sim_few PROPERTIES TIMEOUT 600 LABELS "unit;sequential")
 set_tests_properties(raft_sim_five raft_sim_any raft_sim_mistakes raft_sim_replay PROPERTIES TIMEOUT 600
                      LABELS "simulation;once")
+set_property(TEST raft_sim_mistakes APPEND PROPERTY LABELS full)

@@ -31,7 +31,7 @@ set_target_properties(path_conformance_ut PROPERTIES ENABLE_EXPORTS ON)
 if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
   add_test(NAME path_conformance_dpdk
            COMMAND "${PROJECT_SOURCE_DIR}/tests/drivers/net/over_veth" af_packet $<TARGET_FILE:path_conformance_ut> dpdk)
-  set_tests_properties(path_conformance_dpdk PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "unit;dpdk;once" ENVIRONMENT
+  set_tests_properties(path_conformance_dpdk PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "unit;dpdk;once;full" ENVIRONMENT
     "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_TEST_ADDRESSES=10.9.0.1:0,10.9.0.2:0,10.9.0.3:0;WEFT_TEST_NOBODY=10.9.0.4:1")
 endif()
 
@@ -60,7 +60,7 @@ weft_simulated_tests(sequential alone_ut lossy_ut mtu_ut pace_ut path_run_ut res
 
 # Figures in virtual time, which are the same however it was compiled.
 weft_simulated_tests("once;simulation" busy_host_ut idle_paths_ut incast_ut long_path_ut urgent_ut)
-set_tests_properties(incast_ut PROPERTIES COST 25)
+set_property(TEST incast_ut APPEND PROPERTY LABELS full)
 
 # What strangers may do who keep to no rule.
 weft_simulated_tests(sequential accepted_ut budget_ut grants_ut hostile_peer_ut path_names_ut path_shares_ut room_ut stalls_ut
