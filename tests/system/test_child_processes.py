@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Whatever runs a command owns all its descendants (docs/operate/child-processes.md)."""
+"""Whatever runs a command owns all its descendants (docs/operate/supervision.md)."""
 import contextlib
 import ctypes
 import os

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs a command and owns all its descendants (docs/operate/child-processes.md). The command's parent is a guard process, which kills
+ * Runs a command and owns all its descendants (docs/operate/supervision.md). The command's parent is a guard process, which kills
  * them when the command exits, the caller dies or a deadline passes. SIGCHLD must not be ignored.
  */
 #ifndef WEFT_INTERNAL_CHILD_H
