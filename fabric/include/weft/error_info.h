@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Structured errors: a code with severity, retry advice, context and cause. A server answers a request with one
- * (weft/request.h), and any program can report one to the cluster (weft/trace_export.h). See docs/observe/errors.md.
+ * (weft/request.h), and any program can report one to the cluster (weft/trace_export.h). See docs/observe/tracing.md.
  */
 #ifndef WEFT_ERROR_INFO_H
 #define WEFT_ERROR_INFO_H
