@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A guard protects a service and its callers from each other: a circuit breaker, a rate limiter, a bounded pool, and retries with
- * a budget. Each part is off until its option is set. In libweft-control.so. See docs/guide/guards.md.
+ * a budget. Each part is off until its option is set. In libweft-control.so. See docs/guide/registry.md.
  *
  * Put it around any call, or give it to a route (weft/route.h). It needs no node or cluster, and reads no clock: the caller passes
  * the time, always from the same clock (a route uses its worker's). One thread owns it. Calls other than open and close take no

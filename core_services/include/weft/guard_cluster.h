@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * What a guard (weft/guard.h) can do with a cluster: share a rate limit with other processes, and store its events. In
- * libweft-coordination.so. See docs/guide/guards.md.
+ * libweft-coordination.so. See docs/guide/registry.md.
  *
  * Both run on the connection's worker, which must keep turning, and whose thread must own the guard. Give the guard times from
  * that worker's clock. Close them before the guard and the connection.

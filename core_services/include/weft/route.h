@@ -32,7 +32,7 @@ struct weft_route_opts {
 	/* What said -WEFT_EAGAIN or -WEFT_ENOENT, or was refused by the guard, may go now. May be NULL */
 	void (*on_ready)(struct weft_route *route, void *user);
 	void *user;
-	/* Requests must pass it, and it may eject failing instances (docs/guide/guards.md). Kept until close; routes of one worker may
+	/* Requests must pass it, and it may eject failing instances (docs/guide/registry.md). Kept until close; routes of one worker may
 	 * share it. Default: none */
 	struct weft_guard *guard;
 };
