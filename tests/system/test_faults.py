@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""All workloads at once on a real cluster, under combined faults (docs/internals/fault-injection.md)."""
+"""All workloads at once on a real cluster, under combined faults (docs/internals/testing.md)."""
 import itertools
 import os
 import shutil

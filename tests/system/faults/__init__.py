@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The parts of the fault-injection suite (docs/internals/fault-injection.md)."""
+"""The parts of the fault-injection suite (docs/internals/testing.md)."""
