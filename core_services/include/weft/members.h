@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The members of the cluster's overlay, as the weftd of a connection sees them. It needs no Raft leader. In libweft-control.so.
- * See docs/operate/overlay.md.
+ * See docs/operate/cluster.md.
  */
 #ifndef WEFT_MEMBERS_H
 #define WEFT_MEMBERS_H

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The terms of the overlay: members, their states, messages and settings. weft/mesh.h runs the overlay on real nodes and
- * weft/overlay_sim.h in a simulator, with the same protocol code. See docs/operate/overlay.md.
+ * weft/overlay_sim.h in a simulator, with the same protocol code. See docs/operate/cluster.md.
  */
 #ifndef WEFT_OVERLAY_H
 #define WEFT_OVERLAY_H
