@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The tree that feeds mirrors (docs/operate/mirrors.md), as a pure state machine: no clock, socket or thread. Every member has one. On a
+ * The tree that feeds mirrors (docs/internals/raft.md), as a pure state machine: no clock, socket or thread. Every member has one. On a
  * Raft member it is a root, which serves children from Raft's log. After weft__mirror_start it has a parent instead.
  *
  * Messages to one peer on one lane arrive in order; weft__mirror_peer_down reports that some may be lost.

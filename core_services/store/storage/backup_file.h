@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The backup format (docs/operate/backup.md): a header, then a snapshot of the state in checksummed blocks, then an empty block.
+ * The backup format (docs/internals/storage.md): a header, then a snapshot of the state in checksummed blocks, then an empty block.
  * It is written and read in one pass, so the descriptor may be a pipe.
  */
 #ifndef WEFT_STORAGE_BACKUP_FILE_H
