@@ -23,9 +23,10 @@ static int (*original)(const void *info, size_t info_count, struct pmix_app *app
 static bool is_inherited(const char *variable)
 {
 	static const char *const prefixes[] = {
-		"FI_PROVIDER",   "FI_WEFT_",           "WEFT_SECURITY=",       "WEFT_KEY_FILE=",
-		"WEFT_TLS_DIR=", "WEFT_MEMBER=",       "WEFT_CLUSTER=",        "WEFT_RUNTIME_DIR=",
-		"WEFT_LOG=",     "WEFT_PEER_TIMEOUT=", "WEFT_CONNECT_TIMEOUT="};
+		"FI_PROVIDER",      "FI_WEFT_",           "WEFT_SECURITY=",        "WEFT_KEY_FILE=",
+		"WEFT_TLS_DIR=",    "WEFT_MEMBER=",       "WEFT_CLUSTER=",         "WEFT_RUNTIME_DIR=",
+		"WEFT_LOG=",        "WEFT_PEER_TIMEOUT=", "WEFT_CONNECT_TIMEOUT=", "WEFT_STALL_TIMEOUT=",
+		"WEFT_CONGESTION=", "WEFT_TRUST=",        "WEFT_VERBS_DEVICE=",    "WEFT_RDMA_TRAFFIC_CLASS="};
 
 	for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
 		if (!strncmp(variable, prefixes[i], strlen(prefixes[i])))

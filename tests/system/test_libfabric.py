@@ -191,6 +191,14 @@ def test_mpi_env_keeps_other_providers(host):
     assert json.loads(mpi_env(host, "--json", "--mpi=mpich", env=first).stdout) == first
 
 
+def test_mpi_env_forwards_the_settings_that_all_ranks_share(host):
+    shared = {"FI_WEFT_SINGLE_COPY": "0", "FI_WEFT_STATS": "1", "WEFT_PEER_TIMEOUT": "600s",
+              "WEFT_RDMA_TRAFFIC_CLASS": "106"}
+    printed = mpi_env(host, "--mpirun", "--mpi=openmpi", env={**shared, "WEFT_LISTEN": "udp:127.0.0.1:7000"}).stdout
+    assert all(f"-x {name}={value}\n" in printed for name, value in shared.items())
+    assert "WEFT_LISTEN" not in printed and "WEFT_LOG" not in printed
+
+
 def test_mpi_env_says_when_it_finds_no_mpi(host):
     done = host.run("env", "PATH=", BUILD / "apps/weft/weft", "mpi-env", "--network=shm")
     assert "no mpirun" in done.stderr and "OMPI_MCA_pml=ob1" in done.stdout

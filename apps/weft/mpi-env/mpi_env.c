@@ -308,12 +308,29 @@ static void explain(const struct mpi_env *env)
 		note("using the slower pml ob1, because Open MPI's pml cm delivers wrong data with some datatypes");
 }
 
+/* Ranks that ssh starts get only the printed variables. WEFT_LISTEN is left out, because it differs for each process. */
+static int forward_settings(json_t *variables)
+{
+	static const char *const names[] = {"FI_WEFT_SHM",        "FI_WEFT_SINGLE_COPY",
+					    "FI_WEFT_STATS",      "WEFT_CLUSTER",
+					    "WEFT_CONGESTION",    "WEFT_CONNECT_TIMEOUT",
+					    "WEFT_LOG",           "WEFT_MEMBER",
+					    "WEFT_PEER_TIMEOUT",  "WEFT_RDMA_TRAFFIC_CLASS",
+					    "WEFT_STALL_TIMEOUT", "WEFT_TRUST",
+					    "WEFT_VERBS_DEVICE"};
+	int rc = 0;
+
+	for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+		rc = rc ?: set(variables, names[i], variable(names[i]));
+	return rc;
+}
+
 static int collect(json_t *variables, const struct mpi_env *env)
 {
 	int rc = set_provider_path(variables);
 
 	rc = rc ?: env->mpi.family == MPI_MPICH ? set_mpich(variables, env) : set_open_mpi(variables, env);
-	rc = rc ?: set(variables, "WEFT_MEMBER", variable("WEFT_MEMBER"));
+	rc = rc ?: forward_settings(variables);
 	rc = rc ?: set(variables, "FI_WEFT_NETWORK", env->network);
 	rc = rc ?: set(variables, "FI_WEFT_IFACE", env->iface);
 	rc = rc ?: set(variables, "FI_WEFT_STATS", env->stats ? "1" : NULL);
