@@ -180,6 +180,12 @@ def test_mpi_env_creates_one_private_key(host):
     assert host.run("sh", "-c", script).stdout == "it's $odd"
 
 
+def test_mpirun_options_need_no_eval_for_a_domain_users_home(host):
+    config = host.directory / "jos\u00e9@example.org"
+    printed = mpi_env(host, "--mpirun", env={"XDG_CONFIG_HOME": str(config)}).stdout
+    assert f"-x WEFT_KEY_FILE={config}/weft/mpi.key\n" in printed
+
+
 def test_mpi_env_can_change_the_security_of_an_earlier_call(host):
     earlier = json.loads(mpi_env(host, "--json").stdout)
     assert "export WEFT_SECURITY=none\n" in mpi_env(host, "--security=none", env=earlier).stdout

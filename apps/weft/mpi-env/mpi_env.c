@@ -6,6 +6,7 @@
 #include "common/command.h"
 #include "implementation.h"
 
+#include <ctype.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <libgen.h>
@@ -337,9 +338,18 @@ static int collect(json_t *variables, const struct mpi_env *env)
 	return rc ?: set_security(variables, env);
 }
 
+/* Quotes only where the shell needs it: in `mpirun $(weft mpi-env --mpirun)` they would become part of the value. */
+static bool needs_quotes(const char *value)
+{
+	for (const unsigned char *at = (const unsigned char *)value; *at; at++)
+		if (isascii(*at) && !isalnum(*at) && !strchr("_-+.,/:@%", *at))
+			return true;
+	return !*value;
+}
+
 static void print_word(const char *value)
 {
-	if (*value && !value[strspn(value, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+.,/:")]) {
+	if (!needs_quotes(value)) {
 		fputs(value, stdout);
 		return;
 	}
