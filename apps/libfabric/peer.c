@@ -194,7 +194,11 @@ static void warn_of_failure(const struct wfi_peer *peer, int cause)
 	for (size_t i = 0; peer->remote && i < av->count; i++)
 		if (av->table[i].id == peer->id)
 			wfi_address_networks(&av->table[i], theirs);
-	if (was_reached || !*theirs || cause == -WEFT_EACCES)
+	if (was_reached && peer->remote && cause == -WEFT_EPEERRESET)
+		WFI_WARN("lost %s%s%s: it exited or stopped answering. To outlast a longer pause or network outage, "
+			 "raise WEFT_PEER_TIMEOUT on all ranks",
+			 name, *theirs ? " at " : "", theirs);
+	else if (was_reached || !*theirs || cause == -WEFT_EACCES)
 		WFI_WARN("%s %s%s%s: %s", was_reached ? "lost" : "cannot reach", name, *theirs ? " at " : "", theirs,
 			 weft_error_text(cause));
 	else

@@ -123,6 +123,7 @@ def test_a_silent_host_fails_the_job(network, scenes):
     hosts[1].run("kill", f"-{signal.SIGSTOP.value}", rank)
     try:
         job.expect("weft-fi: lost")
+        job.expect("raise WEFT_PEER_TIMEOUT")
     finally:
         hosts[1].run("kill", "-KILL", rank, check=False)
     assert job.wait() != 0
