@@ -217,6 +217,8 @@ struct fi_provider *fi_prov_ini(void)
 			"Avoid the deadlock in dynamic windows of Open MPI before 4.1.5 (default: no)");
 	fi_param_define(&wfi_provider, "ompi_uneven_windows", FI_PARAM_BOOL,
 			"Correct windows over unevenly spread ranks in Open MPI before 4.1.5 (default: no)");
+	fi_param_define(&wfi_provider, "mpich_windows", FI_PARAM_BOOL,
+			"Correct MPICH's MPI_Rput and MPI_Rget (default: no)");
 	fi_param_define(&wfi_provider, "mpich_graphs", FI_PARAM_BOOL,
 			"Correct MPICH's MPI_Dist_graph_create (default: no)");
 	return &wfi_provider;

@@ -85,15 +85,17 @@ static bool find_mpich(void *library)
 	       (mpi.create = dlsym(library, "PMPI_Dist_graph_create"));
 }
 
-static void fix_graphs(void)
+static void prepare_process(void)
 {
-	wfi_redirect_mpi("PMPI_Dist_graph_create", find_mpich, create_graph);
+	if (wfi_param_bool("mpich_graphs", false))
+		wfi_redirect_mpi("PMPI_Dist_graph_create", find_mpich, create_graph);
+	if (wfi_param_bool("mpich_windows", false))
+		wfi_mpich_fix_windows();
 }
 
 void wfi_mpich_configure(void)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-	if (wfi_param_bool("mpich_graphs", false))
-		pthread_once(&once, fix_graphs);
+	pthread_once(&once, prepare_process);
 }

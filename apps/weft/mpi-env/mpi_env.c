@@ -292,7 +292,7 @@ static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 static int set_mpich(json_t *variables, const struct mpi_env *env)
 {
 	return set(variables, "FI_PROVIDER", "weft") ?: set(variables, "MPIR_CVAR_CH4_NETMOD", "ofi") ?:
-		set(variables, "FI_WEFT_MPICH_GRAPHS", "1") ?:
+		set(variables, "FI_WEFT_MPICH_GRAPHS", "1") ?: set(variables, "FI_WEFT_MPICH_WINDOWS", "1") ?:
 		set(variables, "MPIR_CVAR_NOLOCAL", strcmp(env->network, "shm") ? "0" : "1");
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Uses of windows that fail on Open MPI's own transports, so this program checks its own results.
+ * Uses of windows that fail on Open MPI's or MPICH's own transports, so this program checks its own results.
  */
 #include <mpi.h>
 #include <sched.h>
@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #define WORLD MPI_COMM_WORLD
+#define BLOCK 20000
 #define PAIRS 4
 #define REGIONS 100
 #define CHECK(condition) check(condition, __func__, #condition)
@@ -84,8 +85,63 @@ static void many_attached_regions(void)
 	MPI_Win_free(&window);
 }
 
-/* Reduces all ranks' pairs into the last rank's memory with one of the accumulating calls, and reads them back. */
 /* NOLINTBEGIN(clang-analyzer-optin.mpi.MPI-Checker): it does not know the requests of windows */
+static void requests_with_a_strided_buffer(void)
+{
+	char bytes[4] = {0}, got[] = ".....";
+	int next = (rank + 1) % size;
+	MPI_Datatype strided;
+	MPI_Request request;
+	MPI_Win window;
+
+	MPI_Type_vector(3, 1, 2, MPI_CHAR, &strided);
+	MPI_Type_commit(&strided);
+	MPI_Win_create(bytes, sizeof bytes, 1, MPI_INFO_NULL, WORLD, &window);
+	MPI_Win_lock_all(0, window);
+	MPI_Rput("a-b-c", 1, strided, next, 0, 3, MPI_CHAR, window, &request);
+	MPI_Wait(&request, MPI_STATUS_IGNORE);
+	MPI_Win_flush(next, window);
+	MPI_Rget(got, 1, strided, next, 0, 3, MPI_CHAR, window, &request);
+	MPI_Wait(&request, MPI_STATUS_IGNORE);
+	CHECK(!strcmp(got, "a.b.c"));
+#ifdef MPICH /* mpi4py calls the large-count forms */
+	MPI_Rput_c("d-e-f", 1, strided, next, 0, 3, MPI_CHAR, window, &request);
+	MPI_Wait(&request, MPI_STATUS_IGNORE);
+	MPI_Win_flush(next, window);
+	MPI_Rget_c(got, 1, strided, next, 0, 3, MPI_CHAR, window, &request);
+	MPI_Wait(&request, MPI_STATUS_IGNORE);
+	CHECK(!strcmp(got, "d.e.f"));
+#endif
+	MPI_Win_unlock_all(window);
+	MPI_Win_free(&window);
+	MPI_Type_free(&strided);
+}
+
+static void requests_with_large_target_blocks(void)
+{
+	static char bytes[3 * BLOCK], sent[2 * BLOCK], got[2 * BLOCK];
+	int next = (rank + 1) % size;
+	MPI_Datatype blocks;
+	MPI_Request request;
+	MPI_Win window;
+
+	memset(sent, rank + 1, sizeof sent);
+	MPI_Type_vector(2, BLOCK, 2 * BLOCK, MPI_CHAR, &blocks);
+	MPI_Type_commit(&blocks);
+	MPI_Win_create(bytes, sizeof bytes, 1, MPI_INFO_NULL, WORLD, &window);
+	MPI_Win_lock_all(0, window);
+	MPI_Rput(sent, sizeof sent, MPI_CHAR, next, 0, 1, blocks, window, &request);
+	MPI_Wait(&request, MPI_STATUS_IGNORE);
+	MPI_Win_flush(next, window);
+	MPI_Rget(got, sizeof got, MPI_CHAR, next, 0, 1, blocks, window, &request);
+	MPI_Wait(&request, MPI_STATUS_IGNORE);
+	CHECK(!memcmp(got, sent, sizeof got));
+	MPI_Win_unlock_all(window);
+	MPI_Win_free(&window);
+	MPI_Type_free(&blocks);
+}
+
+/* Reduces all ranks' pairs into the last rank's memory with one of the accumulating calls, and reads them back. */
 static void reduce_pairs(MPI_Win window, int call, MPI_Datatype type, MPI_Op op, const char *mine, char *result)
 {
 	MPI_Request request = MPI_REQUEST_NULL;
@@ -162,6 +218,8 @@ int main(void)
 	different_displacement_units();
 	disjoint_communicators();
 	many_attached_regions();
+	requests_with_a_strided_buffer();
+	requests_with_large_target_blocks();
 	padded_pairs();
 	puts("done");
 	return MPI_Finalize();
