@@ -123,6 +123,7 @@ def test_a_silent_host_fails_the_job(network, scenes):
     hosts[1].run("kill", f"-{signal.SIGSTOP.value}", rank)
     try:
         job.expect("weft-fi: lost")
+        job.expect("raise WEFT_PEER_TIMEOUT")
     finally:
         hosts[1].run("kill", "-KILL", rank, check=False)
     assert job.wait() != 0
@@ -180,6 +181,12 @@ def test_mpi_env_creates_one_private_key(host):
     assert host.run("sh", "-c", script).stdout == "it's $odd"
 
 
+def test_mpirun_options_need_no_eval_for_a_domain_users_home(host):
+    config = host.directory / "jos\u00e9@example.org"
+    printed = mpi_env(host, "--mpirun", env={"XDG_CONFIG_HOME": str(config)}).stdout
+    assert f"-x WEFT_KEY_FILE={config}/weft/mpi.key\n" in printed
+
+
 def test_mpi_env_can_change_the_security_of_an_earlier_call(host):
     earlier = json.loads(mpi_env(host, "--json").stdout)
     assert "export WEFT_SECURITY=none\n" in mpi_env(host, "--security=none", env=earlier).stdout
@@ -189,6 +196,14 @@ def test_mpi_env_keeps_other_providers(host):
     first = json.loads(mpi_env(host, "--json", "--mpi=mpich", env={"FI_PROVIDER_PATH": "/opt/other"}).stdout)
     assert first["FI_PROVIDER_PATH"] == f"{BUILD}/libfabric:/opt/other" and first["FI_PROVIDER"] == "weft"
     assert json.loads(mpi_env(host, "--json", "--mpi=mpich", env=first).stdout) == first
+
+
+def test_mpi_env_forwards_the_settings_that_all_ranks_share(host):
+    shared = {"FI_WEFT_SINGLE_COPY": "0", "FI_WEFT_STATS": "1", "WEFT_PEER_TIMEOUT": "600s",
+              "WEFT_RDMA_TRAFFIC_CLASS": "106"}
+    printed = mpi_env(host, "--mpirun", "--mpi=openmpi", env={**shared, "WEFT_LISTEN": "udp:127.0.0.1:7000"}).stdout
+    assert all(f"-x {name}={value}\n" in printed for name, value in shared.items())
+    assert "WEFT_LISTEN" not in printed and "WEFT_LOG" not in printed
 
 
 def test_mpi_env_says_when_it_finds_no_mpi(host):

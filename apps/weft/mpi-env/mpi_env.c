@@ -6,6 +6,7 @@
 #include "common/command.h"
 #include "implementation.h"
 
+#include <ctype.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <libgen.h>
@@ -291,7 +292,7 @@ static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 static int set_mpich(json_t *variables, const struct mpi_env *env)
 {
 	return set(variables, "FI_PROVIDER", "weft") ?: set(variables, "MPIR_CVAR_CH4_NETMOD", "ofi") ?:
-		set(variables, "FI_WEFT_MPICH_GRAPHS", "1") ?:
+		set(variables, "FI_WEFT_MPICH_GRAPHS", "1") ?: set(variables, "FI_WEFT_MPICH_WINDOWS", "1") ?:
 		set(variables, "MPIR_CVAR_NOLOCAL", strcmp(env->network, "shm") ? "0" : "1");
 }
 
@@ -308,21 +309,47 @@ static void explain(const struct mpi_env *env)
 		note("using the slower pml ob1, because Open MPI's pml cm delivers wrong data with some datatypes");
 }
 
+/* Ranks that ssh starts get only the printed variables. WEFT_LISTEN is left out, because it differs for each process. */
+static int forward_settings(json_t *variables)
+{
+	static const char *const names[] = {"FI_WEFT_SHM",        "FI_WEFT_SINGLE_COPY",
+					    "FI_WEFT_STATS",      "WEFT_CLUSTER",
+					    "WEFT_CONGESTION",    "WEFT_CONNECT_TIMEOUT",
+					    "WEFT_LOG",           "WEFT_MEMBER",
+					    "WEFT_PEER_TIMEOUT",  "WEFT_RDMA_TRAFFIC_CLASS",
+					    "WEFT_STALL_TIMEOUT", "WEFT_TRUST",
+					    "WEFT_VERBS_DEVICE"};
+	int rc = 0;
+
+	for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+		rc = rc ?: set(variables, names[i], variable(names[i]));
+	return rc;
+}
+
 static int collect(json_t *variables, const struct mpi_env *env)
 {
 	int rc = set_provider_path(variables);
 
 	rc = rc ?: env->mpi.family == MPI_MPICH ? set_mpich(variables, env) : set_open_mpi(variables, env);
-	rc = rc ?: set(variables, "WEFT_MEMBER", variable("WEFT_MEMBER"));
+	rc = rc ?: forward_settings(variables);
 	rc = rc ?: set(variables, "FI_WEFT_NETWORK", env->network);
 	rc = rc ?: set(variables, "FI_WEFT_IFACE", env->iface);
 	rc = rc ?: set(variables, "FI_WEFT_STATS", env->stats ? "1" : NULL);
 	return rc ?: set_security(variables, env);
 }
 
+/* Quotes only where the shell needs it: in `mpirun $(weft mpi-env --mpirun)` they would become part of the value. */
+static bool needs_quotes(const char *value)
+{
+	for (const unsigned char *at = (const unsigned char *)value; *at; at++)
+		if (isascii(*at) && !isalnum(*at) && !strchr("_-+.,/:@%", *at))
+			return true;
+	return !*value;
+}
+
 static void print_word(const char *value)
 {
-	if (*value && !value[strspn(value, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+.,/:")]) {
+	if (!needs_quotes(value)) {
 		fputs(value, stdout);
 		return;
 	}
