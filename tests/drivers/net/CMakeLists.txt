@@ -48,6 +48,9 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     set_tests_properties(net_conformance_${kind} PROPERTIES TIMEOUT 120 LABELS "unit;dpdk" ENVIRONMENT
       "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_DPDK_QUEUES=${queues};WEFT_DPDK_DEVICE=${devices}")
   endforeach()
+  # Other tests can take the free huge pages while DPDK starts.
+  set_tests_properties(net_conformance_dpdk4 PROPERTIES RUN_SERIAL ON)
+  set_property(TEST net_conformance_dpdk6 APPEND PROPERTY ENVIRONMENT_MODIFICATION WEFT_DPDK_HUGE_PAGES=set:no)
   foreach(device af_packet af_xdp)
     add_test(NAME net_conformance_${device}
              COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/over_veth" ${device} $<TARGET_FILE:net_conformance_ut> dpdk4)
