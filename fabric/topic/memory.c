@@ -24,14 +24,15 @@ static void charge(struct topic_core *core, struct topic_stream *stream)
 	weft_list_push_back(&stream->queue.budget->holders, &stream->in_budget);
 }
 
-static void evict(const struct topic_core *core, struct topic_stream *stream)
+static void evict(struct topic_core *core, struct topic_stream *stream)
 {
 	weft__topic_stream_trim_history(core, stream, UINT64_MAX);
 	weft__topic_queue_spill(&stream->queue);
+	weft__topic_heap_count(core, stream);
 	weft_list_remove(&stream->in_budget);
 }
 
-static void evict_stalled(const struct topic_core *core, struct topic_budget *budget, size_t limit_bytes)
+static void evict_stalled(struct topic_core *core, struct topic_budget *budget, size_t limit_bytes)
 {
 	WEFT_LIST_FOR_EACH(at, &budget->holders) {
 		if (budget->bytes <= limit_bytes || core->now_ns < HOLDER(at)->charged_ns + STALL_NS)
@@ -51,6 +52,7 @@ static void reclaim(struct topic_core *core)
 void weft__topic_memory_poll(struct topic_core *core)
 {
 	evict_stalled(core, &core->received, RECEIVED_BYTES_MAX);
+	weft__topic_heap_limit(core);
 	if (core->received.bytes > RECEIVED_BYTES_MAX && !weft_list_empty(&core->received.holders))
 		core->deadline_ns = topic_min(core->deadline_ns, core->now_ns + STALL_NS);
 }

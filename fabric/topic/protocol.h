@@ -146,6 +146,14 @@ void weft__topic_push_loan(struct topic_core *core, struct topic_stream *stream,
 /* Gives the message a loan again, if it is spilled. Errors as weft_loan_get. */
 int weft__topic_restore(struct topic_core *core, struct topic_stream *stream, uint64_t sequence);
 
+/* ---- heap.c ---- */
+
+/* After a stream's queue or readers have changed. */
+void weft__topic_heap_count(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_heap_remove(struct topic_stream *stream);
+/* Discards received messages until they are within the limit. It may move any stream's next back. */
+void weft__topic_heap_limit(struct topic_core *core);
+
 /* ---- transmit.c ---- */
 
 int weft__topic_publisher_open(struct topic_core *core, const char *topic, struct topic_stream **out);
@@ -224,11 +232,9 @@ static inline uint64_t topic_head(const struct topic_stream *stream)
 	return topic_max(stream->next, stream->live);
 }
 
-/* While too many received messages are on the heap, the streams that have some there take no more. */
-static inline bool topic_is_full(const struct topic_core *core, const struct topic_stream *stream)
+static inline bool topic_is_paused(const struct topic_stream *stream)
 {
-	return topic_queue_is_full(&stream->queue) || (stream->queue.spilled && stream->zone != TOPIC_ZONE_NONE &&
-						       core->received.spilled_bytes > core->spill_limit_bytes);
+	return stream->paused_at && stream->next >= stream->paused_at;
 }
 
 /* Whether its grace time has passed without its return. peer may be NULL. */

@@ -5,6 +5,8 @@
 #include "topic/queue.h"
 
 #include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 bool weft__topic_queue_reserve(struct topic_queue *queue)
 {
@@ -30,6 +32,48 @@ void weft__topic_queue_trim(struct topic_queue *queue, uint64_t sequence)
 		topic_queue_pop(queue);
 }
 
+void weft__topic_queue_truncate(struct topic_queue *queue, uint32_t count)
+{
+	while (queue->count > count) {
+		const struct topic_entry *entry = topic_queue_at(queue, --queue->count);
+
+		if (!entry->loan)
+			queue->write_offset = entry->offset;
+		topic_queue_discard(queue, entry);
+	}
+}
+
+static void release_range(uint8_t *start, size_t len_bytes)
+{
+	size_t page_bytes = (size_t)sysconf(_SC_PAGESIZE), skipped_bytes = -(uintptr_t)start % page_bytes;
+
+	if (len_bytes >= skipped_bytes + page_bytes)
+		madvise(start + skipped_bytes, (len_bytes - skipped_bytes) / page_bytes * page_bytes, MADV_DONTNEED);
+}
+
+/* From one offset of a ring around to another; all of it if they are equal. */
+static void release_around(void *ring, size_t size_bytes, size_t from, size_t to)
+{
+	release_range((uint8_t *)ring + from, (from < to ? to : size_bytes) - from);
+	if (from >= to)
+		release_range(ring, to);
+}
+
+void weft__topic_queue_release_pages(struct topic_queue *queue)
+{
+	const size_t entry_bytes = sizeof *queue->entries;
+	uint32_t first = 0;
+
+	WEFT_ASSERT(queue->entries && queue->count < TOPIC_QUEUE_ENTRIES);
+	while (first < queue->count && topic_queue_at(queue, first)->loan)
+		first++;
+	release_around(queue->ring, TOPIC_QUEUE_RING_BYTES, queue->write_offset,
+		       first < queue->count ? topic_queue_at(queue, first)->offset : queue->write_offset);
+	release_around(queue->entries, TOPIC_QUEUE_ENTRIES * entry_bytes,
+		       (queue->head + queue->count) % TOPIC_QUEUE_ENTRIES * entry_bytes,
+		       queue->head % TOPIC_QUEUE_ENTRIES * entry_bytes);
+}
+
 const struct topic_entry *weft__topic_queue_search(const struct topic_queue *queue, uint64_t sequence)
 {
 	uint32_t low = 0, high = queue->count;
@@ -49,7 +93,7 @@ void weft__topic_queue_release(struct topic_queue *queue, const struct topic_ent
 {
 	if (topic_entry_is_spilled(entry)) {
 		queue->spilled--;
-		queue->budget->spilled_bytes -= entry->len_bytes;
+		queue->spilled_bytes -= entry->len_bytes;
 		free(entry->spilled);
 		return;
 	}
@@ -74,7 +118,7 @@ void weft__topic_queue_spill(struct topic_queue *queue)
 		entry->spilled = copy;
 		entry->offset = TOPIC_SPILLED;
 		queue->spilled++;
-		queue->budget->spilled_bytes += entry->len_bytes;
+		queue->spilled_bytes += entry->len_bytes;
 	}
 }
 

@@ -33,7 +33,6 @@ struct topic_entry {
 struct topic_budget {
 	struct weft_list holders; /* streams, by their last new loan */
 	size_t loans, bytes;
-	size_t spilled_bytes; /* on the heap; not part of bytes */
 };
 
 /* Zeroed, it is empty and has no storage. */
@@ -44,6 +43,7 @@ struct topic_queue {
 	uint32_t write_offset, small_bytes, loans;
 	size_t loan_bytes; /* these and loans include spilled messages */
 	uint32_t spilled;
+	size_t spilled_bytes;
 	struct topic_budget *budget; /* set before a loan is pushed */
 };
 
@@ -53,6 +53,10 @@ bool weft__topic_queue_reserve(struct topic_queue *queue);
 void weft__topic_queue_free(struct topic_queue *queue);
 /* Removes the messages below sequence. */
 void weft__topic_queue_trim(struct topic_queue *queue, uint64_t sequence);
+/* Removes the messages after the first count. */
+void weft__topic_queue_truncate(struct topic_queue *queue, uint32_t count);
+/* Returns the pages of its storage that hold no message to the system. */
+void weft__topic_queue_release_pages(struct topic_queue *queue);
 /* Replaces its loans by copies on the heap, except those above TOPIC_QUEUE_LOAN_BYTES. */
 void weft__topic_queue_spill(struct topic_queue *queue);
 /* Takes the loan, and moves a spilled message into it. */
@@ -75,6 +79,12 @@ static inline bool topic_queue_is_full(const struct topic_queue *queue)
 {
 	return queue->count == TOPIC_QUEUE_ENTRIES || queue->small_bytes >= TOPIC_QUEUE_SMALL_BYTES ||
 	       queue->loans == TOPIC_QUEUE_LOANS || queue->loan_bytes >= TOPIC_QUEUE_LOAN_BYTES;
+}
+
+/* What its messages take outside the worker's pools. */
+static inline size_t topic_queue_heap_bytes(const struct topic_queue *queue)
+{
+	return queue->small_bytes + (queue->count - queue->loans) * sizeof *queue->entries + queue->spilled_bytes;
 }
 
 /* The first message at or after sequence, or NULL. */
@@ -114,10 +124,9 @@ static inline void topic_queue_push(struct topic_queue *queue, uint64_t sequence
 	}
 }
 
-static inline void topic_queue_pop(struct topic_queue *queue)
+/* The first half of removing an entry. */
+static inline void topic_queue_discard(struct topic_queue *queue, const struct topic_entry *entry)
 {
-	const struct topic_entry *entry = topic_queue_at(queue, 0);
-
 	if (entry->loan) {
 		queue->loans--;
 		queue->loan_bytes -= entry->len_bytes;
@@ -125,6 +134,11 @@ static inline void topic_queue_pop(struct topic_queue *queue)
 	} else {
 		queue->small_bytes -= entry->len_bytes;
 	}
+}
+
+static inline void topic_queue_pop(struct topic_queue *queue)
+{
+	topic_queue_discard(queue, topic_queue_at(queue, 0));
 	queue->head++;
 	if (!--queue->count) /* a queue that keeps up touches only its first pages */
 		queue->head = queue->write_offset = 0;

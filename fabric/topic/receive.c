@@ -36,7 +36,8 @@ static bool accepts(struct topic_core *core, struct topic_stream *stream, uint64
 			ask_again(core, stream);
 		return false;
 	}
-	if (topic_is_full(core, stream) && !weft__topic_stream_make_room(core, stream)) {
+	if (topic_is_paused(stream) ||
+	    (topic_queue_is_full(&stream->queue) && !weft__topic_stream_make_room(core, stream))) {
 		stream->is_stalled = true;
 		return false;
 	}
@@ -315,10 +316,10 @@ static void retry_assembly(struct topic_core *core, struct topic_stream *stream)
 /* After a message was dropped for lack of room: asks for it again once there is some. */
 static void resume(struct topic_core *core, struct topic_stream *stream)
 {
-	if (!weft__topic_stream_make_room(core, stream))
+	if (topic_is_paused(stream) || !weft__topic_stream_make_room(core, stream))
 		return;
 	if (core->now_ns < stream->seek_after_ns) {
-		topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
+		topic_wake_at(core, stream, stream->seek_after_ns);
 		return;
 	}
 	stream->is_stalled = false;
@@ -328,6 +329,8 @@ static void resume(struct topic_core *core, struct topic_stream *stream)
 
 void weft__topic_receive_poll(struct topic_core *core, struct topic_stream *stream)
 {
+	if (stream->paused_at && weft__topic_stream_acked(stream, true) >= stream->paused_at)
+		stream->paused_at = stream->refetch_ns = stream->seek_after_ns = 0;
 	if (stream->wanted_bytes)
 		retry_assembly(core, stream);
 	if (stream->wanted_bytes)

@@ -6,7 +6,7 @@
 
 #define FINISHED_STREAMS_MAX 1024u
 #define STREAMS_PER_POLL 64u
-#define SPILL_LIMIT_BYTES ((size_t)256 << 20)
+#define HEAP_LIMIT_BYTES ((size_t)256 << 20)
 
 void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, uint64_t seed)
 {
@@ -19,7 +19,9 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	core->worker = worker;
 	core->deadline_ns = core->peers_deadline_ns = WEFT_NEVER;
 	core->grace_ns = TOPIC_GRACE_NS;
-	core->spill_limit_bytes = SPILL_LIMIT_BYTES;
+	core->heap_limit_bytes = HEAP_LIMIT_BYTES;
+	weft_list_init(&core->whole.streams);
+	weft_list_init(&core->shrunk.streams);
 	weft_list_init(&core->groups);
 	weft_list_init(&core->published.holders);
 	weft_list_init(&core->received.holders);
@@ -117,6 +119,7 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 	weft_list_init(&stream->in_waiting);
 	weft_list_init(&stream->in_idle);
 	weft_list_init(&stream->in_budget);
+	weft_list_init(&stream->in_heap);
 	weft_list_push_back(&core->streams, &stream->link);
 	weft_list_push_back(&stream->node->streams, &stream->in_node);
 	weft_hash_table_insert(&core->by_id, &stream->by_id, id);
@@ -145,6 +148,7 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 	weft_list_remove(&stream->link);
 	weft_list_remove(&stream->in_node);
 	weft_list_remove(&stream->in_budget);
+	weft__topic_heap_remove(stream);
 	weft__topic_index_prune(&core->index, stream->node);
 	weft_list_remove(&stream->in_dirty);
 	weft_list_remove(&stream->in_waiting);
@@ -219,7 +223,7 @@ uint64_t weft__topic_stream_hold(const struct topic_core *core, const struct top
 
 bool weft__topic_stream_make_room(struct topic_core *core, struct topic_stream *stream)
 {
-	while (topic_is_full(core, stream)) {
+	while (topic_queue_is_full(&stream->queue)) {
 		uint64_t oldest = topic_queue_at(&stream->queue, 0)->sequence;
 
 		if (oldest >= stream->hold) {
@@ -315,6 +319,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		weft__topic_acknowledge(core, stream);
 		take_turn(core, stream);
 	}
+	weft__topic_heap_count(core, stream);
 	if (stream->upstream)
 		return;
 	if (core->is_bridge && weft_list_empty(&stream->readers))

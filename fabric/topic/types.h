@@ -226,6 +226,12 @@ struct topic_trace {
 	struct weft_trace_context context;
 };
 
+/* Received streams that have messages on the heap, the one whose readers have stood still longest first. */
+struct topic_heap {
+	struct weft_list streams;
+	size_t bytes;
+};
+
 struct topic_stream {
 	struct topic_queue queue;
 	struct topic_trace *traces; /* by sequence number modulo TOPIC_TRACE_SLOTS; NULL until a message has one */
@@ -272,6 +278,13 @@ struct topic_stream {
 	uint64_t ack_ns, seek_after_ns;
 	bool is_unconfirmed;          /* its upstream has restarted, and has not offered it again */
 	bool is_seek_due, is_stalled; /* stalled: a message was dropped for lack of room */
+
+	struct topic_heap *heap; /* the list that in_heap is on, or NULL */
+	struct weft_list in_heap;
+	size_t heap_bytes;   /* its share of heap->bytes */
+	uint64_t heap_acked; /* where its slowest reader stood when that was counted */
+	uint64_t paused_at;  /* it accepts nothing from here on until its blocking readers get here; 0: not paused */
+	uint64_t refetch_ns; /* the backoff after its whole queue was discarded */
 	char topic[];
 };
 
@@ -287,7 +300,8 @@ struct topic_core {
 	struct weft_list peers, groups, subscriptions, streams;
 	struct topic_index index;
 	struct topic_budget published, received;
-	size_t spill_limit_bytes;        /* see topic_is_full */
+	struct topic_heap whole, shrunk; /* see heap.c */
+	size_t heap_limit_bytes;
 	struct weft_list starved;        /* waiting streams that go first, since a full link took nothing from them */
 	struct weft_list dirty, waiting; /* streams to poll now, and at the deadline */
 	/* Streams without an upstream: finished ones, to recognise duplicates, and those that a subscriber may resume. */

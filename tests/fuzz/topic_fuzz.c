@@ -104,6 +104,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 		open_node();
 	weft__topic_core_init(&core, weft_node_worker(node, 0), 1);
 	core.grace_ns = 4 * TOPIC_HEARTBEAT_NS;
+	core.heap_limit_bytes = len_bytes && data[0] & 0x80 ? 500 : core.heap_limit_bytes;
 	core.is_bridge = weft__decode_uint(&in, 1) & 1;
 	for (unsigned int i = 0; i < PEERS; i++) {
 		peers[i] = (struct topic_peer){.transport = &transport, .zone = core.is_bridge ? i : TOPIC_ZONE_LOCAL};

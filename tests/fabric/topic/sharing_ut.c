@@ -8,7 +8,7 @@
 #include <CUnit/CUnit.h>
 #include <stdio.h>
 
-#define FEEDS 3
+#define FEEDS 12
 
 /* A topic of its own from the publisher to a subscriber. */
 static struct feed {
@@ -36,12 +36,14 @@ static struct feed *add_feed(unsigned int host, unsigned int depth)
 static bool send_one(struct feed *feed, size_t len_bytes)
 {
 	struct topic_core *core = net.cores[NET_PUBLISHER];
-	struct weft_loan *loan;
+	uint8_t small[TOPIC_SMALL_MAX_BYTES];
+	struct weft_loan *loan = NULL;
 
-	if (!weft__topic_stream_make_room(core, feed->stream) || weft__topic_loan_get(core, len_bytes, &loan) < 0)
+	if (!weft__topic_stream_make_room(core, feed->stream) ||
+	    (len_bytes > sizeof small && weft__topic_loan_get(core, len_bytes, &loan) < 0))
 		return false;
-	memset(weft_loan_data(loan), (int)++feed->sent, len_bytes);
-	weft__topic_publish(core, feed->stream, NULL, len_bytes, loan);
+	memset(loan ? weft_loan_data(loan) : small, (int)++feed->sent, len_bytes);
+	weft__topic_publish(core, feed->stream, small, len_bytes, loan);
 	return true;
 }
 
@@ -71,7 +73,8 @@ static void close_feeds(void)
 	}
 	feed_count = 0;
 	net.steps_per_frame = 0;
-	publish(1);
+	if (net.cores[NET_PUBLISHER])
+		publish(1);
 	close_world();
 }
 
@@ -136,32 +139,109 @@ static void the_latest_message_does_not_queue_for_a_slow_link(void)
 	close_feeds();
 }
 
-static void a_stalled_stream_stops_growing_at_the_spill_limit(void)
-{
-	struct feed *stalled, *other;
-	struct topic_core *bridge;
+#define HEAP_LIMIT_BYTES 300000u
+#define STALLED_MESSAGES 20u
 
+static size_t heap_bytes(const struct topic_core *core)
+{
+	size_t bytes = 0;
+
+	WEFT_LIST_FOR_EACH(at, &core->streams)
+		bytes += topic_queue_heap_bytes(&TOPIC_STREAM(at)->queue);
+	return bytes;
+}
+
+/* The bridges, and the subscribers' session, spill all that they can. */
+static void step_within_limit(void)
+{
+	static const unsigned int nodes[] = {NET_BRIDGE(0), NET_BRIDGE(1), NET_APP(1)};
+
+	for (unsigned int i = 0; i < SUITE_COUNT(nodes); i++) {
+		net.cores[nodes[i]]->heap_limit_bytes = HEAP_LIMIT_BYTES;
+		if (!net.is_stopped[nodes[i]])
+			weft__topic_memory_short(net.cores[nodes[i]], 0);
+	}
+	step(1);
+	for (unsigned int i = 0; i < SUITE_COUNT(nodes); i++)
+		CU_ASSERT_FATAL(heap_bytes(net.cores[nodes[i]]) <= HEAP_LIMIT_BYTES);
+}
+
+/* Opens all feeds but one. Their subscribers take nothing. */
+static void fill_stalled_feeds(unsigned int depth, size_t len_bytes, bool is_stopped)
+{
 	open_world(2, 0);
-	stalled = add_feed(1, 0);
-	other = add_feed(1, 0);
-	bridge = net.cores[NET_BRIDGE(1)];
-	bridge->spill_limit_bytes = 50000;
-	for (unsigned int i = 0; i < 20; i++) {
-		while (!send_one(stalled, 20000))
-			step(1);
-		step(200);
-		weft__topic_memory_short(bridge, 0);
+	while (feed_count < FEEDS - 1)
+		add_feed(1, depth);
+	step(20);
+	net.is_stopped[NET_APP(1)] = is_stopped;
+	for (struct feed *feed = feeds; feed < feeds + feed_count; feed++)
+		while (feed->sent < STALLED_MESSAGES)
+			if (!send_one(feed, len_bytes))
+				step_within_limit();
+	for (unsigned int i = 0; i < 500; i++)
+		step_within_limit();
+	net.is_stopped[NET_APP(1)] = false;
+}
+
+/* Returns how many messages were missed. */
+static uint64_t drain_feeds(void)
+{
+	uint64_t missed = 0;
+
+	for (struct feed *feed = feeds; feed < feeds + feed_count; feed++) {
+		for (unsigned int i = 0; i < STEPS_MAX && feed->received + feed->missed < feed->sent; i++) {
+			step_within_limit();
+			for (struct feed *each = feeds; each < feeds + feed_count; each++)
+				take_all(each);
+		}
+		CU_ASSERT_EQUAL(feed->received + feed->missed, feed->sent);
+		missed += feed->missed;
 	}
-	CU_ASSERT_EQUAL(bridge->received.spilled_bytes, 60000);
-	for (unsigned int i = 0; i < 1000; i++, step(1)) {
-		if (other->sent < 200)
-			send_one(other, 20000);
-		take_all(other);
+	return missed;
+}
+
+/* With the largest size, even one message of each stream exceeds the limit. */
+static void stalled_streams_stay_within_the_heap_limit_and_lose_nothing(void)
+{
+	static const size_t sizes[] = {4000, 10000, 40000};
+
+	for (unsigned int run = 0; run < 2 * SUITE_COUNT(sizes); run++) {
+		struct feed *other;
+
+		fill_stalled_feeds(0, sizes[run / 2], run % 2);
+		other = add_feed(1, 0);
+		for (unsigned int i = 0; i < 300 && other->received < 100; i++) {
+			if (other->sent < 100)
+				send_one(other, sizes[run / 2]);
+			step_within_limit();
+			take_all(other);
+		}
+		CU_ASSERT_EQUAL(other->received, 100);
+		CU_ASSERT_EQUAL(drain_feeds(), 0);
+		close_feeds();
 	}
-	CU_ASSERT_EQUAL(other->received, 200);
-	for (unsigned int i = 0; i < 2000; i++, step(1))
-		take_all(stalled);
-	CU_ASSERT(stalled->received == 20 && !bridge->received.spilled_bytes);
+}
+
+static void at_the_heap_limit_subscribers_that_drop_are_told_what_they_missed(void)
+{
+	fill_stalled_feeds(WEFT_TOPIC_HISTORY_MAX, 4000, false);
+	CU_ASSERT(drain_feeds() > 0);
+	for (struct feed *feed = feeds; feed < feeds + feed_count; feed++)
+		CU_ASSERT(feed->received > 0);
+	close_feeds();
+}
+
+static void discarded_messages_of_a_dead_publisher_are_reported(void)
+{
+	fill_stalled_feeds(0, 10000, false);
+	for (struct feed *feed = feeds; feed < feeds + feed_count; feed++) {
+		weft__topic_stream_end(net.cores[NET_PUBLISHER], feed->stream, feed->stream->next);
+		feed->stream = NULL;
+	}
+	publish(1);
+	step(100);
+	net_kill(NET_PUBLISHER);
+	CU_ASSERT(drain_feeds() > 0);
 	close_feeds();
 }
 
@@ -171,7 +251,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(busy_streams_share_a_link_evenly),
 		SUITE_CASE(a_brief_publisher_reaches_a_dropping_subscriber_across_a_busy_link),
 		SUITE_CASE(the_latest_message_does_not_queue_for_a_slow_link),
-		SUITE_CASE(a_stalled_stream_stops_growing_at_the_spill_limit),
+		SUITE_CASE(stalled_streams_stay_within_the_heap_limit_and_lose_nothing),
+		SUITE_CASE(at_the_heap_limit_subscribers_that_drop_are_told_what_they_missed),
+		SUITE_CASE(discarded_messages_of_a_dead_publisher_are_reported),
 	};
 
 	seed = suite_seed();

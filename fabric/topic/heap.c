@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limit on received messages on the heap. Refusing new ones at the limit would let stalled streams hold up the others, so
+ * the stalled ones give up what they have. Blocking readers lose nothing by that: the publisher keeps what they have not
+ * acknowledged, and it is fetched again when they move.
+ *
+ * A stream is first shrunk to a few messages, whose consumption shows that its reader has moved. If the shrunk streams take half
+ * of the limit, the oldest gives up those too, and asks for one message again after a backoff.
+ */
+#include "topic/protocol.h"
+
+#define SHRUNK_BYTES ((size_t)32 << 10) /* or one message */
+#define REFETCH_MIN_NS UINT64_C(100000000)
+#define REFETCH_MAX_NS UINT64_C(3200000000)
+
+void weft__topic_heap_remove(struct topic_stream *stream)
+{
+	if (stream->heap)
+		stream->heap->bytes -= stream->heap_bytes;
+	stream->heap = NULL;
+	weft_list_remove(&stream->in_heap);
+}
+
+static void move_to(struct topic_heap *heap, struct topic_stream *stream)
+{
+	weft__topic_heap_remove(stream);
+	stream->heap_bytes = topic_queue_heap_bytes(&stream->queue);
+	if (!stream->heap_bytes)
+		return;
+	stream->heap = heap;
+	heap->bytes += stream->heap_bytes;
+	weft_list_push_back(&heap->streams, &stream->in_heap);
+}
+
+void weft__topic_heap_count(struct topic_core *core, struct topic_stream *stream)
+{
+	size_t bytes = topic_queue_heap_bytes(&stream->queue);
+	uint64_t acked;
+
+	if (stream->zone == TOPIC_ZONE_NONE || (!bytes && !stream->heap))
+		return;
+	acked = weft__topic_stream_acked(stream, false);
+	if (!bytes || !stream->heap || acked != stream->heap_acked ||
+	    (stream->heap == &core->shrunk && bytes > stream->heap_bytes)) {
+		stream->heap_acked = acked;
+		move_to(&core->whole, stream);
+		return;
+	}
+	stream->heap->bytes = stream->heap->bytes - stream->heap_bytes + bytes;
+	stream->heap_bytes = bytes;
+}
+
+/* How many of its oldest or newest messages a shrunk queue keeps. */
+static uint32_t shrunk_count(const struct topic_queue *queue, bool keeps_newest)
+{
+	size_t bytes = 0;
+	uint32_t count = 0;
+
+	for (; count < queue->count; count++) {
+		const struct topic_entry *entry = topic_queue_at(queue, keeps_newest ? queue->count - 1 - count : count);
+
+		bytes += sizeof *entry + entry->len_bytes;
+		if (count && bytes > SHRUNK_BYTES)
+			break;
+	}
+	return count;
+}
+
+/* The readers are told what they missed. */
+static void discard_oldest(struct topic_stream *stream, uint32_t kept)
+{
+	const struct topic_queue *queue = &stream->queue;
+
+	weft__topic_stream_trim(stream, kept ? topic_queue_at(queue, queue->count - kept)->sequence : stream->next);
+}
+
+static void discard_newest(struct topic_core *core, struct topic_stream *stream, uint32_t kept)
+{
+	if (kept == stream->queue.count)
+		return;
+	stream->live = topic_head(stream);
+	weft__topic_stream_seek(stream, topic_queue_at(&stream->queue, kept)->sequence);
+	weft__topic_queue_truncate(&stream->queue, kept);
+	stream->is_stalled = true;
+	stream->paused_at = stream->next + !kept;
+	if (kept)
+		return;
+	stream->refetch_ns = topic_min(topic_max(2 * stream->refetch_ns, REFETCH_MIN_NS), REFETCH_MAX_NS);
+	stream->seek_after_ns = core->now_ns + stream->refetch_ns;
+}
+
+static void shrink(struct topic_core *core, struct topic_stream *stream)
+{
+	uint64_t hold = weft__topic_stream_acked(stream, true);
+	bool keeps_none = stream->heap == &core->shrunk;
+	/* A session does not fetch a stream again once it has lost the upstream and knows the end. */
+	bool is_final = !core->is_bridge && topic_is_orphan(stream) && stream->end;
+
+	if (hold >= stream->next || is_final) {
+		discard_oldest(stream, keeps_none ? 0 : shrunk_count(&stream->queue, true));
+	} else {
+		weft__topic_stream_trim(stream, hold);
+		discard_newest(core, stream, keeps_none ? 0 : shrunk_count(&stream->queue, false));
+	}
+	weft__topic_queue_release_pages(&stream->queue);
+	move_to(&core->shrunk, stream);
+	topic_touch(core, stream);
+}
+
+void weft__topic_heap_limit(struct topic_core *core)
+{
+	while (core->whole.bytes + core->shrunk.bytes > core->heap_limit_bytes) {
+		struct topic_heap *heap = core->shrunk.bytes > core->heap_limit_bytes / 2 ? &core->shrunk : &core->whole;
+
+		WEFT_ASSERT(!weft_list_empty(&heap->streams));
+		shrink(core, WEFT_CONTAINER_OF(heap->streams.next, struct topic_stream, in_heap));
+	}
+}
