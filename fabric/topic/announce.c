@@ -215,7 +215,7 @@ struct hosts_status {
 static bool send_status(struct topic_core *core, struct topic_peer *peer, const struct hosts_status *hosts, bool is_due)
 {
 	bool is_host = peer->zone == TOPIC_ZONE_HOSTS;
-	bool is_query = !peer->has_status && peer->group->list_bytes > SHORT_LIST_BYTES;
+	bool is_query = peer->is_probe_due || (!peer->has_status && peer->group->list_bytes > SHORT_LIST_BYTES);
 	unsigned int flags = !core->is_incomplete && (is_host || hosts->are_complete) ? TOPIC_STATUS_COMPLETE : 0;
 	uint64_t digest = is_host ? 0 : hosts->digest;
 	struct weft__encoder out;
@@ -228,7 +228,7 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 	weft__encode_uint(&out, core->grace_ns, 8);
 	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
 		return false;
-	peer->is_status_due = false;
+	peer->is_status_due = peer->is_probe_due = false;
 	peer->is_status_sent = true;
 	peer->sent_flags = flags;
 	peer->sent_digest = digest;
@@ -246,7 +246,7 @@ static bool announce(struct topic_core *core, struct topic_peer *peer, const str
 	bool is_change = !is_asked && peer->has_status && peer->sent_version &&
 			 peer->sent_version + 1 == group->version && group->changes.len_bytes && !group->changes.failed;
 
-	if (!send_status(core, peer, hosts, peer->is_status_due || (is_due && !is_change)))
+	if (!send_status(core, peer, hosts, peer->is_status_due || peer->is_probe_due || (is_due && !is_change)))
 		return false;
 	if (!is_due)
 		return true;
@@ -270,7 +270,8 @@ void weft__topic_interest_poll(struct topic_core *core)
 		if (core->is_bridge)
 			hosts.digest = weft__topic_interested_hosts(core, &hosts.are_complete);
 		WEFT_LIST_FOR_EACH(at, &core->peers)
-			is_done &= TOPIC_PEER(at)->is_away || announce(core, TOPIC_PEER(at), &hosts);
+			if (!TOPIC_PEER(at)->is_away || TOPIC_PEER(at)->is_silent)
+				is_done &= announce(core, TOPIC_PEER(at), &hosts);
 		core->is_interest_blocked = !is_done;
 	}
 	WEFT_LIST_FOR_EACH(at, &core->groups)

@@ -6,12 +6,17 @@
  * A bridge that has restarted knows nothing, so it would acknowledge messages for subscribers that it has not found yet. It
  * recovers: it inherits its predecessor's interest, and its acknowledgements of a stream count only once it has as many
  * subscribers as before, or says that it has found all that there are.
+ *
+ * A bridge that is stopped or hangs keeps its socket open, so a session that waits for it probes it. One that does not answer is
+ * silent: away, but its streams to us stay attached, because it would not know that it has to offer them again.
  */
 #include "topic/protocol.h"
 
 #include <weft/hash.h>
 
 #define SLOW_RECOVERY_NS UINT64_C(60000000000) /* how much longer the history may still repair a slow restart */
+#define PROBE_HEARTBEATS 3u
+#define SILENT_HEARTBEATS 8u
 
 bool weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer)
 {
@@ -117,11 +122,35 @@ static void start_grace(struct topic_core *core, struct topic_peer *peer)
 
 void weft__topic_peer_suspend(struct topic_core *core, struct topic_peer *peer)
 {
-	if (peer->is_away)
+	if (peer->is_away && !peer->is_silent)
 		return;
 	peer->is_away = true;
+	peer->is_silent = false;
+	peer->missed_heartbeats = 0;
 	start_grace(core, peer);
 	weft__topic_interests_refresh(core, peer);
+}
+
+/* It counts heartbeats instead of time, so that a pause of this process is not blamed on the bridge. */
+void weft__topic_peer_watch(struct topic_core *core, struct topic_peer *peer)
+{
+	if (!peer->has_status || core->now_ns < peer->heartbeat_ns) /* version 0.1 answers no probe */
+		return;
+	peer->heartbeat_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
+	if (++peer->missed_heartbeats == PROBE_HEARTBEATS)
+		peer->is_probe_due = core->is_interest_due = true;
+	if (peer->missed_heartbeats < SILENT_HEARTBEATS)
+		return;
+	weft__topic_peer_suspend(core, peer);
+	peer->is_silent = true;
+	peer->missed_heartbeats = SILENT_HEARTBEATS;
+}
+
+void weft__topic_peer_heard(struct topic_core *core, struct topic_peer *peer)
+{
+	peer->missed_heartbeats = 0;
+	if (peer->is_silent)
+		weft__topic_peer_resume(core, peer, false);
 }
 
 static void restart_reader(struct topic_reader *reader)
@@ -142,7 +171,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 	WEFT_ASSERT(peer->is_away);
 	if (was_timed_out)
 		start_grace(core, peer);
-	peer->is_away = false;
+	peer->is_away = peer->is_silent = false;
 	peer->sent_version = 0;
 	core->is_interest_due = true;
 	if (has_restarted) {
@@ -264,9 +293,12 @@ static void expire(struct topic_core *core, struct topic_peer *peer)
 
 		if (reader)
 			expire_reader(core, reader);
-		if (stream->upstream == peer && (peer->is_away || stream->is_unconfirmed))
+		if (stream->upstream == peer && ((peer->is_away && !peer->is_silent) || stream->is_unconfirmed))
 			weft__topic_stream_detach(core, stream);
 	}
+	if (peer->is_silent)
+		weft_log(WEFT_LOG_WARN, "fallback", "process %u does not answer; its subscribers may miss messages",
+			 peer->pid);
 	peer->is_timed_out = peer->is_away || peer->is_recovering;
 	if (peer->is_timed_out && !peer->is_away)
 		set_deadline(core, peer, SLOW_RECOVERY_NS);

@@ -76,6 +76,10 @@ void weft__topic_peer_move(struct topic_core *core, struct topic_peer *from, str
 /* It is unreachable. Nothing is sent to it until it is resumed. */
 void weft__topic_peer_suspend(struct topic_core *core, struct topic_peer *peer);
 void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, bool has_restarted);
+/* A heartbeat has found that a session's bridge has acknowledged nothing new. It may suspend the peer. */
+void weft__topic_peer_watch(struct topic_core *core, struct topic_peer *peer);
+/* A frame has come from a peer that has missed heartbeats. */
+void weft__topic_peer_heard(struct topic_core *core, struct topic_peer *peer);
 /* After its interest or status has changed. */
 void weft__topic_peer_review(struct topic_core *core, struct topic_peer *peer);
 void weft__topic_peers_poll(struct topic_core *core);

@@ -274,6 +274,8 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct we
 
 void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
+	if (peer->missed_heartbeats)
+		weft__topic_peer_heard(core, peer);
 	core->malformed += !dispatch(core, peer, &(struct weft__decoder){.next = frame, .left_bytes = len_bytes});
 }
 
@@ -282,6 +284,8 @@ void weft__topic_receive_loan(struct topic_core *core, struct topic_peer *peer, 
 {
 	struct topic_stream *stream = stream_from(core, peer, id, loan ? weft_loan_len(loan) : 0);
 
+	if (peer->missed_heartbeats)
+		weft__topic_peer_heard(core, peer);
 	if (loan && weft_loan_len(loan) <= TOPIC_SMALL_MAX_BYTES) {
 		core->malformed++;
 	} else if (stream && !loan) {

@@ -287,9 +287,15 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 
 	if (stream->end && reader->acked > stream->end)
 		return true;
-	if (reader->peer->is_away)
-		return reader->is_closing ||
-		       (reader->peer->is_timed_out && stream->end && stream->zone == TOPIC_ZONE_NONE);
+	if (reader->peer->is_away) {
+		bool is_given_up = reader->peer->is_timed_out && stream->end && stream->zone == TOPIC_ZONE_NONE;
+
+		if (is_given_up && reader->peer->is_silent && !reader->is_closing) {
+			leave_tail(core, reader);
+			send_close(core, reader->peer, stream->id);
+		}
+		return reader->is_closing || is_given_up;
+	}
 	if (reader->peer->is_bridge)
 		patience_ns = topic_max(patience_ns, reader->peer->grace_ns);
 	if (reader->is_closing || (is_cut_off && reader->acked >= stream->next))
@@ -324,6 +330,8 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 		reader->is_offer_due |= reader->heartbeat_ns &&
 					(reader->peer->zone == TOPIC_ZONE_HOSTS || reader->peer->has_lost_frames ||
 					 reader->base == UINT64_MAX);
+		if (reader->heartbeat_ns && reader->peer->is_bridge && !core->is_bridge)
+			weft__topic_peer_watch(core, reader->peer);
 		reader->heartbeat_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
 	}
 	if (reader->is_offer_due && !reader->is_closing)

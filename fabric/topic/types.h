@@ -140,9 +140,12 @@ struct topic_peer {
 	bool is_query_due; /* ask for its interest */
 	bool is_reply_due; /* it has asked for ours */
 	bool is_status_due, is_status_sent;
+	bool is_probe_due; /* ask for its status */
 
 	bool is_away, is_recovering, is_timed_out; /* see peer.c */
-	uint64_t grace_ns, deadline_ns;
+	bool is_silent;                            /* it is away, but still connected */
+	unsigned int missed_heartbeats;            /* since its last frame */
+	uint64_t grace_ns, deadline_ns, heartbeat_ns;
 	size_t unacked_bytes; /* of all its readers */
 };
 

@@ -108,6 +108,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	core.is_bridge = weft__decode_uint(&in, 1) & 1;
 	for (unsigned int i = 0; i < PEERS; i++) {
 		peers[i] = (struct topic_peer){.transport = &transport, .zone = core.is_bridge ? i : TOPIC_ZONE_LOCAL};
+		peers[i].is_bridge = i == PEERS - 1 && !core.is_bridge;
 		weft__topic_peer_add(&core, &peers[i]);
 	}
 	subscription = (struct topic_subscription){.pattern = "a.>",

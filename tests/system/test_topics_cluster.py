@@ -115,6 +115,19 @@ def test_a_publisher_fails_if_weftd_goes_with_messages_unacknowledged(cluster, e
         subscriber.popen.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.full
+def test_a_publisher_gives_up_its_stopped_weftd_after_the_grace_time(cluster):
+    first, second = cluster.up(2, "--grace", "3s", voters=1)
+    subscriber, publisher = subscribe(second, "t", "--json"), publish(first, "t", "--wait", 1)
+    publisher.send(1, 1)
+    subscriber.expect('"1"')
+    first.member.popen.send_signal(signal.SIGSTOP)
+    publisher.finish(2, 10000)
+    assert publisher.wait() == 1 and "may not have reached" in publisher.stderr
+    first.member.popen.send_signal(signal.SIGCONT)
+    eventually(lambda: subscriber.stdout.endswith("\n") and [*map(sum, account(subscriber).values())] == [10000])
+
+
 def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(cluster):
     first, second = hosts = cluster.up(2, "--grace", "2s", voters=1)
     subscriber, publisher = subscribe(second, "t", "--json"), publish(first, "t", "--wait", 1)

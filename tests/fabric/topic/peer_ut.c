@@ -253,6 +253,79 @@ static void a_reported_loss_outlasts_a_restart_of_the_bridge(void)
 	close_world();
 }
 
+static void stop_own_bridge(uint64_t run)
+{
+	open_world(2, run);
+	publish(100);
+	step(100);
+	net.is_stopped[NET_BRIDGE(0)] = true;
+}
+
+static void a_stopped_bridge_has_the_grace_time(void)
+{
+	stop_own_bridge(0);
+	CU_ASSERT(!publish_within(10000, GRACE_STEPS));
+	net.is_stopped[NET_BRIDGE(0)] = false;
+	CU_ASSERT(publish_within(5000, 500));
+	close_publisher();
+	await_publisher(500);
+	CU_ASSERT(!has_failed());
+	close_world();
+	CU_ASSERT(all_got_everything());
+}
+
+static void a_publisher_gives_up_its_stopped_bridge_and_both_sides_are_told(void)
+{
+	stop_own_bridge(0);
+	CU_ASSERT(publish_within(10000, GRACE_STEPS + 3000));
+	close_publisher();
+	await_publisher(500);
+	CU_ASSERT(has_failed());
+	net.is_stopped[NET_BRIDGE(0)] = false;
+	close_world();
+	CU_ASSERT(sinks[0].received == published && sinks[1].missed > 0);
+}
+
+static void the_history_repairs_a_long_stop_of_the_bridge(void)
+{
+	for (unsigned int is_killed = 0; is_killed < 2; is_killed++) {
+		stop_own_bridge(is_killed);
+		publish(100);
+		step(GRACE_STEPS + 3000);
+		CU_ASSERT(weft__topic_stream_owed(stream) != 0);
+		publish(100);
+		net.is_stopped[NET_BRIDGE(0)] = false;
+		if (is_killed) {
+			net_kill(NET_BRIDGE(0));
+			net_start(NET_BRIDGE(0));
+		}
+		step(1000);
+		close_publisher();
+		await_publisher(500);
+		CU_ASSERT(!has_failed());
+		close_world();
+		CU_ASSERT(all_got_everything());
+	}
+}
+
+static void neither_a_slow_subscriber_nor_a_paused_publisher_gives_up_the_bridge(void)
+{
+	open_world(2, 0);
+	sinks[1].pace = 0;
+	CU_ASSERT(!publish_within(10000, GRACE_STEPS + 3000));
+	net.is_stopped[NET_BRIDGE(0)] = true;
+	step(900); /* so a probe is unanswered when the publisher pauses */
+	net.is_stopped[NET_PUBLISHER] = true;
+	step(2 * GRACE_STEPS);
+	net.is_stopped[NET_PUBLISHER] = false;
+	step(100);
+	CU_ASSERT(!try_publish());
+	net.is_stopped[NET_BRIDGE(0)] = false;
+	sinks[1].pace = 500;
+	close_world();
+	CU_ASSERT(all_got_everything());
+}
+
 static void changes_cannot_grow_a_peers_patterns_beyond_the_limit(void)
 {
 	char pattern[WEFT_TOPIC_NAME_MAX + 1];
@@ -290,6 +363,10 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_subscriber_that_a_new_bridge_cannot_find_fails_the_publisher),
 		SUITE_CASE(restarts_lose_nothing_without_status_frames),
 		SUITE_CASE(a_reported_loss_outlasts_a_restart_of_the_bridge),
+		SUITE_CASE(a_stopped_bridge_has_the_grace_time),
+		SUITE_CASE(a_publisher_gives_up_its_stopped_bridge_and_both_sides_are_told),
+		SUITE_CASE(the_history_repairs_a_long_stop_of_the_bridge),
+		SUITE_CASE(neither_a_slow_subscriber_nor_a_paused_publisher_gives_up_the_bridge),
 		SUITE_CASE(changes_cannot_grow_a_peers_patterns_beyond_the_limit),
 	};
 
