@@ -47,6 +47,8 @@ struct service_ops {
 	} attach_failure;
 	/* Why weftd is not ready yet, as a static string, or NULL. Called until all services return NULL at once. */
 	const char *(*catch_up)(struct weftd_service *service, bool is_member_serving);
+	/* All services have caught up. */
+	void (*ready)(struct weftd_service *service);
 
 	/* Every 100 ms, and when the member's phase changes. */
 	void (*update)(struct weftd_service *service);

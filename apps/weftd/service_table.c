@@ -58,6 +58,8 @@ static void poll_readiness(struct weft_timer *timer, void *user)
 		if (own && (own != service_joining || !reason))
 			reason = own;
 	}
+	for (size_t i = 0; !reason && i < SERVICE_COUNT; i++)
+		CALL(table, i, ready);
 	atomic_store_explicit(&table->unready_reason, reason, memory_order_relaxed);
 	if (reason)
 		weft_timer_set(worker, timer,

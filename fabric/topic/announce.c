@@ -221,11 +221,14 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 	struct weft__encoder out;
 
 	flags |= core->has_lost_bridge ? TOPIC_STATUS_LOST_BRIDGE : 0;
+	flags |= core->is_starting && !is_host ? TOPIC_STATUS_STARTING : 0;
 	if (!is_due && (!peer->is_status_sent || (flags == peer->sent_flags && digest == peer->sent_digest)))
 		return true;
 	out = topic_frame(core, TOPIC_STATUS, digest, peer->group->version);
 	weft__encode_uint(&out, flags | (is_query ? TOPIC_STATUS_QUERY : 0), 1);
 	weft__encode_uint(&out, core->grace_ns, 8);
+	if (flags & TOPIC_STATUS_STARTING)
+		weft__encode_uint(&out, core->startup_deadline_ns - topic_min(core->now_ns, core->startup_deadline_ns), 8);
 	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
 		return false;
 	peer->is_status_due = peer->is_probe_due = false;

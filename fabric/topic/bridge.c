@@ -261,6 +261,16 @@ int weft_topic_bridge_catch_up(struct weft_topic_bridge *bridge)
 	return !survey.awaited || (survey.neighbours && survey.agreeing == survey.neighbours) ? 0 : -WEFT_EAGAIN;
 }
 
+void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready)
+{
+	struct topic_core *core = &bridge->endpoint.core;
+
+	if (!is_ready && !core->is_starting)
+		core->startup_deadline_ns = topic_after(weft_worker_renew_now(core->worker), core->grace_ns);
+	core->is_starting = !is_ready;
+	core->is_interest_due = true;
+}
+
 /* Publishers keep what blocking readers lack. For the others, the bridge may have the only copy. */
 int weft_topic_bridge_hand_over(struct weft_topic_bridge *bridge)
 {

@@ -36,6 +36,7 @@ void weft__topic_discovered(struct connection *connection);
 /* After each frame from a session's socket. */
 void weft__topic_discovery_note(struct connection *first);
 void weft__topic_discovery_timed_out(struct weft_timer *timer, void *user);
+void weft__topic_startup_timed_out(struct weft_timer *timer, void *user);
 void weft__topic_discovery_probe(struct weft_timer *timer, void *user);
 bool weft__topic_discovery_holds(const struct topic_core *core, const struct topic_stream *stream);
 void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_stream *stream);

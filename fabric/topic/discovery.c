@@ -1,8 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A new session waits to hear what the sessions that were there first subscribe to.
+ * A new session waits to hear what the sessions that were there first subscribe to, and for a bridge that is starting.
  */
 #include "topic/connection.h"
+
+static void update_discovering(struct topic_endpoint *endpoint)
+{
+	weft__topic_set_discovering(topic_endpoint_core(endpoint),
+				    endpoint->undiscovered_count || endpoint->startup == TOPIC_STARTUP_WAITING);
+}
 
 static void stop_waiting(struct connection *connection)
 {
@@ -10,7 +16,7 @@ static void stop_waiting(struct connection *connection)
 
 	if (connection->is_awaited && --endpoint->undiscovered_count == 0) {
 		weft_timer_cancel(endpoint->worker, &endpoint->discovery_timer);
-		weft__topic_set_discovering(topic_endpoint_core(endpoint), false);
+		update_discovering(endpoint);
 	}
 	connection->is_awaited = false;
 }
@@ -72,12 +78,45 @@ void weft__topic_discovery_probe(struct weft_timer *timer, void *user)
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
 		if (CONNECTION(at)->is_awaited && CONNECTION(at)->slot != TOPIC_BRIDGE_SLOT)
 			weft__topic_snapshot_read(CONNECTION(at));
-	weft__topic_set_discovering(topic_endpoint_core(endpoint), true);
+	update_discovering(endpoint);
+}
+
+static void set_startup(struct topic_endpoint *endpoint, enum topic_startup startup)
+{
+	endpoint->startup = startup;
+	weft_timer_cancel(endpoint->worker, &endpoint->startup_timer);
+	update_discovering(endpoint);
+}
+
+void weft__topic_startup_timed_out(struct weft_timer *timer, void *user)
+{
+	(void)timer;
+	set_startup(user, TOPIC_STARTUP_LATE);
+}
+
+/* A session waits only once: through a later restart it keeps the interest of the previous bridge. */
+static void follow_startup(struct topic_endpoint *endpoint, const struct topic_peer *bridge)
+{
+	if (endpoint->startup == TOPIC_STARTUP_DONE)
+		return;
+	if (!bridge->is_starting && bridge->version >= topic_max(bridge->status_version, 1)) {
+		set_startup(endpoint, TOPIC_STARTUP_DONE);
+	} else if (bridge->is_starting && endpoint->startup == TOPIC_STARTUP_UNKNOWN) {
+		bool waits = endpoint->bridge_deadline_ns && bridge->startup_deadline_ns > endpoint->core.now_ns;
+
+		set_startup(endpoint, waits ? TOPIC_STARTUP_WAITING : TOPIC_STARTUP_LATE);
+		if (waits && bridge->startup_deadline_ns != WEFT_NEVER)
+			weft_timer_set(endpoint->worker, &endpoint->startup_timer, bridge->startup_deadline_ns);
+	}
 }
 
 bool weft__topic_discovery_holds(const struct topic_core *core, const struct topic_stream *stream)
 {
-	WEFT_LIST_FOR_EACH(at, &WEFT_CONTAINER_OF(core, const struct topic_endpoint, core)->connections)
+	const struct topic_endpoint *endpoint = WEFT_CONTAINER_OF(core, const struct topic_endpoint, core);
+
+	if (endpoint->startup == TOPIC_STARTUP_WAITING)
+		return true;
+	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
 		if (CONNECTION(at)->is_awaited && weft__topic_snapshot_may_match(CONNECTION(at), stream->topic))
 			return true;
 	return false;
@@ -109,12 +148,18 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 	}
 	if (is_unread)
 		warn_of_no_bridge(endpoint, "no subscriber got the messages");
+	if (stream->next > 1 && endpoint->startup == TOPIC_STARTUP_LATE) {
+		weft_log(WEFT_LOG_WARN, "fallback", "weftd is not ready, so subscribers on other hosts may miss messages");
+		endpoint->startup = TOPIC_STARTUP_DONE;
+	}
 }
 
 /* Its interest may have come over another connection than the one that we made. */
 void weft__topic_discovery_note(struct connection *first)
 {
-	first->endpoint->is_bridge_accounted_for |= first->peer.is_bridge;
+	if (first->peer.is_bridge && !first->endpoint->core.is_bridge)
+		follow_startup(first->endpoint, &first->peer);
+	first->endpoint->is_bridge_accounted_for |= first->endpoint->startup != TOPIC_STARTUP_UNKNOWN;
 	if (first->peer.has_lost_bridge)
 		warn_of_no_bridge(first->endpoint, "other programs have seen it go");
 	if (first->endpoint->unanswered_count && first->peer.version)

@@ -422,6 +422,7 @@ int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node 
 	weft_timer_init(&endpoint->probe_timer, weft__topic_discovery_probe, endpoint);
 	weft_timer_init(&endpoint->timer, on_timer, endpoint);
 	weft_timer_init(&endpoint->discovery_timer, weft__topic_discovery_timed_out, endpoint);
+	weft_timer_init(&endpoint->startup_timer, weft__topic_startup_timed_out, endpoint);
 	weft_timer_init(&endpoint->listen_timer, maintain_listeners, endpoint);
 	endpoint->poller = (struct weft_poller){poll_endpoint, do_nothing, do_nothing, endpoint, {NULL, NULL}};
 	weft_worker_add_poller(worker, &endpoint->poller);
@@ -450,6 +451,7 @@ void weft__topic_endpoint_close(struct topic_endpoint *endpoint)
 	weft_timer_cancel(endpoint->worker, &endpoint->discovery_timer);
 	weft_timer_cancel(endpoint->worker, &endpoint->probe_timer);
 	weft_timer_cancel(endpoint->worker, &endpoint->listen_timer);
+	weft_timer_cancel(endpoint->worker, &endpoint->startup_timer);
 	weft__topic_snapshot_close(endpoint);
 	weft_worker_remove_poller(endpoint->worker, &endpoint->poller);
 	weft_channel_close(&endpoint->channel);

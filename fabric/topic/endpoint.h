@@ -20,12 +20,21 @@ struct topic_listener {
 	enum topic_zone zone;
 };
 
+/* Whether a session knows what other hosts subscribe to. */
+enum topic_startup {
+	TOPIC_STARTUP_UNKNOWN, /* no bridge has told it anything */
+	TOPIC_STARTUP_WAITING, /* its bridge is starting, so publishers hold their messages */
+	TOPIC_STARTUP_LATE,    /* they have stopped waiting */
+	TOPIC_STARTUP_DONE,    /* it has met a bridge that was ready, or has warned */
+};
+
 struct topic_endpoint {
 	struct weft_node *node;
 	struct weft_worker *worker;
 	struct weft_channel *channel;
 	struct weft_poller poller;
-	struct weft_timer timer, discovery_timer, probe_timer, listen_timer;
+	struct weft_timer timer, discovery_timer, probe_timer, listen_timer, startup_timer;
+	enum topic_startup startup;
 	struct topic_listener listeners[TOPIC_ZONE_HOSTS];
 	bool is_due; /* the timer has fired */
 	bool is_closing;

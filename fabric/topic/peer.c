@@ -176,7 +176,8 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 	core->is_interest_due = true;
 	if (has_restarted) {
 		peer->is_recovering = is_used;
-		peer->has_status = peer->is_complete = peer->is_status_sent = false;
+		peer->has_status = peer->is_complete = peer->is_starting = peer->is_status_sent = false;
+		peer->status_version = 0;
 		peer->version = 0;
 		weft__topic_interests_inherit(peer);
 	}
@@ -233,12 +234,15 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 				struct weft__decoder *in)
 {
 	uint64_t flags = weft__decode_uint(in, 1), grace_ns = weft__decode_uint(in, 8);
+	uint64_t startup_ns = flags & TOPIC_STATUS_STARTING ? weft__decode_uint(in, 8) : 0;
 
 	if (in->failed)
 		return false;
 	peer->has_status = true;
 	peer->is_complete = flags & TOPIC_STATUS_COMPLETE;
 	peer->has_lost_bridge = flags & TOPIC_STATUS_LOST_BRIDGE;
+	peer->is_starting = flags & TOPIC_STATUS_STARTING;
+	peer->startup_deadline_ns = topic_after(core->now_ns, startup_ns);
 	peer->status_version = version;
 	peer->digest = digest;
 	if (peer->is_bridge && !core->is_bridge)

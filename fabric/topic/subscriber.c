@@ -33,9 +33,9 @@ static int check(const struct weft_topics *topics, const char *pattern, const st
 
 static bool is_announced(const void *argument)
 {
-	const struct topic_core *core = argument;
+	const struct topic_endpoint *endpoint = argument;
 
-	return !core->is_discovering && !core->is_interest_stale && !core->is_interest_due;
+	return !endpoint->undiscovered_count && !endpoint->core.is_interest_stale && !endpoint->core.is_interest_due;
 }
 
 static int subscriber_open(struct weft_topics *topics, const char *pattern, const struct weft_subscriber_opts *opts,
@@ -67,7 +67,7 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 	subscriber->subscription.lag = &subscriber->metrics->lag;
 	topics->subscriber_count++;
 	if (topics->own_node)
-		(void)weft__topic_wait(topics, ANNOUNCE_NS, is_announced, &topics->endpoint.core);
+		(void)weft__topic_wait(topics, ANNOUNCE_NS, is_announced, &topics->endpoint);
 	*out = subscriber;
 	return 0;
 }

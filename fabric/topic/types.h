@@ -29,6 +29,7 @@
 #define TOPIC_STATUS_QUERY 1u   /* in the flags of a status: reply with yours */
 #define TOPIC_STATUS_COMPLETE 2u
 #define TOPIC_STATUS_LOST_BRIDGE 4u
+#define TOPIC_STATUS_STARTING 8u
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
 
@@ -131,6 +132,8 @@ struct topic_peer {
 	bool has_status;       /* it has sent one, so it is newer than version 0.1 */
 	bool is_complete;      /* its interest of status_version lacks no subscriber */
 	bool has_lost_bridge;
+	bool is_starting; /* a bridge that may not know all subscriptions of other hosts yet */
+	uint64_t startup_deadline_ns; /* until when publishers should wait for that */
 	uint64_t status_version;
 	uint64_t digest, recovered_digest; /* weft__topic_interested_hosts of a bridge: now, and before its restart */
 
@@ -319,6 +322,8 @@ struct topic_core {
 	bool has_undelivered; /* a stream that was published here has finished with messages owed */
 	bool has_denied;      /* or while is_denied */
 	bool has_lost_bridge;
+	bool is_starting; /* these two as in topic_peer */
+	uint64_t startup_deadline_ns;
 	bool is_refusing; /* the last offer of a new stream was refused, and that is logged */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */

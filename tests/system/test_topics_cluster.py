@@ -128,6 +128,36 @@ def test_a_publisher_gives_up_its_stopped_weftd_after_the_grace_time(cluster):
     eventually(lambda: subscriber.stdout.endswith("\n") and [*map(sum, account(subscriber).values())] == [10000])
 
 
+def restart_alone(cluster, grace):
+    """Returns a host whose new weftd cannot become ready, the stopped voter, and a subscriber on the voter's host."""
+    voter, host = cluster.up(2, "--grace", "10m", voters=1)
+    subscriber = subscribe(voter, "t", "--json", "--count", 100)
+    cluster.stop(host)
+    voter.member.popen.send_signal(signal.SIGSTOP)
+    cluster.start(host, "--grace", grace)
+    eventually(lambda: "not running" not in host.run("weft", "pub", "--member", host.name, "--timeout", "1s", "other",
+                                                     check=False).stderr)
+    return host, voter, subscriber
+
+
+@pytest.mark.full
+def test_a_publisher_waits_for_a_weftd_that_is_starting(cluster):
+    host, voter, subscriber = restart_alone(cluster, "10m")
+    local = subscribe(host, "t", "--count", 100)
+    publisher = publish(host, "t")
+    publisher.finish(1, 100)
+    assert local.wait() == 0
+    voter.member.popen.send_signal(signal.SIGCONT)
+    assert (publisher.wait(), subscriber.wait()) == (0, 0) and list(account(subscriber).values()) == [(100, 0)]
+
+
+@pytest.mark.full
+def test_a_publisher_warns_if_weftd_is_not_ready_within_the_grace_time(cluster):
+    host, voter, _ = restart_alone(cluster, "1s")
+    eventually(lambda: "weftd is not ready" in host.run("weft", "pub", "t", input="1\n").stderr)
+    voter.member.popen.send_signal(signal.SIGCONT)
+
+
 def test_back_pressure_crosses_hosts_and_restarts_are_repaired_or_reported(cluster):
     first, second = hosts = cluster.up(2, "--grace", "2s", voters=1)
     subscriber, publisher = subscribe(second, "t", "--json"), publish(first, "t", "--wait", 1)

@@ -231,6 +231,12 @@ WEFT_API void weft_topic_bridge_authorize(struct weft_topic_bridge *bridge, weft
  */
 WEFT_API int weft_topic_bridge_catch_up(struct weft_topic_bridge *bridge);
 /*
+ * A bridge is ready unless this says otherwise; call it before the worker's next turn. While it is not, the publishers of a
+ * session that has met no ready bridge hold their messages, for grace_ns at most. After that their session logs a warning.
+ * Thread: owner.
+ */
+WEFT_API void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready);
+/*
  * Returns -WEFT_EAGAIN until it has passed on the messages that only it had at the first call. Call it between turns before
  * closing, with a time limit, since a subscriber may be stopped. Thread: owner.
  */

@@ -24,6 +24,7 @@ static void call_bridge(const struct weft_topics_opts *opts)
 	weft_topic_bridge_authorize(bridge, nullptr, nullptr);
 	int rc = weft_topic_bridge_catch_up(bridge);
 	REQUIRE(rc == 0 || rc == -WEFT_EAGAIN);
+	weft_topic_bridge_set_ready(bridge, rc == 0);
 	REQUIRE(weft_topic_bridge_hand_over(bridge) == 0);
 	weft_topic_bridge_close(&bridge);
 	weft_mesh_close(&mesh);

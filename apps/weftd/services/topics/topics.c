@@ -8,6 +8,7 @@
 
 struct daemon_topics {
 	struct weft_topic_bridge *bridge; /* NULL without a mesh */
+	bool is_ready;
 };
 
 static void authorize_topics(struct weftd_service *service)
@@ -35,6 +36,8 @@ static int open_bridge(struct weftd_service *service)
 	opts.allowed_uid_count = setup->node.allowed_uid_count;
 	rc = weft_topic_bridge_open(context->node, context->worker, context->mesh, &opts, &topics->bridge);
 	authorize_topics(service);
+	if (rc == 0)
+		weft_topic_bridge_set_ready(topics->bridge, topics->is_ready);
 	return rc;
 }
 
@@ -44,6 +47,15 @@ static const char *catch_up_topics(struct weftd_service *service, bool is_member
 	bool lacks_interest = topics->bridge && weft_topic_bridge_catch_up(topics->bridge) < 0;
 
 	return is_member_serving && lacks_interest ? "catching up on topic subscriptions" : NULL;
+}
+
+static void release_publishers(struct weftd_service *service)
+{
+	struct daemon_topics *topics = service->state;
+
+	topics->is_ready = true;
+	if (topics->bridge)
+		weft_topic_bridge_set_ready(topics->bridge, true);
 }
 
 static bool hand_over_topics(struct weftd_service *service)
@@ -65,6 +77,7 @@ const struct service_ops topics_service = {
 	.attach = open_bridge,
 	.attach_failure = {"overlay", "topics stay on this host", "topics"},
 	.catch_up = catch_up_topics,
+	.ready = release_publishers,
 	.reload = authorize_topics,
 	.hand_over = hand_over_topics,
 	.waits_for_subscribers = true,
