@@ -47,6 +47,8 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 void weft__topic_snapshot_write(struct topic_endpoint *endpoint);
 void weft__topic_snapshot_read(struct connection *connection);
 void weft__topic_snapshot_close(struct topic_endpoint *endpoint);
+/* Gives the patterns with an empty one after them. NULL: the file is malformed, or another session's. */
+char *weft__topic_snapshot_decode(const uint8_t *file, size_t file_bytes, uint64_t domain_id, unsigned int slot);
 /* True also if there is no snapshot. */
 bool weft__topic_snapshot_may_match(const struct connection *connection, const char *topic);
 

@@ -63,25 +63,35 @@ void weft__topic_snapshot_write(struct topic_endpoint *endpoint)
 		weft__topic_snapshot_close(endpoint); /* an outdated one would hide a subscriber */
 }
 
-/* Gives the patterns with an empty one after them, or NULL. */
-static char *decode(const struct connection *connection, const uint8_t *file, size_t file_bytes)
+static bool are_patterns(const char *text, size_t len_bytes)
+{
+	if (len_bytes && text[len_bytes - 1])
+		return false;
+	for (const char *pattern = text; pattern < text + len_bytes; pattern += strlen(pattern) + 1)
+		if (!weft__topic_is_valid(pattern, true))
+			return false;
+	return true;
+}
+
+char *weft__topic_snapshot_decode(const uint8_t *file, size_t file_bytes, uint64_t domain_id, unsigned int slot)
 {
 	struct weft__decoder in = {.next = file, .left_bytes = file_bytes};
-	uint64_t hash = weft__decode_uint(&in, HASH_BYTES), id = weft__decode_uint(&in, 8);
-	uint64_t slot = weft__decode_uint(&in, 4), len_bytes = weft__decode_uint(&in, 4);
-	const void *patterns = weft__decode_bytes(&in, len_bytes);
+	uint64_t hash = weft__decode_uint(&in, HASH_BYTES), its_id = weft__decode_uint(&in, 8);
+	uint64_t its_slot = weft__decode_uint(&in, 4), len_bytes = weft__decode_uint(&in, 4);
+	const char *patterns = weft__decode_bytes(&in, len_bytes);
 	char *copy;
 
-	if (!patterns || id != connection->endpoint->listeners[TOPIC_ZONE_LOCAL].domain.id ||
-	    slot != connection->slot || hash != hash_of(file, HEADER_BYTES + len_bytes))
+	if (in.failed || its_id != domain_id || its_slot != slot || hash != hash_of(file, HEADER_BYTES + len_bytes) ||
+	    !are_patterns(patterns, len_bytes))
 		return NULL;
-	copy = calloc(1, len_bytes + 2);
+	copy = calloc(1, len_bytes + 1);
 	return copy ? memcpy(copy, patterns, len_bytes) : NULL;
 }
 
 static char *read_file(const struct connection *connection, int dir_fd, const char *name)
 {
 	static const char expected[] = "/memfd:" NAME " (deleted)";
+	uint64_t domain_id = connection->endpoint->listeners[TOPIC_ZONE_LOCAL].domain.id;
 	uint8_t *file = connection->endpoint->input;
 	char target[sizeof expected] = "";
 	ssize_t len = readlinkat(dir_fd, name, target, sizeof target);
@@ -94,7 +104,7 @@ static char *read_file(const struct connection *connection, int dir_fd, const ch
 		return NULL;
 	len = pread(fd, file, sizeof connection->endpoint->input, 0);
 	close(fd);
-	return len < 0 ? NULL : decode(connection, file, (size_t)len);
+	return len < 0 ? NULL : weft__topic_snapshot_decode(file, (size_t)len, domain_id, connection->slot);
 }
 
 void weft__topic_snapshot_read(struct connection *connection)
