@@ -60,6 +60,7 @@ int weft__sender_join_link(struct weft_sender *sender)
 	for (unsigned int i = 0; rc == 0 && i < sender->lane_count; i++) {
 		sender->lanes[i].sender = sender;
 		sender->lanes[i].class_ = sender->class_;
+		sender->lanes[i].tolerates_loss = sender->endpoint->channel->opts.tolerates_loss;
 		rc = weft__tx_lane_open(link, &sender->lanes[i]);
 	}
 	if (rc < 0) {
@@ -128,7 +129,7 @@ void weft__sender_close_lanes(struct weft_sender *sender, int cause)
 	uint64_t bytes = 0;
 
 	for (unsigned int i = 0; i < sender->lane_count; i++)
-		bytes += weft__lane_queued_bytes(&sender->lanes[i]);
+		bytes += sender->lanes[i].tolerates_loss ? 0 : weft__lane_queued_bytes(&sender->lanes[i]);
 	if (sender->link && !sender->link->end_reported)
 		weft__link_report_loss(sender->link, bytes, cause);
 	for (unsigned int i = 0; i < sender->lane_count; i++)

@@ -50,6 +50,7 @@ struct weft__tx_lane {
 	bool no_channel; /* the peer has said that it has none of this name */
 	uint16_t resets; /* how often the peer has said that it closed the channel */
 	uint8_t class_;
+	bool tolerates_loss; /* as its channel */
 	uint32_t generation; /* of the lane number: credit for an earlier holder of it is ignored */
 	uint32_t delivered_sequence;
 	uint32_t staged_count;   /* staged operations: later sends must not overtake them */

@@ -87,7 +87,9 @@ void weft__lane_note_delivered(struct weft__tx_lane *lane)
 
 static uint64_t unconfirmed_bytes(const struct weft__tx_lane *lane)
 {
-	return lane->settled.sequence == lane->next_sequence ? 0 : at_least_one(lane->sent_bytes - lane->settled.bytes);
+	if (lane->tolerates_loss || lane->settled.sequence == lane->next_sequence)
+		return 0;
+	return at_least_one(lane->sent_bytes - lane->settled.bytes);
 }
 
 /* ---- losses ---- */
@@ -120,6 +122,8 @@ void weft__link_report_end(struct weft__link *link, int cause)
 	if (link->end_reported)
 		return;
 	link->end_reported = true;
+	if (link->had_tolerant_lane && !link->had_other_lane)
+		return;
 	bytes = weft__link_pending_bytes(link);
 	/* A peer that is gone may not have read its ring or its receive queue. */
 	for (unsigned int id = 0; link->path && !weft__link_ends_with_acks(link) && id < link->lanes.number_count; id++)

@@ -16,6 +16,13 @@ uint64_t weft__lane_queued_bytes(const struct weft__tx_lane *lane);
 /* Whether the driver knows at the end of the link's path what the peer has read. If not (shm, verbs), only credit tells. */
 bool weft__link_ends_with_acks(const struct weft__link *link);
 
+/* A lane is opened in either direction. The end of a link is not reported if it has carried only channels that tolerate loss. */
+static inline void weft__link_note_lane(struct weft__link *link, bool tolerates_loss)
+{
+	link->had_tolerant_lane |= tolerates_loss;
+	link->had_other_lane |= !tolerates_loss;
+}
+
 /* Credit has moved the lane's delivered_sequence. */
 void weft__lane_note_delivered(struct weft__tx_lane *lane);
 

@@ -7,6 +7,7 @@
 #include "link/failover.h"
 #include "link/flush.h"
 #include "link/idle.h"
+#include "link/pending.h"
 #include "link/promise.h"
 #include "link/replay.h"
 #include "link/tx.h"
@@ -51,6 +52,7 @@ void weft__rx_lane_attach(struct weft__rx_lane *lane, struct weft__endpoint *end
 	if (max_message_bytes > lane->max_message_bytes)
 		lane->max_message_bytes = max_message_bytes;
 	lane->endpoint = endpoint;
+	weft__link_note_lane(lane->link, weft__endpoint_opts(endpoint)->tolerates_loss);
 
 	weft__promise_review(lane);
 	if (weft__endpoint_receives(endpoint))

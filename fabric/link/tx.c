@@ -54,6 +54,7 @@ int weft__tx_lane_open(struct weft__link *link, struct weft__tx_lane *lane)
 		link->lanes.numbers[id].tx = lane;
 		lane->id = id;
 		lane->link = link;
+		weft__link_note_lane(link, lane->tolerates_loss);
 		weft__tx_lane_renew(lane);
 		return weft__replay_lane_open(lane);
 	}

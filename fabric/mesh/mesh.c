@@ -98,6 +98,7 @@ static int open_channel(struct weft_mesh *mesh, enum weft__overlay_class class)
 	opts.max_message_bytes = OVERLAY_FRAME_MAX;
 	opts.window_bytes = WINDOW_BYTES;
 	opts.user = mesh->worker;
+	opts.tolerates_loss = true;
 	return weft_channel_open(mesh->node, classes[class].name, &opts, &mesh->channels[class]);
 }
 

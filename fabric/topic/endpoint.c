@@ -400,6 +400,7 @@ int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node 
 	opts.max_message_bytes = TOPIC_MESSAGE_MAX_BYTES;
 	opts.window_messages = 8192;
 	opts.window_bytes = (size_t)64 << 30;
+	opts.tolerates_loss = true;
 	if (rc == 0)
 		rc = weft_random_system(&seed);
 	if (rc == 0)

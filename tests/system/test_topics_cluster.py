@@ -216,6 +216,7 @@ def test_an_outage_within_the_grace_time_loses_nothing(cluster, place, outage):
     assert [process.wait() for process in (flood, ending, *subscribers)] == [0] * 4
     assert [list(account(subscriber).values()) for subscriber in subscribers] == [[(20000, 0)], [(3, 0)]]
     assert not any("missed" in subscriber.stdout for subscriber in subscribers)
+    assert not any("may be lost" in process.stderr for process in (flood, ending, *subscribers))
 
 
 @pytest.mark.full

@@ -52,6 +52,9 @@ struct weft_channel_opts {
 	size_t window_bytes;
 	unsigned int request_window; /* requests in flight on one sender; default 1024, a power of two */
 	void *user;
+	/* The application's own protocol repairs or reports losses, so the log and weft_flush leave out this channel's. On a link
+	 * that other channels use too, its unacknowledged bytes may still count. Default false */
+	bool tolerates_loss;
 };
 
 /* Fills in the defaults. Thread: any. */

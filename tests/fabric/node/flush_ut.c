@@ -238,6 +238,22 @@ static void only_what_a_peer_left_unread_is_reported(void)
 	}
 }
 
+static void losses_of_a_channel_that_tolerates_them_are_not_reported(void)
+{
+	struct weft_channel_opts opts;
+	struct pair pair;
+
+	weft_channel_opts_init(&opts, sizeof opts);
+	opts.tolerates_loss = true;
+	connect_pair(&pair, &opts);
+	weft_node_close(&pair.far);
+	OK(weft_send(pair.sender, data, 7));
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, pair.events[WEFT_SENDER_LOST]));
+	CU_ASSERT_EQUAL(flush(pair.near_worker, 0), 0);
+	pair_close(&pair);
+	CU_ASSERT_EQUAL(seen.warnings, 0);
+}
+
 static void on_reply(struct weft_rx *reply, int status, void *user)
 {
 	(void)reply, (void)user;
@@ -408,6 +424,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_receiver_that_leaves_at_once_acknowledges_its_last_message),
 		SUITE_CASE(what_comes_to_a_closed_channel_is_reported),
 		SUITE_CASE(only_what_a_peer_left_unread_is_reported),
+		SUITE_CASE(losses_of_a_channel_that_tolerates_them_are_not_reported),
 		SUITE_CASE(a_reply_outlives_the_channel_that_it_came_from),
 		SUITE_CASE(when_the_linger_time_is_over_callbacks_and_the_log_tell),
 		SUITE_CASE(callbacks_that_keep_sending_do_not_hold_up_a_close),
