@@ -89,6 +89,18 @@ struct topic_node *weft__topic_index_add(struct topic_index *index, const char *
 	}
 }
 
+const struct topic_node *weft__topic_index_find(const struct topic_index *index, const char *name)
+{
+	for (const struct topic_node *node = &index->root;;) {
+		size_t len = strcspn(name, ".");
+
+		node = find_child(index, node, name, len);
+		if (!node || !name[len])
+			return node;
+		name += len + 1;
+	}
+}
+
 void weft__topic_index_prune(struct topic_index *index, struct topic_node *node)
 {
 	while (node->parent && weft_list_empty(&node->children) && weft_list_empty(&node->interests) &&

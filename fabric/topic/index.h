@@ -31,6 +31,8 @@ void weft__topic_index_init(struct topic_index *index, uint64_t key);
 void weft__topic_index_fini(struct topic_index *index);
 /* Finds or adds the node of a valid topic or pattern. NULL without memory. */
 struct topic_node *weft__topic_index_add(struct topic_index *index, const char *name);
+/* NULL if there is none. */
+const struct topic_node *weft__topic_index_find(const struct topic_index *index, const char *name);
 /* Frees the node and its ancestors, as far as nothing uses them. */
 void weft__topic_index_prune(struct topic_index *index, struct topic_node *node);
 /* Visits the patterns that match a topic. */

@@ -8,6 +8,8 @@
 
 #define MEMORY_RETRY_NS UINT64_C(200000)
 
+#define CHILD(at) WEFT_CONTAINER_OF(at, struct weft_publisher, link)
+
 void weft_publisher_opts_init(struct weft_publisher_opts *opts, size_t size)
 {
 	const struct weft_publisher_opts defaults = {0};
@@ -38,7 +40,9 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 	publisher->metrics = weft__metrics_open(WEFT__GROUP_PUBLISHER, sizeof publisher->unused, labels,
 						&publisher->unused);
 	publisher->stream->metrics = publisher->metrics;
+	publisher->stream->publisher = publisher;
 	weft_list_init(&publisher->in_blocked);
+	weft_list_init(&publisher->children);
 	weft_list_push_back(&topics->publishers, &publisher->link);
 	*out = publisher;
 	return 0;
@@ -75,6 +79,9 @@ static bool is_delivered(const void *argument)
 	WEFT_LIST_FOR_EACH(at, &publisher->stream->readers)
 		if (TOPIC_READER(at)->peer)
 			return false;
+	WEFT_LIST_FOR_EACH(at, &publisher->children)
+		if (!is_delivered(CHILD(at)))
+			return false;
 	return !topic_is_awaited(&publisher->topics->endpoint.core, publisher->stream);
 }
 
@@ -93,10 +100,23 @@ static void end(struct weft_publisher *publisher)
 				       publisher->stream->next);
 }
 
+static int check_closed(struct weft_publisher *publisher)
+{
+	int rc = check_delivery(publisher->stream, weft__topic_stream_owed(publisher->stream));
+
+	publisher->stream->is_reported = rc < 0;
+	WEFT_LIST_FOR_EACH(at, &publisher->children)
+		rc = check_closed(CHILD(at)) ?: rc;
+	return rc;
+}
+
 void weft__topic_publisher_free(struct weft_publisher *publisher)
 {
+	WEFT_LIST_FOR_EACH(at, &publisher->children)
+		weft__topic_publisher_free(CHILD(at));
 	end(publisher);
 	publisher->stream->has_publisher = false;
+	publisher->stream->publisher = NULL;
 	publisher->stream->metrics = NULL;
 	topic_touch(&publisher->topics->endpoint.core, publisher->stream);
 	weft_list_remove(&publisher->link);
@@ -118,11 +138,13 @@ int weft_publisher_close(struct weft_publisher **publisher_ptr)
 		return weft_topics_close(&topics);
 	topic_enter(topics);
 	end(publisher);
+	WEFT_LIST_FOR_EACH(at, &publisher->children)
+		end(CHILD(at));
 	if (topics->own_node && weft__topic_wait(topics, topics->linger_ns, is_delivered, publisher) < 0)
 		rc = weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages",
 				    publisher->stream->topic);
-	else if ((rc = check_delivery(publisher->stream, weft__topic_stream_owed(publisher->stream))) < 0)
-		publisher->stream->is_reported = true;
+	else
+		rc = check_closed(publisher);
 	weft__topic_publisher_free(publisher);
 	return topic_leave(topics, rc);
 }
@@ -195,7 +217,7 @@ unsigned int weft__topic_publishers_notify(struct weft_topics *topics)
 		struct weft_publisher *publisher = WEFT_CONTAINER_OF(link, struct weft_publisher, in_blocked);
 
 		if (publisher->opts.on_writable && !topics->own_node)
-			publisher->opts.on_writable(publisher, publisher->opts.user);
+			publisher->opts.on_writable(publisher->parent ?: publisher, publisher->opts.user);
 	}
 	return count;
 }
@@ -263,14 +285,55 @@ int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_
 	return topic_leave(publisher->topics, publish(publisher, data, len_bytes));
 }
 
-int weft_publish_until(struct weft_publisher *publisher, const void *data, size_t len_bytes, uint64_t deadline_ns)
+static int publish_until(struct weft_publisher *publisher, const void *data, size_t len_bytes, uint64_t deadline_ns)
 {
 	int rc;
 
-	topic_enter(publisher->topics);
 	publisher->deadline_ns = &deadline_ns;
 	rc = publish(publisher, data, len_bytes);
 	publisher->deadline_ns = NULL;
+	return rc;
+}
+
+int weft_publish_until(struct weft_publisher *publisher, const void *data, size_t len_bytes, uint64_t deadline_ns)
+{
+	topic_enter(publisher->topics);
+	return topic_leave(publisher->topics, publish_until(publisher, data, len_bytes, deadline_ns));
+}
+
+/* The publisher itself or its child for the topic, which is opened if there is none. */
+static int find_or_open(struct weft_publisher *publisher, const char *topic, struct weft_publisher **out)
+{
+	const struct topic_node *node = topic ? weft__topic_index_find(&publisher->topics->endpoint.core.index, topic)
+					      : NULL;
+	int rc;
+
+	if (node)
+		WEFT_LIST_FOR_EACH(at, &node->streams) {
+			struct weft_publisher *each = WEFT_CONTAINER_OF(at, struct topic_stream, in_node)->publisher;
+
+			if (each && (each->parent ?: each) == publisher) {
+				*out = each;
+				return 0;
+			}
+		}
+	rc = weft__topic_check(topic, false) ?: publisher_open(publisher->topics, topic, &publisher->opts, out);
+	if (rc < 0)
+		return rc;
+	(*out)->parent = publisher;
+	weft_list_remove(&(*out)->link);
+	weft_list_push_back(&publisher->children, &(*out)->link);
+	return 0;
+}
+
+int weft_publish_to(struct weft_publisher *publisher, const char *topic, const void *data, size_t len_bytes,
+		    uint64_t deadline_ns)
+{
+	struct weft_publisher *target = publisher;
+	int rc;
+
+	topic_enter(publisher->topics);
+	rc = find_or_open(publisher, topic, &target) ?: publish_until(target, data, len_bytes, deadline_ns);
 	return topic_leave(publisher->topics, rc);
 }
 
@@ -356,6 +419,9 @@ static bool is_flushed(const void *argument)
 		    (reader->is_blocking || (reader->was_blocking && !reader->peer->is_timed_out)))
 			return false;
 	}
+	WEFT_LIST_FOR_EACH(at, &publisher->children)
+		if (!is_flushed(CHILD(at)))
+			return false;
 	return !topic_is_awaited(&publisher->topics->endpoint.core, stream) && !stream->burst;
 }
 
@@ -378,7 +444,11 @@ static int flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 	if (rc == -WEFT_ETIMEDOUT)
 		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages in time",
 			       publisher->stream->topic);
-	return rc < 0 ? rc : check_delivery(publisher->stream, take_loss(publisher->stream));
+	if (rc < 0)
+		return rc;
+	WEFT_LIST_FOR_EACH(at, &publisher->children)
+		rc = check_delivery(CHILD(at)->stream, take_loss(CHILD(at)->stream)) ?: rc;
+	return check_delivery(publisher->stream, take_loss(publisher->stream)) ?: rc;
 }
 
 int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns)

@@ -40,7 +40,9 @@ struct weft_topics {
 struct weft_publisher {
 	struct weft_topics *topics;
 	struct topic_stream *stream;
-	struct weft_list link, in_blocked;
+	struct weft_list link, in_blocked; /* link: in the session's list, or in its parent's */
+	struct weft_publisher *parent;
+	struct weft_list children; /* one for each other topic of weft_publish_to */
 	struct weft_publisher_opts opts;
 	bool owns_session, lacks_memory;
 	const uint64_t *deadline_ns;                     /* during weft_publish_until */

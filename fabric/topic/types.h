@@ -248,6 +248,7 @@ struct topic_stream {
 	uint64_t end;   /* after the last message; 0 while the publisher is open */
 	uint64_t hold;  /* messages from here on may not be dropped; a lower bound */
 	uint64_t opened_ns, ended_ns;
+	struct weft_publisher *publisher; /* for the session's use; may be NULL */
 	struct weft__publisher_metrics *metrics; /* may be NULL */
 	uint64_t blocked_at, blocked_ns;         /* the message that it waits at, and since when; 0: it does not */
 	bool has_problem;

@@ -62,6 +62,7 @@ void call_topics()
 	REQUIRE(std::string(message->topic).size() <= WEFT_TOPIC_NAME_MAX);
 	REQUIRE(weft_publisher_wait_until(publisher, 1, WEFT_NEVER) == 0);
 	REQUIRE(weft_publish_until(publisher, "", 0, WEFT_NEVER) == 0);
+	REQUIRE(weft_publish_to(publisher, "unread", "", 0, WEFT_NEVER) == 0);
 	REQUIRE(weft_publisher_flush_until(publisher, WEFT_NEVER) == 0);
 	REQUIRE(weft_subscriber_next_until(subscriber, WEFT_NEVER, &message) == 0 && message->len_bytes == 10000);
 	REQUIRE(weft_subscriber_next_any(&subscriber, 1, WEFT_NEVER, &index, &message) == 0 && index == 0);
