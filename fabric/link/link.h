@@ -131,8 +131,8 @@ struct weft__link {
 	uint8_t peer_role;
 	bool peer_reads_series : 1, peer_reads_trace : 1, peer_reads_tracestate : 1;
 	bool had_tolerant_lane : 1, had_other_lane : 1; /* see pending.h */
-	bool is_probe; /* see standby_probe.h */
-	char peer[];   /* as senders name it: "NODE" or "NODE/WORKER" */
+	bool is_probe;                                  /* see standby_probe.h */
+	char peer[];                                    /* as senders name it: "NODE" or "NODE/WORKER" */
 };
 
 #define WEFT__PEER_BYTES (2 * WEFT_NAME_MAX + 2)

@@ -228,7 +228,8 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 	weft__encode_uint(&out, flags | (is_query ? TOPIC_STATUS_QUERY : 0), 1);
 	weft__encode_uint(&out, core->grace_ns, 8);
 	if (flags & TOPIC_STATUS_STARTING)
-		weft__encode_uint(&out, core->startup_deadline_ns - topic_min(core->now_ns, core->startup_deadline_ns), 8);
+		weft__encode_uint(&out, core->startup_deadline_ns - topic_min(core->now_ns, core->startup_deadline_ns),
+				  8);
 	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
 		return false;
 	peer->is_status_due = peer->is_probe_due = false;

@@ -149,7 +149,8 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 	if (is_unread)
 		warn_of_no_bridge(endpoint, "no subscriber got the messages");
 	if (stream->next > 1 && endpoint->startup == TOPIC_STARTUP_LATE) {
-		weft_log(WEFT_LOG_WARN, "fallback", "weftd is not ready, so subscribers on other hosts may miss messages");
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "weftd is not ready, so subscribers on other hosts may miss messages");
 		endpoint->startup = TOPIC_STARTUP_DONE;
 	}
 }

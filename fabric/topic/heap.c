@@ -57,7 +57,8 @@ static uint32_t shrunk_count(const struct topic_queue *queue, bool keeps_newest)
 	uint32_t count = 0;
 
 	for (; count < queue->count; count++) {
-		const struct topic_entry *entry = topic_queue_at(queue, keeps_newest ? queue->count - 1 - count : count);
+		const struct topic_entry *entry = topic_queue_at(queue,
+								 keeps_newest ? queue->count - 1 - count : count);
 
 		bytes += sizeof *entry + entry->len_bytes;
 		if (count && bytes > SHRUNK_BYTES)
@@ -110,7 +111,8 @@ static void shrink(struct topic_core *core, struct topic_stream *stream)
 void weft__topic_heap_limit(struct topic_core *core)
 {
 	while (core->whole.bytes + core->shrunk.bytes > core->heap_limit_bytes) {
-		struct topic_heap *heap = core->shrunk.bytes > core->heap_limit_bytes / 2 ? &core->shrunk : &core->whole;
+		struct topic_heap *heap = core->shrunk.bytes > core->heap_limit_bytes / 2 ? &core->shrunk
+											  : &core->whole;
 
 		WEFT_ASSERT(!weft_list_empty(&heap->streams));
 		shrink(core, WEFT_CONTAINER_OF(heap->streams.next, struct topic_stream, in_heap));

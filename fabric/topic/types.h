@@ -132,7 +132,7 @@ struct topic_peer {
 	bool has_status;       /* it has sent one, so it is newer than version 0.1 */
 	bool is_complete;      /* its interest of status_version lacks no subscriber */
 	bool has_lost_bridge;
-	bool is_starting; /* a bridge that may not know all subscriptions of other hosts yet */
+	bool is_starting;             /* a bridge that may not know all subscriptions of other hosts yet */
 	uint64_t startup_deadline_ns; /* until when publishers should wait for that */
 	uint64_t status_version;
 	uint64_t digest, recovered_digest; /* weft__topic_interested_hosts of a bridge: now, and before its restart */
@@ -248,7 +248,7 @@ struct topic_stream {
 	uint64_t end;   /* after the last message; 0 while the publisher is open */
 	uint64_t hold;  /* messages from here on may not be dropped; a lower bound */
 	uint64_t opened_ns, ended_ns;
-	struct weft_publisher *publisher; /* for the session's use; may be NULL */
+	struct weft_publisher *publisher;        /* for the session's use; may be NULL */
 	struct weft__publisher_metrics *metrics; /* may be NULL */
 	uint64_t blocked_at, blocked_ns;         /* the message that it waits at, and since when; 0: it does not */
 	bool has_problem;
