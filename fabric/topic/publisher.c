@@ -85,6 +85,15 @@ static bool is_delivered(const void *argument)
 	return !topic_is_awaited(&publisher->topics->endpoint.core, publisher->stream);
 }
 
+/* For the error message after a wait has timed out. */
+static const char *pending_topic(const struct weft_publisher *publisher, bool (*is_done)(const void *argument))
+{
+	WEFT_LIST_FOR_EACH(at, &publisher->children)
+		if (!is_done(CHILD(at)))
+			return CHILD(at)->stream->topic;
+	return publisher->stream->topic;
+}
+
 static int check_delivery(const struct topic_stream *stream, bool is_owed)
 {
 	if (stream->is_denied)
@@ -142,7 +151,7 @@ int weft_publisher_close(struct weft_publisher **publisher_ptr)
 		end(CHILD(at));
 	if (topics->own_node && weft__topic_wait(topics, topics->linger_ns, is_delivered, publisher) < 0)
 		rc = weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages",
-				    publisher->stream->topic);
+				    pending_topic(publisher, is_delivered));
 	else
 		rc = check_closed(publisher);
 	weft__topic_publisher_free(publisher);
@@ -443,7 +452,7 @@ static int flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 
 	if (rc == -WEFT_ETIMEDOUT)
 		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages in time",
-			       publisher->stream->topic);
+			       pending_topic(publisher, is_flushed));
 	if (rc < 0)
 		return rc;
 	WEFT_LIST_FOR_EACH(at, &publisher->children)

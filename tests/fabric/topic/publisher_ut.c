@@ -100,6 +100,7 @@ static void a_full_topic_holds_up_flushing_but_no_other_topic(void)
 	CU_ASSERT_EQUAL(weft_publish_to(publisher, "t.full", "x", 1, 0), -WEFT_EAGAIN);
 	OK(weft_publish_to(publisher, "unread", "x", 1, 0));
 	CU_ASSERT_EQUAL(weft_publisher_flush(publisher, 0), -WEFT_ETIMEDOUT);
+	CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "t.full"));
 	for (unsigned int i = 0; i < WEFT_TOPIC_HISTORY_MAX; i++)
 		UNTIL(weft_subscriber_next(subscriber, 0, &message) == 0);
 	UNTIL(weft_publisher_flush(publisher, 0) == 0 && writable == publisher);
