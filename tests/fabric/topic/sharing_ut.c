@@ -224,10 +224,15 @@ static void stalled_streams_stay_within_the_heap_limit_and_lose_nothing(void)
 
 static void at_the_heap_limit_subscribers_that_drop_are_told_what_they_missed(void)
 {
+	unsigned int shrunk = 0, emptied = 0;
+
 	fill_stalled_feeds(WEFT_TOPIC_HISTORY_MAX, 4000, false);
 	CU_ASSERT(drain_feeds() > 0);
-	for (struct feed *feed = feeds; feed < feeds + feed_count; feed++)
-		CU_ASSERT(feed->received > 0);
+	for (struct feed *feed = feeds; feed < feeds + feed_count; feed++) {
+		shrunk += feed->received && feed->missed;
+		emptied += !feed->received;
+	}
+	CU_ASSERT(shrunk > 0 && emptied > 0); /* the limit is too low for all of them to keep their newest messages */
 	close_feeds();
 }
 
