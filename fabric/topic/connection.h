@@ -36,6 +36,7 @@ void weft__topic_discovered(struct connection *connection);
 /* After each frame from a session's socket. */
 void weft__topic_discovery_note(struct connection *first);
 void weft__topic_discovery_timed_out(struct weft_timer *timer, void *user);
+void weft__topic_startup_timed_out(struct weft_timer *timer, void *user);
 void weft__topic_discovery_probe(struct weft_timer *timer, void *user);
 bool weft__topic_discovery_holds(const struct topic_core *core, const struct topic_stream *stream);
 void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_stream *stream);
@@ -46,6 +47,8 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 void weft__topic_snapshot_write(struct topic_endpoint *endpoint);
 void weft__topic_snapshot_read(struct connection *connection);
 void weft__topic_snapshot_close(struct topic_endpoint *endpoint);
+/* Gives the patterns with an empty one after them. NULL: the file is malformed, or another session's. */
+char *weft__topic_snapshot_decode(const uint8_t *file, size_t file_bytes, uint64_t domain_id, unsigned int slot);
 /* True also if there is no snapshot. */
 bool weft__topic_snapshot_may_match(const struct connection *connection, const char *topic);
 

@@ -76,6 +76,10 @@ void weft__topic_peer_move(struct topic_core *core, struct topic_peer *from, str
 /* It is unreachable. Nothing is sent to it until it is resumed. */
 void weft__topic_peer_suspend(struct topic_core *core, struct topic_peer *peer);
 void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, bool has_restarted);
+/* A heartbeat has found that a session's bridge has acknowledged nothing new. It may suspend the peer. */
+void weft__topic_peer_watch(struct topic_core *core, struct topic_peer *peer);
+/* A frame has come from a peer that has missed heartbeats. */
+void weft__topic_peer_heard(struct topic_core *core, struct topic_peer *peer);
 /* After its interest or status has changed. */
 void weft__topic_peer_review(struct topic_core *core, struct topic_peer *peer);
 void weft__topic_peers_poll(struct topic_core *core);
@@ -145,6 +149,14 @@ int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_
 void weft__topic_push_loan(struct topic_core *core, struct topic_stream *stream, struct weft_loan *loan);
 /* Gives the message a loan again, if it is spilled. Errors as weft_loan_get. */
 int weft__topic_restore(struct topic_core *core, struct topic_stream *stream, uint64_t sequence);
+
+/* ---- heap.c ---- */
+
+/* After a stream's queue or readers have changed. */
+void weft__topic_heap_count(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_heap_remove(struct topic_stream *stream);
+/* Discards received messages until they are within the limit. It may move any stream's next back. */
+void weft__topic_heap_limit(struct topic_core *core);
 
 /* ---- transmit.c ---- */
 
@@ -224,11 +236,9 @@ static inline uint64_t topic_head(const struct topic_stream *stream)
 	return topic_max(stream->next, stream->live);
 }
 
-/* While too many received messages are on the heap, the streams that have some there take no more. */
-static inline bool topic_is_full(const struct topic_core *core, const struct topic_stream *stream)
+static inline bool topic_is_paused(const struct topic_stream *stream)
 {
-	return topic_queue_is_full(&stream->queue) || (stream->queue.spilled && stream->zone != TOPIC_ZONE_NONE &&
-						       core->received.spilled_bytes > core->spill_limit_bytes);
+	return stream->paused_at && stream->next >= stream->paused_at;
 }
 
 /* Whether its grace time has passed without its return. peer may be NULL. */

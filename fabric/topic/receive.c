@@ -36,7 +36,8 @@ static bool accepts(struct topic_core *core, struct topic_stream *stream, uint64
 			ask_again(core, stream);
 		return false;
 	}
-	if (topic_is_full(core, stream) && !weft__topic_stream_make_room(core, stream)) {
+	if (topic_is_paused(stream) ||
+	    (topic_queue_is_full(&stream->queue) && !weft__topic_stream_make_room(core, stream))) {
 		stream->is_stalled = true;
 		return false;
 	}
@@ -273,6 +274,8 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct we
 
 void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
+	if (peer->missed_heartbeats)
+		weft__topic_peer_heard(core, peer);
 	core->malformed += !dispatch(core, peer, &(struct weft__decoder){.next = frame, .left_bytes = len_bytes});
 }
 
@@ -281,6 +284,8 @@ void weft__topic_receive_loan(struct topic_core *core, struct topic_peer *peer, 
 {
 	struct topic_stream *stream = stream_from(core, peer, id, loan ? weft_loan_len(loan) : 0);
 
+	if (peer->missed_heartbeats)
+		weft__topic_peer_heard(core, peer);
 	if (loan && weft_loan_len(loan) <= TOPIC_SMALL_MAX_BYTES) {
 		core->malformed++;
 	} else if (stream && !loan) {
@@ -315,10 +320,10 @@ static void retry_assembly(struct topic_core *core, struct topic_stream *stream)
 /* After a message was dropped for lack of room: asks for it again once there is some. */
 static void resume(struct topic_core *core, struct topic_stream *stream)
 {
-	if (!weft__topic_stream_make_room(core, stream))
+	if (topic_is_paused(stream) || !weft__topic_stream_make_room(core, stream))
 		return;
 	if (core->now_ns < stream->seek_after_ns) {
-		topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
+		topic_wake_at(core, stream, stream->seek_after_ns);
 		return;
 	}
 	stream->is_stalled = false;
@@ -328,6 +333,8 @@ static void resume(struct topic_core *core, struct topic_stream *stream)
 
 void weft__topic_receive_poll(struct topic_core *core, struct topic_stream *stream)
 {
+	if (stream->paused_at && weft__topic_stream_acked(stream, true) >= stream->paused_at)
+		stream->paused_at = stream->refetch_ns = stream->seek_after_ns = 0;
 	if (stream->wanted_bytes)
 		retry_assembly(core, stream);
 	if (stream->wanted_bytes)

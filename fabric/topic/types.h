@@ -29,6 +29,7 @@
 #define TOPIC_STATUS_QUERY 1u   /* in the flags of a status: reply with yours */
 #define TOPIC_STATUS_COMPLETE 2u
 #define TOPIC_STATUS_LOST_BRIDGE 4u
+#define TOPIC_STATUS_STARTING 8u
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
 
@@ -131,6 +132,8 @@ struct topic_peer {
 	bool has_status;       /* it has sent one, so it is newer than version 0.1 */
 	bool is_complete;      /* its interest of status_version lacks no subscriber */
 	bool has_lost_bridge;
+	bool is_starting;             /* a bridge that may not know all subscriptions of other hosts yet */
+	uint64_t startup_deadline_ns; /* until when publishers should wait for that */
 	uint64_t status_version;
 	uint64_t digest, recovered_digest; /* weft__topic_interested_hosts of a bridge: now, and before its restart */
 
@@ -140,9 +143,12 @@ struct topic_peer {
 	bool is_query_due; /* ask for its interest */
 	bool is_reply_due; /* it has asked for ours */
 	bool is_status_due, is_status_sent;
+	bool is_probe_due; /* ask for its status */
 
 	bool is_away, is_recovering, is_timed_out; /* see peer.c */
-	uint64_t grace_ns, deadline_ns;
+	bool is_silent;                            /* it is away, but still connected */
+	unsigned int missed_heartbeats;            /* since its last frame */
+	uint64_t grace_ns, deadline_ns, heartbeat_ns;
 	size_t unacked_bytes; /* of all its readers */
 };
 
@@ -226,6 +232,12 @@ struct topic_trace {
 	struct weft_trace_context context;
 };
 
+/* Received streams that have messages on the heap, the one whose readers have stood still longest first. */
+struct topic_heap {
+	struct weft_list streams;
+	size_t bytes;
+};
+
 struct topic_stream {
 	struct topic_queue queue;
 	struct topic_trace *traces; /* by sequence number modulo TOPIC_TRACE_SLOTS; NULL until a message has one */
@@ -236,6 +248,7 @@ struct topic_stream {
 	uint64_t end;   /* after the last message; 0 while the publisher is open */
 	uint64_t hold;  /* messages from here on may not be dropped; a lower bound */
 	uint64_t opened_ns, ended_ns;
+	struct weft_publisher *publisher;        /* for the session's use; may be NULL */
 	struct weft__publisher_metrics *metrics; /* may be NULL */
 	uint64_t blocked_at, blocked_ns;         /* the message that it waits at, and since when; 0: it does not */
 	bool has_problem;
@@ -272,6 +285,13 @@ struct topic_stream {
 	uint64_t ack_ns, seek_after_ns;
 	bool is_unconfirmed;          /* its upstream has restarted, and has not offered it again */
 	bool is_seek_due, is_stalled; /* stalled: a message was dropped for lack of room */
+
+	struct topic_heap *heap; /* the list that in_heap is on, or NULL */
+	struct weft_list in_heap;
+	size_t heap_bytes;   /* its share of heap->bytes */
+	uint64_t heap_acked; /* where its slowest reader stood when that was counted */
+	uint64_t paused_at;  /* it accepts nothing from here on until its blocking readers get here; 0: not paused */
+	uint64_t refetch_ns; /* the backoff after its whole queue was discarded */
 	char topic[];
 };
 
@@ -287,7 +307,8 @@ struct topic_core {
 	struct weft_list peers, groups, subscriptions, streams;
 	struct topic_index index;
 	struct topic_budget published, received;
-	size_t spill_limit_bytes;        /* see topic_is_full */
+	struct topic_heap whole, shrunk; /* see heap.c */
+	size_t heap_limit_bytes;
 	struct weft_list starved;        /* waiting streams that go first, since a full link took nothing from them */
 	struct weft_list dirty, waiting; /* streams to poll now, and at the deadline */
 	/* Streams without an upstream: finished ones, to recognise duplicates, and those that a subscriber may resume. */
@@ -302,6 +323,8 @@ struct topic_core {
 	bool has_undelivered; /* a stream that was published here has finished with messages owed */
 	bool has_denied;      /* or while is_denied */
 	bool has_lost_bridge;
+	bool is_starting; /* these two as in topic_peer */
+	uint64_t startup_deadline_ns;
 	bool is_refusing; /* the last offer of a new stream was refused, and that is logged */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */

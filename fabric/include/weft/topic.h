@@ -125,6 +125,13 @@ WEFT_API int weft_publish(struct weft_publisher *publisher, const void *data, si
 /* As weft_publish, but a blocking session waits until deadline_ns instead of for timeout_ns. Thread: session. */
 WEFT_API int weft_publish_until(struct weft_publisher *publisher, const void *data, size_t len_bytes,
 				uint64_t deadline_ns);
+/*
+ * As weft_publish_until, but on any topic. The first message on a topic opens it with the publisher's options, and it stays open
+ * until the publisher closes. Subscribers see a separate publisher for each topic, with its own id, order and back-pressure.
+ * Flushing and closing cover all of them. Borrows topic and data. Also the errors of weft_publisher_open. Thread: session.
+ */
+WEFT_API int weft_publish_to(struct weft_publisher *publisher, const char *topic, const void *data, size_t len_bytes,
+			     uint64_t deadline_ns);
 /* A buffer to fill through weft_loan_data. Gives; it ends by weft_publish_loan. Errors as weft_publish. Thread: session. */
 WEFT_API int weft_publisher_loan(struct weft_publisher *publisher, size_t len_bytes, struct weft_loan **out);
 /*
@@ -230,6 +237,12 @@ WEFT_API void weft_topic_bridge_authorize(struct weft_topic_bridge *bridge, weft
  * It waits 3 s for a member that does not reply. Thread: owner.
  */
 WEFT_API int weft_topic_bridge_catch_up(struct weft_topic_bridge *bridge);
+/*
+ * A bridge is ready unless this says otherwise; call it before the worker's next turn. While it is not, the publishers of a
+ * session that has met no ready bridge hold their messages, for grace_ns at most. After that their session logs a warning.
+ * Thread: owner.
+ */
+WEFT_API void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready);
 /*
  * Returns -WEFT_EAGAIN until it has passed on the messages that only it had at the first call. Call it between turns before
  * closing, with a time limit, since a subscriber may be stopped. Thread: owner.

@@ -24,6 +24,7 @@ static void call_bridge(const struct weft_topics_opts *opts)
 	weft_topic_bridge_authorize(bridge, nullptr, nullptr);
 	int rc = weft_topic_bridge_catch_up(bridge);
 	REQUIRE(rc == 0 || rc == -WEFT_EAGAIN);
+	weft_topic_bridge_set_ready(bridge, rc == 0);
 	REQUIRE(weft_topic_bridge_hand_over(bridge) == 0);
 	weft_topic_bridge_close(&bridge);
 	weft_mesh_close(&mesh);
@@ -61,6 +62,7 @@ void call_topics()
 	REQUIRE(std::string(message->topic).size() <= WEFT_TOPIC_NAME_MAX);
 	REQUIRE(weft_publisher_wait_until(publisher, 1, WEFT_NEVER) == 0);
 	REQUIRE(weft_publish_until(publisher, "", 0, WEFT_NEVER) == 0);
+	REQUIRE(weft_publish_to(publisher, "unread", "", 0, WEFT_NEVER) == 0);
 	REQUIRE(weft_publisher_flush_until(publisher, WEFT_NEVER) == 0);
 	REQUIRE(weft_subscriber_next_until(subscriber, WEFT_NEVER, &message) == 0 && message->len_bytes == 10000);
 	REQUIRE(weft_subscriber_next_any(&subscriber, 1, WEFT_NEVER, &index, &message) == 0 && index == 0);
