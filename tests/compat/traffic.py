@@ -21,7 +21,8 @@ BLOBS = """until [ -e stop ]; do
     sleep 0.5
 done"""
 HOLD = "for edge in enter leave; do echo $WEFT_LOCK_TOKEN $edge $0 >>holders; sleep 0.05; done"
-LOCKS = "until [ -e stop ]; do {weft} lock --doubt 60s turn -- sh -c '{hold}' $0 || sleep 0.1; done"
+# The timeout lets a release outlast a slow restart. Otherwise the lock would stay held for the long grace time.
+LOCKS = "until [ -e stop ]; do {weft} lock --doubt 60s --timeout 60s turn -- sh -c '{hold}' $0 || sleep 0.1; done"
 
 
 class Traffic:

@@ -92,3 +92,15 @@ def test_a_long_election_timeout_is_remembered_across_a_restart(host):
     assert "cannot be read" not in run_member() and file.read_text() == golden
     file.write_text(golden.replace("lease 1 ", "lease 2 "))
     assert "lease cannot be read" in run_member()
+
+
+@pytest.mark.full
+def test_a_release_that_fails_is_reported(host):
+    member = host.weftd("--founders", 1)
+    host.await_cluster()
+    holder = host.start("weft", "lock", "--doubt", "10m", "turn", "--",
+                        "sh", "-c", "echo holds; until [ -e stop ]; do sleep 0.1; done")
+    holder.expect("holds")
+    assert member.stop() == 0
+    (host.directory / "stop").touch()
+    assert holder.wait() == 0 and "turn could not be released" in holder.stderr

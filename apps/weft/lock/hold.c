@@ -155,8 +155,10 @@ int hold_and_run(struct hold_args *args)
 		return status;
 	status = rc < 0 ? cluster_status(rc) : holder.job.status;
 	/* So that the lock is free when this process has ended. Otherwise it goes with the session. */
-	if (rc == 0)
-		(void)weft_lock_release(&holder.lock, cluster_deadline(&args->cluster));
+	if (rc == 0 && weft_lock_release(&holder.lock, cluster_deadline(&args->cluster)) < 0)
+		fprintf(stderr,
+			"weft %s: %s could not be released, so it may stay held for the cluster's grace time: %s\n",
+			args->is_election ? "elect" : "lock", args->name, weft_last_error());
 	weft_lock_close(&holder.lock);
 	cluster_disconnect(&args->cluster);
 	return status;
