@@ -27,6 +27,7 @@ int command_recv(int argc, char **argv);
 int command_pub(int argc, char **argv);
 int command_sub(int argc, char **argv);
 int command_topics(int argc, char **argv);
+int command_topics_record(int argc, char **argv);
 int command_registry(int argc, char **argv);
 int command_lock(int argc, char **argv);
 int command_elect(int argc, char **argv);
@@ -99,6 +100,10 @@ uint64_t parse_time(const char *what, const char *text);
 struct weft_yaml;
 /* "-" is standard input. Gives out->text, to be freed. */
 int read_whole_file(const char *file, size_t max_bytes, struct weft_yaml *out);
+/* Gives the cursor, to be freed also after an error. It stays NULL if there is no file yet. */
+int cursor_file_load(const char *path, char **cursor);
+/* Takes the cursor. */
+int cursor_file_save(const char *path, char *cursor);
 
 /* From now on the log goes to standard error: as much as WEFT_LOG says, else errors and fall-backs. Keeps speaker. */
 void start_log(const char *speaker);

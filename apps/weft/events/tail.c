@@ -5,8 +5,6 @@
 #include "common/stream.h"
 #include "events/events.h"
 
-#include <errno.h>
-#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -20,42 +18,15 @@ struct events_tail {
 	int error;
 };
 
-/* Gives the cursor, or NULL if there is no file yet. */
-static int load_cursor(const char *path, char **cursor)
-{
-	FILE *file = fopen(path, "re");
-	size_t size = 0;
-	int rc = 0;
-
-	if (!file)
-		return errno == ENOENT ? 0 : weft_set_error(WEFT_EIO, "cannot open %s: %m", path);
-	if (getline(cursor, &size, file) < 0)
-		rc = weft_set_error(WEFT_EIO, "%s holds no cursor: remove it to start from now", path);
-	else
-		(*cursor)[strcspn(*cursor, " \t\r\n")] = '\0';
-	fclose(file);
-	return rc;
-}
-
 /* Only after the output, so that a crash repeats events and skips none. */
 static int save_cursor(const struct events_tail *tail)
 {
 	const char *path = tail->command->cursor_file;
-	char temporary[PATH_MAX], *cursor;
-	FILE *file;
-	int rc;
+	char *cursor;
 
 	if (!path || fflush(stdout) != 0 || ferror(stdout))
 		return 0;
-	rc = weft_event_subscription_cursor(tail->subscription, &cursor);
-	if (rc < 0)
-		return rc;
-	snprintf(temporary, sizeof temporary, "%s.new", path);
-	file = fopen(temporary, "we");
-	if (!file || (fprintf(file, "%s\n", cursor) < 0) + (fclose(file) != 0) || rename(temporary, path) < 0)
-		rc = weft_set_error(WEFT_EIO, "cannot write %s: %m", path);
-	free(cursor);
-	return rc;
+	return weft_event_subscription_cursor(tail->subscription, &cursor) ?: cursor_file_save(path, cursor);
 }
 
 static void stop(struct events_tail *tail, int error)
@@ -109,7 +80,7 @@ int events_tail(struct events_command *command)
 
 	cluster_monitor(&command->cluster);
 	stream_catch_signals();
-	tail.error = command->cursor_file ? load_cursor(command->cursor_file, &cursor) : 0;
+	tail.error = command->cursor_file ? cursor_file_load(command->cursor_file, &cursor) : 0;
 	opts.cursor = cursor ?: command->from_start || command->filter.since_ns ? "0" : NULL;
 	tail.error = tail.error ?: weft_events_subscribe(command->events, &opts, &tail.subscription);
 	if (tail.error == -WEFT_EINVAL && cursor && strstr(weft_last_error(), "cursor"))
