@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 #include <weft_internal/grants.h>
+#include <weft_internal/replay_topics.h>
 
 enum topic_access { TOPIC_ACCESS_PUBLISH, TOPIC_ACCESS_SUBSCRIBE };
 
@@ -14,6 +15,12 @@ static const struct weft__grant grants[] = {WEFT__TOPIC_GRANTS(WEFT__GRANT_ROW)}
 static bool allows(const struct topic_core *core, const struct topic_peer *peer, enum topic_access type,
 		   struct weft_access_request request)
 {
+	char scope[WEFT_TOPIC_NAME_MAX + 1];
+
+	if (weft__is_replay_topic(request.name)) {
+		type = weft__is_replay_request(request.name) ? TOPIC_ACCESS_SUBSCRIBE : type;
+		request.name = weft__replay_scope(request.name, scope);
+	}
 	request.member = peer->member;
 	request.uid = peer->uid;
 	return weft__grant_check(WEFT__GRANT_OF(grants, type), request, core->authorize, core->authorize_user) == 0;

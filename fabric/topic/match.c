@@ -4,6 +4,8 @@
  */
 #include "topic/protocol.h"
 
+#include <weft_internal/replay_topics.h>
+
 struct matching {
 	struct topic_core *core;
 	struct topic_stream *stream;
@@ -16,14 +18,17 @@ static void add_demand(struct topic_node *pattern, void *user)
 {
 	struct matching *matching = user;
 	const struct topic_interest *interest = weft__topic_interest_find(pattern, matching->peer);
+	enum topic_demand demand = interest ? interest->demand : TOPIC_DEMAND_NONE;
 
-	if (interest && interest->demand > matching->demand)
-		matching->demand = interest->demand;
+	/* A wildcard must not block replays. It still gets them, since ">" may stand for a list that is too long to send. */
+	if (weft__is_replay_hidden(matching->stream->topic, pattern->name))
+		demand = topic_min(demand, TOPIC_DEMAND_DROPPING);
+	matching->demand = topic_max(matching->demand, demand);
 }
 
-static enum topic_demand demand_of(struct topic_core *core, const struct topic_stream *stream, struct topic_peer *peer)
+static enum topic_demand demand_of(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer)
 {
-	struct matching matching = {.peer = peer};
+	struct matching matching = {.stream = stream, .peer = peer};
 
 	if (stream->upstream && !weft__topic_forwards(stream->upstream->group, peer->group))
 		return TOPIC_DEMAND_NONE;

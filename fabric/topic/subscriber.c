@@ -53,6 +53,7 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 	subscriber->topics = topics;
 	subscriber->opts = *opts;
 	subscriber->subscription.history = opts->history;
+	subscriber->subscription.has_manual_ack = opts->manual_ack && opts->policy == WEFT_TOPIC_BLOCK;
 	if (opts->policy != WEFT_TOPIC_BLOCK)
 		subscriber->subscription.depth = opts->policy == WEFT_TOPIC_LATEST ? 1 : opts->depth;
 	memcpy(subscriber->subscription.pattern, pattern, strlen(pattern) + 1);
@@ -267,4 +268,19 @@ int weft_subscriber_next_any(struct weft_subscriber *const *subscribers, unsigne
 		topics->turn = found + 1;
 	}
 	return topic_leave(topics, rc);
+}
+
+void weft_subscriber_ack(struct weft_subscriber *subscriber)
+{
+	struct weft_topics *topics = subscriber->topics;
+
+	topic_enter(topics);
+	WEFT_LIST_FOR_EACH(at, &subscriber->subscription.readers) {
+		struct topic_reader *reader = WEFT_CONTAINER_OF(at, struct topic_reader, in_subscription);
+
+		if (reader->acked != reader->cursor)
+			topic_touch(&topics->endpoint.core, reader->stream);
+		reader->acked = reader->cursor;
+	}
+	topic_leave(topics, 0);
 }

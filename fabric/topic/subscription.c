@@ -4,12 +4,14 @@
  */
 #include "topic/protocol.h"
 
+#include <weft_internal/replay_topics.h>
+
 void weft__topic_subscription_match(struct topic_core *core, struct topic_subscription *subscription,
 				    struct topic_stream *stream)
 {
 	struct topic_reader *reader;
 
-	if (topic_is_orphan(stream))
+	if (topic_is_orphan(stream) || weft__is_replay_hidden(stream->topic, subscription->pattern))
 		return;
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		if (TOPIC_READER(at)->subscription == subscription) {
@@ -95,7 +97,7 @@ void weft__topic_subscription_poll(struct topic_core *core, struct topic_reader 
 	if (has_news(reader)) {
 		topic_enlist(&reader->subscription->ready, &reader->in_ready);
 		topic_enlist(&core->ready, &reader->subscription->in_ready);
-	} else if (stream->end && reader->cursor >= stream->end) {
+	} else if (stream->end && reader->acked >= stream->end) {
 		weft__topic_reader_close(reader);
 	}
 }
@@ -166,6 +168,7 @@ const struct weft_topic_message *weft__topic_take(struct topic_core *core, struc
 		struct topic_reader *reader = WEFT_CONTAINER_OF(subscription->ready.next, struct topic_reader,
 								in_ready);
 		struct topic_stream *stream = reader->stream;
+		bool has_message;
 
 		if (!has_news(reader)) {
 			weft_list_remove(&reader->in_ready);
@@ -179,11 +182,11 @@ const struct weft_topic_message *weft__topic_take(struct topic_core *core, struc
 			memcpy(subscription->topic, stream->topic, strlen(stream->topic) + 1);
 		subscription->topic_of = stream->id;
 		topic_touch(core, stream);
-		if (read_next(reader)) {
+		has_message = read_next(reader);
+		if (!subscription->has_manual_ack)
 			reader->acked = reader->cursor;
+		if (has_message)
 			return &subscription->message;
-		}
-		reader->acked = reader->cursor;
 	}
 	return NULL;
 }

@@ -162,6 +162,7 @@ struct topic_subscription {
 	uint64_t *lag;      /* a gauge of the messages that wait; may be NULL */
 	unsigned int depth; /* 0: it blocks */
 	unsigned int history;
+	bool has_manual_ack;
 	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
 	/* What was taken last. It is a copy, because the queue moves on while the application reads it. */
 	struct weft_topic_message message;

@@ -189,6 +189,8 @@ struct weft_subscriber_opts {
 	/* On a worker: gets each message, borrowed for the callback. NULL: take them with weft_subscriber_next */
 	weft_topic_message_fn *on_message;
 	void *user;
+	/* With WEFT_TOPIC_BLOCK: publishers count a message as taken only after weft_subscriber_ack */
+	bool manual_ack;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -218,6 +220,8 @@ WEFT_API int weft_subscriber_next_until(struct weft_subscriber *subscriber, uint
  */
 WEFT_API int weft_subscriber_next_any(struct weft_subscriber *const *subscribers, unsigned int count,
 				      uint64_t deadline_ns, unsigned int *index, const struct weft_topic_message **out);
+/* With manual_ack: acknowledges all messages that it has taken. Thread: session. */
+WEFT_API void weft_subscriber_ack(struct weft_subscriber *subscriber);
 
 /* ---- between hosts ---- */
 

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The reserved topics that carry replays: a prefix, the replay's id, a dot, and its pattern with REPLAY_WILDCARD for each
+ * wildcard. The name thus tells weftd which grant a replay needs. Not installed.
+ */
+#ifndef WEFT_INTERNAL_REPLAY_TOPICS_H
+#define WEFT_INTERNAL_REPLAY_TOPICS_H
+
+#include <stdio.h>
+#include <string.h>
+#include <weft/topic.h>
+
+#define REPLAY_PREFIX "_weft.replay."
+#define REPLAY_REQUESTS REPLAY_PREFIX "fetch."
+#define REPLAY_REPLIES REPLAY_PREFIX "reply."
+#define REPLAY_WILDCARD '+'
+
+static inline bool weft__is_replay_topic(const char *name)
+{
+	return strncmp(name, REPLAY_PREFIX, strlen(REPLAY_PREFIX)) == 0;
+}
+
+/* Only a pattern that spells out the prefix subscribes to a replay topic. */
+static inline bool weft__is_replay_hidden(const char *topic, const char *pattern)
+{
+	return weft__is_replay_topic(topic) && !weft__is_replay_topic(pattern);
+}
+
+static inline bool weft__is_replay_request(const char *name)
+{
+	return strncmp(name, REPLAY_REQUESTS, strlen(REPLAY_REQUESTS)) == 0;
+}
+
+/* The name to authorize for a replay topic. It ends with ">" at the first wildcard, so only a grant for all of that allows it. */
+static inline const char *weft__replay_scope(const char *name, char scope[WEFT_TOPIC_NAME_MAX + 1])
+{
+	const char *id = strchr(name + strlen(REPLAY_PREFIX), '.'), *dot = id ? strchr(id + 1, '.') : NULL;
+	const char *pattern = dot ? dot + 1 : "", *wildcard = strchrnul(pattern, REPLAY_WILDCARD);
+
+	snprintf(scope, WEFT_TOPIC_NAME_MAX + 1, "%.*s%s", (int)(wildcard - pattern), pattern, *wildcard ? ">" : "");
+	return scope;
+}
+
+#endif
