@@ -8,7 +8,7 @@ target_include_directories(weft_test_cluster PUBLIC "${CMAKE_CURRENT_SOURCE_DIR}
 target_link_libraries(weft_test_cluster PUBLIC weft_test_services weft_test_support)
 add_dependencies(weft_test_cluster test_member)
 
-foreach(part raft storage value view state config registry guard cluster mirror client runner discovery crdt events telemetry)
+foreach(part raft storage value view state config registry guard cluster mirror client runner discovery crdt events telemetry replay)
   add_subdirectory(${part})
 endforeach()
 

@@ -96,6 +96,8 @@ weft_fuzzer(otlp core_services SOURCES "${telemetry}/trace_environment.c" "${tel
 target_link_libraries(otlp_fuzz PRIVATE PkgConfig::JANSSON)
 weft_fuzzer(storage core_services)
 weft_fuzzer(backup core_services)
+weft_fuzzer(recording core_services)
+weft_fuzzer(replay core_services SOURCES text.c)
 weft_fuzzer(task core_services SOURCES "${PROJECT_SOURCE_DIR}/core_services/services/coordination/work/record.c")
 weft_fuzzer(shm_ring drivers)
 target_include_directories(shm_ring_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/drivers")

@@ -32,6 +32,7 @@ void call_trace();
 void call_overlay();
 void call_mesh();
 void call_topics();
+void call_replay();
 void call_cache();
 void call_job();
 

@@ -17,6 +17,7 @@ int main()
 	call_overlay();
 	call_mesh();
 	call_topics();
+	call_replay();
 	call_cache();
 	call_job();
 	return 0;

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The part of a recorder that answers replays. It never waits for one.
+ */
+#ifndef WEFT_REPLAY_SERVER_H
+#define WEFT_REPLAY_SERVER_H
+
+#include "replay/fetch.h"
+
+struct replay_server {
+	struct weft_topics *topics;
+	struct recording *log;
+	struct latest_index latest;
+	struct weft_list clients;
+	unsigned int client_count;
+	struct replay_buffer reply;
+	char pattern[WEFT_REPLAY_PATTERN_MAX + 1];
+};
+
+void weft__replay_server_receive(struct replay_server *server, const struct weft_topic_message *message);
+/* Sends the replies that are due. True: it has more to read. */
+bool weft__replay_server_poll(struct replay_server *server);
+void weft__replay_server_close(struct replay_server *server);
+
+#endif
