@@ -44,7 +44,7 @@ _weft_verbs()
 	events) echo "emit tail query chain" ;;
 	service) echo "apply ls scale restart logs rm supervise" ;;
 	pki) echo "key init issue revoke" ;;
-	topics) echo "ls" ;;
+	topics) echo "ls record" ;;
 	work) echo "submit serve status requeue rm" ;;
 	overlay) echo "status switch graph" ;;
 	raft) echo "status transfer add remove snapshot inspect recover" ;;
@@ -127,7 +127,8 @@ _weft_options()
 	up) echo "--members= --data-dir= --cluster= --json --help" ;;
 	pub) echo "--subscribers= --whole --block-limit= --history= --cluster= --member= --timeout= --json --help" ;;
 	topics-ls) echo "--local --cluster= --member= --timeout= --json --help" ;;
-	sub) echo "--count= --policy= --depth= --history= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
+	topics-record) echo "--dir= --max-size= --max-age= --cluster= --member= --json --help" ;;
+	sub) echo "--count= --policy= --depth= --history= --from= --cursor= --recorder= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	selftest) echo "--listen= --to= --output= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --rate= --workers= --streams= --pattern= --processes= --repeat= --csv --output= --cores= --no-touch --spin --driver= --to= --peers= --listen= --security= --key-file= --tls-dir= --json --help" ;;
@@ -203,7 +204,7 @@ _weft_value()
 	sim--topology | sim-t | sim--to) words="mesh hyparview client-server: static:" ;;
 	state-*--rule | state-*-r) words="latest all min max" ;;
 	state-*--count | state-*--by | state-*-[nb]) ;;
-	events-tail--cursor) _weft_files -f "$word" ;;
+	events-tail--cursor | sub--cursor) _weft_files -f "$word" ;;
 	events-*--since | events-*--until) words="1m 10m 1h" ;;
 	events-*--host) words=$(_weft_nodes) ;;
 	events-*--correlation | events-*--parent | events-*--limit | events-*--count | events-*-[cpn]) ;;
@@ -243,6 +244,8 @@ _weft_value()
 	info--root | info-r | doctor--root | doctor-r) _weft_files -d "$word" ;;
 	*--driver | info-D | doctor-D | perf-D | send-D | recv-D) words="shm udp dpdk verbs ud" ;;
 	*--to | send-t | info-t | doctor-t | perf-t | perf--peers | *--listen | recv-l | perf-l) words="udp: dpdk: verbs: ud: member:" ;;
+	sub--from) words="start last 10m 1h" ;;
+	topics-record--dir | topics-record-d) _weft_files -d "$word" ;;
 	sub--policy | sub-p) words="block drop-oldest latest" ;;
 	*--key-file) _weft_files -f "$word" ;;
 	*--tls-dir) _weft_files -d "$word" ;;

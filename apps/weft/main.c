@@ -26,7 +26,7 @@ static const struct command commands[] = {
 	{"recv", "receive a stream and write it to standard output", command_recv},
 	{"pub", "publish the lines of standard input on a topic", command_pub},
 	{"sub", "print the messages of the topics that match a pattern", command_sub},
-	{"topics", "list publishers and subscribers, with their rates and lag", command_topics},
+	{"topics", "list publishers and subscribers, or record topics for replay", command_topics},
 	{"cache", "store, read and distribute large immutable files in shared memory", command_cache},
 	{"", "Configuration and coordination", NULL},
 	{"config", "read, change and watch the cluster's configuration", command_config},

@@ -9,18 +9,23 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include <weft/topic.h>
+#include <weft/replay.h>
 
 #define SIGNAL_CHECK_NS UINT64_C(200000000)
+#define SAVE_NS UINT64_C(1000000000)
 
-enum { OPTION_DEPTH = 0x2000, OPTION_HISTORY, OPTION_RAW };
+enum { OPTION_DEPTH = 0x2000, OPTION_HISTORY, OPTION_RAW, OPTION_FROM, OPTION_CURSOR, OPTION_RECORDER };
 
 struct sub {
 	struct cluster cluster;
 	struct weft_subscriber_opts opts;
-	const char *pattern;
+	struct weft_replay_opts replay_opts;
+	const char *pattern, *cursor_file;
 	uint64_t count;
-	bool is_raw, is_verbose, is_terminal, has_depth;
+	bool is_raw, is_verbose, is_terminal, has_depth, is_replay;
+	struct weft_subscriber *subscriber;
+	struct weft_replay *replay; /* instead of the subscriber */
+	uint64_t save_ns;           /* when the cursor is next due */
 };
 
 static const struct argp_option options[] = {
@@ -28,6 +33,10 @@ static const struct argp_option options[] = {
 	{"policy", 'p', "POLICY", 0, "when it falls behind: block (default), drop-oldest or latest", 0},
 	{"depth", OPTION_DEPTH, "N", 0, "how many messages drop-oldest keeps (default: 4096)", 0},
 	{"history", OPTION_HISTORY, "N", 0, "start with up to N earlier messages of each publisher", 0},
+	{"from", OPTION_FROM, "WHEN", OPTION_EXACT,
+	 "replay first: from start, last (of each topic), 10m (ago) or 2030-01-31T12:00:00Z", 0},
+	{"cursor", OPTION_CURSOR, "FILE", OPTION_EXACT, "replay from the position in FILE, and keep it up to date", 0},
+	{"recorder", OPTION_RECORDER, "ID", OPTION_EXACT, "replay from this recorder (default: any)", 0},
 	{"raw", OPTION_RAW, NULL, 0, "add no newline after a message", 0},
 	{"verbose", 'v', NULL, 0, "say when it has subscribed, and print each message's topic", 0},
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 1},
@@ -48,6 +57,25 @@ static enum weft_topic_policy parse_policy(const char *text)
 	usage_error("--policy: '%.40s' is not block, drop-oldest or latest", text);
 }
 
+static void parse_replay_option(struct sub *sub, int key, const char *text)
+{
+	struct weft_replay_opts *opts = &sub->replay_opts;
+
+	sub->is_replay = true;
+	if (key == OPTION_CURSOR) {
+		sub->cursor_file = text;
+	} else if (key == OPTION_FROM) {
+		opts->last = strcmp(text, "last") == 0;
+		opts->since_ns = opts->last || strcmp(text, "start") == 0
+					 ? 0
+					 : parse_time("--from takes start, last or a time", text);
+	} else {
+		opts->recorder = strtoull(text, NULL, 16);
+		if (!opts->recorder || strspn(text, "0123456789abcdef") != 16 || text[16])
+			usage_error("--recorder: '%.40s' is not an id as `weft topics record` prints it", text);
+	}
+}
+
 static error_t parse(int key, char *arg, struct argp_state *state)
 {
 	struct sub *sub = state->input;
@@ -65,6 +93,11 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		return 0;
 	case OPTION_HISTORY:
 		sub->opts.history = (unsigned int)parse_number("--history", arg, 0, WEFT_TOPIC_HISTORY_MAX);
+		return 0;
+	case OPTION_FROM:
+	case OPTION_CURSOR:
+	case OPTION_RECORDER:
+		parse_replay_option(sub, key, arg);
 		return 0;
 	case OPTION_RAW:
 		sub->is_raw = true;
@@ -103,7 +136,10 @@ static void print_json(const struct weft_topic_message *message)
 static void print_report(const struct weft_topic_message *message)
 {
 	fflush(stdout);
-	if (message->missed == WEFT_TOPIC_MISSED_UNKNOWN)
+	if (!message->publisher)
+		fprintf(stderr, "weft sub: %s: may have missed messages: a part of the log is deleted or damaged\n",
+			message->topic);
+	else if (message->missed == WEFT_TOPIC_MISSED_UNKNOWN)
 		fprintf(stderr, "weft sub: %s: lost contact with publisher %016" PRIx64 " before message %" PRIu64 "\n",
 			message->topic, message->publisher, message->sequence);
 	else
@@ -124,28 +160,56 @@ static void print_text(const struct sub *sub, const struct weft_topic_message *m
 		putchar_unlocked('\n');
 }
 
+static uint64_t now(void)
+{
+	return weft_clock_now(weft_clock_real());
+}
+
+/* Only after the output, so that a crash repeats messages and skips none. */
+static int save_cursor(struct sub *sub)
+{
+	char *cursor;
+	int rc;
+
+	sub->save_ns = now() + SAVE_NS;
+	if (fflush(stdout) != 0 || ferror(stdout))
+		return 0;
+	rc = weft_replay_cursor(sub->replay, &cursor);
+	return rc == -WEFT_EAGAIN ? 0 : rc ?: cursor_file_save(sub->cursor_file, cursor);
+}
+
+static int take(struct sub *sub, uint64_t timeout_ns, const struct weft_topic_message **out)
+{
+	int rc;
+
+	if (!sub->replay)
+		return weft_subscriber_next(sub->subscriber, timeout_ns, out);
+	rc = sub->cursor_file && now() >= sub->save_ns ? save_cursor(sub) : 0;
+	return rc ?: weft_replay_next(sub->replay, timeout_ns ? now() + timeout_ns : 0, out);
+}
+
 /* Flushes the output only when it has to wait. */
-static int next(const struct sub *sub, struct weft_subscriber *subscriber, const struct weft_topic_message **out)
+static int next(struct sub *sub, const struct weft_topic_message **out)
 {
 	uint64_t left_ns = sub->cluster.timeout_ns ? sub->cluster.timeout_ns : WEFT_NEVER;
-	int rc = weft_subscriber_next(subscriber, 0, out);
+	int rc = take(sub, 0, out);
 
 	while (rc == -WEFT_ETIMEDOUT && left_ns) {
 		uint64_t wait_ns = left_ns < SIGNAL_CHECK_NS ? left_ns : SIGNAL_CHECK_NS;
 
 		if (fflush(stdout) != 0 || stream_interrupted)
 			return -WEFT_EINTR;
-		rc = weft_subscriber_next(subscriber, wait_ns, out);
+		rc = take(sub, wait_ns, out);
 		left_ns -= wait_ns;
 	}
 	return rc;
 }
 
-static int print_messages(struct sub *sub, struct weft_subscriber *subscriber)
+static int print_messages(struct sub *sub)
 {
 	while (sub->count && !stream_interrupted && !ferror_unlocked(stdout)) {
 		const struct weft_topic_message *message;
-		int rc = next(sub, subscriber, &message);
+		int rc = next(sub, &message);
 
 		if (rc < 0)
 			return rc == -WEFT_EINTR ? 0 : rc;
@@ -160,6 +224,19 @@ static int print_messages(struct sub *sub, struct weft_subscriber *subscriber)
 	return 0;
 }
 
+static int open_replay(struct sub *sub, struct weft_topics *topics)
+{
+	char *cursor = NULL;
+	int rc = sub->cursor_file ? cursor_file_load(sub->cursor_file, &cursor) : 0;
+
+	sub->replay_opts.cursor = cursor;
+	rc = rc ?: weft_replay_open(topics, sub->pattern, &sub->replay_opts, &sub->replay);
+	if (rc == -WEFT_EINVAL && cursor && strstr(weft_last_error(), "cursor"))
+		rc = weft_set_error(WEFT_EIO, "%s holds no cursor: remove it to start without one", sub->cursor_file);
+	free(cursor);
+	return rc;
+}
+
 int command_sub(int argc, char **argv)
 {
 	static const struct argp argp = {
@@ -170,15 +247,17 @@ int command_sub(int argc, char **argv)
 		       "'sensors.*.wind' or 'sensors.>'.",
 	};
 	struct sub sub = {.count = UINT64_MAX, .is_terminal = isatty(STDOUT_FILENO)};
-	struct weft_subscriber *subscriber;
 	struct weft_topics *topics = NULL;
 	struct weft_topics_opts opts;
 	int rc;
 
 	weft_subscriber_opts_init(&sub.opts, sizeof sub.opts);
+	weft_replay_opts_init(&sub.replay_opts, sizeof sub.replay_opts);
 	parse_arguments(&argp, argc, argv, &sub);
 	if (sub.has_depth && sub.opts.policy != WEFT_TOPIC_DROP_OLDEST)
 		usage_error("--depth needs --policy drop-oldest");
+	if (sub.is_replay && (sub.opts.policy != WEFT_TOPIC_BLOCK || sub.opts.history))
+		usage_error("a replay drops nothing, and takes neither --policy nor --history");
 	weft_topics_opts_init(&opts, sizeof opts);
 	opts.cluster = sub.cluster.name;
 	opts.member = sub.cluster.member;
@@ -186,14 +265,20 @@ int command_sub(int argc, char **argv)
 	signal(SIGPIPE, SIG_DFL); /* `weft sub t | head` ends quietly */
 	rc = weft_topics_open(NULL, NULL, &opts, &topics);
 	if (rc == 0)
-		rc = weft_subscriber_open(topics, sub.pattern, &sub.opts, &subscriber);
+		rc = sub.is_replay ? open_replay(&sub, topics)
+				   : weft_subscriber_open(topics, sub.pattern, &sub.opts, &sub.subscriber);
 	if (rc == 0 && sub.is_verbose)
 		fprintf(stderr, "weft sub: subscribed to %s\n", sub.pattern);
 	if (rc == 0)
-		rc = print_messages(&sub, subscriber);
+		rc = print_messages(&sub);
 	if (rc < 0)
 		command_fail();
 	fflush(stdout);
+	if (sub.replay && sub.cursor_file && rc != -WEFT_EIO && save_cursor(&sub) < 0) {
+		rc = -WEFT_EIO;
+		command_fail();
+	}
+	weft_replay_close(&sub.replay);
 	weft_topics_close(&topics);
 	if (rc == -WEFT_EINVAL || rc == -WEFT_ETIMEDOUT)
 		return rc == -WEFT_EINVAL ? STATUS_USAGE : STATUS_UNAVAILABLE;

@@ -227,6 +227,7 @@ int command_topics(int argc, char **argv)
 {
 	static const struct command commands[] = {
 		{"ls", "list publishers and subscribers, with their rates and lag", command_ls},
+		{"record", "write topics to a log on disk, for replay", command_topics_record},
 	};
 
 	return run_subcommand(commands, sizeof commands / sizeof *commands, argc, argv);
