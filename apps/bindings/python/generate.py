@@ -29,6 +29,7 @@ FUNCTIONS = {
     "core_services/include/weft/registry.h": "register_opts_init "
                                              "registry_(register_async|unregister_async|lookup|tokens|get) "
                                              "registry_(watch|watch_close)",
+    "core_services/include/weft/replay.h": "replay_(opts_init|open|close|next|cursor)",
     "core_services/include/weft/route.h": "route_(open|close|pick)",
     "core_services/include/weft/lock.h": "lock_(opts_init|acquire_async|check|close)",
 }
@@ -57,6 +58,7 @@ struct weft_sender_opts { bool wait_for_peer; ...; };
 struct weft_topics_opts { uint64_t linger_ns; ...; };
 struct weft_subscriber_opts { enum weft_topic_policy policy; unsigned int history; ...; };
 struct weft_topic_message { const char *topic; const void *data; size_t len_bytes; uint64_t sequence, missed; ...; };
+struct weft_replay_opts { bool last; uint64_t since_ns, recorder; const char *cursor; ...; };
 struct weft_blob_id { ...; };
 struct weft_blob { const void *data; uint64_t size_bytes; ...; };
 struct weft_cache_name { struct weft_blob_id id; ...; };

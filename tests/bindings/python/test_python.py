@@ -457,6 +457,28 @@ def test_topics(pair):
         assert asyncio.run(subscriber.receive_async(**WAIT)) == ("news.today", b"", 2, 0)
 
 
+@pytest.mark.full
+def test_replay(pair, scratch):
+    a, _, b, _ = pair
+    recorder = Process(["weft", "topics", "record", "news.>", "--dir", scratch / "log"], ENV, scratch / "recorder")
+    try:
+        publisher = a.publisher("news.today")
+        publisher.wait_for_subscribers(1, **WAIT)
+        publisher.publish(b"one")
+        publisher.publish(b"two")
+        with b.replay("news.*", time.time() - 3600) as replay:
+            assert replay.cursor is None
+            assert replay.receive(**WAIT) == ("news.today", b"one", 1, 0)
+            cursor = replay.cursor
+        with b.replay("news.*", cursor=cursor) as replay:
+            assert asyncio.run(replay.receive_async(**WAIT)).data == b"two"
+            publisher.publish(b"three")
+            assert replay.receive(**WAIT).data == b"three"
+        assert error_of(b.replay, "news.*", cursor="nonsense") == "WEFT_EINVAL"
+    finally:
+        recorder.kill()
+
+
 def test_cache(weftd):
     with weft.Cache() as cache:
         writer = cache.reserve(1 << 20)

@@ -9,9 +9,9 @@ from ._channel import Channel, Loan, Message
 from ._cluster import Cluster, Entry, Instance, Lease, Lock, RegistryEvent, RegistryWatch, Watch
 from ._job import Job
 from ._node import Node
-from ._topic import Publisher, Subscriber, TopicMessage
+from ._topic import Publisher, Replay, Subscriber, TopicMessage
 from ._value import Value
 
 __all__ = ["BlobWriter", "Cache", "CachedDirectory", "Channel", "ClosedError", "Cluster", "Entry", "Error", "ForkError",
            "Instance", "Job", "Lease", "Loan", "Lock", "Message", "Node", "NotFoundError", "Publisher", "RegistryEvent",
-           "RegistryWatch", "Subscriber", "Timeout", "TopicMessage", "Value", "Watch"]
+           "RegistryWatch", "Replay", "Subscriber", "Timeout", "TopicMessage", "Value", "Watch"]

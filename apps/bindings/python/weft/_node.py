@@ -6,13 +6,14 @@ import os
 import sys
 import time
 import weakref
+from datetime import datetime
 from types import FrameType
 from typing import Any, Literal
 
 from ._base import AGAIN, LINGER_S, NULL, check, check_threads, choice, deadline, encode, ffi, lib, optional, options
 from ._channel import WINDOW_MESSAGES, Channel, Loan
 from ._loop import STALL_S, Handle, Loop, Operation, awaitable, blocking, loops, stalled, warn_if_stalled
-from ._topic import Publisher, Subscriber, has_local_subscriber
+from ._topic import Publisher, Replay, Subscriber, has_local_subscriber
 
 _named: "weakref.WeakValueDictionary[str, Node]" = weakref.WeakValueDictionary()
 
@@ -119,6 +120,17 @@ class Node(Handle):
         """Subscribes to the topics that match a pattern. The policy applies when the subscriber falls behind."""
         opts = options("subscriber", policy=choice("WEFT_TOPIC_", policy, "block drop_oldest latest"), history=history)
         return self._loop.call(lambda: Subscriber(self, self._session(), pattern, opts))
+
+    def replay(self, pattern: str, since: Literal["start", "last"] | datetime | float = "start", *,
+               cursor: str | None = None, recorder: str | None = None) -> Replay:
+        """Reads recorded messages, then live ones. A number is a time as from time.time(). A cursor overrides since."""
+        if isinstance(since, str) and since not in ("start", "last"):
+            raise ValueError(f"{since!r} is not start, last or a time")
+        seconds = 0 if isinstance(since, str) else since.timestamp() if isinstance(since, datetime) else since
+        text = optional(cursor)
+        opts = options("replay", last=since == "last", since_ns=int(max(seconds, 0) * 1e9), cursor=text,
+                       recorder=int(recorder or "0", 16))
+        return self._loop.call(lambda: Replay(self, self._session(), pattern, opts))
 
     def _explain_memory(self) -> str:
         return (f"node {self.name} has no free buffer; it keeps views of {len(self._loop.loans)} loans and messages, "

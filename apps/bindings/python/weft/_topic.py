@@ -70,12 +70,15 @@ class Subscriber(Handle):
             patterns[subscriber] = pattern
         self._own(lambda: (patterns.pop(subscriber, None), lib.weft_subscriber_close(subscriber)))
 
+    def _next(self, out: Any) -> int:
+        return int(lib.weft_subscriber_next(self._subscriber[0], 0, out))
+
     def _receive(self, *, timeout: float | None = None) -> Operation[TopicMessage]:
         """Waits for the next message."""
         out = ffi.new("struct weft_topic_message **")
         while True:
             self._check_open()
-            if (status := lib.weft_subscriber_next(self._subscriber[0], 0, out)) != -lib.WEFT_ETIMEDOUT:
+            if (status := self._next(out)) != -lib.WEFT_ETIMEDOUT:
                 break
             yield None
         check(status)
@@ -92,3 +95,31 @@ class Subscriber(Handle):
     async def __aiter__(self) -> AsyncIterator[TopicMessage]:
         while True:
             yield await self.receive_async()
+
+
+class Replay(Subscriber):
+    """From Node.replay()."""
+
+    def __init__(self, node: Handle, session: Any, pattern: str, opts: Any) -> None:
+        self._node, self._loop = node, node._loop
+        self._replay = replay = ffi.new("struct weft_replay **")
+        check(lib.weft_replay_open(session, encode(pattern), opts, replay))
+        patterns = self._loop.blocking_patterns
+        patterns[replay] = pattern
+        self._own(lambda: (patterns.pop(replay, None), lib.weft_replay_close(replay)))
+
+    def _next(self, out: Any) -> int:
+        return int(lib.weft_replay_next(self._replay[0], 0, out))
+
+    def _cursor(self) -> str | None:
+        self._check_open()
+        text = ffi.new("char **")
+        if (status := lib.weft_replay_cursor(self._replay[0], text)) == AGAIN:
+            return None
+        check(status)
+        return decode(ffi.gc(text[0], lib.free))
+
+    @property
+    def cursor(self) -> str | None:
+        """Resumes after the last message received, if passed to Node.replay(). None until a recorder has answered."""
+        return self._loop.call(self._cursor)
