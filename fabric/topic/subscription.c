@@ -168,7 +168,7 @@ const struct weft_topic_message *weft__topic_take(struct topic_core *core, struc
 		struct topic_reader *reader = WEFT_CONTAINER_OF(subscription->ready.next, struct topic_reader,
 								in_ready);
 		struct topic_stream *stream = reader->stream;
-		bool has_message;
+		bool has_message, was_acked = reader->acked == reader->cursor;
 
 		if (!has_news(reader)) {
 			weft_list_remove(&reader->in_ready);
@@ -183,7 +183,8 @@ const struct weft_topic_message *weft__topic_take(struct topic_core *core, struc
 		subscription->topic_of = stream->id;
 		topic_touch(core, stream);
 		has_message = read_next(reader);
-		if (!subscription->has_manual_ack)
+		/* The application never sees skipped history, so it would not acknowledge it. */
+		if (!subscription->has_manual_ack || (was_acked && !has_message))
 			reader->acked = reader->cursor;
 		if (has_message)
 			return &subscription->message;

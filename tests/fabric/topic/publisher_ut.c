@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * One publisher on many topics, between two sessions that one thread turns.
+ * One publisher on many topics, and manual acknowledgement, between two sessions that one thread turns.
  */
 #include "patience.h"
 #include "suite.h"
@@ -106,11 +106,39 @@ static void a_full_topic_holds_up_flushing_but_no_other_topic(void)
 	close_sessions();
 }
 
+static void manual_acknowledgement_is_not_needed_for_history_that_is_gone(void)
+{
+	const struct weft_publisher_opts forgetful = {.size = sizeof forgetful, .history = WEFT_TOPIC_HISTORY_NONE};
+	const struct weft_topic_message *message;
+	uint64_t end_ns = patience_end_ns();
+	struct weft_subscriber_opts opts;
+
+	open_sessions();
+	OK(weft_publisher_close(&publisher));
+	OK(weft_publisher_open(sessions[0], "late", &forgetful, &publisher));
+	OK(weft_publish(publisher, "x", 1));
+	UNTIL(weft_publisher_flush(publisher, 0) == 0);
+	weft_subscriber_opts_init(&opts, sizeof opts);
+	opts.history = 1;
+	opts.manual_ack = true;
+	OK(weft_subscriber_open(sessions[1], "late", &opts, &subscriber));
+	UNTIL(weft_publisher_subscribers(publisher) == 1);
+	OK(weft_publisher_close(&publisher));
+	while (weft_topics_drain(sessions[0], 0) < 0) {
+		CU_ASSERT_FATAL(weft_clock_now(weft_clock_real()) < end_ns);
+		turn();
+		if (weft_subscriber_next(subscriber, 0, &message) == 0) /* a report, if it seems to have come first */
+			weft_subscriber_ack(subscriber);
+	}
+	close_sessions();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(each_topic_keeps_its_order_and_closing_covers_all),
 		SUITE_CASE(a_full_topic_holds_up_flushing_but_no_other_topic),
+		SUITE_CASE(manual_acknowledgement_is_not_needed_for_history_that_is_gone),
 	};
 
 	return suite_main("topic publishers", cases, SUITE_COUNT(cases), argc, argv);
