@@ -100,8 +100,9 @@ uint64_t parse_time(const char *what, const char *text);
 struct weft_yaml;
 /* "-" is standard input. Gives out->text, to be freed. */
 int read_whole_file(const char *file, size_t max_bytes, struct weft_yaml *out);
-/* Gives the cursor, to be freed also after an error. It stays NULL if there is no file yet. */
-int cursor_file_load(const char *path, char **cursor);
+/* Gives the cursor, to be freed also after an error. It stays NULL if there is no file yet.
+ * default_start ends the advice for an empty file, as in "from now". */
+int cursor_file_load(const char *path, const char *default_start, char **cursor);
 /* Takes the cursor. */
 int cursor_file_save(const char *path, char *cursor);
 

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-int cursor_file_load(const char *path, char **cursor)
+int cursor_file_load(const char *path, const char *default_start, char **cursor)
 {
 	FILE *file = fopen(path, "re");
 	size_t size = 0;
@@ -18,7 +18,7 @@ int cursor_file_load(const char *path, char **cursor)
 	if (!file)
 		return errno == ENOENT ? 0 : weft_set_error(WEFT_EIO, "cannot open %s: %m", path);
 	if (getline(cursor, &size, file) < 0)
-		rc = weft_set_error(WEFT_EIO, "%s holds no cursor: remove it to start without one", path);
+		rc = weft_set_error(WEFT_EIO, "%s holds no cursor: remove it to start %s", path, default_start);
 	else
 		(*cursor)[strcspn(*cursor, " \t\r\n")] = '\0';
 	fclose(file);

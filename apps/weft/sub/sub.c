@@ -227,7 +227,7 @@ static int print_messages(struct sub *sub)
 static int open_replay(struct sub *sub, struct weft_topics *topics)
 {
 	char *cursor = NULL;
-	int rc = sub->cursor_file ? cursor_file_load(sub->cursor_file, &cursor) : 0;
+	int rc = sub->cursor_file ? cursor_file_load(sub->cursor_file, "without one", &cursor) : 0;
 
 	sub->replay_opts.cursor = cursor;
 	rc = rc ?: weft_replay_open(topics, sub->pattern, &sub->replay_opts, &sub->replay);
