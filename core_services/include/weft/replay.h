@@ -70,7 +70,7 @@ WEFT_API int weft_recorder_open(const char *pattern, const char *dir, const stru
 				struct weft_recorder **out);
 /*
  * Records and serves replays until the deadline. While the disk is full or fails, it logs that, retries, and keeps publishers
- * waiting. Returns 0, -WEFT_EACCES (weftd's rules) or -WEFT_ENOMEM. Thread: one at a time.
+ * waiting. Returns 0, -WEFT_EACCES (weftd's rules) or -WEFT_ENOMEM, after which it can only be closed. Thread: one at a time.
  */
 WEFT_API int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns);
 /* The random number that names its log. It is the same after a restart. Thread: any. */

@@ -28,6 +28,7 @@ struct weft_recorder {
 	uint64_t max_bytes, max_age_ns, segment_bytes;
 	uint64_t retry_ns; /* not 0 while the disk fails */
 	bool is_resumed, has_more;
+	bool is_out_of_memory; /* a message may be taken but not in the batch, so nothing more is acknowledged */
 };
 
 void weft_recorder_opts_init(struct weft_recorder_opts *opts, size_t size)
@@ -171,9 +172,12 @@ int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns)
 {
 	int rc;
 
+	if (recorder->is_out_of_memory)
+		return weft__replay_no_memory();
 	do
 		rc = step(recorder, deadline_ns);
 	while (rc == 0 && replay_now() < deadline_ns);
+	recorder->is_out_of_memory = rc == -WEFT_ENOMEM;
 	return rc;
 }
 
