@@ -5,6 +5,7 @@ import json
 import os
 import random
 import signal
+import struct
 import subprocess
 
 import pytest
@@ -233,6 +234,18 @@ def test_a_stopped_recorder_of_all_topics_does_not_block_replays_from_another(ho
     store(host, "t.a", lines, 2)
     first.popen.send_signal(signal.SIGSTOP)
     assert bool(replay(host, 400, "--from", "start", pattern="t.a") == lines)
+
+
+def test_a_reply_counts_only_on_the_topic_that_is_authorized_for_the_whole_pattern(host, scratch):
+    reader = subscribe(host, "t.>", "--from", "start", "--count", 1)
+    host.run("sh", "-c", "weft sub --raw --history 1 --count 1 '_weft.replay.fetch.>' >request")
+    query = (scratch / "request").read_bytes()[:296]
+    for scope, data in ("t.own", b"narrower"), ("t.+", b"complete"):
+        header = query + struct.pack("<6Q", 1, 88, 0, 0, 0, 0)
+        (scratch / "reply").write_bytes(header + struct.pack("<5QB7s", 0, 40, 7, 1, 8, 1, b"t.a") + data)
+        topic = f"_weft.replay.reply.{struct.unpack_from('<2Q', query)[1]:016x}.{scope}"
+        host.run("sh", "-c", f"weft pub --whole {topic} <reply")
+    assert (reader.wait(), reader.stdout) == (0, "t.a complete\n")
 
 
 def test_mistakes_are_explained(host):

@@ -101,8 +101,12 @@ static int copy_sequences(struct sequence_table *to, const struct sequence_table
 
 static int receive_reply(struct weft_replay *replay, const struct weft_topic_message *message)
 {
+	char topic[WEFT_TOPIC_NAME_MAX + 1];
 	struct replay_reply reply;
 
+	/* The subscription also matches topics for which a narrower grant is enough. */
+	if (strcmp(message->topic, weft__replay_topic(REPLAY_REPLIES, &replay->request.query, topic)) != 0)
+		return 0;
 	/* A reply that does not fit weftd's memory is reported as missed. */
 	if (message->missed == 1 && ++replay->lost_replies >= LOST_REPLIES_MAX)
 		replay->request.flags |= REPLAY_OMIT_LARGE;
