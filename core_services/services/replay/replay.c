@@ -6,6 +6,7 @@
  */
 #include "replay/cursor.h"
 
+#include <inttypes.h>
 #include <limits.h>
 #include <sys/param.h>
 #include <weft/log.h>
@@ -72,6 +73,18 @@ static int denied(const struct weft_replay *replay)
 			      replay->request.query.pattern);
 }
 
+static void warn_of_silence(const struct weft_replay *replay)
+{
+	const char *pattern = replay->request.query.pattern;
+
+	if (replay->may_fail_over)
+		weft_log(WEFT_LOG_ERROR, "replay", "no recorder that covers %s answers; waiting for one", pattern);
+	else
+		weft_log(WEFT_LOG_ERROR, "replay",
+			 "recorder %016" PRIx64 " does not answer, or does not cover %s; waiting for it",
+			 replay->request.recorder, pattern);
+}
+
 static int ask_again(struct weft_replay *replay)
 {
 	if (!replay->has_reply && weft_publisher_wait(replay->requests, UINT_MAX, 0) == -WEFT_EACCES) {
@@ -80,8 +93,7 @@ static int ask_again(struct weft_replay *replay)
 	}
 	if (!replay->is_at_end && replay_now() >= replay->asked_ns + SILENCE_NS) {
 		if (!replay->has_warned)
-			weft_log(WEFT_LOG_ERROR, "replay", "no recorder that covers %s answers; waiting for one",
-				 replay->request.query.pattern);
+			warn_of_silence(replay);
 		replay->has_warned = true;
 		/* Another recorder starts over, so all publishers so far must be remembered. */
 		if (replay->may_fail_over && replay->taken.by_id.count < SEQUENCES_MAX)
