@@ -133,7 +133,8 @@ bool weft__replay_decode_request(const struct weft_topic_message *message, struc
 		return false;
 	memcpy(out, message->data, sizeof *out);
 	return out->query.version == REPLAY_VERSION && !out->query.pattern[WEFT_REPLAY_PATTERN_MAX] &&
-	       strcmp(message->topic, weft__replay_topic(REPLAY_REQUESTS, &out->query, topic)) == 0;
+	       strcmp(message->topic, weft__replay_topic(REPLAY_REQUESTS, &out->query, topic)) == 0 &&
+	       !strpbrk(topic, "*>");
 }
 
 int weft__replay_subscribe(struct weft_topics *topics, const char *prefix, uint64_t id, const char *pattern,
@@ -160,8 +161,10 @@ const char *weft__replay_topic(const char *prefix, const struct replay_query *qu
 			       char topic[WEFT_TOPIC_NAME_MAX + 1])
 {
 	snprintf(topic, WEFT_TOPIC_NAME_MAX + 1, "%s%016" PRIx64 ".%s", prefix, query->id, query->pattern);
-	for (char *at = topic; (at = strpbrk(at, "*>"));)
-		*at = REPLAY_WILDCARD;
+	/* Any other * or > stays, which makes the topic, and so a request on it, invalid. */
+	for (char *at = topic; (at = strpbrk(at, "*>")); at++)
+		if (weft__is_whole_token(topic, at))
+			*at = REPLAY_WILDCARD;
 	return topic;
 }
 

@@ -31,12 +31,20 @@ static inline bool weft__is_replay_request(const char *name)
 	return strncmp(name, REPLAY_REQUESTS, strlen(REPLAY_REQUESTS)) == 0;
 }
 
+/* Whether the character at that place in name is a token of its own. */
+static inline bool weft__is_whole_token(const char *name, const char *at)
+{
+	return (at == name || at[-1] == '.') && (!at[1] || at[1] == '.');
+}
+
 /* The name to authorize for a replay topic. It ends with ">" at the first wildcard, so only a grant for all of that allows it. */
 static inline const char *weft__replay_scope(const char *name, char scope[WEFT_TOPIC_NAME_MAX + 1])
 {
 	const char *id = strchr(name + strlen(REPLAY_PREFIX), '.'), *dot = id ? strchr(id + 1, '.') : NULL;
 	const char *pattern = dot ? dot + 1 : "", *wildcard = strchrnul(pattern, REPLAY_WILDCARD);
 
+	while (*wildcard && !weft__is_whole_token(pattern, wildcard))
+		wildcard = strchrnul(wildcard + 1, REPLAY_WILDCARD);
 	snprintf(scope, WEFT_TOPIC_NAME_MAX + 1, "%.*s%s", (int)(wildcard - pattern), pattern, *wildcard ? ">" : "");
 	return scope;
 }

@@ -339,6 +339,11 @@ static void a_request_counts_only_on_the_topic_that_is_authorized_for_its_patter
 	request.query.pattern[0] = '*';
 	CU_ASSERT(!weft__replay_decode_request(&message, &decoded));
 	CU_ASSERT_STRING_EQUAL(weft__replay_scope(REPLAY_REPLIES "1.a.b", scope), "a.b");
+	CU_ASSERT_STRING_EQUAL(weft__replay_scope(REPLAY_REPLIES "1.c++.+44.+.x", scope), "c++.+44.>");
+	snprintf(request.query.pattern, sizeof request.query.pattern, "a.+c");
+	weft__replay_topic(REPLAY_REQUESTS, &request.query, topic);
+	request.query.pattern[2] = '*';
+	CU_ASSERT(!weft__replay_decode_request(&message, &decoded));
 }
 
 int main(int argc, char **argv)
