@@ -23,7 +23,7 @@ struct weft_replay;
 struct weft_replay_opts {
 	size_t size;
 	bool last;          /* start with the latest message of each topic */
-	uint64_t since_ns;  /* skip what was recorded before this time, since 1970 */
+	uint64_t since_ns;  /* skip what was recorded before this time, since 1970. A future time counts as now */
 	const char *cursor; /* from weft_replay_cursor: resume there, whatever the other fields say */
 	uint64_t recorder;  /* the weft_recorder_id to read from. Default 0: the first that answers */
 };

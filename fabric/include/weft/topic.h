@@ -220,7 +220,7 @@ WEFT_API int weft_subscriber_next_until(struct weft_subscriber *subscriber, uint
  */
 WEFT_API int weft_subscriber_next_any(struct weft_subscriber *const *subscribers, unsigned int count,
 				      uint64_t deadline_ns, unsigned int *index, const struct weft_topic_message **out);
-/* With manual_ack: acknowledges all messages that it has taken. Thread: session. */
+/* With manual_ack: acknowledges all messages and reports that it has taken. Thread: session. */
 WEFT_API void weft_subscriber_ack(struct weft_subscriber *subscriber);
 
 /* ---- between hosts ---- */
