@@ -23,7 +23,7 @@ struct weft_replay;
 struct weft_replay_opts {
 	size_t size;
 	bool last;          /* start with the latest message of each topic */
-	uint64_t since_ns;  /* skip what was recorded before this time, since 1970 */
+	uint64_t since_ns;  /* skip what was recorded before this time, since 1970. A future time counts as now */
 	const char *cursor; /* from weft_replay_cursor: resume there, whatever the other fields say */
 	uint64_t recorder;  /* the weft_recorder_id to read from. Default 0: the first that answers */
 };
@@ -70,7 +70,7 @@ WEFT_API int weft_recorder_open(const char *pattern, const char *dir, const stru
 				struct weft_recorder **out);
 /*
  * Records and serves replays until the deadline. While the disk is full or fails, it logs that, retries, and keeps publishers
- * waiting. Returns 0, -WEFT_EACCES (weftd's rules) or -WEFT_ENOMEM. Thread: one at a time.
+ * waiting. Returns 0, -WEFT_EACCES (weftd's rules) or -WEFT_ENOMEM, after which it can only be closed. Thread: one at a time.
  */
 WEFT_API int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns);
 /* The random number that names its log. It is the same after a restart. Thread: any. */

@@ -6,6 +6,7 @@
  */
 #include "replay/cursor.h"
 
+#include <inttypes.h>
 #include <limits.h>
 #include <sys/param.h>
 #include <weft/log.h>
@@ -72,6 +73,18 @@ static int denied(const struct weft_replay *replay)
 			      replay->request.query.pattern);
 }
 
+static void warn_of_silence(const struct weft_replay *replay)
+{
+	const char *pattern = replay->request.query.pattern;
+
+	if (replay->may_fail_over)
+		weft_log(WEFT_LOG_ERROR, "replay", "no recorder that covers %s answers; waiting for one", pattern);
+	else
+		weft_log(WEFT_LOG_ERROR, "replay",
+			 "recorder %016" PRIx64 " does not answer, or does not cover %s; waiting for it",
+			 replay->request.recorder, pattern);
+}
+
 static int ask_again(struct weft_replay *replay)
 {
 	if (!replay->has_reply && weft_publisher_wait(replay->requests, UINT_MAX, 0) == -WEFT_EACCES) {
@@ -80,8 +93,7 @@ static int ask_again(struct weft_replay *replay)
 	}
 	if (!replay->is_at_end && replay_now() >= replay->asked_ns + SILENCE_NS) {
 		if (!replay->has_warned)
-			weft_log(WEFT_LOG_ERROR, "replay", "no recorder that covers %s answers; waiting for one",
-				 replay->request.query.pattern);
+			warn_of_silence(replay);
 		replay->has_warned = true;
 		/* Another recorder starts over, so all publishers so far must be remembered. */
 		if (replay->may_fail_over && replay->taken.by_id.count < SEQUENCES_MAX)
@@ -101,8 +113,12 @@ static int copy_sequences(struct sequence_table *to, const struct sequence_table
 
 static int receive_reply(struct weft_replay *replay, const struct weft_topic_message *message)
 {
+	char topic[WEFT_TOPIC_NAME_MAX + 1];
 	struct replay_reply reply;
 
+	/* The subscription also matches topics for which a narrower grant is enough. */
+	if (strcmp(message->topic, weft__replay_topic(REPLAY_REPLIES, &replay->request.query, topic)) != 0)
+		return 0;
 	/* A reply that does not fit weftd's memory is reported as missed. */
 	if (message->missed == 1 && ++replay->lost_replies >= LOST_REPLIES_MAX)
 		replay->request.flags |= REPLAY_OMIT_LARGE;
