@@ -14,14 +14,14 @@
 #define HANDLE_KIND_BUILTIN 1
 
 /* The large-count forms, which serve the others too. */
-struct calls {
+struct rma_calls {
 	int (*plain)(void *buffer, long long count, int type, int rank, long offset, long long target_count,
 		     int target_type, int window);
 	int (*with_request)(void *buffer, long long count, int type, int rank, long offset, long long target_count,
 			    int target_type, int window, int *request);
 };
 
-static struct calls put, get;
+static struct rma_calls put, get;
 static int (*flush_local)(int rank, int window);
 
 static bool is_derived(int type)
@@ -29,7 +29,7 @@ static bool is_derived(int type)
 	return (unsigned int)type >> HANDLE_KIND_SHIFT != HANDLE_KIND_BUILTIN;
 }
 
-static int transfer(const struct calls *calls, void *buffer, long long count, int type, int rank, long offset,
+static int transfer(const struct rma_calls *calls, void *buffer, long long count, int type, int rank, long offset,
 		    long long target_count, int target_type, int window, int *request)
 {
 	if ((is_derived(type) || is_derived(target_type)) && rank != MPI_PROC_NULL) {
