@@ -99,6 +99,8 @@ int cores_init(struct cores *cores, const struct setup *setup)
 	for (unsigned int i = 0; i < setup->share_count; i++)
 		weft_cpuset_remove(&cores->control, weft_plan_find(cores->plan, WEFT_ROLE_WORKER, i)->cpu);
 	weft_cpuset_add(&cores->control, weft_plan_find(cores->plan, WEFT_ROLE_CONTROL, 0)->cpu);
+	cores->data_count = setup->settings->of[SETTING_DATA_WORKERS].number ?: 1;
+	cores->pool = cores->control;
 	return setup->node.require & WEFT_REQUIRE_PINNING ? check_pinning(cores->plan) : 0;
 }
 
@@ -173,13 +175,13 @@ int cores_occupy(struct cores *cores, const struct setup *setup)
 	return rc < 0 ? rc : bind_to(cores, setup, &cores->control);
 }
 
-int cores_bind_overlay(const struct cores *cores, const struct setup *setup)
+int cores_bind(const struct cores *cores, const struct setup *setup, const struct weft_plan_entry *place)
 {
 	struct weft_cpuset cpus = {0};
 
-	if (!cores->overlay)
+	if (!place)
 		return 0;
-	weft_cpuset_add(&cpus, cores->overlay->cpu);
+	weft_cpuset_add(&cpus, place->cpu);
 	return bind_to(cores, setup, &cpus);
 }
 

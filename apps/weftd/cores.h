@@ -16,14 +16,19 @@ struct cores {
 	struct weft_cpuset control;
 	const struct weft_plan_entry *overlay; /* NULL: it runs on the control cores, or is off */
 	struct weft_node *workers[WORKERS_MAX];
+	struct data_place {
+		const struct weft_plan_entry *place; /* NULL: it runs on the control cores */
+	} data[DATA_WORKERS_MAX];
+	unsigned int data_count;
+	struct weft_cpuset pool; /* for threads that hash and allocate */
 };
 
 /* Only plans. cores_fini is due after an error too. */
 int cores_init(struct cores *cores, const struct setup *setup);
 /* Starts the workers, and binds the caller, and so all threads to come, to the control cores. */
 int cores_occupy(struct cores *cores, const struct setup *setup);
-/* For the overlay's thread. */
-int cores_bind_overlay(const struct cores *cores, const struct setup *setup);
+/* Binds the caller to a place of the plan. NULL leaves it on the control cores. */
+int cores_bind(const struct cores *cores, const struct setup *setup, const struct weft_plan_entry *place);
 void cores_fini(struct cores *cores);
 
 /* What would be done, to standard output. */

@@ -4,6 +4,7 @@
  */
 #include "overlay.h"
 
+#include "data_workers.h"
 #include "overlay_seeds.h"
 #include "service_table.h"
 
@@ -32,6 +33,7 @@ struct overlay {
 	const struct cores *cores;
 	const char *address, *topology;
 	struct service_table *services;
+	struct data_workers *data_workers;
 	pthread_t thread;
 	sem_t started;
 	int start_error;
@@ -159,7 +161,7 @@ static int attach(struct overlay *overlay)
 					      .idle = place ? place->idle : overlay->context.setup->node.idle,
 					      .link_idle_ns = LINK_IDLE_NS,
 					      .initial_memory_bytes = 1 << 20};
-	int rc = cores_bind_overlay(overlay->cores, overlay->context.setup);
+	int rc = cores_bind(overlay->cores, overlay->context.setup, place);
 
 	if (rc == 0)
 		rc = weft_attach_with(overlay->context.node, WEFT_MEMBERS_WORKER, &opts, &overlay->context.worker);
@@ -333,6 +335,7 @@ void overlay_leave(struct overlay *overlay)
 
 static void free_overlay(struct overlay *overlay)
 {
+	data_workers_close(&overlay->data_workers);
 	service_table_fini(&overlay->services);
 	json_decref(overlay->context.raft_members);
 	overlay_seeds_fini(&overlay->seeds);
@@ -357,7 +360,12 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 	sem_init(&overlay->started, 0, 0);
 	weft_timer_init(&overlay->poll, on_poll, overlay);
 	overlay_seeds_init(&overlay->seeds, weft_node_incarnation(overlay->context.node));
-	rc = service_table_init(&overlay->context, &overlay->services);
+	overlay->context.data_worker_count = cores->data_count;
+	overlay->context.pool_cpus = &cores->pool;
+	rc = data_workers_open(setup, cores, overlay->context.node, overlay->context.data_workers,
+			       &overlay->data_workers);
+	if (rc == 0)
+		rc = service_table_init(&overlay->context, &overlay->services);
 	if (rc == 0)
 		rc = weft_thread_start(run, overlay, 0, &overlay->thread);
 	while (rc == 0 && sem_wait(&overlay->started) < 0)

@@ -8,6 +8,7 @@
 #include "setup.h"
 
 #include <jansson.h>
+#include <weft/cpuset.h>
 #include <weft/mesh.h>
 
 /* What catch_up returns while it can only wait for the member or for other hosts. Any other reason is shown instead. */
@@ -19,6 +20,16 @@ struct service_context {
 	struct weft_node *node;
 	struct weft_member *member; /* the runner's */
 	struct queries *queries;    /* add kinds in init */
+
+	/*
+	 * For bulk data. Peers reach them as MEMBER/data0, MEMBER/data1 and so on. They run from before init until after close. The
+	 * overlay's thread may wait for them (weft_work_call), but they never wait for it. Their callbacks must be short: they also
+	 * forward the packets of this host's programs, of Raft and of the failure detector.
+	 */
+	struct weft_worker *data_workers[DATA_WORKERS_MAX];
+	unsigned int data_worker_count; /* at least 1 */
+	const struct weft_cpuset
+		*pool_cpus; /* for threads that hash and allocate; the control cores only if no other is left */
 
 	/* The overlay thread's. */
 	struct weft_worker *worker;

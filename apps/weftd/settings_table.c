@@ -92,6 +92,8 @@ const struct setting_info setting_table[SETTING_COUNT] = {
 		.help = "the CPUs for all threads except workers, as numbers (0-1) or hwloc locations"},
 	[SETTING_CONTROL_IDLE] = {"control_idle", KIND_CHOICE, IDLE, "linger",
 		.help = "the idle policy of the Raft thread"},
+	[SETTING_DATA_WORKERS] = {"data_workers", KIND_NUMBER, "N", NULL,
+		.help = "the data workers of each shared network, each with a NIC queue (default: one for every 8 cores, at most 4)", .min = 1, .max = 16},
 	[SETTING_WORKER_CORES] = {"worker_cores", KIND_LIST, "LIST", NULL,
 		.help = "the CPUs for workers, one each"},
 	[SETTING_WORKER_IDLE] = {"worker_idle", KIND_CHOICE, IDLE, "adaptive",

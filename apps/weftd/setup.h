@@ -12,6 +12,7 @@
 #include <weft/member.h>
 
 #define WORKERS_MAX 16
+#define DATA_WORKERS_MAX 32
 #define UIDS_MAX 64
 #define LISTENED_MAX 16
 #define ITEM_BYTES (2 * WEFT_NAME_MAX + 2 + WEFT_HOST_PORT_MAX) /* NAME=NET:HOST:PORT */

@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Starting and stopping the data workers.
+ */
+#include "data_workers.h"
+
+#include <semaphore.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <weft/os.h>
+
+#define LINK_IDLE_NS UINT64_C(60000000000)
+
+struct data_worker {
+	struct data_workers *all;
+	unsigned int index;
+	struct weft_worker *worker;
+	pthread_t thread;
+	sem_t started;
+	int error;
+	char message[512];
+};
+
+struct data_workers {
+	const struct setup *setup;
+	const struct cores *cores;
+	struct weft_node *node;
+	unsigned int count;
+	struct data_worker at[DATA_WORKERS_MAX];
+};
+
+/* On the worker's thread, so that its memory is on that thread's NUMA node. */
+static int attach(void *argument)
+{
+	struct data_worker *data = argument;
+	const struct weft_plan_entry *place = data->all->cores->data[data->index].place;
+	const struct weft_attach_opts opts = {.size = sizeof opts,
+					      .idle = place ? place->idle : WEFT_IDLE_LINGER,
+					      .link_idle_ns = LINK_IDLE_NS,
+					      .initial_memory_bytes = 1 << 20};
+	char name[16];
+
+	snprintf(name, sizeof name, "data%u", data->index);
+	return weft_attach_with(data->all->node, name, &opts, &data->worker);
+}
+
+static void *run(void *argument)
+{
+	struct data_worker *data = argument;
+	const struct data_workers *all = data->all;
+	int rc = cores_bind(all->cores, all->setup, all->cores->data[data->index].place) ?: attach(data);
+
+	data->error = rc;
+	snprintf(data->message, sizeof data->message, "%s", weft_last_error());
+	sem_post(&data->started);
+	if (rc == 0)
+		weft_worker_run(data->worker);
+	return NULL;
+}
+
+static int start(struct data_worker *data)
+{
+	int rc;
+
+	sem_init(&data->started, 0, 0);
+	rc = weft_thread_start(run, data, 0, &data->thread);
+	while (rc == 0 && sem_wait(&data->started) < 0)
+		continue; /* a signal */
+	sem_destroy(&data->started);
+	if (rc < 0 || data->error == 0)
+		return rc;
+	pthread_join(data->thread, NULL);
+	return weft_set_error(data->error, "data worker %u cannot start: %s", data->index, data->message);
+}
+
+static void stop(struct data_worker *data)
+{
+	weft_worker_stop(data->worker);
+	pthread_join(data->thread, NULL);
+	weft_detach(data->all->node, &data->worker);
+}
+
+int data_workers_open(const struct setup *setup, const struct cores *cores, struct weft_node *node,
+		      struct weft_worker **workers, struct data_workers **out)
+{
+	struct data_workers *all = malloc(sizeof *all);
+
+	if (!all)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the data workers");
+	*all = (struct data_workers){.setup = setup, .cores = cores, .node = node};
+	for (; all->count < cores->data_count; all->count++) {
+		struct data_worker *data = &all->at[all->count];
+		int rc;
+
+		*data = (struct data_worker){.all = all, .index = all->count};
+		rc = start(data);
+		if (rc < 0) {
+			data_workers_close(&all);
+			return rc;
+		}
+		workers[all->count] = data->worker;
+	}
+	*out = all;
+	return 0;
+}
+
+void data_workers_close(struct data_workers **all)
+{
+	while (*all && (*all)->count)
+		stop(&(*all)->at[--(*all)->count]);
+	free(*all);
+	*all = NULL;
+}
