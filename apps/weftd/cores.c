@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The core plan, and its workers. Each is a node as that of `weft share`, which has nothing in common with the runner but rings
- * (docs/decisions/0049).
+ * The core plan, and the shared networks. Each is a node like that of `weft share` (docs/decisions/0049).
  */
 #include "cores.h"
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
 #include <weft/log.h>
+
+#define CORES_PER_WORKER 8u
+#define DEFAULT_WORKERS_MAX 4u
 
 /* *out is left alone where the setting is unset. */
 static int read_cpus(const struct cores *cores, const struct settings *settings, enum setting_id id,
@@ -23,7 +27,7 @@ static int read_cpus(const struct cores *cores, const struct settings *settings,
 
 static int make_plan(struct cores *cores, const struct setup *setup, unsigned int workers, struct weft_plan **out)
 {
-	const char *devices[WORKERS_MAX];
+	const char *devices[SHARES_MAX];
 	struct weft_cpu_limits limits;
 	struct weft_cpuset for_workers;
 	struct weft_plan_opts opts;
@@ -32,8 +36,8 @@ static int make_plan(struct cores *cores, const struct setup *setup, unsigned in
 	opts.workers = workers;
 	opts.idle = (enum weft_idle)setup->settings->of[SETTING_WORKER_IDLE].number;
 	opts.near_devices = devices;
-	for (; opts.near_count < setup->device_count; opts.near_count++)
-		devices[opts.near_count] = setup->devices[opts.near_count];
+	for (; setup->device_count && opts.near_count < setup->share_count; opts.near_count++)
+		devices[opts.near_count] = setup->devices[opts.near_count % setup->device_count];
 	if (read_cpus(cores, setup->settings, SETTING_CONTROL_CORES, &cores->control, &opts.control_cpus) < 0 ||
 	    read_cpus(cores, setup->settings, SETTING_WORKER_CORES, &for_workers, &opts.worker_cpus) < 0)
 		return -WEFT_EINVAL;
@@ -50,23 +54,97 @@ static unsigned int count_reasons(const struct weft_plan *plan)
 	return count;
 }
 
-/* The overlay gets a core only if that costs the other threads nothing, so that small hosts need no other settings. */
-static void plan_overlay(struct cores *cores, const struct setup *setup)
+/* Plans that many workers instead, if this costs the other threads nothing. So small hosts need no other settings. */
+static bool try_plan(struct cores *cores, const struct setup *setup, unsigned int workers)
 {
-	const struct weft_plan_entry *place;
+	const struct weft_plan_entry *last;
 	struct weft_plan *plan;
 
-	if (make_plan(cores, setup, setup->share_count + 1, &plan) < 0)
-		return;
-	place = weft_plan_find(plan, WEFT_ROLE_WORKER, setup->share_count);
-	if (place->shares_cpu || weft_cpuset_has(&cores->control, place->cpu) ||
+	if (make_plan(cores, setup, workers, &plan) < 0)
+		return false;
+	last = weft_plan_find(plan, WEFT_ROLE_WORKER, workers - 1);
+	if (last->shares_cpu || weft_cpuset_has(&cores->control, last->cpu) ||
 	    count_reasons(plan) > count_reasons(cores->plan)) {
 		weft_plan_close(&plan);
-		return;
+		return false;
 	}
 	weft_plan_close(&cores->plan);
 	cores->plan = plan;
-	cores->overlay = place;
+	cores->placed_count = workers;
+	return true;
+}
+
+/* How many queues a shared network has at most, unless data_workers says otherwise. */
+static unsigned int usual_queues(const struct setup *setup, const struct share *share)
+{
+	const struct setting *of = setup->settings->of;
+
+	if (!(share->net->caps & WEFT_NET_QUEUES))
+		return 1;
+	if (strcmp(share->net->name, "dpdk") != 0)
+		return DEFAULT_WORKERS_MAX;
+	if (of[SETTING_DPDK_QUEUES].text)
+		return (unsigned int)of[SETTING_DPDK_QUEUES].number;
+	/* The other end of a virtual device would need as many. */
+	return of[SETTING_DPDK_DEVICE].text && !strstr(of[SETTING_DPDK_DEVICE].text, "net_") ? DEFAULT_WORKERS_MAX : 1;
+}
+
+static unsigned int default_workers(const struct cores *cores, const struct setup *setup)
+{
+	unsigned int networks = MAX(setup->share_count, 1), count;
+	struct weft_topology_summary summary;
+
+	weft_topology_describe(cores->topology, &summary);
+	count = MIN(summary.cores / CORES_PER_WORKER / networks, MIN(DEFAULT_WORKERS_MAX, DATA_WORKERS_MAX / networks));
+	for (unsigned int i = 0; i < setup->share_count; i++)
+		count = MIN(count, usual_queues(setup, &setup->shares[i]));
+	return MAX(count, 1);
+}
+
+static int plan_workers(struct cores *cores, const struct setup *setup)
+{
+	unsigned int given = (unsigned int)setup->settings->of[SETTING_DATA_WORKERS].number;
+	unsigned int networks = MAX(setup->share_count, 1);
+	bool has_network = setup->share_count || *setup->node.listen;
+	int rc;
+
+	cores->worker_count = setup->share_count || setup->has_overlay ? networks * MAX(given, 1) : 0;
+	cores->placed_count = setup->share_count || given ? cores->worker_count : 0;
+	rc = make_plan(cores, setup, cores->placed_count, &cores->plan);
+	if (rc < 0 || !cores->worker_count)
+		return rc;
+	for (unsigned int n = given || !has_network ? 0 : default_workers(cores, setup); n > 0; n--)
+		if (n * networks == cores->placed_count || try_plan(cores, setup, n * networks)) {
+			cores->worker_count = n * networks;
+			break;
+		}
+	if (setup->has_overlay && try_plan(cores, setup, cores->placed_count + 1))
+		cores->overlay = weft_plan_find(cores->plan, WEFT_ROLE_WORKER, --cores->placed_count);
+	return 0;
+}
+
+const struct weft_plan_entry *cores_worker(const struct cores *cores, unsigned int index)
+{
+	return index < cores->placed_count ? weft_plan_find(cores->plan, WEFT_ROLE_WORKER, index) : NULL;
+}
+
+/* The CPUs that weftd may use and has no other use for. If there are none, the scheduler chooses among all that it may use. */
+static void plan_pool(struct cores *cores, const struct setup *setup)
+{
+	const struct weft_plan_entry *place;
+	struct weft_cpu_limits limits;
+	struct weft_cpuset allowed;
+
+	weft_cpu_limits_read(NULL, &limits);
+	allowed = setup->settings->of[SETTING_CONTROL_CORES].text ? cores->control : limits.affinity;
+	for (unsigned int cpu = 0; cpu < WEFT_CPU_MAX; cpu++)
+		if (weft_cpuset_has(&limits.isolated, cpu) && !weft_cpuset_has(&cores->control, cpu))
+			weft_cpuset_remove(&allowed, cpu);
+	cores->pool = allowed;
+	for (unsigned int i = 0; (place = weft_plan_at(cores->plan, i)); i++)
+		weft_cpuset_remove(&cores->pool, place->cpu);
+	if (!weft_cpuset_count(&cores->pool))
+		cores->pool = weft_cpuset_count(&allowed) ? allowed : cores->control;
 }
 
 static int check_pinning(const struct weft_plan *plan)
@@ -90,17 +168,14 @@ int cores_init(struct cores *cores, const struct setup *setup)
 	opts.devices = setup->device_count;
 	rc = weft_topology_open(&opts, &cores->topology);
 	if (rc == 0)
-		rc = make_plan(cores, setup, setup->share_count, &cores->plan);
+		rc = plan_workers(cores, setup);
 	if (rc < 0)
 		return rc;
-	if (setup->has_overlay)
-		plan_overlay(cores, setup);
 	/* All that were listed and that no worker has; and in any case the one that the plan has chosen. */
-	for (unsigned int i = 0; i < setup->share_count; i++)
-		weft_cpuset_remove(&cores->control, weft_plan_find(cores->plan, WEFT_ROLE_WORKER, i)->cpu);
+	for (unsigned int i = 0; i < cores->placed_count; i++)
+		weft_cpuset_remove(&cores->control, cores_worker(cores, i)->cpu);
 	weft_cpuset_add(&cores->control, weft_plan_find(cores->plan, WEFT_ROLE_CONTROL, 0)->cpu);
-	cores->data_count = setup->settings->of[SETTING_DATA_WORKERS].number ?: 1;
-	cores->pool = cores->control;
+	plan_pool(cores, setup);
 	return setup->node.require & WEFT_REQUIRE_PINNING ? check_pinning(cores->plan) : 0;
 }
 
@@ -126,39 +201,43 @@ static int bind_to(const struct cores *cores, const struct setup *setup, const s
 	return 0;
 }
 
-static int start_worker(struct cores *cores, const struct setup *setup, unsigned int index)
+static int open_share(struct cores *cores, const struct setup *setup, unsigned int index)
 {
-	const struct weft_plan_entry *place = weft_plan_find(cores->plan, WEFT_ROLE_WORKER, index);
 	const struct share *share = &setup->shares[index];
 	struct weft_node_opts opts = setup->node;
-	struct weft_cpuset allowed = cores->control;
-	char cpu[16];
+	struct weft_cpuset allowed = cores->control, own = {0};
+	char cpus[256];
 	int rc;
 
-	snprintf(cpu, sizeof cpu, "%u", place->cpu);
+	for (unsigned int i = index; i < cores->worker_count; i += setup->share_count) {
+		weft_cpuset_add(&own, cores_worker(cores, i)->cpu);
+		weft_cpuset_add(&allowed, cores_worker(cores, i)->cpu);
+	}
+	opts.share_queues = opts.worker_count = cores->worker_count / setup->share_count;
 	opts.name = share->name;
 	opts.role = WEFT_NODE_MEMBER;
 	opts.share = share->address;
 	opts.listen = "none";
-	opts.memory_max_bytes = setup->settings->of[SETTING_MEMORY].number;
+	opts.memory_max_bytes = setup_memory_for(setup, opts.worker_count);
 	/* It only forwards packets, which their senders encrypt. */
 	opts.security = *setup->security ? "none" : "";
 	opts.key_file = opts.tls_dir = "";
 	opts.members_only = false;
-	opts.cores = cpu;
-	opts.idle = place->idle;
+	opts.cores = weft_cpuset_format(&own, cpus, sizeof cpus);
+	opts.idle = cores_worker(cores, index)->idle;
 	if (setenv("WEFT_MEMBER", share->name, 1) < 0)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a name");
 	/* A node plans within its opener's mask: so its slow thread can only go to a control core. */
-	weft_cpuset_add(&allowed, place->cpu);
 	rc = bind_to(cores, setup, &allowed);
 	if (rc == 0)
-		rc = weft_node_open(&opts, &cores->workers[index]);
+		rc = weft_node_open(&opts, &cores->shares[index]);
 	if (rc == -WEFT_EADDRINUSE)
 		explain_taken(share);
 	if (rc < 0)
 		return settings_blame(setup->settings, SETTING_SHARE, rc);
-	weft_log(WEFT_LOG_INFO, "weftd", "worker %u cpu %s shares %s as %s", index, cpu, share->address, share->name);
+	for (unsigned int i = index; i < cores->worker_count; i += setup->share_count)
+		weft_log(WEFT_LOG_INFO, "weftd", "worker %u cpu %u shares %s as %s", i, cores_worker(cores, i)->cpu,
+			 share->address, share->name);
 	return 0;
 }
 
@@ -171,7 +250,7 @@ int cores_occupy(struct cores *cores, const struct setup *setup)
 		weft_log(WEFT_LOG_WARN, "weftd", "degraded %s", reason->text);
 	/* The first comes last: its name stays in the environment, where the member's "member:" looks. */
 	for (unsigned int i = setup->share_count; rc == 0 && i-- > 0;)
-		rc = start_worker(cores, setup, i);
+		rc = open_share(cores, setup, i);
 	return rc < 0 ? rc : bind_to(cores, setup, &cores->control);
 }
 
@@ -187,8 +266,8 @@ int cores_bind(const struct cores *cores, const struct setup *setup, const struc
 
 void cores_fini(struct cores *cores)
 {
-	for (unsigned int i = 0; i < WORKERS_MAX; i++)
-		weft_node_close(&cores->workers[i]);
+	for (unsigned int i = 0; i < SHARES_MAX; i++)
+		weft_node_close(&cores->shares[i]);
 	weft_plan_close(&cores->plan);
 	weft_topology_close(&cores->topology);
 }

@@ -286,6 +286,8 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	struct daemon daemon = {.origins = origins, .setup = setup, .remark = ""};
 	int rc = notifier_init(&daemon.notifier);
 
+	if (setup->has_overlay) /* its workers share the runner's node */
+		setup->node.memory_max_bytes = setup_memory_for(setup, 2 + cores->worker_count);
 	setup->member.authorize = setup->rules ? access_authorize : NULL;
 	setup->member.authorize_user = &daemon.access;
 	setup->member.authorize_host = authorize_host;

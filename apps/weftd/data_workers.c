@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Starting and stopping the data workers.
+ * Starting and stopping the data workers. On a shared network each runs on the thread of one of its queues, and otherwise on a
+ * thread of its own.
  */
 #include "data_workers.h"
 
@@ -15,6 +16,7 @@ struct data_worker {
 	struct data_workers *all;
 	unsigned int index;
 	struct weft_worker *worker;
+	struct weft_worker *within; /* the worker of its queue, or NULL */
 	pthread_t thread;
 	sem_t started;
 	int error;
@@ -33,11 +35,12 @@ struct data_workers {
 static int attach(void *argument)
 {
 	struct data_worker *data = argument;
-	const struct weft_plan_entry *place = data->all->cores->data[data->index].place;
+	const struct weft_plan_entry *place = cores_worker(data->all->cores, data->index);
 	const struct weft_attach_opts opts = {.size = sizeof opts,
 					      .idle = place ? place->idle : WEFT_IDLE_LINGER,
 					      .link_idle_ns = LINK_IDLE_NS,
-					      .initial_memory_bytes = 1 << 20};
+					      .initial_memory_bytes = 1 << 20,
+.within = data->within};
 	char name[16];
 
 	snprintf(name, sizeof name, "data%u", data->index);
@@ -48,7 +51,7 @@ static void *run(void *argument)
 {
 	struct data_worker *data = argument;
 	const struct data_workers *all = data->all;
-	int rc = cores_bind(all->cores, all->setup, all->cores->data[data->index].place) ?: attach(data);
+	int rc = cores_bind(all->cores, all->setup, cores_worker(all->cores, data->index)) ?: attach(data);
 
 	data->error = rc;
 	snprintf(data->message, sizeof data->message, "%s", weft_last_error());
@@ -62,6 +65,8 @@ static int start(struct data_worker *data)
 {
 	int rc;
 
+	if (data->within)
+		return weft_work_call(data->within, attach, data);
 	sem_init(&data->started, 0, 0);
 	rc = weft_thread_start(run, data, 0, &data->thread);
 	while (rc == 0 && sem_wait(&data->started) < 0)
@@ -73,11 +78,23 @@ static int start(struct data_worker *data)
 	return weft_set_error(data->error, "data worker %u cannot start: %s", data->index, data->message);
 }
 
+static int detach(void *argument)
+{
+	struct data_worker *data = argument;
+
+	weft_detach(data->all->node, &data->worker);
+	return 0;
+}
+
 static void stop(struct data_worker *data)
 {
+	if (data->within) {
+		weft_work_call(data->within, detach, data);
+		return;
+	}
 	weft_worker_stop(data->worker);
 	pthread_join(data->thread, NULL);
-	weft_detach(data->all->node, &data->worker);
+	detach(data);
 }
 
 int data_workers_open(const struct setup *setup, const struct cores *cores, struct weft_node *node,
@@ -88,11 +105,14 @@ int data_workers_open(const struct setup *setup, const struct cores *cores, stru
 	if (!all)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the data workers");
 	*all = (struct data_workers){.setup = setup, .cores = cores, .node = node};
-	for (; all->count < cores->data_count; all->count++) {
+	for (; all->count < cores->worker_count; all->count++) {
 		struct data_worker *data = &all->at[all->count];
 		int rc;
 
 		*data = (struct data_worker){.all = all, .index = all->count};
+		if (setup->share_count)
+			data->within = weft_node_worker(cores->shares[data->index % setup->share_count],
+							data->index / setup->share_count);
 		rc = start(data);
 		if (rc < 0) {
 			data_workers_close(&all);

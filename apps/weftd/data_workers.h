@@ -10,7 +10,7 @@
 
 struct data_workers;
 
-/* Starts cores->data_count workers, and writes them to `workers`. Keeps its arguments. */
+/* Starts cores->worker_count workers, and writes them to `workers`. Keeps its arguments. */
 int data_workers_open(const struct setup *setup, const struct cores *cores, struct weft_node *node,
 		      struct weft_worker **workers, struct data_workers **out);
 /* Waits for them to end. Accepts NULL. */

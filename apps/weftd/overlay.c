@@ -360,7 +360,7 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 	sem_init(&overlay->started, 0, 0);
 	weft_timer_init(&overlay->poll, on_poll, overlay);
 	overlay_seeds_init(&overlay->seeds, weft_node_incarnation(overlay->context.node));
-	overlay->context.data_worker_count = cores->data_count;
+	overlay->context.data_worker_count = cores->worker_count;
 	overlay->context.pool_cpus = &cores->pool;
 	rc = data_workers_open(setup, cores, overlay->context.node, overlay->context.data_workers,
 			       &overlay->data_workers);

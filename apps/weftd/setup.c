@@ -128,8 +128,8 @@ static int take_share(struct setup *setup, const char *text)
 	const char *address = text[end] == '=' ? text + end + 1 : text;
 	struct own_address own;
 
-	if (setup->share_count++ == WORKERS_MAX)
-		return weft_set_error(WEFT_EINVAL, "at most %d networks are shared", WORKERS_MAX);
+	if (setup->share_count++ == SHARES_MAX)
+		return weft_set_error(WEFT_EINVAL, "at most %d networks are shared", SHARES_MAX);
 	while (len && isspace((unsigned char)text[len - 1]))
 		len--;
 	if (address == text)
@@ -148,7 +148,22 @@ static int take_share(struct setup *setup, const char *text)
 		return -WEFT_EINVAL;
 	if (!own.has_datagrams || own.net->caps & WEFT_NET_SINGLE)
 		return weft_set_error(WEFT_EINVAL, "%s cannot be shared: udp, dpdk and ud can", own.network);
+	share->net = own.net;
 	return 0;
+}
+
+static int check_data_workers(const struct setup *setup)
+{
+	uint64_t count = setup->settings->of[SETTING_DATA_WORKERS].number;
+	int rc = 0;
+
+	if (count * setup->share_count > DATA_WORKERS_MAX)
+		rc = weft_set_error(WEFT_EINVAL, "all shared networks together have at most %d", DATA_WORKERS_MAX);
+	for (unsigned int i = 0; count > 1 && i < setup->share_count; i++)
+		if (!(setup->shares[i].net->caps & WEFT_NET_QUEUES))
+			rc = weft_set_error(WEFT_EINVAL, "a shared %s network has only one queue",
+					    setup->shares[i].net->name);
+	return rc < 0 ? settings_blame(setup->settings, SETTING_DATA_WORKERS, rc) : 0;
 }
 
 static int take_device(struct setup *setup, const char *text)
@@ -313,7 +328,7 @@ static int fill_node(struct setup *setup)
 	node->peers = node->share = "none";
 	node->allowed_uids = setup->uids;
 	if (fill_security(setup) < 0 || take_list(setup, SETTING_SHARE, take_share) < 0 ||
-	    take_list(setup, SETTING_DEVICES, take_device) < 0 || take_list(setup, SETTING_LISTEN, take_listen) < 0 ||
+	    check_data_workers(setup) < 0 || take_list(setup, SETTING_DEVICES, take_device) < 0 || take_list(setup, SETTING_LISTEN, take_listen) < 0 ||
 	    take_list(setup, SETTING_LISTEN, check_names_host) < 0 ||
 	    take_list(setup, SETTING_ADVERTISE, take_advertised) < 0 ||
 	    check_cores(setup->settings, SETTING_CONTROL_CORES) < 0 ||
@@ -398,8 +413,6 @@ static int fill_overlay(struct setup *setup)
 
 	setup->has_overlay = of[SETTING_OVERLAY].number;
 	setup->probe_interval_ns = of[SETTING_PROBE_INTERVAL].number;
-	if (setup->has_overlay) /* its worker shares the runner's node, and `memory` is for each of them */
-		setup->node.memory_max_bytes = MIN(2 * of[SETTING_MEMORY].number, setting_table[SETTING_MEMORY].max);
 	if (weft_overlay_topology_check(or_empty(of[SETTING_TOPOLOGY].text)) < 0)
 		return settings_blame(setup->settings, SETTING_TOPOLOGY, -WEFT_EINVAL);
 	return 0;
@@ -437,6 +450,11 @@ int setup_init(struct setup *setup, const struct origins *origins)
 	else
 		fill_control(setup);
 	return rc;
+}
+
+size_t setup_memory_for(const struct setup *setup, unsigned int worker_count)
+{
+	return MIN(worker_count * setup->settings->of[SETTING_MEMORY].number, setting_table[SETTING_MEMORY].max);
 }
 
 void setup_fini(struct setup *setup)

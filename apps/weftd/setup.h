@@ -11,7 +11,7 @@
 #include <weft/control.h>
 #include <weft/member.h>
 
-#define WORKERS_MAX 16
+#define SHARES_MAX 16
 #define DATA_WORKERS_MAX 32
 #define UIDS_MAX 64
 #define LISTENED_MAX 16
@@ -26,6 +26,7 @@ struct origins {
 /* A network, and the name by which the machine's processes find it. */
 struct share {
 	char name[WEFT_NAME_MAX + 1], address[ITEM_BYTES];
+	const struct weft_net_driver *net;
 };
 
 /* It points into itself. */
@@ -35,8 +36,8 @@ struct setup {
 	struct weft_node_opts node;
 	struct weft_control_opts control; /* for a connection to this member */
 	struct weft_value *rules;         /* NULL: there are none, or the daemon has taken them */
-	struct share shares[WORKERS_MAX];
-	char devices[WORKERS_MAX][ITEM_BYTES];
+	struct share shares[SHARES_MAX];
+	char devices[SHARES_MAX][ITEM_BYTES];
 	unsigned int share_count, device_count;
 	const struct weft_net_driver *listened[LISTENED_MAX];
 	unsigned int listened_count;
@@ -51,6 +52,8 @@ struct setup {
 int setup_init(struct setup *setup, const struct origins *origins);
 /* Reads the key file or the certificates. */
 int setup_check_credentials(const struct setup *setup, bool is_dry_run);
+/* The limit of a node with so many workers, since `memory` is for each. */
+size_t setup_memory_for(const struct setup *setup, unsigned int worker_count);
 void setup_fini(struct setup *setup);
 
 #endif

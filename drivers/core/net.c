@@ -95,6 +95,9 @@ int weft_net_open(const struct weft_net_driver *driver, const struct weft_net_op
 	if (full.takes_all && !(driver->caps & WEFT_NET_TAKES_ALL))
 		return weft_set_error(WEFT_ENOTSUP, "driver %s cannot share its network: udp, dpdk and ud can",
 				      driver->name);
+	if (full.takes_all && full.worker_count > (driver->caps & WEFT_NET_QUEUES ? WEFT_NET_QUEUES_MAX : 1))
+		return weft_set_error(WEFT_ENOTSUP, "driver %s cannot share its network with %u workers", driver->name,
+				      full.worker_count);
 	return driver->open(&full, out);
 }
 

@@ -39,7 +39,7 @@ static int choose_queues(struct dpdk_net *net, const struct rte_eth_dev_info *in
 	if (rc < 0)
 		return rc;
 	if (!wanted)
-		wanted = weft__dpdk_is_pci(net->spec.device) && !net->takes_all ? net->worker_count : 1;
+		wanted = weft__dpdk_is_pci(net->spec.device) || net->takes_all ? net->worker_count : 1;
 	device->queue_count = (uint16_t)RTE_MAX(RTE_MIN(wanted, most), 1ul);
 	return 0;
 }

@@ -230,8 +230,7 @@ static int open_found(struct dpdk_net *net)
 	if (rc < 0 && !device->restarts)
 		return weft__dpdk_no_device(net->spec.device, "does not start", rc);
 	net->own.mark = FRAME_CHOOSES;
-	/* Whoever takes all has one worker. */
-	if (!net->takes_all && device->steers)
+	if ((!net->takes_all || net->worker_count > 1) && device->steers)
 		net->own.mark |= FRAME_STEERS;
 	if (device->isolated && net->runner && (rc = weft__dpdk_neighbour_socket_open(net)) < 0)
 		return rc;

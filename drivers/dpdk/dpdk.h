@@ -91,7 +91,7 @@ struct dpdk_door {
 struct dpdk_net {
 	struct weft_net_address address;
 	bool any_index;            /* WEFT_NET_ANY_INDEX */
-	bool takes_all;            /* port 0, which is not the runner's then */
+	bool takes_all;            /* its ports, from 0 on, are the queues of a switch */
 	unsigned int worker_count; /* 0: not known */
 	unsigned int checked;      /* enum frame_checked: by whoever receives */
 	struct frame_end own;
@@ -166,6 +166,12 @@ struct dpdk_port {
 	struct weft_pool *pool;   /* its worker's */
 	struct dpdk_holds *holds; /* NULL: it copies all */
 };
+
+/* The index of the port that a packet is for. */
+static inline unsigned int weft__dpdk_port_for(const struct dpdk_net *net, const uint8_t *packet)
+{
+	return net->takes_all ? weft_net_queue_of(weft__get16(packet), net->worker_count) : weft__get16(packet);
+}
 
 /* ---- eal.c ---- */
 /* Starts DPDK, once for the process, or adopts what the application has started. */

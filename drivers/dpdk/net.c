@@ -138,7 +138,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	net->takes_all = opts->takes_all;
 	net->any_index = opts->flags & WEFT_NET_ANY_INDEX;
 	net->checked = opts->checks_itself ? FRAME_CHECKED_UDP : 0;
-	net->worker_count = opts->worker_count;
+	net->worker_count = opts->worker_count ?: net->takes_all;
 	net->runner = opts->runner;
 	net->device.memory.arena = opts->arena;
 	net->cut = opts->cut;
@@ -217,6 +217,7 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 {
 	struct dpdk_net *net = net_of(base);
 	struct dpdk_port *port = calloc(1, sizeof *port);
+	unsigned int worker; /* from 1 on; 0: the runner */
 	int rc;
 
 	if (!port)
@@ -231,8 +232,9 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 	}
 	port->worker = opts->worker;
 	/* The runner, and workers for whom there is none, look after those of others. */
-	port->queue = (uint16_t)((opts->index ? opts->index - 1 : 0) % net->device.queue_count);
-	port->owns_queue = opts->index && opts->index <= net->device.queue_count;
+	worker = opts->index + net->takes_all;
+	port->queue = (uint16_t)((worker ? worker - 1 : 0) % net->device.queue_count);
+	port->owns_queue = worker && worker <= net->device.queue_count;
 	port->other = port->queue;
 	weft_list_init(&port->waiting);
 	port->base.tx = weft__dpdk_tx;
@@ -262,6 +264,11 @@ static void port_close(struct weft_net_port **out)
 	*out = NULL;
 }
 
+static void release_buffers(struct weft_net_port *port)
+{
+	weft__dpdk_attach_close(weft__dpdk_port_of(port));
+}
+
 static void port_describe(struct weft_net_port *base, struct weft_net_stats *out)
 {
 	const struct dpdk_port *port = weft__dpdk_port_of(base);
@@ -287,7 +294,7 @@ static const struct weft_net_driver driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "dpdk",
 	.caps = WEFT_NET_ECN | WEFT_NET_CHECKSUM | WEFT_NET_REFERS | WEFT_NET_KNOCKS | WEFT_NET_TAKES_ALL |
-		WEFT_NET_OWNS,
+		WEFT_NET_OWNS | WEFT_NET_QUEUES,
 	.timing = {.granularity_ns = 50000, .ack_delay_ns = 25000, .probe_floor_ns = 500000, .first_rtt_ns = 200000},
 	.open = net_open,
 	.close = net_close,
@@ -304,6 +311,7 @@ static const struct weft_net_driver driver = {
 	.describe = port_describe,
 	.degraded = net_degraded,
 	.is_also_from = weft__dpdk_is_also_from,
+	.release_buffers = release_buffers,
 	.route_refresh = weft__dpdk_route_refresh,
 	.copies =
 		"short packets into a buffer of the device's, none of long ones, none on the way in; where a device needs "

@@ -59,8 +59,8 @@ static bool is_over_share(const struct dpdk_net *net, const struct rte_ring *rin
 static __attribute__((noinline)) void hand_over(struct dpdk_port *port, struct rte_mbuf *mbuf,
 						const struct weft_net_rx *packet)
 {
-	unsigned int index = weft__get16(packet->data);
 	struct dpdk_net *net = port->net;
+	unsigned int index = weft__dpdk_port_for(net, packet->data);
 	struct rte_ring *ring = NULL;
 
 	pack(mbuf, packet);
@@ -139,7 +139,7 @@ static __attribute__((flatten, noinline)) bool take_frame(struct dpdk_port *port
 	weft__dpdk_address_of(&frame.from, &packet->from);
 	if ((uintptr_t)packet->data % WORD)
 		align(port, packet);
-	if (weft__get16(packet->data) != port->base.index && !port->net->takes_all) {
+	if (weft__dpdk_port_for(port->net, packet->data) != port->base.index) {
 		hand_over(port, mbuf, packet);
 		return false;
 	}
@@ -157,7 +157,7 @@ static bool take_plain(struct dpdk_port *port, struct rte_mbuf *mbuf, struct wef
 							   : 0;
 
 	if (WEFT_UNLIKELY(len_bytes < WEFT_NET_STEER_BYTES || (uintptr_t)payload % WORD) ||
-	    (WEFT_UNLIKELY(weft__get16(payload) != port->base.index) && !net->takes_all))
+	    WEFT_UNLIKELY(weft__dpdk_port_for(net, payload) != port->base.index))
 		return false;
 	packet->data = payload;
 	packet->len_bytes = len_bytes;

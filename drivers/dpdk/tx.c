@@ -51,8 +51,8 @@ static __attribute__((noinline, cold)) void make_template(const struct dpdk_net 
 	struct frame_end from = net->own;
 
 	(void)weft__neighbour_mac(route->neighbour, route->to.mac);
-	if (worker)
-		from.port = weft__steer_port(&net->own, &route->to, (worker - 1) % STEER_BUCKETS);
+	if (worker % WEFT_NET_LEAF_STRIDE)
+		from.port = weft__steer_port(&net->own, &route->to, weft_net_queue_of(worker, STEER_BUCKETS));
 	weft__frame_template(&route->template, &from, &route->to);
 	route->template_place = place;
 	route->template_worker = worker;
@@ -193,7 +193,7 @@ static bool send_home(struct dpdk_port *port, const struct weft_net_tx *packet, 
 	meta = weft__dpdk_meta_of(mbuf);
 	meta->from = net->address;
 	meta->ecn = packet->ecn;
-	index = len < WEFT_NET_STEER_BYTES ? WEFT_NET_PORTS_MAX : net->takes_all ? 0 : weft__get16(bytes);
+	index = len < WEFT_NET_STEER_BYTES ? WEFT_NET_PORTS_MAX : weft__dpdk_port_for(net, bytes);
 	/* acquire: pairs with the release of port_open, after which there is a ring. */
 	if (index < WEFT_NET_PORTS_MAX && atomic_load_explicit(&net->open[index], memory_order_acquire) &&
 	    weft__dpdk_route_of(packet->route)->to.port == net->own.port)

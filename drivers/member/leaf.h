@@ -21,11 +21,22 @@ struct leaf_route {
 	bool told; /* the member knows it */
 };
 
+/* Frames from the member, which may hold more packets than one rx returns. */
+struct leaf_rx {
+	struct weft_rx_frame frames[MEMBER_BURST];
+	unsigned int at, count;
+	uint32_t offset; /* in the current frame */
+	unsigned int empty_polls;
+	struct member_ends ends; /* of the current burst */
+	unsigned char *bytes;    /* of the packets that the last rx returned */
+};
+
 struct leaf_port {
 	struct weft_net_port base;
 	struct leaf_net *net;
 	struct weft_worker *worker;
 	struct weft_pool *pool;
+	struct weft_switch_queue *queue; /* of a direct port, which has no shm port, line or routes */
 	struct weft_port *shm;
 	struct weft_path *line;   /* to the member; NULL: it is not there */
 	struct weft_path *ended;  /* the one before, of which frames may still be in hand */
@@ -37,9 +48,9 @@ struct leaf_port {
 	struct leaf_route **routes;
 	uint16_t *free_ids;
 	uint32_t route_room, route_count, free_count;
-	/* What was handed up by the last rx. Copies: the member could change what it lends while it is read. */
-	unsigned char (*bytes)[MEMBER_TAKES_BYTES];
-	uint16_t relay_delay_us; /* of the last of them */
+	bool sends_bursts; /* the member takes them */
+	struct leaf_rx rx;
+	uint16_t relay_delay_us; /* of the last packet received */
 	struct weft_net_stats stats;
 };
 
@@ -84,6 +95,23 @@ void weft__leaf_routes_free(struct leaf_port *port);
 /* ---- leaf_port.c ---- */
 int weft__leaf_port_make(struct leaf_net *net, const struct weft_net_port_opts *opts, struct leaf_port **out);
 void weft__leaf_port_free(struct leaf_port *port);
+
+/* ---- leaf_rx.c ---- */
+unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max);
+
+/* ---- direct_port.c ---- */
+/* Whether a port of this net can use the queue, which may be NULL. */
+bool weft__direct_port_fits(const struct leaf_net *net, const struct weft_switch_queue *queue);
+int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts *opts, struct leaf_port **out);
+void weft__direct_port_close(struct leaf_port *port);
+/* The route is one of the queue's own port. */
+int weft__direct_route_open(struct leaf_port *port, const struct weft_net_address *to, struct weft_net_route **out);
+
+/* The member gives a packet back when its network has taken it. */
+static inline void leaf_count_waiting(struct leaf_port *port)
+{
+	port->base.waiting_bytes = port->line ? (uint32_t)port->shm->driver->lent_bytes(port->line) : 0;
+}
 
 static inline struct leaf_port *leaf_port_of(struct weft_net_port *base)
 {

@@ -140,6 +140,9 @@ static void path_up(void *user, struct weft_path *path, const struct weft_hello 
 	weft__leaf_leave_ended(port);
 	port->line = path;
 	path->user = port;
+	port->sends_bursts = false;
+	if (port->pool)
+		weft__member_announce(path);
 	__atomic_store_n(&port->base.steer, (uint16_t)(terms.slot * MEMBER_STRIDE + port->base.index),
 			 __ATOMIC_RELAXED);
 	atomic_store_explicit(&net->slot, terms.slot, memory_order_relaxed);
@@ -170,9 +173,11 @@ void weft__leaf_leave_ended(struct leaf_port *port)
 	/* On the runner a port is being closed, which ends its lines, too. */
 	if (port->worker != port->net->runner && weft_worker_is_owner(port->net->runner))
 		return;
-	if (port->ended)
-		port->net->shm->disconnect(port->ended);
+	if (!port->ended)
+		return;
+	port->net->shm->disconnect(port->ended);
 	port->ended = NULL;
+	port->rx.at = port->rx.count = port->rx.offset = 0;
 }
 
 /* Frames of it may be in hand: it is left in the next turn. */

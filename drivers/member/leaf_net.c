@@ -172,6 +172,8 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 		return weft_set_error(WEFT_EEXIST, "member: port %u of this net is open already", opts->index);
 	if (opts->index == 0)
 		net->door_taken = true;
+	else if (weft__direct_port_fits(net, opts->queue))
+		rc = weft__direct_port_open(net, opts, &port);
 	else
 		rc = weft__leaf_port_make(net, opts, &port);
 	if (rc < 0)
@@ -187,6 +189,8 @@ static void port_close(struct weft_net_port **out)
 
 	if (port == port->net->door)
 		port->net->door_taken = false;
+	else if (port->queue)
+		weft__direct_port_close(port);
 	else
 		weft__leaf_port_free(port);
 	*out = NULL;
@@ -196,7 +200,8 @@ static void port_arm(struct weft_net_port *base, bool on)
 {
 	struct weft_port *shm = leaf_port_of(base)->shm;
 
-	shm->driver->arm(shm, on);
+	if (shm) /* a direct port is armed with its queue */
+		shm->driver->arm(shm, on);
 }
 
 static void port_describe(struct weft_net_port *base, struct weft_net_stats *out)
@@ -205,6 +210,8 @@ static void port_describe(struct weft_net_port *base, struct weft_net_stats *out
 	struct weft_driver_stats line;
 
 	weft__counters_read(&port->stats, out, sizeof *out);
+	if (!port->shm)
+		return;
 	port->shm->driver->describe(port->shm, &line);
 	out->wakes = line.wakes;
 }

@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The ports of a leaf: packets to the member and from it.
+ * The ports of a leaf, and their packets to the member.
  */
 #include "member/leaf.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 #include <weft/errors.h>
 
-/* The member gives a packet back when its network has taken it. */
-static void count_waiting(struct leaf_port *port)
-{
-	port->base.waiting_bytes = port->line ? (uint32_t)port->shm->driver->lent_bytes(port->line) : 0;
-}
+#define BURST_BYTES WEFT_NET_PAYLOAD_MAX /* what udp sends as one datagram for the kernel to cut */
 
 /* ---- sending ---- */
 
@@ -27,124 +24,72 @@ static int tell(struct leaf_port *port, struct leaf_route *route)
 	return rc;
 }
 
-static uint32_t length_of(const struct weft_net_tx *packet)
+/* How many packets from the first on make a burst. Writes their pieces. */
+static unsigned int burst_length(const struct weft_net_tx *packets, unsigned int count, struct weft_net_piece *pieces,
+				 unsigned int *piece_count, uint32_t *len_bytes)
 {
-	uint32_t len = 0;
+	uint32_t each = member_packet_bytes(packets), len = each;
+	unsigned int n = 0;
 
-	for (unsigned int i = 0; i < packet->piece_count; i++)
-		len += packet->pieces[i].len_bytes;
-	return len;
+	*piece_count = *len_bytes = 0;
+	do {
+		memcpy(pieces + *piece_count, packets[n].pieces, packets[n].piece_count * sizeof *pieces);
+		*piece_count += packets[n].piece_count;
+		*len_bytes += len;
+	} while (++n < count && len == each && (len = member_packet_bytes(&packets[n])) <= each &&
+		 len >= WEFT_NET_STEER_BYTES && *len_bytes + len <= BURST_BYTES && packets[n].route == packets[0].route &&
+		 packets[n].ecn == packets[0].ecn);
+	return n;
 }
 
-/* False: the line is full. What cannot go for another reason is lost. */
-static bool send(struct leaf_port *port, const struct weft_net_tx *packet)
+/* Sends one packet or burst, and returns how many packets that is; 0: the line is full. What cannot go for another reason is lost. */
+static unsigned int send(struct leaf_port *port, const struct weft_net_tx *packets, unsigned int count)
 {
-	struct leaf_route *route = WEFT_CONTAINER_OF(packet->route, struct leaf_route, base);
-	struct member_meta meta = {.kind = MEMBER_PACKET, .ecn = packet->ecn, .route = route->id};
-	uint32_t len = length_of(packet);
+	struct leaf_route *route = WEFT_CONTAINER_OF(packets->route, struct leaf_route, base);
+	struct member_meta meta = {.kind = MEMBER_PACKET, .ecn = packets->ecn, .route = route->id};
+	struct weft_net_piece pieces[MEMBER_BURST_PACKETS * WEFT_NET_PIECES_MAX];
+	uint32_t each = member_packet_bytes(packets), len_bytes;
+	unsigned int piece_count;
 	int rc = route->told ? 0 : tell(port, route);
 
-	if (rc == 0 && len > route->base.payload_max)
+	if (rc == 0 && each > route->base.payload_max)
 		rc = -WEFT_EMSGSIZE;
-	if (rc == 0)
-		rc = weft__member_put(port->line, port->pool, meta, packet->pieces, packet->piece_count);
-	if (rc == -WEFT_EAGAIN || rc == -WEFT_EQUOTA)
-		return false;
-	if (rc < 0) {
-		port->stats.tx_dropped++;
-		return true;
+	count = rc == 0 && port->sends_bursts && port->pool ? MIN(count, MEMBER_BURST_PACKETS) : 1;
+	count = burst_length(packets, count, pieces, &piece_count, &len_bytes);
+	if (count > 1) {
+		meta.kind = MEMBER_PACKETS;
+		meta.packet_bytes = (uint16_t)each;
+		rc = weft__member_lend_copy(port->line, port->pool, meta, pieces, piece_count);
+	} else if (rc == 0) {
+		rc = weft__member_put(port->line, port->pool, meta, pieces, piece_count);
 	}
-	port->stats.tx_packets++;
-	port->stats.tx_bytes += len;
-	port->stats.copies++;
-	port->stats.copied_bytes += len;
-	return true;
+	if (rc == -WEFT_EAGAIN || rc == -WEFT_EQUOTA)
+		return 0;
+	if (rc < 0) {
+		port->stats.tx_dropped += count;
+		return count;
+	}
+	port->stats.tx_packets += count;
+	port->stats.tx_bytes += len_bytes;
+	port->stats.copies += count;
+	port->stats.copied_bytes += len_bytes;
+	return count;
 }
 
 static unsigned int port_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
 {
 	struct leaf_port *port = leaf_port_of(base);
-	unsigned int taken = 0;
+	unsigned int taken = 0, sent;
 
 	if (!port->line) { /* a network without a member loses everything */
 		port->stats.tx_dropped += count;
 		return count;
 	}
-	while (taken < count && send(port, &packets[taken]))
-		taken++;
+	while (taken < count && (sent = send(port, &packets[taken], count - taken)))
+		taken += sent;
 	port->stats.tx_full += taken < count;
 	weft__member_turn(port->shm);
-	count_waiting(port);
-	return taken;
-}
-
-/* ---- receiving ---- */
-
-/* A packet behind its ends: copied, since the member could change it while it is read. */
-static bool take(struct leaf_port *port, const unsigned char *bytes, uint64_t len_bytes, uint8_t ecn, unsigned char *to,
-		 struct weft_net_rx *packet)
-{
-	struct member_ends ends;
-	uint32_t len;
-
-	if (len_bytes < sizeof ends + WEFT_NET_STEER_BYTES || len_bytes > sizeof ends + MEMBER_TAKES_BYTES) {
-		port->stats.rx_dropped++;
-		return false;
-	}
-	len = (uint32_t)(len_bytes - sizeof ends);
-	memcpy(&ends, bytes, sizeof ends);
-	memcpy(to, bytes + sizeof ends, len);
-	if ((to[0] << 8 | to[1]) != port->base.steer && !(port->base.index == 0 && to[0] == 0 && to[1] == 0)) {
-		port->stats.rx_dropped++; /* it was for this slot's former leaf, or for ours of before */
-		return false;
-	}
-	*packet = (struct weft_net_rx){.data = to, .len_bytes = len, .ecn = ecn, .from = ends.from, .to = ends.to};
-	port->stats.rx_packets++;
-	port->stats.rx_bytes += len;
-	port->stats.copies++;
-	port->stats.copied_bytes += len;
-	return true;
-}
-
-static bool take_frame(struct leaf_port *port, const struct weft_rx_frame *frame, unsigned char *to,
-		       struct weft_net_rx *packet)
-{
-	struct member_meta meta = member_meta_unpack(frame->meta);
-	bool taken = false;
-
-	switch (meta.kind) {
-	case MEMBER_PACKET:
-		port->relay_delay_us = meta.delay_us;
-		taken = frame->loan_data ? take(port, frame->loan_data, frame->loan_len_bytes, meta.ecn, to, packet)
-					 : take(port, frame->data, frame->len_bytes, meta.ecn, to, packet);
-		break;
-	case MEMBER_ROOM:
-		weft__leaf_room_learn(port, frame, meta.room_bytes);
-		break;
-	}
-	if (frame->loan_data && port->line == frame->path)
-		port->shm->release(frame->path, frame->loan_id);
-	return taken;
-}
-
-static unsigned int port_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max)
-{
-	struct leaf_port *port = leaf_port_of(base);
-	struct weft_rx_frame frames[MEMBER_BURST];
-	unsigned int count, taken = 0;
-
-	if (WEFT_UNLIKELY(!port->line)) {
-		weft__leaf_leave_ended(port);
-		if (!port->asked)
-			weft__leaf_ask(port);
-	}
-	count = port->shm->rx(port->shm, frames, max < MEMBER_BURST ? max : MEMBER_BURST);
-	for (unsigned int i = 0; i < count; i++)
-		taken += take_frame(port, &frames[i], port->bytes[taken], &packets[taken]);
-	if (count || port->shm->flush_due)
-		weft__member_turn(port->shm);
-	if (base->waiting_bytes)
-		count_waiting(port);
+	leaf_count_waiting(port);
 	return taken;
 }
 
@@ -162,12 +107,12 @@ int weft__leaf_port_make(struct leaf_net *net, const struct weft_net_port_opts *
 	int rc;
 
 	if (port)
-		port->bytes = aligned_alloc(WEFT_CACHE_LINE, MEMBER_BURST * sizeof *port->bytes);
-	if (!port || !port->bytes) {
+		port->rx.bytes = aligned_alloc(WEFT_CACHE_LINE, (size_t)MEMBER_BURST * MEMBER_BURST_BYTES);
+	if (!port || !port->rx.bytes) {
 		free(port);
 		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
 	}
-	port->base = (struct weft_net_port){.tx = port_tx, .rx = port_rx, .reap = port_reap, .max_burst = MEMBER_BURST};
+	port->base = (struct weft_net_port){.tx = port_tx, .rx = weft__leaf_rx, .reap = port_reap, .max_burst = MEMBER_BURST};
 	port->base.steer = (uint16_t)(atomic_load_explicit(&net->slot, memory_order_relaxed) * MEMBER_STRIDE +
 				      opts->index);
 	port->base.index = opts->index;
@@ -180,7 +125,7 @@ int weft__leaf_port_make(struct leaf_net *net, const struct weft_net_port_opts *
 	shm_opts.user = port;
 	rc = weft_port_open(net->shm, net->device, &shm_opts, &port->shm);
 	if (rc < 0) {
-		free(port->bytes);
+		free(port->rx.bytes);
 		free(port);
 		return rc;
 	}
@@ -205,6 +150,6 @@ void weft__leaf_port_free(struct leaf_port *port)
 		turns++;
 	net->shm->port_close(&port->shm);
 	weft__leaf_routes_free(port);
-	free(port->bytes);
+	free(port->rx.bytes);
 	free(port);
 }

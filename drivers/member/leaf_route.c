@@ -74,6 +74,8 @@ int weft__leaf_route_open(struct weft_net_port *base, const struct weft_net_addr
 
 	if (!weft__ip_address_is_host(to))
 		return weft_set_error(WEFT_EINVAL, "member: that is not an address to send to");
+	if (port->queue)
+		return weft__direct_route_open(port, to, out);
 	route = calloc(1, sizeof *route);
 	if (!route)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
@@ -90,7 +92,12 @@ int weft__leaf_route_open(struct weft_net_port *base, const struct weft_net_addr
 	return 0;
 }
 
-void weft__leaf_route_close(struct weft_net_route **base)
+static bool is_direct(const struct weft_net_route *route)
+{
+	return route->port->rx != weft__leaf_rx;
+}
+
+static void close_route(struct weft_net_route **base)
 {
 	struct leaf_route *route = WEFT_CONTAINER_OF(*base, struct leaf_route, base);
 	struct leaf_port *port = leaf_port_of(route->base.port);
@@ -105,10 +112,22 @@ void weft__leaf_route_close(struct weft_net_route **base)
 	*base = NULL;
 }
 
+void weft__leaf_route_close(struct weft_net_route **route)
+{
+	if (is_direct(*route))
+		(*route)->port->driver->route_close(route);
+	else
+		close_route(route);
+}
+
 void weft__leaf_route_from(struct weft_net_route *base, const struct weft_net_address *own)
 {
 	struct leaf_route *route = WEFT_CONTAINER_OF(base, struct leaf_route, base);
 
+	if (is_direct(base)) {
+		weft_net_route_from(base, own);
+		return;
+	}
 	route->own = *own;
 	route->told = false;
 }
@@ -116,7 +135,10 @@ void weft__leaf_route_from(struct weft_net_route *base, const struct weft_net_ad
 /* The member opens its route anew when it is told again. */
 void weft__leaf_route_refresh(struct weft_net_route *base)
 {
-	WEFT_CONTAINER_OF(base, struct leaf_route, base)->told = false;
+	if (!is_direct(base))
+		WEFT_CONTAINER_OF(base, struct leaf_route, base)->told = false;
+	else if (base->port->driver->route_refresh)
+		base->port->driver->route_refresh(base);
 }
 
 void weft__leaf_routes_free(struct leaf_port *port)

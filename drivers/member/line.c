@@ -58,40 +58,63 @@ static int put_parts(struct weft_path *line, struct member_meta meta, const stru
 	return 0;
 }
 
-static int lend(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
-		const struct weft_net_piece *pieces, unsigned int count, uint32_t len)
+int weft__member_lend(struct weft_path *line, struct member_meta meta, struct weft_buf *buf, const void *data,
+		      uint32_t len_bytes)
 {
-	struct weft_tx_frame frame = {.meta = member_meta_pack(meta), .loan_len_bytes = len};
+	struct weft_tx_frame frame = {.meta = member_meta_pack(meta),
+				      .loan = buf,
+				      .loan_offset_bytes = (uint64_t)((const char *)data - buf->data),
+				      .loan_len_bytes = len_bytes};
 	int why = 0;
 
-	if (weft_pool_get(pool, len, &frame.loan) < 0)
+	if (line->port->tx(line, WEFT_CLASS_NORMAL, &frame, 1, WEFT_TX_MORE, &why))
+		return 0;
+	if (why == -WEFT_ENXIO) /* the other end has to map the segment first */
+		line->port->driver->share(line, buf->segment_id);
+	return !why || why == -WEFT_ENXIO ? -WEFT_EAGAIN : why;
+}
+
+static uint32_t length_of(const struct weft_net_piece *pieces, unsigned int count)
+{
+	uint32_t len = 0;
+
+	for (unsigned int i = 0; i < count; i++)
+		len += pieces[i].len_bytes;
+	return len;
+}
+
+int weft__member_lend_copy(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
+			   const struct weft_net_piece *pieces, unsigned int count)
+{
+	struct weft_buf *buf;
+	int rc;
+
+	if (weft_pool_get(pool, length_of(pieces, count), &buf) < 0)
 		return -WEFT_EAGAIN;
-	gather((unsigned char *)frame.loan->data, pieces, count);
-	if (!line->port->tx(line, WEFT_CLASS_NORMAL, &frame, 1, WEFT_TX_MORE, &why) && !why)
-		why = -WEFT_EAGAIN;
-	if (why == -WEFT_ENXIO) {
-		/* The other end has to map the segment first. */
-		line->port->driver->share(line, frame.loan->segment_id);
-		why = -WEFT_EAGAIN;
-	}
-	weft_buf_put(frame.loan); /* the line has a reference of its own */
-	return why;
+	rc = weft__member_lend(line, meta, buf, buf->data, gather((unsigned char *)buf->data, pieces, count));
+	weft_buf_put(buf);
+	return rc;
+}
+
+void weft__member_announce(struct weft_path *line)
+{
+	struct member_meta meta = {.kind = MEMBER_FEATURES, .features = MEMBER_FEATURE_BURSTS};
+
+	(void)weft__member_put(line, NULL, meta, NULL, 0); /* if the line is full, packets go one by one */
 }
 
 int weft__member_put(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
 		     const struct weft_net_piece *pieces, unsigned int count)
 {
 	unsigned char bytes[256];
-	uint32_t len = 0;
+	uint32_t len = length_of(pieces, count);
 
-	for (unsigned int i = 0; i < count; i++)
-		len += pieces[i].len_bytes;
 	if (len <= line->port->inline_max && len <= sizeof bytes) {
 		gather(bytes, pieces, count);
 		return line->port->send(line, WEFT_CLASS_NORMAL, member_meta_pack(meta), bytes, len, WEFT_TX_MORE);
 	}
 	if (pool)
-		return lend(line, pool, meta, pieces, count, len);
+		return weft__member_lend_copy(line, pool, meta, pieces, count);
 	return len <= MEMBER_PARTS_BYTES ? put_parts(line, meta, pieces, count) : -WEFT_EMSGSIZE;
 }
 

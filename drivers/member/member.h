@@ -20,11 +20,13 @@
 #include <weft/switch.h>
 
 #define MEMBER_VERSION 1u
-#define MEMBER_STRIDE 128u
+#define MEMBER_STRIDE WEFT_NET_LEAF_STRIDE
 #define MEMBER_SLOTS \
 	(65536u / MEMBER_STRIDE) /* the first is nobody's: its indices are those of nodes without a member */
 #define MEMBER_ROUTES_MAX 16384u /* of one port of a leaf */
 #define MEMBER_BURST 32u
+#define MEMBER_BURST_BYTES 65536u /* of the packets in one frame, */
+#define MEMBER_BURST_PACKETS 64u  /* and how many a leaf may put there */
 #define MEMBER_ROOM_BYTES 8984u /* of a packet at the most: that of the longest frames of Ethernet, in whole words */
 /* And of one to a leaf. Who sends it knows nothing of members, and on this machine's own network packets are that long. */
 #define MEMBER_TAKES_BYTES WEFT_NET_PAYLOAD_MAX
@@ -56,7 +58,13 @@ enum member_kind {
 	MEMBER_ROUTE,  /* from a leaf: route is the way to the first address, from the second of ours if it is one */
 	MEMBER_ROUTE_END, /* from a leaf: it is no more */
 	MEMBER_ROOM,      /* to a leaf: so many bytes pass to this address, which follows */
+	/* Version 0.1 ignores the rest. */
+	MEMBER_FEATURES,   /* from a leaf when its line is up, and in answer to that */
+	MEMBER_PACKETS,    /* a lent burst: packets of packet_bytes back to back, of which the last may be shorter */
+	MEMBER_BURST_ENDS, /* to a leaf: the addresses and the delay of the burst that follows */
 };
+
+enum member_feature { MEMBER_FEATURE_BURSTS = 1 << 0 };
 
 /* The 64 bits beside each frame. */
 struct member_meta {
@@ -67,9 +75,12 @@ struct member_meta {
 	union {
 		uint16_t route;
 		uint16_t room_bytes;
+		uint16_t features;
 	};
-	uint16_t
-		delay_us; /* of a packet to a leaf: how long it may have waited for the member; saturates; 0: unknown */
+	union {
+		uint16_t delay_us; /* of a packet to a leaf: how long it may have waited for the member; saturates; 0: unknown */
+		uint16_t packet_bytes;
+	};
 };
 _Static_assert(sizeof(struct member_meta) == 8, "fits the frame's meta");
 
@@ -94,6 +105,15 @@ static inline struct member_meta member_meta_unpack(uint64_t packed)
 	return meta;
 }
 
+static inline uint32_t member_packet_bytes(const struct weft_net_tx *packet)
+{
+	uint32_t len = 0;
+
+	for (unsigned int i = 0; i < packet->piece_count; i++)
+		len += packet->pieces[i].len_bytes;
+	return len;
+}
+
 /* ---- line.c: packets over paths of shared memory ---- */
 
 #define MEMBER_PARTS_MAX 4u
@@ -113,6 +133,14 @@ struct member_parts {
  */
 int weft__member_put(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
 		     const struct weft_net_piece *pieces, unsigned int count);
+/* Lends a part of a buffer, to which the line takes a reference of its own. Results and thread as above. */
+int weft__member_lend(struct weft_path *line, struct member_meta meta, struct weft_buf *buf, const void *data,
+		      uint32_t len_bytes);
+/* The same with a copy of the pieces. */
+int weft__member_lend_copy(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
+			   const struct weft_net_piece *pieces, unsigned int count);
+/* Tells the other end our features. */
+void weft__member_announce(struct weft_path *line);
 /* Adds a part; true when it was the last of a packet that is whole. */
 bool weft__member_part(struct member_parts *parts, const struct weft_rx_frame *frame, struct member_meta meta);
 /* Brings home what was lent, and commits what is staged. */

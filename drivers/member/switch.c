@@ -5,6 +5,7 @@
 #include "member/switch_private.h"
 
 #include <stdlib.h>
+#include <weft/assert.h>
 #include <weft/errors.h>
 #include <weft/opts.h>
 
@@ -23,10 +24,10 @@ void weft_switch_opts_init(struct weft_switch_opts *opts, size_t size)
 
 static void arm(void *user, bool on)
 {
-	struct weft_switch *sw = user;
+	struct weft_switch_queue *queue = user;
 
-	sw->shm->arm(sw->port, on);
-	sw->opts.driver->arm(sw->card, on);
+	queue->sw->shm->arm(queue->port, on);
+	queue->card->driver->arm(queue->card, on);
 }
 
 static void sleeps(void *user)
@@ -48,9 +49,7 @@ static unsigned int nothing(void *user)
 static int open_network(struct weft_switch *sw)
 {
 	const struct weft_switch_opts *from = &sw->opts;
-	struct weft_net_port_opts port_opts;
 	struct weft_net_opts opts;
-	int rc;
 
 	weft_net_opts_init(&opts, sizeof opts);
 	opts.address = from->address;
@@ -58,28 +57,21 @@ static int open_network(struct weft_switch *sw)
 	opts.arena = from->arena;
 	opts.clock = weft_worker_clock(from->runner);
 	opts.takes_all = true;
-	rc = weft_net_open(from->driver, &opts, &sw->net);
-	if (rc < 0)
-		return rc;
-	weft_net_port_opts_init(&port_opts, sizeof port_opts);
-	port_opts.worker = from->worker;
-	port_opts.pool = from->pool;
-	return weft_net_port_open(from->driver, sw->net, &port_opts, &sw->card);
+	opts.worker_count = sw->queue_count;
+	return weft_net_open(from->driver, &opts, &sw->net);
 }
 
 static int listen_for_leaves(struct weft_switch *sw)
 {
 	const struct weft_switch_opts *from = &sw->opts;
-	char name[WEFT_SWITCH_NAME_MAX + 2];
 	struct weft_device_opts opts;
-	struct weft_port_opts port_opts;
 	int rc;
 
 	if (strlen(from->name) > WEFT_SWITCH_NAME_MAX)
 		return weft_set_error(WEFT_EINVAL, "the name of a member has at most %d letters", WEFT_SWITCH_NAME_MAX);
-	weft__member_name(from->name, name);
+	weft__member_name(from->name, sw->name);
 	weft_device_opts_init(&opts, sizeof opts);
-	opts.name = name;
+	opts.name = sw->name;
 	opts.runtime_dir = from->runtime_dir;
 	opts.runner = from->runner;
 	opts.arena = from->arena;
@@ -94,27 +86,66 @@ static int listen_for_leaves(struct weft_switch *sw)
 				      "another process shares a network as \"%s\" on this machine: end it, or choose "
 				      "another name",
 				      from->name);
-	if (rc < 0)
-		return rc;
-	weft_port_opts_init(&port_opts, sizeof port_opts);
-	port_opts.worker = from->worker;
-	port_opts.pool = from->pool;
-	port_opts.loan_quota_bytes = from->leaf_quota_bytes / 2; /* a process may have twice that, by all its paths */
-	port_opts.cold_slots = LINE_SLOTS;
-	port_opts.user = sw;
-	port_opts.fair = true;
-	return weft_port_open(sw->shm, sw->device, &port_opts, &sw->port);
+	return rc;
 }
 
-static void add_pollers(struct weft_switch *sw)
+static void add_pollers(struct weft_switch_queue *queue)
 {
-	sw->poller = (struct weft_poller){.poll = weft__switch_turn, .arm = sleeps, .disarm = wakes, .user = sw};
-	weft_worker_add_poller(sw->opts.worker, &sw->poller);
-	if (sw->opts.driver->caps & WEFT_NET_WAKES)
+	queue->poller = (struct weft_poller){.poll = weft__switch_turn, .arm = sleeps, .disarm = wakes, .user = queue};
+	weft_worker_add_poller(queue->worker, &queue->poller);
+	if (queue->card->driver->caps & WEFT_NET_WAKES)
 		return;
 	/* One that cannot be armed has the worker look each millisecond. */
-	sw->timed = (struct weft_poller){.poll = nothing};
-	weft_worker_add_poller(sw->opts.worker, &sw->timed);
+	queue->timed = (struct weft_poller){.poll = nothing};
+	weft_worker_add_poller(queue->worker, &queue->timed);
+}
+
+static int open_queue(struct weft_switch_queue *queue)
+{
+	struct weft_switch *sw = queue->sw;
+	struct weft_net_port_opts card_opts;
+	struct weft_port_opts opts;
+	int rc = weft__switch_handoff_init(queue);
+
+	weft_net_port_opts_init(&card_opts, sizeof card_opts);
+	card_opts.worker = queue->worker;
+	card_opts.pool = queue->pool;
+	card_opts.index = (unsigned int)(queue - sw->queues);
+	if (rc == 0)
+		rc = weft_net_port_open(sw->opts.driver, sw->net, &card_opts, &queue->card);
+	weft_port_opts_init(&opts, sizeof opts);
+	opts.worker = queue->worker;
+	opts.pool = queue->pool;
+	opts.loan_quota_bytes = sw->opts.leaf_quota_bytes / 2; /* a process may have twice that, by all its paths */
+	opts.cold_slots = LINE_SLOTS;
+	opts.user = queue;
+	opts.fair = true;
+	if (rc == 0)
+		rc = weft_port_open(sw->shm, sw->device, &opts, &queue->port);
+	if (rc == 0)
+		add_pollers(queue);
+	return rc;
+}
+
+static int allocate(struct weft_switch *sw)
+{
+	const struct weft_switch_opts *opts = &sw->opts;
+	const struct weft_switch_worker first = {opts->worker, opts->pool, opts->user};
+
+	if (opts->more_worker_count >= WEFT_NET_QUEUES_MAX)
+		return weft_set_error(WEFT_EINVAL, "a switch has at most %u workers", WEFT_NET_QUEUES_MAX);
+	sw->leaves = calloc(MEMBER_SLOTS, sizeof *sw->leaves);
+	sw->queues = aligned_alloc(WEFT_CACHE_LINE, (opts->more_worker_count + 1) * sizeof *sw->queues);
+	if (!sw->leaves || !sw->queues)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a switch");
+	for (unsigned int i = 0; i <= opts->more_worker_count; i++) {
+		const struct weft_switch_worker *own = i ? &opts->more_workers[i - 1] : &first;
+
+		sw->queues[sw->queue_count++] =
+			(struct weft_switch_queue){.sw = sw, .worker = own->worker, .pool = own->pool, .user = own->user};
+		weft_list_init(&sw->queues[i].ended);
+	}
+	return 0;
 }
 
 int weft_switch_open(const struct weft_switch_opts *given, struct weft_switch **out)
@@ -132,20 +163,18 @@ int weft_switch_open(const struct weft_switch_opts *given, struct weft_switch **
 	sw->opened_ns = weft_clock_now(weft_worker_clock(opts->runner));
 	sw->shm = weft_driver_find("shm");
 	pthread_mutex_init(&sw->lock, NULL);
-	weft_list_init(&sw->ended);
 	weft_timer_init(&sw->grace, weft__switch_grace_tick, sw);
-	sw->leaves = calloc(MEMBER_SLOTS, sizeof *sw->leaves);
-	rc = sw->leaves ? open_network(sw) : weft_set_error(WEFT_ENOMEM, "no memory for a switch");
-	if (rc == 0)
-		rc = listen_for_leaves(sw);
+	rc = allocate(sw) ?: open_network(sw) ?: listen_for_leaves(sw);
+	for (unsigned int i = 0; rc == 0 && i < sw->queue_count; i++)
+		rc = open_queue(&sw->queues[i]);
 	if (rc < 0) {
 		weft_switch_close(&sw);
 		return rc;
 	}
-	add_pollers(sw);
 	weft__switch_grace_tick(&sw->grace, sw);
 	sw->opts.name = sw->opts.address = sw->opts.runtime_dir = NULL;
 	sw->opts.allowed_uids = NULL;
+	sw->opts.more_workers = NULL;
 	*out = sw;
 	return 0;
 }
@@ -162,9 +191,30 @@ static void free_leaves(struct weft_switch *sw)
 			if (line)
 				weft__switch_line_free(line);
 		}
-	while (sw->retired_count)
-		sw->opts.driver->route_close(&sw->retired[--sw->retired_count]);
 	free(sw->leaves);
+}
+
+static void close_lines(struct weft_switch_queue *queue)
+{
+	WEFT_ASSERT(!queue->direct.steer);
+	if (queue->poller.poll)
+		weft_worker_remove_poller(queue->worker, &queue->poller);
+	if (queue->timed.poll)
+		weft_worker_remove_poller(queue->worker, &queue->timed);
+	weft__switch_leave_ended(queue);
+	if (queue->port)
+		queue->sw->shm->port_close(&queue->port);
+}
+
+static void close_card(struct weft_switch_queue *queue)
+{
+	const struct weft_net_driver *driver = queue->sw->opts.driver;
+
+	while (queue->retired_count)
+		driver->route_close(&queue->retired[--queue->retired_count]);
+	if (queue->card)
+		driver->port_close(&queue->card);
+	free(queue->handoff.slots);
 }
 
 void weft_switch_close(struct weft_switch **out)
@@ -173,21 +223,17 @@ void weft_switch_close(struct weft_switch **out)
 
 	*out = NULL;
 	weft_timer_cancel(sw->opts.runner, &sw->grace);
-	if (sw->poller.poll)
-		weft_worker_remove_poller(sw->opts.worker, &sw->poller);
-	if (sw->timed.poll)
-		weft_worker_remove_poller(sw->opts.worker, &sw->timed);
-	weft__switch_leave_ended(sw);
-	if (sw->port)
-		sw->shm->port_close(&sw->port);
+	for (unsigned int i = 0; i < sw->queue_count; i++)
+		close_lines(&sw->queues[i]);
 	if (sw->device)
 		sw->shm->device_close(&sw->device);
 	free_leaves(sw);
-	if (sw->card)
-		sw->opts.driver->port_close(&sw->card);
+	for (unsigned int i = 0; i < sw->queue_count; i++)
+		close_card(&sw->queues[i]);
 	if (sw->net)
 		sw->opts.driver->close(&sw->net);
 	pthread_mutex_destroy(&sw->lock);
+	free(sw->queues);
 	free(sw);
 }
 

@@ -120,7 +120,7 @@ static void take_slot(struct weft_switch *sw, unsigned int slot, const struct we
 	leaf->pid = peer->pid;
 	leaf->uid = peer->uid;
 	leaf->is_own = peer->pid == getpid();
-	memset(&leaf->counts, 0, sizeof leaf->counts);
+	leaf->ended = (struct switch_counts){0};
 	memcpy(leaf->name, ask->name, sizeof leaf->name);
 	/* release: pairs with the acquire of weft__switch_door */
 	atomic_store_explicit(&sw->name_hashes[slot], hash_of(leaf->name), memory_order_release);
@@ -168,11 +168,11 @@ static int accept_line(void *user, const struct weft_peer_identity *peer, const 
 	if (slot < 0)
 		return slot;
 	terms.slot = (uint16_t)slot;
-	terms.payload_least = (uint16_t)sw->card->payload_least;
+	terms.payload_least = (uint16_t)sw->queues[0].card->payload_least;
 	sw->opts.driver->address(sw->net, &terms.address);
 	mine->len_bytes = sizeof terms;
 	memcpy(mine->bytes, &terms, sizeof terms);
-	*port = sw->port;
+	*port = sw->queues[weft_net_queue_of(terms.slot * MEMBER_STRIDE + ask.port, sw->queue_count)].port;
 	return 0;
 }
 
@@ -196,28 +196,33 @@ static struct switch_leaf *leaf_of(struct weft_switch *sw, const struct weft_pat
 
 static void line_down(void *user, struct weft_path *path, enum weft_down_reason reason)
 {
-	struct weft_switch *sw = user;
+	struct weft_switch_queue *queue = user;
+	struct weft_switch *sw = queue->sw;
 	struct switch_line *line = path->user;
 
 	(void)reason;
 	if (!line || !line->up)
 		return;
 	line->up = false;
-	weft__switch_forget(sw, line);
+	weft__switch_forget(line);
+	pthread_mutex_lock(&sw->lock);
+	switch_counts_add(&line->leaf->ended, &line->counts);
 	if (line->leaf->lines[line->port] == line)
-		__atomic_store_n(&line->leaf->lines[line->port], NULL, __ATOMIC_RELAXED);
+		line->leaf->lines[line->port] = NULL;
+	pthread_mutex_unlock(&sw->lock);
 	for (uint32_t i = 0; i < line->route_room; i++)
 		if (line->routes[i]) {
 			sw->opts.driver->route_close(&line->routes[i]);
 			atomic_fetch_sub_explicit(&line->leaf->route_count, 1, memory_order_relaxed);
 		}
 	/* Frames of it may be in hand: it is left in the next turn. */
-	weft_list_push_back(&sw->ended, &line->link);
+	weft_list_push_back(&queue->ended, &line->link);
 }
 
 static void line_up(void *user, struct weft_path *path, const struct weft_hello *theirs, void *request)
 {
-	struct weft_switch *sw = user;
+	struct weft_switch_queue *queue = user;
+	struct weft_switch *sw = queue->sw;
 	struct switch_line *line = calloc(1, sizeof *line);
 	struct member_ask ask;
 
@@ -231,13 +236,15 @@ static void line_up(void *user, struct weft_path *path, const struct weft_hello 
 		return;
 	}
 	line->path = path;
+	line->queue = queue;
 	line->port = ask.port;
 	line->up = true;
 	path->user = line;
 	if (line->leaf->lines[line->port]) /* it has come anew before we saw that the old one ended */
-		line_down(sw, line->leaf->lines[line->port]->path, WEFT_DOWN_CLOSED);
-	/* release: pairs with the acquire of who reads its figures */
-	__atomic_store_n(&line->leaf->lines[line->port], line, __ATOMIC_RELEASE);
+		line_down(queue, line->leaf->lines[line->port]->path, WEFT_DOWN_CLOSED);
+	pthread_mutex_lock(&sw->lock);
+	line->leaf->lines[line->port] = line;
+	pthread_mutex_unlock(&sw->lock);
 	if (line->port == 0)
 		weft_log(WEFT_LOG_INFO, "member", "leaf %s pid %lld uses the network", line->leaf->name,
 			 (long long)path->peer.pid);
@@ -250,18 +257,16 @@ void weft__switch_line_free(struct switch_line *line)
 	free(line);
 }
 
-void weft__switch_leave_ended(struct weft_switch *sw)
+void weft__switch_leave_ended(struct weft_switch_queue *queue)
 {
 	struct weft_list *first;
 
-	pthread_mutex_lock(&sw->lock); /* somebody may read their figures */
-	while ((first = weft_list_pop_front(&sw->ended))) {
+	while ((first = weft_list_pop_front(&queue->ended))) {
 		struct switch_line *line = WEFT_CONTAINER_OF(first, struct switch_line, link);
 
-		sw->shm->disconnect(line->path);
+		queue->sw->shm->disconnect(line->path);
 		weft__switch_line_free(line);
 	}
-	pthread_mutex_unlock(&sw->lock);
 }
 
 static void connect_failed(void *user, void *request, int error, const char *why)

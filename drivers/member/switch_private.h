@@ -12,15 +12,27 @@
 
 #define SWITCH_KNOCKS_MAX 16u /* that leaves hear of in a millisecond */
 
-/* A port of a leaf. The worker's. */
+#define SWITCH_SOURCES 64u
+#define SWITCH_BATCH (2 * MEMBER_BURST_PACKETS)
+
+/* One thread writes them. */
+struct switch_counts {
+	uint64_t tx_packets, tx_bytes, rx_packets, rx_bytes, rx_dropped, tx_dropped;
+};
+
+/* A port of a leaf. Its queue's. */
 struct switch_line {
 	struct weft_path *path;
 	struct switch_leaf *leaf;
+	struct weft_switch_queue *queue;
 	uint16_t port;
 	bool up;
-	struct weft_list link; /* of the switch's ended ones */
+	bool takes_bursts;
+	struct weft_list link; /* of the queue's ended ones */
 	struct weft_net_route **routes;
 	uint32_t route_room;
+	uint16_t sources[SWITCH_SOURCES]; /* by the hash of a source address: the route that it last matched */
+	struct switch_counts counts;
 	struct member_parts parts;
 };
 
@@ -32,12 +44,10 @@ struct switch_leaf {
 	uint32_t uid;
 	bool is_own; /* in the member's process */
 	char name[WEFT_SWITCH_NAME_MAX + 1];
-	/* the worker's */
+	struct switch_counts ended; /* of ports that have gone */
+	/* Each is written, with the lock, by the queue that weft_net_queue_of names. */
 	struct switch_line *lines[WEFT_NET_PORTS_MAX];
 	_Atomic uint32_t line_count, route_count;
-	struct {
-		uint64_t tx_packets, tx_bytes, rx_packets, rx_bytes, rx_dropped, tx_dropped;
-	} counts;
 };
 
 /* How many there have been in the current span of time. */
@@ -46,58 +56,123 @@ struct switch_rate {
 	unsigned int count;
 };
 
-struct weft_switch {
-	struct weft_switch_opts opts; /* its pointers are good until it is open */
-	struct weft_net *net;
-	struct weft_net_port *card; /* the only port of the net */
-	const struct weft_driver *shm;
-	struct weft_device *device;
-	struct weft_port *port; /* at which all lines end */
+/* The port that runs on a queue's thread; see direct_port.c. Opened and closed with the lock. */
+struct switch_direct {
+	uint16_t steer; /* 0: there is none */
+	struct switch_leaf *leaf;
+	unsigned int done; /* in turns that it has made for the queue, and that the queue's worker has not heard of */
+	struct switch_counts counts;
+};
+
+struct switch_handoff {
+	bool is_due;
+	struct weft_list arrived, in_use; /* slots of other queues */
+	struct switch_handoff_slot *slots;
+	unsigned int next;
+};
+
+/* A port of the network, with the lines whose packets arrive there. Its worker's. */
+struct weft_switch_queue {
+	_Alignas(WEFT_CACHE_LINE) struct weft_switch *sw;
+	struct weft_worker *worker;
+	struct weft_pool *pool;
+	void *user;
+	struct weft_net_port *card;
+	struct weft_port *port; /* at which its lines end */
 	struct weft_poller poller, timed;
-	uint64_t opened_ns;
 	uint64_t drained_ns; /* the last poll that left nothing in the network */
 	uint16_t delay_us;   /* since then, for the burst at hand */
-	uint64_t knocks_ns;  /* when this span of time began, and which hosts have knocked in it */
-	unsigned int knock_count;
-	struct weft_net_address knocked[SWITCH_KNOCKS_MAX];
-	struct weft_timer grace; /* the runner's */
-	_Atomic unsigned int grace_ticks;
-	struct switch_rate resets_sent, resets_received;
+	struct switch_rate resets_sent;
 	bool full_told; /* that the network knows no more hosts */
+	struct switch_direct direct;
+	struct switch_handoff handoff;
+	struct switch_queue_counts {
+		uint64_t copies, copied_bytes, handoffs, rx_dropped;
+	} counts;
 
-	pthread_mutex_t lock;
-	struct switch_leaf *leaves;                 /* MEMBER_SLOTS of them */
-	_Atomic uint32_t name_hashes[MEMBER_SLOTS]; /* of those with a door, to find one by; 0: none */
-
-	/* From leaves to the network, in this order; what it did not take yet goes first in the next turn. */
-	struct weft_net_tx batch[MEMBER_BURST];
-	struct switch_line *batch_lines[MEMBER_BURST];
-	uint32_t batch_loans[MEMBER_BURST]; /* id + 1; 0: none */
+	/* From leaves: frames that are not in the batch yet. The path of one whose line has ended is NULL. */
+	struct weft_rx_frame frames[MEMBER_BURST];
+	unsigned int frame_at, frame_count;
+	bool had_bursts;
+	/* To the network, in this order; what it did not take yet goes first in the next turn. */
+	struct weft_net_tx batch[SWITCH_BATCH];
+	struct switch_line *batch_lines[SWITCH_BATCH];
+	uint32_t batch_loans[SWITCH_BATCH]; /* id + 1, at a loan's last packet; else 0 */
 	unsigned int batch_count, batch_sent;
 	struct weft_net_route *retired[MEMBER_BURST]; /* which the batch may use */
 	unsigned int retired_count;
 	struct weft_list ended; /* lines to be left in the next turn */
 };
 
+struct weft_switch {
+	struct weft_switch_opts opts; /* its pointers are good until it is open */
+	char name[WEFT_SWITCH_NAME_MAX + 2];
+	struct weft_net *net;
+	const struct weft_driver *shm;
+	struct weft_device *device;
+	struct weft_switch_queue *queues;
+	unsigned int queue_count;
+	uint64_t opened_ns;
+	struct weft_timer grace; /* the runner's */
+	_Atomic unsigned int grace_ticks;
+
+	/* The first queue's, which gets all packets for port 0. */
+	uint64_t knocks_ns; /* when this span of time began, and which hosts have knocked in it */
+	unsigned int knock_count;
+	struct weft_net_address knocked[SWITCH_KNOCKS_MAX];
+	struct switch_rate resets_received;
+
+	pthread_mutex_t lock;
+	struct switch_leaf *leaves;                 /* MEMBER_SLOTS of them */
+	_Atomic uint32_t name_hashes[MEMBER_SLOTS]; /* of those with a door, to find one by; 0: none */
+};
+
+static inline void switch_counts_add(struct switch_counts *sum, const struct switch_counts *more)
+{
+	sum->tx_packets += more->tx_packets;
+	sum->tx_bytes += more->tx_bytes;
+	sum->rx_packets += more->rx_packets;
+	sum->rx_bytes += more->rx_bytes;
+	sum->rx_dropped += more->rx_dropped;
+	sum->tx_dropped += more->tx_dropped;
+}
+
 /* ---- switch_leaves.c: who comes and goes ---- */
 extern const struct weft_device_events weft__switch_events;
-/* The leaf with that name has a door; NULL: nobody has it. Thread: worker. */
+/* The leaf with that name has a door; NULL: nobody has it. Thread: the first queue's. */
 struct switch_line *weft__switch_door(struct weft_switch *sw, const char *name);
-void weft__switch_leave_ended(struct weft_switch *sw);
+void weft__switch_leave_ended(struct weft_switch_queue *queue);
 void weft__switch_line_free(struct switch_line *line);
 
 /* ---- switch_reset.c ---- */
 /* Counts the time after opening in which no reset is sent. Thread: runner, or init for the first call. */
 void weft__switch_grace_tick(struct weft_timer *timer, void *user);
 /* Answers a packet for a port of this leaf that is not there, if the whole leaf has gone. */
-void weft__switch_reset_send(struct weft_switch *sw, const struct switch_leaf *leaf, const struct weft_net_rx *packet);
-/* Passes a reset on to the leaves; false: the packet is not one. */
-bool weft__switch_reset_received(struct weft_switch *sw, const struct weft_net_rx *packet);
+void weft__switch_reset_send(struct weft_switch_queue *queue, const struct switch_leaf *leaf,
+			     const struct weft_net_rx *packet);
+/* Passes a reset on to the leaves; false: the packet is not one. Thread: the first queue's. */
+bool weft__switch_reset_received(struct weft_switch_queue *queue, const struct weft_net_rx *packet);
 
-/* ---- switch_turn.c: packets ---- */
-void weft__switch_hand_over(struct weft_switch *sw, struct switch_line *line, const struct weft_net_rx *packet);
-unsigned int weft__switch_turn(void *sw);
+/* ---- switch_handoff.c ---- */
+int weft__switch_handoff_init(struct weft_switch_queue *queue);
+void weft__switch_handoff_send(struct weft_switch_queue *queue, struct weft_switch_queue *to,
+			       const struct weft_net_rx *packet);
+/* As the rx of a port. */
+unsigned int weft__switch_handoff_receive(struct weft_switch_queue *queue, struct weft_net_rx *packets, unsigned int max);
+
+/* ---- switch_rx.c ---- */
+void weft__switch_hand_over(struct switch_line *line, const struct weft_net_rx *packet);
+/* Receives up to max packets and returns their number. Those of the direct port stay in `packets`, until the next call. */
+unsigned int weft__switch_from_network(struct weft_switch_queue *queue, struct weft_net_rx *packets, unsigned int max,
+				       unsigned int *direct_count);
+
+/* ---- switch_turn.c ---- */
+/* One turn of a queue. Returns how much was done; the rest is as above. */
+unsigned int weft__switch_serve(struct weft_switch_queue *queue, struct weft_net_rx *packets, unsigned int max,
+				unsigned int *direct_count);
+/* A queue's poller. */
+unsigned int weft__switch_turn(void *user);
 /* Nothing of a line that is down is sent any more. */
-void weft__switch_forget(struct weft_switch *sw, const struct switch_line *line);
+void weft__switch_forget(const struct switch_line *line);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A turn of the switch: what the network has goes to leaves, and what leaves have goes to the network.
+ * A turn of a switch's queue, and the way from leaves to the network.
  */
 #include "member/switch_private.h"
 
@@ -9,88 +9,8 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 
-/* ---- from the network ---- */
-
-#define KNOCKS_SPAN_NS UINT64_C(1000000)
-
-/* Each costs its leaf, and the answer costs us: a flood of them shall not keep others from their turns. One machine may knock as
- * often as is left to others. Who is left out knocks again. */
-static bool may_knock(struct weft_switch *sw, const struct weft_net_address *from)
-{
-	uint64_t now_ns = weft_worker_now(sw->opts.worker);
-	struct weft_net_address host = *from;
-	unsigned int same = 0;
-
-	if (sw->opts.driver->host)
-		sw->opts.driver->host(from, &host);
-	if (now_ns - sw->knocks_ns >= KNOCKS_SPAN_NS) {
-		sw->knocks_ns = now_ns;
-		sw->knock_count = 0;
-	}
-	for (unsigned int i = 0; i < sw->knock_count; i++)
-		same += memcmp(&sw->knocked[i], &host, sizeof host) == 0;
-	if (sw->knock_count + same >= SWITCH_KNOCKS_MAX)
-		return false;
-	sw->knocked[sw->knock_count++] = host;
-	return true;
-}
-
-void weft__switch_hand_over(struct weft_switch *sw, struct switch_line *line, const struct weft_net_rx *packet)
-{
-	struct member_ends ends = {packet->from, packet->to};
-	struct weft_net_piece pieces[] = {{.data = &ends, .len_bytes = sizeof ends},
-					  {.data = packet->data, .len_bytes = packet->len_bytes}};
-	struct member_meta meta = {.kind = MEMBER_PACKET, .ecn = packet->ecn, .delay_us = sw->delay_us};
-	int rc;
-
-	rc = packet->len_bytes <= MEMBER_TAKES_BYTES ? weft__member_put(line->path, sw->opts.pool, meta, pieces, 2)
-						     : -WEFT_EMSGSIZE;
-	if (rc == 0) {
-		line->leaf->counts.rx_packets++;
-		line->leaf->counts.rx_bytes += packet->len_bytes;
-	} else {
-		line->leaf->counts.rx_dropped++;
-	}
-}
-
-static void dispatch(struct weft_switch *sw, const struct weft_net_rx *packet)
-{
-	const unsigned char *bytes = packet->data;
-	unsigned int steer = (unsigned int)(bytes[0] << 8 | bytes[1]), port = steer % MEMBER_STRIDE;
-	const struct switch_leaf *leaf = &sw->leaves[steer / MEMBER_STRIDE];
-	char name[WEFT_SWITCH_NAME_MAX + 1];
-	struct switch_line *line = NULL;
-
-	if (steer) {
-		line = port < WEFT_NET_PORTS_MAX ? leaf->lines[port] : NULL;
-		if (!line)
-			weft__switch_reset_send(sw, leaf, packet);
-	} else if (!weft__switch_reset_received(sw, packet) && sw->opts.wanted(packet->data, packet->len_bytes, name) &&
-		   may_knock(sw, &packet->from)) {
-		line = weft__switch_door(sw, name);
-	}
-	if (line)
-		weft__switch_hand_over(sw, line, packet);
-}
-
-static unsigned int from_network(struct weft_switch *sw)
-{
-	struct weft_net_rx packets[MEMBER_BURST];
-	unsigned int count = sw->card->rx(sw->card, packets, MEMBER_BURST);
-	size_t wants_bytes;
-
-	if (count)
-		sw->delay_us = (uint16_t)MIN((weft_worker_renew_now(sw->opts.worker) - sw->drained_ns) / 1000,
-					     UINT16_MAX);
-	if (count < (sw->opts.driver->caps & WEFT_NET_SHORT_BURSTS ? 1 : MIN(sw->card->max_burst, MEMBER_BURST)))
-		sw->drained_ns = weft_worker_now(sw->opts.worker);
-	for (unsigned int i = 0; i < count; i++)
-		dispatch(sw, &packets[i]);
-	wants_bytes = count ? weft_pool_wants(sw->opts.pool) : 0;
-	if (wants_bytes && sw->opts.more_memory)
-		sw->opts.more_memory(sw->opts.user, wants_bytes);
-	return count;
-}
+/* Frames that one poll takes while they hold bursts, so that a quiet leaf soon has its turn. */
+#define BURST_FRAMES 4u
 
 /* ---- ways that leaves have asked for ---- */
 
@@ -105,11 +25,11 @@ static void tell_room(struct switch_line *line, const struct weft_net_route *rou
 }
 
 /* What the batch may still need is closed after it. */
-static void retire(struct weft_switch *sw, struct switch_line *line, uint16_t id)
+static void retire(struct weft_switch_queue *queue, struct switch_line *line, uint16_t id)
 {
 	if (id >= line->route_room || !line->routes[id])
 		return;
-	sw->retired[sw->retired_count++] = line->routes[id];
+	queue->retired[queue->retired_count++] = line->routes[id];
 	line->routes[id] = NULL;
 	atomic_fetch_sub_explicit(&line->leaf->route_count, 1, memory_order_relaxed);
 }
@@ -133,11 +53,11 @@ static bool room_for(struct switch_line *line, uint16_t id)
 }
 
 /* The network knows no more hosts, whoever has asked for most of them: what the leaf sends there is lost. */
-static void tell_full(struct weft_switch *sw, const struct switch_line *line, int error)
+static void tell_full(struct weft_switch_queue *queue, const struct switch_line *line, int error)
 {
-	if (error != -WEFT_ENOSPC || sw->full_told)
+	if (error != -WEFT_ENOSPC || queue->full_told)
 		return;
-	sw->full_told = true;
+	queue->full_told = true;
 	weft_log(
 		WEFT_LOG_WARN, "member",
 		"leaf %s has no route to a host: %s action its packets there are dropped; weft info --live shows who has "
@@ -145,23 +65,23 @@ static void tell_full(struct weft_switch *sw, const struct switch_line *line, in
 		line->leaf->name, weft_last_error());
 }
 
-static void begin_route(struct weft_switch *sw, struct switch_line *line, const struct weft_rx_frame *frame,
+static void begin_route(struct weft_switch_queue *queue, struct switch_line *line, const struct weft_rx_frame *frame,
 			uint16_t id)
 {
 	struct weft_net_route *route;
 	struct member_ends ends;
 	int rc;
 
-	retire(sw, line, id);
+	retire(queue, line, id);
 	if (frame->len_bytes != sizeof ends || id >= MEMBER_ROUTES_MAX ||
 	    atomic_load_explicit(&line->leaf->route_count, memory_order_relaxed) >= MEMBER_ROUTES_MAX ||
 	    !room_for(line, id))
 		return;
 	memcpy(&ends, frame->data, sizeof ends);
-	sw->card->leaf = (uint16_t)(line->leaf - sw->leaves);
-	rc = sw->opts.driver->route_open(sw->card, &ends.to, &route);
+	queue->card->leaf = (uint16_t)(line->leaf - queue->sw->leaves);
+	rc = queue->card->driver->route_open(queue->card, &ends.to, &route);
 	if (rc < 0) {
-		tell_full(sw, line, rc);
+		tell_full(queue, line, rc);
 		return;
 	}
 	if (ends.from.len_bytes)
@@ -187,144 +107,179 @@ static bool fits(struct switch_line *line, const struct weft_net_route *route, u
 
 static void count_sent(struct switch_line *line, uint32_t len_bytes)
 {
-	line->leaf->counts.tx_packets++;
-	line->leaf->counts.tx_bytes += len_bytes;
+	line->counts.tx_packets++;
+	line->counts.tx_bytes += len_bytes;
 }
 
 /* What is put together out of parts goes at once, or is lost: handshakes say it again. */
-static void send_whole(struct weft_switch *sw, struct switch_line *line, struct member_meta meta)
+static void send_whole(struct weft_switch_queue *queue, struct switch_line *line, struct member_meta meta)
 {
 	struct weft_net_tx packet = {.route = route_of(line, meta.route),
 				     .piece_count = 1,
 				     .ecn = meta.ecn & WEFT_ECN_CE};
 
 	packet.pieces[0] = (struct weft_net_piece){.data = line->parts.bytes, .len_bytes = line->parts.len_bytes};
-	if (fits(line, packet.route, line->parts.len_bytes) && sw->card->tx(sw->card, &packet, 1) == 1)
+	if (fits(line, packet.route, line->parts.len_bytes) && queue->card->tx(queue->card, &packet, 1) == 1)
 		count_sent(line, line->parts.len_bytes);
 	else
-		line->leaf->counts.tx_dropped++;
+		line->counts.tx_dropped++;
 }
 
 /* Into the batch; false: it goes nowhere. */
-static bool add(struct weft_switch *sw, struct switch_line *line, const struct weft_rx_frame *frame,
+static bool add(struct weft_switch_queue *queue, struct switch_line *line, const struct weft_rx_frame *frame,
 		struct member_meta meta)
 {
 	struct weft_net_route *route = route_of(line, meta.route);
-	const void *data = frame->loan_data ? frame->loan_data : frame->data;
+	const char *data = frame->loan_data ? frame->loan_data : frame->data;
 	uint64_t len_bytes = frame->loan_data ? frame->loan_len_bytes : frame->len_bytes;
+	uint64_t each = meta.kind == MEMBER_PACKETS ? MIN(meta.packet_bytes, len_bytes) : len_bytes;
 
-	if (!fits(line, route, len_bytes)) {
-		line->leaf->counts.tx_dropped++;
+	if (!fits(line, route, each) || len_bytes > each * MEMBER_BURST_PACKETS ||
+	    (len_bytes - 1) % each + 1 < WEFT_NET_STEER_BYTES) {
+		line->counts.tx_dropped += each ? howmany(len_bytes, each) : 1;
 		return false;
 	}
-	sw->batch[sw->batch_count] = (struct weft_net_tx){
-		.route = route,
-		.pieces = {{.data = data, .len_bytes = (uint32_t)len_bytes}},
-		.piece_count = 1,
-		.ecn = meta.ecn & WEFT_ECN_CE,
-	};
-	sw->batch_lines[sw->batch_count] = line;
-	sw->batch_loans[sw->batch_count++] = frame->loan_data ? frame->loan_id + 1 : 0;
+	for (uint64_t at = 0; at < len_bytes; at += each) {
+		queue->batch[queue->batch_count] = (struct weft_net_tx){
+			.route = route,
+			.pieces = {{.data = data + at, .len_bytes = (uint32_t)MIN(each, len_bytes - at)}},
+			.piece_count = 1,
+			.ecn = meta.ecn & WEFT_ECN_CE,
+		};
+		queue->batch_lines[queue->batch_count] = line;
+		queue->batch_loans[queue->batch_count++] = 0;
+	}
+	queue->batch_loans[queue->batch_count - 1] = frame->loan_data ? frame->loan_id + 1 : 0;
 	return true;
 }
 
-static void take(struct weft_switch *sw, const struct weft_rx_frame *frame)
+static void take(struct weft_switch_queue *queue, const struct weft_rx_frame *frame)
 {
 	struct member_meta meta = member_meta_unpack(frame->meta);
-	struct switch_line *line = frame->path->user;
+	struct switch_line *line = frame->path ? frame->path->user : NULL;
 
 	if (!line || !line->up)
 		return;
 	switch (meta.kind) {
 	case MEMBER_PACKET:
-		if (add(sw, line, frame, meta))
+	case MEMBER_PACKETS:
+		queue->had_bursts |= meta.kind == MEMBER_PACKETS;
+		if (add(queue, line, frame, meta))
 			return;
 		break;
 	case MEMBER_PART:
 		if (weft__member_part(&line->parts, frame, meta))
-			send_whole(sw, line, meta);
+			send_whole(queue, line, meta);
 		break;
 	case MEMBER_ROUTE:
-		begin_route(sw, line, frame, meta.route);
+		begin_route(queue, line, frame, meta.route);
+		break;
+	case MEMBER_FEATURES:
+		line->takes_bursts = meta.features & MEMBER_FEATURE_BURSTS;
+		weft__member_announce(line->path);
 		break;
 	case MEMBER_ROUTE_END:
-		retire(sw, line, meta.route);
+		retire(queue, line, meta.route);
 		break;
 	}
 	if (frame->loan_data)
-		sw->port->release(frame->path, frame->loan_id);
+		queue->port->release(frame->path, frame->loan_id);
 }
 
-static void done_with(struct weft_switch *sw, unsigned int i, bool sent)
+static void done_with(struct weft_switch_queue *queue, unsigned int i, bool sent)
 {
-	struct switch_line *line = sw->batch_lines[i];
+	struct switch_line *line = queue->batch_lines[i];
 
 	if (!line)
 		return;
 	if (sent)
-		count_sent(line, sw->batch[i].pieces[0].len_bytes);
-	if (sw->batch_loans[i])
-		sw->port->release(line->path, sw->batch_loans[i] - 1);
+		count_sent(line, queue->batch[i].pieces[0].len_bytes);
+	if (queue->batch_loans[i])
+		queue->port->release(line->path, queue->batch_loans[i] - 1);
 }
 
 /* False: the network is full, and leaves wait in their lines. */
-static bool send_batch(struct weft_switch *sw)
+static bool send_batch(struct weft_switch_queue *queue)
 {
-	unsigned int from = sw->batch_sent, left = sw->batch_count - from;
+	unsigned int from = queue->batch_sent, left = queue->batch_count - from;
 
 	if (left)
-		sw->batch_sent += sw->card->tx(sw->card, &sw->batch[from], left);
-	for (unsigned int i = from; i < sw->batch_sent; i++)
-		done_with(sw, i, true);
-	if (sw->batch_sent < sw->batch_count)
+		queue->batch_sent += queue->card->tx(queue->card, &queue->batch[from], left);
+	for (unsigned int i = from; i < queue->batch_sent; i++)
+		done_with(queue, i, true);
+	if (queue->batch_sent < queue->batch_count)
 		return false;
-	sw->batch_count = sw->batch_sent = 0;
-	while (sw->retired_count)
-		sw->opts.driver->route_close(&sw->retired[--sw->retired_count]);
+	queue->batch_count = queue->batch_sent = 0;
+	while (queue->retired_count)
+		queue->card->driver->route_close(&queue->retired[--queue->retired_count]);
 	return true;
 }
 
 /* Its packets would be read where its memory was: the others close up. */
-void weft__switch_forget(struct weft_switch *sw, const struct switch_line *line)
+void weft__switch_forget(const struct switch_line *line)
 {
-	unsigned int kept = sw->batch_sent;
+	struct weft_switch_queue *queue = line->queue;
+	unsigned int kept = queue->batch_sent;
 
-	for (unsigned int i = sw->batch_sent; i < sw->batch_count; i++) {
-		if (sw->batch_lines[i] == line)
+	for (unsigned int i = queue->frame_at; i < queue->frame_count; i++)
+		if (queue->frames[i].path == line->path)
+			queue->frames[i].path = NULL;
+	for (unsigned int i = queue->batch_sent; i < queue->batch_count; i++) {
+		if (queue->batch_lines[i] == line)
 			continue;
-		sw->batch[kept] = sw->batch[i];
-		sw->batch_lines[kept] = sw->batch_lines[i];
-		sw->batch_loans[kept++] = sw->batch_loans[i];
+		queue->batch[kept] = queue->batch[i];
+		queue->batch_lines[kept] = queue->batch_lines[i];
+		queue->batch_loans[kept++] = queue->batch_loans[i];
 	}
-	sw->batch_count = kept;
+	queue->batch_count = kept;
 }
 
-static unsigned int from_leaves(struct weft_switch *sw)
+static unsigned int from_leaves(struct weft_switch_queue *queue)
 {
-	struct weft_rx_frame frames[MEMBER_BURST];
+	unsigned int first;
+
+	if (!send_batch(queue))
+		return 1;
+	if (queue->frame_at == queue->frame_count) {
+		queue->frame_at = queue->frame_count = 0;
+		queue->frame_count = queue->port->rx(queue->port, queue->frames,
+						     queue->had_bursts ? BURST_FRAMES : MEMBER_BURST);
+		if (!queue->frame_count)
+			return 0;
+		queue->had_bursts = false;
+	}
+	first = queue->frame_at;
+	while (queue->frame_at < queue->frame_count && queue->batch_count + MEMBER_BURST_PACKETS <= SWITCH_BATCH)
+		take(queue, &queue->frames[queue->frame_at++]);
+	send_batch(queue);
+	return queue->frame_at - first;
+}
+
+unsigned int weft__switch_serve(struct weft_switch_queue *queue, struct weft_net_rx *packets, unsigned int max,
+				unsigned int *direct_count)
+{
 	unsigned int count;
 
-	if (!send_batch(sw))
-		return 1;
-	count = sw->port->rx(sw->port, frames, MEMBER_BURST);
-	for (unsigned int i = 0; i < count; i++)
-		take(sw, &frames[i]);
-	if (count)
-		send_batch(sw);
+	if (!weft_list_empty(&queue->ended))
+		weft__switch_leave_ended(queue);
+	count = weft__switch_from_network(queue, packets, max, direct_count);
+	count += from_leaves(queue);
+	if (count || queue->port->flush_due)
+		weft__member_turn(queue->port);
+	if (queue->card->reap_due)
+		queue->card->reap(queue->card);
 	return count;
 }
 
 unsigned int weft__switch_turn(void *user)
 {
-	struct weft_switch *sw = user;
-	unsigned int count;
+	struct weft_switch_queue *queue = user;
+	struct weft_net_rx packets[MEMBER_BURST];
+	unsigned int done = queue->direct.done, none;
 
-	if (!weft_list_empty(&sw->ended))
-		weft__switch_leave_ended(sw);
-	count = from_network(sw) + from_leaves(sw);
-	if (count || sw->port->flush_due)
-		weft__member_turn(sw->port);
-	if (sw->card->reap_due)
-		sw->card->reap(sw->card);
-	return count;
+	if (!queue->direct.steer)
+		return weft__switch_serve(queue, packets, MEMBER_BURST, &none);
+	/* The direct port makes the turns, because its packets stay in the NIC's buffers until its next one. */
+	queue->direct.done = 0;
+	return done;
 }

@@ -140,13 +140,23 @@ int weft__udp_send_only_socket(const struct udp_net *net, bool v6)
 	return -1;
 }
 
-/* The group's program: the number of the socket stands at the head of what the datagram carries; or it is always the first. */
-static bool steer(int fd, bool to_first)
+/* The group's program: the number of the socket stands at the head of what the datagram carries; or it is weft_net_queue_of that. */
+static bool steer(int fd, unsigned int queue_count)
 {
 	struct sock_filter head[] = {BPF_STMT(BPF_LD | BPF_H | BPF_ABS, 0), BPF_STMT(BPF_RET | BPF_A, 0)};
-	struct sock_filter first[] = {BPF_STMT(BPF_RET | BPF_K, 0)};
+	struct sock_filter queue[] = {BPF_STMT(BPF_LD | BPF_H | BPF_ABS, 0),
+				      BPF_JUMP(BPF_JMP | BPF_JSET | BPF_K, WEFT_NET_LEAF_STRIDE - 1, 1, 0),
+				      BPF_STMT(BPF_RET | BPF_K, 0),
+				      BPF_STMT(BPF_MISC | BPF_TAX, 0),
+				      BPF_STMT(BPF_ALU | BPF_DIV | BPF_K, WEFT_NET_LEAF_STRIDE),
+				      BPF_STMT(BPF_ALU | BPF_ADD | BPF_X, 0),
+				      BPF_STMT(BPF_ALU | BPF_SUB | BPF_K, 1),
+				      BPF_STMT(BPF_ALU | BPF_MOD | BPF_K, WEFT_NET_QUEUE_BUCKETS),
+				      BPF_STMT(BPF_ALU | BPF_MOD | BPF_K, queue_count),
+				      BPF_STMT(BPF_RET | BPF_A, 0)};
 
-	return attach_filter(fd, SO_ATTACH_REUSEPORT_CBPF, to_first ? first : head, to_first ? 1 : 2);
+	return queue_count ? attach_filter(fd, SO_ATTACH_REUSEPORT_CBPF, queue, sizeof queue / sizeof *queue)
+			   : attach_filter(fd, SO_ATTACH_REUSEPORT_CBPF, head, 2);
 }
 
 /* ---- sockets ---- */
@@ -174,7 +184,7 @@ static int bind_next(struct udp_net *net, int fd)
 	if (!set_needed(net, fd) || !shut(fd))
 		return refuse(net, "setsockopt");
 	set_buffers(net, fd);
-	if (net->socket_count == 0 && !steer(fd, net->takes_all))
+	if (net->socket_count == 0 && !steer(fd, net->queue_count))
 		return refuse(net, "SO_ATTACH_REUSEPORT_CBPF");
 	if (bind(fd, &at.any, len) < 0)
 		return refuse(net, "bind");
@@ -222,7 +232,7 @@ int weft__udp_group_open(struct udp_net *net)
 
 	if (rc == 0)
 		rc = learn_port(net);
-	if (rc == 0 && net->takes_all)
+	while (rc == 0 && net->takes_all && net->socket_count <= net->queue_count)
 		rc = add_socket(net);
 	if (rc < 0) {
 		weft__udp_group_close(net);
@@ -254,7 +264,7 @@ int weft__udp_group_take(struct udp_net *net, unsigned int index)
 	fd = net->sockets[index];
 	if (atomic_load_explicit(&net->segments_rx, memory_order_relaxed))
 		set(fd, IPPROTO_UDP, UDP_GRO, 1);
-	if (index > 0)
+	if (index > 0 && !net->takes_all)
 		set(fd, SOL_SOCKET, SO_BUSY_POLL, UDP_BUSY_POLL_US); /* where we are allowed to */
 	if (setsockopt(fd, SOL_SOCKET, SO_DETACH_FILTER, &ignored, sizeof ignored) < 0)
 		return refuse(net, "SO_DETACH_FILTER");

@@ -57,6 +57,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	if (!net)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a net");
 	net->takes_all = opts->takes_all;
+	net->queue_count = net->takes_all ? opts->worker_count ?: 1 : 0;
 	net->any_index = opts->flags & WEFT_NET_ANY_INDEX;
 	rc = read_address(net, opts->address ? opts->address : "127.0.0.1:0");
 	if (rc == 0)
@@ -128,9 +129,10 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 	}
 	port->net = net;
 	port->worker = opts->worker;
+	port->pool = opts->pool;
 	port->fd = net->sockets[opts->index];
 	weft__udp_sender_init(&port->senders[0], port->fd);
-	weft__udp_sender_init(&port->senders[1], net->takes_all ? net->sockets[1] : -1);
+	weft__udp_sender_init(&port->senders[1], net->takes_all ? net->sockets[net->queue_count] : -1);
 	port->knock_sender = &port->senders[net->takes_all];
 	port->segments_rx = atomic_load_explicit(&net->segments_rx, memory_order_relaxed);
 	port->watch =
@@ -196,7 +198,7 @@ const struct weft_net_driver weft__udp_driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "udp",
 	.caps = WEFT_NET_WAKES | WEFT_NET_ECN | WEFT_NET_CHECKSUM | WEFT_NET_TAKES_ALL | WEFT_NET_CONTIGUOUS |
-		WEFT_NET_SHORT_BURSTS | WEFT_NET_UDP_SOCKET,
+		WEFT_NET_SHORT_BURSTS | WEFT_NET_UDP_SOCKET | WEFT_NET_QUEUES,
 	.timing = {.granularity_ns = 1000000,
 		   .ack_delay_ns = 500000,
 		   .probe_floor_ns = 5000000,
@@ -218,4 +220,5 @@ const struct weft_net_driver weft__udp_driver = {
 	.copies = "each packet into the kernel and out of it; once more where odd lengths came together",
 	.route_from = weft__udp_route_from,
 	.is_host = weft__ip_address_is_host,
+	.rx_buffer = weft__udp_rx_buffer,
 };

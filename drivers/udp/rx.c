@@ -40,7 +40,45 @@ int weft__udp_rx_init(struct udp_rx *rx)
 
 void weft__udp_rx_fini(struct udp_rx *rx)
 {
+	for (unsigned int i = 0; i < UDP_RX_LONG; i++)
+		if (rx->bufs[i])
+			weft_buf_put(rx->bufs[i]);
 	free(rx->bytes);
+}
+
+/* ---- receiving into buffers that can be lent ---- */
+
+static unsigned char *own_bytes(const struct udp_rx *rx, unsigned int i)
+{
+	return rx->bytes + (size_t)i * UDP_RX_BYTES;
+}
+
+struct weft_buf *weft__udp_rx_buffer(struct weft_net_port *base, const void *data)
+{
+	struct udp_port *port = weft__udp_port_of(base);
+
+	port->rx.pool = port->pool;
+	for (unsigned int i = 0; i < UDP_RX_LONG; i++) {
+		struct weft_buf *buf = port->rx.bufs[i];
+
+		if (buf && (uintptr_t)data - (uintptr_t)buf->data < buf->capacity_bytes)
+			return buf;
+	}
+	return NULL;
+}
+
+/* Replaces those of the last call's buffers that are lent. */
+static __attribute__((noinline)) void renew_buffers(struct udp_rx *rx)
+{
+	for (unsigned int i = 0; i < rx->message_count && i < UDP_RX_LONG; i++) {
+		if (rx->bufs[i] && rx->bufs[i]->refs == 1)
+			continue;
+		if (rx->bufs[i])
+			weft_buf_put(rx->bufs[i]);
+		if (weft_pool_get(rx->pool, rx->pieces[i].iov_len, &rx->bufs[i]) < 0)
+			rx->bufs[i] = NULL;
+		rx->pieces[i].iov_base = rx->bufs[i] ? (void *)rx->bufs[i]->data : own_bytes(rx, i);
+	}
 }
 
 /* ---- a message ---- */
@@ -95,11 +133,13 @@ static void read_controls(struct msghdr *message, struct weft_net_rx *packet, ui
 }
 
 /* Moves packets apart so that each begins on whole words, the last one first. */
-static void align(struct udp_port *port, unsigned char *bytes)
+static void align(struct udp_port *port, unsigned char *bytes, uint32_t len_bytes)
 {
 	struct udp_rx *rx = &port->rx;
 	uint32_t stride = (rx->packet_bytes + UDP_ALIGN - 1) & ~(UDP_ALIGN - 1);
 
+	if (rx->at != bytes) /* a pool's buffer has no room for that */
+		rx->at = memcpy(bytes, rx->at, len_bytes);
 	for (unsigned int i = rx->packets_left - 1; i > 0; i--) {
 		uint32_t len = i == rx->packets_left - 1 ? rx->last_bytes : rx->packet_bytes;
 
@@ -130,7 +170,7 @@ static bool begin(struct udp_port *port, unsigned int i)
 	rx->last_bytes = len - (rx->packets_left - 1) * each;
 	rx->at = rx->pieces[i].iov_base;
 	if (rx->packets_left > 1 && each % UDP_ALIGN)
-		align(port, rx->pieces[i].iov_base);
+		align(port, own_bytes(rx, i), len);
 	return true;
 }
 
@@ -244,6 +284,8 @@ static bool receive(struct udp_port *port)
 		rx->headers[i].msg_hdr.msg_namelen = sizeof rx->from[i];
 		rx->headers[i].msg_hdr.msg_controllen = sizeof rx->controls[i];
 	}
+	if (WEFT_UNLIKELY(rx->pool))
+		renew_buffers(rx);
 	got = rx->asked == 1 ? receive_one(port->fd, rx->headers)
 			     : recvmmsg(port->fd, rx->headers, rx->asked, MSG_DONTWAIT, NULL);
 	port->stats.syscalls++;

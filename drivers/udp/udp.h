@@ -38,7 +38,8 @@ struct udp_net {
 	int family;                /* of the sockets */
 	bool dual;                 /* they take IPv4 too */
 	bool wildcard;             /* they take what comes to any address of this machine */
-	bool takes_all;            /* there is one port, for whatever index a packet has, and a socket for its knocks */
+	bool takes_all;            /* its ports are queues, for whatever index a packet has; one more socket sends to port 0 */
+	unsigned int queue_count;  /* of such a net */
 	bool any_index;            /* WEFT_NET_ANY_INDEX */
 	bool segments_tx;          /* the kernel cuts packets out of one long one */
 	_Atomic bool segments_rx;  /* it may put packets together: until it did so with those of different ports */
@@ -78,6 +79,8 @@ struct udp_rx {
 	union ip_sockaddr from[UDP_RX_MESSAGES];
 	_Alignas(struct cmsghdr) unsigned char controls[UDP_RX_MESSAGES][128];
 	unsigned char *bytes;                /* UDP_RX_BYTES for each message */
+	struct weft_pool *pool;              /* NULL until a caller of rx_buffer wants to lend what comes */
+	struct weft_buf *bufs[UDP_RX_LONG];  /* of that pool, in place of the first messages' own bytes; or NULL */
 	unsigned int asked;                  /* for so many, in one call */
 	unsigned int message, message_count; /* the next one to hand up, and how many came */
 	/* of the message that is being handed up */
@@ -107,6 +110,7 @@ struct udp_port {
 	struct weft_net_port base;
 	struct udp_net *net;
 	struct weft_worker *worker;
+	struct weft_pool *pool;
 	struct weft_fd_watch watch;
 	int fd;
 	/*
@@ -168,6 +172,7 @@ void weft__udp_unwatch(struct udp_port *port);
 /* ---- tx.c and rx.c ---- */
 unsigned int weft__udp_tx(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
 unsigned int weft__udp_rx(struct weft_net_port *port, struct weft_net_rx *packets, unsigned int max);
+struct weft_buf *weft__udp_rx_buffer(struct weft_net_port *base, const void *data);
 /* Lays the buffers out once. -WEFT_ENOMEM. */
 int weft__udp_rx_init(struct udp_rx *rx);
 void weft__udp_rx_fini(struct udp_rx *rx);

@@ -18,6 +18,7 @@ struct attach {
 	int numa;
 	const struct weft_attach_opts *opts;
 	struct weft__context *context;
+	struct weft_worker *within;
 };
 
 static int open_context(void *argument)
@@ -28,6 +29,8 @@ static int open_context(void *argument)
 	weft_worker_opts_init(&opts, sizeof opts);
 	opts.name = attach->name;
 	opts.idle = attach->opts->idle;
+	if (attach->within) /* its thread waits for us */
+		weft_worker_take(attach->within);
 	return weft__context_open(attach->node, attach->name, attach->numa, &opts, attach->opts, &attach->context);
 }
 
@@ -36,8 +39,20 @@ static int close_context(void *argument)
 	struct attach *attach = argument;
 
 	weft_worker_take(attach->context->worker); /* its thread waits for us */
+	if (attach->within)
+		weft_worker_take(attach->within);
 	weft__context_close(&attach->context);
 	return 0;
+}
+
+/* A port that opens or closes may poll the outer worker's queue, so the runner owns that worker meanwhile. */
+static int call_runner(struct attach *attach, int (*fn)(void *argument))
+{
+	int rc = weft__runner_call(attach->node, fn, attach);
+
+	if (attach->within)
+		weft_worker_take(attach->within);
+	return rc;
 }
 
 /* The channel as the other workers have it, with what was said of it before this one came. */
@@ -87,21 +102,28 @@ static int attach_thread(struct weft_node *node, const char *name, const struct 
 	struct attach attach = {.node = node,
 				.name = name,
 				.numa = node->binds ? weft_topology_numa_here() : -1,
-				.opts = opts};
+				.opts = opts,
+				.within = opts->within};
 	int rc;
 
 	if (!name || !weft__name_valid(name))
 		return weft_set_error(WEFT_EINVAL, "name \"%s\": a worker's name is 1 to %d of [A-Za-z0-9._-]",
 				      name ? name : "", WEFT_NAME_MAX);
 	rc = weft__node_fork_check(&node->core);
+	if (rc == 0 && opts->within)
+		rc = weft_worker_check_owner(opts->within, "weft_attach_with");
 	if (rc == 0)
-		rc = weft__runner_call(node, open_context, &attach);
+		rc = call_runner(&attach, open_context);
 	if (rc < 0)
 		return rc;
 	weft_worker_take(attach.context->worker);
-	rc = enlist(node, attach.context);
+	if (opts->within)
+		rc = weft__nest_open(&weft__worker_of(attach.context)->nest, opts->within, attach.context->worker);
+	if (rc == 0)
+		rc = enlist(node, attach.context);
 	if (rc < 0) {
-		weft__runner_call(node, close_context, &attach);
+		weft__nest_close(&weft__worker_of(attach.context)->nest);
+		call_runner(&attach, close_context);
 		return rc;
 	}
 	/* The node may have joined a network between the two steps. */
@@ -161,6 +183,8 @@ void weft_detach(struct weft_node *node, struct weft_worker **worker)
 	if (weft__node_forked(&node->core))
 		return;
 	weft_worker_take(attach.context->worker);
+	attach.within = weft__worker_of(attach.context)->nest.outer;
+	weft__nest_close(&weft__worker_of(attach.context)->nest);
 	if (!node->core.simulation)
 		weft__contexts_linger(node, &attach.context, 1);
 	pthread_mutex_lock(&node->core.lock);
@@ -172,7 +196,7 @@ void weft_detach(struct weft_node *node, struct weft_worker **worker)
 	node->leaving |= leaving; /* until channels know it no more */
 	pthread_mutex_unlock(&node->core.lock);
 	weft__context_end(attach.context); /* here, since callbacks are the owner's */
-	weft__runner_call(node, close_context, &attach);
+	call_runner(&attach, close_context);
 	pthread_mutex_lock(&node->core.lock);
 	node->leaving &= ~leaving;
 	pthread_mutex_unlock(&node->core.lock);

@@ -55,7 +55,7 @@ static int open_within(struct weft_node *node, const char *network)
 
 	opts.name = member_name();
 	opts.role = WEFT_NODE_MEMBER;
-	opts.worker_count = 1;
+	opts.worker_count = opts.share_queues = 1;
 	opts.require = 0;
 	opts.user = NULL;
 	opts.driver = "shm";
@@ -100,9 +100,21 @@ void weft__share_close_within(struct weft_node *node)
 
 static int open_switch(struct weft_node *node, const struct weft_net_driver *net, const char *address)
 {
+	struct weft_switch_worker more[WEFT_NET_QUEUES_MAX];
+	uint64_t queue_count = node->core.opts.share_queues ?: 1;
 	struct weft_switch_opts opts;
 
+	if (queue_count > node->base_count || queue_count > WEFT_NET_QUEUES_MAX)
+		return weft_set_error(WEFT_EINVAL, "share_queues: each needs a worker, and the node has %u",
+				      node->base_count);
+	for (unsigned int i = 1; i < queue_count; i++) {
+		struct weft__context *context = node->core.contexts[i];
+
+		more[i - 1] = (struct weft_switch_worker){context->worker, context->pool, context};
+	}
 	weft_switch_opts_init(&opts, sizeof opts);
+	opts.more_workers = more;
+	opts.more_worker_count = queue_count - 1;
 	opts.name = member_name();
 	opts.driver = net;
 	opts.address = address;

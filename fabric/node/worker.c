@@ -16,7 +16,7 @@
 #include <string.h>
 #include <weft_internal/idle.h>
 
-int weft__context_open_port(struct weft__context *context, unsigned int rail)
+static int open_port(struct weft__context *context, unsigned int rail, struct weft_switch_queue *queue)
 {
 	struct weft_node *node = weft__node_of(context->node);
 	struct weft_port_opts opts;
@@ -27,19 +27,27 @@ int weft__context_open_port(struct weft__context *context, unsigned int rail)
 	opts.pool = context->pool;
 	opts.loan_quota_bytes = context->node->opts.memory_max_bytes / 4;
 	opts.user = context;
+	opts.queue = queue;
 	rc = weft_port_open(node->core.rails[rail].driver, node->core.rails[rail].device, &opts, &context->ports[rail]);
 	if (rc == 0 && node->core.rails[rail].datagrams)
 		weft__direct_enable(context->ports[rail], WEFT__LARGE_BYTES);
 	return rc;
 }
 
-static int open_ports(struct weft__context *context)
+int weft__context_open_port(struct weft__context *context, unsigned int rail)
 {
+	return open_port(context, rail, NULL);
+}
+
+static int open_ports(struct weft__context *context, struct weft_worker *within)
+{
+	struct weft__context *outer = within ? weft__context_of(within) : NULL;
+	struct weft_switch *shared = outer ? weft__node_of(outer->node)->shared : NULL;
 	int rc = 0;
 
 	context->port_count = context->node->rail_count;
 	for (unsigned int i = 0; rc == 0 && i < context->port_count; i++)
-		rc = weft__context_open_port(context, i);
+		rc = open_port(context, i, shared ? weft_switch_queue_at(shared, outer->index) : NULL);
 	context->has_networks = context->port_count > 1 || context->node->rails[0].datagrams;
 	return rc;
 }
@@ -96,7 +104,7 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 		rc = weft__context_open_pool(context, attach ? attach->initial_memory_bytes
 							     : node->core.opts.initial_memory_bytes);
 	if (rc == 0)
-		rc = open_ports(context);
+		rc = open_ports(context, attach ? attach->within : NULL);
 	if (rc == 0)
 		rc = weft__loan_slots_init(context, node->join.is_allowed);
 	if (rc == 0)

@@ -219,6 +219,7 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 		net_opts.worker = opts->worker;
 		net_opts.pool = opts->pool;
 		net_opts.index = port->index;
+		net_opts.queue = opts->queue;
 		rc = weft_net_port_open(device->driver, device->net, &net_opts, &port->net);
 	}
 	if (rc < 0) {

@@ -19,6 +19,7 @@
 
 static const uint8_t *at, *end;
 static struct weft_switch sw;
+static struct weft_switch_queue queue;
 static struct switch_leaf leaves[MEMBER_SLOTS];
 static struct weft_path *paths[LINES];
 static struct {
@@ -188,13 +189,13 @@ static void begin_line(unsigned int i)
 	paths[i]->port = &the_port;
 	paths[i]->peer.incarnation = leaves[1].incarnation;
 	memcpy(hello.bytes, &ask, sizeof ask);
-	weft__switch_events.path_up(&sw, paths[i], &hello, NULL);
+	weft__switch_events.path_up(&queue, paths[i], &hello, NULL);
 }
 
 /* And another one begins. */
 static void end_line(unsigned int i)
 {
-	weft__switch_events.path_down(&sw, paths[i], WEFT_DOWN_DIED);
+	weft__switch_events.path_down(&queue, paths[i], WEFT_DOWN_DIED);
 	begin_line(i);
 }
 
@@ -203,16 +204,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	at = data;
 	end = data + len_bytes;
 	loan_count = 0;
-	sw = (struct weft_switch){
-		.opts.driver = &net_driver, .card = &the_card, .shm = &shm_driver, .port = &the_port, .leaves = leaves};
+	sw = (struct weft_switch){.opts.driver = &net_driver, .shm = &shm_driver, .leaves = leaves, .queues = &queue, .queue_count = 1};
+	queue = (struct weft_switch_queue){.sw = &sw, .card = &the_card, .port = &the_port};
 	pthread_mutex_init(&sw.lock, NULL);
-	weft_list_init(&sw.ended);
+	weft_list_init(&queue.ended);
 	memset(&leaves[1], 0, sizeof leaves[1]);
 	leaves[1].incarnation = 1;
 	for (unsigned int i = 0; i < LINES; i++)
 		begin_line(i);
 	while (at < end) {
-		weft__switch_turn(&sw);
+		weft__switch_turn(&queue);
 		if (end - at > 1 && *at == 0xee) { /* between two turns, too, when the network has not taken all */
 			end_line(at[1] % LINES);
 			at += 2;
@@ -220,9 +221,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	}
 	/* Lines end, and with them all that was theirs. */
 	for (unsigned int i = 0; i < LINES; i++)
-		weft__switch_events.path_down(&sw, paths[i], WEFT_DOWN_CLOSED);
-	weft__switch_turn(&sw);
-	weft__switch_turn(&sw);
+		weft__switch_events.path_down(&queue, paths[i], WEFT_DOWN_CLOSED);
+	weft__switch_turn(&queue);
+	weft__switch_turn(&queue);
 	if (open_routes || atomic_load_explicit(&leaves[1].line_count, memory_order_relaxed) ||
 	    atomic_load_explicit(&leaves[1].route_count, memory_order_relaxed))
 		abort();

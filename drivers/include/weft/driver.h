@@ -31,6 +31,7 @@ struct weft_device;
 struct weft_port;
 struct weft_path;
 struct weft_driver;
+struct weft_switch_queue;
 
 /* What a driver can do; fixed per driver. */
 enum weft_driver_caps {
@@ -259,6 +260,9 @@ struct weft_port_opts {
 	unsigned int hot_slots;
 	void *user;
 	bool fair; /* paths that are busy have equal parts of what rx returns, where the driver can; else one may have it all */
+	/* A queue of a switch that the worker's thread serves too, and that is not polled while this port opens or closes. A port on that
+	 * switch's network then uses the queue directly. Kept. May be NULL */
+	struct weft_switch_queue *queue;
 };
 
 struct weft_driver_stats {

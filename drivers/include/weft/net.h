@@ -22,6 +22,7 @@ WEFT_BEGIN_DECLS
 
 struct weft_net;
 struct weft_net_driver;
+struct weft_switch_queue;
 
 #define WEFT_NET_STEER_BYTES 2 /* at the head of each packet: the index of the receiving port */
 #define WEFT_NET_PORTS_MAX 65u /* the runner's and those of 64 workers */
@@ -54,7 +55,23 @@ enum weft_net_caps {
 	WEFT_NET_SHORT_BURSTS = 1 << 10, /* rx may return fewer packets than are waiting, though never none */
 	WEFT_NET_RELAYED = 1 << 11,      /* another thread of this host forwards its packets; it has relay_delay_ns */
 	WEFT_NET_UDP_SOCKET = 1 << 12,   /* its address is that of a kernel UDP socket, which closes with the process */
+	WEFT_NET_QUEUES = 1 << 13,       /* a net that takes all may have worker_count ports: see weft_net_queue_of */
 };
+
+#define WEFT_NET_QUEUES_MAX 32u
+#define WEFT_NET_LEAF_STRIDE 128u /* between the steering bytes of two leaves of a shared net */
+#define WEFT_NET_QUEUE_BUCKETS 64u
+
+/*
+ * Which port of a net that takes all should get a packet with these steering bytes. Runners share the first, and the workers of
+ * all leaves are spread evenly. A driver may hand a packet to another port, but that costs a copy. Thread: any.
+ */
+static inline unsigned int weft_net_queue_of(unsigned int steer, unsigned int port_count)
+{
+	if (port_count == 1 || steer % WEFT_NET_LEAF_STRIDE == 0)
+		return 0;
+	return (steer - 1 + steer / WEFT_NET_LEAF_STRIDE) % WEFT_NET_QUEUE_BUCKETS % port_count;
+}
 
 /* The resolved way to one remote address; drivers put theirs behind it. */
 struct weft_net_route {
@@ -145,7 +162,7 @@ struct weft_net_opts {
 	struct weft_clock *clock;
 	const char *faults;                   /* for "fault+NAME"; copied. NULL: nothing */
 	const struct weft_net_driver *driver; /* set by weft_net_open */
-	bool takes_all; /* port 0 is the only one, and gets every packet, whatever its steering bytes say */
+	bool takes_all; /* port 0 gets every packet, whatever its steering bytes say; but see WEFT_NET_QUEUES */
 	/* For nets that go through another process of this machine; as in weft_device_opts. Copied. */
 	const char *name, *runtime_dir;
 	const uint32_t *allowed_uids;
@@ -166,6 +183,7 @@ struct weft_net_port_opts {
 	struct weft_pool *pool;     /* for the driver's own buffers; owned by the worker. May be NULL for the runner */
 	unsigned int index;         /* 0: the runner's. Each at most once at a time */
 	void *user;
+	struct weft_switch_queue *queue; /* as in weft_port_opts */
 };
 
 struct weft_net_stats {
@@ -231,6 +249,11 @@ struct weft_net_driver {
 	void (*route_refresh)(struct weft_net_route *route);
 	/* With WEFT_NET_RELAYED: how long the packets of the last rx may have waited for the relay. Thread: the port's owner. */
 	uint64_t (*relay_delay_ns)(struct weft_net_port *port);
+	/* The buffer of the port's pool that holds this packet of the last rx, or NULL. The driver does not write to it again while the
+	 * caller has a reference. It may start to receive into the pool only when it is first asked. May be NULL. Thread: owner. */
+	struct weft_buf *(*rx_buffer)(struct weft_net_port *port, const void *data);
+	/* With WEFT_NET_REFERS: waits briefly for the device, then puts all buffers that tx keeps. May be NULL. Thread: owner. */
+	void (*release_buffers)(struct weft_net_port *port);
 };
 
 /* A net driver by name: a built-in one; "fault+NAME"; or the one in libweft-NAME.so, which is looked for as weft_driver_find

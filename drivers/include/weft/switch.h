@@ -32,6 +32,13 @@ typedef uint32_t weft_switch_reset_fn(const void *packet, uint32_t len_bytes, vo
 /* Whether a packet that came to port 0 is such an answer. All leaves get it then. */
 typedef bool weft_switch_is_reset_fn(const void *packet, uint32_t len_bytes);
 
+/* A worker that serves one more queue of the network. */
+struct weft_switch_worker {
+	struct weft_worker *worker;
+	struct weft_pool *pool;
+	void *user; /* for more_memory */
+};
+
 struct weft_switch_opts {
 	size_t size;
 	const char *name;                     /* by which leaves find it on this machine; copied */
@@ -51,6 +58,9 @@ struct weft_switch_opts {
 	void *user;
 	weft_switch_reset_fn *reset;       /* NULL: none is sent */
 	weft_switch_is_reset_fn *is_reset; /* NULL: none is passed on */
+	/* Workers besides the first; the driver needs WEFT_NET_QUEUES for any. Each port of a leaf is served by one worker. Copied */
+	const struct weft_switch_worker *more_workers;
+	size_t more_worker_count; /* less than WEFT_NET_QUEUES_MAX */
 };
 
 /* What one leaf has done with the network, since it came. */
@@ -96,6 +106,15 @@ WEFT_API void weft_switch_describe(const struct weft_switch *sw, struct weft_swi
 /* The next leaf from place *at on, which is moved behind it; begin with 0. False: there are no more. Thread: any; counters may
  * be some turns old. */
 WEFT_API bool weft_switch_leaf_next(struct weft_switch *sw, unsigned int *at, struct weft_switch_leaf *out);
+/* The index-th queue, for weft_port_opts, or NULL past the end. Borrowed until close. Thread: any. */
+WEFT_API struct weft_switch_queue *weft_switch_queue_at(struct weft_switch *sw, unsigned int index);
+
+struct weft_switch_queue_stats {
+	uint64_t tx_packets, tx_bytes, rx_packets, rx_bytes; /* on the network */
+	uint64_t handoffs;                                   /* packets that it received for another queue */
+};
+/* Thread: any; counters may be some turns old. */
+WEFT_API void weft_switch_queue_describe(const struct weft_switch_queue *queue, struct weft_switch_queue_stats *out);
 /* What its net could not have, as the driver's degraded says. Thread: init. */
 WEFT_API const char *weft_switch_degraded(const struct weft_switch *sw, unsigned int i);
 

@@ -146,6 +146,9 @@ struct weft_node_opts {
 	/* For a node that gets heartbeats even when nobody uses it. With WEFT_IDLE_ADAPTIVE or WEFT_IDLE_YIELD, its workers sleep at
 	 * once until work keeps coming, and run no membarrier. Default false */
 	bool expects_heartbeats;
+	/* In a node whose role is WEFT_NODE_MEMBER alone: how many of its first workers serve the shared network, each with a queue
+	 * of its own. More than one needs udp or dpdk. Default (0): 1 */
+	uint64_t share_queues;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -194,6 +197,10 @@ struct weft_attach_opts {
 	/* Shareable memory that it has from the start; more is mapped when needed. 1 MiB to 1 GiB. Default (0): 1 MiB, and 6 MiB
 	 * in a node with a network */
 	size_t initial_memory_bytes;
+	/* A worker of another node of this process, on whose thread weft_attach_with and weft_detach are called. Its turns then include
+	 * those of the new worker, which nobody else polls and which must be detached first. If it serves a queue of a network that both
+	 * nodes share, the new worker sends and receives on that queue without a copy. Default NULL */
+	struct weft_worker *within;
 };
 
 /* Fills in the defaults, which are those of weft_node_opts_init. Thread: any. */

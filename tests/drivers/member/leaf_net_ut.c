@@ -90,7 +90,7 @@ static void hub_open_with(uint32_t payload_least)
 {
 	hub_open(&hub);
 	hub_rest(&hub);
-	hub.sw->card->payload_least = payload_least;
+	hub.sw->queues->card->payload_least = payload_least;
 	hub_go_on(&hub);
 }
 

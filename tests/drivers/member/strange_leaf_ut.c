@@ -223,7 +223,7 @@ static void the_net_is_told_for_which_leaf_a_route_is(void)
 	leaf_open(&leaf, &hub, "good");
 	check_leaf(&leaf);
 	hub_rest(&hub);
-	CU_ASSERT_EQUAL(hub.sw->card->leaf, leaf.port->steer / MEMBER_STRIDE);
+	CU_ASSERT_EQUAL(hub.sw->queues->card->leaf, leaf.port->steer / MEMBER_STRIDE);
 	hub_go_on(&hub);
 	leaf_close(&leaf);
 	hub_remove(&hub);

@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The port of a leaf whose worker runs on the thread of a switch's queue. It has no line: it sends on the queue's own port, and
+ * its rx is the queue's turn, which leaves it its packets in the NIC's buffers.
+ */
+#include "member/leaf.h"
+#include "member/switch_private.h"
+
+#include <stdlib.h>
+#include <weft/assert.h>
+#include <weft/errors.h>
+
+static unsigned int direct_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
+{
+	struct leaf_port *port = leaf_port_of(base);
+	struct weft_switch_queue *queue = port->queue;
+	/* Leaves go first when the NIC has been full, or this port would take all the room that it makes. */
+	unsigned int taken = queue->batch_sent < queue->batch_count ? 0 : queue->card->tx(queue->card, packets, count);
+
+	for (unsigned int i = 0; i < taken; i++)
+		queue->direct.counts.tx_bytes += member_packet_bytes(&packets[i]);
+	queue->direct.counts.tx_packets += taken;
+	port->stats.tx_packets = queue->direct.counts.tx_packets;
+	port->stats.tx_bytes = queue->direct.counts.tx_bytes;
+	port->stats.tx_full += taken < count;
+	base->reap_due = queue->card->reap_due;
+	return taken;
+}
+
+static unsigned int direct_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max)
+{
+	struct leaf_port *port = leaf_port_of(base);
+	struct weft_switch_queue *queue = port->queue;
+	unsigned int count;
+
+	queue->direct.done += weft__switch_serve(queue, packets, max, &count);
+	port->stats.rx_packets = queue->direct.counts.rx_packets;
+	port->stats.rx_bytes = queue->direct.counts.rx_bytes;
+	port->relay_delay_us = queue->delay_us;
+	return count;
+}
+
+static void direct_reap(struct weft_net_port *base)
+{
+	struct weft_net_port *card = leaf_port_of(base)->queue->card;
+
+	if (card->reap_due)
+		card->reap(card);
+	base->reap_due = card->reap_due;
+}
+
+bool weft__direct_port_fits(const struct leaf_net *net, const struct weft_switch_queue *queue)
+{
+	const struct weft_net_driver *driver = queue ? queue->card->driver : NULL;
+	unsigned int slot = atomic_load_explicit(&net->slot, memory_order_relaxed);
+
+	return queue && !queue->direct.steer && strcmp(net->member, queue->sw->name) == 0 &&
+	       queue->sw->leaves[slot].is_own && (!(driver->caps & WEFT_NET_REFERS) || driver->release_buffers);
+}
+
+/* One of the slot's indexes that no line can have, and that the network steers to this queue. */
+static uint16_t choose_steer(const struct weft_switch_queue *queue, unsigned int slot)
+{
+	unsigned int steer = slot * MEMBER_STRIDE + WEFT_NET_PORTS_MAX;
+
+	while (&queue->sw->queues[weft_net_queue_of(steer, queue->sw->queue_count)] != queue)
+		steer++;
+	WEFT_ASSERT(steer / MEMBER_STRIDE == slot);
+	return (uint16_t)steer;
+}
+
+int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts *opts, struct leaf_port **out)
+{
+	unsigned int slot = atomic_load_explicit(&net->slot, memory_order_relaxed);
+	struct weft_switch_queue *queue = opts->queue;
+	struct leaf_port *port = calloc(1, sizeof *port);
+
+	if (!port)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
+	port->base = (struct weft_net_port){.tx = direct_tx,
+					    .rx = direct_rx,
+					    .reap = direct_reap,
+					    .index = opts->index,
+					    .max_burst = MEMBER_BURST,
+					    .steer = choose_steer(queue, slot)};
+	port->net = net;
+	port->worker = opts->worker;
+	port->queue = queue;
+	pthread_mutex_lock(&queue->sw->lock);
+	queue->direct = (struct switch_direct){.steer = port->base.steer, .leaf = &queue->sw->leaves[slot]};
+	pthread_mutex_unlock(&queue->sw->lock);
+	pthread_mutex_lock(&net->lock);
+	weft_list_push_back(&net->ports, &port->in_net);
+	pthread_mutex_unlock(&net->lock);
+	*out = port;
+	return 0;
+}
+
+void weft__direct_port_close(struct leaf_port *port)
+{
+	struct weft_switch_queue *queue = port->queue;
+
+	pthread_mutex_lock(&port->net->lock);
+	weft_list_remove(&port->in_net);
+	pthread_mutex_unlock(&port->net->lock);
+	if (queue->card->driver->release_buffers) /* their pool ends with this port's worker */
+		queue->card->driver->release_buffers(queue->card);
+	pthread_mutex_lock(&queue->sw->lock);
+	switch_counts_add(&queue->direct.leaf->ended, &queue->direct.counts);
+	queue->direct = (struct switch_direct){0};
+	pthread_mutex_unlock(&queue->sw->lock);
+	free(port);
+}
+
+int weft__direct_route_open(struct leaf_port *port, const struct weft_net_address *to, struct weft_net_route **out)
+{
+	struct weft_net_port *card = port->queue->card;
+
+	card->leaf = port->base.steer / MEMBER_STRIDE;
+	return card->driver->route_open(card, to, out);
+}

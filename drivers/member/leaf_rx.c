@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What a leaf receives from the member. Packets are copied, since the member could change them while they are read.
+ */
+#include "member/leaf.h"
+
+#include <sys/param.h>
+
+/* Fills one packet of the caller's, whose bytes go to *to. False: it is dropped. */
+static bool copy_packet(struct leaf_port *port, const unsigned char *bytes, uint64_t len_bytes, uint8_t ecn,
+			unsigned char **to, struct weft_net_rx *packet)
+{
+	unsigned int steer;
+
+	if (len_bytes < WEFT_NET_STEER_BYTES || len_bytes > MEMBER_TAKES_BYTES) {
+		port->stats.rx_dropped++;
+		return false;
+	}
+	memcpy(*to, bytes, len_bytes);
+	steer = (unsigned int)((*to)[0] << 8 | (*to)[1]);
+	if (steer != port->base.steer && (steer || port->base.index)) {
+		port->stats.rx_dropped++; /* it was for this slot's former leaf, or for ours of before */
+		return false;
+	}
+	*packet = (struct weft_net_rx){.data = *to,
+				       .len_bytes = (uint32_t)len_bytes,
+				       .ecn = ecn,
+				       .from = port->rx.ends.from,
+				       .to = port->rx.ends.to};
+	*to += roundup(len_bytes, WEFT_CACHE_LINE);
+	port->stats.rx_packets++;
+	port->stats.rx_bytes += len_bytes;
+	port->stats.copies++;
+	port->stats.copied_bytes += len_bytes;
+	return true;
+}
+
+/* Takes at most one packet from the current frame, and sets *is_done when that has no more. */
+static bool read_frame(struct leaf_port *port, unsigned char **to, struct weft_net_rx *packet, bool *is_done)
+{
+	struct leaf_rx *rx = &port->rx;
+	const struct weft_rx_frame *frame = &rx->frames[rx->at];
+	struct member_meta meta = member_meta_unpack(frame->meta);
+	const unsigned char *bytes = frame->loan_data ? frame->loan_data : frame->data;
+	uint64_t len_bytes = frame->loan_data ? frame->loan_len_bytes : frame->len_bytes, each;
+
+	switch (meta.kind) {
+	case MEMBER_PACKET:
+	case MEMBER_BURST_ENDS:
+		if (len_bytes < sizeof rx->ends)
+			break;
+		port->relay_delay_us = meta.delay_us;
+		memcpy(&rx->ends, bytes, sizeof rx->ends);
+		return meta.kind == MEMBER_PACKET &&
+		       copy_packet(port, bytes + sizeof rx->ends, len_bytes - sizeof rx->ends, meta.ecn, to, packet);
+	case MEMBER_PACKETS:
+		if (meta.packet_bytes < WEFT_NET_STEER_BYTES || len_bytes > MEMBER_BURST_BYTES)
+			break;
+		each = MIN(meta.packet_bytes, len_bytes - rx->offset);
+		bytes += rx->offset;
+		rx->offset += (uint32_t)each;
+		*is_done = rx->offset == len_bytes;
+		return copy_packet(port, bytes, each, meta.ecn, to, packet);
+	case MEMBER_ROOM:
+		weft__leaf_room_learn(port, frame, meta.room_bytes);
+		return false;
+	case MEMBER_FEATURES:
+		port->sends_bursts = meta.features & MEMBER_FEATURE_BURSTS;
+		return false;
+	default:
+		return false;
+	}
+	port->stats.rx_dropped++;
+	return false;
+}
+
+static unsigned int read_frames(struct leaf_port *port, struct weft_net_rx *packets, unsigned int max)
+{
+	struct leaf_rx *rx = &port->rx;
+	unsigned char *to = rx->bytes;
+	unsigned int taken = 0;
+
+	while (taken < max && rx->at < rx->count) {
+		const struct weft_rx_frame *frame = &rx->frames[rx->at];
+		bool is_done = true;
+
+		taken += read_frame(port, &to, &packets[taken], &is_done);
+		if (!is_done)
+			continue;
+		if (frame->loan_data && port->line == frame->path)
+			port->shm->release(frame->path, frame->loan_id);
+		rx->at++;
+		rx->offset = 0;
+	}
+	return taken;
+}
+
+unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max)
+{
+	struct leaf_port *port = leaf_port_of(base);
+	struct leaf_rx *rx = &port->rx;
+	unsigned int taken;
+
+	if (WEFT_UNLIKELY(!port->line)) {
+		weft__leaf_leave_ended(port);
+		if (!port->asked)
+			weft__leaf_ask(port);
+	}
+	max = MIN(max, MEMBER_BURST);
+	/* Frames without packets must not look like an empty line. */
+	do {
+		if (rx->at == rx->count) {
+			rx->at = rx->count = 0;
+			rx->count = port->shm->rx(port->shm, rx->frames, max);
+		}
+		taken = read_frames(port, packets, max);
+	} while (!taken && rx->count == max && ++rx->empty_polls % MEMBER_BURST);
+	if (rx->count || port->shm->flush_due)
+		weft__member_turn(port->shm);
+	if (base->waiting_bytes)
+		leaf_count_waiting(port);
+	return taken;
+}
