@@ -8,6 +8,7 @@
 #include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <weft/os.h>
 
 #define LINK_IDLE_NS UINT64_C(60000000000)
@@ -31,6 +32,22 @@ struct data_workers {
 	struct data_worker at[DATA_WORKERS_MAX];
 };
 
+/* Bulk data prefers RDMA, and otherwise the worker's own network. Other hosts list their addresses in the same order. */
+static unsigned int first_address(const struct data_worker *data)
+{
+	const struct setup *setup = data->all->setup;
+	unsigned int rdma[WEFT_PEER_ADDRESSES_MAX], count = 0;
+	char address[ITEM_BYTES];
+
+	for (unsigned int i = 0; i < WEFT_PEER_ADDRESSES_MAX; i++)
+		if (weft_node_address(data->all->node, i, address, sizeof address) == 0 &&
+		    strncmp(address, "verbs:", strlen("verbs:")) == 0)
+			rdma[count++] = i;
+	if (count)
+		return rdma[data->index % count];
+	return setup->share_count ? setup->shares[data->index % setup->share_count].address_index : 0;
+}
+
 /* On the worker's thread, so that its memory is on that thread's NUMA node. */
 static int attach(void *argument)
 {
@@ -40,7 +57,8 @@ static int attach(void *argument)
 					      .idle = place ? place->idle : WEFT_IDLE_LINGER,
 					      .link_idle_ns = LINK_IDLE_NS,
 					      .initial_memory_bytes = 1 << 20,
-.within = data->within};
+.within = data->within,
+.first_address = first_address(data)};
 	char name[16];
 
 	snprintf(name, sizeof name, "data%u", data->index);

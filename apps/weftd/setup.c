@@ -312,6 +312,25 @@ int setup_check_credentials(const struct setup *setup, bool is_dry_run)
 		      : 0;
 }
 
+/* The first shared network, and others that other hosts can send to. Advertised addresses would not say which is which. */
+static const char *listen_on_shares(struct setup *setup)
+{
+	unsigned int count = 1;
+	char *at = stpcpy(setup->shared_listen, "member:");
+
+	for (struct share *share = setup->shares + 1; share < setup->shares + setup->share_count; share++) {
+		struct own_address own, first;
+
+		if (count == WEFT_PEER_ADDRESSES_MAX || *setup->advertise || check_names_host(setup, share->address) < 0 ||
+		    read_address(share->address, &own) < 0 || read_address(setup->shares[0].address, &first) < 0 ||
+		    own.net->is_loopback(&own.parsed) != first.net->is_loopback(&first.parsed))
+			continue;
+		at = stpcpy(stpcpy(at, ",member:@"), share->name);
+		share->address_index = count++;
+	}
+	return setup->shared_listen;
+}
+
 static int fill_node(struct setup *setup)
 {
 	const struct setting *of = setup->settings->of;
@@ -348,7 +367,7 @@ static int fill_node(struct setup *setup)
 	if (setup->share_count && !*node->listen) {
 		if (check_names_host(setup, setup->shares[0].address) < 0)
 			return settings_blame(setup->settings, SETTING_SHARE, -WEFT_EINVAL);
-		node->listen = "member:";
+		node->listen = listen_on_shares(setup);
 		if (!*node->security)
 			node->security = "none"; /* it gets no farther than the shared network, which is checked */
 	}

@@ -27,6 +27,7 @@ struct origins {
 struct share {
 	char name[WEFT_NAME_MAX + 1], address[ITEM_BYTES];
 	const struct weft_net_driver *net;
+	unsigned int address_index; /* among the member's addresses; 0 if it is not one of them */
 };
 
 /* It points into itself. */
@@ -41,6 +42,7 @@ struct setup {
 	unsigned int share_count, device_count;
 	const struct weft_net_driver *listened[LISTENED_MAX];
 	unsigned int listened_count;
+	char shared_listen[WEFT_PEER_ADDRESSES_MAX * (WEFT_NAME_MAX + sizeof ",member:@")];
 	char security[64]; /* the mode and its modifiers; "": none was chosen */
 	char advertise[2 * ITEM_BYTES];
 	uint32_t uids[UIDS_MAX];

@@ -216,10 +216,10 @@ static void port_describe(struct weft_net_port *base, struct weft_net_stats *out
 	out->wakes = line.wakes;
 }
 
-/* "" is what the member has. */
+/* "" and "@NAME" are what the member has. */
 static int address_read(const char *text, struct weft_net_address *out)
 {
-	if (*text)
+	if (*text && *text != '@')
 		return weft__ip_address_read(text, out);
 	memset(out, 0, sizeof *out);
 	return 0;

@@ -35,6 +35,31 @@ static bool may_be_local(const struct weft__link *link)
 	       weft__address_table_candidates(&node->addresses, link->peer_node).count == 1;
 }
 
+/* By how many places the worker rotates a peer's addresses. */
+static unsigned int rotation(const struct weft__link *link, unsigned int address_count)
+{
+	return link->context->first_address < address_count ? link->context->first_address : 0;
+}
+
+struct weft__candidates weft__link_candidates(const struct weft__link *link)
+{
+	struct weft__candidates all = weft__address_table_candidates(&link->context->node->addresses,
+								     weft__link_address_key(link));
+	unsigned int count = all.count - 1, by = rotation(link, count), bits = all.connections >> 1;
+
+	all.connections = ((bits >> by | bits << (count - by)) & ((1u << count) - 1)) << 1;
+	return all;
+}
+
+bool weft__link_address(const struct weft__link *link, unsigned int candidate, struct weft__address *out)
+{
+	unsigned int count = weft__link_candidates(link).count - 1;
+
+	return candidate <= count &&
+	       weft__address_table_get(&link->context->node->addresses, weft__link_address_key(link),
+				       (candidate - 1 + rotation(link, count)) % count, out);
+}
+
 static int connect_by(struct weft__link *link, unsigned int candidate, const struct weft_hello *hello)
 {
 	struct weft__node_core *node = link->context->node;
@@ -45,8 +70,7 @@ static int connect_by(struct weft__link *link, unsigned int candidate, const str
 
 	if (!candidate && !may_be_local(link))
 		return -WEFT_ECONNREFUSED;
-	if (candidate &&
-	    !weft__address_table_get(&node->addresses, weft__link_address_key(link), candidate - 1, &address))
+	if (candidate && !weft__link_address(link, candidate, &address))
 		return -WEFT_EUNREACHABLE; /* forgotten since the worker looked */
 	if (!link->context->ports[address.rail])
 		return -WEFT_EAGAIN; /* the rail is being added */
@@ -193,7 +217,7 @@ static bool try_next_candidate(struct weft__link *link, int error)
 	if (!link->connect.ip.has_next)
 		link->connect.candidate++;
 	if (link->connect.candidate <
-		    weft__address_table_candidates(&link->context->node->addresses, weft__link_address_key(link))
+		    weft__link_candidates(link)
 			    .count &&
 	    weft__link_connect(link) == 0)
 		return true;

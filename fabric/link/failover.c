@@ -52,7 +52,7 @@ static void try_next(struct weft__link *link)
 {
 	struct weft__failover *failover = link->failover;
 	unsigned int count =
-		weft__address_table_candidates(&link->context->node->addresses, weft__link_address_key(link)).count;
+		weft__link_candidates(link).count;
 
 	while (failover->tried < count) {
 		unsigned int candidate = (failover->current + ++failover->tried) % count;
@@ -87,8 +87,7 @@ static void consider_failback(struct weft__link *link)
 /* Connections are few: they are left to links that are in use. */
 static bool is_worth_a_try(const struct weft__link *link, unsigned int candidate)
 {
-	struct weft__candidates candidates = weft__address_table_candidates(&link->context->node->addresses,
-									    weft__link_address_key(link));
+	struct weft__candidates candidates = weft__link_candidates(link);
 
 	if (!(candidates.connections & 1u << candidate) || weft__idle_activity(link) != link->failover->activity)
 		return true;

@@ -146,6 +146,11 @@ static inline const char *weft__link_address_key(const struct weft__link *link)
 	return *link->selector.address_key ? link->selector.address_key : link->peer_node;
 }
 
+/* Where the link may find its peer, in the order of its worker's preference. Thread: any. */
+struct weft__candidates weft__link_candidates(const struct weft__link *link);
+/* The address of one of those candidates, from 1 on; false if it has been forgotten. Thread: any; locks. */
+bool weft__link_address(const struct weft__link *link, unsigned int candidate, struct weft__address *out);
+
 /* The lane with any number; NULL: none is open. */
 static inline struct weft__tx_lane *weft__tx_lane_at(const struct weft__link *link, unsigned int id)
 {

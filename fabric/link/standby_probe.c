@@ -13,8 +13,7 @@
 /* The next after the link's own; 0 if there is none. Connections are scarce, so those are not probed. */
 static unsigned int standby_candidate(const struct weft__link *link)
 {
-	struct weft__candidates candidates = weft__address_table_candidates(&link->context->node->addresses,
-									    weft__link_address_key(link));
+	struct weft__candidates candidates = weft__link_candidates(link);
 
 	for (unsigned int candidate = link->connect.candidate + 1u; candidate < candidates.count; candidate++)
 		if (!(candidates.connections & 1u << candidate))
@@ -68,8 +67,7 @@ static void log_unreachable(const struct weft__link *probe, const char *why)
 	struct weft__node_core *node = probe->context->node;
 	struct weft__address address;
 
-	if (weft__address_table_get(&node->addresses, weft__link_address_key(probe), probe->connect.candidate - 1u,
-				    &address))
+	if (weft__link_address(probe, probe->connect.candidate, &address))
 		weft_log(WEFT_LOG_WARN, "fallback", "peer %s not reached at %s:%s, which a break would need: %s",
 			 probe->peer, node->rails[address.rail].driver->name, address.text, why);
 }

@@ -76,6 +76,8 @@ int weft__address_resolve(struct weft__node_core *core, struct weft__ip_choice *
 	}
 	choice->has_next = choice->index + 1 < rc;
 	*address = usable[choice->index % rc];
+	if (rail->net->caps & WEFT_NET_SINGLE)
+		address->rail = (unsigned int)(rail - node->core.rails);
 	return 0;
 }
 
@@ -132,6 +134,7 @@ struct reading {
 	/* Addresses whose network cannot be had here: the others do, and that is said. */
 	char lacking[WEFT__ADDRESSES_MAX][256];
 	unsigned int lacking_count;
+	unsigned int shared_count; /* of addresses so far that are reached through a shared network */
 	int error;
 };
 
@@ -205,6 +208,9 @@ static int address_part(void *user, const char *part)
 	if (rc < 0)
 		return leave_out(reading, rc);
 	entry->addresses[entry->count].is_name = is_name;
+	/* Hosts list their shared networks in the same order. */
+	if (rc > 0 && network.net->caps & WEFT_NET_SINGLE)
+		rc = (int)weft__rail_nth_shared(reading->opening->node, (unsigned int)rc, reading->shared_count++);
 	entry->addresses[entry->count].rail = (unsigned int)rc;
 	entry->addresses[entry->count].is_connection = !network.datagrams;
 	strcpy(entry->addresses[entry->count++].text, address);

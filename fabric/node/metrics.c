@@ -7,6 +7,7 @@
 
 #include "channel/endpoint.h"
 #include "channel/sender.h"
+#include "node/share.h"
 #include "node/worker.h"
 #include "path/path.h"
 
@@ -90,6 +91,20 @@ static size_t pool_limit_bytes(const struct weft__context *context, size_t pool_
 	return refused_bytes < max_bytes - pool_bytes ? pool_bytes + refused_bytes : max_bytes;
 }
 
+static void sample_queue(struct weft__context *context, struct weft__worker_metrics *values)
+{
+	struct weft_switch_queue *queue = weft__share_queue(context);
+	struct weft_switch_queue_stats stats;
+
+	if (!queue)
+		return;
+	weft_switch_queue_describe(queue, &stats);
+	values->share_tx_bytes = stats.tx_bytes;
+	values->share_rx_bytes = stats.rx_bytes;
+	values->share_copied_bytes = stats.copied_bytes;
+	values->share_handoffs = stats.handoffs;
+}
+
 static void sample_worker(struct weft__context *context)
 {
 	const struct weft_node_stats *stats = &context->stats;
@@ -118,6 +133,7 @@ static void sample_worker(struct weft__context *context)
 	for (unsigned int i = 0; i < context->port_count; i++)
 		if (context->node->rails[i].datagrams)
 			weft__path_port_sample(context->ports[i], &values);
+	sample_queue(context, &values);
 	weft__metrics_store(weft__worker_of(context)->metrics, &values, sizeof values);
 }
 

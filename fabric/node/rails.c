@@ -176,8 +176,8 @@ static int listen_on(const struct weft__opening *opening, const char *text)
 		rc = weft__network_find(opening->node, name, &network);
 	if (rc < 0)
 		return rc;
-	/* Where each address has a card of its own a node may have several. */
-	if (!network.driver->near && rail_of(opening->node, &network))
+	/* Where each address has a card of its own a node may have several, as it may of the host's shared networks. */
+	if (!network.driver->near && *address != '@' && rail_of(opening->node, &network))
 		return weft_set_error(WEFT_EINVAL, "listen: %s is named twice, a node has one address on each network",
 				      name);
 	rc = weft__host_resolve_own(network.net, address, numeric);
@@ -304,6 +304,16 @@ int weft__rail_network(const struct weft__opening *opening, const char *name, st
 				      node->core.name, name);
 	*out = (struct weft__network){found->driver, found->net, found->driver->name, found->datagrams};
 	return 0;
+}
+
+unsigned int weft__rail_nth_shared(const struct weft_node *node, unsigned int first, unsigned int n)
+{
+	const struct weft__rail *rails = node->core.rails;
+
+	for (unsigned int i = first; rails[first].net->caps & WEFT_NET_SINGLE && i < node->core.rail_count; i++)
+		if (rails[i].driver == rails[first].driver && n-- == 0)
+			return i;
+	return first;
 }
 
 int weft__rail_to(const struct weft__opening *opening, const struct weft__network *network, const char *address)

@@ -29,5 +29,7 @@ void weft__rails_close(struct weft_node *node);
 int weft__rail_network(const struct weft__opening *opening, const char *name, struct weft__network *out);
 /* On which rail such an address is: one that is open, or else one that only connects is opened. Thread: as above. */
 int weft__rail_to(const struct weft__opening *opening, const struct weft__network *network, const char *address);
+/* If `first` is a rail on a shared network, the n-th of those, provided that there are so many. Else `first`. Thread: any. */
+unsigned int weft__rail_nth_shared(const struct weft_node *node, unsigned int first, unsigned int n);
 
 #endif

@@ -161,6 +161,13 @@ int weft__share_open(struct weft_node *node, const struct weft_node_opts *opts)
 	return rc;
 }
 
+struct weft_switch_queue *weft__share_queue(const struct weft__context *context)
+{
+	struct weft_switch *shared = weft__node_of(context->node)->shared;
+
+	return shared && !*context->name ? weft_switch_queue_at(shared, context->index) : NULL;
+}
+
 void weft__share_close(struct weft_node *node)
 {
 	if (node->shared)

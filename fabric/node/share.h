@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 
+struct weft__context;
 struct weft_node;
 struct weft_node_opts;
 
@@ -21,6 +22,8 @@ bool weft__share_wants_worker(const struct weft_node *node, const struct weft_no
 int weft__share_open(struct weft_node *node, const struct weft_node_opts *opts);
 /* From now on it answers who asks for its leaves. When its workers have started. Thread: init. */
 int weft__share_tell(struct weft_node *node);
+/* The queue of the shared network that this worker serves, or NULL. Thread: any. */
+struct weft_switch_queue *weft__share_queue(const struct weft__context *context);
 /* What each has opened. Harmless when it shares nothing. Thread: any when neither worker nor runner run. */
 void weft__share_close(struct weft_node *node);
 void weft__share_close_within(struct weft_node *node);

@@ -10,6 +10,7 @@
 #include "link/table.h"
 #include "node/metrics.h"
 #include "node/node_private.h"
+#include "node/share.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -41,13 +42,12 @@ int weft__context_open_port(struct weft__context *context, unsigned int rail)
 
 static int open_ports(struct weft__context *context, struct weft_worker *within)
 {
-	struct weft__context *outer = within ? weft__context_of(within) : NULL;
-	struct weft_switch *shared = outer ? weft__node_of(outer->node)->shared : NULL;
+	struct weft_switch_queue *queue = within ? weft__share_queue(weft__context_of(within)) : NULL;
 	int rc = 0;
 
 	context->port_count = context->node->rail_count;
 	for (unsigned int i = 0; rc == 0 && i < context->port_count; i++)
-		rc = open_port(context, i, shared ? weft_switch_queue_at(shared, outer->index) : NULL);
+		rc = open_port(context, i, queue);
 	context->has_networks = context->port_count > 1 || context->node->rails[0].datagrams;
 	return rc;
 }
@@ -90,6 +90,7 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 	context->node = &node->core;
 	context->memory.numa = numa;
 	worker->channels.links.idle_ns = attach ? attach->link_idle_ns : node->core.opts.link_idle_ns;
+	context->first_address = attach ? (unsigned int)attach->first_address : 0;
 	strcpy(context->name, name);
 	label_worker(context);
 	opts.user = context;

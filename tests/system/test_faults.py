@@ -26,15 +26,17 @@ def kept_logs(scratch):
         shutil.copytree(scratch, target, ignore=shutil.ignore_patterns("*-data"), dirs_exist_ok=True)
 
 
-@pytest.mark.parametrize("seconds", [60, pytest.param(600, marks=pytest.mark.full)], ids=["short", "long"])
-def test_guarantees_hold_under_faults(cluster, program, kept_logs, seconds):
+@pytest.mark.parametrize("seconds, workers", [pytest.param(60, 1, id="short"),
+                                              pytest.param(600, 1, id="long", marks=pytest.mark.full),
+                                              pytest.param(180, 3, id="three-workers", marks=pytest.mark.full)])
+def test_guarantees_hold_under_faults(cluster, program, kept_logs, seconds, workers):
     seed = int(os.environ.get("WEFT_TEST_SEED", str(seconds)), 0)
     chosen = os.environ.get("WEFT_FAULTS", "").split()
     print(f"WEFT_TEST_SEED={seed}")
     if Singleton not in WORKLOADS:
         warnings.warn("the singleton workload is left out: it needs root")
     client = program("history_client")
-    cluster.up(5, mirrors=2, security="tls",
+    cluster.up(5, "--data-workers", workers, mirrors=2, security="tls",
                host_options={f"h{number}": ("--cache-dir", f"h{number}-cache") for number in range(1, 6)})
     workloads = [kind(cluster, client) for kind in (*WORKLOADS, Cache)]
     for workload in workloads:

@@ -201,6 +201,9 @@ struct weft_attach_opts {
 	 * those of the new worker, which nobody else polls and which must be detached first. If it serves a queue of a network that both
 	 * nodes share, the new worker sends and receives on that queue without a copy. Default NULL */
 	struct weft_worker *within;
+	/* Which of a peer's addresses its links prefer, from 0 on, so that workers can use different networks. The others follow in
+	 * rotation. Ignored for a peer with fewer addresses. Default 0 */
+	size_t first_address;
 };
 
 /* Fills in the defaults, which are those of weft_node_opts_init. Thread: any. */

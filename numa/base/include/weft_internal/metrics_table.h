@@ -37,7 +37,11 @@
 	X(WORKER, duplicates, "weft_net_dropped_packets_total", "duplicate", "") \
 	X(WORKER, refused, "weft_net_dropped_packets_total", "no_buffer", "") \
 	X(WORKER, pool_limit_bytes, "weft_pool_limit_bytes", "", \
-	  "Upper bound on the size to which the pool can grow.")
+	  "Upper bound on the size to which the pool can grow.") \
+	X(WORKER, share_tx_bytes, "weft_share_sent_bytes_total", "", "Sent on the worker's queue of a shared NIC.") \
+	X(WORKER, share_rx_bytes, "weft_share_received_bytes_total", "", "Received on that queue.") \
+	X(WORKER, share_copied_bytes, "weft_share_copied_bytes_total", "", "Received bytes that were copied to pass them on.") \
+	X(WORKER, share_handoffs, "weft_share_handoffs_total", "", "Packets that were copied to another queue.")
 
 /* Counted in place; the queues are sampled. */
 #define WEFT__CHANNEL_METRICS(X) \
