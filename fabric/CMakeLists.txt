@@ -1,19 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
 weft_layer(weft_fabric USES weft_drivers weft_numa weft_base
-           HEADERS access.h channel.h error_info.h mesh.h node.h overlay.h overlay_sim.h receive.h request.h send.h simulation.h topic.h
-                   sampler.h trace.h tracestate.h version.h weft.h)
+           HEADERS access.h channel.h error_info.h mesh.h node.h overlay.h overlay_sim.h receive.h region.h request.h send.h
+                   simulation.h topic.h sampler.h trace.h tracestate.h version.h weft.h)
 target_sources(weft_fabric PRIVATE
                wire/control.c
                context/address_table.c context/connecting.c context/context.c context/memory.c context/node_core.c
-               context/op.c
+               context/op.c context/region.c
                link/connect.c link/failback.c link/failover.c link/failover_timeout.c link/flush.c link/idle.c link/link.c link/numbers.c
                link/path_switch.c link/pending.c link/promise.c link/replay.c link/resume.c link/retain.c link/rx.c
-               link/standby_probe.c link/state.c link/table.c link/tx.c
+               link/lend.c link/standby_probe.c link/state.c link/table.c link/tx.c
                channel/arriving.c channel/cancel.c channel/channel.c channel/channels.c channel/deferred.c
                channel/deliver.c channel/endpoint.c channel/latest.c channel/link_events.c channel/loan.c
                channel/peers.c channel/placing.c channel/receive.c channel/reply.c channel/request.c channel/send.c
                channel/send_loan.c channel/send_many.c channel/sender.c channel/sender_events.c channel/staged.c
-               channel/traced.c channel/waiting.c
+               channel/loan_external.c channel/traced.c channel/waiting.c
                node/addresses.c node/attach.c node/cadence.c node/describe.c node/flush.c node/hosts.c node/join.c node/leaves.c
                node/metrics.c node/networks.c node/node.c node/open_nodes.c node/opts.c node/place.c node/poll.c node/rails.c
                node/revocation.c node/run.c node/runner.c node/security.c node/share.c node/simulation.c node/timeouts.c

@@ -18,7 +18,7 @@ struct weft_loan {
 	size_t len_bytes;
 	uint32_t holds;
 	uint32_t loan_id;           /* with from */
-	struct weft_buf *buf;       /* ours: to fill or a copy; NULL: with from, or in its own place */
+	struct weft_buf *buf;       /* to fill, a copy, or external; NULL: with from, or in its own place */
 	struct weft__link *from;    /* whose memory it is; NULL: ours */
 	struct weft__rx_lane *lane; /* whose window it uses; NULL: none */
 	/* while it waits for a taker */
@@ -44,5 +44,14 @@ int weft__loan_of_frame(struct weft__link *link, struct weft__rx_lane *lane, str
 			const struct weft_rx_frame *frame, struct weft_loan **out);
 /* The lane has gone: kept loans use nobody's window any more. */
 void weft__loans_forget_lane(struct weft__context *context, const struct weft__rx_lane *lane);
+
+/* ---- loan_external.c ---- */
+
+/* A reference to a buffer by which the path can lend the loan's bytes. NULL: they have to be copied. */
+struct weft_buf *weft__loan_lendable(struct weft_loan *loan, const struct weft_path *path);
+/* Ends that reference. If it is the last, the operation is free at once, so that a caller who retries cannot use them all up. */
+void weft__loan_unlend(struct weft_buf *buf);
+/* Runs the completions of all application memory, once the worker's ports are closed. */
+void weft__loans_complete(struct weft__context *context);
 
 #endif

@@ -281,16 +281,14 @@ int weft_reply_error_info(struct weft_rx *rx, const struct weft_error_info *erro
 int weft_reply_loan(struct weft_rx *rx, struct weft_loan *loan)
 {
 	struct weft__reply_to to = {0};
+	struct weft_buf *buf;
 	int rc = weft__reply_to(rx, &to);
 
 	if (rc < 0)
 		return rc;
-	if (!loan->buf || !loan->len_bytes) {
-		rc = weft__reply_copy(&to, false, loan->data, loan->len_bytes);
-	} else {
-		weft_buf_ref(loan->buf);
-		rc = send_buf(&to, loan->buf, loan->len_bytes, false);
-	}
+	buf = weft__loan_lendable(loan, to.link->path);
+	rc = buf ? send_buf(&to, buf, loan->len_bytes, false)
+		 : weft__reply_copy(&to, false, loan->data, loan->len_bytes);
 	if (rc == 0)
 		weft_loan_release(loan);
 	return weft__answered(rx, rc);

@@ -6,6 +6,7 @@
 
 #include "channel/endpoint.h"
 #include "context/op.h"
+#include "link/lend.h"
 #include "link/replay.h"
 #include "link/upcalls.h"
 
@@ -75,7 +76,16 @@ int weft__send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum 
 		   const unsigned char *head, uint32_t head_len_bytes, struct weft_buf *buf, size_t offset_bytes,
 		   size_t len_bytes, struct weft_op *op)
 {
-	return send_buf(sender, lane, kind, flags, head, head_len_bytes, buf, offset_bytes, len_bytes, op, 0);
+	int rc;
+
+	if (weft__path_can_lend(sender->path, buf))
+		return send_buf(sender, lane, kind, flags, head, head_len_bytes, buf, offset_bytes, len_bytes, op, 0);
+	/* A latest message, whose path has changed while it waited. */
+	if (weft__lend_copy(sender->context, buf, offset_bytes, len_bytes, &buf) < 0)
+		return weft__sender_again(sender, true);
+	rc = send_buf(sender, lane, kind, flags, head, head_len_bytes, buf, 0, len_bytes, op, 0);
+	weft_buf_put(buf);
+	return rc;
 }
 
 /* The message fits into slots: one frame, no memory. */

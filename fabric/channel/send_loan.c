@@ -9,7 +9,7 @@
 
 #include <string.h>
 
-/* A received loan belongs to another process: it is sent on as a copy. So is one of no bytes, which has nothing to lend. */
+/* For memory that the path cannot lend, and for a loan of no bytes, which has nothing to lend. */
 static int send_as_copy(struct weft_sender *sender, struct weft_loan *loan, const struct weft_send_opts *how)
 {
 	struct weft_send_opts plain = *how;
@@ -24,7 +24,7 @@ static int send_as_copy(struct weft_sender *sender, struct weft_loan *loan, cons
 	return rc;
 }
 
-static int lend(struct weft_sender *sender, struct weft__tx_lane *lane, struct weft_loan *loan,
+static int lend(struct weft_sender *sender, struct weft__tx_lane *lane, struct weft_buf *buf, size_t len_bytes,
 		const struct weft_send_opts *how)
 {
 	struct weft__context *context = sender->context;
@@ -44,7 +44,7 @@ static int lend(struct weft_sender *sender, struct weft__tx_lane *lane, struct w
 		op->user = how->user;
 		op->lane = lane;
 	}
-	rc = weft__send_buf(sender, lane, WEFT__DATA, flags, head, head_len, loan->buf, 0, loan->len_bytes,
+	rc = weft__send_buf(sender, lane, WEFT__DATA, flags, head, head_len, buf, 0, len_bytes,
 			    op && op->kind == WEFT__OP_LENT ? op : NULL);
 	if (rc < 0) {
 		if (op)
@@ -64,13 +64,52 @@ static int lend(struct weft_sender *sender, struct weft__tx_lane *lane, struct w
 	return 0;
 }
 
+/* Sends the loan's bytes by a buffer that the path can lend. */
+static inline int send_by(struct weft_sender *sender, struct weft_loan *loan, struct weft_buf *buf,
+			  const struct weft_send_opts *how)
+{
+	struct weft__tx_lane *lane = &sender->lanes[how->partition_key % sender->lane_count];
+	const char *before = sender->delivery != WEFT_RELIABLE ? weft_last_error() : NULL;
+	int rc = weft__check_lane(sender, lane, loan->len_bytes);
+
+	if (rc == 0)
+		rc = lend(sender, lane, buf, loan->len_bytes, how);
+	if (rc == 0)
+		weft__latest_drop(lane, -WEFT_ECANCELED);
+	else if (rc == -WEFT_EAGAIN && sender->delivery != WEFT_RELIABLE)
+		rc = weft__send_unreliable(sender, lane, NULL, loan->len_bytes, buf, how, before);
+	if (rc != -WEFT_EAGAIN)
+		weft_loan_release(loan);
+	return rc;
+}
+
+/* A loan that is borrowed, empty or outside the arena. */
+static __attribute__((noinline)) int send_other(struct weft_sender *sender, struct weft_loan *loan,
+						const struct weft_send_opts *how)
+{
+	struct weft_buf *buf;
+	int rc;
+
+	if (!sender->path && loan->len_bytes && how->flags & WEFT_ZERO_COPY) { /* the path to come will decide */
+		rc = weft__sender_refuse(sender);
+		if (rc != -WEFT_EAGAIN)
+			weft_loan_release(loan);
+		return rc;
+	}
+	buf = sender->path ? weft__loan_lendable(loan, sender->path) : NULL;
+	if (!buf && how->flags & WEFT_ZERO_COPY && !sender->context->ops.free_count)
+		return weft__sender_again(sender, true);
+	if (!buf)
+		return send_as_copy(sender, loan, how);
+	rc = send_by(sender, loan, buf, how);
+	weft__loan_unlend(buf);
+	return rc;
+}
+
 int weft_send_loan(struct weft_sender *sender, struct weft_loan *loan, const struct weft_send_opts *how)
 {
 	static const struct weft_send_opts plain = WEFT_SEND_OPTS_INIT;
 	struct weft_send_opts full;
-	struct weft__tx_lane *lane;
-	const char *before;
-	int rc;
 
 	WEFT__ASSERT_OWNER(sender->context);
 	if (!how)
@@ -79,18 +118,7 @@ int weft_send_loan(struct weft_sender *sender, struct weft_loan *loan, const str
 		weft_loan_release(loan);
 		return -WEFT_EINVAL;
 	}
-	if (!loan->buf || !loan->len_bytes)
-		return send_as_copy(sender, loan, how);
-	lane = &sender->lanes[how->partition_key % sender->lane_count];
-	before = sender->delivery != WEFT_RELIABLE ? weft_last_error() : NULL;
-	rc = weft__check_lane(sender, lane, loan->len_bytes);
-	if (rc == 0)
-		rc = lend(sender, lane, loan, how);
-	if (rc == 0)
-		weft__latest_drop(lane, -WEFT_ECANCELED);
-	else if (rc == -WEFT_EAGAIN && sender->delivery != WEFT_RELIABLE)
-		rc = weft__send_unreliable(sender, lane, NULL, loan->len_bytes, loan->buf, how, before);
-	if (rc != -WEFT_EAGAIN)
-		weft_loan_release(loan);
-	return rc;
+	if (WEFT_UNLIKELY(!loan->buf || !loan->len_bytes || loan->buf->segment_id >= WEFT_BUF_FIRST_REGION))
+		return send_other(sender, loan, how);
+	return send_by(sender, loan, loan->buf, how);
 }

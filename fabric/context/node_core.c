@@ -18,6 +18,7 @@ void weft__node_core_init(struct weft__node_core *node)
 {
 	pthread_mutex_init(&node->lock, NULL);
 	pthread_mutex_init(&node->degraded_lock, NULL);
+	weft_list_init(&node->regions);
 	weft_list_init(&node->channels);
 	weft_list_init(&node->connecting.all);
 	weft__address_table_init(&node->addresses);

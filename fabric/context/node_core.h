@@ -37,8 +37,9 @@ struct weft__node_core {
 	struct weft__address_table addresses;
 	struct weft__connecting_table connecting;
 
-	pthread_mutex_t lock; /* guards contexts and channels */
+	pthread_mutex_t lock; /* guards contexts, regions and channels */
 	struct weft__context *contexts[WEFT__WORKERS_MAX];
+	struct weft_list regions;
 	struct weft_list channels;
 	unsigned int channel_count;
 

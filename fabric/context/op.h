@@ -9,7 +9,9 @@
 #include "context/context.h"
 
 #include <weft/receive.h>
+#include <weft/region.h>
 #include <weft/request.h>
+#include <weft_internal/external_buf.h>
 
 struct weft__rx_lane;
 struct weft__tx_lane;
@@ -30,6 +32,7 @@ enum weft__op_kind {
 	WEFT__OP_PLACING,  /* a large message on its way to where it belongs, in the context's list */
 	WEFT__OP_REQUEST,  /* in its sender's table */
 	WEFT__OP_REPLY,    /* found the ring full, in its link's list */
+	WEFT__OP_EXTERNAL, /* holds the descriptor of a buffer that is no pool's, until its last reference ends */
 };
 
 struct weft_op {
@@ -95,6 +98,12 @@ struct weft_op {
 			uint8_t class_;
 			bool is_error;
 		} reply;
+		struct {
+			struct weft__external_buf buf;
+			struct weft_loan *parent; /* of which it is a part, with a hold; NULL: application memory */
+			struct weft_region *region;
+			weft_loan_done_fn *done;
+		} external;
 	} as;
 };
 

@@ -6,6 +6,7 @@
 #include "link/failover.h"
 #include "link/failover_private.h"
 #include "link/flush.h"
+#include "link/lend.h"
 #include "link/rx.h"
 #include "link/tx.h"
 #include "link/upcalls.h"
@@ -203,6 +204,27 @@ static bool send_one_again(struct weft__link *link, enum weft_class class_, cons
 	return true;
 }
 
+/* For memory that the old path could lend and the new one cannot. */
+static bool send_copy_again(struct weft__link *link, enum weft_class class_, struct weft_tx_frame *frame)
+{
+	struct weft_error_scope scope;
+	bool is_sent;
+	int rc;
+
+	weft_error_scope_begin(&scope);
+	rc = weft__lend_copy(link->context, frame->loan, frame->loan_offset_bytes, frame->loan_len_bytes, &frame->loan);
+	weft_error_scope_end(&scope, 0); /* no call of the application has failed */
+	if (rc < 0) {
+		if (rc != -WEFT_EAGAIN)
+			weft__link_end(link, rc);
+		return false;
+	}
+	frame->loan_offset_bytes = 0;
+	is_sent = send_one_again(link, class_, frame);
+	weft_buf_put(frame->loan);
+	return is_sent;
+}
+
 /* All that is kept of one lane; false: no room. */
 static bool send_again(struct weft__link *link, enum weft_class class_, struct weft__retained *retained)
 {
@@ -212,7 +234,8 @@ static bool send_again(struct weft__link *link, enum weft_class class_, struct w
 		/* No memory is taken, as it may all wait for what is sent here. */
 		if (frame.head_len_bytes + frame.data_len_bytes > link->path->port->inline_max)
 			weft__retained_lend(retained, &frame);
-		if (!send_one_again(link, class_, &frame))
+		if (frame.loan && !weft__path_can_lend(link->path, frame.loan) ? !send_copy_again(link, class_, &frame)
+									       : !send_one_again(link, class_, &frame))
 			return false;
 		weft__retained_sent(retained);
 	}
@@ -278,7 +301,7 @@ enum weft__failover_flush weft__failover_flush(struct weft__link *link)
 	if (!failover->is_replaying)
 		return WEFT__FAILOVER_DONE;
 	if (!send_all_again(link))
-		return WEFT__FAILOVER_NO_ROOM;
+		return link->state == WEFT__LINK_UP ? WEFT__FAILOVER_NO_ROOM : WEFT__FAILOVER_WAITS;
 	failover->is_replaying = false;
 	weft__failover_complete(link);
 	return WEFT__FAILOVER_DONE;

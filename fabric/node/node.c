@@ -4,6 +4,7 @@
  */
 #include "channel/endpoint.h"
 #include "context/memory.h"
+#include "context/region.h"
 #include "link/idle.h"
 #include "link/table.h"
 #include "node/node_private.h"
@@ -318,6 +319,7 @@ static void close_node(struct weft_node *node)
 		weft_list_remove(&channel->in_node);
 		weft__channel_unref(channel);
 	}
+	weft__regions_close(&node->core);
 	weft__rails_close(node);
 	weft__security_close(&node->security);
 	weft__share_close_within(node);

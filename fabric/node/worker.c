@@ -134,6 +134,7 @@ void weft__context_close(struct weft__context **context_ptr)
 	for (unsigned int i = WEFT__RAILS_MAX; i-- > 0;)
 		if (context->ports[i])
 			context->ports[i]->driver->port_close(&context->ports[i]);
+	weft__loans_complete(context);
 	weft__links_fini(context);
 	weft__channels_fini(context);
 	weft__context_close_pool(context);

@@ -83,6 +83,29 @@ static const struct weft_auth *auth(const struct weft_path *base)
 	return keys ? &keys->session->auth : NULL;
 }
 
+static bool can_lend(const struct weft_path *base, const struct weft_buf *buf)
+{
+	const struct weft_net_driver *net = weft__port_of(base->port)->device->driver;
+
+	(void)buf;
+	return !(net->caps & WEFT_NET_REFERS) || net->region_open;
+}
+
+static int region_open(struct weft_device *base, const struct weft_driver_region *region)
+{
+	const struct weft__path_device *device = (const struct weft__path_device *)(const void *)base;
+
+	return device->driver->region_open ? device->driver->region_open(device->net, region) : 0;
+}
+
+static void region_close(struct weft_device *base, const struct weft_driver_region *region)
+{
+	const struct weft__path_device *device = (const struct weft__path_device *)(const void *)base;
+
+	if (device->driver->region_close)
+		device->driver->region_close(device->net, region);
+}
+
 #define OVERS_MAX 64
 static struct weft__path_over overs[OVERS_MAX];
 static unsigned int over_count;
@@ -111,6 +134,9 @@ void weft__path_over_init(struct weft__path_over *over, const struct weft_net_dr
 		.copies = net->copies,
 		.unacked_bytes = weft__path_unacked_bytes,
 		.auth = auth,
+		.can_lend = can_lend,
+		.region_open = region_open,
+		.region_close = region_close,
 	};
 }
 

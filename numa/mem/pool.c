@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/opts.h>
+#include <weft_internal/external_buf.h>
 
 _Static_assert(sizeof(struct weft_pool_opts) == 24, "new fields go to the end");
 
@@ -150,6 +151,12 @@ void weft_buf_put(struct weft_buf *buf)
 	WEFT_DASSERT(buf->refs);
 	if (--buf->refs)
 		return;
+	if (WEFT_UNLIKELY(!pool)) {
+		struct weft__external_buf *external = WEFT_CONTAINER_OF(buf, struct weft__external_buf, buf);
+
+		external->release(external);
+		return;
+	}
 	pool->stats.puts++;
 	count_out(pool, -1);
 	pool->stats.free_bytes += buf->capacity_bytes;

@@ -320,6 +320,25 @@ struct weft_driver {
 	/* What the peer has proved, or NULL for plain text. Borrowed until disconnect. NULL: the driver authenticates nobody, and a
 	 * node with keys does not use it. Thread: the port's worker. */
 	const struct weft_auth *(*auth)(const struct weft_path *path);
+
+	/* Whether tx takes this buffer, which lies outside the arena (weft/pool.h). NULL: it takes none. Thread: the port's worker. */
+	bool (*can_lend)(const struct weft_path *path, const struct weft_buf *buf);
+	/* Registers application memory, and unregisters it when nothing uses it any more. Slow. Borrows region. NULL: the driver
+	 * needs no registration. Thread: any, also several at once. */
+	int (*region_open)(struct weft_device *device, const struct weft_driver_region *region);
+	void (*region_close)(struct weft_device *device, const struct weft_driver_region *region);
+	/*
+	 * Direct placement; all three, or NULL. Thread: the port's worker.
+	 * offer gives a loan that is the next frame of its stream, and of which only first_bytes have arrived; false: there is none.
+	 * Call it after handling the frames of rx, and answer it with place before any other rx or offer.
+	 * place names the buffer that the loan shall go to, or NULL. If it returns true, the frame later comes from rx with the same
+	 * loan_id and loan_data, but its bytes are in buffer.
+	 * withdraw undoes that, if it still holds: buffer is not written after it returns, and the bytes will be at loan_data. It may
+	 * wait for the NIC, and returns how many bytes it copied. Releasing the loan, or path_down, also ends the writing.
+	 */
+	bool (*offer)(struct weft_port *port, struct weft_rx_frame *frame, size_t *first_bytes);
+	bool (*place)(struct weft_port *port, uint32_t loan_id, void *buffer);
+	uint64_t (*withdraw)(struct weft_port *port, uint32_t loan_id, const void *buffer);
 };
 
 /*

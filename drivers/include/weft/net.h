@@ -231,6 +231,10 @@ struct weft_net_driver {
 	void (*route_refresh)(struct weft_net_route *route);
 	/* With WEFT_NET_RELAYED: how long the packets of the last rx may have waited for the relay. Thread: the port's owner. */
 	uint64_t (*relay_delay_ns)(struct weft_net_port *port);
+	/* As in weft_driver. With WEFT_NET_REFERS, a driver that has them also gets pieces whose buffers lie outside the arena
+	 * (weft/pool.h), registered or not. Thread: any, also several at once. */
+	int (*region_open)(struct weft_net *net, const struct weft_driver_region *region);
+	void (*region_close)(struct weft_net *net, const struct weft_driver_region *region);
 };
 
 /* A net driver by name: a built-in one; "fault+NAME"; or the one in libweft-NAME.so, which is looked for as weft_driver_find

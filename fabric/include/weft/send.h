@@ -116,7 +116,7 @@ enum weft_send_flags {
 	/* others follow at once: commit with the next send without it, or at the end of the turn */
 	WEFT_MORE = 1 << 0,
 	WEFT_INJECT = 1 << 1,    /* in the ring at return, or -WEFT_EMSGSIZE beyond weft_inject_max */
-	WEFT_ZERO_COPY = 1 << 2, /* -WEFT_EDEGRADED instead of a copy: only weft_send_loan of an own loan makes none */
+	WEFT_ZERO_COPY = 1 << 2, /* -WEFT_EDEGRADED instead of a copy: only weft_send_loan can do without one */
 	/* weft_send_with on an urgent or high channel: overtake bulk traffic, but do not slow it down. For heartbeats */
 	WEFT_NO_THROTTLE = 1 << 3,
 };
@@ -219,9 +219,16 @@ WEFT_API void weft_loan_share(struct weft_loan *loan);
 /* One holder less; the loan is gone with the last. Thread: owner. */
 WEFT_API void weft_loan_release(struct weft_loan *loan);
 /*
+ * A read-only loan of len_bytes of any loan, from offset_bytes on. Gives. It has a hold of its own on that loan, until it is released
+ * or nothing can read it any more. -WEFT_EINVAL, -WEFT_EAGAIN while all loans or operations of the worker are in use (try again
+ * after a turn). Thread: owner.
+ */
+WEFT_API int weft_loan_slice(struct weft_loan *loan, size_t offset_bytes, size_t len_bytes, struct weft_loan **out);
+/*
  * Sends a loan; how may be NULL. Takes one hold of it, whatever it returns except -WEFT_EAGAIN. A received loan that was
- * kept can be sent on: it is copied, since it belongs to another process. Errors as weft_send; with WEFT_ZERO_COPY also
- * -WEFT_EDEGRADED. Thread: owner.
+ * kept can be sent on. To a network it goes uncopied, and uses its sender's window until it has arrived; it is copied for a peer on
+ * this host, and over verbs if it came from this host. To lend the application's own memory, see weft/region.h. Errors as
+ * weft_send; with WEFT_ZERO_COPY also -WEFT_EDEGRADED. Thread: owner.
  */
 WEFT_API int weft_send_loan(struct weft_sender *sender, struct weft_loan *loan, const struct weft_send_opts *how);
 

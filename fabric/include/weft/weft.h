@@ -11,6 +11,7 @@
 #include <weft/log.h>
 #include <weft/node.h>
 #include <weft/receive.h>
+#include <weft/region.h>
 #include <weft/request.h>
 #include <weft/send.h>
 #include <weft/topic.h>

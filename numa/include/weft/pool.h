@@ -35,6 +35,23 @@ struct weft_buf {
 	struct weft_pool_block *block; /* the pool's */
 };
 
+/*
+ * The segment_id of a buffer that lies outside the arena: WEFT_BUF_FIRST_REGION plus the index of its region (weft/region.h), or
+ * WEFT_BUF_UNREGISTERED. Such a buffer has no pool, and only its owner may put it.
+ */
+#define WEFT_BUF_FIRST_REGION 0x80000000u
+#define WEFT_BUF_REGIONS 1024u
+#define WEFT_BUF_UNREGISTERED UINT32_MAX
+
+/* A region, as drivers see it. */
+struct weft_driver_region {
+	const void *data;
+	size_t len_bytes;
+	uint32_t index; /* below WEFT_BUF_REGIONS; no two open regions of a node have the same */
+	bool sends, receives;
+	bool is_read_only; /* what it sends from may be so, and a peer that is lent a part may read all of it */
+};
+
 struct weft_pool_opts {
 	size_t size;
 	size_t low_water_bytes; /* below this much free memory weft_pool_is_low says so; default 1/8 of what it has */

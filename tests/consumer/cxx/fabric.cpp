@@ -188,7 +188,23 @@ void send_in_each_way()
 	REQUIRE(until([loan] { return weft_send_loan(sender, loan, nullptr) == 0; }) &&
 		until([] { return kept != nullptr; }));
 	REQUIRE(weft_loan_len(kept) == 4000 && static_cast<char *>(weft_loan_data(kept))[3999] == 'x');
+	REQUIRE(weft_loan_slice(kept, 1000, 10, &loan) == 0 && weft_loan_len(loan) == 10);
+	weft_loan_release(loan);
 	weft_loan_release(kept);
+}
+
+void lend_own_memory()
+{
+	static const char text[] = "read-only";
+	struct weft_region *region = nullptr;
+	struct weft_loan *loan = nullptr;
+	bool is_done = false;
+	auto on_loan_done = [](void *user) { *static_cast<bool *>(user) = true; };
+
+	REQUIRE(weft_region_open(near.node, text, sizeof text, WEFT_REGION_SEND_READ_ONLY, &region) == 0);
+	REQUIRE(weft_loan_wrap(near.worker, region, text, sizeof text, on_loan_done, &is_done, &loan) == 0);
+	weft_loan_release(loan);
+	REQUIRE(until([&is_done] { return is_done; }) && weft_region_close(&region) == 0);
 }
 
 void ask_for(decltype(how_to_receive) how, int status)
@@ -274,6 +290,7 @@ void call_fabric()
 	weft_channel_on_peer(far.channel, on_peer, nullptr);
 	open_sender();
 	send_in_each_way();
+	lend_own_memory();
 	ask_in_each_way();
 	receive_in_each_way();
 	look_at_the_node();

@@ -295,7 +295,7 @@ static void what_would_be_copied_is_refused_when_no_copy_is_allowed(void)
 	pair_close(&pair);
 }
 
-static void a_received_loan_is_not_sent_on_when_no_copy_is_allowed(void)
+static void a_received_loan_goes_on_uncopied_only_to_a_network(void)
 {
 	struct weft_send_opts how = WEFT_SEND_OPTS_INIT;
 	struct weft_sender *back;
@@ -316,7 +316,7 @@ static void a_received_loan_is_not_sent_on_when_no_copy_is_allowed(void)
 	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, count == 1));
 	how.flags = WEFT_ZERO_COPY;
 	weft_loan_share(kept);
-	CU_ASSERT_EQUAL(weft_send_loan(back, kept, &how), -WEFT_EDEGRADED); /* and has taken one hold */
+	CU_ASSERT_EQUAL(weft_send_loan(back, kept, &how), pair_is_apart() ? 0 : -WEFT_EDEGRADED); /* takes one hold */
 	weft_loan_release(kept);
 	pair_close(&pair);
 }
@@ -469,7 +469,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(what_is_cut_off_may_have_been_delivered),
 		SUITE_CASE(a_loan_is_handed_over_without_a_copy_and_comes_home),
 		SUITE_CASE(what_would_be_copied_is_refused_when_no_copy_is_allowed),
-		SUITE_CASE(a_received_loan_is_not_sent_on_when_no_copy_is_allowed),
+		SUITE_CASE(a_received_loan_goes_on_uncopied_only_to_a_network),
 		SUITE_CASE(a_kept_message_stays_readable_until_it_is_released),
 		SUITE_CASE(foreign_memory_is_sent_in_pieces_and_then_given_back),
 		SUITE_CASE(foreign_memory_may_be_little_or_nothing),
