@@ -222,6 +222,12 @@ static const struct weft_driver driver = {
 	.near = weft__verbs_near,
 	.unacked_bytes = weft__verbs_unacked_bytes,
 	.auth = weft__verbs_auth_of,
+	.can_lend = weft__verbs_can_lend,
+	.region_open = weft__verbs_region_open,
+	.region_close = weft__verbs_region_close,
+	.offer = weft__verbs_offer,
+	.place = weft__verbs_place,
+	.withdraw = weft__verbs_withdraw,
 };
 
 WEFT_DRIVER_MODULE(driver);

@@ -16,7 +16,7 @@ static uint32_t piece_bytes(const struct verbs_incoming *incoming)
 static void ask(struct verbs_incoming *incoming)
 {
 	struct verbs_path *path = incoming->path;
-	uint64_t left = incoming->read.lend.len_bytes - incoming->asked_bytes;
+	uint64_t left = incoming->wanted_bytes - incoming->asked_bytes;
 	uint32_t len = left < piece_bytes(incoming) ? (uint32_t)left : piece_bytes(incoming);
 	struct ibv_send_wr *request = weft__verbs_request(path, VERBS_REQUEST_READ,
 							  (unsigned int)(incoming - path->port->incoming), true);
@@ -27,10 +27,14 @@ static void ask(struct verbs_incoming *incoming)
 		(uintptr_t)incoming->buf->data + incoming->asked_bytes, len,
 		/* relaxed: it was found before */
 		atomic_load_explicit(&path->device->regions[incoming->buf->segment_id], memory_order_relaxed)->lkey};
+	if (incoming->place)
+		*request->sg_list = (struct ibv_sge){(uintptr_t)incoming->place + incoming->asked_bytes, len,
+						     incoming->place_key};
 	request->wr.rdma.remote_addr = incoming->read.lend.address + incoming->asked_bytes;
 	request->wr.rdma.rkey = incoming->read.lend.key;
 	incoming->asked_bytes += len;
 	incoming->reads++;
+	incoming->last_read = path->posted;
 	path->reads++;
 	path->short_reads -= path->short_reads > 0;
 }
@@ -44,7 +48,7 @@ static void ask_more(struct verbs_path *path)
 		struct verbs_incoming *incoming = WEFT_CONTAINER_OF(first, struct verbs_incoming, in_fetching);
 
 		ask(incoming);
-		if (incoming->asked_bytes < incoming->read.lend.len_bytes)
+		if (incoming->asked_bytes < incoming->wanted_bytes)
 			weft_list_push_back(&path->fetching, first);
 	}
 }
@@ -65,9 +69,19 @@ void weft__verbs_fetched(struct verbs_incoming *incoming)
 	struct verbs_path *path = incoming->path;
 
 	path->reads--;
-	if (!--incoming->reads && incoming->asked_bytes == incoming->read.lend.len_bytes)
-		finish(incoming);
+	if (!--incoming->reads && incoming->asked_bytes == incoming->wanted_bytes) {
+		if (incoming->wanted_bytes < incoming->read.lend.len_bytes)
+			weft_list_push_back(&path->port->offers, &incoming->in_fetching);
+		else
+			finish(incoming);
+	}
 	ask_more(path);
+}
+
+void weft__verbs_fetch_more(struct verbs_incoming *incoming)
+{
+	weft_list_push_back(&incoming->path->fetching, &incoming->in_fetching);
+	ask_more(incoming->path);
 }
 
 /* A buffer for all of it. False: not now. */
@@ -98,15 +112,16 @@ static bool find_memory(struct verbs_incoming *incoming)
 void weft__verbs_fetch(struct verbs_incoming *incoming)
 {
 	struct verbs_path *path = incoming->path;
+	uint64_t len_bytes = incoming->read.lend.len_bytes;
+	bool is_offered = len_bytes > VERBS_OFFER_ABOVE_BYTES && path->device->application.receive_count;
 
-	if (!find_memory(incoming)) {
+	incoming->wanted_bytes = is_offered ? VERBS_OFFER_BYTES : len_bytes;
+	if (!find_memory(incoming))
 		weft__verbs_note(&path->port->starved, &path->in_starved);
-	} else if (!incoming->read.lend.len_bytes) {
+	else if (!len_bytes)
 		finish(incoming);
-	} else {
-		weft_list_push_back(&path->fetching, &incoming->in_fetching);
-		ask_more(path);
-	}
+	else
+		weft__verbs_fetch_more(incoming);
 }
 
 void weft__verbs_feed(struct verbs_port *port)

@@ -4,7 +4,8 @@
  * this peer read and nobody write, and is closed by the peer's device with the word that it is done. From then on the buffer
  * is ours again: nothing that the peer does can reach it.
  *
- * A peer that is trusted is told the key of the whole segment instead, and its word is taken that it is done.
+ * A peer that is trusted is told the key of the whole segment instead, and its word is taken that it is done. The same goes for
+ * any peer that is lent a part of a read-only region (region.c).
  */
 #include "verbs/verbs.h"
 
@@ -66,7 +67,8 @@ int weft__verbs_share(struct weft_path *base, uint32_t segment_id)
 		return 0;
 	if (!atomic_load_explicit(&path->lent, memory_order_relaxed))
 		weft_work_post(path->device->opts.runner, &path->to_runner, VERBS_TELL_WINDOWS);
-	(void)weft__verbs_region(path, segment_id);
+	if (segment_id < WEFT_BUF_FIRST_REGION)
+		(void)weft__verbs_region(path, segment_id);
 	return 0;
 }
 
@@ -98,7 +100,9 @@ int weft__verbs_lend(struct verbs_path *path, const struct weft_tx_frame *frame,
 	struct verbs_port *port = path->port;
 	/* acquire: pairs with the release of weft__verbs_windows_make. */
 	struct verbs_lent *all = atomic_load_explicit(&path->lent, memory_order_acquire), *lent;
-	struct ibv_mr *region = weft__verbs_region(path, frame->loan->segment_id);
+	const struct verbs_region *own = weft__verbs_region_of(&path->device->application, frame->loan);
+	struct ibv_mr *region = own ? own->send : weft__verbs_region(path, frame->loan->segment_id);
+	bool has_window = own ? own->has_windows : !path->mine.no_windows;
 	uint64_t quota_bytes = port->loan_quota_bytes;
 
 	if (!all || !region)
@@ -111,22 +115,24 @@ int weft__verbs_lend(struct verbs_path *path, const struct weft_tx_frame *frame,
 		port->stats.full++;
 		return -WEFT_EAGAIN;
 	}
-	if (!path->mine.no_windows && path->device->is_software && path->posted != path->retired) {
+	if (has_window && path->device->is_software && path->posted != path->retired) {
 		if (path->unsignalled) /* whose end would never be told */
 			weft__verbs_say(path, VERBS_NOTHING, 0, 0);
 		return -WEFT_EAGAIN;
 	}
 	WEFT_DASSERT(path->lent_free < VERBS_LOANS && !all[path->lent_free].buf);
 	lent = &all[path->lent_free];
-	*out = (struct verbs_lend){.loan = (uint32_t)lent->generation << 16 | path->lent_free,
-				   .len_bytes = frame->loan_len_bytes};
+	lent->id = (uint32_t)lent->generation << 16 | path->lent_free;
+	if (!has_window && !path->mine.no_windows)
+		lent->id |= VERBS_LOAN_NO_WINDOW;
+	*out = (struct verbs_lend){.loan = lent->id, .len_bytes = frame->loan_len_bytes};
 	path->lent_free = lent->next_free;
-	if (path->mine.no_windows)
-		lent->key = region->rkey;
-	else
+	if (has_window)
 		open_window(path, lent, region, frame);
+	else
+		lent->key = region->rkey;
 	out->key = lent->key;
-	out->address = (uintptr_t)frame->loan->data + frame->loan_offset_bytes;
+	out->address = (uintptr_t)frame->loan->data + frame->loan_offset_bytes + (own ? own->address_shift : 0);
 	lent->buf = frame->loan;
 	lent->cookie = frame->cookie;
 	lent->len_bytes = frame->loan_len_bytes;
@@ -160,11 +166,11 @@ static void come_home(struct verbs_path *path, struct verbs_lent *all, uint16_t 
 bool weft__verbs_lent_done(struct verbs_path *path, uint64_t loan, uint32_t key)
 {
 	struct verbs_lent *all = atomic_load_explicit(&path->lent, memory_order_relaxed);
-	uint16_t index = (uint16_t)loan;
+	uint16_t index = (uint16_t)(loan & ~VERBS_LOAN_NO_WINDOW);
+	bool has_window = !path->mine.no_windows && !(loan & VERBS_LOAN_NO_WINDOW);
 
-	if (!all || index >= VERBS_LOANS || !all[index].buf ||
-	    loan != ((uint32_t)all[index].generation << 16 | index) ||
-	    (!path->mine.no_windows && key != all[index].key)) {
+	if (!all || index >= VERBS_LOANS || !all[index].buf || loan != all[index].id ||
+	    (has_window && key != all[index].key)) {
 		path->port->stats.bad_releases++;
 		return false;
 	}

@@ -61,6 +61,7 @@ int weft__verbs_path_make(struct verbs_path *path)
 	path->qp_number = path->qp->qp_num;
 	path->copied_max_bytes = opts.cap.max_inline_data;
 	path->mine.no_windows = path->device->opts.trusts_peers;
+	path->mine.reads_regions = true;
 	path->mine.queue_pair = path->qp_number;
 	path->mine.packet_number = (uint32_t)drawn & 0xffffff;
 	if (rc == 0 && rdma_init_qp_attr(path->id, &attr, &mask))

@@ -92,8 +92,9 @@ static void port_free(struct verbs_port *port)
 
 static void init(struct verbs_port *port, struct verbs_device *device, const struct weft_port_opts *opts)
 {
-	struct weft_list *lists[] = {&port->in_device, &port->paths,   &port->news,     &port->lively,
-				     &port->owing,     &port->starved, &port->unfilled, &port->free_incoming};
+	struct weft_list *lists[] = {&port->in_device, &port->paths,         &port->news,
+				     &port->lively,    &port->owing,         &port->starved,
+				     &port->unfilled,  &port->free_incoming, &port->offers};
 
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
 		weft_list_init(lists[i]);

@@ -137,7 +137,7 @@ void weft__verbs_say(struct verbs_path *path, enum verbs_kind kind, uint64_t met
 	*frame = (struct verbs_frame){.kind = (uint8_t)kind, .credits = (uint16_t)path->owed, .meta = meta};
 	path->owed = 0;
 	request->opcode = IBV_WR_SEND;
-	if (kind == VERBS_DONE && !path->theirs.no_windows) {
+	if (kind == VERBS_DONE && !path->theirs.no_windows && !(meta & VERBS_LOAN_NO_WINDOW)) {
 		request->opcode = IBV_WR_SEND_WITH_INV;
 		request->invalidate_rkey = key;
 	}

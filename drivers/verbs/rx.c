@@ -22,6 +22,7 @@ static struct verbs_incoming *incoming_new(struct verbs_path *path, const struct
 	incoming->stream = stream;
 	incoming->ready = read->frame.kind == VERBS_DATA;
 	incoming->buf = NULL;
+	incoming->place = NULL;
 	incoming->asked_bytes = 0;
 	incoming->reads = 0;
 	weft_list_init(&incoming->in_fetching);
@@ -66,6 +67,9 @@ void weft__verbs_forget(struct verbs_path *path)
 {
 	struct weft_list *first;
 
+	WEFT_LIST_FOR_EACH(at, &path->held)
+		if (WEFT_CONTAINER_OF(at, struct verbs_incoming, link)->place)
+			weft__verbs_unplace(WEFT_CONTAINER_OF(at, struct verbs_incoming, link));
 	while ((first = weft_list_pop_front(&path->arrived))) {
 		struct verbs_slot *slot = WEFT_CONTAINER_OF(first, struct verbs_slot, link);
 

@@ -17,6 +17,8 @@
 #include "core/put_off.h"
 #include "ip/address.h"
 #include "verbs/error.h"
+#include "verbs/place.h"
+#include "verbs/region.h"
 #include "verbs/wire.h"
 
 #include <infiniband/verbs.h>
@@ -96,6 +98,7 @@ struct verbs_device {
 	/* By the ids of segments. The runner registers, workers look up; see memory.c. */
 	_Atomic(struct ibv_mr *) regions[VERBS_SEGMENTS];
 	_Atomic uint64_t wanted[VERBS_SEGMENTS / 64];
+	struct verbs_regions application;
 	struct weft_list ports; /* of which each is told when memory was registered; */
 	/* Greetings: two pieces for each handshake, in and out. */
 	struct ibv_comp_channel *door_events;
@@ -116,7 +119,7 @@ struct verbs_lent {
 	struct ibv_mw *window;
 	struct weft_buf *buf;
 	uint64_t cookie, len_bytes;
-	uint32_t key;
+	uint32_t key, id;
 	uint16_t generation;
 	uint16_t next_free;
 };
@@ -131,8 +134,10 @@ struct verbs_incoming {
 	uint8_t stream;
 	bool ready;
 	struct weft_buf *buf; /* of a loan: what it is read into */
-	uint64_t asked_bytes;
-	uint32_t reads; /* under way */
+	char *place;          /* or there instead; see place.c */
+	uint64_t asked_bytes, wanted_bytes;
+	uint32_t reads, last_read; /* under way, and `posted` of the path at the last */
+	uint32_t place_key;
 };
 
 enum verbs_state {
@@ -278,6 +283,7 @@ struct verbs_port {
 	struct weft_list lively;               /* that may have something to hand up */
 	struct weft_list owing;                /* that owe credits */
 	struct weft_list starved;              /* with loans that wait for memory */
+	struct weft_list offers;               /* incoming loans whose start has been read, by in_fetching */
 	struct weft_list unfilled;             /* slots to be posted again */
 	struct verbs_slot *spent[VERBS_BURST]; /* of what the last rx handed up */
 	unsigned int unfilled_count, spent_count, path_count;
@@ -465,6 +471,8 @@ unsigned int weft__verbs_reap(struct weft_port *port, uint64_t *cookies, unsigne
 /* ---- fetch.c: loans of peers, read into our own buffers ---- */
 /* Begins; what waits for memory goes on by itself. */
 void weft__verbs_fetch(struct verbs_incoming *incoming);
+/* Requests what is wanted of it and has not been asked for. */
+void weft__verbs_fetch_more(struct verbs_incoming *incoming);
 void weft__verbs_fetched(struct verbs_incoming *incoming);
 /* Once a turn: what had no memory. */
 void weft__verbs_feed(struct verbs_port *port);

@@ -11,6 +11,7 @@
 #define AUTH_MAGIC 0x31415657u /* "WVA1" */
 #define NO_WINDOWS 1u          /* among the flags of a greeting */
 #define RENEWAL 2u
+#define READS_REGIONS 4u
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are written as they lie in memory");
 _Static_assert(sizeof(struct verbs_frame) == VERBS_FRAME_BYTES && sizeof(struct verbs_lend) == VERBS_LEND_BYTES,
@@ -74,7 +75,8 @@ void weft__verbs_greeting_write(const struct verbs_greeting *greeting, unsigned 
 			       .error = greeting->error,
 			       .queue_pair = greeting->queue_pair,
 			       .packet_number = greeting->packet_number,
-			       .flags = (greeting->no_windows ? NO_WINDOWS : 0) | (greeting->is_renewal ? RENEWAL : 0),
+			       .flags = (greeting->no_windows ? NO_WINDOWS : 0) | (greeting->is_renewal ? RENEWAL : 0) |
+					(greeting->reads_regions ? READS_REGIONS : 0),
 			       .incarnation = greeting->incarnation};
 
 	memcpy(out.hello, greeting->hello.bytes, greeting->hello.len_bytes);
@@ -100,6 +102,7 @@ int weft__verbs_greeting_read(const unsigned char *from, uint32_t len_bytes, str
 				       .packet_number = in.packet_number,
 				       .no_windows = in.flags & NO_WINDOWS,
 				       .is_renewal = in.flags & RENEWAL,
+				       .reads_regions = in.flags & READS_REGIONS,
 				       .incarnation = in.incarnation,
 				       .hello.len_bytes = in.hello_bytes};
 	memcpy(out->hello.bytes, in.hello, in.hello_bytes);

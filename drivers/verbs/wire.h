@@ -17,6 +17,7 @@
 #define VERBS_INLINE_MAX (VERBS_PACKET_BYTES - VERBS_FRAME_BYTES)
 #define VERBS_BESIDE_MAX 32u /* bytes beside a loan */
 #define VERBS_LOAN_MAX_BYTES (UINT64_C(1) << 30)
+#define VERBS_LOAN_NO_WINDOW 0x8000u /* in a loan's name: its key is that of a region, and is not to be closed */
 #define VERBS_GREETING_BYTES 288u
 
 enum verbs_kind {
@@ -72,6 +73,7 @@ struct verbs_greeting {
 	uint32_t packet_number; /* with which its sender begins */
 	bool no_windows;        /* its loans have the keys of segments, which are not to be closed */
 	bool is_renewal;        /* it makes no path: see renew.c */
+	bool reads_regions;     /* it knows VERBS_LOAN_NO_WINDOW */
 	uint64_t incarnation;
 	struct weft_hello hello;
 };

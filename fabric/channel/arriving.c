@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The next message of a lane, while it arrives in chunks (path/direct.h). Nothing of the lane counts it before it is whole.
+ * The next message of a lane, while it arrives in chunks (path/direct.h) or by RDMA (weft_driver.offer).
+ * Nothing of the lane counts it before it is whole.
  *
  * A posted receive that it fills stays posted, and is still for the first message that is whole: so no peer can hold one. A
  * place hook is asked once, and its answer waits for the message, by whichever path that comes. Answers stand among the
@@ -98,16 +99,43 @@ bool weft__arriving_begin(struct weft__rx_lane *lane, const struct weft_rx *rx, 
 
 void weft__arriving_withdraw(struct weft__rx_lane *lane)
 {
+	struct weft_port *port;
+
 	if (!lane || !lane->filled)
 		return;
-	lane->link->context->stats.copied_bytes += weft__direct_withdraw(&lane->target);
+	port = lane->target_port;
+	lane->link->context->stats.copied_bytes += port ? port->driver->withdraw(port, lane->target_loan_id,
+										 lane->target.buffer)
+							: weft__direct_withdraw(&lane->target);
+	lane->target_port = NULL;
 	lane->filled->as.posted.filler = NULL;
 	lane->filled = NULL;
 }
 
+void weft__arriving_place(struct weft__rx_lane *lane, struct weft_port *port, uint32_t loan_id)
+{
+	if (!port->driver->place(port, loan_id, lane ? lane->target.buffer : NULL) || !lane) {
+		weft__arriving_withdraw(lane);
+		return;
+	}
+	lane->target_port = port;
+	lane->target_loan_id = loan_id;
+}
+
+/* Whether this frame is the message at the target, which is then free. */
+static bool is_at_target(struct weft__rx_lane *lane, const struct weft_rx_frame *frame)
+{
+	if (!lane->target_port)
+		return weft__direct_finish(&lane->target, frame);
+	if (!frame->loan_data || frame->path->port != lane->target_port || frame->loan_id != lane->target_loan_id)
+		return false;
+	lane->target_port = NULL;
+	return true;
+}
+
 struct weft_op *weft__arriving_finish(struct weft__rx_lane *lane, const struct weft_rx_frame *frame)
 {
-	struct weft_op *op = weft__direct_finish(&lane->target, frame) ? lane->filled : NULL;
+	struct weft_op *op = is_at_target(lane, frame) ? lane->filled : NULL;
 
 	weft__arriving_withdraw(lane);
 	if (!op)

@@ -254,6 +254,20 @@ bool weft__receive_offer(struct weft__context *context, struct weft_port *port)
 	return true;
 }
 
+unsigned int weft__receive_driver_offers(struct weft_port *port)
+{
+	struct weft__offer offer = {0};
+	unsigned int count = 0;
+
+	for (; port->driver->offer(port, &offer.frame, &offer.first_bytes); count++) {
+		struct weft__target *target = target_for(&offer);
+
+		weft__arriving_place(target ? WEFT_CONTAINER_OF(target, struct weft__rx_lane, target) : NULL, port,
+				     offer.frame.loan_id);
+	}
+	return count;
+}
+
 /* Whatever is not a single message. */
 static __attribute__((noinline)) void receive_other(struct weft__link *link, const struct weft_rx_frame *frame)
 {

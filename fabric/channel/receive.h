@@ -24,5 +24,7 @@ enum weft__rx_slot {
 void weft__receive(struct weft__link *link, const struct weft_rx_frame *frame);
 /* Answers the offer of a port over datagrams (path/direct.h); false if it has none. */
 bool weft__receive_offer(struct weft__context *context, struct weft_port *port);
+/* The same for a driver that places messages by itself. Returns how many it offered. */
+unsigned int weft__receive_driver_offers(struct weft_port *port);
 
 #endif

@@ -108,6 +108,9 @@ struct weft__rx_lane {
 	/* For the next message (channel/arriving.c): the hook's answer, and the operation being filled. NULL: none. */
 	struct weft_op *answer, *filled;
 	struct weft__target target;
+	struct weft_port *
+		target_port; /* whose driver fills the target with loan target_loan_id; NULL: path/ does, if anything */
+	uint32_t target_loan_id;
 	struct weft__lane_terms terms;
 	struct weft__note *last_note; /* allocated in advance, so that the peer's end is always reported */
 	/* channel/traced.c: the trace context of the request with this sequence number. */

@@ -109,7 +109,9 @@ static __attribute__((noinline)) unsigned int receive_from_network(struct weft__
 {
 	unsigned int count = receive_from(context, context->ports[rail]);
 
-	return count + (context->node->rails[rail].datagrams && weft__receive_offer(context, context->ports[rail]));
+	if (context->node->rails[rail].datagrams)
+		return count + weft__receive_offer(context, context->ports[rail]);
+	return count + (context->ports[rail]->driver->offer ? weft__receive_driver_offers(context->ports[rail]) : 0);
 }
 
 static __attribute__((noinline)) unsigned int send_and_copy(struct weft__context *context, bool is_lively)

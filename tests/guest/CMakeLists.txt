@@ -40,6 +40,12 @@ if(TARGET weft_verbs)
   weft_guest_test(rdma -n 1 -r -t 240 -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:weft_cli> -w $<TARGET_FILE:rdma_routes_ut>
                   -w "${CMAKE_CURRENT_SOURCE_DIR}/rdma_check" --each
                   $<TARGET_FILE:registration_ut> "${module} rdma_routes_ut" "${module} rdma_check")
+  weft_guest_program(rdma_place_ut fabric weft_test_pair)
+  target_sources(rdma_place_ut PRIVATE ../fabric/channel/region_fixture.c)
+  target_include_directories(rdma_place_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+  set(ends "WEFT_SECURITY=none REGION_NEAR=verbs:10.77.0.1:0 REGION_FAR=verbs:10.77.0.2:0")
+  weft_guest_test(rdma_regions -n 1 -r -t 280 -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:region_ut>
+                  -w $<TARGET_FILE:rdma_place_ut> --each "${module} ${ends} region_ut" "${module} ${ends} rdma_place_ut")
   # The one guest of every run. Its CPUs poll for each other, so beside other tests it burns several times the processor time.
   set_tests_properties(rdma PROPERTIES LABELS "once;guest" RUN_SERIAL ON)
 endif()

@@ -75,7 +75,7 @@ typedef void weft_recv_fn(struct weft_op *op, int status, const struct weft_rece
  * Posts a buffer for the first message of the channel, arriving at this worker, with (tag & mask) equal to
  * (wanted_tag & mask); oldest first on both sides, and messages that came before it count. Keeps buffer until done: a
  * large message is copied in pieces between other work. Over a network of datagrams one of more than 64 KiB is written
- * there as it comes, but has arrived only when it is whole: if another is whole first, or the receive is cancelled, it goes
+ * there as it comes (over verbs too, if buffer lies in a region: weft/region.h), but has arrived only when it is whole: if another is whole first, or the receive is cancelled, it goes
  * to the next taker. So any byte of buffer may have changed, whatever done says. Gives op if not NULL. -WEFT_ENOMEM,
  * -WEFT_EINVAL.
  * Thread: owner of worker.
@@ -104,7 +104,8 @@ struct weft_placement {
  * refuse the message, which is dropped and counted. Hooks are asked in the order of the messages; a large message is
  * copied or streamed in pieces of at most 64 KiB between other work, so its done may come after later messages.
  * Over a network of datagrams it is asked, once, when such a message begins, which then goes from its packets to the
- * buffer: that is kept for as long as the sender takes, until it is lost, or until the channel is closed.
+ * buffer: that is kept for as long as the sender takes, until it is lost, or until the channel is closed. Over verbs the same
+ * holds while the node has a region for receiving (weft/region.h); a buffer in such a region is filled without a copy.
  * A hostile sender can change bytes after the hook has seen them, over any driver: check in done what must be so.
  * Thread: owner.
  */

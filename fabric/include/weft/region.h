@@ -17,10 +17,12 @@ struct weft_region;
 /* What a region is for: at most one of the first two, and the third. No peer can write to a region. */
 enum weft_region_flags {
 	/* Loans of it are sent. It must be mapped writable, though it is not written. A peer can read only the loans that it was
-	 * sent, while they are in flight */
+	 * sent, while they are in flight; with weft_node_opts.trust "job", the whole region */
 	WEFT_REGION_SEND = 1 << 0,
 	/* The same for memory that may be read-only or sealed. RDMA NICs cannot grant access to a part of such memory, so a peer
-	 * that was sent one loan of it can read the whole region until that is closed */
+	 * that was sent one loan of it can read the whole region until that is closed. For RDMA, a read-only MAP_SHARED mapping needs
+	 * Linux 6.2, and the kernel copies the pages of a MAP_PRIVATE one. A writable mapping that was made before
+	 * F_SEAL_FUTURE_WRITE has neither drawback, and is the only kind that DPDK can map for a NIC */
 	WEFT_REGION_SEND_READ_ONLY = 1 << 1,
 	/* Over verbs, a message of more than 64 KiB is read straight into it, if a place hook or a posted receive names a buffer
 	 * that lies in it. Such regions must not overlap */

@@ -9,6 +9,7 @@
 
 #include <CUnit/Basic.h>
 #include <string.h>
+#include <weft_internal/external_buf.h>
 
 extern const struct weft_driver_module weft_driver_module;
 
@@ -111,6 +112,34 @@ static void note_loan(struct side_end *end, const struct weft_rx_frame *frame)
 	count_frame(end, frame);
 }
 
+/* What reach_for lends from, and whether the peer uses the lender's own address for it. */
+static enum { FROM_POOL, FROM_REGION, FROM_READ_ONLY_REGION } lent_from;
+static bool uses_real_address;
+static char application[5000];
+static struct weft_driver_region region = {.data = application, .len_bytes = sizeof application, .sends = true};
+
+static void on_release(struct weft__external_buf *external)
+{
+	(void)external;
+	victim.driver->region_close(victim.device, &region);
+}
+
+static struct weft_buf *get_buffer(void)
+{
+	static struct weft__external_buf external;
+	struct weft_buf *buf = &external.buf;
+
+	if (lent_from == FROM_POOL) {
+		CU_ASSERT_EQUAL_FATAL(weft_pool_get(here->pool, 5000, &buf), 0);
+		return buf;
+	}
+	region.is_read_only = lent_from == FROM_READ_ONLY_REGION;
+	CU_ASSERT_EQUAL_FATAL(victim.driver->region_open(victim.device, &region), 0);
+	weft__external_buf_init(&external, application, sizeof application, on_release);
+	buf->segment_id = WEFT_BUF_FIRST_REGION;
+	return buf;
+}
+
 /* Has the attacker's device do something to memory that it was lent. */
 static void reach_for(enum ibv_wr_opcode what, bool is_refused)
 {
@@ -120,7 +149,7 @@ static void reach_for(enum ibv_wr_opcode what, bool is_refused)
 	struct ibv_send_wr *request;
 
 	there->on_frame = note_loan;
-	CU_ASSERT_EQUAL_FATAL(weft_pool_get(here->pool, 5000, &frame.loan), 0);
+	frame.loan = get_buffer();
 	side_fill(frame.loan->data, 5000, 3);
 	CU_ASSERT_TRUE_FATAL(side_lend(here->path, &frame));
 	CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(here->homes == 1 && there->got == 1));
@@ -128,7 +157,7 @@ static void reach_for(enum ibv_wr_opcode what, bool is_refused)
 	request->opcode = what;
 	request->num_sge = 1;
 	*request->sg_list = (struct ibv_sge){(uintptr_t)own, 64, path->port->tx.region->lkey};
-	request->wr.rdma.remote_addr = seen.address;
+	request->wr.rdma.remote_addr = uses_real_address ? (uintptr_t)frame.loan->data : seen.address;
 	request->wr.rdma.rkey = seen.key;
 	weft__verbs_ring(path->port);
 	if (is_refused) {
@@ -160,6 +189,25 @@ static void who_is_trusted_keeps_its_key_and_still_cannot_write(void)
 	reach_for(IBV_WR_RDMA_READ, false);
 	side_trusts_peers = true;
 	reach_for(IBV_WR_RDMA_WRITE, true);
+}
+
+static void a_region_is_protected_like_a_buffer(void)
+{
+	lent_from = FROM_REGION;
+	reach_for(IBV_WR_RDMA_READ, true);
+	reach_for(IBV_WR_RDMA_WRITE, true);
+	lent_from = FROM_POOL;
+}
+
+static void a_read_only_region_is_read_only_at_its_random_address(void)
+{
+	lent_from = FROM_READ_ONLY_REGION;
+	reach_for(IBV_WR_RDMA_READ, false);
+	reach_for(IBV_WR_RDMA_WRITE, true);
+	uses_real_address = true;
+	reach_for(IBV_WR_RDMA_READ, true);
+	uses_real_address = false;
+	lent_from = FROM_POOL;
 }
 
 static void pass_and_turn(void)
@@ -202,6 +250,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(what_was_given_back_cannot_be_read_again),
 		SUITE_CASE(nothing_can_be_written),
 		SUITE_CASE(who_is_trusted_keeps_its_key_and_still_cannot_write),
+		SUITE_CASE(a_region_is_protected_like_a_buffer),
+		SUITE_CASE(a_read_only_region_is_read_only_at_its_random_address),
 		SUITE_CASE(a_path_that_its_peer_does_not_begin_is_given_up),
 	};
 

@@ -163,11 +163,18 @@ uint64_t driver_copied_bytes(struct weft_worker *worker)
 {
 	const struct weft__context *context = weft__context_of(worker);
 	struct weft_driver_stats stats;
+	struct weft_net_stats net_stats;
+	struct weft_net_port *net;
 	uint64_t bytes = 0;
 
 	for (unsigned int i = 1; i < context->port_count; i++) {
 		context->ports[i]->driver->describe(context->ports[i], &stats);
 		bytes += stats.copied_bytes;
+		net = context->node->rails[i].datagrams ? weft__port_of(context->ports[i])->net : NULL;
+		if (net && net->driver->caps & WEFT_NET_REFERS) { /* udp counts the kernel's copy */
+			net->driver->describe(net, &net_stats);
+			bytes += net_stats.copied_bytes;
+		}
 	}
 	return bytes;
 }
