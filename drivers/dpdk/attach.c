@@ -14,8 +14,9 @@
 #include <weft/errors.h>
 
 #define ATTACH_BYTES 1280u           /* shorter pieces are copied sooner than attached */
+#define EXTERNAL_BYTES 16384u        /* shorter loans with a completion are not worth the fillers that it needs */
 #define KEEP_NS UINT64_C(100000000)  /* a device may keep a piece so long, */
-#define WANTED_NS UINT64_C(1000000)  /* or so long after the last one, when memory is short */
+#define WANTED_NS UINT64_C(1000000)  /* or so long after the last one, when memory is short or a completion waits */
 #define FILL_NS 50000                /* between bursts of fillers, so that no packet waits behind many */
 #define FILLERS_MAX (4 * DPDK_HOLDS) /* where so many did not help, more do not */
 #define FILLER_BYTES 60u
@@ -132,8 +133,13 @@ bool weft__dpdk_has_pieces(const struct dpdk_device *device)
 
 static bool is_reached(struct dpdk_memory *memory, const struct weft_buf *buf)
 {
-	return memory->reach == REACH_ANY || (weft__dpdk_is_mapped(memory, buf->segment_id) &&
-					      !atomic_load_explicit(&memory->paused, memory_order_relaxed));
+	uint32_t region = buf->segment_id - WEFT_BUF_FIRST_REGION;
+
+	if (!buf->pool && buf->capacity_bytes < EXTERNAL_BYTES)
+		return false;
+	return memory->reach == REACH_ANY ||
+	       ((region < WEFT_BUF_REGIONS ? memory->regions[region] : weft__dpdk_is_mapped(memory, buf->segment_id)) &&
+		!atomic_load_explicit(&memory->paused, memory_order_relaxed));
 }
 
 static struct rte_mbuf *refer(struct dpdk_port *port, const struct weft_net_piece *piece)
@@ -151,6 +157,7 @@ static struct rte_mbuf *refer(struct dpdk_port *port, const struct weft_net_piec
 	hold = hold_at(holds, holds->count++);
 	hold->shared = (struct rte_mbuf_ext_shared_info){.free_cb = let_go, .fcb_opaque = hold, .refcnt = 1};
 	hold->buf = piece->buf;
+	holds->wanted |= !piece->buf->pool;
 	hold->since_ns = weft_worker_now(port->worker);
 	atomic_store_explicit(&hold->gone, false, memory_order_relaxed);
 	weft_buf_ref(piece->buf);

@@ -39,7 +39,7 @@ struct dpdk_holds {
 	unsigned int fillers; /* sent since one has gone */
 	uint64_t look_ns;     /* when it is next asked whether some are needed */
 	uint64_t misses;      /* of the worker's pool, as last seen */
-	bool wanted;          /* it has lacked memory while they were held */
+	bool wanted;          /* it has lacked memory while they were held, or a completion waits for one */
 	struct dpdk_hold at[DPDK_HOLDS];
 };
 
@@ -64,6 +64,8 @@ struct dpdk_memory {
 	struct dpdk_store *store;
 	_Atomic bool asked;                      /* for one of these: */
 	_Atomic uint8_t segments[DPDK_SEGMENTS]; /* enum mapping of dma.c */
+	bool regions[WEFT_BUF_REGIONS]; /* which are mapped; a worker reads one only for a loan, which keeps it open */
+	bool has_unmapped_region;
 };
 
 /* ---- pool.c ---- */
@@ -83,6 +85,10 @@ bool weft__dpdk_is_mapped(struct dpdk_memory *memory, uint32_t segment_id);
 /* Thread: runner. */
 void weft__dpdk_map_wanted(struct dpdk_net *net);
 void weft__dpdk_unmap_arena(struct dpdk_memory *memory);
+
+/* ---- region.c: see weft/net.h ---- */
+int weft__dpdk_region_open(struct weft_net *net, const struct weft_driver_region *region);
+void weft__dpdk_region_close(struct weft_net *net, const struct weft_driver_region *region);
 
 /* ---- attach.c ---- */
 /* Lets a port attach buffers of this pool, if its device can. -WEFT_ENOMEM. */

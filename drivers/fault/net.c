@@ -119,6 +119,16 @@ static const char *net_degraded(const struct weft_net *base, unsigned int i)
 	return net->below_driver->degraded ? net->below_driver->degraded(net->below, i) : NULL;
 }
 
+static int net_region_open(struct weft_net *base, const struct weft_driver_region *region)
+{
+	return net_of(base)->below_driver->region_open(net_of(base)->below, region);
+}
+
+static void net_region_close(struct weft_net *base, const struct weft_driver_region *region)
+{
+	net_of(base)->below_driver->region_close(net_of(base)->below, region);
+}
+
 /* ---- tables ---- */
 
 static struct fault_net_driver *compose(const struct weft_net_driver *below)
@@ -153,6 +163,8 @@ static struct fault_net_driver *compose(const struct weft_net_driver *below)
 		.is_host = below->is_host,
 		.is_also_from = weft__fault_net_is_also_from,
 		.payload_least = below->payload_least,
+		.region_open = below->region_open ? net_region_open : NULL,
+		.region_close = below->region_close ? net_region_close : NULL,
 	};
 	return made;
 }
