@@ -254,6 +254,10 @@ struct weft_net_driver {
 	struct weft_buf *(*rx_buffer)(struct weft_net_port *port, const void *data);
 	/* With WEFT_NET_REFERS: waits briefly for the device, then puts all buffers that tx keeps. May be NULL. Thread: owner. */
 	void (*release_buffers)(struct weft_net_port *port);
+	/* As in weft_driver. With WEFT_NET_REFERS, a driver that has them also gets pieces whose buffers lie outside the arena
+	 * (weft/pool.h), registered or not. Thread: any, also several at once. */
+	int (*region_open)(struct weft_net *net, const struct weft_driver_region *region);
+	void (*region_close)(struct weft_net *net, const struct weft_driver_region *region);
 };
 
 /* A net driver by name: a built-in one; "fault+NAME"; or the one in libweft-NAME.so, which is looked for as weft_driver_find
