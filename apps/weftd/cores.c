@@ -25,6 +25,22 @@ static int read_cpus(const struct cores *cores, const struct settings *settings,
 	return 0;
 }
 
+/* This process's limits say nothing about a machine that HWLOC_XMLFILE or HWLOC_SYNTHETIC describes. */
+static void read_limits(const struct cores *cores, struct weft_cpu_limits *limits)
+{
+	struct weft_topology_summary summary;
+	struct weft_topology_cpu cpu;
+
+	weft_topology_describe(cores->topology, &summary);
+	if (summary.this_machine) {
+		weft_cpu_limits_read(NULL, limits);
+		return;
+	}
+	weft_cpu_limits_none(limits);
+	for (unsigned int i = 0; weft_topology_cpu_at(cores->topology, i, &cpu); i++)
+		weft_cpuset_add(&limits->affinity, cpu.cpu);
+}
+
 static int make_plan(struct cores *cores, const struct setup *setup, unsigned int workers, struct weft_plan **out)
 {
 	const char *devices[SHARES_MAX];
@@ -41,7 +57,7 @@ static int make_plan(struct cores *cores, const struct setup *setup, unsigned in
 	if (read_cpus(cores, setup->settings, SETTING_CONTROL_CORES, &cores->control, &opts.control_cpus) < 0 ||
 	    read_cpus(cores, setup->settings, SETTING_WORKER_CORES, &for_workers, &opts.worker_cpus) < 0)
 		return -WEFT_EINVAL;
-	weft_cpu_limits_read(NULL, &limits);
+	read_limits(cores, &limits);
 	return weft_plan_open(cores->topology, &limits, &opts, out);
 }
 
@@ -135,7 +151,7 @@ static void plan_pool(struct cores *cores, const struct setup *setup)
 	struct weft_cpu_limits limits;
 	struct weft_cpuset allowed;
 
-	weft_cpu_limits_read(NULL, &limits);
+	read_limits(cores, &limits);
 	allowed = setup->settings->of[SETTING_CONTROL_CORES].text ? cores->control : limits.affinity;
 	for (unsigned int cpu = 0; cpu < WEFT_CPU_MAX; cpu++)
 		if (weft_cpuset_has(&limits.isolated, cpu) && !weft_cpuset_has(&cores->control, cpu))

@@ -131,12 +131,15 @@ bool weft__dpdk_has_pieces(const struct dpdk_device *device)
 
 /* ---- going out ---- */
 
-static bool is_reached(struct dpdk_memory *memory, const struct weft_buf *buf)
+static bool is_reached(const struct dpdk_port *port, const struct weft_buf *buf)
 {
+	struct dpdk_memory *memory = &port->net->device.memory;
 	uint32_t region = buf->segment_id - WEFT_BUF_FIRST_REGION;
 
 	if (!buf->pool && buf->capacity_bytes < EXTERNAL_BYTES)
 		return false;
+	if (buf->pool && buf->pool != port->pool) /* of a direct port's node, whose arena is not mapped */
+		return memory->reach == REACH_ANY;
 	return memory->reach == REACH_ANY ||
 	       ((region < WEFT_BUF_REGIONS ? memory->regions[region] : weft__dpdk_is_mapped(memory, buf->segment_id)) &&
 		!atomic_load_explicit(&memory->paused, memory_order_relaxed));
@@ -180,7 +183,7 @@ struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net
 
 	/* Check sums go by pairs of bytes. */
 	if (last->len_bytes < port->attach_bytes || !last->buf || before_bytes % 2 ||
-	    !is_reached(&device->memory, last->buf))
+	    !is_reached(port, last->buf))
 		return NULL;
 	frame = rte_pktmbuf_alloc(device->pool);
 	if (!frame || !(frame->next = refer(port, last))) {

@@ -51,11 +51,17 @@ static void direct_reap(struct weft_net_port *base)
 
 bool weft__direct_port_fits(const struct leaf_net *net, const struct weft_switch_queue *queue)
 {
-	const struct weft_net_driver *driver = queue ? queue->card->driver : NULL;
+	const struct weft_net_driver *driver = queue->card->driver;
+	bool fits;
 	unsigned int slot = atomic_load_explicit(&net->slot, memory_order_relaxed);
 
-	return queue && !queue->direct.steer && strcmp(net->member, queue->sw->name) == 0 &&
-	       queue->sw->leaves[slot].is_own && (!(driver->caps & WEFT_NET_REFERS) || driver->release_buffers);
+	if (strcmp(net->member, queue->sw->name) != 0 || (driver->caps & WEFT_NET_REFERS && !driver->release_buffers))
+		return false;
+	pthread_mutex_lock(&queue->sw->lock);
+	fits = queue->sw->leaves[slot].is_own && !queue->direct.steer &&
+	       (!queue->sw->direct_net || queue->sw->direct_net == net);
+	pthread_mutex_unlock(&queue->sw->lock);
+	return fits;
 }
 
 /* One of the slot's indexes that no line can have, and that the network steers to this queue. */
@@ -87,11 +93,14 @@ int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts
 	port->worker = opts->worker;
 	port->queue = queue;
 	pthread_mutex_lock(&queue->sw->lock);
+	queue->sw->direct_net = net;
 	queue->direct = (struct switch_direct){.steer = port->base.steer, .leaf = &queue->sw->leaves[slot]};
 	pthread_mutex_unlock(&queue->sw->lock);
 	pthread_mutex_lock(&net->lock);
 	weft_list_push_back(&net->ports, &port->in_net);
 	pthread_mutex_unlock(&net->lock);
+	/* release: pairs with the acquire of switch_of */
+	atomic_store_explicit(&net->own_switch, queue->sw, memory_order_release);
 	*out = port;
 	return 0;
 }
@@ -118,4 +127,25 @@ int weft__direct_route_open(struct leaf_port *port, const struct weft_net_addres
 
 	card->leaf = port->base.steer / MEMBER_STRIDE;
 	return card->driver->route_open(card, to, out);
+}
+
+static struct weft_switch *switch_of(struct weft_net *net)
+{
+	/* acquire: pairs with the release of weft__direct_port_open */
+	return atomic_load_explicit(&((struct leaf_net *)(void *)net)->own_switch, memory_order_acquire);
+}
+
+int weft__direct_region_open(struct weft_net *net, const struct weft_driver_region *region)
+{
+	struct weft_switch *sw = switch_of(net);
+
+	return sw && sw->opts.driver->region_open ? sw->opts.driver->region_open(sw->net, region) : 0;
+}
+
+void weft__direct_region_close(struct weft_net *net, const struct weft_driver_region *region)
+{
+	struct weft_switch *sw = switch_of(net);
+
+	if (sw && sw->opts.driver->region_close)
+		sw->opts.driver->region_close(sw->net, region);
 }

@@ -73,6 +73,7 @@ struct leaf_net {
 	pthread_mutex_t lock; /* of ports, which any thread opens */
 	struct weft_list ports;
 	struct weft_timer again;
+	struct weft_switch *_Atomic own_switch; /* from the first direct port on */
 };
 
 /* ---- leaf_line.c: how ports find the member, and find it again ---- */
@@ -100,10 +101,13 @@ void weft__leaf_port_free(struct leaf_port *port);
 unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max);
 
 /* ---- direct_port.c ---- */
-/* Whether a port of this net can use the queue, which may be NULL. */
+/* Whether a port of this net can use the queue. */
 bool weft__direct_port_fits(const struct leaf_net *net, const struct weft_switch_queue *queue);
 int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts *opts, struct leaf_port **out);
 void weft__direct_port_close(struct leaf_port *port);
+/* Application memory is registered with the NIC that direct ports use. */
+int weft__direct_region_open(struct weft_net *net, const struct weft_driver_region *region);
+void weft__direct_region_close(struct weft_net *net, const struct weft_driver_region *region);
 /* The route is one of the queue's own port. */
 int weft__direct_route_open(struct leaf_port *port, const struct weft_net_address *to, struct weft_net_route **out);
 

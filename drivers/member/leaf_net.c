@@ -172,7 +172,7 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 		return weft_set_error(WEFT_EEXIST, "member: port %u of this net is open already", opts->index);
 	if (opts->index == 0)
 		net->door_taken = true;
-	else if (weft__direct_port_fits(net, opts->queue))
+	else if (opts->queue && weft__direct_port_fits(net, opts->queue))
 		rc = weft__direct_port_open(net, opts, &port);
 	else
 		rc = weft__leaf_port_make(net, opts, &port);
@@ -258,4 +258,6 @@ const struct weft_net_driver weft__member_driver = {
 	.is_host = weft__ip_address_is_host,
 	.route_refresh = weft__leaf_route_refresh,
 	.relay_delay_ns = relay_delay_ns,
+	.region_open = weft__direct_region_open,
+	.region_close = weft__direct_region_close,
 };

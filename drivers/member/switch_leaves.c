@@ -93,21 +93,42 @@ static int check_new(const struct weft_switch *sw, const struct weft_peer_identi
 	return own < SLOTS_OF_ONE_MAX ? 0 : -WEFT_EQUOTA;
 }
 
+static unsigned int first_workers_queue(const struct weft_switch *sw, unsigned int slot)
+{
+	return weft_net_queue_of(slot * MEMBER_STRIDE + 1, sw->queue_count);
+}
+
+/* The queue that serves the first workers of the fewest leaves. */
+static unsigned int emptiest_queue(const struct weft_switch *sw, uint64_t now_ns)
+{
+	unsigned int counts[WEFT_NET_QUEUES_MAX] = {0}, best = sw->queue_count - 1;
+
+	for (unsigned int slot = 1; slot < MEMBER_SLOTS; slot++)
+		counts[first_workers_queue(sw, slot)] += !is_free(&sw->leaves[slot], now_ns);
+	for (unsigned int i = best; i-- > 0;) /* the first one has all runners too */
+		best = counts[i] < counts[best] ? i : best;
+	return best;
+}
+
 /* The one that it had before we came again; or one that is drawn by who it is, so that those who come later mostly find theirs
  * free. 0: all are taken. */
 static unsigned int free_slot(const struct weft_switch *sw, uint64_t incarnation, unsigned int wanted, uint64_t now_ns)
 {
 	unsigned int drawn = (unsigned int)(weft_hash_u64(incarnation) % (MEMBER_SLOTS - 1));
+	unsigned int queue = emptiest_queue(sw, now_ns), any = 0;
 
 	if (wanted && wanted < MEMBER_SLOTS && is_free(&sw->leaves[wanted], now_ns))
 		return wanted;
 	for (unsigned int i = 0; i < MEMBER_SLOTS - 1; i++) {
 		unsigned int slot = 1 + (drawn + i) % (MEMBER_SLOTS - 1);
 
-		if (is_free(&sw->leaves[slot], now_ns))
+		if (!is_free(&sw->leaves[slot], now_ns))
+			continue;
+		if (first_workers_queue(sw, slot) == queue)
 			return slot;
+		any = slot;
 	}
-	return 0;
+	return any;
 }
 
 static void take_slot(struct weft_switch *sw, unsigned int slot, const struct weft_peer_identity *peer,

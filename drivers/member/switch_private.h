@@ -123,6 +123,7 @@ struct weft_switch {
 	struct switch_rate resets_received;
 
 	pthread_mutex_t lock;
+	const struct leaf_net *direct_net; /* the only one with direct ports, since the NIC numbers regions as its node does */
 	struct switch_leaf *leaves;                 /* MEMBER_SLOTS of them */
 	_Atomic uint32_t name_hashes[MEMBER_SLOTS]; /* of those with a door, to find one by; 0: none */
 };

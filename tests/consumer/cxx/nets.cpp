@@ -69,6 +69,9 @@ static void call_switch()
 	REQUIRE(address.len_bytes > 0 && !weft_switch_degraded(sw, 99));
 	weft_switch_describe(sw, &stats);
 	REQUIRE(stats.leaf_quota_bytes == opts.leaf_quota_bytes && std::strncmp(stats.address, "udp:", 4) == 0);
+	weft_switch_queue_stats queue;
+	weft_switch_queue_describe(weft_switch_queue_at(sw, 0), &queue);
+	REQUIRE(queue.rx_packets == 0 && !weft_switch_queue_at(sw, 1));
 	weft_switch_close(&sw);
 	weft_worker_close(&worker);
 	weft_arena_close(&arena);

@@ -111,6 +111,8 @@ void hub_open(struct hub *hub)
 	opts.arena = inside->own.arena;
 	opts.incarnation = inside->own.incarnation;
 	opts.pool = inside->own.pool;
+	opts.more_workers = &(struct weft_switch_worker){opts.worker, opts.pool, NULL};
+	opts.more_worker_count = hub->has_two_queues; /* on the same worker, so that tests turn only one */
 	opts.wanted = hub->for_one ? one_wanted : wanted;
 	CU_ASSERT_EQUAL_FATAL(weft_switch_open(&opts, &hub->sw), 0);
 	if (hub->for_one)

@@ -17,6 +17,7 @@ struct hub {
 	struct weft_switch *sw;
 	const char *leaf_driver; /* by which leaves are opened; NULL: "member" */
 	bool for_one; /* its only leaf is HUB_ONE: all knocks are for that, and it waits for none of before */
+	bool has_two_queues;
 	void *inside;
 };
 

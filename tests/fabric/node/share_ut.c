@@ -7,6 +7,7 @@
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -134,12 +135,107 @@ static void a_name_that_is_taken_is_said_to_be_that_of_the_network(void)
 	CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "WEFT_MEMBER"));
 }
 
+/* A worker of `node` inside a worker of the node that shares the network. */
+struct nested {
+	struct weft_node *node;
+	struct weft_worker *outer, *worker;
+	char name[8];
+};
+
+static int attach_nested(void *argument)
+{
+	struct nested *nested = argument;
+	struct weft_attach_opts opts;
+
+	weft_attach_opts_init(&opts, sizeof opts);
+	opts.within = nested->outer;
+	return weft_attach_with(nested->node, nested->name, &opts, &nested->worker);
+}
+
+static int detach_nested(void *argument)
+{
+	struct nested *nested = argument;
+
+	weft_detach(nested->node, &nested->worker);
+	return 0;
+}
+
+static int describe_queue(void *argument)
+{
+	void **pair = argument;
+
+	weft_switch_queue_describe(pair[0], pair[1]);
+	return 0;
+}
+
+enum { QUEUES = 2, MESSAGES = 20, MESSAGE_BYTES = 100000 };
+
+static void check_and_count(struct weft_rx *rx, void *user)
+{
+	const unsigned char *bytes = rx->data;
+
+	if (rx->len_bytes == MESSAGE_BYTES && bytes[0] == 7 && memcmp(bytes, bytes + 1, MESSAGE_BYTES - 1) == 0)
+		atomic_fetch_add((atomic_uint *)user, 1);
+}
+
+static void nested_workers_each_receive_on_their_queue_without_a_copy(void)
+{
+	static unsigned char message[MESSAGE_BYTES];
+	struct weft_switch_queue_stats stats;
+	struct nested nested[QUEUES];
+	struct program sharing, far;
+	struct weft_node_opts opts;
+	struct weft_node *member;
+	atomic_uint got = 0;
+
+	memset(message, 7, sizeof message);
+	begin(&opts, "member", here);
+	opts.role = WEFT_NODE_MEMBER;
+	opts.share = "udp:127.0.0.1:0";
+	opts.share_queues = QUEUES;
+	CU_ASSERT_EQUAL(weft_node_open(&opts, &member), -WEFT_EINVAL);
+	opts.worker_count = QUEUES;
+	CU_ASSERT_EQUAL_FATAL(weft_node_open(&opts, &member), 0);
+	begin(&opts, "sharing", here);
+	opts.listen = "member:";
+	open_program(&sharing, &opts);
+	weft_channel_handle(sharing.channel, check_and_count, &got);
+	begin(&opts, "far", elsewhere);
+	opts.listen = "udp:127.0.0.1:0";
+	open_program(&far, &opts);
+	CU_ASSERT_EQUAL(weft_node_set_peer(far.node, "sharing", strchr(sharing.entry, '=') + 1), 0);
+	for (unsigned int i = 0; i < QUEUES; i++) {
+		struct weft_sender *sender;
+		char to[32];
+
+		nested[i] = (struct nested){sharing.node, weft_node_worker(member, i), NULL, {'w', (char)('0' + i)}};
+		CU_ASSERT_EQUAL(attach_nested(&nested[i]), -WEFT_EINVAL); /* from the wrong thread */
+		CU_ASSERT_EQUAL_FATAL(weft_work_call(nested[i].outer, attach_nested, &nested[i]), 0);
+		snprintf(to, sizeof to, "sharing/%s", nested[i].name);
+		CU_ASSERT_EQUAL_FATAL(weft_sender_open(weft_node_worker(far.node, 0), far.channel, to, NULL, &sender), 0);
+		for (unsigned int j = 0; j < MESSAGES; j++)
+			CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(turn(&far), weft_send(sender, message, sizeof message) == 0));
+		CU_ASSERT_TRUE(PATIENCE_UNTIL(turn(&far), got == (i + 1) * MESSAGES));
+		weft_sender_close(&sender);
+	}
+	weft_node_close(&far.node);
+	for (unsigned int i = 0; i < QUEUES; i++) {
+		weft_work_call(nested[i].outer, describe_queue, (void *[]){weft_switch_queue_at(weft_node_switch(member), i), &stats});
+		CU_ASSERT_TRUE(stats.rx_bytes > (uint64_t)MESSAGES * MESSAGE_BYTES);
+		CU_ASSERT_TRUE(stats.copied_bytes < MESSAGE_BYTES && stats.handoffs == 0); /* only handshakes are copied */
+		weft_work_call(nested[i].outer, detach_nested, &nested[i]);
+	}
+	weft_node_close(&sharing.node);
+	weft_node_close(&member);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_program_is_reached_by_the_network_that_it_shares),
 		SUITE_CASE(a_program_and_its_neighbour_send_by_the_network_that_it_shares),
 		SUITE_CASE(a_name_that_is_taken_is_said_to_be_that_of_the_network),
+		SUITE_CASE(nested_workers_each_receive_on_their_queue_without_a_copy),
 	};
 	int status;
 
