@@ -287,6 +287,9 @@ void weft__dpdk_door_knock(struct dpdk_net *net);
 
 /* ---- prepared.c ---- */
 unsigned int weft__dpdk_tx(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
+unsigned int weft__dpdk_reserve(struct weft_net_port *port, const struct weft_net_tx *first, const uint32_t *lens,
+				void **buffers, unsigned int count);
+unsigned int weft__dpdk_commit(struct weft_net_port *port, const struct weft_net_tx *first);
 /* Has the device find out now how much room it has, which the prepared frame would wait for. */
 void weft__dpdk_warm_up(struct dpdk_port *port);
 /* Lets go of the prepared frame, if there is one. */

@@ -305,6 +305,8 @@ static const struct weft_net_driver driver = {
 	.degraded = net_degraded,
 	.is_also_from = weft__dpdk_is_also_from,
 	.route_refresh = weft__dpdk_route_refresh,
+	.reserve = weft__dpdk_reserve,
+	.commit = weft__dpdk_commit,
 	.copies =
 		"short packets into a buffer of the device's, none of long ones, none on the way in; where a device needs "
 		"or makes more copies, that is in the degraded list",

@@ -5,6 +5,8 @@
  */
 #include "dpdk/tx.h"
 
+#include <weft/assert.h>
+
 #define SHORT_BYTES 384u /* longer ones are copied and summed sooner by wide registers */
 #define WORD 8u
 
@@ -83,8 +85,6 @@ static __attribute__((flatten, noinline)) unsigned int sent_short(struct dpdk_po
 {
 	uint32_t len = packet->pieces[0].len_bytes;
 
-	port->stats.copies++;
-	port->stats.copied_bytes += len;
 	weft__dpdk_count_sent(port, len);
 	weft__dpdk_count_device(port, len);
 	port->answer_turns = DPDK_ANSWER_TURNS;
@@ -106,6 +106,8 @@ static inline unsigned int send_prepared(struct dpdk_port *port, const struct we
 	struct dpdk_prepared *next = &port->prepared;
 	uint64_t sum = weft__frame_copy_words(next->payload, packet->pieces[0].data, next->len_bytes);
 
+	port->stats.copies++;
+	port->stats.copied_bytes += next->len_bytes;
 	if (WEFT_LIKELY(!port->net->device.sums_tx))
 		weft__frame_put_udp_sum(next->payload, next->heads_sum + sum);
 	return weft__dpdk_give_to_device(port, &next->mbuf, 1) ? sent_short(port, packet) : not_sent(port);
@@ -128,4 +130,47 @@ __attribute__((flatten)) unsigned int weft__dpdk_tx(struct weft_net_port *base, 
 	if (WEFT_LIKELY(is_alone(packets, count) && is_prepared(&port->prepared, packets)))
 		return send_prepared(port, packets);
 	return send_unforeseen(port, packets, count);
+}
+
+/* ---- frames that the caller fills ---- */
+
+static struct weft_net_tx with_length(const struct weft_net_tx *first, uint32_t len_bytes)
+{
+	return (struct weft_net_tx){.route = first->route,
+				    .pieces = {{.data = first->pieces[0].data, .len_bytes = len_bytes}},
+				    .piece_count = 1,
+				    .ecn = first->ecn};
+}
+
+unsigned int weft__dpdk_reserve(struct weft_net_port *base, const struct weft_net_tx *first, const uint32_t *lens,
+				void **buffers, unsigned int count)
+{
+	struct dpdk_port *port = weft__dpdk_port_of(base);
+
+	WEFT_DASSERT(!port->batch_count);
+	weft__dpdk_join();
+	if (count == 1 && first->is_awaited) {
+		struct weft_net_tx packet = with_length(first, lens[0]);
+
+		if (is_prepared(&port->prepared, &packet) || (is_short(&packet) && prepare(port, &packet))) {
+			buffers[0] = port->prepared.payload;
+			return 1;
+		}
+	}
+	return weft__dpdk_reserve_batch(port, first, lens, buffers, count);
+}
+
+unsigned int weft__dpdk_commit(struct weft_net_port *base, const struct weft_net_tx *first)
+{
+	struct dpdk_port *port = weft__dpdk_port_of(base);
+	struct dpdk_prepared *next = &port->prepared;
+	struct weft_net_tx packet;
+
+	if (port->batch_count)
+		return weft__dpdk_commit_batch(port, first);
+	if (!port->net->device.sums_tx)
+		weft__frame_put_udp_sum(next->payload,
+					weft__frame_sum(next->payload, next->len_bytes, next->heads_sum));
+	packet = with_length(first, next->len_bytes);
+	return weft__dpdk_give_to_device(port, &next->mbuf, 1) ? sent_short(port, &packet) : not_sent(port);
 }

@@ -71,6 +71,19 @@ const struct frame_template *weft__dpdk_template_for(const struct dpdk_net *net,
 	return &route->template;
 }
 
+/* Adds the checksum and the VLAN tag to a frame in one buffer. */
+static void finish_frame(const struct dpdk_net *net, const struct frame_template *template, struct rte_mbuf *mbuf)
+{
+	uint8_t *frame = rte_pktmbuf_mtod(mbuf, uint8_t *);
+	uint32_t len = mbuf->pkt_len - template->head_bytes;
+
+	if (net->device.sums_tx)
+		weft__dpdk_seal_by_device(net, template, mbuf, frame, len);
+	else
+		weft__frame_seal(frame, template, len, weft__frame_sum(frame + template->head_bytes, len, 0));
+	weft__dpdk_tag(&net->device, mbuf);
+}
+
 /* NULL: there is no buffer now. */
 static struct rte_mbuf *make_frame(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len)
 {
@@ -88,11 +101,7 @@ static struct rte_mbuf *make_frame(struct dpdk_port *port, const struct weft_net
 	gather(port, frame + head_bytes, packet, len);
 	mbuf->data_len = (uint16_t)(head_bytes + len);
 	mbuf->pkt_len = mbuf->data_len;
-	if (net->device.sums_tx)
-		weft__dpdk_seal_by_device(net, template, mbuf, frame, len);
-	else
-		weft__frame_seal(frame, template, len, weft__frame_sum(frame + head_bytes, len, 0));
-	weft__dpdk_tag(&net->device, mbuf);
+	finish_frame(net, template, mbuf);
 	return mbuf;
 }
 
@@ -362,4 +371,43 @@ __attribute__((flatten, noinline)) unsigned int weft__dpdk_send_all(struct dpdk_
 	done -= left ? left : send_batch(port);
 	port->stats.tx_full += done < count;
 	return done;
+}
+
+/* ---- frames that the caller fills ---- */
+
+__attribute__((flatten)) unsigned int weft__dpdk_reserve_batch(struct dpdk_port *port, const struct weft_net_tx *first,
+							       const uint32_t *lens, void **buffers, unsigned int count)
+{
+	const struct frame_template *template;
+	struct dpdk_net *net = port->net;
+	unsigned int fit = 0;
+
+	while (fit < count && fit < DPDK_BURST && lens[fit] <= first->route->payload_max)
+		fit++;
+	if (!fit || !is_ready(port, weft__dpdk_route_of(first->route)) ||
+	    rte_pktmbuf_alloc_bulk(net->device.pool, port->batch, fit) != 0)
+		return 0;
+	template = weft__dpdk_template_for(net, first);
+	for (unsigned int i = 0; i < fit; i++) {
+		struct rte_mbuf *mbuf = port->batch[i];
+		uint8_t *frame = rte_pktmbuf_mtod(mbuf, uint8_t *);
+		uint32_t head_bytes = weft__frame_write_head(frame, template, first->ecn, lens[i]);
+
+		mbuf->pkt_len = mbuf->data_len = (uint16_t)(head_bytes + lens[i]);
+		buffers[i] = frame + head_bytes;
+	}
+	port->batch_count = fit;
+	return fit;
+}
+
+__attribute__((flatten)) unsigned int weft__dpdk_commit_batch(struct dpdk_port *port, const struct weft_net_tx *first)
+{
+	const struct frame_template *template = &weft__dpdk_route_of(first->route)->template;
+	unsigned int count = port->batch_count, left;
+
+	for (unsigned int i = 0; i < count; i++)
+		finish_frame(port->net, template, port->batch[i]);
+	left = send_batch(port);
+	port->stats.tx_full += left > 0;
+	return count - left;
 }

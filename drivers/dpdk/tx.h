@@ -16,6 +16,10 @@ void weft__dpdk_seal_by_device(const struct dpdk_net *net, const struct frame_te
 unsigned int weft__dpdk_give_to_device(struct dpdk_port *port, struct rte_mbuf **mbufs, unsigned int count);
 /* As weft__dpdk_tx, of any packets. */
 unsigned int weft__dpdk_send_all(struct dpdk_port *port, const struct weft_net_tx *packets, unsigned int count);
+/* As weft__dpdk_reserve and weft__dpdk_commit, of any packets. */
+unsigned int weft__dpdk_reserve_batch(struct dpdk_port *port, const struct weft_net_tx *first, const uint32_t *lens,
+				      void **buffers, unsigned int count);
+unsigned int weft__dpdk_commit_batch(struct dpdk_port *port, const struct weft_net_tx *first);
 
 static inline void weft__dpdk_count_sent(struct dpdk_port *port, uint32_t len)
 {

@@ -231,6 +231,17 @@ struct weft_net_driver {
 	void (*route_refresh)(struct weft_net_route *route);
 	/* With WEFT_NET_RELAYED: how long the packets of the last rx may have waited for the relay. Thread: the port's owner. */
 	uint64_t (*relay_delay_ns)(struct weft_net_port *port);
+	/*
+	 * Lets the caller write packets into the driver's buffers, which saves the copy that tx would make. Sets buffers[i] to
+	 * room for lens[i] bytes, at any alignment. All packets have the route, the mark, the hint and the steering bytes of
+	 * `first`, whose other bytes and lengths are ignored. Returns for how many of the count, from the first on, there is a
+	 * buffer. With 0 nothing is reserved, and the caller uses tx. Otherwise it fills them all, and its next call on this port
+	 * is commit. Other processes may see the buffers. Both NULL: there is only tx. Thread: the port's owner.
+	 */
+	unsigned int (*reserve)(struct weft_net_port *port, const struct weft_net_tx *first, const uint32_t *lens,
+				void **buffers, unsigned int count);
+	/* Sends the reserved packets; `first` is the same. Returns as tx does, and takes all buffers back. Thread: the port's owner. */
+	unsigned int (*commit)(struct weft_net_port *port, const struct weft_net_tx *first);
 };
 
 /* A net driver by name: a built-in one; "fault+NAME"; or the one in libweft-NAME.so, which is looked for as weft_driver_find

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * AES-256-GCM for the packets of a path (docs/internals/wire.md). The header is the associated data. Packets are encrypted into a staging
- * buffer, because their pieces may be lent or retransmitted, and decrypted into another, so that nothing unverified reaches
- * the application's memory. Replays are dropped with all other duplicates, by packet number.
+ * AES-256-GCM for the packets of a path (docs/internals/wire.md). The header is the associated data. Packets are not encrypted in
+ * place, because their pieces may be lent or retransmitted: they go into the driver's buffers, or else into a staging buffer. They
+ * are decrypted into another, so that nothing unverified reaches the application's memory. Replays are dropped with all other
+ * duplicates, by packet number.
  */
 #include "path/direct.h"
 #include "path/receive/deliver.h"
@@ -54,54 +55,92 @@ static inline __attribute__((always_inline)) void prefetch_to_l2(const char *dat
 
 /* ---- sending ---- */
 
-/* Returns the length, with the tag. */
-static uint32_t encrypt(struct weft__path_keys *keys, const struct weft_net_tx *packet, unsigned char *to)
+static uint32_t sealed_len(const struct weft_net_tx *packet)
+{
+	uint32_t len_bytes = WEFT__SECURE_TAG_BYTES;
+
+	for (unsigned int i = 0; i < packet->piece_count; i++)
+		len_bytes += packet->pieces[i].len_bytes;
+	WEFT_DASSERT(len_bytes <= PACKET_MAX);
+	return len_bytes;
+}
+
+static void encrypt(struct weft__path_keys *keys, const struct weft_net_tx *packet, unsigned char *to)
 {
 	struct iovec pieces[WEFT_NET_PIECES_MAX];
+	unsigned char header[WEFT__PACKET_HEADER]; /* the nonce must not come from memory that may be shared */
 	uint8_t nonce[WEFT__SECURE_NONCE_BYTES];
-	uint32_t count = htole32(keys->seal_count++), len_bytes = packet->pieces[0].len_bytes;
+	uint32_t count = htole32(keys->seal_count++);
 
 	pieces[0] = (struct iovec){(char *)(uintptr_t)packet->pieces[0].data + WEFT__PACKET_HEADER,
-				   len_bytes - WEFT__PACKET_HEADER};
-	for (unsigned int i = 1; i < packet->piece_count; i++) {
+				   packet->pieces[0].len_bytes - WEFT__PACKET_HEADER};
+	for (unsigned int i = 1; i < packet->piece_count; i++)
 		pieces[i] = (struct iovec){(void *)(uintptr_t)packet->pieces[i].data, packet->pieces[i].len_bytes};
-		len_bytes += packet->pieces[i].len_bytes;
+	memcpy(header, packet->pieces[0].data, sizeof header);
+	header[EPOCH_AT] = keys->tx_epoch;
+	memcpy(header + WEFT__SEAL_COUNT_AT, &count, sizeof count);
+	nonce_of(header, nonce);
+	keys->module->seal(keys->tx, nonce, header, sizeof header, pieces, packet->piece_count, to + sizeof header);
+	memcpy(to, header, sizeof header);
+}
+
+static void encrypt_all(struct weft__path_keys *keys, const struct weft_net_tx *packets, void *const *buffers,
+			unsigned int count)
+{
+	for (unsigned int i = 0; i < count; i++) {
+		if (i + 1 < count && packets[i + 1].piece_count > 1)
+			prefetch_to_l2(packets[i + 1].pieces[1].data, packets[i + 1].pieces[1].len_bytes);
+		encrypt(keys, &packets[i], buffers[i]);
 	}
-	WEFT_DASSERT(len_bytes + WEFT__SECURE_TAG_BYTES <= PACKET_MAX);
-	memcpy(to, packet->pieces[0].data, WEFT__PACKET_HEADER);
-	to[EPOCH_AT] = keys->tx_epoch;
-	memcpy(to + WEFT__SEAL_COUNT_AT, &count, sizeof count);
-	nonce_of(to, nonce);
-	keys->module->seal(keys->tx, nonce, to, WEFT__PACKET_HEADER, pieces, packet->piece_count,
-			   to + WEFT__PACKET_HEADER);
-	return len_bytes + WEFT__SECURE_TAG_BYTES;
+}
+
+static unsigned int send_staged(struct weft__path *path, const struct weft_net_tx *packets, const uint32_t *lens,
+				unsigned int count)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	unsigned char *to = port->tx.staging;
+	struct weft_net_tx sealed[WEFT__TX_BURST];
+	void *buffers[WEFT__TX_BURST];
+
+	for (unsigned int i = 0; i < count; to += weft__frame_padded(lens[i++])) {
+		buffers[i] = to;
+		sealed[i].route = packets[i].route;
+		sealed[i].pieces[0] = (struct weft_net_piece){.data = to, .len_bytes = lens[i]};
+		sealed[i].piece_count = 1;
+		sealed[i].ecn = packets[i].ecn;
+		sealed[i].is_awaited = packets[i].is_awaited;
+	}
+	encrypt_all(path->keys, packets, buffers, count);
+	return port->net->tx(port->net, sealed, count);
 }
 
 __attribute__((noinline)) unsigned int weft__encrypt_tx(struct weft__path *path, const struct weft_net_tx *packets,
 							unsigned int count)
 {
-	struct weft__path_port *port = weft__path_port(path);
-	unsigned char *to = port->tx.staging;
-	struct weft_net_tx sealed[WEFT__TX_BURST];
+	struct weft_net_port *net = weft__path_port(path)->net;
+	uint32_t lens[WEFT__TX_BURST];
+	void *buffers[WEFT__TX_BURST];
+	unsigned int done = 0;
 
 	WEFT_DASSERT(count && count <= WEFT__TX_BURST);
 	/* Rather stall than repeat a nonce, if the peer acknowledges nothing and so the key cannot change. */
 	if (WEFT_UNLIKELY(path->keys->seal_count - path->keys->epoch_seal_count > UINT32_MAX - 2 * WEFT__TX_BURST))
 		return 0;
-	for (unsigned int i = 0; i < count; i++) {
-		uint32_t len_bytes;
+	for (unsigned int i = 0; i < count; i++)
+		lens[i] = sealed_len(&packets[i]);
+	while (net->driver->reserve) {
+		unsigned int reserved = net->driver->reserve(net, packets + done, lens + done, buffers, count - done);
+		unsigned int taken;
 
-		if (i + 1 < count && packets[i + 1].piece_count > 1)
-			prefetch_to_l2(packets[i + 1].pieces[1].data, packets[i + 1].pieces[1].len_bytes);
-		len_bytes = encrypt(path->keys, &packets[i], to);
-		sealed[i].route = packets[i].route;
-		sealed[i].pieces[0] = (struct weft_net_piece){.data = to, .len_bytes = len_bytes};
-		sealed[i].piece_count = 1;
-		sealed[i].ecn = packets[i].ecn;
-		sealed[i].is_awaited = packets[i].is_awaited;
-		to += weft__frame_padded(len_bytes);
+		if (!reserved)
+			break;
+		encrypt_all(path->keys, packets + done, buffers, reserved);
+		taken = net->driver->commit(net, packets + done);
+		done += taken;
+		if (taken < reserved || done == count)
+			return done;
 	}
-	return port->net->tx(port->net, sealed, count);
+	return done + send_staged(path, packets + done, lens + done, count - done);
 }
 
 /* ---- receiving ---- */

@@ -297,9 +297,48 @@ static void marks_stay_with_their_packets_in_a_burst(void)
 	close_both();
 }
 
+/* The first packet resolves the route. Returns how many of the others were written in place. */
+static unsigned int send_in_place(const uint32_t *lens, unsigned int count, bool is_awaited)
+{
+	unsigned char steer[NODE_HEAD];
+	struct weft_net_tx first = {.route = way, .piece_count = 1, .is_awaited = is_awaited};
+	uint64_t got = there->got + 1;
+	void *buffers[PART];
+
+	CU_ASSERT_TRUE(node_send(way, 2, 0, 100) && NODES_UNTIL(there->got == got));
+	first.pieces[0] = (struct weft_net_piece){node_packet(steer, sizeof steer, 2, 0), sizeof steer, NULL};
+	count = node_driver->reserve(here->port, &first, lens, buffers, count);
+	if (!count)
+		return 0;
+	for (unsigned int i = 0; i < count; i++)
+		node_packet(buffers[i], lens[i], 2, i);
+	CU_ASSERT_EQUAL(node_driver->commit(here->port, &first), count);
+	CU_ASSERT_TRUE(NODES_UNTIL(there->got == got + count));
+	CU_ASSERT_TRUE(there->last == count - 1 && there->last_len_bytes == lens[count - 1]);
+	return count;
+}
+
+static void packets_that_are_written_in_place_arrive(void)
+{
+	uint32_t lens[PART];
+
+	CU_ASSERT_EQUAL(!node_driver->reserve, !node_driver->commit);
+	if (!node_driver->reserve)
+		return;
+	open_both();
+	for (unsigned int i = 0; i < PART; i++)
+		lens[i] = i % 3 ? 136 + i : way->payload_max;
+	CU_ASSERT_TRUE(send_in_place(lens, PART, false) > 1);
+	for (unsigned int i = 0; i < 4; i++)
+		CU_ASSERT_EQUAL(send_in_place(&(uint32_t){i < 3 ? 136 : 135}, 1, true), 1);
+	CU_ASSERT_EQUAL(send_in_place(&(uint32_t){WEFT_NET_PAYLOAD_MAX + 1}, 1, false), 0);
+	close_both();
+}
+
 const struct net_case net_sending[] = {
 	NET_CASE(a_packet_arrives_as_it_was_gathered, 0),
 	NET_CASE(awaited_packets_arrive_like_any_others, 0),
+	NET_CASE(packets_that_are_written_in_place_arrive, 0),
 	NET_CASE(answers_go_to_where_a_packet_came_from, 0),
 	NET_CASE(every_length_passes_up_to_payload_max, 0),
 	NET_CASE(what_is_too_long_is_taken_and_lost_and_counted, 0),
