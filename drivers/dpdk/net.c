@@ -315,6 +315,8 @@ static const struct weft_net_driver driver = {
 	.route_refresh = weft__dpdk_route_refresh,
 	.region_open = weft__dpdk_region_open,
 	.region_close = weft__dpdk_region_close,
+	.reserve = weft__dpdk_reserve,
+	.commit = weft__dpdk_commit,
 	.copies =
 		"short packets into a buffer of the device's, none of long ones, none on the way in; where a device needs "
 		"or makes more copies, that is in the degraded list",
