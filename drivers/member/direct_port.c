@@ -10,20 +10,55 @@
 #include <weft/assert.h>
 #include <weft/errors.h>
 
+/* Leaves go first when the NIC has been full, or this port would take all the room that it makes. */
+static bool must_wait(const struct weft_switch_queue *queue)
+{
+	return queue->batch_sent < queue->batch_count;
+}
+
+static void count_sent(struct leaf_port *port, unsigned int taken, unsigned int count, uint64_t len_bytes)
+{
+	struct weft_switch_queue *queue = port->queue;
+
+	port->stats.tx_packets = queue->direct.counts.tx_packets += taken;
+	port->stats.tx_bytes = queue->direct.counts.tx_bytes += len_bytes;
+	port->stats.tx_full += taken < count;
+	port->base.reap_due = queue->card->reap_due;
+}
+
 static unsigned int direct_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
 {
 	struct leaf_port *port = leaf_port_of(base);
-	struct weft_switch_queue *queue = port->queue;
-	/* Leaves go first when the NIC has been full, or this port would take all the room that it makes. */
-	unsigned int taken = queue->batch_sent < queue->batch_count ? 0 : queue->card->tx(queue->card, packets, count);
+	struct weft_net_port *card = port->queue->card;
+	unsigned int taken = must_wait(port->queue) ? 0 : card->tx(card, packets, count);
+	uint64_t len_bytes = 0;
 
 	for (unsigned int i = 0; i < taken; i++)
-		queue->direct.counts.tx_bytes += member_packet_bytes(&packets[i]);
-	queue->direct.counts.tx_packets += taken;
-	port->stats.tx_packets = queue->direct.counts.tx_packets;
-	port->stats.tx_bytes = queue->direct.counts.tx_bytes;
-	port->stats.tx_full += taken < count;
-	base->reap_due = queue->card->reap_due;
+		len_bytes += member_packet_bytes(&packets[i]);
+	count_sent(port, taken, count, len_bytes);
+	return taken;
+}
+
+unsigned int weft__direct_reserve(struct leaf_port *port, const struct weft_net_tx *first, const uint32_t *lens,
+				  void **buffers, unsigned int count)
+{
+	struct weft_net_port *card = port->queue->card;
+
+	if (!card->driver->reserve || must_wait(port->queue))
+		return 0;
+	port->reserved = (struct leaf_reserved){.count = card->driver->reserve(card, first, lens, buffers, count)};
+	for (unsigned int i = 0; i < port->reserved.count; i++)
+		port->reserved.len_bytes += lens[i];
+	return port->reserved.count;
+}
+
+unsigned int weft__direct_commit(struct leaf_port *port, const struct weft_net_tx *first)
+{
+	struct weft_net_port *card = port->queue->card;
+	unsigned int taken = card->driver->commit(card, first);
+
+	/* Of a burst that is cut short, the bytes are an estimate. */
+	count_sent(port, taken, port->reserved.count, (uint64_t)port->reserved.len_bytes * taken / port->reserved.count);
 	return taken;
 }
 

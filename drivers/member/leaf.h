@@ -48,6 +48,11 @@ struct leaf_port {
 	struct leaf_route **routes;
 	uint16_t *free_ids;
 	uint32_t route_room, route_count, free_count;
+	struct leaf_reserved {
+		struct weft_buf *buf; /* from reserve to commit; a direct port has none */
+		uint32_t packet_bytes, len_bytes;
+		unsigned int count;
+	} reserved;
 	bool sends_bursts; /* the member takes them */
 	struct leaf_rx rx;
 	uint16_t relay_delay_us; /* of the last packet received */
@@ -96,6 +101,9 @@ void weft__leaf_routes_free(struct leaf_port *port);
 /* ---- leaf_port.c ---- */
 int weft__leaf_port_make(struct leaf_net *net, const struct weft_net_port_opts *opts, struct leaf_port **out);
 void weft__leaf_port_free(struct leaf_port *port);
+unsigned int weft__leaf_reserve(struct weft_net_port *base, const struct weft_net_tx *first, const uint32_t *lens,
+				void **buffers, unsigned int count);
+unsigned int weft__leaf_commit(struct weft_net_port *base, const struct weft_net_tx *first);
 
 /* ---- leaf_rx.c ---- */
 unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max);
@@ -105,6 +113,9 @@ unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packe
 bool weft__direct_port_fits(const struct leaf_net *net, const struct weft_switch_queue *queue);
 int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts *opts, struct leaf_port **out);
 void weft__direct_port_close(struct leaf_port *port);
+unsigned int weft__direct_reserve(struct leaf_port *port, const struct weft_net_tx *first, const uint32_t *lens,
+				  void **buffers, unsigned int count);
+unsigned int weft__direct_commit(struct leaf_port *port, const struct weft_net_tx *first);
 /* Application memory is registered with the NIC that direct ports use. */
 int weft__direct_region_open(struct weft_net *net, const struct weft_driver_region *region);
 void weft__direct_region_close(struct weft_net *net, const struct weft_driver_region *region);

@@ -42,7 +42,23 @@ static unsigned int burst_length(const struct weft_net_tx *packets, unsigned int
 	return n;
 }
 
-/* Sends one packet or burst, and returns how many packets that is; 0: the line is full. What cannot go for another reason is lost. */
+/* Returns how many packets are done with; 0: the line is full. What cannot go for another reason is lost. */
+static unsigned int count_sent(struct leaf_port *port, int rc, unsigned int count, uint32_t len_bytes, bool is_copied)
+{
+	if (rc == -WEFT_EAGAIN || rc == -WEFT_EQUOTA)
+		return 0;
+	if (rc < 0) {
+		port->stats.tx_dropped += count;
+		return count;
+	}
+	port->stats.tx_packets += count;
+	port->stats.tx_bytes += len_bytes;
+	port->stats.copies += is_copied ? count : 0;
+	port->stats.copied_bytes += is_copied ? len_bytes : 0;
+	return count;
+}
+
+/* Sends one packet or burst. Returns as above. */
 static unsigned int send(struct leaf_port *port, const struct weft_net_tx *packets, unsigned int count)
 {
 	struct leaf_route *route = WEFT_CONTAINER_OF(packets->route, struct leaf_route, base);
@@ -63,17 +79,7 @@ static unsigned int send(struct leaf_port *port, const struct weft_net_tx *packe
 	} else if (rc == 0) {
 		rc = weft__member_put(port->line, port->pool, meta, pieces, piece_count);
 	}
-	if (rc == -WEFT_EAGAIN || rc == -WEFT_EQUOTA)
-		return 0;
-	if (rc < 0) {
-		port->stats.tx_dropped += count;
-		return count;
-	}
-	port->stats.tx_packets += count;
-	port->stats.tx_bytes += len_bytes;
-	port->stats.copies += count;
-	port->stats.copied_bytes += len_bytes;
-	return count;
+	return count_sent(port, rc, count, len_bytes, true);
 }
 
 static unsigned int port_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
@@ -88,6 +94,51 @@ static unsigned int port_tx(struct weft_net_port *base, const struct weft_net_tx
 	while (taken < count && (sent = send(port, &packets[taken], count - taken)))
 		taken += sent;
 	port->stats.tx_full += taken < count;
+	weft__member_turn(port->shm);
+	leaf_count_waiting(port);
+	return taken;
+}
+
+/* One burst in a buffer that commit lends. */
+unsigned int weft__leaf_reserve(struct weft_net_port *base, const struct weft_net_tx *first, const uint32_t *lens,
+				void **buffers, unsigned int count)
+{
+	struct leaf_route *route = WEFT_CONTAINER_OF(first->route, struct leaf_route, base);
+	struct leaf_port *port = leaf_port_of(base);
+	struct leaf_reserved reserved = {.packet_bytes = lens[0]};
+	unsigned int n = 0;
+
+	if (port->queue)
+		return weft__direct_reserve(port, first, lens, buffers, count);
+	if (!port->line || !port->sends_bursts || !port->pool || !route->told || lens[0] > route->base.payload_max)
+		return 0;
+	do
+		reserved.len_bytes += lens[n++];
+	while (n < MIN(count, MEMBER_BURST_PACKETS) && lens[n - 1] == lens[0] && lens[n] <= lens[0] &&
+	       reserved.len_bytes + lens[n] <= BURST_BYTES);
+	if ((count == 1 && lens[0] <= port->shm->inline_max) || weft_pool_get(port->pool, reserved.len_bytes, &reserved.buf) < 0)
+		return 0;
+	for (unsigned int i = 0; i < n; i++)
+		buffers[i] = reserved.buf->data + (size_t)i * lens[0];
+	reserved.count = n;
+	port->reserved = reserved;
+	return n;
+}
+
+unsigned int weft__leaf_commit(struct weft_net_port *base, const struct weft_net_tx *first)
+{
+	struct leaf_port *port = leaf_port_of(base);
+	const struct leaf_reserved *reserved = &port->reserved;
+	struct member_meta meta = {.kind = MEMBER_PACKETS, .ecn = first->ecn, .packet_bytes = (uint16_t)reserved->packet_bytes};
+	unsigned int taken;
+
+	if (port->queue)
+		return weft__direct_commit(port, first);
+	meta.route = WEFT_CONTAINER_OF(first->route, struct leaf_route, base)->id;
+	taken = count_sent(port, weft__member_lend(port->line, meta, reserved->buf, reserved->buf->data, reserved->len_bytes),
+			   reserved->count, reserved->len_bytes, false);
+	weft_buf_put(reserved->buf);
+	port->stats.tx_full += !taken;
 	weft__member_turn(port->shm);
 	leaf_count_waiting(port);
 	return taken;

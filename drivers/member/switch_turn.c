@@ -163,7 +163,7 @@ static void take(struct weft_switch_queue *queue, const struct weft_rx_frame *fr
 	switch (meta.kind) {
 	case MEMBER_PACKET:
 	case MEMBER_PACKETS:
-		queue->had_bursts |= meta.kind == MEMBER_PACKETS;
+		queue->had_bursts |= meta.kind == MEMBER_PACKETS && frame->loan_len_bytes > meta.packet_bytes;
 		if (add(queue, line, frame, meta))
 			return;
 		break;
