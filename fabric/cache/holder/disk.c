@@ -30,7 +30,7 @@ int weft__disk_open(struct weft_cache_holder *holder, const char *path)
 	if (!disk)
 		return weft__holder_no_memory();
 	*disk = (struct cache_disk){.holder = holder, .path = strdup(path), .fd = -1};
-	weft__background_init(&disk->thread, holder->worker);
+	weft__background_init(&disk->thread, holder->worker, &holder->background.cpus, 1);
 	weft_timer_init(&disk->save_timer, weft__disk_save_start, disk);
 	holder->disk = disk;
 	rc = disk->path ? lock_directory(disk) : weft__holder_no_memory();

@@ -16,7 +16,6 @@
 
 #define MEMFD_EXEC 0x0010U /* Linux 6.3 */
 #define SIZE_SEALS (F_SEAL_GROW | F_SEAL_SHRINK)
-#define CHUNKS_PER_STEP 8
 
 uint64_t weft__file_cost(uint64_t size_bytes)
 {
@@ -191,23 +190,32 @@ static int start_hashing(struct cache_file *file)
 	return weft__cache_map(file->fd, file->mapped_bytes, PROT_READ, &file->data);
 }
 
+static int hash_chunk(struct cache_job *job, uint64_t index)
+{
+	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
+	const uint8_t *chunk = file->data + index * WEFT_BLOB_CHUNK_BYTES;
+
+	weft__background_move_to_page(chunk);
+	return weft__cache_digest(chunk, cache_chunk_bytes(file->size_bytes, index), &file->digests[index]);
+}
+
 int weft__file_hash_step(struct cache_job *job)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
-	uint64_t count = cache_chunk_count(file->size_bytes);
-	int rc = file->digests ? 0 : start_hashing(file);
 
-	for (unsigned int i = 0; i < CHUNKS_PER_STEP && rc == 0 && file->hashed_chunks < count; i++) {
-		uint64_t index = file->hashed_chunks++;
-
-		rc = weft__cache_digest(file->data + index * WEFT_BLOB_CHUNK_BYTES,
-					cache_chunk_bytes(file->size_bytes, index), &file->digests[index]);
-	}
-	if (rc < 0 || file->hashed_chunks < count)
-		return rc < 0 ? rc : CACHE_PENDING;
+	if (!file->digests)
+		return start_hashing(file) ?: cache_job_split(job, hash_chunk, cache_chunk_count(file->size_bytes));
 	/* Drops our page tables, so that the blob does not count as the holder's resident memory. */
 	(void)madvise(file->data, file->mapped_bytes, MADV_DONTNEED);
 	return weft__cache_id_of_digests(file->size_bytes, file->digests, &file->id);
+}
+
+static enum cache_memory_use memory_use(const struct cache_file *file)
+{
+	if (!file->refs)
+		return CACHE_FREES_MEMORY;
+	return file->write_fd >= 0 && file->allocated_bytes < file->size_bytes ? CACHE_TAKES_MEMORY
+									       : CACHE_KEEPS_MEMORY;
 }
 
 void weft__file_submit(struct cache_file *file, int (*step)(struct cache_job *job),
@@ -215,6 +223,7 @@ void weft__file_submit(struct cache_file *file, int (*step)(struct cache_job *jo
 {
 	file->job.step = step;
 	file->job.done = done;
+	file->job.memory_use = memory_use(file);
 	file->job_user = user;
 	weft__background_submit(&file->holder->background, &file->job);
 }
@@ -252,7 +261,7 @@ void weft__file_unref(struct cache_file *file)
 	set_charge(file, file->user, 0);
 	holder->stats.files--;
 	holder->stats.huge_bytes -= file->in_use ? file->huge_bytes : 0;
-	/* Freeing many pages takes long. Jobs start in order, so these are free before the next allocation begins. */
+	/* Freeing many pages takes long. */
 	if (file->size_bytes > CACHE_SLAB_BYTES || file->allocated_bytes > CACHE_SLAB_BYTES)
 		weft__file_submit(file, close_step, closed, NULL);
 	else

@@ -194,8 +194,7 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 		free(holder);
 		return rc;
 	}
-	weft__background_init(&holder->background, worker);
-	weft__background_init(&holder->verifier, worker);
+	weft__background_init(&holder->background, worker, opts.pool_cpus, CACHE_THREADS_MAX);
 	weft_timer_init(&holder->join_timer, on_join_timeout, holder);
 	if (opts.join_timeout_ns) {
 		uint64_t now_ns = weft_worker_renew_now(worker);
@@ -236,7 +235,6 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	weft__retained_release(&holder->retain_timer, holder);
 	remove_blobs(&holder->fifo.small);
 	remove_blobs(&holder->fifo.main);
-	weft__background_fini(&holder->verifier); /* first: its completions submit to the other */
 	weft__background_fini(&holder->background);
 	weft__disk_close(holder);
 	WEFT_LIST_FOR_EACH(at, &holder->orphans) /* only the name backend has any left */

@@ -19,6 +19,7 @@
 #include <weft_internal/metrics.h>
 
 #define CACHE_SLAB_BYTES ((size_t)1 << 20)
+#define CACHE_STEP_EXTENTS 8                             /* of at most a huge page each */
 #define CACHE_BASE_MIN_BYTES (4 * WEFT_BLOB_CHUNK_BYTES) /* smaller blobs share no chunks with other versions */
 
 struct cache_user {
@@ -44,7 +45,11 @@ struct cache_file {
 	struct weft_blob_id id;       /* the result of hashing */
 	/* its one job */
 	struct cache_job job;
-	uint64_t allocated_bytes, hashed_chunks;
+	uint64_t allocated_bytes;
+	struct {
+		bool is_huge, is_misplaced;
+	} extents[CACHE_STEP_EXTENTS]; /* that are being allocated, one by each part of the job */
+	unsigned int extent_count;
 	bool keep_writable;
 	void *job_user;
 	/* slab.c */
@@ -143,7 +148,6 @@ struct cache_listener {
 struct weft_cache_holder {
 	struct weft_worker *worker;
 	struct cache_background background;
-	struct cache_background verifier; /* hashes fetched chunks while the first thread allocates the next */
 	struct weft_cache_stats stats;
 	uint64_t disk_bytes, reused_bytes; /* see struct weft_cache_storage_stats */
 	struct weft_sampler sampler;

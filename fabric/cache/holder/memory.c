@@ -13,12 +13,12 @@
 #include <limits.h>
 #include <linux/mempolicy.h>
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 #include <weft/os.h>
 #include <weft/plan.h>
 
-#define STEP_BYTES (UINT64_C(16) << 20)
 #define HEADROOM_BYTES (UINT64_C(16) << 20) /* for page tables, the heap and other processes */
 #define NODES_MAX 1024
 
@@ -84,48 +84,70 @@ static int prefer_node(int node)
 	return 0;
 }
 
-/* One extent of at most a huge page, on node unless that is negative. */
-static int allocate_extent(struct cache_file *file, uint64_t len_bytes, int node)
+/* Where an extent of the current step begins. A file that has grown may start between huge pages. */
+static uint64_t extent_offset(const struct cache_file *file, uint64_t index)
 {
-	uint8_t *start = file->writable + file->allocated_bytes;
-	int rc = node < 0 ? 0 : prefer_node(node), actual = -1;
+	uint64_t aligned = (file->allocated_bytes / CACHE_HUGE_BYTES + index) * CACHE_HUGE_BYTES;
 
-	if (rc < 0)
-		return rc;
+	return MIN(MAX(aligned, file->allocated_bytes), file->size_bytes);
+}
+
+/* On node, unless that is negative. */
+static int populate_extent(struct cache_file *file, uint64_t index, int node)
+{
+	uint64_t offset = extent_offset(file, index), len_bytes = extent_offset(file, index + 1) - offset;
+	uint8_t *start = file->writable + offset;
+	int actual = -1;
+
 	/* A collapse needs one page to start from, and fills the rest with zeros. */
-	if (len_bytes == CACHE_HUGE_BYTES && madvise(start, 1, WEFT_MADV_POPULATE_WRITE) == 0 &&
-	    madvise(start, len_bytes, WEFT_MADV_COLLAPSE) == 0)
-		file->huge_bytes += len_bytes;
-	else if (fallocate(file->write_fd, 0, (off_t)file->allocated_bytes, (off_t)len_bytes) < 0)
+	file->extents[index].is_huge = len_bytes == CACHE_HUGE_BYTES &&
+				       madvise(start, 1, WEFT_MADV_POPULATE_WRITE) == 0 &&
+				       madvise(start, len_bytes, WEFT_MADV_COLLAPSE) == 0;
+	if (!file->extents[index].is_huge && fallocate(file->write_fd, 0, (off_t)offset, (off_t)len_bytes) < 0)
 		return weft_set_error(WEFT_ENOMEM, "the holder cannot allocate a blob's memory: %m");
 	if (file->keep_writable) /* saves the worker the page faults */
 		(void)madvise(start, len_bytes, WEFT_MADV_POPULATE_WRITE);
-	if (node >= 0 &&
-	    (syscall(SYS_get_mempolicy, &actual, NULL, 0, start + len_bytes - 1, MPOL_F_NODE | MPOL_F_ADDR) < 0 ||
-	     actual != node))
-		file->misplaced_bytes += len_bytes;
-	file->allocated_bytes += len_bytes;
+	file->extents[index].is_misplaced = node >= 0 &&
+					    (syscall(SYS_get_mempolicy, &actual, NULL, 0, start + len_bytes - 1,
+						     MPOL_F_NODE | MPOL_F_ADDR) < 0 ||
+					     actual != node);
 	return 0;
 }
 
-static int allocate_until(struct cache_file *file, uint64_t end)
+static int allocate_extent(struct cache_job *job, uint64_t index)
+{
+	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
+	struct node_set nodes = {{0}};
+	int node = file->numa_node, rc;
+
+	if (node == WEFT_CACHE_NUMA_ANY)
+		return populate_extent(file, index, node);
+	rc = allowed_nodes(node, &nodes);
+	if (rc < 0)
+		return rc;
+	if (node == WEFT_CACHE_NUMA_INTERLEAVE)
+		node = interleaved_node(&nodes, extent_offset(file, index) / CACHE_HUGE_BYTES);
+	weft__background_move_to_node(node);
+	rc = prefer_node(node) ?: populate_extent(file, index, node);
+	(void)syscall(SYS_set_mempolicy, MPOL_DEFAULT, NULL, 0);
+	return rc;
+}
+
+static int commit_extents(struct cache_file *file)
 {
 	struct node_set nodes = {{0}};
-	int rc = file->numa_node == WEFT_CACHE_NUMA_ANY ? 0 : allowed_nodes(file->numa_node, &nodes);
 
-	while (rc == 0 && file->allocated_bytes < end) {
-		uint64_t rest = end - file->allocated_bytes;
-		uint64_t to_boundary = CACHE_HUGE_BYTES - file->allocated_bytes % CACHE_HUGE_BYTES;
-		int node = file->numa_node == WEFT_CACHE_NUMA_INTERLEAVE
-				   ? interleaved_node(&nodes, file->allocated_bytes / CACHE_HUGE_BYTES)
-				   : file->numa_node;
+	for (unsigned int i = 0; i < file->extent_count; i++) {
+		uint64_t len_bytes = extent_offset(file, i + 1) - extent_offset(file, i);
 
-		rc = allocate_extent(file, rest < to_boundary ? rest : to_boundary, node);
+		file->huge_bytes += file->extents[i].is_huge ? len_bytes : 0;
+		file->misplaced_bytes += file->extents[i].is_misplaced ? len_bytes : 0;
 	}
+	file->allocated_bytes = extent_offset(file, file->extent_count);
+	file->extent_count = 0;
 	if (file->numa_node == WEFT_CACHE_NUMA_ANY)
-		return rc;
-	(void)syscall(SYS_set_mempolicy, MPOL_DEFAULT, NULL, 0);
-	return rc < 0 ? rc : keep_in_place(file, &nodes);
+		return 0;
+	return allowed_nodes(file->numa_node, &nodes) ?: keep_in_place(file, &nodes);
 }
 
 static int check_available(uint64_t size_bytes)
@@ -153,16 +175,31 @@ static int resize_and_map(struct cache_file *file)
 	return rc;
 }
 
-int weft__file_allocate_step(struct cache_job *job)
+/* A single extent is allocated at once, so that a slab needs no pool. */
+static int start_extents(struct cache_file *file)
 {
-	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
-	uint64_t rest = file->size_bytes - file->allocated_bytes;
-	int rc = check_available(rest); /* at each step, because other processes allocate too */
+	/* At each step, because other processes allocate too. */
+	int rc = check_available(file->size_bytes - file->allocated_bytes);
 
 	if (rc == 0 && !file->writable)
 		rc = resize_and_map(file);
-	if (rc == 0)
-		rc = allocate_until(file, file->allocated_bytes + (rest < STEP_BYTES ? rest : STEP_BYTES));
+	if (rc < 0)
+		return rc;
+	while (file->extent_count < CACHE_STEP_EXTENTS && extent_offset(file, file->extent_count) < file->size_bytes)
+		file->extent_count++;
+	if (file->extent_count > 1)
+		return cache_job_split(&file->job, allocate_extent, file->extent_count);
+	return file->extent_count ? allocate_extent(&file->job, 0) : 0;
+}
+
+int weft__file_allocate_step(struct cache_job *job)
+{
+	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
+	int rc = file->extent_count ? 0 : start_extents(file);
+
+	if (rc != 0)
+		return rc;
+	rc = commit_extents(file);
 	if (rc < 0 || file->allocated_bytes < file->size_bytes)
 		return rc < 0 ? rc : CACHE_PENDING;
 	if (!file->keep_writable) {

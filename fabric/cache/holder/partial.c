@@ -77,7 +77,7 @@ static int allocate_step(struct cache_job *job)
 {
 	int rc = weft__file_allocate_step(job);
 
-	return rc == CACHE_PENDING ? 0 : rc;
+	return rc == CACHE_PENDING && !job->part_count ? 0 : rc;
 }
 
 static void on_allocated(struct cache_job *job, int status);
@@ -246,6 +246,7 @@ static int verify_step(struct cache_job *job)
 	struct cache_digest digest;
 	int rc;
 
+	weft__background_move_to_page(partial->file->writable + offset);
 	if (weft__partial_is_in_base(partial, index)) { /* the base is sealed, and was verified */
 		memcpy(partial->file->writable + offset, partial->base->data + offset, len_bytes);
 		return 0;
@@ -284,7 +285,7 @@ void weft__partial_verify(struct cache_partial *partial, uint64_t index)
 							partial,
 							CHUNK_VERIFYING};
 	partial->refs++;
-	weft__background_submit(&partial->holder->verifier, &partial->chunks[index].job);
+	weft__background_submit(&partial->holder->background, &partial->chunks[index].job);
 	partial->wanted_count = MIN(MAX(partial->wanted_count, index + ALLOCATE_AHEAD_CHUNKS),
 				    cache_chunk_count(partial->ref.size_bytes));
 	allocate_ahead(partial);

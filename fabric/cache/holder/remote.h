@@ -128,7 +128,7 @@ void *weft__partial_chunk(struct cache_partial *partial, uint64_t index);
 void weft__partial_find_base(struct cache_partial *partial, uint32_t uid);
 /* Such a chunk need not be written: verifying it copies it from the base. */
 bool weft__partial_is_in_base(const struct cache_partial *partial, uint64_t index);
-/* Hashes a written chunk on a background thread; verified follows. */
+/* Hashes a written chunk in the thread pool; verified follows. */
 void weft__partial_verify(struct cache_partial *partial, uint64_t index);
 bool weft__partial_has(const struct cache_partial *partial, uint64_t index);
 /* For serving valid chunks. Its data is set from ready on, and stays valid until close, also after complete. Borrowed. */

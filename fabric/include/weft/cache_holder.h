@@ -2,15 +2,16 @@
 /*
  * The holder of a host's cache, for programs that run one themselves. Link with -lweft-cache.
  *
- * It serves the clients of weft/cache.h over a Unix socket on the given worker. Allocating, hashing and freeing large blobs run on
- * a thread of its own, and fetched chunks are verified on a second; each starts when it is first needed. All blobs count
- * against the memory cgroup of the holder's process.
+ * It serves the clients of weft/cache.h over a Unix socket on the given worker. Allocating, hashing and freeing large blobs run in
+ * a pool of up to 16 threads, which start when they are first needed. All blobs count against the memory cgroup of the holder's
+ * process.
  */
 #ifndef WEFT_CACHE_HOLDER_H
 #define WEFT_CACHE_HOLDER_H
 
 #include <weft/access.h>
 #include <weft/cache.h>
+#include <weft/cpuset.h>
 #include <weft/worker.h>
 
 WEFT_BEGIN_DECLS
@@ -51,6 +52,7 @@ struct weft_cache_holder_opts {
 	weft_authorize_fn *authorize; /* asked for each use of a name; default: all are allowed */
 	void *authorize_user;         /* kept */
 	const char *disk_dir; /* keeps pinned blobs through a restart, and is created if necessary; default: none */
+	const struct weft_cpuset *pool_cpus; /* where the thread pool runs; default: where the main thread may */
 };
 
 /* Fills in the defaults. Thread: any. */

@@ -55,6 +55,7 @@ static int cache_open(struct weftd_service *service)
 	opts.authorize = setup->member.authorize;
 	opts.authorize_user = setup->member.authorize_user;
 	opts.disk_dir = of[SETTING_CACHE_DIR].text;
+	opts.pool_cpus = service->context->pool_cpus;
 	opts.names = &cache_names_backend;
 	opts.names_user = cache->names;
 	rc = weft_cache_holder_open(worker, &opts, &cache->holder);
