@@ -61,6 +61,20 @@ def test_real_files_are_fetched_with_one_copy_on_each_side(cluster, scratch, kin
     assert source.member.stop() == 0
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("counts", [(2, 2), (1, 2), (2, 1)])
+def test_chunks_are_striped_over_the_data_workers(cluster, scratch, counts):
+    source, target = cluster.up(2, *PATIENT, voters=1, host_options={
+        name: ("--data-workers", count) for name, count in zip(("h1", "h2"), counts)})
+    path = random_file(scratch, 10 * MIB)  # the first eight chunks alternate, whichever worker is faster
+    assert_gets(target, put(source, path), path)
+    eventually(lambda: counter(source, "served_bytes") == 10 * MIB)
+    for host, count, direction in zip((source, target), counts, ("sent", "received")):
+        shares = [counter(host, f"data{index}_{direction}_bytes") for index in range(count)]
+        assert sum(shares) == 10 * MIB
+        assert count == 1 or all(0.35 <= share / sum(shares) <= 0.65 for share in shares), shares
+
+
 def test_many_gets_cause_one_fetch_from_several_sources(cluster, scratch):
     *sources, target = cluster.up(3, *PATIENT, voters=1)
     eventually(lambda: len(ask(target, "overlay", "status").get("neighbours", ())) == 2)

@@ -74,6 +74,19 @@ static int print_blob(const struct weft_blob_info *info, void *in)
 	return 0;
 }
 
+static void add_transfer_counters(json_t *object, const struct weft_cache_storage_stats *stats)
+{
+	json_object_set_new(object, "relayed_bytes", json_integer((json_int_t)stats->relayed_bytes));
+	for (unsigned int i = 0; i < stats->data_worker_count; i++) {
+		char name[32];
+
+		snprintf(name, sizeof name, "data%u_sent_bytes", i);
+		json_object_set_new(object, name, json_integer((json_int_t)stats->data_workers[i].sent_bytes));
+		snprintf(name, sizeof name, "data%u_received_bytes", i);
+		json_object_set_new(object, name, json_integer((json_int_t)stats->data_workers[i].received_bytes));
+	}
+}
+
 static int run_stat(struct invocation *in)
 {
 	struct weft_cache_storage_stats storage = {.size = sizeof storage};
@@ -100,6 +113,7 @@ static int run_stat(struct invocation *in)
 	}
 	json_object_set_new(object, "disk_bytes", json_integer((json_int_t)storage.disk_bytes));
 	json_object_set_new(object, "reused_bytes", json_integer((json_int_t)storage.reused_bytes));
+	add_transfer_counters(object, &storage);
 	print_fields(in, object);
 	return 0;
 }

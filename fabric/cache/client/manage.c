@@ -168,6 +168,9 @@ int weft_cache_describe_storage(struct weft_cache *cache, uint64_t deadline_ns, 
 		return rc;
 	stats.disk_bytes = record.disk_bytes;
 	stats.reused_bytes = record.reused_bytes;
+	stats.relayed_bytes = record.transfer.relayed_bytes;
+	stats.data_worker_count = MIN(record.transfer.data_worker_count, WEFT_CACHE_DATA_WORKERS_MAX);
+	memcpy(stats.data_workers, record.transfer.data_workers, sizeof stats.data_workers);
 	memset(out, 0, stats.size);
 	memcpy(out, &stats, MIN(stats.size, sizeof stats));
 	return 0;

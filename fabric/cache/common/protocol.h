@@ -98,6 +98,12 @@ void weft__cache_unmap(const uint8_t *data, uint64_t len_bytes);
 /* Sets the error "WHAT: errno's text" and returns its code. */
 int weft__cache_system_error(const char *what);
 
+/* See struct weft_cache_storage_stats. */
+struct cache_transfer_stats {
+	uint64_t relayed_bytes, data_worker_count;
+	struct weft_cache_worker_stats data_workers[WEFT_CACHE_DATA_WORKERS_MAX];
+};
+
 /* Version 0.1.0 sends and reads only the first field of these two. */
 struct cache_blob_record {
 	struct weft_blob_info info;
@@ -107,6 +113,7 @@ struct cache_blob_record {
 struct cache_stats_record {
 	struct weft_cache_stats stats;
 	uint64_t disk_bytes, reused_bytes;
+	struct cache_transfer_stats transfer;
 };
 
 #endif

@@ -107,6 +107,11 @@ struct weft_cache_stats *weft__holder_stats(struct weft_cache_holder *holder)
 	return &holder->stats;
 }
 
+struct cache_transfer_stats *weft__holder_transfer_stats(struct weft_cache_holder *holder)
+{
+	return &holder->transfer_stats;
+}
+
 void weft_cache_holder_opts_init(struct weft_cache_holder_opts *opts, size_t size)
 {
 	static const struct weft_cache_holder_opts defaults;

@@ -150,6 +150,7 @@ struct weft_cache_holder {
 	struct cache_background background;
 	struct weft_cache_stats stats;
 	uint64_t disk_bytes, reused_bytes; /* see struct weft_cache_storage_stats */
+	struct cache_transfer_stats transfer_stats;
 	struct weft_sampler sampler;
 	struct weft_metric *metrics[sizeof(struct weft__cache_metrics) / sizeof(uint64_t)];
 	char member[65]; /* their label */

@@ -135,7 +135,8 @@ int weft__handle_name_list(struct cache_request *request)
 int weft__handle_stats(struct cache_request *request)
 {
 	const struct weft_cache_holder *holder = request->holder;
-	struct cache_stats_record record = {holder->stats, holder->disk_bytes, holder->reused_bytes};
+	struct cache_stats_record record = {holder->stats, holder->disk_bytes, holder->reused_bytes,
+					    holder->transfer_stats};
 
 	record.stats.own_bytes = request->client->user->used_bytes;
 	record.stats.blobs = holder->blobs.count;

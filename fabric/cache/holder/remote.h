@@ -8,7 +8,7 @@
 #ifndef CACHE_HOLDER_REMOTE_H
 #define CACHE_HOLDER_REMOTE_H
 
-#include "common/id.h"
+#include "common/protocol.h"
 
 #include <weft/cache_holder.h>
 
@@ -50,6 +50,7 @@ void weft__holder_joined(struct weft_cache_holder *holder);
 struct weft_worker *weft__holder_worker(const struct weft_cache_holder *holder);
 /* For adding to served_bytes and transfer_copied_bytes. The holder counts the rest. */
 struct weft_cache_stats *weft__holder_stats(struct weft_cache_holder *holder);
+struct cache_transfer_stats *weft__holder_transfer_stats(struct weft_cache_holder *holder);
 
 #define REMOTE_WAIT_BYTES 512
 

@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include <weft/hash.h>
 #include <weft/log.h>
+#include <weft/opts.h>
 
 #define TICK_NS (100 * TRANSFER_MS)
 
@@ -19,6 +20,12 @@
 void weft__transfer_wake(struct weft_cache_cluster *cluster)
 {
 	weft_work_post(cluster->worker, &cluster->step, 1);
+}
+
+void weft__transfer_call(const struct weft_cache_cluster *cluster, struct weft_worker *worker, int (*fn)(void *),
+			 void *argument)
+{
+	(void)(worker == cluster->worker ? fn(argument) : weft_work_call(worker, fn, argument));
 }
 
 static void step(struct weft_work_item *item, unsigned int events)
@@ -223,13 +230,6 @@ static void on_control_message(struct weft_rx *rx, void *user)
 	weft__transfer_wake(cluster);
 }
 
-static int place(const struct weft_rx *rx, size_t total_len_bytes, struct weft_placement *out, void *user)
-{
-	const struct weft_cache_cluster *cluster = user;
-
-	return rx->worker == cluster->worker ? weft__receive_place(rx, total_len_bytes, out, user) : -WEFT_EINVAL;
-}
-
 static void cancel(void *cluster, struct cache_remote_request *request)
 {
 	if (request->is_broadcast)
@@ -257,7 +257,13 @@ static int open_channels(struct weft_cache_cluster *cluster, struct weft_node *n
 	if (rc < 0)
 		return rc;
 	weft_channel_handle(cluster->channels[TRANSFER_CONTROL], on_control_message, cluster);
-	weft_channel_place(cluster->channels[TRANSFER_DATA], place, cluster);
+	weft_channel_place(cluster->channels[TRANSFER_DATA], weft__receive_place, cluster->arrivals);
+	return 0;
+}
+
+static int do_nothing(void *argument)
+{
+	(void)argument;
 	return 0;
 }
 
@@ -265,10 +271,47 @@ static void close_channels(struct weft_cache_cluster *cluster)
 {
 	for (unsigned int i = 0; i < TRANSFER_CHANNELS; i++)
 		weft_channel_close(&cluster->channels[i]);
+	for (unsigned int i = 0; i < cluster->data_worker_count; i++) /* each closes its part on its own thread */
+		weft__transfer_call(cluster, cluster->data_workers[i], do_nothing, NULL);
+}
+
+static int take_data_workers(struct weft_cache_cluster *cluster, const struct weft_cache_cluster_opts *given)
+{
+	struct weft_cache_cluster_opts opts;
+	int rc = WEFT_OPTS_TAKE(weft_cache_cluster_opts, &opts, given);
+
+	if (rc < 0)
+		return rc;
+	if (opts.data_worker_count > WEFT_CACHE_DATA_WORKERS_MAX)
+		return weft_set_error(WEFT_EINVAL, "the cache takes %d data workers at most, not %u",
+				      WEFT_CACHE_DATA_WORKERS_MAX, opts.data_worker_count);
+	for (unsigned int i = 0; i < opts.data_worker_count; i++) {
+		if (!opts.data_workers || !opts.data_workers[i] || opts.data_workers[i] == cluster->worker)
+			return weft_set_error(WEFT_EINVAL, "data worker %u is missing, or is the mesh's worker", i);
+		cluster->data_workers[i] = opts.data_workers[i];
+	}
+	if (!opts.data_worker_count)
+		cluster->data_workers[0] = cluster->worker;
+	cluster->data_worker_count = opts.data_worker_count ?: 1;
+	return 0;
+}
+
+void weft_cache_cluster_opts_init(struct weft_cache_cluster_opts *opts, size_t size)
+{
+	static const struct weft_cache_cluster_opts defaults;
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
 			    struct weft_mesh *mesh, struct weft_cache_holder *holder, struct weft_cache_cluster **out)
+{
+	return weft_cache_cluster_open_with(node, worker, worker_name, mesh, holder, NULL, out);
+}
+
+int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
+				 struct weft_mesh *mesh, struct weft_cache_holder *holder,
+				 const struct weft_cache_cluster_opts *opts, struct weft_cache_cluster **out)
 {
 	static const struct cache_remote_ops ops = {.fetch = weft__cache_get_start,
 						    .broadcast = weft__cache_broadcast_start,
@@ -303,17 +346,20 @@ int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, 
 	weft_list_init(&cluster->retrievals);
 	weft_list_init(&cluster->pushes);
 	weft_list_init(&cluster->pins);
-	weft_list_init(&cluster->arrivals);
 	weft_list_init(&cluster->queued);
 	weft_list_init(&cluster->sending);
-	rc = open_channels(cluster, node) ?: weft_mesh_serve(mesh, WEFT_CACHE_MESH_SERVICE, &service);
+	rc = take_data_workers(cluster, opts) ?: weft__receive_open(cluster) ?: open_channels(cluster, node)
+		?: weft_mesh_serve(mesh, WEFT_CACHE_MESH_SERVICE, &service);
 	if (rc < 0) {
 		close_channels(cluster);
+		weft__receive_close(cluster);
 		free(cluster);
 		return rc;
 	}
-	if (holder)
+	if (holder) {
 		weft__holder_set_remote(holder, &ops, cluster);
+		weft__holder_transfer_stats(holder)->data_worker_count = cluster->data_worker_count;
+	}
 	weft_mesh_members(mesh, note_member, cluster);
 	*out = cluster;
 	return 0;
@@ -326,6 +372,7 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 	if (!cluster)
 		return;
 	weft__peers_close(cluster);
+	weft__receive_stop(cluster);
 	close_channels(cluster);
 	weft__serve_close(cluster);
 	weft__receive_close(cluster);

@@ -8,7 +8,6 @@
 #include <sys/param.h>
 #include <weft/log.h>
 
-#define FETCHES_MAX 256
 #define SEARCH_INTERVAL_NS (250 * TRANSFER_MS)
 #define SEARCH_RETRY_NS (3000 * TRANSFER_MS) /* for how long a search that misses members is repeated */
 
@@ -45,6 +44,11 @@ static struct cache_fetch *find_searching(const struct weft_cache_cluster *clust
 	return NULL;
 }
 
+static bool withdraw(struct weft__scheduler *scheduler, struct weft__slot *slot)
+{
+	return weft__receive_withdraw(WEFT_CONTAINER_OF(scheduler, struct cache_fetch, scheduler), slot);
+}
+
 int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
 		     struct cache_fetch **out)
 {
@@ -52,17 +56,18 @@ int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_
 
 	if (fetch)
 		return 0;
-	if (cluster->fetch_count == FETCHES_MAX)
+	if (cluster->fetch_count == TRANSFER_FETCHES_MAX)
 		return weft_set_error(WEFT_EBUSY, "this host is fetching %d blobs already: try again later",
-				      FETCHES_MAX);
+				      TRANSFER_FETCHES_MAX);
 	fetch = *out = calloc(1, sizeof *fetch);
 	if (!fetch)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a fetch");
 	fetch->cluster = cluster;
 	fetch->id = *id;
 	fetch->uid = uid;
-	fetch->serial = (uint32_t)weft__transfer_unique(cluster);
+	weft__receive_add_fetch(fetch);
 	weft__scheduler_init(&fetch->scheduler);
+	fetch->scheduler.withdraw = withdraw;
 	weft_list_init(&fetch->waiters);
 	weft_list_push_back(&cluster->fetches, &fetch->link);
 	cluster->fetch_count++;
@@ -249,16 +254,20 @@ static void reuse_chunks(struct cache_fetch *fetch, uint64_t now_ns)
 static bool request_piece(const struct weft__slot *slot, void *user)
 {
 	struct cache_fetch *fetch = user;
-	const struct weft__transfer_message request = {.type = TRANSFER_REQUEST,
-						       .flags = slot->source->rank ? TRANSFER_EXPECTED : 0,
-						       .number = slot->piece,
-						       .uid = fetch->uid,
-						       .tag = (uint64_t)fetch->serial << 32 | slot->sequence,
-						       .id = fetch->id,
-						       .member_count = 1,
-						       .members = {fetch->cluster->self}};
+	struct weft__transfer_message request = {.type = TRANSFER_REQUEST,
+						 .flags = transfer_named_workers(fetch->cluster)
+							  << TRANSFER_WORKERS_SHIFT,
+						 .number = slot->piece,
+						 .uid = fetch->uid,
+						 .id = fetch->id,
+						 .member_count = 1,
+						 .members = {fetch->cluster->self}};
 
-	return is_in_base(fetch, slot) || weft__peers_send(fetch->cluster, slot->source->member, &request);
+	if (is_in_base(fetch, slot))
+		return true;
+	request.flags |= slot->source->rank ? TRANSFER_EXPECTED : 0;
+	request.tag = weft__receive_expect(fetch, slot);
+	return weft__peers_send(fetch->cluster, slot->source->member, &request) || !weft__receive_withdraw(fetch, slot);
 }
 
 static void drop(struct cache_fetch *fetch)
@@ -280,6 +289,7 @@ void weft__fetch_step(struct weft_cache_cluster *cluster)
 		if (!fetch->has_ended && weft_list_empty(&fetch->waiters))
 			weft__fetch_end(fetch, -WEFT_ECANCELED);
 		if (fetch->has_ended) {
+			weft__scheduler_withdraw(&fetch->scheduler, NULL);
 			if (!fetch->users)
 				drop(fetch);
 			continue;

@@ -12,8 +12,8 @@ struct cache_fetch {
 	struct weft_list link;
 	struct weft_cache_cluster *cluster;
 	struct weft_blob_id id;
-	uint32_t uid;    /* sources offer only what this user may read */
-	uint32_t serial; /* the upper half of its requests' tags */
+	uint32_t uid;       /* sources offer only what this user may read */
+	unsigned int index; /* in the table of arrivals */
 	struct weft__scheduler scheduler;
 	struct cache_partial *partial; /* once the manifest is verified */
 	unsigned int users;            /* sends and arrivals in the partial blob's memory, which outlast the end */
@@ -56,9 +56,19 @@ void weft__fetch_close(struct weft_cache_cluster *cluster);
 
 /* ---- receive.c ---- */
 
+/* -WEFT_ENOMEM. */
+int weft__receive_open(struct weft_cache_cluster *cluster);
+/* Sets the index of a new fetch. */
+void weft__receive_add_fetch(struct cache_fetch *fetch);
+/* Lets any worker receive the slot's piece, and returns the tag to request it with. */
+uint64_t weft__receive_expect(struct cache_fetch *fetch, const struct weft__slot *slot);
+/* Undoes that, unless the piece has begun to arrive. */
+bool weft__receive_withdraw(struct cache_fetch *fetch, const struct weft__slot *slot);
+/* Its user is the table of arrivals. Runs on any worker. */
 weft_place_fn weft__receive_place;
 void weft__receive_on_reply(struct weft_cache_cluster *cluster, const struct weft__transfer_message *reply);
-/* After the data channel is closed. */
+/* Before the data channel is closed, and after it is closed on all workers. */
+void weft__receive_stop(struct weft_cache_cluster *cluster);
 void weft__receive_close(struct weft_cache_cluster *cluster);
 
 #endif

@@ -33,6 +33,9 @@ enum weft__transfer_flags {
 	TRANSFER_KEPT = 1 << 3,      /* query: do you keep it for a cluster-wide pin? searched: `number` says */
 };
 
+/* The upper byte of a request's flags counts the requester's data workers. With 0, the piece goes to its mesh's worker. */
+#define TRANSFER_WORKERS_SHIFT 8
+
 struct weft__transfer_message {
 	enum weft__transfer_type type;
 	unsigned int flags;

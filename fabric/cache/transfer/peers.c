@@ -3,6 +3,7 @@
  * Direct links to other members, opened by the first message and closed when unused.
  */
 #include "transfer/fetch.h"
+#include "transfer/stream.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,7 +14,9 @@ struct transfer_peer {
 	struct weft_list link;
 	struct weft_cache_cluster *cluster;
 	uint64_t member, used_ns;
-	struct weft_sender *senders[TRANSFER_CHANNELS];
+	struct weft_sender *sender;                                   /* of the control channel */
+	struct transfer_stream *streams[WEFT_CACHE_DATA_WORKERS_MAX]; /* by stripe */
+	unsigned int worker_count, stripe;                            /* of the peer; the last that was used */
 	int error; /* kept until the next step, which tells those who use the peer */
 };
 
@@ -27,21 +30,39 @@ static void on_event(struct weft_sender *sender, enum weft_sender_event event, i
 	weft__transfer_wake(peer->cluster);
 }
 
-static void open_senders(const struct weft_overlay_member *member, void *user)
+static void open_sender(const struct weft_overlay_member *member, void *user)
 {
 	struct transfer_peer *peer = user;
 	struct weft_cache_cluster *cluster = peer->cluster;
-	struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_event, .user = peer};
+	const struct weft_sender_opts opts = transfer_sender_opts(member->addresses, on_event, peer);
 	char name[2 * WEFT_NAME_MAX + 2];
 
 	snprintf(name, sizeof name, "%s%s%s", member->name, *cluster->worker_name ? "/" : "", cluster->worker_name);
-	if (*member->addresses) {
-		opts.addresses = member->addresses;
-		opts.peer_id = WEFT_ANY_PEER_ID;
+	if (weft__transfer_is_running(member))
+		peer->error = weft_sender_open(cluster->worker, cluster->channels[TRANSFER_CONTROL], name, &opts,
+					       &peer->sender);
+}
+
+static void open_stream(const struct weft_overlay_member *member, void *user)
+{
+	struct transfer_peer *peer = user;
+	struct weft_cache_cluster *cluster = peer->cluster;
+	char name[WEFT_NAME_MAX + 1];
+
+	if (peer->worker_count)
+		snprintf(name, sizeof name, "data%u", peer->stripe % peer->worker_count);
+	peer->streams[peer->stripe] =
+		weft__stream_open(cluster, cluster->data_workers[peer->stripe % cluster->data_worker_count], member,
+				  peer->worker_count ? name : cluster->worker_name);
+}
+
+static void close_streams(struct transfer_peer *peer)
+{
+	for (unsigned int i = 0; i < WEFT_CACHE_DATA_WORKERS_MAX; i++) {
+		if (peer->streams[i])
+			weft__stream_close(peer->streams[i]);
+		peer->streams[i] = NULL;
 	}
-	peer->error = weft__transfer_is_running(member) ? 0 : -WEFT_EUNREACHABLE;
-	for (unsigned int i = 0; i < TRANSFER_CHANNELS && !peer->error; i++)
-		peer->error = weft_sender_open(cluster->worker, cluster->channels[i], name, &opts, &peer->senders[i]);
 }
 
 static struct transfer_peer *find(const struct weft_cache_cluster *cluster, uint64_t member)
@@ -52,8 +73,8 @@ static struct transfer_peer *find(const struct weft_cache_cluster *cluster, uint
 	return NULL;
 }
 
-struct weft_sender *weft__peers_sender(struct weft_cache_cluster *cluster, uint64_t member,
-				       enum weft__transfer_channel channel)
+/* NULL if the link has failed. */
+static struct transfer_peer *use(struct weft_cache_cluster *cluster, uint64_t member)
 {
 	struct transfer_peer *peer = find(cluster, member);
 
@@ -63,24 +84,44 @@ struct weft_sender *weft__peers_sender(struct weft_cache_cluster *cluster, uint6
 			return NULL;
 		*peer = (struct transfer_peer){.cluster = cluster, .member = member, .error = -WEFT_EUNREACHABLE};
 		weft_list_push_back(&cluster->peers, &peer->link);
-		weft_mesh_find(cluster->mesh, member, open_senders, peer);
+		weft_mesh_find(cluster->mesh, member, open_sender, peer);
 	}
 	peer->used_ns = weft_worker_now(cluster->worker);
-	return peer->error ? NULL : peer->senders[channel];
+	return peer->error ? NULL : peer;
+}
+
+struct transfer_stream *weft__peers_stream(struct weft_cache_cluster *cluster, uint64_t member,
+					   unsigned int peer_workers, uint64_t full_stripes, unsigned int *stripe)
+{
+	unsigned int count = transfer_stripe_count(cluster, peer_workers);
+	struct transfer_peer *peer = use(cluster, member);
+
+	if (!peer || !(~full_stripes & ((UINT64_C(1) << count) - 1)))
+		return NULL;
+	if (peer->worker_count != peer_workers) /* it is new, or has restarted */
+		close_streams(peer);
+	peer->worker_count = peer_workers;
+	do
+		peer->stripe = (peer->stripe + 1) % count;
+	while (full_stripes >> peer->stripe & 1);
+	if (!peer->streams[peer->stripe])
+		weft_mesh_find(cluster->mesh, member, open_stream, peer);
+	*stripe = peer->stripe;
+	return peer->streams[peer->stripe];
 }
 
 bool weft__peers_send(struct weft_cache_cluster *cluster, uint64_t member, const struct weft__transfer_message *message)
 {
-	struct weft_sender *sender = weft__peers_sender(cluster, member, TRANSFER_CONTROL);
+	const struct transfer_peer *peer = use(cluster, member);
 	uint8_t buffer[TRANSFER_MESSAGE_MAX];
 
-	return sender && weft_send(sender, buffer, weft__transfer_encode(message, buffer)) == 0;
+	return peer && weft_send(peer->sender, buffer, weft__transfer_encode(message, buffer)) == 0;
 }
 
 static void drop(struct transfer_peer *peer)
 {
-	for (unsigned int i = 0; i < TRANSFER_CHANNELS; i++)
-		weft_sender_close(&peer->senders[i]);
+	close_streams(peer);
+	weft_sender_close(&peer->sender);
 	weft_list_remove(&peer->link);
 	free(peer);
 }

@@ -1,18 +1,44 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Takes in the pieces of a fetch. The network writes each chunk to its place in the blob, and the holder's thread verifies it there.
+ * Takes in the pieces of a fetch. The network writes each chunk to its place in the blob, and the holder's pool verifies it there.
+ *
+ * A piece may arrive on any worker. Its tag leads to an entry in a table, which that worker claims with one atomic operation.
+ * The mesh's worker withdraws a request the same way, so a chunk never has two writers.
  */
 #include "transfer/fetch.h"
 
+#include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/param.h>
+#include <weft/assert.h>
 #include <weft/log.h>
 #include <weft/problem.h>
 
+#define ARRIVALS ((size_t)TRANSFER_FETCHES_MAX * SCHEDULER_WINDOW)
+
 struct piece_arrival {
-	struct weft_list link;
-	struct cache_fetch *fetch; /* NULL after close */
-	struct weft__slot *slot;
-	uint8_t manifest[];
+	_Atomic uint64_t unclaimed_tag; /* else 0 */
+	/* Set with the request */
+	struct arrival_table *table;
+	struct cache_fetch *fetch;
+	uint64_t tag;
+	void *chunk; /* NULL for a manifest */
+	size_t len_bytes;
+	/* Set by who has claimed it */
+	struct weft_work_item item;
+	int worker; /* the index of the data worker, or -1 */
+	uint8_t *manifest;
+	uint64_t stripe_count;
+	int status;
+	bool has_wrong_size;
+};
+
+struct arrival_table {
+	struct weft_worker *mesh_worker, *data_workers[WEFT_CACHE_DATA_WORKERS_MAX];
+	atomic_uint
+		refs; /* the cluster's, and one for each piece being placed, whose callback may come after the close */
+	atomic_bool is_stopped;
+	struct piece_arrival entries[ARRIVALS]; /* one for each slot of each fetch */
 };
 
 static void reject(struct cache_fetch *fetch, struct weft__slot *slot)
@@ -66,7 +92,7 @@ static void on_verified(void *user, uint64_t index, bool valid)
 	weft__transfer_wake(fetch->cluster);
 }
 
-/* ---- the network's callbacks ---- */
+/* ---- pieces that have arrived ---- */
 
 static void take_manifest(struct cache_fetch *fetch, struct weft__slot *slot, const void *data, size_t len_bytes)
 {
@@ -87,103 +113,233 @@ static void take_manifest(struct cache_fetch *fetch, struct weft__slot *slot, co
 		weft__fetch_end(fetch, rc);
 }
 
-static void take_piece(struct piece_arrival *arrival, int status, const struct weft_received *received)
+static void count_chunk(const struct weft_cache_cluster *cluster, const struct piece_arrival *arrival)
+{
+	struct cache_transfer_stats *stats = weft__holder_transfer_stats(cluster->holder);
+
+	weft__holder_stats(cluster->holder)->transfer_copied_bytes += arrival->len_bytes;
+	if (arrival->worker >= 0)
+		stats->data_workers[arrival->worker].received_bytes += arrival->len_bytes;
+}
+
+static struct weft__slot *slot_of(const struct piece_arrival *arrival)
+{
+	return &arrival->fetch->scheduler.slots[(size_t)(arrival - arrival->table->entries) % SCHEDULER_WINDOW];
+}
+
+static void take_piece(const struct piece_arrival *arrival, struct weft__slot *slot)
 {
 	struct cache_fetch *fetch = arrival->fetch;
-	struct weft__slot *slot = arrival->slot;
 
-	weft__scheduler_received(&fetch->scheduler, slot, status == 0, weft_worker_now(fetch->cluster->worker));
-	if (status < 0) {
-		weft__fetch_blame(fetch, slot->source->member, status);
+	weft__scheduler_received(&fetch->scheduler, slot, arrival->status == 0 || arrival->has_wrong_size,
+				 weft_worker_now(fetch->cluster->worker));
+	slot->source->window = SCHEDULER_SOURCE_WINDOW * MIN(MAX(arrival->stripe_count, 1),
+							     SCHEDULER_SOURCE_WINDOW_MAX / SCHEDULER_SOURCE_WINDOW);
+	if (arrival->has_wrong_size) {
+		reject(fetch, slot);
+	} else if (arrival->status < 0) {
+		weft__fetch_blame(fetch, slot->source->member, arrival->status);
 	} else if (slot->piece == 0) {
-		take_manifest(fetch, slot, arrival->manifest, received->len_bytes);
+		take_manifest(fetch, slot, arrival->manifest, arrival->len_bytes);
 	} else {
-		weft__holder_stats(fetch->cluster->holder)->transfer_copied_bytes += received->len_bytes;
+		count_chunk(fetch->cluster, arrival);
 		weft__partial_verify(fetch->partial, slot->piece - 1);
 	}
+}
+
+static void release(struct piece_arrival *arrival)
+{
+	free(arrival->manifest);
+	arrival->manifest = NULL;
+	arrival->tag = 0;
+	arrival->fetch->users--;
+}
+
+static void on_arrived(struct weft_work_item *item, unsigned int events)
+{
+	struct piece_arrival *arrival = WEFT_CONTAINER_OF(item, struct piece_arrival, item);
+	struct weft__slot *slot = slot_of(arrival);
+
+	(void)events;
+	if (slot->state == SLOT_REQUESTED)
+		weft__scheduler_receiving(slot);
+	if (!arrival->fetch->has_ended)
+		take_piece(arrival, slot);
+	release(arrival);
+	weft__transfer_wake(arrival->fetch->cluster);
+}
+
+/* ---- on any worker ---- */
+
+static bool claim(struct piece_arrival *arrival, uint64_t tag)
+{
+	/* acquire: pairs with the store in weft__receive_expect. */
+	return tag && atomic_compare_exchange_strong_explicit(&arrival->unclaimed_tag, &tag, 0, memory_order_acquire,
+							      memory_order_relaxed);
+}
+
+static void unref(struct arrival_table *table)
+{
+	/* acq_rel: the last one must see what the others did; pairs with the same line on other threads. */
+	if (atomic_fetch_sub_explicit(&table->refs, 1, memory_order_acq_rel) == 1)
+		free(table);
 }
 
 static void on_placed(struct weft_op *op, int status, const struct weft_received *received, void *user)
 {
 	struct piece_arrival *arrival = user;
-	struct cache_fetch *fetch = arrival->fetch;
+	struct arrival_table *table = arrival->table;
 
-	(void)op;
-	if (fetch) {
-		if (!fetch->has_ended)
-			take_piece(arrival, status, received);
-		fetch->users--;
-		weft__transfer_wake(fetch->cluster);
-	}
-	weft_list_remove(&arrival->link);
-	free(arrival);
+	(void)op, (void)received;
+	arrival->status = status;
+	if (atomic_load_explicit(&table->is_stopped, memory_order_relaxed))
+		free(arrival->manifest);
+	else
+		weft_work_post(table->mesh_worker, &arrival->item, 1);
+	unref(table);
 }
 
-static struct weft__slot *find_request(struct weft_cache_cluster *cluster, uint64_t tag, struct cache_fetch **out)
+/* Finds room for a claimed piece. */
+static int prepare(struct piece_arrival *arrival, size_t len_bytes)
 {
-	WEFT_LIST_FOR_EACH(at, &cluster->fetches) {
-		*out = WEFT_CONTAINER_OF(at, struct cache_fetch, link);
-		if ((*out)->serial == tag >> 32 && !(*out)->has_ended)
-			return weft__scheduler_heard(&(*out)->scheduler, (uint32_t)tag,
-						     weft_worker_now(cluster->worker));
-	}
-	return NULL;
+	arrival->has_wrong_size = arrival->chunk ? len_bytes != arrival->len_bytes : len_bytes > MANIFEST_MAX_BYTES;
+	if (arrival->has_wrong_size)
+		return -WEFT_EPROTO;
+	arrival->len_bytes = len_bytes;
+	if (!arrival->chunk)
+		arrival->manifest = malloc(len_bytes ?: 1);
+	return arrival->chunk || arrival->manifest ? 0 : -WEFT_ENOMEM;
 }
 
 int weft__receive_place(const struct weft_rx *rx, size_t total_len_bytes, struct weft_placement *out, void *user)
 {
-	struct weft_cache_cluster *cluster = user;
-	struct piece_arrival *arrival;
-	struct cache_fetch *fetch;
-	struct weft__slot *slot = find_request(cluster, rx->tag, &fetch);
+	struct arrival_table *table = user;
+	struct piece_arrival *arrival = &table->entries[rx->tag % ARRIVALS];
+	int worker = WEFT_CACHE_DATA_WORKERS_MAX - 1, rc;
 
-	if (!slot)
-		return -WEFT_ECANCELED;   /* it has been requested elsewhere since */
-	if (!weft__transfer_trusts(rx)) { /* its manifest could name any owner */
-		weft__fetch_blame(fetch, slot->source->member, -WEFT_EACCES);
-		weft__scheduler_fail(&fetch->scheduler, slot->source->member);
-		weft__transfer_wake(cluster);
-		return -WEFT_EACCES;
-	}
-	if (slot->piece &&
-	    total_len_bytes != cache_chunk_bytes(weft__partial_ref(fetch->partial)->size_bytes, slot->piece - 1)) {
-		weft__scheduler_receiving(slot);
-		weft__scheduler_received(&fetch->scheduler, slot, true, weft_worker_now(cluster->worker));
-		reject(fetch, slot);
-		return -WEFT_EPROTO;
-	}
-	arrival = malloc(sizeof *arrival + (slot->piece ? 0 : total_len_bytes));
-	if (!arrival) {
-		weft__fetch_end(fetch, weft_set_error(WEFT_ENOMEM, "no memory to receive a chunk"));
-		return -WEFT_ENOMEM;
-	}
-	*arrival = (struct piece_arrival){.fetch = fetch, .slot = slot};
-	weft_list_push_back(&cluster->arrivals, &arrival->link);
-	weft__scheduler_receiving(slot);
+	while (worker >= 0 && table->data_workers[worker] != rx->worker)
+		worker--;
+	if (worker < 0 && rx->worker != table->mesh_worker) /* where a source of version 0.1 sends to */
+		return -WEFT_EINVAL;
+	if (!claim(arrival, rx->tag))
+		return -WEFT_ECANCELED; /* it has been requested elsewhere since */
+	atomic_fetch_add_explicit(&table->refs, 1, memory_order_relaxed);
+	arrival->worker = worker;
+	arrival->stripe_count = rx->immediate;
+	/* An untrusted sender's manifest could name any owner. */
+	rc = weft__transfer_trusts(rx) ? prepare(arrival, total_len_bytes) : -WEFT_EACCES;
+	if (rc < 0)
+		on_placed(NULL, rc, NULL, arrival);
+	else
+		*out = (struct weft_placement){.buffer = arrival->chunk ?: arrival->manifest,
+					       .done = on_placed,
+					       .user = arrival};
+	return rc;
+}
+
+/* ---- requests ---- */
+
+static struct piece_arrival *arrival_of(const struct cache_fetch *fetch, const struct weft__slot *slot)
+{
+	return &fetch->cluster->arrivals
+			->entries[(size_t)fetch->index * SCHEDULER_WINDOW + (size_t)(slot - fetch->scheduler.slots)];
+}
+
+void weft__receive_add_fetch(struct cache_fetch *fetch)
+{
+	bool is_taken[TRANSFER_FETCHES_MAX] = {false};
+
+	WEFT_LIST_FOR_EACH(at, &fetch->cluster->fetches)
+		is_taken[WEFT_CONTAINER_OF(at, struct cache_fetch, link)->index] = true;
+	while (is_taken[fetch->index])
+		fetch->index++;
+}
+
+uint64_t weft__receive_expect(struct cache_fetch *fetch, const struct weft__slot *slot)
+{
+	struct arrival_table *table = fetch->cluster->arrivals;
+	struct piece_arrival *arrival = arrival_of(fetch, slot);
+
+	WEFT_ASSERT(!arrival->tag);
+	arrival->table = table;
+	arrival->fetch = fetch;
+	arrival->tag = weft__transfer_unique(fetch->cluster) * ARRIVALS + (uint64_t)(arrival - table->entries);
+	arrival->chunk = slot->piece ? weft__partial_chunk(fetch->partial, slot->piece - 1) : NULL;
+	WEFT_ASSERT(arrival->chunk || !slot->piece);
+	if (slot->piece)
+		arrival->len_bytes = cache_chunk_bytes(weft__partial_ref(fetch->partial)->size_bytes, slot->piece - 1);
+	arrival->item = (struct weft_work_item){.run = on_arrived, .group = table};
+	arrival->has_wrong_size = false;
 	fetch->users++;
-	*out = (struct weft_placement){.buffer = slot->piece ? weft__partial_chunk(fetch->partial, slot->piece - 1)
-							     : arrival->manifest,
-				       .done = on_placed,
-				       .user = arrival};
-	return 0;
+	/* release: publishes the above to claim. */
+	atomic_store_explicit(&arrival->unclaimed_tag, arrival->tag, memory_order_release);
+	return arrival->tag;
+}
+
+bool weft__receive_withdraw(struct cache_fetch *fetch, const struct weft__slot *slot)
+{
+	struct piece_arrival *arrival = arrival_of(fetch, slot);
+
+	if (!claim(arrival, arrival->tag))
+		return false;
+	release(arrival);
+	return true;
+}
+
+/* Notes that the source is alive. NULL if the request is no longer outstanding. */
+static struct piece_arrival *find_request(struct weft_cache_cluster *cluster, uint64_t tag)
+{
+	struct piece_arrival *arrival = &cluster->arrivals->entries[tag % ARRIVALS];
+
+	return tag && arrival->tag == tag && !arrival->fetch->has_ended &&
+			       weft__scheduler_heard(&arrival->fetch->scheduler, slot_of(arrival)->sequence,
+						     weft_worker_now(cluster->worker))
+		       ? arrival
+		       : NULL;
+}
+
+static void fail_source(const struct piece_arrival *arrival, int why)
+{
+	uint64_t member = slot_of(arrival)->source->member;
+
+	weft__fetch_blame(arrival->fetch, member, why);
+	weft__scheduler_fail(&arrival->fetch->scheduler, member);
 }
 
 void weft__receive_on_reply(struct weft_cache_cluster *cluster, const struct weft__transfer_message *reply)
 {
-	struct cache_fetch *fetch;
-	struct weft__slot *slot = find_request(cluster, reply->tag, &fetch);
+	const struct piece_arrival *arrival = find_request(cluster, reply->tag);
 
-	if (!slot || reply->status == -WEFT_EAGAIN)
-		return;
-	weft__fetch_blame(fetch, slot->source->member, reply->status);
-	weft__scheduler_fail(&fetch->scheduler, slot->source->member);
+	if (arrival && reply->status != -WEFT_EAGAIN)
+		fail_source(arrival, reply->status);
 }
 
-/* Each is freed by its callback, which may come in a later turn. */
+/* ---- life cycle ---- */
+
+int weft__receive_open(struct weft_cache_cluster *cluster)
+{
+	cluster->arrivals = calloc(1, sizeof *cluster->arrivals);
+	if (!cluster->arrivals)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the cache's transfers");
+	cluster->arrivals->mesh_worker = cluster->worker;
+	memcpy(cluster->arrivals->data_workers, cluster->data_workers, sizeof cluster->data_workers);
+	atomic_init(&cluster->arrivals->refs, 1);
+	return 0;
+}
+
+void weft__receive_stop(struct weft_cache_cluster *cluster)
+{
+	atomic_store_explicit(&cluster->arrivals->is_stopped, true, memory_order_relaxed);
+}
+
 void weft__receive_close(struct weft_cache_cluster *cluster)
 {
-	struct weft_list *at;
+	struct weft_work_item *item;
+	unsigned int events;
 
-	while ((at = weft_list_pop_front(&cluster->arrivals)))
-		WEFT_CONTAINER_OF(at, struct piece_arrival, link)->fetch = NULL;
+	if (!cluster->arrivals)
+		return;
+	while ((item = weft_work_take(cluster->worker, cluster->arrivals, &events)))
+		release(WEFT_CONTAINER_OF(item, struct piece_arrival, item));
+	unref(cluster->arrivals);
 }

@@ -32,6 +32,7 @@ bool weft__scheduler_add(struct weft__scheduler *scheduler, uint64_t member, uns
 	source->member = member;
 	source->stripes = stripes;
 	source->rank = rank;
+	source->window = SCHEDULER_SOURCE_WINDOW;
 	source->has_failed = false;
 	return true;
 }
@@ -58,13 +59,19 @@ void weft__scheduler_add_trees(struct weft__scheduler *scheduler, uint64_t origi
 		weft__scheduler_add(scheduler, ancestors[i], i < even_count ? 1 : 2, 1 + i);
 }
 
+void weft__scheduler_withdraw(struct weft__scheduler *scheduler, const struct weft__source *source)
+{
+	for (struct weft__slot *slot = scheduler->slots; slot < scheduler->slots + SCHEDULER_WINDOW; slot++)
+		if (slot->state == SLOT_REQUESTED && (!source || slot->source == source))
+			slot->state = !scheduler->withdraw || scheduler->withdraw(scheduler, slot) ? SLOT_UNASSIGNED
+												   : SLOT_RECEIVING;
+}
+
 static void fail_source(struct weft__scheduler *scheduler, struct weft__source *source)
 {
 	source->failures += !source->has_failed;
 	source->has_failed = true;
-	for (struct weft__slot *slot = scheduler->slots; slot < scheduler->slots + SCHEDULER_WINDOW; slot++)
-		if (slot->state == SLOT_REQUESTED && slot->source == source)
-			slot->state = SLOT_UNASSIGNED;
+	weft__scheduler_withdraw(scheduler, source);
 }
 
 bool weft__scheduler_fail(struct weft__scheduler *scheduler, uint64_t member)
@@ -155,6 +162,7 @@ static unsigned int stripes_in_use(const struct weft__scheduler *scheduler, cons
 void weft__scheduler_run(struct weft__scheduler *scheduler, uint64_t now_ns, weft__request_fn *request, void *user)
 {
 	struct weft__source *end = scheduler->sources + scheduler->source_count;
+	unsigned int rounds = 0;
 
 	/* A source's time runs while it owes a piece, or does not accept a request. */
 	for (struct weft__source *source = scheduler->sources; source < end; source++) {
@@ -162,9 +170,10 @@ void weft__scheduler_run(struct weft__scheduler *scheduler, uint64_t now_ns, wef
 			fail_source(scheduler, source);
 		if (source->has_failed)
 			source->heard_ns = 0;
+		rounds = source->window > rounds ? source->window : rounds;
 	}
 	/* In rounds, so that a short blob is spread over the sources too. */
-	for (unsigned int round = 0; round < SCHEDULER_SOURCE_WINDOW; round++) {
+	for (unsigned int round = 0; round < rounds; round++) {
 		for (struct weft__source *source = scheduler->sources; source < end; source++) {
 			unsigned int stripes = stripes_in_use(scheduler, source), owed = owed_by(scheduler, source);
 
@@ -172,7 +181,7 @@ void weft__scheduler_run(struct weft__scheduler *scheduler, uint64_t now_ns, wef
 				source->heard_ns = 0;
 			else if (!source->heard_ns && !source->has_failed)
 				source->heard_ns = now_ns;
-			if (owed == round)
+			if (owed == round && owed < source->window)
 				request_one(scheduler, source, stripes, request, user);
 		}
 	}

@@ -13,7 +13,8 @@
 #define SCHEDULER_STRIPES 2
 #define SCHEDULER_ALL_STRIPES 3u
 #define SCHEDULER_WINDOW 32       /* pieces between request and verification */
-#define SCHEDULER_SOURCE_WINDOW 4 /* pieces that one source owes */
+#define SCHEDULER_SOURCE_WINDOW 4 /* pieces that one source owes, for each pair of workers */
+#define SCHEDULER_SOURCE_WINDOW_MAX 16
 #define SCHEDULER_SOURCES_MAX 48
 #define SCHEDULER_ATTEMPTS 3 /* failures of a source, with no good piece between them, before it is banned */
 #define SCHEDULER_STALL_NS UINT64_C(8000000000)
@@ -23,6 +24,7 @@ struct weft__source {
 	uint64_t heard_ns;
 	unsigned int stripes; /* a bit for each */
 	unsigned int rank;
+	unsigned int window; /* pieces that it may owe; the caller may raise it */
 	unsigned int failures;
 	bool has_failed;
 };
@@ -43,6 +45,8 @@ struct weft__slot {
 };
 
 struct weft__scheduler {
+	/* Takes back a slot's request. False: its piece has begun to arrive. NULL if the caller reports that at once. */
+	bool (*withdraw)(struct weft__scheduler *scheduler, struct weft__slot *slot);
 	uint32_t piece_count; /* 1 at first; the caller raises it as it gets room for chunks */
 	uint32_t verified_count;
 	uint32_t next_piece[SCHEDULER_STRIPES];
@@ -57,6 +61,8 @@ void weft__scheduler_init(struct weft__scheduler *scheduler);
 bool weft__scheduler_add(struct weft__scheduler *scheduler, uint64_t member, unsigned int stripes, unsigned int rank);
 /* The member is gone or refuses: what it owes goes to others. False if it was no working source. */
 bool weft__scheduler_fail(struct weft__scheduler *scheduler, uint64_t member);
+/* Takes back the requests to that source, or with NULL to all, without blaming it. */
+void weft__scheduler_withdraw(struct weft__scheduler *scheduler, const struct weft__source *source);
 
 /* Sends the slot's request. False: there is no room for it now. It must not call the scheduler. */
 typedef bool weft__request_fn(const struct weft__slot *slot, void *user);

@@ -4,20 +4,24 @@
  * limits on pieces in flight bound the memory that serving takes, however many members ask.
  */
 #include "transfer/fetch.h"
+#include "transfer/stream.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #define QUEUED_MAX 4096
-#define SENDING_MAX 16
+#define SENDING_PER_WORKER 16
 #define KEEPALIVE_NS (1000 * TRANSFER_MS) /* tells a requester that waits that this member has not stalled */
 #define EXPECTED_NS (3000 * TRANSFER_MS)
 
 struct piece_request {
+	struct piece_send send; /* first: freeing it frees all */
 	struct weft_list link;
-	struct weft_cache_cluster *cluster; /* NULL after close */
+	struct weft_cache_cluster *cluster;
 	uint64_t member, tag;
 	struct weft_blob_id id;
 	uint32_t uid, piece;
+	unsigned int peer_workers, stripe;
 	uint64_t keepalive_ns, expected_until_ns;
 	bool is_broadcast; /* others get only complete blobs, or two fetches could wait for each other */
 	int refusal;
@@ -53,6 +57,8 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 					  .id = message->id,
 					  .uid = message->uid,
 					  .piece = message->number,
+					  .peer_workers = MIN(message->flags >> TRANSFER_WORKERS_SHIFT,
+							      WEFT_CACHE_DATA_WORKERS_MAX),
 					  .is_broadcast = message->flags & TRANSFER_EXPECTED,
 					  .keepalive_ns = now_ns + KEEPALIVE_NS,
 					  .expected_until_ns = message->flags & TRANSFER_EXPECTED ? now_ns + EXPECTED_NS
@@ -83,59 +89,77 @@ static void dequeue(struct piece_request *request)
 	free(request);
 }
 
-static void on_sent(struct weft_op *op, int status, void *user)
+static unsigned int worker_of(const struct piece_request *request)
 {
-	struct piece_request *request = user;
-	struct weft_cache_cluster *cluster = request->cluster;
-
-	(void)op;
-	if (cluster) {
-		weft__holder_stats(cluster->holder)->served_bytes += status == 0 ? request->chunk_bytes : 0;
-		if (status == -WEFT_ENOMEM || status == -WEFT_EMSGSIZE)
-			reply(cluster, request->member, request->tag, status);
-		cluster->sending_count--;
-		release(request);
-		weft__transfer_wake(cluster);
-	}
-	free(request);
+	return request->stripe % request->cluster->data_worker_count;
 }
 
-static bool has_room(const struct weft_cache_cluster *cluster, uint64_t member)
+static void on_sent(struct piece_send *send, int status)
 {
-	unsigned int count = 0;
+	struct piece_request *request = WEFT_CONTAINER_OF(send, struct piece_request, send);
+	struct weft_cache_cluster *cluster = request->cluster;
 
-	if (cluster->sending_count == SENDING_MAX)
-		return false;
+	if (status == 0) {
+		weft__holder_stats(cluster->holder)->served_bytes += request->chunk_bytes;
+		weft__holder_transfer_stats(cluster->holder)->data_workers[worker_of(request)].sent_bytes +=
+			request->chunk_bytes;
+	} else if (status != -WEFT_ECLOSED) {
+		reply(cluster, request->member, request->tag, status == -WEFT_EAGAIN ? -WEFT_EBUSY : status);
+	}
+	cluster->sending_count--;
+	release(request);
+	free(request);
+	weft__transfer_wake(cluster);
+}
+
+/* A stripe gets a piece whenever it has finished one, so a faster one carries more. */
+static uint64_t full_stripes(const struct weft_cache_cluster *cluster, uint64_t member)
+{
+	unsigned int counts[WEFT_CACHE_DATA_WORKERS_MAX] = {0};
+	uint64_t full = 0;
+
+	if (cluster->sending_count >= SENDING_PER_WORKER * cluster->data_worker_count)
+		return UINT64_MAX;
 	WEFT_LIST_FOR_EACH(at, &cluster->sending)
-		count += REQUEST_OF(at)->member == member;
-	return count < SCHEDULER_SOURCE_WINDOW;
+		if (REQUEST_OF(at)->member == member && ++counts[REQUEST_OF(at)->stripe] == SCHEDULER_SOURCE_WINDOW)
+			full |= UINT64_C(1) << REQUEST_OF(at)->stripe;
+	return full;
+}
+
+static void describe_piece(struct piece_request *request, const struct cache_ref *blob)
+{
+	size_t digests_bytes = cache_chunk_count(blob->size_bytes) * sizeof *blob->digests;
+	struct piece_send *send = &request->send;
+
+	*send = (struct piece_send){.tag = request->tag, .iov_count = 1, .done = on_sent};
+	if (request->piece == 0) {
+		weft__manifest_encode(blob, request->header);
+		send->iov[0] = (struct iovec){request->header, sizeof request->header};
+		send->iov[1] = (struct iovec){(void *)(uintptr_t)blob->digests, digests_bytes};
+		send->iov_count += digests_bytes > 0;
+	} else {
+		request->chunk_bytes = cache_chunk_bytes(blob->size_bytes, request->piece - 1);
+		send->iov[0] = (struct iovec){(void *)(uintptr_t)(blob->data +
+								  (request->piece - 1) * WEFT_BLOB_CHUNK_BYTES),
+					      request->chunk_bytes};
+	}
 }
 
 static int send_piece(struct piece_request *request, const struct cache_ref *blob)
 {
-	const struct weft_send_opts how = {.size = sizeof how,
-					   .has_header = true,
-					   .tag = request->tag,
-					   .completion = WEFT_DELIVERED,
-					   .done = on_sent,
-					   .user = request};
-	uint64_t chunk_count = cache_chunk_count(blob->size_bytes);
-	struct iovec iov[] = {{request->header, sizeof request->header},
-			      {(void *)(uintptr_t)blob->digests, chunk_count * sizeof *blob->digests}};
-	struct weft_sender *sender = weft__peers_sender(request->cluster, request->member, TRANSFER_DATA);
+	struct weft_cache_cluster *cluster = request->cluster;
+	struct transfer_stream *stream;
 
-	if (request->piece > chunk_count)
+	if (request->piece > cache_chunk_count(blob->size_bytes))
 		return -WEFT_ERANGE;
-	if (!sender)
+	stream = weft__peers_stream(cluster, request->member, request->peer_workers,
+				    full_stripes(cluster, request->member), &request->stripe);
+	if (!stream)
 		return -WEFT_EAGAIN;
-	if (request->piece == 0) {
-		weft__manifest_encode(blob, request->header);
-		return weft_sendv(sender, iov, chunk_count ? 2 : 1, &how);
-	}
-	request->chunk_bytes = cache_chunk_bytes(blob->size_bytes, request->piece - 1);
-	iov[0] = (struct iovec){(void *)(uintptr_t)(blob->data + (request->piece - 1) * WEFT_BLOB_CHUNK_BYTES),
-				request->chunk_bytes};
-	return weft_sendv(sender, iov, 1, &how);
+	describe_piece(request, blob);
+	request->send.immediate = transfer_stripe_count(cluster, request->peer_workers);
+	weft__stream_send(stream, &request->send);
+	return 0;
 }
 
 /* -WEFT_EAGAIN: it has to wait. */
@@ -148,7 +172,7 @@ static int serve(struct weft_cache_cluster *cluster, struct piece_request *reque
 
 	if (fetch) {
 		request->expected_until_ns = 0;
-		if (!weft__scheduler_has(&fetch->scheduler, request->piece) || !has_room(cluster, request->member))
+		if (!weft__scheduler_has(&fetch->scheduler, request->piece))
 			return -WEFT_EAGAIN;
 		rc = send_piece(request, weft__partial_ref(fetch->partial));
 		if (rc == 0) {
@@ -164,7 +188,13 @@ static int serve(struct weft_cache_cluster *cluster, struct piece_request *reque
 			return -WEFT_EAGAIN;
 		return now_ns < request->expected_until_ns ? -WEFT_EAGAIN : rc;
 	}
-	return has_room(cluster, request->member) ? send_piece(request, request->blob) : -WEFT_EAGAIN;
+	return send_piece(request, request->blob);
+}
+
+static void keep_alive(struct piece_request *request, uint64_t now_ns)
+{
+	if (now_ns >= request->keepalive_ns && reply(request->cluster, request->member, request->tag, -WEFT_EAGAIN))
+		request->keepalive_ns = now_ns + KEEPALIVE_NS;
 }
 
 void weft__serve_step(struct weft_cache_cluster *cluster)
@@ -185,10 +215,12 @@ void weft__serve_step(struct weft_cache_cluster *cluster)
 			request->refusal = rc;
 			if (reply(cluster, request->member, request->tag, rc))
 				dequeue(request);
-		} else if (now_ns >= request->keepalive_ns && reply(cluster, request->member, request->tag, rc)) {
-			request->keepalive_ns = now_ns + KEEPALIVE_NS;
+		} else {
+			keep_alive(request, now_ns);
 		}
 	}
+	WEFT_LIST_FOR_EACH(at, &cluster->sending) /* the data worker may still be connecting */
+		keep_alive(REQUEST_OF(at), now_ns);
 }
 
 void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t member)
@@ -198,13 +230,15 @@ void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t mem
 			dequeue(REQUEST_OF(at));
 }
 
-/* After the senders are closed, which ends their reading. What was being sent is freed by its callback, in a later turn. */
 void weft__serve_close(struct weft_cache_cluster *cluster)
 {
 	WEFT_LIST_FOR_EACH(at, &cluster->queued)
 		dequeue(REQUEST_OF(at));
 	WEFT_LIST_FOR_EACH(at, &cluster->sending) {
-		release(REQUEST_OF(at));
-		REQUEST_OF(at)->cluster = NULL;
+		struct piece_request *request = REQUEST_OF(at);
+
+		release(request);
+		weft__transfer_call(cluster, cluster->data_workers[worker_of(request)], weft__stream_abandon,
+				    &request->send);
 	}
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Moving blobs between hosts. Callbacks only record what has happened and call weft__transfer_wake. Each part then acts in its
- * step function, from one work item, so no part is entered from inside itself.
+ * step function, from one work item, so no part is entered from inside itself. All runs on the mesh's worker, but for the data
+ * workers' share of stream.c and receive.c.
  */
 #ifndef WEFT_CACHE_TRANSFER_TRANSFER_H
 #define WEFT_CACHE_TRANSFER_TRANSFER_H
@@ -12,6 +13,7 @@
 #include <weft/receive.h>
 
 #define TRANSFER_MS UINT64_C(1000000)
+#define TRANSFER_FETCHES_MAX 256
 #define TRANSFER_RECENT_QUERIES 256
 
 enum weft__transfer_channel {
@@ -26,6 +28,8 @@ struct weft_cache_cluster {
 	struct weft_mesh *mesh;
 	struct weft_cache_holder *holder; /* may be NULL */
 	struct weft_channel *channels[TRANSFER_CHANNELS];
+	struct weft_worker *data_workers[WEFT_CACHE_DATA_WORKERS_MAX]; /* or only the mesh's worker */
+	unsigned int data_worker_count;
 	uint64_t self, unique;
 	uint64_t malformed;
 	struct weft_work_item step;
@@ -34,7 +38,7 @@ struct weft_cache_cluster {
 	struct weft_list peers, searches, fetches, broadcasts;
 	struct weft_list absences, retrievals, pushes, pins;
 	struct cache_audit *audit;        /* NULL without names to check */
-	struct weft_list arrivals;        /* pieces that are being received */
+	struct arrival_table *arrivals;   /* pieces that are requested or being received */
 	struct weft_list queued, sending; /* other members' requests */
 	unsigned int search_count, fetch_count, queued_count, sending_count;
 
@@ -64,7 +68,27 @@ static inline bool weft__transfer_is_running(const struct weft_overlay_member *m
 	return member->state == WEFT_OVERLAY_ALIVE || member->state == WEFT_OVERLAY_SUSPECT;
 }
 
+/* Borrows a member's addresses. */
+static inline struct weft_sender_opts transfer_sender_opts(const char *addresses, weft_sender_event_fn *on_event,
+							   void *user)
+{
+	return (struct weft_sender_opts){.size = sizeof(struct weft_sender_opts),
+					 .on_event = on_event,
+					 .user = user,
+					 .peer_id = *addresses ? WEFT_ANY_PEER_ID : 0,
+					 .addresses = *addresses ? addresses : NULL};
+}
+
+/* Those that peers reach as "data0" and so on. */
+static inline unsigned int transfer_named_workers(const struct weft_cache_cluster *cluster)
+{
+	return cluster->data_workers[0] == cluster->worker ? 0 : cluster->data_worker_count;
+}
+
 void weft__transfer_wake(struct weft_cache_cluster *cluster);
+/* Runs fn on a data worker, after the work that was posted to it, and waits for that. */
+void weft__transfer_call(const struct weft_cache_cluster *cluster, struct weft_worker *worker, int (*fn)(void *),
+			 void *argument);
 /* A tag that no member has used. */
 uint64_t weft__transfer_unique(struct weft_cache_cluster *cluster);
 /* Through the overlay. False: it was not accepted. */
@@ -105,9 +129,18 @@ void weft__name_list_add(struct weft__name_list *list, const struct weft_cache_c
 
 /* ---- peers.c ---- */
 
-/* NULL if the link has failed; weft__peers_lost follows. */
-struct weft_sender *weft__peers_sender(struct weft_cache_cluster *cluster, uint64_t member,
-				       enum weft__transfer_channel channel);
+/* A stripe pairs a data worker with one of a peer's: each is the stripe's number modulo the count on its side. */
+static inline unsigned int transfer_stripe_count(const struct weft_cache_cluster *cluster, unsigned int peer_workers)
+{
+	return peer_workers > cluster->data_worker_count ? peer_workers : cluster->data_worker_count;
+}
+
+/*
+ * The stream of the next stripe in turn that is not in full_stripes, a bit for each; sets *stripe. NULL if there is none, or the
+ * link has failed; then weft__peers_lost follows.
+ */
+struct transfer_stream *weft__peers_stream(struct weft_cache_cluster *cluster, uint64_t member,
+					   unsigned int peer_workers, uint64_t full_stripes, unsigned int *stripe);
 /* False: try again in a later step. */
 bool weft__peers_send(struct weft_cache_cluster *cluster, uint64_t member,
 		      const struct weft__transfer_message *message);
@@ -133,6 +166,7 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 			    bool is_trusted);
 void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t member);
 void weft__serve_step(struct weft_cache_cluster *cluster);
+/* After the channels are closed on all workers. */
 void weft__serve_close(struct weft_cache_cluster *cluster);
 
 /* ---- retrieval.c ---- */

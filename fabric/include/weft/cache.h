@@ -250,10 +250,19 @@ struct weft_cache_stats {
 WEFT_API int weft_cache_describe(struct weft_cache *cache, uint64_t deadline_ns, struct weft_cache_stats *out,
 				 size_t size);
 
+#define WEFT_CACHE_DATA_WORKERS_MAX 32
+
+struct weft_cache_worker_stats {
+	uint64_t sent_bytes, received_bytes; /* of chunks */
+};
+
 struct weft_cache_storage_stats {
-	size_t size;           /* set it to sizeof */
-	uint64_t disk_bytes;   /* of pinned blobs that are safe on disk */
-	uint64_t reused_bytes; /* copied from another version on this host instead of being fetched */
+	size_t size;                /* set it to sizeof */
+	uint64_t disk_bytes;        /* of pinned blobs that are safe on disk */
+	uint64_t reused_bytes;      /* copied from another version on this host instead of being fetched */
+	uint64_t relayed_bytes;     /* of chunks sent or received through the overlay, for lack of a direct link */
+	uint64_t data_worker_count; /* 0 without a cluster */
+	struct weft_cache_worker_stats data_workers[WEFT_CACHE_DATA_WORKERS_MAX];
 };
 
 /* Writes out->size bytes of further counters; 0 from a holder that lacks them. Errors as weft_cache_describe. Thread: any. */

@@ -23,6 +23,21 @@ struct weft_cache_cluster;
 WEFT_API int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
 				     struct weft_mesh *mesh, struct weft_cache_holder *holder,
 				     struct weft_cache_cluster **out);
+
+struct weft_cache_cluster_opts {
+	size_t size;
+	/* Workers of the node that send and receive the chunks, attached as "data0", "data1" and so on. Other threads must turn
+	 * them until weft_cache_cluster_close has returned, and never wait for the mesh's worker. Default: that worker does it */
+	struct weft_worker *const *data_workers;
+	unsigned int data_worker_count; /* up to WEFT_CACHE_DATA_WORKERS_MAX */
+};
+
+/* As weft_cache_cluster_open; opts may be NULL. Copies opts and keeps the workers. Thread: the worker's owner. */
+WEFT_API int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
+					  struct weft_mesh *mesh, struct weft_cache_holder *holder,
+					  const struct weft_cache_cluster_opts *opts, struct weft_cache_cluster **out);
+/* Fills in the defaults. Thread: any. */
+WEFT_API void weft_cache_cluster_opts_init(struct weft_cache_cluster_opts *opts, size_t size);
 /*
  * Ends fetches and broadcasts with -WEFT_ECLOSED, and sets *cluster to NULL. Call it before the holder or the mesh is closed.
  * Thread: the worker's owner, outside their callbacks.

@@ -164,6 +164,10 @@ void call_cache()
 	weft_cache_cluster_drain(cluster);
 	REQUIRE(weft_cache_cluster_hand_over(cluster, nullptr, 0) != -WEFT_EAGAIN); // it is alone
 	weft_cache_cluster_close(&cluster);
+	struct weft_cache_cluster_opts cluster_opts;
+	weft_cache_cluster_opts_init(&cluster_opts, sizeof cluster_opts);
+	REQUIRE(weft_cache_cluster_open_with(node, worker, nullptr, mesh, holder, &cluster_opts, &cluster) == 0);
+	weft_cache_cluster_close(&cluster);
 	weft_cache_holder_close(&holder);
 	weft_mesh_close(&mesh);
 	weft_node_close(&node);

@@ -13,6 +13,7 @@
 #include <weft_internal/mesh_services.h>
 
 _Static_assert(WEFT_CACHE_MESH_SERVICE == WEFT__MESH_CACHE, "the public number is the listed one");
+_Static_assert(DATA_WORKERS_MAX <= WEFT_CACHE_DATA_WORKERS_MAX, "the cache uses all data workers");
 
 #define JOIN_TIMEOUT_NS UINT64_C(5000000000)
 #define HAND_OVER_POLL_NS UINT64_C(5000000)
@@ -73,8 +74,11 @@ static int cache_open(struct weftd_service *service)
 static int cache_attach(struct weftd_service *service)
 {
 	struct daemon_cache *cache = service->state;
-	int rc = weft_cache_cluster_open(cache->node, cache->worker, WEFT_MEMBERS_WORKER, service->context->mesh,
-					 cache->holder, &cache->cluster);
+	const struct weft_cache_cluster_opts opts = {.size = sizeof opts,
+						     .data_workers = service->context->data_workers,
+						     .data_worker_count = service->context->data_worker_count};
+	int rc = weft_cache_cluster_open_with(cache->node, cache->worker, WEFT_MEMBERS_WORKER, service->context->mesh,
+					      cache->holder, &opts, &cache->cluster);
 
 	cache_pins_attach(cache->worker, cache->cluster);
 	return rc;
