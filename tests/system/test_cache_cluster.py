@@ -8,39 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from cache_helpers import MIB, PATIENT, assert_gets, cache, counter, limit, put, random_file
 from cluster import NEEDS_DPDK, NETWORKS, all_alive, ask, await_states
 from harness import eventually
 
-MIB = 1 << 20
-PATIENT = "--probe-interval", "1s"
 NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "WEFT_ALLOWED_UIDS=0")
-
-
-def cache(host, *arguments, **options):
-    return host.run("weft", "cache", *arguments, **options)
-
-
-def put(host, path, *options):
-    return cache(host, "put", path, *options).stdout.strip()
-
-
-def random_file(scratch, size):
-    path = scratch / f"random{size}"
-    path.write_bytes(os.urandom(size))
-    return path
-
-
-def counter(host, name):
-    return ask(host, "cache", "stat")[name]
-
-
-def assert_gets(host, blob, path, *options):
-    got = host.run("sh", "-c", 'weft cache get "$@" | sha256sum', "-", blob, *options).stdout.split()[0]
-    assert got == host.run("sha256sum", path).stdout.split()[0]
-
-
-def limit(host, rate):
-    host.run("tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", rate, "burst", "128k", "latency", "50ms")
 
 
 @pytest.mark.parametrize("kind", NETWORKS)
@@ -59,20 +31,6 @@ def test_real_files_are_fetched_with_one_copy_on_each_side(cluster, scratch, kin
     missing = cache(target, "get", "ab" * 32, check=False)
     assert missing.returncode != 0 and "no host has" in missing.stderr and "2 of 2 members" in missing.stderr
     assert source.member.stop() == 0
-
-
-@pytest.mark.full
-@pytest.mark.parametrize("counts", [(2, 2), (1, 2), (2, 1)])
-def test_chunks_are_striped_over_the_data_workers(cluster, scratch, counts):
-    source, target = cluster.up(2, *PATIENT, voters=1, host_options={
-        name: ("--data-workers", count) for name, count in zip(("h1", "h2"), counts)})
-    path = random_file(scratch, 10 * MIB)  # the first eight chunks alternate, whichever worker is faster
-    assert_gets(target, put(source, path), path)
-    eventually(lambda: counter(source, "served_bytes") == 10 * MIB)
-    for host, count, direction in zip((source, target), counts, ("sent", "received")):
-        shares = [counter(host, f"data{index}_{direction}_bytes") for index in range(count)]
-        assert sum(shares) == 10 * MIB
-        assert count == 1 or all(0.35 <= share / sum(shares) <= 0.65 for share in shares), shares
 
 
 def test_many_gets_cause_one_fetch_from_several_sources(cluster, scratch):

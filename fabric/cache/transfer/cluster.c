@@ -38,11 +38,12 @@ static void step(struct weft_work_item *item, unsigned int events)
 	weft__retrieval_step(cluster); /* first: an ended fetch protects its blob until it is dropped */
 	weft__fetch_step(cluster);
 	weft__serve_step(cluster);
+	weft__sharing_step(cluster);
 	weft__cache_broadcast_step(cluster);
 	if (!weft_timer_is_set(&cluster->tick) &&
 	    (cluster->search_count || cluster->fetch_count || cluster->queued_count ||
 	     !weft_list_empty(&cluster->peers) || !weft_list_empty(&cluster->retrievals) ||
-	     !weft_list_empty(&cluster->broadcasts)))
+	     !weft_list_empty(&cluster->broadcasts) || !weft_list_empty(&cluster->groups)))
 		weft_timer_set(cluster->worker, &cluster->tick, weft_worker_now(cluster->worker) + TICK_NS);
 }
 
@@ -225,7 +226,7 @@ static void on_control_message(struct weft_rx *rx, void *user)
 		count_malformed(cluster);
 	else if (message.type == TRANSFER_REQUEST)
 		weft__serve_on_request(cluster, &message, may_fetch(cluster, rx, &message));
-	else
+	else if (!(message.flags & TRANSFER_SHARING) || weft__transfer_trusts(rx))
 		weft__receive_on_reply(cluster, &message);
 	weft__transfer_wake(cluster);
 }
@@ -346,6 +347,7 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 	weft_list_init(&cluster->retrievals);
 	weft_list_init(&cluster->pushes);
 	weft_list_init(&cluster->pins);
+	weft_list_init(&cluster->groups);
 	weft_list_init(&cluster->queued);
 	weft_list_init(&cluster->sending);
 	rc = take_data_workers(cluster, opts) ?: weft__receive_open(cluster) ?: open_channels(cluster, node)
@@ -375,6 +377,7 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 	weft__receive_stop(cluster);
 	close_channels(cluster);
 	weft__serve_close(cluster);
+	weft__sharing_close(cluster);
 	weft__receive_close(cluster);
 	weft__cache_broadcast_close(cluster);
 	weft__pins_close(cluster);

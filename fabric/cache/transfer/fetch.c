@@ -65,6 +65,7 @@ int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_
 	fetch->cluster = cluster;
 	fetch->id = *id;
 	fetch->uid = uid;
+	fetch->progress_ns = weft_worker_now(cluster->worker);
 	weft__receive_add_fetch(fetch);
 	weft__scheduler_init(&fetch->scheduler);
 	fetch->scheduler.withdraw = withdraw;
@@ -124,7 +125,8 @@ void weft__fetch_found(struct weft_cache_cluster *cluster, const struct weft_blo
 	struct cache_fetch *fetch = find_searching(cluster, id, tag);
 
 	for (unsigned int i = 0; fetch && i < count; i++)
-		fetch->search.has_found |= weft__scheduler_add(&fetch->scheduler, members[i], SCHEDULER_ALL_STRIPES, 0);
+		fetch->search.has_found |= weft__scheduler_add(&fetch->scheduler, members[i], SCHEDULER_ALL_STRIPES,
+							       fetch->is_redirected ? SCHEDULER_LAST_RANK : 0);
 	if (!fetch || !fetch->search.has_found)
 		return;
 	/* Users who have found nothing yet join this fetch, so that the blob is transferred once. */
@@ -251,6 +253,15 @@ static void reuse_chunks(struct cache_fetch *fetch, uint64_t now_ns)
 	}
 }
 
+static unsigned int request_flags(const struct cache_fetch *fetch, const struct weft__slot *slot)
+{
+	if (fetch->has_trees)
+		return slot->source->rank ? TRANSFER_EXPECTED : 0;
+	if (fetch->is_redirected)
+		return slot->source->rank == SCHEDULER_LAST_RANK ? 0 : TRANSFER_PARTIAL;
+	return fetch->is_sharing ? 0 : TRANSFER_SHARING;
+}
+
 static bool request_piece(const struct weft__slot *slot, void *user)
 {
 	struct cache_fetch *fetch = user;
@@ -265,9 +276,12 @@ static bool request_piece(const struct weft__slot *slot, void *user)
 
 	if (is_in_base(fetch, slot))
 		return true;
-	request.flags |= slot->source->rank ? TRANSFER_EXPECTED : 0;
+	request.flags |= request_flags(fetch, slot);
 	request.tag = weft__receive_expect(fetch, slot);
-	return weft__peers_send(fetch->cluster, slot->source->member, &request) || !weft__receive_withdraw(fetch, slot);
+	if (!weft__peers_send(fetch->cluster, slot->source->member, &request) && weft__receive_withdraw(fetch, slot))
+		return false;
+	fetch->is_sharing = !fetch->has_trees;
+	return true;
 }
 
 static void drop(struct cache_fetch *fetch)

@@ -21,7 +21,10 @@ struct cache_fetch {
 
 	struct weft_list waiters; /* struct fetch_waiter; it ends with the last */
 	bool has_trees;           /* of a broadcast */
-	bool is_part;             /* only directories want it */
+	bool is_sharing; /* it has asked to be redirected. It takes no trees then: the two could form a cycle */
+	bool is_redirected;
+	uint64_t progress_ns; /* when it started, or last verified a chunk */
+	bool is_part;         /* only directories want it */
 
 	struct {
 		uint64_t tag; /* 0: none is running */

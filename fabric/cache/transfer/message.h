@@ -31,6 +31,8 @@ enum weft__transfer_flags {
 	TRANSFER_EXPECTED = 1 << 1,  /* request: it is part of a broadcast, which may reach the source a little later */
 	TRANSFER_DIRECTORY = 1 << 2, /* query: with its parts. push, report: the receiver confirms the parts too */
 	TRANSFER_KEPT = 1 << 3,      /* query: do you keep it for a cluster-wide pin? searched: `number` says */
+	TRANSFER_SHARING = 1 << 4, /* first request: I may be redirected, and will share. reply: ask `members` first */
+	TRANSFER_PARTIAL = 1 << 5, /* request: I was redirected to you, so wait for your own fetch */
 };
 
 /* The upper byte of a request's flags counts the requester's data workers. With 0, the piece goes to its mesh's worker. */

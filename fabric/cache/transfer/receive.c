@@ -85,6 +85,7 @@ static void on_verified(void *user, uint64_t index, bool valid)
 	struct cache_fetch *fetch = user;
 	struct weft__slot *slot = weft__scheduler_verifying(&fetch->scheduler, (uint32_t)index + 1);
 
+	fetch->progress_ns = weft_worker_now(fetch->cluster->worker);
 	if (valid)
 		weft__scheduler_verified(&fetch->scheduler, slot, true);
 	else
@@ -310,8 +311,14 @@ void weft__receive_on_reply(struct weft_cache_cluster *cluster, const struct wef
 {
 	const struct piece_arrival *arrival = find_request(cluster, reply->tag);
 
-	if (arrival && reply->status != -WEFT_EAGAIN)
+	if (!arrival)
+		return;
+	if (reply->flags & TRANSFER_SHARING && arrival->fetch->is_sharing && !arrival->fetch->is_redirected) {
+		arrival->fetch->is_redirected = true;
+		weft__scheduler_redirect(&arrival->fetch->scheduler, reply->members, reply->member_count);
+	} else if (reply->status != -WEFT_EAGAIN) {
 		fail_source(arrival, reply->status);
+	}
 }
 
 /* ---- life cycle ---- */

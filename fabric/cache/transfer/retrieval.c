@@ -55,7 +55,7 @@ static int start_fetch(struct cache_retrieval *retrieval, struct fetch_waiter *w
 	fetch->is_part = retrieval->parts && (fetch->is_part || weft_list_empty(&fetch->waiters));
 	waiter->fetch = fetch;
 	weft_list_push_back(&fetch->waiters, &waiter->link);
-	if (push && !fetch->has_trees && fetch->uid == retrieval->uid) {
+	if (push && !fetch->has_trees && !fetch->is_sharing && fetch->uid == retrieval->uid) {
 		fetch->has_trees = true;
 		weft__scheduler_add_trees(&fetch->scheduler, retrieval->origin, push->members, push->number,
 					  push->member_count);

@@ -54,7 +54,7 @@ unsigned int weft__tree_ancestors(const uint64_t *receivers, size_t count, size_
 void weft__scheduler_add_trees(struct weft__scheduler *scheduler, uint64_t origin, const uint64_t *ancestors,
 			       unsigned int even_count, unsigned int total_count)
 {
-	weft__scheduler_add(scheduler, origin, SCHEDULER_ALL_STRIPES, NO_RANK - 1);
+	weft__scheduler_add(scheduler, origin, SCHEDULER_ALL_STRIPES, SCHEDULER_LAST_RANK);
 	for (unsigned int i = 0; i < total_count; i++)
 		weft__scheduler_add(scheduler, ancestors[i], i < even_count ? 1 : 2, 1 + i);
 }
@@ -65,6 +65,15 @@ void weft__scheduler_withdraw(struct weft__scheduler *scheduler, const struct we
 		if (slot->state == SLOT_REQUESTED && (!source || slot->source == source))
 			slot->state = !scheduler->withdraw || scheduler->withdraw(scheduler, slot) ? SLOT_UNASSIGNED
 												   : SLOT_RECEIVING;
+}
+
+void weft__scheduler_redirect(struct weft__scheduler *scheduler, const uint64_t *ancestors, unsigned int count)
+{
+	for (unsigned int i = 0; i < scheduler->source_count; i++)
+		scheduler->sources[i].rank = SCHEDULER_LAST_RANK;
+	for (unsigned int i = 0; i < count && i < SCHEDULER_ANCESTORS_MAX; i++)
+		weft__scheduler_add(scheduler, ancestors[i], SCHEDULER_ALL_STRIPES, 1 + i);
+	weft__scheduler_withdraw(scheduler, NULL);
 }
 
 static void fail_source(struct weft__scheduler *scheduler, struct weft__source *source)

@@ -16,7 +16,9 @@
 #define SCHEDULER_SOURCE_WINDOW 4 /* pieces that one source owes, for each pair of workers */
 #define SCHEDULER_SOURCE_WINDOW_MAX 16
 #define SCHEDULER_SOURCES_MAX 48
-#define SCHEDULER_ATTEMPTS 3 /* failures of a source, with no good piece between them, before it is banned */
+#define SCHEDULER_ATTEMPTS 3      /* failures of a source, with no good piece between them, before it is banned */
+#define SCHEDULER_ANCESTORS_MAX 3 /* that a redirect names */
+#define SCHEDULER_LAST_RANK (UINT32_MAX - 1)
 #define SCHEDULER_STALL_NS UINT64_C(8000000000)
 
 struct weft__source {
@@ -94,5 +96,18 @@ unsigned int weft__tree_ancestors(const uint64_t *receivers, size_t count, size_
 /* Adds a receiver's ancestors as sources of their stripes, and the origin as the last resort for both. */
 void weft__scheduler_add_trees(struct weft__scheduler *scheduler, uint64_t origin, const uint64_t *ancestors,
 			       unsigned int even_count, unsigned int total_count);
+
+/*
+ * Members that get a blob at once become known one by one, so they form chains: only there does nobody send more than one copy.
+ * Each further chain starts at an earlier member, which then sends two, and the depth grows with the logarithm.
+ */
+#define SCHEDULER_CHAIN_LENGTH 16
+static inline size_t weft__chain_parent(size_t position)
+{
+	return position % SCHEDULER_CHAIN_LENGTH ? position - 1 : position / SCHEDULER_CHAIN_LENGTH - 1;
+}
+
+/* Prefers these ancestors, nearest first, to the sources that it has, and requests again what those owe. */
+void weft__scheduler_redirect(struct weft__scheduler *scheduler, const uint64_t *ancestors, unsigned int count);
 
 #endif

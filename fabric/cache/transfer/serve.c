@@ -23,7 +23,9 @@ struct piece_request {
 	uint32_t uid, piece;
 	unsigned int peer_workers, stripe;
 	uint64_t keepalive_ns, expected_until_ns;
-	bool is_broadcast; /* others get only complete blobs, or two fetches could wait for each other */
+	unsigned int flags;
+	uint64_t ancestors[SCHEDULER_ANCESTORS_MAX]; /* to redirect it to */
+	unsigned int ancestor_count;
 	int refusal;
 	/* What is sent from: one of them, or neither yet */
 	struct cache_ref *blob;
@@ -59,7 +61,7 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 					  .piece = message->number,
 					  .peer_workers = MIN(message->flags >> TRANSFER_WORKERS_SHIFT,
 							      WEFT_CACHE_DATA_WORKERS_MAX),
-					  .is_broadcast = message->flags & TRANSFER_EXPECTED,
+					  .flags = message->flags,
 					  .keepalive_ns = now_ns + KEEPALIVE_NS,
 					  .expected_until_ns = message->flags & TRANSFER_EXPECTED ? now_ns + EXPECTED_NS
 												  : 0};
@@ -69,8 +71,12 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 		request->blob = NULL;
 	weft_list_push_back(&cluster->queued, &request->link);
 	cluster->queued_count++;
-	if (request->blob)
-		weft__hand_over_on_request(cluster, message);
+	if (!request->blob)
+		return;
+	weft__hand_over_on_request(cluster, message);
+	weft__sharing_keep(cluster, &request->id);
+	if (request->flags & TRANSFER_SHARING && request->blob->size_bytes >= WEFT_BLOB_CHUNK_BYTES)
+		request->ancestor_count = weft__sharing_join(cluster, message, request->ancestors);
 }
 
 static void release(struct piece_request *request)
@@ -165,15 +171,18 @@ static int send_piece(struct piece_request *request, const struct cache_ref *blo
 /* -WEFT_EAGAIN: it has to wait. */
 static int serve(struct weft_cache_cluster *cluster, struct piece_request *request, uint64_t now_ns)
 {
-	struct cache_fetch *fetch = request->blob || !request->is_broadcast
-					    ? NULL
-					    : weft__fetch_find(cluster, &request->id, request->uid);
+	/* Other requests get only complete blobs, or two fetches could wait for each other. */
+	struct cache_fetch *fetch = !request->blob && request->flags & (TRANSFER_EXPECTED | TRANSFER_PARTIAL)
+					    ? weft__fetch_find(cluster, &request->id, request->uid)
+					    : NULL;
 	int rc;
 
 	if (fetch) {
 		request->expected_until_ns = 0;
 		if (!weft__scheduler_has(&fetch->scheduler, request->piece))
-			return -WEFT_EAGAIN;
+			return request->flags & TRANSFER_PARTIAL && now_ns > fetch->progress_ns + SCHEDULER_STALL_NS
+				       ? -WEFT_ETIMEDOUT /* the requester has other sources */
+				       : -WEFT_EAGAIN;
 		rc = send_piece(request, weft__partial_ref(fetch->partial));
 		if (rc == 0) {
 			request->fetch = fetch;
@@ -197,14 +206,32 @@ static void keep_alive(struct piece_request *request, uint64_t now_ns)
 		request->keepalive_ns = now_ns + KEEPALIVE_NS;
 }
 
+static void redirect(struct piece_request *request)
+{
+	struct weft__transfer_message message = {.type = TRANSFER_REPLY,
+						 .flags = TRANSFER_SHARING,
+						 .status = -WEFT_EBUSY,
+						 .tag = request->tag,
+						 .member_count = request->ancestor_count};
+
+	memcpy(message.members, request->ancestors, sizeof request->ancestors);
+	if (weft__peers_send(request->cluster, request->member, &message))
+		dequeue(request);
+}
+
 void weft__serve_step(struct weft_cache_cluster *cluster)
 {
 	uint64_t now_ns = weft_worker_now(cluster->worker);
 
 	WEFT_LIST_FOR_EACH(at, &cluster->queued) {
 		struct piece_request *request = REQUEST_OF(at);
-		int rc = request->refusal ?: serve(cluster, request, now_ns);
+		int rc;
 
+		if (request->ancestor_count) {
+			redirect(request);
+			continue;
+		}
+		rc = request->refusal ?: serve(cluster, request, now_ns);
 		if (rc == 0) {
 			weft__holder_stats(cluster->holder)->transfer_copied_bytes += request->chunk_bytes;
 			weft_list_remove(at);
@@ -221,6 +248,17 @@ void weft__serve_step(struct weft_cache_cluster *cluster)
 	}
 	WEFT_LIST_FOR_EACH(at, &cluster->sending) /* the data worker may still be connecting */
 		keep_alive(REQUEST_OF(at), now_ns);
+}
+
+bool weft__serve_has_request(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id)
+{
+	const struct weft_list *lists[] = {&cluster->sending, &cluster->queued};
+
+	for (size_t i = 0; i < 2; i++)
+		WEFT_LIST_FOR_EACH(at, lists[i])
+			if (cache_id_equal(&REQUEST_OF(at)->id, id))
+				return true;
+	return false;
 }
 
 void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t member)

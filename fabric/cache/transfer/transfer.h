@@ -36,7 +36,7 @@ struct weft_cache_cluster {
 	struct weft_timer tick; /* runs only while one of the lists below has entries */
 
 	struct weft_list peers, searches, fetches, broadcasts;
-	struct weft_list absences, retrievals, pushes, pins;
+	struct weft_list absences, retrievals, pushes, pins, groups;
 	struct cache_audit *audit;        /* NULL without names to check */
 	struct arrival_table *arrivals;   /* pieces that are requested or being received */
 	struct weft_list queued, sending; /* other members' requests */
@@ -164,10 +164,22 @@ void weft__search_close(struct weft_cache_cluster *cluster);
 
 void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request,
 			    bool is_trusted);
+/* Whether a piece of that blob is queued or being sent. */
+bool weft__serve_has_request(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id);
 void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t member);
 void weft__serve_step(struct weft_cache_cluster *cluster);
 /* After the channels are closed on all workers. */
 void weft__serve_close(struct weft_cache_cluster *cluster);
+
+/* ---- sharing.c ---- */
+
+/* Adds the requester to those who get the blob now. Writes whom it should ask, nearest first, and returns their number. */
+unsigned int weft__sharing_join(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request,
+				uint64_t *ancestors);
+/* The blob is still being transferred. */
+void weft__sharing_keep(struct weft_cache_cluster *cluster, const struct weft_blob_id *id);
+void weft__sharing_step(struct weft_cache_cluster *cluster);
+void weft__sharing_close(struct weft_cache_cluster *cluster);
 
 /* ---- retrieval.c ---- */
 

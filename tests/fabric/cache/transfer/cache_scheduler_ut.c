@@ -241,6 +241,41 @@ static void a_broadcast_survives_failures_of_any_hosts_but_its_origin(void)
 	}
 }
 
+static void start_concurrent_gets(void)
+{
+	hosts[0].is_holder = true;
+	for (unsigned int i = 1; i < host_count; i++) {
+		uint64_t ancestors[SCHEDULER_ANCESTORS_MAX];
+		unsigned int count = 0;
+
+		for (size_t position = i - 1; position > 0 && count < SCHEDULER_ANCESTORS_MAX; count++) {
+			position = weft__chain_parent(position);
+			ancestors[count] = position + 1;
+		}
+		weft__scheduler_add(&hosts[i].scheduler, 0, SCHEDULER_ALL_STRIPES, 0);
+		weft__scheduler_redirect(&hosts[i].scheduler, ancestors, count);
+	}
+}
+
+static void eight_gets_at_once_take_little_longer_than_one(void)
+{
+	open_cluster(9, 128, 0);
+	start_concurrent_gets();
+	CU_ASSERT_EQUAL(run(), 0);
+	for (unsigned int i = 0; i < host_count; i++)
+		CU_ASSERT_TRUE(hosts[i].sent <= piece_count);
+	CU_ASSERT_TRUE(step < piece_count * 6 / 5);
+}
+
+static void among_many_gets_no_host_sends_more_than_two_copies(void)
+{
+	open_cluster(HOSTS_MAX, 20, 0);
+	start_concurrent_gets();
+	CU_ASSERT_EQUAL(run(), 0);
+	for (unsigned int i = 0; i < host_count; i++)
+		CU_ASSERT_TRUE(hosts[i].sent <= (i ? 2 : 1) * piece_count);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -249,6 +284,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_corrupt_source_is_banned_at_once_and_a_silent_one_after_three_attempts),
 		SUITE_CASE(in_a_broadcast_no_host_sends_more_than_one_copy),
 		SUITE_CASE(a_broadcast_survives_failures_of_any_hosts_but_its_origin),
+		SUITE_CASE(eight_gets_at_once_take_little_longer_than_one),
+		SUITE_CASE(among_many_gets_no_host_sends_more_than_two_copies),
 	};
 
 	return suite_main("cache scheduler", cases, SUITE_COUNT(cases), argc, argv);

@@ -1,0 +1,57 @@
+# SPDX-License-Identifier: Apache-2.0
+"""How chunks travel between hosts: over which workers, and through which members."""
+import pytest
+
+from cache_helpers import MIB, PATIENT, assert_gets, counter, limit, put, random_file
+from harness import eventually
+
+pytestmark = pytest.mark.full
+
+
+@pytest.mark.parametrize("counts", [(2, 2), (1, 2), (2, 1)])
+def test_chunks_are_striped_over_the_data_workers(cluster, scratch, counts):
+    source, target = cluster.up(2, *PATIENT, voters=1, host_options={
+        name: ("--data-workers", count) for name, count in zip(("h1", "h2"), counts)})
+    path = random_file(scratch, 10 * MIB)  # the first eight chunks alternate, whichever worker is faster
+    assert_gets(target, put(source, path), path)
+    eventually(lambda: counter(source, "served_bytes") == 10 * MIB)
+    for host, count, direction in zip((source, target), counts, ("sent", "received")):
+        shares = [counter(host, f"data{index}_{direction}_bytes") for index in range(count)]
+        assert sum(shares) == 10 * MIB
+        assert count == 1 or all(0.35 <= share / sum(shares) <= 0.65 for share in shares), shares
+
+
+def start_gets(origin, hosts, blob):
+    """In order, and behind a slow link, so that they overlap."""
+    limit(origin, "8mbit")
+    readers = []
+    for host in hosts:
+        readers.append(host.start("weft", "cache", "get", blob, "-o", host.name))
+        eventually(lambda: counter(host, "reserved_bytes"))
+    origin.run("tc", "qdisc", "del", "dev", "eth0", "root")
+    return readers
+
+
+def test_eight_gets_at_once_share_their_chunks(cluster, scratch):
+    origin, *others = cluster.up(9, *PATIENT, voters=1)
+    path = random_file(scratch, 32 * MIB)
+    readers = start_gets(origin, others, put(origin, path))
+    assert [reader.wait() for reader in readers] == [0] * 8
+    assert all((scratch / host.name).read_bytes() == path.read_bytes() for host in others)
+    served = [counter(host, "served_bytes") for host in cluster.hosts]
+    assert max(served) <= 1.2 * 32 * MIB, served
+
+
+def test_a_get_goes_on_when_the_host_before_it_gives_up(cluster, scratch):
+    origin, first, second = cluster.up(3, *PATIENT, voters=1)
+    path = random_file(scratch, 64 * MIB)
+    blob = put(origin, path)
+    limit(origin, "8mbit")
+    leaving = first.start("weft", "cache", "get", blob, "-o", "first")
+    eventually(lambda: counter(first, "fetched_bytes"))
+    reader = second.start("weft", "cache", "get", blob, "-o", "second")
+    eventually(lambda: counter(first, "served_bytes"))
+    leaving.kill()
+    origin.run("tc", "qdisc", "del", "dev", "eth0", "root")
+    assert reader.wait() == 0, reader.stderr
+    assert (scratch / "second").read_bytes() == path.read_bytes()
