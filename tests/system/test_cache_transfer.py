@@ -2,7 +2,7 @@
 """How chunks travel between hosts: over which workers, and through which members."""
 import pytest
 
-from cache_helpers import MIB, PATIENT, assert_gets, counter, limit, put, random_file
+from cache_helpers import MIB, PATIENT, assert_gets, cache, counter, limit, put, random_file
 from harness import eventually
 
 pytestmark = pytest.mark.full
@@ -55,3 +55,24 @@ def test_a_get_goes_on_when_the_host_before_it_gives_up(cluster, scratch):
     origin.run("tc", "qdisc", "del", "dev", "eth0", "root")
     assert reader.wait() == 0, reader.stderr
     assert (scratch / "second").read_bytes() == path.read_bytes()
+
+
+def test_hosts_without_a_direct_link_exchange_blobs_through_a_relay(cluster, network, scratch):
+    _, source, target = cluster.up(3, *PATIENT, "--topology", "static:h1+h2,h1+h3", voters=1)
+    network.block((source, target))
+    sizes = 5 * MIB + 7, 0, 2 * MIB
+    for size in sizes[:2]:
+        path = random_file(scratch, size)
+        assert_gets(target, put(source, path), path)
+    path = random_file(scratch, sizes[2])
+    blob = put(source, path)
+    cache(source, "broadcast", blob, "--to", "h3")
+    assert_gets(target, blob, path, "--local")
+    assert [counter(host, "relayed_bytes") for host in cluster.hosts] == [0, sum(sizes), sum(sizes)]
+
+    network.block()
+
+    def is_direct_again():
+        cache(target, "get", put(source, random_file(scratch, 1000)), "-o", "copy")
+        return counter(target, "data0_received_bytes")
+    eventually(is_direct_again)

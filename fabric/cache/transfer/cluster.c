@@ -154,6 +154,12 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 	weft__transfer_wake(cluster);
 }
 
+static void on_writable(void *cluster)
+{
+	if (((const struct weft_cache_cluster *)cluster)->queued_count)
+		weft__transfer_wake(cluster);
+}
+
 static void on_undelivered(uint64_t member, uint64_t count, void *user)
 {
 	(void)count;
@@ -176,13 +182,41 @@ static void on_report(struct weft_cache_cluster *cluster, uint64_t from, const s
 	weft__hand_over_on_report(cluster, from, report);
 }
 
+/* A broadcast goes by its origin's grant, and its receivers pass it on to each other. */
+static bool may_fetch(const struct weft_cache_cluster *cluster, const char *member,
+		      const struct weft__transfer_message *request)
+{
+	return !cluster->holder || request->flags & TRANSFER_EXPECTED ||
+	       weft__holder_authorize_member(cluster->holder, member, false) == 0;
+}
+
+static void on_request_or_reply(struct weft_cache_cluster *cluster, const char *from,
+				const struct weft__transfer_message *message, bool is_trusted, bool is_relayed)
+{
+	if (message->type == TRANSFER_REQUEST && message->members[0] != weft_overlay_id(from))
+		count_malformed(cluster);
+	else if (message->type == TRANSFER_REQUEST)
+		weft__serve_on_request(cluster, message, is_trusted && may_fetch(cluster, from, message), is_relayed);
+	else if (is_trusted || !(message->flags & TRANSFER_SHARING))
+		weft__receive_on_reply(cluster, message);
+}
+
 static void on_overlay_message(const struct weft_overlay_message *received, void *user)
 {
 	struct weft_cache_cluster *cluster = user;
 	struct weft__transfer_message message;
+	struct weft__fragment fragment;
+	char name[WEFT_NAME_MAX + 1];
 
-	if (!weft__transfer_decode(received->data, received->len_bytes, &message) || message.type > TRANSFER_REPORT)
+	if (weft__fragment_decode(received->data, received->len_bytes, &fragment))
+		weft__receive_on_fragment(cluster, received->origin, &fragment);
+	else if (!weft__transfer_decode(received->data, received->len_bytes, &message))
 		count_malformed(cluster);
+	else if (message.type >= TRANSFER_REQUEST)
+		on_request_or_reply(cluster, weft__transfer_name(cluster, received->origin, name), &message, true,
+				    true);
+	else if (message.flags & TRANSFER_RELAYED)
+		weft__relay_on_probe(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_QUERY && message.flags & TRANSFER_KEPT)
 		weft__pins_on_query(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_SEARCHED && message.flags & TRANSFER_KEPT)
@@ -205,14 +239,6 @@ bool weft__transfer_trusts(const struct weft_rx *rx)
 	return weft_rx_uid(rx, &uid) == 0 && (uid == UINT32_MAX || uid == 0 || uid == geteuid());
 }
 
-/* A broadcast goes by its origin's grant, and its receivers pass it on to each other. */
-static bool may_fetch(const struct weft_cache_cluster *cluster, const struct weft_rx *rx,
-		      const struct weft__transfer_message *request)
-{
-	return weft__transfer_trusts(rx) && (!cluster->holder || request->flags & TRANSFER_EXPECTED ||
-					     weft__holder_authorize_member(cluster->holder, rx->peer, false) == 0);
-}
-
 /* A channel belongs to the whole node, so a peer can address any of its workers. */
 static void on_control_message(struct weft_rx *rx, void *user)
 {
@@ -221,13 +247,10 @@ static void on_control_message(struct weft_rx *rx, void *user)
 
 	if (rx->worker != cluster->worker)
 		return;
-	if (!weft__transfer_decode(rx->data, rx->len_bytes, &message) || message.type < TRANSFER_REQUEST ||
-	    (message.type == TRANSFER_REQUEST && message.members[0] != weft_overlay_id(rx->peer)))
+	if (!weft__transfer_decode(rx->data, rx->len_bytes, &message) || message.type < TRANSFER_REQUEST)
 		count_malformed(cluster);
-	else if (message.type == TRANSFER_REQUEST)
-		weft__serve_on_request(cluster, &message, may_fetch(cluster, rx, &message));
-	else if (!(message.flags & TRANSFER_SHARING) || weft__transfer_trusts(rx))
-		weft__receive_on_reply(cluster, &message);
+	else
+		on_request_or_reply(cluster, rx->peer, &message, weft__transfer_trusts(rx), false);
 	weft__transfer_wake(cluster);
 }
 
@@ -320,6 +343,7 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 	struct weft_mesh_service service = {.size = sizeof service,
 					    .on_message = on_overlay_message,
 					    .on_member = on_member,
+					    .on_writable = on_writable,
 					    .on_undelivered = on_undelivered};
 	struct weft_cache_cluster *cluster;
 	int rc;

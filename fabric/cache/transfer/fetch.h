@@ -70,6 +70,8 @@ bool weft__receive_withdraw(struct cache_fetch *fetch, const struct weft__slot *
 /* Its user is the table of arrivals. Runs on any worker. */
 weft_place_fn weft__receive_place;
 void weft__receive_on_reply(struct weft_cache_cluster *cluster, const struct weft__transfer_message *reply);
+void weft__receive_on_fragment(struct weft_cache_cluster *cluster, uint64_t from,
+			       const struct weft__fragment *fragment);
 /* Before the data channel is closed, and after it is closed on all workers. */
 void weft__receive_stop(struct weft_cache_cluster *cluster);
 void weft__receive_close(struct weft_cache_cluster *cluster);

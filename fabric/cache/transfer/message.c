@@ -45,6 +45,31 @@ bool weft__transfer_decode(const void *data, size_t len_bytes, struct weft__tran
 	return out->type != TRANSFER_REQUEST || out->member_count == 1;
 }
 
+size_t weft__fragment_encode(const struct weft__fragment *fragment, uint8_t *buffer)
+{
+	buffer[0] = TRANSFER_VERSION;
+	buffer[1] = TRANSFER_FRAGMENT;
+	cache_put_le(buffer + 2, fragment->offset, 4);
+	cache_put_le(buffer + 6, fragment->total_bytes, 4);
+	cache_put_le(buffer + 10, fragment->tag, 8);
+	memcpy(buffer + FRAGMENT_HEADER_BYTES, fragment->data, fragment->len_bytes);
+	return FRAGMENT_HEADER_BYTES + fragment->len_bytes;
+}
+
+bool weft__fragment_decode(const void *data, size_t len_bytes, struct weft__fragment *out)
+{
+	const uint8_t *bytes = data;
+
+	if (len_bytes <= FRAGMENT_HEADER_BYTES || bytes[0] != TRANSFER_VERSION || bytes[1] != TRANSFER_FRAGMENT)
+		return false;
+	*out = (struct weft__fragment){.offset = cache_get_le(bytes + 2, 4),
+				       .total_bytes = cache_get_le(bytes + 6, 4),
+				       .tag = cache_get_le(bytes + 10, 8),
+				       .data = bytes + FRAGMENT_HEADER_BYTES,
+				       .len_bytes = len_bytes - FRAGMENT_HEADER_BYTES};
+	return out->offset <= out->total_bytes && out->len_bytes <= out->total_bytes - out->offset;
+}
+
 void weft__manifest_encode(const struct cache_ref *blob, uint8_t header[MANIFEST_HEADER_BYTES])
 {
 	cache_put_le(header, blob->size_bytes, 8);

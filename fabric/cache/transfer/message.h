@@ -11,6 +11,7 @@
 #define TRANSFER_MEMBERS_MAX 48
 #define TRANSFER_HEADER_BYTES 56
 #define TRANSFER_MESSAGE_MAX (TRANSFER_HEADER_BYTES + 8 * TRANSFER_MEMBERS_MAX)
+#define FRAGMENT_HEADER_BYTES 18
 #define MANIFEST_HEADER_BYTES 16
 #define MANIFEST_MAX_BYTES (MANIFEST_HEADER_BYTES + (16u << 20)) /* for a blob of 512 GiB */
 
@@ -21,9 +22,11 @@ enum weft__transfer_type {
 	TRANSFER_SEARCHED,  /* the last answer to a query. number: members that the sender has reached */
 	TRANSFER_PUSH,      /* fetch it from these ancestors; the first `number` of them are for even pieces */
 	TRANSFER_REPORT,    /* the result of a push. status -WEFT_EAGAIN: it has `number` pieces so far */
-	/* Over a direct link */
+	/* Over a direct link, or else through the overlay */
 	TRANSFER_REQUEST, /* send piece `number` to members[0] */
 	TRANSFER_REPLY,   /* why the piece does not come. status -WEFT_EAGAIN: it will */
+	/* Through the overlay, in a layout of its own */
+	TRANSFER_FRAGMENT,
 };
 
 enum weft__transfer_flags {
@@ -33,6 +36,7 @@ enum weft__transfer_flags {
 	TRANSFER_KEPT = 1 << 3,      /* query: do you keep it for a cluster-wide pin? searched: `number` says */
 	TRANSFER_SHARING = 1 << 4, /* first request: I may be redirected, and will share. reply: ask `members` first */
 	TRANSFER_PARTIAL = 1 << 5, /* request: I was redirected to you, so wait for your own fetch */
+	TRANSFER_RELAYED = 1 << 6, /* query: do you take requests through the overlay? searched: yes */
 };
 
 /* The upper byte of a request's flags counts the requester's data workers. With 0, the piece goes to its mesh's worker. */
@@ -60,6 +64,19 @@ static inline int transfer_report_status(const struct weft__transfer_message *re
 {
 	return report->status ?: is_directory && !(report->flags & TRANSFER_DIRECTORY) ? -WEFT_EVERSION : 0;
 }
+
+/* A part of a piece that is relayed. */
+struct weft__fragment {
+	uint64_t tag;               /* of the request */
+	size_t offset, total_bytes; /* in the piece, and of it */
+	const uint8_t *data;
+	size_t len_bytes;
+};
+
+/* Writes the header and the data, and returns their length. */
+size_t weft__fragment_encode(const struct weft__fragment *fragment, uint8_t *buffer);
+/* The result points into data. False if it is no fragment, or does not lie within its piece. */
+bool weft__fragment_decode(const void *data, size_t len_bytes, struct weft__fragment *out);
 
 /* A manifest is this header and the blob's digests. */
 void weft__manifest_encode(const struct cache_ref *blob, uint8_t header[MANIFEST_HEADER_BYTES]);

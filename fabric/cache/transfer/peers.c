@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Direct links to other members, opened by the first message and closed when unused.
+ * Direct links to other members, opened by the first message and closed when unused. The overlay stands in for one that fails.
  */
 #include "transfer/fetch.h"
 #include "transfer/stream.h"
@@ -17,7 +17,8 @@ struct transfer_peer {
 	struct weft_sender *sender;                                   /* of the control channel */
 	struct transfer_stream *streams[WEFT_CACHE_DATA_WORKERS_MAX]; /* by stripe */
 	unsigned int worker_count, stripe;                            /* of the peer; the last that was used */
-	int error; /* kept until the next step, which tells those who use the peer */
+	int error;       /* kept until the next step, which tells those who use the peer */
+	bool is_relayed; /* while the sender keeps trying */
 };
 
 static void on_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
@@ -27,6 +28,8 @@ static void on_event(struct weft_sender *sender, enum weft_sender_event event, i
 	(void)sender;
 	if (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED)
 		peer->error = cause ?: -WEFT_EPEERRESET;
+	else if (event == WEFT_SENDER_READY)
+		peer->is_relayed = false;
 	weft__transfer_wake(peer->cluster);
 }
 
@@ -34,9 +37,10 @@ static void open_sender(const struct weft_overlay_member *member, void *user)
 {
 	struct transfer_peer *peer = user;
 	struct weft_cache_cluster *cluster = peer->cluster;
-	const struct weft_sender_opts opts = transfer_sender_opts(member->addresses, on_event, peer);
+	struct weft_sender_opts opts = transfer_sender_opts(member->addresses, on_event, peer);
 	char name[2 * WEFT_NAME_MAX + 2];
 
+	opts.wait_for_peer = peer->is_relayed;
 	snprintf(name, sizeof name, "%s%s%s", member->name, *cluster->worker_name ? "/" : "", cluster->worker_name);
 	if (weft__transfer_is_running(member))
 		peer->error = weft_sender_open(cluster->worker, cluster->channels[TRANSFER_CONTROL], name, &opts,
@@ -73,21 +77,33 @@ static struct transfer_peer *find(const struct weft_cache_cluster *cluster, uint
 	return NULL;
 }
 
+static struct transfer_peer *add(struct weft_cache_cluster *cluster, uint64_t member, bool is_relayed)
+{
+	struct transfer_peer *peer = malloc(sizeof *peer);
+
+	if (!peer)
+		return NULL;
+	*peer = (struct transfer_peer){.cluster = cluster,
+				       .member = member,
+				       .used_ns = weft_worker_now(cluster->worker),
+				       .error = -WEFT_EUNREACHABLE,
+				       .is_relayed = is_relayed};
+	weft_list_push_back(&cluster->peers, &peer->link);
+	weft_mesh_find(cluster->mesh, member, open_sender, peer);
+	if (is_relayed) /* also if the two have no network in common */
+		peer->error = 0;
+	return peer;
+}
+
 /* NULL if the link has failed. */
 static struct transfer_peer *use(struct weft_cache_cluster *cluster, uint64_t member)
 {
-	struct transfer_peer *peer = find(cluster, member);
+	struct transfer_peer *peer = find(cluster, member) ?: add(cluster, member, false);
 
-	if (!peer) {
-		peer = malloc(sizeof *peer);
-		if (!peer)
-			return NULL;
-		*peer = (struct transfer_peer){.cluster = cluster, .member = member, .error = -WEFT_EUNREACHABLE};
-		weft_list_push_back(&cluster->peers, &peer->link);
-		weft_mesh_find(cluster->mesh, member, open_sender, peer);
-	}
+	if (!peer || peer->error)
+		return NULL;
 	peer->used_ns = weft_worker_now(cluster->worker);
-	return peer->error ? NULL : peer;
+	return peer;
 }
 
 struct transfer_stream *weft__peers_stream(struct weft_cache_cluster *cluster, uint64_t member,
@@ -115,6 +131,8 @@ bool weft__peers_send(struct weft_cache_cluster *cluster, uint64_t member, const
 	const struct transfer_peer *peer = use(cluster, member);
 	uint8_t buffer[TRANSFER_MESSAGE_MAX];
 
+	if (peer && peer->is_relayed)
+		return weft__transfer_send(cluster, member, message);
 	return peer && weft_send(peer->sender, buffer, weft__transfer_encode(message, buffer)) == 0;
 }
 
@@ -124,6 +142,24 @@ static void drop(struct transfer_peer *peer)
 	weft_sender_close(&peer->sender);
 	weft_list_remove(&peer->link);
 	free(peer);
+}
+
+void weft__peers_use_relay(struct weft_cache_cluster *cluster, uint64_t member)
+{
+	struct transfer_peer *peer = find(cluster, member);
+
+	if (peer && !peer->error && (peer->is_relayed || weft_sender_status(peer->sender) == 0))
+		return;
+	if (peer)
+		drop(peer);
+	add(cluster, member, true);
+}
+
+bool weft__peers_is_relayed(const struct weft_cache_cluster *cluster, uint64_t member)
+{
+	const struct transfer_peer *peer = find(cluster, member);
+
+	return peer && peer->is_relayed;
 }
 
 void weft__peers_lost(struct weft_cache_cluster *cluster, uint64_t member, int why)
@@ -141,11 +177,13 @@ void weft__peers_step(struct weft_cache_cluster *cluster)
 	WEFT_LIST_FOR_EACH(at, &cluster->peers) {
 		struct transfer_peer *peer = WEFT_CONTAINER_OF(at, struct transfer_peer, link);
 
-		if (peer->error)
+		if (peer->error) {
+			weft__relay_probe(cluster, peer->member);
 			weft__peers_lost(cluster, peer->member, peer->error);
-		else if (weft_worker_now(cluster->worker) > peer->used_ns + UNUSED_NS && !cluster->fetch_count &&
-			 !cluster->sending_count)
+		} else if (weft_worker_now(cluster->worker) > peer->used_ns + UNUSED_NS && !cluster->fetch_count &&
+			   !cluster->sending_count) {
 			drop(peer);
+		}
 	}
 }
 

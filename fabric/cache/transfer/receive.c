@@ -22,7 +22,7 @@ struct piece_arrival {
 	struct arrival_table *table;
 	struct cache_fetch *fetch;
 	uint64_t tag;
-	void *chunk; /* NULL for a manifest */
+	uint8_t *chunk; /* NULL for a manifest */
 	size_t len_bytes;
 	/* Set by who has claimed it */
 	struct weft_work_item item;
@@ -31,6 +31,7 @@ struct piece_arrival {
 	uint64_t stripe_count;
 	int status;
 	bool has_wrong_size;
+	size_t relayed_bytes; /* so far. The mesh's worker writes these itself, so it can still withdraw the request */
 };
 
 struct arrival_table {
@@ -119,6 +120,7 @@ static void count_chunk(const struct weft_cache_cluster *cluster, const struct p
 	struct cache_transfer_stats *stats = weft__holder_transfer_stats(cluster->holder);
 
 	weft__holder_stats(cluster->holder)->transfer_copied_bytes += arrival->len_bytes;
+	stats->relayed_bytes += arrival->relayed_bytes;
 	if (arrival->worker >= 0)
 		stats->data_workers[arrival->worker].received_bytes += arrival->len_bytes;
 }
@@ -271,6 +273,7 @@ uint64_t weft__receive_expect(struct cache_fetch *fetch, const struct weft__slot
 		arrival->len_bytes = cache_chunk_bytes(weft__partial_ref(fetch->partial)->size_bytes, slot->piece - 1);
 	arrival->item = (struct weft_work_item){.run = on_arrived, .group = table};
 	arrival->has_wrong_size = false;
+	arrival->relayed_bytes = 0;
 	fetch->users++;
 	/* release: publishes the above to claim. */
 	atomic_store_explicit(&arrival->unclaimed_tag, arrival->tag, memory_order_release);
@@ -281,7 +284,7 @@ bool weft__receive_withdraw(struct cache_fetch *fetch, const struct weft__slot *
 {
 	struct piece_arrival *arrival = arrival_of(fetch, slot);
 
-	if (!claim(arrival, arrival->tag))
+	if (!arrival->relayed_bytes && !claim(arrival, arrival->tag))
 		return false;
 	release(arrival);
 	return true;
@@ -319,6 +322,30 @@ void weft__receive_on_reply(struct weft_cache_cluster *cluster, const struct wef
 	} else if (reply->status != -WEFT_EAGAIN) {
 		fail_source(arrival, reply->status);
 	}
+}
+
+void weft__receive_on_fragment(struct weft_cache_cluster *cluster, uint64_t from, const struct weft__fragment *fragment)
+{
+	struct piece_arrival *arrival = find_request(cluster, fragment->tag);
+
+	if (!arrival || slot_of(arrival)->source->member != from)
+		return;
+	if (!arrival->relayed_bytes) {
+		if (!claim(arrival, fragment->tag))
+			return;
+		arrival->worker = -1;
+		arrival->stripe_count = 1;
+		arrival->status = prepare(arrival, fragment->total_bytes);
+	}
+	if (arrival->status == 0 &&
+	    (fragment->offset != arrival->relayed_bytes || fragment->total_bytes != arrival->len_bytes))
+		arrival->status = -WEFT_EUNREACHABLE; /* the overlay has given some up */
+	if (arrival->status == 0) {
+		memcpy((arrival->chunk ?: arrival->manifest) + fragment->offset, fragment->data, fragment->len_bytes);
+		arrival->relayed_bytes += fragment->len_bytes;
+	}
+	if (arrival->status < 0 || arrival->relayed_bytes == arrival->len_bytes)
+		on_arrived(&arrival->item, 1);
 }
 
 /* ---- life cycle ---- */

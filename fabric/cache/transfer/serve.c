@@ -27,6 +27,8 @@ struct piece_request {
 	uint64_t ancestors[SCHEDULER_ANCESTORS_MAX]; /* to redirect it to */
 	unsigned int ancestor_count;
 	int refusal;
+	bool is_relayed; /* it stays queued until the overlay has taken all fragments */
+	size_t relayed_bytes;
 	/* What is sent from: one of them, or neither yet */
 	struct cache_ref *blob;
 	struct cache_fetch *fetch;
@@ -36,21 +38,27 @@ struct piece_request {
 
 #define REQUEST_OF(at) WEFT_CONTAINER_OF(at, struct piece_request, link)
 
-static bool reply(struct weft_cache_cluster *cluster, uint64_t member, uint64_t tag, int status)
+static bool reply(const struct piece_request *request, int status)
 {
-	return weft__peers_send(cluster, member,
-				&(struct weft__transfer_message){.type = TRANSFER_REPLY, .tag = tag, .status = status});
+	const struct weft__transfer_message message = {.type = TRANSFER_REPLY, .tag = request->tag, .status = status};
+
+	return (request->is_relayed ? weft__transfer_send : weft__peers_send)(request->cluster, request->member,
+									      &message);
 }
 
 void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *message,
-			    bool is_trusted)
+			    bool is_trusted, bool is_relayed)
 {
 	struct piece_request *request = cluster->holder && cluster->queued_count < QUEUED_MAX ? malloc(sizeof *request)
 											      : NULL;
 	uint64_t now_ns = weft_worker_now(cluster->worker);
 
 	if (!request) {
-		reply(cluster, message->members[0], message->tag, cluster->holder ? -WEFT_EBUSY : -WEFT_ENOTSUP);
+		reply(&(struct piece_request){.cluster = cluster,
+					      .member = message->members[0],
+					      .tag = message->tag,
+					      .is_relayed = is_relayed},
+		      cluster->holder ? -WEFT_EBUSY : -WEFT_ENOTSUP);
 		return;
 	}
 	*request = (struct piece_request){.cluster = cluster,
@@ -62,6 +70,7 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 					  .peer_workers = MIN(message->flags >> TRANSFER_WORKERS_SHIFT,
 							      WEFT_CACHE_DATA_WORKERS_MAX),
 					  .flags = message->flags,
+					  .is_relayed = is_relayed,
 					  .keepalive_ns = now_ns + KEEPALIVE_NS,
 					  .expected_until_ns = message->flags & TRANSFER_EXPECTED ? now_ns + EXPECTED_NS
 												  : 0};
@@ -75,7 +84,7 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 		return;
 	weft__hand_over_on_request(cluster, message);
 	weft__sharing_keep(cluster, &request->id);
-	if (request->flags & TRANSFER_SHARING && request->blob->size_bytes >= WEFT_BLOB_CHUNK_BYTES)
+	if (request->flags & TRANSFER_SHARING && !is_relayed && request->blob->size_bytes >= WEFT_BLOB_CHUNK_BYTES)
 		request->ancestor_count = weft__sharing_join(cluster, message, request->ancestors);
 }
 
@@ -110,7 +119,7 @@ static void on_sent(struct piece_send *send, int status)
 		weft__holder_transfer_stats(cluster->holder)->data_workers[worker_of(request)].sent_bytes +=
 			request->chunk_bytes;
 	} else if (status != -WEFT_ECLOSED) {
-		reply(cluster, request->member, request->tag, status == -WEFT_EAGAIN ? -WEFT_EBUSY : status);
+		reply(request, status == -WEFT_EAGAIN ? -WEFT_EBUSY : status);
 	}
 	cluster->sending_count--;
 	release(request);
@@ -158,6 +167,12 @@ static int send_piece(struct piece_request *request, const struct cache_ref *blo
 
 	if (request->piece > cache_chunk_count(blob->size_bytes))
 		return -WEFT_ERANGE;
+	request->is_relayed |= weft__peers_is_relayed(cluster, request->member);
+	if (request->is_relayed) {
+		describe_piece(request, blob);
+		return weft__relay_send(cluster, request->member, request->tag, request->send.iov,
+					request->send.iov_count, &request->relayed_bytes);
+	}
 	stream = weft__peers_stream(cluster, request->member, request->peer_workers,
 				    full_stripes(cluster, request->member), &request->stripe);
 	if (!stream)
@@ -202,7 +217,7 @@ static int serve(struct weft_cache_cluster *cluster, struct piece_request *reque
 
 static void keep_alive(struct piece_request *request, uint64_t now_ns)
 {
-	if (now_ns >= request->keepalive_ns && reply(request->cluster, request->member, request->tag, -WEFT_EAGAIN))
+	if (now_ns >= request->keepalive_ns && reply(request, -WEFT_EAGAIN))
 		request->keepalive_ns = now_ns + KEEPALIVE_NS;
 }
 
@@ -232,7 +247,12 @@ void weft__serve_step(struct weft_cache_cluster *cluster)
 			continue;
 		}
 		rc = request->refusal ?: serve(cluster, request, now_ns);
-		if (rc == 0) {
+		if (rc == 0 && request->is_relayed) {
+			weft__holder_stats(cluster->holder)->served_bytes += request->chunk_bytes;
+			weft__holder_stats(cluster->holder)->transfer_copied_bytes += request->chunk_bytes;
+			weft__holder_transfer_stats(cluster->holder)->relayed_bytes += request->chunk_bytes;
+			dequeue(request);
+		} else if (rc == 0) {
 			weft__holder_stats(cluster->holder)->transfer_copied_bytes += request->chunk_bytes;
 			weft_list_remove(at);
 			weft_list_push_back(&cluster->sending, at);
@@ -240,7 +260,7 @@ void weft__serve_step(struct weft_cache_cluster *cluster)
 			cluster->sending_count++;
 		} else if (rc != -WEFT_EAGAIN) {
 			request->refusal = rc;
-			if (reply(cluster, request->member, request->tag, rc))
+			if (reply(request, rc))
 				dequeue(request);
 		} else {
 			keep_alive(request, now_ns);
@@ -263,8 +283,11 @@ bool weft__serve_has_request(const struct weft_cache_cluster *cluster, const str
 
 void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t member)
 {
+	enum weft_overlay_state state = weft__transfer_state(cluster, member);
+	bool is_running = state == WEFT_OVERLAY_ALIVE || state == WEFT_OVERLAY_SUSPECT;
+
 	WEFT_LIST_FOR_EACH(at, &cluster->queued)
-		if (REQUEST_OF(at)->member == member)
+		if (REQUEST_OF(at)->member == member && !(REQUEST_OF(at)->is_relayed && is_running))
 			dequeue(REQUEST_OF(at));
 }
 

@@ -144,9 +144,23 @@ struct transfer_stream *weft__peers_stream(struct weft_cache_cluster *cluster, u
 /* False: try again in a later step. */
 bool weft__peers_send(struct weft_cache_cluster *cluster, uint64_t member,
 		      const struct weft__transfer_message *message);
+/* That member takes requests through the overlay: they go there until a direct link works again. */
+void weft__peers_use_relay(struct weft_cache_cluster *cluster, uint64_t member);
+bool weft__peers_is_relayed(const struct weft_cache_cluster *cluster, uint64_t member);
 void weft__peers_lost(struct weft_cache_cluster *cluster, uint64_t member, int why);
 void weft__peers_step(struct weft_cache_cluster *cluster);
 void weft__peers_close(struct weft_cache_cluster *cluster);
+
+/* ---- relay.c ---- */
+
+/* Asks whether the member takes requests through the overlay. If so, weft__peers_use_relay follows. */
+void weft__relay_probe(struct weft_cache_cluster *cluster, uint64_t member);
+/* Takes the question or its answer. */
+void weft__relay_on_probe(struct weft_cache_cluster *cluster, uint64_t from,
+			  const struct weft__transfer_message *probe);
+/* Sends a piece from *sent_bytes on, and advances that. Errors as weft_mesh_send. */
+int weft__relay_send(struct weft_cache_cluster *cluster, uint64_t member, uint64_t tag, const struct iovec *iov,
+		     unsigned int iov_count, size_t *sent_bytes);
 
 /* ---- search.c ---- */
 
@@ -163,7 +177,7 @@ void weft__search_close(struct weft_cache_cluster *cluster);
 /* ---- serve.c ---- */
 
 void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request,
-			    bool is_trusted);
+			    bool is_trusted, bool is_relayed);
 /* Whether a piece of that blob is queued or being sent. */
 bool weft__serve_has_request(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id);
 void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t member);
