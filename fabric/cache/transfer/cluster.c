@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include <weft/hash.h>
 #include <weft/log.h>
+#include <weft/opts.h>
 
 #define TICK_NS (100 * TRANSFER_MS)
 
@@ -19,6 +20,12 @@
 void weft__transfer_wake(struct weft_cache_cluster *cluster)
 {
 	weft_work_post(cluster->worker, &cluster->step, 1);
+}
+
+void weft__transfer_call(const struct weft_cache_cluster *cluster, struct weft_worker *worker, int (*fn)(void *),
+			 void *argument)
+{
+	(void)(worker == cluster->worker ? fn(argument) : weft_work_call(worker, fn, argument));
 }
 
 static void step(struct weft_work_item *item, unsigned int events)
@@ -31,11 +38,12 @@ static void step(struct weft_work_item *item, unsigned int events)
 	weft__retrieval_step(cluster); /* first: an ended fetch protects its blob until it is dropped */
 	weft__fetch_step(cluster);
 	weft__serve_step(cluster);
+	weft__sharing_step(cluster);
 	weft__cache_broadcast_step(cluster);
 	if (!weft_timer_is_set(&cluster->tick) &&
 	    (cluster->search_count || cluster->fetch_count || cluster->queued_count ||
 	     !weft_list_empty(&cluster->peers) || !weft_list_empty(&cluster->retrievals) ||
-	     !weft_list_empty(&cluster->broadcasts)))
+	     !weft_list_empty(&cluster->broadcasts) || !weft_list_empty(&cluster->groups)))
 		weft_timer_set(cluster->worker, &cluster->tick, weft_worker_now(cluster->worker) + TICK_NS);
 }
 
@@ -146,6 +154,12 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 	weft__transfer_wake(cluster);
 }
 
+static void on_writable(void *cluster)
+{
+	if (((const struct weft_cache_cluster *)cluster)->queued_count)
+		weft__transfer_wake(cluster);
+}
+
 static void on_undelivered(uint64_t member, uint64_t count, void *user)
 {
 	(void)count;
@@ -168,13 +182,41 @@ static void on_report(struct weft_cache_cluster *cluster, uint64_t from, const s
 	weft__hand_over_on_report(cluster, from, report);
 }
 
+/* A broadcast goes by its origin's grant, and its receivers pass it on to each other. */
+static bool may_fetch(const struct weft_cache_cluster *cluster, const char *member,
+		      const struct weft__transfer_message *request)
+{
+	return !cluster->holder || request->flags & TRANSFER_EXPECTED ||
+	       weft__holder_authorize_member(cluster->holder, member, false) == 0;
+}
+
+static void on_request_or_reply(struct weft_cache_cluster *cluster, const char *from,
+				const struct weft__transfer_message *message, bool is_trusted, bool is_relayed)
+{
+	if (message->type == TRANSFER_REQUEST && message->members[0] != weft_overlay_id(from))
+		count_malformed(cluster);
+	else if (message->type == TRANSFER_REQUEST)
+		weft__serve_on_request(cluster, message, is_trusted && may_fetch(cluster, from, message), is_relayed);
+	else if (is_trusted || !(message->flags & TRANSFER_SHARING))
+		weft__receive_on_reply(cluster, message);
+}
+
 static void on_overlay_message(const struct weft_overlay_message *received, void *user)
 {
 	struct weft_cache_cluster *cluster = user;
 	struct weft__transfer_message message;
+	struct weft__fragment fragment;
+	char name[WEFT_NAME_MAX + 1];
 
-	if (!weft__transfer_decode(received->data, received->len_bytes, &message) || message.type > TRANSFER_REPORT)
+	if (weft__fragment_decode(received->data, received->len_bytes, &fragment))
+		weft__receive_on_fragment(cluster, received->origin, &fragment);
+	else if (!weft__transfer_decode(received->data, received->len_bytes, &message))
 		count_malformed(cluster);
+	else if (message.type >= TRANSFER_REQUEST)
+		on_request_or_reply(cluster, weft__transfer_name(cluster, received->origin, name), &message, true,
+				    true);
+	else if (message.flags & TRANSFER_RELAYED)
+		weft__relay_on_probe(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_QUERY && message.flags & TRANSFER_KEPT)
 		weft__pins_on_query(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_SEARCHED && message.flags & TRANSFER_KEPT)
@@ -197,14 +239,6 @@ bool weft__transfer_trusts(const struct weft_rx *rx)
 	return weft_rx_uid(rx, &uid) == 0 && (uid == UINT32_MAX || uid == 0 || uid == geteuid());
 }
 
-/* A broadcast goes by its origin's grant, and its receivers pass it on to each other. */
-static bool may_fetch(const struct weft_cache_cluster *cluster, const struct weft_rx *rx,
-		      const struct weft__transfer_message *request)
-{
-	return weft__transfer_trusts(rx) && (!cluster->holder || request->flags & TRANSFER_EXPECTED ||
-					     weft__holder_authorize_member(cluster->holder, rx->peer, false) == 0);
-}
-
 /* A channel belongs to the whole node, so a peer can address any of its workers. */
 static void on_control_message(struct weft_rx *rx, void *user)
 {
@@ -213,21 +247,11 @@ static void on_control_message(struct weft_rx *rx, void *user)
 
 	if (rx->worker != cluster->worker)
 		return;
-	if (!weft__transfer_decode(rx->data, rx->len_bytes, &message) || message.type < TRANSFER_REQUEST ||
-	    (message.type == TRANSFER_REQUEST && message.members[0] != weft_overlay_id(rx->peer)))
+	if (!weft__transfer_decode(rx->data, rx->len_bytes, &message) || message.type < TRANSFER_REQUEST)
 		count_malformed(cluster);
-	else if (message.type == TRANSFER_REQUEST)
-		weft__serve_on_request(cluster, &message, may_fetch(cluster, rx, &message));
 	else
-		weft__receive_on_reply(cluster, &message);
+		on_request_or_reply(cluster, rx->peer, &message, weft__transfer_trusts(rx), false);
 	weft__transfer_wake(cluster);
-}
-
-static int place(const struct weft_rx *rx, size_t total_len_bytes, struct weft_placement *out, void *user)
-{
-	const struct weft_cache_cluster *cluster = user;
-
-	return rx->worker == cluster->worker ? weft__receive_place(rx, total_len_bytes, out, user) : -WEFT_EINVAL;
 }
 
 static void cancel(void *cluster, struct cache_remote_request *request)
@@ -257,7 +281,13 @@ static int open_channels(struct weft_cache_cluster *cluster, struct weft_node *n
 	if (rc < 0)
 		return rc;
 	weft_channel_handle(cluster->channels[TRANSFER_CONTROL], on_control_message, cluster);
-	weft_channel_place(cluster->channels[TRANSFER_DATA], place, cluster);
+	weft_channel_place(cluster->channels[TRANSFER_DATA], weft__receive_place, cluster->arrivals);
+	return 0;
+}
+
+static int do_nothing(void *argument)
+{
+	(void)argument;
 	return 0;
 }
 
@@ -265,10 +295,47 @@ static void close_channels(struct weft_cache_cluster *cluster)
 {
 	for (unsigned int i = 0; i < TRANSFER_CHANNELS; i++)
 		weft_channel_close(&cluster->channels[i]);
+	for (unsigned int i = 0; i < cluster->data_worker_count; i++) /* each closes its part on its own thread */
+		weft__transfer_call(cluster, cluster->data_workers[i], do_nothing, NULL);
+}
+
+static int take_data_workers(struct weft_cache_cluster *cluster, const struct weft_cache_cluster_opts *given)
+{
+	struct weft_cache_cluster_opts opts;
+	int rc = WEFT_OPTS_TAKE(weft_cache_cluster_opts, &opts, given);
+
+	if (rc < 0)
+		return rc;
+	if (opts.data_worker_count > WEFT_CACHE_DATA_WORKERS_MAX)
+		return weft_set_error(WEFT_EINVAL, "the cache takes %d data workers at most, not %u",
+				      WEFT_CACHE_DATA_WORKERS_MAX, opts.data_worker_count);
+	for (unsigned int i = 0; i < opts.data_worker_count; i++) {
+		if (!opts.data_workers || !opts.data_workers[i] || opts.data_workers[i] == cluster->worker)
+			return weft_set_error(WEFT_EINVAL, "data worker %u is missing, or is the mesh's worker", i);
+		cluster->data_workers[i] = opts.data_workers[i];
+	}
+	if (!opts.data_worker_count)
+		cluster->data_workers[0] = cluster->worker;
+	cluster->data_worker_count = opts.data_worker_count ?: 1;
+	return 0;
+}
+
+void weft_cache_cluster_opts_init(struct weft_cache_cluster_opts *opts, size_t size)
+{
+	static const struct weft_cache_cluster_opts defaults;
+
+	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
 int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
 			    struct weft_mesh *mesh, struct weft_cache_holder *holder, struct weft_cache_cluster **out)
+{
+	return weft_cache_cluster_open_with(node, worker, worker_name, mesh, holder, NULL, out);
+}
+
+int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
+				 struct weft_mesh *mesh, struct weft_cache_holder *holder,
+				 const struct weft_cache_cluster_opts *opts, struct weft_cache_cluster **out)
 {
 	static const struct cache_remote_ops ops = {.fetch = weft__cache_get_start,
 						    .broadcast = weft__cache_broadcast_start,
@@ -276,6 +343,7 @@ int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, 
 	struct weft_mesh_service service = {.size = sizeof service,
 					    .on_message = on_overlay_message,
 					    .on_member = on_member,
+					    .on_writable = on_writable,
 					    .on_undelivered = on_undelivered};
 	struct weft_cache_cluster *cluster;
 	int rc;
@@ -303,17 +371,21 @@ int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, 
 	weft_list_init(&cluster->retrievals);
 	weft_list_init(&cluster->pushes);
 	weft_list_init(&cluster->pins);
-	weft_list_init(&cluster->arrivals);
+	weft_list_init(&cluster->groups);
 	weft_list_init(&cluster->queued);
 	weft_list_init(&cluster->sending);
-	rc = open_channels(cluster, node) ?: weft_mesh_serve(mesh, WEFT_CACHE_MESH_SERVICE, &service);
+	rc = take_data_workers(cluster, opts) ?: weft__receive_open(cluster) ?: open_channels(cluster, node)
+		?: weft_mesh_serve(mesh, WEFT_CACHE_MESH_SERVICE, &service);
 	if (rc < 0) {
 		close_channels(cluster);
+		weft__receive_close(cluster);
 		free(cluster);
 		return rc;
 	}
-	if (holder)
+	if (holder) {
 		weft__holder_set_remote(holder, &ops, cluster);
+		weft__holder_transfer_stats(holder)->data_worker_count = cluster->data_worker_count;
+	}
 	weft_mesh_members(mesh, note_member, cluster);
 	*out = cluster;
 	return 0;
@@ -326,8 +398,10 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 	if (!cluster)
 		return;
 	weft__peers_close(cluster);
+	weft__receive_stop(cluster);
 	close_channels(cluster);
 	weft__serve_close(cluster);
+	weft__sharing_close(cluster);
 	weft__receive_close(cluster);
 	weft__cache_broadcast_close(cluster);
 	weft__pins_close(cluster);
