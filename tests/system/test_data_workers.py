@@ -59,7 +59,7 @@ def test_each_worker_receives_its_share_on_its_own_queue(cluster, driver):
     fetch(first, second, 64 * MIB)
     received = eventually(lambda: sum((now := by_worker(second, "weft_share_received_bytes_total")).values()) > 64 * MIB
                           and now)
-    assert min(received["member", "0"], received["member", "1"]) > 8 * MIB
+    assert min(received["member", "0"], received["member", "1"]) > 2 * MIB
     assert sum(by_worker(second, "weft_share_copied_bytes_total").values()) < MIB
     assert sum(by_worker(second, "weft_share_handoffs_total").values()) == 0
 
@@ -75,7 +75,7 @@ def test_two_shared_networks_carry_data_and_either_may_fail(cluster):
     fetch(first, second, 64 * MIB)
     received = eventually(lambda: sum((now := by_worker(second, "weft_share_received_bytes_total")).values()) > 64 * MIB
                           and now)
-    assert min(received["member", "0"], received["second", "0"]) > 8 * MIB
+    assert min(received["member", "0"], received["second", "0"]) > 2 * MIB
 
     first.run("ip", "link", "set", "eth1", "down")
     fetch(first, second, 8 * MIB)

@@ -8,25 +8,50 @@
 #include "patience.h"
 #include "suite.h"
 
+#include <netinet/in.h>
+#include <netinet/udp.h>
+#include <stdlib.h>
+#include <unistd.h>
+
 static struct hub hub;
 
 enum { BURST = 24, EACH = 1200, LAST = 333 };
 
-/* One burst, whose packets go to two steering values in turn. Each ends with its number. */
-static void send_burst(struct weft_net_port *port, const struct weft_net_address *to, const unsigned int steers[2])
+static unsigned char bytes[BURST][EACH];
+
+/* A packet of the burst, which ends with its number. Returns its length. */
+static uint32_t write_packet(unsigned int number, unsigned int steer)
 {
-	static unsigned char bytes[BURST][EACH];
+	uint32_t len_bytes = number + 1 < BURST ? EACH : LAST;
+
+	lay_out(bytes[number], len_bytes, steer);
+	bytes[number][len_bytes - 1] = (unsigned char)number;
+	return len_bytes;
+}
+
+/* One datagram with packets for two leaves in turn, as a NIC may coalesce them. */
+static void send_mixed(const struct leaf leaves[2])
+{
+	struct sockaddr_in to = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0), each = EACH;
+	size_t len_bytes = 0;
+
+	to.sin_port = htons((uint16_t)strtoul(strchr(hub.address, ':') + 1, NULL, 10));
+	for (unsigned int i = 0; i < BURST; i++)
+		len_bytes += write_packet(i, leaves[i % 2].port->steer);
+	CU_ASSERT_EQUAL(setsockopt(fd, IPPROTO_UDP, UDP_SEGMENT, &each, sizeof each), 0);
+	CU_ASSERT_EQUAL(sendto(fd, bytes, len_bytes, 0, (struct sockaddr *)&to, sizeof to), (ssize_t)len_bytes);
+	close(fd);
+}
+
+static void send_burst(struct weft_net_port *port, const struct weft_net_address *to, unsigned int steer)
+{
 	struct weft_net_tx packets[BURST];
 	struct weft_net_route *route;
 
 	CU_ASSERT_EQUAL_FATAL(port->driver->route_open(port, to, &route), 0);
-	for (unsigned int i = 0; i < BURST; i++) {
-		uint32_t len_bytes = i + 1 < BURST ? EACH : LAST;
-
-		lay_out(bytes[i], len_bytes, steers[i % 2]);
-		bytes[i][len_bytes - 1] = (unsigned char)i;
-		packets[i] = (struct weft_net_tx){.route = route, .pieces = {{bytes[i], len_bytes, NULL}}, .piece_count = 1};
-	}
+	for (unsigned int i = 0; i < BURST; i++)
+		packets[i] = (struct weft_net_tx){.route = route, .pieces = {{bytes[i], write_packet(i, steer), NULL}}, .piece_count = 1};
 	(void)port->tx(port, packets, BURST);
 	port->driver->route_close(&route);
 }
@@ -68,7 +93,7 @@ static bool arrives_by_reference(struct other *other, struct leaf *leaf, const s
 	uint64_t copied_bytes = queue_stats(0).copied_bytes;
 	uint32_t seen = 0;
 
-	send_burst(other->port, own, (unsigned int[]){leaf->port->steer, leaf->port->steer});
+	send_burst(other->port, own, leaf->port->steer);
 	for (unsigned int turns = 0; turns < 100; turns++) {
 		(void)queue_stats(0); /* which gives the hub a turn */
 		seen |= receive_numbers(leaf->worker, leaf->port);
@@ -87,7 +112,7 @@ static void bursts_cross_the_switch_by_reference(void)
 	other_open(&other);
 	leaf.port->driver->address(leaf.net, &own);
 	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(turn(leaf.worker, leaf.port), leaf_port_of(leaf.port)->sends_bursts));
-	CU_ASSERT_TRUE(PATIENCE_UNTIL((turn(leaf.worker, leaf.port), send_burst(leaf.port, &other.address, (unsigned int[]){3, 3})),
+	CU_ASSERT_TRUE(PATIENCE_UNTIL((turn(leaf.worker, leaf.port), send_burst(leaf.port, &other.address, 3)),
 				      receive_numbers(other.worker, other.port) == (1u << BURST) - 1));
 	CU_ASSERT_TRUE(PATIENCE_UNTIL((void)0, arrives_by_reference(&other, &leaf, &own)));
 	other_close(&other);
@@ -109,15 +134,12 @@ static void each_leaf_gets_a_queue_and_its_packets_from_the_other(void)
 	leaf_open(&leaves[1], &hub, "two");
 	other_open(&other);
 	leaves->port->driver->address(leaves->net, &own);
-	for (unsigned int i = 0; i < 2; i++) {
-		unsigned int steers[] = {leaves[i].port->steer, leaves[i].port->steer};
-
-		CU_ASSERT_TRUE(PATIENCE_UNTIL(send_burst(other.port, &own, steers), receive_numbers(leaves[i].worker, leaves[i].port)));
-	}
+	for (unsigned int i = 0; i < 2; i++)
+		CU_ASSERT_TRUE(PATIENCE_UNTIL(send_burst(other.port, &own, leaves[i].port->steer), receive_numbers(leaves[i].worker, leaves[i].port)));
 	for (unsigned int i = 0; i < 2; i++)
 		CU_ASSERT_TRUE(queue_stats(i).rx_packets > 0 && queue_stats(i).handoffs == 0);
 	CU_ASSERT_TRUE(PATIENCE_UNTIL(
-		(send_burst(other.port, &own, (unsigned int[]){leaves[0].port->steer, leaves[1].port->steer}),
+		(send_mixed(leaves),
 		 seen[0] |= receive_numbers(leaves[0].worker, leaves[0].port),
 		 seen[1] |= receive_numbers(leaves[1].worker, leaves[1].port)),
 		(seen[0] | seen[1]) == (1u << BURST) - 1 && queue_stats(0).handoffs + queue_stats(1).handoffs > 0));
